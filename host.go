@@ -158,7 +158,7 @@ func (d Departures) After(before, now Inventory) Departures {
 	for i := range now.VMs {
 		vm := &now.VMs[i]
 		standing := vm.Standing()
-		leaves, left := vm.leaves(), standing == StandingMoved
+		leaves, left := vm.migratingAway(), standing == StandingMoved
 		switch {
 		case leaves || left:
 			// A VM that left at an unknown time must not evict a recent departure.
@@ -177,8 +177,8 @@ func (d Departures) After(before, now Inventory) Departures {
 // is full or the VM's state is unknown.
 func (d Departures) Misses(inv Inventory) bool {
 	return slices.ContainsFunc(inv.VMs, func(vm VMInfo) bool {
-		return (vm.leaves() || vm.Standing() == StandingUnknown) && !d.Has(vm.ID)
+		return (vm.migratingAway() || vm.Standing() == StandingUnknown) && !d.Has(vm.ID)
 	})
 }
 
-func (i VMInfo) leaves() bool { return i.Standing() == StandingMoving && i.State != VMIncoming }
+func (i VMInfo) migratingAway() bool { return i.Standing() == StandingMoving && i.State != VMIncoming }

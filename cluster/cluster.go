@@ -43,13 +43,13 @@ type Cluster struct {
 	keyMu sync.Mutex // orders changes of the key ring
 	keys  *memberlist.Keyring
 
-	events   chan Event
-	lines    chan string
-	queued   chan struct{} // capacity 1; signals queued events
-	metaSet  chan struct{} // capacity 1; signals changed meta
-	announce chan struct{} // capacity 1; a lock for announcing this agent's meta or leave
-	stop     chan struct{} // closed when Close begins
-	closed   chan struct{} // closed when Close is done
+	events       chan Event
+	logLines     chan string
+	queued       chan struct{} // capacity 1; signals queued events
+	metaSet      chan struct{} // capacity 1; signals changed meta
+	announceLock chan struct{} // capacity 1; a lock for announcing this agent's meta or leave
+	stop         chan struct{} // closed when Close begins
+	closed       chan struct{} // closed when Close is done
 
 	// mu is taken inside memberlist's callbacks, under memberlist's own lock: no
 	// method of list may be called with it held.
@@ -59,7 +59,7 @@ type Cluster struct {
 	silence      silence
 	queue        eventQueue
 	meta         Meta
-	raw          []byte            // meta encoded
+	encodedMeta  []byte            // meta encoded
 	pendingLeave haven.LeaveReason // a leave that was announced, but has not happened yet
 	running      bool
 	leaving      bool
@@ -80,15 +80,15 @@ func New(cfg Config) (*Cluster, error) {
 	}
 	c := &Cluster{
 		cfg: cfg, log: cfg.Log,
-		events: make(chan Event), lines: make(chan string, maxLines),
+		events: make(chan Event), logLines: make(chan string, maxLines),
 		queued: make(chan struct{}, 1), metaSet: make(chan struct{}, 1),
-		announce: make(chan struct{}, 1), stop: make(chan struct{}), closed: make(chan struct{}),
+		announceLock: make(chan struct{}, 1), stop: make(chan struct{}), closed: make(chan struct{}),
 		table:   newTable(time.Now(), cfg.Host, cfg.Peers),
 		joining: make(map[haven.HostID]struct{}), joinErr: make(map[haven.HostID]string),
 	}
 	c.stats.onDrop = cfg.OnDrop
 	c.cfg.OnDrop = c.stats.drop
-	if c.meta, c.raw, err = firstMeta(cfg.Meta); err != nil {
+	if c.meta, c.encodedMeta, err = firstMeta(cfg.Meta); err != nil {
 		return nil, fmt.Errorf("cluster configuration: %w", err)
 	}
 	if c.keys, err = newKeyring(cfg.Keys); err != nil {
@@ -145,7 +145,7 @@ func (c *Cluster) memberlistConfig() *memberlist.Config {
 		GossipInterval: t.GossipInterval, GossipNodes: 3, RetransmitMult: 4,
 		GossipToTheDeadTime: t.GossipToTheDead, DeadNodeReclaimTime: t.ReclaimAfter,
 		// An exchange grows with the hosts, and memberlist stretches the time by their logarithm only.
-		PushPullInterval: t.PushPullInterval * time.Duration(max(len(c.cfg.Peers), stretchFrom)) / stretchFrom,
+		PushPullInterval: t.PushPullInterval * time.Duration(max(len(c.cfg.Peers), pushPullScaleHosts)) / pushPullScaleHosts,
 
 		GossipVerifyIncoming: true, GossipVerifyOutgoing: true,
 		EnableCompression: false, // It costs more CPU than the bytes are worth.
@@ -197,7 +197,7 @@ func (c *Cluster) Close() error {
 	timer := time.NewTimer(closeTimeout)
 	defer timer.Stop()
 	select {
-	case c.announce <- struct{}{}: // Kept: nothing is announced after this.
+	case c.announceLock <- struct{}{}: // Kept: nothing is announced after this.
 	case <-timer.C:
 	}
 	err := c.list.Shutdown()
@@ -257,7 +257,7 @@ func (c *Cluster) KnowsLedger() haven.HostID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := c.table
-	for _, hosts := range [][]haven.HostID{t.informed, t.sorted()} { // The first few usually suffice.
+	for _, hosts := range [][]haven.HostID{t.votersOrMasterAware, t.sorted()} { // The first few usually suffice.
 		for _, id := range hosts {
 			if e := t.members[id]; e.meta.Ledger && id != t.self && t.mismatch(id, e) == StrangerNone {
 				return id
@@ -297,9 +297,9 @@ func (c *Cluster) setMeta(m Meta) error {
 	if err != nil {
 		return fmt.Errorf("set meta: %w", err)
 	}
-	c.meta, c.raw = m, raw
+	c.meta, c.encodedMeta = m, raw
 	if !bytes.Equal(raw, c.table.members[c.cfg.Host].raw) {
-		poke(c.metaSet)
+		signalNonBlocking(c.metaSet)
 	}
 	return nil
 }
@@ -321,18 +321,18 @@ func (c *Cluster) Announce(reason haven.LeaveReason) error {
 	return nil
 }
 
-// poke signals a channel of capacity one without blocking.
-func poke(ch chan struct{}) {
+// signalNonBlocking signals a channel of capacity one without blocking.
+func signalNonBlocking(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:
 	default:
 	}
 }
 
-// change updates the table and queues the events for the consumer, without blocking.
+// updateTable updates the table and queues the events for the consumer, without blocking.
 // After Close it does nothing, because memberlist's suspicion timers keep running and
 // would declare every member dead.
-func (c *Cluster) change(f func(t *table, now time.Time) []Event) {
+func (c *Cluster) updateTable(f func(t *table, now time.Time) []Event) {
 	c.mu.Lock()
 	lost := 0
 	if !c.closing {
@@ -343,7 +343,7 @@ func (c *Cluster) change(f func(t *table, now time.Time) []Event) {
 	if lost > 0 {
 		c.stats.drop(DropEvent)
 	}
-	poke(c.queued)
+	signalNonBlocking(c.queued)
 }
 
 // deliver moves events from the queue to the consumer.
@@ -385,27 +385,27 @@ func (c *Cluster) announceLoop(ctx context.Context) {
 
 func (c *Cluster) announceMeta(ctx context.Context) {
 	select {
-	case c.announce <- struct{}{}:
+	case c.announceLock <- struct{}{}:
 	case <-ctx.Done():
 		return
 	}
-	defer func() { <-c.announce }()
-	if c.announced() {
+	defer func() { <-c.announceLock }()
+	if c.metaPublished() {
 		return
 	}
 	// The wait for the broadcast to have gone out is cut short: gossip goes on
 	// by itself, and the next change should not have to wait for it.
 	_ = c.list.UpdateNode(time.Millisecond)
-	if !c.announced() {
+	if !c.metaPublished() {
 		// It collided with a refutation, which took a newer incarnation.
-		poke(c.metaSet)
+		signalNonBlocking(c.metaSet)
 	}
 }
 
-// announced reports whether memberlist has taken over the newest meta.
-func (c *Cluster) announced() bool {
+// metaPublished reports whether memberlist has taken over the newest meta.
+func (c *Cluster) metaPublished() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := c.table.members[c.cfg.Host]
-	return c.leaving || string(e.raw) == string(c.raw)
+	return c.leaving || string(e.raw) == string(c.encodedMeta)
 }

@@ -257,6 +257,6 @@ func checkKeys(keys []Key) ([]Key, error) {
 	return out, nil
 }
 
-// stretchFrom is the cluster size above which the interval between full state exchanges grows
+// pushPullScaleHosts is the cluster size above which the interval between full state exchanges grows
 // with the number of hosts. This keeps their cost per host constant.
-const stretchFrom = 256
+const pushPullScaleHosts = 256

@@ -20,21 +20,21 @@ const (
 
 // silence counts the unanswered ping rounds since the transport's receive counter had the value heard.
 type silence struct {
-	heard  uint64
-	rounds int
+	receiveCount uint64
+	rounds       int
 }
 
 // cutOff reports whether no member answers, although memberlist may still list some as alive. The first
 // received packet ends that. The caller holds the lock.
 func (c *Cluster) cutOff() bool {
-	return c.silence.rounds >= pingAllRounds && c.silence.heard == c.transport.heard.Load()
+	return c.silence.rounds >= pingAllRounds && c.silence.receiveCount == c.transport.receiveCount.Load()
 }
 
 func (c *Cluster) pingAllLoop(ctx context.Context) {
 	var s silence
 	for sleep.For(ctx, pingAllAfter*c.cfg.Timing.ProbeInterval) {
-		if heard := c.transport.heard.Load(); heard != s.heard {
-			s = silence{heard: heard}
+		if heard := c.transport.receiveCount.Load(); heard != s.receiveCount {
+			s = silence{receiveCount: heard}
 			continue
 		}
 		c.pingAll()

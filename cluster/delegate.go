@@ -45,7 +45,7 @@ func (d *delegate) admit(n *memberlist.Node) error {
 	}
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
-	return d.c.table.admits(time.Now(), n.Name)
+	return d.c.table.checkNewMember(time.Now(), n.Name)
 }
 
 func (d *delegate) NotifyJoin(n *memberlist.Node) { d.announced(n) }
@@ -53,23 +53,23 @@ func (d *delegate) NotifyJoin(n *memberlist.Node) { d.announced(n) }
 func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.announced(n) }
 
 func (d *delegate) announced(n *memberlist.Node) {
-	d.c.change(func(t *table, now time.Time) []Event { return t.alive(now, n.Name, nodeAddr(n.Addr, n.Port), n.Meta) })
+	d.c.updateTable(func(t *table, now time.Time) []Event { return t.onAlive(now, n.Name, nodeAddr(n.Addr, n.Port), n.Meta) })
 }
 
 func (d *delegate) NotifyLeave(n *memberlist.Node) {
-	d.c.change(func(t *table, now time.Time) []Event { return t.gone(now, n.Name) })
+	d.c.updateTable(func(t *table, now time.Time) []Event { return t.onGone(now, n.Name) })
 }
 
 func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
-	d.c.change(func(t *table, now time.Time) []Event {
-		return t.conflict(now, existing.Name, nodeAddr(other.Addr, other.Port), other.Meta)
+	d.c.updateTable(func(t *table, now time.Time) []Event {
+		return t.onNameConflict(now, existing.Name, nodeAddr(other.Addr, other.Port), other.Meta)
 	})
 }
 
 // NotifyMsg handles a direct message: a master announcement or a leave notice.
 func (d *delegate) NotifyMsg(b []byte) {
 	if p, err := decodeAnnouncement(b); err == nil {
-		d.c.change(func(t *table, now time.Time) []Event { return t.announceMaster(now, p) })
+		d.c.updateTable(func(t *table, now time.Time) []Event { return t.announceMaster(now, p) })
 		return
 	}
 	n, err := decodeNotice(b)
@@ -77,13 +77,13 @@ func (d *delegate) NotifyMsg(b []byte) {
 		d.c.stats.drop(DropMessage)
 		return
 	}
-	d.c.change(func(t *table, now time.Time) []Event { return t.notice(now, n) })
+	d.c.updateTable(func(t *table, now time.Time) []Event { return t.onLeaveNotice(now, n) })
 }
 
 func (d *delegate) NodeMeta(int) []byte {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
-	return d.c.raw
+	return d.c.encodedMeta
 }
 
 func (d *delegate) GetBroadcasts(int, int) [][]byte { return nil }

@@ -50,7 +50,7 @@ func (c *Cluster) Health() Health {
 func (c *Cluster) Alone() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.cutOff() || c.table.alone()
+	return c.cutOff() || c.table.noPeerAlive()
 }
 
 // stats holds the counters. Its lock may be taken under any other.
@@ -98,7 +98,7 @@ func (s *lineSink) Write(p []byte) (int, error) {
 	s.count(text)
 	if s.c.log.Enabled(context.Background(), level) {
 		select {
-		case s.c.lines <- string(p):
+		case s.c.logLines <- string(p):
 		default:
 			s.c.stats.drop(DropLog)
 		}

@@ -23,13 +23,13 @@ func (c *Cluster) Leave(ctx context.Context, reason haven.LeaveReason) error {
 		return fmt.Errorf("leave: invalid reason %q", reason)
 	}
 	select {
-	case c.announce <- struct{}{}:
+	case c.announceLock <- struct{}{}:
 	case <-c.stop:
 		return ErrClosed
 	case <-ctx.Done():
 		return fmt.Errorf("leave: %w", ctx.Err())
 	}
-	defer func() { <-c.announce }()
+	defer func() { <-c.announceLock }()
 	first, err := c.beginLeave(reason)
 	if err != nil || !first {
 		return err
@@ -37,12 +37,12 @@ func (c *Cluster) Leave(ctx context.Context, reason haven.LeaveReason) error {
 	// memberlist drops the meta's broadcast as soon as that of the leave is queued,
 	// here and in whoever passes it on, so the reason also goes straight to all.
 	notices := c.sendNotices(ctx, reason)
-	errUpdate := c.list.UpdateNode(within(ctx, leaveTimeout))
+	errUpdate := c.list.UpdateNode(boundedTimeout(ctx, leaveTimeout))
 	errNotice := <-notices
 	if errUpdate != nil && errNotice == nil {
 		errUpdate = nil // The direct notices reached everyone.
 	}
-	if err := errors.Join(errUpdate, c.list.Leave(within(ctx, leaveTimeout))); err != nil {
+	if err := errors.Join(errUpdate, c.list.Leave(boundedTimeout(ctx, leaveTimeout))); err != nil {
 		return fmt.Errorf("leave: %w", err)
 	}
 	return nil
@@ -64,13 +64,13 @@ func (c *Cluster) beginLeave(reason haven.LeaveReason) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("leave: %w", err)
 	}
-	c.leaving, c.meta, c.raw = true, m, raw
+	c.leaving, c.meta, c.encodedMeta = true, m, raw
 	return true, nil
 }
 
-// within returns the time until the deadline of ctx, at most limit, and not 0,
+// boundedTimeout returns the time until the deadline of ctx, at most limit, and not 0,
 // which memberlist takes for no limit at all.
-func within(ctx context.Context, limit time.Duration) time.Duration {
+func boundedTimeout(ctx context.Context, limit time.Duration) time.Duration {
 	if d, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(d))
 	}
@@ -90,7 +90,7 @@ func (c *Cluster) sendNotices(ctx context.Context, reason haven.LeaveReason) <-c
 		}
 	}
 	c.mu.Unlock()
-	msg, err := notice{host: string(c.cfg.Host), session: session, reason: reason}.encode()
+	msg, err := leaveNotice{host: string(c.cfg.Host), session: session, reason: reason}.encode()
 	if err != nil {
 		result <- err
 		return result

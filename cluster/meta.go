@@ -223,7 +223,7 @@ func isPlainText(s string) bool {
 // metadata as outdated. The encoding is:
 //
 //	'L' 1 | version 1 | leave 1 | session 8 | host: length 1, bytes
-type notice struct {
+type leaveNotice struct {
 	host    string
 	session uint64
 	reason  haven.LeaveReason
@@ -231,7 +231,7 @@ type notice struct {
 
 const noticeKind = 'L'
 
-func (n notice) encode() ([]byte, error) {
+func (n leaveNotice) encode() ([]byte, error) {
 	code, err := leaveCode(n.reason)
 	if err != nil {
 		return nil, err
@@ -245,15 +245,15 @@ func (n notice) encode() ([]byte, error) {
 	return append(b, n.host...), nil
 }
 
-func decodeNotice(b []byte) (notice, error) {
+func decodeNotice(b []byte) (leaveNotice, error) {
 	if len(b) < 12 || b[0] != noticeKind || b[1] != metaVersion {
-		return notice{}, errors.New("unknown message type")
+		return leaveNotice{}, errors.New("unknown message type")
 	}
 	reason, ok := leaveReason(b[2])
 	d := metaReader{rest: b[11:]}
-	n := notice{host: d.string(), session: binary.BigEndian.Uint64(b[3:11]), reason: reason}
+	n := leaveNotice{host: d.string(), session: binary.BigEndian.Uint64(b[3:11]), reason: reason}
 	if !ok || reason == haven.LeaveNone || d.bad || len(d.rest) > 0 || n.host == "" {
-		return notice{}, errors.New("malformed leave notice")
+		return leaveNotice{}, errors.New("malformed leave notice")
 	}
 	return n, nil
 }

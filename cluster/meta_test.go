@@ -125,7 +125,7 @@ func FuzzDecodeMeta(f *testing.F) {
 }
 
 func FuzzDecodeNotice(f *testing.F) {
-	good, _ := notice{host: "kvm-01", session: 7, reason: haven.LeaveStopped}.encode()
+	good, _ := leaveNotice{host: "kvm-01", session: 7, reason: haven.LeaveStopped}.encode()
 	f.Add(good)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		n, err := decodeNotice(b)

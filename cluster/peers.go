@@ -17,7 +17,7 @@ func (c *Cluster) SetPeers(peers map[haven.HostID]netip.AddrPort) error {
 	if err != nil {
 		return fmt.Errorf("set gossip peers: %w", err)
 	}
-	c.change(func(t *table, now time.Time) []Event {
+	c.updateTable(func(t *table, now time.Time) []Event {
 		maps.DeleteFunc(c.joinErr, func(id haven.HostID, _ string) bool { return !peers[id].IsValid() })
 		return t.setPeers(now, peers)
 	})

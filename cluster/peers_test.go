@@ -33,8 +33,8 @@ func TestSetPeers(t *testing.T) {
 		}
 	}
 	type ids = []haven.HostID
-	tb.alive(now, "a", at["a"], raw)
-	tb.alive(now, "b", at["b"], raw)
+	tb.onAlive(now, "a", at["a"], raw)
+	tb.onAlive(now, "b", at["b"], raw)
 	want("b is a stranger", ids{"a"}, ids{"a", "b"}, nil)
 	if events := tb.setPeers(now, peers("a", "b", "c")); len(events) != 1 || events[0].Kind != EventJoined || events[0].Member.Host != "b" {
 		t.Errorf("events %v, want that b joined", events)
@@ -42,6 +42,6 @@ func TestSetPeers(t *testing.T) {
 	want("b and c were added", ids{"a", "b"}, ids{"a", "b", "c"}, ids{"c"})
 	tb.setPeers(now, peers("a"))
 	want("both were removed", ids{"a"}, ids{"a", "b"}, nil)
-	tb.gone(now, "b")
+	tb.onGone(now, "b")
 	want("b has ended", ids{"a"}, ids{"a"}, nil)
 }

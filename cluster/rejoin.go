@@ -114,7 +114,7 @@ func (c *Cluster) logLoop(ctx context.Context) {
 	out := obs.NewGossipLogger(c.log)
 	for {
 		select {
-		case line := <-c.lines:
+		case line := <-c.logLines:
 			_, _ = out.Write([]byte(line)) // It never fails.
 		case <-ctx.Done():
 			return

@@ -190,7 +190,7 @@ func (p *simPipe) put(b []byte, eof bool) {
 		p.eof = p.eof || eof
 	}
 	p.mu.Unlock()
-	poke(p.more)
+	signalNonBlocking(p.more)
 }
 
 type simConn struct {
@@ -252,7 +252,7 @@ func (c *simConn) Close() error {
 	c.mu.Unlock()
 	if !closed {
 		c.out.put(nil, true)
-		poke(c.in.more)
+		signalNonBlocking(c.in.more)
 	}
 	return nil
 }

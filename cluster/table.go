@@ -16,8 +16,8 @@ const (
 	maxUnknown = 64
 	// unknownTTL is how long an unknown member is kept after it has gone.
 	unknownTTL = 10 * time.Minute
-	// conflictQuiet is the least time between two conflict events of one name.
-	conflictQuiet = time.Minute
+	// conflictEventInterval is the least time between two conflict events of one name.
+	conflictEventInterval = time.Minute
 )
 
 // table holds the state of all members. It is a pure state machine that turns memberlist's callbacks into
@@ -31,7 +31,7 @@ type table struct {
 	// live has the trusted members, sorted, and informed those of them that vote or know a master. Both
 	// are updated incrementally: they are read several times a second, and at a cluster's start every host
 	// hears of every other.
-	live, informed []haven.HostID
+	live, votersOrMasterAware []haven.HostID
 	// announced is the newest master announcement, received at announcedAt.
 	announced   masterAnnouncement
 	announcedAt time.Time
@@ -46,7 +46,7 @@ type entry struct {
 	raw     []byte // the newest announcement, readable or not
 	metaErr string
 	// notice is the newest leave notice. It counts only while its session is that of meta.
-	notice     notice
+	notice     leaveNotice
 	conflicts  uint64
 	conflictAt time.Time
 	removed    bool // it was configured, and is no more
@@ -83,8 +83,8 @@ func (t *table) forgetUnknown(now time.Time) {
 	}
 }
 
-// admits returns an error if a member with this name may not be added.
-func (t *table) admits(now time.Time, name string) error {
+// checkNewMember returns an error if a member with this name may not be added.
+func (t *table) checkNewMember(now time.Time, name string) error {
 	if name == "" || !isPlainText(name) {
 		return fmt.Errorf("name is not 1 to %d printable ASCII bytes", maxMetaString)
 	}
@@ -98,12 +98,12 @@ func (t *table) admits(now time.Time, name string) error {
 	return nil
 }
 
-// alive handles a member that joined, came back or changed its metadata.
-func (t *table) alive(now time.Time, name string, addr netip.AddrPort, raw []byte) []Event {
+// onAlive handles a member that joined, came back or changed its metadata.
+func (t *table) onAlive(now time.Time, name string, addr netip.AddrPort, raw []byte) []Event {
 	id := haven.HostID(name)
 	e := t.members[id]
 	if e == nil {
-		if t.admits(now, name) != nil {
+		if t.checkNewMember(now, name) != nil {
 			return nil
 		}
 		e = &entry{state: StateUnknown, since: now}
@@ -134,12 +134,12 @@ func (t *table) alive(now time.Time, name string, addr netip.AddrPort, raw []byt
 	}
 	e.state, e.since = StateAlive, now
 	// Drop any leave notice: a session that comes back has not left.
-	e.notice = notice{}
+	e.notice = leaveNotice{}
 	return t.event(now, EventJoined, id, "")
 }
 
-// gone handles memberlist's report that a member has gone.
-func (t *table) gone(now time.Time, name string) []Event {
+// onGone handles memberlist's report that a member has gone.
+func (t *table) onGone(now time.Time, name string) []Event {
 	e := t.members[haven.HostID(name)]
 	if e == nil || e.state != StateAlive {
 		return nil
@@ -156,12 +156,12 @@ func (t *table) gone(now time.Time, name string) []Event {
 // reindex updates the lists of live members after one changed.
 func (t *table) reindex(now time.Time, id haven.HostID) {
 	m := t.member(now, id)
-	t.live = listed(t.live, id, m.Trusted())
-	t.informed = listed(t.informed, id, m.Trusted() && (m.Meta.Voter || m.Meta.Master != ""))
+	t.live = setListed(t.live, id, m.Trusted())
+	t.votersOrMasterAware = setListed(t.votersOrMasterAware, id, m.Trusted() && (m.Meta.Voter || m.Meta.Master != ""))
 }
 
-// listed adds id to a sorted list if in is true, and otherwise removes it.
-func listed(list []haven.HostID, id haven.HostID, in bool) []haven.HostID {
+// setListed adds id to a sorted list if in is true, and otherwise removes it.
+func setListed(list []haven.HostID, id haven.HostID, in bool) []haven.HostID {
 	switch i, was := slices.BinarySearch(list, id); {
 	case in && !was:
 		return slices.Insert(list, i, id)
@@ -177,7 +177,7 @@ func (t *table) master(now time.Time) (master haven.HostID) {
 	if e := t.members[t.announced.master]; e != nil && e.state != StateDead && e.state != StateLeft && now.Sub(t.announcedAt) < announcementTTL {
 		master, term = t.announced.master, t.announced.term
 	}
-	for _, id := range t.informed {
+	for _, id := range t.votersOrMasterAware {
 		if m := &t.members[id].meta; id != t.self && m.Master != "" && (master == "" || term.Older(m.MasterTerm)) {
 			master, term = m.Master, m.MasterTerm
 		}
@@ -187,7 +187,7 @@ func (t *table) master(now time.Time) (master haven.HostID) {
 
 // voters are the live members that say that they vote, sorted.
 func (t *table) voters() []haven.HostID {
-	return slices.DeleteFunc(slices.Clone(t.informed), func(id haven.HostID) bool { return !t.members[id].meta.Voter })
+	return slices.DeleteFunc(slices.Clone(t.votersOrMasterAware), func(id haven.HostID) bool { return !t.members[id].meta.Voter })
 }
 
 func (t *table) goneEvent(now time.Time, id haven.HostID) []Event {
@@ -198,9 +198,9 @@ func (t *table) goneEvent(now time.Time, id haven.HostID) []Event {
 	return t.event(now, kind, id, "")
 }
 
-// notice handles a member's leave notice. It may arrive before or after the leave itself, and is ignored
+// onLeaveNotice handles a member's leave notice. It may arrive before or after the leave itself, and is ignored
 // if it is from an earlier session.
-func (t *table) notice(now time.Time, n notice) []Event {
+func (t *table) onLeaveNotice(now time.Time, n leaveNotice) []Event {
 	id := haven.HostID(n.host)
 	e := t.members[id]
 	if e == nil || e.metaErr != "" || e.state == StateUnknown || n.session != e.meta.Session || e.leave() != haven.LeaveNone {
@@ -214,16 +214,16 @@ func (t *table) notice(now time.Time, n notice) []Event {
 	return t.event(now, EventUpdated, id, "it is about to leave")
 }
 
-// conflict handles an agent that claims a member's name from another address. memberlist has
+// onNameConflict handles an agent that claims a member's name from another address. memberlist has
 // already refused the claim.
-func (t *table) conflict(now time.Time, name string, addr netip.AddrPort, raw []byte) []Event {
+func (t *table) onNameConflict(now time.Time, name string, addr netip.AddrPort, raw []byte) []Event {
 	id := haven.HostID(name)
 	e := t.members[id]
 	if e == nil {
 		return nil
 	}
 	e.conflicts++
-	if e.conflicts > 1 && now.Sub(e.conflictAt) < conflictQuiet {
+	if e.conflicts > 1 && now.Sub(e.conflictAt) < conflictEventInterval {
 		return nil
 	}
 	e.conflictAt = now
@@ -289,7 +289,7 @@ func (t *table) all(now time.Time) []Member {
 // address, and whether no other configured host is alive at all.
 func (t *table) missing() (out []haven.HostID, alone bool) {
 	if len(t.live) == len(t.peers) {
-		return nil, t.alone()
+		return nil, t.noPeerAlive()
 	}
 	for id := range t.peers {
 		if id != t.self && !t.joined(id) {
@@ -297,11 +297,11 @@ func (t *table) missing() (out []haven.HostID, alone bool) {
 		}
 	}
 	slices.Sort(out)
-	return out, t.alone()
+	return out, t.noPeerAlive()
 }
 
-// alone reports whether no other configured host is alive at its address.
-func (t *table) alone() bool {
+// noPeerAlive reports whether no other configured host is alive at its address.
+func (t *table) noPeerAlive() bool {
 	for id := range t.peers {
 		if id != t.self && t.joined(id) {
 			return false

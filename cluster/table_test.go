@@ -36,16 +36,16 @@ func at(s int) time.Time { return t0.Add(time.Duration(s) * time.Second) }
 // Each step is what memberlist says about b, and what is to be seen of it then.
 func TestTable(t *testing.T) {
 	alive := func(session uint64, leave haven.LeaveReason) func(*table, time.Time) []Event {
-		return func(t *table, now time.Time) []Event { return t.alive(now, "b", addrB, metaOf(session, leave)) }
+		return func(t *table, now time.Time) []Event { return t.onAlive(now, "b", addrB, metaOf(session, leave)) }
 	}
 	from := func(a netip.AddrPort, raw []byte) func(*table, time.Time) []Event {
-		return func(t *table, now time.Time) []Event { return t.alive(now, "b", a, raw) }
+		return func(t *table, now time.Time) []Event { return t.onAlive(now, "b", a, raw) }
 	}
-	gone := func(t *table, now time.Time) []Event { return t.gone(now, "b") }
+	gone := func(t *table, now time.Time) []Event { return t.onGone(now, "b") }
 	said := func(session uint64, r haven.LeaveReason) func(*table, time.Time) []Event {
-		return func(t *table, now time.Time) []Event { return t.notice(now, notice{"b", session, r}) }
+		return func(t *table, now time.Time) []Event { return t.onLeaveNotice(now, leaveNotice{"b", session, r}) }
 	}
-	conflict := func(t *table, now time.Time) []Event { return t.conflict(now, "b", addrX, metaOf(9, "")) }
+	conflict := func(t *table, now time.Time) []Event { return t.onNameConflict(now, "b", addrX, metaOf(9, "")) }
 	none := haven.LeaveNone
 	type step struct {
 		at    int
@@ -164,24 +164,24 @@ func TestTable(t *testing.T) {
 func TestTableUnknownMembers(t *testing.T) {
 	tab := testTable()
 	for i := range 3 * maxUnknown {
-		tab.alive(at(1), fmt.Sprintf("evil-%d", i), addrX, nil)
+		tab.onAlive(at(1), fmt.Sprintf("evil-%d", i), addrX, nil)
 	}
 	if n := len(tab.members); n != 2+maxUnknown {
 		t.Errorf("%d members, want %d", n, 2+maxUnknown)
 	}
-	if tab.admits(at(2), "evil-new") == nil || tab.admits(at(2), "b") != nil || tab.admits(at(2), "evil-1") != nil {
+	if tab.checkNewMember(at(2), "evil-new") == nil || tab.checkNewMember(at(2), "b") != nil || tab.checkNewMember(at(2), "evil-1") != nil {
 		t.Error("a full table must refuse new strangers, and nobody else")
 	}
 	for _, name := range []string{"", "a b", "x\x1b[2J", "very-long-name-very-long-name-very-long-name-very-long-name-very-long"} {
-		if tab.admits(at(2), name) == nil {
+		if tab.checkNewMember(at(2), name) == nil {
 			t.Errorf("name %q was let in", name)
 		}
 	}
 	if m := tab.member(at(2), "evil-1"); m.Stranger != StrangerName || m.Trusted() || m.MetaError == "" {
 		t.Errorf("stranger shows as %+v", m)
 	}
-	tab.gone(at(3), "evil-1")
-	if err := tab.admits(at(3).Add(unknownTTL+1), "evil-new"); err != nil {
+	tab.onGone(at(3), "evil-1")
+	if err := tab.checkNewMember(at(3).Add(unknownTTL+1), "evil-new"); err != nil {
 		t.Errorf("a stranger long gone still takes room: %v", err)
 	}
 }
@@ -208,20 +208,20 @@ func TestTableProperty(t *testing.T) {
 			var events []Event
 			switch rapid.IntRange(0, 4).Draw(t, "what") {
 			case 0:
-				events = tab.alive(now, name, rapid.SampledFrom([]netip.AddrPort{addrA, addrB, addrX}).Draw(t, "addr"), metaOf(session, reason))
+				events = tab.onAlive(now, name, rapid.SampledFrom([]netip.AddrPort{addrA, addrB, addrX}).Draw(t, "addr"), metaOf(session, reason))
 				newest[name] = session
 				gave[key][reason] = true
 			case 1:
-				events = tab.gone(now, name)
+				events = tab.onGone(now, name)
 			case 2:
 				if reason != haven.LeaveNone {
-					events = tab.notice(now, notice{name, session, reason})
+					events = tab.onLeaveNotice(now, leaveNotice{name, session, reason})
 					gave[key][reason] = true
 				}
 			case 3:
-				events = tab.conflict(now, name, addrX, []byte("?"))
+				events = tab.onNameConflict(now, name, addrX, []byte("?"))
 			case 4:
-				events = tab.alive(now, name, addrB, []byte{99})
+				events = tab.onAlive(now, name, addrB, []byte{99})
 			}
 			for _, e := range events {
 				if (e.Member.Stranger != StrangerNone) != (e.Kind == EventStranger) && e.Kind != EventConflict {

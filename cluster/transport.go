@@ -45,8 +45,8 @@ type transport struct {
 	in      chan *memberlist.Packet
 	inConn  chan net.Conn
 
-	// heard counts received packets and stream reads.
-	heard atomic.Uint64
+	// receiveCount counts received packets and stream reads.
+	receiveCount atomic.Uint64
 
 	ctx  context.Context
 	stop context.CancelFunc
@@ -90,7 +90,7 @@ func (t *transport) readPackets() {
 		n, from, err := t.packets.ReadFrom(buf)
 		now := time.Now()
 		if err != nil {
-			if !t.failed(err, &delay) {
+			if !t.backOffAfterError(err, &delay) {
 				return
 			}
 			continue
@@ -100,7 +100,7 @@ func (t *transport) readPackets() {
 			t.drop(DropPacket)
 			continue
 		}
-		t.heard.Add(1)
+		t.receiveCount.Add(1)
 		p := &memberlist.Packet{Buf: append([]byte(nil), buf[:n]...), From: from, Timestamp: now}
 		select {
 		case t.in <- p:
@@ -115,7 +115,7 @@ func (t *transport) acceptStreams() {
 	for {
 		conn, err := t.streams.Accept()
 		if err != nil {
-			if !t.failed(err, &delay) {
+			if !t.backOffAfterError(err, &delay) {
 				return
 			}
 			continue
@@ -135,10 +135,10 @@ func (t *transport) acceptStreams() {
 	}
 }
 
-// failed counts a socket error and backs off. It returns false if the socket is closed.
+// backOffAfterError counts a socket error and backs off. It returns false if the socket is closed.
 // Any other error is treated as temporary, so that a brief shortage of descriptors or
 // memory does not end the loop.
-func (t *transport) failed(err error, delay *retryDelay) bool {
+func (t *transport) backOffAfterError(err error, delay *retryDelay) bool {
 	if t.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 		return false
 	}
@@ -210,7 +210,7 @@ func (t *transport) DialAddressTimeout(to memberlist.Address, timeout time.Durat
 func (t *transport) Shutdown() error {
 	t.stop()
 	err := errors.Join(ignoreClosed(t.packets.Close()), ignoreClosed(t.streams.Close()))
-	for _, s := range t.takeAll() {
+	for _, s := range t.openStreams() {
 		_ = s.Close()
 	}
 	t.wg.Wait()
@@ -224,7 +224,7 @@ func ignoreClosed(err error) error {
 	return err
 }
 
-func (t *transport) takeAll() []*stream {
+func (t *transport) openStreams() []*stream {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var all []*stream
@@ -237,7 +237,7 @@ func (t *transport) takeAll() []*stream {
 // track registers conn for Shutdown. It closes conn and returns nil if the transport is
 // closed or has too many inbound streams.
 func (t *transport) track(conn net.Conn, inward bool) *stream {
-	s := &stream{Conn: conn, owner: t, inward: inward, left: maxStreamBytes}
+	s := &stream{Conn: conn, owner: t, inward: inward, readBudget: maxStreamBytes}
 	t.mu.Lock()
 	refused := t.ctx.Err() != nil || (inward && t.inward >= maxStreams)
 	if !refused {
@@ -270,21 +270,21 @@ func (t *transport) forget(s *stream) {
 // because memberlist leaks the connection if its first write fails.
 type stream struct {
 	net.Conn
-	owner  *transport
-	inward bool
-	left   int // remaining read limit; only the reader uses it
+	owner      *transport
+	inward     bool
+	readBudget int // remaining read limit; only the reader uses it
 }
 
 func (s *stream) Read(p []byte) (int, error) {
-	if s.left <= 0 {
+	if s.readBudget <= 0 {
 		s.owner.drop(DropStream)
 		return 0, errStreamTooLong
 	}
-	n, err := s.Conn.Read(p[:min(len(p), s.left)])
+	n, err := s.Conn.Read(p[:min(len(p), s.readBudget)])
 	if n > 0 {
-		s.owner.heard.Add(1)
+		s.owner.receiveCount.Add(1)
 	}
-	s.left -= n
+	s.readBudget -= n
 	return n, err
 }
 

@@ -25,7 +25,7 @@ func (s *hostView) evidence() []haven.Evidence {
 	switch {
 	case h.Report.Heard:
 		add(haven.Evidence{Kind: haven.EvidenceReport, Observer: self, Value: haven.Yes}, h.Report.At)
-	case s.expected && h.ID != self:
+	case s.reportsExpected && h.ID != self:
 		add(haven.Evidence{Kind: haven.EvidenceReport, Observer: self, Detail: "none received"}, now)
 	}
 	alive := haven.Unknown

@@ -59,15 +59,15 @@ func troubled(h *Host, j *Judgement) bool {
 // Troubled reports whether the verdict counts against the mass-failure limit.
 func (j *Judgement) Troubled() bool { return troubled(&Host{}, j) }
 
-// counted reports whether the mass-failure limit applies to the host.
-func counted(h *Host) bool {
+// countsForMassFailure reports whether the mass-failure limit applies to the host.
+func countsForMassFailure(h *Host) bool {
 	return h.Configured && h.Role != haven.RoleWitness && !h.Maintenance
 }
 
 // applyLimits adds the holds that depend on all hosts, and then decides which hosts may be fenced.
 func (m *Machine) applyLimits(v *clusterView, in *Input, out *Output) {
 	for i := range in.Hosts {
-		if counted(&in.Hosts[i]) {
+		if countsForMassFailure(&in.Hosts[i]) {
 			out.Counted++
 			if troubled(&in.Hosts[i], &out.Hosts[i]) {
 				out.Bad++
@@ -256,7 +256,7 @@ func whyClusterHoldEnded(reason string, trusted bool) string {
 func (s *hostView) latchFailed(j *Judgement, newActivity bool) {
 	st := s.st
 	silent := j.Verdict == haven.VerdictSuspect || j.Verdict == haven.VerdictUnknown
-	silent = silent && s.agentHeartbeat != haven.Yes && s.helperState() != haven.Yes && s.disk != haven.Yes
+	silent = silent && s.agentHeartbeat != haven.Yes && s.helperState() != haven.Yes && s.disksActive != haven.Yes
 	switch {
 	case s.failedNow:
 		st.failed = true

@@ -171,7 +171,7 @@ func (m *Machine) evaluate(v *clusterView, h *Host, j *Judgement) {
 	s.decide(j)
 	s.latchFailed(j, newActivity)
 	s.requestEvidence(j)
-	if j.Verdict != haven.VerdictHealthy || j.Verdict != st.verdict || j.Hold.Held() || st.suspected && s.disk == haven.Yes {
+	if j.Verdict != haven.VerdictHealthy || j.Verdict != st.verdict || j.Hold.Held() || st.suspected && s.disksActive == haven.Yes {
 		j.Evidence = s.evidence()
 	}
 }
@@ -180,7 +180,7 @@ func (m *Machine) evaluate(v *clusterView, h *Host, j *Judgement) {
 // probes and BMC readings.
 func (m *Machine) updateSuspicion(s *hostView) {
 	st, now := s.st, s.now
-	silent := s.expected && now-max(s.reportAt(), st.expectedSince) > m.cfg.SuspectAfter
+	silent := s.reportsExpected && now-max(s.reportAt(), st.expectedSince) > m.cfg.SuspectAfter
 	gone := !s.reportFresh && (s.h.Gossip.State == GossipDead || s.agentHeartbeat == haven.No)
 	switch {
 	case !s.h.Configured || s.h.ID == s.in.Self.Host || st.left != haven.LeaveNone:
@@ -188,13 +188,13 @@ func (m *Machine) updateSuspicion(s *hostView) {
 	case !st.suspected && (silent || gone):
 		st.suspected, st.suspectedSince = true, now
 		st.restartRounds(now)
-	case st.suspected && (s.reportFresh || !s.expected && s.connected && !gone):
+	case st.suspected && (s.reportFresh || !s.reportsExpected && s.connected && !gone):
 		st.suspected = false
 	}
 	if !st.suspected {
 		st.rounds = 0
 	}
-	if !st.suspected || s.disk == haven.No {
+	if !st.suspected || s.disksActive == haven.No {
 		st.wasUnreachable = false
 	}
 }

@@ -12,12 +12,12 @@ type hostView struct {
 	h  *Host
 	st *hostState
 
-	expected        bool // this agent expects reports from it
+	reportsExpected bool // this agent expects reports from it
 	reportFresh     bool
 	connected       bool // its agent is up on the network
 	agentHeartbeat  haven.Tri
 	helperHeartbeat haven.Tri
-	disk            haven.Tri
+	disksActive     haven.Tri
 	storeless       bool // it writes no storage heartbeats
 	power           powerResult
 	failedNow       bool     // this Step met every condition of the verdict failed
@@ -28,14 +28,14 @@ type hostView struct {
 // readPaths evaluates the reports, storage heartbeats and disks.
 func (s *hostView) readPaths() {
 	s.storeless = s.cfg.Stores == 0 || s.h.Storeless
-	s.expected = s.in.Self.Master || s.h.Report.Expected
+	s.reportsExpected = s.in.Self.Master || s.h.Report.Expected
 	s.reportFresh = s.h.ID == s.in.Self.Host || s.h.Report.Heard && s.now-s.reportAt() <= s.cfg.SuspectAfter
 	if !s.storeless {
 		s.stores = s.usableStores(s.h, s.storeBuf[:0])
 		s.agentHeartbeat = s.heartbeatState(WriterAgent)
 		s.helperHeartbeat = s.heartbeatState(WriterHelper)
 	}
-	s.disk = s.diskActivity()
+	s.disksActive = s.diskActivity()
 }
 
 // reportAt is when the host's agent was last heard directly.
@@ -53,13 +53,13 @@ func (s *hostView) reportAt() time.Duration {
 // These times only advance, so the caller may drop old evidence.
 func (s *hostView) recordActivity() bool {
 	st := s.st
-	if s.expected && !st.expected {
+	if s.reportsExpected && !st.expected {
 		st.expectedSince = s.now
 		if s.in.Self.Master {
 			st.expectedSince = min(s.in.Self.MasterSince, s.now)
 		}
 	}
-	st.expected = s.expected
+	st.expected = s.reportsExpected
 
 	newActivity := false
 	possiblyActive := func(mark *moment, at time.Duration) {
@@ -191,7 +191,7 @@ func (s *hostView) recordGossip(agent moment, certainlyActive func(*moment, time
 	if st.suspected {
 		last = max(last, st.suspectedSince)
 	}
-	if s.now-last >= s.cfg.GossipLag || !s.expected && !st.suspected {
+	if s.now-last >= s.cfg.GossipLag || !s.reportsExpected && !st.suspected {
 		s.connected = true
 		certainlyActive(&st.lastNetwork, s.now)
 	}
@@ -230,16 +230,16 @@ func (s *hostView) allSilentSince() time.Duration {
 // networkDown reports whether the agent has been silent for Config.Silence and answers no neighbour.
 func (s *hostView) networkDown() bool {
 	return !s.connected && s.now-s.silentSince(s.st.lastNetwork) >= s.cfg.Silence &&
-		s.probes(haven.EvidenceProbeAgent, s.now-s.cfg.Silence, never) == haven.No
+		s.probeResult(haven.EvidenceProbeAgent, s.now-s.cfg.Silence, never) == haven.No
 }
 
 const never = time.Duration(-1 << 62)
 
-// probes combines the probes of one kind that finished later than after and started no earlier than start.
+// probeResult combines the probes of one kind that finished later than after and started no earlier than start.
 // Any answer gives Yes, whoever got it. No needs the latest probe of every reliable observer to have
 // failed, including at least one besides this agent (but see Self.Pair). Failures that unreliable
 // observers report are ignored.
-func (s *hostView) probes(kind haven.EvidenceKind, after, start time.Duration) haven.Tri {
+func (s *hostView) probeResult(kind haven.EvidenceKind, after, start time.Duration) haven.Tri {
 	neighbour, reported := false, true
 	for i := range s.h.Probes {
 		p := &s.h.Probes[i]
@@ -301,9 +301,9 @@ func (s *hostView) heartbeatState(w Writer) haven.Tri {
 	return haven.No
 }
 
-// heartbeatDated reports whether any reader that saw the agent's heartbeat advance knows that the change
+// heartbeatKnownRecent reports whether any reader that saw the agent's heartbeat advance knows that the change
 // is recent.
-func (s *hostView) heartbeatDated() bool {
+func (s *hostView) heartbeatKnownRecent() bool {
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
 		if b.Writer == WriterAgent && !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.Left == haven.LeaveNone && !b.Undated {
@@ -385,7 +385,7 @@ func (s *hostView) helperState() haven.Tri {
 		return haven.Yes
 	case s.st.lastHelper.within(s.now, s.cfg.Silence):
 		return haven.Unknown // It has not been silent for long enough.
-	case s.probes(haven.EvidenceProbeHelper, s.now-s.cfg.Silence, never) == haven.No && (s.storeless || s.helperHeartbeat == haven.No):
+	case s.probeResult(haven.EvidenceProbeHelper, s.now-s.cfg.Silence, never) == haven.No && (s.storeless || s.helperHeartbeat == haven.No):
 		return haven.No
 	}
 	return haven.Unknown
@@ -407,9 +407,9 @@ func (s *hostView) answered(kind haven.EvidenceKind) bool {
 // need not be stale yet. The verdict checks that separately, so the two waits overlap.
 func (s *hostView) roundSilent(start time.Duration) bool {
 	return !s.connected &&
-		s.probes(haven.EvidenceProbeAgent, start, never) == haven.No &&
-		s.probes(haven.EvidenceProbeHelper, start, never) == haven.No &&
-		(s.h.ShutdownOverdue || s.probes(haven.EvidenceProbeTCP, start, never) != haven.Yes) &&
+		s.probeResult(haven.EvidenceProbeAgent, start, never) == haven.No &&
+		s.probeResult(haven.EvidenceProbeHelper, start, never) == haven.No &&
+		(s.h.ShutdownOverdue || s.probeResult(haven.EvidenceProbeTCP, start, never) != haven.Yes) &&
 		s.storageSilent(start)
 }
 
@@ -427,16 +427,16 @@ func (s *hostView) storageSilent(start time.Duration) bool {
 			return false
 		}
 	}
-	return len(s.stores) > 0 && s.disk != haven.Yes && !s.mayStillWrite()
+	return len(s.stores) > 0 && s.disksActive != haven.Yes && !s.mayStillWrite()
 }
 
 // disksAllowFailure reports whether the disks of a host without storage heartbeats allow the verdict
 // failed: they are idle, or FenceWithoutStore waives that.
 func (s *hostView) disksAllowFailure() bool {
-	return s.disk == haven.No || s.disk == haven.Unknown && s.cfg.FenceWithoutStore && s.cfg.Stores == 0 && !s.mayStillWrite()
+	return s.disksActive == haven.No || s.disksActive == haven.Unknown && s.cfg.FenceWithoutStore && s.cfg.Stores == 0 && !s.mayStillWrite()
 }
 
 // mayStillWrite reports whether the host had the verdict unreachable during this suspicion, and its disks
 // have not been found idle since. Guests write in bursts, so a lack of readings does not show that they
 // stopped.
-func (s *hostView) mayStillWrite() bool { return s.st.wasUnreachable && s.disk != haven.No }
+func (s *hostView) mayStillWrite() bool { return s.st.wasUnreachable && s.disksActive != haven.No }

@@ -163,11 +163,11 @@ func (s *hostView) missingForProof(p offSeries) string {
 		return "a registration (it never joined the cluster)"
 	}
 	asked := max(p.first.at, s.trustedSince)
-	if s.probes(haven.EvidenceProbeAgent, never, asked) != haven.No {
+	if s.probeResult(haven.EvidenceProbeAgent, never, asked) != haven.No {
 		return "a failed probe after the first power-off reading"
 	}
 	// A stopped agent never answers, so only the helper can show whether the host is up.
-	if s.st.left != haven.LeaveNone && s.probes(haven.EvidenceProbeHelper, never, asked) != haven.No {
+	if s.st.left != haven.LeaveNone && s.probeResult(haven.EvidenceProbeHelper, never, asked) != haven.No {
 		return "a failed probe of its helper after the first power-off reading"
 	}
 	if missing := s.missingFromStores(p.guid); missing != "" {

@@ -41,7 +41,7 @@ func (w *world) judgement(id haven.HostID) *Judgement {
 	return nil
 }
 
-// TestVerdictTable has a case forevery row of the verdict table, in its order,
+// TestVerdictTable has a case for every row of the verdict table, in its order,
 // and for what the row leaves open (P2, P4, P5, P6).
 func TestVerdictTable(t *testing.T) {
 	agentDead := func(_ *world, c *worldHost) { c.agent = false }

@@ -42,7 +42,7 @@ func (s *hostView) decide(j *Judgement) {
 		}
 	case s.connected:
 		s.decideConnected(j)
-	case !st.suspected && s.expected:
+	case !st.suspected && s.reportsExpected:
 		j.Verdict, j.Why = haven.VerdictUnknown, "no heartbeat received yet"
 		if st.verdict == haven.VerdictHealthy || st.verdict == haven.VerdictStorageLost {
 			j.Verdict, j.Why = st.verdict, "heartbeat is late, but within the limit"
@@ -149,7 +149,7 @@ func (s *hostView) helperDetail() string {
 func (s *hostView) decideDisconnected(j *Judgement) {
 	helper, st := s.helperState(), s.st
 	switch {
-	case s.agentHeartbeat == haven.Yes && !s.heartbeatDated():
+	case s.agentHeartbeat == haven.Yes && !s.heartbeatKnownRecent():
 		s.decideUndated(j)
 	case s.agentHeartbeat == haven.Yes:
 		isolated, seesOthers := s.isolationFlags()
@@ -165,7 +165,7 @@ func (s *hostView) decideDisconnected(j *Judgement) {
 		s.decideUnreadable(j)
 	case helper == haven.Yes:
 		j.Verdict, j.Why = haven.VerdictAgentDown, "its agent does not respond, but the host is still running"+s.helperDetail()
-	case s.disk == haven.Yes:
+	case s.disksActive == haven.Yes:
 		j.Verdict, j.Why = haven.VerdictUnreachable, "no network or storage heartbeat, but its VMs still write to disk"
 	case s.mayStillWrite():
 		j.Verdict, j.Why = haven.VerdictUnreachable, "no network or storage heartbeat, but its VMs wrote to disk long after both stopped and may still be running"
@@ -260,7 +260,7 @@ func (s *hostView) listMissingNetwork(j *Judgement) {
 	if d := s.now - s.silentSince(s.st.lastNetwork); d < s.cfg.Silence {
 		j.Missing = append(j.Missing, s.silenceNeeded("no network heartbeat", d))
 	}
-	if s.probes(haven.EvidenceProbeAgent, s.now-s.cfg.Silence, never) != haven.No {
+	if s.probeResult(haven.EvidenceProbeAgent, s.now-s.cfg.Silence, never) != haven.No {
 		j.Missing = append(j.Missing, "failed probes from other hosts")
 	}
 }

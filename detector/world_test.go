@@ -76,7 +76,7 @@ type worldHost struct {
 
 type worldStore struct {
 	name string
-	hung map[haven.HostID]bool // "" foreverybody
+	hung map[haven.HostID]bool // "" for everybody
 }
 
 type worldBeat struct {

@@ -312,7 +312,7 @@ func (n *Node) bootstrapStep(ctx context.Context, b Bootstrap, replies map[haven
 	case BootstrapAsk:
 		n.askPromises(ctx, b, held, plan.Ask, replies)
 	case BootstrapBegin:
-		err = n.begin(ctx, held, plan.Voters)
+		err = n.createCluster(ctx, held, plan.Voters)
 	}
 	if !view.HasLedger && !n.promises.hadMaster() && b.HasMaster != nil && b.HasMaster() {
 		err = errors.Join(err, n.promises.noteMaster(ctx))
@@ -363,9 +363,9 @@ func (n *Node) askWithdrawn(ctx context.Context, peers BootstrapPeers, held Prom
 
 var errRoundOver = errors.New("the bootstrap round was withdrawn")
 
-// begin writes the first log entry, which creates the ledger. Only this server has
+// createCluster writes the first log entry, which creates the ledger. Only this server has
 // that entry, so only it can become the first leader.
-func (n *Node) begin(ctx context.Context, held Promise, voters []Server) error {
+func (n *Node) createCluster(ctx context.Context, held Promise, voters []Server) error {
 	var conf raft.Configuration
 	for _, s := range voters {
 		conf.Servers = append(conf.Servers, raft.Server{

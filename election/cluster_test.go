@@ -348,7 +348,7 @@ func TestVerifyCountsVotersOnly(t *testing.T) {
 		extra.start()
 		defer extra.stop()
 		change := Change{Kind: AddNonvoter, Server: Server{ID: extra.node.ServerID(), Address: extra.ip + ":7947"}}
-		if err := lead.node.change(t.Context(), change, 0); err != nil {
+		if err := lead.node.applyVoterChange(t.Context(), change, 0); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(500 * time.Millisecond)
@@ -555,7 +555,7 @@ func TestWithdrawnRoundCannotBootstrap(t *testing.T) {
 		if err := n.Promises().propose(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.begin(t.Context(), held, voters); !errors.Is(err, errRoundOver) || n.HasLedger() {
+		if err := n.createCluster(t.Context(), held, voters); !errors.Is(err, errRoundOver) || n.HasLedger() {
 			t.Fatalf("begun in an old round: %v", err)
 		}
 		if now, _ := n.Promises().Held(); now.Round <= held.Round || !n.Promises().Withdrawn(held) {

@@ -216,7 +216,7 @@ func (n *Node) start(fsm FSM, stream Stream) error {
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	hist.started(n.bound)
+	hist.started(n.boundToHistory)
 	n.contacts.setCommitIndex(n.raft.CommitIndex)
 	n.disk.setOnError(n.diskFailed)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -225,7 +225,7 @@ func (n *Node) start(fsm FSM, stream Stream) error {
 	n.trans.store = n.store
 	close(n.trans.started)
 	n.wg.Go(n.store.watch)
-	n.wg.Go(func() { n.trans.filter(ctx.Done(), n.mayVote, n.strays, n.matchSnapshot) })
+	n.wg.Go(func() { n.trans.filter(ctx.Done(), n.mayVote, n.rejectIfStray, n.matchSnapshot) })
 	n.wg.Go(func() { n.repairStrays(ctx) })
 	n.wg.Go(func() { n.watch(ctx) })
 	n.wg.Go(func() { n.selfCheck(ctx) })
@@ -332,7 +332,7 @@ func (n *Node) close() error {
 		_ = n.trans.Close()
 		n.wg.Wait()
 		n.store.lock <- struct{}{} // An operation under way ends with its context.
-		n.store.release("")
+		n.store.closeDevicesExcept("")
 		done <- errors.Join(err, n.stores.close())
 	}()
 	t := time.NewTimer(shutdownTimeout)

@@ -77,13 +77,13 @@ func (n *Node) RunKeeper(ctx context.Context, k Keeper) {
 		}
 		health.Store = n.store.health(conf, len(health.staying()) == 2 && k.StoreMayVote != nil && k.StoreMayVote(), &t.stores)
 		change, ok := PlanVoters(now, k.Policy, conf, health)
-		if !ok || !n.store.confirm(change, conf, lead.Term) {
+		if !ok || !n.store.recheckRemoval(change, conf, lead.Term) {
 			continue
 		}
 		if change.Server.ID == t.stores.spare.ID {
 			t.stores.spare = Server{}
 		}
-		err := n.change(ctx, change, conf.Index)
+		err := n.applyVoterChange(ctx, change, conf.Index)
 		n.cfg.Log.Info("voters change", "kind", change.Kind, "server", change.Server.ID, "reason", change.Reason, "err", err)
 		if err == nil && len(n.servers()) == 2 && len(health.staying()) <= 2 { // Two voters tolerate no failure, so make the next change soon.
 			tick.Reset(keeperEvery / 20)
@@ -172,9 +172,9 @@ func (n *Node) contactsOf(term uint64) map[ServerID]ServerContact {
 	return out
 }
 
-// change carries out one change, if the configuration is still the one that
+// applyVoterChange carries out one change, if the configuration is still the one that
 // it was planned for.
-func (n *Node) change(ctx context.Context, c Change, index uint64) error {
+func (n *Node) applyVoterChange(ctx context.Context, c Change, index uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	id := raft.ServerID(c.Server.ID)

@@ -156,7 +156,7 @@ func (n *Node) Verify(ctx context.Context) (Verified, error) {
 		// Raft also counts non-voters, and responses that were already in flight. So
 		// count only voters, by the time the request was sent, and repeat if they are
 		// not a majority.
-		at, now := n.confirmed()
+		at, now := n.majorityContact()
 		if !now.Self || now.Term != lead.Term {
 			return Verified{}, notMaster("verify leadership", raft.ErrLeadershipLost)
 		}
@@ -172,19 +172,19 @@ func (n *Node) Verify(ctx context.Context) (Verified, error) {
 // VerifiedWithin reports whether past heartbeats prove that this server was the
 // leader at some time within the last d. It sends nothing.
 func (n *Node) VerifiedWithin(d time.Duration) (Verified, bool) {
-	at, lead := n.confirmed()
+	at, lead := n.majorityContact()
 	v := Verified{Term: lead.Term, At: at}
 	return v, lead.Self && !at.IsZero() && v.Age(time.Now()) <= d
 }
 
-// confirmed returns the current leadership, and the latest time at which a majority
+// majorityContact returns the current leadership, and the latest time at which a majority
 // of the voters, including this server, is known to have followed it.
-func (n *Node) confirmed() (time.Time, Leadership) {
-	return n.confirmedBy(func(ServerID) bool { return true })
+func (n *Node) majorityContact() (time.Time, Leadership) {
+	return n.majorityContactAmong(func(ServerID) bool { return true })
 }
 
-// confirmedBy is like confirmed, but counts only the answers of some servers.
-func (n *Node) confirmedBy(counts func(ServerID) bool) (time.Time, Leadership) {
+// majorityContactAmong is like confirmed, but counts only the answers of some servers.
+func (n *Node) majorityContactAmong(counts func(ServerID) bool) (time.Time, Leadership) {
 	now := time.Now()
 	lead := n.Leader()
 	if !lead.Self {

@@ -85,7 +85,7 @@ func (n *Node) Remove(ctx context.Context, host haven.HostID) error {
 		return fmt.Errorf("remove server: %w: the remaining voters would have no reachable majority", ErrRefused)
 	}
 	n.cfg.Log.Warn("removing a raft server at an operator's request", "server", s.ID)
-	if err := n.change(ctx, Change{Kind: RemoveVoter, Server: s}, conf.Index); err != nil {
+	if err := n.applyVoterChange(ctx, Change{Kind: RemoveVoter, Server: s}, conf.Index); err != nil {
 		return fmt.Errorf("remove server: %w: %w", haven.ErrUnavailable, err)
 	}
 	return nil

@@ -32,7 +32,7 @@ func (a voterScore) justifiesSwap(b voterScore) bool {
 
 // zone returns a key for the host's failure domain.
 func (m *voterMap) zone(host haven.HostID) string {
-	if z := m.h.Places[host].Zone; z != "" {
+	if z := m.health.Places[host].Zone; z != "" {
 		return "zone " + z
 	}
 	return "host " + string(host)
@@ -44,7 +44,7 @@ func (m *voterMap) score(set []Server) voterScore {
 	zones := map[string]int{}
 	for _, v := range set {
 		host := v.ID.Host()
-		if !m.h.Places[host].Witness {
+		if !m.health.Places[host].Witness {
 			s.hypervisors++
 		}
 		zones[m.zone(host)]++
@@ -61,17 +61,17 @@ func without(set []Server, id ServerID) []Server {
 	return slices.DeleteFunc(slices.Clone(set), func(s Server) bool { return s.ID == id })
 }
 
-// prefer orders candidates: witnesses first, then hosts in zones with the fewest
+// compareCandidates orders candidates: witnesses first, then hosts in zones with the fewest
 // live voters, then those that have been alive the longest.
-func (m *voterMap) prefer(a, b Server) int {
+func (m *voterMap) compareCandidates(a, b Server) int {
 	ha, hb := a.ID.Host(), b.ID.Host()
 	return cmp.Or(
-		m.witnessFirst(ha, hb), cmp.Compare(m.votesIn[m.zone(ha)], m.votesIn[m.zone(hb)]),
-		m.h.Hosts[ha].Since.Compare(m.h.Hosts[hb].Since), cmp.Compare(a.ID, b.ID))
+		m.witnessFirst(ha, hb), cmp.Compare(m.liveVotersByZone[m.zone(ha)], m.liveVotersByZone[m.zone(hb)]),
+		m.health.Hosts[ha].Since.Compare(m.health.Hosts[hb].Since), cmp.Compare(a.ID, b.ID))
 }
 
 func (m *voterMap) witnessFirst(a, b haven.HostID) int {
-	wa, wb := m.h.Places[a].Witness, m.h.Places[b].Witness
+	wa, wb := m.health.Places[a].Witness, m.health.Places[b].Witness
 	switch {
 	case wa == wb:
 		return 0
@@ -83,10 +83,10 @@ func (m *voterMap) witnessFirst(a, b haven.HostID) int {
 
 // countVotes counts the living voters of each zone.
 func (m *voterMap) countVotes() {
-	m.votesIn = map[string]int{}
+	m.liveVotersByZone = map[string]int{}
 	for _, v := range m.voters {
 		if !slices.ContainsFunc(m.dead, func(d Server) bool { return d.ID == v.ID }) {
-			m.votesIn[m.zone(v.ID.Host())]++
+			m.liveVotersByZone[m.zone(v.ID.Host())]++
 		}
 	}
 }
@@ -96,7 +96,7 @@ func (m *voterMap) countVotes() {
 func (m *voterMap) leastUseful(set []Server) (Server, bool) {
 	var worst Server
 	for _, v := range set {
-		if v.ID == m.c.Self {
+		if v.ID == m.config.Self {
 			continue
 		}
 		by := -1
@@ -114,7 +114,7 @@ func (m *voterMap) leastUseful(set []Server) (Server, bool) {
 // that voter is not, or the swap helps to end one zone's majority. The leader and s must
 // both have been stable for ImproveAfter, so that a flapping host causes no churn.
 func (m *voterMap) improves(s Server) bool {
-	since := later(m.h.Hosts[s.ID.Host()].Since, m.h.LeaderSince)
+	since := later(m.health.Hosts[s.ID.Host()].Since, m.health.LeaderSince)
 	if len(m.dead) > 0 || len(m.voters) != m.target || since.IsZero() || m.now.Sub(since) < m.policy.ImproveAfter {
 		return false
 	}
@@ -134,8 +134,8 @@ func (m *voterMap) improves(s Server) bool {
 // the zone that holds a majority.
 func (m *voterMap) candidatesOutside(candidate Server) int {
 	n := 0
-	for _, s := range append(without(m.fresh, candidate.ID), candidate) {
-		if 2*m.votesIn[m.zone(s.ID.Host())] <= len(m.voters) {
+	for _, s := range append(without(m.candidates, candidate.ID), candidate) {
+		if 2*m.liveVotersByZone[m.zone(s.ID.Host())] <= len(m.voters) {
 			n++
 		}
 	}
@@ -144,10 +144,10 @@ func (m *voterMap) candidatesOutside(candidate Server) int {
 
 // improve adds, as a non-voter, a host that should replace a healthy voter.
 func (m *voterMap) improve() (Change, bool) {
-	if len(m.staged) > 0 {
+	if len(m.nonvoters) > 0 {
 		return Change{}, false
 	}
-	for _, s := range m.fresh {
+	for _, s := range m.candidates {
 		if m.improves(s) {
 			return Change{Kind: AddNonvoter, Server: s, Reason: "it is a witness, or one zone holds a majority without it"}, true
 		}
@@ -158,8 +158,8 @@ func (m *voterMap) improve() (Change, bool) {
 // readdress updates the address of a server whose host has returned with the same
 // server ID but a different address.
 func (m *voterMap) readdress() (Change, bool) {
-	for _, s := range m.c.Servers {
-		hh := m.h.Hosts[s.ID.Host()]
+	for _, s := range m.config.Servers {
+		hh := m.health.Hosts[s.ID.Host()]
 		if hh.Server == s.ID && !hh.Since.IsZero() && hh.Address != "" && hh.Address != s.Address {
 			was := s.Address
 			s.Address = hh.Address

@@ -156,7 +156,7 @@ func (p *Promises) Request(ctx context.Context, from haven.HostID, members []hav
 	case !slices.Equal(members, req.Members):
 		reply.Reason = fmt.Sprintf("the configured hosts differ: here they are %v", members)
 	default:
-		reply.Ledger, reply.Reason = p.ledger()
+		reply.Ledger, reply.Reason = p.ledgerEvidence()
 	}
 	if reply.Reason != "" {
 		return reply, nil
@@ -185,8 +185,8 @@ func (p *Promises) grant(ctx context.Context, want Promise) (refused string, err
 	return "", err
 }
 
-// ledger reports whether a ledger is known to exist, and describes the evidence.
-func (p *Promises) ledger() (bool, string) {
+// ledgerEvidence reports whether a ledger is known to exist, and describes the evidence.
+func (p *Promises) ledgerEvidence() (bool, string) {
 	if p.node.HasLedger() {
 		return true, "this server has a ledger"
 	}

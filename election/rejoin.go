@@ -22,9 +22,9 @@ var keyAwaited = []byte("HavenAwaitsHistory")
 // History returns the name of the history that this server's log belongs to. The name is
 // empty in a cluster that never went through a Recovery. Bound is false while the server has
 // no log and would accept any.
-func (n *Node) History() (name string, bound bool) { return n.layer.history.get(), n.bound() }
+func (n *Node) History() (name string, bound bool) { return n.layer.history.get(), n.boundToHistory() }
 
-func (n *Node) bound() bool { return n.layer.history.awaited || n.HasLedger() }
+func (n *Node) boundToHistory() bool { return n.layer.history.awaited || n.HasLedger() }
 
 // SetAside moves the contents of a storage, which must not be open, out of the way, and
 // returns where they are kept. Nothing is deleted. The next Open makes a new server that
@@ -33,7 +33,7 @@ func SetAside(s Storage, label, history string, log *slog.Logger) (kept string, 
 	if kept, err = moveAside(s, label); err != nil {
 		return "", fmt.Errorf("set the raft log aside: %w", err)
 	}
-	if err := await(s, history, obs.HCLog(log)); err != nil {
+	if err := initAwaitingHistory(s, history, obs.HCLog(log)); err != nil {
 		return kept, fmt.Errorf("begin a new raft log (the old one is in %s): %w", kept, err)
 	}
 	return kept, nil
@@ -48,7 +48,7 @@ func moveAside(s Storage, label string) (string, error) {
 	return movable.setAside(label)
 }
 
-func await(s Storage, history string, log hclog.Logger) error {
+func initAwaitingHistory(s Storage, history string, log hclog.Logger) error {
 	fresh, err := s.open(log)
 	if err != nil {
 		return err

@@ -112,7 +112,7 @@ func TestRealPortAndDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := first.node.begin(t.Context(), Promise{Proposer: first.node.ServerID(), Round: 1}, voters); err != nil {
+	if err := first.node.createCluster(t.Context(), Promise{Proposer: first.node.ServerID(), Round: 1}, voters); err != nil {
 		t.Fatal(err)
 	}
 	wait := func(what string, cond func() bool) {
@@ -322,7 +322,7 @@ func TestHello(t *testing.T) {
 				_ = right.Close()
 			}()
 			l := layer()
-			l.own(left)
+			l.trackConn(left)
 			in := &inbound{ownedConn: ownedConn{Conn: left, layer: l}, peer: tc.peer}
 			buf := make([]byte, 4)
 			_, err := io.ReadFull(in, buf)

@@ -113,9 +113,9 @@ func (v *storeVoter) withLock(timeout time.Duration, f func(context.Context) err
 	return f(ctx)
 }
 
-// use opens this server's seat, runs f on it under the lock, and returns both servers' records.
+// withSeat opens this server's seat, runs f on it under the lock, and returns both servers' records.
 // f must end with a read of the other server's record.
-func (v *storeVoter) use(id ServerID, f func(context.Context, *storevote.Seat) error) (state storevote.State, err error) {
+func (v *storeVoter) withSeat(id ServerID, f func(context.Context, *storevote.Seat) error) (state storevote.State, err error) {
 	err = v.withLock(v.n.cfg.RPCTimeout, func(ctx context.Context) error {
 		err := v.open(ctx, id)
 		if err == nil {
@@ -179,8 +179,8 @@ func (v *storeVoter) device(s Store) (StoreDevice, error) {
 	return v.devices[s.Place], nil
 }
 
-// release closes all devices, except that of the given vote. The caller holds v.lock.
-func (v *storeVoter) release(keep ServerID) {
+// closeDevicesExcept closes all devices, except that of the given vote. The caller holds v.lock.
+func (v *storeVoter) closeDevicesExcept(keep ServerID) {
 	if keep != v.id {
 		v.id, v.store, v.seat = "", Store{}, nil
 	}
@@ -195,12 +195,12 @@ func (v *storeVoter) release(keep ServerID) {
 	}
 }
 
-// releaseIdle closes the devices that are no longer used, so that their stores can be unmounted.
-func (v *storeVoter) releaseIdle(keep ServerID) {
+// closeIdleDevices closes the devices that are no longer used, so that their stores can be unmounted.
+func (v *storeVoter) closeIdleDevices(keep ServerID) {
 	select {
 	case v.lock <- struct{}{}:
 		if time.Since(v.wantedAt) > storeWriteEvery {
-			v.release(keep)
+			v.closeDevicesExcept(keep)
 		}
 		<-v.lock
 	default:

@@ -29,7 +29,7 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 		return onAnyPath(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 	}
 	<-t.started
-	state, err := t.store.use(ServerID(id), func(ctx context.Context, seat *storevote.Seat) (err error) {
+	state, err := t.store.withSeat(ServerID(id), func(ctx context.Context, seat *storevote.Seat) (err error) {
 		resp.Granted, err = seat.Vote(ctx, args.Term, storevote.Position{Term: args.LastLogTerm, Index: args.LastLogIndex})
 		return err
 	})
@@ -62,16 +62,18 @@ func (t *transport) appendToStore(id ServerID, args *raft.AppendEntriesRequest, 
 // preVote refuses while the other server leads with the store's vote, so that a network partition does not
 // move the master. If that server has died with entries that this one lacks, they are replayed first.
 func (v *storeVoter) preVote(id ServerID, term uint64, last storevote.Position) (granted bool, storeTerm uint64, err error) {
-	if v.standsAside() {
+	if v.voteUseSuspended() {
 		return false, 0, nil
 	}
-	state, err := v.use(id, readSeat)
+	state, err := v.withSeat(id, readSeat)
 	var firstPulseDue time.Time // when a leader that has just lost contact must have written to the store
-	if slack := v.slack(); slack > 0 {
+	if slack := v.maxPulseGap(); slack > 0 {
 		firstPulseDue = v.n.raft.LastContact().Add(slack)
 	}
-	otherMayLead := func() bool { return time.Now().Before(firstPulseDue) || time.Now().Before(v.current().otherAliveUntil) }
-	for pulse := state.Other.Pulse; err == nil && otherMayLead(); state, err = v.use(id, readSeat) {
+	otherMayLead := func() bool {
+		return time.Now().Before(firstPulseDue) || time.Now().Before(v.currentView().otherAliveUntil)
+	}
+	for pulse := state.Other.Pulse; err == nil && otherMayLead(); state, err = v.withSeat(id, readSeat) {
 		if state.Other.Pulse != pulse || !sleep.For(v.ctx, v.n.cfg.Heartbeat/4) {
 			return false, 0, nil
 		}
@@ -91,7 +93,7 @@ func (v *storeVoter) preVote(id ServerID, term uint64, last storevote.Position) 
 func (v *storeVoter) acknowledge(id ServerID, term uint64, last storevote.Position) (uint64, error) {
 	begun, hostWait := time.Now(), v.n.cfg.Lease/3
 	for wait := time.Millisecond; ; wait = min(2*wait, hostWait/4) {
-		hostsAnswer, lead := v.hostsAnswer()
+		hostsAnswer, lead := v.hasMajorityWithoutStore()
 		if server, _ := findStore(v.n.servers()); !lead.Self || lead.Term != term || server.ID != id {
 			return 0, errNoSeat
 		}
@@ -101,7 +103,7 @@ func (v *storeVoter) acknowledge(id ServerID, term uint64, last storevote.Positi
 		if last.Index == 0 && (hostsAnswer || v.extendsLease(term)) {
 			return term, nil
 		}
-		if (!hostsAnswer || time.Since(begun) >= hostWait) && !v.standsAside() {
+		if (!hostsAnswer || time.Since(begun) >= hostWait) && !v.voteUseSuspended() {
 			if storeTerm, err := v.append(id, term, last); err == nil {
 				return storeTerm, nil
 			}
@@ -114,7 +116,7 @@ func (v *storeVoter) acknowledge(id ServerID, term uint64, last storevote.Positi
 
 func (v *storeVoter) append(id ServerID, term uint64, last storevote.Position) (uint64, error) {
 	var begun time.Time
-	state, err := v.use(id, func(ctx context.Context, seat *storevote.Seat) error {
+	state, err := v.withSeat(id, func(ctx context.Context, seat *storevote.Seat) error {
 		if begun = time.Now(); last.Index == 0 && begun.Sub(v.pulsedAt) < v.n.cfg.Heartbeat/4 {
 			return seat.Read(ctx)
 		}

@@ -39,9 +39,9 @@ func (w storeView) condition(now time.Time, id ServerID) voteState {
 		return voteMissing
 	case w.id != id:
 		return voteWorks
-	case now.Sub(w.otherWrote) >= moveStoreAfter:
+	case now.Sub(w.otherChangedAt) >= moveStoreAfter:
 		return voteFails
-	case w.slowTests >= maxSlowTests && now.Sub(w.fast) >= moveStoreAfter:
+	case w.slowTests >= maxSlowTests && now.Sub(w.lastFastTest) >= moveStoreAfter:
 		return voteSlow
 	}
 	return voteWorks
@@ -101,7 +101,7 @@ func (c *storeChoice) candidates(now time.Time, stores []Store, present string, 
 
 // health returns the state of the store's vote for PlanVoters. It creates a spare vote if one is needed.
 func (v *storeVoter) health(c VoterConfig, wanted bool, choice *storeChoice) StoreHealth {
-	now, w := time.Now(), v.current()
+	now, w := time.Now(), v.currentView()
 	server, votes := findStore(c.Servers)
 	_, name := server.seats()
 	var stores, candidates []Store
@@ -134,5 +134,5 @@ func (v *storeVoter) health(c VoterConfig, wanted bool, choice *storeChoice) Sto
 	known := votes && w.id == server.ID
 	// If the other host does not write here, this one may just have the wrong storage mounted.
 	lost := errors.Is(w.err, errStoreUnknown) || errors.Is(w.err, storevote.ErrGone) && choice.shared(name)
-	return StoreHealth{Spare: choice.spare, Lost: known && lost && now.Sub(w.worked) > storeWriteEvery, Outdated: known && w.outdated}
+	return StoreHealth{Spare: choice.spare, Lost: known && lost && now.Sub(w.lastSuccess) > storeWriteEvery, Outdated: known && w.outdated}
 }

@@ -19,7 +19,7 @@ func (v *storeVoter) replay(id ServerID) error {
 	}
 	var journal storevote.Entries
 	var damage error
-	state, err := v.use(id, func(ctx context.Context, seat *storevote.Seat) (err error) {
+	state, err := v.withSeat(id, func(ctx context.Context, seat *storevote.Seat) (err error) {
 		if journal, err = seat.OtherEntries(ctx); errors.Is(err, storevote.ErrJournalDamaged) {
 			damage, err = err, nil
 		}
@@ -28,7 +28,7 @@ func (v *storeVoter) replay(id ServerID) error {
 	if err = errors.Join(err, damage); err == nil {
 		ctx, cancel := context.WithTimeout(v.ctx, applyTimeout)
 		defer cancel()
-		err = v.n.adopt(ctx, state.Other.Term, journal)
+		err = v.n.adoptJournal(ctx, state.Other.Term, journal)
 	}
 	if errors.Is(err, errStale) || errors.Is(err, storevote.ErrJournalDamaged) {
 		v.update(func(w *storeView) { w.unreplayable = state.Other.Last })
@@ -36,9 +36,9 @@ func (v *storeVoter) replay(id ServerID) error {
 	return err
 }
 
-// adopt makes a leader's log this server's, if it is newer. That is safe in any term, because it
+// adoptJournal makes a leader's log this server's, if it is newer. That is safe in any term, because it
 // acknowledges nothing: a newer log has every entry of the older one that can be committed.
-func (n *Node) adopt(ctx context.Context, term uint64, journal storevote.Entries) error {
+func (n *Node) adoptJournal(ctx context.Context, term uint64, journal storevote.Entries) error {
 	entries, err := decodeEntries(journal)
 	if err != nil {
 		return err
@@ -46,11 +46,11 @@ func (n *Node) adopt(ctx context.Context, term uint64, journal storevote.Entries
 	// The log must not change between the comparison and the append. So requests from the network are held
 	// back, and the server becomes a follower first. It can then lead only in a term that refuses the append.
 	select {
-	case n.trans.passing <- struct{}{}:
+	case n.trans.deliveryLock <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	defer func() { <-n.trans.passing }()
+	defer func() { <-n.trans.deliveryLock }()
 	if n.Leader().Server != "" {
 		return nil
 	}

@@ -40,7 +40,7 @@ func (s storeSpeed) check(limits storeSpeed) string {
 
 // slowCommit returns how long a commit takes, at most the limit. It returns 0 if Raft's own timeouts suffice.
 func (v *storeVoter) slowCommit() time.Duration {
-	speed := v.current().speed
+	speed := v.currentView().speed
 	took := max(speed.read, speed.commit)
 	if took < v.n.cfg.Lease/8 {
 		return 0
@@ -48,9 +48,9 @@ func (v *storeVoter) slowCommit() time.Duration {
 	return min(took, v.n.cfg.storeLimits().commit)
 }
 
-// slack returns the longest expected gap between a leader's liveness writes (Seat.Pulse) on a slow store, or 0
+// maxPulseGap returns the longest expected gap between a leader's liveness writes (Seat.Pulse) on a slow store, or 0
 // on a fast one. It covers a pause, a tick of watch, two queued operations, and the write itself.
-func (v *storeVoter) slack() time.Duration {
+func (v *storeVoter) maxPulseGap() time.Duration {
 	took := v.slowCommit()
 	if took == 0 {
 		return 0
@@ -61,9 +61,9 @@ func (v *storeVoter) slack() time.Duration {
 // electionTimeout leaves time for a vote, and for one operation queued before it.
 func (v *storeVoter) electionTimeout() time.Duration { return v.n.cfg.Election + 3*v.slowCommit() }
 
-// hostsAnswer reports whether this leader has lately had a majority without the store.
-func (v *storeVoter) hostsAnswer() (bool, Leadership) {
-	followed, lead := v.n.confirmedBy(func(s ServerID) bool { return !s.IsStore() })
+// hasMajorityWithoutStore reports whether this leader has lately had a majority without the store.
+func (v *storeVoter) hasMajorityWithoutStore() (bool, Leadership) {
+	followed, lead := v.n.majorityContactAmong(func(s ServerID) bool { return !s.IsStore() })
 	return time.Since(followed) < v.n.cfg.Lease/3, lead
 }
 
@@ -71,18 +71,18 @@ func (v *storeVoter) hostsAnswer() (bool, Leadership) {
 // Sending Raft's heartbeats there would take longer than the lease, and keep the store busy.
 // Instead, watch does the liveness writes, and Node.Verify reads the store itself.
 func (v *storeVoter) leadsOnSlowStore() bool {
-	if v.slowCommit() == 0 || v.standsAside() {
+	if v.slowCommit() == 0 || v.voteUseSuspended() {
 		return false
 	}
-	answer, lead := v.hostsAnswer()
+	answer, lead := v.hasMajorityWithoutStore()
 	return lead.Self && !answer
 }
 
 // extendsLease reports whether a heartbeat is answered without I/O, because a slow store has lately
 // taken a write and shown no newer term.
 func (v *storeVoter) extendsLease(term uint64) bool {
-	w := v.current()
-	return v.leadsOnSlowStore() && w.err == nil && w.state.Term() <= term && time.Since(w.wrote) < v.slack()
+	w := v.currentView()
+	return v.leadsOnSlowStore() && w.err == nil && w.state.Term() <= term && time.Since(w.ownChangedAt) < v.maxPulseGap()
 }
 
 // errNotNeeded ends an operation before it does any I/O.
@@ -92,7 +92,7 @@ var errNotNeeded = errors.New("the operation is no longer needed")
 // time. So callers that wait together share one read. The result is in the node's contacts.
 func (v *storeVoter) verify(term uint64, since time.Time) {
 	server, _ := findStore(v.n.servers())
-	_, _ = v.use(server.ID, func(ctx context.Context, seat *storevote.Seat) error {
+	_, _ = v.withSeat(server.ID, func(ctx context.Context, seat *storevote.Seat) error {
 		if c, ok := v.n.contacts.get(server.ID, term); ok && !c.at.Before(since) {
 			return errNotNeeded
 		}

@@ -75,7 +75,7 @@ func TestSlowStoreDoesNotConfirmAReplacedLeader(t *testing.T) {
 		p.cutCable()
 		p.apply(p.lead, "alone")
 		term, vote := p.lead.node.Leader().Term, p.lead.node.Store().ID
-		_, err := p.other.node.store.use(vote, func(ctx context.Context, seat *storevote.Seat) error {
+		_, err := p.other.node.store.withSeat(vote, func(ctx context.Context, seat *storevote.Seat) error {
 			return seat.Append(ctx, term+1, storevote.Entries{})
 		})
 		if err != nil {

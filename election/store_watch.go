@@ -34,14 +34,14 @@ type storeView struct {
 	id    ServerID
 	state storevote.State
 	// err is that of the latest operation. worked is when the last one succeeded, or when the first one ended.
-	err    error
-	worked time.Time
+	err         error
+	lastSuccess time.Time
 	// outdated is set if the vote works, but its store or key has left the settings.
 	outdated bool
-	// wrote and otherWrote are when this server's record and the other's were last seen to change.
-	wrote, otherWrote time.Time
-	// asideUntil is how long this server does not use the vote; see StandAside.
-	asideUntil time.Time
+	// ownChangedAt and otherChangedAt are when this server's record and the other's were last seen to change.
+	ownChangedAt, otherChangedAt time.Time
+	// suspendedUntil is how long this server does not use the vote; see StandAside.
+	suspendedUntil time.Time
 	// otherAliveUntil is the time until which the other server is assumed to lead, because its Pulse
 	// counter advanced. pulsed is false if the counter was only read, and not seen to advance.
 	otherAliveUntil time.Time
@@ -52,7 +52,7 @@ type storeView struct {
 	speed        storeSpeed
 	tooSlow      string    // why the latest test was too slow
 	slowTests    int       // in a row
-	fast         time.Time // when a test was last fast enough
+	lastFastTest time.Time // when a test was last fast enough
 }
 
 const (
@@ -63,7 +63,7 @@ const (
 	failoverOperations = 30
 )
 
-func (v *storeVoter) current() storeView {
+func (v *storeVoter) currentView() storeView {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.view
@@ -79,10 +79,10 @@ func (v *storeVoter) update(f func(*storeView)) {
 func (v *storeVoter) observe(id ServerID, state storevote.State, err error) {
 	now := time.Now()
 	outdated := err == nil && v.outdated()
-	slack := v.slack()
+	slack := v.maxPulseGap()
 	v.update(func(w *storeView) {
 		if w.id != id {
-			*w = storeView{id: id, worked: now, otherWrote: now, fast: now, speed: w.speed}
+			*w = storeView{id: id, lastSuccess: now, otherChangedAt: now, lastFastTest: now, speed: w.speed}
 		}
 		if w.err, w.outdated = err, outdated; err != nil {
 			return
@@ -94,12 +94,12 @@ func (v *storeVoter) observe(id ServerID, state storevote.State, err error) {
 			w.otherAliveUntil, w.pulsed = now.Add(2*v.n.cfg.Heartbeat+slack), true
 		}
 		if state.Own != w.state.Own {
-			w.wrote = now
+			w.ownChangedAt = now
 		}
 		if state.Other != w.state.Other {
-			w.otherWrote = now
+			w.otherChangedAt = now
 		}
-		w.state, w.worked = state, now
+		w.state, w.lastSuccess = state, now
 	})
 }
 
@@ -116,13 +116,13 @@ func (v *storeVoter) watch() {
 		case <-tick.C:
 		}
 		server, votes := findStore(v.n.servers())
-		if v.releaseIdle(server.ID); !votes {
+		if v.closeIdleDevices(server.ID); !votes {
 			v.update(func(w *storeView) { w.speed = storeSpeed{} })
 			continue
 		}
-		w, slow := v.current(), v.slowCommit()
+		w, slow := v.currentView(), v.slowCommit()
 		write := server.ID != last || w.err != nil || slow > 0 || time.Since(written) >= storeWriteEvery
-		if server.ID == last && time.Since(w.wrote) < slow && time.Since(written) < storeWriteEvery {
+		if server.ID == last && time.Since(w.ownChangedAt) < slow && time.Since(written) < storeWriteEvery {
 			continue // A slow store must be idle at times, or every verification would wait.
 		}
 		if write {
@@ -136,7 +136,7 @@ func (v *storeVoter) watch() {
 // test times a read of the vote and, with write, the I/O of a commit.
 func (v *storeVoter) test(id ServerID, write bool) {
 	lead := v.n.Leader()
-	_, _ = v.use(id, func(ctx context.Context, seat *storevote.Seat) (err error) { // The view keeps the error.
+	_, _ = v.withSeat(id, func(ctx context.Context, seat *storevote.Seat) (err error) { // The view keeps the error.
 		begun := time.Now()
 		switch {
 		case write && v.leadsOnSlowStore():
@@ -158,7 +158,7 @@ func (v *storeVoter) test(id ServerID, write bool) {
 			}
 			w.slowTests++
 			if w.tooSlow = w.speed.check(v.n.cfg.storeLimits()); w.tooSlow == "" {
-				w.slowTests, w.fast = 0, begun
+				w.slowTests, w.lastFastTest = 0, begun
 			}
 			if lead.Server != "" {
 				w.unreplayable = storevote.Position{}
@@ -170,7 +170,7 @@ func (v *storeVoter) test(id ServerID, write bool) {
 
 // Store describes the store's vote. It does not block.
 func (n *Node) Store() (s StoreStatus) {
-	w := n.store.current()
+	w := n.store.currentView()
 	server, votes := findStore(n.servers())
 	if !votes {
 		if w.createErr != nil && n.IsLeader() {
@@ -183,13 +183,13 @@ func (n *Node) Store() (s StoreStatus) {
 	switch {
 	case w.id != server.ID:
 		s.Error = "it has not been read yet"
-	case w.err != nil || time.Since(w.worked) > storeReadEvery+n.cfg.RPCTimeout:
+	case w.err != nil || time.Since(w.lastSuccess) > storeReadEvery+n.cfg.RPCTimeout:
 		s.Error = cmp.Or(w.err, errors.New("it does not answer")).Error()
 	default:
 		s.Usable, s.OtherLeads = true, w.pulsed && time.Now().Before(w.otherAliveUntil)
 		s.Stale = w.unreplayable.Index > 0 && w.unreplayable == w.state.Other.Last
 		s.OtherError = w.otherError(n.cfg.RPCTimeout, n.otherSeatMatched(n.Leader().Term))
-		s.Delay = n.store.slack() + failoverOperations*n.store.slowCommit()
+		s.Delay = n.store.maxPulseGap() + failoverOperations*n.store.slowCommit()
 		if w.slowTests >= maxSlowTests {
 			s.Error = w.tooSlow
 		}
@@ -201,7 +201,7 @@ func (n *Node) Store() (s StoreStatus) {
 // acknowledged, or 0 if that is not known.
 func (w storeView) otherError(timeout time.Duration, matched uint64) string {
 	switch {
-	case w.worked.Sub(w.otherWrote) > storeWriteEvery+2*storeReadEvery+timeout:
+	case w.lastSuccess.Sub(w.otherChangedAt) > storeWriteEvery+2*storeReadEvery+timeout:
 		return "its test writes do not arrive there"
 	case matched > 0 && matched < w.state.Own.Journal.Base.Index:
 		return "it has missed more ledger entries than the store holds"
@@ -211,8 +211,10 @@ func (w storeView) otherError(timeout time.Duration, matched uint64) string {
 
 // StandAside stops this server from using the store's vote for at least d. If it leads alone, the other host can then take over.
 func (n *Node) StandAside(d time.Duration) {
-	d += 3 * n.store.slack()
-	n.store.update(func(w *storeView) { w.asideUntil = time.Now().Add(d) })
+	d += 3 * n.store.maxPulseGap()
+	n.store.update(func(w *storeView) { w.suspendedUntil = time.Now().Add(d) })
 }
 
-func (v *storeVoter) standsAside() bool { return time.Now().Before(v.current().asideUntil) }
+func (v *storeVoter) voteUseSuspended() bool {
+	return time.Now().Before(v.currentView().suspendedUntil)
+}

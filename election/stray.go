@@ -46,8 +46,8 @@ func (s *newestSnapshot) contradicts(entries []*raft.Log) bool {
 	return slices.ContainsFunc(entries, func(l *raft.Log) bool { return l.Index <= s.index && l.Term > s.term })
 }
 
-// strays returns a rejection if the request shows that this server is stray, and nil otherwise.
-func (n *Node) strays(command any) *raft.AppendEntriesResponse {
+// rejectIfStray returns a rejection if the request shows that this server is stray, and nil otherwise.
+func (n *Node) rejectIfStray(command any) *raft.AppendEntriesResponse {
 	if q, ok := command.(*raft.AppendEntriesRequest); ok && n.snapshot.contradicts(q.Entries) {
 		return &raft.AppendEntriesResponse{LastLog: n.raft.LastIndex()}
 	}

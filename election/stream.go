@@ -107,7 +107,7 @@ func (l *streamLayer) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	in := &inbound{ownedConn: ownedConn{Conn: conn, layer: l}, peer: host}
-	if !l.own(conn) {
+	if !l.trackConn(conn) {
 		_ = conn.Close()
 		return nil, net.ErrClosed
 	}
@@ -139,7 +139,7 @@ func (l *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	if err != nil {
 		return nil, fmt.Errorf("dial raft server %s: %w", id, err)
 	}
-	if !l.own(conn) {
+	if !l.trackConn(conn) {
 		_ = conn.Close()
 		return nil, net.ErrClosed
 	}
@@ -159,7 +159,7 @@ func (l *streamLayer) isClosed() bool {
 	return l.closed
 }
 
-func (l *streamLayer) own(conn net.Conn) bool {
+func (l *streamLayer) trackConn(conn net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -169,7 +169,7 @@ func (l *streamLayer) own(conn net.Conn) bool {
 	return true
 }
 
-func (l *streamLayer) disown(conn net.Conn) {
+func (l *streamLayer) untrackConn(conn net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.conns, conn)
@@ -207,7 +207,7 @@ type ownedConn struct {
 }
 
 func (c *ownedConn) Close() error {
-	c.layer.disown(c.Conn)
+	c.layer.untrackConn(c.Conn)
 	closeRaw(c.Conn)
 	return nil
 }
@@ -222,7 +222,7 @@ type inbound struct {
 
 func (c *inbound) Read(p []byte) (int, error) {
 	if !c.greeted {
-		if err := c.greet(); err != nil {
+		if err := c.verifyHello(); err != nil {
 			c.layer.log.Warn("raft connection refused", "peer", c.peer, "err", err)
 			_ = c.Close()
 			return 0, io.EOF
@@ -232,7 +232,7 @@ func (c *inbound) Read(p []byte) (int, error) {
 	return c.Conn.Read(p)
 }
 
-func (c *inbound) greet() error {
+func (c *inbound) verifyHello() error {
 	_ = c.SetReadDeadline(time.Now().Add(helloTimeout))
 	h, err := readHello(c.Conn)
 	if err != nil {

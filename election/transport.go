@@ -18,18 +18,18 @@ import (
 //   - It answers Raft's calls to a store that acts as a voter (store_calls.go).
 type transport struct {
 	*raft.NetworkTransport
-	contacts *contacts
-	rpcs     chan raft.RPC
-	strays   chan uint64   // the last index of a server that answered errStray
-	passing  chan struct{} // a lock that must be held to send to rpcs
-	store    *storeVoter   // set once started is closed
-	started  chan struct{}
+	contacts     *contacts
+	rpcs         chan raft.RPC
+	strays       chan uint64   // the last index of a server that answered errStray
+	deliveryLock chan struct{} // a lock that must be held to send to rpcs
+	store        *storeVoter   // set once started is closed
+	started      chan struct{}
 }
 
 func newTransport(inner *raft.NetworkTransport, c *contacts) *transport {
 	return &transport{
 		NetworkTransport: inner, contacts: c, rpcs: make(chan raft.RPC), strays: make(chan uint64),
-		passing: make(chan struct{}, 1), started: make(chan struct{}),
+		deliveryLock: make(chan struct{}, 1), started: make(chan struct{}),
 	}
 }
 
@@ -92,12 +92,12 @@ func (t *transport) filter(done <-chan struct{}, mayVote func() bool, strays fun
 				continue
 			}
 			adjust(rpc.Command)
-			t.passing <- struct{}{} // A replay holds it for a bounded time.
+			t.deliveryLock <- struct{}{} // A replay holds it for a bounded time.
 			select {
 			case t.rpcs <- rpc:
 			case <-done:
 			}
-			<-t.passing
+			<-t.deliveryLock
 		}
 	}
 }

@@ -136,36 +136,36 @@ func PlanVoters(now time.Time, p VoterPolicy, c VoterConfig, h Health) (Change, 
 
 // voterMap groups servers and hosts by their state, for one call of PlanVoters.
 type voterMap struct {
-	now    time.Time
-	policy VoterPolicy
-	c      VoterConfig
-	h      Health
-	store  Server // the store's vote, with an empty ID if there is none; not part of the lists below
-	voters []Server
-	dead   []Server // voters; longest dead first
-	staged []Server // non-voters
-	fresh  []Server // healthy hosts that are not in the configuration; best first
-	target int      // number of voters to reach
-	leaves bool     // the leader is Health.Leaving
-	// votesIn counts the living voters of each zone.
-	votesIn map[string]int
+	now           time.Time
+	policy        VoterPolicy
+	config        VoterConfig
+	health        Health
+	store         Server // the store's vote, with an empty ID if there is none; not part of the lists below
+	voters        []Server
+	dead          []Server // voters; longest dead first
+	nonvoters     []Server // non-voters
+	candidates    []Server // healthy hosts that are not in the configuration; best first
+	target        int      // number of voters to reach
+	leaderLeaving bool     // the leader is Health.Leaving
+	// liveVotersByZone counts the living voters of each zone.
+	liveVotersByZone map[string]int
 }
 
 func newVoterMap(now time.Time, p VoterPolicy, c VoterConfig, h Health) *voterMap {
 	h.Configured = h.staying()
 	store, _ := findStore(c.Servers)
 	c.Servers = without(c.Servers, store.ID)
-	m := &voterMap{now: now, policy: p, c: c, h: h, store: store, target: oddFloor(min(p.Max, max(1, len(h.Configured))))}
+	m := &voterMap{now: now, policy: p, config: c, health: h, store: store, target: oddFloor(min(p.Max, max(1, len(h.Configured))))}
 	if m.usesStore() {
 		m.target = 2
 	}
-	m.leaves = h.Leaving != "" && h.Leaving == c.Self.Host()
+	m.leaderLeaving = h.Leaving != "" && h.Leaving == c.Self.Host()
 	taken := map[haven.HostID]bool{}
 	for _, s := range c.Servers {
 		taken[s.ID.Host()] = true
 		switch {
 		case !s.Voter:
-			m.staged = append(m.staged, s)
+			m.nonvoters = append(m.nonvoters, s)
 			continue
 		case !m.alive(s):
 			m.dead = append(m.dead, s)
@@ -179,29 +179,29 @@ func newVoterMap(now time.Time, p VoterPolicy, c VoterConfig, h Health) *voterMa
 	m.countVotes()
 	for _, host := range h.Configured {
 		if hh := h.Hosts[host]; !taken[host] && m.healthy(host) {
-			m.fresh = append(m.fresh, Server{ID: hh.Server, Address: hh.Address})
+			m.candidates = append(m.candidates, Server{ID: hh.Server, Address: hh.Address})
 		}
 	}
-	slices.SortFunc(m.fresh, m.prefer)
+	slices.SortFunc(m.candidates, m.compareCandidates)
 	return m
 }
 
 // healthy reports whether a host may be added to the configuration.
 func (m *voterMap) healthy(host haven.HostID) bool {
-	hh := m.h.Hosts[host]
+	hh := m.health.Hosts[host]
 	return hh.Server != "" && hh.Server.Host() == host && hh.Address != "" &&
 		!hh.Since.IsZero() && m.now.Sub(hh.Since) >= m.policy.Stable
 }
 
-// since returns when this leader began to observe a member. The member's timeouts
+// observedSince returns when this leader began to observe a member. The member's timeouts
 // start no earlier than that.
-func (m *voterMap) since(s Server) time.Time {
-	return later(m.h.LeaderSince, m.h.MemberSince[s.ID])
+func (m *voterMap) observedSince(s Server) time.Time {
+	return later(m.health.LeaderSince, m.health.MemberSince[s.ID])
 }
 
 // lastContact returns when a member last responded.
 func (m *voterMap) lastContact(s Server) time.Time {
-	return later(m.h.Contacts[s.ID].At, m.since(s))
+	return later(m.health.Contacts[s.ID].At, m.observedSince(s))
 }
 
 func later(a, b time.Time) time.Time {
@@ -212,7 +212,7 @@ func later(a, b time.Time) time.Time {
 }
 
 func (m *voterMap) alive(s Server) bool {
-	if s.ID == m.c.Self {
+	if s.ID == m.config.Self {
 		return true
 	}
 	timeout := m.policy.StuckAfter
@@ -225,19 +225,19 @@ func (m *voterMap) alive(s Server) bool {
 // caughtUp returns when a member last had all committed entries. A member whose disk
 // hangs still responds, but falls behind.
 func (m *voterMap) caughtUp(s Server) time.Time {
-	return later(m.h.Contacts[s.ID].CaughtUp, m.since(s))
+	return later(m.health.Contacts[s.ID].CaughtUp, m.observedSince(s))
 }
 
 // obsolete reports whether, and why, a server no longer belongs to a configured host.
 func (m *voterMap) obsolete(s Server) (string, bool) {
-	if s.ID == m.c.Self {
+	if s.ID == m.config.Self {
 		return "", false
 	}
 	host := s.ID.Host()
-	if !slices.Contains(m.h.Configured, host) {
+	if !slices.Contains(m.health.Configured, host) {
 		return fmt.Sprintf("host %s is not configured", host), true
 	}
-	if hh := m.h.Hosts[host]; hh.Server != "" && hh.Server != s.ID {
+	if hh := m.health.Hosts[host]; hh.Server != "" && hh.Server != s.ID {
 		return fmt.Sprintf("host %s came back with a different disk, as %s", host, hh.Server), true
 	}
 	return "", false
@@ -257,7 +257,7 @@ func (m *voterMap) safeWithout(s Server) bool {
 			continue
 		}
 		left++
-		if v.ID == m.c.Self || m.now.Sub(m.h.Contacts[v.ID].At) <= freshContact {
+		if v.ID == m.config.Self || m.now.Sub(m.health.Contacts[v.ID].At) <= freshContact {
 			responding++
 		}
 	}
@@ -265,14 +265,14 @@ func (m *voterMap) safeWithout(s Server) bool {
 }
 
 func (m *voterMap) remove(s Server, reason string) (Change, bool) {
-	if s.Voter && (s.ID == m.c.Self || !m.safeWithout(s)) {
+	if s.Voter && (s.ID == m.config.Self || !m.safeWithout(s)) {
 		return Change{}, false
 	}
 	return Change{Kind: RemoveVoter, Server: s, Reason: reason}, true
 }
 
 func (m *voterMap) dropObsolete() (Change, bool) {
-	for _, s := range m.c.Servers {
+	for _, s := range m.config.Servers {
 		if why, ok := m.obsolete(s); ok {
 			if change, ok := m.remove(s, why); ok {
 				return change, true
@@ -282,25 +282,25 @@ func (m *voterMap) dropObsolete() (Change, bool) {
 	return Change{}, false
 }
 
-// needed reports whether another voter is wanted, given the number of candidates.
-func (m *voterMap) needed(candidates int) bool { return len(m.dead) > 0 || m.mayGrow(candidates) }
+// needsVoter reports whether another voter is wanted, given the number of candidates.
+func (m *voterMap) needsVoter(candidates int) bool { return len(m.dead) > 0 || m.mayGrow(candidates) }
 
 func (m *voterMap) dropNonvoter() (Change, bool) {
-	for i, s := range m.staged {
+	for i, s := range m.nonvoters {
 		switch {
 		case !m.alive(s):
 			return m.remove(s, "it stopped responding, or took too long to catch up")
-		case i > 0 || !m.needed(1+len(m.fresh)) && !m.improves(s):
+		case i > 0 || !m.needsVoter(1+len(m.candidates)) && !m.improves(s):
 			return m.remove(s, "no further voter is needed")
 		}
 	}
 	return Change{}, false
 }
 
-// ready returns a non-voter that has caught up with the log, if any.
-func (m *voterMap) ready() (Server, bool) {
-	for _, s := range m.staged {
-		caughtUp := m.h.Contacts[s.ID].CaughtUp
+// caughtUpNonvoter returns a non-voter that has caught up with the log, if any.
+func (m *voterMap) caughtUpNonvoter() (Server, bool) {
+	for _, s := range m.nonvoters {
+		caughtUp := m.health.Contacts[s.ID].CaughtUp
 		if m.alive(s) && m.healthy(s.ID.Host()) && m.now.Sub(caughtUp) <= m.policy.DeadAfter {
 			return s, true
 		}
@@ -331,11 +331,11 @@ func (m *voterMap) shouldDropTwoDead() bool {
 	healthy := 0
 	for _, s := range m.voters {
 		// Do not count a voter that has just stopped responding or fallen behind.
-		if s.ID == m.c.Self || m.now.Sub(m.h.Contacts[s.ID].CaughtUp) <= freshContact {
+		if s.ID == m.config.Self || m.now.Sub(m.health.Contacts[s.ID].CaughtUp) <= freshContact {
 			healthy++
 		}
 	}
-	return len(m.dead) >= 2 && healthy >= 3 && len(m.fresh)+len(m.staged) == 0
+	return len(m.dead) >= 2 && healthy >= 3 && len(m.candidates)+len(m.nonvoters) == 0
 }
 
 // mayGrow reports whether a voter may be added: as the successor of a leaving leader or
@@ -343,7 +343,7 @@ func (m *voterMap) shouldDropTwoDead() bool {
 // of two hosts that vote with a store.
 func (m *voterMap) mayGrow(candidates int) bool {
 	n := len(m.voters)
-	return m.leaves && n == 1 || n <= m.target && len(m.dead) > 0 || n < m.target && (n%2 == 0 || candidates >= 2 || m.usesStore())
+	return m.leaderLeaving && n == 1 || n <= m.target && len(m.dead) > 0 || n < m.target && (n%2 == 0 || candidates >= 2 || m.usesStore())
 }
 
 // safeWith reports whether a majority of the voters, with s added, has responded within
@@ -351,7 +351,7 @@ func (m *voterMap) mayGrow(candidates int) bool {
 func (m *voterMap) safeWith(s Server) bool {
 	responding := 0
 	for _, v := range append(m.allVoters(), s) {
-		if v.ID == m.c.Self || m.now.Sub(m.h.Contacts[v.ID].At) <= freshContact {
+		if v.ID == m.config.Self || m.now.Sub(m.health.Contacts[v.ID].At) <= freshContact {
 			responding++
 		}
 	}
@@ -359,8 +359,8 @@ func (m *voterMap) safeWith(s Server) bool {
 }
 
 func (m *voterMap) promote() (Change, bool) {
-	s, ok := m.ready()
-	if !ok || !m.safeWith(s) || !m.mayGrow(1+len(m.fresh)) && !m.improves(s) {
+	s, ok := m.caughtUpNonvoter()
+	if !ok || !m.safeWith(s) || !m.mayGrow(1+len(m.candidates)) && !m.improves(s) {
 		return Change{}, false
 	}
 	s.Voter = true
@@ -368,10 +368,10 @@ func (m *voterMap) promote() (Change, bool) {
 }
 
 func (m *voterMap) addNonvoter() (Change, bool) {
-	if len(m.staged) > 0 || len(m.fresh) == 0 || !m.needed(len(m.fresh)) {
+	if len(m.nonvoters) > 0 || len(m.candidates) == 0 || !m.needsVoter(len(m.candidates)) {
 		return Change{}, false
 	}
-	s := m.fresh[0]
+	s := m.candidates[0]
 	reason := fmt.Sprintf("%d of %d voters", len(m.voters), m.target)
 	if len(m.dead) > 0 {
 		reason = fmt.Sprintf("to replace %s", m.dead[0].ID)
@@ -384,8 +384,8 @@ func (m *voterMap) addNonvoter() (Change, bool) {
 func (m *voterMap) shrink() (Change, bool) {
 	n := len(m.voters)
 	tooMany := n > m.target
-	staysEven := n%2 == 0 && len(m.fresh) == 0 && len(m.staged) == 0
-	if m.leaves || m.store.ID != "" || len(m.dead) > 0 || !tooMany && !staysEven || m.now.Sub(m.h.LeaderSince) < m.policy.ShrinkAfter {
+	staysEven := n%2 == 0 && len(m.candidates) == 0 && len(m.nonvoters) == 0
+	if m.leaderLeaving || m.store.ID != "" || len(m.dead) > 0 || !tooMany && !staysEven || m.now.Sub(m.health.LeaderSince) < m.policy.ShrinkAfter {
 		return Change{}, false
 	}
 	last, ok := m.leastUseful(m.voters)

@@ -21,7 +21,7 @@ type StoreHealth struct {
 
 // usesStore reports whether two hosts are to vote with a store.
 func (m *voterMap) usesStore() bool {
-	return len(m.h.Configured) == 2 && (m.store.ID != "" || m.h.Store.Spare.ID != "")
+	return len(m.health.Configured) == 2 && (m.store.ID != "" || m.health.Store.Spare.ID != "")
 }
 
 // allVoters returns the voters, including the store.
@@ -43,14 +43,14 @@ func (m *voterMap) dropStore() (Change, bool) {
 		reason = "a third host votes"
 	case len(m.voters) < 2 || !slices.Contains(seats, m.voters[0].ID) || !slices.Contains(seats, m.voters[1].ID):
 		reason = "one of its two hosts has left"
-	case slices.ContainsFunc(seats, func(id ServerID) bool { return !slices.Contains(m.h.Configured, id.Host()) }):
+	case slices.ContainsFunc(seats, func(id ServerID) bool { return !slices.Contains(m.health.Configured, id.Host()) }):
 		reason = "one of its two hosts is leaving"
-	case m.h.Store.Lost || m.h.Store.Outdated || m.h.Store.Spare.ID != "":
+	case m.health.Store.Lost || m.health.Store.Outdated || m.health.Store.Spare.ID != "":
 		reason = "its vote is created again"
 	default:
 		return Change{}, false
 	}
-	if m.h.Store.Outdated && !m.safeWithout(m.store) && len(m.dead) > 0 {
+	if m.health.Store.Outdated && !m.safeWithout(m.store) && len(m.dead) > 0 {
 		// After its next start, this leader could not use the vote and would have no majority.
 		return m.remove(m.dead[0], "it is unreachable, and the store is losing its vote")
 	}
@@ -58,8 +58,8 @@ func (m *voterMap) dropStore() (Change, bool) {
 }
 
 func (m *voterMap) addStore() (Change, bool) {
-	s := m.h.Store.Spare
-	if !m.usesStore() || m.store.ID != "" || m.leaves || len(m.voters) != 2 {
+	s := m.health.Store.Spare
+	if !m.usesStore() || m.store.ID != "" || m.leaderLeaving || len(m.voters) != 2 {
 		return Change{}, false
 	}
 	s.Address, s.Voter = storeAddress(m.voters[0].ID, m.voters[1].ID, s.Address), true
@@ -75,9 +75,9 @@ func (h Health) withoutUnstarted(host haven.HostID, servers []Server) []haven.Ho
 	return slices.DeleteFunc(slices.Clone(h.Configured), func(id haven.HostID) bool { return id == host })
 }
 
-// confirm checks the removal of a voter once more while a store votes, because the two that stay
+// recheckRemoval checks the removal of a voter once more while a store votes, because the two that stay
 // must both work. They have to answer a new round of heartbeats.
-func (v *storeVoter) confirm(change Change, c VoterConfig, term uint64) bool {
+func (v *storeVoter) recheckRemoval(change Change, c VoterConfig, term uint64) bool {
 	if _, votes := findStore(c.Servers); !votes || change.Kind != RemoveVoter || !change.Server.Voter {
 		return true
 	}

@@ -16,9 +16,9 @@ import (
 // time from the host's last sign of life to that reset.
 const (
 	// The wait exceeds the watchdog's bound by 2 s, and by 2 % for two clocks that may each be off by 1 %.
-	timeMargin       = 2 * time.Second
-	clockShare       = 50
-	remoteClockShare = 40 // 2.5 %, for ages that another host's clock measured
+	timeMargin              = 2 * time.Second
+	clockDriftDivisor       = 50
+	remoteClockDriftDivisor = 40 // 2.5 %, for ages that another host's clock measured
 )
 
 // TimeState is the progress of a watchdog proof.
@@ -97,10 +97,10 @@ type TimeInput struct {
 // deadline and its heartbeat was unchanged. Reads never expire; a later sign of life moves the deadline
 // past them instead.
 type ByTime struct {
-	boot  haven.BootID
-	base  time.Time
-	reads map[string]time.Time // by store, the start of the latest verified read of this boot's heartbeat
-	names map[string]string
+	boot           haven.BootID
+	lastSignOfLife time.Time
+	reads          map[string]time.Time // by store, the start of the latest verified read of this boot's heartbeat
+	names          map[string]string
 }
 
 // Step updates the countdown with the current observations.
@@ -108,7 +108,7 @@ func (b *ByTime) Step(in TimeInput) TimeCount {
 	if b.boot != in.Boot || b.reads == nil {
 		*b = ByTime{boot: in.Boot, reads: map[string]time.Time{}, names: map[string]string{}}
 	}
-	b.base = later(b.base, in.Acked)
+	b.lastSignOfLife = later(b.lastSignOfLife, in.Acked)
 	bound := in.Promised.Bound
 	for _, s := range in.Sights {
 		if s.Store != "" && s.Name != "" {
@@ -118,8 +118,8 @@ func (b *ByTime) Step(in TimeInput) TimeCount {
 			continue
 		}
 		// Its last write began before the read that saw it ended.
-		b.base = later(b.base, s.ChangedAt.Add(cmp.Or(s.ChangeTook, in.ReadTimeout)))
-		b.base = later(b.base, s.HelperWrote)
+		b.lastSignOfLife = later(b.lastSignOfLife, s.ChangedAt.Add(cmp.Or(s.ChangeTook, in.ReadTimeout)))
+		b.lastSignOfLife = later(b.lastSignOfLife, s.HelperWrote)
 		if !s.Vouched {
 			continue // A reader that lost the store may report an old record.
 		}
@@ -139,7 +139,7 @@ func (b *ByTime) Step(in TimeInput) TimeCount {
 		})
 		return c
 	}
-	b.count(in, &c)
+	b.compareWithDeadline(in, &c)
 	return c
 }
 
@@ -172,13 +172,13 @@ func contradicts(in TimeInput) string {
 	return ""
 }
 
-// count compares the reads of the declared stores with the deadline.
-func (b *ByTime) count(in TimeInput, c *TimeCount) {
-	if b.base.IsZero() {
+// compareWithDeadline compares the reads of the declared stores with the deadline.
+func (b *ByTime) compareWithDeadline(in TimeInput, c *TimeCount) {
+	if b.lastSignOfLife.IsZero() {
 		c.State, c.Why = TimeUnknown, "its watchdog gives no proof, because the time of its last heartbeat is not known"
 		return
 	}
-	over := b.base.Add(WatchdogWait(c.Bound))
+	over := b.lastSignOfLife.Add(WatchdogWait(c.Bound))
 	if left := over.Sub(in.Now); left > 0 {
 		c.Left = left
 	}
@@ -208,7 +208,7 @@ func (b *ByTime) count(in TimeInput, c *TimeCount) {
 	}
 	c.Left = 0
 	c.Why = fmt.Sprintf("its watchdog has reset it: no heartbeat on %s for %s, and the watchdog fires after %s",
-		b.list(in.Promised.Stores), plain.Duration(in.Now.Sub(b.base)), plain.Duration(c.Bound))
+		b.list(in.Promised.Stores), plain.Duration(in.Now.Sub(b.lastSignOfLife)), plain.Duration(c.Bound))
 }
 
 func (b *ByTime) storeName(store string) string { return cmp.Or(b.names[store], store) }
@@ -227,12 +227,14 @@ func (s BeatSight) storeName() string { return cmp.Or(s.Name, s.Store, "?") }
 // clock, between the caller's instants asked and received. Each clock may be off by up to 1 %.
 func (s BeatSight) Told(asked, received time.Time, readAge, changedAge time.Duration) BeatSight {
 	const whole = time.Millisecond // the resolution of reported ages
-	s.ReadAt = asked.Add(-readAge - readAge/remoteClockShare)
-	s.ChangedAt = received.Add(-changedAge + changedAge/remoteClockShare + whole)
-	s.ChangeTook += s.ChangeTook / remoteClockShare
+	s.ReadAt = asked.Add(-readAge - readAge/remoteClockDriftDivisor)
+	s.ChangedAt = received.Add(-changedAge + changedAge/remoteClockDriftDivisor + whole)
+	s.ChangeTook += s.ChangeTook / remoteClockDriftDivisor
 	return s
 }
 
 // WatchdogWait returns how long after a host's last sign of life a watchdog with this bound must have
 // reset it, with margins for clocks.
-func WatchdogWait(bound time.Duration) time.Duration { return bound + bound/clockShare + timeMargin }
+func WatchdogWait(bound time.Duration) time.Duration {
+	return bound + bound/clockDriftDivisor + timeMargin
+}

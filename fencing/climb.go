@@ -117,18 +117,18 @@ type Climb struct {
 	policy ClimbPolicy
 	names  [][]string
 
-	level   int
-	results []string  // of the level's devices
-	guid    []GUID    // from their last "off" reading
-	since   time.Time // when the last of them was proved off
-	pending []int     // devices of the effect that is under way
-	state   ClimbDo   // of that effect
-	checks  int       // joint checks at this level
-	returns int       // devices fenced again at this level
-	history []string  // of the levels that failed
-	sent    int
-	lastErr error
-	outcome *ClimbOutcome
+	level    int
+	results  []string  // of the level's devices
+	guid     []GUID    // from their last "off" reading
+	since    time.Time // when the last of them was proved off
+	pending  []int     // devices of the effect that is under way
+	state    ClimbDo   // of that effect
+	checks   int       // joint checks at this level
+	refenced int       // devices fenced again at this level
+	history  []string  // of the levels that failed
+	sent     int
+	lastErr  error
+	outcome  *ClimbOutcome
 }
 
 // NewClimb returns an escalation through the named devices. There must be at least one level, each with at
@@ -144,36 +144,36 @@ func (c *Climb) Step(now time.Time, ev ClimbEvent) ClimbEffect {
 	switch {
 	case c.outcome != nil && c.outcome.Proved && ev.Kind == ClimbVoid:
 		c.outcome, c.history, c.lastErr = nil, c.history[:len(c.history)-1], ev.Err
-		return c.fail(fmt.Sprintf("not accepted as proof: %v", ev.Err))
+		return c.failLevel(fmt.Sprintf("not accepted as proof: %v", ev.Err))
 	case c.outcome != nil:
 		return ClimbEffect{Do: ClimbStop, Level: c.level, Outcome: *c.outcome}
 	case ev.Kind == ClimbStart && c.state == "":
-		return c.enter(0)
+		return c.startLevel(0)
 	case ev.Kind == ClimbCancel:
 		c.lastErr = ev.Err
 		return c.stop("cancelled")
 	case ev.Kind == ClimbFenced && c.state == ClimbFence && len(ev.Words) == len(c.pending):
-		return c.fenced(now, ev.Words)
+		return c.onFenced(now, ev.Words)
 	case ev.Kind == ClimbLooked && c.state == ClimbLook && len(ev.Words) == len(c.pending):
-		return c.checked(now, ev.Words)
+		return c.onChecked(now, ev.Words)
 	case ev.Kind == ClimbTime && c.state == ClimbWait:
 		return c.check()
 	}
 	return c.stop(fmt.Sprintf("unexpected event %q", ev.Kind))
 }
 
-// enter begins a level with a run of each of its devices.
-func (c *Climb) enter(level int) ClimbEffect {
+// startLevel begins a level with a run of each of its devices.
+func (c *Climb) startLevel(level int) ClimbEffect {
 	if level >= len(c.names) {
 		return c.stop("")
 	}
 	n := len(c.names[level])
-	c.level, c.checks, c.returns, c.since = level, 0, 0, time.Time{}
+	c.level, c.checks, c.refenced, c.since = level, 0, 0, time.Time{}
 	c.results, c.guid = make([]string, n), make([]GUID, n)
-	return c.fence(all(n))
+	return c.fence(allIndexes(n))
 }
 
-func all(n int) []int {
+func allIndexes(n int) []int {
 	list := make([]int, n)
 	for i := range list {
 		list[i] = i
@@ -188,12 +188,12 @@ func (c *Climb) fence(devices []int) ClimbEffect {
 
 func (c *Climb) check() ClimbEffect {
 	c.checks++
-	c.state, c.pending = ClimbLook, all(len(c.results))
+	c.state, c.pending = ClimbLook, allIndexes(len(c.results))
 	return ClimbEffect{Do: ClimbLook, Level: c.level, Devices: c.pending}
 }
 
-// fenced handles the results of the runs. The level fails unless all confirmed their device off.
-func (c *Climb) fenced(now time.Time, results []Word) ClimbEffect {
+// onFenced handles the results of the runs. The level fails unless all confirmed their device off.
+func (c *Climb) onFenced(now time.Time, results []Word) ClimbEffect {
 	ok := true
 	for k, i := range c.pending {
 		w := results[k]
@@ -213,7 +213,7 @@ func (c *Climb) fenced(now time.Time, results []Word) ClimbEffect {
 		}
 	}
 	if !ok {
-		return c.fail("")
+		return c.failLevel("")
 	}
 	c.since = now
 	if len(c.results) == 1 {
@@ -222,8 +222,8 @@ func (c *Climb) fenced(now time.Time, results []Word) ClimbEffect {
 	return c.check()
 }
 
-// checked evaluates a joint check of the level's devices.
-func (c *Climb) checked(now time.Time, results []Word) ClimbEffect {
+// onChecked evaluates a joint check of the level's devices.
+func (c *Climb) onChecked(now time.Time, results []Word) ClimbEffect {
 	var back []int
 	ok := true
 	first, last := results[0].Reading.Start, results[0].Reading.Finish
@@ -246,25 +246,25 @@ func (c *Climb) checked(now time.Time, results []Word) ClimbEffect {
 			c.results[i] = `reported "off", then "on" again`
 		case w.Distrust != "":
 			c.results[i] = `reports "off", but it is not trusted: ` + w.Distrust
-			return c.fail("")
+			return c.failLevel("")
 		case c.guid[i] != "" && r.GUID != "" && c.guid[i] != r.GUID:
 			c.results[i] = `reports "off", but its identity has changed`
-			return c.fail("")
+			return c.failLevel("")
 		default:
 			ok = ok && !r.Start.Before(c.since)
 			c.results[i] = `reports "off" at the same time as the others`
 		}
 	}
 	switch {
-	case len(back) > 0 && c.returns+len(back) > c.policy.Returns:
-		return c.fail("")
+	case len(back) > 0 && c.refenced+len(back) > c.policy.Returns:
+		return c.failLevel("")
 	case len(back) > 0:
-		c.returns += len(back)
+		c.refenced += len(back)
 		return c.fence(back)
 	case ok && last.Sub(first) <= c.policy.Window:
 		return c.prove(first)
 	case c.checks >= c.policy.Looks:
-		return c.fail("the devices did not report off at the same time")
+		return c.failLevel("the devices did not report off at the same time")
 	}
 	c.state = ClimbWait
 	return ClimbEffect{Do: ClimbWait, Level: c.level, Until: now.Add(c.policy.Gap)}
@@ -291,8 +291,8 @@ func (c *Climb) prove(since time.Time) ClimbEffect {
 	return ClimbEffect{Do: ClimbStop, Level: c.level, Outcome: *c.outcome}
 }
 
-// fail ends a level, and goes on to the next one.
-func (c *Climb) fail(why string) ClimbEffect {
+// failLevel ends a level, and goes on to the next one.
+func (c *Climb) failLevel(why string) ClimbEffect {
 	text := c.summary()
 	if why != "" {
 		text += "; " + why
@@ -301,7 +301,7 @@ func (c *Climb) fail(why string) ClimbEffect {
 	if c.level+1 >= len(c.names) {
 		return c.stop("")
 	}
-	return c.enter(c.level + 1)
+	return c.startLevel(c.level + 1)
 }
 
 func (c *Climb) stop(why string) ClimbEffect {
@@ -411,7 +411,7 @@ func inParallel(eff ClimbEffect, levels [][]Rung, do func(Rung) Word) []Word {
 
 func (r Rung) run(ctx context.Context, permit Permit) Word {
 	if r.Completion > 0 {
-		return r.complete(ctx, permit)
+		return r.fenceByCompletion(ctx, permit)
 	}
 	out, err := Execute(ctx, r.Driver, r.Policy, permit, r.Log)
 	if err != nil {
@@ -422,7 +422,7 @@ func (r Rung) run(ctx context.Context, permit Permit) Word {
 	}
 	r.Read(out.First)
 	r.Read(out.Last)
-	return Word{Run: out, Distrust: r.distrust(out.First)}
+	return Word{Run: out, Distrust: r.distrustReason(out.First)}
 }
 
 func (r Rung) check(ctx context.Context) Word {
@@ -433,12 +433,12 @@ func (r Rung) check(ctx context.Context) Word {
 	w := Word{Reading: ev.Reading, Err: ev.Err}
 	if ev.Err == nil {
 		r.Read(ev.Reading)
-		w.Distrust = r.distrust(ev.Reading)
+		w.Distrust = r.distrustReason(ev.Reading)
 	}
 	return w
 }
 
-func (r Rung) distrust(first Reading) string {
+func (r Rung) distrustReason(first Reading) string {
 	if ok, why := r.Trusted(first); !ok {
 		return why
 	}

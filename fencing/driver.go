@@ -166,7 +166,7 @@ func NewGUID(b [16]byte) GUID { return GUID(hex.EncodeToString(b[:])).Clean() }
 // Unknown if either is missing or malformed. No is weak evidence: on many machines the two never agree.
 func (g GUID) MatchesUUID(uuid string) haven.Tri {
 	want, is := uuidBytes(uuid)
-	orders := g.orders()
+	orders := g.byteOrders()
 	if !is || orders == nil {
 		return haven.Unknown
 	}
@@ -182,8 +182,8 @@ func uuidBytes(uuid string) ([16]byte, bool) {
 	return [16]byte(b), true
 }
 
-// orders returns the GUID in each known byte order, or nil if it is malformed.
-func (g GUID) orders() [][16]byte {
+// byteOrders returns the GUID in each known byte order, or nil if it is malformed.
+func (g GUID) byteOrders() [][16]byte {
 	b, err := hex.DecodeString(string(g))
 	if err != nil || len(b) != 16 {
 		return nil

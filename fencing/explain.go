@@ -48,14 +48,14 @@ func NewKeyAdvice(device, pin string, inFiles bool) string {
 // of failure and the cause, and drops the calls that led there.
 func Explain(err error) string {
 	bmc, ok := errors.AsType[*BMCError](err)
-	if !ok || predicates[FailureOf(err)] == "" {
+	if !ok || failurePhrases[FailureOf(err)] == "" {
 		return plain.Error(err)
 	}
 	return "the BMC at " + bmc.Address + " " + describe(err)
 }
 
-// predicates completes a sentence about a device, for each kind of failure. It is never modified.
-var predicates = map[Failure]string{
+// failurePhrases completes a sentence about a device, for each kind of failure. It is never modified.
+var failurePhrases = map[Failure]string{
 	FailureAuth:        "refused the credentials",
 	FailurePrivilege:   "does not give this account the privilege to switch power",
 	FailureUnreachable: "does not answer",
@@ -68,7 +68,7 @@ var predicates = map[Failure]string{
 
 // describe completes a sentence about a device whose driver returned err.
 func describe(err error) string {
-	return cmp.Or(predicates[FailureOf(err)], "failed") + causeOf(err)
+	return cmp.Or(failurePhrases[FailureOf(err)], "failed") + causeOf(err)
 }
 
 // causeOf returns, in parentheses, what err adds to the error of its kind.
@@ -91,7 +91,7 @@ func causeOf(err error) string {
 	return " (" + cause + ")"
 }
 
-// withdrawn completes a sentence about a device whose power-off was no longer permitted.
-func withdrawn(err error) string {
+// describeWithdrawn completes a sentence about a device whose power-off was no longer permitted.
+func describeWithdrawn(err error) string {
 	return "had not reported off when Haven withdrew the power-off" + causeOf(err)
 }

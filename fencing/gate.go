@@ -103,7 +103,7 @@ func (g *Gate) do(ctx context.Context, key string, fence bool, f func(context.Co
 		return fmt.Errorf("wait for the device: %w: %w", ErrOursIsAtIt, context.Cause(ctx))
 	}
 	defer g.leave(key)
-	if !fence && !g.hold(key, cancel) {
+	if !fence && !g.markPreemptible(key, cancel) {
 		return errPreempted
 	}
 	err = f(ctx)
@@ -142,9 +142,9 @@ func (g *Gate) enter(key string, fence bool, cancel context.CancelCauseFunc) (ch
 	return turn, nil
 }
 
-// hold marks the lane as held by a reading that fencing may cancel. It returns false if fencing is already
+// markPreemptible marks the lane as held by a reading that fencing may cancel. It returns false if fencing is already
 // waiting.
-func (g *Gate) hold(key string, cancel context.CancelCauseFunc) bool {
+func (g *Gate) markPreemptible(key string, cancel context.CancelCauseFunc) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	l := g.lanes[key]

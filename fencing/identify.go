@@ -63,7 +63,7 @@ func Identify(stations []Station) map[string]Mistake {
 		}
 		var all []Mistake
 		alike := slices.Clone(byGUID[a.GUID])
-		for _, uuid := range a.GUID.orders() {
+		for _, uuid := range a.GUID.byteOrders() {
 			alike = append(alike, byUUID[uuid]...)
 		}
 		for _, b := range alike {

@@ -8,7 +8,7 @@ import (
 // Clean returns the GUID, or an empty one if it is a placeholder that identifies no system. Use it for GUIDs
 // that did not come from NewGUID: an older agent may have stored or relayed a placeholder.
 func (g GUID) Clean() GUID {
-	if slices.ContainsFunc(g.orders(), isPlaceholder) {
+	if slices.ContainsFunc(g.byteOrders(), isPlaceholder) {
 		return ""
 	}
 	return g

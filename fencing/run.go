@@ -155,28 +155,28 @@ const (
 // It reads the power state first, and sends no command if the host is already off or the device
 // does not answer. An error, a timeout or an accepted command never counts as "off".
 type Run struct {
-	policy Policy
-	start  time.Time
-	offs   streak
+	policy      Policy
+	start       time.Time
+	offReadings streak
 
-	sends     int
-	lastSend  time.Time
-	prevSend  time.Time // the one before
-	sessions  int
-	failures  int       // sessions that failed in a row
-	denied    int       // consecutive readings with a permanent error
-	unclear   time.Time // since when it answers neither on nor off, or zero
-	refused   int       // commands with a permanent error
-	postponed time.Time // since when the permit has returned ErrNotYet, or zero
-	lastErr   error
-	steps     []string
-	skipped   int
-	outcome   *Outcome
+	sends           int
+	lastSend        time.Time
+	prevSend        time.Time // the one before
+	sessions        int
+	failures        int       // sessions that failed in a row
+	deniedReadings  int       // consecutive readings with a permanent error
+	noStateSince    time.Time // since when it answers neither on nor off, or zero
+	refusedCommands int       // commands with a permanent error
+	postponedSince  time.Time // since when the permit has returned ErrNotYet, or zero
+	lastErr         error
+	steps           []string
+	skipped         int
+	outcome         *Outcome
 }
 
 // NewRun makes a run. The policy must be valid.
 func NewRun(p Policy) *Run {
-	return &Run{policy: p, offs: streak{gap: p.Gap, window: p.Window}}
+	return &Run{policy: p, offReadings: streak{gap: p.Gap, window: p.Window}}
 }
 
 // Step takes what happened at now and returns what is to be done. After DoStop
@@ -192,7 +192,7 @@ func (r *Run) Step(now time.Time, ev Event) Effect {
 	case EventStart:
 		return r.read()
 	case EventTime:
-		if r.over(now) {
+		if r.timedOut(now) {
 			return r.stop(now, "did not report off in time")
 		}
 		return r.read()
@@ -215,18 +215,18 @@ func (r *Run) onReading(now time.Time, ev Event) Effect {
 	}
 	switch {
 	case errors.Is(err, ErrNoState):
-		return r.onUnclear(now, err)
+		return r.onNoState(now, err)
 	case err != nil:
 		return r.onFailure(now, err)
 	}
 	r.note(now, ev.Reading.String())
-	r.failures, r.denied, r.unclear = 0, 0, time.Time{}
-	r.offs.push(ev.Reading)
+	r.failures, r.deniedReadings, r.noStateSince = 0, 0, time.Time{}
+	r.offReadings.push(ev.Reading)
 	switch {
-	case r.offs.count >= r.policy.Confirmations:
-		r.outcome = &Outcome{Proved: true, First: r.offs.first, Last: r.offs.last}
+	case r.offReadings.count >= r.policy.Confirmations:
+		r.outcome = &Outcome{Proved: true, First: r.offReadings.first, Last: r.offReadings.last}
 		return r.finish()
-	case r.over(now):
+	case r.timedOut(now):
 		return r.stop(now, "did not report off in time")
 	case ev.Reading.State == haven.PowerOff:
 		// One "off" is not a proof, but needs no command either.
@@ -238,33 +238,33 @@ func (r *Run) onReading(now time.Time, ev Event) Effect {
 	return r.send(now, now.Sub(r.lastSend))
 }
 
-// onUnclear handles a device that reports neither on nor off. It may be powering off, so it gets
+// onNoState handles a device that reports neither on nor off. It may be powering off, so it gets
 // Policy.Resend to finish. It may also stay like that while the host runs, so commands then follow as
 // usual.
-func (r *Run) onUnclear(now time.Time, err error) Effect {
-	r.failures, r.denied, r.lastErr = 0, 0, err
+func (r *Run) onNoState(now time.Time, err error) Effect {
+	r.failures, r.deniedReadings, r.lastErr = 0, 0, err
 	r.note(now, "reading: "+err.Error())
-	if r.unclear.IsZero() {
-		r.unclear = now
+	if r.noStateSince.IsZero() {
+		r.noStateSince = now
 	}
-	if r.over(now) {
+	if r.timedOut(now) {
 		return r.stop(now, describe(err))
 	}
-	return r.send(now, now.Sub(later(r.unclear, r.lastSend)))
+	return r.send(now, now.Sub(later(r.noStateSince, r.lastSend)))
 }
 
 // send decides whether to send a command, wait or give up on a host that is not off. since is the time
 // since the last command or the first unclear reading.
 func (r *Run) send(now time.Time, since time.Duration) Effect {
 	switch {
-	case r.refused >= deniedMax:
+	case r.refusedCommands >= deniedMax:
 		return r.stop(now, "rejected the command")
 	case since >= r.policy.Resend && r.sends < r.policy.Sends:
 		r.sends++
 		r.prevSend, r.lastSend = r.lastSend, now
 		r.note(now, fmt.Sprintf("sending power off, %d of at most %d", r.sends, r.policy.Sends))
 		return Effect{Do: DoOff}
-	case r.sends >= r.policy.Sends && since >= r.policy.Settle && !r.unclear.IsZero():
+	case r.sends >= r.policy.Sends && since >= r.policy.Settle && !r.noStateSince.IsZero():
 		return r.stop(now, describe(cmp.Or(r.lastErr, ErrNoState)))
 	case r.sends >= r.policy.Sends && since >= r.policy.Settle:
 		return r.stop(now, "was sent the power-off, but still reports on")
@@ -279,12 +279,12 @@ func (r *Run) onCommand(now time.Time, err error) Effect {
 	case errors.Is(err, ErrNotPermitted):
 		return r.onRefusal(now, err)
 	case errors.Is(err, ErrAuth), errors.Is(err, ErrUnsupported):
-		r.refused++
+		r.refusedCommands++
 	}
-	r.postponed = time.Time{}
+	r.postponedSince = time.Time{}
 	// Only a reading shows the effect: the command may have worked although its answer was lost.
 	switch {
-	case r.over(now):
+	case r.timedOut(now):
 		return r.stop(now, "did not report off in time")
 	case err == nil:
 		r.lastErr = nil // An earlier "not yet" is no reason to give up after this.
@@ -302,13 +302,13 @@ func (r *Run) onRefusal(now time.Time, err error) Effect {
 	r.sends--
 	r.lastSend, r.lastErr = r.prevSend, err
 	if !errors.Is(err, ErrNotYet) {
-		return r.stop(now, withdrawn(err))
+		return r.stop(now, describeWithdrawn(err))
 	}
-	if r.postponed.IsZero() {
-		r.postponed = now
+	if r.postponedSince.IsZero() {
+		r.postponedSince = now
 	}
-	if now.Sub(r.postponed) >= notYetMax || r.over(now) {
-		return r.stop(now, withdrawn(err))
+	if now.Sub(r.postponedSince) >= notYetMax || r.timedOut(now) {
+		return r.stop(now, describeWithdrawn(err))
 	}
 	r.note(now, "power off: "+err.Error())
 	return r.wait(now, pollSlow)
@@ -319,14 +319,14 @@ func (r *Run) onFailure(now time.Time, err error) Effect {
 	r.lastErr = err
 	r.note(now, "reading failed: "+err.Error())
 	if errors.Is(err, ErrAuth) || errors.Is(err, ErrUnsupported) {
-		r.denied++
+		r.deniedReadings++
 	} else {
-		r.denied = 0
+		r.deniedReadings = 0
 	}
 	switch {
-	case r.denied >= deniedMax:
+	case r.deniedReadings >= deniedMax:
 		return r.stop(now, describe(err))
-	case r.over(now):
+	case r.timedOut(now):
 		return r.stop(now, "did not report off in time")
 	}
 	pause := r.policy.RetryMax
@@ -344,14 +344,14 @@ func (r *Run) wait(now time.Time, d time.Duration) Effect {
 
 func (r *Run) read() Effect { return Effect{Do: DoRead} }
 
-func (r *Run) over(now time.Time) bool { return now.Sub(r.start) >= r.policy.Total }
+func (r *Run) timedOut(now time.Time) bool { return now.Sub(r.start) >= r.policy.Total }
 
 func (r *Run) stop(now time.Time, reason string) Effect {
 	switch {
 	case r.lastErr == nil, errors.Is(r.lastErr, context.Canceled):
 	case errors.Is(r.lastErr, ErrNotPermitted):
-		reason = withdrawn(r.lastErr)
-	case r.failures > 0 || r.refused > 0:
+		reason = describeWithdrawn(r.lastErr)
+	case r.failures > 0 || r.refusedCommands > 0:
 		reason = describe(r.lastErr)
 	}
 	r.note(now, "giving up: the device "+reason)

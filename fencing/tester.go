@@ -264,15 +264,15 @@ func (t *Tester) list(now time.Time, plan *TestPlan) map[string]Device {
 
 // exam is the latest examination of a device. One test of a device runs at a time.
 type exam struct {
-	at   time.Time
-	weak error
+	at           time.Time
+	cannotSwitch error
 }
 
 func (t *Tester) test(ctx context.Context, d Device, last *exam) error {
 	limited, cancel := context.WithTimeout(ctx, t.Policy.Limit)
 	defer cancel()
 	// Privileges rarely change, and checking them takes extra requests.
-	due := last.at.IsZero() || time.Since(last.at) >= t.Policy.AfterRefusal || last.weak != nil
+	due := last.at.IsZero() || time.Since(last.at) >= t.Policy.AfterRefusal || last.cannotSwitch != nil
 	r := TestDevice(limited, d, due)
 	if ctx.Err() != nil {
 		return r.Err // A cancelled test is not a fault of the device.
@@ -284,9 +284,9 @@ func (t *Tester) test(ctx context.Context, d Device, last *exam) error {
 	case r.Err != nil:
 		t.Log.DebugContext(ctx, "fence device test failed", "host", d.Host, "device", d.Key, "error", r.Err)
 	case r.Examined:
-		last.at, last.weak = time.Now(), r.Weak
+		last.at, last.cannotSwitch = time.Now(), r.Weak
 	default:
-		r.Weak = last.weak
+		r.Weak = last.cannotSwitch
 	}
 	t.Report(r)
 	return r.Err

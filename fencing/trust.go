@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// onFresh is how long an "on", read while the host was running, verifies a device whose GUID cannot be
+	// onReadingValidFor is how long an "on", read while the host was running, verifies a device whose GUID cannot be
 	// compared.
-	onFresh = 10 * time.Minute
+	onReadingValidFor = 10 * time.Minute
 	// aliveWithin is how close to a reading a sign of life must be to show that the host was running then.
 	aliveWithin = 10 * time.Second
 	// It takes lifeSigns signs of life to contradict an "off", each at least lifeMargin after the "off" or
@@ -39,13 +39,13 @@ const (
 //
 // The last two stay until an operator clears them.
 type Trust struct {
-	recorded  GUID
-	guid      GUID // last one seen
-	anonymous bool // the last reading had none
+	recorded      GUID
+	guid          GUID // last one seen
+	lastHadNoGUID bool // the last reading had none
 
-	on    Reading // the last "on" that was read while the host was running
-	seen  bool    // on is valid
-	early Reading // an "on" that waits for a sign of life close to it
+	verifiedOn    Reading // the last "on" that was read while the host was running
+	hasVerifiedOn bool    // on is valid
+	unverifiedOn  Reading // an "on" that waits for a sign of life close to it
 
 	boot    haven.BootID // of the last sign of life
 	aliveAt time.Time
@@ -54,10 +54,10 @@ type Trust struct {
 	signAt  time.Time    // of the last sign of life that counts against it
 	signs   int
 
-	asked     time.Time // when the latest answered probe was sent
-	beforeOff time.Time // asked, as of the first "off" that no answered probe has followed yet
-	offRead   time.Time // when that reading ended; zero if there is none
-	falseOff  bool      // see Answered
+	lastProbeSent      time.Time // when the latest answered probe was sent
+	probeSentBeforeOff time.Time // asked, as of the first "off" that no answered probe has followed yet
+	offRead            time.Time // when that reading ended; zero if there is none
+	falseOff           bool      // see Answered
 
 	conflict string // of the configuration; ends with it
 	distrust string // sticky
@@ -66,16 +66,16 @@ type Trust struct {
 // Record sets the GUID that the ledger holds for the host. Empty, or a placeholder, means none.
 func (t *Trust) Record(g GUID) {
 	t.recorded = g.Clean()
-	t.compare()
+	t.distrustIfGUIDChanged()
 }
 
 // Learned returns the GUID that is worth recording in the ledger: the one that
 // came with an "on" while the host was running, if none is recorded yet.
 func (t *Trust) Learned() (GUID, bool) {
-	if t.recorded != "" || !t.seen || t.on.GUID == "" || t.conflict != "" || t.distrust != "" {
+	if t.recorded != "" || !t.hasVerifiedOn || t.verifiedOn.GUID == "" || t.conflict != "" || t.distrust != "" {
 		return "", false
 	}
-	return t.on.GUID, true
+	return t.verifiedOn.GUID, true
 }
 
 // Seen returns the last GUID that the device reported, if any.
@@ -83,7 +83,7 @@ func (t *Trust) Seen() GUID { return t.guid }
 
 // Expected returns the GUID for [ExpectDevice]. It is empty if the device's last reading had none.
 func (t *Trust) Expected() GUID {
-	if t.anonymous {
+	if t.lastHadNoGUID {
 		return ""
 	}
 	return cmp.Or(t.recorded, t.guid)
@@ -125,8 +125,8 @@ func (t *Trust) Alive(boot haven.BootID, at time.Time) {
 	}
 	t.boot, t.aliveAt = boot, at
 	// Its first sign of life often comes a moment after the first reading.
-	if t.early.State == haven.PowerOn {
-		t.recordOn(t.early)
+	if t.unverifiedOn.State == haven.PowerOn {
+		t.recordOn(t.unverifiedOn)
 	}
 }
 
@@ -135,17 +135,17 @@ func (t *Trust) Alive(boot haven.BootID, at time.Time) {
 // the device proves nothing until it reports "on" or the host reboots.
 func (t *Trust) Answered(asked, answered time.Time) {
 	if !t.offRead.IsZero() && asked.After(t.offRead) {
-		t.falseOff = t.falseOff || answered.Sub(t.beforeOff) <= noRebootWithin
+		t.falseOff = t.falseOff || answered.Sub(t.probeSentBeforeOff) <= noRebootWithin
 		t.offRead = time.Time{}
 	}
-	t.asked = asked
+	t.lastProbeSent = asked
 }
 
 // recordOn accepts an "on" as verification if the host gave a sign of life close to it.
 func (t *Trust) recordOn(on Reading) {
-	t.early = on
+	t.unverifiedOn = on
 	if t.boot != "" && on.Start.Sub(t.aliveAt).Abs() <= aliveWithin {
-		t.on, t.seen, t.early = on, true, Reading{}
+		t.verifiedOn, t.hasVerifiedOn, t.unverifiedOn = on, true, Reading{}
 	}
 }
 
@@ -153,14 +153,14 @@ func (t *Trust) recordOn(on Reading) {
 func (t *Trust) Meet(g GUID) {
 	if g = g.Clean(); g != "" {
 		t.guid = g
-		t.compare()
+		t.distrustIfGUIDChanged()
 	}
 }
 
 // Read records a successful reading.
 func (t *Trust) Read(r Reading) {
 	r.GUID = r.GUID.Clean()
-	t.anonymous = r.GUID == ""
+	t.lastHadNoGUID = r.GUID == ""
 	t.Meet(r.GUID)
 	switch r.State {
 	case haven.PowerOn:
@@ -168,9 +168,9 @@ func (t *Trust) Read(r Reading) {
 		t.recordOn(r)
 	case haven.PowerOff:
 		if t.offRead.IsZero() {
-			t.beforeOff, t.offRead = t.asked, r.Finish
+			t.probeSentBeforeOff, t.offRead = t.lastProbeSent, r.Finish
 		}
-		t.early = Reading{}
+		t.unverifiedOn = Reading{}
 		if t.boot != "" && t.offBoot == "" {
 			t.off, t.offBoot, t.signAt, t.signs = r, t.boot, r.Finish, 0
 		}
@@ -178,7 +178,7 @@ func (t *Trust) Read(r Reading) {
 	}
 }
 
-func (t *Trust) compare() {
+func (t *Trust) distrustIfGUIDChanged() {
 	if t.recorded != "" && t.guid != "" && t.recorded != t.guid && t.distrust == "" {
 		t.distrust = fmt.Sprintf("its GUID changed from %s to %s: another device has its address, or the BMC was replaced", t.recorded, t.guid)
 	}
@@ -199,15 +199,15 @@ func (t *Trust) Judge(firstOff time.Time, guid GUID) (bool, string) {
 		return false, "its GUID differs from the recorded one"
 	case t.recorded != "" && guid == t.recorded:
 		return true, "BMC identity verified"
-	case !t.seen:
+	case !t.hasVerifiedOn:
 		return false, "identity not verified: it has no recorded GUID and has never reported on while the host was running"
-	case t.on.GUID != "" && guid != "" && t.on.GUID != guid:
+	case t.verifiedOn.GUID != "" && guid != "" && t.verifiedOn.GUID != guid:
 		return false, "its GUID changed after it last reported on"
 	}
-	if age := firstOff.Sub(t.on.Finish); age > onFresh {
+	if age := firstOff.Sub(t.verifiedOn.Finish); age > onReadingValidFor {
 		return false, fmt.Sprintf("identity not verified: it has no recorded GUID and last reported on %s earlier, which is too long ago", plain.Duration(age))
 	}
-	return true, fmt.Sprintf("it reported on %s earlier, while the host was running", plain.Duration(firstOff.Sub(t.on.Finish)))
+	return true, fmt.Sprintf("it reported on %s earlier, while the host was running", plain.Duration(firstOff.Sub(t.verifiedOn.Finish)))
 }
 
 // Station is one configured device of one host, for CrossCheck.

@@ -174,6 +174,6 @@ func (d *dirStore) Check(ctx context.Context) (CheckReport, error) {
 
 // Close implements Backend.
 func (d *dirStore) Close() error {
-	d.drop()
+	d.closeFiles()
 	return nil
 }

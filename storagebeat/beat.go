@@ -113,7 +113,7 @@ type processRun struct {
 	incarnation haven.Incarnation
 }
 
-func (b *Beat) run() processRun { return processRun{b.Boot, b.State, b.Incarnation} }
+func (b *Beat) processRunID() processRun { return processRun{b.Boot, b.State, b.Incarnation} }
 
 // RawBeat is one undecoded heartbeat record.
 type RawBeat struct {

@@ -11,20 +11,20 @@ import (
 // also overwrite each other's record. This file remembers the overwritten record, and
 // detects when its writer is still running.
 
-// formerRecord is the last heartbeat of a boot before another boot overwrote it. It is immutable.
-type formerRecord struct {
-	beat    Beat
-	read    time.Time // start of the read that first showed it
-	undated bool      // see View.Undated
+// previousBootRecord is the last heartbeat of a boot before another boot overwrote it. It is immutable.
+type previousBootRecord struct {
+	beat        Beat
+	firstReadAt time.Time // start of the read that first showed it
+	undated     bool      // see View.Undated
 }
 
 // Former returns the last heartbeat of the boot that wrote this record before Beat.Boot did.
 // Only Seen, Beat, Age and Undated are set. The result is zero if no such boot was seen.
 func (v *View) Former() View {
-	if v.former == nil {
+	if v.previousBoot == nil {
 		return View{}
 	}
-	return View{Seen: true, Beat: v.former.beat, Age: v.formerAge, Undated: v.former.undated}
+	return View{Seen: true, Beat: v.previousBoot.beat, Age: v.previousBootAge, Undated: v.previousBoot.undated}
 }
 
 // OfBoot returns this view or [View.Former], whichever has a record of the boot. If neither has, the
@@ -33,7 +33,7 @@ func (v *View) OfBoot(boot haven.BootID) View {
 	switch {
 	case v.Seen && v.Beat.Boot == boot:
 		return *v
-	case v.former != nil && v.former.beat.Boot == boot:
+	case v.previousBoot != nil && v.previousBoot.beat.Boot == boot:
 		return v.Former()
 	}
 	return View{}
@@ -43,18 +43,18 @@ func (v *View) OfBoot(boot haven.BootID) View {
 // writer was then running about Age ago.
 func (v *View) Writing() bool { return v.Seen && !v.Undated && v.Beat.Left == haven.LeaveNone }
 
-// resumes notes b, a record that seems to come from a superseded boot, and reports whether
+// oldBootStillWrites notes b, a record that seems to come from a superseded boot, and reports whether
 // that boot is in fact still writing. A single record may be a delayed write, so the result
 // is true only for a further record with a higher sequence number.
-func (tr *track) resumes(b Beat, start time.Time) bool {
+func (tr *heartbeatState) oldBootStillWrites(b Beat, start time.Time) bool {
 	if b.Boot == tr.beat.Boot {
 		return false
 	}
-	if f := tr.former; f != nil && f.beat.run() == b.run() && b.Sequence > f.beat.Sequence {
-		tr.former = &formerRecord{beat: b, read: start}
+	if f := tr.previousBoot; f != nil && f.beat.processRunID() == b.processRunID() && b.Sequence > f.beat.Sequence {
+		tr.previousBoot = &previousBootRecord{beat: b, firstReadAt: start}
 	}
-	if b.run() != tr.rival {
-		tr.rival, tr.rivalSequence = b.run(), b.Sequence
+	if b.processRunID() != tr.otherBootRun {
+		tr.otherBootRun, tr.otherBootSequence = b.processRunID(), b.Sequence
 	}
-	return b.Sequence > tr.rivalSequence
+	return b.Sequence > tr.otherBootSequence
 }

@@ -70,10 +70,10 @@ const reapWait = 250 * time.Millisecond
 // A program must not make a second Child for a store whose first one may be
 // stuck, or the bound of one process for each hung store is gone.
 type Child struct {
-	cfg   ChildConfig
-	turn  chan struct{} // holds one token while an operation runs
-	ctx   context.Context
-	close context.CancelFunc
+	cfg           ChildConfig
+	operationLock chan struct{} // holds one token while an operation runs
+	ctx           context.Context
+	close         context.CancelFunc
 
 	// proc, id and started belong to whoever holds the turn.
 	proc    *process
@@ -115,12 +115,12 @@ func NewChild(cfg ChildConfig) (*Child, error) {
 		return nil, fmt.Errorf("store child: timeout %s is not positive", cfg.Timeout)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	return &Child{cfg: cfg, turn: make(chan struct{}, 1), ctx: ctx, close: cancel}, nil
+	return &Child{cfg: cfg, operationLock: make(chan struct{}, 1), ctx: ctx, close: cancel}, nil
 }
 
 // ReadAll reads the identity and all records of the store.
 func (c *Child) ReadAll(ctx context.Context) (Contents, error) {
-	resp, err := c.do(ctx, request{Op: opRead})
+	resp, err := c.runOperation(ctx, request{Op: opRead})
 	if err != nil {
 		return Contents{}, err
 	}
@@ -129,7 +129,7 @@ func (c *Child) ReadAll(ctx context.Context) (Contents, error) {
 
 // ReadHosts reads the identity and the records of some hosts; see HostReader.
 func (c *Child) ReadHosts(ctx context.Context, hosts []haven.HostID) (Contents, error) {
-	resp, err := c.do(ctx, request{Op: opRead, Hosts: hosts})
+	resp, err := c.runOperation(ctx, request{Op: opRead, Hosts: hosts})
 	if err != nil {
 		return Contents{}, err
 	}
@@ -142,13 +142,13 @@ func (c *Child) Write(ctx context.Context, b RawBeat) error {
 	if slot == 0 {
 		slot = uint16(c.slot.Load())
 	}
-	_, err := c.do(ctx, request{Op: opWrite, Host: b.Host, Writer: b.Writer, Slot: slot, record: b.Data})
+	_, err := c.runOperation(ctx, request{Op: opWrite, Host: b.Host, Writer: b.Writer, Slot: slot, record: b.Data})
 	return err
 }
 
 // WritePill puts a pill into a host's mailbox; see Mailer.
 func (c *Child) WritePill(ctx context.Context, p RawPill) error {
-	_, err := c.do(ctx, request{Op: opPill, Host: p.Host, record: p.Data})
+	_, err := c.runOperation(ctx, request{Op: opPill, Host: p.Host, record: p.Data})
 	return err
 }
 
@@ -162,7 +162,7 @@ func (c *Child) ReadProbe(ctx context.Context, path string) (Probe, error) {
 	if !filepath.IsAbs(path) {
 		return Probe{}, fmt.Errorf("probe %q: path is not absolute", path)
 	}
-	resp, err := c.do(ctx, request{Op: opProbe, Path: path})
+	resp, err := c.runOperation(ctx, request{Op: opProbe, Path: path})
 	if err != nil {
 		return Probe{}, err
 	}
@@ -175,7 +175,7 @@ func (c *Child) ReadProbe(ctx context.Context, path string) (Probe, error) {
 // Init creates a store at the child's path. If that would overwrite a store or other data that
 // options.Replace does not name, it returns ErrNotEmpty and the identity that it found.
 func (c *Child) Init(ctx context.Context, options InitOptions) (Identity, error) {
-	resp, err := c.do(ctx, request{Op: opInit, Init: &options})
+	resp, err := c.runOperation(ctx, request{Op: opInit, Init: &options})
 	if resp.Identity == nil {
 		return Identity{}, err
 	}
@@ -184,7 +184,7 @@ func (c *Child) Init(ctx context.Context, options InitOptions) (Identity, error)
 
 // Check looks at the store and tries a write beside the heartbeats.
 func (c *Child) Check(ctx context.Context) (CheckReport, error) {
-	resp, err := c.do(ctx, request{Op: opCheck})
+	resp, err := c.runOperation(ctx, request{Op: opCheck})
 	if resp.Check == nil {
 		return CheckReport{}, err
 	}
@@ -198,7 +198,7 @@ func (c *Child) Stats() ChildStats {
 	return c.stats
 }
 
-func (c *Child) note(f func(*ChildStats)) {
+func (c *Child) updateStats(f func(*ChildStats)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f(&c.stats)
@@ -209,8 +209,8 @@ func (c *Child) note(f func(*ChildStats)) {
 // ends by itself when its storage lets it go. A further call waits for it again.
 func (c *Child) Close() error {
 	c.close()
-	c.turn <- struct{}{} // An operation under way ends now: its context did.
-	defer func() { <-c.turn }()
+	c.operationLock <- struct{}{} // An operation under way ends now: its context did.
+	defer func() { <-c.operationLock }()
 	if c.proc == nil {
 		return nil
 	}
@@ -225,23 +225,23 @@ func (c *Child) Close() error {
 	return nil
 }
 
-// do runs one operation. An error of the operation itself comes with the
+// runOperation runs one operation. An error of the operation itself comes with the
 // response that carries it.
-func (c *Child) do(ctx context.Context, req request) (response, error) {
+func (c *Child) runOperation(ctx context.Context, req request) (response, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 	stop := context.AfterFunc(c.ctx, cancel)
 	defer stop()
 	select {
-	case c.turn <- struct{}{}:
+	case c.operationLock <- struct{}{}:
 	case <-ctx.Done():
-		return response{}, fmt.Errorf("%s: %w", req.Op, c.because(ErrBusy))
+		return response{}, fmt.Errorf("%s: %w", req.Op, c.closedOr(ErrBusy))
 	}
-	defer func() { <-c.turn }()
+	defer func() { <-c.operationLock }()
 	if c.ctx.Err() != nil {
 		return response{}, fmt.Errorf("%s: %w", req.Op, ErrClosed)
 	}
-	if err := c.ready(ctx); err != nil {
+	if err := c.ensureProcess(ctx); err != nil {
 		return response{}, fmt.Errorf("%s: %w", req.Op, err)
 	}
 	c.id++
@@ -254,23 +254,23 @@ func (c *Child) do(ctx context.Context, req request) (response, error) {
 		timeout := ctx.Err() != nil
 		c.abandon(timeout)
 		if timeout {
-			err = c.because(ErrTimeout)
+			err = c.closedOr(ErrTimeout)
 		}
 		return response{}, fmt.Errorf("%s: %w", req.Op, err)
 	}
 	return resp, fromWire(resp.Error)
 }
 
-// because returns ErrClosed after Close, and otherwise err.
-func (c *Child) because(err error) error {
+// closedOr returns ErrClosed after Close, and otherwise err.
+func (c *Child) closedOr(err error) error {
 	if c.ctx.Err() != nil {
 		return ErrClosed
 	}
 	return err
 }
 
-// ready makes sure that there is a process that waits for a request.
-func (c *Child) ready(ctx context.Context) error {
+// ensureProcess makes sure that there is a process that waits for a request.
+func (c *Child) ensureProcess(ctx context.Context) error {
 	if c.proc != nil && !c.proc.killed {
 		return nil
 	}
@@ -280,11 +280,11 @@ func (c *Child) ready(ctx context.Context) error {
 			return fmt.Errorf("process %d, killed %s ago: %w", c.proc.pid, ago.Round(time.Millisecond), ErrStuck)
 		}
 		if !sleep.For(ctx, killWait/20) {
-			return c.because(ErrStuck)
+			return c.closedOr(ErrStuck)
 		}
 	}
 	if !c.started.IsZero() && !sleep.For(ctx, restartPause-time.Since(c.started)) {
-		return c.because(ErrTimeout)
+		return c.closedOr(ErrTimeout)
 	}
 	c.started = time.Now()
 	p, err := startProcess(c.cfg)
@@ -292,7 +292,7 @@ func (c *Child) ready(ctx context.Context) error {
 		return err
 	}
 	c.proc = p
-	c.note(func(s *ChildStats) { s.PID = p.pid; s.Started++ })
+	c.updateStats(func(s *ChildStats) { s.PID = p.pid; s.Started++ })
 	return nil
 }
 
@@ -301,7 +301,7 @@ func (c *Child) ready(ctx context.Context) error {
 func (c *Child) abandon(timeout bool) {
 	c.kill()
 	if timeout {
-		c.note(func(s *ChildStats) { s.Abandoned++ })
+		c.updateStats(func(s *ChildStats) { s.Abandoned++ })
 	}
 	c.reap()
 }
@@ -316,7 +316,7 @@ func (c *Child) kill() {
 	// The process is not reaped yet, so its PID cannot have been reused.
 	_ = syscall.Kill(c.proc.pid, syscall.SIGKILL)
 	at := c.proc.killedAt
-	c.note(func(s *ChildStats) { s.Stuck, s.Since = true, at })
+	c.updateStats(func(s *ChildStats) { s.Stuck, s.Since = true, at })
 }
 
 // reap reports, without waiting, whether the killed process has exited.
@@ -328,7 +328,7 @@ func (c *Child) reap() bool {
 	}
 	// It ended, or somebody else reaped it: either way it is gone.
 	c.proc = nil
-	c.note(func(s *ChildStats) { s.PID, s.Stuck, s.Since = 0, false, time.Time{} })
+	c.updateStats(func(s *ChildStats) { s.PID, s.Stuck, s.Since = 0, false, time.Time{} })
 	return true
 }
 

@@ -419,7 +419,7 @@ func TestOneOperationAtATime(t *testing.T) {
 	done := make(chan error)
 	go func() { _, err := c.ReadAll(ctx); done <- err }()
 	until(t, "the first operation has the turn", func() error {
-		if len(c.turn) == 0 {
+		if len(c.operationLock) == 0 {
 			return errors.New("nobody has it")
 		}
 		return nil
@@ -450,7 +450,7 @@ func TestCloseEndsTheOperation(t *testing.T) {
 	done := make(chan error)
 	go func() { _, err := c.ReadAll(t.Context()); done <- err }()
 	until(t, "the operation has the turn", func() error {
-		if len(c.turn) == 0 {
+		if len(c.operationLock) == 0 {
 			return errors.New("nobody has it")
 		}
 		return nil

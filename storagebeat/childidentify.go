@@ -14,7 +14,7 @@ func (c *Child) Identify(ctx context.Context, path string) (string, error) {
 	if !filepath.IsAbs(path) {
 		return "", fmt.Errorf("identify %q: path is not absolute", path)
 	}
-	resp, err := c.do(ctx, request{Op: opIdentify, Path: path})
+	resp, err := c.runOperation(ctx, request{Op: opIdentify, Path: path})
 	if err != nil {
 		return "", err
 	}

@@ -13,7 +13,7 @@ type ImageChain = imagechain.Chain
 // ReadImageChain examines the image of the given format at an absolute path. It does not touch the
 // store. A hung file hangs this child: do not use the one that writes heartbeats.
 func (c *Child) ReadImageChain(ctx context.Context, path, format string) (ImageChain, error) {
-	resp, err := c.do(ctx, request{Op: opImages, Path: path, Format: format})
+	resp, err := c.runOperation(ctx, request{Op: opImages, Path: path, Format: format})
 	if err != nil {
 		return ImageChain{}, err
 	}

@@ -43,7 +43,7 @@ func childMain(args []string, stdin io.Reader, stdout io.Writer, before func(op)
 		return 2
 	}
 	c := &childServer{before: before}
-	c.store, c.broken = openBackend(args, append([]Type{Dir()}, types...))
+	c.store, c.openErr = openBackend(args, append([]Type{Dir()}, types...))
 	requests := make(chan request)
 	go func() {
 		defer close(requests)
@@ -94,15 +94,15 @@ func openBackend(args []string, types []Type) (Backend, error) {
 }
 
 type childServer struct {
-	store  Backend
-	broken error // why there is no store
-	before func(op)
+	store   Backend
+	openErr error // why there is no store
+	before  func(op)
 }
 
 func (c *childServer) serve(req request) response {
 	c.before(req.Op)
 	resp := response{ID: req.ID}
-	err := c.broken
+	err := c.openErr
 	switch {
 	case req.Op == opProbe:
 		resp.Probe, err = probe(req.Path)
@@ -111,7 +111,7 @@ func (c *childServer) serve(req request) response {
 	case req.Op == opIdentify:
 		resp.FileID, err = fileid.Of(req.Path)
 	case req.Op == opReach:
-		err = blockio.Reach(req.Path, req.Write)
+		err = blockio.ProbeStorage(req.Path, req.Write)
 	case req.Op == opImages:
 		resp.Images, err = imagechain.Read(req.Path, req.Format)
 	case err == nil:

@@ -7,6 +7,6 @@ import "context"
 // syscall.EROFS where these are the cause. Hung storage hangs this child: do not use the one that
 // writes heartbeats.
 func (c *Child) ReachStorage(ctx context.Context, disk string, write bool) error {
-	_, err := c.do(ctx, request{Op: opReach, Path: disk, Write: write})
+	_, err := c.runOperation(ctx, request{Op: opReach, Path: disk, Write: write})
 	return err
 }

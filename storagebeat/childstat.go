@@ -21,7 +21,7 @@ func (c *Child) Stat(ctx context.Context, path string) (FileAttr, error) {
 	if !filepath.IsAbs(path) {
 		return FileAttr{}, fmt.Errorf("stat %q: path is not absolute", path)
 	}
-	resp, err := c.do(ctx, request{Op: opStat, Path: path})
+	resp, err := c.runOperation(ctx, request{Op: opStat, Path: path})
 	if err != nil {
 		return FileAttr{}, err
 	}
@@ -36,11 +36,11 @@ func (c *Child) Stat(ctx context.Context, path string) (FileAttr, error) {
 // try again later.
 func (c *Child) Rest() bool {
 	select {
-	case c.turn <- struct{}{}:
+	case c.operationLock <- struct{}{}:
 	default:
 		return false
 	}
-	defer func() { <-c.turn }()
+	defer func() { <-c.operationLock }()
 	if c.proc == nil {
 		return true
 	}

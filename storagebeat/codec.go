@@ -221,7 +221,7 @@ func decode(r []byte, earlier *Beat) (Beat, error) {
 	if [8]byte(r) != recordMagic {
 		return Beat{}, fmt.Errorf("starts with % x: %w", r[:8], ErrForeign)
 	}
-	if !whole(r) {
+	if !recordIntact(r) {
 		return Beat{}, ErrTorn
 	}
 	if v := binary.LittleEndian.Uint16(r[offVersion:]); v != recordVersion {
@@ -361,8 +361,8 @@ func decodeAt(store StoreID, raw RawBeat, earlier *Beat) (Beat, error) {
 	return b, nil
 }
 
-// whole reports whether a heartbeat or pill record is intact, and not torn between two writes.
-func whole(r []byte) bool {
+// recordIntact reports whether a heartbeat or pill record is intact, and not torn between two writes.
+func recordIntact(r []byte) bool {
 	return binary.LittleEndian.Uint32(r[offSum:]) == checksum(r) &&
 		([8]byte(r) == pillMagic || bytes.Equal(r[offSequence:offSequence+8], r[offNumbers+8:offNumbers+16]))
 }

@@ -16,7 +16,7 @@ type Deleter interface {
 
 // Delete removes the store if it has this identity. The caller makes sure that no cluster uses it.
 func (c *Child) Delete(ctx context.Context, id Identity) error {
-	_, err := c.do(ctx, request{Op: opDelete, Store: &id})
+	_, err := c.runOperation(ctx, request{Op: opDelete, Store: &id})
 	return err
 }
 
@@ -36,7 +36,7 @@ func (d *dirStore) Delete(ctx context.Context, id Identity) error {
 	if found != id {
 		return fmt.Errorf("delete store: %w", ErrForeign)
 	}
-	d.drop()
+	d.closeFiles()
 	if err := removeBeats(d.path); err != nil {
 		return err
 	}

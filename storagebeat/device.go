@@ -113,8 +113,8 @@ type codeError struct {
 func (e *codeError) Error() string { return e.text }
 func (e *codeError) Unwrap() error { return e.is }
 
-// coded returns the sentinel errors that are preserved across the pipe, by wire name.
-func coded() map[string]error {
+// sentinelsByCode returns the sentinel errors that are preserved across the pipe, by wire name.
+func sentinelsByCode() map[string]error {
 	return map[string]error{
 		"blank": ErrBlank, "torn": ErrTorn, "foreign": ErrForeign, "version": ErrVersion,
 		"no-identity": ErrNoIdentity, "not-empty": ErrNotEmpty, "not-plain": blockio.ErrNotPlain, "timeout": ErrTimeout,
@@ -133,7 +133,7 @@ func toWire(err error) *wireError {
 		return nil
 	}
 	w := &wireError{Text: err.Error()}
-	for code, is := range coded() {
+	for code, is := range sentinelsByCode() {
 		// If several match, take the first by name, so that the result is deterministic.
 		if errors.Is(err, is) && (w.Code == "" || code < w.Code) {
 			w.Code = code
@@ -146,7 +146,7 @@ func fromWire(w *wireError) error {
 	if w == nil {
 		return nil
 	}
-	if is := coded()[w.Code]; is != nil {
+	if is := sentinelsByCode()[w.Code]; is != nil {
 		return &codeError{w.Text, is}
 	}
 	return errors.New(w.Text)

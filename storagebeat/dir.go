@@ -49,22 +49,22 @@ const (
 // Opening also makes a network file system revalidate the file. A stale handle
 // therefore never makes a heartbeat appear stopped.
 type dirStore struct {
-	path    string
-	cluster string // required cluster name; empty accepts any
-	fs      files
-	id      Identity
-	reading map[string]*openBeat
-	writing map[string]file
-	written map[string][]byte // last data written, to detect a write through a stale handle
-	buf     []byte
-	readers []recordReader // the first one uses buf, too
-	listed  []string       // the names that readAll found last
-	speed   dirSpeed
-	// votesLookupDue is when the file of the vote is next looked up; see useVotes.
+	path         string
+	cluster      string // required cluster name; empty accepts any
+	fs           files
+	id           Identity
+	readHandles  map[string]*openRecordFile
+	writeHandles map[string]file
+	written      map[string][]byte // last data written, to detect a write through a stale handle
+	buf          []byte
+	readers      []recordReader // the first one uses buf, too
+	listed       []string       // the names that readAll found last
+	speed        dirSpeed
+	// votesLookupDue is when the file of the vote is next looked up; see withVoteFile.
 	votesLookupDue time.Time
 }
 
-type openBeat struct {
+type openRecordFile struct {
 	f    file
 	last [RecordSize]byte
 }
@@ -73,7 +73,7 @@ func newDirStore(path, cluster string) *dirStore {
 	buf := blockio.Buffer(RecordSize)
 	return &dirStore{
 		path: path, cluster: cluster, fs: osFiles{},
-		reading: make(map[string]*openBeat), writing: make(map[string]file), written: make(map[string][]byte),
+		readHandles: make(map[string]*openRecordFile), writeHandles: make(map[string]file), written: make(map[string][]byte),
 		buf: buf, readers: []recordReader{{buf}},
 	}
 }
@@ -88,12 +88,12 @@ func (d *dirStore) readAll() (Contents, error) {
 		expected = d.listed
 		steps = append(steps, func() { c = d.readNames(expected, false) })
 	}
-	id, err := d.identifyAnd(steps...)
+	id, err := d.verifyIdentityAndRun(steps...)
 	if err != nil {
 		return Contents{}, err
 	}
 	if listErr != nil {
-		d.drop()
+		d.closeFiles()
 		return Contents{}, listErr
 	}
 	if expected == nil || !slices.Equal(names, expected) {
@@ -113,7 +113,7 @@ func (d *dirStore) readHosts(hosts []haven.HostID) (Contents, error) {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	var c Contents
-	id, err := d.identifyAnd(func() { c = d.readNames(names, true) })
+	id, err := d.verifyIdentityAndRun(func() { c = d.readNames(names, true) })
 	if err != nil {
 		return Contents{}, err
 	}
@@ -141,12 +141,12 @@ func (d *dirStore) readNames(names []string, optional bool) Contents {
 			c.Pills = append(c.Pills, RawPill{Host: host, Data: data, Err: err})
 		}
 		if want := d.written[name]; want != nil && !bytes.Equal(want, data) {
-			d.dropWriting(name)
+			d.closeWriteHandle(name)
 		}
 	}
-	for name := range d.reading {
+	for name := range d.readHandles {
 		if _, ok := slices.BinarySearch(names, name); !ok {
-			d.dropReading(name)
+			d.closeReadHandle(name)
 		}
 	}
 	return c
@@ -184,18 +184,18 @@ func (d *dirStore) list() (names []string, err error) {
 	return slices.Compact(names), nil // A directory that changes may show a name twice.
 }
 
-// readRecord is the result of reading one file.
-type readRecord struct {
-	open *openBeat // nil when there is nothing to keep open
+// recordReadResult is the result of reading one file.
+type recordReadResult struct {
+	open *openRecordFile // nil when there is nothing to keep open
 	data []byte
 	err  error
 }
 
 // readRecords reads the named records concurrently.
-func (d *dirStore) readRecords(names []string) []readRecord {
-	found := make([]readRecord, len(names))
+func (d *dirStore) readRecords(names []string) []recordReadResult {
+	found := make([]recordReadResult, len(names))
 	for i, name := range names {
-		found[i].open = d.reading[name]
+		found[i].open = d.readHandles[name]
 	}
 	n := min(1+len(names)/recordsPerReader, maxReaders)
 	if d.speed.slow() {
@@ -224,9 +224,9 @@ func (d *dirStore) readRecords(names []string) []readRecord {
 	others.Wait()
 	for i, name := range names {
 		if found[i].open == nil {
-			delete(d.reading, name)
+			delete(d.readHandles, name)
 		} else {
-			d.reading[name] = found[i].open
+			d.readHandles[name] = found[i].open
 		}
 	}
 	return found
@@ -236,41 +236,41 @@ func (d *dirStore) readRecords(names []string) []readRecord {
 type recordReader struct{ buf []byte }
 
 // read reads a record, through the cached handle h if it is not nil.
-func (r recordReader) read(fs files, path string, h *openBeat) readRecord {
+func (r recordReader) read(fs files, path string, h *openRecordFile) recordReadResult {
 	if h != nil {
-		if err := r.into(h.f); err == nil && whole(r.buf) && !bytes.Equal(r.buf, h.last[:]) {
+		if err := r.readIntoBuffer(h.f); err == nil && recordIntact(r.buf) && !bytes.Equal(r.buf, h.last[:]) {
 			h.last = [RecordSize]byte(r.buf)
-			return readRecord{open: h, data: bytes.Clone(r.buf)}
+			return recordReadResult{open: h, data: bytes.Clone(r.buf)}
 		}
 		// The read failed, or the record is torn or unchanged. Reopen the file in case
 		// it has been replaced.
 		_ = h.f.Close()
 	}
-	if err := retryStale(func() (err error) { h, err = r.fresh(fs, path); return err }); err != nil {
-		return readRecord{err: err}
+	if err := retryStale(func() (err error) { h, err = r.openAndRead(fs, path); return err }); err != nil {
+		return recordReadResult{err: err}
 	}
 	h.last = [RecordSize]byte(r.buf)
-	return readRecord{open: h, data: bytes.Clone(r.buf)}
+	return recordReadResult{open: h, data: bytes.Clone(r.buf)}
 }
 
-// fresh opens a record's file and reads it.
-func (r recordReader) fresh(fs files, path string) (*openBeat, error) {
+// openAndRead opens a record's file and reads it.
+func (r recordReader) openAndRead(fs files, path string) (*openRecordFile, error) {
 	f, err := fs.open(path, blockio.Read)
 	if err != nil {
 		return nil, fmt.Errorf("open heartbeat: %w", err)
 	}
-	err = r.into(f)
-	for i := 0; i < rereads && err == nil && !whole(r.buf) && !blank(r.buf); i++ {
-		err = r.into(f)
+	err = r.readIntoBuffer(f)
+	for i := 0; i < rereads && err == nil && !recordIntact(r.buf) && !blank(r.buf); i++ {
+		err = r.readIntoBuffer(f)
 	}
 	if err != nil {
 		_ = f.Close()
 		return nil, fmt.Errorf("read heartbeat: %w", err)
 	}
-	return &openBeat{f: f}, nil
+	return &openRecordFile{f: f}, nil
 }
 
-func (r recordReader) into(f file) error {
+func (r recordReader) readIntoBuffer(f file) error {
 	clear(r.buf)
 	_, err := f.ReadAt(r.buf, 0) // A short file reads as zeros: blank or torn, never a heartbeat.
 	return err
@@ -279,7 +279,7 @@ func (r recordReader) into(f file) error {
 // write writes one record in place. It returns when the storage has it.
 func (d *dirStore) write(raw RawBeat) error {
 	name := beatName(raw.Host, raw.Writer)
-	id, err := d.identifyAnd(func() { d.dropIfReplaced(name) })
+	id, err := d.verifyIdentityAndRun(func() { d.dropIfReplaced(name) })
 	if err != nil {
 		return err
 	}
@@ -297,7 +297,7 @@ func (d *dirStore) write(raw RawBeat) error {
 // writePill writes a poison pill unless the mailbox holds one from a newer term.
 func (d *dirStore) writePill(raw RawPill) error {
 	name := mailboxName(raw.Host)
-	id, err := d.identifyAnd(func() { d.dropIfReplaced(name) })
+	id, err := d.verifyIdentityAndRun(func() { d.dropIfReplaced(name) })
 	if err != nil {
 		return err
 	}
@@ -324,15 +324,15 @@ func (d *dirStore) writePill(raw RawPill) error {
 func (d *dirStore) writeBeat(name string, data []byte) (err error) {
 	defer func() {
 		if err != nil {
-			d.dropWriting(name)
+			d.closeWriteHandle(name)
 		}
 	}()
-	f := d.writing[name]
+	f := d.writeHandles[name]
 	if f == nil {
 		if f, err = d.openForWriting(name); err != nil {
 			return err
 		}
-		d.writing[name] = f
+		d.writeHandles[name] = f
 	}
 	copy(d.buf, data)
 	begun := time.Now()
@@ -343,8 +343,8 @@ func (d *dirStore) writeBeat(name string, data []byte) (err error) {
 
 // dropIfReplaced closes a file that is open for writing, if its name no longer leads to it.
 func (d *dirStore) dropIfReplaced(name string) {
-	if f := d.writing[name]; f != nil && !f.Is(d.beatPath(name)) {
-		d.dropWriting(name)
+	if f := d.writeHandles[name]; f != nil && !f.Is(d.beatPath(name)) {
+		d.closeWriteHandle(name)
 	}
 }
 
@@ -366,28 +366,28 @@ func (d *dirStore) openForWriting(name string) (file, error) {
 	return f, nil
 }
 
-// drop closes everything; the next operation opens again.
-func (d *dirStore) drop() {
-	for name := range d.reading {
-		d.dropReading(name)
+// closeFiles closes everything; the next operation opens again.
+func (d *dirStore) closeFiles() {
+	for name := range d.readHandles {
+		d.closeReadHandle(name)
 	}
-	for name := range d.writing {
-		d.dropWriting(name)
+	for name := range d.writeHandles {
+		d.closeWriteHandle(name)
 	}
 	d.id = Identity{}
 }
 
-func (d *dirStore) dropReading(name string) {
-	if h := d.reading[name]; h != nil {
+func (d *dirStore) closeReadHandle(name string) {
+	if h := d.readHandles[name]; h != nil {
 		_ = h.f.Close()
-		delete(d.reading, name)
+		delete(d.readHandles, name)
 	}
 }
 
-func (d *dirStore) dropWriting(name string) {
-	if f := d.writing[name]; f != nil {
+func (d *dirStore) closeWriteHandle(name string) {
+	if f := d.writeHandles[name]; f != nil {
 		_ = f.Close() // Every write was synchronous, so no data is lost.
-		delete(d.writing, name)
+		delete(d.writeHandles, name)
 	}
 	delete(d.written, name)
 }

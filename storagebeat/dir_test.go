@@ -127,7 +127,7 @@ func TestDirWithoutItsIdentityIsNoStore(t *testing.T) {
 			if err := d.write(rawOf(t, beatOf(id.ID, "kvm-01", WriterAgent, 2))); !errors.Is(err, tc.want) {
 				t.Errorf("write: %v", err)
 			}
-			if len(d.reading)+len(d.writing) != 0 {
+			if len(d.readHandles)+len(d.writeHandles) != 0 {
 				t.Error("files are kept open: what is mounted there cannot be unmounted")
 			}
 			if entries, _ := os.ReadDir(filepath.Join(path, beatsName)); len(entries) > 1 {
@@ -203,7 +203,7 @@ func TestDirSeesAnotherStoreAtItsPath(t *testing.T) {
 	if c, err := d.readAll(); err != nil || c.Identity != id || len(c.Beats) != 0 {
 		t.Fatalf("%+v, %v", c, err)
 	}
-	if len(d.reading)+len(d.writing) != 0 {
+	if len(d.readHandles)+len(d.writeHandles) != 0 {
 		t.Error("files of the old store are kept open")
 	}
 	put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 2))
@@ -223,7 +223,7 @@ func TestDirReadBackReopensTheWriter(t *testing.T) {
 	put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 5))
 	overwrite(t, d.beatPath("kvm-01.agent"), string(mustEncode(t, beatOf(id.ID, "kvm-01", WriterAgent, 4))))
 	sequences(t, d)
-	if len(d.writing) != 0 {
+	if len(d.writeHandles) != 0 {
 		t.Error("the writer keeps its handle")
 	}
 }
@@ -355,8 +355,8 @@ func TestDirReadsManySideBySide(t *testing.T) {
 				t.Fatalf("round %d: %d records, which are not the %d there are", round, len(c.Beats), len(want))
 			}
 		}
-		if len(reader.readers) < 2 || len(reader.reading) != len(want) {
-			t.Fatalf("%d readers keep %d files open, of %d", len(reader.readers), len(reader.reading), len(want))
+		if len(reader.readers) < 2 || len(reader.readHandles) != len(want) {
+			t.Fatalf("%d readers keep %d files open, of %d", len(reader.readers), len(reader.readHandles), len(want))
 		}
 	}
 }
@@ -459,7 +459,7 @@ func TestDirOnBadFileSystems(t *testing.T) {
 		path, id, dir := mount(t)
 		d := newDirStore(path, "prod")
 		put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 1))
-		d.drop() // A file that is open for writing keeps the mount writable.
+		d.closeFiles() // A file that is open for writing keeps the mount writable.
 		remount := func(flags uintptr) {
 			t.Helper()
 			if err := syscall.Mount("", dir, "", syscall.MS_REMOUNT|flags, ""); err != nil {

@@ -172,7 +172,7 @@ func TestDirThatTakesNoWrites(t *testing.T) {
 					if err := d.write(rawOf(t, beatOf(id, host, WriterAgent, seq))); !errors.Is(err, errno) {
 						t.Fatalf("write: %v", err)
 					}
-					if d.writing[beatName(host, WriterAgent)] != nil {
+					if d.writeHandles[beatName(host, WriterAgent)] != nil {
 						t.Fatal("the handle that failed is kept")
 					}
 					if got := sequences(t, d); got["kvm-01.agent"] != 1 || got["kvm-02.agent"] != 1 || got["kvm-03.agent"] != 0 {
@@ -218,7 +218,7 @@ func TestDirThatCannotBeRead(t *testing.T) {
 				if c, err := d.readAll(); !errors.Is(err, errno) || errors.Is(err, ErrNoIdentity) || errors.Is(err, ErrForeign) {
 					t.Fatalf("%+v, %v", c, err)
 				}
-				if len(d.reading)+len(d.writing) != 0 {
+				if len(d.readHandles)+len(d.writeHandles) != 0 {
 					t.Error("files are kept open")
 				}
 				if err := d.write(rawOf(t, beatOf(id, "kvm-01", WriterAgent, 2))); what == "identity" && !errors.Is(err, errno) {

@@ -25,10 +25,10 @@ func unknownSpeed() dirSpeed { return dirSpeed{adapts: true, identity: slowStep}
 
 func (s dirSpeed) slow() bool { return s.adapts && max(s.identity, s.write) >= slowStep }
 
-// identifyAnd reads and verifies the store's identity, and runs steps, which must write
+// verifyIdentityAndRun reads and verifies the store's identity, and runs steps, which must write
 // nothing and not depend on each other. On slow storage, all of this runs concurrently.
 // After an error, the caller must discard the results of the steps.
-func (d *dirStore) identifyAnd(steps ...func()) (Identity, error) {
+func (d *dirStore) verifyIdentityAndRun(steps ...func()) (Identity, error) {
 	overlap, before := d.speed.slow(), d.id
 	var running sync.WaitGroup
 	if overlap {
@@ -42,12 +42,12 @@ func (d *dirStore) identifyAnd(steps ...func()) (Identity, error) {
 	running.Wait()
 	d.speed.identity = took
 	if err != nil {
-		d.drop()
+		d.closeFiles()
 		return Identity{}, err
 	}
 	replaced := id != before && before != Identity{}
 	if replaced {
-		d.drop()
+		d.closeFiles()
 	}
 	d.id = id
 	if !overlap || replaced {

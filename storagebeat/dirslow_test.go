@@ -34,7 +34,7 @@ func slowStore(t *testing.T) (*dirStore, StoreID) {
 	path, id := makeStore(t, "prod")
 	d := newDirStore(path, "prod")
 	d.fs, d.speed = slowFiles{}, unknownSpeed()
-	t.Cleanup(d.drop)
+	t.Cleanup(d.closeFiles)
 	return d, id.ID
 }
 

@@ -16,20 +16,20 @@ func (t *Tracker) Snapshot(now time.Time) Snapshot { return t.snapshot(now, nil)
 // snapshot reuses the memory of views if that is large enough.
 func (t *Tracker) snapshot(now time.Time, views []HostView) Snapshot {
 	var s Snapshot
-	names, unreadable := t.all(), t.unreadable(now)
+	names, unreadable := t.snapshotHosts(), t.whyUnreadable(now)
 	s.Hosts = append(views[:0], make([]HostView, len(names))...)
 	for i, h := range names {
 		s.Hosts[i].Host = h
-		t.view(now, unreadable, key{h, WriterAgent}, &s.Hosts[i].Agent)
-		t.view(now, unreadable, key{h, WriterHelper}, &s.Hosts[i].Helper)
+		t.fillView(now, unreadable, key{h, WriterAgent}, &s.Hosts[i].Agent)
+		t.fillView(now, unreadable, key{h, WriterHelper}, &s.Hosts[i].Helper)
 	}
 	s.Health = t.health(now, unreadable, s.Hosts)
 	return s
 }
 
-// all returns the sorted hosts of a snapshot: those that are configured or have a record,
+// snapshotHosts returns the sorted hosts of a snapshot: those that are configured or have a record,
 // except hosts whose records are currently not read.
-func (t *Tracker) all() []haven.HostID {
+func (t *Tracker) snapshotHosts() []haven.HostID {
 	if t.names == nil {
 		t.names = make([]haven.HostID, 0, len(t.cfg.Hosts)+len(t.tracks))
 		t.names = append(t.names, t.cfg.Hosts...)
@@ -37,20 +37,20 @@ func (t *Tracker) all() []haven.HostID {
 			t.names = append(t.names, k.host)
 		}
 		slices.Sort(t.names)
-		t.names = slices.DeleteFunc(slices.Compact(t.names), func(h haven.HostID) bool { return !t.reads(h) })
+		t.names = slices.DeleteFunc(slices.Compact(t.names), func(h haven.HostID) bool { return !t.readsHost(h) })
 	}
 	return t.names
 }
 
-// unreadable returns why nothing can be evaluated now, or "" if the last reading is good and recent.
-func (t *Tracker) unreadable(now time.Time) string {
+// whyUnreadable returns why nothing can be evaluated now, or "" if the last reading is good and recent.
+func (t *Tracker) whyUnreadable(now time.Time) string {
 	switch {
 	case t.err != nil:
 		return fmt.Sprintf("store cannot be read: %v", t.err)
-	case !t.good:
+	case !t.hasReading:
 		return "store was not read yet"
-	case now.Sub(t.start) > t.validFor():
-		return fmt.Sprintf("store was last read %s ago", plain.Duration(now.Sub(t.start)))
+	case now.Sub(t.lastReadStart) > t.validFor():
+		return fmt.Sprintf("store was last read %s ago", plain.Duration(now.Sub(t.lastReadStart)))
 	}
 	return ""
 }
@@ -59,33 +59,33 @@ func (t *Tracker) unreadable(now time.Time) string {
 // are slow but regular, it adds the duration of one read. Otherwise a slow store would count
 // as unreadable while each read is in progress.
 func (t *Tracker) validFor() time.Duration {
-	if took := t.end.Sub(t.start); t.steady && took > t.cfg.Interval/4 {
+	if took := t.lastReadEnd.Sub(t.lastReadStart); t.readsAreRegular && took > t.cfg.Interval/4 {
 		return min(t.cfg.maxGap()+took, t.cfg.StaleAfter)
 	}
 	return t.cfg.maxGap()
 }
 
-// view fills v with the current state of one heartbeat. unreadable is why the store cannot
+// fillView fills v with the current state of one heartbeat. unreadable is why the store cannot
 // be evaluated now, or "".
-func (t *Tracker) view(now time.Time, unreadable string, k key, v *View) {
+func (t *Tracker) fillView(now time.Time, unreadable string, k key, v *View) {
 	tr := t.tracks[k]
 	if tr == nil {
 		switch {
 		case unreadable != "":
 			v.Why = unreadable
-		case t.nameless:
-			v.Why = whyNameless
+		case t.hasOwnerlessRecord:
+			v.Why = whyOwnerlessRecord
 		default:
 			v.Why, v.Missing, v.Lively = whyMissing, true, t.othersAdvance(k.host)
 		}
 		return
 	}
-	v.Seen, v.Beat, v.Undated, v.Late, v.Took = tr.seen, tr.beat, tr.undated, tr.late, tr.took
+	v.Seen, v.Beat, v.Undated, v.Late, v.Took = tr.seen, tr.beat, tr.ageUnknown, tr.readDelay, tr.readDuration
 	if tr.seen {
-		v.Age = now.Sub(tr.start)
+		v.Age = now.Sub(tr.changedAt)
 	}
-	if tr.former != nil {
-		v.former, v.formerAge = tr.former, now.Sub(tr.former.read)
+	if tr.previousBoot != nil {
+		v.previousBoot, v.previousBootAge = tr.previousBoot, now.Sub(tr.previousBoot.firstReadAt)
 	}
 	if unreadable != "" {
 		v.Why = unreadable
@@ -98,22 +98,22 @@ func (t *Tracker) view(now time.Time, unreadable string, k key, v *View) {
 	}
 	v.Left, v.Whole = tr.beat.Left, tr.seen
 	if until, ok := t.verifiedUntil(k.host); ok && v.Lively {
-		v.Silent = max(0, until.Sub(tr.quiet))
+		v.Silent = max(0, until.Sub(tr.silentSince))
 	}
 	v.Moving, v.Why = t.evaluate(v, tr)
-	v.Still = !tr.moved && tr.seen && t.silentFor(v)
+	v.Still = !tr.hasAdvanced && tr.seen && t.silentForStaleTime(v)
 }
 
 // evaluate decides whether a valid, recently read heartbeat advances. Silence is certain only from the end
 // of one read to the start of another, so it is one read shorter than the elapsed time. A quarter of an
 // interval is tolerated, or every stale verdict would need one more read.
-func (t *Tracker) evaluate(v *View, tr *track) (haven.Tri, string) {
+func (t *Tracker) evaluate(v *View, tr *heartbeatState) (haven.Tri, string) {
 	switch {
-	case !tr.moved:
+	case !tr.hasAdvanced:
 		return haven.Unknown, "unchanged since it was first read"
-	case v.Age < t.stale(v) && !tr.lapsed:
-		return haven.Yes, tr.moving
-	case t.silentFor(v):
+	case v.Age < t.staleTime(v) && !tr.staleAtTimingChange:
+		return haven.Yes, tr.advancingReason
+	case t.silentForStaleTime(v):
 		return haven.No, whyStopped(v.Silent)
 	case !v.Lively:
 		return haven.Unknown, "stopped, as have those of all other hosts"
@@ -121,21 +121,21 @@ func (t *Tracker) evaluate(v *View, tr *track) (haven.Tri, string) {
 	return haven.Unknown, fmt.Sprintf("stopped, but other hosts' heartbeats were seen for only %s of that time", plain.Duration(v.Silent))
 }
 
-// stale returns how long a heartbeat must be unchanged to be stale.
-func (t *Tracker) stale(v *View) time.Duration {
+// staleTime returns how long a heartbeat must be unchanged to be stale.
+func (t *Tracker) staleTime(v *View) time.Duration {
 	return max(t.cfg.StaleAfter, 3*min(v.Beat.Interval, time.Hour))
 }
 
-// silentFor reports whether a heartbeat was unchanged for the stale time while others advanced.
-func (t *Tracker) silentFor(v *View) bool {
-	stale := t.stale(v)
+// silentForStaleTime reports whether a heartbeat was unchanged for the stale time while others advanced.
+func (t *Tracker) silentForStaleTime(v *View) bool {
+	stale := t.staleTime(v)
 	return v.Age >= stale && v.Silent >= stale-t.cfg.Interval/4
 }
 
 func (t *Tracker) health(now time.Time, unreadable string, hosts []HostView) Health {
-	h := Health{ID: t.store, OwnReadBack: t.own, Problem: t.ownWhy, Alone: t.pair()}
-	if t.good {
-		h.ReadAge, h.ReadLatency = now.Sub(t.start), t.end.Sub(t.start)
+	h := Health{ID: t.store, OwnReadBack: t.ownReadBack, Problem: t.ownReadBackProblem, Alone: t.hasAtMostOnePeer()}
+	if t.hasReading {
+		h.ReadAge, h.ReadLatency = now.Sub(t.lastReadStart), t.lastReadEnd.Sub(t.lastReadStart)
 	}
 	switch {
 	case unreadable == "":
@@ -154,7 +154,7 @@ func (t *Tracker) health(now time.Time, unreadable string, hosts []HostView) Hea
 		switch {
 		case hv.Agent.Moving == haven.Yes || hv.Helper.Moving == haven.Yes:
 			h.OthersMoving++
-		case t.stopped(now, hv.Host):
+		case t.stoppedUnannounced(now, hv.Host):
 			h.OthersStopped++
 		}
 	}
@@ -162,15 +162,15 @@ func (t *Tracker) health(now time.Time, unreadable string, hosts []HostView) Hea
 	return h
 }
 
-// stopped reports whether a host's heartbeats once advanced, and have stopped without an announcement.
-func (t *Tracker) stopped(now time.Time, host haven.HostID) bool {
+// stoppedUnannounced reports whether a host's heartbeats once advanced, and have stopped without an announcement.
+func (t *Tracker) stoppedUnannounced(now time.Time, host haven.HostID) bool {
 	stopped := false
 	for _, w := range []Writer{WriterAgent, WriterHelper} {
 		tr := t.tracks[key{host, w}]
-		if tr == nil || !tr.moved || tr.beat.Left != haven.LeaveNone {
+		if tr == nil || !tr.hasAdvanced || tr.beat.Left != haven.LeaveNone {
 			continue
 		}
-		if now.Sub(tr.start) < t.cfg.StaleAfter {
+		if now.Sub(tr.changedAt) < t.cfg.StaleAfter {
 			return false
 		}
 		stopped = true
@@ -180,10 +180,10 @@ func (t *Tracker) stopped(now time.Time, host haven.HostID) bool {
 
 func (t *Tracker) outage(now time.Time, h Health) string {
 	switch {
-	case t.err != nil && now.Sub(t.failing) >= t.cfg.StaleAfter:
-		return fmt.Sprintf("cannot be read for %s: %v", plain.Duration(now.Sub(t.failing)), t.err)
-	case t.err == nil && t.good && now.Sub(t.start) >= t.cfg.StaleAfter:
-		return fmt.Sprintf("no read completed for %s", plain.Duration(now.Sub(t.start)))
+	case t.err != nil && now.Sub(t.failingSince) >= t.cfg.StaleAfter:
+		return fmt.Sprintf("cannot be read for %s: %v", plain.Duration(now.Sub(t.failingSince)), t.err)
+	case t.err == nil && t.hasReading && now.Sub(t.lastReadStart) >= t.cfg.StaleAfter:
+		return fmt.Sprintf("no read completed for %s", plain.Duration(now.Sub(t.lastReadStart)))
 	case h.OthersMoving == 0 && h.OthersStopped > 0 && (!h.Alone || h.OwnReadBack != haven.Yes):
 		return "the heartbeats of all other hosts have stopped"
 	}

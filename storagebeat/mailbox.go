@@ -23,7 +23,7 @@ type Mailbox struct {
 func (m *Monitor) Mailbox() Mailbox {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	mail := m.mail
+	mail := m.lastMailbox
 	if m.cfg.Boottime != nil && !mail.Read.IsZero() {
 		age := time.Since(mail.Read)
 		mail.Read = mail.Read.Add(-max(0, m.cfg.Boottime()-m.readAt-age))
@@ -31,9 +31,9 @@ func (m *Monitor) Mailbox() Mailbox {
 	return mail
 }
 
-// takeMail records this host's mailbox from a successful read. The caller holds m.mu.
-func (m *Monitor) takeMail(start time.Time, c Contents) {
-	m.mail = Mailbox{Store: m.cfg.Store, Read: start}
+// recordMailbox records this host's mailbox from a successful read. The caller holds m.mu.
+func (m *Monitor) recordMailbox(start time.Time, c Contents) {
+	m.lastMailbox = Mailbox{Store: m.cfg.Store, Read: start}
 	for _, raw := range c.Pills {
 		if raw.Host != m.cfg.Self {
 			continue
@@ -41,9 +41,9 @@ func (m *Monitor) takeMail(start time.Time, c Contents) {
 		p, err := DecodePillAt(c.Identity.ID, raw)
 		switch {
 		case err == nil:
-			m.mail.Pill = &p
+			m.lastMailbox.Pill = &p
 		case !errors.Is(err, ErrBlank):
-			m.mail.Err = err
+			m.lastMailbox.Err = err
 		}
 	}
 }
@@ -84,7 +84,7 @@ func (m *Monitor) Post(ctx context.Context, p Pill, key []byte) error {
 // BeatNow asks for a heartbeat before the next one is due. It never blocks.
 func (m *Monitor) BeatNow() {
 	select {
-	case m.early <- struct{}{}:
+	case m.writeRequests <- struct{}{}:
 	default:
 	}
 }

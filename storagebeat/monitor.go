@@ -81,36 +81,36 @@ func (c MonitorConfig) check() error {
 // Monitor writes this host's heartbeat to one store every interval, reads all heartbeats there, and
 // evaluates them.
 type Monitor struct {
-	cfg     MonitorConfig
-	dev     Device
-	content func() Beat
-	log     *slog.Logger
-	nudge   chan time.Duration
-	early   chan struct{}
-	timing  atomic.Pointer[Timing] // replaces the times in cfg
+	cfg           MonitorConfig
+	dev           Device
+	content       func() Beat
+	log           *slog.Logger
+	readRequests  chan time.Duration
+	writeRequests chan struct{}
+	timing        atomic.Pointer[Timing] // replaces the times in cfg
 
 	// The fields of this group are used only by the goroutine of Run.
-	every      time.Duration // the interval that heartbeats declare
-	store      StoreID       // zero until the first read
-	own        Own
-	lastRead   time.Time
-	readTook   time.Duration
-	readFailed bool
+	declaredInterval time.Duration // the interval that heartbeats declare
+	store            StoreID       // zero until the first read
+	own              Own
+	lastRead         time.Time
+	readTook         time.Duration
+	readFailed       bool
 
-	mu      sync.Mutex // guards what Snapshot reads; never held over a call of the device
-	tracker *Tracker
-	io      ioState
-	mail    Mailbox
-	readAt  time.Duration // the start of the last good read, by Boottime
+	mu          sync.Mutex // guards what Snapshot reads; never held over a call of the device
+	tracker     *Tracker
+	io          ioState
+	lastMailbox Mailbox
+	readAt      time.Duration // the start of the last good read, by Boottime
 }
 
 // ioState is what a Monitor knows of its own operations.
 type ioState struct {
-	asked    time.Time // when the operation under way was asked; zero when none is
-	hung     time.Time // since when no operation was answered; zero while the store answers
-	wrote    time.Time // start of the last write that completed
-	took     time.Duration
-	writeErr error
+	pendingSince      time.Time // when the operation under way was asked; zero when none is
+	hungSince         time.Time // since when no operation was answered; zero while the store answers
+	lastWriteStart    time.Time // start of the last write that completed
+	lastWriteDuration time.Duration
+	writeErr          error
 }
 
 // NewMonitor checks the configuration. The content function is called right
@@ -121,8 +121,8 @@ func NewMonitor(cfg MonitorConfig, dev Device, content func() Beat, log *slog.Lo
 		return nil, fmt.Errorf("store %s: %w", cfg.Store, err)
 	}
 	m := &Monitor{
-		cfg: cfg, every: cfg.Interval, dev: dev, content: content, log: log.With("store", cfg.Store),
-		nudge: make(chan time.Duration, 1), early: make(chan struct{}, 1), mail: Mailbox{Store: cfg.Store},
+		cfg: cfg, declaredInterval: cfg.Interval, dev: dev, content: content, log: log.With("store", cfg.Store),
+		readRequests: make(chan time.Duration, 1), writeRequests: make(chan struct{}, 1), lastMailbox: Mailbox{Store: cfg.Store},
 		own: Own{Boot: cfg.Boot, State: cfg.State, Incarnation: cfg.Incarnation},
 		tracker: NewTracker(TrackerConfig{
 			Self: cfg.Self, Writer: cfg.Writer, Hosts: cfg.Hosts, Interval: cfg.Interval, StaleAfter: cfg.StaleAfter,
@@ -138,14 +138,14 @@ func (m *Monitor) Run(ctx context.Context) error {
 	// Finish the current operation even if ctx ends: cancelling it would kill the child, and lose the
 	// final heartbeat.
 	work := context.WithoutCancel(ctx)
-	ticker := time.NewTicker(m.every)
+	ticker := time.NewTicker(m.declaredInterval)
 	defer ticker.Stop()
 	for ctx.Err() == nil {
-		if every := m.timing.Load().Interval; every != m.every {
-			m.every = every
+		if every := m.timing.Load().Interval; every != m.declaredInterval {
+			m.declaredInterval = every
 			ticker.Reset(every)
 		}
-		due := time.Now().Add(m.every)
+		due := time.Now().Add(m.declaredInterval)
 		m.heartbeat(work)
 		if !m.cfg.WriteOnly && ctx.Err() == nil {
 			m.read(work)
@@ -166,9 +166,9 @@ func (m *Monitor) wait(ctx, work context.Context, tick <-chan time.Time, due tim
 			return
 		case <-tick:
 			return
-		case <-m.early:
+		case <-m.writeRequests:
 			return
-		case apart := <-m.nudge:
+		case apart := <-m.readRequests:
 			if !m.cfg.WriteOnly && time.Since(m.lastRead) >= apart && m.readTook < time.Until(due) {
 				m.read(work)
 			}
@@ -181,13 +181,13 @@ func (m *Monitor) wait(ctx, work context.Context, tick <-chan time.Time, due tim
 // heartbeat.
 func (m *Monitor) ReadNow(apart time.Duration) {
 	m.mu.Lock()
-	fresh := m.tracker.good && time.Since(m.tracker.start) < apart
+	fresh := m.tracker.hasReading && time.Since(m.tracker.lastReadStart) < apart
 	m.mu.Unlock()
 	if fresh { // This is the usual case, so avoid waking Run.
 		return
 	}
 	select {
-	case m.nudge <- apart:
+	case m.readRequests <- apart:
 	default:
 	}
 }
@@ -199,8 +199,8 @@ func (m *Monitor) SetHosts(hosts []haven.HostID) {
 	m.tracker.SetHosts(hosts)
 }
 
-// focus returns the hosts whose records are to be read now; nil for all.
-func (m *Monitor) focus() []haven.HostID {
+// hostsToRead returns the hosts whose records are to be read now; nil for all.
+func (m *Monitor) hostsToRead() []haven.HostID {
 	switch {
 	case m.cfg.WriteOnly:
 		return []haven.HostID{m.cfg.Self} // It reads only to learn which store this is.
@@ -226,14 +226,14 @@ func (m *Monitor) SnapshotOver(earlier []HostView) Snapshot {
 	s := m.tracker.snapshot(now, earlier)
 	s.Store = m.cfg.Store
 	h := &s.Health
-	if m.cfg.Boottime != nil && m.tracker.good {
+	if m.cfg.Boottime != nil && m.tracker.hasReading {
 		h.ReadAge = max(h.ReadAge, m.cfg.Boottime()-m.readAt)
 	}
 	if m.cfg.WriteOnly {
 		h.Problem, h.Outage = "", "" // A write-only monitor does not evaluate the store.
 	}
-	if !m.io.wrote.IsZero() {
-		h.WriteAge, h.WriteLatency = now.Sub(m.io.wrote), m.io.took
+	if !m.io.lastWriteStart.IsZero() {
+		h.WriteAge, h.WriteLatency = now.Sub(m.io.lastWriteStart), m.io.lastWriteDuration
 	}
 	if m.io.writeErr != nil {
 		h.WriteError = m.io.writeErr.Error()
@@ -242,10 +242,10 @@ func (m *Monitor) SnapshotOver(earlier []HostView) Snapshot {
 		}
 	}
 	switch {
-	case !m.io.hung.IsZero():
-		h.HungFor = now.Sub(m.io.hung)
-	case !m.io.asked.IsZero() && now.Sub(m.io.asked) > m.hungAfter():
-		h.HungFor = now.Sub(m.io.asked)
+	case !m.io.hungSince.IsZero():
+		h.HungFor = now.Sub(m.io.hungSince)
+	case !m.io.pendingSince.IsZero() && now.Sub(m.io.pendingSince) > m.hungAfter():
+		h.HungFor = now.Sub(m.io.pendingSince)
 	}
 	return s
 }
@@ -254,10 +254,10 @@ func (m *Monitor) SnapshotOver(earlier []HostView) Snapshot {
 // store that keeps up may take as long as it usually does. The caller holds the lock.
 func (m *Monitor) hungAfter() time.Duration {
 	t := m.tracker
-	if !t.steady {
+	if !t.readsAreRegular {
 		return t.cfg.Interval
 	}
-	return max(t.cfg.Interval, max(m.io.took, t.end.Sub(t.start))*3/2)
+	return max(t.cfg.Interval, max(m.io.lastWriteDuration, t.lastReadEnd.Sub(t.lastReadStart))*3/2)
 }
 
 // heartbeat writes one heartbeat. Before the first it reads the store's identity.
@@ -276,14 +276,14 @@ func (m *Monitor) write(ctx context.Context, b Beat) {
 	}
 	// A sequence is used once: a write that was given up may still land, and
 	// must not look like a later one.
-	m.own.Attempted = m.cfg.Sequences.after(m.own.Attempted)
+	m.own.Attempted = m.cfg.Sequences.nextAfter(m.own.Attempted)
 	b.Store, b.Host, b.Writer = m.store, m.cfg.Self, m.cfg.Writer
 	b.Boot, b.State, b.Incarnation = m.cfg.Boot, m.cfg.State, m.cfg.Incarnation
-	b.Sequence, b.Interval = m.own.Attempted, m.every
+	b.Sequence, b.Interval = m.own.Attempted, m.declaredInterval
 	data, err := Encode(b)
 	var start time.Time
 	if err == nil {
-		start, err = m.operate(ctx, func(ctx context.Context) error {
+		start, err = m.runOperation(ctx, func(ctx context.Context) error {
 			return m.dev.Write(ctx, RawBeat{Host: b.Host, Writer: b.Writer, Data: data})
 		})
 	}
@@ -297,7 +297,7 @@ func (m *Monitor) write(ctx context.Context, b Beat) {
 	was := m.io.writeErr
 	m.io.writeErr = err
 	if err == nil {
-		m.io.wrote, m.io.took = start, time.Since(start)
+		m.io.lastWriteStart, m.io.lastWriteDuration = start, time.Since(start)
 	}
 	m.mu.Unlock()
 	if err == nil && m.cfg.Wrote != nil {
@@ -312,12 +312,12 @@ func (m *Monitor) read(ctx context.Context) {
 	if m.cfg.Boottime != nil {
 		begun = m.cfg.Boottime()
 	}
-	hosts := m.focus()
+	hosts := m.hostsToRead()
 	some, able := m.dev.(HostReader)
 	if !able {
 		hosts = nil
 	}
-	start, err := m.operate(ctx, func(ctx context.Context) (err error) {
+	start, err := m.runOperation(ctx, func(ctx context.Context) (err error) {
 		if hosts == nil {
 			c, err = m.dev.ReadAll(ctx)
 		} else {
@@ -345,7 +345,7 @@ func (m *Monitor) read(ctx context.Context) {
 	m.mu.Lock()
 	was := m.tracker.err
 	if err == nil {
-		m.takeMail(start, c)
+		m.recordMailbox(start, c)
 		m.readAt = begun
 	}
 	m.tracker.Step(Reading{Start: start, End: end, Err: err, Store: c.Identity.ID, Hosts: hosts, Beats: c.Beats, Own: m.own})
@@ -353,24 +353,24 @@ func (m *Monitor) read(ctx context.Context) {
 	m.logChange(ctx, opRead, was, err)
 }
 
-// operate runs one operation and notes whether the store answers at all.
-func (m *Monitor) operate(ctx context.Context, f func(context.Context) error) (start time.Time, err error) {
+// runOperation runs one operation and notes whether the store answers at all.
+func (m *Monitor) runOperation(ctx context.Context, f func(context.Context) error) (start time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, m.timing.Load().Timeout)
 	defer cancel()
 	start = time.Now()
 	m.mu.Lock()
-	m.io.asked = start
+	m.io.pendingSince = start
 	m.mu.Unlock()
 	err = f(ctx)
 	silent := errors.Is(err, ErrTimeout) || errors.Is(err, ErrStuck) || errors.Is(err, ErrBusy) || errors.Is(err, context.DeadlineExceeded)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.io.asked = time.Time{}
+	m.io.pendingSince = time.Time{}
 	switch {
 	case !silent:
-		m.io.hung = time.Time{}
-	case m.io.hung.IsZero():
-		m.io.hung = start
+		m.io.hungSince = time.Time{}
+	case m.io.hungSince.IsZero():
+		m.io.hungSince = start
 	}
 	return start, err
 }

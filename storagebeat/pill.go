@@ -137,7 +137,7 @@ func DecodePill(r []byte) (Pill, error) {
 		return Pill{}, ErrBlank
 	case [8]byte(r) != pillMagic:
 		return Pill{}, fmt.Errorf("starts with % x: %w", r[:8], ErrForeign)
-	case !whole(r):
+	case !recordIntact(r):
 		return Pill{}, ErrTorn
 	}
 	if v := binary.LittleEndian.Uint16(r[offVersion:]); v != pillVersion {

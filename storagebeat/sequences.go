@@ -11,9 +11,9 @@ type Sequences struct {
 	highest uint64
 }
 
-// after returns the number for a monitor's next heartbeat: more than last, and no less than
+// nextAfter returns the number for a monitor's next heartbeat: more than last, and no less than
 // any number returned before. last is 0 for the first heartbeat. The receiver may be nil.
-func (s *Sequences) after(last uint64) uint64 {
+func (s *Sequences) nextAfter(last uint64) uint64 {
 	if s == nil {
 		return last + 1
 	}

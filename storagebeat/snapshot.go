@@ -24,7 +24,7 @@ func (s Snapshot) Host(id haven.HostID) HostView {
 	if i, ok := sort.Find(len(s.Hosts), func(i int) int { return cmp.Compare(id, s.Hosts[i].Host) }); ok {
 		return s.Hosts[i]
 	}
-	return HostView{Host: id, Agent: View{Why: whyNever}, Helper: View{Why: whyNever}}
+	return HostView{Host: id, Agent: View{Why: whyNotRead}, Helper: View{Why: whyNotRead}}
 }
 
 // HostView is one host on one store.
@@ -85,8 +85,8 @@ type View struct {
 	// purpose. Such a heartbeat is not expected to advance.
 	Left haven.LeaveReason `json:"left,omitempty"`
 
-	former    *formerRecord // last record of the host's previous boot, or nil; see Former
-	formerAge time.Duration
+	previousBoot    *previousBootRecord // last record of the host's previous boot, or nil; see Former
+	previousBootAge time.Duration
 }
 
 // Health describes the store and the reader's path to it.
@@ -168,11 +168,11 @@ func (s Snapshot) evidence(kind haven.EvidenceKind, observer, host haven.HostID,
 }
 
 const (
-	whyNever     = "not read here"
+	whyNotRead   = "not read here"
 	whyUnwritten = "own writes do not complete"
 	whyMissing   = "there is no such record"
 	// A damaged record of an unknown host may belong to any host.
-	whyNameless = "there is a damaged record that names no host, which may be this one"
+	whyOwnerlessRecord = "there is a damaged record that names no host, which may be this one"
 )
 
 func whyStopped(silent time.Duration) string {

@@ -71,26 +71,26 @@ type key struct {
 	writer Writer
 }
 
-// track is the Tracker's state for the heartbeat of one host and writer.
-type track struct {
-	seen    bool // a valid record was read; the next field has the newest
-	beat    Beat
-	moved   bool          // its sequence number was seen to change in this process run
-	start   time.Time     // of the read that last saw a new sequence number, or a run's first record
-	shown   time.Time     // start of the last read that returned this record
-	lapsed  bool          // it was stale when the timing changed, and has not changed since
-	undated bool          // see View.Undated
-	late    time.Duration // see View.Late
-	took    time.Duration // see View.Took
-	quiet   time.Time     // start of the period that View.Silent measures
-	problem error         // why the last good reading showed no valid record; nil when it did
-	past    []processRun  // process runs that ended
-	moving  string        // cached View.Why while it advances, which is read ten times a second
+// heartbeatState is the Tracker's state for the heartbeat of one host and writer.
+type heartbeatState struct {
+	seen                bool // a valid record was read; the next field has the newest
+	beat                Beat
+	hasAdvanced         bool          // its sequence number was seen to change in this process run
+	changedAt           time.Time     // of the read that last saw a new sequence number, or a run's first record
+	lastReadAt          time.Time     // start of the last read that returned this record
+	staleAtTimingChange bool          // it was stale when the timing changed, and has not changed since
+	ageUnknown          bool          // see View.Undated
+	readDelay           time.Duration // see View.Late
+	readDuration        time.Duration // see View.Took
+	silentSince         time.Time     // start of the period that View.Silent measures
+	problem             error         // why the last good reading showed no valid record; nil when it did
+	pastProcessRuns     []processRun  // process runs that ended
+	advancingReason     string        // cached View.Why while it advances, which is read ten times a second
 
-	former *formerRecord
-	// rival is the superseded writer of another boot that was read last; see resumes.
-	rival         processRun
-	rivalSequence uint64
+	previousBoot *previousBootRecord
+	// otherBootRun is the superseded writer of another boot that was read last; see resumes.
+	otherBootRun      processRun
+	otherBootSequence uint64
 }
 
 // Tracker finds out from the readings of one store which heartbeats advance. It has no clock or I/O, and
@@ -98,32 +98,32 @@ type track struct {
 type Tracker struct {
 	cfg      TrackerConfig
 	store    StoreID
-	tracks   map[key]*track
+	tracks   map[key]*heartbeatState
 	hosts    map[haven.HostID]bool // the configured hosts
 	expected map[haven.HostID]bool // the configured hosts except the reader
-	// read has the hosts whose records the last good reading was to show; nil for all.
-	read []haven.HostID
+	// hostsRead has the hosts whose records the last good reading was to show; nil for all.
+	hostsRead []haven.HostID
 	// names caches the sorted hosts of cfg and tracks that are read; nil if outdated.
 	names []haven.HostID
-	// latest has the two expected hosts whose heartbeats advanced most recently, newest first. For any
+	// latestChanges has the two expected hosts whose heartbeats advanced most recently, newest first. For any
 	// subject, one of them is another host.
-	latest []lastChange
-	// nameless is set if the last good reading had a damaged record of an unknown host. No host's record
+	latestChanges []lastChange
+	// hasOwnerlessRecord is set if the last good reading had a damaged record of an unknown host. No host's record
 	// is then known to be missing.
-	nameless bool
+	hasOwnerlessRecord bool
 
-	good       bool      // there was a good reading
-	start, end time.Time // of the last good one
-	steady     bool      // it began within maxGap of the one before
-	err        error     // of the last reading
-	failing    time.Time // start of the first reading of those that failed since the last good one
-	own        haven.Tri
-	ownWhy     string
+	hasReading                 bool      // there was a good reading
+	lastReadStart, lastReadEnd time.Time // of the last good one
+	readsAreRegular            bool      // it began within maxGap of the one before
+	err                        error     // of the last reading
+	failingSince               time.Time // start of the first reading of those that failed since the last good one
+	ownReadBack                haven.Tri
+	ownReadBackProblem         string
 }
 
 // NewTracker returns a tracker that has read nothing.
 func NewTracker(cfg TrackerConfig) *Tracker {
-	t := &Tracker{cfg: cfg, tracks: make(map[key]*track)}
+	t := &Tracker{cfg: cfg, tracks: make(map[key]*heartbeatState)}
 	t.SetHosts(cfg.Hosts)
 	return t
 }
@@ -145,101 +145,101 @@ func (t *Tracker) SetHosts(hosts []haven.HostID) {
 			t.expected[h] = true
 		}
 	}
-	t.rank()
+	t.rebuildLatestChanges()
 }
 
-// rank rebuilds latest, the two expected hosts whose heartbeats advanced most recently.
-func (t *Tracker) rank() {
-	t.latest = t.latest[:0]
+// rebuildLatestChanges rebuilds latest, the two expected hosts whose heartbeats advanced most recently.
+func (t *Tracker) rebuildLatestChanges() {
+	t.latestChanges = t.latestChanges[:0]
 	for k, tr := range t.tracks {
-		if tr.moved && t.expected[k.host] {
-			t.addLatest(lastChange{k.host, tr.start})
+		if tr.hasAdvanced && t.expected[k.host] {
+			t.addLatest(lastChange{k.host, tr.changedAt})
 		}
 	}
 }
 
 // addLatest inserts a change into latest, if it is recent enough. A host's two heartbeats share one entry.
 func (t *Tracker) addLatest(s lastChange) {
-	if n := len(t.latest); n == 2 && !s.at.After(t.latest[1].at) {
+	if n := len(t.latestChanges); n == 2 && !s.at.After(t.latestChanges[1].at) {
 		return
 	}
-	if i := slices.IndexFunc(t.latest, func(l lastChange) bool { return l.host == s.host }); i >= 0 {
-		if !s.at.After(t.latest[i].at) {
+	if i := slices.IndexFunc(t.latestChanges, func(l lastChange) bool { return l.host == s.host }); i >= 0 {
+		if !s.at.After(t.latestChanges[i].at) {
 			return
 		}
-		t.latest = slices.Delete(t.latest, i, i+1)
+		t.latestChanges = slices.Delete(t.latestChanges, i, i+1)
 	}
 	i := 0
-	for i < len(t.latest) && !s.at.After(t.latest[i].at) {
+	for i < len(t.latestChanges) && !s.at.After(t.latestChanges[i].at) {
 		i++
 	}
-	t.latest = slices.Insert(t.latest, i, s)
-	t.latest = t.latest[:min(2, len(t.latest))]
+	t.latestChanges = slices.Insert(t.latestChanges, i, s)
+	t.latestChanges = t.latestChanges[:min(2, len(t.latestChanges))]
 }
 
 // Step takes one reading. Readings come in order of time.
 func (t *Tracker) Step(r Reading) {
 	if r.Err != nil {
 		if t.err == nil {
-			t.failing = r.Start
+			t.failingSince = r.Start
 		}
-		t.err, t.own, t.ownWhy = r.Err, haven.Unknown, ""
+		t.err, t.ownReadBack, t.ownReadBackProblem = r.Err, haven.Unknown, ""
 		return
 	}
 	if r.Store != t.store {
 		t.store = r.Store
-		t.good = false
+		t.hasReading = false
 		clear(t.tracks)
 		t.names = nil
-		t.rank()
+		t.rebuildLatestChanges()
 	}
-	t.focus(r.Hosts)
-	follows := t.good && t.err == nil && r.Start.Sub(t.start) <= t.cfg.maxGap()
-	changed := t.take(r)
-	t.good, t.err, t.start, t.end = true, nil, r.Start, r.End
-	t.steady = follows
-	t.own, t.ownWhy = t.checkOwn(r)
-	t.rank()
+	t.setHostsRead(r.Hosts)
+	follows := t.hasReading && t.err == nil && r.Start.Sub(t.lastReadStart) <= t.cfg.maxGap()
+	changed := t.applyRecords(r)
+	t.hasReading, t.err, t.lastReadStart, t.lastReadEnd = true, nil, r.Start, r.End
+	t.readsAreRegular = follows
+	t.ownReadBack, t.ownReadBackProblem = t.checkOwn(r)
+	t.rebuildLatestChanges()
 	for k, tr := range t.tracks {
 		if changed[k] || tr.problem != nil || !follows || !t.othersAdvance(k.host) {
-			tr.quiet = r.End
+			tr.silentSince = r.End
 		}
 	}
 }
 
-// focus forgets the hosts that are no longer read. Their writes go unseen, so tracking restarts when they
+// setHostsRead forgets the hosts that are no longer read. Their writes go unseen, so tracking restarts when they
 // are read again.
-func (t *Tracker) focus(hosts []haven.HostID) {
-	if (hosts == nil) == (t.read == nil) && slices.Equal(hosts, t.read) {
+func (t *Tracker) setHostsRead(hosts []haven.HostID) {
+	if (hosts == nil) == (t.hostsRead == nil) && slices.Equal(hosts, t.hostsRead) {
 		return
 	}
-	t.read, t.names = hosts, nil
+	t.hostsRead, t.names = hosts, nil
 	for k := range t.tracks {
-		if !t.reads(k.host) {
+		if !t.readsHost(k.host) {
 			delete(t.tracks, k)
 		}
 	}
 }
 
-// reads reports whether the records of a host are read.
-func (t *Tracker) reads(host haven.HostID) bool {
-	return t.read == nil || slices.Contains(t.read, host)
+// readsHost reports whether the records of a host are read.
+func (t *Tracker) readsHost(host haven.HostID) bool {
+	return t.hostsRead == nil || slices.Contains(t.hostsRead, host)
 }
 
-// take stores the records of a reading and returns which heartbeats showed something new.
-func (t *Tracker) take(r Reading) map[key]bool {
+// applyRecords stores the records of a reading and returns which heartbeats showed something new.
+func (t *Tracker) applyRecords(r Reading) map[key]bool {
 	present, changed := make(map[key]bool, len(r.Beats)), make(map[key]bool, len(r.Beats))
-	t.nameless = false
+	t.hasOwnerlessRecord = false
 	for _, raw := range r.Beats {
 		if raw.Host == "" {
-			t.nameless = true
+			t.hasOwnerlessRecord = true
 			continue
 		}
 		k := key{raw.Host, raw.Writer}
 		present[k] = true
 		tr := t.tracks[k]
 		if tr == nil {
-			tr = &track{}
+			tr = &heartbeatState{}
 			t.tracks[k], t.names = tr, nil
 		}
 		b, err := decodeAt(r.Store, raw, &tr.beat)
@@ -247,13 +247,13 @@ func (t *Tracker) take(r Reading) map[key]bool {
 			tr.problem = err
 			continue
 		}
-		if tr.take(b, r.Start) {
-			changed[k], tr.undated = true, tr.shown.IsZero() || r.Start.Sub(tr.shown) > t.cfg.StaleAfter
-			tr.lapsed = false
-			tr.late, tr.took = t.cfg.lateBy(tr.shown, r.Start), r.End.Sub(r.Start)
+		if tr.applyRecord(b, r.Start) {
+			changed[k], tr.ageUnknown = true, tr.lastReadAt.IsZero() || r.Start.Sub(tr.lastReadAt) > t.cfg.StaleAfter
+			tr.staleAtTimingChange = false
+			tr.readDelay, tr.readDuration = t.cfg.lateBy(tr.lastReadAt, r.Start), r.End.Sub(r.Start)
 		}
 		if tr.problem == nil {
-			tr.shown = r.Start
+			tr.lastReadAt = r.Start
 		}
 	}
 	for k, tr := range t.tracks {
@@ -269,15 +269,15 @@ func (t *Tracker) take(r Reading) map[key]bool {
 	return changed
 }
 
-// take stores one valid record and reports whether it is new.
-func (tr *track) take(b Beat, start time.Time) bool {
+// applyRecord stores one valid record and reports whether it is new.
+func (tr *heartbeatState) applyRecord(b Beat, start time.Time) bool {
 	tr.problem = nil
-	if tr.seen && b.run() == tr.beat.run() {
+	if tr.seen && b.processRunID() == tr.beat.processRunID() {
 		switch cmp.Compare(b.Sequence, tr.beat.Sequence) {
 		case 0:
 			return false
 		case 1:
-			tr.beat, tr.moved, tr.start, tr.moving = b, true, start, "sequence "+strconv.FormatUint(b.Sequence, 10)
+			tr.beat, tr.hasAdvanced, tr.changedAt, tr.advancingReason = b, true, start, "sequence "+strconv.FormatUint(b.Sequence, 10)
 			return true
 		}
 		tr.problem = fmt.Errorf("sequence %d after %d: %w", b.Sequence, tr.beat.Sequence, ErrOlder)
@@ -285,31 +285,31 @@ func (tr *track) take(b Beat, start time.Time) bool {
 	}
 	if tr.seen {
 		older := tr.superseded(b)
-		if older && !tr.resumes(b, start) {
+		if older && !tr.oldBootStillWrites(b, start) {
 			tr.problem = fmt.Errorf("incarnation %d of boot %s: %w", b.Incarnation, b.Boot, ErrOlder)
 			return false
 		}
 		if b.Boot != tr.beat.Boot {
-			tr.former, tr.rival = &formerRecord{tr.beat, tr.start, tr.undated}, processRun{}
+			tr.previousBoot, tr.otherBootRun = &previousBootRecord{tr.beat, tr.changedAt, tr.ageUnknown}, processRun{}
 		}
-		tr.past = append(tr.past, tr.beat.run())
+		tr.pastProcessRuns = append(tr.pastProcessRuns, tr.beat.processRunID())
 		if older {
-			tr.past = nil // They were not in the order of time.
-		} else if len(tr.past) > pastRuns {
-			tr.past = slices.Delete(tr.past, 0, 1)
+			tr.pastProcessRuns = nil // They were not in the order of time.
+		} else if len(tr.pastProcessRuns) > pastRuns {
+			tr.pastProcessRuns = slices.Delete(tr.pastProcessRuns, 0, 1)
 		}
 	}
 	// A new process run is a new baseline: its heartbeat must advance before it counts.
-	tr.seen, tr.beat, tr.moved, tr.start = true, b, false, start
+	tr.seen, tr.beat, tr.hasAdvanced, tr.changedAt = true, b, false, start
 	return true
 }
 
 // superseded reports whether a record of another process run is from an earlier one.
-func (tr *track) superseded(b Beat) bool {
+func (tr *heartbeatState) superseded(b Beat) bool {
 	if b.State == tr.beat.State && b.Incarnation < tr.beat.Incarnation {
 		return true
 	}
-	return slices.ContainsFunc(tr.past, func(p processRun) bool {
+	return slices.ContainsFunc(tr.pastProcessRuns, func(p processRun) bool {
 		return p.boot == b.Boot && b.Boot != tr.beat.Boot || p.state == b.State && b.State != tr.beat.State
 	})
 }
@@ -329,7 +329,7 @@ func (t *Tracker) checkOwn(r Reading) (haven.Tri, string) {
 	if err != nil {
 		return haven.No, fmt.Sprintf("own heartbeat was written but cannot be read: %v", err)
 	}
-	if b.run() != (processRun{r.Own.Boot, r.Own.State, r.Own.Incarnation}) {
+	if b.processRunID() != (processRun{r.Own.Boot, r.Own.State, r.Own.Incarnation}) {
 		return haven.No, fmt.Sprintf("another writer uses this host's name: boot %s, incarnation %d", b.Boot, b.Incarnation)
 	}
 	// A write that was given up may still have landed.
@@ -339,30 +339,30 @@ func (t *Tracker) checkOwn(r Reading) (haven.Tri, string) {
 	return haven.Yes, ""
 }
 
-// alone reports whether only the reader and the subject are expected here. If so, the reader's own
+// hasNoThirdHost reports whether only the reader and the subject are expected here. If so, the reader's own
 // heartbeat verifies the store; otherwise those of the others do.
-func (t *Tracker) alone(subject haven.HostID) bool {
+func (t *Tracker) hasNoThirdHost(subject haven.HostID) bool {
 	return len(t.expected) == 0 || len(t.expected) == 1 && t.expected[subject]
 }
 
-// pair reports whether at most one other host is expected here.
-func (t *Tracker) pair() bool { return len(t.expected) <= 1 }
+// hasAtMostOnePeer reports whether at most one other host is expected here.
+func (t *Tracker) hasAtMostOnePeer() bool { return len(t.expected) <= 1 }
 
 // verifiedUntil returns the start of the last reading in which the store was shown to work, by a heartbeat
 // other than subject's (see alone). The subject's silence counts only up to then.
 func (t *Tracker) verifiedUntil(subject haven.HostID) (at time.Time, ok bool) {
-	if t.alone(subject) {
+	if t.hasNoThirdHost(subject) {
 		if subject == t.cfg.Self {
 			return time.Time{}, false
 		}
 		for _, w := range []Writer{WriterAgent, WriterHelper} {
-			if tr := t.tracks[key{t.cfg.Self, w}]; tr != nil && tr.moved && (!ok || tr.start.After(at)) {
-				at, ok = tr.start, true
+			if tr := t.tracks[key{t.cfg.Self, w}]; tr != nil && tr.hasAdvanced && (!ok || tr.changedAt.After(at)) {
+				at, ok = tr.changedAt, true
 			}
 		}
 		return at, ok
 	}
-	for _, s := range t.latest {
+	for _, s := range t.latestChanges {
 		if s.host != subject {
 			return s.at, true
 		}
@@ -373,5 +373,5 @@ func (t *Tracker) verifiedUntil(subject haven.HostID) (at time.Time, ok bool) {
 // othersAdvance reports whether other hosts' heartbeats had advanced recently at the last read.
 func (t *Tracker) othersAdvance(subject haven.HostID) bool {
 	at, ok := t.verifiedUntil(subject)
-	return ok && t.start.Sub(at) <= t.cfg.maxGap()
+	return ok && t.lastReadStart.Sub(at) <= t.cfg.maxGap()
 }

@@ -421,7 +421,7 @@ func TestTrackerForgetsUnknownHostsAndOldRuns(t *testing.T) {
 	if n := len(s.tr.tracks); n != 3 {
 		t.Errorf("%d beats are remembered, want 3", n)
 	}
-	if n := len(s.tr.tracks[key{"b", WriterAgent}].past); n != pastRuns {
+	if n := len(s.tr.tracks[key{"b", WriterAgent}].pastProcessRuns); n != pastRuns {
 		t.Errorf("%d past lives, want %d", n, pastRuns)
 	}
 }
@@ -439,7 +439,7 @@ func TestTrackerNamelessRecordMayBeAnybodys(t *testing.T) {
 	if v := look(); !v.Missing || v.Moving != haven.Unknown {
 		t.Errorf("nothing there: %+v", v)
 	}
-	if v := look(RawBeat{Err: ErrTorn}); v.Missing || v.Moving != haven.Unknown || v.Why != whyNameless {
+	if v := look(RawBeat{Err: ErrTorn}); v.Missing || v.Moving != haven.Unknown || v.Why != whyOwnerlessRecord {
 		t.Errorf("something nameless there: %+v", v)
 	}
 	if v := look(); !v.Missing {

@@ -88,7 +88,7 @@ func (w twin) records(rs []Reading, k key) []record {
 			switch {
 			case !obsolete(accepted, b):
 				rival = Beat{}
-			case rival.run() != b.run():
+			case rival.processRunID() != b.processRunID():
 				rival = b
 			case b.Sequence > rival.Sequence: // That boot is still running.
 				accepted, rival = nil, Beat{}
@@ -99,7 +99,7 @@ func (w twin) records(rs []Reading, k key) []record {
 			continue
 		}
 		rec := record{ok: true, beat: b}
-		if len(accepted) == 0 || accepted[len(accepted)-1].run() != b.run() {
+		if len(accepted) == 0 || accepted[len(accepted)-1].processRunID() != b.processRunID() {
 			rec.fresh = true
 		} else {
 			rec.changed = b.Sequence > accepted[len(accepted)-1].Sequence
@@ -114,7 +114,7 @@ func (w twin) records(rs []Reading, k key) []record {
 // obsolete reports whether a record is older than any that was accepted before.
 func obsolete(accepted []Beat, b Beat) bool {
 	for i, a := range accepted {
-		if a.run() == b.run() && a.Sequence > b.Sequence || a.State == b.State && a.Incarnation > b.Incarnation {
+		if a.processRunID() == b.processRunID() && a.Sequence > b.Sequence || a.State == b.State && a.Incarnation > b.Incarnation {
 			return true
 		}
 		for _, later := range accepted[i:] {

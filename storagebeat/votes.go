@@ -42,7 +42,7 @@ type Voter interface {
 
 // ReadBlocks implements Voter.
 func (c *Child) ReadBlocks(ctx context.Context, first, count int) ([]byte, error) {
-	resp, err := c.do(ctx, request{Op: opReadVote, First: first, Count: count})
+	resp, err := c.runOperation(ctx, request{Op: opReadVote, First: first, Count: count})
 	if err == nil && len(resp.records) != count*VoteBlockSize {
 		return nil, fmt.Errorf("the store child returned %d bytes for %d blocks", len(resp.records), count)
 	}
@@ -51,7 +51,7 @@ func (c *Child) ReadBlocks(ctx context.Context, first, count int) ([]byte, error
 
 // WriteBlocks implements Voter.
 func (c *Child) WriteBlocks(ctx context.Context, first int, data []byte) error {
-	_, err := c.do(ctx, request{Op: opWriteVote, First: first, record: data})
+	_, err := c.runOperation(ctx, request{Op: opWriteVote, First: first, record: data})
 	return err
 }
 
@@ -80,7 +80,7 @@ func (d *dirStore) ReadBlocks(ctx context.Context, first, count int) ([]byte, er
 		return nil, err
 	}
 	data := blockio.Buffer(count * VoteBlockSize)
-	err := d.useVotes(first, blockio.Write, func(f file) error {
+	err := d.withVoteFile(first, blockio.Write, func(f file) error {
 		_, err := f.ReadAt(data, int64(first)*VoteBlockSize)
 		return err
 	})
@@ -98,9 +98,9 @@ func (d *dirStore) WriteBlocks(ctx context.Context, first int, data []byte) erro
 	aligned := blockio.Buffer(len(data))
 	copy(aligned, data)
 	if first > 0 {
-		return d.useVotes(first, blockio.Write, func(f file) error { return f.WriteAt(aligned, int64(first)*VoteBlockSize) })
+		return d.withVoteFile(first, blockio.Write, func(f file) error { return f.WriteAt(aligned, int64(first)*VoteBlockSize) })
 	}
-	return d.useVotes(0, blockio.Create, func(f file) error {
+	return d.withVoteFile(0, blockio.Create, func(f file) error {
 		if f, ok := f.(*blockio.File); ok { // So that storage that fills up later still votes.
 			if err := f.Reserve(VoteBlocks * VoteBlockSize); err != nil {
 				return err
@@ -110,30 +110,30 @@ func (d *dirStore) WriteBlocks(ctx context.Context, first int, data []byte) erro
 	})
 }
 
-// useVotes calls use with the vote file, which it keeps open for writing. Because both hosts
+// withVoteFile calls use with the vote file, which it keeps open for writing. Because both hosts
 // do so, an NFS server gives neither a delegation. A dead host's delegation would block the
 // survivor until its lease ends.
-func (d *dirStore) useVotes(first int, mode blockio.Mode, use func(file) error) error {
+func (d *dirStore) withVoteFile(first int, mode blockio.Mode, use func(file) error) error {
 	return retryStale(func() error {
 		now := time.Now()
-		if d.writing[votesName] == nil || mode == blockio.Create || first == 0 && !now.Before(d.votesLookupDue) {
-			if _, err := d.identifyAnd(func() { d.dropIfReplaced(votesName) }); err != nil {
+		if d.writeHandles[votesName] == nil || mode == blockio.Create || first == 0 && !now.Before(d.votesLookupDue) {
+			if _, err := d.verifyIdentityAndRun(func() { d.dropIfReplaced(votesName) }); err != nil {
 				return err
 			}
 			if time.Since(now) >= slowLookup {
 				d.votesLookupDue = now.Add(lookupValidFor)
 			}
 		}
-		if d.writing[votesName] == nil {
+		if d.writeHandles[votesName] == nil {
 			f, err := d.fs.open(d.beatPath(votesName), mode)
 			if err != nil {
 				return err
 			}
-			d.writing[votesName] = f
+			d.writeHandles[votesName] = f
 		}
-		err := use(d.writing[votesName])
+		err := use(d.writeHandles[votesName])
 		if err != nil {
-			d.dropWriting(votesName)
+			d.closeWriteHandle(votesName)
 		}
 		return err
 	})

@@ -82,19 +82,19 @@ type ExecutorConfig struct {
 // Executor carries out orders on one host. It is idempotent: an order may come
 // any number of times, before and after a crash.
 type Executor struct {
-	cfg   ExecutorConfig
-	slots chan struct{}
-	kick  chan struct{}
+	cfg     ExecutorConfig
+	slots   chan struct{}
+	wakeups chan struct{}
 
-	// writing is held while the journal is written, which may hang on the disk. Readers take only mu,
+	// journalLock is held while the journal is written, which may hang on the disk. Readers take only mu,
 	// which is never held for long.
-	writing chan struct{}
+	journalLock chan struct{}
 
-	mu      sync.Mutex
-	journal JournalState // changed only while both locks are held
-	starts  map[haven.OrderID]Starter
-	working map[haven.OrderID]bool
-	changed chan struct{}
+	mu         sync.Mutex
+	journal    JournalState // changed only while both locks are held
+	starts     map[haven.OrderID]Starter
+	inProgress map[haven.OrderID]bool
+	changed    chan struct{}
 }
 
 // journalWait is how long a writer of the journal waits for the lock.
@@ -118,8 +118,8 @@ func NewExecutor(cfg ExecutorConfig) (*Executor, error) {
 	}
 	return &Executor{
 		cfg: cfg, journal: st,
-		slots: make(chan struct{}, max(1, cfg.Parallel)), kick: make(chan struct{}, 1), writing: make(chan struct{}, 1),
-		starts: map[haven.OrderID]Starter{}, working: map[haven.OrderID]bool{}, changed: make(chan struct{}),
+		slots: make(chan struct{}, max(1, cfg.Parallel)), wakeups: make(chan struct{}, 1), journalLock: make(chan struct{}, 1),
+		starts: map[haven.OrderID]Starter{}, inProgress: map[haven.OrderID]bool{}, changed: make(chan struct{}),
 	}, nil
 }
 
@@ -161,14 +161,14 @@ func (e *Executor) lock() error {
 	late := time.NewTimer(journalWait)
 	defer late.Stop()
 	select {
-	case e.writing <- struct{}{}:
+	case e.journalLock <- struct{}{}:
 		return nil
 	case <-late.C:
 		return fmt.Errorf("a write to the order journal has been blocked for %s: %w", journalWait, haven.ErrUnavailable)
 	}
 }
 
-func (e *Executor) unlock() { <-e.writing }
+func (e *Executor) unlock() { <-e.journalLock }
 
 // save writes the journal. The caller holds the lock.
 func (e *Executor) save(next JournalState) error {
@@ -248,11 +248,11 @@ func (e *Executor) supersede(old OrderRecord, o haven.Order) (tried bool, err er
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.working[old.Order.ID] {
+	if e.inProgress[old.Order.ID] {
 		return false, fmt.Errorf("order %s is in progress: %w", old.Order.ID, haven.ErrUnavailable)
 	}
 	delete(e.starts, old.Order.ID)
-	return e.unanswered(old), nil
+	return e.startOutcomeUnknown(old), nil
 }
 
 // enqueue passes an order's Starter to Run. It does nothing if the order came without a definition.
@@ -263,7 +263,7 @@ func (e *Executor) enqueue(id haven.OrderID, xml []byte, s Starter) {
 	e.mu.Lock()
 	e.starts[id] = s
 	e.mu.Unlock()
-	e.poke()
+	e.wakeRun()
 }
 
 func (e *Executor) report(r OrderRecord) haven.OrderReport {
@@ -296,7 +296,7 @@ func (e *Executor) Starting(generation uint64) []haven.VMID {
 	defer e.mu.Unlock()
 	var all []haven.VMID
 	for _, r := range e.journal.VMs {
-		if e.working[r.Order.ID] || e.unanswered(r) && r.Order.Term.Generation < generation {
+		if e.inProgress[r.Order.ID] || e.startOutcomeUnknown(r) && r.Order.Term.Generation < generation {
 			all = append(all, r.Order.VM)
 		}
 	}
@@ -304,9 +304,9 @@ func (e *Executor) Starting(generation uint64) []haven.VMID {
 	return all
 }
 
-// unanswered reports whether the hypervisor may have been called for an order of this boot, with an
+// startOutcomeUnknown reports whether the hypervisor may have been called for an order of this boot, with an
 // unknown result.
-func (e *Executor) unanswered(r OrderRecord) bool {
+func (e *Executor) startOutcomeUnknown(r OrderRecord) bool {
 	return r.Tried && !r.Status.Final() && r.Order.TargetBoot == e.cfg.Boot
 }
 
@@ -316,7 +316,7 @@ func (e *Executor) Found(inv haven.Inventory) {
 	e.mu.Lock()
 	var found []OrderRecord
 	for _, info := range inv.VMs {
-		if r := e.journal.VMs[info.ID]; wasStarted(info) && e.unanswered(r) && !e.working[r.Order.ID] {
+		if r := e.journal.VMs[info.ID]; wasStarted(info) && e.startOutcomeUnknown(r) && !e.inProgress[r.Order.ID] {
 			found = append(found, r)
 		}
 	}
@@ -336,9 +336,9 @@ func wasStarted(info haven.VMInfo) bool {
 	return info.State == haven.VMRunning || info.State == haven.VMPaused && info.Standing() != haven.StandingMoving
 }
 
-func (e *Executor) poke() {
+func (e *Executor) wakeRun() {
 	select {
-	case e.kick <- struct{}{}:
+	case e.wakeups <- struct{}{}:
 	default:
 	}
 }

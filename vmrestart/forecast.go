@@ -43,13 +43,13 @@ func StartTimes(vms []WaveVM, placed []Placement, pace StartPace) map[haven.VMID
 	for _, p := range placed {
 		on[p.VM] = p.Host
 	}
-	f := forecast{now: begin, on: on, vms: slices.Clone(vms), at: map[haven.VMID]int{}, busy: map[haven.HostID]int{}, pace: pace}
+	f := forecast{now: begin, targetHost: on, vms: slices.Clone(vms), indexOf: map[haven.VMID]int{}, busy: map[haven.HostID]int{}, pace: pace}
 	for i := range f.vms {
 		f.prepare(i)
 	}
 	times := map[haven.VMID]time.Duration{}
 	for range forecastTurns {
-		next := f.turn()
+		next := f.beginDueStarts()
 		if next.IsZero() {
 			break
 		}
@@ -68,19 +68,19 @@ func StartTimes(vms []WaveVM, placed []Placement, pace StartPace) map[haven.VMID
 
 // forecast is the state of a simulated restart.
 type forecast struct {
-	now      time.Time
-	vms      []WaveVM
-	at       map[haven.VMID]int // index in vms
-	on       map[haven.VMID]haven.HostID
-	busy     map[haven.HostID]int // starts in flight
-	starting int                  // starts in flight on all hosts
-	pace     StartPace
+	now        time.Time
+	vms        []WaveVM
+	indexOf    map[haven.VMID]int // index in vms
+	targetHost map[haven.VMID]haven.HostID
+	busy       map[haven.HostID]int // starts in flight
+	starting   int                  // starts in flight on all hosts
+	pace       StartPace
 }
 
 // prepare sets a VM's initial state: running for a long time, or queued just now.
 func (f *forecast) prepare(i int) {
 	vm := &f.vms[i]
-	f.at[vm.ID] = i
+	f.indexOf[vm.ID] = i
 	vm.Queued, vm.Running = f.now, time.Time{}
 	if vm.Phase == WaveRunning {
 		vm.Running = f.now.Add(-24 * time.Hour) // longer than any delay that is waited for
@@ -93,16 +93,16 @@ func (f *forecast) prepare(i int) {
 	}
 }
 
-// turn begins the starts that are due. It returns the next time at which a start completes or a wait
+// beginDueStarts begins the starts that are due. It returns the next time at which a start completes or a wait
 // ends, or zero if there is none.
-func (f *forecast) turn() (next time.Time) {
+func (f *forecast) beginDueStarts() (next time.Time) {
 	sooner := func(t time.Time) {
 		if t.After(f.now) && (next.IsZero() || t.Before(next)) {
 			next = t
 		}
 	}
 	for _, t := range Waves(f.now, f.vms) {
-		vm, host := &f.vms[f.at[t.VM]], f.on[t.VM]
+		vm, host := &f.vms[f.indexOf[t.VM]], f.targetHost[t.VM]
 		for _, w := range t.Waits {
 			sooner(w.Until)
 		}

@@ -96,16 +96,16 @@ func (j FileJournal) reserve() string { return j.Path + ".reserve" }
 // deleting it. The reserve is for the orders that are already on their way when the disk fills up.
 func (j FileJournal) Room() error {
 	if _, err := os.Stat(j.reserve()); err != nil {
-		if err := atomicfile.Write(j.reserve(), noise(reserveSize)); err != nil {
+		if err := atomicfile.Write(j.reserve(), randomBytes(reserveSize)); err != nil {
 			return err
 		}
 	}
 	probe := j.Path + ".probe" // It is not synced, and so seldom reaches the disk.
-	return cmp.Or(os.WriteFile(probe, noise(8<<10), 0o600), os.Remove(probe))
+	return cmp.Or(os.WriteFile(probe, randomBytes(8<<10), 0o600), os.Remove(probe))
 }
 
-// noise returns random bytes, which occupy their full size even on a compressing file system.
-func noise(n int) []byte {
+// randomBytes returns random bytes, which occupy their full size even on a compressing file system.
+func randomBytes(n int) []byte {
 	data := make([]byte, n)
 	_, _ = rand.Read(data) // It never fails.
 	return data

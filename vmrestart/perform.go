@@ -21,17 +21,17 @@ func (e *Executor) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for {
-		for _, w := range e.due() {
+		for _, w := range e.claimDueOrders() {
 			if !e.takeSlot(ctx) {
 				return
 			}
 			wg.Go(func() {
-				defer func() { <-e.slots; e.leave(w.rec.Order.ID); e.poke() }()
+				defer func() { <-e.slots; e.endAttempt(w.rec.Order.ID); e.wakeRun() }()
 				e.perform(ctx, w)
 			})
 		}
 		select {
-		case <-e.kick:
+		case <-e.wakeups:
 		case <-ctx.Done():
 			return
 		}
@@ -44,45 +44,45 @@ func (e *Executor) takeSlot(ctx context.Context) bool {
 		if _, parallel := e.limits(); len(e.slots) < parallel {
 			e.slots <- struct{}{} // Only Run adds to it.
 			if waited {
-				e.poke() // The wait may have used up the signal of a new order.
+				e.wakeRun() // The wait may have used up the signal of a new order.
 			}
 			return true
 		}
 		select {
-		case <-e.kick:
+		case <-e.wakeups:
 		case <-ctx.Done():
 			return false
 		}
 	}
 }
 
-type work struct {
+type dueOrder struct {
 	rec     OrderRecord
 	starter Starter
 }
 
-// due returns the orders that are unfinished, not in progress, and have a definition. After a crash,
+// claimDueOrders returns the orders that are unfinished, not in progress, and have a definition. After a crash,
 // the definition is missing until the master sends the order again.
-func (e *Executor) due() []work {
+func (e *Executor) claimDueOrders() []dueOrder {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	var all []work
+	var all []dueOrder
 	for _, r := range e.journal.VMs {
 		starter := e.starts[r.Order.ID]
-		if r.Status.Final() || starter == nil || e.working[r.Order.ID] || r.Order.TargetBoot != e.cfg.Boot || r.Order.TargetState != e.cfg.State {
+		if r.Status.Final() || starter == nil || e.inProgress[r.Order.ID] || r.Order.TargetBoot != e.cfg.Boot || r.Order.TargetState != e.cfg.State {
 			continue
 		}
-		e.working[r.Order.ID] = true
-		all = append(all, work{r, starter})
+		e.inProgress[r.Order.ID] = true
+		all = append(all, dueOrder{r, starter})
 	}
-	slices.SortFunc(all, func(a, b work) int { return cmp.Compare(a.rec.Order.VM, b.rec.Order.VM) })
+	slices.SortFunc(all, func(a, b dueOrder) int { return cmp.Compare(a.rec.Order.VM, b.rec.Order.VM) })
 	return all
 }
 
-func (e *Executor) leave(id haven.OrderID) {
+func (e *Executor) endAttempt(id haven.OrderID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	delete(e.working, id)
+	delete(e.inProgress, id)
 	// The order now waits until the master sends it again, which paces the checks on a start with an
 	// unknown outcome.
 	delete(e.starts, id)
@@ -112,7 +112,7 @@ func (e *Executor) saveStatus(r OrderRecord, status haven.OrderStatus, detail st
 }
 
 // perform carries out an order as far as is possible now.
-func (e *Executor) perform(ctx context.Context, w work) {
+func (e *Executor) perform(ctx context.Context, w dueOrder) {
 	r := w.rec
 	log := e.cfg.Log.With("order", r.Order.ID, "vm", r.Order.Name)
 	if e.skipStart(ctx, r) {
@@ -129,14 +129,14 @@ func (e *Executor) perform(ctx context.Context, w work) {
 			return
 		}
 	}
-	if r, ok := e.permitted(ctx, r, log); ok {
+	if r, ok := e.confirmAndMarkTried(ctx, r, log); ok {
 		e.start(ctx, r, w.starter, called, log)
 	}
 }
 
-// permitted reports whether the hypervisor may be called right now: the master has just confirmed the
+// confirmAndMarkTried reports whether the hypervisor may be called right now: the master has just confirmed the
 // order, and the journal marks it as tried.
-func (e *Executor) permitted(ctx context.Context, r OrderRecord, log *slog.Logger) (OrderRecord, bool) {
+func (e *Executor) confirmAndMarkTried(ctx context.Context, r OrderRecord, log *slog.Logger) (OrderRecord, bool) {
 	called := r.Tried
 	limit, cancel := context.WithTimeout(ctx, e.cfg.ConfirmTimeout)
 	defer cancel()

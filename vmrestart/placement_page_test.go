@@ -72,9 +72,9 @@ func checkObstacles(t *testing.T, rows [][]string) {
 // checkScore makes hosts of which one is better in one line, and worse in all below.
 func checkScore(t *testing.T, rows [][]string) {
 	worse := []func(s *score){
-		func(s *score) { s.failed++ }, func(s *score) { s.avoided++ },
-		func(s *score) { s.cramped++ }, func(s *score) { s.broken++ }, func(s *score) { s.preferred++ }, func(s *score) { s.zone++ },
-		func(s *score) { s.last++ }, func(s *score) { s.starting++ }, func(s *score) { s.load++ }, func(s *score) { s.free-- }, func(s *score) { s.running++ },
+		func(s *score) { s.failed++ }, func(s *score) { s.lastResort++ },
+		func(s *score) { s.groupDoesNotFit++ }, func(s *score) { s.ruleViolations++ }, func(s *score) { s.notPreferred++ }, func(s *score) { s.zone++ },
+		func(s *score) { s.notLastHost++ }, func(s *score) { s.starting++ }, func(s *score) { s.load++ }, func(s *score) { s.free-- }, func(s *score) { s.running++ },
 	}
 	words := []string{"fail", "quarantined", "keep-together", "preferred rules", "preferred hosts", "zone", "ran it last", "starts", "load", "memory", "VMs"}
 	if n := reflect.TypeFor[score]().NumField(); len(rows) != n || len(worse) != n {

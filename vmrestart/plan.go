@@ -143,7 +143,7 @@ func (p *planner) run() {
 			p.placed[v] = Placement{VM: p.vms[v].ID, Hold: haven.HoldActionNone, Why: "its restart priority is off"}
 			continue
 		}
-		if !p.place(v) && !p.repair(v) {
+		if !p.place(v) && !p.makeRoomFor(v) {
 			left = append(left, v)
 			p.placed[v] = p.unplaced(v)
 		}
@@ -161,7 +161,7 @@ func (p *planner) run() {
 
 // place chooses a host for one VM and takes the room for it.
 func (p *planner) place(v int) bool {
-	h := p.best(v, -1, nil)
+	h := p.bestHost(v, -1, nil)
 	if h < 0 {
 		return false
 	}
@@ -178,7 +178,7 @@ func (p *planner) place(v int) bool {
 func (p *planner) worthWaiting(v, other int) int {
 	best, top := -1, p.score(v, other)
 	for h := range p.hosts {
-		if host := &p.hosts[h]; host.Slow || host.Starting < p.limits.StartsPerHost || p.obstacle(v, h) != busy {
+		if host := &p.hosts[h]; host.Slow || host.Starting < p.limits.StartsPerHost || p.obstacle(v, h) != startLimitReached {
 			continue
 		}
 		if s := p.score(v, h); s.compareStable(top) < 0 {
@@ -188,12 +188,12 @@ func (p *planner) worthWaiting(v, other int) int {
 	return best
 }
 
-// best returns the best host for a VM, or -1. It skips the host other, and those that fits rejects.
-func (p *planner) best(v, other int, fits func(h int) bool) int {
+// bestHost returns the best host for a VM, or -1. It skips the host other, and those that fits rejects.
+func (p *planner) bestHost(v, other int, fits func(h int) bool) int {
 	best := -1
 	var top score
 	for h := range p.hosts {
-		if h == other || p.obstacle(v, h) != free || (fits != nil && !fits(h)) {
+		if h == other || p.obstacle(v, h) != noObstacle || (fits != nil && !fits(h)) {
 			continue
 		}
 		if s := p.score(v, h); best < 0 || s.better(top) {
@@ -209,23 +209,23 @@ const loadBand = 25
 
 // score rates a host for a VM. The fields are in order of importance.
 type score struct {
-	failed    int // less is better
-	avoided   int // 1: a last resort
-	cramped   int // the rest of its group does not fit
-	broken    int // violations of preferred rules
-	preferred int // 1: not one of the VM's preferred hosts
-	zone      int // members of its keep-apart groups in the zone
-	last      int
-	starting  int
-	load      int
-	free      uint64 // more is better
-	running   int
+	failed          int // less is better
+	lastResort      int // 1: a last resort
+	groupDoesNotFit int // the rest of its group does not fit
+	ruleViolations  int // violations of preferred rules
+	notPreferred    int // 1: not one of the VM's preferred hosts
+	zone            int // members of its keep-apart groups in the zone
+	notLastHost     int
+	starting        int
+	load            int
+	free            uint64 // more is better
+	running         int
 }
 
 // compareStable compares two scores without the criteria that vary with load. Less is better.
 func (a score) compareStable(b score) int {
-	return cmp.Or(cmp.Compare(a.failed, b.failed), cmp.Compare(a.avoided, b.avoided), cmp.Compare(a.cramped, b.cramped), cmp.Compare(a.broken, b.broken),
-		cmp.Compare(a.preferred, b.preferred), cmp.Compare(a.zone, b.zone), cmp.Compare(a.last, b.last))
+	return cmp.Or(cmp.Compare(a.failed, b.failed), cmp.Compare(a.lastResort, b.lastResort), cmp.Compare(a.groupDoesNotFit, b.groupDoesNotFit), cmp.Compare(a.ruleViolations, b.ruleViolations),
+		cmp.Compare(a.notPreferred, b.notPreferred), cmp.Compare(a.zone, b.zone), cmp.Compare(a.notLastHost, b.notLastHost))
 }
 
 func (a score) better(b score) bool {
@@ -247,17 +247,17 @@ func (a score) better(b score) bool {
 func (p *planner) score(v, h int) score {
 	vm, host := &p.vms[v], &p.hosts[h]
 	s := score{
-		failed: vm.Failed[host.ID], broken: p.broken(v, h), cramped: p.cramped(v, h), zone: p.inZone(v, h), last: 1,
+		failed: vm.Failed[host.ID], ruleViolations: p.preferredRuleViolations(v, h), groupDoesNotFit: p.groupMisfitPenalty(v, h), zone: p.inZone(v, h), notLastHost: 1,
 		starting: host.Starting, load: max(0, host.LoadPercent) / loadBand, free: host.FreeMiB, running: host.Running,
 	}
 	if len(vm.Preferred) > 0 && !slices.Contains(vm.Preferred, host.ID) {
-		s.preferred = 1
+		s.notPreferred = 1
 	}
 	if host.LastResort {
-		s.avoided = 1
+		s.lastResort = 1
 	}
-	if p.home[v] == h || p.home[v] < 0 && host.ID == vm.Last {
-		s.last = 0
+	if p.returnHost[v] == h || p.returnHost[v] < 0 && host.ID == vm.Last {
+		s.notLastHost = 0
 	}
 	return s
 }
@@ -270,21 +270,21 @@ const (
 	swapSteps = 25
 )
 
-// repair makes room for a VM by moving another VM of this plan to a different host, or by swapping two
+// makeRoomFor makes room for a VM by moving another VM of this plan to a different host, or by swapping two
 // of them. No VM loses its placement, or moves to a host where it has failed more recently.
-func (p *planner) repair(v int) bool {
+func (p *planner) makeRoomFor(v int) bool {
 	roomiest, open := p.roomiest()
 	if !open {
 		return false
 	}
-	p.roomy = roomiest
+	p.maxFreeMiB = roomiest
 	for _, with := range []func(v, q, h int) bool{p.moveAside, p.swap} {
 		for h := range p.hosts {
 			if p.hosts[h].Refuses != "" || !p.suited(v, h) {
 				continue
 			}
-			for _, q := range slices.Clone(p.on[h]) {
-				if p.home[q] == h || p.hosts[h].FreeMiB+p.need[q] < p.need[v] {
+			for _, q := range slices.Clone(p.placedOn[h]) {
+				if p.returnHost[q] == h || p.hosts[h].FreeMiB+p.memoryMiB[q] < p.memoryMiB[v] {
 					continue
 				}
 				if p.steps > repairSteps {
@@ -313,20 +313,20 @@ func (p *planner) roomiest() (mib uint64, open bool) {
 
 // moveAside puts v in the place of q on host h, and q elsewhere, or changes nothing.
 func (p *planner) moveAside(v, q, h int) bool {
-	if p.need[q] > p.roomy {
+	if p.memoryMiB[q] > p.maxFreeMiB {
 		return false
 	}
 	p.steps += len(p.hosts)
-	p.take(q, h)
-	if p.obstacle(v, h) != free {
-		p.put(q, h)
+	p.unreserve(q, h)
+	if p.obstacle(v, h) != noObstacle {
+		p.reserve(q, h)
 		return false
 	}
-	p.put(v, h)
-	to := p.best(q, h, func(g int) bool { return !p.failedMoreRecently(q, h, g) })
-	p.take(v, h)
+	p.reserve(v, h)
+	to := p.bestHost(q, h, func(g int) bool { return !p.failedMoreRecently(q, h, g) })
+	p.unreserve(v, h)
 	if to < 0 {
-		p.put(q, h)
+		p.reserve(q, h)
 		return false
 	}
 	p.assign(v, h, "in place of "+p.name(q))
@@ -338,30 +338,30 @@ func (p *planner) moveAside(v, q, h int) bool {
 // on h, or changes nothing.
 func (p *planner) swap(v, q, h int) bool {
 	for g := range p.hosts {
-		p.steps += 1 + len(p.on[g])
+		p.steps += 1 + len(p.placedOn[g])
 		if g == h || p.failedMoreRecently(q, h, g) || !p.suited(q, g) {
 			continue
 		}
-		for _, r := range slices.Clone(p.on[g]) {
-			if p.hosts[h].FreeMiB+p.need[q] < p.need[v]+p.need[r] || p.hosts[g].FreeMiB+p.need[r] < p.need[q] || p.failedMoreRecently(r, g, h) || p.home[r] == g {
+		for _, r := range slices.Clone(p.placedOn[g]) {
+			if p.hosts[h].FreeMiB+p.memoryMiB[q] < p.memoryMiB[v]+p.memoryMiB[r] || p.hosts[g].FreeMiB+p.memoryMiB[r] < p.memoryMiB[q] || p.failedMoreRecently(r, g, h) || p.returnHost[r] == g {
 				continue
 			}
 			if p.steps += swapSteps; p.steps > repairSteps {
 				return false
 			}
-			p.take(q, h)
-			p.take(r, g)
-			if p.putAll([3]int{q, r, v}, [3]int{g, h, h}) {
-				p.take(v, h)
-				p.take(r, h)
-				p.take(q, g)
+			p.unreserve(q, h)
+			p.unreserve(r, g)
+			if p.reserveAll([3]int{q, r, v}, [3]int{g, h, h}) {
+				p.unreserve(v, h)
+				p.unreserve(r, h)
+				p.unreserve(q, g)
 				p.assign(q, g, "makes room for "+p.name(v))
 				p.assign(r, h, "makes room for "+p.name(v))
 				p.assign(v, h, "in place of "+p.name(q))
 				return true
 			}
-			p.put(r, g)
-			p.put(q, h)
+			p.reserve(r, g)
+			p.reserve(q, h)
 		}
 	}
 	return false
@@ -372,15 +372,15 @@ func (p *planner) failedMoreRecently(v, h, g int) bool {
 	return p.vms[v].Failed[p.hosts[g].ID] > p.vms[v].Failed[p.hosts[h].ID]
 }
 
-// putAll puts each VM on its host, in order. If one does not fit, it undoes the others.
-func (p *planner) putAll(vms, hosts [3]int) bool {
+// reserveAll puts each VM on its host, in order. If one does not fit, it undoes the others.
+func (p *planner) reserveAll(vms, hosts [3]int) bool {
 	for i, v := range vms {
-		if p.obstacle(v, hosts[i]) == free {
-			p.put(v, hosts[i])
+		if p.obstacle(v, hosts[i]) == noObstacle {
+			p.reserve(v, hosts[i])
 			continue
 		}
 		for k := range i {
-			p.take(vms[k], hosts[k])
+			p.unreserve(vms[k], hosts[k])
 		}
 		return false
 	}

@@ -38,12 +38,12 @@ func (p *planner) shortReason(v, h, obstacle int) string {
 
 // unplaced returns the placement of a VM that got no host, with the reasons.
 func (p *planner) unplaced(v int) Placement {
-	if p.silent {
+	if p.omitReasons {
 		return Placement{}
 	}
-	worst := free
+	worst := noObstacle
 	var why []string
-	var others [busy + 1]int
+	var others [startLimitReached + 1]int
 	for h := range p.hosts {
 		o := p.obstacle(v, h)
 		worst = max(worst, o)
@@ -57,7 +57,7 @@ func (p *planner) unplaced(v int) Placement {
 	if more := len(p.hosts) - maxReasons; more > 0 {
 		a.Why += "; and " + plain.Count(more, "more host")
 		sep := ": "
-		for o, name := range [...]string{refuses: "refuse", unsuited: "lack something", ruled: "against a strict rule", short: "without room", busy: "busy with starts"} {
+		for o, name := range [...]string{hostRefusesVMs: "refuse", requirementUnmet: "lack something", strictRuleForbids: "against a strict rule", notEnoughRoom: "without room", startLimitReached: "busy with starts"} {
 			if others[o] > 0 {
 				a.Why += fmt.Sprintf("%s%d %s", sep, others[o], name)
 				sep = ", "
@@ -65,8 +65,8 @@ func (p *planner) unplaced(v int) Placement {
 		}
 	}
 	switch worst {
-	case busy:
-	case short:
+	case startLimitReached:
+	case notEnoughRoom:
 		a.Hold = haven.HoldCapacity
 	default:
 		a.Hold = haven.HoldNoHost
@@ -78,22 +78,22 @@ func (p *planner) unplaced(v int) Placement {
 func (p *planner) reason(v, h, obstacle int) string {
 	host := &p.hosts[h]
 	switch obstacle {
-	case refuses:
+	case hostRefusesVMs:
 		return host.Refuses
-	case unsuited:
-		return lacks(&p.vms[v], host)
-	case ruled:
-		group := p.groups[p.rule(v, h)]
+	case requirementUnmet:
+		return unmetRequirement(&p.vms[v], host)
+	case strictRuleForbids:
+		group := p.groups[p.violatedStrictGroup(v, h)]
 		if group.Apart {
 			return "runs another VM of anti-affinity group " + group.Name
 		}
 		return "does not run the other VMs of affinity group " + group.Name
-	case short:
-		if n := len(host.Returning); n > 0 && host.FreeMiB < p.need[v] {
-			return fmt.Sprintf("%d MiB free beside %s waiting to start there again, %d needed", host.FreeMiB, plain.Count(n, "VM"), p.need[v])
+	case notEnoughRoom:
+		if n := len(host.Returning); n > 0 && host.FreeMiB < p.memoryMiB[v] {
+			return fmt.Sprintf("%d MiB free beside %s waiting to start there again, %d needed", host.FreeMiB, plain.Count(n, "VM"), p.memoryMiB[v])
 		}
-		if host.FreeMiB < p.need[v] {
-			return fmt.Sprintf("%d MiB free, %d needed", host.FreeMiB, p.need[v])
+		if host.FreeMiB < p.memoryMiB[v] {
+			return fmt.Sprintf("%d MiB free, %d needed", host.FreeMiB, p.memoryMiB[v])
 		}
 		return fmt.Sprintf("%s on %s, %d more needed, limit %g per CPU", plain.Count(host.VCPUs, "vCPU"), plain.Count(host.CPUs, "CPU"), p.vms[v].VCPUs, p.limits.VCPURatio)
 	}

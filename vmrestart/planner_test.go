@@ -190,7 +190,7 @@ func allows(vms []PlanVM, hosts []PlanHost, limits PlanLimits, at []int) error {
 			mib, cpus, starts = mib+vm.MemoryMiB+vm.OverheadMiB, cpus+vm.VCPUs, starts+1
 			tooMany := vm.VCPUs > 0 && host.CPUs > 0 && limits.VCPURatio > 0 && float64(cpus) > limits.VCPURatio*float64(host.CPUs)
 			switch {
-			case vm.Priority == haven.PriorityOff, host.Refuses != "", lacks(&vm, &host) != "":
+			case vm.Priority == haven.PriorityOff, host.Refuses != "", unmetRequirement(&vm, &host) != "":
 				return fmt.Errorf("%s must not be on %s", vm.ID, host.ID)
 			case starts > limits.StartsPerHost, mib > host.FreeMiB, vm.OverheadMiB > 1<<62, tooMany:
 				return fmt.Errorf("%s is too much for %s", vm.ID, host.ID)

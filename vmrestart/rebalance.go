@@ -100,18 +100,18 @@ func Rebalance(c Balance) Proposal { return newBalancer(c).propose() }
 var errTooLarge = errors.New("the cluster is too large and too full to check every host failure")
 
 func (b *balancer) propose() Proposal {
-	plan, ok := b.assess(nil)
+	plan, ok := b.simulateAllFailures(nil)
 	if !ok {
 		return Proposal{Remaining: []string{errTooLarge.Error()}}
 	}
 	out := Proposal{Exhaustive: true}
-	for g := range goals {
-		s := balanceSearch{balancer: b, goal: g, limit: b.spent + goalSteps, room: maxMoves - len(out.Moves)}
+	for g := range goalCount {
+		s := balanceSearch{balancer: b, goal: g, stepLimit: b.stepsUsed + goalSteps, movesLeft: maxMoves - len(out.Moves)}
 		best, exhaustive := s.run(plan)
 		out.Moves = append(out.Moves, b.commit(g, best)...)
 		plan, out.Exhaustive = best.plan, out.Exhaustive && exhaustive
 	}
-	out.Remaining = b.remaining(plan)
+	out.Remaining = b.remainingProblems(plan)
 	return out
 }
 
@@ -130,25 +130,25 @@ func (c Balance) CheckMove(m Move) error {
 	case b.fixed[v]:
 		return errors.New("it or its host is not ready for a migration")
 	}
-	if o := b.p.obstacle(v, to); o != free {
+	if o := b.p.obstacle(v, to); o != noObstacle {
 		return fmt.Errorf("%s: %s", m.To, b.p.reason(v, to, o))
 	}
-	g := survival
+	g := surviveFailures
 	switch {
 	case m.Goal == GoalLoad:
-		g = relief
-	case m.Goal == GoalRule && b.total(strictRules, failoverPlan{}).count <= b.unavoidable(true):
+		g = relieveLoad
+	case m.Goal == GoalRule && b.totalDeficit(strictRules, failoverPlan{}).count <= b.unavoidableViolations(true):
 		g = preferredRules // No strict rule is left to repair, and only that justifies a busy target.
 	}
 	if !b.accepts(g, v, to) {
 		return fmt.Errorf("%s is too busy or unstable, or its load is not measured yet", m.To)
 	}
-	before, ok := b.assess(nil)
+	before, ok := b.simulateAllFailures(nil)
 	if !ok {
 		return errTooLarge
 	}
 	b.move(v, to)
-	if _, ok := b.assess(&before); !ok {
+	if _, ok := b.simulateAllFailures(&before); !ok {
 		return errors.New("fewer VMs would then survive a host failure")
 	}
 	return nil

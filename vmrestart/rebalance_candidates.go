@@ -16,10 +16,10 @@ const (
 	nearHosts = 3
 )
 
-// focus selects the host failures that are simulated to rate a move, because simulating all
+// failuresToSimulate selects the host failures that are simulated to rate a move, because simulating all
 // would be too slow. It prefers failures of single hosts, and then those that lack the least memory.
-func (s *balanceSearch) focus(plan failoverPlan) []failureLoss {
-	if s.goal != survival {
+func (s *balanceSearch) failuresToSimulate(plan failoverPlan) []failureLoss {
+	if s.goal != surviveFailures {
 		return nil
 	}
 	open := slices.DeleteFunc(slices.Clone(plan.losses), func(l failureLoss) bool { return l.deficit.count == 0 })
@@ -27,7 +27,7 @@ func (s *balanceSearch) focus(plan failoverPlan) []failureLoss {
 		return cmp.Or(cmp.Compare(b.deficit.count, a.deficit.count), cmp.Compare(a.deficit.distance, b.deficit.distance))
 	})
 	if most := max(2, focusHosts/len(s.hosts)); len(open) > most {
-		open, s.partial = open[:most], true
+		open, s.skippedMoves = open[:most], true
 	}
 	return open
 }
@@ -36,13 +36,13 @@ func (s *balanceSearch) focus(plan failoverPlan) []failureLoss {
 // first one wins, so the least busy comes first.
 func (s *balanceSearch) candidates(focus []failureLoss) iter.Seq2[int, int] {
 	small := len(s.vms)*len(s.hosts) <= allMovesUpTo
-	s.partial = s.partial || !small
+	s.skippedMoves = s.skippedMoves || !small
 	return func(yield func(v, h int) bool) {
-		for _, v := range s.movers(focus, small) {
-			if s.spent > s.limit {
+		for _, v := range s.candidateVMs(focus, small) {
+			if s.stepsUsed > s.stepLimit {
 				return
 			}
-			if s.fixed[v] || s.goal == relief && s.vms[v].MovedRecently {
+			if s.fixed[v] || s.goal == relieveLoad && s.vms[v].MovedRecently {
 				continue
 			}
 			targets := s.hostsFor(v, func(h int) bool { return s.accepts(s.goal, v, h) })
@@ -60,8 +60,8 @@ func (s *balanceSearch) candidates(focus []failureLoss) iter.Seq2[int, int] {
 }
 
 func (b *balancer) hostsFor(v int, ok func(h int) bool) []int {
-	b.spent += len(b.options[v])
-	return slices.DeleteFunc(slices.Clone(b.options[v]), func(h int) bool { return !ok(h) })
+	b.stepsUsed += len(b.candidateHosts[v])
+	return slices.DeleteFunc(slices.Clone(b.candidateHosts[v]), func(h int) bool { return !ok(h) })
 }
 
 func (b *balancer) compareLoad(x, y int) int {
@@ -77,14 +77,14 @@ func (b *balancer) compareRoom(x, y int) int {
 // likelyTargets returns the least busy host, the emptiest and the fullest of those that suit the VM's rules
 // best, and the hosts whose failure is in focus.
 func (b *balancer) likelyTargets(v int, all []int, focus []failureLoss) (some []int) {
-	b.spent += 2 * len(all)
+	b.stepsUsed += 2 * len(all)
 	var best []int
 	fewest := 0
 	for _, h := range all {
 		if slices.ContainsFunc(focus, func(l failureLoss) bool { return slices.Contains(b.failures[l.failure], h) }) {
 			some = append(some, h)
 		}
-		if n := b.against(v, h); best == nil || n < fewest {
+		if n := b.preferenceViolations(v, h); best == nil || n < fewest {
 			best, fewest = append(best[:0], h), n
 		} else if n == fewest {
 			best = append(best, h)
@@ -93,64 +93,64 @@ func (b *balancer) likelyTargets(v int, all []int, focus []failureLoss) (some []
 	return append(some, slices.MinFunc(best, b.compareLoad), slices.MinFunc(best, b.compareRoom), slices.MaxFunc(best, b.compareRoom))
 }
 
-// against counts the preferences, for groups and for hosts, that a VM would violate on a host.
-func (b *balancer) against(v, h int) int {
-	n := b.p.broken(v, h)
+// preferenceViolations counts the preferences, for groups and for hosts, that a VM would violate on a host.
+func (b *balancer) preferenceViolations(v, h int) int {
+	n := b.p.preferredRuleViolations(v, h)
 	if hosts := b.vms[v].Preferred; len(hosts) > 0 && !slices.Contains(hosts, b.hosts[h].ID) {
 		n++
 	}
 	return n
 }
 
-// movers returns the VMs whose moves might serve the goal.
-func (s *balanceSearch) movers(focus []failureLoss, small bool) (vms []int) {
-	s.spent += len(s.vms) / 4
+// candidateVMs returns the VMs whose moves might serve the goal.
+func (s *balanceSearch) candidateVMs(focus []failureLoss, small bool) (vms []int) {
+	s.stepsUsed += len(s.vms) / 4
 	switch {
-	case s.goal == relief:
+	case s.goal == relieveLoad:
 		for h := range s.hosts {
 			if s.overload(h).count > 0 {
-				vms = append(vms, s.on[h]...)
+				vms = append(vms, s.vmsOn[h]...)
 			}
 		}
 	case small:
 		return s.p.order
-	case s.goal == survival:
+	case s.goal == surviveFailures:
 		for _, l := range focus {
 			for _, h := range s.failures[l.failure] {
-				vms = append(vms, s.on[h]...)
+				vms = append(vms, s.vmsOn[h]...)
 			}
-			for _, v := range l.left {
-				vms = append(vms, s.inTheWay(v)...)
+			for _, v := range l.unplaced {
+				vms = append(vms, s.blockingVMs(v)...)
 			}
 		}
 	default:
-		for v := 0; v < len(s.vms) && s.spent <= s.limit; v++ {
+		for v := 0; v < len(s.vms) && s.stepsUsed <= s.stepLimit; v++ {
 			if !s.fixed[v] && s.violations(v, s.goal == strictRules) > 0 {
 				vms = append(vms, v)
 			}
 		}
 		for _, v := range vms[:min(len(vms), nearHosts)] {
-			vms = append(vms, s.inTheWay(v)...)
+			vms = append(vms, s.blockingVMs(v)...)
 		}
 	}
 	slices.Sort(vms)
 	return slices.Compact(vms)
 }
 
-// inTheWay returns the VMs of the hosts that come closest to having room for a VM.
-func (s *balanceSearch) inTheWay(v int) (vms []int) {
+// blockingVMs returns the VMs of the hosts that come closest to having room for a VM.
+func (s *balanceSearch) blockingVMs(v int) (vms []int) {
 	hosts := s.hostsFor(v, func(h int) bool {
-		return h != s.at[v] && s.hosts[h].Refuses == "" && s.p.suited(v, h) && (s.goal != preferredRules || s.against(v, h) == 0) &&
-			slices.ContainsFunc(s.on[h], func(w int) bool { return !s.fixed[w] })
+		return h != s.hostOf[v] && s.hosts[h].Refuses == "" && s.p.suited(v, h) && (s.goal != preferredRules || s.preferenceViolations(v, h) == 0) &&
+			slices.ContainsFunc(s.vmsOn[h], func(w int) bool { return !s.fixed[w] })
 	})
-	s.spent += 4 * len(hosts)
+	s.stepsUsed += 4 * len(hosts)
 	// A host that has room already may be taken by another VM, so it is what is left over that counts.
-	need := int64(max(1, s.p.need[v]))
+	need := int64(max(1, s.p.memoryMiB[v]))
 	slices.SortFunc(hosts, func(x, y int) int {
 		return cmp.Or(cmp.Compare(s.freeMiB[y]%need, s.freeMiB[x]%need), cmp.Compare(x, y))
 	})
 	for _, h := range hosts[:min(len(hosts), nearHosts)] {
-		vms = append(vms, s.on[h]...)
+		vms = append(vms, s.vmsOn[h]...)
 	}
 	return vms
 }

@@ -113,7 +113,7 @@ func illegal(c Balance, m Move) string {
 	case m.Goal == GoalLoad && to.MilliCPU >= 7500:
 		return "the target is too busy"
 	}
-	return lacks(&vm.PlanVM, &to.PlanHost)
+	return unmetRequirement(&vm.PlanVM, &to.PlanHost)
 }
 
 func TestRebalanceNeverWorsensAndSettles(t *testing.T) {

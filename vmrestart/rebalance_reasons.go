@@ -19,15 +19,15 @@ func (b *balancer) commit(g goal, last *trial) []Move {
 	for i, t := range path {
 		m := Move{VM: b.vms[t.vm].ID, From: b.hosts[t.from].ID, To: b.hosts[t.to].ID, Goal: GoalRule}
 		switch {
-		case g == survival:
+		case g == surviveFailures:
 			m.Goal = GoalFailover
 			for _, l := range t.parent.plan.losses {
 				if m.Why == "" && l.deficit.count > t.plan.loss(l.failure).deficit.count {
-					l.left = slices.DeleteFunc(slices.Clone(l.left), func(v int) bool { return b.hopeless[v] })
+					l.unplaced = slices.DeleteFunc(slices.Clone(l.unplaced), func(v int) bool { return b.cannotFailOver[v] })
 					m.Why = b.describeLoss(l)
 				}
 			}
-		case g == relief:
+		case g == relieveLoad:
 			m.Goal, m.Why = GoalLoad, b.describeLoad(t.from)
 		case t.deficit.count < t.parent.deficit.count:
 			m.Why = b.describeRule(t.vm, g == strictRules)
@@ -47,10 +47,10 @@ func (b *balancer) describeLoss(l failureLoss) string {
 		hosts = append(hosts, b.hosts[h].ID)
 	}
 	var names []string
-	for _, v := range slices.Backward(l.left) {
+	for _, v := range slices.Backward(l.unplaced) {
 		names = append(names, clip(b.p.name(v)))
 	}
-	return fmt.Sprintf("if %s failed, %s would find no host", plain.List(hosts), plain.JoinSome(names, 3))
+	return fmt.Sprintf("if %s failed, %s would find no host", plain.List(hosts), plain.JoinAtMost(names, 3))
 }
 
 func (b *balancer) describeLoad(h int) string {
@@ -69,11 +69,11 @@ func (b *balancer) describeRule(v int, strict bool) string {
 		}
 		return clip(b.p.name(v)) + " is not on one of its preferred hosts"
 	}
-	for _, g := range b.p.member[v] {
-		switch group, here := b.p.groups[g], b.p.here[b.at[v]][g]; {
+	for _, g := range b.p.groupsOf[v] {
+		switch group, here := b.p.groups[g], b.p.membersOnHost[b.hostOf[v]][g]; {
 		case group.Strict != strict:
 		case group.Apart && here > 1:
-			return fmt.Sprintf("VMs of anti-affinity group %s share %s", clip(group.Name), b.hosts[b.at[v]].ID)
+			return fmt.Sprintf("VMs of anti-affinity group %s share %s", clip(group.Name), b.hosts[b.hostOf[v]].ID)
 		case !group.Apart && here < len(b.members[g]):
 			return fmt.Sprintf("the VMs of affinity group %s are on different hosts", clip(group.Name))
 		}
@@ -81,8 +81,8 @@ func (b *balancer) describeRule(v int, strict bool) string {
 	return ""
 }
 
-// remaining describes the first few problems, and counts the others.
-func (b *balancer) remaining(plan failoverPlan) (all []string) {
+// remainingProblems describes the first few problems, and counts the others.
+func (b *balancer) remainingProblems(plan failoverPlan) (all []string) {
 	seen := map[string]bool{"": true}
 	add := func(text string) {
 		if !seen[text] {

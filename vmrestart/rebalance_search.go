@@ -8,9 +8,9 @@ import (
 const (
 	// The beam grows by this factor with each pass, up to maxWidth.
 	widthFactor, maxWidth = 4, 4096
-	// patience is how many moves in a row the search tries without progress. The limit is
+	// maxMovesWithoutProgress is how many moves in a row the search tries without progress. The limit is
 	// lower for placement rules, which have no deficit.distance to guide a long search.
-	patience, rulePatience = 12, 3
+	maxMovesWithoutProgress, maxRuleMovesWithoutProgress = 12, 3
 	// maxTrials bounds the moves that are kept for one depth, and so the memory.
 	maxTrials = 50_000
 	// trialSteps is the cost, in steps, of keeping and sorting one tried move.
@@ -41,47 +41,47 @@ func (t *trial) compareCost(o *trial) int {
 // the beam until nothing is cut off, which makes it a breadth-first search, or its steps are used up.
 type balanceSearch struct {
 	*balancer
-	goal  goal
-	limit int // of balancer.spent
-	room  int // the most moves
+	goal      goal
+	stepLimit int // of balancer.stepsUsed
+	movesLeft int // the most moves
 
-	best  *trial
-	floor int64 // no trial can have a lower count
-	// narrow means that this pass dropped trials, and partial that some moves were not tried.
-	narrow, partial bool
+	best            *trial
+	minProblemCount int64 // no trial can have a lower count
+	// droppedTrials means that this pass dropped trials, and partial that some moves were not tried.
+	droppedTrials, skippedMoves bool
 }
 
 // run returns the best moves that it finds, and whether there can be no better ones.
 func (s *balanceSearch) run(plan failoverPlan) (best *trial, exhaustive bool) {
-	root := &trial{plan: plan, deficit: s.total(s.goal, plan)}
-	idle := patience
+	root := &trial{plan: plan, deficit: s.totalDeficit(s.goal, plan)}
+	idle := maxMovesWithoutProgress
 	if s.goal == strictRules || s.goal == preferredRules {
-		s.floor, idle = s.unavoidable(s.goal == strictRules), rulePatience
+		s.minProblemCount, idle = s.unavoidableViolations(s.goal == strictRules), maxRuleMovesWithoutProgress
 	}
-	s.best, s.narrow = root, root.deficit.count > s.floor
-	for width := 1; s.narrow && width <= maxWidth && s.spent <= s.limit; width *= widthFactor {
-		s.narrow, s.partial = false, false
+	s.best, s.droppedTrials = root, root.deficit.count > s.minProblemCount
+	for width := 1; s.droppedTrials && width <= maxWidth && s.stepsUsed <= s.stepLimit; width *= widthFactor {
+		s.droppedTrials, s.skippedMoves = false, false
 		beam := []*trial{root}
-		for depth := 1; len(beam) > 0 && (s.best.deficit.count > s.floor || depth <= s.best.depth); depth++ {
-			if depth > min(s.room, s.best.depth+idle) {
-				s.partial = true
+		for depth := 1; len(beam) > 0 && (s.best.deficit.count > s.minProblemCount || depth <= s.best.depth); depth++ {
+			if depth > min(s.movesLeft, s.best.depth+idle) {
+				s.skippedMoves = true
 				break
 			}
 			beam = s.keepBest(s.expand(beam), width)
 		}
 	}
-	return s.best, !s.narrow && !s.partial && s.spent <= s.limit
+	return s.best, !s.droppedTrials && !s.skippedMoves && s.stepsUsed <= s.stepLimit
 }
 
-// enter makes the moves of a trial, and leave takes them back.
-func (b *balancer) enter(t *trial) {
+// applyTrial makes the moves of a trial, and leave takes them back.
+func (b *balancer) applyTrial(t *trial) {
 	for ; t.parent != nil; t = t.parent {
 		b.move(t.vm, t.to)
 		b.fixed[t.vm] = true
 	}
 }
 
-func (b *balancer) leave(t *trial) {
+func (b *balancer) undoTrial(t *trial) {
 	for ; t.parent != nil; t = t.parent {
 		b.move(t.vm, t.from)
 		b.fixed[t.vm] = false
@@ -91,21 +91,21 @@ func (b *balancer) leave(t *trial) {
 // expand tries one more move after each trial.
 func (s *balanceSearch) expand(beam []*trial) (all []*trial) {
 	for _, t := range beam {
-		if s.spent > s.limit || len(all) > maxTrials {
-			s.partial = true
+		if s.stepsUsed > s.stepLimit || len(all) > maxTrials {
+			s.skippedMoves = true
 			break
 		}
-		s.enter(t)
-		focus := s.focus(t.plan)
+		s.applyTrial(t)
+		focus := s.failuresToSimulate(t.plan)
 		for v, h := range s.candidates(focus) {
-			if s.spent > s.limit {
+			if s.stepsUsed > s.stepLimit {
 				break
 			}
 			if next := s.try(t, focus, v, h); next != nil {
 				all = append(all, next)
 			}
 		}
-		s.leave(t)
+		s.undoTrial(t)
 	}
 	return all
 }
@@ -114,24 +114,24 @@ func (s *balanceSearch) expand(beam []*trial) (all []*trial) {
 // breaks a rule that matters more than the goal.
 func (s *balanceSearch) try(parent *trial, focus []failureLoss, v, to int) *trial {
 	t := *parent
-	t.parent, t.vm, t.from, t.to, t.depth = parent, v, s.at[v], to, parent.depth+1
-	t.key, t.mib = t.key+scramble(uint64(v*len(s.hosts)+to+1)), t.mib+s.p.need[v]
+	t.parent, t.vm, t.from, t.to, t.depth = parent, v, s.hostOf[v], to, parent.depth+1
+	t.key, t.mib = t.key+scramble(uint64(v*len(s.hosts)+to+1)), t.mib+s.p.memoryMiB[v]
 	if s.tooBusy(v, to) {
 		t.busy++
 	}
-	s.spent += trialSteps
+	s.stepsUsed += trialSteps
 	strict, preferred, load := s.violations(v, true), s.violations(v, false), s.overload(t.from)
 	s.move(v, to)
 	defer s.move(v, t.from)
 	strict, preferred = s.violations(v, true)-strict, s.violations(v, false)-preferred
-	if strict > 0 || preferred > 0 && s.goal == relief {
+	if strict > 0 || preferred > 0 && s.goal == relieveLoad {
 		return nil
 	}
 	t.strict, t.preferred = t.strict+strict, t.preferred+preferred
 	switch s.goal {
-	case survival:
+	case surviveFailures:
 		for _, l := range focus {
-			t.deficit = t.deficit.minus(l.deficit).plus(s.fail(l.failure).deficit)
+			t.deficit = t.deficit.minus(l.deficit).plus(s.simulateFailure(l.failure).deficit)
 		}
 	case strictRules:
 		t.deficit.count += strict
@@ -156,23 +156,23 @@ func (s *balanceSearch) keepBest(all []*trial, width int) (beam []*trial) {
 		if kept[t.key] {
 			continue
 		}
-		if len(beam) == width || i > 0 && s.spent > s.limit {
-			s.narrow = true
+		if len(beam) == width || i > 0 && s.stepsUsed > s.stepLimit {
+			s.droppedTrials = true
 			break
 		}
-		s.enter(t)
-		plan, ok := s.assess(&t.parent.plan)
-		s.leave(t)
+		s.applyTrial(t)
+		plan, ok := s.simulateAllFailures(&t.parent.plan)
+		s.undoTrial(t)
 		if !ok {
 			continue
 		}
-		if t.plan = plan; s.goal == survival {
-			t.deficit = s.total(survival, plan)
+		if t.plan = plan; s.goal == surviveFailures {
+			t.deficit = s.totalDeficit(surviveFailures, plan)
 		}
 		if cmp.Or(cmp.Compare(t.deficit.count, s.best.deficit.count), cmp.Compare(t.depth, s.best.depth), t.compareCost(s.best)) < 0 {
 			s.best = t
 		}
-		if s.best.deficit.count == s.floor && t.depth >= s.best.depth {
+		if s.best.deficit.count == s.minProblemCount && t.depth >= s.best.depth {
 			return nil
 		}
 		kept[t.key], beam = true, append(beam, t)

@@ -13,11 +13,11 @@ import (
 type goal int
 
 const (
-	survival goal = iota
+	surviveFailures goal = iota
 	strictRules
 	preferredRules
-	relief
-	goals // their number
+	relieveLoad
+	goalCount // their number
 )
 
 // balancer is a model of the cluster in which migrations can be tried and undone. It refers
@@ -28,24 +28,24 @@ type balancer struct {
 	vms   []BalanceVM
 	index map[haven.HostID]int
 
-	at      []int   // each VM's host
-	on      [][]int // each host's VMs, sorted
-	freeMiB []int64 // each host's; negative if it is overcommitted
-	fixed   []bool
-	rank    []int
-	options [][]int // for each VM, its candidate hosts
-	members [][]int // of each group
+	hostOf         []int   // each VM's host
+	vmsOn          [][]int // each host's VMs, sorted
+	freeMiB        []int64 // each host's; negative if it is overcommitted
+	fixed          []bool
+	rank           []int
+	candidateHosts [][]int // for each VM, its candidate hosts
+	members        [][]int // of each group
 
-	failures [][]int // the sets of hosts whose failure is planned for
-	hopeless []bool  // VMs for which no moves would make a failover possible
-	tooFull  []bool  // failures after which the cluster as a whole lacks memory
-	down     [][]int // scratch space: the members of each group on the failed hosts
+	failures       [][]int // the sets of hosts whose failure is planned for
+	cannotFailOver []bool  // VMs for which no moves would make a failover possible
+	tooFull        []bool  // failures after which the cluster as a whole lacks memory
+	down           [][]int // scratch space: the members of each group on the failed hosts
 
-	spent int // work done so far; see goalSteps
+	stepsUsed int // work done so far; see goalSteps
 }
 
 func newBalancer(c Balance) *balancer {
-	b := &balancer{hosts: slices.Clone(c.Hosts), index: map[haven.HostID]int{}, on: make([][]int, len(c.Hosts))}
+	b := &balancer{hosts: slices.Clone(c.Hosts), index: map[haven.HostID]int{}, vmsOn: make([][]int, len(c.Hosts))}
 	slices.SortFunc(b.hosts, func(x, y BalanceHost) int { return cmp.Compare(x.ID, y.ID) })
 	hosts, all := make([]PlanHost, len(b.hosts)), make([]int, len(b.hosts))
 	for h, host := range b.hosts {
@@ -64,38 +64,38 @@ func newBalancer(c Balance) *balancer {
 	b.members, b.down = make([][]int, len(b.p.groups)), make([][]int, len(b.p.groups))
 	for v, vm := range b.vms {
 		h := b.index[vm.Last]
-		b.at, b.on[h], b.rank = append(b.at, h), append(b.on[h], v), append(b.rank, vm.Priority.Rank())
+		b.hostOf, b.vmsOn[h], b.rank = append(b.hostOf, h), append(b.vmsOn[h], v), append(b.rank, vm.Priority.Rank())
 		b.fixed = append(b.fixed, vm.Fixed || b.hosts[h].Refuses != "")
-		b.options = append(b.options, all)
+		b.candidateHosts = append(b.candidateHosts, all)
 		if vm.Checked != nil || len(vm.Allowed) > 0 {
-			b.options[v] = slices.Clone(slices.DeleteFunc(slices.Clone(all), func(h int) bool { return !b.p.suited(v, h) }))
+			b.candidateHosts[v] = slices.Clone(slices.DeleteFunc(slices.Clone(all), func(h int) bool { return !b.p.suited(v, h) }))
 		}
-		for _, g := range b.p.member[v] {
+		for _, g := range b.p.groupsOf[v] {
 			b.members[g] = append(b.members[g], v)
-			b.p.count(h, g, 1)
+			b.p.addGroupMembers(h, g, 1)
 		}
 	}
-	b.findHopeless()
+	b.findVMsWithoutFailover()
 	b.listFailures(c.Failures)
 	return b
 }
 
 // move puts a VM on another host.
 func (b *balancer) move(v, to int) {
-	from := b.at[v]
-	i, _ := slices.BinarySearch(b.on[from], v)
-	b.on[from] = slices.Delete(b.on[from], i, i+1)
-	i, _ = slices.BinarySearch(b.on[to], v)
-	b.on[to] = slices.Insert(b.on[to], i, v)
-	b.at[v], b.p.vms[v].Last = to, b.hosts[to].ID
+	from := b.hostOf[v]
+	i, _ := slices.BinarySearch(b.vmsOn[from], v)
+	b.vmsOn[from] = slices.Delete(b.vmsOn[from], i, i+1)
+	i, _ = slices.BinarySearch(b.vmsOn[to], v)
+	b.vmsOn[to] = slices.Insert(b.vmsOn[to], i, v)
+	b.hostOf[v], b.p.vms[v].Last = to, b.hosts[to].ID
 	b.account(v, from, -1)
 	b.account(v, to, 1)
-	b.spent += 4
+	b.stepsUsed += 4
 }
 
 func (b *balancer) account(v, h, by int) {
-	b.p.change(v, h, by)
-	mib := int64(by) * int64(b.p.need[v])
+	b.p.adjustCounts(v, h, by)
+	mib := int64(by) * int64(b.p.memoryMiB[v])
 	b.freeMiB[h] -= mib
 	b.p.hosts[h].FreeMiB, b.p.hosts[h].Starting = uint64(max(0, b.freeMiB[h])), 0
 	b.hosts[h].MilliCPU += by * b.vms[v].MilliCPU
@@ -107,9 +107,9 @@ func (b *balancer) account(v, h, by int) {
 func (b *balancer) accepts(g goal, v, h int) bool {
 	host := &b.hosts[h]
 	switch {
-	case h == b.at[v] || host.LastResort || host.MemoryPressure || b.p.obstacle(v, h) != free:
+	case h == b.hostOf[v] || host.LastResort || host.MemoryPressure || b.p.obstacle(v, h) != noObstacle:
 		return false
-	case g == relief && !host.Measured, b.vms[v].NoTarget[host.ID] != "":
+	case g == relieveLoad && !host.Measured, b.vms[v].NoTarget[host.ID] != "":
 		return false
 	}
 	return g <= strictRules || !b.tooBusy(v, h)
@@ -118,7 +118,7 @@ func (b *balancer) accepts(g goal, v, h int) bool {
 // tooBusy reports whether a host is known to have too little CPU or memory to spare for a VM.
 func (b *balancer) tooBusy(v, h int) bool {
 	host := &b.hosts[h]
-	return host.Measured && (host.MilliCPU+b.vms[v].MilliCPU >= host.CPUs*10*targetPercent || host.SpareMiB < int64(b.p.need[v]))
+	return host.Measured && (host.MilliCPU+b.vms[v].MilliCPU >= host.CPUs*10*targetPercent || host.SpareMiB < int64(b.p.memoryMiB[v]))
 }
 
 // deficit measures how far the cluster is from one goal. count is the weighted number of
@@ -161,15 +161,15 @@ func (b *balancer) misplaced(v int, strict bool) bool {
 	} else if b.vms[v].NoFailback {
 		return false
 	}
-	return len(hosts) > 0 && !slices.Contains(hosts, b.hosts[b.at[v]].ID)
+	return len(hosts) > 0 && !slices.Contains(hosts, b.hosts[b.hostOf[v]].ID)
 }
 
-// strays returns how many members of a group must move for its rule to hold.
-func (b *balancer) strays(g int) int64 {
-	b.spent += len(b.members[g])
+// misplacedMembers returns how many members of a group must move for its rule to hold.
+func (b *balancer) misplacedMembers(g int) int64 {
+	b.stepsUsed += len(b.members[g])
 	hosts, most := 0.0, 0
 	for _, v := range b.members[g] {
-		n := b.p.here[b.at[v]][g]
+		n := b.p.membersOnHost[b.hostOf[v]][g]
 		hosts, most = hosts+1/float64(n), max(most, n) // The shares of one host add up to 1.
 	}
 	if b.p.groups[g].Apart {
@@ -183,22 +183,22 @@ func (b *balancer) violations(v int, strict bool) (n int64) {
 	if b.misplaced(v, strict) {
 		n++
 	}
-	for _, g := range b.p.member[v] {
+	for _, g := range b.p.groupsOf[v] {
 		if b.p.groups[g].Strict == strict {
-			n += b.strays(g)
+			n += b.misplacedMembers(g)
 		}
 	}
 	return n
 }
 
-// total measures all problems of a goal.
-func (b *balancer) total(g goal, plan failoverPlan) (t deficit) {
+// totalDeficit measures all problems of a goal.
+func (b *balancer) totalDeficit(g goal, plan failoverPlan) (t deficit) {
 	switch g {
-	case survival:
+	case surviveFailures:
 		for _, l := range plan.losses {
 			t = t.plus(l.deficit)
 		}
-	case relief:
+	case relieveLoad:
 		for h := range b.hosts {
 			t = t.plus(b.overload(h))
 		}
@@ -210,18 +210,18 @@ func (b *balancer) total(g goal, plan failoverPlan) (t deficit) {
 		}
 		for i, group := range b.p.groups {
 			if group.Strict == (g == strictRules) {
-				t.count += b.strays(i)
+				t.count += b.misplacedMembers(i)
 			}
 		}
 	}
 	return t
 }
 
-// unavoidable counts the rule violations that no moves can repair, so that no search is spent on them.
-func (b *balancer) unavoidable(strict bool) (n int64) {
+// unavoidableViolations counts the rule violations that no moves can repair, so that no search is spent on them.
+func (b *balancer) unavoidableViolations(strict bool) (n int64) {
 	open := func(h int) bool { return b.hosts[h].Refuses == "" }
 	for v := range b.vms {
-		if b.misplaced(v, strict) && (b.fixed[v] || !slices.ContainsFunc(b.options[v], func(h int) bool {
+		if b.misplaced(v, strict) && (b.fixed[v] || !slices.ContainsFunc(b.candidateHosts[v], func(h int) bool {
 			return open(h) && b.p.suited(v, h) && (strict || slices.Contains(b.vms[v].Preferred, b.hosts[h].ID))
 		})) {
 			n++
@@ -231,11 +231,11 @@ func (b *balancer) unavoidable(strict bool) (n int64) {
 		switch {
 		case group.Strict != strict:
 		case !slices.ContainsFunc(b.members[g], func(v int) bool { return !b.fixed[v] }):
-			n += b.strays(g)
+			n += b.misplacedMembers(g)
 		case group.Apart:
 			extra := len(b.members[g])
 			for h := 0; h < len(b.hosts) && extra > 0; h++ {
-				if open(h) || b.p.here[h][g] > 0 {
+				if open(h) || b.p.membersOnHost[h][g] > 0 {
 					extra--
 				}
 			}

@@ -145,8 +145,8 @@ func TestRebalanceThousandHosts(t *testing.T) {
 	if len(p.Remaining) > 0 || !slices.ContainsFunc(p.Moves, func(m Move) bool { return m.Goal == GoalFailover }) {
 		t.Errorf("got %+v", p)
 	}
-	if b.spent > int(goals)*goalSteps {
-		t.Errorf("it took %d steps", b.spent)
+	if b.stepsUsed > int(goalCount)*goalSteps {
+		t.Errorf("it took %d steps", b.stepsUsed)
 	}
 }
 

@@ -73,7 +73,7 @@ func (s Survival) Holds() haven.Tri {
 // For r = 1 every host is tried. Otherwise at most surviveCases sets are, beginning with those that
 // have the most VM memory; see Survival.Tried.
 func Survives(hosts []PlanHost, vms []PlanVM, limits PlanLimits, r int) Survival {
-	hosts, on := running(hosts, vms)
+	hosts, on := groupVMsByHost(hosts, vms)
 	r = min(max(1, r), len(hosts))
 	s := Survival{Failures: r, Cases: binomial(len(hosts), r)}
 	budget := proofSteps
@@ -84,20 +84,20 @@ func Survives(hosts []PlanHost, vms []PlanVM, limits PlanLimits, r int) Survival
 	}
 	for r > 0 && (r == 1 || s.Tried < surviveCases) {
 		s.Tried++
-		if loss, ok := fail(hosts, on, failed, limits, &budget); !ok {
+		if loss, ok := simulateHostFailure(hosts, on, failed, limits, &budget); !ok {
 			s.Lost++
 			s.keep(loss)
 		}
-		if !next(failed, len(hosts)) {
+		if !nextCombination(failed, len(hosts)) {
 			break
 		}
 	}
 	return s
 }
 
-// running returns the hosts with their groups filled in, those with the most VM memory first, and the
+// groupVMsByHost returns the hosts with their groups filled in, those with the most VM memory first, and the
 // VMs on each.
-func running(hosts []PlanHost, vms []PlanVM) ([]PlanHost, [][]PlanVM) {
+func groupVMsByHost(hosts []PlanHost, vms []PlanVM) ([]PlanHost, [][]PlanVM) {
 	byHost := map[haven.HostID][]PlanVM{}
 	size := map[haven.HostID]uint64{}
 	for _, vm := range vms {
@@ -139,8 +139,8 @@ func withGroups(hosts []PlanHost, vms []PlanVM) []PlanHost {
 	return hosts
 }
 
-// fail plans for the failure of some hosts, given by their numbers in order.
-func fail(hosts []PlanHost, on [][]PlanVM, failed []int, limits PlanLimits, budget *int) (Loss, bool) {
+// simulateHostFailure plans for the failure of some hosts, given by their numbers in order.
+func simulateHostFailure(hosts []PlanHost, on [][]PlanVM, failed []int, limits PlanLimits, budget *int) (Loss, bool) {
 	var vms []PlanVM
 	var loss Loss
 	left := make([]PlanHost, 0, len(hosts))
@@ -163,7 +163,7 @@ func fail(hosts []PlanHost, on [][]PlanVM, failed []int, limits PlanLimits, budg
 		}
 		loss.Left = append(loss.Left, a)
 		if a.Hold == haven.HoldCapacity {
-			loss.MissingMiB += min(p.need[v], math.MaxUint64-loss.MissingMiB)
+			loss.MissingMiB += min(p.memoryMiB[v], math.MaxUint64-loss.MissingMiB)
 		}
 	}
 	if len(loss.Left) == 0 {
@@ -171,12 +171,12 @@ func fail(hosts []PlanHost, on [][]PlanVM, failed []int, limits PlanLimits, budg
 	}
 	slices.Sort(loss.Hosts)
 	slices.SortFunc(loss.Left, func(a, b Placement) int { return cmp.Compare(a.VM, b.VM) })
-	loss.Proof = newPlanner(vms, left, limits).prove(budget)
+	loss.Proof = newPlanner(vms, left, limits).searchFullPlacement(budget)
 	return loss, false
 }
 
-// prove looks for a plan that places all VMs.
-func (p *planner) prove(budget *int) LossProof {
+// searchFullPlacement looks for a plan that places all VMs.
+func (p *planner) searchFullPlacement(budget *int) LossProof {
 	room, need := uint64(0), uint64(0)
 	for h := range p.hosts {
 		if p.hosts[h].Refuses == "" {
@@ -184,9 +184,9 @@ func (p *planner) prove(budget *int) LossProof {
 		}
 	}
 	for v := range p.vms {
-		need += min(p.need[v], math.MaxUint64-need)
+		need += min(p.memoryMiB[v], math.MaxUint64-need)
 		// Placing other VMs only takes room away, so a VM that does not fit now never will.
-		if p.best(v, -1, nil) < 0 {
+		if p.bestHost(v, -1, nil) < 0 {
 			return LossProved
 		}
 	}
@@ -206,12 +206,12 @@ func (p *planner) search(order []int, budget *int) LossProof {
 		if *budget--; *budget < 0 {
 			return LossOpen
 		}
-		if p.obstacle(v, h) != free {
+		if p.obstacle(v, h) != noObstacle {
 			continue
 		}
-		p.put(v, h)
+		p.reserve(v, h)
 		found := p.search(order[1:], budget)
-		p.take(v, h)
+		p.unreserve(v, h)
 		if found != LossProved {
 			return found
 		}
@@ -228,8 +228,8 @@ func (s *Survival) keep(loss Loss) {
 	s.Worst = s.Worst[:min(len(s.Worst), lossesKept)]
 }
 
-// next advances set to the next combination of numbers below n. It returns false after the last.
-func next(set []int, n int) bool {
+// nextCombination advances set to the next combination of numbers below n. It returns false after the last.
+func nextCombination(set []int, n int) bool {
 	for i := len(set) - 1; i >= 0; i-- {
 		if set[i] < n-len(set)+i {
 			set[i]++

@@ -184,7 +184,7 @@ func TestBinomial(t *testing.T) {
 			for i := range set {
 				set[i] = i
 			}
-			for next(set, n) {
+			for nextCombination(set, n) {
 				count++
 			}
 			if got := binomial(n, r); got != count {

@@ -43,13 +43,13 @@ func followCache(ctx context.Context, live *config.Live, web *helper.Server, bea
 		}
 		seen, logged = info, ""
 		live.Set(next)
-		web.SetNeighbours(neighbours(next))
+		web.SetNeighbours(helperAddresses(next))
 		log.Info("settings applied", "version", next.Version())
 	}
 }
 
-// neighbours returns the addresses of all helpers.
-func neighbours(cfg *config.Config) (all []netip.AddrPort) {
+// helperAddresses returns the addresses of all helpers.
+func helperAddresses(cfg *config.Config) (all []netip.AddrPort) {
 	for _, id := range cfg.Hypervisors() {
 		all = append(all, addrPort(cfg.Hosts[id].Address, cfg.Helper.Port))
 	}

@@ -70,7 +70,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintln(stderr, err)
 		return exitFailed
 	}
-	service.Economize(1)
+	service.LimitResourceUse(1)
 	log := service.NewLog(cfg.Log, stderr)
 	// Catch SIGHUP now, so that an early reload request is queued instead of killing the process.
 	reloads := make(chan os.Signal, 1)
@@ -114,7 +114,7 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 	if err := cfg.NeedsCredentials(); err != nil {
 		return err
 	}
-	host, err := self(cfg, at.name)
+	host, err := ownHostID(cfg, at.name)
 	if err != nil {
 		return err
 	}
@@ -130,12 +130,12 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 		return err
 	}
 	password := config.NewSecrets(log).File(cfg.Helper.PasswordFile)
-	web, err := newWeb(cfg, certs, virt, password, log)
+	web, err := newWebServer(cfg, certs, virt, password, log)
 	if err != nil {
 		return err
 	}
 	live := config.NewLive(cfg)
-	beats, err := helper.NewBeats(live, host, boot, virt, service.Boottime, storeset.ChildOpener([]string{"/proc/self/exe", storeChild}, cfg.Cluster), log)
+	beats, err := helper.NewHeartbeats(live, host, boot, virt, service.Boottime, storeset.ChildOpener([]string{"/proc/self/exe", storeChild}, cfg.Cluster), log)
 	if err != nil || at.checkOnly {
 		return err
 	}
@@ -145,7 +145,7 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 	if err != nil {
 		return err
 	}
-	beats.Wrote = backup.Wrote
+	beats.OnWrite = backup.RecordWrite
 
 	// These tasks outlive ctx, so that the last heartbeats can be marked as a clean stop first.
 	parts, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -170,15 +170,15 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 	case <-ctx.Done():
 		log.Info("stopping")
 		service.Notify(log, service.Stopping)
-		beats.Farewell()
+		beats.MarkStopping()
 		stop()
 		return <-ended
 	}
 }
 
-// self returns this machine's host ID. It fails on a witness, which needs no helper.
-func self(cfg *config.Config, name string) (haven.HostID, error) {
-	id, err := service.Self(cfg, name)
+// ownHostID returns this machine's host ID. It fails on a witness, which needs no helper.
+func ownHostID(cfg *config.Config, name string) (haven.HostID, error) {
+	id, err := service.LocalHostID(cfg, name)
 	if err != nil {
 		return "", err
 	}
@@ -188,8 +188,8 @@ func self(cfg *config.Config, name string) (haven.HostID, error) {
 	return id, nil
 }
 
-// newWeb creates the web server. It may contact only the helpers of the configured hosts.
-func newWeb(cfg *config.Config, certs *certificates, vms helper.Lister, password *config.SecretFile, log *slog.Logger) (*helper.Server, error) {
+// newWebServer creates the web server. It may contact only the helpers of the configured hosts.
+func newWebServer(cfg *config.Config, certs *certificates, vms helper.Lister, password *config.SecretFile, log *slog.Logger) (*helper.Server, error) {
 	o := helper.Options{
 		Address: fmt.Sprintf(":%d", cfg.Helper.Port), Username: cfg.Helper.Username,
 		VMs: vms, Unit: helper.ShowUnit, Net: netx.Real{}, Log: log,
@@ -200,7 +200,7 @@ func newWeb(cfg *config.Config, certs *certificates, vms helper.Lister, password
 			return nil, fmt.Errorf("cannot load the password: %w", err)
 		}
 	}
-	o.Neighbours = neighbours(cfg)
+	o.Neighbours = helperAddresses(cfg)
 	o.TLS = certs.server()
 	o.Client = helper.NewClient(netx.Real{}, certs.authorities(), o.Username, o.Password)
 	return helper.New(o)

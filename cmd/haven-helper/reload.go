@@ -20,7 +20,7 @@ func reloadOnSignal(ctx context.Context, signals <-chan os.Signal, web *helper.S
 		case <-signals:
 		}
 		service.Notify(log, service.Reloading())
-		if web.Protected() {
+		if web.RequiresPassword() {
 			changed, err := password.Reload()
 			if err != nil {
 				log.Error("cannot reload the password; keeping the previous one", "error", err)

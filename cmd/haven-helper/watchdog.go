@@ -15,14 +15,14 @@ import (
 )
 
 // newWatchdogBackup returns the task that feeds an armed watchdog while the agent does not.
-func newWatchdogBackup(boot haven.BootID, log *slog.Logger) (*feeding.Backup, error) {
+func newWatchdogBackup(boot haven.BootID, log *slog.Logger) (*feeding.BackupFeeder, error) {
 	pid, started, err := watchdog.Process()
 	if err != nil {
 		return nil, fmt.Errorf("find out when this process started: %w", err)
 	}
 	lockProgram := sync.OnceFunc(func() { go service.LockProgram(log) }) // It reads the disk, which may hang.
-	return &feeding.Backup{
-		Feeder: feeding.Feeder{Now: service.Boottime, PID: pid, Started: started, Gone: watchdog.Gone, Kill: feeding.Killer(log)},
+	return &feeding.BackupFeeder{
+		Feeder: feeding.Feeder{Now: service.Boottime, PID: pid, Started: started, HasExited: watchdog.Gone, Kill: feeding.Killer(log)},
 		Record: func() watchdog.Record {
 			r, _ := watchdog.File(handover.WatchdogFile).Load(boot) // The agent reports an unreadable record.
 			if r.Armed {
@@ -30,7 +30,7 @@ func newWatchdogBackup(boot haven.BootID, log *slog.Logger) (*feeding.Backup, er
 			}
 			return r
 		},
-		State: feeding.Follow(handover.FeedsFile), Pet: petHeldDevice, Reset: service.ResetMachine, Log: log,
+		State: feeding.Follow(handover.FeedsFile), FeedDevice: petHeldDevice, Reset: service.ResetMachine, Log: log,
 	}, nil
 }
 

@@ -36,7 +36,7 @@ func run() int {
 		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv, Now: time.Now,
 		Hostname: os.Hostname, Version: buildversion.Of(version), StoreChild: []string{"/proc/self/exe", storeChild}, Agent: havend(),
 		Terminal: cli.NewTerminal(os.Stdin, os.Stderr), Width: cli.TerminalWidth(os.Stdout),
-		ConfigOptions: []config.Option{config.WithStoreTypes(stores.Usable()...)},
+		ConfigOptions: []config.Option{config.WithStoreTypes(stores.SupportedTypeNames()...)},
 	})
 }
 

@@ -15,7 +15,7 @@ import (
 
 // realParts describes this host's agent, for the start and for the check.
 func realParts(cfg *config.Config, name, bootID string, log *slog.Logger) (system.Real, error) {
-	host, err := service.Self(cfg, name)
+	host, err := service.LocalHostID(cfg, name)
 	return system.Real{
 		Config: cfg, Host: host, BootIDFile: bootID, Version: buildversion.Of(version), Log: log.With("self", host),
 		StoreChild: []string{"/proc/self/exe", storeChild}, LockChild: []string{"/proc/self/exe", lockChild},

@@ -30,7 +30,7 @@ func runHook(operation, path string, stdin io.Reader, stderr io.Writer) int {
 		return exitCode(err, stderr)
 	}
 	h := hook.System(path, hook.FindDataDir(path))
-	h.LeftBehind = func(id haven.VMID) bool { return system.HeldBack(h.DataDir, id) }
+	h.HasLeftoverDefinition = func(id haven.VMID) bool { return system.BootGateBlocks(h.DataDir, id) }
 	if err := h.Run(context.Background(), operation, xml); err != nil {
 		fmt.Fprintln(stderr, err)
 		return hook.ExitRefused
@@ -56,9 +56,9 @@ func allowStart(path, uuid, reason string, stdout io.Writer) error {
 	}
 	dir := hook.FindDataDir(path)
 	by := cmp.Or(os.Getenv("SUDO_USER"), os.Getenv("USER"), "root")
-	if err := hook.System(path, dir).Allow(hook.Record{VM: id, By: by, Reason: reason, At: time.Now()}); err != nil {
+	if err := hook.System(path, dir).AllowNextStart(hook.Record{VM: id, By: by, Reason: reason, At: time.Now()}); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(stdout, "VM %s may start once on this host in the next %.0f minutes.\nMake sure that nothing else uses its disks: a second writer destroys them.\n", id, hook.OverrideFor.Minutes())
+	_, err = fmt.Fprintf(stdout, "VM %s may start once on this host in the next %.0f minutes.\nMake sure that nothing else uses its disks: a second writer destroys them.\n", id, hook.OverrideLifetime.Minutes())
 	return err
 }

@@ -21,7 +21,7 @@ func TestHookRefusesWithBrokenConfig(t *testing.T) {
 	const xml = `<domain type='kvm'><name>db</name><uuid>` + db + `</uuid><memory>1024</memory><os><type>hvm</type></os></domain>`
 	data := t.TempDir()
 	old := t.TempDir()
-	if err := hook.DirIn(old).Save(hook.Saved{Mode: config.GuardOff}); err != nil {
+	if err := hook.DirIn(old).Save(hook.GuardState{Mode: config.GuardOff}); err != nil {
 		t.Fatal(err)
 	}
 	write := func(text string) func(string) error {
@@ -37,7 +37,7 @@ func TestHookRefusesWithBrokenConfig(t *testing.T) {
 		"unreadable":    func(path string) error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) },
 	} {
 		path := filepath.Join(t.TempDir(), "haven.yaml")
-		saved := hook.Saved{Socket: filepath.Join(data, "none"), Mode: config.GuardEnforce, Protected: []haven.VMID{db}}
+		saved := hook.GuardState{Socket: filepath.Join(data, "none"), Mode: config.GuardEnforce, Protected: []haven.VMID{db}}
 		if err := errors.Join(write("data_dir: "+data)(path), config.SaveDataDir(path, data), hook.DirIn(data).Save(saved), breakFile(path)); err != nil {
 			t.Fatal(err)
 		}
@@ -66,20 +66,20 @@ func TestBootGateUnitNeedsNoConfig(t *testing.T) {
 func TestRemovedHostRefusesTheClustersVMs(t *testing.T) {
 	const db = "11111111-2222-4333-8444-555555555555"
 	const xml = `<domain type='kvm'><name>db</name><uuid>` + db + `</uuid><memory>1024</memory><os><type>hvm</type></os></domain>`
-	held := map[haven.VMID]vms.Taken{db: {Name: "db", Here: true, Boot: "old"}}
+	held := map[haven.VMID]vms.AutostartRecord{db: {Name: "db", Here: true, Boot: "old"}}
 	for name, tt := range map[string]struct {
-		saved hook.Saved
-		taken map[haven.VMID]vms.Taken
+		saved hook.GuardState
+		taken map[haven.VMID]vms.AutostartRecord
 		want  int
 	}{
-		"removed while dead":      {hook.Saved{Mode: config.GuardEnforce, Protected: []haven.VMID{db}}, held, hook.ExitRefused},
-		"the guard only warned":   {hook.Saved{Mode: config.GuardWarn, Protected: []haven.VMID{db}}, held, hook.ExitRefused},
-		"the guard was off":       {hook.Saved{Mode: config.GuardOff, Protected: []haven.VMID{db}}, held, exitOK},
-		"forgotten with the host": {hook.Saved{Mode: config.GuardEnforce, Protected: []haven.VMID{db}}, nil, exitOK},
-		"unprotected":             {hook.Saved{Mode: config.GuardEnforce}, held, exitOK},
+		"removed while dead":      {hook.GuardState{Mode: config.GuardEnforce, Protected: []haven.VMID{db}}, held, hook.ExitRefused},
+		"the guard only warned":   {hook.GuardState{Mode: config.GuardWarn, Protected: []haven.VMID{db}}, held, hook.ExitRefused},
+		"the guard was off":       {hook.GuardState{Mode: config.GuardOff, Protected: []haven.VMID{db}}, held, exitOK},
+		"forgotten with the host": {hook.GuardState{Mode: config.GuardEnforce, Protected: []haven.VMID{db}}, nil, exitOK},
+		"unprotected":             {hook.GuardState{Mode: config.GuardEnforce}, held, exitOK},
 	} {
 		data, path := t.TempDir(), filepath.Join(t.TempDir(), "haven.yaml")
-		taken := vms.TakenFile(filepath.Join(data, vms.TakenName))
+		taken := vms.AutostartFile(filepath.Join(data, vms.AutostartFileName))
 		if err := errors.Join(config.SaveDataDir(path, data), hook.DirIn(data).Save(tt.saved), taken.Save(tt.taken), service.MarkRemoved(data, "prod")); err != nil {
 			t.Fatal(err)
 		}

@@ -83,7 +83,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return runHook(args[1], args[2], os.Stdin, stderr)
 	}
 	if len(args) == 3 && args[0] == handover.ReleaseArg {
-		return exitCode(system.ReleaseVMs(context.Background(), handover.Release(args[1]), args[2], stdout), stderr)
+		return exitCode(system.ReleaseVMs(context.Background(), handover.AutostartScope(args[1]), args[2], stdout), stderr)
 	}
 	if len(args) == 2 && args[0] == handover.ReportArg {
 		return exitCode(printBugReport(args[1], stdout), stderr)
@@ -133,7 +133,7 @@ func runFlags(args []string, stdout, stderr io.Writer) int {
 	case destroy != nil:
 		return exitCode(destroyCopy(*path, *destroy, stdout), stderr)
 	case *removable:
-		return exitCode(system.Removable(*path), stderr)
+		return exitCode(system.CheckUninstall(*path), stderr)
 	case *check:
 		return checkStart(*path, *name, *bootID, *asJSON, stdout)
 	case *examine:
@@ -145,7 +145,7 @@ func runFlags(args []string, stdout, stderr io.Writer) int {
 		return exitFailed
 	}
 	if *giveBack {
-		return exitCode(system.GiveBack(context.Background(), cfg, stdout), stderr)
+		return exitCode(system.RestoreAutostart(context.Background(), cfg, stdout), stderr)
 	}
 	if *kdumpToken {
 		return exitCode(printKdumpToken(cfg, *name, *bootID, stdout), stderr)
@@ -168,12 +168,12 @@ func runAgent(cfg *config.Config, path, name, bootID string, stderr io.Writer) i
 		fmt.Fprintln(stderr, "havend:", err)
 		return service.ExitRemoved
 	}
-	service.Economize(4) // Planning for thousands of VMs, or a flood of handshakes, must not delay failure detection.
+	service.LimitResourceUse(4) // Planning for thousands of VMs, or a flood of handshakes, must not delay failure detection.
 	log := service.NewLog(cfg.Log, stderr)
 	for _, w := range cfg.Warnings {
 		log.Warn("configuration", "warning", w.String())
 	}
-	if host, err := service.Self(cfg, name); err == nil { // Otherwise serve fails.
+	if host, err := service.LocalHostID(cfg, name); err == nil { // Otherwise serve fails.
 		if cfg, err = system.RefreshAddress(context.Background(), cfg, host, service.ConfigOptions()...); err != nil {
 			log.Warn("no interface has this host's address, and no other host says that it was changed; see 'haven doctor'", "error", err)
 		}
@@ -188,8 +188,8 @@ func runAgent(cfg *config.Config, path, name, bootID string, stderr io.Writer) i
 			log.Warn("some of the cluster's secrets are still on this host; delete them by hand", "error", err)
 		}
 		return service.ExitRemoved
-	case restarts(err):
-		err = startAgain()
+	case needsRestart(err):
+		err = reexec()
 	}
 	if err != nil {
 		log.Error("havend failed", "error", err)
@@ -198,13 +198,13 @@ func runAgent(cfg *config.Config, path, name, bootID string, stderr io.Writer) i
 	return exitOK
 }
 
-// restarts reports whether an agent has ended in order to be started again.
-func restarts(err error) bool {
+// needsRestart reports whether an agent has ended in order to be started again.
+func needsRestart(err error) bool {
 	return errors.Is(err, consensus.ErrRejoin) || errors.Is(err, paths.ErrNewAddress)
 }
 
-// startAgain replaces this process by a new agent. It returns only if that fails.
-func startAgain() error {
+// reexec replaces this process by a new agent. It returns only if that fails.
+func reexec() error {
 	program, err := os.Executable()
 	if err == nil {
 		err = syscall.Exec(program, os.Args, os.Environ())
@@ -284,7 +284,7 @@ func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) erro
 		}
 		stop()
 	}
-	if err := <-ended; !restarts(err) {
+	if err := <-ended; !needsRestart(err) {
 		return err
 	}
 	return nil // It was asked to stop, so it rejoins at its next start.
@@ -296,7 +296,7 @@ func recoverQuorum(cfg *config.Config, name, by string, stdout, stderr io.Writer
 	if err := cfg.NeedsCredentials(); err != nil {
 		return err
 	}
-	host, err := service.Self(cfg, name)
+	host, err := service.LocalHostID(cfg, name)
 	if err != nil {
 		return err
 	}
@@ -306,7 +306,7 @@ func recoverQuorum(cfg *config.Config, name, by string, stdout, stderr io.Writer
 
 // dropHosts lets a cluster form again without hosts that will not return.
 func dropHosts(cfg *config.Config, name, hosts string, stdout io.Writer) error {
-	host, err := service.Self(cfg, name)
+	host, err := service.LocalHostID(cfg, name)
 	if err != nil {
 		return err
 	}
@@ -315,7 +315,7 @@ func dropHosts(cfg *config.Config, name, hosts string, stdout io.Writer) error {
 
 // unfenceHost restores this host's storage access; see haven-unfence.service.
 func unfenceHost(cfg *config.Config, name, bootID string, stderr io.Writer) error {
-	host, err := service.Self(cfg, name)
+	host, err := service.LocalHostID(cfg, name)
 	if err != nil {
 		return err
 	}
@@ -325,7 +325,7 @@ func unfenceHost(cfg *config.Config, name, bootID string, stderr io.Writer) erro
 
 // printKdumpToken prints the parameter for the crash kernel's command line; see docs/reference/kdump.md.
 func printKdumpToken(cfg *config.Config, name, bootID string, stdout io.Writer) error {
-	host, err := service.Self(cfg, name)
+	host, err := service.LocalHostID(cfg, name)
 	if err != nil {
 		return err
 	}
@@ -337,11 +337,11 @@ func printKdumpToken(cfg *config.Config, name, bootID string, stdout io.Writer) 
 	return err
 }
 
-// withoutAgent returns the means to inspect this host, even if its configuration is invalid.
-func withoutAgent(path, name string) (system.Real, error) {
+// partsForInspection returns the means to inspect this host, even if its configuration is invalid.
+func partsForInspection(path, name string) (system.Real, error) {
 	host, err := service.HostID(name)
 	if cfg, unusable := config.Load(path, service.ConfigOptions()...); unusable == nil {
-		if self, unknown := service.Self(cfg, name); unknown == nil {
+		if self, unknown := service.LocalHostID(cfg, name); unknown == nil {
 			host, err = self, nil
 		}
 	}
@@ -353,7 +353,7 @@ func withoutAgent(path, name string) (system.Real, error) {
 
 // printBugReport prints this host's part of a bug report as JSON.
 func printBugReport(path string, stdout io.Writer) error {
-	parts, err := withoutAgent(path, "")
+	parts, err := partsForInspection(path, "")
 	if err != nil {
 		return err
 	}
@@ -363,7 +363,7 @@ func printBugReport(path string, stdout io.Writer) error {
 // printFacts inspects this host for "haven doctor" and prints the results as JSON. An invalid
 // configuration is part of the results, not an error.
 func printFacts(path, name string, stdout io.Writer) error {
-	parts, err := withoutAgent(path, name)
+	parts, err := partsForInspection(path, name)
 	if err != nil {
 		return err
 	}

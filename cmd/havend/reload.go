@@ -34,14 +34,14 @@ func (r reloader) run(ctx context.Context, signals <-chan os.Signal) {
 		case <-signals:
 		}
 		service.Notify(r.log, service.Reloading())
-		r.agent.Reload(r.compare())
+		r.agent.Reload(r.checkConfigFile())
 		service.Notify(r.log, service.Ready)
 	}
 }
 
-// compare validates the current configuration file, and logs the changed keys that take effect only
+// checkConfigFile validates the current configuration file, and logs the changed keys that take effect only
 // after a restart.
-func (r reloader) compare() error {
+func (r reloader) checkConfigFile() error {
 	next, err := config.Load(r.path, service.ConfigOptions()...)
 	if err != nil {
 		return err

@@ -102,7 +102,7 @@ func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	}
 	r.State = haven.PowerOff
 	for _, a := range d.cfg.Addresses {
-		if !state.lasting(a) {
+		if !state.hasLongTermEntry(a) {
 			r.State = haven.PowerOn
 		}
 	}
@@ -151,15 +151,15 @@ func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fenci
 }
 
 func (d *Driver) block(ctx context.Context, permit fencing.Permit, a netip.Addr) error {
-	add := fmt.Sprintf("osd blocklist add %s %d", entity(a, 0), int64(lifetime/time.Second))
+	add := fmt.Sprintf("osd blocklist add %s %d", entityAddr(a, 0), int64(lifetime/time.Second))
 	state, err := d.run(ctx, add)
-	if _, listed := state.blocked[a]; listed && !state.lasting(a) {
+	if _, listed := state.blocked[a]; listed && !state.hasLongTermEntry(a) {
 		// Ceph reports success for an entry that exists, but keeps its expiry.
 		if err = permit.Check(ctx); err != nil {
 			// Not ErrNotPermitted, which would say that nothing was sent.
 			return fmt.Errorf("replace the Ceph blocklist entry for %s: %s", a, err.Error())
 		}
-		state, err = d.run(ctx, "osd blocklist rm "+entity(a, 0), add)
+		state, err = d.run(ctx, "osd blocklist rm "+entityAddr(a, 0), add)
 	}
 	if err == nil {
 		err = d.checkSource(ctx, state.monitors)
@@ -167,14 +167,14 @@ func (d *Driver) block(ctx context.Context, permit fencing.Permit, a netip.Addr)
 	if err != nil {
 		return fmt.Errorf("add %s to the Ceph blocklist: %w", a, err)
 	}
-	if !state.lasting(a) {
+	if !state.hasLongTermEntry(a) {
 		return fmt.Errorf("the Ceph blocklist has no lasting entry for %s after it was added; see 'ceph osd blocklist ls'", a)
 	}
 	return nil
 }
 
 func (d *Driver) unblock(ctx context.Context, a netip.Addr) error {
-	state, err := d.run(ctx, "osd blocklist rm "+entity(a, 0))
+	state, err := d.run(ctx, "osd blocklist rm "+entityAddr(a, 0))
 	if err != nil {
 		return fmt.Errorf("remove %s from the Ceph blocklist: %w", a, err)
 	}
@@ -203,7 +203,7 @@ func (d *Driver) checkSource(ctx context.Context, monitors []netip.AddrPort) err
 // monitor that ignored the port would end that host's cut.
 func (d *Driver) Examine(ctx context.Context) error {
 	nobody := netip.AddrFrom4([4]byte{192, 0, 2, 0})
-	if _, err := d.run(ctx, "osd blocklist rm "+entity(nobody, 1)); err != nil {
+	if _, err := d.run(ctx, "osd blocklist rm "+entityAddr(nobody, 1)); err != nil {
 		return fmt.Errorf("test a change of the Ceph blocklist: %w", err)
 	}
 	return nil
@@ -212,6 +212,6 @@ func (d *Driver) Examine(ctx context.Context) error {
 // Identity is empty, because a blocklist entry belongs to no machine.
 func (d *Driver) Identity(context.Context) (fencing.GUID, error) { return "", nil }
 
-// entity formats an address as Ceph does, with nonce 0. With port 0 it matches every client
+// entityAddr formats an address as Ceph does, with nonce 0. With port 0 it matches every client
 // at the address. Unlike a range, that works with any release and any OSD.
-func entity(a netip.Addr, port uint16) string { return netip.AddrPortFrom(a, port).String() + "/0" }
+func entityAddr(a netip.Addr, port uint16) string { return netip.AddrPortFrom(a, port).String() + "/0" }

@@ -53,7 +53,7 @@ func failure(stderr string, exit error) error {
 		lines := strings.Split(strings.TrimSpace(stderr), "\n")
 		message = lines[len(lines)-1]
 	}
-	message = printable(keyText.ReplaceAllString(message, redact.Blot))
+	message = printable(keyText.ReplaceAllString(message, redact.Placeholder))
 	switch {
 	case errors.Is(exit, fencing.ErrUnreachable):
 		return fmt.Errorf("%w; check that this host reaches the monitors and that they have a quorum", exit)

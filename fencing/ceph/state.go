@@ -19,8 +19,8 @@ type clusterState struct {
 	blocked map[netip.Addr]time.Time
 }
 
-// lasting reports whether an address has an entry that will not expire during a cut.
-func (s clusterState) lasting(a netip.Addr) bool {
+// hasLongTermEntry reports whether an address has an entry that will not expire during a cut.
+func (s clusterState) hasLongTermEntry(a netip.Addr) bool {
 	return s.blocked[a].After(time.Now().Add(leastLifetime))
 }
 

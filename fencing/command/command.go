@@ -109,9 +109,9 @@ type Driver struct {
 	// slot is held while a process for this device exists, so that processes that
 	// cannot be killed do not pile up (P8).
 	slot chan struct{}
-	// fabric is set if the fence agent's metadata shows that it cuts off storage, although
+	// isStorageAgent is set if the fence agent's metadata shows that it cuts off storage, although
 	// Config.Storage is not set. Its "off" must then not count as a power-off (P2).
-	fabric atomic.Bool
+	isStorageAgent atomic.Bool
 }
 
 var (
@@ -170,7 +170,7 @@ func (d *Driver) Target() string {
 		return strings.Join(parts, " ")
 	}
 	for _, arg := range d.cfg.Arguments {
-		filled, _ := fill(arg, d.placeholders("")) // New has validated the template.
+		filled, _ := expandPlaceholders(arg, d.placeholders("")) // New has validated the template.
 		parts = append(parts, filled)
 	}
 	return strings.Join(parts, " ")
@@ -199,12 +199,12 @@ func (d *Driver) checkTemplate() error {
 	hasAction, placeholders := false, d.placeholders("")
 	for _, arg := range d.cfg.Arguments {
 		placeholders["action"] = ""
-		without, err := fill(arg, placeholders)
+		without, err := expandPlaceholders(arg, placeholders)
 		if err != nil {
 			return fmt.Errorf("command: argument %q: %w", arg, err)
 		}
 		placeholders["action"] = "off"
-		with, _ := fill(arg, placeholders)
+		with, _ := expandPlaceholders(arg, placeholders)
 		hasAction = hasAction || with != without // Compare expansions, because {{action}} is not a placeholder.
 		if len(arg) > argumentMax || strings.ContainsRune(arg, 0) {
 			return fmt.Errorf("command: want arguments of at most %d bytes without zero bytes", argumentMax)
@@ -243,9 +243,9 @@ func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 		r.Finish = time.Now()
 		return r, fmt.Errorf("%w: %s has no status action, so it cannot confirm a power-off", fencing.ErrNoState, d.cfg.Program)
 	}
-	if d.fabric.Load() {
+	if d.isStorageAgent.Load() {
 		r.Finish = time.Now()
-		return r, fmt.Errorf("%w: %w", fencing.ErrUnsupported, d.cutsStorage())
+		return r, fmt.Errorf("%w: %w", fencing.ErrUnsupported, d.storageAgentError())
 	}
 	code, err := d.run(ctx, Status)
 	r.Finish = time.Now()
@@ -294,8 +294,8 @@ func (d *Driver) command(ctx context.Context, a Action, permit fencing.Permit) e
 	return nil
 }
 
-// cutsStorage returns the error for a storage fence agent that is configured as a power device.
-func (d *Driver) cutsStorage() error {
+// storageAgentError returns the error for a storage fence agent that is configured as a power device.
+func (d *Driver) storageAgentError() error {
 	return fmt.Errorf("the metadata of %s shows that it cuts off storage and leaves the host running: set proves: storage", d.cfg.Program)
 }
 
@@ -308,10 +308,10 @@ func (d *Driver) Examine(ctx context.Context) error {
 	if d.cfg.Style == StyleAgent && !d.cfg.Storage {
 		// An agent without metadata passes this check.
 		if code, out, _ := d.output(ctx, describe); code == 0 {
-			d.fabric.Store(fabricMark.Match(out.kept()))
+			d.isStorageAgent.Store(fabricMark.Match(out.kept()))
 		}
-		if d.fabric.Load() {
-			return fmt.Errorf("%w: %w", fencing.ErrUnfit, d.cutsStorage())
+		if d.isStorageAgent.Load() {
+			return fmt.Errorf("%w: %w", fencing.ErrUnfit, d.storageAgentError())
 		}
 	}
 	if d.cfg.Words[Test] == "" {
@@ -336,8 +336,8 @@ func (d *Driver) placeholders(a Action) map[string]string {
 	}
 }
 
-// fill expands the placeholders in one argument. {{ and }} are literal braces.
-func fill(arg string, placeholders map[string]string) (string, error) {
+// expandPlaceholders expands the placeholders in one argument. {{ and }} are literal braces.
+func expandPlaceholders(arg string, placeholders map[string]string) (string, error) {
 	var b strings.Builder
 	for i := 0; i < len(arg); i++ {
 		c := arg[i]

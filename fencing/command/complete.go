@@ -43,8 +43,8 @@ func (d *Driver) completeOff(ctx context.Context, permit fencing.Permit) error {
 	if d.cfg.Words[Off] == "" {
 		return fmt.Errorf("%w: %s has no off action", fencing.ErrUnsupported, d.cfg.Program)
 	}
-	if d.fabric.Load() {
-		return fmt.Errorf("%w: %w", fencing.ErrUnsupported, d.cutsStorage())
+	if d.isStorageAgent.Load() {
+		return fmt.Errorf("%w: %w", fencing.ErrUnsupported, d.storageAgentError())
 	}
 	if err := d.clearEarlierOff(ctx, permit); err != nil {
 		return err
@@ -58,7 +58,7 @@ func (d *Driver) completeOff(ctx context.Context, permit fencing.Permit) error {
 	}
 	// Another off command may have started since the status was read.
 	if bytes.Contains(out.kept(), []byte("Already OFF")) {
-		return d.wouldNotWait()
+		return d.alreadyOffError()
 	}
 	return nil
 }
@@ -79,9 +79,9 @@ func (d *Driver) clearEarlierOff(ctx context.Context, permit fencing.Permit) err
 	if d.cfg.SBD {
 		return d.command(ctx, On, permit)
 	}
-	return d.wouldNotWait()
+	return d.alreadyOffError()
 }
 
-func (d *Driver) wouldNotWait() error {
+func (d *Driver) alreadyOffError() error {
 	return fmt.Errorf("%w: %s already reports off, so its off command does not wait for the host", fencing.ErrRejected, d.cfg.Program)
 }

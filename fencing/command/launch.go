@@ -102,7 +102,7 @@ func (p *process) run() error {
 	_ = proceed.Close() // If no byte was written, the EOF makes the launcher exit.
 	werr := p.cmd.Wait()
 	// The launcher's end of this pipe has been closed by its exec or exit.
-	_ = execSeen.SetReadDeadline(time.Now().Add(reapFor))
+	_ = execSeen.SetReadDeadline(time.Now().Add(reapTimeout))
 	switch n, _ := execSeen.Read(make([]byte, 1)); {
 	case n != 1 && werr != nil:
 		return fmt.Errorf("%w: %s", errLauncherExited, werr.Error()) // Not wrapped, so that callers cannot extract the exit code.

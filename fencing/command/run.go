@@ -24,9 +24,9 @@ const (
 	excerptMax = 300      // bytes of output quoted in an error
 	// escapeFactor is the maximum factor by which escaping lengthens a secret.
 	escapeFactor = 6
-	// reapFor bounds the wait for a killed program. A process that is stuck in a system
+	// reapTimeout bounds the wait for a killed program. A process that is stuck in a system
 	// call on hung storage is abandoned, and the device is busy until it exits.
-	reapFor = 2 * time.Second
+	reapTimeout = 2 * time.Second
 )
 
 // run runs the program for one action. It returns the exit code, or -1 if there is
@@ -62,7 +62,7 @@ func (d *Driver) execute(ctx context.Context, args []string, input string, stdou
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), stdout, stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	// A background child of the program may keep the output pipes open.
-	cmd.WaitDelay = reapFor
+	cmd.WaitDelay = reapTimeout
 	select {
 	case d.slot <- struct{}{}:
 	default:
@@ -83,7 +83,7 @@ func (d *Driver) execute(ctx context.Context, args []string, input string, stdou
 		gone := "killed"
 		select {
 		case <-ended: //nolint:errcheck // The program was killed on purpose.
-		case <-time.After(2 * reapFor):
+		case <-time.After(2 * reapTimeout):
 			gone = "killed but still running"
 		}
 		if errors.Is(ctx.Err(), context.Canceled) {
@@ -128,11 +128,11 @@ func (d *Driver) prepare(a Action) (args []string, input string, secrets []strin
 		}
 	}
 	if d.cfg.Style == StyleAgent {
-		input, err = d.lines(a, password, options)
+		input, err = d.agentInput(a, password, options)
 		return nil, input, secrets, err
 	}
 	for _, arg := range d.cfg.Arguments {
-		filled, err := fill(arg, d.placeholders(a))
+		filled, err := expandPlaceholders(arg, d.placeholders(a))
 		if err != nil {
 			return nil, "", nil, err
 		}
@@ -141,9 +141,9 @@ func (d *Driver) prepare(a Action) (args []string, input string, secrets []strin
 	return args, "", secrets, nil
 }
 
-// lines returns a fence agent's standard input. It uses the legacy option names
+// agentInput returns a fence agent's standard input. It uses the legacy option names
 // (ipaddr, login, passwd), which both old and new agents accept.
-func (d *Driver) lines(a Action, password string, pairs map[string]string) (string, error) {
+func (d *Driver) agentInput(a Action, password string, pairs map[string]string) (string, error) {
 	pairs["action"] = d.cfg.Words[a]
 	if d.cfg.SBD {
 		d.liftAgentTimeout(pairs)

@@ -14,17 +14,17 @@ import (
 // sessionFunc is the part of a call that runs inside an open session.
 type sessionFunc func(context.Context, *session) error
 
-// do runs f in the kept session, or in a new one if there is none or it no longer works.
-func (d *Driver) do(ctx context.Context, what string, f sessionFunc) error {
+// withSession runs f in the kept session, or in a new one if there is none or it no longer works.
+func (d *Driver) withSession(ctx context.Context, what string, f sessionFunc) error {
 	cred, err := d.credentials()
 	if err != nil {
 		return fmt.Errorf("%s: %w", d, err)
 	}
 	limited, cancel := context.WithTimeout(ctx, SessionMax)
 	defer cancel()
-	ses := d.kept(limited, cred)
+	ses := d.takeKeptSession(limited, cred)
 	if ses != nil {
-		err = d.use(limited, ses, f)
+		err = d.runInSession(limited, ses, f)
 	}
 	if ses == nil || lostSession(err) {
 		err = d.connect(limited, cred, f)
@@ -55,7 +55,7 @@ func (d *Driver) connect(ctx context.Context, cred credentials, f sessionFunc) e
 	for timeouts := 0; ; {
 		ses, err := d.login(ctx, order[0], cred, timeout, func() { unanswered.Stop() })
 		if err == nil {
-			err = d.use(ctx, ses, f)
+			err = d.runInSession(ctx, ses, f)
 		} else {
 			d.stopHolding()
 		}
@@ -92,26 +92,26 @@ func (d *Driver) login(ctx context.Context, s suite, cred credentials, timeout t
 		return nil, fmt.Errorf("%w: %w", fencing.ErrUnreachable, err)
 	}
 	begun := time.Now()
-	stop := bind(ctx, conn)
+	stop := interruptOnCancel(ctx, conn)
 	ses, err := open(ctx, watchedConn{conn, onRead}, s, cred, timeout)
 	stop()
 	if err != nil {
 		_ = conn.Close()
 		return nil, err
 	}
-	ses.conn, ses.opened, ses.loginTook, ses.login = conn, begun, time.Since(begun), cred.digest()
+	ses.conn, ses.opened, ses.loginTook, ses.credentialsDigest = conn, begun, time.Since(begun), cred.digest()
 	return ses, nil
 }
 
-// use runs f in an open session, and then keeps or closes the session.
-func (d *Driver) use(ctx context.Context, ses *session, f sessionFunc) error {
-	stop := bind(ctx, ses.conn)
+// runInSession runs f in an open session, and then keeps or closes the session.
+func (d *Driver) runInSession(ctx context.Context, ses *session, f sessionFunc) error {
+	stop := interruptOnCancel(ctx, ses.conn)
 	err := f(ctx, ses)
 	stop()
 	if err == nil {
 		d.recordSuccess(ses)
 	}
-	d.release(ctx, ses, err)
+	d.keepOrLogout(ctx, ses, err)
 	return err
 }
 
@@ -129,9 +129,9 @@ func (c watchedConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// bind interrupts reads on conn when ctx ends. The returned function undoes the
+// interruptOnCancel interrupts reads on conn when ctx ends. The returned function undoes the
 // binding: once it has returned, bind no longer changes the read deadline.
-func bind(ctx context.Context, conn net.Conn) func() {
+func interruptOnCancel(ctx context.Context, conn net.Conn) func() {
 	done := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(done)
@@ -175,12 +175,12 @@ func (d *Driver) connectParams() (order []suite, known bool, timeout, limit time
 	if timeout > d.cfg.PacketTimeout {
 		limit = min(SessionMax, max(limit, responsesPerCall*timeout))
 	}
-	if !d.known {
+	if !d.suiteWorked {
 		// A slow device must not look unreachable at first contact: leave time for a second, longer attempt.
 		limit = min(SessionMax, max(limit, 7*d.cfg.PacketTimeout))
 	}
-	others := slices.DeleteFunc(slices.Clone(d.suites), func(s suite) bool { return s == d.first })
-	return append([]suite{d.first}, others...), d.known, timeout, limit
+	others := slices.DeleteFunc(slices.Clone(d.suites), func(s suite) bool { return s == d.firstSuite })
+	return append([]suite{d.firstSuite}, others...), d.suiteWorked, timeout, limit
 }
 
 // slowTimeout returns the response timeout to use once the usual one has expired.
@@ -190,7 +190,7 @@ func (d *Driver) slowTimeout() time.Duration { return min(responseTimeoutMax, 5*
 func (d *Driver) recordSuccess(ses *session) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.first, d.known = ses.suite, true
+	d.firstSuite, d.suiteWorked = ses.suite, true
 	d.responseTimeout = max(d.cfg.PacketTimeout, min(2*ses.slowest, responseTimeoutMax))
 	ses.timeout = d.responseTimeout
 }
@@ -202,9 +202,9 @@ func (d *Driver) loginFailed(s suite, err error) {
 	defer d.mu.Unlock()
 	switch {
 	case errors.Is(err, fencing.ErrAuth) && s.anyPrivilege:
-		d.first, d.known = d.suites[0], false
+		d.firstSuite, d.suiteWorked = d.suites[0], false
 	case errors.Is(err, fencing.ErrPrivilege): // Each suite has a privilege limit of its own.
-		d.first, d.known = d.suites[(slices.Index(d.suites, s)+1)%len(d.cfg.Suites)], false
+		d.firstSuite, d.suiteWorked = d.suites[(slices.Index(d.suites, s)+1)%len(d.cfg.Suites)], false
 	}
 }
 

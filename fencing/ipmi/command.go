@@ -15,13 +15,13 @@ type request interface {
 	Command() types.Command
 }
 
-// unanswered holds the requests of one call that wait for an answer, by sequence number. A session uses no
+// pendingRequests holds the requests of one call that wait for an answer, by sequence number. A session uses no
 // number twice, so a late or replayed answer to an earlier call matches none of them (P2).
-type unanswered map[uint8]types.Command
+type pendingRequests map[uint8]types.Command
 
 // command sends one command and returns the data of its answer.
 func (s *session) command(ctx context.Context, req request) ([]byte, error) {
-	return result(s.send(ctx, req, s.timeout, unanswered{}))
+	return result(s.send(ctx, req, s.timeout, pendingRequests{}))
 }
 
 // query is command for a request that changes nothing, and that the device may take up to limit to answer.
@@ -29,7 +29,7 @@ func (s *session) command(ctx context.Context, req request) ([]byte, error) {
 // Repeating a request that is only slow would queue more work at the device. So after the usual timeout, query
 // sends a cheap request instead, and repeats the first only if the answer to the cheap one overtakes it.
 func (s *session) query(ctx context.Context, req request, limit time.Duration) ([]byte, error) {
-	begun, waiting := time.Now(), unanswered{}
+	begun, waiting := time.Now(), pendingRequests{}
 	res, err := s.send(ctx, req, s.timeout, waiting)
 	if errors.Is(err, errNoResponse) && s.timeout < limit {
 		res, err = s.send(ctx, &app.GetDeviceIDRequest{}, limit-s.timeout, waiting)
@@ -46,9 +46,9 @@ func (s *session) query(ctx context.Context, req request, limit time.Duration) (
 
 // send adds a request to waiting, sends it, and returns the first answer to any request in waiting. It ignores
 // every datagram that is not encrypted, authentic and of this session.
-func (s *session) send(ctx context.Context, req request, timeout time.Duration, waiting unanswered) (types.IPMIResponse, error) {
+func (s *session) send(ctx context.Context, req request, timeout time.Duration, waiting pendingRequests) (types.IPMIResponse, error) {
 	var res types.IPMIResponse
-	packet, err := s.next(req)
+	packet, err := s.nextPacket(req)
 	if err != nil {
 		return res, err
 	}

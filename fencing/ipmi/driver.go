@@ -96,10 +96,10 @@ type Driver struct {
 	slot   *slot.Slot[session]
 
 	mu              sync.Mutex
-	first           suite         // the suite to propose first
-	known           bool          // that suite has worked before
+	firstSuite      suite         // the suite to propose first
+	suiteWorked     bool          // that suite has worked before
 	responseTimeout time.Duration // for one response in a call's first attempt
-	slow            bool          // the last call left its session open
+	keptLastSession bool          // the last call left its session open
 	heldUntil       time.Time
 	renewAt         time.Time // sessions that were opened before this are not reused
 }
@@ -148,7 +148,7 @@ func New(cfg Config) (*Driver, error) {
 		s.anyPrivilege = true
 		d.suites = append(d.suites, s)
 	}
-	d.first = d.suites[0]
+	d.firstSuite = d.suites[0]
 	return d, nil
 }
 
@@ -164,7 +164,7 @@ func (d *Driver) String() string { return "ipmi " + d.Address() }
 // Power reads the chassis power state.
 func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
-	err := d.do(ctx, "read power", func(ctx context.Context, s *session) error {
+	err := d.withSession(ctx, "read power", func(ctx context.Context, s *session) error {
 		data, err := s.query(ctx, &chassis.GetChassisStatusRequest{}, d.slowTimeout())
 		switch {
 		case errors.Is(err, fencing.ErrBusy): // The login worked, so the BMC might still accept a command.
@@ -221,7 +221,7 @@ func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fenci
 		return fmt.Errorf("%w: action %q", fencing.ErrUnsupported, action)
 	}
 	sent := false
-	return d.do(ctx, string(action), func(ctx context.Context, s *session) error {
+	return d.withSession(ctx, string(action), func(ctx context.Context, s *session) error {
 		err := fencing.CheckDevice(ctx, fencing.NewGUID(s.guid))
 		if err == nil {
 			err = permit.Check(ctx)
@@ -244,7 +244,7 @@ func (d *Driver) Light(ctx context.Context, length time.Duration, permit fencing
 	if length < 0 || seconds > identifyMax {
 		return fmt.Errorf("%w: cannot blink for %s: want at most %d s", fencing.ErrUnsupported, length, identifyMax)
 	}
-	return d.do(ctx, "light", func(ctx context.Context, s *session) error {
+	return d.withSession(ctx, "light", func(ctx context.Context, s *session) error {
 		if err := permit.Check(ctx); err != nil {
 			return err
 		}
@@ -257,7 +257,7 @@ func (d *Driver) Light(ctx context.Context, length time.Duration, permit fencing
 // the Get System GUID command.
 func (d *Driver) Identity(ctx context.Context) (fencing.GUID, error) {
 	var id fencing.GUID
-	err := d.do(ctx, "read guid", func(ctx context.Context, s *session) error {
+	err := d.withSession(ctx, "read guid", func(ctx context.Context, s *session) error {
 		if id = fencing.NewGUID(s.guid); id != "" {
 			return nil
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 )
 
-// statusOff is the answer to Get Chassis Status that says "off", forevery
+// statusOff is the answer to Get Chassis Status that says "off", for every
 // request number that a short session may use.
 func statusOff(requests ...uint8) [][]byte {
 	var out [][]byte

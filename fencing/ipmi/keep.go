@@ -28,11 +28,11 @@ const (
 func (d *Driver) Hold(length time.Duration) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.slow {
+	if d.keptLastSession {
 		now := time.Now()
 		d.heldUntil, d.renewAt = now.Add(length), now.Add(-renewAfter)
 	}
-	return d.slow
+	return d.keptLastSession
 }
 
 // Close closes the kept session, if any. Later calls still work, but keep no session open.
@@ -41,24 +41,24 @@ func (d *Driver) Close() error {
 	return nil
 }
 
-// kept returns the session that an earlier call left open, or nil if there is none that may be used.
-func (d *Driver) kept(ctx context.Context, cred credentials) *session {
+// takeKeptSession returns the session that an earlier call left open, or nil if there is none that may be used.
+func (d *Driver) takeKeptSession(ctx context.Context, cred credentials) *session {
 	ses := d.slot.Take(ctx)
 	d.mu.Lock()
 	renewAt := d.renewAt
 	d.mu.Unlock()
-	if ses != nil && (ses.login != cred.digest() || ses.opened.Before(renewAt) || ses.requests+commandsSpare > commandsMax) {
+	if ses != nil && (ses.credentialsDigest != cred.digest() || ses.opened.Before(renewAt) || ses.requests+commandsSpare > commandsMax) {
 		logout(ctx, ses)
 		return nil
 	}
 	return ses
 }
 
-// release keeps or closes a session after a call that ended with err.
-func (d *Driver) release(ctx context.Context, ses *session, err error) {
-	keep := d.cfg.KeepSession && ses.loginTook >= slot.Slow && !lostSession(err) && !errors.Is(err, context.DeadlineExceeded)
+// keepOrLogout keeps or closes a session after a call that ended with err.
+func (d *Driver) keepOrLogout(ctx context.Context, ses *session, err error) {
+	keep := d.cfg.KeepSession && ses.loginTook >= slot.SlowLogin && !lostSession(err) && !errors.Is(err, context.DeadlineExceeded)
 	d.mu.Lock()
-	d.slow = keep
+	d.keptLastSession = keep
 	length := max(slot.Linger, time.Until(d.heldUntil))
 	d.mu.Unlock()
 	if keep {
@@ -72,7 +72,7 @@ func (d *Driver) release(ctx context.Context, ses *session, err error) {
 func (d *Driver) stopHolding() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.slow = false
+	d.keptLastSession = false
 }
 
 // lostSession reports whether a command's error may mean that the device has dropped the session.

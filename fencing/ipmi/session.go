@@ -103,9 +103,9 @@ type session struct {
 	slowest          time.Duration // longest response time so far
 	buf              [packetMax]byte
 
-	opened    time.Time
-	loginTook time.Duration
-	login     [sha256.Size]byte // digest of the credentials
+	opened            time.Time
+	loginTook         time.Duration
+	credentialsDigest [sha256.Size]byte // digest of the credentials
 }
 
 // open runs the RMCP+ handshake. It never retransmits: a second RAKP 1 would make
@@ -185,7 +185,7 @@ func (s *session) openSession(ctx context.Context, level types.PrivilegeLevel) e
 		req.RequestedMaximumPrivilegeLevel = level
 	}
 	var res rmcpplus.OpenSessionResponse
-	if err := s.setup(ctx, types.PayloadTypeRmcpOpenSessionRequest, tag, req.Pack(), res.Unpack); err != nil {
+	if err := s.handshakeStep(ctx, types.PayloadTypeRmcpOpenSessionRequest, tag, req.Pack(), res.Unpack); err != nil {
 		if errors.Is(err, fencing.ErrUnsupported) || errors.Is(err, fencing.ErrAuth) {
 			err = refusedProposal{err}
 		}
@@ -213,7 +213,7 @@ func (s *session) rakp12(ctx context.Context, consoleRand [16]byte, role uint8, 
 		Username:                       []byte(username),
 	}
 	res := rmcpplus.RAKPMessage2{AuthAlg: s.suite.auth}
-	if err := s.setup(ctx, types.PayloadTypeRAKPMessage1, tag, req.Pack(), res.Unpack); err != nil {
+	if err := s.handshakeStep(ctx, types.PayloadTypeRAKPMessage1, tag, req.Pack(), res.Unpack); err != nil {
 		s.abort(types.RmcpStatusCodeInvalidSessionID)
 		return [16]byte{}, fmt.Errorf("log in: %w", err)
 	}
@@ -240,7 +240,7 @@ func (s *session) rakp34(ctx context.Context, consoleRand, bmcRand [16]byte, rol
 	}
 	req := rmcpplus.RAKPMessage3{MessageTag: tag, ManagedSystemSessionID: s.bmcID, KeyExchangeAuthenticationCode: code}
 	res := rmcpplus.RAKPMessage4{AuthAlg: s.suite.auth}
-	if err := s.setup(ctx, types.PayloadTypeRAKPMessage3, tag, req.Pack(), res.Unpack); err != nil {
+	if err := s.handshakeStep(ctx, types.PayloadTypeRAKPMessage3, tag, req.Pack(), res.Unpack); err != nil {
 		return fmt.Errorf("log in: %w", err)
 	}
 	want, err := crypto.RAKP4ICV(s.suite.auth, consoleRand[:], s.bmcID, s.guid[:], sik)
@@ -256,7 +256,7 @@ func (s *session) rakp34(ctx context.Context, consoleRand, bmcRand [16]byte, rol
 // sendClose sends Close Session without waiting for the response.
 func (s *session) sendClose() {
 	req := &app.CloseSessionRequest{SessionID: s.bmcID}
-	if packet, err := s.next(req); err == nil {
+	if packet, err := s.nextPacket(req); err == nil {
 		_, _ = s.conn.Write(packet)
 	}
 }
@@ -268,11 +268,11 @@ func (s *session) abort(code types.RmcpStatusCode) {
 	_, _ = s.conn.Write(protocol.BuildRMCPPlusPacket(uint8(types.PayloadTypeRAKPMessage3), 0, 0, 0, req.Pack()))
 }
 
-// setup sends one handshake message and waits for a refusal, or for a response
+// handshakeStep sends one handshake message and waits for a refusal, or for a response
 // that has the matching type and tag and that unpack accepts. Late responses to
 // earlier messages are ignored. Some devices truncate a refusal after its status,
 // and OpenBMC refuses an unknown user with tag 0.
-func (s *session) setup(ctx context.Context, t types.PayloadType, tag uint8, payload []byte, unpack func([]byte) error) error {
+func (s *session) handshakeStep(ctx context.Context, t types.PayloadType, tag uint8, payload []byte, unpack func([]byte) error) error {
 	packet := protocol.BuildRMCPPlusPacket(uint8(t), 0, 0, 0, payload)
 	status := types.RmcpStatusCodeNoErrors
 	err := s.exchange(ctx, packet, s.timeout, func(p []byte) bool {
@@ -307,8 +307,8 @@ func (s *session) hasOwnID(body []byte) bool {
 	return id == s.consoleID || (id == 0 && body[1] != 0)
 }
 
-// next builds the packet of the session's next command.
-func (s *session) next(req request) ([]byte, error) {
+// nextPacket builds the packet of the session's next command.
+func (s *session) nextPacket(req request) ([]byte, error) {
 	if s.requests >= commandsMax {
 		return nil, errors.New("session has reached its command limit")
 	}

@@ -70,7 +70,7 @@ func TestRefusedSuiteIsNotProposedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, d := newVendor(t, quirks{refuse17: 0x11, delay: time.Millisecond}, nil)
 		for n := range 4 {
-			d.first, d.known, d.responseTimeout = d.suites[0], false, d.cfg.PacketTimeout
+			d.firstSuite, d.suiteWorked, d.responseTimeout = d.suites[0], false, d.cfg.PacketTimeout
 			at := time.Duration(n)*time.Millisecond + time.Millisecond/2
 			time.AfterFunc(at, func() { b.change(func() { b.busyUntil = b.busyUntil.Add(900 * time.Millisecond) }) })
 			mustRead(t, d, haven.PowerOn)

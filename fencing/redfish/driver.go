@@ -110,7 +110,7 @@ type Driver struct {
 	slot *slot.Slot[session]
 
 	mu         sync.Mutex
-	found      string // path of the only system, once it is known
+	systemPath string // path of the only system, once it is known
 	sessions   string // path of the session collection
 	slowLogout bool   // the last logout was slow
 }
@@ -185,7 +185,7 @@ func (d *Driver) String() string { return "redfish " + d.Target() }
 // and Off, such as PoweringOff.
 func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
-	err := d.do(ctx, "read power", func(ctx context.Context, s *session) error {
+	err := d.withSession(ctx, "read power", func(ctx context.Context, s *session) error {
 		sys, err := d.system(ctx, s)
 		if err != nil {
 			return err
@@ -209,15 +209,15 @@ func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
 	switch action {
 	case haven.ActionOff:
-		return d.do(ctx, "off", func(ctx context.Context, s *session) error {
+		return d.withSession(ctx, "off", func(ctx context.Context, s *session) error {
 			return d.reset(ctx, s, haven.PowerOff, permit, "ForceOff")
 		})
 	case haven.ActionOn:
-		return d.do(ctx, "on", func(ctx context.Context, s *session) error {
+		return d.withSession(ctx, "on", func(ctx context.Context, s *session) error {
 			return d.reset(ctx, s, haven.PowerOn, permit, "On", "ForceOn")
 		})
 	case haven.ActionBlink:
-		return d.do(ctx, "blink", func(ctx context.Context, s *session) error { return d.setLight(ctx, s, light.blinkPatches, permit) })
+		return d.withSession(ctx, "blink", func(ctx context.Context, s *session) error { return d.setLight(ctx, s, light.blinkPatches, permit) })
 	case haven.ActionNone, haven.ActionReboot, haven.ActionStatus, haven.ActionTest:
 		return fmt.Errorf("%w: action %q is not one command", fencing.ErrUnsupported, action)
 	}
@@ -231,13 +231,13 @@ func (d *Driver) Light(ctx context.Context, length time.Duration, permit fencing
 	if length != 0 {
 		return fmt.Errorf("%s: %w: cannot blink for %s: Redfish takes no duration; leave it out, and turn the light off afterwards", d, fencing.ErrUnsupported, length)
 	}
-	return d.do(ctx, "turn the identify light off", func(ctx context.Context, s *session) error { return d.setLight(ctx, s, light.offPatches, permit) })
+	return d.withSession(ctx, "turn the identify light off", func(ctx context.Context, s *session) error { return d.setLight(ctx, s, light.offPatches, permit) })
 }
 
 // Identity returns the system's UUID.
 func (d *Driver) Identity(ctx context.Context) (fencing.GUID, error) {
 	var id fencing.GUID
-	err := d.do(ctx, "read identity", func(ctx context.Context, s *session) error {
+	err := d.withSession(ctx, "read identity", func(ctx context.Context, s *session) error {
 		sys, err := d.system(ctx, s)
 		if err == nil {
 			id = parseUUID(sys.UUID)
@@ -260,7 +260,7 @@ func (d *Driver) reset(ctx context.Context, s *session, goal haven.PowerState, p
 	if err != nil {
 		return fmt.Errorf("%w: the system has no reset action", fencing.ErrUnsupported)
 	}
-	allowed, err := d.allowed(ctx, s, sys)
+	allowed, err := d.allowedResetTypes(ctx, s, sys)
 	if err != nil {
 		return err
 	}
@@ -279,12 +279,12 @@ func (d *Driver) reset(ctx context.Context, s *session, goal haven.PowerState, p
 	if err != nil {
 		return err
 	}
-	return res.task()
+	return res.taskError()
 }
 
-// allowed returns the reset types that the system supports, or nil if the BMC does
+// allowedResetTypes returns the reset types that the system supports, or nil if the BMC does
 // not list them.
-func (d *Driver) allowed(ctx context.Context, s *session, sys *system) ([]string, error) {
+func (d *Driver) allowedResetTypes(ctx context.Context, s *session, sys *system) ([]string, error) {
 	a := sys.Actions.reset()
 	if len(a.Allowable) > 0 || a.ActionInfo == "" {
 		return a.Allowable, nil
@@ -337,7 +337,7 @@ func (d *Driver) setLight(ctx context.Context, s *session, patches func(light) [
 func (d *Driver) patch(ctx context.Context, s *session, path, etag string, body any, permit fencing.Permit) error {
 	q := request{method: "PATCH", path: path, body: body, permit: permit, command: true}
 	_, err := s.request(ctx, q)
-	if !errors.Is(err, errCondition) {
+	if !errors.Is(err, errPrecondition) {
 		return err
 	}
 	if q.ifMatch = etag; etag == "" {
@@ -352,7 +352,7 @@ func (d *Driver) system(ctx context.Context, s *session) (*system, error) {
 	path := d.cfg.System
 	if path == "" {
 		d.mu.Lock()
-		path = d.found
+		path = d.systemPath
 		d.mu.Unlock()
 	}
 	known := path != ""
@@ -377,7 +377,7 @@ func (d *Driver) system(ctx context.Context, s *session) (*system, error) {
 	sys.light.header = res.etag
 	if !known {
 		d.mu.Lock()
-		d.found = path
+		d.systemPath = path
 		d.mu.Unlock()
 	}
 	return sys, nil
@@ -388,5 +388,5 @@ func (d *Driver) system(ctx context.Context, s *session) (*system, error) {
 func (d *Driver) forgetSystem() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.found = ""
+	d.systemPath = ""
 }

@@ -43,7 +43,7 @@ func (r role) lacksPowerControl() bool {
 // not show. It reads the account's role and changes nothing. The check passes if
 // the BMC does not expose the account or its role.
 func (d *Driver) Examine(ctx context.Context) error {
-	return d.do(ctx, "read the account's role", func(ctx context.Context, s *session) error {
+	return d.withSession(ctx, "read the account's role", func(ctx context.Context, s *session) error {
 		r, ok, err := d.ownRole(ctx, s)
 		if err != nil || !ok || !r.lacksPowerControl() {
 			return err

@@ -13,8 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/obs/redact"
 )
 
-// errCondition is returned when a request's If-Match header is missing or does not match.
-var errCondition = fmt.Errorf("%w: the BMC requires a matching ETag (If-Match)", fencing.ErrUnsupported)
+// errPrecondition is returned when a request's If-Match header is missing or does not match.
+var errPrecondition = fmt.Errorf("%w: the BMC requires a matching ETag (If-Match)", fencing.ErrUnsupported)
 
 // idsMax bounds the number of message IDs taken from a response.
 const idsMax = 8
@@ -47,7 +47,7 @@ func messageIDs(body []byte, secrets ...string) []string {
 	}
 	ids = append(ids, e.Error.Code)
 	ids = slices.DeleteFunc(ids, func(id string) bool {
-		return len(id) > 80 || !idForm.MatchString(id) || redact.Holds(id, secrets...)
+		return len(id) > 80 || !idForm.MatchString(id) || redact.ContainsSecret(id, secrets...)
 	})
 	ids = slices.Compact(ids)
 	return ids[:min(len(ids), idsMax)]
@@ -102,7 +102,7 @@ func failure(status int, ids []string, reset, loggedIn bool) error {
 	case status == http.StatusUnauthorized, status == http.StatusForbidden, hasMessage(ids, authMessages):
 		kind = fencing.ErrAuth
 	case status == http.StatusPreconditionFailed, status == http.StatusPreconditionRequired:
-		return fmt.Errorf("%w (%w)", errCondition, cause)
+		return fmt.Errorf("%w (%w)", errPrecondition, cause)
 	case status == http.StatusConflict:
 		kind = fencing.ErrRejected
 	case status == http.StatusBadRequest && reset && !hasMessage(ids, malformedMessages):
@@ -114,9 +114,9 @@ func failure(status int, ids []string, reset, loggedIn bool) error {
 	return fmt.Errorf("%w (%w)", kind, cause)
 }
 
-// task returns an error if the response holds a failed Task. It does not wait for a
+// taskError returns an error if the response holds a failed Task. It does not wait for a
 // running task, because the caller confirms a power-off by reading the power state.
-func (a *answer) task() error {
+func (a *answer) taskError() error {
 	var t struct {
 		State  string `json:"TaskState"`
 		Status string `json:"TaskStatus"`

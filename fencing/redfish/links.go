@@ -59,9 +59,9 @@ func (s *session) serviceRoot(ctx context.Context) (r serviceRoot) {
 	return r
 }
 
-// follow sends a request to its usual path, which saves a slow BMC a request. If that is refused and the service
+// requestOrFollowLink sends a request to its usual path, which saves a slow BMC a request. If that is refused and the service
 // root links to another path, it sends the request there. It also returns the path that it used last.
-func (s *session) follow(ctx context.Context, linked func(serviceRoot) string, q request) (*answer, string, error) {
+func (s *session) requestOrFollowLink(ctx context.Context, linked func(serviceRoot) string, q request) (*answer, string, error) {
 	res, err := s.request(ctx, q)
 	status := s.status
 	// Some BMCs answer 401 or 500 for a path that they do not have.
@@ -80,7 +80,7 @@ func (s *session) follow(ctx context.Context, linked func(serviceRoot) string, q
 
 // onlySystem finds the path of the BMC's only system.
 func (s *session) onlySystem(ctx context.Context) (string, error) {
-	res, _, err := s.follow(ctx, serviceRoot.systems, request{method: http.MethodGet, path: root + "/Systems"})
+	res, _, err := s.requestOrFollowLink(ctx, serviceRoot.systems, request{method: http.MethodGet, path: root + "/Systems"})
 	if err != nil {
 		return "", fmt.Errorf("list the systems: %w", err)
 	}

@@ -22,8 +22,8 @@ func (d *Driver) Close() error {
 	return nil
 }
 
-// do runs f in a session, on a fresh connection.
-func (d *Driver) do(ctx context.Context, what string, f func(context.Context, *session) error) error {
+// withSession runs f in a session, on a fresh connection.
+func (d *Driver) withSession(ctx context.Context, what string, f func(context.Context, *session) error) error {
 	password, err := d.cfg.Password()
 	if err != nil {
 		return fmt.Errorf("%s: get password: %w", d, err)
@@ -36,7 +36,7 @@ func (d *Driver) do(ctx context.Context, what string, f func(context.Context, *s
 	s, err := d.run(limited, password, f)
 	timedOut := limited.Err() != nil
 	if s != nil {
-		d.release(s)
+		d.keepOrLogout(s)
 	}
 	switch {
 	case err == nil:
@@ -55,9 +55,9 @@ func (d *Driver) do(ctx context.Context, what string, f func(context.Context, *s
 func (d *Driver) run(ctx context.Context, password string, f func(context.Context, *session) error) (*session, error) {
 	if s := d.slot.Take(ctx); s != nil {
 		s.close()
-		s.commanded = false
+		s.commandSent = false
 		err := f(ctx, s)
-		if err == nil || s.commanded || !s.mayBeDropped() {
+		if err == nil || s.commandSent || !s.mayBeDropped() {
 			return s, err
 		}
 		if s.status == http.StatusForbidden { // That may also be about the resource, with the session intact.
@@ -96,7 +96,7 @@ func (d *Driver) login(ctx context.Context, password string) (*session, error) {
 			s.close()
 			return nil, fmt.Errorf("log in: %w", err)
 		}
-		s.slowLogin = time.Since(begun) >= slot.Slow
+		s.slowLogin = time.Since(begun) >= slot.SlowLogin
 		return s, nil
 	})
 }
@@ -107,7 +107,7 @@ func (s *session) open(ctx context.Context) error {
 	d.mu.Lock()
 	path := d.sessions
 	d.mu.Unlock()
-	res, path, err := s.follow(ctx, serviceRoot.sessions, request{
+	res, path, err := s.requestOrFollowLink(ctx, serviceRoot.sessions, request{
 		method: http.MethodPost, path: path, anonymous: true,
 		body: map[string]string{"UserName": d.cfg.Username, "Password": s.password},
 	})
@@ -150,9 +150,9 @@ func isSession(member, collection string) bool {
 	return parent == path.Clean(collection) || strings.EqualFold(path.Base(parent), "Sessions")
 }
 
-// release keeps or deletes a session after a call. The connection is never kept, so that an answer can only
+// keepOrLogout keeps or deletes a session after a call. The connection is never kept, so that an answer can only
 // belong to a request of its own call (P2).
-func (d *Driver) release(s *session) {
+func (d *Driver) keepOrLogout(s *session) {
 	d.mu.Lock()
 	slow := s.slowLogin || d.slowLogout
 	d.mu.Unlock()
@@ -178,7 +178,7 @@ func (d *Driver) logout(ctx context.Context, s *session) bool {
 	begun := time.Now()
 	_, err := s.request(ctx, request{method: http.MethodDelete, path: s.location})
 	d.mu.Lock()
-	d.slowLogout = time.Since(begun) >= slot.Slow
+	d.slowLogout = time.Since(begun) >= slot.SlowLogin
 	d.mu.Unlock()
 	if err == nil || s.status == http.StatusUnauthorized {
 		return true

@@ -81,7 +81,7 @@ func FuzzSystem(f *testing.F) {
 			t.Errorf("path %q", p)
 		}
 		_, _ = sys.light.blinkPatches(), sys.light.offPatches()
-		_ = a.task()
+		_ = a.taskError()
 		for _, id := range messageIDs(body, "secret") {
 			if len(id) > 80 || !idForm.MatchString(id) || strings.Contains(id, "secret") {
 				t.Errorf("message id %q", id)
@@ -183,8 +183,8 @@ func TestErrorResponsesAreClassified(t *testing.T) {
 		{"not such a parameter", 400, []string{"Base.1.8.ActionParameterNotSupported"}, true, true, fencing.ErrUnsupported},
 		{"bad request to read", 400, nil, false, true, fencing.ErrUnsupported},
 		{"not there", 404, nil, false, true, fencing.ErrUnsupported},
-		{"version wanted", 428, nil, false, true, errCondition},
-		{"other version", 412, nil, false, true, errCondition},
+		{"version wanted", 428, nil, false, true, errPrecondition},
+		{"other version", 412, nil, false, true, errPrecondition},
 		{"too many", 429, nil, false, true, fencing.ErrBusy},
 		{"internal", 500, nil, true, true, fencing.ErrBusy},
 		{"not built", 501, nil, true, true, fencing.ErrUnsupported},

@@ -50,7 +50,7 @@ type session struct {
 	slowLogin   bool
 	undeletable bool // the BMC refused the logout, or named no path for it
 	status      int  // HTTP status of the last response
-	commanded   bool // a command may have been sent in this call
+	commandSent bool // a command may have been sent in this call
 
 	conn   net.Conn
 	wire   *io.LimitedReader
@@ -196,9 +196,9 @@ func (s *session) exchange(ctx context.Context, q request, body []byte) (*answer
 		if err := q.permit.Check(ctx); err != nil {
 			return nil, err
 		}
-		s.commanded = true
+		s.commandSent = true
 	}
-	stop := bind(ctx, s.conn)
+	stop := interruptOnCancel(ctx, s.conn)
 	res, keep, err := s.roundTrip(q, body)
 	stop()
 	if err != nil || !keep {
@@ -347,9 +347,9 @@ func (s *session) close() {
 	s.conn = nil
 }
 
-// bind makes reads and writes on the socket end with the context. The function it
+// interruptOnCancel makes reads and writes on the socket end with the context. The function it
 // returns unbinds, after which no more deadlines are set.
-func bind(ctx context.Context, conn net.Conn) func() {
+func interruptOnCancel(ctx context.Context, conn net.Conn) func() {
 	done := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(done)

@@ -119,7 +119,7 @@ func (f Finder) checkOptions(d candidate) error {
 		options, err = unix.WDIOF_ALARMONLY, nil
 	}
 	if err == nil {
-		if err := capable(d.identity, uint32(options)); err != nil {
+		if err := checkCapabilities(d.identity, uint32(options)); err != nil {
 			return fmt.Errorf("watchdog %s: %w", d.device, err)
 		}
 	}

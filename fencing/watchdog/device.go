@@ -125,7 +125,7 @@ func (d *Device) inspect(f Finder) error {
 	if d.Identity == ipmiIdentity {
 		return errors.Join(d.clearPretimeout(), d.Pet(), f.checkIPMI())
 	}
-	if err := capable(d.Identity, info.Options); err != nil {
+	if err := checkCapabilities(d.Identity, info.Options); err != nil {
 		return err
 	}
 	if d.Identity == softIdentity && !f.AllowSoft {
@@ -134,8 +134,8 @@ func (d *Device) inspect(f Finder) error {
 	return d.clearPretimeout()
 }
 
-// capable checks the capability flags of a device.
-func capable(identity string, options uint32) error {
+// checkCapabilities checks the capability flags of a device.
+func checkCapabilities(identity string, options uint32) error {
 	switch {
 	case options&unix.WDIOF_ALARMONLY != 0:
 		return fmt.Errorf("%w: %q only raises an alarm and does not reset the host", ErrUnable, identity)

@@ -44,16 +44,16 @@ func Bound(t Terms) time.Duration {
 
 // Times of a Keeper.
 const (
-	// forgetStore is how long after its last completed write a store is still
+	// forgetStoreAfter is how long after its last completed write a store is still
 	// declared.
-	forgetStore = time.Minute
+	forgetStoreAfter = time.Minute
 	// retryOpen is the pause after a device that is off did not open; retrySoon the
 	// one while it counts down.
 	retryOpen = 10 * time.Second
 	retrySoon = 100 * time.Millisecond
-	// heldPause is the time between pets with KeepOpen, where the agent's exit does not restart
+	// heldPetInterval is the time between pets with KeepOpen, where the agent's exit does not restart
 	// the count. A stall or a restart may last for the timeout less this.
-	heldPause = 250 * time.Millisecond
+	heldPetInterval = 250 * time.Millisecond
 	// MinTimeout is the least timeout of a device that leaves room for the pets.
 	MinTimeout = 2 * time.Second
 )
@@ -62,11 +62,11 @@ const (
 // the declaration: the reset deadline and the heartbeat stores that the host registers in the
 // ledger (a haven.Watchdog). It is not safe for concurrent use.
 type Keeper struct {
-	want    *Terms // nil: none is configured
-	record  Record // as it should be in the file
-	version uint64 // of the record
-	saved   uint64 // what is in the file
-	begun   time.Duration
+	want         *Terms // nil: none is configured
+	record       Record // as it should be in the file
+	version      uint64 // of the record
+	savedVersion uint64 // what is in the file
+	begun        time.Duration
 
 	lastAlive    time.Duration
 	alive        bool                     // lastAlive is set
@@ -75,33 +75,33 @@ type Keeper struct {
 	reportsArmed map[string]bool // whether that heartbeat reported the watchdog armed
 
 	// The record names the previous process until that is known to have exited.
-	self    Record
-	alone   bool
-	mine    uint64        // the first version that names this process
-	opening uint64        // not 0: the version that must be saved before a device that is off is opened
-	open    bool          // it is open here
-	asked   time.Duration // the timeout that was asked of it here
-	lastPet time.Duration
-	touched time.Duration // the end of the last action that may have petted, even if it failed
+	self             Record
+	previousExited   bool
+	ownerVersion     uint64        // the first version that names this process
+	openAfterVersion uint64        // not 0: the version that must be saved before a device that is off is opened
+	open             bool          // it is open here
+	requestedTimeout time.Duration // the timeout that was asked of it here
+	lastPet          time.Duration
+	lastPossiblePet  time.Duration // the end of the last action that may have petted, even if it failed
 
 	holding holding
 	timer   timerCheck
 
 	// record.Standing has every declaration that the ledger may hold. resolved is set if the master's last
 	// answer matched the current one, which was made at declaredAt.
-	declaredAt time.Duration
-	resolved   bool
-	pending    haven.Watchdog // asked for as soon as the version pendingAt is saved
-	pendingAt  uint64         // 0: nothing is pending
+	declaredAt   time.Duration
+	ledgerAgrees bool
+	pending      haven.Watchdog // asked for as soon as the version pendingAt is saved
+	pendingAt    uint64         // 0: nothing is pending
 
 	disarming     bool
 	disarmedAt    time.Duration // since when heartbeats report the disarm
 	disarmWritten bool          // such a heartbeat has reached a declared store
 
-	retryAt time.Duration
-	failure string // of the last action
-	refused string // why this device is permanently unusable
-	host    HostCheck
+	retryAt        time.Duration
+	failure        string // of the last action
+	unusableReason string // why this device is permanently unusable
+	host           HostCheck
 }
 
 // NewKeeper resumes from the record that an earlier process of this boot left, if any. Only the boot and
@@ -123,18 +123,18 @@ func NewKeeper(now time.Duration, want *Terms, self, left Record) *Keeper {
 // only after the device has it, and a longer one or another device is disarmed first.
 func (k *Keeper) SetTerms(want *Terms) {
 	if want == nil || k.want == nil || want.Timeout != k.want.Timeout || want.Device != k.want.Device {
-		k.asked, k.refused = 0, ""
+		k.requestedTimeout, k.unusableReason = 0, ""
 	}
 	k.want = want
 	if r := &k.record; r.Armed && want != nil && want.Device == r.Device && want.Silence != r.Silence {
 		r.Silence = want.Silence
-		k.changed()
+		k.markRecordChanged()
 	}
 }
 
 // Step processes the input and returns the next action.
 func (k *Keeper) Step(now time.Duration, in Input) Output {
-	k.saved, k.retired, k.host = max(k.saved, in.Saved), in.Retired, in.Host
+	k.savedVersion, k.retired, k.host = max(k.savedVersion, in.Saved), in.Retired, in.Host
 	if in.Life > 0 {
 		k.markAlive(in.Life)
 	}
@@ -148,10 +148,10 @@ func (k *Keeper) Step(now time.Duration, in Input) Output {
 	}
 	k.followKeepOpen()
 	k.declare(now)
-	if in.Alone && !k.alone {
-		k.alone, k.record.PID, k.record.Started = true, k.self.PID, k.self.Started
-		k.changed()
-		k.mine = k.version
+	if in.Alone && !k.previousExited {
+		k.previousExited, k.record.PID, k.record.Started = true, k.self.PID, k.self.Started
+		k.markRecordChanged()
+		k.ownerVersion = k.version
 	}
 	out := Output{Do: Nothing, Next: now + time.Second}
 	k.nextAction(now, &out)
@@ -159,8 +159,8 @@ func (k *Keeper) Step(now time.Duration, in Input) Output {
 	return out
 }
 
-// changed notes that the record is not what is in the file.
-func (k *Keeper) changed() { k.version++ }
+// markRecordChanged notes that the record is not what is in the file.
+func (k *Keeper) markRecordChanged() { k.version++ }
 
 // finish handles the result of the last action.
 func (k *Keeper) finish(now time.Duration, d Done) {
@@ -169,7 +169,7 @@ func (k *Keeper) finish(now time.Duration, d Done) {
 	}
 	if d.Skipped {
 		if d.Action == SetTimeout {
-			k.asked = 0
+			k.requestedTimeout = 0
 		}
 		k.retryAt = now + retrySoon
 		return
@@ -182,60 +182,60 @@ func (k *Keeper) finish(now time.Duration, d Done) {
 		k.finishHolding(now, d)
 		return
 	}
-	k.touched = now
+	k.lastPossiblePet = now
 	if d.Action == Stop { // the device is closed even on an error
 		k.open = false
 	}
 	if d.Err != nil {
-		k.failed(now, d)
+		k.onActionFailed(now, d)
 		return
 	}
-	k.failure, k.timer.equal = "", 0
-	if d.Action == Open && k.opening > 0 {
+	k.failure, k.timer.equalReadings = "", 0
+	if d.Action == Open && k.openAfterVersion > 0 {
 		k.record.Checked, k.record.CountsTwice = true, d.CountsTwice
-		k.changed()
+		k.markRecordChanged()
 	}
 	if d.Action == Open {
 		k.timer.due = d.Left > 0 && len(k.record.Standing) == 0
 	}
 	switch d.Action {
 	case Open, SetTimeout:
-		k.opening, k.open = 0, true
+		k.openAfterVersion, k.open = 0, true
 		if d.Held {
-			k.held()
+			k.markHeld()
 		}
 		if d.Action == SetTimeout {
-			k.record.Asked = k.asked
-			k.changed()
+			k.record.Asked = k.requestedTimeout
+			k.markRecordChanged()
 		}
 		if d.Timeout > 0 && d.Timeout != k.record.Timeout {
 			k.record.Timeout = d.Timeout
-			k.changed()
+			k.markRecordChanged()
 		}
 		k.lastPet = now
 	case Pet:
 		k.lastPet = now
 	case Stop:
 		k.record.Armed, k.record.Held, k.holding = false, false, holding{}
-		k.changed()
+		k.markRecordChanged()
 	case Nothing, Hold, Release, ReadTimer:
 	}
 	if w := k.want; d.Action == SetTimeout && w != nil && (d.Timeout < MinTimeout || d.Timeout > 2*w.Timeout) {
-		k.refused = fmt.Sprintf("%s has a timeout of %s instead of the requested %s", w.Device, d.Timeout, w.Timeout)
+		k.unusableReason = fmt.Sprintf("%s has a timeout of %s instead of the requested %s", w.Device, d.Timeout, w.Timeout)
 	}
 }
 
-func (k *Keeper) failed(now time.Duration, d Done) {
+func (k *Keeper) onActionFailed(now time.Duration, d Done) {
 	k.failure, k.retryAt = d.Err.Error(), now+retrySoon
 	switch {
 	case d.Action == Open && k.record.Held && errors.Is(d.Err, ErrNotHeld):
 		k.holding.ended = true
-	case d.Action == Open && k.opening > 0: // it was off before
+	case d.Action == Open && k.openAfterVersion > 0: // it was off before
 		k.retryAt = now + retryOpen
-		k.opening, k.record.Armed = 0, false
-		k.changed()
+		k.openAfterVersion, k.record.Armed = 0, false
+		k.markRecordChanged()
 	case d.Action == SetTimeout && len(k.record.Standing) == 0:
-		k.refused = k.failure
+		k.unusableReason = k.failure
 	}
 }
 
@@ -243,15 +243,15 @@ func (k *Keeper) failed(now time.Duration, d Done) {
 // rounding is known only after it is set. So does a device that was armed without this version's checks.
 func (k *Keeper) updateDisarm(now time.Duration, wanted bool) {
 	r := &k.record
-	wanted = wanted || k.want == nil || k.refused != "" || k.holding.ended || r.Armed && (r.Device != k.want.Device || r.Asked < k.want.Timeout)
-	wanted = wanted || r.Armed && k.opening == 0 && !r.Checked
+	wanted = wanted || k.want == nil || k.unusableReason != "" || k.holding.ended || r.Armed && (r.Device != k.want.Device || r.Asked < k.want.Timeout)
+	wanted = wanted || r.Armed && k.openAfterVersion == 0 && !r.Checked
 	if wanted && !k.disarming {
 		k.disarmedAt, k.disarmWritten = now, false
 	}
 	k.disarming = wanted
-	if wanted && k.opening > 0 {
-		k.opening, r.Armed = 0, false
-		k.changed()
+	if wanted && k.openAfterVersion > 0 {
+		k.openAfterVersion, r.Armed = 0, false
+		k.markRecordChanged()
 	}
 }
 
@@ -263,25 +263,25 @@ func (k *Keeper) onAnswer(h Heard) {
 	r := &k.record
 	if r.HelperCounts != h.HelperCounts {
 		r.HelperCounts = h.HelperCounts
-		k.changed()
+		k.markRecordChanged()
 	}
 	current := h.Sent >= k.declaredAt && h.Asked.Equal(r.Declared)
 	switch {
 	case current && h.Holds.Equal(r.Declared) && k.pendingAt == 0:
-		if k.resolved && len(r.Standing) <= 1 {
+		if k.ledgerAgrees && len(r.Standing) <= 1 {
 			break
 		}
-		k.resolved, r.Standing = true, nil
+		k.ledgerAgrees, r.Standing = true, nil
 		if r.Declared.Armed() {
 			r.Standing = []haven.Watchdog{r.Declared}
 		}
-		k.changed()
+		k.markRecordChanged()
 	case h.Holds.Armed():
 		// The ledger's declaration must be honoured, even if this process did not make it.
 		k.addStanding(h.Holds)
 	}
 	if current && !h.Holds.Equal(r.Declared) {
-		k.resolved = false
+		k.ledgerAgrees = false
 	}
 }
 
@@ -289,7 +289,7 @@ func (k *Keeper) onAnswer(h Heard) {
 func (k *Keeper) addStanding(w haven.Watchdog) {
 	if !slices.ContainsFunc(k.record.Standing, w.Equal) {
 		k.record.Standing = append(slices.Clone(k.record.Standing), w)
-		k.changed()
+		k.markRecordChanged()
 	}
 }
 
@@ -313,9 +313,9 @@ func (k *Keeper) markAlive(at time.Duration) {
 	}
 }
 
-// silence returns how long after the last sign of life the device is petted: as configured, but never so
+// allowedSilence returns how long after the last sign of life the device is petted: as configured, but never so
 // long that a declared bound would be exceeded.
-func (k *Keeper) silence() time.Duration {
+func (k *Keeper) allowedSilence() time.Duration {
 	t := k.record.Silence
 	for _, s := range k.record.Standing {
 		t = min(t, s.Bound-k.record.bound(0))
@@ -323,13 +323,13 @@ func (k *Keeper) silence() time.Duration {
 	return t
 }
 
-// fresh reports whether the device may be petted. The time of the previous pet counts, not the
+// mayPet reports whether the device may be petted. The time of the previous pet counts, not the
 // present, so a host that wakes from a stall pets at once. See Bound.
-func (k *Keeper) fresh(now time.Duration) bool {
+func (k *Keeper) mayPet(now time.Duration) bool {
 	if k.open {
-		now = k.touched
+		now = k.lastPossiblePet
 	}
-	return k.alive && now-k.lastAlive < k.silence()
+	return k.alive && now-k.lastAlive < k.allowedSilence()
 }
 
 // mayStop reports whether the cluster no longer relies on the device.
@@ -340,8 +340,8 @@ func (k *Keeper) mayStop() bool {
 // declare decides what to register in the ledger. A declaration is saved in the record before it is sent.
 func (k *Keeper) declare(now time.Duration) {
 	ask := func(w haven.Watchdog) {
-		k.record.Declared, k.declaredAt, k.resolved, k.pendingAt = w, now, false, 0
-		k.changed()
+		k.record.Declared, k.declaredAt, k.ledgerAgrees, k.pendingAt = w, now, false, 0
+		k.markRecordChanged()
 	}
 	next := k.declaration(now)
 	switch {
@@ -350,10 +350,10 @@ func (k *Keeper) declare(now time.Duration) {
 			ask(next)
 		}
 	case k.pendingAt > 0:
-		if k.saved >= k.pendingAt {
+		if k.savedVersion >= k.pendingAt {
 			ask(k.pending)
 		}
-	case !next.Equal(k.record.Declared) && (k.resolved || !k.record.Declared.Armed()):
+	case !next.Equal(k.record.Declared) && (k.ledgerAgrees || !k.record.Declared.Armed()):
 		k.addStanding(next)
 		k.pending, k.pendingAt = next, k.version
 	}
@@ -363,19 +363,19 @@ func (k *Keeper) declare(now time.Duration) {
 func (k *Keeper) declaration(now time.Duration) haven.Watchdog {
 	r := &k.record
 	switch {
-	case k.disarming || !r.Armed || k.opening > 0:
+	case k.disarming || !r.Armed || k.openAfterVersion > 0:
 		return haven.Watchdog{}
-	case !k.open || !k.settled() || k.checksTimer() || k.want.KeepOpen && !r.Held && !k.holding.shared:
+	case !k.open || !k.timeoutSet() || k.checksTimer() || k.want.KeepOpen && !r.Held && !k.holding.mayBeHeld:
 		return r.Declared
 	}
 	var stores []string
 	for id, at := range k.stores {
 		// A store whose last heartbeat predates the arming would contradict the declaration.
-		if now-at <= forgetStore && (k.reportsArmed[id] || slices.Contains(r.Declared.Stores, id)) {
+		if now-at <= forgetStoreAfter && (k.reportsArmed[id] || slices.Contains(r.Declared.Stores, id)) {
 			stores = append(stores, id)
 		}
 	}
-	if now-k.begun <= forgetStore || len(stores) == 0 {
+	if now-k.begun <= forgetStoreAfter || len(stores) == 0 {
 		stores = append(stores, r.Declared.Stores...)
 	}
 	if rest := slices.DeleteFunc(slices.Clone(stores), func(id string) bool { return slices.Contains(k.retired, id) }); len(rest) > 0 {
@@ -389,9 +389,9 @@ func (k *Keeper) declaration(now time.Duration) haven.Watchdog {
 	return haven.Watchdog{Bound: r.bound(r.Silence), Stores: stores}
 }
 
-// settled reports whether the wanted timeout has been set, although the device may have rounded it.
-func (k *Keeper) settled() bool {
-	return k.record.Timeout == k.want.Timeout || k.asked == k.want.Timeout
+// timeoutSet reports whether the wanted timeout has been set, although the device may have rounded it.
+func (k *Keeper) timeoutSet() bool {
+	return k.record.Timeout == k.want.Timeout || k.requestedTimeout == k.want.Timeout
 }
 
 // nextAction decides what to do with the device.
@@ -400,31 +400,31 @@ func (k *Keeper) nextAction(now time.Duration, out *Output) {
 	switch {
 	case now < k.retryAt:
 		out.Next = min(out.Next, k.retryAt)
-	case !r.Armed || k.opening > 0:
+	case !r.Armed || k.openAfterVersion > 0:
 		if !k.disarming {
 			k.arm(now, out)
 		}
 	case !k.open: // it counts down
 		// Without the holder the declared bound cannot be kept, so it is withdrawn first.
-		if k.ready() && k.fresh(now) && (!k.holding.ended || k.mayStop()) {
+		if k.isSoleOwner() && k.mayPet(now) && (!k.holding.ended || k.mayStop()) {
 			out.Do, out.Device, out.TakeOver, out.Held = Open, r.Device, true, r.Held && !k.holding.ended
 		}
 		out.Next = now + retrySoon
-	case k.mayStop() && !k.holding.shared:
+	case k.mayStop() && !k.holding.mayBeHeld:
 		out.Do = Stop
 	case k.mayStop() && now >= k.holding.releaseAt:
 		out.Do = Release
-	case !k.fresh(now):
+	case !k.mayPet(now):
 		out.Next = now + retrySoon
-	case !k.disarming && !k.settled():
+	case !k.disarming && !k.timeoutSet():
 		out.Do, out.Timeout = SetTimeout, k.want.Timeout
-		k.asked = k.want.Timeout
+		k.requestedTimeout = k.want.Timeout
 	case k.checksTimer() && !k.wantsHolder(now):
 		k.nextReading(now, out)
 	default:
 		pause := min(r.Timeout/4, time.Second)
 		if r.Held || k.want != nil && k.want.KeepOpen {
-			pause = heldPause
+			pause = heldPetInterval
 		}
 		switch {
 		case now-k.lastPet >= pause:
@@ -436,26 +436,26 @@ func (k *Keeper) nextAction(now time.Duration, out *Output) {
 	}
 }
 
-// ready reports whether no other process can pet the device, and the next one will wait for this one to
+// isSoleOwner reports whether no other process can pet the device, and the next one will wait for this one to
 // exit.
-func (k *Keeper) ready() bool { return k.alone && k.saved >= k.mine }
+func (k *Keeper) isSoleOwner() bool { return k.previousExited && k.savedVersion >= k.ownerVersion }
 
 // arm opens a stopped device, but only if the ledger is known to hold no declaration for it.
 func (k *Keeper) arm(now time.Duration, out *Output) {
 	r := &k.record
-	if !k.ready() || !k.resolved || r.Declared.Armed() || len(r.Standing) > 0 || len(k.stores) == 0 || !k.alive || now-k.lastAlive >= k.want.Silence {
+	if !k.isSoleOwner() || !k.ledgerAgrees || r.Declared.Armed() || len(r.Standing) > 0 || len(k.stores) == 0 || !k.alive || now-k.lastAlive >= k.want.Silence {
 		return
 	}
 	if k.host != (HostCheck{}) {
 		return
 	}
-	if k.opening == 0 {
+	if k.openAfterVersion == 0 {
 		r.Checked = false
 		r.Armed, r.Device, r.Asked, r.Timeout, r.Silence = true, k.want.Device, k.want.Timeout, k.want.Timeout, k.want.Silence
-		k.changed()
-		k.opening = k.version
+		k.markRecordChanged()
+		k.openAfterVersion = k.version
 	}
-	if k.saved >= k.opening {
+	if k.savedVersion >= k.openAfterVersion {
 		out.Do, out.Device = Open, r.Device
 	}
 }
@@ -464,22 +464,22 @@ func (k *Keeper) arm(now time.Duration, out *Output) {
 func (k *Keeper) describe(now time.Duration, out *Output) {
 	r := &k.record
 	r.Life = k.lastAlive
-	out.Record, out.Version, out.Declare, out.Agreed, out.Life = *r, k.version, r.Declared, k.resolved, k.lastAlive
-	out.Trouble = cmp.Or(k.refused, k.host.Failure, k.failure, k.holding.trouble)
+	out.Record, out.Version, out.Declare, out.Agreed, out.Life = *r, k.version, r.Declared, k.ledgerAgrees, k.lastAlive
+	out.Trouble = cmp.Or(k.unusableReason, k.host.Failure, k.failure, k.holding.trouble)
 	if r.Armed && len(r.Standing) > 0 && !k.mayStop() {
-		out.Silence = k.silence()
+		out.Silence = k.allowedSilence()
 		out.Overdue = max(out.Silence, 0) + r.countdown() + r.Timeout/2
 	}
 	bound := r.bound(r.Silence)
-	if r.Armed && k.opening == 0 && !k.disarming {
+	if r.Armed && k.openAfterVersion == 0 && !k.disarming {
 		out.Beat = bound
 	}
 	switch {
-	case !r.Armed || k.opening > 0:
+	case !r.Armed || k.openAfterVersion > 0:
 		out.State = Off
 	case !k.open:
 		out.State, out.Resets = Orphan, k.lastAlive+bound
-	case !k.fresh(now):
+	case !k.mayPet(now):
 		out.State, out.Resets = Silent, k.lastPet+r.Timeout
 	case k.disarming:
 		out.State = Disarming

@@ -579,11 +579,11 @@ func TestLongerTerms(t *testing.T) {
 	n.step(Input{Alone: true, Saved: n.out.Version})
 	n.step(Input{Done: Done{Action: Open, Timeout: 4 * time.Second}, Saved: n.out.Version})
 	n.heard(n.out.Declare)
-	if n.do(0); n.out.Declare.Bound != 32*time.Second || n.k.silence() != 6*time.Second {
-		t.Fatalf("%+v with a silence of %s", n.out, n.k.silence())
+	if n.do(0); n.out.Declare.Bound != 32*time.Second || n.k.allowedSilence() != 6*time.Second {
+		t.Fatalf("%+v with a silence of %s", n.out, n.k.allowedSilence())
 	}
 	n.heard(n.out.Declare)
-	if got := n.k.silence(); got != 20*time.Second {
+	if got := n.k.allowedSilence(); got != 20*time.Second {
 		t.Errorf("silence of %s after the ledger has it", got)
 	}
 }

@@ -15,10 +15,10 @@ const (
 
 // timerCheck is the state of the check that the device's timer moves, which precedes the first declaration.
 type timerCheck struct {
-	due    bool
-	left   time.Duration // the last reading
-	readAt time.Duration
-	equal  int // readings with that value since the last pet
+	due           bool
+	timeLeft      time.Duration // the last reading
+	readAt        time.Duration
+	equalReadings int // readings with that value since the last pet
 }
 
 func (k *Keeper) checksTimer() bool {
@@ -31,7 +31,7 @@ func (k *Keeper) nextReading(now time.Duration, out *Output) {
 	switch {
 	case now-k.lastPet > longestWithoutPet:
 		out.Do = Pet
-	case k.timer.equal == 0 || now-k.timer.readAt >= readingPause:
+	case k.timer.equalReadings == 0 || now-k.timer.readAt >= readingPause:
 		out.Do = ReadTimer
 	default:
 		out.Next = k.timer.readAt + readingPause
@@ -41,13 +41,13 @@ func (k *Keeper) nextReading(now time.Duration, out *Output) {
 // finishReading takes the result of ReadTimer.
 func (k *Keeper) finishReading(now time.Duration, d Done) {
 	t := &k.timer
-	if d.Left == 0 || t.equal > 0 && d.Left != t.left {
+	if d.Left == 0 || t.equalReadings > 0 && d.Left != t.timeLeft {
 		t.due = false
 		return
 	}
-	t.left, t.readAt, t.equal = d.Left, now, t.equal+1
-	if t.equal >= stuckReadings {
-		k.refused = fmt.Sprintf("the timer of %s stays at %s, so it would never reset the host; enable it in the firmware or choose another device, and restart the agent",
+	t.timeLeft, t.readAt, t.equalReadings = d.Left, now, t.equalReadings+1
+	if t.equalReadings >= stuckReadings {
+		k.unusableReason = fmt.Sprintf("the timer of %s stays at %s, so it would never reset the host; enable it in the firmware or choose another device, and restart the agent",
 			k.record.Device, d.Left)
 	}
 }

@@ -105,22 +105,22 @@ type Agent struct {
 
 // shared holds the objects that several parts use. Each is immutable or safe for concurrent use.
 type shared struct {
-	cfg   *config.Live
-	log   *slog.Logger
-	quiet *obs.Throttle
-	clock evidence.Clock
-	owned sync.WaitGroup // goroutines that parts start for one task; Run waits for them
+	cfg            *config.Live
+	log            *slog.Logger
+	logThrottle    *obs.Throttle
+	clock          evidence.Clock
+	taskGoroutines sync.WaitGroup // goroutines that parts start for one task; Run waits for them
 
 	// The fence devices that the agent starts with.
 	fences        map[haven.HostID][][]power.Device
 	storageFences map[haven.HostID][]power.Device
 
-	ledger   *ledger.Store
-	ev       *evidence.Store
-	watch    *inventory.Watcher
-	writers  *inventory.Writers // tracks the disks that this host's VMs write to; nil on a witness
-	backing  *inventory.Writers // tracks the backing files of those disks; nil on a witness
-	executor *vmrestart.Executor
+	ledger        *ledger.Store
+	ev            *evidence.Store
+	vmWatcher     *inventory.Watcher
+	writableDisks *inventory.Writers // tracks the disks that this host's VMs write to; nil on a witness
+	backingFiles  *inventory.Writers // tracks the backing files of those disks; nil on a witness
+	executor      *vmrestart.Executor
 
 	net       *multipath.Stack // for all traffic between agents
 	mux       *tlsmux.Mux

@@ -89,7 +89,7 @@ func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
 		}
 		machine.Autostart(id, true)
 		AttachFakeHost(&d, machine)
-		file := vms.TakenFile(filepath.Join(t.TempDir(), vms.TakenName))
+		file := vms.AutostartFile(filepath.Join(t.TempDir(), vms.AutostartFileName))
 		d.Taken = file
 		refused := make(chan struct{})
 		if !lets {
@@ -110,11 +110,11 @@ func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
 			continue
 		}
 		eventually(t, "a protected VM", func() bool { return protected() != nil })
-		inv := a.watch.Refresh(t.Context())
+		inv := a.vmWatcher.Refresh(t.Context())
 		if info, _ := inv.Find(id); info.Autostart || !protected().Autostart {
 			t.Errorf("on the host %t, in the ledger %t: want off, and remembered", info.Autostart, protected().Autostart)
 		}
-		if all, err := file.Load(); err != nil || all[id] != (vms.Taken{Name: "vm1", Autostart: true, Here: true, Boot: d.Boot}) {
+		if all, err := file.Load(); err != nil || all[id] != (vms.AutostartRecord{Name: "vm1", Autostart: true, Here: true, Boot: d.Boot}) {
 			t.Errorf("on disk: %+v, %v", all, err)
 		}
 		if _, err := a.vms.Definitions.ServeDisableAutostart(t.Context(), "kvm-02", peer.DisableAutostartRequest{VM: id}); !errors.Is(err, haven.ErrNotMaster) {

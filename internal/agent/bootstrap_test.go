@@ -60,7 +60,7 @@ func TestNoPromiseBeforeTheSearch(t *testing.T) {
 			if _, err := (consensus.BootstrapPeers{Node: a.consensus}).RequestPromise(t.Context(), "kvm-02", req); err == nil || !strings.Contains(err.Error(), "not searched") {
 				t.Fatalf("before read %d it asks for a promise: %v", n, err)
 			}
-			if due := s.Due(false); due != all {
+			if due := s.FullReadDue(false); due != all {
 				t.Fatalf("read %d is one of all: %t", n, due)
 			}
 		}

@@ -70,7 +70,7 @@ type Deps struct {
 	// Space measures the file system of the data directory.
 	Space func() (diskspace.Usage, error)
 	// Taken stores the original autostart flags of the VMs whose autostart Haven switched off.
-	Taken vms.TakenStore
+	Taken vms.AutostartStore
 	// Departures stores the outgoing migrations.
 	Departures inventory.DepartureStore
 	// LastAlive stores when this host last ran.

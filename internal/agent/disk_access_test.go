@@ -41,8 +41,8 @@ func TestDiskActivityRights(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := a.detect.DiskProbe.ServeDisks(t.Context(), tt.from, peer.DiskRequest{Host: tt.host, Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/etc/shadow"}}})
-			if !errors.Is(err, tt.want) || len(a.detect.DiskProbe.Reads.All) != 0 {
-				t.Errorf("got %v and %d watches, want %v", err, len(a.detect.DiskProbe.Reads.All), tt.want)
+			if !errors.Is(err, tt.want) || len(a.detect.DiskProbe.Reads.Watches) != 0 {
+				t.Errorf("got %v and %d watches, want %v", err, len(a.detect.DiskProbe.Reads.Watches), tt.want)
 			}
 			if _, err := a.vms.Orders.ServeExamine(t.Context(), tt.from, peer.ExamineRequest{Disks: []string{"/etc/shadow"}}); !errors.Is(err, haven.ErrNotMaster) {
 				t.Errorf("an examination: %v", err)

@@ -37,7 +37,7 @@ func (a *Agent) awaitEnd(ctx context.Context, resign func()) error {
 // keeps trying until the watchdog would reset the host anyway (P12).
 func (a *Agent) disarmBeforeEnd(ctx context.Context) error {
 	w := a.selffence.Watchdog
-	w.DisarmForGood()
+	w.DisarmPermanently()
 	err := w.WaitDisarmed(ctx, selffence.DisarmLimit)
 	if err != nil && !a.canStartAgain() {
 		err = w.WaitDisarmed(ctx, w.LongestSilence())
@@ -49,5 +49,5 @@ func (a *Agent) disarmBeforeEnd(ctx context.Context) error {
 // write to the data directory succeeds within a second.
 func (a *Agent) canStartAgain() bool {
 	written := make(chan error, 1)
-	return a.settings.State().BadFile == "" && within(time.Second, func() { written <- a.d.Room() }) && <-written == nil
+	return a.settings.State().BadFile == "" && finishesWithin(time.Second, func() { written <- a.d.Room() }) && <-written == nil
 }

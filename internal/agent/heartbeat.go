@@ -7,11 +7,11 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// beat returns the heartbeat that this agent writes to the stores.
-func (a *Agent) beat() storagebeat.Beat {
+// buildHeartbeat returns the heartbeat that this agent writes to the stores.
+func (a *Agent) buildHeartbeat() storagebeat.Beat {
 	starting := a.vms.Orders.Starting(0)
-	vms, complete := a.watch.Running()
-	departed, missed := a.watch.Departed() // Read after Running, so that a VM that migrates away in between is in one of the lists.
+	vms, complete := a.vmWatcher.Running()
+	departed, missed := a.vmWatcher.MigratedAway() // Read after Running, so that a VM that migrates away in between is in one of the lists.
 	for _, id := range starting {
 		departed = departed.Without(id)
 		if !slices.Contains(vms, id) {
@@ -27,23 +27,23 @@ func (a *Agent) beat() storagebeat.Beat {
 		Term: a.consensus.Term(), Master: master, KnowsLedger: a.ledger.Generation() > 0 || a.consensus.Election.HasLedger(),
 		Isolated: a.detect.SelfCheck.Isolated(), Releasing: releasing, Resetting: a.selffence.Resetting(),
 		Left: a.report.Leaving(), VMs: vms, Complete: complete,
-		Watchdog: a.selffence.Watchdog.InHeartbeat(), Departed: departed, MayDepart: missed,
-		Disks:   a.watch.DiskSums(a.d.Boottime()),
+		Watchdog: a.selffence.Watchdog.HeartbeatDeadline(), Departed: departed, MayDepart: missed,
+		Disks:   a.vmWatcher.DiskSums(a.d.Boottime()),
 		Machine: storagebeat.MachineOf(a.d.UUID, a.d.State),
 	}
 }
 
-// watchedBeats returns two callbacks for the heartbeat writer of one store. content builds a heartbeat. wrote
+// heartbeatCallbacks returns two callbacks for the heartbeat writer of one store. content builds a heartbeat. wrote
 // reports the finished write to the watchdog, whose deadline counts from when that heartbeat was built.
 // wrote is nil if the host has no watchdog.
-func (a *Agent) watchedBeats() (content func() storagebeat.Beat, wrote func(storagebeat.Beat)) {
+func (a *Agent) heartbeatCallbacks() (content func() storagebeat.Beat, wrote func(storagebeat.Beat)) {
 	if a.selffence.Watchdog == nil {
-		return a.beat, nil
+		return a.buildHeartbeat, nil
 	}
 	var began time.Duration // the content is made right before each write, by one goroutine
 	content = func() storagebeat.Beat {
 		began = a.d.Boottime()
-		return a.beat()
+		return a.buildHeartbeat()
 	}
-	return content, func(b storagebeat.Beat) { a.selffence.Watchdog.Wrote(began, b) }
+	return content, func(b storagebeat.Beat) { a.selffence.Watchdog.RecordHeartbeat(began, b) }
 }

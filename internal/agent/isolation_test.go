@@ -53,27 +53,27 @@ func TestAgentKnowsThatItIsIsolated(t *testing.T) {
 	d.Echo = g
 	a := run(t, d)
 	st := until(t, a, isolation.Isolated)
-	if text := st.Summaries[0].Happened; !a.beat().Isolated || st.Healthy || !strings.Contains(text, "as isolated") || !strings.Contains(text, "192.0.2.1") {
-		t.Errorf("beat says isolated: %t; status: %s", a.beat().Isolated, text)
+	if text := st.Summaries[0].Happened; !a.buildHeartbeat().Isolated || st.Healthy || !strings.Contains(text, "as isolated") || !strings.Contains(text, "192.0.2.1") {
+		t.Errorf("beat says isolated: %t; status: %s", a.buildHeartbeat().Isolated, text)
 	}
 	if l := st.Local; l.Majority != haven.No || l.Reached != 1 || l.Hosts != 2 {
 		t.Errorf("it reaches %d of %d, majority %s", l.Reached, l.Hosts, l.Majority)
 	}
 	g.says.Store(&yes)
 	st = until(t, a, isolation.Partitioned)
-	if a.beat().Isolated || strings.Contains(st.Summaries[0].Happened, "isolated") || !strings.Contains(st.Sentence, "cannot reach a master") {
-		t.Errorf("beat says isolated: %t; status: %s", a.beat().Isolated, st.Sentence)
+	if a.buildHeartbeat().Isolated || strings.Contains(st.Summaries[0].Happened, "isolated") || !strings.Contains(st.Sentence, "cannot reach a master") {
+		t.Errorf("beat says isolated: %t; status: %s", a.buildHeartbeat().Isolated, st.Sentence)
 	}
 
 	// The last of three may well be the only one that is left. Of many it is not.
 	for hosts, want := range map[int]bool{3: true, 5: false} {
-		w := &detect.SelfWatch{Check: a.detect.SelfCheck, Founded: true}
+		w := &detect.SelfWatch{Check: a.detect.SelfCheck, ClusterExists: true}
 		v := detect.SelfView{Output: isolation.Output{State: isolation.Partitioned}, Reached: 1, Hosts: hosts}
 		now := time.Now()
-		w.Quorum(now, &v, detect.Reach{})
-		w.Quorum(now.Add(detect.QuorumPatience), &v, detect.Reach{})
-		if v.NoQuorum.IsZero() == want {
-			t.Errorf("one of %d hosts: no quorum since %s", hosts, v.NoQuorum)
+		w.CheckQuorum(now, &v, detect.Reach{})
+		w.CheckQuorum(now.Add(detect.QuorumLossDelay), &v, detect.Reach{})
+		if v.NoQuorumSince.IsZero() == want {
+			t.Errorf("one of %d hosts: no quorum since %s", hosts, v.NoQuorumSince)
 		}
 	}
 }
@@ -95,7 +95,7 @@ func TestAloneByConfiguration(t *testing.T) {
 	d.Echo = g
 	a := run(t, d)
 	until(t, a, isolation.Connected)
-	if a.beat().Isolated || g.asked.Load() != 0 {
-		t.Errorf("isolated: %t after %d pings", a.beat().Isolated, g.asked.Load())
+	if a.buildHeartbeat().Isolated || g.asked.Load() != 0 {
+		t.Errorf("isolated: %t after %d pings", a.buildHeartbeat().Isolated, g.asked.Load())
 	}
 }

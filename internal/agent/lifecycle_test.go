@@ -284,12 +284,12 @@ func TestStillDead(t *testing.T) {
 				At: now.Add(-tt.age), Boots: map[haven.HostID]haven.BootID{tt.host: tt.boot}, Hosts: map[haven.HostID]int{tt.host: 0},
 				Output: detector.Output{Hosts: []detector.Judgement{{Host: tt.host, Verdict: tt.verdict}}},
 			}
-			if err := j.StillDead(now, act); (err == nil) != tt.want {
+			if err := j.CheckStillFailed(now, act); (err == nil) != tt.want {
 				t.Errorf("%v, want it allowed: %t", err, tt.want)
 			}
 		})
 	}
-	if (*detect.Result)(nil).StillDead(now, act) == nil {
+	if (*detect.Result)(nil).CheckStillFailed(now, act) == nil {
 		t.Error("allowed without a judgement")
 	}
 }
@@ -298,14 +298,14 @@ func TestStillDead(t *testing.T) {
 func TestEndIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begun, stuck := time.Now(), make(chan struct{})
-		if within(endLimit, func() { <-stuck }) {
+		if finishesWithin(shutdownTimeout, func() { <-stuck }) {
 			t.Error("it waited for what never ended")
 		}
-		if took := time.Since(begun); took != endLimit {
+		if took := time.Since(begun); took != shutdownTimeout {
 			t.Errorf("it took %s", took)
 		}
 		close(stuck)
-		if !within(endLimit, func() {}) {
+		if !finishesWithin(shutdownTimeout, func() {}) {
 			t.Error("it did not wait for what ended")
 		}
 	})

@@ -37,8 +37,8 @@ func TestAnswersAboutWatchdogs(t *testing.T) {
 	if err != nil || !ack.Watchdog.Equal(armed) || !held().Equal(armed) {
 		t.Fatalf("%+v, %v; the ledger has %+v", ack, err, held())
 	}
-	if ack.Verified < 0 || ack.Verified.Duration() > time.Minute {
-		t.Errorf("verified %s ago", ack.Verified.Duration())
+	if ack.LeadershipCheckAge < 0 || ack.LeadershipCheckAge.Duration() > time.Minute {
+		t.Errorf("verified %s ago", ack.LeadershipCheckAge.Duration())
 	}
 	if at := a.detect.Loop.Watchdogs.LastAnswer(a.d.Host, a.d.Boot); at.Before(before) {
 		t.Errorf("the last answer was at %s", at)
@@ -215,7 +215,7 @@ func TestRejectedHostDoesNotFillTheLog(t *testing.T) {
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	if entries < 1 || entries > 1+int(time.Since(begun)/evidence.RejectionFor) {
+	if entries < 1 || entries > 1+int(time.Since(begun)/evidence.RejectionTTL) {
 		t.Errorf("20 reports of a rejected host made %d entries in the log", entries)
 	}
 }

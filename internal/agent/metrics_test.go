@@ -52,7 +52,7 @@ func TestWhatIsMeasured(t *testing.T) {
 	a := run(t, d)
 	awaitReign(t, a)
 	eventually(t, "the agent to be registered", a.report.Registered)
-	counting(a.requests, http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "GET", "/x", nil))
+	countRequests(a.requests, http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "GET", "/x", nil))
 	page := func() string {
 		w := httptest.NewRecorder()
 		d.Metrics.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/metrics", nil))
@@ -208,7 +208,7 @@ func TestRequestsAreCounted(t *testing.T) {
 			t.Error("events cannot be sent")
 		}
 	})
-	h := counting(newRequestCounter(m), mux)
+	h := countRequests(newRequestCounter(m), mux)
 	for i := range 3 {
 		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "GET", fmt.Sprintf("/v1/hosts/%d", i), nil))
 		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "GET", fmt.Sprintf("/%d", i), nil))

@@ -60,7 +60,7 @@ func followerOfTwo(t *testing.T) (follower *Agent) {
 func TestNewCommandUnderOlderMasterAsksForTheUpgrade(t *testing.T) {
 	follower := followerOfTwo(t)
 	newer := api.Handler(api.Config{Cluster: "prod-a", Log: follower.log, Routes: []api.Route{{
-		Pattern: "POST /v1/{any...}", Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes,
+		Pattern: "POST /v1/{any...}", Access: api.AccessOperator, MaxBytes: client.MaxSmallBytes,
 		Serve: func(ctx context.Context, c *api.Call) (any, error) {
 			var body map[string]bool
 			if err := c.Decode(&body); err != nil {

@@ -81,8 +81,8 @@ func New(d Deps) (_ *Agent, err error) {
 // newAgent makes the shared objects that need no I/O.
 func newAgent(d Deps) *Agent {
 	a := &Agent{d: d, hyp: cmp.Or(d.Hypervisor, &Hypervisor{}), fatal: make(chan error, 1)}
-	a.cfg, a.log, a.quiet, a.clock = cmp.Or(d.Live, config.NewLive(d.Config)), d.Log, obs.NewThrottle(), evidence.NewClock()
-	a.ledger, a.ev, a.watch = ledger.NewStore(), evidence.NewStore(), inventory.NewWatcher(a.hyp.Libvirt, d.Host, d.Boot)
+	a.cfg, a.log, a.logThrottle, a.clock = cmp.Or(d.Live, config.NewLive(d.Config)), d.Log, obs.NewThrottle(), evidence.NewClock()
+	a.ledger, a.ev, a.vmWatcher = ledger.NewStore(), evidence.NewStore(), inventory.NewWatcher(a.hyp.Libvirt, d.Host, d.Boot)
 	a.members, a.net = a.newMembers(), paths.NewStack(d.Net, d.Config, d.Host)
 	refused := d.Metrics.Counter("refused_total", "Connections and requests that were refused, by kind.", "kind")
 	a.requests, a.refusals = newRequestCounter(d.Metrics), obs.NewRefusals(d.Log, func(kind string) { refused.Inc(kind) })
@@ -107,8 +107,8 @@ func (a *Agent) assemble() {
 	a.transition = a.newTransition()
 	a.vms = a.newVMs()
 	if a.d.Hypervisor != nil {
-		a.writers = a.watch.TrackWriters(a.vms.Orders.WritableDisks)
-		a.backing = a.watch.TrackBackingFiles(a.vms.Orders.BackingFiles)
+		a.writableDisks = a.vmWatcher.TrackWriters(a.vms.Orders.WritableDisks)
+		a.backingFiles = a.vmWatcher.TrackBackingFiles(a.vms.Orders.BackingFiles)
 	}
 	a.guard = a.newStartGuard()
 	a.readmit = a.newReadmit()
@@ -140,7 +140,7 @@ func (a *Agent) openPort(self config.Host) (err error) {
 	a.mux, err = tlsmux.Listen(tlsmux.Config{
 		Stack: a.net, Addr: netip.AddrPortFrom(self.Address, uint16(d.Config.API.Port)).String(),
 		Credentials: d.Credentials, Log: d.Log, Refusals: a.refusals,
-		Known: a.members.Has, Hosts: len(d.Config.Hosts),
+		IsMember: a.members.Has, Hosts: len(d.Config.Hosts),
 	})
 	if err != nil {
 		return err

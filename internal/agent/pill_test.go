@@ -163,7 +163,7 @@ func TestHostThatIsCutOffObeys(t *testing.T) {
 	ignored("it is for boot the boot before")
 	box.leave(t, a, false, nil)
 	ignored("is not signed")
-	time.Sleep(pill.DefaultPatience + time.Second)
+	time.Sleep(pill.DefaultMasterTimeout + time.Second)
 	if n := len(resets); n > 0 || a.selffence.Resetting() {
 		t.Fatalf("%d resets by pills that are not for it", n)
 	}
@@ -171,7 +171,7 @@ func TestHostThatIsCutOffObeys(t *testing.T) {
 	box.leave(t, a, true, nil)
 	select {
 	case at := <-resets:
-		if took := at.Sub(left); took < pill.DefaultPatience {
+		if took := at.Sub(left); took < pill.DefaultMasterTimeout {
 			t.Errorf("obeyed after %s", took)
 		}
 	case <-time.After(20 * time.Second):
@@ -185,7 +185,7 @@ func TestHostThatIsCutOffObeys(t *testing.T) {
 	}
 	select {
 	case <-resets:
-	case <-time.After(3 * selffence.ResetAgain):
+	case <-time.After(3 * selffence.ResetRetryDelay):
 		t.Fatal("a reset that failed is not tried again")
 	}
 	box.leave(t, a, true, func(p *storagebeat.Pill) { p.Withdrawn = true })
@@ -200,7 +200,7 @@ func TestPillIsOffByDefault(t *testing.T) {
 	a, box, log, resets := pilled(t, 72, false)
 	box.leave(t, a, true, nil)
 	eventually(t, "a line about it", func() bool { return strings.Contains(log.String(), "fencing.poison_pill is off for this host") })
-	time.Sleep(pill.DefaultPatience + time.Second)
+	time.Sleep(pill.DefaultMasterTimeout + time.Second)
 	if n := len(resets); n > 0 || a.selffence.Resetting() {
 		t.Errorf("%d resets", n)
 	}
@@ -225,7 +225,7 @@ func TestDelegateLeavesPillsForTheMasterOnly(t *testing.T) {
 	}
 	// What it writes for a master is sealed, and in its own name.
 	eventually(t, "the store to be read", func() bool { return !a.heartbeat.Monitors()[0].Mailbox().Read.IsZero() })
-	p := a.fence.PostHere(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
+	p := a.fence.WritePillLocally(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
 	if len(p.Stores) != 1 || p.Open || len(box.wrote) != 1 {
 		t.Fatalf("%+v, %+v", p, box.wrote)
 	}
@@ -241,7 +241,7 @@ func TestDelegateLeavesPillsForTheMasterOnly(t *testing.T) {
 		"a store in doubt": {storagebeat.ErrTimeout, true},
 	} {
 		box.err = tc.err
-		p := a.fence.PostHere(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
+		p := a.fence.WritePillLocally(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
 		if len(p.Stores) != 0 || len(p.Failed) != 1 || p.Open != tc.open {
 			t.Errorf("%s: %+v", name, p)
 		}

@@ -114,7 +114,7 @@ func TestLight(t *testing.T) {
 	r := power.Relayed{Devices: a.power, Host: "kvm-02", Dev: a.power.Direct("kvm-02").Levels[0][0]}
 	var permit error
 	order := func(action haven.FenceAction, seconds int) error {
-		return r.Order(t.Context(), "kvm-01", peer.PowerRequest{Action: action, Light: &seconds}, func(context.Context) error { return permit })
+		return r.SendThroughDelegate(t.Context(), "kvm-01", peer.PowerRequest{Action: action, Light: &seconds}, func(context.Context) error { return permit })
 	}
 	if err := errors.Join(order(haven.ActionBlink, 30), order(haven.ActionBlink, 0)); err != nil {
 		t.Error(err)

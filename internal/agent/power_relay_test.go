@@ -53,7 +53,7 @@ func TestPowerThroughAnother(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	r := power.Relayed{Devices: a.power, Host: "kvm-02", Dev: a.power.Direct("kvm-02").Levels[0][0]}
-	ask := func(q peer.PowerRequest) (peer.PowerAnswer, error) { return r.Ask(t.Context(), "kvm-01", q) }
+	ask := func(q peer.PowerRequest) (peer.PowerAnswer, error) { return r.CallDelegate(t.Context(), "kvm-01", q) }
 
 	asked := time.Now()
 	if answer, err := ask(peer.PowerRequest{}); err != nil || answer.State != haven.PowerOff || answer.GUID != "aa" {
@@ -66,14 +66,14 @@ func TestPowerThroughAnother(t *testing.T) {
 		t.Errorf("with a permit that nobody gave: %v, sent %d", err, b.sent)
 	}
 	var permit error
-	name, back := a.power.Relays.Lend("kvm-01", func(context.Context) error { return permit })
+	name, back := a.power.Relays.IssuePermit("kvm-01", func(context.Context) error { return permit })
 	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: name}); err != nil || b.sent != 1 {
 		t.Errorf("with a permit: %v, sent %d", err, b.sent)
 	}
 	// The delegate's machine sleeps while the answer is on its way: meanwhile another
 	// may lead.
 	questions := 0
-	late, backLate := a.power.Relays.Lend("kvm-01", func(context.Context) error {
+	late, backLate := a.power.Relays.IssuePermit("kvm-01", func(context.Context) error {
 		if questions++; questions == 1 {
 			slept.Add(int64(time.Hour))
 			return nil
@@ -106,7 +106,7 @@ func TestPowerThroughAnother(t *testing.T) {
 	}
 
 	// These come from a host that does not lead, or about what is not to be had.
-	name, back = a.power.Relays.Lend("kvm-01", nil)
+	name, back = a.power.Relays.IssuePermit("kvm-01", nil)
 	defer back()
 	b.closed = nil
 	q := peer.PowerRequest{Host: "kvm-02", Device: "bmc-2", Action: haven.ActionOff, Permit: name, Limit: 1000, Term: a.consensus.Term()}

@@ -288,7 +288,7 @@ func TestRights(t *testing.T) {
 	}
 	metrics := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	h := api.Handler(api.Config{
-		Cluster: "prod-a", Routes: routes, Guarded: map[string]http.Handler{"GET /metrics": metrics}, Sessions: api.NewSessions(roleTokens{}), Log: log,
+		Cluster: "prod-a", Routes: routes, ViewerHandlers: map[string]http.Handler{"GET /metrics": metrics}, Sessions: api.NewSessions(roleTokens{}), Log: log,
 	})
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -298,7 +298,7 @@ func TestRights(t *testing.T) {
 	defer wg.Wait()
 	defer stop()
 
-	if creds["nobody"], err = pki.NewVisitor(ca.Pair().Cert); err != nil {
+	if creds["nobody"], err = pki.NewAnonymous(ca.Pair().Cert); err != nil {
 		t.Fatal(err)
 	}
 	for i, who := range []string{"host", "viewer", "operator", "admin", "local", "nobody", "viewer by token", "operator by token", "admin by token", "stranger by token"} {
@@ -358,7 +358,7 @@ func TestAuditSentences(t *testing.T) {
 	names := strings.NewReplacer("{host}", "h2", "{vm}", "web", "{name}", "ci", "{action}", "off")
 	for _, r := range apiRoutes() {
 		got := audit.Sentence(audit.Entry{By: "maria", What: names.Replace(r.Pattern)})
-		if (r.Need == api.NeedOperator || r.Need == api.NeedAdmin) && strings.Contains(got, "/v1/") {
+		if (r.Access == api.AccessOperator || r.Access == api.AccessAdmin) && strings.Contains(got, "/v1/") {
 			t.Errorf("package audit has no sentence for %s: %s", r.Pattern, got)
 		}
 	}

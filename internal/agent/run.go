@@ -44,8 +44,8 @@ func (a *Agent) Run(ctx context.Context) error {
 		a.runVMParts(part)
 	}
 	a.runFencingParts(part)
-	part("departures", infallible(a.watch.RestoreDepartures(a.d.Departures, a.log)))
-	part("inventory", infallible(a.watch.Run))
+	part("departures", infallible(a.vmWatcher.RestoreDepartures(a.d.Departures, a.log)))
+	part("inventory", infallible(a.vmWatcher.Run))
 	part("notifications", infallible(func(ctx context.Context) { a.notices.Run(ctx, a.cfg) }))
 	part("disk activity", infallible(a.detect.DiskProbe.RunReads))
 	part("data disk", infallible(a.datadisk.Run))
@@ -69,10 +69,10 @@ func (a *Agent) Run(ctx context.Context) error {
 	endWatchdog := a.selffence.RunWatchdog(ctx)
 	err := a.awaitEnd(ctx, resign)
 	stop()
-	if !within(endLimit, func() { parts.Wait(); a.owned.Wait() }) {
+	if !finishesWithin(shutdownTimeout, func() { parts.Wait(); a.taskGoroutines.Wait() }) {
 		err = errors.Join(err, ErrStuck)
 	}
-	if !within(time.Second, endWatchdog) {
+	if !finishesWithin(time.Second, endWatchdog) {
 		err = errors.Join(err, ErrStuck)
 	}
 	a.power.Close()
@@ -84,8 +84,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	return err
 }
 
-// endLimit bounds the agent's shutdown. It leaves time for a VM start that has already begun.
-const endLimit = vms.StartTimeout + 15*time.Second
+// shutdownTimeout bounds the agent's shutdown. It leaves time for a VM start that has already begun.
+const shutdownTimeout = vms.StartTimeout + 15*time.Second
 
 // ErrStuck is returned by Run when a part did not stop in time, for example in a write to a hung
 // disk. Goroutines are left behind, so the process must exit.
@@ -105,7 +105,7 @@ func (a *Agent) runFencingParts(part func(name string, run func(context.Context)
 	part("fence devices", infallible(a.power.RunTests))
 	part("fence device retests", infallible(a.planner.RunDeviceRetests))
 	part("BMC sessions", infallible(a.power.RunSessions))
-	part("poison pills", a.while(func(c *config.Config) bool {
+	part("poison pills", a.runWhileEnabled(func(c *config.Config) bool {
 		return len(c.Heartbeat.Stores)+len(a.d.Stores) > 0 && c.Hosts[a.d.Host].Role != haven.RoleWitness
 	}, a.selffence.RunPills))
 	part("poison pill withdrawal", infallible(a.fence.RunPillWithdrawal))
@@ -135,24 +135,24 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 	part("migrations away", infallible(a.vms.Migrations.RunSource))
 	part("responses", infallible(a.vms.Responses.Run))
 	part("host capabilities", infallible(a.inventory.Run))
-	part("writable disks", infallible(a.writers.Run))
-	part("backing files", infallible(a.backing.Run))
+	part("writable disks", infallible(a.writableDisks.Run))
+	part("backing files", infallible(a.backingFiles.Run))
 	part("snapshot metadata", infallible(a.vms.Migrations.RunHistorySync))
 	part("firmware state", infallible(a.vms.Orders.RunFirmwareReplication))
 	part("start guard", infallible(a.guard.Run))
 	part("libvirt hook", infallible(a.guard.Serve))
-	part("network probe", a.while(func(c *config.Config) bool { return c.Response.NetworkLost.Probe }, a.netwatch.RunProbe))
+	part("network probe", a.runWhileEnabled(func(c *config.Config) bool { return c.Response.NetworkLost.Probe }, a.netwatch.RunProbe))
 	part("storage tests", infallible(a.hyp.Storage.Run))
 	part("mount points", infallible(func(ctx context.Context) { a.report.WatchMounts(ctx, a.hyp.Unmounted) }))
 	part("disk health checks", infallible(a.hyp.DiskHealth.Run))
 	part("guests", infallible(a.vms.Health.RunConditions))
 	part("guest health checks", infallible(a.vms.Health.RunGuestChecks))
-	part("load measurement", infallible(func(ctx context.Context) { a.watch.MeasureUsage(ctx, a.hyp.Usage, a.log) }))
+	part("load measurement", infallible(func(ctx context.Context) { a.vmWatcher.MeasureUsage(ctx, a.hyp.Usage, a.log) }))
 	part("last-alive stamp", infallible(a.report.KeepStamp(a.d.LastAlive)))
 }
 
-// while adapts a loop that runs only while the settings ask for it.
-func (a *Agent) while(wanted func(*config.Config) bool, run func(context.Context)) func(context.Context) error {
+// runWhileEnabled adapts a loop that runs only while the settings ask for it.
+func (a *Agent) runWhileEnabled(wanted func(*config.Config) bool, run func(context.Context)) func(context.Context) error {
 	return infallible(func(ctx context.Context) {
 		config.Follow(ctx, config.Select(a.cfg, wanted), func(ctx context.Context, on bool) {
 			if on {
@@ -167,8 +167,8 @@ func infallible(run func(context.Context)) func(context.Context) error {
 	return func(ctx context.Context) error { run(ctx); return nil }
 }
 
-// within reports whether wait returned within the limit.
-func within(limit time.Duration, wait func()) bool {
+// finishesWithin reports whether wait returned within the limit.
+func finishesWithin(limit time.Duration, wait func()) bool {
 	done := make(chan struct{})
 	go func() { defer close(done); wait() }()
 	t := time.NewTimer(limit)

@@ -14,14 +14,14 @@ import (
 // serve serves the API, the metrics and the dashboard on the API port and the local socket.
 func (a *Agent) serve(ctx context.Context) error {
 	page := web.Handler()
-	h := counting(a.requests, api.Handler(api.Config{
+	h := countRequests(a.requests, api.Handler(api.Config{
 		Cluster: a.cfg.Current().Cluster, Routes: a.operator.API.Routes(), Sessions: a.operator.API.Sessions, Log: a.log, Refusals: a.refusals,
-		Revoked: a.d.Credentials.CheckRevoked,
-		Guarded: map[string]http.Handler{"GET /metrics": a.d.Metrics.Handler()},
-		Open:    map[string]http.Handler{"GET /{$}": page, "GET /web/": page},
+		Revoked:        a.d.Credentials.CheckRevoked,
+		ViewerHandlers: map[string]http.Handler{"GET /metrics": a.d.Metrics.Handler()},
+		Open:           map[string]http.Handler{"GET /{$}": page, "GET /web/": page},
 	}))
 	if a.d.Local != nil {
-		a.owned.Go(func() {
+		a.taskGoroutines.Go(func() {
 			if err := api.Serve(ctx, a.d.Local, h, true, a.log); err != nil && ctx.Err() == nil {
 				a.fail(fmt.Errorf("local socket: %w", err))
 			}
@@ -30,9 +30,9 @@ func (a *Agent) serve(ctx context.Context) error {
 	return api.Serve(ctx, a.mux.HTTP(), h, false, a.log)
 }
 
-// counting counts a handler's responses by route and status. All unknown paths share one label, so
+// countRequests counts a handler's responses by route and status. All unknown paths share one label, so
 // that clients cannot add series.
-func counting(requests *prom.Counter, next http.Handler) http.Handler {
+func countRequests(requests *prom.Counter, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		recorded := &statusWriter{ResponseWriter: w, code: http.StatusOK}
 		next.ServeHTTP(recorded, r)

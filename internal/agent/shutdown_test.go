@@ -23,8 +23,8 @@ func TestShutdownIsAnnouncedAndTakenBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		rep := a.ev.ReportOf(d.Host)
-		if rep == nil || rep.Leaving != reason || a.beat().Left != reason || a.Leaving() != reason {
-			t.Fatalf("report %+v, beat %q, want %q", rep, a.beat().Left, reason)
+		if rep == nil || rep.Leaving != reason || a.buildHeartbeat().Left != reason || a.Leaving() != reason {
+			t.Fatalf("report %+v, beat %q, want %q", rep, a.buildHeartbeat().Left, reason)
 		}
 	}
 	if err := a.Leave(t.Context(), haven.LeaveShutdown); err != nil {

@@ -34,9 +34,9 @@ func TestStoresLearnTheirSlot(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, ack := range []peer.Ack{
-		{Slot: 3},                                    // not registered
-		{Slot: 4, Rejected: "its boot is over"},      // never will be
-		{Registered: true, Every: client.Millis(10)}, // a master that knows no slots
+		{Slot: 3},                               // not registered
+		{Slot: 4, Rejected: "its boot is over"}, // never will be
+		{Registered: true, ReportInterval: client.Millis(10)}, // a master that knows no slots
 		{Registered: true, Slot: 7},
 	} {
 		a.report.ApplyAck(ack)

@@ -263,7 +263,7 @@ func TestWatchdogFollowsTheAgent(t *testing.T) {
 	a, end = startAgent(t, d)
 	comes(t, "it is taken over", func() bool { doings, _, _ := dog.saw(); return doings[len(doings)-1] == "take over" })
 	comes(t, "it is in order again", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
-	if got := a.selffence.Watchdog.Declared(); !got.Equal(want) {
+	if got := a.selffence.Watchdog.ReportDeclaration(); !got.Equal(want) {
 		t.Errorf("it declares %+v", got)
 	}
 	end(true)

@@ -16,26 +16,26 @@ import (
 
 func (a *Agent) newVMs() *vms.Parts {
 	return vms.New(vms.Deps{
-		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Disks: a.d.Disks, Dormant: a.hyp.Dormant,
+		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Disks: a.d.Disks, ListVMsWithoutLibvirt: a.hyp.Dormant,
 		Firmware: a.hyp.Firmware, Guests: a.hyp.Guests, Histories: a.hyp.Histories, Host: a.d.Host, Hypervisor: a.hyp.Libvirt,
 		Incarnation: a.d.Incarnation, Log: a.log, Migrator: a.hyp.Migrator, Needs: a.hyp.Needs, Starts: a.hyp.Starts, WritableDisks: a.hyp.WritableDisks,
 		BackingFiles: a.hyp.BackingFiles,
 		Revisions:    a.hyp.Revisions, Storage: a.hyp.Storage,
-		State: a.d.State, Stopper: a.hyp.Stopper, Taken: a.d.Taken, Remediator: a.hyp.Remediator,
-		Clock: a.clock, Evidence: a.ev, Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Mux: a.mux,
-		Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
+		State: a.d.State, Stopper: a.hyp.Stopper, AutostartStore: a.d.Taken, Remediator: a.hyp.Remediator,
+		Clock: a.clock, Evidence: a.ev, Executor: a.executor, Inventory: a.vmWatcher, Ledger: a.ledger, Mux: a.mux,
+		Peers: a.peers, Tasks: &a.taskGoroutines, Throttle: a.logThrottle,
 		Capabilities: a.inventory, Consensus: a.consensus, DiskProbe: a.detect.DiskProbe, Heartbeats: a.heartbeat,
 		Hosts: a.members, Notices: a.notices, SelfCheck: a.detect.SelfCheck,
 		Leaving:    func() haven.LeaveReason { return a.report.Leaving() },
 		Registered: func() bool { return a.report.Registered() },
-		ReportSoon: func() { a.report.Soon() },
+		ReportSoon: func() { a.report.ReportSoon() },
 	})
 }
 
 func (a *Agent) newReadmit() *readmit.Server {
 	return readmit.New(readmit.Deps{
 		Boot: a.d.Boot, Host: a.d.Host, Log: a.log, Stopper: a.hyp.Stopper,
-		Executor: a.executor, Inventory: a.watch,
+		Executor: a.executor, Inventory: a.vmWatcher,
 		Consensus: a.consensus, Power: a.power,
 	})
 }
@@ -43,20 +43,22 @@ func (a *Agent) newReadmit() *readmit.Server {
 func (a *Agent) newStartGuard() *startguard.Guard {
 	return startguard.New(startguard.Deps{
 		Boot: a.d.Boot, Config: a.cfg, Host: a.d.Host, Hook: a.hyp.Guard, Log: a.log,
-		Inventory: a.watch, Orders: a.vms.Orders, Peers: a.peers, Throttle: a.quiet,
+		Inventory: a.vmWatcher, Orders: a.vms.Orders, Peers: a.peers, Throttle: a.logThrottle,
 		Master: a.consensus.Master, Publish: a.notices.Publish,
 		Audit: func(act ledger.Act) error { return a.operator.Audit.RecordLater(act) },
 	})
 }
 
 // CheckStart answers as this agent answers libvirt's hook. An error refuses the start.
-func (a *Agent) CheckStart(ctx context.Context, s hook.Start) error { return a.guard.Check(ctx, s) }
+func (a *Agent) CheckStart(ctx context.Context, s hook.StartRequest) error {
+	return a.guard.Check(ctx, s)
+}
 
 func (a *Agent) newKeyring() *keyring.Ring {
 	return keyring.New(keyring.Deps{
 		Config: a.cfg, GossipKeyFile: a.d.GossipKeyFile, Host: a.d.Host, Log: a.log,
 		RereadGossipKeys: a.d.RereadGossipKeys,
-		Ledger:           a.ledger, Peers: a.peers, Throttle: a.quiet,
+		Ledger:           a.ledger, Peers: a.peers, Throttle: a.logThrottle,
 		Consensus: a.consensus, SelfFence: a.selffence,
 		SealsSecrets:    func(keyID string) bool { return a.settings.SealedUnder(keyID) || a.join.SealedUnder(keyID) },
 		ResealFirmware:  func(ctx context.Context, keyID string) error { return a.master.Actions.ResealFirmware(ctx, keyID) },
@@ -73,7 +75,7 @@ func (a *Agent) newKeyring() *keyring.Ring {
 func (a *Agent) newLockCheck() *lockcheck.Checker {
 	return lockcheck.New(lockcheck.Deps{
 		Config: a.cfg, Host: a.d.Host, Boot: a.d.Boot, Log: a.log, NFS: a.d.NFS, Step: a.d.LockRelease,
-		Consensus: a.consensus, Ledger: a.ledger, Peers: a.peers, Throttle: a.quiet,
+		Consensus: a.consensus, Ledger: a.ledger, Peers: a.peers, Throttle: a.logThrottle,
 	})
 }
 
@@ -82,7 +84,7 @@ func (a *Agent) newReport() *report.Reporter {
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host,
 		Hypervisor: a.hyp.Libvirt, Incarnation: a.d.Incarnation, Log: a.log, State: a.d.State, UUID: a.d.UUID,
 		Version: a.d.Version, DiskFaults: a.hyp.DiskHealth.Faults,
-		Evidence: a.ev, Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
+		Evidence: a.ev, Executor: a.executor, Inventory: a.vmWatcher, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
 		Capabilities: a.inventory, Consensus: a.consensus, DataDisk: a.datadisk, Definitions: a.vms.Definitions,
 		Detector: a.detect.Loop, Health: a.vms.Health, Heartbeats: a.heartbeat, Hosts: a.members,
 		Revoked: a.revoked,

@@ -38,7 +38,7 @@ func (a *Agent) runMasterTasks(ctx context.Context) {
 func (a *Agent) newFence() *fence.Fencer {
 	return fence.New(fence.Deps{
 		Config: a.cfg, Echo: a.d.Echo, Host: a.d.Host, Log: a.log, NFS: a.d.NFS, Step: a.d.LockRelease,
-		Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned,
+		Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.taskGoroutines,
 		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members,
 		Notices: a.notices, Power: a.power, Prober: a.detect.Prober, SelfFence: a.selffence,
 	})
@@ -49,7 +49,7 @@ func (a *Agent) newMaster() *master.Parts {
 		Config: a.cfg, Disks: a.d.Disks, Host: a.d.Host, Log: a.log,
 		Metrics: a.d.Metrics, Version: a.d.Version,
 		Clock: a.clock, Evidence: a.ev, Ledger: a.ledger, Mux: a.mux, Peers: a.peers, Refusals: a.refusals,
-		Requests: a.requests, Tasks: &a.owned, Throttle: a.quiet,
+		Requests: a.requests, Tasks: &a.taskGoroutines, Throttle: a.logThrottle,
 		Consensus: a.consensus, Detector: a.detect.Loop, Dumps: a.kdump, Fencer: a.fence, Hosts: a.members,
 		Notices: a.notices, Orders: a.vms.Orders, Power: a.power, Transition: a.transition, Settings: a.settings,
 		Heartbeats: a.heartbeat, Revoked: a.revoked,

@@ -29,7 +29,7 @@ func (a *Agent) newBugReport() *bugreport.Collector {
 	co := bugreport.New(bugreport.Deps{
 		Config: a.cfg, Host: a.d.Host, Hypervisor: a.hyp.Libvirt, Machine: a.d.Machine, Logs: a.d.Logs,
 		Recordings: a.d.Recordings, Secrets: a.d.Secrets, Version: a.d.Version,
-		Client: a.client, Inventory: a.watch, Ledger: a.ledger, Peers: a.peers,
+		Client: a.client, Inventory: a.vmWatcher, Ledger: a.ledger, Peers: a.peers,
 		Audit: a.operator.Audit, Consensus: a.consensus, Doctor: a.diagnose, Views: a.views,
 	})
 	a.operator.API.Add(co.Routes()...)
@@ -42,7 +42,7 @@ func (a *Agent) newViews() *views.Views {
 		Version: a.d.Version, Clock: a.clock, Evidence: a.ev, Ledger: a.ledger, Actions: a.master.Actions,
 		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members,
 		Master: a.master.Reconciler, Planner: a.planner, Power: a.power, Reporter: a.report,
-		SelfCheck: a.detect.SelfCheck, Platform: a.platform, Inventory: a.watch,
+		SelfCheck: a.detect.SelfCheck, Platform: a.platform, Inventory: a.vmWatcher,
 		Rebalance: func() string { return a.rebalance.Summary() },
 	})
 }
@@ -50,11 +50,11 @@ func (a *Agent) newViews() *views.Views {
 func (a *Agent) newOperator() *operator.Parts {
 	return operator.New(operator.Deps{
 		Config: a.cfg, Host: a.d.Host, Log: a.log, Notifier: a.d.Notifier, PendingActsFile: a.d.PendingActsFile,
-		Version: a.d.Version, Client: a.client, Evidence: a.ev, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned,
+		Version: a.d.Version, Client: a.client, Evidence: a.ev, Ledger: a.ledger, Peers: a.peers, Tasks: &a.taskGoroutines,
 		Actions: a.master.Actions, Consensus: a.consensus, Detector: a.detect.Loop, Doctor: a.diagnose,
 		Fencer: a.fence, Heartbeats: a.heartbeat, Hosts: a.members, Keyring: a.keyring, Master: a.master.Reconciler,
 		Notices: a.notices, Planner: a.planner, Power: a.power, SelfCheck: a.detect.SelfCheck,
-		Views: a.views, Admission: a.master.Server, Credentials: a.d.Credentials, Revoked: a.revoked,
+		Views: a.views, MasterServer: a.master.Server, Credentials: a.d.Credentials, Revoked: a.revoked,
 	})
 }
 
@@ -70,7 +70,7 @@ func (a *Agent) newTelemetry() *telemetry.Metrics {
 	return telemetry.New(telemetry.Deps{
 		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Hypervisor: a.hyp.Libvirt, Log: a.log,
 		Version:  a.d.Version,
-		Evidence: a.ev, Inventory: a.watch, Ledger: a.ledger,
+		Evidence: a.ev, Inventory: a.vmWatcher, Ledger: a.ledger,
 		Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Heartbeats: a.heartbeat,
 		Hosts: a.members, Notices: a.notices, Paths: a.paths, Planner: a.planner, Power: a.power,
 		Master: a.master.Reconciler, SelfCheck: a.detect.SelfCheck, Views: a.views,
@@ -81,7 +81,7 @@ func (a *Agent) newTelemetry() *telemetry.Metrics {
 func (a *Agent) newJoin() *join.Server {
 	sv := join.New(join.Deps{
 		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Log: a.log, Net: a.d.Net, Secrets: a.d.Secrets, SignerFile: a.d.SignerFile,
-		Client: a.client, Ledger: a.ledger, Peers: a.peers, Throttle: a.quiet,
+		Client: a.client, Ledger: a.ledger, Peers: a.peers, Throttle: a.logThrottle,
 		Audit: a.operator.Audit, Consensus: a.consensus, Notices: a.notices, Power: a.power, Settings: a.settings,
 	})
 	a.operator.API.Add(sv.Routes()...)
@@ -94,7 +94,7 @@ func (a *Agent) newMembership() *membership.Keeper {
 		Evidence: a.ev, Ledger: a.ledger, Mux: a.mux,
 		Audit: a.operator.Audit, Commands: a.operator.Commands, Consensus: a.consensus, Hosts: a.members,
 		Reporter: a.report, Revoked: a.revoked, Settings: a.settings,
-		GiveBack: a.vms.Definitions.GiveBack,
+		RestoreAutostarts: a.vms.Definitions.RestoreAutostartsAfterRemoval,
 	})
 	a.settings.AddGuard(k.Guard)
 	a.operator.API.Add(k.Routes()...)
@@ -104,7 +104,7 @@ func (a *Agent) newMembership() *membership.Keeper {
 func (a *Agent) newRolling() *rolling.Driver {
 	dr := rolling.New(rolling.Deps{
 		Boot: a.d.Boot, Config: a.cfg, Host: a.d.Host, Log: a.log, Services: a.d.Services,
-		Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Peers: a.peers,
+		Executor: a.executor, Inventory: a.vmWatcher, Ledger: a.ledger, Peers: a.peers,
 		Audit: a.operator.Audit, Consensus: a.consensus, Detector: a.detect.Loop, Master: a.master.Reconciler,
 		Notices: a.notices, Planner: a.planner, Settings: a.settings,
 	})
@@ -124,7 +124,7 @@ func (a *Agent) newRebalance() *rebalance.Balancer {
 func (a *Agent) newNFSSetup() *nfssetup.Setup {
 	su := nfssetup.New(nfssetup.Deps{
 		Config: a.cfg, Host: a.d.Host, Log: a.log, Machine: a.d.NFSSetup, Secrets: a.d.Secrets,
-		Ledger: a.ledger, Peers: a.peers, Throttle: a.quiet,
+		Ledger: a.ledger, Peers: a.peers, Throttle: a.logThrottle,
 		Audit: a.operator.Audit, Consensus: a.consensus, Settings: a.settings,
 	})
 	a.operator.API.Add(su.Routes()...)

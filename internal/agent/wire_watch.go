@@ -21,8 +21,8 @@ func (a *Agent) newHeartbeat() *heartbeat.Stores {
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Host: a.d.Host, Incarnation: a.d.Incarnation,
 		Log: a.d.Log, State: a.d.State, Stores: a.d.Stores, OpenStore: a.d.OpenStore,
 		Consensus: a.consensus, Hosts: a.members, Startup: &a.ev.Startup,
-		Isolated:     func() bool { return a.detect.SelfCheck.Isolated() },
-		WatchedBeats: a.watchedBeats,
+		Isolated:        func() bool { return a.detect.SelfCheck.Isolated() },
+		HeartbeatSource: a.heartbeatCallbacks,
 	})
 }
 
@@ -30,7 +30,7 @@ func (a *Agent) newPower() *power.Devices {
 	return power.New(power.Deps{
 		Boottime: a.d.Boottime, Config: a.cfg, Host: a.d.Host, Log: a.log,
 		Fences: a.fences, Storage: a.storageFences, Build: a.d.Fences, Secrets: a.d.Secrets,
-		Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
+		Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.taskGoroutines, Throttle: a.logThrottle,
 		Consensus: a.consensus, Hosts: a.members, Notices: a.notices,
 		Reliable: func() bool { return a.detect.Loop.Reliable() },
 		Suspects: func(host haven.HostID) bool { return a.detect.Loop.Suspects(host) },
@@ -43,8 +43,8 @@ func (a *Agent) newDetect() *detect.Parts {
 		Boot: a.d.Boot, Config: a.cfg, Disks: a.d.Disks, Echo: a.d.Echo, Helper: a.d.Helper, Host: a.d.Host,
 		Hypervisor: a.d.Hypervisor != nil, Log: a.log, Metrics: a.d.Metrics, Net: a.net, Recordings: a.d.Recordings,
 		Version: a.d.Version,
-		Clock:   a.clock, Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned,
-		Throttle:  a.quiet,
+		Clock:   a.clock, Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.taskGoroutines,
+		Throttle:  a.logThrottle,
 		Consensus: a.consensus, Heartbeats: a.heartbeat, Hosts: a.members, Notices: a.notices, Power: a.power,
 		ViewWatchdog: func() *client.WatchdogView { return a.selffence.ViewWatchdog() },
 	})
@@ -54,9 +54,9 @@ func (a *Agent) newSelfFence() *selffence.Guard {
 	return selffence.New(selffence.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, GossipKeys: a.d.GossipKeys, Host: a.d.Host, Log: a.log,
 		Metrics: a.d.Metrics, Reset: a.hyp.Reset, Watchdog: a.d.Watchdog,
-		Evidence: a.ev, Executor: a.executor, Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
+		Evidence: a.ev, Executor: a.executor, Peers: a.peers, Tasks: &a.taskGoroutines, Throttle: a.logThrottle,
 		Consensus: a.consensus, Heartbeats: a.heartbeat, Notices: a.notices,
-		ReportSoon: func() { a.report.Soon() },
+		ReportSoon: func() { a.report.ReportSoon() },
 	})
 }
 
@@ -69,7 +69,7 @@ func (a *Agent) newTransition() *transition.Tracker {
 
 func (a *Agent) newKdump() *kdump.Listener {
 	return kdump.New(kdump.Deps{
-		Config: a.cfg, Host: a.d.Host, Log: a.log, Net: a.d.Net, Throttle: a.quiet,
+		Config: a.cfg, Host: a.d.Host, Log: a.log, Net: a.d.Net, Throttle: a.logThrottle,
 		Keys: a.selffence.SealKeys,
 		BootOf: func(host haven.HostID) (boot haven.BootID) {
 			a.ledger.View(func(s *ledger.State, _ ledger.Position) {

@@ -24,28 +24,28 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// Need is the authorisation that a route requires.
-type Need int
+// Access is the authorisation that a route requires.
+type Access int
 
 // The authorisation levels. The zero value still requires authentication.
 const (
-	NeedViewer   Need = iota // operators of any role, hosts, and root on this host
-	NeedOperator             // operators and admins
-	NeedAdmin                // admins
-	NeedHost                 // other hosts of the cluster only
-	NeedNobody               // no authentication; for routes that issue credentials
+	AccessViewer   Access = iota // operators of any role, hosts, and root on this host
+	AccessOperator               // operators and admins
+	AccessAdmin                  // admins
+	AccessHost                   // other hosts of the cluster only
+	AccessPublic                 // no authentication; for routes that issue credentials
 )
 
 // credential names what meets the need, for an error message.
-func (n Need) credential() string {
+func (n Access) credential() string {
 	switch n {
-	case NeedOperator:
+	case AccessOperator:
 		return "the operator or admin role"
-	case NeedAdmin:
+	case AccessAdmin:
 		return "the admin role"
-	case NeedHost:
+	case AccessHost:
 		return "a host's certificate"
-	case NeedViewer, NeedNobody:
+	case AccessViewer, AccessPublic:
 	}
 	return "the viewer role"
 }
@@ -53,7 +53,7 @@ func (n Need) credential() string {
 // Route is one API endpoint.
 type Route struct {
 	Pattern  string // an http.ServeMux pattern, such as "GET /v1/members"
-	Need     Need
+	Access   Access
 	MaxBytes int64 // of the body; 0: no body
 	Serve    func(ctx context.Context, c *Call) (any, error)
 	// Stream replaces Serve for a route that responds with server-sent events. An error before the first
@@ -75,10 +75,10 @@ type Route struct {
 
 // Param is one parameter of a query.
 type Param struct {
-	Name     string
-	About    string // description, with unit and range
-	Example  string
-	Required bool
+	Name        string
+	Description string // description, with unit and range
+	Example     string
+	Required    bool
 }
 
 // Call is one request.
@@ -99,18 +99,18 @@ type Call struct {
 	// AuditDetails holds the request's details for the audit log. The handler that decodes the body sets it.
 	AuditDetails client.Act
 	// Role is the caller's role.
-	Role  pki.Role
-	Body  []byte
-	req   *http.Request
-	head  http.Header // of the response
-	paged bool
+	Role           pki.Role
+	Body           []byte
+	req            *http.Request
+	responseHeader http.Header // of the response
+	paged          bool
 }
 
 // Path returns the value of a wildcard in the route's pattern.
 func (c *Call) Path(name string) string { return c.req.PathValue(name) }
 
-// What returns the request's method and path.
-func (c *Call) What() string { return c.req.Method + " " + c.req.URL.EscapedPath() }
+// MethodAndPath returns the request's method and path.
+func (c *Call) MethodAndPath() string { return c.req.Method + " " + c.req.URL.EscapedPath() }
 
 // Query returns a parameter of the query.
 func (c *Call) Query(name string) string { return c.req.URL.Query().Get(name) }
@@ -134,9 +134,9 @@ func (c *Call) URI() string {
 // carried out.
 func (c *Call) Decode(into any) error { return c.decode(into, true) }
 
-// Hear decodes the JSON body and ignores unknown fields, which a newer agent may send. It is for
+// DecodeLenient decodes the JSON body and ignores unknown fields, which a newer agent may send. It is for
 // reports and queries that cause no action.
-func (c *Call) Hear(into any) error { return c.decode(into, false) }
+func (c *Call) DecodeLenient(into any) error { return c.decode(into, false) }
 
 func (c *Call) decode(into any, strict bool) error {
 	// Fast path for the frequent reports. A json.Decoder copies the body, but gives better errors.
@@ -169,9 +169,9 @@ const requestTimeout = 15 * time.Second
 type Config struct {
 	Cluster string
 	Routes  []Route
-	// Guarded are plain handlers that require NeedViewer, such as the metrics. Open handlers require no
+	// ViewerHandlers are plain handlers that require AccessViewer, such as the metrics. Open handlers require no
 	// authentication, and serve public content such as the dashboard's files.
-	Guarded, Open map[string]http.Handler
+	ViewerHandlers, Open map[string]http.Handler
 	// Sessions authenticates tokens and cookies. If it is nil, only certificates and the local socket work.
 	Sessions *Sessions
 	Revoked  RevocationCheck
@@ -191,7 +191,7 @@ func Handler(c Config) http.Handler {
 	for _, r := range c.Routes {
 		mux.Handle(r.Pattern, s.route(r))
 	}
-	for pattern, h := range c.Guarded {
+	for pattern, h := range c.ViewerHandlers {
 		mux.Handle(pattern, s.guard(h))
 	}
 	for pattern, h := range c.Open {
@@ -199,13 +199,13 @@ func Handler(c Config) http.Handler {
 	}
 	origin := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !s.unlimited(r) && !s.limiter.Take(remoteIP(r), 1, time.Now()) {
+		if !s.exemptFromRateLimit(r) && !s.limiter.Take(remoteIP(r), 1, time.Now()) {
 			w.Header().Set("Retry-After", "1")
-			s.fail(w, r, problem(http.StatusTooManyRequests, "too many requests", fmt.Sprintf("the limit is %d per second", requestRate)))
+			s.writeError(w, r, problem(http.StatusTooManyRequests, "too many requests", fmt.Sprintf("the limit is %d per second", requestRate)))
 			return
 		}
 		if err := origin.Check(r); err != nil {
-			s.fail(w, r, problem(http.StatusForbidden, "not allowed", err.Error()))
+			s.writeError(w, r, problem(http.StatusForbidden, "not allowed", err.Error()))
 			return
 		}
 		if _, pattern := mux.Handler(r); pattern == "" {
@@ -229,8 +229,8 @@ type server struct {
 
 func (s *server) guard(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := s.allow(NeedViewer, r, &Call{}); err != nil {
-			s.fail(w, r, err)
+		if err := s.authorise(AccessViewer, r, &Call{}); err != nil {
+			s.writeError(w, r, err)
 			return
 		}
 		h.ServeHTTP(w, r)
@@ -239,9 +239,9 @@ func (s *server) guard(h http.Handler) http.Handler {
 
 func (s *server) route(route Route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c := &Call{req: r, head: w.Header(), At: time.Now(), paged: route.paged()}
-		if err := s.allow(route.Need, r, c); err != nil {
-			s.fail(w, r, err)
+		c := &Call{req: r, responseHeader: w.Header(), At: time.Now(), paged: route.paged()}
+		if err := s.authorise(route.Access, r, c); err != nil {
+			s.writeError(w, r, err)
 			return
 		}
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, route.MaxBytes))
@@ -250,7 +250,7 @@ func (s *server) route(route Route) http.Handler {
 			if _, long := errors.AsType[*http.MaxBytesError](err); long {
 				status = http.StatusRequestEntityTooLarge
 			}
-			s.fail(w, r, problem(status, "cannot read the request body", err.Error()))
+			s.writeError(w, r, problem(status, "cannot read the request body", err.Error()))
 			return
 		}
 		c.Body = body
@@ -265,7 +265,7 @@ func (s *server) route(route Route) http.Handler {
 			answer, err = route.page(answer, c)
 		}
 		if err != nil {
-			s.fail(w, r, err)
+			s.writeError(w, r, err)
 			return
 		}
 		s.write(w, r, http.StatusOK, "application/json", answer)
@@ -279,7 +279,7 @@ func (s *server) write(w http.ResponseWriter, r *http.Request, status int, kind 
 		status, data = http.StatusInternalServerError, []byte(`{"title":"answer could not be encoded"}`)
 	}
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	if status == http.StatusOK && r.Method == http.MethodGet && unchanged(w, r, data) {
+	if status == http.StatusOK && r.Method == http.MethodGet && setAndMatchETag(w, r, data) {
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}
@@ -309,8 +309,8 @@ func ErrorOf(err error) *client.Error {
 	return e
 }
 
-// fail writes an error as a problem document (RFC 9457).
-func (s *server) fail(w http.ResponseWriter, r *http.Request, err error) {
+// writeError writes an error as a problem document (RFC 9457).
+func (s *server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	e := ErrorOf(err)
 	if e.Status >= http.StatusInternalServerError && e.Status != http.StatusServiceUnavailable {
 		s.log.Warn("request failed", "path", r.URL.Path, "error", err)

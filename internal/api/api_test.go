@@ -59,8 +59,8 @@ func serve(t *testing.T, routes []api.Route) server {
 	sessions := api.NewSessions(s.tokens)
 	h := api.Handler(api.Config{
 		Cluster: cluster, Routes: append(append(routes, sessions.Routes()...), api.WhoAmI()), Sessions: sessions, Log: log,
-		Guarded: map[string]http.Handler{"GET /metrics": http.NotFoundHandler()},
-		Open:    map[string]http.Handler{"GET /{$}": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "page") })},
+		ViewerHandlers: map[string]http.Handler{"GET /metrics": http.NotFoundHandler()},
+		Open:           map[string]http.Handler{"GET /{$}": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "page") })},
 	})
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = mux.Run(ctx) })
@@ -119,8 +119,8 @@ func (s server) ask(t *testing.T, creds *pki.Credentials, method, path, behalf s
 }
 
 // caller is a route that tells who asked.
-func caller(pattern string, need api.Need) api.Route {
-	return api.Route{Pattern: pattern, Need: need, MaxBytes: 64, Serve: func(_ context.Context, c *api.Call) (any, error) {
+func caller(pattern string, need api.Access) api.Route {
+	return api.Route{Pattern: pattern, Access: need, MaxBytes: 64, Serve: func(_ context.Context, c *api.Call) (any, error) {
 		return map[string]string{"from": string(c.From), "by": c.By, "role": string(c.Role)}, nil
 	}}
 }
@@ -130,8 +130,8 @@ func caller(pattern string, need api.Need) api.Route {
 // operator's request on; an operator may not speak for another.
 func TestWhoMayAsk(t *testing.T) {
 	s := serve(t, []api.Route{
-		caller("POST /host", api.NeedHost), caller("POST /view", api.NeedViewer),
-		caller("POST /operate", api.NeedOperator), caller("POST /admin", api.NeedAdmin),
+		caller("POST /host", api.AccessHost), caller("POST /view", api.AccessViewer),
+		caller("POST /operate", api.AccessOperator), caller("POST /admin", api.AccessAdmin),
 	})
 	host, viewer := s.host(t, "kvm-02"), s.operator(t, pki.RoleViewer)
 	operator, admin := s.operator(t, pki.RoleOperator), s.operator(t, pki.RoleAdmin)
@@ -189,7 +189,7 @@ func TestWhoMayAsk(t *testing.T) {
 // TestStrangers guards the door: with a certificate that is not of this cluster's CA
 // nobody gets as far as HTTP, and without any nobody gets further than the door.
 func TestStrangers(t *testing.T) {
-	s := serve(t, []api.Route{caller("GET /view", api.NeedViewer)})
+	s := serve(t, []api.Route{caller("GET /view", api.AccessViewer)})
 	otherCA, err := pki.NewCA(cluster, time.Hour)
 	if err != nil {
 		t.Fatal(err)
@@ -230,7 +230,7 @@ func TestStrangers(t *testing.T) {
 // TestLocalSocketIsRoot: whoever could open the local listener is an admin, but
 // not a host.
 func TestLocalSocketIsRoot(t *testing.T) {
-	s := serve(t, []api.Route{caller("GET /admin", api.NeedAdmin), caller("GET /host", api.NeedHost)})
+	s := serve(t, []api.Route{caller("GET /admin", api.AccessAdmin), caller("GET /host", api.AccessHost)})
 	for path, want := range map[string]int{"/admin": 200, "/host": 403} {
 		resp, err := http.Get("http://" + s.local + path) //nolint:noctx // loopback, in a test
 		if err != nil {
@@ -271,8 +271,8 @@ func TestBodies(t *testing.T) {
 		return q.Name, c.Decode(&q)
 	}
 	s := serve(t, []api.Route{
-		{Pattern: "POST /small", Need: api.NeedViewer, MaxBytes: 64, Serve: decode},
-		{Pattern: "GET /none", Need: api.NeedViewer, Serve: func(context.Context, *api.Call) (any, error) { return "ok", nil }},
+		{Pattern: "POST /small", Access: api.AccessViewer, MaxBytes: 64, Serve: decode},
+		{Pattern: "GET /none", Access: api.AccessViewer, Serve: func(context.Context, *api.Call) (any, error) { return "ok", nil }},
 	})
 	admin := s.operator(t, pki.RoleAdmin)
 	tests := []struct {
@@ -308,7 +308,7 @@ func TestBodies(t *testing.T) {
 // TestSlowCallerIsCut: a caller that never ends its headers loses its connection.
 func TestSlowCallerIsCut(t *testing.T) {
 	t.Parallel()
-	s := serve(t, []api.Route{caller("GET /view", api.NeedViewer)})
+	s := serve(t, []api.Route{caller("GET /view", api.AccessViewer)})
 	conn, err := netx.Real{}.DialContext(t.Context(), "tcp", s.addr)
 	if err != nil {
 		t.Fatal(err)

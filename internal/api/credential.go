@@ -22,8 +22,8 @@ func (c Credential) Header() string {
 	return string(data)
 }
 
-// behalfWith parses the value of client.HeaderOnBehalfWith. An older agent does not send it.
-func behalfWith(header string) Credential {
+// parseForwardedCredential parses the value of client.HeaderOnBehalfWith. An older agent does not send it.
+func parseForwardedCredential(header string) Credential {
 	var c Credential
 	if json.Unmarshal([]byte(header), &c) != nil {
 		return Credential{}

@@ -38,7 +38,7 @@ func FuzzHeaders(f *testing.F) {
 		return client.WhoAmI{Name: c.Name, Role: string(c.Role), Via: string(c.Via)}, nil
 	}
 	h := Handler(Config{Cluster: "prod-a", Sessions: NewSessions(oneToken{}), Log: slog.New(slog.DiscardHandler), Routes: []Route{
-		{Pattern: "GET /look", Need: NeedViewer, Serve: answer}, {Pattern: "GET /do", Need: NeedOperator, Serve: answer}, {Pattern: "GET /host", Need: NeedHost, Serve: answer},
+		{Pattern: "GET /look", Access: AccessViewer, Serve: answer}, {Pattern: "GET /do", Access: AccessOperator, Serve: answer}, {Pattern: "GET /host", Access: AccessHost, Serve: answer},
 	}})
 	var from [4]byte
 	f.Fuzz(func(t *testing.T, authorization, cookie, behalf string) {

@@ -19,8 +19,8 @@ const (
 	maxClients = 4096
 )
 
-// unlimited reports whether a request comes from a host of the cluster or through the local socket.
-func (s *server) unlimited(r *http.Request) bool {
+// exemptFromRateLimit reports whether a request comes from a host of the cluster or through the local socket.
+func (s *server) exemptFromRateLimit(r *http.Request) bool {
 	if r.Context().Value(localKey{}) != nil {
 		return true
 	}
@@ -42,7 +42,7 @@ func (s *server) noteRefusal(w http.ResponseWriter, r *http.Request, e *client.E
 		if r.URL.Path == client.PathWhoAmI && r.Header.Get("Authorization") == "" && r.Header.Get("Cookie") == "" {
 			return // The dashboard uses this request to find out whether a login is needed.
 		}
-		if !s.unlimited(r) {
+		if !s.exemptFromRateLimit(r) {
 			s.limiter.Take(remoteIP(r), failureCost, time.Now())
 		}
 	case http.StatusForbidden:

@@ -18,12 +18,12 @@ import (
 // PathDocument is where an agent describes its API.
 const PathDocument = "/v1/openapi.json"
 
-// Described returns the routes with one more, which describes them all as an OpenAPI
+// WithOpenAPI returns the routes with one more, which describes them all as an OpenAPI
 // 3.1 document. Routes between hosts are left out of it.
-func Described(version string, routes []Route) []Route {
+func WithOpenAPI(version string, routes []Route) []Route {
 	doc := sync.OnceValue(func() json.RawMessage { return describe(version, routes) }) // built lazily, as it is rarely requested
 	self := Route{
-		Pattern: "GET " + PathDocument, Need: NeedViewer, Summary: "This description, as an OpenAPI 3.1 document.", Answer: map[string]any{},
+		Pattern: "GET " + PathDocument, Access: AccessViewer, Summary: "This description, as an OpenAPI 3.1 document.", Answer: map[string]any{},
 		Serve: func(context.Context, *Call) (any, error) { return doc(), nil },
 	}
 	routes = append(routes, self)
@@ -42,7 +42,7 @@ func describe(version string, routes []Route) json.RawMessage {
 	s := newSchemas()
 	paths := map[string]object{}
 	for _, r := range routes {
-		if r.Need == NeedHost {
+		if r.Access == AccessHost {
 			continue
 		}
 		method, path, _ := strings.Cut(r.Pattern, " ")
@@ -92,13 +92,13 @@ func (s *schemas) operation(r Route, path string) object {
 	if r.paged() {
 		params = append(params, queryParam(limitParam), queryParam(afterParam))
 	}
-	if r.tagged() {
+	if r.hasETag() {
 		answers["304"] = object{"description": "Not modified since the ETag in If-None-Match."}
 	}
 	op := object{
-		"summary": r.Summary, "operationId": operationID(r.Pattern), "responses": answers, "x-haven-role": r.Need.role(),
+		"summary": r.Summary, "operationId": operationID(r.Pattern), "responses": answers, "x-haven-role": r.Access.role(),
 	}
-	if r.Need == NeedNobody {
+	if r.Access == AccessPublic {
 		op["security"] = []object{}
 	}
 	if len(params) > 0 {
@@ -111,8 +111,8 @@ func (s *schemas) operation(r Route, path string) object {
 }
 
 // role returns the name of the minimum role, for the document.
-func (n Need) role() string {
-	return map[Need]string{NeedViewer: "viewer", NeedOperator: "operator", NeedAdmin: "admin", NeedHost: "host", NeedNobody: "none"}[n]
+func (n Access) role() string {
+	return map[Access]string{AccessViewer: "viewer", AccessOperator: "operator", AccessAdmin: "admin", AccessHost: "host", AccessPublic: "none"}[n]
 }
 
 var pathParam = regexp.MustCompile(`\{([a-z_]+)\}`)
@@ -131,7 +131,7 @@ func pathParams(path string) (all []object) {
 }
 
 func queryParam(p Param) object {
-	return object{"name": p.Name, "in": "query", "required": p.Required, "description": p.About, "example": p.Example, "schema": object{"type": "string"}}
+	return object{"name": p.Name, "in": "query", "required": p.Required, "description": p.Description, "example": p.Example, "schema": object{"type": "string"}}
 }
 
 // operationID is a name for generated clients: "GET /v1/vms/{vm}" is get_vms_vm.
@@ -150,13 +150,13 @@ func (r *statusRecorder) Header() http.Header         { return r.head }
 func (r *statusRecorder) Write(b []byte) (int, error) { return len(b), nil }
 func (r *statusRecorder) WriteHeader(status int)      { r.status = status }
 
-// notServed answers an unmatched request with a problem document. client.ExplainOlder depends on its text.
+// notServed answers an unmatched request with a problem document. client.ExplainOlderAgent depends on its text.
 func (s *server) notServed(w http.ResponseWriter, r *http.Request, unmatched statusRecorder) {
 	if unmatched.status == http.StatusMethodNotAllowed {
 		allow := unmatched.head.Get("Allow")
 		w.Header().Set("Allow", allow)
-		s.fail(w, r, problem(unmatched.status, "method not allowed", fmt.Sprintf("%.200s takes %s", r.URL.Path, allow)))
+		s.writeError(w, r, problem(unmatched.status, "method not allowed", fmt.Sprintf("%.200s takes %s", r.URL.Path, allow)))
 		return
 	}
-	s.fail(w, r, problem(http.StatusNotFound, "not found", fmt.Sprintf("there is no route %.200s; %s lists all routes", r.URL.Path, PathDocument)))
+	s.writeError(w, r, problem(http.StatusNotFound, "not found", fmt.Sprintf("there is no route %.200s; %s lists all routes", r.URL.Path, PathDocument)))
 }

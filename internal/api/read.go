@@ -14,8 +14,8 @@ import (
 
 // The parameters of every list that is paged.
 var (
-	limitParam = Param{Name: "limit", About: "Maximum number of entries. The Link header points to the next page.", Example: "100"}
-	afterParam = Param{Name: "after", About: "Key of the last entry of the previous page.", Example: "00000000-0000-4000-8000-000000000001"}
+	limitParam = Param{Name: "limit", Description: "Maximum number of entries. The Link header points to the next page.", Example: "100"}
+	afterParam = Param{Name: "after", Description: "Key of the last entry of the previous page.", Example: "00000000-0000-4000-8000-000000000001"}
 )
 
 // maxPage bounds the entries of a page.
@@ -24,8 +24,8 @@ const maxPage = 10000
 // paged reports whether the route returns a list that supports pagination.
 func (r Route) paged() bool { return r.Key != "" }
 
-// tagged reports whether the route's responses carry an ETag.
-func (r Route) tagged() bool {
+// hasETag reports whether the route's responses carry an ETag.
+func (r Route) hasETag() bool {
 	return strings.HasPrefix(r.Pattern, http.MethodGet+" ") && r.Stream == nil
 }
 
@@ -67,7 +67,7 @@ func (r Route) page(answer any, c *Call) (any, error) {
 	if limit < len(all) {
 		query.Set(afterParam.Name, keys[limit-1])
 		next := url.URL{Path: c.req.URL.Path, RawQuery: query.Encode()}
-		c.head.Set("Link", "<"+next.String()+`>; rel="next"`)
+		c.responseHeader.Set("Link", "<"+next.String()+`>; rel="next"`)
 	}
 	return all[:limit], nil
 }
@@ -95,8 +95,8 @@ func (r Route) entries(answer any) (all []json.RawMessage, keys []string, err er
 	return all, keys, nil
 }
 
-// unchanged sets an ETag derived from data, and reports whether it matches the request's If-None-Match.
-func unchanged(w http.ResponseWriter, r *http.Request, data []byte) bool {
+// setAndMatchETag sets an ETag derived from data, and reports whether it matches the request's If-None-Match.
+func setAndMatchETag(w http.ResponseWriter, r *http.Request, data []byte) bool {
 	sum := sha256.Sum256(data)
 	tag := `"` + hex.EncodeToString(sum[:12]) + `"`
 	w.Header().Set("ETag", tag)

@@ -85,12 +85,12 @@ func NewSessions(tokens Tokens) *Sessions {
 func (s *Sessions) Routes() []Route {
 	return []Route{
 		{
-			Pattern: "POST " + client.PathSession, Need: NeedNobody, MaxBytes: 1 << 10, Serve: s.login,
+			Pattern: "POST " + client.PathSession, Access: AccessPublic, MaxBytes: 1 << 10, Serve: s.login,
 			Summary: "Exchanges a bearer token or the code of a login link for a browser session, and sets its cookie.", Body: client.Login{}, Answer: client.WhoAmI{},
 			Errors: []int{http.StatusUnauthorized, http.StatusConflict},
 		},
 		{
-			Pattern: "DELETE " + client.PathSession, Need: NeedNobody, Serve: s.logout,
+			Pattern: "DELETE " + client.PathSession, Access: AccessPublic, Serve: s.logout,
 			Summary: "Ends the browser session, if there is one.", Answer: client.Done{},
 		},
 	}
@@ -183,7 +183,7 @@ func (s *Sessions) logout(_ context.Context, c *Call) (any, error) {
 // and cross-site requests do not carry it.
 func (c *Call) setCookie(value string, age int) {
 	cookie := http.Cookie{Name: sessionCookie, Value: value, Path: "/", MaxAge: age, Secure: true, HttpOnly: true, SameSite: http.SameSiteStrictMode}
-	c.head.Add("Set-Cookie", cookie.String())
+	c.responseHeader.Add("Set-Cookie", cookie.String())
 }
 
 // begin stores a new session and returns its cookie value.

@@ -51,7 +51,7 @@ type browser struct {
 
 func (s server) browser(t *testing.T) browser {
 	t.Helper()
-	visitor, err := pki.NewVisitor(s.ca.Pair().Cert)
+	visitor, err := pki.NewAnonymous(s.ca.Pair().Cert)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,8 +85,8 @@ func (b browser) do(want int, method, path, body string, headers ...string) (*ht
 // TestToken: a token is worth its role, at once and only as long as it is known.
 func TestToken(t *testing.T) {
 	s := serve(t, []api.Route{
-		caller("POST /host", api.NeedHost), caller("POST /view", api.NeedViewer),
-		caller("POST /operate", api.NeedOperator), caller("POST /admin", api.NeedAdmin),
+		caller("POST /host", api.AccessHost), caller("POST /view", api.AccessViewer),
+		caller("POST /operate", api.AccessOperator), caller("POST /admin", api.AccessAdmin),
 	})
 	s.tokens.set("haven_abc", api.Token{Name: "ci", Role: pki.RoleOperator}, nil)
 	b := s.browser(t)
@@ -111,7 +111,7 @@ func TestToken(t *testing.T) {
 
 // TestSession plays a browser: the page, a login, reads, writes, and the end.
 func TestSession(t *testing.T) {
-	s := serve(t, []api.Route{caller("POST /operate", api.NeedOperator)})
+	s := serve(t, []api.Route{caller("POST /operate", api.AccessOperator)})
 	s.tokens.set("haven_abc", api.Token{Name: "maria", Role: pki.RoleOperator}, nil)
 	b := s.browser(t)
 	if _, page := b.do(http.StatusOK, http.MethodGet, "/", ""); page != "page" {

@@ -23,7 +23,7 @@ func (s *server) stream(w http.ResponseWriter, r *http.Request, route Route, c *
 	rc := http.NewResponseController(w)
 	// The server's deadlines suit only finite responses. The read deadline would also cancel the request's context.
 	if err := rc.SetReadDeadline(time.Time{}); err != nil {
-		s.fail(w, r, err)
+		s.writeError(w, r, err)
 		return
 	}
 	var watching sync.WaitGroup
@@ -32,7 +32,7 @@ func (s *server) stream(w http.ResponseWriter, r *http.Request, route Route, c *
 	defer cancel()
 	watching.Go(func() {
 		for sleep.For(ctx, checkEvery) {
-			if isDenied(s.allow(route.Need, r.WithContext(ctx), &Call{})) {
+			if isDenied(s.authorise(route.Access, r.WithContext(ctx), &Call{})) {
 				cancel()
 			}
 		}
@@ -60,7 +60,7 @@ func (s *server) stream(w http.ResponseWriter, r *http.Request, route Route, c *
 	err := route.Stream(ctx, c, send)
 	switch {
 	case err != nil && !begun:
-		s.fail(w, r, err)
+		s.writeError(w, r, err)
 	case err != nil:
 		s.log.Debug("event stream closed", "path", r.URL.Path, "by", c.By, "error", err)
 	}

@@ -21,7 +21,7 @@ import (
 
 // ticks streams a line every 20 s until its listener is gone, and says why it ended.
 func ticks(ended chan<- error) api.Route {
-	return api.Route{Pattern: "GET /ticks", Need: api.NeedViewer, Stream: func(ctx context.Context, _ *api.Call, send func([]byte) error) error {
+	return api.Route{Pattern: "GET /ticks", Access: api.AccessViewer, Stream: func(ctx context.Context, _ *api.Call, send func([]byte) error) error {
 		for i := 0; ; i++ {
 			if err := send(fmt.Appendf(nil, "data: %d\n\n", i)); err != nil {
 				ended <- err

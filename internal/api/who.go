@@ -68,10 +68,10 @@ func unauthenticated(why string) error {
 	return problem(http.StatusUnauthorized, "not authenticated", why)
 }
 
-// allow returns an error unless the caller meets need. It fills in the caller's details in c.
-func (s *server) allow(need Need, r *http.Request, c *Call) error {
+// authorise returns an error unless the caller meets need. It fills in the caller's details in c.
+func (s *server) authorise(need Access, r *http.Request, c *Call) error {
 	who, via, err := s.identify(r)
-	if need == NeedNobody {
+	if need == AccessPublic {
 		if c.Via = via; who.IsHost() {
 			c.From = who.Host
 		}
@@ -94,12 +94,12 @@ func (s *server) allow(need Need, r *http.Request, c *Call) error {
 	if who.IsHost() {
 		c.From, c.Name = who.Host, string(who.Host)
 		c.Role = pki.RoleViewer
-		if behalf := r.Header.Get(client.HeaderOnBehalf); behalf != "" && need != NeedHost {
-			if c.By, c.Role, err = onBehalf(behalf); err != nil {
+		if behalf := r.Header.Get(client.HeaderOnBehalf); behalf != "" && need != AccessHost {
+			if c.By, c.Role, err = parseForwardedCaller(behalf); err != nil {
 				return problem(http.StatusBadRequest, "bad request", err.Error())
 			}
-			c.Via, c.Remote = behalfFrom(r.Header.Get(client.HeaderOnBehalfFrom))
-			c.Credential = behalfWith(r.Header.Get(client.HeaderOnBehalfWith))
+			c.Via, c.Remote = parseForwardedOrigin(r.Header.Get(client.HeaderOnBehalfFrom))
+			c.Credential = parseForwardedCredential(r.Header.Get(client.HeaderOnBehalfWith))
 			if err := s.revoked.check(c.Credential.Certificate); err != nil { // The forwarding host may not know of a revocation yet.
 				return err
 			}
@@ -107,15 +107,15 @@ func (s *server) allow(need Need, r *http.Request, c *Call) error {
 	}
 	ok := false
 	switch need {
-	case NeedNobody:
+	case AccessPublic:
 		ok = true
-	case NeedHost:
+	case AccessHost:
 		ok = who.IsHost()
-	case NeedViewer:
+	case AccessViewer:
 		ok = c.Role.Includes(pki.RoleViewer)
-	case NeedOperator:
+	case AccessOperator:
 		ok = c.Role.Includes(pki.RoleOperator)
-	case NeedAdmin:
+	case AccessAdmin:
 		ok = c.Role.Includes(pki.RoleAdmin)
 	}
 	if !ok {
@@ -127,8 +127,8 @@ func (s *server) allow(need Need, r *http.Request, c *Call) error {
 // maxName bounds the caller's name in a forwarded request.
 const maxName = 200
 
-// onBehalf parses the name and role of the original caller of a forwarded request.
-func onBehalf(header string) (name string, role pki.Role, err error) {
+// parseForwardedCaller parses the name and role of the original caller of a forwarded request.
+func parseForwardedCaller(header string) (name string, role pki.Role, err error) {
 	at := strings.LastIndexByte(header, ';')
 	if at <= 0 || at > maxName {
 		return "", "", fmt.Errorf("the header %s must be name;role", client.HeaderOnBehalf)
@@ -137,9 +137,9 @@ func onBehalf(header string) (name string, role pki.Role, err error) {
 	return header[:at], role, err
 }
 
-// behalfFrom parses the original caller's authentication method and address. They are only for the
+// parseForwardedOrigin parses the original caller's authentication method and address. They are only for the
 // audit log, so invalid parts are dropped.
-func behalfFrom(header string) (Via, string) {
+func parseForwardedOrigin(header string) (Via, string) {
 	via, address, _ := strings.Cut(header, ";")
 	if !slices.Contains([]Via{ViaCertificate, ViaToken, ViaSession, ViaLocal}, Via(via)) {
 		via = ""
@@ -155,7 +155,7 @@ func remoteIP(r *http.Request) string { return netx.IPOf(r.RemoteAddr) }
 // WhoAmI returns the route that reports the caller's own identity.
 func WhoAmI() Route {
 	return Route{
-		Pattern: "GET " + client.PathWhoAmI, Need: NeedViewer, Summary: "The caller's name and role, and how it was authenticated.", Answer: client.WhoAmI{},
+		Pattern: "GET " + client.PathWhoAmI, Access: AccessViewer, Summary: "The caller's name and role, and how it was authenticated.", Answer: client.WhoAmI{},
 		Serve: func(_ context.Context, c *Call) (any, error) {
 			return client.WhoAmI{Name: c.Name, Role: string(c.Role), Via: string(c.Via)}, nil
 		},

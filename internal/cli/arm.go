@@ -15,16 +15,16 @@ type actFlags struct {
 	by, reason string
 }
 
-func (a *app) act(cmd *cobra.Command, reason string) *actFlags {
-	f := &actFlags{target: a.target(cmd)}
+func (a *app) addActionFlags(cmd *cobra.Command, reason string) *actFlags {
+	f := &actFlags{target: a.addTargetFlags(cmd)}
 	cmd.Flags().StringVar(&f.by, "by", "", "your `name` for the audit log, if you are root or use an admin's certificate (default: $SUDO_USER)")
 	cmd.Flags().StringVar(&f.reason, "reason", "", reason)
 	return f
 }
 
-// do posts an action, and prints the message done if it succeeds.
-func (f *actFlags) do(ctx context.Context, path string, act client.Act, done string) error {
-	return f.submit(ctx, path, f.signed(act), func(client.Done) { f.a.wrapped("", done) })
+// postAction posts an action, and prints the message done if it succeeds.
+func (f *actFlags) postAction(ctx context.Context, path string, act client.Act, done string) error {
+	return f.submit(ctx, path, f.withOperator(act), func(client.Done) { f.a.printWrapped("", done) })
 }
 
 // submit posts a request that already has the operator's name, and prints the answer as JSON or with render.
@@ -49,8 +49,8 @@ func (f *actFlags) submit(ctx context.Context, path string, request any, render 
 	return err
 }
 
-// signed returns the action with the operator's name and reason filled in. The name defaults to $SUDO_USER.
-func (f *actFlags) signed(act client.Act) client.Act {
+// withOperator returns the action with the operator's name and reason filled in. The name defaults to $SUDO_USER.
+func (f *actFlags) withOperator(act client.Act) client.Act {
 	if act.By = f.by; act.By == "" {
 		act.By = f.a.Getenv("SUDO_USER")
 	}
@@ -65,9 +65,9 @@ func (a *app) arm() *cobra.Command {
 at once, and their VMs are started elsewhere.`,
 		Example: "  haven hosts\n  haven arm --reason \"switch replaced\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.do(cmd.Context(), "/v1/arm", client.Act{}, "Recovery is armed.")
+		return f.postAction(cmd.Context(), "/v1/arm", client.Act{}, "Recovery is armed.")
 	}
 	return cmd
 }
@@ -84,10 +84,10 @@ VMs run, and 'haven status' shows it as pending. --now stops that too, before
 its next step.`,
 		Example: "  haven disarm --reason \"work on the core switch until 14:00\"\n  haven disarm --now --reason \"stop it\"",
 	}
-	f := a.actAsking(cmd, "Reason for disarming", true)
+	f := a.actWithReasonPrompt(cmd, "Reason for disarming", true)
 	now := cmd.Flags().Bool("now", false, "also stop recoveries that are in progress, before their next step")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := f.do(cmd.Context(), "/v1/disarm", client.Act{Now: *now}, "Recovery is disarmed: nothing is fenced or started until 'haven arm'."); err != nil {
+		if err := f.postAction(cmd.Context(), "/v1/disarm", client.Act{Now: *now}, "Recovery is disarmed: nothing is fenced or started until 'haven arm'."); err != nil {
 			return err
 		}
 		a.showPending(cmd.Context(), f.target)
@@ -113,6 +113,6 @@ func (a *app) showPending(ctx context.Context, to *target) {
 		return
 	}
 	if st, err := decode[client.Status](doc); err == nil && st.DisarmPending != "" {
-		a.wrapped("", "Pending: "+st.DisarmPending+". The disarm takes effect after that; use --now to stop it immediately.")
+		a.printWrapped("", "Pending: "+st.DisarmPending+". The disarm takes effect after that; use --now to stop it immediately.")
 	}
 }

@@ -20,9 +20,9 @@ entries. Failed logins and requests without the needed role are only in the
 agents' logs.`,
 		Example: "  haven audit\n  haven audit -o json",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return listed(a, cmd, to, client.PathAudit, "act", nil, a.showAudit, nil)
+		return printList(a, cmd, to, client.PathAudit, "act", nil, a.showAudit, nil)
 	}
 	return cmd
 }
@@ -39,10 +39,10 @@ func (a *app) showAudit(all []client.Audit) {
 			e.DetailText = e.Detail
 			e.Sentence = audit.Sentence(audit.Entry{By: e.By, What: strings.TrimSpace(e.What + " " + e.With), Host: string(e.Host), Outcome: e.Outcome, Force: e.Force})
 		}
-		a.hanging(e.At.UTC().Format(time.DateTime)+"  ", e.Sentence)
+		a.printHanging(e.At.UTC().Format(time.DateTime)+"  ", e.Sentence)
 		for _, line := range []string{auditResult(e), labelled("Reason", e.Reason), origin(e)} {
 			if line != "" {
-				a.wrapped(indent, line)
+				a.printWrapped(indent, line)
 			}
 		}
 	}

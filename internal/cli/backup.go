@@ -42,7 +42,7 @@ Keep a copy of the gossip key too: it decrypts the backup's passwords and TPM
 states. 'haven raft snapshot inspect' verifies a backup or shows its settings.`,
 		Example: "  haven backup /root/haven.backup\n  haven backup /var/backups/haven.backup --replace",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	replace := cmd.Flags().Bool("replace", false, "overwrite an existing file")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if _, err := os.Lstat(args[0]); err == nil && !*replace {
@@ -121,12 +121,12 @@ func (a *app) showBackup(path string, h backup.Header) error {
 	if a.json() {
 		return a.printJSON(h)
 	}
-	a.field("File", path)
-	a.field("Cluster", h.Cluster)
-	a.field("Made", fmt.Sprintf("%s by %s", h.TakenAt.UTC().Format(time.RFC3339), h.TakenBy))
-	a.field("Up to", fmt.Sprintf("log entry %d of term %d, generation %d", h.Index, h.Term, h.Generation))
-	a.field("Holds", fmt.Sprintf("%s, %s", plain.Count(h.Hosts, "host"), plain.Count(h.VMs, "protected VM")))
-	a.field("Checksum", "matches")
+	a.printField("File", path)
+	a.printField("Cluster", h.Cluster)
+	a.printField("Made", fmt.Sprintf("%s by %s", h.TakenAt.UTC().Format(time.RFC3339), h.TakenBy))
+	a.printField("Up to", fmt.Sprintf("log entry %d of term %d, generation %d", h.Index, h.Term, h.Generation))
+	a.printField("Holds", fmt.Sprintf("%s, %s", plain.Count(h.Hosts, "host"), plain.Count(h.VMs, "protected VM")))
+	a.printField("Checksum", "matches")
 	return nil
 }
 
@@ -148,7 +148,7 @@ The command shows the backup and asks for the cluster's name, unless you pass
 docs/reference/disaster-recovery.md.`,
 		Example: "  haven restore /root/haven.backup --reason \"all policies were deleted\"",
 	}
-	f := a.actAsking(cmd, "Reason for the restore", true)
+	f := a.actWithReasonPrompt(cmd, "Reason for the restore", true)
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
 	force := cmd.Flags().Bool("force", false, "restore even while VMs are being started or migrated")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -161,10 +161,10 @@ docs/reference/disaster-recovery.md.`,
 				return err
 			}
 		}
-		return f.submit(cmd.Context(), client.PathRestore, f.signed(client.Act{File: data, Force: *force}), func(r client.Done) {
-			a.wrapped("", "The ledger is restored. 'haven status' shows which hosts have yet to report.")
+		return f.submit(cmd.Context(), client.PathRestore, f.withOperator(client.Act{File: data, Force: *force}), func(r client.Done) {
+			a.printWrapped("", "The ledger is restored. 'haven status' shows which hosts have yet to report.")
 			for _, note := range r.Notes {
-				a.wrapped("", note)
+				a.printWrapped("", note)
 			}
 		})
 	}
@@ -177,12 +177,12 @@ func (a *app) askToRestore(h backup.Header) error {
 	writeWrapped(a.Stderr, "", fmt.Sprintf("The backup has cluster %s as it was %s ago, with %s and %s. Its VM policies and incidents replace the present ones. "+
 		"Later changes to which VMs are protected, VM definitions, maintenance, settings, tokens and revocations are kept. "+
 		"Join tokens end, and so does any roll, rebalance or cluster shutdown.",
-		h.Cluster, ago(max(a.Now().Sub(h.TakenAt), time.Second)), plain.Count(h.Hosts, "host"), plain.Count(h.VMs, "protected VM")), lineWidth)
-	return a.askFor("cluster", h.Cluster)
+		h.Cluster, shortDuration(max(a.Now().Sub(h.TakenAt), time.Second)), plain.Count(h.Hosts, "host"), plain.Count(h.VMs, "protected VM")), lineWidth)
+	return a.confirmByName("cluster", h.Cluster)
 }
 
-// askFor returns an error unless the operator types name. It guards actions that cannot be undone.
-func (a *app) askFor(what, name string) error {
+// confirmByName returns an error unless the operator types name. It guards actions that cannot be undone.
+func (a *app) confirmByName(what, name string) error {
 	fmt.Fprintf(a.Stderr, "Type the %s's name to continue: ", what)
 	line, err := bufio.NewReader(io.LimitReader(a.Stdin, 256)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {

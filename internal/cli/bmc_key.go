@@ -33,10 +33,10 @@ func checkPin(value *string) error {
 // acceptBMCKey shows a BMC's key, and returns nil if the operator trusts it. If nobody can be asked,
 // the error has the command that accepts the key.
 func (q *questions) acceptBMCKey(key client.BMCKey) error {
-	fmt.Fprintf(q.a.Stderr, "The BMC at %s offers Redfish. Its key has the SHA-256 fingerprint\n\n  %s\n\n", clean(key.Address), clean(key.Pin))
+	fmt.Fprintf(q.a.Stderr, "The BMC at %s offers Redfish. Its key has the SHA-256 fingerprint\n\n  %s\n\n", sanitizeText(key.Address), sanitizeText(key.Pin))
 	fmt.Fprintln(q.a.Stderr, "Whoever has this key gets the BMC password, and can report the host as off.")
 	const unchanged = "no password was sent, and nothing was changed"
-	if !q.allowed {
+	if !q.interactive {
 		return fmt.Errorf("%s. If you trust this key, run: %s", unchanged, commandWithPin(q.a.Args, key.Pin))
 	}
 	for range maxAttempts {

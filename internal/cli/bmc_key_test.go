@@ -20,7 +20,7 @@ func TestBMCKeyNeedsAnExplicitAnswer(t *testing.T) {
 	} {
 		var out strings.Builder
 		a := &app{Env: Env{Args: []string{"init", "--store", "/mnt/my nfs"}, Terminal: &typist{answers: strings.Split(answers, ",")}, Stderr: &out}}
-		err := (&questions{ctx: t.Context(), a: a, allowed: answers != "no terminal"}).acceptBMCKey(client.BMCKey{Pin: pin})
+		err := (&questions{ctx: t.Context(), a: a, interactive: answers != "no terminal"}).acceptBMCKey(client.BMCKey{Pin: pin})
 		if !strings.Contains(fmt.Sprint(err), want) || !strings.Contains(out.String(), pin) {
 			t.Errorf("%q: %v after\n%s", answers, err, &out)
 		}

@@ -20,13 +20,15 @@ blocks a restart. 'haven plan --fail HOST' shows one failure in full.
 It also lists what VMs need and other hosts lack, and how to fix that.`,
 		Example: "  haven capacity\n  haven capacity -o json",
 	}
-	to := a.target(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return view(a, cmd, to, "/v1/capacity", a.showCapacity) }
+	to := a.addTargetFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		return printDocument(a, cmd, to, "/v1/capacity", a.showCapacity)
+	}
 	return cmd
 }
 
 func (a *app) showCapacity(c client.Capacity) {
-	a.wrapped("", c.Sentence)
+	a.printWrapped("", c.Sentence)
 	a.showSurvival(c)
 	a.showFailoverProblems(c)
 }
@@ -50,11 +52,11 @@ func (a *app) showFailoverProblems(c client.Capacity) {
 			}
 			t.row([]string{p.Name, effect, orDash(plain.Join(p.Hosts))}, notes...)
 		}
-		a.show(t.byName())
+		a.printTable(t.byName())
 	}
 	if c.Unchecked > 0 {
 		a.printf("\n")
-		a.wrapped("", fmt.Sprintf("The check of %s on the other hosts is not finished.", plain.Count(c.Unchecked, "VM")))
+		a.printWrapped("", fmt.Sprintf("The check of %s on the other hosts is not finished.", plain.Count(c.Unchecked, "VM")))
 	}
 }
 
@@ -63,16 +65,16 @@ func (a *app) showSurvival(c client.Capacity) {
 		return
 	}
 	a.printf("\n")
-	a.field("Tolerates", fmt.Sprintf("%s at once (target: %d)", plain.Count(c.Survived, "failed host"), c.Failures))
+	a.printField("Tolerates", fmt.Sprintf("%s at once (target: %d)", plain.Count(c.Survived, "failed host"), c.Failures))
 	tried := fmt.Sprintf("%d of %s", c.Tried, plain.Count(c.Cases, "failure case"))
 	if c.Lost > 0 {
 		tried += fmt.Sprintf("; in %d, VMs would stay down", c.Lost)
 	}
-	a.field("Checked", tried)
+	a.printField("Checked", tried)
 	if c.Waits > 0 {
-		a.field("Waiting", plain.Count(c.Waits, "VM")+" already without a host; see 'haven vms'")
+		a.printField("Waiting", plain.Count(c.Waits, "VM")+" already without a host; see 'haven vms'")
 	}
-	a.field("Updated", age(c.Age)+" ago")
+	a.printField("Updated", formatAge(c.Age)+" ago")
 	if len(c.Worst) == 0 {
 		return
 	}
@@ -81,7 +83,7 @@ func (a *app) showSurvival(c client.Capacity) {
 	for _, l := range c.Worst {
 		var notes []string
 		for _, vm := range l.VMs {
-			notes = append(notes, fmt.Sprintf("%s, %s: %s", vm.Name, memory(vm.MemoryMiB), vm.Why))
+			notes = append(notes, fmt.Sprintf("%s, %s: %s", vm.Name, formatMemory(vm.MemoryMiB), vm.Why))
 		}
 		if more := l.Count - len(l.VMs); more > 0 {
 			notes = append(notes, fmt.Sprintf("and %d more; for all, run: haven plan --fail %s", more, strings.ReplaceAll(plain.Join(l.Hosts), " ", "")))
@@ -89,9 +91,9 @@ func (a *app) showSurvival(c client.Capacity) {
 		if l.Proof == "plan" {
 			notes = append(notes, "they would all fit in another arrangement, but Haven's planner does not find it")
 		}
-		t.row([]string{plain.Join(l.Hosts), fmt.Sprint(l.Count), memory(l.MissingMiB)}, notes...)
+		t.row([]string{plain.Join(l.Hosts), fmt.Sprint(l.Count), formatMemory(l.MissingMiB)}, notes...)
 	}
-	a.show(t)
+	a.printTable(t)
 	if c.Worst[0].MissingMiB > 0 {
 		a.printf("\nTo see whether migrations would make room, run: haven rebalance\n")
 	}

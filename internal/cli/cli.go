@@ -82,14 +82,14 @@ func Run(ctx context.Context, env Env) int {
 	root.SetIn(env.Stdin)
 	root.SetOut(env.Stdout)
 	root.SetErr(env.Stderr)
-	a.guardBuiltins(root)
+	a.addUsageChecksToBuiltins(root)
 	cmd, err := execute(ctx, root, env.Args)
 	if err == nil {
 		return ExitOK
 	}
-	code := a.code(err)
+	code := a.exitCode(err)
 	if text := errorText(err); text != "" {
-		fmt.Fprintf(env.Stderr, "haven: %s\n", clean(text))
+		fmt.Fprintf(env.Stderr, "haven: %s\n", sanitizeText(text))
 	}
 	if code == ExitUsage {
 		fmt.Fprintf(env.Stderr, "See '%s --help'.\n", cmd.CommandPath())
@@ -107,7 +107,7 @@ func execute(ctx context.Context, root *cobra.Command, args []string) (*cobra.Co
 	return root.ExecuteContextC(ctx)
 }
 
-func (a *app) code(err error) int {
+func (a *app) exitCode(err error) int {
 	var exit exitError
 	var usage usageError
 	switch {
@@ -157,7 +157,7 @@ func (a *app) tree() *cobra.Command {
 	addTo(root, "act", a.fence(), a.arm(), a.disarm(), a.maintenance(), a.roll(), a.cluster(), a.host(), a.vm(), a.rebalance(), a.notify(), a.token(), a.nfs())
 	addTo(root, "prepare", a.initCluster(), a.join(), a.reset(), a.config(), a.pki(), a.keys(), a.store(), a.backup(), a.restore())
 	root.AddCommand(a.version())
-	a.guard(root)
+	a.addUsageChecks(root)
 	return root
 }
 
@@ -199,7 +199,7 @@ func (a *app) printf(format string, args ...any) { fmt.Fprintf(a.Stdout, format,
 
 // warnf writes a message to standard error.
 func (a *app) warnf(format string, args ...any) {
-	fmt.Fprintf(a.Stderr, "haven: %s\n", clean(fmt.Sprintf(format, args...)))
+	fmt.Fprintf(a.Stderr, "haven: %s\n", sanitizeText(fmt.Sprintf(format, args...)))
 }
 
 // printJSON prints v as indented JSON.
@@ -234,7 +234,7 @@ func (a *app) reportConfig(err error) {
 	a.configReported = true
 	a.warnf("cannot use the configuration %s:", a.configPath)
 	for line := range strings.SplitSeq(err.Error(), "\n") {
-		fmt.Fprintln(a.Stderr, clean(line))
+		fmt.Fprintln(a.Stderr, sanitizeText(line))
 	}
 }
 
@@ -242,13 +242,13 @@ func (a *app) reportConfig(err error) {
 func decode[T any](doc json.RawMessage) (T, error) {
 	var v T
 	if err := json.Unmarshal(doc, &v); err != nil {
-		return v, reworded{"cannot understand the agent's answer; check that 'haven --version' and 'havend --version' match", err}
+		return v, rewordedError{"cannot understand the agent's answer; check that 'haven --version' and 'havend --version' match", err}
 	}
 	return v, nil
 }
 
-// view fetches an API document, and prints it as JSON or with render.
-func view[T any](a *app, cmd *cobra.Command, to *target, path string, render func(T)) error {
+// printDocument fetches an API document, and prints it as JSON or with render.
+func printDocument[T any](a *app, cmd *cobra.Command, to *target, path string, render func(T)) error {
 	s, err := to.dial(cmd.Context())
 	if err != nil {
 		return err
@@ -302,8 +302,8 @@ func nameOf(entry any) string {
 	return ""
 }
 
-// listed fetches an API list and prints it. If the filter is not nil, it prints only the matching entry.
-func listed[T any](a *app, cmd *cobra.Command, to *target, path, noun string, is func(T) bool, table func([]T), one func(T)) error {
+// printList fetches an API list and prints it. If the filter is not nil, it prints only the matching entry.
+func printList[T any](a *app, cmd *cobra.Command, to *target, path, noun string, is func(T) bool, table func([]T), one func(T)) error {
 	s, err := to.dial(cmd.Context())
 	if err != nil {
 		return err

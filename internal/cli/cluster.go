@@ -14,9 +14,9 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// shutdownGap is how long the command keeps polling a cluster shutdown while it gets no answer. It is
+// maxShutdownSilence is how long the command keeps polling a cluster shutdown while it gets no answer. It is
 // short, because a UPS script must then have time to shut its host down itself.
-const shutdownGap = 30 * time.Second
+const maxShutdownSilence = 30 * time.Second
 
 func (a *app) cluster() *cobra.Command {
 	return group("cluster", "Shut the whole cluster down, as for a power failure", "  haven cluster shutdown --dry-run", a.clusterShutdown(), a.clusterStart())
@@ -32,7 +32,7 @@ When the hosts are on again, the VMs start by themselves. The command returns
 when the hosts begin to power off, and may be repeated on any host.`,
 		Example: "  haven cluster shutdown --dry-run\n  haven cluster shutdown --yes --reason \"UPS battery low\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	guests := cmd.Flags().Duration("guest-timeout", client.DefaultGuestTimeout, "force off the VMs that still run after this `time`")
 	wait := cmd.Flags().Duration("start-wait", client.DefaultStartWait, "when power returns, wait this `time` for missing hosts")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show the order, and change nothing")
@@ -47,20 +47,20 @@ when the hosts begin to power off, and may be repeated on any host.`,
 			}
 		}
 		return a.shutCluster(cmd.Context(), f.target, client.ShutdownRequest{
-			Act: f.signed(client.Act{}), GuestTimeout: client.MillisOf(*guests), StartWait: client.MillisOf(*wait), DryRun: *dryRun,
+			Act: f.withOperator(client.Act{}), GuestTimeout: client.MillisOf(*guests), StartWait: client.MillisOf(*wait), DryRun: *dryRun,
 		})
 	}
 	return cmd
 }
 
 func (a *app) shutCluster(ctx context.Context, to *target, q client.ShutdownRequest) error {
-	v, err := exchange[client.Shutdown](ctx, to, client.PathShutdown, q)
+	v, err := requestOnce[client.Shutdown](ctx, to, client.PathShutdown, q)
 	// The power failure may just have taken the master, and the request is safe to repeat.
-	for begun := time.Now(); unreachableError(err) && !q.DryRun && time.Since(begun) < to.timeout; {
-		if !sleep.For(ctx, waitEvery) {
+	for begun := time.Now(); isUnreachable(err) && !q.DryRun && time.Since(begun) < to.timeout; {
+		if !sleep.For(ctx, pollInterval) {
 			return err
 		}
-		v, err = exchange[client.Shutdown](ctx, to, client.PathShutdown, q)
+		v, err = requestOnce[client.Shutdown](ctx, to, client.PathShutdown, q)
 	}
 	if err != nil {
 		return err
@@ -70,11 +70,11 @@ func (a *app) shutCluster(ctx context.Context, to *target, q client.ShutdownRequ
 	}
 	if !a.json() {
 		for i, names := range v.Order {
-			a.hanging(fmt.Sprintf("%d. ", i+1), "Stop "+plain.Join(names))
+			a.printHanging(fmt.Sprintf("%d. ", i+1), "Stop "+plain.Join(names))
 		}
-		a.hanging(fmt.Sprintf("%d. ", len(v.Order)+1), "Power off "+plain.Join(v.Hosts))
+		a.printHanging(fmt.Sprintf("%d. ", len(v.Order)+1), "Power off "+plain.Join(v.Hosts))
 	}
-	v, err = followWork(ctx, to, client.PathShutdown, v, shutdownGap, func(v client.Shutdown) (string, bool) {
+	v, err = followWork(ctx, to, client.PathShutdown, v, maxShutdownSilence, func(v client.Shutdown) (string, bool) {
 		return v.Summary, v.State == string(ledger.ShutdownStopping)
 	})
 	switch {
@@ -85,7 +85,7 @@ func (a *app) shutCluster(ctx context.Context, to *target, q client.ShutdownRequ
 	case a.json():
 		return a.printJSON(v)
 	}
-	a.wrapped("", v.Summary)
+	a.printWrapped("", v.Summary)
 	return nil
 }
 
@@ -96,9 +96,9 @@ func (a *app) clusterStart() *cobra.Command {
 missing hosts after one. A normal start needs no command. Needs the admin role.`,
 		Example: "  haven cluster start --reason \"mains is back\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.do(cmd.Context(), client.PathClusterStart, client.Act{}, "The cluster is in service. VMs that a shutdown stopped are starting.")
+		return f.postAction(cmd.Context(), client.PathClusterStart, client.Act{}, "The cluster is in service. VMs that a shutdown stopped are starting.")
 	}
 	return cmd
 }

@@ -74,7 +74,7 @@ func (a *app) inspect(ctx context.Context, path, host string) (config.Report, er
 	}
 	report, err := a.agentCheck(ctx, path, host)
 	if err != nil {
-		own.Warn("the agent's start-up was not tested: "+clean(err.Error()), "run 'havend --check' on each host")
+		own.Warn("the agent's start-up was not tested: "+sanitizeText(err.Error()), "run 'havend --check' on each host")
 		return own, nil
 	}
 	return report, nil
@@ -105,7 +105,7 @@ func (a *app) agentCheck(ctx context.Context, path, host string) (report config.
 	line, _, _ := strings.Cut(stderr.String(), "\n")
 	err = fmt.Errorf("cannot run %s: %s", cmp.Or(a.Agent, "havend"), cmp.Or(line, fmt.Sprint(cmp.Or(err, errors.New("it printed no report")))))
 	if cmd.Process != nil && a.agentKnowsJSON(ctx) { // It crashed or hung.
-		return config.Report{File: path, Problems: []config.Problem{{File: path, Message: clean(err.Error()), Advice: "run 'havend --check' to see more"}}}, nil
+		return config.Report{File: path, Problems: []config.Problem{{File: path, Message: sanitizeText(err.Error()), Advice: "run 'havend --check' to see more"}}}, nil
 	}
 	return report, err
 }

@@ -21,7 +21,7 @@ type changeFlags struct {
 }
 
 func (a *app) changeFlags(cmd *cobra.Command) *changeFlags {
-	f := &changeFlags{actFlags: a.act(cmd, "the reason, for the history and the audit log")}
+	f := &changeFlags{actFlags: a.addActionFlags(cmd, "the reason, for the history and the audit log")}
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "check and show the change, but do not make it")
 	if cmd.Name() != "adopt" {
 		cmd.Flags().BoolVar(&f.force, "force", false, "do not test changed fence devices, and allow removing a store that failovers need")
@@ -29,20 +29,20 @@ func (a *app) changeFlags(cmd *cobra.Command) *changeFlags {
 	return f
 }
 
-func (f *changeFlags) signedAct() client.Act { return f.signed(client.Act{Force: f.force}) }
+func (f *changeFlags) signedAct() client.Act { return f.withOperator(client.Act{Force: f.force}) }
 
 // draft is a change of the cluster's settings that has not been submitted yet. base holds the current
 // settings, and next the changed ones.
 type draft struct {
-	base      client.Settings
-	host      haven.HostID // of --host
-	next      config.Settings
-	secrets   map[string]string
-	unsetting []string // the names of the secrets to delete
+	base           client.Settings
+	host           haven.HostID // of --host
+	next           config.Settings
+	secrets        map[string]string
+	removedSecrets []string // the names of the secrets to delete
 }
 
-// changeable returns the settings, unless the cluster keeps them in files.
-func (f *changeFlags) changeable(ctx context.Context) (client.Settings, error) {
+// editableSettings returns the settings, unless the cluster keeps them in files.
+func (f *changeFlags) editableSettings(ctx context.Context) (client.Settings, error) {
 	view, err := f.settingsOf(ctx, "")
 	if err == nil && view.Source != client.SourceLedger {
 		err = exitError{ExitRefused, errors.New("this cluster keeps its settings in each host's haven.yaml; edit the files, or run 'haven config adopt' once to change them with this command")}
@@ -52,7 +52,7 @@ func (f *changeFlags) changeable(ctx context.Context) (client.Settings, error) {
 
 // change fetches the current settings, calls edit to modify them, and submits the difference.
 func (f *changeFlags) change(ctx context.Context, host string, edit func(*draft) error) error {
-	base, err := f.changeable(ctx)
+	base, err := f.editableSettings(ctx)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (f *changeFlags) change(ctx context.Context, host string, edit func(*draft)
 	}
 	return f.submit(ctx, client.PathConfig, client.SettingsAct{
 		Act: f.signedAct(), Base: base.Version, DryRun: f.dryRun,
-		Changes: changesOf(base.Values, d.next), Secrets: d.secrets, RemoveSecrets: d.unsetting,
+		Changes: changesOf(base.Values, d.next), Secrets: d.secrets, RemoveSecrets: d.removedSecrets,
 	}, f.showResult)
 }
 
@@ -124,10 +124,10 @@ func (a *app) showChanges(indent string, changes []client.SettingChange, secrets
 		} else if c.New == "" {
 			line = fmt.Sprintf("- %s: %s", c.Key, c.Old)
 		}
-		a.printf("%s%s\n", indent, clean(line))
+		a.printf("%s%s\n", indent, sanitizeText(line))
 	}
 	for _, name := range secrets {
-		a.printf("%s~ %s%s (not shown)\n", indent, config.SecretPrefix, clean(name))
+		a.printf("%s~ %s%s (not shown)\n", indent, config.SecretPrefix, sanitizeText(name))
 	}
 }
 
@@ -204,7 +204,7 @@ func (d *draft) unset(args []string) error {
 	var keys []string
 	for _, arg := range args {
 		if name, ok := config.SecretName(arg); ok {
-			d.unsetting = append(d.unsetting, name)
+			d.removedSecrets = append(d.removedSecrets, name)
 			continue
 		}
 		key, err := d.next.Key(keyOf(d.host, arg))
@@ -232,7 +232,7 @@ file count.`,
 		return f.submit(cmd.Context(), client.PathConfigAdopt, client.AdoptAct{Act: f.signedAct(), DryRun: f.dryRun}, func(r client.SettingsResult) {
 			switch {
 			case r.Committed:
-				a.wrapped("", fmt.Sprintf("The settings are now in the ledger, as version %d. Change them with 'haven config set'. Only the local keys of each haven.yaml still apply.", r.Version))
+				a.printWrapped("", fmt.Sprintf("The settings are now in the ledger, as version %d. Change them with 'haven config set'. Only the local keys of each haven.yaml still apply.", r.Version))
 			case r.Version > 0:
 				a.printf("Nothing to adopt; the settings are version %d.\n", r.Version)
 			default:

@@ -76,7 +76,7 @@ func (e *settingsEdit) basePath() string { return filepath.Join(filepath.Dir(e.p
 
 // open writes the current settings to a new file, or reads the base of the one that is resumed.
 func (e *settingsEdit) open(ctx context.Context) error {
-	view, err := e.changeable(ctx)
+	view, err := e.editableSettings(ctx)
 	if err != nil {
 		return err
 	}
@@ -106,10 +106,10 @@ func (e *settingsEdit) open(ctx context.Context) error {
 
 // write replaces the file and its base.
 func (e *settingsEdit) write(remarks string, base, edited config.Settings) error {
-	e.base = readable(base)
+	e.base = withoutMasked(base)
 	data, err := json.Marshal(e.base)
 	if err == nil {
-		err = atomicfile.Write(e.path, append([]byte(editHeader+remarks), readable(edited).YAML()...))
+		err = atomicfile.Write(e.path, append([]byte(editHeader+remarks), withoutMasked(edited).YAML()...))
 	}
 	if err != nil {
 		return err
@@ -117,8 +117,8 @@ func (e *settingsEdit) write(remarks string, base, edited config.Settings) error
 	return atomicfile.Write(e.basePath(), data)
 }
 
-// readable leaves out the values that are hidden from the caller's role. An edit keeps them.
-func readable(s config.Settings) config.Settings {
+// withoutMasked leaves out the values that are hidden from the caller's role. An edit keeps them.
+func withoutMasked(s config.Settings) config.Settings {
 	s = maps.Clone(s)
 	maps.DeleteFunc(s, func(key, value string) bool { return config.IsMasked(key) && strings.Contains(value, config.Masked) })
 	return s
@@ -144,10 +144,10 @@ func (e *settingsEdit) run(ctx context.Context) (done bool, err error) {
 			return untouched || !e.dryRun, err
 		}
 		for line := range strings.SplitSeq(strings.TrimSpace(errorText(err)), "\n") {
-			fmt.Fprintln(a.Stderr, clean(line))
+			fmt.Fprintln(a.Stderr, sanitizeText(line))
 		}
-		if !e.again(ctx) {
-			return false, exitError{a.code(err), reworded{"", err}} // It is printed already.
+		if !e.askEditAgain(ctx) {
+			return false, exitError{a.exitCode(err), rewordedError{"", err}} // It is printed already.
 		}
 	}
 }
@@ -161,7 +161,7 @@ func onlyComments(text []byte) bool {
 	return true
 }
 
-func (e *settingsEdit) again(ctx context.Context) bool {
+func (e *settingsEdit) askEditAgain(ctx context.Context) bool {
 	if e.a.Terminal == nil || ctx.Err() != nil {
 		return false
 	}
@@ -203,7 +203,7 @@ func (e *settingsEdit) apply(ctx context.Context, text []byte) error {
 func (e *settingsEdit) conflict(current, merged config.Settings, conflicts []config.Change) error {
 	lines := []string{"Somebody else changed the same keys meanwhile, so nothing was applied:"}
 	for _, c := range conflicts {
-		lines = append(lines, clean(fmt.Sprintf("  %s is now %s; yours is %s", c.Key, cmp.Or(c.Old, "unset"), cmp.Or(c.New, "unset"))))
+		lines = append(lines, sanitizeText(fmt.Sprintf("  %s is now %s; yours is %s", c.Key, cmp.Or(c.Old, "unset"), cmp.Or(c.New, "unset"))))
 	}
 	lines = append(lines, "The file has your values, and their other changes. Saving it again applies yours.")
 	if err := e.write("#\n# "+strings.Join(lines, "\n# ")+"\n", current, merged); err != nil {

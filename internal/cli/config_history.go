@@ -31,7 +31,7 @@ func (a *app) configHistory() *cobra.Command {
 		Long:    "List who changed which settings and why, newest first. With VERSION, show all\nchanges of that version. The ledger keeps a limited number of versions.",
 		Example: "  haven config history\n  haven config history 12",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		versions, err := parseVersions(args)
 		if err != nil {
@@ -41,7 +41,7 @@ func (a *app) configHistory() *cobra.Command {
 		if len(versions) > 0 {
 			is = func(r client.SettingsRevision) bool { return r.Version == versions[0] }
 		}
-		return listed(a, cmd, to, client.PathConfigHistory, "saved version", is, a.showHistory, func(r client.SettingsRevision) { a.showRevision(r, len(r.Changes)) })
+		return printList(a, cmd, to, client.PathConfigHistory, "saved version", is, a.showHistory, func(r client.SettingsRevision) { a.showRevision(r, len(r.Changes)) })
 	}
 	return cmd
 }
@@ -52,7 +52,7 @@ func (a *app) showHistory(all []client.SettingsRevision) {
 	}
 	for _, r := range all {
 		most := len(r.Changes)
-		if a.limit() > 0 {
+		if a.lineLimit() > 0 {
 			most = 5
 		}
 		a.showRevision(r, most)
@@ -62,7 +62,7 @@ func (a *app) showHistory(all []client.SettingsRevision) {
 func (a *app) showRevision(r client.SettingsRevision, most int) {
 	a.printf("Version %d  %s UTC  %s by %s\n", r.Version, r.At.UTC().Format(time.DateTime), oneLine(r.Kind), oneLine(r.By))
 	if r.Reason != "" {
-		a.wrapped("  ", labelled("reason", r.Reason))
+		a.printWrapped("  ", labelled("reason", r.Reason))
 	}
 	a.showChanges("  ", r.Changes[:min(len(r.Changes), most)], r.Secrets)
 	if more := len(r.Changes) - most; more > 0 {
@@ -77,7 +77,7 @@ func (a *app) configDiff() *cobra.Command {
 another, by default the current one. Values of secrets are not compared.`,
 		Example: "  haven config diff -f settings.yaml\n  haven config diff 12\n  haven config diff 12 14",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	path := cmd.Flags().StringP("file", "f", "", "the `file`, or - for standard input")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if (*path == "") == (len(args) == 0) {
@@ -158,7 +158,7 @@ func (a *app) configRollback() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		base, err := f.changeable(cmd.Context())
+		base, err := f.editableSettings(cmd.Context())
 		if err != nil {
 			return err
 		}

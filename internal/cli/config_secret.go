@@ -42,7 +42,7 @@ and cannot be read back.`,
 			if err := a.readSecret(cmd.Context(), d, key, *file); err != nil {
 				return err
 			}
-			if own := d.overriding(key); len(own) > 0 {
+			if own := d.overridingHosts(key); len(own) > 0 {
 				a.warnf("%s with a password of its own, such as %s, will keep it; change that with --host", plain.Count(len(own), "host"), own[0])
 			}
 			return nil
@@ -71,8 +71,8 @@ func (d *draft) passwordKey(arg string) (string, error) {
 	return "", fmt.Errorf("name a fence device (%s) or a key that ends in _file; the password itself is never an argument", strings.Join(names, ", "))
 }
 
-// overriding returns the hosts that do not inherit a key of the cluster.
-func (d *draft) overriding(key string) (hosts []string) {
+// overridingHosts returns the hosts that do not inherit a key of the cluster.
+func (d *draft) overridingHosts(key string) (hosts []string) {
 	for _, id := range d.next.Hosts() {
 		if own := d.next[config.HostKey(id, key)]; d.host == "" && own != "" && own != d.next[key] {
 			hosts = append(hosts, string(id))

@@ -28,7 +28,7 @@ the agent that answers. Secrets are never shown.
 that apply refuses it if somebody else has changed the settings since.`,
 		Example: "  haven config show\n  haven config show detection\n  haven config show fencing --host kvm-02\n  haven config show --yaml",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	host := cmd.Flags().String("host", "", "show what applies to this `host`, including what it inherits")
 	all := cmd.Flags().Bool("all", false, "also show defaults")
 	asYAML := cmd.Flags().Bool("yaml", false, "print all settings as a file for 'haven config apply'")
@@ -125,7 +125,7 @@ func (a *app) showSettings(view client.Settings, defaults bool) {
 	t := newTable("SOURCE", "KEY", "VALUE")
 	for _, s := range view.Effective {
 		if defaults || s.Origin != client.OriginDefault && s.Origin != client.OriginProfile {
-			t.rows = append(t.rows, tableRow{cells: []string{clean(s.Origin), clean(strings.TrimPrefix(s.Key, keyOf(view.Host, "")+".")), clean(s.Value)}})
+			t.rows = append(t.rows, tableRow{cells: []string{sanitizeText(s.Origin), sanitizeText(strings.TrimPrefix(s.Key, keyOf(view.Host, "")+".")), sanitizeText(s.Value)}})
 		}
 	}
 	slices.SortStableFunc(t.rows, func(x, y tableRow) int { return natural.Compare(x.cells[1], y.cells[1]) })
@@ -153,7 +153,7 @@ func (a *app) warnSettings(view client.Settings) {
 func (a *app) warnBehind(hosts []client.HostSettings) {
 	slices.SortFunc(hosts, func(x, y client.HostSettings) int { return natural.Compare(x.Host, y.Host) })
 	most := len(hosts)
-	if a.limit() > 0 {
+	if a.lineLimit() > 0 {
 		most = 10
 	}
 	for _, h := range hosts[:min(len(hosts), most)] {

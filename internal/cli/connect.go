@@ -41,8 +41,8 @@ type target struct {
 	timeout       time.Duration
 }
 
-// target adds the connection flags to a command.
-func (a *app) target(cmd *cobra.Command) *target {
+// addTargetFlags adds the connection flags to a command.
+func (a *app) addTargetFlags(cmd *cobra.Command) *target {
 	t := &target{a: a}
 	if a.targets == nil {
 		a.targets = map[*cobra.Command]*target{}
@@ -61,21 +61,21 @@ func (a *app) target(cmd *cobra.Command) *target {
 
 // session is a client for one agent. All its requests share one timeout.
 type session struct {
-	ctx    context.Context
-	cancel context.CancelFunc
-	client *client.Client
-	host   haven.HostID // used only in messages if local is set
-	local  bool
-	addr   string // the socket's path, or address and port
-	hint   string // suggests a configured host if --server names none
-	idle   func()
+	ctx       context.Context
+	cancel    context.CancelFunc
+	client    *client.Client
+	host      haven.HostID // used only in messages if local is set
+	local     bool
+	addr      string // the socket's path, or address and port
+	hint      string // suggests a configured host if --server names none
+	closeIdle func()
 	// unconfigured is set if this host has no configuration file.
 	unconfigured bool
 }
 
 func (s *session) close() {
 	s.cancel()
-	s.idle()
+	s.closeIdle()
 }
 
 // dial returns a session and starts its timeout. It sends nothing.
@@ -84,19 +84,19 @@ func (t *target) dial(ctx context.Context) (*session, error) {
 		return nil, usagef("--timeout must be positive, not %s", t.timeout)
 	}
 	s := &session{}
-	if err := t.choose(s); err != nil {
+	if err := t.setUpClient(s); err != nil {
 		return nil, err
 	}
 	s.ctx, s.cancel = context.WithTimeout(ctx, t.timeout)
 	return s, nil
 }
 
-func (t *target) choose(s *session) error {
+func (t *target) setUpClient(s *session) error {
 	if t.server != "" && t.socket != "" && t.socket != t.a.Getenv("HAVEN_SOCKET") {
 		return usagef("--server and --socket cannot be used together")
 	}
 	if t.server != "" {
-		return t.remote(s)
+		return t.setUpRemoteClient(s)
 	}
 	s.local, s.addr = true, t.socket
 	if s.addr == "" {
@@ -110,13 +110,13 @@ func (t *target) choose(s *session) error {
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return t.a.Dial(ctx, "unix", s.addr)
 	}}
-	s.client, s.host, s.idle = client.NewAt(transport, "http://local"), "this host", transport.CloseIdleConnections
+	s.client, s.host, s.closeIdle = client.NewAt(transport, "http://local"), "this host", transport.CloseIdleConnections
 	return nil
 }
 
-// remote sets up a TLS client with the operator's certificate or token. The cluster's name comes from the
+// setUpRemoteClient sets up a TLS client with the operator's certificate or token. The cluster's name comes from the
 // certificate or the CA, and the server's certificate must match the named host.
-func (t *target) remote(s *session) error {
+func (t *target) setUpRemoteClient(s *session) error {
 	host, addr, err := t.a.parseServer(t.server)
 	if err != nil {
 		return err
@@ -140,7 +140,7 @@ func (t *target) remote(s *session) error {
 		return err
 	}
 	transport := tlsmux.NewTransport(netx.Real{}, creds, func(haven.HostID) (string, bool) { return addr, true })
-	s.client, s.host, s.idle = client.New(bearer{transport, token}), host, transport.CloseIdleConnections
+	s.client, s.host, s.closeIdle = client.New(bearer{transport, token}), host, transport.CloseIdleConnections
 	return nil
 }
 
@@ -158,7 +158,7 @@ func (t *target) credentials(ca []byte, hasCert bool) (creds *pki.Credentials, t
 		if c := t.a.readConfig(); c != nil {
 			cluster = c.Cluster
 		}
-		creds, err = pki.NewVisitorOf(cluster, ca)
+		creds, err = pki.NewAnonymousFor(cluster, ca)
 		return creds, token, err
 	}
 	pair, err := pki.LoadPair(t.cert, t.key)
@@ -167,7 +167,7 @@ func (t *target) credentials(ca []byte, hasCert bool) (creds *pki.Credentials, t
 	}
 	infos, err := pki.Show(pair.Cert)
 	if err != nil || len(infos) == 0 {
-		return nil, "", reworded{t.cert + " is not a Haven certificate; create one with 'haven pki client'", errors.Join(err, pki.ErrNoIdentity)}
+		return nil, "", rewordedError{t.cert + " is not a Haven certificate; create one with 'haven pki client'", errors.Join(err, pki.ErrNoIdentity)}
 	}
 	creds, err = pki.NewCredentials(infos[0].Cluster, ca, pair)
 	return creds, "", err
@@ -247,7 +247,7 @@ func hostAt(c *config.Config, ip netip.Addr) string {
 func (s *session) get(path string) (json.RawMessage, error) {
 	var doc json.RawMessage
 	if err := s.client.Get(s.ctx, s.host, path, &doc); err != nil {
-		return nil, s.explain(err)
+		return nil, s.explainError(err)
 	}
 	return doc, nil
 }
@@ -260,9 +260,9 @@ func (s *session) post(path string, act any) (json.RawMessage, error) {
 		op, _ := errors.AsType[*net.OpError](err)
 		unsent := op != nil && op.Op == "dial" || errors.Is(err, tlsmux.ErrNotConnected)
 		if !unsent && !answered {
-			return nil, exitError{ExitUnreachable, fmt.Errorf("%w. The request may have been carried out: check before you repeat it", s.explain(err))}
+			return nil, exitError{ExitUnreachable, fmt.Errorf("%w. The request may have been carried out: check before you repeat it", s.explainError(err))}
 		}
-		return nil, s.explain(err)
+		return nil, s.explainError(err)
 	}
 	return doc, nil
 }

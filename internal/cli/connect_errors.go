@@ -19,22 +19,22 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// explain turns the error of a request into a message for the operator, with its exit code.
-func (s *session) explain(err error) error {
-	err = client.ExplainOlder(err, "the agent on "+string(s.host))
+// explainError turns the error of a request into a message for the operator, with its exit code.
+func (s *session) explainError(err error) error {
+	err = client.ExplainOlderAgent(err, "the agent on "+string(s.host))
 	if answer, ok := errors.AsType[*client.Error](err); ok {
 		switch answer.Status {
 		case http.StatusUnauthorized, http.StatusForbidden, http.StatusConflict, http.StatusPreconditionFailed:
-			return exitError{ExitRefused, reworded{problemText(answer), answer}}
+			return exitError{ExitRefused, rewordedError{problemText(answer), answer}}
 		case http.StatusServiceUnavailable, http.StatusMisdirectedRequest:
-			return exitError{ExitUnreachable, reworded{problemText(answer), answer}}
+			return exitError{ExitUnreachable, rewordedError{problemText(answer), answer}}
 		}
-		return reworded{problemText(answer), answer}
+		return rewordedError{problemText(answer), answer}
 	}
 	if _, bad := errors.AsType[*json.SyntaxError](err); bad {
-		return reworded{fmt.Sprintf("the server at %s is not a Haven agent: its answer is not JSON", s.addr), err}
+		return rewordedError{fmt.Sprintf("the server at %s is not a Haven agent: its answer is not JSON", s.addr), err}
 	}
-	return exitError{ExitUnreachable, reworded{s.failure(err), err}}
+	return exitError{ExitUnreachable, rewordedError{s.describeFailure(err), err}}
 }
 
 // problemText is an agent's error without the name of its HTTP status, which tells an operator nothing.
@@ -49,8 +49,8 @@ func problemText(e *client.Error) string {
 	return strings.TrimPrefix(text, strings.ToLower(http.StatusText(e.Status))+": ")
 }
 
-// failure says why a request got no answer, and what to do.
-func (s *session) failure(err error) string {
+// describeFailure says why a request got no answer, and what to do.
+func (s *session) describeFailure(err error) string {
 	agent, check := fmt.Sprintf("the agent on %s (%s)", s.host, s.addr), "check 'systemctl status havend' there, or ask another host with --server"
 	if s.local {
 		agent, check = "the agent on this host", "check 'systemctl status havend', or ask another host with --server"
@@ -58,7 +58,7 @@ func (s *session) failure(err error) string {
 	dns, _ := errors.AsType[*net.DNSError](err)
 	timeout, _ := errors.AsType[net.Error](err)
 	switch {
-	case errors.Is(err, context.Canceled) && !errors.Is(err, client.ErrSilent):
+	case errors.Is(err, context.Canceled) && !errors.Is(err, client.ErrStreamIdle):
 		return "interrupted"
 	case s.unconfigured && errors.Is(err, fs.ErrNotExist):
 		return "this host is not set up yet. Run 'haven init' to create a cluster, or 'haven host add' on one of its hosts to join one; or ask a host with --server"
@@ -72,7 +72,7 @@ func (s *session) failure(err error) string {
 		return fmt.Sprintf("%s refused the connection; %s", agent, check)
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
 		return fmt.Sprintf("there is no route to %s (%s); check the network, or ask another host with --server", s.host, s.addr)
-	case errors.Is(err, client.ErrSilent):
+	case errors.Is(err, client.ErrStreamIdle):
 		return fmt.Sprintf("%s stopped sending; %s", agent, check)
 	case errors.Is(err, context.DeadlineExceeded), timeout != nil && timeout.Timeout():
 		return fmt.Sprintf("%s did not answer in time; %s", agent, check)

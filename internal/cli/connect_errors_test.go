@@ -30,17 +30,17 @@ func TestConnectionErrors(t *testing.T) {
 		{remote, syscall.EHOSTUNREACH, "there is no route to kvm-02 (kvm-02:7947); check the network"},
 		{remote, context.DeadlineExceeded, "the agent on kvm-02 (kvm-02:7947) did not answer in time; check"},
 		{remote, os.ErrDeadlineExceeded, "the agent on kvm-02 (kvm-02:7947) did not answer in time; check"},
-		{remote, errors.Join(client.ErrSilent, context.Canceled), "the agent on kvm-02 (kvm-02:7947) stopped sending; check"},
+		{remote, errors.Join(client.ErrStreamIdle, context.Canceled), "the agent on kvm-02 (kvm-02:7947) stopped sending; check"},
 		{remote, tls.RecordHeaderError{}, "the server at kvm-02:7947 does not speak TLS; check the port"},
 		{remote, errors.New("remote error: tls: expired certificate"), "kvm-02 rejected your certificate (expired certificate); check it with 'haven pki show'"},
 		{remote, syscall.EMFILE, "cannot reach the agent on kvm-02 (kvm-02:7947): too many open files; check"},
 	} {
 		cause := fmt.Errorf("GET /v1/status at kvm-02: %w", &net.OpError{Op: "dial", Net: "tcp", Err: tt.cause})
-		err := tt.s.explain(cause)
+		err := tt.s.explainError(cause)
 		if text := err.Error(); !strings.HasPrefix(text, tt.want) || strings.Contains(text, "GET") || strings.Contains(text, "dial") {
 			t.Errorf("%v: got %q, want %q", tt.cause, text, tt.want)
 		}
-		if code := (&app{ran: true}).code(err); !errors.Is(err, cause) || code != ExitUnreachable {
+		if code := (&app{ran: true}).exitCode(err); !errors.Is(err, cause) || code != ExitUnreachable {
 			t.Errorf("%v: exit code %d, or the cause is lost", tt.cause, code)
 		}
 	}

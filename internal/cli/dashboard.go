@@ -23,7 +23,7 @@ hours, or until the agent restarts.
 Through an SSH tunnel or a proxy, replace the address in the link.`,
 		Example: "  haven dashboard\n  haven dashboard --role viewer",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	var q client.LinkRequest
 	cmd.Flags().StringVar(&q.Role, "role", "", "viewer, operator or admin (default: your own role)")
 	cmd.Flags().StringVar(&q.By, "by", "", "your `name` for the audit log, if you are root or use an admin's certificate (default: $SUDO_USER)")
@@ -46,7 +46,7 @@ Through an SSH tunnel or a proxy, replace the address in the link.`,
 			return a.printJSON(link)
 		}
 		writeWrapped(a.Stderr, "", oneLine(fmt.Sprintf("Open this link within five minutes. It logs in %s (%s) once:", link.Name, link.Role)), lineWidth)
-		a.printf("%s\n", clean(link.URL))
+		a.printf("%s\n", sanitizeText(link.URL))
 		return nil
 	}
 	return cmd
@@ -55,7 +55,7 @@ Through an SSH tunnel or a proxy, replace the address in the link.`,
 func (s *session) loginLink(q client.LinkRequest) (client.LoginLink, error) {
 	doc, err := s.post(client.PathLoginLink, q)
 	if errors.Is(err, haven.ErrNotFound) {
-		err = reworded{"this agent is too old for login links; upgrade it, or log in with a token (see 'haven token create --help')", err}
+		err = rewordedError{"this agent is too old for login links; upgrade it, or log in with a token (see 'haven token create --help')", err}
 	}
 	if err != nil {
 		return client.LoginLink{}, err

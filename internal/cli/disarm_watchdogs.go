@@ -36,7 +36,7 @@ func (a *app) awaitWatchdogs(ctx context.Context, to *target) {
 			}
 		}
 	case !a.json() && slices.ContainsFunc(hosts, func(h client.Host) bool { return h.WatchdogStandby != "" }):
-		a.wrapped("", "All watchdogs are stopped.")
+		a.printWrapped("", "All watchdogs are stopped.")
 	}
 }
 

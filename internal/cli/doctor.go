@@ -36,7 +36,7 @@ before the cluster has formed, and with an invalid configuration.
 Exits with 5 if a check fails, and with 0 if there are only warnings.`,
 		Example: "  haven doctor\n  haven doctor kvm-03 --all\n  haven doctor -o json",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	all := cmd.Flags().Bool("all", false, "also show checks that passed")
 	cmd.ValidArgsFunction = a.completeHosts(to)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -88,7 +88,7 @@ func (a *app) examine(ctx context.Context, to *target, hosts []haven.HostID) (do
 	if !s.localAgentIsDown(err) || len(hosts) > 0 {
 		return doctor.Report{}, err
 	}
-	seen, alone := a.examineAlone(ctx, a.configPath, to.timeout)
+	seen, alone := a.examineWithoutAgent(ctx, a.configPath, to.timeout)
 	if alone != nil {
 		return doctor.Report{}, fmt.Errorf("%w. Checking this host without its agent also failed: %w", err, alone)
 	}
@@ -104,13 +104,13 @@ func (s *session) localAgentIsDown(err error) bool {
 	return !answered && s.local && !s.unconfigured && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, context.Canceled)
 }
 
-// examineAlone runs "havend --examine", which needs no running agent.
-func (a *app) examineAlone(ctx context.Context, configPath string, limit time.Duration) (doctor.Collected, error) {
-	return askProgram[doctor.Collected](ctx, a, limit, "--examine", "--config", configPath)
+// examineWithoutAgent runs "havend --examine", which needs no running agent.
+func (a *app) examineWithoutAgent(ctx context.Context, configPath string, limit time.Duration) (doctor.Collected, error) {
+	return runAgentJSON[doctor.Collected](ctx, a, limit, "--examine", "--config", configPath)
 }
 
-// askProgram runs havend, and decodes the JSON that it prints.
-func askProgram[T any](ctx context.Context, a *app, limit time.Duration, args ...string) (seen T, err error) {
+// runAgentJSON runs havend, and decodes the JSON that it prints.
+func runAgentJSON[T any](ctx context.Context, a *app, limit time.Duration, args ...string) (seen T, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var out, problems bytes.Buffer
@@ -126,18 +126,18 @@ func askProgram[T any](ctx context.Context, a *app, limit time.Duration, args ..
 }
 
 func (a *app) showReport(r doctor.Report) {
-	if r.Alone {
+	if r.LocalOnly {
 		a.warnf("only this host, %s, was checked, because its agent does not answer", r.By)
 	}
 	counts := map[doctor.Weight]int{}
 	for _, f := range r.Findings {
 		counts[f.Weight]++
-		a.hanging(strings.ToUpper(fmt.Sprintf("%-6s", f.Weight)), fmt.Sprintf("%s: %s", f.Check, findingText(f)))
+		a.printHanging(strings.ToUpper(fmt.Sprintf("%-6s", f.Weight)), fmt.Sprintf("%s: %s", f.Check, findingText(f)))
 		if f.Why != "" {
-			a.wrapped("      ", f.Why)
+			a.printWrapped("      ", f.Why)
 		}
-		if f.Do != "" {
-			a.advice("      → ", f.Do)
+		if f.Advice != "" {
+			a.advice("      → ", f.Advice)
 		}
 		if f.Weight != doctor.OK {
 			a.printf("\n")
@@ -146,7 +146,7 @@ func (a *app) showReport(r doctor.Report) {
 	if counts[doctor.OK] > 0 {
 		a.printf("\n")
 	}
-	a.wrapped("", fmt.Sprintf("%s checked: %s, %s.", plain.Count(len(r.Hosts), "host"), plain.Count(counts[doctor.Fail], "failure"), plain.Count(counts[doctor.Warn], "warning")))
+	a.printWrapped("", fmt.Sprintf("%s checked: %s, %s.", plain.Count(len(r.Hosts), "host"), plain.Count(counts[doctor.Fail], "failure"), plain.Count(counts[doctor.Warn], "warning")))
 }
 
 // findingText returns the text of a finding, preceded by the affected hosts.
@@ -163,9 +163,9 @@ func (a *app) advice(prefix, text string) {
 	indent := strings.Repeat(" ", utf8.RuneCountInString(prefix))
 	for _, command := range regexp.MustCompile(`(haven config set )?'(fencing|hosts\.HOST\.fencing)=\{.*?\}'`).FindAllString(text, -1) {
 		before, after, _ := strings.Cut(text, command)
-		a.hanging(prefix, before)
-		a.printf("%s  %s\n", indent, clean(command))
+		a.printHanging(prefix, before)
+		a.printf("%s  %s\n", indent, sanitizeText(command))
 		prefix, text = indent, strings.TrimLeft(after, ".,; ")
 	}
-	a.hanging(prefix, text)
+	a.printHanging(prefix, text)
 }

@@ -24,7 +24,7 @@ for a hang. If the host is the master, this includes the election of a new one.
 Nothing is powered off, committed or started.`,
 		Example: "  haven drill --fail kvm-03\n  haven drill --fail kvm-03 -o json",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	fail := cmd.Flags().String("fail", "", "the `host` whose failure to simulate")
 	must(cmd.RegisterFlagCompletionFunc("fail", a.completeHosts(to)))
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -34,15 +34,15 @@ Nothing is powered off, committed or started.`,
 		if _, err := haven.ParseHostID(*fail); err != nil {
 			return usageError{err}
 		}
-		return view(a, cmd, to, "/v1/drill?fail="+url.QueryEscape(*fail), a.showDrill)
+		return printDocument(a, cmd, to, "/v1/drill?fail="+url.QueryEscape(*fail), a.showDrill)
 	}
 	return cmd
 }
 
 func (a *app) showDrill(d client.Drill) {
-	a.wrapped("", fmt.Sprintf("Drill for %s, run by %s. Nothing was changed.", d.Host, d.By))
+	a.printWrapped("", fmt.Sprintf("Drill for %s, run by %s. Nothing was changed.", d.Host, d.By))
 	if d.Election > 0 {
-		a.wrapped("", fmt.Sprintf("%s is the master. Electing a new one takes %s, while detection goes on.", d.Host, summary.About(d.Election)))
+		a.printWrapped("", fmt.Sprintf("%s is the master. Electing a new one takes %s, while detection goes on.", d.Host, summary.FormatEstimate(d.Election)))
 	}
 	a.printf("\n")
 	t := newTable("CHECK", "TARGET", "TOOK", "RESULT")
@@ -53,41 +53,41 @@ func (a *app) showDrill(d client.Drill) {
 		}
 		t.row([]string{p.What, p.Of, precise(p.Took.Duration()), answer}, note)
 	}
-	a.show(t)
+	a.printTable(t)
 	if len(d.Locks) > 0 {
 		a.printf("\n")
 		a.showLocks(d.Locks)
 	}
 	for _, w := range d.Walks {
 		a.printf("\n")
-		a.showWalk(d, w)
+		a.showDrillScenario(d, w)
 	}
 }
 
-func (a *app) showWalk(d client.Drill, w client.DrillWalk) {
+func (a *app) showDrillScenario(d client.Drill, w client.DrillWalk) {
 	if w.Summary == "" { // from an older agent
 		summary.DescribeWalk(&d, &w)
 	}
-	a.wrapped("", w.Summary)
+	a.printWrapped("", w.Summary)
 	if d.Election > 0 && len(w.Held) == 0 {
 		adds := "no time"
 		if w.ElectionAdds > 0 {
-			adds = roughly(w.ElectionAdds)
+			adds = formatEstimate(w.ElectionAdds)
 		}
-		a.wrapped("", fmt.Sprintf("The election adds %s to this.", adds))
+		a.printWrapped("", fmt.Sprintf("The election adds %s to this.", adds))
 	}
 	if i := slices.IndexFunc(w.Steps, func(s client.DrillStep) bool { return s.What == w.Slowest }); i >= 0 && len(w.Held) == 0 {
 		step := w.Steps[i].Text
 		if closesIncident(w.Steps[i]) && len(w.VMs) > 0 { // An incident is closed when its last VM runs.
 			step = "Starting the VMs"
 		}
-		a.field("Slowest", fmt.Sprintf("%s (%s)", step, roughly(w.Steps[i].Took)))
+		a.printField("Slowest", fmt.Sprintf("%s (%s)", step, formatEstimate(w.Steps[i].Took)))
 	}
 	for _, held := range w.HeldText {
-		a.field("Blocked", held)
+		a.printField("Blocked", held)
 	}
 	if w.Fix != "" {
-		a.field("Fix", w.Fix)
+		a.printField("Fix", w.Fix)
 	}
 	a.printf("\n")
 	end := len(w.Steps)
@@ -108,7 +108,7 @@ func closesIncident(s client.DrillStep) bool {
 
 func (a *app) showDrillSteps(steps []client.DrillStep) {
 	for _, s := range steps {
-		a.hanging(fmt.Sprintf("  %7.1fs  ", s.After.Duration().Seconds()), s.Text)
+		a.printHanging(fmt.Sprintf("  %7.1fs  ", s.After.Duration().Seconds()), s.Text)
 	}
 }
 
@@ -116,15 +116,15 @@ func (a *app) showDrillVM(vm client.DrillVM) {
 	const untimed = "        -   "
 	switch {
 	case vm.To != "":
-		a.hanging(fmt.Sprintf("  %7.1fs  ", vm.Runs.Duration().Seconds()), fmt.Sprintf("%s runs on %s", vm.Name, vm.To))
+		a.printHanging(fmt.Sprintf("  %7.1fs  ", vm.Runs.Duration().Seconds()), fmt.Sprintf("%s runs on %s", vm.Name, vm.To))
 	case vm.RecoveredBy != "":
-		a.hanging(untimed, fmt.Sprintf("%s is recovered by %s", vm.Name, vm.RecoveredBy.Title()))
+		a.printHanging(untimed, fmt.Sprintf("%s is recovered by %s", vm.Name, vm.RecoveredBy.Title()))
 	default:
-		a.hanging(untimed, strings.TrimSpace(fmt.Sprintf("%s stays down. %s", vm.Name, vm.Text)))
+		a.printHanging(untimed, strings.TrimSpace(fmt.Sprintf("%s stays down. %s", vm.Name, vm.Text)))
 	}
 	for _, note := range append([]string{vm.Why}, vm.Notes...) {
 		if note != "" && !strings.Contains(vm.Hold, note) {
-			a.wrapped("              ", note)
+			a.printWrapped("              ", note)
 		}
 	}
 }

@@ -31,14 +31,14 @@ type exitError struct {
 
 func (e exitError) Unwrap() error { return e.error }
 
-// reworded replaces the text of an error, which errors.Is and errors.As still find.
-type reworded struct {
+// rewordedError replaces the text of an error, which errors.Is and errors.As still find.
+type rewordedError struct {
 	text  string
 	cause error
 }
 
-func (e reworded) Error() string { return e.text }
-func (e reworded) Unwrap() error { return e.cause }
+func (e rewordedError) Error() string { return e.text }
+func (e rewordedError) Unwrap() error { return e.cause }
 
 // errorText is an error as the operator reads it, without the names of system calls and Go's terms.
 func errorText(err error) string {
@@ -52,7 +52,7 @@ func errorText(err error) string {
 
 // notFound is the error for a name that is not among the candidates.
 func notFound(noun, name string, candidates []string) error {
-	return reworded{fmt.Sprintf("there is no %s %q%s", noun, name, suggest.Hint(name, candidates)), haven.ErrNotFound}
+	return rewordedError{fmt.Sprintf("there is no %s %q%s", noun, name, suggest.Hint(name, candidates)), haven.ErrNotFound}
 }
 
 // hostArg parses a host name on the command line.
@@ -67,13 +67,13 @@ func hostArg(name string) (haven.HostID, error) {
 	return "", usagef("%q is not a valid host name: use 1 to 63 of a-z, 0-9, '.' and '-', starting and ending with a letter or digit", name)
 }
 
-// named is a host, VM or token that the command line names.
-type named struct{ noun, name string }
+// namedObject is a host, VM or token that the command line names.
+type namedObject struct{ noun, name string }
 
 // namesIn finds the hosts, VMs and tokens on a command line, by the placeholders HOST and VM of its
 // usage line and the flags whose value is a `host`.
-func namesIn(c *cobra.Command, args []string) []named {
-	var all []named
+func namesIn(c *cobra.Command, args []string) []namedObject {
+	var all []namedObject
 	nouns := map[string]string{"HOST": "host", "VM": "VM"}
 	if c.CommandPath() == "haven token revoke" {
 		nouns["NAME"] = "token"
@@ -81,13 +81,13 @@ func namesIn(c *cobra.Command, args []string) []named {
 	for i, p := range placeholders(c) {
 		noun := nouns[regexp.MustCompile(`^[\[{]|(\.\.\.|…| \| --.*)?[]}]?$`).ReplaceAllString(p, "")]
 		for j := i; noun != "" && j < len(args) && (j == i || strings.HasSuffix(p, "…") || strings.Contains(p, "...")); j++ {
-			all = append(all, named{noun, args[j]})
+			all = append(all, namedObject{noun, args[j]})
 		}
 	}
 	c.Flags().Visit(func(f *pflag.Flag) {
 		if value, _ := pflag.UnquoteUsage(f); f.Name != "server" && (value == "host" || value == "hosts") {
 			for name := range strings.SplitSeq(strings.Trim(f.Value.String(), "[]"), ",") {
-				all = append(all, named{"host", name})
+				all = append(all, namedObject{"host", name})
 			}
 		}
 	})
@@ -110,9 +110,9 @@ func (a *app) explainNames(c *cobra.Command, args []string, err error) error {
 		hint := suggest.Hint(n.name, known)
 		bare := strings.HasSuffix(err.Error(), haven.ErrNotFound.Error()) // The agent says no more than that.
 		if (hint != "" || bare) && answer.Status == http.StatusNotFound && !strings.Contains(err.Error(), "\n") {
-			return reworded{notFound(n.noun, n.name, known).Error(), err}
+			return rewordedError{notFound(n.noun, n.name, known).Error(), err}
 		}
-		return reworded{err.Error() + hint, err}
+		return rewordedError{err.Error() + hint, err}
 	}
 	return err
 }

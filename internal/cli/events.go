@@ -25,7 +25,7 @@ func (a *app) events() *cobra.Command {
 With -o json, each event is one line.`,
 		Example: "  haven events\n  haven events --follow\n  haven events --since 1.2048.1 -o json",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	follow := cmd.Flags().BoolP("follow", "f", false, "keep printing new events")
 	since := cmd.Flags().String("since", "", "show only events after the one with this `id`")
 	latest := cmd.Flags().Int("latest", 20, "number of recent events to show first")
@@ -41,24 +41,24 @@ With -o json, each event is one line.`,
 		q := client.EventQuery{After: *since, Latest: *latest, Follow: *follow}
 		if !*follow {
 			_, err := s.client.Events(s.ctx, s.host, q, a.showEvent)
-			return s.explained(err)
+			return s.explainIfError(err)
 		}
-		return a.follow(cmd.Context(), s, q, a.showEvent)
+		return a.followEvents(cmd.Context(), s, q, a.showEvent)
 	}
 	return cmd
 }
 
-// explained is like explain, but accepts a nil error.
-func (s *session) explained(err error) error {
+// explainIfError is like explain, but accepts a nil error.
+func (s *session) explainIfError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return s.explain(err)
+	return s.explainError(err)
 }
 
-// follow calls each for every event until ctx ends. It reconnects if the stream is lost, but fails if the agent
+// followEvents calls each for every event until ctx ends. It reconnects if the stream is lost, but fails if the agent
 // refuses the request or the stream has never worked.
-func (a *app) follow(ctx context.Context, s *session, q client.EventQuery, each func(client.Event) error) error {
+func (a *app) followEvents(ctx context.Context, s *session, q client.EventQuery, each func(client.Event) error) error {
 	for heard := false; ; {
 		last, err := s.client.Events(ctx, s.host, q, each)
 		_, refused := errors.AsType[*client.Error](err)
@@ -68,9 +68,9 @@ func (a *app) follow(ctx context.Context, s *session, q client.EventQuery, each 
 		case ctx.Err() != nil:
 			return nil
 		case err != nil && (refused || !heard):
-			return s.explain(err)
+			return s.explainError(err)
 		case lost:
-			a.warnf("lost the connection to the agent; reconnecting: %s", s.explain(err))
+			a.warnf("lost the connection to the agent; reconnecting: %s", s.explainError(err))
 		}
 		q.After = last
 		if !sleep.For(ctx, reconnectDelay) {
@@ -92,7 +92,7 @@ func (a *app) showEvent(e client.Event) error {
 		a.warnf("some events were missed: the agent no longer has them")
 	default:
 		text := cmp.Or(e.Message, e.Text) // An older agent sends no message.
-		a.hanging(fmt.Sprintf("%s  %-16s ", e.At.UTC().Format("01-02 15:04:05"), e.Kind), text)
+		a.printHanging(fmt.Sprintf("%s  %-16s ", e.At.UTC().Format("01-02 15:04:05"), e.Kind), text)
 	}
 	return nil
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// evidence lists observations, one a line.
-func (a *app) evidence(indent string, es []haven.Evidence, names plain.Names) {
+// showEvidence lists observations, one a line.
+func (a *app) showEvidence(indent string, es []haven.Evidence, names plain.Names) {
 	shown := map[string]bool{} // A host's report and its answer to a probe can carry the same reading.
 	for _, e := range es {
 		line := plain.EvidenceOf(e, names)
@@ -15,9 +15,9 @@ func (a *app) evidence(indent string, es []haven.Evidence, names plain.Names) {
 			continue
 		}
 		shown[line] = true
-		a.wrapped(indent, line)
+		a.printWrapped(indent, line)
 		if a.wide {
-			a.wrapped(indent+"  ", e.String())
+			a.printWrapped(indent+"  ", e.String())
 		}
 	}
 }

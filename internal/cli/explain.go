@@ -32,7 +32,7 @@ present evidence and the latest changes of its verdict. --wide then adds
 each observation as it was recorded.`,
 		Example: "  haven explain kvm-03\n  haven explain web-1\n  haven explain 1122-045449-kvm-03 --verbose",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	verbose := cmd.Flags().BoolP("verbose", "v", false, "also show the details and the evidence")
 	cmd.ValidArgsFunction = a.completeSubjects(to)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -62,9 +62,9 @@ each observation as it was recorded.`,
 // completeSubjects offers incidents, hosts and VMs.
 func (a *app) completeSubjects(to *target) cobra.CompletionFunc {
 	lists := []cobra.CompletionFunc{
-		complete(to, "/v1/incidents", func(in client.Incident) (string, string) { return string(in.ID), string(in.Step) }),
+		completeFromAPI(to, "/v1/incidents", func(in client.Incident) (string, string) { return string(in.ID), string(in.Step) }),
 		a.completeHosts(to),
-		complete(to, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) }),
+		completeFromAPI(to, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) }),
 	}
 	return func(cmd *cobra.Command, args []string, word string) (all []cobra.Completion, _ cobra.ShellCompDirective) {
 		to.timeout = min(to.timeout, completeTimeout/2)
@@ -113,9 +113,9 @@ func (e explainer) show(s client.Summary, details func()) {
 	}
 	e.a.showSummary(s, explainLines-1)
 	if s.Incident != "" && string(s.Incident) != e.name {
-		e.a.field("Details", fmt.Sprintf("add --verbose, or see incident %s", s.Incident))
+		e.a.printField("Details", fmt.Sprintf("add --verbose, or see incident %s", s.Incident))
 	} else {
-		e.a.field("Details", "add --verbose")
+		e.a.printField("Details", "add --verbose")
 	}
 }
 
@@ -198,14 +198,14 @@ func listOf[T any](s *session, path string) []T {
 func (a *app) showDecisions(decisions []client.Decision, names plain.Names) {
 	a.printf("\nVerdict changes, newest first\n")
 	if len(decisions) == 0 {
-		a.wrapped("  ", "None is recorded.")
+		a.printWrapped("  ", "None is recorded.")
 	}
 	for _, d := range decisions {
 		from, why := cmp.Or(string(d.From), "no verdict"), d.Why
-		a.hanging("  "+d.At.UTC().Format(clock)+"  ", fmt.Sprintf("%s → %s, by %s: %s", from, d.To, d.By, orDash(why)))
+		a.printHanging("  "+d.At.UTC().Format(timestampLayout)+"  ", fmt.Sprintf("%s → %s, by %s: %s", from, d.To, d.By, orDash(why)))
 		if d.LeftOut > 0 {
-			a.wrapped("      ", "Not recorded: "+plain.Count(d.LeftOut, "earlier change"))
+			a.printWrapped("      ", "Not recorded: "+plain.Count(d.LeftOut, "earlier change"))
 		}
-		a.evidence("      ", d.Evidence, names)
+		a.showEvidence("      ", d.Evidence, names)
 	}
 }

@@ -13,59 +13,59 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-const clock = "2006-01-02 15:04:05.000 MST"
+const timestampLayout = "2006-01-02 15:04:05.000 MST"
 
 func (a *app) showIncident(in client.Incident) {
 	a.showSummary(in.Summary, 0)
 	a.printf("\n")
 	a.showActionsRequired(otherActions(in.ActionRequired, in.Summary))
-	zero := summary.Begin(in)
-	a.field("Incident", fmt.Sprintf("%s, of %s", in.ID, cmp.Or(string(in.Host), plain.Some(in.Hosts, 10))))
-	a.field("Verdict", string(in.Verdict))
-	a.field("Step", string(in.Step))
+	zero := summary.IncidentStart(in)
+	a.printField("Incident", fmt.Sprintf("%s, of %s", in.ID, cmp.Or(string(in.Host), plain.ListAtMost(in.Hosts, 10))))
+	a.printField("Verdict", string(in.Verdict))
+	a.printField("Step", string(in.Step))
 	if in.Hold.Reason != "" {
-		a.field("Held", a.hold(in.Hold, in.HoldText))
+		a.printField("Held", a.holdText(in.Hold, in.HoldText))
 	}
 	if !in.SuspectedAt.IsZero() {
-		a.field("Suspected", in.SuspectedAt.UTC().Format(clock))
+		a.printField("Suspected", in.SuspectedAt.UTC().Format(timestampLayout))
 	}
-	a.field("Opened", fmt.Sprintf("%s, %s ago", in.OpenedAt.UTC().Format(clock), ago(a.Now().Sub(in.OpenedAt))))
+	a.printField("Opened", fmt.Sprintf("%s, %s ago", in.OpenedAt.UTC().Format(timestampLayout), shortDuration(a.Now().Sub(in.OpenedAt))))
 	if !in.ClosedAt.IsZero() {
-		a.field("Closed", fmt.Sprintf("%s, after %s", in.ClosedAt.UTC().Format(clock), precise(in.ClosedAt.Sub(zero))))
+		a.printField("Closed", fmt.Sprintf("%s, after %s", in.ClosedAt.UTC().Format(timestampLayout), precise(in.ClosedAt.Sub(zero))))
 	}
 	if in.Response != "" {
-		a.field("Response", cmp.Or(in.ResponseText, summary.Response(in.Response)))
+		a.printField("Response", cmp.Or(in.ResponseText, summary.Response(in.Response)))
 	}
 	if in.Outcome != "" {
-		a.field("Outcome", in.Outcome)
+		a.printField("Outcome", in.Outcome)
 	}
-	a.field("Boot", orDash(string(in.Boot)))
+	a.printField("Boot", orDash(string(in.Boot)))
 	if in.Recording != nil {
-		a.field("Recording", fmt.Sprintf("%s on %s", in.Recording.Path, in.Recording.Host))
+		a.printField("Recording", fmt.Sprintf("%s on %s", in.Recording.Path, in.Recording.Host))
 	}
 	if in.Host != "" {
 		a.showFencing(in, zero)
 	}
 	a.showIncidentVMs(in, zero)
-	a.printf("\nTime line from %s\n", zero.UTC().Format(clock))
+	a.printf("\nTime line from %s\n", zero.UTC().Format(timestampLayout))
 	names := incidentNames(in)
 	var shown [][]haven.Evidence
 	if in.Proof != nil {
 		shown = append(shown, in.Proof.Evidence)
 	}
 	for _, e := range in.Timeline {
-		a.hanging(fmt.Sprintf("%9s  %-10s  ", since(zero, e.At), e.Step), strings.TrimPrefix(fmt.Sprintf("%s: %s", e.By, e.What), ": "))
+		a.printHanging(fmt.Sprintf("%9s  %-10s  ", since(zero, e.At), e.Step), strings.TrimPrefix(fmt.Sprintf("%s: %s", e.By, e.What), ": "))
 		indent := strings.Repeat(" ", evidenceIndent)
 		// One verdict often leads to several steps; its evidence is shown once.
 		if len(e.Evidence) > 0 && slices.ContainsFunc(shown, func(s []haven.Evidence) bool { return slices.Equal(s, e.Evidence) }) {
-			a.wrapped(indent, "Same evidence as above")
+			a.printWrapped(indent, "Same evidence as above")
 			continue
 		}
-		a.evidence(indent, e.Evidence, names)
+		a.showEvidence(indent, e.Evidence, names)
 		shown = append(shown, e.Evidence)
 	}
 	if in.Dropped > 0 {
-		a.wrapped("", "Dropped from the middle: "+plain.Count(in.Dropped, "line"))
+		a.printWrapped("", "Dropped from the middle: "+plain.Count(in.Dropped, "line"))
 	}
 }
 
@@ -81,11 +81,11 @@ func (a *app) showFencing(in client.Incident, zero time.Time) {
 	case in.Proof != nil:
 		a.showProof(*in.Proof, incidentNames(in))
 	case in.PartialProof != nil:
-		a.wrapped("  ", "The host is not confirmed off, so only the VMs that this proof covers restart elsewhere.")
+		a.printWrapped("  ", "The host is not confirmed off, so only the VMs that this proof covers restart elsewhere.")
 	case in.Step == haven.StepClosed:
-		a.wrapped("  ", "None: the incident ended without one.")
+		a.printWrapped("  ", "None: the incident ended without one.")
 	default:
-		a.wrapped("  ", "None yet: the host is not confirmed off.")
+		a.printWrapped("  ", "None yet: the host is not confirmed off.")
 	}
 	if len(in.Attempts) == 0 {
 		return
@@ -103,17 +103,17 @@ func (a *app) showFencing(in client.Incident, zero time.Time) {
 		}
 		t.row([]string{fmt.Sprint(f.N), string(f.Action), string(f.By), since(zero, f.BegunAt), end, yesNo(f.Proved)}, sent, f.Detail)
 	}
-	a.show(t)
+	a.printTable(t)
 }
 
 func (a *app) showProof(p haven.Proof, names plain.Names) {
 	text := plain.Proof(p)
-	a.wrapped("  ", text)
+	a.printWrapped("  ", text)
 	if detail := p.Detail; p.Kind != haven.ProofOperator && !strings.Contains(text, detail) {
-		a.wrapped("  ", plain.Capital(p.Detail))
+		a.printWrapped("  ", plain.Capital(p.Detail))
 	}
-	a.wrapped("  ", fmt.Sprintf("Recorded as %s by %s at %s, for boot %s only", p.Kind, p.By, p.At.UTC().Format(clock), p.Boot))
-	a.evidence("    ", p.Evidence, names)
+	a.printWrapped("  ", fmt.Sprintf("Recorded as %s by %s at %s, for boot %s only", p.Kind, p.By, p.At.UTC().Format(timestampLayout), p.Boot))
+	a.showEvidence("    ", p.Evidence, names)
 }
 
 func (a *app) showIncidentVMs(in client.Incident, zero time.Time) {
@@ -128,7 +128,7 @@ func (a *app) showIncidentVMs(in client.Incident, zero time.Time) {
 	t := newTable(head...)
 	for _, v := range in.VMs {
 		cells := []string{
-			v.Name, phaseWord(v.Phase), string(cmp.Or(v.Target, v.Owner)), fmt.Sprint(v.Epoch), since(zero, v.OrderedAt), since(zero, v.ReportedAt), string(v.Status),
+			v.Name, phaseLabel(v.Phase), string(cmp.Or(v.Target, v.Owner)), fmt.Sprint(v.Epoch), since(zero, v.OrderedAt), since(zero, v.ReportedAt), string(v.Status),
 		}
 		if a.wide {
 			cells = append(cells, string(v.VM))
@@ -139,9 +139,9 @@ func (a *app) showIncidentVMs(in client.Incident, zero time.Time) {
 		if v.AwaitsProof {
 			cells[1] = "awaits proof"
 		}
-		t.row(cells, labelled("held", a.hold(v.Hold, v.HoldText)), v.Explanation)
+		t.row(cells, labelled("held", a.holdText(v.Hold, v.HoldText)), v.Explanation)
 	}
-	a.show(t)
+	a.printTable(t)
 }
 
 // since returns a time as an offset from zero.

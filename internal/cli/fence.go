@@ -14,7 +14,7 @@ import (
 
 func (a *app) fence() *cobra.Command {
 	verbs := []*cobra.Command{a.fenceConfirm(), a.fenceRelease(), a.fenceReadmit(), a.fenceCap(), a.fenceLog()}
-	for _, v := range powerVerbs() {
+	for _, v := range powerCommands() {
 		verbs = append(verbs, a.fencePower(v))
 	}
 	return group("fence", "Control hosts' power, and test and manage fencing",
@@ -41,7 +41,7 @@ The command is refused while the host shows any sign of life, unless you pass
 you pass --yes.`,
 		Example: "  haven fence confirm kvm-03 --reason \"I pulled both plugs\"\n  haven fence confirm kvm-03 --reason \"the rack has no power\" --yes --by maria",
 	}
-	f := a.actAsking(cmd, "How you know that it is off", true)
+	f := a.actWithReasonPrompt(cmd, "How you know that it is off", true)
 	force := cmd.Flags().Bool("force", false, "proceed even though the host shows signs of life")
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
@@ -58,7 +58,7 @@ you pass --yes.`,
 				return err
 			}
 		}
-		return f.do(cmd.Context(), path, client.Act{Force: *force},
+		return f.postAction(cmd.Context(), path, client.Act{Force: *force},
 			fmt.Sprintf("%s is confirmed off. Its VMs will restart on other hosts; follow that with 'haven status'.", args[0]))
 	}
 	return cmd
@@ -71,14 +71,14 @@ func (a *app) fenceRelease() *cobra.Command {
 releases it with this command. You can also release a host before it is back.`,
 		Example: "  haven fence release kvm-03 --reason \"new power supply, memory tested\"",
 	}
-	f := a.actAsking(cmd, "What was wrong with it", false)
+	f := a.actWithReasonPrompt(cmd, "What was wrong with it", false)
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := hostPath(args[0], "fence/release")
 		if err != nil {
 			return err
 		}
-		return f.do(cmd.Context(), path, client.Act{}, fmt.Sprintf("%s is released and can run VMs again.", args[0]))
+		return f.postAction(cmd.Context(), path, client.Act{}, fmt.Sprintf("%s is released and can run VMs again.", args[0]))
 	}
 	return cmd
 }
@@ -91,9 +91,9 @@ confirm, release, trust-bmc and cap-reset. The latest 256 are kept. Haven's own
 power-offs are in 'haven incidents'.`,
 		Example: "  haven fence log\n  haven fence log -o json",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return listed(a, cmd, to, client.PathActs, "act", nil, a.showActs, nil)
+		return printList(a, cmd, to, client.PathFenceLog, "act", nil, a.showActs, nil)
 	}
 	return cmd
 }
@@ -109,9 +109,9 @@ func (a *app) showActs(all []client.FenceAct) {
 		if act.Force {
 			action += " --force"
 		}
-		t.row([]string{act.At.UTC().Format(clock), action, orDash(string(act.Host)), act.By}, labelled("reason", act.Reason))
+		t.row([]string{act.At.UTC().Format(timestampLayout), action, orDash(string(act.Host)), act.By}, labelled("reason", act.Reason))
 	}
-	a.show(t)
+	a.printTable(t)
 }
 
 // askToConfirm describes the host's state and the effect of confirming it off, and asks for the host's name. It
@@ -120,7 +120,7 @@ func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force b
 	h, err := f.fetchHost(cmd, name)
 	if errors.Is(err, haven.ErrNotFound) && f.onlyInLedger(cmd, name) {
 		writeWrapped(a.Stderr, "", name+" is not configured, so Haven cannot check it. If it is still running, its VMs will run twice and corrupt their disks.", lineWidth)
-		return a.askFor("host", name)
+		return a.confirmByName("host", name)
 	}
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force b
 	if force {
 		say("With --force, this proceeds even if the host shows signs of life.")
 	}
-	return a.askFor("host", name)
+	return a.confirmByName("host", name)
 }
 
 // fetchHost fetches the current state of a host.

@@ -20,7 +20,7 @@ then ends its record of the cut without asking the devices. This is refused
 while the host may still run stale copies of VMs.`,
 		Example: "  haven fence readmit kvm-03\n  haven fence readmit kvm-03 --force --reason \"unblocked by hand\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	force := cmd.Flags().Bool("force", false, "only clear Haven's record, because you restored access by hand")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -32,7 +32,7 @@ while the host may still run stale copies of VMs.`,
 		if *force {
 			done = fmt.Sprintf("%s no longer counts as cut off, and may get VMs again.", args[0])
 		}
-		return f.do(cmd.Context(), path, client.Act{Force: *force}, done)
+		return f.postAction(cmd.Context(), path, client.Act{Force: *force}, done)
 	}
 	return cmd
 }

@@ -17,7 +17,7 @@ func TestGuestsOfACloudManager(t *testing.T) {
 	web := client.VM{Name: "web", Domain: "instance-00000001", Owner: "kvm-1", State: haven.VMRunning, RecoveredBy: haven.ManagerNova}
 	a.showVMs([]client.VM{web})
 	a.showVM(web)
-	a.showWalk(client.Drill{Host: "kvm-1"}, client.DrillWalk{Cause: "power-lost", VMs: []client.DrillVM{
+	a.showDrillScenario(client.Drill{Host: "kvm-1"}, client.DrillWalk{Cause: "power-lost", VMs: []client.DrillVM{
 		{Name: "web", RecoveredBy: haven.ManagerNova}, {Name: "scratch", Hold: "excluded: its priority is off"},
 	}})
 	text := strings.Join(strings.Fields(out.String()), " ")

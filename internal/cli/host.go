@@ -24,7 +24,7 @@ none of the cluster's VMs. The command is refused while the host shows any sign
 of life, unless you pass --force. Needs the admin role.`,
 		Example: "  haven host release kvm-03 --reason \"scrapped last month\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	force := cmd.Flags().Bool("force", false, "proceed even though the host shows signs of life")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -35,7 +35,7 @@ of life, unless you pass --force. Needs the admin role.`,
 		if err := f.askName(cmd); err != nil {
 			return err
 		}
-		return f.do(cmd.Context(), path, client.Act{Force: *force}, fmt.Sprintf("%s is released.", args[0]))
+		return f.postAction(cmd.Context(), path, client.Act{Force: *force}, fmt.Sprintf("%s is released.", args[0]))
 	}
 	return cmd
 }
@@ -53,15 +53,15 @@ not restart the VMs of a silent host. For that, check that the host is off, and
 run 'haven fence confirm HOST'.`,
 		Example: "  haven host trust-bmc kvm-03 --reason \"address was that of kvm-04; corrected\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := hostPath(args[0], "trust-bmc")
 		if err != nil {
 			return err
 		}
-		return f.submit(cmd.Context(), path, f.signed(client.Act{}), func(done client.Done) {
-			a.wrapped("", cmp.Or(strings.Join(done.Notes, " "), fmt.Sprintf("The BMC of %s is trusted again.", args[0])))
+		return f.submit(cmd.Context(), path, f.withOperator(client.Act{}), func(done client.Done) {
+			a.printWrapped("", cmp.Or(strings.Join(done.Notes, " "), fmt.Sprintf("The BMC of %s is trusted again.", args[0])))
 		})
 	}
 	return cmd

@@ -17,7 +17,7 @@ import (
 // inviteFlags are the flags of 'haven host add'.
 type inviteFlags struct {
 	*actFlags
-	act          client.InviteAct
+	request      client.InviteAct
 	set          []string
 	passwordFile string
 	askPassword  bool
@@ -41,22 +41,22 @@ BMC's key.`,
   haven host add kvm-04 --bmc none --ttl 24h -o json
   haven host add arbiter --witness`,
 	}
-	in := &inviteFlags{actFlags: a.act(cmd, "the reason, for the audit log")}
+	in := &inviteFlags{actFlags: a.addActionFlags(cmd, "the reason, for the audit log")}
 	f := cmd.Flags()
-	f.StringVar(&in.act.BMC, "bmc", "", "`address` of the host's BMC, or none")
-	f.StringVar(&in.act.BMCUser, "bmc-user", "", "BMC `user` for this host; asks for its password on a terminal")
+	f.StringVar(&in.request.BMC, "bmc", "", "`address` of the host's BMC, or none")
+	f.StringVar(&in.request.BMCUser, "bmc-user", "", "BMC `user` for this host; asks for its password on a terminal")
 	f.StringVar(&in.passwordFile, "bmc-password-file", "", "`file` with the BMC password for this host")
-	f.StringVar(&in.act.BMCPin, "bmc-pin", "", bmcPinUsage)
+	f.StringVar(&in.request.BMCPin, "bmc-pin", "", bmcPinUsage)
 	f.BoolVar(&in.askPassword, "ask-bmc-password", false, "ask for the BMC password for this host")
-	f.BoolVar(&in.act.Witness, "witness", false, "the host votes and observes, and runs no VMs")
-	f.StringVar(&in.act.Zone, "zone", "", "`name` of the host's failure domain, such as a rack")
-	f.StringVar(&in.act.Address, "address", "", "the host's management `address` (default: found when it joins)")
+	f.BoolVar(&in.request.Witness, "witness", false, "the host votes and observes, and runs no VMs")
+	f.StringVar(&in.request.Zone, "zone", "", "`name` of the host's failure domain, such as a rack")
+	f.StringVar(&in.request.Address, "address", "", "the host's management `address` (default: found when it joins)")
 	f.StringArrayVar(&in.set, "set", nil, "another setting of this host, as `KEY=VALUE`; repeatable")
 	f.DurationVar(&in.ttl, "ttl", time.Hour, "`time` for which the token is valid, at most 720h")
-	f.BoolVar(&in.act.Force, "force", false, "invite the host even if its BMC fails the test")
+	f.BoolVar(&in.request.Force, "force", false, "invite the host even if its BMC fails the test")
 	cmd.MarkFlagsMutuallyExclusive("bmc-password-file", "ask-bmc-password")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := in.complete(args[0]); err != nil {
+		if err := in.fillRequest(args[0]); err != nil {
 			return err
 		}
 		if err := in.readPassword(cmd); err != nil {
@@ -64,11 +64,11 @@ BMC's key.`,
 		}
 		doc, err := in.send(cmd.Context())
 		if refusal, ok := errors.AsType[*client.Error](err); ok && refusal.BMCKey != nil {
-			q := &questions{ctx: cmd.Context(), a: a, allowed: a.Terminal != nil}
+			q := &questions{ctx: cmd.Context(), a: a, interactive: a.Terminal != nil}
 			if err := q.acceptBMCKey(*refusal.BMCKey); err != nil {
 				return exitError{ExitRefused, err}
 			}
-			in.act.BMCPin = refusal.BMCKey.Pin
+			in.request.BMCPin = refusal.BMCKey.Pin
 			doc, err = in.send(cmd.Context())
 		}
 		if err != nil {
@@ -91,26 +91,26 @@ func (in *inviteFlags) send(ctx context.Context) (json.RawMessage, error) {
 		return nil, err
 	}
 	defer s.close()
-	return s.post(client.PathInvitations, in.act)
+	return s.post(client.PathInvitations, in.request)
 }
 
-// complete checks the flags and fills in the request.
-func (in *inviteFlags) complete(name string) (err error) {
-	if in.act.Host, err = haven.ParseHostID(strings.ToLower(name)); err != nil {
+// fillRequest checks the flags and fills in the request.
+func (in *inviteFlags) fillRequest(name string) (err error) {
+	if in.request.Host, err = haven.ParseHostID(strings.ToLower(name)); err != nil {
 		return usageError{err}
 	}
 	if in.ttl < time.Second || in.ttl > 30*24*time.Hour {
 		return usagef("--ttl must be from 1s to 720h, not %s", in.ttl)
 	}
-	in.act.Act, in.act.TTLSeconds, in.act.Set = in.signed(in.act.Act), int(in.ttl/time.Second), map[string]string{}
+	in.request.Act, in.request.TTLSeconds, in.request.Set = in.withOperator(in.request.Act), int(in.ttl/time.Second), map[string]string{}
 	for _, pair := range in.set {
 		key, value, _ := strings.Cut(pair, "=")
 		if key == "" || value == "" {
 			return usagef("--set takes KEY=VALUE, such as fencing.action=reboot")
 		}
-		in.act.Set[key] = value
+		in.request.Set[key] = value
 	}
-	return checkPin(&in.act.BMCPin)
+	return checkPin(&in.request.BMCPin)
 }
 
 func (in *inviteFlags) readPassword(cmd *cobra.Command) error {
@@ -119,17 +119,17 @@ func (in *inviteFlags) readPassword(cmd *cobra.Command) error {
 		if warning != "" {
 			in.a.warnf("%s", warning)
 		}
-		in.act.BMCPassword = password.Reveal()
+		in.request.BMCPassword = password.Reveal()
 		return err
 	}
 	switch {
 	case in.a.Terminal == nil && in.askPassword:
 		return usagef("--ask-bmc-password needs a terminal; use --bmc-password-file")
-	case in.a.Terminal == nil, !in.askPassword && in.act.BMCUser == "":
+	case in.a.Terminal == nil, !in.askPassword && in.request.BMCUser == "":
 		return nil
 	}
 	var err error
-	in.act.BMCPassword, err = in.a.Terminal.Password(cmd.Context(), "BMC password (empty for the cluster's): ")
+	in.request.BMCPassword, err = in.a.Terminal.Password(cmd.Context(), "BMC password (empty for the cluster's): ")
 	return err
 }
 
@@ -157,7 +157,7 @@ func (a *app) showInvitation(i client.NewInvitation) error {
 		say("This cluster has no signer, so the host needs a certificate from your CA; see 'haven join --help'.")
 	}
 	say("Run this as root on " + string(i.Host) + ". It works once, until " + i.Until.Format("2006-01-02 15:04 MST") + ":")
-	a.printf("%s\n", clean(command))
+	a.printf("%s\n", sanitizeText(command))
 	return nil
 }
 
@@ -166,9 +166,9 @@ func (a *app) hostInvitations() *cobra.Command {
 		Use: "invitations", Short: "List invited hosts, without their tokens", Args: cobra.NoArgs,
 		Example: "  haven host invitations",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return view(a, cmd, to, client.PathInvitations, func(all []client.Invitation) {
+		return printDocument(a, cmd, to, client.PathInvitations, func(all []client.Invitation) {
 			if len(all) == 0 {
 				a.printf("No host is invited. 'haven host add NAME' invites one.\n")
 				return
@@ -177,7 +177,7 @@ func (a *app) hostInvitations() *cobra.Command {
 			for _, i := range all {
 				t.row([]string{string(i.Host), i.State, i.Until.Format("2006-01-02 15:04 MST"), i.By})
 			}
-			a.show(t.byName())
+			a.printTable(t.byName())
 		})
 	}
 	return cmd
@@ -190,13 +190,13 @@ func (a *app) hostUninvite() *cobra.Command {
 stays a member; 'haven host remove' removes it. Needs the admin role.`,
 		Example: "  haven host uninvite kvm-04 --reason \"pasted into a chat\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		host, err := haven.ParseHostID(strings.ToLower(args[0]))
 		if err != nil {
 			return usageError{err}
 		}
-		return f.do(cmd.Context(), client.PathInvitations+"/"+string(host)+"/revoke", client.Act{}, "The join token of "+string(host)+" is revoked.")
+		return f.postAction(cmd.Context(), client.PathInvitations+"/"+string(host)+"/revoke", client.Act{}, "The join token of "+string(host)+" is revoked.")
 	}
 	return cmd
 }

@@ -70,14 +70,14 @@ func normalizeAddresses(texts []string) error {
 	return nil
 }
 
-// proposePaths prints the command that adds this host's addresses on other networks to other_addresses.
-func (a *app) proposePaths(r setup.Result) {
+// proposeOtherAddresses prints the command that adds this host's addresses on other networks to other_addresses.
+func (a *app) proposeOtherAddresses(r setup.Result) {
 	var found []string
 	for _, addr := range r.ProposedAddresses {
 		found = append(found, addr.String())
 	}
 	if len(found) > 0 {
-		a.wrapped("", "This host is on other networks too. If the hosts share them, the agents can use them when the management network fails:")
+		a.printWrapped("", "This host is on other networks too. If the hosts share them, the agents can use them when the management network fails:")
 		a.printf("\n  haven host set-address %s --other %s\n\n", r.Host, strings.Join(found, ","))
 	}
 }

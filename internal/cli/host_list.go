@@ -17,9 +17,9 @@ its agent has started, or removing. 'haven hosts' shows the evidence for each
 verdict.`,
 		Example: "  haven host list\n  haven host list -o json",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return listed(a, cmd, to, "/v1/hosts", "host", nil, a.showHostList, nil)
+		return printList(a, cmd, to, "/v1/hosts", "host", nil, a.showHostList, nil)
 	}
 	return cmd
 }
@@ -41,7 +41,7 @@ func (a *app) showHostList(hosts []client.Host) {
 		}
 		t.row([]string{string(h.Host), h.Address, string(h.Role), h.Zone, h.Vote, state, vms})
 	}
-	a.show(t)
+	a.printTable(t)
 }
 
 // vmList returns 'haven vm list', an alias of 'haven vms'.

@@ -36,7 +36,7 @@ If the host list is in the hosts' files, only a dead host can be removed, and
 you must also delete it from each file and run 'haven pki revoke HOST'.`,
 		Example: "  haven host remove kvm-03 --drain\n  haven host remove kvm-03 --reason \"scrapped\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	var act client.Act
 	cmd.Flags().BoolVar(&act.Force, "force", false, "proceed even though the host shows signs of life")
 	cmd.Flags().BoolVar(&act.Stopped, "forget", false, "also drop the VMs that were shut off on it")
@@ -53,7 +53,7 @@ you must also delete it from each file and run 'haven pki revoke HOST'.`,
 		case act.Cancel && (act.Drain || act.Stopped || act.Force):
 			return usagef("--cancel cannot be combined with --drain, --forget or --force")
 		case act.Cancel:
-			return f.do(cmd.Context(), path, act, fmt.Sprintf("%s stays in the cluster.", args[0]))
+			return f.postAction(cmd.Context(), path, act, fmt.Sprintf("%s stays in the cluster.", args[0]))
 		}
 		return a.removeHost(cmd.Context(), f, args[0], path, act)
 	}
@@ -67,7 +67,7 @@ func (a *app) removeHost(ctx context.Context, f *actFlags, host, path string, ac
 		return err
 	}
 	defer s.close()
-	doc, err := s.post(path, f.signed(act))
+	doc, err := s.post(path, f.withOperator(act))
 	if err != nil {
 		return err
 	}
@@ -84,21 +84,21 @@ func (a *app) removeHost(ctx context.Context, f *actFlags, host, path string, ac
 			return err
 		}
 		doc, text = []byte(`{"status":"done"}`), host+" is removed. Its agent stops by itself; 'haven reset' there cleans up."
-	} else if !hasSettings(s) {
+	} else if !settingsAreInLedger(s) {
 		text = fmt.Sprintf("%s is removed from the ledger. Now delete it from haven.yaml on every host, and then run 'haven pki revoke %[1]s'.", host)
 	}
 	if a.json() {
 		a.printRaw(doc)
 		return nil
 	}
-	a.wrapped("", text)
-	a.wrapped("", "It had the gossip key, the passwords and the certificate signer, if there is one. If you no longer trust the machine or its disks, "+
+	a.printWrapped("", text)
+	a.printWrapped("", "It had the gossip key, the passwords and the certificate signer, if there is one. If you no longer trust the machine or its disks, "+
 		"run 'haven keys rotate', change the passwords, and replace the CA and the signer: see docs/reference/certificates.md.")
 	return nil
 }
 
-// hasSettings reports whether the cluster is known to keep its host list in the ledger.
-func hasSettings(s *session) bool {
+// settingsAreInLedger reports whether the cluster is known to keep its host list in the ledger.
+func settingsAreInLedger(s *session) bool {
 	doc, err := s.get(client.PathConfig)
 	if err != nil {
 		return false
@@ -107,17 +107,17 @@ func hasSettings(s *session) bool {
 	return err == nil && settings.Source == client.SourceLedger
 }
 
-// removalGaps is how many polls in a row may go unanswered while a removal is followed. Some do when the
+// maxUnansweredPolls is how many polls in a row may go unanswered while a removal is followed. Some do when the
 // master itself is removed, until a new one is elected.
-const removalGaps = 30
+const maxUnansweredPolls = 30
 
 // followRemoval shows what a removal waits for, line by line, until it has ended.
 func (a *app) followRemoval(ctx context.Context, to *target, host string) error {
 	for printed, gaps := "", 0; ; {
-		r, err := to.removal(ctx, host)
+		r, err := to.fetchRemoval(ctx, host)
 		exit, _ := errors.AsType[exitError](err)
 		switch {
-		case err != nil && exit.code == ExitUnreachable && gaps < removalGaps:
+		case err != nil && exit.code == ExitUnreachable && gaps < maxUnansweredPolls:
 			gaps++
 		case err != nil:
 			return fmt.Errorf("the master continues to remove %s; check with 'haven host list' on another host: %w", host, err)
@@ -131,14 +131,14 @@ func (a *app) followRemoval(ctx context.Context, to *target, host string) error 
 		default:
 			gaps = 0
 		}
-		if !sleep.For(ctx, waitEvery) {
+		if !sleep.For(ctx, pollInterval) {
 			return fmt.Errorf("the master continues to remove %s; to stop it, run 'haven host remove %[1]s --cancel': %w", host, ctx.Err())
 		}
 	}
 }
 
-// removal fetches the state of a host's removal over a new connection.
-func (t *target) removal(ctx context.Context, host string) (client.Removal, error) {
+// fetchRemoval fetches the state of a host's removal over a new connection.
+func (t *target) fetchRemoval(ctx context.Context, host string) (client.Removal, error) {
 	s, err := t.dial(ctx)
 	if err != nil {
 		return client.Removal{}, err

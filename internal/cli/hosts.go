@@ -23,7 +23,7 @@ state of its network, its storage heartbeat, its helper and its power. With a
 name, show all evidence for that host.`,
 		Example: "  haven hosts\n  haven hosts kvm-03\n  haven hosts kvm-03 -o json",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.ValidArgsFunction = a.completeHosts(to)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var is func(client.Host) bool
@@ -34,7 +34,7 @@ name, show all evidence for that host.`,
 			vms, _ := fetch[[]client.VM](cmd.Context(), to, "/v1/vms") // Without the list, UUIDs are shown.
 			return vms
 		})
-		return listed(a, cmd, to, "/v1/hosts", "host", is, a.showHosts, func(h client.Host) { a.showHost(h, names) })
+		return printList(a, cmd, to, "/v1/hosts", "host", is, a.showHosts, func(h client.Host) { a.showHost(h, names) })
 	}
 	return cmd
 }
@@ -50,18 +50,18 @@ func (a *app) showHosts(hosts []client.Host) {
 		if h.Role != haven.RoleWitness {
 			vms = fmt.Sprint(h.VMs)
 			if h.Connected {
-				free = memory(h.Load.MemoryFreeMiB)
+				free = formatMemory(h.Load.MemoryFreeMiB)
 			}
 		}
 		cells := []string{
-			string(h.Host), string(h.Verdict), age(h.VerdictAge), h.Network.State, h.Storage.State, h.Helper.State, h.Power.State, vms, free,
+			string(h.Host), string(h.Verdict), formatAge(h.VerdictAge), h.Network.State, h.Storage.State, h.Helper.State, h.Power.State, vms, free,
 		}
 		if a.wide {
 			cells = append(cells, watchdogCell(h.Watchdog), string(h.Role), h.Zone, h.Address)
 		}
 		t.row(cells, append(a.hostNotes(h), a.deviceNotes(h)...)...)
 	}
-	a.show(t)
+	a.printTable(t)
 }
 
 // watchdogCell formats the state and the timeout of a host's watchdog.
@@ -69,19 +69,19 @@ func watchdogCell(w *client.HostWatchdog) string {
 	if w == nil {
 		return "-"
 	}
-	return w.State + " " + age(w.Bound)
+	return w.State + " " + formatAge(w.Bound)
 }
 
 func hostWatchdogText(w client.HostWatchdog) string {
 	if w.Stopped {
 		return "stopped"
 	}
-	text := fmt.Sprintf("armed: resets the host %s after its last heartbeat on the network or on %s", age(w.Bound), strings.Join(w.Stores, ", "))
+	text := fmt.Sprintf("armed: resets the host %s after its last heartbeat on the network or on %s", formatAge(w.Bound), strings.Join(w.Stores, ", "))
 	if w.Why != "" {
 		text += "; " + w.Why
 	}
 	if w.Left > 0 {
-		text += fmt.Sprintf(" (at least %s left)", age(w.Left))
+		text += fmt.Sprintf(" (at least %s left)", formatAge(w.Left))
 	}
 	return text
 }
@@ -109,8 +109,8 @@ func (a *app) hostNotes(h client.Host) []string {
 	notes = append(notes, guestNetworkTexts(h, false)...)
 	notes = append(notes, labelled("quarantined", plain.Capital(h.Quarantine)))
 	notes = append(notes, labelled("cannot be fenced, "+haven.HoldIdentity, h.WrongDevice))
-	notes = append(notes, labelled("held", a.hold(h.Hold, h.HoldText)), labelled("takes no VMs now", h.Refuses))
-	if left := h.CertificateEnds.Sub(a.Now()); !h.CertificateEnds.IsZero() && left < pki.EndsSoon {
+	notes = append(notes, labelled("held", a.holdText(h.Hold, h.HoldText)), labelled("takes no VMs now", h.Refuses))
+	if left := h.CertificateEnds.Sub(a.Now()); !h.CertificateEnds.IsZero() && left < pki.ExpiryWarningPeriod {
 		notes = append(notes, "its certificate "+expiryText(h.CertificateEnds, left)+"; renew it with 'haven pki renew'")
 	}
 	if h.Incident != "" {
@@ -128,7 +128,7 @@ func (a *app) deviceNotes(h client.Host) []string {
 		case d.Failed != "":
 			notes = append(notes, "fence device "+deviceText(d))
 		case a.wide:
-			notes = append(notes, "fence device "+deviceText(d)+proofText(d))
+			notes = append(notes, "fence device "+deviceText(d)+deviceTrustText(d))
 		}
 	}
 	return notes
@@ -147,7 +147,7 @@ func deviceText(d client.DeviceWord) string {
 		text += ": " + state
 	}
 	if !d.Tested.IsZero() {
-		text += fmt.Sprintf(" (%s ago, in %s", age(d.Age), precise(d.Took.Duration()))
+		text += fmt.Sprintf(" (%s ago, in %s", formatAge(d.Age), precise(d.Took.Duration()))
 		if d.Via != "" {
 			text += ", through " + string(d.Via)
 		}
@@ -167,8 +167,8 @@ func deviceFailure(d client.DeviceWord) string {
 	return d.Failed + ": " + d.Detail
 }
 
-// proofText describes whether a fence device can confirm that its host is off.
-func proofText(d client.DeviceWord) string {
+// deviceTrustText describes whether a fence device can confirm that its host is off.
+func deviceTrustText(d client.DeviceWord) string {
 	text := "; cannot confirm a power-off"
 	switch {
 	case d.Trusted && d.Failed != "":
@@ -182,9 +182,9 @@ func proofText(d client.DeviceWord) string {
 	return text
 }
 
-// hold formats a hold (the reason why recovery waits) with its name and age. text is the agent's description, if
+// holdText formats a hold (the reason why recovery waits) with its name and age. text is the agent's description, if
 // any.
-func (a *app) hold(h haven.Hold, text string) string {
+func (a *app) holdText(h haven.Hold, text string) string {
 	if h.Reason == "" {
 		return ""
 	}
@@ -192,7 +192,7 @@ func (a *app) hold(h haven.Hold, text string) string {
 	if h.Since.IsZero() {
 		return fmt.Sprintf("%s (%s)", text, h.Reason)
 	}
-	return fmt.Sprintf("%s (%s, for %s)", text, h.Reason, ago(a.Now().Sub(h.Since)))
+	return fmt.Sprintf("%s (%s, for %s)", text, h.Reason, shortDuration(a.Now().Sub(h.Since)))
 }
 
 // hostSummary returns the agent's summary of a host, or makes one for an older agent.
@@ -208,56 +208,56 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 	a.showSummary(s, 0)
 	a.printf("\n")
 	a.showActionsRequired(otherActions(h.ActionRequired, s))
-	a.field("Verdict", fmt.Sprintf("%s, for %s", h.Verdict, age(h.VerdictAge)))
-	a.field("Because", explanation(h))
-	a.field("Network", pathText(h.Network))
+	a.printField("Verdict", fmt.Sprintf("%s, for %s", h.Verdict, formatAge(h.VerdictAge)))
+	a.printField("Because", explanation(h))
+	a.printField("Network", pathText(h.Network))
 	for _, text := range guestNetworkTexts(h, true) {
-		a.field("VM network", text)
+		a.printField("VM network", text)
 	}
-	a.field("Storage", pathText(h.Storage))
-	a.field("Helper", pathText(h.Helper))
-	a.field("Power", pathText(h.Power))
+	a.printField("Storage", pathText(h.Storage))
+	a.printField("Helper", pathText(h.Helper))
+	a.printField("Power", pathText(h.Power))
 	if h.Watchdog != nil {
-		a.field("Watchdog", hostWatchdogText(*h.Watchdog))
+		a.printField("Watchdog", hostWatchdogText(*h.Watchdog))
 	} else if h.WatchdogStandby != "" {
-		a.field("Watchdog", "on standby, because "+h.WatchdogStandby)
+		a.printField("Watchdog", "on standby, because "+h.WatchdogStandby)
 	}
 	if len(h.Missing) > 0 {
-		a.field("Missing", plain.Capital(strings.Join(h.Missing, "; ")))
+		a.printField("Missing", plain.Capital(strings.Join(h.Missing, "; ")))
 	}
 	if h.Hold.Reason != "" {
-		a.field("Held", a.hold(h.Hold, h.HoldText))
+		a.printField("Held", a.holdText(h.Hold, h.HoldText))
 	}
 	if h.Maintenance != nil {
-		a.field("Operator", a.maintenanceText(*h.Maintenance))
+		a.printField("Operator", a.maintenanceText(*h.Maintenance))
 	}
 	if h.Quarantine != "" {
-		a.field("Quarantine", plain.Capital(h.Quarantine))
+		a.printField("Quarantine", plain.Capital(h.Quarantine))
 	}
 	if h.Left != "" {
-		a.field("Left", string(h.Left))
+		a.printField("Left", string(h.Left))
 	}
 	if h.Refuses != "" {
-		a.field("No new VMs", plain.Capital(h.Refuses))
+		a.printField("No new VMs", plain.Capital(h.Refuses))
 	}
 	if h.Incident != "" {
-		a.field("Incident", string(h.Incident))
+		a.printField("Incident", string(h.Incident))
 	}
-	a.field("Host", fmt.Sprintf("%s at %s, zone %s", h.Role, h.Address, orDash(h.Zone)))
-	a.field("Boot", orDash(string(h.Boot)))
+	a.printField("Host", fmt.Sprintf("%s at %s, zone %s", h.Role, h.Address, orDash(h.Zone)))
+	a.printField("Boot", orDash(string(h.Boot)))
 	if h.UUID != "" {
-		a.field("UUID", h.UUID)
+		a.printField("UUID", h.UUID)
 	}
 	if !h.CertificateEnds.IsZero() {
-		a.field("Expires", "its certificate "+expiryText(h.CertificateEnds, h.CertificateEnds.Sub(a.Now())))
+		a.printField("Expires", "its certificate "+expiryText(h.CertificateEnds, h.CertificateEnds.Sub(a.Now())))
 	}
 	if h.WrongDevice != "" {
-		a.field("Not fenced", h.WrongDevice)
+		a.printField("Not fenced", h.WrongDevice)
 	}
 	if h.Role != haven.RoleWitness {
-		a.field("VMs", fmt.Sprintf("%d protected", h.VMs))
+		a.printField("VMs", fmt.Sprintf("%d protected", h.VMs))
 		if h.Connected {
-			a.field("Memory", fmt.Sprintf("%s free of %s", memory(h.Load.MemoryFreeMiB), memory(h.Load.MemoryMiB)))
+			a.printField("Memory", fmt.Sprintf("%s free of %s", formatMemory(h.Load.MemoryFreeMiB), formatMemory(h.Load.MemoryMiB)))
 		}
 	}
 	if h.Proof != nil {
@@ -266,27 +266,27 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 	}
 	if h.StorageCut != nil && h.Hold.Reason != haven.HoldStorageCut {
 		a.printf("\nStorage cut\n")
-		a.wrapped("  ", plain.Hold(*h.StorageCut, nil))
+		a.printWrapped("  ", plain.Hold(*h.StorageCut, nil))
 	}
 	if len(h.Devices) > 0 {
 		a.printf("\nFence devices\n")
 		for _, d := range h.Devices {
 			place, _ := devicePlace(d)
-			a.wrapped("  ", fmt.Sprintf("%s, %s%s", place, deviceText(d), proofText(d)))
+			a.printWrapped("  ", fmt.Sprintf("%s, %s%s", place, deviceText(d), deviceTrustText(d)))
 			if d.Advice != "" {
-				a.wrapped("    ", d.Advice)
+				a.printWrapped("    ", d.Advice)
 			}
 		}
 	}
 	if len(h.Evidence) > 0 {
 		a.printf("\nEvidence\n")
-		a.evidence("  ", h.Evidence, names)
+		a.showEvidence("  ", h.Evidence, names)
 	}
 }
 
 // maintenanceText describes who put a host in maintenance, and the state of its VMs.
 func (a *app) maintenanceText(m client.Maintenance) string {
-	text := fmt.Sprintf("in maintenance by %s, for %s", m.By, ago(a.Now().Sub(m.At)))
+	text := fmt.Sprintf("in maintenance by %s, for %s", m.By, shortDuration(a.Now().Sub(m.At)))
 	if m.Reason != "" {
 		text += ": " + m.Reason
 	}
@@ -297,17 +297,17 @@ func (a *app) maintenanceText(m client.Maintenance) string {
 	case m.Empty:
 		text += "; no VM is on it: it can be rebooted or powered off"
 	case m.VMs != "" && len(m.Left) > 0:
-		text += fmt.Sprintf("; %s to leave: %s", plain.Count(len(m.Left), "VM"), leftNames(&m))
+		text += fmt.Sprintf("; %s to leave: %s", plain.Count(len(m.Left), "VM"), remainingVMNames(&m))
 	}
 	return text
 }
 
-// leftNames lists up to five of the VMs that have yet to leave a host.
-func leftNames(m *client.Maintenance) string {
+// remainingVMNames lists up to five of the VMs that have yet to leave a host.
+func remainingVMNames(m *client.Maintenance) string {
 	left := m.Left
 	var names []string
 	for _, vm := range left[:min(len(left), 5)] {
-		line, _ := leftLine(vm, m)
+		line, _ := remainingVMLine(vm, m)
 		names = append(names, vm.Name+" ("+line+")")
 	}
 	if len(left) > len(names) {
@@ -321,13 +321,13 @@ func expiryText(end time.Time, left time.Duration) string {
 	if left <= 0 {
 		return "expired on " + end.UTC().Format(time.DateOnly)
 	}
-	return fmt.Sprintf("expires on %s, in %s", end.UTC().Format(time.DateOnly), ago(left))
+	return fmt.Sprintf("expires on %s, in %s", end.UTC().Format(time.DateOnly), shortDuration(left))
 }
 
 func pathText(p client.PathView) string {
 	s := p.State
 	if p.Age > 0 {
-		s += ", " + age(p.Age) + " ago"
+		s += ", " + formatAge(p.Age) + " ago"
 	}
 	if p.Why != "" {
 		s += " (" + p.Why + ")"
@@ -344,15 +344,15 @@ func orDash(s string) string {
 
 // completeHosts offers the names of the hosts.
 func (a *app) completeHosts(to *target) cobra.CompletionFunc {
-	return complete(to, "/v1/hosts", func(h client.Host) (string, string) { return string(h.Host), string(h.Verdict) })
+	return completeFromAPI(to, "/v1/hosts", func(h client.Host) (string, string) { return string(h.Host), string(h.Verdict) })
 }
 
 // completeTimeout bounds the request for a shell completion.
 const completeTimeout = 2 * time.Second
 
-// complete returns a completion function that offers the entries of an API list. The shell blocks meanwhile, so
+// completeFromAPI returns a completion function that offers the entries of an API list. The shell blocks meanwhile, so
 // the timeout is short, and an error results in no completions.
-func complete[T any](to *target, path string, word func(T) (word, help string)) cobra.CompletionFunc {
+func completeFromAPI[T any](to *target, path string, word func(T) (word, help string)) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp

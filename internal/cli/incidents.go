@@ -16,9 +16,9 @@ func (a *app) incidents() *cobra.Command {
 		Use: "incidents", Short: "List incidents, newest first", Args: cobra.NoArgs,
 		Example: "  haven incidents\n  haven incidents -o json",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return listed(a, cmd, to, "/v1/incidents", "incident", nil, a.showIncidents, nil)
+		return printList(a, cmd, to, "/v1/incidents", "incident", nil, a.showIncidents, nil)
 	}
 	return cmd
 }
@@ -31,10 +31,10 @@ func (a *app) showIncidents(all []client.Incident) {
 	t := newTable("INCIDENT", "HOST", "VERDICT", "STEP", "PROOF", "OPENED", "TOOK", "VMS")
 	for _, in := range all {
 		t.row([]string{
-			string(in.ID), cmp.Or(string(in.Host), "all"), string(in.Verdict), string(in.Step), proofKind(in), ago(a.Now().Sub(in.OpenedAt)) + " ago", incidentDuration(in), fmt.Sprint(len(in.VMs)),
-		}, in.Summary.Title, labelled("held", a.hold(in.Hold, in.HoldText)), in.Outcome, recordingNote(a, in))
+			string(in.ID), cmp.Or(string(in.Host), "all"), string(in.Verdict), string(in.Step), proofKind(in), shortDuration(a.Now().Sub(in.OpenedAt)) + " ago", incidentDuration(in), fmt.Sprint(len(in.VMs)),
+		}, in.Summary.Title, labelled("held", a.holdText(in.Hold, in.HoldText)), in.Outcome, recordingNote(a, in))
 	}
-	a.show(t)
+	a.printTable(t)
 }
 
 // proofKind returns how an incident's host was confirmed off, or "" if it was not.
@@ -59,5 +59,5 @@ func incidentDuration(in client.Incident) string {
 	if in.Step != haven.StepClosed || in.ClosedAt.IsZero() {
 		return ""
 	}
-	return precise(in.ClosedAt.Sub(summary.Begin(in)))
+	return precise(in.ClosedAt.Sub(summary.IncidentStart(in)))
 }

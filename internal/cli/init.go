@@ -59,7 +59,7 @@ from the cluster's; 'haven config set' changes those. 'haven reset' undoes it.`,
 	f.StringArrayVar(&p.Set, "set", nil, "another setting, as `KEY=VALUE`; may be repeated")
 	f.BoolVar(&in.noInput, "no-input", false, "ask nothing, even on a terminal")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		h, err := in.complete(cmd)
+		h, err := in.fillPlan(cmd)
 		if err != nil {
 			return err
 		}
@@ -76,10 +76,10 @@ from the cluster's; 'haven config set' changes those. 'haven reset' undoes it.`,
 	return cmd
 }
 
-// complete fills in the plan from the flags, this machine and the operator's answers.
-func (in *initFlags) complete(cmd *cobra.Command) (h *setup.Host, err error) {
+// fillPlan fills in the plan from the flags, this machine and the operator's answers.
+func (in *initFlags) fillPlan(cmd *cobra.Command) (h *setup.Host, err error) {
 	p := &in.plan
-	if h, p.Address, err = in.machine(cmd.Context()); err != nil {
+	if h, p.Address, err = in.setupHost(cmd.Context()); err != nil {
 		return nil, err
 	}
 	if err := checkPin(&p.BMCPin); err != nil {
@@ -94,12 +94,12 @@ func (in *initFlags) complete(cmd *cobra.Command) (h *setup.Host, err error) {
 		}
 	}
 	if !h.Installed() {
-		q := &questions{ctx: cmd.Context(), a: in.a, allowed: !in.noInput && in.a.Terminal != nil}
-		if err := in.ask(q); err != nil {
+		q := &questions{ctx: cmd.Context(), a: in.a, interactive: !in.noInput && in.a.Terminal != nil}
+		if err := in.askForMissingValues(q); err != nil {
 			return nil, err
 		}
 		p.AcceptKey = q.acceptBMCKey
-		if q.allowed && !cmd.Flags().Changed("watchdog") {
+		if q.interactive && !cmd.Flags().Changed("watchdog") {
 			p.OfferWatchdog = q.offerWatchdog
 		}
 	}
@@ -111,18 +111,18 @@ func (in *initFlags) complete(cmd *cobra.Command) (h *setup.Host, err error) {
 	return h, nil
 }
 
-// ask gets the values that a new cluster needs.
-func (in *initFlags) ask(q *questions) error {
+// askForMissingValues gets the values that a new cluster needs.
+func (in *initFlags) askForMissingValues(q *questions) error {
 	p := &in.plan
-	q.need(&p.Cluster, "Name of the cluster", "--cluster is required")
+	q.askIfEmpty(&p.Cluster, "Name of the cluster", "--cluster is required")
 	if !p.Address.IsValid() {
 		in.findAddress(q)
 	}
-	q.need(&p.Store, "Directory that all hosts share, for heartbeats (or none)", "--store is required: a directory that all hosts share, or none")
-	if p.BMC == "" && p.BMCUser == "" && in.passwordFile == "" && !q.allowed {
+	q.askIfEmpty(&p.Store, "Directory that all hosts share, for heartbeats (or none)", "--store is required: a directory that all hosts share, or none")
+	if p.BMC == "" && p.BMCUser == "" && in.passwordFile == "" && !q.interactive {
 		p.BMC = none
 	}
-	q.need(&p.BMC, "IP address of this host's BMC (or none)", "--bmc is required with a BMC account")
+	q.askIfEmpty(&p.BMC, "IP address of this host's BMC (or none)", "--bmc is required with a BMC account")
 	if p.BMC == none {
 		if q.err == nil && p.BMCPin != "" {
 			return usagef("--bmc-pin needs the address of this host's BMC (--bmc)")
@@ -132,7 +132,7 @@ func (in *initFlags) ask(q *questions) error {
 		}
 		return q.err
 	}
-	q.need(&p.BMCUser, "User name on the BMCs", "--bmc needs --bmc-user")
+	q.askIfEmpty(&p.BMCUser, "User name on the BMCs", "--bmc needs --bmc-user")
 	if in.passwordFile == "" {
 		p.BMCPassword = q.password("Password of "+p.BMCUser, "--bmc needs --bmc-password-file, or a terminal to ask on")
 	}
@@ -147,7 +147,7 @@ func (in *initFlags) findAddress(q *questions) {
 			return
 		}
 	}
-	q.need(&in.address, "IP address on the management network ("+err.Error()+")", err.Error()+"; name the one on the management network with --address")
+	q.askIfEmpty(&in.address, "IP address on the management network ("+err.Error()+")", err.Error()+"; name the one on the management network with --address")
 	if q.err == nil {
 		in.plan.Address, q.err = in.validate()
 	}
@@ -175,12 +175,12 @@ func (a *app) showInit(r setup.Result) {
 	}
 	a.showSetup(headline, r)
 	if r.PowerLoss != "" {
-		a.wrapped("", "If a host loses all power, its BMC cannot confirm that it is off. The best option for this site:")
+		a.printWrapped("", "If a host loses all power, its BMC cannot confirm that it is off. The best option for this site:")
 		a.advice("  ", r.PowerLoss)
 		a.printf("\n")
 	}
 	if r.CAKey != "" {
-		a.wrapped("", "Move "+r.CAKey+" to a safe place off this host. No host needs it; it signs operators' certificates and a new signer.")
+		a.printWrapped("", "Move "+r.CAKey+" to a safe place off this host. No host needs it; it signs operators' certificates and a new signer.")
 		a.printf("\n")
 	}
 	switch {

@@ -53,7 +53,7 @@ func TestInitAsksForWhatIsMissing(t *testing.T) {
 		a := &app{Env: Env{Terminal: person}}
 		in := &initFlags{setupFlags: &setupFlags{a: a}, plan: c.given, passwordFile: c.file}
 		in.plan.Address = netip.MustParseAddr("10.0.0.1")
-		err := in.ask(&questions{ctx: t.Context(), a: a, allowed: c.answers != nil})
+		err := in.askForMissingValues(&questions{ctx: t.Context(), a: a, interactive: c.answers != nil})
 		p := in.plan
 		got := strings.Join([]string{p.Cluster, p.Store, p.BMC, p.BMCUser, p.BMCPassword.Reveal()}, ",")
 		if err != nil {

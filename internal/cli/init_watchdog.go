@@ -89,11 +89,11 @@ func (a *app) showWatchdog(r setup.Result) {
 	}
 	switch {
 	case w.Enabled:
-		a.field("Watchdog", fmt.Sprintf("enabled, and armed whenever another host could take the VMs: this host is then RESET if it stalls for %s, or loses the master and every store for %s",
+		a.printField("Watchdog", fmt.Sprintf("enabled, and armed whenever another host could take the VMs: this host is then RESET if it stalls for %s, or loses the master and every store for %s",
 			seconds(w.TimeoutSeconds), seconds(w.SilenceSeconds+w.TimeoutSeconds)))
 	case w.LeftOut:
-		a.field("Watchdog", fmt.Sprintf("left out%s. If this host loses all power, its VMs may wait for an operator. To include it: haven config unset fencing.watchdog.device --host %s", because, r.Host))
+		a.printField("Watchdog", fmt.Sprintf("left out%s. If this host loses all power, its VMs may wait for an operator. To include it: haven config unset fencing.watchdog.device --host %s", because, r.Host))
 	case because != "":
-		a.field("Watchdog", "off"+because)
+		a.printField("Watchdog", "off"+because)
 	}
 }

@@ -11,9 +11,9 @@ import (
 // it can be pasted.
 func (a *app) showActionsRequired(all []client.ActionRequired) {
 	for _, v := range all {
-		a.hanging("ACTION REQUIRED: ", v.Summary)
-		a.wrapped("  ", v.Advice+":")
-		a.printf("    %s\n\n", clean(oneLine(v.Command)))
+		a.printHanging("ACTION REQUIRED: ", v.Summary)
+		a.printWrapped("  ", v.Advice+":")
+		a.printf("    %s\n\n", sanitizeText(oneLine(v.Command)))
 	}
 }
 

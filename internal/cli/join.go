@@ -44,14 +44,14 @@ Have the CA sign it, and repeat the command with --cert.`,
 		in.Dial = func(ctx context.Context) (setup.Cluster, error) {
 			return enroll.Dial(ctx, netx.Real{}.DialContext, in.Token)
 		}
-		h, address, err := flags.machine(cmd.Context())
+		h, address, err := flags.setupHost(cmd.Context())
 		if err != nil {
 			return err
 		}
 		in.Address = address
 		r, err := h.Join(cmd.Context(), in)
 		switch {
-		case setup.IsRefusal(err), errors.Is(err, enroll.ErrWrongCA):
+		case setup.IsTokenRefusal(err), errors.Is(err, enroll.ErrWrongCA):
 			return exitError{ExitRefused, err}
 		case err != nil:
 			return a.setupFailed(err)

@@ -91,7 +91,7 @@ themselves are never shown. The first encrypts; all decrypt.`,
 				}
 				t.row([]string{fmt.Sprint(k.Number), fmt.Sprint(k.Bits), k.Fingerprint, use})
 			}
-			a.show(t)
+			a.printTable(t)
 			return nil
 		},
 	}

@@ -16,8 +16,10 @@ decrypt. A "new" key is installed for use next, and a "replaced" key is due for
 removal. The next step of a rotation is shown at the end.`,
 		Example: "  haven keys list\n  haven keys list -o json",
 	}
-	to := a.target(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return view(a, cmd, to, client.PathKeys, a.showKeys) }
+	to := a.addTargetFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		return printDocument(a, cmd, to, client.PathKeys, a.showKeys)
+	}
 	return cmd
 }
 
@@ -44,13 +46,13 @@ func (a *app) showKeys(all client.Keys) {
 			}
 		}
 	}
-	a.show(t.byName())
+	a.printTable(t.byName())
 	a.printf("\n")
-	a.wrapped("", stepText(all.Next))
+	a.printWrapped("", nextKeyStepText(all.Next))
 }
 
-// stepText says what comes next in a rotation.
-func stepText(s client.KeyStep) string {
+// nextKeyStepText says what comes next in a rotation.
+func nextKeyStepText(s client.KeyStep) string {
 	switch s.Do {
 	case client.KeyStepAdd:
 		return "No key rotation is in progress. Start one with 'haven keys rotate'."

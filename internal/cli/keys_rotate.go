@@ -24,7 +24,7 @@ hand. Run the command again to continue. Hosts confirmed off are skipped:
 copy the new key file to them before their agents start. Needs the admin role.`,
 		Example: "  haven keys rotate --reason \"a disk was stolen\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		for range maxKeySteps {
 			done, err := a.nextKeyStep(cmd, f)
@@ -57,7 +57,7 @@ func (a *app) nextKeyStep(cmd *cobra.Command, f *actFlags) (ended bool, err erro
 	if step.Do == "" {
 		return false, exitError{ExitRefused, errors.New("the key rotation cannot continue: " + step.Why)}
 	}
-	if _, err := s.post(client.PathKeys+"/"+step.Do, f.signed(client.Act{Fingerprint: step.Fingerprint})); err != nil {
+	if _, err := s.post(client.PathKeys+"/"+step.Do, f.withOperator(client.Act{Fingerprint: step.Fingerprint})); err != nil {
 		return false, err
 	}
 	if !a.json() {
@@ -66,7 +66,7 @@ func (a *app) nextKeyStep(cmd *cobra.Command, f *actFlags) (ended bool, err erro
 			client.KeyStepUse:    fmt.Sprintf("Every host encrypts with key %s.", step.Fingerprint),
 			client.KeyStepRemove: fmt.Sprintf("Key %s is removed from every host.", step.Fingerprint),
 		}[step.Do]
-		a.wrapped("", what)
+		a.printWrapped("", what)
 	}
 	if !step.Ends {
 		return false, nil

@@ -21,7 +21,7 @@ func (a *app) keysInstall() *cobra.Command {
 'haven keys use'. Needs the admin role.`,
 		Example: "  haven keys generate ./new.key\n  haven keys install ./new.key",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		lines, _, err := config.LoadSecrets(args[0])
 		if err != nil {
@@ -31,7 +31,7 @@ func (a *app) keysInstall() *cobra.Command {
 		if err != nil || len(key) != 16 && len(key) != 24 && len(key) != 32 {
 			return fmt.Errorf("the first key in %s is not 16, 24 or 32 bytes in base64", args[0])
 		}
-		return f.do(cmd.Context(), client.PathKeys+"/"+client.KeyStepAdd, client.Act{Key: key},
+		return f.postAction(cmd.Context(), client.PathKeys+"/"+client.KeyStepAdd, client.Act{Key: key},
 			fmt.Sprintf("Key %s is installed on every host. Activate it with 'haven keys use %s'.", seal.KeyID(key), seal.KeyID(key)))
 	}
 	return cmd
@@ -57,9 +57,9 @@ it, or would after a restart. Needs the admin role.`,
 
 func (a *app) keyStep(do, done string, cmd *cobra.Command) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return f.do(cmd.Context(), client.PathKeys+"/"+do, client.Act{Fingerprint: args[0]}, fmt.Sprintf(done, args[0]))
+		return f.postAction(cmd.Context(), client.PathKeys+"/"+do, client.Act{Fingerprint: args[0]}, fmt.Sprintf(done, args[0]))
 	}
 	return cmd
 }

@@ -11,9 +11,9 @@ import (
 // showLocks prints, for each mount, how long VMs would wait for the failed hosts' disk locks to end.
 func (a *app) showLocks(waits []client.LockWait) {
 	for _, w := range waits {
-		a.field("Locks", fmt.Sprintf("%s of %s on %s.", plain.Count(len(w.VMs), "VM"), w.Host, w.Sentence))
+		a.printField("Locks", fmt.Sprintf("%s of %s on %s.", plain.Count(len(w.VMs), "VM"), w.Host, w.Sentence))
 		if w.Advice != "" {
-			a.field("", "→ "+w.Advice)
+			a.printField("", "→ "+w.Advice)
 		}
 	}
 }

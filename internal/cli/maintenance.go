@@ -45,7 +45,7 @@ maintenance off HOST' or 'haven fence confirm HOST'. If it boots again in
 maintenance, they start on other hosts.`,
 		Example: "  haven maintenance on kvm-03 --migrate --wait --reason \"new fans\"\n  haven maintenance on kvm-03 --reason \"flaky disk\"",
 	}
-	f := a.actAsking(cmd, "Reason for the maintenance", false)
+	f := a.actWithReasonPrompt(cmd, "Reason for the maintenance", false)
 	migrate := cmd.Flags().Bool("migrate", false, "live-migrate its VMs to other hosts")
 	shutdown := cmd.Flags().Bool("shutdown", false, "shut its VMs down; they start there again after the maintenance")
 	cmd.Flags().Bool("leave", false, "leave its VMs where they are (the default)")
@@ -74,7 +74,7 @@ maintenance, they start on other hosts.`,
 		case *shutdown:
 			act.VMs, then = "shutdown", "Its VMs will be shut down, and start there again after the maintenance."
 		}
-		if err := f.do(cmd.Context(), path, act, fmt.Sprintf("%s is in maintenance: it gets no new VMs and is not fenced. %s", args[0], then)); err != nil || !*wait {
+		if err := f.postAction(cmd.Context(), path, act, fmt.Sprintf("%s is in maintenance: it gets no new VMs and is not fenced. %s", args[0], then)); err != nil || !*wait {
 			return err
 		}
 		return a.waitEmpty(cmd.Context(), f.target, args[0], *later)
@@ -89,14 +89,14 @@ func (a *app) maintenanceOff() *cobra.Command {
 lost power in the meantime, its VMs start elsewhere.`,
 		Example: "  haven maintenance off kvm-03",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := hostPath(args[0], "maintenance/end")
 		if err != nil {
 			return err
 		}
-		return f.do(cmd.Context(), path, client.Act{}, fmt.Sprintf("%s has left maintenance mode.", args[0]))
+		return f.postAction(cmd.Context(), path, client.Act{}, fmt.Sprintf("%s has left maintenance mode.", args[0]))
 	}
 	return cmd
 }
@@ -104,15 +104,15 @@ lost power in the meantime, its VMs start elsewhere.`,
 // guestShutdownWait is how long --wait gives guests to shut down. The agent keeps asking them after that.
 const guestShutdownWait = 5 * time.Minute
 
-// waitEvery is the polling interval of commands that wait for a result.
-const waitEvery = time.Second
+// pollInterval is the polling interval of commands that wait for a result.
+const pollInterval = time.Second
 
 // waitEmpty prints the progress of draining a host, until it has no VMs or all remaining ones need an operator.
 // With whenPossible it also waits for obstacles to be fixed.
 func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossible bool) error {
 	printed := map[haven.VMID]string{}
 	for {
-		hosts, err := to.allHosts(ctx)
+		hosts, err := to.fetchHosts(ctx)
 		if err != nil {
 			return err // --timeout applies to each request, not to the whole wait.
 		}
@@ -130,7 +130,7 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossib
 		}
 		stuck := len(m.Left) > 0
 		for _, vm := range m.Left {
-			line, ends := leftLine(vm, m)
+			line, ends := remainingVMLine(vm, m)
 			if printed[vm.VM] != line {
 				a.progress(vm.Name + ": " + line)
 				printed[vm.VM] = line
@@ -141,14 +141,14 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossib
 		if stuck {
 			return fmt.Errorf("%s is not empty: you need to stop or move %s by hand", host, plain.Count(len(m.Left), "VM"))
 		}
-		if !sleep.For(ctx, waitEvery) {
+		if !sleep.For(ctx, pollInterval) {
 			return ctx.Err()
 		}
 	}
 }
 
-// allHosts fetches the host list in a new session.
-func (t *target) allHosts(ctx context.Context) ([]client.Host, error) {
+// fetchHosts fetches the host list in a new session.
+func (t *target) fetchHosts(ctx context.Context) ([]client.Host, error) {
 	s, err := t.dial(ctx)
 	if err != nil {
 		return nil, err
@@ -161,9 +161,9 @@ func (t *target) allHosts(ctx context.Context) ([]client.Host, error) {
 	return decode[[]client.Host](doc)
 }
 
-// leftLine describes a VM that is still on a host in maintenance. ends is true if the VM will not leave without an
+// remainingVMLine describes a VM that is still on a host in maintenance. ends is true if the VM will not leave without an
 // operator.
-func leftLine(vm client.LeftVM, work *client.Maintenance) (line string, ends bool) {
+func remainingVMLine(vm client.LeftVM, work *client.Maintenance) (line string, ends bool) {
 	m := vm.Migration
 	switch {
 	case vm.Unprotected:

@@ -32,17 +32,17 @@ func Manual() Verb {
 	a := &app{Env: Env{Getenv: func(string) string { return "" }, Now: time.Now}}
 	root := a.tree()
 	root.InitDefaultCompletionCmd()
-	v := verbOf(root)
+	v := commandDocOf(root)
 	v.Common = flagsOf(root.PersistentFlags())
 	return v
 }
 
-func verbOf(c *cobra.Command) Verb {
+func commandDocOf(c *cobra.Command) Verb {
 	v := Verb{Path: c.CommandPath(), Use: c.UseLine(), Short: c.Short, Long: c.Long, Example: c.Example, Flags: flagsOf(c.LocalNonPersistentFlags())}
 	for _, sub := range c.Commands() {
 		// The shells below "completion" are documented as arguments, not as subcommands.
 		if !sub.Hidden && sub.Name() != "help" && c.Name() != "completion" {
-			v.Verbs = append(v.Verbs, verbOf(sub))
+			v.Verbs = append(v.Verbs, commandDocOf(sub))
 		}
 	}
 	return v

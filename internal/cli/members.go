@@ -16,17 +16,17 @@ master's verdicts. Agents of a different version are marked, and --wide shows
 all versions.`,
 		Example: "  haven members\n  haven members -o json",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return view(a, cmd, to, "/v1/members", a.showMembers)
+		return printDocument(a, cmd, to, "/v1/members", a.showMembers)
 	}
 	return cmd
 }
 
 func (a *app) showMembers(m client.Members) {
-	a.wrapped("", "Cluster "+m.Cluster+" as "+string(m.Self)+" sees it. "+masterSentence(m.Master))
+	a.printWrapped("", "Cluster "+m.Cluster+" as "+string(m.Self)+" sees it. "+masterSentence(m.Master))
 	if m.HealthScore > 0 {
-		a.wrapped("", "This agent is slow, so its view of the other hosts is less reliable.")
+		a.printWrapped("", "This agent is slow, so its view of the other hosts is less reliable.")
 	}
 	a.printf("\n")
 	head := []string{"HOST", "STATE", "FOR", "RAFT", "ROLE", "ZONE", "ADDRESS"}
@@ -48,7 +48,7 @@ func (a *app) showMembers(m client.Members) {
 		case h.Voter:
 			vote = "voter"
 		}
-		cells := []string{string(h.Host), h.State, age(h.Since), vote, string(h.Role), h.Zone, h.Address}
+		cells := []string{string(h.Host), h.State, formatAge(h.Since), vote, string(h.Role), h.Zone, h.Address}
 		if a.wide {
 			cells = append(cells, h.Version, string(h.Boot))
 		}
@@ -58,7 +58,7 @@ func (a *app) showMembers(m client.Members) {
 		}
 		t.row(cells, labelled("left", string(h.Left)), labelled("not a valid member", h.Stranger), labelled("different version", other))
 	}
-	a.show(t.byName())
+	a.printTable(t.byName())
 }
 
 func masterSentence(master haven.HostID) string {

@@ -63,17 +63,17 @@ Finding no client at an address is not an error.`,
 		ctx, cancel := context.WithTimeout(cmd.Context(), q.timeout)
 		defer cancel()
 		server := nfsd.Local(q.statdDir)
-		clients, err := server.Find(addrs)
+		clients, err := server.FindClients(addrs)
 		complete := err == nil
 		if !q.dryRun {
-			err = errors.Join(err, server.Release(ctx, clients))
+			err = errors.Join(err, server.ReleaseLocks(ctx, clients))
 		}
 		if a.json() {
 			return errors.Join(err, a.printJSON(append([]nfsd.Client{}, clients...)))
 		}
 		for _, addr := range addrs {
 			if text := describeRelease(addr, clients, complete); text != "" {
-				a.printf("%s: %s.\n", addr, clean(text))
+				a.printf("%s: %s.\n", addr, sanitizeText(text))
 			}
 		}
 		return err

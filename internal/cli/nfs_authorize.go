@@ -93,7 +93,7 @@ func (q authorizeRequest) plan(ctx context.Context, server nfsd.Server, clients 
 
 func (a *app) runAuthorize(ctx context.Context, q authorizeRequest, clients []netip.Addr) error {
 	server := nfsd.Local(nfsd.DefaultStatdDir)
-	server.Only = q.exports
+	server.CoveredExports = q.exports
 	change, fingerprint, err := q.plan(ctx, server, clients)
 	if err != nil {
 		return fmt.Errorf("%w. Nothing was changed", err)
@@ -113,7 +113,7 @@ func (a *app) runAuthorize(ctx context.Context, q authorizeRequest, clients []ne
 	case q.undo && change.Empty():
 		a.printf("The key is not in that file, so nothing was removed. If it can still log in,\ncheck the key, and give the same --clients as when you authorized it.\n")
 	case q.undo:
-		a.printf("The key was removed from %s.\n", clean(change.File))
+		a.printf("The key was removed from %s.\n", sanitizeText(change.File))
 	default:
 		a.printf("The key is authorized. To remove it, repeat this command with --undo.\n")
 		a.printf("Now run this on a host of the cluster:\n\n  %s\n", nfsEnableCommand(q.address, fingerprint))
@@ -128,12 +128,12 @@ func (a *app) changeKeys(ctx context.Context, change nfsd.KeyChange, confirmed b
 		return nil
 	}
 	if !a.json() {
-		a.printf("The change to %s:\n", clean(change.File))
+		a.printf("The change to %s:\n", sanitizeText(change.File))
 		for _, line := range change.Removed {
-			a.printf("- %s\n", clean(line))
+			a.printf("- %s\n", sanitizeText(line))
 		}
 		for _, line := range change.Added {
-			a.printf("+ %s\n", clean(line))
+			a.printf("+ %s\n", sanitizeText(line))
 		}
 	}
 	if !confirmed {

@@ -26,7 +26,7 @@ server's address if the hosts use several, and the port of SSH unless it is 22.`
 		Example:           "  haven nfs setup\n  haven nfs setup 10.2.0.5:2222",
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	f := a.act(cmd, "the reason, for the history and the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the history and the audit log")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		found, err := f.postNFS(cmd.Context(), client.PathNFSSetup, client.NFSAct{Server: strings.Join(args, "")})
 		if err != nil {
@@ -41,7 +41,7 @@ server's address if the hosts use several, and the port of SSH unless it is 22.`
 			clients = append(clients, h.Addresses...)
 		}
 		a.printf("NFS fencing takes two more commands. Install the package haven-cli on the\nNFS server, and run this there as root:\n\n")
-		a.printf("  %s\n", clean(fmt.Sprintf("haven nfs authorize %s --address %s --allow %s --clients %s",
+		a.printf("  %s\n", sanitizeText(fmt.Sprintf("haven nfs authorize %s --address %s --allow %s --clients %s",
 			found.PublicKey, plain.ShellQuote(found.Server), strings.Join(found.Networks, ","), strings.Join(clients, ","))))
 		return nil
 	}
@@ -54,7 +54,7 @@ func (f *actFlags) postNFS(ctx context.Context, path string, act client.NFSAct) 
 		return client.NFSFencing{}, err
 	}
 	defer s.close()
-	act.Act = f.signed(client.Act{})
+	act.Act = f.withOperator(client.Act{})
 	doc, err := s.post(path, act)
 	if err != nil {
 		return client.NFSFencing{}, err
@@ -67,9 +67,9 @@ func (a *app) showNFS(found client.NFSFencing) {
 	for _, h := range found.Hosts {
 		hosts = append(hosts, fmt.Sprintf("%s (%s)", h.Host, plain.Join(h.Addresses)))
 	}
-	a.field("Server", found.Server)
-	a.field("Covers", plain.Join(found.Paths))
-	a.field("Hosts", plain.Join(hosts))
+	a.printField("Server", found.Server)
+	a.printField("Covers", plain.Join(found.Paths))
+	a.printField("Hosts", plain.Join(hosts))
 	a.printf("\n")
 	warnings := found.Warnings
 	if found.Settings != nil {
@@ -103,7 +103,7 @@ Repeat it after you add a mount, or when the server has a new SSH key.`,
 		Example:           "  haven nfs enable\n  haven nfs enable 10.2.0.5 --dry-run",
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	f := a.act(cmd, "the reason, for the history and the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the history and the audit log")
 	var act client.NFSAct
 	cmd.Flags().StringVar(&act.HostKey, "fingerprint", "", "the `fingerprint` of the server's SSH key (default: show it and ask)")
 	cmd.Flags().BoolVar(&act.DryRun, "dry-run", false, "test and show the change, but do not make it")

@@ -26,7 +26,7 @@ type nfsFenceRequest struct {
 
 	action  string
 	addrs   []netip.Addr
-	mounted []string // see nfsd.Server.Mounted
+	mounted []string // see nfsd.Server.MountedDirs
 }
 
 func (a *app) nfsFence() *cobra.Command {
@@ -111,7 +111,7 @@ func (q *nfsFenceRequest) parse(args []string, getenv func(string) string) (err 
 
 func (a *app) runNFSFence(ctx context.Context, q nfsFenceRequest) error {
 	server := nfsd.Local(q.statdDir)
-	server.Only, server.Mounted = q.exports, q.mounted
+	server.CoveredExports, server.MountedDirs = q.exports, q.mounted
 	var released []nfsd.Client
 	var err error
 	switch q.action {
@@ -143,13 +143,13 @@ func (a *app) runNFSFence(ctx context.Context, q nfsFenceRequest) error {
 	}
 	for _, addr := range q.addrs {
 		if text := describeRelease(addr, released, false); text != "" {
-			a.printf("%s: %s.\n", addr, clean(text))
+			a.printf("%s: %s.\n", addr, sanitizeText(text))
 		}
 	}
 	if status.Reason != "" {
-		a.printf("%s.\n", clean(status.Reason))
+		a.printf("%s.\n", sanitizeText(status.Reason))
 	}
 	// fencing/nfs parses this line.
-	a.printf("%s\n", strings.TrimSuffix("access="+string(status.Access)+" denial="+clean(status.Denial), " denial="))
+	a.printf("%s\n", strings.TrimSuffix("access="+string(status.Access)+" denial="+sanitizeText(status.Denial), " denial="))
 	return nil
 }

@@ -25,7 +25,7 @@ An SNMP trap counts as delivered once it is sent; only an inform is
 acknowledged. Exits with 1 if a delivery fails.`,
 		Example: "  haven notify test\n  haven notify test --target ops\n  haven notify test --server kvm-02",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	name := cmd.Flags().String("target", "", "only the target of this `name`")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		s, err := to.dial(cmd.Context())
@@ -64,9 +64,9 @@ func (a *app) showTested(t client.NotifyTested) {
 	for _, o := range t.Targets {
 		took := (time.Duration(o.Took) * time.Millisecond)
 		if o.Error == "" {
-			a.wrapped("", fmt.Sprintf("%s (%s): sent by %s in %s", o.Target, o.Type, t.By, took))
+			a.printWrapped("", fmt.Sprintf("%s (%s): sent by %s in %s", o.Target, o.Type, t.By, took))
 		} else {
-			a.wrapped("", fmt.Sprintf("%s (%s): FAILED after %s: %s", o.Target, o.Type, took, o.Error))
+			a.printWrapped("", fmt.Sprintf("%s (%s): FAILED after %s: %s", o.Target, o.Type, took, o.Error))
 		}
 	}
 }

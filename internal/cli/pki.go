@@ -218,7 +218,7 @@ appears in the audit log.`,
 	return cmd
 }
 
-// checkOverwrite returns an error if the named certificate or key exists and --replace is not set. sameSubject
+// checkOverwrite returns an error if the named certificate or key exists and --replace is not set. checkSameSubject
 // restricts what --replace may overwrite.
 func (p *pkiFlags) checkOverwrite(name string) error {
 	cert, key := p.paths(name)
@@ -241,7 +241,7 @@ func (a *app) savePair(p *pkiFlags, name string, pair pki.Pair) error {
 	if err != nil {
 		return err
 	}
-	if err := sameSubject(cert, infos[0]); err != nil {
+	if err := checkSameSubject(cert, infos[0]); err != nil {
 		return err
 	}
 	if err := pki.SavePair(pair, cert, key, p.replace); err != nil {
@@ -254,9 +254,9 @@ func (a *app) savePair(p *pkiFlags, name string, pair pki.Pair) error {
 	return nil
 }
 
-// sameSubject refuses to replace a certificate of another kind or subject, such as
+// checkSameSubject refuses to replace a certificate of another kind or subject, such as
 // the CA's by that of a host named ca.
-func sameSubject(path string, with pki.Info) error {
+func checkSameSubject(path string, with pki.Info) error {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -306,7 +306,7 @@ within 30 days. Renew them with 'haven pki renew'.`,
 				if i > 0 {
 					a.printf("\n")
 				}
-				a.printf("%s\n  %s\n", clean(info.String()), info.Expiry(a.Now()))
+				a.printf("%s\n  %s\n", sanitizeText(info.String()), info.Expiry(a.Now()))
 			}
 			return nil
 		},

@@ -38,7 +38,7 @@ If the command is interrupted, run it again.`,
 		if err != nil {
 			return err
 		}
-		var all []renewed
+		var all []renewedCertificate
 		for _, path := range args { // Renew all in memory before writing any.
 			r, err := renew(ca, path, time.Duration(days)*24*time.Hour, newKey)
 			if err != nil {
@@ -56,15 +56,15 @@ If the command is interrupted, run it again.`,
 	return cmd
 }
 
-// renewed is a new certificate that will replace an existing one.
-type renewed struct {
+// renewedCertificate is a new certificate that will replace an existing one.
+type renewedCertificate struct {
 	cert, key string // file paths; key is empty if the key is unchanged
 	pair      pki.Pair
 	info      pki.Info
 }
 
-func renew(ca *pki.CA, path string, life time.Duration, newKey bool) (renewed, error) {
-	r := renewed{cert: path}
+func renew(ca *pki.CA, path string, life time.Duration, newKey bool) (renewedCertificate, error) {
+	r := renewedCertificate{cert: path}
 	old, err := os.ReadFile(path)
 	if err != nil {
 		return r, fmt.Errorf("cannot read the certificate: %w", err)
@@ -99,7 +99,7 @@ func renew(ca *pki.CA, path string, life time.Duration, newKey bool) (renewed, e
 	return r, nil
 }
 
-func (r renewed) save() error {
+func (r renewedCertificate) save() error {
 	if r.key == "" {
 		return pki.SaveCertificate(r.pair.Cert, r.cert)
 	}
@@ -111,7 +111,7 @@ func (r renewed) save() error {
 	return pki.SavePair(r.pair, r.cert, r.key, true)
 }
 
-func (a *app) showRenewed(all []renewed) error {
+func (a *app) showRenewed(all []renewedCertificate) error {
 	if a.json() {
 		infos := []pki.Info{}
 		for _, r := range all {

@@ -30,7 +30,7 @@ A member's current certificate is refused: use 'haven host remove'. Needs the
 admin role and a master, but not the CA's key.`,
 		Example: "  haven pki revoke maria --tokens --reason \"left the company\"\n  haven pki revoke old-laptop.pem",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	var q client.RevokeCertificateAct
 	cmd.Flags().BoolVar(&q.Tokens, "tokens", false, "also revoke the holder's tokens")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
@@ -46,7 +46,7 @@ admin role and a master, but not the CA's key.`,
 				return usageError{err}
 			}
 		}
-		q.Act = f.signed(q.Act)
+		q.Act = f.withOperator(q.Act)
 		return f.submit(cmd.Context(), client.PathRevokeCertificate, q, func(r client.Done) { a.showRevoked(done, r.Revoked) })
 	}
 	return cmd
@@ -71,12 +71,12 @@ func readCertificates(path string) (string, error) {
 
 // showRevoked prints the result of revoking a certificate or a token.
 func (a *app) showRevoked(done string, r client.Revoked) {
-	a.wrapped("", done)
+	a.printWrapped("", done)
 	if r.Unknown {
-		a.wrapped("", "The audit log shows no use of a certificate with this name. That is normal for a viewer, but check the spelling.")
+		a.printWrapped("", "The audit log shows no use of a certificate with this name. That is normal for a viewer, but check the spelling.")
 	}
 	if len(r.Pending) > 0 {
-		a.wrapped("", fmt.Sprintf("Not confirmed yet by %s. A host learns of the revocation when it reaches the master.", plain.JoinSome(r.Pending, 10)))
+		a.printWrapped("", fmt.Sprintf("Not confirmed yet by %s. A host learns of the revocation when it reaches the master.", plain.JoinAtMost(r.Pending, 10)))
 	}
 	a.showDescendants("These tokens are revoked too:", r.Ended)
 	a.showDescendants("The holder may also have these tokens, which still work. To end them too, repeat the command with --tokens:", r.Remaining)
@@ -86,11 +86,11 @@ func (a *app) showDescendants(heading string, d client.Descendants) {
 	if len(d.Tokens)+len(d.Invitations) == 0 {
 		return
 	}
-	a.wrapped("", heading)
+	a.printWrapped("", heading)
 	for _, t := range d.Tokens {
-		a.wrapped("  ", fmt.Sprintf("%s (%s, until %s), created by %s", t.Name, t.Role, t.Until.Format(time.DateOnly), t.By))
+		a.printWrapped("  ", fmt.Sprintf("%s (%s, until %s), created by %s", t.Name, t.Role, t.Until.Format(time.DateOnly), t.By))
 	}
 	for _, host := range d.Invitations {
-		a.wrapped("  ", "the join token for "+string(host))
+		a.printWrapped("  ", "the join token for "+string(host))
 	}
 }

@@ -72,7 +72,7 @@ A signer from a company CA needs CA:TRUE and "OU=` + pki.SignerUnit + `" in its
 subject. Append any intermediates above it. Needs the admin role.`,
 		Example: "  haven pki signer install signer.pem signer.key",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	force := cmd.Flags().Bool("force", false, "skip hosts that do not answer")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		pair, err := pki.LoadPair(args[0], args[1])
@@ -92,7 +92,7 @@ subject. Append any intermediates above it. Needs the admin role.`,
 			return err
 		}
 		defer s.close()
-		doc, err := s.post(client.PathSigner, client.SignerAct{Act: f.signed(client.Act{Force: *force}), Certificate: string(signer.Chain()), PrivateKey: string(key)})
+		doc, err := s.post(client.PathSigner, client.SignerAct{Act: f.withOperator(client.Act{Force: *force}), Certificate: string(signer.Chain()), PrivateKey: string(key)})
 		if err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ subject. Append any intermediates above it. Needs the admin role.`,
 			a.printRaw(doc)
 			return nil
 		}
-		a.wrapped("", fmt.Sprintf("The signer is installed, and is valid until %s. Hosts renew their certificates within an hour. Delete %s now.",
+		a.printWrapped("", fmt.Sprintf("The signer is installed, and is valid until %s. Hosts renew their certificates within an hour. Delete %s now.",
 			signer.NotAfter().Format(time.DateOnly), args[1]))
 		return nil
 	}
@@ -109,16 +109,16 @@ subject. Append any intermediates above it. Needs the admin role.`,
 
 func (a *app) signerShow() *cobra.Command {
 	cmd := &cobra.Command{Use: "show", Short: "Show the cluster's signer", Args: cobra.NoArgs, Example: "  haven pki signer show"}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return view(a, cmd, to, client.PathSigner, func(s client.Signer) {
+		return printDocument(a, cmd, to, client.PathSigner, func(s client.Signer) {
 			if infos, err := pki.Show([]byte(s.Certificate)); err == nil {
-				a.field("Signer", infos[0].Subject+", "+infos[0].Expiry(a.Now()))
-				a.field("SHA-256", infos[0].Fingerprint)
+				a.printField("Signer", infos[0].Subject+", "+infos[0].Expiry(a.Now()))
+				a.printField("SHA-256", infos[0].Fingerprint)
 			}
-			a.field("Installed", s.At.Format(time.DateOnly)+" by "+s.By)
+			a.printField("Installed", s.At.Format(time.DateOnly)+" by "+s.By)
 			if s.Problem != "" {
-				a.field("Problem", s.Problem)
+				a.printField("Problem", s.Problem)
 			}
 		})
 	}

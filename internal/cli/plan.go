@@ -24,7 +24,7 @@ estimates from the detection settings, from earlier starts, and from how long
 the storage keeps a dead host's locks.`,
 		Example: "  haven plan --fail kvm-03\n  haven plan --fail kvm-03,kvm-04 --cause mains-lost",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	fail := cmd.Flags().StringSlice("fail", nil, "comma-separated `hosts` whose failure to plan for")
 	cause := cmd.Flags().String("cause", "", "`how` they fail: hung (default), power-lost or mains-lost")
 	must(cmd.RegisterFlagCompletionFunc("fail", a.completeHosts(to)))
@@ -36,13 +36,13 @@ the storage keeps a dead host's locks.`,
 		if *cause != "" {
 			query.Set("cause", *cause)
 		}
-		return view(a, cmd, to, "/v1/plan?"+query.Encode(), a.showPlan)
+		return printDocument(a, cmd, to, "/v1/plan?"+query.Encode(), a.showPlan)
 	}
 	return cmd
 }
 
 func (a *app) showPlan(p client.FailurePlan) {
-	a.wrapped("", planSentence(p))
+	a.printWrapped("", planSentence(p))
 	if len(p.VMs) == 0 {
 		return
 	}
@@ -53,16 +53,16 @@ func (a *app) showPlan(p client.FailurePlan) {
 	}
 	switch {
 	case p.Problem != nil:
-		a.field("Fix", p.Problem.Fix)
+		a.printField("Fix", p.Problem.Fix)
 	case p.Cause == "": // The master is an older version.
-		a.field("Confirmed", fmt.Sprintf("off about %s after a power loss, or %s after a hang", roughly(p.OffProved), roughly(p.Fenced)))
+		a.printField("Confirmed", fmt.Sprintf("off about %s after a power loss, or %s after a hang", formatEstimate(p.OffProved), formatEstimate(p.Fenced)))
 	case p.Proof != "":
-		a.field("Confirmed", fmt.Sprintf("about %s after the failure (proof: %s)", roughly(p.Proved), p.Proof))
+		a.printField("Confirmed", fmt.Sprintf("about %s after the failure (proof: %s)", formatEstimate(p.Proved), p.Proof))
 	}
 	if len(p.Unproved) > 0 && p.Cause == "" {
-		a.field("Warning", plain.Join(p.Unproved)+": no fence device can confirm a power-off; you would have to use 'haven fence confirm'")
+		a.printField("Warning", plain.Join(p.Unproved)+": no fence device can confirm a power-off; you would have to use 'haven fence confirm'")
 	}
-	a.field("One start", fmt.Sprintf("about %s (%s)", roughly(p.Start), took))
+	a.printField("One start", fmt.Sprintf("about %s (%s)", formatEstimate(p.Start), took))
 	a.showLocks(p.Locks)
 	a.printf("\n")
 	head := []string{"VM", "PRIORITY", "MEMORY", "FROM", "TO", "RUNS AFTER"}
@@ -73,9 +73,9 @@ func (a *app) showPlan(p client.FailurePlan) {
 	for _, vm := range p.VMs {
 		runs := "-"
 		if vm.Runs != nil && vm.Recovers != haven.No {
-			runs = "~" + roughly(*vm.Runs)
+			runs = "~" + formatEstimate(*vm.Runs)
 		}
-		cells := []string{vm.Name, orDash(string(vm.Priority)), memory(vm.MemoryMiB), string(vm.From), orDash(string(vm.To)), runs}
+		cells := []string{vm.Name, orDash(string(vm.Priority)), formatMemory(vm.MemoryMiB), string(vm.From), orDash(string(vm.To)), runs}
 		if a.wide {
 			cells = append(cells, string(vm.VM))
 		}
@@ -85,7 +85,7 @@ func (a *app) showPlan(p client.FailurePlan) {
 		}
 		t.row(cells, notes...)
 	}
-	a.show(t)
+	a.printTable(t)
 }
 
 func planSentence(p client.FailurePlan) string {
@@ -96,7 +96,7 @@ func planSentence(p client.FailurePlan) string {
 	if p.NoMajority != "" {
 		return fmt.Sprintf("If %s failed now, NO VM would restart: %s. The plan below assumes a quorum.", hosts, p.NoMajority)
 	}
-	condition := summary.Condition(haven.HostID(hosts), p.Cause)
+	condition := summary.IfClause(haven.HostID(hosts), p.Cause)
 	if len(p.Hosts) > 1 {
 		condition = strings.Replace(condition, "its BMC", "their BMCs", 1)
 	}
@@ -116,7 +116,7 @@ func planSentence(p client.FailurePlan) string {
 	}
 	say := fmt.Sprintf("%s, %d of %s would restart", condition, restart, plain.Count(len(p.VMs), "VM"))
 	if restart > 0 {
-		say += fmt.Sprintf(", the last about %s after the host is confirmed off%s", roughly(p.All), plusUnknownWait(p.Locks))
+		say += fmt.Sprintf(", the last about %s after the host is confirmed off%s", formatEstimate(p.All), plusUnknownWait(p.Locks))
 	}
 	say += "."
 	if held > 0 {
@@ -128,15 +128,15 @@ func planSentence(p client.FailurePlan) string {
 	if p.Left > p.Locked {
 		say += fmt.Sprintf(" %d would find no host", p.Left-p.Locked)
 		if p.MissingMiB > 0 {
-			say += fmt.Sprintf("; %s more memory is needed", memory(p.MissingMiB))
+			say += fmt.Sprintf("; %s more memory is needed", formatMemory(p.MissingMiB))
 		}
 		say += "."
 	}
 	return say
 }
 
-// roughly formats an estimate, rounded to 100 ms or, from 10 s, to whole seconds.
-func roughly(ms client.Millis) string {
+// formatEstimate formats an estimate, rounded to 100 ms or, from 10 s, to whole seconds.
+func formatEstimate(ms client.Millis) string {
 	d := ms.Duration()
 	if d >= 10*time.Second {
 		return d.Round(time.Second).String()

@@ -18,15 +18,15 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// powerVerb describes a subcommand of 'haven fence' that uses a host's fence devices.
-type powerVerb struct {
+// powerCommand describes a subcommand of 'haven fence' that uses a host's fence devices.
+type powerCommand struct {
 	action               haven.FenceAction
 	short, long, example string
 	reason               bool // the command asks for a reason
 	force, all, light    bool // the command has --force; --all; --for and --off
 }
 
-func (a *app) fencePower(v powerVerb) *cobra.Command {
+func (a *app) fencePower(v powerCommand) *cobra.Command {
 	use := string(v.action) + " HOST"
 	if v.all {
 		use = string(v.action) + " {HOST | --all}"
@@ -34,9 +34,9 @@ func (a *app) fencePower(v powerVerb) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: v.short, Long: v.long, Args: cobra.MaximumNArgs(1), Example: v.example}
 	var f *actFlags
 	if v.reason {
-		f = a.actAsking(cmd, "Reason for powering it "+string(v.action), v.action == haven.ActionOff)
+		f = a.actWithReasonPrompt(cmd, "Reason for powering it "+string(v.action), v.action == haven.ActionOff)
 	} else {
-		f = a.act(cmd, "the reason, for the audit log")
+		f = a.addActionFlags(cmd, "the reason, for the audit log")
 	}
 	var force, all bool
 	if v.force {
@@ -69,7 +69,7 @@ func (a *app) fencePower(v powerVerb) *cobra.Command {
 			}
 			act.Light = &seconds
 		}
-		return a.askPower(cmd, f, v.action, args, act)
+		return a.runPowerAction(cmd, f, v.action, args, act)
 	}
 	return cmd
 }
@@ -81,15 +81,15 @@ func lightSeconds(length time.Duration, timed, dark bool) (int, error) {
 		return 0, usagef("--for and --off cannot be used together")
 	case dark:
 		return 0, nil
-	case length < time.Second || length > client.LightMax*time.Second || length%time.Second != 0:
-		return 0, usagef("--for must be whole seconds from 1s to %ds, not %s", client.LightMax, length)
+	case length < time.Second || length > client.MaxBlinkSeconds*time.Second || length%time.Second != 0:
+		return 0, usagef("--for must be whole seconds from 1s to %ds, not %s", client.MaxBlinkSeconds, length)
 	}
 	return int(length / time.Second), nil
 }
 
-// askPower requests the action for each host, and prints the results. An empty list means all hosts that have a
+// runPowerAction requests the action for each host, and prints the results. An empty list means all hosts that have a
 // fence device.
-func (a *app) askPower(cmd *cobra.Command, f *actFlags, action haven.FenceAction, hosts []string, act client.Act) error {
+func (a *app) runPowerAction(cmd *cobra.Command, f *actFlags, action haven.FenceAction, hosts []string, act client.Act) error {
 	s, err := f.dial(cmd.Context())
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ func (a *app) askPower(cmd *cobra.Command, f *actFlags, action haven.FenceAction
 		}
 	}
 	var bad []string
-	answers := askAll(s, f, action, hosts, act)
+	answers := requestPowerActions(s, f, action, hosts, act)
 	for i, name := range hosts {
 		answer := <-answers[i]
 		if !answer.AuditAt.IsZero() {
@@ -147,7 +147,7 @@ func (a *app) awaitPower(ctx context.Context, to *target, answer client.FenceAns
 				return powerAnswer{answer, doc, err}
 			}
 		}
-		if !sleep.For(ctx, waitEvery) {
+		if !sleep.For(ctx, pollInterval) {
 			return powerAnswer{err: fmt.Errorf("fence %s has no result yet; to see the power state, run: haven fence status %s", answer.Action, answer.Host)}
 		}
 	}
@@ -169,28 +169,28 @@ func (p powerAnswer) succeeded() bool {
 // requests share one timeout.
 const maxPowerRequests = 16
 
-// askAll requests the action for several hosts concurrently. It returns one result channel per host, in order.
-func askAll(s *session, f *actFlags, action haven.FenceAction, hosts []string, act client.Act) []chan powerAnswer {
+// requestPowerActions requests the action for several hosts concurrently. It returns one result channel per host, in order.
+func requestPowerActions(s *session, f *actFlags, action haven.FenceAction, hosts []string, act client.Act) []chan powerAnswer {
 	answers := make([]chan powerAnswer, len(hosts))
 	slots := make(chan struct{}, maxPowerRequests)
 	for i, name := range hosts {
 		answers[i] = make(chan powerAnswer, 1)
 		go func() {
 			slots <- struct{}{}
-			answers[i] <- askPowerOf(s, f, action, name, act)
+			answers[i] <- requestPowerAction(s, f, action, name, act)
 			<-slots
 		}()
 	}
 	return answers
 }
 
-// askPowerOf requests the action for one host.
-func askPowerOf(s *session, f *actFlags, action haven.FenceAction, name string, act client.Act) powerAnswer {
+// requestPowerAction requests the action for one host.
+func requestPowerAction(s *session, f *actFlags, action haven.FenceAction, name string, act client.Act) powerAnswer {
 	host, err := hostArg(name)
 	if err != nil {
 		return powerAnswer{err: err}
 	}
-	doc, err := s.post(client.FencePath(host, action), f.signed(act))
+	doc, err := s.post(client.FencePath(host, action), f.withOperator(act))
 	if err != nil {
 		return powerAnswer{err: err}
 	}
@@ -210,7 +210,7 @@ func devicesPassed(devices []client.DeviceWord) bool {
 
 func (a *app) showPower(answer client.FenceAnswer) {
 	if len(answer.Devices) == 0 {
-		a.wrapped("", powerOutcome(answer)+" "+plain.Capital(answer.Detail))
+		a.printWrapped("", powerOutcome(answer)+" "+plain.Capital(answer.Detail))
 		return
 	}
 	for _, d := range answer.Devices {
@@ -225,11 +225,11 @@ func (a *app) showPower(answer client.FenceAnswer) {
 			text += fmt.Sprintf(" (in %s)", precise(d.Took.Duration()))
 		}
 		if answer.Action == haven.ActionTest {
-			text += proofText(d)
+			text += deviceTrustText(d)
 		}
-		a.wrapped("", oneLine(text))
+		a.printWrapped("", oneLine(text))
 		if answer.Action == haven.ActionTest && d.Advice != "" {
-			a.wrapped("  ", oneLine(d.Advice))
+			a.printWrapped("  ", oneLine(d.Advice))
 		}
 	}
 }
@@ -266,9 +266,9 @@ func (s *session) hostsWithDevices() ([]string, error) {
 	return names, nil
 }
 
-// powerVerbs returns the subcommands that use a host's fence devices.
-func powerVerbs() []powerVerb {
-	return []powerVerb{
+// powerCommands returns the subcommands that use a host's fence devices.
+func powerCommands() []powerCommand {
+	return []powerCommand{
 		{
 			action: haven.ActionStatus, short: "Read the power state from each of a host's fence devices", example: "  haven fence status kvm-03",
 			long: "Read the current power state from each of a host's fence devices. No power\ncommand is sent.",
@@ -301,9 +301,9 @@ so many hosts failed, use this command to reset the count. Fencing that the
 limit was holding continues at once.`,
 		Example: "  haven fence cap reset --reason \"three faulty mainboards replaced\"",
 	}
-	f := a.actAsking(cmd, "Reason for the reset", false)
+	f := a.actWithReasonPrompt(cmd, "Reason for the reset", false)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.do(cmd.Context(), client.PathCapReset, client.Act{}, "The power-off limit is reset.")
+		return f.postAction(cmd.Context(), client.PathPowerOffLimitReset, client.Act{}, "The power-off limit is reset.")
 	}
 	return group("cap", "Manage the power-off limit", "  haven fence cap reset --reason \"three faulty mainboards replaced\"", cmd)
 }

@@ -11,19 +11,19 @@ import (
 // questions prompts on the terminal for missing values, if allowed is set. It keeps the first error in err,
 // and asks nothing after that.
 type questions struct {
-	ctx     context.Context
-	a       *app
-	allowed bool
-	err     error
+	ctx         context.Context
+	a           *app
+	interactive bool
+	err         error
 }
 
 // maxAttempts is how often a question is asked before the command gives up.
 const maxAttempts = 3
 
-// need asks for a value that is empty. missing is the usage error if there is no answer.
-func (q *questions) need(value *string, question, missing string) {
+// askIfEmpty asks for a value that is empty. missing is the usage error if there is no answer.
+func (q *questions) askIfEmpty(value *string, question, missing string) {
 	for range maxAttempts {
-		if *value != "" || q.err != nil || !q.allowed {
+		if *value != "" || q.err != nil || !q.interactive {
 			break
 		}
 		*value, q.err = q.a.Terminal.Line(q.ctx, question+": ")
@@ -40,7 +40,7 @@ func (q *questions) password(question, missing string) config.Secret {
 	var text string
 	switch {
 	case q.err != nil:
-	case !q.allowed:
+	case !q.interactive:
 		q.err = usagef("%s", missing)
 	default:
 		if text, q.err = q.a.Terminal.Password(q.ctx, question+": "); q.err == nil && text == "" {

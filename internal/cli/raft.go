@@ -29,31 +29,33 @@ them. Only the leader knows when it last heard from the others.`,
 
 func (a *app) raftView(cmd *cobra.Command) *cobra.Command {
 	cmd.Args = cobra.NoArgs
-	to := a.target(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return view(a, cmd, to, client.PathRaft, a.showRaft) }
+	to := a.addTargetFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		return printDocument(a, cmd, to, client.PathRaft, a.showRaft)
+	}
 	return cmd
 }
 
 func (a *app) showRaft(r client.Raft) {
 	switch r.Leader {
 	case r.Self:
-		a.wrapped("", fmt.Sprintf("%s is the Raft leader.", r.Self))
+		a.printWrapped("", fmt.Sprintf("%s is the Raft leader.", r.Self))
 	case "":
-		a.wrapped("", fmt.Sprintf("%s knows no Raft leader; its state is %s.", r.Self, orDash(r.State)))
+		a.printWrapped("", fmt.Sprintf("%s knows no Raft leader; its state is %s.", r.Self, orDash(r.State)))
 	default:
-		a.wrapped("", fmt.Sprintf("%s follows the Raft leader, %s.", r.Self, r.Leader))
+		a.printWrapped("", fmt.Sprintf("%s follows the Raft leader, %s.", r.Self, r.Leader))
 	}
 	a.printf("\n")
-	a.field("Term", fmt.Sprintf("%d of generation %d", r.Term, r.Generation))
-	a.field("Log", fmt.Sprintf("last %d, committed %d, applied %d, snapshot %d", r.LastIndex, r.CommitIndex, r.AppliedIndex, r.Snapshot))
+	a.printField("Term", fmt.Sprintf("%d of generation %d", r.Term, r.Generation))
+	a.printField("Log", fmt.Sprintf("last %d, committed %d, applied %d, snapshot %d", r.LastIndex, r.CommitIndex, r.AppliedIndex, r.Snapshot))
 	switch s := r.Store; {
 	case s == nil:
 	case s.Store == "":
-		a.field("Store", s.Error)
+		a.printField("Store", s.Error)
 	case s.Error == "":
-		a.field("Store", s.Store+" is the third voter")
+		a.printField("Store", s.Store+" is the third voter")
 	default:
-		a.field("Store", fmt.Sprintf("%s is the third voter, but %s cannot use it: %s", s.Store, r.Self, s.Error))
+		a.printField("Store", fmt.Sprintf("%s is the third voter, but %s cannot use it: %s", s.Store, r.Self, s.Error))
 	}
 	a.printf("\n")
 	head := []string{"HOST", "VOTE", "LEADER", "HEARD", "ADDRESS", "SERVER"}
@@ -65,5 +67,5 @@ func (a *app) showRaft(r client.Raft) {
 		}
 		t.row([]string{string(s.Host), yesNo(s.Voter), yesNo(s.Leader), heard, s.Address, s.ID})
 	}
-	a.show(t.byName())
+	a.printTable(t.byName())
 }

@@ -16,14 +16,14 @@ A configured host that is alive may get a vote again. To remove the host itself,
 use 'haven host remove'. Needs the admin role.`,
 		Example: "  haven raft remove kvm-03 --reason \"scrapped\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		host, err := hostArg(args[0])
 		if err != nil {
 			return err
 		}
-		return f.do(cmd.Context(), "/v1/raft/servers/"+string(host)+"/remove", client.Act{}, string(host)+" is no longer a Raft voter.")
+		return f.postAction(cmd.Context(), "/v1/raft/servers/"+string(host)+"/remove", client.Act{}, string(host)+" is no longer a Raft voter.")
 	}
 	return cmd
 }

@@ -14,7 +14,7 @@ given. It takes about a second, and recoveries in progress continue. Use it
 before planned work on the master's host. Needs the admin role.`,
 		Example: "  haven raft transfer\n  haven raft transfer kvm-02 --reason \"kvm-01 gets new memory\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var act client.Act
@@ -26,7 +26,7 @@ before planned work on the master's host. Needs the admin role.`,
 			}
 			act.To, done = to, "Asked "+string(to)+" to become the master; check with 'haven raft'."
 		}
-		return f.do(cmd.Context(), client.PathTransfer, act, done)
+		return f.postAction(cmd.Context(), client.PathTransfer, act, done)
 	}
 	return cmd
 }

@@ -17,7 +17,7 @@ func recoveryText(st client.Status) string {
 		return disarmedText(st)
 	case r == nil:
 		return "armed"
-	case r.HangOnly():
+	case r.ReadyOnlyForHangs():
 		return "armed, but a host that loses all power needs an operator"
 	case r.State == client.ReadinessReady:
 		return "armed and ready"
@@ -60,15 +60,15 @@ func (a *app) showProblems(problems []client.ReadinessProblem) {
 		if len(p.Hosts) > 0 { // Text names only the first hosts.
 			text = plain.Join(p.Hosts) + ": " + p.Detail
 		}
-		a.field(labels[p.Level], text)
+		a.printField(labels[p.Level], text)
 		if p.Fix != "" {
-			a.field("  Fix", p.Fix)
+			a.printField("  Fix", p.Fix)
 		}
 	}
 }
 
-// unhealthy is the error of a failed check. It names the cause, for a monitor that shows only this line.
-func unhealthy(st client.Status) error {
+// unhealthyError is the error of a failed check. It names the cause, for a monitor that shows only this line.
+func unhealthyError(st client.Status) error {
 	why := st.Sentence
 	if r := st.Readiness; r != nil && r.State == client.ReadinessNotReady && !strings.Contains(why, r.Summary) {
 		why += " " + r.Summary

@@ -7,14 +7,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// askKey is the annotation of a flag whose value is prompted for on a terminal. The annotation holds the prompt.
-const askKey = "haven-ask"
+// promptAnnotation is the annotation of a flag whose value is prompted for on a terminal. The annotation holds the prompt.
+const promptAnnotation = "haven-ask"
 
-// actAsking is like act, but the command prompts for the reason on a terminal. Without a terminal only a risky
+// actWithReasonPrompt is like act, but the command prompts for the reason on a terminal. Without a terminal only a risky
 // command requires --reason, so that suggested commands work as printed.
-func (a *app) actAsking(cmd *cobra.Command, question string, risky bool) *actFlags {
-	f := a.act(cmd, "the reason, for the audit log (asked for on a terminal)")
-	must(cmd.Flags().SetAnnotation("reason", askKey, []string{question}))
+func (a *app) actWithReasonPrompt(cmd *cobra.Command, question string, risky bool) *actFlags {
+	f := a.addActionFlags(cmd, "the reason, for the audit log (asked for on a terminal)")
+	must(cmd.Flags().SetAnnotation("reason", promptAnnotation, []string{question}))
 	if risky {
 		cmd.Flag("reason").Usage = "the reason, for the audit log (required without a terminal)"
 		must(cmd.MarkFlagRequired("reason"))
@@ -22,17 +22,17 @@ func (a *app) actAsking(cmd *cobra.Command, question string, risky bool) *actFla
 	return f
 }
 
-// completeAct prompts for a missing --reason. It rejects an empty reason, and placeholders in --reason and --by.
-func (a *app) completeAct(c *cobra.Command) error {
+// completeAuditFlags prompts for a missing --reason. It rejects an empty reason, and placeholders in --reason and --by.
+func (a *app) completeAuditFlags(c *cobra.Command) error {
 	reason, by := c.Flag("reason"), c.Flag("by")
 	if reason == nil || by == nil {
 		return nil
 	}
-	if question := reason.Annotations[askKey]; question != nil {
+	if question := reason.Annotations[promptAnnotation]; question != nil {
 		text := strings.TrimSpace(reason.Value.String())
-		q := questions{ctx: c.Context(), a: a, allowed: !reason.Changed && a.Terminal != nil}
-		if reason.Changed || q.allowed {
-			if q.need(&text, question[0], "--reason is empty; say why, for the audit log"); q.err != nil {
+		q := questions{ctx: c.Context(), a: a, interactive: !reason.Changed && a.Terminal != nil}
+		if reason.Changed || q.interactive {
+			if q.askIfEmpty(&text, question[0], "--reason is empty; say why, for the audit log"); q.err != nil {
 				return q.err
 			}
 			must(c.Flags().Set("reason", text))
@@ -58,8 +58,8 @@ func (f *actFlags) askName(c *cobra.Command) error {
 	if f.a.Terminal == nil || f.server != "" || f.a.Getenv("SUDO_USER") != "" {
 		return nil
 	}
-	q := questions{ctx: c.Context(), a: f.a, allowed: true}
-	if q.need(&f.by, "Your name, for the audit log", "no name was given; nothing was done"); q.err != nil {
+	q := questions{ctx: c.Context(), a: f.a, interactive: true}
+	if q.askIfEmpty(&f.by, "Your name, for the audit log", "no name was given; nothing was done"); q.err != nil {
 		return q.err
 	}
 	return refusePlaceholder("by", f.by)

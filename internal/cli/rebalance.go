@@ -27,7 +27,7 @@ Nothing moves without --apply, unless migration.rebalance is auto. The master
 makes one migration at a time, and checks each again just before it begins.`,
 		Example: "  haven rebalance\n  haven rebalance --apply --wait\n  haven rebalance --cancel",
 	}
-	r := rebalancer{a.act(cmd, "the reason, for the audit log")}
+	r := rebalancer{a.addActionFlags(cmd, "the reason, for the audit log")}
 	apply := cmd.Flags().Bool("apply", false, "make the migrations")
 	plan := cmd.Flags().String("plan", "", "with --apply, refuse unless the proposal still has this `ID`")
 	wait := cmd.Flags().Bool("wait", false, "show progress until the rebalance ends")
@@ -40,12 +40,12 @@ makes one migration at a time, and checks each again just before it begins.`,
 		case cmd.Flags().Changed("plan") && (!*apply || *plan == ""):
 			return usagef("--plan needs --apply, and the ID that 'haven rebalance' shows")
 		case *cancel:
-			return r.do(cmd.Context(), client.PathRebalanceCancel, client.Act{}, "The rebalance is cancelled. VMs that have moved stay where they are.")
+			return r.postAction(cmd.Context(), client.PathRebalanceCancel, client.Act{}, "The rebalance is cancelled. VMs that have moved stay where they are.")
 		case *apply:
-			act := r.signed(client.Act{})
+			act := r.withOperator(client.Act{})
 			start = &client.RebalanceAct{By: act.By, Reason: act.Reason, Plan: *plan}
 		}
-		doc, v, err := r.ask(cmd.Context(), start)
+		doc, v, err := r.fetchOrStart(cmd.Context(), start)
 		if err != nil {
 			return err
 		}
@@ -70,8 +70,8 @@ makes one migration at a time, and checks each again just before it begins.`,
 // rebalancer implements 'haven rebalance'.
 type rebalancer struct{ *actFlags }
 
-// ask returns the state, after starting a run if start is set.
-func (r rebalancer) ask(ctx context.Context, start *client.RebalanceAct) (doc []byte, v client.Rebalance, err error) {
+// fetchOrStart returns the state, after starting a run if start is set.
+func (r rebalancer) fetchOrStart(ctx context.Context, start *client.RebalanceAct) (doc []byte, v client.Rebalance, err error) {
 	s, err := r.dial(ctx)
 	if err != nil {
 		return nil, v, err
@@ -91,22 +91,22 @@ func (r rebalancer) ask(ctx context.Context, start *client.RebalanceAct) (doc []
 func (r rebalancer) showMoves(moves []client.RebalanceMove) {
 	t := newTable("VM", "MEMORY", "FROM", "TO")
 	for _, m := range moves {
-		t.row([]string{m.Name, memory(m.MemoryMiB), string(m.From), string(m.To)}, "because "+m.Why)
+		t.row([]string{m.Name, formatMemory(m.MemoryMiB), string(m.From), string(m.To)}, "because "+m.Why)
 	}
-	r.a.show(t)
+	r.a.printTable(t)
 }
 
 func (r rebalancer) showRun(v client.Rebalance, following bool) {
 	r.showMoves(v.Run.Moves)
 	if r.a.printf("\n"); !following {
-		r.a.wrapped("", v.Sentence)
+		r.a.printWrapped("", v.Sentence)
 		r.a.printf("To follow it, run: haven rebalance --wait\n")
 	}
 }
 
 func (r rebalancer) showProposal(v client.Rebalance) {
 	a := r.a
-	a.wrapped("", v.Sentence)
+	a.printWrapped("", v.Sentence)
 	if v.Blocked != "" {
 		a.printf("For details, run: haven status\n")
 	}
@@ -118,19 +118,19 @@ func (r rebalancer) showProposal(v client.Rebalance) {
 		a.printf("\n")
 	}
 	if v.Load != "" {
-		a.field("Load", v.Load)
+		a.printField("Load", v.Load)
 	}
 	for _, problem := range v.Remaining {
-		a.field("Unsolved", problem)
+		a.printField("Unsolved", problem)
 	}
 	if run := v.Run; run != nil {
-		a.field("Last run", age(client.MillisOf(max(0, a.Now().Sub(run.EndedAt))))+" ago, "+rebalanceResult(run))
+		a.printField("Last run", formatAge(client.MillisOf(max(0, a.Now().Sub(run.EndedAt))))+" ago, "+rebalanceResult(run))
 	}
 	if len(v.Moves) == 0 {
 		return
 	}
 	if a.printf("\n"); v.Mode == "auto" {
-		a.wrapped("", "Haven rebalances by itself once the cluster has been quiet for a while, but not with VMs that migrated in the last six hours.")
+		a.printWrapped("", "Haven rebalances by itself once the cluster has been quiet for a while, but not with VMs that migrated in the last six hours.")
 	}
 	a.printf("To migrate now, run: haven rebalance --apply --plan %s --wait\n", v.Plan)
 }
@@ -151,10 +151,10 @@ func (r rebalancer) follow(ctx context.Context, v client.Rebalance) error {
 			shown = v.Sentence
 			r.a.progress(shown)
 		}
-		if !sleep.For(ctx, waitEvery) {
+		if !sleep.For(ctx, pollInterval) {
 			return ctx.Err()
 		}
-		switch _, next, err := r.ask(ctx, nil); {
+		switch _, next, err := r.fetchOrStart(ctx, nil); {
 		case err != nil && time.Since(answered) > rebalanceOutage:
 			return fmt.Errorf("cannot follow the rebalance, which may still be running: %w", err)
 		case err != nil:

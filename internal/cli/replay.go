@@ -49,7 +49,7 @@ With --output json, each step is one line, followed by a summary.`,
 			"  haven replay FILE --set detection.suspect_after=2s --set detection.rounds=5\n  haven replay FILE --profile fast --host kvm-03",
 	}
 	f := &replayFlags{}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.Flags().StringVar(&f.host, "host", "", "show only this `host`")
 	cmd.Flags().BoolVar(&f.all, "all", false, "show every step, not only changes; with --output json, include the evidence")
 	cmd.Flags().StringVar(&f.profile, "profile", "", "replay with this `profile`: fast, normal or calm")
@@ -73,8 +73,8 @@ func (a *app) runReplay(ctx context.Context, to *target, path string, f *replayF
 	if err != nil {
 		return err
 	}
-	v := &replayView{a: a, f: f, head: r.Header, other: other, diff: newDifference()}
-	v.begin(r)
+	v := &replayView{a: a, f: f, head: r.Header, alternative: other, diff: newDifference()}
+	v.printHeader(r)
 	sum, err := flight.Replay(r, other, v.step)
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
@@ -96,42 +96,42 @@ func findRecording(ctx context.Context, to *target, arg string) (io.ReadCloser, 
 		return nil, err
 	}
 	got := &remoteRecording{ctx: ctx, to: to, id: haven.IncidentID(arg)}
-	return got, got.next()
+	return got, got.fetchPiece()
 }
 
 // remoteRecording downloads a recording from an agent in pieces, as it is read. The timeout applies to each piece.
 type remoteRecording struct {
-	ctx  context.Context //nolint:containedctx // a Reader is given none
-	to   *target
-	id   haven.IncidentID
-	at   int64
-	rest []byte
-	from haven.HostID
+	ctx    context.Context //nolint:containedctx // a Reader is given none
+	to     *target
+	id     haven.IncidentID
+	offset int64
+	unread []byte
+	from   haven.HostID
 }
 
 // Read implements io.Reader.
 func (f *remoteRecording) Read(p []byte) (int, error) {
-	if len(f.rest) == 0 {
-		if err := f.next(); err != nil {
+	if len(f.unread) == 0 {
+		if err := f.fetchPiece(); err != nil {
 			return 0, err
 		}
-		if len(f.rest) == 0 {
+		if len(f.unread) == 0 {
 			return 0, io.EOF
 		}
 	}
-	n := copy(p, f.rest)
-	f.rest = f.rest[n:]
+	n := copy(p, f.unread)
+	f.unread = f.unread[n:]
 	return n, nil
 }
 
-// next downloads the next piece into f.rest, which is empty at the end of the recording.
-func (f *remoteRecording) next() error {
+// fetchPiece downloads the next piece into f.rest, which is empty at the end of the recording.
+func (f *remoteRecording) fetchPiece() error {
 	s, err := f.to.dial(f.ctx)
 	if err != nil {
 		return err
 	}
 	defer s.close()
-	doc, err := s.get(client.PathRecording(f.id, f.at))
+	doc, err := s.get(client.PathRecording(f.id, f.offset))
 	if errors.Is(err, haven.ErrNotFound) {
 		return fmt.Errorf("no file or recorded incident is named %s: %w; 'haven explain INCIDENT --verbose' shows which host has the recording", f.id, err)
 	}
@@ -145,7 +145,7 @@ func (f *remoteRecording) next() error {
 	case f.from != "" && f.from != piece.Host:
 		return fmt.Errorf("the recording of %s was being read, and now %s answers: try again", f.from, piece.Host)
 	}
-	f.from, f.rest, f.at = piece.Host, piece.Data, f.at+int64(len(piece.Data))
+	f.from, f.unread, f.offset = piece.Host, piece.Data, f.offset+int64(len(piece.Data))
 	return nil
 }
 
@@ -181,7 +181,7 @@ func (f *replayFlags) alternativeConfig(was detector.Config) (*detector.Config, 
 			return nil, err
 		}
 	}
-	detectorcfg.Fit(&c)
+	detectorcfg.AdjustDerived(&c)
 	if err := c.Validate(); err != nil {
 		return nil, usagef("these settings do not fit together: %s", strings.ReplaceAll(err.Error(), "\n", "; "))
 	}
@@ -190,15 +190,15 @@ func (f *replayFlags) alternativeConfig(was detector.Config) (*detector.Config, 
 
 // replayView prints a replay step by step.
 type replayView struct {
-	a     *app
-	f     *replayFlags
-	head  flight.Header
-	other *detector.Config
-	diff  *difference
+	a           *app
+	f           *replayFlags
+	head        flight.Header
+	alternative *detector.Config
+	diff        *verdictComparison
 
-	begun bool
-	zero  time.Duration // time of the first printed change; offsets count from it
-	last  map[haven.HostID]replayHostState
+	begun      bool
+	timeOrigin time.Duration // time of the first printed change; offsets count from it
+	last       map[haven.HostID]replayHostState
 }
 
 // replayHostState holds the parts of a host's result whose changes are printed.
@@ -209,18 +209,18 @@ type replayHostState struct {
 	rounds    int
 }
 
-func (v *replayView) begin(r *flight.Reader) {
+func (v *replayView) printHeader(r *flight.Reader) {
 	v.last = map[haven.HostID]replayHostState{}
 	if v.a.json() {
 		return
 	}
 	h := r.Header
-	v.a.wrapped("", fmt.Sprintf("Incident %s: %s, recorded by %s as master of term %s (%s)", h.Subject.Incident, h.Subject.Host, h.Host, h.Subject.Term, orDash(h.Version)))
+	v.a.printWrapped("", fmt.Sprintf("Incident %s: %s, recorded by %s as master of term %s (%s)", h.Subject.Incident, h.Subject.Host, h.Host, h.Subject.Term, orDash(h.Version)))
 	for _, what := range r.Unknown {
 		v.a.warnf("this version does not know %s and ignores it", what)
 	}
-	if v.other != nil {
-		v.a.wrapped("", "What if: "+orDash(strings.Join(changedSettings(h.Judge, *v.other), ", ")))
+	if v.alternative != nil {
+		v.a.printWrapped("", "What if: "+orDash(strings.Join(changedSettings(h.Judge, *v.alternative), ", ")))
 	}
 	v.a.printf("\n")
 }
@@ -229,8 +229,8 @@ func (v *replayView) wanted(id haven.HostID) bool { return v.f.host == "" || v.f
 
 // step prints one step of the detector.
 func (v *replayView) step(r flight.Round) error {
-	if v.other != nil {
-		v.diff.take(r, v.wanted)
+	if v.alternative != nil {
+		v.diff.addStep(r, v.wanted)
 	}
 	var news []*detector.Judgement
 	for i := range r.Output.Hosts {
@@ -243,15 +243,15 @@ func (v *replayView) step(r flight.Round) error {
 		}
 	}
 	if !v.begun && len(news) > 0 {
-		v.begun, v.zero = true, r.At
-		if !v.a.json() && v.other == nil {
-			v.a.wrapped("", fmt.Sprintf("Times count from %s, by the clock of %s.", r.Wall.UTC().Format(clock), v.head.Host))
+		v.begun, v.timeOrigin = true, r.At
+		if !v.a.json() && v.alternative == nil {
+			v.a.printWrapped("", fmt.Sprintf("Times count from %s, by the clock of %s.", r.Wall.UTC().Format(timestampLayout), v.head.Host))
 		}
 	}
 	switch {
 	case v.a.json():
 		return v.stepJSON(r, news)
-	case v.other == nil:
+	case v.alternative == nil:
 		for _, j := range news {
 			v.show(r, j)
 		}
@@ -272,22 +272,22 @@ func (v *replayView) show(r flight.Round, j *detector.Judgement) {
 	if j.MayFence() {
 		what += ", " + fencePermit
 	}
-	a.hanging(fmt.Sprintf("%10s  ", offset(v.zero, &at)), fmt.Sprintf("%s: %s", j.Host, what))
+	a.printHanging(fmt.Sprintf("%10s  ", offset(v.timeOrigin, &at)), fmt.Sprintf("%s: %s", j.Host, what))
 	const indent = "            "
-	a.wrapped(indent, plain.Capital(j.Why))
+	a.printWrapped(indent, plain.Capital(j.Why))
 	if len(j.Missing) > 0 {
-		a.wrapped(indent, "Waiting for: "+strings.Join(j.Missing, "; "))
+		a.printWrapped(indent, "Waiting for: "+strings.Join(j.Missing, "; "))
 	}
 	if j.Hold.Held() {
-		a.wrapped(indent, "On hold: "+plain.Hold(haven.Hold{Reason: j.Hold.Reason, Detail: j.Hold.Detail}, nil))
+		a.printWrapped(indent, "On hold: "+plain.Hold(haven.Hold{Reason: j.Hold.Reason, Detail: j.Hold.Detail}, nil))
 	}
 	if j.Changed || v.f.all {
 		for _, e := range j.Evidence {
-			a.wrapped(indent+"  ", plain.Evidence(e))
+			a.printWrapped(indent+"  ", plain.Evidence(e))
 		}
 	}
 	if r.Differs != "" {
-		a.wrapped(indent, "Differs from the recording: "+r.Differs)
+		a.printWrapped(indent, "Differs from the recording: "+r.Differs)
 	}
 }
 
@@ -311,10 +311,10 @@ func (v *replayView) stepJSON(r flight.Round, news []*detector.Judgement) error 
 	if v.f.all {
 		d.Input, d.Output, d.Other, d.Hosts = &r.Input, r.Output, r.Other, nil
 	}
-	return v.line(d)
+	return v.printJSONLine(d)
 }
 
-func (v *replayView) line(doc any) error {
+func (v *replayView) printJSONLine(doc any) error {
 	data, err := json.Marshal(doc)
 	if err != nil {
 		return fmt.Errorf("encode output: %w", err)
@@ -348,13 +348,13 @@ type changeDoc struct {
 // truncated recording is not an error.
 func (v *replayView) end(path string, sum flight.Summary) error {
 	if v.a.json() {
-		if err := v.line(v.summary(sum)); err != nil {
+		if err := v.printJSONLine(v.summary(sum)); err != nil {
 			return err
 		}
 	} else {
-		v.conclude(sum)
+		v.printSummary(sum)
 	}
-	if sum.Stopped != nil && !errors.Is(sum.Stopped, flight.ErrCut) {
+	if sum.Stopped != nil && !errors.Is(sum.Stopped, flight.ErrTruncated) {
 		return fmt.Errorf("%s: %w; what came before it was replayed", path, sum.Stopped)
 	}
 	if sum.Differ > 0 {
@@ -373,8 +373,8 @@ func (v *replayView) summary(sum flight.Summary) summaryDoc {
 	if sum.Stopped != nil {
 		d.Stopped = sum.Stopped.Error()
 	}
-	if v.other != nil {
-		d.Settings = changedSettings(v.head.Judge, *v.other)
+	if v.alternative != nil {
+		d.Settings = changedSettings(v.head.Judge, *v.alternative)
 		slices.SortStableFunc(v.diff.rows, func(a, b *differenceRow) int { return int(a.first() - b.first()) })
 		for _, r := range v.diff.rows {
 			d.Changes = append(d.Changes, changeDoc{r.host, r.what, r.times[0], r.times[1]})
@@ -383,12 +383,12 @@ func (v *replayView) summary(sum flight.Summary) summaryDoc {
 	return d
 }
 
-func (v *replayView) conclude(sum flight.Summary) {
+func (v *replayView) printSummary(sum flight.Summary) {
 	a := v.a
 	switch {
-	case v.other != nil && len(v.diff.rows) > 0:
-		a.show(v.diff.table(v.zero))
-		if v.diff.more {
+	case v.alternative != nil && len(v.diff.rows) > 0:
+		a.printTable(v.diff.table(v.timeOrigin))
+		if v.diff.truncated {
 			a.warnf("there are more changes than are shown")
 		}
 	case !v.begun:
@@ -400,15 +400,15 @@ func (v *replayView) conclude(sum flight.Summary) {
 		if sum.Checked {
 			same = "detail"
 		}
-		a.wrapped("", fmt.Sprintf("%s in %s, the same as recorded in every %s.", plain.Count(int(sum.Steps), "step"), plain.Count(sum.Blocks, "block"), same))
+		a.printWrapped("", fmt.Sprintf("%s in %s, the same as recorded in every %s.", plain.Count(int(sum.Steps), "step"), plain.Count(sum.Blocks, "block"), same))
 	}
 	for _, g := range sum.Gaps {
-		a.wrapped("", fmt.Sprintf("Missing before line %d: %s (%s).", g.Line, plain.Count(int(g.Steps), "step"), g.Why))
+		a.printWrapped("", fmt.Sprintf("Missing before line %d: %s (%s).", g.Line, plain.Count(int(g.Steps), "step"), g.Why))
 	}
 	if sum.End != "" {
-		a.wrapped("", "The recording ended: "+sum.End+".")
+		a.printWrapped("", "The recording ended: "+sum.End+".")
 	}
-	if errors.Is(sum.Stopped, flight.ErrCut) {
+	if errors.Is(sum.Stopped, flight.ErrTruncated) {
 		a.warnf("%v; what is there was replayed", sum.Stopped)
 	}
 }

@@ -25,8 +25,8 @@ import (
 const (
 	// reportsAtOnce is how many hosts are asked at the same time.
 	reportsAtOnce = 16
-	// reportAloneTimeout is longer than havend takes for a report without the agent.
-	reportAloneTimeout = time.Minute
+	// agentlessReportTimeout is longer than havend takes for a report without the agent.
+	agentlessReportTimeout = time.Minute
 )
 
 // bugReport describes an archive.
@@ -35,8 +35,8 @@ type bugReport struct {
 	Bytes   int                    `json:"bytes"`
 	Cluster client.BugReportPart   `json:"cluster"`
 	Hosts   []client.BugReportPart `json:"hosts"`
-	// Alone is set if no agent answered, so that the report has only this host.
-	Alone bool `json:"alone,omitempty"`
+	// WithoutAgent is set if no agent answered, so that the report has only this host.
+	WithoutAgent bool `json:"alone,omitempty"`
 }
 
 func (a *app) report() *cobra.Command {
@@ -53,7 +53,7 @@ The archive is at most 20 MiB, and says what is left out. Name hosts to collect
 only their logs and recordings, which leaves more room for each.`,
 		Example: "  haven report\n  haven report kvm-03 --file /tmp/kvm-03.tar.gz",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	file := cmd.Flags().StringP("file", "f", "", "the `file` to write (default: haven-report-TIME.tar.gz)")
 	cmd.ValidArgsFunction = a.completeHosts(to)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -70,9 +70,9 @@ only their logs and recordings, which leaves more room for each.`,
 		if a.json() {
 			return a.printJSON(r)
 		}
-		a.wrapped("", fmt.Sprintf("Wrote %s (%d KiB).", r.File, r.Bytes>>10+1))
+		a.printWrapped("", fmt.Sprintf("Wrote %s (%d KiB).", r.File, r.Bytes>>10+1))
 		for _, line := range r.summary() {
-			a.wrapped("", line)
+			a.printWrapped("", line)
 		}
 		return nil
 	}
@@ -106,7 +106,7 @@ func (r *bugReport) collect(ctx context.Context, to *target, names []string) err
 	case errors.Is(err, haven.ErrNotFound):
 		return errors.New("this agent is too old to make a report; run this command on a host that has been upgraded")
 	case err != nil && s.localAgentIsDown(err) && len(names) == 0:
-		return r.collectAlone(ctx, to.a, err)
+		return r.collectWithoutAgent(ctx, to.a, err)
 	case err != nil:
 		return err
 	}
@@ -132,22 +132,22 @@ func (r *bugReport) collect(ctx context.Context, to *target, names []string) err
 	return nil
 }
 
-// collectAlone runs havend as a child process to collect this host's part when no agent answers.
+// collectWithoutAgent runs havend as a child process to collect this host's part when no agent answers.
 // noAgent is the error of the request to the agent.
-func (r *bugReport) collectAlone(ctx context.Context, a *app, noAgent error) error {
-	part, err := askProgram[client.BugReportPart](ctx, a, reportAloneTimeout, handover.ReportArg, a.configPath)
+func (r *bugReport) collectWithoutAgent(ctx context.Context, a *app, noAgent error) error {
+	part, err := runAgentJSON[client.BugReportPart](ctx, a, agentlessReportTimeout, handover.ReportArg, a.configPath)
 	if err != nil {
 		return fmt.Errorf("%w. Collecting a report without the agent also failed: %w", noAgent, err)
 	}
 	a.warnf("%s", errorText(noAgent))
-	r.Alone, r.Cluster.Host, r.Hosts = true, part.Host, []client.BugReportPart{part}
+	r.WithoutAgent, r.Cluster.Host, r.Hosts = true, part.Host, []client.BugReportPart{part}
 	return nil
 }
 
 // collectHosts gives each host an equal share of the size limit. The master has the latest
 // recordings, so it goes last and also gets what the others have left.
 func (r *bugReport) collectHosts(ctx context.Context, to *target) {
-	share := r.room() / max(len(r.Hosts), 1)
+	share := r.remainingBytes() / max(len(r.Hosts), 1)
 	slots := make(chan struct{}, reportsAtOnce)
 	var others sync.WaitGroup
 	var master *client.BugReportPart
@@ -165,12 +165,12 @@ func (r *bugReport) collectHosts(ctx context.Context, to *target) {
 	}
 	others.Wait()
 	if master != nil {
-		*master = to.reportPart(ctx, master.Host, r.room())
+		*master = to.reportPart(ctx, master.Host, r.remainingBytes())
 	}
 }
 
-// room returns how many bytes may still be added.
-func (r *bugReport) room() int {
+// remainingBytes returns how many bytes may still be added.
+func (r *bugReport) remainingBytes() int {
 	room := client.MaxBugReportBytes - client.BugReportSummaryBytes - len(r.Cluster.Files)
 	for _, part := range r.Hosts {
 		room -= len(part.Files)
@@ -179,7 +179,7 @@ func (r *bugReport) room() int {
 }
 
 func (t *target) reportPart(ctx context.Context, host haven.HostID, limit int) client.BugReportPart {
-	part, err := exchange[client.BugReportPart](ctx, t, fmt.Sprintf("/v1/hosts/%s/report?max_bytes=%d", url.PathEscape(string(host)), limit), nil)
+	part, err := requestOnce[client.BugReportPart](ctx, t, fmt.Sprintf("/v1/hosts/%s/report?max_bytes=%d", url.PathEscape(string(host)), limit), nil)
 	if err != nil {
 		return client.BugReportPart{Host: host, Missing: errorText(err)}
 	}
@@ -213,7 +213,7 @@ func (r *bugReport) write(version string, now time.Time, texts []byte) error {
 // summary says what the archive has and lacks.
 func (r *bugReport) summary() []string {
 	var gaps []string
-	if r.Cluster.Master == "" && !r.Alone {
+	if r.Cluster.Master == "" && !r.WithoutAgent {
 		gaps = append(gaps, "There was no master, so the status may be out of date.")
 	}
 	if r.Cluster.Missing != "" {
@@ -234,7 +234,7 @@ func (r *bugReport) summary() []string {
 		}
 	}
 	covers := fmt.Sprintf("The report covers %d of %s.", answered, plain.Count(len(r.Cluster.Hosts), "host"))
-	if r.Alone {
+	if r.WithoutAgent {
 		covers = fmt.Sprintf("The report covers only %s, whose agent did not answer. For the status and the audit log, also run 'haven report' on another host.", r.Cluster.Host)
 	}
 	const privacy = "Passwords, keys and tokens are removed. The names and addresses of hosts, VMs and users are not, so read it before you publish it."

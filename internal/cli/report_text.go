@@ -15,7 +15,7 @@ import (
 // them. They are made from the report's own documents, from which the secrets are already removed.
 func (a *app) reportTexts(r *bugReport) []byte {
 	files, dir := r.Cluster.Files, "cluster"
-	if r.Alone {
+	if r.WithoutAgent {
 		files, dir = r.Hosts[0].Files, "hosts/"+string(r.Hosts[0].Host)
 	}
 	return slices.Concat(

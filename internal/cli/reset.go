@@ -44,7 +44,7 @@ To end a whole cluster, stop havend on every host, and then use --force on each.
 		Example: "  haven reset\n  haven reset --drain\n  haven reset --force --yes -o json",
 	}
 	f := &resetFlags{actFlags: &actFlags{target: &target{a: a, timeout: defaultTimeout}, reason: "the host was reset"}}
-	plan := setup.ResetPlan{Confirm: f.confirm, Leave: f.leave, Release: f.release}
+	plan := setup.ResetPlan{Confirm: f.confirm, LeaveCluster: f.leaveCluster, HandBackVMs: f.handBackVMs}
 	cmd.Flags().BoolVar(&f.removal.Drain, "drain", false, "migrate its VMs to other hosts first")
 	cmd.Flags().BoolVar(&f.removal.Stopped, "forget", false, "keep the VMs that are shut off here, unprotected")
 	cmd.Flags().BoolVar(&plan.Force, "force", false, "reset a member that reaches no master")
@@ -52,7 +52,7 @@ To end a whole cluster, stop havend on every host, and then use --force on each.
 	cmd.Flags().BoolVar(&f.noStop, "no-stop", false, "leave the services to you, as after --no-start")
 	cmd.Flags().StringVar(&f.by, "by", "", "your `name` for the audit log (default: $SUDO_USER)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		h, err := f.machine(cmd.Context())
+		h, err := f.setupHost(cmd.Context())
 		if err != nil {
 			return err
 		}
@@ -71,7 +71,7 @@ To end a whole cluster, stop havend on every host, and then use --force on each.
 	return cmd
 }
 
-func (f *resetFlags) machine(ctx context.Context) (*setup.Host, error) {
+func (f *resetFlags) setupHost(ctx context.Context) (*setup.Host, error) {
 	path, err := filepath.Abs(f.a.configPath)
 	if err != nil {
 		return nil, err
@@ -96,7 +96,7 @@ func (f *resetFlags) machine(ctx context.Context) (*setup.Host, error) {
 	if !filepath.IsAbs(dataDir) || strings.HasPrefix(path, strings.TrimSuffix(filepath.Clean(dataDir), "/")+"/") {
 		return nil, fmt.Errorf("data_dir in %s is %q, which is not a directory of its own; nothing was changed", path, dataDir)
 	}
-	h, _, err := (&setupFlags{a: f.a, noStart: f.noStop, host: setup.Host{DataDir: dataDir, Timeout: time.Minute, WatchdogFile: handover.WatchdogFile}}).machine(ctx)
+	h, _, err := (&setupFlags{a: f.a, noStart: f.noStop, host: setup.Host{DataDir: dataDir, Timeout: time.Minute, WatchdogFile: handover.WatchdogFile}}).setupHost(ctx)
 	return h, err
 }
 
@@ -110,10 +110,10 @@ func (f *resetFlags) confirm(consequence string) error {
 	}
 	name, _, _ = strings.Cut(name, ".")
 	writeWrapped(f.a.Stderr, "", "This resets "+name+". "+consequence, lineWidth)
-	return f.a.askFor("host", name)
+	return f.a.confirmByName("host", name)
 }
 
-func (f *resetFlags) leave(ctx context.Context, host haven.HostID) error {
+func (f *resetFlags) leaveCluster(ctx context.Context, host haven.HostID) error {
 	path, err := hostPath(string(host), "remove")
 	if err != nil {
 		return err
@@ -123,17 +123,17 @@ func (f *resetFlags) leave(ctx context.Context, host haven.HostID) error {
 		return err
 	}
 	defer s.close()
-	if _, err := s.post(path, f.signed(f.removal)); err != nil {
+	if _, err := s.post(path, f.withOperator(f.removal)); err != nil {
 		return err
 	}
 	return f.a.followRemoval(ctx, f.target, string(host))
 }
 
-// releaseTimeout leaves time for hundreds of VMs.
-const releaseTimeout = 5 * time.Minute
+// handBackTimeout leaves time for hundreds of VMs.
+const handBackTimeout = 5 * time.Minute
 
-func (f *resetFlags) release(ctx context.Context, which handover.Release) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
+func (f *resetFlags) handBackVMs(ctx context.Context, which handover.AutostartScope) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, handBackTimeout)
 	defer cancel()
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, f.a.Agent, handover.ReleaseArg, string(which), f.a.configPath)
@@ -156,13 +156,13 @@ func (f *resetFlags) show(r setup.ResetResult) {
 	}
 	a.printf("\nThis host is reset.\n\n")
 	for _, dir := range r.Saved {
-		a.field("Old files", dir)
+		a.printField("Old files", dir)
 	}
 	for _, store := range r.DeletedStores {
-		a.field("Store", store+" is deleted")
+		a.printField("Store", store+" is deleted")
 	}
 	for _, text := range slices.Concat(r.VMs, r.Warnings) {
-		a.wrapped("", text)
+		a.printWrapped("", text)
 	}
 	a.printf("\nYou can now remove the package. To use Haven again, run 'haven init' here, or\n'haven host add' in the cluster to join.\n")
 }

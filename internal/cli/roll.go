@@ -32,7 +32,7 @@ Recovery stays armed, and any failure pauses the roll. No VM is stopped unless
 host reboots: 'haven roll status --wait' follows again.`,
 		Example: "  haven roll --run /usr/local/sbin/patch-host --reboot --dry-run\n  haven roll --run /usr/local/sbin/patch-host --reboot --stop gpu1",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	var q client.RollRequest
 	flags := cmd.Flags()
 	run := flags.String("run", "", "the `program` to run on each drained host")
@@ -47,7 +47,7 @@ host reboots: 'haven roll status --wait' follows again.`,
 	detach := flags.Bool("detach", false, "do not wait for the end")
 	yes := flags.BoolP("yes", "y", false, "do not ask for confirmation on a terminal")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		q.Act, q.Run, q.Check = f.signed(q.Act), strings.Fields(*run), strings.Fields(*check)
+		q.Act, q.Run, q.Check = f.withOperator(q.Act), strings.Fields(*run), strings.Fields(*check)
 		q.RunTimeout, q.BootTimeout = client.MillisOf(*runTimeout), client.MillisOf(*bootTimeout)
 		for _, h := range *hosts {
 			q.Hosts = append(q.Hosts, haven.HostID(h))
@@ -67,7 +67,7 @@ host reboots: 'haven roll status --wait' follows again.`,
 				return err
 			}
 		}
-		return a.askRoll(cmd.Context(), f.target, client.PathRoll, q, !*detach && !q.DryRun)
+		return a.sendRollRequest(cmd.Context(), f.target, client.PathRoll, q, !*detach && !q.DryRun)
 	}
 	cmd.AddCommand(a.rollStatus(),
 		a.rollControl("haven roll pause", "Pause the roll before its next step", false, `Pause the roll. A drain, program or reboot that has begun goes on.`),
@@ -86,7 +86,7 @@ no longer be downgraded. Needs the admin role.`))
 // confirmRoll shows what a roll would do, and asks whether to start it.
 func (a *app) confirmRoll(ctx context.Context, to *target, q client.RollRequest) error {
 	q.DryRun = true
-	plan, err := exchange[client.Roll](ctx, to, client.PathRoll, q)
+	plan, err := requestOnce[client.Roll](ctx, to, client.PathRoll, q)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (a *app) confirmRoll(ctx context.Context, to *target, q client.RollRequest)
 	if q.Reboot {
 		steps = append(steps, "reboot it")
 	}
-	a.wrapped("", "For each of these hosts in turn, Haven will "+strings.Join(steps, " and ")+".")
+	a.printWrapped("", "For each of these hosts in turn, Haven will "+strings.Join(steps, " and ")+".")
 	return a.confirmYes(ctx, "Start the roll?")
 }
 
@@ -111,10 +111,10 @@ func (a *app) rollStatus() *cobra.Command {
 		Long:    "Show the progress of the last roll. With --wait, follow it, and fail if it is\npaused or cancelled.",
 		Example: "  haven roll status --wait",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	wait := cmd.Flags().Bool("wait", false, "follow it until it ends or pauses")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return a.askRoll(cmd.Context(), to, client.PathRoll, nil, *wait)
+		return a.sendRollRequest(cmd.Context(), to, client.PathRoll, nil, *wait)
 	}
 	return cmd
 }
@@ -122,20 +122,20 @@ func (a *app) rollStatus() *cobra.Command {
 func (a *app) rollControl(line, short string, follows bool, long string) *cobra.Command {
 	verb := strings.Fields(line)[2]
 	cmd := &cobra.Command{Use: verb, Short: short, Args: cobra.NoArgs, Long: long, Example: "  " + line}
-	f, detach := a.act(cmd, "the reason, for the audit log"), !follows
+	f, detach := a.addActionFlags(cmd, "the reason, for the audit log"), !follows
 	if follows {
 		cmd.Flags().BoolVar(&detach, "detach", false, "do not wait for the end")
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return a.askRoll(cmd.Context(), f.target, client.PathRoll+"/"+verb, f.signed(client.Act{}), !detach)
+		return a.sendRollRequest(cmd.Context(), f.target, client.PathRoll+"/"+verb, f.withOperator(client.Act{}), !detach)
 	}
 	return cmd
 }
 
-// askRoll sends a request about a roll and prints the roll's state. With follow, it first waits until the
+// sendRollRequest sends a request about a roll and prints the roll's state. With follow, it first waits until the
 // roll ends or pauses.
-func (a *app) askRoll(ctx context.Context, to *target, path string, body any, follow bool) error {
-	r, err := exchange[client.Roll](ctx, to, path, body)
+func (a *app) sendRollRequest(ctx context.Context, to *target, path string, body any, follow bool) error {
+	r, err := requestOnce[client.Roll](ctx, to, path, body)
 	if err != nil {
 		return err
 	}
@@ -169,50 +169,50 @@ func rollLine(r client.Roll) (line string, goesOn bool) {
 func (a *app) showRoll(r client.Roll) {
 	if r.State == client.StatePlanned {
 		a.showRollPlan(r)
-		a.wrapped("", r.Summary)
+		a.printWrapped("", r.Summary)
 		return
 	}
-	a.wrapped("", r.Summary)
+	a.printWrapped("", r.Summary)
 	if r.Detail != "" {
-		a.wrapped("", fmt.Sprintf("%s: %s", r.Host, r.Detail))
+		a.printWrapped("", fmt.Sprintf("%s: %s", r.Host, r.Detail))
 	}
 	t := newTable("HOST", "STEP", "VERSION")
 	for _, h := range r.Hosts {
 		t.row([]string{string(h.Host), h.State, h.Version})
 	}
 	if len(r.Hosts) > 0 {
-		a.show(t)
+		a.printTable(t)
 	}
 	for _, h := range r.Hosts {
 		if h.Maintenance && (h.Host != r.Host || r.State == string(ledger.RollCancelled)) {
-			a.wrapped("", fmt.Sprintf("%s stays in maintenance. When it is ready, run 'haven maintenance off %[1]s'.", h.Host))
+			a.printWrapped("", fmt.Sprintf("%s stays in maintenance. When it is ready, run 'haven maintenance off %[1]s'.", h.Host))
 		}
 	}
 	if r.State == string(ledger.RollPaused) {
 		a.printf("To try this step again:  haven roll resume\nTo go on without it:     haven roll skip\nTo end the roll:         haven roll cancel\n")
 	}
 	if r.Confirm {
-		a.wrapped("", "The hosts can still be downgraded. To enable the new version's features instead, run 'haven roll confirm'.")
+		a.printWrapped("", "The hosts can still be downgraded. To enable the new version's features instead, run 'haven roll confirm'.")
 	}
 }
 
 func (a *app) showRollPlan(r client.Roll) {
 	for i, h := range r.Hosts {
-		a.wrapped("", fmt.Sprintf("%d. %s", i+1, h.Host))
+		a.printWrapped("", fmt.Sprintf("%d. %s", i+1, h.Host))
 		for _, m := range h.Moves {
-			a.wrapped("   ", m.Name+" "+cmp.Or(m.Note, fmt.Sprintf("migrates to %s and back", m.To)))
+			a.printWrapped("   ", m.Name+" "+cmp.Or(m.Note, fmt.Sprintf("migrates to %s and back", m.To)))
 		}
 		for _, risk := range h.Risks {
-			a.hanging("   Risk: ", risk)
+			a.printHanging("   Risk: ", risk)
 		}
 	}
 	for _, p := range r.Problems {
-		a.hanging("Problem: ", p)
+		a.printHanging("Problem: ", p)
 	}
 }
 
-// exchange makes one request on a connection of its own: a POST, or a GET if body is nil.
-func exchange[T any](ctx context.Context, to *target, path string, body any) (answer T, err error) {
+// requestOnce makes one request on a connection of its own: a POST, or a GET if body is nil.
+func requestOnce[T any](ctx context.Context, to *target, path string, body any) (answer T, err error) {
 	s, err := to.dial(ctx)
 	if err != nil {
 		return answer, err
@@ -242,19 +242,19 @@ func followWork[T any](ctx context.Context, to *target, path string, state T, ga
 			to.a.progress(line)
 			last = line
 		}
-		if !sleep.For(ctx, waitEvery) {
+		if !sleep.For(ctx, pollInterval) {
 			return state, ctx.Err()
 		}
-		if next, err := exchange[T](ctx, to, path, nil); err == nil {
+		if next, err := requestOnce[T](ctx, to, path, nil); err == nil {
 			state, answered = next, time.Now()
-		} else if !unreachableError(err) || time.Since(answered) > gap {
+		} else if !isUnreachable(err) || time.Since(answered) > gap {
 			return state, err
 		}
 	}
 }
 
-// unreachableError reports whether no agent or no master answered.
-func unreachableError(err error) bool {
+// isUnreachable reports whether no agent or no master answered.
+func isUnreachable(err error) bool {
 	exit, _ := errors.AsType[exitError](err)
 	return exit.code == ExitUnreachable
 }

@@ -49,8 +49,8 @@ func (a *app) setupFlags(cmd *cobra.Command) *setupFlags {
 	return s
 }
 
-// machine validates the flags, and returns the setup.Host for this machine and the value of --address.
-func (s *setupFlags) machine(ctx context.Context) (h *setup.Host, address netip.Addr, err error) {
+// setupHost validates the flags, and returns the setup.Host for this machine and the value of --address.
+func (s *setupFlags) setupHost(ctx context.Context) (h *setup.Host, address netip.Addr, err error) {
 	a, h := s.a, &s.host
 	if address, err = s.validate(); err != nil {
 		return nil, address, err
@@ -72,7 +72,7 @@ func (s *setupFlags) machine(ctx context.Context) (h *setup.Host, address netip.
 	h.ConfigOptions, h.StoreChild, h.Now, h.Progress, h.Get = a.ConfigOptions, a.StoreChild, a.Now, a.progress, a.getLocal
 	h.DialBMC = netx.Real{}.DialContext
 	h.Examine = func(ctx context.Context, path string) (doctor.Collected, error) {
-		return a.examineAlone(ctx, path, defaultTimeout)
+		return a.examineWithoutAgent(ctx, path, defaultTimeout)
 	}
 	return h, address, nil
 }
@@ -125,13 +125,13 @@ func (a *app) getLocal(ctx context.Context, path string, out any) error {
 func (a *app) setupFailed(err error) error {
 	if checks, ok := errors.AsType[*setup.CheckError](err); ok {
 		for _, f := range checks.Failures {
-			fmt.Fprintf(a.Stderr, "FAIL  %s: %s\n", f.Check, clean(f.Text))
+			fmt.Fprintf(a.Stderr, "FAIL  %s: %s\n", f.Check, sanitizeText(f.Text))
 		}
 		return errors.New("this host is not ready, and nothing was changed; fix the failures and repeat the command")
 	}
 	if invalid, ok := errors.AsType[*config.Error](err); ok {
 		for line := range strings.SplitSeq(strings.TrimSpace(err.Error()), "\n") {
-			fmt.Fprintln(a.Stderr, clean(line))
+			fmt.Fprintln(a.Stderr, sanitizeText(line))
 		}
 		return fmt.Errorf("the settings have %s", plain.Count(len(invalid.Problems), "error"))
 	}
@@ -141,29 +141,29 @@ func (a *app) setupFailed(err error) error {
 // showSetup prints the state of the host and the cluster's readiness.
 func (a *app) showSetup(headline string, r setup.Result) {
 	a.printf("\n")
-	a.wrapped("", headline)
+	a.printWrapped("", headline)
 	a.printf("\n")
-	a.field("Host", fmt.Sprintf("%s (%s), %s", r.Host, r.Address, r.Role))
+	a.printField("Host", fmt.Sprintf("%s (%s), %s", r.Host, r.Address, r.Role))
 	for _, s := range r.Stores {
-		a.field("Store", s)
+		a.printField("Store", s)
 	}
 	if text := fencingText(r); text != "" {
-		a.field("Fencing", text)
+		a.printField("Fencing", text)
 	}
 	a.showWatchdog(r)
 	if st := r.Status; st != nil {
-		a.field("Hosts", fmt.Sprintf("%d of %d healthy", st.HostsUp, st.Hosts))
+		a.printField("Hosts", fmt.Sprintf("%d of %d healthy", st.HostsUp, st.Hosts))
 		if st.Hosts >= r.HostsNeeded() { // With fewer, no failover can work, and the next step is to add hosts.
-			a.field("Recovery", recoveryText(*st))
+			a.printField("Recovery", recoveryText(*st))
 			a.showReadiness(st.Readiness)
 		}
 	}
 	if r.NoNotifications {
-		a.field("Notify", "no target is set, so nobody hears of a failure. Add one with 'haven config edit'; see docs/guide/monitoring.md")
+		a.printField("Notify", "no target is set, so nobody hears of a failure. Add one with 'haven config edit'; see docs/guide/monitoring.md")
 	}
 	for _, w := range r.Warnings {
-		a.field("Warning", w)
+		a.printField("Warning", w)
 	}
 	a.printf("\n")
-	a.proposePaths(r)
+	a.proposeOtherAddresses(r)
 }

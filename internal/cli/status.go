@@ -22,7 +22,7 @@ last hour, is summarised: what happened, which VMs are affected, and what to do.
 This works on any host, also when there is no master.`,
 		Example: "  haven status\n  haven status --watch\n  haven status --check || echo \"exit code $?: 5 is not healthy\"",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	check := cmd.Flags().Bool("check", false, "exit with 5 if unhealthy, or a hung host would not fail over")
 	watch := cmd.Flags().Bool("watch", false, "keep updating the status until interrupted")
 	verbose := cmd.Flags().BoolP("verbose", "v", false, "list all readiness problems, also during an incident")
@@ -54,7 +54,7 @@ This works on any host, also when there is no master.`,
 			a.showStatus(st, *verbose || *check)
 		}
 		if *check && !st.Healthy {
-			return unhealthy(st)
+			return unhealthyError(st)
 		}
 		return nil
 	}
@@ -62,7 +62,7 @@ This works on any host, also when there is no master.`,
 }
 
 func (a *app) showStatus(st client.Status, verbose bool) {
-	a.wrapped("", st.Sentence)
+	a.printWrapped("", st.Sentence)
 	a.printf("\n")
 	a.showSummaries(st)
 	problems, left := problemsToShow(st, verbose)
@@ -80,9 +80,9 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 	a.showFacts(st, verbose)
 	switch {
 	case left > 0 && st.Stale:
-		a.field("Details", "'haven status --verbose' also says what to do if hosts are lost permanently")
+		a.printField("Details", "'haven status --verbose' also says what to do if hosts are lost permanently")
 	case left > 0:
-		a.field("Risks", plain.Count(left, "finding")+" about further failures ('haven status --verbose')")
+		a.printField("Risks", plain.Count(left, "finding")+" about further failures ('haven status --verbose')")
 	}
 	if urgent < len(problems) {
 		a.printf("\n")
@@ -98,58 +98,58 @@ func (a *app) showFacts(st client.Status, verbose bool) {
 	if st.Incidents > 0 {
 		incidents = fmt.Sprintf("%d open ('haven incidents')", st.Incidents)
 	}
-	a.field("Cluster", st.Cluster)
-	a.field("Master", master)
-	a.field("Recovery", recoveryText(st))
+	a.printField("Cluster", st.Cluster)
+	a.printField("Master", master)
+	a.printField("Recovery", recoveryText(st))
 	a.showCounts(st)
 	if !st.Stale {
-		a.field("Incidents", incidents)
+		a.printField("Incidents", incidents)
 	}
 	if c := st.Capacity; c != nil {
-		a.field("Capacity", c.Sentence)
+		a.printField("Capacity", c.Sentence)
 	}
 	if st.Rebalance != "" {
-		a.field("Rebalance", st.Rebalance+" For details, run: haven rebalance")
+		a.printField("Rebalance", st.Rebalance+" For details, run: haven rebalance")
 	}
 	if p := st.PowerDowns; p.Used > 0 {
-		a.field("Fencing", fmt.Sprintf("%s used, of %d allowed within %s", plain.Count(p.Used, "power-off"), p.Limit, plain.Duration(p.Window.Duration())))
+		a.printField("Fencing", fmt.Sprintf("%s used, of %d allowed within %s", plain.Count(p.Used, "power-off"), p.Limit, plain.Duration(p.Window.Duration())))
 	}
 	planned := slices.ContainsFunc(st.Summaries, func(s client.Summary) bool { return s.Of == summary.OfPlanned })
 	if st.PlannedWork != "" && !planned && !st.Stale {
-		a.field("Planned", st.PlannedWork)
+		a.printField("Planned", st.PlannedWork)
 	}
 	if st.Upgrade != "" {
-		a.field("Upgrade", st.Upgrade)
+		a.printField("Upgrade", st.Upgrade)
 	}
 	if st.NoNotifications {
-		a.field("Notify", "no target is set; see docs/guide/monitoring.md")
+		a.printField("Notify", "no target is set; see docs/guide/monitoring.md")
 	}
 	for _, p := range st.Policies {
-		a.field("Policy", p)
+		a.printField("Policy", p)
 	}
-	for _, h := range heldOf(st) {
+	for _, h := range holdsInStatus(st) {
 		outdated := st.Stale && (len(st.Summaries) > 0 || h.Hold.Reason == haven.HoldObserver)
 		if !outdated && (!planned || h.Hold.Reason != haven.HoldMaintenance) {
-			a.field("Held", a.held(h, len(st.Summaries) > 0))
+			a.printField("Held", a.heldItemText(h, len(st.Summaries) > 0))
 		}
 	}
 	for _, t := range st.Timers {
-		a.field("Waiting", t.Text)
+		a.printField("Waiting", t.Text)
 	}
 	for _, c := range st.Certificates {
-		a.field("Expires", c)
+		a.printField("Expires", c)
 	}
 	if l := st.Local; l.State != "" && (verbose || st.Stale) {
 		part := "a majority"
 		if l.Majority != haven.Yes {
 			part = "no majority"
 		}
-		a.field("Reached", fmt.Sprintf("%d of %d hosts from %s, %s (%s)", l.Reached, l.Hosts, st.Self, part, l.State))
+		a.printField("Reached", fmt.Sprintf("%d of %d hosts from %s, %s (%s)", l.Reached, l.Hosts, st.Self, part, l.State))
 	}
 	if w := st.Local.Watchdog; w != nil {
-		a.field("Watchdog", watchdogText(st.Self, *w))
+		a.printField("Watchdog", watchdogText(st.Self, *w))
 	}
-	a.field("Agent", fmt.Sprintf("%s, version %s", st.Self, st.Version))
+	a.printField("Agent", fmt.Sprintf("%s, version %s", st.Self, st.Version))
 }
 
 // problemsToShow returns the readiness problems to print, and how many were omitted because a summary explains
@@ -196,8 +196,8 @@ func (a *app) showCounts(st client.Status) {
 	case st.VMs == st.VMsUp:
 		vms = fmt.Sprintf("%d of %s running", st.VMsUp, protected)
 	}
-	a.field("Hosts", hosts)
-	a.field("VMs", vms)
+	a.printField("Hosts", hosts)
+	a.printField("VMs", vms)
 }
 
 // disarmedText describes who switched recovery off and why, and any work that must finish first.
@@ -212,8 +212,8 @@ func disarmedText(st client.Status) string {
 	return text + ": nothing is fenced or started ('haven arm')"
 }
 
-// heldOf returns the holds in a status. An older agent reports only the cluster-wide ones.
-func heldOf(st client.Status) []client.Held {
+// holdsInStatus returns the holds in a status. An older agent reports only the cluster-wide ones.
+func holdsInStatus(st client.Status) []client.Held {
 	if len(st.Held) > 0 {
 		return st.Held
 	}
@@ -224,9 +224,9 @@ func heldOf(st client.Status) []client.Held {
 	return all
 }
 
-// held describes what a hold applies to, its reason and its age. If a summary has explained the hold, it is only
+// heldItemText describes what a hold applies to, its reason and its age. If a summary has explained the hold, it is only
 // named.
-func (a *app) held(h client.Held, summarised bool) string {
+func (a *app) heldItemText(h client.Held, summarised bool) string {
 	what := ""
 	switch {
 	case h.Incident != "":
@@ -241,17 +241,17 @@ func (a *app) held(h client.Held, summarised bool) string {
 	switch reason := h.Hold.Reason; {
 	case reason == haven.HoldMaintenance && h.Of == "host": // An older master has no summary for it.
 	case summarised && h.Of == "vm":
-		return what + a.hold(h.Hold, plain.VMHoldTitle(reason))
+		return what + a.holdText(h.Hold, plain.VMHoldTitle(reason))
 	case summarised && reason != haven.HoldFlapping:
-		return what + a.hold(h.Hold, plain.HoldTitle(reason))
+		return what + a.holdText(h.Hold, plain.HoldTitle(reason))
 	case summarised || h.Host == "" && len(h.VMs) == 0:
-		return what + a.hold(h.Hold, h.HoldText)
+		return what + a.holdText(h.Hold, h.HoldText)
 	}
 	vm := ""
 	if len(h.VMs) > 0 {
 		vm = h.VMs[0]
 	}
-	return what + a.hold(h.Hold, h.HoldText) + ". " + plain.HoldAdvice(h.Hold.Reason, h.Host, vm).String()
+	return what + a.holdText(h.Hold, h.HoldText) + ". " + plain.HoldAdvice(h.Hold.Reason, h.Host, vm).String()
 }
 
 // watchdogText describes the answering host's watchdog.

@@ -50,7 +50,7 @@ func (a *app) completeStores(*cobra.Command, []string, string) ([]cobra.Completi
 	var names []cobra.Completion
 	if c := a.readConfig(); c != nil {
 		for _, s := range c.Heartbeat.Stores {
-			names = append(names, cobra.CompletionWithDesc(s.Name, s.Place()))
+			names = append(names, cobra.CompletionWithDesc(s.Name, s.Location()))
 		}
 	}
 	return names, cobra.ShellCompDirectiveDefault
@@ -80,8 +80,8 @@ func (f *storeFlags) find(arg string) (storeLocation, error) {
 	byPath := filepath.IsAbs(arg)
 	for _, s := range known {
 		// Store names contain no slash, so an argument with one can match a configured POOL/NAMESPACE.
-		if s.Name == arg || byPath && s.Path == filepath.Clean(arg) || strings.Contains(arg, "/") && s.Place() == arg {
-			p.kind, p.path, p.options = s.Type, s.Place(), s.Options()
+		if s.Name == arg || byPath && s.Path == filepath.Clean(arg) || strings.Contains(arg, "/") && s.Location() == arg {
+			p.kind, p.path, p.options = s.Type, s.Location(), s.Options()
 			break
 		}
 	}
@@ -153,17 +153,17 @@ func (f *storeFlags) withChild(ctx context.Context, p storeLocation, cluster str
 	case ctx.Err() != nil:
 		return fmt.Errorf("%s: interrupted", path)
 	case errors.Is(err, storagebeat.ErrTimeout), errors.Is(err, storagebeat.ErrStuck):
-		return reworded{fmt.Sprintf("%s did not answer within %s; the storage hangs, or needs a longer --timeout. A write may or may not have completed", path, f.timeout), err}
+		return rewordedError{fmt.Sprintf("%s did not answer within %s; the storage hangs, or needs a longer --timeout. A write may or may not have completed", path, f.timeout), err}
 	case errors.Is(err, storagebeat.ErrNoIdentity) && p.kind == storagebeat.TypeBlock:
-		return reworded{path + " is not a Haven store; check that it is the right device, or create the store with 'haven store init'", err}
+		return rewordedError{path + " is not a Haven store; check that it is the right device, or create the store with 'haven store init'", err}
 	case errors.Is(err, storagebeat.ErrNoIdentity) && p.kind == storagebeat.TypeRados:
 		cause := strings.TrimSuffix(err.Error(), ": "+storagebeat.ErrNoIdentity.Error()) // The pool itself may be missing.
-		return reworded{path + " is not a Haven store; check that it is the right pool, or create the store with 'haven store init' (" + cause + ")", err}
+		return rewordedError{path + " is not a Haven store; check that it is the right pool, or create the store with 'haven store init' (" + cause + ")", err}
 	case errors.Is(err, storagebeat.ErrNoIdentity):
 		if point := mountpoint.NewFinder("/").Unmounted(ctx, path); point != "" {
-			return reworded{setup.NotMounted(point).Error(), err}
+			return rewordedError{setup.NotMounted(point).Error(), err}
 		}
-		return reworded{path + " is not a Haven store; check that it is mounted, or create the store with 'haven store init'", err}
+		return rewordedError{path + " is not a Haven store; check that it is mounted, or create the store with 'haven store init'", err}
 	}
 	return err
 }
@@ -218,7 +218,7 @@ Agents ignore a recreated store until they see heartbeats on it again.`,
 			return err
 		})
 		if err != nil { // The cause says what is there, and how to replace it.
-			return reworded{strings.TrimSuffix(err.Error(), ": "+storagebeat.ErrNotEmpty.Error()), err}
+			return rewordedError{strings.TrimSuffix(err.Error(), ": "+storagebeat.ErrNotEmpty.Error()), err}
 		}
 		if a.json() {
 			return a.printJSON(id)
@@ -254,17 +254,17 @@ func (a *app) storeCheck() *cobra.Command {
 		if a.json() {
 			return a.printJSON(r)
 		}
-		a.printf("%s can be read and written.\n\n", clean(p.path))
-		a.field("Store", r.Identity.ID.String())
-		a.field("Cluster", r.Identity.Cluster)
-		a.field("Type", r.FileSystem)
-		a.field("Direct I/O", yesNo(r.Direct))
+		a.printf("%s can be read and written.\n\n", sanitizeText(p.path))
+		a.printField("Store", r.Identity.ID.String())
+		a.printField("Cluster", r.Identity.Cluster)
+		a.printField("Type", r.FileSystem)
+		a.printField("Direct I/O", yesNo(r.Direct))
 		if r.Slots > 0 {
-			a.field("Slots", fmt.Sprint(r.Slots))
+			a.printField("Slots", fmt.Sprint(r.Slots))
 		}
-		a.field("Records", fmt.Sprintf("%d, of which %d are valid", r.Records, r.Valid))
-		a.field("Read", r.ReadLatency.Round(time.Microsecond).String()+" per record")
-		a.field("Write", r.WriteLatency.Round(time.Microsecond).String()+" per record")
+		a.printField("Records", fmt.Sprintf("%d, of which %d are valid", r.Records, r.Valid))
+		a.printField("Read", r.ReadLatency.Round(time.Microsecond).String()+" per record")
+		a.printField("Write", r.WriteLatency.Round(time.Microsecond).String()+" per record")
 		return nil
 	}
 	return cmd
@@ -312,7 +312,7 @@ store does not prove that its host read it, or that a master wrote it.`,
 }
 
 func (a *app) showDump(d storeDump) {
-	a.printf("Store %s of cluster %s\n\n", d.Identity.ID, clean(d.Identity.Cluster))
+	a.printf("Store %s of cluster %s\n\n", d.Identity.ID, sanitizeText(d.Identity.Cluster))
 	slices.SortFunc(d.Records, func(x, y storagebeat.Entry) int {
 		return cmp.Or(natural.Compare(x.Host, y.Host), cmp.Compare(x.Writer, y.Writer))
 	})
@@ -337,7 +337,7 @@ func (a *app) showDump(d storeDump) {
 		t.row(append(slot(e),
 			e.Host, e.Writer, fmt.Sprint(b.Sequence), b.Interval.String(), string(b.Master), yesNo(b.Isolated), leaveReasonOf(b), vms))
 	}
-	a.show(t)
+	a.printTable(t)
 	a.showPills(d)
 }
 
@@ -351,7 +351,7 @@ func leaveReasonOf(b *storagebeat.Beat) string {
 
 func (a *app) showPills(d storeDump) {
 	if d.NoMailbox != "" {
-		a.printf("\nThis store has no mailboxes: %s.\n", clean(d.NoMailbox))
+		a.printf("\nThis store has no mailboxes: %s.\n", sanitizeText(d.NoMailbox))
 	}
 	if len(d.Mailboxes) == 0 {
 		return
@@ -371,7 +371,7 @@ func (a *app) showPills(d storeDump) {
 		}
 		t.row([]string{e.Host, holds, string(p.Boot), string(p.Incident), fmt.Sprint(p.Attempt), p.Term.String(), string(p.By)})
 	}
-	a.show(t)
+	a.printTable(t)
 }
 
 // slotTitle returns the heading of the slot column, or nil if the store has no numbered slots.

@@ -59,15 +59,15 @@ store init' has made for this cluster.`,
 // addStore creates a store and adds it to the settings. The master validates the change before the storage
 // is touched. If the store's name is taken, a free one is chosen, unless the operator gave the name.
 func (f *changeFlags) addStore(ctx context.Context, s config.Store, named bool) error {
-	base, err := f.changeable(ctx)
+	base, err := f.editableSettings(ctx)
 	if err != nil {
 		return err
 	}
 	settings := config.Settings(base.Values)
 	stores := settings.Stores()
-	if i := slices.IndexFunc(stores, func(o config.Store) bool { return o.Place() == s.Place() && o.CephConf == s.CephConf }); i >= 0 {
+	if i := slices.IndexFunc(stores, func(o config.Store) bool { return o.Location() == s.Location() && o.CephConf == s.CephConf }); i >= 0 {
 		if named && stores[i].Name != s.Name {
-			return fmt.Errorf("%s is the store %s already, and a store cannot be renamed", s.Place(), stores[i].Name)
+			return fmt.Errorf("%s is the store %s already, and a store cannot be renamed", s.Location(), stores[i].Name)
 		}
 		s = stores[i]
 	} else {
@@ -81,7 +81,7 @@ func (f *changeFlags) addStore(ctx context.Context, s config.Store, named bool) 
 			return err
 		}
 	}
-	act := client.SettingsAct{Act: f.signed(client.Act{}), Base: base.Version, DryRun: true, Changes: changesOf(base.Values, settings)}
+	act := client.SettingsAct{Act: f.withOperator(client.Act{}), Base: base.Version, DryRun: true, Changes: changesOf(base.Values, settings)}
 	if _, err := f.postSettings(ctx, act); err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (f *changeFlags) changeStores(ctx context.Context, act client.SettingsAct, 
 		return fmt.Errorf("the settings are changed, but not yet in force: %w. %s", err, advice)
 	}
 	if !a.json() {
-		a.wrapped("", done)
+		a.printWrapped("", done)
 	}
 	return nil
 }
@@ -154,7 +154,7 @@ func (t *target) awaitSettled(ctx context.Context) error {
 			return err
 		case <-limit:
 			return err
-		case <-time.After(waitEvery):
+		case <-time.After(pollInterval):
 		}
 	}
 }
@@ -170,14 +170,16 @@ can unmount it. The storage need not work, and is not changed.`,
 	cmd.Flag("force").Usage = "remove even a store that failovers need"
 	cmd.ValidArgsFunction = a.completeStores
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		base, err := f.changeable(cmd.Context())
+		base, err := f.editableSettings(cmd.Context())
 		if err != nil {
 			return err
 		}
 		stores, path := config.Settings(base.Values).Stores(), filepath.Clean(args[0])
 		i := slices.IndexFunc(stores, func(s config.Store) bool { return strings.EqualFold(s.Name, args[0]) })
 		if i < 0 {
-			i = slices.IndexFunc(stores, func(s config.Store) bool { return s.Place() == path || s.Path == filepath.Join(path, setup.StoreDir) })
+			i = slices.IndexFunc(stores, func(s config.Store) bool {
+				return s.Location() == path || s.Path == filepath.Join(path, setup.StoreDir)
+			})
 		}
 		if i < 0 {
 			return fmt.Errorf("the cluster has no store %s; it has %s", args[0], cmp.Or(strings.Join(storeNames(stores), ", "), "none"))
@@ -227,7 +229,7 @@ the named one, or has a heartbeat that still changes.`,
 		if c := a.readConfig(); c != nil {
 			*cluster = cmp.Or(*cluster, c.Cluster)
 			for _, used := range c.Heartbeat.Stores {
-				if used.Name == args[0] || used.Place() == s.Place() {
+				if used.Name == args[0] || used.Location() == s.Location() {
 					return exitError{ExitRefused, fmt.Errorf("cluster %s uses this store; first run 'haven store remove %s'", c.Cluster, used.Name)}
 				}
 			}
@@ -244,7 +246,7 @@ the named one, or has a heartbeat that still changes.`,
 		if a.json() {
 			return a.printJSON(client.Done{Status: "done"})
 		}
-		a.wrapped("", "The store "+s.Path+" is deleted.")
+		a.printWrapped("", "The store "+s.Path+" is deleted.")
 		return nil
 	}
 	return cmd

@@ -13,7 +13,7 @@ import (
 // line, so that it can be pasted.
 func (a *app) showSummary(s client.Summary, room int) {
 	lines := func(text string) []string {
-		return strings.Split(wrap(oneLine(text), a.limit()-fieldIndent, a.limit() > 0), "\n")
+		return strings.Split(wrap(oneLine(text), a.lineLimit()-fieldIndent, a.lineLimit() > 0), "\n")
 	}
 	happened, affected, next := lines(s.Happened), lines(s.Affected), lines(s.Next)
 	fixed := 1 + len(next) + min(1, len(s.Command))
@@ -25,9 +25,9 @@ func (a *app) showSummary(s client.Summary, room int) {
 		}
 	}
 	a.printf("%s\n", oneLine(severityLabel(s)+s.Title))
-	a.field("Happened", strings.Join(happened, " "))
-	a.field("VMs", strings.Join(affected, " "))
-	a.field("Next step", s.Next)
+	a.printField("Happened", strings.Join(happened, " "))
+	a.printField("VMs", strings.Join(affected, " "))
+	a.printField("Next step", s.Next)
 	if s.Command != "" {
 		a.printf("    %s\n", oneLine(s.Command))
 	}
@@ -72,7 +72,7 @@ func (a *app) showSummaries(st client.Status) {
 		}
 	}
 	if n := st.SummariesOmitted; n > 0 {
-		a.wrapped("", fmt.Sprintf("%d more %s not shown: see 'haven incidents', 'haven hosts' and 'haven vms'.", n, map[bool]string{true: "is", false: "are"}[n == 1]))
+		a.printWrapped("", fmt.Sprintf("%d more %s not shown: see 'haven incidents', 'haven hosts' and 'haven vms'.", n, map[bool]string{true: "is", false: "are"}[n == 1]))
 		a.printf("\n")
 	}
 }
@@ -90,6 +90,6 @@ func (a *app) showResolved(st client.Status) {
 func (a *app) showBlock(s client.Summary) {
 	a.showSummary(s, 0)
 	if s.Incident != "" {
-		a.field("Details", fmt.Sprintf("haven explain %s --verbose", s.Incident))
+		a.printField("Details", fmt.Sprintf("haven explain %s --verbose", s.Incident))
 	}
 }

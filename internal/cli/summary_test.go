@@ -47,7 +47,7 @@ func TestStoredTextIsShown(t *testing.T) {
 		},
 		"Slowest Starting the VMs (9s)": func(a *app) {
 			closed := client.DrillStep{Took: 9000, What: "closed: all 1 VMs run again"}
-			a.showWalk(client.Drill{}, client.DrillWalk{Slowest: closed.What, Steps: []client.DrillStep{closed}, VMs: []client.DrillVM{{To: "h1"}}})
+			a.showDrillScenario(client.Drill{}, client.DrillWalk{Slowest: closed.What, Steps: []client.DrillStep{closed}, VMs: []client.DrillVM{{To: "h1"}}})
 		},
 		"waits on h2 (operator): next attempt in 10m0s": func(a *app) {
 			a.showVM(client.VM{Migration: &client.Migration{From: "h2", Cause: "operator", Result: "waits", Detail: "next attempt in 10m0s"}})

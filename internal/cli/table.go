@@ -97,7 +97,7 @@ func (t *table) write(to io.Writer, limit int) {
 			if i > 0 {
 				b.WriteString(columnGap)
 			}
-			c = cut(c, w[i])
+			c = truncateRunes(c, w[i])
 			b.WriteString(c)
 			b.WriteString(strings.Repeat(" ", w[i]-utf8.RuneCountInString(c)))
 		}
@@ -112,19 +112,21 @@ func (t *table) write(to io.Writer, limit int) {
 	}
 }
 
-// show prints a table, fitted to the terminal unless --wide is set.
-func (a *app) show(t *table) { t.write(a.Stdout, a.limit()) }
+// printTable prints a table, fitted to the terminal unless --wide is set.
+func (a *app) printTable(t *table) { t.write(a.Stdout, a.lineLimit()) }
 
-// limit returns the longest line to write, or 0 for no limit, as in a pipe.
-func (a *app) limit() int {
+// lineLimit returns the longest line to write, or 0 for no limit, as in a pipe.
+func (a *app) lineLimit() int {
 	if a.wide || a.Width <= 0 {
 		return 0
 	}
 	return max(a.Width, lineWidth)
 }
 
-// wrapped prints a wrapped paragraph, with every line indented.
-func (a *app) wrapped(indent, text string) { writeWrapped(a.Stdout, indent, oneLine(text), a.limit()) }
+// printWrapped prints a wrapped paragraph, with every line indented.
+func (a *app) printWrapped(indent, text string) {
+	writeWrapped(a.Stdout, indent, oneLine(text), a.lineLimit())
+}
 
 // progress prints a progress message. With JSON or YAML output, the message goes to standard error.
 func (a *app) progress(text string) {
@@ -132,20 +134,20 @@ func (a *app) progress(text string) {
 		a.warnf("%s", text)
 		return
 	}
-	a.wrapped("", text)
+	a.printWrapped("", text)
 }
 
-// field writes a label and its text, which is wrapped beside it.
-func (a *app) field(label, text string) {
-	a.hanging(fmt.Sprintf("%-*s", fieldIndent, "  "+label), text)
+// printField writes a label and its text, which is wrapped beside it.
+func (a *app) printField(label, text string) {
+	a.printHanging(fmt.Sprintf("%-*s", fieldIndent, "  "+label), text)
 }
 
-// hanging prints a prefix and a wrapped text with a hanging indent.
-func (a *app) hanging(prefix, text string) {
-	prefix = clean(prefix)
+// printHanging prints a prefix and a wrapped text with a hanging indent.
+func (a *app) printHanging(prefix, text string) {
+	prefix = sanitizeText(prefix)
 	indent := strings.Repeat(" ", utf8.RuneCountInString(prefix))
 	var b strings.Builder
-	writeWrapped(&b, indent, oneLine(text), a.limit())
+	writeWrapped(&b, indent, oneLine(text), a.lineLimit())
 	a.printf("%s", strings.TrimRight(prefix+strings.TrimPrefix(b.String(), indent), " \n")+"\n")
 }
 
@@ -204,17 +206,17 @@ func wrapWords(text string, n int) []string {
 	return words
 }
 
-// cut truncates a text to n characters, ending it with an ellipsis if it was longer.
-func cut(s string, n int) string {
+// truncateRunes truncates a text to n characters, ending it with an ellipsis if it was longer.
+func truncateRunes(s string, n int) string {
 	if utf8.RuneCountInString(s) <= n {
 		return s
 	}
 	return string([]rune(s)[:n-1]) + "…"
 }
 
-// clean replaces control and format characters, except newlines and tabs, with '?'. Names and reasons come from
+// sanitizeText replaces control and format characters, except newlines and tabs, with '?'. Names and reasons come from
 // other users and hosts, and must not control the terminal.
-func clean(s string) string {
+func sanitizeText(s string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
 		case r == '\n' || r == '\t':
@@ -227,12 +229,12 @@ func clean(s string) string {
 }
 
 // oneLine is like clean, but also collapses each run of white space into one space.
-func oneLine(s string) string { return clean(strings.Join(strings.Fields(s), " ")) }
+func oneLine(s string) string { return sanitizeText(strings.Join(strings.Fields(s), " ")) }
 
-// age formats a duration in its short form, such as 45s or 3d.
-func age(ms client.Millis) string { return ago(ms.Duration()) }
+// formatAge formats a duration in its short form, such as 45s or 3d.
+func formatAge(ms client.Millis) string { return shortDuration(ms.Duration()) }
 
-func ago(d time.Duration) string {
+func shortDuration(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
 	case d < 0:
@@ -249,8 +251,8 @@ func ago(d time.Duration) string {
 	return fmt.Sprintf("%dd", d/day)
 }
 
-// memory formats a size in MiB or GiB.
-func memory(mib uint64) string {
+// formatMemory formats a size in MiB or GiB.
+func formatMemory(mib uint64) string {
 	switch {
 	case mib < 1024:
 		return fmt.Sprintf("%d MiB", mib)

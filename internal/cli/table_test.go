@@ -31,7 +31,7 @@ func TestTableFits(t *testing.T) {
 			if utf8.RuneCountInString(line) > lineWidth {
 				t.Errorf("%d characters: %q", utf8.RuneCountInString(line), line)
 			}
-			if line != clean(line) {
+			if line != sanitizeText(line) {
 				t.Errorf("%q steers the terminal", line)
 			}
 		}
@@ -72,7 +72,7 @@ func TestAges(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := ago(tt.d); got != tt.want {
+			if got := shortDuration(tt.d); got != tt.want {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})

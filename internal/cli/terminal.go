@@ -83,7 +83,7 @@ func (t tty) ask(ctx context.Context, prompt string, read func() ([]byte, error)
 		err  error
 	}
 	done := make(chan answer, 1)
-	fmt.Fprint(t.out, clean(prompt))
+	fmt.Fprint(t.out, sanitizeText(prompt))
 	go func() {
 		line, err := read()
 		done <- answer{line, err}

@@ -25,7 +25,7 @@ only once, because the cluster keeps only its hash. The token's name appears in
 the audit log.`,
 		Example: "  haven token create wall --role viewer --days 365\n  haven token create maria --role operator --by maria",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	role := cmd.Flags().String("role", "", "viewer, operator or admin (required)")
 	days := cmd.Flags().Int("days", 90, "how many `days` it is valid")
 	must(cmd.MarkFlagRequired("role"))
@@ -42,7 +42,7 @@ the audit log.`,
 			return err
 		}
 		defer s.close()
-		doc, err := s.post(client.PathTokens, client.TokenAct{Act: f.signed(client.Act{}), Name: args[0], Role: *role, Days: *days})
+		doc, err := s.post(client.PathTokens, client.TokenAct{Act: f.withOperator(client.Act{}), Name: args[0], Role: *role, Days: *days})
 		if err != nil {
 			return err
 		}
@@ -54,7 +54,7 @@ the audit log.`,
 		if err != nil {
 			return err
 		}
-		a.printf("%s\n", clean(t.Secret)) // alone on the standard output, for scripts
+		a.printf("%s\n", sanitizeText(t.Secret)) // alone on the standard output, for scripts
 		a.warnf("created token %s (%s, valid until %s); save its secret now, because it is not shown again", t.Name, t.Role, t.Until.Format(time.DateOnly))
 		return nil
 	}
@@ -66,9 +66,9 @@ func (a *app) tokenList() *cobra.Command {
 		Use: "list", Short: "List bearer tokens, without their secrets", Args: cobra.NoArgs,
 		Example: "  haven token list",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return view(a, cmd, to, client.PathTokens, func(all []client.Token) {
+		return printDocument(a, cmd, to, client.PathTokens, func(all []client.Token) {
 			if len(all) == 0 {
 				a.printf("There are no tokens. Create one with 'haven token create'.\n")
 				return
@@ -81,7 +81,7 @@ func (a *app) tokenList() *cobra.Command {
 				}
 				t.row([]string{k.Name, k.Role, expires, k.At.Format(time.DateOnly), k.By})
 			}
-			a.show(t.byName())
+			a.printTable(t.byName())
 		})
 	}
 	return cmd
@@ -98,10 +98,10 @@ other tokens, are listed. They keep working unless you add --tokens, which you
 can also do afterwards.`,
 		Example: "  haven token revoke wall --reason \"the display was stolen\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	tokens := cmd.Flags().Bool("tokens", false, "also revoke the tokens that were created with it")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		q := f.signed(client.Act{Tokens: *tokens})
+		q := f.withOperator(client.Act{Tokens: *tokens})
 		return f.submit(cmd.Context(), client.PathRevokeToken(args[0]), q, func(r client.Done) {
 			a.showRevoked(fmt.Sprintf("Token %s is revoked.", args[0]), r.Revoked)
 		})

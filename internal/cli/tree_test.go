@@ -73,7 +73,7 @@ func parses(line string) error {
 	if err := found.ParseFlags(rest); err != nil {
 		return err
 	}
-	if reason := found.Flag("reason"); reason != nil && reason.Annotations[askKey] != nil {
+	if reason := found.Flag("reason"); reason != nil && reason.Annotations[promptAnnotation] != nil {
 		reason.Changed = true // A terminal asks for it.
 	}
 	return errors.Join(found.ValidateArgs(found.Flags().Args()), found.ValidateRequiredFlags())

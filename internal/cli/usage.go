@@ -14,11 +14,11 @@ import (
 	"github.com/haven-ha/haven/internal/plain/suggest"
 )
 
-// guard gives a command and all below it the same checks of the command line, and the
+// addUsageChecks gives a command and all below it the same checks of the command line, and the
 // same handling of the output format and of unknown names.
-func (a *app) guard(cmd *cobra.Command) {
+func (a *app) addUsageChecks(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
-		a.guard(c)
+		a.addUsageChecks(c)
 	}
 	if cmd.HasSubCommands() && !cmd.Runnable() {
 		cmd.Args, cmd.RunE = cobra.NoArgs, func(c *cobra.Command, _ []string) error { return c.Help() }
@@ -27,7 +27,7 @@ func (a *app) guard(cmd *cobra.Command) {
 		cmd.Args = explainArgs(cmd.Args)
 	}
 	cmd.PreRunE = func(c *cobra.Command, _ []string) error {
-		if err := a.completeAct(c); err != nil {
+		if err := a.completeAuditFlags(c); err != nil {
 			return err
 		}
 		return checkFlags(c)
@@ -42,14 +42,14 @@ func (a *app) guard(cmd *cobra.Command) {
 	}
 }
 
-// guardBuiltins does the same for the commands that cobra adds. Call it once the output is set.
-func (a *app) guardBuiltins(root *cobra.Command) {
+// addUsageChecksToBuiltins does the same for the commands that cobra adds. Call it once the output is set.
+func (a *app) addUsageChecksToBuiltins(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	for _, c := range root.Commands() {
 		switch c.Name() {
 		case "completion":
-			a.guard(c)
+			a.addUsageChecks(c)
 		case "help":
 			c.Args = func(_ *cobra.Command, args []string) error {
 				found, rest, _ := root.Find(args) // An unknown command is left in rest.

@@ -32,14 +32,14 @@ for root on any voter, also while the VM's host is down and there is no master.
 It leaves out console passwords, and closes the ports of those consoles.`,
 		Example: "  haven vm show web-1\n  haven vm show web-1 -o json",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.ValidArgsFunction = completeVMs(to)
 	xml := cmd.Flags().Bool("xml", false, "print its recorded libvirt definition instead")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *xml {
-			return view(a, cmd, to, client.PathVM(args[0])+"/definition", a.showDefinition)
+			return printDocument(a, cmd, to, client.PathVM(args[0])+"/definition", a.showDefinition)
 		}
-		return view(a, cmd, to, client.PathVM(args[0]), a.showPolicy)
+		return printDocument(a, cmd, to, client.PathVM(args[0]), a.showPolicy)
 	}
 	return cmd
 }
@@ -78,7 +78,7 @@ An empty list, as in groups=, means none, whatever the definition says. A list
 may also be JSON. 'haven vm unset' clears a field.`,
 		Example: "  haven vm set web-1 priority=high groups=web/keep-apart/strict\n  haven vm set web-1 start_after=db-1/tcp:5432/300 --reason \"needs the database\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		set, err := parsePolicy(args[1:])
@@ -113,7 +113,7 @@ func (a *app) vmUnset() *cobra.Command {
 definition, or the default, then applies.`,
 		Example: "  haven vm unset web-1 priority groups",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		fields := make([]string, len(args)-1)
@@ -138,7 +138,7 @@ and its definition is in the ledger; check with 'haven vm show'. --default lets
 the configuration decide again.`,
 		Example: "  haven vm protect web-1\n  haven vm protect web-1 --default",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	left := cmd.Flags().Bool("default", false, "remove the override, so that restart.protect decides")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -159,7 +159,7 @@ libvirt autostart is restored. If its host is down, the VM stays in the ledger
 and stays off until a host has its definition again.`,
 		Example: "  haven vm unprotect scratch --reason \"only a test\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return a.changePolicy(cmd, f, args[0], client.VMAct{Protect: "no"})
@@ -168,7 +168,7 @@ and stays off until a host has its definition again.`,
 }
 
 func completeVMs(to *target) cobra.CompletionFunc {
-	return complete(to, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
+	return completeFromAPI(to, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
 }
 
 // changePolicy sends a change of a VM's policy or protection, and prints the effective policy.
@@ -178,7 +178,7 @@ func (a *app) changePolicy(cmd *cobra.Command, f *actFlags, vm string, act clien
 		return err
 	}
 	defer s.close()
-	act.Act = f.signed(act.Act)
+	act.Act = f.withOperator(act.Act)
 	doc, err := s.post(client.PathVMPolicy(vm), act)
 	if err != nil {
 		return err
@@ -193,7 +193,7 @@ func (a *app) changePolicy(cmd *cobra.Command, f *actFlags, vm string, act clien
 	}
 	a.showPolicy(v)
 	if act.Protect == "no" && !v.Protected {
-		a.wrapped("", "If Haven had switched its autostart off, its host restores that in about 10 s. Do not reboot the host before then.")
+		a.printWrapped("", "If Haven had switched its autostart off, its host restores that in about 10 s. Do not reboot the host before then.")
 	}
 	return nil
 }
@@ -201,7 +201,7 @@ func (a *app) changePolicy(cmd *cobra.Command, f *actFlags, vm string, act clien
 func (a *app) showPolicy(v client.VMDetail) {
 	a.showVM(v.VM)
 	if v.Override != nil {
-		a.field("Changed", fmt.Sprintf("by %s, %s", v.Override.By, v.Override.At.UTC().Format(clock)))
+		a.printField("Changed", fmt.Sprintf("by %s, %s", v.Override.By, v.Override.At.UTC().Format(timestampLayout)))
 	}
 	a.printf("\n")
 	t := newTable("FIELD", "VALUE", "FROM")
@@ -209,12 +209,12 @@ func (a *app) showPolicy(v client.VMDetail) {
 	for i, f := range policyFields(v.Policy.Policy) {
 		t.row([]string{f[0], orDash(cmp.Or(f[1], configured[i][1])), string(v.Policy.From[f[0]])})
 	}
-	a.show(t)
+	a.printTable(t)
 	for _, p := range v.Problems {
-		a.hanging("! ", p)
+		a.printHanging("! ", p)
 	}
 	if !v.Protected && v.Name != "" {
-		a.wrapped("", "The policy in its libvirt definition is read once the VM is protected.")
+		a.printWrapped("", "The policy in its libvirt definition is read once the VM is protected.")
 	}
 	if v.Stale {
 		a.warnf(staleWarning)
@@ -236,8 +236,8 @@ func policyFields(p haven.Policy) [][2]string {
 	}
 	return [][2]string{
 		{"priority", string(p.Priority)},
-		{"allowed_hosts", joined(p.AllowedHosts)},
-		{"preferred_hosts", joined(p.PreferredHosts)},
+		{"allowed_hosts", joinHostIDs(p.AllowedHosts)},
+		{"preferred_hosts", joinHostIDs(p.PreferredHosts)},
 		{"groups", strings.Join(groups, ",")},
 		{"start_after", strings.Join(after, ",")},
 		{"restarts_in_place", restarts},
@@ -250,7 +250,7 @@ func policyFields(p haven.Policy) [][2]string {
 	}
 }
 
-func joined(hosts []haven.HostID) string {
+func joinHostIDs(hosts []haven.HostID) string {
 	words := make([]string, len(hosts))
 	for i, h := range hosts {
 		words[i] = string(h)

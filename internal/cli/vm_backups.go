@@ -20,9 +20,9 @@ func backupNotes(b client.Backups) (notes []string) {
 
 func (a *app) showBackups(b client.Backups) {
 	if b.Snapshots+b.Checkpoints > 0 {
-		a.field("Metadata", fmt.Sprintf("%s and %s replicated", plain.Count(b.Snapshots, "snapshot"), plain.Count(b.Checkpoints, "checkpoint")))
+		a.printField("Metadata", fmt.Sprintf("%s and %s replicated", plain.Count(b.Snapshots, "snapshot"), plain.Count(b.Checkpoints, "checkpoint")))
 	}
 	for _, note := range backupNotes(b) {
-		a.field("Backup", note)
+		a.printField("Backup", note)
 	}
 }

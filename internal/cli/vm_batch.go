@@ -39,9 +39,9 @@ type vmJob struct {
 	done      bool
 	err       error
 
-	shown    string    // the last line of progress
-	presses  int       // how often the request to shut down was repeated
-	offSince time.Time // since when a VM that should start has been off
+	shown           string    // the last line of progress
+	shutdownRepeats int       // how often the request to shut down was repeated
+	offSince        time.Time // since when a VM that should start has been off
 }
 
 // lookUp adds the named VMs, each once. It fails for a mistyped name, before anything is changed.
@@ -50,7 +50,7 @@ func (b *vmBatch) lookUp(ctx context.Context, names []string) error {
 		if name == "" {
 			return usagef("the name of a VM is empty")
 		}
-		found, err := b.oneVM(ctx, name)
+		found, err := b.fetchVM(ctx, name)
 		if err != nil {
 			if len(names) > 1 {
 				b.a.warnf("no VM was asked to %s", b.verb)
@@ -67,13 +67,13 @@ func (b *vmBatch) lookUp(ctx context.Context, names []string) error {
 // request posts an action for each VM in turn. done returns what to print if the answer has no notes.
 func (b *vmBatch) request(ctx context.Context, action string, act client.Act, done func(*vmJob) string) {
 	for _, j := range b.jobs {
-		for began := b.a.Now(); ctx.Err() == nil; sleep.For(ctx, waitEvery) {
+		for began := b.a.Now(); ctx.Err() == nil; sleep.For(ctx, pollInterval) {
 			j.requested = b.a.Now()
-			err := b.submit(ctx, client.PathVM(j.name)+"/"+action, b.signed(act), func(answer client.Done) {
-				b.a.wrapped("", cmp.Or(strings.Join(answer.Notes, " "), done(j)))
+			err := b.submit(ctx, client.PathVM(j.name)+"/"+action, b.withOperator(act), func(answer client.Done) {
+				b.a.printWrapped("", cmp.Or(strings.Join(answer.Notes, " "), done(j)))
 			})
 			if e, ok := errors.AsType[*client.Error](err); !ok || e.Type != client.ProblemBusy || b.a.Now().Sub(began) > busyWait {
-				b.record(j, err)
+				b.recordError(j, err)
 				break
 			}
 			b.show(j, "waiting for its host, which is starting other VMs")
@@ -85,17 +85,17 @@ func (b *vmBatch) request(ctx context.Context, action string, act client.Act, do
 // must enforce a time limit. A VM that no longer exists is passed as shut off.
 func (b *vmBatch) follow(ctx context.Context, step func(context.Context, *vmJob, client.VM) (done bool, err error)) {
 	finished := func(j *vmJob) bool { return j.done || j.err != nil }
-	for open := slices.DeleteFunc(slices.Clone(b.jobs), finished); ctx.Err() == nil; sleep.For(ctx, waitEvery) {
+	for open := slices.DeleteFunc(slices.Clone(b.jobs), finished); ctx.Err() == nil; sleep.For(ctx, pollInterval) {
 		for _, j := range open {
 			now, err := b.read(ctx, j)
 			if err == nil {
 				j.done, err = step(ctx, j, now)
 				j.vm = now
-			} else if b.a.code(err) == ExitUnreachable && !b.overdue(j) && ctx.Err() == nil {
+			} else if b.a.exitCode(err) == ExitUnreachable && !b.overdue(j) && ctx.Err() == nil {
 				b.show(j, "waiting for an answer from the master")
 				continue
 			}
-			b.record(j, err)
+			b.recordError(j, err)
 		}
 		if open = slices.DeleteFunc(open, finished); len(open) == 0 {
 			return
@@ -105,7 +105,7 @@ func (b *vmBatch) follow(ctx context.Context, step func(context.Context, *vmJob,
 
 // read returns the master's view of a VM.
 func (b *vmBatch) read(ctx context.Context, j *vmJob) (client.VM, error) {
-	now, err := b.oneVM(ctx, string(j.vm.VM))
+	now, err := b.fetchVM(ctx, string(j.vm.VM))
 	switch {
 	case errors.Is(err, haven.ErrNotFound): // It was transient.
 		return client.VM{VM: j.vm.VM, Name: j.vm.Name, State: haven.VMShutOff}, nil
@@ -125,8 +125,8 @@ func (b *vmBatch) show(j *vmJob, line string) {
 	}
 }
 
-// record keeps a VM's error, and prints it at once if there are other VMs.
-func (b *vmBatch) record(j *vmJob, err error) {
+// recordError keeps a VM's error, and prints it at once if there are other VMs.
+func (b *vmBatch) recordError(j *vmJob, err error) {
 	if j.err = err; err != nil && len(b.jobs) > 1 {
 		b.a.warnf("%s", errorText(err))
 	}
@@ -149,7 +149,7 @@ func (b *vmBatch) result(ctx context.Context) error {
 	case len(b.jobs) == 1:
 		return first
 	}
-	return exitError{b.a.code(first), fmt.Errorf("could not %s %d of %d VMs: %s", b.verb, len(failed), len(b.jobs), plain.Join(failed))}
+	return exitError{b.a.exitCode(first), fmt.Errorf("could not %s %d of %d VMs: %s", b.verb, len(failed), len(b.jobs), plain.Join(failed))}
 }
 
 // followHint ends the sentence about an accepted request.

@@ -29,19 +29,19 @@ func (a *app) firmwareList() *cobra.Command {
 them, oldest first. Give the VM's name or UUID.`,
 		Example: "  haven vm firmware list db1",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	cmd.ValidArgsFunction = completeVMs(to)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return view(a, cmd, to, client.PathVM(args[0]), func(v client.VMDetail) {
+		return printDocument(a, cmd, to, client.PathVM(args[0]), func(v client.VMDetail) {
 			if len(v.FirmwareStates) == 0 {
-				a.wrapped("", v.Name+" has no earlier UEFI and TPM state.")
+				a.printWrapped("", v.Name+" has no earlier UEFI and TPM state.")
 				return
 			}
 			t := newTable("STATE", "SAVED (UTC)", "FROM")
 			for _, s := range v.FirmwareStates {
 				t.row([]string{strconv.Itoa(s.N), s.SavedAt.UTC().Format(time.DateTime), firmwareOrigin(s)})
 			}
-			a.show(t)
+			a.printTable(t)
 		})
 	}
 	return cmd
@@ -57,10 +57,10 @@ func firmwareOrigin(s client.FirmwareState) string {
 // showEarlierFirmware prints the fields of 'haven vms VM' about earlier states.
 func (a *app) showEarlierFirmware(v client.VM) {
 	for _, s := range v.FirmwareStates {
-		a.field(fmt.Sprint("State ", s.N), fmt.Sprintf("%s UTC, from %s", s.SavedAt.UTC().Format(time.DateTime), firmwareOrigin(s)))
+		a.printField(fmt.Sprint("State ", s.N), fmt.Sprintf("%s UTC, from %s", s.SavedAt.UTC().Format(time.DateTime), firmwareOrigin(s)))
 	}
 	if v.FirmwareWarning != "" {
-		a.field("Warning", v.FirmwareWarning)
+		a.printField("Warning", v.FirmwareWarning)
 	}
 }
 
@@ -74,18 +74,18 @@ until the VM's host has written the files, and does not start the VM.
 The replaced state is kept. Restore that one to undo the command.`,
 		Example: "  haven vm firmware restore db1 4 --reason \"started on the wrong host\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q, err := firmwareAct(args)
 		if err != nil {
 			return err
 		}
-		before, err := f.oneVM(cmd.Context(), args[0])
+		before, err := f.fetchVM(cmd.Context(), args[0])
 		if err != nil {
 			return err
 		}
-		if err := f.do(cmd.Context(), client.PathVM(args[0])+"/firmware/restore", q, fmt.Sprintf("Restoring state %d of %s.", q.FirmwareState, args[0])); err != nil {
+		if err := f.postAction(cmd.Context(), client.PathVM(args[0])+"/firmware/restore", q, fmt.Sprintf("Restoring state %d of %s.", q.FirmwareState, args[0])); err != nil {
 			return err
 		}
 		vm, err := f.waitFirmware(cmd.Context(), args[0])
@@ -106,12 +106,12 @@ The replaced state is kept. Restore that one to undo the command.`,
 // waitFirmware returns a VM once its host has written a restored state, or is not going to soon.
 func (t *target) waitFirmware(ctx context.Context, name string) (client.VMDetail, error) {
 	for deadline := time.Now().Add(firmwareWait); ; {
-		vm, err := t.oneVM(ctx, name)
+		vm, err := t.fetchVM(ctx, name)
 		r := vm.FirmwareRestore
 		if err != nil || r == nil || r.Problem != "" || vm.Phase != "owned" || hostIsAway(vm.VM) || time.Now().After(deadline) {
 			return vm, err
 		}
-		if !sleep.For(ctx, waitEvery) {
+		if !sleep.For(ctx, pollInterval) {
 			return vm, ctx.Err()
 		}
 	}
@@ -149,14 +149,14 @@ undone, so first check that the guest boots and unlocks its disks. It needs the
 admin role.`,
 		Example: "  haven vm firmware discard db1 4 --reason \"TPM cleared on purpose\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q, err := firmwareAct(args)
 		if err != nil {
 			return err
 		}
-		return f.do(cmd.Context(), client.PathVM(args[0])+"/firmware/discard", q, fmt.Sprintf("Deleted state %d of %s.", q.FirmwareState, args[0]))
+		return f.postAction(cmd.Context(), client.PathVM(args[0])+"/firmware/discard", q, fmt.Sprintf("Deleted state %d of %s.", q.FirmwareState, args[0]))
 	}
 	return cmd
 }

@@ -28,13 +28,13 @@ A VM that is shut off moves at once, with its UEFI and TPM state and its
 snapshots, and stays off.`,
 		Example: "  haven vm migrate web-1\n  haven vm migrate web-1 kvm-02 --reason \"a quieter host\"\n  haven vm migrate web-1 --cancel",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	cancel := cmd.Flags().Bool("cancel", false, "cancel the migration and leave the VM where it is")
 	wait := cmd.Flags().Bool("wait", false, "show progress until the migration ends")
 	later := cmd.Flags().Bool("when-possible", false, "if it cannot migrate now, migrate it once it can")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "wait")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "when-possible")
-	cmd.ValidArgsFunction = complete(f.target, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
+	cmd.ValidArgsFunction = completeFromAPI(f.target, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		act, done := client.Act{Cancel: *cancel, WhenPossible: *later}, fmt.Sprintf("%s will migrate; follow that with 'haven vms %s'.", args[0], args[0])
 		if len(args) > 1 {
@@ -53,7 +53,7 @@ snapshots, and stays off.`,
 		if *cancel {
 			done = "The migration of " + args[0] + " is cancelled."
 		}
-		vm, err := f.oneVM(cmd.Context(), args[0])
+		vm, err := f.fetchVM(cmd.Context(), args[0])
 		if err != nil && *wait { // Otherwise the request itself reports what is wrong.
 			return err
 		}
@@ -64,7 +64,7 @@ snapshots, and stays off.`,
 		if vm.Migration != nil {
 			last = vm.Migration.BegunAt
 		}
-		if err := f.do(cmd.Context(), "/v1/vms/"+url.PathEscape(args[0])+"/migrate", act, done); err != nil || !*wait {
+		if err := f.postAction(cmd.Context(), "/v1/vms/"+url.PathEscape(args[0])+"/migrate", act, done); err != nil || !*wait {
 			return err
 		}
 		return a.waitMoved(cmd.Context(), f.target, args[0], last)
@@ -77,7 +77,7 @@ snapshots, and stays off.`,
 func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.Time) error {
 	told := ""
 	for {
-		vm, err := to.oneVM(ctx, name)
+		vm, err := to.fetchVM(ctx, name)
 		if err != nil {
 			return err // --timeout applies to each request, not to the whole wait.
 		}
@@ -104,7 +104,7 @@ func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.
 			a.progress(vm.Name + ": " + line)
 			told = line
 		}
-		if !sleep.For(ctx, waitEvery) {
+		if !sleep.For(ctx, pollInterval) {
 			return ctx.Err()
 		}
 	}
@@ -115,7 +115,7 @@ func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.
 func (a *app) showArrival(ctx context.Context, to *target, vm client.VMDetail) (err error) {
 	host := vm.Migration.To
 	if vm.State == haven.VMPaused && sleep.For(ctx, time.Second) {
-		if vm, err = to.oneVM(ctx, string(vm.VM.VM)); err != nil {
+		if vm, err = to.fetchVM(ctx, string(vm.VM.VM)); err != nil {
 			return err
 		}
 	}
@@ -130,8 +130,8 @@ func (a *app) showArrival(ctx context.Context, to *target, vm client.VMDetail) (
 	return nil
 }
 
-// oneVM fetches one VM over a new connection.
-func (t *target) oneVM(ctx context.Context, name string) (vm client.VMDetail, err error) {
+// fetchVM fetches one VM over a new connection.
+func (t *target) fetchVM(ctx context.Context, name string) (vm client.VMDetail, err error) {
 	s, err := t.dial(ctx)
 	if err != nil {
 		return vm, err

@@ -31,7 +31,7 @@ down, define the VM on another one and name that with --definition-from.
 have newer ones, such as a snapshot's overlay. What it wrote there is lost.`,
 		Example: "  haven vms db1\n  haven vm retry db1 db2",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	var q client.Act
 	cmd.Flags().BoolVar(&q.AcceptFirmwareLoss, "accept-firmware-loss", false, "start even with outdated or blank UEFI variables and TPM state")
 	cmd.Flags().BoolVar(&q.AcceptChangedDisks, "accept-changed-disks", false, "start even if its disks on shared storage were replaced")
@@ -41,7 +41,7 @@ have newer ones, such as a snapshot's overlay. What it wrote there is lost.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var failed []error
 		for _, vm := range args {
-			failed = append(failed, f.do(cmd.Context(), client.PathVM(vm)+"/retry", q, "Retrying the start of "+vm+"."))
+			failed = append(failed, f.postAction(cmd.Context(), client.PathVM(vm)+"/retry", q, "Retrying the start of "+vm+"."))
 		}
 		return errors.Join(failed...)
 	}

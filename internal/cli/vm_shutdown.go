@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// pressAgainAfter is when --wait first repeats the request. The time doubles with each repeat.
-	pressAgainAfter = 15 * time.Second
+	// repeatShutdownAfter is when --wait first repeats the request. The time doubles with each repeat.
+	repeatShutdownAfter = 15 * time.Second
 	// powerOffWait is how long --force waits for the master to record the stop, which the next command depends on.
 	powerOffWait = 5 * time.Second
 )
@@ -37,7 +37,7 @@ With several VMs, a mistyped name changes nothing. If one VM is refused, the
 others go on, and the command fails at the end.`,
 		Example: "  haven vm shutdown web1 web2 --wait\n  haven vm shutdown mail --force --reason \"it hangs\"",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	force := cmd.Flags().Bool("force", false, "power it off at once, without asking its guest")
 	wait := cmd.Flags().Bool("wait", false, "wait until the VMs are off, and fail if that takes more than 5 minutes")
 	cmd.ValidArgsFunction = completeSeveralVMs(f.target)
@@ -80,7 +80,7 @@ func (b *vmBatch) awaitRecords(ctx context.Context) {
 	defer cancel()
 	for _, j := range b.jobs {
 		for j.err == nil {
-			if vm, err := b.read(ctx, j); err != nil || isOff(vm) || !sleep.For(ctx, waitEvery) {
+			if vm, err := b.read(ctx, j); err != nil || isOff(vm) || !sleep.For(ctx, pollInterval) {
 				break
 			}
 		}
@@ -102,13 +102,13 @@ func (b *vmBatch) awaitOff(ctx context.Context, j *vmJob, vm client.VM, forced b
 			vm.Name, plain.Duration(vmWait), name)
 	case j.vm.StopRequested && !vm.StopRequested:
 		return false, fmt.Errorf("the request to shut %s down has ended, because the VM was started or moved meanwhile. For details, run: haven vms %s", vm.Name, name)
-	case waited < pressAgainAfter<<j.presses:
+	case waited < repeatShutdownAfter<<j.shutdownRepeats:
 	case forced || vm.State != haven.VMRunning:
 		b.show(j, fmt.Sprintf("waiting for %s to report that it is off; its state is %s", vm.Owner, vmState(vm)))
 	default:
-		j.presses++
+		j.shutdownRepeats++
 		line := fmt.Sprintf("still running after %s; asked its guest again to shut down", plain.Duration(waited.Truncate(time.Second)))
-		if err := b.pressAgain(ctx, j); err != nil { // The first request may still succeed.
+		if err := b.repeatShutdown(ctx, j); err != nil { // The first request may still succeed.
 			line = "waiting for its guest, which could not be asked again: " + errorText(err)
 		}
 		b.show(j, line)
@@ -116,14 +116,14 @@ func (b *vmBatch) awaitOff(ctx context.Context, j *vmJob, vm client.VM, forced b
 	return false, nil
 }
 
-// pressAgain repeats the request to a guest. Windows may only wake its screen at the first one, and
+// repeatShutdown repeats the request to a guest. Windows may only wake its screen at the first one, and
 // a guest that is still booting misses it.
-func (b *vmBatch) pressAgain(ctx context.Context, j *vmJob) error {
+func (b *vmBatch) repeatShutdown(ctx context.Context, j *vmJob) error {
 	s, err := b.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer s.close()
-	_, err = s.post(client.PathVM(j.name)+"/shutdown", b.signed(client.Act{Again: true}))
+	_, err = s.post(client.PathVM(j.name)+"/shutdown", b.withOperator(client.Act{Again: true}))
 	return err
 }

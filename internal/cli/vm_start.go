@@ -30,7 +30,7 @@ With several VMs, a mistyped name changes nothing. If one VM is refused, the
 others go on, and the command fails at the end.`,
 		Example: "  haven vm start db1 --reason \"needed for the month's end\"\n  haven vm start web1 web2 --wait",
 	}
-	f := a.act(cmd, "the reason, for the audit log")
+	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	wait := cmd.Flags().Bool("wait", false, "wait until the VMs run, and fail if that takes more than 5 minutes")
 	cmd.ValidArgsFunction = completeSeveralVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -35,7 +35,7 @@ twice, and while its host or the master does not answer. Check the exit status
 in scripts: with an empty URI, virsh connects to the local host.`,
 		Example: "  haven vm uri db\n  haven vm uri db --ssh-user root --host-name\n  haven vm uri db --transport tls",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	transports := []string{"ssh", "tls", "tcp", "libssh", "libssh2", "sshcmd"}
 	transport := cmd.Flags().String("transport", "ssh", "one of "+strings.Join(transports, ", "))
 	user := cmd.Flags().String("ssh-user", "", "the user name to put in the URI")

@@ -27,9 +27,9 @@ and starting while that host starts it.
 Without a master, it shows what this host last knew of the protected VMs.`,
 		Example: "  haven vms\n  haven vms --wide\n  haven vms web-1",
 	}
-	to := a.target(cmd)
+	to := a.addTargetFlags(cmd)
 	verbose := cmd.Flags().BoolP("verbose", "v", false, "for a VM that cannot start, also show its last attempt and what each host lacks")
-	cmd.ValidArgsFunction = complete(to, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
+	cmd.ValidArgsFunction = completeFromAPI(to, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var is func(client.VM) bool
 		path := "/v1/vms"
@@ -40,9 +40,9 @@ Without a master, it shows what this host last knew of the protected VMs.`,
 			}
 		}
 		if *verbose {
-			return listed(a, cmd, to, path, "VM", is, a.showVMs, a.showVM)
+			return printList(a, cmd, to, path, "VM", is, a.showVMs, a.showVM)
 		}
-		return listed(a, cmd, to, path, "VM", is, func(all []client.VM) {
+		return printList(a, cmd, to, path, "VM", is, func(all []client.VM) {
 			for i := range all {
 				all[i] = withoutRepeats(all[i])
 			}
@@ -72,13 +72,13 @@ func (a *app) showVMs(vms []client.VM) {
 		if v.Protected {
 			epoch = fmt.Sprint(v.Epoch)
 		}
-		cells := []string{v.Name, vmState(v), string(v.Owner), phase(v), protectedBy(v), string(v.Priority), memory(v.MemoryMiB)}
+		cells := []string{v.Name, vmState(v), string(v.Owner), phase(v), protectedBy(v), string(v.Priority), formatMemory(v.MemoryMiB)}
 		if a.wide {
 			cells = append(cells, epoch, fmt.Sprint(v.VCPUs), string(v.VM))
 		}
 		t.row(cells, a.vmNotes(v)...)
 	}
-	a.show(t)
+	a.printTable(t)
 }
 
 // protectedBy returns "yes", "no", "ending", or the cloud manager that Haven would ask to recover the VM.
@@ -113,11 +113,11 @@ func phase(v client.VM) string {
 	if v.Phase == "ordered" && v.Order != haven.OrderNone {
 		return "starting (" + string(v.Order) + ")"
 	}
-	return phaseWord(v.Phase)
+	return phaseLabel(v.Phase)
 }
 
-// phaseWord translates the ledger's name of a VM's phase into the one shown to operators.
-func phaseWord(phase string) string {
+// phaseLabel translates the ledger's name of a VM's phase into the one shown to operators.
+func phaseLabel(phase string) string {
 	if word, known := map[string]string{"owned": "placed", "freed": "waiting", "ordered": "starting"}[phase]; known {
 		return word
 	}
@@ -161,7 +161,7 @@ func failoverNote(v client.VM, p client.FailoverProblem) string {
 // targetsNote says whether a VM could migrate to some hosts, and if not, what to do.
 func targetsNote(t client.MigrationTargets) string {
 	answer := map[haven.Tri]string{haven.Yes: "to ", haven.No: "not to ", haven.Unknown: "perhaps to "}[t.Possible]
-	return strings.TrimSuffix(answer+plain.JoinSome(t.Hosts, 8)+": "+t.Detail, ": ")
+	return strings.TrimSuffix(answer+plain.JoinAtMost(t.Hosts, 8)+": "+t.Detail, ": ")
 }
 
 // storageNote describes why a VM cannot use its disks, or returns "".
@@ -173,7 +173,7 @@ func storageNote(v client.VM) string {
 }
 
 func (a *app) vmNotes(v client.VM) []string {
-	notes := []string{v.Why, labelled("held", a.hold(v.Hold, v.HoldText)), plain.Capital(v.Adapted), labelled("failback", v.Failback), v.FirmwareWarning, v.CrashesText}
+	notes := []string{v.Why, labelled("held", a.holdText(v.Hold, v.HoldText)), plain.Capital(v.Adapted), labelled("failback", v.Failback), v.FirmwareWarning, v.CrashesText}
 	notes = append(notes, storageNote(v), networkNote(v))
 	if r := v.Readiness; r != nil && r.Hang == haven.No && v.Failover != client.FailoverBlocked {
 		notes = append(notes, labelled("failover", r.Text))
@@ -199,78 +199,78 @@ func (a *app) showVM(v client.VM) {
 	if v.State == haven.VMUnknown && !v.Starting && (v.Phase == "owned" || v.Stale) {
 		text = fmt.Sprintf("%s was last seen on %s, and its state is unknown. For the cause, run: haven status", v.Name, v.Owner)
 	}
-	a.wrapped("", text)
+	a.printWrapped("", text)
 	a.printf("\n")
 	a.showVMFields(v)
 	if v.Stale && v.Protected {
-		a.field("Definition", fmt.Sprintf("haven vm show %s --xml", plain.ShellQuote(v.Name)))
+		a.printField("Definition", fmt.Sprintf("haven vm show %s --xml", plain.ShellQuote(v.Name)))
 	}
 }
 
 func (a *app) showVMFields(v client.VM) {
-	a.field("UUID", string(v.VM))
+	a.printField("UUID", string(v.VM))
 	if v.Domain != "" {
-		a.field("Domain", v.Domain)
+		a.printField("Domain", v.Domain)
 	}
-	a.field("Protected", protectedBy(v))
+	a.printField("Protected", protectedBy(v))
 	if v.Protected {
-		a.field("Wanted", v.Desired)
-		a.field("Phase", phase(v))
-		a.field("Epoch", fmt.Sprint(v.Epoch))
+		a.printField("Wanted", v.Desired)
+		a.printField("Phase", phase(v))
+		a.printField("Epoch", fmt.Sprint(v.Epoch))
 	}
-	a.field("Size", fmt.Sprintf("%s, %s", memory(v.MemoryMiB), plain.Count(v.VCPUs, "vCPU")))
+	a.printField("Size", fmt.Sprintf("%s, %s", formatMemory(v.MemoryMiB), plain.Count(v.VCPUs, "vCPU")))
 	if v.Why != "" {
-		a.field("Why", v.Why)
+		a.printField("Why", v.Why)
 	}
 	if o := obstacles(v); o != "" {
-		a.field("Stays", "it can run on its host only: "+o)
+		a.printField("Stays", "it can run on its host only: "+o)
 	}
 	if note := networkNote(v); note != "" {
-		a.field("Network", note)
+		a.printField("Network", note)
 	}
 	if note := storageNote(v); note != "" {
-		a.field("Storage", note)
+		a.printField("Storage", note)
 	}
 	if v.Readiness != nil {
-		a.field("Failover", v.Readiness.Text)
+		a.printField("Failover", v.Readiness.Text)
 	} else if v.Failover != "" {
-		a.field("Failover", string(v.Failover))
+		a.printField("Failover", string(v.Failover))
 	}
 	for _, p := range v.FailoverProblems {
-		a.field("Problem", failoverNote(v, p))
+		a.printField("Problem", failoverNote(v, p))
 	}
 	for _, t := range v.MigrationTargets {
-		a.field("Migrates", targetsNote(t))
+		a.printField("Migrates", targetsNote(t))
 	}
 	if !v.FirmwareSaved.IsZero() {
-		a.field("Firmware", "UEFI and TPM state replicated at "+v.FirmwareSaved.UTC().Format(time.DateTime)+" UTC")
+		a.printField("Firmware", "UEFI and TPM state replicated at "+v.FirmwareSaved.UTC().Format(time.DateTime)+" UTC")
 	}
 	a.showEarlierFirmware(v)
 	a.showBackups(v.Backups)
 	if v.Adapted != "" {
-		a.field("Changed", plain.Capital(v.Adapted))
+		a.printField("Changed", plain.Capital(v.Adapted))
 	}
 	if v.Hold.Reason != "" {
-		a.field("Held", a.hold(v.Hold, v.HoldText))
+		a.printField("Held", a.holdText(v.Hold, v.HoldText))
 		name := plain.ShellQuote(v.Name)
 		if v.Hold.Writer != "" { // The other VM often has the same name.
 			name = string(v.VM)
 		}
-		a.field("Next step", "haven explain "+name)
+		a.printField("Next step", "haven explain "+name)
 	}
 	if v.CrashesText != "" {
-		a.field("Crashes", v.CrashesText)
+		a.printField("Crashes", v.CrashesText)
 	}
 	if v.Failback != "" {
-		a.field("Failback", v.Failback)
+		a.printField("Failback", v.Failback)
 	}
 	if m := v.Migration; m != nil && (m.Result != "moved" || m.To == v.Owner) { // Otherwise it has failed over since.
-		a.field("Migration", migrationText(v.Migration))
+		a.printField("Migration", migrationText(v.Migration))
 	}
 	if v.Incident != "" {
-		a.field("Incident", string(v.Incident))
+		a.printField("Incident", string(v.Incident))
 	}
 	for _, t := range v.Remediations {
-		a.field("Remedy", fmt.Sprintf("%s: %s on %s for %s, %s %s", t.At.UTC().Format(clock), t.Do, t.Host, t.For, t.Result, t.Detail))
+		a.printField("Remedy", fmt.Sprintf("%s: %s on %s for %s, %s %s", t.At.UTC().Format(timestampLayout), t.Do, t.Host, t.For, t.Result, t.Detail))
 	}
 }

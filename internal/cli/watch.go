@@ -35,8 +35,8 @@ func (a *app) watch(ctx context.Context, to *target, verbose bool) error {
 	var listener sync.WaitGroup
 	defer listener.Wait()
 	defer cancel()
-	listener.Go(func() { listen(ctx, s, news) })
-	v := watchView{a: a, screen: a.terminal(), verbose: verbose}
+	listener.Go(func() { forwardEvents(ctx, s, news) })
+	v := watchView{a: a, screen: a.canRedraw(), verbose: verbose}
 	for first := true; ctx.Err() == nil; first = false {
 		doc, err := s.withTimeout(ctx, to.timeout).get("/v1/status")
 		if err != nil && first && ctx.Err() == nil {
@@ -60,9 +60,9 @@ func (s *session) withTimeout(ctx context.Context, timeout time.Duration) *sessi
 	return &next
 }
 
-// listen sends events to the channel until ctx ends. It drops them if the channel is full, because one is enough
+// forwardEvents sends events to the channel until ctx ends. It drops them if the channel is full, because one is enough
 // to trigger a refresh.
-func listen(ctx context.Context, s *session, news chan<- client.Event) {
+func forwardEvents(ctx context.Context, s *session, news chan<- client.Event) {
 	q := client.EventQuery{Latest: watchEvents, Follow: true}
 	for ctx.Err() == nil {
 		// The error is ignored: without events, the status is still refreshed every few seconds.
@@ -130,14 +130,14 @@ func (v *watchView) show(doc json.RawMessage, failed error) error {
 	} else {
 		st.Sentence = "No answer: " + failed.Error()
 	}
-	now := v.a.Now().UTC().Format(clock)
+	now := v.a.Now().UTC().Format(timestampLayout)
 	if !v.screen {
 		line := st.Sentence
 		if len(st.Summaries) > 0 && st.Summaries[0].Of != "readiness" && !strings.Contains(line, st.Summaries[0].Title) {
 			line += " " + severityLabel(st.Summaries[0]) + st.Summaries[0].Title + "."
 		}
 		if line != v.lastLine {
-			v.a.hanging(now+"  ", line)
+			v.a.printHanging(now+"  ", line)
 		}
 		v.lastLine = line
 		return nil
@@ -146,7 +146,7 @@ func (v *watchView) show(doc json.RawMessage, failed error) error {
 	on := *v.a
 	on.Stdout = &page
 	if failed != nil {
-		on.wrapped("", st.Sentence)
+		on.printWrapped("", st.Sentence)
 	} else {
 		on.showStatus(st, v.verbose)
 	}
@@ -162,8 +162,8 @@ func (v *watchView) show(doc json.RawMessage, failed error) error {
 	return nil
 }
 
-// terminal reports whether standard output is a terminal that supports redrawing.
-func (a *app) terminal() bool {
+// canRedraw reports whether standard output is a terminal that supports redrawing.
+func (a *app) canRedraw() bool {
 	f, ok := a.Stdout.(*os.File)
 	if !ok || a.Getenv("TERM") == "" || a.Getenv("TERM") == "dumb" {
 		return false

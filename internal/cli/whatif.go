@@ -45,7 +45,7 @@ func applySetting(c *detector.Config, arg string) error {
 func withProfile(was detector.Config, name string) (detector.Config, error) {
 	switch p := config.Profile(name); p {
 	case config.ProfileFast, config.ProfileNormal, config.ProfileCalm:
-		return detectorcfg.Profiled(was, p), nil
+		return detectorcfg.WithProfile(was, p), nil
 	}
 	return was, usagef("--profile %s: want fast, normal or calm", name)
 }
@@ -76,13 +76,13 @@ func settingText(p any) string {
 	return ""
 }
 
-// difference compares when each verdict is reached under the recorded and the alternative settings.
-type difference struct {
-	limit int
-	rows  []*differenceRow
-	last  map[diffHost]string
-	nth   map[diffKey]int
-	more  bool // rows were dropped because of the limit
+// verdictComparison compares when each verdict is reached under the recorded and the alternative settings.
+type verdictComparison struct {
+	limit     int
+	rows      []*differenceRow
+	last      map[diffHost]string
+	nth       map[diffKey]int
+	truncated bool // rows were dropped because of the limit
 }
 
 type diffHost struct {
@@ -105,14 +105,14 @@ type differenceRow struct {
 // maxDifferences bounds the rows, because a flapping host changes its verdict many times.
 const maxDifferences = 2000
 
-func newDifference() *difference {
-	return &difference{limit: maxDifferences, last: map[diffHost]string{}, nth: map[diffKey]int{}}
+func newDifference() *verdictComparison {
+	return &verdictComparison{limit: maxDifferences, last: map[diffHost]string{}, nth: map[diffKey]int{}}
 }
 
 // fencePermit is appended to a verdict once the detector allows the host to be fenced.
 const fencePermit = "to be fenced"
 
-func (d *difference) take(r flight.Round, wanted func(haven.HostID) bool) {
+func (d *verdictComparison) addStep(r flight.Round, wanted func(haven.HostID) bool) {
 	for which, out := range []*detector.Output{r.Output, r.Other} {
 		for i := range out.Hosts {
 			j := &out.Hosts[i]
@@ -125,14 +125,14 @@ func (d *difference) take(r flight.Round, wanted func(haven.HostID) bool) {
 				is += ", " + fencePermit
 			}
 			if was, known := d.last[at]; known && was != is {
-				d.note(at, is, which, r.At)
+				d.addChange(at, is, which, r.At)
 			}
 			d.last[at] = is
 		}
 	}
 }
 
-func (d *difference) note(at diffHost, what string, which int, when time.Duration) {
+func (d *verdictComparison) addChange(at diffHost, what string, which int, when time.Duration) {
 	key := diffKey{at, what}
 	d.nth[key]++
 	for _, row := range d.rows {
@@ -142,7 +142,7 @@ func (d *difference) note(at diffHost, what string, which int, when time.Duratio
 		}
 	}
 	if len(d.rows) >= d.limit {
-		d.more = true
+		d.truncated = true
 		return
 	}
 	row := &differenceRow{host: at.host, what: what, n: d.nth[key]}
@@ -151,7 +151,7 @@ func (d *difference) note(at diffHost, what string, which int, when time.Duratio
 }
 
 // table returns the rows as a table, sorted by time.
-func (d *difference) table(zero time.Duration) *table {
+func (d *verdictComparison) table(zero time.Duration) *table {
 	slices.SortStableFunc(d.rows, func(a, b *differenceRow) int { return cmp.Compare(a.first(), b.first()) })
 	t := newTable("HOST", "BECOMES", "RECORDED", "OTHER", "DIFFERENCE")
 	for _, r := range d.rows {

@@ -81,7 +81,7 @@ func (e *Error) Is(target error) bool {
 
 // Do sends a request and decodes an answer of at most limit bytes. In and out may be nil.
 func (c *Client) Do(ctx context.Context, host haven.HostID, method, path string, in, out any, limit int64) error {
-	return c.callFor(ctx, host, method, path, Behalf{}, in, out, limit)
+	return c.callFor(ctx, host, method, path, ForwardedCaller{}, in, out, limit)
 }
 
 // The headers with which a host forwards an operator's request. HeaderOnBehalf is "name;role".
@@ -93,12 +93,12 @@ const (
 	HeaderOnBehalfWith = "Haven-On-Behalf-With"
 )
 
-// Behalf identifies the operator whose request a host forwards.
-type Behalf struct {
+// ForwardedCaller identifies the operator whose request a host forwards.
+type ForwardedCaller struct {
 	By, Role, Via, Address, With string
 }
 
-func (b Behalf) set(h http.Header) {
+func (b ForwardedCaller) set(h http.Header) {
 	if b.By != "" {
 		h.Set(HeaderOnBehalf, b.By+";"+b.Role)
 		h.Set(HeaderOnBehalfFrom, b.Via+";"+b.Address)
@@ -107,11 +107,11 @@ func (b Behalf) set(h http.Header) {
 }
 
 // PostFor is like Post, but forwards an operator's request to the master.
-func (c *Client) PostFor(ctx context.Context, host haven.HostID, path string, who Behalf, in, out any) error {
+func (c *Client) PostFor(ctx context.Context, host haven.HostID, path string, who ForwardedCaller, in, out any) error {
 	return c.callFor(ctx, host, http.MethodPost, path, who, in, out, MaxAnswerBytes)
 }
 
-func (c *Client) callFor(ctx context.Context, host haven.HostID, method, path string, who Behalf, in, out any, limit int64) error {
+func (c *Client) callFor(ctx context.Context, host haven.HostID, method, path string, who ForwardedCaller, in, out any, limit int64) error {
 	var body io.Reader
 	if in != nil {
 		data, err := json.Marshal(in)
@@ -176,7 +176,7 @@ func (c *Client) Get(ctx context.Context, host haven.HostID, path string, out an
 }
 
 // GetFor is like Get, but forwards an operator's request to the master.
-func (c *Client) GetFor(ctx context.Context, host haven.HostID, path string, who Behalf, out any) error {
+func (c *Client) GetFor(ctx context.Context, host haven.HostID, path string, who ForwardedCaller, out any) error {
 	return c.callFor(ctx, host, http.MethodGet, path, who, nil, out, MaxAnswerBytes)
 }
 

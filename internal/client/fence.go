@@ -11,8 +11,8 @@ func FencePath(host haven.HostID, action haven.FenceAction) string {
 	return "/v1/hosts/" + string(host) + "/fence/" + string(action)
 }
 
-// PathCapReset resets the count of power-offs toward the power-off limit.
-const PathCapReset = "/v1/fence/cap/reset"
+// PathPowerOffLimitReset resets the count of power-offs toward the power-off limit.
+const PathPowerOffLimitReset = "/v1/fence/cap/reset"
 
 // FenceAnswer is the result of a fence action that an operator requested.
 type FenceAnswer struct {
@@ -28,8 +28,8 @@ type FenceAnswer struct {
 	AuditAt time.Time `json:"audit_at,omitzero"`
 }
 
-// PathActs lists the operators' fence actions, newest first.
-const PathActs = "/v1/fence/log"
+// PathFenceLog lists the operators' fence actions, newest first.
+const PathFenceLog = "/v1/fence/log"
 
 // FenceAct records an operator's fence action: on, off, blink, confirm, release, trust-bmc or cap-reset.
 type FenceAct struct {

@@ -10,9 +10,9 @@ import (
 // distinguishes that error from a missing host or VM, so it must not be reworded.
 const noRoute = "there is no route /"
 
-// ExplainOlder turns an error about an unknown route or request field into advice to finish the upgrade.
+// ExplainOlderAgent turns an error about an unknown route or request field into advice to finish the upgrade.
 // It keeps the HTTP status, and returns other errors unchanged.
-func ExplainOlder(err error, agent string) error {
+func ExplainOlderAgent(err error, agent string) error {
 	answer, ok := errors.AsType[*Error](err)
 	if !ok {
 		return err

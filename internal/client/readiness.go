@@ -19,8 +19,8 @@ type Readiness struct {
 	Hosts []HostReadiness `json:"hosts,omitempty"`
 }
 
-// HangOnly reports whether the cluster is ready, but a total power loss of some host would need a person.
-func (r Readiness) HangOnly() bool {
+// ReadyOnlyForHangs reports whether the cluster is ready, but a total power loss of some host would need a person.
+func (r Readiness) ReadyOnlyForHangs() bool {
 	return r.State == ReadinessReady && slices.ContainsFunc(r.Hosts, func(h HostReadiness) bool { return h.PowerLoss.Recovers == haven.No })
 }
 
@@ -68,7 +68,7 @@ func (p ReadinessProblem) Text() string {
 	if len(p.Hosts) == 0 {
 		return p.Detail
 	}
-	return plain.JoinSome(p.Hosts, namedHosts) + ": " + p.Detail
+	return plain.JoinAtMost(p.Hosts, namedHosts) + ": " + p.Detail
 }
 
 // ProblemLevel says how serious a problem is.

@@ -20,8 +20,8 @@ import (
 // eventSilence is how long a stream may be idle before it counts as lost. Agents send a keep-alive every 10 s.
 const eventSilence = 30 * time.Second
 
-// ErrSilent is returned when an open stream stops delivering both events and keep-alives.
-var ErrSilent = errors.New("the agent stopped sending events")
+// ErrStreamIdle is returned when an open stream stops delivering both events and keep-alives.
+var ErrStreamIdle = errors.New("the agent stopped sending events")
 
 // EventQuery selects the events to stream.
 type EventQuery struct {
@@ -46,7 +46,7 @@ func (q EventQuery) path() string {
 // agent.
 func (c *Client) Events(ctx context.Context, host haven.HostID, q EventQuery, each func(Event) error) (last string, err error) {
 	last = q.After
-	err = c.eventLines(ctx, host, q, Behalf{}, func(line string) error {
+	err = c.eventLines(ctx, host, q, ForwardedCaller{}, func(line string) error {
 		field, value, _ := strings.Cut(line, ": ")
 		switch field {
 		case "id":
@@ -65,7 +65,7 @@ func (c *Client) Events(ctx context.Context, host haven.HostID, q EventQuery, ea
 
 // RelayEvents reads an agent's stream in an operator's name, and passes it to send unchanged.
 // Each piece is a whole event or a comment, so a stream that breaks leaves no half event behind.
-func (c *Client) RelayEvents(ctx context.Context, host haven.HostID, q EventQuery, who Behalf, send func([]byte) error) error {
+func (c *Client) RelayEvents(ctx context.Context, host haven.HostID, q EventQuery, who ForwardedCaller, send func([]byte) error) error {
 	var piece []byte
 	return c.eventLines(ctx, host, q, who, func(line string) error {
 		piece = append(append(piece, line...), '\n')
@@ -82,10 +82,10 @@ func (c *Client) RelayEvents(ctx context.Context, host haven.HostID, q EventQuer
 }
 
 // eventLines calls each with every line of an agent's stream of events.
-func (c *Client) eventLines(ctx context.Context, host haven.HostID, q EventQuery, who Behalf, each func(string) error) error {
+func (c *Client) eventLines(ctx context.Context, host haven.HostID, q EventQuery, who ForwardedCaller, each func(string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(eventSilence, func() { cancel(ErrSilent) })
+	silence := time.AfterFunc(eventSilence, func() { cancel(ErrStreamIdle) })
 	defer silence.Stop()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base(host)+q.path(), http.NoBody)
 	if err != nil {

@@ -398,8 +398,8 @@ type Act struct {
 	DefinitionFrom haven.HostID `json:"definition_from,omitempty"`
 	// Now makes disarming also stop the recovery that is in progress.
 	Now bool `json:"now,omitempty"`
-	// Light is how many seconds the identify light blinks, up to LightMax; 0 turns it off. The default is
-	// LightMax, or the device's own duration if that cannot be set.
+	// Light is how many seconds the identify light blinks, up to MaxBlinkSeconds; 0 turns it off. The default is
+	// MaxBlinkSeconds, or the device's own duration if that cannot be set.
 	Light *int `json:"light_s,omitempty"`
 	// Drain migrates a host's VMs before the host is removed. Cancel stops a removal.
 	Drain bool `json:"drain,omitempty"`
@@ -412,6 +412,6 @@ type Act struct {
 	File []byte `json:"file,omitempty"`
 }
 
-// LightMax is the longest that a light is made to blink, in seconds: IPMI's
+// MaxBlinkSeconds is the longest that a light is made to blink, in seconds: IPMI's
 // Chassis Identify has one byte for it.
-const LightMax = 255
+const MaxBlinkSeconds = 255

@@ -70,31 +70,31 @@ func (v Device) programs(key string) []Program {
 		return nil
 	}
 	all := programAt(key+".command.program", append([]string{v.Command.Program}, v.Command.Arguments...))
-	for _, name := range sorted(v.Command.Options) {
-		if executes(name) {
+	for _, name := range sortedKeys(v.Command.Options) {
+		if optionRunsOrWrites(name) {
 			all = append(all, Program{subKey(key+".command.options", name), []string{name + "=" + v.Command.Options[name]}})
 		}
 	}
 	return all
 }
 
-// executes reports whether an option makes a fence agent run another program or write a file.
-func executes(option string) bool {
+// optionRunsOrWrites reports whether an option makes a fence agent run another program or write a file.
+func optionRunsOrWrites(option string) bool {
 	option = foldKey(strings.TrimSpace(option))
 	return slices.Contains([]string{"ssh_options", "exec", "debug", "debug_file", "logfile", "runonfail", "runonwarn"}, option) ||
 		strings.HasSuffix(option, "_script") || strings.HasSuffix(option, "_path")
 }
 
-// allows reports whether the host's own file allows a program: by its path alone, with any
+// allowsProgram reports whether the host's own file allows a program: by its path alone, with any
 // arguments; by its whole command line; or by naming that command line in settings of its own.
-func (c *Config) allows(p Program) bool {
+func (c *Config) allowsProgram(p Program) bool {
 	if !c.Managed() {
 		return true
 	}
-	return c.lists(p) || slices.ContainsFunc(c.src.managed.file.programs, func(own Program) bool { return slices.Equal(own.Argv, p.Argv) })
+	return c.listsProgram(p) || slices.ContainsFunc(c.src.managed.file.programs, func(own Program) bool { return slices.Equal(own.Argv, p.Argv) })
 }
 
-func (c *Config) lists(p Program) bool {
+func (c *Config) listsProgram(p Program) bool {
 	return slices.ContainsFunc(c.AllowedPrograms, func(entry string) bool { return entry == p.Argv[0] || slices.Equal(strings.Fields(entry), p.Argv) })
 }
 
@@ -102,16 +102,16 @@ func (c *Config) lists(p Program) bool {
 // had only local keys.
 func (c *Config) AllowedByFileOnly() (names []string) {
 	for _, p := range c.Programs() {
-		if c.allows(p) && !c.lists(p) && !slices.Contains(names, p.Argv[0]) {
+		if c.allowsProgram(p) && !c.listsProgram(p) && !slices.Contains(names, p.Argv[0]) {
 			names = append(names, p.Argv[0])
 		}
 	}
 	return names
 }
 
-// BeforeTrimmingFile returns advice on what to add to the host's file before the cluster's settings
+// FileTrimmingAdvice returns advice on what to add to the host's file before the cluster's settings
 // are deleted from it, or "" if nothing is needed.
-func (c *Config) BeforeTrimmingFile() string {
+func (c *Config) FileTrimmingAdvice() string {
 	var steps []string
 	if names := c.AllowedByFileOnly(); len(names) > 0 {
 		steps = append(steps, "add "+strings.Join(names, ", ")+" to allowed_programs (or the host refuses that after its next restart)")
@@ -125,8 +125,10 @@ func (c *Config) BeforeTrimmingFile() string {
 	return "before you delete the settings from a host's file, " + strings.Join(steps, " and ")
 }
 
-// Refused returns the programs of the settings that this host does not allow.
-func (c *Config) Refused() []Program { return slices.DeleteFunc(c.Programs(), c.allows) }
+// DisallowedPrograms returns the programs of the settings that this host does not allow.
+func (c *Config) DisallowedPrograms() []Program {
+	return slices.DeleteFunc(c.Programs(), c.allowsProgram)
+}
 
 // AllowsDevice returns ErrProgramNotAllowed if this host must not use the fence device.
 func (c *Config) AllowsDevice(v Device) error { return c.allowsAll(v.programs("")) }
@@ -137,7 +139,7 @@ func (c *Config) AllowsLockRelease(s LockRelease) error { return c.allowsAll(pro
 // AllowsCommand returns ErrProgramNotAllowed unless allowed_programs has a command line that an
 // operator asks this host to run.
 func (c *Config) AllowsCommand(argv []string) error {
-	if p := (Program{Argv: argv}); len(argv) == 0 || !c.lists(p) {
+	if p := (Program{Argv: argv}); len(argv) == 0 || !c.listsProgram(p) {
 		return fmt.Errorf("%q is %w", p, ErrProgramNotAllowed)
 	}
 	return nil
@@ -145,7 +147,7 @@ func (c *Config) AllowsCommand(argv []string) error {
 
 func (c *Config) allowsAll(programs []Program) error {
 	for _, p := range programs {
-		if !c.allows(p) {
+		if !c.allowsProgram(p) {
 			return fmt.Errorf("%q is %w of this host's haven.yaml", p, ErrProgramNotAllowed)
 		}
 	}
@@ -157,7 +159,7 @@ func (k *checker) allowedPrograms() {
 	for i, entry := range k.c.AllowedPrograms {
 		key := fmt.Sprintf("allowed_programs.%d", i)
 		switch option, _, isOption := strings.Cut(entry, "="); {
-		case entry == "" || isOption && executes(option):
+		case entry == "" || isOption && optionRunsOrWrites(option):
 		case !filepath.IsAbs(entry):
 			k.reject("does not begin with the absolute path of a program", "write the path as in the settings, such as /usr/sbin/fence_apc", key)
 		case slices.Contains([]string{"sh", "bash", "dash", "env", "ssh", "sudo", "perl", "python3"}, filepath.Base(entry)) && !strings.Contains(entry, " "):
@@ -165,7 +167,7 @@ func (k *checker) allowedPrograms() {
 		}
 	}
 	reported := map[string]bool{}
-	for _, p := range k.c.Refused() {
+	for _, p := range k.c.DisallowedPrograms() {
 		if !reported[p.Argv[0]] {
 			reported[p.Argv[0]] = true
 			k.warn(fmt.Sprintf("this host will not run %q, because its own file does not allow that", p), "add it to allowed_programs in this host's haven.yaml", p.Key)

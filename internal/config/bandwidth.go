@@ -55,7 +55,7 @@ func formatBandwidth(v float64) string {
 
 func bandwidth(key string, dst *int64, doc string) field {
 	return field{
-		name: key, kind: kindBandwidth, limits: bandwidthLimits, preset: formatBandwidth(float64(*dst)), doc: doc,
+		name: key, kind: kindBandwidth, limits: bandwidthLimits, defaultText: formatBandwidth(float64(*dst)), doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
@@ -63,9 +63,9 @@ func bandwidth(key string, dst *int64, doc string) field {
 			}
 			switch v, ok := parseBandwidth(text); {
 			case !ok:
-				d.bad(n, path, fmt.Sprintf("%q is not a bandwidth", text), "write a number with a unit of bytes or bits, such as 100MiB/s or 2.5Gbit/s, or 0 for no limit")
+				d.reject(n, path, fmt.Sprintf("%q is not a bandwidth", text), "write a number with a unit of bytes or bits, such as 100MiB/s or 2.5Gbit/s, or 0 for no limit")
 			case v != 0 && (v < minBandwidth || v > maxBandwidth):
-				d.bad(n, path, text+" is out of range", "choose from "+bandwidthLimits+"; a number without a unit is in MiB/s")
+				d.reject(n, path, text+" is out of range", "choose from "+bandwidthLimits+"; a number without a unit is in MiB/s")
 			default:
 				*dst = int64(v)
 			}

@@ -39,11 +39,11 @@ func (k *checker) cephDevices() {
 			}
 		}
 	}
-	for _, n := range sorted(users) {
+	for _, n := range sortedKeys(users) {
 		ids := users[n]
 		if i := slices.IndexFunc(ids, func(id haven.HostID) bool { return len(k.c.Hosts[id].Fencing.Devices[n].Covers.Paths) > 0 }); i >= 0 {
 			k.reject("cannot be covered by driver ceph: a mapped RBD or a CephFS mount on the next host may not know of the cut yet",
-				"use rbd_pools, and disks of protocol rbd", k.nearest(fmt.Sprintf("hosts.%s.fencing.", ids[i]), "devices."+n+".covers.paths")...)
+				"use rbd_pools, and disks of protocol rbd", k.fencingKeys(fmt.Sprintf("hosts.%s.fencing.", ids[i]), "devices."+n+".covers.paths")...)
 		}
 		// With a missing address, blocklisting would succeed without cutting the host off.
 		without := slices.DeleteFunc(slices.Clone(ids), func(id haven.HostID) bool { return len(k.c.Hosts[id].StorageAddresses) > 0 })

@@ -36,13 +36,13 @@ func newChecker(c *Config, found []Problem) *checker {
 // one of the keys already failed to decode, to avoid follow-on errors.
 func (k *checker) reject(message, advice string, keys ...string) {
 	if !k.anyFailed(keys) {
-		k.problems = append(k.problems, k.src.problem(k.src.where(keys...), keys[0], message, advice))
+		k.problems = append(k.problems, k.src.problem(k.src.positionOf(keys...), keys[0], message, advice))
 	}
 }
 
 func (k *checker) warn(message, advice string, keys ...string) {
 	if !k.anyFailed(keys) {
-		k.warnings = append(k.warnings, k.src.problem(k.src.where(keys...), keys[0], message, advice))
+		k.warnings = append(k.warnings, k.src.problem(k.src.positionOf(keys...), keys[0], message, advice))
 	}
 }
 
@@ -50,9 +50,9 @@ func (k *checker) anyFailed(keys []string) bool {
 	return slices.ContainsFunc(keys, func(key string) bool { return k.failed[key] })
 }
 
-// given reports whether the key is set, even to an invalid value.
-func (k *checker) given(key string) bool {
-	_, ok := k.src.at[key]
+// isSet reports whether the key is set, even to an invalid value.
+func (k *checker) isSet(key string) bool {
+	_, ok := k.src.positions[key]
 	return ok
 }
 
@@ -66,7 +66,7 @@ func (k *checker) noStore() bool {
 	return len(k.c.Heartbeat.Stores) == 0
 }
 
-func (k *checker) relations() {
+func (k *checker) checkRelations() {
 	k.ports()
 	k.sockets()
 	k.gossip()
@@ -78,24 +78,24 @@ func (k *checker) relations() {
 	k.notify()
 	k.migration()
 	if len(k.c.Hosts) == 0 {
-		if k.given("hosts") {
+		if k.isSet("hosts") {
 			k.reject("is empty", "name at least one host, as NAME: {address: IP}", "hosts")
 		}
 		return
 	}
-	k.members()
+	k.checkHostCount()
 	k.slowGossip()
 	k.responses()
 	k.addresses()
 	k.deviceAddresses()
-	k.loopback()
+	k.warnLoopback()
 	k.lockRelease()
 	k.platform()
 	k.fencing()
 	k.storageFencing()
 	k.cephDevices()
 	k.watchdogs()
-	k.pills()
+	k.checkPoisonPills()
 	k.kdump()
 	k.massFailure()
 	k.allowedPrograms()
@@ -166,7 +166,7 @@ func (k *checker) gossip() {
 // slowGossip warns if gossip is so slow that it determines the detection time. The profile fast does
 // not wait for gossip.
 func (k *checker) slowGossip() {
-	if needs, silence := k.c.GossipDead(), k.c.Detection.Silence; needs > 2*silence && k.c.Detection.Profile != ProfileFast {
+	if needs, silence := k.c.GossipDetectionTime(), k.c.Detection.Silence; needs > 2*silence && k.c.Detection.Profile != ProfileFast {
 		k.warn(fmt.Sprintf("gossip needs about %s to mark a silent host dead, so detection takes that long although detection.silence is %s", formatDuration(needs.Round(time.Second)), formatDuration(silence)),
 			"lower gossip.probe_interval or gossip.suspicion_multiplier", "gossip.probe_interval", "gossip.suspicion_multiplier", "detection.silence")
 	}
@@ -245,7 +245,7 @@ func (k *checker) detection() {
 func (k *checker) helper() {
 	h := k.c.Helper
 	need := func(key, value, why string) {
-		if value == "" && !k.given("helper."+key) {
+		if value == "" && !k.isSet("helper."+key) {
 			k.reject("is missing", "add it, "+why, "helper."+key)
 		}
 	}
@@ -269,7 +269,7 @@ func (k *checker) stores() {
 	b := k.c.Heartbeat
 	for i, s := range b.Stores {
 		key := fmt.Sprintf("heartbeat.stores.%d", i)
-		k.storeParts(key, s, b.Stores[:i])
+		k.checkStoreKeys(key, s, b.Stores[:i])
 		for _, other := range b.Stores[:i] {
 			if s.Name != "" && s.Name == other.Name {
 				k.reject(fmt.Sprintf("%q is the name of another store", s.Name), "give each store a name of its own", key+".name")
@@ -297,8 +297,8 @@ func (k *checker) stores() {
 	}
 }
 
-// members checks the rules that depend on the number of hosts.
-func (k *checker) members() {
+// checkHostCount checks the rules that depend on the number of hosts.
+func (k *checker) checkHostCount() {
 	n, majority := len(k.c.Hosts), k.c.Majority()
 	if n > maxHosts {
 		k.reject(fmt.Sprintf("there are %d hosts; at most %d are possible", n, maxHosts), "split them into two clusters", "hosts")
@@ -339,7 +339,7 @@ func (k *checker) addresses() {
 	}
 	k.otherAddresses(owner)
 	hypervisors := k.c.Hypervisors()
-	for _, n := range sorted(k.c.Fencing.Devices) {
+	for _, n := range sortedKeys(k.c.Fencing.Devices) {
 		if v := k.c.Fencing.Devices[n]; v.Driver != "command" && v.Address.IsValid() && len(hypervisors) > 1 {
 			k.reject("all hosts would share this BMC", "move the address to each host: hosts.NAME.fencing.devices."+n+".address", "fencing.devices."+n+".address")
 		}
@@ -347,9 +347,9 @@ func (k *checker) addresses() {
 	bmc := map[netip.AddrPort][]bmcSystem{}
 	for _, id := range hypervisors {
 		devices := k.c.Hosts[id].Fencing.Devices
-		for _, n := range sorted(devices) {
+		for _, n := range sortedKeys(devices) {
 			v, key := devices[n], deviceKey(id, n)+".address"
-			if !k.given(key) || !v.Address.IsValid() {
+			if !k.isSet(key) || !v.Address.IsValid() {
 				continue
 			}
 			if host, ok := owner[v.Address]; ok {
@@ -378,4 +378,4 @@ func (k *checker) massFailure() {
 	}
 }
 
-func sorted[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

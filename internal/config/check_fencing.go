@@ -24,7 +24,7 @@ func (k *checker) fencing() {
 		case k.failed[fmt.Sprintf("hosts.%s.role", id)]:
 			continue
 		case h.Role == haven.RoleWitness:
-			if k.given(section) {
+			if k.isSet(section) {
 				k.reject("a witness is never fenced", "remove it", section)
 			}
 			continue
@@ -38,11 +38,11 @@ func (k *checker) fencing() {
 			}
 		}
 	}
-	for _, what := range sorted(lacks) {
+	for _, what := range sortedKeys(lacks) {
 		k.reportMissing(what, lacks[what])
 	}
-	k.unused(used)
-	k.programs()
+	k.warnUnusedDevices(used)
+	k.checkCommandDevices()
 	k.ipmiKeys(used)
 	if len(unfenced) > 0 {
 		k.warn(
@@ -63,7 +63,7 @@ func (k *checker) missingKeys(id haven.HostID, n string) []string {
 	}
 	var lacks []string
 	need := func(name string, missing bool) {
-		if missing && !k.given(deviceKey(id, n)+"."+name) && !k.given("fencing.devices."+n+"."+name) {
+		if missing && !k.isSet(deviceKey(id, n)+"."+name) && !k.isSet("fencing.devices."+n+"."+name) {
 			lacks = append(lacks, n+"."+name)
 		}
 	}
@@ -78,7 +78,7 @@ func (k *checker) missingKeys(id haven.HostID, n string) []string {
 	need("address", v.Target() == "")
 	need("username", v.Username == "")
 	need("password_file", v.PasswordFile == "")
-	if v.Driver == "redfish" && v.Redfish.CAFile == "" && !k.given(deviceKey(id, n)+".redfish.ca_file") && !k.given("fencing.devices."+n+".redfish.ca_file") {
+	if v.Driver == "redfish" && v.Redfish.CAFile == "" && !k.isSet(deviceKey(id, n)+".redfish.ca_file") && !k.isSet("fencing.devices."+n+".redfish.ca_file") {
 		need("redfish.pin", v.Redfish.Pin == "")
 	}
 	return lacks
@@ -117,11 +117,11 @@ func (k *checker) reportMissing(what string, ids []haven.HostID) {
 	common, hosts := "fencing.devices."+n, joinWords(ids)
 	if !hasKey {
 		levels := []string{"fencing.levels"}
-		if own := fmt.Sprintf("hosts.%s.fencing.levels", ids[0]); k.given(own) {
+		if own := fmt.Sprintf("hosts.%s.fencing.levels", ids[0]); k.isSet(own) {
 			levels[0] = own
 		}
 		if slices.Contains(k.c.Hosts[ids[0]].Fencing.Storage, n) {
-			levels = k.nearest(fmt.Sprintf("hosts.%s.fencing.", ids[0]), "storage")
+			levels = k.fencingKeys(fmt.Sprintf("hosts.%s.fencing.", ids[0]), "storage")
 		}
 		k.reject(fmt.Sprintf("there is no device %q (%s)", n, hosts), "describe it in "+common+" and in hosts.NAME.fencing.devices", levels...)
 		return
@@ -136,15 +136,15 @@ func (k *checker) reportMissing(what string, ids []haven.HostID) {
 		k.reject("is missing ("+hosts+"), and so is ca_file: the BMC's identity cannot be verified", "add the pin of each BMC, or ca_file for all; docs/recipes/bmcs.md shows how to get a pin", common+"."+name, deviceKey(ids[0], n)+"."+name)
 		return
 	}
-	if k.given(common) {
+	if k.isSet(common) {
 		k.reject("is missing ("+hosts+")", "add it here, or to the hosts' devices", common+"."+name)
 		return
 	}
 	k.reject("is missing ("+hosts+")", "add it here, or to "+common+" for all hosts", deviceKey(ids[0], n)+"."+name)
 }
 
-// unused warns of devices that no host uses.
-func (k *checker) unused(used map[string]bool) {
+// warnUnusedDevices warns of devices that no host uses.
+func (k *checker) warnUnusedDevices(used map[string]bool) {
 	reported := map[string]bool{}
 	warnIfUnused := func(key, n string) {
 		if used[n] || reported[n] {
@@ -153,11 +153,11 @@ func (k *checker) unused(used map[string]bool) {
 		reported[n] = true
 		k.warn("the device is not in any level, so it is never used", fmt.Sprintf("add it to fencing.levels, as in [[%s]], or remove it", n), key, "fencing.levels")
 	}
-	for _, n := range sorted(k.c.Fencing.Devices) {
+	for _, n := range sortedKeys(k.c.Fencing.Devices) {
 		warnIfUnused("fencing.devices."+n, n)
 	}
 	for _, id := range k.c.Hypervisors() {
-		for _, n := range sorted(k.c.Hosts[id].Fencing.Devices) {
+		for _, n := range sortedKeys(k.c.Hosts[id].Fencing.Devices) {
 			warnIfUnused(deviceKey(id, n), n)
 		}
 	}

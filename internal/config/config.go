@@ -49,9 +49,9 @@ type Config struct {
 	src *source // for problems that are found later, by CheckFiles
 
 	// Live sets these where the values in force differ from the configured ones.
-	configured *Config
-	transition *Transition
-	waiting    []string
+	configured          *Config
+	transition          *Transition
+	keysAwaitingRestart []string
 }
 
 // Log configures the agent's log.
@@ -143,7 +143,7 @@ type Detection struct {
 // Fencing holds the cluster-wide fence settings.
 type Fencing struct {
 	Action        haven.FenceAction
-	Release       Release
+	Release       FenceReleaseMode
 	Limit         Limit
 	Levels        [][]string // names of devices; all of one level must succeed
 	CheckInterval time.Duration
@@ -157,14 +157,14 @@ type Fencing struct {
 	Storage []string `json:",omitempty"`
 }
 
-// Release selects whether a fenced host that has returned gets VMs again automatically, or only after
+// FenceReleaseMode selects whether a fenced host that has returned gets VMs again automatically, or only after
 // an operator releases it.
-type Release string
+type FenceReleaseMode string
 
 // The values of fencing.release.
 const (
-	ReleaseAuto   Release = "auto"
-	ReleaseManual Release = "manual"
+	ReleaseAuto   FenceReleaseMode = "auto"
+	ReleaseManual FenceReleaseMode = "manual"
 )
 
 // Limit caps the power-offs in the whole cluster and of each host.
@@ -222,12 +222,12 @@ type Command struct {
 	Program    string
 	Arguments  []string
 	Options    map[string]string
-	Words      Words
+	Words      ActionNames
 	ExitOn     int
 	ExitOff    int
 	RunTimeout time.Duration
 	Proves     string // ProvesPower or ProvesStorage
-	// These hold the configured values. Use OffLimit, Unfences and Chassis, which also account for
+	// These hold the configured values. Use OffCompletionTimeout, Unfences and Chassis, which also account for
 	// well-known fence agents.
 	OffMustComplete, OnAtBoot, ReadsChassis bool          `json:",omitempty"`
 	OffTimeout                              time.Duration `json:",omitempty"`
@@ -239,8 +239,8 @@ const (
 	ProvesStorage = "storage" // the host is cut off from its disks, and may still run
 )
 
-// Words holds a program's name for each action. An empty name marks an unsupported action.
-type Words struct{ Off, On, Blink, BlinkOff, Status, Test string }
+// ActionNames holds a program's name for each action. An empty name marks an unsupported action.
+type ActionNames struct{ Off, On, Blink, BlinkOff, Status, Test string }
 
 // CipherSuite selects the cipher suite of IPMI sessions: auto, 17 or 3.
 type CipherSuite string
@@ -307,7 +307,7 @@ type Host struct {
 // HostFencing is the effective fencing configuration of one host.
 type HostFencing struct {
 	Action  haven.FenceAction // none for a witness
-	Release Release
+	Release FenceReleaseMode
 	Limit   HostLimit
 	Levels  [][]string // none for a witness
 	Devices map[string]Device
@@ -326,9 +326,9 @@ func (c *Config) Host(id haven.HostID) (Host, bool) {
 	return h, ok
 }
 
-// GossipDead estimates how long gossip takes to mark a silent host dead: the time until the host is
+// GossipDetectionTime estimates how long gossip takes to mark a silent host dead: the time until the host is
 // probed, plus the suspicion timeout.
-func (c *Config) GossipDead() time.Duration {
+func (c *Config) GossipDetectionTime() time.Duration {
 	g := c.Gossip
 	suspected := float64(g.SuspicionMultiplier) * math.Max(1, math.Log10(float64(len(c.Hosts)))) * float64(g.ProbeInterval)
 	return 2*g.ProbeInterval + time.Duration(suspected)

@@ -177,7 +177,7 @@ func TestCommandDevice(t *testing.T) {
 		Driver: "command", Address: netip.MustParseAddr("10.1.0.1"), Port: 623, Username: "apc", Timeout: 2 * time.Second, CipherSuite: "auto", Redfish: defaultDevice().Redfish,
 		Command: Command{
 			Style: "fence-agents", Program: "/usr/sbin/fence_apc", Options: map[string]string{"plug": "1"},
-			Words: Words{Off: "off", On: "on", Status: "status", Test: "monitor"}, ExitOff: 3, RunTimeout: 20 * time.Second, Proves: ProvesPower,
+			Words: ActionNames{Off: "off", On: "on", Status: "status", Test: "monitor"}, ExitOff: 3, RunTimeout: 20 * time.Second, Proves: ProvesPower,
 		},
 	}
 	if got := h1.Fencing.Devices["bmc"]; !reflect.DeepEqual(got, want) {
@@ -293,7 +293,7 @@ func TestDefaultGossipTimingFitsLargestCluster(t *testing.T) {
 		for i := range maxHosts {
 			c.Hosts[haven.HostID(fmt.Sprint(i))] = Host{}
 		}
-		if needs := c.GossipDead(); needs <= 8*time.Second || needs > 2*c.Detection.Silence {
+		if needs := c.GossipDetectionTime(); needs <= 8*time.Second || needs > 2*c.Detection.Silence {
 			t.Errorf("%s: %s", p, needs)
 		}
 	}

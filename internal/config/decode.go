@@ -28,8 +28,8 @@ type decoder struct {
 	namedSecrets bool
 }
 
-// bad records an error at the position of node n.
-func (d *decoder) bad(n *yaml.Node, key, message, advice string) {
+// reject records an error at the position of node n.
+func (d *decoder) reject(n *yaml.Node, key, message, advice string) {
 	if c := pastedCharacter(n.Value); c != "" {
 		advice = "it contains " + c + ": type it again in plain ASCII"
 	}
@@ -42,7 +42,7 @@ func (d *decoder) section(path string, n *yaml.Node, fields []field) {
 	values := map[string]*yaml.Node{}
 	ok := d.mapping(path, n, foldKey, func(k, v *yaml.Node) {
 		if !slices.ContainsFunc(fields, func(f field) bool { return f.name == k.Value }) {
-			d.unknown(path, k, fields)
+			d.rejectUnknownKey(path, k, fields)
 			return
 		}
 		values[k.Value] = v
@@ -58,14 +58,14 @@ func (d *decoder) section(path string, n *yaml.Node, fields []field) {
 		v, there := values[f.name]
 		switch {
 		case d.skip != nil && d.skip(key):
-		case there && empty(v) && f.inner == nil && !f.mayBeEmpty:
-			d.bad(v, key, "has no value", "give it one, or remove the key to get the default")
+		case there && isNullNode(v) && f.inner == nil && !f.mayBeEmpty:
+			d.reject(v, key, "has no value", "give it one, or remove the key to get the default")
 		case there:
 			f.set(d, key, v)
 		case f.kind == "section": // An absent section keeps its defaults, but may have required keys.
 			d.section(key, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null"}, f.inner())
 		case f.required:
-			d.problems = append(d.problems, d.src.problem(d.src.where(key), key, "is missing", "add it. "+firstSentence(f.doc)))
+			d.problems = append(d.problems, d.src.problem(d.src.positionOf(key), key, "is missing", "add it. "+firstSentence(f.doc)))
 		}
 	}
 }
@@ -73,7 +73,7 @@ func (d *decoder) section(path string, n *yaml.Node, fields []field) {
 // mapping calls visit for each entry of a mapping, with the key normalised by fold. It reports
 // duplicate and non-scalar keys instead of visiting them. It returns false if n is not a mapping.
 func (d *decoder) mapping(path string, n *yaml.Node, fold func(string) string, visit func(k, v *yaml.Node)) bool {
-	if empty(n) {
+	if isNullNode(n) {
 		return true
 	}
 	advice := "write keys and values, such as {key: value} or indented lines"
@@ -87,18 +87,18 @@ func (d *decoder) mapping(path string, n *yaml.Node, fold func(string) string, v
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		k, v := withValue(n.Content[i], fold(n.Content[i].Value)), n.Content[i+1]
 		switch line, twice := first[k.Value]; {
-		case k.Kind != yaml.ScalarNode || empty(k):
-			d.bad(k, path, "a key must be a word", "write key: value")
+		case k.Kind != yaml.ScalarNode || isNullNode(k):
+			d.reject(k, path, "a key must be a word", "write key: value")
 		case twice:
-			d.bad(k, join(path, k.Value), fmt.Sprintf("is already set in line %d", line), "keep one of the two")
+			d.reject(k, join(path, k.Value), fmt.Sprintf("is already set in line %d", line), "keep one of the two")
 		default:
 			first[k.Value] = k.Line
 			// Problems with a missing value or a whole section are shown at the key.
 			at := v
-			if empty(v) && v.Value == "" || v.Kind == yaml.MappingNode {
+			if isNullNode(v) && v.Value == "" || v.Kind == yaml.MappingNode {
 				at = k
 			}
-			d.src.at[join(path, k.Value)] = pos{at.Line, at.Column}
+			d.src.positions[join(path, k.Value)] = pos{at.Line, at.Column}
 			visit(k, v)
 		}
 	}
@@ -107,11 +107,11 @@ func (d *decoder) mapping(path string, n *yaml.Node, fold func(string) string, v
 
 func (d *decoder) isKind(path string, n *yaml.Node, kind yaml.Kind, want, advice string) bool {
 	if n.Kind == yaml.MappingNode && kind == yaml.ScalarNode && len(n.Content) > 0 && n.Content[0].Kind == yaml.MappingNode {
-		d.bad(n, path, "is a template expression that was not filled in", "render the file first, for example with Ansible's template module instead of copy")
+		d.reject(n, path, "is a template expression that was not filled in", "render the file first, for example with Ansible's template module instead of copy")
 		return false
 	}
 	if n.Kind != kind {
-		d.bad(n, path, "must be "+want, advice)
+		d.reject(n, path, "must be "+want, advice)
 		return false
 	}
 	return true
@@ -129,13 +129,13 @@ func (d *decoder) scalar(path string, n *yaml.Node) (string, bool) {
 	}
 	switch tagged := n.Style&yaml.TaggedStyle != 0; {
 	case tagged && n.Tag == "!vault":
-		d.bad(n, path, "is encrypted with Ansible Vault", "let Ansible decrypt it when it writes this file")
+		d.reject(n, path, "is encrypted with Ansible Vault", "let Ansible decrypt it when it writes this file")
 	case tagged && !slices.Contains([]string{"!!str", "!!int", "!!bool", "!!float", "!!python/unicode", "!unsafe"}, n.ShortTag()):
-		d.bad(n, path, "has a tag that is not supported", "remove the word that starts with an exclamation mark")
+		d.reject(n, path, "has a tag that is not supported", "remove the word that starts with an exclamation mark")
 	case strings.ContainsAny(text, "\n\r"):
-		d.bad(n, path, "must be a value on one line", "write the value after the key")
-	case empty(n) || text == "":
-		d.bad(n, path, "has no value", "give it one, or remove the key to get the default")
+		d.reject(n, path, "must be a value on one line", "write the value after the key")
+	case isNullNode(n) || text == "":
+		d.reject(n, path, "has no value", "give it one, or remove the key to get the default")
 	default:
 		return text, true
 	}
@@ -148,7 +148,7 @@ func oneOrList(n *yaml.Node) *yaml.Node {
 		return n
 	}
 	list := &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Column: n.Column}
-	if !empty(n) {
+	if !isNullNode(n) {
 		list.Content = []*yaml.Node{n}
 	}
 	return list
@@ -163,7 +163,7 @@ func asList(n *yaml.Node, count int, part func(i int) string) *yaml.Node {
 	return list
 }
 
-func empty(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
+func isNullNode(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
 func quoted(n *yaml.Node) bool { return n.Style&(yaml.SingleQuotedStyle|yaml.DoubleQuotedStyle) != 0 }
 
@@ -181,10 +181,10 @@ func firstSentence(doc string) string {
 	return doc
 }
 
-// unknown reports a key that does not exist, with the best guess at what was meant.
-func (d *decoder) unknown(path string, k *yaml.Node, fields []field) {
+// rejectUnknownKey reports a key that does not exist, with the best guess at what was meant.
+func (d *decoder) rejectUnknownKey(path string, k *yaml.Node, fields []field) {
 	if len(d.problems) >= maxProblems { // A suggestion is expensive, and this problem is unlikely to be shown.
-		d.bad(k, join(path, k.Value), "is not a known key", "remove it, or correct its spelling")
+		d.reject(k, join(path, k.Value), "is not a known key", "remove it, or correct its spelling")
 		return
 	}
 	var siblings []string
@@ -196,7 +196,7 @@ func (d *decoder) unknown(path string, k *yaml.Node, fields []field) {
 		here = "in " + path
 	}
 	advice := fmt.Sprintf("remove it; valid %s are %s", here, strings.Join(siblings, ", "))
-	near := nearest(k.Value, siblings)
+	near := closestSpelling(k.Value, siblings)
 	elsewhere := findKey(d.root, "", k.Value)
 	lower := strings.ToLower(k.Value)
 	parts := splitKey(lower)
@@ -212,7 +212,7 @@ func (d *decoder) unknown(path string, k *yaml.Node, fields []field) {
 	case len(elsewhere) > 0:
 		advice = fmt.Sprintf("did you mean %s?", strings.Join(elsewhere, " or "))
 	}
-	d.bad(k, join(path, k.Value), "is not a known key", advice)
+	d.reject(k, join(path, k.Value), "is not a known key", advice)
 }
 
 // findKey lists the paths of all keys of that name below the fields.
@@ -233,9 +233,9 @@ func findKey(fields []field, path, key string) []string {
 	return found
 }
 
-// nearest returns the candidate with the smallest edit distance from written, or "" if every candidate
+// closestSpelling returns the candidate with the smallest edit distance from written, or "" if every candidate
 // differs in more than a third of its letters.
-func nearest(written string, candidates []string) string {
+func closestSpelling(written string, candidates []string) string {
 	if len(written) > 64 { // No key is that long; the work stays bounded.
 		return ""
 	}
@@ -266,7 +266,7 @@ func parseYAML(src *source) (*yaml.Node, *Problem) {
 		switch {
 		case err != nil:
 			return fail(syntaxProblem(src, err))
-		case len(doc.Content) != 1 || empty(doc.Content[0]):
+		case len(doc.Content) != 1 || isNullNode(doc.Content[0]):
 		case root != nil:
 			return fail(src.problem(pos{doc.Line, 1}, "", "holds more than one document", "remove the line --- and what does not belong here"))
 		default:
@@ -277,7 +277,7 @@ func parseYAML(src *source) (*yaml.Node, *Problem) {
 		return fail(noContent(src))
 	}
 	if !utf8.ValidString(text) {
-		if n := undecoded(root); n != nil {
+		if n := firstInvalidUTF8(root); n != nil {
 			return fail(src.problem(pos{n.Line, n.Column}, "", "has a character that is not UTF-8", "save the file as UTF-8 text"))
 		}
 	}
@@ -290,13 +290,13 @@ func parseYAML(src *source) (*yaml.Node, *Problem) {
 	return root, nil
 }
 
-// undecoded returns the first key or value with a replacement character, or nil.
-func undecoded(n *yaml.Node) *yaml.Node {
+// firstInvalidUTF8 returns the first key or value with a replacement character, or nil.
+func firstInvalidUTF8(n *yaml.Node) *yaml.Node {
 	if strings.Contains(n.Value, "\ufffd") {
 		return n
 	}
 	for _, child := range n.Content {
-		if found := undecoded(child); found != nil {
+		if found := firstInvalidUTF8(child); found != nil {
 			return found
 		}
 	}

@@ -99,8 +99,8 @@ func keyTable(b *strings.Builder, fields []field) {
 		switch {
 		case f.required:
 			preset = "**required**"
-		case f.preset != "":
-			preset = "`" + f.preset + "`"
+		case f.defaultText != "":
+			preset = "`" + f.defaultText + "`"
 		}
 		limits := f.limits
 		if limits == "" {
@@ -125,7 +125,7 @@ func profileTable(b *strings.Builder) {
 				if presets[path] == nil {
 					order = append(order, path)
 				}
-				presets[path] = append(presets[path], f.preset)
+				presets[path] = append(presets[path], f.defaultText)
 			}
 		})
 	}

@@ -39,13 +39,13 @@ func (d *decoder) cutPort(path string, n *yaml.Node, text string, dst *int) (str
 	}
 	key := path[:strings.LastIndexByte(path, '.')] + ".port"
 	if other, given := d.ports[key]; !given {
-		d.src.at[key] = pos{n.Line, n.Column}
+		d.src.positions[key] = pos{n.Line, n.Column}
 	} else if v, _ := parseInt(other.Value); v != int(number) {
 		place := fmt.Sprintf("line %d", other.Line)
 		if other.Line >= settingsLine {
 			place = key
 		}
-		d.bad(n, path, fmt.Sprintf("names port %d, but %s names another", number, place), "keep one of the two")
+		d.reject(n, path, fmt.Sprintf("names port %d, but %s names another", number, place), "keep one of the two")
 		return "", false
 	}
 	*dst = int(number)
@@ -83,7 +83,7 @@ func deviceAddress(v *Device, doc string) field {
 		if v.form.url {
 			u, err := url.Parse(text)
 			if err != nil || u.Scheme != "https" || u.User != nil || u.RawQuery != "" || !slices.Contains([]string{"", "/redfish/v1"}, strings.TrimSuffix(u.Path, "/")) {
-				d.bad(n, path, "is a URL with more than https:// and an address", "write https://ADDRESS; the account belongs in username and password_file, a system's path in redfish.system")
+				d.reject(n, path, "is a URL with more than https:// and an address", "write https://ADDRESS; the account belongs in username and password_file, a system's path in redfish.system")
 				return
 			}
 			text = u.Host
@@ -112,13 +112,13 @@ func (k *checker) deviceAddresses() {
 	reported := map[pos]bool{}
 	for _, id := range k.c.Hypervisors() {
 		devices := k.c.Hosts[id].Fencing.Devices
-		for _, n := range sorted(devices) {
+		for _, n := range sortedKeys(devices) {
 			v, key := devices[n], deviceKey(id, n)+".address"
-			if !k.given(key) {
+			if !k.isSet(key) {
 				key = "fencing.devices." + n + ".address"
 			}
-			if message, advice := v.addressFault(); message != "" && !reported[k.src.where(key)] {
-				reported[k.src.where(key)] = true
+			if message, advice := v.addressFault(); message != "" && !reported[k.src.positionOf(key)] {
+				reported[k.src.positionOf(key)] = true
 				k.reject(message, advice, key)
 			}
 		}
@@ -138,9 +138,9 @@ func (v Device) addressFault() (message, advice string) {
 	return "", ""
 }
 
-// loopback warns of a loopback address among real ones. Debian maps the host name to
+// warnLoopback warns of a loopback address among real ones. Debian maps the host name to
 // 127.0.1.1, so templates that resolve the name produce it.
-func (k *checker) loopback() {
+func (k *checker) warnLoopback() {
 	ids := k.c.HostIDs()
 	if !slices.ContainsFunc(ids, func(id haven.HostID) bool { return k.c.Hosts[id].Address.IsGlobalUnicast() }) {
 		return

@@ -60,8 +60,8 @@ func (c *Config) CheckFiles() (problems, warnings []Problem) {
 type fileKind int
 
 const (
-	public          fileKind = iota // a certificate
-	authorities                     // PEM certificates, at least one of them usable
+	certificateFile fileKind = iota // a certificate
+	caBundle                        // PEM certificates, at least one of them usable
 	privateKey                      // rejected if other users can access it
 	secretLine                      // a password on one line
 	ipmiPassword                    // a password within IPMI's length limit
@@ -91,14 +91,14 @@ func (f fileUse) check() ([]fileWarning, error) {
 	case gossipKeys:
 		_, loose, err := LoadGossipKeys(f.path)
 		return modeWarning(f.path, loose), err
-	case authorities:
+	case caBundle:
 		return nil, checkAuthorities(f.path)
 	case executable:
 		return nil, checkExecutable(f.path)
 	case mailBody:
 		_, err := LoadMailBody(f.path)
 		return nil, err
-	case public, privateKey, programFile:
+	case certificateFile, privateKey, programFile:
 	}
 	file, mode, err := openRegular(f.path)
 	if err != nil {
@@ -163,11 +163,11 @@ func (c *Config) files() []fileUse {
 		}
 	}
 	add(c.Gossip.KeyFile, gossipKeys, "gossip.key_file")
-	add(c.API.CAFile, public, "api.ca_file")
-	add(c.API.CertFile, public, "api.cert_file")
+	add(c.API.CAFile, certificateFile, "api.ca_file")
+	add(c.API.CertFile, certificateFile, "api.cert_file")
 	add(c.API.KeyFile, privateKey, "api.key_file")
 	if !c.Helper.Plain {
-		add(c.Helper.CertFile, public, "helper.cert_file")
+		add(c.Helper.CertFile, certificateFile, "helper.cert_file")
 		add(c.Helper.KeyFile, privateKey, "helper.key_file")
 	}
 	add(c.Helper.PasswordFile, secretLine, "helper.password_file")
@@ -181,7 +181,7 @@ func (c *Config) files() []fileUse {
 	}
 	for _, id := range c.Hypervisors() {
 		h := c.Hosts[id].Fencing
-		for _, n := range sorted(h.Devices) {
+		for _, n := range sortedKeys(h.Devices) {
 			h.Devices[n].files(slices.Contains(h.InUse(), n), func(path string, kind fileKind, key string) {
 				add(path, kind, deviceKey(id, n)+"."+key, "fencing.devices."+n+"."+key)
 			})
@@ -200,7 +200,7 @@ func (v Device) files(used bool, add func(path string, kind fileKind, key string
 		password = ipmiPassword
 	case v.Driver == "redfish":
 		password = redfishPassword
-		add(v.Redfish.CAFile, authorities, "redfish.ca_file")
+		add(v.Redfish.CAFile, caBundle, "redfish.ca_file")
 	case v.Driver == "nfs" && len(v.NFS.Command) > 0:
 		add(v.NFS.Command[0], executable, "nfs.command")
 	case v.Driver == "ceph":

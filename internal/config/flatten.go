@@ -49,7 +49,7 @@ func parseDocument(name string, data []byte, into Settings) (Document, error) {
 			break
 		}
 	}
-	flattener{decoder: d, out: doc.Settings, into: into, refuse: into != nil}.flatten(tree, "", root)
+	flattener{decoder: d, out: doc.Settings, mergeTarget: into, rejectLocalKeys: into != nil}.flatten(tree, "", root)
 	if err := d.err(); err != nil {
 		return Document{}, err
 	}
@@ -74,15 +74,15 @@ func (d *decoder) err() error {
 // flattener turns YAML into Settings. It leaves out values that are wrong, and reports them.
 type flattener struct {
 	*decoder
-	out    Settings
-	inline map[string]Secret // if not nil, receives the clear-text secrets in fence agent options
-	refuse bool              // report local keys as errors instead of dropping them
-	into   Settings          // if not nil, the settings that out will be merged into
+	out             Settings
+	inline          map[string]Secret // if not nil, receives the clear-text secrets in fence agent options
+	rejectLocalKeys bool              // report local keys as errors instead of dropping them
+	mergeTarget     Settings          // if not nil, the settings that out will be merged into
 }
 
 func (f flattener) flatten(n *keyNode, key string, v *yaml.Node) {
 	if IsLocal(key) {
-		if f.refuse {
+		if f.rejectLocalKeys {
 			f.refuseLocal(key)
 		}
 		return
@@ -96,7 +96,7 @@ func (f flattener) flatten(n *keyNode, key string, v *yaml.Node) {
 			if inner := n.child(k.Value); inner != nil {
 				f.flatten(inner, subKey(key, k.Value), v)
 			} else {
-				f.unknown(key, k, n.fields)
+				f.rejectUnknownKey(key, k, n.fields)
 			}
 		})
 	case shapeTexts:
@@ -104,13 +104,13 @@ func (f flattener) flatten(n *keyNode, key string, v *yaml.Node) {
 	case shapeTable:
 		f.mapping(key, v, strings.ToLower, func(k, v *yaml.Node) {
 			if err := n.checkName(k.Value); err != nil {
-				f.bad(k, key, err.Error(), "choose another name")
+				f.reject(k, key, err.Error(), "choose another name")
 				return
 			}
 			f.flatten(n.entry, subKey(key, k.Value), v)
 		})
 	case shapeList:
-		if f.into != nil {
+		if f.mergeTarget != nil {
 			f.mergeEntries(n, key, v)
 			break
 		}
@@ -126,8 +126,8 @@ func (f flattener) flatten(n *keyNode, key string, v *yaml.Node) {
 
 func (f flattener) value(n *keyNode, key string, v *yaml.Node) {
 	before := len(f.problems)
-	if empty(v) && !n.mayBeEmpty {
-		f.bad(v, key, "has no value", "give it one, or remove the key to get the default")
+	if isNullNode(v) && !n.mayBeEmpty {
+		f.reject(v, key, "has no value", "give it one, or remove the key to get the default")
 		return
 	}
 	if n.set(f.decoder, key, v); len(f.problems) > before || f.hideOption(key, v) {

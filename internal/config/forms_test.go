@@ -97,7 +97,7 @@ func TestEquivalentSpellingsParseAlike(t *testing.T) {
 		"one device":          form(t, "[[bmc]]", "[bmc]"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := parsedForm(t, text); !maps.Equal(got.Shared(), want.Shared()) || got.Log != want.Log {
+			if got := parsedForm(t, text); !maps.Equal(got.SectionFingerprints(), want.SectionFingerprints()) || got.Log != want.Log {
 				t.Errorf("got %+v\nwant %+v", got, want)
 			}
 		})

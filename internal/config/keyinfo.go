@@ -21,13 +21,13 @@ func (n *keyNode) describe(key string) (all []KeyInfo) {
 	switch {
 	case IsLocal(key):
 	case n.shape == shapeSection:
-		for _, inner := range n.below {
+		for _, inner := range n.children {
 			all = append(all, inner.describe(join(key, inner.name))...)
 		}
 	case n.shape == shapeTable || n.shape == shapeList:
 		return n.entry.describe(key + ".*")
 	default:
-		info := KeyInfo{Key: key, Type: n.kind, About: n.doc, Default: n.preset, Range: n.limits, Secret: n.kind == kindSecretFile, Admin: NeedsAdmin(key)}
+		info := KeyInfo{Key: key, Type: n.kind, About: n.doc, Default: n.defaultText, Range: n.limits, Secret: n.kind == kindSecretFile, Admin: NeedsAdmin(key)}
 		if n.kind == "word" || n.kind == "boolean" {
 			info.Allowed = strings.Split(n.limits, ", ")
 		}

@@ -11,7 +11,7 @@ const (
 // Each key is declared once, here or in the keys method of its section.
 func (c *Config) keys() []field {
 	return []field{
-		must(clusterName("cluster", &c.Cluster, "Name of the cluster. Gossip messages and heartbeats carry it, so clusters that share a network or a store do not mix. Do not change it on a running cluster.")),
+		requiredKey(clusterName("cluster", &c.Cluster, "Name of the cluster. Gossip messages and heartbeats carry it, so clusters that share a network or a store do not mix. Do not change it on a running cluster.")),
 		file("data_dir", &c.DataDir, "Directory for the agent's persistent state, on a local disk. A host that loses it must register again before it gets VMs."),
 		integer("bootstrap_expect", &c.BootstrapExpect, 1, maxHosts, "Number of hosts that must see each other before a new cluster is created. It must be more than half of the configured hosts, including witnesses; the default is the smallest such number. It has no effect once the cluster exists."),
 		texts("allowed_programs", &c.AllowedPrograms, maxAllowedPrograms, "Programs that the cluster's settings may make this host run as root. A path alone allows any arguments; a whole command line allows only that. A fence agent's option that runs a program or writes a file is listed as NAME=VALUE. Command lines that this file names in other keys are always allowed. See docs/reference/settings.md."),
@@ -34,7 +34,7 @@ func (c *Config) keys() []field {
 		section("holds", "When a hold raises an alarm.", c.Holds.keys()),
 		section("recorder", "The flight recorder. The master saves the evidence and verdicts around each incident in data_dir/flight, for \"haven replay\".", c.Recorder.keys()),
 		section("notify", "Notifications. The master sends those about the cluster, and each agent those about its own host.", c.Notify.keys()),
-		must(table("hosts", "section of hosts", "All hosts of the cluster, by name. Use each machine's host name, short or fully qualified, unless its agent is started with --host.", checkHostName, func(n string) ([]field, func()) { return c.hostKeys(n) })),
+		requiredKey(table("hosts", "section of hosts", "All hosts of the cluster, by name. Use each machine's host name, short or fully qualified, unless its agent is started with --host.", checkHostName, func(n string) ([]field, func()) { return c.hostKeys(n) })),
 	}
 }
 

@@ -17,8 +17,8 @@ func (h *Heartbeat) keys() []field {
 
 func (s *Store) keys() []field {
 	return []field{
-		must(name("name", &s.Name, "Name of the store, used in commands and messages.")),
-		must(enum("type", &s.Type, []string{typeDir, typeBlock, typeRados}, nil, "dir: a directory on a shared file system such as NFS, CephFS, GFS2 or Gluster. block: a shared block device that nothing else uses, such as a LUN or a mapped RBD; its 64 to 1024 slots need 2 to 13 MiB. rados: a Ceph pool or namespace, without a mount; it needs programs built with -tags ceph.")),
+		requiredKey(name("name", &s.Name, "Name of the store, used in commands and messages.")),
+		requiredKey(enum("type", &s.Type, []string{typeDir, typeBlock, typeRados}, nil, "dir: a directory on a shared file system such as NFS, CephFS, GFS2 or Gluster. block: a shared block device that nothing else uses, such as a LUN or a mapped RBD; its 64 to 1024 slots need 2 to 13 MiB. rados: a Ceph pool or namespace, without a mount; it needs programs built with -tags ceph.")),
 		file("path", &s.Path, "Required for dir and block. For dir, use a directory below the mount point, so that Haven notices when the file system is not mounted. For block, use a stable name, such as one in /dev/disk/by-id or /dev/mapper."),
 		cephName("pool", &s.Pool, "The Ceph pool. Required for rados. It must be replicated, because erasure-coded pools have no omap."),
 		cephName("namespace", &s.Namespace, "For rados: a namespace in the pool, which lets the store share a pool with other data. By default the pool's default namespace is used."),

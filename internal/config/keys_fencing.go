@@ -35,8 +35,8 @@ func actionKey(dst *haven.FenceAction, doc string) field {
 	return enum("action", dst, []haven.FenceAction{haven.ActionNone, haven.ActionOff, haven.ActionReboot, haven.ActionBlink}, nil, doc)
 }
 
-func releaseKey(dst *Release, doc string) field {
-	return enum("release", dst, []Release{ReleaseAuto, ReleaseManual}, nil, doc)
+func releaseKey(dst *FenceReleaseMode, doc string) field {
+	return enum("release", dst, []FenceReleaseMode{ReleaseAuto, ReleaseManual}, nil, doc)
 }
 
 func (v *Device) keys() []field {

@@ -25,7 +25,7 @@ func (c *Config) hostKeys(n string) ([]field, func()) {
 		Response: HostResponse{Isolation: c.Response.Isolation.Action, StorageLost: c.Response.StorageLost.Action, Shutdown: c.Response.Shutdown.Action},
 	}
 	fields := []field{
-		must(address("address", &h.Address, "The host's address on the management network. When it changes, the host's agent restarts by itself.")),
+		requiredKey(address("address", &h.Address, "The host's address on the management network. When it changes, the host's agent restarts by itself.")),
 		addresses("other_addresses", &h.OtherAddresses, MaxOtherAddresses, "The host's addresses on other networks, such as the storage network, in order of preference. Agents use them while its first address does not answer. See docs/reference/network-paths.md."),
 		addresses("storage_addresses", &h.StorageAddresses, maxStorageAddresses, "The addresses from which this host reaches its storage, as the storage server sees them. The lock_release steps get them as {addresses}. No other machine may use them. The default is the host's address."),
 		checkedNFSMountsKey(&h.CheckedNFSMounts),

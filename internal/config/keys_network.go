@@ -5,7 +5,7 @@ import "time"
 func (g *Gossip) keys() []field {
 	return []field{
 		port(&g.Port, "UDP and TCP port, on every host's address."),
-		must(secretFile("key_file", &g.KeyFile, "File with the gossip encryption key, which is the same on every host; \"haven keys generate\" creates it. During a rotation it holds up to three keys, one per line, with the active one first.")),
+		requiredKey(secretFile("key_file", &g.KeyFile, "File with the gossip encryption key, which is the same on every host; \"haven keys generate\" creates it. During a rotation it holds up to three keys, one per line, with the active one first.")),
 		duration("probe_interval", &g.ProbeInterval, 100*time.Millisecond, 30*time.Second, "How often each member probes another member."),
 		duration("probe_timeout", &g.ProbeTimeout, 50*time.Millisecond, 10*time.Second, "How long to wait for a direct probe before asking other members to probe. Must be less than probe_interval."),
 		integer("suspicion_multiplier", &g.SuspicionMultiplier, 2, 20, "Gossip marks a silent member dead after about this value × max(1, log10(hosts)) × probe_interval."),
@@ -18,9 +18,9 @@ func (g *Gossip) keys() []field {
 func (a *API) keys() []field {
 	return []field{
 		port(&a.Port, "TCP port, on every host's address."),
-		must(file("ca_file", &a.CAFile, "Certificate of the CA that signed the hosts' certificates; \"haven pki init\" creates one.")),
-		must(secretFile("cert_file", &a.CertFile, "This host's certificate.")),
-		must(secretFile("key_file", &a.KeyFile, "Private key of this host's certificate.")),
+		requiredKey(file("ca_file", &a.CAFile, "Certificate of the CA that signed the hosts' certificates; \"haven pki init\" creates one.")),
+		requiredKey(secretFile("cert_file", &a.CertFile, "This host's certificate.")),
+		requiredKey(secretFile("key_file", &a.KeyFile, "Private key of this host's certificate.")),
 		socket("socket", &a.Socket, "Unix socket through which root's haven command talks to the agent."),
 	}
 }

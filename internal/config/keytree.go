@@ -26,10 +26,10 @@ const maxListIndex = 99
 // keyNode is a field of the schema together with everything below it.
 type keyNode struct {
 	field
-	shape  shape
-	fields []field    // of a section
-	below  []*keyNode // of a section, in the order of fields
-	entry  *keyNode   // the schema of each entry, for shapeTable, shapeList and shapeTexts
+	shape    shape
+	fields   []field    // of a section
+	children []*keyNode // of a section, in the order of fields
+	entry    *keyNode   // the schema of each entry, for shapeTable, shapeList and shapeTexts
 }
 
 // keyTree returns the schema as a tree. Its fields decode into a throwaway Config.
@@ -41,7 +41,7 @@ func newKeyNode(f field) *keyNode {
 	case f.kind == "section":
 		n.shape, n.fields = shapeSection, f.inner()
 		for _, inner := range n.fields {
-			n.below = append(n.below, newKeyNode(inner))
+			n.children = append(n.children, newKeyNode(inner))
 		}
 	case f.kind == "section of texts":
 		n.shape, n.entry = shapeTexts, newKeyNode(line("", new(string), ""))
@@ -54,16 +54,16 @@ func newKeyNode(f field) *keyNode {
 }
 
 func (n *keyNode) child(name string) *keyNode {
-	if i := slices.IndexFunc(n.below, func(c *keyNode) bool { return c.name == name }); i >= 0 {
-		return n.below[i]
+	if i := slices.IndexFunc(n.children, func(c *keyNode) bool { return c.name == name }); i >= 0 {
+		return n.children[i]
 	}
 	return nil
 }
 
 func (n *keyNode) isList() bool { return n.shape == shapeValue && strings.HasPrefix(n.kind, "list of") }
 
-// step returns the node below n for one part of a canonical key, or nil.
-func (n *keyNode) step(part string) *keyNode {
+// descend returns the node below n for one part of a canonical key, or nil.
+func (n *keyNode) descend(part string) *keyNode {
 	switch n.shape {
 	case shapeSection:
 		return n.child(part)
@@ -84,7 +84,7 @@ func (n *keyNode) step(part string) *keyNode {
 func (n *keyNode) find(key string) (*keyNode, []string) {
 	parts, canonical := splitKey(key), ""
 	for _, part := range parts {
-		if n = n.step(part); n == nil {
+		if n = n.descend(part); n == nil {
 			return nil, nil
 		}
 		canonical = subKey(canonical, part)
@@ -125,8 +125,8 @@ func Within(key, section string) bool {
 	return ok && (rest == "" || section == "" || rest[0] == '.')
 }
 
-// resolved is the canonical key and the schema node for a key that an operator typed.
-type resolved struct {
+// resolvedKey is the canonical key and the schema node for a key that an operator typed.
+type resolvedKey struct {
 	key  string
 	node *keyNode
 	// If the key refers to a new list entry, entryKey is that entry's "name" key and entryName its value.
@@ -134,17 +134,17 @@ type resolved struct {
 }
 
 // resolve looks up a key in any spelling that the file accepts. It reports problems to d.
-func (s Settings) resolve(d *decoder, root *keyNode, written string) (r resolved, ok bool) {
+func (s Settings) resolve(d *decoder, root *keyNode, written string) (r resolvedKey, ok bool) {
 	r.node = root
 	for parts := splitKey(strings.TrimSpace(written)); len(parts) > 0; {
 		n, part, used := r.node, parts[0], 1
 		switch n.shape {
 		case shapeValue:
-			d.bad(syntheticNode(""), r.key, fmt.Sprintf("is one value, and has no key %q", part), "use "+r.key+" itself")
+			d.reject(syntheticNode(""), r.key, fmt.Sprintf("is one value, and has no key %q", part), "use "+r.key+" itself")
 			return r, false
 		case shapeSection:
 			if part = foldKey(part); n.child(part) == nil {
-				d.unknown(r.key, syntheticNode(part), n.fields)
+				d.rejectUnknownKey(r.key, syntheticNode(part), n.fields)
 				return r, false
 			}
 		case shapeTexts:
@@ -152,7 +152,7 @@ func (s Settings) resolve(d *decoder, root *keyNode, written string) (r resolved
 		case shapeTable:
 			part, used = n.cutName(parts, func(name string) bool { return s.has(subKey(r.key, name)) })
 			if err := n.checkName(part); err != nil {
-				d.bad(syntheticNode(part), r.key, err.Error(), "choose another name")
+				d.reject(syntheticNode(part), r.key, err.Error(), "choose another name")
 				return r, false
 			}
 		case shapeList:
@@ -160,7 +160,7 @@ func (s Settings) resolve(d *decoder, root *keyNode, written string) (r resolved
 				return r, false
 			}
 		}
-		r.key, r.node, parts = subKey(r.key, part), n.step(part), parts[used:]
+		r.key, r.node, parts = subKey(r.key, part), n.descend(part), parts[used:]
 	}
 	return r, true
 }
@@ -184,7 +184,7 @@ func (n *keyNode) cutName(parts []string, exists func(name string) bool) (name s
 		keys = append(keys, f.name)
 	}
 	for i := 1; i < len(parts); i++ {
-		if isKey(i) || nearest(parts[i], keys) != "" {
+		if isKey(i) || closestSpelling(parts[i], keys) != "" {
 			return first(i), i
 		}
 	}
@@ -193,7 +193,7 @@ func (n *keyNode) cutName(parts []string, exists func(name string) bool) (name s
 
 // listEntry returns the number of the entry that the parts begin with, by its number or its name.
 // A new name means a new entry at the end.
-func (s Settings) listEntry(d *decoder, r *resolved, parts []string) (index string, used int, ok bool) {
+func (s Settings) listEntry(d *decoder, r *resolvedKey, parts []string) (index string, used int, ok bool) {
 	names := s.entryNames(r.key)
 	i, err := strconv.Atoi(parts[0])
 	if used = 1; err != nil {
@@ -205,7 +205,7 @@ func (s Settings) listEntry(d *decoder, r *resolved, parts []string) (index stri
 		}
 	}
 	if i < 0 || i > min(len(names), maxListIndex) {
-		d.bad(syntheticNode(""), r.key, fmt.Sprintf("has no entry %d", i), fmt.Sprintf("entries count from 0, and the next new one is %d; an entry's name works too", len(names)))
+		d.reject(syntheticNode(""), r.key, fmt.Sprintf("has no entry %d", i), fmt.Sprintf("entries count from 0, and the next new one is %d; an entry's name works too", len(names)))
 		return "", 0, false
 	}
 	return strconv.Itoa(i), used, true

@@ -14,7 +14,7 @@ import (
 // What is in force differs from what was set in two ways: during a [Transition], and for the keys
 // that need a restart. [Config.Configured] returns what was set.
 type Live struct {
-	now     atomic.Pointer[revision]
+	current atomic.Pointer[revision]
 	started *Config
 	mu      sync.Mutex // serialises changes
 }
@@ -27,19 +27,19 @@ type revision struct {
 // NewLive returns a Live that starts with c.
 func NewLive(c *Config) *Live {
 	l := &Live{started: c}
-	l.now.Store(&revision{config: c, replaced: make(chan struct{})})
+	l.current.Store(&revision{config: c, replaced: make(chan struct{})})
 	return l
 }
 
 // Current returns the configuration in force. The caller must not modify it.
-func (l *Live) Current() *Config { return l.now.Load().config }
+func (l *Live) Current() *Config { return l.current.Load().config }
 
 // IOTimeout returns the heartbeat.io_timeout in force.
 func (l *Live) IOTimeout() time.Duration { return l.Current().Heartbeat.IOTimeout }
 
 // Watch returns the configuration in force, and a channel that is closed when it is replaced.
 func (l *Live) Watch() (*Config, <-chan struct{}) {
-	r := l.now.Load()
+	r := l.current.Load()
 	return r.config, r.replaced
 }
 
@@ -49,17 +49,17 @@ func (l *Live) Set(c *Config) {
 	defer l.mu.Unlock()
 	was, c := l.Current(), c.Configured()
 	t := was.transition
-	if t == nil && was.PaceID() != c.PaceID() {
+	if t == nil && was.TimingID() != c.TimingID() {
 		t = transitionFrom(was)
 	}
 	l.publish(c, t)
 }
 
-// Settle ends the transition, if the configuration still has the given [Config.PaceID].
-func (l *Live) Settle(paceID string) {
+// EndTransition ends the transition, if the configuration still has the given [Config.TimingID].
+func (l *Live) EndTransition(paceID string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if c := l.Current(); c.transition != nil && c.PaceID() == paceID {
+	if c := l.Current(); c.transition != nil && c.TimingID() == paceID {
 		l.publish(c.Configured(), nil)
 	}
 }
@@ -76,16 +76,16 @@ func (l *Live) Join(other Transition) {
 
 func (l *Live) publish(configured *Config, t *Transition) {
 	c := *configured
-	c.configured, c.waiting = configured, NeedsRestart(l.started, configured)
-	c.keepStarted(l.started)
+	c.configured, c.keysAwaitingRestart = configured, NeedsRestart(l.started, configured)
+	c.keepStartupValues(l.started)
 	if t != nil {
 		c.applyTransition(*t)
 	}
 	next := &revision{config: &c, replaced: make(chan struct{})}
-	if t == nil && len(c.waiting) == 0 {
+	if t == nil && len(c.keysAwaitingRestart) == 0 {
 		next.config = configured
 	}
-	close(l.now.Swap(next).replaced)
+	close(l.current.Swap(next).replaced)
 }
 
 // Configured returns the configuration as it was set, including the changes that [Live] has not applied yet.

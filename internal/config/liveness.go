@@ -11,10 +11,10 @@ import (
 type class int
 
 const (
-	live    class = iota + 1 // running agents apply it
-	restart                  // each agent applies it at its next start
-	fixed                    // it cannot change
-	local                    // it is set in each host's own file
+	classLive    class = iota + 1 // running agents apply it
+	classRestart                  // each agent applies it at its next start
+	classFixed                    // it cannot change
+	classLocal                    // it is set in each host's own file
 )
 
 // keyClass is one row of the table of classes.
@@ -28,52 +28,52 @@ type keyClass struct {
 	advice string
 }
 
-const newCluster = "set up a new cluster with 'haven init' and move the hosts to it"
+const newClusterAdvice = "set up a new cluster with 'haven init' and move the hosts to it"
 
 // keyClasses gives every key its class. List a new key as live only if running agents follow it.
 func keyClasses() []keyClass {
 	return []keyClass{
-		{fixed, "cluster", func(c *Config) any { return c.Cluster }, "certificates and stores carry the name; " + newCluster},
-		{fixed, "api.port", func(c *Config) any { return c.API.Port }, "hosts on different ports cannot reach each other; " + newCluster},
-		{fixed, "gossip.port", func(c *Config) any { return c.Gossip.Port }, "hosts on different ports cannot reach each other; " + newCluster},
-		{fixed, "helper.port", func(c *Config) any { return c.Helper.Port }, "a helper on another port looks dead; " + newCluster},
-		{fixed, "helper.plain", func(c *Config) any { return c.Helper.Plain }, "a helper with another protocol cannot be probed; " + newCluster},
+		{classFixed, "cluster", func(c *Config) any { return c.Cluster }, "certificates and stores carry the name; " + newClusterAdvice},
+		{classFixed, "api.port", func(c *Config) any { return c.API.Port }, "hosts on different ports cannot reach each other; " + newClusterAdvice},
+		{classFixed, "gossip.port", func(c *Config) any { return c.Gossip.Port }, "hosts on different ports cannot reach each other; " + newClusterAdvice},
+		{classFixed, "helper.port", func(c *Config) any { return c.Helper.Port }, "a helper on another port looks dead; " + newClusterAdvice},
+		{classFixed, "helper.plain", func(c *Config) any { return c.Helper.Plain }, "a helper with another protocol cannot be probed; " + newClusterAdvice},
 		// CheckStores compares the stores by name. A change of role is refused where the host list is changed.
-		{class: fixed, keys: "heartbeat.stores.type heartbeat.stores.path heartbeat.stores.pool heartbeat.stores.namespace"},
-		{class: fixed, keys: "heartbeat.stores.ceph_conf heartbeat.stores.ceph_user hosts.*.role"},
+		{class: classFixed, keys: "heartbeat.stores.type heartbeat.stores.path heartbeat.stores.pool heartbeat.stores.namespace"},
+		{class: classFixed, keys: "heartbeat.stores.ceph_conf heartbeat.stores.ceph_user hosts.*.role"},
 
 		// The Raft and gossip libraries take their timing when they start.
-		{class: restart, keys: "raft.heartbeat_timeout", value: func(c *Config) any { return c.Raft.Heartbeat }},
-		{class: restart, keys: "raft.election_timeout", value: func(c *Config) any { return c.Raft.Election }},
-		{class: restart, keys: "raft.lease_timeout", value: func(c *Config) any { return c.Raft.Lease }},
-		{class: restart, keys: "raft.commit_timeout", value: func(c *Config) any { return c.Raft.Commit }},
-		{class: restart, keys: "gossip.probe_interval", value: func(c *Config) any { return c.Gossip.ProbeInterval }},
-		{class: restart, keys: "gossip.probe_timeout", value: func(c *Config) any { return c.Gossip.ProbeTimeout }},
-		{class: restart, keys: "gossip.suspicion_multiplier", value: func(c *Config) any { return c.Gossip.SuspicionMultiplier }},
-		{class: restart, keys: "gossip.gossip_interval", value: func(c *Config) any { return c.Gossip.Interval }},
-		{class: restart, keys: "gossip.push_pull_interval", value: func(c *Config) any { return c.Gossip.PushPullInterval }},
-		{class: restart, keys: "gossip.rejoin_interval", value: func(c *Config) any { return c.Gossip.RejoinInterval }},
-		{class: restart, keys: "helper.username", value: func(c *Config) any { return c.Helper.Username }},
+		{class: classRestart, keys: "raft.heartbeat_timeout", value: func(c *Config) any { return c.Raft.Heartbeat }},
+		{class: classRestart, keys: "raft.election_timeout", value: func(c *Config) any { return c.Raft.Election }},
+		{class: classRestart, keys: "raft.lease_timeout", value: func(c *Config) any { return c.Raft.Lease }},
+		{class: classRestart, keys: "raft.commit_timeout", value: func(c *Config) any { return c.Raft.Commit }},
+		{class: classRestart, keys: "gossip.probe_interval", value: func(c *Config) any { return c.Gossip.ProbeInterval }},
+		{class: classRestart, keys: "gossip.probe_timeout", value: func(c *Config) any { return c.Gossip.ProbeTimeout }},
+		{class: classRestart, keys: "gossip.suspicion_multiplier", value: func(c *Config) any { return c.Gossip.SuspicionMultiplier }},
+		{class: classRestart, keys: "gossip.gossip_interval", value: func(c *Config) any { return c.Gossip.Interval }},
+		{class: classRestart, keys: "gossip.push_pull_interval", value: func(c *Config) any { return c.Gossip.PushPullInterval }},
+		{class: classRestart, keys: "gossip.rejoin_interval", value: func(c *Config) any { return c.Gossip.RejoinInterval }},
+		{class: classRestart, keys: "helper.username", value: func(c *Config) any { return c.Helper.Username }},
 
-		{class: local, keys: "data_dir log libvirt recorder allowed_programs peers gossip.key_file"},
-		{class: local, keys: "api.ca_file api.cert_file api.key_file api.socket helper.cert_file helper.key_file helper.password_file"},
+		{class: classLocal, keys: "data_dir log libvirt recorder allowed_programs peers gossip.key_file"},
+		{class: classLocal, keys: "api.ca_file api.cert_file api.key_file api.socket helper.cert_file helper.key_file helper.password_file"},
 
-		{class: live, keys: "bootstrap_expect fence_without_store lock_release holds.alarm_after holds.repeat_every notify"},
-		{class: live, keys: "heartbeat.interval heartbeat.stale_after heartbeat.io_timeout heartbeat.durable_stores heartbeat.stores.name"},
-		{class: live, keys: below("detection", `profile report_interval suspect_after silence rounds round_interval probe_timeout probe_count
+		{class: classLive, keys: "bootstrap_expect fence_without_store lock_release holds.alarm_after holds.repeat_every notify"},
+		{class: classLive, keys: "heartbeat.interval heartbeat.stale_after heartbeat.io_timeout heartbeat.durable_stores heartbeat.stores.name"},
+		{class: classLive, keys: prefixedKeys("detection", `profile report_interval suspect_after silence rounds round_interval probe_timeout probe_count
 			off_readings off_reading_gap start_up_grace isolation_addresses mass_failure_share mass_failure_calm
 			flap_count flap_window flap_calm disk_idle disk_repeats`)},
-		{class: live, keys: below("fencing", "action release limit levels storage check_interval verify_timeout poison_pill devices watchdog kdump")},
-		{class: live, keys: below("restart", `protect max_starts_in_flight max_starts_total memory_reserve_mib memory_overhead_mib memory_percent
+		{class: classLive, keys: prefixedKeys("fencing", "action release limit levels storage check_interval verify_timeout poison_pill devices watchdog kdump")},
+		{class: classLive, keys: prefixedKeys("restart", `protect max_starts_in_flight max_starts_total memory_reserve_mib memory_overhead_mib memory_percent
 			vcpu_ratio host_failures admission start_guard wait_for_dark_hosts release_nfs_locks shared_paths`)},
-		{class: live, keys: below("migration", "max_per_host max_total network bandwidth timeout failback failback_after_failure failback_delay failback_max rebalance")},
-		{class: live, keys: below("response", "isolation storage_lost network_lost shutdown guest_hung")},
-		{class: live, keys: "platform hosts.*.platform_name"},
-		{class: live, keys: below("hosts.*", "address other_addresses storage_addresses checked_nfs_mounts zone fencing response")},
+		{class: classLive, keys: prefixedKeys("migration", "max_per_host max_total network bandwidth timeout failback failback_after_failure failback_delay failback_max rebalance")},
+		{class: classLive, keys: prefixedKeys("response", "isolation storage_lost network_lost shutdown guest_hung")},
+		{class: classLive, keys: "platform hosts.*.platform_name"},
+		{class: classLive, keys: prefixedKeys("hosts.*", "address other_addresses storage_addresses checked_nfs_mounts zone fencing response")},
 	}
 }
 
-func below(section, names string) string {
+func prefixedKeys(section, names string) string {
 	return section + "." + strings.Join(strings.Fields(names), " "+section+".")
 }
 
@@ -86,7 +86,7 @@ func differing(of class, a, b *Config) []keyClass {
 // CheckChange returns an error if next changes what cannot change in a running cluster.
 func CheckChange(current, next *Config) error {
 	var errs []error
-	for _, k := range differing(fixed, current, next) {
+	for _, k := range differing(classFixed, current, next) {
 		errs = append(errs, fmt.Errorf("%s cannot change in a running cluster: %s", k.keys, k.advice))
 	}
 	return errors.Join(append(errs, CheckStores(current, next))...)
@@ -101,9 +101,9 @@ func CheckStores(current, next *Config) error {
 		if slices.Contains(used, s) {
 			continue
 		}
-		if i := slices.IndexFunc(used, s.samePlace); i >= 0 {
+		if i := slices.IndexFunc(used, s.sameLocation); i >= 0 {
 			errs = append(errs, fmt.Errorf("store %s is at %s, which is in use as store %s: remove that store first, and add this one "+
-				"when 'haven config show' no longer waits for a host", s.Name, s.Place(), used[i].Name))
+				"when 'haven config show' no longer waits for a host", s.Name, s.Location(), used[i].Name))
 		} else if slices.ContainsFunc(used, func(o Store) bool { return o.Name == s.Name }) {
 			errs = append(errs, fmt.Errorf("store %s is in use and cannot be changed: give the new one another name, and remove this one", s.Name))
 		}
@@ -111,22 +111,24 @@ func CheckStores(current, next *Config) error {
 	return errors.Join(errs...)
 }
 
-func (s Store) samePlace(o Store) bool { return s.Place() == o.Place() && s.CephConf == o.CephConf }
+func (s Store) sameLocation(o Store) bool {
+	return s.Location() == o.Location() && s.CephConf == o.CephConf
+}
 
 // NeedsRestart returns the keys that differ in next and that an agent applies only when it starts.
 func NeedsRestart(current, next *Config) (keys []string) {
-	for _, k := range differing(restart, current, next) {
+	for _, k := range differing(classRestart, current, next) {
 		keys = append(keys, strings.Fields(k.keys)[0])
 	}
 	return keys
 }
 
 // WaitsForRestart returns the keys that this agent has not applied. Call it on [Live.Current].
-func (c *Config) WaitsForRestart() []string { return c.waiting }
+func (c *Config) WaitsForRestart() []string { return c.keysAwaitingRestart }
 
-// keepStarted restores the values that the process still runs with. A shorter lease applies at once:
+// keepStartupValues restores the values that the process still runs with. A shorter lease applies at once:
 // voters that have restarted elect a new master sooner (P3).
-func (c *Config) keepStarted(started *Config) {
+func (c *Config) keepStartupValues(started *Config) {
 	lease := min(c.Raft.Lease, started.Raft.Lease)
 	c.Raft, c.Gossip, c.Helper.Username = started.Raft, started.Gossip, started.Helper.Username
 	c.Raft.Lease = lease

@@ -175,7 +175,7 @@ func parse(src *source, root *yaml.Node, o options) (*Config, error) {
 
 // defaultsFor returns the defaults that apply to a document.
 func defaultsFor(root *yaml.Node) *Config {
-	profile, plain := peek(root)
+	profile, plain := peekProfileAndPlain(root)
 	c := Default(profile)
 	if plain {
 		c.Helper.Port = helperPortPlain
@@ -194,7 +194,7 @@ func (c *Config) validate(found []Problem) (*Config, error) {
 	k := newChecker(c, found)
 	k.storeTypes = c.src.options.storeTypes
 	k.driverDefaults()
-	k.relations()
+	k.checkRelations()
 	sortProblems(k.problems)
 	sortProblems(k.warnings)
 	k.problems, k.warnings = capProblems(k.problems, "error"), capProblems(k.warnings, "warning")
@@ -205,9 +205,9 @@ func (c *Config) validate(found []Problem) (*Config, error) {
 	return c, nil
 }
 
-// peek returns detection.profile and helper.plain, on which the defaults of other keys depend. Invalid
+// peekProfileAndPlain returns detection.profile and helper.plain, on which the defaults of other keys depend. Invalid
 // values are reported later, during decoding.
-func peek(root *yaml.Node) (profile Profile, plain bool) {
+func peekProfileAndPlain(root *yaml.Node) (profile Profile, plain bool) {
 	profile = ProfileNormal
 	if n := child(child(root, "detection"), "profile"); n != nil {
 		if p, ok := matchWord(strings.TrimSpace(n.Value), []Profile{ProfileFast, ProfileCalm}); ok {

@@ -38,7 +38,7 @@ func (c *Config) copyLocal(from *Config) {
 // refuseLocal reports a local key as a problem, and returns whether it is one.
 func (d *decoder) refuseLocal(key string) bool {
 	if IsLocal(key) {
-		d.bad(syntheticNode(""), key, "is a local key, not a cluster setting", "edit haven.yaml on each host")
+		d.reject(syntheticNode(""), key, "is a local key, not a cluster setting", "edit haven.yaml on each host")
 	}
 	return IsLocal(key)
 }

@@ -56,7 +56,7 @@ func (s LockRelease) Argv(h Host) []string {
 			argv = append(argv, addresses...)
 			continue
 		}
-		filled, _ := fill(arg, placeholders) // checked when the file was loaded
+		filled, _ := expandPlaceholders(arg, placeholders) // checked when the file was loaded
 		argv = append(argv, filled)
 	}
 	return argv
@@ -81,9 +81,9 @@ func (c *Config) lockReleaseKey() field {
 
 func (s *LockRelease) keys() []field {
 	return []field{
-		must(name("name", &s.Name, "Name of the step, in incidents and notifications.")),
-		must(paths("paths", &s.Paths, maxSharedPaths, "Mount points whose locks this step releases. VMs with disks below them start after the step has run.")),
-		must(texts("command", &s.Command, 64, "Absolute path of the program, then its arguments. It runs as root on the master, without a shell, and must exit with 0 only when the locks are gone. {host} is the dead host's name. {addresses} is its storage addresses: one argument for each if it stands alone, otherwise joined by commas. Write a literal brace twice. The command may run more than once for one failure.")),
+		requiredKey(name("name", &s.Name, "Name of the step, in incidents and notifications.")),
+		requiredKey(paths("paths", &s.Paths, maxSharedPaths, "Mount points whose locks this step releases. VMs with disks below them start after the step has run.")),
+		requiredKey(texts("command", &s.Command, 64, "Absolute path of the program, then its arguments. It runs as root on the master, without a shell, and must exit with 0 only when the locks are gone. {host} is the dead host's name. {addresses} is its storage addresses: one argument for each if it stands alone, otherwise joined by commas. Write a literal brace twice. The command may run more than once for one failure.")),
 		texts("test_command", &s.TestCommand, 64, "A command that shows that the step would work. It must release nothing: every host runs it every five minutes, with the placeholders filled in for a running host. Without it the step still runs after a failure, but readiness, \"haven plan\" and \"haven doctor\" do not count on it."),
 		duration("timeout", &s.Timeout, time.Second, 2*time.Minute, "How long one run may take before its process group is killed."),
 	}
@@ -95,10 +95,10 @@ func (k *checker) lockRelease() {
 		if s.Name != "" && slices.ContainsFunc(k.c.LockRelease[:i], func(o LockRelease) bool { return o.Name == s.Name }) {
 			k.reject(fmt.Sprintf("%q is the name of another step", s.Name), "give each step a name of its own", key+".name")
 		}
-		if len(s.Paths) == 0 && k.given(key+".paths") {
+		if len(s.Paths) == 0 && k.isSet(key+".paths") {
 			k.reject("is empty", "list the mount points whose locks the step releases", key+".paths")
 		}
-		if k.given(key + ".command") {
+		if k.isSet(key + ".command") {
 			k.lockReleaseCommand(key+".command", s.Command, true)
 		}
 		if len(s.TestCommand) == 0 {
@@ -123,12 +123,12 @@ func (k *checker) lockReleaseCommand(key string, command []string, releases bool
 	}
 	namesHost := false
 	for i, arg := range command {
-		one, err := fill(arg, map[string]string{"host": "a", "addresses": "a"})
+		one, err := expandPlaceholders(arg, map[string]string{"host": "a", "addresses": "a"})
 		if err != nil {
 			k.reject("has an unknown placeholder", "use {host} or {addresses}; write a literal brace twice", fmt.Sprintf("%s.%d", key, i))
 			return
 		}
-		other, _ := fill(arg, map[string]string{"host": "b", "addresses": "b"})
+		other, _ := expandPlaceholders(arg, map[string]string{"host": "b", "addresses": "b"})
 		namesHost = namesHost || one != other
 	}
 	if releases && !namesHost {

@@ -73,12 +73,12 @@ func TestLockReleaseFingerprints(t *testing.T) {
 		t.Fatal(err)
 	}
 	for section, former := range map[string]string{"fencing": "90509285044937f3", "hosts": "da0ae18a487412a5"} {
-		if got := unused.Shared()[section]; got != former {
+		if got := unused.SectionFingerprints()[section]; got != former {
 			t.Errorf("%s without the keys: got %s, want %s", section, got, former)
 		}
 	}
 	for _, section := range []string{"lock_release", "hosts"} {
-		if was := unused.Shared()[section]; was == "" || was == used.Shared()[section] {
+		if was := unused.SectionFingerprints()[section]; was == "" || was == used.SectionFingerprints()[section] {
 			t.Errorf("%s does not change when the keys are used", section)
 		}
 	}

@@ -52,10 +52,10 @@ func (c *Config) fileSettings() *fileSettings {
 	if problem != nil {
 		return own
 	}
-	d, tree := settingsDecoder(c.src.blank())
+	d, tree := settingsDecoder(c.src.withoutPositions())
 	flattener{decoder: d, out: own.settings, inline: own.inline}.flatten(tree, "", root)
 	named := defaultsFor(root)
-	d = named.decoder(c.src.blank())
+	d = named.decoder(c.src.withoutPositions())
 	d.section("", root, d.root)
 	own.programs = named.Programs()
 	for name, v := range named.Fencing.Devices { // The hosts section may be gone.
@@ -69,10 +69,10 @@ func (c *Config) fileSettings() *fileSettings {
 func (c *Config) WithSettings(s Settings, version uint64) (*Config, error) {
 	src := newSource("", nil)
 	if c.src != nil {
-		src = c.src.blank()
-		for key, at := range c.src.at {
+		src = c.src.withoutPositions()
+		for key, at := range c.src.positions {
 			if IsLocal(key) {
-				src.at[key] = at
+				src.positions[key] = at
 			}
 		}
 	}
@@ -99,7 +99,7 @@ func (k *checker) ignoredKeys() {
 	const shown = 3
 	var keys []string
 	m := k.src.managed
-	for _, key := range sorted(m.file.settings) {
+	for _, key := range sortedKeys(m.file.settings) {
 		// "haven config adopt" replaces secret files with secret:NAME, which does not count as a difference.
 		if _, imported := SecretName(m.settings[key]); m.file.settings[key] != m.settings[key] && !imported {
 			keys = append(keys, key)
@@ -108,9 +108,9 @@ func (k *checker) ignoredKeys() {
 	if len(keys) == 0 {
 		return
 	}
-	list := plain.JoinSome(keys, shown)
+	list := plain.JoinAtMost(keys, shown)
 	advice := "change settings with 'haven config set', and keep only local keys in the file"
-	if first := k.c.BeforeTrimmingFile(); first != "" {
+	if first := k.c.FileTrimmingAdvice(); first != "" {
 		advice = "change settings with 'haven config set'; " + first
 	}
 	k.warnings = append(k.warnings, Problem{

@@ -28,20 +28,20 @@ func (s Settings) Merge(name string, data []byte) (Document, error) {
 // mergeEntries flattens each list entry at the index that the entry of the same name has in f.into.
 // Entries with new names are appended.
 func (f flattener) mergeEntries(n *keyNode, key string, v *yaml.Node) {
-	names, seen := f.into.entryNames(key), map[string]bool{}
+	names, seen := f.mergeTarget.entryNames(key), map[string]bool{}
 	entries := oneOrList(v).Content
 	if len(entries) == 0 {
-		f.bad(v, key, "is empty, and a merge removes no entries", fmt.Sprintf("leave it out, or run 'haven config unset %s'", key))
+		f.reject(v, key, "is empty, and a merge removes no entries", fmt.Sprintf("leave it out, or run 'haven config unset %s'", key))
 	}
 	for _, entry := range entries {
 		named := child(entry, "name")
 		if named == nil {
-			f.bad(entry, key, "has an entry without a name", "add the key name, which says whether the entry is new or changes one")
+			f.reject(entry, key, "has an entry without a name", "add the key name, which says whether the entry is new or changes one")
 			continue
 		}
 		name := strings.ToLower(strings.TrimSpace(named.Value))
 		if seen[name] {
-			f.bad(named, key, fmt.Sprintf("has two entries named %q", name), "rename one, or join them")
+			f.reject(named, key, fmt.Sprintf("has two entries named %q", name), "rename one, or join them")
 			continue
 		}
 		if seen[name] = true; !slices.Contains(names, name) {

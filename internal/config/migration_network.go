@@ -20,14 +20,14 @@ func subnet(key string, dst *netip.Prefix, doc string) field {
 			}
 			p, err := netip.ParsePrefix(text)
 			if err != nil {
-				d.bad(n, path, fmt.Sprintf("%q is not a subnet", text), "write an address and a prefix length, such as 10.0.2.0/24")
+				d.reject(n, path, fmt.Sprintf("%q is not a subnet", text), "write an address and a prefix length, such as 10.0.2.0/24")
 				return
 			}
 			*dst = p.Masked()
 		},
 	}
 	if dst.IsValid() {
-		f.preset = dst.String()
+		f.defaultText = dst.String()
 	}
 	return f
 }

@@ -13,11 +13,11 @@ func TestFailbackDefaultsKeepTheFingerprint(t *testing.T) {
 	sum := sha256.Sum256([]byte(`{"PerHost":2,"Total":8,"Timeout":3600000000000,"Failback":false}`))
 	older := hex.EncodeToString(sum[:8])
 	c := config.Default(config.ProfileNormal)
-	if got := c.Shared()["migration"]; got != older {
+	if got := c.SectionFingerprints()["migration"]; got != older {
 		t.Errorf("the fingerprint of the defaults is %s, an older agent's is %s", got, older)
 	}
 	c.Migration.FailbackMax++
-	if c.Shared()["migration"] == older {
+	if c.SectionFingerprints()["migration"] == older {
 		t.Error("another failback_max has the same fingerprint")
 	}
 }

@@ -37,11 +37,11 @@ func (d *decoder) namedSecret(path string, n *yaml.Node, dst *string) bool {
 	}
 	switch _, ok := SecretName(n.Value); {
 	case IsLocal(path):
-		d.bad(n, path, "cannot be a secret of the cluster: it is needed before the cluster's secrets can be opened", "name a file or a credential")
+		d.reject(n, path, "cannot be a secret of the cluster: it is needed before the cluster's secrets can be opened", "name a file or a credential")
 	case !d.namedSecrets:
-		d.bad(n, path, "names a secret of the cluster, which a file cannot do", "name a file or a credential, or move the settings into the cluster with 'haven config adopt'")
+		d.reject(n, path, "names a secret of the cluster, which a file cannot do", "name a file or a credential, or move the settings into the cluster with 'haven config adopt'")
 	case !ok:
-		d.bad(n, path, "is not a valid secret name", fmt.Sprintf("use 1 to %d of a-z, 0-9, '.', '_' and '-'", maxSecretName))
+		d.reject(n, path, "is not a valid secret name", fmt.Sprintf("use 1 to %d of a-z, 0-9, '.', '_' and '-'", maxSecretName))
 	default:
 		*dst = n.Value
 	}
@@ -72,7 +72,7 @@ func NamesSecretFile(key string) bool {
 // SecretKeys returns the keys that refer to each secret, by the secret's name.
 func (s Settings) SecretKeys() map[string][]string {
 	root, all := keyTree(), map[string][]string{}
-	for _, key := range sorted(s) {
+	for _, key := range sortedKeys(s) {
 		if name, ok := SecretName(s[key]); ok && root.holdsSecret(key) {
 			all[name] = append(all[name], key)
 		}
@@ -81,7 +81,7 @@ func (s Settings) SecretKeys() map[string][]string {
 }
 
 // SecretNames returns the names of the secrets that the settings refer to, sorted.
-func (s Settings) SecretNames() []string { return sorted(s.SecretKeys()) }
+func (s Settings) SecretNames() []string { return sortedKeys(s.SecretKeys()) }
 
 // SecretNameFor derives the name of a secret from the canonical key that refers to it.
 func SecretNameFor(key string) string {
@@ -158,7 +158,7 @@ func (s *Secrets) Replace(values map[string]Secret) (changed []string) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, ref := range sorted(s.files) {
+	for _, ref := range sortedKeys(s.files) {
 		if name, ok := strings.CutPrefix(ref, SecretPrefix); ok && s.files[ref].replace(values[name]) {
 			changed = append(changed, name)
 		}
@@ -166,20 +166,20 @@ func (s *Secrets) Replace(values map[string]Secret) (changed []string) {
 	return changed
 }
 
-func (f *SecretFile) named() bool { return strings.HasPrefix(f.path, SecretPrefix) }
+func (f *SecretFile) isClusterSecret() bool { return strings.HasPrefix(f.path, SecretPrefix) }
 
 func (f *SecretFile) replace(value Secret) (changed bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if changed = f.cached.Reveal() != value.Reveal(); changed {
-		f.cached, f.refused = value, false
+		f.cached, f.rejected = value, false
 		f.changes++
 	}
 	return changed
 }
 
-// missing returns an error if a named secret has no value.
-func (f *SecretFile) missing() error {
+// checkHasValue returns an error if a named secret has no value.
+func (f *SecretFile) checkHasValue() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.cached.IsZero() {

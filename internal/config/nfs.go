@@ -66,7 +66,7 @@ func checkedNFSMountsKey(dst *[]NFSMount) field {
 			address, dir, found := strings.Cut(entry, ":/")
 			server, err := netip.ParseAddr(address)
 			if !found || err != nil {
-				d.bad(n, path, fmt.Sprintf("has the entry %q, which is not ADDRESS:/PATH", entry), "remove the key, and Haven sets it again")
+				d.reject(n, path, fmt.Sprintf("has the entry %q, which is not ADDRESS:/PATH", entry), "remove the key, and Haven sets it again")
 				return
 			}
 			mounts = append(mounts, NFSMount{server, filepath.Clean("/" + dir)})
@@ -103,9 +103,9 @@ func (n NFS) RunTimeout() time.Duration { return cmp.Or(n.Timeout, defaultNFSTim
 
 func (n *NFS) keys() []field {
 	timeout := duration("timeout", &n.Timeout, time.Second, 2*time.Minute, "How long one call to the server may take. After that, Haven closes the connection or kills the command.")
-	timeout.preset = defaultNFSTimeout.String()
+	timeout.defaultText = defaultNFSTimeout.String()
 	sshPort := port(&n.Port, "With address: the port of the server's sshd.")
-	sshPort.preset = fmt.Sprint(SSHPort)
+	sshPort.defaultText = fmt.Sprint(SSHPort)
 	return []field{
 		address("address", &n.Address, "Address of the NFS server. Haven logs in there as root, with its built-in SSH client. \"haven nfs enable\" sets this key and the next three."),
 		sshPort,

@@ -128,8 +128,8 @@ const targetName = "Name of the target, in the log, in metrics and for \"haven n
 
 func (e *Email) keys() []field {
 	return []field{
-		must(name("name", &e.Name, targetName)),
-		must(server("server", &e.Server, &e.Port, "The mail server.")),
+		requiredKey(name("name", &e.Name, targetName)),
+		requiredKey(server("server", &e.Server, &e.Port, "The mail server.")),
 		port(&e.Port, "TCP port; usually 465 with tls: tls."),
 		enum("tls", &e.TLS, []string{"starttls", "tls", "none"}, nil, "starttls: require STARTTLS, and send nothing to a server without it. tls: use TLS from the start. none: no encryption, and no password is sent."),
 		nameOrAddress("server_name", &e.ServerName, "Name that the server's certificate must have. The default is server."),
@@ -137,8 +137,8 @@ func (e *Email) keys() []field {
 		enum("auth", &e.Auth, []string{"auto", "plain", "login"}, nil, "SMTP authentication method. auto uses PLAIN if the server offers it, otherwise LOGIN."),
 		username(&e.Username, "SMTP user name. If it is not set, Haven does not authenticate."),
 		secretFile("password_file", &e.PasswordFile, "File with that user's password. Required if username is set."),
-		must(mailbox("from", &e.From, "Address of the sender.")),
-		must(mailboxes("to", &e.To, maxRecipients, "Addresses of the recipients.")),
+		requiredKey(mailbox("from", &e.From, "Address of the sender.")),
+		requiredKey(mailboxes("to", &e.To, maxRecipients, "Addresses of the recipients.")),
 		line("subject", &e.Subject, "Template of the subject (Go's text/template). "+fieldsDoc),
 		file("body_file", &e.BodyFile, "File with a template for the message body. It has the same fields as subject."),
 		ownSeverity(&e.MinSeverity),
@@ -148,8 +148,8 @@ func (e *Email) keys() []field {
 
 func (s *SNMP) keys() []field {
 	return []field{
-		must(name("name", &s.Name, targetName)),
-		must(server("address", &s.Address, &s.Port, "Address of the SNMP manager.")),
+		requiredKey(name("name", &s.Name, targetName)),
+		requiredKey(server("address", &s.Address, &s.Port, "Address of the SNMP manager.")),
 		port(&s.Port, "UDP port."),
 		enum("version", &s.Version, []string{"v2c", "v3"}, nil, "SNMP version. v3 always uses authentication and privacy."),
 		boolean("inform", &s.Inform, "Send informs, which are repeated until the manager acknowledges them. Traps are sent once and can be lost."),
@@ -166,7 +166,7 @@ func (s *SNMP) keys() []field {
 
 func (w *Webhook) keys() []field {
 	return []field{
-		must(name("name", &w.Name, targetName)),
+		requiredKey(name("name", &w.Name, targetName)),
 		enum("format", &w.Format, []string{"json", "slack", "teams", "text"},
 			map[string]string{"discord": "takes the format slack", "mattermost": "takes the format slack", "ntfy": "takes the format text"},
 			"json: a document for programs. slack: a message for Slack, Mattermost or Discord. teams: a card for Microsoft Teams. text: plain text, as for ntfy. The default is json."),
@@ -186,14 +186,14 @@ var dnsNamePattern = regexp.MustCompile(`^[a-zA-Z0-9_]([a-zA-Z0-9_.-]*[a-zA-Z0-9
 // are resolved at each send, where a slow name server delays only that target.
 func nameOrAddress(key string, dst *string, doc string) field {
 	return field{
-		name: key, kind: "name or IP address", limits: "without port", preset: *dst, doc: doc,
+		name: key, kind: "name or IP address", limits: "without port", defaultText: *dst, doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
 				return
 			}
 			if _, err := netip.ParseAddr(text); err != nil && (len(text) > 253 || !dnsNamePattern.MatchString(text)) {
-				d.bad(n, path, "is neither a name nor an address", "write it in ASCII, without port, brackets or final dot, such as mail.example.org or 10.0.0.25")
+				d.reject(n, path, "is neither a name nor an address", "write it in ASCII, without port, brackets or final dot, such as mail.example.org or 10.0.0.25")
 				return
 			}
 			*dst = text
@@ -203,7 +203,7 @@ func nameOrAddress(key string, dst *string, doc string) field {
 
 func mailbox(key string, dst *string, doc string) field {
 	return field{
-		name: key, kind: "mail address", limits: "ASCII; NAME <ADDRESS> is accepted", preset: *dst, doc: doc,
+		name: key, kind: "mail address", limits: "ASCII; NAME <ADDRESS> is accepted", defaultText: *dst, doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
@@ -214,7 +214,7 @@ func mailbox(key string, dst *string, doc string) field {
 				text = a.Address
 			}
 			if err != nil || len(text) > 254 || strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`<>"`, r) }) {
-				d.bad(n, path, "is not a mail address", "write the bare address, such as ops@example.org")
+				d.reject(n, path, "is not a mail address", "write the bare address, such as ops@example.org")
 				return
 			}
 			*dst = text
@@ -233,13 +233,13 @@ func mailboxes(key string, dst *[]string, most int, doc string) field {
 				return
 			}
 			if len(n.Content) == 0 || len(n.Content) > most {
-				d.bad(n, path, fmt.Sprintf("has %d entries", len(n.Content)), fmt.Sprintf("name 1 to %d", most))
+				d.reject(n, path, fmt.Sprintf("has %d entries", len(n.Content)), fmt.Sprintf("name 1 to %d", most))
 				return
 			}
 			all := make([]string, len(n.Content))
 			for i, item := range n.Content {
 				at := fmt.Sprintf("%s.%d", path, i)
-				d.src.at[at] = pos{item.Line, item.Column}
+				d.src.positions[at] = pos{item.Line, item.Column}
 				mailbox(key, &all[i], doc).set(d, at, item)
 			}
 			*dst = all
@@ -259,9 +259,9 @@ func publicURL(key string, dst *string, doc string) field {
 			}
 			switch u := webURL(text); {
 			case u == nil:
-				d.bad(n, path, "is not a URL", "begin it with https:// or http:// and a name or address")
+				d.reject(n, path, "is not a URL", "begin it with https:// or http:// and a name or address")
 			case u.User != nil || u.RawQuery != "" || u.ForceQuery:
-				d.bad(n, path, "may hold a secret", "put the URL into a file that only root can read, and name the file in url_file")
+				d.reject(n, path, "may hold a secret", "put the URL into a file that only root can read, and name the file in url_file")
 			default:
 				*dst = text
 			}
@@ -346,7 +346,7 @@ func (k *checker) notify() {
 		names[name] = true
 	}
 	need := func(key, name, value, why string) {
-		if value == "" && !k.given(key+"."+name) {
+		if value == "" && !k.isSet(key+"."+name) {
 			k.reject("is missing", "add it"+why, key+"."+name, key)
 		}
 	}
@@ -377,10 +377,10 @@ func (k *checker) notify() {
 		key := fmt.Sprintf("notify.webhook.%d", i)
 		named(key, w.Name)
 		switch {
-		case w.IsChat() && w.URLFile == "" && !k.given(key+".url_file"):
+		case w.IsChat() && w.URLFile == "" && !k.isSet(key+".url_file"):
 			k.reject("needs url_file and no url, because a chat's URL is a secret",
 				fmt.Sprintf("name a file in url_file, or add --secret notify.webhook.%s.url_file to 'haven config set'", w.Name), key+".format")
-		case w.URL == "" && w.URLFile == "" && !k.given(key+".url") && !k.given(key+".url_file"):
+		case w.URL == "" && w.URLFile == "" && !k.isSet(key+".url") && !k.isSet(key+".url_file"):
 			k.reject("is missing", "add it, or url_file", key+".url", key)
 		case w.URL != "" && w.URLFile != "":
 			k.reject("cannot be set together with url_file", "keep one of the two", key+".url")
@@ -414,7 +414,7 @@ func (k *checker) snmp(key string, s SNMP, need func(key, name, value, why strin
 func (n *Notify) files(add func(path string, kind fileKind, keys ...string)) {
 	for i, e := range n.Email {
 		key := fmt.Sprintf("notify.email.%d.", i)
-		add(e.CAFile, authorities, key+"ca_file")
+		add(e.CAFile, caBundle, key+"ca_file")
 		add(e.PasswordFile, secretLine, key+"password_file")
 		add(e.BodyFile, mailBody, key+"body_file")
 	}
@@ -428,6 +428,6 @@ func (n *Notify) files(add func(path string, kind fileKind, keys ...string)) {
 		key := fmt.Sprintf("notify.webhook.%d.", i)
 		add(w.URLFile, secretLine, key+"url_file")
 		add(w.SecretFile, secretLine, key+"secret_file")
-		add(w.CAFile, authorities, key+"ca_file")
+		add(w.CAFile, caBundle, key+"ca_file")
 	}
 }

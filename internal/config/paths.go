@@ -17,16 +17,16 @@ func paths(key string, dst *[]string, most int, doc string) field {
 				return
 			}
 			if len(n.Content) > most {
-				d.bad(n, path, fmt.Sprintf("has %d entries", len(n.Content)), fmt.Sprintf("keep at most %d, by listing directories instead of files", most))
+				d.reject(n, path, fmt.Sprintf("has %d entries", len(n.Content)), fmt.Sprintf("keep at most %d, by listing directories instead of files", most))
 				return
 			}
 			all := make([]string, len(n.Content))
 			for i, item := range n.Content {
 				at := fmt.Sprintf("%s.%d", path, i)
-				d.src.at[at] = pos{item.Line, item.Column}
+				d.src.positions[at] = pos{item.Line, item.Column}
 				file(key, &all[i], doc).set(d, at, item)
 				if all[i] == "/" {
-					d.bad(item, at, "covers every disk of the host, local ones too", "list only the directories that all hosts share")
+					d.reject(item, at, "covers every disk of the host, local ones too", "list only the directories that all hosts share")
 				}
 			}
 			*dst = all

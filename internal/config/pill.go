@@ -2,18 +2,18 @@ package config
 
 import "fmt"
 
-// pills checks the hosts that have poison_pill set. Each needs a store on which to receive the
+// checkPoisonPills checks the hosts that have poison_pill set. Each needs a store on which to receive the
 // master's reset request, and a watchdog to prove that the reset happened.
-func (k *checker) pills() {
+func (k *checker) checkPoisonPills() {
 	shared := false // whether the cluster-wide settings were already checked
 	for _, id := range k.c.Hypervisors() {
 		f, own := k.c.Hosts[id].Fencing, fmt.Sprintf("hosts.%s.fencing", id)
-		if !f.PoisonPill || shared && !k.given(own+".poison_pill") && !k.given(own+".watchdog") {
+		if !f.PoisonPill || shared && !k.isSet(own+".poison_pill") && !k.isSet(own+".watchdog") {
 			continue
 		}
-		shared = shared || !k.given(own+".poison_pill") && !k.given(own+".watchdog")
+		shared = shared || !k.isSet(own+".poison_pill") && !k.isSet(own+".watchdog")
 		keys := []string{"fencing.poison_pill"}
-		if k.given(own + ".poison_pill") {
+		if k.isSet(own + ".poison_pill") {
 			keys = []string{own + ".poison_pill"}
 		}
 		if k.noStore() {

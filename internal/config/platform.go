@@ -81,13 +81,13 @@ func (p *Platform) files(add func(path string, kind fileKind, keys ...string)) {
 	add(p.CloudsFile, privateKey, "platform.clouds_file")
 	add(p.APIKeyFile, secretLine, "platform.api_key_file")
 	add(p.SecretKeyFile, secretLine, "platform.secret_key_file")
-	add(p.CAFile, authorities, "platform.ca_file")
+	add(p.CAFile, caBundle, "platform.ca_file")
 }
 
 func (k *checker) platform() {
 	p := k.c.Platform
 	if p.Type == "" {
-		if p != defaultPlatform() && !k.given("platform.type") {
+		if p != defaultPlatform() && !k.isSet("platform.type") {
 			k.reject("is missing", "set it to nova or cloudstack", "platform.type", "platform")
 		}
 		return
@@ -107,7 +107,7 @@ func (k *checker) platform() {
 		switch path := "platform." + key.name; {
 		case key.of != p.Type && key.value != "":
 			k.reject(fmt.Sprintf("is for %s, but platform.type is %s", key.of, p.Type), "remove it", path)
-		case key.of == p.Type && key.needed && key.value == "" && !k.given(path):
+		case key.of == p.Type && key.needed && key.value == "" && !k.isSet(path):
 			k.reject("is missing", fmt.Sprintf("add it; %s needs it", p.Type), path, "platform")
 		}
 	}

@@ -33,7 +33,7 @@ func TestPlatformNames(t *testing.T) {
 	if a, b, own := c.PlatformName("h1"), c.PlatformName("h2"), c.PlatformName("h3"); a != "c1.example.org" || b != "" || own != "h3" {
 		t.Errorf("names %q, %q, %q", a, b, own)
 	}
-	if c = load(t, named); c.PlatformName("h1") != "" || c.Shared()["platform"] != "" {
+	if c = load(t, named); c.PlatformName("h1") != "" || c.SectionFingerprints()["platform"] != "" {
 		t.Error("a cluster without a platform has one")
 	}
 	_, err := Parse("x.yaml", []byte(strings.Replace(small, "h1: {", "h1: {platform_name: H2, ", 1)+section))

@@ -119,9 +119,9 @@ func writeProblems(w io.Writer, word string, ps []Problem) {
 
 // source is the text of a file and the position of each key in it.
 type source struct {
-	name  string
-	lines []string
-	at    map[string]pos
+	name      string
+	lines     []string
+	positions map[string]pos
 
 	options options
 	managed *managed // nil if the configuration comes from the file alone
@@ -134,12 +134,12 @@ type pos struct{ line, column int }
 
 func newSource(name string, data []byte) *source {
 	text := string(fileform.YAML(data))
-	return &source{name: name, lines: strings.Split(text, "\n"), at: map[string]pos{}, excerpts: map[int]string{}}
+	return &source{name: name, lines: strings.Split(text, "\n"), positions: map[string]pos{}, excerpts: map[int]string{}}
 }
 
-// blank returns a copy of s without the recorded key positions.
-func (s *source) blank() *source {
-	return &source{name: s.name, lines: s.lines, options: s.options, at: map[string]pos{}, excerpts: map[int]string{}}
+// withoutPositions returns a copy of s without the recorded key positions.
+func (s *source) withoutPositions() *source {
+	return &source{name: s.name, lines: s.lines, options: s.options, positions: map[string]pos{}, excerpts: map[int]string{}}
 }
 
 const (
@@ -149,18 +149,18 @@ const (
 	settingsFile = "cluster settings"
 )
 
-// where returns the position at which to report a problem: that of the first key that is in the file,
+// positionOf returns the position at which to report a problem: that of the first key that is in the file,
 // or else of the closest section that encloses keys[0], or else the zero position.
-func (s *source) where(keys ...string) pos {
+func (s *source) positionOf(keys ...string) pos {
 	for _, k := range keys {
-		if p, ok := s.at[k]; ok {
+		if p, ok := s.positions[k]; ok {
 			return p
 		}
 	}
 	if len(keys) > 0 {
 		for k := keys[0]; strings.Contains(k, "."); {
 			k = k[:strings.LastIndexByte(k, '.')]
-			if p, ok := s.at[k]; ok {
+			if p, ok := s.positions[k]; ok {
 				return p
 			}
 		}

@@ -35,8 +35,8 @@ func TestKindsOfFenceAgents(t *testing.T) {
 			continue
 		}
 		h, _ := c.Host("h1")
-		if got := h.Fencing.Devices["bmc"].Command; got.OffLimit() != tt.limit || got.Unfences() != tt.unfences || got.Chassis() != tt.chassis {
-			t.Errorf("%s: limit %s, unfences %v, chassis %v", tt.keys, got.OffLimit(), got.Unfences(), got.Chassis())
+		if got := h.Fencing.Devices["bmc"].Command; got.OffCompletionTimeout() != tt.limit || got.UnfencesAtBoot() != tt.unfences || got.ReportsHostPower() != tt.chassis {
+			t.Errorf("%s: limit %s, unfences %v, chassis %v", tt.keys, got.OffCompletionTimeout(), got.UnfencesAtBoot(), got.ReportsHostPower())
 		}
 	}
 }

@@ -22,7 +22,7 @@ func (s Settings) Rebase(base, edited Settings) (merged Settings, conflicts []Ch
 		for _, entry := range ours[list] {
 			// An edited entry that s has removed is restored with all its keys.
 			if base.has(entry) && !merged.has(entry) && slices.ContainsFunc(changes, func(c Change) bool { return Within(c.Key, entry) }) {
-				for _, key := range sorted(edited) {
+				for _, key := range sortedKeys(edited) {
 					if Within(key, entry) && base[key] == edited[key] {
 						changes = append(changes, Change{key, base[key], edited[key]})
 					}
@@ -91,7 +91,7 @@ func (n *keyNode) lists(key string) (keys []string) {
 	if n.shape == shapeList {
 		return []string{key}
 	}
-	for _, inner := range n.below {
+	for _, inner := range n.children {
 		keys = append(keys, inner.lists(subKey(key, inner.name))...)
 	}
 	return keys

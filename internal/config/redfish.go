@@ -21,11 +21,11 @@ const (
 // because the driver may be set in either the cluster's section or the host's.
 func (k *checker) driverDefaults() {
 	set := func(devices map[string]Device, keys func(n string) []string) {
-		for _, n := range sorted(devices) {
+		for _, n := range sortedKeys(devices) {
 			v, port, timeout := devices[n], false, false
 			for _, key := range keys(n) {
-				port = port || k.given(key+".port")
-				timeout = timeout || k.given(key+".timeout")
+				port = port || k.isSet(key+".port")
+				timeout = timeout || k.isSet(key+".timeout")
 			}
 			if v.Driver == "ceph" && !timeout {
 				v.Timeout = cephTimeout
@@ -73,7 +73,7 @@ func (v Device) system() string {
 func resource(key string, dst *string, doc string) field {
 	const below = "/redfish/v1/"
 	return field{
-		name: key, kind: "Redfish path", limits: "below " + below, preset: *dst, doc: doc,
+		name: key, kind: "Redfish path", limits: "below " + below, defaultText: *dst, doc: doc,
 		set: func(d *decoder, at string, n *yaml.Node) {
 			text, ok := d.scalar(at, n)
 			if !ok {
@@ -81,7 +81,7 @@ func resource(key string, dst *string, doc string) field {
 			}
 			odd := strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune("?#%", r) })
 			if odd || len(text) > 512 || !strings.HasPrefix(text, below) || path.Clean(text) != strings.TrimSuffix(text, "/") {
-				d.bad(n, at, "is not the path of a Redfish resource", "write it as "+below+"Systems/1; the BMC lists them at "+below+"Systems")
+				d.reject(n, at, "is not the path of a Redfish resource", "write it as "+below+"Systems/1; the BMC lists them at "+below+"Systems")
 				return
 			}
 			*dst = text
@@ -94,7 +94,7 @@ var hexPattern = regexp.MustCompile(`^[0-9a-fA-F]+$`)
 // fingerprint declares a key for a hexadecimal SHA-256 digest, with or without colons.
 func fingerprint(key string, dst *string, doc string) field {
 	return field{
-		name: key, kind: "SHA-256", limits: "64 hexadecimal digits", preset: *dst, doc: doc,
+		name: key, kind: "SHA-256", limits: "64 hexadecimal digits", defaultText: *dst, doc: doc,
 		set: func(d *decoder, at string, n *yaml.Node) {
 			text, ok := d.scalar(at, n)
 			if !ok {
@@ -102,7 +102,7 @@ func fingerprint(key string, dst *string, doc string) field {
 			}
 			digits := strings.ToLower(strings.ReplaceAll(text, ":", ""))
 			if len(digits) != 64 || !hexPattern.MatchString(digits) {
-				d.bad(n, at, "is not a SHA-256", "write its 64 hexadecimal digits, in quotes; docs/recipes/bmcs.md shows how to get them")
+				d.reject(n, at, "is not a SHA-256", "write its 64 hexadecimal digits, in quotes; docs/recipes/bmcs.md shows how to get them")
 				return
 			}
 			*dst = digits

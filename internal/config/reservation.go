@@ -20,7 +20,7 @@ type Reservation struct {
 // Reservation returns the registration that the device removes. It returns false for other
 // programs, and if the options do not name the devices and the key.
 func (c Command) Reservation() (Reservation, bool) {
-	if !c.reserves() {
+	if !c.usesReservations() {
 		return Reservation{}, false
 	}
 	r := Reservation{Reader: cmp.Or(c.option("sg_persist_path"), "/usr/bin/sg_persist")}
@@ -35,11 +35,11 @@ func (c Command) Reservation() (Reservation, bool) {
 
 func (c Command) multipath() bool { return filepath.Base(c.Program) == "fence_mpath" }
 
-// reserves reports whether the program is fence_scsi or fence_mpath, configured so that its status
+// usesReservations reports whether the program is fence_scsi or fence_mpath, configured so that its status
 // action proves that the host is cut off from storage.
-func (c Command) reserves() bool {
+func (c Command) usesReservations() bool {
 	return (filepath.Base(c.Program) == "fence_scsi" || c.multipath()) &&
-		c.Style == "fence-agents" && c.Proves == ProvesStorage && c.Words.Status != "" && c.OffLimit() == 0
+		c.Style == "fence-agents" && c.Proves == ProvesStorage && c.Words.Status != "" && c.OffCompletionTimeout() == 0
 }
 
 func (c Command) reservationKey() string {
@@ -51,7 +51,7 @@ func (c Command) reservationKey() string {
 
 // option returns an option of a fence agent, which accepts dashes for underscores.
 func (c Command) option(name string) string {
-	for _, given := range sorted(c.Options) {
+	for _, given := range sortedKeys(c.Options) {
 		if strings.ReplaceAll(given, "-", "_") == name {
 			return c.Options[given]
 		}

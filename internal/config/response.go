@@ -127,7 +127,7 @@ func (k *checker) responses() {
 		k.reject("an isolated host needs a store to announce that it stops its VMs, and none is configured", advice, "response.isolation.action")
 	}
 	for _, id := range k.c.HostIDs() {
-		if key := fmt.Sprintf("hosts.%s.response.isolation", id); k.given(key) && k.c.Hosts[id].Response.Isolation != IsolationLeave {
+		if key := fmt.Sprintf("hosts.%s.response.isolation", id); k.isSet(key) && k.c.Hosts[id].Response.Isolation != IsolationLeave {
 			k.reject("an isolated host needs a store to announce that it stops its VMs, and none is configured", advice, key)
 		}
 	}
@@ -142,7 +142,7 @@ func (k *checker) lostWithoutStore() {
 		warn("response.storage_lost.action")
 	}
 	for _, id := range k.c.HostIDs() {
-		if key := fmt.Sprintf("hosts.%s.response.storage_lost", id); k.given(key) && k.c.Hosts[id].Response.StorageLost == StorageLostRestart {
+		if key := fmt.Sprintf("hosts.%s.response.storage_lost", id); k.isSet(key) && k.c.Hosts[id].Response.StorageLost == StorageLostRestart {
 			warn(key)
 		}
 	}

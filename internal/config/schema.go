@@ -13,13 +13,13 @@ import (
 // field declares one key of a section: its name, its documentation, and how its value is decoded into
 // a destination. The value that the destination has when the field is created is the default.
 type field struct {
-	name     string
-	kind     string // the type, as documented
-	limits   string // the range or the allowed values, as documented
-	preset   string // the default, as documented; empty if there is none
-	held     string // for a required key, the destination's value when the field was created
-	doc      string
-	required bool
+	name          string
+	kind          string // the type, as documented
+	limits        string // the range or the allowed values, as documented
+	defaultText   string // the default, as documented; empty if there is none
+	requiredValue string // for a required key, the destination's value when the field was created
+	doc           string
+	required      bool
 	// mayBeEmpty allows the key without a value, which means an empty list.
 	mayBeEmpty bool
 	inner      func() []field     // of a section, a table or a list of sections
@@ -27,10 +27,10 @@ type field struct {
 	set        func(d *decoder, path string, n *yaml.Node)
 }
 
-// must marks a key as required.
-func must(f field) field {
+// requiredKey marks a key as required.
+func requiredKey(f field) field {
 	f.required = true
-	f.held, f.preset = f.preset, ""
+	f.requiredValue, f.defaultText = f.defaultText, ""
 	return f
 }
 
@@ -51,7 +51,7 @@ func table(name, kind, doc string, check func(string) error, entry func(name str
 		set: func(d *decoder, path string, n *yaml.Node) {
 			d.mapping(path, n, strings.ToLower, func(k, v *yaml.Node) {
 				if err := check(k.Value); err != nil {
-					d.bad(k, path, err.Error(), "choose another name")
+					d.reject(k, path, err.Error(), "choose another name")
 					return
 				}
 				fields, done := entry(k.Value)
@@ -68,19 +68,19 @@ func list(name, kind, doc string, most int, entry func() ([]field, func())) fiel
 		name: name, kind: kind, limits: fmt.Sprintf("at most %d", most), doc: doc,
 		inner: func() []field { fields, _ := entry(); return fields },
 		set: func(d *decoder, path string, n *yaml.Node) {
-			if empty(n) || n.Kind == yaml.MappingNode && len(n.Content) > 0 {
+			if isNullNode(n) || n.Kind == yaml.MappingNode && len(n.Content) > 0 {
 				n = oneOrList(n)
 			}
 			if !d.isKind(path, n, yaml.SequenceNode, "a list", "write it as [{…}, {…}] or as lines that begin with a dash") {
 				return
 			}
 			if len(n.Content) > most {
-				d.bad(n, path, fmt.Sprintf("has %d entries", len(n.Content)), fmt.Sprintf("keep at most %d", most))
+				d.reject(n, path, fmt.Sprintf("has %d entries", len(n.Content)), fmt.Sprintf("keep at most %d", most))
 				return
 			}
 			for i, item := range n.Content {
 				at := fmt.Sprintf("%s.%d", path, i)
-				d.src.at[at] = pos{item.Line, item.Column}
+				d.src.positions[at] = pos{item.Line, item.Column}
 				fields, done := entry()
 				d.section(at, item, fields)
 				done()
@@ -106,7 +106,7 @@ func withUnits(number string, least, most time.Duration) string {
 func duration(name string, dst *time.Duration, least, most time.Duration, doc string) field {
 	limits := fmt.Sprintf("%s to %s", formatDuration(least), formatDuration(most))
 	return field{
-		name: name, kind: "duration", limits: limits, preset: formatDuration(*dst), doc: doc,
+		name: name, kind: "duration", limits: limits, defaultText: formatDuration(*dst), doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
@@ -115,11 +115,11 @@ func duration(name string, dst *time.Duration, least, most time.Duration, doc st
 			v, ok := parseDuration(text)
 			switch _, bare := strconv.ParseFloat(text, 64); {
 			case bare == nil && !ok:
-				d.bad(n, path, fmt.Sprintf("%s has no unit", text), fmt.Sprintf("write %s; the range is %s", withUnits(text, least, most), limits))
+				d.reject(n, path, fmt.Sprintf("%s has no unit", text), fmt.Sprintf("write %s; the range is %s", withUnits(text, least, most), limits))
 			case !ok:
-				d.bad(n, path, durationFault(text), "write a number with a unit: ms, s, m, h or d, such as 500ms, 1.5s or 1h30m; the range is "+limits)
+				d.reject(n, path, durationFault(text), "write a number with a unit: ms, s, m, h or d, such as 500ms, 1.5s or 1h30m; the range is "+limits)
 			case v < least || v > most:
-				d.bad(n, path, fmt.Sprintf("%s is out of range", formatDuration(v)), "choose from "+limits)
+				d.reject(n, path, fmt.Sprintf("%s is out of range", formatDuration(v)), "choose from "+limits)
 			default:
 				*dst = v
 			}
@@ -151,16 +151,16 @@ func integer(name string, dst *int, least, most int, doc string) field {
 			v, ok := parseInt(text)
 			switch {
 			case !ok:
-				d.bad(n, path, "is not a whole number", "write digits only, without separators or a unit; the range is "+limits)
+				d.reject(n, path, "is not a whole number", "write digits only, without separators or a unit; the range is "+limits)
 			case v < least || v > most:
-				d.bad(n, path, fmt.Sprintf("%d is out of range", v), "choose from "+limits)
+				d.reject(n, path, fmt.Sprintf("%d is out of range", v), "choose from "+limits)
 			default:
 				*dst = v
 			}
 		},
 	}
 	if *dst != 0 || least <= 0 {
-		f.preset = strconv.Itoa(*dst)
+		f.defaultText = strconv.Itoa(*dst)
 	}
 	return f
 }
@@ -170,7 +170,7 @@ func port(dst *int, doc string) field { return integer("port", dst, 1, 65535, do
 func fraction(name string, dst *float64, least, most float64, doc string) field {
 	limits := fmt.Sprintf("%g to %g", least, most)
 	return field{
-		name: name, kind: "number", limits: limits, preset: fmt.Sprint(*dst), doc: doc,
+		name: name, kind: "number", limits: limits, defaultText: fmt.Sprint(*dst), doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
@@ -179,9 +179,9 @@ func fraction(name string, dst *float64, least, most float64, doc string) field 
 			v, ok := parseFraction(text)
 			switch {
 			case !ok:
-				d.bad(n, path, "is not a number", "write a fraction with a decimal point, such as 0.5, or 50%; the range is "+limits)
+				d.reject(n, path, "is not a number", "write a fraction with a decimal point, such as 0.5, or 50%; the range is "+limits)
 			case !(v >= least && v <= most): // so that "nan" is refused as well
-				d.bad(n, path, text+" is out of range", "choose from "+limits)
+				d.reject(n, path, text+" is out of range", "choose from "+limits)
 			default:
 				*dst = v
 			}
@@ -191,7 +191,7 @@ func fraction(name string, dst *float64, least, most float64, doc string) field 
 
 func boolean(name string, dst *bool, doc string) field {
 	return field{
-		name: name, kind: "boolean", limits: "true, false", preset: strconv.FormatBool(*dst), doc: doc,
+		name: name, kind: "boolean", limits: "true, false", defaultText: strconv.FormatBool(*dst), doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
@@ -199,7 +199,7 @@ func boolean(name string, dst *bool, doc string) field {
 			}
 			v, ok := parseBool(text)
 			if !ok {
-				d.bad(n, path, "is neither true nor false", "write true or false")
+				d.reject(n, path, "is neither true nor false", "write true or false")
 				return
 			}
 			*dst = v
@@ -212,7 +212,7 @@ func boolean(name string, dst *bool, doc string) field {
 func enum[T ~string](name string, dst *T, allowed []T, refused map[T]string, doc string) field {
 	limits := joinWords(allowed)
 	return field{
-		name: name, kind: "word", limits: limits, preset: string(*dst), doc: doc,
+		name: name, kind: "word", limits: limits, defaultText: string(*dst), doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
@@ -223,19 +223,19 @@ func enum[T ~string](name string, dst *T, allowed []T, refused map[T]string, doc
 				return
 			}
 			if w := rewrittenWord(text); slices.Contains(allowed, T(w)) {
-				d.bad(n, path, fmt.Sprintf("is %s: a YAML 1.1 tool, such as Ansible, turns a bare %s into %s", text, w, strings.ToLower(text)),
+				d.reject(n, path, fmt.Sprintf("is %s: a YAML 1.1 tool, such as Ansible, turns a bare %s into %s", text, w, strings.ToLower(text)),
 					fmt.Sprintf("write %q in quotes, also in the source of this file, or choose from %s", w, limits))
 				return
 			}
 			if why, ok := refused[T(strings.ToLower(text))]; ok {
-				d.bad(n, path, fmt.Sprintf("%q %s", text, why), "choose from "+limits)
+				d.reject(n, path, fmt.Sprintf("%q %s", text, why), "choose from "+limits)
 				return
 			}
 			advice := "choose from " + limits
-			if near := nearest(text, wordsOf(allowed)); near != "" {
+			if near := closestSpelling(text, wordsOf(allowed)); near != "" {
 				advice = fmt.Sprintf("did you mean %q? Valid values are %s", near, limits)
 			}
-			d.bad(n, path, fmt.Sprintf("%q is not a valid value", text), advice)
+			d.reject(n, path, fmt.Sprintf("%q is not a valid value", text), advice)
 		},
 	}
 }

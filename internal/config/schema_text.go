@@ -29,14 +29,14 @@ func checkName(s string) error {
 
 func name(key string, dst *string, doc string) field {
 	return field{
-		name: key, kind: "name", limits: "1 to 63 characters", preset: *dst, doc: doc,
+		name: key, kind: "name", limits: "1 to 63 characters", defaultText: *dst, doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
 				return
 			}
 			if text = strings.ToLower(text); !isName(text) {
-				d.bad(n, path, "is not a valid name", "use "+nameLimits)
+				d.reject(n, path, "is not a valid name", "use "+nameLimits)
 				return
 			}
 			*dst = text
@@ -52,7 +52,7 @@ func clusterName(key string, dst *string, doc string) field {
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		text := strings.ToLower(strings.TrimSpace(n.Value))
 		if _, err := haven.ParseHostID(text); err != nil && isName(text) {
-			d.bad(n, path, "is not a valid name for a certificate", "use 1 to 63 of a-z, 0-9, '.' and '-', starting and ending with a letter or digit, the same as in the hosts' certificates")
+			d.reject(n, path, "is not a valid name for a certificate", "use 1 to 63 of a-z, 0-9, '.' and '-', starting and ending with a letter or digit, the same as in the hosts' certificates")
 			return
 		}
 		setBase(d, path, n)
@@ -64,14 +64,14 @@ var userPattern = regexp.MustCompile(`^[!-~]+$`)
 
 func username(dst *string, doc string) field {
 	return field{
-		name: "username", kind: "text", limits: "1 to 64 visible ASCII characters", preset: *dst, doc: doc,
+		name: "username", kind: "text", limits: "1 to 64 visible ASCII characters", defaultText: *dst, doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
 				return
 			}
 			if len(text) > 64 || !userPattern.MatchString(text) || strings.Contains(text, ":") {
-				d.bad(n, path, "is not a valid user name", "use 1 to 64 visible ASCII characters without a colon")
+				d.reject(n, path, "is not a valid user name", "use 1 to 64 visible ASCII characters without a colon")
 				return
 			}
 			*dst = text
@@ -83,7 +83,7 @@ func username(dst *string, doc string) field {
 // secret that was entered in place of its file's path.
 func file(key string, dst *string, doc string) field {
 	return field{
-		name: key, kind: "path", limits: "absolute, at most 4095 bytes", preset: *dst, doc: doc,
+		name: key, kind: "path", limits: "absolute, at most 4095 bytes", defaultText: *dst, doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
@@ -95,9 +95,9 @@ func file(key string, dst *string, doc string) field {
 			}
 			switch {
 			case !filepath.IsAbs(text):
-				d.bad(n, path, "is not an absolute path", advice)
+				d.reject(n, path, "is not an absolute path", advice)
 			case len(text) > 4095 || strings.ContainsFunc(text, func(r rune) bool { return r < ' ' }):
-				d.bad(n, path, "is not a valid path", "use at most 4095 bytes and no control characters")
+				d.reject(n, path, "is not a valid path", "use at most 4095 bytes and no control characters")
 			default:
 				*dst = filepath.Clean(text)
 			}
@@ -115,7 +115,7 @@ func socket(key string, dst *string, doc string) field {
 	f.limits = fmt.Sprintf("absolute, at most %d bytes", maxSocket)
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		if filepath.IsAbs(n.Value) && len(filepath.Clean(n.Value)) > maxSocket {
-			d.bad(n, path, fmt.Sprintf("is longer than the %d bytes that a socket path allows", maxSocket), "choose a shorter path, such as one in /run")
+			d.reject(n, path, fmt.Sprintf("is longer than the %d bytes that a socket path allows", maxSocket), "choose a shorter path, such as one in /run")
 			return
 		}
 		setBase(d, path, n)
@@ -142,7 +142,7 @@ func secretFile(key string, dst *string, doc string) field {
 			return
 		}
 		if len(name) > 255 || !credentialName.MatchString(name) || name == "." || name == ".." {
-			d.bad(n, path, "is not a valid credential name", "use 1 to 255 of a-z, A-Z, 0-9, '.', '_' and '-', as in LoadCredential= of the unit")
+			d.reject(n, path, "is not a valid credential name", "use 1 to 255 of a-z, A-Z, 0-9, '.', '_' and '-', as in LoadCredential= of the unit")
 			return
 		}
 		*dst = credentialPrefix + name
@@ -164,11 +164,11 @@ func address(key string, dst *netip.Addr, doc string) field {
 			a, err := ParseAddress(text)
 			switch {
 			case err != nil || a.Zone() != "":
-				d.bad(n, path, "is not an IP address", "write the address itself, such as 10.0.0.11 or fd00::11, without port, interface or leading zeros; names are not resolved, because DNS may be down during a failure")
+				d.reject(n, path, "is not an IP address", "write the address itself, such as 10.0.0.11 or fd00::11, without port, interface or leading zeros; names are not resolved, because DNS may be down during a failure")
 			case a.IsUnspecified() || a.IsMulticast() || a == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
-				d.bad(n, path, text+" is not the address of one machine", "write the machine's own address")
+				d.reject(n, path, text+" is not the address of one machine", "write the machine's own address")
 			case a.Unmap().Is6() && a.IsLinkLocalUnicast():
-				d.bad(n, path, text+" is a link-local address, which cannot be reached without naming an interface", "write an address that is the same from everywhere, such as fd00::11")
+				d.reject(n, path, text+" is a link-local address, which cannot be reached without naming an interface", "write an address that is the same from everywhere, such as fd00::11")
 			default:
 				*dst = a.Unmap()
 			}
@@ -189,19 +189,19 @@ func addresses(key string, dst *[]netip.Addr, most int, doc string) field {
 				return
 			}
 			if len(n.Content) > most {
-				d.bad(n, path, fmt.Sprintf("has %d entries", len(n.Content)), fmt.Sprintf("keep at most %d", most))
+				d.reject(n, path, fmt.Sprintf("has %d entries", len(n.Content)), fmt.Sprintf("keep at most %d", most))
 				return
 			}
 			var all []netip.Addr
 			for i, item := range n.Content {
 				var addr netip.Addr
 				at := fmt.Sprintf("%s.%d", path, i)
-				d.src.at[at] = pos{item.Line, item.Column}
+				d.src.positions[at] = pos{item.Line, item.Column}
 				address(key, &addr, doc).set(d, at, item)
 				switch {
 				case !addr.IsValid(): // The problem is already reported.
 				case slices.Contains(all, addr):
-					d.bad(item, at, addr.String()+" is in the list twice", "name each address once")
+					d.reject(item, at, addr.String()+" is in the list twice", "name each address once")
 				default:
 					all = append(all, addr)
 				}
@@ -222,12 +222,12 @@ const lineLimits = "one line of at most 1000 characters"
 // line declares a key for one non-empty line of text.
 func line(key string, dst *string, doc string) field {
 	return field{
-		name: key, kind: "text", limits: lineLimits, preset: *dst, doc: doc,
+		name: key, kind: "text", limits: lineLimits, defaultText: *dst, doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			if text, ok := d.scalar(path, n); !ok {
 				return
 			} else if !isLine(text) {
-				d.bad(n, path, "is not one line of text", "use "+lineLimits)
+				d.reject(n, path, "is not one line of text", "use "+lineLimits)
 			} else {
 				*dst = text
 			}
@@ -259,13 +259,13 @@ func texts(key string, dst *[]string, most int, doc string) field {
 				return
 			}
 			if len(n.Content) > most {
-				d.bad(n, path, fmt.Sprintf("has %d entries", len(n.Content)), fmt.Sprintf("keep at most %d", most))
+				d.reject(n, path, fmt.Sprintf("has %d entries", len(n.Content)), fmt.Sprintf("keep at most %d", most))
 				return
 			}
 			all := make([]string, len(n.Content))
 			for i, item := range n.Content {
 				at := fmt.Sprintf("%s.%d", path, i)
-				d.src.at[at] = pos{item.Line, item.Column}
+				d.src.positions[at] = pos{item.Line, item.Column}
 				line(key, &all[i], doc).set(d, at, item)
 			}
 			*dst = all
@@ -305,7 +305,7 @@ func levels(key string, dst *[][]string, doc string) field {
 			seen := map[string]bool{}
 			for _, level := range n.Content {
 				if level.Kind == yaml.ScalarNode && len(n.Content) > 1 {
-					d.bad(level, path, "is ambiguous: the devices can be one level, or one level each", "write [[a, b]] if all must be off together, or [[a], [b]] to try one after the other")
+					d.reject(level, path, "is ambiguous: the devices can be one level, or one level each", "write [[a, b]] if all must be off together, or [[a], [b]] to try one after the other")
 					return
 				}
 				if level.Kind == yaml.ScalarNode {
@@ -321,20 +321,20 @@ func levels(key string, dst *[][]string, doc string) field {
 						return
 					}
 					if seen[strings.ToLower(text)] {
-						d.bad(item, path, fmt.Sprintf("device %q appears twice in the levels", text), "name each device once")
+						d.reject(item, path, fmt.Sprintf("device %q appears twice in the levels", text), "name each device once")
 						return
 					}
 					seen[strings.ToLower(text)] = true
 					names = append(names, text)
 				}
 				if len(names) == 0 || len(names) > 4 {
-					d.bad(level, path, "a level has 1 to 4 devices", advice)
+					d.reject(level, path, "a level has 1 to 4 devices", advice)
 					return
 				}
 				all = append(all, names)
 			}
 			if len(all) > 4 {
-				d.bad(n, path, "has more than 4 levels", "remove some")
+				d.reject(n, path, "has more than 4 levels", "remove some")
 				return
 			}
 			*dst = all

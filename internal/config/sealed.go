@@ -51,7 +51,7 @@ func OpenSecret(gossipKeys [][]byte, name string, sealed []byte) (Secret, error)
 func OpenSecrets(gossipKeys [][]byte, sealed map[string][]byte) (map[string]Secret, error) {
 	var first error
 	values := make(map[string]Secret, len(sealed))
-	for _, name := range sorted(sealed) {
+	for _, name := range sortedKeys(sealed) {
 		switch value, err := OpenSecret(gossipKeys, name, sealed[name]); {
 		case err == nil:
 			values[name] = value

@@ -17,13 +17,13 @@ func secretOption(name string) bool {
 // hold in clear. The name "key" does not count, because the key of fence_scsi is not secret.
 func credentialOption(name string) bool {
 	folded := foldKey(name)
-	return secretOption(name) || !executes(name) &&
+	return secretOption(name) || !optionRunsOrWrites(name) &&
 		(strings.Contains(folded, "secret") || strings.HasSuffix(folded, "token") || strings.HasSuffix(folded, "api_key") || strings.HasSuffix(folded, "apikey"))
 }
 
 // takesSecret reports whether an option's value may be secret:NAME. Options that run a program may
 // not, because their value must be checked against allowed_programs.
-func takesSecret(name string) bool { return secretOption(name) || !executes(name) }
+func takesSecret(name string) bool { return secretOption(name) || !optionRunsOrWrites(name) }
 
 // optionOf returns the name of the fence agent's option that a canonical key sets.
 func optionOf(key string) (name string, ok bool) {
@@ -44,7 +44,7 @@ func (f flattener) hideOption(key string, v *yaml.Node) bool {
 		return false
 	}
 	if f.inline == nil {
-		f.bad(v, key, "is a secret, which the settings cannot hold in clear", "write secret:NAME, and set its value with --secret or 'haven config set-password'")
+		f.reject(v, key, "is a secret, which the settings cannot hold in clear", "write secret:NAME, and set its value with --secret or 'haven config set-password'")
 		return true
 	}
 	name := unusedName(key, func(name string) bool { return !f.inline[name].IsZero() })

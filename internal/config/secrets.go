@@ -32,7 +32,7 @@ func (s *Secrets) File(path string) *SecretFile {
 	defer s.mu.Unlock()
 	f := s.files[path]
 	if f == nil {
-		f = &SecretFile{path: path, log: s.log, slow: secretReadTimeout}
+		f = &SecretFile{path: path, log: s.log, readTimeout: secretReadTimeout}
 		if path != "" { // An unset path must not be reloaded.
 			s.files[path] = f
 		}
@@ -53,7 +53,7 @@ func (s *Secrets) Reload() []Reloaded {
 	s.mu.Lock()
 	var files []*SecretFile
 	for _, f := range s.files {
-		if !f.named() {
+		if !f.isClusterSecret() {
 			files = append(files, f)
 		}
 	}
@@ -73,16 +73,16 @@ func (s *Secrets) Reload() []Reloaded {
 
 // SecretFile is the cached value of one secret.
 type SecretFile struct {
-	path string
-	log  *slog.Logger
-	slow time.Duration // bounds the wait for one read
+	path        string
+	log         *slog.Logger
+	readTimeout time.Duration // bounds the wait for one read
 
-	mu      sync.Mutex
-	cached  Secret
-	changes uint64 // how often the value has changed
-	warned  string
-	refused bool // the value was rejected, so the file may have a newer one
-	reading *secretRead
+	mu       sync.Mutex
+	cached   Secret
+	changes  uint64 // how often the value has changed
+	warned   string
+	rejected bool // the value was rejected, so the file may have a newer one
+	reading  *secretRead
 }
 
 type secretRead struct {
@@ -102,8 +102,8 @@ var ErrSlowSecret = errors.New("the file system does not answer")
 // cached value.
 func (f *SecretFile) Text() (string, error) {
 	f.mu.Lock()
-	cached, mustRead := f.cached, f.cached.IsZero() || f.refused
-	f.refused = false
+	cached, mustRead := f.cached, f.cached.IsZero() || f.rejected
+	f.rejected = false
 	f.mu.Unlock()
 	if !mustRead {
 		return cached.Reveal(), nil
@@ -127,18 +127,18 @@ func (f *SecretFile) Changes() uint64 {
 	return f.changes
 }
 
-// Refused records that a device or server rejected the secret. The file is read again before the next use.
-func (f *SecretFile) Refused() {
+// MarkRejected records that a device or server rejected the secret. The file is read again before the next use.
+func (f *SecretFile) MarkRejected() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.refused = true
+	f.rejected = true
 }
 
 // Reload reads the file again and reports whether the value changed. It fails with ErrSlowSecret if a
 // read takes more than two seconds. After an error, the previous value stays in use.
 func (f *SecretFile) Reload() (changed bool, err error) {
-	if f.named() {
-		return false, f.missing()
+	if f.isClusterSecret() {
+		return false, f.checkHasValue()
 	}
 	for joined := true; joined; {
 		f.mu.Lock()
@@ -150,7 +150,7 @@ func (f *SecretFile) Reload() (changed bool, err error) {
 			go f.read(r) // A read that hangs in the kernel cannot be cancelled, so each file has at most one.
 		}
 		f.mu.Unlock()
-		slow := time.NewTimer(f.slow)
+		slow := time.NewTimer(f.readTimeout)
 		select {
 		case <-r.done:
 			changed, err = r.changed, r.err
@@ -168,7 +168,7 @@ func (f *SecretFile) read(r *secretRead) {
 	defer f.mu.Unlock()
 	if err == nil {
 		r.changed = f.cached.Reveal() != s.Reveal()
-		f.cached, f.refused = s, false
+		f.cached, f.rejected = s, false
 		if r.changed {
 			f.changes++
 		}

@@ -67,14 +67,14 @@ func TestSecretsReload(t *testing.T) {
 	if got := s.Reload(); !errors.Is(got[0].Err, os.ErrNotExist) {
 		t.Errorf("%+v", got)
 	}
-	f.Refused()
+	f.MarkRejected()
 	wantText(t, f, "new")
 	if !strings.Contains(log.String(), "keeping the previous") || strings.Contains(log.String(), "secret=new") {
 		t.Error(log)
 	}
 	write("bmc", "newest", 0o644)
 	wantText(t, f, "new") // Each refusal causes only one read.
-	f.Refused()
+	f.MarkRejected()
 	wantText(t, f, "newest")
 	if !strings.Contains(log.String(), "other users can access") {
 		t.Error("nobody was told that others can read the file:", log)
@@ -102,18 +102,18 @@ func TestSecretOnAHungFileSystem(t *testing.T) {
 	wantText(t, f, "old")
 	stuck := &secretRead{done: make(chan struct{})}
 	f.mu.Lock()
-	f.reading, f.slow = stuck, time.Millisecond // Simulate a read that hangs.
+	f.reading, f.readTimeout = stuck, time.Millisecond // Simulate a read that hangs.
 	f.mu.Unlock()
 	for range 3 {
 		if got := s.Reload(); !errors.Is(got[0].Err, ErrSlowSecret) {
 			t.Errorf("%+v", got)
 		}
-		f.Refused()
+		f.MarkRejected()
 		wantText(t, f, "old")
 	}
 	// Once the hung read ends, reloading works again.
 	f.mu.Lock()
-	f.reading, f.slow = nil, secretReadTimeout
+	f.reading, f.readTimeout = nil, secretReadTimeout
 	f.mu.Unlock()
 	close(stuck.done)
 	write("bmc", "new", 0o600)

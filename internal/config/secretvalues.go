@@ -32,7 +32,7 @@ func (c *Config) SecretValues(held *Secrets) []string {
 			for _, m := range regexp.MustCompile(`(?m)^\s*key\s*=\s*(\S+)`).FindAllStringSubmatch(fileText(f.path), -1) {
 				whole = append(whole, m[1])
 			}
-		case public, authorities, mailBody, executable:
+		case certificateFile, caBundle, mailBody, executable:
 		}
 	}
 	if filepath.IsAbs(c.Platform.CloudsFile) {

@@ -80,7 +80,7 @@ func (s Settings) Set(key, value string) (Settings, error) {
 		return nil, d.err()
 	}
 	added := Settings{}
-	f := flattener{decoder: d, out: added, refuse: true}
+	f := flattener{decoder: d, out: added, rejectLocalKeys: true}
 	if r.entryKey != "" {
 		name, _ := root.find(r.entryKey)
 		f.flatten(name, r.entryKey, syntheticNode(r.entryName))
@@ -132,7 +132,7 @@ func (s Settings) Unset(keys ...string) (Settings, error) {
 
 // closeGaps modifies s: it renumbers the entries of each list at or below key.
 func (s Settings) closeGaps(n *keyNode, key string) {
-	for _, inner := range n.below {
+	for _, inner := range n.children {
 		s.closeGaps(inner, subKey(key, inner.name))
 	}
 	if n.shape != shapeList {

@@ -88,7 +88,7 @@ func TestAdoptedSettingsMeanWhatTheFileMeant(t *testing.T) {
 		s := file.Settings()
 		c := build(t, text, s)
 		if !c.Managed() || c.Version() != 7 || file.Managed() || c.Fingerprint() != file.Fingerprint() || len(c.Warnings) != len(file.Warnings) {
-			t.Errorf("%s: version %d, sections %v, want %v; warnings %v", name, c.Version(), c.Shared(), file.Shared(), c.Warnings)
+			t.Errorf("%s: version %d, sections %v, want %v; warnings %v", name, c.Version(), c.SectionFingerprints(), file.SectionFingerprints(), c.Warnings)
 		}
 		a, b := *c, *file
 		if a.src, b.src, a.Warnings, b.Warnings = nil, nil, nil, nil; !reflect.DeepEqual(a, b) {
@@ -305,7 +305,7 @@ func TestNamedSecrets(t *testing.T) {
 	}
 	for i, value := range []string{"one", "two"} {
 		changed := secrets.Replace(map[string]Secret{"bmc": NewSecret(value)})
-		f.Refused()
+		f.MarkRejected()
 		if got, err := f.Text(); err != nil || got != value || len(changed) != 1 || f.Changes() != uint64(i+1) || len(secrets.Reload()) != 0 {
 			t.Errorf("got %q, %v; changed %v", got, err, changed)
 		}
@@ -379,7 +379,7 @@ func TestOnlyAllowedProgramsRun(t *testing.T) {
 	} {
 		cfg := build(t, localFile+c.file, c.settings)
 		device, step := cfg.AllowsDevice(cfg.Hosts["h1"].Fencing.Devices["pdu"]), cfg.AllowsLockRelease(cfg.LockRelease[0])
-		if got := fmt.Sprint(cfg.Refused()); got != c.refused || errors.Is(device, ErrProgramNotAllowed) != (got != "[]") || (step != nil) != strings.Contains(got, "ssh") {
+		if got := fmt.Sprint(cfg.DisallowedPrograms()); got != c.refused || errors.Is(device, ErrProgramNotAllowed) != (got != "[]") || (step != nil) != strings.Contains(got, "ssh") {
 			t.Errorf("%s: refused %s, want %s; %v; %v", c.file, got, c.refused, device, step)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 // that from the master, so the agent records it in a file in the data directory.
 
 // SettledMark identifies these settings in that file. It includes the version, because a rollback
-// repeats an earlier PaceID.
-func (c *Config) SettledMark() string { return fmt.Sprintf("%d %s\n", c.Version(), c.PaceID()) }
+// repeats an earlier TimingID.
+func (c *Config) SettledMark() string { return fmt.Sprintf("%d %s\n", c.Version(), c.TimingID()) }
 
 func settledPath(dataDir string) string { return filepath.Join(dataDir, "settled") }
 

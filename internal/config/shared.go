@@ -7,9 +7,9 @@ import (
 	"fmt"
 )
 
-// Shared returns a fingerprint of each section that must be the same on all hosts, by section name. A
+// SectionFingerprints returns a fingerprint of each section that must be the same on all hosts, by section name. A
 // default gives the same fingerprint as setting that value. Local keys are excluded.
-func (c *Config) Shared() map[string]string {
+func (c *Config) SectionFingerprints() map[string]string {
 	c = c.Configured()
 	gossip, api, helper := c.Gossip, c.API, c.Helper
 	gossip.KeyFile = ""
@@ -37,7 +37,7 @@ func (c *Config) Shared() map[string]string {
 
 // Fingerprint combines the fingerprints of Shared into one.
 func (c *Config) Fingerprint() string {
-	sum := sha256.Sum256(fmt.Append(nil, c.Shared())) // Maps are printed in key order.
+	sum := sha256.Sum256(fmt.Append(nil, c.SectionFingerprints())) // Maps are printed in key order.
 	return hex.EncodeToString(sum[:8])
 }
 

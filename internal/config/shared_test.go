@@ -27,7 +27,7 @@ func TestFingerprintsExcludeLocalKeys(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return c.Shared()
+		return c.SectionFingerprints()
 	}
 	base := of(sharedBase)
 	tests := []struct {

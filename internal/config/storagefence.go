@@ -44,7 +44,7 @@ func storageKey(dst *[]string, doc string) field {
 			texts(key, &names, maxStorageDevices, doc).set(d, path, oneOrList(n))
 			for i := range names {
 				if names[i] = strings.ToLower(names[i]); slices.Contains(names[:i], names[i]) {
-					d.bad(n, path, fmt.Sprintf("lists device %q twice", names[i]), "name each device once")
+					d.reject(n, path, fmt.Sprintf("lists device %q twice", names[i]), "name each device once")
 					return
 				}
 			}
@@ -76,18 +76,18 @@ func (k *checker) storageFencing() {
 		for _, n := range inLevels {
 			switch v := f.Devices[n]; {
 			case slices.Contains(f.Storage, n):
-				report(k.reject, fmt.Sprintf("device %s is in a level and in storage", n), "remove it from one of them", k.nearest(own, "storage")...)
+				report(k.reject, fmt.Sprintf("device %s is in a level and in storage", n), "remove it from one of them", k.fencingKeys(own, "storage")...)
 			case v.StorageOnly():
-				report(k.reject, fmt.Sprintf("device %s has driver %s, which cannot be used in a level", n, v.Driver), "list it in fencing.storage instead", k.nearest(own, "levels")...)
+				report(k.reject, fmt.Sprintf("device %s has driver %s, which cannot be used in a level", n, v.Driver), "list it in fencing.storage instead", k.fencingKeys(own, "levels")...)
 			case !v.Covers.Empty():
 				report(k.warn, fmt.Sprintf("has no effect: device %s is in a level, where its off counts for all VMs", n),
-					"list the device in fencing.storage instead, or remove covers", k.nearest(own, "devices."+n+".covers")...)
+					"list the device in fencing.storage instead, or remove covers", k.fencingKeys(own, "devices."+n+".covers")...)
 			}
 		}
 		for _, n := range f.Storage {
 			if v, ok := f.Devices[n]; ok && v.Driver != "" && !slices.Contains(inLevels, n) {
 				if bad := storageFault(n, v); bad.message != "" {
-					keys := slices.Concat(k.nearest(own, "devices."+n+"."+bad.key), k.nearest(own, "devices."+n), k.nearest(own, "devices."+n+".covers.paths"))
+					keys := slices.Concat(k.fencingKeys(own, "devices."+n+"."+bad.key), k.fencingKeys(own, "devices."+n), k.fencingKeys(own, "devices."+n+".covers.paths"))
 					report(k.reject, bad.message, bad.advice, keys...)
 				}
 			}
@@ -95,9 +95,9 @@ func (k *checker) storageFencing() {
 	}
 }
 
-// nearest returns a fencing key of a host and of the cluster; the host's comes first if it is set.
-func (k *checker) nearest(own, key string) []string {
-	if k.given(own + key) {
+// fencingKeys returns a fencing key of a host and of the cluster; the host's comes first if it is set.
+func (k *checker) fencingKeys(own, key string) []string {
+	if k.isSet(own + key) {
 		return []string{own + key, "fencing." + key}
 	}
 	return []string{"fencing." + key, own + key}
@@ -111,7 +111,7 @@ func storageFault(n string, v Device) fault {
 		return fault{"driver", fmt.Sprintf("device %s switches power, so it cannot be in fencing.storage", n), "list it in fencing.levels instead"}
 	case program && c.Proves != ProvesStorage:
 		return fault{"command.proves", fmt.Sprintf("device %s is in fencing.storage, so it must cut storage", n), "add proves: storage, or list it in fencing.levels instead"}
-	case program && (c.Words.Off == "" || c.Words.On == "" || c.Words.Status == "" || c.OffLimit() > 0):
+	case program && (c.Words.Off == "" || c.Words.On == "" || c.Words.Status == "" || c.OffCompletionTimeout() > 0):
 		return fault{"command.words", fmt.Sprintf("device %s cannot verify a cut and undo it", n), "set words.off, words.on and words.status, and do not set off_must_complete"}
 	case v.Covers.Empty():
 		return fault{"covers", fmt.Sprintf("device %s does not say which storage it cuts off", n), "add covers: {paths: [/var/lib/libvirt/images]} or covers: {rbd_pools: [vms]}"}

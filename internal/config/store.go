@@ -23,8 +23,8 @@ type Store struct {
 	CephUser  string
 }
 
-// Place returns the store's location: its path, or POOL[/NAMESPACE] for type rados.
-func (s Store) Place() string {
+// Location returns the store's location: its path, or POOL[/NAMESPACE] for type rados.
+func (s Store) Location() string {
 	if s.Type != typeRados {
 		return s.Path
 	}
@@ -68,7 +68,7 @@ func (s Settings) Stores() []Store {
 // WithStore returns the settings with a store appended. As with Set, only the new values are validated.
 func (s Settings) WithStore(store Store) (_ Settings, err error) {
 	index, fields := len(s.entryNames(storesKey)), store.fields()
-	for _, key := range sorted(fields) {
+	for _, key := range sortedKeys(fields) {
 		if value := *fields[key]; value != "" && err == nil {
 			s, err = s.Set(fmt.Sprintf("%s.%d.%s", storesKey, index, key), value)
 		}
@@ -131,14 +131,14 @@ var cephPattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9._-]*$`)
 // cephName declares a key for the name of a Ceph pool, namespace or user.
 func cephName(key string, dst *string, doc string) field {
 	return field{
-		name: key, kind: "text", limits: "1 to 128 letters, digits, dots, dashes and underscores", preset: *dst, doc: doc,
+		name: key, kind: "text", limits: "1 to 128 letters, digits, dots, dashes and underscores", defaultText: *dst, doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
 				return
 			}
 			if len(text) > 128 || !cephPattern.MatchString(text) {
-				d.bad(n, path, "is not a valid name", "use 1 to 128 letters, digits, dots, dashes and underscores, without a dot or dash at its start")
+				d.reject(n, path, "is not a valid name", "use 1 to 128 letters, digits, dots, dashes and underscores, without a dot or dash at its start")
 				return
 			}
 			*dst = text
@@ -146,9 +146,9 @@ func cephName(key string, dst *string, doc string) field {
 	}
 }
 
-// storeParts checks that this build supports a store's type, that the store has exactly the keys of
+// checkStoreKeys checks that this build supports a store's type, that the store has exactly the keys of
 // that type, and that no earlier store has the same Ceph location.
-func (k *checker) storeParts(key string, s Store, before []Store) {
+func (k *checker) checkStoreKeys(key string, s Store, before []Store) {
 	if s.Type == "" {
 		return
 	}
@@ -170,13 +170,13 @@ func (k *checker) storeParts(key string, s Store, before []Store) {
 		{"ceph_user", s.CephUser, s.Type == typeRados, false},
 	} {
 		switch {
-		case part.applies && part.need && part.value == "" && !k.given(key+"."+part.key):
+		case part.applies && part.need && part.value == "" && !k.isSet(key+"."+part.key):
 			k.reject("is missing", "add it: a store of type "+s.Type+" needs one", key+"."+part.key, key+".type")
 		case !part.applies && part.value != "":
 			k.reject("has no effect for a store of type "+s.Type, "remove it", key+"."+part.key)
 		}
 	}
-	if s.Pool != "" && slices.ContainsFunc(before, func(o Store) bool { return o.Place() == s.Place() && o.CephConf == s.CephConf }) {
+	if s.Pool != "" && slices.ContainsFunc(before, func(o Store) bool { return o.Location() == s.Location() && o.CephConf == s.CephConf }) {
 		k.reject("is the location of another store", "remove one of the two stores; they are not independent", key+".pool")
 	}
 }

@@ -25,8 +25,8 @@ func TestStorePlaces(t *testing.T) {
 		{"Beats", nil},
 	} {
 		s := c.Heartbeat.Stores[i]
-		if s.Place() != want.place || !maps.Equal(s.Options(), want.options) {
-			t.Errorf("%s: at %q with %v, want %q with %v", s.Name, s.Place(), s.Options(), want.place, want.options)
+		if s.Location() != want.place || !maps.Equal(s.Options(), want.options) {
+			t.Errorf("%s: at %q with %v, want %q with %v", s.Name, s.Location(), s.Options(), want.place, want.options)
 		}
 	}
 }

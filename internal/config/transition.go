@@ -74,12 +74,12 @@ type Transition struct {
 	// and removed again is in both lists.
 	Removed []string `json:"-"`
 
-	before []Store
-	since  []Store // every store that was added during the transition
+	originalStores []Store
+	addedStores    []Store // every store that was added during the transition
 }
 
 func transitionFrom(c *Config) *Transition {
-	return &Transition{Timing: c.Timing(), Storeless: len(c.Heartbeat.Stores) == 0, before: c.Heartbeat.Stores}
+	return &Transition{Timing: c.Timing(), Storeless: len(c.Heartbeat.Stores) == 0, originalStores: c.Heartbeat.Stores}
 }
 
 // mergeTransition returns the transition of c combined with another agent's.
@@ -93,8 +93,8 @@ func mergeTransition(c *Config, other Transition) *Transition {
 	if other.Timing.WriteInterval > 0 && other.Timing.ReportInterval > 0 {
 		t.Timing = t.Timing.safest(other.Timing)
 	}
-	if added := func(s Store) bool { return slices.Contains(other.Added, s.Name) }; slices.ContainsFunc(t.before, added) {
-		t.before = slices.DeleteFunc(slices.Clone(t.before), added)
+	if added := func(s Store) bool { return slices.Contains(other.Added, s.Name) }; slices.ContainsFunc(t.originalStores, added) {
+		t.originalStores = slices.DeleteFunc(slices.Clone(t.originalStores), added)
 	}
 	return t
 }
@@ -109,17 +109,17 @@ func (c *Config) applyTransition(t Transition) {
 	d.OffReadings, d.OffReadingGap, d.DiskIdle, d.DiskRepeats = p.OffReadings, p.OffReadingGap, p.DiskIdle, p.DiskRepeats
 
 	configured := b.Stores
-	t.since = slices.Clone(t.since)
+	t.addedStores = slices.Clone(t.addedStores)
 	for _, s := range configured {
 		// A name refers to one location at a time, so a new location waits until the old one is out of use.
-		if named := func(o Store) bool { return o.Name == s.Name }; !slices.ContainsFunc(t.before, named) && !slices.Contains(t.since, s) {
-			t.since = append(slices.DeleteFunc(t.since, named), s)
+		if named := func(o Store) bool { return o.Name == s.Name }; !slices.ContainsFunc(t.originalStores, named) && !slices.Contains(t.addedStores, s) {
+			t.addedStores = append(slices.DeleteFunc(t.addedStores, named), s)
 		}
 	}
 	// An added store stays even if it is removed again: a watchdog may already rely on it.
-	b.Stores = slices.Concat(t.before, t.since)
+	b.Stores = slices.Concat(t.originalStores, t.addedStores)
 	for i, s := range b.Stores {
-		if i >= len(t.before) {
+		if i >= len(t.originalStores) {
 			t.Added = append(t.Added, s.Name)
 		}
 		if !slices.Contains(configured, s) {
@@ -132,9 +132,9 @@ func (c *Config) applyTransition(t Transition) {
 // Transition returns the transition that is under way, or nil. The caller must not modify it.
 func (c *Config) Transition() *Transition { return c.transition }
 
-// PaceID is a digest of the configured timing and stores. Hosts with the same ID may rely on each
+// TimingID is a digest of the configured timing and stores. Hosts with the same ID may rely on each
 // other's heartbeats.
-func (c *Config) PaceID() string {
+func (c *Config) TimingID() string {
 	c = c.Configured()
 	sum := sha256.Sum256(fmt.Appendf(nil, "%v %q", c.Timing(), c.Heartbeat.Stores))
 	return hex.EncodeToString(sum[:8])
@@ -154,6 +154,6 @@ func (c *Config) ExpectedStores() int {
 	case t.Storeless:
 		return 0
 	default:
-		return max(1, len(t.before)) // An agent that restarted does not know a removed store.
+		return max(1, len(t.originalStores)) // An agent that restarted does not know a removed store.
 	}
 }

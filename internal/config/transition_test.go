@@ -26,12 +26,12 @@ func TestSafestTimingLastsUntilSettled(t *testing.T) {
 		for _, c := range steps[1:] {
 			l.Set(c)
 		}
-		l.Settle(steps[len(steps)-2].PaceID()) // a late answer
+		l.EndTransition(steps[len(steps)-2].TimingID()) // a late answer
 		c := l.Current()
 		if c.Timing() != want || c.Detection.Silence != want.Silence || c.Heartbeat.StaleAfter != want.StaleAfter {
 			t.Errorf("in force: %+v, want %+v", c.Timing(), want)
 		}
-		if l.Settle(last.PaceID()); l.Current().Timing() != last.Timing() || l.Current().Transition() != nil {
+		if l.EndTransition(last.TimingID()); l.Current().Timing() != last.Timing() || l.Current().Transition() != nil {
 			t.Errorf("settled: %+v", l.Current().Timing())
 		}
 	}
@@ -60,7 +60,7 @@ func TestStoresInATransition(t *testing.T) {
 	if restarted.Join(*c.Transition()); !restarted.Current().StoreIsNew("b") || restarted.Current().ExpectedStores() != 1 {
 		t.Errorf("after a restart: %+v", restarted.Current().Transition())
 	}
-	if l.Settle(next.PaceID()); l.Current() != next {
+	if l.EndTransition(next.TimingID()); l.Current() != next {
 		t.Errorf("settled: %v", l.Current().Heartbeat.Stores)
 	}
 	l = NewLive(Default(ProfileNormal))

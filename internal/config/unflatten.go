@@ -11,10 +11,10 @@ import (
 
 // branch is a node in the tree form of Settings: one key and the keys below it.
 type branch struct {
-	node  *keyNode
-	key   string
-	value string
-	below map[string]*branch
+	node     *keyNode
+	key      string
+	value    string
+	children map[string]*branch
 }
 
 // branches arranges the settings as a tree. Keys that do not belong there are reported and left out.
@@ -27,39 +27,39 @@ func (s Settings) branches(d *decoder, root *keyNode) *branch {
 		}
 		b := top
 		for _, part := range parts {
-			b = b.at(part)
+			b = b.ensureChild(part)
 		}
 		b.value = value
 	}
 	return top
 }
 
-func (b *branch) at(part string) *branch {
-	if b.below == nil {
-		b.below = map[string]*branch{}
+func (b *branch) ensureChild(part string) *branch {
+	if b.children == nil {
+		b.children = map[string]*branch{}
 	}
-	if b.below[part] == nil {
-		b.below[part] = &branch{node: b.node.step(part), key: subKey(b.key, part)}
+	if b.children[part] == nil {
+		b.children[part] = &branch{node: b.node.descend(part), key: subKey(b.key, part)}
 	}
-	return b.below[part]
+	return b.children[part]
 }
 
-// parts returns the names below b in the order of the file. A gap in a list becomes an empty entry.
-func (b *branch) parts() (parts []string) {
+// childNames returns the names below b in the order of the file. A gap in a list becomes an empty entry.
+func (b *branch) childNames() (parts []string) {
 	switch b.node.shape {
 	case shapeSection:
-		for _, n := range b.node.below {
-			if b.below[n.name] != nil {
+		for _, n := range b.node.children {
+			if b.children[n.name] != nil {
 				parts = append(parts, n.name)
 			}
 		}
 	case shapeList:
-		for i := 0; i < len(b.below); i++ { //nolint:intrange // Filling a gap makes it longer.
+		for i := 0; i < len(b.children); i++ { //nolint:intrange // Filling a gap makes it longer.
 			parts = append(parts, strconv.Itoa(i))
-			b.at(parts[i])
+			b.ensureChild(parts[i])
 		}
 	case shapeValue, shapeTable, shapeTexts:
-		return sorted(b.below)
+		return sortedKeys(b.children)
 	}
 	return parts
 }
@@ -71,11 +71,11 @@ func (d *decoder) storedKey(root *keyNode, key, value string) (*keyNode, []strin
 	switch {
 	case n == nil:
 		if r, ok := (Settings{}).resolve(d, root, key); ok {
-			d.bad(syntheticNode(""), key, "is not the canonical spelling of a key", "write "+r.key)
+			d.reject(syntheticNode(""), key, "is not the canonical spelling of a key", "write "+r.key)
 		}
 	case d.refuseLocal(key):
 	case n.shape != shapeValue && value != emptySection:
-		d.bad(syntheticNode(""), key, "is a section", "set the keys in it")
+		d.reject(syntheticNode(""), key, "is a section", "set the keys in it")
 	default:
 		return n, parts
 	}
@@ -88,7 +88,7 @@ func (d *decoder) valueNode(n *keyNode, key, value string, line int) (*yaml.Node
 	v := syntheticNode(value)
 	switch {
 	case !utf8.ValidString(strings.Join(append(splitKey(key), value), " ")): // Quoting hides invalid bytes in a key.
-		d.bad(syntheticNode(""), strings.ToValidUTF8(key, "?"), "has a character that is not UTF-8", "use UTF-8 text")
+		d.reject(syntheticNode(""), strings.ToValidUTF8(key, "?"), "has a character that is not UTF-8", "use UTF-8 text")
 		return nil, false
 	case n.shape == shapeValue && !n.isList():
 		if value == emptyText {
@@ -99,19 +99,19 @@ func (d *decoder) valueNode(n *keyNode, key, value string, line int) (*yaml.Node
 	case strings.ContainsAny(strings.TrimSpace(value)[:1], "[{"):
 		root, problem := parseYAML(newSource("", []byte("value: "+value)))
 		if problem != nil || len(root.Content) != 2 {
-			d.bad(v, key, "is not a well-formed list or section", `write a list as [one, "two, with a comma"] and a section as {key: value}`)
+			d.reject(v, key, "is not a well-formed list or section", `write a list as [one, "two, with a comma"] and a section as {key: value}`)
 			return nil, false
 		}
 		v = root.Content[1]
 	}
-	moveTo(v, line)
+	setLine(v, line)
 	return v, true
 }
 
-func moveTo(n *yaml.Node, line int) {
+func setLine(n *yaml.Node, line int) {
 	n.Line = line
 	for _, inner := range n.Content {
-		moveTo(inner, line)
+		setLine(inner, line)
 	}
 }
 
@@ -127,10 +127,10 @@ func (b *branch) yamlNode(d *decoder, line *int) *yaml.Node {
 	if b.node.shape == shapeList {
 		n.Kind = yaml.SequenceNode
 	}
-	for _, part := range b.parts() {
+	for _, part := range b.childNames() {
 		k := syntheticNode(part)
 		k.Line = *line + 1
-		switch v := b.below[part].yamlNode(d, line); {
+		switch v := b.children[part].yamlNode(d, line); {
 		case v == nil: // It was reported.
 		case n.Kind == yaml.SequenceNode:
 			n.Content = append(n.Content, v)
@@ -148,7 +148,7 @@ func (s Settings) YAML() []byte {
 	var out strings.Builder
 	s.branches(d, root).write(&out, "", "")
 	if len(d.problems) > 0 {
-		for _, key := range sorted(s) {
+		for _, key := range sortedKeys(s) {
 			if n, _ := root.find(key); n == nil {
 				fmt.Fprintf(&out, "%s: %s\n", yamlScalar(key), yamlScalar(s[key]))
 			}
@@ -167,13 +167,13 @@ func (d Document) YAML() []byte {
 
 // write writes the keys below b. The first line begins with first, and the others with indent.
 func (b *branch) write(out *strings.Builder, first, indent string) {
-	for _, part := range b.parts() {
-		switch inner := b.below[part]; {
-		case b.node.shape == shapeList && len(inner.below) == 0:
+	for _, part := range b.childNames() {
+		switch inner := b.children[part]; {
+		case b.node.shape == shapeList && len(inner.children) == 0:
 			fmt.Fprintf(out, "%s- %s\n", indent, emptySection)
 		case b.node.shape == shapeList:
 			inner.write(out, indent+"- ", indent+"  ")
-		case len(inner.below) == 0:
+		case len(inner.children) == 0:
 			fmt.Fprintf(out, "%s%s: %s\n", first, yamlScalar(part), inner.text())
 		default:
 			fmt.Fprintf(out, "%s%s:\n", first, yamlScalar(part))

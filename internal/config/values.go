@@ -54,7 +54,7 @@ func (c *Config) Values(host haven.HostID) []Value {
 	if h.Role == haven.RoleWitness {
 		fields = slices.DeleteFunc(fields, func(f field) bool { return f.name == "fencing" || f.name == "response" })
 	}
-	l.section(HostKey(host, ""), section("", "", fields), l.top.at("hosts").at(string(host)))
+	l.section(HostKey(host, ""), section("", "", fields), l.top.ensureChild("hosts").ensureChild(string(host)))
 	return l.out
 }
 
@@ -72,10 +72,10 @@ type lister struct {
 // section lists the keys of section s. b holds those that are set explicitly.
 func (l *lister) section(key string, s field, b *branch) {
 	for _, f := range s.inner() {
-		inner := b.at(f.name)
+		inner := b.ensureChild(f.name)
 		switch at := subKey(key, f.name); {
 		case at == "hosts":
-			l.written(inner, SourceHost)
+			l.listExplicit(inner, SourceHost)
 		case inner.node.shape == shapeValue:
 			l.value(at, f)
 		case inner.node.shape == shapeSection:
@@ -85,8 +85,8 @@ func (l *lister) section(key string, s field, b *branch) {
 		case f.name == "devices":
 			l.devices(inner)
 		default:
-			for _, part := range inner.parts() {
-				l.section(subKey(at, part), section("", "", l.entryFields(at, part, f)), inner.at(part))
+			for _, part := range inner.childNames() {
+				l.section(subKey(at, part), section("", "", l.entryFields(at, part, f)), inner.ensureChild(part))
 			}
 		}
 	}
@@ -105,13 +105,13 @@ func (l *lister) entryFields(list, part string, f field) []field {
 	return f.inner()
 }
 
-// written lists only what is set at or below b.
-func (l *lister) written(b *branch, source Source) {
+// listExplicit lists only what is set at or below b.
+func (l *lister) listExplicit(b *branch, source Source) {
 	if b.value != "" {
 		l.out = append(l.out, Value{b.key, b.value, source})
 	}
-	for _, part := range b.parts() {
-		l.written(b.below[part], source)
+	for _, part := range b.childNames() {
+		l.listExplicit(b.children[part], source)
 	}
 }
 
@@ -120,11 +120,11 @@ func (l *lister) options(b *branch) {
 	_, rest, ofHost := SplitHostKey(b.key)
 	switch {
 	case !ofHost:
-		l.written(b, SourceCluster)
+		l.listExplicit(b, SourceCluster)
 	case l.settings.has(b.key):
-		l.written(b, SourceHost)
+		l.listExplicit(b, SourceHost)
 	default:
-		for _, key := range sorted(l.inherited) {
+		for _, key := range sortedKeys(l.inherited) {
 			if Within(key, rest) {
 				l.out = append(l.out, Value{HostKey(l.host.ID, key), l.inherited[key].Value, SourceCluster})
 			}
@@ -138,9 +138,9 @@ func (l *lister) devices(b *branch) {
 	if l.inherited != nil {
 		devices = l.host.Fencing.Devices
 	}
-	for _, name := range sorted(devices) {
+	for _, name := range sortedKeys(devices) {
 		v, key, first := devices[name], subKey(b.key, name), len(l.out)
-		l.section(key, section("", "", v.keys()), b.at(name))
+		l.section(key, section("", "", v.keys()), b.ensureChild(name))
 		kept := slices.DeleteFunc(l.out[first:], func(value Value) bool {
 			return value.Source == SourceDefault && !v.uses(splitKey(value.Key[len(key)+1:])[0])
 		})
@@ -164,7 +164,7 @@ func (v Device) uses(key string) bool {
 }
 
 func (l *lister) value(key string, f field) {
-	v := Value{Key: key, Value: cmp.Or(f.preset, f.held), Source: SourceDefault}
+	v := Value{Key: key, Value: cmp.Or(f.defaultText, f.requiredValue), Source: SourceDefault}
 	_, rest, ofHost := SplitHostKey(key)
 	common := l.inherited[clusterKey(rest)]
 	switch set, isSet := l.settings[key]; {
@@ -210,7 +210,7 @@ func (l *lister) local(v Value) Value {
 	if len(items) > 0 {
 		v.Value = fmt.Sprintf("[%s]", strings.Join(items, ", "))
 	}
-	if l.c.src != nil && l.c.src.at[v.Key].line > 0 {
+	if l.c.src != nil && l.c.src.positions[v.Key].line > 0 {
 		v.Source = SourceFile
 	}
 	return v
@@ -226,6 +226,6 @@ func (l *lister) ofProfile(key string) bool {
 	first, _ := l.profiles[0].find(key)
 	return key != "detection.profile" && slices.ContainsFunc(l.profiles[1:], func(root *keyNode) bool {
 		other, _ := root.find(key)
-		return other.preset != first.preset
+		return other.defaultText != first.defaultText
 	})
 }

@@ -41,7 +41,7 @@ func (w *Watchdog) keys() []field {
 func watchdogDevice(key string, dst *string, doc string) field {
 	f := file(key, dst, doc)
 	setBase := f.set
-	f.kind, f.limits, f.preset = "path", `absolute, at most 4095 bytes, auto or ""`, ""
+	f.kind, f.limits, f.defaultText = "path", `absolute, at most 4095 bytes, auto or ""`, ""
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		if n.Kind == yaml.ScalarNode && n.Value == "" && quoted(n) && n.Style&yaml.TaggedStyle == 0 {
 			*dst = ""
@@ -68,12 +68,12 @@ func (k *checker) watchdogs() {
 	shared := false // whether the cluster-wide settings were already checked
 	for _, id := range k.c.Hypervisors() {
 		w, own := k.c.Hosts[id].Fencing.Watchdog, fmt.Sprintf("hosts.%s.fencing.watchdog", id)
-		if w.Device == "" || shared && !k.given(own) {
+		if w.Device == "" || shared && !k.isSet(own) {
 			continue
 		}
-		shared = shared || !k.given(own)
+		shared = shared || !k.isSet(own)
 		keys := func(name string) []string {
-			if k.given(own + "." + name) {
+			if k.isSet(own + "." + name) {
 				return []string{own + "." + name}
 			}
 			return []string{"fencing.watchdog." + name, own + ".device", "fencing.watchdog.device"}
@@ -98,18 +98,18 @@ func (k *checker) watchdog(w Watchdog, keys func(name string) []string) {
 		// The reset comes one timeout after the last feeding, and feeding resumes if a report or a heartbeat
 		// succeeds before then.
 		credit, less = w.Timeout-2*time.Second, " - (timeout - 2s)"
-		k.silence(w, keys("silence"), 3*b.Interval, "3 × heartbeat.interval: one late heartbeat must not stop the feeding")
+		k.checkWatchdogSilence(w, keys("silence"), 3*b.Interval, "3 × heartbeat.interval: one late heartbeat must not stop the feeding")
 	}
-	k.silence(w, keys("silence"), 2*(r.Heartbeat+r.Election)+4*d.ReportInterval-credit,
+	k.checkWatchdogSilence(w, keys("silence"), 2*(r.Heartbeat+r.Election)+4*d.ReportInterval-credit,
 		"2 × (raft.heartbeat_timeout + raft.election_timeout) + 4 × detection.report_interval"+less+": a change of master must not reset any host")
-	k.silence(w, keys("silence"), 3*b.Interval+2*b.IOTimeout-credit,
+	k.checkWatchdogSilence(w, keys("silence"), 3*b.Interval+2*b.IOTimeout-credit,
 		"3 × heartbeat.interval + 2 × heartbeat.io_timeout"+less+": a slow store must not reset any host")
 	if w.AllowSoftdog {
 		k.warn("a software watchdog does not reset a kernel that hangs completely: its hosts' VMs may then be started twice", "use a hardware watchdog", keys("allow_softdog")...)
 	}
 }
 
-func (k *checker) silence(w Watchdog, keys []string, least time.Duration, why string) {
+func (k *checker) checkWatchdogSilence(w Watchdog, keys []string, least time.Duration, why string) {
 	if w.Silence < least {
 		k.reject(fmt.Sprintf("%s is too short: it must be at least %s (%s)", formatDuration(w.Silence), formatDuration(least), why),
 			fmt.Sprintf("raise it to %s or more", formatDuration(least)), keys...)

@@ -93,7 +93,7 @@ func (c RecordAct) apply(s *State, _ Position) error {
 	switch c.Action {
 	case "":
 		if c.What == "" {
-			return reworded(oldNoAction, "the audit entry has no action")
+			return rejectReworded(oldNoAction, "the audit entry has no action")
 		}
 	case haven.ActionOn, haven.ActionOff, haven.ActionBlink:
 		if s.Hosts[c.Host] == nil {
@@ -103,10 +103,10 @@ func (c RecordAct) apply(s *State, _ Position) error {
 	case haven.ActionNone, haven.ActionReboot, haven.ActionStatus, haven.ActionTest:
 		fallthrough
 	default:
-		return reworded(oldUnknownAction, "%q is not an audited action", c.Action)
+		return rejectReworded(oldUnknownAction, "%q is not an audited action", c.Action)
 	}
 	if c.By == "" || c.At.IsZero() {
-		return reworded(oldAnonymousAction, "the audit entry has no operator or time")
+		return rejectReworded(oldAnonymousAction, "the audit entry has no operator or time")
 	}
 	if old := s.findAudit(c.Act); old != nil { // a command may be in the log twice
 		if old.Outcome == OutcomeBegun && c.Outcome != "" {
@@ -146,7 +146,7 @@ func (s *State) addAudit(a Act) {
 	known := s.findAudit(a)
 	switch {
 	case known == nil:
-		s.AuditLog = trimActs(append(s.AuditLog, a))
+		s.AuditLog = trimAuditLog(append(s.AuditLog, a))
 	case known.Action == "":
 		known.Action, known.Host, known.Force = a.Action, a.Host, a.Force
 	}
@@ -154,7 +154,7 @@ func (s *State) addAudit(a Act) {
 
 // auditMigration adds the VM's migration, which a policy caused and which is ending, to the audit log.
 func (s *State) auditMigration(vm *VM, policy string, outcome Outcome, detail string) {
-	m, by := vm.Moving(), policy
+	m, by := vm.OpenMigration(), policy
 	if policy == audit.NetworkLost {
 		by += " policy"
 	}
@@ -185,8 +185,8 @@ func (s *State) setAuditOutcomes(cmds []Command, errs []error) {
 	}
 }
 
-// trimActs drops the oldest audit entry of each kind that has too many.
-func trimActs(acts []Act) []Act {
+// trimAuditLog drops the oldest audit entry of each kind that has too many.
+func trimAuditLog(acts []Act) []Act {
 	room := map[string]int{
 		"power": MaxPowerActs, "refused": MaxRefusedActs, "": MaxOtherActs,
 		string(haven.ActionBlink): MaxLesserActs, string(ActCapReset): MaxLesserActs,

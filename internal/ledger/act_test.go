@@ -34,7 +34,7 @@ func TestOutcomeOfActs(t *testing.T) {
 	together(t, st, 1, three()...)
 	together(t, st, 2, asked(1, "disarm"), SetArmed{By: "maria", At: at(1)})
 	together(t, st, 3, asked(2, "maintenance"), SetMaintenance{Host: "nobody", On: true, By: "maria", At: at(2)})
-	trust := LearnPower{Host: "a", By: "maria", Reason: "new board", At: at(3), Clears: 1}
+	trust := LearnPower{Host: "a", By: "maria", Reason: "new board", At: at(3), NewClearCount: 1}
 	together(t, st, 4, asked(3, "trust"), trust)
 	begun := asked(4, "off")
 	begun.Action, begun.Host, begun.Outcome = haven.ActionOff, "a", OutcomeBegun

@@ -18,7 +18,7 @@ import (
 // returns an error that wraps ErrRejected. Repeating a command has no effect and is not an error.
 func (s *State) Apply(c Command, at Position) error {
 	if n := commandLevel(c); n > s.Level {
-		return fmt.Errorf("%s: %w", c.kind(), reworded(oldLevel, "this needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", n, s.Level))
+		return fmt.Errorf("%s: %w", c.kind(), rejectReworded(oldLevel, "this needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", n, s.Level))
 	}
 	if err := c.apply(s, at); err != nil {
 		return fmt.Errorf("%s: %w", c.kind(), err)
@@ -43,9 +43,9 @@ func (c Found) apply(s *State, _ Position) error {
 	s.interruptRoll(RollCancelled, "the ledger was restored", c.At)
 	s.endShutdown(c.At)
 	for _, h := range s.Hosts {
-		h.Released = ""
+		h.ReleasedBy = ""
 		// The watchdog may have been disarmed since the backup was taken.
-		h.Watchdog, h.WatchdogAsked = haven.Watchdog{}, 0
+		h.Watchdog, h.WatchdogReportNumber = haven.Watchdog{}, 0
 		s.invalidateProofs(h)
 	}
 	first := FirstEpoch(c.Generation)
@@ -59,7 +59,7 @@ func (c Found) apply(s *State, _ Position) error {
 // invalidateProofs drops a host's proofs from an earlier generation. A restored ledger does not know
 // about later boots, so the host must report or be confirmed off again (P1).
 func (s *State) invalidateProofs(h *Host) {
-	h.Off = nil
+	h.ShutdownProof = nil
 	h.invalidateCut()
 	h.Takeover().abandonGuests()
 	if h.Proof == nil {
@@ -84,12 +84,12 @@ func (c RegisterHost) apply(s *State, _ Position) error {
 		return reject("the agent of host %s, version %q, understands the ledger up to level %d, and it is at %d: install the version that the other hosts have", c.Host, c.Version, level, s.Level)
 	case s.Hosts[c.Host] == nil && len(s.Hosts) >= MaxHosts:
 		return reject("%d hosts are registered, the limit", MaxHosts)
-	case s.removed(c.Host, c.Boot):
+	case s.isRemovedBoot(c.Host, c.Boot):
 		return reject("boot %s of host %s is over: the host was removed", c.Boot, c.Host)
 	case slices.Contains(h.PastBoots, c.Boot):
 		return reject("boot %s of host %s is over", c.Boot, c.Host)
 	case h.Boot == c.Boot && h.ProvedDead():
-		return reworded(oldBootDead, "boot %s of host %s is confirmed off (%s)", c.Boot, c.Host, h.Proof.Kind)
+		return rejectReworded(oldBootDead, "boot %s of host %s is confirmed off (%s)", c.Boot, c.Host, h.Proof.Kind)
 	case h.State == c.State && c.Incarnation < h.Incarnation:
 		return reject("host %s registered as incarnation %d already, not %d", c.Host, h.Incarnation, c.Incarnation)
 	case h.State == c.State && c.Incarnation == h.Incarnation && c.Boot != h.Boot:
@@ -97,7 +97,7 @@ func (c RegisterHost) apply(s *State, _ Position) error {
 	case h.Boot == c.Boot && slices.Contains(h.PastStates, c.State):
 		return reject("agent state %s of host %s was given up in this boot", c.State, c.Host)
 	case h.Boot == c.Boot && h.Role != haven.RoleWitness && c.Role == haven.RoleWitness:
-		return reworded(oldNoWitness, "host %s may still have VMs; reboot it before making it a witness", c.Host)
+		return rejectReworded(oldNoWitness, "host %s may still have VMs; reboot it before making it a witness", c.Host)
 	case s.fromAnotherMachine(h, c):
 		return reject("another machine is registered as %s, and is not confirmed off", c.Host)
 	}
@@ -106,7 +106,7 @@ func (c RegisterHost) apply(s *State, _ Position) error {
 	case h.Boot == "":
 	case h.Boot != c.Boot:
 		s.endBoot(h, c)
-		h.letGo()
+		h.clearHeldBoot()
 		h.PastStates = nil
 	case h.State != c.State:
 		h.PastStates = keepLast(append(h.PastStates, h.State), MaxPastBoots)
@@ -115,22 +115,22 @@ func (c RegisterHost) apply(s *State, _ Position) error {
 	h.resetWatchdog(c)
 	h.forgetImpostor(c.Boot)
 	h.Role, h.Address, h.Boot, h.State, h.Incarnation = c.Role, c.Address, c.Boot, c.State, c.Incarnation
-	h.Generation, h.RegisteredAt, h.Released, h.Off = s.Generation, c.At, "", nil
+	h.Generation, h.RegisteredAt, h.ReleasedBy, h.ShutdownProof = s.Generation, c.At, "", nil
 	h.Version, h.Level = c.Version, level
 	if c.UUID != "" {
 		h.UUID = c.UUID
 	}
-	s.giveSlot(h)
+	s.assignSlot(h)
 	if fresh {
 		s.retryWaitingVMs(c.Host)
 	}
-	s.keepStopped(c.Host, c.Boot)
+	s.carryOverStoppedVMs(c.Host, c.Boot)
 	return nil
 }
 
-// keepStopped carries a host's stopped VMs over to its new boot, so that the host still owns them after a
+// carryOverStoppedVMs carries a host's stopped VMs over to its new boot, so that the host still owns them after a
 // reboot.
-func (s *State) keepStopped(host haven.HostID, boot haven.BootID) {
+func (s *State) carryOverStoppedVMs(host haven.HostID, boot haven.BootID) {
 	for _, vm := range s.VMs {
 		if vm.Owner == host && vm.Phase == PhaseOwned && vm.Desired == DesiredStopped {
 			vm.OwnerBoot = boot
@@ -163,7 +163,7 @@ func (s *State) endBoot(h *Host, c RegisterHost) {
 	in.addVMs(freed)
 	s.setHold(in, haven.Hold{}, Entry{At: c.At, By: h.ID})
 	in.Step = haven.StepProved
-	s.note(in, Entry{At: c.At, By: h.ID, What: s.text(textRebooted)})
+	s.addTimelineEntry(in, Entry{At: c.At, By: h.ID, What: s.text(textRebooted)})
 }
 
 // freeOwned frees the VMs that a host ran, or was ordered to run, in one boot: it marks them as no longer
@@ -176,7 +176,7 @@ func (s *State) freeOwned(host haven.HostID, boot haven.BootID, why Freed, incid
 			continue
 		}
 		if vm.StopRequested() {
-			s.leaveOff(vm)
+			s.completeStopRequest(vm)
 		}
 		if vm.Desired != DesiredRunning {
 			continue
@@ -199,8 +199,8 @@ func (vm *VM) free(why Freed) {
 	vm.Phase = PhaseFreed
 	vm.Freed = &why
 	vm.Hold = haven.Hold{}
-	if vm.Queued.IsZero() {
-		vm.Queued = why.At
+	if vm.QueuedAt.IsZero() {
+		vm.QueuedAt = why.At
 	}
 }
 
@@ -212,7 +212,7 @@ func (c ReleaseHost) apply(s *State, _ Position) error {
 	if c.By == "" {
 		return reject("no operator is named")
 	}
-	h.Released = c.By
+	h.ReleasedBy = c.By
 	return nil
 }
 
@@ -225,10 +225,10 @@ func (c LearnPower) apply(s *State, _ Position) error {
 		return reject("the BMC of %s is distrusted and no operator is named", c.Host)
 	}
 	if c.By != "" {
-		switch c.Clears {
-		case h.Power.Cleared:
+		switch c.NewClearCount {
+		case h.Power.ClearCount:
 			return nil
-		case h.Power.Cleared + 1:
+		case h.Power.ClearCount + 1:
 			// An operator clears the distrust. Clears numbers such requests and Cleared counts those applied, so a
 			// repeated command has no effect. The BMC may have been replaced, so its identity is learnt again.
 			h.Power = h.Power.accept(c.GUID)
@@ -237,7 +237,7 @@ func (c LearnPower) apply(s *State, _ Position) error {
 			}
 			return nil
 		}
-		return reject("the BMC of %s was cleared %d times, this would be the %dth", c.Host, h.Power.Cleared, c.Clears)
+		return reject("the BMC of %s was cleared %d times, this would be the %dth", c.Host, h.Power.ClearCount, c.NewClearCount)
 	}
 	if c.GUID != "" {
 		h.Power.GUID = c.GUID
@@ -258,9 +258,9 @@ func (s *State) checkCurrentBoot(host haven.HostID, boot haven.BootID) error {
 	case h.Boot != boot:
 		return reject("host %s is registered with boot %s, not %s", host, h.Boot, boot)
 	case h.ProvedDead():
-		return reworded(oldHostDead, "%[2]s is confirmed off until it reboots", boot, host)
+		return rejectReworded(oldHostDead, "%[2]s is confirmed off until it reboots", boot, host)
 	case h.ConfirmedOff():
-		return reworded(oldHostOff, "%[2]s shut down and is confirmed off", boot, host)
+		return rejectReworded(oldHostOff, "%[2]s shut down and is confirmed off", boot, host)
 	}
 	return nil
 }

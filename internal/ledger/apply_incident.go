@@ -28,7 +28,7 @@ func (c OpenIncident) apply(s *State, _ Position) error {
 		return reject("host %s is registered with boot %s, not %s", c.Host, h.Boot, c.Boot)
 	}
 	if h.ProvedDead() {
-		return reworded(oldAlreadyDead, "%[2]s is already confirmed off", c.Boot, c.Host)
+		return rejectReworded(oldAlreadyDead, "%[2]s is already confirmed off", c.Boot, c.Host)
 	}
 	in := &Incident{
 		ID: c.ID, Host: c.Host, Boot: c.Boot, Step: haven.StepSuspected, Verdict: c.Verdict, OpenedAt: c.Entry.At, SuspectedAt: c.SuspectedAt,
@@ -38,7 +38,7 @@ func (c OpenIncident) apply(s *State, _ Position) error {
 	}
 	s.Incidents[c.ID] = in
 	h.Incident = c.ID
-	s.note(in, c.Entry)
+	s.addTimelineEntry(in, c.Entry)
 	return nil
 }
 
@@ -65,7 +65,7 @@ func needsProof(step haven.Step) bool {
 	return slices.Index(stepOrder, step) >= slices.Index(stepOrder, haven.StepProved)
 }
 
-func (s *State) open(id haven.IncidentID) (*Incident, error) {
+func (s *State) findOpenIncident(id haven.IncidentID) (*Incident, error) {
 	in := s.Incidents[id]
 	if in == nil || !in.Open() {
 		return nil, reject("incident %s is not open", id)
@@ -73,9 +73,9 @@ func (s *State) open(id haven.IncidentID) (*Incident, error) {
 	return in, nil
 }
 
-// note adds an entry to an incident's timeline. A full timeline loses entries from the middle, because
+// addTimelineEntry adds an entry to an incident's timeline. A full timeline loses entries from the middle, because
 // the first and the latest matter most.
-func (s *State) note(in *Incident, e Entry) {
+func (s *State) addTimelineEntry(in *Incident, e Entry) {
 	if e.What == "" {
 		return
 	}
@@ -100,7 +100,7 @@ func (e Entry) same(o Entry) bool {
 }
 
 func (c NoteIncident) apply(s *State, _ Position) error {
-	in, err := s.open(c.ID)
+	in, err := s.findOpenIncident(c.ID)
 	if err != nil {
 		return err
 	}
@@ -122,11 +122,11 @@ func (c NoteIncident) apply(s *State, _ Position) error {
 	if c.Response != "" {
 		in.Response = c.Response
 	}
-	if c.Released != (ReleasedClient{}) && !slices.Contains(in.Released, c.Released) {
-		in.Released = append(in.Released, c.Released)
+	if c.ReleasedNFSClient != (ReleasedClient{}) && !slices.Contains(in.ReleasedNFSClients, c.ReleasedNFSClient) {
+		in.ReleasedNFSClients = append(in.ReleasedNFSClients, c.ReleasedNFSClient)
 	}
 	in.notePower(c)
-	s.note(in, c.Entry)
+	s.addTimelineEntry(in, c.Entry)
 	return nil
 }
 
@@ -135,7 +135,7 @@ func (c NoteIncident) apply(s *State, _ Position) error {
 const quietRetryLevel = 3
 
 func (c BeginFence) apply(s *State, at Position) error {
-	in, err := s.open(c.ID)
+	in, err := s.findOpenIncident(c.ID)
 	if err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (c BeginFence) apply(s *State, at Position) error {
 		return nil
 	}
 	h := s.Hosts[in.Host]
-	_, pending := in.Pending()
+	_, pending := in.PendingAttempt()
 	switch {
 	case s.Disarm != nil:
 		return reject("recovery is disarmed by %s", s.Disarm.By)
@@ -155,7 +155,7 @@ func (c BeginFence) apply(s *State, at Position) error {
 	case in.Step != haven.StepConfirmed && in.Step != haven.StepFencing:
 		return reject("incident %s is %s", c.ID, in.Step)
 	case h == nil || h.Boot != in.Boot || h.ProvedDead():
-		return reworded(oldRebootedOrDead, "host %s has rebooted since boot %s, or is confirmed off", in.Host, in.Boot)
+		return rejectReworded(oldRebootedOrDead, "host %s has rebooted since boot %s, or is confirmed off", in.Host, in.Boot)
 	case pending:
 		return reject("attempt %d is not over", in.NextAttempt()-1)
 	case n != in.NextAttempt():
@@ -167,9 +167,9 @@ func (c BeginFence) apply(s *State, at Position) error {
 	s.setHold(in, haven.Hold{}, Entry{At: c.Attempt.BegunAt, Term: c.Attempt.Term, By: c.Attempt.By})
 	in.Step = haven.StepFencing
 	in.Attempts = keepLast(append(in.Attempts, c.Attempt), MaxFenceAttempts)
-	in.Manual = in.Manual || c.Manual
+	in.ManualRelease = in.ManualRelease || c.ManualRelease
 	s.countAttempt(Fence{Incident: in.ID, Host: in.Host, N: n, At: c.Attempt.BegunAt})
-	s.note(in, Entry{At: c.Attempt.BegunAt, Term: c.Attempt.Term, By: c.Attempt.By, What: s.text(textFenceBegun)})
+	s.addTimelineEntry(in, Entry{At: c.Attempt.BegunAt, Term: c.Attempt.Term, By: c.Attempt.By, What: s.text(textFenceBegun)})
 	return nil
 }
 
@@ -191,7 +191,7 @@ func (c EndFence) apply(s *State, _ Position) error {
 	if in.Proof == nil {
 		s.endDisarmExemption(in.ID) // After a disarm, no further attempt may begin.
 	}
-	s.note(in, Entry{At: c.At, Term: a.Term, By: a.By, What: s.text(textFenceEnded, c.Detail)})
+	s.addTimelineEntry(in, Entry{At: c.At, Term: a.Term, By: a.By, What: s.text(textFenceEnded, c.Detail)})
 	return nil
 }
 
@@ -227,7 +227,7 @@ func (s *State) settleAttempt(c EndFence) {
 const KdumpLevel = 3
 
 func (c ProveDead) apply(s *State, _ Position) error {
-	in, err := s.open(c.ID)
+	in, err := s.findOpenIncident(c.ID)
 	if err != nil {
 		return err
 	}
@@ -245,14 +245,14 @@ func (c ProveDead) apply(s *State, _ Position) error {
 	case h.ProvedDead():
 		return nil
 	case in.Proof != nil:
-		return reworded(oldHasProof, "incident %s already has a proof that the host is off", c.ID)
+		return rejectReworded(oldHasProof, "incident %s already has a proof that the host is off", c.ID)
 	}
 	if len(p.Evidence) > MaxEvidence {
 		p.Evidence = p.Evidence[:MaxEvidence]
 	}
 	h.Proof, in.Proof = &p, &p
-	h.keep(in, p)
-	in.Manual = in.Manual || c.Manual
+	h.updateHeldBoot(in, p)
+	in.ManualRelease = in.ManualRelease || c.ManualRelease
 	h.markFenced(in, p)
 	if p.Kind == haven.ProofOperator {
 		s.addAudit(Act{Action: ActConfirm, Host: h.ID, By: p.By, Reason: p.Detail, Force: c.Force, At: p.At})
@@ -263,7 +263,7 @@ func (c ProveDead) apply(s *State, _ Position) error {
 	if p.Kind != haven.ProofDevice { // After a ProofDevice the host may still be running.
 		h.StaleCopies = nil
 	}
-	s.note(in, c.Entry)
+	s.addTimelineEntry(in, c.Entry)
 	return nil
 }
 
@@ -272,8 +272,8 @@ func (c CloseIncident) apply(s *State, _ Position) error {
 	if in == nil || !in.Open() {
 		return nil
 	}
-	if _, pending := in.Pending(); pending {
-		return reworded(oldStillFencing, "a fence attempt of incident %s is still in progress", c.ID)
+	if _, pending := in.PendingAttempt(); pending {
+		return rejectReworded(oldStillFencing, "a fence attempt of incident %s is still in progress", c.ID)
 	}
 	if in.SwitchingOn() {
 		return reject("the power-on of incident %s is not over", c.ID)
@@ -284,7 +284,7 @@ func (c CloseIncident) apply(s *State, _ Position) error {
 	if h := s.Hosts[in.Host]; h != nil && h.Incident == in.ID {
 		h.Incident = ""
 	}
-	s.note(in, c.Entry)
+	s.addTimelineEntry(in, c.Entry)
 	s.trimIncidents()
 	return nil
 }

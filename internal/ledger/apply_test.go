@@ -165,7 +165,7 @@ func TestApply(t *testing.T) {
 			return want(len(s.AwaitedHosts()) == 3, "awaited %v", s.AwaitedHosts())
 		}},
 		{name: "P1: a proof of before a restore proves nothing after it", before: dead(), do: Found{Cluster: "c", Generation: 2}, check: func(s *State) string {
-			return want(len(s.AwaitedHosts()) == 3 && len(s.MayHave()) == 3 && s.Hosts["a"].Incident == "", "awaited %v, may have %v, %q", s.AwaitedHosts(), s.MayHave(), s.Hosts["a"].Incident)
+			return want(len(s.AwaitedHosts()) == 3 && len(s.HostsThatMayHaveVMs()) == 3 && s.Hosts["a"].Incident == "", "awaited %v, may have %v, %q", s.AwaitedHosts(), s.HostsThatMayHaveVMs(), s.Hosts["a"].Incident)
 		}},
 		// RegisterHost.
 		{name: "register without boot", do: register("a", "", "sa", 1), reject: "no boot id"},
@@ -201,10 +201,10 @@ func TestApply(t *testing.T) {
 		{name: "release without a name", before: three(), do: ReleaseHost{Host: "a"}, reject: "no operator"},
 		{name: "release of a stranger", before: three(), do: ReleaseHost{Host: "x", By: "op"}, reject: "never joined"},
 		{name: "P1: released by name after a restore, its word is not needed", before: with(dead(), Found{Cluster: "c", Generation: 2}, register("a", "a2", "sa", 2), register("b", "b1", "sb", 1)), do: ReleaseHost{Host: "c", By: "op"}, check: func(s *State) string {
-			return want(len(s.AwaitedHosts()) == 0 && slices.Equal(s.MayHave(), []haven.HostID{"a", "b"}), "awaited %v, may have %v", s.AwaitedHosts(), s.MayHave())
+			return want(len(s.AwaitedHosts()) == 0 && slices.Equal(s.HostsThatMayHaveVMs(), []haven.HostID{"a", "b"}), "awaited %v, may have %v", s.AwaitedHosts(), s.HostsThatMayHaveVMs())
 		}},
 		{name: "P1: released while no restore waits for it, its word is needed", before: three(), do: ReleaseHost{Host: "b", By: "op"}, check: func(s *State) string {
-			return want(len(s.MayHave()) == 3, "may have %v", s.MayHave())
+			return want(len(s.HostsThatMayHaveVMs()) == 3, "may have %v", s.HostsThatMayHaveVMs())
 		}},
 		{name: "P1: an order of before a restore stands no more", before: ordered(), do: Found{Cluster: "c", Generation: 2}, check: func(s *State) string {
 			return want(s.VMs[vm1].Phase == PhaseOrdered && s.VMs[vm1].Epoch == 1e9 && s.VMs[vm1].Order.Epoch == 2, "%+v", s.VMs[vm1])
@@ -212,12 +212,12 @@ func TestApply(t *testing.T) {
 
 		// RemoveHost.
 		{name: "remove a host that is gone", before: with(ordered(), report(vm1, 2, "b", "b1", haven.OrderStarted), CloseIncident{ID: "i1", Entry: line("done")}), do: RemoveHost{Host: "a", Boot: "a1", By: "op", At: stamp}, check: func(s *State) string {
-			return want(s.Hosts["a"] == nil && len(s.MayHave()) == 2, "%+v, may have %v", s.Hosts["a"], s.MayHave())
+			return want(s.Hosts["a"] == nil && len(s.HostsThatMayHaveVMs()) == 2, "%+v, may have %v", s.Hosts["a"], s.HostsThatMayHaveVMs())
 		}},
 		{name: "P1: a boot that was over when its host was removed", before: with(three(), off("c", "c1"), RemoveHost{Host: "c", Boot: "c1", By: "op"}), do: register("c", "c1", "sc", 3), reject: "the host was removed"},
 		{name: "P1: a boot that was over when its host was removed, after a newer one", before: with(three(), off("c", "c1"), RemoveHost{Host: "c", Boot: "c1", By: "op"}, register("c", "c2", "sc", 3)), do: register("c", "c1", "sc", 4), reject: "the host was removed"},
 		{name: "a removed host boots anew", before: with(three(), off("c", "c1"), RemoveHost{Host: "c", Boot: "c1", By: "op"}), do: register("c", "c2", "sc", 3), check: func(s *State) string {
-			return want(len(s.MayHave()) == 3 && s.Hosts["c"].Slot == 4, "%+v", s.Hosts["c"])
+			return want(len(s.HostsThatMayHaveVMs()) == 3 && s.Hosts["c"].Slot == 4, "%+v", s.Hosts["c"])
 		}},
 		{name: "P1: remove a host that may live", before: three(), do: RemoveHost{Host: "b", Boot: "b1", By: "op"}, reject: "is not confirmed off"},
 		{name: "remove a host in trouble", before: dead(), do: RemoveHost{Host: "a", Boot: "a1", By: "op"}, reject: "incident i1 is still open"},
@@ -225,7 +225,7 @@ func TestApply(t *testing.T) {
 		{name: "remove a host without a name", before: with(three(), off("b", "b1")), do: RemoveHost{Host: "b", Boot: "b1"}, reject: "no operator"},
 		{name: "remove a host whose VMs wait", before: with(three(), off("a", "a1")), do: RemoveHost{Host: "a", Boot: "a1", By: "op"}, reject: "have no new host yet: web"},
 		{name: "remove a host with a VM that its user stopped", before: with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredStopped}, off("a", "a1")), do: RemoveHost{Host: "a", Boot: "a1", By: "op"}, reject: "would be lost with their definitions: web"},
-		{name: "remove a host and a VM that its user stopped", before: with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredStopped}, off("a", "a1")), do: RemoveHost{Host: "a", Boot: "a1", Stopped: true, By: "op"}, check: func(s *State) string {
+		{name: "remove a host and a VM that its user stopped", before: with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredStopped}, off("a", "a1")), do: RemoveHost{Host: "a", Boot: "a1", ForgetStoppedVMs: true, By: "op"}, check: func(s *State) string {
 			return want(len(s.VMs) == 0 && len(s.Hosts) == 2, "%v, %v", s.VMIDs(), s.HostIDs())
 		}},
 
@@ -233,7 +233,7 @@ func TestApply(t *testing.T) {
 			return want(len(s.AwaitedHosts()) == 2, "awaited %v", s.AwaitedHosts())
 		}},
 		{name: "P2: distrust is cleared by name only", before: with(three(), LearnPower{Host: "a", Distrust: "said off"}), do: LearnPower{Host: "a", GUID: "g"}, reject: "no operator"},
-		{name: "distrust is cleared", before: with(three(), LearnPower{Host: "a", Distrust: "said off"}), do: LearnPower{Host: "a", By: "op", Clears: 1}, check: func(s *State) string {
+		{name: "distrust is cleared", before: with(three(), LearnPower{Host: "a", Distrust: "said off"}), do: LearnPower{Host: "a", By: "op", NewClearCount: 1}, check: func(s *State) string {
 			return want(s.Hosts["a"].Power.Distrust == "", "%q", s.Hosts["a"].Power.Distrust)
 		}},
 		{name: "disarm without a name", before: three(), do: SetArmed{}, reject: "no operator"},
@@ -272,7 +272,7 @@ func TestApply(t *testing.T) {
 			return want(s.Hosts["a"].Maintenance != nil, "%+v", s.Hosts["a"])
 		}},
 		{name: "powered off in maintenance", before: kept(), do: order(vm1, 2, "b", "b1", absent...), reject: "powered off in maintenance"},
-		{name: "powered off in maintenance, and let go", before: with(kept(), SetMaintenance{Host: "a", LetGo: true, By: "op"}), do: order(vm1, 2, "b", "b1", absent...), check: phase(vm1, PhaseOrdered, "b", 2)},
+		{name: "powered off in maintenance, and let go", before: with(kept(), SetMaintenance{Host: "a", AllowStartElsewhere: true, By: "op"}), do: order(vm1, 2, "b", "b1", absent...), check: phase(vm1, PhaseOrdered, "b", 2)},
 		{name: "powered off in maintenance, which is over", before: with(kept(), SetMaintenance{Host: "a", By: "op"}), do: order(vm1, 2, "b", "b1", absent...), check: phase(vm1, PhaseOrdered, "b", 2)},
 		{name: "powered off in maintenance, and booted", before: with(kept(), register("a", "a2", "sa", 2)), do: order(vm1, 2, "b", "b1", append(absent, not("a", "a2"))...), check: phase(vm1, PhaseOrdered, "b", 2)},
 		{name: "in maintenance after its proof", before: with(dead(), SetMaintenance{Host: "a", On: true, By: "op"}), do: order(vm1, 2, "b", "b1", absent...), check: phase(vm1, PhaseOrdered, "b", 2)},
@@ -338,7 +338,7 @@ func TestApply(t *testing.T) {
 		// Fences.
 		{name: "fence of a suspect", before: with(three(), opened("i1", "a", "a1")), do: beginFence("i1", 1), reject: "is suspected"},
 		{name: "fence", before: with(three(), opened("i1", "a", "a1"), note("i1", haven.StepConfirmed)), do: beginFence("i1", 1), check: func(s *State) string {
-			_, pending := s.Incidents["i1"].Pending()
+			_, pending := s.Incidents["i1"].PendingAttempt()
 			return want(pending && len(s.Fences) == 1 && s.Incidents["i1"].Step == haven.StepFencing, "%+v", s.Incidents["i1"])
 		}},
 		{name: "fence while one is at work", before: fencing1(), do: beginFence("i1", 2), reject: "is not over"},
@@ -366,13 +366,13 @@ func TestApply(t *testing.T) {
 		{name: "a second proof in one incident", before: with(dead(), Found{Cluster: "c", Generation: 2}), do: proved("i1", "a", "a1"), reject: "already has a proof"},
 		// ProveOff.
 		{name: "a host that shut down and is off keeps its VMs, and nobody waits for it", before: three(), do: off("a", "a1"), check: func(s *State) string {
-			return want(s.VMs[vm1].Phase == PhaseOwned && !s.Hosts["a"].ProvedDead() && slices.Equal(s.MayHave(), []haven.HostID{"b", "c"}), "%+v, may have %v", s.VMs[vm1], s.MayHave())
+			return want(s.VMs[vm1].Phase == PhaseOwned && !s.Hosts["a"].ProvedDead() && slices.Equal(s.HostsThatMayHaveVMs(), []haven.HostID{"b", "c"}), "%+v, may have %v", s.VMs[vm1], s.HostsThatMayHaveVMs())
 		}},
 		{name: "P1: who was proved off and speaks is asked again", before: with(three(), off("a", "a1")), do: register("a", "a1", "sa", 1), check: func(s *State) string {
-			return want(len(s.MayHave()) == 3 && s.Knows("a", "a1", "sa"), "may have %v", s.MayHave())
+			return want(len(s.HostsThatMayHaveVMs()) == 3 && s.IsRegisteredAs("a", "a1", "sa"), "may have %v", s.HostsThatMayHaveVMs())
 		}},
 		{name: "P1: a proof of before a restore that a host is off proves nothing after it", before: with(three(), off("a", "a1")), do: Found{Cluster: "c", Generation: 2}, check: func(s *State) string {
-			return want(len(s.AwaitedHosts()) == 3 && len(s.MayHave()) == 3, "awaited %v, may have %v", s.AwaitedHosts(), s.MayHave())
+			return want(len(s.AwaitedHosts()) == 3 && len(s.HostsThatMayHaveVMs()) == 3, "awaited %v, may have %v", s.AwaitedHosts(), s.HostsThatMayHaveVMs())
 		}},
 		{name: "P2: off is another boot than the present one", before: with(three(), register("a", "a2", "sa", 2)), do: off("a", "a1"), reject: "registered with boot a2"},
 		{name: "P2: off by a word", before: three(), do: ProveOff{Proof: haven.Proof{Kind: haven.ProofOperator, Host: "a", Boot: "a1", By: "op"}}, reject: "is proved by"},

@@ -16,7 +16,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 		return err
 	}
 	if c.Unprotected && !s.CanTrackUnprotected() {
-		return reworded(oldUnprotectedLevel, "tracking unprotected VMs needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", passengerLevel, s.Level)
+		return rejectReworded(oldUnprotectedLevel, "tracking unprotected VMs needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", trackUnprotectedLevel, s.Level)
 	}
 	if s.Hosts[c.Host].HasStaleCopy(c.VM) {
 		return reject("host %s has only a stale copy of VM %s", c.Host, c.VM)
@@ -34,8 +34,8 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 		if c.Stopped {
 			s.VMs[c.VM].Desired = DesiredStopped
 		}
-		s.factsRead(s.VMs[c.VM])
-		s.sourceRead(s.VMs[c.VM])
+		s.recordFactsRead(s.VMs[c.VM])
+		s.recordDefinitionFetched(s.VMs[c.VM])
 		return nil
 	}
 	if vm.Phase != PhaseOwned || vm.Owner != c.Host || vm.OwnerBoot != c.Boot {
@@ -43,9 +43,9 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 	}
 	vm.Name, vm.MemoryMiB, vm.VCPUs, vm.Definition, vm.Facts = c.Name, c.MemoryMiB, c.VCPUs, c.Definition, c.Facts
 	vm.Unprotected = vm.Unprotected && c.Unprotected
-	s.factsRead(vm)
-	s.sourceRead(vm)
-	if s.Claimable(vm) { // its host has handed autostart over to Haven
+	s.recordFactsRead(vm)
+	s.recordDefinitionFetched(vm)
+	if s.CanProtectAgain(vm) { // its host has handed autostart over to Haven
 		vm.GaveUp, vm.Autostart = nil, c.Autostart
 	}
 	return nil
@@ -83,7 +83,7 @@ func (c ObserveVM) apply(s *State, _ Position) error {
 	}
 	if vm.Desired == DesiredStopped && c.Desired == DesiredRunning {
 		vm.Epoch++ // its user started it, and every start has a new epoch
-		s.arrived(vm, vm.Facts.Source.StoredSHA)
+		s.resetRevisionOnArrival(vm, vm.Facts.Source.StoredSHA)
 		s.firmwareAtManualStart(vm, c.Host)
 	}
 	if vm.Desired == DesiredRunning && c.Desired == DesiredStopped {
@@ -128,12 +128,12 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	case vm.Epoch != c.Epoch || vm.Phase == PhaseOrdered:
 		return reject("VM %s is %s, epoch %d", c.VM, vm.Phase, vm.Epoch)
 	}
-	absent, err := s.excuseDark(vm, c.Host, c.Absent, c.Dark)
+	absent, err := s.addAbsencesForDarkHosts(vm, c.Host, c.Absent, c.Dark)
 	if err != nil {
 		return err
 	}
 	if vm.arrivesAtTarget(c) {
-		err = s.sourceLeft(vm, c.Absent)
+		err = s.checkAbsentFromSource(vm, c.Absent)
 	} else if !s.StoppedAndClaimedBy(vm, c.Host) {
 		err = s.checkAbsences(absent, Roll{}, c.Host)
 	}
@@ -148,15 +148,15 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	s.noteNetworkMove(vm)
 	vm.movedTo(c.Host, c.At)
 	vm.endOutage(c.Host, c.At)
-	s.markStale(vm, vm.Owner, c.Host)
+	s.markLeftoverDefinition(vm, vm.Owner, c.Host)
 	if c.OtherDisks {
-		vm.StaleOn = without(vm.StaleOn, vm.LastHost)
+		vm.LeftoverDefinitionHosts = without(vm.LeftoverDefinitionHosts, vm.LastHost)
 	}
-	s.runsOn(vm, c.Host)
+	s.setLastHost(vm, c.Host)
 	vm.Phase, vm.Owner, vm.OwnerBoot, vm.Epoch = PhaseOwned, c.Host, c.Boot, c.Epoch+1
-	s.arrived(vm, "")
-	vm.Desired, vm.Migrating, vm.Freed, vm.Hold, vm.Incident, vm.Queued = DesiredRunning, false, nil, haven.Hold{}, "", time.Time{}
-	if !vm.Unclaimed() {
+	s.resetRevisionOnArrival(vm, "")
+	vm.Desired, vm.Migrating, vm.Freed, vm.Hold, vm.Incident, vm.QueuedAt = DesiredRunning, false, nil, haven.Hold{}, "", time.Time{}
+	if !vm.MayRunUnseen() {
 		vm.GaveUp = nil
 	}
 	return nil
@@ -177,13 +177,13 @@ func (c FreeVM) apply(s *State, _ Position) error {
 		return err
 	}
 	if vm.StopRequested() {
-		s.leaveOff(vm)
+		s.completeStopRequest(vm)
 		return nil
 	}
 	by := cmp.Or(c.By, FreedByGone)
 	switch by {
 	case FreedByGone:
-		vm.addAttempt(Attempt{Epoch: vm.Epoch, Host: c.Host, Status: haven.OrderFailed, At: c.At, Ended: true, Detail: s.text(textCrashed, c.Detail)})
+		vm.addAttempt(Attempt{Epoch: vm.Epoch, Host: c.Host, Status: haven.OrderFailed, At: c.At, StoppedUnexpectedly: true, Detail: s.text(textCrashed, c.Detail)})
 	case FreedByRemediation:
 		if r, ok := vm.CurrentRemediation(); !ok || r.Action != RemediationStop {
 			return reject("VM %s was not to be stopped", c.VM)
@@ -239,14 +239,14 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	if len(c.Dark) > 0 && vm.MigratesByHand() {
 		return reject("VM %s was being migrated by hand, so every host must confirm that it does not have it", vm.ID)
 	}
-	absent, err := s.excuseDark(vm, o.Target, c.Absent, c.Dark)
+	absent, err := s.addAbsencesForDarkHosts(vm, o.Target, c.Absent, c.Dark)
 	if err != nil {
 		return err
 	}
-	if err := s.checkAbsences(absent, c.Roll, ""); err != nil {
+	if err := s.checkAbsences(absent, c.AbsenceChecksum, ""); err != nil {
 		return err
 	}
-	if err := s.notAtTarget(vm, c.Absent); err != nil {
+	if err := s.checkAbsentFromTarget(vm, c.Absent); err != nil {
 		return err
 	}
 	if c.Displaced && s.Level >= FailbackLevel {
@@ -255,16 +255,16 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	s.auditFailback(vm, OutcomeFailed, "its host failed during the migration")
 	s.endRebalanceMove(vm, "", "its host failed during the migration", c.At)
 	vm.endMove(MoveLost, s.text(textNeverArrived), c.At)
-	vm.Move = nil // the restart supersedes a request to move the VM
-	if vm.Left != nil && vm.Left.Host == o.Target {
-		vm.Left = nil
+	vm.MoveRequest = nil // the restart supersedes a request to move the VM
+	if vm.ReturnTo != nil && vm.ReturnTo.Host == o.Target {
+		vm.ReturnTo = nil
 	}
-	s.markStale(vm, vm.Owner, o.Target)
+	s.markLeftoverDefinition(vm, vm.Owner, o.Target)
 	vm.Phase, vm.Owner, vm.OwnerBoot, vm.Epoch = PhaseOrdered, o.Target, o.TargetBoot, o.Epoch
 	if vm.Migrating = false; !isRetryHold(vm.Hold) {
 		vm.Hold = haven.Hold{}
 	}
-	vm.Order = &OrderRecord{Order: o, CommittedAt: c.At, Absent: c.Absent, Roll: c.Roll, Dark: darkNames(c.Dark)}
+	vm.Order = &OrderRecord{Order: o, CommittedAt: c.At, Absent: c.Absent, AbsenceChecksum: c.AbsenceChecksum, Dark: darkNames(c.Dark)}
 	return nil
 }
 
@@ -276,9 +276,9 @@ func (s *State) checkOrder(vm *VM, o haven.Order, at Position) error {
 	}
 	awaited := s.AwaitedHosts()
 	switch {
-	case s.Stopped(vm.Incident):
+	case s.BlockedByDisarm(vm.Incident):
 		return reject("recovery is disarmed by %s", s.Disarm.By)
-	case s.Kept(vm):
+	case s.HeldForMaintenance(vm):
 		return reject("VM %s stays with host %s: that was powered off in maintenance, or the VM was shut down for it", vm.ID, vm.Freed.Host)
 	case len(awaited) > 0:
 		return reject("host %s has not reported in generation %d", awaited[0], s.Generation)
@@ -298,7 +298,7 @@ func (s *State) checkOrder(vm *VM, o haven.Order, at Position) error {
 		return reject("VM %s is not started by Haven: its priority is off, or it is not to be protected", vm.ID)
 	case o.DefinitionSHA != vm.Definition.SHA:
 		return reject("order names another definition than the ledger's")
-	case vm.Revision.Blocks():
+	case vm.Revision.BlocksStart():
 		return reject("the definition of VM %s is outdated", vm.ID)
 	}
 	return nil
@@ -339,13 +339,13 @@ func (c ReportOrder) apply(s *State, _ Position) error {
 	switch r.Status {
 	case haven.OrderStarted:
 		s.firmwareAtOrderedStart(vm, c.Host)
-		s.runsOn(vm, c.Host)
-		s.restartedOn(vm, c.Host)
-		s.arrived(vm, vm.Definition.SHA)
+		s.setLastHost(vm, c.Host)
+		s.endDisplacementIfBack(vm, c.Host)
+		s.resetRevisionOnArrival(vm, vm.Definition.SHA)
 		vm.endOutage(c.Host, c.At)
-		vm.Phase, vm.Freed, vm.Hold, vm.Incident, vm.Queued = PhaseOwned, nil, haven.Hold{}, "", time.Time{}
+		vm.Phase, vm.Freed, vm.Hold, vm.Incident, vm.QueuedAt = PhaseOwned, nil, haven.Hold{}, "", time.Time{}
 	case haven.OrderRefused, haven.OrderFailed:
-		a, hold := Attempt{Epoch: vm.Epoch, Host: c.Host, Status: r.Status, At: c.At, Detail: r.Detail, Locked: r.Locked}, vm.Hold
+		a, hold := Attempt{Epoch: vm.Epoch, Host: c.Host, Status: r.Status, At: c.At, Detail: r.Detail, DisksLocked: r.Locked}, vm.Hold
 		vm.addAttempt(a)
 		by := FreedByRefusal
 		if r.Status == haven.OrderFailed {

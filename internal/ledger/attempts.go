@@ -7,10 +7,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// LockPatience is how long starts may keep finding a VM's disks locked before that counts as a
+// LockGracePeriod is how long starts may keep finding a VM's disks locked before that counts as a
 // failure. A dead host's locks expire with the storage's lease; three minutes is twice the usual NFS
 // lease.
-const LockPatience = 3 * time.Minute
+const LockGracePeriod = 3 * time.Minute
 
 // AttemptsWindow is how long a crash or a failed start counts against a VM that has run since.
 const AttemptsWindow = time.Hour
@@ -18,23 +18,23 @@ const AttemptsWindow = time.Hour
 // Attempt records a start that did not succeed, or a run that ended unexpectedly. Consecutive refusals
 // by one host are merged into one attempt with a count, as are consecutive failures on locked disks.
 type Attempt struct {
-	Epoch  haven.Epoch       `json:"epoch"`
-	Host   haven.HostID      `json:"host"`
-	Status haven.OrderStatus `json:"status"`
-	At     time.Time         `json:"at"`
-	Detail string            `json:"detail,omitempty"`
-	Locked bool              `json:"locked,omitempty"`
-	// Ended is set if the VM ran and then stopped unexpectedly.
-	Ended bool `json:"ended,omitempty"`
-	// More counts the earlier attempts merged into this one. Since is the time of the first.
-	More  int       `json:"more,omitempty"`
-	Since time.Time `json:"since,omitzero"`
+	Epoch       haven.Epoch       `json:"epoch"`
+	Host        haven.HostID      `json:"host"`
+	Status      haven.OrderStatus `json:"status"`
+	At          time.Time         `json:"at"`
+	Detail      string            `json:"detail,omitempty"`
+	DisksLocked bool              `json:"locked,omitempty"`
+	// StoppedUnexpectedly is set if the VM ran and then stopped unexpectedly.
+	StoppedUnexpectedly bool `json:"ended,omitempty"`
+	// MergedCount counts the earlier attempts merged into this one. Since is the time of the first.
+	MergedCount int       `json:"more,omitempty"`
+	Since       time.Time `json:"since,omitzero"`
 }
 
-// Counts reports whether the attempt counts against the VM's limit. A refusal does not, because
-// nothing was started. Locked disks count only after LockPatience.
-func (a Attempt) Counts() bool {
-	return a.Status == haven.OrderFailed && (!a.Locked || a.At.Sub(a.Since) >= LockPatience)
+// CountsAgainstLimit reports whether the attempt counts against the VM's limit. A refusal does not, because
+// nothing was started. Locked disks count only after LockGracePeriod.
+func (a Attempt) CountsAgainstLimit() bool {
+	return a.Status == haven.OrderFailed && (!a.DisksLocked || a.At.Sub(a.Since) >= LockGracePeriod)
 }
 
 // GaveUp records when and why Haven stopped trying to start a VM.
@@ -96,23 +96,23 @@ func (vm *VM) addAttempt(a Attempt) {
 	a.Since = a.At
 	all := slices.Clone(vm.Attempts)
 	row := len(all) // start of the trailing series of refusals and lock failures
-	for row > 0 && !all[row-1].At.Before(vm.Queued) && (all[row-1].Locked || !all[row-1].Counts()) {
+	for row > 0 && !all[row-1].At.Before(vm.QueuedAt) && (all[row-1].DisksLocked || !all[row-1].CountsAgainstLimit()) {
 		row--
-		if old := all[row]; a.Locked && old.Locked && old.Since.Before(a.Since) {
+		if old := all[row]; a.DisksLocked && old.DisksLocked && old.Since.Before(a.Since) {
 			a.Since = old.Since // the wait for locks is measured across hosts
 		}
 	}
-	for i := len(all) - 1; i >= row && !a.Ended && !a.Counts(); i-- {
-		if old := all[i]; old.Host == a.Host && old.Status == a.Status && old.Locked == a.Locked {
-			a.More, a.Since = a.More+old.More+1, old.Since
+	for i := len(all) - 1; i >= row && !a.StoppedUnexpectedly && !a.CountsAgainstLimit(); i-- {
+		if old := all[i]; old.Host == a.Host && old.Status == a.Status && old.DisksLocked == a.DisksLocked {
+			a.MergedCount, a.Since = a.MergedCount+old.MergedCount+1, old.Since
 			all = slices.Delete(all, i, i+1)
 		}
 	}
 	all = slices.DeleteFunc(append(all, a), func(old Attempt) bool {
-		return (a.Ended || old.At.Before(vm.Queued)) && a.At.Sub(old.At) > AttemptsWindow
+		return (a.StoppedUnexpectedly || old.At.Before(vm.QueuedAt)) && a.At.Sub(old.At) > AttemptsWindow
 	})
 	if len(all) > MaxAttempts {
-		drop := max(0, slices.IndexFunc(all, func(old Attempt) bool { return !old.Counts() }))
+		drop := max(0, slices.IndexFunc(all, func(old Attempt) bool { return !old.CountsAgainstLimit() }))
 		all = slices.Delete(all, drop, drop+1)
 	}
 	vm.Attempts = all
@@ -121,7 +121,7 @@ func (vm *VM) addAttempt(a Attempt) {
 // holdAfterAttempt puts a VM on hold after a failed or refused start. was is its previous hold.
 func (s *State) holdAfterAttempt(vm *VM, was haven.Hold, a Attempt) {
 	hold := haven.Hold{Reason: haven.HoldStartFailed, Since: a.At, Detail: s.text(textStartFailed, a.Status, a.Host, a.Detail)}
-	if a.Locked {
+	if a.DisksLocked {
 		hold.Reason, hold.Detail = haven.HoldLocked, s.text(textDisksLocked, a.Host, a.Detail)
 	}
 	if was.Reason == hold.Reason {
@@ -141,8 +141,8 @@ func (c GiveUpVM) apply(s *State, _ Position) error {
 	if err != nil {
 		return err
 	}
-	if vm.Forgiven >= vm.Epoch {
-		return reworded(oldBeingRetried, "%s is being retried", c.VM)
+	if vm.AttemptsResetEpoch >= vm.Epoch {
+		return rejectReworded(oldBeingRetried, "%s is being retried", c.VM)
 	}
 	if vm.GaveUp == nil {
 		vm.GaveUp = &GaveUp{At: c.At, Why: c.Why, Restored: c.Restored}
@@ -165,7 +165,7 @@ func (c RetryVM) apply(s *State, _ Position) error {
 		vm.Revision.OldAccepted, vm.Revision.From = vm.Revision.OldAccepted || c.AcceptOldDisks, c.DefinitionFrom
 	}
 	if in := s.Incidents[vm.Incident]; in != nil && in.Open() {
-		s.note(in, Entry{At: c.At, What: s.text(textRetried, c.By, vm.Name)})
+		s.addTimelineEntry(in, Entry{At: c.At, What: s.text(textRetried, c.By, vm.Name)})
 	}
 	return nil
 }
@@ -178,13 +178,13 @@ func (c StartVM) apply(s *State, _ Position) error {
 	case c.By == "":
 		return reject("no operator is named")
 	case vm.Epoch != c.Epoch:
-		return reworded(oldEpochChanged, "%[1]s has changed meanwhile; try again", c.VM, vm.Epoch, c.Epoch)
+		return rejectReworded(oldEpochChanged, "%[1]s has changed meanwhile; try again", c.VM, vm.Epoch, c.Epoch)
 	case vm.Phase == PhaseFreed && vm.Freed.By == FreedByOperator:
 		return nil
 	case vm.Phase != PhaseOwned || vm.Desired == DesiredRunning:
-		return reworded(oldNotStopped, "%s is already running, or about to be started", vm.Name)
+		return rejectReworded(oldNotStopped, "%s is already running, or about to be started", vm.Name)
 	case s.IsLiveBoot(vm.Owner, vm.OwnerBoot) && s.Level < LifecycleLevel:
-		return reworded(oldStartThere, "host %s, where VM %s was stopped, is not confirmed off. Start the VM there with 'virsh start'", vm.Owner, vm.Name)
+		return rejectReworded(oldStartThere, "host %s, where VM %s was stopped, is not confirmed off. Start the VM there with 'virsh start'", vm.Owner, vm.Name)
 	}
 	if err := vm.checkNotMigrating(); err != nil {
 		return err
@@ -202,7 +202,7 @@ func (s *State) waitingVM(id haven.VMID, epoch haven.Epoch) (*VM, error) {
 	case vm == nil:
 		return nil, reject("VM %s is not protected", id)
 	case vm.Phase != PhaseFreed || vm.Epoch != epoch:
-		return nil, reworded(oldNotWaiting, "%[1]s is not waiting for a start", id, vm.Phase, vm.Epoch, epoch)
+		return nil, rejectReworded(oldNotWaiting, "%[1]s is not waiting for a start", id, vm.Phase, vm.Epoch, epoch)
 	}
 	return vm, nil
 }
@@ -210,26 +210,26 @@ func (s *State) waitingVM(id haven.VMID, epoch haven.Epoch) (*VM, error) {
 // resetAttempts stops earlier failures from counting against a VM. Their records stay, so that other
 // hosts are tried first.
 func (vm *VM) resetAttempts() {
-	vm.Forgiven, vm.GaveUp = vm.Epoch, nil
+	vm.AttemptsResetEpoch, vm.GaveUp = vm.Epoch, nil
 	vm.Revision.Superseded = "" // The next target checks the disks again.
 	if isRetryHold(vm.Hold) || vm.Hold.Reason == haven.HoldNeedsOperator || vm.Hold.Reason == haven.HoldOutdated {
 		vm.Hold = haven.Hold{}
 	}
 }
 
-// Unclaimed reports whether a VM may be running where Haven cannot see it; see GaveUp.Restored.
-func (vm *VM) Unclaimed() bool { return vm.GaveUp != nil && vm.GaveUp.Restored }
+// MayRunUnseen reports whether a VM may be running where Haven cannot see it; see GaveUp.Restored.
+func (vm *VM) MayRunUnseen() bool { return vm.GaveUp != nil && vm.GaveUp.Restored }
 
-// MayBeOutside says whether a VM waits for an operator because it may run outside the
+// MayRunOutsideCluster says whether a VM waits for an operator because it may run outside the
 // cluster.
-func (vm *VM) MayBeOutside() bool {
-	return vm.Unclaimed() && vm.Phase == PhaseFreed && vm.Moving() == nil
+func (vm *VM) MayRunOutsideCluster() bool {
+	return vm.MayRunUnseen() && vm.Phase == PhaseFreed && vm.OpenMigration() == nil
 }
 
-// Claimable says whether the confirmation of the host that runs a VM is enough to protect it again
+// CanProtectAgain says whether the confirmation of the host that runs a VM is enough to protect it again
 // after a restore.
-func (s *State) Claimable(vm *VM) bool {
-	if !vm.Unclaimed() {
+func (s *State) CanProtectAgain(vm *VM) bool {
+	if !vm.MayRunUnseen() {
 		return false
 	}
 	h := s.Hosts[vm.GaveUp.Host]
@@ -248,7 +248,7 @@ func (s *State) retryWaitingVMs(host haven.HostID) {
 		}
 		vm.Attempts = slices.DeleteFunc(slices.Clone(vm.Attempts), func(a Attempt) bool { return a.Host == host })
 		// A VM that was migrating when its host died may have left the cluster; see GaveUp.Restored.
-		if !vm.Unclaimed() && (!vm.Migrating || vm.GaveUp != nil) {
+		if !vm.MayRunUnseen() && (!vm.Migrating || vm.GaveUp != nil) {
 			vm.resetAttempts()
 		}
 	}

@@ -51,15 +51,15 @@ func TestAttempts(t *testing.T) {
 		var got []string
 		for _, a := range s.VMs[vm1].Attempts {
 			word := string(a.Status)
-			if a.Locked {
+			if a.DisksLocked {
 				word = "locked"
-			} else if a.Ended {
+			} else if a.StoppedUnexpectedly {
 				word = "ended"
 			}
-			if word = string(a.Host) + " " + word; a.More > 0 {
-				word += fmt.Sprintf("+%d", a.More)
+			if word = string(a.Host) + " " + word; a.MergedCount > 0 {
+				word += fmt.Sprintf("+%d", a.MergedCount)
 			}
-			if a.Counts() {
+			if a.CountsAgainstLimit() {
 				word += "!"
 			}
 			got = append(got, word)
@@ -120,8 +120,8 @@ func TestGivenUp(t *testing.T) {
 		for _, c := range tt.cmds {
 			mustApply(t, s, c)
 		}
-		if vm := s.VMs[vm1]; (vm.GaveUp == nil) != tt.may || (vm.Forgiven == vm.Epoch) != tt.may || len(vm.Attempts) != tt.left {
-			t.Errorf("%s: %+v, forgiven up to %d of %d, attempts %+v", name, vm.GaveUp, vm.Forgiven, vm.Epoch, vm.Attempts)
+		if vm := s.VMs[vm1]; (vm.GaveUp == nil) != tt.may || (vm.AttemptsResetEpoch == vm.Epoch) != tt.may || len(vm.Attempts) != tt.left {
+			t.Errorf("%s: %+v, forgiven up to %d of %d, attempts %+v", name, vm.GaveUp, vm.AttemptsResetEpoch, vm.Epoch, vm.Attempts)
 		}
 	}
 	s := gaveUp()

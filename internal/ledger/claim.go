@@ -63,17 +63,17 @@ func (ReportGuard) since() int { return ClaimLevel }
 func decodeAboutClaim(e envelope) (Command, error) {
 	switch e.Kind {
 	case ClaimStart{}.kind():
-		return body[ClaimStart](e)
+		return decodeBody[ClaimStart](e)
 	case EndClaim{}.kind():
-		return body[EndClaim](e)
+		return decodeBody[EndClaim](e)
 	case ReportGuard{}.kind():
-		return body[ReportGuard](e)
+		return decodeBody[ReportGuard](e)
 	}
 	return decodeAboutLifecycle(e)
 }
 
-// Guarded reports whether a host, in its registered boot, starts no protected VM without the master.
-func (h *Host) Guarded() bool { return h.Guard.Boot == h.Boot && h.Guard.Enforced }
+// EnforcesStartGuard reports whether a host, in its registered boot, starts no protected VM without the master.
+func (h *Host) EnforcesStartGuard() bool { return h.Guard.Boot == h.Boot && h.Guard.Enforced }
 
 // ClaimOn returns the claim on a VM. It returns the zero Claim if there is none, or if the
 // claimant can no longer write.
@@ -84,8 +84,8 @@ func (s *State) ClaimOn(id haven.VMID) Claim {
 	return Claim{}
 }
 
-// Holder returns a host other than except that the ledger allows to run a VM now, or "".
-func (s *State) Holder(id haven.VMID, except haven.HostID) haven.HostID {
+// OtherPermittedHost returns a host other than except that the ledger allows to run a VM now, or "".
+func (s *State) OtherPermittedHost(id haven.VMID, except haven.HostID) haven.HostID {
 	if by := s.ClaimOn(id).Host; by != "" && by != except {
 		return by
 	}
@@ -94,8 +94,8 @@ func (s *State) Holder(id haven.VMID, except haven.HostID) haven.HostID {
 	case vm == nil:
 	case vm.Phase != PhaseFreed && vm.Desired == DesiredRunning && vm.Owner != except:
 		return vm.Owner
-	case vm.Moving() != nil && vm.Moving().To != except:
-		return vm.Moving().To
+	case vm.OpenMigration() != nil && vm.OpenMigration().To != except:
+		return vm.OpenMigration().To
 	}
 	return ""
 }
@@ -111,7 +111,7 @@ func (c ClaimStart) apply(s *State, at Position) error {
 	if err := s.checkCurrentBoot(claim.Host, claim.Boot); err != nil {
 		return err
 	}
-	if other := s.Holder(claim.VM, claim.Host); other != "" {
+	if other := s.OtherPermittedHost(claim.VM, claim.Host); other != "" {
 		return reject("VM %s is running or starting on %s", claim.VM, other)
 	}
 	if _, again := s.Claims[claim.VM]; !again && len(s.Claims) >= MaxClaims {

@@ -40,8 +40,8 @@ func everyCommand() []Command {
 		ClaimStart{Claim{VM: "v", Name: "db", Host: "a", Boot: "a1", MemoryMiB: 64, VCPUs: 1, Writes: []haven.WritableDisk{{Name: "/d", ID: "d"}}, Firmware: true}},
 		EndClaim{VM: "v", Index: 7},
 		ReportGuard{Host: "a", Guard: Guard{Boot: "a1", Enforced: true}},
-		RemoveHost{Host: "a", Boot: "a1", Stopped: true, By: "op", At: stamp},
-		SetRemoval{Host: "a", On: true, Drain: true, Stopped: true, By: "op", Reason: "why", At: stamp},
+		RemoveHost{Host: "a", Boot: "a1", ForgetStoppedVMs: true, By: "op", At: stamp},
+		SetRemoval{Host: "a", On: true, Drain: true, ForgetStoppedVMs: true, By: "op", Reason: "why", At: stamp},
 		BeginRoll{RollSpec{
 			ID: "r", By: "op", Reason: "why", At: stamp, Hosts: []haven.HostID{"a"}, Run: []string{"/p"}, Check: []string{"/c"}, Reboot: true,
 			Stop: []haven.VMID{vm1}, RunTimeout: 1, BootTimeout: 2, Accepted: []string{"x"},
@@ -50,7 +50,7 @@ func everyCommand() []Command {
 		BeginShutdown{By: "op", Reason: "why", At: stamp, GuestTimeout: 1, StartWait: 2},
 		JoinShutdown{Begun: stamp, Host: "a", Boot: "a2"},
 		AdvanceShutdown{Begun: stamp, From: ShutdownStopping, To: ShutdownOver, At: stamp},
-		LearnPower{Host: "a", GUID: "g", Distrust: "why", By: "op", Clears: 1},
+		LearnPower{Host: "a", GUID: "g", Distrust: "why", By: "op", NewClearCount: 1},
 		DeclareWatchdog{Host: "a", Boot: "a1", State: "sa", Incarnation: 1, Number: 7, Watchdog: haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}},
 		SetArmed{Armed: true, By: "op", Reason: "why", At: stamp},
 		SetMaintenance{Host: "a", On: true, By: "op", Reason: "why", At: stamp},
@@ -84,7 +84,7 @@ func everyCommand() []Command {
 		StopRebalance{N: 1, Why: "why", At: stamp},
 		FreeVM{VM: vm1, Epoch: 3, Host: "a", Boot: "a1", Detail: "crashed", At: stamp},
 		BeginRemedy{VM: vm1, Boot: "a1", Remedy: Remedy{
-			N: 1, Epoch: 3, Host: "a", Action: RemediationReset, For: haven.HoldGuestHung, Term: haven.Term{Generation: 1, Term: 7}, BegunAt: stamp, EndedAt: stamp, Failed: true, Detail: "why",
+			N: 1, Epoch: 3, Host: "a", Action: RemediationReset, HoldReason: haven.HoldGuestHung, Term: haven.Term{Generation: 1, Term: 7}, BegunAt: stamp, EndedAt: stamp, Failed: true, Detail: "why",
 		}},
 		EndRemedy{VM: vm1, N: 1, Failed: true, Detail: "why", At: stamp},
 		HoldVM{VM: vm1, Epoch: 3, Hold: haven.Hold{Reason: haven.HoldCap, Detail: "d", Since: stamp}},
@@ -125,12 +125,12 @@ func everyCommand() []Command {
 		CloseIncident{ID: "i1", Outcome: "done", Entry: full},
 		BeginCut{ID: "i1", N: 1, Devices: []string{"ceph"}, Entry: full},
 		NoteCut{Host: "a", N: 1, Device: "ceph", Verified: true, Problem: "why", Entry: full},
-		FreeFenced{ID: "i1", Proof: proved("i1", "a", "a1").Proof, VMs: []FencedVM{{vm1, 1}}, Cut: 1, Manual: true, Entry: full},
+		FreeFenced{ID: "i1", Proof: proved("i1", "a", "a1").Proof, VMs: []FencedVM{{vm1, 1}}, Cut: 1, ManualRelease: true, Entry: full},
 		ClearStaleCopies{Host: "a", Boot: "a1", Copies: []FencedVM{{vm1, 1}}, Entry: full},
 		BeginReadmit{Host: "a", Boot: "a1", N: 1, Devices: []string{"ceph"}, Entry: full},
 		EndCut{Host: "a", N: 1, By: "op", Entry: full},
 		ChangeSettings{
-			Base: Stamp{1, 2}, As: Stamp{2, 3}, Kind: RevisionRecover, By: "op", Reason: "why", At: stamp, Packed: []byte("gz"),
+			Base: Stamp{1, 2}, KeepStamp: Stamp{2, 3}, Kind: RevisionRecover, By: "op", Reason: "why", At: stamp, Packed: []byte("gz"),
 			SettingsEdit: SettingsEdit{Values: []NewValue{{"a", "1"}}, Secrets: []NewSecret{{"bmc", []byte("sealed")}}},
 		},
 		TrustStorage{Host: "a", Device: "ceph", Fingerprint: "f"},
@@ -210,7 +210,7 @@ func TestStoreApply(t *testing.T) {
 		t.Error("nobody was told of the change")
 	}
 	st.View(func(s *State, at Position) {
-		if at != (Position{9, 7}) || !s.Knows("a", "a1", "sa") || s.Knows("a", "a1", "sb") || s.Knows("a", "a2", "sa") || s.Knows("b", "b1", "sb") {
+		if at != (Position{9, 7}) || !s.IsRegisteredAs("a", "a1", "sa") || s.IsRegisteredAs("a", "a1", "sb") || s.IsRegisteredAs("a", "a2", "sa") || s.IsRegisteredAs("b", "b1", "sb") {
 			t.Errorf("at %v: %+v", at, s.Hosts)
 		}
 	})
@@ -471,7 +471,7 @@ func FuzzReadSnapshot(f *testing.F) {
 		for _, c := range everyCommand() {
 			_ = s.Apply(c, at)
 		}
-		_, _, _ = s.AwaitedHosts(), s.MayHave(), s.OpenIncidents()
+		_, _, _ = s.AwaitedHosts(), s.HostsThatMayHaveVMs(), s.OpenIncidents()
 		st := &Store{state: s, at: at, changed: make(chan struct{})}
 		if _, err := st.Clone(); err != nil {
 			t.Fatalf("it cannot be written and read again: %v", err)

@@ -57,11 +57,11 @@ type LearnPower struct {
 	Host     haven.HostID `json:"host"`
 	GUID     string       `json:"guid,omitempty"`
 	Distrust string       `json:"distrust,omitempty"`
-	// By is the operator who clears the distrust, and Clears the new value of [PowerTrust.Cleared].
-	By     string    `json:"by,omitempty"`
-	Reason string    `json:"reason,omitempty"`
-	At     time.Time `json:"at,omitzero"`
-	Clears uint64    `json:"clears,omitempty"`
+	// By is the operator who clears the distrust, and Clears the new value of [PowerTrust.ClearCount].
+	By            string    `json:"by,omitempty"`
+	Reason        string    `json:"reason,omitempty"`
+	At            time.Time `json:"at,omitzero"`
+	NewClearCount uint64    `json:"clears,omitempty"`
 	// WrongTarget is [PowerTrust.WrongTarget].
 	WrongTarget string `json:"wrong_target,omitempty" level:"4"`
 }
@@ -159,12 +159,12 @@ type HoldVM struct {
 type CommitOrder struct {
 	Order  haven.Order `json:"order"`
 	Absent []Absence   `json:"absent"`
-	// Roll is a checksum of the confirmations that Absent does not list; see [State.Fold].
-	Roll Roll      `json:"roll,omitzero" level:"2"`
-	At   time.Time `json:"at"`
+	// AbsenceChecksum is a checksum of the confirmations that Absent does not list; see [State.SummarizeAbsences].
+	AbsenceChecksum Roll      `json:"roll,omitzero" level:"2"`
+	At              time.Time `json:"at"`
 	// Dark lists the hosts that were not waited for.
 	Dark []DarkHost `json:"dark,omitempty" level:"3"`
-	// Displaced is set if the VM is restarted because its host failed; see [VM.Displaced].
+	// Displaced is set if the VM is restarted because its host failed; see [VM.DisplacedFrom].
 	Displaced bool `json:"displaced,omitempty" level:"3"`
 }
 
@@ -196,10 +196,10 @@ type NoteIncident struct {
 	// Response, if set, replaces Incident.Response.
 	Response string `json:"response,omitempty"`
 	Entry    Entry  `json:"entry"` // ignored if its What is empty
-	// Released, if set, is added to Incident.Released.
-	Released ReleasedClient `json:"released,omitzero" level:"5"`
-	// Sending, if set, is the number of the fence attempt whose power-off is about to be sent.
-	Sending int `json:"sending,omitempty" level:"6"`
+	// ReleasedNFSClient, if set, is added to Incident.ReleasedNFSClients.
+	ReleasedNFSClient ReleasedClient `json:"released,omitzero" level:"5"`
+	// SendingAttempt, if set, is the number of the fence attempt whose power-off is about to be sent.
+	SendingAttempt int `json:"sending,omitempty" level:"6"`
 	// BMCLost sets Incident.BMCLost. The first BMCBack sets Incident.BMCBackAt to the entry's time.
 	BMCLost bool `json:"bmc_lost,omitempty" level:"6"`
 	BMCBack bool `json:"bmc_back,omitempty" level:"6"`
@@ -211,8 +211,8 @@ type NoteIncident struct {
 type BeginFence struct {
 	ID      haven.IncidentID `json:"id"`
 	Attempt FenceAttempt     `json:"attempt"`
-	// Manual says that the host, once fenced, waits for an operator's release.
-	Manual bool `json:"manual,omitempty"`
+	// ManualRelease says that the host, once fenced, waits for an operator's release.
+	ManualRelease bool `json:"manual,omitempty"`
 }
 
 // EndFence records that a fence attempt is over.
@@ -234,8 +234,8 @@ type ProveDead struct {
 	ID    haven.IncidentID `json:"id"`
 	Proof haven.Proof      `json:"proof"`
 	Entry Entry            `json:"entry"`
-	// Manual says that the host waits for an operator's release.
-	Manual bool `json:"manual,omitempty"`
+	// ManualRelease says that the host waits for an operator's release.
+	ManualRelease bool `json:"manual,omitempty"`
 	// Force is set if an operator confirmed the host off despite signs of activity, or without a check for them.
 	Force bool `json:"force,omitempty"`
 }

@@ -172,7 +172,7 @@ func scriptedHistory() (all []happened) {
 		ClearStaleCopies{Host: "b", Boot: "b1", Copies: []FencedVM{{vm1, 2}}}, BeginReadmit{Host: "b", Boot: "b1", N: 1}, EndCut{Host: "b", N: 1},
 		invite("n", 1), use("n", 1, "k"), WithdrawJoin(use("n", 1, "k")), RevokeInvitation{Host: "n", Hash: inviteHash(1), By: "op", At: stamp},
 		SetSigner{Signer{Chain: "chain", Sealed: []byte("sealed"), By: "op", At: stamp}},
-		SetRemoval{Host: "c", On: true, Drain: true, By: "op", At: stamp}, RemoveHost{Host: "c", Boot: "c1", Listed: true, By: "op", At: stamp},
+		SetRemoval{Host: "c", On: true, Drain: true, By: "op", At: stamp}, RemoveHost{Host: "c", Boot: "c1", LeavesSettings: true, By: "op", At: stamp},
 		changeSettings(Stamp{}, "a", "1"),
 		TrustStorage{Host: "b", Device: "ceph", Fingerprint: "f"}) {
 		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})

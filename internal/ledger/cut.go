@@ -31,8 +31,8 @@ type Cut struct {
 type CutDevice struct {
 	Name     string `json:"name"`
 	Verified bool   `json:"verified,omitempty"`
-	// Needed is set once the device was verified. From then on it may be all that keeps stale copies from writing.
-	Needed bool `json:"needed,omitempty"`
+	// EverVerified is set once the device was verified. From then on it may be all that keeps stale copies from writing.
+	EverVerified bool `json:"needed,omitempty"`
 	// Problem is why the latest attempt verified nothing.
 	Problem string `json:"problem,omitempty"`
 }
@@ -56,8 +56,8 @@ func (c *Cut) Names() (names []string) {
 // InForce reports whether the cut is of this boot and is not being lifted. The receiver may be nil.
 func (c *Cut) InForce(boot haven.BootID) bool { return c != nil && c.Boot == boot && !c.Readmitting }
 
-// holds reports whether this is cut n, in force, with a verified device.
-func (c *Cut) holds(n int, boot haven.BootID) bool {
+// verifiedAndInForce reports whether this is cut n, in force, with a verified device.
+func (c *Cut) verifiedAndInForce(n int, boot haven.BootID) bool {
 	return c.InForce(boot) && c.N == n && slices.ContainsFunc(c.Devices, func(d CutDevice) bool { return d.Verified })
 }
 
@@ -136,7 +136,7 @@ func (h *Host) seenConnected(devices []string) bool {
 }
 
 func (c BeginCut) apply(s *State, at Position) error {
-	in, err := s.open(c.ID)
+	in, err := s.findOpenIncident(c.ID)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (c BeginCut) apply(s *State, at Position) error {
 	if !slices.ContainsFunc(s.Fences, func(f Fence) bool { return f.Incident == in.ID && !f.Provisional }) {
 		s.Fences = keepLast(append(s.Fences, Fence{Incident: in.ID, Host: h.ID, At: c.Entry.At}), MaxFences)
 	}
-	s.note(in, c.Entry)
+	s.addTimelineEntry(in, c.Entry)
 	return nil
 }
 
@@ -186,7 +186,7 @@ func (c NoteCut) apply(s *State, _ Position) error {
 	case d == nil || h.Cut.Readmitting:
 		return reject("cut %d of host %s has no device %s, or is being lifted", c.N, c.Host, c.Device)
 	default:
-		d.Verified, d.Needed, d.Problem = c.Verified, d.Needed || c.Verified, c.Problem
+		d.Verified, d.EverVerified, d.Problem = c.Verified, d.EverVerified || c.Verified, c.Problem
 	}
 	s.noteHost(h, c.Entry)
 	return nil
@@ -195,7 +195,7 @@ func (c NoteCut) apply(s *State, _ Position) error {
 // mayReadmit refuses to restore a host's access while it may have stale copies (P1).
 func (h *Host) mayReadmit() error {
 	if n := len(h.StaleCopies); n > 0 {
-		return reworded(oldStaleCopies, "host %s may still run stale copies of VMs (%d); start havend and libvirtd there, reboot it, or power it off and run 'haven fence confirm %s'", h.ID, n, h.ID)
+		return rejectReworded(oldStaleCopies, "host %s may still run stale copies of VMs (%d); start havend and libvirtd there, reboot it, or power it off and run 'haven fence confirm %s'", h.ID, n, h.ID)
 	}
 	return nil
 }
@@ -263,5 +263,5 @@ func (c EndCut) events(s *State) []Event {
 	if err != nil {
 		return nil
 	}
-	return one(Event{Kind: "host-readmitted", At: c.Entry.At, Host: c.Host, Incident: h.Cut.Incident, Text: plain.Detailed(string(c.Host)+"'s storage access is restored", c.Entry.What)})
+	return singleEvent(Event{Kind: "host-readmitted", At: c.Entry.At, Host: c.Host, Incident: h.Cut.Incident, Text: plain.Detailed(string(c.Host)+"'s storage access is restored", c.Entry.What)})
 }

@@ -16,22 +16,22 @@ const DarkLevel = 3
 const SilentLevel = 5
 
 // DarkHost is a host that does not report, and that the master did not wait for. The master
-// checks the silence and the host's last VM lists. The ledger checks [State.MustAnswer].
+// checks the silence and the host's last VM lists. The ledger checks [State.WhyMustConfirm].
 type DarkHost struct {
 	Host haven.HostID `json:"host"`
 	Boot haven.BootID `json:"boot"`
 	// Alive is set if the machine may be running without its agent. The ledger then also checks
-	// [State.MayPassAgentless].
+	// [State.MaySkipAgentlessHost].
 	Alive bool `json:"alive,omitempty" level:"5"`
 }
 
-// MustAnswer returns why a host must confirm that it does not have a VM, even if it is dark (P1).
+// WhyMustConfirm returns why a host must confirm that it does not have a VM, even if it is dark (P1).
 // It returns "" if the ledger has no such reason.
 //
 // Earlier owners need no record: a VM gets a new owner only after the previous one has confirmed
 // that it is gone, or after that boot has ended.
-func (s *State) MustAnswer(vm *VM, h *Host) string {
-	m := vm.Moving()
+func (s *State) WhyMustConfirm(vm *VM, h *Host) string {
+	m := vm.OpenMigration()
 	switch {
 	case vm.Owner == h.ID && vm.OwnerBoot == h.Boot:
 		return "it is the VM's last owner"
@@ -45,21 +45,21 @@ func (s *State) MustAnswer(vm *VM, h *Host) string {
 	return ""
 }
 
-// MayPassAgentless reports whether a VM may start on target although h is alive and does not report.
+// MaySkipAgentlessHost reports whether a VM may start on target although h is alive and does not report.
 // The start guard keeps h from starting the VM, but does not block an incoming migration (P1). A VM
 // that was migrating to an unknown target is therefore excluded. If the source and the target are
-// known, [State.MustAnswer] requires their confirmations.
-func (s *State) MayPassAgentless(vm *VM, target haven.HostID, h *Host) bool {
-	return s.Level >= SilentLevel && target == vm.LastHost && h.Guarded() && !vm.MigratesByHand()
+// known, [State.WhyMustConfirm] requires their confirmations.
+func (s *State) MaySkipAgentlessHost(vm *VM, target haven.HostID, h *Host) bool {
+	return s.Level >= SilentLevel && target == vm.LastHost && h.EnforcesStartGuard() && !vm.MigratesByHand()
 }
 
 // MigratesByHand reports whether a VM was last seen in a migration whose target the ledger does
 // not know. Any host may have received it.
-func (vm *VM) MigratesByHand() bool { return vm.Migrating && vm.Moving() == nil }
+func (vm *VM) MigratesByHand() bool { return vm.Migrating && vm.OpenMigration() == nil }
 
-// excuseDark checks that a command which gives a VM to target may skip these unresponsive hosts. It
+// addAbsencesForDarkHosts checks that a command which gives a VM to target may skip these unresponsive hosts. It
 // returns absent with an entry for each of them, for [State.checkAbsences].
-func (s *State) excuseDark(vm *VM, target haven.HostID, absent []Absence, dark []DarkHost) ([]Absence, error) {
+func (s *State) addAbsencesForDarkHosts(vm *VM, target haven.HostID, absent []Absence, dark []DarkHost) ([]Absence, error) {
 	all := slices.Clip(absent)
 	for _, d := range dark {
 		if err := s.checkCurrentBoot(d.Host, d.Boot); err != nil {
@@ -68,10 +68,10 @@ func (s *State) excuseDark(vm *VM, target haven.HostID, absent []Absence, dark [
 		if d.Host == target {
 			return nil, reject("target %s is listed as dark", target)
 		}
-		if why := s.MustAnswer(vm, s.Hosts[d.Host]); why != "" {
+		if why := s.WhyMustConfirm(vm, s.Hosts[d.Host]); why != "" {
 			return nil, reject("host %s must confirm that it does not have the VM: %s", d.Host, why)
 		}
-		if d.Alive && !s.MayPassAgentless(vm, target, s.Hosts[d.Host]) {
+		if d.Alive && !s.MaySkipAgentlessHost(vm, target, s.Hosts[d.Host]) {
 			return nil, reject("host %s is alive, and must confirm that it does not have the VM before it starts on %s", d.Host, target)
 		}
 		all = append(all, Absence{Host: d.Host, Boot: d.Boot})
@@ -97,5 +97,5 @@ func ExplainDark(dark []DarkHost) string {
 	for _, d := range dark {
 		names = append(names, d.Host)
 	}
-	return "; did not wait for " + plain.Some(names, maxListed) + ": no response, and no record of the VM there"
+	return "; did not wait for " + plain.ListAtMost(names, maxListed) + ": no response, and no record of the VM there"
 }

@@ -143,7 +143,7 @@ func TestDarkTwin(t *testing.T) {
 				continue
 			}
 			if c, ok := h.c.(CommitOrder); ok {
-				for _, id := range before.MayHave() {
+				for _, id := range before.HostsThatMayHaveVMs() {
 					trial, p, o := copyOf(before), place{id, before.Hosts[id].Boot}, c
 					trial.Level = DarkLevel
 					o.Absent = slices.DeleteFunc(slices.Clone(c.Absent), func(a Absence) bool { return a.Host == id })

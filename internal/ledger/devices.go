@@ -20,17 +20,17 @@ type DeviceDoubt struct {
 	Device string `json:"device"` // its key
 	GUID   string `json:"guid,omitempty"`
 	Why    string `json:"why"` // names both identities
-	// Twin is another host's device that reports the same GUID, if that caused the doubt.
-	Twin string `json:"twin,omitempty"`
+	// SameGUIDDevice is another host's device that reports the same GUID, if that caused the doubt.
+	SameGUIDDevice string `json:"twin,omitempty"`
 }
 
 // DoubtDevices replaces all doubts about a host's fence devices. An empty list clears them.
 type DoubtDevices struct {
 	Host   haven.HostID  `json:"host"`
 	Doubts []DeviceDoubt `json:"doubts,omitempty"`
-	// Cleared is the value of [PowerTrust.Cleared] when the doubts were found, so that a late command
+	// ClearCount is the value of [PowerTrust.ClearCount] when the doubts were found, so that a late command
 	// cannot undo an operator's trust.
-	Cleared uint64 `json:"cleared,omitempty"`
+	ClearCount uint64 `json:"cleared,omitempty"`
 }
 
 func (DoubtDevices) kind() string { return "doubt-devices" }
@@ -40,13 +40,13 @@ func (c DoubtDevices) apply(s *State, _ Position) error {
 	switch {
 	case h == nil:
 		return notRegistered(c.Host)
-	case c.Cleared != h.Power.Cleared:
-		return reject("the devices of %s were cleared %d times, that was found when it was %d", c.Host, h.Power.Cleared, c.Cleared)
+	case c.ClearCount != h.Power.ClearCount:
+		return reject("the devices of %s were cleared %d times, that was found when it was %d", c.Host, h.Power.ClearCount, c.ClearCount)
 	case len(c.Doubts) > MaxDeviceDoubts:
 		return reject("%d devices of %s: at most %d", len(c.Doubts), c.Host, MaxDeviceDoubts)
 	}
 	for _, d := range c.Doubts {
-		if d.Device == "" || d.Why == "" || len(d.Device)+len(d.GUID)+len(d.Why)+len(d.Twin) > maxDoubtBytes {
+		if d.Device == "" || d.Why == "" || len(d.Device)+len(d.GUID)+len(d.Why)+len(d.SameGUIDDevice) > maxDoubtBytes {
 			return reject("a doubt of %s without device or reason, or of more than %d bytes", c.Host, maxDoubtBytes)
 		}
 	}
@@ -60,10 +60,10 @@ func (c DoubtDevices) apply(s *State, _ Position) error {
 	return nil
 }
 
-// Blocked returns why no power command may be sent to a host's devices, or "". A device that is
+// WhyBlocked returns why no power command may be sent to a host's devices, or "". A device that is
 // distrusted or seems to control another host proves nothing, and might power off a healthy host. The
 // usual cause is two swapped addresses.
-func (p PowerTrust) Blocked() string {
+func (p PowerTrust) WhyBlocked() string {
 	var whys []string
 	if p.Distrust != "" {
 		whys = append(whys, "its fence device is not trusted: "+p.Distrust)
@@ -77,24 +77,24 @@ func (p PowerTrust) Blocked() string {
 	return strings.Join(whys, "; ")
 }
 
-// Doubted returns why the power state that a host's devices report is not a proof, or "".
-func (p PowerTrust) Doubted() string {
+// WhyDoubted returns why the power state that a host's devices report is not a proof, or "".
+func (p PowerTrust) WhyDoubted() string {
 	if p.Distrust != "" {
 		return p.Distrust
 	}
-	return p.Blocked()
+	return p.WhyBlocked()
 }
 
 // accept returns the state after an operator has trusted the devices: the doubted GUIDs are accepted
 // as the host's own.
 func (p PowerTrust) accept(guid string) PowerTrust {
-	accepted := slices.Clone(p.Accepted)
+	accepted := slices.Clone(p.AcceptedGUIDs)
 	for _, d := range p.Doubts {
 		if d.GUID != "" && !slices.Contains(accepted, d.GUID) {
 			accepted = append(accepted, d.GUID)
 		}
 	}
-	return PowerTrust{GUID: guid, Cleared: p.Cleared + 1, Accepted: keepLast(accepted, maxAccepted), Storage: p.Storage}
+	return PowerTrust{GUID: guid, ClearCount: p.ClearCount + 1, AcceptedGUIDs: keepLast(accepted, maxAccepted), Storage: p.Storage}
 }
 
 const restoreTrustLevel = 4
@@ -126,5 +126,5 @@ func (c RestoreTrust) events(s *State) []Event {
 	if !c.applies(s) {
 		return nil
 	}
-	return one(Event{Kind: "hold-over", Host: c.Host, Text: "The fence device of " + string(c.Host) + " is trusted again: its address was corrected"})
+	return singleEvent(Event{Kind: "hold-over", Host: c.Host, Text: "The fence device of " + string(c.Host) + " is trusted again: its address was corrected"})
 }

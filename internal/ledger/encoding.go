@@ -55,71 +55,71 @@ func Decode(data []byte) ([]Command, error) {
 func decodeOne(e envelope) (Command, error) {
 	switch e.Kind {
 	case "found":
-		return body[Found](e)
+		return decodeBody[Found](e)
 	case "raise-level":
-		return body[RaiseLevel](e)
+		return decodeBody[RaiseLevel](e)
 	case "register-host":
-		return body[RegisterHost](e)
+		return decodeBody[RegisterHost](e)
 	case "change-settings":
-		return body[ChangeSettings](e)
+		return decodeBody[ChangeSettings](e)
 	case "release-host":
-		return body[ReleaseHost](e)
+		return decodeBody[ReleaseHost](e)
 	case RefuseBoot{}.kind():
-		return body[RefuseBoot](e)
+		return decodeBody[RefuseBoot](e)
 	case "remove-host":
-		return body[RemoveHost](e)
+		return decodeBody[RemoveHost](e)
 	case SetRemoval{}.kind():
-		return body[SetRemoval](e)
+		return decodeBody[SetRemoval](e)
 	case "learn-power":
-		return body[LearnPower](e)
+		return decodeBody[LearnPower](e)
 	case "declare-watchdog":
-		return body[DeclareWatchdog](e)
+		return decodeBody[DeclareWatchdog](e)
 	case "set-armed":
-		return body[SetArmed](e)
+		return decodeBody[SetArmed](e)
 	case "set-maintenance":
-		return body[SetMaintenance](e)
+		return decodeBody[SetMaintenance](e)
 	case UpdateOutage{}.kind():
-		return body[UpdateOutage](e)
+		return decodeBody[UpdateOutage](e)
 	case RecordClusterOutage{}.kind():
-		return body[RecordClusterOutage](e)
+		return decodeBody[RecordClusterOutage](e)
 	case RecordSent{}.kind():
-		return body[RecordSent](e)
+		return decodeBody[RecordSent](e)
 	case RequestTrust{}.kind():
-		return body[RequestTrust](e)
+		return decodeBody[RequestTrust](e)
 	case RestoreTrust{}.kind():
-		return body[RestoreTrust](e)
+		return decodeBody[RestoreTrust](e)
 	case "record-decisions":
-		return body[RecordDecisions](e)
+		return decodeBody[RecordDecisions](e)
 	case "open-incident":
-		return body[OpenIncident](e)
+		return decodeBody[OpenIncident](e)
 	case "note-incident":
-		return body[NoteIncident](e)
+		return decodeBody[NoteIncident](e)
 	case "begin-fence":
-		return body[BeginFence](e)
+		return decodeBody[BeginFence](e)
 	case "end-fence":
-		return body[EndFence](e)
+		return decodeBody[EndFence](e)
 	case "record-act":
-		return body[RecordAct](e)
+		return decodeBody[RecordAct](e)
 	case "end-act":
-		return body[EndAct](e)
+		return decodeBody[EndAct](e)
 	case "grant-token":
-		return body[GrantToken](e)
+		return decodeBody[GrantToken](e)
 	case "revoke-token":
-		return body[RevokeToken](e)
+		return decodeBody[RevokeToken](e)
 	case "release-fenced":
-		return body[ReleaseFenced](e)
+		return decodeBody[ReleaseFenced](e)
 	case "doubt-devices":
-		return body[DoubtDevices](e)
+		return decodeBody[DoubtDevices](e)
 	case "begin-on":
-		return body[BeginOn](e)
+		return decodeBody[BeginOn](e)
 	case "end-on":
-		return body[EndOn](e)
+		return decodeBody[EndOn](e)
 	case "prove-dead":
-		return body[ProveDead](e)
+		return decodeBody[ProveDead](e)
 	case "prove-off":
-		return body[ProveOff](e)
+		return decodeBody[ProveOff](e)
 	case "close-incident":
-		return body[CloseIncident](e)
+		return decodeBody[CloseIncident](e)
 	}
 	return decodeAboutClaim(e)
 }
@@ -128,19 +128,19 @@ func decodeOne(e envelope) (Command, error) {
 func decodeAboutCut(e envelope) (Command, error) {
 	switch e.Kind {
 	case "begin-cut":
-		return body[BeginCut](e)
+		return decodeBody[BeginCut](e)
 	case "note-cut":
-		return body[NoteCut](e)
+		return decodeBody[NoteCut](e)
 	case "free-fenced":
-		return body[FreeFenced](e)
+		return decodeBody[FreeFenced](e)
 	case "clear-stale-copies":
-		return body[ClearStaleCopies](e)
+		return decodeBody[ClearStaleCopies](e)
 	case "begin-readmit":
-		return body[BeginReadmit](e)
+		return decodeBody[BeginReadmit](e)
 	case "trust-storage":
-		return body[TrustStorage](e)
+		return decodeBody[TrustStorage](e)
 	case "end-cut":
-		return body[EndCut](e)
+		return decodeBody[EndCut](e)
 	}
 	return decodeAboutPlatform(e)
 }
@@ -149,76 +149,76 @@ func decodeAboutCut(e envelope) (Command, error) {
 func decodeAboutVM(e envelope) (Command, error) {
 	switch e.Kind {
 	case "protect-vm":
-		return body[ProtectVM](e)
+		return decodeBody[ProtectVM](e)
 	case "save-firmware":
-		return body[SaveFirmware](e)
+		return decodeBody[SaveFirmware](e)
 	case "restore-firmware":
-		return body[RestoreFirmware](e)
+		return decodeBody[RestoreFirmware](e)
 	case "report-firmware-restore":
-		return body[ReportFirmwareRestore](e)
+		return decodeBody[ReportFirmwareRestore](e)
 	case "discard-firmware":
-		return body[DiscardFirmware](e)
+		return decodeBody[DiscardFirmware](e)
 	case "reseal-firmware":
-		return body[ResealFirmware](e)
+		return decodeBody[ResealFirmware](e)
 	case "save-history":
-		return body[SaveHistory](e)
+		return decodeBody[SaveHistory](e)
 	case "clear-stale":
-		return body[ClearStale](e)
+		return decodeBody[ClearStale](e)
 	case "set-lock-tests":
-		return body[SetLockTests](e)
+		return decodeBody[SetLockTests](e)
 	case "note-disks":
-		return body[NoteDisks](e)
+		return decodeBody[NoteDisks](e)
 	case "revise-vm":
-		return body[ReviseVM](e)
+		return decodeBody[ReviseVM](e)
 	case "set-guests":
-		return body[SetGuests](e)
+		return decodeBody[SetGuests](e)
 	case "set-wish":
-		return body[SetWish](e)
+		return decodeBody[SetWish](e)
 	case "unprotect-vm":
-		return body[UnprotectVM](e)
+		return decodeBody[UnprotectVM](e)
 	case "forget-vm":
-		return body[ForgetVM](e)
+		return decodeBody[ForgetVM](e)
 	case "observe-vm":
-		return body[ObserveVM](e)
+		return decodeBody[ObserveVM](e)
 	case "move-vm":
-		return body[MoveVM](e)
+		return decodeBody[MoveVM](e)
 	case "begin-migration":
-		return body[BeginMigration](e)
+		return decodeBody[BeginMigration](e)
 	case "end-migration":
-		return body[EndMigration](e)
+		return decodeBody[EndMigration](e)
 	case "defer-migration":
-		return body[DeferMigration](e)
+		return decodeBody[DeferMigration](e)
 	case "ask-move":
-		return body[AskMove](e)
+		return decodeBody[AskMove](e)
 	case "begin-rebalance":
-		return body[BeginRebalance](e)
+		return decodeBody[BeginRebalance](e)
 	case "approve-rebalance":
-		return body[ApproveRebalance](e)
+		return decodeBody[ApproveRebalance](e)
 	case "stop-rebalance":
-		return body[StopRebalance](e)
+		return decodeBody[StopRebalance](e)
 	case "begin-remedy":
-		return body[BeginRemedy](e)
+		return decodeBody[BeginRemedy](e)
 	case "end-remedy":
-		return body[EndRemedy](e)
+		return decodeBody[EndRemedy](e)
 	case "free-vm":
-		return body[FreeVM](e)
+		return decodeBody[FreeVM](e)
 	case "give-up-vm":
-		return body[GiveUpVM](e)
+		return decodeBody[GiveUpVM](e)
 	case "retry-vm":
-		return body[RetryVM](e)
+		return decodeBody[RetryVM](e)
 	case "start-vm":
-		return body[StartVM](e)
+		return decodeBody[StartVM](e)
 	case "hold-vm":
-		return body[HoldVM](e)
+		return decodeBody[HoldVM](e)
 	case "commit-order":
-		return body[CommitOrder](e)
+		return decodeBody[CommitOrder](e)
 	case "report-order":
-		return body[ReportOrder](e)
+		return decodeBody[ReportOrder](e)
 	}
 	return nil, fmt.Errorf("unknown command %q", e.Kind)
 }
 
-func body[C Command](e envelope) (Command, error) {
+func decodeBody[C Command](e envelope) (Command, error) {
 	var c C
 	if len(e.Body) == 0 || string(e.Body) == "null" {
 		return nil, fmt.Errorf("%s: no body", e.Kind)

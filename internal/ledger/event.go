@@ -36,7 +36,7 @@ func (s *State) EventsOf(c Command) (all []Event) {
 	// A bug in a description must not crash every agent at the same log entry.
 	defer func() {
 		if recover() != nil {
-			all = one(Event{Kind: c.kind(), Text: undescribed})
+			all = singleEvent(Event{Kind: c.kind(), Text: undescribed})
 		}
 	}()
 	all = t.events(s)
@@ -48,7 +48,7 @@ func (s *State) EventsOf(c Command) (all []Event) {
 
 const undescribed = "no description is available for this change"
 
-func one(e Event) []Event { return []Event{e} }
+func singleEvent(e Event) []Event { return []Event{e} }
 
 // withReason adds an operator's reason, if there is one.
 func withReason(text, reason string) string {
@@ -60,7 +60,7 @@ func withReason(text, reason string) string {
 
 // operatorEvent returns the event for an operator's action.
 func operatorEvent(at time.Time, host haven.HostID, vm haven.VMID, reason, format string, args ...any) []Event {
-	return one(Event{Kind: "operator-acted", At: at, Host: host, VM: vm, Text: withReason(fmt.Sprintf(format, args...), reason)})
+	return singleEvent(Event{Kind: "operator-acted", At: at, Host: host, VM: vm, Text: withReason(fmt.Sprintf(format, args...), reason)})
 }
 
 // VMName returns a VM's name, or "" if the ledger does not have the VM.
@@ -86,5 +86,5 @@ func (s *State) incidentEvent(id haven.IncidentID, kind string, at time.Time, he
 		e.Host = in.Host
 	}
 	e.Text = plain.Detailed(strings.Replace(headline, "{host}", string(e.Host), 1), detail)
-	return one(e)
+	return singleEvent(e)
 }

@@ -11,7 +11,7 @@ func (c Found) events(s *State) []Event {
 	if s.Generation == c.Generation {
 		return nil
 	}
-	return one(Event{Kind: "ledger-founded", At: c.At, Text: fmt.Sprintf("Cluster %s was initialised by %s (ledger generation %d)", c.Cluster, c.By, c.Generation)})
+	return singleEvent(Event{Kind: "ledger-founded", At: c.At, Text: fmt.Sprintf("Cluster %s was initialised by %s (ledger generation %d)", c.Cluster, c.By, c.Generation)})
 }
 
 func (c RegisterHost) events(s *State) []Event {
@@ -27,11 +27,11 @@ func (c RegisterHost) events(s *State) []Event {
 	default:
 		return nil
 	}
-	return one(e)
+	return singleEvent(e)
 }
 
 func (c ReleaseHost) events(s *State) []Event {
-	if h := s.Hosts[c.Host]; h == nil || h.Released == c.By {
+	if h := s.Hosts[c.Host]; h == nil || h.ReleasedBy == c.By {
 		return nil
 	}
 	return operatorEvent(c.At, c.Host, "", "", "%s released %s: recovery no longer waits for its report", c.By, c.Host)
@@ -49,10 +49,10 @@ func (c LearnPower) events(s *State) []Event {
 	switch {
 	case h == nil:
 		return nil
-	case c.By != "" && c.Clears > h.Power.Cleared:
+	case c.By != "" && c.NewClearCount > h.Power.ClearCount:
 		return operatorEvent(c.At, c.Host, "", c.Reason, "%s trusts the fence devices of %s again", c.By, c.Host)
 	case c.By == "" && c.Distrust != "" && c.Distrust != h.Power.Distrust:
-		return one(Event{Kind: "fence-device-distrusted", At: c.At, Host: c.Host, Text: fmt.Sprintf("The fence device of %s is not trusted: %s", c.Host, c.Distrust)})
+		return singleEvent(Event{Kind: "fence-device-distrusted", At: c.At, Host: c.Host, Text: fmt.Sprintf("The fence device of %s is not trusted: %s", c.Host, c.Distrust)})
 	}
 	return nil
 }
@@ -62,14 +62,14 @@ func (c DoubtDevices) events(s *State) []Event {
 	if h == nil || len(c.Doubts) == 0 && len(h.Power.Doubts) == 0 {
 		return nil
 	}
-	after := PowerTrust{Doubts: c.Doubts}.Blocked()
+	after := PowerTrust{Doubts: c.Doubts}.WhyBlocked()
 	switch {
 	case after == "":
-		return one(Event{Kind: "hold-over", Host: c.Host, Text: fmt.Sprintf("%s's fence devices match the host again", c.Host)})
-	case after == (PowerTrust{Doubts: h.Power.Doubts}).Blocked():
+		return singleEvent(Event{Kind: "hold-over", Host: c.Host, Text: fmt.Sprintf("%s's fence devices match the host again", c.Host)})
+	case after == (PowerTrust{Doubts: h.Power.Doubts}).WhyBlocked():
 		return nil
 	}
-	return one(Event{Kind: "fence-device-mismatch", Host: c.Host, Text: plain.About(c.Host, after)})
+	return singleEvent(Event{Kind: "fence-device-mismatch", Host: c.Host, Text: plain.WithSubject(c.Host, after)})
 }
 
 func (c DeclareWatchdog) events(s *State) []Event {
@@ -78,9 +78,9 @@ func (c DeclareWatchdog) events(s *State) []Event {
 	case h == nil || h.Watchdog.Armed() == c.Watchdog.Armed():
 		return nil
 	case c.Watchdog.Armed():
-		return one(Event{Kind: "watchdog-armed", Host: c.Host, Text: fmt.Sprintf("%s armed its watchdog, which resets it within %s of its last heartbeat", c.Host, plain.Duration(c.Watchdog.Bound))})
+		return singleEvent(Event{Kind: "watchdog-armed", Host: c.Host, Text: fmt.Sprintf("%s armed its watchdog, which resets it within %s of its last heartbeat", c.Host, plain.Duration(c.Watchdog.Bound))})
 	}
-	return one(Event{Kind: "watchdog-disarmed", Host: c.Host, Text: fmt.Sprintf("%s disarmed its watchdog", c.Host)})
+	return singleEvent(Event{Kind: "watchdog-disarmed", Host: c.Host, Text: fmt.Sprintf("%s disarmed its watchdog", c.Host)})
 }
 
 func (c SetArmed) events(s *State) []Event {
@@ -92,7 +92,7 @@ func (c SetArmed) events(s *State) []Event {
 		e.Kind, e.Text = "disarmed", c.By+" disarmed recovery"
 	}
 	e.Text = withReason(e.Text, c.Reason)
-	return one(e)
+	return singleEvent(e)
 }
 
 func (c SetMaintenance) events(s *State) []Event {
@@ -102,18 +102,18 @@ func (c SetMaintenance) events(s *State) []Event {
 	}
 	m := h.Maintenance
 	switch {
-	case m == nil && (c.LetGo || !c.On), m != nil && c.On && !c.LetGo && !c.replaces(m):
+	case m == nil && (c.AllowStartElsewhere || !c.On), m != nil && c.On && !c.AllowStartElsewhere && !c.replaces(m):
 		return nil
-	case c.LetGo && m.Keeps == "" && (m.VMs != MaintenanceShutdown || m.LetGo):
+	case c.AllowStartElsewhere && m.HeldBoot == "" && (m.VMs != MaintenanceShutdown || m.AllowStartElsewhere):
 		return nil
-	case c.LetGo:
+	case c.AllowStartElsewhere:
 		return operatorEvent(c.At, c.Host, "", c.Reason, "%s allowed the VMs of %s to restart elsewhere", c.By, c.Host)
 	case !c.On:
-		return one(Event{Kind: "maintenance-over", At: c.At, Host: c.Host, Text: fmt.Sprintf("%s ended the maintenance of %s", c.By, c.Host)})
+		return singleEvent(Event{Kind: "maintenance-over", At: c.At, Host: c.Host, Text: fmt.Sprintf("%s ended the maintenance of %s", c.By, c.Host)})
 	}
 	e := Event{Kind: "maintenance", At: c.At, Host: c.Host, Text: fmt.Sprintf("%s put %s into maintenance", c.By, c.Host)}
 	e.Text = withReason(e.Text, c.Reason)
-	return one(e)
+	return singleEvent(e)
 }
 
 func (c RecordDecisions) events(s *State) (all []Event) {

@@ -14,7 +14,7 @@ func (c OpenIncident) events(s *State) []Event {
 	if s.Incidents[c.ID] != nil {
 		return nil
 	}
-	return one(Event{Kind: "incident-opened", At: c.Entry.At, Host: c.Host, Incident: c.ID, Text: plain.About(c.Host, cmp.Or(c.Entry.What, plain.Verdict(c.Verdict)))})
+	return singleEvent(Event{Kind: "incident-opened", At: c.Entry.At, Host: c.Host, Incident: c.ID, Text: plain.WithSubject(c.Host, cmp.Or(c.Entry.What, plain.Verdict(c.Verdict)))})
 }
 
 func (c NoteIncident) events(s *State) []Event {
@@ -67,7 +67,7 @@ func (s *State) auditEvent(a Act) []Event {
 	text := plain.Detailed(withReason(s.AuditSentence(a), a.Reason), a.Detail)
 	_, path, _ := strings.Cut(a.What, "/v1/vms/")
 	vm, _, _ := strings.Cut(path, "/")
-	return one(Event{Kind: "operator-acted", At: a.At, Host: a.Host, Text: text, VMName: s.VMName(haven.VMID(strings.ToLower(vm)))})
+	return singleEvent(Event{Kind: "operator-acted", At: a.At, Host: a.Host, Text: text, VMName: s.VMName(haven.VMID(strings.ToLower(vm)))})
 }
 
 // AuditSentence says who did what.
@@ -97,7 +97,7 @@ func (c ReleaseFenced) events(s *State) []Event {
 }
 
 func (c BeginOn) events(s *State) []Event {
-	if in := s.Incidents[c.ID]; in != nil && in.On != nil {
+	if in := s.Incidents[c.ID]; in != nil && in.PowerOn != nil {
 		return nil
 	}
 	return s.incidentEvent(c.ID, "power-on", c.On.BegunAt, "{host} is being powered on again", "")
@@ -117,14 +117,14 @@ func (c ProveDead) events(s *State) []Event {
 	if in := s.Incidents[c.ID]; in != nil && in.Proof != nil {
 		return nil
 	}
-	return one(Event{Kind: "host-proved-dead", At: c.Proof.At, Host: c.Proof.Host, Incident: c.ID, Text: plain.Confirmed(c.Proof)})
+	return singleEvent(Event{Kind: "host-proved-dead", At: c.Proof.At, Host: c.Proof.Host, Incident: c.ID, Text: plain.ProofAnnouncement(c.Proof)})
 }
 
 func (c ProveOff) events(s *State) []Event {
 	if h := s.Hosts[c.Proof.Host]; h == nil || h.ConfirmedOff() && !c.Unregistered || slices.Contains(h.OffBoots, c.Proof.Boot) && c.Unregistered {
 		return nil
 	}
-	return one(Event{Kind: "host-proved-off", At: c.Proof.At, Host: c.Proof.Host, Text: plain.Confirmed(c.Proof)})
+	return singleEvent(Event{Kind: "host-proved-off", At: c.Proof.At, Host: c.Proof.Host, Text: plain.ProofAnnouncement(c.Proof)})
 }
 
 func (c CloseIncident) events(s *State) []Event {

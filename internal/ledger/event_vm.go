@@ -14,9 +14,9 @@ func (c ProtectVM) events(s *State) []Event {
 	switch {
 	case c.Unprotected:
 	case vm == nil || vm.Unprotected:
-		return one(Event{Kind: "vm-protected", Host: c.Host, VM: c.VM, VMName: c.Name, Text: fmt.Sprintf("%s on %s is now protected", c.Name, c.Host)})
+		return singleEvent(Event{Kind: "vm-protected", Host: c.Host, VM: c.VM, VMName: c.Name, Text: fmt.Sprintf("%s on %s is now protected", c.Name, c.Host)})
 	case vm.Definition.SHA != c.Definition.SHA:
-		return one(Event{Kind: "vm-redefined", Host: c.Host, VM: c.VM, Text: fmt.Sprintf("The definition of %s has changed", c.Name)})
+		return singleEvent(Event{Kind: "vm-redefined", Host: c.Host, VM: c.VM, Text: fmt.Sprintf("The definition of %s has changed", c.Name)})
 	}
 	return nil
 }
@@ -26,14 +26,14 @@ func (c ForgetVM) events(s *State) []Event {
 	if vm == nil || vm.Unprotected {
 		return nil
 	}
-	return one(Event{Kind: "vm-undefined", Host: vm.Owner, VM: c.VM, Text: vm.Name + " was undefined by its user and is no longer protected"})
+	return singleEvent(Event{Kind: "vm-undefined", Host: vm.Owner, VM: c.VM, Text: vm.Name + " was undefined by its user and is no longer protected"})
 }
 
 func (c UnprotectVM) events(s *State) []Event {
 	if vm := s.VMs[c.VM]; vm == nil || vm.Unprotected {
 		return nil
 	}
-	return one(Event{Kind: "vm-unprotected", Host: c.Host, VM: c.VM, Text: s.nameOf(c.VM) + " is no longer protected"})
+	return singleEvent(Event{Kind: "vm-unprotected", Host: c.Host, VM: c.VM, Text: s.nameOf(c.VM) + " is no longer protected"})
 }
 
 func (c SetWish) events(s *State) []Event {
@@ -63,14 +63,14 @@ func (c ObserveVM) events(s *State) []Event {
 	default:
 		return nil
 	}
-	return one(e)
+	return singleEvent(e)
 }
 
 func (c MoveVM) events(s *State) []Event {
 	if vm := s.VMs[c.VM]; vm == nil || vm.Epoch > c.Epoch {
 		return nil
 	}
-	return one(Event{Kind: "vm-moved", At: c.At, Host: c.Host, VM: c.VM, Text: fmt.Sprintf("%s is now running on %s", s.nameOf(c.VM), c.Host)})
+	return singleEvent(Event{Kind: "vm-moved", At: c.At, Host: c.Host, VM: c.VM, Text: fmt.Sprintf("%s is now running on %s", s.nameOf(c.VM), c.Host)})
 }
 
 func (c BeginMigration) events(s *State) []Event {
@@ -82,15 +82,15 @@ func (c BeginMigration) events(s *State) []Event {
 	if m.Request.Cause == MoveFailback || m.Request.Cause == MoveRebalance || m.Request.Cause == MoveNetwork {
 		text = plain.Detailed(text, m.Request.Reason)
 	}
-	return one(Event{Kind: "vm-moves", At: m.BegunAt, Host: m.To, VM: c.VM, Text: text})
+	return singleEvent(Event{Kind: "vm-moves", At: m.BegunAt, Host: m.To, VM: c.VM, Text: text})
 }
 
 func (c EndMigration) events(s *State) []Event {
 	vm := s.VMs[c.VM]
-	if vm == nil || vm.Moving() == nil || c.Result == "" {
+	if vm == nil || vm.OpenMigration() == nil || c.Result == "" {
 		return nil
 	}
-	return one(Event{Kind: "vm-move-failed", At: c.At, Host: vm.Owner, VM: c.VM, Text: fmt.Sprintf("%s could not migrate to %s: %s", vm.Name, vm.Migration.To, cmp.Or(c.Detail, string(c.Result)))})
+	return singleEvent(Event{Kind: "vm-move-failed", At: c.At, Host: vm.Owner, VM: c.VM, Text: fmt.Sprintf("%s could not migrate to %s: %s", vm.Name, vm.Migration.To, cmp.Or(c.Detail, string(c.Result)))})
 }
 
 func (c DeferMigration) events(s *State) []Event {
@@ -98,13 +98,13 @@ func (c DeferMigration) events(s *State) []Event {
 	if vm == nil || vm.Migration != nil && vm.Migration.Request.Same(c.Request) && vm.Migration.Detail == c.Detail {
 		return nil
 	}
-	return one(Event{Kind: "vm-move-waits", At: c.At, Host: vm.Owner, VM: c.VM, Text: fmt.Sprintf("%s cannot leave %s yet: %s", vm.Name, vm.Owner, c.Detail)})
+	return singleEvent(Event{Kind: "vm-move-waits", At: c.At, Host: vm.Owner, VM: c.VM, Text: fmt.Sprintf("%s cannot leave %s yet: %s", vm.Name, vm.Owner, c.Detail)})
 }
 
 func (c AskMove) events(s *State) []Event {
 	vm := s.VMs[c.VM]
 	switch {
-	case vm == nil, c.Cancel && vm.Move == nil, !c.Cancel && vm.Move != nil && vm.Move.At.Equal(c.Request.At):
+	case vm == nil, c.Cancel && vm.MoveRequest == nil, !c.Cancel && vm.MoveRequest != nil && vm.MoveRequest.At.Equal(c.Request.At):
 		return nil
 	case c.Cancel:
 		return operatorEvent(c.Request.At, c.Request.To, c.VM, c.Request.Reason, "%s cancelled the migration of %s", c.Request.By, s.nameOf(c.VM))
@@ -119,7 +119,7 @@ func (c BeginRemedy) events(s *State) []Event {
 	if vm := s.VMs[c.VM]; vm != nil && vm.LastRemediation().N >= r.N {
 		return nil
 	}
-	return one(Event{Kind: "vm-treated", At: r.BegunAt, Host: r.Host, VM: c.VM, Text: plain.RemediationBegun(s.nameOf(c.VM), string(r.Action), r.For)})
+	return singleEvent(Event{Kind: "vm-treated", At: r.BegunAt, Host: r.Host, VM: c.VM, Text: plain.RemediationBegun(s.nameOf(c.VM), string(r.Action), r.HoldReason)})
 }
 
 func (c EndRemedy) events(s *State) []Event {
@@ -127,7 +127,7 @@ func (c EndRemedy) events(s *State) []Event {
 	if vm == nil || !vm.LastRemediation().EndedAt.IsZero() {
 		return nil
 	}
-	return one(Event{Kind: "vm-treatment-over", At: c.At, Host: vm.Owner, VM: c.VM, Text: plain.RemediationEnded(vm.Name, string(vm.LastRemediation().Action), c.Failed, c.Detail)})
+	return singleEvent(Event{Kind: "vm-treatment-over", At: c.At, Host: vm.Owner, VM: c.VM, Text: plain.RemediationEnded(vm.Name, string(vm.LastRemediation().Action), c.Failed, c.Detail)})
 }
 
 func (c FreeVM) events(s *State) []Event {
@@ -138,14 +138,14 @@ func (c FreeVM) events(s *State) []Event {
 	if cmp.Or(c.By, FreedByGone) == FreedByGone {
 		e.Kind, e.Text = "vm-ended", fmt.Sprintf("%s stopped unexpectedly (%s)", s.nameOf(c.VM), c.Detail)
 	}
-	return one(e)
+	return singleEvent(e)
 }
 
 func (c GiveUpVM) events(s *State) []Event {
 	if vm := s.VMs[c.VM]; vm == nil || vm.GaveUp != nil {
 		return nil
 	}
-	return one(Event{Kind: "vm-given-up", At: c.At, VM: c.VM, Text: fmt.Sprintf("%s will not be restarted without an operator: %s", s.nameOf(c.VM), c.Why)})
+	return singleEvent(Event{Kind: "vm-given-up", At: c.At, VM: c.VM, Text: fmt.Sprintf("%s will not be restarted without an operator: %s", s.nameOf(c.VM), c.Why)})
 }
 
 func (c RetryVM) events(s *State) []Event {
@@ -155,7 +155,7 @@ func (c RetryVM) events(s *State) []Event {
 	case c.AcceptOldDisks:
 		return operatorEvent(c.At, "", c.VM, "", "%s allowed %s to start from its recorded disks although it may have newer ones", c.By, s.nameOf(c.VM))
 	}
-	if vm := s.VMs[c.VM]; vm == nil || vm.Forgiven >= vm.Epoch && vm.GaveUp == nil {
+	if vm := s.VMs[c.VM]; vm == nil || vm.AttemptsResetEpoch >= vm.Epoch && vm.GaveUp == nil {
 		return nil
 	}
 	return operatorEvent(c.At, "", c.VM, "", "%s asked to retry %s", c.By, s.nameOf(c.VM))
@@ -173,11 +173,11 @@ func (c HoldVM) events(s *State) []Event {
 	if vm == nil || vm.Hold.Reason == c.Hold.Reason && vm.Hold.Detail == c.Hold.Detail {
 		return nil
 	}
-	e := Event{Kind: "vm-held", Host: vm.Owner, VM: c.VM, Incident: vm.Incident, Text: plain.About(vm.Name, plain.HoldClause(c.Hold))}
+	e := Event{Kind: "vm-held", Host: vm.Owner, VM: c.VM, Incident: vm.Incident, Text: plain.WithSubject(vm.Name, plain.HoldClause(c.Hold))}
 	if c.Hold.Reason == "" {
 		e.Kind, e.Text = "hold-over", vm.Name+" is no longer on hold"
 	}
-	return one(e)
+	return singleEvent(e)
 }
 
 // StartVerb is "started" for a VM that an operator starts, and otherwise "restarted".
@@ -194,7 +194,7 @@ func (c CommitOrder) events(s *State) []Event {
 	if vm == nil || vm.Epoch >= o.Epoch {
 		return nil
 	}
-	return one(Event{Kind: "vm-ordered", At: c.At, Host: o.Target, VM: o.VM, Incident: vm.Incident, Text: fmt.Sprintf("%s is being %s on %s", s.nameOf(o.VM), vm.StartVerb(), o.Target) + ExplainDark(c.Dark)})
+	return singleEvent(Event{Kind: "vm-ordered", At: c.At, Host: o.Target, VM: o.VM, Incident: vm.Incident, Text: fmt.Sprintf("%s is being %s on %s", s.nameOf(o.VM), vm.StartVerb(), o.Target) + ExplainDark(c.Dark)})
 }
 
 func (c ReportOrder) events(s *State) []Event {
@@ -203,6 +203,6 @@ func (c ReportOrder) events(s *State) []Event {
 	if vm == nil || vm.Order == nil || vm.Order.Status == r.Status || !r.Status.Final() {
 		return nil
 	}
-	text := plain.Start(vm.Name, c.Host, r)
-	return one(Event{Kind: "vm-" + string(r.Status), At: c.At, Host: c.Host, VM: r.VM, Incident: vm.Incident, Text: text})
+	text := plain.StartOutcome(vm.Name, c.Host, r)
+	return singleEvent(Event{Kind: "vm-" + string(r.Status), At: c.At, Host: c.Host, VM: r.VM, Incident: vm.Incident, Text: text})
 }

@@ -22,16 +22,16 @@ const failbackField = "failback"
 // still belongs on the first host.
 func (vm *VM) displace(at time.Time) {
 	from := cmp.Or(vm.LastHost, vm.Owner)
-	if vm.Displaced != nil {
-		from = vm.Displaced.Host
+	if vm.DisplacedFrom != nil {
+		from = vm.DisplacedFrom.Host
 	}
-	vm.Displaced = &Departure{Host: from, At: at}
+	vm.DisplacedFrom = &Departure{Host: from, At: at}
 }
 
-// restartedOn ends the displacement of a VM that started where it belongs.
-func (s *State) restartedOn(vm *VM, host haven.HostID) {
-	if d := vm.Displaced; d != nil && (d.Host == host || slices.Contains(s.PolicyOf(vm).PreferredHosts, host)) {
-		vm.Displaced = nil
+// endDisplacementIfBack ends the displacement of a VM that started where it belongs.
+func (s *State) endDisplacementIfBack(vm *VM, host haven.HostID) {
+	if d := vm.DisplacedFrom; d != nil && (d.Host == host || slices.Contains(s.PolicyOf(vm).PreferredHosts, host)) {
+		vm.DisplacedFrom = nil
 	}
 }
 
@@ -39,7 +39,7 @@ func (s *State) restartedOn(vm *VM, host haven.HostID) {
 // or follows a lost network. No operator's request is there to explain it.
 func (s *State) auditFailback(vm *VM, outcome Outcome, detail string) {
 	s.auditNetworkMove(vm, outcome, detail)
-	if m := vm.Moving(); m != nil && m.Request.Cause == MoveFailback {
+	if m := vm.OpenMigration(); m != nil && m.Request.Cause == MoveFailback {
 		s.auditMigration(vm, audit.Failback, outcome, detail)
 	}
 }

@@ -37,8 +37,8 @@ func TestSecondFailureKeepsTheFirstHost(t *testing.T) {
 	vm.Owner, vm.LastHost = "b", "b"
 	later := stamp.AddDate(0, 0, 1)
 	vm.displace(later)
-	if want := (Departure{Host: "a", At: later}); *vm.Displaced != want {
-		t.Errorf("displaced is %+v, want %+v", vm.Displaced, want)
+	if want := (Departure{Host: "a", At: later}); *vm.DisplacedFrom != want {
+		t.Errorf("displaced is %+v, want %+v", vm.DisplacedFrom, want)
 	}
 }
 

@@ -134,9 +134,9 @@ func (c RecordClusterOutage) events(s *State) []Event {
 	o := c.Outage
 	switch known := s.ClusterOutage(o.ID); {
 	case known == nil:
-		return one(Event{Kind: "cluster-outage", At: o.BackAt, Incident: o.ID, Text: "The cluster was down, and is starting again"})
+		return singleEvent(Event{Kind: "cluster-outage", At: o.BackAt, Incident: o.ID, Text: "The cluster was down, and is starting again"})
 	case known.ClosedAt.IsZero() && !o.ClosedAt.IsZero():
-		return one(Event{Kind: "cluster-outage-over", At: o.ClosedAt, Incident: o.ID, Text: "The cluster has recovered from its outage"})
+		return singleEvent(Event{Kind: "cluster-outage-over", At: o.ClosedAt, Incident: o.ID, Text: "The cluster has recovered from its outage"})
 	}
 	return nil
 }

@@ -11,12 +11,12 @@ import (
 // Agents compare their copies of the ledger at marks, which are fixed log indexes. A mark is cheaper
 // than a snapshot, and no more frequent.
 const (
-	markEvery = 4096 // log entries
-	maxMarks  = 4
+	fingerprintInterval = 4096 // log entries
+	maxFingerprints     = 4
 )
 
-// Mark is the fingerprint of the ledger just before a log index. It must be the same on all agents.
-type Mark struct {
+// IndexedFingerprint is the fingerprint of the ledger just before a log index. It must be the same on all agents.
+type IndexedFingerprint struct {
 	Index uint64 `json:"index"`
 	Sum   string `json:"sum"`
 }
@@ -39,22 +39,22 @@ func (st *Store) Fingerprint() (Position, string, error) {
 	return st.at, sum, err
 }
 
-// mark records a fingerprint if next is the first log index to reach a new multiple of markEvery.
-func (st *Store) mark(next uint64) {
-	at := next / markEvery * markEvery
+// recordFingerprint records a fingerprint if next is the first log index to reach a new multiple of fingerprintInterval.
+func (st *Store) recordFingerprint(next uint64) {
+	at := next / fingerprintInterval * fingerprintInterval
 	if at <= st.at.Index {
 		return
 	}
 	// Encoding cannot fail, because all of the state was decoded from JSON.
 	if sum, err := st.state.Fingerprint(); err == nil {
-		st.marks = append(st.marks, Mark{at, sum})
-		st.marks = slices.Clone(st.marks[max(0, len(st.marks)-maxMarks):])
+		st.fingerprints = append(st.fingerprints, IndexedFingerprint{at, sum})
+		st.fingerprints = slices.Clone(st.fingerprints[max(0, len(st.fingerprints)-maxFingerprints):])
 	}
 }
 
-// Marks returns the latest marks, oldest first. An agent that keeps no copy of the log has none.
-func (st *Store) Marks() []Mark {
+// RecentFingerprints returns the latest marks, oldest first. An agent that keeps no copy of the log has none.
+func (st *Store) RecentFingerprints() []IndexedFingerprint {
 	st.mu.RLock()
 	defer st.mu.RUnlock()
-	return st.marks
+	return st.fingerprints
 }

@@ -95,19 +95,19 @@ func (s *State) firmwareBytes() (n int) {
 	return n
 }
 
-// runsOn records that a VM runs on a host, whose local files are now the VM's newest.
-func (s *State) runsOn(vm *VM, host haven.HostID) {
-	vm.History.movedTo(host)
+// setLastHost records that a VM runs on a host, whose local files are now the VM's newest.
+func (s *State) setLastHost(vm *VM, host haven.HostID) {
+	vm.SnapshotMetadata.movedTo(host)
 	if s.Level >= FirmwareLevel {
 		vm.LastHost, vm.FirmwareLossAccepted, vm.ChangedDisksAccepted = host, false, false
 	}
 }
 
-// factsRead records that the owner has just read a VM's definition.
-func (s *State) factsRead(vm *VM) {
-	s.runsOn(vm, vm.Owner)
-	if vm.NeedsEpoch = 0; vm.Facts.Needs.Listed {
-		vm.NeedsEpoch = vm.Epoch
+// recordFactsRead records that the owner has just read a VM's definition.
+func (s *State) recordFactsRead(vm *VM) {
+	s.setLastHost(vm, vm.Owner)
+	if vm.RequirementsEpoch = 0; vm.Facts.Needs.Listed {
+		vm.RequirementsEpoch = vm.Epoch
 	}
 	if vm.Facts.Needs.Listed && !vm.Facts.Needs.FirmwareState {
 		s.dropFirmware(vm)

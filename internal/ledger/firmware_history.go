@@ -70,8 +70,8 @@ func (h FirmwareHistory) Find(n int) (EarlierFirmware, bool) {
 	return EarlierFirmware{}, false
 }
 
-// keeping returns the history with a copy added. A copy that is already there keeps its number.
-func (h FirmwareHistory) keeping(f FirmwareCopy, cause FirmwareCause, host haven.HostID) FirmwareHistory {
+// withCopy returns the history with a copy added. A copy that is already there keeps its number.
+func (h FirmwareHistory) withCopy(f FirmwareCopy, cause FirmwareCause, host haven.HostID) FirmwareHistory {
 	if cause.pins() {
 		h.Pin, h.PinHost = "", ""
 	}
@@ -92,15 +92,15 @@ func (h FirmwareHistory) keeping(f FirmwareCopy, cause FirmwareCause, host haven
 		kept.N = h.States[i].N
 		h.States[i] = kept
 	}
-	if i := h.surplus(cause); i >= 0 {
+	if i := h.indexToDrop(cause); i >= 0 {
 		h.States = slices.Delete(h.States, i, i+1)
 	}
 	return h
 }
 
-// surplus returns the index of the state to drop after one was added, or -1. Pinned states are
+// indexToDrop returns the index of the state to drop after one was added, or -1. Pinned states are
 // dropped from the middle: after a series of mistakes, the first is the one that the guest needs.
-func (h FirmwareHistory) surplus(added FirmwareCause) int {
+func (h FirmwareHistory) indexToDrop(added FirmwareCause) int {
 	var peers []int
 	firstUnresolved := slices.IndexFunc(h.States, func(e EarlierFirmware) bool { return e.Unresolved })
 	for i, e := range h.States {
@@ -168,25 +168,25 @@ func (s *State) historyAfter(vm *VM, c SaveFirmware) FirmwareHistory {
 	case s.Level < FirmwareHistoryLevel || c.Unchanged:
 		return h
 	case h.Pin != "":
-		return h.keeping(vm.Firmware, h.Pin, h.PinHost)
+		return h.withCopy(vm.Firmware, h.Pin, h.PinHost)
 	case c.NewTPM:
-		return h.keeping(vm.Firmware, FirmwareNewTPM, c.Host)
+		return h.withCopy(vm.Firmware, FirmwareNewTPM, c.Host)
 	default:
-		return h.keeping(vm.Firmware, FirmwareChanged, c.Host)
+		return h.withCopy(vm.Firmware, FirmwareChanged, c.Host)
 	}
 }
 
 // keepFirmware adds a routine state to a VM's history, if there is room.
 func (s *State) keepFirmware(vm *VM, f FirmwareCopy, cause FirmwareCause) {
 	if s.Level >= FirmwareHistoryLevel && len(f.Data) > 0 {
-		s.setFirmware(vm, vm.Firmware, vm.FirmwareHistory.keeping(f, cause, vm.LastHost))
+		s.setFirmware(vm, vm.Firmware, vm.FirmwareHistory.withCopy(f, cause, vm.LastHost))
 	}
 }
 
 // dropFirmware handles a definition that has neither UEFI variables nor a TPM.
 func (s *State) dropFirmware(vm *VM) {
 	if s.Level >= FirmwareHistoryLevel {
-		vm.FirmwareHistory = vm.FirmwareHistory.keeping(vm.Firmware, FirmwareRemoved, vm.LastHost)
+		vm.FirmwareHistory = vm.FirmwareHistory.withCopy(vm.Firmware, FirmwareRemoved, vm.LastHost)
 		vm.FirmwareHistory.Restore = PendingRestore{}
 	}
 	vm.Firmware = FirmwareCopy{}

@@ -114,7 +114,7 @@ func TestReplacedFirmwareSurvives(t *testing.T) {
 func TestFirstUnresolvedFirmwareOutlastsAFullHistory(t *testing.T) {
 	var h FirmwareHistory
 	for i := range 40 {
-		h = h.keeping(FirmwareCopy{Data: []byte{byte(i)}}, []FirmwareCause{FirmwareRestored, FirmwareManualStart}[i/20], "a")
+		h = h.withCopy(FirmwareCopy{Data: []byte{byte(i)}}, []FirmwareCause{FirmwareRestored, FirmwareManualStart}[i/20], "a")
 	}
 	var got []int
 	for _, e := range h.States {
@@ -199,7 +199,7 @@ func TestFirmwareHistoryThroughBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	for current, present := range map[string]*State{"backed up": nil, "blank": blanked(t).s} {
-		_, s, err := Renew(snapshot, Renewal{By: "op", At: stamp, Present: present})
+		_, s, err := Renew(snapshot, Renewal{By: "op", At: stamp, CurrentLedger: present})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -79,10 +79,10 @@ func (c RestoreFirmware) apply(s *State, _ Position) error {
 		return reject("VM %s has no firmware state %d", c.VM, c.N)
 	case !vm.Facts.Needs.FirmwareState:
 		return reject("VM %s has neither UEFI variables nor a TPM; add them to its definition first", c.VM)
-	case vm.Phase != PhaseFreed && vm.Desired != DesiredStopped || vm.OnTheMove():
+	case vm.Phase != PhaseFreed && vm.Desired != DesiredStopped || vm.InAnyMigration():
 		return reject("VM %s is running or starting; shut it down first", c.VM)
 	}
-	h := vm.FirmwareHistory.keeping(vm.Firmware, FirmwareRestored, vm.LastHost)
+	h := vm.FirmwareHistory.withCopy(vm.Firmware, FirmwareRestored, vm.LastHost)
 	h.States, h.Restore = slices.Clone(h.States), PendingRestore{N: c.N}
 	for i := range h.States {
 		h.States[i].Unresolved = false

@@ -61,16 +61,16 @@ func (c SaveHistory) apply(s *State, _ Position) error {
 		return reject("VM %s is not protected", c.VM)
 	case vm.LastHost != c.Host || c.Copy.Holder != "" && c.Copy.Holder != c.Host:
 		return reject("VM %s ran last on %s, not on %s", c.VM, vm.LastHost, c.Host)
-	case c.Copy.Revision == vm.History.Revision && c.Copy.Same(vm.History):
+	case c.Copy.Revision == vm.SnapshotMetadata.Revision && c.Copy.Same(vm.SnapshotMetadata):
 		return nil // a command may be in the log twice
-	case c.Copy.Revision != vm.History.Revision+1:
+	case c.Copy.Revision != vm.SnapshotMetadata.Revision+1:
 		return reject("snapshot metadata of VM %s has changed meanwhile", c.VM)
 	case len(c.Copy.Data) > MaxPackedBytes || len(c.Copy.Problem) > MaxHistoryProblem:
 		return reject("snapshot metadata of VM %s is too large", c.VM)
 	case len(c.Copy.Data) > s.HistoryRoom(c.VM):
 		return reject("the ledger has no room for more snapshot metadata")
 	}
-	vm.History = c.Copy
+	vm.SnapshotMetadata = c.Copy
 	return nil
 }
 
@@ -79,7 +79,7 @@ func (s *State) HistoryRoom(id haven.VMID) int {
 	room := MaxHistoryTotal
 	for _, vm := range s.VMs {
 		if vm.ID != id {
-			room -= len(vm.History.Data)
+			room -= len(vm.SnapshotMetadata.Data)
 		}
 	}
 	return room
@@ -87,10 +87,10 @@ func (s *State) HistoryRoom(id haven.VMID) int {
 
 func (c SaveHistory) events(s *State) []Event {
 	vm := s.VMs[c.VM]
-	if vm == nil || vm.History.NeedsFullBackup || !c.Copy.NeedsFullBackup {
+	if vm == nil || vm.SnapshotMetadata.NeedsFullBackup || !c.Copy.NeedsFullBackup {
 		return nil
 	}
-	return one(Event{Kind: "vm-needs-full-backup", At: c.At, Host: c.Host, VM: c.VM, Text: vm.Name + " lost its backup checkpoints, so its next backup must be full"})
+	return singleEvent(Event{Kind: "vm-needs-full-backup", At: c.At, Host: c.Host, VM: c.VM, Text: vm.Name + " lost its backup checkpoints, so its next backup must be full"})
 }
 
 // movedTo records that the VM runs on host. A different Holder is cleared, because its metadata may

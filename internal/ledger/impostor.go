@@ -38,7 +38,7 @@ func (c RefuseBoot) apply(s *State, _ Position) error {
 		return notRegistered(c.Host)
 	case !h.Unregistered(c.Impostor.Boot):
 		return reject("host %s has registered, with boot %s", c.Host, h.Boot)
-	case !h.Refused(c.Impostor):
+	case !h.HasImpostor(c.Impostor):
 		h.forgetImpostor(c.Impostor.Boot)
 		h.Impostors = keepLast(append(h.Impostors, c.Impostor), MaxPastBoots)
 	}
@@ -46,15 +46,15 @@ func (c RefuseBoot) apply(s *State, _ Position) error {
 }
 
 func (c RefuseBoot) events(s *State) []Event {
-	if h := s.Hosts[c.Host]; h == nil || h.Refused(Impostor{Boot: c.Impostor.Boot}) {
+	if h := s.Hosts[c.Host]; h == nil || h.HasImpostor(Impostor{Boot: c.Impostor.Boot}) {
 		return nil
 	}
-	return one(Event{Kind: "host-impostor", At: c.At, Host: c.Host, Text: fmt.Sprintf("%s: another machine uses this name and was refused: %s", c.Host, c.Why)})
+	return singleEvent(Event{Kind: "host-impostor", At: c.At, Host: c.Host, Text: fmt.Sprintf("%s: another machine uses this name and was refused: %s", c.Host, c.Why)})
 }
 
-// Refused reports whether i.Boot is recorded as an impostor. If i.Concurrent is set, it must be set in
+// HasImpostor reports whether i.Boot is recorded as an impostor. If i.Concurrent is set, it must be set in
 // the record too.
-func (h *Host) Refused(i Impostor) bool {
+func (h *Host) HasImpostor(i Impostor) bool {
 	return slices.ContainsFunc(h.Impostors, func(o Impostor) bool { return o.Boot == i.Boot && (o.Concurrent || !i.Concurrent) })
 }
 
@@ -64,18 +64,18 @@ func (h *Host) forgetImpostor(boot haven.BootID) {
 	}
 }
 
-// Contests reports whether registering boot would replace a boot of h that may still be running. h may be nil.
-func (s *State) Contests(h *Host, boot haven.BootID) bool {
-	return h != nil && h.Boot != "" && h.Unregistered(boot) && !h.ConfirmedOff() && !s.released(h)
+// WouldEndLiveBoot reports whether registering boot would replace a boot of h that may still be running. h may be nil.
+func (s *State) WouldEndLiveBoot(h *Host, boot haven.BootID) bool {
+	return h != nil && h.Boot != "" && h.Unregistered(boot) && !h.ConfirmedOff() && !s.releasedAfterRestore(h)
 }
 
 // fromAnotherMachine reports whether a registration would end the boot of a different machine (P2).
 // A witness runs no VMs and is never confirmed off, so any machine may replace it.
 func (s *State) fromAnotherMachine(h *Host, c RegisterHost) bool {
 	switch {
-	case s.Level < ImpostorLevel || !s.Contests(h, c.Boot) || h.Role == haven.RoleWitness:
+	case s.Level < ImpostorLevel || !s.WouldEndLiveBoot(h, c.Boot) || h.Role == haven.RoleWitness:
 		return false
-	case h.Refused(Impostor{Boot: c.Boot, Concurrent: true}):
+	case h.HasImpostor(Impostor{Boot: c.Boot, Concurrent: true}):
 		return true
 	case h.UUID != "" && c.UUID != "":
 		return h.UUID != c.UUID

@@ -86,8 +86,8 @@ func TestRestoreRevivesNoInvitation(t *testing.T) {
 		mustApply(t, backup, SetSigner{Signer{Chain: "old", Sealed: []byte("k"), By: "op"}})
 		want := "old"
 		if !ledgerLost {
-			r.Present, want = joinable(t), "new"
-			mustApply(t, r.Present, SetSigner{Signer{Chain: "new", Sealed: []byte("k"), By: "op"}})
+			r.CurrentLedger, want = joinable(t), "new"
+			mustApply(t, r.CurrentLedger, SetSigner{Signer{Chain: "new", Sealed: []byte("k"), By: "op"}})
 		}
 		if err := backup.Renew(r); err != nil {
 			t.Fatal(err)

@@ -55,7 +55,7 @@ func (c RaiseLevel) apply(s *State, _ Position) error {
 	}
 	if s.Level < StaleLevel && c.Level >= StaleLevel && len(s.VMs) > 0 {
 		for _, h := range s.Hosts {
-			h.Unswept = h.Role != haven.RoleWitness
+			h.MayHaveUnlistedDefinitions = h.Role != haven.RoleWitness
 		}
 	}
 	s.Level = c.Level

@@ -54,16 +54,16 @@ type Migration struct {
 	ToBoot   haven.BootID `json:"to_boot,omitempty"`
 	Term     haven.Term   `json:"term,omitzero"`
 	Request  Errand       `json:"errand"`
-	// Returns is set if the VM is to migrate back once the source is available again.
-	Returns bool `json:"returns,omitempty"`
+	// ReturnsToSource is set if the VM is to migrate back once the source is available again.
+	ReturnsToSource bool `json:"returns,omitempty"`
 	// Tries counts the attempts for this Request.
 	Tries   int        `json:"tries,omitempty"`
 	BegunAt time.Time  `json:"begun_at"`
 	EndedAt time.Time  `json:"ended_at,omitzero"`
 	Result  MoveResult `json:"result,omitempty"`
 	Detail  string     `json:"detail,omitempty"`
-	// Waits is a keyword for the reason, if Result is MoveWaits.
-	Waits string `json:"waits,omitempty" level:"3"`
+	// WaitReason is a keyword for the reason, if Result is MoveWaits.
+	WaitReason string `json:"waits,omitempty" level:"3"`
 }
 
 // MoveWish is an operator's request to migrate a VM.
@@ -80,16 +80,16 @@ type Departure struct {
 	At   time.Time    `json:"at"`
 }
 
-// Moving returns the migration of a VM that is under way, or nil.
-func (vm *VM) Moving() *Migration {
+// OpenMigration returns the migration of a VM that is under way, or nil.
+func (vm *VM) OpenMigration() *Migration {
 	if m := vm.Migration; m != nil && m.Result == "" {
 		return m
 	}
 	return nil
 }
 
-// OnTheMove reports whether a VM is migrating, whether Haven or a user started that.
-func (vm *VM) OnTheMove() bool { return vm.Migrating || vm.Moving() != nil }
+// InAnyMigration reports whether a VM is migrating, whether Haven or a user started that.
+func (vm *VM) InAnyMigration() bool { return vm.Migrating || vm.OpenMigration() != nil }
 
 // BeginMigration records a live migration before it begins.
 type BeginMigration struct {
@@ -116,8 +116,8 @@ type DeferMigration struct {
 	Request Errand      `json:"errand"`
 	Detail  string      `json:"detail"`
 	At      time.Time   `json:"at"`
-	// Waits is as in Migration.
-	Waits string `json:"waits,omitempty" level:"3"`
+	// WaitReason is as in Migration.
+	WaitReason string `json:"waits,omitempty" level:"3"`
 }
 
 // AskMove records or cancels an operator's request to migrate a VM.
@@ -154,12 +154,12 @@ func (c BeginMigration) apply(s *State, at Position) error {
 		return reject("recovery is disarmed by %s", s.Disarm.By)
 	case len(awaited) > 0:
 		return reject("host %s has not reported in generation %d", awaited[0], s.Generation)
-	case vm.OnTheMove():
+	case vm.InAnyMigration():
 		return reject("VM %s is in a migration", c.VM)
 	case vm.Desired != DesiredRunning:
 		return reject("VM %s was stopped by its user", c.VM)
 	case m.From == m.To:
-		return reworded(oldAlreadyThere, "%s is already on %s", c.VM, m.To)
+		return rejectReworded(oldAlreadyThere, "%s is already on %s", c.VM, m.To)
 	case m.N != last.N+1:
 		return reject("migration %d of VM %s, the last one was %d", m.N, c.VM, last.N)
 	case m.Term != haven.Term{Generation: s.Generation, Term: at.Term}:
@@ -171,7 +171,7 @@ func (c BeginMigration) apply(s *State, at Position) error {
 	}
 	m.EndedAt, m.Result, m.Detail = time.Time{}, "", ""
 	vm.Migration = &m
-	s.markStale(vm, m.To, m.From) // a failed migration may leave the definition on the target
+	s.markLeftoverDefinition(vm, m.To, m.From) // a failed migration may leave the definition on the target
 	return nil
 }
 
@@ -189,7 +189,7 @@ func (s *State) checkTarget(host haven.HostID, boot haven.BootID) error {
 		return reject("target %s is in maintenance by %s", host, h.Maintenance.By)
 	case h.Fenced != nil:
 		return reject("target %s was fenced in incident %s, and no operator has released it", host, h.Fenced.Incident)
-	case h.Excluded():
+	case h.HasCutOrStaleCopies():
 		return reject("target %s is cut off from its storage, or may have stale copies of VMs", host)
 	case h.Role == haven.RoleWitness:
 		return reject("target %s is a witness", host)
@@ -204,14 +204,14 @@ func (c EndMigration) apply(s *State, _ Position) error {
 		return reject("VM %s has no migration %d", c.VM, c.N)
 	case vm.Migration.Result == c.Result:
 		return nil
-	case vm.Moving() == nil:
+	case vm.OpenMigration() == nil:
 		return reject("migration %d of VM %s is over: %s", c.N, c.VM, vm.Migration.Result)
 	case c.Result != MoveFailed && c.Result != MoveCancelled && c.Result != MoveLost:
 		return reject("%q is not how a migration ends with this command", c.Result)
 	case vm.Phase != PhaseOwned && !s.NeverOrdered(vm):
 		return reject("VM %s is %s: its migration ends with who gets it", c.VM, vm.Phase)
 	}
-	if err := s.notAtTarget(vm, c.Absent); err != nil {
+	if err := s.checkAbsentFromTarget(vm, c.Absent); err != nil {
 		return err
 	}
 	s.auditFailback(vm, OutcomeFailed, c.Detail)
@@ -220,10 +220,10 @@ func (c EndMigration) apply(s *State, _ Position) error {
 	return nil
 }
 
-// notAtTarget checks that the target of an open migration has confirmed in its inventory that it does
+// checkAbsentFromTarget checks that the target of an open migration has confirmed in its inventory that it does
 // not have the VM. A heartbeat is not enough, because it may predate the VM's arrival.
-func (s *State) notAtTarget(vm *VM, absent []Absence) error {
-	m := vm.Moving()
+func (s *State) checkAbsentFromTarget(vm *VM, absent []Absence) error {
+	m := vm.OpenMigration()
 	if m == nil || s.checkCurrentBoot(m.To, m.ToBoot) != nil {
 		return nil
 	}
@@ -235,7 +235,7 @@ func (s *State) notAtTarget(vm *VM, absent []Absence) error {
 
 // endMove ends the migration that is under way, if there is one.
 func (vm *VM) endMove(result MoveResult, detail string, at time.Time) {
-	if m := vm.Moving(); m != nil {
+	if m := vm.OpenMigration(); m != nil {
 		over := *m
 		over.Result, over.Detail, over.EndedAt = result, detail, at
 		vm.Migration = &over
@@ -245,7 +245,7 @@ func (vm *VM) endMove(result MoveResult, detail string, at time.Time) {
 // checkNotMigrating returns a rejection while a migration is open. The VM may then be on the target,
 // so the owner's report alone cannot be trusted.
 func (vm *VM) checkNotMigrating() error {
-	if m := vm.Moving(); m != nil {
+	if m := vm.OpenMigration(); m != nil {
 		return reject("VM %s is on its way from %s to %s", vm.ID, m.From, m.To)
 	}
 	return nil
@@ -254,35 +254,35 @@ func (vm *VM) checkNotMigrating() error {
 // arrivesAtTarget reports whether c moves a VM to the target of its open migration. Only the source
 // must then confirm that the VM is gone, because no other host had it.
 func (vm *VM) arrivesAtTarget(c MoveVM) bool {
-	m := vm.Moving()
+	m := vm.OpenMigration()
 	return m != nil && m.To == c.Host && m.ToBoot == c.Boot
 }
 
-// sourceLeft checks that the source of a migration no longer has the VM.
-func (s *State) sourceLeft(vm *VM, absent []Absence) error {
-	m := vm.Moving()
+// checkAbsentFromSource checks that the source of a migration no longer has the VM.
+func (s *State) checkAbsentFromSource(vm *VM, absent []Absence) error {
+	m := vm.OpenMigration()
 	if s.checkCurrentBoot(m.From, m.FromBoot) != nil {
 		return nil
 	}
 	if !slices.ContainsFunc(absent, func(a Absence) bool { return a.Host == m.From && a.Boot == m.FromBoot && a.Via == "inventory" }) {
-		return reworded(oldNotConfirmedGone, "%s was on %s, which has not confirmed that it no longer has it", vm.ID, m.From)
+		return rejectReworded(oldNotConfirmedGone, "%s was on %s, which has not confirmed that it no longer has it", vm.ID, m.From)
 	}
 	return nil
 }
 
 // movedTo ends the migration of a VM that now runs on host, and records where it is to return to.
 func (vm *VM) movedTo(host haven.HostID, at time.Time) {
-	m := vm.Moving()
-	vm.Displaced = nil
+	m := vm.OpenMigration()
+	vm.DisplacedFrom = nil
 	switch {
 	case m == nil || m.To != host || m.Request.Cause == MoveOperator || m.Request.Cause == MoveBack:
-		vm.Left = nil
-	case m.Returns && vm.Left == nil:
-		vm.Left = &Departure{Host: m.From, At: m.BegunAt}
+		vm.ReturnTo = nil
+	case m.ReturnsToSource && vm.ReturnTo == nil:
+		vm.ReturnTo = &Departure{Host: m.From, At: m.BegunAt}
 	}
 	vm.endMove(MoveDone, "it runs on "+string(host), at)
-	if vm.Move != nil && (vm.Move.To == "" || vm.Move.To == host) {
-		vm.Move = nil
+	if vm.MoveRequest != nil && (vm.MoveRequest.To == "" || vm.MoveRequest.To == host) {
+		vm.MoveRequest = nil
 	}
 }
 
@@ -294,7 +294,7 @@ func (c DeferMigration) apply(s *State, _ Position) error {
 	if err := vm.checkNotMigrating(); err != nil {
 		return err
 	}
-	m := Migration{From: vm.Owner, FromBoot: vm.OwnerBoot, Request: c.Request, BegunAt: c.At, EndedAt: c.At, Result: MoveWaits, Detail: c.Detail, Waits: c.Waits}
+	m := Migration{From: vm.Owner, FromBoot: vm.OwnerBoot, Request: c.Request, BegunAt: c.At, EndedAt: c.At, Result: MoveWaits, Detail: c.Detail, WaitReason: c.WaitReason}
 	if vm.Migration != nil {
 		m.N = vm.Migration.N
 		if vm.Migration.Request.Same(c.Request) {
@@ -313,20 +313,20 @@ func (c AskMove) apply(s *State, _ Position) error {
 	case c.Request.By == "":
 		return reject("no operator is named")
 	case c.Cancel:
-		vm.Move, vm.Displaced = nil, nil
+		vm.MoveRequest, vm.DisplacedFrom = nil, nil
 		s.cancelRebalanceOf(vm, c.Request)
 		return nil
 	case c.carriedOut(vm):
 		return nil // it is in the log twice
 	case c.Request.To != "" && (s.Hosts[c.Request.To] == nil || s.Hosts[c.Request.To].Role == haven.RoleWitness):
-		return reworded(oldNoHypervisor, "%s is not a hypervisor of this cluster", c.Request.To)
+		return rejectReworded(oldNoHypervisor, "%s is not a hypervisor of this cluster", c.Request.To)
 	case vm.Desired != DesiredRunning || vm.Phase != PhaseOwned:
-		return reworded(oldNotRunning, "%[1]s is not running", c.VM, vm.Phase, vm.Desired)
+		return rejectReworded(oldNotRunning, "%[1]s is not running", c.VM, vm.Phase, vm.Desired)
 	case c.Request.To == vm.Owner:
-		return reworded(oldAlreadyThere, "%s is already on %s", c.VM, vm.Owner)
+		return rejectReworded(oldAlreadyThere, "%s is already on %s", c.VM, vm.Owner)
 	}
 	wish := c.Request
-	vm.Move, vm.Displaced = &wish, nil // The operator decides where it runs from now on.
+	vm.MoveRequest, vm.DisplacedFrom = &wish, nil // The operator decides where it runs from now on.
 	return nil
 }
 

@@ -11,7 +11,7 @@ import (
 func moving(from haven.HostID, fromBoot haven.BootID, to haven.HostID, toBoot haven.BootID, n int) BeginMigration {
 	return BeginMigration{VM: vm1, Epoch: 1, Migration: Migration{
 		N: n, From: from, FromBoot: fromBoot, To: to, ToBoot: toBoot, Term: haven.Term{Generation: 1, Term: 7},
-		Request: Errand{Cause: MoveMaintenance, Since: stamp}, Returns: true, BegunAt: stamp,
+		Request: Errand{Cause: MoveMaintenance, Since: stamp}, ReturnsToSource: true, BegunAt: stamp,
 	}}
 }
 
@@ -46,7 +46,7 @@ func TestMigrations(t *testing.T) {
 	}{
 		{name: "begins", before: three(), do: begin, check: result("", "a")},
 		{name: "a wish that is in the log twice", before: with(three(), asked, wished, moved), do: asked, check: func(s *State) string {
-			if wish := s.VMs[vm1].Move; wish != nil {
+			if wish := s.VMs[vm1].MoveRequest; wish != nil {
 				return fmt.Sprintf("it is to move once more: %+v", wish)
 			}
 			return ""
@@ -89,7 +89,7 @@ func TestErrands(t *testing.T) {
 	if err := s.Apply(MoveVM{VM: vm1, Epoch: 1, Host: "c", Boot: "c1", Absent: []Absence{not("a", "a1")}, At: stamp}, pos); err != nil {
 		t.Fatal(err)
 	}
-	if left := s.VMs[vm1].Left; left == nil || left.Host != "a" {
+	if left := s.VMs[vm1].ReturnTo; left == nil || left.Host != "a" {
 		t.Errorf("it came from a, the ledger says %+v", left)
 	}
 	back := moving("c", "c1", "a", "a1", 3)
@@ -99,8 +99,8 @@ func TestErrands(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if vm := s.VMs[vm1]; vm.Left != nil || vm.Migration.Tries != 1 {
-		t.Errorf("it is back, the ledger says %+v, %+v", vm.Left, vm.Migration)
+	if vm := s.VMs[vm1]; vm.ReturnTo != nil || vm.Migration.Tries != 1 {
+		t.Errorf("it is back, the ledger says %+v, %+v", vm.ReturnTo, vm.Migration)
 	}
 }
 
@@ -115,7 +115,7 @@ func TestShutDownForMaintenance(t *testing.T) {
 		reject string
 	}{
 		"in maintenance":              {nil, "stays with host a"},
-		"given away":                  {[]Command{SetMaintenance{Host: "a", LetGo: true, By: "op"}}, ""},
+		"given away":                  {[]Command{SetMaintenance{Host: "a", AllowStartElsewhere: true, By: "op"}}, ""},
 		"to be moved away":            {[]Command{SetMaintenance{Host: "a", On: true, VMs: MaintenanceMigrate, By: "op", At: stamp.Add(time.Hour)}}, ""},
 		"asked for by an old command": {[]Command{SetMaintenance{Host: "a", On: true, VMs: MaintenanceMigrate, By: "op", At: stamp.Add(-time.Hour)}}, "stays with host a"},
 		"over":                        {[]Command{SetMaintenance{Host: "a", By: "op"}}, ""},
@@ -232,7 +232,7 @@ func TestMovesAndHostsThatAreOff(t *testing.T) {
 // moving is a VM of which a migration is under way. That is rare, and gone on with.
 func (w *outside) moving() haven.VMID {
 	for _, id := range []haven.VMID{vm1, vm2} {
-		if vm := w.seen.VMs[id]; vm != nil && vm.Moving() != nil {
+		if vm := w.seen.VMs[id]; vm != nil && vm.OpenMigration() != nil {
 			return id
 		}
 	}
@@ -249,7 +249,7 @@ func (w *outside) migration() Command {
 	if vm == nil {
 		return w.vm()
 	}
-	m := vm.Moving()
+	m := vm.OpenMigration()
 	to := pick(w, w.hosts, "to")
 	switch {
 	case m != nil && w.chance(15, "arrives"):
@@ -267,6 +267,6 @@ func (w *outside) migration() Command {
 	}
 	return BeginMigration{VM: id, Epoch: vm.Epoch, Migration: Migration{
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: to, ToBoot: w.boot[to], Term: haven.Term{Generation: w.seen.Generation, Term: w.term},
-		Request: Errand{Cause: MoveMaintenance, Since: stamp}, Returns: w.chance(50, "returns"), BegunAt: w.now(),
+		Request: Errand{Cause: MoveMaintenance, Since: stamp}, ReturnsToSource: w.chance(50, "returns"), BegunAt: w.now(),
 	}}
 }

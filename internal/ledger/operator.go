@@ -34,19 +34,19 @@ type Maintenance struct {
 	By     string    `json:"by"`
 	At     time.Time `json:"at"`
 	Reason string    `json:"reason,omitempty"`
-	// Keeps is a boot that was powered off on purpose during the maintenance: it was confirmed off without
+	// HeldBoot is a boot that was powered off on purpose during the maintenance: it was confirmed off without
 	// a power-off by Haven or an operator's confirmation. Its VMs are not started elsewhere until an
 	// operator allows it or the host reboots.
-	Keeps haven.BootID `json:"keeps,omitempty"`
+	HeldBoot haven.BootID `json:"keeps,omitempty"`
 	// VMs selects what happens to the host's VMs.
 	VMs MaintenanceVMs `json:"vms,omitempty"`
-	// LetGo is set once an operator has allowed the VMs that were shut down to start elsewhere.
-	LetGo bool `json:"let_go,omitempty"`
+	// AllowStartElsewhere is set once an operator has allowed the VMs that were shut down to start elsewhere.
+	AllowStartElsewhere bool `json:"let_go,omitempty"`
 	// IncludesUnprotected is set if VMs applies to unprotected VMs too. It is not set for a maintenance requested
 	// at level 1, where the operator did not ask for that (P4).
 	IncludesUnprotected bool `json:"passengers,omitempty" level:"2"`
-	// For is the ID of the roll that set it, or "shutdown"; empty if an operator did.
-	For string `json:"for,omitempty" level:"4"`
+	// PlannedWorkID is the ID of the roll that set it, or "shutdown"; empty if an operator did.
+	PlannedWorkID string `json:"for,omitempty" level:"4"`
 }
 
 // Covers reports whether the maintenance applies to a VM. The receiver may be nil.
@@ -54,8 +54,8 @@ func (m *Maintenance) Covers(vm *VM) bool {
 	return m != nil && (m.IncludesUnprotected || !vm.Unprotected)
 }
 
-// Kept reports whether a freed VM waits for the end of its last host's maintenance.
-func (s *State) Kept(vm *VM) bool {
+// HeldForMaintenance reports whether a freed VM waits for the end of its last host's maintenance.
+func (s *State) HeldForMaintenance(vm *VM) bool {
 	if vm.Phase != PhaseFreed || vm.Freed == nil {
 		return false
 	}
@@ -67,37 +67,37 @@ func (s *State) Kept(vm *VM) bool {
 		return true
 	}
 	if vm.Freed.By == FreedByShutdown {
-		return (h.Maintenance.VMs == MaintenanceShutdown || s.MaintenanceOf(h, vm) == MaintenanceShutdown) && !h.Maintenance.LetGo
+		return (h.Maintenance.VMs == MaintenanceShutdown || s.MaintenanceOf(h, vm) == MaintenanceShutdown) && !h.Maintenance.AllowStartElsewhere
 	}
-	return vm.Freed.By == FreedByProof && h.Maintenance.Keeps != "" && h.Maintenance.Keeps == vm.Freed.Boot
+	return vm.Freed.By == FreedByProof && h.Maintenance.HeldBoot != "" && h.Maintenance.HeldBoot == vm.Freed.Boot
 }
 
-// WouldKeep reports whether the host's VMs would be Kept after a proof that no power-off preceded.
-func (h *Host) WouldKeep(kind haven.ProofKind) bool {
+// WouldHoldForMaintenance reports whether the host's VMs would be Kept after a proof that no power-off preceded.
+func (h *Host) WouldHoldForMaintenance(kind haven.ProofKind) bool {
 	proved := *h
-	proved.keep(&Incident{}, haven.Proof{Kind: kind, Boot: h.Boot})
+	proved.updateHeldBoot(&Incident{}, haven.Proof{Kind: kind, Boot: h.Boot})
 	s := State{Hosts: map[haven.HostID]*Host{h.ID: &proved}}
-	return s.Kept(&VM{Phase: PhaseFreed, Freed: &Freed{Host: h.ID, Boot: h.Boot, By: FreedByProof}})
+	return s.HeldForMaintenance(&VM{Phase: PhaseFreed, Freed: &Freed{Host: h.ID, Boot: h.Boot, By: FreedByProof}})
 }
 
-// keep updates Maintenance.Keeps when a host in maintenance is confirmed off.
-func (h *Host) keep(in *Incident, p haven.Proof) {
+// updateHeldBoot updates Maintenance.HeldBoot when a host in maintenance is confirmed off.
+func (h *Host) updateHeldBoot(in *Incident, p haven.Proof) {
 	if h.Maintenance == nil {
 		return
 	}
 	m := *h.Maintenance
-	m.Keeps = ""
+	m.HeldBoot = ""
 	if p.Kind != haven.ProofOperator && len(in.Attempts) == 0 {
-		m.Keeps = p.Boot
+		m.HeldBoot = p.Boot
 	}
 	h.Maintenance = &m
 }
 
-// letGo lets the VMs of a host in maintenance be started elsewhere.
-func (h *Host) letGo() {
-	if h.Maintenance != nil && h.Maintenance.Keeps != "" {
+// clearHeldBoot lets the VMs of a host in maintenance be started elsewhere.
+func (h *Host) clearHeldBoot() {
+	if h.Maintenance != nil && h.Maintenance.HeldBoot != "" {
 		m := *h.Maintenance
-		m.Keeps = ""
+		m.HeldBoot = ""
 		h.Maintenance = &m
 	}
 }
@@ -106,8 +106,8 @@ func (h *Host) letGo() {
 type SetMaintenance struct {
 	Host haven.HostID `json:"host"`
 	On   bool         `json:"on"`
-	// LetGo keeps the maintenance, but lets the VMs of a host that was powered off during it start elsewhere.
-	LetGo bool `json:"let_go,omitempty"`
+	// AllowStartElsewhere keeps the maintenance, but lets the VMs of a host that was powered off during it start elsewhere.
+	AllowStartElsewhere bool `json:"let_go,omitempty"`
 	// VMs selects what happens to the host's VMs. Repeating the request retries those that failed.
 	VMs    MaintenanceVMs `json:"vms,omitempty"`
 	By     string         `json:"by"`
@@ -138,15 +138,15 @@ func (c SetArmed) apply(s *State, _ Position) error {
 // progress, or whose host is confirmed off.
 func (s *State) incidentsToFinish() (ids []haven.IncidentID) {
 	for _, in := range s.OpenIncidents() {
-		if _, pending := in.Pending(); pending || in.Proof != nil {
+		if _, pending := in.PendingAttempt(); pending || in.Proof != nil {
 			ids = append(ids, in.ID)
 		}
 	}
 	return ids
 }
 
-// Stopped reports whether a disarm blocks work on an incident. An empty id means work outside any incident.
-func (s *State) Stopped(id haven.IncidentID) bool {
+// BlockedByDisarm reports whether a disarm blocks work on an incident. An empty id means work outside any incident.
+func (s *State) BlockedByDisarm(id haven.IncidentID) bool {
 	return s.Disarm != nil && (id == "" || !slices.Contains(s.Disarm.Finishing, id))
 }
 
@@ -183,15 +183,15 @@ func (c SetMaintenance) apply(s *State, _ Position) error {
 	case c.By == "":
 		return reject("no operator is named")
 	case !slices.Contains([]MaintenanceVMs{MaintenanceLeave, MaintenanceMigrate, MaintenanceShutdown}, c.VMs):
-		return reworded(oldMaintenanceAction, "%q is not a valid action for the VMs of a host in maintenance", c.VMs)
-	case c.LetGo:
-		if h.Maintenance != nil && h.Maintenance.Keeps != "" {
+		return rejectReworded(oldMaintenanceAction, "%q is not a valid action for the VMs of a host in maintenance", c.VMs)
+	case c.AllowStartElsewhere:
+		if h.Maintenance != nil && h.Maintenance.HeldBoot != "" {
 			s.addAudit(Act{Action: ActConfirm, Host: c.Host, By: c.By, Reason: c.Reason, At: c.At})
 		}
-		h.letGo()
-		if m := h.Maintenance; m != nil && (m.VMs == MaintenanceShutdown || m.For != "") {
+		h.clearHeldBoot()
+		if m := h.Maintenance; m != nil && (m.VMs == MaintenanceShutdown || m.PlannedWorkID != "") {
 			gone := *m
-			gone.LetGo = true
+			gone.AllowStartElsewhere = true
 			h.Maintenance = &gone
 		}
 	case s.checkMaintenanceFree(h) != nil:
@@ -206,7 +206,7 @@ func (c SetMaintenance) apply(s *State, _ Position) error {
 	case h.Maintenance == nil:
 		h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, IncludesUnprotected: passengers}
 	case c.replaces(h.Maintenance):
-		h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, IncludesUnprotected: passengers, Keeps: h.Maintenance.Keeps}
+		h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, IncludesUnprotected: passengers, HeldBoot: h.Maintenance.HeldBoot}
 	}
 	return nil
 }
@@ -224,7 +224,7 @@ func (s *State) setHold(in *Incident, hold haven.Hold, e Entry) {
 		if !was.Since.IsZero() {
 			lasted = max(0, e.At.Sub(was.Since))
 		}
-		s.note(in, Entry{At: e.At, Term: e.Term, By: e.By, What: s.holdEndedText(was.Reason, lasted)})
+		s.addTimelineEntry(in, Entry{At: e.At, Term: e.Term, By: e.By, What: s.holdEndedText(was.Reason, lasted)})
 	}
 	in.Hold = hold
 }

@@ -22,7 +22,7 @@ func TestDisarmPending(t *testing.T) {
 		}
 	}
 	pending(1, "with a proof")
-	if s.Stopped("i1") || !s.Stopped("") || !s.Stopped("i2") {
+	if s.BlockedByDisarm("i1") || !s.BlockedByDisarm("") || !s.BlockedByDisarm("i2") {
 		t.Errorf("what is stopped: %+v", s.Disarm)
 	}
 	apply := func(c Command) {

@@ -33,8 +33,8 @@ type Outage struct {
 	Migrating bool `json:"migrating,omitempty" level:"4"`
 }
 
-// WithHost reports whether the VM went down because its host did.
-func (o Outage) WithHost() bool {
+// CausedByHost reports whether the VM went down because its host did.
+func (o Outage) CausedByHost() bool {
 	return o.Cause == FreedByProof || o.Cause == FreedByReboot || o.Cause == FreedByFence
 }
 
@@ -48,9 +48,9 @@ func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
 	}
 	o := Outage{From: why.At, Cause: why.By, Host: why.Host, Incident: incident}
 	if s.Level >= FailuresLevel {
-		o.Boot, o.Noticed, o.Due, o.Migrating = why.Boot, why.At, dueFor(why.By), vm.OnTheMove()
+		o.Boot, o.Noticed, o.Due, o.Migrating = why.Boot, why.At, dueFor(why.By), vm.InAnyMigration()
 	}
-	if o.WithHost() {
+	if o.CausedByHost() {
 		o.From = s.silenceStart(s.Decisions, why, s.Incidents[incident])
 	}
 	if n := len(vm.Outages); n > 0 && o.From.Before(vm.Outages[n-1].Until) {

@@ -2,16 +2,16 @@ package ledger
 
 import "github.com/haven-ha/haven"
 
-// passengerLevel is the level that introduced [VM.Unprotected]. A passenger is an unprotected VM that
+// trackUnprotectedLevel is the level that introduced [VM.Unprotected]. A passenger is an unprotected VM that
 // the ledger tracks while planned work migrates it or shuts it down.
-const passengerLevel = 2
+const trackUnprotectedLevel = 2
 
 // CanTrackUnprotected reports whether the ledger's level can track unprotected VMs. At a lower level the
 // flag would be omitted from the command, and the VM would become protected.
-func (s *State) CanTrackUnprotected() bool { return s.Level >= passengerLevel }
+func (s *State) CanTrackUnprotected() bool { return s.Level >= trackUnprotectedLevel }
 
 // NeverOrdered reports whether a freed VM is unprotected, and so will never get a start order. The
-// target's confirmation may then end its migration. Versions below passengerLevel reject that.
+// target's confirmation may then end its migration. Versions below trackUnprotectedLevel reject that.
 func (s *State) NeverOrdered(vm *VM) bool {
 	return vm.Phase == PhaseFreed && s.CanTrackUnprotected() && (vm.Unprotected || s.OptedOut(vm.ID))
 }
@@ -29,14 +29,14 @@ func (s *State) CountProtected() (n int) {
 // Runs reports whether a VM has an owner and its user has not stopped it.
 func (vm *VM) Runs() bool { return vm.Phase == PhaseOwned && vm.Desired == DesiredRunning }
 
-// Underway reports whether a VM's record is still needed to find out whether the source or the target
+// MigrationUnresolved reports whether a VM's record is still needed to find out whether the source or the target
 // of a migration has it. It is not needed for an unprotected VM whose host died during a migration by
 // hand.
-func (vm *VM) Underway() bool {
+func (vm *VM) MigrationUnresolved() bool {
 	if vm.Unprotected && vm.Phase == PhaseFreed {
-		return vm.Moving() != nil
+		return vm.OpenMigration() != nil
 	}
-	return vm.OnTheMove() && !vm.MayBeOutside()
+	return vm.InAnyMigration() && !vm.MayRunOutsideCluster()
 }
 
 // unprotectedPolicy keeps the placement rules of a policy, and turns off everything that would start,

@@ -10,7 +10,7 @@ func TestPassenger(t *testing.T) {
 	if s.Level = firstLevel; board.apply(s, Position{}) == nil {
 		t.Error("a passenger is taken at the first level")
 	}
-	s.Level = passengerLevel
+	s.Level = trackUnprotectedLevel
 	if err := board.apply(s, Position{}); err != nil || s.CountProtected() != len(s.VMs) {
 		t.Errorf("a late command ended a protection: %v", err)
 	}

@@ -19,7 +19,7 @@ func TestPeakMemoryIsRecordedFromItsLevel(t *testing.T) {
 			if err := (StopVM{VM: id, By: "maria"}).apply(s, Position{}); err != nil {
 				t.Fatal(err)
 			}
-			s.leaveOff(s.VMs[id])
+			s.completeStopRequest(s.VMs[id])
 		}
 		if got := s.Hosts["a"].PeakMiB; got != want {
 			t.Errorf("level %d: the peak is %d MiB, want %d", level, got, want)

@@ -21,8 +21,8 @@ const (
 type Platform struct {
 	// Calls is the number of the latest call.
 	Calls uint64 `json:"calls,omitempty"`
-	// Marked is the manager's name for the host, while Haven may have marked it down there.
-	Marked string `json:"marked,omitempty"`
+	// MarkedDownAs is the manager's name for the host, while Haven may have marked it down there.
+	MarkedDownAs string `json:"marked,omitempty"`
 	// Call is the latest call about the host itself.
 	Call PlatformCall `json:"call,omitzero"`
 	// Takeover is the recovery after the host's latest failure.
@@ -70,20 +70,20 @@ type ManagedGuest struct {
 // GuestResult is the outcome of a guest's recovery.
 type GuestResult string
 
-// The results. Only GuestLeft and GuestFailed may be followed by another, once the host is back.
+// The results. Only GuestNotMoved and GuestFailed may be followed by another, once the host is back.
 const (
 	GuestPending   GuestResult = ""
 	GuestRecovered GuestResult = "recovered" // it is on another host
 	GuestDeleted   GuestResult = "deleted"
 	GuestExcluded  GuestResult = "excluded"  // its owner or the operator wants no recovery
-	GuestLeft      GuestResult = "left"      // it may not or need not be moved, and waits for its host
+	GuestNotMoved  GuestResult = "left"      // it may not or need not be moved, and waits for its host
 	GuestFailed    GuestResult = "failed"    // the manager could not move it
 	GuestResumed   GuestResult = "resumed"   // it runs on its own host again
 	GuestAbandoned GuestResult = "abandoned" // Haven does nothing more for it
 )
 
 // AwaitsHost reports whether the guest is to be started again when its host is back.
-func (r GuestResult) AwaitsHost() bool { return r == GuestLeft || r == GuestFailed }
+func (r GuestResult) AwaitsHost() bool { return r == GuestNotMoved || r == GuestFailed }
 
 // GuestRestart is one call to restart a guest on the host that it is on.
 type GuestRestart struct {
@@ -99,13 +99,13 @@ type PlatformCall struct {
 	By      haven.HostID  `json:"by"`
 	At      time.Time     `json:"at"`
 	Timeout time.Duration `json:"timeout"`
-	// Before is the manager's latest attempt at the guest, as read before the call.
-	Before string `json:"before,omitempty"`
-	// Marks is set if it is the first call that marks the host down.
-	Marks  bool      `json:"marks,omitempty"`
-	State  CallState `json:"state,omitempty"`
-	Job    string    `json:"job,omitempty"`
-	Detail string    `json:"detail,omitempty"`
+	// PreviousAttempt is the manager's latest attempt at the guest, as read before the call.
+	PreviousAttempt string `json:"before,omitempty"`
+	// MarksHostDown is set if it is the first call that marks the host down.
+	MarksHostDown bool      `json:"marks,omitempty"`
+	State         CallState `json:"state,omitempty"`
+	Job           string    `json:"job,omitempty"`
+	Detail        string    `json:"detail,omitempty"`
 }
 
 // CallState is the last known state of a call.
@@ -166,7 +166,7 @@ func (t *Takeover) abandonGuests() {
 // a boot is not enough: in a newer one, the manager's own agent may start guests there.
 func (s *State) AllowsTakeover(id haven.IncidentID) bool {
 	in := s.Incidents[id]
-	if in == nil || !in.Open() || in.Proof == nil || in.Proof.Kind == haven.ProofReboot || in.Guests != "" {
+	if in == nil || !in.Open() || in.Proof == nil || in.Proof.Kind == haven.ProofReboot || in.TakeoverOutcome != "" {
 		return false
 	}
 	h := s.Hosts[in.Host]
@@ -181,7 +181,7 @@ func (s *State) ArmedFor(id haven.IncidentID) bool {
 // TakingOver reports whether the takeover of an open incident has begun and not ended.
 func (s *State) TakingOver(in *Incident) bool {
 	t := s.Hosts[in.Host].Takeover()
-	return t != nil && t.Incident == in.ID && in.Open() && in.Guests == ""
+	return t != nil && t.Incident == in.ID && in.Open() && in.TakeoverOutcome == ""
 }
 
 // KnowsGuestKind reports whether every possible master can recover guests of a kind. CloudStack's

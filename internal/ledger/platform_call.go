@@ -76,9 +76,9 @@ func (p *Platform) FindCall(n uint64) (*PlatformCall, *ManagedGuest) {
 	return nil, nil
 }
 
-// Forbids returns why the call must not be sent in this state, or nil. The master asks again right
+// CheckAllowed returns why the call must not be sent in this state, or nil. The master asks again right
 // before it sends.
-func (c BeginPlatformCall) Forbids(s *State) error {
+func (c BeginPlatformCall) CheckAllowed(s *State) error {
 	h := s.Hosts[c.Host]
 	if h == nil || h.Boot != c.Boot {
 		return reject("host %s is not registered with boot %s", c.Host, c.Boot)
@@ -87,14 +87,14 @@ func (c BeginPlatformCall) Forbids(s *State) error {
 	switch c.Purpose {
 	case PurposeDown, PurposeRecover:
 		if t == nil || !s.AllowsTakeover(t.Incident) {
-			return reworded(oldNotDead, "host %s is not confirmed off", c.Host)
+			return rejectReworded(oldNotDead, "host %s is not confirmed off", c.Host)
 		}
 		if !s.ArmedFor(t.Incident) {
 			return reject("recovery is disarmed by %s", s.Disarm.By)
 		}
 		return nil
 	case PurposeUp:
-		if t == nil || h.Platform.Marked == "" || h.Boot == t.Boot {
+		if t == nil || h.Platform.MarkedDownAs == "" || h.Boot == t.Boot {
 			return reject("Haven did not mark host %s down, or the host has not returned", c.Host)
 		}
 	case PurposeRestart:
@@ -133,7 +133,7 @@ func (c BeginPlatformCall) apply(s *State, at Position) error {
 		}
 		return reject("call %d does not follow %d", c.Call.N, h.Platform.Calls)
 	}
-	if err := c.Forbids(s); err != nil {
+	if err := c.CheckAllowed(s); err != nil {
 		return err
 	}
 	if c.Call.N == 0 || c.Call.Term != (haven.Term{Generation: s.Generation, Term: at.Term}) {
@@ -148,8 +148,8 @@ func (c BeginPlatformCall) apply(s *State, at Position) error {
 		}
 		t.Guest(c.Guest).Call = call
 	case PurposeDown, PurposeUp:
-		if call.Marks = call.Marks && c.Purpose == PurposeDown && h.Platform.Marked == ""; call.Marks {
-			h.Platform.Marked = t.Name
+		if call.MarksHostDown = call.MarksHostDown && c.Purpose == PurposeDown && h.Platform.MarkedDownAs == ""; call.MarksHostDown {
+			h.Platform.MarkedDownAs = t.Name
 		}
 		h.Platform.Call = call
 	case PurposeRestart:
@@ -183,8 +183,8 @@ func (c EndPlatformCall) apply(s *State, _ Position) error {
 	if g != nil && (c.State == CallFailed || c.State == CallRefused) {
 		g.Failures++
 	}
-	if call.Marks && (c.State == CallRefused || c.State == CallDropped) {
-		h.Platform.Marked = ""
+	if call.MarksHostDown && (c.State == CallRefused || c.State == CallDropped) {
+		h.Platform.MarkedDownAs = ""
 	}
 	s.noteTakeover(h.Takeover(), c.Entry)
 	return nil
@@ -195,8 +195,8 @@ func (c ClearMark) apply(s *State, _ Position) error {
 	if h == nil || h.Platform == nil || h.Platform.Call.N != c.After {
 		return reject("the latest call about host %s is not %d", c.Host, c.After)
 	}
-	if h.Platform.Marked != "" {
-		h.Platform.Marked = ""
+	if h.Platform.MarkedDownAs != "" {
+		h.Platform.MarkedDownAs = ""
 		s.noteTakeover(h.Takeover(), c.Entry)
 	}
 	return nil

@@ -49,23 +49,23 @@ func (EndTakeover) since() int { return PlatformLevel }
 func decodeAboutPlatform(e envelope) (Command, error) {
 	switch e.Kind {
 	case "list-guests":
-		return body[ListGuests](e)
+		return decodeBody[ListGuests](e)
 	case "settle-guest":
-		return body[SettleGuest](e)
+		return decodeBody[SettleGuest](e)
 	case "end-takeover":
-		return body[EndTakeover](e)
+		return decodeBody[EndTakeover](e)
 	case "begin-platform-call":
-		return body[BeginPlatformCall](e)
+		return decodeBody[BeginPlatformCall](e)
 	case "end-platform-call":
-		return body[EndPlatformCall](e)
+		return decodeBody[EndPlatformCall](e)
 	case "clear-mark":
-		return body[ClearMark](e)
+		return decodeBody[ClearMark](e)
 	}
 	return decodeAboutJoining(e)
 }
 
 func (c ListGuests) apply(s *State, _ Position) error {
-	in, err := s.open(c.ID)
+	in, err := s.findOpenIncident(c.ID)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (c ListGuests) apply(s *State, _ Position) error {
 		return reject("incident %s has no proof", c.ID)
 	case same && old.Down:
 		return nil
-	case in.Guests != "":
+	case in.TakeoverOutcome != "":
 		return reject("the takeover of incident %s is over", c.ID)
 	case c.Name == "" || same && old.Name != c.Name:
 		return reject("%q is not the manager's name for host %s", c.Name, h.ID)
@@ -100,7 +100,7 @@ func (c ListGuests) apply(s *State, _ Position) error {
 	if in.Step == haven.StepProved && t.Pending() {
 		in.Step = haven.StepRestarting
 	}
-	s.note(in, c.Entry)
+	s.addTimelineEntry(in, c.Entry)
 	return nil
 }
 
@@ -114,7 +114,7 @@ func (h *Host) platform() *Platform {
 func (c SettleGuest) apply(s *State, _ Position) error {
 	t := s.Hosts[c.Host].Takeover()
 	g := t.Guest(c.Guest)
-	known := []GuestResult{GuestRecovered, GuestDeleted, GuestExcluded, GuestLeft, GuestFailed, GuestResumed, GuestAbandoned}
+	known := []GuestResult{GuestRecovered, GuestDeleted, GuestExcluded, GuestNotMoved, GuestFailed, GuestResumed, GuestAbandoned}
 	switch {
 	case g == nil || t.Incident != c.ID:
 		return reject("incident %s has no guest %s", c.ID, c.Guest)
@@ -139,7 +139,7 @@ func (s *State) noteTakeover(t *Takeover, e Entry) {
 		return
 	}
 	if in := s.Incidents[t.Incident]; in != nil {
-		s.note(in, e)
+		s.addTimelineEntry(in, e)
 	}
 }
 
@@ -149,15 +149,15 @@ func (c SettleGuest) events(s *State) []Event {
 		return nil
 	}
 	text := plain.Detailed(fmt.Sprintf("%s: %s", g.Name, c.Result), c.Detail)
-	return one(Event{Kind: "guest-settled", At: c.Entry.At, Host: c.Host, VM: g.VM, Incident: c.ID, Text: text})
+	return singleEvent(Event{Kind: "guest-settled", At: c.Entry.At, Host: c.Host, VM: g.VM, Incident: c.ID, Text: text})
 }
 
 func (c EndTakeover) apply(s *State, _ Position) error {
-	in, err := s.open(c.ID)
+	in, err := s.findOpenIncident(c.ID)
 	switch {
 	case err != nil:
 		return err
-	case in.Guests != "":
+	case in.TakeoverOutcome != "":
 		return nil
 	case in.Proof == nil || c.Outcome == "":
 		return reject("incident %s has no proof, or its takeover no outcome", c.ID)
@@ -165,7 +165,7 @@ func (c EndTakeover) apply(s *State, _ Position) error {
 		return reject("guests of incident %s have no result yet", c.ID)
 	}
 	s.setHold(in, haven.Hold{}, c.Entry)
-	in.Guests = c.Outcome
-	s.note(in, c.Entry)
+	in.TakeoverOutcome = c.Outcome
+	s.addTimelineEntry(in, c.Entry)
 	return nil
 }

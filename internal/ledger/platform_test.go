@@ -8,7 +8,7 @@ import (
 )
 
 func platformCall(purpose Purpose, boot haven.BootID, n, after uint64, step string) BeginPlatformCall {
-	call := PlatformCall{N: n, Step: step, Term: haven.Term{Generation: 1, Term: pos.Term}, At: stamp, Marks: true}
+	call := PlatformCall{N: n, Step: step, Term: haven.Term{Generation: 1, Term: pos.Term}, At: stamp, MarksHostDown: true}
 	return BeginPlatformCall{Host: "a", Boot: boot, Purpose: purpose, Guest: "g1", After: after, Call: call}
 }
 

@@ -42,15 +42,15 @@ func (BeginOn) kind() string { return "begin-on" }
 func (EndOn) kind() string   { return "end-on" }
 
 // SwitchingOn reports whether a power-on is in progress.
-func (i *Incident) SwitchingOn() bool { return i.On != nil && i.On.EndedAt.IsZero() }
+func (i *Incident) SwitchingOn() bool { return i.PowerOn != nil && i.PowerOn.EndedAt.IsZero() }
 
 // Sent reports whether the attempt has sent a power-off, or may have.
 func (a FenceAttempt) Sent() bool { return !a.Unsent && !a.NothingSent }
 
-// SwitchedOff reports whether the host of an incident is confirmed off, and Haven sent it the power-off.
+// PoweredOffByHaven reports whether the host of an incident is confirmed off, and Haven sent it the power-off.
 // A host that was only cut off from its storage may still run VMs that restart elsewhere (P1), and one
 // that an operator confirmed off is in that operator's hands.
-func (s *State) SwitchedOff(in *Incident) bool {
+func (s *State) PoweredOffByHaven(in *Incident) bool {
 	if in.Proof == nil {
 		return false
 	}
@@ -83,74 +83,74 @@ func (s *State) hitByLateOff(in *Incident) bool {
 
 // notePower applies the fields of a note that came with PowerEventsLevel.
 func (i *Incident) notePower(c NoteIncident) {
-	if a := i.attempt(c.Sending); a != nil {
+	if a := i.attempt(c.SendingAttempt); a != nil {
 		a.Unsent = false
 	}
 	i.BMCLost = i.BMCLost || c.BMCLost
 	if c.BMCBack && i.BMCBackAt.IsZero() {
 		i.BMCBackAt = c.Entry.At
 	}
-	if c.StaysOff != "" && i.On == nil {
+	if c.StaysOff != "" && i.PowerOn == nil {
 		i.StaysOff = c.StaysOff
 	}
 }
 
 func (c BeginOn) apply(s *State, at Position) error {
-	in, err := s.open(c.ID)
+	in, err := s.findOpenIncident(c.ID)
 	if err != nil {
 		return err
 	}
-	if in.On != nil && in.On.Term == c.On.Term && in.On.BegunAt.Equal(c.On.BegunAt) {
+	if in.PowerOn != nil && in.PowerOn.Term == c.On.Term && in.PowerOn.BegunAt.Equal(c.On.BegunAt) {
 		return nil
 	}
 	h := s.Hosts[in.Host]
-	_, pending := in.Pending()
+	_, pending := in.PendingAttempt()
 	switch {
 	case s.Disarm != nil:
 		return reject("recovery is disarmed by %s", s.Disarm.By)
 	case h == nil || h.Boot != in.Boot || !h.ProvedDead():
-		return reworded(oldRebootedOrNotDead, "host %s has rebooted since boot %s, or is not confirmed off", in.Host, in.Boot)
+		return rejectReworded(oldRebootedOrNotDead, "host %s has rebooted since boot %s, or is not confirmed off", in.Host, in.Boot)
 	case h.Maintenance != nil:
 		return reject("host %s is in maintenance by %s", in.Host, h.Maintenance.By)
-	case s.Level >= PowerEventsLevel && !s.SwitchedOff(in):
+	case s.Level >= PowerEventsLevel && !s.PoweredOffByHaven(in):
 		return reject("Haven did not power off host %s in incident %s", in.Host, c.ID)
 	case s.Level < PowerEventsLevel && (in.Proof == nil || in.Proof.Kind != haven.ProofPowerOff):
 		return reject("no device proved host %s off", in.Host) // a host that is only cut off from its storage may still be running (P1)
 	case s.Level < PowerEventsLevel && len(in.Attempts) == 0:
 		return reject("host %s was not powered off by an attempt of incident %s", in.Host, c.ID)
 	case pending:
-		return reworded(oldStillFencing, "a fence attempt of incident %s is still in progress", c.ID)
+		return rejectReworded(oldStillFencing, "a fence attempt of incident %s is still in progress", c.ID)
 	case s.TakingOver(in):
 		return reject("the guests of host %s have not been taken over yet", in.Host)
-	case in.On != nil:
+	case in.PowerOn != nil:
 		return reject("host %s was switched on in incident %s already", in.Host, c.ID)
 	case c.On.Term != haven.Term{Generation: s.Generation, Term: at.Term}:
 		return reject("power-on of term %s in a log entry of term %d.%d", c.On.Term, s.Generation, at.Term)
 	}
 	on := c.On
 	on.EndedAt, on.Failed, on.Detail = time.Time{}, false, ""
-	in.On, in.StaysOff = &on, ""
-	s.note(in, Entry{At: on.BegunAt, Term: on.Term, By: on.By, What: s.text(textPowerOnBegun)})
+	in.PowerOn, in.StaysOff = &on, ""
+	s.addTimelineEntry(in, Entry{At: on.BegunAt, Term: on.Term, By: on.By, What: s.text(textPowerOnBegun)})
 	return nil
 }
 
 func (c EndOn) apply(s *State, _ Position) error {
 	in := s.Incidents[c.ID]
 	switch {
-	case in == nil || in.On == nil:
+	case in == nil || in.PowerOn == nil:
 		return reject("incident %s has no power-on", c.ID)
 	case c.At.IsZero():
 		return reject("the end of a power-on has no time")
-	case !in.On.EndedAt.IsZero():
+	case !in.PowerOn.EndedAt.IsZero():
 		return nil
 	}
-	on := *in.On
+	on := *in.PowerOn
 	on.EndedAt, on.Failed, on.Detail = c.At, c.Failed, c.Detail
-	in.On = &on
+	in.PowerOn = &on
 	what := s.text(textPowerOnEnded, c.Detail)
 	if c.Failed {
 		what = "power-on failed: " + c.Detail
 	}
-	s.note(in, Entry{At: c.At, Term: on.Term, By: on.By, What: what})
+	s.addTimelineEntry(in, Entry{At: c.At, Term: on.Term, By: on.By, What: what})
 	return nil
 }

@@ -29,7 +29,7 @@ func TestQueuedSince(t *testing.T) {
 		"ended by itself":  {cmds: with(three(), FreeVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", At: stamp.Add(time.Minute)}), want: stamp.Add(time.Minute)},
 		"started and lost": {cmds: with(ordered(), report(vm1, 2, "b", "b1", haven.OrderStarted), FreeVM{VM: vm1, Epoch: 2, Host: "b", Boot: "b1", At: stamp.Add(time.Minute)}), want: stamp.Add(time.Minute)},
 	} {
-		if got := build(t, tt.cmds...).VMs[vm1].Queued; !got.Equal(tt.want) {
+		if got := build(t, tt.cmds...).VMs[vm1].QueuedAt; !got.Equal(tt.want) {
 			t.Errorf("%s: queued since %s, want %s", name, got, tt.want)
 		}
 	}

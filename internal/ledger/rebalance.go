@@ -21,18 +21,18 @@ const maxRebalanceMoves = 64
 
 // Rebalance is a list of migrations that are made one at a time.
 type Rebalance struct {
-	N     int             `json:"n"`            // counts the runs, from 1
-	By    string          `json:"by,omitempty"` // empty for an automatic run
-	At    time.Time       `json:"at"`
-	Moves []RebalanceMove `json:"moves"`
-	Done  int             `json:"done,omitempty"`
+	N         int             `json:"n"`            // counts the runs, from 1
+	By        string          `json:"by,omitempty"` // empty for an automatic run
+	At        time.Time       `json:"at"`
+	Moves     []RebalanceMove `json:"moves"`
+	MovesDone int             `json:"done,omitempty"`
 	// ApprovedIn is the term whose master found the next move harmless, at ApprovedAt. Each attempt
 	// needs a new approval.
 	ApprovedIn haven.Term `json:"approved_in,omitzero"`
 	ApprovedAt time.Time  `json:"approved_at,omitzero"`
 	EndedAt    time.Time  `json:"ended_at,omitzero"`
-	// Stopped is why it ended early.
-	Stopped string `json:"stopped,omitempty"`
+	// StopReason is why it ended early.
+	StopReason string `json:"stopped,omitempty"`
 }
 
 // RebalanceMove is one migration of a Rebalance.
@@ -48,10 +48,10 @@ type RebalanceMove struct {
 
 // Next returns the move that is due or in progress. It is nil if r is nil or has ended.
 func (r *Rebalance) Next() *RebalanceMove {
-	if r == nil || r.Stopped != "" || r.Done < 0 || r.Done >= len(r.Moves) {
+	if r == nil || r.StopReason != "" || r.MovesDone < 0 || r.MovesDone >= len(r.Moves) {
 		return nil
 	}
-	return &r.Moves[r.Done]
+	return &r.Moves[r.MovesDone]
 }
 
 // Number returns N, or 0 if r is nil.
@@ -112,7 +112,7 @@ func (c BeginRebalance) apply(s *State, _ Position) error {
 
 func (c ApproveRebalance) apply(s *State, _ Position) error {
 	r := s.Rebalance
-	if r.Next() == nil || r.N != c.N || r.Done != c.Move {
+	if r.Next() == nil || r.N != c.N || r.MovesDone != c.Move {
 		return reject("migration %d of rebalance %d is not due", c.Move+1, c.N)
 	}
 	r.ApprovedIn, r.ApprovedAt = c.Term, c.At
@@ -123,7 +123,7 @@ func (c StopRebalance) apply(s *State, _ Position) error {
 	switch r := s.Rebalance; {
 	case c.Why == "":
 		return reject("no reason is given for stopping the rebalance")
-	case r != nil && r.N == c.N && r.Stopped == c.Why:
+	case r != nil && r.N == c.N && r.StopReason == c.Why:
 		return nil // It is in the log twice.
 	case r.Next() == nil || r.N != c.N:
 		return reject("no rebalance is running")
@@ -136,20 +136,20 @@ func (c BeginRebalance) events(s *State) []Event {
 	if s.Rebalance.Number() >= c.N {
 		return nil
 	}
-	return one(Event{Kind: "rebalance-begun", At: c.At, Text: fmt.Sprintf("%s started a rebalance with %s", cmp.Or(c.By, "Haven"), plain.Count(len(c.Moves), "migration"))})
+	return singleEvent(Event{Kind: "rebalance-begun", At: c.At, Text: fmt.Sprintf("%s started a rebalance with %s", cmp.Or(c.By, "Haven"), plain.Count(len(c.Moves), "migration"))})
 }
 
 func (c StopRebalance) events(s *State) []Event {
 	if s.Rebalance.Next() == nil {
 		return nil
 	}
-	return one(Event{Kind: "rebalance-stopped", At: c.At, Text: "the rebalance stopped: " + c.Why})
+	return singleEvent(Event{Kind: "rebalance-stopped", At: c.At, Text: "the rebalance stopped: " + c.Why})
 }
 
 // endRebalanceMove updates the run and the audit log if the VM's migration, which is ending with
 // the VM on host, belongs to a rebalance.
 func (s *State) endRebalanceMove(vm *VM, host haven.HostID, detail string, at time.Time) {
-	r, m := s.Rebalance, vm.Moving()
+	r, m := s.Rebalance, vm.OpenMigration()
 	if !r.Caused(m) {
 		return
 	}
@@ -157,7 +157,7 @@ func (s *State) endRebalanceMove(vm *VM, host haven.HostID, detail string, at ti
 	r.ApprovedIn, r.ApprovedAt = haven.Term{}, time.Time{}
 	if host == m.To {
 		outcome = OutcomeDone
-		if r.Done++; r.Done == len(r.Moves) {
+		if r.MovesDone++; r.MovesDone == len(r.Moves) {
 			r.EndedAt = at
 		}
 	}
@@ -174,6 +174,6 @@ func (s *State) cancelRebalanceOf(vm *VM, w MoveWish) {
 // stopRebalance ends the run early, if one is in progress.
 func (s *State) stopRebalance(why string, at time.Time) {
 	if r := s.Rebalance; r.Next() != nil {
-		r.Stopped, r.EndedAt = why, at
+		r.StopReason, r.EndedAt = why, at
 	}
 }

@@ -18,11 +18,11 @@ func (r rejection) Error() string { return ErrRejected.Error() + ": " + r.reason
 func (rejection) Unwrap() error   { return ErrRejected }
 
 // reject returns a rejection. Lower ledger levels store its text, so use reworded to change it.
-func reject(format string, args ...any) error { return reworded(format, format, args...) }
+func reject(format string, args ...any) error { return rejectReworded(format, format, args...) }
 
-// reworded returns a rejection whose wording has changed. old is the earlier format, which the audit log
-// still stores below plainLevel, so that agents of all versions have the same state.
-func reworded(old, format string, args ...any) error {
+// rejectReworded returns a rejection whose wording has changed. old is the earlier format, which the audit log
+// still stores below rewordedTextLevel, so that agents of all versions have the same state.
+func rejectReworded(old, format string, args ...any) error {
 	return rejection{reason: fmt.Sprintf(format, args...), old: fmt.Sprintf(old, args...)}
 }
 
@@ -35,5 +35,5 @@ func Reason(err error) string {
 }
 
 func notRegistered(host haven.HostID) error {
-	return reworded(oldNotRegistered, "%s has never joined the cluster", host)
+	return rejectReworded(oldNotRegistered, "%s has never joined the cluster", host)
 }

@@ -38,7 +38,7 @@ func (c ReleaseFenced) apply(s *State, _ Position) error {
 		if known := s.findAudit(act); known != nil && known.Action == ActRelease {
 			return nil
 		}
-		return reworded(oldNoRelease, "%[1]s is not waiting for a release", c.Host, c.Incident)
+		return rejectReworded(oldNoRelease, "%[1]s is not waiting for a release", c.Host, c.Incident)
 	}
 	h.Fenced = nil
 	s.retryWaitingVMs(c.Host)
@@ -48,7 +48,7 @@ func (c ReleaseFenced) apply(s *State, _ Position) error {
 
 // markFenced sets Host.Fenced if the master that fenced the host was configured to require a manual release.
 func (h *Host) markFenced(in *Incident, p haven.Proof) {
-	if in.Manual {
+	if in.ManualRelease {
 		h.Fenced = &Fenced{Incident: in.ID, Proof: p.Kind, At: p.At}
 	}
 }

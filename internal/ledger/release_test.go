@@ -9,7 +9,7 @@ import (
 )
 
 func manually(c ProveDead) ProveDead {
-	c.Manual = true
+	c.ManualRelease = true
 	return c
 }
 
@@ -29,7 +29,7 @@ func TestFencedHostTakesNoOrder(t *testing.T) {
 	other.Incident = "i0"
 	nameless := release
 	nameless.By = ""
-	rebooted := []Command{opened("i1", "a", "a1"), note("i1", haven.StepConfirmed), BeginFence{ID: "i1", Manual: true, Attempt: beginFence("i1", 1).Attempt}, register("a", "a2", "sa", 2)}
+	rebooted := []Command{opened("i1", "a", "a1"), note("i1", haven.StepConfirmed), BeginFence{ID: "i1", ManualRelease: true, Attempt: beginFence("i1", 1).Attempt}, register("a", "a2", "sa", 2)}
 	tests := []struct {
 		name   string
 		before []Command
@@ -72,7 +72,7 @@ func TestActsAreRecorded(t *testing.T) {
 	s := build(t, append(three(),
 		DoubtDevices{Host: "a", Doubts: []DeviceDoubt{doubt}},
 		opened("i1", "a", "a1"), note("i1", haven.StepConfirmed), at(proved("i1", "a", "a1")),
-		LearnPower{Host: "a", By: "olaf", Reason: "board was replaced", At: stamp.Add(2 * time.Second), Clears: 1},
+		LearnPower{Host: "a", By: "olaf", Reason: "board was replaced", At: stamp.Add(2 * time.Second), NewClearCount: 1},
 		ReleaseFenced{Host: "a", Incident: "i1", By: "maria", Reason: "looked at", At: stamp.Add(3 * time.Second)},
 		ReleaseFenced{Host: "a", Incident: "i1", By: "maria", Reason: "looked at", At: stamp.Add(3 * time.Second)},
 	)...)
@@ -84,11 +84,11 @@ func TestActsAreRecorded(t *testing.T) {
 	if strings.Join(got, "; ") != want {
 		t.Errorf("acts: %s\nwant  %s", strings.Join(got, "; "), want)
 	}
-	if p := s.Hosts["a"].Power; p.Blocked() != "" || len(p.Accepted) != 1 || p.Accepted[0] != "g2" {
+	if p := s.Hosts["a"].Power; p.WhyBlocked() != "" || len(p.AcceptedGUIDs) != 1 || p.AcceptedGUIDs[0] != "g2" {
 		t.Errorf("after the operator's word: %+v", p)
 	}
 	// What a master found before the operator's word does not come back after it.
-	if err := s.Apply(DoubtDevices{Host: "a", Doubts: []DeviceDoubt{doubt}}, pos); err == nil || s.Hosts["a"].Power.Blocked() != "" {
+	if err := s.Apply(DoubtDevices{Host: "a", Doubts: []DeviceDoubt{doubt}}, pos); err == nil || s.Hosts["a"].Power.WhyBlocked() != "" {
 		t.Errorf("an old finding was taken: %v", err)
 	}
 }

@@ -41,11 +41,11 @@ func (c RelocateVM) apply(s *State, _ Position) error {
 		return reject("VM %s is not protected", c.VM)
 	case vm.RelocatedIn == c.Epoch+1 && vm.Owner == c.To:
 		return nil // a command may be in the log twice
-	case !vm.IsStopped() || vm.OnTheMove() || s.ClaimOn(c.VM).Host != "":
+	case !vm.IsStopped() || vm.InAnyMigration() || s.ClaimOn(c.VM).Host != "":
 		return reject("%s was started meanwhile", c.VM)
 	case vm.Epoch != c.Epoch || vm.Definition.SHA != c.DefinitionSHA || vm.Firmware.Digest != c.FirmwareDigest:
 		return reject("%s has changed meanwhile; try again", c.VM)
-	case vm.Revision.Blocks():
+	case vm.Revision.BlocksStart():
 		return reject("the definition of VM %s is outdated", vm.ID)
 	}
 	if err := s.checkTarget(c.To, c.ToBoot); err != nil {
@@ -58,12 +58,12 @@ func (c RelocateVM) apply(s *State, _ Position) error {
 	if vm.Migration != nil {
 		record.N = vm.Migration.N
 	}
-	vm.Migration, vm.Move, vm.Left, vm.Displaced = record, nil, nil, nil
-	s.markStale(vm, vm.Owner, c.To)
+	vm.Migration, vm.MoveRequest, vm.ReturnTo, vm.DisplacedFrom = record, nil, nil, nil
+	s.markLeftoverDefinition(vm, vm.Owner, c.To)
 	s.firmwareAtOrderedStart(vm, c.To)
-	s.runsOn(vm, c.To)
+	s.setLastHost(vm, c.To)
 	vm.Owner, vm.OwnerBoot, vm.Epoch, vm.RelocatedIn = c.To, c.ToBoot, c.Epoch+1, c.Epoch+1
-	s.arrived(vm, vm.Definition.SHA)
+	s.resetRevisionOnArrival(vm, vm.Definition.SHA)
 	return nil
 }
 
@@ -72,5 +72,5 @@ func (c RelocateVM) events(s *State) []Event {
 	if vm == nil || vm.Epoch != c.Epoch {
 		return nil
 	}
-	return one(Event{Kind: "vm-moved", At: c.At, Host: c.To, VM: c.VM, Text: fmt.Sprintf("%s was moved from %s to %s, and stays shut off", vm.Name, vm.Owner, c.To)})
+	return singleEvent(Event{Kind: "vm-moved", At: c.At, Host: c.To, VM: c.VM, Text: fmt.Sprintf("%s was moved from %s to %s, and stays shut off", vm.Name, vm.Owner, c.To)})
 }

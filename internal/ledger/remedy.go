@@ -25,13 +25,13 @@ type Remedy struct {
 	Epoch  haven.Epoch       `json:"epoch"`
 	Host   haven.HostID      `json:"host"`
 	Action RemediationAction `json:"do"`
-	// For is the reason of the hold that the remediation is meant to resolve.
-	For     string     `json:"for"`
-	Term    haven.Term `json:"term"`
-	BegunAt time.Time  `json:"begun_at"`
-	EndedAt time.Time  `json:"ended_at,omitzero"`
-	Failed  bool       `json:"failed,omitempty"`
-	Detail  string     `json:"detail,omitempty"`
+	// HoldReason is the reason of the hold that the remediation is meant to resolve.
+	HoldReason string     `json:"for"`
+	Term       haven.Term `json:"term"`
+	BegunAt    time.Time  `json:"begun_at"`
+	EndedAt    time.Time  `json:"ended_at,omitzero"`
+	Failed     bool       `json:"failed,omitempty"`
+	Detail     string     `json:"detail,omitempty"`
 }
 
 // BeginRemedy records a remediation before it begins.
@@ -86,14 +86,14 @@ func (c BeginRemedy) apply(s *State, at Position) error {
 		return reject("host %s is in maintenance by %s", r.Host, s.Hosts[r.Host].Maintenance.By)
 	case vm.Desired != DesiredRunning:
 		return reject("VM %s was stopped by its user", c.VM)
-	case vm.OnTheMove():
+	case vm.InAnyMigration():
 		return reject("VM %s is on the move", c.VM)
 	case busy || r.N != last.N+1:
-		return reworded(oldRemediationOrder, "remediation %d of VM %s does not follow remediation %d", r.N, c.VM, last.N)
+		return rejectReworded(oldRemediationOrder, "remediation %d of VM %s does not follow remediation %d", r.N, c.VM, last.N)
 	case r.Action != RemediationResume && r.Action != RemediationReset && r.Action != RemediationStop:
-		return reworded(oldNoRemediation, "%q is not a remediation", r.Action)
+		return rejectReworded(oldNoRemediation, "%q is not a remediation", r.Action)
 	case r.Term != haven.Term{Generation: s.Generation, Term: at.Term}:
-		return reworded(oldRemediationTerm, "remediation of term %s in a log entry of term %d.%d", r.Term, s.Generation, at.Term)
+		return rejectReworded(oldRemediationTerm, "remediation of term %s in a log entry of term %d.%d", r.Term, s.Generation, at.Term)
 	}
 	r.EndedAt, r.Failed, r.Detail = time.Time{}, false, ""
 	vm.Remediations = keepLast(append(vm.Remediations, r), MaxRemediations)
@@ -103,7 +103,7 @@ func (c BeginRemedy) apply(s *State, at Position) error {
 func (c EndRemedy) apply(s *State, _ Position) error {
 	vm := s.VMs[c.VM]
 	if vm == nil || vm.LastRemediation().N != c.N || c.N == 0 {
-		return reworded(oldRemediationNotLatest, "remediation %d is not the latest of VM %s", c.N, c.VM)
+		return rejectReworded(oldRemediationNotLatest, "remediation %d is not the latest of VM %s", c.N, c.VM)
 	}
 	r := &vm.Remediations[len(vm.Remediations)-1]
 	if r.EndedAt.IsZero() {

@@ -11,7 +11,7 @@ import (
 // the term that decided, and by nobody while an operator holds recovery back.
 func TestRemedies(t *testing.T) {
 	begin := func(n int, do RemediationAction) BeginRemedy {
-		return BeginRemedy{VM: vm1, Boot: "a1", Remedy: Remedy{N: n, Epoch: 1, Host: "a", Action: do, For: haven.HoldIOError, Term: haven.Term{Generation: 1, Term: 7}, BegunAt: stamp}}
+		return BeginRemedy{VM: vm1, Boot: "a1", Remedy: Remedy{N: n, Epoch: 1, Host: "a", Action: do, HoldReason: haven.HoldIOError, Term: haven.Term{Generation: 1, Term: 7}, BegunAt: stamp}}
 	}
 	elsewhere, otherTerm := begin(1, RemediationResume), begin(1, RemediationResume)
 	elsewhere.Remedy.Host, elsewhere.Boot = "b", "b1"

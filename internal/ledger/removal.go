@@ -16,8 +16,8 @@ type Removal struct {
 	By     string    `json:"by"`
 	Reason string    `json:"reason,omitempty"`
 	At     time.Time `json:"at"`
-	// Stopped allows it to forget the VMs that are shut off on the host.
-	Stopped bool `json:"stopped,omitempty"`
+	// ForgetStoppedVMs allows it to forget the VMs that are shut off on the host.
+	ForgetStoppedVMs bool `json:"stopped,omitempty"`
 	// WasInMaintenance says that the host's maintenance began before the removal.
 	WasInMaintenance bool `json:"was_in_maintenance,omitempty"`
 }
@@ -28,11 +28,11 @@ type SetRemoval struct {
 	Host haven.HostID `json:"host"`
 	On   bool         `json:"on,omitempty"`
 	// Drain has the host's VMs migrated to other hosts.
-	Drain   bool      `json:"drain,omitempty"`
-	Stopped bool      `json:"stopped,omitempty"`
-	By      string    `json:"by"`
-	Reason  string    `json:"reason,omitempty"`
-	At      time.Time `json:"at"`
+	Drain            bool      `json:"drain,omitempty"`
+	ForgetStoppedVMs bool      `json:"stopped,omitempty"`
+	By               string    `json:"by"`
+	Reason           string    `json:"reason,omitempty"`
+	At               time.Time `json:"at"`
 }
 
 func (SetRemoval) kind() string { return "set-removal" }
@@ -41,7 +41,7 @@ func (SetRemoval) since() int   { return RemovalLevel }
 func (c SetRemoval) apply(s *State, at Position) error {
 	h := s.Hosts[c.Host]
 	maintenance := SetMaintenance{Host: c.Host, On: c.On, By: c.By, Reason: c.Reason, At: c.At}
-	switch other := s.Removing(); {
+	switch other := s.HostBeingRemoved(); {
 	case h == nil:
 		return notRegistered(c.Host)
 	case c.By == "":
@@ -61,7 +61,7 @@ func (c SetRemoval) apply(s *State, at Position) error {
 	if h.Removal != nil {
 		next = *h.Removal
 	}
-	next.Stopped = next.Stopped || c.Stopped
+	next.ForgetStoppedVMs = next.ForgetStoppedVMs || c.ForgetStoppedVMs
 	h.Removal = &next
 	if c.Drain {
 		maintenance.VMs = MaintenanceMigrate
@@ -81,8 +81,8 @@ func (c SetRemoval) events(s *State) []Event {
 	return operatorEvent(c.At, c.Host, "", c.Reason, "%s cancelled the removal of %s", c.By, c.Host)
 }
 
-// Removing returns the host that is being removed, or nil.
-func (s *State) Removing() (first *Host) {
+// HostBeingRemoved returns the host that is being removed, or nil.
+func (s *State) HostBeingRemoved() (first *Host) {
 	for _, h := range s.Hosts {
 		if h.Removal != nil && (first == nil || h.ID < first.ID) { // A restore can bring a second one.
 			first = h
@@ -95,11 +95,11 @@ func (s *State) Removing() (first *Host) {
 // that their users shut off do not count.
 func (s *State) CheckEmpty(h *Host, stopped bool) error {
 	if h.Incident != "" {
-		return reworded(oldIncidentOpen, "incident %s is still open; wait until the VMs of %s have restarted", h.Incident, h.ID)
+		return rejectReworded(oldIncidentOpen, "incident %s is still open; wait until the VMs of %s have restarted", h.Incident, h.ID)
 	}
 	left, err := s.stoppedVMsLeftOn(h.ID)
 	if err == nil && len(left) > 0 && !stopped {
-		return reworded(oldStoppedVMs, "these stopped VMs on %s would be lost with their definitions: %s", h.ID, s.namesOf(left))
+		return rejectReworded(oldStoppedVMs, "these stopped VMs on %s would be lost with their definitions: %s", h.ID, s.namesOf(left))
 	}
 	return err
 }
@@ -107,7 +107,7 @@ func (s *State) CheckEmpty(h *Host, stopped bool) error {
 // Drained reports whether a host is being removed and has no VMs left. It then gives up its vote and
 // disarms its watchdog. The host may be nil.
 func (s *State) Drained(h *Host) bool {
-	return h != nil && h.Removal != nil && !h.Excluded() && s.CheckEmpty(h, h.Removal.Stopped) == nil
+	return h != nil && h.Removal != nil && !h.HasCutOrStaleCopies() && s.CheckEmpty(h, h.Removal.ForgetStoppedVMs) == nil
 }
 
 // FreeSlot is the heartbeat slot of a removed host, which another host may reuse.

@@ -14,7 +14,7 @@ func removing(host haven.HostID) SetRemoval {
 }
 
 func unlisted(host haven.HostID, boot haven.BootID) RemoveHost {
-	return RemoveHost{Host: host, Boot: boot, Listed: true, By: "op", At: stamp}
+	return RemoveHost{Host: host, Boot: boot, LeavesSettings: true, By: "op", At: stamp}
 }
 
 func atRemovalLevel(t *testing.T, cmds ...Command) *State {
@@ -47,8 +47,8 @@ func TestRemovalOfLiveHost(t *testing.T) {
 		"a second at once":      {[]Command{removing("b")}, removing("c"), "b is being removed"},
 		"end of maintenance":    {[]Command{removing("b")}, SetMaintenance{Host: "b", By: "op"}, "--cancel"},
 		"forgets a stopped VM": {
-			[]Command{stopped, SetRemoval{Host: "a", On: true, Stopped: true, By: "op"}},
-			RemoveHost{Host: "a", Boot: "a1", Listed: true, Stopped: true, By: "op"},
+			[]Command{stopped, SetRemoval{Host: "a", On: true, ForgetStoppedVMs: true, By: "op"}},
+			RemoveHost{Host: "a", Boot: "a1", LeavesSettings: true, ForgetStoppedVMs: true, By: "op"},
 			"",
 		},
 	} {

@@ -26,23 +26,23 @@ type RemoveHost struct {
 	Host haven.HostID `json:"host"`
 	// Boot must be the registered boot, so that a host that has come back meanwhile is not removed.
 	Boot haven.BootID `json:"boot,omitempty"`
-	// Stopped allows the host's stopped VMs to be removed too, with their definitions.
-	Stopped bool `json:"stopped,omitempty"`
-	// Listed says that the host leaves the settings in the same log entry, so that it cannot
+	// ForgetStoppedVMs allows the host's stopped VMs to be removed too, with their definitions.
+	ForgetStoppedVMs bool `json:"stopped,omitempty"`
+	// LeavesSettings says that the host leaves the settings in the same log entry, so that it cannot
 	// register again. It may then be alive, if it is drained, and its slot becomes free.
-	Listed bool      `json:"listed,omitempty" level:"3"`
-	By     string    `json:"by"`
-	At     time.Time `json:"at"`
+	LeavesSettings bool      `json:"listed,omitempty" level:"3"`
+	By             string    `json:"by"`
+	At             time.Time `json:"at"`
 }
 
 func (RemoveHost) kind() string { return "remove-host" }
 
 func (c RemoveHost) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
-	listed := c.Listed && s.Level >= RemovalLevel
+	listed := c.LeavesSettings && s.Level >= RemovalLevel
 	alive := listed && s.Drained(h) && !h.ConfirmedOff()
 	switch {
-	case h == nil && (listed || s.removed(c.Host, c.Boot)):
+	case h == nil && (listed || s.isRemovedBoot(c.Host, c.Boot)):
 		return nil
 	case h == nil:
 		return notRegistered(c.Host)
@@ -50,14 +50,14 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 		return reject("no operator is named")
 	case h.Boot != c.Boot:
 		return reject("host %s is registered with boot %q, not %q", c.Host, h.Boot, c.Boot)
-	case h.Boot == "" && s.Generation > 1 && !s.released(h):
-		return reworded(oldNotReported, "%s has not reported since the ledger was restored, and may run VMs. If it runs none, run: haven host release %s", c.Host, c.Host)
+	case h.Boot == "" && s.Generation > 1 && !s.releasedAfterRestore(h):
+		return rejectReworded(oldNotReported, "%s has not reported since the ledger was restored, and may run VMs. If it runs none, run: haven host release %s", c.Host, c.Host)
 	case alive && h.Watchdog.Armed():
 		return reject("the watchdog of host %s is still armed", c.Host)
-	case h.Boot != "" && !h.ConfirmedOff() && !s.released(h) && !alive: // a host that never registered needs no proof
-		return reworded(oldConfirmFirst, "%s is not confirmed off. If it is off for good, run: haven fence confirm %s", c.Host, c.Host)
+	case h.Boot != "" && !h.ConfirmedOff() && !s.releasedAfterRestore(h) && !alive: // a host that never registered needs no proof
+		return rejectReworded(oldConfirmFirst, "%s is not confirmed off. If it is off for good, run: haven fence confirm %s", c.Host, c.Host)
 	}
-	if err := s.CheckEmpty(h, c.Stopped); err != nil {
+	if err := s.CheckEmpty(h, c.ForgetStoppedVMs); err != nil {
 		return err
 	}
 	stopped, _ := s.stoppedVMsLeftOn(c.Host)
@@ -66,8 +66,8 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 		delete(s.VMs, id)
 	}
 	for _, vm := range s.VMs {
-		if vm.Left != nil && vm.Left.Host == c.Host {
-			vm.Left = nil
+		if vm.ReturnTo != nil && vm.ReturnTo.Host == c.Host {
+			vm.ReturnTo = nil
 		}
 	}
 	delete(s.Hosts, c.Host)
@@ -86,7 +86,7 @@ func (s *State) stoppedVMsLeftOn(host haven.HostID) (stopped []haven.VMID, err e
 	var waiting []haven.VMID
 	for _, id := range s.VMIDs() {
 		vm := s.VMs[id]
-		m := vm.Moving()
+		m := vm.OpenMigration()
 		switch {
 		case vm.Owner == host && vm.Phase == PhaseOwned && vm.Desired == DesiredStopped,
 			vm.Owner == host && vm.Phase == PhaseFreed && vm.Unprotected && m == nil:
@@ -96,7 +96,7 @@ func (s *State) stoppedVMsLeftOn(host haven.HostID) (stopped []haven.VMID, err e
 		}
 	}
 	if len(waiting) > 0 {
-		return nil, reworded(oldNoNewHost, "these VMs of %s have no new host yet: %s", host, s.namesOf(waiting))
+		return nil, rejectReworded(oldNoNewHost, "these VMs of %s have no new host yet: %s", host, s.namesOf(waiting))
 	}
 	return stopped, nil
 }
@@ -115,10 +115,12 @@ func (s *State) namesOf(ids []haven.VMID) string {
 	return text
 }
 
-// removed reports whether this is the last boot of a removed host.
-func (s *State) removed(host haven.HostID, boot haven.BootID) bool {
+// isRemovedBoot reports whether this is the last boot of a removed host.
+func (s *State) isRemovedBoot(host haven.HostID, boot haven.BootID) bool {
 	return slices.ContainsFunc(s.Removed, func(r Removed) bool { return r.Host == host && r.Boot == boot })
 }
 
-// released reports whether, after a restore, an operator released a host that has not reported since.
-func (s *State) released(h *Host) bool { return h.Released != "" && h.Generation != s.Generation }
+// releasedAfterRestore reports whether, after a restore, an operator released a host that has not reported since.
+func (s *State) releasedAfterRestore(h *Host) bool {
+	return h.ReleasedBy != "" && h.Generation != s.Generation
+}

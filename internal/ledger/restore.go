@@ -22,14 +22,14 @@ func FirstEpoch(generation uint64) haven.Epoch {
 type Renewal struct {
 	By string // the operator
 	At time.Time
-	// Seen is the highest generation that any host is known to have seen.
-	Seen uint64
+	// HighestGeneration is the highest generation that any host is known to have seen.
+	HighestGeneration uint64
 	// Index is the newest index of the log that continues after the restore, regardless of the backup's
 	// index. The ledger's position must not fall below it.
 	Index uint64
-	// Present is the ledger that the backup replaces, or nil. Renew modifies it, so the caller must not
+	// CurrentLedger is the ledger that the backup replaces, or nil. Renew modifies it, so the caller must not
 	// use it afterwards.
-	Present *State
+	CurrentLedger *State
 	// Configured are the hosts of the configuration, with their roles.
 	Configured map[haven.HostID]haven.Role
 }
@@ -64,9 +64,9 @@ func (s *State) Renew(r Renewal) error {
 	}
 	s.endIncidents(r)
 	s.Rebalance = nil // Its moves were planned for another state.
-	generation := max(s.Generation, r.Seen)
+	generation := max(s.Generation, r.HighestGeneration)
 	firmware := s.backupFirmware()
-	if p := r.Present; p != nil {
+	if p := r.CurrentLedger; p != nil {
 		if p.Cluster != "" && p.Cluster != s.Cluster {
 			return fmt.Errorf("renew ledger: it is of cluster %q, this is %q", s.Cluster, p.Cluster)
 		}
@@ -114,11 +114,11 @@ func (s *State) endIncidents(r Renewal) {
 				a.EndedAt, a.Detail = r.At, s.text(textNotFollowed)
 			}
 		}
-		if in.On != nil && in.On.EndedAt.IsZero() {
-			in.On.EndedAt, in.On.Detail = r.At, s.text(textNotFollowed)
+		if in.PowerOn != nil && in.PowerOn.EndedAt.IsZero() {
+			in.PowerOn.EndedAt, in.PowerOn.Detail = r.At, s.text(textNotFollowed)
 		}
 		in.Hold, in.Step, in.ClosedAt, in.Outcome = haven.Hold{}, haven.StepClosed, r.At, "the ledger was restored by "+r.By
-		s.note(in, Entry{At: r.At, What: s.text(textClosed, in.Outcome)})
+		s.addTimelineEntry(in, Entry{At: r.At, What: s.text(textClosed, in.Outcome)})
 		s.endDisarmExemption(in.ID)
 	}
 	s.trimIncidents()
@@ -130,7 +130,7 @@ func (s *State) endIncidents(r Renewal) {
 	for _, vm := range s.VMs {
 		vm.Incident = ""
 		vm.endMove(MoveLost, "the ledger was restored", r.At)
-		vm.Move = nil
+		vm.MoveRequest = nil
 	}
 }
 
@@ -196,7 +196,7 @@ func (s *State) mergeHosts(p *State, newer map[haven.HostID]bool, at time.Time) 
 		}
 		if was != nil && was.Boot != "" && was.Boot != now.Boot {
 			s.endBoot(was, RegisterHost{Host: id, Boot: now.Boot, At: at})
-			s.keepStopped(id, now.Boot)
+			s.carryOverStoppedVMs(id, now.Boot)
 			now.PastBoots = union(was.PastBoots, now.PastBoots)
 		}
 		s.Hosts[id] = now
@@ -243,11 +243,11 @@ func (s *State) mergeSafetyLimits(p *State) {
 		s.Disarm = &d
 	}
 	s.Fences = appendNewer(s.Fences, p.Fences, func(f Fence) time.Time { return f.At }, MaxFences)
-	s.AuditLog = trimActs(appendNewer(s.AuditLog, p.AuditLog, func(a Act) time.Time { return a.At }, MaxPowerActs+MaxOtherActs+MaxRefusedActs+2*MaxLesserActs))
+	s.AuditLog = trimAuditLog(appendNewer(s.AuditLog, p.AuditLog, func(a Act) time.Time { return a.At }, MaxPowerActs+MaxOtherActs+MaxRefusedActs+2*MaxLesserActs))
 	s.Decisions = appendNewer(s.Decisions, p.Decisions, func(d Decision) time.Time { return d.At }, MaxDecisions)
 	s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, p.MaxRemovedEpoch)
 	// Keep the current credentials, so that a revoked token does not become valid again.
-	s.Tokens, s.Revoked = p.Tokens, keepLast(append(slices.Clone(s.Revoked), p.Revoked...), maxRevoked)
+	s.Tokens, s.RevokedTokenHashes = p.Tokens, keepLast(append(slices.Clone(s.RevokedTokenHashes), p.RevokedTokenHashes...), maxRevoked)
 	s.Revocations = s.Revocations.Merge(p.Revocations)
 }
 

@@ -51,10 +51,10 @@ func TestRenew(t *testing.T) {
 	old.Tokens = map[string]*Token{"ci": {Name: "ci"}} // revoked since
 	for _, s := range []*State{old, present} {
 		s.VMs[vm1].Migration = &Migration{N: 3, From: "b", FromBoot: "b1", To: "c", ToBoot: "c1", BegunAt: stamp}
-		s.VMs[vm1].Move = &MoveWish{By: "ann", At: stamp}
+		s.VMs[vm1].MoveRequest = &MoveWish{By: "ann", At: stamp}
 	}
 	data, s, err := Renew(snapshotBytes(t, old), Renewal{
-		By: "ann", At: stamp, Seen: 6, Index: 99, Present: present,
+		By: "ann", At: stamp, HighestGeneration: 6, Index: 99, CurrentLedger: present,
 		Configured: map[haven.HostID]haven.Role{"a": haven.RoleHypervisor, "e": haven.RoleHypervisor},
 	})
 	if err != nil {
@@ -72,8 +72,8 @@ func TestRenew(t *testing.T) {
 	if len(s.OpenIncidents()) != 0 || s.Hosts["a"].ProvedDead() || s.Disarm == nil {
 		t.Errorf("%v, %+v, %+v", s.OpenIncidents(), s.Hosts["a"], s.Disarm)
 	}
-	if vm := s.VMs[vm1]; vm.Moving() != nil || vm.Migration.Result != MoveLost || vm.Move != nil {
-		t.Errorf("P1: a migration of long ago goes on: %+v, wish %+v", vm.Migration, vm.Move)
+	if vm := s.VMs[vm1]; vm.OpenMigration() != nil || vm.Migration.Result != MoveLost || vm.MoveRequest != nil {
+		t.Errorf("P1: a migration of long ago goes on: %+v, wish %+v", vm.Migration, vm.MoveRequest)
 	}
 	if len(s.Tokens) != 0 {
 		t.Errorf("tokens %v", s.TokenNames())
@@ -96,7 +96,7 @@ func TestRenew(t *testing.T) {
 		want string
 	}{
 		{snapshotBytes(t, old), Renewal{}, "no operator"},
-		{snapshotBytes(t, old), Renewal{By: "ann", Present: New("other")}, "is of cluster"},
+		{snapshotBytes(t, old), Renewal{By: "ann", CurrentLedger: New("other")}, "is of cluster"},
 		{[]byte("x"), Renewal{By: "ann"}, "read ledger snapshot"},
 	} {
 		if _, _, err := Renew(bad.data, bad.r); err == nil || !strings.Contains(err.Error(), bad.want) {
@@ -114,7 +114,7 @@ func TestRenewUnclaimed(t *testing.T) {
 	delete(present.VMs, vm1)
 	yes := true
 	present.Overrides = map[haven.VMID]*Wish{vm1: {Protect: new(bool), By: "bob"}, vm2: {Protect: &yes, By: "bob"}}
-	_, s, err := Renew(snapshotBytes(t, old), Renewal{By: "ann", At: stamp, Present: present})
+	_, s, err := Renew(snapshotBytes(t, old), Renewal{By: "ann", At: stamp, CurrentLedger: present})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,12 +131,12 @@ func TestRenewUnclaimed(t *testing.T) {
 	mustApply(t, s, proved("i9", "a", "a1"))
 	mustApply(t, s, MoveVM{VM: vm1, Epoch: vm.Epoch, Host: "b", Boot: "b1", Absent: []Absence{not("c", "c1")}})
 	mustApply(t, s, protect(vm1, "b", "b1"))
-	if !vm.Unclaimed() || s.Claimable(vm) {
+	if !vm.MayRunUnseen() || s.CanProtectAgain(vm) {
 		t.Errorf("it was claimed, and host a may start it at its next boot: %+v", vm.GaveUp)
 	}
 	mustApply(t, s, RegisterHost{Host: "a", Role: haven.RoleHypervisor, Boot: "a2", State: "sa", Incarnation: 2, At: stamp})
 	mustApply(t, s, protect(vm1, "b", "b1"))
-	if vm.Unclaimed() {
+	if vm.MayRunUnseen() {
 		t.Errorf("all hosts know that it is protected, and it is not claimed: %+v", vm.GaveUp)
 	}
 }
@@ -161,7 +161,7 @@ func TestRenewKeepsTheLevel(t *testing.T) {
 			for _, h := range present.Hosts {
 				h.Level = tt.host
 			}
-			_, s, err := Renew(snapshotBytes(t, old), Renewal{By: "ann", At: stamp, Present: present})
+			_, s, err := Renew(snapshotBytes(t, old), Renewal{By: "ann", At: stamp, CurrentLedger: present})
 			if (err == nil) != (tt.want > 0) || err == nil && s.Level != tt.want {
 				t.Errorf("%v, %+v", err, s)
 			}
@@ -432,17 +432,17 @@ func TestRestoreNeverTwice(t *testing.T) {
 }
 
 func (r *room) restore(old []byte) {
-	how := Renewal{By: "ann", At: stamp, Seen: r.seen, Configured: map[haven.HostID]haven.Role{}}
+	how := Renewal{By: "ann", At: stamp, HighestGeneration: r.seen, Configured: map[haven.HostID]haven.Role{}}
 	for _, h := range r.hosts() {
 		how.Configured[h] = haven.RoleHypervisor
 	}
 	switch rapid.IntRange(0, 2).Draw(r.t, "the present ledger") {
 	case 0: // all voters were lost, and a new cluster was begun
-		how.Present = New("")
+		how.CurrentLedger = New("")
 	case 1: // it is the copy: the survivor of a quorum that was lost
 		old = snapshotBytes(r.t, r.s)
 	default:
-		how.Present = copyOf(r.s)
+		how.CurrentLedger = copyOf(r.s)
 	}
 	_, s, err := Renew(old, how)
 	if err != nil {

@@ -35,8 +35,8 @@ type SeenDisks struct {
 	Sum    haven.DiskSum `json:"sum,omitempty"`
 }
 
-// Blocks reports whether the definition must not be started as it is.
-func (r *VMRevision) Blocks() bool {
+// BlocksStart reports whether the definition must not be started as it is.
+func (r *VMRevision) BlocksStart() bool {
 	return r.From != "" || (r.Outdated || r.Superseded != "") && !r.OldAccepted
 }
 
@@ -57,8 +57,8 @@ type ReviseVM struct {
 	VCPUs      int           `json:"vcpus"`
 	Definition Definition    `json:"definition"`
 	Facts      haven.VMFacts `json:"facts"`
-	// Later is set if its disks are newer than those that the VM was last seen with.
-	Later bool `json:"later,omitempty"`
+	// HasNewerDisks is set if its disks are newer than those that the VM was last seen with.
+	HasNewerDisks bool `json:"later,omitempty"`
 }
 
 func (NoteDisks) kind() string { return "note-disks" }
@@ -90,7 +90,7 @@ func (c NoteDisks) apply(s *State, _ Position) error {
 		return reject("the disks of VM %s are not known to have changed on host %s", c.VM, c.Seen.Host)
 	}
 	if vm.Revision.Seen.Boot != c.Seen.Boot {
-		s.arrived(vm, vm.Definition.SHA)
+		s.resetRevisionOnArrival(vm, vm.Definition.SHA)
 	}
 	r := &vm.Revision
 	r.Seen, r.Outdated, r.OldAccepted = c.Seen, c.Seen.Sum != vm.Facts.Source.DiskSum, false
@@ -112,8 +112,8 @@ func (c ReviseVM) apply(s *State, _ Position) error {
 	if c.From != "" {
 		r.Host = c.From
 	}
-	r.Outdated, r.From = r.Outdated && c.From == "" && !c.Later && c.Facts.Source.DiskSum != r.Seen.Sum, ""
-	if c.Definition.SHA != vm.Definition.SHA && !vm.Unclaimed() && !vm.Migrating {
+	r.Outdated, r.From = r.Outdated && c.From == "" && !c.HasNewerDisks && c.Facts.Source.DiskSum != r.Seen.Sum, ""
+	if c.Definition.SHA != vm.Definition.SHA && !vm.MayRunUnseen() && !vm.Migrating {
 		vm.resetAttempts() // The failures were with the old definition.
 	}
 	vm.Name, vm.MemoryMiB, vm.VCPUs, vm.Definition, vm.Facts = c.Name, c.MemoryMiB, c.VCPUs, c.Definition, c.Facts
@@ -131,9 +131,9 @@ func checkDefinition(id haven.VMID, d Definition, f haven.VMFacts) error {
 	return nil
 }
 
-// sourceRead records that the definition was just fetched from the owner. It keeps the disks in
+// recordDefinitionFetched records that the definition was just fetched from the owner. It keeps the disks in
 // Revision.Seen if they come from a heartbeat that is newer than the definition.
-func (s *State) sourceRead(vm *VM) {
+func (s *State) recordDefinitionFetched(vm *VM) {
 	source := vm.Facts.Source
 	if s.Level < RevisionLevel || source.DiskSum == 0 {
 		vm.Revision = VMRevision{}
@@ -146,9 +146,9 @@ func (s *State) sourceRead(vm *VM) {
 	vm.Revision = VMRevision{Host: vm.Owner, Seen: seen, Outdated: seen.Sum != source.DiskSum}
 }
 
-// arrived records that a VM has begun to run on its owner, whose persistent definition has the given
+// resetRevisionOnArrival records that a VM has begun to run on its owner, whose persistent definition has the given
 // digest, if that is known. The master then fetches the definition again.
-func (s *State) arrived(vm *VM, storedSHA string) {
+func (s *State) resetRevisionOnArrival(vm *VM, storedSHA string) {
 	r, source := vm.Revision, &vm.Facts.Source
 	if s.Level < RevisionLevel || source.DiskSum == 0 {
 		vm.Revision = VMRevision{}
@@ -170,5 +170,5 @@ func (c ReviseVM) events(s *State) []Event {
 	if vm := s.VMs[c.VM]; vm == nil || vm.Definition.SHA == c.Definition.SHA {
 		return nil
 	}
-	return one(Event{Kind: "vm-redefined", VM: c.VM, Text: c.Name + " has changed since its definition was recorded, so Haven will start it from the newer one"})
+	return singleEvent(Event{Kind: "vm-redefined", VM: c.VM, Text: c.Name + " has changed since its definition was recorded, so Haven will start it from the newer one"})
 }

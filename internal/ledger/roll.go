@@ -22,12 +22,12 @@ type Roll struct {
 }
 
 const (
-	rollLevel = 2
+	absenceChecksumLevel = 2
 	// maxListed is the number of hosts up to which an order lists them by name, for readability.
 	maxListed = 16
 )
 
-func rollOf(absences []Absence) Roll {
+func absenceChecksumOf(absences []Absence) Roll {
 	if len(absences) == 0 {
 		return Roll{}
 	}
@@ -41,14 +41,14 @@ func rollOf(absences []Absence) Roll {
 	return Roll{Hosts: len(absences), Sum: hex.EncodeToString(sum[:])}
 }
 
-// Fold summarizes the confirmations for an order in a Roll, if there are many and the ledger's level
+// SummarizeAbsences summarizes the confirmations for an order in a Roll, if there are many and the ledger's level
 // allows it. Those that do not come from an inventory stay listed, as does that of the VM's migration
-// target. There must be exactly one for each host of [State.MayHave] that is not a [DarkHost].
-func (s *State) Fold(vm *VM, absences []Absence) (listed []Absence, roll Roll) {
-	if s.Level < rollLevel || len(absences) <= maxListed {
+// target. There must be exactly one for each host of [State.HostsThatMayHaveVMs] that is not a [DarkHost].
+func (s *State) SummarizeAbsences(vm *VM, absences []Absence) (listed []Absence, roll Roll) {
+	if s.Level < absenceChecksumLevel || len(absences) <= maxListed {
 		return absences, Roll{}
 	}
-	plain, move := make([]Absence, 0, len(absences)), vm.Moving()
+	plain, move := make([]Absence, 0, len(absences)), vm.OpenMigration()
 	for _, w := range absences {
 		if w.Via == "inventory" && (move == nil || move.To != w.Host) {
 			plain = append(plain, w)
@@ -56,7 +56,7 @@ func (s *State) Fold(vm *VM, absences []Absence) (listed []Absence, roll Roll) {
 			listed = append(listed, w)
 		}
 	}
-	return listed, rollOf(plain)
+	return listed, absenceChecksumOf(plain)
 }
 
 // checkAbsences checks that every host that may have a VM, other than except, has confirmed in its
@@ -68,14 +68,14 @@ func (s *State) checkAbsences(listed []Absence, roll Roll, except haven.HostID) 
 	}
 	rest := make([]Absence, 0, len(s.Hosts))
 	for id, h := range s.Hosts {
-		if w := (Absence{Host: id, Boot: h.Boot}); s.mayHave(h) && id != except && !confirmed[w] {
+		if w := (Absence{Host: id, Boot: h.Boot}); s.mayHaveVMs(h) && id != except && !confirmed[w] {
 			rest = append(rest, w)
 		}
 	}
 	switch {
-	case roll != Roll{} && s.Level < rollLevel:
-		return reworded(oldChecksumLevel, "an absence checksum needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", rollLevel, s.Level)
-	case rollOf(rest) == roll:
+	case roll != Roll{} && s.Level < absenceChecksumLevel:
+		return rejectReworded(oldChecksumLevel, "an absence checksum needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", absenceChecksumLevel, s.Level)
+	case absenceChecksumOf(rest) == roll:
 		return nil
 	case roll != Roll{}:
 		return reject("the %d hosts that said that they do not have the VM are not the %d that may have it, in their present boots", roll.Hosts, len(rest))

@@ -27,7 +27,7 @@ func crowd(t *testing.T, level int) (*State, []Absence) {
 // may have the VM is in it, in its present boot.
 func TestRollIsAsStrictAsNames(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		s, all := crowd(t, rollLevel)
+		s, all := crowd(t, absenceChecksumLevel)
 		words := slices.Clone(rapid.Permutation(all).Draw(rt, "words"))
 		for i := range rapid.IntRange(0, 3).Draw(rt, "changes") {
 			switch rapid.SampledFrom([]string{"beat", "missing", "other boot", "twice"}).Draw(rt, "change") {
@@ -45,7 +45,7 @@ func TestRollIsAsStrictAsNames(t *testing.T) {
 			return !slices.ContainsFunc(words, func(w Absence) bool { return w.Host == needed.Host && w.Boot == needed.Boot })
 		})
 		c := order(vm1, 2, "b", "b1")
-		if c.Absent, c.Roll = s.Fold(s.VMs[vm1], words); len(c.Absent) > 3 {
+		if c.Absent, c.AbsenceChecksum = s.SummarizeAbsences(s.VMs[vm1], words); len(c.Absent) > 3 {
 			rt.Fatalf("%d hosts are named", len(c.Absent))
 		}
 		if err := s.Apply(c, pos); (err == nil) != want {
@@ -56,12 +56,12 @@ func TestRollIsAsStrictAsNames(t *testing.T) {
 
 // TestRollWaitsForItsLevel: beside agents that know no rolls none is written or taken.
 func TestRollWaitsForItsLevel(t *testing.T) {
-	s, words := crowd(t, rollLevel-1)
-	if listed, roll := s.Fold(s.VMs[vm1], words); !slices.Equal(listed, words) || roll != (Roll{}) {
+	s, words := crowd(t, absenceChecksumLevel-1)
+	if listed, roll := s.SummarizeAbsences(s.VMs[vm1], words); !slices.Equal(listed, words) || roll != (Roll{}) {
 		t.Errorf("%d hosts are named, beside %+v", len(listed), roll)
 	}
 	c := order(vm1, 2, "b", "b1")
-	c.Roll = rollOf(words)
+	c.AbsenceChecksum = absenceChecksumOf(words)
 	if err := s.Apply(c, pos); err == nil {
 		t.Error("a roll was taken")
 	}
@@ -70,7 +70,7 @@ func TestRollWaitsForItsLevel(t *testing.T) {
 // TestRollStaysTheSame: logs have such sums, and every later version must come to them.
 func TestRollStaysTheSame(t *testing.T) {
 	want := Roll{Hosts: 2, Sum: "a69af25d93997a730758f3dc159f02d90353cb7265488aa1d80f57e5e5ba9905"}
-	if got := rollOf([]Absence{not("b", "b1"), not("c", "c1")}); got != want {
+	if got := absenceChecksumOf([]Absence{not("b", "b1"), not("c", "c1")}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -89,18 +89,18 @@ type Rollout struct {
 // Active reports whether a roll is running or paused. It may be nil.
 func (r *Rollout) Active() bool { return r != nil && (r.State == RollRunning || r.State == RollPaused) }
 
-// Holds reports whether a host is in the maintenance that this roll set. The roll may be nil.
-func (r *Rollout) Holds(h *Host) bool {
-	return r != nil && h != nil && h.Maintenance != nil && h.Maintenance.For == r.ID
+// OwnsMaintenanceOf reports whether a host is in the maintenance that this roll set. The roll may be nil.
+func (r *Rollout) OwnsMaintenanceOf(h *Host) bool {
+	return r != nil && h != nil && h.Maintenance != nil && h.Maintenance.PlannedWorkID == r.ID
 }
 
-// PlannedWork reports whether a roll or a cluster shutdown is in progress.
-func (s *State) PlannedWork() bool { return s.Rollout.Active() || s.Shutdown.Active() }
+// HasPlannedWork reports whether a roll or a cluster shutdown is in progress.
+func (s *State) HasPlannedWork() bool { return s.Rollout.Active() || s.Shutdown.Active() }
 
 // EndsMaintenance reports whether planned work will end a host's maintenance by itself. The host may be nil.
 func (s *State) EndsMaintenance(h *Host) bool {
 	r := s.Rollout
-	return r.Active() && r.Holds(h) && r.Host == h.ID || h != nil && h.Maintenance != nil && h.Maintenance.For == forShutdown
+	return r.Active() && r.OwnsMaintenanceOf(h) && r.Host == h.ID || h != nil && h.Maintenance != nil && h.Maintenance.PlannedWorkID == forShutdown
 }
 
 // MaintenanceOf returns what a host's maintenance does with one of its VMs.
@@ -108,7 +108,7 @@ func (s *State) MaintenanceOf(h *Host, vm *VM) MaintenanceVMs {
 	switch {
 	case !h.Maintenance.Covers(vm):
 		return MaintenanceLeave
-	case s.Shutdown.Active(), s.Rollout.Holds(h) && slices.Contains(s.Rollout.Stop, vm.ID):
+	case s.Shutdown.Active(), s.Rollout.OwnsMaintenanceOf(h) && slices.Contains(s.Rollout.Stop, vm.ID):
 		return MaintenanceShutdown
 	}
 	return h.Maintenance.VMs
@@ -131,15 +131,15 @@ func (AdvanceRoll) since() int   { return RolloutLevel }
 func decodeAboutRoll(e envelope) (Command, error) {
 	switch e.Kind {
 	case BeginRoll{}.kind():
-		return body[BeginRoll](e)
+		return decodeBody[BeginRoll](e)
 	case AdvanceRoll{}.kind():
-		return body[AdvanceRoll](e)
+		return decodeBody[AdvanceRoll](e)
 	case BeginShutdown{}.kind():
-		return body[BeginShutdown](e)
+		return decodeBody[BeginShutdown](e)
 	case AdvanceShutdown{}.kind():
-		return body[AdvanceShutdown](e)
+		return decodeBody[AdvanceShutdown](e)
 	case JoinShutdown{}.kind():
-		return body[JoinShutdown](e)
+		return decodeBody[JoinShutdown](e)
 	}
 	return decodeAboutCut(e)
 }
@@ -163,7 +163,7 @@ func (c BeginRoll) apply(s *State, _ Position) error {
 		return reject("no operator is named")
 	case c.ID == "" || len(c.Hosts) == 0:
 		return reject("a roll needs an ID and at least one host")
-	case s.PlannedWork():
+	case s.HasPlannedWork():
 		return s.CheckNoPlannedWork()
 	}
 	s.Rollout = &Rollout{RollSpec: c.RollSpec, RollProgress: RollProgress{State: RollRunning, Host: c.Hosts[0], Step: RollPrepare, Since: c.At, HoldsLevel: true}}
@@ -193,30 +193,30 @@ func (c AdvanceRoll) apply(s *State, _ Position) error {
 		}
 	}
 	if h := s.Hosts[r.Host]; h != nil && c.Host == r.Host && r.Active() {
-		c.maintain(s, r, h)
+		c.updateMaintenance(s, r, h)
 	}
 	s.Rollout = &next
 	return nil
 }
 
-// maintain makes a host's maintenance follow the roll r, which has not advanced yet. A roll that
+// updateMaintenance makes a host's maintenance follow the roll r, which has not advanced yet. A roll that
 // ends leaves the host in maintenance once a program or a reboot may have begun.
-func (c AdvanceRoll) maintain(s *State, r *Rollout, h *Host) {
+func (c AdvanceRoll) updateMaintenance(s *State, r *Rollout, h *Host) {
 	runs := c.State == RollRunning
 	switch {
 	case runs && c.Step == RollReturn, r.Step == RollDrain && (c.State == RollCancelled || c.Step == RollPrepare):
-		if r.Holds(h) {
+		if r.OwnsMaintenanceOf(h) {
 			s.endPlannedMaintenance(h, c.Since)
 		}
 		for _, vm := range s.VMs { // A new time gives each migration new attempts.
-			if vm.Left != nil && vm.Left.Host == h.ID {
-				vm.Left = &Departure{Host: h.ID, At: c.Since}
+			if vm.ReturnTo != nil && vm.ReturnTo.Host == h.ID {
+				vm.ReturnTo = &Departure{Host: h.ID, At: c.Since}
 			}
 		}
-	case runs && c.Step != RollPrepare && (r.State == RollPaused || !r.Holds(h)):
-		m := Maintenance{By: r.By, At: c.Since, Reason: "rolling update", VMs: MaintenanceMigrate, IncludesUnprotected: true, For: r.ID}
+	case runs && c.Step != RollPrepare && (r.State == RollPaused || !r.OwnsMaintenanceOf(h)):
+		m := Maintenance{By: r.By, At: c.Since, Reason: "rolling update", VMs: MaintenanceMigrate, IncludesUnprotected: true, PlannedWorkID: r.ID}
 		if h.Maintenance != nil {
-			m.Keeps = h.Maintenance.Keeps
+			m.HeldBoot = h.Maintenance.HeldBoot
 		}
 		h.Maintenance = &m
 	}
@@ -229,8 +229,8 @@ func (s *State) endPlannedMaintenance(h *Host, at time.Time) {
 		h.Maintenance = s.Shutdown.maintenance()
 	case h.Removal == nil:
 		for _, vm := range s.VMs {
-			if vm.Owner == h.ID && s.Kept(vm) {
-				vm.Queued = at // The timeouts of start_after count from here.
+			if vm.Owner == h.ID && s.HeldForMaintenance(vm) {
+				vm.QueuedAt = at // The timeouts of start_after count from here.
 			}
 		}
 		h.Maintenance = nil
@@ -243,7 +243,7 @@ func (s *State) checkMaintenanceFree(h *Host) error {
 	switch {
 	case s.Shutdown.Active():
 		return errShuttingDown()
-	case s.Rollout.Holds(h) && s.Rollout.State == RollRunning && s.Rollout.Host == h.ID:
+	case s.Rollout.OwnsMaintenanceOf(h) && s.Rollout.State == RollRunning && s.Rollout.Host == h.ID:
 		return reject("a roll has %s in maintenance; first run 'haven roll pause'", h.ID)
 	}
 	return nil
@@ -259,7 +259,7 @@ func (s *State) interruptRoll(state RollState, why string, at time.Time) {
 }
 
 func (c BeginRoll) events(s *State) []Event {
-	if s.PlannedWork() {
+	if s.HasPlannedWork() {
 		return nil
 	}
 	return operatorEvent(c.At, "", "", c.Reason, "%s started a roll", c.By)
@@ -275,5 +275,5 @@ func (c AdvanceRoll) events(s *State) []Event {
 	} else if c.Why != "" {
 		text += ": " + c.Why
 	}
-	return one(Event{Kind: "roll-progress", At: c.Since, Host: c.Host, Text: text})
+	return singleEvent(Event{Kind: "roll-progress", At: c.Since, Host: c.Host, Text: text})
 }

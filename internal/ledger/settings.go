@@ -173,5 +173,5 @@ func (c ChangeSettings) events(s *State) []Event {
 	r := next.History[len(next.History)-1]
 	text := fmt.Sprintf("%s saved version %d of the settings (%s)", c.By, r.Version, r.Kind)
 	text = withReason(text, c.Reason)
-	return one(Event{Kind: "settings-changed", At: c.At, Text: text})
+	return singleEvent(Event{Kind: "settings-changed", At: c.At, Text: text})
 }

@@ -17,12 +17,12 @@ import (
 // none of them is applied. Once any command is rejected, so are all that follow it.
 type ChangeSettings struct {
 	Base Stamp `json:"base"`
-	// As is set for settings that hosts already have in their caches. They keep that stamp.
-	As     Stamp     `json:"as,omitzero"`
-	Kind   string    `json:"kind"`
-	By     string    `json:"by"`
-	Reason string    `json:"reason,omitempty"`
-	At     time.Time `json:"at"`
+	// KeepStamp is set for settings that hosts already have in their caches. They keep that stamp.
+	KeepStamp Stamp     `json:"as,omitzero"`
+	Kind      string    `json:"kind"`
+	By        string    `json:"by"`
+	Reason    string    `json:"reason,omitempty"`
+	At        time.Time `json:"at"`
 	SettingsEdit
 	// Packed replaces a large SettingsEdit, as gzipped JSON.
 	Packed []byte `json:"packed,omitempty"`
@@ -105,8 +105,8 @@ func (c ChangeSettings) next(s *State) (*Settings, error) {
 		return old, nil
 	case c.Base != now:
 		return nil, reject("the settings are at version %d, and this change was made for version %d: review them and try again", now.Version, c.Base.Version)
-	case c.As != Stamp{} && (c.As.Version == 0 || !c.As.After(now)):
-		return nil, reject("version %d of the settings is not newer than version %d", c.As.Version, now.Version)
+	case c.KeepStamp != Stamp{} && (c.KeepStamp.Version == 0 || !c.KeepStamp.After(now)):
+		return nil, reject("version %d of the settings is not newer than version %d", c.KeepStamp.Version, now.Version)
 	case old == nil:
 		old = &Settings{}
 	}
@@ -115,8 +115,8 @@ func (c ChangeSettings) next(s *State) (*Settings, error) {
 		return nil, err
 	}
 	next := &Settings{Version: old.Version + 1, Generation: max(old.Generation, s.Generation), Values: maps.Clone(old.Values), Secrets: maps.Clone(old.Secrets)}
-	if c.As.Version != 0 {
-		next.Version, next.Generation = c.As.Version, c.As.Generation
+	if c.KeepStamp.Version != 0 {
+		next.Version, next.Generation = c.KeepStamp.Version, c.KeepStamp.Generation
 	}
 	r := Revision{Version: next.Version, From: old.Version, Kind: c.Kind, By: c.By, Reason: c.Reason, At: c.At}
 	if err := next.applyEdit(edit, &r); err != nil {

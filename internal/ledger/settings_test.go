@@ -54,7 +54,7 @@ func TestSettingsChangeByCompareAndSet(t *testing.T) {
 		}
 	}
 	recovered := changeSettings(Stamp{1, 2}, "b", "9")
-	recovered.As = Stamp{1, 2}
+	recovered.KeepStamp = Stamp{1, 2}
 	for name, c := range map[string]ChangeSettings{
 		"concurrent":       changeSettings(first.Stamp(), "b", "9"),
 		"other generation": changeSettings(Stamp{2, 2}, "b", "9"),
@@ -146,7 +146,7 @@ func TestRestoreKeepsThePresentSettings(t *testing.T) {
 	}
 	applyEntry(t, st, changeSettings(Stamp{1, 1}, "a", "9"))
 	for want, present := range map[string]*State{"9": st.state, "1": New("c")} {
-		_, s, err := Renew(backup, Renewal{By: "op", At: stamp, Present: present})
+		_, s, err := Renew(backup, Renewal{By: "op", At: stamp, CurrentLedger: present})
 		if err != nil || s.Settings.Values["a"] != want {
 			t.Fatalf("restored are %+v, %v; want a=%s", s.Settings, err, want)
 		}

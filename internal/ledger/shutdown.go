@@ -18,7 +18,7 @@ const (
 	ShutdownOver        ShutdownPhase = "over"
 )
 
-// forShutdown is the Maintenance.For of a cluster shutdown.
+// forShutdown is the Maintenance.PlannedWorkID of a cluster shutdown.
 const forShutdown = "shutdown"
 
 // BeginShutdown starts a cluster shutdown. All hosts are in maintenance until it is over, so none is
@@ -72,7 +72,7 @@ func (d *Shutdown) PowersOff(h *Host) bool {
 // RunningBoots returns the boots of the hypervisors that are not confirmed off.
 func (s *State) RunningBoots() map[haven.HostID]haven.BootID {
 	boots := map[haven.HostID]haven.BootID{}
-	for _, id := range s.MayHave() {
+	for _, id := range s.HostsThatMayHaveVMs() {
 		boots[id] = s.Hosts[id].Boot
 	}
 	return boots
@@ -81,7 +81,7 @@ func (s *State) RunningBoots() map[haven.HostID]haven.BootID {
 // maintenance returns the Maintenance that the shutdown sets on hosts. It excludes unprotected VMs, so
 // that they keep their autostart.
 func (d *Shutdown) maintenance() *Maintenance {
-	return &Maintenance{By: d.By, At: d.At, Reason: "cluster shutdown", VMs: MaintenanceShutdown, For: forShutdown}
+	return &Maintenance{By: d.By, At: d.At, Reason: "cluster shutdown", VMs: MaintenanceShutdown, PlannedWorkID: forShutdown}
 }
 
 func errShuttingDown() error {
@@ -133,12 +133,12 @@ func (s *State) endShutdown(at time.Time) {
 		s.Shutdown = &Shutdown{BeginShutdown: d.BeginShutdown, Boots: d.Boots, Phase: ShutdownOver, Since: at}
 		for _, vm := range s.VMs {
 			if vm.Phase == PhaseFreed {
-				vm.Queued = at // The timeouts of start_after count from here.
+				vm.QueuedAt = at // The timeouts of start_after count from here.
 			}
 		}
 	}
 	for _, h := range s.Hosts {
-		if h.Maintenance != nil && h.Maintenance.For == forShutdown {
+		if h.Maintenance != nil && h.Maintenance.PlannedWorkID == forShutdown {
 			h.Maintenance = nil
 		}
 	}
@@ -155,7 +155,7 @@ func (c AdvanceShutdown) events(s *State) []Event {
 	if s.Shutdown == nil || s.Shutdown.Phase != c.From {
 		return nil
 	}
-	return one(Event{Kind: "shutdown-progress", At: c.At, Text: map[ShutdownPhase]string{
+	return singleEvent(Event{Kind: "shutdown-progress", At: c.At, Text: map[ShutdownPhase]string{
 		ShutdownPoweringOff: "the hosts are powering off",
 		ShutdownStarting:    "the cluster is starting after its shutdown",
 		ShutdownOver:        "the cluster shutdown is over, and the VMs may start",

@@ -21,7 +21,9 @@ const OffBootsLevel = 2
 func (ProveOff) kind() string { return "prove-off" }
 
 // ConfirmedOff reports whether the host's registered boot is confirmed off, after a failure or a clean shutdown.
-func (h *Host) ConfirmedOff() bool { return h.ProvedDead() || h.Off != nil && h.Off.Boot == h.Boot }
+func (h *Host) ConfirmedOff() bool {
+	return h.ProvedDead() || h.ShutdownProof != nil && h.ShutdownProof.Boot == h.Boot
+}
 
 func (c ProveOff) apply(s *State, _ Position) error {
 	p := c.Proof
@@ -39,7 +41,7 @@ func (c ProveOff) apply(s *State, _ Position) error {
 		return nil
 	}
 	p.Evidence = p.Evidence[:min(len(p.Evidence), MaxEvidence)]
-	h.Off = &p
+	h.ShutdownProof = &p
 	return nil
 }
 

@@ -50,17 +50,17 @@ func (s *State) mergeSigner(p *State) {
 func decodeAboutJoining(e envelope) (Command, error) {
 	switch e.Kind {
 	case "invite-host":
-		return body[InviteHost](e)
+		return decodeBody[InviteHost](e)
 	case "revoke-invitation":
-		return body[RevokeInvitation](e)
+		return decodeBody[RevokeInvitation](e)
 	case "use-invitation":
-		return body[UseInvitation](e)
+		return decodeBody[UseInvitation](e)
 	case "withdraw-join":
-		return body[WithdrawJoin](e)
+		return decodeBody[WithdrawJoin](e)
 	case "revoke-certificates":
-		return body[RevokeCertificates](e)
+		return decodeBody[RevokeCertificates](e)
 	case "set-signer":
-		return body[SetSigner](e)
+		return decodeBody[SetSigner](e)
 	}
 	return decodeAboutVM(e)
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// giveSlot assigns a hypervisor the number of its heartbeat slot on raw devices, starting at 1. A
+// assignSlot assigns a hypervisor the number of its heartbeat slot on raw devices, starting at 1. A
 // number is reused only after its host has left the settings, so two members never share one.
-func (s *State) giveSlot(h *Host) {
+func (s *State) assignSlot(h *Host) {
 	if h.Slot != 0 || h.Role == haven.RoleWitness {
 		return
 	}

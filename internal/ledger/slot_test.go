@@ -7,7 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// agreeSlots is the twin of giveSlot: it goes through the whole history and
+// agreeSlots is the twin of assignSlot: it goes through the whole history and
 // numbers the hosts in the order in which they first came as hypervisors.
 func agreeSlots(history []happened, s *State) error {
 	want, given := map[haven.HostID]uint16{}, uint16(0)

@@ -11,7 +11,7 @@ import (
 const StaleLevel = 3
 
 // ClearStale records that a host no longer has a VM's stale definition. A definition that appears there
-// later was made by an operator. If VM is empty, the command clears [Host.Unswept] instead.
+// later was made by an operator. If VM is empty, the command clears [Host.MayHaveUnlistedDefinitions] instead.
 type ClearStale struct {
 	VM   haven.VMID   `json:"vm"`
 	Host haven.HostID `json:"host"`
@@ -24,21 +24,21 @@ func (ClearStale) since() int   { return StaleLevel }
 
 func (c ClearStale) apply(s *State, _ Position) error {
 	if h := s.Hosts[c.Host]; h != nil && c.VM == "" {
-		h.Unswept = false
+		h.MayHaveUnlistedDefinitions = false
 		return nil
 	}
 	vm := s.VMs[c.VM]
 	if vm == nil || vm.Epoch != c.Epoch {
 		return reject("VM %s is not at epoch %d", c.VM, c.Epoch)
 	}
-	vm.StaleOn = without(vm.StaleOn, c.Host)
+	vm.LeftoverDefinitionHosts = without(vm.LeftoverDefinitionHosts, c.Host)
 	return nil
 }
 
-// markStale records that a VM may have left a definition on one host, and now belongs on another.
-func (s *State) markStale(vm *VM, left, now haven.HostID) {
+// markLeftoverDefinition records that a VM may have left a definition on one host, and now belongs on another.
+func (s *State) markLeftoverDefinition(vm *VM, left, now haven.HostID) {
 	if s.Level >= StaleLevel {
-		vm.StaleOn = without(keepLast(append(without(vm.StaleOn, left), left), MaxHosts), now)
+		vm.LeftoverDefinitionHosts = without(keepLast(append(without(vm.LeftoverDefinitionHosts, left), left), MaxHosts), now)
 	}
 }
 
@@ -49,9 +49,9 @@ func without(hosts []haven.HostID, id haven.HostID) []haven.HostID {
 	return nil
 }
 
-// LeftDefinition reports whether the VM's definition on a host other than its owner is stale, rather
+// IsLeftoverDefinition reports whether the VM's definition on a host other than its owner is stale, rather
 // than an operator's. Where the ledger has no record, as below StaleLevel, it returns true.
-func (s *State) LeftDefinition(vm *VM, host haven.HostID) bool {
+func (s *State) IsLeftoverDefinition(vm *VM, host haven.HostID) bool {
 	h := s.Hosts[host]
-	return s.Level < StaleLevel || h != nil && h.Unswept || slices.Contains(vm.StaleOn, host)
+	return s.Level < StaleLevel || h != nil && h.MayHaveUnlistedDefinitions || slices.Contains(vm.LeftoverDefinitionHosts, host)
 }

@@ -25,9 +25,9 @@ type FreeFenced struct {
 	VMs   []FencedVM       `json:"vms"`
 	// Cut is the number of the cut on which a haven.ProofStorageCut rests.
 	Cut int `json:"cut,omitempty"`
-	// Manual means that the host then waits for an operator's release.
-	Manual bool  `json:"manual,omitempty"`
-	Entry  Entry `json:"entry"`
+	// ManualRelease means that the host then waits for an operator's release.
+	ManualRelease bool  `json:"manual,omitempty"`
+	Entry         Entry `json:"entry"`
 }
 
 // ClearStaleCopies records that a host has confirmed that stale copies are gone.
@@ -50,12 +50,12 @@ func (h *Host) HasStaleCopy(id haven.VMID) bool {
 	return h != nil && slices.ContainsFunc(h.StaleCopies, func(c FencedVM) bool { return c.VM == id })
 }
 
-// Excluded reports whether the host gets no VMs because it is cut off, or may have stale copies.
-func (h *Host) Excluded() bool { return h.Cut != nil || len(h.StaleCopies) > 0 }
+// HasCutOrStaleCopies reports whether the host gets no VMs because it is cut off, or may have stale copies.
+func (h *Host) HasCutOrStaleCopies() bool { return h.Cut != nil || len(h.StaleCopies) > 0 }
 
-// NotFenceable returns why FreeFenced would refuse a VM of its host, or "". A start or a migration
+// WhyNotFenceable returns why FreeFenced would refuse a VM of its host, or "". A start or a migration
 // may create a process of the VM at any later time, which no list of stale copies could rule out.
-func (vm *VM) NotFenceable() string {
+func (vm *VM) WhyNotFenceable() string {
 	switch {
 	case vm.Unprotected:
 		return "it is not protected"
@@ -63,7 +63,7 @@ func (vm *VM) NotFenceable() string {
 		return "its user stopped it"
 	case vm.Phase != PhaseOwned:
 		return "it was being started"
-	case vm.OnTheMove():
+	case vm.InAnyMigration():
 		return "it was being migrated"
 	}
 	return ""
@@ -78,7 +78,7 @@ func (c FreeFenced) apply(s *State, _ Position) error {
 	if c.applied(s) {
 		return nil
 	}
-	in, err := s.open(c.ID)
+	in, err := s.findOpenIncident(c.ID)
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (c FreeFenced) apply(s *State, _ Position) error {
 		return reject("incident %s does not wait for a proof about boot %s of %s", c.ID, p.Boot, p.Host)
 	case p.Kind == "" || p.By == "" || len(c.VMs) == 0:
 		return reject("a proof without kind, author or VMs")
-	case p.Kind == haven.ProofStorageCut && !h.Cut.holds(c.Cut, p.Boot):
+	case p.Kind == haven.ProofStorageCut && !h.Cut.verifiedAndInForce(c.Cut, p.Boot):
 		return reject("cut %d of host %s is not verified, or is being lifted", c.Cut, p.Host)
 	}
 	for i, f := range c.VMs {
@@ -100,7 +100,7 @@ func (c FreeFenced) apply(s *State, _ Position) error {
 		if err != nil {
 			return err
 		}
-		if why := vm.NotFenceable(); why != "" {
+		if why := vm.WhyNotFenceable(); why != "" {
 			return reject("VM %s: %s", f.VM, why)
 		}
 		if slices.Contains(c.VMs[:i], f) {
@@ -110,7 +110,7 @@ func (c FreeFenced) apply(s *State, _ Position) error {
 	for _, f := range c.VMs {
 		vm := s.VMs[f.VM]
 		if vm.StopRequested() {
-			s.leaveOff(vm)
+			s.completeStopRequest(vm)
 			continue
 		}
 		why := Freed{By: FreedByFence, Host: p.Host, Boot: p.Boot, At: p.At, Detail: string(p.Kind)}
@@ -121,10 +121,10 @@ func (c FreeFenced) apply(s *State, _ Position) error {
 	}
 	h.StaleCopies = slices.Concat(h.StaleCopies, c.VMs)
 	p.Evidence = p.Evidence[:min(len(p.Evidence), MaxEvidence)]
-	in.Partial = &p
-	in.Manual = in.Manual || c.Manual
+	in.PartialProof = &p
+	in.ManualRelease = in.ManualRelease || c.ManualRelease
 	h.markFenced(in, p)
-	s.note(in, c.Entry)
+	s.addTimelineEntry(in, c.Entry)
 	return nil
 }
 
@@ -148,7 +148,7 @@ func (c ClearStaleCopies) apply(s *State, _ Position) error {
 		h.StaleCopies = nil
 	}
 	s.noteHost(h, c.Entry)
-	if !h.Excluded() {
+	if !h.HasCutOrStaleCopies() {
 		s.retryWaitingVMs(h.ID)
 	}
 	return nil
@@ -161,7 +161,7 @@ func (s *State) noteHost(h *Host, e Entry) {
 		id = h.Cut.Incident
 	}
 	if in := s.Incidents[id]; in != nil {
-		s.note(in, e)
+		s.addTimelineEntry(in, e)
 	}
 }
 
@@ -177,5 +177,5 @@ func (c ClearStaleCopies) events(s *State) []Event {
 	if h == nil || !slices.ContainsFunc(c.Copies, func(f FencedVM) bool { return slices.Contains(h.StaleCopies, f) }) {
 		return nil
 	}
-	return one(Event{Kind: "stale-copies-stopped", At: c.Entry.At, Host: c.Host, Incident: h.Incident, Text: fmt.Sprintf("%s: %s stopped", c.Host, plain.Count(len(c.Copies), "stale VM copy"))})
+	return singleEvent(Event{Kind: "stale-copies-stopped", At: c.Entry.At, Host: c.Host, Incident: h.Incident, Text: fmt.Sprintf("%s: %s stopped", c.Host, plain.Count(len(c.Copies), "stale VM copy"))})
 }

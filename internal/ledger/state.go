@@ -63,8 +63,8 @@ type State struct {
 	SentAlarms     []SentAlarm     `json:"sent_alarms,omitempty" level:"4"`
 	// Tokens are the bearer tokens by name, and Revoked the hashes of those that were
 	// revoked last.
-	Tokens  map[string]*Token `json:"tokens,omitempty"`
-	Revoked []string          `json:"revoked,omitempty"`
+	Tokens             map[string]*Token `json:"tokens,omitempty"`
+	RevokedTokenHashes []string          `json:"revoked,omitempty"`
 	// Revocations lists the revoked certificates.
 	Revocations pki.Revocations `json:"revocations,omitempty" level:"5"`
 	// Invitations are those of hosts that may join, or have joined lately.
@@ -98,9 +98,9 @@ type Host struct {
 	// Proof shows that a boot of this host has ended. It is valid while Proof.Boot equals Boot, and only
 	// within its generation.
 	Proof *haven.Proof `json:"proof,omitempty"`
-	// Off shows that the host is off after it announced its shutdown. It is valid while Off.Boot equals
+	// ShutdownProof shows that the host is off after it announced its shutdown. It is valid while ShutdownProof.Boot equals
 	// Boot, and until the host registers again.
-	Off *haven.Proof `json:"off,omitempty"`
+	ShutdownProof *haven.Proof `json:"off,omitempty"`
 	// PastBoots lists the recent boots that have ended, oldest first. They may not register again, so that
 	// a delayed old registration cannot end the current boot.
 	PastBoots []haven.BootID `json:"past_boots,omitempty"`
@@ -115,8 +115,8 @@ type Host struct {
 	// that returns, for example from a backup, lacks later orders, and could report an order as refused
 	// that was carried out.
 	PastStates []haven.StateID `json:"past_states,omitempty"`
-	// Released names the operator who decided, after a restore, not to wait for this host.
-	Released string `json:"released,omitempty"`
+	// ReleasedBy names the operator who decided, after a restore, not to wait for this host.
+	ReleasedBy string `json:"released,omitempty"`
 	// Power is what was learnt about the host's BMC.
 	Power PowerTrust `json:"power,omitzero"`
 	// Slot is the host's heartbeat slot on stores that number them, from 1 to MaxHosts. It is 0 for a
@@ -126,10 +126,10 @@ type Host struct {
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
 	// Removal is set while the host is being removed.
 	Removal *Removal `json:"removal,omitempty" level:"3"`
-	// Watchdog is what the host has declared about its watchdog in this boot. WatchdogAsked is the number
+	// Watchdog is what the host has declared about its watchdog in this boot. WatchdogReportNumber is the number
 	// of the report that declared it, within the agent's current run.
-	Watchdog      haven.Watchdog `json:"watchdog,omitzero"`
-	WatchdogAsked uint64         `json:"watchdog_asked,omitempty"`
+	Watchdog             haven.Watchdog `json:"watchdog,omitzero"`
+	WatchdogReportNumber uint64         `json:"watchdog_asked,omitempty"`
 	// Fenced is set while a host that was fenced waits for an operator's release.
 	Fenced *Fenced `json:"fenced,omitempty"`
 	// UUID is the system UUID from the firmware, or empty if the agent cannot read it.
@@ -138,8 +138,8 @@ type Host struct {
 	// the ledger that it understands.
 	Version string `json:"version,omitempty"`
 	Level   int    `json:"level"`
-	// Unswept is set while it may have definitions that VMs left before level 3, which no StaleOn lists.
-	Unswept bool `json:"unswept,omitempty" level:"3"`
+	// MayHaveUnlistedDefinitions is set while it may have definitions that VMs left before level 3, which no LeftoverDefinitionHosts lists.
+	MayHaveUnlistedDefinitions bool `json:"unswept,omitempty" level:"3"`
 	// Guests are the cloud managers' guests that it ran when it last reported.
 	Guests []Guest `json:"guests,omitempty" level:"3"`
 	// Cut is set while it may be cut off from its storage. Cuts counts how often it was.
@@ -172,16 +172,16 @@ type PowerTrust struct {
 	// WrongTarget is set if the distrusted device showed another GUID. It identifies the device's address
 	// in the settings of that time; see [RestoreTrust].
 	WrongTarget string `json:"wrong_target,omitempty" level:"4"`
-	// Cleared counts how often an operator has cleared a distrust. When it grows, every agent drops its
+	// ClearCount counts how often an operator has cleared a distrust. When it grows, every agent drops its
 	// local distrust too.
-	Cleared uint64 `json:"cleared,omitempty"`
+	ClearCount uint64 `json:"cleared,omitempty"`
 	// Requested is an operator's trust that has not taken effect yet.
 	Requested TrustRequest `json:"requested,omitzero" level:"6"`
 	// Doubts are devices that seem to be another host's. While there is one, the
 	// host is not fenced.
 	Doubts []DeviceDoubt `json:"doubts,omitempty"`
-	// Accepted lists the GUIDs that an operator has confirmed as this host's, despite any mismatch.
-	Accepted []string `json:"accepted,omitempty"`
+	// AcceptedGUIDs lists the GUIDs that an operator has confirmed as this host's, despite any mismatch.
+	AcceptedGUIDs []string `json:"accepted,omitempty"`
 	// Storage holds the fingerprint of each trusted device of fencing.storage, by name; see [TrustStorage].
 	Storage map[string]string `json:"storage,omitempty" level:"3"`
 }
@@ -241,29 +241,29 @@ type VM struct {
 	Migrating bool `json:"migrating,omitempty"`
 	// Migration is the latest migration that Haven initiated, Move an operator's pending request, and Left
 	// the host to which the VM returns after planned work.
-	Migration *Migration `json:"migration,omitempty"`
-	Move      *MoveWish  `json:"move,omitempty"`
-	Left      *Departure `json:"left,omitempty"`
-	// Displaced is the host that it ran on before a failure, until it is back or is migrated.
-	Displaced *Departure `json:"displaced,omitempty" level:"3"`
+	Migration   *Migration `json:"migration,omitempty"`
+	MoveRequest *MoveWish  `json:"move,omitempty"`
+	ReturnTo    *Departure `json:"left,omitempty"`
+	// DisplacedFrom is the host that it ran on before a failure, until it is back or is migrated.
+	DisplacedFrom *Departure `json:"displaced,omitempty" level:"3"`
 	// LostNetwork is the host that it last left because a network was down there.
 	LostNetwork *Departure `json:"lost_network,omitempty" level:"4"`
 	// Incident is the one whose proof freed the VM, until it runs again.
 	Incident haven.IncidentID `json:"incident,omitempty"`
 	// Remediations lists the recent remediations of the VM, oldest first.
 	Remediations []Remedy `json:"remedies,omitempty"`
-	// Queued is when the VM began to wait for a start, and zero while it runs. Refused or failed starts
+	// QueuedAt is when the VM began to wait for a start, and zero while it runs. Refused or failed starts
 	// and the death of a target do not reset it, so every master computes the same waiting times.
-	Queued time.Time `json:"queued,omitzero"`
-	// Forgiven is the epoch up to which attempts no longer count. GaveUp is set once the attempts are used up.
-	Forgiven haven.Epoch `json:"forgiven,omitempty"`
-	GaveUp   *GaveUp     `json:"gave_up,omitempty"`
+	QueuedAt time.Time `json:"queued,omitzero"`
+	// AttemptsResetEpoch is the epoch up to which attempts no longer count. GaveUp is set once the attempts are used up.
+	AttemptsResetEpoch haven.Epoch `json:"forgiven,omitempty"`
+	GaveUp             *GaveUp     `json:"gave_up,omitempty"`
 	// LastHost is where the VM ran last. Unlike Owner, it does not follow starts that fail.
 	LastHost haven.HostID `json:"last_host,omitempty" level:"3"`
-	// StaleOn are the hosts on which it may have left its definition when it went elsewhere.
-	StaleOn []haven.HostID `json:"stale_on,omitempty" level:"3"`
-	// NeedsEpoch is the epoch in which Facts.Needs, the VM's requirements of a host, was read; 0 if it was not.
-	NeedsEpoch haven.Epoch `json:"needs_epoch,omitempty" level:"3"`
+	// LeftoverDefinitionHosts are the hosts on which it may have left its definition when it went elsewhere.
+	LeftoverDefinitionHosts []haven.HostID `json:"stale_on,omitempty" level:"3"`
+	// RequirementsEpoch is the epoch in which Facts.Needs, the VM's requirements of a host, was read; 0 if it was not.
+	RequirementsEpoch haven.Epoch `json:"needs_epoch,omitempty" level:"3"`
 	// Firmware is the copy of its UEFI variables and TPM state. FirmwareLossAccepted lets the
 	// next start use an outdated copy, or blank state.
 	Firmware             FirmwareCopy `json:"firmware,omitzero" level:"3"`
@@ -279,8 +279,8 @@ type VM struct {
 	Stop StopRequest `json:"stop,omitzero" level:"5"`
 	// RelocatedIn is the epoch that began with its latest move while stopped.
 	RelocatedIn haven.Epoch `json:"relocated_in,omitempty" level:"5"`
-	// History is the copy of its snapshot and checkpoint metadata.
-	History HistoryCopy `json:"history,omitzero" level:"4"`
+	// SnapshotMetadata is the copy of its snapshot and checkpoint metadata.
+	SnapshotMetadata HistoryCopy `json:"history,omitzero" level:"4"`
 	// Outages lists the recent periods in which the VM was down, oldest first.
 	Outages []Outage `json:"outages,omitempty" level:"3"`
 }
@@ -295,8 +295,8 @@ type OrderRecord struct {
 	Adapted     bool              `json:"adapted,omitempty" level:"3"` // as in haven.OrderReport
 	// Absent lists the hosts that confirmed, before the commit, that they do not have the VM.
 	Absent []Absence `json:"absent,omitempty"`
-	// Roll summarizes the confirmations that are not listed.
-	Roll Roll `json:"roll,omitzero" level:"2"`
+	// AbsenceChecksum summarizes the confirmations that are not listed.
+	AbsenceChecksum Roll `json:"roll,omitzero" level:"2"`
 	// Dark names the first few hosts that were not waited for.
 	Dark []haven.HostID `json:"dark,omitempty" level:"3"`
 }
@@ -322,10 +322,10 @@ type Incident struct {
 	ClosedAt    time.Time    `json:"closed_at,omitzero"`
 	Outcome     string       `json:"outcome,omitempty"`
 	Proof       *haven.Proof `json:"proof,omitempty"`
-	// Partial is the latest proof that freed some VMs without proving the host dead.
-	Partial *haven.Proof `json:"partial,omitempty" level:"3"`
-	// Guests is the outcome of the takeover by a cloud manager; empty until that is over.
-	Guests string `json:"guests,omitempty" level:"3"`
+	// PartialProof is the latest proof that freed some VMs without proving the host dead.
+	PartialProof *haven.Proof `json:"partial,omitempty" level:"3"`
+	// TakeoverOutcome is the outcome of the takeover by a cloud manager; empty until that is over.
+	TakeoverOutcome string `json:"guests,omitempty" level:"3"`
 	// Attempts are the latest power commands that were decided for this incident.
 	Attempts []FenceAttempt `json:"attempts,omitempty"`
 	// BMCLost is set if the host's power devices fell silent with it. BMCBackAt is when one of them
@@ -334,15 +334,15 @@ type Incident struct {
 	BMCBackAt time.Time `json:"bmc_back_at,omitzero" level:"6"`
 	// StaysOff says why the host is not powered on again, although its action is reboot.
 	StaysOff string `json:"stays_off,omitempty" level:"6"`
-	// Manual says that the host, once it is fenced, waits for an operator's release.
-	Manual bool `json:"manual,omitempty"`
-	// On is the power-on after the proof, with action reboot.
-	On  *PowerOn     `json:"on,omitempty"`
-	VMs []haven.VMID `json:"vms,omitempty"` // that the proof freed
+	// ManualRelease says that the host, once it is fenced, waits for an operator's release.
+	ManualRelease bool `json:"manual,omitempty"`
+	// PowerOn is the power-on after the proof, with action reboot.
+	PowerOn *PowerOn     `json:"on,omitempty"`
+	VMs     []haven.VMID `json:"vms,omitempty"` // that the proof freed
 	// Stopped are the protected VMs that were stopped on the host at the proof, and stay off.
 	Stopped []StoppedVM `json:"stopped,omitempty" level:"4"`
-	// Released are the NFS clients whose locks the built-in release has ended.
-	Released []ReleasedClient `json:"released,omitempty" level:"5"`
+	// ReleasedNFSClients are the NFS clients whose locks the built-in release has ended.
+	ReleasedNFSClients []ReleasedClient `json:"released,omitempty" level:"5"`
 	// Response is the configured action that was begun on the host itself, if any. A VM that stops there
 	// afterwards does not count as stopped by its user.
 	Response string  `json:"response,omitempty"`
@@ -361,8 +361,8 @@ type ReleasedClient struct {
 // Open reports whether the incident is not closed yet.
 func (i *Incident) Open() bool { return i.Step != haven.StepClosed }
 
-// Pending returns the fence attempt that has begun and not ended, if any.
-func (i *Incident) Pending() (FenceAttempt, bool) {
+// PendingAttempt returns the fence attempt that has begun and not ended, if any.
+func (i *Incident) PendingAttempt() (FenceAttempt, bool) {
 	if n := len(i.Attempts); n > 0 && i.Attempts[n-1].EndedAt.IsZero() {
 		return i.Attempts[n-1], true
 	}
@@ -455,13 +455,13 @@ func (s *State) OpenIncidents() []*Incident {
 	return open
 }
 
-// MayHave returns the hosts that must confirm that they do not have a VM before it is started (P1):
+// HostsThatMayHaveVMs returns the hosts that must confirm that they do not have a VM before it is started (P1):
 // every hypervisor that is neither confirmed off nor released by an operator after a restore. An order
 // may leave out a [DarkHost].
-func (s *State) MayHave() []haven.HostID { return s.filterHosts(s.mayHave) }
+func (s *State) HostsThatMayHaveVMs() []haven.HostID { return s.filterHosts(s.mayHaveVMs) }
 
-func (s *State) mayHave(h *Host) bool {
-	return h.Role != haven.RoleWitness && !h.ConfirmedOff() && !s.released(h)
+func (s *State) mayHaveVMs(h *Host) bool {
+	return h.Role != haven.RoleWitness && !h.ConfirmedOff() && !s.releasedAfterRestore(h)
 }
 
 // filterHosts returns the sorted IDs of the hosts that match a predicate.
@@ -478,5 +478,5 @@ func (s *State) filterHosts(match func(*Host) bool) (ids []haven.HostID) {
 // AwaitedHosts returns the hosts that have not registered since the generation was raised, and are
 // neither confirmed off nor released by an operator. No VM is started while there are any.
 func (s *State) AwaitedHosts() []haven.HostID {
-	return s.filterHosts(func(h *Host) bool { return h.Generation != s.Generation && !h.ConfirmedOff() && h.Released == "" })
+	return s.filterHosts(func(h *Host) bool { return h.Generation != s.Generation && !h.ConfirmedOff() && h.ReleasedBy == "" })
 }

@@ -19,7 +19,7 @@ type StopRequest struct {
 // StopRequested reports whether a VM is to stay off when its present run ends, however it ends. A VM
 // that migrates may be running at the other end, so the request does not count then.
 func (vm *VM) StopRequested() bool {
-	return !vm.Stop.At.IsZero() && vm.Stop.Epoch == vm.Epoch && vm.Runs() && !vm.OnTheMove()
+	return !vm.Stop.At.IsZero() && vm.Stop.Epoch == vm.Epoch && vm.Runs() && !vm.InAnyMigration()
 }
 
 // StopVM records an operator's request to shut a VM down, before its host is asked. For a VM that
@@ -46,11 +46,11 @@ func (WithdrawStop) since() int { return LifecycleLevel }
 func decodeAboutLifecycle(e envelope) (Command, error) {
 	switch e.Kind {
 	case StopVM{}.kind():
-		return body[StopVM](e)
+		return decodeBody[StopVM](e)
 	case WithdrawStop{}.kind():
-		return body[WithdrawStop](e)
+		return decodeBody[WithdrawStop](e)
 	case RelocateVM{}.kind():
-		return body[RelocateVM](e)
+		return decodeBody[RelocateVM](e)
 	}
 	return decodeAboutRoll(e)
 }
@@ -62,7 +62,7 @@ func (c StopVM) apply(s *State, _ Position) error {
 		return reject("VM %s is not protected", c.VM)
 	case c.By == "":
 		return reject("no operator is named")
-	case vm.Epoch != c.Epoch || vm.OnTheMove():
+	case vm.Epoch != c.Epoch || vm.InAnyMigration():
 		return reject("%s has changed meanwhile; try again", c.VM)
 	case vm.IsStopped():
 		return nil
@@ -73,9 +73,9 @@ func (c StopVM) apply(s *State, _ Position) error {
 	case !s.StartCancellable(vm):
 		return reject("%s is being started; try again when it runs", c.VM)
 	}
-	s.markStale(vm, vm.Owner, vm.LastHost)
+	s.markLeftoverDefinition(vm, vm.Owner, vm.LastHost)
 	vm.Phase, vm.Desired, vm.Owner, vm.OwnerBoot = PhaseOwned, DesiredStopped, vm.LastHost, s.Hosts[vm.LastHost].Boot
-	vm.Freed, vm.Hold, vm.Queued = nil, haven.Hold{}, time.Time{}
+	vm.Freed, vm.Hold, vm.QueuedAt = nil, haven.Hold{}, time.Time{}
 	vm.resetAttempts()
 	return nil
 }
@@ -83,7 +83,7 @@ func (c StopVM) apply(s *State, _ Position) error {
 // StartCancellable reports whether a VM waits for a start that an operator requested, and has not run
 // since it was stopped.
 func (s *State) StartCancellable(vm *VM) bool {
-	if vm.Phase != PhaseFreed || vm.Incident != "" || vm.Unclaimed() || vm.Revision.Outdated || s.Hosts[vm.LastHost] == nil {
+	if vm.Phase != PhaseFreed || vm.Incident != "" || vm.MayRunUnseen() || vm.Revision.Outdated || s.Hosts[vm.LastHost] == nil {
 		return false
 	}
 	// A stopped VM has its last host's definition, which must not replace one that an operator chose (P10).
@@ -101,8 +101,8 @@ func (c WithdrawStop) apply(s *State, _ Position) error {
 	return nil
 }
 
-// leaveOff records that the run of a VM has ended after an operator's request to shut it down.
-func (s *State) leaveOff(vm *VM) {
+// completeStopRequest records that the run of a VM has ended after an operator's request to shut it down.
+func (s *State) completeStopRequest(vm *VM) {
 	s.keepFirmware(vm, vm.Firmware, FirmwareStopped)
 	vm.Desired, vm.Hold = DesiredStopped, haven.Hold{}
 }

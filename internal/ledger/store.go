@@ -28,8 +28,8 @@ type Store struct {
 	at      Position
 	changed chan struct{}
 	// broken is set once the log has an entry that this version cannot apply. Later entries are refused.
-	broken error
-	marks  []Mark // the recent fingerprints, oldest first
+	broken       error
+	fingerprints []IndexedFingerprint // the recent fingerprints, oldest first
 }
 
 // NewStore returns an empty copy.
@@ -51,7 +51,7 @@ func (st *Store) Changed() <-chan struct{} {
 	return st.changed
 }
 
-func (st *Store) bump() {
+func (st *Store) notifyChanged() {
 	close(st.changed)
 	st.changed = make(chan struct{})
 }
@@ -75,7 +75,7 @@ func (st *Store) ApplyWithEvents(index, term uint64, data []byte, emit func(Even
 		st.broken = err
 		return err
 	}
-	st.mark(index)
+	st.recordFingerprint(index)
 	st.at = Position{index, term}
 	errs := make([]error, len(cmds))
 	linked := st.state.link(cmds)
@@ -89,7 +89,7 @@ func (st *Store) ApplyWithEvents(index, term uint64, data []byte, emit func(Even
 		}
 	}
 	st.state.setAuditOutcomes(cmds, errs)
-	st.bump()
+	st.notifyChanged()
 	if st.state.Level > Newest {
 		st.broken = tooNew(st.state.Level)
 		return st.broken
@@ -145,7 +145,7 @@ func (st *Store) Restore(data []byte) error {
 		return fmt.Errorf("read ledger snapshot: %w", err)
 	}
 	st.state, st.at = s, at
-	st.bump()
+	st.notifyChanged()
 	return nil
 }
 
@@ -282,9 +282,9 @@ func (st *Store) Clone() (*State, error) {
 	return s, err
 }
 
-// Knows reports whether the host is registered with this boot and agent state. A host that reports
+// IsRegisteredAs reports whether the host is registered with this boot and agent state. A host that reports
 // although it was confirmed off must register again.
-func (s *State) Knows(host haven.HostID, boot haven.BootID, state haven.StateID) bool {
+func (s *State) IsRegisteredAs(host haven.HostID, boot haven.BootID, state haven.StateID) bool {
 	h := s.Hosts[host]
 	return h != nil && h.Boot == boot && h.State == state && !h.ConfirmedOff()
 }

@@ -11,8 +11,8 @@ import (
 // the same bytes. Rewording it needs a new level, and it must not come from another package's
 // tables. This file has the sentences that differ between levels.
 
-// plainLevel is the level from which the second form of each sentence is written.
-const plainLevel = 4
+// rewordedTextLevel is the level from which the second form of each sentence is written.
+const rewordedTextLevel = 4
 
 // sentence names one of these sentences.
 type sentence int
@@ -59,7 +59,7 @@ var sentences = [...]struct{ old, plain string }{
 
 // text returns a sentence in the form of the ledger's level.
 func (s *State) text(id sentence, args ...any) string {
-	if s.Level < plainLevel {
+	if s.Level < rewordedTextLevel {
 		return fmt.Sprintf(sentences[id].old, args...)
 	}
 	return fmt.Sprintf(sentences[id].plain, args...)
@@ -68,9 +68,9 @@ func (s *State) text(id sentence, args ...any) string {
 // holdEndedText returns the time line's entry for the end of a hold. lasted is 0 if it is not known.
 func (s *State) holdEndedText(reason string, lasted time.Duration) string {
 	switch {
-	case s.Level < plainLevel && lasted == 0:
+	case s.Level < rewordedTextLevel && lasted == 0:
 		return "no longer held, " + reason
-	case s.Level < plainLevel:
+	case s.Level < rewordedTextLevel:
 		return fmt.Sprintf("no longer held, %s: after %s", reason, lasted.Round(time.Millisecond))
 	case lasted < time.Second:
 		return fmt.Sprintf("hold ended (was: %s)", reason)
@@ -78,7 +78,7 @@ func (s *State) holdEndedText(reason string, lasted time.Duration) string {
 	return fmt.Sprintf("hold ended after %d s (was: %s)", lasted/time.Second, reason)
 }
 
-// Below plainLevel, the audit log also stores the text of a rejection. These are the formats that
+// Below rewordedTextLevel, the audit log also stores the text of a rejection. These are the formats that
 // have been reworded since.
 const (
 	oldRejected = "command rejected by the ledger"
@@ -128,10 +128,10 @@ const (
 	oldWatchdogStore        = "a watchdog without a store whose beats show life"
 )
 
-// rejectionText returns what the audit log stores for a rejection. From plainLevel on that is
+// rejectionText returns what the audit log stores for a rejection. From rewordedTextLevel on that is
 // nothing: the master adds the reason with EndAct, so that it can be reworded freely.
 func (s *State) rejectionText(err error) string {
-	if s.Level >= plainLevel {
+	if s.Level >= rewordedTextLevel {
 		return ""
 	}
 	if r, ok := errors.AsType[rejection](err); ok {

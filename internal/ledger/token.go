@@ -52,19 +52,19 @@ func (c GrantToken) apply(s *State, _ Position) error {
 	old := s.Tokens[c.Name]
 	switch {
 	case len(c.Name) > 64 || !tokenName.MatchString(c.Name):
-		return reworded(oldTokenName, "%q is not a valid token name: use up to 64 letters and digits, with ._@- between them", c.Name)
+		return rejectReworded(oldTokenName, "%q is not a valid token name: use up to 64 letters and digits, with ._@- between them", c.Name)
 	case !slices.Contains([]string{"viewer", "operator", "admin"}, c.Role):
 		return reject("role %q: want viewer, operator or admin", c.Role)
 	case len(c.Hash) != 64 || !tokenHash.MatchString(c.Hash):
 		return reject("the hash of token %s is damaged", c.Name)
 	case c.By == "" || !c.Until.After(c.At):
-		return reworded(oldTokenInvalid, "token %s: its creator is missing, or it has already expired", c.Name)
-	case slices.Contains(s.Revoked, c.Hash):
+		return rejectReworded(oldTokenInvalid, "token %s: its creator is missing, or it has already expired", c.Name)
+	case slices.Contains(s.RevokedTokenHashes, c.Hash):
 		return reject("token %s was revoked", c.Name)
 	case old != nil && old.Hash == c.Hash:
 		return nil
 	case old != nil:
-		return reworded(oldTokenExists, "token %s already exists. To replace it, first run: haven token revoke %s", c.Name, c.Name)
+		return rejectReworded(oldTokenExists, "token %s already exists. To replace it, first run: haven token revoke %s", c.Name, c.Name)
 	case len(s.Tokens) >= MaxTokens:
 		return reject("there are %d tokens, the limit: revoke some", MaxTokens)
 	}
@@ -85,7 +85,7 @@ func (c RevokeToken) apply(s *State, _ Position) error {
 	}
 	if t := s.Tokens[c.Name]; t != nil && t.Hash == c.Hash {
 		delete(s.Tokens, c.Name)
-		s.Revoked = keepLast(append(s.Revoked, c.Hash), maxRevoked)
+		s.RevokedTokenHashes = keepLast(append(s.RevokedTokenHashes, c.Hash), maxRevoked)
 	}
 	if len(s.Tokens) == 0 {
 		s.Tokens = nil // match the state after a snapshot is read

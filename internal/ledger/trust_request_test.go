@@ -24,7 +24,7 @@ func TestNewFindingCancelsRequestedTrust(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if p := s.Hosts["a"].Power; p.Blocked() == "" || (p.Requested.By != "") != tt.stays {
+		if p := s.Hosts["a"].Power; p.WhyBlocked() == "" || (p.Requested.By != "") != tt.stays {
 			t.Errorf("after %s: %+v", name, p)
 		}
 	}

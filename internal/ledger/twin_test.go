@@ -247,7 +247,7 @@ func (n *now) takeGivenUp(c Command) {
 			n.tryAll()
 		}
 	case SetMaintenance:
-		if n.care[c.Host] && !c.On && !c.LetGo && !n.witness[c.Host] {
+		if n.care[c.Host] && !c.On && !c.AllowStartElsewhere && !n.witness[c.Host] {
 			n.tryAll()
 		}
 	case ReleaseFenced:
@@ -271,9 +271,9 @@ func (n *now) takeRelease(c Command) {
 	case OpenIncident:
 		n.manual[c.ID] = false
 	case BeginFence:
-		n.manual[c.ID] = n.manual[c.ID] || c.Manual
+		n.manual[c.ID] = n.manual[c.ID] || c.ManualRelease
 	case ProveDead:
-		n.manual[c.ID] = n.manual[c.ID] || c.Manual
+		n.manual[c.ID] = n.manual[c.ID] || c.ManualRelease
 		if n.manual[c.ID] {
 			n.waits[c.Proof.Host] = true
 		}
@@ -305,7 +305,7 @@ func (n *now) takeBrakes(c Command) {
 			}
 		}
 	case SetMaintenance:
-		if !c.LetGo {
+		if !c.AllowStartElsewhere {
 			n.care[c.Host] = c.On
 		}
 	case OpenIncident:
@@ -694,7 +694,7 @@ func (w *outside) remedy(vm *VM, h haven.HostID, boot haven.BootID) Command {
 		return EndRemedy{VM: vm.ID, N: r.N, At: w.now()}
 	}
 	return BeginRemedy{VM: vm.ID, Boot: boot, Remedy: Remedy{
-		N: r.N + 1, Epoch: vm.Epoch, Host: h, Action: pick(w, []RemediationAction{RemediationResume, RemediationReset, RemediationStop}, "treatment"), For: haven.HoldIOError,
+		N: r.N + 1, Epoch: vm.Epoch, Host: h, Action: pick(w, []RemediationAction{RemediationResume, RemediationReset, RemediationStop}, "treatment"), HoldReason: haven.HoldIOError,
 		Term: haven.Term{Generation: w.seen.Generation, Term: w.term}, BegunAt: w.now(),
 	}}
 }
@@ -712,7 +712,7 @@ func (w *outside) trouble() Command {
 		}
 	}
 	entry := Entry{At: w.now(), What: "line"}
-	_, pending := in.Pending()
+	_, pending := in.PendingAttempt()
 	switch {
 	case in.SwitchingOn() && w.chance(60, "on is over"):
 		return EndOn{ID: in.ID, Failed: w.chance(30, "failed"), At: w.now()}
@@ -725,15 +725,15 @@ func (w *outside) trouble() Command {
 	case needsProof(in.Step) && w.chance(60, "closed"):
 		return CloseIncident{ID: in.ID, Entry: entry}
 	case in.Step == haven.StepConfirmed && w.chance(50, "fenced"):
-		return BeginFence{ID: in.ID, Attempt: FenceAttempt{N: in.NextAttempt(), Action: haven.ActionOff, Term: haven.Term{Generation: w.seen.Generation, Term: w.term}, By: "m", BegunAt: w.now()}, Manual: w.chance(50, "manual")}
+		return BeginFence{ID: in.ID, Attempt: FenceAttempt{N: in.NextAttempt(), Action: haven.ActionOff, Term: haven.Term{Generation: w.seen.Generation, Term: w.term}, By: "m", BegunAt: w.now()}, ManualRelease: w.chance(50, "manual")}
 	case in.Step == haven.StepSuspected && w.chance(60, "confirmed"):
 		return NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Entry: entry}
 	}
 	switch rapid.IntRange(0, 9).Draw(w.t, "step") {
 	case 0, 1, 2:
-		return ProveDead{ID: in.ID, Entry: entry, Manual: w.chance(30, "manual"), Proof: haven.Proof{Kind: w.proofKind(), Host: in.Host, Boot: in.Boot, By: "m", At: entry.At}}
+		return ProveDead{ID: in.ID, Entry: entry, ManualRelease: w.chance(30, "manual"), Proof: haven.Proof{Kind: w.proofKind(), Host: in.Host, Boot: in.Boot, By: "m", At: entry.At}}
 	case 3, 4:
-		return BeginFence{ID: in.ID, Attempt: FenceAttempt{N: in.NextAttempt(), Action: haven.ActionOff, Term: haven.Term{Generation: w.seen.Generation, Term: w.term}, By: "m", BegunAt: w.now()}, Manual: w.chance(50, "manual")}
+		return BeginFence{ID: in.ID, Attempt: FenceAttempt{N: in.NextAttempt(), Action: haven.ActionOff, Term: haven.Term{Generation: w.seen.Generation, Term: w.term}, By: "m", BegunAt: w.now()}, ManualRelease: w.chance(50, "manual")}
 	case 5:
 		return EndFence{ID: in.ID, N: in.NextAttempt() - 1, At: w.now()}
 	case 6:
@@ -751,13 +751,13 @@ func (w *outside) cycle(n int) Command {
 	return []Command{
 		OpenIncident{ID: id, Host: "b", Boot: w.boot["b"], Verdict: haven.VerdictFailed, Entry: entry},
 		NoteIncident{ID: id, Step: haven.StepConfirmed, Entry: entry},
-		BeginFence{ID: id, Attempt: FenceAttempt{N: 1, Action: haven.ActionOff, Term: term, By: "m", BegunAt: w.now()}, Manual: w.chance(50, "manual")},
+		BeginFence{ID: id, Attempt: FenceAttempt{N: 1, Action: haven.ActionOff, Term: term, By: "m", BegunAt: w.now()}, ManualRelease: w.chance(50, "manual")},
 		ProveDead{ID: id, Entry: entry, Proof: haven.Proof{Kind: w.proofKind(), Host: "b", Boot: w.boot["b"], By: "m", At: entry.At}},
 		EndFence{ID: id, N: 1, Proved: true, At: w.now()},
 		BeginOn{ID: id, On: PowerOn{Term: term, By: "m", BegunAt: w.now()}},
 		EndOn{ID: id, Failed: w.chance(30, "failed"), At: w.now()},
 		CloseIncident{ID: id, Entry: entry},
-		RemoveHost{Host: "b", Boot: w.boot["b"], Stopped: true, By: "op", At: w.now()},
+		RemoveHost{Host: "b", Boot: w.boot["b"], ForgetStoppedVMs: true, By: "op", At: w.now()},
 	}[n]
 }
 
@@ -772,13 +772,13 @@ func (w *outside) release() Command {
 		return w.token()
 	}
 	h := pick(w, w.hosts, "host")
-	if known := w.seen.Hosts[h]; known != nil && (known.ConfirmedOff() || known.Released != "") && w.chance(50, "removed") {
-		return RemoveHost{Host: h, Boot: known.Boot, Stopped: w.chance(50, "with stopped VMs"), By: "op", At: w.now()}
+	if known := w.seen.Hosts[h]; known != nil && (known.ConfirmedOff() || known.ReleasedBy != "") && w.chance(50, "removed") {
+		return RemoveHost{Host: h, Boot: known.Boot, ForgetStoppedVMs: w.chance(50, "with stopped VMs"), By: "op", At: w.now()}
 	}
 	if w.chance(50, "device") {
 		c := DoubtDevices{Host: h}
 		if known := w.seen.Hosts[h]; known != nil {
-			c.Cleared = known.Power.Cleared
+			c.ClearCount = known.Power.ClearCount
 		}
 		if w.chance(60, "doubted") {
 			c.Doubts = []DeviceDoubt{{Device: "bmc", GUID: "g", Why: "its GUID is that of another host"}}
@@ -786,7 +786,7 @@ func (w *outside) release() Command {
 		return c
 	}
 	if known := w.seen.Hosts[h]; known != nil && w.chance(50, "cleared") {
-		return LearnPower{Host: h, By: "op", Clears: known.Power.Cleared + 1, At: w.now()}
+		return LearnPower{Host: h, By: "op", NewClearCount: known.Power.ClearCount + 1, At: w.now()}
 	}
 	return w.rare()
 }
@@ -818,7 +818,7 @@ func (w *outside) rare() Command {
 	case 4:
 		w.term++
 	case 5:
-		return SetMaintenance{Host: pick(w, w.hosts, "host"), On: w.chance(40, "on"), LetGo: w.chance(20, "let go"), VMs: pick(w, []MaintenanceVMs{"", MaintenanceMigrate, MaintenanceShutdown}, "VMs"), By: "op", At: w.now()}
+		return SetMaintenance{Host: pick(w, w.hosts, "host"), On: w.chance(40, "on"), AllowStartElsewhere: w.chance(20, "let go"), VMs: pick(w, []MaintenanceVMs{"", MaintenanceMigrate, MaintenanceShutdown}, "VMs"), By: "op", At: w.now()}
 	case 8:
 		h := pick(w, w.hosts, "host")
 		return off(h, w.boot[h])

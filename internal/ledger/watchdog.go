@@ -38,12 +38,12 @@ func (c DeclareWatchdog) apply(s *State, _ Position) error {
 		return reject("host %s is a witness: it has no VMs to be reset for", c.Host)
 	case h.State != c.State || h.Incarnation != c.Incarnation:
 		return reject("host %s is registered as incarnation %d of agent state %s", c.Host, h.Incarnation, h.State)
-	case c.Number < h.WatchdogAsked || c.Number == h.WatchdogAsked && !w.Equal(h.Watchdog):
-		return reject("report %d of host %s asked already, this is %d", h.WatchdogAsked, c.Host, c.Number)
+	case c.Number < h.WatchdogReportNumber || c.Number == h.WatchdogReportNumber && !w.Equal(h.Watchdog):
+		return reject("report %d of host %s asked already, this is %d", h.WatchdogReportNumber, c.Host, c.Number)
 	case w.Bound < 0 || w.Bound > MaxWatchdogBound:
 		return reject("a watchdog that resets after %s", w.Bound)
 	case w.Armed() && len(w.Stores) == 0:
-		return reworded(oldWatchdogStore, "a watchdog needs a heartbeat store")
+		return rejectReworded(oldWatchdogStore, "a watchdog needs a heartbeat store")
 	case !w.Armed() && len(w.Stores) > 0:
 		return reject("stores of a watchdog that is not armed")
 	case len(w.Stores) > MaxWatchdogStores || slices.Contains(w.Stores, ""):
@@ -51,7 +51,7 @@ func (c DeclareWatchdog) apply(s *State, _ Position) error {
 	case !slices.IsSorted(w.Stores) || len(slices.Compact(slices.Clone(w.Stores))) != len(w.Stores):
 		return reject("stores of a watchdog that are not sorted, or name one twice")
 	}
-	h.Watchdog, h.WatchdogAsked = w, c.Number
+	h.Watchdog, h.WatchdogReportNumber = w, c.Number
 	return nil
 }
 
@@ -62,6 +62,6 @@ func (h *Host) resetWatchdog(c RegisterHost) {
 		h.Watchdog = haven.Watchdog{}
 	}
 	if h.Boot != c.Boot || h.State != c.State || h.Incarnation != c.Incarnation {
-		h.WatchdogAsked = 0
+		h.WatchdogReportNumber = 0
 	}
 }

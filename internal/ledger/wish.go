@@ -94,7 +94,7 @@ func (c SetWish) apply(s *State, _ Position) error {
 		return nil
 	}
 	if s.Overrides[c.VM] == nil && len(s.Overrides) >= MaxOverrides {
-		return reworded(oldOverrideLimit, "the limit of %d VM overrides is reached", MaxOverrides)
+		return rejectReworded(oldOverrideLimit, "the limit of %d VM overrides is reached", MaxOverrides)
 	}
 	if s.Overrides == nil {
 		s.Overrides = map[haven.VMID]*Wish{}
@@ -112,11 +112,11 @@ func (c UnprotectVM) apply(s *State, _ Position) error {
 	switch {
 	case vm == nil:
 		return nil
-	case vm.Unprotected && vm.Runs() && vm.Move != nil: // a move was requested after the master decided
-		return reject("%s wants VM %s to move", vm.Move.By, c.VM)
+	case vm.Unprotected && vm.Runs() && vm.MoveRequest != nil: // a move was requested after the master decided
+		return reject("%s wants VM %s to move", vm.MoveRequest.By, c.VM)
 	case s.OptedIn(c.VM) && !vm.Unprotected: // protection was requested meanwhile; without it, a freed VM would never start
 		return reject("%s wants VM %s to be protected", s.Overrides[c.VM].By, c.VM)
-	case vm.Epoch != c.Epoch || vm.Phase == PhaseOrdered || vm.Underway():
+	case vm.Epoch != c.Epoch || vm.Phase == PhaseOrdered || vm.MigrationUnresolved():
 		return reject("VM %s is at epoch %d and %s, or on the move", c.VM, vm.Epoch, vm.Phase)
 	case vm.Phase == PhaseOwned && (vm.Owner != c.Host || vm.OwnerBoot != c.Boot):
 		return reject("VM %s is owned by host %s in boot %s", c.VM, vm.Owner, vm.OwnerBoot)

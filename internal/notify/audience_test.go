@@ -6,8 +6,8 @@ import (
 )
 
 func TestAudience(t *testing.T) {
-	n := New(Config{Limits: DefaultLimits(), Targets: []Target{{Name: "pager", Brief: true, Least: Critical}, {Name: "program"}}})
-	n.Notify(Event{Kind: "fencing", Audience: OnlyAll})
+	n := New(Config{Limits: DefaultLimits(), Targets: []Target{{Name: "pager", Brief: true, MinSeverity: Critical}, {Name: "program"}}})
+	n.Notify(Event{Kind: "fencing", Audience: OnlyDetailed})
 	n.Notify(Event{Kind: "action-required"})
 	n.Notify(Event{Kind: "vm-moved"})
 	n.Notify(Event{Kind: "incident-closed", Audience: OnlyBrief, Resolves: Critical})

@@ -77,9 +77,9 @@ type Audience int
 
 // The audiences.
 const (
-	Everyone  Audience = iota
-	OnlyAll            // a single step of a failure, or a repetition
-	OnlyBrief          // a message that summarises such steps
+	Everyone     Audience = iota
+	OnlyDetailed          // a single step of a failure, or a repetition
+	OnlyBrief             // a message that summarises such steps
 )
 
 // NewID builds an event ID. The parts, such as incident, host and VM, must distinguish the event from

@@ -37,8 +37,8 @@ type Kind struct {
 	// repeated event is a new occurrence.
 	Ongoing bool
 	// Title and Do are the defaults of Event.Title and Event.Do. See Complete for their placeholders.
-	Title string
-	Do    string
+	Title  string
+	Advice string
 }
 
 const (
@@ -70,19 +70,19 @@ const (
 
 // The event kinds that do not come from notices of package recovery.
 const (
-	KindTest       = "test"
-	KindSummary    = "summary"
-	KindOperator   = "operator-acted"
-	KindIsolated   = "isolated"
-	KindCutOff     = "cut-off"
-	KindRejoined   = "not-isolated"
-	KindNoQuorum   = "no-quorum"
-	KindQuorum     = "quorum-again"
-	KindReleases   = "stops-its-vms"
-	KindReleased   = "stops-no-vms"
-	KindHoldAlarm  = "hold-alarm"
-	KindDeviceBad  = "fence-device-failed"
-	KindDeviceGood = "fence-device-works"
+	KindTest                = "test"
+	KindSummary             = "summary"
+	KindOperator            = "operator-acted"
+	KindIsolated            = "isolated"
+	KindCutOff              = "cut-off"
+	KindRejoined            = "not-isolated"
+	KindNoQuorum            = "no-quorum"
+	KindQuorum              = "quorum-again"
+	KindStoppingVMs         = "stops-its-vms"
+	KindNoLongerStoppingVMs = "stops-no-vms"
+	KindHoldAlarm           = "hold-alarm"
+	KindDeviceBad           = "fence-device-failed"
+	KindDeviceGood          = "fence-device-works"
 
 	KindClusterOutage = "cluster-outage"
 	KindClusterBack   = "cluster-outage-over"
@@ -93,15 +93,15 @@ const (
 	// KindNeedsFullBackup says that a VM lost its backup checkpoints.
 	KindNeedsFullBackup = "vm-needs-full-backup"
 
-	KindWatchdogTrouble = "watchdog-trouble"
-	KindWatchdogWorks   = "watchdog-works"
-	KindReloadBad       = "reload-failed"
-	KindCertificateEnds = "certificate-ends"
-	KindDataDir         = "data-dir-unwritable"
-	KindDataDirLow      = "data-dir-nearly-full"
-	KindDataDirOK       = "data-dir-ok"
-	KindPathLost        = "path-lost"
-	KindPathsOK         = "paths-ok"
+	KindWatchdogTrouble    = "watchdog-trouble"
+	KindWatchdogWorks      = "watchdog-works"
+	KindReloadBad          = "reload-failed"
+	KindCertificateExpires = "certificate-ends"
+	KindDataDir            = "data-dir-unwritable"
+	KindDataDirLow         = "data-dir-nearly-full"
+	KindDataDirOK          = "data-dir-ok"
+	KindPathLost           = "path-lost"
+	KindPathsOK            = "paths-ok"
 
 	KindLedgerDiffers = "ledger-differs"
 	KindImpostor      = "host-impostor"
@@ -243,10 +243,10 @@ func hostKinds() []Kind {
 		{KindQuorum, ClassHost, Info, false, "The quorum alarm of {host} has ended", ""},
 
 		{
-			KindReleases, ClassHost, Critical, false, "{host} is isolated and is stopping its VMs",
+			KindStoppingVMs, ClassHost, Critical, false, "{host} is isolated and is stopping its VMs",
 			"Check the network of {host}. Haven restarts its VMs on other hosts once they are confirmed stopped.",
 		},
-		{KindReleased, ClassHost, Info, false, "{host} is no longer stopping its VMs", ""},
+		{KindNoLongerStoppingVMs, ClassHost, Info, false, "{host} is no longer stopping its VMs", ""},
 
 		{KindImpostor, ClassHost, Critical, true, "Another machine uses the name {host}", ImpostorAdvice},
 		{
@@ -258,7 +258,7 @@ func hostKinds() []Kind {
 			"Fix the problem; the previous configuration stays in use. Then run on {host}: systemctl reload havend",
 		},
 		{
-			KindCertificateEnds, ClassHost, Warning, true, "A certificate needs to be renewed",
+			KindCertificateExpires, ClassHost, Warning, true, "A certificate needs to be renewed",
 			"Copy it to {host}.pem beside the CA's key, run 'haven pki renew {host}.pem' there, and copy it back to {host}, which loads it by itself.",
 		},
 		{
@@ -312,5 +312,5 @@ func (c Catalogue) Lookup(name string) Kind {
 	if k, ok := c[name]; ok {
 		return k
 	}
-	return Kind{Name: name, Class: ClassIncident, Severity: Warning, Title: "Haven reports " + name, Do: seeStatus}
+	return Kind{Name: name, Class: ClassIncident, Severity: Warning, Title: "Haven reports " + name, Advice: seeStatus}
 }

@@ -24,8 +24,8 @@ type Sender interface {
 // Error is a delivery error with information on whether and when to retry.
 type Error struct {
 	Err error
-	// After is the delay that the target requested before the next attempt.
-	After time.Duration
+	// RetryAfter is the delay that the target requested before the next attempt.
+	RetryAfter time.Duration
 	// Permanent is set if the target will never accept this message.
 	Permanent bool
 }
@@ -38,12 +38,12 @@ func (e *Error) Unwrap() error { return e.Err }
 
 // Target is a destination for notifications.
 type Target struct {
-	Name   string // unique among the targets
-	Type   string // email, snmp or webhook; for display only
-	Least  Severity
-	Brief  bool          // see Audience
-	Gap    time.Duration // see Limits
-	Sender Sender
+	Name        string // unique among the targets
+	Type        string // email, snmp or webhook; for display only
+	MinSeverity Severity
+	Brief       bool          // see Audience
+	Gap         time.Duration // see Limits
+	Sender      Sender
 }
 
 // Meter records delivery metrics. Its methods must not block.
@@ -126,9 +126,9 @@ func (noMeter) Queued(string, int, uint64) {}
 // Notify queues an event for each target whose filters it passes, without waiting for delivery. The
 // severity, title and advice default to those of the event's kind, and the time to now.
 func (n *Notifier) Notify(e Event) {
-	e = n.fill(e)
+	e = n.withDefaults(e)
 	for _, t := range *n.targets.Load() {
-		if max(e.Severity, e.Resolves) >= t.Least && (e.Audience == Everyone || t.Brief == (e.Audience == OnlyBrief)) {
+		if max(e.Severity, e.Resolves) >= t.MinSeverity && (e.Audience == Everyone || t.Brief == (e.Audience == OnlyBrief)) {
 			t.add(e)
 		}
 	}
@@ -143,7 +143,7 @@ func (n *Notifier) Waiting(id string) bool {
 	})
 }
 
-func (n *Notifier) fill(e Event) Event {
+func (n *Notifier) withDefaults(e Event) Event {
 	k := n.kinds.Lookup(e.Kind)
 	e.Cluster, e.By = n.cfg.Cluster, n.cfg.Self
 	if e.Severity == 0 {
@@ -221,7 +221,7 @@ func (t *target) send(ctx context.Context, m Message) {
 		if e == nil {
 			e = &Error{}
 		}
-		t.queue.Failed(time.Now(), e.After, e.Permanent)
+		t.queue.Failed(time.Now(), e.RetryAfter, e.Permanent)
 	}
 	waiting, failures := t.queue.Len(), t.queue.Failures()
 	t.meter()
@@ -270,7 +270,7 @@ func (n *Notifier) Test(ctx context.Context, name, by string) ([]Outcome, error)
 		return nil, fmt.Errorf("%w %q; there are %s%s", ErrNoTarget, name, strings.Join(names, ", "), suggest.Hint(name, names))
 	}
 	now := time.Now()
-	m := Message{Count: 1, Event: n.fill(Event{
+	m := Message{Count: 1, Event: n.withDefaults(Event{
 		Kind: KindTest, Host: n.cfg.Self, Time: now, ID: NewID(KindTest, string(n.cfg.Self), now.UTC().Format(time.RFC3339Nano)),
 		Text: fmt.Sprintf("%s requested this test notification. Nothing is wrong.", by),
 	})}

@@ -143,7 +143,7 @@ func TestEventsAreDeliveredAfterAnOutage(t *testing.T) {
 func TestNotifyFiltersBySeverityAndFillsDefaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all, urgent := &sender{}, &sender{}
-		n := running(t, Config{Targets: []Target{{Name: "all", Sender: all}, {Name: "urgent", Least: Critical, Sender: urgent}}})
+		n := running(t, Config{Targets: []Target{{Name: "all", Sender: all}, {Name: "urgent", MinSeverity: Critical, Sender: urgent}}})
 		n.Notify(Event{Kind: "vm-started", Host: "kvm-02", VM: "v1"})
 		n.Notify(Event{Kind: "fence-blocked", Host: "kvm-03", Incident: "i1", Text: "a\r\nBcc: x\x00"})
 		synctest.Wait()
@@ -195,7 +195,7 @@ func TestKinds(t *testing.T) {
 		if !found {
 			t.Errorf("%s: class %s", k.Name, k.Class)
 		}
-		if k.Severity == Critical && k.Do == "" {
+		if k.Severity == Critical && k.Advice == "" {
 			t.Errorf("%s is critical, and nothing says what to do", k.Name)
 		}
 		for _, e := range []Event{{}, {Host: "kvm-03", Incident: "i1", VM: "v1"}} {

@@ -16,27 +16,27 @@ type Limits struct {
 	PerMinute int
 	// Gap is the minimum time between a delivery and the next message.
 	Gap time.Duration
-	// Pending is the maximum queue length, at least 1. Beyond it, the least severe events are dropped.
-	Pending int
-	// Remind is the minimum time before an event for an ongoing condition is sent again. Repetitions
+	// MaxQueued is the maximum queue length, at least 1. Beyond it, the least severe events are dropped.
+	MaxQueued int
+	// ReminderInterval is the minimum time before an event for an ongoing condition is sent again. Repetitions
 	// during that time are only counted.
-	Remind time.Duration
-	// Repeat is like Remind for all other events. It suppresses only rapid duplicates.
-	Repeat time.Duration
+	ReminderInterval time.Duration
+	// RepeatInterval is like Remind for all other events. It suppresses only rapid duplicates.
+	RepeatInterval time.Duration
 	// FirstPause is the retry delay after the first failure. It doubles with each failure, up to MaxPause.
 	FirstPause, MaxPause time.Duration
 	// MaxAge is how old a waiting event may become before it is dropped.
 	MaxAge time.Duration
-	// Refusals is the number of permanent errors after which a message is dropped, so that it does not
+	// MaxPermanentErrors is the number of permanent errors after which a message is dropped, so that it does not
 	// block the queue.
-	Refusals int
+	MaxPermanentErrors int
 }
 
 // DefaultLimits returns the limits that match the default configuration.
 func DefaultLimits() Limits {
 	return Limits{
-		PerMinute: 10, Pending: 500, Remind: time.Hour, Repeat: time.Minute,
-		FirstPause: 5 * time.Second, MaxPause: 5 * time.Minute, MaxAge: 24 * time.Hour, Refusals: 5,
+		PerMinute: 10, MaxQueued: 500, ReminderInterval: time.Hour, RepeatInterval: time.Minute,
+		FirstPause: 5 * time.Second, MaxPause: 5 * time.Minute, MaxAge: 24 * time.Hour, MaxPermanentErrors: 5,
 	}
 }
 
@@ -106,7 +106,7 @@ type record struct {
 
 // NewQueue returns an empty queue. ongoing reports whether a kind describes an ongoing condition.
 func NewQueue(l Limits, ongoing func(kind string) bool) *Queue {
-	l.PerMinute, l.Pending = max(l.PerMinute, 1), max(l.Pending, 1)
+	l.PerMinute, l.MaxQueued = max(l.PerMinute, 1), max(l.MaxQueued, 1)
 	return &Queue{limits: l, ongoing: ongoing, history: map[string]*record{}}
 }
 
@@ -130,16 +130,16 @@ func (q *Queue) Add(now time.Time, e Event) {
 		w.Reminder = true
 	}
 	q.waiting = append(q.waiting, w)
-	for len(q.waiting) > q.limits.Pending {
+	for len(q.waiting) > q.limits.MaxQueued {
 		q.drop(q.victim())
 	}
 }
 
 func (q *Queue) repeatInterval(kind string) time.Duration {
 	if q.ongoing(kind) {
-		return q.limits.Remind
+		return q.limits.ReminderInterval
 	}
-	return q.limits.Repeat
+	return q.limits.RepeatInterval
 }
 
 // find returns the queued entry for an event ID, or nil. It ignores entries in flight, into which a
@@ -283,16 +283,16 @@ func (q *Queue) Sent(now time.Time) {
 		q.remove(w)
 		m := q.record(w.ID)
 		m.sent, m.number, m.skipped = now, w.number+1, 0
-		q.absorb(m, w)
+		q.mergeRepetition(m, w)
 	}
 	q.dropped -= q.reported
 	q.clearInFlight()
 	q.failures, q.notBefore = 0, now.Add(q.limits.Gap)
 }
 
-// absorb handles a repetition that arrived while the event was in flight. The repetition stays queued
+// mergeRepetition handles a repetition that arrived while the event was in flight. The repetition stays queued
 // if it is more severe than the delivered event, and is otherwise only counted.
-func (q *Queue) absorb(m *record, sent *entry) {
+func (q *Queue) mergeRepetition(m *record, sent *entry) {
 	repeat := q.find(sent.ID)
 	switch {
 	case repeat == nil:
@@ -318,7 +318,7 @@ func (q *Queue) Failed(now time.Time, after time.Duration, permanent bool) {
 		if permanent {
 			w.refusals++
 		}
-		if q.isWaiting(w) && w.refusals < q.limits.Refusals {
+		if q.isWaiting(w) && w.refusals < q.limits.MaxPermanentErrors {
 			continue
 		}
 		q.drop(w) // It was evicted while in flight, or has been refused too often.

@@ -143,7 +143,7 @@ func TestQueueRetriesWithGrowingPauses(t *testing.T) {
 }
 
 func TestQueueDropsTheLeastSevereAndSaysSo(t *testing.T) {
-	q := newQueue(func(l *Limits) { l.Pending = 3 })
+	q := newQueue(func(l *Limits) { l.MaxQueued = 3 })
 	q.Add(at(0), event("fencing", "c1", Critical))
 	q.Add(at(0), event("held", "w1", Warning))
 	q.Add(at(0), event("vm-moved", "i1", Info))
@@ -171,7 +171,7 @@ func TestQueueDropsTheLeastSevereAndSaysSo(t *testing.T) {
 }
 
 func TestQueueDropsRejectedAndExpiredEvents(t *testing.T) {
-	q := newQueue(func(l *Limits) { l.Refusals = 2 })
+	q := newQueue(func(l *Limits) { l.MaxPermanentErrors = 2 })
 	q.Add(at(0), event("fencing", "f", Critical))
 	next(t, q, at(0))
 	q.Failed(at(0), 0, true)
@@ -188,7 +188,7 @@ func TestQueueDropsRejectedAndExpiredEvents(t *testing.T) {
 }
 
 func TestQueueMemoryIsBounded(t *testing.T) {
-	q := newQueue(func(l *Limits) { l.Pending = 1 })
+	q := newQueue(func(l *Limits) { l.MaxQueued = 1 })
 	for i := range 2 * maxHistory {
 		q.Add(at(time.Duration(i)), event("vm-moved", fmt.Sprint(i), Info))
 	}
@@ -202,7 +202,7 @@ func TestQueueMemoryIsBounded(t *testing.T) {
 func TestQueueKeepsItsInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := DefaultLimits()
-		l.PerMinute, l.Pending = rapid.IntRange(1, 5).Draw(t, "perMinute"), rapid.IntRange(1, 12).Draw(t, "pending")
+		l.PerMinute, l.MaxQueued = rapid.IntRange(1, 5).Draw(t, "perMinute"), rapid.IntRange(1, 12).Draw(t, "pending")
 		l.MaxAge = 1000 * time.Hour
 		q := NewQueue(l, func(kind string) bool { return kind == "standing" })
 		now := start
@@ -228,12 +228,12 @@ func TestQueueKeepsItsInvariants(t *testing.T) {
 				q.Add(now, Event{ID: id, Kind: rapid.SampledFrom([]string{"standing", "happening"}).Draw(t, "kind"), Severity: s})
 				came[id]++
 				after := waiting()
-				if len(after) > l.Pending {
-					t.Fatalf("%d wait, %d may", len(after), l.Pending)
+				if len(after) > l.MaxQueued {
+					t.Fatalf("%d wait, %d may", len(after), l.MaxQueued)
 				}
 				for _, gone := range before {
 					if !slices.Contains(after, gone) {
-						if len(before) < l.Pending {
+						if len(before) < l.MaxQueued {
 							t.Fatalf("%s was dropped although there was room", gone)
 						}
 						for _, kept := range after {

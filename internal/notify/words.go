@@ -34,7 +34,7 @@ func (k Kind) title(e Event) string {
 // Advise returns the advice for an event. If a suggested command needs a name that the event lacks, a
 // more general command replaces it.
 func (k Kind) Advise(e Event) string {
-	do, vm := k.Do, cmp.Or(e.VMName, string(e.VM))
+	do, vm := k.Advice, cmp.Or(e.VMName, string(e.VM))
 	if e.Hold != "" && do != "" {
 		return plain.HoldAdvice(e.Hold, e.Host, vm).String()
 	}

@@ -31,7 +31,7 @@ type Credentials struct {
 	cluster string
 	files   Files
 	log     *slog.Logger
-	now     atomic.Pointer[material]
+	current atomic.Pointer[material]
 	revoked atomic.Pointer[Revocations]
 }
 
@@ -51,17 +51,17 @@ func NewCredentials(cluster string, caCerts []byte, pair Pair) (*Credentials, er
 		return nil, err
 	}
 	c := &Credentials{cluster: cluster, log: slog.New(slog.DiscardHandler)}
-	c.now.Store(m)
+	c.current.Store(m)
 	return c, nil
 }
 
-// NewVisitor returns credentials without a client certificate, for callers that authenticate in
+// NewAnonymous returns credentials without a client certificate, for callers that authenticate in
 // another way. They still verify that the server is a host of the CA's cluster.
-func NewVisitor(caCerts []byte) (*Credentials, error) { return NewVisitorOf("", caCerts) }
+func NewAnonymous(caCerts []byte) (*Credentials, error) { return NewAnonymousFor("", caCerts) }
 
-// NewVisitorOf is like NewVisitor, but also accepts an external CA. The server must be a host of the
+// NewAnonymousFor is like NewAnonymous, but also accepts an external CA. The server must be a host of the
 // given cluster, unless Haven created the CA for another cluster, which then takes precedence.
-func NewVisitorOf(cluster string, caCerts []byte) (*Credentials, error) {
+func NewAnonymousFor(cluster string, caCerts []byte) (*Credentials, error) {
 	cas, err := parseCertificates(caCerts)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the CA certificates: %w", err)
@@ -78,7 +78,7 @@ func NewVisitorOf(cluster string, caCerts []byte) (*Credentials, error) {
 		return nil, fmt.Errorf("the CA certificates name no cluster; give the cluster's configuration with --config: %w", err)
 	}
 	c := &Credentials{cluster: cluster, log: slog.New(slog.DiscardHandler)}
-	c.now.Store(m)
+	c.current.Store(m)
 	return c, nil
 }
 
@@ -127,7 +127,7 @@ func (c *Credentials) Reload() error {
 	if err != nil {
 		return fmt.Errorf("cannot load the CA: %w", err)
 	}
-	old := c.now.Load()
+	old := c.current.Load()
 	if old != nil && string(old.caPEM) == string(ca) && string(old.pair.Cert) == string(pair.Cert) && string(old.pair.Key) == string(pair.Key) {
 		return nil
 	}
@@ -141,7 +141,7 @@ func (c *Credentials) Reload() error {
 	if err := c.CheckRevoked(IDOf(m.cert.Leaf)); err != nil {
 		return fmt.Errorf("%s: %w", c.files.Cert, err)
 	}
-	c.now.Store(m)
+	c.current.Store(m)
 	if old != nil {
 		c.log.Info("certificates reloaded", "identity", m.id.String(), "not_after", m.cert.Leaf.NotAfter)
 	}
@@ -172,19 +172,19 @@ func (c *Credentials) Run(ctx context.Context) {
 }
 
 // Identity returns the identity in the certificate.
-func (c *Credentials) Identity() Identity { return c.now.Load().id }
+func (c *Credentials) Identity() Identity { return c.current.Load().id }
 
 // Roots returns the currently trusted CAs.
-func (c *Credentials) Roots() *x509.CertPool { return c.now.Load().roots }
+func (c *Credentials) Roots() *x509.CertPool { return c.current.Load().roots }
 
 // NotAfter is when the certificate expires.
-func (c *Credentials) NotAfter() time.Time { return c.now.Load().cert.Leaf.NotAfter }
+func (c *Credentials) NotAfter() time.Time { return c.current.Load().cert.Leaf.NotAfter }
 
 // CANotAfter returns the latest expiry among the trusted CAs. During a CA rotation, the old CA may
 // expire earlier.
 func (c *Credentials) CANotAfter() time.Time {
 	var last time.Time
-	for _, cert := range c.now.Load().cas {
+	for _, cert := range c.current.Load().cas {
 		if cert.NotAfter.After(last) {
 			last = cert.NotAfter
 		}
@@ -192,14 +192,14 @@ func (c *Credentials) CANotAfter() time.Time {
 	return last
 }
 
-// Lapsed returns an error if a connected peer with these verified chains is no longer trusted: its
+// CheckStillTrusted returns an error if a connected peer with these verified chains is no longer trusted: its
 // certificate was revoked, its CA was removed, or it is an operator whose certificate has expired.
 //
 // An expired host certificate is tolerated. Otherwise a clock jump, or certificates that all expire in
 // the same second, would disconnect a working cluster at once.
-func (c *Credentials) Lapsed(chains [][]*x509.Certificate, now time.Time) error {
+func (c *Credentials) CheckStillTrusted(chains [][]*x509.Certificate, now time.Time) error {
 	for _, chain := range chains {
-		if !slices.ContainsFunc(c.now.Load().cas, chain[len(chain)-1].Equal) {
+		if !slices.ContainsFunc(c.current.Load().cas, chain[len(chain)-1].Equal) {
 			continue
 		}
 		if now.After(chain[0].NotAfter) {
@@ -243,9 +243,9 @@ func (c *Credentials) ServerConfig(protos []string, allow func(state tls.Connect
 			},
 		}
 	}
-	conf := base(c.now.Load())
+	conf := base(c.current.Load())
 	conf.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		return base(c.now.Load()), nil
+		return base(c.current.Load()), nil
 	}
 	return conf
 }
@@ -253,7 +253,7 @@ func (c *Credentials) ServerConfig(protos []string, allow func(state tls.Connect
 // ClientConfig returns a TLS configuration that requires the server to be the given host of this
 // cluster, at any address. Call it for each connection, so that reloads take effect.
 func (c *Credentials) ClientConfig(host haven.HostID, protos []string) *tls.Config {
-	m := c.now.Load()
+	m := c.current.Load()
 	var certs []tls.Certificate
 	if m.cert.Leaf != nil {
 		certs = []tls.Certificate{m.cert}

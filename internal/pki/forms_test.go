@@ -188,15 +188,15 @@ func TestVisitorOfCompanyCA(t *testing.T) {
 	key := made(newKey())
 	ca := &x509.Certificate{Subject: pkix.Name{Organization: []string{"Example Inc."}}, IsCA: true, BasicConstraintsValid: true}
 	root := []byte(certPEM(signed(ca, ca, key, key)))
-	if _, err := NewVisitor(root); err == nil || !strings.Contains(err.Error(), "name no cluster") {
+	if _, err := NewAnonymous(root); err == nil || !strings.Contains(err.Error(), "name no cluster") {
 		t.Errorf("without a cluster: %v", err)
 	}
-	if got := made(NewVisitorOf("prod", root)).cluster; got != "prod" {
+	if got := made(NewAnonymousFor("prod", root)).cluster; got != "prod" {
 		t.Errorf("the server must be of cluster %q", got)
 	}
 	for name, want := range map[string]string{"Acme Root": "prod", caName("acme"): "acme"} {
 		ca.Subject = pkix.Name{CommonName: name, Organization: []string{"acme"}}
-		if got := made(NewVisitorOf("prod", []byte(certPEM(signed(ca, ca, key, key))))).cluster; got != want {
+		if got := made(NewAnonymousFor("prod", []byte(certPEM(signed(ca, ca, key, key))))).cluster; got != want {
 			t.Errorf("with the CA %q the server must be of cluster %q, want %q", name, got, want)
 		}
 	}

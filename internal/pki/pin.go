@@ -30,11 +30,11 @@ func (p Pin) Find(caCerts []byte) *x509.CertPool {
 }
 
 // CA returns the trusted CA certificates in PEM. Anything else in their file is left out.
-func (c *Credentials) CA() []byte { return encodeCertificates(c.now.Load().cas...) }
+func (c *Credentials) CA() []byte { return encodeCertificates(c.current.Load().cas...) }
 
 // Pin returns the pin of the CA that issued this end's certificate.
 func (c *Credentials) Pin() (Pin, error) {
-	m := c.now.Load()
+	m := c.current.Load()
 	chains, err := verifyChain(m.pair.Cert, m.roots, x509.ExtKeyUsageClientAuth)
 	if err != nil {
 		return Pin{}, err
@@ -42,8 +42,8 @@ func (c *Credentials) Pin() (Pin, error) {
 	return sha256.Sum256(chains[0][len(chains[0])-1].Raw), nil
 }
 
-// Accepts returns nil if this end would accept a certificate chain as that of the given host.
-func (c *Credentials) Accepts(host haven.HostID, certPEM []byte) error {
+// CheckHostCertificate returns nil if this end would accept a certificate chain as that of the given host.
+func (c *Credentials) CheckHostCertificate(host haven.HostID, certPEM []byte) error {
 	roots := c.Roots()
 	if _, err := verifyChain(certPEM, roots, x509.ExtKeyUsageServerAuth); err != nil {
 		return err

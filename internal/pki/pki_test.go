@@ -130,7 +130,7 @@ func TestHandshake(t *testing.T) {
 		{"operator on a protocol for everybody", operatorCredentials(t, ca, "ann", RoleAdmin).ClientConfig("kvm-01", []string{"q/1"}), "admin ann"},
 		{"CA of the same name", hostCredentials(t, other, "kvm-02").ClientConfig("kvm-01", protos), ""},
 		{"another cluster", hostCredentials(t, elsewhere, "kvm-02").ClientConfig("kvm-01", protos), ""},
-		{"no certificate", &tls.Config{RootCAs: server.now.Load().roots, ServerName: "kvm-01", NextProtos: protos}, ""},
+		{"no certificate", &tls.Config{RootCAs: server.current.Load().roots, ServerName: "kvm-01", NextProtos: protos}, ""},
 		{"TLS 1.2", func() *tls.Config {
 			c := hostCredentials(t, ca, "kvm-02").ClientConfig("kvm-01", protos)
 			c.MinVersion, c.MaxVersion = tls.VersionTLS12, tls.VersionTLS12
@@ -321,7 +321,7 @@ func TestReload(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	serial := func() string { return c.now.Load().cert.Leaf.SerialNumber.String() }
+	serial := func() string { return c.current.Load().cert.Leaf.SerialNumber.String() }
 	first := serial()
 
 	pair := save("kvm-01")
@@ -331,7 +331,7 @@ func TestReload(t *testing.T) {
 	second := serial()
 	// The server configuration that was handed out before shows the new one.
 	conf, err := c.ServerConfig(nil, nil).GetConfigForClient(nil)
-	if err != nil || string(conf.Certificates[0].Certificate[0]) != string(c.now.Load().cert.Certificate[0]) {
+	if err != nil || string(conf.Certificates[0].Certificate[0]) != string(c.current.Load().cert.Certificate[0]) {
 		t.Fatalf("server shows an old certificate: %v", err)
 	}
 	if err := os.WriteFile(files.Cert, []byte("torn"), 0o644); err != nil {
@@ -426,7 +426,7 @@ func TestRenew(t *testing.T) {
 				t.Errorf("%+v became %+v", was, is)
 			}
 		}
-		if _, err := other.Renew(old.Cert, time.Hour, false); !errors.Is(err, ErrForeign) {
+		if _, err := other.Renew(old.Cert, time.Hour, false); !errors.Is(err, ErrIssuedByOtherCA) {
 			t.Errorf("another CA of the same name renews it: %v", err)
 		}
 	}

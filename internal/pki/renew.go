@@ -15,12 +15,12 @@ import (
 	"time"
 )
 
-// EndsSoon is how long before a certificate's expiry warnings begin. It allows for an operator's
+// ExpiryWarningPeriod is how long before a certificate's expiry warnings begin. It allows for an operator's
 // absence of several weeks.
-const EndsSoon = 30 * 24 * time.Hour
+const ExpiryWarningPeriod = 30 * 24 * time.Hour
 
-// ErrForeign is returned when a certificate was not signed by the CA that is to renew it.
-var ErrForeign = errors.New("the certificate was not signed by this CA")
+// ErrIssuedByOtherCA is returned when a certificate was not signed by the CA that is to renew it.
+var ErrIssuedByOtherCA = errors.New("the certificate was not signed by this CA")
 
 // Renew issues a replacement for a certificate, with the same identity, names and usages, valid from
 // now for the given lifetime. The old certificate may have expired, but must come from a CA in this
@@ -88,7 +88,7 @@ func (ca *CA) checkIssued(cert *x509.Certificate) error {
 			return nil
 		}
 	}
-	return ErrForeign
+	return ErrIssuedByOtherCA
 }
 
 // SaveCertificate atomically replaces the certificate at path. A private key in the same file is kept.
@@ -107,9 +107,9 @@ func SaveCertificate(cert []byte, path string) error {
 	return nil
 }
 
-// Warning returns a message if the certificate has expired or expires within EndsSoon, and otherwise "".
+// Warning returns a message if the certificate has expired or expires within ExpiryWarningPeriod, and otherwise "".
 func (i Info) Warning(now time.Time) string {
-	if i.NotAfter.Sub(now) > EndsSoon {
+	if i.NotAfter.Sub(now) > ExpiryWarningPeriod {
 		return ""
 	}
 	return i.Expiry(now)

@@ -18,7 +18,7 @@ func (c *Credentials) NeedsRenewal(signerChain []byte, now time.Time) bool {
 	if err != nil || !now.Before(certs[0].NotAfter) {
 		return false
 	}
-	leaf, signer := c.now.Load().cert.Leaf, certs[0]
+	leaf, signer := c.current.Load().cert.Leaf, certs[0]
 	if leaf.CheckSignatureFrom(signer) != nil {
 		return true
 	}
@@ -27,7 +27,7 @@ func (c *Credentials) NeedsRenewal(signerChain []byte, now time.Time) bool {
 
 // Certificate returns the certificate in use and its intermediates, in PEM.
 func (c *Credentials) Certificate() (chain []byte) {
-	for _, der := range c.now.Load().cert.Certificate {
+	for _, der := range c.current.Load().cert.Certificate {
 		chain = append(chain, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
 	}
 	return chain
@@ -53,7 +53,7 @@ func Addresses(certPEM []byte) (addrs []netip.Addr) {
 // after the new one: after a crash at any point, and for a concurrent reader such as the helper,
 // it holds the key of whichever certificate is on disk.
 func (c *Credentials) Replace(pair Pair) error {
-	old := c.now.Load()
+	old := c.current.Load()
 	m, err := newMaterial(c.cluster, old.caPEM, pair)
 	if err != nil {
 		return fmt.Errorf("renewed certificate: %w", err)
@@ -62,7 +62,7 @@ func (c *Credentials) Replace(pair Pair) error {
 		return fmt.Errorf("%w: the renewed certificate is for %s, not %s", ErrWrongIdentity, m.id, old.id)
 	}
 	if c.files == (Files{}) {
-		c.now.Store(m)
+		c.current.Store(m)
 		return nil
 	}
 	if err := c.files.replace(pair); err != nil {

@@ -128,7 +128,7 @@ func (c *Credentials) CheckRevoked(id CertificateID) error {
 }
 
 // ID describes the certificate in use.
-func (c *Credentials) ID() CertificateID { return IDOf(c.now.Load().cert.Leaf) }
+func (c *Credentials) ID() CertificateID { return IDOf(c.current.Load().cert.Leaf) }
 
 // Describe verifies that a certificate is of a host or operator of this cluster, and returns its ID
 // and expiry.

@@ -28,29 +28,29 @@ type Signer struct {
 	chain []byte // what follows a host's certificate in its file
 }
 
-// Founding holds the certificates and keys of a new cluster.
-type Founding struct{ CA, Signer, Host Pair }
+// BootstrapCertificates holds the certificates and keys of a new cluster.
+type BootstrapCertificates struct{ CA, Signer, Host Pair }
 
 // NewCluster creates a CA, a signer and the certificate of the first host.
-func NewCluster(cluster string, host haven.HostID, addrs []netip.Addr) (Founding, error) {
+func NewCluster(cluster string, host haven.HostID, addrs []netip.Addr) (BootstrapCertificates, error) {
 	ca, err := NewCA(cluster, DefaultCALifetime)
 	if err != nil {
-		return Founding{}, err
+		return BootstrapCertificates{}, err
 	}
-	f := Founding{CA: ca.Pair()}
+	f := BootstrapCertificates{CA: ca.Pair()}
 	if f.Signer, err = ca.IssueSigner(DefaultCALifetime); err != nil {
-		return Founding{}, err
+		return BootstrapCertificates{}, err
 	}
 	signer, err := ParseSigner(cluster, f.Signer)
 	if err != nil {
-		return Founding{}, err
+		return BootstrapCertificates{}, err
 	}
 	key, err := newKey()
 	if err != nil {
-		return Founding{}, err
+		return BootstrapCertificates{}, err
 	}
 	if f.Host.Key, err = encodeKey(key); err != nil {
-		return Founding{}, err
+		return BootstrapCertificates{}, err
 	}
 	f.Host.Cert, err = signer.SignHost(host, addrs, key.Public(), SignedLifetime)
 	return f, err

@@ -24,7 +24,7 @@ func got[T any](v T, err error) T {
 	return v
 }
 
-func founded() (Founding, *Signer) {
+func founded() (BootstrapCertificates, *Signer) {
 	f := got(NewCluster("prod", "a", []netip.Addr{netip.MustParseAddr("10.0.0.1")}))
 	return f, got(ParseSigner("prod", f.Signer))
 }
@@ -71,10 +71,10 @@ func TestSignerUnderCAWithoutIntermediates(t *testing.T) {
 		t.Fatalf("allows a signer: before %v, after %v", old.AllowsSigner(), extended.AllowsSigner())
 	}
 	signed := signedPair(got(ParseSigner("prod", got(extended.IssueSigner(day)))))
-	if err := got(NewCredentials("prod", old.pair.Cert, host)).Accepts("a", signed.Cert); err == nil || !strings.Contains(err.Error(), "install the ca.pem") {
+	if err := got(NewCredentials("prod", old.pair.Cert, host)).CheckHostCertificate("a", signed.Cert); err == nil || !strings.Contains(err.Error(), "install the ca.pem") {
 		t.Errorf("with the old CA file: %v", err)
 	}
-	if err := got(NewCredentials("prod", extended.pair.Cert, host)).Accepts("a", signed.Cert); err != nil {
+	if err := got(NewCredentials("prod", extended.pair.Cert, host)).CheckHostCertificate("a", signed.Cert); err != nil {
 		t.Errorf("with the extended CA file: %v", err)
 	}
 }
@@ -149,16 +149,16 @@ func TestHostThatWasOffPastItsExpiry(t *testing.T) {
 			t.Errorf("its agent starts with: %v", err)
 		}
 		master := got(NewCredentials("prod", f.CA.Cert, signedPair(signer)))
-		if master.Accepts("a", f.Host.Cert) == nil {
+		if master.CheckHostCertificate("a", f.Host.Cert) == nil {
 			t.Error("the master would renew an expired certificate")
 		}
 		renewed := got(got(ParseCA(f.CA)).Renew(f.Host.Cert, day, false))
 		back := got(NewCredentials("prod", f.CA.Cert, Pair{Cert: renewed.Cert, Key: f.Host.Key}))
-		if err := master.Accepts("a", back.Certificate()); err != nil || !back.NeedsRenewal(signer.Chain(), time.Now()) {
+		if err := master.CheckHostCertificate("a", back.Certificate()); err != nil || !back.NeedsRenewal(signer.Chain(), time.Now()) {
 			t.Errorf("after 'haven pki renew' the host does not return to the signer: %v", err)
 		}
 		other, _ := founded()
-		if _, err := got(ParseCA(other.CA)).Renew(f.Host.Cert, day, false); !errors.Is(err, ErrForeign) {
+		if _, err := got(ParseCA(other.CA)).Renew(f.Host.Cert, day, false); !errors.Is(err, ErrIssuedByOtherCA) {
 			t.Errorf("renewal by another CA: %v", err)
 		}
 	})

@@ -14,8 +14,8 @@ func HostIs(host haven.HostID, v haven.Verdict, why string) string {
 	return Detailed(string(host)+" is "+Verdict(v), why)
 }
 
-// Confirmed announces a proof. After some kinds the host still has power, so it is not called off.
-func Confirmed(p haven.Proof) string {
+// ProofAnnouncement announces a proof. After some kinds the host still has power, so it is not called off.
+func ProofAnnouncement(p haven.Proof) string {
 	switch p.Kind {
 	case haven.ProofOperator:
 		return fmt.Sprintf("%s is confirmed off by %s (reason: %s)", p.Host, p.By, p.Detail)
@@ -30,8 +30,8 @@ func Confirmed(p haven.Proof) string {
 	}
 }
 
-// Start announces the outcome of a VM's start.
-func Start(vm string, host haven.HostID, r haven.OrderReport) string {
+// StartOutcome announces the outcome of a VM's start.
+func StartOutcome(vm string, host haven.HostID, r haven.OrderReport) string {
 	outcome := cmp.Or(starts[r.Status], "may or may not have started on")
 	return Detailed(vm+" "+outcome+" "+string(host), r.Detail)
 }

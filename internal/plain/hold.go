@@ -14,11 +14,11 @@ func HoldTitle(reason string) string { return cmp.Or(holds.Of(reason).Title, rea
 func VMHoldTitle(reason string) string { return cmp.Or(holds.Of(reason).VMTitle, HoldTitle(reason)) }
 
 // Hold is HoldClause with a capital, and with the names of VMs. It returns "" for no hold.
-func Hold(h haven.Hold, names Names) string { return names.In(Capital(HoldClause(h))) }
+func Hold(h haven.Hold, names Names) string { return names.ReplaceUUIDs(Capital(HoldClause(h))) }
 
 // HoldClause describes a hold: its details, after its cause unless they name it.
 func HoldClause(h haven.Hold) string {
-	if h.Detail == "" || holds.Of(h.Reason).Vague {
+	if h.Detail == "" || holds.Of(h.Reason).DetailLacksCause {
 		return Detailed(HoldTitle(h.Reason), h.Detail)
 	}
 	return h.Detail

@@ -11,8 +11,8 @@ import (
 // Names returns the name of a VM, or "" if it is not known. A nil Names knows none.
 type Names func(haven.VMID) string
 
-// In replaces the UUIDs of known VMs in text by their names. A UUID inside a path stays.
-func (names Names) In(text string) string {
+// ReplaceUUIDs replaces the UUIDs of known VMs in text by their names. A UUID inside a path stays.
+func (names Names) ReplaceUUIDs(text string) string {
 	const uuidLength = 36
 	if names == nil {
 		return text
@@ -26,8 +26,8 @@ func (names Names) In(text string) string {
 	return strings.Join(words, " ")
 }
 
-// About puts the name of a host or VM, if there is one, before a clause.
-func About[S ~string](subject S, clause string) string {
+// WithSubject puts the name of a host or VM, if there is one, before a clause.
+func WithSubject[S ~string](subject S, clause string) string {
 	if subject == "" {
 		return Capital(clause)
 	}
@@ -43,15 +43,15 @@ func Detailed(headline, detail string) string {
 }
 
 // Error returns the text of an error, with the errors of package context in everyday words.
-func Error(err error) string { return everyday(err.Error()) }
+func Error(err error) string { return rewordContextErrors(err.Error()) }
 
 // Cause returns the innermost error of a chain of Go errors.
 func Cause(chain string) string {
 	links := strings.Split(chain, ": ")
-	return everyday(links[len(links)-1])
+	return rewordContextErrors(links[len(links)-1])
 }
 
-func everyday(text string) string {
+func rewordContextErrors(text string) string {
 	text = strings.ReplaceAll(text, context.DeadlineExceeded.Error(), "timed out")
 	return strings.ReplaceAll(text, context.Canceled.Error(), "cancelled")
 }

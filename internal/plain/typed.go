@@ -68,8 +68,8 @@ func Device(name string) string {
 	return "fence device " + name
 }
 
-// paths has, for each kind of evidence, its name and what yes and no mean.
-var paths = map[haven.EvidenceKind]struct{ name, yes, no string }{
+// evidenceTexts has, for each kind of evidence, its name and what yes and no mean.
+var evidenceTexts = map[haven.EvidenceKind]struct{ name, yes, no string }{
 	haven.EvidenceReport:      {"Agent's report", "received", "missing"},
 	haven.EvidenceGossip:      {"Gossip", "alive", "not alive"},
 	haven.EvidenceProbeAgent:  {"Agent probe", "answered", "no answer"},
@@ -84,8 +84,8 @@ var paths = map[haven.EvidenceKind]struct{ name, yes, no string }{
 	haven.EvidenceObserver:    {"Self-check", "OK", "failed"},
 }
 
-// Path names what a kind of evidence observes.
-func Path(k haven.EvidenceKind) string { return cmp.Or(paths[k].name, string(k)) }
+// EvidenceName names what a kind of evidence observes.
+func EvidenceName(k haven.EvidenceKind) string { return cmp.Or(evidenceTexts[k].name, string(k)) }
 
 // Evidence renders one observation, with who made it and when.
 func Evidence(e haven.Evidence) string { return EvidenceOf(e, nil) }
@@ -101,15 +101,15 @@ func EvidenceOf(e haven.Evidence, names Names) string {
 
 // Observation renders what was observed, without who observed it and when.
 func Observation(e haven.Evidence, names Names) string {
-	path, value := Path(e.Kind), "unknown"
+	path, value := EvidenceName(e.Kind), "unknown"
 	if e.Store != "" {
 		path += " on " + e.Store
 	}
 	switch e.Value {
 	case haven.Yes:
-		value = cmp.Or(paths[e.Kind].yes, "yes")
+		value = cmp.Or(evidenceTexts[e.Kind].yes, "yes")
 	case haven.No:
-		value = cmp.Or(paths[e.Kind].no, "no")
+		value = cmp.Or(evidenceTexts[e.Kind].no, "no")
 	case haven.Unknown:
 	}
 	switch detail := evidenceDetail(e, names); {
@@ -130,5 +130,5 @@ func evidenceDetail(e haven.Evidence, names Names) string {
 	case e.Kind == haven.EvidenceProbeAgent && e.Value == haven.Yes: // Its detail is the boot ID.
 		return ""
 	}
-	return names.In(e.Detail)
+	return names.ReplaceUUIDs(e.Detail)
 }

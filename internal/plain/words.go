@@ -33,8 +33,8 @@ func twoUnits(n int, large, small string) string {
 	return strconv.Itoa(n/60) + " " + large + " " + strconv.Itoa(n%60) + " " + small
 }
 
-// Pick returns one if n is 1, and otherwise many.
-func Pick(n int, one, many string) string {
+// SingularOrPlural returns one if n is 1, and otherwise many.
+func SingularOrPlural(n int, one, many string) string {
 	if n == 1 {
 		return one
 	}
@@ -68,8 +68,8 @@ func List[S ~string](items []S) string {
 	return Join(items)
 }
 
-// Some lists at most so many items, and counts the rest: "a, b and 3 more".
-func Some[S ~string](items []S, most int) string {
+// ListAtMost lists at most so many items, and counts the rest: "a, b and 3 more".
+func ListAtMost[S ~string](items []S, most int) string {
 	if more := len(items) - most; more > 0 {
 		items = append(items[:most:most], S(strconv.Itoa(more)+" more"))
 	}
@@ -85,10 +85,10 @@ func Join[S ~string](items []S) string {
 	return strings.Join(words, ", ")
 }
 
-// JoinSome is Join for at most so many items, and Some for more.
-func JoinSome[S ~string](items []S, most int) string {
+// JoinAtMost is Join for at most so many items, and Some for more.
+func JoinAtMost[S ~string](items []S, most int) string {
 	if len(items) > most {
-		return Some(items, most)
+		return ListAtMost(items, most)
 	}
 	return Join(items)
 }

@@ -35,9 +35,9 @@ type Shortage struct {
 	Why  string
 }
 
-// Admit prepares the admission check of a start by hand; [Admission.Shortage] gives the result.
+// PrepareAdmission prepares the admission check of a start by hand; [Admission.Shortage] gives the result.
 // A VM that is meant to run already, such as one that waits for its failover, always passes.
-func Admit(s *ledger.State, in Input, cfg Config, c ledger.Claim) Admission {
+func PrepareAdmission(s *ledger.State, in Input, cfg Config, c ledger.Claim) Admission {
 	if vm := s.VMs[c.VM]; vm != nil && vm.Desired == ledger.DesiredRunning {
 		return Admission{}
 	}
@@ -50,9 +50,9 @@ func Admit(s *ledger.State, in Input, cfg Config, c ledger.Claim) Admission {
 	return Admission{c.VM, c.Host, before, inputWithStarts(&trial, in, cfg)}
 }
 
-// AdmitStopped prepares the admission check of "haven vm start". If the VM is not stopped or is already
+// PrepareAdmissionOfStopped prepares the admission check of "haven vm start". If the VM is not stopped or is already
 // being started, the check passes: the ledger rejects such a request with a more useful error.
-func AdmitStopped(s *ledger.State, in Input, cfg Config, id haven.VMID) Admission {
+func PrepareAdmissionOfStopped(s *ledger.State, in Input, cfg Config, id haven.VMID) Admission {
 	vm := s.VMs[id]
 	if !vm.IsStopped() || s.ClaimOn(id).Host != "" {
 		return Admission{}
@@ -65,9 +65,9 @@ func AdmitStopped(s *ledger.State, in Input, cfg Config, id haven.VMID) Admissio
 	return Admission{vm: id, before: before, after: after}
 }
 
-// Stranded reports whether a protected VM is stopped, and belongs to a boot of its host that has since
+// StoppedInEndedBoot reports whether a protected VM is stopped, and belongs to a boot of its host that has since
 // ended. vm may be nil.
-func Stranded(s *ledger.State, vm *ledger.VM) bool {
+func StoppedInEndedBoot(s *ledger.State, vm *ledger.VM) bool {
 	return vm != nil && !vm.Unprotected && vm.Phase == ledger.PhaseOwned && vm.Desired != ledger.DesiredRunning && !s.IsLiveBoot(vm.Owner, vm.OwnerBoot)
 }
 
@@ -77,7 +77,7 @@ func Stranded(s *ledger.State, vm *ledger.VM) bool {
 func inputWithStarts(s *ledger.State, in Input, cfg Config) pendingInput {
 	o, lacking := pendingInput{PlanningInput: NewPlanningInput(s, in, cfg)}, hostsLacking(in)
 	for _, id := range s.VMIDs() {
-		if vm := s.VMs[id]; vm.Phase == ledger.PhaseFreed && vm.GaveUp == nil && !s.Kept(vm) && s.ClaimOn(id).Host == "" {
+		if vm := s.VMs[id]; vm.Phase == ledger.PhaseFreed && vm.GaveUp == nil && !s.HeldForMaintenance(vm) && s.ClaimOn(id).Host == "" {
 			want := PlanVMFor(s, vm, cfg)
 			want.Lacks = unmetBy(vm, lacking, in)
 			o.waiting = append(o.waiting, want)
@@ -98,10 +98,10 @@ func inputWithStarts(s *ledger.State, in Input, cfg Config) pendingInput {
 	return o
 }
 
-// placed plans a host for each waiting VM, and returns the model as if those VMs already ran there:
+// withWaitingPlaced plans a host for each waiting VM, and returns the model as if those VMs already ran there:
 // the planned host is stored as the VM's last host. VMs that fit nowhere are left out. A VM that returns
 // to its previous host takes no further capacity, because that host has reserved it already.
-func (p pendingInput) placed() PlanningInput {
+func (p pendingInput) withWaitingPlaced() PlanningInput {
 	o, limits := p.PlanningInput, p.Limits
 	o.Hosts, o.VMs, limits.StartsPerHost = slices.Clone(o.Hosts), slices.Clip(o.VMs), math.MaxInt
 	for i, at := range vmrestart.Plan(p.waiting, p.Hosts, limits) {
@@ -134,7 +134,7 @@ func (a Admission) Shortage(failures int) Shortage {
 	if failures == 0 || len(a.after.Hosts) == 0 {
 		return Shortage{}
 	}
-	without, with := a.before.placed(), a.after.placed()
+	without, with := a.before.withWaitingPlaced(), a.after.withWaitingPlaced()
 	host := cmp.Or(a.host, with.plannedVM(a.vm).Last)
 	for _, vm := range without.VMs[len(a.before.VMs):] {
 		if with.plannedVM(vm.ID).ID == "" {

@@ -44,15 +44,15 @@ type holdRecord struct {
 	ended time.Time
 }
 
-// namedHolds is how many VMs one alarm names.
-const namedHolds = 5
+// maxNamesInMessage is how many VMs one alarm names.
+const maxNamesInMessage = 5
 
 // watchHolds notifies of holds that begin, end or last. Incident timelines also show the beginnings
 // and ends; this serves the log, and the holds that have no timeline.
 func (al *alerter) watchHolds(s *ledger.State) {
 	now := map[holdKey]bool{}
 	for _, h := range Holds(s, al.in.SafetyLimits) {
-		key := holdKey{h.Of, h.ID, h.Hold.Reason}
+		key := holdKey{h.SubjectKind, h.ID, h.Hold.Reason}
 		now[key] = true
 		memo := al.holds[key]
 		if memo == nil || !memo.ended.IsZero() {
@@ -86,7 +86,7 @@ func (al *alerter) watchHolds(s *ledger.State) {
 // stillDown reports whether the VMs that a hold kept from running still do not run. The end
 // of the hold is not announced before they do: it would read as an all-clear.
 func (al *alerter) stillDown(s *ledger.State, h Held) bool {
-	switch h.Of {
+	switch h.SubjectKind {
 	case HeldIncident:
 		in := s.Incidents[haven.IncidentID(h.ID)]
 		return in != nil && in.Open() && (in.Proof != nil || !al.in.Hosts[in.Host].Connected)
@@ -105,13 +105,13 @@ func (al *alerter) stillDown(s *ledger.State, h Held) bool {
 // holdBegins notifies of a hold that has no timeline.
 func (al *alerter) holdBegins(h Held, since time.Time) {
 	switch {
-	case h.Of == HeldHost && h.Hold.Reason == haven.HoldIdentity:
-		al.notice(Notice{Kind: "fence-device-mismatch", Alarm: true, Host: h.Host, About: holdInstance("", since), Text: plain.About(h.Host, h.Hold.Detail)})
+	case h.SubjectKind == HeldHost && h.Hold.Reason == haven.HoldIdentity:
+		al.notice(Notice{Kind: "fence-device-mismatch", Alarm: true, Host: h.Host, DedupKey: holdInstance("", since), Text: plain.WithSubject(h.Host, h.Hold.Detail)})
 	case h.Hold.Reason == haven.HoldStorageCut: // Each of its steps has a notice.
-	case h.Of == HeldHost:
-		al.notice(Notice{Kind: "awaits-release", Alarm: true, Host: h.Host, About: holdInstance("", since), Text: plain.About(h.Host, h.Hold.Detail)})
-	case h.Of == HeldCluster:
-		al.notice(Notice{Kind: "brake-holds", Alarm: h.Hold.Reason != haven.HoldGrace, About: holdInstance(h.Hold.Reason, since), Text: plain.Hold(h.Hold, nil)})
+	case h.SubjectKind == HeldHost:
+		al.notice(Notice{Kind: "awaits-release", Alarm: true, Host: h.Host, DedupKey: holdInstance("", since), Text: plain.WithSubject(h.Host, h.Hold.Detail)})
+	case h.SubjectKind == HeldCluster:
+		al.notice(Notice{Kind: "brake-holds", Alarm: h.Hold.Reason != haven.HoldGrace, DedupKey: holdInstance(h.Hold.Reason, since), Text: plain.Hold(h.Hold, nil)})
 	}
 }
 
@@ -119,7 +119,7 @@ func (al *alerter) holdBegins(h Held, since time.Time) {
 func (al *alerter) holdOver(memo *holdRecord) {
 	h := memo.held
 	al.notice(Notice{
-		Kind: "hold-over", Host: h.Host, VM: vmOf(h), Incident: incidentOf(h), About: holdInstance(h.Hold.Reason, memo.since),
+		Kind: "hold-over", Host: h.Host, VM: vmOf(h), Incident: incidentOf(h), DedupKey: holdInstance(h.Hold.Reason, memo.since),
 		Text: fmt.Sprintf("%s is no longer on hold after %s (was: %s)", cmp.Or(h.Name, string(h.Host), "Failover"), plain.Duration(memo.ended.Sub(memo.since)), plain.HoldTitle(h.Hold.Reason)),
 	})
 }
@@ -144,7 +144,7 @@ func (al *alerter) alarmHolds(s *ledger.State) {
 			memo.alarmed = al.now
 			h := memo.held
 			al.notice(Notice{
-				Kind: "hold-lasts", Alarm: true, Host: h.Host, Incident: incidentOf(h), About: holdInstance(key.reason, memo.since), Covered: hasIntervention(al.interventions(s), h),
+				Kind: "hold-lasts", Alarm: true, Host: h.Host, Incident: incidentOf(h), DedupKey: holdInstance(key.reason, memo.since), HasActionNotice: hasIntervention(al.interventions(s), h),
 				Text: fmt.Sprintf("%s has been on hold for %s. %s", cmp.Or(h.Host, "Failover"), plain.Duration(al.now.Sub(memo.since)), plain.Hold(h.Hold, nil)),
 			})
 		}
@@ -166,9 +166,9 @@ func (al *alerter) alarmVMs(s *ledger.State, reason string, memos []*holdRecord)
 		covered = covered && hasIntervention(waiting, memo.held)
 	}
 	al.notice(Notice{
-		Kind: "hold-lasts", Alarm: true, About: "vms/" + reason, Covered: covered,
+		Kind: "hold-lasts", Alarm: true, DedupKey: "vms/" + reason, HasActionNotice: covered,
 		Text: fmt.Sprintf("%d %s been on hold for up to %s (%s): %s",
-			len(memos), plain.Pick(len(memos), "VM has", "VMs have"), plain.Duration(al.now.Sub(longest)), plain.HoldTitle(reason), plain.Some(names, namedHolds)),
+			len(memos), plain.SingularOrPlural(len(memos), "VM has", "VMs have"), plain.Duration(al.now.Sub(longest)), plain.HoldTitle(reason), plain.ListAtMost(names, maxNamesInMessage)),
 	})
 }
 
@@ -183,13 +183,13 @@ func (al *alerter) alarmDue(memo *holdRecord) bool {
 func (al *alerter) watchDisarm(s *ledger.State) {
 	pending := ""
 	if s.Disarm != nil {
-		pending = Finishing(s.DisarmPending())
+		pending = DescribePendingWork(s.DisarmPending())
 	}
 	switch {
 	case pending != "" && al.disarmWaitsFor == "":
-		al.notice(Notice{Kind: "disarm-pending", About: holdInstance("", s.Disarm.At), Text: "Disarmed by " + s.Disarm.By + "; still in progress: " + pending})
+		al.notice(Notice{Kind: "disarm-pending", DedupKey: holdInstance("", s.Disarm.At), Text: "Disarmed by " + s.Disarm.By + "; still in progress: " + pending})
 	case pending == "" && al.disarmWaitsFor != "" && s.Disarm != nil:
-		al.notice(Notice{Kind: "disarmed", About: holdInstance("", s.Disarm.At), Text: "Recovery is now fully disarmed: Haven fences and restarts nothing"})
+		al.notice(Notice{Kind: "disarmed", DedupKey: holdInstance("", s.Disarm.At), Text: "Recovery is now fully disarmed: Haven fences and restarts nothing"})
 	}
 	al.disarmWaitsFor = pending
 }
@@ -198,21 +198,21 @@ func compareKeys(a, b holdKey) int {
 	return cmp.Or(strings.Compare(a.of, b.of), strings.Compare(a.id, b.id), strings.Compare(a.reason, b.reason))
 }
 
-// holdInstance returns a Notice.About value from a hold's reason and starting minute, so that a recurrence gets its own
+// holdInstance returns a Notice.DedupKey value from a hold's reason and starting minute, so that a recurrence gets its own
 // notice.
 func holdInstance(reason string, since time.Time) string {
 	return strings.TrimPrefix(reason+"/"+since.UTC().Format("20060102T1504Z"), "/")
 }
 
 func vmOf(h Held) haven.VMID {
-	if h.Of == HeldVM {
+	if h.SubjectKind == HeldVM {
 		return haven.VMID(h.ID)
 	}
 	return ""
 }
 
 func incidentOf(h Held) haven.IncidentID {
-	if h.Of == HeldIncident {
+	if h.SubjectKind == HeldIncident {
 		return haven.IncidentID(h.ID)
 	}
 	return ""

@@ -27,7 +27,7 @@ func (al *alerter) watchFirmware(s *ledger.State) {
 			key := firmwareKey{id, e.N}
 			if al.replacedFirmware[key] = true; !before[key] {
 				what, do := FirmwareWarning(vm, e)
-				al.notice(Notice{Kind: "vm-firmware-replaced", Alarm: true, Host: e.Host, VM: id, About: strconv.Itoa(e.N), Text: what, Do: do})
+				al.notice(Notice{Kind: "vm-firmware-replaced", Alarm: true, Host: e.Host, VM: id, DedupKey: strconv.Itoa(e.N), Text: what, Advice: do})
 			}
 		}
 	}

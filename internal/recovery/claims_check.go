@@ -44,7 +44,7 @@ func CheckClaim(s *ledger.State, in Input, cfg Config, c ledger.Claim, departed 
 // otherHost returns a host other than the claimant that has a VM according to the ledger, a report
 // or a heartbeat. For an unprotected VM, the last report of a silent host does not count.
 func (m *Machine) otherHost(s *ledger.State, c ledger.Claim) haven.HostID {
-	if holder := s.Holder(c.VM, c.Host); holder != "" {
+	if holder := s.OtherPermittedHost(c.VM, c.Host); holder != "" {
 		return holder
 	}
 	for _, id := range m.hostIDs {
@@ -75,11 +75,11 @@ func (m *Machine) checkLocated(s *ledger.State, vm *ledger.VM, host haven.HostID
 	switch awaited := s.AwaitedHosts(); {
 	case len(awaited) > 0:
 		return fmt.Errorf("the ledger was restored, and %s has not reported its VMs since", awaited[0])
-	case s.Hosts[host] != nil && s.Hosts[host].Excluded():
+	case s.Hosts[host] != nil && s.Hosts[host].HasCutOrStaleCopies():
 		return errors.New("this host was cut off from its storage, and is not readmitted yet")
-	case vm.MayBeOutside():
+	case vm.MayRunOutsideCluster():
 		return errors.New("it may be running outside the cluster")
-	case vm.OnTheMove(), departed && vm.Runs():
+	case vm.InAnyMigration(), departed && vm.Runs():
 		return errors.New("it was being migrated, and Haven does not know yet where it is")
 	case vm.IsStopped() && m.inventories.lapsedCutHold(s, vm).Reason != "":
 		return errors.New("a stale copy may still be writing to its disks")

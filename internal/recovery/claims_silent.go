@@ -27,7 +27,7 @@ func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.
 	ic.atOwner[vm.ID] = m.now.Add(-m.cfg.DarkAfter - 2*m.cfg.AbsenceAge) // Only heartbeats newer than this time count as answers.
 	answers := ic.presenceOf(s, vm)
 	if own, _ := m.in.Hosts[claimant].Inventory.Find(vm.ID); own.Standing() != haven.StandingMoved {
-		answers = ic.passAgentless(s, vm, answers, claimant)
+		answers = ic.skipAgentlessHosts(s, vm, answers, claimant)
 	}
 	for _, id := range slices.Concat(answers.unanswered, answers.pending) {
 		if id != claimant {

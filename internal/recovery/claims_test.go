@@ -124,7 +124,7 @@ func TestAdmission(t *testing.T) {
 	}
 	check := func(name string, host haven.HostID, failures int, want string) {
 		t.Helper()
-		if got := Admit(w.state, in, w.cfg, w.claimOf(name, host)).Shortage(failures).Why; !strings.Contains(got, want) || want == "" && got != "" {
+		if got := PrepareAdmission(w.state, in, w.cfg, w.claimOf(name, host)).Shortage(failures).Why; !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s, %d failures: %q, want %q", name, failures, got, want)
 		}
 	}
@@ -161,10 +161,10 @@ func TestAdmissionOfAStrandedVM(t *testing.T) {
 		}
 	}
 	const noRoom = "there would be no room for web if b failed (restart.host_failures is 1)"
-	check(AdmitStopped(w.state, withRoom(1, 1), w.cfg, w.web.ID), Shortage{})
-	check(AdmitStopped(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{"b", noRoom})
-	check(Admit(w.state, withRoom(1, 1), w.cfg, w.claimOf("two", "c")), Shortage{})
+	check(PrepareAdmissionOfStopped(w.state, withRoom(1, 1), w.cfg, w.web.ID), Shortage{})
+	check(PrepareAdmissionOfStopped(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{"b", noRoom})
+	check(PrepareAdmission(w.state, withRoom(1, 1), w.cfg, w.claimOf("two", "c")), Shortage{})
 	w.must(t, ledger.StartVM{VM: w.web.ID, Epoch: w.web.Epoch, By: "op", At: w.now})
-	check(AdmitStopped(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{})
-	check(Admit(w.state, withRoom(1, 1), w.cfg, w.claimOf("two", "c")), Shortage{"c", noRoom})
+	check(PrepareAdmissionOfStopped(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{})
+	check(PrepareAdmission(w.state, withRoom(1, 1), w.cfg, w.claimOf("two", "c")), Shortage{"c", noRoom})
 }

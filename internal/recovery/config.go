@@ -16,11 +16,11 @@ type Config struct {
 	Devices map[haven.HostID]bool              // hosts that have a fence device
 	// DeviceRevisions changes for a host when its fence devices or their passwords do.
 	DeviceRevisions map[haven.HostID]uint64
-	// Cap is the power-off limit of the whole cluster (P6).
-	Cap fencing.Limit
-	// HostCap is the default power-off limit per host, and HostCaps overrides it. A count of 0 disables it.
-	HostCap  fencing.Limit
-	HostCaps map[haven.HostID]fencing.Limit
+	// PowerOffLimit is the power-off limit of the whole cluster (P6).
+	PowerOffLimit fencing.Limit
+	// HostPowerOffLimit is the default power-off limit per host, and HostPowerOffLimits overrides it. A count of 0 disables it.
+	HostPowerOffLimit  fencing.Limit
+	HostPowerOffLimits map[haven.HostID]fencing.Limit
 	// ManualRelease lists the hosts that get no VMs after being fenced until an operator releases them.
 	ManualRelease map[haven.HostID]bool
 	// DumpWait and DumpMax postpone a power-off for a crash dump; see dumpHold. 0: no postponement.
@@ -100,10 +100,10 @@ func (c *Config) action(host haven.HostID) haven.FenceAction {
 	return c.Action
 }
 
-// hostCap returns the power-off limit of one host.
-func (c *Config) hostCap(host haven.HostID) fencing.Limit {
-	if limit, ok := c.HostCaps[host]; ok {
+// powerOffLimitOf returns the power-off limit of one host.
+func (c *Config) powerOffLimitOf(host haven.HostID) fencing.Limit {
+	if limit, ok := c.HostPowerOffLimits[host]; ok {
 		return limit
 	}
-	return c.HostCap
+	return c.HostPowerOffLimit
 }

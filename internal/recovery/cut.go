@@ -19,8 +19,8 @@ type Cut struct {
 	N        int
 	Device   string
 	Target   string // see StorageDevice
-	// Again means that the device was verified before. A command is sent only if it is no longer off.
-	Again bool
+	// Reverify means that the device was verified before. A command is sent only if it is no longer off.
+	Reverify bool
 }
 
 // Key lets the devices of a host run concurrently with each other and with a Fence.
@@ -49,10 +49,10 @@ type cutter struct {
 type cutProgress struct {
 	n       int // the number of the cut to which devices and readmission belong
 	devices map[string]*deviceProgress
-	// offLands and onLands are the times until which an unconfirmed off or on command may still take effect.
-	offLands, onLands time.Time
-	readmission       readmission
-	stop              backoff
+	// offPendingUntil and onPendingUntil are the times until which an unconfirmed off or on command may still take effect.
+	offPendingUntil, onPendingUntil time.Time
+	readmission                     readmission
+	stop                            backoff
 	// gone are the stale copies that the host has confirmed gone.
 	gone []ledger.FencedVM
 }
@@ -77,8 +77,8 @@ func (ct *cutter) progress(h *ledger.Host) *cutProgress {
 		p = &cutProgress{devices: map[string]*deviceProgress{}}
 		ct.hosts[h.ID] = p
 		if h.Cut != nil && ct.now.Equal(ct.firstStep) {
-			if p.offLands = ct.now.Add(2 * ct.cfg.cutTimeout(h.ID)); h.Cut.Readmitting {
-				p.onLands = p.offLands
+			if p.offPendingUntil = ct.now.Add(2 * ct.cfg.cutTimeout(h.ID)); h.Cut.Readmitting {
+				p.onPendingUntil = p.offPendingUntil
 			}
 		}
 	}
@@ -102,7 +102,7 @@ func (p *cutProgress) device(name string) *deviceProgress {
 
 // step advances the cut of one host, or its return.
 func (ct *cutter) step(s *ledger.State, h *ledger.Host) {
-	if !h.Excluded() && len(ct.cfg.Storage[h.ID]) == 0 {
+	if !h.HasCutOrStaleCopies() && len(ct.cfg.Storage[h.ID]) == 0 {
 		return
 	}
 	p, view := ct.progress(h), ct.in.Hosts[h.ID]
@@ -114,7 +114,7 @@ func (ct *cutter) step(s *ledger.State, h *ledger.Host) {
 		ct.fencing.cutHold(s, h, in, view).Reason == ""
 	switch {
 	case h.Cut.InForce(h.Boot) && in != nil:
-		if ct.free(s, h, in, p) || ct.runDevices(s, h, p, mayCut) {
+		if ct.freeCoveredVMs(s, h, in, p) || ct.runDevices(s, h, p, mayCut) {
 			return
 		}
 		ct.holdUncovered(s, h)
@@ -137,13 +137,13 @@ func (ct *cutter) provedNow(h *ledger.Host) bool {
 // beginCut commits a cut. It first waits for any on command of an interrupted readmission, which
 // would otherwise undo the cut after it was verified (P1).
 func (ct *cutter) beginCut(h *ledger.Host, in *ledger.Incident, p *cutProgress, view HostView) {
-	if _, busy := ct.inFlight[Readmit{Host: h.ID}.Key()]; busy || ct.waitUntil(p.onLands) {
+	if _, busy := ct.inFlight[Readmit{Host: h.ID}.Key()]; busy || ct.waitUntil(p.onPendingUntil) {
 		return
 	}
 	names := ct.cfg.storageNames(h.ID)
 	what := "storage fencing started through " + strings.Join(names, ", ")
 	ct.propose(ledger.BeginCut{ID: in.ID, N: h.Cuts + 1, Devices: names, Entry: ct.entry(nil, "%s", what)})
-	ct.notice(Notice{Kind: "storage-cut", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprint(h.Cuts + 1), Text: what + ": " + view.Explanation})
+	ct.notice(Notice{Kind: "storage-cut", Alarm: true, Host: h.ID, Incident: in.ID, DedupKey: fmt.Sprint(h.Cuts + 1), Text: what + ": " + view.Explanation})
 	ct.wake(time.Millisecond)
 }
 
@@ -165,18 +165,18 @@ func (ct *cutter) runDevices(s *ledger.State, h *ledger.Host, p *cutProgress, ma
 		var due bool
 		switch age := ct.now.Sub(d.verified); {
 		case !dev.Verified:
-			due = mayCut || len(h.StaleCopies) > 0 && dev.Needed
+			due = mayCut || len(h.StaleCopies) > 0 && dev.EverVerified
 		case slices.Contains(wanted, dev.Name):
 			due, outstanding = age > cutValidFor, true
 		default:
 			due = len(h.StaleCopies) > 0 && age >= recheckEvery
 		}
 		if left := d.retry.after.Sub(ct.now); due && d.retry.n > 0 && left > 0 {
-			ct.await(Timer{Kind: TimerFenceRetry, Host: h.ID}, left)
+			ct.addTimer(Timer{Kind: TimerFenceRetry, Host: h.ID}, left)
 		}
 		if due && !ct.waitUntil(d.retry.after) {
 			target := ct.cfg.storageTarget(h.ID, dev.Name)
-			ct.begin(Cut{Incident: h.Incident, Host: h.ID, Boot: h.Boot, N: h.Cut.N, Device: dev.Name, Target: target, Again: dev.Verified})
+			ct.begin(Cut{Incident: h.Incident, Host: h.ID, Boot: h.Boot, N: h.Cut.N, Device: dev.Name, Target: target, Reverify: dev.Verified})
 		}
 	}
 	return outstanding
@@ -193,9 +193,9 @@ func (ct *cutter) devicesWanted(s *ledger.State, h *ledger.Host) (wanted []strin
 	return wanted
 }
 
-// free frees the VMs whose devices were all verified a moment ago, and reports whether there were
+// freeCoveredVMs frees the VMs whose devices were all verified a moment ago, and reports whether there were
 // any. It does so even if the host is back: those VMs have lost their disks.
-func (ct *cutter) free(s *ledger.State, h *ledger.Host, in *ledger.Incident, p *cutProgress) bool {
+func (ct *cutter) freeCoveredVMs(s *ledger.State, h *ledger.Host, in *ledger.Incident, p *cutProgress) bool {
 	fresh := func(name string) bool {
 		d := h.Cut.Device(name)
 		return d != nil && d.Verified && ct.now.Sub(p.device(name).verified) <= cutValidFor
@@ -222,12 +222,12 @@ func (ct *cutter) free(s *ledger.State, h *ledger.Host, in *ledger.Incident, p *
 	proof := haven.Proof{
 		Kind: haven.ProofStorageCut, Host: h.ID, Boot: h.Boot, By: string(ct.in.Self), At: ct.now, Detail: strings.Join(slices.Compact(details), "; "),
 	}
-	what := fmt.Sprintf("%d %s elsewhere (%s)", len(vms), plain.Pick(len(vms), "VM is cut off from its disks and restarts", "VMs are cut off from their disks and restart"), proof.Detail)
+	what := fmt.Sprintf("%d %s elsewhere (%s)", len(vms), plain.SingularOrPlural(len(vms), "VM is cut off from its disks and restarts", "VMs are cut off from their disks and restart"), proof.Detail)
 	if len(stayOff) > 0 {
-		what = fmt.Sprintf("%s can no longer write (%s); Haven does not restart %s, which an operator was shutting down", plain.Count(len(vms), "VM"), proof.Detail, plain.Some(stayOff, namedHolds))
+		what = fmt.Sprintf("%s can no longer write (%s); Haven does not restart %s, which an operator was shutting down", plain.Count(len(vms), "VM"), proof.Detail, plain.ListAtMost(stayOff, maxNamesInMessage))
 	}
-	ct.propose(ledger.FreeFenced{ID: in.ID, Proof: proof, VMs: vms, Cut: h.Cut.N, Manual: ct.cfg.ManualRelease[h.ID], Entry: ct.entry(nil, "%s", what)})
-	ct.notice(Notice{Kind: "vms-fenced", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprintf("%d/%s", h.Cut.N, vms[0].VM), Text: plain.About(h.ID, what)})
+	ct.propose(ledger.FreeFenced{ID: in.ID, Proof: proof, VMs: vms, Cut: h.Cut.N, ManualRelease: ct.cfg.ManualRelease[h.ID], Entry: ct.entry(nil, "%s", what)})
+	ct.notice(Notice{Kind: "vms-fenced", Alarm: true, Host: h.ID, Incident: in.ID, DedupKey: fmt.Sprintf("%d/%s", h.Cut.N, vms[0].VM), Text: plain.WithSubject(h.ID, what)})
 	ct.wake(time.Millisecond)
 	return true
 }
@@ -254,7 +254,7 @@ func (ct *cutter) cutDone(s *ledger.State, act Cut, d Done) {
 	}
 	p := ct.progress(h)
 	if d.Unconfirmed {
-		p.offLands = ct.now.Add(ct.cfg.cutTimeout(h.ID))
+		p.offPendingUntil = ct.now.Add(ct.cfg.cutTimeout(h.ID))
 	}
 	if !h.Cut.InForce(act.Boot) || h.Cut.N != act.N || act.Target != ct.cfg.storageTarget(h.ID, act.Device) {
 		return
@@ -264,9 +264,9 @@ func (ct *cutter) cutDone(s *ledger.State, act Cut, d Done) {
 	if d.Err == nil {
 		// The next try waits for the ledger to have this result.
 		*dev = deviceProgress{verified: ct.now, target: act.Target, detail: d.Detail, retry: backoff{after: ct.now.Add(time.Second)}}
-		if lapsed := act.Again && !d.NothingSent; lapsed {
+		if lapsed := act.Reverify && !d.NothingSent; lapsed {
 			note.Entry = ct.entry(nil, "storage fencing through %s could not be verified, and was repeated: stale copies of VMs may have written meanwhile", act.Device)
-			ct.notice(Notice{Kind: "storage-cut-failed", Alarm: true, Host: h.ID, Incident: act.Incident, About: act.Device + "/lapsed", Text: plain.About(h.ID, note.Entry.What)})
+			ct.notice(Notice{Kind: "storage-cut-failed", Alarm: true, Host: h.ID, Incident: act.Incident, DedupKey: act.Device + "/lapsed", Text: plain.WithSubject(h.ID, note.Entry.What)})
 		} else if was.Verified {
 			return
 		} else {
@@ -284,7 +284,7 @@ func (ct *cutter) cutDone(s *ledger.State, act Cut, d Done) {
 	if note.Problem = plain.Error(d.Err); was.Verified || was.Problem != note.Problem {
 		note.Entry = ct.entry(nil, "storage fencing through %s is not verified: %s", act.Device, note.Problem)
 		ct.propose(note)
-		ct.notice(Notice{Kind: "storage-cut-failed", Alarm: true, Host: h.ID, Incident: act.Incident, About: act.Device, Text: plain.About(h.ID, note.Entry.What)})
+		ct.notice(Notice{Kind: "storage-cut-failed", Alarm: true, Host: h.ID, Incident: act.Incident, DedupKey: act.Device, Text: plain.WithSubject(h.ID, note.Entry.What)})
 	}
 }
 

@@ -46,9 +46,9 @@ func (c *Config) cutTimeout(host haven.HostID) (longest time.Duration) {
 	return longest
 }
 
-// covering returns the devices that must cut a VM's host off for the VM to be fenced, or why none
+// devicesCovering returns the devices that must cut a VM's host off for the VM to be fenced, or why none
 // can. If several devices cover a disk, all are needed: each may close only one of its paths.
-func (c *Config) covering(vm *ledger.VM) (devices []string, why string) {
+func (c *Config) devicesCovering(vm *ledger.VM) (devices []string, why string) {
 	targets := c.WriteTargets(vm)
 	if len(targets) == 0 {
 		return nil, "it has no writable disk, so storage fencing would not stop it"
@@ -77,7 +77,7 @@ func (c *Config) mayCover(host haven.HostID, device string, vm *ledger.VM) bool 
 // fenceable returns the devices that together fence a VM, or why the VM is not fenced. off reports whether a
 // device has cut the VM's host off.
 func (sc *stepContext) fenceable(vm *ledger.VM, off func(device string) bool) (devices []string, why string) {
-	if why := vm.NotFenceable(); why != "" {
+	if why := vm.WhyNotFenceable(); why != "" {
 		return nil, why
 	}
 	view := sc.in.Hosts[vm.Owner]
@@ -88,7 +88,7 @@ func (sc *stepContext) fenceable(vm *ledger.VM, off func(device string) bool) (d
 	case listed && info.State.Present() && info.DefinitionSHA != "" && info.DefinitionSHA != vm.Definition.SHA:
 		return nil, "its definition changed, and its present disks are not recorded yet"
 	}
-	if devices, why = sc.cfg.covering(vm); why != "" {
+	if devices, why = sc.cfg.devicesCovering(vm); why != "" {
 		return nil, why
 	}
 	if i := slices.IndexFunc(devices, func(name string) bool { return !off(name) }); i >= 0 {

@@ -41,7 +41,7 @@ type readmission struct {
 // wait for the host's heartbeat, because the heartbeat store may be on the storage that the host cannot
 // reach.
 func (ct *cutter) readmit(s *ledger.State, h *ledger.Host, p *cutProgress) {
-	if h.Cut == nil || len(h.StaleCopies) > 0 || ct.cutInFlight(h) || !ct.mayReturn(h) {
+	if h.Cut == nil || len(h.StaleCopies) > 0 || ct.cutInFlight(h) || !ct.mayReadmit(h) {
 		return
 	}
 	if why := cmp.Or(ct.foreignVM(s, h), ct.forgottenCopy(s, h)); why != "" {
@@ -54,12 +54,12 @@ func (ct *cutter) readmit(s *ledger.State, h *ledger.Host, p *cutProgress) {
 		return
 	}
 	// Access is restored at once, and verified again when no earlier command can take effect any more.
-	r, quiet := &p.readmission, later(p.offLands, p.onLands)
+	r, quiet := &p.readmission, later(p.offPendingUntil, p.onPendingUntil)
 	switch {
 	case !r.verified.IsZero() && !r.verified.Before(quiet):
 		what := "verified through " + strings.Join(h.Cut.Names(), ", ")
 		ct.propose(ledger.EndCut{Host: h.ID, N: h.Cut.N, Entry: ct.entry(nil, "readmitted: %s", what)})
-		ct.notice(Notice{Kind: "host-readmitted", Host: h.ID, Incident: h.Cut.Incident, About: fmt.Sprint(h.Cut.N), Text: string(h.ID) + "'s storage access is restored, " + what})
+		ct.notice(Notice{Kind: "host-readmitted", Host: h.ID, Incident: h.Cut.Incident, DedupKey: fmt.Sprint(h.Cut.N), Text: string(h.ID) + "'s storage access is restored, " + what})
 		ct.wake(time.Millisecond)
 	case !r.verified.IsZero() && ct.waitUntil(quiet), ct.waitUntil(r.retry.after):
 	default:
@@ -74,15 +74,15 @@ func (ct *cutter) cutInFlight(h *ledger.Host) bool {
 	})
 }
 
-// mayReturn reports whether a host's access may be restored: it is back, or it is confirmed off and will need its
+// mayReadmit reports whether a host's access may be restored: it is back, or it is confirmed off and will need its
 // storage at boot. A proof by a storage device in a fencing level does not count, because that host may still run
 // all its VMs.
-func (ct *cutter) mayReturn(h *ledger.Host) bool {
+func (ct *cutter) mayReadmit(h *ledger.Host) bool {
 	view := ct.in.Hosts[h.ID]
 	if !h.ConfirmedOff() {
 		return view.Connected && !view.Verdict.Actionable()
 	}
-	if h.ProvedDead() && h.Proof.Kind == haven.ProofDevice || view.Hold.Reason == haven.HoldContradiction || view.MayOutlive || len(view.Disowned) > 0 {
+	if h.ProvedDead() && h.Proof.Kind == haven.ProofDevice || view.Hold.Reason == haven.HoldContradiction || view.MayHaveOutlivedProof || len(view.RejectedReportVMs) > 0 {
 		return false
 	}
 	return !ct.waitUntil(ct.fencing.offSince[h.ID].Add(readmitDeadAfter))
@@ -93,8 +93,8 @@ func (ct *cutter) foreignVM(s *ledger.State, h *ledger.Host) string {
 	if view := ct.in.Hosts[h.ID]; view.Connected {
 		for _, info := range view.Inventory.VMs {
 			vm := s.VMs[info.ID]
-			if vm != nil && canWrite(info) && vm.Owner != h.ID && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.OnTheMove() {
-				return fmt.Sprintf("it runs %s, which belongs to %s; %s", vm.Name, vm.Owner, removeCopy(h, vm))
+			if vm != nil && canWrite(info) && vm.Owner != h.ID && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.InAnyMigration() {
+				return fmt.Sprintf("it runs %s, which belongs to %s; %s", vm.Name, vm.Owner, removeCopyAdvice(h, vm))
 			}
 		}
 	}
@@ -110,7 +110,7 @@ func (ct *cutter) forgottenCopy(s *ledger.State, h *ledger.Host) string {
 	const restored = "the ledger was restored, and "
 	inv := ct.in.Hosts[h.ID].Inventory
 	if awaited := s.AwaitedHosts(); len(awaited) > 0 {
-		return restored + "no report has come yet from " + someOf(awaited)
+		return restored + "no report has come yet from " + listSomeHosts(awaited)
 	}
 	if !inv.Complete {
 		return restored + "the host cannot list its VMs; start libvirtd there, or reboot it"
@@ -119,9 +119,9 @@ func (ct *cutter) forgottenCopy(s *ledger.State, h *ledger.Host) string {
 		switch vm := s.VMs[id]; {
 		case inv.Has(id) == haven.No:
 		case vm.Owner != h.ID: // Such a copy is never adopted, so it must go even if it is not stale.
-			return fmt.Sprintf("%sits copy of %s may be stale; %s", restored, vm.Name, removeCopy(h, vm))
+			return fmt.Sprintf("%sits copy of %s may be stale; %s", restored, vm.Name, removeCopyAdvice(h, vm))
 		case vm.Phase == ledger.PhaseFreed || ct.mayRunElsewhere(s, h, id):
-			return fmt.Sprintf("%sits copy of %s may be stale; if that VM has run elsewhere since, %s", restored, vm.Name, removeCopy(h, vm))
+			return fmt.Sprintf("%sits copy of %s may be stale; if that VM has run elsewhere since, %s", restored, vm.Name, removeCopyAdvice(h, vm))
 		}
 	}
 	return ""
@@ -129,7 +129,7 @@ func (ct *cutter) forgottenCopy(s *ledger.State, h *ledger.Host) string {
 
 // mayRunElsewhere reports whether another host lists a VM, or reports that it cannot tell.
 func (ct *cutter) mayRunElsewhere(s *ledger.State, h *ledger.Host, id haven.VMID) bool {
-	return slices.ContainsFunc(s.MayHave(), func(other haven.HostID) bool {
+	return slices.ContainsFunc(s.HostsThatMayHaveVMs(), func(other haven.HostID) bool {
 		view := ct.in.Hosts[other]
 		switch {
 		case other == h.ID:
@@ -142,9 +142,9 @@ func (ct *cutter) mayRunElsewhere(s *ledger.State, h *ledger.Host, id haven.VMID
 	})
 }
 
-// removeCopy tells an operator how to remove a copy. An NFS client may still send the writes of a
+// removeCopyAdvice tells an operator how to remove a copy. An NFS client may still send the writes of a
 // process that was killed.
-func removeCopy(h *ledger.Host, vm *ledger.VM) string {
+func removeCopyAdvice(h *ledger.Host, vm *ledger.VM) string {
 	return fmt.Sprintf("reboot %s, or, if no disk is on NFS, run there: virsh destroy %s", h.ID, vmArgument(vm.Name))
 }
 
@@ -156,7 +156,7 @@ func (ct *cutter) readmitDone(s *ledger.State, act Readmit, d Done) {
 	}
 	p := ct.progress(h)
 	if d.Unconfirmed {
-		p.onLands = ct.now.Add(ct.cfg.cutTimeout(h.ID))
+		p.onPendingUntil = ct.now.Add(ct.cfg.cutTimeout(h.ID))
 	}
 	r := &p.readmission
 	switch {
@@ -179,7 +179,7 @@ var ErrWithdrawn = errors.New("the ledger no longer asks for it")
 
 // readmitFailed records and reports why a host is not let back in, once for each cause.
 func (ct *cutter) readmitFailed(h *ledger.Host, why string) {
-	n := Notice{Kind: "readmit-failed", Alarm: true, Host: h.ID, Incident: h.Incident, About: fmt.Sprint(h.Cuts), Text: plain.About(h.ID, why)}
+	n := Notice{Kind: "readmit-failed", Alarm: true, Host: h.ID, Incident: h.Incident, DedupKey: fmt.Sprint(h.Cuts), Text: plain.WithSubject(h.ID, why)}
 	switch {
 	case h.Cut == nil:
 		ct.notice(n)
@@ -191,7 +191,7 @@ func (ct *cutter) readmitFailed(h *ledger.Host, why string) {
 
 // CutHold is the hold of a host that is cut off from its storage, or may have stale copies.
 func CutHold(h *ledger.Host) haven.Hold {
-	if !h.Excluded() {
+	if !h.HasCutOrStaleCopies() {
 		return haven.Hold{}
 	}
 	hold := haven.Hold{Reason: haven.HoldStorageCut}

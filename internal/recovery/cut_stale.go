@@ -122,7 +122,7 @@ func (ic *inventoryCache) lapsedCutHold(s *ledger.State, vm *ledger.VM) haven.Ho
 			continue
 		}
 		for _, d := range h.Cut.Devices {
-			if d.Needed && !d.Verified && ic.cfg.mayCover(id, d.Name, vm) {
+			if d.EverVerified && !d.Verified && ic.cfg.mayCover(id, d.Name, vm) {
 				return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
 					"storage fencing of %s through %s is no longer verified, so its stale copy there may write; repair the device, or power the host off and confirm that", id, d.Name)}
 			}

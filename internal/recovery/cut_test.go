@@ -31,7 +31,7 @@ func TestVerificationCountsOnlyForItsTarget(t *testing.T) {
 		m.now = time.Unix(1000, 0)
 		m.cuts.cutDone(s, Cut{Host: "a", Boot: "a1", N: 1, Device: "nfs", Target: tt.verified}, Done{})
 		m.SetConfig(on("/y"))
-		if freed := m.cuts.free(s, h, &ledger.Incident{}, m.cuts.progress(h)); freed != tt.freed {
+		if freed := m.cuts.freeCoveredVMs(s, h, &ledger.Incident{}, m.cuts.progress(h)); freed != tt.freed {
 			t.Errorf("%s: freed %v, want %v", name, freed, tt.freed)
 		}
 	}

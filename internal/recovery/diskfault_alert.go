@@ -68,7 +68,7 @@ func (da *diskAlerter) follow(host haven.HostID, failing []FailingVM) {
 	case len(alert.lastFailing) == 0:
 		delete(da.open, host)
 		da.notice(Notice{
-			Kind: "vm-disk-errors-over", Host: host, About: alert.about,
+			Kind: "vm-disk-errors-over", Host: host, DedupKey: alert.about,
 			Text: fmt.Sprintf("The disk errors of the VMs on %s have ended. The guests that had them may have lost writes.", host),
 		})
 	}
@@ -90,8 +90,8 @@ func (da *diskAlerter) raise(host haven.HostID, failing []FailingVM) {
 		problem = fmt.Sprintf("%d VMs on %s get disk I/O errors: %s.", len(failing), host, SomeNames(names))
 	}
 	da.notice(Notice{
-		Kind: "vm-disk-errors", Alarm: true, Host: host, About: alert.about,
-		Text: problem + " Haven stops no VM because of this.",
-		Do:   fmt.Sprintf("On %s, %s. For details, run: haven status", host, DiskFaultAdvice),
+		Kind: "vm-disk-errors", Alarm: true, Host: host, DedupKey: alert.about,
+		Text:   problem + " Haven stops no VM because of this.",
+		Advice: fmt.Sprintf("On %s, %s. For details, run: haven status", host, DiskFaultAdvice),
 	})
 }

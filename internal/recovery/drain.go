@@ -33,7 +33,7 @@ func PlanDrain(s *ledger.State, in Input, cfg Config, host haven.HostID, stop []
 			why = "it is paused"
 		}
 		switch {
-		case !info.State.Present() || vm.OnTheMove():
+		case !info.State.Present() || vm.InAnyMigration():
 		case why != "" || slices.Contains(stop, vm.ID):
 			moves = append(moves, DrainMove{VM: vm, Obstacle: why})
 		default:
@@ -64,7 +64,7 @@ func PlanReturn(s *ledger.State, in Input, cfg Config, host haven.HostID) []Drai
 
 // AwayFrom reports whether a running VM has left a host for planned work, and is to return.
 func AwayFrom(vm *ledger.VM, host haven.HostID) bool {
-	return vm.Left != nil && vm.Left.Host == host && vm.Owner != host && vm.Runs()
+	return vm.ReturnTo != nil && vm.ReturnTo.Host == host && vm.Owner != host && vm.Runs()
 }
 
 // planAll plans migrations without a limit on how many run at once.
@@ -85,7 +85,7 @@ func planAll(s *ledger.State, in Input, cfg Config, pending []pendingMove) (move
 
 // OutOfTries reports whether a VM's latest migration failed and the request behind it has no retries left.
 func OutOfTries(vm *ledger.VM) bool {
-	return vm.Migration != nil && new(migrator).exhausted(vm, vm.Migration.Request)
+	return vm.Migration != nil && new(migrator).attemptsExhausted(vm, vm.Migration.Request)
 }
 
 // Drained returns the planner's input as it would be after these moves, with the host in maintenance.

@@ -17,8 +17,8 @@ type failbackPlanner struct {
 
 	// stableSince is since when this master has seen a host healthy and accepting VMs. A new master
 	// counts from its own start, because it cannot verify the time before.
-	stableSince map[haven.HostID]time.Time
-	calm        bool // no incident is open
+	stableSince        map[haven.HostID]time.Time
+	allIncidentsClosed bool // no incident is open
 }
 
 func newFailbackPlanner(sc *stepContext) *failbackPlanner {
@@ -41,7 +41,7 @@ func (fp *failbackPlanner) track(s *ledger.State) {
 	for id, h := range s.Hosts {
 		trackSince(fp.stableSince, id, isStable(s, h, fp.in.Hosts[id]), fp.now)
 	}
-	fp.calm = noOpenIncident(s)
+	fp.allIncidentsClosed = noOpenIncident(s)
 }
 
 func isStable(s *ledger.State, h *ledger.Host, view HostView) bool {
@@ -60,7 +60,7 @@ func noOpenIncident(s *ledger.State) bool {
 // failbackHosts returns the hosts to which a displaced VM is to return: its preferred hosts, or else
 // the one that it ran on. There are none if it is to stay.
 func failbackHosts(s *ledger.State, vm *ledger.VM, cfg Config) []haven.HostID {
-	if vm.Displaced == nil || vm.Left != nil || vm.Unprotected || vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning {
+	if vm.DisplacedFrom == nil || vm.ReturnTo != nil || vm.Unprotected || vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning {
 		return nil
 	}
 	policy := s.PolicyOfMove(vm)
@@ -69,7 +69,7 @@ func failbackHosts(s *ledger.State, vm *ledger.VM, cfg Config) []haven.HostID {
 	}
 	hosts := policy.PreferredHosts
 	if len(hosts) == 0 {
-		hosts = []haven.HostID{vm.Displaced.Host}
+		hosts = []haven.HostID{vm.DisplacedFrom.Host}
 	}
 	if slices.Contains(hosts, vm.Owner) {
 		return nil
@@ -85,7 +85,7 @@ func failbackHistory(vm *ledger.VM) (givenUp bool, notBefore time.Time) {
 	last := vm.Migration
 	switch {
 	case last == nil || last.Request.Cause != ledger.MoveFailback || last.Result == "":
-	case last.Request.Since.Equal(vm.Displaced.At):
+	case last.Request.Since.Equal(vm.DisplacedFrom.At):
 		return last.Tries >= moveTries, time.Time{} // Cancelled attempts count too, because each may have harmed the target.
 	case last.Result == ledger.MoveDone || last.Result == ledger.MoveLost:
 		return false, last.BegunAt.Add(failbackCooldown)
@@ -95,7 +95,7 @@ func failbackHistory(vm *ledger.VM) (givenUp bool, notBefore time.Time) {
 
 // request returns the failback that is due for a VM, if any.
 func (fp *failbackPlanner) request(s *ledger.State, vm *ledger.VM) (moveRequest, bool) {
-	if !fp.calm {
+	if !fp.allIncidentsClosed {
 		return moveRequest{}, false
 	}
 	hosts := fp.dueHosts(s, vm)
@@ -103,8 +103,8 @@ func (fp *failbackPlanner) request(s *ledger.State, vm *ledger.VM) (moveRequest,
 		return moveRequest{}, false
 	}
 	reason := fmt.Sprintf("failback: a host failure displaced it from %s at %s UTC, and the target has been healthy for %s",
-		vm.Displaced.Host, vm.Displaced.At.UTC().Format(time.DateTime), plain.Duration(fp.cfg.FailbackDelay))
-	return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveFailback, Since: vm.Displaced.At, Reason: reason}, among: hosts}, true
+		vm.DisplacedFrom.Host, vm.DisplacedFrom.At.UTC().Format(time.DateTime), plain.Duration(fp.cfg.FailbackDelay))
+	return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveFailback, Since: vm.DisplacedFrom.At, Reason: reason}, among: hosts}, true
 }
 
 // dueHosts returns the hosts to which a VM could fail back now, apart from placement.
@@ -134,7 +134,7 @@ func (fp *failbackPlanner) keepingGroups(s *ledger.State, vm *ledger.VM, hosts [
 				continue
 			}
 			at := mate.Owner
-			if mig := mate.Moving(); mig != nil {
+			if mig := mate.OpenMigration(); mig != nil {
 				at = mig.To
 			}
 			if g.Apart {
@@ -151,7 +151,7 @@ func (fp *failbackPlanner) keepingGroups(s *ledger.State, vm *ledger.VM, hosts [
 // FailbackStatus explains the failback that a VM waits for. It is empty if there is none.
 func FailbackStatus(s *ledger.State, vm *ledger.VM, cfg Config, now time.Time) string {
 	hosts := failbackHosts(s, vm, cfg)
-	if len(hosts) == 0 || vm.Moving() != nil {
+	if len(hosts) == 0 || vm.OpenMigration() != nil {
 		return ""
 	}
 	to := plain.Join(hosts)
@@ -164,7 +164,7 @@ func FailbackStatus(s *ledger.State, vm *ledger.VM, cfg Config, now time.Time) s
 		return fmt.Sprintf("gave up after %d attempts (%s); to try again, run 'haven vm migrate %s %s'", last.Tries, last.Detail, vmArgument(vm.Name), hosts[0])
 	case now.Before(notBefore):
 		return fmt.Sprintf("a failure displaced it again after its last failback, so it does not return to %s before %s UTC", to, notBefore.UTC().Format(time.DateTime))
-	case last != nil && last.Request.Cause == ledger.MoveFailback && last.Request.Since.Equal(vm.Displaced.At) && last.Result == ledger.MoveWaits:
+	case last != nil && last.Request.Cause == ledger.MoveFailback && last.Request.Since.Equal(vm.DisplacedFrom.At) && last.Result == ledger.MoveWaits:
 		return fmt.Sprintf("cannot return to %s yet: %s", to, last.Detail)
 	}
 	return fmt.Sprintf("returns to %s once that host has been healthy for %s, no incident is open and its group rules allow it", to, plain.Duration(cfg.FailbackDelay))

@@ -26,7 +26,7 @@ func (mustWait) Is(target error) bool { return target == ErrMustWait }
 // actions that it produces are discarded.
 func dryRun(s *ledger.State, in Input, cfg Config) *Machine {
 	m := New(cfg)
-	m.in, m.now, m.hostIDs, m.vmIDs, m.lacking = in, in.Now, s.HostIDs(), s.VMIDs(), hostsLacking(in)
+	m.in, m.now, m.hostIDs, m.vmIDs, m.hostsWithFaults = in, in.Now, s.HostIDs(), s.VMIDs(), hostsLacking(in)
 	return m
 }
 
@@ -58,7 +58,7 @@ func CheckMove(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven.Ho
 			return mustWait{err}
 		}
 	}
-	if vm.OnTheMove() {
+	if vm.InAnyMigration() {
 		return nil // The VM is already migrating, so the source of its next migration is not known yet.
 	}
 	want := moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: in.Now}, to: to}
@@ -75,7 +75,7 @@ func CheckEvacuation(s *ledger.State, in Input, cfg Config, host haven.HostID) e
 	}
 	var all []pendingMove
 	for _, vm := range vmsOn(s, s.Hosts[host]) {
-		if !vm.OnTheMove() {
+		if !vm.InAnyMigration() {
 			all = append(all, pendingMove{vm: vm})
 		}
 	}
@@ -94,8 +94,8 @@ func CheckEvacuation(s *ledger.State, in Input, cfg Config, host haven.HostID) e
 	if len(stuck) == 0 {
 		return nil
 	}
-	if more := len(stuck) - namedHolds; more > 0 {
-		stuck = append(stuck[:namedHolds], fmt.Sprintf("nor can %d more", more))
+	if more := len(stuck) - maxNamesInMessage; more > 0 {
+		stuck = append(stuck[:maxNamesInMessage], fmt.Sprintf("nor can %d more", more))
 	}
 	return mustWait{errors.New(strings.Join(stuck, "; "))}
 }
@@ -105,7 +105,7 @@ func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	if s.Disarm != nil {
 		return errDisarmed(s)
 	}
-	if err := checkAtRest(s, in, cfg, vm); err != nil {
+	if err := checkRunsNowhere(s, in, cfg, vm); err != nil {
 		return err
 	}
 	if err := checkDisksFree(s, in, cfg, vm); err != nil {
@@ -114,7 +114,7 @@ func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	want := PlanVMFor(s, vm, cfg)
 	want.Lacks = unmetBy(vm, hostsLacking(in), in)
 	placement := dryRun(s, in, cfg).placement
-	placement.tryAnyway(vm, &want)
+	placement.allowLackingHostsAsLastChoice(vm, &want)
 	placement.avoidFaultyStorage(vm, &want)
 	if p := vmrestart.Plan([]vmrestart.PlanVM{want}, Candidates(withStartRequest(s, vm), in, cfg), cfg.Limits)[0]; p.Host == "" && p.Hold != "" {
 		return errors.New(p.Why)
@@ -124,7 +124,7 @@ func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 
 // CheckRetry returns why a retry would not lead to a start attempt now.
 func CheckRetry(s *ledger.State, vm *ledger.VM) error {
-	if s.Stopped(vm.Incident) {
+	if s.BlockedByDisarm(vm.Incident) {
 		return errDisarmed(s)
 	}
 	return nil

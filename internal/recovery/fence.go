@@ -41,8 +41,8 @@ func newFencer(sc *stepContext) *fencer {
 	}
 }
 
-// awaitingProof returns the hold of a host that cannot be fenced, with the state of its watchdog.
-func awaitingProof(reason, why string, view HostView) haven.Hold {
+// awaitingProofHold returns the hold of a host that cannot be fenced, with the state of its watchdog.
+func awaitingProofHold(reason, why string, view HostView) haven.Hold {
 	watchdog := cmp.Or(view.Watchdog, "its watchdog is not armed")
 	return haven.Hold{Reason: reason, Watchdog: watchdog, Detail: why + "; " + watchdog}
 }
@@ -55,12 +55,12 @@ type backoff struct {
 	n     int
 	after time.Time
 	why   string
-	// devices is the host's entry in Config.DeviceRevisions when the last attempt began.
-	devices uint64
+	// deviceRevision is the host's entry in Config.DeviceRevisions when the last attempt began.
+	deviceRevision uint64
 	// unanswered is set if the fence devices did not answer during the last attempt. When they answer again, the next
 	// attempt begins early and hurried is set. That happens only once, so that a device that comes and goes is not
 	// flooded with requests.
-	unanswered, hurried bool
+	unanswered, retriedEarly bool
 }
 
 // fence proposes a new attempt to power a failed host off. If something forbids that, it records the hold instead.
@@ -82,21 +82,21 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 		}
 		return
 	}
-	if devices := fc.cfg.DeviceRevisions[h.ID]; devices != fc.fenceBackoff[in.ID].devices {
-		fc.fenceBackoff[in.ID] = backoff{devices: devices} // Corrected settings are tried at once.
+	if devices := fc.cfg.DeviceRevisions[h.ID]; devices != fc.fenceBackoff[in.ID].deviceRevision {
+		fc.fenceBackoff[in.ID] = backoff{deviceRevision: devices} // Corrected settings are tried at once.
 	}
 	if r, ok := fc.fenceBackoff[in.ID]; ok && fc.now.Before(r.after) {
-		if !r.unanswered || !view.DevicesAnswer || r.hurried {
-			fc.await(Timer{Kind: TimerFenceRetry, Host: h.ID}, r.after.Sub(fc.now))
+		if !r.unanswered || !view.DevicesAnswer || r.retriedEarly {
+			fc.addTimer(Timer{Kind: TimerFenceRetry, Host: h.ID}, r.after.Sub(fc.now))
 			return
 		}
-		r.after, r.hurried = fc.now, true
+		r.after, r.retriedEarly = fc.now, true
 		fc.fenceBackoff[in.ID] = r
 	}
 	fc.propose(ledger.BeginFence{ID: in.ID, Attempt: ledger.FenceAttempt{
 		N: in.NextAttempt(), Action: haven.ActionOff, Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now, Unsent: s.Level >= ledger.PowerEventsLevel,
-	}, Manual: fc.cfg.ManualRelease[h.ID]})
-	fc.notice(Notice{Kind: "fencing", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprint(in.NextAttempt()), Text: plain.About(h.ID, "fencing started: "+view.Explanation)})
+	}, ManualRelease: fc.cfg.ManualRelease[h.ID]})
+	fc.notice(Notice{Kind: "fencing", Alarm: true, Host: h.ID, Incident: in.ID, DedupKey: fmt.Sprint(in.NextAttempt()), Text: plain.WithSubject(h.ID, "fencing started: "+view.Explanation)})
 	fc.wake(time.Millisecond)
 }
 
@@ -105,11 +105,11 @@ func (fc *fencer) fenceHold(s *ledger.State, h *ledger.Host, in *ledger.Incident
 	if hold := fc.policyHold(s, h, view); hold.Reason != "" {
 		return hold
 	}
-	if hold := wrongDevice(h); hold.Reason != "" {
+	if hold := wrongDeviceHold(h); hold.Reason != "" {
 		return hold
 	}
 	if !fc.cfg.Devices[h.ID] {
-		return awaitingProof(haven.HoldNoDevice, "no fence device is configured", view)
+		return awaitingProofHold(haven.HoldNoDevice, "no fence device is configured", view)
 	}
 	return fc.limitHold(s, in, view)
 }
@@ -117,7 +117,7 @@ func (fc *fencer) fenceHold(s *ledger.State, h *ledger.Host, in *ledger.Incident
 // policyHold returns what forbids fencing a host now, with any device.
 func (fc *fencer) policyHold(s *ledger.State, h *ledger.Host, view HostView) haven.Hold {
 	if s.Disarm != nil {
-		return disarmed(s)
+		return disarmedHold(s)
 	}
 	if h.Maintenance != nil {
 		return maintenanceHold(h)
@@ -128,8 +128,8 @@ func (fc *fencer) policyHold(s *ledger.State, h *ledger.Host, view HostView) hav
 	if view.Hold.Reason != "" {
 		return view.Hold
 	}
-	if view.NoFence != "" {
-		return haven.Hold{Reason: haven.HoldObserver, Detail: view.NoFence}
+	if view.NoFenceReason != "" {
+		return haven.Hold{Reason: haven.HoldObserver, Detail: view.NoFenceReason}
 	}
 	if h.Role == haven.RoleWitness {
 		return haven.Hold{Reason: haven.HoldActionNone, Detail: "a witness runs no VMs, so it is not fenced"}
@@ -137,11 +137,11 @@ func (fc *fencer) policyHold(s *ledger.State, h *ledger.Host, view HostView) hav
 	switch fc.cfg.action(h.ID) {
 	case haven.ActionOff, haven.ActionReboot:
 	case haven.ActionBlink:
-		return awaitingProof(haven.HoldActionNone, "fencing.action is blink for this host, so Haven only blinks its identify light", view)
+		return awaitingProofHold(haven.HoldActionNone, "fencing.action is blink for this host, so Haven only blinks its identify light", view)
 	case haven.ActionNone, haven.ActionOn, haven.ActionStatus, haven.ActionTest:
 		fallthrough
 	default:
-		return awaitingProof(haven.HoldActionNone, "fencing.action is none for this host", view)
+		return awaitingProofHold(haven.HoldActionNone, "fencing.action is none for this host", view)
 	}
 	return haven.Hold{}
 }
@@ -149,17 +149,17 @@ func (fc *fencer) policyHold(s *ledger.State, h *ledger.Host, view HostView) hav
 // limitHold checks the limits on power-offs. A further attempt on a host that was already counted
 // is not another power-off.
 func (fc *fencer) limitHold(s *ledger.State, in *ledger.Incident, view HostView) haven.Hold {
-	may, whose := fc.cfg.Cap.Allow(fc.now, fc.history(s, ""), in.ID, in.Host), ""
-	if limit := fc.cfg.hostCap(in.Host); may.Allowed && limit.Count > 0 {
+	may, whose := fc.cfg.PowerOffLimit.Allow(fc.now, fc.history(s, ""), in.ID, in.Host), ""
+	if limit := fc.cfg.powerOffLimitOf(in.Host); may.Allowed && limit.Count > 0 {
 		may, whose = limit.Allow(fc.now, fc.history(s, in.Host), in.ID, in.Host), "for this host, "
 	}
 	if may.Allowed {
 		return haven.Hold{}
 	}
 	if !may.Until.IsZero() {
-		fc.await(Timer{Kind: TimerCap, Host: in.Host}, may.Until.Sub(fc.now))
+		fc.addTimer(Timer{Kind: TimerCap, Host: in.Host}, may.Until.Sub(fc.now))
 	}
-	return awaitingProof(haven.HoldCap, whose+may.Why+"; fencing resumes when the limit allows", view)
+	return awaitingProofHold(haven.HoldCap, whose+may.Why+"; fencing resumes when the limit allows", view)
 }
 
 // history returns the past power-offs of one host, or of all hosts.
@@ -198,7 +198,7 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 		detail = provedFirst
 	}
 	// An earlier master may have sent a command in an attempt that this one only resumed.
-	attempt, pending := in.Pending()
+	attempt, pending := in.PendingAttempt()
 	nothingSent := d.NothingSent && pending && attempt.N == act.N && attempt.Term == fc.in.Term
 	fc.attemptEnds[in.ID] = ledger.EndFence{
 		ID: in.ID, N: act.N, Proved: proves(in, d), Detail: detail, At: fc.now, NothingSent: nothingSent,
@@ -217,10 +217,10 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 	if h := s.Hosts[in.Host]; h != nil && fc.cutSuffices(s, h) {
 		return // No VM waits for the power-off.
 	}
-	hold := awaitingProof(haven.HoldFenceBlocked, fmt.Sprintf("%s; next attempt in %s", detail, plain.Duration(fencePause(r.n))), fc.in.Hosts[in.Host])
+	hold := awaitingProofHold(haven.HoldFenceBlocked, fmt.Sprintf("%s; next attempt in %s", detail, plain.Duration(fencePause(r.n))), fc.in.Hosts[in.Host])
 	hold.Since = fc.now
 	fc.propose(ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: fc.entry(nil, "recovery paused: %s", plain.HoldClause(hold))})
-	fc.notice(Notice{Kind: "fence-blocked", Alarm: true, Host: in.Host, Incident: in.ID, Text: plain.About(in.Host, plain.HoldClause(hold))})
+	fc.notice(Notice{Kind: "fence-blocked", Alarm: true, Host: in.Host, Incident: in.ID, Text: plain.WithSubject(in.Host, plain.HoldClause(hold))})
 }
 
 // keepProof keeps the proof that a fence attempt produced, if any, until the ledger has it. A proof
@@ -231,7 +231,7 @@ func (fc *fencer) keepProof(s *ledger.State, act Fence, d Done) bool {
 		return false
 	}
 	fc.proofs[in.ID] = ledger.ProveDead{
-		ID: in.ID, Proof: *d.Proof, Entry: fc.entry(d.Proof.Evidence, "confirmed off: %s", d.Proof.Detail), Manual: fc.cfg.ManualRelease[in.Host],
+		ID: in.ID, Proof: *d.Proof, Entry: fc.entry(d.Proof.Evidence, "confirmed off: %s", d.Proof.Detail), ManualRelease: fc.cfg.ManualRelease[in.Host],
 	}
 	return true
 }
@@ -282,7 +282,7 @@ func (fc *fencer) pruneAttempts(s *ledger.State) {
 		in := s.Incidents[id]
 		if in == nil {
 			delete(fc.attemptEnds, id)
-		} else if attempt, pending := in.Pending(); !pending || attempt.N != end.N {
+		} else if attempt, pending := in.PendingAttempt(); !pending || attempt.N != end.N {
 			delete(fc.attemptEnds, id)
 		}
 	}

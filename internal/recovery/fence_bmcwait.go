@@ -53,6 +53,6 @@ func (fc *fencer) bmcHold(s *ledger.State, in *ledger.Incident, view HostView) h
 		return haven.Hold{}
 	}
 	delete(fc.fenceBackoff, in.ID) // The outage explains the failed attempts.
-	fc.await(Timer{Kind: TimerAfterOutage, Host: in.Host}, left)
+	fc.addTimer(Timer{Kind: TimerAfterOutage, Host: in.Host}, left)
 	return haven.Hold{Reason: haven.HoldAfterOutage, Detail: "its BMC stopped responding with it and is back, so the host gets a minute to follow"}
 }

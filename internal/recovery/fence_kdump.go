@@ -21,11 +21,11 @@ type Dump struct {
 // kernel writes its dump. Both time limits count from when the host fell silent, so no message can extend them.
 func (fc *fencer) dumpHold(h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
 	if left := fc.cfg.DumpMax - view.SuspectedFor; view.Dump.Writing && left > 0 {
-		fc.await(Timer{Kind: TimerDump, Host: h.ID}, left)
+		fc.addTimer(Timer{Kind: TimerDump, Host: h.ID}, left)
 		return writingDump(h)
 	}
 	if left := fc.cfg.DumpWait - view.SuspectedFor; left > 0 && fc.cfg.DumpWait > 0 && len(in.Attempts) == 0 {
-		fc.await(Timer{Kind: TimerDump, Host: h.ID}, left)
+		fc.addTimer(Timer{Kind: TimerDump, Host: h.ID}, left)
 		return haven.Hold{
 			Reason: haven.HoldDumpWait,
 			Detail: fmt.Sprintf("its power-off waits up to %s for a crash kernel to report (fencing.kdump.wait)", plain.Duration(fc.cfg.DumpWait)),
@@ -48,8 +48,8 @@ func (ih *incidentHandler) proveByDump(s *ledger.State, h *ledger.Host, in *ledg
 		return false
 	}
 	proof := haven.Proof{Kind: haven.ProofKdump, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: view.Dump.Proof, Evidence: view.Evidence}
-	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed crashed: %s", proof.Detail), Manual: ih.cfg.ManualRelease[h.ID]})
-	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.Confirmed(proof) + "; it is left on to write its dump"})
+	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed crashed: %s", proof.Detail), ManualRelease: ih.cfg.ManualRelease[h.ID]})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.ProofAnnouncement(proof) + "; it is left on to write its dump"})
 	ih.wake(time.Millisecond)
 	return true
 }

@@ -36,10 +36,10 @@ const blinkEvery = 4 * time.Minute
 // VMs that have no new host yet, and ordered those that are being started.
 func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered int) bool {
 	h := s.Hosts[in.Host]
-	if in.On != nil && !in.SwitchingOn() {
+	if in.PowerOn != nil && !in.SwitchingOn() {
 		return false
 	}
-	why := fc.staysOff(s, h, in)
+	why := fc.whyStaysOff(s, h, in)
 	if in.SwitchingOn() {
 		if _, inFlight := fc.inFlight[PowerOn{Host: in.Host}.Key()]; inFlight {
 			return true
@@ -98,7 +98,7 @@ func (fc *fencer) powerOnBlocked(in *ledger.Incident, waiting int, end *ledger.E
 		return false
 	case r.n >= powerOnTries && waiting == 0:
 		*end = ledger.EndOn{ID: in.ID, Failed: true, Detail: r.why, At: fc.now}
-		fc.notice(Notice{Kind: "power-on-failed", Alarm: true, Host: in.Host, Incident: in.ID, About: "given up", Text: fmt.Sprintf("%s could not be powered on: %s. Its VMs are reassigned. To try again, run: haven fence on %[1]s", in.Host, r.why)})
+		fc.notice(Notice{Kind: "power-on-failed", Alarm: true, Host: in.Host, Incident: in.ID, DedupKey: "given up", Text: fmt.Sprintf("%s could not be powered on: %s. Its VMs are reassigned. To try again, run: haven fence on %[1]s", in.Host, r.why)})
 		return true
 	case fc.now.Before(r.after):
 		fc.wake(r.after.Sub(fc.now))
@@ -118,7 +118,7 @@ func (fc *fencer) powerOnDone(s *ledger.State, act PowerOn, d Done) {
 		fc.notice(Notice{Kind: "power-on-over", Host: in.Host, Incident: in.ID, Text: plain.Detailed(string(in.Host)+" is powered on", d.Detail)})
 		return
 	}
-	if fc.staysOff(s, s.Hosts[in.Host], in) != "" {
+	if fc.whyStaysOff(s, s.Hosts[in.Host], in) != "" {
 		return // The host must now stay off, so there is no retry.
 	}
 	r := fc.powerOnBackoff[in.ID]
@@ -156,7 +156,7 @@ func (fc *fencer) blinkDone(s *ledger.State, act Blink, d Done) {
 		what = "its identify light does not blink: " + plain.Error(d.Err)
 	}
 	fc.propose(ledger.NoteIncident{ID: in.ID, Entry: fc.entry(nil, "%s", what)})
-	fc.notice(Notice{Kind: "blink", Alarm: true, Host: in.Host, Incident: in.ID, Text: plain.About(in.Host, what)})
+	fc.notice(Notice{Kind: "blink", Alarm: true, Host: in.Host, Incident: in.ID, Text: plain.WithSubject(in.Host, what)})
 }
 
 // prunePowerOns drops the power-on and blink state of incidents that no longer need it.

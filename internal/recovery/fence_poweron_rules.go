@@ -12,13 +12,13 @@ const (
 	// minOffTime is the shortest time for which a host stays off. A previous master may have sent a request to release
 	// the host's storage locks, which must be over before the host can take new locks.
 	minOffTime = 5 * time.Second
-	// onAfter is how long the power-on is delayed while VMs have no new host. It is bounded because they may need this
+	// maxPowerOnDelayForPlacement is how long the power-on is delayed while VMs have no new host. It is bounded because they may need this
 	// very host.
-	onAfter = time.Minute
-	// releaseWithin is the longest time for which a host stays off while the release of its storage locks is
+	maxPowerOnDelayForPlacement = time.Minute
+	// maxPowerOnDelayForLocks is the longest time for which a host stays off while the release of its storage locks is
 	// unfinished. It is long enough for all attempts of a lock_release step. The decision to power the host on cancels
 	// the release (P11).
-	releaseWithin = 5 * time.Minute
+	maxPowerOnDelayForLocks = 5 * time.Minute
 	// A host that Haven switches off twice within refenceWindow stays off.
 	refenceWindow = 24 * time.Hour
 )
@@ -27,7 +27,7 @@ const (
 // and the host has not rejoined. A host that was found off is left alone: somebody may be working on it.
 func rebootApplies(s *ledger.State, in *ledger.Incident, action haven.FenceAction) bool {
 	h := s.Hosts[in.Host]
-	return action == haven.ActionReboot && h != nil && h.Boot == in.Boot && h.ProvedDead() && s.SwitchedOff(in)
+	return action == haven.ActionReboot && h != nil && h.Boot == in.Boot && h.ProvedDead() && s.PoweredOffByHaven(in)
 }
 
 // PowersOn reports whether Haven is going to power on the host of an incident, or has done so and waits
@@ -36,8 +36,8 @@ func PowersOn(s *ledger.State, in *ledger.Incident, action haven.FenceAction) bo
 	if !rebootApplies(s, in, action) {
 		return false
 	}
-	if in.On != nil {
-		return !in.On.Failed
+	if in.PowerOn != nil {
+		return !in.PowerOn.Failed
 	}
 	return in.Open() && in.StaysOff == ""
 }
@@ -46,25 +46,25 @@ func PowersOn(s *ledger.State, in *ledger.Incident, action haven.FenceAction) bo
 // have no host yet.
 func (fc *fencer) powerOnDelay(in *ledger.Incident, waiting int) time.Duration {
 	switch {
-	case fc.in.Releasing[in.ID]:
-		return releaseWithin
+	case fc.in.LockReleasePending[in.ID]:
+		return maxPowerOnDelayForLocks
 	case waiting > 0:
-		return onAfter
+		return maxPowerOnDelayForPlacement
 	case in.Proof.Kind != haven.ProofPowerOff: // The BMC may not have switched the host off yet.
 		return ledger.OffTakesEffect
 	}
 	return minOffTime
 }
 
-// staysOff returns why a host must not be powered on, or "".
-func (fc *fencer) staysOff(s *ledger.State, h *ledger.Host, in *ledger.Incident) string {
+// whyStaysOff returns why a host must not be powered on, or "".
+func (fc *fencer) whyStaysOff(s *ledger.State, h *ledger.Host, in *ledger.Incident) string {
 	switch {
 	case s.Disarm != nil:
 		return "recovery is disarmed by " + s.Disarm.By
 	case h != nil && h.Maintenance != nil:
 		return "it was put into maintenance by " + h.Maintenance.By
 	}
-	if by := poweredOff(s, in); by != "" {
+	if by := poweredOffBy(s, in); by != "" {
 		return "it was powered off by " + by
 	}
 	if in.Proof != nil && fencedTwice(s, in) {
@@ -76,16 +76,16 @@ func (fc *fencer) staysOff(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 	return fc.atHostLimit(s, in)
 }
 
-// shortlyBefore is how long before an incident an operator's power-off may have been
+// operatorPowerOffWindow is how long before an incident an operator's power-off may have been
 // its cause.
-const shortlyBefore = 10 * time.Minute
+const operatorPowerOffWindow = 10 * time.Minute
 
-// poweredOff returns the operator who powered a host off during or shortly before an incident, or "" if there is
+// poweredOffBy returns the operator who powered a host off during or shortly before an incident, or "" if there is
 // none or an operator has powered it on since. The operator's request counts even if Haven has fenced the host
 // too.
-func poweredOff(s *ledger.State, in *ledger.Incident) (by string) {
+func poweredOffBy(s *ledger.State, in *ledger.Incident) (by string) {
 	for _, act := range s.AuditLog {
-		if act.Host != in.Host || act.At.Before(in.OpenedAt.Add(-shortlyBefore)) {
+		if act.Host != in.Host || act.At.Before(in.OpenedAt.Add(-operatorPowerOffWindow)) {
 			continue
 		}
 		switch act.Action {
@@ -102,7 +102,7 @@ func poweredOff(s *ledger.State, in *ledger.Incident) (by string) {
 // atHostLimit returns a reason to leave a host off if it has reached its own power-off limit, and otherwise "". If
 // such a host were powered on and failed again, Haven could not fence it.
 func (fc *fencer) atHostLimit(s *ledger.State, in *ledger.Incident) string {
-	limit := fc.cfg.hostCap(in.Host)
+	limit := fc.cfg.powerOffLimitOf(in.Host)
 	if limit.Count <= 0 {
 		return ""
 	}
@@ -116,7 +116,7 @@ func (fc *fencer) atHostLimit(s *ledger.State, in *ledger.Incident) string {
 // A host that hangs after every boot would otherwise use up the power-off limit of the whole cluster.
 func fencedTwice(s *ledger.State, in *ledger.Incident) bool {
 	for _, earlier := range s.Incidents {
-		if earlier.Host == in.Host && earlier.Boot != in.Boot && s.SwitchedOff(earlier) && in.Proof.At.Sub(earlier.Proof.At) < refenceWindow {
+		if earlier.Host == in.Host && earlier.Boot != in.Boot && s.PoweredOffByHaven(earlier) && in.Proof.At.Sub(earlier.Proof.At) < refenceWindow {
 			return true
 		}
 	}
@@ -129,7 +129,7 @@ func fencedTwice(s *ledger.State, in *ledger.Incident) bool {
 func managerMayRecover(h *ledger.Host, in *ledger.Incident) bool {
 	t := h.Takeover()
 	if t == nil || t.Incident != in.ID {
-		return len(h.Guests) > 0 && in.Guests == ""
+		return len(h.Guests) > 0 && in.TakeoverOutcome == ""
 	}
 	return slices.ContainsFunc(t.Guests, func(g ledger.ManagedGuest) bool {
 		return g.Result == ledger.GuestAbandoned && g.Call.InEffect()

@@ -91,7 +91,7 @@ func TestWhyAFencedHostStaysOff(t *testing.T) {
 	} {
 		f := newFencedHost()
 		c.change(f)
-		if got := New(Config{}).fencing.staysOff(f.s, f.h, f.in); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := New(Config{}).fencing.whyStaysOff(f.s, f.h, f.in); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}

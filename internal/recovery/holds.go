@@ -21,11 +21,11 @@ const (
 
 // Held is a hold together with its subject.
 type Held struct {
-	Of   string // HeldCluster, HeldIncident, HeldVM or HeldHost
-	ID   string // of the incident, VM or host
-	Host haven.HostID
-	Name string // of the VM
-	Hold haven.Hold
+	SubjectKind string // HeldCluster, HeldIncident, HeldVM or HeldHost
+	ID          string // of the incident, VM or host
+	Host        haven.HostID
+	Name        string // of the VM
+	Hold        haven.Hold
 }
 
 // Holds lists all holds: the cluster-wide ones, including the given safety limits, and then those of incidents,
@@ -33,23 +33,23 @@ type Held struct {
 func Holds(s *ledger.State, safetyLimits []haven.Hold) []Held {
 	var all []Held
 	if d := s.Disarm; d != nil {
-		all = append(all, Held{Of: HeldCluster, Hold: disarmed(s)})
+		all = append(all, Held{SubjectKind: HeldCluster, Hold: disarmedHold(s)})
 	}
 	if hold := restoreHold(s); hold.Reason != "" {
-		all = append(all, Held{Of: HeldCluster, Hold: hold})
+		all = append(all, Held{SubjectKind: HeldCluster, Hold: hold})
 	}
 	for _, b := range safetyLimits {
-		all = append(all, Held{Of: HeldCluster, Hold: b})
+		all = append(all, Held{SubjectKind: HeldCluster, Hold: b})
 	}
 	for _, in := range s.OpenIncidents() {
 		if hold := IncidentHold(in); hold.Reason != "" {
-			all = append(all, Held{Of: HeldIncident, ID: string(in.ID), Host: in.Host, Hold: hold})
+			all = append(all, Held{SubjectKind: HeldIncident, ID: string(in.ID), Host: in.Host, Hold: hold})
 		}
 	}
 	for _, id := range s.HostIDs() {
-		for _, hold := range []haven.Hold{CutHold(s.Hosts[id]), AwaitsRelease(s.Hosts[id]), wrongDevice(s.Hosts[id])} {
+		for _, hold := range []haven.Hold{CutHold(s.Hosts[id]), FenceReleaseHold(s.Hosts[id]), wrongDeviceHold(s.Hosts[id])} {
 			if hold.Reason != "" {
-				all = append(all, Held{Of: HeldHost, ID: string(id), Host: id, Hold: hold})
+				all = append(all, Held{SubjectKind: HeldHost, ID: string(id), Host: id, Hold: hold})
 			}
 		}
 	}
@@ -61,15 +61,15 @@ func Holds(s *ledger.State, safetyLimits []haven.Hold) []Held {
 	}
 	slices.SortFunc(held, func(a, b *ledger.VM) int { return cmp.Compare(a.ID, b.ID) })
 	for _, vm := range held {
-		all = append(all, Held{Of: HeldVM, ID: string(vm.ID), Host: vm.Owner, Name: vm.Name, Hold: vm.Hold})
+		all = append(all, Held{SubjectKind: HeldVM, ID: string(vm.ID), Host: vm.Owner, Name: vm.Name, Hold: vm.Hold})
 	}
 	return all
 }
 
-// AwaitsRelease returns the hold of a fenced host that is back, but gets no VMs until an operator runs "haven
+// FenceReleaseHold returns the hold of a fenced host that is back, but gets no VMs until an operator runs "haven
 // fence release". It returns the zero Hold while the host is still off or cut off from its storage.
-func AwaitsRelease(h *ledger.Host) haven.Hold {
-	if h.Fenced == nil || h.ProvedDead() || h.Excluded() {
+func FenceReleaseHold(h *ledger.Host) haven.Hold {
+	if h.Fenced == nil || h.ProvedDead() || h.HasCutOrStaleCopies() {
 		return haven.Hold{}
 	}
 	return haven.Hold{
@@ -78,37 +78,37 @@ func AwaitsRelease(h *ledger.Host) haven.Hold {
 	}
 }
 
-// wrongDevice returns the hold of a host whose fence device seems to belong to another host. Such a host is not
+// wrongDeviceHold returns the hold of a host whose fence device seems to belong to another host. Such a host is not
 // powered off (P2).
-func wrongDevice(h *ledger.Host) haven.Hold {
-	why := h.Power.Blocked()
+func wrongDeviceHold(h *ledger.Host) haven.Hold {
+	why := h.Power.WhyBlocked()
 	if why == "" {
 		return haven.Hold{}
 	}
 	return haven.Hold{Reason: haven.HoldIdentity, Detail: fmt.Sprintf("%s. Haven will not fence %s", why, h.ID)}
 }
 
-// disarmed returns the hold for an operator's disarm. s.Disarm must be set.
-func disarmed(s *ledger.State) haven.Hold {
+// disarmedHold returns the hold for an operator's disarm. s.Disarm must be set.
+func disarmedHold(s *ledger.State) haven.Hold {
 	d := s.Disarm
 	detail := "operator " + d.By + " disarmed recovery"
 	if d.Reason != "" {
 		detail += " (" + d.Reason + ")"
 	}
 	if incidents, orders := s.DisarmPending(); len(incidents)+len(orders) > 0 {
-		detail += "; still in progress: " + Finishing(incidents, orders)
+		detail += "; still in progress: " + DescribePendingWork(incidents, orders)
 	}
 	return haven.Hold{Reason: haven.HoldDisarmed, Detail: detail, Since: d.At}
 }
 
-// Finishing describes the work that must finish before a disarm takes effect.
-func Finishing(incidents []haven.IncidentID, orders []haven.VMID) string {
+// DescribePendingWork describes the work that must finish before a disarm takes effect.
+func DescribePendingWork(incidents []haven.IncidentID, orders []haven.VMID) string {
 	var parts []string
 	if len(incidents) > 0 {
 		parts = append(parts, fmt.Sprintf("incident %s is being finished", plain.Join(incidents)))
 	}
 	if len(orders) > 0 {
-		parts = append(parts, fmt.Sprintf("%d %s being started", len(orders), plain.Pick(len(orders), "VM is", "VMs are")))
+		parts = append(parts, fmt.Sprintf("%d %s being started", len(orders), plain.SingularOrPlural(len(orders), "VM is", "VMs are")))
 	}
 	return strings.Join(parts, ", ")
 }

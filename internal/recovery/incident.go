@@ -74,17 +74,17 @@ func (ih *incidentHandler) step(s *ledger.State, h *ledger.Host) {
 		if evaluated {
 			ih.advance(s, h, in, view)
 		}
-	case haven.StepProved, haven.StepPlacing, haven.StepRestarting, haven.StepClosed: // see settleAll
+	case haven.StepProved, haven.StepPlacing, haven.StepRestarting, haven.StepClosed: // see advanceAllProved
 	}
 }
 
-// settleAll advances the incidents that have a proof. A host that came back and failed again may have several,
+// advanceAllProved advances the incidents that have a proof. A host that came back and failed again may have several,
 // because each incident stays open until its VMs run again.
-func (ih *incidentHandler) settleAll(s *ledger.State) {
+func (ih *incidentHandler) advanceAllProved(s *ledger.State) {
 	for _, in := range s.OpenIncidents() {
 		switch in.Step {
 		case haven.StepProved, haven.StepPlacing, haven.StepRestarting:
-			ih.settle(s, in)
+			ih.advanceProved(s, in)
 		case haven.StepSuspected, haven.StepConfirmed, haven.StepFencing, haven.StepClosed:
 		}
 	}
@@ -138,11 +138,11 @@ func (ih *incidentHandler) advance(s *ledger.State, h *ledger.Host, in *ledger.I
 	proof, proved := ih.fencing.unrecordedProof(in.ID)
 	if proved {
 		ih.propose(proof)
-		ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: in.Host, Incident: in.ID, Text: plain.Confirmed(proof.Proof)})
+		ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: in.Host, Incident: in.ID, Text: plain.ProofAnnouncement(proof.Proof)})
 		ih.wake(time.Millisecond)
 	}
 	ih.fencing.recordBMCOutage(s, in, view)
-	if attempt, pending := in.Pending(); pending {
+	if attempt, pending := in.PendingAttempt(); pending {
 		if ih.fencing.endIfFinished(in.ID, attempt.N) {
 			return
 		}
@@ -169,7 +169,7 @@ func (ih *incidentHandler) advance(s *ledger.State, h *ledger.Host, in *ledger.I
 			ID: in.ID, Verdict: view.Verdict, Step: ih.revertedStep(in, view),
 			Entry: ih.entry(view.Evidence, "now %s: %s", plain.Verdict(view.Verdict), view.Explanation),
 		})
-		ih.notice(Notice{Kind: "verdict-changed", Host: h.ID, Incident: in.ID, About: string(view.Verdict), Title: plain.HostIs(h.ID, view.Verdict, ""), Text: plain.HostIs(h.ID, view.Verdict, view.Explanation)})
+		ih.notice(Notice{Kind: "verdict-changed", Host: h.ID, Incident: in.ID, DedupKey: string(view.Verdict), Title: plain.HostIs(h.ID, view.Verdict, ""), Text: plain.HostIs(h.ID, view.Verdict, view.Explanation)})
 	}
 	if ih.proveByWatchdog(h, in, view) || ih.proveByDump(s, h, in, view) || ih.proveByBoot(h, in, view) {
 		return
@@ -218,7 +218,7 @@ func (ih *incidentHandler) applyVerdict(s *ledger.State, h *ledger.Host, in *led
 
 // closeIfHealthy closes the incident of a host that has been healthy for long enough.
 func (ih *incidentHandler) closeIfHealthy(h *ledger.Host, in *ledger.Incident) {
-	if h.Excluded() { // Its readmission is part of the incident, and has a hold of its own.
+	if h.HasCutOrStaleCopies() { // Its readmission is part of the incident, and has a hold of its own.
 		ih.holdIncident(in, haven.Hold{})
 		return
 	}
@@ -227,18 +227,18 @@ func (ih *incidentHandler) closeIfHealthy(h *ledger.Host, in *ledger.Incident) {
 		return
 	}
 	outcome := "host is healthy again" // Agents of ledger level 3 look for this prefix.
-	if in.Partial != nil {
+	if in.PartialProof != nil {
 		outcome = fmt.Sprintf("host is healthy again and has no stale copies; %s had been fenced on it", plain.Count(len(in.VMs), "VM"))
 	} else if len(in.Attempts) > 0 {
 		outcome = "host is healthy again; fencing was cancelled"
 	}
 	ih.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: ih.entry(nil, "incident closed: %s", outcome)})
-	ih.notice(Notice{Kind: "incident-closed", Host: h.ID, Incident: in.ID, Text: plain.About(h.ID, outcome)})
+	ih.notice(Notice{Kind: "incident-closed", Host: h.ID, Incident: in.ID, Text: plain.WithSubject(h.ID, outcome)})
 }
 
-// settle follows the VMs of a proved incident until each runs again, and then closes it.
-func (ih *incidentHandler) settle(s *ledger.State, in *ledger.Incident) {
-	if attempt, pending := in.Pending(); pending {
+// advanceProved follows the VMs of a proved incident until each runs again, and then closes it.
+func (ih *incidentHandler) advanceProved(s *ledger.State, in *ledger.Incident) {
+	if attempt, pending := in.PendingAttempt(); pending {
 		ih.fencing.endAfterProof(in, attempt.N)
 		return
 	}
@@ -251,7 +251,7 @@ func (ih *incidentHandler) settle(s *ledger.State, in *ledger.Incident) {
 			running++
 		case vm.Incident != in.ID || vm.Desired != ledger.DesiredRunning: // It belongs to another incident, or should not run.
 		case vm.Phase == ledger.PhaseFreed && s.PolicyOf(vm).Priority == haven.PriorityOff: // Its policy forbids a restart.
-		case vm.Migrating && vm.MayBeOutside(): // It may run outside the cluster. The VM's own hold reports that, and may last long.
+		case vm.Migrating && vm.MayRunOutsideCluster(): // It may run outside the cluster. The VM's own hold reports that, and may last long.
 		case vm.Phase == ledger.PhaseFreed:
 			if waiting++; vm.Hold.Reason == haven.HoldLocked {
 				locked++
@@ -275,12 +275,12 @@ func (ih *incidentHandler) settle(s *ledger.State, in *ledger.Incident) {
 		}
 		outcome = withGuests(in, outcome)
 		ih.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: ih.entry(nil, "incident closed: %s", outcome)})
-		ih.notice(Notice{Kind: "incident-closed", Host: in.Host, Incident: in.ID, Text: plain.About(in.Host, outcome)})
+		ih.notice(Notice{Kind: "incident-closed", Host: in.Host, Incident: in.ID, Text: plain.WithSubject(in.Host, outcome)})
 	case waiting > 0 && waiting == locked && in.Step == haven.StepRestarting: // two lines for each retry would flood the timeline
 	case waiting > 0 && in.Step != haven.StepPlacing:
-		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepPlacing, Entry: ih.entry(nil, "%d %s a new host", waiting, plain.Pick(waiting, "VM needs", "VMs need"))})
+		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepPlacing, Entry: ih.entry(nil, "%d %s a new host", waiting, plain.SingularOrPlural(waiting, "VM needs", "VMs need"))})
 	case waiting == 0 && in.Step != haven.StepRestarting:
-		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepRestarting, Entry: ih.entry(nil, "%d %s being started", ordered, plain.Pick(ordered, "VM is", "VMs are"))})
+		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepRestarting, Entry: ih.entry(nil, "%d %s being started", ordered, plain.SingularOrPlural(ordered, "VM is", "VMs are"))})
 	}
 }
 
@@ -293,7 +293,7 @@ func (ih *incidentHandler) refreshWatchdogHold(in *ledger.Incident, view HostVie
 	hold := in.Hold
 	was := hold.Watchdog
 	at := strings.LastIndex(hold.Detail, was)
-	if was == "" || at < 0 || view.Watchdog == "" || view.Watchdog == was || view.Fired != nil {
+	if was == "" || at < 0 || view.Watchdog == "" || view.Watchdog == was || view.WatchdogProof != nil {
 		return
 	}
 	if last, ok := ih.watchdogRefreshed[in.ID]; ok && ih.now.Sub(last) < watchdogHoldEvery {

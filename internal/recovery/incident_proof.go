@@ -24,7 +24,7 @@ func (ih *incidentHandler) proveByPower(h *ledger.Host, in *ledger.Incident, vie
 			Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now,
 			Detail: view.Explanation, Evidence: view.Evidence,
 		},
-		Entry: ih.entry(view.Evidence, "confirmed off by its BMC, so its VMs may restart"), Manual: ih.cfg.ManualRelease[h.ID],
+		Entry: ih.entry(view.Evidence, "confirmed off by its BMC, so its VMs may restart"), ManualRelease: ih.cfg.ManualRelease[h.ID],
 	})
 	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.HostIs(h.ID, haven.VerdictDead, view.Explanation)})
 	ih.wake(time.Millisecond)
@@ -34,15 +34,15 @@ func (ih *incidentHandler) proveByPower(h *ledger.Host, in *ledger.Incident, vie
 // report meanwhile: the first proof wins. The host must be silent on every path, because any
 // activity means that the countdown is wrong.
 func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, view HostView) bool {
-	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || view.Fired == nil || view.Fired.Boot != h.Boot || view.Fired.Host != h.ID || !ih.silentEverywhere(h, &view) {
+	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || view.WatchdogProof == nil || view.WatchdogProof.Boot != h.Boot || view.WatchdogProof.Host != h.ID || !ih.silentEverywhere(h, &view) {
 		return false
 	}
 	if in.Step == haven.StepSuspected {
 		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict})
 	}
-	proof := *view.Fired
-	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed off: %s", proof.Detail), Manual: ih.cfg.ManualRelease[in.Host]})
-	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.Confirmed(proof)})
+	proof := *view.WatchdogProof
+	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed off: %s", proof.Detail), ManualRelease: ih.cfg.ManualRelease[in.Host]})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.ProofAnnouncement(proof)})
 	ih.wake(time.Millisecond)
 	return true
 }
@@ -50,20 +50,20 @@ func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, 
 // silentEverywhere reports whether a host shows no activity on any path. While the cluster starts,
 // the verdict "failed" is withheld to prevent a power-off, which is no reason to ignore a proof.
 func (ih *incidentHandler) silentEverywhere(h *ledger.Host, view *HostView) bool {
-	if view.Overdue && !isInactive(h.ID, view, ih.cfg.DarkAfter) {
+	if view.ShutdownOverdue && !isInactive(h.ID, view, ih.cfg.DarkAfter) {
 		return false // A host that is overdue after a shutdown can have the verdict "failed" although its kernel answers.
 	}
 	withheld := ih.in.Starting && inconclusive(view.Verdict) && (view.Hold.Reason == "" || view.Hold.Reason == haven.HoldGrace)
-	return view.Verdict == haven.VerdictFailed || withheld && view.Stored.Stopped && isInactive(h.ID, view, ih.cfg.DarkAfter)
+	return view.Verdict == haven.VerdictFailed || withheld && view.LastHeartbeats.Stopped && isInactive(h.ID, view, ih.cfg.DarkAfter)
 }
 
 // trackReboot records since when a host's heartbeats have come from a new boot whose agent has not registered. It
 // also runs for hosts without an incident, because a host that announced its shutdown has none yet.
 func (ih *incidentHandler) trackReboot(h *ledger.Host, view HostView) {
-	rebooted := !view.Connected && !view.Contested && view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot) && !h.ProvedDead()
+	rebooted := !view.Connected && !view.NameContested && view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot) && !h.ProvedDead()
 	trackSince(ih.rebootedSince, h.ID, rebooted, ih.now)
 	if rebooted && !ih.agentOverdue(h) && h.Maintenance == nil {
-		ih.await(Timer{Kind: TimerAgentStart, Host: h.ID}, registerWithin-ih.now.Sub(ih.rebootedSince[h.ID]))
+		ih.addTimer(Timer{Kind: TimerAgentStart, Host: h.ID}, registerWithin-ih.now.Sub(ih.rebootedSince[h.ID]))
 	}
 }
 
@@ -82,7 +82,7 @@ func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view
 	}
 	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: fmt.Sprintf("its helper reports a new boot (%.8s), but its agent has not joined", view.Heartbeat.Boot), Evidence: view.Evidence}
 	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed rebooted: %s", proof.Detail)})
-	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.Confirmed(proof) + "; check havend on it"})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.ProofAnnouncement(proof) + "; check havend on it"})
 	ih.wake(time.Millisecond)
 	return true
 }
@@ -138,8 +138,8 @@ func (ih *incidentHandler) proveShutOff(s *ledger.State, h *ledger.Host, view Ho
 	why := fmt.Sprintf("it shut down with %s to restart elsewhere, and its BMC reports power off", plain.Count(vms, "VM"))
 	evidence := view.Evidence
 	if !view.Off { // The ledger has the proof. The BMC may have been unplugged since.
-		why = fmt.Sprintf("it shut down with %s to restart elsewhere, and its BMC reported power off at %s UTC", plain.Count(vms, "VM"), h.Off.At.UTC().Format(time.DateTime))
-		evidence = h.Off.Evidence
+		why = fmt.Sprintf("it shut down with %s to restart elsewhere, and its BMC reported power off at %s UTC", plain.Count(vms, "VM"), h.ShutdownProof.At.UTC().Format(time.DateTime))
+		evidence = h.ShutdownProof.Evidence
 	}
 	if !ih.shutdowns.failsOver(s, h) {
 		why += fmt.Sprintf("; it did not return within %s (response.shutdown.restart_after)", plain.Duration(ih.cfg.RestartAfterShutdown))

@@ -11,7 +11,7 @@ import (
 func TestOverdueHostThatAnswersHasNoWatchdogProof(t *testing.T) {
 	ih := &incidentHandler{stepContext: &stepContext{}}
 	for _, answer := range []haven.Tri{haven.Yes, haven.No} {
-		view := HostView{Verdict: haven.VerdictFailed, Overdue: true, Evidence: []haven.Evidence{{Kind: haven.EvidenceGossip, Observer: "b"}}}
+		view := HostView{Verdict: haven.VerdictFailed, ShutdownOverdue: true, Evidence: []haven.Evidence{{Kind: haven.EvidenceGossip, Observer: "b"}}}
 		for _, by := range []haven.HostID{"b", "c"} {
 			view.Evidence = append(view.Evidence,
 				haven.Evidence{Kind: haven.EvidenceProbeAgent, Observer: by, Value: haven.No}, haven.Evidence{Kind: haven.EvidenceProbeTCP, Observer: by, Value: answer})

@@ -8,22 +8,22 @@ import (
 )
 
 // awaitsTakeover reports whether a cloud manager (OpenStack or CloudStack) has yet to finish recovering its guests
-// from the host of an incident; see package takeover. Incident.Guests is empty until it holds that outcome.
+// from the host of an incident; see package takeover. Incident.TakeoverOutcome is empty until it holds that outcome.
 func (sc *stepContext) awaitsTakeover(s *ledger.State, in *ledger.Incident) bool {
 	managed := sc.in.Hosts[in.Host].Managed || slices.Contains(sc.in.Unevaluated, in.Host)
-	return in.Guests == "" && s.Level >= ledger.PlatformLevel && (managed || s.TakingOver(in))
+	return in.TakeoverOutcome == "" && s.Level >= ledger.PlatformLevel && (managed || s.TakingOver(in))
 }
 
 // withGuests returns the closing text of an incident. It combines outcome, which is about the VMs that Haven
 // protects, with the text about the cloud manager's guests.
 func withGuests(in *ledger.Incident, outcome string) string {
 	switch {
-	case in.Guests == "":
+	case in.TakeoverOutcome == "":
 		return outcome
 	case len(in.VMs) == 0:
-		return in.Guests
+		return in.TakeoverOutcome
 	}
-	return outcome + "; " + in.Guests
+	return outcome + "; " + in.TakeoverOutcome
 }
 
 // hasGuests reports whether a cloud manager is to recover guests from a host. They need a proof that

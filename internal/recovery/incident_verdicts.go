@@ -8,11 +8,11 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// At most decisionsPer changes of one host's verdict are recorded within decisionsWindow. A flapping host must not
+// At most maxDecisionsPerWindow changes of one host's verdict are recorded within decisionsWindow. A flapping host must not
 // fill the log of the whole cluster.
 const (
-	decisionsPer    = 8
-	decisionsWindow = 5 * time.Minute
+	maxDecisionsPerWindow = 8
+	decisionsWindow       = 5 * time.Minute
 )
 
 // verdictHistory is what this master has seen of one host's verdicts.
@@ -77,7 +77,7 @@ func (ih *incidentHandler) verdictChanged(f *verdictHistory, view HostView) (led
 		return ledger.Decision{}, false
 	}
 	f.recordedAt = slices.DeleteFunc(f.recordedAt, func(t time.Time) bool { return ih.now.Sub(t) >= decisionsWindow })
-	if len(f.recordedAt) >= decisionsPer {
+	if len(f.recordedAt) >= maxDecisionsPerWindow {
 		return ledger.Decision{}, false
 	}
 	d := ledger.Decision{

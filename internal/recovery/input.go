@@ -25,11 +25,11 @@ type Input struct {
 	// DiskSums has the newest checksums that identify which disks each VM uses. It covers the hosts that are not
 	// healthy, and those whose checksums have just changed.
 	DiskSums map[HostBoot]haven.DiskSums
-	// AwaitingRelease are the VMs whose disks are still locked by a dead host, while Haven is about to release the
+	// AwaitingLockRelease are the VMs whose disks are still locked by a dead host, while Haven is about to release the
 	// locks.
-	AwaitingRelease map[haven.VMID]bool
-	// Releasing are the incidents whose lock release is not over.
-	Releasing map[haven.IncidentID]bool
+	AwaitingLockRelease map[haven.VMID]bool
+	// LockReleasePending are the incidents whose lock release is not over.
+	LockReleasePending map[haven.IncidentID]bool
 	// Networks says where the guests' networks work.
 	Networks guestnet.State
 	// MigrationChecks has the latest checks of VMs that were to migrate; see MigrationCheckOf. It is never modified.
@@ -45,21 +45,21 @@ type HostView struct {
 	Evidence     []haven.Evidence
 	SuspectedFor time.Duration
 	Hold         haven.Hold // the detector's hold for this host only
-	// Pair is set in a cluster of two hosts with a store as the third voter. No host other than the master can then
+	// InTwoHostCluster is set in a cluster of two hosts with a store as the third voter. No host other than the master can then
 	// probe this host (P3).
-	Pair bool
-	// NoFence is why the detector forbids a power-off now, regardless of the verdict. It is empty if one is allowed.
-	NoFence string
-	Leave   haven.LeaveReason
+	InTwoHostCluster bool
+	// NoFenceReason is why the detector forbids a power-off now, regardless of the verdict. It is empty if one is allowed.
+	NoFenceReason string
+	Leave         haven.LeaveReason
 	// Off is set if the power readings confirm that the host is off (P2). After a clean shutdown, that alone does not
 	// make the verdict dead.
 	Off bool
-	// MayOutlive is set if a boot that was confirmed off may have written a heartbeat after the proof.
-	MayOutlive bool
+	// MayHaveOutlivedProof is set if a boot that was confirmed off may have written a heartbeat after the proof.
+	MayHaveOutlivedProof bool
 	// Connected is set if the agent reports to this master, with the boot and agent state registered in the ledger.
 	Connected bool
-	// Reported is when the last report arrived, or zero if this master has received none.
-	Reported time.Time
+	// LastReportAt is when the last report arrived, or zero if this master has received none.
+	LastReportAt time.Time
 	// Inventory is the VM list of the last report. It is only a hint, because the report may have been delayed.
 	Inventory haven.Inventory
 	Load      haven.HostLoad
@@ -67,8 +67,8 @@ type HostView struct {
 	Usage *usage.Report
 	// Capabilities holds the host's capabilities: CPU models, machine types and networks.
 	Capabilities haven.HostOffers
-	// Unmet holds the needs of VMs that the host was found not to meet. It is never modified.
-	Unmet map[haven.Need]haven.NeedCheck
+	// UnmetNeeds holds the needs of VMs that the host was found not to meet. It is never modified.
+	UnmetNeeds map[haven.Need]haven.NeedCheck
 	// StorageFaults holds the disks whose storage is not known to work there. It is never modified.
 	StorageFaults StorageFaults
 	// Ready records since when the host's VMs have met the conditions that other VMs wait for. A missing condition is
@@ -79,21 +79,21 @@ type HostView struct {
 	HungGuests []haven.VMID
 	// DiskFaults are the disks of its VMs whose requests keep failing, sorted by VM.
 	DiskFaults []haven.DiskFault
-	// Refuses is why the agent accepts no start orders now, or empty.
-	Refuses string
-	Orders  []haven.OrderReport
-	// Released are the VMs that Haven, and not their users, has stopped or is stopping on this host, for
+	// RefusalReason is why the agent accepts no start orders now, or empty.
+	RefusalReason string
+	Orders        []haven.OrderReport
+	// StoppedByHaven are the VMs that Haven, and not their users, has stopped or is stopping on this host, for
 	// example as the response to isolation or for planned work.
-	Released []haven.VMID
-	// Hung names a store on which the host's I/O hangs. While it is set, a VM whose process has exited may still have
+	StoppedByHaven []haven.VMID
+	// HungStore names a store on which the host's I/O hangs. While it is set, a VM whose process has exited may still have
 	// writes in flight.
-	Hung string
+	HungStore string
 	// Quarantine is why the host is the last choice for VMs although it is healthy, or empty.
 	Quarantine string
 	// Watchdog describes the countdown to the host's watchdog deadline. Fired is the proof of the reset, once the
 	// deadline has passed. Both are unset if there is no countdown.
-	Watchdog string
-	Fired    *haven.Proof
+	Watchdog      string
+	WatchdogProof *haven.Proof
 	// WatchdogStuck is set while the countdown of an armed watchdog cannot advance.
 	WatchdogStuck bool
 	// WatchdogWithdrawn is set if the host's agent has stopped the watchdog, and could announce that only in a
@@ -108,32 +108,32 @@ type HostView struct {
 	DevicesAnswer bool
 	// BMC is set for a host with an open incident.
 	BMC BMCState
-	// Disowned lists the VMs of a host whose reports the ledger rejects, for example because its boot is confirmed
+	// RejectedReportVMs lists the VMs of a host whose reports the ledger rejects, for example because its boot is confirmed
 	// off. They are used only to detect VMs that run twice.
-	Disowned []haven.VMInfo
+	RejectedReportVMs []haven.VMInfo
 	// Heartbeat is the VM list in the host's storage heartbeats. It is used if the host does not answer.
 	Heartbeat HeartbeatList
-	// Contested is set if the heartbeats behind Heartbeat may come from another machine that uses the host's name.
-	Contested bool
+	// NameContested is set if the heartbeats behind Heartbeat may come from another machine that uses the host's name.
+	NameContested bool
 	// Rebooted is set if Heartbeat comes from a new boot that is accepted as this host's, but whose agent has not
 	// registered.
 	Rebooted bool
-	// Overdue is set if the host did not return from a shutdown in time; see OverdueShutdowns.
-	Overdue bool
+	// ShutdownOverdue is set if the host did not return from a shutdown in time; see OverdueShutdowns.
+	ShutdownOverdue bool
 	// Managed is set if a cloud manager recovers its own guests from the host; see package takeover.
 	Managed bool
-	// Outdated is set if the detector has not evaluated the host lately.
-	Outdated bool
-	// Stored has the last heartbeats of a host that is suspected or not healthy.
-	Stored StoredHeartbeats
-	// Departed holds the outgoing migrations in the last heartbeats of Boot, however old these are.
-	Departed []Departed
+	// VerdictOutdated is set if the detector has not evaluated the host lately.
+	VerdictOutdated bool
+	// LastHeartbeats has the last heartbeats of a host that is suspected or not healthy.
+	LastHeartbeats StoredHeartbeats
+	// OutgoingMigrations holds the outgoing migrations in the last heartbeats of Boot, however old these are.
+	OutgoingMigrations []HeartbeatDepartures
 
 	staleReported bool // its report lists a stale copy as present; see maskStaleCopies
 }
 
-// Departed holds the outgoing migrations in one heartbeat, and when this agent first read it.
-type Departed struct {
+// HeartbeatDepartures holds the outgoing migrations in one heartbeat, and when this agent first read it.
+type HeartbeatDepartures struct {
 	VMs  haven.Departures
 	Read time.Time
 }
@@ -148,15 +148,15 @@ type HeartbeatList struct {
 	Boot  haven.BootID
 	// MayDepart is set if a listed VM may be migrating away.
 	MayDepart bool
-	// Releasing is set if the agent wrote the list while stopping its VMs because it is isolated. VMs that are not
+	// StoppingForIsolation is set if the agent wrote the list while stopping its VMs because it is isolated. VMs that are not
 	// listed have stopped.
-	Releasing bool
+	StoppingForIsolation bool
 	// Final is set for the final heartbeat of a clean shutdown, however old: no VM has started there since. Such a
 	// list is not Complete, because the listed VMs may have moved.
 	Final bool
-	// AgentHad is the agent's last list in this boot, however old. Unlike the helper's list, it includes starts in
+	// LastAgentVMs is the agent's last list in this boot, however old. Unlike the helper's list, it includes starts in
 	// progress.
-	AgentHad []haven.VMID
+	LastAgentVMs []haven.VMID
 	// OtherBoots has the VMs that the host's last heartbeats list, however old, in boots other than
 	// the registered one.
 	OtherBoots map[haven.BootID][]haven.VMID

@@ -121,7 +121,7 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 	before := al.announced
 	al.announced = map[Notice]announcement{}
 	for _, iv := range al.interventions(s) {
-		n := Notice{Kind: KindActionRequired, Alarm: true, Host: iv.Host, Incident: iv.Incident, About: holdInstance(iv.Reason, iv.Since)}
+		n := Notice{Kind: KindActionRequired, Alarm: true, Host: iv.Host, Incident: iv.Incident, DedupKey: holdInstance(iv.Reason, iv.Since)}
 		if step := iv.Advice.Step(); step == holds.StepRetry || step == holds.StepVirsh {
 			n.VM = iv.VMs[0].ID
 		}
@@ -133,7 +133,7 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 		settled := al.now.Sub(a.seen) >= announceAfter && al.now.Sub(al.firstStep) >= settleAfter
 		if settled && (a.sent.IsZero() || al.cfg.HoldAlarmEvery > 0 && al.now.Sub(a.sent) >= al.cfg.HoldAlarmEvery) {
 			a.sent = al.now
-			n.Title, n.Text, n.Do = "Action required: "+iv.title(), iv.Summary(), iv.Advice.String()
+			n.Title, n.Text, n.Advice = "Action required: "+iv.title(), iv.Summary(), iv.Advice.String()
 			al.notice(n)
 		}
 		al.announced[key] = a
@@ -143,7 +143,7 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 // hasIntervention reports whether one of the interventions already covers the hold h.
 func hasIntervention(all []Intervention, h Held) bool {
 	return slices.ContainsFunc(all, func(iv Intervention) bool {
-		return h.Of == HeldIncident && iv.Incident == incidentOf(h) || h.Of == HeldCluster && iv.Reason == h.Hold.Reason ||
-			h.Of == HeldVM && slices.ContainsFunc(iv.VMs, func(vm *ledger.VM) bool { return vm.ID == vmOf(h) })
+		return h.SubjectKind == HeldIncident && iv.Incident == incidentOf(h) || h.SubjectKind == HeldCluster && iv.Reason == h.Hold.Reason ||
+			h.SubjectKind == HeldVM && slices.ContainsFunc(iv.VMs, func(vm *ledger.VM) bool { return vm.ID == vmOf(h) })
 	})
 }

@@ -36,7 +36,7 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 	case in.Hold.Reason == haven.HoldNeedsOperator && inconclusive(view.Verdict):
 		iv.Reason, cause = haven.HoldNeedsOperator, "without a store or disk activity, a failure cannot be told from a network outage"
 	case !hasFailed(s, in, view):
-	case s.Stopped(in.ID):
+	case s.BlockedByDisarm(in.ID):
 		iv.Reason, iv.Down, iv.Why = haven.HoldDisarmed, true, fmt.Sprintf("%s has failed, and %s disarmed recovery.", h.ID, s.Disarm.By)
 		iv.Advice = plain.HoldAdvice(iv.Reason, h.ID, "")
 		return iv, true
@@ -63,7 +63,7 @@ func hasFailed(s *ledger.State, in *ledger.Incident, view HostView) bool {
 	if !inconclusive(view.Verdict) {
 		return view.Verdict == haven.VerdictFailed
 	}
-	if _, pending := in.Pending(); pending || in.Verdict == haven.VerdictFailed {
+	if _, pending := in.PendingAttempt(); pending || in.Verdict == haven.VerdictFailed {
 		return true
 	}
 	for _, d := range slices.Backward(s.Decisions) {
@@ -85,15 +85,15 @@ func keepsHold(s *ledger.State, in *ledger.Incident, view HostView) bool {
 // fenceObstacle returns the hold reason and the cause that keep a failed host from being
 // fenced, or nothing while fencing can be expected to succeed.
 func (al *alerter) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostView, since time.Time) (reason, cause string) {
-	_, pending := in.Pending()
+	_, pending := in.PendingAttempt()
 	switch action := al.cfg.action(h.ID); {
 	case pending:
 	case h.Maintenance != nil:
 		return haven.HoldMaintenance, "a host in maintenance is not fenced"
 	case action != haven.ActionOff && action != haven.ActionReboot:
 		return haven.HoldActionNone, fmt.Sprintf("its fencing.action is %s", action)
-	case h.Power.Blocked() != "":
-		return haven.HoldIdentity, "its fence device is not trusted (" + h.Power.Blocked() + ")"
+	case h.Power.WhyBlocked() != "":
+		return haven.HoldIdentity, "its fence device is not trusted (" + h.Power.WhyBlocked() + ")"
 	case !al.cfg.Devices[h.ID]:
 		return haven.HoldNoDevice, "it has no fence device"
 	case in.Hold.Reason == haven.HoldMassFailure:
@@ -126,7 +126,7 @@ func lastFailure(in *ledger.Incident) (ledger.FenceAttempt, bool) {
 // begins. During the retry of a failed attempt, however, recovery is still blocked, so the hold is rebuilt from
 // the last failure.
 func IncidentHold(in *ledger.Incident) haven.Hold {
-	attempt, pending := in.Pending()
+	attempt, pending := in.PendingAttempt()
 	last, failed := lastFailure(in)
 	if in.Hold.Reason != "" || in.Proof != nil || !pending || !failed {
 		return in.Hold

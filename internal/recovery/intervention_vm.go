@@ -27,7 +27,7 @@ func (al *alerter) vmIntervention(s *ledger.State, vm *ledger.VM, silent haven.H
 		iv, ok = Intervention{Host: vm.Owner, Why: "It runs on two hosts at once, which destroys its disks."}, true
 	case vm.Phase == ledger.PhaseFreed:
 		iv, ok = al.startIntervention(s, vm, silent)
-		iv.Down = !vm.MayBeOutside()
+		iv.Down = !vm.MayRunOutsideCluster()
 	case vm.Phase == ledger.PhaseOwned:
 		iv, ok = al.ownedIntervention(s, vm)
 	}
@@ -46,12 +46,12 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 	case haven.HoldMaintenance: // VMs that the maintenance shut down are down on purpose.
 		return Intervention{
 			Host: from, Why: fmt.Sprintf("%s went off during its maintenance.", from),
-		}, s.Kept(vm) && vm.Freed.By == ledger.FreedByProof && !s.Shutdown.Active()
+		}, s.HeldForMaintenance(vm) && vm.Freed.By == ledger.FreedByProof && !s.Shutdown.Active()
 	case haven.HoldNeedsOperator:
 		if vm.GaveUp == nil {
 			return Intervention{}, false
 		}
-		if vm.MayBeOutside() {
+		if vm.MayRunOutsideCluster() {
 			return Intervention{
 				Host: from, Incident: vm.Incident, Why: "Haven does not start it: " + vm.GaveUp.Why + ".",
 				Advice: holds.RetryIfNotOutside().For(from, plain.ShellQuote(vm.Name)),

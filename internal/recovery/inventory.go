@@ -105,7 +105,7 @@ func (ic *inventoryCache) excludeDormant() {
 			ic.in.Hosts, own = maps.Clone(ic.in.Hosts), true
 		}
 		view := ic.in.Hosts[id]
-		view.Refuses = cmp.Or(view.Refuses, "libvirt is not running there")
+		view.RefusalReason = cmp.Or(view.RefusalReason, "libvirt is not running there")
 		ic.in.Hosts[id] = view
 	}
 }

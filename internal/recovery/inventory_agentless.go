@@ -41,14 +41,14 @@ func agentIsInactive(host haven.HostID, view *HostView, within time.Duration) bo
 	return isInactive(host, &agent, within)
 }
 
-// passAgentless adjusts the hosts' answers for a VM that starts or runs on target. Agentless hosts
+// skipAgentlessHosts adjusts the hosts' answers for a VM that starts or runs on target. Agentless hosts
 // that the VM need not wait for are counted as dark.
-func (ic *inventoryCache) passAgentless(s *ledger.State, vm *ledger.VM, said presence, target haven.HostID) presence {
-	if len(said.passable) == 0 || slices.ContainsFunc(said.present, func(id haven.HostID) bool { return id != target }) {
+func (ic *inventoryCache) skipAgentlessHosts(s *ledger.State, vm *ledger.VM, said presence, target haven.HostID) presence {
+	if len(said.skippableAgentless) == 0 || slices.ContainsFunc(said.present, func(id haven.HostID) bool { return id != target }) {
 		return said
 	}
-	for _, id := range said.passable {
-		if !s.MayPassAgentless(vm, target, s.Hosts[id]) {
+	for _, id := range said.skippableAgentless {
+		if !s.MaySkipAgentlessHost(vm, target, s.Hosts[id]) {
 			continue
 		}
 		passed := func(other haven.HostID) bool { return other == id }

@@ -30,18 +30,18 @@ func (ic *inventoryCache) unregisteredVMs(s *ledger.State, host haven.HostID) (v
 	}
 	_, known = ic.helperLists[host]
 	left := helperGrace - ic.now.Sub(ic.firstStep)
-	if known || h.Proof == nil || h.Proof.Kind != haven.ProofReboot || view.Stored.Stopped || left <= 0 {
+	if known || h.Proof == nil || h.Proof.Kind != haven.ProofReboot || view.LastHeartbeats.Stopped || left <= 0 {
 		return ic.startedByHand(s, h), true
 	}
 	ic.handOver(s)
-	ic.await(Timer{Kind: TimerHelperList, Host: host}, left)
+	ic.addTimer(Timer{Kind: TimerHelperList, Host: host}, left)
 	return nil, false
 }
 
 // listingBoot returns the boot whose heartbeats can show that a host lacks a VM. After a reboot that
 // is the new one, unless the ledger ties the VM to the old one, which then needs a proof (P1).
 func listingBoot(s *ledger.State, vm *ledger.VM, h *ledger.Host, view *HostView) haven.BootID {
-	if view.Rebooted && s.MustAnswer(vm, h) == "" {
+	if view.Rebooted && s.WhyMustConfirm(vm, h) == "" {
 		return view.Heartbeat.Boot
 	}
 	return h.Boot

@@ -27,8 +27,8 @@ type StoredHeartbeat struct {
 	// Complete is set if VMs lists all VMs. Truncated is set if they did not fit.
 	Complete, Truncated bool
 	// Read is when the master first read the record. Unless Dated is set, it may be much older.
-	Read  time.Time
-	Dated bool
+	Read     time.Time
+	AgeKnown bool
 }
 
 // darkHost is what is known of the VMs of a dark host.
@@ -74,7 +74,7 @@ func examineLists(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) 
 		return nil, waitLevel
 	case hidesStarts(cfg, h):
 		return nil, waitGuard
-	case cfg.HasStores && !view.Stored.Stopped:
+	case cfg.HasStores && !view.LastHeartbeats.Stopped:
 		return nil, waitStores
 	}
 	d = &darkHost{listed: map[haven.VMID]bool{}}
@@ -84,7 +84,7 @@ func examineLists(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) 
 			d.listed[o.VM] = true
 		}
 	}
-	records := slices.DeleteFunc(slices.Clone(view.Stored.Records), func(r StoredHeartbeat) bool { return slices.Contains(h.PastBoots, r.Boot) })
+	records := slices.DeleteFunc(slices.Clone(view.LastHeartbeats.Records), func(r StoredHeartbeat) bool { return slices.Contains(h.PastBoots, r.Boot) })
 	var complete, truncated bool
 	var lastRead time.Time
 	for _, r := range records {
@@ -99,8 +99,8 @@ func examineLists(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) 
 			complete, truncated, lastRead = complete || r.Complete, truncated || r.Truncated, later(lastRead, r.Read)
 		}
 	}
-	d.unlisted = len(records) == 0 && view.Reported.IsZero()
-	reportSuffices := view.Inventory.Complete && lastRead.Before(view.Reported.Add(cfg.DarkAfter))
+	d.unlisted = len(records) == 0 && view.LastReportAt.IsZero()
+	reportSuffices := view.Inventory.Complete && lastRead.Before(view.LastReportAt.Add(cfg.DarkAfter))
 	if !d.unlisted && !reportSuffices && (!complete || truncated) {
 		return nil, waitIncomplete
 	}
@@ -109,7 +109,7 @@ func examineLists(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) 
 
 // hidesStarts reports whether a VM could be started manually on a host without a new master
 // finding out.
-func hidesStarts(cfg *Config, h *ledger.Host) bool { return !cfg.HasStores && !h.Guarded() }
+func hidesStarts(cfg *Config, h *ledger.Host) bool { return !cfg.HasStores && !h.EnforcesStartGuard() }
 
 func (d *darkHost) addInventory(inv haven.Inventory) {
 	for _, info := range inv.VMs {
@@ -125,14 +125,16 @@ func (d *darkHost) addInventory(inv haven.Inventory) {
 // outdated reports whether the host is known to have written another record more than margin after
 // r. With byAgent, only the agent's records count.
 func outdated(r StoredHeartbeat, all []StoredHeartbeat, margin time.Duration, byAgent bool) bool {
-	return slices.ContainsFunc(all, func(o StoredHeartbeat) bool { return o.Dated && (o.Agent || !byAgent) && o.Read.Sub(r.Read) > margin })
+	return slices.ContainsFunc(all, func(o StoredHeartbeat) bool {
+		return o.AgeKnown && (o.Agent || !byAgent) && o.Read.Sub(r.Read) > margin
+	})
 }
 
 // isInactive reports whether a host has shown no activity for a while, and another host has just
 // probed its agent and its TCP port in vain. It does not need the verdict "failed", which the start-up
 // grace delays. A BMC that reports "on" is no activity. The master's probes count only in a pair.
 func isInactive(host haven.HostID, view *HostView, within time.Duration) bool {
-	if view.Connected || view.Outdated || len(view.Disowned) > 0 {
+	if view.Connected || view.VerdictOutdated || len(view.RejectedReportVMs) > 0 {
 		return false
 	}
 	failed := false
@@ -169,7 +171,7 @@ func isInactive(host haven.HostID, view *HostView, within time.Duration) bool {
 		}
 	}
 	return slices.ContainsFunc(agent, func(o haven.HostID) bool {
-		return (o != master || view.Pair) && o != host && slices.Contains(tcp, o)
+		return (o != master || view.InTwoHostCluster) && o != host && slices.Contains(tcp, o)
 	})
 }
 
@@ -177,8 +179,8 @@ func isInactive(host haven.HostID, view *HostView, within time.Duration) bool {
 type darkResult struct {
 	host *darkHost
 	why  string
-	// alive is set instead of host if the host is agentless; see examineAgentless.
-	alive *darkHost
+	// agentless is set instead of host if the host is agentless; see examineAgentless.
+	agentless *darkHost
 }
 
 // dark examines a host, once per step.
@@ -190,25 +192,25 @@ func (ic *inventoryCache) dark(s *ledger.State, id haven.HostID) darkResult {
 	view := ic.in.Hosts[id]
 	r.host, r.why = examineDark(s, &ic.cfg, s.Hosts[id], &view)
 	if r.host == nil {
-		r.alive = ic.examineAgentless(s, s.Hosts[id], &view)
+		r.agentless = ic.examineAgentless(s, s.Hosts[id], &view)
 	}
-	lists := cmp.Or(r.host, r.alive)
-	if a := ic.replies[id]; lists != nil && a.inv.Boot == view.Boot && !a.queriedAt.Before(view.Reported) {
+	lists := cmp.Or(r.host, r.agentless)
+	if a := ic.replies[id]; lists != nil && a.inv.Boot == view.Boot && !a.queriedAt.Before(view.LastReportAt) {
 		lists.addInventory(a.inv)
 	}
 	ic.darkHosts[id] = r
 	return r
 }
 
-// mayHave returns why a VM must wait for this dark host, or "".
-func (d *darkHost) mayHave(s *ledger.State, vm *ledger.VM, h *ledger.Host) string {
+// whyMayHave returns why a VM must wait for this dark host, or "".
+func (d *darkHost) whyMayHave(s *ledger.State, vm *ledger.VM, h *ledger.Host) string {
 	switch {
 	case d.listed[vm.ID]:
 		return "its last report or heartbeat lists the VM"
 	case d.unlisted && fromRestore(s, vm):
 		return "the restored ledger may have lost an order to it"
 	}
-	return s.MustAnswer(vm, h)
+	return s.WhyMustConfirm(vm, h)
 }
 
 // darkPatience is how long a host may take to count as dark, in units of Config.DarkAfter.
@@ -221,18 +223,18 @@ func (ic *inventoryCache) turningDark(s *ledger.State, id haven.HostID) bool {
 	if ic.cfg.WaitForDark || s.Level < ledger.DarkLevel || view.Connected || view.Verdict != haven.VerdictSuspect && view.Verdict != haven.VerdictUnknown {
 		return false
 	}
-	return ic.dark(s, id).host == nil && ic.now.Sub(later(view.Reported, ic.firstStep)) < darkPatience*ic.cfg.DarkAfter
+	return ic.dark(s, id).host == nil && ic.now.Sub(later(view.LastReportAt, ic.firstStep)) < darkPatience*ic.cfg.DarkAfter
 }
 
 // needsStoreReader reports whether only a master that reads the stores can tell that a host is
 // dark. A change of master restarts the timers, so fencing that is making progress goes first.
 func (ic *inventoryCache) needsStoreReader(s *ledger.State, id haven.HostID) bool {
 	if in := s.Incidents[s.Hosts[id].Incident]; in != nil {
-		if _, fencing := in.Pending(); fencing && ic.in.Hosts[id].DevicesAnswer {
+		if _, fencing := in.PendingAttempt(); fencing && ic.in.Hosts[id].DevicesAnswer {
 			return false
 		}
 	}
-	return ic.dark(s, id).why == waitStores && ic.now.Sub(ic.in.Hosts[id].Reported) >= darkPatience*ic.cfg.DarkAfter
+	return ic.dark(s, id).why == waitStores && ic.now.Sub(ic.in.Hosts[id].LastReportAt) >= darkPatience*ic.cfg.DarkAfter
 }
 
 // whyAwaited explains why a VM waits for the first of the hosts that show no activity (P9).
@@ -240,7 +242,7 @@ func (ic *inventoryCache) whyAwaited(s *ledger.State, vm *ledger.VM, unanswered 
 	for _, id := range unanswered {
 		r := ic.dark(s, id)
 		if r.host != nil {
-			if r.why = r.host.mayHave(s, vm, s.Hosts[id]); r.why == "" && vm.MigratesByHand() {
+			if r.why = r.host.whyMayHave(s, vm, s.Hosts[id]); r.why == "" && vm.MigratesByHand() {
 				r.why = "the VM was being migrated by hand, to an unknown host"
 			}
 		}

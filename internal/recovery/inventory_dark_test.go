@@ -39,7 +39,7 @@ func darkWorld(t *testing.T, level int, cfg func(*Config), change func(w *world,
 				{Kind: haven.EvidenceProbeAgent, Observer: "b", Value: haven.No},
 				{Kind: haven.EvidenceProbeTCP, Observer: "b", Value: haven.No},
 			},
-			Stored: StoredHeartbeats{Stopped: true, Records: []StoredHeartbeat{{Boot: d.boot, Agent: true, Complete: true, Read: lost}}},
+			LastHeartbeats: StoredHeartbeats{Stopped: true, Records: []StoredHeartbeat{{Boot: d.boot, Agent: true, Complete: true, Read: lost}}},
 		}
 		if change != nil {
 			change(w, &v)
@@ -61,20 +61,20 @@ func TestDarkHost(t *testing.T) {
 	// also adds a record that was read some time after the agent's.
 	also := func(r StoredHeartbeat, after time.Duration) change {
 		return func(_ *world, v *HostView) {
-			first := &v.Stored.Records[0]
-			r.Boot, r.Read, first.Dated = first.Boot, first.Read.Add(after), true
-			v.Stored.Records = append(v.Stored.Records, r)
+			first := &v.LastHeartbeats.Records[0]
+			r.Boot, r.Read, first.AgeKnown = first.Boot, first.Read.Add(after), true
+			v.LastHeartbeats.Records = append(v.LastHeartbeats.Records, r)
 		}
 	}
 	reports := func(inv haven.Inventory, after time.Duration) change {
-		return func(w *world, v *HostView) { v.Inventory, v.Reported = inv, w.begin.Add(after) }
+		return func(w *world, v *HostView) { v.Inventory, v.LastReportAt = inv, w.begin.Add(after) }
 	}
 	both := func(a, b change) change { return func(w *world, v *HostView) { a(w, v); b(w, v) } }
 	noStore := func(c *Config) { c.HasStores = false }
 	noRecords := func(w *world, v *HostView) {
-		v.Stored, w.state.Hosts["d"].Guard = StoredHeartbeats{}, ledger.Guard{Boot: v.Boot, Enforced: true}
+		v.LastHeartbeats, w.state.Hosts["d"].Guard = StoredHeartbeats{}, ledger.Guard{Boot: v.Boot, Enforced: true}
 	}
-	lists := func(_ *world, v *HostView) { v.Stored.Records[0].VMs = []haven.VMID{web} }
+	lists := func(_ *world, v *HostView) { v.LastHeartbeats.Records[0].VMs = []haven.VMID{web} }
 	const starts, alive = "", "waiting for d to confirm"
 	for _, tc := range []struct {
 		name   string
@@ -94,12 +94,12 @@ func TestDarkHost(t *testing.T) {
 		{"disks change", nil, sees(haven.EvidenceDisk, 0), alive},
 		{"alive in gossip", nil, sees(haven.EvidenceGossip, time.Hour), alive},
 		{"isolated", nil, func(_ *world, v *HostView) { v.Verdict = haven.VerdictIsolated }, alive},
-		{"not evaluated lately", nil, func(_ *world, v *HostView) { v.Outdated = true }, alive},
+		{"not evaluated lately", nil, func(_ *world, v *HostView) { v.VerdictOutdated = true }, alive},
 		{"probed by the master alone", nil, func(_ *world, v *HostView) { v.Evidence[1].Observer, v.Evidence[2].Observer = "m", "m" }, alive},
-		{"unreadable store", nil, func(_ *world, v *HostView) { v.Stored.Stopped = false }, waitStores},
+		{"unreadable store", nil, func(_ *world, v *HostView) { v.LastHeartbeats.Stopped = false }, waitStores},
 		{"heartbeat lists it", nil, lists, "lists the VM"},
-		{"heartbeat of an unregistered boot lists it", nil, both(lists, func(_ *world, v *HostView) { v.Stored.Records[0].Boot = "d/9" }), "lists the VM"},
-		{"only the agent lists it", nil, both(lists, also(StoredHeartbeat{Complete: true, Dated: true}, time.Minute)), "lists the VM"},
+		{"heartbeat of an unregistered boot lists it", nil, both(lists, func(_ *world, v *HostView) { v.LastHeartbeats.Records[0].Boot = "d/9" }), "lists the VM"},
+		{"only the agent lists it", nil, both(lists, also(StoredHeartbeat{Complete: true, AgeKnown: true}, time.Minute)), "lists the VM"},
 		{"outdated heartbeat lists it", nil, also(StoredHeartbeat{Complete: true, VMs: []haven.VMID{web}}, -time.Minute), starts},
 		{"undated heartbeat does not replace one", nil, both(lists, also(StoredHeartbeat{Agent: true, Complete: true}, time.Minute)), "lists the VM"},
 		{"report lists it", nil, reports(haven.Inventory{Complete: true, Processes: []haven.VMID{web}}, time.Second), "lists the VM"},

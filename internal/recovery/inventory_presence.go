@@ -36,7 +36,7 @@ func (ic *inventoryCache) surveyHosts(s *ledger.State) *hostSurvey {
 	if r.done {
 		return r
 	}
-	*r = hostSurvey{done: true, hosts: s.MayHave(), hold: restoreHold(s), since: ic.now, present: map[haven.VMID]bool{}}
+	*r = hostSurvey{done: true, hosts: s.HostsThatMayHaveVMs(), hold: restoreHold(s), since: ic.now, present: map[haven.VMID]bool{}}
 	for _, host := range ic.hostIDs {
 		vms, known := ic.unregisteredVMs(s, host)
 		if !known {
@@ -83,15 +83,15 @@ func (ic *inventoryCache) presenceOfFreed(s *ledger.State, vm *ledger.VM) presen
 	if ic.staleAnywhere(s, vm.ID) || s.ClaimOn(vm.ID).Host != "" {
 		return ic.presenceOf(s, vm)
 	}
-	awaitsDark := len(r.dark) > 0 && (vm.OnTheMove() || fromRestore(s, vm) || ic.darkHosts[vm.Owner].host != nil)
+	awaitsDark := len(r.dark) > 0 && (vm.InAnyMigration() || fromRestore(s, vm) || ic.darkHosts[vm.Owner].host != nil)
 	if r.absent != nil && r.since.After(since) && !r.present[vm.ID] && !awaitsDark {
 		return presence{absent: r.absent, dark: r.dark}
 	}
-	if r.incomplete != nil && !since.Before(r.freedAt) && !vm.OnTheMove() {
+	if r.incomplete != nil && !since.Before(r.freedAt) && !vm.InAnyMigration() {
 		return *r.incomplete
 	}
 	said := ic.presenceOf(s, vm)
-	if !said.complete() && !said.vmSpecific && !vm.OnTheMove() && len(said.present) == 0 {
+	if !said.complete() && !said.vmSpecific && !vm.InAnyMigration() && len(said.present) == 0 {
 		r.incomplete, r.freedAt = &said, since
 	}
 	return said
@@ -107,8 +107,8 @@ type presence struct {
 	pending []haven.HostID
 	// unanswered are the hosts that do not answer, or do not know whether they have the VM.
 	unanswered []haven.HostID
-	// passable are the pending and unanswered hosts that are agentless; see passAgentless.
-	passable []haven.HostID
+	// skippableAgentless are the pending and unanswered hosts that are agentless; see skipAgentlessHosts.
+	skippableAgentless []haven.HostID
 	// vmSpecific is set if an answer is missing for this VM that may not be missing for others.
 	vmSpecific bool
 }
@@ -130,8 +130,8 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 	for _, host := range ic.surveyHosts(s).hosts {
 		boot, answer := s.Hosts[host].Boot, ic.answerOf(s, vm, host, since)
 		said.vmSpecific = said.vmSpecific || answer.vmSpecific
-		if answer.passable {
-			said.passable = append(said.passable, host)
+		if answer.skippableAgentless {
+			said.skippableAgentless = append(said.skippableAgentless, host)
 		}
 		switch ic.classifyAnswer(s, host, answer, since) {
 		case answerAbsent:
@@ -157,10 +157,10 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 
 // hostAnswer is what is known about one VM on one host. See presence for dark, passable and vmSpecific.
 type hostAnswer struct {
-	has                        haven.Tri
-	via                        string // the source of has
-	answered                   bool   // the host replied to a query
-	dark, passable, vmSpecific bool
+	has                                  haven.Tri
+	via                                  string // the source of has
+	answered                             bool   // the host replied to a query
+	dark, skippableAgentless, vmSpecific bool
 }
 
 // answerOf returns a host's answer about a VM. It queries a connected host that has not answered
@@ -188,21 +188,21 @@ func (ic *inventoryCache) answerOf(s *ledger.State, vm *ledger.VM, host haven.Ho
 // answerWithoutAgent derives the answer of a host that sends no reports.
 func (ic *inventoryCache) answerWithoutAgent(s *ledger.State, vm *ledger.VM, h *ledger.Host, since time.Time) hostAnswer {
 	view := ic.in.Hosts[h.ID]
-	omitted := heartbeatOmits(view.Heartbeat, vm.ID, listingBoot(s, vm, h, &view), since) && !vm.OnTheMove()
+	omitted := heartbeatOmits(view.Heartbeat, vm.ID, listingBoot(s, vm, h, &view), since) && !vm.InAnyMigration()
 	switch {
 	case omitted && !startForgotten(s, vm, view.Heartbeat):
 		return hostAnswer{has: haven.No, via: "beat"}
 	case omitted || slices.Contains(view.Heartbeat.VMs, vm.ID) || view.Rebooted:
 		return hostAnswer{vmSpecific: true}
-	case shutDownCleanly(view, h.Boot) && !vm.OnTheMove():
+	case shutDownCleanly(view, h.Boot) && !vm.InAnyMigration():
 		return hostAnswer{has: haven.No, via: "farewell"}
 	}
 	switch lists := ic.dark(s, h.ID); {
 	case lists.host != nil:
-		ruledOut := lists.host.mayHave(s, vm, h) == ""
+		ruledOut := lists.host.whyMayHave(s, vm, h) == ""
 		return hostAnswer{dark: ruledOut, vmSpecific: !ruledOut}
-	case lists.alive != nil:
-		return hostAnswer{passable: lists.alive.mayHave(s, vm, h) == "", vmSpecific: true}
+	case lists.agentless != nil:
+		return hostAnswer{skippableAgentless: lists.agentless.whyMayHave(s, vm, h) == "", vmSpecific: true}
 	}
 	return hostAnswer{}
 }
@@ -276,7 +276,7 @@ func (ic *inventoryCache) shutdownAdvice(unanswered []haven.HostID) string {
 // that a VM is gone from its owner, or from where a migration left it (P1).
 func inventoryHas(inv haven.Inventory, vm *ledger.VM) (via string, has haven.Tri) {
 	has = inv.Has(vm.ID)
-	if has == haven.Unknown && inv.Dormant && !slices.Contains(inv.Known, vm.ID) && inv.Host != vm.Owner && !vm.OnTheMove() {
+	if has == haven.Unknown && inv.Dormant && !slices.Contains(inv.Known, vm.ID) && inv.Host != vm.Owner && !vm.InAnyMigration() {
 		return "files", haven.No
 	}
 	return "inventory", has
@@ -298,13 +298,13 @@ func reportsByHeartbeat(v haven.Verdict) bool {
 // shutDownCleanly reports whether a host shut down cleanly in a boot. It then has no VM that its
 // final heartbeat does not list, and nobody needs to wait for its return.
 func shutDownCleanly(view HostView, boot haven.BootID) bool {
-	return (view.Verdict == haven.VerdictShutdown || view.Overdue) && view.Heartbeat.Final && view.Heartbeat.Boot == boot
+	return (view.Verdict == haven.VerdictShutdown || view.ShutdownOverdue) && view.Heartbeat.Final && view.Heartbeat.Boot == boot
 }
 
 // startForgotten reports whether a host may be about to start a VM on an order that was lost when
 // the ledger was restored: the host's agent, which no longer reports, had listed the VM.
 func startForgotten(s *ledger.State, vm *ledger.VM, b HeartbeatList) bool {
-	return fromRestore(s, vm) && slices.Contains(b.AgentHad, vm.ID)
+	return fromRestore(s, vm) && slices.Contains(b.LastAgentVMs, vm.ID)
 }
 
 // fromRestore reports whether the ledger's record of where a VM runs predates a restore.
@@ -319,5 +319,5 @@ func heartbeatOmits(b HeartbeatList, id haven.VMID, boot haven.BootID, since tim
 	return !slices.Contains(b.VMs, id)
 }
 
-// someOf names the first few of some hosts: after a power cut each VM may wait for hundreds.
-func someOf(hosts []haven.HostID) string { return plain.Some(hosts, 8) }
+// listSomeHosts names the first few of some hosts: after a power cut each VM may wait for hundreds.
+func listSomeHosts(hosts []haven.HostID) string { return plain.ListAtMost(hosts, 8) }

@@ -38,7 +38,7 @@ func stopExpired(vm *ledger.VM, in Input) bool {
 // the ledger must have both the stop and the current definition. It returns true for any other VM.
 func CaughtUp(vm *ledger.VM, inv haven.Inventory) bool {
 	info, listed := inv.Find(vm.ID)
-	if vm.Phase != ledger.PhaseOwned || vm.OnTheMove() || !listed || inv.Has(vm.ID) != haven.No {
+	if vm.Phase != ledger.PhaseOwned || vm.InAnyMigration() || !listed || inv.Has(vm.ID) != haven.No {
 		return true
 	}
 	return vm.IsStopped() && (info.DefinitionSHA == vm.Definition.SHA || lostLiveChanges(vm, info))
@@ -92,7 +92,7 @@ func CheckStartInPlace(s *ledger.State, in Input, cfg Config, c ledger.Claim) er
 		return fmt.Errorf("it can start only on %s, which takes no VMs: %s", h.ID, why)
 	}
 	vm := s.VMs[c.VM]
-	if vm != nil && !vm.Unprotected && !h.Guarded() { // Nothing else would reserve the VM for this start (P1).
+	if vm != nil && !vm.Unprotected && !h.EnforcesStartGuard() { // Nothing else would reserve the VM for this start (P1).
 		return fmt.Errorf("it has saved memory or the priority off, and %s does not enforce the start guard. Run there: virsh start %s", h.ID, vmArgument(c.Name))
 	}
 	if err := CheckClaim(s, in, cfg, c, false); err != nil {
@@ -116,13 +116,13 @@ func errOldLevel(s *ledger.State) error {
 // checkInventories returns an error for a VM that the ledger lacks while some host's VMs are unknown.
 // Only the inventories show where such a VM runs (P1).
 func checkInventories(s *ledger.State, in Input, id haven.VMID) error {
-	unknown := slices.DeleteFunc(s.MayHave(), func(host haven.HostID) bool {
+	unknown := slices.DeleteFunc(s.HostsThatMayHaveVMs(), func(host haven.HostID) bool {
 		return in.Hosts[host].Connected && in.Hosts[host].Inventory.Complete
 	})
 	if s.VMs[id] != nil || len(unknown) == 0 {
 		return nil
 	}
-	return fmt.Errorf("it is not protected, and may be running on %s, whose VMs Haven cannot list (see 'haven explain %s'). If you know where it is, use virsh there", someOf(unknown), unknown[0])
+	return fmt.Errorf("it is not protected, and may be running on %s, whose VMs Haven cannot list (see 'haven explain %s'). If you know where it is, use virsh there", listSomeHosts(unknown), unknown[0])
 }
 
 // checkDefinedOnce returns an error for a VM that the ledger lacks and several hosts may have.
@@ -140,14 +140,14 @@ func checkDefinedOnce(s *ledger.State, in Input, id haven.VMID) error {
 	return fmt.Errorf("it is not protected and is defined on %s, so Haven cannot tell which definition is the newest. Undefine the others with virsh", plain.Join(hosts))
 }
 
-// checkAtRest returns an error unless a stopped VM is known to run nowhere.
-func checkAtRest(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
+// checkRunsNowhere returns an error unless a stopped VM is known to run nowhere.
+func checkRunsNowhere(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	view := in.Hosts[vm.Owner]
 	switch {
 	case !s.IsLiveBoot(vm.Owner, vm.OwnerBoot):
 	case !view.Connected:
 		return fmt.Errorf("its host %s does not respond and is not confirmed off (see 'haven explain %[1]s')", vm.Owner)
-	case view.Hung != "":
+	case view.HungStore != "":
 		return fmt.Errorf("the storage of %s hangs, so the VM's last writes may still be on their way (see 'haven explain %[1]s')", vm.Owner)
 	}
 	other := s.ClaimOn(vm.ID).Host
@@ -166,7 +166,7 @@ func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info ha
 	switch {
 	case s.Level < ledger.LifecycleLevel:
 		return errOldLevel(s)
-	case standing == haven.StandingMoving || vm != nil && vm.OnTheMove():
+	case standing == haven.StandingMoving || vm != nil && vm.InAnyMigration():
 		return errors.New("it is migrating; try again when that has ended")
 	case vm != nil && !vm.Unprotected && !info.Persistent:
 		return fmt.Errorf("it is transient, so its definition and any UEFI or TPM state would be lost. "+
@@ -207,7 +207,7 @@ func CheckStaysOff(s *ledger.State, in Input, cfg Config, host haven.HostID, id 
 		return false, nil
 	case s.StartCancellable(vm):
 		return true, nil
-	case vm.Phase == ledger.PhaseOrdered || vm.OnTheMove():
+	case vm.Phase == ledger.PhaseOrdered || vm.InAnyMigration():
 		return false, errors.New("it is starting or migrating; try again in a moment")
 	case s.PolicyOf(vm).Priority == haven.PriorityOff:
 		return false, nil
@@ -266,12 +266,12 @@ func checkMovable(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	switch {
 	case !vm.IsStopped():
 		return errors.New("it is no longer stopped")
-	case info.ManagedSave || vm.Saved() && Stranded(s, vm):
+	case info.ManagedSave || vm.Saved() && StoppedInEndedBoot(s, vm):
 		return fmt.Errorf("its memory is saved on %s, and would be lost. Start it first with 'haven vm start %s'", vm.Owner, vmArgument(vm.Name))
-	case vm.Revision.Blocks():
+	case vm.Revision.BlocksStart():
 		return fmt.Errorf("its disks changed on %s after its definition was recorded. Start it first with 'haven vm start %s'", vm.Owner, vmArgument(vm.Name))
 	}
-	if err := checkAtRest(s, in, cfg, vm); err != nil {
+	if err := checkRunsNowhere(s, in, cfg, vm); err != nil {
 		return err
 	}
 	return checkDefinedOnce(s, in, vm.ID)

@@ -22,8 +22,8 @@ type vmLocator struct {
 
 	duplicateSince    map[haven.VMID]time.Time
 	duplicateReported map[haven.VMID]bool // for unprotected VMs
-	// visiting is the likely target of a VM's manual migration: a host other than the owner on which the VM was seen.
-	visiting map[haven.VMID]haven.HostID
+	// likelyTarget is the likely target of a VM's manual migration: a host other than the owner on which the VM was seen.
+	likelyTarget map[haven.VMID]haven.HostID
 	// visitEnded is since when that target has no longer had the VM, while the owner still reports the migration.
 	visitEnded map[haven.VMID]time.Time
 	// pausedSince is since when a VM's only copy has been a paused one left by a migration.
@@ -42,7 +42,7 @@ func newVMLocator(sc *stepContext, inventories *inventoryCache) *vmLocator {
 		inventories:       inventories,
 		duplicateSince:    map[haven.VMID]time.Time{},
 		duplicateReported: map[haven.VMID]bool{},
-		visiting:          map[haven.VMID]haven.HostID{},
+		likelyTarget:      map[haven.VMID]haven.HostID{},
 		visitEnded:        map[haven.VMID]time.Time{},
 		pausedSince:       map[haven.VMID]time.Time{},
 		staleEpoch:        map[haven.VMID]haven.Epoch{},
@@ -56,14 +56,14 @@ const newMasterLookback = time.Minute
 
 func (vl *vmLocator) pruneLocation(id haven.VMID) {
 	delete(vl.pausedSince, id)
-	delete(vl.visiting, id)
+	delete(vl.likelyTarget, id)
 	delete(vl.visitEnded, id)
 	delete(vl.staleEpoch, id)
 	delete(vl.ranOn, id)
 }
 
-// elsewhere returns a host other than the owner that reports the VM as running.
-func (vl *vmLocator) elsewhere(vm *ledger.VM) haven.HostID {
+// otherRunningHost returns a host other than the owner that reports the VM as running.
+func (vl *vmLocator) otherRunningHost(vm *ledger.VM) haven.HostID {
 	if len(vl.copies[vm.ID]) == 0 && !vl.anyMigrating {
 		return "" // vl.copies has every running VM that is not migrating.
 	}
@@ -79,9 +79,9 @@ func (vl *vmLocator) elsewhere(vm *ledger.VM) haven.HostID {
 	return ""
 }
 
-// nowhere reports whether every host confirms that it does not have a VM that its owner no longer
+// absentEverywhere reports whether every host confirms that it does not have a VM that its owner no longer
 // lists. A migration may have taken the definition along.
-func (vl *vmLocator) nowhere(s *ledger.State, vm *ledger.VM) bool {
+func (vl *vmLocator) absentEverywhere(s *ledger.State, vm *ledger.VM) bool {
 	answers := vl.inventories.presenceOf(s, vm).awaitingDark()
 	if len(answers.present) > 0 {
 		vl.followMove(s, vm)
@@ -98,7 +98,7 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 	}
 	if !answers.complete() {
 		if len(answers.unanswered) > 0 {
-			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was migrating; no report from " + someOf(answers.unanswered)})
+			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was migrating; no report from " + listSomeHosts(answers.unanswered)})
 		}
 		return
 	}
@@ -107,7 +107,7 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 		if vm.Desired != ledger.DesiredRunning {
 			return
 		}
-		if hung := vl.in.Hosts[vm.Owner].Hung; hung != "" {
+		if hung := vl.in.Hosts[vm.Owner].HungStore; hung != "" {
 			vl.holdVM(vm, pendingWriteHold(hung))
 			return
 		}
@@ -132,15 +132,15 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 func (vl *vmLocator) trackVisit(host haven.HostID, info haven.VMInfo) {
 	switch {
 	case info.State == haven.VMMigrating || info.Standing() == haven.StandingMoved:
-		if vl.visiting[info.ID] == host {
-			delete(vl.visiting, info.ID)
+		if vl.likelyTarget[info.ID] == host {
+			delete(vl.likelyTarget, info.ID)
 		}
 		if vl.ranOn[info.ID] == host {
 			delete(vl.ranOn, info.ID)
 			delete(vl.staleEpoch, info.ID)
 		}
 	case info.State.Present() && info.State != haven.VMUnknown:
-		vl.visiting[info.ID] = host
+		vl.likelyTarget[info.ID] = host
 	}
 }
 
@@ -148,17 +148,17 @@ func (vl *vmLocator) trackVisit(host haven.HostID, info haven.VMInfo) {
 // reports the migration, the target is forgotten only after a delay: the VM may have arrived and stopped there,
 // and the owner's report may be outdated.
 func (vl *vmLocator) trackStay(vm *ledger.VM, migrating bool) {
-	at := vl.visiting[vm.ID]
+	at := vl.likelyTarget[vm.ID]
 	switch {
 	case !migrating:
-		delete(vl.visiting, vm.ID)
+		delete(vl.likelyTarget, vm.ID)
 		delete(vl.visitEnded, vm.ID)
 	case at == "" || vl.reportedInventory(at).Has(vm.ID) != haven.No:
 		delete(vl.visitEnded, vm.ID)
 	case vl.visitEnded[vm.ID].IsZero():
 		vl.visitEnded[vm.ID] = vl.now
 	case vl.now.Sub(vl.visitEnded[vm.ID]) > vl.cfg.AbsenceAge:
-		delete(vl.visiting, vm.ID)
+		delete(vl.likelyTarget, vm.ID)
 	}
 }
 
@@ -166,7 +166,7 @@ func (vl *vmLocator) trackStay(vm *ledger.VM, migrating bool) {
 // by this master or in the last heartbeat of a host that died. A VM is visible on its target for as
 // long as its memory takes to copy, so one that was never seen has left the cluster.
 func (vl *vmLocator) reachedCluster(vm *ledger.VM) bool {
-	if vl.visiting[vm.ID] != "" {
+	if vl.likelyTarget[vm.ID] != "" {
 		return true
 	}
 	// A master that has just been elected did not see where the VM was before.
@@ -186,7 +186,7 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, answers presence, sin
 	to := answers.present[0]
 	if h := s.Hosts[to]; to != vm.Owner && h.MayHaveForgottenCopies() {
 		vl.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
-			"host %s is cut off from its storage, and its copy of the VM may be stale; %s", to, removeCopy(h, vm))})
+			"host %s is cut off from its storage, and its copy of the VM may be stale; %s", to, removeCopyAdvice(h, vm))})
 		vl.wake(time.Second)
 		return
 	}
@@ -233,7 +233,7 @@ func (vl *vmLocator) followManualStart(s *ledger.State, vm *ledger.VM) {
 	if info, _ := vl.in.Hosts[at[0]].Inventory.Find(vm.ID); info.State != haven.VMRunning {
 		return // a copy that a migration left, for example
 	}
-	answers := vl.inventories.passAgentless(s, vm, vl.inventories.presenceOf(s, vm), at[0])
+	answers := vl.inventories.skipAgentlessHosts(s, vm, vl.inventories.presenceOf(s, vm), at[0])
 	if answers.complete() && slices.Equal(answers.present, at) {
 		vl.adopt(s, vm, answers, "already")
 	}
@@ -250,7 +250,7 @@ func (vl *vmLocator) giveUpOutside(vm *ledger.VM, why string) {
 // the cluster was the target. It may have arrived outside the cluster (P1).
 func (vl *vmLocator) giveUpIfOutside(vm *ledger.VM) bool {
 	died := vm.Freed.By == ledger.FreedByProof || vm.Freed.By == ledger.FreedByReboot
-	if !died || !vm.Migrating || vm.Forgiven >= vm.Epoch || vl.reachedCluster(vm) {
+	if !died || !vm.Migrating || vm.AttemptsResetEpoch >= vm.Epoch || vl.reachedCluster(vm) {
 		return false
 	}
 	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: fmt.Sprintf("it was being migrated away from %s when that host failed, and was seen on no other host of the cluster; it may run outside", vm.Owner), At: vl.now, Restored: true})

@@ -13,11 +13,11 @@ import (
 // for a restart, so a VM that may have migrated out of the cluster must be marked by then (P1).
 func (vl *vmLocator) noteDepartures(s *ledger.State) {
 	for _, id := range vl.hostIDs {
-		if len(vl.in.Hosts[id].Departed) == 0 {
+		if len(vl.in.Hosts[id].OutgoingMigrations) == 0 {
 			continue
 		}
 		for _, vm := range vmsOn(s, s.Hosts[id]) {
-			if s.IsLiveBoot(id, vm.OwnerBoot) && vm.Moving() == nil && vl.departed(vm) {
+			if s.IsLiveBoot(id, vm.OwnerBoot) && vm.OpenMigration() == nil && vl.heartbeatShowsDeparture(vm) {
 				vl.departedAt[vm.ID] = vl.now
 				vl.observeMigrating(vm, true)
 			}
@@ -44,18 +44,18 @@ func (vl *vmLocator) observeMigrating(vm *ledger.VM, is bool) {
 // the VMs, writing the heartbeat and reading it can each lag by one interval.
 const departureLags = 4 * time.Second
 
-// departed reports whether the VM's owner has stopped reporting, and a heartbeat that was read after its last
+// heartbeatShowsDeparture reports whether the VM's owner has stopped reporting, and a heartbeat that was read after its last
 // report lists the VM as migrating away or already gone.
-func (vl *vmLocator) departed(vm *ledger.VM) bool {
+func (vl *vmLocator) heartbeatShowsDeparture(vm *ledger.VM) bool {
 	view := vl.in.Hosts[vm.Owner]
-	if len(view.Departed) == 0 || view.Boot != vm.OwnerBoot || view.Connected && view.SuspectedFor == 0 {
+	if len(view.OutgoingMigrations) == 0 || view.Boot != vm.OwnerBoot || view.Connected && view.SuspectedFor == 0 {
 		return false
 	}
-	since := view.Reported
+	since := view.LastReportAt
 	if came := vl.inventories.phaseSince(vm.ID); came.After(vl.firstStep) {
 		since = later(since, came.Add(departureLags))
 	}
-	return slices.ContainsFunc(view.Departed, func(d Departed) bool { return d.VMs.Has(vm.ID) && d.Read.After(since) })
+	return slices.ContainsFunc(view.OutgoingMigrations, func(d HeartbeatDepartures) bool { return d.VMs.Has(vm.ID) && d.Read.After(since) })
 }
 
 // stayed reports whether the owner lists a VM in a heartbeat that is newer than any that listed it

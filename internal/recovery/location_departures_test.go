@@ -69,7 +69,7 @@ func TestDeparturesTwin(t *testing.T) {
 			b := beatsTold{at: w.now, master: master, lost: left > 0 && seldom("not committed")}
 			view := HostView{Boot: h.boot, Verdict: haven.VerdictPartitioned, SuspectedFor: w.now.Sub(reported)}
 			if master == 0 {
-				view.Reported = reported
+				view.LastReportAt = reported
 			}
 			if left == 0 {
 				w.off(h)
@@ -77,7 +77,7 @@ func TestDeparturesTwin(t *testing.T) {
 			}
 			for range rapid.IntRange(-1, 2).Draw(t, "beats that name it") {
 				read := w.now.Add(-seconds(0, 6, "read ago"))
-				b.named, view.Departed = append(b.named, read), append(view.Departed, Departed{VMs: leaving, Read: read})
+				b.named, view.OutgoingMigrations = append(b.named, read), append(view.OutgoingMigrations, HeartbeatDepartures{VMs: leaving, Read: read})
 			}
 			view.Heartbeat = HeartbeatList{Complete: true, Boot: h.boot, VMs: []haven.VMID{id, other}, Since: w.now.Add(-seconds(0, 4, "list's age"))}
 			switch {

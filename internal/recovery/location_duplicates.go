@@ -18,7 +18,7 @@ func (vl *vmLocator) findCopies(s *ledger.State) {
 	vl.copies, vl.anyMigrating, vl.duplicates = make(copies, len(vl.copies)), false, map[haven.VMID]bool{}
 	for _, host := range vl.hostIDs {
 		view := vl.in.Hosts[host]
-		vms := view.Disowned
+		vms := view.RejectedReportVMs
 		if view.Connected {
 			vms = view.Inventory.VMs
 		}
@@ -128,7 +128,7 @@ func (vl *vmLocator) nameOf(id haven.VMID, at []haven.HostID) string {
 
 // allConnected reports whether every host that may have VMs is connected.
 func (vl *vmLocator) allConnected(s *ledger.State) bool {
-	return !slices.ContainsFunc(s.MayHave(), func(id haven.HostID) bool { return !vl.in.Hosts[id].Connected })
+	return !slices.ContainsFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool { return !vl.in.Hosts[id].Connected })
 }
 
 // isDuplicate reports whether this step found that a VM runs, or may still run, on two hosts.

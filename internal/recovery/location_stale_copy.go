@@ -23,12 +23,12 @@ func (vl *vmLocator) clearInterrupted(id haven.VMID, standing haven.Standing) {
 // left nor resumed. A migration in progress has none.
 func (vl *vmLocator) interruptedHold(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	halved := info.Reason == "postcopy-failed"
-	if !halved && (info.State == haven.VMMigrating || vl.comesBack(vm) && !vl.seenAsStale(vm)) { // No migration can target a stale copy.
+	if !halved && (info.State == haven.VMMigrating || vl.migratingToOwner(vm) && !vl.seenAsStale(vm)) { // No migration can target a stale copy.
 		delete(vl.pausedSince, vm.ID)
 		delete(vl.staleEpoch, vm.ID)
 		return haven.Hold{}
 	}
-	if vl.elsewhere(vm) != "" {
+	if vl.otherRunningHost(vm) != "" {
 		vl.staleEpoch[vm.ID] = vm.Epoch
 		delete(vl.ranOn, vm.ID)
 	}
@@ -43,7 +43,7 @@ func (vl *vmLocator) interruptedHold(vm *ledger.VM, info haven.VMInfo) haven.Hol
 		}
 		return haven.Hold{}
 	}
-	switch at := vl.elsewhere(vm); {
+	switch at := vl.otherRunningHost(vm); {
 	case halved:
 		return haven.Hold{Reason: haven.HoldPaused, Detail: "its post-copy migration was interrupted, and each host has part of its memory. Stop neither copy; continue with 'virsh migrate --postcopy-resume'"}
 	case at != "" || vl.hasStaleCopy(vm):
@@ -59,7 +59,7 @@ func (vl *vmLocator) trackRunElsewhere(vm *ledger.VM) {
 	if !vm.Migrating {
 		return
 	}
-	at := vl.elsewhere(vm)
+	at := vl.otherRunningHost(vm)
 	if info, _ := vl.reportedInventory(at).Find(vm.ID); at == "" || strings.HasPrefix(info.Reason, "postcopy") {
 		return // In post-copy it runs there and needs the memory that its owner has.
 	}
@@ -83,11 +83,11 @@ func (vl *vmLocator) hasStaleCopy(vm *ledger.VM) bool {
 // hold shows what an earlier master saw.
 func (vl *vmLocator) seenAsStale(vm *ledger.VM) bool {
 	epoch, seen := vl.staleEpoch[vm.ID]
-	return seen && epoch == vm.Epoch || vm.Hold.Reason == haven.HoldRest || isLegacyRest(vm.Hold)
+	return seen && epoch == vm.Epoch || vm.Hold.Reason == haven.HoldRest || isLegacyStaleCopyHold(vm.Hold)
 }
 
-// comesBack reports whether another host is migrating a VM to its owner.
-func (vl *vmLocator) comesBack(vm *ledger.VM) bool {
+// migratingToOwner reports whether another host is migrating a VM to its owner.
+func (vl *vmLocator) migratingToOwner(vm *ledger.VM) bool {
 	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
 		info, _ := vl.reportedInventory(id).Find(vm.ID)
 		return id != vm.Owner && info.State == haven.VMMigrating

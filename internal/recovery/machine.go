@@ -88,7 +88,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 		m.firstStep = m.now
 	}
 	m.hostIDs, m.vmIDs = sortedKeys(m.hostIDs, s.Hosts), sortedKeys(m.vmIDs, s.VMs)
-	m.lacking = hostsLacking(in)
+	m.hostsWithFaults = hostsLacking(in)
 	m.cuts.maskStaleCopies(s)
 	for _, d := range in.Done {
 		m.handleDone(s, d)
@@ -100,7 +100,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	for _, id := range m.hostIDs {
 		m.stepHost(s, s.Hosts[id])
 	}
-	m.incidents.settleAll(s)
+	m.incidents.advanceAllProved(s)
 	m.protection.dropManaged(s)
 	m.protection.step(s)
 	m.revisions.step(s)
@@ -202,7 +202,7 @@ func (m *Machine) stepHost(s *ledger.State, h *ledger.Host) {
 	m.incidents.step(s, h)
 	m.cuts.step(s, h)
 	m.incidents.endOpenBoots(s, h)
-	m.protection.sweep(s, h)
+	m.protection.clearUnswept(s, h)
 }
 
 // prune drops the state kept for VMs, incidents and requests that no longer exist.
@@ -230,7 +230,7 @@ func (m *Machine) stepVM(s *ledger.State, vm *ledger.VM) {
 	if stopExpired(vm, m.in) {
 		m.propose(ledger.WithdrawStop{VM: vm.ID, At: vm.Stop.At})
 	}
-	if vm.Phase == ledger.PhaseOwned && vm.Moving() != nil {
+	if vm.Phase == ledger.PhaseOwned && vm.OpenMigration() != nil {
 		m.migrations.follow(s, vm) // The two ends report at different times, so both may seem to have it.
 		return
 	}

@@ -86,7 +86,7 @@ func (w *world) mayBegin(a Move, h, to *host) string {
 	switch {
 	case a.Cancel != "":
 		return a.Cancel
-	case vm == nil || vm.Moving() == nil || vm.Moving().N != a.N || vm.Phase != ledger.PhaseOwned:
+	case vm == nil || vm.OpenMigration() == nil || vm.OpenMigration().N != a.N || vm.Phase != ledger.PhaseOwned:
 		return "the master says that it does not stand"
 	case h.vms[a.VM].State != haven.VMRunning:
 		return "it does not run here"

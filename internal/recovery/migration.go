@@ -122,7 +122,7 @@ func (mg *migrator) progressOf(vm *ledger.VM) *migrationProgress {
 // moveDone handles the source's report on a migration.
 func (mg *migrator) moveDone(s *ledger.State, act Move, d Done) {
 	vm := s.VMs[act.VM]
-	if vm == nil || vm.Moving() == nil || vm.Moving().N != act.N || d.Err != nil || d.Migration == nil || d.Migration.N != act.N {
+	if vm == nil || vm.OpenMigration() == nil || vm.OpenMigration().N != act.N || d.Err != nil || d.Migration == nil || d.Migration.N != act.N {
 		return
 	}
 	seen := mg.progressOf(vm)
@@ -140,7 +140,7 @@ func (mg *migrator) moveDone(s *ledger.State, act Move, d Done) {
 // finishDone handles the result of resuming or discarding a paused copy.
 func (mg *migrator) finishDone(s *ledger.State, act FinishMigration, d Done) {
 	vm := s.VMs[act.VM]
-	if vm == nil || vm.Moving() == nil || vm.Moving().N != act.N {
+	if vm == nil || vm.OpenMigration() == nil || vm.OpenMigration().N != act.N {
 		return
 	}
 	seen := mg.progressOf(vm)
@@ -155,7 +155,7 @@ func (mg *migrator) finishDone(s *ledger.State, act FinishMigration, d Done) {
 // follow advances a migration that is in progress. Until both ends have reported who has the VM, it
 // is neither started nor declared lost (P1).
 func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
-	mig, seen := vm.Moving(), mg.progressOf(vm)
+	mig, seen := vm.OpenMigration(), mg.progressOf(vm)
 	every := moveEvery
 	if info, _ := mg.reportedInventory(mig.To).Find(vm.ID); info.State == haven.VMRunning {
 		every, seen.ran = queryEvery, true // The VM has arrived, and the source is about to report that.
@@ -188,20 +188,20 @@ func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
 func (mg *migrator) moveFailed(vm *ledger.VM, over ledger.EndMigration) {
 	mg.propose(over)
 	delete(mg.checked, vm.ID) // The next attempt must know how this one failed.
-	if vm.Move != nil && vm.Moving().Request.Cause == ledger.MoveOperator && over.Result != ledger.MoveCancelled {
+	if vm.MoveRequest != nil && vm.OpenMigration().Request.Cause == ledger.MoveOperator && over.Result != ledger.MoveCancelled {
 		// An operator's request for one VM is not retried: the operator sees the failure and decides.
 		mg.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Request: ledger.MoveWish{By: string(mg.in.Self), At: mg.now}})
 	}
 	mg.wake(time.Millisecond)
 	if over.Result != ledger.MoveCancelled {
-		mig := vm.Moving()
-		mg.notice(Notice{Kind: "vm-move-failed", Alarm: true, Host: mig.From, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s could not migrate to %s: %s", vm.Name, mig.To, over.Detail)})
+		mig := vm.OpenMigration()
+		mg.notice(Notice{Kind: "vm-move-failed", Alarm: true, Host: mig.From, VM: vm.ID, DedupKey: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s could not migrate to %s: %s", vm.Name, mig.To, over.Detail)})
 	}
 }
 
 // cancelReason returns why a migration in progress is to be cancelled, or nothing.
 func (mg *migrator) cancelReason(s *ledger.State, vm *ledger.VM) string {
-	mig := vm.Moving()
+	mig := vm.OpenMigration()
 	target := s.Hosts[mig.To]
 	switch {
 	case !s.IsLiveBoot(mig.To, mig.ToBoot):
@@ -223,16 +223,16 @@ func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migrat
 	source := s.Hosts[mig.From]
 	switch mig.Request.Cause {
 	case ledger.MoveOperator:
-		return vm.Move == nil || !vm.Move.At.Equal(mig.Request.Since)
+		return vm.MoveRequest == nil || !vm.MoveRequest.At.Equal(mig.Request.Since)
 	case ledger.MoveMaintenance:
 		return source.Maintenance == nil || source.Maintenance.VMs != ledger.MaintenanceMigrate
 	case ledger.MoveShutdown:
 		view := mg.in.Hosts[mig.From]
 		return view.Connected && view.Leave == haven.LeaveNone
 	case ledger.MoveRebalance:
-		return !s.Rebalance.Caused(mig) || s.Rebalance.Next() == nil || s.PlannedWork() || lacksHostSince(s, mig.BegunAt)
+		return !s.Rebalance.Caused(mig) || s.Rebalance.Next() == nil || s.HasPlannedWork() || lacksHostSince(s, mig.BegunAt)
 	case ledger.MoveBack:
-		return vm.Left == nil
+		return vm.ReturnTo == nil
 	case ledger.MoveFailback:
 		return !slices.Contains(failbackHosts(s, vm, mg.cfg), mig.To)
 	case ledger.MoveNetwork:

@@ -16,7 +16,7 @@ import (
 const (
 	// MigrationCheckLasts is how long a MigrationCheck stays valid.
 	MigrationCheckLasts = 5 * time.Minute
-	// WaitsForFix is the value of ledger.Migration.Waits if the MigrationCheck rules out every target of the VM.
+	// WaitsForFix is the value of ledger.Migration.WaitReason if the MigrationCheck rules out every target of the VM.
 	WaitsForFix = "obstacle"
 )
 
@@ -90,7 +90,7 @@ func checkedObstacles(s *ledger.State, in Input, l pendingMove) map[haven.HostID
 		}
 	}
 	for _, f := range check.Failures {
-		if !f.Repeats || l.want.insists() || !l.vm.Unprotected && f.Epoch != l.vm.Epoch {
+		if !f.Repeats || l.want.ignoresPastFailures() || !l.vm.Unprotected && f.Epoch != l.vm.Epoch {
 			continue
 		}
 		why := fmt.Sprintf("its last migration failed: %s (once that is fixed, run 'haven vm migrate %s %s')", f.Detail, vmArgument(l.vm.Name), f.To)
@@ -111,9 +111,9 @@ func checkedObstacles(s *ledger.State, in Input, l pendingMove) map[haven.HostID
 	return obstacles
 }
 
-// insists reports whether a request is tried despite earlier refusals: an operator has named the
+// ignoresPastFailures reports whether a request is tried despite earlier refusals: an operator has named the
 // target, or the VM would otherwise go down with its host.
-func (r moveRequest) insists() bool {
+func (r moveRequest) ignoresPastFailures() bool {
 	return r.Cause == ledger.MoveOperator && r.to != "" || r.Cause == ledger.MoveShutdown
 }
 
@@ -181,7 +181,7 @@ func (mg *migrator) refuseAll(s *ledger.State, l pendingMove, targets []haven.Ho
 	maps.DeleteFunc(obstacles, func(id haven.HostID, _ string) bool { return !slices.Contains(targets, id) })
 	var reasons []string
 	for _, hosts := range byReason(obstacles) {
-		reasons = append(reasons, fmt.Sprintf("to %s: %s", plain.JoinSome(hosts, named), obstacles[hosts[0]]))
+		reasons = append(reasons, fmt.Sprintf("to %s: %s", plain.JoinAtMost(hosts, named), obstacles[hosts[0]]))
 	}
 	return vmrestart.Placement{VM: l.vm.ID, Hold: WaitsForFix, Why: strings.Join(reasons[:min(len(reasons), named)], "; ")}, true
 }

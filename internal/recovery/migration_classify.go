@@ -52,7 +52,7 @@ func (f migrationFacts) classify() migrationOutcome {
 		}
 		return outcomePending
 	}
-	unusedCopy := f.to.copied() && !f.ranOnTarget
+	unusedCopy := f.to.hasPausedCopy() && !f.ranOnTarget
 	switch {
 	case unusedCopy && f.leftSource():
 		return outcomeCompleteCopy
@@ -79,9 +79,9 @@ func (f migrationFacts) classifyEmptyTarget() migrationOutcome {
 		return outcomeLost
 	case f.sourceWaits() && f.neverRanOnTarget():
 		return outcomeSourceResumable
-	case f.from.stranded() && f.stuck:
+	case f.from.stuckAtSwitchover() && f.stuck:
 		return outcomeSourceInDoubt
-	case !f.from.stranded() && (f.from.runs() || f.cleanUpOverdue):
+	case !f.from.stuckAtSwitchover() && (f.from.runs() || f.cleanUpOverdue):
 		return outcomeStayed
 	}
 	return outcomePending
@@ -100,7 +100,7 @@ func (f migrationFacts) endedOnTarget() bool {
 
 // sourceWaits reports whether the source is paused for a switch-over that is not known to have happened.
 func (f migrationFacts) sourceWaits() bool {
-	return f.from.stranded() && !f.handedOver && !f.ranOnTarget
+	return f.from.stuckAtSwitchover() && !f.handedOver && !f.ranOnTarget
 }
 
 // neverRanOnTarget reports whether the copy that is gone from the target ended without having run.
@@ -113,7 +113,7 @@ func (f migrationFacts) neverRanOnTarget() bool {
 
 // shouldRetryResume reports whether to resume the source before the target reports that its copy is gone.
 func (f migrationFacts) shouldRetryResume() bool {
-	return f.sourceWaits() && f.mayRetryResume && f.thirdHost == "" && (!f.to.known || f.to.copied())
+	return f.sourceWaits() && f.mayRetryResume && f.thirdHost == "" && (!f.to.known || f.to.hasPausedCopy())
 }
 
 // migrationEnd is what one end of a migration reports about the VM.
@@ -129,19 +129,19 @@ func (e migrationEnd) runs() bool {
 	return e.has == haven.Yes && (e.info.State == haven.VMRunning || e.info.State == haven.VMPaused && e.info.Standing() != haven.StandingMoving)
 }
 
-// copied reports whether the target has a migrated copy that it does not run. A VM that a disk
+// hasPausedCopy reports whether the target has a migrated copy that it does not run. A VM that a disk
 // error or its guest's watchdog paused has run there, so it is the VM itself, not a copy.
-func (e migrationEnd) copied() bool {
+func (e migrationEnd) hasPausedCopy() bool {
 	if standing := e.info.Standing(); standing == haven.StandingIOError || standing == haven.StandingHung {
 		return false
 	}
 	return e.has == haven.Yes && (e.info.State == haven.VMPaused || e.info.State == haven.VMIncoming)
 }
 
-// stranded reports whether the VM is paused for the switch-over with no job left to finish it.
+// stuckAtSwitchover reports whether the VM is paused for the switch-over with no job left to finish it.
 // A libvirtd that restarts at that moment leaves it so on purpose, because it does not know
 // whether the target runs it.
-func (e migrationEnd) stranded() bool {
+func (e migrationEnd) stuckAtSwitchover() bool {
 	waits := e.has == haven.Yes && e.info.Reason == "migration" && (e.info.State == haven.VMPaused || e.info.State == haven.VMIncoming)
 	return waits || e.resumeFailed()
 }

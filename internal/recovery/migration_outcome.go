@@ -14,21 +14,21 @@ import (
 // checkTarget looks for a freed VM on its migration's target, which alone can know because the
 // source is dead. It reports whether the VM must be left alone for now.
 func (mg *migrator) checkTarget(s *ledger.State, vm *ledger.VM) bool {
-	mig := vm.Moving()
+	mig := vm.OpenMigration()
 	if mig == nil || !s.IsLiveBoot(mig.To, mig.ToBoot) {
 		return false
 	}
 	since := later(mg.inventories.phaseSince(vm.ID), mg.progressOf(vm).finishDoneAt)
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, since)
 	switch {
-	case to.runs() && (!to.copied() || mg.progressOf(vm).ran):
+	case to.runs() && (!to.hasPausedCopy() || mg.progressOf(vm).ran):
 		mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, At: mg.now})
-		mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s arrived on %s before its host failed", vm.Name, mig.To)})
+		mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, DedupKey: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s arrived on %s before its host failed", vm.Name, mig.To)})
 		mg.wake(time.Millisecond)
 		return true
 	case to.known && to.has == haven.No:
 		return false
-	case to.copied():
+	case to.hasPausedCopy():
 		// Without its source's confirmation the copy may be older than the disks.
 		seen := mg.progressOf(vm)
 		mg.resolveCopy(vm, seen, !seen.arrived)
@@ -61,7 +61,7 @@ func (mg *migrator) queryEnd(s *ledger.State, vm haven.VMID, host haven.HostID, 
 // over completely may run. Any other may be older than what the source has written since, and would
 // corrupt the disks (P1).
 func (mg *migrator) resolveCopy(vm *ledger.VM, seen *migrationProgress, discard bool) {
-	mig := vm.Moving()
+	mig := vm.OpenMigration()
 	mg.requestFinish(vm, seen, FinishMigration{VM: vm.ID, N: mig.N, Host: mig.To, Boot: mig.ToBoot, Discard: discard})
 }
 
@@ -98,7 +98,7 @@ const retryResumeFor = 2 * time.Minute
 // retryResume repeats libvirt's own attempt to resume the source. It works as soon as the target's
 // locks are gone, which can be long before the target reports that.
 func (mg *migrator) retryResume(vm *ledger.VM, seen *migrationProgress) {
-	mig := vm.Moving()
+	mig := vm.OpenMigration()
 	if mg.now.Sub(seen.retriedAt) < moveEvery {
 		return
 	}
@@ -110,7 +110,7 @@ func (mg *migrator) retryResume(vm *ledger.VM, seen *migrationProgress) {
 // gatherFacts queries both ends of a migration whose job is over, and updates the times in seen that
 // depend on their answers.
 func (mg *migrator) gatherFacts(s *ledger.State, vm *ledger.VM, seen *migrationProgress) migrationFacts {
-	mig := vm.Moving()
+	mig := vm.OpenMigration()
 	since := later(seen.overAt, seen.finishDoneAt)
 	from := mg.queryEnd(s, vm.ID, mig.From, mig.FromBoot, since)
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, since)
@@ -119,7 +119,7 @@ func (mg *migrator) gatherFacts(s *ledger.State, vm *ledger.VM, seen *migrationP
 	} else if seen.unclearSince.IsZero() {
 		seen.unclearSince = mg.now
 	}
-	if to.copied() {
+	if to.hasPausedCopy() {
 		seen.notResumedAt = mg.now
 	}
 	return migrationFacts{
@@ -139,7 +139,7 @@ func (mg *migrator) gatherFacts(s *ledger.State, vm *ledger.VM, seen *migrationP
 
 // conclude acts on the outcome of a migration whose job is over.
 func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProgress) {
-	mig := vm.Moving()
+	mig := vm.OpenMigration()
 	facts := mg.gatherFacts(s, vm, seen)
 	if facts.shouldRetryResume() {
 		mg.retryResume(vm, seen)
@@ -185,19 +185,19 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 
 // recordMove makes the target of a migration the VM's owner.
 func (mg *migrator) recordMove(vm *ledger.VM, facts migrationFacts) {
-	mig := vm.Moving()
+	mig := vm.OpenMigration()
 	mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, Absent: facts.from.absent, At: mg.now})
 	text := fmt.Sprintf("%s is now running on %s", vm.Name, mig.To)
 	if facts.to.info.Standing() == haven.StandingPaused {
 		text = fmt.Sprintf("%s is now on %s, and stays paused", vm.Name, mig.To)
 	}
-	mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: text})
+	mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, DedupKey: fmt.Sprint(mig.N), Text: text})
 	mg.wake(time.Millisecond)
 }
 
 // thirdHost returns a host that lists a VM and is neither source nor target of its migration, or "".
 func (mg *migrator) thirdHost(vm *ledger.VM) haven.HostID {
-	mig := vm.Moving()
+	mig := vm.OpenMigration()
 	for _, id := range mg.hostIDs {
 		view := mg.in.Hosts[id]
 		has := view.Connected && view.Inventory.Has(vm.ID) == haven.Yes || !view.Connected && slices.Contains(view.Heartbeat.VMs, vm.ID)
@@ -211,8 +211,8 @@ func (mg *migrator) thirdHost(vm *ledger.VM) haven.HostID {
 // lostInTransit handles a VM that neither end of its migration has: one end died with it, or its
 // guest shut down. The source may no longer have its definition.
 func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.EndMigration, info haven.VMInfo, reachedCluster bool) {
-	mig := vm.Moving()
-	if hung := cmp.Or(mg.in.Hosts[mig.From].Hung, mg.in.Hosts[mig.To].Hung); hung != "" {
+	mig := vm.OpenMigration()
+	if hung := cmp.Or(mg.in.Hosts[mig.From].HungStore, mg.in.Hosts[mig.To].HungStore); hung != "" {
 		mg.holdVM(vm, pendingWriteHold(hung))
 		return
 	}
@@ -226,7 +226,7 @@ func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.En
 	}
 	free := ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.From, Boot: mig.FromBoot, At: mg.now, Detail: "lost in migration: no host has it"}
 	if info.Standing() == haven.StandingStopped {
-		if !mg.responses.wasReleased(s, vm, mg.in.Hosts[mig.From]) {
+		if !mg.responses.wasStoppedByHaven(s, vm, mg.in.Hosts[mig.From]) {
 			mg.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.From, Boot: mig.FromBoot, Desired: ledger.DesiredStopped})
 			return
 		}
@@ -238,7 +238,7 @@ func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.En
 // lostWithSource ends the migration of a VM that Haven will not start and that the target does not
 // have.
 func (mg *migrator) lostWithSource(s *ledger.State, vm *ledger.VM) {
-	mig := vm.Moving()
+	mig := vm.OpenMigration()
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, mg.inventories.phaseSince(vm.ID))
 	mg.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: mg.now, Detail: "its host failed; it is not protected, so it is not restarted"})
 }

@@ -23,14 +23,14 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 		return moveRequest{}, false
 	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Unprotected:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}}, true
-	case vm.Move != nil && !cutOff && (!empties || vm.Move.At.After(w.At)): // A request from before the maintenance must not block the drain.
-		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: vm.Move.At, By: vm.Move.By, Reason: vm.Move.Reason}, to: vm.Move.To}, true
+	case vm.MoveRequest != nil && !cutOff && (!empties || vm.MoveRequest.At.After(w.At)): // A request from before the maintenance must not block the drain.
+		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: vm.MoveRequest.At, By: vm.MoveRequest.By, Reason: vm.MoveRequest.Reason}, to: vm.MoveRequest.To}, true
 	case empties:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}}, true
 	case cutOff:
 		return reconnect, true
-	case vm.Left != nil && mg.takesBack(s, vm.Left.Host):
-		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At}, to: vm.Left.Host}, true
+	case vm.ReturnTo != nil && mg.takesBack(s, vm.ReturnTo.Host):
+		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveBack, Since: vm.ReturnTo.At}, to: vm.ReturnTo.Host}, true
 	}
 	if want, ok := mg.rebalanceRequest(s, vm); ok {
 		return want, true
@@ -79,7 +79,7 @@ func (mg *migrator) beginAll(s *ledger.State) {
 	var all []pendingMove
 	for _, id := range mg.vmIDs {
 		vm := s.VMs[id]
-		if mig := vm.Moving(); mig != nil {
+		if mig := vm.OpenMigration(); mig != nil {
 			inFlight[mig.From]++
 			inFlight[mig.To]++
 			total++
@@ -88,7 +88,7 @@ func (mg *migrator) beginAll(s *ledger.State) {
 			}
 		} else if want, ok := mg.requestFor(s, vm); !ok {
 			continue
-		} else if kind, why := mg.busy(vm); kind != "" {
+		} else if kind, why := mg.whyBusy(vm); kind != "" {
 			mg.deferMove(pendingMove{vm, want}, kind, why)
 		} else if mg.mayMove(s, vm, want) {
 			all = append(all, pendingMove{vm, want})
@@ -158,7 +158,7 @@ func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want moveRequest) bo
 		return false
 	case !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) || !view.Connected || !listed || info.State != haven.VMRunning:
 		return false
-	case mg.exhausted(vm, want.Errand):
+	case mg.attemptsExhausted(vm, want.Errand):
 		return false
 	}
 	last := vm.Migration
@@ -176,8 +176,8 @@ func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want moveRequest) bo
 	return true
 }
 
-// busy returns why a VM must not migrate at this moment, whoever requested it.
-func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
+// whyBusy returns why a VM must not migrate at this moment, whoever requested it.
+func (mg *migrator) whyBusy(vm *ledger.VM) (kind, why string) {
 	info, _ := mg.in.Hosts[vm.Owner].Inventory.Find(vm.ID)
 	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.Migrating {
 		return "", ""
@@ -192,13 +192,13 @@ func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
 		// On the new host, the shutdown would be mistaken for the user's own.
 		return "going down", "its guest was asked to shut down; if it does not, it moves later"
 	case remediating:
-		return "treated", fmt.Sprintf("remediation (%s) is in progress, because %s", r.Action, plain.HoldTitle(r.For))
+		return "treated", fmt.Sprintf("remediation (%s) is in progress, because %s", r.Action, plain.HoldTitle(r.HoldReason))
 	}
 	return "", ""
 }
 
-// exhausted reports whether a VM has used up its attempts for one request.
-func (mg *migrator) exhausted(vm *ledger.VM, e ledger.Errand) bool {
+// attemptsExhausted reports whether a VM has used up its attempts for one request.
+func (mg *migrator) attemptsExhausted(vm *ledger.VM, e ledger.Errand) bool {
 	last := vm.Migration
 	if last == nil || !last.Request.Same(e) || last.Result != ledger.MoveFailed && last.Result != ledger.MoveWaits {
 		return false
@@ -229,7 +229,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, inFlight map[h
 	for i, l := range all {
 		discountLeaving(s, hosts, l.vm)
 		vms[i] = planVMForMigration(s, l.vm, mg.cfg)
-		vms[i].Lacks = migrationObstacles(s, mg.in, mg.lacking, l)
+		vms[i].Lacks = migrationObstacles(s, mg.in, mg.hostsWithFaults, l)
 		vms[i].Failed = mg.lastChoices(l)
 		mg.keepNetworks(s, l, &vms[i])
 		targets := mg.targets(hosts, l, vms[i].Allowed)
@@ -315,13 +315,13 @@ func (mg *migrator) deferMove(l pendingMove, kind, why string) {
 		why = plain.HoldClause(haven.Hold{Reason: kind, Detail: why})
 	}
 	if last != nil && last.Result == ledger.MoveWaits && last.Request.Same(l.want.Errand) {
-		if at, known := mg.lastDeferred[l.vm.ID]; last.Waits == kind || last.Detail == why || known && mg.now.Sub(at) < deferredEvery {
+		if at, known := mg.lastDeferred[l.vm.ID]; last.WaitReason == kind || last.Detail == why || known && mg.now.Sub(at) < deferredEvery {
 			return
 		}
 	}
 	mg.lastDeferred[l.vm.ID] = mg.now
-	mg.propose(ledger.DeferMigration{VM: l.vm.ID, Epoch: l.vm.Epoch, Request: l.want.Errand, Detail: why, Waits: kind, At: mg.now})
-	mg.notice(Notice{Kind: "vm-move-waits", Host: l.vm.Owner, VM: l.vm.ID, About: kind, Text: fmt.Sprintf("%s cannot leave %s yet: %s", l.vm.Name, l.vm.Owner, why)})
+	mg.propose(ledger.DeferMigration{VM: l.vm.ID, Epoch: l.vm.Epoch, Request: l.want.Errand, Detail: why, WaitReason: kind, At: mg.now})
+	mg.notice(Notice{Kind: "vm-move-waits", Host: l.vm.Owner, VM: l.vm.ID, DedupKey: kind, Text: fmt.Sprintf("%s cannot leave %s yet: %s", l.vm.Name, l.vm.Owner, why)})
 }
 
 // beginMove records a migration. The source is asked only once the ledger has it (P7).
@@ -330,15 +330,15 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 	if vm.Migration != nil {
 		n = vm.Migration.N + 1
 	}
-	returns := (mg.cfg.Failback || s.Rollout.Holds(s.Hosts[vm.Owner])) && (l.want.Cause == ledger.MoveMaintenance || l.want.Cause == ledger.MoveShutdown)
+	returns := (mg.cfg.Failback || s.Rollout.OwnsMaintenanceOf(s.Hosts[vm.Owner])) && (l.want.Cause == ledger.MoveMaintenance || l.want.Cause == ledger.MoveShutdown)
 	mg.propose(ledger.BeginMigration{VM: vm.ID, Epoch: vm.Epoch, Migration: ledger.Migration{
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: p.Host, ToBoot: s.Hosts[p.Host].Boot, Term: mg.in.Term,
-		Request: l.want.Errand, Returns: returns, BegunAt: mg.now,
+		Request: l.want.Errand, ReturnsToSource: returns, BegunAt: mg.now,
 	}})
 	if l.want.Cause == ledger.MoveFailback || l.want.Cause == ledger.MoveRebalance || l.want.Cause == ledger.MoveNetwork {
 		p.Why = l.want.Reason
 	}
-	mg.notice(Notice{Kind: "vm-moves", Host: p.Host, VM: vm.ID, About: fmt.Sprint(n), Text: fmt.Sprintf("%s is migrating from %s to %s: %s", vm.Name, vm.Owner, p.Host, p.Why)})
+	mg.notice(Notice{Kind: "vm-moves", Host: p.Host, VM: vm.ID, DedupKey: fmt.Sprint(n), Text: fmt.Sprintf("%s is migrating from %s to %s: %s", vm.Name, vm.Owner, p.Host, p.Why)})
 	mg.wake(time.Millisecond)
 }
 

@@ -77,5 +77,5 @@ func (mg *migrator) obstaclesConfirmed(s *ledger.State, l pendingMove) bool {
 func (mg *migrator) waitedForFix(vm *ledger.VM, e ledger.Errand) bool {
 	const patience = 5 * time.Minute
 	last := vm.Migration
-	return last != nil && last.Request.Same(e) && last.Waits == WaitsForFix && mg.now.Sub(last.BegunAt) > patience
+	return last != nil && last.Request.Same(e) && last.WaitReason == WaitsForFix && mg.now.Sub(last.BegunAt) > patience
 }

@@ -55,7 +55,7 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 		mon.shutdowns.holdStranded(s, vm)
 		return
 	}
-	if mon.locations.departed(vm) {
+	if mon.locations.heartbeatShowsDeparture(vm) {
 		return // The heartbeat that shows the departure is newer than the last report.
 	}
 	if vm.Migrating && stateUnknown(view.Inventory, vm.ID) {
@@ -81,7 +81,7 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 		} else if vm.Hold.Reason != haven.HoldRunsTwice && !mon.responses.stopping(s, vm) {
 			mon.remediations.step(s, vm, info) // This also clears an outdated hold.
 		}
-	case present == haven.No && (vm.Desired == ledger.DesiredRunning || mon.locations.elsewhere(vm) != ""):
+	case present == haven.No && (vm.Desired == ledger.DesiredRunning || mon.locations.otherRunningHost(vm) != ""):
 		mon.checkVanished(s, vm, view)
 	case present == haven.No && !listed:
 		mon.checkUndefined(s, vm)
@@ -106,7 +106,7 @@ func (mon *vmMonitor) checkUndefined(s *ledger.State, vm *ledger.VM) {
 	if !ok || inv.Boot != vm.OwnerBoot || inv.Has(vm.ID) != haven.No {
 		return
 	}
-	if _, listed := inv.Find(vm.ID); !listed && mon.locations.nowhere(s, vm) {
+	if _, listed := inv.Find(vm.ID); !listed && mon.locations.absentEverywhere(s, vm) {
 		mon.forgetVM(vm)
 	}
 }
@@ -118,7 +118,7 @@ func (mon *vmMonitor) forgetVM(vm *ledger.VM) {
 	if !vm.Unprotected {
 		text += " and is no longer protected"
 	}
-	mon.notice(Notice{Kind: "vm-undefined", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
+	mon.notice(Notice{Kind: "vm-undefined", Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(vm.Epoch), Text: text})
 }
 
 // checkVanished handles a VM that its owner may no longer have. A report can be outdated, so only
@@ -143,13 +143,13 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 	case vanishedUnlisted:
 		mon.checkUnlisted(s, vm)
 	case vanishedOnHungStorage:
-		mon.holdVM(vm, pendingWriteHold(view.Hung))
+		mon.holdVM(vm, pendingWriteHold(view.HungStore))
 	case vanishedOnLostStorage:
 		mon.holdVM(vm, unconfirmedStopHold("its host's storage is lost"))
 	case vanishedWithCluster:
 		mon.shutdowns.free(vm, "it stopped during the cluster shutdown")
-	case vanishedReleased:
-		mon.freeReleased(vm)
+	case vanishedStoppedByHaven:
+		mon.freeStoppedByHaven(vm)
 	case vanishedInStart:
 		mon.freeGone(vm, "a snapshot revert or a restart by hand failed or was refused", true)
 	case vanishedCrashed:
@@ -161,40 +161,40 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 type vanishedCase int
 
 const (
-	vanishedCrashed       vanishedCase = iota
-	vanishedMoved                      // It may be on another host.
-	vanishedStopped                    // Its user or an operator stopped it.
-	vanishedWithHost                   // Its host is shutting down, and takes its VMs along.
-	vanishedUnlisted                   // Its definition is gone too.
-	vanishedOnHungStorage              // Its last writes may still arrive, whatever the verdict is (P1).
-	vanishedOnLostStorage              // Its host stopped it, and the answer to that stop is awaited.
-	vanishedWithCluster                // It stopped during a cluster shutdown.
-	vanishedReleased                   // Its host stopped it, as configured.
-	vanishedInStart                    // A start that Haven did not order failed.
+	vanishedCrashed        vanishedCase = iota
+	vanishedMoved                       // It may be on another host.
+	vanishedStopped                     // Its user or an operator stopped it.
+	vanishedWithHost                    // Its host is shutting down, and takes its VMs along.
+	vanishedUnlisted                    // Its definition is gone too.
+	vanishedOnHungStorage               // Its last writes may still arrive, whatever the verdict is (P1).
+	vanishedOnLostStorage               // Its host stopped it, and the answer to that stop is awaited.
+	vanishedWithCluster                 // It stopped during a cluster shutdown.
+	vanishedStoppedByHaven              // Its host stopped it, as configured.
+	vanishedInStart                     // A start that Haven did not order failed.
 )
 
 // classifyVanished names the case of a VM that its owner has confirmed to be inactive.
 func (mon *vmMonitor) classifyVanished(s *ledger.State, vm *ledger.VM, view HostView, info haven.VMInfo, listed bool) vanishedCase {
 	stopped := info.Standing() == haven.StandingStopped
 	switch {
-	case vm.Migrating && !stopped, info.Standing() == haven.StandingMoved, mon.locations.elsewhere(vm) != "", mon.locations.hasStaleCopy(vm):
+	case vm.Migrating && !stopped, info.Standing() == haven.StandingMoved, mon.locations.otherRunningHost(vm) != "", mon.locations.hasStaleCopy(vm):
 		return vanishedMoved
-	case vm.StopRequested() && listed && view.Hung == "":
+	case vm.StopRequested() && listed && view.HungStore == "":
 		return vanishedStopped
 	case mon.shutdowns.goingDown(s, vm, view), view.Leave == haven.LeaveShutdown:
 		return vanishedWithHost
 	case !listed:
 		return vanishedUnlisted
-	case stopped && !mon.responses.wasReleased(s, vm, view):
+	case stopped && !mon.responses.wasStoppedByHaven(s, vm, view):
 		return vanishedStopped
-	case view.Hung != "":
+	case view.HungStore != "":
 		return vanishedOnHungStorage
 	case stopped && view.Verdict == haven.VerdictStorageLost:
 		return vanishedOnLostStorage
 	case stopped && stopsWithCluster(s, vm):
 		return vanishedWithCluster
 	case stopped:
-		return vanishedReleased
+		return vanishedStoppedByHaven
 	case info.Reason == "failed": // libvirt's reason for a start that did not succeed
 		return vanishedInStart
 	}
@@ -205,7 +205,7 @@ func (mon *vmMonitor) classifyVanished(s *ledger.State, vm *ledger.VM, view Host
 // does not run the VM.
 func (mon *vmMonitor) checkUnlisted(s *ledger.State, vm *ledger.VM) {
 	switch {
-	case !mon.locations.nowhere(s, vm):
+	case !mon.locations.absentEverywhere(s, vm):
 	case mon.unseenSinceRestore(s, vm):
 		mon.locations.giveUpOutside(vm, "after the restore of the ledger no host has it, or knows it")
 	case mon.definedInEpoch[vm.ID] != vm.Epoch && definedElsewhere(s, vm, mon.reportedInventory):
@@ -216,28 +216,28 @@ func (mon *vmMonitor) checkUnlisted(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
-// freeReleased frees a VM for a restart after its host has stopped it on purpose: as the configured response to
+// freeStoppedByHaven frees a VM for a restart after its host has stopped it on purpose: as the configured response to
 // isolation or lost storage, or as the remediation of a hang or an I/O error.
-func (mon *vmMonitor) freeReleased(vm *ledger.VM) {
+func (mon *vmMonitor) freeStoppedByHaven(vm *ledger.VM) {
 	by := ledger.FreedByStop
 	if r, remediating := vm.CurrentRemediation(); remediating && r.Action == ledger.RemediationStop {
 		by = ledger.FreedByRemediation
 	}
 	mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: by, At: mon.now, Detail: "it was stopped by its host"})
-	mon.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its host, as configured"})
+	mon.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its host, as configured"})
 	mon.wake(time.Millisecond)
 }
 
 // recordStop records that a VM was stopped on purpose.
 func (mon *vmMonitor) recordStop(vm *ledger.VM, info haven.VMInfo) {
 	mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredStopped, Saved: info.Reason == "saved" || info.ManagedSave})
-	mon.notice(Notice{Kind: "vm-stopped", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its user (" + info.Reason + ")"})
+	mon.notice(Notice{Kind: "vm-stopped", Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its user (" + info.Reason + ")"})
 }
 
 // freeGone frees a VM that stopped unexpectedly. A freed VM has no owner, and the restarter finds a host for it.
 func (mon *vmMonitor) freeGone(vm *ledger.VM, why string, failedStart bool) {
 	mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: mon.now, Detail: why, FailedStart: failedStart})
-	mon.notice(Notice{Kind: "vm-ended", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " stopped unexpectedly (" + why + ")"})
+	mon.notice(Notice{Kind: "vm-ended", Alarm: true, Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(vm.Epoch), Text: vm.Name + " stopped unexpectedly (" + why + ")"})
 	mon.wake(time.Millisecond)
 }
 

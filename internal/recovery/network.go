@@ -34,7 +34,7 @@ func WatchedNetworks(s *ledger.State, vm *ledger.VM, cfg *Config) []haven.GuestN
 
 // LostNetworks returns the networks from which a running, protected VM is cut off.
 func LostNetworks(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config) []haven.GuestNetwork {
-	if !in.Networks.Faults || !vm.Runs() || vm.Unprotected || s.OptedOut(vm.ID) || !in.Hosts[vm.Owner].Connected {
+	if !in.Networks.HasFaults || !vm.Runs() || vm.Unprotected || s.OptedOut(vm.ID) || !in.Hosts[vm.Owner].Connected {
 		return nil
 	}
 	return in.Networks.Down(WatchedNetworks(s, vm, cfg), vm.Owner)
@@ -46,7 +46,7 @@ func NetworkProblems(state guestnet.State, down []haven.GuestNetwork, host haven
 	for i, n := range down {
 		all[i] = state.Problem(n, host)
 	}
-	return plain.JoinSome(all, 3)
+	return plain.JoinAtMost(all, 3)
 }
 
 // networksUnread reports whether a VM's record comes from an older version, which did not record the networks to
@@ -82,7 +82,7 @@ func networkMove(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, lost []
 			since = at
 		}
 	}
-	if vm.Move != nil && vm.Move.At.After(since) { // An older request may have failed long ago.
+	if vm.MoveRequest != nil && vm.MoveRequest.At.After(since) { // An older request may have failed long ago.
 		return want, "the migration that an operator requested comes first"
 	}
 	if in.Now.Sub(since) < cfg.NetworkLostDelay {
@@ -130,7 +130,7 @@ func NetworkStatus(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config) (prob
 	problem = NetworkProblems(in.Networks, lost, vm.Owner)
 	want, whyNot := networkMove(s, vm, in, cfg, lost)
 	switch last := vm.Migration; {
-	case vm.Moving() != nil:
+	case vm.OpenMigration() != nil:
 		return problem, "Haven is moving it to " + string(last.To)
 	case whyNot != "":
 		return problem, "Haven does not move it, because " + whyNot

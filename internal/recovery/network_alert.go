@@ -24,7 +24,7 @@ type NetworkFault struct {
 
 // NetworkFaults returns the networks that are down on each host that reports, sorted by name.
 func NetworkFaults(s *ledger.State, in *Input, cfg *Config) map[haven.HostID][]NetworkFault {
-	if !in.Networks.Faults {
+	if !in.Networks.HasFaults {
 		return nil
 	}
 	all := map[haven.HostID][]NetworkFault{}
@@ -107,7 +107,7 @@ func (na *networkAlerter) raise(host haven.HostID, faults []NetworkFault) {
 	}
 	a.sent++
 	na.open[host] = a
-	n := Notice{Kind: "host-network-lost", Alarm: true, Host: host, About: fmt.Sprint(a.since.Unix(), a.sent)}
+	n := Notice{Kind: "host-network-lost", Alarm: true, Host: host, DedupKey: fmt.Sprint(a.since.Unix(), a.sent)}
 	effect := "No protected VM there uses it."
 	if slices.SortFunc(vms, natural.Compare); len(vms) > 0 {
 		n.Kind, effect = "vm-network-lost", "This cuts off "+SomeNames(slices.Compact(vms))+"."
@@ -130,6 +130,6 @@ func (na *networkAlerter) end(host haven.HostID, anyDown bool) {
 		return
 	}
 	if delete(na.open, host); a.repaired {
-		na.notice(Notice{Kind: "host-network-back", Host: host, About: fmt.Sprint(a.since.Unix()), Text: fmt.Sprintf("The guests' networks work again on %s.", host)})
+		na.notice(Notice{Kind: "host-network-back", Host: host, DedupKey: fmt.Sprint(a.since.Unix()), Text: fmt.Sprintf("The guests' networks work again on %s.", host)})
 	}
 }

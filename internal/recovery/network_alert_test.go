@@ -57,7 +57,7 @@ func TestDeadNetworkDoesNotHideFailuresOfAnother(t *testing.T) {
 		m.in.Networks = m.in.Networks.Next(guestnet.Round{Now: m.now, Networks: needs.GuestNetworks(), Answers: map[haven.HostID][]guestnet.Observation{"a": links}})
 		m.networkAlerts.step(s)
 		for _, n := range m.out.Notices {
-			got, ids[n.About] = append(got, second), true
+			got, ids[n.DedupKey] = append(got, second), true
 		}
 	}
 	if want := []int64{5, 105, 405}; !slices.Equal(got, want) || len(ids) != len(want) {

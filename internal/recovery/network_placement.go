@@ -50,8 +50,8 @@ func rankByNetworks(ranks map[haven.HostID]int, state guestnet.State, networks [
 func (pl *placer) avoidLostNetworks(s *ledger.State, vm *ledger.VM, want *vmrestart.PlanVM) {
 	failed := 0
 	for _, a := range vm.Attempts {
-		if !a.Locked && !a.Ended && !a.At.Before(vm.Queued) {
-			failed += 1 + a.More
+		if !a.DisksLocked && !a.StoppedUnexpectedly && !a.At.Before(vm.QueuedAt) {
+			failed += 1 + a.MergedCount
 		}
 	}
 	if failed < networkPatience {
@@ -96,7 +96,7 @@ func withReasons(first, more map[haven.HostID]string) map[haven.HostID]string {
 
 // addNetworks ranks the hosts for each VM as a restart would. VMs with the same networks share their maps.
 func (o *PlanningInput) addNetworks(s *ledger.State, state guestnet.State, cfg *Config) {
-	if !state.Faults {
+	if !state.HasFaults {
 		return
 	}
 	o.Offline = map[haven.VMID]map[haven.HostID]string{}

@@ -29,7 +29,7 @@ func TestResponseToLostNetwork(t *testing.T) {
 		"unknown elsewhere": {response: "not known to work on any other host"},
 		"down everywhere":   {other: guestnet.CarrierDown, response: "most hosts"},
 	} {
-		vm := &ledger.VM{ID: "web", Owner: "a", Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, Move: tt.move}
+		vm := &ledger.VM{ID: "web", Owner: "a", Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, MoveRequest: tt.move}
 		vm.Facts.Needs.Connected = networks
 		s := &ledger.State{
 			Level: ledger.NetworkLevel, Shutdown: tt.shutdown,

@@ -17,8 +17,8 @@ type PlanningInput struct {
 	Limits vmrestart.PlanLimits
 	// StartsTotal is the most starts in flight in the whole cluster; 0: no limit.
 	StartsTotal int
-	// Waits is the number of VMs that are already waiting for a host.
-	Waits int
+	// WaitingVMs is the number of VMs that are already waiting for a host.
+	WaitingVMs int
 	// Offline has, for each VM, the hosts on which one of its networks is down, and the reason.
 	Offline map[haven.VMID]map[haven.HostID]string
 }
@@ -33,7 +33,7 @@ func NewPlanningInput(s *ledger.State, in Input, cfg Config) PlanningInput {
 		switch {
 		case vm.Desired != ledger.DesiredRunning || vm.Unprotected:
 		case vm.Phase == ledger.PhaseFreed:
-			o.Waits++
+			o.WaitingVMs++
 		default:
 			want := PlanVMFor(s, vm, cfg)
 			want.Lacks = withFirmware(unmetBy(vm, lacking, in), s, vm)
@@ -59,8 +59,8 @@ func (o PlanningInput) Survives(r int) vmrestart.Survival {
 	return vmrestart.Survives(o.Hosts, vms, o.Limits, r)
 }
 
-// Tied counts the VMs that may run on their host only.
-func (o PlanningInput) Tied() (n int) {
+// CountSingleHostVMs counts the VMs that may run on their host only.
+func (o PlanningInput) CountSingleHostVMs() (n int) {
 	for _, vm := range o.VMs {
 		if tied(vm) {
 			n++

@@ -14,7 +14,7 @@ const likelyTargets = 24
 // Unplaced plans for the failure of each host alone, and returns the VMs that would find no other
 // host. VMs that a policy keeps on their host or does not restart are left out.
 func (o PlanningInput) Unplaced() map[haven.HostID][]vmrestart.Placement {
-	x := indexOutlook(o)
+	x := indexPlanningInput(o)
 	all := map[haven.HostID][]vmrestart.Placement{}
 	for host := range x.on {
 		if left := x.unplaced(host); len(left) > 0 {
@@ -24,8 +24,8 @@ func (o PlanningInput) Unplaced() map[haven.HostID][]vmrestart.Placement {
 	return all
 }
 
-// outlookIndex lets one host's failure be planned without looking at the whole cluster.
-type outlookIndex struct {
+// planningIndex lets one host's failure be planned without looking at the whole cluster.
+type planningIndex struct {
 	PlanningInput
 	hosts   map[haven.HostID]*vmrestart.PlanHost
 	roomy   []haven.HostID
@@ -33,8 +33,8 @@ type outlookIndex struct {
 	members map[vmrestart.PlanGroup][]*vmrestart.PlanVM
 }
 
-func indexOutlook(o PlanningInput) outlookIndex {
-	x := outlookIndex{
+func indexPlanningInput(o PlanningInput) planningIndex {
+	x := planningIndex{
 		PlanningInput: o, hosts: map[haven.HostID]*vmrestart.PlanHost{},
 		on: map[haven.HostID][]*vmrestart.PlanVM{}, members: map[vmrestart.PlanGroup][]*vmrestart.PlanVM{},
 	}
@@ -60,7 +60,7 @@ func indexOutlook(o PlanningInput) outlookIndex {
 
 // unplaced plans with the likely targets first. It plans with all hosts only if a VM is left over
 // and other hosts could change that.
-func (x outlookIndex) unplaced(failed haven.HostID) []vmrestart.Placement {
+func (x planningIndex) unplaced(failed haven.HostID) []vmrestart.Placement {
 	vms := make([]vmrestart.PlanVM, 0, len(x.on[failed]))
 	targets, added, restricted := map[haven.HostID]bool{}, map[haven.VMID]bool{}, true
 	var previous []haven.HostID

@@ -106,13 +106,13 @@ type Notice struct {
 	Host     haven.HostID
 	VM       haven.VMID
 	Incident haven.IncidentID
-	// About distinguishes notices of the same kind, incident, host and VM, for example by verdict, hold reason or
+	// DedupKey distinguishes notices of the same kind, incident, host and VM, for example by verdict, hold reason or
 	// epoch. Every master computes the same value.
-	About string
-	Text  string
-	// Title and Do are optional. Title replaces the standard title for this Kind, and Do replaces the standard advice
+	DedupKey string
+	Text     string
+	// Title and Advice are optional. Title replaces the standard title for this Kind, and Advice replaces the standard advice
 	// on what the operator should do.
-	Title, Do string
-	// Covered is set if an action-required notice is about the same problem.
-	Covered bool
+	Title, Advice string
+	// HasActionNotice is set if an action-required notice is about the same problem.
+	HasActionNotice bool
 }

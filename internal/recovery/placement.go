@@ -72,7 +72,7 @@ func (pl *placer) spareMemory(s *ledger.State, of haven.HostID) freeMemory {
 
 // startsElsewhere reports whether a waiting VM will take memory on another host as soon as it can.
 func (pl *placer) startsElsewhere(s *ledger.State, vm *ledger.VM) bool {
-	return vm.GaveUp == nil && !s.Kept(vm) && len(vm.Obstacles()) == 0 && s.PolicyOf(vm).Priority != haven.PriorityOff
+	return vm.GaveUp == nil && !s.HeldForMaintenance(vm) && len(vm.Obstacles()) == 0 && s.PolicyOf(vm).Priority != haven.PriorityOff
 }
 
 // others returns the hosts that could take the VMs of a host now.
@@ -103,7 +103,7 @@ func (pl *placer) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost
 // callers check that with spareMemory.
 func (pl *placer) whyNoHost(s *ledger.State, vm *ledger.VM, others []vmrestart.PlanHost) string {
 	vms := []vmrestart.PlanVM{PlanVMFor(s, vm, pl.cfg)}
-	vms[0].Lacks = withStorage(pl.lacks(s, vm), vm, pl.lacking, pl.in)
+	vms[0].Lacks = withStorage(pl.startObstaclesByHost(s, vm), vm, pl.hostsWithFaults, pl.in)
 	p := vmrestart.Plan(vms, pl.withDisks(s, vms, others), pl.cfg.Limits)[0]
 	if p.Host != "" || p.Hold == haven.HoldCapacity {
 		return ""

@@ -21,16 +21,16 @@ func PlanVMFor(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
 	if len(obstacles) > 0 && s.Pinned(vm) {
 		obstacles = nil // Its user has accepted that it does not fail over.
 	}
-	return describe(vm, s.PolicyOf(vm), cfg, obstacles)
+	return newPlanVM(vm, s.PolicyOf(vm), cfg, obstacles)
 }
 
 // planVMForMigration describes a VM for the planning of a live migration.
 func planVMForMigration(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
 	left := slices.DeleteFunc(slices.Clone(vm.Facts.Obstacles), haven.Obstacle.Travels)
-	return describe(vm, s.PolicyOfMove(vm), cfg, left)
+	return newPlanVM(vm, s.PolicyOfMove(vm), cfg, left)
 }
 
-func describe(vm *ledger.VM, policy haven.Policy, cfg Config, obstacles []haven.Obstacle) vmrestart.PlanVM {
+func newPlanVM(vm *ledger.VM, policy haven.Policy, cfg Config, obstacles []haven.Obstacle) vmrestart.PlanVM {
 	needs := vm.Facts.Needs
 	p := vmrestart.PlanVM{
 		ID: vm.ID, Name: vm.Name, MemoryMiB: vm.MemoryMiB, OverheadMiB: cfg.OverheadMiB, VCPUs: vm.VCPUs,
@@ -70,14 +70,14 @@ const startPatience = 10 * time.Second
 type hostAllocation struct {
 	starting int
 	slow     bool // one of the starts has exceeded startPatience
-	// promised is the memory, and vcpus the vCPUs, of VMs that the host's own report
+	// unreportedMiB is the memory, and vcpus the vCPUs, of VMs that the host's own report
 	// does not count yet.
-	promised uint64
-	vcpus    int
-	groups   map[vmrestart.PlanGroup]int
+	unreportedMiB uint64
+	vcpus         int
+	groups        map[vmrestart.PlanGroup]int
 	// assignedMiB is the memory of the ledger's VMs that run, start or arrive there.
 	assignedMiB uint64
-	waiting     []*ledger.VM // see keepsRoom
+	waiting     []*ledger.VM // see keepsMemoryReserved
 }
 
 // join counts a VM as a member of its groups on this host.
@@ -104,7 +104,7 @@ func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*ho
 		t := at(c.Host)
 		t.assignedMiB += c.MemoryMiB
 		if in.Hosts[c.Host].Inventory.Has(id) != haven.Yes {
-			t.promised += c.MemoryMiB + cfg.OverheadMiB
+			t.unreportedMiB += c.MemoryMiB + cfg.OverheadMiB
 			t.vcpus += c.VCPUs
 		}
 		if vm != nil {
@@ -112,16 +112,16 @@ func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*ho
 		}
 	}
 	for _, vm := range s.VMs {
-		if mig := vm.Moving(); mig != nil && vm.Phase == ledger.PhaseOwned { // A migrating VM counts on both hosts.
+		if mig := vm.OpenMigration(); mig != nil && vm.Phase == ledger.PhaseOwned { // A migrating VM counts on both hosts.
 			t := at(mig.To)
 			t.assignedMiB += vm.MemoryMiB
 			if in.Hosts[mig.To].Inventory.Has(vm.ID) == haven.No {
-				t.promised += vm.MemoryMiB + cfg.OverheadMiB
+				t.unreportedMiB += vm.MemoryMiB + cfg.OverheadMiB
 				t.vcpus += vm.VCPUs
 			}
 			t.join(s, vm)
 		}
-		if keepsRoom(s, &in, vm) {
+		if keepsMemoryReserved(s, &in, vm) {
 			t := at(vm.LastHost)
 			t.waiting = append(t.waiting, vm)
 		}
@@ -136,7 +136,7 @@ func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*ho
 			t.slow = t.slow || age < 0 || age > startPatience
 		}
 		if vm.Phase == ledger.PhaseOrdered || in.Hosts[vm.Owner].Inventory.Has(vm.ID) == haven.No {
-			t.promised += vm.MemoryMiB + cfg.OverheadMiB
+			t.unreportedMiB += vm.MemoryMiB + cfg.OverheadMiB
 			t.vcpus += vm.VCPUs
 		}
 		t.join(s, vm)
@@ -173,7 +173,7 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 		}
 		free := unallocatedMiB(view, cfg.MemoryPercent)
 		returning, reserved := t.reserve(h, &cfg)
-		used := t.promised + reserved + cfg.ReserveMiB + uint64(running)*cfg.OverheadMiB
+		used := t.unreportedMiB + reserved + cfg.ReserveMiB + uint64(running)*cfg.OverheadMiB
 		hosts = append(hosts, vmrestart.PlanHost{
 			ID: id, Refuses: whyRefusesVMs(s, h, view), LastResort: quarantined, FreeMiB: free - min(free, used),
 			CPUs: view.Load.CPUs, VCPUs: view.Load.VCPUsRunning + t.vcpus, LoadPercent: view.Load.BusyPercent, Zone: cfg.Zones[id],
@@ -268,7 +268,7 @@ func whyRefusesVMs(s *ledger.State, h *ledger.Host, view HostView) string {
 	switch {
 	case h.ProvedDead():
 		return "it is confirmed off"
-	case h.Excluded():
+	case h.HasCutOrStaleCopies():
 		return "it was cut off from its storage, and is not readmitted yet"
 	case in != nil && in.Step != haven.StepSuspected && in.Boot == h.Boot:
 		return "it is in incident " + string(in.ID)
@@ -286,8 +286,8 @@ func whyRefusesVMs(s *ledger.State, h *ledger.Host, view HostView) string {
 		return "it is " + view.Quarantine
 	case view.Leave != haven.LeaveNone:
 		return fmt.Sprintf("it is leaving: %s", view.Leave)
-	case view.Refuses != "":
-		return view.Refuses
+	case view.RefusalReason != "":
+		return view.RefusalReason
 	}
 	return ""
 }

@@ -15,7 +15,7 @@ import (
 // suspected, so that it does not delay their restart.
 type CheckDisks struct {
 	Host  haven.HostID
-	Disks []string // at most MaxExamined
+	Disks []string // at most MaxDisksPerCheck
 }
 
 // Key allows one disk check per host at a time.
@@ -23,8 +23,8 @@ func (a CheckDisks) Key() string { return diskCheckKey + string(a.Host) }
 
 const diskCheckKey = "examine/"
 
-// MaxExamined is the maximum number of disks in one request.
-const MaxExamined = 64
+// MaxDisksPerCheck is the maximum number of disks in one request.
+const MaxDisksPerCheck = 64
 
 const (
 	// diskChecksAtOnce is how many hosts are asked at a time.
@@ -50,7 +50,7 @@ type diskChecks struct {
 // wantedDisk is a disk of a VM that needs a host, or may need one soon.
 type wantedDisk struct {
 	path, dir string
-	now       bool // its VM waits for a host
+	urgent    bool // its VM waits for a host
 }
 
 type diskCheck struct {
@@ -163,13 +163,13 @@ func (pl *placer) uncheckedDisks(host haven.HostID, sample bool) (disks []string
 			continue
 		}
 		lasts := recheckDiskAfter
-		if d.now && result.readable != haven.Yes {
+		if d.urgent && result.readable != haven.Yes {
 			lasts = recheckUnreadableAfter
 		}
 		if known && pl.now.Sub(result.at) < lasts {
 			continue
 		}
-		if disks = append(disks, d.path); len(disks) == MaxExamined {
+		if disks = append(disks, d.path); len(disks) == MaxDisksPerCheck {
 			break
 		}
 	}

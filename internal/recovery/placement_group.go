@@ -23,7 +23,7 @@ func (rs *restarter) avoidStrandingGroup(s *ledger.State, vm *ledger.VM, want *v
 		if !waits || !rs.in.Hosts[other.LastHost].Connected || !slices.ContainsFunc(groupsOf(s, other), shared) {
 			continue
 		}
-		for host := range rs.placement.lacks(s, other) {
+		for host := range rs.placement.startObstaclesByHost(s, other) {
 			if want.Failed == nil {
 				want.Failed = map[haven.HostID]int{}
 			}

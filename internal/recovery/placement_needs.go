@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// needsAgain is the pause before a host that could not list a VM's needs is asked again.
-	needsAgain = 10 * time.Second
-	// notesWithin is how long the master waits for a target's own report of a start.
-	notesWithin = 90 * time.Second
+	// relistNeedsAfter is the pause before a host that could not list a VM's needs is asked again.
+	relistNeedsAfter = 10 * time.Second
+	// startReportWait is how long the master waits for a target's own report of a start.
+	startReportWait = 90 * time.Second
 )
 
 // UnlistedDisks returns the disks of a VM whose needs (what it requires of a host) are not in the ledger. A host
@@ -30,7 +30,7 @@ func UnlistedDisks(vm *ledger.VM) []string {
 // needsOutdated reports whether the owner should list a VM's needs again. A file may be replaced while its VM is
 // down, so a list is valid only for one epoch, that is, until the VM is next assigned to a host.
 func needsOutdated(s *ledger.State, vm *ledger.VM) bool {
-	return s.Level >= ledger.FirmwareLevel && (vm.NeedsEpoch == 0 || vm.NeedsEpoch != vm.Epoch && len(vm.Facts.Needs.Host) > 0)
+	return s.Level >= ledger.FirmwareLevel && (vm.RequirementsEpoch == 0 || vm.RequirementsEpoch != vm.Epoch && len(vm.Facts.Needs.Host) > 0)
 }
 
 // shouldRecordNeeds reports whether a freshly fetched list of needs should be committed.
@@ -40,7 +40,7 @@ func shouldRecordNeeds(s *ledger.State, vm *ledger.VM, d Done) bool {
 		return false
 	}
 	if !fresh.Listed { // Firmware state is replicated even without a list.
-		return vm.NeedsEpoch == 0 && fresh.FirmwareState != vm.Facts.Needs.FirmwareState
+		return vm.RequirementsEpoch == 0 && fresh.FirmwareState != vm.Facts.Needs.FirmwareState
 	}
 	if !needsOutdated(s, vm) && losesIdentity(vm.Facts.Needs.Host, fresh.Host) {
 		return false
@@ -63,13 +63,13 @@ func losesIdentity(known, fresh []haven.Need) bool {
 // mayListNeeds reports whether a new list would be as good as the one in the ledger. libvirt
 // knows backing chains and the firmware that it selected only while the VM is active.
 func mayListNeeds(vm *ledger.VM, info haven.VMInfo) bool {
-	return vm.NeedsEpoch == 0 || info.State.Present()
+	return vm.RequirementsEpoch == 0 || info.State.Present()
 }
 
 // hostsLacking lists the hosts that do not meet some need, or have a storage fault. Usually there are few.
 func hostsLacking(in Input) (hosts []haven.HostID) {
 	for id, view := range in.Hosts {
-		if len(view.Unmet)+len(view.StorageFaults) > 0 {
+		if len(view.UnmetNeeds)+len(view.StorageFaults) > 0 {
 			hosts = append(hosts, id)
 		}
 	}
@@ -83,7 +83,7 @@ func unmetBy(vm *ledger.VM, hosts []haven.HostID, in Input) (lacks map[haven.Hos
 		if id == vm.LastHost {
 			continue
 		}
-		unmet := in.Hosts[id].Unmet
+		unmet := in.Hosts[id].UnmetNeeds
 		for _, need := range vm.Facts.Needs.Host {
 			if check, ok := unmet[need]; ok && !need.Optional() {
 				if lacks == nil {
@@ -97,9 +97,9 @@ func unmetBy(vm *ledger.VM, hosts []haven.HostID, in Input) (lacks map[haven.Hos
 	return lacks
 }
 
-// lacks returns, by host, what would keep a VM from starting there now.
-func (pl *placer) lacks(s *ledger.State, vm *ledger.VM) map[haven.HostID]string {
-	lacks := unmetBy(vm, pl.lacking, pl.in)
+// startObstaclesByHost returns, by host, what would keep a VM from starting there now.
+func (pl *placer) startObstaclesByHost(s *ledger.State, vm *ledger.VM) map[haven.HostID]string {
+	lacks := unmetBy(vm, pl.hostsWithFaults, pl.in)
 	if pl.firmwareAvailable(vm) {
 		return lacks
 	}
@@ -112,19 +112,19 @@ func (pl *placer) firmwareAvailable(vm *ledger.VM) bool {
 	return !vm.LacksFirmware() || pl.in.Hosts[vm.LastHost].Connected && vm.Firmware.Problem == ""
 }
 
-// tryAnyway turns hosts that want.Lacks rules out into last choices, unless they lack something that holds the
+// allowLackingHostsAsLastChoice turns hosts that want.Lacks rules out into last choices, unless they lack something that holds the
 // VM's data, such as a disk. At worst the start fails there, and a libvirt hook may provide what is missing.
-func (pl *placer) tryAnyway(vm *ledger.VM, want *vmrestart.PlanVM) {
+func (pl *placer) allowLackingHostsAsLastChoice(vm *ledger.VM, want *vmrestart.PlanVM) {
 	if !pl.firmwareAvailable(vm) {
 		return
 	}
 	for id := range want.Lacks {
 		i := slices.IndexFunc(vm.Facts.Needs.Host, func(n haven.Need) bool {
-			_, unmet := pl.in.Hosts[id].Unmet[n]
+			_, unmet := pl.in.Hosts[id].UnmetNeeds[n]
 			return unmet && n.HoldsData() && !n.Optional()
 		})
 		if i >= 0 && !vm.ChangedDisksAccepted {
-			check := pl.in.Hosts[id].Unmet[vm.Facts.Needs.Host[i]]
+			check := pl.in.Hosts[id].UnmetNeeds[vm.Facts.Needs.Host[i]]
 			want.Lacks[id] = check.String()
 			if !check.Unmounted {
 				want.Lacks[id] += fmt.Sprintf(", or if you restored it since: haven vm retry %s --accept-changed-disks", plain.ShellQuote(vm.Name))

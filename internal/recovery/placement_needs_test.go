@@ -37,7 +37,7 @@ func (w *world) must(t *testing.T, c ledger.Command) {
 func (w *world) lacking(need haven.Need, hosts ...haven.HostID) {
 	w.stale = func(id haven.HostID, v HostView) HostView {
 		if slices.Contains(hosts, id) {
-			v.Unmet = map[haven.Need]haven.NeedCheck{need: {Met: haven.No, Problem: "it is missing", Remedy: "add it"}}
+			v.UnmetNeeds = map[haven.Need]haven.NeedCheck{need: {Met: haven.No, Problem: "it is missing", Remedy: "add it"}}
 		}
 		return v
 	}
@@ -98,8 +98,8 @@ func TestUnmetNeedsDecideThePlace(t *testing.T) {
 func TestNeedsAreListedAgainAfterAStart(t *testing.T) {
 	w, vm := needsWorld(t, haven.VMNeeds{Host: []haven.Need{{Kind: haven.NeedDisk, Name: "/srv/web", Value: "old"}}})
 	w.needs[vm.ID] = haven.VMNeeds{Listed: true, Host: []haven.Need{{Kind: haven.NeedDisk, Name: "/srv/web", Value: "new"}}}
-	if w.kill("a"); vm.NeedsEpoch != 2 || vm.Facts.Needs.Host[0].Value != "new" {
-		t.Errorf("needs of epoch %d: %v", vm.NeedsEpoch, vm.Facts.Needs.Host)
+	if w.kill("a"); vm.RequirementsEpoch != 2 || vm.Facts.Needs.Host[0].Value != "new" {
+		t.Errorf("needs of epoch %d: %v", vm.RequirementsEpoch, vm.Facts.Needs.Host)
 	}
 }
 
@@ -182,11 +182,11 @@ func TestFirmwareStateGatesFailover(t *testing.T) {
 
 func TestVMIsNotStoppedForAMoveWithoutItsFirmware(t *testing.T) {
 	w, vm := needsWorld(t, haven.VMNeeds{FirmwareState: true})
-	if lacks := w.m.placement.lacks(w.state, vm); len(lacks) > 0 {
+	if lacks := w.m.placement.startObstaclesByHost(w.state, vm); len(lacks) > 0 {
 		t.Errorf("its host can still be asked for the state, but: %v", lacks)
 	}
 	w.must(t, ledger.SaveFirmware{VM: vm.ID, Host: "a", Copy: ledger.FirmwareCopy{Problem: "too large"}})
-	if lacks := w.m.placement.lacks(w.state, vm); len(lacks) != 2 {
+	if lacks := w.m.placement.startObstaclesByHost(w.state, vm); len(lacks) != 2 {
 		t.Errorf("its state cannot be copied, but only these hosts are ruled out: %v", lacks)
 	}
 }

@@ -13,9 +13,9 @@ import (
 // autostart, so its own memory estimates must not keep a VM from the host where it ran (P12). The memory of a VM
 // that is down therefore stays reserved on that host, and the VM may start there without further free memory.
 
-// keepsRoom reports whether a VM's memory stays reserved on its last host: the VM is waiting to start, and may do
+// keepsMemoryReserved reports whether a VM's memory stays reserved on its last host: the VM is waiting to start, and may do
 // so there. An order to start it on another host does not end the reservation, because that start can still fail.
-func keepsRoom(s *ledger.State, in *Input, vm *ledger.VM) bool {
+func keepsMemoryReserved(s *ledger.State, in *Input, vm *ledger.VM) bool {
 	waits := vm.Phase == ledger.PhaseFreed || vm.Phase == ledger.PhaseOrdered && vm.Owner != vm.LastHost
 	if !waits || vm.Desired != ledger.DesiredRunning || vm.GaveUp != nil || s.ClaimOn(vm.ID).Host != "" {
 		return false

@@ -18,7 +18,7 @@ func OfferRollHosts(s *ledger.State, in Input, hosts []vmrestart.PlanHost) {
 	}
 	for i, c := range hosts {
 		h, view := *s.Hosts[c.ID], in.Hosts[c.ID]
-		if s.Rollout.Holds(&h) && h.Removal == nil {
+		if s.Rollout.OwnsMaintenanceOf(&h) && h.Removal == nil {
 			h.Maintenance, view.Quarantine = nil, ""
 			hosts[i].Refuses, hosts[i].LastResort = whyRefusesVMs(s, &h, view), true
 		}
@@ -36,8 +36,8 @@ func NeededFromRoll(s *ledger.State, in Input, cfg Config) (haven.HostID, *ledge
 	var vms []vmrestart.PlanVM
 	for _, id := range waiting[:min(len(waiting), planAtOnce)] {
 		want := PlanVMFor(s, s.VMs[id], cfg)
-		want.Lacks = placement.lacks(s, s.VMs[id])
-		if s.Kept(s.VMs[id]) {
+		want.Lacks = placement.startObstaclesByHost(s, s.VMs[id])
+		if s.HeldForMaintenance(s.VMs[id]) {
 			want.Allowed = []haven.HostID{want.Last}
 		} else if s.VMs[id].Hold.Reason == haven.HoldMaybeElsewhere {
 			want.Allowed = []haven.HostID{s.VMs[id].LastHost}
@@ -47,7 +47,7 @@ func NeededFromRoll(s *ledger.State, in Input, cfg Config) (haven.HostID, *ledge
 	hosts := Candidates(s, in, cfg)
 	OfferRollHosts(s, in, hosts)
 	for _, p := range vmrestart.Plan(vms, hosts, cfg.Limits) {
-		if s.Rollout.Holds(s.Hosts[p.Host]) {
+		if s.Rollout.OwnsMaintenanceOf(s.Hosts[p.Host]) {
 			return p.Host, s.VMs[p.VM]
 		}
 	}
@@ -61,11 +61,11 @@ func strandedByRoll(s *ledger.State, vm *ledger.VM) bool {
 	switch r := s.Rollout; {
 	case vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || vm.Unprotected:
 		return false
-	case s.Kept(vm):
+	case s.HeldForMaintenance(vm):
 		return r.State == ledger.RollPaused && rebootedWithOthers(s, s.Hosts[vm.Freed.Host])
 	case vm.Hold.Reason == haven.HoldMaybeElsewhere: // Only its last host may start it without a silent host's answer.
 		last := s.Hosts[vm.LastHost]
-		return r.State == ledger.RollPaused && r.Holds(last) && rebootedWithOthers(s, last)
+		return r.State == ledger.RollPaused && r.OwnsMaintenanceOf(last) && rebootedWithOthers(s, last)
 	default:
 		return (vm.Hold.Reason == haven.HoldNoHost || vm.Hold.Reason == haven.HoldCapacity) && !vm.Hold.Since.Before(r.At)
 	}

@@ -73,7 +73,7 @@ func withStorage(lacks map[haven.HostID]string, vm *ledger.VM, hosts []haven.Hos
 // or returns errors only become the last choice. The fault may be limited to another VM's disk, and a host tests
 // the VM's own disks before it starts the VM.
 func (pl *placer) avoidFaultyStorage(vm *ledger.VM, want *vmrestart.PlanVM) {
-	for _, id := range pl.lacking {
+	for _, id := range pl.hostsWithFaults {
 		switch f, _ := pl.in.Hosts[id].StorageFaults.Of(vm); {
 		case f.ReadOnly:
 			want.Lacks = withStorage(want.Lacks, vm, []haven.HostID{id}, pl.in)

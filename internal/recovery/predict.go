@@ -78,15 +78,15 @@ type Route struct {
 	LeavesLocks bool
 }
 
-// equipped reports whether the devices of a route would work, ignoring other obstacles.
-func (r Route) equipped() bool {
+// devicesWork reports whether the devices of a route would work, ignoring other obstacles.
+func (r Route) devicesWork() bool {
 	return !slices.ContainsFunc(r.Obstacles, func(o Obstacle) bool {
 		return !o.Pending && slices.Contains([]string{haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldNotCovered}, o.Hold.Reason)
 	})
 }
 
-// best returns the route that is most certain to work, and of those that work the fastest.
-func best(first Route, others ...Route) Route {
+// bestRoute returns the route that is most certain to work, and of those that work the fastest.
+func bestRoute(first Route, others ...Route) Route {
 	rank := func(r Route) int {
 		return slices.Index([]haven.Tri{haven.Yes, haven.Unknown, haven.No}, r.Obstacles.Clear())
 	}
@@ -105,11 +105,11 @@ type Prediction struct {
 	Off Route
 	// First is the route of the first proof, which may be a storage cut.
 	First Route
-	// Held is what would keep all VMs down in spite of a proof.
-	Held Obstacles
+	// StartObstacles is what would keep all VMs down in spite of a proof.
+	StartObstacles Obstacles
 	// Obstacles has everything that would keep any of the host's VMs down. For a host without VMs, it applies to a VM
-	// that the host might get later. Spare has the obstacles that do no harm, because another route works.
-	Obstacles, Spare Obstacles
+	// that the host might get later. HarmlessObstacles has the obstacles that do no harm, because another route works.
+	Obstacles, HarmlessObstacles Obstacles
 	// NeedsBMC is set if, without the BMC, no configured proof would let all VMs restart.
 	NeedsBMC bool
 	// WatchdogStandby is why the host has stopped its watchdog for now, or empty.
@@ -122,15 +122,15 @@ type Prediction struct {
 	awaited map[haven.VMID]Obstacles
 }
 
-// Of returns the route of one VM, with all its obstacles.
-func (p *Prediction) Of(vm haven.VMID) Route {
+// RouteOf returns the route of one VM, with all its obstacles.
+func (p *Prediction) RouteOf(vm haven.VMID) Route {
 	r := p.Off
 	if cut, ok := p.cut[vm]; ok {
-		if r = best(r, cut); r.Obstacles.Clear() == haven.No && p.First.Obstacles.Clear() != haven.No {
+		if r = bestRoute(r, cut); r.Obstacles.Clear() == haven.No && p.First.Obstacles.Clear() != haven.No {
 			r = cut // The cut would be made, and leave this VM behind.
 		}
 	}
-	r.Obstacles = slices.Concat(r.Obstacles, p.Held, p.awaited[vm])
+	r.Obstacles = slices.Concat(r.Obstacles, p.StartObstacles, p.awaited[vm])
 	return r
 }
 
@@ -179,7 +179,7 @@ func NewPredictor(s *ledger.State, in Input, cfg Config, f Facts) *Predictor {
 // would open an incident, and the roll would then end that maintenance.
 func withoutDrain(s *ledger.State) *ledger.State {
 	r := s.Rollout
-	if !r.Active() || r.Step != ledger.RollDrain || !r.Holds(s.Hosts[r.Host]) {
+	if !r.Active() || r.Step != ledger.RollDrain || !r.OwnsMaintenanceOf(s.Hosts[r.Host]) {
 		return s
 	}
 	next, host := *s, *s.Hosts[r.Host]
@@ -210,27 +210,27 @@ func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostI
 	f.detect()
 	fence, spare := f.byFence()
 	routes := slices.Concat([]Route{fence}, f.byReading(), f.byWatchdog())
-	out := Prediction{Off: best(fence, routes...), WatchdogStandby: p.m.in.Hosts[host].WatchdogStandby}
+	out := Prediction{Off: bestRoute(fence, routes...), WatchdogStandby: p.m.in.Hosts[host].WatchdogStandby}
 	out.First = out.Off
 	all := out.Off // the route that lets all VMs restart
 	if len(p.m.cfg.Storage[host]) > 0 {
 		cut := f.byCut(&out)
-		all, routes = best(all, cut), append(routes, cut)
+		all, routes = bestRoute(all, cut), append(routes, cut)
 	}
 	out.Obstacles = all.Obstacles
 	for _, r := range routes {
 		spare = append(spare, r.Obstacles...)
 	}
-	out.NeedsBMC = cause == MainsLost && !slices.ContainsFunc(routes, Route.equipped)
+	out.NeedsBMC = cause == MainsLost && !slices.ContainsFunc(routes, Route.devicesWork)
 	if all.Obstacles.Clear() == haven.No {
 		out.Obstacles, spare = spare, nil
 	}
-	if o, found := f.doubt(haven.HoldNoHost); found {
+	if o, found := f.unreliableHostObstacle(haven.HoldNoHost); found {
 		out.UncertainTarget = Obstacles{o}
 	}
-	out.Held = f.startObstacles(&out)
-	out.Obstacles, out.Spare = slices.Concat(out.Obstacles, out.Held), spare
-	if out.Held.Clear() != haven.No {
+	out.StartObstacles = f.startObstacles(&out)
+	out.Obstacles, out.HarmlessObstacles = slices.Concat(out.Obstacles, out.StartObstacles), spare
+	if out.StartObstacles.Clear() != haven.No {
 		f.askAboutEachVM(&out)
 	}
 	return out

@@ -18,9 +18,9 @@ func (f *Facts) unreliableHosts() []haven.HostID {
 	})
 }
 
-// doubt looks for a surviving host whose unreliable connection makes it uncertain whether a hold with this reason
+// unreliableHostObstacle looks for a surviving host whose unreliable connection makes it uncertain whether a hold with this reason
 // would last. If there is one, it returns a pending obstacle that names the host and its fault.
-func (f *failure) doubt(hold string) (Obstacle, bool) {
+func (f *failure) unreliableHostObstacle(hold string) (Obstacle, bool) {
 	needsReport := slices.Contains([]string{haven.HoldStorageOutage, haven.HoldNoHost}, hold)
 	for _, id := range f.unreliable {
 		o := Obstacle{Host: id, Hold: haven.Hold{Reason: hold}, Fault: FaultUnreliable, Pending: true}
@@ -58,7 +58,7 @@ func (f *failure) couldEnd(hold string, h HostFacts) bool {
 		return 2*votes > len(f.f.Voters) &&
 			slices.ContainsFunc(f.flapping(), func(id haven.HostID) bool { return slices.Contains(f.f.Voters, id) })
 	case haven.HoldObserver:
-		return 2*(f.left().reached+len(f.flapping())) >= f.f.Living
+		return 2*(f.survivorCounts().reached+len(f.flapping())) >= f.f.Living
 	case haven.HoldMassFailure:
 		troubled := slices.DeleteFunc(slices.Concat(f.failed, f.flapping()), func(id haven.HostID) bool { return !f.f.Hosts[id].Troubled })
 		return f.f.FailuresLeft+len(troubled) >= len(f.failed)
@@ -69,8 +69,8 @@ func (f *failure) couldEnd(hold string, h HostFacts) bool {
 	return hold == haven.HoldNoHost || hold == haven.HoldMaybeElsewhere
 }
 
-// doubted replaces, in place, each obstacle that depends on an unreliable connection with the result of doubt.
-func (f *failure) doubted(all Obstacles) Obstacles {
+// markUncertain replaces, in place, each obstacle that depends on an unreliable connection with the result of doubt.
+func (f *failure) markUncertain(all Obstacles) Obstacles {
 	for i, o := range all {
 		hold := o.Hold.Reason
 		if o.Fault == FaultWatchdogStore {
@@ -78,7 +78,7 @@ func (f *failure) doubted(all Obstacles) Obstacles {
 		} else if o.Fault != FaultUsual && o.Fault != FaultLoneReader || hold == haven.HoldMaybeElsewhere && !f.f.Hosts[o.Host].Flaps {
 			continue
 		}
-		if d, found := f.doubt(hold); found {
+		if d, found := f.unreliableHostObstacle(hold); found {
 			all[i] = d
 		}
 	}

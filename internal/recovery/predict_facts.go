@@ -79,11 +79,11 @@ type Device struct {
 	BMC bool
 	// DropsLocks means that its storage cut also ends the host's locks.
 	DropsLocks bool
-	// Completes means that the device confirms a host off only by completing a command. Its status is no proof.
-	Completes bool
-	Tested    bool
-	Took      time.Duration
-	Failure   fencing.Failure
+	// ProvesByCompletion means that the device confirms a host off only by completing a command. Its status is no proof.
+	ProvesByCompletion bool
+	Tested             bool
+	Took               time.Duration
+	Failure            fencing.Failure
 	// NewPin is the fingerprint of the device's public key, if that differs from the one pinned in the settings.
 	NewPin string
 	// RefusedOn is the voter whose test produced Failure, if the master's own test did not fail.
@@ -99,8 +99,8 @@ type Device struct {
 const (
 	guessedStart = 5 * time.Second // for a VM to start
 	guessedOff   = 4 * time.Second // for a BMC to power a host off
-	// Unanswered is how long two readings of a dead BMC take to time out.
-	Unanswered = 20 * time.Second
+	// DeadBMCTimeout is how long two readings of a dead BMC take to time out.
+	DeadBMCTimeout = 20 * time.Second
 )
 
 // StartTook returns the median duration of the latest start of each VM, and the number of those

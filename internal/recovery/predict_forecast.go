@@ -24,9 +24,9 @@ type Stage int
 
 // The stages. VMs of an earlier stage are placed first, regardless of priority.
 const (
-	ReleasedFirst Stage = iota
-	ReleasedLater
-	NotReleased
+	FreedByFirstProof Stage = iota
+	FreedByLaterProof
+	NeverFreed
 )
 
 // Forecast plans for the failure of these hosts at once. start is how long one start takes.
@@ -49,7 +49,7 @@ func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[
 		o.placeInTurns(f.Placed, failed, func(id haven.VMID) int { return int(stages[id])*maxRounds + rounds[id] })
 	}
 	p.holdSplitGroups(f.Placed, stages)
-	started := slices.DeleteFunc(slices.Clone(f.Placed), func(at vmrestart.Placement) bool { return stages[at.VM] == NotReleased })
+	started := slices.DeleteFunc(slices.Clone(f.Placed), func(at vmrestart.Placement) bool { return stages[at.VM] == NeverFreed })
 	f.Runs = vmrestart.StartTimes(waves, started, vmrestart.StartPace{PerHost: o.Limits.StartsPerHost, Total: o.StartsTotal, Took: start})
 	return f
 }
@@ -59,14 +59,14 @@ func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[
 func (p *Predictor) holdSplitGroups(placed []vmrestart.Placement, stages map[haven.VMID]Stage) {
 	stays := map[vmrestart.PlanGroup]bool{}
 	for id, stage := range stages {
-		if vm := p.s.VMs[id]; vm != nil && stage == NotReleased {
+		if vm := p.s.VMs[id]; vm != nil && stage == NeverFreed {
 			for _, g := range keptTogether(p.s, vm) {
 				stays[g] = true
 			}
 		}
 	}
 	for i, at := range placed {
-		if vm := p.s.VMs[at.VM]; vm != nil && len(stays) > 0 && stages[at.VM] != NotReleased &&
+		if vm := p.s.VMs[at.VM]; vm != nil && len(stays) > 0 && stages[at.VM] != NeverFreed &&
 			slices.ContainsFunc(keptTogether(p.s, vm), func(g vmrestart.PlanGroup) bool { return stays[g] }) {
 			placed[i] = vmrestart.Placement{VM: at.VM, Hold: haven.HoldNoHost, Why: "another VM of its affinity group would stay on the failed host"}
 		}

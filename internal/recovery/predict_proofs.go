@@ -19,7 +19,7 @@ func (f *failure) commandObstacles(check func(*ledger.State, *ledger.Host, *ledg
 	s, safetyLimits := *f.s, f.m.in.SafetyLimits
 	all := slices.Clone(f.unconfirmed)
 	if s.Disarm != nil {
-		all = append(all, Obstacle{Hold: disarmed(f.s)})
+		all = append(all, Obstacle{Hold: disarmedHold(f.s)})
 	}
 	for _, hold := range safetyLimits {
 		all = append(all, Obstacle{Hold: hold, Pending: hold.Reason == haven.HoldGrace})
@@ -42,7 +42,7 @@ func (f *failure) commandObstacles(check func(*ledger.State, *ledger.Host, *ledg
 	if added > f.f.FailuresLeft && f.h.Maintenance == nil {
 		all = append(all, obstacle(f.h.ID, haven.HoldMassFailure, ""))
 	}
-	return f.doubted(all)
+	return f.markUncertain(all)
 }
 
 // noProof returns the obstacle of a device that is missing or gives no proof.
@@ -50,8 +50,8 @@ func (f *failure) noProof(reason string) Obstacle {
 	return Obstacle{Host: f.h.ID, Hold: haven.Hold{Reason: reason}, WatchdogStandby: f.m.in.Hosts[f.h.ID].WatchdogStandby}
 }
 
-// faulty lists the devices that would give no proof.
-func (f *failure) faulty(devices ...Device) (all Obstacles) {
+// deviceObstacles lists the devices that would give no proof.
+func (f *failure) deviceObstacles(devices ...Device) (all Obstacles) {
 	for _, d := range devices {
 		o := f.noProof(haven.HoldFenceBlocked)
 		switch lost := f.cutOffBy(Destination{Host: f.h.ID, Device: d.Name}); {
@@ -84,16 +84,16 @@ func (f *failure) byFence() (r Route, faults Obstacles) {
 	var levels []Route
 	silent := time.Duration(0)
 	for _, devices := range f.facts.Levels {
-		level := Route{After: max(f.fenceTook, commandTook(devices)), Obstacles: f.faulty(devices...)}
+		level := Route{After: max(f.fenceTook, commandTook(devices)), Obstacles: f.deviceObstacles(devices...)}
 		levels, faults = append(levels, level), append(faults, level.Obstacles...)
 		if slices.ContainsFunc(devices, func(d Device) bool { return f.unpowered(d) || d.Failure == fencing.FailureUnreachable }) {
-			silent = Unanswered // The proof waits for the silent device to time out, because it might report "on".
+			silent = DeadBMCTimeout // The proof waits for the silent device to time out, because it might report "on".
 		}
 	}
 	if len(levels) == 0 { // The host has no device, or only a poison pill (a request to reset itself), which gives no proof.
 		levels = []Route{{Obstacles: Obstacles{f.noProof(haven.HoldNoDevice)}}}
 	}
-	level := best(levels[0], levels...)
+	level := bestRoute(levels[0], levels...)
 	return Route{
 		Proof: haven.ProofPowerOff, After: max(f.confirmedAfter, f.f.Detector.SuspectAfter+f.m.cfg.DumpWait) + silent + level.After,
 		Obstacles: slices.Concat(f.commandObstacles(f.m.fencing.fenceHold), level.Obstacles),
@@ -105,11 +105,11 @@ func (f *failure) byFence() (r Route, faults Obstacles) {
 func (f *failure) byReading() (all []Route) {
 	d := &f.f.Detector
 	for _, level := range f.facts.Levels {
-		unread := func(dev Device) bool { return !dev.BMC || dev.Completes }
+		unread := func(dev Device) bool { return !dev.BMC || dev.ProvesByCompletion }
 		if f.cause != PowerLost || len(level) == 0 || slices.ContainsFunc(level, unread) {
 			continue
 		}
-		obstacles := slices.Concat(f.unobserved, f.faulty(level...))
+		obstacles := slices.Concat(f.unobserved, f.deviceObstacles(level...))
 		if slices.ContainsFunc(level, func(dev Device) bool { return !dev.Identified }) {
 			obstacles = append(obstacles, f.noStore...) // Only a BMC with the host's GUID is believed without a store.
 		}
@@ -129,13 +129,13 @@ func (f *failure) byWatchdog() []Route {
 		return nil
 	}
 	r := Route{Proof: haven.ProofWatchdog, After: max(f.confirmedAfter, f.election+fencing.WatchdogWait(f.h.Watchdog.Bound)), Obstacles: slices.Clone(f.unconfirmed)}
-	left := f.left()
+	left := f.survivorCounts()
 	for _, store := range slices.Sorted(maps.Keys(f.facts.Stores)) {
 		declared := len(f.h.Watchdog.Stores) >= len(f.facts.Stores) || f.facts.Stores[store] == haven.Yes
 		if key := f.storeOf(f.facts, store); declared && left.working[key] == 0 && len(f.noStore) == 0 {
 			o := obstacle(f.h.ID, haven.HoldFenceBlocked, store)
 			o.Fault, o.Pending = FaultWatchdogStore, left.untried[key] > 0
-			r.Obstacles = f.doubted(append(r.Obstacles, o))
+			r.Obstacles = f.markUncertain(append(r.Obstacles, o))
 		} else if lost := f.cutOffBy(Destination{Store: store}); declared && lost != "" {
 			r.Obstacles = append(r.Obstacles, f.routerObstacle(lost, haven.HoldFenceBlocked))
 		}
@@ -152,7 +152,7 @@ func (f *failure) byCut(p *Prediction) Route {
 	}
 	through := func(names []string, uncovered string) Route {
 		devices := slices.DeleteFunc(slices.Clone(f.facts.Storage), func(d Device) bool { return len(names) > 0 && !slices.Contains(names, d.Name) })
-		r := Route{Proof: haven.ProofStorageCut, After: f.confirmedAfter + commandTook(devices), Obstacles: slices.Concat(permitted, f.faulty(devices...))}
+		r := Route{Proof: haven.ProofStorageCut, After: f.confirmedAfter + commandTook(devices), Obstacles: slices.Concat(permitted, f.deviceObstacles(devices...))}
 		r.LeavesLocks = p.Off.Obstacles.Clear() == haven.No && !slices.ContainsFunc(devices, func(d Device) bool { return d.DropsLocks })
 		if uncovered != "" {
 			r.Obstacles = append(r.Obstacles, obstacle(id, haven.HoldNotCovered, uncovered))
@@ -169,7 +169,7 @@ func (f *failure) byCut(p *Prediction) Route {
 			p.cut[vm.ID], uncovered = through(nil, vm.Name+": "+why), append(uncovered, vm.Name)
 		default:
 			p.cut[vm.ID], needed = through(devices, ""), append(needed, devices...)
-			p.First = best(p.First, p.cut[vm.ID])
+			p.First = bestRoute(p.First, p.cut[vm.ID])
 		}
 	}
 	slices.Sort(uncovered)
@@ -177,9 +177,9 @@ func (f *failure) byCut(p *Prediction) Route {
 		uncovered = append(uncovered, "the cloud manager's guests")
 	}
 	all := through(needed, SomeNames(uncovered))
-	p.First = best(p.First, all)
+	p.First = bestRoute(p.First, all)
 	return all
 }
 
 // SomeNames lists the first few names, and counts the rest.
-func SomeNames(names []string) string { return plain.JoinSome(names, 3) }
+func SomeNames(names []string) string { return plain.JoinAtMost(names, 3) }

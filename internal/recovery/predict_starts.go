@@ -20,7 +20,7 @@ func (p *Predictor) askAboutAnyVM() {
 			p.m.hostIDs = append(p.m.hostIDs, id)
 		}
 	}
-	for _, id := range p.s.MayHave() {
+	for _, id := range p.s.HostsThatMayHaveVMs() {
 		view, seen := p.m.in.Hosts[id]
 		// A witness would hand the master role to a host that reads the heartbeats.
 		handedOver := !view.Connected && p.m.cfg.HasStores && ic.isWitness(p.s) && (reportsByHeartbeat(view.Verdict) || ic.dark(p.s, id).why == waitStores)
@@ -68,19 +68,19 @@ func (f *failure) ofSurvivors(all Obstacles) (some Obstacles) {
 			some = append(some, all[i])
 		}
 	}
-	return f.doubted(some)
+	return f.markUncertain(some)
 }
 
 // startObstacles returns what would hold every VM of the host after its proof.
 func (f *failure) startObstacles(p *Prediction) (all Obstacles) {
-	if f.s.Stopped("") {
-		all = append(all, Obstacle{Hold: disarmed(f.s)})
+	if f.s.BlockedByDisarm("") {
+		all = append(all, Obstacle{Hold: disarmedHold(f.s)})
 	}
 	// A restored ledger does not wait for a host that is proved off.
 	if f.restored.Reason != "" && (p.Off.Obstacles.Clear() == haven.No || slices.ContainsFunc(f.unreported, f.staysAway)) {
 		all = append(all, Obstacle{Hold: f.restored})
 	}
-	if f.h.WouldKeep(p.First.Proof) {
+	if f.h.WouldHoldForMaintenance(p.First.Proof) {
 		all = append(all, Obstacle{Host: f.h.ID, Hold: maintenanceHold(f.h)})
 	}
 	return append(all, f.ofSurvivors(f.silent)...)
@@ -111,5 +111,5 @@ func (f *failure) askAboutEachVM(p *Prediction) {
 // migrationInterrupted reports whether a migration by hand has left a VM paused. If its host fails, it is
 // not restarted; see giveUpIfOutside.
 func migrationInterrupted(vm *ledger.VM) bool {
-	return vm.Hold.Reason == haven.HoldPaused && vm.MigratesByHand() && vm.Forgiven < vm.Epoch
+	return vm.Hold.Reason == haven.HoldPaused && vm.MigratesByHand() && vm.AttemptsResetEpoch < vm.Epoch
 }

@@ -69,8 +69,8 @@ func (h HostFacts) readsNoStore() bool {
 	return len(h.Stores) > 0
 }
 
-// left returns the counts without the failed hosts.
-func (f *failure) left() survivors {
+// survivorCounts returns the counts without the failed hosts.
+func (f *failure) survivorCounts() survivors {
 	c := f.survivors
 	c.working, c.untried = maps.Clone(c.working), maps.Clone(c.untried)
 	for _, id := range f.failed {
@@ -158,7 +158,7 @@ func (f *Facts) NoQuorum(master haven.HostID, failed ...haven.HostID) string {
 // detect predicts whether the survivors would have a master, and whether and when its detector
 // would declare the host failed.
 func (f *failure) detect() {
-	id, d, left := f.h.ID, &f.f.Detector, f.left()
+	id, d, left := f.h.ID, &f.f.Detector, f.survivorCounts()
 	if !f.survives(f.m.in.Self) {
 		f.election = f.f.Election
 	}
@@ -180,8 +180,8 @@ func (f *failure) detect() {
 			f.unconfirmed = append(f.unconfirmed, Obstacle{Host: id, Hold: haven.Hold{Reason: haven.HoldNeedsOperator}, Fault: FaultAgentStopped})
 		}
 	}
-	f.unobserved = f.doubted(f.unobserved)
-	f.unconfirmed = slices.Concat(f.unobserved, f.doubted(f.unconfirmed))
+	f.unobserved = f.markUncertain(f.unobserved)
+	f.unconfirmed = slices.Concat(f.unobserved, f.markUncertain(f.unconfirmed))
 }
 
 // detectByStorage adds what the detector needs from the storage: a store that shows that the
@@ -194,7 +194,7 @@ func (f *failure) detectByStorage(left survivors) {
 		if !o.Pending && (left.readers == 0 || slices.Contains(slices.Collect(maps.Values(left.working)), 1)) {
 			o.Fault = FaultLoneReader
 		}
-		f.noStore = f.doubted(Obstacles{o})
+		f.noStore = f.markUncertain(Obstacles{o})
 		switch {
 		case left.readers >= 2 || f.m.inventories.isWitness(f.s):
 			f.unconfirmed = append(f.unconfirmed, o)

@@ -116,12 +116,12 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 		yes, _ := pr.shouldRecord(s, host, info)
 		return yes
 	}
-	if vm.Phase != ledger.PhaseOwned || vm.Owner != host || !info.Persistent && vm.OnTheMove() || lostLiveChanges(vm, info) {
+	if vm.Phase != ledger.PhaseOwned || vm.Owner != host || !info.Persistent && vm.InAnyMigration() || lostLiveChanges(vm, info) {
 		return false
 	}
-	claim := s.Claimable(vm) && info.State == haven.VMRunning
-	return vm.Definition.SHA != info.DefinitionSHA || factsOutdated(vm) || claim || pr.promoted(s, vm, info) || sourceChanged(s, vm, info) ||
-		mayListNeeds(vm, info) && (needsOutdated(s, vm) || networksUnread(s, vm) || pr.doubtsNeeds(vm) || lacksWrites(s, vm, pr.reportedInventory(host)))
+	claim := s.CanProtectAgain(vm) && info.State == haven.VMRunning
+	return vm.Definition.SHA != info.DefinitionSHA || factsOutdated(vm) || claim || pr.selectedForProtection(s, vm, info) || sourceChanged(s, vm, info) ||
+		mayListNeeds(vm, info) && (needsOutdated(s, vm) || networksUnread(s, vm) || pr.someHostLacksNeeds(vm) || lacksWrites(s, vm, pr.reportedInventory(host)))
 }
 
 // lostLiveChanges reports whether the definition that a host has for an inactive VM is worse than the ledger's,
@@ -148,7 +148,7 @@ const ownershipKnownAfter = 2 * time.Second
 // an operator has opted out.
 func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 	why := whyNotSelected(s, pr.cfg.ProtectAll, vm.ID, vm.Facts.HasPolicy || factsOutdated(vm))
-	if why == "" || vm.Unprotected || vm.Phase == ledger.PhaseOrdered || vm.Underway() {
+	if why == "" || vm.Unprotected || vm.Phase == ledger.PhaseOrdered || vm.MigrationUnresolved() {
 		return
 	}
 	for _, host := range pr.hostIDs {
@@ -158,7 +158,7 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 		kept := listed && (info.Persistent || host == vm.Owner && info.State.Present()) && info.DefinitionSHA == vm.Definition.SHA
 		// An operator may drop the last definition of a VM that is known only from a restored ledger, or that its user
 		// stopped and no host lists.
-		gone := vm.Unclaimed() && vm.Phase == ledger.PhaseFreed || vm.Desired == ledger.DesiredStopped && !pr.listedAnywhere(vm)
+		gone := vm.MayRunUnseen() && vm.Phase == ledger.PhaseFreed || vm.Desired == ledger.DesiredStopped && !pr.listedAnywhere(vm)
 		kept = kept || why == UnprotectedOperator && gone
 		if !view.Connected || !kept || vm.Phase == ledger.PhaseOwned && host != vm.Owner {
 			continue
@@ -172,7 +172,7 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 		if why == UnprotectedOperator {
 			text = vm.Name + " is no longer protected, at the request of " + s.Overrides[vm.ID].By
 		}
-		pr.notice(Notice{Kind: "vm-unprotected", Host: host, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
+		pr.notice(Notice{Kind: "vm-unprotected", Host: host, VM: vm.ID, DedupKey: fmt.Sprint(vm.Epoch), Text: text})
 		return
 	}
 }
@@ -202,12 +202,12 @@ const (
 // fetch requests a definition, and reports whether it did.
 func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
 	act, again := FetchDefinition{Host: host, VM: info.ID}, fetchAgain
-	if vm := s.VMs[info.ID]; vm != nil && vm.Definition.SHA == info.DefinitionSHA && !s.Claimable(vm) && !pr.promoted(s, vm, info) {
+	if vm := s.VMs[info.ID]; vm != nil && vm.Definition.SHA == info.DefinitionSHA && !s.CanProtectAgain(vm) && !pr.selectedForProtection(s, vm, info) {
 		again = readAgain
 	}
 	tried := act.Key() + info.DefinitionSHA
 	if vm := s.VMs[info.ID]; vm != nil && needsOutdated(s, vm) {
-		tried, again = fmt.Sprintf("%s/%d", tried, vm.Epoch), min(again, needsAgain)
+		tried, again = fmt.Sprintf("%s/%d", tried, vm.Epoch), min(again, relistNeedsAfter)
 	}
 	if vm := s.VMs[info.ID]; vm != nil && sourceChanged(s, vm, info) {
 		// A backup tool can take a VM back to the same disks within seconds.
@@ -245,7 +245,7 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 	case vm == nil && !enters, vm != nil && lostLiveChanges(vm, d.Info):
 		return
 	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !shouldRecordNeeds(s, vm, d) && !shouldRecordSource(s, vm, d) &&
-		!s.Claimable(vm) && !pr.promoted(s, vm, d.Info):
+		!s.CanProtectAgain(vm) && !pr.selectedForProtection(s, vm, d.Info):
 		return // nothing new
 	case vm != nil:
 		trackOnly = trackOnly && vm.Unprotected
@@ -264,9 +264,11 @@ func (a FetchDefinition) Record(d Done, trackOnly bool) ledger.ProtectVM {
 	}
 }
 
-// doubtsNeeds reports whether some host does not meet a VM's needs. The list of needs is then fetched again
+// someHostLacksNeeds reports whether some host does not meet a VM's needs. The list of needs is then fetched again
 // periodically, because the operator may fix the problem on the VM's own host, which changes the list.
-func (pr *protector) doubtsNeeds(vm *ledger.VM) bool { return len(unmetBy(vm, pr.lacking, pr.in)) > 0 }
+func (pr *protector) someHostLacksNeeds(vm *ledger.VM) bool {
+	return len(unmetBy(vm, pr.hostsWithFaults, pr.in)) > 0
+}
 
 func (pr *protector) pruneFetches() {
 	maps.DeleteFunc(pr.lastFetch, func(_ string, at time.Time) bool { return pr.now.Sub(at) > time.Minute })

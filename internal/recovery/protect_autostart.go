@@ -22,7 +22,7 @@ func (a DisableAutostart) Key() string { return "take-over/" + string(a.Host) + 
 // protectVM puts a VM and its definition into the ledger. For a new VM, or one known only from a
 // restored ledger, the agent must first take over its autostart.
 func (pr *protector) protectVM(s *ledger.State, c ledger.ProtectVM) {
-	if vm := s.VMs[c.VM]; vm == nil || s.Claimable(vm) {
+	if vm := s.VMs[c.VM]; vm == nil || s.CanProtectAgain(vm) {
 		pr.begin(DisableAutostart{Host: c.Host, VM: c.VM, Protect: c})
 		return
 	}
@@ -56,7 +56,7 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 		if vm == nil || info.Manager != "" {
 			continue
 		}
-		policy, here := s.PolicyOf(vm), vm.Owner == host && !vm.OnTheMove()
+		policy, here := s.PolicyOf(vm), vm.Owner == host && !vm.InAnyMigration()
 		replicates, digest := vm.Facts.Needs.FirmwareState && vm.LastHost == host && !vm.Unprotected && !vm.RestoresFirmware(), ""
 		if replicates {
 			digest = vm.Firmware.Digest

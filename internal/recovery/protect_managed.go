@@ -30,12 +30,12 @@ func (pr *protector) dropManaged(s *ledger.State) {
 	}
 	// A VM that waits for a start may be in no report, because its host is dead. Its manager is read from
 	// the definition in the ledger instead. That is done only for VMs whose needs were never listed
-	// (NeedsEpoch is 0), as in the records of older versions.
+	// (RequirementsEpoch is 0), as in the records of older versions.
 	read := pr.managers
 	pr.managers = map[string]haven.Manager{}
 	for _, id := range pr.vmIDs {
 		vm := s.VMs[id]
-		if vm.Phase != ledger.PhaseFreed || vm.NeedsEpoch != 0 {
+		if vm.Phase != ledger.PhaseFreed || vm.RequirementsEpoch != 0 {
 			continue
 		}
 		manager, known := read[vm.Definition.SHA]
@@ -56,18 +56,18 @@ func (pr *protector) dropGuest(s *ledger.State, vm *ledger.VM, manager haven.Man
 		host = pr.in.Self // The ledger accepts the command from any host if the VM has no owner.
 	}
 	h := s.Hosts[host]
-	if h == nil || !s.IsLiveBoot(host, h.Boot) || vm.Phase == ledger.PhaseOrdered || vm.Underway() || vm.Phase == ledger.PhaseOwned && h.Boot != vm.OwnerBoot {
+	if h == nil || !s.IsLiveBoot(host, h.Boot) || vm.Phase == ledger.PhaseOrdered || vm.MigrationUnresolved() || vm.Phase == ledger.PhaseOwned && h.Boot != vm.OwnerBoot {
 		return
 	}
 	if s.OptedIn(vm.ID) {
 		pr.propose(ledger.SetWish{VM: vm.ID, Protect: ledger.ProtectDefault, By: string(pr.in.Self), At: pr.now})
 	}
-	if vm.Move != nil {
+	if vm.MoveRequest != nil {
 		pr.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Request: ledger.MoveWish{By: string(pr.in.Self), At: pr.now}})
 	}
 	pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: host, Boot: h.Boot})
 	pr.notice(Notice{
-		Kind: "vm-unprotected", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch),
+		Kind: "vm-unprotected", Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(vm.Epoch),
 		Text: fmt.Sprintf("%s is no longer protected: it belongs to %s", vm.Name, manager.Title()),
 	})
 }

@@ -43,7 +43,7 @@ func TestManagedGuestOfADeadHostIsNotStarted(t *testing.T) {
 	}
 	guest, own := w.addVM("guest", w.hosts["a"], 512), w.addVM("own", w.hosts["a"], 512)
 	w.run(time.Second)
-	w.state.VMs[guest].NeedsEpoch = 0 // as an older agent leaves it
+	w.state.VMs[guest].RequirementsEpoch = 0 // as an older agent leaves it
 	if w.kill("a"); w.state.VMs[guest] != nil || len(w.running(guest)) > 0 || len(w.running(own)) != 1 {
 		t.Errorf("the guest runs on %v, the other VM on %v", w.running(guest), w.running(own))
 	}
@@ -71,9 +71,9 @@ func TestOnlyDefinitionsLeftBehindAreSetAside(t *testing.T) {
 	a.verdict = ""
 	delete(a.vms, vm.ID)
 	w.bootHost(a)
-	w.stale = func(_ haven.HostID, v HostView) HostView { v.Reported = w.now; return v }
+	w.stale = func(_ haven.HostID, v HostView) HostView { v.LastReportAt = w.now; return v }
 	if w.run(10 * time.Second); setAside("a") {
-		t.Errorf("an operator's new definition is set aside where the old one was: stale on %v", vm.StaleOn)
+		t.Errorf("an operator's new definition is set aside where the old one was: stale on %v", vm.LeftoverDefinitionHosts)
 	}
 }
 
@@ -88,7 +88,7 @@ func TestDefinitionsLeftBeforeLevel3AreStillStale(t *testing.T) {
 	w.must(t, ledger.RaiseLevel{Level: ledger.StaleLevel, At: w.now})
 	w.run(time.Second)
 	for host, want := range map[haven.HostID]bool{"a": true, "b": false, "c": false} {
-		if got := w.state.LeftDefinition(w.state.VMs[id], host); got != want {
+		if got := w.state.IsLeftoverDefinition(w.state.VMs[id], host); got != want {
 			t.Errorf("a definition on %s would be stale: %t", host, got)
 		}
 	}

@@ -57,8 +57,8 @@ func (pr *protector) stepTracked(s *ledger.State) {
 			pr.locateTracked(s, vm)
 		}
 		if !pr.hasPlannedWork(s, vm) && !pr.awaitsHistory(vm) && pr.ownerKnownToAll(s, vm) {
-			pr.releaseIfIdle(s, vm, rested[id])
-		} else if vm.Autostart && !vm.Underway() && !drainsUnprotected(s.Hosts[vm.Owner]) {
+			pr.untrackIfIdle(s, vm, rested[id])
+		} else if vm.Autostart && !vm.MigrationUnresolved() && !drainsUnprotected(s.Hosts[vm.Owner]) {
 			pr.remindAutostart(s, vm, lingers[id])
 		}
 	}
@@ -68,7 +68,7 @@ func (pr *protector) stepTracked(s *ledger.State) {
 // with the record.
 func (pr *protector) awaitsHistory(vm *ledger.VM) bool {
 	const patience = 5 * time.Minute
-	return len(vm.History.Data) > 0 && vm.History.Holder == "" && vm.Runs() && pr.now.Sub(pr.inventories.phaseSince(vm.ID)) < patience
+	return len(vm.SnapshotMetadata.Data) > 0 && vm.SnapshotMetadata.Holder == "" && vm.Runs() && pr.now.Sub(pr.inventories.phaseSince(vm.ID)) < patience
 }
 
 // If a tracked VM's autostart stays disabled, that is reported after remindAutostartAfter, and then every remindAutostartEvery.
@@ -88,7 +88,7 @@ func (pr *protector) remindAutostart(s *ledger.State, vm *ledger.VM, due time.Ti
 	}
 	pr.nextReminder[vm.ID] = pr.now.Add(remindAutostartEvery)
 	pr.notice(Notice{
-		Kind: "vm-autostart-waits", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch),
+		Kind: "vm-autostart-waits", Alarm: true, Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(vm.Epoch),
 		Text: fmt.Sprintf("%s is not protected, and its autostart is still off after planned work: it waits %s", vm.Name, pr.whyRecordStays(s, vm)),
 	})
 }
@@ -96,10 +96,10 @@ func (pr *protector) remindAutostart(s *ledger.State, vm *ledger.VM, due time.Ti
 // whyRecordStays describes what the removal of a tracked VM's record waits for, if the VM is not migrating.
 func (pr *protector) whyRecordStays(s *ledger.State, vm *ledger.VM) string {
 	switch planned := pr.hasPlannedWork(s, vm); {
-	case planned && vm.Move != nil:
+	case planned && vm.MoveRequest != nil:
 		return "for the migration that an operator asked for"
-	case planned && vm.Left != nil:
-		return "to go back to " + string(vm.Left.Host)
+	case planned && vm.ReturnTo != nil:
+		return "to go back to " + string(vm.ReturnTo.Host)
 	case vm.Runs() && vm.Migration != nil && vm.Migration.From != vm.Owner:
 		if _, listed := pr.in.Hosts[vm.Migration.From].Inventory.Find(vm.ID); listed {
 			return fmt.Sprintf("for %s to set its old definition aside; see the log there", vm.Migration.From)
@@ -111,7 +111,7 @@ func (pr *protector) whyRecordStays(s *ledger.State, vm *ledger.VM) string {
 // locateTracked locates a tracked VM that has lost its owner. Such a VM gets no start order, so the target's
 // report must end its migration.
 func (pr *protector) locateTracked(s *ledger.State, vm *ledger.VM) {
-	if vm.Moving() == nil {
+	if vm.OpenMigration() == nil {
 		pr.locations.followManualStart(s, vm)
 	} else if !pr.migrations.checkTarget(s, vm) {
 		pr.migrations.lostWithSource(s, vm)
@@ -133,11 +133,11 @@ func neverArrived(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 // for the whole maintenance, because a host that reboots while it restores an autostart setting loses it.
 func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
 	returns := false
-	if vm.Left != nil {
-		back := ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At}
-		returns = !pr.migrations.exhausted(vm, back) && !pr.migrations.waitedForFix(vm, back)
+	if vm.ReturnTo != nil {
+		back := ledger.Errand{Cause: ledger.MoveBack, Since: vm.ReturnTo.At}
+		returns = !pr.migrations.attemptsExhausted(vm, back) && !pr.migrations.waitedForFix(vm, back)
 	}
-	return vm.Underway() || drainsUnprotected(s.Hosts[vm.Owner]) || vm.Runs() && (vm.Move != nil || returns)
+	return vm.MigrationUnresolved() || drainsUnprotected(s.Hosts[vm.Owner]) || vm.Runs() && (vm.MoveRequest != nil || returns)
 }
 
 // ownerKnownToAll reports whether every host can learn who owns a tracked VM, and the host that the VM left has
@@ -147,19 +147,19 @@ func (pr *protector) ownerKnownToAll(s *ledger.State, vm *ledger.VM) bool {
 	if h := s.Hosts[vm.Owner]; h == nil || !s.IsLiveBoot(h.ID, h.Boot) || pr.in.Hosts[h.ID].Leave != haven.LeaveNone {
 		return false
 	}
-	return !slices.ContainsFunc(s.MayHave(), func(id haven.HostID) bool {
+	return !slices.ContainsFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool {
 		view := pr.in.Hosts[id]
 		if !view.Connected || !view.Inventory.Complete {
 			return id == vm.Owner || view.Verdict != haven.VerdictShutdown
 		}
 		_, listed := view.Inventory.Find(vm.ID)
-		stale := listed && (vm.Runs() || vm.Relocated()) && vm.Migration != nil && vm.Migration.From == id && s.LeftDefinition(vm, id)
+		stale := listed && (vm.Runs() || vm.Relocated()) && vm.Migration != nil && vm.Migration.From == id && s.IsLeftoverDefinition(vm, id)
 		return id != vm.Owner && (stale || view.Inventory.Has(vm.ID) != haven.No)
 	})
 }
 
-// releaseIfIdle removes a tracked VM's record once nothing has needed it for keepTrackedFor.
-func (pr *protector) releaseIfIdle(s *ledger.State, vm *ledger.VM, since time.Time) {
+// untrackIfIdle removes a tracked VM's record once nothing has needed it for keepTrackedFor.
+func (pr *protector) untrackIfIdle(s *ledger.State, vm *ledger.VM, since time.Time) {
 	if since.IsZero() {
 		since = pr.now
 	}
@@ -168,7 +168,7 @@ func (pr *protector) releaseIfIdle(s *ledger.State, vm *ledger.VM, since time.Ti
 	}
 }
 
-// promoted reports whether a tracked VM has been selected for protection.
-func (pr *protector) promoted(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
+// selectedForProtection reports whether a tracked VM has been selected for protection.
+func (pr *protector) selectedForProtection(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	return vm.Unprotected && WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread
 }

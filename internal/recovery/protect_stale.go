@@ -15,8 +15,8 @@ func isStale(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 		return false
 	}
 	settled := vm.Runs() || vm.Relocated() && s.ClaimOn(vm.ID).Host == ""
-	runsElsewhere := settled && vm.Owner != host && !vm.OnTheMove() && s.IsLiveBoot(vm.Owner, vm.OwnerBoot)
-	return runsElsewhere && s.LeftDefinition(vm, host) || neverArrived(s, vm, host)
+	runsElsewhere := settled && vm.Owner != host && !vm.InAnyMigration() && s.IsLiveBoot(vm.Owner, vm.OwnerBoot)
+	return runsElsewhere && s.IsLeftoverDefinition(vm, host) || neverArrived(s, vm, host)
 }
 
 // hasOtherDisks reports whether a host runs a VM with other disks than it was last seen with.
@@ -26,27 +26,27 @@ func hasOtherDisks(vm *ledger.VM, inv haven.Inventory) bool {
 	return info.DiskSum != 0 && last != 0 && info.DiskSum != last
 }
 
-// clearStale removes from vm.StaleOn the hosts that no longer have a leftover definition of the VM.
+// clearStale removes from vm.LeftoverDefinitionHosts the hosts that no longer have a leftover definition of the VM.
 func (pr *protector) clearStale(s *ledger.State, vm *ledger.VM) {
-	if vm.Phase != ledger.PhaseOwned || vm.OnTheMove() {
+	if vm.Phase != ledger.PhaseOwned || vm.InAnyMigration() {
 		return
 	}
-	for _, host := range vm.StaleOn {
+	for _, host := range vm.LeftoverDefinitionHosts {
 		view := pr.in.Hosts[host]
 		_, listed := view.Inventory.Find(vm.ID)
 		// A report from before the VM reached its current owner may not yet show a definition that a failed start left.
-		gone := view.Connected && view.Inventory.Complete && !listed && view.Reported.After(pr.inventories.phaseSince(vm.ID))
+		gone := view.Connected && view.Inventory.Complete && !listed && view.LastReportAt.After(pr.inventories.phaseSince(vm.ID))
 		if gone || s.Hosts[host] == nil {
 			pr.propose(ledger.ClearStale{VM: vm.ID, Host: host, Epoch: vm.Epoch})
 		}
 	}
 }
 
-// sweep clears a host's Unswept flag once the host has no definition of a VM that should run on another host. The
+// clearUnswept clears a host's Unswept flag once the host has no definition of a VM that should run on another host. The
 // flag stands for leftover definitions from before ledger level 3, which were not recorded for each VM.
-func (pr *protector) sweep(s *ledger.State, h *ledger.Host) {
+func (pr *protector) clearUnswept(s *ledger.State, h *ledger.Host) {
 	view := pr.in.Hosts[h.ID]
-	if !h.Unswept || !view.Connected || !view.Inventory.Complete {
+	if !h.MayHaveUnlistedDefinitions || !view.Connected || !view.Inventory.Complete {
 		return
 	}
 	if !slices.ContainsFunc(view.Inventory.VMs, func(info haven.VMInfo) bool {

@@ -310,7 +310,7 @@ func (c *chaos) event() {
 	case 25:
 		h.onMove, h.moveTakes = []string{"", "", "fail", "lost", "mute"}[c.int(5, "moves")], time.Duration(c.int(8, "move takes"))*time.Second
 	case 16: // an operator
-		_ = c.apply(ledger.SetMaintenance{Host: h.id, On: c.int(2, "on") == 0, LetGo: c.int(4, "let go") == 0, By: "op", At: c.now})
+		_ = c.apply(ledger.SetMaintenance{Host: h.id, On: c.int(2, "on") == 0, AllowStartElsewhere: c.int(4, "let go") == 0, By: "op", At: c.now})
 	case 17:
 		_ = c.apply(ledger.SetArmed{Armed: c.int(2, "arm") == 0, Now: c.int(3, "now") == 0, By: "op", At: c.now})
 	case 18: // its storage is lost, and a response is configured
@@ -347,7 +347,7 @@ func (c *chaos) release(h *host) {
 	if h.network || !h.on || !h.agent || len(h.starting) > 0 {
 		return
 	}
-	b := &HeartbeatList{Complete: true, Boot: h.boot, Since: c.now, Releasing: true}
+	b := &HeartbeatList{Complete: true, Boot: h.boot, Since: c.now, StoppingForIsolation: true}
 	for id, info := range h.vms {
 		switch {
 		case info.State == haven.VMRunning && c.rng.IntN(5) > 0:
@@ -423,7 +423,7 @@ func (c *chaos) heal() {
 // that it does not.
 func (c *chaos) lookOutside() {
 	for _, id := range c.state.VMIDs() {
-		if vm := c.state.VMs[id]; vm.Unclaimed() && len(c.running(id)) == 0 {
+		if vm := c.state.VMs[id]; vm.MayRunUnseen() && len(c.running(id)) == 0 {
 			c.outside++
 			_ = c.apply(ledger.RetryVM{VM: id, Epoch: vm.Epoch, By: "op", At: c.now})
 		}

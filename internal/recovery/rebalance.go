@@ -26,18 +26,18 @@ const (
 	stoppedPause = time.Hour
 )
 
-// CheckQuiet returns why the cluster is too unsettled for a rebalance.
-func CheckQuiet(s *ledger.State) error {
+// CheckRebalanceAllowed returns why the cluster is too unsettled for a rebalance.
+func CheckRebalanceAllowed(s *ledger.State) error {
 	switch {
 	case s.Disarm != nil:
 		return errors.New("recovery is disarmed")
-	case s.PlannedWork():
+	case s.HasPlannedWork():
 		return errors.New("a roll or a cluster shutdown is in progress")
 	case !noOpenIncident(s):
 		return errors.New("an incident is open")
 	}
 	for _, vm := range s.VMs {
-		if vm.OnTheMove() || vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.Hold.Reason == "" {
+		if vm.InAnyMigration() || vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.Hold.Reason == "" {
 			return errors.New("a VM is starting or migrating")
 		}
 	}
@@ -53,7 +53,7 @@ func approved(r *ledger.Rebalance, in Input) bool {
 func (mg *migrator) rebalanceRequest(s *ledger.State, vm *ledger.VM) (moveRequest, bool) {
 	r := s.Rebalance
 	next := r.Next()
-	if next == nil || next.VM != vm.ID || next.From != vm.Owner || !approved(r, mg.in) || CheckQuiet(s) != nil {
+	if next == nil || next.VM != vm.ID || next.From != vm.Owner || !approved(r, mg.in) || CheckRebalanceAllowed(s) != nil {
 		return moveRequest{}, false
 	}
 	return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveRebalance, Since: r.At, By: r.By, Reason: "rebalance: " + next.Why}, to: next.To}, true
@@ -71,7 +71,7 @@ type RebalanceClock struct {
 // AutoDue reports whether an automatic run may begin. As for a failback, the hosts must have been
 // stable for FailbackDelay. It must be called every few seconds.
 func (c *RebalanceClock) AutoDue(s *ledger.State, in Input, cfg Config) bool {
-	quiet := CheckQuiet(s) == nil && s.Rebalance.Next() == nil
+	quiet := CheckRebalanceAllowed(s) == nil && s.Rebalance.Next() == nil
 	var stable []haven.HostID
 	for _, id := range s.HostIDs() {
 		if quiet = quiet && s.Hosts[id].Maintenance == nil; isStable(s, s.Hosts[id], in.Hosts[id]) {
@@ -81,7 +81,7 @@ func (c *RebalanceClock) AutoDue(s *ledger.State, in Input, cfg Config) bool {
 	if !quiet || c.quietSince.IsZero() || !slices.Equal(stable, c.stable) {
 		c.stable, c.quietSince = stable, in.Now
 	}
-	if r := s.Rebalance; r != nil && r.Stopped != "" && in.Now.Sub(r.EndedAt) < stoppedPause {
+	if r := s.Rebalance; r != nil && r.StopReason != "" && in.Now.Sub(r.EndedAt) < stoppedPause {
 		return false
 	}
 	return s.Level >= ledger.RebalanceLevel && in.Now.Sub(c.quietSince) >= cfg.FailbackDelay+failbackLead
@@ -104,7 +104,7 @@ func (c *RebalanceClock) Step(s *ledger.State, in Input, auto bool, obstacle str
 		return false, "migration.rebalance is no longer auto"
 	case last.N > 0 && last.Result == "":
 		return false, ""
-	case s.PlannedWork():
+	case s.HasPlannedWork():
 		return false, "a roll or a cluster shutdown has begun"
 	case vm == nil || vm.Owner != next.From || vm.Desired != ledger.DesiredRunning:
 		return false, fmt.Sprintf("%s is no longer a protected VM that runs on %s", next.Name, next.From)
@@ -113,7 +113,7 @@ func (c *RebalanceClock) Step(s *ledger.State, in Input, auto bool, obstacle str
 	case last.Tries >= moveTries:
 		return false, fmt.Sprintf("%s could not migrate to %s in %d attempts: %s", next.Name, next.To, last.Tries, last.Detail)
 	}
-	if now := [3]int{r.N, r.Done, last.Tries}; c.waitsFor != now {
+	if now := [3]int{r.N, r.MovesDone, last.Tries}; c.waitsFor != now {
 		c.waitsFor, c.waitingSince = now, in.Now
 	}
 	if in.Now.Sub(c.waitingSince) >= rebalancePatience {

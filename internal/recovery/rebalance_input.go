@@ -56,7 +56,7 @@ func mayRebalance(s *ledger.State, in Input, cfg Config, vm *ledger.VM) bool {
 	info, _ := in.Hosts[vm.Owner].Inventory.Find(vm.ID)
 	_, treated := vm.CurrentRemediation()
 	if vm.Phase != ledger.PhaseOwned || info.State != haven.VMRunning || vm.Hold.Reason != "" || treated ||
-		vm.OnTheMove() || vm.Move != nil || vm.Left != nil && s.Hosts[vm.Left.Host] != nil || RebalanceFailed(s, vm, in.Now) {
+		vm.InAnyMigration() || vm.MoveRequest != nil || vm.ReturnTo != nil && s.Hosts[vm.ReturnTo.Host] != nil || RebalanceFailed(s, vm, in.Now) {
 		return false
 	}
 	if len(failbackHosts(s, vm, cfg)) > 0 {

@@ -52,11 +52,13 @@ func TestRebalanceLeavesAlone(t *testing.T) {
 		change()
 		return len(vmrestart.Rebalance(NewPlanningInput(p.s, p.in, p.cfg).Balance(p.s, p.in, p.cfg, 1)).Moves) > 0
 	}, map[string]func(*quietPair){
-		"a pending failback":     func(p *quietPair) { p.vm.Displaced, p.cfg.FailbackAfterFailure = &ledger.Departure{Host: "b"}, true },
+		"a pending failback": func(p *quietPair) {
+			p.vm.DisplacedFrom, p.cfg.FailbackAfterFailure = &ledger.Departure{Host: "b"}, true
+		},
 		"failback is off":        func(p *quietPair) { p.vm.Facts.Policy.Failback = haven.FailbackOff },
-		"a pending return":       func(p *quietPair) { p.vm.Left = &ledger.Departure{Host: "b"} },
+		"a pending return":       func(p *quietPair) { p.vm.ReturnTo = &ledger.Departure{Host: "b"} },
 		"lost its network there": func(p *quietPair) { p.vm.LostNetwork = &ledger.Departure{Host: "b", At: p.in.Now} },
-		"an operator's request":  func(p *quietPair) { p.vm.Move = &ledger.MoveWish{} },
+		"an operator's request":  func(p *quietPair) { p.vm.MoveRequest = &ledger.MoveWish{} },
 		"paused":                 func(p *quietPair) { p.in.Hosts["a"].Inventory.VMs[0].State = haven.VMPaused },
 		"target in maintenance":  func(p *quietPair) { p.s.Hosts["b"].Maintenance = &ledger.Maintenance{} },
 	})
@@ -71,7 +73,7 @@ func TestRebalanceRequest(t *testing.T) {
 	}, map[string]func(*quietPair){
 		"another term": func(p *quietPair) { p.in.Term.Term++ },
 		"an old check": func(p *quietPair) { p.in.Now = p.in.Now.Add(approvalLasts) },
-		"cancelled":    func(p *quietPair) { p.s.Rebalance.Stopped = "cancelled" },
+		"cancelled":    func(p *quietPair) { p.s.Rebalance.StopReason = "cancelled" },
 		"an incident":  func(p *quietPair) { p.s.Incidents["i"] = &ledger.Incident{} },
 		"a roll": func(p *quietPair) {
 			p.s.Rollout = &ledger.Rollout{RollProgress: ledger.RollProgress{State: ledger.RollPaused}}
@@ -93,7 +95,7 @@ func TestRebalanceAutoDue(t *testing.T) {
 		"disarmed":            func(p *quietPair) { p.s.Disarm = &ledger.Disarm{} },
 		"older agents":        func(p *quietPair) { p.s.Level = ledger.RebalanceLevel - 1 },
 		"a cancelled run": func(p *quietPair) {
-			p.s.Rebalance = &ledger.Rebalance{Stopped: "cancelled", EndedAt: p.in.Now.Add(-stoppedPause / 2)}
+			p.s.Rebalance = &ledger.Rebalance{StopReason: "cancelled", EndedAt: p.in.Now.Add(-stoppedPause / 2)}
 		},
 	})
 }
@@ -131,7 +133,7 @@ func TestRebalanceYieldsToARestart(t *testing.T) {
 func TestRestoreStopsRebalance(t *testing.T) {
 	s := ledger.New("c")
 	s.Rebalance = &ledger.Rebalance{N: 1, Moves: []ledger.RebalanceMove{{VM: "vm", From: "a", To: "b"}}}
-	if err := s.Apply(ledger.Found{Cluster: "c", Generation: 2, By: "op"}, ledger.Position{}); err != nil || s.Rebalance.Stopped != "the ledger was restored" {
+	if err := s.Apply(ledger.Found{Cluster: "c", Generation: 2, By: "op"}, ledger.Position{}); err != nil || s.Rebalance.StopReason != "the ledger was restored" {
 		t.Errorf("got %+v, %v", s.Rebalance, err)
 	}
 }

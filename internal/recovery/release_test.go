@@ -128,7 +128,7 @@ func wrongDeviceIsNotFenced(t *testing.T, lesson ledger.Command, why string) {
 	if in.Hold.Reason != haven.HoldIdentity || !strings.Contains(in.Hold.Detail, why) || logged("alarm hold-lasts") == 0 {
 		t.Errorf("hold %+v", in.Hold)
 	}
-	if err := w.apply(ledger.LearnPower{Host: "a", By: "maria", Clears: 1, At: w.now}); err != nil {
+	if err := w.apply(ledger.LearnPower{Host: "a", By: "maria", NewClearCount: 1, At: w.now}); err != nil {
 		t.Fatal(err)
 	}
 	w.script(t, "run 1m")
@@ -157,7 +157,7 @@ func TestOperatorsOffStaysOff(t *testing.T) {
 		if on := logged("act    switch on a") > 0; on == operator {
 			t.Errorf("powered off by an operator: %v; switched on: %v", operator, on)
 		}
-		if why := w.m.fencing.staysOff(w.state, w.state.Hosts["a"], &ledger.Incident{Host: "a", OpenedAt: w.now.Add(-5 * time.Minute)}); strings.Contains(why, "powered off by maria") != operator {
+		if why := w.m.fencing.whyStaysOff(w.state, w.state.Hosts["a"], &ledger.Incident{Host: "a", OpenedAt: w.now.Add(-5 * time.Minute)}); strings.Contains(why, "powered off by maria") != operator {
 			t.Errorf("powered off by an operator: %v; told why it stays off: %q", operator, why)
 		}
 	}
@@ -209,9 +209,9 @@ func TestCapOverMasters(t *testing.T) {
 // than the cluster's.
 func TestHostCaps(t *testing.T) {
 	w, logged := watched()
-	w.cfg.Cap = fencing.Limit{Count: 5, Window: 24 * time.Hour}
-	w.cfg.HostCap = fencing.Limit{Count: 3, Window: 24 * time.Hour}
-	w.cfg.HostCaps = map[haven.HostID]fencing.Limit{"a": {Count: 1, Window: 24 * time.Hour}, "b": {Window: 24 * time.Hour}}
+	w.cfg.PowerOffLimit = fencing.Limit{Count: 5, Window: 24 * time.Hour}
+	w.cfg.HostPowerOffLimit = fencing.Limit{Count: 3, Window: 24 * time.Hour}
+	w.cfg.HostPowerOffLimits = map[haven.HostID]fencing.Limit{"a": {Count: 1, Window: 24 * time.Hour}, "b": {Window: 24 * time.Hour}}
 	w.m = New(w.cfg)
 	w.script(t, "cluster a b c d", "run 1s")
 	for _, id := range []string{"a", "a", "b", "b", "b", "b", "c"} {

@@ -98,7 +98,7 @@ func (rm *remediator) failedDisk(vm *ledger.VM) string {
 	case 1:
 		return disks[0] + " failed, or has no space left"
 	}
-	return fmt.Sprintf("one of its disks failed, or has no space left: %s", strings.Join(disks[:min(len(disks), namedHolds)], ", "))
+	return fmt.Sprintf("one of its disks failed, or has no space left: %s", strings.Join(disks[:min(len(disks), maxNamesInMessage)], ", "))
 }
 
 // step holds a VM that is not working, and remediates it if its policy asks for that. Without a
@@ -114,7 +114,7 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 		return
 	}
 	do := remediationFor(s, vm, hold.Reason)
-	if hold.Reason == "" && vm.Unclaimed() && !s.Claimable(vm) {
+	if hold.Reason == "" && vm.MayRunUnseen() && !s.CanProtectAgain(vm) {
 		hold = haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("it runs, and is not protected: host %[1]s, where a restored copy of the ledger has it, may start it at its next boot; it is protected when %[1]s has joined, or after 'haven host remove %[1]s'", vm.GaveUp.Host)}
 	}
 	if do == "" {
@@ -131,7 +131,7 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 		rm.wake(left)
 		return
 	}
-	if s.Disarm != nil || s.Hosts[vm.Owner].Maintenance != nil || rm.locations.elsewhere(vm) != "" {
+	if s.Disarm != nil || s.Hosts[vm.Owner].Maintenance != nil || rm.locations.otherRunningHost(vm) != "" {
 		return
 	}
 	if do == ledger.RemediationResume && !rm.readsDisks(vm) {
@@ -143,9 +143,9 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 		return
 	}
 	rm.propose(ledger.BeginRemedy{VM: vm.ID, Boot: vm.OwnerBoot, Remedy: ledger.Remedy{
-		N: vm.LastRemediation().N + 1, Epoch: vm.Epoch, Host: vm.Owner, Action: do, For: hold.Reason, Term: rm.in.Term, BegunAt: rm.now,
+		N: vm.LastRemediation().N + 1, Epoch: vm.Epoch, Host: vm.Owner, Action: do, HoldReason: hold.Reason, Term: rm.in.Term, BegunAt: rm.now,
 	}})
-	rm.notice(Notice{Kind: "vm-treated", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.LastRemediation().N + 1), Text: plain.RemediationBegun(vm.Name, string(do), hold.Reason)})
+	rm.notice(Notice{Kind: "vm-treated", Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(vm.LastRemediation().N + 1), Text: plain.RemediationBegun(vm.Name, string(do), hold.Reason)})
 	rm.wake(time.Millisecond)
 }
 
@@ -185,7 +185,7 @@ func remediationFor(s *ledger.State, vm *ledger.VM, reason string) ledger.Remedi
 // returns when the last one ended.
 func (rm *remediator) recentRemediations(vm *ledger.VM, reason string) (n int, last time.Time) {
 	for _, r := range vm.Remediations {
-		if r.For == reason && rm.now.Sub(r.BegunAt) < time.Hour {
+		if r.HoldReason == reason && rm.now.Sub(r.BegunAt) < time.Hour {
 			n, last = n+1, r.EndedAt
 		}
 	}
@@ -214,7 +214,7 @@ func (rm *remediator) delay(vm *ledger.VM, do ledger.RemediationAction, n int, l
 // answered lately. Disks without a path on the host are skipped. One readable disk is enough,
 // because a missing one may be a CD image that is no longer needed.
 func (rm *remediator) readsDisks(vm *ledger.VM) bool {
-	disks := vm.Facts.Needs.Disks[:min(len(vm.Facts.Needs.Disks), MaxExamined)]
+	disks := vm.Facts.Needs.Disks[:min(len(vm.Facts.Needs.Disks), MaxDisksPerCheck)]
 	some := len(disks) == 0
 	for _, disk := range disks {
 		result, known := rm.placement.diskState(vm.Owner, disk)
@@ -271,7 +271,7 @@ type remediationAttempts struct {
 func (rm *remediator) endRemediation(vm *ledger.VM, r ledger.Remedy, failed bool, detail string) {
 	rm.attempts[vm.ID] = remediationAttempts{n: r.N, endedAt: rm.now}
 	rm.propose(ledger.EndRemedy{VM: vm.ID, N: r.N, Failed: failed, Detail: detail, At: rm.now})
-	rm.notice(Notice{Kind: "vm-treatment-over", Alarm: failed, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(r.N), Text: plain.RemediationEnded(vm.Name, string(r.Action), failed, detail)})
+	rm.notice(Notice{Kind: "vm-treatment-over", Alarm: failed, Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(r.N), Text: plain.RemediationEnded(vm.Name, string(r.Action), failed, detail)})
 }
 
 // remediationDone handles the result of a remediation. A stopped VM is freed only when its host has confirmed that it

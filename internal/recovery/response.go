@@ -63,8 +63,8 @@ const (
 func (rp *responder) respond(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	switch {
 	case view.Verdict == haven.VerdictIsolated:
-		rp.freeReleased(s, h, in, view)
-	case view.Verdict == haven.VerdictStorageLost && rp.stopsAnyLost(s, h, in):
+		rp.freeStoppedByIsolatedHost(s, h, in, view)
+	case view.Verdict == haven.VerdictStorageLost && rp.stopsAnyOnStorageLoss(s, h, in):
 		rp.stopAll(s, h, in, view)
 	}
 }
@@ -92,8 +92,8 @@ func (rp *responder) stopsIsolated(s *ledger.State, vm *ledger.VM) bool {
 	return rp.cfg.StopsIsolated[vm.Owner]
 }
 
-// stopsLost reports whether a VM is stopped when its host has lost its storage.
-func (rp *responder) stopsLost(s *ledger.State, vm *ledger.VM) bool {
+// stopsOnStorageLoss reports whether a VM is stopped when its host has lost its storage.
+func (rp *responder) stopsOnStorageLoss(s *ledger.State, vm *ledger.VM) bool {
 	switch policy := s.PolicyOf(vm); {
 	case boundTo(vm.Owner, policy):
 		return false
@@ -103,26 +103,26 @@ func (rp *responder) stopsLost(s *ledger.State, vm *ledger.VM) bool {
 	return rp.cfg.StopsStorageLost[vm.Owner]
 }
 
-// stopsAnyLost reports whether a response applies, or has begun, on a host that lost its storage.
-func (rp *responder) stopsAnyLost(s *ledger.State, h *ledger.Host, in *ledger.Incident) bool {
+// stopsAnyOnStorageLoss reports whether a response applies, or has begun, on a host that lost its storage.
+func (rp *responder) stopsAnyOnStorageLoss(s *ledger.State, h *ledger.Host, in *ledger.Incident) bool {
 	return rp.cfg.StopsStorageLost[h.ID] || in.Response == ResponseStorageLost ||
-		slices.ContainsFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return rp.stopsLost(s, vm) })
+		slices.ContainsFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return rp.stopsOnStorageLoss(s, vm) })
 }
 
 // ownsHold reports whether a response, and not the detector, sets the hold of a host's incident.
 func (rp *responder) ownsHold(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) bool {
-	return view.Verdict == haven.VerdictStorageLost && rp.now.Sub(rp.storageLostSince[h.ID]) >= rp.cfg.StorageLostDelay && rp.stopsAnyLost(s, h, in)
+	return view.Verdict == haven.VerdictStorageLost && rp.now.Sub(rp.storageLostSince[h.ID]) >= rp.cfg.StorageLostDelay && rp.stopsAnyOnStorageLoss(s, h, in)
 }
 
-// freeReleased frees the VMs that an isolated host has stopped, so that they can restart elsewhere. The evidence
+// freeStoppedByIsolatedHost frees the VMs that an isolated host has stopped, so that they can restart elsewhere. The evidence
 // is the VM list in the host's storage heartbeat. The list must be complete, must be newer than the VM's last
 // change of phase, and must omit the VM. The host omits a VM only when its process is gone (P1).
-func (rp *responder) freeReleased(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
+func (rp *responder) freeStoppedByIsolatedHost(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	vms := slices.DeleteFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return !rp.stopsIsolated(s, vm) })
 	if len(vms) > 0 {
 		rp.inventories.handOver(s)
 	}
-	if !view.Heartbeat.Releasing || view.Heartbeat.Boot != h.Boot || len(vms) == 0 {
+	if !view.Heartbeat.StoppingForIsolation || view.Heartbeat.Boot != h.Boot || len(vms) == 0 {
 		return
 	}
 	if in.Response != ResponseIsolation {
@@ -130,7 +130,7 @@ func (rp *responder) freeReleased(s *ledger.State, h *ledger.Host, in *ledger.In
 		return
 	}
 	for _, vm := range vms {
-		if vm.OnTheMove() || rp.locations.departed(vm) || !heartbeatOmits(view.Heartbeat, vm.ID, h.Boot, rp.inventories.phaseSince(vm.ID)) {
+		if vm.InAnyMigration() || rp.locations.heartbeatShowsDeparture(vm) || !heartbeatOmits(view.Heartbeat, vm.ID, h.Boot, rp.inventories.phaseSince(vm.ID)) {
 			continue
 		}
 		rp.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h.ID, Boot: h.Boot, By: ledger.FreedByHeartbeat, At: rp.now, Detail: "its isolated host reports that it stopped the VM"})
@@ -155,14 +155,14 @@ func vmsOn(s *ledger.State, h *ledger.Host) []*ledger.VM {
 // that the response covers is attributed to Haven and not to the VM's user, so the VM is restarted.
 func (rp *responder) beginResponse(h *ledger.Host, in *ledger.Incident, response, what string) {
 	rp.propose(ledger.NoteIncident{ID: in.ID, Response: response, Entry: rp.entry(nil, "%s", what)})
-	rp.notice(Notice{Kind: "response", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.About(h.ID, what)})
+	rp.notice(Notice{Kind: "response", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.WithSubject(h.ID, what)})
 	rp.wake(time.Millisecond)
 }
 
 // stopAll stops the VMs of a host that lost its storage, each only if another host can take it.
 func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	if left := rp.cfg.StorageLostDelay - rp.now.Sub(rp.storageLostSince[h.ID]); left > 0 {
-		rp.await(Timer{Kind: TimerResponse, Host: h.ID}, left)
+		rp.addTimer(Timer{Kind: TimerResponse, Host: h.ID}, left)
 		return
 	}
 	if hold := rp.responseHold(s, h, view); hold.Reason != "" {
@@ -170,7 +170,7 @@ func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Inciden
 		return
 	}
 	rp.holdIncident(in, haven.Hold{})
-	vms := slices.DeleteFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return !rp.stopsLost(s, vm) })
+	vms := slices.DeleteFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return !rp.stopsOnStorageLoss(s, vm) })
 	if in.Response != ResponseStorageLost {
 		if len(vms) > 0 {
 			rp.beginResponse(h, in, ResponseStorageLost, fmt.Sprintf("it lost its storage %s ago: stopping %s for a restart elsewhere", plain.Duration(rp.cfg.StorageLostDelay), plain.Count(len(vms), "VM")))
@@ -183,7 +183,7 @@ func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Inciden
 	for _, vm := range vms {
 		r, remediating := vm.CurrentRemediation()
 		switch why := rp.placement.whyNoHost(s, vm, others); {
-		case vm.OnTheMove():
+		case vm.InAnyMigration():
 		case remediating && r.Action == ledger.RemediationStop:
 			rp.stop(h, vm) // spareMemory has counted it already
 		case why != "" && rp.stopRequests(vm) == 0:
@@ -200,7 +200,7 @@ func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Inciden
 func (rp *responder) responseHold(s *ledger.State, h *ledger.Host, view HostView) haven.Hold {
 	switch {
 	case s.Disarm != nil:
-		return disarmed(s)
+		return disarmedHold(s)
 	case h.Maintenance != nil:
 		return maintenanceHold(h)
 	case len(rp.in.SafetyLimits) > 0:
@@ -266,17 +266,17 @@ func (rp *responder) stopDone(s *ledger.State, act Stop, d Done) {
 func (rp *responder) stopping(s *ledger.State, vm *ledger.VM) bool {
 	h := s.Hosts[vm.Owner]
 	in := s.Incidents[h.Incident]
-	return in != nil && in.Response == ResponseStorageLost && rp.in.Hosts[h.ID].Verdict == haven.VerdictStorageLost && rp.stopsLost(s, vm)
+	return in != nil && in.Response == ResponseStorageLost && rp.in.Hosts[h.ID].Verdict == haven.VerdictStorageLost && rp.stopsOnStorageLoss(s, vm)
 }
 
-// wasReleased reports whether Haven, and not its user, stopped a VM that is shut off on its
+// wasStoppedByHaven reports whether Haven, and not its user, stopped a VM that is shut off on its
 // owner. Both the agent and the incident record that.
-func (rp *responder) wasReleased(s *ledger.State, vm *ledger.VM, view HostView) bool {
-	if slices.Contains(view.Released, vm.ID) || stopsWithCluster(s, vm) {
+func (rp *responder) wasStoppedByHaven(s *ledger.State, vm *ledger.VM, view HostView) bool {
+	if slices.Contains(view.StoppedByHaven, vm.ID) || stopsWithCluster(s, vm) {
 		return true
 	}
 	in := s.Incidents[s.Hosts[vm.Owner].Incident]
-	return in != nil && (in.Response == ResponseIsolation && rp.stopsIsolated(s, vm) || in.Response == ResponseStorageLost && rp.stopsLost(s, vm))
+	return in != nil && (in.Response == ResponseIsolation && rp.stopsIsolated(s, vm) || in.Response == ResponseStorageLost && rp.stopsOnStorageLoss(s, vm))
 }
 
 // trackStorageLoss records since when a host's verdict has been storage-lost.

@@ -117,7 +117,7 @@ func keptTogether(s *ledger.State, vm *ledger.VM) []vmrestart.PlanGroup {
 func (rs *restarter) placeTogether(s *ledger.State, queue []queued) (taken bool, waiting []queued) {
 	vms, byID := make([]vmrestart.PlanVM, len(queue)), make(map[haven.VMID]queued, len(queue))
 	for i, q := range queue {
-		vms[i], byID[q.vm.ID] = rs.wanted(s, q.vm), q
+		vms[i], byID[q.vm.ID] = rs.planVMForStart(s, q.vm), q
 		vms[i].Priority = q.turn.Priority
 		keepOnLastHost(&vms[i], q.vm, q.answers)
 	}
@@ -152,7 +152,7 @@ func (rs *restarter) groupIsMigrating(s *ledger.State, vm *ledger.VM) bool {
 	}
 	for _, id := range rs.vmIDs {
 		mate := s.VMs[id]
-		mig := mate.Moving()
+		mig := mate.OpenMigration()
 		if id == vm.ID || mig == nil || mate.Phase != ledger.PhaseOwned || !slices.ContainsFunc(groupsOf(s, mate), func(g vmrestart.PlanGroup) bool { return slices.Contains(mine, g) }) {
 			continue
 		}
@@ -165,17 +165,17 @@ func (rs *restarter) groupIsMigrating(s *ledger.State, vm *ledger.VM) bool {
 	return false
 }
 
-// wanted describes a VM that is to start now, for the planner.
-func (rs *restarter) wanted(s *ledger.State, vm *ledger.VM) vmrestart.PlanVM {
+// planVMForStart describes a VM that is to start now, for the planner.
+func (rs *restarter) planVMForStart(s *ledger.State, vm *ledger.VM) vmrestart.PlanVM {
 	want := PlanVMFor(s, vm, rs.cfg)
-	want.Lacks = rs.placement.lacks(s, vm)
+	want.Lacks = rs.placement.startObstaclesByHost(s, vm)
 	atHome := vm.Freed.By == ledger.FreedByOperator && s.IsLiveBoot(vm.Owner, vm.OwnerBoot) && whyRefusesVMs(s, s.Hosts[vm.Owner], rs.in.Hosts[vm.Owner]) == ""
 	if atHome || nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, rs.now).inPlace {
 		want.Preferred = []haven.HostID{vm.Owner}
 	} else {
 		want.Failed = rs.failures(vm)
 	}
-	rs.placement.tryAnyway(vm, &want)
+	rs.placement.allowLackingHostsAsLastChoice(vm, &want)
 	rs.placement.avoidFaultyStorage(vm, &want)
 	rs.placement.avoidLostNetworks(s, vm, &want)
 	rs.avoidStrandingGroup(s, vm, &want)
@@ -202,11 +202,11 @@ func (rs *restarter) startsLeft(s *ledger.State) int {
 func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bool {
 	hold := haven.Hold{}
 	switch {
-	case s.Stopped(vm.Incident):
-		hold = disarmed(s)
+	case s.BlockedByDisarm(vm.Incident):
+		hold = disarmedHold(s)
 	case rs.inventories.surveyHosts(s).hold.Reason != "":
 		hold = rs.inventories.surveyHosts(s).hold
-	case s.Kept(vm):
+	case s.HeldForMaintenance(vm):
 		// Powering off a host in maintenance is not a request to restart its VMs elsewhere. The operator must ask for
 		// that.
 		hold = maintenanceHold(s.Hosts[vm.Freed.Host])
@@ -231,10 +231,10 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 		if vm.Freed.By == ledger.FreedByGone { // No start has failed, so no hold explains the wait yet.
 			rs.holdVM(vm, haven.Hold{Reason: haven.HoldStartFailed, Detail: fmt.Sprintf("it stopped unexpectedly again (%s), and restarts after %s", vm.Freed.Detail, plain.Duration(next.pause))})
 		}
-		rs.await(Timer{Kind: TimerStartRetry, VM: vm.Name}, left)
+		rs.addTimer(Timer{Kind: TimerStartRetry, VM: vm.Name}, left)
 		return false
 	}
-	if !turn.Start && rs.locations.elsewhere(vm) == "" {
+	if !turn.Start && rs.locations.otherRunningHost(vm) == "" {
 		rs.holdForDependencies(vm, turn)
 		return false
 	}
@@ -250,19 +250,19 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 		return presence{}, false
 	}
 	answers := rs.inventories.presenceOfFreed(s, vm)
-	if len(answers.passable) > 0 && (len(answers.present) > 0 || rs.lastHostAccepts(s, vm)) {
-		answers = rs.inventories.passAgentless(s, vm, answers, vm.LastHost)
+	if len(answers.skippableAgentless) > 0 && (len(answers.present) > 0 || rs.lastHostAccepts(s, vm)) {
+		answers = rs.inventories.skipAgentlessHosts(s, vm, answers, vm.LastHost)
 	}
 	if rs.migrations.checkTarget(s, vm) {
 		return presence{}, false
 	}
 	switch {
-	case vm.Moving() != nil && s.NeverOrdered(vm):
+	case vm.OpenMigration() != nil && s.NeverOrdered(vm):
 		rs.migrations.lostWithSource(s, vm)
 		return presence{}, false
 	case len(answers.unanswered) > 0 && rs.now.Sub(dueSince) > 2*rs.cfg.AbsenceAge:
 		// A host that goes silent for a moment is not worth a hold.
-		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "waiting for " + someOf(answers.unanswered) + " to confirm that the VM is not running there" + rs.inventories.whyUnknown(s, vm.ID, answers.unanswered) +
+		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "waiting for " + listSomeHosts(answers.unanswered) + " to confirm that the VM is not running there" + rs.inventories.whyUnknown(s, vm.ID, answers.unanswered) +
 			rs.inventories.whyAwaited(s, vm, answers.unanswered) + rs.inventories.shutdownAdvice(answers.unanswered)})
 		return presence{}, false
 	case !answers.complete():
@@ -273,7 +273,7 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	case !turn.Start: // due skipped its dependencies, because an outdated report showed it running.
 		rs.holdForDependencies(vm, turn)
 		return presence{}, false
-	case len(answers.present) > 1, rs.locations.giveUpIfOutside(vm), !rs.revisions.current(vm), rs.waitsForRelease(vm):
+	case len(answers.present) > 1, rs.locations.giveUpIfOutside(vm), !rs.revisions.definitionUpToDate(vm), rs.waitsForLockRelease(vm):
 		return presence{}, false
 	}
 	return answers, true
@@ -293,7 +293,7 @@ func (rs *restarter) contradictionHold(s *ledger.State, vm *ledger.VM) haven.Hol
 		case h == nil || !h.ProvedDead() || view.Boot != h.Boot:
 		case view.Hold.Reason == haven.HoldContradiction:
 			return view.Hold
-		case view.MayOutlive:
+		case view.MayHaveOutlivedProof:
 			return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
 				"a heartbeat of %s arrived after it was confirmed off; the restart waits until its heartbeats have stopped", id)}
 		}

@@ -18,10 +18,10 @@ type Condition struct {
 // MaxAwaited is how many conditions one host is asked about.
 const MaxAwaited = 256
 
-// Awaited returns the conditions that each host's agent should monitor: the dependencies of VMs that have no host,
+// AwaitedConditions returns the conditions that each host's agent should monitor: the dependencies of VMs that have no host,
 // or whose host has an open incident. Normally there are none. ReadyRunning is included for every dependency,
 // because a start_after delay counts from when the dependency began to run.
-func Awaited(s *ledger.State) map[haven.HostID][]Condition {
+func AwaitedConditions(s *ledger.State) map[haven.HostID][]Condition {
 	waits := map[haven.VMID][]haven.StartAfter{}
 	for id, vm := range s.VMs {
 		if h := s.Hosts[vm.Owner]; vm.Desired == ledger.DesiredRunning && (vm.Phase == ledger.PhaseFreed || h != nil && h.Incident != "") {

@@ -33,7 +33,7 @@ func TestAwaited(t *testing.T) {
 	})
 	check := func(when string, host haven.HostID, want ...Condition) {
 		t.Helper()
-		if got := Awaited(s)[host]; !slices.Equal(got, want) {
+		if got := AwaitedConditions(s)[host]; !slices.Equal(got, want) {
 			t.Errorf("%s %s is asked about %v, want %v", when, host, got, want)
 		}
 	}

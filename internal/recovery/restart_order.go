@@ -24,9 +24,9 @@ func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement
 		Target: h.ID, TargetBoot: h.Boot, TargetState: h.State, Term: rs.in.Term,
 		DefinitionSHA: vm.Definition.SHA, MemoryMiB: vm.MemoryMiB,
 	}
-	listed, roll := s.Fold(vm, answers.absent)
-	rs.propose(ledger.CommitOrder{Order: o, Absent: listed, Roll: roll, Dark: answers.dark, At: rs.now, Displaced: displacedByFailure(vm)})
-	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s is being %s on %s: %s", vm.Name, vm.StartVerb(), h.ID, p.Why) + ledger.ExplainDark(answers.dark)})
+	listed, roll := s.SummarizeAbsences(vm, answers.absent)
+	rs.propose(ledger.CommitOrder{Order: o, Absent: listed, AbsenceChecksum: roll, Dark: answers.dark, At: rs.now, Displaced: displacedByFailure(vm)})
+	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, DedupKey: fmt.Sprint(epoch), Text: fmt.Sprintf("%s is being %s on %s: %s", vm.Name, vm.StartVerb(), h.ID, p.Why) + ledger.ExplainDark(answers.dark)})
 	rs.wake(time.Millisecond)
 }
 
@@ -49,7 +49,7 @@ func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 	}
 	late := rs.now.Sub(rs.inventories.phaseSince(vm.ID)) > rs.cfg.UnknownAfter
 	switch why := whyOrderUnknown(h, o, view, s.Generation); {
-	case vm.Revision.Blocks() && view.Connected && late:
+	case vm.Revision.BlocksStart() && view.Connected && late:
 		rs.holdVM(vm, haven.Hold{Reason: haven.HoldOrderUnknown, Detail: fmt.Sprintf(
 			"it ran on %s and changed its disks before its start was reported; check its disks there, and run 'virsh start %s'", o.Target, vmArgument(vm.Name))})
 	case why != "" && (late || h.State != o.TargetState):
@@ -114,8 +114,8 @@ func (rs *restarter) report(s *ledger.State, vm *ledger.VM, r haven.OrderReport)
 		return false
 	}
 	rs.wake(time.Millisecond)
-	if n := len(vm.Attempts); !r.Locked || n == 0 || !vm.Attempts[n-1].Locked { // Report only the first of repeated lock failures.
-		rs.notice(Notice{Kind: "vm-" + string(r.Status), Alarm: r.Status != haven.OrderStarted, Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(r.Epoch), Text: plain.Start(vm.Name, h.ID, r)})
+	if n := len(vm.Attempts); !r.Locked || n == 0 || !vm.Attempts[n-1].DisksLocked { // Report only the first of repeated lock failures.
+		rs.notice(Notice{Kind: "vm-" + string(r.Status), Alarm: r.Status != haven.OrderStarted, Host: h.ID, VM: vm.ID, Incident: vm.Incident, DedupKey: fmt.Sprint(r.Epoch), Text: plain.StartOutcome(vm.Name, h.ID, r)})
 	}
 	return true
 }
@@ -126,7 +126,7 @@ func (rs *restarter) awaitsNotes(vm *ledger.VM, target HostView) bool {
 	working := slices.ContainsFunc(target.Orders, func(r haven.OrderReport) bool {
 		return r.Order == vm.Order.ID && r.Status == haven.OrderAccepted
 	})
-	return working && len(vm.Facts.Needs.Host) > 0 && rs.now.Sub(rs.inventories.phaseSince(vm.ID)) < notesWithin
+	return working && len(vm.Facts.Needs.Host) > 0 && rs.now.Sub(rs.inventories.phaseSince(vm.ID)) < startReportWait
 }
 
 func (rs *restarter) pruneOrders() {
@@ -141,8 +141,8 @@ func whyOrderUnknown(h *ledger.Host, o *ledger.OrderRecord, view HostView, gener
 		return "whose agent has since lost its data directory. Start the VM there by hand, or reboot that host"
 	case !view.Connected:
 		return "which does not answer. Haven waits until that host answers or is confirmed off"
-	case o.Status == haven.OrderNone && view.Refuses != "":
-		return "which has not accepted the order: " + view.Refuses
+	case o.Status == haven.OrderNone && view.RefusalReason != "":
+		return "which has not accepted the order: " + view.RefusalReason
 	case o.Status == haven.OrderNone:
 		return "which has not accepted the order"
 	case o.Term.Generation < generation:

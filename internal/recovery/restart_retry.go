@@ -18,14 +18,14 @@ func RetryDelays() []time.Duration {
 // LockRetry is the pause after a start that failed because the VM's disks were locked.
 const LockRetry = 2 * time.Second
 
-// releaseWait is the longest time for which a start waits for the release of its dead host's locks. Waiting avoids
+// lockReleaseWait is the longest time for which a start waits for the release of its dead host's locks. Waiting avoids
 // a failed start and the LockRetry after it. The wait is short, because the locks may be gone already.
-const releaseWait = 3 * time.Second
+const lockReleaseWait = 3 * time.Second
 
-// waitsForRelease reports whether a VM's first start waits for the release of its dead host's locks.
-func (rs *restarter) waitsForRelease(vm *ledger.VM) bool {
-	left := releaseWait - rs.now.Sub(rs.inventories.phaseSince(vm.ID))
-	if left <= 0 || vm.Freed.By != ledger.FreedByProof || !rs.in.AwaitingRelease[vm.ID] {
+// waitsForLockRelease reports whether a VM's first start waits for the release of its dead host's locks.
+func (rs *restarter) waitsForLockRelease(vm *ledger.VM) bool {
+	left := lockReleaseWait - rs.now.Sub(rs.inventories.phaseSince(vm.ID))
+	if left <= 0 || vm.Freed.By != ledger.FreedByProof || !rs.in.AwaitingLockRelease[vm.ID] {
 		return false
 	}
 	rs.wake(left)
@@ -59,19 +59,19 @@ func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
 	failed, ended, refused := 0, 0, 0
 	var last ledger.Attempt
 	for _, a := range vm.Attempts {
-		if a.Epoch <= vm.Forgiven {
+		if a.Epoch <= vm.AttemptsResetEpoch {
 			continue
 		}
 		last = a
 		if a.Status == haven.OrderRefused {
-			refused += a.More + 1
+			refused += a.MergedCount + 1
 			continue
 		}
 		refused = 0
-		if !a.Counts() || a.At.Before(vm.Queued) && now.Sub(a.At) >= ledger.AttemptsWindow {
+		if !a.CountsAgainstLimit() || a.At.Before(vm.QueuedAt) && now.Sub(a.At) >= ledger.AttemptsWindow {
 			continue
 		}
-		if failed++; a.Ended {
+		if failed++; a.StoppedUnexpectedly {
 			ended++
 		}
 	}
@@ -82,7 +82,7 @@ func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
 	default:
 		return nextTry{} // The VM itself did not fail.
 	}
-	if last.Locked && !last.Counts() {
+	if last.DisksLocked && !last.CountsAgainstLimit() {
 		return nextTry{pause: LockRetry}
 	}
 	if vm.Freed.By == ledger.FreedByGone && ended > 0 && ended <= restarts {
@@ -117,7 +117,7 @@ func (rs *restarter) giveUp(vm *ledger.VM, why string) {
 	} else {
 		why = vm.GaveUp.Why
 	}
-	if vm.Unclaimed() {
+	if vm.MayRunUnseen() {
 		why += "; a retry starts it from the recorded definition, and unprotecting it gives it up"
 	} else {
 		why += "; Haven tries again when a host joins"
@@ -133,7 +133,7 @@ func (rs *restarter) failures(vm *ledger.VM) map[haven.HostID]int {
 	failed := map[haven.HostID]int{}
 	for i, a := range vm.Attempts {
 		outdated := a.Status == haven.OrderRefused && a.Host == vm.LastHost && a.At.Before(rs.healthySince[a.Host])
-		if !outdated && rs.now.Sub(a.At) < ledger.AttemptsWindow && (!a.Locked || a.Counts()) {
+		if !outdated && rs.now.Sub(a.At) < ledger.AttemptsWindow && (!a.DisksLocked || a.CountsAgainstLimit()) {
 			failed[a.Host] = i + 1
 		}
 	}

@@ -17,10 +17,10 @@ func TestNextTry(t *testing.T) {
 	fail := func(ago time.Duration) ledger.Attempt {
 		return ledger.Attempt{Epoch: 5, Host: "b", Status: haven.OrderFailed, At: now.Add(-ago), Since: now.Add(-ago), Detail: "no"}
 	}
-	ended := func(ago time.Duration) ledger.Attempt { a := fail(ago); a.Ended = true; return a }
+	ended := func(ago time.Duration) ledger.Attempt { a := fail(ago); a.StoppedUnexpectedly = true; return a }
 	lock := func(lasted time.Duration) ledger.Attempt {
 		a := fail(0)
-		a.Locked, a.Since = true, now.Add(-lasted)
+		a.DisksLocked, a.Since = true, now.Add(-lasted)
 		return a
 	}
 	refusal := ledger.Attempt{Epoch: 5, Host: "b", Status: haven.OrderRefused, At: now}
@@ -58,9 +58,9 @@ func TestNextTry(t *testing.T) {
 		{name: "and cannot be started there", by: ledger.FreedByFailure, attempts: []ledger.Attempt{ended(0), fail(0)}},
 		{name: "long ago", by: ledger.FreedByGone, attempts: with(times(9, ended(2*time.Hour)), ended(0)), want: nextTry{inPlace: true}},
 	} {
-		vm := &ledger.VM{Attempts: tt.attempts, Forgiven: tt.forgiven, Freed: &ledger.Freed{By: tt.by, At: now}, Queued: now.Add(-6 * time.Hour)}
+		vm := &ledger.VM{Attempts: tt.attempts, AttemptsResetEpoch: tt.forgiven, Freed: &ledger.Freed{By: tt.by, At: now}, QueuedAt: now.Add(-6 * time.Hour)}
 		if tt.by == ledger.FreedByGone {
-			vm.Queued = now
+			vm.QueuedAt = now
 		}
 		got := nextTryOf(vm, haven.DefaultRestartsInPlace, now)
 		if spent := got.giveUpReason != ""; spent != tt.wantSpent || got.pause != tt.want.pause || got.inPlace != tt.want.inPlace {
@@ -95,7 +95,7 @@ func TestRetryTable(t *testing.T) {
 | Its disks are locked. | Every %s on the same host for %s; then as a failed start | After that |
 | The host refused the order. | After 1s, growing to %s, on other hosts first, without limit | No |
 | No host has room or may run it. | As soon as one does, without limit | No |
-`, haven.DefaultRestartsInPlace, strings.Join(delays, ", "), LockRetry, short(ledger.LockPatience), maxRefusalPause)
+`, haven.DefaultRestartsInPlace, strings.Join(delays, ", "), LockRetry, short(ledger.LockGracePeriod), maxRefusalPause)
 	if !ok || got != want {
 		t.Errorf("docs/reference/placement.md has\n%s\nwant\n%s", got, want)
 	}

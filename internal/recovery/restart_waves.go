@@ -43,7 +43,7 @@ func (rs *restarter) turns(s *ledger.State) []vmrestart.Turn {
 // waveVM describes a VM for the computation of the start order.
 func (rs *restarter) waveVM(s *ledger.State, vm *ledger.VM) vmrestart.WaveVM {
 	policy := s.PolicyOf(vm)
-	w := vmrestart.WaveVM{ID: vm.ID, Name: vm.Name, Priority: policy.Priority, After: policy.StartAfter, Queued: vm.Queued, Phase: vmrestart.WaveStarting}
+	w := vmrestart.WaveVM{ID: vm.ID, Name: vm.Name, Priority: policy.Priority, After: policy.StartAfter, Queued: vm.QueuedAt, Phase: vmrestart.WaveStarting}
 	switch {
 	case vm.Desired != ledger.DesiredRunning || rs.locations.isDuplicate(vm.ID):
 		w.Phase = vmrestart.WaveAbsent
@@ -122,7 +122,7 @@ func (rs *restarter) holdForDependencies(vm *ledger.VM, turn vmrestart.Turn) {
 		rs.wake(w.Until.Sub(rs.now))
 		last = later(last, w.Until)
 	}
-	rs.await(Timer{Kind: TimerStartAfter, VM: vm.Name}, last.Sub(rs.now))
+	rs.addTimer(Timer{Kind: TimerStartAfter, VM: vm.Name}, last.Sub(rs.now))
 	hold := haven.Hold{Reason: haven.HoldStartAfter, Detail: "it waits for " + strings.Join(whom, "; "), Since: rs.now}
 	if vm.Hold.Reason == hold.Reason {
 		if vm.Hold.Detail == hold.Detail {
@@ -137,7 +137,7 @@ func (rs *restarter) holdForDependencies(vm *ledger.VM, turn vmrestart.Turn) {
 func (rs *restarter) reportSkipped(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) {
 	for _, skip := range turn.Skips {
 		text := fmt.Sprintf("%s is started without waiting for %s: %s", vm.Name, skip.VM, skip.Why)
-		rs.notice(Notice{Kind: "vm-not-awaited", Alarm: skip.Late, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprintf("%d/%s", vm.Epoch, skip.VM), Text: text})
+		rs.notice(Notice{Kind: "vm-not-awaited", Alarm: skip.Late, VM: vm.ID, Incident: vm.Incident, DedupKey: fmt.Sprintf("%d/%s", vm.Epoch, skip.VM), Text: text})
 		if in := s.Incidents[vm.Incident]; in != nil && in.Open() {
 			rs.propose(ledger.NoteIncident{ID: in.ID, Entry: rs.entry(nil, "%s", text)})
 		}

@@ -105,8 +105,8 @@ func (rv *reviser) change(vm *ledger.VM, c ledger.Command) {
 	rv.wake(time.Millisecond)
 }
 
-// question returns the request for a waiting VM, without a host, and whether the start waits for its result.
-func (rv *reviser) question(vm *ledger.VM) (q Revise, awaited bool) {
+// buildRequest returns the request for a waiting VM, without a host, and whether the start waits for its result.
+func (rv *reviser) buildRequest(vm *ledger.VM) (q Revise, awaited bool) {
 	r := &vm.Revision
 	q = Revise{VM: vm.ID, Epoch: vm.Epoch, SHA: vm.Definition.SHA, From: r.From, DropMissing: vm.ChangedDisksAccepted}
 	if r.Outdated && !r.OldAccepted {
@@ -139,7 +139,7 @@ func (rv *reviser) storedSHA(vm *ledger.VM, host haven.HostID) string {
 // request asks a host for a newer definition if there may be one. It also asks if no host accepts the VM, because
 // the ledger may list a backing file that the VM no longer uses.
 func (rv *reviser) request(s *ledger.State, vm *ledger.VM) {
-	q, awaited := rv.question(vm)
+	q, awaited := rv.buildRequest(vm)
 	refused := len(vm.Facts.Needs.Host) > 0 && (vm.Freed.By == ledger.FreedByRefusal || vm.Hold.Reason == haven.HoldNoHost)
 	if !awaited && !refused || rv.running >= revisionsAtOnce {
 		return
@@ -195,19 +195,19 @@ func (rv *reviser) reviseDone(s *ledger.State, act Revise, d Done) {
 	}
 	delete(rv.results, vm.ID)
 	rv.change(vm, ledger.ReviseVM{
-		VM: vm.ID, Epoch: vm.Epoch, From: act.From, Later: d.NewerDisks && act.Want == vm.Revision.Seen.Sum,
+		VM: vm.ID, Epoch: vm.Epoch, From: act.From, HasNewerDisks: d.NewerDisks && act.Want == vm.Revision.Seen.Sum,
 		Name: d.Info.Name, MemoryMiB: d.Info.MemoryMiB, VCPUs: d.Info.VCPUs, Definition: d.Definition, Facts: d.Facts,
 	})
 }
 
-// current reports whether a freed VM's definition is up to date, so that the VM may start. If not, it puts a hold
+// definitionUpToDate reports whether a freed VM's definition is up to date, so that the VM may start. If not, it puts a hold
 // on the VM, unless it is only waiting for a host's answer.
-func (rv *reviser) current(vm *ledger.VM) bool {
+func (rv *reviser) definitionUpToDate(vm *ledger.VM) bool {
 	if vm.Facts.Source.DiskSum == 0 || rv.changing[vm.ID] {
 		return !rv.changing[vm.ID]
 	}
 	r, name := &vm.Revision, vmArgument(vm.Name)
-	q, awaited := rv.question(vm)
+	q, awaited := rv.buildRequest(vm)
 	last, answered := rv.resultOf(q)
 	orAccept := fmt.Sprintf("To start from the recorded disks, and lose what was written to others, run 'haven vm retry %s --accept-old-disks'", name)
 	var why string
@@ -222,7 +222,7 @@ func (rv *reviser) current(vm *ledger.VM) bool {
 		why = fmt.Sprintf("its disks changed on %s after its definition was recorded, and Haven cannot find the new ones. "+
 			"Bring %[1]s back if it is down. Or correct the disks in %[2]s on %[3]s, run 'virsh define %[2]s' there, and then 'haven vm retry %[4]s --definition-from %[3]s'. %[5]s",
 			r.Seen.Host, plain.ShellQuote(last.saved), last.asked.Host, name, orAccept)
-	case r.Blocks():
+	case r.BlocksStart():
 		why = r.Superseded
 	default:
 		return true

@@ -140,14 +140,14 @@ var deeds = map[string]deed{
 	}),
 	"cap": clusterDeed(func(w *world, f []string) error {
 		n, err := strconv.Atoi(f[1])
-		w.cfg.Cap = fencing.Limit{Count: n, Window: time.Hour}
+		w.cfg.PowerOffLimit = fencing.Limit{Count: n, Window: time.Hour}
 		w.m = New(w.cfg)
 		return err
 	}),
 	// host-cap N is the limit of each host.
 	"host-cap": clusterDeed(func(w *world, f []string) error {
 		n, err := strconv.Atoi(f[1])
-		w.cfg.HostCap = fencing.Limit{Count: n, Window: time.Hour}
+		w.cfg.HostPowerOffLimit = fencing.Limit{Count: n, Window: time.Hour}
 		w.m = New(w.cfg)
 		return err
 	}),
@@ -280,7 +280,7 @@ var deeds = map[string]deed{
 	"agent-had": hostDeed(func(_ *world, h *host, f []string) {
 		for _, name := range f[2:] {
 			if name != "" {
-				h.beat.AgentHad = append(h.beat.AgentHad, vmID(name))
+				h.beat.LastAgentVMs = append(h.beat.LastAgentVMs, vmID(name))
 			}
 		}
 	}),
@@ -410,7 +410,7 @@ var deeds = map[string]deed{
 	"hangs": hostDeed(func(_ *world, h *host, f []string) { h.hung = f[2] }),
 	// releases HOST: it stopped its VMs, and its beat says so. The list is of now.
 	"releases": hostDeed(func(w *world, h *host, f []string) {
-		h.beat = &HeartbeatList{Complete: f[2] != "incomplete", Boot: h.boot, Since: w.now, Releasing: true}
+		h.beat = &HeartbeatList{Complete: f[2] != "incomplete", Boot: h.boot, Since: w.now, StoppingForIsolation: true}
 		for id, info := range h.vms {
 			if f[2] == "still" && info.State.Present() {
 				h.beat.VMs = append(h.beat.VMs, id)
@@ -436,7 +436,7 @@ var deeds = map[string]deed{
 	"confirm": hostDeed(func(w *world, h *host, _ []string) {
 		in := w.state.Hosts[h.id].Incident
 		if w.state.Hosts[h.id].Maintenance != nil {
-			_ = w.apply(ledger.SetMaintenance{Host: h.id, LetGo: true, By: "op", At: w.now})
+			_ = w.apply(ledger.SetMaintenance{Host: h.id, AllowStartElsewhere: true, By: "op", At: w.now})
 		}
 		if in == "" {
 			in = "confirm"
@@ -462,9 +462,9 @@ var deeds = map[string]deed{
 		if err := json.Unmarshal(w.backup, &old); err != nil {
 			return err
 		}
-		how := ledger.Renewal{By: "op", At: w.now, Present: w.state}
+		how := ledger.Renewal{By: "op", At: w.now, CurrentLedger: w.state}
 		if f[1] == "alone" {
-			how.Present = nil
+			how.CurrentLedger = nil
 		}
 		if err := old.Renew(how); err != nil {
 			return err

@@ -64,7 +64,7 @@ const movePatience = 20 * time.Second
 // whether it is destroyed if it does not.
 func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, force bool) {
 	h, view := s.Hosts[vm.Owner], sh.in.Hosts[vm.Owner]
-	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.OnTheMove() || h == nil || !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) {
+	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.InAnyMigration() || h == nil || !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) {
 		return false, false
 	}
 	if s.Shutdown.Active() {
@@ -72,7 +72,7 @@ func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, fo
 	}
 	if s.MaintenanceOf(h, vm) == ledger.MaintenanceShutdown {
 		// A later request to migrate takes precedence: the guest may be ignoring the shutdown.
-		return vm.Move == nil || !vm.Move.At.After(h.Maintenance.At), false
+		return vm.MoveRequest == nil || !vm.MoveRequest.At.After(h.Maintenance.At), false
 	}
 	if view.Leave != haven.LeaveShutdown || !view.Connected || s.Disarm != nil || vm.Unprotected || len(vm.Obstacles()) > 0 {
 		return false, false
@@ -83,7 +83,7 @@ func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, fo
 	case ShutdownMigrate:
 		// The ledger's record of a wait may be outdated. A VM that only waits for a migration slot is not stuck.
 		want, _ := sh.migrations.requestFor(s, vm)
-		stuck := sh.migrations.recentlyBlocked(vm.ID) || sh.migrations.exhausted(vm, want.Errand) || slices.Contains(view.Released, vm.ID)
+		stuck := sh.migrations.recentlyBlocked(vm.ID) || sh.migrations.attemptsExhausted(vm, want.Errand) || slices.Contains(view.StoppedByHaven, vm.ID)
 		return stuck && sh.now.Sub(sh.leavingSince[h.ID]) > movePatience, true
 	case ShutdownFreeze:
 	}
@@ -104,7 +104,7 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 		vm := s.VMs[id]
 		yes, force := sh.mustShutDown(s, vm)
 		asked := sh.requests[id]
-		if !yes || notDue[id] && !slices.Contains(sh.in.Hosts[vm.Owner].Released, id) || !sh.in.Hosts[vm.Owner].Connected || sh.migrations.beginsNow(id) {
+		if !yes || notDue[id] && !slices.Contains(sh.in.Hosts[vm.Owner].StoppedByHaven, id) || !sh.in.Hosts[vm.Owner].Connected || sh.migrations.beginsNow(id) {
 			if asked != nil && sh.reportedSince(asked) {
 				delete(sh.requests, id)
 			}
@@ -159,7 +159,7 @@ func (sh *shutdownHandler) mayResume(s *ledger.State, vm *ledger.VM) bool {
 // anyHostDrains reports whether any host has planned work for which guests may have to shut down.
 func (sh *shutdownHandler) anyHostDrains(s *ledger.State) bool {
 	for id, h := range s.Hosts {
-		if h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown || s.Rollout.Holds(h) || sh.in.Hosts[id].Leave == haven.LeaveShutdown {
+		if h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown || s.Rollout.OwnsMaintenanceOf(h) || sh.in.Hosts[id].Leave == haven.LeaveShutdown {
 			return true
 		}
 	}
@@ -197,7 +197,7 @@ func (sh *shutdownHandler) reportedSince(asked *shutdownRequest) bool {
 func (sh *shutdownHandler) shutdownRequested(vm *ledger.VM) bool {
 	_, inFlight := sh.inFlight[ShutDown{Host: vm.Owner, VM: vm.ID}.Key()]
 	asked := sh.requests[vm.ID]
-	return inFlight || asked != nil && !asked.last.IsZero() || slices.Contains(sh.in.Hosts[vm.Owner].Released, vm.ID)
+	return inFlight || asked != nil && !asked.last.IsZero() || slices.Contains(sh.in.Hosts[vm.Owner].StoppedByHaven, vm.ID)
 }
 
 // shutDownDone handles the result of a shutdown request. Only proof that the VM is gone frees it
@@ -213,7 +213,7 @@ func (sh *shutdownHandler) shutDownDone(s *ledger.State, act ShutDown, d Done) {
 // free records that a VM has stopped for planned work, and is to start again.
 func (sh *shutdownHandler) free(vm *ledger.VM, detail string) {
 	sh.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: ledger.FreedByShutdown, At: sh.now, Detail: detail})
-	sh.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was shut down for planned work on its host"})
+	sh.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(vm.Epoch), Text: vm.Name + " was shut down for planned work on its host"})
 	sh.wake(time.Millisecond)
 }
 
@@ -221,5 +221,5 @@ func (sh *shutdownHandler) free(vm *ledger.VM, detail string) {
 // then awaited, and the end is not attributed to its user.
 func (sh *shutdownHandler) goingDown(s *ledger.State, vm *ledger.VM, view HostView) bool {
 	yes, _ := sh.mustShutDown(s, vm)
-	return yes && slices.Contains(view.Released, vm.ID)
+	return yes && slices.Contains(view.StoppedByHaven, vm.ID)
 }

@@ -57,7 +57,7 @@ func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
 	}
 	end, runs := shutdownDeadline(s, vm, sh.cfg.RestartAfterShutdown)
 	if runs && end.After(sh.now) && !h.Unregistered(sh.in.Hosts[h.ID].Heartbeat.Boot) {
-		sh.await(Timer{Kind: TimerShutdown, Host: h.ID}, end.Sub(sh.now))
+		sh.addTimer(Timer{Kind: TimerShutdown, Host: h.ID}, end.Sub(sh.now))
 	}
 	sh.holdVM(vm, haven.Hold{Reason: haven.HoldHostShutDown, Detail: fmt.Sprintf("its host %s was shut down", h.ID)})
 }

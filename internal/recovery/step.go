@@ -15,13 +15,13 @@ type stepContext struct {
 	cfg Config
 
 	// These are set at the start of each step.
-	now     time.Time
-	in      Input
-	out     Output
-	hostIDs []haven.HostID // in the ledger, sorted
-	vmIDs   []haven.VMID   // in the ledger, sorted
-	lacking []haven.HostID // hosts that do not meet the needs of some VM, or have a storage fault
-	awaited map[Timer]bool // the timers in out.Timers, with Until left zero
+	now             time.Time
+	in              Input
+	out             Output
+	hostIDs         []haven.HostID // in the ledger, sorted
+	vmIDs           []haven.VMID   // in the ledger, sorted
+	hostsWithFaults []haven.HostID // hosts that do not meet the needs of some VM, or have a storage fault
+	awaited         map[Timer]bool // the timers in out.Timers, with Until left zero
 
 	// These last from step to step.
 	firstStep     time.Time
@@ -84,7 +84,7 @@ func (sc *stepContext) holdIncident(in *ledger.Incident, hold haven.Hold) {
 	note := ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: sc.entry(nil, "")}
 	if hold.Reason != "" {
 		note.Entry = sc.entry(nil, "recovery paused: %s", plain.HoldClause(hold))
-		sc.notice(Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, About: hold.Reason, Text: plain.About(in.Host, plain.HoldClause(hold))})
+		sc.notice(Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, DedupKey: hold.Reason, Text: plain.WithSubject(in.Host, plain.HoldClause(hold))})
 	}
 	sc.propose(note)
 }
@@ -100,7 +100,7 @@ func (sc *stepContext) holdVM(vm *ledger.VM, hold haven.Hold) {
 		hold.Since = sc.now
 	}
 	if hold.Reason != "" && hold.Reason != haven.HoldHostShutDown { // HoldHostShutDown is announced once for the whole host.
-		sc.notice(Notice{Kind: "vm-held", Alarm: hold.Reason != haven.HoldActionNone, VM: vm.ID, Host: vm.Owner, About: hold.Reason, Text: plain.About(vm.Name, plain.HoldClause(hold))})
+		sc.notice(Notice{Kind: "vm-held", Alarm: hold.Reason != haven.HoldActionNone, VM: vm.ID, Host: vm.Owner, DedupKey: hold.Reason, Text: plain.WithSubject(vm.Name, plain.HoldClause(hold))})
 	}
 	sc.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
 }

@@ -38,8 +38,8 @@ const (
 	TimerStartAfter  TimerKind = "start-after"
 )
 
-// Then returns a clause that says what happens when the timer ends.
-func (t Timer) Then() string {
+// ExpiryText returns a clause that says what happens when the timer ends.
+func (t Timer) ExpiryText() string {
 	switch t.Kind {
 	case TimerGrace:
 		return "the start-up grace period ends, or sooner if all hosts are up"
@@ -75,9 +75,9 @@ func (t Timer) Then() string {
 	return string(t.Kind) + " ends"
 }
 
-// await adds a timer that ends after left to the step's output, unless it is there already. It also requests a
+// addTimer adds a timer that ends after left to the step's output, unless it is there already. It also requests a
 // step for when the timer ends.
-func (sc *stepContext) await(t Timer, left time.Duration) {
+func (sc *stepContext) addTimer(t Timer, left time.Duration) {
 	sc.wake(left)
 	if !sc.awaited[t] {
 		sc.awaited[t] = true

@@ -28,7 +28,7 @@ func TestNewMasterWaitsOnlyForAHelperThatMayWrite(t *testing.T) {
 	s := &ledger.State{Hosts: map[haven.HostID]*ledger.Host{"a": h}}
 	for _, stopped := range []bool{true, false} {
 		m := New(Config{})
-		m.in.Hosts = map[haven.HostID]HostView{"a": {Stored: StoredHeartbeats{Stopped: stopped}}}
+		m.in.Hosts = map[haven.HostID]HostView{"a": {LastHeartbeats: StoredHeartbeats{Stopped: stopped}}}
 		if _, known := m.inventories.unregisteredVMs(s, "a"); known != stopped || (len(m.out.Timers) == 0) != stopped {
 			t.Errorf("heartbeats stopped %t: known %t, timers %v", stopped, known, m.out.Timers)
 		}
@@ -39,13 +39,13 @@ func TestNewMasterWaitsOnlyForAHelperThatMayWrite(t *testing.T) {
 func TestWatchdogProofAtStartNeedsSilence(t *testing.T) {
 	for name, change := range map[string]func(*HostView){
 		"silent":         func(*HostView) {},
-		"no store":       func(v *HostView) { v.Stored.Stopped = false },
+		"no store":       func(v *HostView) { v.LastHeartbeats.Stopped = false },
 		"blind master":   func(v *HostView) { v.Hold.Reason = haven.HoldObserver },
 		"kernel answers": func(v *HostView) { v.Evidence[1].Value = haven.Yes },
 	} {
 		m := New(Config{DarkAfter: time.Second})
 		m.in.Starting = true
-		view := HostView{Verdict: haven.VerdictUnknown, Stored: StoredHeartbeats{Stopped: true}, Evidence: []haven.Evidence{
+		view := HostView{Verdict: haven.VerdictUnknown, LastHeartbeats: StoredHeartbeats{Stopped: true}, Evidence: []haven.Evidence{
 			{Kind: haven.EvidenceProbeAgent, Observer: "b", Value: haven.No}, {Kind: haven.EvidenceProbeTCP, Observer: "b", Value: haven.No},
 		}}
 		change(&view)
@@ -59,7 +59,7 @@ func TestMastersProbesSufficeOnlyWithTwoHosts(t *testing.T) {
 	for _, pair := range []bool{false, true} {
 		m := New(Config{DarkAfter: time.Second})
 		m.in.Starting = true
-		view := HostView{Pair: pair, Verdict: haven.VerdictUnknown, Stored: StoredHeartbeats{Stopped: true}}
+		view := HostView{InTwoHostCluster: pair, Verdict: haven.VerdictUnknown, LastHeartbeats: StoredHeartbeats{Stopped: true}}
 		for _, kind := range []haven.EvidenceKind{haven.EvidenceGossip, haven.EvidenceProbeAgent, haven.EvidenceProbeTCP} {
 			view.Evidence = append(view.Evidence, haven.Evidence{Kind: kind, Observer: "master", Value: haven.No})
 		}

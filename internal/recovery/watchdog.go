@@ -45,14 +45,14 @@ func (r *WatchdogRule) Standby(h *ledger.Host) string {
 
 // drainedByRoll reports whether a host's maintenance is one that its failure would end.
 func drainedByRoll(s *ledger.State, h *ledger.Host) bool {
-	return s.Rollout.Holds(h) && s.Rollout.Host == h.ID && s.Rollout.Step == ledger.RollDrain
+	return s.Rollout.OwnsMaintenanceOf(h) && s.Rollout.Host == h.ID && s.Rollout.Step == ledger.RollDrain
 }
 
 // hasSuccessor reports whether another host could be given the VMs of h.
 func (r *WatchdogRule) hasSuccessor(h *ledger.Host) bool {
 	for _, other := range r.State.Hosts {
 		// A roll ends its own maintenance when the host is needed.
-		inService := other.Fenced == nil && (other.Maintenance == nil || r.State.Rollout.Holds(other))
+		inService := other.Fenced == nil && (other.Maintenance == nil || r.State.Rollout.OwnsMaintenanceOf(other))
 		if other.Role != haven.RoleWitness && inService && r.outlives(other, h) {
 			return true
 		}
@@ -89,7 +89,7 @@ func (r *WatchdogRule) outlives(other, h *ledger.Host) bool {
 	case r.StoreVotes && (view.Verdict == haven.VerdictPartitioned || view.Verdict == haven.VerdictIsolated):
 		return true // It can lead with the store's vote.
 	}
-	return h.Watchdog.Armed() && min(now.Sub(view.Reported), now.Sub(r.MasterSince)) < absentAfter
+	return h.Watchdog.Armed() && min(now.Sub(view.LastReportAt), now.Sub(r.MasterSince)) < absentAfter
 }
 
 // WatchdogArmed reports whether the host's watchdog would reset it after a failure, and so give a proof.

@@ -13,10 +13,10 @@ func TestWatchdogRunsOnlyIfResetHelps(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	type change func(*WatchdogRule)
 	silent := func(id haven.HostID, length time.Duration, v haven.Verdict) change {
-		return func(r *WatchdogRule) { r.Input.Hosts[id] = HostView{Verdict: v, Reported: now.Add(-length)} }
+		return func(r *WatchdogRule) { r.Input.Hosts[id] = HostView{Verdict: v, LastReportAt: now.Add(-length)} }
 	}
 	maintained := func(id haven.HostID) change {
-		return func(r *WatchdogRule) { r.State.Hosts[id].Maintenance = &ledger.Maintenance{For: "roll"} }
+		return func(r *WatchdogRule) { r.State.Hosts[id].Maintenance = &ledger.Maintenance{PlannedWorkID: "roll"} }
 	}
 	pair := func(r *WatchdogRule) {
 		delete(r.State.Hosts, "c")

@@ -94,7 +94,7 @@ type host struct {
 	fired    *haven.Proof  // what its count proves
 	verdict  haven.Verdict // overrides what is true
 	hold     haven.Hold
-	outlives bool      // see HostView.MayOutlive
+	outlives bool      // see HostView.MayHaveOutlivedProof
 	since    time.Time // since when it has been in trouble
 	vms      map[haven.VMID]haven.VMInfo
 	starting map[haven.VMID]bool // a start in the VM manager that has not ended
@@ -137,7 +137,7 @@ func newWorld() *world {
 		users: map[haven.VMID]bool{}, names: map[haven.VMID]string{}, texts: map[haven.VMID]string{}, policies: map[haven.VMID]haven.Policy{}, rejected: map[string]int{},
 		cfg: Config{
 			Action: haven.ActionOff, Actions: map[haven.HostID]haven.FenceAction{}, Devices: map[haven.HostID]bool{},
-			Cap: fencing.Limit{Count: 3, Window: time.Hour}, ReportAfter: 3 * time.Second, ReturnAfter: 5 * time.Second, AbsenceAge: 2 * time.Second,
+			PowerOffLimit: fencing.Limit{Count: 3, Window: time.Hour}, ReportAfter: 3 * time.Second, ReturnAfter: 5 * time.Second, AbsenceAge: 2 * time.Second,
 			StopsIsolated: map[haven.HostID]bool{}, StopsStorageLost: map[haven.HostID]bool{}, StorageLostDelay: 60 * time.Second,
 			MovesPerHost: 2, MovesTotal: 4, OnShutdown: map[haven.HostID]ShutdownPolicy{}, ShutdownTimeout: time.Minute,
 			HoldAlarmAfter: 5 * time.Minute, HoldAlarmEvery: 10 * time.Minute,
@@ -199,7 +199,7 @@ func (w *world) off(h *host) {
 // declare puts an armed watchdog into the ledger.
 func (w *world) declare(h *host) {
 	_ = w.apply(ledger.DeclareWatchdog{
-		Host: h.id, Boot: h.boot, State: h.state, Incarnation: h.inc, Number: w.state.Hosts[h.id].WatchdogAsked + 1,
+		Host: h.id, Boot: h.boot, State: h.state, Incarnation: h.inc, Number: w.state.Hosts[h.id].WatchdogReportNumber + 1,
 		Watchdog: haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}},
 	})
 	h.watchdog = "its watchdog is armed with 30s, and the proof by time is awaited"
@@ -218,7 +218,7 @@ func (w *world) counts(h *host) {
 }
 
 func (w *world) register(h *host) {
-	if !h.on || !h.agent || !h.network || w.state.Knows(h.id, h.boot, h.state) && h.told {
+	if !h.on || !h.agent || !h.network || w.state.IsRegisteredAs(h.id, h.boot, h.state) && h.told {
 		return
 	}
 	h.told = w.apply(ledger.RegisterHost{Host: h.id, Role: h.role, Boot: h.boot, State: h.state, Incarnation: h.inc, Level: ledger.Newest, At: w.now}) == nil
@@ -337,7 +337,7 @@ func (w *world) step() (bool, time.Duration) {
 	for _, h := range w.sorted() {
 		w.register(h)
 		v := w.stale(h.id, w.view(h))
-		v.Connected = v.Connected && w.state.Knows(h.id, h.boot, h.state)
+		v.Connected = v.Connected && w.state.IsRegisteredAs(h.id, h.boot, h.state)
 		in.Hosts[h.id] = v
 	}
 	pure := w.pure()
@@ -399,8 +399,8 @@ func (w *world) watchRejections(c ledger.Command, err error) {
 }
 
 func (w *world) view(h *host) (v HostView) {
-	v = HostView{Boot: w.bootKnown(h), Connected: h.on && h.agent && h.network && h.told, Explanation: "as the script says", Hold: h.hold, Leave: h.leave, Off: h.readOff, MayOutlive: h.outlives}
-	v.Watchdog, v.Fired = h.watchdog, h.fired
+	v = HostView{Boot: w.bootKnown(h), Connected: h.on && h.agent && h.network && h.told, Explanation: "as the script says", Hold: h.hold, Leave: h.leave, Off: h.readOff, MayHaveOutlivedProof: h.outlives}
+	v.Watchdog, v.WatchdogProof = h.watchdog, h.fired
 	v.DevicesAnswer, _, _ = w.fence(h)
 	v.Verdict = h.verdict
 	if v.Verdict == "" {
@@ -421,13 +421,13 @@ func (w *world) view(h *host) (v HostView) {
 		v.Heartbeat = *h.beat
 	}
 	if h.disowned {
-		v.Disowned = w.inventory(h).VMs
+		v.RejectedReportVMs = w.inventory(h).VMs
 	}
 	if !v.Connected {
 		return v
 	}
-	v.Inventory, v.Refuses, v.Quarantine = w.inventory(h), h.refuses, h.quarantine
-	v.Released, v.Hung = slices.Sorted(maps.Keys(h.released)), h.hung
+	v.Inventory, v.RefusalReason, v.Quarantine = w.inventory(h), h.refuses, h.quarantine
+	v.StoppedByHaven, v.HungStore = slices.Sorted(maps.Keys(h.released)), h.hung
 	v.HungGuests = slices.Sorted(maps.Keys(h.hangs))
 	defer func() {
 		if h.old != nil {
@@ -591,7 +591,7 @@ func (w *world) act(a Action) {
 	key := fmt.Sprintf("%s of master %d", a.Key(), reign)
 	if f, ok := a.(Fence); ok {
 		in := w.state.Incidents[f.Incident]
-		if attempt, pending := in.Pending(); !pending || attempt.N != f.N {
+		if attempt, pending := in.PendingAttempt(); !pending || attempt.N != f.N {
 			w.violation("P7: fence %d of %s without its attempt in the ledger", f.N, f.Host)
 		}
 		w.log("act    power off %s, attempt %d", f.Host, f.N)
@@ -706,8 +706,8 @@ func (w *world) actFence(a Fence, reign int, end func(Done)) {
 	proves, after, detail := w.fence(h)
 	w.in(after, func() {
 		in := w.state.Incidents[a.Incident]
-		attempt, pending := in.Pending()
-		if h.on && (reign != w.reign || !pending || attempt.N != a.N || !in.Open() || w.state.Hosts[a.Host].Boot != a.Boot || w.state.Stopped(in.ID) || h.verdict != haven.VerdictFailed && h.verdict != haven.VerdictDead) {
+		attempt, pending := in.PendingAttempt()
+		if h.on && (reign != w.reign || !pending || attempt.N != a.N || !in.Open() || w.state.Hosts[a.Host].Boot != a.Boot || w.state.BlockedByDisarm(in.ID) || h.verdict != haven.VerdictFailed && h.verdict != haven.VerdictDead) {
 			end(Done{Err: errors.New("not permitted: it came back, or the ledger does not ask for it any more"), Detail: "not permitted"})
 			return
 		}
@@ -909,7 +909,7 @@ func summary(w *world, c ledger.Command, err error) string {
 	case ledger.DeferMigration:
 		s = fmt.Sprintf("%s waits to move: %s", name(c.VM), c.Detail)
 	case ledger.BeginRemedy:
-		s = fmt.Sprintf("treat %s: %s for %s", name(c.VM), c.Remedy.Action, c.Remedy.For)
+		s = fmt.Sprintf("treat %s: %s for %s", name(c.VM), c.Remedy.Action, c.Remedy.HoldReason)
 	case ledger.EndRemedy:
 		s = fmt.Sprintf("treatment of %s is over, failed %t: %s", name(c.VM), c.Failed, c.Detail)
 	case ledger.HoldVM:

@@ -107,7 +107,7 @@ func (wt *writerTracker) writes(s *ledger.State, w *diskid.Writer) haven.Tri {
 	switch {
 	case h == nil || h.HasStaleCopy(w.VM):
 		return haven.No
-	case slices.ContainsFunc(view.Disowned, func(info haven.VMInfo) bool { return info.ID == w.VM && canWrite(info) }):
+	case slices.ContainsFunc(view.RejectedReportVMs, func(info haven.VMInfo) bool { return info.ID == w.VM && canWrite(info) }):
 		return haven.Yes
 	case h.ConfirmedOff() || view.Inventory.Boot != h.Boot:
 		return haven.No
@@ -117,7 +117,7 @@ func (wt *writerTracker) writes(s *ledger.State, w *diskid.Writer) haven.Tri {
 		if reportsByHeartbeat(view.Verdict) && !view.Heartbeat.Final {
 			return haven.Yes
 		}
-	case shutDownCleanly(view, h.Boot), heartbeatOmits(view.Heartbeat, w.VM, h.Boot, view.Reported):
+	case shutDownCleanly(view, h.Boot), heartbeatOmits(view.Heartbeat, w.VM, h.Boot, view.LastReportAt):
 		return haven.No
 	}
 	return haven.Unknown
@@ -141,8 +141,8 @@ func (wt *writerTracker) alarm(s *ledger.State, c diskConflict) conflictAlarm {
 	hold := wt.holdFor(s, c)
 	iv := writerIntervention(hold)
 	wt.notice(Notice{
-		Kind: "runs-twice", Alarm: true, VM: c.first.VM, Host: c.first.Host, About: string(c.second.VM),
-		Text: hold.Detail, Do: iv.Advice.String(),
+		Kind: "runs-twice", Alarm: true, VM: c.first.VM, Host: c.first.Host, DedupKey: string(c.second.VM),
+		Text: hold.Detail, Advice: iv.Advice.String(),
 	})
 	return conflictAlarm{since: a.since, raised: true}
 }

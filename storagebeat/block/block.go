@@ -27,29 +27,29 @@ func Type() storagebeat.Type {
 		if !filepath.IsAbs(o.Path) {
 			return nil, fmt.Errorf("open store: path %q is not absolute", o.Path)
 		}
-		return &store{path: o.Path, cluster: o.Cluster, file: o.Options[OptionFile] == "yes", now: time.Now}, nil
+		return &store{path: o.Path, cluster: o.Cluster, allowRegularFile: o.Options[OptionFile] == "yes", now: time.Now}, nil
 	}}
 }
 
 // store is one device. It is not safe for concurrent use.
 type store struct {
-	path    string
-	cluster string // required cluster name; empty accepts any
-	file    bool
-	now     func() time.Time
+	path             string
+	cluster          string // required cluster name; empty accepts any
+	allowRegularFile bool
+	now              func() time.Time
 
 	// reading and writing stay open between heartbeats. Reopening a device for writing
 	// would make udev probe it for file systems each time.
 	reading, writing *blockio.Device
 
-	head header    // last header read; the fields below cache that store's state
-	seen time.Time // when all slots were last read; zero for never
+	head         header    // last header read; the fields below cache that store's state
+	lastFullScan time.Time // when all slots were last read; zero for never
 	// searched lists the missing hosts for which ReadHosts last scanned all slots.
-	searched []haven.HostID
-	owners   map[int]haven.HostID
-	own      map[haven.HostID]int
-	watch    watch
-	buf      []byte
+	searched      []haven.HostID
+	owners        map[int]haven.HostID
+	writtenSlots  map[haven.HostID]int
+	contestedSlot slotWatch
+	buf           []byte
 }
 
 const chunk = 1 << 20
@@ -69,7 +69,7 @@ func (s *store) ReadAll(ctx context.Context) (storagebeat.Contents, error) {
 		s.closeDevices()
 		return storagebeat.Contents{}, err
 	}
-	s.seen = s.now()
+	s.lastFullScan = s.now()
 	return s.contents(ctx, d, slots)
 }
 
@@ -80,8 +80,8 @@ const (
 	scanMissing = 5 * time.Second
 )
 
-// errNotSought marks the record of a host whose slot is not known yet. The record may exist.
-var errNotSought = errors.New("its slot has not been searched for since the last full scan")
+// errSlotNotLocated marks the record of a host whose slot is not known yet. The record may exist.
+var errSlotNotLocated = errors.New("its slot has not been searched for since the last full scan")
 
 // ReadHosts implements storagebeat.HostReader. It reads the slots in which the hosts
 // were last found.
@@ -96,7 +96,7 @@ func (s *store) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 	}
 	missing := slices.DeleteFunc(slices.Clone(hosts), func(h haven.HostID) bool { return placed[h] })
 	fresh := slices.ContainsFunc(missing, func(h haven.HostID) bool { return !slices.Contains(s.searched, h) })
-	if age := s.now().Sub(s.seen); s.seen.IsZero() || age >= scanEvery || fresh && age >= scanMissing {
+	if age := s.now().Sub(s.lastFullScan); s.lastFullScan.IsZero() || age >= scanEvery || fresh && age >= scanMissing {
 		c, err := s.ReadAll(ctx)
 		if err == nil {
 			s.searched = missing // Hosts that this scan found are no longer missing in the next call.
@@ -121,7 +121,7 @@ func (s *store) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 	c, err := s.contents(ctx, d, slots)
 	for _, h := range missing {
 		for _, w := range writers {
-			c.Beats = append(c.Beats, storagebeat.RawBeat{Host: h, Writer: w, Err: errNotSought})
+			c.Beats = append(c.Beats, storagebeat.RawBeat{Host: h, Writer: w, Err: errSlotNotLocated})
 		}
 	}
 	return c.Of(hosts), err
@@ -174,9 +174,9 @@ func (s *store) Write(ctx context.Context, raw storagebeat.RawBeat) error {
 	if err != nil {
 		return fmt.Errorf("heartbeat for store %s: %w", s.head.id.ID, err)
 	}
-	slot, err := s.place(ctx, d, raw)
+	slot, err := s.slotForWrite(ctx, d, raw)
 	if err != nil {
-		return s.failed(fmt.Errorf("find a slot for heartbeat %d: %w", b.Sequence, err))
+		return s.closeOnIOError(fmt.Errorf("find a slot for heartbeat %d: %w", b.Sequence, err))
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -184,14 +184,14 @@ func (s *store) Write(ctx context.Context, raw storagebeat.RawBeat) error {
 	p := s.buffer(storagebeat.RecordSize)
 	copy(p, raw.Data)
 	if err := d.WriteAt(p, s.head.recordOffset(slot, raw.Writer)); err != nil {
-		return s.failed(fmt.Errorf("write heartbeat %d: %w", b.Sequence, err))
+		return s.closeOnIOError(fmt.Errorf("write heartbeat %d: %w", b.Sequence, err))
 	}
-	s.own[raw.Host], s.owners[slot] = slot, raw.Host
+	s.writtenSlots[raw.Host], s.owners[slot] = slot, raw.Host
 	return nil
 }
 
-// failed returns err, and closes the devices unless err is only about slot assignment.
-func (s *store) failed(err error) error {
+// closeOnIOError returns err, and closes the devices unless err is only about slot assignment.
+func (s *store) closeOnIOError(err error) error {
 	if !errors.Is(err, storagebeat.ErrNoSlot) && !errors.Is(err, storagebeat.ErrSlotTaken) {
 		s.closeDevices()
 	}
@@ -212,7 +212,7 @@ func (s *store) device(ctx context.Context, write bool) (*blockio.Device, error)
 		s.closeDevices() // The path is gone, or refers to another device.
 	}
 	if *kept == nil {
-		d, err := blockio.OpenDevice(s.path, blockio.DeviceMode{Write: write, File: s.file})
+		d, err := blockio.OpenDevice(s.path, blockio.DeviceMode{Write: write, File: s.allowRegularFile})
 		if err != nil {
 			return nil, fmt.Errorf("open store: %w", err)
 		}
@@ -225,7 +225,7 @@ func (s *store) device(ctx context.Context, write bool) (*blockio.Device, error)
 	}
 	if h != s.head {
 		s.head = h
-		s.seen, s.owners, s.own, s.watch = time.Time{}, map[int]haven.HostID{}, map[haven.HostID]int{}, watch{}
+		s.lastFullScan, s.owners, s.writtenSlots, s.contestedSlot = time.Time{}, map[int]haven.HostID{}, map[haven.HostID]int{}, slotWatch{}
 	}
 	return *kept, nil
 }
@@ -247,7 +247,7 @@ func (s *store) identify(d *blockio.Device, write bool) (header, error) {
 	if write && g.ReadOnly { // The kernel may accept writes to a device that was set read-only, and discard them.
 		return header{}, blockio.ErrReadOnly
 	}
-	return h, h.fits(g)
+	return h, h.checkGeometry(g)
 }
 
 // blankAfterHeader is how many of the unused bytes after the header are checked. Some formats begin there

@@ -125,7 +125,7 @@ func placeOn(path string, file bool) storetest.Place {
 			}
 			defer func() { _ = s.Close() }()
 			slot := 1 + (find(t, s, host, storagebeat.WriterAgent)-slotsAt)/s.head.slotSize()
-			off, ok := s.head.mailbox(int(slot))
+			off, ok := s.head.mailboxOffset(int(slot))
 			if !ok {
 				t.Fatal("no mailbox")
 			}
@@ -240,15 +240,15 @@ func TestActiveSlotIsNotOverwritten(t *testing.T) {
 	write(t, there, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
 	refused("first look", "is unchanged for")
 	for seq := uint64(2); seq < 5; seq++ {
-		clock = clock.Add(2 * takeAfter)
+		clock = clock.Add(2 * reuseSlotAfter)
 		write(t, there, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, seq))
 		refused("it moves", "is writing to it")
 	}
-	clock = clock.Add(takeAfter - time.Second)
+	clock = clock.Add(reuseSlotAfter - time.Second)
 	refused("it stands still, not for long enough", "so far 59s")
 	write(t, there, beat(t, id, "kvm-01", storagebeat.WriterHelper, 0, 1))
 	refused("its helper moves", "is writing to it")
-	clock = clock.Add(takeAfter)
+	clock = clock.Add(reuseSlotAfter)
 	write(t, s, beat(t, id, "kvm-02", storagebeat.WriterAgent, 1, 2))
 	if got := slotsOf(t, open(t, path)); len(got) != 1 || got["kvm-02.agent"] != [2]uint64{1, 2} {
 		t.Fatalf("after it stood still: %v", got)
@@ -333,7 +333,7 @@ func TestDeviceFaults(t *testing.T) {
 		{"other sectors", func(t *testing.T, path string, h header) {
 			h.logical = 4096
 			p := make([]byte, headerSize)
-			if err := h.put(p); err != nil {
+			if err := h.encode(p); err != nil {
 				t.Fatal(err)
 			}
 			put(t, path, 0, p)
@@ -507,13 +507,13 @@ func rename(t testing.TB, from, to string) {
 func FuzzHeader(f *testing.F) {
 	h := header{id: storagebeat.Identity{ID: storagebeat.StoreID{1}, Cluster: "prod"}, slots: 64, block: 4096, logical: 512}
 	p := make([]byte, headerSize)
-	if err := h.put(p); err != nil {
+	if err := h.encode(p); err != nil {
 		f.Fatal(err)
 	}
 	f.Add(bytes.Clone(p))
 	f.Add(make([]byte, headerSize))
 	h.slots, h.mailAfterSlots = 1000, true
-	if err := h.put(p); err != nil {
+	if err := h.encode(p); err != nil {
 		f.Fatal(err)
 	}
 	f.Add(p)
@@ -529,7 +529,7 @@ func FuzzHeader(f *testing.F) {
 			return
 		}
 		again := make([]byte, headerSize)
-		if err := h.put(again); err != nil || string(again) != string(p) {
+		if err := h.encode(again); err != nil || string(again) != string(p) {
 			t.Fatalf("%+v: %v", h, err)
 		}
 	})

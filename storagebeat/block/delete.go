@@ -13,7 +13,7 @@ import (
 // goes last and an interrupted call can be repeated.
 func (s *store) Delete(ctx context.Context, id storagebeat.Identity) (err error) {
 	s.closeDevices()
-	d, err := blockio.OpenDevice(s.path, blockio.DeviceMode{Write: true, Exclusive: true, File: s.file})
+	d, err := blockio.OpenDevice(s.path, blockio.DeviceMode{Write: true, Exclusive: true, File: s.allowRegularFile})
 	if err != nil {
 		return fmt.Errorf("delete store: %w", err)
 	}
@@ -26,7 +26,7 @@ func (s *store) Delete(ctx context.Context, id storagebeat.Identity) (err error)
 		return fmt.Errorf("delete store: %w", storagebeat.ErrForeign)
 	}
 	zeros := blockio.Buffer(chunk)
-	for end := h.used(d); end > 0; end -= chunk {
+	for end := h.usedSize(d); end > 0; end -= chunk {
 		if err := ctx.Err(); err != nil {
 			return err
 		}

@@ -15,7 +15,7 @@ func TestDeleteClearsOnlyTheStore(t *testing.T) {
 	if _, err := s.ReadAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	end := s.head.area()
+	end := s.head.sizeWithoutVote()
 	put(t, path, end-1, []byte{1, 2})
 	if err := s.Delete(t.Context(), storagebeat.Identity{Cluster: "prod"}); !errors.Is(err, storagebeat.ErrForeign) {
 		t.Fatalf("with another identity: %v", err)

@@ -65,8 +65,8 @@ type header struct {
 	mailAfterSlots bool // mailboxes follow the slots
 }
 
-// area returns the size of the store in bytes, excluding its vote.
-func (h header) area() int64 {
+// sizeWithoutVote returns the size of the store in bytes, excluding its vote.
+func (h header) sizeWithoutVote() int64 {
 	area := slotsAt + int64(h.slots)*h.slotSize()
 	if h.mailAfterSlots {
 		area += int64(h.slots) * int64(h.block)
@@ -77,8 +77,8 @@ func (h header) area() int64 {
 // mailFitsBefore reports whether the mailboxes fit before the slots.
 func (h header) mailFitsBefore() bool { return mailAt+int64(h.slots)*int64(h.block) <= checkAt }
 
-// mailbox returns the offset of a slot's mailbox, or false if the store has no mailboxes.
-func (h header) mailbox(slot int) (int64, bool) {
+// mailboxOffset returns the offset of a slot's mailbox, or false if the store has no mailboxes.
+func (h header) mailboxOffset(slot int) (int64, bool) {
 	off := int64(slot-1) * int64(h.block)
 	switch {
 	case h.mailAfterSlots:
@@ -118,8 +118,8 @@ func (h header) check() error {
 	return nil
 }
 
-// put encodes the header into p, which must be headerSize bytes long.
-func (h header) put(p []byte) error {
+// encode encodes the header into p, which must be headerSize bytes long.
+func (h header) encode(p []byte) error {
 	if err := h.check(); err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func parse(p []byte) (header, error) {
 		id:             storagebeat.Identity{ID: storagebeat.StoreID(p[offStore : offStore+16]), Cluster: string(p[offCluster+1 : offCluster+1+n])},
 	}
 	again := make([]byte, headerSize)
-	if err := h.put(again); err != nil {
+	if err := h.encode(again); err != nil {
 		return header{}, fmt.Errorf("%w: %w", err, storagebeat.ErrForeign)
 	}
 	if !bytes.Equal(again, p) {
@@ -175,15 +175,15 @@ func parse(p []byte) (header, error) {
 	return h, nil
 }
 
-// fits returns ErrForeign if the device's size or sector sizes no longer suit the store.
-func (h header) fits(g blockio.Geometry) error {
+// checkGeometry returns ErrForeign if the device's size or sector sizes no longer suit the store.
+func (h header) checkGeometry(g blockio.Geometry) error {
 	switch {
 	case g.Logical != h.logical:
 		return fmt.Errorf("the device has sectors of %d bytes, the store was created with %d: %w", g.Logical, h.logical, storagebeat.ErrForeign)
 	case g.Physical > h.block:
 		return fmt.Errorf("the device has physical sectors of %d bytes, the store was created for %d: %w", g.Physical, h.block, storagebeat.ErrForeign)
-	case g.Size < h.area():
-		return fmt.Errorf("the device has %d bytes, the store needs %d: %w", g.Size, h.area(), storagebeat.ErrForeign)
+	case g.Size < h.sizeWithoutVote():
+		return fmt.Errorf("the device has %d bytes, the store needs %d: %w", g.Size, h.sizeWithoutVote(), storagebeat.ErrForeign)
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func (s *store) Init(ctx context.Context, o storagebeat.InitOptions) (storagebea
 		return storagebeat.Identity{}, err
 	}
 	s.closeDevices()
-	d, err := blockio.OpenDevice(s.path, blockio.DeviceMode{Write: true, Exclusive: true, File: s.file})
+	d, err := blockio.OpenDevice(s.path, blockio.DeviceMode{Write: true, Exclusive: true, File: s.allowRegularFile})
 	if errors.Is(err, blockio.ErrInUse) {
 		err = fmt.Errorf("%w: %w", err, storagebeat.ErrNotEmpty)
 	}
@@ -50,11 +50,11 @@ func (s *store) initOn(ctx context.Context, d *blockio.Device, o storagebeat.Ini
 	if old, err := s.mayInit(ctx, d, h, g, o); err != nil {
 		return old, err
 	}
-	if err := wipe(ctx, d, h.area(), g); err != nil {
+	if err := wipe(ctx, d, h.sizeWithoutVote(), g); err != nil {
 		return storagebeat.Identity{}, fmt.Errorf("create store: %w", err)
 	}
 	p := blockio.Buffer(headerSize)
-	if err := h.put(p); err != nil {
+	if err := h.encode(p); err != nil {
 		return storagebeat.Identity{}, fmt.Errorf("create store: %w", err)
 	}
 	if err := d.WriteAt(p, 0); err != nil {
@@ -82,8 +82,8 @@ func newHeader(g blockio.Geometry, o storagebeat.InitOptions) (header, error) {
 	if err := h.check(); err != nil {
 		return header{}, err
 	}
-	if g.Size < h.area() {
-		return header{}, fmt.Errorf("the device is too small: it has %d bytes, %d slots need %d", g.Size, h.slots, h.area())
+	if g.Size < h.sizeWithoutVote() {
+		return header{}, fmt.Errorf("the device is too small: it has %d bytes, %d slots need %d", g.Size, h.slots, h.sizeWithoutVote())
 	}
 	return h, nil
 }
@@ -103,9 +103,9 @@ func (s *store) mayInit(ctx context.Context, d *blockio.Device, h header, g bloc
 	}
 	from := int64(0)
 	if ours {
-		from = min(old.used(d), h.area()) // Skip the old store's own data.
+		from = min(old.usedSize(d), h.sizeWithoutVote()) // Skip the old store's own data.
 	}
-	what, err := foreignData(ctx, d, from, h.area(), g)
+	what, err := foreignData(ctx, d, from, h.sizeWithoutVote(), g)
 	if err != nil {
 		return storagebeat.Identity{}, fmt.Errorf("read the device: %w", err)
 	}

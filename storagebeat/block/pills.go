@@ -18,12 +18,12 @@ const whyNoMailbox = "an older version created it without room for poison pills;
 // heartbeats reads only that host's mailbox, because reading all mailboxes would add
 // 50% to every host's read traffic.
 func (s *store) readPills(ctx context.Context, d *blockio.Device, slots []slotData, c *storagebeat.Contents) error {
-	if _, ok := s.head.mailbox(1); !ok {
+	if _, ok := s.head.mailboxOffset(1); !ok {
 		c.NoMailbox = whyNoMailbox
 		return nil
 	}
 	for _, at := range slots {
-		if at.owner == "" || len(s.own) > 0 && s.own[at.owner] != at.n {
+		if at.owner == "" || len(s.writtenSlots) > 0 && s.writtenSlots[at.owner] != at.n {
 			continue
 		}
 		if err := ctx.Err(); err != nil {
@@ -41,7 +41,7 @@ func (s *store) readPills(ctx context.Context, d *blockio.Device, slots []slotDa
 }
 
 func (s *store) readPill(d *blockio.Device, slot int) ([]byte, error) {
-	off, _ := s.head.mailbox(slot)
+	off, _ := s.head.mailboxOffset(slot)
 	p := s.buffer(storagebeat.RecordSize)
 	for range 1 + rereads {
 		if err := d.ReadAt(p, off); err != nil {
@@ -70,7 +70,7 @@ func (s *store) WritePill(ctx context.Context, raw storagebeat.RawPill) error {
 	}
 	there, err := s.readPill(d, slot)
 	if err != nil {
-		return s.failed(err)
+		return s.closeOnIOError(err)
 	}
 	if err := pill.MayReplace(there); err != nil {
 		return fmt.Errorf("write pill: %w", err)
@@ -78,23 +78,23 @@ func (s *store) WritePill(ctx context.Context, raw storagebeat.RawPill) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	off, _ := s.head.mailbox(slot)
+	off, _ := s.head.mailboxOffset(slot)
 	p := s.buffer(storagebeat.RecordSize)
 	copy(p, raw.Data)
 	if err := d.WriteAt(p, off); err != nil {
-		return s.failed(fmt.Errorf("write pill: %w", err))
+		return s.closeOnIOError(fmt.Errorf("write pill: %w", err))
 	}
 	return nil
 }
 
 // slotOf returns the slot that holds a host's heartbeats, which also selects its mailbox.
 func (s *store) slotOf(ctx context.Context, d *blockio.Device, host haven.HostID) (int, error) {
-	if _, ok := s.head.mailbox(1); !ok {
+	if _, ok := s.head.mailboxOffset(1); !ok {
 		return 0, fmt.Errorf("%w: %s", storagebeat.ErrNoMailbox, whyNoMailbox)
 	}
 	used, err := s.scan(ctx, d)
 	if err != nil {
-		return 0, s.failed(err)
+		return 0, s.closeOnIOError(err)
 	}
 	owned := slices.DeleteFunc(used, func(at slotData) bool { return at.owner != host })
 	switch len(owned) {

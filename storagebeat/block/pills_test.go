@@ -45,17 +45,17 @@ func TestMailboxesOverlapNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			p := make([]byte, headerSize)
-			if err := h.put(p); err != nil {
+			if err := h.encode(p); err != nil {
 				t.Fatal(err)
 			}
-			if back, err := parse(p); err != nil || back != h || h.mailAfterSlots != tc.mailAfterSlots || int64(p[offVersion]) != tc.wantHeader || h.area() != tc.wantAreaAt {
-				t.Fatalf("%+v of version %d takes %d: %v", back, p[offVersion], h.area(), err)
+			if back, err := parse(p); err != nil || back != h || h.mailAfterSlots != tc.mailAfterSlots || int64(p[offVersion]) != tc.wantHeader || h.sizeWithoutVote() != tc.wantAreaAt {
+				t.Fatalf("%+v of version %d takes %d: %v", back, p[offVersion], h.sizeWithoutVote(), err)
 			}
 			for slot := 1; slot <= h.slots; slot++ {
-				off, ok := h.mailbox(slot)
+				off, ok := h.mailboxOffset(slot)
 				end := off + int64(h.block)
 				before := off >= mailAt && end <= checkAt
-				mailAfterSlots := off >= h.recordOffset(h.slots, storagebeat.WriterHelper)+int64(h.block) && end <= h.area()
+				mailAfterSlots := off >= h.recordOffset(h.slots, storagebeat.WriterHelper)+int64(h.block) && end <= h.sizeWithoutVote()
 				if !ok || off%int64(blockio.Align) != 0 || before == mailAfterSlots || mailAt < headerSize {
 					t.Fatalf("mailbox of slot %d at %d", slot, off)
 				}
@@ -74,7 +74,7 @@ func TestOldStoreHasNoMailbox(t *testing.T) {
 	}
 	h := header{id: storagebeat.Identity{ID: storagebeat.StoreID{1}, Cluster: "prod"}, slots: 200, block: 4096, logical: 512}
 	p := blockio.Buffer(headerSize)
-	if err := errors.Join(h.put(p), d.WriteAt(p, 0), d.Close()); err != nil {
+	if err := errors.Join(h.encode(p), d.WriteAt(p, 0), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	s := open(t, path)

@@ -14,13 +14,13 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// takeAfter is how long another host's record in this host's assigned slot must stay
+// reuseSlotAfter is how long another host's record in this host's assigned slot must stay
 // unchanged before it is overwritten. The ledger assigns an occupied slot after a host
 // was removed, or after the ledger was lost and recreated.
-const takeAfter = time.Minute
+const reuseSlotAfter = time.Minute
 
-// watch tracks changes to a slot that is assigned to this host but holds other data.
-type watch struct {
+// slotWatch tracks changes to a slot that is assigned to this host but holds other data.
+type slotWatch struct {
 	slot int
 	sum  [sha256.Size]byte
 	from time.Time // when the contents last changed
@@ -155,9 +155,9 @@ func ownerlessCause(store storagebeat.StoreID, data [2][]byte) error {
 	return storagebeat.ErrForeign
 }
 
-// place returns the slot to write raw to. It claims the assigned slot if the host has none yet.
-func (s *store) place(ctx context.Context, d *blockio.Device, raw storagebeat.RawBeat) (int, error) {
-	if n := s.own[raw.Host]; n > 0 {
+// slotForWrite returns the slot to write raw to. It claims the assigned slot if the host has none yet.
+func (s *store) slotForWrite(ctx context.Context, d *blockio.Device, raw storagebeat.RawBeat) (int, error) {
+	if n := s.writtenSlots[raw.Host]; n > 0 {
 		at, err := s.read(d, n)
 		if err != nil {
 			return 0, err
@@ -165,7 +165,7 @@ func (s *store) place(ctx context.Context, d *blockio.Device, raw storagebeat.Ra
 		if at.owner == raw.Host || at.owner == "" {
 			return n, nil
 		}
-		delete(s.own, raw.Host) // Another host's record is there now.
+		delete(s.writtenSlots, raw.Host) // Another host's record is there now.
 	}
 	used, err := s.scan(ctx, d)
 	if err != nil {
@@ -194,7 +194,7 @@ func (s *store) place(ctx context.Context, d *blockio.Device, raw storagebeat.Ra
 		return 0, fmt.Errorf("%w: this host was assigned slot %d, but the store has only %d; create a larger one with 'haven store init --slots'",
 			storagebeat.ErrNoSlot, given, s.head.slots)
 	}
-	return given, s.claim(d, used, given)
+	return given, s.claimSlot(d, used, given)
 }
 
 // keepOneSlot clears all but one of a host's slots, and returns that one: the assigned
@@ -214,26 +214,26 @@ func (s *store) keepOneSlot(d *blockio.Device, used []slotData, mine []int, give
 	return keep, nil
 }
 
-// claim frees slot n for the host to which the ledger assigned it. A record that is
+// claimSlot frees slot n for the host to which the ledger assigned it. A record that is
 // still changing belongs to another running host, and is never overwritten.
-func (s *store) claim(d *blockio.Device, used []slotData, n int) error {
+func (s *store) claimSlot(d *blockio.Device, used []slotData, n int) error {
 	i := slices.IndexFunc(used, func(at slotData) bool { return at.n == n })
 	if i < 0 {
 		return nil
 	}
 	at, now := used[i], s.now()
 	sum := sha256.Sum256(append(bytes.Clone(at.data[0]), at.data[1]...))
-	if s.watch.slot != n || s.watch.sum != sum {
-		moved := s.watch.slot == n
-		s.watch = watch{slot: n, sum: sum, from: now}
+	if s.contestedSlot.slot != n || s.contestedSlot.sum != sum {
+		moved := s.contestedSlot.slot == n
+		s.contestedSlot = slotWatch{slot: n, sum: sum, from: now}
 		if moved {
 			return fmt.Errorf("%w: slot %d is assigned to this host, but %s is writing to it: is there another cluster or ledger with this name?",
 				storagebeat.ErrSlotTaken, n, at.holder())
 		}
 	}
-	if still := now.Sub(s.watch.from); still < takeAfter {
+	if still := now.Sub(s.contestedSlot.from); still < reuseSlotAfter {
 		return fmt.Errorf("%w: slot %d is assigned to this host, but holds a record of %s; it is reused once that record is unchanged for %s (so far %s)",
-			storagebeat.ErrSlotTaken, n, at.holder(), takeAfter, still.Round(time.Second))
+			storagebeat.ErrSlotTaken, n, at.holder(), reuseSlotAfter, still.Round(time.Second))
 	}
 	return s.clear(d, n)
 }

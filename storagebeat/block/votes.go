@@ -9,18 +9,18 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// voteAt returns the offset of a vote block. The blocks follow the slots and mailboxes, one per physical sector.
-func (h header) voteAt(block int) int64 { return h.area() + int64(block)*int64(h.block) }
+// voteOffset returns the offset of a vote block. The blocks follow the slots and mailboxes, one per physical sector.
+func (h header) voteOffset(block int) int64 { return h.sizeWithoutVote() + int64(block)*int64(h.block) }
 
-// voteNeeds returns the minimum size of a device that holds a vote. The last MiB stays blank; see Init.
-func (h header) voteNeeds() int64 { return h.voteAt(storagebeat.VoteBlocks) + chunk }
+// minSizeForVote returns the minimum size of a device that holds a vote. The last MiB stays blank; see Init.
+func (h header) minSizeForVote() int64 { return h.voteOffset(storagebeat.VoteBlocks) + chunk }
 
-// used returns the offset at which the store ends, including its vote if it ever had one.
-func (h header) used(d *blockio.Device) int64 {
-	if first := blockio.Buffer(headerSize); d.ReadAt(first, h.voteAt(0)) == nil && bytes.HasPrefix(first, []byte("HAVEN")) {
-		return h.voteAt(storagebeat.VoteBlocks)
+// usedSize returns the offset at which the store ends, including its vote if it ever had one.
+func (h header) usedSize(d *blockio.Device) int64 {
+	if first := blockio.Buffer(headerSize); d.ReadAt(first, h.voteOffset(0)) == nil && bytes.HasPrefix(first, []byte("HAVEN")) {
+		return h.voteOffset(storagebeat.VoteBlocks)
 	}
-	return h.area()
+	return h.sizeWithoutVote()
 }
 
 func (s *store) voteDevice(ctx context.Context, write bool, first, size int) (*blockio.Device, error) {
@@ -32,7 +32,7 @@ func (s *store) voteDevice(ctx context.Context, write bool, first, size int) (*b
 		return nil, err
 	}
 	g, err := d.Geometry()
-	if need := s.head.voteNeeds(); err == nil && g.Size < need {
+	if need := s.head.minSizeForVote(); err == nil && g.Size < need {
 		err = fmt.Errorf("the device has %d MiB, and a vote needs %d; enlarge it, or add another store", g.Size/chunk, (need+chunk-1)/chunk)
 	}
 	return d, err
@@ -45,8 +45,8 @@ func (s *store) ReadBlocks(ctx context.Context, first, count int) ([]byte, error
 		return nil, err
 	}
 	sectors := blockio.Buffer(count * s.head.block)
-	if err := d.ReadAt(sectors, s.head.voteAt(first)); err != nil {
-		return nil, s.failed(err)
+	if err := d.ReadAt(sectors, s.head.voteOffset(first)); err != nil {
+		return nil, s.closeOnIOError(err)
 	}
 	for i := range count {
 		copy(sectors[i*storagebeat.VoteBlockSize:], sectors[i*s.head.block:][:storagebeat.VoteBlockSize])
@@ -65,8 +65,8 @@ func (s *store) WriteBlocks(ctx context.Context, first int, data []byte) error {
 	for i := range count {
 		copy(sectors[i*s.head.block:], data[i*storagebeat.VoteBlockSize:][:storagebeat.VoteBlockSize])
 	}
-	if err := d.WriteAt(sectors, s.head.voteAt(first)); err != nil {
-		return s.failed(err)
+	if err := d.WriteAt(sectors, s.head.voteOffset(first)); err != nil {
+		return s.closeOnIOError(err)
 	}
 	return nil
 }

@@ -48,8 +48,8 @@ type result[T any] struct {
 	err   error
 }
 
-// within runs do once the previous operation has ended. It returns ErrTimeout after replyTimeout.
-func within[T any](ctx context.Context, p *boundedStore, do func(context.Context) (T, error)) (T, error) {
+// runWithTimeout runs do once the previous operation has ended. It returns ErrTimeout after replyTimeout.
+func runWithTimeout[T any](ctx context.Context, p *boundedStore, do func(context.Context) (T, error)) (T, error) {
 	var none T
 	if err := ctx.Err(); err != nil {
 		return none, err
@@ -81,36 +81,36 @@ func within[T any](ctx context.Context, p *boundedStore, do func(context.Context
 
 // ReadAll implements storagebeat.Backend.
 func (p *boundedStore) ReadAll(ctx context.Context) (storagebeat.Contents, error) {
-	return within(ctx, p, p.store.readAll)
+	return runWithTimeout(ctx, p, p.store.readAll)
 }
 
 // ReadHosts implements storagebeat.HostReader.
 func (p *boundedStore) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebeat.Contents, error) {
-	return within(ctx, p, func(ctx context.Context) (storagebeat.Contents, error) {
+	return runWithTimeout(ctx, p, func(ctx context.Context) (storagebeat.Contents, error) {
 		return p.store.readSome(ctx, func(h haven.HostID) bool { return slices.Contains(hosts, h) })
 	})
 }
 
 // Write implements storagebeat.Backend.
 func (p *boundedStore) Write(ctx context.Context, raw storagebeat.RawBeat) error {
-	_, err := within(ctx, p, func(ctx context.Context) (struct{}, error) { return struct{}{}, p.store.write(ctx, raw) })
+	_, err := runWithTimeout(ctx, p, func(ctx context.Context) (struct{}, error) { return struct{}{}, p.store.write(ctx, raw) })
 	return err
 }
 
 // WritePill implements storagebeat.Backend.
 func (p *boundedStore) WritePill(ctx context.Context, raw storagebeat.RawPill) error {
-	_, err := within(ctx, p, func(ctx context.Context) (struct{}, error) { return struct{}{}, p.store.writePill(ctx, raw) })
+	_, err := runWithTimeout(ctx, p, func(ctx context.Context) (struct{}, error) { return struct{}{}, p.store.writePill(ctx, raw) })
 	return err
 }
 
 // Init implements storagebeat.Backend.
 func (p *boundedStore) Init(ctx context.Context, o storagebeat.InitOptions) (storagebeat.Identity, error) {
-	return within(ctx, p, func(ctx context.Context) (storagebeat.Identity, error) { return p.store.makeStore(ctx, o) })
+	return runWithTimeout(ctx, p, func(ctx context.Context) (storagebeat.Identity, error) { return p.store.makeStore(ctx, o) })
 }
 
 // Check implements storagebeat.Backend.
 func (p *boundedStore) Check(ctx context.Context) (storagebeat.CheckReport, error) {
-	return within(ctx, p, p.store.check)
+	return runWithTimeout(ctx, p, p.store.check)
 }
 
 // Close implements storagebeat.Backend. It waits for an operation that is still

@@ -37,7 +37,7 @@ func TestConforms(t *testing.T) {
 			},
 			Vanish: func(t testing.TB) func() {
 				t.Helper()
-				var h head
+				var h identityContents
 				direct(t, place, func(s *store) (err error) {
 					if h, err = s.readHead(lasting(t, 10*time.Second)); err != nil {
 						return err
@@ -48,7 +48,7 @@ func TestConforms(t *testing.T) {
 					direct(t, place, func(s *store) error {
 						err := s.putIdentity(lasting(t, 10*time.Second), h.text, nil)
 						for _, name := range h.names {
-							err = errors.Join(err, s.register(lasting(t, 10*time.Second), head{text: h.text}, name))
+							err = errors.Join(err, s.register(lasting(t, 10*time.Second), identityContents{text: h.text}, name))
 						}
 						return err
 					})
@@ -62,7 +62,7 @@ func TestConforms(t *testing.T) {
 func direct(t testing.TB, place string, do func(*store) error) {
 	t.Helper()
 	s := opened(t, place).store
-	_, err := s.session.ready(lasting(t, 10*time.Second))
+	_, err := s.session.openPool(lasting(t, 10*time.Second))
 	ok(t, err)
 	ok(t, do(s))
 }

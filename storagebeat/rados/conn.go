@@ -40,9 +40,9 @@ const (
 	renewAfter = time.Minute
 )
 
-// limitOf returns the timeout for the next librados call: 90% of the time left in ctx, so
+// callTimeout returns the timeout for the next librados call: 90% of the time left in ctx, so
 // that there is time to reply. Librados takes whole seconds, and 0 would disable the timeout.
-func limitOf(ctx context.Context) time.Duration {
+func callTimeout(ctx context.Context) time.Duration {
 	end, ok := ctx.Deadline()
 	if !ok {
 		return defaultTimeout
@@ -51,9 +51,9 @@ func limitOf(ctx context.Context) time.Duration {
 	return max((left - left/10).Truncate(time.Second), time.Second)
 }
 
-// ready connects if necessary, sets the timeouts for the next call, and returns the
+// openPool connects if necessary, sets the timeouts for the next call, and returns the
 // pool's I/O context.
-func (s *session) ready(ctx context.Context) (*ceph.IOContext, error) {
+func (s *session) openPool(ctx context.Context) (*ceph.IOContext, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (s *session) connect(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read Ceph configuration %s: %w", s.conf, err)
 	}
-	limit := limitOf(ctx)
+	limit := callTimeout(ctx)
 	for option, value := range map[string]string{
 		"client_mount_timeout": seconds(connectTime), "rados_mon_op_timeout": seconds(limit), "rados_osd_op_timeout": seconds(limit),
 		// The store's child process has no log. Its parent logs the returned errors.
@@ -118,7 +118,7 @@ func (s *session) connect(ctx context.Context) error {
 // setTimeouts updates the timeouts of librados, which reads them at the start of each
 // operation.
 func (s *session) setTimeouts(ctx context.Context) error {
-	limit := limitOf(ctx)
+	limit := callTimeout(ctx)
 	if limit == s.limit {
 		return nil
 	}
@@ -137,7 +137,7 @@ func seconds(d time.Duration) string { return strconv.Itoa(int(d / time.Second))
 // added to a timeout. Ordinary results such as ENOENT keep the connection. Other errors
 // mark it as broken, because it may never work again, as when Ceph has blocklisted it.
 func (s *session) noteError(err error) error {
-	switch code(err) {
+	switch errnoOf(err) {
 	case 0, int(syscall.ENOENT), int(syscall.EEXIST), int(syscall.ENOSPC), int(syscall.EDQUOT), int(syscall.EOPNOTSUPP), compareFailed:
 		return err
 	case int(syscall.ETIMEDOUT):
@@ -154,8 +154,8 @@ func (s *session) noteError(err error) error {
 // compareFailed is the value that code returns for any failed CmpExt.
 const compareFailed = 4095
 
-// code returns the positive errno in a librados error, or 0 if err has none.
-func code(err error) int {
+// errnoOf returns the positive errno in a librados error, or 0 if err has none.
+func errnoOf(err error) int {
 	var coded interface{ ErrorCode() int }
 	if !errors.As(err, &coded) {
 		return 0
@@ -164,9 +164,9 @@ func code(err error) int {
 	return min(-coded.ErrorCode(), compareFailed)
 }
 
-// reopen makes the next operation look up the pool by name again, in case the pool
+// closePool makes the next operation look up the pool by name again, in case the pool
 // has been recreated.
-func (s *session) reopen() {
+func (s *session) closePool() {
 	if s.io != nil {
 		s.io.Destroy()
 		s.io = nil
@@ -174,7 +174,7 @@ func (s *session) reopen() {
 }
 
 func (s *session) close() {
-	s.reopen()
+	s.closePool()
 	if s.conn != nil {
 		s.conn.Shutdown()
 		s.conn = nil

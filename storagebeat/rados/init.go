@@ -59,7 +59,7 @@ var errErasureCoded = errors.New("the pool is erasure-coded and has no omaps; a 
 // checkReplicated rejects an erasure-coded pool. Such a pool passes this check if it
 // allows overwrites, and is then detected when the omap is written.
 func (s *store) checkReplicated(ctx context.Context) error {
-	pool, err := s.session.ready(ctx)
+	pool, err := s.session.openPool(ctx)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (s *store) notEmpty(object string) error {
 
 // mayInit returns an error unless the location is empty or o.Replace names it.
 func (s *store) mayInit(ctx context.Context, o storagebeat.InitOptions) error {
-	pool, err := s.session.ready(ctx)
+	pool, err := s.session.openPool(ctx)
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func (s *store) mayInit(ctx context.Context, o storagebeat.InitOptions) error {
 // putIdentity writes the identity with a compare-and-swap against old. If old is nil,
 // the object must not exist.
 func (s *store) putIdentity(ctx context.Context, text, old []byte) error {
-	pool, err := s.session.ready(ctx)
+	pool, err := s.session.openPool(ctx)
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (s *store) putIdentity(ctx context.Context, text, old []byte) error {
 	op.SetOmap(map[string][]byte{formatKey: []byte("1")})
 	err = op.Operate(pool, identityObject, ceph.OperationNoFlag)
 	switch {
-	case errors.Is(err, ceph.ErrObjectExists), code(err) == compareFailed, errors.Is(err, ceph.ErrNotFound):
+	case errors.Is(err, ceph.ErrObjectExists), errnoOf(err) == compareFailed, errors.Is(err, ceph.ErrNotFound):
 		return fmt.Errorf("another process is creating a store here: %w", storagebeat.ErrNotEmpty)
 	case unsupported(err):
 		return fmt.Errorf("pool %s: %w: %w", s.session.place.Pool, errErasureCoded, err)
@@ -133,7 +133,7 @@ func (s *store) putIdentity(ctx context.Context, text, old []byte) error {
 // removeBeats deletes the records of the store that was replaced.
 func (s *store) removeBeats(ctx context.Context, names []string) error {
 	for _, name := range names {
-		pool, err := s.session.ready(ctx)
+		pool, err := s.session.openPool(ctx)
 		if err != nil {
 			return fmt.Errorf("remove old heartbeat: %w", err)
 		}

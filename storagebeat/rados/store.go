@@ -64,8 +64,8 @@ type store struct {
 	cluster string // required cluster name; empty accepts any
 }
 
-// head is the contents of the identity object.
-type head struct {
+// identityContents is the contents of the identity object.
+type identityContents struct {
 	text  []byte // the encoded identity, as stored
 	id    storagebeat.Identity
 	names []string // record names, sorted
@@ -103,7 +103,7 @@ func (s *store) readSome(ctx context.Context, wanted func(haven.HostID) bool) (s
 const mailbox storagebeat.Writer = 0
 
 // identify reads the identity and the names of the records.
-func (s *store) identify(ctx context.Context) (head, error) {
+func (s *store) identify(ctx context.Context) (identityContents, error) {
 	h, err := s.readHead(ctx)
 	if err == nil && s.cluster != "" && h.id.Cluster != s.cluster {
 		err = fmt.Errorf("store %s of cluster %q, want cluster %q: %w", h.id.ID, h.id.Cluster, s.cluster, storagebeat.ErrForeign)
@@ -113,25 +113,25 @@ func (s *store) identify(ctx context.Context) (head, error) {
 
 // readHead reads the identity object. With ErrForeign it still returns the object's
 // text, which Init needs to replace it.
-func (s *store) readHead(ctx context.Context) (head, error) {
-	var h head
+func (s *store) readHead(ctx context.Context) (identityContents, error) {
+	var h identityContents
 	after := ""
 	for first := true; ; first = false {
-		pool, err := s.session.ready(ctx)
+		pool, err := s.session.openPool(ctx)
 		if err != nil {
-			return head{}, err
+			return identityContents{}, err
 		}
 		text, names, last, err := readPage(pool, after)
 		if errors.Is(err, ceph.ErrNotFound) {
-			s.session.reopen()
-			return head{}, fmt.Errorf("there is no %s in %s: %w", identityObject, s.session.place, storagebeat.ErrNoIdentity)
+			s.session.closePool()
+			return identityContents{}, fmt.Errorf("there is no %s in %s: %w", identityObject, s.session.place, storagebeat.ErrNoIdentity)
 		}
 		if err != nil {
-			return head{}, fmt.Errorf("read identity: %w", s.session.noteError(err))
+			return identityContents{}, fmt.Errorf("read identity: %w", s.session.noteError(err))
 		}
 		s.session.timeoutsSince = time.Time{}
 		if !first && !bytes.Equal(text, h.text) {
-			return head{}, errors.New("read identity: it changed meanwhile")
+			return identityContents{}, errors.New("read identity: it changed meanwhile")
 		}
 		h.text, h.names = text, append(h.names, names...)
 		if len(h.names) > maxRecords {
@@ -186,7 +186,7 @@ func readPage(pool *ceph.IOContext, after string) (text []byte, names []string, 
 // record, because only part of a pool may be down. If every read times out, the whole
 // call fails.
 func (s *store) readRecords(ctx context.Context, names []string) ([]storagebeat.RawBeat, error) {
-	pool, err := s.session.ready(ctx)
+	pool, err := s.session.openPool(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -256,7 +256,7 @@ func (s *store) write(ctx context.Context, raw storagebeat.RawBeat) error {
 			return fmt.Errorf("register heartbeat: %w", err)
 		}
 	}
-	pool, err := s.session.ready(ctx)
+	pool, err := s.session.openPool(ctx)
 	if err != nil {
 		return err
 	}
@@ -283,7 +283,7 @@ func (s *store) writePill(ctx context.Context, raw storagebeat.RawPill) error {
 			return fmt.Errorf("register mailbox: %w", err)
 		}
 	}
-	pool, err := s.session.ready(ctx)
+	pool, err := s.session.openPool(ctx)
 	if err != nil {
 		return err
 	}
@@ -303,7 +303,7 @@ func (s *store) writePill(ctx context.Context, raw storagebeat.RawPill) error {
 	}
 	op.WriteFull(raw.Data)
 	err = op.Operate(pool, beatPrefix+name, ceph.OperationFullTry)
-	if errors.Is(err, ceph.ErrObjectExists) || code(err) == compareFailed {
+	if errors.Is(err, ceph.ErrObjectExists) || errnoOf(err) == compareFailed {
 		return fmt.Errorf("write pill: another pill was written at the same time: %w", storagebeat.ErrNewerPill)
 	}
 	if err != nil {
@@ -314,11 +314,11 @@ func (s *store) writePill(ctx context.Context, raw storagebeat.RawPill) error {
 
 // register adds a record's name to the omap, unless the store has been recreated since
 // h was read.
-func (s *store) register(ctx context.Context, h head, name string) error {
+func (s *store) register(ctx context.Context, h identityContents, name string) error {
 	if len(h.names) >= maxRecords {
 		return fmt.Errorf("the store is full: it holds %d records", len(h.names))
 	}
-	pool, err := s.session.ready(ctx)
+	pool, err := s.session.openPool(ctx)
 	if err != nil {
 		return err
 	}
@@ -327,7 +327,7 @@ func (s *store) register(ctx context.Context, h head, name string) error {
 	op.CmpExt(h.text, 0)
 	op.SetOmap(map[string][]byte{name: []byte("beat")})
 	err = op.Operate(pool, identityObject, ceph.OperationFullTry)
-	if code(err) == compareFailed {
+	if errnoOf(err) == compareFailed {
 		return fmt.Errorf("the store was recreated during the operation: %w", storagebeat.ErrForeign)
 	}
 	return s.session.noteError(err)
@@ -357,7 +357,7 @@ func (s *store) check(ctx context.Context) (storagebeat.CheckReport, error) {
 			r.Valid++
 		}
 	}
-	pool, err := s.session.ready(ctx)
+	pool, err := s.session.openPool(ctx)
 	if err != nil {
 		return r, err
 	}
@@ -399,7 +399,7 @@ func (s *store) tryWrite(ctx context.Context, pool *ceph.IOContext, r *storagebe
 }
 
 // unsupported reports whether the pool's type does not support the operation.
-func unsupported(err error) bool { return code(err) == int(syscall.EOPNOTSUPP) }
+func unsupported(err error) bool { return errnoOf(err) == int(syscall.EOPNOTSUPP) }
 
 func nameOf(h haven.HostID, w storagebeat.Writer) string {
 	if w == mailbox {

@@ -29,16 +29,16 @@ func rawPill(t testing.TB, p storagebeat.Pill) storagebeat.RawPill {
 	return storagebeat.RawPill{Host: p.Host, Data: data}
 }
 
-func post(t testing.TB, s storagebeat.Backend, p storagebeat.Pill) {
+func writePill(t testing.TB, s storagebeat.Backend, p storagebeat.Pill) {
 	t.Helper()
 	if err := s.WritePill(t.Context(), rawPill(t, p)); err != nil {
 		t.Fatalf("write pill for %s: %v", p.Host, err)
 	}
 }
 
-// pills reads the store and summarizes each used mailbox as "term/attempt/withdrawn",
+// readMailboxes reads the store and summarizes each used mailbox as "term/attempt/withdrawn",
 // or as "bad" if it holds no valid pill.
-func pills(t testing.TB, s storagebeat.Backend) map[haven.HostID]string {
+func readMailboxes(t testing.TB, s storagebeat.Backend) map[haven.HostID]string {
 	t.Helper()
 	c, err := s.ReadAll(t.Context())
 	if err != nil {
@@ -64,9 +64,9 @@ func pills(t testing.TB, s storagebeat.Backend) map[haven.HostID]string {
 	return got
 }
 
-func holds(t testing.TB, s storagebeat.Backend, host haven.HostID, want string) {
+func requireMailbox(t testing.TB, s storagebeat.Backend, host haven.HostID, want string) {
 	t.Helper()
-	if got := pills(t, s)[host]; got != want {
+	if got := readMailboxes(t, s)[host]; got != want {
 		t.Fatalf("mailbox of %s holds %q, want %q", host, got, want)
 	}
 }
@@ -75,9 +75,9 @@ func holds(t testing.TB, s storagebeat.Backend, host haven.HostID, want string) 
 func (p Place) members(t testing.TB, id storagebeat.StoreID) (a, b, reader storagebeat.Backend) {
 	t.Helper()
 	a, b, reader = p.open(t), p.open(t), p.open(t)
-	put(t, a, id, 1, storagebeat.WriterAgent, 1)
-	put(t, b, id, 2, storagebeat.WriterAgent, 1)
-	put(t, b, id, 2, storagebeat.WriterHelper, 7)
+	writeHeartbeat(t, a, id, 1, storagebeat.WriterAgent, 1)
+	writeHeartbeat(t, b, id, 2, storagebeat.WriterAgent, 1)
+	writeHeartbeat(t, b, id, 2, storagebeat.WriterHelper, 7)
 	return a, b, reader
 }
 
@@ -87,33 +87,33 @@ func testMailboxes(t *testing.T, p Place) {
 	a, b, reader := p.members(t, id.ID)
 	beats := map[key]uint64{agent(1): 1, agent(2): 1, helper(2): 7}
 	for _, s := range []storagebeat.Backend{a, b, reader} {
-		if got := pills(t, s); len(got) > 0 {
+		if got := readMailboxes(t, s); len(got) > 0 {
 			t.Fatalf("before any was written: %v", got)
 		}
 	}
 	for n := uint64(1); n <= 4; n++ {
-		post(t, a, pill(id.ID, 2, 3, n))
-		holds(t, b, hosts(2)[1], fmt.Sprintf("3/%d/false", n))
-		if got := pills(t, reader); !maps.Equal(got, map[haven.HostID]string{hosts(2)[1]: fmt.Sprintf("3/%d/false", n)}) {
+		writePill(t, a, pill(id.ID, 2, 3, n))
+		requireMailbox(t, b, hosts(2)[1], fmt.Sprintf("3/%d/false", n))
+		if got := readMailboxes(t, reader); !maps.Equal(got, map[haven.HostID]string{hosts(2)[1]: fmt.Sprintf("3/%d/false", n)}) {
 			t.Fatalf("all mailboxes: %v", got)
 		}
-		if got := pills(t, a)[hosts(1)[0]]; got != "" {
+		if got := readMailboxes(t, a)[hosts(1)[0]]; got != "" {
 			t.Fatalf("the other host's mailbox holds %q", got)
 		}
-		same(t, sequences(t, reader), beats)
+		requireSequences(t, sequences(t, reader), beats)
 		empty := pill(id.ID, 2, 3, n)
 		empty.Withdrawn = true
-		post(t, a, empty)
-		holds(t, b, hosts(2)[1], fmt.Sprintf("3/%d/true", n))
+		writePill(t, a, empty)
+		requireMailbox(t, b, hosts(2)[1], fmt.Sprintf("3/%d/true", n))
 		// Heartbeats continue meanwhile.
-		put(t, b, id.ID, 2, storagebeat.WriterAgent, 1+n)
+		writeHeartbeat(t, b, id.ID, 2, storagebeat.WriterAgent, 1+n)
 		beats[agent(2)] = 1 + n
 	}
-	post(t, b, pill(id.ID, 1, 3, 1))
-	holds(t, a, hosts(1)[0], "3/1/false")
-	holds(t, b, hosts(2)[1], "3/4/true")
-	holds(t, p.open(t), hosts(2)[1], "3/4/true")
-	same(t, sequences(t, p.open(t)), beats)
+	writePill(t, b, pill(id.ID, 1, 3, 1))
+	requireMailbox(t, a, hosts(1)[0], "3/1/false")
+	requireMailbox(t, b, hosts(2)[1], "3/4/true")
+	requireMailbox(t, p.open(t), hosts(2)[1], "3/4/true")
+	requireSequences(t, sequences(t, p.open(t)), beats)
 }
 
 // testNewerPill checks that a deposed master cannot overwrite its successor's pill.
@@ -121,7 +121,7 @@ func testNewerPill(t *testing.T, p Place) {
 	id := p.create(t)
 	a, b, _ := p.members(t, id.ID)
 	host := hosts(2)[1]
-	post(t, a, pill(id.ID, 2, 5, 1))
+	writePill(t, a, pill(id.ID, 2, 5, 1))
 	for _, s := range []storagebeat.Backend{a, b, p.open(t)} {
 		for _, withdrawn := range []bool{false, true} {
 			old := pill(id.ID, 2, 4, 9)
@@ -129,15 +129,15 @@ func testNewerPill(t *testing.T, p Place) {
 			if err := s.WritePill(t.Context(), rawPill(t, old)); !errors.Is(err, storagebeat.ErrNewerPill) {
 				t.Fatalf("an older one: %v", err)
 			}
-			holds(t, b, host, "5/1/false")
+			requireMailbox(t, b, host, "5/1/false")
 		}
 	}
-	post(t, b, pill(id.ID, 2, 5, 2))
-	holds(t, b, host, "5/2/false")
+	writePill(t, b, pill(id.ID, 2, 5, 2))
+	requireMailbox(t, b, host, "5/2/false")
 	newer := pill(id.ID, 2, 1, 1)
 	newer.Term.Generation = 2
-	post(t, a, newer)
-	holds(t, b, host, "1/1/false")
+	writePill(t, a, newer)
+	requireMailbox(t, b, host, "1/1/false")
 	if err := a.WritePill(t.Context(), rawPill(t, pill(id.ID, 2, 9, 1))); !errors.Is(err, storagebeat.ErrNewerPill) {
 		t.Fatalf("one of an older generation: %v", err)
 	}
@@ -179,10 +179,10 @@ func testPillsElsewhere(t *testing.T, p Place) {
 	if err := other.WritePill(t.Context(), good); !errors.Is(err, storagebeat.ErrForeign) {
 		t.Errorf("of another cluster: %v", err)
 	}
-	if got := pills(t, p.open(t)); len(got) > 0 {
+	if got := readMailboxes(t, p.open(t)); len(got) > 0 {
 		t.Errorf("left behind: %v", got)
 	}
-	same(t, sequences(t, p.open(t)), map[key]uint64{agent(1): 1, agent(2): 1, helper(2): 7})
+	requireSequences(t, sequences(t, p.open(t)), map[key]uint64{agent(1): 1, agent(2): 1, helper(2): 7})
 }
 
 // testDamagedPill checks that an invalid pill is reported as such, affects no heartbeat,
@@ -206,17 +206,17 @@ func testDamagedPill(t *testing.T, p Place) {
 	} {
 		first := pill(id.ID, 2, 3, 1)
 		first.Incident = "0102-150405-kvm-with-another-name"
-		post(t, a, first)
-		holds(t, b, host, "3/1/false")
+		writePill(t, a, first)
+		requireMailbox(t, b, host, "3/1/false")
 		p.Spoil(t, host, tc.data)
 		for name, s := range map[string]storagebeat.Backend{"its host": b, "a reader": reader, "a new reader": p.open(t)} {
-			if got := pills(t, s)[host]; got != tc.want {
+			if got := readMailboxes(t, s)[host]; got != tc.want {
 				t.Errorf("%s, read by %s: %q, want %q", tc.name, name, got, tc.want)
 			}
-			same(t, sequences(t, s), map[key]uint64{agent(1): 1, agent(2): 1, helper(2): 7})
+			requireSequences(t, sequences(t, s), map[key]uint64{agent(1): 1, agent(2): 1, helper(2): 7})
 		}
-		post(t, a, pill(id.ID, 2, 3, 2))
-		holds(t, b, host, "3/2/false")
+		writePill(t, a, pill(id.ID, 2, 3, 2))
+		requireMailbox(t, b, host, "3/2/false")
 	}
 }
 
@@ -224,21 +224,21 @@ func testDamagedPill(t *testing.T, p Place) {
 func testPillsReinit(t *testing.T, p Place) {
 	old := p.create(t)
 	a, b, _ := p.members(t, old.ID)
-	post(t, a, pill(old.ID, 2, 3, 1))
-	holds(t, b, hosts(2)[1], "3/1/false")
+	writePill(t, a, pill(old.ID, 2, 3, 1))
+	requireMailbox(t, b, hosts(2)[1], "3/1/false")
 	id, err := p.open(t).Init(t.Context(), storagebeat.InitOptions{Cluster: Cluster, Replace: Cluster})
 	if err != nil {
 		t.Fatal(err)
 	}
-	put(t, b, id.ID, 2, storagebeat.WriterAgent, 2)
+	writeHeartbeat(t, b, id.ID, 2, storagebeat.WriterAgent, 2)
 	for _, s := range []storagebeat.Backend{a, b, p.open(t)} {
-		if got := pills(t, s); len(got) > 0 {
+		if got := readMailboxes(t, s); len(got) > 0 {
 			t.Errorf("after the store was made anew: %v", got)
 		}
 	}
 	if err := a.WritePill(t.Context(), rawPill(t, pill(old.ID, 2, 4, 1))); !errors.Is(err, storagebeat.ErrForeign) {
 		t.Errorf("for the old store: %v", err)
 	}
-	post(t, a, pill(id.ID, 2, 1, 1))
-	holds(t, b, hosts(2)[1], "1/1/false")
+	writePill(t, a, pill(id.ID, 2, 1, 1))
+	requireMailbox(t, b, hosts(2)[1], "1/1/false")
 }

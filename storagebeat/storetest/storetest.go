@@ -123,7 +123,7 @@ func raw(t testing.TB, n int, b storagebeat.Beat) storagebeat.RawBeat {
 	return storagebeat.RawBeat{Host: b.Host, Writer: b.Writer, Slot: uint16(n), Data: data}
 }
 
-func put(t testing.TB, s storagebeat.Backend, id storagebeat.StoreID, n int, w storagebeat.Writer, seq uint64) {
+func writeHeartbeat(t testing.TB, s storagebeat.Backend, id storagebeat.StoreID, n int, w storagebeat.Writer, seq uint64) {
 	t.Helper()
 	if err := s.Write(t.Context(), raw(t, n, beat(id, n, w, seq))); err != nil {
 		t.Fatalf("write %d of %s of host %d: %v", seq, w, n, err)
@@ -169,7 +169,7 @@ func sequencesOf(t testing.TB, c storagebeat.Contents) map[key]uint64 {
 	return got
 }
 
-func same(t testing.TB, got, want map[key]uint64) {
+func requireSequences(t testing.TB, got, want map[key]uint64) {
 	t.Helper()
 	ok := len(got) == len(want)
 	for k, seq := range want {
@@ -217,7 +217,7 @@ func testInit(t *testing.T, p Place) {
 		if err != nil || c.Identity != id {
 			t.Errorf("%s: %+v, %v", name, c, err)
 		}
-		same(t, sequences(t, s), nil)
+		requireSequences(t, sequences(t, s), nil)
 	}
 }
 
@@ -247,8 +247,8 @@ func testForeign(t *testing.T, p Place) {
 	if err != nil {
 		t.Fatalf("init by name: %v", err)
 	}
-	put(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
-	same(t, sequences(t, p.open(t)), map[key]uint64{agent(1): 1})
+	writeHeartbeat(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
+	requireSequences(t, sequences(t, p.open(t)), map[key]uint64{agent(1): 1})
 }
 
 func testDoubleInit(t *testing.T, p Place) {
@@ -279,19 +279,19 @@ func testOtherCluster(t *testing.T, p Place) {
 	if r, err := other.Check(t.Context()); !errors.Is(err, storagebeat.ErrForeign) {
 		t.Errorf("check: %+v, %v", r, err)
 	}
-	same(t, sequences(t, p.open(t)), nil)
+	requireSequences(t, sequences(t, p.open(t)), nil)
 }
 
 func testRecords(t *testing.T, p Place) {
 	id := p.create(t)
 	a, h, reader := p.open(t), p.open(t), p.open(t)
 	for seq := uint64(1); seq <= 5; seq++ {
-		put(t, a, id.ID, 1, storagebeat.WriterAgent, seq)
-		put(t, h, id.ID, 1, storagebeat.WriterHelper, 10*seq)
-		put(t, h, id.ID, 2, storagebeat.WriterAgent, 100*seq)
+		writeHeartbeat(t, a, id.ID, 1, storagebeat.WriterAgent, seq)
+		writeHeartbeat(t, h, id.ID, 1, storagebeat.WriterHelper, 10*seq)
+		writeHeartbeat(t, h, id.ID, 2, storagebeat.WriterAgent, 100*seq)
 		want := map[key]uint64{agent(1): seq, helper(1): 10 * seq, agent(2): 100 * seq}
 		for _, s := range []storagebeat.Backend{a, h, reader, p.open(t)} {
-			same(t, sequences(t, s), want)
+			requireSequences(t, sequences(t, s), want)
 		}
 	}
 	// All bytes of a full record come back.
@@ -321,11 +321,11 @@ func testManyHosts(t *testing.T, p Place) {
 	const n = 40
 	want := map[key]uint64{}
 	for i := 1; i <= n; i++ {
-		put(t, s, id.ID, i, storagebeat.WriterAgent, uint64(i))
-		put(t, s, id.ID, i, storagebeat.WriterHelper, uint64(1000+i))
+		writeHeartbeat(t, s, id.ID, i, storagebeat.WriterAgent, uint64(i))
+		writeHeartbeat(t, s, id.ID, i, storagebeat.WriterHelper, uint64(1000+i))
 		want[agent(i)], want[helper(i)] = uint64(i), uint64(1000+i)
 	}
-	same(t, sequences(t, p.open(t)), want)
+	requireSequences(t, sequences(t, p.open(t)), want)
 }
 
 // testSomeHosts checks that ReadHosts returns the records of the requested hosts and
@@ -339,12 +339,12 @@ func testSomeHosts(t *testing.T, p Place) {
 	}
 	for round := uint64(1); round <= 3; round++ {
 		for i := 1; i <= 6; i++ {
-			put(t, s, id.ID, i, storagebeat.WriterAgent, 10*round+uint64(i))
+			writeHeartbeat(t, s, id.ID, i, storagebeat.WriterAgent, 10*round+uint64(i))
 			if i%2 == 0 {
-				put(t, s, id.ID, i, storagebeat.WriterHelper, 100*round+uint64(i))
+				writeHeartbeat(t, s, id.ID, i, storagebeat.WriterHelper, 100*round+uint64(i))
 			}
 		}
-		post(t, s, pill(id.ID, 2, round, 1))
+		writePill(t, s, pill(id.ID, 2, round, 1))
 		c, err := some.ReadHosts(t.Context(), []haven.HostID{hosts(6)[1], hosts(6)[4], "not-there"})
 		if err != nil {
 			t.Fatal(err)
@@ -356,13 +356,13 @@ func testSomeHosts(t *testing.T, p Place) {
 		for _, w := range []storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper} {
 			delete(got, key{"not-there", w}) // A backend may report that it has not searched for this host.
 		}
-		same(t, got, map[key]uint64{agent(2): 10*round + 2, helper(2): 100*round + 2, agent(5): 10*round + 5})
+		requireSequences(t, got, map[key]uint64{agent(2): 10*round + 2, helper(2): 100*round + 2, agent(5): 10*round + 5})
 		for _, got := range c.Pills {
 			if got.Host != hosts(2)[1] {
 				t.Errorf("a mailbox of %s came, too", got.Host)
 			}
 		}
-		same(t, sequences(t, p.open(t)), sequences(t, s)) // ReadHosts does not affect ReadAll.
+		requireSequences(t, sequences(t, p.open(t)), sequences(t, s)) // ReadHosts does not affect ReadAll.
 	}
 }
 
@@ -385,7 +385,7 @@ func testElsewhere(t *testing.T, p Place) {
 			t.Errorf("%s: got %v, want %v", tc.name, err, tc.want)
 		}
 	}
-	same(t, sequences(t, p.open(t)), nil)
+	requireSequences(t, sequences(t, p.open(t)), nil)
 }
 
 func testDamage(t *testing.T, p Place) {
@@ -401,9 +401,9 @@ func testDamage(t *testing.T, p Place) {
 		{"of another store", raw(t, 2, beat(storagebeat.StoreID{9}, 2, storagebeat.WriterAgent, 3)).Data},
 		{"zeros", make([]byte, storagebeat.RecordSize)},
 	} {
-		put(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
-		put(t, s, id.ID, 2, storagebeat.WriterAgent, 1)
-		put(t, s, id.ID, 2, storagebeat.WriterHelper, 7)
+		writeHeartbeat(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
+		writeHeartbeat(t, s, id.ID, 2, storagebeat.WriterAgent, 1)
+		writeHeartbeat(t, s, id.ID, 2, storagebeat.WriterHelper, 7)
 		sequences(t, reader)
 		p.Damage(t, hosts(2)[1], storagebeat.WriterAgent, tc.data)
 		for name, r := range map[string]storagebeat.Backend{"had read it before": reader, "is new": p.open(t)} {
@@ -412,8 +412,8 @@ func testDamage(t *testing.T, p Place) {
 				t.Errorf("%s, read by one that %s: %v", tc.name, name, got)
 			}
 		}
-		put(t, s, id.ID, 2, storagebeat.WriterAgent, 4)
-		same(t, sequences(t, p.open(t)), map[key]uint64{agent(1): 1, agent(2): 4, helper(2): 7})
+		writeHeartbeat(t, s, id.ID, 2, storagebeat.WriterAgent, 4)
+		requireSequences(t, sequences(t, p.open(t)), map[key]uint64{agent(1): 1, agent(2): 4, helper(2): 7})
 	}
 }
 
@@ -422,7 +422,7 @@ func testWriters(t *testing.T, p Place) {
 	const n, beats = 3, 60
 	var wg sync.WaitGroup
 	for i := 1; i <= n; i++ {
-		put(t, p.open(t), id.ID, i, storagebeat.WriterAgent, 1) // On a block store, the agent must write before the helper.
+		writeHeartbeat(t, p.open(t), id.ID, i, storagebeat.WriterAgent, 1) // On a block store, the agent must write before the helper.
 		for _, w := range []storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper} {
 			s := p.open(t)
 			wg.Go(func() {
@@ -459,7 +459,7 @@ func testWriters(t *testing.T, p Place) {
 	for i := 1; i <= n; i++ {
 		want[agent(i)], want[helper(i)] = beats, beats
 	}
-	same(t, last, want)
+	requireSequences(t, last, want)
 }
 
 // testTwoOfOneName checks that two writers with the same host name share one record,
@@ -468,28 +468,28 @@ func testTwoOfOneName(t *testing.T, p Place) {
 	id := p.create(t)
 	a, b := p.open(t), p.open(t)
 	for seq := uint64(1); seq <= 10; seq++ {
-		put(t, a, id.ID, 1, storagebeat.WriterAgent, seq)
-		same(t, sequences(t, b), map[key]uint64{agent(1): seq})
-		put(t, b, id.ID, 1, storagebeat.WriterAgent, 100+seq)
-		same(t, sequences(t, a), map[key]uint64{agent(1): 100 + seq})
+		writeHeartbeat(t, a, id.ID, 1, storagebeat.WriterAgent, seq)
+		requireSequences(t, sequences(t, b), map[key]uint64{agent(1): seq})
+		writeHeartbeat(t, b, id.ID, 1, storagebeat.WriterAgent, 100+seq)
+		requireSequences(t, sequences(t, a), map[key]uint64{agent(1): 100 + seq})
 	}
 }
 
 func testReinit(t *testing.T, p Place) {
 	old := p.create(t)
 	s := p.open(t)
-	put(t, s, old.ID, 1, storagebeat.WriterAgent, 1)
+	writeHeartbeat(t, s, old.ID, 1, storagebeat.WriterAgent, 1)
 	sequences(t, s)
 	id, err := p.open(t).Init(t.Context(), storagebeat.InitOptions{Cluster: Cluster, Replace: Cluster})
 	if err != nil {
 		t.Fatal(err)
 	}
-	same(t, sequences(t, s), nil)
+	requireSequences(t, sequences(t, s), nil)
 	if err := s.Write(t.Context(), raw(t, 1, beat(old.ID, 1, storagebeat.WriterAgent, 2))); !errors.Is(err, storagebeat.ErrForeign) {
 		t.Errorf("a beat for the old store: %v", err)
 	}
-	put(t, s, id.ID, 1, storagebeat.WriterAgent, 3)
-	same(t, sequences(t, s), map[key]uint64{agent(1): 3})
+	writeHeartbeat(t, s, id.ID, 1, storagebeat.WriterAgent, 3)
+	requireSequences(t, sequences(t, s), map[key]uint64{agent(1): 3})
 }
 
 func testVanish(t *testing.T, p Place) {
@@ -498,7 +498,7 @@ func testVanish(t *testing.T, p Place) {
 	}
 	id := p.create(t)
 	s := p.open(t)
-	put(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
+	writeHeartbeat(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
 	sequences(t, s)
 	back := p.Vanish(t)
 	if c, err := s.ReadAll(t.Context()); err == nil {
@@ -508,9 +508,9 @@ func testVanish(t *testing.T, p Place) {
 		t.Error("written to what is away")
 	}
 	back()
-	same(t, sequences(t, s), map[key]uint64{agent(1): 1})
-	put(t, s, id.ID, 1, storagebeat.WriterAgent, 3)
-	same(t, sequences(t, p.open(t)), map[key]uint64{agent(1): 3})
+	requireSequences(t, sequences(t, s), map[key]uint64{agent(1): 1})
+	writeHeartbeat(t, s, id.ID, 1, storagebeat.WriterAgent, 3)
+	requireSequences(t, sequences(t, p.open(t)), map[key]uint64{agent(1): 3})
 }
 
 func testContext(t *testing.T, p Place) {
@@ -521,7 +521,7 @@ func testContext(t *testing.T, p Place) {
 		t.Errorf("init: %v, %v", id, err)
 	}
 	id := p.create(t)
-	put(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
+	writeHeartbeat(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
 	if _, err := s.ReadAll(ended); !errors.Is(err, context.Canceled) {
 		t.Errorf("read: %v", err)
 	}
@@ -538,18 +538,18 @@ func testContext(t *testing.T, p Place) {
 	if err != nil || c.Identity != id {
 		t.Fatalf("%+v, %v", c, err)
 	}
-	same(t, sequences(t, s), map[key]uint64{agent(1): 1})
+	requireSequences(t, sequences(t, s), map[key]uint64{agent(1): 1})
 }
 
 func testCheck(t *testing.T, p Place) {
 	id := p.create(t)
 	s := p.open(t)
-	put(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
-	put(t, s, id.ID, 2, storagebeat.WriterAgent, 1)
+	writeHeartbeat(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
+	writeHeartbeat(t, s, id.ID, 2, storagebeat.WriterAgent, 1)
 	p.Damage(t, hosts(2)[1], storagebeat.WriterAgent, []byte("HAVENBT\nx"))
 	r, err := s.Check(t.Context())
 	if err != nil || r.Identity != id || r.Records != 2 || r.Valid != 1 || r.FileSystem == "" || r.WriteLatency <= 0 || r.ReadLatency <= 0 {
 		t.Fatalf("%+v, %v", r, err)
 	}
-	same(t, sequences(t, p.open(t)), map[key]uint64{agent(1): 1, agent(2): 0})
+	requireSequences(t, sequences(t, p.open(t)), map[key]uint64{agent(1): 1, agent(2): 0})
 }

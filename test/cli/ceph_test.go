@@ -87,7 +87,7 @@ func beat(ts *testscript.TestScript, _ bool, args []string) {
 
 func writeBeat(ctx context.Context, cluster string, s config.Store) (err error) {
 	child, err := storagebeat.NewChild(storagebeat.ChildConfig{
-		Command: []string{"/proc/self/exe", storeChild}, Type: s.Type, Path: s.Place(), Options: s.Options(), Cluster: cluster, Timeout: 10 * time.Second,
+		Command: []string{"/proc/self/exe", storeChild}, Type: s.Type, Path: s.Location(), Options: s.Options(), Cluster: cluster, Timeout: 10 * time.Second,
 	})
 	if err != nil {
 		return err

@@ -57,7 +57,7 @@ func tool() {
 	os.Exit(cli.Run(context.Background(), cli.Env{
 		Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv, Now: now, Width: width,
 		Hostname: os.Hostname, Version: "v1.2.3", StoreChild: []string{"/proc/self/exe", storeChild}, Agent: os.Getenv("HAVEND"),
-		ConfigOptions: []config.Option{config.WithStoreTypes(stores.Usable()...)},
+		ConfigOptions: []config.Option{config.WithStoreTypes(stores.SupportedTypeNames()...)},
 	}))
 }
 
@@ -216,35 +216,35 @@ func canned(dir, posted string) []api.Route {
 	}
 	var routes []api.Route
 	for _, path := range []string{"members", "raft", "status", "hosts", "hosts/{host}", "vms", "vms/{vm}", "incidents", "incidents/{id}", "capacity", "plan", "hosts/{host}/decisions", "hosts/{host}/removal", "fence/log", "keys", "raft/snapshot", "tokens", "audit", "doctor", "drill"} {
-		routes = append(routes, api.Route{Pattern: "GET /v1/" + path, Need: api.NeedViewer, Serve: answer})
+		routes = append(routes, api.Route{Pattern: "GET /v1/" + path, Access: api.AccessViewer, Serve: answer})
 	}
-	routes = append(routes, api.Route{Pattern: "GET " + client.PathEvents, Need: api.NeedViewer, Stream: func(_ context.Context, c *api.Call, send func([]byte) error) error {
+	routes = append(routes, api.Route{Pattern: "GET " + client.PathEvents, Access: api.AccessViewer, Stream: func(_ context.Context, c *api.Call, send func([]byte) error) error {
 		data, err := os.ReadFile(dir + client.PathEvents + "?" + c.Query("after"))
 		return errors.Join(err, send(data))
 	}})
-	act := func(path string, need api.Need) {
-		routes = append(routes, api.Route{Pattern: "POST /v1/" + path, Need: need, MaxBytes: client.MaxSmallBytes, Serve: answer})
+	act := func(path string, need api.Access) {
+		routes = append(routes, api.Route{Pattern: "POST /v1/" + path, Access: need, MaxBytes: client.MaxSmallBytes, Serve: answer})
 	}
-	act("notify/test", api.NeedOperator)
-	act("tokens", api.NeedAdmin)
-	act("session/link", api.NeedViewer)
-	act("tokens/{name}/revoke", api.NeedAdmin)
-	act("arm", api.NeedOperator)
-	act("disarm", api.NeedOperator)
-	act("hosts/{host}/confirm-dead", api.NeedOperator)
-	act("vms/{vm}/retry", api.NeedOperator)
-	act("vms/{vm}/start", api.NeedOperator)
-	act("hosts/{host}/maintenance", api.NeedOperator)
-	act("hosts/{host}/maintenance/end", api.NeedOperator)
-	act("hosts/{host}/fence/{action}", api.NeedOperator)
-	act("fence/cap/reset", api.NeedOperator)
-	act("hosts/{host}/release", api.NeedAdmin)
-	act("hosts/{host}/trust-bmc", api.NeedAdmin)
-	act("hosts/{host}/remove", api.NeedAdmin)
-	act("keys/{step}", api.NeedAdmin)
-	act("raft/transfer", api.NeedAdmin)
-	act("raft/servers/{host}/remove", api.NeedAdmin)
-	act("raft/restore", api.NeedAdmin)
+	act("notify/test", api.AccessOperator)
+	act("tokens", api.AccessAdmin)
+	act("session/link", api.AccessViewer)
+	act("tokens/{name}/revoke", api.AccessAdmin)
+	act("arm", api.AccessOperator)
+	act("disarm", api.AccessOperator)
+	act("hosts/{host}/confirm-dead", api.AccessOperator)
+	act("vms/{vm}/retry", api.AccessOperator)
+	act("vms/{vm}/start", api.AccessOperator)
+	act("hosts/{host}/maintenance", api.AccessOperator)
+	act("hosts/{host}/maintenance/end", api.AccessOperator)
+	act("hosts/{host}/fence/{action}", api.AccessOperator)
+	act("fence/cap/reset", api.AccessOperator)
+	act("hosts/{host}/release", api.AccessAdmin)
+	act("hosts/{host}/trust-bmc", api.AccessAdmin)
+	act("hosts/{host}/remove", api.AccessAdmin)
+	act("keys/{step}", api.AccessAdmin)
+	act("raft/transfer", api.AccessAdmin)
+	act("raft/servers/{host}/remove", api.AccessAdmin)
+	act("raft/restore", api.AccessAdmin)
 	return routes
 }
 

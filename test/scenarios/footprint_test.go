@@ -117,7 +117,7 @@ func beYardstick(text string) error {
 	if err != nil {
 		return err
 	}
-	service.Economize(1)
+	service.LimitResourceUse(1)
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		return err

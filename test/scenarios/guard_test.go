@@ -94,7 +94,7 @@ func (s *site) hostsBut(h *lab.Host) []*lab.Host {
 func (s *site) defineAgain(g *lab.Guest, hosts ...*lab.Host) {
 	s.t.Helper()
 	s.eventually(time.Minute, "old definitions to be set aside", func() bool {
-		return len(s.ledgerBackup(hosts[0]).VMs[haven.VMID(g.UUID)].StaleOn) == 0
+		return len(s.ledgerBackup(hosts[0]).VMs[haven.VMID(g.UUID)].LeftoverDefinitionHosts) == 0
 	})
 	for _, h := range hosts {
 		s.ok(g.Define(s.t.Context(), h))
@@ -227,7 +227,7 @@ func TestStartGuard(t *testing.T) {
 	s.stopByHand(idle, home)
 	s.eventually(time.Minute, "the saved list", func() bool {
 		list, _ := hook.DirIn(home.DataDir).Load()
-		return list.Refuses(haven.VMID(idle.UUID))
+		return list.RefusesUncheckedStart(haven.VMID(idle.UUID))
 	})
 	s.ok(home.Pause(ctx, "havend"))
 	s.refused(home, "does not answer", "start", "idle")

@@ -112,6 +112,6 @@ func TestNoStartByHandFromOldState(t *testing.T) {
 	override := regexp.MustCompile(`havend --allow-start \S+`).FindString(s.refused(other, "on purpose", "start", "failed"))
 	s.shellOn(other, binaries+"/"+override+" && virsh start failed")
 	s.runsFrom(failed, 4, failed.DiskPath())
-	s.recorded(other, failed, "no definition to set aside", func(vm *ledger.VM) bool { return len(vm.StaleOn) == 0 })
+	s.recorded(other, failed, "no definition to set aside", func(vm *ledger.VM) bool { return len(vm.LeftoverDefinitionHosts) == 0 })
 	s.virsh(home, "dominfo", "failed")
 }

@@ -150,7 +150,7 @@ func (c *cluster) replaysRecordings(exact bool) {
 		r, err := flight.NewReader(bytes.NewReader(data))
 		c.must(err)
 		sum, err := flight.Replay(r, nil, func(flight.Round) error { return nil })
-		if err != nil || exact && sum.Differ > 0 || sum.Stopped != nil && !errors.Is(sum.Stopped, flight.ErrCut) {
+		if err != nil || exact && sum.Differ > 0 || sum.Stopped != nil && !errors.Is(sum.Stopped, flight.ErrTruncated) {
 			c.t.Errorf("replay of %s: %+v, %v", path, sum, err)
 		}
 		steps += sum.Steps

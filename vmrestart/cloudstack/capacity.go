@@ -25,7 +25,7 @@ func (c *Client) setting(ctx context.Context, name string, in scope) (string, er
 	var reply struct {
 		Configuration []struct{ Name, Value string }
 	}
-	if err := c.call(ctx, "listConfigurations", filter, &reply); err != nil && !denied(err) {
+	if err := c.call(ctx, "listConfigurations", filter, &reply); err != nil && !isCommandDenied(err) {
 		return "", err
 	}
 	for _, found := range reply.Configuration {

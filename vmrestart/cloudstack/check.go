@@ -15,7 +15,7 @@ const roleFix = "use the keys of a root administrator, on CloudStack 4.16 or lat
 // Check reports commands that the account may not use, unknown hosts, hosts with Host HA, and
 // hosts whose VMs CloudStack would refuse to start elsewhere in their cluster.
 func (c *Client) Check(ctx context.Context, names []string) ([]vmrestart.PlatformProblem, error) {
-	lacking, err := c.lacking(ctx)
+	lacking, err := c.missingCommands(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -55,10 +55,10 @@ func essential(command string) bool {
 	return command != "listConfigurations" && !strings.Contains(command, "InternalLoadBalancer")
 }
 
-// lacking returns the commands of a recovery that are missing from the account's list.
-func (c *Client) lacking(ctx context.Context) ([]string, error) {
+// missingCommands returns the commands of a recovery that are missing from the account's list.
+func (c *Client) missingCommands(ctx context.Context) ([]string, error) {
 	var reply struct{ API []struct{ Name string } }
-	if err := c.call(ctx, "listApis", nil, &reply); denied(err) {
+	if err := c.call(ctx, "listApis", nil, &reply); isCommandDenied(err) {
 		return []string{"listApis"}, nil
 	} else if err != nil {
 		return nil, err

@@ -66,7 +66,7 @@ func (c *Client) vms(ctx context.Context, k kind, filter params) ([]vm, error) {
 	for _, scope := range scopes {
 		maps.Copy(scope, filter)
 		found, err := list[vm](ctx, c, k.list, k.key, scope)
-		if k.name == kindBalancer && filter["id"] == "" && denied(err) {
+		if k.name == kindBalancer && filter["id"] == "" && isCommandDenied(err) {
 			return nil, nil // Check warns of such a role. It must not keep the other VMs down.
 		}
 		if err != nil {
@@ -91,7 +91,7 @@ func (c *Client) vm(ctx context.Context, g vmrestart.Guest) (vm, bool, error) {
 		return vm{}, false, err
 	}
 	found, err := c.vms(ctx, k, params{"id": g.ID})
-	if missing(err) {
+	if isNotFound(err) {
 		return vm{}, false, nil
 	}
 	i := slices.IndexFunc(found, func(v vm) bool { return v.ID == g.ID })
@@ -101,13 +101,13 @@ func (c *Client) vm(ctx context.Context, g vmrestart.Guest) (vm, bool, error) {
 	return found[i], !slices.Contains([]string{"Destroyed", "Expunging", "Expunged"}, found[i].State), nil
 }
 
-// missing reports whether an error says that an ID names nothing.
-func missing(err error) bool {
+// isNotFound reports whether an error says that an ID names nothing.
+func isNotFound(err error) bool {
 	return rest.Status(err) == statusBadParameter && strings.Contains(err.Error(), "does not exist")
 }
 
-// denied reports whether an error says that the role lacks a command.
-func denied(err error) bool {
+// isCommandDenied reports whether an error says that the role lacks a command.
+func isCommandDenied(err error) bool {
 	status := rest.Status(err)
 	return status == statusNoCommand || status == http.StatusUnauthorized && strings.Contains(err.Error(), "not available")
 }
@@ -163,13 +163,13 @@ func (c *Client) FindGuests(ctx context.Context, name string, reported []haven.V
 // vmsByID returns those of the VMs that exist and are of a kind.
 func (c *Client) vmsByID(ctx context.Context, k kind, ids []string) (all []vm, err error) {
 	if k.name == "" && len(ids) > 1 {
-		if all, err = c.vms(ctx, k, params{"ids": strings.Join(ids, ",")}); !missing(err) { // One unknown ID fails the request.
+		if all, err = c.vms(ctx, k, params{"ids": strings.Join(ids, ",")}); !isNotFound(err) { // One unknown ID fails the request.
 			return all, err
 		}
 	}
 	for _, id := range ids {
 		found, err := c.vms(ctx, k, params{"id": id})
-		if err != nil && !missing(err) && !denied(err) {
+		if err != nil && !isNotFound(err) && !isCommandDenied(err) {
 			return nil, err
 		}
 		all = append(all, found...)

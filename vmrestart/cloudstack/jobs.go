@@ -45,7 +45,7 @@ func (c *Client) lastJob(ctx context.Context, all []job, instance, known string)
 	}
 	result := job{JobID: last.JobID, listed: last.listed}
 	err := c.call(ctx, "queryAsyncJobResult", params{"jobid": last.JobID}, &result)
-	if missing(err) {
+	if isNotFound(err) {
 		return job{JobID: last.JobID, JobStatus: new(jobDone)}, nil
 	}
 	if result.is(jobFailed) {

@@ -39,7 +39,7 @@ type adaptHost interface {
 const loopback = "127.0.0.1"
 
 // adaptedNamespace marks the metadata element of an adapted copy that lists the drives
-// which were emptied. It lets followLive tell them from media that a user ejected, also
+// which were emptied. It lets mergeLiveDevices tell them from media that a user ejected, also
 // after a restart of the agent or a migration.
 const adaptedNamespace = "https://github.com/haven-ha/haven/xmlns/adapted/1"
 

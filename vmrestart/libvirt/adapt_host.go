@@ -27,15 +27,15 @@ type startHost struct {
 
 	reserved map[int]bool // ports that libvirt refused; they need not be bound
 	cidTaken bool
-	// badNames says that QEMU could not listen on a host name. Haven resolves no names.
-	badNames bool
+	// hostNamesUnusable says that QEMU could not listen on a host name. Haven resolves no names.
+	hostNamesUnusable bool
 }
 
 var reservedPort = regexp.MustCompile(`Failed to reserve port (\d+)`)
 
-// learn reads the error of a failed attempt. It reports whether the cause is one that an
+// noteStartError reads the error of a failed attempt. It reports whether the cause is one that an
 // adaptation may remove.
-func (h *startHost) learn(err error) bool {
+func (h *startHost) noteStartError(err error) bool {
 	text := err.Error()
 	has := func(s string) bool { return strings.Contains(text, s) }
 	switch m := reservedPort.FindStringSubmatch(text); {
@@ -45,7 +45,7 @@ func (h *startHost) learn(err error) bool {
 	case has("failed to set guest cid"):
 		h.cidTaken = true
 	case has("Cannot assign requested address"), has("address resolution failed"), has("getaddrinfo"):
-		h.badNames = true
+		h.hostNamesUnusable = true
 	default: // Somebody may have taken it since the probe.
 		return has("Address already in use") || has("Failed to find an available port") ||
 			has("failed to initialize spice server") || has("tap device") || has("interface already exists")
@@ -53,22 +53,22 @@ func (h *startHost) learn(err error) bool {
 	return true
 }
 
-// claim keeps a resource from the other starts of this client until release: libvirt and
+// reserveResource keeps a resource from the other starts of this client until release: libvirt and
 // QEMU take it only some time after the start was requested.
-func (h *startHost) claim(resource string) bool {
+func (h *startHost) reserveResource(resource string) bool {
 	h.c.mu.Lock()
 	defer h.c.mu.Unlock()
-	if vm, ok := h.c.claimed[resource]; ok && vm != h.vm {
+	if vm, ok := h.c.reservedResources[resource]; ok && vm != h.vm {
 		return false
 	}
-	h.c.claimed[resource] = h.vm
+	h.c.reservedResources[resource] = h.vm
 	return true
 }
 
-func (h *startHost) release() {
+func (h *startHost) releaseResources() {
 	h.c.mu.Lock()
 	defer h.c.mu.Unlock()
-	maps.DeleteFunc(h.c.claimed, func(_ string, vm haven.VMID) bool { return vm == h.vm })
+	maps.DeleteFunc(h.c.reservedResources, func(_ string, vm haven.VMID) bool { return vm == h.vm })
 }
 
 // bind listens on a port for a moment and returns its number. Loopback stands in for a name.
@@ -87,7 +87,7 @@ func (h *startHost) bind(address string, port int) (int, error) {
 
 func (h *startHost) hasAddress(address string) bool {
 	if _, err := netip.ParseAddr(address); err != nil {
-		return !h.badNames || address == ""
+		return !h.hostNamesUnusable || address == ""
 	}
 	_, err := h.bind(address, 0)
 	return !errors.Is(err, syscall.EADDRNOTAVAIL) && !errors.Is(err, syscall.EAFNOSUPPORT)
@@ -95,7 +95,7 @@ func (h *startHost) hasAddress(address string) bool {
 
 func (h *startHost) takePort(address string, port int) bool {
 	// The claim comes first: a probe must not be in the way of the QEMU that has the claim.
-	if h.reserved[port] || !h.claim("port "+strconv.Itoa(port)) {
+	if h.reserved[port] || !h.reserveResource("port "+strconv.Itoa(port)) {
 		return false
 	}
 	_, err := h.bind(address, port)
@@ -104,7 +104,7 @@ func (h *startHost) takePort(address string, port int) bool {
 
 func (h *startHost) freePort(address string) int {
 	for range 8 {
-		if port, err := h.bind(address, 0); err == nil && h.claim("port "+strconv.Itoa(port)) {
+		if port, err := h.bind(address, 0); err == nil && h.reserveResource("port "+strconv.Itoa(port)) {
 			return port
 		}
 	}
@@ -113,10 +113,10 @@ func (h *startHost) freePort(address string) int {
 
 func (h *startHost) takeTap(name string) bool {
 	_, err := os.Lstat(filepath.Join(h.c.opts.SysRoot, "class/net", name))
-	return err != nil && h.claim("tap "+name)
+	return err != nil && h.reserveResource("tap "+name)
 }
 
-func (h *startHost) takeCID(cid string) bool { return !h.cidTaken && h.claim("cid "+cid) }
+func (h *startHost) takeCID(cid string) bool { return !h.cidTaken && h.reserveResource("cid "+cid) }
 
 func (h *startHost) hasCPUs(set string) bool {
 	online, err := os.ReadFile(filepath.Join(h.c.opts.SysRoot, "devices/system/cpu/online"))

@@ -109,8 +109,8 @@ func TestAdaptedStartOutcomes(t *testing.T) {
 				errors.Is(err, ErrOutcomeUnknown) != (got == vmrestart.Unclear) {
 				t.Errorf("%v, %q, %v after %d copies", got, notes, err, f.count(procCreateXML))
 			}
-			if len(h.claimed) != 0 {
-				t.Errorf("still claimed: %v", h.claimed)
+			if len(h.reservedResources) != 0 {
+				t.Errorf("still claimed: %v", h.reservedResources)
 			}
 		})
 	}

@@ -28,7 +28,7 @@ import (
 // stays, with autostart turned off.
 func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error {
 	const op = "set VM aside"
-	sent, err := c.change(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
+	sent, err := c.modifyingCall(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
 		d, err := lookup(l, id)
 		if lv.IsNotFound(err) {
 			return nil
@@ -46,10 +46,10 @@ func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error 
 		if err := refuseManaged(op, []byte(xml)); err != nil {
 			return err
 		}
-		if err := keepDefinition(dir, d.Name, id, []byte(xml)); err != nil {
+		if err := backUpDefinition(dir, d.Name, id, []byte(xml)); err != nil {
 			return leaveDefined(l, d, err)
 		}
-		drop, err := c.keepHistory(l, d, dir)
+		drop, err := c.backUpHistory(l, d, dir)
 		if err != nil {
 			return leaveDefined(l, d, err)
 		}
@@ -57,7 +57,7 @@ func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error 
 		if ctx.Err() != nil || !send() {
 			return haven.ErrUnavailable
 		}
-		if err := keepSavedImage(c.opts.SaveDir, dir, d.Name, id); err != nil {
+		if err := setSavedImageAside(c.opts.SaveDir, dir, d.Name, id); err != nil {
 			return leaveDefined(l, d, err)
 		}
 		// Check again: a VM that was started meanwhile would become transient.
@@ -107,9 +107,9 @@ func autostartOff(l *lv.Libvirt, d lv.Domain) error {
 	return nil
 }
 
-// keepDefinition writes a definition to a file of its own in dir. It may hold
+// backUpDefinition writes a definition to a file of its own in dir. It may hold
 // secrets, so only its owner can read it.
-func keepDefinition(dir, name string, id haven.VMID, xml []byte) error {
+func backUpDefinition(dir, name string, id haven.VMID, xml []byte) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("keep definition: %w", err)
 	}
@@ -127,10 +127,10 @@ func keepFile(path string, xml []byte) error {
 	return atomicfile.WriteWith(path, xml, atomicfile.Options{TempPrefix: ".definition-", Sync: atomicfile.SyncContent})
 }
 
-// keepSavedImage renames the managed-save image of a VM so that libvirt does
+// setSavedImageAside renames the managed-save image of a VM so that libvirt does
 // not find it. An image can be as large as the guest's memory, so it is not copied:
 // across file systems it stays where it is, under another name.
-func keepSavedImage(saveDir, dir, name string, id haven.VMID) error {
+func setSavedImageAside(saveDir, dir, name string, id haven.VMID) error {
 	from, err := linkSavedImage(saveDir, dir, name, id)
 	if err != nil || from == "" {
 		return err

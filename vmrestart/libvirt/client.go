@@ -124,39 +124,39 @@ type Client struct {
 	cancel context.CancelFunc
 	hints  chan struct{}
 	procs  *scanner
-	size   atomic.Pointer[size]
-	polled atomic.Pointer[polled] // nil: the next Poll reads everything
-	// listened is when the socket last accepted a connection from Dormant.
-	listened atomic.Pointer[time.Time]
-	// counting is the domain that has not answered a query of DiskRequests, or nil.
-	counting   atomic.Pointer[lv.Domain]
-	diskErrors diskErrorLog
+	size   atomic.Pointer[hostSize]
+	polled atomic.Pointer[cachedInventory] // nil: the next Poll reads everything
+	// socketAcceptedAt is when the socket last accepted a connection from Dormant.
+	socketAcceptedAt atomic.Pointer[time.Time]
+	// pendingStatsDomain is the domain that has not answered a query of DiskRequests, or nil.
+	pendingStatsDomain atomic.Pointer[lv.Domain]
+	diskErrors         diskErrorLog
 
 	inventory, jobs, probe, control *pool
 	// slowCalls is for queries that may take long.
 	slowCalls *pool
-	// agents is for calls that a guest answers, and so can block at will.
-	agents *pool
-	// moves has one connection for each migration, for its whole duration. watch is for querying and
+	// guestAgentConns is for calls that a guest answers, and so can block at will.
+	guestAgentConns *pool
+	// migrationConns has one connection for each migration, for its whole duration. watch is for querying and
 	// aborting migrations, and for snapshot and checkpoint metadata.
-	moves, watch *pool
+	migrationConns, migrationControlConns *pool
 	// storage is for starts and refreshes of storage pools, which may hang.
 	storage *pool
-	// trying is held while a call of tryBegin is in libvirtd.
-	trying chan struct{}
+	// precheckLock is held while a call of precheckMigration is in libvirtd.
+	precheckLock chan struct{}
 
-	mu        sync.Mutex
-	starting  map[haven.VMID]struct{} // starts and migrations whose call has not ended
-	watching  map[haven.VMID]struct{} // pending calls of onJob
-	volumesAt time.Time               // storage queries fail at once until this time
-	asking    map[lv.UUID]struct{}    // pending job queries of the inventory
-	defs      map[lv.UUID]definition  // the inventory's cache of definitions
-	jobless   map[lv.UUID]stateFile   // state files at which domains were found to have no job
-	defsFrom  int                     // counts the hints; definitions cached at a lower count are stale
-	caps      capabilities
-	guests    map[haven.VMID]struct{} // guests with a pending request
-	claimed   map[string]haven.VMID   // ports, tap names and CIDs of starts that have not ended
-	preparing map[string]poolCall     // by the name of the storage pool
+	mu                     sync.Mutex
+	starting               map[haven.VMID]struct{}      // starts and migrations whose call has not ended
+	pendingVMCalls         map[haven.VMID]struct{}      // pending calls of callOncePerVM
+	storageQueriesResumeAt time.Time                    // storage queries fail at once until this time
+	pendingJobQueries      map[lv.UUID]struct{}         // pending job queries of the inventory
+	defs                   map[lv.UUID]cachedDefinition // the inventory's cache of definitions
+	jobless                map[lv.UUID]stateFile        // state files at which domains were found to have no job
+	changeCount            int                          // counts the hints; definitions cached at a lower count are stale
+	caps                   capabilities
+	pendingGuestCalls      map[haven.VMID]struct{} // pendingGuestCalls with a pending request
+	reservedResources      map[string]haven.VMID   // ports, tap names and CIDs of starts that have not ended
+	preparing              map[string]poolCall     // by the name of the storage pool
 }
 
 // New makes a client; it does not connect yet.
@@ -165,26 +165,26 @@ func New(o Options) *Client {
 	base, cancel := context.WithCancel(context.Background())
 	c := &Client{
 		opts: o, base: base, cancel: cancel,
-		hints:     make(chan struct{}, 1),
-		trying:    make(chan struct{}, 1),
-		procs:     newScanner(o.ProcRoot),
-		starting:  map[haven.VMID]struct{}{},
-		watching:  map[haven.VMID]struct{}{},
-		asking:    map[lv.UUID]struct{}{},
-		defs:      map[lv.UUID]definition{},
-		jobless:   map[lv.UUID]stateFile{},
-		guests:    map[haven.VMID]struct{}{},
-		claimed:   map[string]haven.VMID{},
-		preparing: map[string]poolCall{},
+		hints:             make(chan struct{}, 1),
+		precheckLock:      make(chan struct{}, 1),
+		procs:             newScanner(o.ProcRoot),
+		starting:          map[haven.VMID]struct{}{},
+		pendingVMCalls:    map[haven.VMID]struct{}{},
+		pendingJobQueries: map[lv.UUID]struct{}{},
+		defs:              map[lv.UUID]cachedDefinition{},
+		jobless:           map[lv.UUID]stateFile{},
+		pendingGuestCalls: map[haven.VMID]struct{}{},
+		reservedResources: map[string]haven.VMID{},
+		preparing:         map[string]poolCall{},
 	}
 	c.inventory = newPool(base, "inventory", &c.opts, 1, o.ReadHold)
 	c.jobs = newPool(base, "jobs", &c.opts, 3, o.ReadHold)
 	c.probe = newPool(base, "probe", &c.opts, 1, o.ReadHold)
 	c.control = newPool(base, "control", &c.opts, o.Starts, o.ControlHold)
 	c.slowCalls = newPool(base, "leisure", &c.opts, 2, o.ReadHold)
-	c.agents = newPool(base, "guest agents", &c.opts, 2, o.ReadHold)
-	c.moves = newPool(base, "migration", &c.opts, MostMigrations, moveHold)
-	c.watch = newPool(base, "migration control", &c.opts, MostMigrations, o.ReadHold)
+	c.guestAgentConns = newPool(base, "guest agents", &c.opts, 2, o.ReadHold)
+	c.migrationConns = newPool(base, "migration", &c.opts, MostMigrations, moveHold)
+	c.migrationControlConns = newPool(base, "migration control", &c.opts, MostMigrations, o.ReadHold)
 	c.storage = newPool(base, "storage", &c.opts, storageCalls, storageHold)
 	return c
 }
@@ -196,13 +196,13 @@ const closeLimit = 5 * time.Second
 // for their goroutines. A start that is under way goes on inside libvirtd.
 func (c *Client) Close() {
 	c.cancel()
-	pools := []*pool{c.inventory, c.jobs, c.probe, c.control, c.slowCalls, c.agents, c.moves, c.watch, c.storage}
+	pools := []*pool{c.inventory, c.jobs, c.probe, c.control, c.slowCalls, c.guestAgentConns, c.migrationConns, c.migrationControlConns, c.storage}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for _, p := range pools {
 			p.closeAll()
-			p.flying.Wait()
+			p.callGoroutines.Wait()
 		}
 	}()
 	select {
@@ -217,9 +217,9 @@ func (c *Client) Close() {
 // receives nothing unless Run is running.
 func (c *Client) Hints() <-chan struct{} { return c.hints }
 
-func (c *Client) hint() {
+func (c *Client) signalChange() {
 	c.mu.Lock()
-	c.defsFrom++
+	c.changeCount++
 	c.mu.Unlock()
 	select {
 	case c.hints <- struct{}{}:
@@ -234,7 +234,7 @@ func (c *Client) handleEvent(procedure uint32, body []byte) {
 		c.diskErrors.record(procedure, body)
 		return
 	}
-	c.hint()
+	c.signalChange()
 }
 
 // Run keeps a connection for events until ctx or the client ends.
@@ -302,7 +302,7 @@ func (c *Client) listen(ctx context.Context) error {
 		s.close() // This ends the call that may still be waiting.
 		return err
 	}
-	c.hint() // Events from before the connection were missed.
+	c.signalChange() // Events from before the connection were missed.
 	select {
 	case <-s.g.dead:
 		return haven.ErrUnavailable

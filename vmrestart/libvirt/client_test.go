@@ -193,7 +193,7 @@ func TestHangingJob(t *testing.T) {
 		t.Errorf("asked %d times, want once", n)
 	}
 	release()
-	c.jobs.flying.Wait()
+	c.jobs.callGoroutines.Wait()
 	inv, err := c.Inventory(t.Context())
 	if vm, _ := inv.Find(vmNumber(1)); err != nil || vm.State != haven.VMRunning {
 		t.Errorf("after the hang: %+v, %v", vm, err)
@@ -498,7 +498,7 @@ func TestStartTimeoutIsUnknown(t *testing.T) {
 		t.Fatalf("%d creates were sent, want 1", n)
 	}
 	release() // The storage is back: libvirtd goes on with it.
-	c.control.flying.Wait()
+	c.control.callGoroutines.Wait()
 	if gone, err := c.Gone(t.Context(), vmNumber(1)); gone != haven.No || err != nil {
 		t.Errorf("Gone() = %v, %v after the late start", gone, err)
 	}
@@ -545,7 +545,7 @@ func TestStartGivenUpBeforeItWasSent(t *testing.T) {
 		t.Errorf("Start() = %v, want unavailable and definite", err)
 	}
 	release()
-	c.control.flying.Wait()
+	c.control.callGoroutines.Wait()
 	if n := f.count(procCreate); n != 0 {
 		t.Errorf("%d creates were sent, want none", n)
 	}
@@ -703,7 +703,7 @@ func TestSavedImagesAreFew(t *testing.T) {
 		if err := os.Chtimes(image, at, at); err != nil {
 			t.Fatal(err)
 		}
-		if err := keepSavedImage(save, dir, "vm1", vmNumber(1)); err != nil {
+		if err := setSavedImageAside(save, dir, "vm1", vmNumber(1)); err != nil {
 			t.Fatal(err)
 		}
 		var kept []string
@@ -735,7 +735,7 @@ func TestNoSecretInLogs(t *testing.T) {
 	xml := strings.Replace(testXML(1), "</domain>", "<devices><graphics type='vnc' passwd='s3cret'/></devices></domain>", 1)
 	err := c.Start(short(t), vmNumber(1), []byte(xml), StartOptions{})
 	release()
-	c.control.flying.Wait()
+	c.control.callGoroutines.Wait()
 	if s := log.String() + err.Error(); strings.Contains(s, "s3cret") || !strings.Contains(s, "late answer") {
 		t.Errorf("logged: %s", s)
 	}

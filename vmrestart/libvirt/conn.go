@@ -37,10 +37,10 @@ const (
 // eventHandler gets each event of a connection. It must not block.
 type eventHandler func(procedure uint32, body []byte)
 
-// guard wraps the connection for the client library. The library panics on a packet shorter than its
+// framedConn wraps the connection for the client library. The library panics on a packet shorter than its
 // header and loops on temporary errors, so guard passes neither on. It also intercepts events, to
 // avoid the library's event streams, which can deadlock.
-type guard struct {
+type framedConn struct {
 	net.Conn
 	onEvent eventHandler
 
@@ -54,12 +54,12 @@ type guard struct {
 	deadOnce sync.Once
 }
 
-func newGuard(conn net.Conn, onEvent eventHandler) *guard {
-	return &guard{Conn: conn, onEvent: onEvent, dead: make(chan struct{})}
+func newFramedConn(conn net.Conn, onEvent eventHandler) *framedConn {
+	return &framedConn{Conn: conn, onEvent: onEvent, dead: make(chan struct{})}
 }
 
 // Read is called by the library's one reading goroutine.
-func (g *guard) Read(p []byte) (int, error) {
+func (g *framedConn) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
@@ -82,7 +82,7 @@ func (g *guard) Read(p []byte) (int, error) {
 }
 
 // next reads and validates the header of the next packet.
-func (g *guard) next() error {
+func (g *framedConn) next() error {
 	var head [headerLen]byte
 	if _, err := io.ReadFull(g.Conn, head[:]); err != nil {
 		return err
@@ -106,7 +106,7 @@ func (g *guard) next() error {
 }
 
 // takeEvent passes an event to the handler instead of the library.
-func (g *guard) takeEvent(procedure uint32) error {
+func (g *framedConn) takeEvent(procedure uint32) error {
 	body := make([]byte, g.left)
 	g.head, g.left = nil, 0
 	if _, err := io.ReadFull(g.Conn, body); err != nil {
@@ -118,7 +118,7 @@ func (g *guard) takeEvent(procedure uint32) error {
 
 // readErrorHead recognises a lost daemon by the origin of an error, which the library
 // drops. Unlike the message, the origin does not depend on the daemon's language.
-func (g *guard) readErrorHead() error {
+func (g *framedConn) readErrorHead() error {
 	var head [errorHeadLen]byte
 	if _, err := io.ReadFull(g.Conn, head[:]); err != nil {
 		return err
@@ -132,7 +132,7 @@ func (g *guard) readErrorHead() error {
 }
 
 // end closes the connection. It always returns io.EOF, because the library retries temporary errors forever.
-func (g *guard) end() error {
+func (g *framedConn) end() error {
 	_ = g.Close()
 	g.deadOnce.Do(func() { close(g.dead) })
 	return io.EOF
@@ -142,7 +142,7 @@ func (g *guard) end() error {
 // objects do not survive a reconnect.
 type session struct {
 	l *lv.Libvirt
-	g *guard
+	g *framedConn
 }
 
 func (s *session) close() { _ = s.g.Close() }
@@ -182,7 +182,7 @@ func (o *Options) connect(ctx context.Context, limit time.Duration, onEvent even
 	if err != nil {
 		return nil, err
 	}
-	g := newGuard(conn, onEvent)
+	g := newFramedConn(conn, onEvent)
 	stop := context.AfterFunc(ctx, func() { _ = g.Close() })
 	l := lv.NewWithDialer(dialers.NewAlreadyConnected(g))
 	err = l.ConnectToURI(lv.ConnectURI(o.URI))

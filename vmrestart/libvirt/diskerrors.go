@@ -24,9 +24,9 @@ type diskErrorLog struct {
 
 // vmErrors has the events of one VM since its last start or reset.
 type vmErrors struct {
-	run     int
-	reset   bool
-	byAlias map[string]int
+	domainID int
+	reset    bool
+	byAlias  map[string]int
 }
 
 // TakeDiskErrors returns the I/O errors since the last call, and the VMs that were reset in that
@@ -42,7 +42,7 @@ func (c *Client) TakeDiskErrors() (errs []haven.DiskErrors, reset []haven.VMID) 
 			reset = append(reset, vmID(uuid))
 		}
 		for alias, count := range vm.byAlias {
-			errs = append(errs, haven.DiskErrors{VM: vmID(uuid), Run: vm.run, Alias: alias, Count: count})
+			errs = append(errs, haven.DiskErrors{VM: vmID(uuid), Run: vm.domainID, Alias: alias, Count: count})
 		}
 	}
 	return errs, reset
@@ -64,7 +64,7 @@ func (dl *diskErrorLog) record(procedure uint32, body []byte) {
 			return // The inventory shows the pause, and QEMU repeats the request on resume.
 		}
 	}
-	if r.short {
+	if r.truncated {
 		return
 	}
 
@@ -77,8 +77,8 @@ func (dl *diskErrorLog) record(procedure uint32, body []byte) {
 	if vm == nil && len(dl.vms) >= maxErrorVMs {
 		return
 	}
-	if vm == nil || vm.run != run {
-		vm = &vmErrors{run: run, byAlias: map[string]int{}}
+	if vm == nil || vm.domainID != run {
+		vm = &vmErrors{domainID: run, byAlias: map[string]int{}}
 		dl.vms[uuid] = vm
 	}
 	switch {
@@ -92,13 +92,13 @@ func (dl *diskErrorLog) record(procedure uint32, body []byte) {
 
 // xdrReader decodes the fields of an event. Past the end, it returns zero values and sets short.
 type xdrReader struct {
-	rest  []byte
-	short bool
+	rest      []byte
+	truncated bool
 }
 
 func (r *xdrReader) take(n int) []byte {
 	if n < 0 || n > len(r.rest) {
-		r.rest, r.short = nil, true
+		r.rest, r.truncated = nil, true
 		return nil
 	}
 	field := r.rest[:n]

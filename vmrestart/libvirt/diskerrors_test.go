@@ -31,7 +31,7 @@ func TestFloodOfIOErrorsIsOnlyCounted(t *testing.T) {
 		defer theirs.Close()
 		_, _ = theirs.Write(slices.Repeat(event, flood)) // A short write shows in the count.
 	}()
-	if n, _ := newGuard(ours, c.handleEvent).Read(make([]byte, 1)); n != 0 {
+	if n, _ := newFramedConn(ours, c.handleEvent).Read(make([]byte, 1)); n != 0 {
 		t.Error("an event reached the client library")
 	}
 	if len(c.Hints()) != 0 {

@@ -28,7 +28,7 @@ func (c *Client) AttachedDisks(ctx context.Context, id haven.VMID) (haven.Attach
 		byAlias, err := disksByAlias(xml)
 		return haven.AttachedDisks{Run: int(d.ID), ByAlias: byAlias}, err
 	})
-	return disks, failed(op, err)
+	return disks, wrapCallError(op, err)
 }
 
 func disksByAlias(xml string) (map[string]haven.AttachedDisk, error) {
@@ -54,7 +54,7 @@ func disksByAlias(xml string) (map[string]haven.AttachedDisk, error) {
 func (c *Client) DiskRequests(ctx context.Context, id haven.VMID, target string) (haven.DiskRequests, error) {
 	const op = "count disk requests"
 	counts, err := call(ctx, c.slowCalls, op+" of "+string(id), func(ctx context.Context, l *lv.Libvirt) (none haven.DiskRequests, _ error) {
-		if earlier := c.counting.Load(); earlier != nil {
+		if earlier := c.pendingStatsDomain.Load(); earlier != nil {
 			// libvirt answers with an error if that VM has stopped.
 			if busy, err := monitorBusy(l, *earlier); busy || err != nil && !fromLibvirt(err) {
 				return none, fmt.Errorf("%s has not answered an earlier query: %w", earlier.Name, haven.ErrUnavailable)
@@ -71,14 +71,14 @@ func (c *Client) DiskRequests(ctx context.Context, id haven.VMID, target string)
 		if busy {
 			return none, fmt.Errorf("%s is busy with another call: %w", d.Name, haven.ErrUnavailable)
 		}
-		c.counting.Store(&d)
+		c.pendingStatsDomain.Store(&d)
 		reads, _, writes, _, _, err := l.DomainBlockStats(d, target)
 		if err == nil || fromLibvirt(err) {
-			c.counting.CompareAndSwap(&d, nil)
+			c.pendingStatsDomain.CompareAndSwap(&d, nil)
 		}
 		return haven.DiskRequests{Reads: reads, Writes: writes}, err
 	})
-	return counts, failed(op, err)
+	return counts, wrapCallError(op, err)
 }
 
 // monitorBusy reports whether a call to the domain's QEMU would have to wait. It does not call QEMU.

@@ -29,13 +29,13 @@ func (c *Client) Dormant(ctx context.Context) ([]haven.VMID, error) {
 			return nil, fmt.Errorf("a daemon may be listening on %s", socket)
 		}
 	}
-	defined, err := storedIn(c.opts.ConfigDir)
+	defined, err := domainUUIDsIn(c.opts.ConfigDir)
 	if err != nil {
 		return nil, err
 	}
 	var active []haven.VMID
 	if _, err := os.Stat(c.opts.StateDir); !errors.Is(err, fs.ErrNotExist) { // Without it, libvirtd has not run in this boot.
-		if active, err = storedIn(c.opts.StateDir); err != nil {
+		if active, err = domainUUIDsIn(c.opts.StateDir); err != nil {
 			return nil, err
 		}
 	}
@@ -50,21 +50,21 @@ func (c *Client) Dormant(ctx context.Context) ([]haven.VMID, error) {
 
 // mayListen returns false only if the kernel reports that nothing listens on the socket.
 func (c *Client) mayListen(ctx context.Context, socket string) bool {
-	if at := c.listened.Load(); at != nil && time.Since(*at) < socketProbeInterval {
+	if at := c.socketAcceptedAt.Load(); at != nil && time.Since(*at) < socketProbeInterval {
 		return true
 	}
 	conn, err := c.opts.Net.DialContext(ctx, "unix", socket)
 	if err == nil {
 		now := time.Now()
-		c.listened.Store(&now)
+		c.socketAcceptedAt.Store(&now)
 		_ = conn.Close()
 	}
 	return !nobodyListens(err)
 }
 
-// storedIn returns the UUIDs in a directory of libvirt's domain files. A file without a UUID is an
+// domainUUIDsIn returns the UUIDs in a directory of libvirt's domain files. A file without a UUID is an
 // error, because it could belong to any VM.
-func storedIn(dir string) ([]haven.VMID, error) {
+func domainUUIDsIn(dir string) ([]haven.VMID, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err

@@ -94,10 +94,10 @@ func DiskSum(drives []Drive) haven.DiskSum {
 // other one lacks are removed.
 func WithDrivesOf(xml, other []byte, targets []string) ([]byte, error) {
 	m, err := newLiveMerge(string(xml), string(other))
-	if err != nil || m.have == nil {
+	if err != nil || m.storedDevices == nil {
 		return xml, err
 	}
-	attached := m.followDisks(func(disk *xmlNode) bool { return slices.Contains(targets, targetOf(disk)) })
+	attached := m.mergeLiveDisks(func(disk *xmlNode) bool { return slices.Contains(targets, targetOf(disk)) })
 	m.add(attached)
 	return []byte(m.stored.result()), nil
 }

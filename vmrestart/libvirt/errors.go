@@ -144,9 +144,9 @@ func classifyText(le lv.Error) error {
 	return ErrFailed
 }
 
-// failed wraps the error of a call that is read-only or was never sent. An error that does not come
+// wrapCallError wraps the error of a call that is read-only or was never sent. An error that does not come
 // from libvirt means that libvirt is unavailable.
-func failed(op string, err error) error {
+func wrapCallError(op string, err error) error {
 	var done *Error
 	switch {
 	case err == nil:

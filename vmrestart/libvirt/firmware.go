@@ -33,7 +33,7 @@ func (c *Client) FirmwarePaths(ctx context.Context, xml []byte) (nvram, tpmDir s
 		return live, err
 	})
 	if err != nil {
-		return "", "", failed(op, err)
+		return "", "", wrapCallError(op, err)
 	}
 	if nvram, tpmDir, err = c.FirmwarePathsIn([]byte(text)); err != nil {
 		return "", "", fmt.Errorf("%s: %w", op, err)

@@ -137,8 +137,8 @@ func (c *Client) dialGuest(ctx context.Context, addr netip.AddrPort) error {
 // that a hung guest blocks at most one connection.
 func askGuest[T any](ctx context.Context, c *Client, id haven.VMID, op string, ask func(*lv.Libvirt, lv.Domain) (T, error)) (T, error) {
 	c.mu.Lock()
-	_, busy := c.guests[id]
-	c.guests[id] = struct{}{}
+	_, busy := c.pendingGuestCalls[id]
+	c.pendingGuestCalls[id] = struct{}{}
 	c.mu.Unlock()
 	if busy {
 		var none T
@@ -148,9 +148,9 @@ func askGuest[T any](ctx context.Context, c *Client, id haven.VMID, op string, a
 	over := sync.OnceFunc(func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		delete(c.guests, id)
+		delete(c.pendingGuestCalls, id)
 	})
-	answer, err := callThen(ctx, c.agents, op+" of "+string(id), func(_ context.Context, l *lv.Libvirt) (T, error) {
+	answer, err := callThen(ctx, c.guestAgentConns, op+" of "+string(id), func(_ context.Context, l *lv.Libvirt) (T, error) {
 		defer over()
 		d, err := lookup(l, id)
 		if err != nil {
@@ -159,5 +159,5 @@ func askGuest[T any](ctx context.Context, c *Client, id haven.VMID, op string, a
 		}
 		return ask(l, d)
 	}, over)
-	return answer, failed(op, err)
+	return answer, wrapCallError(op, err)
 }

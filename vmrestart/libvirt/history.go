@@ -45,10 +45,10 @@ var historyKinds = []struct {
 	{"checkpoints", readCheckpoints, lv.DomainUndefineCheckpointsMetadata},
 }
 
-// keepHistory saves a VM's snapshots and checkpoints in dir, and returns the undefine flags that
+// backUpHistory saves a VM's snapshots and checkpoints in dir, and returns the undefine flags that
 // delete their metadata. A kind of which nothing was saved gets no flag, so that libvirt refuses if
 // one has appeared since.
-func (c *Client) keepHistory(l *lv.Libvirt, d lv.Domain, dir string) (drop lv.DomainUndefineFlagsValues, err error) {
+func (c *Client) backUpHistory(l *lv.Libvirt, d lv.Domain, dir string) (drop lv.DomainUndefineFlagsValues, err error) {
 	for _, kind := range historyKinds {
 		h, err := kind.read(l, d)
 		if err != nil {
@@ -57,7 +57,7 @@ func (c *Client) keepHistory(l *lv.Libvirt, d lv.Domain, dir string) (drop lv.Do
 		if len(h) == 0 {
 			continue
 		}
-		if err := c.keepEntries(d, dir, kind.name, h); err != nil {
+		if err := c.backUpEntries(d, dir, kind.name, h); err != nil {
 			return 0, err
 		}
 		// Read again: libvirt has no lock that prevents changes while the files are written.
@@ -71,8 +71,8 @@ func (c *Client) keepHistory(l *lv.Libvirt, d lv.Domain, dir string) (drop lv.Do
 	return drop, nil
 }
 
-// keepEntries writes snapshots or checkpoints to a directory of their own in dir.
-func (c *Client) keepEntries(d lv.Domain, dir, kind string, entries []vmrestart.HistoryEntry) error {
+// backUpEntries writes snapshots or checkpoints to a directory of their own in dir.
+func (c *Client) backUpEntries(d lv.Domain, dir, kind string, entries []vmrestart.HistoryEntry) error {
 	if len(entries) == 0 {
 		return nil
 	}

@@ -39,7 +39,7 @@ func (c *Client) HistoryStamp(name string) vmrestart.HistoryStamp {
 
 // History returns the metadata of a VM's snapshots and checkpoints.
 func (c *Client) History(ctx context.Context, id haven.VMID) (vmrestart.History, error) {
-	return onJob(ctx, c, "read snapshots and checkpoints", id, readHistory)
+	return callOncePerVM(ctx, c, "read snapshots and checkpoints", id, readHistory)
 }
 
 func readHistory(l *lv.Libvirt, d lv.Domain) (h vmrestart.History, err error) {
@@ -53,14 +53,14 @@ func readHistory(l *lv.Libvirt, d lv.Domain) (h vmrestart.History, err error) {
 // DetachSnapshots saves the metadata of these snapshots in AsideDir and removes it from libvirt,
 // which migrates no VM that has any. No disk changes, and RestoreHistory undoes it.
 func (h Hypervisor) DetachSnapshots(ctx context.Context, id haven.VMID, snapshots []vmrestart.HistoryEntry) error {
-	_, err := onJob(ctx, h.Client, "detach snapshots", id, func(l *lv.Libvirt, d lv.Domain) (struct{}, error) {
+	_, err := callOncePerVM(ctx, h.Client, "detach snapshots", id, func(l *lv.Libvirt, d lv.Domain) (struct{}, error) {
 		return struct{}{}, h.detachSnapshots(ctx, l, d, snapshots)
 	})
 	return err
 }
 
 func (h Hypervisor) detachSnapshots(ctx context.Context, l *lv.Libvirt, d lv.Domain, snapshots []vmrestart.HistoryEntry) error {
-	if err := h.keepEntries(d, h.AsideDir, "snapshots", snapshots); err != nil {
+	if err := h.backUpEntries(d, h.AsideDir, "snapshots", snapshots); err != nil {
 		return err
 	}
 	for _, s := range slices.Backward(snapshots) {
@@ -80,7 +80,7 @@ func (h Hypervisor) detachSnapshots(ctx context.Context, l *lv.Libvirt, d lv.Dom
 // It then detaches the snapshots whose data is gone from the disks of an active VM. With upToDate,
 // those in saved are not checked. Checkpoints are left to RepairCheckpoints.
 func (h Hypervisor) RestoreHistory(ctx context.Context, id haven.VMID, saved vmrestart.History, upToDate bool) error {
-	_, err := onJob(ctx, h.Client, "restore snapshots and checkpoints", id, func(l *lv.Libvirt, d lv.Domain) (none struct{}, _ error) {
+	_, err := callOncePerVM(ctx, h.Client, "restore snapshots and checkpoints", id, func(l *lv.Libvirt, d lv.Domain) (none struct{}, _ error) {
 		local, err := readHistory(l, d)
 		if err != nil {
 			return none, err
@@ -126,7 +126,7 @@ func (h Hypervisor) redefine(ctx context.Context, d lv.Domain, kind string, entr
 			return fmt.Errorf("define %q: %w", e.Name, err)
 		}
 	}
-	return h.keepEntries(d, h.AsideDir, kind, refused)
+	return h.backUpEntries(d, h.AsideDir, kind, refused)
 }
 
 // missingEntries returns the saved entries that must be defined on a host that has local.

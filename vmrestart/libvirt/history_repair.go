@@ -21,7 +21,7 @@ import (
 // It returns how many checkpoints were broken and how many are valid, also if a deletion fails.
 func (h Hypervisor) RepairCheckpoints(ctx context.Context, id haven.VMID) (broken, valid int, err error) {
 	type counts struct{ broken, valid int }
-	n, err := onJob(ctx, h.Client, "repair checkpoints", id, func(l *lv.Libvirt, d lv.Domain) (counts, error) {
+	n, err := callOncePerVM(ctx, h.Client, "repair checkpoints", id, func(l *lv.Libvirt, d lv.Domain) (counts, error) {
 		// A VM that has migrated here loads its bitmaps only when it resumes.
 		if state, _, err := l.DomainGetState(d, 0); err != nil || lv.DomainState(state) != lv.DomainRunning {
 			return counts{}, cmp.Or(err, errors.New("the VM is not running"))
@@ -52,7 +52,7 @@ func (h Hypervisor) deleteCheckpoints(ctx context.Context, l *lv.Libvirt, d lv.D
 	if len(lost) == 0 {
 		return nil
 	}
-	if err := h.keepEntries(d, h.AsideDir, "checkpoints", lost); err != nil {
+	if err := h.backUpEntries(d, h.AsideDir, "checkpoints", lost); err != nil {
 		return err
 	}
 	images, err := readOpenImages(l, d)

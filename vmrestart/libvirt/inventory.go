@@ -24,25 +24,25 @@ import (
 // secrets, without which a console would have no password.
 const definitionFlags = lv.DomainXMLInactive | lv.DomainXMLSecure | lv.DomainXMLMigratable
 
-// definition is the inventory's cache entry for one domain definition.
-type definition struct {
-	sha    string
-	memory uint64
-	vcpus  int
-	macs   string
-	policy bool // it has a haven element
+// cachedDefinition is the inventory's cache entry for one domain definition.
+type cachedDefinition struct {
+	sha       string
+	memory    uint64
+	vcpus     int
+	macs      string
+	hasPolicy bool // it has a haven element
 	// disks, source and persistent are as in haven.VMInfo.
 	disks      haven.DiskSum
 	source     string
 	persistent bool
 	// manager is its cloud manager if the domain is transient.
-	manager haven.Manager
-	from    int // Client.defsFrom when it was read
-	read    time.Time
-	stored  time.Time // modification time of its file; zero if unknown
-	// run and state are the domain's ID and state file when it was read, if it was active.
-	run   int32
-	state stateFile
+	manager      haven.Manager
+	changeCount  int // Client.changeCount when it was read
+	readAt       time.Time
+	fileModified time.Time // modification time of its file; zero if unknown
+	// domainID and state are the domain's ID and state file when it was read, if it was active.
+	domainID int32
+	state    stateFile
 }
 
 // Inventory lists all of libvirtd's domains and all VM processes, as read after the call began. It is
@@ -64,7 +64,7 @@ func (c *Client) readInventory(ctx context.Context) (haven.Inventory, error) {
 	ids, procErr := c.procs.scan(c.scanContext(ctx))
 	inv.VMs, inv.Processes = vms, ids
 	if domErr != nil {
-		domErr = failed("read domains", domErr)
+		domErr = wrapCallError("read domains", domErr)
 	}
 	err := errors.Join(domErr, procErr)
 	inv.Complete = err == nil
@@ -100,7 +100,7 @@ func (c *Client) Running(ctx context.Context) ([]string, error) {
 		slices.Sort(names)
 		return names, err
 	})
-	return names, failed("list running domains", err)
+	return names, wrapCallError("list running domains", err)
 }
 
 // domains reads all domains with a few bulk requests. It makes one more for each active domain that
@@ -136,7 +136,7 @@ func (c *Client) domains(ctx context.Context, l *lv.Libvirt) ([]haven.VMInfo, er
 		if !found {
 			continue
 		}
-		c.recallStopReason(&vm)
+		c.stopReasonFromLog(&vm)
 		var file stateFile
 		if d.ID != -1 {
 			file = c.stateFile(d.Name)
@@ -245,15 +245,15 @@ func (c *Client) stateFile(name string) stateFile {
 func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile, vm *haven.VMInfo) error {
 	c.mu.Lock()
 	def, ok := c.defs[d.UUID]
-	from := c.defsFrom
+	from := c.changeCount
 	c.mu.Unlock()
 	stored := c.storedAt(d.Name)
 	age := c.opts.DefinitionAge
-	showsChanges := func(modified time.Time) bool { return !modified.IsZero() && def.read.Sub(modified) > mtimeResolution }
+	showsChanges := func(modified time.Time) bool { return !modified.IsZero() && def.readAt.Sub(modified) > mtimeResolution }
 	if showsChanges(stored) && (d.ID == -1 || showsChanges(state.modified)) {
 		age *= watchedAgeFactor
 	}
-	if !ok || def.from != from || def.persistent != vm.Persistent || !def.stored.Equal(stored) || def.run != d.ID || def.state != state || time.Since(def.read) > age {
+	if !ok || def.changeCount != from || def.persistent != vm.Persistent || !def.fileModified.Equal(stored) || def.domainID != d.ID || def.state != state || time.Since(def.readAt) > age {
 		source, err := c.readSource(l, d, vm.Persistent)
 		if err != nil && !fromLibvirt(err) && !errors.Is(err, ErrFailed) {
 			return fmt.Errorf("read definition of %s: %w", d.Name, err)
@@ -268,12 +268,12 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 			}
 		}
 		def.source, def.persistent = source.SHA, vm.Persistent
-		def.from, def.read, def.stored, def.run, def.state = from, time.Now(), stored, d.ID, state
+		def.changeCount, def.readAt, def.fileModified, def.domainID, def.state = from, time.Now(), stored, d.ID, state
 		c.mu.Lock()
 		c.defs[d.UUID] = def
 		c.mu.Unlock()
 	}
-	vm.DefinitionSHA, vm.MemoryMiB, vm.VCPUs, vm.HasPolicy = def.sha, def.memory, def.vcpus, def.policy
+	vm.DefinitionSHA, vm.MemoryMiB, vm.VCPUs, vm.HasPolicy = def.sha, def.memory, def.vcpus, def.hasPolicy
 	vm.DiskSum, vm.SourceSHA, vm.MACs = def.disks, def.source, def.macs
 	if def.manager != haven.ManagerCloudStack || !vm.Persistent {
 		vm.Manager = def.manager
@@ -284,14 +284,14 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 // watchedAgeFactor multiplies DefinitionAge for a definition whose changes show in its file.
 const watchedAgeFactor = 30
 
-func (c *Client) parseDefinition(vm *haven.VMInfo, sha string, xml []byte) definition {
+func (c *Client) parseDefinition(vm *haven.VMInfo, sha string, xml []byte) cachedDefinition {
 	p, err := Parse(xml)
 	if err != nil {
 		c.opts.Log.Warn("definition cannot be read", "vm", vm.ID, "name", vm.Name, "error", err)
-		return definition{sha: sha}
+		return cachedDefinition{sha: sha}
 	}
 	_, found, err := Policy(xml)
-	return definition{sha: sha, memory: p.MemoryMiB, vcpus: p.VCPUs, macs: p.MACs, policy: found || err != nil, manager: ManagerOf(xml, false)}
+	return cachedDefinition{sha: sha, memory: p.MemoryMiB, vcpus: p.VCPUs, macs: p.MACs, hasPolicy: found || err != nil, manager: ManagerOf(xml, false)}
 }
 
 // storedAt returns the modification time of a domain's definition file.
@@ -340,7 +340,7 @@ func (c *Client) Definition(ctx context.Context, id haven.VMID) ([]byte, error) 
 		return c.readSource(l, d, false)
 	})
 	if err != nil {
-		return nil, failed("read definition", err)
+		return nil, wrapCallError("read definition", err)
 	}
 	return source.XML, nil
 }

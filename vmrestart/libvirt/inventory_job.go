@@ -17,7 +17,7 @@ const jobLimit = 500 * time.Millisecond
 // describeJob updates a VM's state if it is migrating. If the query times out, the state is unknown:
 // the VM is present, but may be leaving. It is not queried again while that query is pending.
 func (c *Client) describeJob(ctx context.Context, d lv.Domain, file stateFile, vm *haven.VMInfo) {
-	if settled(vm) && c.hadNoJob(d, file) {
+	if activeAndStable(vm) && c.hadNoJob(d, file) {
 		return
 	}
 	op, err := lv.DomainJobOperationStrMigrationIn, error(nil)
@@ -66,8 +66,8 @@ const (
 // jobOf returns the operation of a domain's job. It returns noJob for drivers that do not support jobs.
 func (c *Client) jobOf(ctx context.Context, d lv.Domain) (lv.DomainJobOperation, error) {
 	c.mu.Lock()
-	_, asked := c.asking[d.UUID]
-	c.asking[d.UUID] = struct{}{}
+	_, asked := c.pendingJobQueries[d.UUID]
+	c.pendingJobQueries[d.UUID] = struct{}{}
 	c.mu.Unlock()
 	if asked {
 		return 0, errTimeout
@@ -77,7 +77,7 @@ func (c *Client) jobOf(ctx context.Context, d lv.Domain) (lv.DomainJobOperation,
 	}, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		delete(c.asking, d.UUID)
+		delete(c.pendingJobQueries, d.UUID)
 	})
 }
 

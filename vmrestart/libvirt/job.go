@@ -15,7 +15,7 @@ import (
 // Job names the job that keeps a VM from migrating, such as "backup job" or "block commit job on
 // vda". It returns "" if there is none. A migration does not count.
 func (c *Client) Job(ctx context.Context, id haven.VMID) (string, error) {
-	return onJob(ctx, c, "read jobs", id, func(l *lv.Libvirt, d lv.Domain) (string, error) {
+	return callOncePerVM(ctx, c, "read jobs", id, func(l *lv.Libvirt, d lv.Domain) (string, error) {
 		op, err := jobOperation(l, d)
 		switch {
 		case err != nil:

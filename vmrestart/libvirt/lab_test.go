@@ -221,8 +221,8 @@ func TestLabStoppedDaemon(t *testing.T) {
 	began := time.Now()
 	d.until(c, 5*time.Second)
 	t.Logf("answers %v after it goes on", time.Since(began))
-	c.control.flying.Wait()
-	c.probe.flying.Wait()
+	c.control.callGoroutines.Wait()
+	c.probe.callGoroutines.Wait()
 	if inv, err := c.Inventory(ctx); err != nil || !inv.Complete {
 		t.Errorf("Inventory() = %+v, %v", inv, err)
 	}
@@ -381,7 +381,7 @@ func qemuPIDs(t *testing.T, id haven.VMID) (pids []int) {
 	t.Helper()
 	dirs, _ := filepath.Glob("/proc/[0-9]*")
 	for _, dir := range dirs {
-		if got, err := vmOf(dir, make([]byte, commandLine)); err == nil && got == id {
+		if got, err := vmOf(dir, make([]byte, cmdlineBufferSize)); err == nil && got == id {
 			var pid int
 			if _, err := fmt.Sscan(filepath.Base(dir), &pid); err == nil {
 				pids = append(pids, pid)
@@ -707,7 +707,7 @@ func TestLabStartThatHangs(t *testing.T) {
 	if err := os.WriteFile(gate, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	c.control.flying.Wait()
+	c.control.callGoroutines.Wait()
 	if inv, err := c.Inventory(ctx); err != nil || inv.Has(id) != haven.Yes {
 		t.Errorf("after the late start Inventory() = %+v, %v", inv, err)
 	}

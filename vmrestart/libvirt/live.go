@@ -13,10 +13,10 @@ import (
 // out what holds for this process only: aliases, allocated ports, tap names, block jobs.
 const liveFlags = lv.DomainXMLSecure | lv.DomainXMLMigratable
 
-// followLive returns the stored definition with the disks of the live one, and with the
+// mergeLiveDevices returns the stored definition with the disks of the live one, and with the
 // other devices that only the live one has. If there is no such difference, it returns
 // stored as it is.
-func followLive(stored, live string) (string, error) {
+func mergeLiveDevices(stored, live string) (string, error) {
 	if stored == live {
 		return stored, nil
 	}
@@ -24,19 +24,19 @@ func followLive(stored, live string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if m.have == nil || m.running == nil {
+	if m.storedDevices == nil || m.liveDevices == nil {
 		return stored, nil
 	}
-	attached := m.followDisks(func(*xmlNode) bool { return true })
-	m.add(append(attached, m.fittingMemory(hotPlugged(m.have, m.running))...))
+	attached := m.mergeLiveDisks(func(*xmlNode) bool { return true })
+	m.add(append(attached, m.fittingMemory(hotPlugged(m.storedDevices, m.liveDevices))...))
 	return m.stored.result(), nil
 }
 
 // liveMerge holds the two definitions of an active domain while they are merged.
 type liveMerge struct {
-	stored, live  *splicer
-	have, running *xmlNode   // their devices elements
-	detached      []*xmlNode // disks removed from the stored definition
+	stored, live               *splicer
+	storedDevices, liveDevices *xmlNode   // their devices elements
+	detached                   []*xmlNode // disks removed from the stored definition
 }
 
 func newLiveMerge(stored, live string) (m liveMerge, err error) {
@@ -46,7 +46,7 @@ func newLiveMerge(stored, live string) (m liveMerge, err error) {
 	if m.live, err = newSplicer(live); err != nil {
 		return m, err
 	}
-	m.have, m.running = m.stored.root.child("devices"), m.live.root.child("devices")
+	m.storedDevices, m.liveDevices = m.stored.root.child("devices"), m.live.root.child("devices")
 	return m, nil
 }
 
@@ -57,12 +57,12 @@ func slotOf(disk *xmlNode) diskSlot {
 	return diskSlot{disk.attr("device"), disk.child("target").attr("bus"), targetOf(disk)}
 }
 
-// followDisks updates and removes the selected stored disks. It returns the selected live disks that
+// mergeLiveDisks updates and removes the selected stored disks. It returns the selected live disks that
 // the stored definition lacks.
-func (m *liveMerge) followDisks(selected func(disk *xmlNode) bool) []*xmlNode {
+func (m *liveMerge) mergeLiveDisks(selected func(disk *xmlNode) bool) []*xmlNode {
 	skip := func(disk *xmlNode) bool { return !selected(disk) }
-	attached := slices.DeleteFunc(m.running.all("disk"), skip)
-	for _, disk := range slices.DeleteFunc(m.have.all("disk"), skip) {
+	attached := slices.DeleteFunc(m.liveDevices.all("disk"), skip)
+	for _, disk := range slices.DeleteFunc(m.storedDevices.all("disk"), skip) {
 		i := slices.IndexFunc(attached, func(live *xmlNode) bool { return slotOf(live) == slotOf(disk) })
 		if i < 0 {
 			m.stored.remove(disk)
@@ -259,7 +259,7 @@ func (m *liveMerge) fittingMemory(devices []*xmlNode) []*xmlNode {
 	total, _ := kibibytes(m.stored, root.child("memory"))
 	limit, _ := kibibytes(m.stored, root.child("maxMemory"))
 	slots, _ := strconv.Atoi(root.child("maxMemory").attr("slots"))
-	slots -= len(slices.DeleteFunc(m.have.all("memory"), func(n *xmlNode) bool { return !needsSlot(n) }))
+	slots -= len(slices.DeleteFunc(m.storedDevices.all("memory"), func(n *xmlNode) bool { return !needsSlot(n) }))
 	var added uint64
 	devices = slices.DeleteFunc(devices, func(n *xmlNode) bool {
 		if n.name != "memory" {
@@ -296,7 +296,7 @@ func kibibytes(s *splicer, n *xmlNode) (uint64, bool) {
 // add copies live devices into the stored definition. An address, boot order or alias that
 // a pending edit gave to another device is left out, or libvirt would refuse the result.
 func (m *liveMerge) add(devices []*xmlNode) {
-	kept := slices.DeleteFunc(slices.Clone(m.have.children), func(n *xmlNode) bool { return slices.Contains(m.detached, n) })
+	kept := slices.DeleteFunc(slices.Clone(m.storedDevices.children), func(n *xmlNode) bool { return slices.Contains(m.detached, n) })
 	var last []string
 	for _, n := range devices {
 		m.stripRuntime(n)
@@ -313,11 +313,11 @@ func (m *liveMerge) add(devices []*xmlNode) {
 		if m.stored.root.child("os").child("boot") != nil {
 			m.live.remove(n.child("boot"))
 		}
-		if peers := m.have.all(n.name); len(peers) > 0 {
+		if peers := m.storedDevices.all(n.name); len(peers) > 0 {
 			m.stored.insertAfter(peers[len(peers)-1], m.live.element(n))
 		} else {
 			last = append(last, m.live.element(n))
 		}
 	}
-	m.stored.appendTo(m.have, last...)
+	m.stored.appendTo(m.storedDevices, last...)
 }

@@ -91,11 +91,11 @@ func TestFollowLive(t *testing.T) {
 			if c.want == "" {
 				want = domainXML(c.stored)
 			}
-			got, err := followLive(domainXML(c.stored), domainXML(c.live))
+			got, err := mergeLiveDevices(domainXML(c.stored), domainXML(c.live))
 			if err != nil || got != want {
 				t.Fatalf("%v\n got %s\nwant %s", err, got, want)
 			}
-			if again, err := followLive(got, domainXML(c.live)); err != nil || again != got {
+			if again, err := mergeLiveDevices(got, domainXML(c.live)); err != nil || again != got {
 				t.Errorf("a second merge changes it: %v\n%s", err, again)
 			}
 		})

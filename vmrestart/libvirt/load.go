@@ -22,7 +22,7 @@ import (
 // The total comes from the kernel, because libvirt's NodeGetInfo has been seen to report 4.4 GiB on a
 // 23 GiB machine whose memory is allocated lazily.
 func (c *Client) NodeInfo(inv haven.Inventory) (haven.HostLoad, error) {
-	load, err := c.measure()
+	load, err := c.emptyHostLoad()
 	if err != nil {
 		return haven.HostLoad{}, err
 	}
@@ -36,8 +36,8 @@ func (c *Client) NodeInfo(inv haven.Inventory) (haven.HostLoad, error) {
 	return load, nil
 }
 
-// size is a cached reading of the host's memory and CPU count.
-type size struct {
+// hostSize is a cached reading of the host's memory and CPU count.
+type hostSize struct {
 	mib  uint64
 	cpus int
 	at   time.Time
@@ -47,11 +47,11 @@ type size struct {
 // kernel add up every interrupt of every processor.
 const sizeCacheAge = 10 * time.Second
 
-// measure returns the load of a host without VMs.
-func (c *Client) measure() (load haven.HostLoad, err error) {
+// emptyHostLoad returns the load of a host without VMs.
+func (c *Client) emptyHostLoad() (load haven.HostLoad, err error) {
 	s := c.size.Load()
 	if s == nil || time.Since(s.at) >= sizeCacheAge {
-		s = &size{at: time.Now()}
+		s = &hostSize{at: time.Now()}
 		if s.mib, err = memTotalMiB(filepath.Join(c.opts.ProcRoot, "meminfo")); err != nil {
 			return load, err
 		}

@@ -42,9 +42,9 @@ const (
 	throttleStep  = 20
 )
 
-// recallLimit bounds the wait for an aborted migration to end. libvirtd gives up on a target that has
+// abortTimeout bounds the wait for an aborted migration to end. libvirtd gives up on a target that has
 // not answered for half a minute.
-const recallLimit = 45 * time.Second
+const abortTimeout = 45 * time.Second
 
 // goneLimit is how long the source is asked whether a VM that arrived is gone.
 const goneLimit = 10 * time.Second
@@ -69,7 +69,7 @@ const moveHold = 12 * time.Hour
 // next attempt returns ErrAlreadyRunning; see Discard.
 func (c *Client) Migrate(ctx context.Context, id haven.VMID, o MigrateOptions) (resume bool, err error) {
 	const op = "migrate VM"
-	if !c.claim(id) {
+	if !c.markStarting(id) {
 		return false, &Error{Op: op, Kind: ErrOutcomeUnknown, Err: errors.New("an earlier start or migration of it has not ended")}
 	}
 	waiting, leave := context.WithCancel(context.WithoutCancel(ctx))
@@ -77,15 +77,15 @@ func (c *Client) Migrate(ctx context.Context, id haven.VMID, o MigrateOptions) (
 	var stage atomic.Int32
 	defer context.AfterFunc(ctx, func() {
 		if !stage.CompareAndSwap(stageOpen, stageGivenUp) {
-			c.recall(waiting, id)
+			c.abortUntilEnded(waiting, id)
 		}
 		leave()
 	})()
-	resume, err = call(waiting, c.moves, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (bool, error) {
+	resume, err = call(waiting, c.migrationConns, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (bool, error) {
 		mine := false // From send on, this goroutine gives the claim back.
 		defer func() {
 			if mine {
-				c.release(id)
+				c.unmarkStarting(id)
 			}
 		}()
 		return migrate(l, id, o, func() bool { mine = stage.CompareAndSwap(stageOpen, stageSent); return mine })
@@ -93,19 +93,19 @@ func (c *Client) Migrate(ctx context.Context, id haven.VMID, o MigrateOptions) (
 	stage.CompareAndSwap(stageOpen, stageGivenUp)
 	sent := stage.Load() == stageSent
 	if !sent {
-		c.release(id)
+		c.unmarkStarting(id)
 	}
 	if err != nil {
 		return false, classifyChangeError(op, sent, err)
 	}
-	if err := c.left(ctx, id); err != nil {
+	if err := c.confirmGoneAfterMigration(ctx, id); err != nil {
 		return false, err
 	}
 	return resume, nil
 }
 
-// left returns ErrOutcomeUnknown unless a migrated VM is confirmed gone from this host.
-func (c *Client) left(ctx context.Context, id haven.VMID) error {
+// confirmGoneAfterMigration returns ErrOutcomeUnknown unless a migrated VM is confirmed gone from this host.
+func (c *Client) confirmGoneAfterMigration(ctx context.Context, id haven.VMID) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), goneLimit)
 	defer cancel()
 	gone, err := c.Gone(ctx, id)
@@ -160,10 +160,10 @@ func (o MigrateOptions) arguments() (lv.DomainMigrateFlags, []lv.TypedParam) {
 	return flags, params
 }
 
-// recall aborts a migration whose context has ended. It repeats the request until Migrate returns,
+// abortUntilEnded aborts a migration whose context has ended. It repeats the request until Migrate returns,
 // because the job may not have begun at first.
-func (c *Client) recall(ctx context.Context, id haven.VMID) {
-	ctx, cancel := context.WithTimeout(ctx, recallLimit)
+func (c *Client) abortUntilEnded(ctx context.Context, id haven.VMID) {
+	ctx, cancel := context.WithTimeout(ctx, abortTimeout)
 	defer cancel()
 	again := time.NewTicker(200 * time.Millisecond)
 	defer again.Stop()
@@ -182,7 +182,7 @@ func (c *Client) recall(ctx context.Context, id haven.VMID) {
 // Success means only that libvirtd accepted the request; Migrate returns once the job has ended.
 // Without such a migration it does nothing.
 func (c *Client) AbortMigration(ctx context.Context, id haven.VMID) error {
-	_, err := onJob(ctx, c, "abort migration", id, func(l *lv.Libvirt, d lv.Domain) (struct{}, error) {
+	_, err := callOncePerVM(ctx, c, "abort migration", id, func(l *lv.Libvirt, d lv.Domain) (struct{}, error) {
 		if job, err := jobOperation(l, d); err != nil || job != lv.DomainJobOperationStrMigrationOut {
 			return struct{}{}, err
 		}
@@ -205,7 +205,7 @@ type Progress struct {
 // returns haven.ErrNotFound when there is none.
 func (c *Client) MigrationProgress(ctx context.Context, id haven.VMID) (Progress, error) {
 	const op = "read progress of migration"
-	return onJob(ctx, c, op, id, func(l *lv.Libvirt, d lv.Domain) (Progress, error) {
+	return callOncePerVM(ctx, c, op, id, func(l *lv.Libvirt, d lv.Domain) (Progress, error) {
 		_, params, err := l.DomainGetJobStats(d, 0)
 		if err != nil {
 			return Progress{}, err
@@ -229,18 +229,18 @@ func (c *Client) MigrationProgress(ctx context.Context, id haven.VMID) (Progress
 	})
 }
 
-// onJob runs a call about the jobs, snapshots or checkpoints of a VM. A hung QEMU blocks such a call,
+// callOncePerVM runs a call about the jobs, snapshots or checkpoints of a VM. A hung QEMU blocks such a call,
 // so each VM may have only one at a time.
-func onJob[T any](ctx context.Context, c *Client, op string, id haven.VMID, fn func(*lv.Libvirt, lv.Domain) (T, error)) (T, error) {
+func callOncePerVM[T any](ctx context.Context, c *Client, op string, id haven.VMID, fn func(*lv.Libvirt, lv.Domain) (T, error)) (T, error) {
 	var none T
 	c.mu.Lock()
-	_, asked := c.watching[id]
-	c.watching[id] = struct{}{}
+	_, asked := c.pendingVMCalls[id]
+	c.pendingVMCalls[id] = struct{}{}
 	c.mu.Unlock()
 	if asked {
 		return none, &Error{Op: op, Kind: haven.ErrUnavailable, Err: errors.New("an earlier query about it has not been answered")}
 	}
-	v, err := callThen(ctx, c.watch, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (T, error) {
+	v, err := callThen(ctx, c.migrationControlConns, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (T, error) {
 		d, err := lookup(l, id)
 		if err != nil {
 			return none, err
@@ -249,9 +249,9 @@ func onJob[T any](ctx context.Context, c *Client, op string, id haven.VMID, fn f
 	}, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		delete(c.watching, id)
+		delete(c.pendingVMCalls, id)
 	})
-	return v, failed(op, err)
+	return v, wrapCallError(op, err)
 }
 
 // Resume resumes a paused VM, and succeeds if it already runs. A VM that migrated here may be resumed
@@ -303,7 +303,7 @@ func (c *Client) Discard(ctx context.Context, id haven.VMID) error {
 
 // onPaused calls do if the VM is paused. In any other state it returns the result of otherwise.
 func (c *Client) onPaused(ctx context.Context, op string, id haven.VMID, otherwise func(lv.DomainState) error, do func(*lv.Libvirt, lv.Domain) error) error {
-	sent, err := c.change(ctx, op+" "+string(id), func(_ context.Context, l *lv.Libvirt, send func() bool) error {
+	sent, err := c.modifyingCall(ctx, op+" "+string(id), func(_ context.Context, l *lv.Libvirt, send func() bool) error {
 		d, err := lookup(l, id)
 		if err != nil {
 			return err

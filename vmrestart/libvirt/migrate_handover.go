@@ -37,7 +37,7 @@ const (
 func (c *Client) MigrateAndHandOver(ctx context.Context, id haven.VMID, o MigrateOptions, connected <-chan struct{}, handOver func(resume bool)) error {
 	dep, err := c.watchDeparture(ctx, id)
 	if err != nil {
-		return failed("migrate VM", err)
+		return wrapCallError("migrate VM", err)
 	}
 	defer dep.close()
 	notify := sync.OnceFunc(func() { handOver(!dep.pause.byUser()) })
@@ -147,7 +147,7 @@ func (dep *departure) openLog(o *Options, d lv.Domain) error {
 		return err
 	}
 	dep.process = filepath.Join(o.ProcRoot, strings.TrimSpace(string(pid)))
-	if id, err := vmOf(dep.process, make([]byte, commandLine)); id != vmID(d.UUID) {
+	if id, err := vmOf(dep.process, make([]byte, cmdlineBufferSize)); id != vmID(d.UUID) {
 		return errors.Join(errors.New(dep.process+" is not its QEMU"), err)
 	}
 	log, err := os.Open(filepath.Join(o.LogDir, d.Name+".log"))
@@ -186,7 +186,7 @@ func (dep *departure) await(ctx context.Context, connected <-chan struct{}) bool
 	// libvirt is now certain to kill QEMU, even after a restart.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), goneLimit)
 	defer cancel()
-	buf := make([]byte, commandLine)
+	buf := make([]byte, cmdlineBufferSize)
 	for !dep.exited(buf) {
 		if !sleep.For(ctx, time.Millisecond) {
 			return false

@@ -52,7 +52,7 @@ func (w *pauseWatch) record(procedure uint32, body []byte) {
 	switch {
 	case procedure == procIterationEv && w.paused:
 		w.passes++
-	case procedure != procLifecycleEv || r.short:
+	case procedure != procLifecycleEv || r.truncated:
 	case event == lv.DomainEventSuspended:
 		w.paused, w.passes = detail == lv.DomainEventSuspendedPaused || detail == lv.DomainEventSuspendedMigrated, 0
 	case event == lv.DomainEventResumed:

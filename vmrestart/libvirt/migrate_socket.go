@@ -15,20 +15,20 @@ import (
 // lets that VM's QEMU, and no other, use such a file in any directory below /run/libvirt.
 func (c *Client) MigrationSocketName(ctx context.Context, id haven.VMID) (string, error) {
 	const op = "look up VM"
-	d, err := call(ctx, c.watch, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (lv.Domain, error) {
+	d, err := call(ctx, c.migrationControlConns, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (lv.Domain, error) {
 		return lookup(l, id)
 	})
-	return "m.tunnelmigrate.dest." + d.Name, failed(op, err)
+	return "m.tunnelmigrate.dest." + d.Name, wrapCallError(op, err)
 }
 
 // QEMUUser returns the user that QEMU runs as, unless a VM's definition names another.
 func (c *Client) QEMUUser(ctx context.Context) (uid int, err error) {
 	const op = "read QEMU's user"
-	text, err := call(ctx, c.watch, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
+	text, err := call(ctx, c.migrationControlConns, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
 		return l.ConnectGetCapabilities()
 	})
 	if err != nil {
-		return 0, failed(op, err)
+		return 0, wrapCallError(op, err)
 	}
 	var caps libvirtxml.Caps
 	if err := caps.Unmarshal(text); err != nil {

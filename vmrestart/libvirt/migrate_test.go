@@ -127,7 +127,7 @@ func TestMigrateIsCalledBack(t *testing.T) {
 	if err := <-done; !errors.Is(err, ErrAborted) || aborts != 0 {
 		t.Errorf("Migrate() = %v, and %d aborts without a job", err, aborts)
 	}
-	c.watch.flying.Wait() // the answer to the call back may come after the end of the migration
+	c.migrationControlConns.callGoroutines.Wait() // the answer to the call back may come after the end of the migration
 	if p, err := c.MigrationProgress(t.Context(), vmNumber(1)); err != nil || p.Total != 2000 {
 		t.Errorf("MigrationProgress() = %+v, %v", p, err)
 	}

@@ -109,9 +109,9 @@ func (n Needs) Of(ctx context.Context, xml []byte) ([]haven.Need, error) {
 	l.bootFiles()
 	l.deviceFiles()
 	l.interfaces()
-	l.hugePages()
+	l.addHugePages()
 	l.otherServers()
-	if err := l.ownAddresses(); err != nil {
+	if err := l.addHostLocalAddresses(); err != nil {
 		return nil, fmt.Errorf("list the needs of VM %s: %w", p.Name, err)
 	}
 	slices.SortFunc(l.all, func(a, b haven.Need) int {
@@ -150,7 +150,7 @@ func (c *Client) activeDefinition(ctx context.Context, id haven.VMID) (*libvirtx
 	if lv.IsNotFound(err) || err == nil && text == "" {
 		return nil, nil
 	} else if err != nil {
-		return nil, failed(op, err)
+		return nil, wrapCallError(op, err)
 	}
 	var d libvirtxml.Domain
 	if err := d.Unmarshal(text); err != nil {
@@ -184,7 +184,7 @@ func (n Needs) Check(ctx context.Context, needs []haven.Need, home bool) []haven
 func (n Needs) check(ctx context.Context, need haven.Need, home bool) haven.NeedCheck {
 	switch need.Kind {
 	case haven.NeedDisk, NeedOptionalDisk, NeedDirectory:
-		return n.checkSame(ctx, need, home)
+		return n.checkPathIdentity(ctx, need, home)
 	case haven.NeedMedium:
 		return n.checkMedium(ctx, need, home)
 	case NeedVolume:
@@ -227,7 +227,7 @@ func (n Needs) check(ctx context.Context, need haven.Need, home bool) haven.Need
 	case needListenAddress, needFreePort, needFreeTap, needHostCPUs, needHostNodes:
 		return n.Client.checkResource(need)
 	default:
-		return needTooNew(need)
+		return unknownNeedFormat(need)
 	}
 }
 
@@ -237,8 +237,8 @@ func needUnmet(problem, remedy string) haven.NeedCheck {
 	return haven.NeedCheck{Met: haven.No, Problem: problem, Remedy: remedy}
 }
 
-// needTooNew is the result for a need that this version cannot interpret.
-func needTooNew(need haven.Need) haven.NeedCheck {
+// unknownNeedFormat is the result for a need that this version cannot interpret.
+func unknownNeedFormat(need haven.Need) haven.NeedCheck {
 	return haven.NeedCheck{
 		Met:     haven.Unknown,
 		Problem: fmt.Sprintf("this version of Haven cannot check the requirement %s %s", need.Kind, need.Name),
@@ -246,8 +246,8 @@ func needTooNew(need haven.Need) haven.NeedCheck {
 	}
 }
 
-// needUnanswered is the result when libvirt gave no usable answer about what.
-func needUnanswered(what string, err error) haven.NeedCheck {
+// libvirtUnanswered is the result when libvirt gave no usable answer about what.
+func libvirtUnanswered(what string, err error) haven.NeedCheck {
 	return haven.NeedCheck{
 		Met:     haven.Unknown,
 		Problem: fmt.Sprintf("cannot check %s: %v", what, err),
@@ -259,7 +259,7 @@ func needUnanswered(what string, err error) haven.NeedCheck {
 // asked about what and returned an error other than "not found".
 func needLookupFailed(what, driver string, err error) haven.NeedCheck {
 	if !driverMissing(err) {
-		return needUnanswered(what, err)
+		return libvirtUnanswered(what, err)
 	}
 	return needUnmet(fmt.Sprintf("%s is not available: libvirt has no %s driver", what, driver),
 		fmt.Sprintf("install libvirt's %s driver; with modular daemons: systemctl enable --now virt%sd.socket", driver, driver))
@@ -275,7 +275,7 @@ func driverMissing(err error) bool {
 func needQuery(q url.Values) string {
 	clean := url.Values{}
 	for key, values := range q {
-		clean[key] = names(slices.Clone(values))
+		clean[key] = sortedUnique(slices.Clone(values))
 	}
 	return strings.NewReplacer("%2F", "/", "%3A", ":").Replace(clean.Encode())
 }
@@ -301,7 +301,7 @@ func (c *Client) checkName(ctx context.Context, need haven.Need) haven.NeedCheck
 			fmt.Sprintf("if it is an old definition of this VM, rename it: virsh domrename %s %s", need.Value, plain.ShellQuote(need.Name))), err
 	})
 	if err != nil {
-		return needUnanswered("the name "+need.Name, err)
+		return libvirtUnanswered("the name "+need.Name, err)
 	}
 	return result
 }

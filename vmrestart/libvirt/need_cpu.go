@@ -44,7 +44,7 @@ func (l *needList) cpu(ctx context.Context) error {
 		// libvirt's comparison is stricter than its start. Drop what it fails on this host too.
 		missing, err := l.Client.missingCPU(ctx, e, want)
 		if err != nil && !emulatorRefused(err) {
-			return failed("compare CPU", err)
+			return wrapCallError("compare CPU", err)
 		}
 		if slices.Contains(missing, want.Get("model")) {
 			want.Del("model")
@@ -63,7 +63,7 @@ func (l *needList) cpu(ctx context.Context) error {
 func (c *Client) checkCPU(ctx context.Context, need haven.Need) haven.NeedCheck {
 	e, want, ok := parseEmulatorNeed(need)
 	if !ok {
-		return needTooNew(need)
+		return unknownNeedFormat(need)
 	}
 	missing, err := c.missingCPU(ctx, e, want)
 	switch {

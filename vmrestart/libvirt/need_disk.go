@@ -51,7 +51,7 @@ func (l *needList) disk(ctx context.Context, d *libvirtxml.DomainDisk) error {
 		}
 		l.encryptionSecrets(s.Encryption)
 		if r := s.Reservations; r != nil && r.Managed == "no" && r.Source != nil && r.Source.UNIX != nil {
-			l.file(useSocket, r.Source.UNIX.Path)
+			l.addFile(useSocket, r.Source.UNIX.Path)
 		}
 	}
 	return nil
@@ -61,13 +61,13 @@ func (l *needList) disk(ctx context.Context, d *libvirtxml.DomainDisk) error {
 func (l *needList) layer(ctx context.Context, kind haven.NeedKind, s *libvirtxml.DomainDiskSource) error {
 	switch {
 	case s.File != nil && s.File.FDGroup == "":
-		return l.addSame(ctx, kind, s.File.File)
+		return l.addIdenticalFile(ctx, kind, s.File.File)
 	case s.Volume != nil:
 		return l.addVolume(ctx, kind, Volume{s.Volume.Pool, s.Volume.Volume})
 	case s.Block != nil:
-		return l.addSame(ctx, kind, s.Block.Dev)
+		return l.addIdenticalFile(ctx, kind, s.Block.Dev)
 	case s.Dir != nil:
-		return l.addSame(ctx, NeedDirectory, s.Dir.Dir)
+		return l.addIdenticalFile(ctx, NeedDirectory, s.Dir.Dir)
 	case s.VHostUser != nil:
 		l.vhostUser((*libvirtxml.DomainChardevSource)(s.VHostUser))
 	case s.Network != nil:
@@ -81,14 +81,14 @@ func (l *needList) networkLayer(ctx context.Context, s *libvirtxml.DomainDiskSou
 	l.authSecret(s.Auth)
 	l.diskServers(s.Protocol, s.Name, s.Hosts)
 	if s.Config != nil {
-		l.file(useFile, s.Config.File)
+		l.addFile(useFile, s.Config.File)
 	}
 	if s.KnownHosts != nil {
-		l.file(useFile, s.KnownHosts.Path)
+		l.addFile(useFile, s.KnownHosts.Path)
 	}
 	if s.Identity != nil {
-		l.file(useFile, s.Identity.Keyfile)
-		l.file(useSocket, s.Identity.AgentSock)
+		l.addFile(useFile, s.Identity.Keyfile)
+		l.addFile(useSocket, s.Identity.AgentSock)
 	}
 	return l.blockDriver(ctx, s.Protocol)
 }
@@ -180,7 +180,7 @@ func (l *needList) pooledChain(ctx context.Context, s *libvirtxml.DomainDiskSour
 	const op = "read backing chain"
 	paths, err := askStorage(ctx, l.Client, op, func(c *lv.Libvirt) ([]string, error) { return backingPaths(c, s) })
 	if err != nil {
-		return nil, failed(op, err)
+		return nil, wrapCallError(op, err)
 	}
 	var layers []*libvirtxml.DomainDiskSource
 	for _, path := range paths {
@@ -197,21 +197,21 @@ func (l *needList) pooledChain(ctx context.Context, s *libvirtxml.DomainDiskSour
 func (l *needList) directories(ctx context.Context) error {
 	for _, f := range l.def.Devices.Filesystems {
 		if f.Source != nil && f.Source.Mount != nil {
-			if err := l.addSame(ctx, NeedDirectory, f.Source.Mount.Dir); err != nil {
+			if err := l.addIdenticalFile(ctx, NeedDirectory, f.Source.Mount.Dir); err != nil {
 				return err
 			}
 		}
 	}
 	for _, m := range l.def.Devices.Memorydevs {
 		if m.Source != nil {
-			if err := l.addSame(ctx, haven.NeedDisk, m.Source.Path); err != nil {
+			if err := l.addIdenticalFile(ctx, haven.NeedDisk, m.Source.Path); err != nil {
 				return err
 			}
 		}
 	}
 	for _, lease := range l.def.Devices.Leases {
 		if lease.Target != nil {
-			if err := l.addSame(ctx, haven.NeedDisk, lease.Target.Path); err != nil {
+			if err := l.addIdenticalFile(ctx, haven.NeedDisk, lease.Target.Path); err != nil {
 				return err
 			}
 		}

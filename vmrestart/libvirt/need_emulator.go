@@ -59,7 +59,7 @@ func (l *needList) emulator(ctx context.Context) error {
 		// own host does not report it proves nothing about other hosts.
 		own, err := l.Client.emulatorSupport(ctx, e, capabilitiesAge)
 		if err != nil && !emulatorRefused(err) {
-			return failed("read domain capabilities", err)
+			return wrapCallError("read domain capabilities", err)
 		}
 		for key, values := range want {
 			want[key] = slices.DeleteFunc(values, func(v string) bool { return own.lacks(key, v) })
@@ -118,17 +118,17 @@ func (c *Client) emulatorSupport(ctx context.Context, e emulator, maxAge time.Du
 func (n Needs) checkEmulator(ctx context.Context, need haven.Need) haven.NeedCheck {
 	e, want, ok := parseEmulatorNeed(need)
 	if !ok {
-		return needTooNew(need)
+		return unknownNeedFormat(need)
 	}
 	for key := range want {
 		if supportName(key) == "" {
-			return needTooNew(need)
+			return unknownNeedFormat(need)
 		}
 	}
 	if e.path != "" {
 		if _, err := n.locate(ctx, absolutePath(e.path)); pathAbsent(err) {
 			return needUnmet("emulator "+e.path+" does not exist", "install the QEMU package that the VM's host has, or link its QEMU to this path")
-		} else if err != nil && !lastingError(err) {
+		} else if err != nil && !permanentPathError(err) {
 			return storageUnanswered("emulator "+e.path, err)
 		}
 	}
@@ -150,12 +150,12 @@ func (n Needs) checkEmulator(ctx context.Context, need haven.Need) haven.NeedChe
 			return needMet()
 		}
 	}
-	return needUnmet("libvirt and QEMU do not support "+strings.Join(missing, ", "), strings.Join(names(remedies), "; "))
+	return needUnmet("libvirt and QEMU do not support "+strings.Join(missing, ", "), strings.Join(sortedUnique(remedies), "; "))
 }
 
 func emulatorFailed(e emulator, err error) haven.NeedCheck {
 	if !emulatorRefused(err) {
-		return needUnanswered("the capabilities of QEMU", err)
+		return libvirtUnanswered("the capabilities of QEMU", err)
 	}
 	remedy := "install the QEMU package that the VM's host has"
 	if e.virt == "kvm" {
@@ -171,7 +171,7 @@ func (c *Client) checkSecurityDriver(ctx context.Context, need haven.Need) haven
 		host, err = c.capabilitiesSince(ctx, recheckAge)
 	}
 	if err != nil {
-		return needUnanswered(what, err)
+		return libvirtUnanswered(what, err)
 	}
 	if !slices.Contains(host.security, need.Name) {
 		return needUnmet(what+" is not enabled in libvirt", "enable it (security_driver in qemu.conf), or remove the VM's seclabel: virsh edit VM")
@@ -186,7 +186,7 @@ func (n Needs) blockModules(ctx context.Context, emulator string) ([]string, err
 		return nil, nil
 	}
 	if local, err := n.locate(ctx, emulator); !local {
-		if lastingError(err) { // The NeedEmulator reports it.
+		if permanentPathError(err) { // The NeedEmulator reports it.
 			err = nil
 		}
 		return nil, err

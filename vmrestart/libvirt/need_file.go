@@ -31,16 +31,16 @@ const (
 // libvirtOwned matches the directories that libvirt creates for each start of a domain.
 var libvirtOwned = regexp.MustCompile(`/qemu/(lib/)?(channel/|domain-[0-9-])`)
 
-func (l *needList) file(use, path string) {
+func (l *needList) addFile(use, path string) {
 	if path = strings.TrimSpace(path); path != "" {
 		l.add(NeedFile, absolutePath(path), use)
 	}
 }
 
-// created records the directory of a file or socket that the start creates.
-func (l *needList) created(path string) {
+// addParentDirectory records the directory of a file or socket that the start creates.
+func (l *needList) addParentDirectory(path string) {
 	if path != "" && !libvirtOwned.MatchString(path) {
-		l.file(useDirectory, filepath.Dir(absolutePath(path)))
+		l.addFile(useDirectory, filepath.Dir(absolutePath(path)))
 	}
 }
 
@@ -48,17 +48,17 @@ func (l *needList) created(path string) {
 func (l *needList) bootFiles() {
 	o := l.def.OS
 	for _, path := range []string{o.Kernel, o.Initrd, o.DTB, o.Shim} {
-		l.file(useBoot, path)
+		l.addFile(useBoot, path)
 	}
 	if o.ACPI != nil {
 		for _, t := range o.ACPI.Tables {
-			l.file(useBoot, t.Path)
+			l.addFile(useBoot, t.Path)
 		}
 	}
 	for _, s := range l.def.SysInfo {
 		if s.FWCfg != nil {
 			for _, e := range s.FWCfg.Entry {
-				l.file(useBoot, e.File)
+				l.addFile(useBoot, e.File)
 			}
 		}
 	}
@@ -77,7 +77,7 @@ func (l *needList) firmware(ctx context.Context) error {
 	case o.Loader.Type == "pflash":
 		images = append(images, o.Loader.Path)
 	case filepath.IsAbs(o.Loader.Path): // QEMU looks for other names in its own directories.
-		l.file(useBoot, o.Loader.Path)
+		l.addFile(useBoot, o.Loader.Path)
 	}
 	templates := len(images)
 	if o.NVRam != nil {
@@ -93,7 +93,7 @@ func (l *needList) firmware(ctx context.Context) error {
 		size, err := l.sizeOf(ctx, path)
 		switch {
 		case pathAbsent(err) && i >= templates: // The VM has its variables and does without.
-		case err == nil, lastingError(err), l.declaredShared(path):
+		case err == nil, permanentPathError(err), l.declaredShared(path):
 			l.add(NeedFirmware, path, size)
 		default:
 			return fmt.Errorf("identify %s: %w", path, err)
@@ -108,17 +108,17 @@ func (l *needList) deviceFiles() {
 	l.chardevs()
 	for _, f := range d.Filesystems {
 		if f.Binary != nil {
-			l.file(useProgram, f.Binary.Path)
+			l.addFile(useProgram, f.Binary.Path)
 		}
 		if f.Source != nil && f.Source.Mount != nil {
-			l.file(useSocket, f.Source.Mount.Socket)
+			l.addFile(useSocket, f.Source.Mount.Socket)
 		}
 	}
 	for _, r := range d.RNGs {
 		switch b := r.Backend; {
 		case b == nil:
 		case b.Random != nil && b.Random.Device != "/dev/urandom" && b.Random.Device != "/dev/random":
-			l.file(useDevice, b.Random.Device)
+			l.addFile(useDevice, b.Random.Device)
 		case b.EGD != nil:
 			l.chardev(b.EGD.Source, nil)
 		}
@@ -128,17 +128,17 @@ func (l *needList) deviceFiles() {
 	}
 	for _, s := range d.Shmems {
 		if s.Server != nil {
-			l.file(useSocket, cmp.Or(s.Server.Path, "/var/lib/libvirt/shmem-"+s.Name+"-sock"))
+			l.addFile(useSocket, cmp.Or(s.Server.Path, "/var/lib/libvirt/shmem-"+s.Name+"-sock"))
 		}
 	}
 	for _, s := range d.Smartcards {
-		l.file(useFile, s.Database)
+		l.addFile(useFile, s.Database)
 	}
 	if d.VSock != nil {
-		l.file(useDevice, "/dev/vhost-vsock")
+		l.addFile(useDevice, "/dev/vhost-vsock")
 	}
 	if d.PStore != nil {
-		l.created(d.PStore.Path)
+		l.addParentDirectory(d.PStore.Path)
 	}
 }
 
@@ -148,19 +148,19 @@ func (l *needList) graphics(g *libvirtxml.DomainGraphic) {
 	switch {
 	case g.VNC != nil:
 		listeners = g.VNC.Listeners
-		l.created(g.VNC.Socket)
+		l.addParentDirectory(g.VNC.Socket)
 	case g.Spice != nil:
 		listeners = g.Spice.Listeners
 		if gl := g.Spice.GL; gl != nil && gl.Enable == "yes" {
-			l.file(useDevice, cmp.Or(gl.RenderNode, anyRenderNode))
+			l.addFile(useDevice, cmp.Or(gl.RenderNode, anyRenderNode))
 		}
 	case g.EGLHeadless != nil:
 		gl := cmp.Or(g.EGLHeadless.GL, &libvirtxml.DomainGraphicEGLHeadlessGL{})
-		l.file(useDevice, cmp.Or(gl.RenderNode, anyRenderNode))
+		l.addFile(useDevice, cmp.Or(gl.RenderNode, anyRenderNode))
 	}
 	for _, listener := range listeners {
 		if listener.Socket != nil {
-			l.created(listener.Socket.Socket)
+			l.addParentDirectory(listener.Socket.Socket)
 		}
 	}
 }
@@ -189,23 +189,23 @@ func (l *needList) chardevs() {
 
 func (l *needList) chardev(s *libvirtxml.DomainChardevSource, log *libvirtxml.DomainChardevLog) {
 	if log != nil {
-		l.created(log.File)
+		l.addParentDirectory(log.File)
 	}
 	switch {
 	case s == nil:
 	case s.File != nil:
-		l.created(s.File.Path)
+		l.addParentDirectory(s.File.Path)
 	case s.Pipe != nil:
-		l.file(usePipe, s.Pipe.Path)
+		l.addFile(usePipe, s.Pipe.Path)
 	case s.TCP != nil && s.TCP.Mode != "bind" && (s.TCP.Reconnect == nil || s.TCP.Reconnect.Enabled != "yes"):
-		l.reaches(endpoint{s.TCP.Host, portsOf("tcp", s.TCP.Service)})
+		l.addAnyEndpoint(endpoint{s.TCP.Host, portsOf("tcp", s.TCP.Service)})
 	case s.UDP != nil:
-		l.binds(s.UDP.BindHost)
+		l.addListenAddress(s.UDP.BindHost)
 	case s.UNIX == nil:
 	case s.UNIX.Mode == "bind", s.UNIX.Mode == "server":
-		l.created(s.UNIX.Path)
+		l.addParentDirectory(s.UNIX.Path)
 	case s.UNIX.Reconnect == nil || s.UNIX.Reconnect.Enabled != "yes":
-		l.file(useSocket, s.UNIX.Path)
+		l.addFile(useSocket, s.UNIX.Path)
 	}
 }
 

@@ -22,9 +22,9 @@ func amountKiB(n uint, unit string) uint64 {
 	return kib
 }
 
-// hugePages adds one need (a requirement on the host) for each huge page size that the VM
+// addHugePages adds one need (a requirement on the host) for each huge page size that the VM
 // uses, with the amount of memory that it takes in pages of that size.
-func (l *needList) hugePages() {
+func (l *needList) addHugePages() {
 	d := l.def
 	if d.MemoryBacking == nil || d.MemoryBacking.MemoryHugePages == nil {
 		return
@@ -110,7 +110,7 @@ func (c *Client) checkHugePages(need haven.Need, home bool) haven.NeedCheck {
 	size, sizeErr := strconv.ParseUint(need.Name, 10, 64)
 	kib, err := strconv.ParseUint(want.Get("kib"), 10, 64)
 	if sizeErr != nil || err != nil {
-		return needTooNew(need)
+		return unknownNeedFormat(need)
 	}
 	standard, mounted, err := hugePageSizes(c.opts.ProcRoot)
 	if err != nil {

@@ -27,16 +27,16 @@ func (l *needList) interfaces() {
 			l.add(NeedFilter, nic.FilterRef.Filter, "")
 		}
 		if nic.ROM != nil && nic.ROM.File != nil && filepath.IsAbs(*nic.ROM.File) && nic.ROM.Enabled != "no" {
-			l.file(useBoot, *nic.ROM.File)
+			l.addFile(useBoot, *nic.ROM.File)
 		}
 		if nic.Script != nil && filepath.IsAbs(nic.Script.Path) {
-			l.file(useProgram, nic.Script.Path)
+			l.addFile(useProgram, nic.Script.Path)
 		}
 		if nic.Target != nil && nic.Target.Managed == "no" {
 			l.add(NeedInterface, nic.Target.Dev, "")
 		}
 		if nic.Backend != nil {
-			l.created(nic.Backend.LogFile)
+			l.addParentDirectory(nic.Backend.LogFile)
 		}
 		l.interfaceEndpoints(nic)
 		switch s := nic.Source; {
@@ -72,7 +72,7 @@ func (c *Client) checkNetwork(ctx context.Context, need haven.Need) haven.NeedCh
 	what := "libvirt network " + need.Name
 	network, err := c.readNetwork(ctx, need.Name)
 	if err != nil && !isLibvirtError(err, lv.ErrNoNetwork) && !driverMissing(err) {
-		return needUnanswered(what, err)
+		return libvirtUnanswered(what, err)
 	}
 	if need.Value != "" && !slices.ContainsFunc(network.PortGroups, func(g libvirtxml.NetworkPortGroup) bool { return g.Name == need.Value }) {
 		return needUnmet(what+" has no portgroup "+need.Value,

@@ -27,8 +27,8 @@ func pathAbsent(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
-// lastingError reports whether asking about a path again would give the same error.
-func lastingError(err error) bool { return pathAbsent(err) || errors.Is(err, fs.ErrPermission) }
+// permanentPathError reports whether asking about a path again would give the same error.
+func permanentPathError(err error) bool { return pathAbsent(err) || errors.Is(err, fs.ErrPermission) }
 
 // identity identifies a path on the VM's own host. It returns "" where asking again would not help.
 func (l *needList) identity(ctx context.Context, path string) (string, error) {
@@ -36,17 +36,17 @@ func (l *needList) identity(ctx context.Context, path string) (string, error) {
 	switch {
 	case err == nil:
 		return id, nil
-	case lastingError(err), l.declaredShared(path):
+	case permanentPathError(err), l.declaredShared(path):
 		return "", nil
 	}
 	return "", fmt.Errorf("identify %s: %w", path, err)
 }
 
-// mediumWithin is how long the identity of a CD or floppy image is waited for.
-const mediumWithin = time.Second
+// mediumIdentifyTimeout is how long the identity of a CD or floppy image is waited for.
+const mediumIdentifyTimeout = time.Second
 
-// addSame records that a host must have the very file that this host has at path.
-func (l *needList) addSame(ctx context.Context, kind haven.NeedKind, path string) error {
+// addIdenticalFile records that a host must have the very file that this host has at path.
+func (l *needList) addIdenticalFile(ctx context.Context, kind haven.NeedKind, path string) error {
 	if path == "" {
 		return nil
 	}
@@ -54,7 +54,7 @@ func (l *needList) addSame(ctx context.Context, kind haven.NeedKind, path string
 	if kind == haven.NeedMedium {
 		// An ISO on a share that hangs must not cost the VM its other needs. Without an
 		// identity the drive starts empty elsewhere.
-		ctx, cancel := context.WithTimeout(ctx, mediumWithin)
+		ctx, cancel := context.WithTimeout(ctx, mediumIdentifyTimeout)
 		defer cancel()
 		id, _ := l.identity(ctx, path)
 		l.add(kind, path, id)
@@ -77,10 +77,10 @@ func absolutePath(path string) string {
 	return "/" + path
 }
 
-// checkSame checks that this host has the same file as the VM's host. The need's Name is the
+// checkPathIdentity checks that this host has the same file as the VM's host. The need's Name is the
 // path, and its Value the identity from package fileid. For a disk in the directory of a netfs
 // pool, "?" and a description of the pool follow the identity. home is true on the VM's own host.
-func (n Needs) checkSame(ctx context.Context, need haven.Need, home bool) haven.NeedCheck {
+func (n Needs) checkPathIdentity(ctx context.Context, need haven.Need, home bool) haven.NeedCheck {
 	id, pool, pooled := strings.Cut(need.Value, "?")
 	f := sameFile{noun: "disk", path: need.Name, id: id, optional: need.Kind == NeedOptionalDisk}
 	if need.Kind == NeedDirectory {

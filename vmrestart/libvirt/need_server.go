@@ -38,15 +38,15 @@ func defaultPorts(protocol string) string {
 	}[protocol]
 }
 
-// reaches records that the VM needs any one of the endpoints.
-func (l *needList) reaches(alternatives ...endpoint) {
+// addAnyEndpoint records that the VM needs any one of the endpoints.
+func (l *needList) addAnyEndpoint(alternatives ...endpoint) {
 	if len(alternatives) > 0 {
 		l.endpoints = append(l.endpoints, alternatives)
 	}
 }
 
-// binds records an address on which a device listens, and which a start does not adapt.
-func (l *needList) binds(address string) { l.reaches(endpoint{host: address}) }
+// addListenAddress records an address on which a device listens, and which a start does not adapt.
+func (l *needList) addListenAddress(address string) { l.addAnyEndpoint(endpoint{host: address}) }
 
 // diskServers records the servers of an image.
 func (l *needList) diskServers(protocol, image string, hosts []libvirtxml.DomainDiskSourceHost) {
@@ -55,7 +55,7 @@ func (l *needList) diskServers(protocol, image string, hosts []libvirtxml.Domain
 		port := cmp.Or(h.Port, defaultPorts(protocol))
 		switch {
 		case h.Socket != "":
-			l.file(useSocket, h.Socket)
+			l.addFile(useSocket, h.Socket)
 		case protocol == "nbd" && image == "" && localnet.Loopback(h.Name):
 			l.add(NeedLocalExport, net.JoinHostPort(h.Name, port), "")
 		case protocol == "tftp", h.Transport == "rdma":
@@ -64,7 +64,7 @@ func (l *needList) diskServers(protocol, image string, hosts []libvirtxml.Domain
 			servers = append(servers, endpoint{h.Name, portsOf("tcp", port)})
 		}
 	}
-	l.reaches(servers...)
+	l.addAnyEndpoint(servers...)
 }
 
 // poolServers records the servers of a storage pool.
@@ -80,7 +80,7 @@ func (l *needList) poolServers(pool *libvirtxml.StoragePool) {
 	for _, h := range pool.Source.Host {
 		servers = append(servers, endpoint{h.Name, portsOf("tcp", cmp.Or(h.Port, ports))})
 	}
-	l.reaches(servers...)
+	l.addAnyEndpoint(servers...)
 }
 
 // otherServers records the network storage of devices other than disks.
@@ -98,10 +98,10 @@ func (l *needList) otherServers() {
 // interfaceEndpoints records the ends of a socket interface, and the addresses of forwarded ports.
 func (l *needList) interfaceEndpoints(nic *libvirtxml.DomainInterface) {
 	for _, forward := range nic.PortForward {
-		l.binds(forward.Address)
+		l.addListenAddress(forward.Address)
 	}
 	peer := func(transport, address string, port uint) {
-		l.reaches(endpoint{address, portsOf(transport, strconv.FormatUint(uint64(port), 10))})
+		l.addAnyEndpoint(endpoint{address, portsOf(transport, strconv.FormatUint(uint64(port), 10))})
 	}
 	var local *libvirtxml.DomainInterfaceSourceLocal
 	switch s := nic.Source; {
@@ -109,7 +109,7 @@ func (l *needList) interfaceEndpoints(nic *libvirtxml.DomainInterface) {
 	case s.Client != nil:
 		peer("tcp", s.Client.Address, s.Client.Port)
 	case s.Server != nil:
-		l.binds(s.Server.Address)
+		l.addListenAddress(s.Server.Address)
 	case s.UDP != nil:
 		peer("udp", s.UDP.Address, s.UDP.Port)
 		local = s.UDP.Local
@@ -117,12 +117,12 @@ func (l *needList) interfaceEndpoints(nic *libvirtxml.DomainInterface) {
 		local = s.MCast.Local
 	}
 	if local != nil {
-		l.binds(local.Address)
+		l.addListenAddress(local.Address)
 	}
 }
 
-// ownAddresses turns the recorded endpoints that lead only to this host into needs.
-func (l *needList) ownAddresses() error {
+// addHostLocalAddresses turns the recorded endpoints that lead only to this host into needs.
+func (l *needList) addHostLocalAddresses() error {
 	if len(l.endpoints) == 0 {
 		return nil
 	}
@@ -166,7 +166,7 @@ func (c *Client) checkAddress(need haven.Need, home bool) haven.NeedCheck {
 	case need.Value == "":
 		return needMet()
 	case transport != "tcp" && transport != "udp":
-		return needTooNew(need)
+		return unknownNeedFormat(need)
 	}
 	switch listens, err := localnet.Listens(c.opts.ProcRoot, transport, addresses, strings.Split(ports, ",")); {
 	case err != nil:
@@ -192,7 +192,7 @@ func (n Needs) checkSocket(ctx context.Context, need haven.Need) haven.NeedCheck
 	if result.Met != haven.Yes || n.declaredShared(need.Name) {
 		return result
 	}
-	if mounts, err := fileid.ReadMounts(); err == nil && !mounts.Remote(need.Name) && localnet.Abandoned(need.Name) {
+	if mounts, err := fileid.ReadMounts(); err == nil && !mounts.Remote(need.Name) && localnet.IsStaleSocket(need.Name) {
 		return needUnmet("nothing listens on socket "+need.Name,
 			"start its service; if a hook does that, add "+need.Name+" to restart.shared_paths")
 	}

@@ -50,7 +50,7 @@ func TestEndpointsOnTheOwnHostAreNeeds(t *testing.T) {
 	}
 	l := needList{Needs: Needs{Client: c}}
 	l.poolServers(&pool)
-	if err := l.ownAddresses(); err != nil || !slices.Equal(l.all, []haven.Need{{Kind: NeedAddress, Name: "kvm-01", Value: "tcp/2049"}}) {
+	if err := l.addHostLocalAddresses(); err != nil || !slices.Equal(l.all, []haven.Need{{Kind: NeedAddress, Name: "kvm-01", Value: "tcp/2049"}}) {
 		t.Errorf("a pool that the host serves needs %v, %v", l.all, err)
 	}
 }

@@ -131,7 +131,7 @@ func (v poolVolume) sameSource(want url.Values) bool {
 func (l *needList) addVolume(ctx context.Context, kind haven.NeedKind, v Volume) error {
 	found, err := l.Client.describeVolume(ctx, v)
 	if err != nil && !volumeAbsent(err) {
-		return failed("describe volume "+v.Name, err)
+		return wrapCallError("describe volume "+v.Name, err)
 	}
 	source, servers := found.source()
 	value := url.Values{"source": {source}, "server": servers}
@@ -167,7 +167,7 @@ func (n Needs) checkVolume(ctx context.Context, need haven.Need, home bool) have
 	pool, name, _ := strings.Cut(need.Name, "/")
 	want, err := url.ParseQuery(need.Value)
 	if err != nil {
-		return needTooNew(need)
+		return unknownNeedFormat(need)
 	}
 	what, optional := "storage pool "+pool, want.Has("optional")
 	define := fmt.Sprintf("define it as on the VM's host: virsh pool-dumpxml %s there, virsh pool-define here", plain.ShellQuote(pool))

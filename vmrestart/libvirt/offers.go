@@ -36,22 +36,22 @@ type capabilities struct {
 func (c *Client) Offers(ctx context.Context) (haven.HostOffers, error) {
 	var o haven.HostOffers
 	networks, err := call(ctx, c.slowCalls, "list networks", func(_ context.Context, l *lv.Libvirt) ([]string, error) { return activeNetworks(l) })
-	errs := []error{failed("list networks", err)}
+	errs := []error{wrapCallError("list networks", err)}
 	if err == nil {
 		var bridges []string
 		bridges, err = hostBridges(filepath.Join(c.opts.SysRoot, "class/net"))
 		errs = append(errs, err)
 		if err == nil {
-			o.Networks = names(append(networks, bridges...))
+			o.Networks = sortedUnique(append(networks, bridges...))
 		}
 	}
 	caps, err := c.capabilities(ctx)
 	o.MachineTypes, o.CPUModels, o.QEMU, o.Libvirt = caps.machines, caps.cpus, caps.qemu, caps.libvirt
-	return o, errors.Join(append(errs, failed("read capabilities", err))...)
+	return o, errors.Join(append(errs, wrapCallError("read capabilities", err))...)
 }
 
-// names sorts a list, and removes duplicates and empty names. It never returns nil.
-func names(all []string) []string {
+// sortedUnique sorts a list, and removes duplicates and empty names. It never returns nil.
+func sortedUnique(all []string) []string {
 	slices.Sort(all)
 	all = slices.Compact(append([]string{}, all...))
 	if len(all) > 0 && all[0] == "" {
@@ -62,7 +62,7 @@ func names(all []string) []string {
 
 // namesOrNil is like names, for things that every host has. An empty list means unknown, and is returned as nil.
 func namesOrNil(all []string) []string {
-	if all = names(all); len(all) == 0 {
+	if all = sortedUnique(all); len(all) == 0 {
 		return nil
 	}
 	return all

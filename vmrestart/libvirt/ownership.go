@@ -56,7 +56,7 @@ func (c *Client) refuseLocked(ctx context.Context, l *lv.Libvirt, xml string) er
 // seconds or more to clean up. vm is a name or a UUID. A VM that is not active is haven.ErrNotFound.
 func (c *Client) DestroyCopy(ctx context.Context, vm string) error {
 	const op = "destroy copy of VM"
-	sent, err := c.change(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
+	sent, err := c.modifyingCall(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
 		d, err := lookup(l, haven.VMID(vm))
 		if lv.IsNotFound(err) || errors.Is(err, haven.ErrNotFound) {
 			d, err = l.DomainLookupByName(vm)

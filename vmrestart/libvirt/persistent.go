@@ -63,21 +63,21 @@ func withCurrentImages(stored, boot string) (string, error) {
 		return stored, nil
 	}
 	m, err := newLiveMerge(stored, boot)
-	if err != nil || m.have == nil {
+	if err != nil || m.storedDevices == nil {
 		return stored, err
 	}
-	before, now := writableSlots(m.have), writableSlots(m.running)
+	before, now := writableSlots(m.storedDevices), writableSlots(m.liveDevices)
 	inBoth := func(s diskSlot) bool { return slices.Contains(before, s) && slices.Contains(now, s) }
 	inOne := func(s diskSlot) bool { return !inBoth(s) }
 	if !slices.ContainsFunc(before, inOne) || !slices.ContainsFunc(now, inOne) {
-		m.followDisks(func(disk *xmlNode) bool { return inBoth(slotOf(disk)) })
+		m.mergeLiveDisks(func(disk *xmlNode) bool { return inBoth(slotOf(disk)) })
 		return m.stored.result(), nil
 	}
 	all := slices.Concat(before, now)
-	attached := m.followDisks(func(disk *xmlNode) bool {
+	attached := m.mergeLiveDisks(func(disk *xmlNode) bool {
 		return slices.ContainsFunc(all, func(s diskSlot) bool { return s.target == targetOf(disk) })
 	})
-	controllers := slices.DeleteFunc(hotPlugged(m.have, m.running), func(n *xmlNode) bool { return n.name != "controller" })
+	controllers := slices.DeleteFunc(hotPlugged(m.storedDevices, m.liveDevices), func(n *xmlNode) bool { return n.name != "controller" })
 	m.add(append(attached, controllers...))
 	return m.stored.result(), nil
 }

@@ -6,7 +6,7 @@ func TestStartStoresOnlySwitchedImagesOfTheLiveChanges(t *testing.T) {
 	switched := map[string]bool{"committed layer": true, "pulled layer": true, "pivot keeps settings": true, "only disk exchanged": true}
 	for _, c := range liveCases() {
 		stored := domainXML(c.stored)
-		merged, err := followLive(stored, domainXML(c.live))
+		merged, err := mergeLiveDevices(stored, domainXML(c.live))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -109,11 +109,11 @@ func (r *policyReader) metadata(e xml.StartElement) error {
 	case !ours && !forgotten:
 		return r.dec.Skip()
 	case e.Name.Space != PolicyNamespace:
-		return r.wrong(at+"/"+e.Name.Local, "its namespace is %q, this version supports %s", e.Name.Space, PolicyNamespace)
+		return r.errorAt(at+"/"+e.Name.Local, "its namespace is %q, this version supports %s", e.Name.Space, PolicyNamespace)
 	case e.Name.Local != policyElement:
-		return r.wrong(at+"/"+e.Name.Local, "unknown element; want %s", policyElement)
+		return r.errorAt(at+"/"+e.Name.Local, "unknown element; want %s", policyElement)
 	case r.found:
-		return r.wrong(at+"/"+policyElement, "it appears twice")
+		return r.errorAt(at+"/"+policyElement, "it appears twice")
 	}
 	r.found = true
 	place := at + "/" + policyElement
@@ -124,12 +124,12 @@ func (r *policyReader) metadata(e xml.StartElement) error {
 	err := r.children(func(child xml.StartElement) error {
 		seen[child.Name.Local]++
 		return r.member(fmt.Sprintf("%s/%s[%d]", place, child.Name.Local, seen[child.Name.Local]), child)
-	}, func(s string) error { return r.blank(place, s) })
+	}, func(s string) error { return r.rejectText(place, s) })
 	if err != nil {
 		return err
 	}
 	if err := r.p.Validate(); err != nil {
-		return r.wrong(place, "%w", err)
+		return r.errorAt(place, "%w", err)
 	}
 	return nil
 }
@@ -176,7 +176,7 @@ var errUnknownAttribute = errors.New("unknown attribute")
 // member reads one child of the haven element.
 func (r *policyReader) member(place string, e xml.StartElement) error {
 	if e.Name.Space != PolicyNamespace {
-		return r.wrong(place, "its namespace is %q, not %s", e.Name.Space, PolicyNamespace)
+		return r.errorAt(place, "its namespace is %q, not %s", e.Name.Space, PolicyNamespace)
 	}
 	var one haven.Policy
 	var set func(name, value string) error
@@ -201,7 +201,7 @@ func (r *policyReader) member(place string, e xml.StartElement) error {
 		one.StartAfter = make([]haven.StartAfter, 1)
 		set, needs = startAfterSetter(&one.StartAfter[0]), []string{"vm"}
 	default:
-		return r.wrong(place, "unknown element; want allow, prefer, group or start-after")
+		return r.errorAt(place, "unknown element; want allow, prefer, group or start-after")
 	}
 	given := map[string]bool{}
 	err := r.attributes(place, e, func(name, value string) (haven.Policy, error) {
@@ -213,19 +213,19 @@ func (r *policyReader) member(place string, e xml.StartElement) error {
 	}
 	for _, name := range needs {
 		if !given[name] {
-			return r.wrong(place, "the attribute %s is missing", name)
+			return r.errorAt(place, "the attribute %s is missing", name)
 		}
 	}
 	if err := one.Validate(); err != nil {
-		return r.wrong(place, "%w", err)
+		return r.errorAt(place, "%w", err)
 	}
 	r.p.AllowedHosts = append(r.p.AllowedHosts, one.AllowedHosts...)
 	r.p.PreferredHosts = append(r.p.PreferredHosts, one.PreferredHosts...)
 	r.p.Groups = append(r.p.Groups, one.Groups...)
 	r.p.StartAfter = append(r.p.StartAfter, one.StartAfter...)
 	return r.children(func(child xml.StartElement) error {
-		return r.wrong(place+"/"+child.Name.Local, "unknown element")
-	}, func(s string) error { return r.blank(place, s) })
+		return r.errorAt(place+"/"+child.Name.Local, "unknown element")
+	}, func(s string) error { return r.rejectText(place, s) })
 }
 
 func groupSetter(g *haven.Group) func(name, value string) error {
@@ -273,11 +273,11 @@ func (r *policyReader) attributes(place string, e xml.StartElement, set func(nam
 		at := place + "/@" + a.Name.Local
 		switch {
 		case seen[a.Name]:
-			return r.wrong(at, "it appears twice")
+			return r.errorAt(at, "it appears twice")
 		case a.Name.Space != "":
-			return r.wrong(at, "it has the namespace %q; attributes must have none", a.Name.Space)
+			return r.errorAt(at, "it has the namespace %q; attributes must have none", a.Name.Space)
 		case a.Value == "":
-			return r.wrong(at, "it is empty; give a value or leave it out")
+			return r.errorAt(at, "it is empty; give a value or leave it out")
 		}
 		seen[a.Name] = true
 		one, err := set(a.Name.Local, a.Value)
@@ -285,20 +285,20 @@ func (r *policyReader) attributes(place string, e xml.StartElement, set func(nam
 			err = one.Validate()
 		}
 		if err != nil {
-			return r.wrong(at, "%w", err)
+			return r.errorAt(at, "%w", err)
 		}
 	}
 	return nil
 }
 
-func (r *policyReader) blank(place, s string) error {
+func (r *policyReader) rejectText(place, s string) error {
 	if s = strings.TrimSpace(s); s != "" {
-		return r.wrong(place, "unexpected text %.40q", s)
+		return r.errorAt(place, "unexpected text %.40q", s)
 	}
 	return nil
 }
 
-func (r *policyReader) wrong(place, format string, args ...any) error {
+func (r *policyReader) errorAt(place, format string, args ...any) error {
 	return fmt.Errorf("%s, line %d: %w", place, r.line(), fmt.Errorf(format, args...))
 }
 

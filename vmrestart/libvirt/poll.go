@@ -12,8 +12,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// polled is a cached inventory, with the change markers that were read just before it.
-type polled struct {
+// cachedInventory is a cached inventory, with the change markers that were read just before it.
+type cachedInventory struct {
 	inv           haven.Inventory
 	changeMarkers changeMarkers
 	at            time.Time
@@ -52,25 +52,25 @@ func (c *Client) Poll(ctx context.Context) (haven.Inventory, error) {
 	c.polled.Store(nil)
 	inv, err := c.readInventory(ctx)
 	if reliable && inv.Complete && !slices.ContainsFunc(inv.VMs, changing) {
-		c.polled.Store(&polled{inv, now, begun})
+		c.polled.Store(&cachedInventory{inv, now, begun})
 	}
 	return inv, err
 }
 
 // changing reports whether a VM may be in transition between two states.
 func changing(vm haven.VMInfo) bool {
-	return vm.State != haven.VMShutOff && vm.State != haven.VMCrashed && !settled(&vm)
+	return vm.State != haven.VMShutOff && vm.State != haven.VMCrashed && !activeAndStable(&vm)
 }
 
-// settled reports whether a VM is active and in a state that does not end by itself.
-func settled(vm *haven.VMInfo) bool {
+// activeAndStable reports whether a VM is active and in a state that does not end by itself.
+func activeAndStable(vm *haven.VMInfo) bool {
 	return vm.State == haven.VMRunning || vm.State == haven.VMPaused && vm.Standing() != haven.StandingMoving && vm.Reason != "starting-up"
 }
 
 // readMarkers reads the change markers, and reports whether they are certain to show the next change.
 func (c *Client) readMarkers(ctx context.Context) (s changeMarkers, reliable bool) {
 	c.mu.Lock()
-	s.hints = c.defsFrom
+	s.hints = c.changeCount
 	c.mu.Unlock()
 	for i, dir := range []string{c.opts.StateDir, c.opts.ConfigDir, filepath.Join(c.opts.ConfigDir, "autostart"), c.opts.SaveDir} {
 		if info, err := os.Stat(dir); err == nil {

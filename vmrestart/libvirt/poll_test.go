@@ -42,7 +42,7 @@ func TestPoll(t *testing.T) {
 		}},
 		{"another domain is active", false, func(_ *testing.T, f *fakeLibvirtd, _ *Client) { f.activeIs(8) }},
 		{"libvirtd does not tell", false, func(_ *testing.T, f *fakeLibvirtd, _ *Client) { f.fail(procListActive, lv.ErrInternalError, "no") }},
-		{"an event", false, func(_ *testing.T, _ *fakeLibvirtd, c *Client) { c.hint() }},
+		{"an event", false, func(_ *testing.T, _ *fakeLibvirtd, c *Client) { c.signalChange() }},
 		{"a state is written", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) { touch(t, c.opts.StateDir, time.Minute) }},
 		{"a definition is written", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) { touch(t, c.opts.ConfigDir, time.Minute) }},
 		{"it is old", false, func(_ *testing.T, _ *fakeLibvirtd, c *Client) { c.polled.Load().at = time.Now().Add(-2 * time.Hour) }},

@@ -17,21 +17,21 @@ import (
 // pool is a fixed number of connections. Each carries one call at a time, so the pool's size limits
 // how many workers of a hung libvirtd it can block.
 type pool struct {
-	name string
-	opts *Options
-	hold time.Duration // how long a call may keep its connection
+	name        string
+	opts        *Options
+	maxCallTime time.Duration // how long a call may keep its connection
 
-	base   context.Context // ends when the client is closed
-	free   chan *link
-	flying sync.WaitGroup
+	base           context.Context // ends when the client is closed
+	free           chan *connSlot
+	callGoroutines sync.WaitGroup
 
 	mu    sync.Mutex
 	live  map[*session]struct{}
 	calls map[string]time.Time // start times of the pending calls, by operation
 }
 
-// link is a slot for one connection. It belongs to the goroutine that took it from pool.free.
-type link struct {
+// connSlot is a slot for one connection. It belongs to the goroutine that took it from pool.free.
+type connSlot struct {
 	s       *session
 	retryAt time.Time
 	delay   time.Duration
@@ -50,13 +50,13 @@ const abandonAfter = 5 * time.Second
 
 func newPool(base context.Context, name string, opts *Options, size int, hold time.Duration) *pool {
 	p := &pool{
-		name: name, opts: opts, hold: hold, base: base,
-		free:  make(chan *link, size),
+		name: name, opts: opts, maxCallTime: hold, base: base,
+		free:  make(chan *connSlot, size),
 		live:  map[*session]struct{}{},
 		calls: map[string]time.Time{},
 	}
 	for range size {
-		p.free <- &link{}
+		p.free <- &connSlot{}
 	}
 	return p
 }
@@ -114,7 +114,7 @@ func callThen[T any](ctx context.Context, p *pool, op string, fn func(context.Co
 }
 
 // take waits for a free slot until ctx ends.
-func (p *pool) take(ctx context.Context, op string) (*link, error) {
+func (p *pool) take(ctx context.Context, op string) (*connSlot, error) {
 	if p.base.Err() != nil {
 		return nil, fmt.Errorf("%w: the client is closed", haven.ErrUnavailable)
 	}
@@ -138,7 +138,7 @@ func (p *pool) take(ctx context.Context, op string) (*link, error) {
 // startCall starts the goroutine that owns the link for the duration of a call. It returns false if
 // the client is closed. run gets the session or the connection error. The caller sets left when it
 // stops waiting.
-func (p *pool) startCall(left *atomic.Bool, k *link, op string, run func(*session, error) error) bool {
+func (p *pool) startCall(left *atomic.Bool, k *connSlot, op string, run func(*session, error) error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.base.Err() != nil {
@@ -147,12 +147,12 @@ func (p *pool) startCall(left *atomic.Bool, k *link, op string, run func(*sessio
 	}
 	begun := time.Now()
 	p.calls[op] = begun
-	p.flying.Go(func() {
-		err := p.ensure(k)
+	p.callGoroutines.Go(func() {
+		err := p.ensureConnected(k)
 		if err != nil {
 			err = run(nil, err)
 		} else {
-			err = p.guarded(k, run)
+			err = p.runWithTimeLimit(k, run)
 		}
 		p.finishCall(left.Load(), op, begun, err)
 		p.free <- k
@@ -160,13 +160,13 @@ func (p *pool) startCall(left *atomic.Bool, k *link, op string, run func(*sessio
 	return true
 }
 
-// guarded runs a call, and closes its connection at the hold limit. It abandons a call that does not
+// runWithTimeLimit runs a call, and closes its connection at the hold limit. It abandons a call that does not
 // return even then.
-func (p *pool) guarded(k *link, run func(*session, error) error) error {
+func (p *pool) runWithTimeLimit(k *connSlot, run func(*session, error) error) error {
 	s := k.s
 	done := make(chan error, 1)
-	p.flying.Go(func() { done <- run(s, nil) })
-	hold := time.NewTimer(p.hold)
+	p.callGoroutines.Go(func() { done <- run(s, nil) })
+	hold := time.NewTimer(p.maxCallTime)
 	defer hold.Stop()
 	var err error
 	select {
@@ -176,7 +176,7 @@ func (p *pool) guarded(k *link, run func(*session, error) error) error {
 		select {
 		case err = <-done:
 		case <-time.After(abandonAfter):
-			err = fmt.Errorf("abandoned after %v", p.hold)
+			err = fmt.Errorf("abandoned after %v", p.maxCallTime)
 			p.opts.Log.Error("a libvirt call is still blocked after its connection was closed", "pool", p.name)
 		}
 	}
@@ -186,8 +186,8 @@ func (p *pool) guarded(k *link, run func(*session, error) error) error {
 	return err
 }
 
-// ensure gives the link a live session, or sets the time of its next attempt.
-func (p *pool) ensure(k *link) error {
+// ensureConnected gives the link a live session, or sets the time of its next attempt.
+func (p *pool) ensureConnected(k *connSlot) error {
 	if k.s != nil && k.s.alive() {
 		return nil
 	}
@@ -208,7 +208,7 @@ func (p *pool) ensure(k *link) error {
 	return nil
 }
 
-func (p *pool) drop(k *link) {
+func (p *pool) drop(k *connSlot) {
 	if k.s == nil {
 		return
 	}

@@ -143,7 +143,7 @@ func vmProcesses(ctx context.Context, root string, pids []int, before map[int]ha
 	if len(pids) == 0 {
 		return found, nil
 	}
-	buf := make([]byte, commandLine)
+	buf := make([]byte, cmdlineBufferSize)
 	for _, pid := range pids {
 		dir := filepath.Join(root, strconv.Itoa(pid))
 		id, err := vmOf(dir, buf)
@@ -277,8 +277,8 @@ func readThread(dir string, buf []byte) (thread, error) {
 // kernelThread is PF_KTHREAD of Linux.
 const kernelThread = 0x00200000
 
-// commandLine is a buffer size that holds the command line of a VM with a few hundred devices.
-const commandLine = 64 << 10
+// cmdlineBufferSize is a buffer size that holds the command line of a VM with a few hundred devices.
+const cmdlineBufferSize = 64 << 10
 
 // readLine reads a file into buf, which it grows if necessary. Scans read hundreds of command lines,
 // and os.ReadFile would take four times as long: it starts with a small buffer, and each read accesses

@@ -44,7 +44,7 @@ func (c *Client) Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error
 		return l.DomainGetXMLDesc(d, 0)
 	})
 	if xmlErr != nil {
-		return haven.Unknown, failed(op, xmlErr)
+		return haven.Unknown, wrapCallError(op, xmlErr)
 	}
 	var vm libvirtxml.Domain
 	if xmlErr := vm.Unmarshal(xml); xmlErr != nil {
@@ -79,7 +79,7 @@ func (c *Client) Activity(ctx context.Context, id haven.VMID) (uint64, error) {
 		}
 		return activity(all[0].Params)
 	})
-	return n, failed(op, err)
+	return n, wrapCallError(op, err)
 }
 
 // activity sums a guest's I/O counters. If the VM has disks, theirs must be present.

@@ -56,7 +56,7 @@ func (c *Client) guestCPU(ctx context.Context, id haven.VMID) ([]haven.Need, err
 		c.opts.Log.Warn("libvirt cannot describe a guest's CPU, so it is not compared before a migration", "vm", live.Name, "error", err)
 		return nil, nil
 	}
-	return needs, failed(op, err)
+	return needs, wrapCallError(op, err)
 }
 
 // passedThrough returns the needs of a guest that has its host's CPU. Its definition lists no
@@ -73,7 +73,7 @@ func passedThrough(e emulator, cpu *libvirtxml.DomainCPU, host hostCPU) []haven.
 func (c *Client) checkGuestCPU(ctx context.Context, need haven.Need) haven.NeedCheck {
 	e, want, ok := parseEmulatorNeed(need)
 	if !ok {
-		return needTooNew(need)
+		return unknownNeedFormat(need)
 	}
 	host, err := call(ctx, c.slowCalls, "compare CPU", func(_ context.Context, l *lv.Libvirt) (hostCPU, error) { return readHostCPU(l, e) })
 	if err != nil {
@@ -85,7 +85,7 @@ func (c *Client) checkGuestCPU(ctx context.Context, need haven.Need) haven.NeedC
 // check compares the host's CPU with the value of a NeedGuestCPU or NeedWayBack.
 func (h hostCPU) check(kind haven.NeedKind, want url.Values) haven.NeedCheck {
 	const named = 5
-	const remedy = "set a CPU model that all hosts have (see 'virsh hypervisor-cpu-baseline')" + afterEdit
+	const remedy = "set a CPU model that all hosts have (see 'virsh hypervisor-cpu-baseline')" + editAndRestartAdvice
 	features := strings.Fields(want.Get("features"))
 	// Older versions of libvirt list vmx without its details.
 	if !slices.ContainsFunc(features, isVMXDetail) || !slices.ContainsFunc(h.features, isVMXDetail) {
@@ -94,12 +94,12 @@ func (h hostCPU) check(kind haven.NeedKind, want url.Values) haven.NeedCheck {
 	}
 	if kind == haven.NeedWayBack {
 		if gained := featuresExcept(h.features, append(features, want["hidden"]...)); len(gained) > 0 {
-			return needUnmet("the guest would gain the CPU features "+plain.JoinSome(gained, named)+", and could not migrate back", remedy)
+			return needUnmet("the guest would gain the CPU features "+plain.JoinAtMost(gained, named)+", and could not migrate back", remedy)
 		}
 		return needMet()
 	}
 	if missing := featuresExcept(features, h.features); len(missing) > 0 {
-		return needUnmet("the CPU lacks "+plain.JoinSome(missing, named)+", which the running guest has", remedy)
+		return needUnmet("the CPU lacks "+plain.JoinAtMost(missing, named)+", which the running guest has", remedy)
 	}
 	if model := want.Get("model"); model != "" && !slices.Contains(h.models, model) {
 		return needUnmet("the running guest's CPU model "+model+" is unknown", "upgrade QEMU and libvirt there")
@@ -147,7 +147,7 @@ func expandCPU(l *lv.Libvirt, cpu *libvirtxml.DomainCPU) ([]string, error) {
 	if err := implied.Unmarshal(text); err != nil {
 		return nil, err
 	}
-	return names(featuresExcept(append(featuresWith(&implied, "require"), featuresWith(cpu, "require")...), featuresWith(cpu, "disable"))), nil
+	return sortedUnique(featuresExcept(append(featuresWith(&implied, "require"), featuresWith(cpu, "require")...), featuresWith(cpu, "disable"))), nil
 }
 
 func featuresWith(cpu *libvirtxml.DomainCPU, policy string) (features []string) {

@@ -46,7 +46,7 @@ func (n Needs) OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, err
 	if err != nil {
 		return haven.VMNeeds{}, err
 	}
-	var resources resourceList
+	var resources resourceRecorder
 	if _, _, err := adapt(xml, Adaptation{}, &resources); err != nil {
 		return haven.VMNeeds{}, err
 	}
@@ -59,7 +59,7 @@ func (n Needs) OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, err
 	for _, disk := range s.root.child("devices").all("disk") {
 		source := disk.child("source")
 		if image := localImage(source); removableDrive(disk) && image != "" {
-			media = append(media, n.inserted(ctx, p.Name, disk, image)...)
+			media = append(media, n.insertedMediumNeeds(ctx, p.Name, disk, image)...)
 			s.remove(disk)
 		} else if source.attr("startupPolicy") != "" {
 			s.removeAttr(source, "startupPolicy") // A disk that the guest has is not optional.
@@ -82,7 +82,7 @@ func (c *Client) migratableDefinition(ctx context.Context, id haven.VMID) (strin
 		}
 		return l.DomainGetXMLDesc(d, lv.DomainXMLMigratable)
 	})
-	return xml, failed(op, err)
+	return xml, wrapCallError(op, err)
 }
 
 // localImage names a disk's source by its path or as "POOL/VOLUME". It returns "" for any other source.
@@ -96,15 +96,15 @@ func localImage(source *xmlNode) string {
 	return ""
 }
 
-// inserted returns the need for the image in a drive, unless libvirt would eject it on a target that
+// insertedMediumNeeds returns the need for the image in a drive, unless libvirt would eject it on a target that
 // lacks it. A copy will do, because sites keep the same ISO on every host.
-func (n Needs) inserted(ctx context.Context, vm string, drive *xmlNode, image string) []haven.Need {
+func (n Needs) insertedMediumNeeds(ctx context.Context, vm string, drive *xmlNode, image string) []haven.Need {
 	if policy := drive.child("source").attr("startupPolicy"); policy == "optional" || policy == "requisite" {
 		return nil
 	}
 	want := url.Values{"vm": {vm}, "drive": {targetOf(drive)}}
 	if filepath.IsAbs(image) {
-		ctx, cancel := context.WithTimeout(ctx, mediumWithin)
+		ctx, cancel := context.WithTimeout(ctx, mediumIdentifyTimeout)
 		defer cancel()
 		size, _ := n.sizeOf(ctx, image) // It may have been deleted.
 		want.Set("size", size)
@@ -115,7 +115,7 @@ func (n Needs) inserted(ctx context.Context, vm string, drive *xmlNode, image st
 func (n Needs) checkInserted(ctx context.Context, need haven.Need) haven.NeedCheck {
 	want, err := url.ParseQuery(need.Value)
 	if err != nil {
-		return needTooNew(need)
+		return unknownNeedFormat(need)
 	}
 	what := fmt.Sprintf("the image %s in drive %s", need.Name, want.Get("drive"))
 	eject := fmt.Sprintf("eject it on the VM's host: virsh change-media %s %s --eject --live --force", plain.ShellQuote(want.Get("vm")), want.Get("drive"))
@@ -132,7 +132,7 @@ func (n Needs) checkInserted(ctx context.Context, need haven.Need) haven.NeedChe
 	switch size, err := n.sizeOf(ctx, need.Name); {
 	case pathAbsent(err):
 		return needUnmet(what+" does not exist", eject)
-	case err != nil && !lastingError(err): // With root_squash, QEMU may read what root cannot.
+	case err != nil && !permanentPathError(err): // With root_squash, QEMU may read what root cannot.
 		return storageUnanswered(what, err)
 	case size != "" && want.Has("size") && size != want.Get("size"):
 		return needUnmet(what+" differs from the one on the VM's host", eject)

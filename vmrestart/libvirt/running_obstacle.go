@@ -34,32 +34,32 @@ func (n Needs) CanLeave(ctx context.Context, id haven.VMID) (haven.NeedCheck, er
 	if err != nil {
 		return haven.NeedCheck{}, err
 	}
-	trial, err := n.Client.tryBegin(ctx, id)
+	trial, err := n.Client.precheckMigration(ctx, id)
 	if err != nil {
 		return haven.NeedCheck{}, err
 	}
 	return n.explainTrial(ctx, s.root, trial), nil
 }
 
-// beginTrial is the result of a migration's first phase.
-type beginTrial struct {
+// migrationPrecheck is the result of a migration's first phase.
+type migrationPrecheck struct {
 	// conclusive is false if a snapshot or job kept libvirt from making its other checks.
 	conclusive bool
 	refusal    error
 	version    uint64 // of libvirt
 }
 
-// tryBegin runs the first phase of a migration, in which libvirt makes its checks and asks QEMU for
+// precheckMigration runs the first phase of a migration, in which libvirt makes its checks and asks QEMU for
 // its blockers. Without change protection that phase starts no migration job, and needs no end.
 // Only one runs at a time, so that hung QEMUs leave a connection for aborting migrations.
-func (c *Client) tryBegin(ctx context.Context, id haven.VMID) (beginTrial, error) {
+func (c *Client) precheckMigration(ctx context.Context, id haven.VMID) (migrationPrecheck, error) {
 	const op = "check migration"
 	select {
-	case c.trying <- struct{}{}:
+	case c.precheckLock <- struct{}{}:
 	case <-ctx.Done():
-		return beginTrial{}, failed(op, ctx.Err())
+		return migrationPrecheck{}, wrapCallError(op, ctx.Err())
 	}
-	trial, err := callThen(ctx, c.watch, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (trial beginTrial, err error) {
+	trial, err := callThen(ctx, c.migrationControlConns, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (trial migrationPrecheck, err error) {
 		d, err := lookup(l, id)
 		if err != nil {
 			return trial, err
@@ -67,7 +67,7 @@ func (c *Client) tryBegin(ctx context.Context, id haven.VMID) (beginTrial, error
 		if trial.version, err = l.ConnectGetLibVersion(); err != nil {
 			return trial, err
 		}
-		if busy, err := hidesChecks(l, d); busy || err != nil {
+		if busy, err := blocksMigrationChecks(l, d); busy || err != nil {
 			return trial, err
 		}
 		_, _, trial.refusal = l.DomainMigrateBegin3Params(d, nil, uint32(lv.MigrateLive|lv.MigratePeer2peer|lv.MigrateTunnelled))
@@ -78,15 +78,15 @@ func (c *Client) tryBegin(ctx context.Context, id haven.VMID) (beginTrial, error
 		if !isLibvirtError(trial.refusal, lv.ErrOperationInvalid, lv.ErrOperationUnsupported, lv.ErrNoSupport, lv.ErrMigrateUnsafe) {
 			return trial, trial.refusal
 		}
-		busy, err := hidesChecks(l, d) // A job may have begun meanwhile.
+		busy, err := blocksMigrationChecks(l, d) // A job may have begun meanwhile.
 		trial.conclusive = !busy
 		return trial, err
-	}, func() { <-c.trying })
-	return trial, failed(op, err)
+	}, func() { <-c.precheckLock })
+	return trial, wrapCallError(op, err)
 }
 
-// hidesChecks reports whether libvirt would wait for a VM's monitor, or stop at its snapshots or a job.
-func hidesChecks(l *lv.Libvirt, d lv.Domain) (bool, error) {
+// blocksMigrationChecks reports whether libvirt would wait for a VM's monitor, or stop at its snapshots or a job.
+func blocksMigrationChecks(l *lv.Libvirt, d lv.Domain) (bool, error) {
 	state, _, millis, err := l.DomainGetControlInfo(d, 0)
 	control := lv.DomainControlState(state)
 	brief := control == lv.DomainControlOccupied && time.Duration(millis)*time.Millisecond < time.Second
@@ -102,7 +102,7 @@ func hidesChecks(l *lv.Libvirt, d lv.Domain) (bool, error) {
 
 // explainTrial finds the cause of a refusal in the definition, to name a remedy. After an inconclusive
 // trial it reports only what libvirt is certain to refuse.
-func (n Needs) explainTrial(ctx context.Context, domain *xmlNode, trial beginTrial) haven.NeedCheck {
+func (n Needs) explainTrial(ctx context.Context, domain *xmlNode, trial migrationPrecheck) haven.NeedCheck {
 	if trial.conclusive && trial.refusal == nil {
 		return needMet()
 	}
@@ -136,18 +136,18 @@ func unmigratableDevice(domain *xmlNode, version uint64) haven.NeedCheck {
 	}
 	for _, disk := range devices.all("disk") {
 		if disk.child("transient") != nil {
-			return needUnmet("disk "+targetOf(disk)+" is transient", "remove its transient element"+afterEdit)
+			return needUnmet("disk "+targetOf(disk)+" is transient", "remove its transient element"+editAndRestartAdvice)
 		}
 	}
 	for _, shmem := range devices.all("shmem") {
 		if shmem.attr("role") != "master" {
-			return needUnmet("the shared memory "+shmem.attr("name")+" stays on its host", "remove it, or set role='master'"+afterEdit)
+			return needUnmet("the shared memory "+shmem.attr("name")+" stays on its host", "remove it, or set role='master'"+editAndRestartAdvice)
 		}
 	}
 	invariant := slices.ContainsFunc(domain.child("cpu").all("feature"), func(f *xmlNode) bool { return f.attr("name") == "invtsc" && f.attr("policy") == "require" })
 	fixed := slices.ContainsFunc(domain.child("clock").all("timer"), func(t *xmlNode) bool { return t.attr("name") == "tsc" && t.attr("frequency") != "" })
 	if invariant && !fixed {
-		return needUnmet("its CPU has the feature invtsc without a fixed frequency", "remove the feature, or set the frequency of the tsc timer"+afterEdit)
+		return needUnmet("its CPU has the feature invtsc without a fixed frequency", "remove the feature, or set the frequency of the tsc timer"+editAndRestartAdvice)
 	}
 	return needMet()
 }

@@ -14,62 +14,64 @@ import (
 // migration: listen addresses, TCP ports, tap device names, and pinned CPUs and NUMA nodes.
 // A restart can change these settings to fit the host (see adapt), but a migration cannot.
 
-// resourceList collects a VM's host resources as needs. It is passed to adapt in place of a
+// resourceRecorder collects a VM's host resources as needs. It is passed to adapt in place of a
 // real host: it records each resource that adapt asks about, and answers that it is available.
-type resourceList struct{ needs []haven.Need }
+type resourceRecorder struct{ needs []haven.Need }
 
 // add records a need once. It always returns true, which adapt reads as "available".
-func (r *resourceList) add(kind haven.NeedKind, name, value string) bool {
+func (r *resourceRecorder) add(kind haven.NeedKind, name, value string) bool {
 	if need := (haven.Need{Kind: kind, Name: name, Value: value}); !slices.Contains(r.needs, need) {
 		r.needs = append(r.needs, need)
 	}
 	return true
 }
 
-func (r *resourceList) hasAddress(address string) bool { return r.add(needListenAddress, address, "") }
+func (r *resourceRecorder) hasAddress(address string) bool {
+	return r.add(needListenAddress, address, "")
+}
 
-func (r *resourceList) takePort(address string, port int) bool {
+func (r *resourceRecorder) takePort(address string, port int) bool {
 	return r.add(needFreePort, strconv.Itoa(port), address)
 }
 
-func (r *resourceList) takeTap(name string) bool {
+func (r *resourceRecorder) takeTap(name string) bool {
 	// The target's libvirt replaces names with these prefixes.
 	generated := slices.ContainsFunc([]string{"vnet", "macvtap", "macvlan"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 	return generated || r.add(needFreeTap, name, "")
 }
 
-func (r *resourceList) hasCPUs(set string) bool  { return r.add(needHostCPUs, set, "") }
-func (r *resourceList) hasNodes(set string) bool { return r.add(needHostNodes, set, "") }
+func (r *resourceRecorder) hasCPUs(set string) bool  { return r.add(needHostCPUs, set, "") }
+func (r *resourceRecorder) hasNodes(set string) bool { return r.add(needHostNodes, set, "") }
 
 // takeCID records nothing: the only test of a vsock CID is to take it.
-func (*resourceList) takeCID(string) bool { return true }
+func (*resourceRecorder) takeCID(string) bool { return true }
 
-func (*resourceList) freePort(string) int           { return 0 }
-func (*resourceList) volumePath(_, _ string) string { return "" }
+func (*resourceRecorder) freePort(string) int           { return 0 }
+func (*resourceRecorder) volumePath(_, _ string) string { return "" }
 
-// afterEdit ends the remedy for something that cannot be changed while the VM runs.
-const afterEdit = " with 'virsh edit', then shut the VM down and start it"
+// editAndRestartAdvice ends the remedy for something that cannot be changed while the VM runs.
+const editAndRestartAdvice = " with 'virsh edit', then shut the VM down and start it"
 
 // checkResource checks whether this host, as the target of a migration, has a resource that
-// a resourceList has recorded.
+// a resourceRecorder has recorded.
 func (c *Client) checkResource(need haven.Need) haven.NeedCheck {
 	host := &startHost{c: c}
 	switch {
 	case need.Kind == needListenAddress && !host.hasAddress(need.Name):
 		return needUnmet(fmt.Sprintf("the address %s, on which the VM's console or another device listens, belongs to another host", need.Name),
-			"change the listen address to 127.0.0.1"+afterEdit)
+			"change the listen address to 127.0.0.1"+editAndRestartAdvice)
 	case need.Kind == needFreePort && c.portInUse(need.Value, need.Name):
 		return needUnmet(fmt.Sprintf("port %s, on which the VM's console or another device listens, is in use", need.Name),
-			"free the port there, or choose another port or autoport='yes'"+afterEdit)
+			"free the port there, or choose another port or autoport='yes'"+editAndRestartAdvice)
 	case need.Kind == needFreeTap && c.hasInterface(need.Name):
 		return needUnmet("the name of the VM's network device, "+need.Name+", is in use",
-			"remove the interface's target element"+afterEdit)
+			"remove the interface's target element"+editAndRestartAdvice)
 	case need.Kind == needHostCPUs && !host.hasCPUs(need.Name):
 		return needUnmet("some of the CPUs "+need.Name+", to which the VM is pinned, do not exist",
 			"pin it to CPUs that both hosts have, with 'virsh vcpupin' and 'virsh emulatorpin'")
 	case need.Kind == needHostNodes && !host.hasNodes(need.Name):
 		return needUnmet("some of the NUMA nodes "+need.Name+", to which the VM's memory is bound, do not exist",
-			"choose nodes that both hosts have"+afterEdit)
+			"choose nodes that both hosts have"+editAndRestartAdvice)
 	}
 	return needMet()
 }

@@ -36,14 +36,14 @@ func TestDefinitionDecidesWhenLibvirtCannot(t *testing.T) {
 	n := Needs{Client: &Client{opts: Options{ConfigDir: t.TempDir()}}}
 	for _, tt := range []struct {
 		top, devices string
-		trial        beginTrial
+		trial        migrationPrecheck
 		met          haven.Tri
 	}{
-		{"", share, beginTrial{version: 9_000_000}, haven.No},
-		{"", share, beginTrial{version: 9_000_000, conclusive: true}, haven.Yes},
-		{"", share, beginTrial{version: 11_003_000}, haven.Yes},
-		{invtsc, "", beginTrial{}, haven.No},
-		{invtsc + "<clock><timer name='tsc' frequency='1000'/></clock>", "", beginTrial{}, haven.Yes},
+		{"", share, migrationPrecheck{version: 9_000_000}, haven.No},
+		{"", share, migrationPrecheck{version: 9_000_000, conclusive: true}, haven.Yes},
+		{"", share, migrationPrecheck{version: 11_003_000}, haven.Yes},
+		{invtsc, "", migrationPrecheck{}, haven.No},
+		{invtsc + "<clock><timer name='tsc' frequency='1000'/></clock>", "", migrationPrecheck{}, haven.Yes},
 	} {
 		s, err := newSplicer(string(needXML(tt.top, tt.devices)))
 		if err != nil {
@@ -69,7 +69,7 @@ func TestOnlyKnownRefusalsRepeat(t *testing.T) {
 		{lv.ErrOperationInvalid, "domain has active block job", false, false},
 		{lv.ErrOperationFailed, "Lost connection to destination host", false, false},
 	} {
-		repeats, anyTarget := WillRepeat(failed("migrate VM", lv.Error{Code: uint32(tt.code), Message: tt.message}))
+		repeats, anyTarget := WillRepeat(wrapCallError("migrate VM", lv.Error{Code: uint32(tt.code), Message: tt.message}))
 		if repeats != tt.repeats || anyTarget != tt.anyTarget {
 			t.Errorf("%s: %t, %t", tt.message, repeats, anyTarget)
 		}

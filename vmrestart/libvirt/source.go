@@ -36,7 +36,7 @@ func (c *Client) Source(ctx context.Context, id haven.VMID) (Source, error) {
 		}
 		return c.readSource(l, d, persistent != 0)
 	})
-	return source, failed("read definition", err)
+	return source, wrapCallError("read definition", err)
 }
 
 // readSource reads the definition with which a domain is to be restarted.
@@ -62,7 +62,7 @@ func (c *Client) readSource(l *lv.Libvirt, d lv.Domain, persistent bool) (s Sour
 		}
 	}
 	var chains []Drive
-	merged, err := followLive(stored, live)
+	merged, err := mergeLiveDevices(stored, live)
 	if err == nil {
 		chains, err = Drives([]byte(full))
 	}
@@ -108,7 +108,7 @@ func (h Hypervisor) SaveDefinition(xml []byte) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return definitionFile(h.AsideDir, p.Name, p.ID, xml), keepDefinition(h.AsideDir, p.Name, p.ID, xml)
+	return definitionFile(h.AsideDir, p.Name, p.ID, xml), backUpDefinition(h.AsideDir, p.Name, p.ID, xml)
 }
 
 func definitionFile(dir, name string, id haven.VMID, xml []byte) string {

@@ -64,10 +64,10 @@ func FuzzSplice(f *testing.F) {
 				}
 			}
 		}
-		if merged, err := followLive(stored, live); err == nil {
+		if merged, err := mergeLiveDevices(stored, live); err == nil {
 			check("followLive", merged)
 		}
-		if merged, err := followLive(stored, stored+"\n"); err != nil || merged != stored {
+		if merged, err := mergeLiveDevices(stored, stored+"\n"); err != nil || merged != stored {
 			t.Fatalf("without a difference: %v\n%s", err, merged)
 		}
 		adapted, notes, err := adapt(stored, Adaptation{EmptyDrives: missingImages()}, crowdedHost{})

@@ -30,7 +30,7 @@ func (c *Client) Define(ctx context.Context, xml []byte) error {
 	if _, err := Parse(xml); err != nil {
 		return &Error{Op: op, Kind: ErrUnsuitable, Err: err}
 	}
-	sent, err := c.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
+	sent, err := c.modifyingCall(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
 		if !send() {
 			return nil
 		}
@@ -44,7 +44,7 @@ func (c *Client) Define(ctx context.Context, xml []byte) error {
 // here without its persistent definition.
 func (c *Client) Keep(ctx context.Context, id haven.VMID) error {
 	const op = "define active VM"
-	sent, err := c.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
+	sent, err := c.modifyingCall(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
 		d, err := lookup(l, id)
 		if err != nil {
 			return err
@@ -71,7 +71,7 @@ func (c *Client) SetAutostart(ctx context.Context, id haven.VMID, on bool) error
 	if on {
 		op, flag = "enable autostart", 1
 	}
-	sent, err := c.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
+	sent, err := c.modifyingCall(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
 		d, err := lookup(l, id)
 		if err != nil || !send() {
 			return err
@@ -92,7 +92,7 @@ func (c *Client) SetAutostart(ctx context.Context, id haven.VMID, on bool) error
 // instead.
 func (c *Client) Destroy(ctx context.Context, id haven.VMID) error {
 	const op = "destroy VM"
-	sent, err := c.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
+	sent, err := c.modifyingCall(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
 		d, err := lookup(l, id)
 		if err != nil || !send() {
 			return err
@@ -120,7 +120,7 @@ func (c *Client) Start(ctx context.Context, id haven.VMID, xml []byte, o StartOp
 // it resumes a managed-save image. Its errors are those of Start.
 func (c *Client) StartDefined(ctx context.Context, id haven.VMID) error {
 	const op = "start VM"
-	sent, err := c.change(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
+	sent, err := c.modifyingCall(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
 		d, err := lookup(l, id)
 		if err != nil {
 			return err
@@ -154,15 +154,15 @@ func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o Sta
 	if err := refuseManaged(op, xml); err != nil {
 		return nil, err
 	}
-	if !c.claim(id) {
+	if !c.markStarting(id) {
 		return nil, &Error{Op: op, Kind: ErrOutcomeUnknown, Err: errors.New("an earlier start or migration of it has not ended")}
 	}
 	var notes []string // The callback writes it on another goroutine, so it is read only after a success.
-	sent, err := c.change(ctx, op+" "+string(id), func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
+	sent, err := c.modifyingCall(ctx, op+" "+string(id), func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
 		mine := false // Once send has succeeded, this goroutine must release the claim.
 		defer func() {
 			if mine {
-				c.release(id)
+				c.unmarkStarting(id)
 			}
 		}()
 		var err error
@@ -170,7 +170,7 @@ func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o Sta
 		return err
 	})
 	if !sent {
-		c.release(id)
+		c.unmarkStarting(id)
 	}
 	if err != nil {
 		return nil, classifyChangeError(op, sent, err)
@@ -190,13 +190,13 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 		return nil, &Error{Op: "start VM", Kind: ErrUnsuitable, Err: err}
 	}
 	var remarks []string
-	d, err := prepare(ctx, l, p.ID, persistent, o.AsideDir)
+	d, err := ensureDefined(ctx, l, p.ID, persistent, o.AsideDir)
 	if persistent != xml && fromLibvirt(err) {
 		// libvirt has refused the persistent definition, perhaps for a device that the running VM did not have. That must
 		// not keep the VM down, so the live definition is stored instead.
 		remarks = []string{fmt.Sprintf("its live changes are now persistent, because libvirt refused its persistent definition: %v", err)}
 		persistent = xml
-		d, err = prepare(ctx, l, p.ID, xml, o.AsideDir)
+		d, err = ensureDefined(ctx, l, p.ID, xml, o.AsideDir)
 	}
 	if err != nil {
 		return nil, err
@@ -228,7 +228,7 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 		persistent = xml
 	}
 	host := &startHost{c: c, l: l, vm: p.ID, reserved: map[int]bool{}}
-	defer host.release()
+	defer host.releaseResources()
 	adapted, notes, err := adapt(xml, *a, host)
 	if err != nil {
 		return nil, &Error{Op: "start VM", Kind: ErrUnsuitable, Err: err}
@@ -241,7 +241,7 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 		// Only a definite failure is followed by another attempt (P1).
 		var failure *Error
 		if !errors.As(err, &failure) || errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrAlreadyRunning) ||
-			attempt == startAttempts || ctx.Err() != nil || !host.learn(err) {
+			attempt == startAttempts || ctx.Err() != nil || !host.noteStartError(err) {
 			return append(remarks, notes...), err
 		}
 		tried := adapted
@@ -331,9 +331,9 @@ func (c *Client) backUpSavedImage(ctx context.Context, p Parsed, dir string) err
 	return err
 }
 
-// prepare makes sure that the host has this definition, and that the VM is not
+// ensureDefined makes sure that the host has this definition, and that the VM is not
 // active. It saves the definition that it replaces in dir.
-func prepare(ctx context.Context, l *lv.Libvirt, id haven.VMID, xml, dir string) (lv.Domain, error) {
+func ensureDefined(ctx context.Context, l *lv.Libvirt, id haven.VMID, xml, dir string) (lv.Domain, error) {
 	d, err := lookup(l, id)
 	if err != nil && !lv.IsNotFound(err) {
 		return d, err
@@ -351,7 +351,7 @@ func prepare(ctx context.Context, l *lv.Libvirt, id haven.VMID, xml, dir string)
 			return d, err
 		}
 		if dir != "" {
-			if err := keepDefinition(dir, d.Name, id, []byte(old)); err != nil {
+			if err := backUpDefinition(dir, d.Name, id, []byte(old)); err != nil {
 				return d, &Error{Op: "start VM", Kind: ErrFailed, Err: err}
 			}
 		}
@@ -362,7 +362,7 @@ func prepare(ctx context.Context, l *lv.Libvirt, id haven.VMID, xml, dir string)
 	return l.DomainDefineXMLFlags(xml, 0)
 }
 
-func (c *Client) claim(id haven.VMID) bool {
+func (c *Client) markStarting(id haven.VMID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, ok := c.starting[id]; ok {
@@ -372,7 +372,7 @@ func (c *Client) claim(id haven.VMID) bool {
 	return true
 }
 
-func (c *Client) release(id haven.VMID) {
+func (c *Client) unmarkStarting(id haven.VMID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.starting, id)
@@ -386,10 +386,10 @@ const (
 	stageGivenUp
 )
 
-// change runs fn, which modifies something in libvirt, and reports whether the modifying request may have been
+// modifyingCall runs fn, which modifies something in libvirt, and reports whether the modifying request may have been
 // sent. fn must call send right before that request. send transmits nothing itself: it marks the request as sent.
 // If it returns false, the caller has stopped waiting, and fn must not make the request.
-func (c *Client) change(ctx context.Context, op string, fn func(ctx context.Context, l *lv.Libvirt, send func() bool) error) (sent bool, err error) {
+func (c *Client) modifyingCall(ctx context.Context, op string, fn func(ctx context.Context, l *lv.Libvirt, send func() bool) error) (sent bool, err error) {
 	var stage atomic.Int32
 	send := func() bool { return stage.CompareAndSwap(stageOpen, stageSent) }
 	_, err = call(ctx, c.control, op, func(ctx context.Context, l *lv.Libvirt) (struct{}, error) {
@@ -403,7 +403,7 @@ func (c *Client) change(ctx context.Context, op string, fn func(ctx context.Cont
 func classifyChangeError(op string, sent bool, err error) error {
 	var done *Error
 	if err == nil || errors.As(err, &done) || fromLibvirt(err) || !sent {
-		return failed(op, err)
+		return wrapCallError(op, err)
 	}
 	return &Error{Op: op, Kind: ErrOutcomeUnknown, Err: err}
 }

@@ -12,7 +12,7 @@ import (
 // does not exist.
 func (c *Client) Shutdown(ctx context.Context, id haven.VMID) error {
 	const op = "shut down VM"
-	sent, err := c.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
+	sent, err := c.modifyingCall(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
 		d, err := activeDomain(l, id)
 		if err != nil || d == nil || !send() {
 			return err
@@ -29,7 +29,7 @@ func (h Hypervisor) Stop(ctx context.Context, id haven.VMID, graceful bool) erro
 		return h.Shutdown(ctx, id)
 	}
 	const op = "destroy VM"
-	sent, err := h.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
+	sent, err := h.modifyingCall(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
 		d, err := activeDomain(l, id)
 		if err != nil || d == nil || !send() {
 			return err

@@ -26,10 +26,10 @@ var signalLine = regexp.MustCompile(`(?m): terminating on signal (\d+)(?: from p
 // unknownSender replaces the program if the sender has exited, or if SELinux or AppArmor hides it from QEMU.
 const unknownSender = "<unknown process>"
 
-// recallStopReason corrects why a VM is shut off, from its log. A restart of libvirt erases the
+// stopReasonFromLog corrects why a VM is shut off, from its log. A restart of libvirt erases the
 // reason, and the VM would then count as crashed. And libvirt reports a clean shutdown when
 // another program, such as earlyoom, has terminated QEMU.
-func (c *Client) recallStopReason(vm *haven.VMInfo) {
+func (c *Client) stopReasonFromLog(vm *haven.VMInfo) {
 	if vm.State != haven.VMShutOff || vm.Reason != "" && vm.Reason != "shutdown" {
 		return
 	}

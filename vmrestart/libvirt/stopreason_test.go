@@ -29,7 +29,7 @@ func TestStopReasonFromTheLog(t *testing.T) {
 			}
 		}
 		vm := haven.VMInfo{Name: "db", State: haven.VMShutOff}
-		if c.recallStopReason(&vm); vm.Reason != tt.want {
+		if c.stopReasonFromLog(&vm); vm.Reason != tt.want {
 			t.Errorf("%s: reason %q, want %q", name, vm.Reason, tt.want)
 		}
 	}
@@ -68,7 +68,7 @@ func TestOnlyAForeignSignalIsACrash(t *testing.T) {
 			t.Fatal(err)
 		}
 		vm := haven.VMInfo{Name: "db", State: haven.VMShutOff, Reason: tt.reason}
-		if c.recallStopReason(&vm); vm.Reason != tt.want || !strings.Contains(vm.Signal, tt.sender) || tt.sender == "" && vm.Signal != "" {
+		if c.stopReasonFromLog(&vm); vm.Reason != tt.want || !strings.Contains(vm.Signal, tt.sender) || tt.sender == "" && vm.Signal != "" {
 			t.Errorf("%s: reason %q and signal %q, want %q and %q", name, vm.Reason, vm.Signal, tt.want, tt.sender)
 		}
 	}

@@ -66,7 +66,7 @@ func (c *Client) preparePools(ctx context.Context, uses []*poolUse) error {
 		if lostDaemon(err) { // The storage daemon restarted. The next connection reaches the new one.
 			err = c.preparePool(ctx, use)
 		}
-		errs = append(errs, failed("prepare storage pool "+use.name, err))
+		errs = append(errs, wrapCallError("prepare storage pool "+use.name, err))
 	}
 	return errors.Join(errs...)
 }
@@ -143,7 +143,7 @@ func usedPools(domain *xmlNode, pools []poolDir, files ...string) []*poolUse {
 func (c *Client) preparePool(ctx context.Context, use *poolUse) error {
 	ctx, cancel := context.WithTimeout(ctx, storageLimit)
 	defer cancel()
-	end, err := c.enterPool(ctx, use.name)
+	end, err := c.lockStoragePool(ctx, use.name)
 	if err != nil {
 		return err
 	}
@@ -153,9 +153,9 @@ func (c *Client) preparePool(ctx context.Context, use *poolUse) error {
 	return err
 }
 
-// enterPool waits until no other call is about the pool. end must be called when the
+// lockStoragePool waits until no other call is about the pool. end must be called when the
 // caller's own call has ended.
-func (c *Client) enterPool(ctx context.Context, name string) (end func(), err error) {
+func (c *Client) lockStoragePool(ctx context.Context, name string) (end func(), err error) {
 	for {
 		c.mu.Lock()
 		other, busy := c.preparing[name]

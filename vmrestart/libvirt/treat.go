@@ -13,7 +13,7 @@ import (
 // if the VM is not active.
 func (c *Client) Reset(ctx context.Context, id haven.VMID) error {
 	const op = "reset VM"
-	sent, err := c.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
+	sent, err := c.modifyingCall(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
 		d, err := activeDomain(l, id)
 		if err != nil {
 			return err

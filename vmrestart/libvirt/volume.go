@@ -41,7 +41,7 @@ func (c *Client) VolumePaths(ctx context.Context, volumes []Volume) ([]string, e
 		return all, nil
 	})
 	if err != nil {
-		return nil, failed(op, err)
+		return nil, wrapCallError(op, err)
 	}
 	return paths, nil
 }
@@ -52,7 +52,7 @@ func (c *Client) VolumePaths(ctx context.Context, volumes []Volume) ([]string, e
 func askStorage[T any](ctx context.Context, c *Client, op string, fn func(*lv.Libvirt) (T, error)) (T, error) {
 	var none T
 	c.mu.Lock()
-	early := time.Now().Before(c.volumesAt)
+	early := time.Now().Before(c.storageQueriesResumeAt)
 	c.mu.Unlock()
 	if early {
 		return none, &Error{Op: op, Kind: haven.ErrUnavailable, Err: errors.New("the storage driver has not answered an earlier query")}
@@ -72,14 +72,14 @@ func askStorage[T any](ctx context.Context, c *Client, op string, fn func(*lv.Li
 		defer c.mu.Unlock()
 		// After ReadHold the client has closed the connection, and libvirt's worker still hangs.
 		if waiting = false; blocked && (err == nil || fromLibvirt(err) || time.Since(begun) < c.opts.ReadHold/2) {
-			c.volumesAt = time.Time{}
+			c.storageQueriesResumeAt = time.Time{}
 		}
 		return value, err
 	})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if waiting {
-		blocked, c.volumesAt = true, time.Now().Add(storageQueryBackoff)
+		blocked, c.storageQueriesResumeAt = true, time.Now().Add(storageQueryBackoff)
 	}
 	return value, err
 }

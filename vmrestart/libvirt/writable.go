@@ -110,7 +110,7 @@ func (n Needs) identifyImage(ctx context.Context, s *libvirtxml.DomainDiskSource
 
 func (n Needs) identifyPath(ctx context.Context, name string) ([]haven.WritableDisk, error) {
 	id, err := n.Files.Identify(ctx, name)
-	if err != nil && !lastingError(err) && !n.declaredShared(name) {
+	if err != nil && !permanentPathError(err) && !n.declaredShared(name) {
 		return nil, err
 	}
 	if name = path.Clean(name); len(fileid.Keys(id)) == 0 {

@@ -29,7 +29,7 @@ func ParseWrites(xml []byte) Writes {
 	var w Writes
 	var d libvirtxml.Domain
 	if err := d.Unmarshal(string(xml)); err != nil {
-		w.other("a definition that cannot be read")
+		w.addUnknownTarget("a definition that cannot be read")
 		return w
 	}
 	devices := cmp.Or(d.Devices, &libvirtxml.DomainDeviceList{})
@@ -40,24 +40,24 @@ func ParseWrites(xml []byte) Writes {
 		switch s := f.Source; {
 		case f.ReadOnly != nil:
 		case s != nil && s.Mount != nil && s.Mount.Dir != "":
-			w.path(s.Mount.Dir)
+			w.addPath(s.Mount.Dir)
 		default:
-			w.other("a file system of its host")
+			w.addUnknownTarget("a file system of its host")
 		}
 	}
 	for _, m := range devices.Memorydevs {
 		if m.Source != nil && m.Source.Path != "" {
-			w.path(m.Source.Path)
+			w.addPath(m.Source.Path)
 		}
 	}
 	if len(devices.Hostdevs) > 0 {
-		w.other("a passed-through device")
+		w.addUnknownTarget("a passed-through device")
 	}
 	if d.OS != nil && d.OS.NVRam != nil && d.OS.NVRam.Source != nil && d.OS.NVRam.Source.File == nil {
 		w.source(d.OS.NVRam.Source)
 	}
 	if c := d.QEMUCommandline; c != nil && slices.ContainsFunc(c.Args, addsStorage) {
-		w.other("a drive on QEMU's command line")
+		w.addUnknownTarget("a drive on QEMU's command line")
 	}
 	return w
 }
@@ -68,8 +68,10 @@ func addsStorage(arg libvirtxml.DomainQEMUCommandlineArg) bool {
 		strings.Contains(arg.Value, "mem-path") || strings.Contains(arg.Value, "vhost-")
 }
 
-func (w *Writes) path(p string)     { w.targets = append(w.targets, haven.WriteTarget{Path: p}) }
-func (w *Writes) other(what string) { w.targets = append(w.targets, haven.WriteTarget{Other: what}) }
+func (w *Writes) addPath(p string) { w.targets = append(w.targets, haven.WriteTarget{Path: p}) }
+func (w *Writes) addUnknownTarget(what string) {
+	w.targets = append(w.targets, haven.WriteTarget{Other: what})
+}
 
 func (w *Writes) disk(d *libvirtxml.DomainDisk) {
 	s := d.Source
@@ -98,14 +100,14 @@ func (w *Writes) disk(d *libvirtxml.DomainDisk) {
 func (w *Writes) source(s *libvirtxml.DomainDiskSource) {
 	switch {
 	case s.File != nil && s.File.FDGroup == "", s.Block != nil, s.Dir != nil:
-		w.path(layerName(s))
+		w.addPath(layerName(s))
 	case s.Volume != nil:
 		w.volumes = append(w.volumes, Volume{s.Volume.Pool, s.Volume.Volume})
 	case s.Network != nil && s.Network.Protocol == "rbd" && strings.Index(s.Network.Name, "/") > 0:
 		pool, _, _ := strings.Cut(s.Network.Name, "/")
 		w.targets = append(w.targets, haven.WriteTarget{RBDPool: pool})
 	default:
-		w.other("the disk " + cmp.Or(layerName(s), "of an unknown type"))
+		w.addUnknownTarget("the disk " + cmp.Or(layerName(s), "of an unknown type"))
 	}
 	if s.DataStore != nil && s.DataStore.Source != nil {
 		w.source(s.DataStore.Source)

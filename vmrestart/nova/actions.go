@@ -57,7 +57,7 @@ func stageOf(events []event) (stage, string) {
 	case target.Result == "Success":
 		return stageSucceeded, "the target has rebuilt it"
 	case target.Result == "Error":
-		return stageFailed, "nova-compute on the target failed" + target.callee()
+		return stageFailed, "nova-compute on the target failed" + target.failedServiceSuffix()
 	case target.Event != "":
 		return stageRebuilding, "the target is rebuilding it"
 	case conductor.Event == "":
@@ -69,11 +69,11 @@ func stageOf(events []event) (stage, string) {
 	case conductor.Traceback == "" || strings.Contains(conductor.Traceback, "nova/compute/rpcapi.py"):
 		return stageWaiting, "nova-conductor failed, but may have sent the evacuation to a target; check its log"
 	}
-	return stageFailed, "nova-conductor failed" + conductor.callee()
+	return stageFailed, "nova-conductor failed" + conductor.failedServiceSuffix()
 }
 
-// callee names the service in whose client an event failed.
-func (e event) callee() string {
+// failedServiceSuffix names the service in whose client an event failed.
+func (e event) failedServiceSuffix() string {
 	for _, client := range []struct{ file, name string }{
 		{"network/neutron.py", "Neutron"},
 		{"volume/cinder.py", "Cinder"},
@@ -89,9 +89,9 @@ func (e event) callee() string {
 
 // attempts sums up a server's latest evacuations.
 type attempts struct {
-	stage  stage
-	detail string
-	latest bool // the server has had no other action since
+	stage        stage
+	detail       string
+	isLastAction bool // the server has had no other action since
 }
 
 // attempts evaluates a server's last n evacuations. One that has not ended decides, and otherwise

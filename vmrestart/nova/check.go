@@ -21,7 +21,7 @@ func (c *Client) Check(ctx context.Context, hosts []string) ([]vmrestart.Platfor
 	if err != nil {
 		return nil, fmt.Errorf("log in to Keystone: %w", err)
 	}
-	c.adopt(ctx, s)
+	c.setSession(ctx, s)
 	services, err := c.services(ctx, "")
 	if rest.Status(err) == http.StatusForbidden {
 		return []vmrestart.PlatformProblem{{Kind: "role", Text: err.Error(), Fix: roleFix, Blocking: true}}, nil

@@ -25,9 +25,9 @@ const (
 func (c *Client) Send(ctx context.Context, call vmrestart.Call) (string, error) {
 	var err error
 	if call.Step == stepForceDown || call.Step == stepForceUp {
-		err = c.force(ctx, call.Host, call.Step == stepForceDown)
+		err = c.setForcedDown(ctx, call.Host, call.Step == stepForceDown)
 	} else {
-		err = c.act(ctx, call)
+		err = c.sendServerAction(ctx, call)
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s %s: %w", call.Step, cmp.Or(call.Guest.Name, call.Guest.ID, call.Host), err)
@@ -35,8 +35,8 @@ func (c *Client) Send(ctx context.Context, call vmrestart.Call) (string, error) 
 	return "", nil
 }
 
-// act sends an action to a server.
-func (c *Client) act(ctx context.Context, call vmrestart.Call) (err error) {
+// sendServerAction sends an action to a server.
+func (c *Client) sendServerAction(ctx context.Context, call vmrestart.Call) (err error) {
 	var body string
 	switch call.Step {
 	case vmrestart.StepRestart:

@@ -13,13 +13,13 @@ const unknownGroup = "unknown"
 // groups returns the server groups of each server. The list of all groups fails if any member
 // is in a cell that is down; the servers are then read one by one.
 func (c *Client) groups(ctx context.Context, servers []server) (map[string][]string, error) {
-	first, cancel := shareOf(ctx, 2)
+	first, cancel := withDeadlineFraction(ctx, 2)
 	defer cancel()
 	of, err := c.allGroups(first)
 	if !cellMayBeDown(err) {
 		return of, err
 	}
-	second, cancel := shareOf(ctx, 2)
+	second, cancel := withDeadlineFraction(ctx, 2)
 	defer cancel()
 	of, err = map[string][]string{}, nil
 	for _, s := range servers {

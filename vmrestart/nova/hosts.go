@@ -71,8 +71,8 @@ func (c *Client) Host(ctx context.Context, host string) (vmrestart.PlatformHost,
 	return h, nil
 }
 
-// force sets or clears a host's forced_down, which is safe to repeat.
-func (c *Client) force(ctx context.Context, host string, down bool) error {
+// setForcedDown sets or clears a host's forced_down, which is safe to repeat.
+func (c *Client) setForcedDown(ctx context.Context, host string, down bool) error {
 	s, err := c.service(ctx, host)
 	if err != nil {
 		return rest.NotSent(err)

@@ -36,8 +36,8 @@ func (c *Client) session(ctx context.Context, rejected *session) (s *session, er
 	return s, nil
 }
 
-// adopt replaces the current session.
-func (c *Client) adopt(ctx context.Context, s *session) {
+// setSession replaces the current session.
+func (c *Client) setSession(ctx context.Context, s *session) {
 	select {
 	case <-c.cached:
 		c.cached <- s
@@ -71,7 +71,7 @@ func (c *Client) login(ctx context.Context) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	message := c.fault(reply, "")
+	message := c.errorMessage(reply, "")
 	if reply.Status == http.StatusUnauthorized {
 		message = "the credentials in clouds.yaml are wrong or expired, or have no role in the project"
 	}

@@ -23,8 +23,8 @@ type evacuation struct {
 
 func (e evacuation) open() bool { return e.Status != "completed" && !e.failed() }
 
-// claimed reports whether a target has begun to rebuild the server, and may run it.
-func (e evacuation) claimed() bool { return e.open() && e.Status != "accepted" }
+// rebuildBegun reports whether a target has begun to rebuild the server, and may run it.
+func (e evacuation) rebuildBegun() bool { return e.open() && e.Status != "accepted" }
 
 func (e evacuation) failed() bool { return e.Status == "error" || e.Status == "failed" }
 
@@ -36,7 +36,7 @@ func (c *Client) evacuations(ctx context.Context, host, server string) ([]evacua
 	} else {
 		query.Set("source_compute", host)
 	}
-	first, cancel := shareOf(ctx, 2)
+	first, cancel := withDeadlineFraction(ctx, 2)
 	defer cancel()
 	var reply struct{ Migrations []evacuation }
 	// This list has no pages. It is complete, or fails because some cell is down.

@@ -93,8 +93,8 @@ func (c *Client) read(ctx context.Context, from api, path string, into any) erro
 	return decode(reply, into)
 }
 
-// shareOf limits a context to one nth of its remaining time, so that some is left if a request hangs.
-func shareOf(ctx context.Context, n int) (context.Context, context.CancelFunc) {
+// withDeadlineFraction limits a context to one nth of its remaining time, so that some is left if a request hangs.
+func withDeadlineFraction(ctx context.Context, n int) (context.Context, context.CancelFunc) {
 	if deadline, ok := ctx.Deadline(); ok {
 		return context.WithTimeout(ctx, time.Until(deadline)/time.Duration(n))
 	}
@@ -138,7 +138,7 @@ func (c *Client) request(ctx context.Context, to api, method, path string, body 
 		case err != nil:
 			return reply, err
 		case reply.Status != http.StatusUnauthorized:
-			return reply, reply.Err(c.fault(reply, s.token))
+			return reply, reply.Err(c.errorMessage(reply, s.token))
 		case rejected != nil:
 			return reply, reply.Err("a new token was rejected; check the application credential's access rules")
 		}
@@ -159,8 +159,8 @@ func newRequest(ctx context.Context, method, url string, body []byte) (*http.Req
 	return req, nil
 }
 
-// fault returns the message of an error reply, which is wrapped in a key named for its kind.
-func (c *Client) fault(reply rest.Reply, token string) string {
+// errorMessage returns the message of an error reply, which is wrapped in a key named for its kind.
+func (c *Client) errorMessage(reply rest.Reply, token string) string {
 	var kinds map[string]struct{ Message string }
 	if reply.Status < http.StatusBadRequest || json.Unmarshal(reply.Body, &kinds) != nil {
 		return ""

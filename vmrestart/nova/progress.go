@@ -43,9 +43,9 @@ func (c *Client) Progress(ctx context.Context, g vmrestart.Guest, from, _ string
 	case s.deleted():
 		p.Phase = vmrestart.PhaseGone
 	case s.Host != from:
-		p.Phase, p.Next, p.Detail = s.elsewhere(g)
+		p.Phase, p.Next, p.Detail = s.progressAfterEvacuation(g)
 	default:
-		if p, err = c.atSource(ctx, s); err == nil && !g.Stopped {
+		if p, err = c.progressOnFailedHost(ctx, s); err == nil && !g.Stopped {
 			p.OwnerStopped, err = c.ownerStopped(ctx, s.server)
 		}
 	}
@@ -59,8 +59,8 @@ func (c *Client) Progress(ctx context.Context, g vmrestart.Guest, from, _ string
 	return p, nil
 }
 
-// elsewhere evaluates a server that has left the failed host.
-func (s server) elsewhere(listed vmrestart.Guest) (vmrestart.Phase, vmrestart.Step, string) {
+// progressAfterEvacuation evaluates a server that has left the failed host.
+func (s server) progressAfterEvacuation(listed vmrestart.Guest) (vmrestart.Phase, vmrestart.Step, string) {
 	switch {
 	case s.Task != "":
 		return vmrestart.PhaseWorking, "", "its task state is " + s.Task
@@ -72,8 +72,8 @@ func (s server) elsewhere(listed vmrestart.Guest) (vmrestart.Phase, vmrestart.St
 	return vmrestart.PhaseDone, "", ""
 }
 
-// atSource reads the progress of a server that Nova still has on the failed host.
-func (c *Client) atSource(ctx context.Context, s snapshot) (vmrestart.Progress, error) {
+// progressOnFailedHost reads the progress of a server that Nova still has on the failed host.
+func (c *Client) progressOnFailedHost(ctx context.Context, s snapshot) (vmrestart.Progress, error) {
 	if len(s.records) == 0 {
 		return s.evaluate(attempts{}), nil
 	}
@@ -101,9 +101,9 @@ func (s snapshot) evaluate(tried attempts) vmrestart.Progress {
 	switch {
 	case open && !failed: // Near its end, an evacuation shows the server as active, without a task, on the old host.
 		p.Stalled = tried.stage == stageWaiting
-	case slices.ContainsFunc(s.records, evacuation.claimed):
+	case slices.ContainsFunc(s.records, evacuation.rebuildBegun):
 		p.Stalled, p.Detail = true, tried.detail+", but a target may have started the server; check where it runs"
-	case failed && s.Task == "rebuilding" && (open || tried.latest): // Nova has given up, and left the task state.
+	case failed && s.Task == "rebuilding" && (open || tried.isLastAction): // Nova has given up, and left the task state.
 		p.Phase, p.Next, p.BeforeRestart = vmrestart.PhaseFailed, stepReset, stepReset
 	case strings.HasPrefix(s.Task, "rebuild"): // Nova sets this before it creates the record.
 		p.Detail = "its task state is " + s.Task
@@ -111,7 +111,7 @@ func (s snapshot) evaluate(tried attempts) vmrestart.Progress {
 		p.Detail = "it was being migrated and may run on the destination; if it does not, set its state to error"
 	case s.Task != "" || !slices.Contains([]string{"active", "stopped", "error"}, s.State):
 		return vmrestart.Progress{Phase: vmrestart.PhaseStranded, Next: stepReset}
-	case !tried.latest:
+	case !tried.isLastAction:
 		return vmrestart.Progress{Phase: vmrestart.PhaseStranded, Next: stepEvacuate}
 	case s.State == "error" && s.records[len(s.records)-1].failed():
 		p.Phase, p.Next, p.Detail = vmrestart.PhaseFailed, stepEvacuate, cmp.Or(s.Fault.Message, "the evacuation failed")

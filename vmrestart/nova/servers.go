@@ -50,7 +50,7 @@ func (l links) more() bool { return slices.Contains(l, struct{ Rel string }{"nex
 func (c *Client) server(ctx context.Context, id string) (server, error) {
 	var reply struct{ Server server }
 	if err := c.get(ctx, "/servers/"+url.PathEscape(id), &reply); err != nil {
-		return server{}, fmt.Errorf("read server %s: %w", id, blameNeutron(err))
+		return server{}, fmt.Errorf("read server %s: %w", id, explainNeutronError(err))
 	}
 	if reply.Server.Domain == "" {
 		return server{}, errHidden
@@ -58,9 +58,9 @@ func (c *Client) server(ctx context.Context, id string) (server, error) {
 	return reply.Server, nil
 }
 
-// blameNeutron explains an error of which Nova gives only the class. It asks Neutron for the
+// explainNeutronError explains an error of which Nova gives only the class. It asks Neutron for the
 // security groups of every server that it shows.
-func blameNeutron(err error) error {
+func explainNeutronError(err error) error {
 	if text := err.Error(); strings.Contains(text, "neutronclient.") || strings.Contains(text, "keystoneauth1.") {
 		return fmt.Errorf("nova-api cannot reach Neutron: %w", err)
 	}
@@ -78,7 +78,7 @@ func (c *Client) Guests(ctx context.Context, host string) ([]vmrestart.Guest, er
 		servers, err = c.servers(ctx, host, microversion)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list the servers on %s: %w", host, blameNeutron(err))
+		return nil, fmt.Errorf("list the servers on %s: %w", host, explainNeutronError(err))
 	}
 	if len(servers) == 0 {
 		return nil, nil
@@ -127,7 +127,7 @@ func (c *Client) servers(ctx context.Context, host, version string) ([]server, e
 
 func (s server) guest() vmrestart.Guest {
 	g := vmrestart.Guest{
-		ID: s.ID, Name: rest.Text(s.Name), Domain: s.Domain, State: s.State, Stopped: s.stopped(), Skip: s.skip(),
+		ID: s.ID, Name: rest.Text(s.Name), Domain: s.Domain, State: s.State, Stopped: s.stopped(), Skip: s.skipReason(),
 		Moving: s.moving(), Priority: rest.Text(s.Metadata["haven:priority"]),
 		// A server that boots from a volume may still have data on an ephemeral disk.
 		ImageDisk: s.Image != "" || s.Flavor.Ephemeral > 0,
@@ -181,7 +181,7 @@ func (c *Client) ownerStopped(ctx context.Context, s server) (bool, error) {
 
 func (s server) moving() bool { return s.Task == "migrating" || strings.HasPrefix(s.Task, "resize") }
 
-func (s server) skip() string {
+func (s server) skipReason() string {
 	suffix, prefixed := strings.CutPrefix(s.Name, "amphora-")
 	_, notUUID := haven.ParseVMID(suffix)
 	switch {

@@ -21,7 +21,7 @@ func (s server) hasTPM() bool {
 // wait for Cinder, so this ignores errors and remembers the servers that have none. If it misses
 // one, Nova refuses the evacuation and says why.
 func (c *Client) findVolumeTPMs(ctx context.Context, host string, servers []server) {
-	ctx, cancel := shareOf(ctx, 10)
+	ctx, cancel := withDeadlineFraction(ctx, 10)
 	defer cancel()
 	c.mu.Lock()
 	before, without := c.withoutTPM[host], map[string]bool{}

@@ -37,7 +37,7 @@ type Entries struct {
 // ErrJournalDamaged is returned when a journal does not match its record.
 var ErrJournalDamaged = errors.New("the other host's ledger entries on the store are damaged")
 
-func chain(sum [sha256.Size]byte, chunk []byte) [sha256.Size]byte {
+func chainChecksum(sum [sha256.Size]byte, chunk []byte) [sha256.Size]byte {
 	return sha256.Sum256(slices.Concat(sum[:], chunk))
 }
 
@@ -45,10 +45,10 @@ func journalBlock(seat, block int) int {
 	return firstJournalBlock + seat*journalBlocks + block%journalBlocks
 }
 
-// extend appends e to the journal of record s. It writes the full chunks to the ring, and returns the updated
+// appendJournal appends e to the journal of record s. It writes the full chunks to the ring, and returns the updated
 // record, which the caller must write. It begins a new journal if e does not continue the old journal, or
 // does not fit into it.
-func (m *voteDevice) extend(ctx context.Context, seat int, s recordWithTail, e Entries) (recordWithTail, error) {
+func (m *voteDevice) appendJournal(ctx context.Context, seat int, s recordWithTail, e Entries) (recordWithTail, error) {
 	if len(e.Data) > JournalSize {
 		e = Entries{After: e.Last, Last: e.Last}
 	}
@@ -63,7 +63,7 @@ func (m *voteDevice) extend(ctx context.Context, seat int, s recordWithTail, e E
 		var blocks []byte
 		for i := range count {
 			blocks = append(blocks, m.seal(first+i, s.tail[:chunkSize])...)
-			s.Journal.Sum, s.tail = chain(s.Journal.Sum, s.tail[:chunkSize]), s.tail[chunkSize:]
+			s.Journal.Sum, s.tail = chainChecksum(s.Journal.Sum, s.tail[:chunkSize]), s.tail[chunkSize:]
 		}
 		if err := m.dev.WriteBlocks(ctx, first, blocks); err != nil {
 			return s, err
@@ -87,7 +87,7 @@ func (m *voteDevice) readJournal(ctx context.Context, seat int, s recordWithTail
 			if !whole {
 				return e, ErrJournalDamaged
 			}
-			sum, e.Data = chain(sum, chunk[:chunkSize]), append(e.Data, chunk[:chunkSize]...)
+			sum, e.Data = chainChecksum(sum, chunk[:chunkSize]), append(e.Data, chunk[:chunkSize]...)
 		}
 		next += count
 	}

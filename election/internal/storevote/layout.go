@@ -82,7 +82,7 @@ type voteDevice struct {
 	aead   cipher.AEAD
 }
 
-func openMedium(ctx context.Context, dev Device, keys [][]byte, name string) (*voteDevice, error) {
+func openVoteDevice(ctx context.Context, dev Device, keys [][]byte, name string) (*voteDevice, error) {
 	found, err := dev.ReadBlocks(ctx, 0, 1)
 	if err != nil {
 		return nil, fmt.Errorf("read the vote's header: %w", err)
@@ -101,9 +101,9 @@ func openMedium(ctx context.Context, dev Device, keys [][]byte, name string) (*v
 	return nil, ErrGone
 }
 
-// check reads the header again, and returns ErrGone if the vote was replaced. Otherwise, everything read
+// checkNotReplaced reads the header again, and returns ErrGone if the vote was replaced. Otherwise, everything read
 // before the call belongs to this vote.
-func (m *voteDevice) check(ctx context.Context) error {
+func (m *voteDevice) checkNotReplaced(ctx context.Context) error {
 	found, err := m.dev.ReadBlocks(ctx, 0, 1)
 	if err == nil && !bytes.Equal(found, m.header) {
 		return ErrGone

@@ -37,7 +37,7 @@ type recordWithTail struct {
 
 // reader reads one seat's record, which is the newest intact one in any of the seat's blocks.
 type reader struct {
-	m       *voteDevice
+	device  *voteDevice
 	first   int
 	raw     [recordBlocks][]byte // the blocks as the previous pass read them
 	decoded [recordBlocks]*recordWithTail
@@ -49,9 +49,9 @@ const maxPasses = 5
 // A block that was torn since the previous pass may have held that record, so the pass is repeated.
 func (r *reader) read(ctx context.Context) (newest recordWithTail, at int, err error) {
 	for range maxPasses {
-		data, err := r.m.dev.ReadBlocks(ctx, r.first, recordBlocks)
+		data, err := r.device.dev.ReadBlocks(ctx, r.first, recordBlocks)
 		if err != nil {
-			if errors.Is(r.m.check(ctx), ErrGone) {
+			if errors.Is(r.device.checkNotReplaced(ctx), ErrGone) {
 				err = ErrGone
 			}
 			return recordWithTail{}, 0, err
@@ -64,7 +64,7 @@ func (r *reader) read(ctx context.Context) (newest recordWithTail, at int, err e
 				newest, at = *s, i
 			}
 		}
-		return newest, at, r.m.check(ctx)
+		return newest, at, r.device.checkNotReplaced(ctx)
 	}
 	return recordWithTail{}, 0, errors.New("the vote's record was torn in every read")
 }
@@ -77,7 +77,7 @@ func (r *reader) decode(data []byte) (newlyTorn bool) {
 		}
 		r.raw[i], r.decoded[i] = bytes.Clone(block), nil
 		var s recordWithTail
-		plain, whole := r.m.unseal(r.first+i, block)
+		plain, whole := r.device.unseal(r.first+i, block)
 		n, err := binary.Decode(plain, binary.LittleEndian, &s.Record)
 		if !whole || err != nil {
 			newlyTorn = true
@@ -96,7 +96,7 @@ func (r *reader) decode(data []byte) (newlyTorn bool) {
 // in both cases the writer moves to the next lane. It assumes only that no write stays in flight for a
 // full cycle through all lanes.
 type writer struct {
-	m        *voteDevice
+	device   *voteDevice
 	first    int
 	nextLane func(above uint64) (uint64, error)
 
@@ -137,5 +137,5 @@ func (w *writer) attempt(ctx context.Context, s *recordWithTail) (at int, err er
 	if err != nil {
 		return at, err
 	}
-	return at, w.m.dev.WriteBlocks(ctx, w.first+at, w.m.seal(w.first+at, append(data, s.tail...)))
+	return at, w.device.dev.WriteBlocks(ctx, w.first+at, w.device.seal(w.first+at, append(data, s.tail...)))
 }

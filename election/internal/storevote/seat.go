@@ -18,7 +18,7 @@ type Options struct {
 
 // Seat is one server's access to a vote. It is not safe for concurrent use.
 type Seat struct {
-	m      *voteDevice
+	device *voteDevice
 	seat   int
 	writer writer
 	reader reader // of the other seat
@@ -29,16 +29,16 @@ type Seat struct {
 
 // Open reads the header and this server's own record.
 func Open(ctx context.Context, o Options) (*Seat, error) {
-	m, err := openMedium(ctx, o.Device, o.Keys, o.Name)
+	m, err := openVoteDevice(ctx, o.Device, o.Keys, o.Name)
 	if err != nil {
 		return nil, err
 	}
 	s := &Seat{
-		m: m, seat: o.Seat,
-		writer: writer{m: m, first: m.recordAt(o.Seat), nextLane: o.NextLane},
-		reader: reader{m: m, first: m.recordAt(1 - o.Seat)},
+		device: m, seat: o.Seat,
+		writer: writer{device: m, first: m.recordAt(o.Seat), nextLane: o.NextLane},
+		reader: reader{device: m, first: m.recordAt(1 - o.Seat)},
 	}
-	own := reader{m: m, first: s.writer.first}
+	own := reader{device: m, first: s.writer.first}
 	if s.writer.own, s.writer.ownAt, err = own.read(ctx); err != nil {
 		return nil, err
 	}
@@ -65,7 +65,7 @@ func (s State) grants(term uint64, last Position) bool {
 func (s *Seat) State() State { return State{s.writer.own.Record, s.other.Record} }
 
 // Key returns the key that the vote was created with.
-func (s *Seat) Key() []byte { return s.m.key }
+func (s *Seat) Key() []byte { return s.device.key }
 
 // Read reads the other server's record. A leader uses it to verify its leadership: if State().Term() is
 // at most the leader's term afterwards, no newer leader had the store's vote when Read was called.
@@ -82,7 +82,7 @@ func (s *Seat) Vote(ctx context.Context, term uint64, last Position) (granted bo
 	if err := s.Read(ctx); err != nil || !s.State().grants(term, last) {
 		return false, err
 	}
-	err = s.exchange(ctx, term, s.writer.own)
+	err = s.writeThenReadOther(ctx, term, s.writer.own)
 	return err == nil && s.State().grants(term, last), err
 }
 
@@ -97,11 +97,11 @@ func (s *Seat) Append(ctx context.Context, term uint64, e Entries) (err error) {
 		return err
 	}
 	if next.Last.Before(e.Last) {
-		if next, err = s.m.extend(ctx, s.seat, next, e); err != nil {
+		if next, err = s.device.appendJournal(ctx, s.seat, next, e); err != nil {
 			return err
 		}
 	}
-	return s.exchange(ctx, term, next)
+	return s.writeThenReadOther(ctx, term, next)
 }
 
 // checkBeforeWrite checks that the vote has not been replaced, unless a read has checked this since the last
@@ -112,10 +112,10 @@ func (s *Seat) checkBeforeWrite(ctx context.Context) error {
 		s.checked = false
 		return nil
 	}
-	return s.m.check(ctx)
+	return s.device.checkNotReplaced(ctx)
 }
 
-func (s *Seat) exchange(ctx context.Context, term uint64, next recordWithTail) error {
+func (s *Seat) writeThenReadOther(ctx context.Context, term uint64, next recordWithTail) error {
 	next.Term, next.Pulse = term, next.Pulse+1
 	s.checked = false
 	if err := s.writer.write(ctx, next); err != nil {
@@ -143,5 +143,5 @@ func (s *Seat) rewrite(ctx context.Context, next recordWithTail) error {
 
 // OtherEntries reads the other server's journal as of the last Read.
 func (s *Seat) OtherEntries(ctx context.Context) (Entries, error) {
-	return s.m.readJournal(ctx, 1-s.seat, s.other)
+	return s.device.readJournal(ctx, 1-s.seat, s.other)
 }

@@ -136,7 +136,7 @@ func TestJournal(t *testing.T) {
 	if bytes.Contains(d.data, []byte("eeeeeeeeeeee")) {
 		t.Error("entries are stored in clear")
 	}
-	copy(d.data[firstJournalBlock*BlockSize:], a.m.seal(firstJournalBlock, []byte("a late write")))
+	copy(d.data[firstJournalBlock*BlockSize:], a.device.seal(firstJournalBlock, []byte("a late write")))
 	if _, err := b.OtherEntries(t.Context()); !errors.Is(err, ErrJournalDamaged) {
 		t.Errorf("a journal with an older block: %v", err)
 	}

@@ -13,9 +13,9 @@ const (
 	// Linger is how long a session waits for the next call: longer than the pauses between the readings of a
 	// suspect host.
 	Linger = 3 * time.Second
-	// Slow is how long a login or logout must take before a session is worth keeping. A fast BMC gets its
+	// SlowLogin is how long a login or logout must take before a session is worth keeping. A fast BMC gets its
 	// session back at once, because every voter needs one for its tests.
-	Slow = time.Second
+	SlowLogin = time.Second
 
 	jobMax    = time.Minute     // bounds a login or logout in the background
 	takeWait  = 3 * time.Second // how long a call waits for one

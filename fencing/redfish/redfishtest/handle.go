@@ -30,13 +30,13 @@ type object = map[string]any
 
 // call is one request under way.
 type call struct {
-	s    *Service
-	w    http.ResponseWriter
-	r    *http.Request
-	path string // without a slash at the end
-	f    Faults
-	role Role
-	user string
+	s      *Service
+	w      http.ResponseWriter
+	r      *http.Request
+	path   string // without a slash at the end
+	faults Faults
+	role   Role
+	user   string
 }
 
 func (s *Service) serve(w http.ResponseWriter, r *http.Request) {
@@ -49,7 +49,7 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request) {
 		busy = true
 	}
 	s.mu.Unlock()
-	c := &call{s: s, w: w, r: r, path: strings.TrimSuffix(r.URL.Path, "/"), f: f}
+	c := &call{s: s, w: w, r: r, path: strings.TrimSuffix(r.URL.Path, "/"), faults: f}
 	w.Header().Set("OData-Version", "4.0")
 	w.Header().Set("Cache-Control", "no-cache")
 	switch {
@@ -80,10 +80,10 @@ func (s *Service) pause(d time.Duration) bool {
 }
 
 func (c *call) busy() {
-	if c.f.RetryAfter != "" {
-		c.w.Header().Set("Retry-After", c.f.RetryAfter)
+	if c.faults.RetryAfter != "" {
+		c.w.Header().Set("Retry-After", c.faults.RetryAfter)
 	}
-	status := c.f.BusyStatus
+	status := c.faults.BusyStatus
 	if status == 0 {
 		status = http.StatusServiceUnavailable
 	}
@@ -136,40 +136,40 @@ func (c *call) route() {
 	id, isSession := strings.CutPrefix(c.path, sessionsPath+"/")
 	switch {
 	case c.path == systemsPath:
-		c.only(http.MethodGet, c.systems)
+		c.requireMethod(http.MethodGet, c.systems)
 	case c.path == systemPath:
-		c.either(c.system, c.change)
+		c.getOrPatch(c.system, c.patchLight)
 	case c.path == resetPath:
-		c.only(http.MethodPost, c.reset)
+		c.requireMethod(http.MethodPost, c.reset)
 	case c.path == infoPath && c.s.cfg.ActionInfo:
-		c.only(http.MethodGet, func() {
+		c.requireMethod(http.MethodGet, func() {
 			c.send(http.StatusOK, object{
 				"@odata.id": infoPath, "@odata.type": "#ActionInfo.v1_1_2.ActionInfo", "Id": "ResetActionInfo", "Name": "Reset Action Info",
 				"Parameters": []object{{"Name": "ResetType", "Required": true, "DataType": "String", "AllowableValues": c.s.cfg.ResetTypes}},
 			})
 		})
 	case c.path == chassisPath:
-		c.either(c.chassis, c.change)
+		c.getOrPatch(c.chassis, c.patchLight)
 	case c.s.cfg.HideAccounts:
-		c.other(id, isSession)
+		c.routeRemaining(id, isSession)
 	case c.path == accountsPath:
-		c.only(http.MethodGet, c.accounts)
+		c.requireMethod(http.MethodGet, c.accounts)
 	case strings.HasPrefix(c.path, accountsPath+"/"):
-		c.only(http.MethodGet, func() { c.account(strings.TrimPrefix(c.path, accountsPath+"/")) })
+		c.requireMethod(http.MethodGet, func() { c.account(strings.TrimPrefix(c.path, accountsPath+"/")) })
 	case strings.HasPrefix(c.path, rolesPath+"/"):
-		c.only(http.MethodGet, func() { c.roleOf(strings.TrimPrefix(c.path, rolesPath+"/")) })
+		c.requireMethod(http.MethodGet, func() { c.roleOf(strings.TrimPrefix(c.path, rolesPath+"/")) })
 	default:
-		c.other(id, isSession)
+		c.routeRemaining(id, isSession)
 	}
 }
 
-// other serves sessions and further systems.
-func (c *call) other(id string, isSession bool) {
+// routeRemaining serves sessions and further systems.
+func (c *call) routeRemaining(id string, isSession bool) {
 	switch {
 	case isSession && !c.s.cfg.NoSessions:
-		c.only(http.MethodDelete, func() { c.logout(id) })
+		c.requireMethod(http.MethodDelete, func() { c.logout(id) })
 	case slices.ContainsFunc(c.s.cfg.Others, func(o string) bool { return c.path == systemsPath+"/"+o }):
-		c.only(http.MethodGet, func() {
+		c.requireMethod(http.MethodGet, func() {
 			c.send(http.StatusOK, object{"@odata.id": c.path, "@odata.type": "#ComputerSystem.v1_13_0.ComputerSystem", "Id": "other", "Name": "Other", "PowerState": "On"})
 		})
 	default:
@@ -177,7 +177,7 @@ func (c *call) other(id string, isSession bool) {
 	}
 }
 
-func (c *call) only(method string, do func()) {
+func (c *call) requireMethod(method string, do func()) {
 	if c.r.Method != method {
 		c.w.Header().Set("Allow", method)
 		c.failViolation(http.StatusMethodNotAllowed, "Base.1.8.OperationNotAllowed")
@@ -186,12 +186,12 @@ func (c *call) only(method string, do func()) {
 	do()
 }
 
-func (c *call) either(get, patch func()) {
+func (c *call) getOrPatch(get, patch func()) {
 	if c.r.Method == http.MethodPatch {
 		patch()
 		return
 	}
-	c.only(http.MethodGet, get)
+	c.requireMethod(http.MethodGet, get)
 }
 
 func ref(path string) object { return object{"@odata.id": path} }
@@ -240,16 +240,16 @@ func (c *call) login() {
 	s := c.s
 	s.mu.Lock()
 	id, token := strconv.Itoa(s.logins+1), newToken()
-	full := c.f.SessionsFull != 0 || len(s.sessions) >= s.cfg.SessionsMax
+	full := c.faults.SessionsFull != 0 || len(s.sessions) >= s.cfg.SessionsMax
 	if !full {
 		s.logins++
-		if !c.f.Forget {
+		if !c.faults.Forget {
 			s.sessions[id] = session{token, *q.UserName}
 		}
 	}
 	s.mu.Unlock()
 	if full {
-		status := c.f.SessionsFull
+		status := c.faults.SessionsFull
 		if status == 0 {
 			status = http.StatusServiceUnavailable
 		}
@@ -307,8 +307,8 @@ func (s *Service) state() any {
 func (s *Service) tag() string { return fmt.Sprintf(`W/"%d"`, s.etag) }
 
 func (c *call) system() {
-	if c.f.Redirect != "" {
-		c.w.Header().Set("Location", c.f.Redirect)
+	if c.faults.Redirect != "" {
+		c.w.Header().Set("Location", c.faults.Redirect)
 		c.w.WriteHeader(http.StatusTemporaryRedirect)
 		return
 	}
@@ -349,16 +349,16 @@ func (c *call) system() {
 func (c *call) sendSystem(body object) {
 	data, _ := json.Marshal(body) // Maps and strings always encode.
 	switch {
-	case c.f.Huge:
+	case c.faults.Huge:
 		data = append(bytes.TrimSuffix(data, []byte("}")), `,"Description":"`+strings.Repeat("x", 2<<20)+`"}`...)
-	case c.f.Truncated:
+	case c.faults.Truncated:
 		data = data[:len(data)/2]
-	case c.f.Rewrite != nil:
-		data = c.f.Rewrite(data)
+	case c.faults.Rewrite != nil:
+		data = c.faults.Rewrite(data)
 	}
 	c.w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	c.w.Header().Set("Content-Length", strconv.Itoa(len(data)))
-	if c.f.Broken {
+	if c.faults.Broken {
 		data = data[:len(data)/2]
 	}
 	_, _ = c.w.Write(data)
@@ -380,8 +380,8 @@ func (c *call) chassis() {
 	c.send(http.StatusOK, body)
 }
 
-// change handles a PATCH of the identify light.
-func (c *call) change() {
+// patchLight handles a PATCH of the identify light.
+func (c *call) patchLight() {
 	s := c.s
 	var q struct {
 		IndicatorLED            *string
@@ -455,7 +455,7 @@ func (c *call) reset() {
 	s.commands = append(s.commands, *q.ResetType)
 	off := *q.ResetType == "ForceOff"
 	on := *q.ResetType == "On" || *q.ResetType == "ForceOn"
-	refused := off && !s.on && c.f.RejectOff != 0
+	refused := off && !s.on && c.faults.RejectOff != 0
 	ignored := s.faults.Ignore > 0
 	if ignored {
 		s.faults.Ignore--
@@ -463,11 +463,11 @@ func (c *call) reset() {
 	change := !refused && !ignored && (off && s.on || on && !s.on)
 	s.mu.Unlock()
 	if refused {
-		id := c.f.RejectAs
+		id := c.faults.RejectAs
 		if id == "" {
 			id = "Base.1.8.ActionNotSupported"
 		}
-		c.fail(c.f.RejectOff, id)
+		c.fail(c.faults.RejectOff, id)
 		return
 	}
 	if change {
@@ -480,10 +480,10 @@ func (c *call) reset() {
 		s.SetPower(on)
 	}
 	switch {
-	case c.f.LoseReply:
+	case c.faults.LoseReply:
 		panic(http.ErrAbortHandler)
-	case c.f.Async:
-		state := c.f.TaskState
+	case c.faults.Async:
+		state := c.faults.TaskState
 		if state == "" {
 			state = "Running"
 		}

@@ -25,7 +25,7 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Action) {
 	case recovery.Fence:
 		pill := ac.d.Fencer.SendPill(ctx, m.Leadership, act)
 		ac.d.Fencer.Fence(ctx, m.Leadership, act, &d)
-		fence.WithPill(&d, pill)
+		fence.AddPillOutcome(&d, pill)
 	case recovery.PowerOn:
 		ac.d.Fencer.PowerOn(ctx, m.Leadership, act, &d)
 	case recovery.Blink:
@@ -87,7 +87,7 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Action) {
 	case recovery.CheckDisks:
 		ctx, cancel := context.WithTimeout(ctx, vms.ExamineTimeout)
 		defer cancel()
-		ac.Examine(ctx, m.Leadership, act, &d)
+		ac.CheckReadableDisks(ctx, m.Leadership, act, &d)
 	}
 	if d.Err != nil && ctx.Err() == nil {
 		ac.d.Log.Debug("recovery action failed", "act", act.Key(), "error", d.Err)
@@ -100,8 +100,8 @@ func (ac *Actions) Inventory(ctx context.Context, host haven.HostID) (haven.Inve
 	return ac.d.Peers.Inventory.Call(ctx, host, ac.d.Ledger.Generation())
 }
 
-// Examine asks a host which disks it can read.
-func (ac *Actions) Examine(ctx context.Context, m *consensus.Leadership, act recovery.CheckDisks, d *recovery.Done) {
+// CheckReadableDisks asks a host which disks it can read.
+func (ac *Actions) CheckReadableDisks(ctx context.Context, m *consensus.Leadership, act recovery.CheckDisks, d *recovery.Done) {
 	q := peer.ExamineRequest{Disks: act.Disks, Term: m.Term}
 	answer, err := ac.d.Peers.Examine.Call(ctx, act.Host, q)
 	d.Err = err

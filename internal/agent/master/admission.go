@@ -13,10 +13,10 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// admitWithin is how long a start waits for the check of failover capacity. After that, the start is allowed.
-const admitWithin = 500 * time.Millisecond
+// admissionTimeout is how long a start waits for the check of failover capacity. After that, the start is allowed.
+const admissionTimeout = 500 * time.Millisecond
 
-const makeRoom = "Stop another VM, add a host, or set restart.admission to warn. For details, run: haven capacity"
+const capacityAdvice = "Stop another VM, add a host, or set restart.admission to warn. For details, run: haven capacity"
 
 // AdmitStart checks that "haven vm start" leaves enough spare capacity for failovers, and calls commit if the start
 // is allowed. Starts are decided one at a time, so that two cannot both count on the same spare capacity.
@@ -29,11 +29,11 @@ func (sv *Server) AdmitStart(ctx context.Context, id haven.VMID, name string, co
 		return ctx.Err()
 	}
 	defer func() { <-sv.claiming }()
-	shortage := sv.shortage(ctx, m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) recovery.Admission {
-		return recovery.AdmitStopped(s, in, cfg, id)
+	shortage := sv.findShortage(ctx, m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) recovery.Admission {
+		return recovery.PrepareAdmissionOfStopped(s, in, cfg, id)
 	})
 	if shortage.Why != "" && sv.d.Config.Current().Restart.Admission == config.GuardEnforce {
-		return api.Refused("cannot start %s: %s. %s", name, shortage.Why, makeRoom)
+		return api.Refused("cannot start %s: %s. %s", name, shortage.Why, capacityAdvice)
 	}
 	if err := commit(); err != nil {
 		return err
@@ -42,9 +42,9 @@ func (sv *Server) AdmitStart(ctx context.Context, id haven.VMID, name string, co
 	return nil
 }
 
-// shortage runs an admission check. It finds no shortage if the planner takes too long.
-func (sv *Server) shortage(ctx context.Context, m *Term, prepare func(*ledger.State, recovery.Input, recovery.Config) recovery.Admission) recovery.Shortage {
-	ctx, cancel := context.WithTimeout(ctx, admitWithin)
+// findShortage runs an admission check. It finds no shortage if the planner takes too long.
+func (sv *Server) findShortage(ctx context.Context, m *Term, prepare func(*ledger.State, recovery.Input, recovery.Config) recovery.Admission) recovery.Shortage {
+	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
 	defer cancel()
 	failures := sv.d.Config.Current().Restart.HostFailures
 	if failures == 0 || !sv.planning.TryLock() {
@@ -53,7 +53,7 @@ func (sv *Server) shortage(ctx context.Context, m *Term, prepare func(*ledger.St
 	result := make(chan recovery.Shortage, 1)
 	sv.d.Tasks.Go(func() {
 		var a recovery.Admission
-		sv.view(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) { a = prepare(s, in, cfg) })
+		sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) { a = prepare(s, in, cfg) })
 		shortage := a.Shortage(failures)
 		sv.planning.Unlock()
 		result <- shortage
@@ -69,7 +69,7 @@ func (sv *Server) shortage(ctx context.Context, m *Term, prepare func(*ledger.St
 func (sv *Server) warnOfShortage(id haven.VMID, name string, shortage recovery.Shortage) {
 	if shortage.Why != "" {
 		sv.d.Notices.Publish(recovery.Notice{
-			Kind: notify.KindAdmission, Alarm: true, Host: shortage.Host, About: string(id),
+			Kind: notify.KindAdmission, Alarm: true, Host: shortage.Host, DedupKey: string(id),
 			Text: fmt.Sprintf("%s is being started on %s although %s.", name, shortage.Host, shortage.Why),
 		})
 	}

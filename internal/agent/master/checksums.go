@@ -22,7 +22,7 @@ type checksums struct {
 // compareChecksum checks a host's ledger checksum against this agent's own, and notifies once for each
 // mismatch. It cannot tell which copy is right.
 func (sv *Server) compareChecksum(host haven.HostID, theirs peer.LedgerMark) {
-	if !sv.checksums.newMismatch(host, theirs, sv.d.Ledger.Marks()) {
+	if !sv.checksums.newMismatch(host, theirs, sv.d.Ledger.RecentFingerprints()) {
 		return
 	}
 	sv.d.Log.Error("two copies of the ledger differ", "host", host, "index", theirs.Index)
@@ -35,7 +35,7 @@ func (sv *Server) compareChecksum(host haven.HostID, theirs peer.LedgerMark) {
 
 // newMismatch reports whether a host's checksum differs from this agent's at an index that was not
 // reported before.
-func (c *checksums) newMismatch(host haven.HostID, theirs peer.LedgerMark, own []ledger.Mark) bool {
+func (c *checksums) newMismatch(host haven.HostID, theirs peer.LedgerMark, own []ledger.IndexedFingerprint) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range own {

@@ -24,7 +24,7 @@ func TestCopiesThatDifferAreTold(t *testing.T) {
 			t.Fatal(errs)
 		}
 	}
-	marks := store.Marks()
+	marks := store.RecentFingerprints()
 	if len(marks) != 2 {
 		t.Fatalf("marks are %+v, want two", marks)
 	}

@@ -40,7 +40,7 @@ func (sv *Server) ServeClaim(ctx context.Context, from haven.HostID, q peer.Clai
 		return peer.ClaimAnswer{Refusal: fmt.Sprintf("its UEFI variables and TPM state are not available: %v. Try again, or start it on its last host", err)}, nil
 	}
 	answer := peer.ClaimAnswer{Firmware: firmware}
-	sv.view(m, func(s *ledger.State, in recovery.Input, _ recovery.Config) { answer.Last = lastRun(s, in, q.Claim) })
+	sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, _ recovery.Config) { answer.LastRun = lastRun(s, in, q.Claim) })
 	return answer, nil
 }
 
@@ -64,22 +64,22 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 	defer func() { <-sv.claiming }()
 	var shortage recovery.Shortage
 	if !q.Claim.Firmware { // With Firmware set, the host only confirms a restore for a claim that was already admitted.
-		shortage = sv.shortage(ctx, m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) recovery.Admission {
-			return recovery.Admit(s, in, cfg, q.Claim)
+		shortage = sv.findShortage(ctx, m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) recovery.Admission {
+			return recovery.PrepareAdmission(s, in, cfg, q.Claim)
 		})
 	}
-	if !acquire(ctx, sv.reconciler.turn) {
+	if !acquire(ctx, sv.reconciler.passLock) {
 		return "", false, ctx.Err()
 	}
-	defer func() { <-sv.reconciler.turn }()
+	defer func() { <-sv.reconciler.passLock }()
 	c, settings := q.Claim, sv.d.Config.Current().Restart
-	sv.view(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) {
-		unheard := slices.ContainsFunc(s.MayHave(), func(id haven.HostID) bool { return !in.Hosts[id].Connected })
+	sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) {
+		unheard := slices.ContainsFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool { return !in.Hosts[id].Connected })
 		vm := s.VMs[c.VM]
-		if q.Unidentified && vm != nil {
+		if q.DisksUnidentified && vm != nil {
 			c.Writes = vm.Facts.Needs.Writes
 		}
-		switch conflict := recovery.CheckClaim(s, in, cfg, c, q.Departed); {
+		switch conflict := recovery.CheckClaim(s, in, cfg, c, q.MigratedAway); {
 		case conflict != nil && !q.Override: // Check this first: after a mere error, the host may allow the start.
 			refusal, inUse = conflict.Error(), errors.As(conflict, new(recovery.InUseError))
 		case !s.IsLiveBoot(c.Host, c.Boot) || unheard && in.Now.Sub(m.ReadyAt) < firstReportsWithin:
@@ -88,7 +88,7 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 		case needsFirmware(vm, c.Host) && vm.LacksFirmware() && settings.StartGuard == config.GuardEnforce:
 			refusal = fmt.Sprintf("only %s has its current UEFI variables and TPM state. Start it there, or run: haven vms %s", vm.LastHost, plain.ShellQuote(vm.Name))
 		case shortage.Why != "" && settings.Admission == config.GuardEnforce:
-			refusal = shortage.Why + ". " + makeRoom
+			refusal = shortage.Why + ". " + capacityAdvice
 		}
 	})
 	if err != nil || refusal != "" {
@@ -100,7 +100,7 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 		if q.Override { // The ledger records no second holder, but the VM starts and needs its firmware state.
 			return "", false, nil
 		}
-		sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { inUse = s.Holder(c.VM, c.Host) != "" })
+		sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { inUse = s.OtherPermittedHost(c.VM, c.Host) != "" })
 		return ledger.Reason(err), inUse, nil
 	}
 	if err == nil {
@@ -109,8 +109,8 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 	return "", false, err
 }
 
-// view calls read with what the recovery machine would see now.
-func (sv *Server) view(m *Term, read func(*ledger.State, recovery.Input, recovery.Config)) {
+// withRecoveryInput calls read with what the recovery machine would see now.
+func (sv *Server) withRecoveryInput(m *Term, read func(*ledger.State, recovery.Input, recovery.Config)) {
 	cfg := sv.reconciler.RecoveryConfig()
 	in, reports := sv.reconciler.CurrentInput(m)
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

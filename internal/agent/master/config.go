@@ -34,9 +34,9 @@ const (
 func (rn *Reconciler) RecoveryConfig() recovery.Config {
 	cfg := rn.d.Config.Current()
 	rc := recovery.Config{
-		Action:  cfg.Fencing.Action,
-		Cap:     fencing.Limit{Count: cfg.Fencing.Limit.Count, Window: cfg.Fencing.Limit.Window},
-		HostCap: fencing.Limit{Count: cfg.Fencing.Limit.PerHost.Count, Window: cfg.Fencing.Limit.PerHost.Window},
+		Action:            cfg.Fencing.Action,
+		PowerOffLimit:     fencing.Limit{Count: cfg.Fencing.Limit.Count, Window: cfg.Fencing.Limit.Window},
+		HostPowerOffLimit: fencing.Limit{Count: cfg.Fencing.Limit.PerHost.Count, Window: cfg.Fencing.Limit.PerHost.Window},
 
 		ReportAfter: reportTroubleAfter, ReturnAfter: returnAfter, AbsenceAge: absenceAge, UnknownAfter: orderUnknownAfter,
 		HoldAlarmAfter: cfg.Holds.AlarmAfter, HoldAlarmEvery: cfg.Holds.RepeatEvery,
@@ -59,7 +59,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		FailbackAfterFailure: cfg.Migration.FailbackAfterFailure, FailbackDelay: cfg.Migration.FailbackDelay, FailbackMax: cfg.Migration.FailbackMax,
 
 		Actions: map[haven.HostID]haven.FenceAction{}, Devices: map[haven.HostID]bool{}, Zones: map[haven.HostID]string{},
-		HostCaps: map[haven.HostID]fencing.Limit{}, ManualRelease: map[haven.HostID]bool{},
+		HostPowerOffLimits: map[haven.HostID]fencing.Limit{}, ManualRelease: map[haven.HostID]bool{},
 		StopsIsolated: map[haven.HostID]bool{}, StopsStorageLost: map[haven.HostID]bool{},
 		OnShutdown: map[haven.HostID]recovery.ShutdownPolicy{},
 	}
@@ -72,7 +72,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		rc.Actions[id] = h.Fencing.Action
 		rc.Zones[id] = h.Zone
 		rc.Devices[id] = len(rn.d.Power.Levels(id)) > 0 || h.Fencing.PoisonPill
-		rc.HostCaps[id] = fencing.Limit{Count: h.Fencing.Limit.Count, Window: h.Fencing.Limit.Window}
+		rc.HostPowerOffLimits[id] = fencing.Limit{Count: h.Fencing.Limit.Count, Window: h.Fencing.Limit.Window}
 		rc.ManualRelease[id] = rn.ManualRelease(id)
 		rc.OnShutdown[id] = recovery.ShutdownPolicy(h.Response.Shutdown)
 		rc.StopsIsolated[id] = h.Response.Isolation != config.IsolationLeave

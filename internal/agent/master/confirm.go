@@ -54,7 +54,7 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 		case s.Disarm != nil && s.Disarm.Now:
 			// A disarm without "now" only prevents new orders.
 			ans.Why = "recovery is disarmed by " + s.Disarm.By
-		case vm.Revision.Blocks():
+		case vm.Revision.BlocksStart():
 			ans.Why = "the VM has newer disks than this order names"
 		case elsewhere != "":
 			ans.Why = fmt.Sprintf("it runs on %s: somebody started it there", elsewhere)
@@ -69,9 +69,9 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 // None did when the order was committed, but an operator may have started it since. A host that
 // has announced that it leaves counts too: its VMs run until it is off.
 func (sv *Server) seenRunning(s *ledger.State, id haven.VMID, except haven.HostID) haven.HostID {
-	for _, host := range sv.d.Evidence.Reporting(time.Now().Add(-sv.d.Hosts.ConnectedFor())) {
+	for _, host := range sv.d.Evidence.Reporting(time.Now().Add(-sv.d.Hosts.ConnectedTimeout())) {
 		rep := sv.d.Evidence.ReportOf(host)
-		if host == except || rep == nil || !s.Knows(host, rep.Boot, rep.State) || s.Hosts[host].ProvedDead() || s.Hosts[host].HasStaleCopy(id) {
+		if host == except || rep == nil || !s.IsRegisteredAs(host, rep.Boot, rep.State) || s.Hosts[host].ProvedDead() || s.Hosts[host].HasStaleCopy(id) {
 			continue
 		}
 		if info, _ := rep.LastInventory.Find(id); info.State == haven.VMRunning {

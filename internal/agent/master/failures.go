@@ -19,23 +19,23 @@ func (rn *Reconciler) recordFailures(m *Term) (cmds []ledger.Command) {
 	startup, _ := rn.d.Evidence.Startup.State(now)
 	var due []outage.Message
 	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		cmds = slices.Concat(outage.Date(s, seen, now), outage.DateEnds(s, seen, now), outage.Close(s, seen, now))
+		cmds = slices.Concat(outage.CorrectStartTimes(s, seen, now), outage.CorrectEndTimes(s, seen, now), outage.Close(s, seen, now))
 		if o, ok := outage.Recognise(s, seen, rn.d.Host, now.Add(-startup.Age.Duration()), now); ok {
 			cmds = append(cmds, ledger.RecordClusterOutage{Outage: o})
 		}
 		due = outage.Messages(s, now)
 	})
-	if len(cmds) > 0 || startup.Age.Duration() < outage.Settle {
+	if len(cmds) > 0 || startup.Age.Duration() < outage.RecogniseDelay {
 		return cmds // The messages may still change.
 	}
-	queued := m.queued
-	m.queued = map[string]bool{}
+	queued := m.queuedNotices
+	m.queuedNotices = map[string]bool{}
 	for _, msg := range due {
 		id := msg.Event.ID
-		if m.queued[id] = true; id != "" && !queued[id] {
+		if m.queuedNotices[id] = true; id != "" && !queued[id] {
 			rn.d.Notices.Notify(msg.Event)
 		} else if id == "" || !rn.d.Notices.Waiting(id) {
-			cmds = append(cmds, msg.Sent...)
+			cmds = append(cmds, msg.MarkSent...)
 		}
 	}
 	if alarms := rn.d.Notices.TakeSentAlarms(); len(alarms) > 0 {

@@ -25,10 +25,10 @@ func (ac *Actions) ServeFetchHistory(_ context.Context, from haven.HostID, q pee
 		switch vm := s.VMs[q.VM]; {
 		case vm == nil || s.Level < ledger.HistoryLevel:
 			err = fmt.Errorf("snapshot metadata of VM %s: %w", q.VM, haven.ErrNotFound)
-		case vm.Owner != from && (vm.Moving() == nil || vm.Moving().To != from):
+		case vm.Owner != from && (vm.OpenMigration() == nil || vm.OpenMigration().To != from):
 			err = api.Refused("%s is on %s, not on %s", vm.Name, vm.Owner, from)
 		default:
-			ans = peer.HistoryAnswer{Copy: vm.History, LastHost: vm.LastHost}
+			ans = peer.HistoryAnswer{Copy: vm.SnapshotMetadata, LastHost: vm.LastHost}
 		}
 	})
 	return ans, err
@@ -51,7 +51,7 @@ func (ac *Actions) ServeSaveHistory(ctx context.Context, from haven.HostID, u pe
 	}
 	var alarms []recovery.Notice
 	for _, e := range events {
-		alarms = append(alarms, recovery.Notice{Kind: notify.KindNeedsFullBackup, Alarm: true, Host: from, VM: u.VM, About: fmt.Sprint(u.Copy.Revision), Text: e.Text})
+		alarms = append(alarms, recovery.Notice{Kind: notify.KindNeedsFullBackup, Alarm: true, Host: from, VM: u.VM, DedupKey: fmt.Sprint(u.Copy.Revision), Text: e.Text})
 	}
 	errs, err := ac.d.Notices.Commit(ctx, []ledger.Command{save}, alarms...)
 	if err != nil {
@@ -68,8 +68,8 @@ func (ac *Actions) ResealHistories(ctx context.Context, keyID string) error {
 	var old []ledger.SaveHistory
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range s.VMs {
-			if seal.KeyIDOf(vm.History.Data) == keyID {
-				old = append(old, ledger.SaveHistory{VM: vm.ID, Host: vm.LastHost, Copy: vm.History, At: time.Now()})
+			if seal.KeyIDOf(vm.SnapshotMetadata.Data) == keyID {
+				old = append(old, ledger.SaveHistory{VM: vm.ID, Host: vm.LastHost, Copy: vm.SnapshotMetadata, At: time.Now()})
 			}
 		}
 	})

@@ -22,7 +22,7 @@ func (rn *Reconciler) addWatchdog(v *recovery.HostView, host haven.HostID, now t
 		v.WatchdogWithdrawn, v.WatchdogStandby = true, cmp.Or(v.WatchdogStandby, "its agent has ended")
 	}
 	if c.State == fencing.TimeProved && c.Boot == v.Boot {
-		v.Fired = &haven.Proof{
+		v.WatchdogProof = &haven.Proof{
 			Kind: haven.ProofWatchdog, Host: host, Boot: c.Boot, By: string(rn.d.Host), At: now, Detail: c.Why, Evidence: v.Evidence,
 		}
 	}
@@ -48,11 +48,11 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	for _, h := range j.Output.Hosts {
 		reports[h.Host] = rn.d.Evidence.ReportOf(h.Host)
 		v := rn.HostView(in.Now, h, reports[h.Host])
-		v.Boot, v.Heartbeat, v.Departed = j.Boots[h.Host], j.VMLists[h.Host], j.Departed[h.Host]
-		v.Stored, v.Outdated = j.Stored[h.Host], in.Now.Sub(j.At) > detect.MaxResultAge
-		v.Unmet, v.Managed = m.survey.Unmet(h.Host), rn.d.Config.Current().PlatformName(h.Host) != ""
+		v.Boot, v.Heartbeat, v.OutgoingMigrations = j.Boots[h.Host], j.VMLists[h.Host], j.OutgoingMigrations[h.Host]
+		v.LastHeartbeats, v.VerdictOutdated = j.LastHeartbeats[h.Host], in.Now.Sub(j.At) > detect.MaxResultAge
+		v.UnmetNeeds, v.Managed = m.survey.Unmet(h.Host), rn.d.Config.Current().PlatformName(h.Host) != ""
 		v.StorageFaults = m.survey.StorageFaults(h.Host)
-		v.Overdue, v.Pair = slices.Contains(j.Overdue, h.Host), j.Pair
+		v.ShutdownOverdue, v.InTwoHostCluster = slices.Contains(j.OverdueShutdowns, h.Host), j.Pair
 		if j.Leadership == m.Leadership {
 			rn.addWatchdog(&v, h.Host, in.Now, j.Watchdogs[h.Host])
 		}
@@ -62,7 +62,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 		}
 		in.Hosts[h.Host] = v
 	}
-	in.Starting = j.Starting
+	in.Starting = j.ClusterStarting
 	in.Networks = m.Networks()
 	in.MigrationChecks = m.migrationChecks.load()
 	in.DiskSums = newestDiskSums(j.DiskSums, reports)
@@ -80,10 +80,10 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidence.HostReport) recovery.HostView {
 	v := recovery.HostView{
 		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: rn.d.Detector.HoldOf(h.Hold), Leave: h.Left,
-		Off: h.PowerOff, MayOutlive: h.MayOutlive,
+		Off: h.PowerOff, MayHaveOutlivedProof: h.MayOutlive,
 	}
 	if !h.MayFence() {
-		v.NoFence = "not powered off yet: " + h.NoFence
+		v.NoFenceReason = "not powered off yet: " + h.NoFence
 	}
 	if h.Flapping {
 		v.Quarantine = cmp.Or(h.Quarantine.Detail, haven.HoldFlapping)
@@ -92,12 +92,12 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 		v.SuspectedFor = rn.d.Clock.At(now) - h.SuspectedSince
 	}
 	if rep != nil {
-		v.Reported, v.Capabilities, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readySince(rep), rep.HungGuests
-		v.Inventory, v.Load, v.Refuses, v.Orders, v.Released = rep.LastInventory, rep.Load, rep.Refuses, rep.Orders, rep.Released
+		v.LastReportAt, v.Capabilities, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readySince(rep), rep.HungGuests
+		v.Inventory, v.Load, v.RefusalReason, v.Orders, v.StoppedByHaven = rep.LastInventory, rep.Load, rep.WhyRefusesOrders, rep.Orders, rep.StoppedByResponse
 		v.Usage, v.DiskFaults, v.WatchdogStandby = rep.Usage, rep.DiskFaults, rep.WatchdogStandby
 		for _, store := range rep.Observer.Stores {
-			if store.Hung || store.OwnBack == haven.Unknown { // An agent that was just started does not know yet (P1).
-				v.Hung = store.Store
+			if store.Hung || store.OwnReadBack == haven.Unknown { // An agent that was just started does not know yet (P1).
+				v.HungStore = store.Store
 			}
 		}
 		if rep.Leaving != haven.LeaveNone {
@@ -110,25 +110,25 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 // FillLedgerViews marks the hosts that are connected under the identity that the ledger has, and
 // adds the VMs of rejected reports. reports must be those that the views were built from.
 func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, reports map[haven.HostID]*evidence.HostReport) {
-	in.AwaitingRelease, in.Releasing = rn.d.Fencer.AwaitingRelease(in.Now, s)
+	in.AwaitingLockRelease, in.LockReleasePending = rn.d.Fencer.AwaitingRelease(in.Now, s)
 	for id, v := range in.Hosts {
 		rep := reports[id]
 		if h := s.Hosts[id]; h != nil && s.Incidents[h.Incident] != nil {
 			v.BMC = rn.d.Fencer.BMCState(in.Now, s.Incidents[h.Incident])
 			in.Hosts[id] = v
 		}
-		if h := s.Hosts[id]; s.Contests(h, v.Heartbeat.Boot) && rn.Boots.doubts(h, v.Heartbeat.Boot) {
-			v.Contested = true
+		if h := s.Hosts[id]; s.WouldEndLiveBoot(h, v.Heartbeat.Boot) && rn.Boots.isUnaccepted(h, v.Heartbeat.Boot) {
+			v.NameContested = true
 			in.Hosts[id] = v
-		} else if s.Contests(h, v.Heartbeat.Boot) {
+		} else if s.WouldEndLiveBoot(h, v.Heartbeat.Boot) {
 			v.Rebooted = rn.Boots.accepts(h, v.Heartbeat.Boot)
 			in.Hosts[id] = v
 		}
-		if vms := rn.d.Evidence.RejectedVMs(id, in.Now.Add(-rn.d.Hosts.ConnectedFor())); len(vms) > 0 {
-			v.Disowned = vms
+		if vms := rn.d.Evidence.RejectedVMs(id, in.Now.Add(-rn.d.Hosts.ConnectedTimeout())); len(vms) > 0 {
+			v.RejectedReportVMs = vms
 			in.Hosts[id] = v
 		}
-		if rep != nil && in.Now.Sub(rep.At) <= rn.d.Hosts.ConnectedFor() && s.Knows(id, rep.Boot, rep.State) {
+		if rep != nil && in.Now.Sub(rep.At) <= rn.d.Hosts.ConnectedTimeout() && s.IsRegisteredAs(id, rep.Boot, rep.State) {
 			v.Connected = true
 			in.Hosts[id] = v
 		}

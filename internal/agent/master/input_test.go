@@ -30,14 +30,14 @@ func TestCountOfAnotherReign(t *testing.T) {
 		in, _ := rn.recoveryInput(&Term{Leadership: m})
 		return in.Hosts["kvm-02"]
 	}
-	if v := view(first); v.Fired == nil || v.Fired.Kind != haven.ProofWatchdog || v.Fired.Boot != "b1" {
-		t.Errorf("in the term that counted: %+v", v.Fired)
+	if v := view(first); v.WatchdogProof == nil || v.WatchdogProof.Kind != haven.ProofWatchdog || v.WatchdogProof.Boot != "b1" {
+		t.Errorf("in the term that counted: %+v", v.WatchdogProof)
 	}
-	if v := view(second); v.Fired != nil || v.Watchdog != "" {
-		t.Errorf("in the next term: %+v, %q", v.Fired, v.Watchdog)
+	if v := view(second); v.WatchdogProof != nil || v.Watchdog != "" {
+		t.Errorf("in the next term: %+v, %q", v.WatchdogProof, v.Watchdog)
 	}
 	loop.Result.Load().Boots["kvm-02"] = "b2"
-	if v := view(first); v.Fired != nil {
-		t.Errorf("about another boot: %+v", v.Fired)
+	if v := view(first); v.WatchdogProof != nil {
+		t.Errorf("about another boot: %+v", v.WatchdogProof)
 	}
 }

@@ -29,7 +29,7 @@ func TestLastRunHasTheNewestKnownState(t *testing.T) {
 		"a change in a heartbeat": {"b", 0, func(vm *ledger.VM) { vm.Revision.Outdated, vm.Revision.Seen.Sum = true, 3 }, result{3, false, true}},
 		"old disks accepted":      {"b", 0, func(vm *ledger.VM) { vm.Revision.Outdated, vm.Revision.OldAccepted = true, true }, result{1, true, true}},
 		"memory copied":           {"b", 1, func(vm *ledger.VM) { vm.Save.Epoch = 1 }, result{1, true, false}},
-		"saved on both hosts":     {"b", 1, func(vm *ledger.VM) { vm.Save.Epoch, vm.StaleOn = 1, []haven.HostID{"b"} }, result{1, true, true}},
+		"saved on both hosts":     {"b", 1, func(vm *ledger.VM) { vm.Save.Epoch, vm.LeftoverDefinitionHosts = 1, []haven.HostID{"b"} }, result{1, true, true}},
 		"recorded before level 4": {"b", 1, func(vm *ledger.VM) { vm.Facts.Source.DiskSum = 0 }, result{0, false, true}},
 		"an order without a result": {"a", 1, func(vm *ledger.VM) {
 			vm.Phase, vm.Owner, vm.Order = ledger.PhaseFreed, "b", &ledger.OrderRecord{Order: haven.Order{Epoch: 1}}

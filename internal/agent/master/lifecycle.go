@@ -134,7 +134,7 @@ func (op *vmOperation) refuse(format string, args ...any) error {
 // check applies a rule to the cluster as it is now.
 func (op *vmOperation) check(rule func(*ledger.State, recovery.Input, recovery.Config) error) (err error) {
 	var input recovery.Input
-	op.sv.view(op.term, func(s *ledger.State, in recovery.Input, cfg recovery.Config) { input, err = in, rule(s, in, cfg) })
+	op.sv.withRecoveryInput(op.term, func(s *ledger.State, in recovery.Input, cfg recovery.Config) { input, err = in, rule(s, in, cfg) })
 	switch {
 	case err == nil:
 		return nil
@@ -172,8 +172,8 @@ func (op *vmOperation) verifyLeadership(ctx context.Context) error {
 	return op.sv.d.Consensus.VerifyLeadership(ctx, op.term.Leadership)
 }
 
-// fetch reads the VM's definition from its host.
-func (op *vmOperation) fetch(ctx context.Context) (d recovery.Done, err error) {
+// fetchDefinition reads the VM's definition from its host.
+func (op *vmOperation) fetchDefinition(ctx context.Context) (d recovery.Done, err error) {
 	if !op.info.Persistent {
 		return d, op.refuse("it is not protected, and no host that responds has its definition")
 	}
@@ -229,7 +229,7 @@ func (op *vmOperation) start(ctx context.Context) error {
 // startInPlace has libvirt start the VM on the host where it is defined. It first checks that no other VM writes to
 // the same disks. The host's start guard, if enabled, repeats that check.
 func (op *vmOperation) startInPlace(ctx context.Context) error {
-	d, err := op.fetch(ctx)
+	d, err := op.fetchDefinition(ctx)
 	if d.Err != nil {
 		return op.markIfBusy(err)
 	}

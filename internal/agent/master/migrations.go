@@ -15,8 +15,8 @@ import (
 func (ac *Actions) performMove(ctx context.Context, m *consensus.Leadership, act recovery.Move, d *recovery.Done) {
 	var boot haven.BootID
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if vm := s.VMs[act.VM]; vm != nil && vm.Moving() != nil && vm.Moving().N == act.N {
-			boot = vm.Moving().FromBoot
+		if vm := s.VMs[act.VM]; vm != nil && vm.OpenMigration() != nil && vm.OpenMigration().N == act.N {
+			boot = vm.OpenMigration().FromBoot
 		}
 	})
 	if boot == "" {

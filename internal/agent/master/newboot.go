@@ -23,12 +23,12 @@ import (
 const (
 	// scanEvery is how often the heartbeats are searched for boots that have not registered.
 	scanEvery = 2 * time.Second
-	// claimLasts is how long a claim (see BootCheck) is remembered after its last report or heartbeat.
-	claimLasts = 15 * time.Second
+	// claimTTL is how long a claim (see BootCheck) is remembered after its last report or heartbeat.
+	claimTTL = 15 * time.Second
 	// maxClaims bounds the claims that are remembered for one host.
 	maxClaims = 4
-	// contestedReads is the least time between extra reads of the stores while a claim waits.
-	contestedReads = 100 * time.Millisecond
+	// extraReadInterval is the least time between extra reads of the stores while a claim waits.
+	extraReadInterval = 100 * time.Millisecond
 )
 
 // BootCheck examines each new boot ID that appears under the name of a registered host. In this file, such a boot is
@@ -45,7 +45,7 @@ type BootCheck struct {
 type openClaim struct {
 	bootClaim
 	bootResult
-	against haven.BootID
+	registeredBoot haven.BootID
 	// first and last are when the claim was first and last seen. overlap is the time since which the registered boot
 	// has been active as well.
 	first, last, overlap time.Time
@@ -56,15 +56,15 @@ func (c openClaim) why() string {
 	return c.refused + " (" + cmp.Or(c.origin, "seen in its heartbeats") + ")"
 }
 
-// quiet is how long the registered boot must be silent before a new one counts. A server takes
+// quietPeriod is how long the registered boot must be silent before a new one counts. A server takes
 // longer than that to reboot.
-func (bc *BootCheck) quiet() time.Duration { return 3 * bc.d.Config.Current().Heartbeat.Interval }
+func (bc *BootCheck) quietPeriod() time.Duration { return 3 * bc.d.Config.Current().Heartbeat.Interval }
 
-// admits reports whether an agent may register. If not, refusal says why, or is empty while the
+// mayRegister reports whether an agent may register. If not, refusal says why, or is empty while the
 // agent only has to wait.
-func (bc *BootCheck) admits(ctx context.Context, id peer.Identity) (ok bool, refusal string) {
+func (bc *BootCheck) mayRegister(ctx context.Context, id peer.Identity) (ok bool, refusal string) {
 	contests := false
-	bc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { contests = s.Contests(s.Hosts[id.Host], id.Boot) })
+	bc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { contests = s.WouldEndLiveBoot(s.Hosts[id.Host], id.Boot) })
 	if !contests {
 		return true, ""
 	}
@@ -88,7 +88,7 @@ func (bc *BootCheck) Run(ctx context.Context, _ *Term) {
 		}
 		bc.mu.Lock()
 		maps.DeleteFunc(bc.claims, func(_ haven.HostID, all []openClaim) bool {
-			return len(all) == 0 || time.Since(all[len(all)-1].last) > claimLasts
+			return len(all) == 0 || time.Since(all[len(all)-1].last) > claimTTL
 		})
 		bc.mu.Unlock()
 	}
@@ -105,14 +105,14 @@ func (bc *BootCheck) check(ctx context.Context, claim bootClaim) (c openClaim) {
 	news, record := false, false
 	snaps, done := bc.d.Heartbeats.BorrowSnapshots()
 	bc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if h := s.Hosts[claim.host]; s.Contests(h, claim.boot) {
-			c, news = bc.update(h, claim, oldBoot{active: bc.active(h, snaps), departures: unrecordedDepartures(s, h, snaps)})
-			record = c.refused != "" && s.Level >= ledger.ImpostorLevel && !h.Refused(ledger.Impostor{Boot: c.boot, Concurrent: c.concurrent})
+		if h := s.Hosts[claim.host]; s.WouldEndLiveBoot(h, claim.boot) {
+			c, news = bc.update(h, claim, oldBoot{active: bc.registeredBootActive(h, snaps), departures: unrecordedDepartures(s, h, snaps)})
+			record = c.refused != "" && s.Level >= ledger.ImpostorLevel && !h.HasImpostor(ledger.Impostor{Boot: c.boot, Concurrent: c.concurrent})
 		}
 	})
 	done()
 	if c.wait {
-		bc.d.Heartbeats.ReadNow(contestedReads)
+		bc.d.Heartbeats.ReadNow(extraReadInterval)
 		bc.d.Detector.Wake()
 	}
 	if news {
@@ -138,7 +138,7 @@ func (bc *BootCheck) update(h *ledger.Host, claim bootClaim, old oldBoot) (c ope
 	bc.mu.Lock()
 	defer bc.mu.Unlock()
 	now, all := time.Now(), bc.claims[h.ID]
-	if i := slices.IndexFunc(all, func(o openClaim) bool { return o.boot == claim.boot && o.against == h.Boot }); i >= 0 {
+	if i := slices.IndexFunc(all, func(o openClaim) bool { return o.boot == claim.boot && o.registeredBoot == h.Boot }); i >= 0 {
 		c = all[i]
 		all = slices.Delete(all, i, i+1)
 	}
@@ -152,7 +152,7 @@ func (bc *BootCheck) update(h *ledger.Host, claim bootClaim, old oldBoot) (c ope
 	if claim.origin != "" || c.origin == "" { // Prefer the identity in an agent's report to that in a heartbeat.
 		c.bootClaim = claim
 	}
-	c.bootResult, c.against, c.last = evaluateBoot(h, c.bootClaim, old, now.Sub(c.first), bc.quiet()), h.Boot, now
+	c.bootResult, c.registeredBoot, c.last = evaluateBoot(h, c.bootClaim, old, now.Sub(c.first), bc.quietPeriod()), h.Boot, now
 	news = c.refused != "" && !c.notified
 	c.notified = c.notified || news
 	bc.claims[h.ID] = append(all[max(0, len(all)-maxClaims+1):], c)
@@ -164,15 +164,15 @@ func (bc *BootCheck) find(h *ledger.Host, match func(openClaim) bool) (openClaim
 	bc.mu.Lock()
 	defer bc.mu.Unlock()
 	for _, c := range slices.Backward(bc.claims[h.ID]) {
-		if c.against == h.Boot && !h.ConfirmedOff() && time.Since(c.last) <= claimLasts && match(c) {
+		if c.registeredBoot == h.Boot && !h.ConfirmedOff() && time.Since(c.last) <= claimTTL && match(c) {
 			return c, true
 		}
 	}
 	return openClaim{}, false
 }
 
-// doubts reports whether a boot was checked, and was either refused or is still waiting for a decision.
-func (bc *BootCheck) doubts(h *ledger.Host, boot haven.BootID) bool {
+// isUnaccepted reports whether a boot was checked, and was either refused or is still waiting for a decision.
+func (bc *BootCheck) isUnaccepted(h *ledger.Host, boot haven.BootID) bool {
 	_, found := bc.find(h, func(c openClaim) bool { return c.boot == boot && !c.accepted() })
 	return found
 }
@@ -197,7 +197,7 @@ func (bc *BootCheck) Contested(host haven.HostID) (contested, active bool) {
 	snaps := bc.d.Heartbeats.Snapshots()
 	bc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[host]; h != nil && bc.Impostor(h) != "" {
-			contested, active = true, bc.active(h, snaps)
+			contested, active = true, bc.registeredBootActive(h, snaps)
 		}
 	})
 	return contested, active

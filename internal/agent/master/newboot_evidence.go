@@ -19,7 +19,7 @@ func (bc *BootCheck) heartbeatClaims() (all []bootClaim) {
 			for i := range snap.Hosts {
 				h := &snap.Hosts[i]
 				for _, v := range [...]*storagebeat.View{&h.Agent, &h.Helper} {
-					if v.Moving == haven.Yes && s.Contests(s.Hosts[h.Host], v.Beat.Boot) {
+					if v.Moving == haven.Yes && s.WouldEndLiveBoot(s.Hosts[h.Host], v.Beat.Boot) {
 						all = append(all, bootClaim{host: h.Host, boot: v.Beat.Boot, machine: v.Beat.Machine})
 					}
 				}
@@ -38,10 +38,10 @@ func lastRecords(h *ledger.Host, snaps []storagebeat.Snapshot) (all []storagebea
 	return all
 }
 
-// active reports whether a host's registered boot has just reported or written a heartbeat. What other
+// registeredBootActive reports whether a host's registered boot has just reported or written a heartbeat. What other
 // hosts read counts too: this one may be a witness, or may have lost its stores.
-func (bc *BootCheck) active(h *ledger.Host, snaps []storagebeat.Snapshot) bool {
-	quiet, connected := bc.quiet(), time.Now().Add(-bc.d.Hosts.ConnectedFor())
+func (bc *BootCheck) registeredBootActive(h *ledger.Host, snaps []storagebeat.Snapshot) bool {
+	quiet, connected := bc.quietPeriod(), time.Now().Add(-bc.d.Hosts.ConnectedTimeout())
 	if rep := bc.d.Evidence.ReportOf(h.ID); rep != nil && rep.Boot == h.Boot && rep.At.After(connected) && rep.Leaving == haven.LeaveNone {
 		return true
 	}
@@ -50,7 +50,7 @@ func (bc *BootCheck) active(h *ledger.Host, snaps []storagebeat.Snapshot) bool {
 	}
 	writes := func(b peer.HeartbeatView) bool {
 		return b.Host == h.ID && (b.FormerBoot == h.Boot && b.FormerAge.Duration() < quiet ||
-			b.Boot == h.Boot && !b.Undated && b.Left == haven.LeaveNone && b.ChangedAge.Duration() < quiet)
+			b.Boot == h.Boot && !b.Undated && b.LeaveReason == haven.LeaveNone && b.ChangedAge.Duration() < quiet)
 	}
 	return slices.ContainsFunc(bc.d.Evidence.Connected(connected), func(reader haven.HostID) bool {
 		rep := bc.d.Evidence.ReportOf(reader)
@@ -72,7 +72,7 @@ func recordDepartures(s *ledger.State, h *ledger.Host, departed haven.Departures
 	}
 	for _, id := range s.VMIDs() {
 		vm := s.VMs[id]
-		if vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired != ledger.DesiredStopped && !vm.OnTheMove() && departed.Has(id) {
+		if vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired != ledger.DesiredStopped && !vm.InAnyMigration() && departed.Has(id) {
 			cmds = append(cmds, ledger.ObserveVM{VM: id, Epoch: vm.Epoch, Host: h.ID, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})
 		}
 	}

@@ -50,7 +50,7 @@ func evaluateBoot(h *ledger.Host, c bootClaim, old oldBoot, waiting, quiet time.
 		return bootResult{refused: "its system UUID is not the registered one, " + h.UUID}
 	case hasVMs && (same == haven.No || same == haven.Unknown && h.Level >= ledger.ImpostorLevel):
 		return bootResult{refused: "it has a different data directory, and no system UUID shows that it is the same machine"}
-	case old.overlap >= concurrentAfter*quiet, hasVMs && h.Refused(ledger.Impostor{Boot: c.boot, Concurrent: true}):
+	case old.overlap >= concurrentAfter*quiet, hasVMs && h.HasImpostor(ledger.Impostor{Boot: c.boot, Concurrent: true}):
 		return bootResult{refused: "it was running at the same time as the registered machine", concurrent: true}
 	}
 	// Also wait briefly if a VM has migrated away and the ledger does not know yet. Recovery can record that migration

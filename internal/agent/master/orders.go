@@ -87,7 +87,7 @@ func startDetails(vm *ledger.VM, target haven.HostID) *peer.StartDetails {
 	}
 	needs := vm.Facts.Needs
 	return &peer.StartDetails{
-		Needs: needs.Host, Listed: needs.Listed, Home: vm.LastHost == target, AcceptDisks: vm.ChangedDisksAccepted, CheckDisks: diskCheck(vm, target),
+		Needs: needs.Host, NeedsListed: needs.Listed, RanHereLast: vm.LastHost == target, AcceptDisks: vm.ChangedDisksAccepted, CheckDisks: diskCheck(vm, target),
 		HasFirmware: needs.FirmwareState, Firmware: vm.Firmware.Data, Outdated: !vm.Firmware.Current(), AcceptLoss: vm.FirmwareLossAccepted,
 		Restored: vm.RestoresFirmware(),
 	}

@@ -23,10 +23,10 @@ func TestOnlyAnotherMasterRestartsTheCount(t *testing.T) {
 		var own ownTerms
 		first := &consensus.Leadership{Term: haven.Term{Term: 5}, ReadyAt: time.Unix(5, 0)}
 		next := &consensus.Leadership{Term: haven.Term{Term: 9, Generation: tc.generation}, ReadyAt: time.Unix(9, 0)}
-		own.ready(first, nil)
-		own.won(7)
-		own.won(9)
-		own.ready(next, func(term uint64) uint64 { return tc.before[term] })
+		own.setSoleMasterSince(first, nil)
+		own.recordWin(7)
+		own.recordWin(9)
+		own.setSoleMasterSince(next, func(term uint64) uint64 { return tc.before[term] })
 		if next.SoleMasterSince.Before(next.ReadyAt) != tc.kept {
 			t.Errorf("%s: it counts from %s", name, next.SoleMasterSince)
 		}

@@ -79,16 +79,16 @@ type Reconciler struct {
 	actions *Actions
 	Boots   *BootCheck
 
-	phases   *prom.Histogram
-	writes   writesCache
-	awaited  atomic.Pointer[map[haven.HostID][]recovery.Condition]
-	guarded  atomic.Value  // the latest guardSum
-	turn     chan struct{} // held during a reconcile pass, and during a restore of the ledger
-	term     *Term         // guarded by turn
-	ownTerms ownTerms      // likewise
-	decided  atomic.Uint64 // the ledger's index after the latest decisions
-	results  chan *actionResult
-	current  atomic.Pointer[Term] // the latest term that became ready; see CurrentTerm
+	phases            *prom.Histogram
+	writes            writesCache
+	readinessChecks   atomic.Pointer[map[haven.HostID][]recovery.Condition]
+	guardChecksum     atomic.Value  // the latest guardSum
+	passLock          chan struct{} // held during a reconcile pass, and during a restore of the ledger
+	term              *Term         // guarded by turn
+	ownTerms          ownTerms      // likewise
+	lastDecisionIndex atomic.Uint64 // the ledger's index after the latest decisions
+	results           chan *actionResult
+	current           atomic.Pointer[Term] // the latest term that became ready; see CurrentTerm
 	// taskTerm starts and ends the tasks; see RunTasks.
 	taskTerm taskTerm
 	// askNetworks requests a round of questions about the guests' networks.
@@ -127,8 +127,8 @@ func New(d Deps) *Parts {
 	actions := &Actions{d: &d, progress: map[haven.VMID]haven.MigrationReport{}}
 	reconciler := &Reconciler{
 		d: &d, actions: actions, phases: newPhaseHistogram(d.Metrics),
-		Boots: &BootCheck{d: &d, claims: map[haven.HostID][]openClaim{}},
-		turn:  make(chan struct{}, 1), results: make(chan *actionResult, doneQueueLimit), askNetworks: make(chan struct{}, 1),
+		Boots:    &BootCheck{d: &d, claims: map[haven.HostID][]openClaim{}},
+		passLock: make(chan struct{}, 1), results: make(chan *actionResult, doneQueueLimit), askNetworks: make(chan struct{}, 1),
 		taskTerm: taskTerm{changed: make(chan struct{})},
 	}
 	actions.reconciler = reconciler

@@ -32,12 +32,12 @@ func (rn *Reconciler) Run(ctx context.Context) {
 			continue
 		case <-rn.d.Detector.Evaluated():
 		}
-		if rn.d.Detector.Latest().Index < rn.decided.Load() {
+		if rn.d.Detector.Latest().Index < rn.lastDecisionIndex.Load() {
 			rn.d.Detector.Wake() // The result predates the latest decisions.
 			continue
 		}
 		now := time.Now()
-		if !rn.d.Detector.TakeNews() && now.Sub(last) < idleInterval {
+		if !rn.d.Detector.TakePendingWork() && now.Sub(last) < idleInterval {
 			continue
 		}
 		last = now
@@ -51,8 +51,8 @@ func (rn *Reconciler) Run(ctx context.Context) {
 // nothing unless this agent is the master.
 func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	select {
-	case rn.turn <- struct{}{}:
-		defer func() { <-rn.turn }()
+	case rn.passLock <- struct{}{}:
+		defer func() { <-rn.passLock }()
 	case <-ctx.Done():
 		return 0, false
 	}
@@ -69,11 +69,11 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		}
 		rn.FillLedgerViews(s, &in, reports)
 		out = m.machine.Step(s, in)
-		awaited := recovery.Awaited(s)
-		rn.awaited.Store(&awaited)
-		rn.guarded.Store(guardSum(s))
+		awaited := recovery.AwaitedConditions(s)
+		rn.readinessChecks.Store(&awaited)
+		rn.guardChecksum.Store(guardSum(s))
 		m.input.Store(&in)
-		rn.hurryNetworks(m)
+		rn.surveyNetworksIfNewTerm(m)
 		m.unrecorded.Store(new(out.Unrecorded))
 		m.timers.Store(new(out.Timers))
 		rn.taskTerm.set(m.Leadership)
@@ -82,7 +82,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	commands = append(commands, rn.recordFailures(m)...)
 	_, err := rn.d.Notices.Commit(ctx, commands, out.Notices...)
 	if len(commands) > 0 {
-		rn.decided.Store(rn.d.Consensus.LedgerIndex())
+		rn.lastDecisionIndex.Store(rn.d.Consensus.LedgerIndex())
 	}
 	if err != nil {
 		rn.d.Log.Warn("decisions were not committed", "error", err)
@@ -105,7 +105,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 func (rn *Reconciler) pendingUpdates() []ledger.Command {
 	var cmds []ledger.Command
 	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		doubts := rn.d.Power.Doubts(s)
+		doubts := rn.d.Power.IdentityDoubts(s)
 		cmds = append(rn.d.Power.DoubtCommands(s, doubts), rn.d.Consensus.RaiseLevel(s)...)
 		for _, id := range s.HostIDs() {
 			cmds = append(cmds, rn.d.Power.StorageTrustCommands(s, id)...)
@@ -114,8 +114,8 @@ func (rn *Reconciler) pendingUpdates() []ledger.Command {
 				continue
 			}
 			known := s.Hosts[id].Power
-			rn.d.Power.Readings.Record(id, keys, known) // A distrust that was just cleared must not be learned again.
-			guid, distrust := rn.d.Power.Readings.Learned(keys)
+			rn.d.Power.Readings.ApplyLedgerTrust(id, keys, known) // A distrust that was just cleared must not be learned again.
+			guid, distrust := rn.d.Power.Readings.TrustFindings(keys)
 			if len(doubts[id]) > 0 {
 				guid = "" // the device may belong to another host
 			}
@@ -133,8 +133,8 @@ func (rn *Reconciler) pendingUpdates() []ledger.Command {
 			if known.Distrust != "" {
 				c.Distrust = known.Distrust
 			}
-			if c.Distrust == known.Distrust && known.HasDoubts(doubts[id]) && rn.d.Power.RequestIsDue(id, known.Requested) {
-				cmds = append(cmds, ledger.LearnPower{Host: id, By: known.Requested.By, Clears: known.Cleared + 1})
+			if c.Distrust == known.Distrust && known.HasDoubts(doubts[id]) && rn.d.Power.CanApplyTrustRequest(id, known.Requested) {
+				cmds = append(cmds, ledger.LearnPower{Host: id, By: known.Requested.By, NewClearCount: known.ClearCount + 1})
 				continue
 			}
 			if (guid != "" && fencing.GUID(known.GUID).Clean() == "") || c.Distrust != known.Distrust {
@@ -163,9 +163,9 @@ func (rn *Reconciler) logDecisions(cmds []ledger.Command) {
 	}
 }
 
-// awaitedOn returns the conditions that a host should probe to find out whether its VMs are ready.
-func (rn *Reconciler) awaitedOn(host haven.HostID) (list []peer.ReadinessCheck) {
-	if awaited := rn.awaited.Load(); awaited != nil {
+// readinessChecksFor returns the conditions that a host should probe to find out whether its VMs are ready.
+func (rn *Reconciler) readinessChecksFor(host haven.HostID) (list []peer.ReadinessCheck) {
+	if awaited := rn.readinessChecks.Load(); awaited != nil {
 		for _, c := range (*awaited)[host] {
 			list = append(list, peer.ReadinessCheck(c))
 		}

@@ -31,11 +31,11 @@ func (op *vmOperation) relocate(ctx context.Context) error {
 			return err
 		}
 	}
-	target, err := op.place(op.record, nil)
+	target, err := op.chooseTarget(op.record, nil)
 	if err != nil {
 		return err
 	}
-	q, err := op.collect(ctx)
+	q, err := op.buildReceiveRequest(ctx)
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (op *vmOperation) relocate(ctx context.Context) error {
 	})
 }
 
-func (op *vmOperation) place(vm *ledger.VM, refused map[haven.HostID]string) (target recovery.HostBoot, err error) {
+func (op *vmOperation) chooseTarget(vm *ledger.VM, refused map[haven.HostID]string) (target recovery.HostBoot, err error) {
 	err = op.check(func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		host, err := recovery.PlaceStopped(s, in, cfg, vm, op.Act.To, refused)
 		if err == nil {
@@ -69,7 +69,7 @@ func (op *vmOperation) place(vm *ledger.VM, refused map[haven.HostID]string) (ta
 // track adds an unprotected VM to the ledger for the duration of its move, as a live migration does. That
 // way its autostart flag moves with it, and its definition on the old host is set aside.
 func (op *vmOperation) track(ctx context.Context) error {
-	d, err := op.fetch(ctx)
+	d, err := op.fetchDefinition(ctx)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (op *vmOperation) track(ctx context.Context) error {
 		ID: op.VM, Name: op.Name, Owner: op.Host, OwnerBoot: d.Boot, Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped,
 		Facts: d.Facts, Unprotected: true,
 	}
-	if _, err := op.place(unlisted, nil); err != nil {
+	if _, err := op.chooseTarget(unlisted, nil); err != nil {
 		return err
 	}
 	record := recovery.FetchDefinition{Host: op.Host, VM: op.VM}.Record(d, true)
@@ -96,10 +96,10 @@ func (op *vmOperation) track(ctx context.Context) error {
 	return nil
 }
 
-// collect builds the request that gives the target host the VM's definition, snapshot metadata and
+// buildReceiveRequest builds the request that gives the target host the VM's definition, snapshot metadata and
 // firmware state. The snapshot metadata comes from the VM's host if the VM is still defined there.
 // Otherwise the target restores the ledger's copy once it owns the VM.
-func (op *vmOperation) collect(ctx context.Context) (q peer.ReceiveRequest, err error) {
+func (op *vmOperation) buildReceiveRequest(ctx context.Context) (q peer.ReceiveRequest, err error) {
 	vm := op.record
 	if q.XML, err = vm.Definition.Unpack(); err != nil {
 		return q, err
@@ -148,7 +148,7 @@ func (op *vmOperation) deliver(ctx context.Context, q peer.ReceiveRequest, targe
 			return target, op.refuse("%s did not take it (%s), so it stays on %s", target.Host, plain.Error(err), op.Host)
 		}
 		refused[target.Host] = hostRefusal(err)
-		if target, err = op.place(op.record, refused); err != nil {
+		if target, err = op.chooseTarget(op.record, refused); err != nil {
 			return target, err
 		}
 	}

@@ -34,16 +34,16 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	if h, ok := cfg.Host(r.Host); !ok || cfg.Managed() && h.Address.String() != r.Address && !sv.registered(r.Identity) {
 		return peer.Ack{}, fmt.Errorf("report by %s: not a configured host: %w", r.Host, haven.ErrNotFound)
 	}
-	sv.d.Consensus.NoteGeneration(r.Highest.Generation)
+	sv.d.Consensus.NoteGeneration(r.HighestTerm.Generation)
 	m := sv.d.Consensus.Leading()
 	if m == nil {
 		return peer.Ack{}, haven.ErrNotMaster
 	}
 	term := m.Term
-	ack := peer.Ack{Master: sv.d.Host, Term: term, Every: client.MillisOf(sv.d.Config.Current().Detection.ReportInterval), Verified: -1}
+	ack := peer.Ack{Master: sv.d.Host, Term: term, ReportInterval: client.MillisOf(sv.d.Config.Current().Detection.ReportInterval), LeadershipCheckAge: -1}
 	ack.RevokedSum = sv.d.Revoked.Sum()
-	if ok, refusal := sv.reconciler.Boots.admits(ctx, r.Identity); !ok {
-		ack.Contested, ack.Rejected = true, refusal
+	if ok, refusal := sv.reconciler.Boots.mayRegister(ctx, r.Identity); !ok {
+		ack.NameContested, ack.Rejected = true, refusal
 		ack.WantInventory = refusal != "" && !sv.d.Evidence.AddRejectedReport(r, time.Now())
 		return ack, nil
 	}
@@ -51,7 +51,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 		sv.d.Evidence.LastAlive.AddStamp(r.Host, lastalive.Stamp{Boot: b.Boot, At: time.Now().Add(-b.Age.Duration()), VMs: b.VMs, Complete: b.Complete})
 	}
 	ack.Settings = sv.d.Settings.NoteHostVersion(r.Host, r.Settings)
-	if why := sv.register(ctx, r.Identity, r.Departed, cfg.Version()); why != nil {
+	if why := sv.register(ctx, r.Identity, r.MigratedAway, cfg.Version()); why != nil {
 		if errors.Is(why, ledger.ErrRejected) {
 			ack.Rejected, ack.WantInventory = ledger.Reason(why), !sv.d.Evidence.AddRejectedReport(r, time.Now())
 			return ack, nil
@@ -61,20 +61,20 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	ack.Registered = true
 	sv.compareChecksum(r.Host, r.Ledger)
 	known, news := sv.d.Evidence.AddReport(r, time.Now())
-	if sv.d.Evidence.Outdated(r) {
+	if sv.d.Evidence.HasNewerReport(r) {
 		return peer.Ack{}, ErrOutdated
 	}
-	sv.d.Detector.Watchdogs.Answered(r.Host, r.Boot, time.Now())
+	sv.d.Detector.Watchdogs.RecordAnswer(r.Host, r.Boot, time.Now())
 	ack.WantInventory = !known
 	sv.d.Evidence.Startup.Merge(time.Now(), r.Startup)
 	ack.Startup, _ = sv.d.Evidence.Startup.State(time.Now())
 	if j := sv.d.Detector.Latest(); j != nil {
-		ack.Watch = j.Watch[r.Host]
+		ack.WatchedHosts = j.WatchedByReader[r.Host]
 	}
 	sv.d.Transition.Observe(r.Host, r.Pace, &ack)
-	ack.Ready = sv.reconciler.awaitedOn(r.Host)
-	ack.GuardSum, _ = sv.reconciler.guarded.Load().(string)
-	sv.d.Power.Readings.Alive(r.Host, sv.d.Power.DeviceKeys(r.Host), r.Boot, time.Now())
+	ack.Ready = sv.reconciler.readinessChecksFor(r.Host)
+	ack.GuardSum, _ = sv.reconciler.guardChecksum.Load().(string)
+	sv.d.Power.Readings.RecordAlive(r.Host, sv.d.Power.DeviceKeys(r.Host), r.Boot, time.Now())
 	rep := sv.d.Evidence.ReportOf(r.Host)
 	if rep == nil { // This agent has just lost leadership, and dropped all reports.
 		return peer.Ack{}, haven.ErrNotMaster
@@ -91,10 +91,10 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 			if h.Boot == r.Boot {
 				rule.State = s
 				ack.Watchdog, ack.WatchdogStandby = h.Watchdog, rule.Standby(h)
-				ack.HelperCounts = s.Level >= ledger.PowerEventsLevel
+				ack.HelperMayFeed = s.Level >= ledger.PowerEventsLevel
 			}
 		}
-		ack.LeaveRunning = vms.LeaveRunning(s, r.Host)
+		ack.LeaveRunning = vms.WhyKeepVMsRunning(s, r.Host)
 	})
 	if ack.ProtectedSHA = sv.d.Evidence.ProtectedFingerprint(r.Host, ack.Protected); ack.ProtectedSHA == r.ProtectedSHA {
 		ack.Protected = nil
@@ -102,15 +102,15 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	if news {
 		sv.d.Detector.Wake()
 	}
-	ack.Verified = sv.d.Consensus.VerifiedAge(term)
-	sv.d.Detector.Watchdogs.Answered(r.Host, r.Boot, time.Now()) // must precede sending the response
+	ack.LeadershipCheckAge = sv.d.Consensus.VerifiedAge(term)
+	sv.d.Detector.Watchdogs.RecordAnswer(r.Host, r.Boot, time.Now()) // must precede sending the response
 	return ack, nil
 }
 
 // registered reports whether the ledger knows the agent by its host name, boot and data directory. Such an
 // agent may report from an outdated address, because it learns of the new one from the response.
 func (sv *Server) registered(id peer.Identity) (is bool) {
-	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { is = s.Knows(id.Host, id.Boot, id.State) })
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { is = s.IsRegisteredAs(id.Host, id.Boot, id.State) })
 	return is
 }
 
@@ -122,7 +122,7 @@ func (sv *Server) register(ctx context.Context, id peer.Identity, departed haven
 	id.UUID, id.Version = fencing.CleanUUID(id.UUID), report.CleanVersion(id.Version)
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		h := s.Hosts[id.Host]
-		known = s.Knows(id.Host, id.Boot, id.State) && h.Incarnation == id.Incarnation && h.Generation == s.Generation &&
+		known = s.IsRegisteredAs(id.Host, id.Boot, id.State) && h.Incarnation == id.Incarnation && h.Generation == s.Generation &&
 			h.Role == id.Role && h.Address == id.Address && (id.UUID == "" || h.UUID == id.UUID) &&
 			h.Version == id.Version && h.Level == max(id.Level, 1)
 		// The ledger shows a removal before this agent has saved and applied the new settings.
@@ -172,14 +172,14 @@ func (sv *Server) watchdogRule(m *consensus.Leadership) recovery.WatchdogRule {
 // declareWatchdog commits the watchdog state of a report to the ledger. After it returns nil, no older
 // state can be committed, so the host may rely on what the ledger then has (P2).
 func (sv *Server) declareWatchdog(ctx context.Context, m *consensus.Leadership, r *peer.Report) error {
-	turn := sv.d.Detector.Watchdogs.Turn(r.Host)
+	turn := sv.d.Detector.Watchdogs.ProposalLock(r.Host)
 	select {
 	case turn <- struct{}{}:
 		defer func() { <-turn }()
 	case <-ctx.Done():
 		return fmt.Errorf("declare the watchdog of %s: %w", r.Host, ctx.Err())
 	}
-	if sv.d.Evidence.Outdated(r) { // A newer report arrived during the wait.
+	if sv.d.Evidence.HasNewerReport(r) { // A newer report arrived during the wait.
 		return ErrOutdated
 	}
 	if sv.d.Consensus.Leading() != m {
@@ -191,24 +191,24 @@ func (sv *Server) declareWatchdog(ctx context.Context, m *consensus.Leadership, 
 		equal = h != nil && h.Boot == r.Boot && h.Watchdog.Equal(r.Watchdog)
 		// An equal state is not enough: the host may have declared another state in between, whose commit is still
 		// in flight. The report must then be committed, so that the ledger knows it to be the newer one.
-		same = equal && h.WatchdogAsked >= r.WatchdogSince
+		same = equal && h.WatchdogReportNumber >= r.WatchdogSince
 	})
-	if same && !sv.d.Detector.Watchdogs.Doubt(m, r.Host) {
+	if same && !sv.d.Detector.Watchdogs.MayBePending(m, r.Host) {
 		return nil
 	}
-	if !equal && sv.d.Detector.Watchdogs.Refuses(r, time.Now()) {
+	if !equal && sv.d.Detector.Watchdogs.RecentlyRejected(r, time.Now()) {
 		return nil // The host sees from the response that the ledger differs.
 	}
-	sv.d.Detector.Watchdogs.SetDoubt(r.Host, true)
+	sv.d.Detector.Watchdogs.SetMayBePending(r.Host, true)
 	errs, err := sv.d.Consensus.Commit(ctx, ledger.DeclareWatchdog{
 		Host: r.Host, Boot: r.Boot, State: r.State, Incarnation: r.Incarnation, Number: r.Number, Watchdog: r.Watchdog,
 	})
 	if err != nil {
 		return fmt.Errorf("declare the watchdog of %s: %w", r.Host, err)
 	}
-	sv.d.Detector.Watchdogs.SetDoubt(r.Host, false)
+	sv.d.Detector.Watchdogs.SetMayBePending(r.Host, false)
 	if errs[0] != nil {
-		sv.d.Detector.Watchdogs.Refuse(r, time.Now())
+		sv.d.Detector.Watchdogs.RecordRejection(r, time.Now())
 		sv.d.Throttle.Warn(ctx, sv.d.Log, "watchdog/"+string(r.Host),
 			"could not record the state of a host's watchdog", "host", r.Host, "why", ledger.Reason(errs[0]))
 	} else {

@@ -16,8 +16,8 @@ import (
 // number. It calls audit after verifying its leadership, and before it changes anything.
 func (rn *Reconciler) ReplaceLedger(ctx context.Context, h backup.Header, state []byte, q client.Act, audit func(context.Context) error) error {
 	select { // This blocks the reconcile loop.
-	case rn.turn <- struct{}{}:
-		defer func() { <-rn.turn; rn.d.Detector.Wake() }()
+	case rn.passLock <- struct{}{}:
+		defer func() { <-rn.passLock; rn.d.Detector.Wake() }()
 	case <-ctx.Done():
 		return fmt.Errorf("restore ledger: %w: %w", haven.ErrUnavailable, ctx.Err())
 	}
@@ -40,7 +40,7 @@ func (rn *Reconciler) ReplaceLedger(ctx context.Context, h backup.Header, state 
 	// up later only if the other voters' log is longer than its own (P7).
 	index := rn.d.Consensus.LedgerIndex()
 	next, s, err := ledger.Renew(state, ledger.Renewal{
-		By: q.By, At: time.Now(), Seen: rn.d.Consensus.NewestGeneration(), Index: index, Present: present, Configured: rn.d.Hosts.Roles(),
+		By: q.By, At: time.Now(), HighestGeneration: rn.d.Consensus.NewestGeneration(), Index: index, CurrentLedger: present, Configured: rn.d.Hosts.Roles(),
 	})
 	if err != nil {
 		return api.Refused("%s", err)
@@ -48,7 +48,7 @@ func (rn *Reconciler) ReplaceLedger(ctx context.Context, h backup.Header, state 
 	if err := rn.d.Consensus.Election.RestoreState(ctx, 0, next, q.By); err != nil {
 		return err
 	}
-	rn.decided.Store(0)
+	rn.lastDecisionIndex.Store(0)
 	rn.d.Log.Warn("the ledger was restored",
 		"by", q.By, "reason", q.Reason, "generation", s.Generation, "from_generation", h.Generation, "from_index", h.Index,
 		"taken_at", h.TakenAt)

@@ -12,7 +12,7 @@ const doneQueueLimit = 4096
 
 // actionResult is the result of an action, with the term that began it.
 type actionResult struct {
-	by *Term
+	term *Term
 	recovery.Done
 }
 
@@ -22,7 +22,7 @@ func (rn *Reconciler) takeResults(m *Term) (all []recovery.Done) {
 	for {
 		select {
 		case d := <-rn.results:
-			if d.by == m {
+			if d.term == m {
 				all = append(all, d.Done)
 			}
 			continue

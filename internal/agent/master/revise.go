@@ -16,11 +16,11 @@ import (
 func (ac *Actions) revise(ctx context.Context, m *Term, act recovery.Revise, d *recovery.Done) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 	defer cancel()
-	q := peer.ReviseRequest{VM: act.VM, Term: m.Term, Own: act.OwnSHA != "", Replace: act.From != "", Want: act.Want, DropMissing: act.DropMissing}
+	q := peer.ReviseRequest{VM: act.VM, Term: m.Term, AdoptLocalChanges: act.OwnSHA != "", Replace: act.From != "", WantDiskSum: act.Want, DropMissing: act.DropMissing}
 	var recorded ledger.Definition
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if vm := s.VMs[act.VM]; vm != nil {
-			recorded, q.Facts, q.Home = vm.Definition, vm.Facts, vm.LastHost == act.Host
+			recorded, q.Facts, q.RanHereLast = vm.Definition, vm.Facts, vm.LastHost == act.Host
 		}
 	})
 	if recorded.SHA != act.SHA {
@@ -33,7 +33,7 @@ func (ac *Actions) revise(ctx context.Context, m *Term, act recovery.Revise, d *
 	if err != nil {
 		return err
 	}
-	d.Detail, d.NewerDisks = answer.Saved, answer.Later
+	d.Detail, d.NewerDisks = answer.SavedPath, answer.NewerThanWanted
 	return ac.takeDefinition(answer.DefinitionAnswer, d)
 }
 
@@ -45,7 +45,7 @@ func diskCheck(vm *ledger.VM, target haven.HostID) *peer.DiskCheck {
 	if source.DiskSum == 0 || vm.Revision.OldAccepted {
 		return nil
 	}
-	return &peer.DiskCheck{Unused: source.Unused, Stored: vm.Revision.Seen.Host == target && source.StoredSHA != "" && len(source.LiveOnly) == 0}
+	return &peer.DiskCheck{Unused: source.Unused, RanFromLocalDefinition: vm.Revision.Seen.Host == target && source.StoredSHA != "" && len(source.LiveOnly) == 0}
 }
 
 // ServeForeignImages tells a host which of the overlays that it has found are really other VMs' disks.
@@ -54,7 +54,7 @@ func (sv *Server) ServeForeignImages(_ context.Context, from haven.HostID, q pee
 	if m == nil {
 		return answer, haven.ErrNotMaster
 	}
-	sv.view(m, func(s *ledger.State, in recovery.Input, _ recovery.Config) {
+	sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, _ recovery.Config) {
 		answer.Names = recovery.ForeignImages(s, in, q.VM, from, q.Images)
 	})
 	return answer, nil

@@ -108,13 +108,13 @@ func (sv *Surveyor) askReadable(ctx context.Context, m *Term, q hostcheck.Questi
 		act.Disks = append(act.Disks, need.Name)
 	}
 	var done recovery.Done
-	if sv.actions.Examine(ctx, m.Leadership, act, &done); done.Err != nil {
+	if sv.actions.CheckReadableDisks(ctx, m.Leadership, act, &done); done.Err != nil {
 		return nil, done.Err
 	}
 	checks := make([]haven.NeedCheck, min(len(done.Readable), len(act.Disks)))
 	for i := range checks {
 		if checks[i].Met = done.Readable[i]; checks[i].Met == haven.No {
-			checks[i] = vms.Unreadable(act.Disks[i])
+			checks[i] = vms.MissingDiskCheck(act.Disks[i])
 		}
 	}
 	return checks, nil

@@ -34,9 +34,9 @@ func (m *Term) Networks() guestnet.State {
 	return guestnet.State{}
 }
 
-// hurryNetworks makes RunNetworks ask the hosts at once if the term has just begun, because a new master
+// surveyNetworksIfNewTerm makes RunNetworks ask the hosts at once if the term has just begun, because a new master
 // delays restarts until it knows where the guests' networks work.
-func (rn *Reconciler) hurryNetworks(m *Term) {
+func (rn *Reconciler) surveyNetworksIfNewTerm(m *Term) {
 	if time.Since(m.ReadyAt) < recovery.NetworksWait {
 		select {
 		case rn.askNetworks <- struct{}{}:

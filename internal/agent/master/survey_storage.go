@@ -79,7 +79,7 @@ func (sv *Surveyor) askStorage(ctx context.Context, m *Term, q hostcheck.Storage
 	// The list of disks is long and seldom changes. So the first call sends only its hash, which asks the host
 	// to test the same list as before. The list itself follows if the host does not have it.
 	disks := q.Disks[:min(len(q.Disks), peer.MaxStorageDisks)]
-	answer, err := sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{Repeat: q.SHA, Term: m.Term})
+	answer, err := sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{PreviousDisksSHA: q.SHA, Term: m.Term})
 	if err == nil && !answer.Repeated {
 		answer, err = sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{Disks: disks, Term: m.Term})
 	}

@@ -23,8 +23,8 @@ type Term struct {
 	config  *config.Config
 	devices <-chan struct{}
 	ready   bool // everything that earlier masters committed is applied here
-	// queued has the IDs of failure notifications that were sent but are not yet recorded in the ledger.
-	queued map[string]bool
+	// queuedNotices has the IDs of failure notifications that were sent but are not yet recorded in the ledger.
+	queuedNotices map[string]bool
 	// input is the recovery machine's latest input.
 	input atomic.Pointer[recovery.Input]
 	// unrecorded and timers are from the recovery machine's latest output.
@@ -56,7 +56,7 @@ func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 	raftTerm := lead.Term
 	if rn.term == nil || rn.term.Term.Term != raftTerm || rn.d.Consensus.Superseded(ctx) {
 		rn.endTerm()
-		rn.ownTerms.won(raftTerm)
+		rn.ownTerms.recordWin(raftTerm)
 		rn.term = &Term{
 			machine:    recovery.New(rn.RecoveryConfig()),
 			Leadership: &consensus.Leadership{Term: haven.Term{Term: raftTerm}, Since: time.Now()},
@@ -79,13 +79,13 @@ func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 		}
 		m.ready, m.ReadyAt = true, time.Now()
 		m.Term.Generation = rn.d.Ledger.Generation()
-		rn.ownTerms.ready(m.Leadership, rn.d.Consensus.Election.TermBefore)
+		rn.ownTerms.setSoleMasterSince(m.Leadership, rn.d.Consensus.Election.TermBefore)
 		rn.current.Store(m)
 		rn.d.Consensus.SetLeading(m.Leadership)
 		rn.d.Tasks.Go(func() { rn.d.Consensus.Gossip.Proclaim(m.Term) })
 		rn.d.Log.Info("this agent is the master", "term", m.Term.String())
 		// Earlier detector results are based on an older ledger.
-		rn.decided.Store(rn.d.Consensus.LedgerIndex())
+		rn.lastDecisionIndex.Store(rn.d.Consensus.LedgerIndex())
 		rn.d.Detector.Wake()
 		return nil
 	}
@@ -118,7 +118,7 @@ const collectReportsFor = 7 * time.Second
 // and the given input has no report from some host that is alive.
 func (rn *Reconciler) AwaitsFirstReports(m *Term, in recovery.Input) bool {
 	unheard := func(id haven.HostID) bool { return !in.Hosts[id].Connected }
-	return in.Now.Sub(m.ReadyAt) < max(rn.d.Hosts.ConnectedFor(), collectReportsFor) && slices.ContainsFunc(rn.d.Consensus.LiveHosts(), unheard)
+	return in.Now.Sub(m.ReadyAt) < max(rn.d.Hosts.ConnectedTimeout(), collectReportsFor) && slices.ContainsFunc(rn.d.Consensus.LiveHosts(), unheard)
 }
 
 // CurrentTerm returns the state of the current term if this agent is the master and ready, or nil.
@@ -133,9 +133,9 @@ func (rn *Reconciler) CurrentTerm() *Term {
 // LastInput returns the latest input of the recovery machine, or nil before its first step.
 func (m *Term) LastInput() *recovery.Input { return m.input.Load() }
 
-// Unrecorded returns the situations that need an operator but are not recorded as a hold in the ledger.
+// UnrecordedInterventions returns the situations that need an operator but are not recorded as a hold in the ledger.
 // The caller must not change them.
-func (m *Term) Unrecorded() []recovery.Intervention {
+func (m *Term) UnrecordedInterventions() []recovery.Intervention {
 	if all := m.unrecorded.Load(); all != nil {
 		return *all
 	}

@@ -23,13 +23,13 @@ import (
 // first ledger command that it causes, so that the ledger has both or neither. A request that
 // causes no command is recorded when it ends.
 type auditedWrite struct {
-	call      *api.Call
-	agent     haven.HostID // the agent that received the request
-	with      auditDetails // details that are not in the call's Act
-	entered   bool
-	begun     bool // the start is recorded; the end must be too
-	forwarded bool // forwarded to the master, which records it
-	readOnly  bool // the request only read something
+	call         *api.Call
+	agent        haven.HostID // the agent that received the request
+	details      auditDetails // details that are not in the call's Act
+	entryWritten bool
+	begun        bool // the start is recorded; the end must be too
+	forwarded    bool // forwarded to the master, which records it
+	readOnly     bool // the request only read something
 }
 
 // auditDetails are the fields of a request body that go into the audit log. Keys and backups must
@@ -64,12 +64,12 @@ func auditOf(ctx context.Context) *auditedWrite {
 	if d, ok := ctx.Value(auditKey{}).(*auditedWrite); ok {
 		return d
 	}
-	return &auditedWrite{entered: true}
+	return &auditedWrite{entryWritten: true}
 }
 
-// recorded wraps a route that needs the operator or admin role so that each request is audited.
-func (au *Audit) recorded(r api.Route) api.Route {
-	if r.Need != api.NeedOperator && r.Need != api.NeedAdmin {
+// withAudit wraps a route that needs the operator or admin role so that each request is audited.
+func (au *Audit) withAudit(r api.Route) api.Route {
+	if r.Access != api.AccessOperator && r.Access != api.AccessAdmin {
 		return r
 	}
 	serve := r.Serve
@@ -79,7 +79,7 @@ func (au *Audit) recorded(r api.Route) api.Route {
 			d.agent = c.From
 		}
 		answer, err := serve(context.WithValue(ctx, auditKey{}, d), c)
-		if !d.entered && !d.forwarded && !d.readOnly {
+		if !d.entryWritten && !d.forwarded && !d.readOnly {
 			au.recordEnd(ctx, d, err)
 		}
 		return answer, err
@@ -89,14 +89,14 @@ func (au *Audit) recorded(r api.Route) api.Route {
 
 // what returns the request's method and path, followed by its details as JSON if it has any.
 func (d *auditedWrite) what() string {
-	p, q := d.with, d.call.AuditDetails
+	p, q := d.details, d.call.AuditDetails
 	p.Cancel, p.Drain, p.Now, p.Stopped, p.VMs, p.To = q.Cancel, q.Drain, q.Now, q.Stopped, q.VMs, q.To
 	p.State, p.Tokens = q.FirmwareState, q.Tokens
 	with, err := json.Marshal(p)
 	if err != nil || string(with) == "{}" {
-		return d.call.What()
+		return d.call.MethodAndPath()
 	}
-	return d.call.What() + " " + string(with)
+	return d.call.MethodAndPath() + " " + string(with)
 }
 
 // auditEntry returns the request's audit entry.
@@ -115,24 +115,24 @@ func (d *auditedWrite) auditEntry() ledger.Act {
 	return act
 }
 
-// begin records a request as begun, before it runs. It is for requests that may replace the ledger or end
+// recordStart records a request as begun, before it runs. It is for requests that may replace the ledger or end
 // this master's term, after which the result might not be recorded.
-func (au *Audit) begin(ctx context.Context) error {
+func (au *Audit) recordStart(ctx context.Context) error {
 	d := auditOf(ctx)
 	act := d.auditEntry()
 	act.Outcome = ledger.OutcomeBegun
 	err := au.commitAudited(ctx, ledger.RecordAct{Act: act})
-	d.entered, d.begun = false, true // Record the end too: the commit may have succeeded despite an error.
+	d.entryWritten, d.begun = false, true // Record the end too: the commit may have succeeded despite an error.
 	return err
 }
 
 // addEntry returns cmds with the request's audit entry added, and sets d.entered so that later batches get
 // none. If cmds already has an audit entry, that entry is completed with the request's details.
 func (d *auditedWrite) addEntry(cmds []ledger.Command) []ledger.Command {
-	if d.entered {
+	if d.entryWritten {
 		return cmds
 	}
-	d.entered = true
+	d.entryWritten = true
 	act := d.auditEntry()
 	for i, c := range cmds {
 		if r, ok := c.(ledger.RecordAct); ok {
@@ -148,7 +148,7 @@ func (d *auditedWrite) addEntry(cmds []ledger.Command) []ledger.Command {
 // recordEnd writes an audit entry with a request's result. It is for requests whose result was not
 // recorded together with a ledger command. Malformed requests are not recorded.
 func (au *Audit) recordEnd(ctx context.Context, d *auditedWrite, err error) {
-	d.entered = true
+	d.entryWritten = true
 	act := d.auditEntry()
 	act.Outcome = ledger.OutcomeDone
 	if err != nil {
@@ -221,8 +221,8 @@ func (au *Audit) ServeAudit(ctx context.Context, from haven.HostID, q peer.Recor
 	return client.Done{Status: "done"}, au.commitAudited(ctx, ledger.RecordAct{Act: act})
 }
 
-// endAct records the result of an action that continued after its audit entry was committed.
-func (au *Audit) endAct(ctx context.Context, end ledger.EndAct) {
+// recordOutcome records the result of an action that continued after its audit entry was committed.
+func (au *Audit) recordOutcome(ctx context.Context, end ledger.EndAct) {
 	end.Detail = plain.Clip(end.Detail, maxReason)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), consensus.ApplyTimeout)
 	defer cancel()
@@ -256,8 +256,8 @@ func (au *Audit) Entries() []client.Audit {
 	return out
 }
 
-// viewActs returns the audit entries about power and fencing, newest first.
-func (au *Audit) viewActs(bool) (any, error) {
+// viewPowerHistory returns the audit entries about power and fencing, newest first.
+func (au *Audit) viewPowerHistory(bool) (any, error) {
 	out := []client.FenceAct{}
 	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, act := range slices.Backward(s.AuditLog) {
@@ -291,7 +291,9 @@ func (au *Audit) commitAudited(ctx context.Context, cmds ...ledger.Command) erro
 // entry.
 func (au *Audit) refusal(ctx context.Context, cmds []ledger.Command, rejected error) error {
 	var why string
-	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { why = plain.Names(s.VMName).In(ledger.Reason(rejected)) })
+	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		why = plain.Names(s.VMName).ReplaceUUIDs(ledger.Reason(rejected))
+	})
 	for _, c := range cmds {
 		if r, ok := c.(ledger.RecordAct); ok && r.Outcome == "" {
 			end := ledger.EndAct{By: r.By, At: r.At, Outcome: ledger.OutcomeRefused, Detail: plain.Clip(why, maxReason)}

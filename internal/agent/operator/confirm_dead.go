@@ -26,7 +26,7 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 	if err := requireName(q); err != nil {
 		return err
 	}
-	if err := cm.examine(ctx, id, q); err != nil {
+	if err := cm.gatherLivenessEvidence(ctx, id, q); err != nil {
 		return err
 	}
 	j, _ := cm.d.Detector.Latest().Host(id)
@@ -37,13 +37,13 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		if h := s.Hosts[id]; h != nil {
 			boot, incident = h.Boot, h.Incident
 			open, dead = incident != "", h.ProvedDead()
-			kept = h.ProvedDead() && h.Maintenance != nil && h.Maintenance.Keeps == h.Boot
+			kept = h.ProvedDead() && h.Maintenance != nil && h.Maintenance.HeldBoot == h.Boot
 		}
 	})
 	if kept {
 		// The host went off during maintenance and is already confirmed off, but its VMs wait for it to return.
 		// The operator's confirmation ends that wait, so that they restart elsewhere.
-		return cm.audit.commitAudited(ctx, ledger.SetMaintenance{Host: id, LetGo: true, By: q.By, Reason: q.Reason, At: c.At})
+		return cm.audit.commitAudited(ctx, ledger.SetMaintenance{Host: id, AllowStartElsewhere: true, By: q.By, Reason: q.Reason, At: c.At})
 	}
 	if !q.Force && (j.Verdict != haven.VerdictShutdown || !j.PowerOff) {
 		if err := cm.checkOff(id, j.Evidence); err != nil {
@@ -57,7 +57,7 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 	if m == nil {
 		return haven.ErrNotMaster
 	}
-	cmds := cm.endOpenBoots(id, q, c.At)
+	cmds := cm.confirmUnregisteredBootsOff(id, q, c.At)
 	if dead && len(cmds) > 0 {
 		return cm.audit.commitAudited(ctx, cmds...)
 	}
@@ -72,7 +72,7 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		cmds = append(cmds, ledger.OpenIncident{ID: incident, Host: id, Boot: boot, Verdict: j.Verdict, Entry: entry})
 	}
 	cmds = append(cmds, ledger.ProveDead{
-		ID: incident, Entry: entry, Manual: cm.d.Master.ManualRelease(id), Force: q.Force,
+		ID: incident, Entry: entry, ManualRelease: cm.d.Master.ManualRelease(id), Force: q.Force,
 		Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: now, Detail: q.Reason, Evidence: j.Evidence},
 	})
 	return cm.audit.commitAudited(ctx, cmds...)
@@ -87,14 +87,14 @@ func (cm *Commands) checkOff(id haven.HostID, evidence []haven.Evidence) error {
 	}
 	disks := slices.DeleteFunc(slices.Clone(evidence), func(e haven.Evidence) bool { return e.Kind != haven.EvidenceDisk })
 	if _, writes := signOfLife(disks, cm.d.Detector.LivenessInterval()); active || writes {
-		return stillAlive("two machines use the name %s, and the registered one is still active", id)
+		return stillAliveError("two machines use the name %s, and the registered one is still active", id)
 	}
 	return nil
 }
 
-// endOpenBoots returns the commands that extend an operator's confirmation to unregistered boots: those in
+// confirmUnregisteredBootsOff returns the commands that extend an operator's confirmation to unregistered boots: those in
 // which the host was seen running, but its agent never registered with the master.
-func (cm *Commands) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
+func (cm *Commands) confirmUnregisteredBootsOff(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
 	beats := cm.d.Detector.Latest().VMLists[id] // A master always has a detector result.
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
@@ -122,7 +122,7 @@ func (cm *Commands) CheckConfirmation(ctx context.Context, id haven.HostID, q cl
 	over, known := false, false
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
-			over, known = h.Boot != "" && h.ConfirmedOff(), h.Boot != "" || h.Released != ""
+			over, known = h.Boot != "" && h.ConfirmedOff(), h.Boot != "" || h.ReleasedBy != ""
 		}
 	})
 	if err := requireName(q); err != nil && !known { // A known host needs no name here: the ledger requires that it is confirmed off or released.
@@ -131,14 +131,14 @@ func (cm *Commands) CheckConfirmation(ctx context.Context, id haven.HostID, q cl
 	if over || q.Force {
 		return nil
 	}
-	if err := cm.examine(ctx, id, q); err != nil {
+	if err := cm.gatherLivenessEvidence(ctx, id, q); err != nil {
 		return err
 	}
 	return cm.checkSilent(id)
 }
 
-// examine collects the evidence that checkSilent needs, unless the command is forced.
-func (cm *Commands) examine(ctx context.Context, id haven.HostID, q client.Act) error {
+// gatherLivenessEvidence collects the evidence that checkSilent needs, unless the command is forced.
+func (cm *Commands) gatherLivenessEvidence(ctx context.Context, id haven.HostID, q client.Act) error {
 	if q.Force {
 		return nil
 	}
@@ -162,25 +162,25 @@ func (cm *Commands) checkSilent(id haven.HostID, also ...haven.Verdict) error {
 	if evaluated {
 		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
 		if j.MayBeat || !slices.Contains(append(silent, also...), j.Verdict) {
-			return stillAlive("%s is %s (%s)", id, plain.Verdict(j.Verdict), j.Why)
+			return stillAliveError("%s is %s (%s)", id, plain.Verdict(j.Verdict), j.Why)
 		}
 	}
-	if rep := cm.d.Evidence.ReportOf(id); rep != nil && time.Since(rep.At) <= cm.d.Hosts.ConnectedFor() {
-		return stillAlive("%s is still sending network heartbeats", id)
+	if rep := cm.d.Evidence.ReportOf(id); rep != nil && time.Since(rep.At) <= cm.d.Hosts.ConnectedTimeout() {
+		return stillAliveError("%s is still sending network heartbeats", id)
 	}
 	for _, snap := range cm.d.Heartbeats.Snapshots() {
 		if hv := snap.Host(id); hv.Agent.Moving == haven.Yes || hv.Helper.Moving == haven.Yes {
-			return stillAlive("%s is still writing heartbeats to the store %s", id, snap.Store)
+			return stillAliveError("%s is still writing heartbeats to the store %s", id, snap.Store)
 		}
 	}
 	if sign, lives := signOfLife(j.Evidence, cm.d.Detector.LivenessInterval()); lives {
-		return stillAlive("%s is still active. %s", id, plain.Evidence(sign))
+		return stillAliveError("%s is still active. %s", id, plain.Evidence(sign))
 	}
 	return nil
 }
 
-// stillAlive refuses to treat a host as off.
-func stillAlive(format string, args ...any) error {
+// stillAliveError refuses to treat a host as off.
+func stillAliveError(format string, args ...any) error {
 	return api.Refused("%s. If you are certain, use --force", fmt.Sprintf(format, args...))
 }
 

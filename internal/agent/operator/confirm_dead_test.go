@@ -81,7 +81,7 @@ func TestMayBeatHoldsBack(t *testing.T) {
 		Hosts:  map[haven.HostID]int{"a": 0},
 		Output: detector.Output{Hosts: []detector.Judgement{{Host: "a", Verdict: haven.VerdictUnknown, MayBeat: true}}},
 	}
-	if j.AgainstPill(recovery.Fence{Host: "a"}) == "" {
+	if j.WhyWithdrawPill(recovery.Fence{Host: "a"}) == "" {
 		t.Error("its pill stays")
 	}
 	cm := newCommands(config.Default(config.ProfileNormal))

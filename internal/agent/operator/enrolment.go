@@ -12,10 +12,10 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// enrol prepares the migration of an unprotected VM, which must be in the ledger while it moves. It checks
+// trackUnprotectedVM prepares the migration of an unprotected VM, which must be in the ledger while it moves. It checks
 // that the VM can move, has its host disable the VM's autostart, and returns the command that adds the VM
 // to the ledger. If that command is never committed, the host restores the autostart.
-func (cm *Commands) enrol(ctx context.Context, vm client.VM, q client.Act) (ledger.Command, error) {
+func (cm *Commands) trackUnprotectedVM(ctx context.Context, vm client.VM, q client.Act) (ledger.Command, error) {
 	m := cm.d.Consensus.Leading()
 	if m == nil {
 		return nil, haven.ErrNotMaster

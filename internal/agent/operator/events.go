@@ -19,15 +19,15 @@ import (
 
 func (ap *API) eventRoutes() []api.Route {
 	return []api.Route{{
-		Pattern: "GET " + client.PathEvents, Need: api.NeedViewer, Stream: ap.streamEvents, Answer: client.Event{},
+		Pattern: "GET " + client.PathEvents, Access: api.AccessViewer, Stream: ap.streamEvents, Answer: client.Event{},
 		Summary: "Streams the ledger's events, as server-sent events.",
 		Query: []api.Param{
 			{
-				Name: "after", About: "Resume after the event with this ID. The Last-Event-ID header takes precedence.",
+				Name: "after", Description: "Resume after the event with this ID. The Last-Event-ID header takes precedence.",
 				Example: "1.2048.1",
 			},
-			{Name: "latest", About: "How many past events to send first, if no ID is given.", Example: "20"},
-			{Name: "follow", About: "If false, the stream ends after the past events.", Example: "false"},
+			{Name: "latest", Description: "How many past events to send first, if no ID is given.", Example: "20"},
+			{Name: "follow", Description: "If false, the stream ends after the past events.", Example: "false"},
 		},
 	}}
 }
@@ -66,7 +66,7 @@ func (ap *API) streamEvents(ctx context.Context, c *api.Call, send func([]byte) 
 		defer time.AfterFunc(retryMaster, cancel).Stop()
 	}
 	if !q.Follow && ap.d.Ledger.Generation() == 0 {
-		return ap.audit.noLedger()
+		return ap.audit.noLedgerError()
 	}
 	err = ap.d.Consensus.Events.Stream(ctx, c.By, from, !q.Follow, send)
 	if errors.Is(err, events.ErrTooMany) {
@@ -128,7 +128,7 @@ func (ap *API) relayEvents(ctx context.Context, master haven.HostID, q client.Ev
 	defer cancel()
 	unanswered := time.AfterFunc(peer.OperatorTimeout, cancel)
 	defer unanswered.Stop()
-	err = ap.d.Client.RelayEvents(ctx, master, q, behalf(c), func(piece []byte) error {
+	err = ap.d.Client.RelayEvents(ctx, master, q, callerIdentity(c), func(piece []byte) error {
 		answered = true
 		unanswered.Stop()
 		return send(piece)

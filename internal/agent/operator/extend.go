@@ -27,12 +27,12 @@ func (au *Audit) Forward(ctx context.Context, c *api.Call, q any) (any, error) {
 // AtMaster returns a handler that runs serve on the master, forwarding the request if necessary. If no
 // master answers, it runs serve on this agent with stale set.
 func (au *Audit) AtMaster(serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
-	return au.atMaster(serve)
+	return au.readFromMaster(serve)
 }
 
 // AtMasterWithin is AtMaster for an answer that may take the master longer.
 func (au *Audit) AtMasterWithin(timeout time.Duration, serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
-	return au.atMasterWithin(timeout, serve)
+	return au.readFromMasterWithin(timeout, serve)
 }
 
 // Commit commits commands, with the audit entry of the request that ctx belongs to, if any.
@@ -41,7 +41,7 @@ func (au *Audit) Commit(ctx context.Context, cmds ...ledger.Command) error {
 }
 
 // Describe adds a text to the request's audit entry. Every viewer can read it.
-func (*Audit) Describe(ctx context.Context, text string) { auditOf(ctx).with.Change = text }
+func (*Audit) Describe(ctx context.Context, text string) { auditOf(ctx).details.Change = text }
 
 // Skip keeps a request that changes nothing, such as a dry run, out of the audit log.
 func (*Audit) Skip(ctx context.Context) { auditOf(ctx).readOnly = true }
@@ -49,5 +49,5 @@ func (*Audit) Skip(ctx context.Context) { auditOf(ctx).readOnly = true }
 // Acted logs a request that succeeded, and sends its notification.
 func (au *Audit) Acted(c *api.Call, q client.Act) {
 	au.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
-	(&Commands{d: au.d}).notifyActed(c, q, auditDetails{})
+	(&Commands{d: au.d}).notifyOperatorAction(c, q, auditDetails{})
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// feasible runs check against the cluster's current state. If check fails, it returns a refusal whose
+// checkFeasible runs check against the cluster's current state. If check fails, it returns a refusal whose
 // message starts with the text in what. If whenPossible is set, recovery.ErrMustWait is not a failure,
 // because the request can be carried out later.
-func (cm *Commands) feasible(what string, whenPossible bool, check func(*ledger.State, recovery.Input, recovery.Config) error) error {
+func (cm *Commands) checkFeasible(what string, whenPossible bool, check func(*ledger.State, recovery.Input, recovery.Config) error) error {
 	m := cm.d.Master.CurrentTerm()
 	if m == nil {
 		return haven.ErrNotMaster
@@ -54,7 +54,7 @@ func (cm *Commands) checkMaintenance(ctx context.Context, host haven.HostID, q c
 	} else {
 		cm.d.Master.CheckMigrations(ctx, 0, master.OnHosts(host))
 	}
-	return cm.feasible(what, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+	return cm.checkFeasible(what, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		if err := recovery.CheckReachable(s, in, host); err != nil {
 			return fmt.Errorf("%w (see 'haven explain %s'; without --%s it can enter maintenance)", err, host, vms)
 		}
@@ -68,7 +68,7 @@ func (cm *Commands) checkMaintenance(ctx context.Context, host haven.HostID, q c
 // CheckDrain refuses the removal of a host whose VMs cannot be migrated now.
 func (cm *Commands) CheckDrain(ctx context.Context, host haven.HostID) error {
 	cm.d.Master.CheckMigrations(ctx, 0, master.OnHosts(host))
-	return cm.feasible("cannot drain "+string(host), false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+	return cm.checkFeasible("cannot drain "+string(host), false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		if err := recovery.CheckEvacuation(s, in, cfg, host); err != nil {
 			return errors.New(err.Error()) // Drop ErrMustWait, or feasible would suggest --when-possible, which a removal lacks.
 		}
@@ -80,7 +80,7 @@ func (cm *Commands) CheckDrain(ctx context.Context, host haven.HostID) error {
 // the ledger. Requests that the ledger will reject anyway, such as for a stopped VM, pass this check.
 func (cm *Commands) checkMove(ctx context.Context, name string, id haven.VMID, unlisted *ledger.VM, q client.Act) error {
 	cm.d.Master.CheckMigrations(ctx, 0, master.WithIDs(id))
-	return cm.feasible("cannot migrate "+name, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+	return cm.checkFeasible("cannot migrate "+name, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		vm := s.VMs[id]
 		if vm == nil {
 			vm = unlisted
@@ -94,7 +94,7 @@ func (cm *Commands) checkMove(ctx context.Context, name string, id haven.VMID, u
 
 // checkRetry refuses a retry that would start nothing.
 func (cm *Commands) checkRetry(v client.VM) error {
-	return cm.feasible("cannot retry "+v.Name, false, func(s *ledger.State, _ recovery.Input, _ recovery.Config) error {
+	return cm.checkFeasible("cannot retry "+v.Name, false, func(s *ledger.State, _ recovery.Input, _ recovery.Config) error {
 		if vm := s.VMs[v.VM]; vm != nil && vm.Phase == ledger.PhaseFreed {
 			return recovery.CheckRetry(s, vm)
 		}

@@ -31,7 +31,7 @@ func TestNoPowerOnAfterStorageFence(t *testing.T) {
 		if errs, ok := store.Apply(1, 1, data).([]error); !ok || errors.Join(errs...) != nil {
 			t.Fatal(errs)
 		}
-		if err := commands.mayOperate("a", haven.ActionOn, client.Act{By: "maria"}); (err != nil) != (kind == haven.ProofDevice) {
+		if err := commands.checkPowerCommand("a", haven.ActionOn, client.Act{By: "maria"}); (err != nil) != (kind == haven.ProofDevice) {
 			t.Errorf("on after a proof of kind %s: %v", kind, err)
 		}
 	}

@@ -18,13 +18,13 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// atMaster forwards a read request to the master, which alone has the full state. If the master is
+// readFromMaster forwards a read request to the master, which alone has the full state. If the master is
 // unreachable, the agent answers from its own ledger copy and /v1/status reports stale.
-func (au *Audit) atMaster(serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
-	return au.atMasterWithin(peer.OperatorTimeout, serve)
+func (au *Audit) readFromMaster(serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
+	return au.readFromMasterWithin(peer.OperatorTimeout, serve)
 }
 
-func (au *Audit) atMasterWithin(timeout time.Duration, serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
+func (au *Audit) readFromMasterWithin(timeout time.Duration, serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
 	return func(ctx context.Context, c *api.Call) (any, error) {
 		if au.d.Consensus.IsMaster() {
 			return serve(false)
@@ -34,7 +34,7 @@ func (au *Audit) atMasterWithin(timeout time.Duration, serve func(stale bool) (a
 			return answer, nil
 		}
 		if au.d.Ledger.Generation() == 0 {
-			return nil, au.noLedger()
+			return nil, au.noLedgerError()
 		}
 		return serve(true)
 	}
@@ -54,8 +54,8 @@ func (au *Audit) askMaster(ctx context.Context, c *api.Call, timeout time.Durati
 	return answer, err
 }
 
-// noLedger returns the error for a read that neither a master nor a local copy can answer.
-func (au *Audit) noLedger() error {
+// noLedgerError returns the error for a read that neither a master nor a local copy can answer.
+func (au *Audit) noLedgerError() error {
 	why := ""
 	for _, p := range au.d.Planner.MasterProblems() {
 		why += fmt.Sprintf(". %s. %s", p.Text(), p.Fix)
@@ -95,9 +95,9 @@ func attributeRequest(q *client.Act, c *api.Call) error {
 	return nil
 }
 
-// behalf returns the identity on whose behalf a call is forwarded.
-func behalf(c *api.Call) client.Behalf {
-	return client.Behalf{By: c.By, Role: string(c.Role), Via: string(c.Via), Address: c.Remote, With: c.Credential.Header()}
+// callerIdentity returns the identity on whose behalf a call is forwarded.
+func callerIdentity(c *api.Call) client.ForwardedCaller {
+	return client.ForwardedCaller{By: c.By, Role: string(c.Role), Via: string(c.Via), Address: c.Remote, With: c.Credential.Header()}
 }
 
 func (au *Audit) forward(ctx context.Context, c *api.Call, q any) (any, error) {
@@ -109,10 +109,10 @@ func (au *Audit) forward(ctx context.Context, c *api.Call, q any) (any, error) {
 	}
 	auditOf(ctx).forwarded = true
 	var answer json.RawMessage
-	err := au.d.Client.PostFor(ctx, master, c.URI(), behalf(c), q, &answer)
+	err := au.d.Client.PostFor(ctx, master, c.URI(), callerIdentity(c), q, &answer)
 	if _, answered := errors.AsType[*client.Error](err); err != nil && !answered {
 		au.d.Log.Info("cannot forward a request to the master", "master", master, "error", err)
 		err = fmt.Errorf("the master did not answer, and may have accepted the request; see 'haven status': %w", haven.ErrUnavailable)
 	}
-	return answer, client.ExplainOlder(err, "the master "+string(master))
+	return answer, client.ExplainOlderAgent(err, "the master "+string(master))
 }

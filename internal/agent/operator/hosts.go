@@ -86,8 +86,8 @@ func (cm *Commands) trustPower(ctx context.Context, c *api.Call, q client.Act) (
 	}
 	unverified := cm.d.Power.Verify(ctx, id)
 	if unverified == nil {
-		clears := cm.d.Power.LedgerTrust(id).Cleared + 1
-		return done, cm.audit.commitAudited(ctx, ledger.LearnPower{Host: id, By: q.By, Reason: q.Reason, At: c.At, Clears: clears})
+		clears := cm.d.Power.LedgerTrust(id).ClearCount + 1
+		return done, cm.audit.commitAudited(ctx, ledger.LearnPower{Host: id, By: q.By, Reason: q.Reason, At: c.At, NewClearCount: clears})
 	}
 	when := fmt.Sprintf(`once %s reports and the BMC reads "on". If you have checked that the host is off, and its VMs must restart now, run: haven fence confirm %[1]s`, id)
 	if cm.d.Ledger.Level() < ledger.TrustRequestLevel {

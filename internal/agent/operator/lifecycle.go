@@ -16,17 +16,17 @@ import (
 
 // startVM starts a stopped VM, or withdraws the request to shut it down.
 func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) error {
-	return cm.onVM(ctx, c.Path("vm"), q, cm.d.Admission.StartVM)
+	return cm.onVM(ctx, c.Path("vm"), q, cm.d.MasterServer.StartVM)
 }
 
 // shutDownVM shuts a VM down or powers it off.
 func (cm *Commands) shutDownVM(ctx context.Context, c *api.Call, q client.Act) error {
-	err := cm.onVM(ctx, c.Path("vm"), q, cm.d.Admission.ShutDownVM)
+	err := cm.onVM(ctx, c.Path("vm"), q, cm.d.MasterServer.ShutDownVM)
 	// For a protected VM, the audit entry is committed before the host is called, so a failure of that call
 	// must be added to the entry.
-	if d := auditOf(ctx); err != nil && d.entered {
+	if d := auditOf(ctx); err != nil && d.entryWritten {
 		act := d.auditEntry()
-		cm.audit.endAct(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.OutcomeFailed, Detail: plain.Error(err)})
+		cm.audit.recordOutcome(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.OutcomeFailed, Detail: plain.Error(err)})
 	}
 	return err
 }
@@ -45,9 +45,9 @@ func (cm *Commands) onVM(ctx context.Context, name string, q client.Act, do func
 	return do(ctx, master.VMRequest{VM: vm.VM, Name: vm.Name, Host: vm.Owner, Act: q, Commit: cm.audit.commitAudited})
 }
 
-// movesStopped reports whether the named VM is off and meant to stay off. A request to migrate such a VM
+// isStoppedVM reports whether the named VM is off and meant to stay off. A request to migrate such a VM
 // moves its definition instead.
-func (cm *Commands) movesStopped(name string) (stopped bool) {
+func (cm *Commands) isStoppedVM(name string) (stopped bool) {
 	vm, err := cm.d.Views.FindVM(name)
 	if err != nil {
 		return false // The caller reports that.
@@ -58,7 +58,7 @@ func (cm *Commands) movesStopped(name string) (stopped bool) {
 			stopped = !vm.State.Present()
 			return
 		}
-		justStopped := known.Runs() && !known.OnTheMove() && haven.VMInfo{State: vm.State, Reason: vm.Reason}.Standing() == haven.StandingStopped
+		justStopped := known.Runs() && !known.InAnyMigration() && haven.VMInfo{State: vm.State, Reason: vm.Reason}.Standing() == haven.StandingStopped
 		stopped = known.IsStopped() || justStopped
 	})
 	return stopped
@@ -76,7 +76,7 @@ func stoppedOn(s *ledger.State, host haven.HostID) (all []*ledger.VM) {
 
 // CheckDrainStopped refuses the removal of a host that has a stopped VM which can move nowhere.
 func (cm *Commands) CheckDrainStopped(host haven.HostID) error {
-	return cm.feasible("cannot drain "+string(host), false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+	return cm.checkFeasible("cannot drain "+string(host), false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		for _, vm := range stoppedOn(s, host) {
 			if _, err := recovery.PlaceStopped(s, in, cfg, vm, "", nil); err != nil {
 				return fmt.Errorf("%s is shut off and cannot move (%w); --forget leaves such VMs there, unprotected", vm.Name, err)
@@ -96,7 +96,7 @@ func (cm *Commands) DrainStopped(ctx context.Context, host haven.HostID, by, rea
 	})
 	ctx = context.WithValue(ctx, auditKey{}, nil) // The audit entry belongs to the removal itself.
 	for _, q := range all {
-		err := cm.d.Admission.MoveStopped(ctx, q)
+		err := cm.d.MasterServer.MoveStopped(ctx, q)
 		if errors.Is(err, haven.ErrNotMaster) {
 			return err
 		}

@@ -9,7 +9,7 @@ import (
 
 func (ap *API) loginLinkRoute() api.Route {
 	return api.Route{
-		Pattern: "POST " + client.PathLoginLink, Need: api.NeedViewer, MaxBytes: client.MaxSmallBytes, Serve: ap.loginLink,
+		Pattern: "POST " + client.PathLoginLink, Access: api.AccessViewer, MaxBytes: client.MaxSmallBytes, Serve: ap.loginLink,
 		Summary: "Returns a link that logs the caller in to this agent's dashboard once, within five minutes.",
 		Body:    client.LinkRequest{}, Answer: client.LoginLink{},
 	}

@@ -15,10 +15,10 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-// notifyActed sends a notification about an operator's action.
-func (cm *Commands) notifyActed(c *api.Call, q client.Act, with auditDetails) {
+// notifyOperatorAction sends a notification about an operator's action.
+func (cm *Commands) notifyOperatorAction(c *api.Call, q client.Act, with auditDetails) {
 	what, text := strings.TrimPrefix(c.URI(), "/v1/"), ""
-	act := (&auditedWrite{call: c, with: with}).auditEntry()
+	act := (&auditedWrite{call: c, details: with}).auditEntry()
 	if act.By = q.By; c.Path("action") != "" {
 		act.Outcome = ledger.OutcomeBegun // The result of a power command has its own notification.
 	}

@@ -44,22 +44,22 @@ type Deps struct {
 	Peers    *peer.Calls
 	Tasks    *sync.WaitGroup // owns power commands that outlive their request
 
-	Actions    *master.Actions
-	Admission  *master.Server
-	Consensus  *consensus.Node
-	Detector   *detect.Loop
-	Doctor     *diagnose.Doctor
-	Fencer     *fence.Fencer
-	Heartbeats *heartbeat.Stores
-	Hosts      *members.List
-	Keyring    *keyring.Ring
-	Master     *master.Reconciler
-	Notices    *notices.Sender
-	Planner    *predict.Planner
-	Power      *power.Devices
-	Revoked    *revoked.List
-	SelfCheck  *detect.SelfCheck
-	Views      *views.Views
+	Actions      *master.Actions
+	MasterServer *master.Server
+	Consensus    *consensus.Node
+	Detector     *detect.Loop
+	Doctor       *diagnose.Doctor
+	Fencer       *fence.Fencer
+	Heartbeats   *heartbeat.Stores
+	Hosts        *members.List
+	Keyring      *keyring.Ring
+	Master       *master.Reconciler
+	Notices      *notices.Sender
+	Planner      *predict.Planner
+	Power        *power.Devices
+	Revoked      *revoked.List
+	SelfCheck    *detect.SelfCheck
+	Views        *views.Views
 }
 
 // Audit records operators' actions in the ledger and forwards their requests to the master.

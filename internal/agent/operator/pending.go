@@ -28,7 +28,7 @@ func (au *Audit) RecordLater(act ledger.Act) error { return au.pendingActs.Put(a
 // It is for requests that must work without a master. The caller passes the entry to RecordLater.
 func (*Audit) Detach(ctx context.Context) ledger.Act {
 	d := auditOf(ctx)
-	d.entered = true
+	d.entryWritten = true
 	act := d.auditEntry()
 	act.Outcome = ledger.OutcomeDone
 	return act
@@ -48,20 +48,20 @@ func (au *Audit) RecordPending(ctx context.Context) {
 		case <-tick.C:
 		}
 		for _, act := range au.pendingActs.All() {
-			if au.offerAct(ctx, act) != nil {
+			if au.sendPendingEntry(ctx, act) != nil {
 				break
 			}
-			if err := au.pendingActs.Recorded(act); err != nil {
+			if err := au.pendingActs.RemoveRecorded(act); err != nil {
 				au.d.Log.Warn("cannot save the audit entries that wait for a master", "error", err)
 			}
 		}
 	}
 }
 
-// offerAct asks the master to record one audit entry. An entry with an Action also goes into the history
+// sendPendingEntry asks the master to record one audit entry. An entry with an Action also goes into the history
 // of power commands, which is refused if the host never registered or the master runs an older version.
 // The entry is then sent again without its Action.
-func (au *Audit) offerAct(ctx context.Context, act ledger.Act) error {
+func (au *Audit) sendPendingEntry(ctx context.Context, act ledger.Act) error {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)
 	defer cancel()
 	err := au.recordAct(ctx, act)

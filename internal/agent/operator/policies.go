@@ -26,7 +26,7 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if !cm.d.Consensus.IsMaster() {
 		return cm.audit.forward(ctx, c, q)
 	}
-	auditOf(ctx).with = auditDetails{Protect: q.Protect, Clear: q.Clear, Set: q.Set}
+	auditOf(ctx).details = auditDetails{Protect: q.Protect, Clear: q.Clear, Set: q.Set}
 	vm, err := cm.d.Views.FindVM(c.Path("vm"))
 	if err != nil {
 		return nil, err
@@ -43,7 +43,7 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
-	cm.notifyActed(c, q.Act, auditOf(ctx).with)
+	cm.notifyOperatorAction(c, q.Act, auditOf(ctx).details)
 	if override.Protect == ledger.ProtectNo {
 		cm.awaitUnprotected(ctx, vm.VM)
 	}

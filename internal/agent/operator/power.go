@@ -22,18 +22,18 @@ import (
 	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
-// operateLimit bounds an operator's power command. It is shorter than the agent's shutdown limit.
-const operateLimit = time.Minute
+// powerCommandTimeout bounds an operator's power command. It is shorter than the agent's shutdown limit.
+const powerCommandTimeout = time.Minute
 
-// resetCap resets the count of power-offs to which fencing.limit applies.
-func (cm *Commands) resetCap(ctx context.Context, c *api.Call, q client.Act) error {
+// resetPowerOffLimit resets the count of power-offs to which fencing.limit applies.
+func (cm *Commands) resetPowerOffLimit(ctx context.Context, c *api.Call, q client.Act) error {
 	act := ledger.Act{Action: ledger.ActCapReset, By: q.By, Reason: q.Reason, At: c.At}
 	return cm.audit.commitAudited(ctx, ledger.RecordAct{Act: act})
 }
 
-// operate serves "haven fence on", "off", "status", "blink" and "test". On an agent that is not the master,
-// it passes the request to operateElsewhere.
-func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
+// servePowerCommand serves "haven fence on", "off", "status", "blink" and "test". On an agent that is not the master,
+// it passes the request to servePowerOnFollower.
+func (cm *Commands) servePowerCommand(ctx context.Context, c *api.Call) (any, error) {
 	var q client.Act
 	if err := c.Decode(&q); err != nil {
 		return nil, err
@@ -43,7 +43,7 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 	}
 	m := cm.d.Consensus.Leading()
 	if m == nil {
-		return cm.operateElsewhere(ctx, c, q)
+		return cm.servePowerOnFollower(ctx, c, q)
 	}
 	id, err := cm.namedHost(c)
 	if err != nil {
@@ -65,15 +65,15 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 		cm.d.Notices.Notify(deviceReadEvent(answer, q.By))
 		return answer, nil
 	case haven.ActionOff:
-		if err := cm.examine(ctx, id, q); err != nil {
+		if err := cm.gatherLivenessEvidence(ctx, id, q); err != nil {
 			return nil, err
 		}
 		fallthrough
 	case haven.ActionOn, haven.ActionBlink:
-		if err := cm.mayOperate(id, answer.Action, q); err != nil {
+		if err := cm.checkPowerCommand(id, answer.Action, q); err != nil {
 			return nil, err
 		}
-		return cm.command(ctx, m, c, answer, q, levels)
+		return cm.recordAndSendPowerCommand(ctx, m, c, answer, q, levels)
 	case haven.ActionNone, haven.ActionReboot:
 		fallthrough
 	default:
@@ -100,8 +100,8 @@ func powerSentence(answer client.FenceAnswer, by string) string {
 	return audit.Sentence(audit.Entry{By: by, Action: string(answer.Action), Host: string(answer.Host), Outcome: answer.Status})
 }
 
-// command records an operator's power command in the ledger and then sends it.
-func (cm *Commands) command(
+// recordAndSendPowerCommand records an operator's power command in the ledger and then sends it.
+func (cm *Commands) recordAndSendPowerCommand(
 	ctx context.Context, m *consensus.Leadership, c *api.Call, answer client.FenceAnswer, q client.Act, levels [][]fencing.Rung,
 ) (any, error) {
 	leave, err := cm.d.Power.Readings.Acquire(answer.Host)
@@ -116,17 +116,17 @@ func (cm *Commands) command(
 		return nil, err
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
-	cm.notifyActed(c, q, auditDetails{})
+	cm.notifyOperatorAction(c, q, auditDetails{})
 	permit := func(ctx context.Context) error {
 		if err := cm.d.Consensus.VerifyLeadership(ctx, m); err != nil {
 			return err
 		}
-		return cm.mayOperate(answer.Host, answer.Action, q)
+		return cm.checkPowerCommand(answer.Host, answer.Action, q)
 	}
 	return cm.awaitCommand(ctx, act.At, answer, func(ctx context.Context) client.FenceAnswer {
 		defer leave() // before replying, since the caller may then send the next command
 		ended := cm.runPowerCommand(ctx, answer, q, levels, permit)
-		cm.audit.endAct(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.Outcome(ended.Status), Detail: ended.Detail})
+		cm.audit.recordOutcome(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.Outcome(ended.Status), Detail: ended.Detail})
 		return ended
 	})
 }
@@ -136,7 +136,7 @@ func (cm *Commands) command(
 func (cm *Commands) awaitCommand(
 	ctx context.Context, at time.Time, answer client.FenceAnswer, run func(context.Context) client.FenceAnswer,
 ) (any, error) {
-	long, cancel := context.WithTimeout(context.WithoutCancel(ctx), operateLimit)
+	long, cancel := context.WithTimeout(context.WithoutCancel(ctx), powerCommandTimeout)
 	over := make(chan client.FenceAnswer, 1)
 	cm.d.Tasks.Go(func() {
 		defer cancel()
@@ -182,7 +182,7 @@ func (cm *Commands) runPowerCommand(
 	case haven.ActionOff:
 		var out fencing.ClimbOutcome
 		if out, err = fencing.ExecuteClimb(ctx, fencing.DefaultClimbPolicy(), levels, permit); err == nil && !out.Proved {
-			err = &fence.Unproved{ClimbOutcome: out}
+			err = &fence.UnprovedError{ClimbOutcome: out}
 		}
 		answer.Detail = out.Detail
 	case haven.ActionOn:
@@ -207,16 +207,16 @@ func (cm *Commands) runPowerCommand(
 	return answer
 }
 
-// mayOperate returns an error if an operator's power command is not allowed now. It is called
+// checkPowerCommand returns an error if an operator's power command is not allowed now. It is called
 // before the command is recorded and again just before it is sent.
-func (cm *Commands) mayOperate(id haven.HostID, action haven.FenceAction, q client.Act) error {
+func (cm *Commands) checkPowerCommand(id haven.HostID, action haven.FenceAction, q client.Act) error {
 	pending, cut, guests, wrong := false, false, false, cm.d.Power.WrongDevice(id)
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			cut = h.ProvedDead() && h.Proof.Kind == haven.ProofDevice
 		}
 		for _, in := range s.OpenIncidents() {
-			if _, p := in.Pending(); p && in.Host == id {
+			if _, p := in.PendingAttempt(); p && in.Host == id {
 				pending = true
 			}
 			guests = guests || in.Host == id && s.AllowsTakeover(in.ID) && s.TakingOver(in) && in.Hold.Reason == ""

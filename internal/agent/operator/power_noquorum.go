@@ -29,8 +29,8 @@ import (
 //
 // Without a quorum, no host is switched off or confirmed off, and no VM is started (P3).
 
-// operateElsewhere handles a power request on an agent that is not the master.
-func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.Act) (any, error) {
+// servePowerOnFollower handles a power request on an agent that is not the master.
+func (cm *Commands) servePowerOnFollower(ctx context.Context, c *api.Call, q client.Act) (any, error) {
 	if cm.masterKnown() || c.From != "" {
 		return cm.audit.forward(ctx, c, q)
 	}
@@ -72,7 +72,7 @@ func (cm *Commands) masterKnown() bool {
 // ledger when there is a master again.
 func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answer client.FenceAnswer, q client.Act) (any, error) {
 	id, d := answer.Host, auditOf(ctx)
-	d.entered = true
+	d.entryWritten = true
 	act := d.auditEntry()
 	record := func(outcome ledger.Outcome, detail string) {
 		act.Outcome, act.Detail = outcome, plain.Clip(strings.TrimSuffix("without a quorum: "+detail, ": "), maxReason)
@@ -108,7 +108,7 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 	act.Action = haven.ActionOn
 	record(ledger.OutcomeBegun, "")
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "quorum", false)
-	cm.notifyActed(c, q, auditDetails{})
+	cm.notifyOperatorAction(c, q, auditDetails{})
 	return cm.awaitCommand(ctx, act.At, answer, func(ctx context.Context) client.FenceAnswer {
 		defer leave()
 		ended := cm.runPowerCommand(ctx, answer, q, levels, permit)

@@ -23,8 +23,8 @@ func electionError(err error) error {
 	return err
 }
 
-func (cm *Commands) transfer(ctx context.Context, _ *api.Call, q client.Act) error {
-	if err := cm.audit.begin(ctx); err != nil {
+func (cm *Commands) transferLeadership(ctx context.Context, _ *api.Call, q client.Act) error {
+	if err := cm.audit.recordStart(ctx); err != nil {
 		return err
 	}
 	return electionError(cm.d.Consensus.Election.Transfer(ctx, q.To))
@@ -42,7 +42,7 @@ func (cm *Commands) saveLedger(ctx context.Context, c *api.Call) (any, error) {
 			return nil, fmt.Errorf("no master can be reached: %w", haven.ErrUnavailable)
 		}
 		var answer json.RawMessage
-		err := cm.d.Client.GetFor(ctx, master, c.URI(), behalf(c), &answer)
+		err := cm.d.Client.GetFor(ctx, master, c.URI(), callerIdentity(c), &answer)
 		return answer, err
 	}
 	if err := cm.d.Consensus.Election.Barrier(ctx); err != nil {

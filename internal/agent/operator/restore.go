@@ -32,7 +32,7 @@ func (cm *Commands) restoreLedger(ctx context.Context, _ *api.Call, q client.Act
 	}
 	hosts := cm.d.Hosts.All()
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { answer.Notes = restoreNotes(saved, s, hosts) })
-	return answer, cm.d.Master.ReplaceLedger(ctx, h, state, q, cm.audit.begin)
+	return answer, cm.d.Master.ReplaceLedger(ctx, h, state, q, cm.audit.recordStart)
 }
 
 // restoreNotes describes the changes since a backup that its restore does not undo, and what needs an
@@ -40,7 +40,7 @@ func (cm *Commands) restoreLedger(ctx context.Context, _ *api.Call, q client.Act
 func restoreNotes(saved, present *ledger.State, configured []haven.HostID) (notes []string) {
 	note := func(format string, names []string) {
 		if len(names) > 0 {
-			notes = append(notes, fmt.Sprintf(format, plain.JoinSome(slices.Sorted(slices.Values(names)), 20)))
+			notes = append(notes, fmt.Sprintf(format, plain.JoinAtMost(slices.Sorted(slices.Values(names)), 20)))
 		}
 	}
 	var unprotected, protected, maintained, removed []string

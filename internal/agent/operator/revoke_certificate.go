@@ -35,8 +35,8 @@ func (cm *Commands) revokeCertificate(ctx context.Context, c *api.Call) (any, er
 	if err != nil {
 		return nil, api.BadRequest(err)
 	}
-	auditOf(ctx).with = auditDetails{Name: r.Name, KeyID: r.Key}
-	if err := cm.mayRevoke(ctx, c, r, certificate); err != nil {
+	auditOf(ctx).details = auditDetails{Name: r.Name, KeyID: r.Key}
+	if err := cm.checkRevocation(ctx, c, r, certificate); err != nil {
 		return nil, err
 	}
 	from := ledger.Creator{Certificates: r, Token: q.Name} // A person's token usually has that person's name.
@@ -46,7 +46,7 @@ func (cm *Commands) revokeCertificate(ctx context.Context, c *api.Call) (any, er
 	}
 	cm.d.Revoked.Add(pki.Revocations{r})
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "name", r.Name)
-	cm.notifyActed(c, q.Act, auditOf(ctx).with)
+	cm.notifyOperatorAction(c, q.Act, auditOf(ctx).details)
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { answer.Unknown = q.Name != "" && !knowsName(s, q.Name) })
 	answer.Pending = cm.awaitRevocation(ctx)
 	// Certificates are dated in whole seconds. Wait for the next second, so that the revocation does not cover
@@ -71,8 +71,8 @@ func (cm *Commands) revocationFor(q client.RevokeCertificateAct) (r pki.Revocati
 	return r, id, err
 }
 
-// mayRevoke refuses a revocation that would lock out a member or the caller, or cannot be stored.
-func (cm *Commands) mayRevoke(ctx context.Context, c *api.Call, r pki.Revocation, certificate pki.CertificateID) error {
+// checkRevocation refuses a revocation that would lock out a member or the caller, or cannot be stored.
+func (cm *Commands) checkRevocation(ctx context.Context, c *api.Call, r pki.Revocation, certificate pki.CertificateID) error {
 	switch {
 	case cm.d.Ledger.Level() < ledger.RevocationLevel:
 		return api.Refused("older agents would still accept the certificate. Finish the upgrade of all hosts first; 'haven status' shows what it waits for")

@@ -21,18 +21,18 @@ import (
 
 // Routes returns all routes of the API, including those between agents.
 func (ap *API) Routes() []api.Route {
-	all := slices.Concat(ap.d.Peers.Routes(), ap.operatorRoutes(), ap.operateRoutes(), ap.policyRoutes(), ap.keyRoutes(),
+	all := slices.Concat(ap.d.Peers.Routes(), ap.viewAndActionRoutes(), ap.fenceRoutes(), ap.vmRoutes(), ap.keyRoutes(),
 		ap.raftRoutes(), ap.accessRoutes(), ap.eventRoutes(), ap.doctorRoutes(), ap.added)
 	for i := range all {
-		all[i] = ap.audit.recorded(all[i])
+		all[i] = ap.audit.withAudit(all[i])
 	}
-	return api.Described(ap.d.Version, all)
+	return api.WithOpenAPI(ap.d.Version, all)
 }
 
-// operatorRoutes returns the read-only views of the cluster and its incidents, and the general
+// viewAndActionRoutes returns the read-only views of the cluster and its incidents, and the general
 // actions, such as arming and maintenance.
-func (ap *API) operatorRoutes() []api.Route {
-	return slices.Concat(ap.viewRoutes(), ap.incidentRoutes(), ap.actRoutes())
+func (ap *API) viewAndActionRoutes() []api.Route {
+	return slices.Concat(ap.viewRoutes(), ap.incidentRoutes(), ap.actionRoutes())
 }
 
 // Error statuses of routes whose object may be missing, or in the wrong state for the request.
@@ -41,26 +41,26 @@ var (
 	mayBeRefused = []int{http.StatusNotFound, http.StatusConflict}
 )
 
-// view returns a read-only route. The answer argument is a zero value of the response type.
-func view(path, summary string, answer any, serve func(context.Context, *api.Call) (any, error)) api.Route {
-	return api.Route{Pattern: "GET " + path, Need: api.NeedViewer, Summary: summary, Answer: answer, Serve: serve}
+// viewRoute returns a read-only route. The answer argument is a zero value of the response type.
+func viewRoute(path, summary string, answer any, serve func(context.Context, *api.Call) (any, error)) api.Route {
+	return api.Route{Pattern: "GET " + path, Access: api.AccessViewer, Summary: summary, Answer: answer, Serve: serve}
 }
 
-// viewOf returns a read-only route for one object named in the path.
-func viewOf(path, summary string, answer any, serve func(context.Context, *api.Call) (any, error)) api.Route {
-	r := view(path, summary, answer, serve)
+// objectViewRoute returns a read-only route for one object named in the path.
+func objectViewRoute(path, summary string, answer any, serve func(context.Context, *api.Call) (any, error)) api.Route {
+	r := viewRoute(path, summary, answer, serve)
 	r.Errors = mayBeMissing
 	return r
 }
 
-// listBy marks a route as returning a list. key is the field that identifies an entry. The remaining
+// listRoute marks a route as returning a list. key is the field that identifies an entry. The remaining
 // arguments are the query parameters that filter the list.
-func listBy(key string, r api.Route, only ...api.Param) api.Route {
+func listRoute(key string, r api.Route, only ...api.Param) api.Route {
 	r.Key, r.Query = key, only
 	return r
 }
 
-var ofHost = api.Param{Name: "host", About: "Only entries of this host.", Example: "kvm-01"}
+var hostFilter = api.Param{Name: "host", Description: "Only entries of this host.", Example: "kvm-01"}
 
 func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
 	fresh, err := strconv.ParseBool(cmp.Or(c.Query("fresh"), "false"))
@@ -72,7 +72,7 @@ func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
 		ap.d.Planner.Refresh(ctx)
 		timeout += predict.RefreshTimeout
 	}
-	answer, err := ap.audit.atMasterWithin(timeout, func(bool) (any, error) { return ap.d.Views.Status(), nil })(ctx, c)
+	answer, err := ap.audit.readFromMasterWithin(timeout, func(bool) (any, error) { return ap.d.Views.Status(), nil })(ctx, c)
 	// After a restart, a member has no ledger until there is a master. Its own status is still useful, because
 	// it names the voters that are missing.
 	member := ap.d.Ledger.Generation() > 0 || ap.d.Consensus.NewestGeneration() > 0 || len(ap.d.Consensus.KnownVoters()) > 1
@@ -90,77 +90,77 @@ func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
 	if st.Stale && member { // The host that answered is no longer the master, so its view is no better than this agent's.
 		return ap.d.Views.Status(), nil
 	}
-	return ap.d.Views.AsOwn(st), nil
+	return ap.d.Views.WithLocalState(st), nil
 }
 
 func (ap *API) viewRoutes() []api.Route {
-	plan := view("/v1/plan", "Returns where the VMs of some hosts would restart if those hosts failed now, and how long it would take.",
+	plan := viewRoute("/v1/plan", "Returns where the VMs of some hosts would restart if those hosts failed now, and how long it would take.",
 		client.FailurePlan{},
 		func(ctx context.Context, c *api.Call) (any, error) {
-			return ap.audit.atMasterWithin(predict.RefreshTimeout, func(bool) (any, error) { return ap.d.Planner.Plan(ctx, c.Query("fail"), c.Query("cause")) })(ctx, c)
+			return ap.audit.readFromMasterWithin(predict.RefreshTimeout, func(bool) (any, error) { return ap.d.Planner.Plan(ctx, c.Query("fail"), c.Query("cause")) })(ctx, c)
 		})
 	plan.Query = []api.Param{{
-		Name: "fail", About: "The hosts that fail together, separated by commas.", Example: "kvm-01,kvm-02", Required: true,
+		Name: "fail", Description: "The hosts that fail together, separated by commas.", Example: "kvm-01,kvm-02", Required: true,
 	}, {
-		Name: "cause", About: "How they fail: hung (the default), power-lost, or mains-lost, which includes the BMC.", Example: "mains-lost",
+		Name: "cause", Description: "How they fail: hung (the default), power-lost, or mains-lost, which includes the BMC.", Example: "mains-lost",
 	}}
-	status := view("/v1/status", "Returns the cluster's health, its failover readiness and everything that is blocked.", client.Status{}, ap.serveStatus)
-	status.Query = []api.Param{{Name: "fresh", About: "With true, fence devices and hosts are checked first, which can take 9 s.", Example: "true"}}
+	status := viewRoute("/v1/status", "Returns the cluster's health, its failover readiness and everything that is blocked.", client.Status{}, ap.serveStatus)
+	status.Query = []api.Param{{Name: "fresh", Description: "With true, fence devices and hosts are checked first, which can take 9 s.", Example: "true"}}
 	return []api.Route{
-		view("/v1/members", "Lists the gossip members, as this agent sees them.", client.Members{},
+		viewRoute("/v1/members", "Lists the gossip members, as this agent sees them.", client.Members{},
 			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Members(), nil }),
-		view("/v1/raft", "Returns the Raft state of this agent.", client.Raft{},
+		viewRoute("/v1/raft", "Returns the Raft state of this agent.", client.Raft{},
 			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Raft(), nil }),
 		status,
-		listBy("host", view("/v1/hosts", "Lists all configured hosts, with their verdicts and evidence.", []client.Host{},
-			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Hosts(), nil }))),
-		viewOf("/v1/hosts/{host}", "Returns one configured host.", client.Host{},
+		listRoute("host", viewRoute("/v1/hosts", "Lists all configured hosts, with their verdicts and evidence.", []client.Host{},
+			ap.audit.readFromMaster(func(bool) (any, error) { return ap.d.Views.Hosts(), nil }))),
+		objectViewRoute("/v1/hosts/{host}", "Returns one configured host.", client.Host{},
 			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Host(haven.HostID(c.Path("host"))) })(ctx, c)
+				return ap.audit.readFromMaster(func(bool) (any, error) { return ap.d.Views.Host(haven.HostID(c.Path("host"))) })(ctx, c)
 			}),
-		listBy("at", viewOf("/v1/hosts/{host}/decisions", "Lists recent changes of a host's verdict, newest first.", []client.Decision{},
+		listRoute("at", objectViewRoute("/v1/hosts/{host}/decisions", "Lists recent changes of a host's verdict, newest first.", []client.Decision{},
 			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Decisions(haven.HostID(c.Path("host"))) })(ctx, c)
+				return ap.audit.readFromMaster(func(bool) (any, error) { return ap.d.Views.Decisions(haven.HostID(c.Path("host"))) })(ctx, c)
 			})),
-		listBy("vm", view("/v1/vms", "Lists all VMs, protected or not.", []client.VM{}, ap.serveVMs), ofHost,
-			api.Param{Name: "check", About: "The name or UUID of a running VM whose migration_targets are wanted, which can take 6 s.", Example: "web-1"}),
-		view("/v1/capacity", "Returns whether all VMs would fit on the remaining hosts after a failure.", client.Capacity{},
-			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Planner.ViewCapacity() })),
+		listRoute("vm", viewRoute("/v1/vms", "Lists all VMs, protected or not.", []client.VM{}, ap.serveVMs), hostFilter,
+			api.Param{Name: "check", Description: "The name or UUID of a running VM whose migration_targets are wanted, which can take 6 s.", Example: "web-1"}),
+		viewRoute("/v1/capacity", "Returns whether all VMs would fit on the remaining hosts after a failure.", client.Capacity{},
+			ap.audit.readFromMaster(func(bool) (any, error) { return ap.d.Planner.ViewCapacity() })),
 		plan,
-		view("/healthz", "Liveness check: answers 200 while the agent runs.", client.Health{},
+		viewRoute("/healthz", "Liveness check: answers 200 while the agent runs.", client.Health{},
 			func(context.Context, *api.Call) (any, error) { return client.Health{Status: "ok"}, nil }),
-		view("/readyz", "Readiness check: answers 200 if the agent is in a cluster with a master, otherwise 503.", client.Ready{},
+		viewRoute("/readyz", "Readiness check: answers 200 if the agent is in a cluster with a master, otherwise 503.", client.Ready{},
 			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Ready() }),
 	}
 }
 
 func (ap *API) incidentRoutes() []api.Route {
-	recording := viewOf("/v1/incidents/{id}/recording",
+	recording := objectViewRoute("/v1/incidents/{id}/recording",
 		"Returns part of an incident's recording, from the master or, without one, from this agent.", client.RecordingPiece{},
 		func(ctx context.Context, c *api.Call) (any, error) {
-			return ap.audit.atMaster(func(bool) (any, error) {
+			return ap.audit.readFromMaster(func(bool) (any, error) {
 				return ap.d.Detector.ReadRecording(ctx, haven.IncidentID(c.Path("id")), c.Query("offset"))
 			})(ctx, c)
 		})
-	recording.Query = []api.Param{{Name: "offset", About: "The offset of the part, in bytes.", Example: "0"}}
+	recording.Query = []api.Param{{Name: "offset", Description: "The offset of the part, in bytes.", Example: "0"}}
 	return []api.Route{
-		listBy("id", view("/v1/incidents", "Lists all incidents, newest first, without their timelines.", []client.Incident{},
+		listRoute("id", viewRoute("/v1/incidents", "Lists all incidents, newest first, without their timelines.", []client.Incident{},
 			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.atMaster(func(bool) (any, error) {
+				return ap.audit.readFromMaster(func(bool) (any, error) {
 					return views.IncidentsOf(ap.d.Views.Incidents(), haven.HostID(c.Query("host")), c.Query("state"))
 				})(ctx, c)
-			}), ofHost, api.Param{Name: "state", About: "Only open, or only closed incidents.", Example: "open"}),
-		viewOf("/v1/incidents/{id}", "Returns one incident with its timeline.", client.Incident{},
+			}), hostFilter, api.Param{Name: "state", Description: "Only open, or only closed incidents.", Example: "open"}),
+		objectViewRoute("/v1/incidents/{id}", "Returns one incident with its timeline.", client.Incident{},
 			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Incident(haven.IncidentID(c.Path("id"))) })(ctx, c)
+				return ap.audit.readFromMaster(func(bool) (any, error) { return ap.d.Views.Incident(haven.IncidentID(c.Path("id"))) })(ctx, c)
 			}),
 		recording,
 	}
 }
 
-// act returns the route of an operator action that the master carries out.
-func (ap *API) act(path string, need api.Need, summary string, serve func(context.Context, *api.Call, client.Act) error) api.Route {
-	return ap.actWithResult(path, need, summary, func(ctx context.Context, c *api.Call, q client.Act) (client.Done, error) {
+// actionRoute returns the route of an operator action that the master carries out.
+func (ap *API) actionRoute(path string, need api.Access, summary string, serve func(context.Context, *api.Call, client.Act) error) api.Route {
+	return ap.actionRouteWithResult(path, need, summary, func(ctx context.Context, c *api.Call, q client.Act) (client.Done, error) {
 		return client.Done{}, serve(ctx, c, q)
 	})
 }
@@ -168,37 +168,37 @@ func (ap *API) act(path string, need api.Need, summary string, serve func(contex
 // action carries out an operator's request at the master. Its caller sets the result's status.
 type action func(context.Context, *api.Call, client.Act) (client.Done, error)
 
-// actWithResult is like act, for an action that returns its own response.
-func (ap *API) actWithResult(path string, need api.Need, summary string, serve action) api.Route {
+// actionRouteWithResult is like act, for an action that returns its own response.
+func (ap *API) actionRouteWithResult(path string, need api.Access, summary string, serve action) api.Route {
 	return api.Route{
-		Pattern: "POST " + path, Need: need, MaxBytes: client.MaxSmallBytes, Serve: ap.acting(serve),
+		Pattern: "POST " + path, Access: need, MaxBytes: client.MaxSmallBytes, Serve: ap.actionHandler(serve),
 		Summary: summary, Body: client.Act{}, Answer: client.Done{}, Errors: mayBeRefused,
 	}
 }
 
-func (ap *API) actRoutes() []api.Route {
+func (ap *API) actionRoutes() []api.Route {
 	return []api.Route{
 		{
-			Pattern: "POST " + client.PathNotifyTest, Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.testNotify,
+			Pattern: "POST " + client.PathNotifyTest, Access: api.AccessOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.testNotify,
 			Summary: "Sends a test notification from this agent.", Body: client.NotifyTest{}, Answer: client.NotifyTested{},
 			Errors: mayBeMissing,
 		},
-		ap.act("/v1/arm", api.NeedOperator, "Arms recovery: Haven may fence hosts and restart VMs.", ap.commands.arm(true)),
-		ap.act("/v1/disarm", api.NeedOperator, "Disarms recovery: Haven fences no host and restarts no VM.", ap.commands.arm(false)),
-		ap.act("/v1/hosts/{host}/maintenance", api.NeedOperator, "Puts a host into maintenance.", ap.commands.maintenance(true)),
-		ap.act("/v1/hosts/{host}/maintenance/end", api.NeedOperator, "Ends a host's maintenance.", ap.commands.maintenance(false)),
-		ap.act("/v1/vms/{vm}/migrate", api.NeedOperator, "Requests the migration of a VM, or cancels it. A stopped VM moves at once, and stays off.", ap.commands.askMove),
-		ap.act("/v1/hosts/{host}/confirm-dead", api.NeedOperator,
+		ap.actionRoute("/v1/arm", api.AccessOperator, "Arms recovery: Haven may fence hosts and restart VMs.", ap.commands.arm(true)),
+		ap.actionRoute("/v1/disarm", api.AccessOperator, "Disarms recovery: Haven fences no host and restarts no VM.", ap.commands.arm(false)),
+		ap.actionRoute("/v1/hosts/{host}/maintenance", api.AccessOperator, "Puts a host into maintenance.", ap.commands.maintenance(true)),
+		ap.actionRoute("/v1/hosts/{host}/maintenance/end", api.AccessOperator, "Ends a host's maintenance.", ap.commands.maintenance(false)),
+		ap.actionRoute("/v1/vms/{vm}/migrate", api.AccessOperator, "Requests the migration of a VM, or cancels it. A stopped VM moves at once, and stays off.", ap.commands.requestMigration),
+		ap.actionRoute("/v1/hosts/{host}/confirm-dead", api.AccessOperator,
 			"Confirms that a host is off, so that its VMs can restart elsewhere.", ap.commands.confirmDead),
-		ap.act("/v1/hosts/{host}/release", api.NeedAdmin, "Stops waiting for a host to report after the ledger was restored.", ap.commands.releaseHost),
-		ap.actWithResult("/v1/hosts/{host}/trust-bmc", api.NeedAdmin,
+		ap.actionRoute("/v1/hosts/{host}/release", api.AccessAdmin, "Stops waiting for a host to report after the ledger was restored.", ap.commands.releaseHost),
+		ap.actionRouteWithResult("/v1/hosts/{host}/trust-bmc", api.AccessAdmin,
 			"Trusts a host's fence devices again once the host reports and they read on. The answer has a note if that is not yet so.", ap.commands.trustPower),
 	}
 }
 
-// acting wraps the handler of an operator action. The master runs it; any other agent forwards the
+// actionHandler wraps the handler of an operator action. The master runs it; any other agent forwards the
 // request on the operator's behalf.
-func (ap *API) acting(serve action) func(context.Context, *api.Call) (any, error) {
+func (ap *API) actionHandler(serve action) func(context.Context, *api.Call) (any, error) {
 	return func(ctx context.Context, c *api.Call) (any, error) {
 		var q client.Act
 		if err := c.Decode(&q); err != nil {
@@ -215,7 +215,7 @@ func (ap *API) acting(serve action) func(context.Context, *api.Call) (any, error
 			return nil, err
 		}
 		ap.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
-		ap.commands.notifyActed(c, q, auditDetails{})
+		ap.commands.notifyOperatorAction(c, q, auditDetails{})
 		done.Status = "done"
 		return done, nil
 	}
@@ -226,22 +226,22 @@ func (ap *API) accessRoutes() []api.Route {
 	return append(ap.Sessions.Routes(), []api.Route{
 		api.WhoAmI(),
 		ap.loginLinkRoute(),
-		listBy("name", view(client.PathTokens, "Lists the API tokens, without their secrets.", []client.Token{},
-			ap.audit.atMaster(ap.commands.listTokens))),
+		listRoute("name", viewRoute(client.PathTokens, "Lists the API tokens, without their secrets.", []client.Token{},
+			ap.audit.readFromMaster(ap.commands.listTokens))),
 		{
-			Pattern: "POST " + client.PathTokens, Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.grantToken,
+			Pattern: "POST " + client.PathTokens, Access: api.AccessAdmin, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.grantToken,
 			Summary: "Creates an API token. Its secret is returned only once.", Body: client.TokenAct{}, Answer: client.NewToken{},
 			Errors: []int{http.StatusConflict},
 		},
-		ap.actWithResult(client.PathTokens+"/{name}/revoke", api.NeedAdmin, "Revokes an API token, ends its sessions, and names the tokens that it created.",
+		ap.actionRouteWithResult(client.PathTokens+"/{name}/revoke", api.AccessAdmin, "Revokes an API token, ends its sessions, and names the tokens that it created.",
 			ap.commands.revokeToken),
 		{
-			Pattern: "POST " + client.PathRevokeCertificate, Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.revokeCertificate,
+			Pattern: "POST " + client.PathRevokeCertificate, Access: api.AccessAdmin, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.revokeCertificate,
 			Summary: "Revokes one certificate, or all of a name, on every host.", Body: client.RevokeCertificateAct{}, Answer: client.Done{},
 			Errors: []int{http.StatusConflict},
 		},
-		listBy("at", view(client.PathAudit, "Lists the audit log, newest first.", []client.Audit{},
-			ap.audit.atMaster(ap.audit.viewAudit))),
+		listRoute("at", viewRoute(client.PathAudit, "Lists the audit log, newest first.", []client.Audit{},
+			ap.audit.readFromMaster(ap.audit.viewAudit))),
 	}...)
 }
 
@@ -249,9 +249,9 @@ func (ap *API) accessRoutes() []api.Route {
 func (ap *API) doctorRoutes() []api.Route {
 	return []api.Route{
 		{
-			Pattern: "GET /v1/doctor", Need: api.NeedViewer,
+			Pattern: "GET /v1/doctor", Access: api.AccessViewer,
 			Summary: "Checks each host and the cluster, and returns the findings with their fixes. Nothing is changed, but a lock test briefly creates an empty file on shared storage.",
-			Query:   []api.Param{{Name: "host", About: "Only these hosts, separated by commas.", Example: "kvm-03"}},
+			Query:   []api.Param{{Name: "host", Description: "Only these hosts, separated by commas.", Example: "kvm-03"}},
 			Answer:  doctor.Report{}, Errors: mayBeMissing, Serve: ap.d.Doctor.ServeDoctor,
 		},
 		ap.drillRoute(),
@@ -262,9 +262,9 @@ func (ap *API) doctorRoutes() []api.Route {
 // and stores, so viewers may not run it.
 func (ap *API) drillRoute() api.Route {
 	return api.Route{
-		Pattern: "GET /v1/drill", Need: api.NeedOperator,
+		Pattern: "GET /v1/drill", Access: api.AccessOperator,
 		Summary: "Simulates the failure of a host, with real read-only queries to hosts, stores and BMCs. It changes nothing.",
-		Query:   []api.Param{{Name: "fail", About: "The hypervisor that fails.", Example: "kvm-03", Required: true}},
+		Query:   []api.Param{{Name: "fail", Description: "The hypervisor that fails.", Example: "kvm-03", Required: true}},
 		Answer:  client.Drill{}, Errors: mayBeRefused, Serve: ap.serveDrill,
 	}
 }
@@ -276,7 +276,7 @@ func (ap *API) serveDrill(ctx context.Context, c *api.Call) (any, error) {
 	m := ap.d.Master.CurrentTerm()
 	if master, ok := ap.d.Consensus.Master(); m == nil && ok && master != ap.d.Host && c.From == "" {
 		var answer json.RawMessage
-		err := ap.d.Client.GetFor(ctx, master, c.URI(), behalf(c), &answer)
+		err := ap.d.Client.GetFor(ctx, master, c.URI(), callerIdentity(c), &answer)
 		return answer, err
 	}
 	return ap.d.Planner.RunDrill(ctx, m, c.Query("fail"))
@@ -286,70 +286,70 @@ func (ap *API) serveDrill(ctx context.Context, c *api.Call) (any, error) {
 func (ap *API) keyRoutes() []api.Route {
 	return []api.Route{
 		{
-			Pattern: "GET " + client.PathKeys, Need: api.NeedViewer,
+			Pattern: "GET " + client.PathKeys, Access: api.AccessViewer,
 			Summary: "Lists the fingerprints of each host's gossip keys, and the next step of a rotation.", Answer: client.Keys{},
 			Serve: func(ctx context.Context, _ *api.Call) (any, error) {
-				hosts := ap.d.Keyring.All(ctx)
+				hosts := ap.d.Keyring.KeysOfAllHosts(ctx)
 				return client.Keys{Hosts: hosts, Next: keyring.NextStep(hosts)}, nil
 			},
 		},
-		ap.act(client.PathKeys+"/"+client.KeyStepAdd, api.NeedAdmin, "Installs a gossip key on every host. Without a key in the body, it generates one.",
+		ap.actionRoute(client.PathKeys+"/"+client.KeyStepAdd, api.AccessAdmin, "Installs a gossip key on every host. Without a key in the body, it generates one.",
 			ap.d.Keyring.Rotate(client.KeyStepAdd)),
-		ap.act(client.PathKeys+"/"+client.KeyStepUse, api.NeedAdmin, "Switches every host to an installed gossip key.",
+		ap.actionRoute(client.PathKeys+"/"+client.KeyStepUse, api.AccessAdmin, "Switches every host to an installed gossip key.",
 			ap.d.Keyring.Rotate(client.KeyStepUse)),
-		ap.act(client.PathKeys+"/"+client.KeyStepRemove, api.NeedAdmin, "Removes a gossip key from every host.",
+		ap.actionRoute(client.PathKeys+"/"+client.KeyStepRemove, api.AccessAdmin, "Removes a gossip key from every host.",
 			ap.d.Keyring.Rotate(client.KeyStepRemove)),
 	}
 }
 
-// operateRoutes returns the routes behind "haven fence": power control, readmission, the log of
+// fenceRoutes returns the routes behind "haven fence": power control, readmission, the log of
 // those actions and the reset of the power-off limit.
-func (ap *API) operateRoutes() []api.Route {
+func (ap *API) fenceRoutes() []api.Route {
 	return []api.Route{
 		{
-			Pattern: "POST /v1/hosts/{host}/fence/{action}", Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.operate,
+			Pattern: "POST /v1/hosts/{host}/fence/{action}", Access: api.AccessOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.servePowerCommand,
 			Summary: "Reads or switches a host's power: status, test, on, off or blink.", Body: client.Act{}, Answer: client.FenceAnswer{},
 			Errors: mayBeRefused,
 		},
-		ap.act("/v1/hosts/{host}/fence/readmit", api.NeedOperator, "Restores a host's access to its storage.", ap.commands.readmit),
-		ap.act("/v1/hosts/{host}/fence/release", api.NeedOperator, "Allows a fenced host to run VMs again.", ap.commands.releaseFenced),
-		listBy("at", view(client.PathActs, "Lists operators' power and fencing actions, newest first.", []client.FenceAct{},
-			ap.audit.atMaster(ap.audit.viewActs))),
-		ap.act(client.PathCapReset, api.NeedOperator, "Resets the count of power-offs that fencing.limit applies to.", ap.commands.resetCap),
+		ap.actionRoute("/v1/hosts/{host}/fence/readmit", api.AccessOperator, "Restores a host's access to its storage.", ap.commands.readmit),
+		ap.actionRoute("/v1/hosts/{host}/fence/release", api.AccessOperator, "Allows a fenced host to run VMs again.", ap.commands.releaseFenced),
+		listRoute("at", viewRoute(client.PathFenceLog, "Lists operators' power and fencing actions, newest first.", []client.FenceAct{},
+			ap.audit.readFromMaster(ap.audit.viewPowerHistory))),
+		ap.actionRoute(client.PathPowerOffLimitReset, api.AccessOperator, "Resets the count of power-offs that fencing.limit applies to.", ap.commands.resetPowerOffLimit),
 	}
 }
 
-// policyRoutes returns the routes for a single VM: its details, policy, start, shutdown and
+// vmRoutes returns the routes for a single VM: its details, policy, start, shutdown and
 // firmware state.
-func (ap *API) policyRoutes() []api.Route {
+func (ap *API) vmRoutes() []api.Route {
 	return []api.Route{
-		viewOf("/v1/vms/{vm}", "Returns one VM, by name or UUID, with its policy.", client.VMDetail{}, ap.serveVM),
+		objectViewRoute("/v1/vms/{vm}", "Returns one VM, by name or UUID, with its policy.", client.VMDetail{}, ap.serveVM),
 		{
-			Pattern: "GET /v1/vms/{vm}/definition", Need: api.NeedAdmin, Serve: ap.serveDefinition, Answer: client.VMDefinition{}, Errors: mayBeRefused,
+			Pattern: "GET /v1/vms/{vm}/definition", Access: api.AccessAdmin, Serve: ap.serveDefinition, Answer: client.VMDefinition{}, Errors: mayBeRefused,
 			Summary: "Returns a protected VM's definition from this host's copy of the ledger. It needs no master, and works only on the local socket.",
 		},
 		{
-			Pattern: "POST /v1/vms/{vm}/policy", Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.setPolicy,
+			Pattern: "POST /v1/vms/{vm}/policy", Access: api.AccessOperator, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.setPolicy,
 			Summary: "Changes a VM's protection and policy. Fields that the body omits are kept.", Body: client.VMAct{}, Answer: client.VMDetail{},
 			Errors: mayBeRefused,
 		},
-		ap.act("/v1/vms/{vm}/retry", api.NeedOperator, "Retries the start of a waiting VM now.", ap.commands.retryVM),
-		ap.act("/v1/vms/{vm}/start", api.NeedOperator, "Starts a stopped VM, or withdraws the request to shut a running one down.", ap.commands.startVM),
-		ap.act("/v1/vms/{vm}/shutdown", api.NeedOperator, "Asks a VM's guest to shut down or, with force, powers the VM off.", ap.commands.shutDownVM),
-		ap.act("/v1/vms/{vm}/firmware/restore", api.NeedOperator, "Gives a stopped VM an earlier UEFI and TPM state.", ap.commands.restoreFirmware),
-		ap.act("/v1/vms/{vm}/firmware/discard", api.NeedAdmin, "Deletes an earlier UEFI and TPM state of a VM.", ap.commands.discardFirmware),
+		ap.actionRoute("/v1/vms/{vm}/retry", api.AccessOperator, "Retries the start of a waiting VM now.", ap.commands.retryVM),
+		ap.actionRoute("/v1/vms/{vm}/start", api.AccessOperator, "Starts a stopped VM, or withdraws the request to shut a running one down.", ap.commands.startVM),
+		ap.actionRoute("/v1/vms/{vm}/shutdown", api.AccessOperator, "Asks a VM's guest to shut down or, with force, powers the VM off.", ap.commands.shutDownVM),
+		ap.actionRoute("/v1/vms/{vm}/firmware/restore", api.AccessOperator, "Gives a stopped VM an earlier UEFI and TPM state.", ap.commands.restoreFirmware),
+		ap.actionRoute("/v1/vms/{vm}/firmware/discard", api.AccessAdmin, "Deletes an earlier UEFI and TPM state of a VM.", ap.commands.discardFirmware),
 	}
 }
 
 // raftRoutes returns the routes that administer Raft. Its status is in viewRoutes.
 func (ap *API) raftRoutes() []api.Route {
-	restore := ap.actWithResult(client.PathRestore, api.NeedAdmin, "Restores the ledger from a backup, as a new generation.", ap.commands.restoreLedger)
+	restore := ap.actionRouteWithResult(client.PathRestore, api.AccessAdmin, "Restores the ledger from a backup, as a new generation.", ap.commands.restoreLedger)
 	restore.MaxBytes = client.MaxRestore
 	return []api.Route{
-		ap.act(client.PathTransfer, api.NeedAdmin, "Moves the master role to another voter.", ap.commands.transfer),
-		ap.act(client.PathRaft+"/servers/{host}/remove", api.NeedAdmin, "Removes a host from the voters.", ap.commands.removeServer),
+		ap.actionRoute(client.PathTransfer, api.AccessAdmin, "Moves the master role to another voter.", ap.commands.transferLeadership),
+		ap.actionRoute(client.PathRaft+"/servers/{host}/remove", api.AccessAdmin, "Removes a host from the voters.", ap.commands.removeServer),
 		{
-			Pattern: "GET " + client.PathBackup, Need: api.NeedAdmin, Serve: ap.commands.saveLedger,
+			Pattern: "GET " + client.PathBackup, Access: api.AccessAdmin, Serve: ap.commands.saveLedger,
 			Summary: "Returns a backup of the ledger. It may contain secrets from VM definitions.", Answer: client.Backup{}, Errors: mayBeRefused,
 		},
 		restore,

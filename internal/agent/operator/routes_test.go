@@ -12,7 +12,7 @@ import (
 // TestRoutesAreDescribed: whoever adds a route says what it does, takes and gives.
 func TestRoutesAreDescribed(t *testing.T) {
 	for _, r := range New(Deps{Peers: peer.New("", nil)}).API.Routes() {
-		if r.Need == api.NeedHost {
+		if r.Access == api.AccessHost {
 			continue
 		}
 		if !strings.HasSuffix(r.Summary, ".") || r.Answer == nil || (r.Body != nil) != (r.MaxBytes > 0) {
@@ -22,7 +22,7 @@ func TestRoutesAreDescribed(t *testing.T) {
 			t.Errorf("route %q: every list, and nothing else, has a Key: the field that tells its entries apart", r.Pattern)
 		}
 		for _, q := range r.Query {
-			if q.Name == "" || !strings.HasSuffix(q.About, ".") || q.Example == "" {
+			if q.Name == "" || !strings.HasSuffix(q.Description, ".") || q.Example == "" {
 				t.Errorf("route %q: parameter %+v: want Name, About, a sentence, and Example", r.Pattern, q)
 			}
 		}

@@ -48,7 +48,7 @@ func (cm *Commands) grantToken(ctx context.Context, c *api.Call) (any, error) {
 	if !cm.d.Consensus.IsMaster() {
 		return cm.audit.forward(ctx, c, q)
 	}
-	auditOf(ctx).with = auditDetails{Name: q.Name, Role: q.Role, Days: q.Days}
+	auditOf(ctx).details = auditDetails{Name: q.Name, Role: q.Role, Days: q.Days}
 	secret, hash := newToken()
 	now := time.Now()
 	t := ledger.Token{Name: q.Name, Role: q.Role, Hash: hash, By: q.By, At: now, Until: now.AddDate(0, 0, q.Days), Origin: cm.audit.Origin(c)}
@@ -56,7 +56,7 @@ func (cm *Commands) grantToken(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "token_name", t.Name, "role", t.Role)
-	cm.notifyActed(c, q.Act, auditOf(ctx).with)
+	cm.notifyOperatorAction(c, q.Act, auditOf(ctx).details)
 	return client.NewToken{Token: viewToken(&t), Secret: secret}, nil
 }
 
@@ -74,11 +74,11 @@ func newToken() (secret, hash string) {
 // a revoked token, so the local copy is used only while this agent follows the master's log, or
 // when no master is reachable.
 func (cm *Commands) Token(ctx context.Context, hash api.TokenHash) (api.Token, error) {
-	t, known := cm.ownToken(hex.EncodeToString(hash[:]))
+	t, known := cm.findLocalToken(hex.EncodeToString(hash[:]))
 	follows := cm.d.Consensus.Election.Leader().Host != ""
 	master, led := cm.d.Consensus.Master()
 	if cm.d.Consensus.IsMaster() || known && follows || !led || master == cm.d.Host {
-		return cm.tokenHere(t, known)
+		return cm.localTokenResult(t, known)
 	}
 	ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)
 	defer cancel()
@@ -89,11 +89,11 @@ func (cm *Commands) Token(ctx context.Context, hash api.TokenHash) (api.Token, e
 	case errors.Is(err, haven.ErrNotFound):
 		return api.Token{}, err
 	}
-	return cm.tokenHere(t, known)
+	return cm.localTokenResult(t, known)
 }
 
-// tokenHere converts the result of a lookup in the local ledger copy.
-func (cm *Commands) tokenHere(t client.Token, known bool) (api.Token, error) {
+// localTokenResult converts the result of a lookup in the local ledger copy.
+func (cm *Commands) localTokenResult(t client.Token, known bool) (api.Token, error) {
 	switch {
 	case known:
 		return api.Token{Name: t.Name, Role: pki.Role(t.Role)}, nil
@@ -103,8 +103,8 @@ func (cm *Commands) tokenHere(t client.Token, known bool) (api.Token, error) {
 	return api.Token{}, haven.ErrNotFound
 }
 
-// ownToken finds an unexpired token in the local ledger copy. It compares hashes in constant time.
-func (cm *Commands) ownToken(hash string) (found client.Token, ok bool) {
+// findLocalToken finds an unexpired token in the local ledger copy. It compares hashes in constant time.
+func (cm *Commands) findLocalToken(hash string) (found client.Token, ok bool) {
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, t := range s.Tokens {
 			if subtle.ConstantTimeCompare([]byte(t.Hash), []byte(hash)) == 1 && time.Now().Before(t.Until) {
@@ -120,7 +120,7 @@ func (cm *Commands) ServeLookUpToken(_ context.Context, _ haven.HostID, q peer.T
 	if !cm.d.Consensus.IsMaster() {
 		return client.Token{}, haven.ErrNotMaster
 	}
-	t, ok := cm.ownToken(q.Hash)
+	t, ok := cm.findLocalToken(q.Hash)
 	if !ok {
 		return client.Token{}, &client.Error{Problem: client.Problem{Title: "no such token", Status: http.StatusNotFound}}
 	}

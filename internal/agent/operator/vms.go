@@ -61,8 +61,8 @@ func (cm *Commands) checkDefinitionFrom(ctx context.Context, vm client.VM, host 
 	return nil
 }
 
-// askMove records or cancels an operator's request to migrate a VM. A stopped VM moves at once.
-func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) error {
+// requestMigration records or cancels an operator's request to migrate a VM. A stopped VM moves at once.
+func (cm *Commands) requestMigration(ctx context.Context, c *api.Call, q client.Act) error {
 	name := c.Path("vm")
 	var found []haven.VMID
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -78,12 +78,12 @@ func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) erro
 	if _, known := cm.d.Config.Current().Host(q.To); q.To != "" && !known {
 		return fmt.Errorf("host %q: %w", q.To, haven.ErrNotFound)
 	}
-	if !q.Cancel && cm.movesStopped(name) {
-		return cm.onVM(ctx, name, q, cm.d.Admission.MoveStopped)
+	if !q.Cancel && cm.isStoppedVM(name) {
+		return cm.onVM(ctx, name, q, cm.d.MasterServer.MoveStopped)
 	}
 	ask := ledger.AskMove{Cancel: q.Cancel, Request: ledger.MoveWish{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}}
 	if len(found) == 0 {
-		return cm.askMoveUnprotected(ctx, name, ask, q)
+		return cm.requestUnprotectedMigration(ctx, name, ask, q)
 	}
 	ask.VM = found[0]
 	if !q.Cancel {
@@ -94,14 +94,14 @@ func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) erro
 	return cm.audit.commitAudited(ctx, ask)
 }
 
-// askMoveUnprotected adds an unprotected VM to the ledger for its migration, and records the migration
+// requestUnprotectedMigration adds an unprotected VM to the ledger for its migration, and records the migration
 // request in the same commit.
-func (cm *Commands) askMoveUnprotected(ctx context.Context, name string, ask ledger.AskMove, q client.Act) error {
+func (cm *Commands) requestUnprotectedMigration(ctx context.Context, name string, ask ledger.AskMove, q client.Act) error {
 	vm, err := cm.d.Views.FindVM(name)
 	if err != nil || ask.Cancel { // An untracked VM has no request to cancel.
 		return err
 	}
-	record, err := cm.enrol(ctx, vm, q)
+	record, err := cm.trackUnprotectedVM(ctx, vm, q)
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ func (ap *API) readVMs(ctx context.Context, c *api.Call, timeout time.Duration, 
 		return nil, err
 	}
 	if known.Generation() == 0 {
-		return nil, ap.audit.noLedger()
+		return nil, ap.audit.noLedgerError()
 	}
 	answer, err := read(ap.d.Views.WithLedger(known))
 	if errors.Is(err, haven.ErrNotFound) {

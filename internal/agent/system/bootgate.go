@@ -23,7 +23,7 @@ import (
 // configuration, network or agent: it reads only the list of VMs whose autostart the agent has taken over,
 // from the data directory.
 func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
-	store := vms.TakenFile(filepath.Join(dataDir, vms.TakenName))
+	store := vms.AutostartFile(filepath.Join(dataDir, vms.AutostartFileName))
 	all, err := store.Load()
 	if err != nil {
 		return fmt.Errorf("read the list of VMs whose autostart Haven manages: %w", err)
@@ -58,19 +58,19 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// HeldBack reports whether the boot gate keeps a VM from starting on this host. It also returns true if
+// BootGateBlocks reports whether the boot gate keeps a VM from starting on this host. It also returns true if
 // the gate's list of VMs cannot be read. After a host is drained and removed, the VMs that stay on it are
 // no longer held back.
-func HeldBack(dataDir string, id haven.VMID) bool {
-	all, err := vms.TakenFile(filepath.Join(dataDir, vms.TakenName)).Load()
+func BootGateBlocks(dataDir string, id haven.VMID) bool {
+	all, err := vms.AutostartFile(filepath.Join(dataDir, vms.AutostartFileName)).Load()
 	was, taken := all[id]
 	return err != nil || taken && !was.Lost
 }
 
-// GiveBack restores the autostart flags that Haven switched off. Use it only on a host that leaves
+// RestoreAutostart restores the autostart flags that Haven switched off. Use it only on a host that leaves
 // Haven permanently: while other hosts protect these VMs, they would run twice after its next boot. The
 // agent must be stopped.
-func GiveBack(ctx context.Context, cfg *config.Config, out io.Writer) (err error) {
+func RestoreAutostart(ctx context.Context, cfg *config.Config, out io.Writer) (err error) {
 	unlock, err := lockDir(cfg.DataDir)
 	if err != nil {
 		return err
@@ -80,16 +80,16 @@ func GiveBack(ctx context.Context, cfg *config.Config, out io.Writer) (err error
 	if err != nil {
 		return err
 	}
-	if err := hook.DirIn(cfg.DataDir).Save(hook.Saved{Mode: config.GuardOff}); err != nil {
+	if err := hook.DirIn(cfg.DataDir).Save(hook.GuardState{Mode: config.GuardOff}); err != nil {
 		return fmt.Errorf("turn the start guard off: %w", err)
 	}
-	_ = hook.System(cfg.File(), cfg.DataDir).SaveCopy(hook.Saved{Mode: config.GuardOff}) // A read-only directory has no copy.
+	_ = hook.System(cfg.File(), cfg.DataDir).SaveCopy(hook.GuardState{Mode: config.GuardOff}) // A read-only directory has no copy.
 	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Net: netx.Real{}})
 	defer virt.Close()
-	return giveBackAll(ctx, vms.TakenFile(filepath.Join(cfg.DataDir, vms.TakenName)), boot, virt.SetAutostart, out)
+	return restoreAllAutostart(ctx, vms.AutostartFile(filepath.Join(cfg.DataDir, vms.AutostartFileName)), boot, virt.SetAutostart, out)
 }
 
-func giveBackAll(ctx context.Context, store vms.TakenStore, boot haven.BootID, set func(context.Context, haven.VMID, bool) error, out io.Writer) error {
+func restoreAllAutostart(ctx context.Context, store vms.AutostartStore, boot haven.BootID, set func(context.Context, haven.VMID, bool) error, out io.Writer) error {
 	all, err := store.Load()
 	if err != nil {
 		return err
@@ -100,10 +100,10 @@ func giveBackAll(ctx context.Context, store vms.TakenStore, boot haven.BootID, s
 		switch {
 		case !was.Here && !was.Lost:
 			_, _ = fmt.Fprintf(out, "%s belongs to another host: its autostart stays off here\n", was.Name)
-		case was.Autostart && !was.Ours(boot):
+		case was.Autostart && !was.OwnedInBoot(boot):
 			_, _ = fmt.Fprintf(out, "%s may have moved to another host since this one rebooted, so its autostart stays off here; if it has not, run: virsh autostart %s\n", was.Name, was.Name)
 		case was.Autostart:
-			if err := giveBackOne(ctx, id, set); err != nil {
+			if err := restoreVMAutostart(ctx, id, set); err != nil {
 				errs = append(errs, fmt.Errorf("restore autostart of %s: %w", was.Name, err))
 				continue
 			}
@@ -114,7 +114,7 @@ func giveBackAll(ctx context.Context, store vms.TakenStore, boot haven.BootID, s
 	return errors.Join(append(errs, store.Save(all))...)
 }
 
-func giveBackOne(ctx context.Context, id haven.VMID, set func(context.Context, haven.VMID, bool) error) error {
+func restoreVMAutostart(ctx context.Context, id haven.VMID, set func(context.Context, haven.VMID, bool) error) error {
 	ctx, cancel := context.WithTimeout(ctx, vms.DefinitionTimeout)
 	defer cancel()
 	return set(ctx, id, true)

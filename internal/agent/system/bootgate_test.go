@@ -20,7 +20,7 @@ import (
 func TestBootGate(t *testing.T) {
 	dir := t.TempDir()
 	files := libvirt.BootFiles{Autostart: filepath.Join(dir, "autostart"), Guests: filepath.Join(dir, "libvirt-guests")}
-	store := vms.TakenFile(filepath.Join(dir, vms.TakenName))
+	store := vms.AutostartFile(filepath.Join(dir, vms.AutostartFileName))
 	write := func(path, text string) {
 		t.Helper()
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -63,7 +63,7 @@ func TestBootGate(t *testing.T) {
 		t.Error("a damaged record passes")
 	}
 	// A record that only warns of a lost autostart holds nothing back.
-	if err := store.Save(map[haven.VMID]vms.Taken{gateVM1: {Name: "ours", Autostart: true, Lost: true}}); err != nil {
+	if err := store.Save(map[haven.VMID]vms.AutostartRecord{gateVM1: {Name: "ours", Autostart: true, Lost: true}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := BootGate(dir, files, &out); err != nil {
@@ -73,7 +73,7 @@ func TestBootGate(t *testing.T) {
 		t.Errorf("touched: %v, %q, %s", links, guests, out.String())
 	}
 
-	if err := store.Save(map[haven.VMID]vms.Taken{gateVM1: {Name: "ours", Here: true}}); err != nil {
+	if err := store.Save(map[haven.VMID]vms.AutostartRecord{gateVM1: {Name: "ours", Here: true}}); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -99,7 +99,7 @@ func TestBootGate(t *testing.T) {
 // another host's. What cannot be given back now is not forgotten.
 func TestGiveBackAll(t *testing.T) {
 	const third, fourth haven.VMID = "00000000-0000-4000-8000-000000000003", "00000000-0000-4000-8000-000000000004"
-	m := &takenInMemory{all: map[haven.VMID]vms.Taken{
+	m := &takenInMemory{all: map[haven.VMID]vms.AutostartRecord{
 		gateVM1: {Name: "vm1", Autostart: true, Here: true, Boot: "b2"}, gateVM2: {Name: "vm2", Autostart: true}, third: {Name: "vm3", Here: true, Boot: "b2"},
 		fourth: {Name: "vm4", Autostart: true, Here: true, Boot: "b1"}, // the host died, and it may have been started elsewhere (P1)
 	}}
@@ -112,11 +112,11 @@ func TestGiveBackAll(t *testing.T) {
 		return fails
 	}
 	var out strings.Builder
-	if err := giveBackAll(t.Context(), m, "b2", set, &out); !errors.Is(err, fails) || len(m.all) != 1 || !m.all[gateVM1].Autostart {
+	if err := restoreAllAutostart(t.Context(), m, "b2", set, &out); !errors.Is(err, fails) || len(m.all) != 1 || !m.all[gateVM1].Autostart {
 		t.Errorf("%v, left %v", err, m.all)
 	}
 	fails = nil
-	if err := giveBackAll(t.Context(), m, "b2", set, &out); err != nil || len(m.all) != 0 || len(on) != 1 || on[0] != gateVM1 {
+	if err := restoreAllAutostart(t.Context(), m, "b2", set, &out); err != nil || len(m.all) != 0 || len(on) != 1 || on[0] != gateVM1 {
 		t.Errorf("%v, left %v, switched on %v", err, m.all, on)
 	}
 	if !strings.Contains(out.String(), "vm2 belongs to another host") || !strings.Contains(out.String(), "vm4 may have moved to another host") {
@@ -129,11 +129,15 @@ const (
 	gateVM2 haven.VMID = "00000000-0000-4000-8000-000000000002"
 )
 
-type takenInMemory struct{ all map[haven.VMID]vms.Taken }
+type takenInMemory struct {
+	all map[haven.VMID]vms.AutostartRecord
+}
 
-func (m *takenInMemory) Load() (map[haven.VMID]vms.Taken, error) { return maps.Clone(m.all), nil }
+func (m *takenInMemory) Load() (map[haven.VMID]vms.AutostartRecord, error) {
+	return maps.Clone(m.all), nil
+}
 
-func (m *takenInMemory) Save(all map[haven.VMID]vms.Taken) error {
+func (m *takenInMemory) Save(all map[haven.VMID]vms.AutostartRecord) error {
 	m.all = maps.Clone(all)
 	return nil
 }

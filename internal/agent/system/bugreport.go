@@ -26,20 +26,20 @@ func hostLogs() bugreport.Logs {
 }
 
 // BugReport prepares a report without the agent. The configuration file may be invalid.
-func (r Real) BugReport(file string) bugreport.Alone {
+func (r Real) BugReport(file string) bugreport.AgentlessCollector {
 	dataDir := config.LastDataDir(file)
-	alone := bugreport.Alone{
+	alone := bugreport.AgentlessCollector{
 		Host: r.Host, Version: r.Version, Machine: diagnose.NewMachine("/"), Logs: hostLogs(),
 		DefinitionDirs: []string{"/etc/libvirt/qemu", "/run/libvirt/qemu"},
 	}
 	if cfg, err := config.Load(file, r.ConfigOptions...); err == nil {
 		alone.Config, dataDir = cfg, cfg.DataDir
 	} else {
-		alone.Salvaged = config.SalvageSecrets(file, dataDir)
+		alone.SalvagedSecrets = config.SalvageSecrets(file, dataDir)
 	}
 	alone.Recordings = flight.Dir(filepath.Join(dataDir, flightName))
 	alone.Audit = func() error { return r.auditReport(dataDir) }
-	alone.Examine = func(ctx context.Context) doctor.Report {
+	alone.RunDoctor = func(ctx context.Context) doctor.Report {
 		ctx, cancel := context.WithTimeout(ctx, ExamineTimeout)
 		defer cancel()
 		seen := r.CollectFacts(ctx, file)

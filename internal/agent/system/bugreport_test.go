@@ -77,7 +77,7 @@ hosts: {h1: {address: 127.0.0.1}}
 			journal := func(context.Context) ([]byte, error) { return []byte(tt.journal), nil }
 			alone := Real{Host: "h1"}.BugReport(filepath.Join(dir, "haven.yaml"))
 			alone.Logs, alone.DefinitionDirs = bugreport.Logs{Haven: journal, Libvirt: journal, VMDir: dir}, []string{dir}
-			alone.Examine = func(context.Context) doctor.Report { return doctor.Report{} } // It would ask this machine's libvirt.
+			alone.RunDoctor = func(context.Context) doctor.Report { return doctor.Report{} } // It would ask this machine's libvirt.
 			part := alone.Collect(t.Context())
 			zip, err := gzip.NewReader(bytes.NewReader(part.Files))
 			if err != nil {

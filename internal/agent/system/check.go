@@ -104,7 +104,7 @@ func (r Real) checkConfigFile() error {
 // copyState copies the files that the agent reads at start-up. If an agent is running, its Raft log is
 // left out: a copy would be inconsistent, and that agent has already shown that the log loads.
 func copyState(from, to string) error {
-	for _, name := range []string{identityName, ordersName, vms.TakenName, config.CachePath("")} {
+	for _, name := range []string{identityName, ordersName, vms.AutostartFileName, config.CachePath("")} {
 		data, err := os.ReadFile(filepath.Join(from, name))
 		if err == nil {
 			err = os.WriteFile(filepath.Join(to, name), data, 0o600)

@@ -29,7 +29,7 @@ import (
 // connections to libvirt, the stores and the fence devices, takes no lock and changes nothing. It reads
 // the configuration from file and ignores r.Config.
 func (r Real) CollectFacts(ctx context.Context, file string) doctor.Collected {
-	s := doctor.Collected{By: r.Host, Now: time.Now(), Alone: true}
+	s := doctor.Collected{By: r.Host, Now: time.Now(), LocalOnly: true}
 	f := doctor.Facts{Host: r.Host, Version: r.Version}
 	// Allow twice the time that an agent does. No other agent is waiting for this result, and a timeout
 	// would keep a host that is merely busy from passing the checks of "haven join".
@@ -56,7 +56,7 @@ func (r Real) addConfiguredFacts(ctx context.Context, f *doctor.Facts, s *doctor
 	if !ok {
 		f.Config.Problems = append(f.Config.Problems, doctor.Problem{
 			At: f.Config.File + ": hosts", What: fmt.Sprintf("this host, %s, is not listed", r.Host),
-			Do: "Add it, or start havend with --host NAME, using its name in that list.",
+			Advice: "Add it, or start havend with --host NAME, using its name in that list.",
 		})
 		return
 	}
@@ -80,7 +80,7 @@ func (r Real) addConfiguredFacts(ctx context.Context, f *doctor.Facts, s *doctor
 func (r Real) askLibvirt(ctx context.Context, m diagnose.MachineFacts) (*doctor.VMManager, []doctor.DiskDir) {
 	virt := libvirt.New(libvirt.Options{Socket: r.Config.Libvirt.Socket, Host: r.Host, Net: netx.Real{}, Log: r.Log})
 	defer virt.Close()
-	taken, err := vms.TakenFile(filepath.Join(r.Config.DataDir, vms.TakenName)).Load()
+	taken, err := vms.AutostartFile(filepath.Join(r.Config.DataDir, vms.AutostartFileName)).Load()
 	if err != nil {
 		return &doctor.VMManager{Error: "cannot read the list of VMs whose autostart Haven manages: " + err.Error()}, nil
 	}
@@ -95,14 +95,14 @@ func (r Real) readStores(ctx context.Context, mounts string) []doctor.Store {
 	var wg sync.WaitGroup
 	for i, c := range r.Config.Heartbeat.Stores {
 		wg.Go(func() {
-			s := doctor.Store{Name: c.Name, Type: c.Type, Place: c.Place(), Limit: client.MillisOf(r.Config.Heartbeat.IOTimeout)}
+			s := doctor.Store{Name: c.Name, Type: c.Type, Place: c.Location(), Limit: client.MillisOf(r.Config.Heartbeat.IOTimeout)}
 			s.Mount = diagnose.MountOfStore(s, mounts)
 			begun := time.Now()
 			err := r.readStore(ctx, c)
 			if took := client.MillisOf(time.Since(begun)); err == nil {
 				s.Read = took
 			} else if s.Error = err.Error(); errors.Is(err, storagebeat.ErrTimeout) || errors.Is(err, storagebeat.ErrStuck) {
-				s.Hung = took
+				s.HungFor = took
 			}
 			all[i] = s
 		})
@@ -113,7 +113,7 @@ func (r Real) readStores(ctx context.Context, mounts string) []doctor.Store {
 
 func (r Real) readStore(ctx context.Context, c config.Store) (err error) {
 	child, err := storagebeat.NewChild(storagebeat.ChildConfig{
-		Command: r.StoreChild, Type: c.Type, Path: c.Place(), Options: c.Options(), Cluster: r.Config.Cluster, Timeout: r.Config.Heartbeat.IOTimeout,
+		Command: r.StoreChild, Type: c.Type, Path: c.Location(), Options: c.Options(), Cluster: r.Config.Cluster, Timeout: r.Config.Heartbeat.IOTimeout,
 	})
 	if err != nil {
 		return err
@@ -126,14 +126,14 @@ func (r Real) readStore(ctx context.Context, c config.Store) (err error) {
 // probePorts tries the TCP ports of the other hosts. Gossip over UDP cannot be tested without an
 // agent.
 func (r Real) probePorts(ctx context.Context) []doctor.Reach {
-	return diagnose.EachOther(r.Config.HostIDs(), r.Host, func(id haven.HostID) doctor.Reach {
+	return diagnose.ProbeOtherHosts(r.Config.HostIDs(), r.Host, func(id haven.HostID) doctor.Reach {
 		h, _ := r.Config.Host(id)
 		ctx, cancel := context.WithTimeout(ctx, 2*diagnose.ReachTimeout)
 		defer cancel()
 		return doctor.Reach{
 			To:        id,
-			API:       diagnose.AnswerOf(diagnose.Connect(ctx, netx.Real{}, members.HostPort(h.Address, r.Config.API.Port))),
-			GossipTCP: diagnose.AnswerOf(diagnose.Connect(ctx, netx.Real{}, members.HostPort(h.Address, r.Config.Gossip.Port))),
+			API:       diagnose.ClassifyConnection(diagnose.Connect(ctx, netx.Real{}, members.HostPort(h.Address, r.Config.API.Port))),
+			GossipTCP: diagnose.ClassifyConnection(diagnose.Connect(ctx, netx.Real{}, members.HostPort(h.Address, r.Config.Gossip.Port))),
 		}
 	})
 }

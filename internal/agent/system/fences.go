@@ -88,7 +88,7 @@ func (r Real) fenceDevice(host haven.HostID, name string, d config.Device, secre
 		if d.KGFile != "" {
 			files = append(files, kg)
 		}
-		dev.Driver, dev.Chassis = rereading{dev.Driver, files}, true
+		dev.Driver, dev.Chassis = rereadingDriver{dev.Driver, files}, true
 	}
 	return dev, err
 }
@@ -147,7 +147,7 @@ func (r Real) programDevice(host haven.HostID, name string, d config.Device, pas
 			command.Status: c.Words.Status, command.Test: c.Words.Test,
 		},
 		ExitOn: c.ExitOn, ExitOff: c.ExitOff, Host: host, Username: d.Username, PasswordFile: d.PasswordFile, Timeout: c.RunTimeout,
-		Storage: c.Proves == config.ProvesStorage, OffTimeout: c.OffLimit(), SBD: c.SBD(),
+		Storage: c.Proves == config.ProvesStorage, OffTimeout: c.OffCompletionTimeout(), SBD: c.IsSBD(),
 	}
 	cfg.Address = d.Target()
 	if d.PasswordFile != "" {
@@ -163,7 +163,7 @@ func (r Real) programDevice(host haven.HostID, name string, d config.Device, pas
 	}
 	return power.Device{
 		Name: name, Key: string(host) + "/" + name, Address: driver.Target(), Driver: verified, Storage: cfg.Storage, Session: c.RunTimeout + 5*time.Second,
-		Chassis: c.Chassis(), Completion: driver.Completion(), OnAtBoot: c.Unfences(),
+		Chassis: c.ReportsHostPower(), Completion: driver.Completion(), OnAtBoot: c.UnfencesAtBoot(),
 	}, nil
 }
 

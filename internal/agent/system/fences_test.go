@@ -114,7 +114,7 @@ func TestFenceTargets(t *testing.T) {
 func TestFenceProgramsAccepted(t *testing.T) {
 	good := config.Command{
 		Style: "arguments", Program: "/bin/true", Arguments: []string{"{action}", "{host}"}, ExitOff: 11, RunTimeout: time.Minute,
-		Words: config.Words{Off: "off", On: "on", Status: "status"}, Proves: config.ProvesPower,
+		Words: config.ActionNames{Off: "off", On: "on", Status: "status"}, Proves: config.ProvesPower,
 	}
 	option := func(name string) func(*config.Command) {
 		return func(c *config.Command) {
@@ -136,8 +136,8 @@ func TestFenceProgramsAccepted(t *testing.T) {
 		"a closing brace":       {arguments("{action}", "{host}", "x}"), false},
 		"options beside them":   {func(c *config.Command) { c.Options = map[string]string{"plug": "1"} }, false},
 		"arguments of an agent": {func(c *config.Command) { c.Style = "fence-agents" }, false},
-		"no word":               {func(c *config.Command) { c.Words = config.Words{Status: "status"} }, false},
-		"a light only":          {func(c *config.Command) { c.Words = config.Words{Blink: "blink"} }, true},
+		"no word":               {func(c *config.Command) { c.Words = config.ActionNames{Status: "status"} }, false},
+		"a light only":          {func(c *config.Command) { c.Words = config.ActionNames{Blink: "blink"} }, true},
 		"one code for both":     {func(c *config.Command) { c.ExitOn = 11 }, false},
 		"option plug":           {option("plug"), true}, "option ip": {option("ip"), false}, "option ipaddr": {option("ipaddr"), false},
 		"option username": {option("username"), false}, "option login": {option("login"), false}, "option password": {option("password"), false},

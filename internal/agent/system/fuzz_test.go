@@ -24,21 +24,21 @@ func FuzzDataFiles(f *testing.F) {
 	f.Add([]byte(``))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		dir := t.TempDir()
-		taken, identity := filepath.Join(dir, vms.TakenName), filepath.Join(dir, "identity.json")
+		taken, identity := filepath.Join(dir, vms.AutostartFileName), filepath.Join(dir, "identity.json")
 		for _, path := range []string{taken, identity} {
 			if err := os.WriteFile(path, data, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		all, err := vms.TakenFile(taken).Load()
+		all, err := vms.AutostartFile(taken).Load()
 		if err != nil && !strings.Contains(err.Error(), taken) {
 			t.Errorf("%v does not name the file", err)
 		}
 		if err == nil {
-			if err := vms.TakenFile(taken).Save(all); err != nil {
+			if err := vms.AutostartFile(taken).Save(all); err != nil {
 				t.Fatal(err)
 			}
-			if again, err := vms.TakenFile(taken).Load(); err != nil || !reflect.DeepEqual(again, all) {
+			if again, err := vms.AutostartFile(taken).Load(); err != nil || !reflect.DeepEqual(again, all) {
 				t.Errorf("%v became %v, %v", all, again, err)
 			}
 		}

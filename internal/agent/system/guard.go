@@ -30,8 +30,8 @@ func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() e
 	var warnOnce sync.Once
 	test := &hookTest{virt: virt, listenErr: deaf}
 	d.Hypervisor.Guard = &startguard.Host{
-		Saved: saved, Listener: listener, Drain: files.Drain, Test: test.run, HasSavedMemory: virt.HasSavedMemory,
-		Save: func(s hook.Saved) error {
+		Saved: saved, Listener: listener, Drain: files.DrainRecords, Test: test.run, HasSavedMemory: virt.HasSavedMemory,
+		Save: func(s hook.GuardState) error {
 			if s.Socket = socket; deaf != nil {
 				s.Mode = config.GuardOff // A hook that cannot reach the agent would refuse even Haven's own starts.
 			}
@@ -49,7 +49,7 @@ func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() e
 			if err != nil {
 				return err
 			}
-			if err := state.Fits(firmware.Location{NVRAM: nvram, TPMDir: tpmDir}, xml); err != nil {
+			if err := state.CheckPathsMatch(firmware.Location{NVRAM: nvram, TPMDir: tpmDir}, xml); err != nil {
 				return err
 			}
 			return store.Restore(ctx, state, false)

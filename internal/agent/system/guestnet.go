@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// attachmentFresh is how long the devices of a libvirt network are remembered.
-	attachmentFresh = 30 * time.Second
+	// attachmentTTL is how long the devices of a libvirt network are remembered.
+	attachmentTTL = 30 * time.Second
 	// attachmentTimeout bounds the calls to libvirt of one Read.
 	attachmentTimeout = time.Second / 2
 )
@@ -63,7 +63,7 @@ func (g *guestNetworks) resolve(ctx context.Context, networks []haven.GuestNetwo
 	next := make(map[haven.GuestNetwork]attachment, len(networks))
 	for _, n := range networks {
 		a := g.known[n]
-		if time.Since(a.at) >= attachmentFresh {
+		if time.Since(a.at) >= attachmentTTL {
 			if found, err := g.virt.Attachment(ctx, n); err == nil || errors.Is(err, haven.ErrNotFound) {
 				a = attachment{found, err, time.Now()}
 			} else if a.at.IsZero() {

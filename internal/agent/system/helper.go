@@ -70,11 +70,11 @@ func (r Real) othersWithVMs(ctx context.Context) (hosts []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, listVMsTimeout)
 	defer cancel()
 	hypervisors := cfg.Hypervisors()
-	replies := make([]reply, len(hypervisors))
+	replies := make([]helperReply, len(hypervisors))
 	var asking sync.WaitGroup
 	for i, id := range hypervisors {
 		if id != r.Host {
-			asking.Go(func() { replies[i] = get(ctx, c, cfg, password, cfg.Hosts[id], "/") })
+			asking.Go(func() { replies[i] = getFromHelper(ctx, c, cfg, password, cfg.Hosts[id], "/") })
 		}
 	}
 	asking.Wait()
@@ -110,12 +110,12 @@ func askHelper(ctx context.Context, c *http.Client, cfg *config.Config, password
 	if !ok || host.Role == haven.RoleWitness {
 		return haven.Unknown, "it has no helper"
 	}
-	unit := make(chan reply, 1)
-	go func() { unit <- get(ctx, c, cfg, password, host, "/agent") }() // It ends with ctx.
-	list := get(ctx, c, cfg, password, host, "/")
+	unit := make(chan helperReply, 1)
+	go func() { unit <- getFromHelper(ctx, c, cfg, password, host, "/agent") }() // It ends with ctx.
+	list := getFromHelper(ctx, c, cfg, password, host, "/")
 	about := <-unit
-	if list.value != haven.Yes && about.value != haven.Yes {
-		return list.value, list.detail
+	if list.alive != haven.Yes && about.alive != haven.Yes {
+		return list.alive, list.detail
 	}
 	if about.status == http.StatusUnauthorized || about.status == http.StatusTooManyRequests {
 		return haven.Yes, detect.HelperWrongPassword
@@ -130,42 +130,42 @@ func askHelper(ctx context.Context, c *http.Client, cfg *config.Config, password
 	return haven.Yes, u.String()
 }
 
-// reply is the result of one request to a helper.
-type reply struct {
-	value  haven.Tri
+// helperReply is the result of one request to a helper.
+type helperReply struct {
+	alive  haven.Tri
 	detail string
 	status int
 	body   []byte
 }
 
-func get(ctx context.Context, c *http.Client, cfg *config.Config, password *config.SecretFile, host config.Host, path string) reply {
+func getFromHelper(ctx context.Context, c *http.Client, cfg *config.Config, password *config.SecretFile, host config.Host, path string) helperReply {
 	scheme := "https"
 	if cfg.Helper.Plain {
 		scheme = "http"
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+members.HostPort(host.Address, cfg.Helper.Port)+path, nil)
 	if err != nil {
-		return reply{value: haven.Unknown, detail: err.Error()}
+		return helperReply{alive: haven.Unknown, detail: err.Error()}
 	}
 	req.Close = len(host.OtherAddresses) > 0 // A reused connection would test only one of the host's addresses.
 	if cfg.Helper.Username != "" {
 		text, err := password.Text()
 		if err != nil {
-			return reply{value: haven.Unknown, detail: err.Error()}
+			return helperReply{alive: haven.Unknown, detail: err.Error()}
 		}
 		req.SetBasicAuth(cfg.Helper.Username, text)
 	}
 	resp, err := c.Do(req)
 	if err != nil {
-		return reply{value: detect.AnswerOf(err), detail: err.Error()}
+		return helperReply{alive: detect.LivenessFromError(err), detail: err.Error()}
 	}
 	defer func() { _ = resp.Body.Close() }() // The body was only read.
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxHelperAnswer))
 	if err != nil {
-		return reply{value: haven.Unknown, detail: err.Error()} // The helper began to answer, so it may be alive.
+		return helperReply{alive: haven.Unknown, detail: err.Error()} // The helper began to answer, so it may be alive.
 	}
 	if resp.StatusCode == http.StatusUnauthorized && cfg.Helper.Username != "" {
-		password.Refused()
+		password.MarkRejected()
 	}
-	return reply{value: haven.Yes, detail: resp.Status, status: resp.StatusCode, body: body}
+	return helperReply{alive: haven.Yes, detail: resp.Status, status: resp.StatusCode, body: body}
 }

@@ -126,7 +126,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	}
 	d.LockRelease = r.lockRelease
 	d.NFS = &lockcheck.NFS{Root: os.DirFS("/"), Holding: d.Machine.LockedMounts, UnsafeFile: filepath.Join(cfg.DataDir, lockcheck.UnsafeFileName)}
-	d.NFSSetup = &nfssetup.Machine{Net: d.Net, MountTable: d.Machine.MountTable, Source: d.Machine.Source, HasAddress: d.Machine.HasAddress, Resolve: d.Machine.Resolve}
+	d.NFSSetup = &nfssetup.Machine{Net: d.Net, MountTable: d.Machine.MountTable, Source: d.Machine.SourceAddress, HasAddress: d.Machine.HasAddress, Resolve: d.Machine.ResolveSymlinks}
 	d.Unfencer = r.Unfencer(fences, storage, d.Boot)
 	d.Platform = platformOpener(d.Net, d.Secrets)
 	disks, err := r.openDisks(d.Live.IOTimeout, &closers)
@@ -135,7 +135,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	}
 	d.Disks = disks
 	if self.Role != haven.RoleWitness {
-		if err = r.openHost(&d, disks, &closers); err != nil {
+		if err = r.openHypervisor(&d, disks, &closers); err != nil {
 			return d, nil, err
 		}
 		if d.Watchdog, err = r.openWatchdog(d.Boot); err != nil {
@@ -202,7 +202,7 @@ func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 	orders := vmrestart.FileJournal{Path: filepath.Join(dir, ordersName)}
 	d.Journal, d.Room = orders, orders.Room
 	d.Space = func() (diskspace.Usage, error) { return diskspace.Of(dir) }
-	d.Taken = vms.TakenFile(filepath.Join(dir, vms.TakenName))
+	d.Taken = vms.AutostartFile(filepath.Join(dir, vms.AutostartFileName))
 	d.Departures, d.LastAlive = departures.In(dir), lastalive.In(dir)
 	d.PendingActsFile = filepath.Join(dir, pendingName)
 	d.RevokedFile = filepath.Join(dir, "revoked.json")
@@ -210,8 +210,8 @@ func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 	return nil
 }
 
-// openHost opens what only a hypervisor has.
-func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) error {
+// openHypervisor opens what only a hypervisor has.
+func (r Real) openHypervisor(d *agent.Deps, disks realDisks, closers *[]func() error) error {
 	cfg := r.Config
 	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Host: r.Host, Boot: d.Boot, Starts: libvirt.MostStarts, Images: r.Images, Net: netx.Real{}, Log: r.Log})
 	*closers = append(*closers, func() error { virt.Close(); return nil })

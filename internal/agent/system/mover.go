@@ -117,14 +117,14 @@ func (m *libvirtMover) migrate(ctx context.Context, job transfer.Job, o libvirt.
 		markConnected()
 		return job.DialLibvirt(ctx)
 	}
-	parts.Go(func() { m.offer(offering, ln, dial, disconnected) })
+	parts.Go(func() { m.forwardToTarget(offering, ln, dial, disconnected) })
 	parts.Go(func() { m.watchProgress(offering, job.VM, job.Report) })
 	o.To = "qemu+unix:///system?socket=" + url.QueryEscape(path)
 	return m.MigrateAndHandOver(ctx, job.VM, o, connected, job.HandOver)
 }
 
-// offer forwards connections from the listener to the target.
-func (m *libvirtMover) offer(ctx context.Context, ln net.Listener, dial transfer.Dial, disconnected func()) {
+// forwardToTarget forwards connections from the listener to the target.
+func (m *libvirtMover) forwardToTarget(ctx context.Context, ln net.Listener, dial transfer.Dial, disconnected func()) {
 	var ways sync.WaitGroup
 	defer ways.Wait()
 	for {
@@ -139,7 +139,7 @@ func (m *libvirtMover) offer(ctx context.Context, ln net.Listener, dial transfer
 				m.log.Warn("the target of a migration cannot be reached", "error", err)
 				return
 			}
-			vms.Carry(ctx, local, far)
+			vms.CopyBothWays(ctx, local, far)
 			disconnected()
 		})
 	}

@@ -28,7 +28,7 @@ import (
 func NewNotifier(cfg *config.Config, host haven.HostID, inc haven.Incarnation, stack netx.Stack, secrets *config.Secrets, m *prom.Metrics, log *slog.Logger) (notices.Notifier, error) {
 	n := notifier{
 		notify.New(notify.Config{Cluster: cfg.Cluster, Self: host, Meter: notices.NewMeter(m), Log: log}),
-		targetBuilder{host: host, inc: inc, stack: stack, secrets: secrets, log: log, started: time.Now()},
+		targetBuilder{host: host, incarnation: inc, stack: stack, secrets: secrets, log: log, started: time.Now()},
 	}
 	// Settings may name a file that only other hosts have. That must not keep this agent from starting.
 	if err := n.Configure(cfg.Notify); err != nil && !cfg.Managed() {
@@ -45,7 +45,7 @@ type notifier struct {
 // Configure replaces the targets. Those that cannot be built are left out, and returned as an error.
 func (n notifier) Configure(c config.Notify) error {
 	limits := notify.DefaultLimits()
-	limits.PerMinute, limits.Pending, limits.Remind = c.PerMinute, c.Queue, c.RemindEvery
+	limits.PerMinute, limits.MaxQueued, limits.ReminderInterval = c.PerMinute, c.Queue, c.RemindEvery
 	var targets []notify.Target
 	var errs []error
 	add := func(name, kind, least, events string, gap time.Duration, s notify.Sender, err error) {
@@ -54,7 +54,7 @@ func (n notifier) Configure(c config.Notify) error {
 			return
 		}
 		severity, _ := notify.ParseSeverity(cmp.Or(least, c.MinSeverity))
-		targets = append(targets, notify.Target{Name: name, Type: kind, Least: severity, Brief: events == "brief", Gap: gap, Sender: s})
+		targets = append(targets, notify.Target{Name: name, Type: kind, MinSeverity: severity, Brief: events == "brief", Gap: gap, Sender: s})
 	}
 	for _, e := range c.Email {
 		s, err := n.build.email(e)
@@ -77,17 +77,17 @@ func (n notifier) Configure(c config.Notify) error {
 }
 
 type targetBuilder struct {
-	host    haven.HostID
-	inc     haven.Incarnation
-	stack   netx.Stack
-	secrets *config.Secrets
-	log     *slog.Logger
-	started time.Time
+	host        haven.HostID
+	incarnation haven.Incarnation
+	stack       netx.Stack
+	secrets     *config.Secrets
+	log         *slog.Logger
+	started     time.Time
 }
 
-// rereads wraps a sender so that these secret files are read again after each failure. Empty paths
+// withSecretReload wraps a sender so that these secret files are read again after each failure. Empty paths
 // are ignored.
-func (b targetBuilder) rereads(s notify.Sender, err error, paths ...string) (notify.Sender, error) {
+func (b targetBuilder) withSecretReload(s notify.Sender, err error, paths ...string) (notify.Sender, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -127,14 +127,14 @@ func (b targetBuilder) email(e config.Email) (notify.Sender, error) {
 		c.Password = b.secrets.File(e.PasswordFile).Text
 	}
 	s, err := email.New(c)
-	return b.rereads(s, err, e.PasswordFile)
+	return b.withSecretReload(s, err, e.PasswordFile)
 }
 
 func (b targetBuilder) snmp(p config.SNMP) (notify.Sender, error) {
 	c := snmp.Config{
 		Addr: net.JoinHostPort(p.Address, strconv.Itoa(p.Port)), Version: snmp.Version(p.Version), Inform: p.Inform,
 		Username: p.Username, Auth: p.Auth, Privacy: p.Privacy,
-		Host: b.host, Boots: uint32(min(uint64(b.inc), math.MaxInt32)), Started: b.started,
+		Host: b.host, Boots: uint32(min(uint64(b.incarnation), math.MaxInt32)), Started: b.started,
 	}
 	var paths []string
 	if c.Version == snmp.V3 {
@@ -145,7 +145,7 @@ func (b targetBuilder) snmp(p config.SNMP) (notify.Sender, error) {
 		paths = []string{p.CommunityFile}
 	}
 	s, err := snmp.New(c)
-	return b.rereads(s, err, paths...)
+	return b.withSecretReload(s, err, paths...)
 }
 
 func (b targetBuilder) webhook(w config.Webhook) (notify.Sender, error) {
@@ -160,5 +160,5 @@ func (b targetBuilder) webhook(w config.Webhook) (notify.Sender, error) {
 	if w.SecretFile != "" {
 		c.Secret = b.secrets.File(w.SecretFile).Text
 	}
-	return b.rereads(webhook.New(c), nil, w.URLFile, w.SecretFile)
+	return b.withSecretReload(webhook.New(c), nil, w.URLFile, w.SecretFile)
 }

@@ -90,7 +90,7 @@ func TestChatGetsBriefEventsOneASecond(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.Notify(notify.Event{Kind: "fencing", Text: "a step", Audience: notify.OnlyAll})
+	n.Notify(notify.Event{Kind: "fencing", Text: "a step", Audience: notify.OnlyDetailed})
 	n.Notify(notify.Event{Kind: "incident-opened", Text: "the beginning", Audience: notify.OnlyBrief})
 	n.Notify(notify.Event{Kind: "incident-closed", Text: "the end"})
 	var running sync.WaitGroup

@@ -46,7 +46,7 @@ type QuorumRecovery struct {
 	In        io.Reader
 	Out       io.Writer
 	Log       *slog.Logger
-	// Applied is called for each replayed log entry, like agent.Deps.Applied. The last entries may
+	// Applied is called for each replayed log entry, like agent.Deps.TraceApplied. The last entries may
 	// never have been committed. Optional.
 	Applied func(at ledger.Position, entry []byte, words []error)
 }
@@ -96,7 +96,7 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 		return fmt.Errorf("read order journal: %w", err)
 	}
 	seen := journal.Highest.Generation
-	others, err := q.askOthers(ctx, &seen)
+	others, err := q.checkNoMaster(ctx, &seen)
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 		for id, h := range q.Config.Hosts {
 			roles[id] = h.Role
 		}
-		data, after, err := ledger.Renew(state, ledger.Renewal{By: q.By, At: time.Now(), Seen: seen, Index: next, Configured: roles})
+		data, after, err := ledger.Renew(state, ledger.Renewal{By: q.By, At: time.Now(), HighestGeneration: seen, Index: next, Configured: roles})
 		if err != nil {
 			return nil, err
 		}
@@ -121,7 +121,7 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 		}
 		// The quorum may have returned while the operator was reading.
 		newest := seen
-		if _, err := q.askOthers(ctx, &newest); err != nil {
+		if _, err := q.checkNoMaster(ctx, &newest); err != nil {
 			return nil, err
 		}
 		if newest > seen {
@@ -129,10 +129,10 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 		}
 		return data, nil
 	}
-	if err := r.Run(replayed{store, q.Applied}); err != nil {
+	if err := r.Run(replayedLedger{store, q.Applied}); err != nil {
 		return err
 	}
-	q.say("Done. Now:\n"+
+	q.printLine("Done. Now:\n"+
 		"  1. Here: systemctl start havend.\n"+
 		"  2. The other hosts, and lost ones that return, set their old ledgers aside and rejoin. 'haven raft' shows them.\n"+
 		"     On a host with an older version of Haven: systemctl stop havend, rename %s, and start it.\n"+
@@ -142,13 +142,13 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 	return nil
 }
 
-// replayed is a copy of the ledger that is rebuilt from the Raft log.
-type replayed struct {
+// replayedLedger is a copy of the ledger that is rebuilt from the Raft log.
+type replayedLedger struct {
 	*ledger.Store
 	applied func(ledger.Position, []byte, []error)
 }
 
-func (r replayed) Apply(index, term uint64, _ time.Time, data []byte) any {
+func (r replayedLedger) Apply(index, term uint64, _ time.Time, data []byte) any {
 	answer := r.Store.Apply(index, term, data)
 	if words, ok := answer.([]error); ok && r.applied != nil {
 		r.applied(ledger.Position{Index: index, Term: term}, data, words)
@@ -156,16 +156,18 @@ func (r replayed) Apply(index, term uint64, _ time.Time, data []byte) any {
 	return answer
 }
 
-func (q QuorumRecovery) say(format string, args ...any) { fmt.Fprintf(q.Out, format+"\n", args...) }
+func (q QuorumRecovery) printLine(format string, args ...any) {
+	fmt.Fprintf(q.Out, format+"\n", args...)
+}
 
-// recoveryHello bounds the check whether another agent is running.
-const recoveryHello = 5 * time.Second
+// helloTimeout bounds the check whether another agent is running.
+const helloTimeout = 5 * time.Second
 
-// askOthers returns the other hosts whose agents are running, and raises *seen to the newest ledger
+// checkNoMaster returns the other hosts whose agents are running, and raises *seen to the newest ledger
 // generation that any of them knows. It returns an error if an agent or a store shows that there is a
 // master.
-func (q QuorumRecovery) askOthers(ctx context.Context, seen *uint64) (running []haven.HostID, err error) {
-	ctx, cancel := context.WithTimeout(ctx, recoveryHello)
+func (q QuorumRecovery) checkNoMaster(ctx context.Context, seen *uint64) (running []haven.HostID, err error) {
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var all sync.WaitGroup
@@ -205,13 +207,13 @@ func (q QuorumRecovery) show(s election.Survivor, was *ledger.Store, after *ledg
 		}
 	}
 	slices.Sort(voters)
-	q.say("The copy of the ledger on %s: cluster %s, generation %d, up to log entry %d of term %d, %d hosts, %d protected VMs.",
+	q.printLine("The copy of the ledger on %s: cluster %s, generation %d, up to log entry %d of term %d, %d hosts, %d protected VMs.",
 		q.Host, q.Config.Cluster, was.Generation(), s.Index, s.Term, len(after.Hosts), len(after.VMs))
-	q.say("Voters in this copy: %s. Agents running now: %s.", strings.Join(voters, ", "), cmp.Or(plain.Join(running), "none"))
-	q.say("")
-	q.say("If you continue, this copy becomes the ledger, as generation %d, and this host the only voter.", after.Generation)
-	q.say("Changes that only the lost voters had are lost, such as the latest migrations or newly protected VMs. If another voter survives, use the newer copy: the one with the higher term, then the higher log entry.")
-	q.say("Continue only if more than half of the voters are permanently lost, with their disks. This stops no VM, and none is started until every host is accounted for.")
+	q.printLine("Voters in this copy: %s. Agents running now: %s.", strings.Join(voters, ", "), cmp.Or(plain.Join(running), "none"))
+	q.printLine("")
+	q.printLine("If you continue, this copy becomes the ledger, as generation %d, and this host the only voter.", after.Generation)
+	q.printLine("Changes that only the lost voters had are lost, such as the latest migrations or newly protected VMs. If another voter survives, use the newer copy: the one with the higher term, then the higher log entry.")
+	q.printLine("Continue only if more than half of the voters are permanently lost, with their disks. This stops no VM, and none is started until every host is accounted for.")
 }
 
 func (q QuorumRecovery) confirm() error {
@@ -220,7 +222,7 @@ func (q QuorumRecovery) confirm() error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read the answer: %w", err)
 	}
-	q.say("")
+	q.printLine("")
 	if strings.TrimSpace(line) != q.Config.Cluster {
 		return errNotConfirmed
 	}

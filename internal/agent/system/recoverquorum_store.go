@@ -21,10 +21,10 @@ func (q QuorumRecovery) masterOnStore(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		before := q.masterBeats(ctx, dev)
+		before := q.masterHeartbeats(ctx, dev)
 		if len(before) > 0 {
 			<-time.After(q.Config.Heartbeat.StaleAfter)
-			for host, sequence := range q.masterBeats(ctx, dev) {
+			for host, sequence := range q.masterHeartbeats(ctx, dev) {
 				if sequence != before[host] {
 					err = fmt.Errorf("the heartbeat of %s on store %s shows that it is the master: the cluster has a quorum, so repair the network instead", host, s.Name)
 				}
@@ -40,9 +40,9 @@ func (q QuorumRecovery) masterOnStore(ctx context.Context) error {
 	return nil
 }
 
-// masterBeats returns the heartbeat sequence number of each other host that claims on this store to be the
+// masterHeartbeats returns the heartbeat sequence number of each other host that claims on this store to be the
 // master. The result is empty if the store cannot be read.
-func (q QuorumRecovery) masterBeats(ctx context.Context, dev storagebeat.Device) map[string]uint64 {
+func (q QuorumRecovery) masterHeartbeats(ctx context.Context, dev storagebeat.Device) map[string]uint64 {
 	ctx, cancel := context.WithTimeout(ctx, q.Config.Heartbeat.IOTimeout)
 	defer cancel()
 	contents, _ := dev.ReadAll(ctx)

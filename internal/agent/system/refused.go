@@ -16,7 +16,7 @@ func refusedDevice(host haven.HostID, name string, d config.Device, why error) p
 	key := string(host) + "/" + name
 	dev := power.Device{Name: name, Key: key, Address: key, Driver: refusedDriver{why}, Storage: d.StorageOnly()}
 	if c := d.Command; d.Driver == "command" {
-		dev.Storage, dev.Chassis, dev.Completion, dev.OnAtBoot = c.Proves == config.ProvesStorage, c.Chassis(), c.OffLimit(), c.Unfences()
+		dev.Storage, dev.Chassis, dev.Completion, dev.OnAtBoot = c.Proves == config.ProvesStorage, c.ReportsHostPower(), c.OffCompletionTimeout(), c.UnfencesAtBoot()
 	}
 	return dev
 }

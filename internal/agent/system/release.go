@@ -21,19 +21,19 @@ import (
 
 // ReleaseVMs hands this host's VMs back to libvirt for 'haven reset', which then moves the boot gate's
 // list aside. The configuration may be missing or broken.
-func ReleaseVMs(ctx context.Context, which handover.Release, configPath string, out io.Writer) (err error) {
+func ReleaseVMs(ctx context.Context, which handover.AutostartScope, configPath string, out io.Writer) (err error) {
 	dataDir, err := config.DataDir(configPath)
 	if err != nil {
 		return err
 	}
-	if which != handover.ReleaseCheck {
+	if which != handover.AutostartCheckOnly {
 		unlock, err := lockDir(dataDir)
 		if err != nil {
 			return err
 		}
 		defer unlock() //nolint:errcheck // The lock also ends with the process.
 	}
-	all, err := vms.TakenFile(filepath.Join(dataDir, vms.TakenName)).Load()
+	all, err := vms.AutostartFile(filepath.Join(dataDir, vms.AutostartFileName)).Load()
 	if err != nil {
 		return fmt.Errorf("%w; move the file away, and set the VMs' autostart yourself", err)
 	}
@@ -51,16 +51,16 @@ func ReleaseVMs(ctx context.Context, which handover.Release, configPath string, 
 }
 
 // releaseVMs restores the autostart of the VMs that this host owns. For the other VMs it switches
-// autostart off once more, because the boot gate will no longer do so (P1). With handover.ReleaseCheck it
+// autostart off once more, because the boot gate will no longer do so (P1). With handover.AutostartCheckOnly it
 // changes nothing, and returns an error if this host owns protected VMs.
-func releaseVMs(ctx context.Context, which handover.Release, all map[haven.VMID]vms.Taken, boot haven.BootID,
+func releaseVMs(ctx context.Context, which handover.AutostartScope, all map[haven.VMID]vms.AutostartRecord, boot haven.BootID,
 	set func(context.Context, haven.VMID, bool) error, out io.Writer,
 ) error {
 	var owned []string
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		was := all[id]
-		if which == handover.ReleaseCheck {
-			if was.Ours(boot) {
+		if which == handover.AutostartCheckOnly {
+			if was.OwnedInBoot(boot) {
 				owned = append(owned, was.Name)
 			}
 			continue
@@ -69,7 +69,7 @@ func releaseVMs(ctx context.Context, which handover.Release, all map[haven.VMID]
 			fmt.Fprintf(out, "%s did not get its autostart back. If it belongs here, run: virsh autostart %s\n", was.Name, plain.ShellQuote(was.Name))
 			continue
 		}
-		own := which == handover.ReleaseAll && was.Here || which == handover.ReleaseCurrent && was.Ours(boot)
+		own := which == handover.AutostartAll && was.Here || which == handover.AutostartCurrentBoot && was.OwnedInBoot(boot)
 		if own && !was.Autostart {
 			continue
 		}
@@ -91,7 +91,7 @@ func releaseVMs(ctx context.Context, which handover.Release, all map[haven.VMID]
 		}
 	}
 	if len(owned) > 0 {
-		return fmt.Errorf("the cluster protects VMs on this host: %s", plain.JoinSome(owned, 5))
+		return fmt.Errorf("the cluster protects VMs on this host: %s", plain.JoinAtMost(owned, 5))
 	}
 	return nil
 }

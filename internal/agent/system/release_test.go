@@ -14,29 +14,29 @@ import (
 
 // P1: after a reset, libvirt starts only the VMs that no other host can have.
 func TestReleaseVMs(t *testing.T) {
-	all := map[haven.VMID]vms.Taken{
+	all := map[haven.VMID]vms.AutostartRecord{
 		"own":       {Name: "own", Autostart: true, Here: true, Boot: "now"},
 		"manual":    {Name: "manual", Here: true, Boot: "now"},
 		"earlier":   {Name: "earlier", Autostart: true, Here: true, Boot: "before"},
 		"elsewhere": {Name: "elsewhere", Autostart: true, Boot: "now"},
 	}
-	for which, want := range map[handover.Release]map[haven.VMID]bool{
-		handover.ReleaseCheck:   {},
-		handover.ReleaseNone:    {"own": false, "manual": false, "earlier": false, "elsewhere": false},
-		handover.ReleaseCurrent: {"own": true, "earlier": false, "elsewhere": false},
-		handover.ReleaseAll:     {"own": true, "earlier": true, "elsewhere": false},
+	for which, want := range map[handover.AutostartScope]map[haven.VMID]bool{
+		handover.AutostartCheckOnly:   {},
+		handover.AutostartNone:        {"own": false, "manual": false, "earlier": false, "elsewhere": false},
+		handover.AutostartCurrentBoot: {"own": true, "earlier": false, "elsewhere": false},
+		handover.AutostartAll:         {"own": true, "earlier": true, "elsewhere": false},
 	} {
 		got := map[haven.VMID]bool{}
 		err := releaseVMs(t.Context(), which, all, "now", func(_ context.Context, id haven.VMID, on bool) error {
 			got[id] = on
 			return nil
 		}, io.Discard)
-		if !maps.Equal(got, want) || (err != nil) != (which == handover.ReleaseCheck) || err != nil && strings.Contains(err.Error(), "earlier") {
+		if !maps.Equal(got, want) || (err != nil) != (which == handover.AutostartCheckOnly) || err != nil && strings.Contains(err.Error(), "earlier") {
 			t.Errorf("%s: got %v, %v; want %v", which, got, err, want)
 		}
 	}
 	for cause, fails := range map[error]bool{haven.ErrNotFound: false, haven.ErrUnavailable: true} {
-		err := releaseVMs(t.Context(), handover.ReleaseAll, all, "now", func(context.Context, haven.VMID, bool) error { return cause }, io.Discard)
+		err := releaseVMs(t.Context(), handover.AutostartAll, all, "now", func(context.Context, haven.VMID, bool) error { return cause }, io.Discard)
 		if (err != nil) != fails {
 			t.Errorf("libvirt answers %v: got %v", cause, err)
 		}

@@ -15,16 +15,16 @@ import (
 const endClusterAdvice = `To end the whole cluster instead, and leave each VM running where it is, first run
 'systemctl stop havend' on every host, and then 'haven reset --force' on each`
 
-// Removable returns an error for the operator if Haven's package must not be uninstalled yet. A member
+// CheckUninstall returns an error for the operator if Haven's package must not be uninstalled yet. A member
 // must first leave the cluster, which needs its agent; otherwise the cluster would keep counting on its
 // vote. Protected VMs must first be handed back to libvirt; otherwise, after a reboot, they would either
 // not start at all, or start although they run elsewhere by then.
-func Removable(configPath string) error {
+func CheckUninstall(configPath string) error {
 	dataDir, err := config.DataDir(configPath)
 	if err != nil {
 		return fmt.Errorf("cannot find the agent's data directory: %w", err)
 	}
-	all, err := vms.TakenFile(filepath.Join(dataDir, vms.TakenName)).Load()
+	all, err := vms.AutostartFile(filepath.Join(dataDir, vms.AutostartFileName)).Load()
 	if err != nil {
 		return fmt.Errorf("cannot read the list of VMs whose autostart Haven manages: %w; run 'haven reset' before you remove the package", err)
 	}
@@ -35,7 +35,7 @@ func Removable(configPath string) error {
 		}
 	}
 	slices.Sort(names)
-	protects := "the cluster protects VMs on this host: " + plain.JoinSome(names, 10)
+	protects := "the cluster protects VMs on this host: " + plain.JoinAtMost(names, 10)
 	settings := joinedSettings(configPath, dataDir)
 	switch hasPeers := len(settings.Hosts()) > 1; {
 	case hasPeers && len(names) > 0:

@@ -30,9 +30,9 @@ func TestRemovable(t *testing.T) {
 		"damaged list of VMs": {damaged: true, refusal: "cannot read"},
 	} {
 		dir := t.TempDir()
-		path, taken := filepath.Join(dir, "haven.yaml"), filepath.Join(dir, vms.TakenName)
+		path, taken := filepath.Join(dir, "haven.yaml"), filepath.Join(dir, vms.AutostartFileName)
 		err := errors.Join(os.WriteFile(path, []byte("data_dir: "+dir), 0o600),
-			vms.TakenFile(taken).Save(map[haven.VMID]vms.Taken{gateVM1: {Name: "vm1", Here: c.owner}, gateVM2: {Name: "vm2"}}))
+			vms.AutostartFile(taken).Save(map[haven.VMID]vms.AutostartRecord{gateVM1: {Name: "vm1", Here: c.owner}, gateVM2: {Name: "vm2"}}))
 		settings := config.Settings{"cluster": "prod"}
 		for i := range c.hosts {
 			settings[fmt.Sprintf("hosts.h%d.address", i)] = fmt.Sprint("192.0.2.", i+1)
@@ -49,7 +49,7 @@ func TestRemovable(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := Removable(path); (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
+		if err := CheckUninstall(path); (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
 			t.Errorf("%s: got %v, want %q", name, err, c.refusal)
 		}
 	}

@@ -12,18 +12,18 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-// rereading wraps the driver of a device whose password may change. When the device refuses the
+// rereadingDriver wraps the driver of a device whose password may change. When the device refuses the
 // credentials, it reads the files again, and retries once if the password has changed. It never
 // retries with the same password, because that locks accounts.
-type rereading struct {
+type rereadingDriver struct {
 	fencing.Driver
 	secrets []*config.SecretFile
 }
 
-// do runs call. If the credentials are refused, it reloads the files, and runs call once more if they have
+// retryWithNewSecrets runs call. If the credentials are refused, it reloads the files, and runs call once more if they have
 // changed. It compares change counters, because another device that shares a file may already have
 // reloaded it.
-func (d rereading) do(ctx context.Context, call func() error) error {
+func (d rereadingDriver) retryWithNewSecrets(ctx context.Context, call func() error) error {
 	var before []uint64
 	for _, f := range d.secrets {
 		_, _ = f.Text() // Load it now, so that the first read does not count as a change. call reports any error.
@@ -45,31 +45,33 @@ func (d rereading) do(ctx context.Context, call func() error) error {
 }
 
 // Power reads the power state.
-func (d rereading) Power(ctx context.Context) (r fencing.Reading, err error) {
-	err = d.do(ctx, func() (err error) { r, err = d.Driver.Power(ctx); return err })
+func (d rereadingDriver) Power(ctx context.Context) (r fencing.Reading, err error) {
+	err = d.retryWithNewSecrets(ctx, func() (err error) { r, err = d.Driver.Power(ctx); return err })
 	return r, err
 }
 
 // Set sends a power command. The permit is asked for each attempt (P3).
-func (d rereading) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
-	return d.do(ctx, func() error { return d.Driver.Set(ctx, action, permit) })
+func (d rereadingDriver) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
+	return d.retryWithNewSecrets(ctx, func() error { return d.Driver.Set(ctx, action, permit) })
 }
 
 // Light switches the identify light on for the given time, or off. The permit is asked for each attempt
 // (P3).
-func (d rereading) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
-	return d.do(ctx, func() error { return fencing.Light(ctx, d.Driver, length, permit) })
+func (d rereadingDriver) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
+	return d.retryWithNewSecrets(ctx, func() error { return fencing.Light(ctx, d.Driver, length, permit) })
 }
 
 // Identity asks for the GUID.
-func (d rereading) Identity(ctx context.Context) (id fencing.GUID, err error) {
-	err = d.do(ctx, func() (err error) { id, err = d.Driver.Identity(ctx); return err })
+func (d rereadingDriver) Identity(ctx context.Context) (id fencing.GUID, err error) {
+	err = d.retryWithNewSecrets(ctx, func() (err error) { id, err = d.Driver.Identity(ctx); return err })
 	return id, err
 }
 
 // Examine runs the driver's own test, if it has one. It needs no retry, because a successful reading
 // precedes it.
-func (d rereading) Examine(ctx context.Context) error { return power.ExamineDriver(ctx, d.Driver) }
+func (d rereadingDriver) Examine(ctx context.Context) error {
+	return power.ExamineDriver(ctx, d.Driver)
+}
 
 // rereadingCommand wraps the driver of a command, which cannot report a wrong password. After any failure
 // it reads the password file again.
@@ -78,23 +80,23 @@ type rereadingCommand struct {
 	password *config.SecretFile
 }
 
-func (d rereadingCommand) after(err error) {
+func (d rereadingCommand) reloadOnError(err error) {
 	if err != nil {
-		d.password.Refused()
+		d.password.MarkRejected()
 	}
 }
 
 // Power asks for the status.
 func (d rereadingCommand) Power(ctx context.Context) (fencing.Reading, error) {
 	r, err := d.Driver.Power(ctx)
-	d.after(err)
+	d.reloadOnError(err)
 	return r, err
 }
 
 // Set sends a power command.
 func (d rereadingCommand) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
 	err := d.Driver.Set(ctx, action, permit)
-	d.after(err)
+	d.reloadOnError(err)
 	return err
 }
 
@@ -104,14 +106,14 @@ func (d rereadingCommand) Drain(ctx context.Context) error { return power.DrainD
 // Examine runs the program's own test.
 func (d rereadingCommand) Examine(ctx context.Context) error {
 	err := power.ExamineDriver(ctx, d.Driver)
-	d.after(err)
+	d.reloadOnError(err)
 	return err
 }
 
 // Light switches the identify light on for the given time, or off.
 func (d rereadingCommand) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
 	err := fencing.Light(ctx, d.Driver, length, permit)
-	d.after(err)
+	d.reloadOnError(err)
 	return err
 }
 
@@ -126,7 +128,7 @@ func (s rereadingSender) Send(ctx context.Context, m notify.Message) error {
 	err := s.Sender.Send(ctx, m)
 	if err != nil {
 		for _, f := range s.secrets {
-			f.Refused()
+			f.MarkRejected()
 		}
 	}
 	return err

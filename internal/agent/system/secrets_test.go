@@ -54,7 +54,7 @@ func TestSharedPasswordFile(t *testing.T) {
 	write("old")
 	f := config.NewSecrets(slog.New(slog.DiscardHandler)).File(path)
 	read := func(d *locked) error {
-		_, err := rereading{d, []*config.SecretFile{f}}.Power(t.Context())
+		_, err := rereadingDriver{d, []*config.SecretFile{f}}.Power(t.Context())
 		return err
 	}
 	a, b := &locked{file: f, takes: "old"}, &locked{file: f, takes: "old"}
@@ -77,7 +77,7 @@ func TestSharedPasswordFile(t *testing.T) {
 	}
 	fresh := config.NewSecrets(slog.New(slog.DiscardHandler)).File(path)
 	c := &locked{file: fresh, takes: "other"}
-	if _, err := (rereading{c, []*config.SecretFile{fresh}}).Power(t.Context()); err == nil || len(c.calls) != 1 {
+	if _, err := (rereadingDriver{c, []*config.SecretFile{fresh}}).Power(t.Context()); err == nil || len(c.calls) != 1 {
 		t.Errorf("read for the first time: %v after %q", err, c.calls)
 	}
 }

@@ -158,7 +158,7 @@ func DropHosts(cfg *config.Config, self haven.HostID, names []string, out io.Wri
 // RefreshAddress returns newer settings from the other hosts if this host lacks its first address, which may
 // have been changed while the agent was down. Otherwise it returns cfg.
 func RefreshAddress(ctx context.Context, cfg *config.Config, host haven.HostID, opts ...config.Option) (*config.Config, error) {
-	if !cfg.Managed() || !paths.Missing(netx.Real{}, cfg.Hosts[host].Address) {
+	if !cfg.Managed() || !paths.AddressUnassigned(netx.Real{}, cfg.Hosts[host].Address) {
 		return cfg, nil
 	}
 	local, err := config.LoadLocal(cfg.File(), opts...)

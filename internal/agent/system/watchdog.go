@@ -39,13 +39,13 @@ func (r Real) openWatchdog(boot haven.BootID) (*selffence.Watchdog, error) {
 	return &selffence.Watchdog{
 		Terms: devices.termsOf(host.Fencing.Watchdog, left), TermsOf: devices.termsOf, Open: devices.open,
 		Holder: &watchdogHolder{client: fdhold.WatchdogSocket},
-		Left:   left, Save: file.Save, Self: watchdog.Record{Boot: boot, PID: pid, Started: started}, Gone: goneBefore(pid, started),
-		Share: r.shareFeeds, Kill: feeding.Killer(r.Log), Prepare: r.prepareForWatchdog, Reset: service.ResetMachine,
+		Left:   left, Save: file.Save, Self: watchdog.Record{Boot: boot, PID: pid, Started: started}, Gone: newExitCheck(pid, started),
+		Share: r.createFeedingState, Kill: feeding.Killer(r.Log), Prepare: r.prepareForWatchdog, Reset: service.ResetMachine,
 	}, nil
 }
 
-// shareFeeds returns the state that the helper needs to feed the watchdog, or nil.
-func (r Real) shareFeeds() *feeding.State {
+// createFeedingState returns the state that the helper needs to feed the watchdog, or nil.
+func (r Real) createFeedingState() *feeding.State {
 	state, err := feeding.Create(handover.FeedsFile)
 	if err != nil {
 		r.Log.Error("the helper cannot feed the watchdog, so this host is reset if its agent fails", "error", err)
@@ -112,11 +112,11 @@ func chooseWatchdog(finder watchdog.Finder, left watchdog.Record, log *slog.Logg
 	return c.Device, nil
 }
 
-// goneBefore returns a function that reports whether an earlier agent process has ended, and so can
+// newExitCheck returns a function that reports whether an earlier agent process has ended, and so can
 // no longer pet the watchdog. pid and started identify this process. A predecessor with the same
 // values counts as ended: the agent re-executed itself to rejoin the cluster, and the exec ended the
 // old threads and closed the device.
-func goneBefore(pid int, started uint64) func(int, uint64) bool {
+func newExitCheck(pid int, started uint64) func(int, uint64) bool {
 	return func(earlier int, earlierStarted uint64) bool {
 		return earlier == pid && earlierStarted == started || watchdog.Gone(earlier, earlierStarted)
 	}

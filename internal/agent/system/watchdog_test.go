@@ -12,10 +12,10 @@ func TestAgentDoesNotWaitForItselfAfterExec(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !goneBefore(pid, started)(pid, started) {
+	if !newExitCheck(pid, started)(pid, started) {
 		t.Error("the agent waits for its own process")
 	}
-	if goneBefore(pid+1, started)(pid, started) {
+	if newExitCheck(pid+1, started)(pid, started) {
 		t.Error("another agent does not wait for this running process")
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Keep is the minimum number of recent events that a Log retains for reconnecting clients.
-const Keep = 4096
+// MinRetained is the minimum number of recent events that a Log retains for reconnecting clients.
+const MinRetained = 4096
 
 // ID is a position in the event stream: the ledger's generation, the Raft log index, and the event's
 // number within that log entry, starting at 1. A position need not have an event; it covers all events
@@ -95,7 +95,7 @@ func (l *Log) Add(generation, index uint64, at time.Time, events []ledger.Event)
 			Message: e.Text, VMName: e.VMName,
 		}})
 	}
-	if old := len(l.kept) - Keep; old > Keep/4 { // Trim in batches, not on every call.
+	if old := len(l.kept) - MinRetained; old > MinRetained/4 { // Trim in batches, not on every call.
 		l.since = l.kept[old-1].id
 		l.kept, l.first = slices.Clone(l.kept[old:]), l.first+uint64(old)
 	}
@@ -105,8 +105,8 @@ func (l *Log) Add(generation, index uint64, at time.Time, events []ledger.Event)
 // endOfEntry is an ID.N that sorts after all events of a log entry whose event count is unknown.
 const endOfEntry = 1 << 30
 
-// Jump records that the ledger was replaced by a newer snapshot, so the events in between are lost.
-func (l *Log) Jump(generation, index uint64) {
+// RecordGap records that the ledger was replaced by a newer snapshot, so the events in between are lost.
+func (l *Log) RecordGap(generation, index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.at = ID{generation, index, endOfEntry}
@@ -144,9 +144,9 @@ type page struct {
 	gap    *ID
 	events []client.Event
 	at     ID // the reader's position after this page
-	// rest is set if more events are already available. Otherwise, more is closed when some arrive.
-	rest bool
-	more <-chan struct{}
+	// hasMore is set if more events are already available. Otherwise, more is closed when some arrive.
+	hasMore bool
+	more    <-chan struct{}
 }
 
 // read returns the events that were added since the previous read.
@@ -171,7 +171,7 @@ func (r *reader) read() page {
 		p.gap = &before
 	}
 	if len(todo) > batch {
-		todo, p.at, p.rest = todo[:batch], todo[batch-1].id, true
+		todo, p.at, p.hasMore = todo[:batch], todo[batch-1].id, true
 	}
 	r.next += uint64(len(todo))
 	for _, e := range todo {

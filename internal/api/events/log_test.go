@@ -36,7 +36,7 @@ type agent struct {
 // ledger instead.
 func (a *agent) follow(history []entry, to int, jump bool) {
 	if jump && to > a.done {
-		a.log.Jump(history[to-1].generation, history[to-1].index)
+		a.log.RecordGap(history[to-1].generation, history[to-1].index)
 		a.done = to
 	}
 	for ; a.done < to; a.done++ {
@@ -80,7 +80,7 @@ func TestListenersMissNothing(t *testing.T) {
 				a := agents[rapid.IntRange(0, 1).Draw(t, "agent")]
 				a.follow(history, rapid.IntRange(a.done, len(history)).Draw(t, "to"), rapid.IntRange(0, 9).Draw(t, "jump") == 0)
 			default: // the listener comes back, and reads some
-				r := &reader{log: agents[rapid.IntRange(0, 1).Draw(t, "where")].log, from: From{After: after, Latest: Keep}}
+				r := &reader{log: agents[rapid.IntRange(0, 1).Draw(t, "where")].log, from: From{After: after, Latest: MinRetained}}
 				for range rapid.IntRange(1, 4).Draw(t, "pages") {
 					p := r.read()
 					if p.gap != nil {
@@ -118,11 +118,11 @@ func add(l *Log, index uint64, n int) {
 func TestJumpIntoAnEntry(t *testing.T) {
 	whole, jumped := NewLog(), NewLog()
 	add(whole, 3, batch+1)
-	jumped.Jump(1, 3)
+	jumped.RecordGap(1, 3)
 	for _, l := range []*Log{whole, jumped} {
 		add(l, 4, 1)
 	}
-	half := (&reader{log: whole, from: From{Latest: Keep}}).read().at
+	half := (&reader{log: whole, from: From{Latest: MinRetained}}).read().at
 	if half != (ID{1, 3, batch}) {
 		t.Fatalf("half of the entry is up to %v", half)
 	}
@@ -137,22 +137,22 @@ func TestJumpIntoAnEntry(t *testing.T) {
 // TestKeepsTheLatest: the log is bounded, and who knows something older is told so.
 func TestKeepsTheLatest(t *testing.T) {
 	l := NewLog()
-	for i := range uint64(3 * Keep) {
+	for i := range uint64(3 * MinRetained) {
 		add(l, i+1, 1)
 	}
-	if n := len(l.kept); n < Keep || n > 2*Keep {
+	if n := len(l.kept); n < MinRetained || n > 2*MinRetained {
 		t.Errorf("%d events are kept", n)
 	}
-	old, fresh := &reader{log: l, from: From{After: &ID{1, 5, 1}}}, &reader{log: l, from: From{After: &ID{1, 3*Keep - 1, 1}}}
-	if p := old.read(); p.gap == nil || !p.rest || p.events[0].ID != l.kept[0].id.String() {
+	old, fresh := &reader{log: l, from: From{After: &ID{1, 5, 1}}}, &reader{log: l, from: From{After: &ID{1, 3*MinRetained - 1, 1}}}
+	if p := old.read(); p.gap == nil || !p.hasMore || p.events[0].ID != l.kept[0].id.String() {
 		t.Errorf("after event 5: %+v", p.gap)
 	}
-	if p := fresh.read(); p.gap != nil || len(p.events) != 1 || p.events[0].At.Unix() != 3*Keep {
+	if p := fresh.read(); p.gap != nil || len(p.events) != 1 || p.events[0].At.Unix() != 3*MinRetained {
 		t.Errorf("after the last but one: %+v", p)
 	}
 	// One who reads too slowly is told, too.
-	for i := range uint64(3 * Keep) {
-		add(l, 3*Keep+i+1, 1)
+	for i := range uint64(3 * MinRetained) {
+		add(l, 3*MinRetained+i+1, 1)
 	}
 	if p := fresh.read(); p.gap == nil {
 		t.Error("events were missed and there is no gap")
@@ -267,8 +267,8 @@ func TestStreamsAreBounded(t *testing.T) {
 		if len(l.listeners) != MaxStreams/MaxStreamsEach {
 			t.Errorf("%v", l.listeners)
 		}
-		l.leave("p0") // There is room, but not for everybody.
-		if l.listen("p1") || !l.listen("p0") {
+		l.removeStream("p0") // There is room, but not for everybody.
+		if l.addStream("p1") || !l.addStream("p0") {
 			t.Errorf("one has more than %d streams: %v", MaxStreamsEach, l.listeners)
 		}
 		stop()

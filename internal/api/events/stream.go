@@ -30,10 +30,10 @@ var ErrTooMany = errors.New("too many listen to events at this agent already, or
 // Stream sends server-sent events to the caller named by until ctx ends, send fails, or an hour has
 // passed. If once is set, it returns after sending the buffered events.
 func (l *Log) Stream(ctx context.Context, by string, from From, once bool, send func([]byte) error) error {
-	if !l.listen(by) {
+	if !l.addStream(by) {
 		return ErrTooMany
 	}
-	defer l.leave(by)
+	defer l.removeStream(by)
 	ctx, cancel := context.WithTimeout(ctx, maxStreamDuration)
 	defer cancel()
 	quiet := time.NewTicker(keepAliveInterval)
@@ -50,7 +50,7 @@ func (l *Log) Stream(ctx context.Context, by string, from From, once bool, send 
 		}
 		piece = nil
 		switch {
-		case p.rest:
+		case p.hasMore:
 			continue
 		case once:
 			return nil
@@ -65,8 +65,8 @@ func (l *Log) Stream(ctx context.Context, by string, from From, once bool, send 
 	}
 }
 
-// listen registers a new stream, and returns false if a limit is reached.
-func (l *Log) listen(by string) bool {
+// addStream registers a new stream, and returns false if a limit is reached.
+func (l *Log) addStream(by string) bool {
 	l.listening.Lock()
 	defer l.listening.Unlock()
 	if l.streams >= MaxStreams || l.listeners[by] >= MaxStreamsEach {
@@ -77,7 +77,7 @@ func (l *Log) listen(by string) bool {
 	return true
 }
 
-func (l *Log) leave(by string) {
+func (l *Log) removeStream(by string) {
 	l.listening.Lock()
 	defer l.listening.Unlock()
 	l.streams--

@@ -58,7 +58,7 @@ func (e *Endpoint[Q, A]) Call(ctx context.Context, host haven.HostID, q Q) (A, e
 }
 
 func (e *Endpoint[Q, A]) route() api.Route {
-	return api.Route{Pattern: e.pattern, Need: api.NeedHost, MaxBytes: e.maxRequest, Serve: func(ctx context.Context, c *api.Call) (any, error) {
+	return api.Route{Pattern: e.pattern, Access: api.AccessHost, MaxBytes: e.maxRequest, Serve: func(ctx context.Context, c *api.Call) (any, error) {
 		var q Q
 		if err := e.decode(c, &q); err != nil {
 			return nil, err
@@ -79,6 +79,6 @@ func add[Q, A any](c *Calls, pattern string, maxRequest, maxAnswer int64, decode
 func strict[Q any](c *api.Call, q *Q) error { return c.Decode(q) }
 
 // lenient ignores unknown fields. It is for requests that only report or observe.
-func lenient[Q any](c *api.Call, q *Q) error { return c.Hear(q) }
+func lenient[Q any](c *api.Call, q *Q) error { return c.DecodeLenient(q) }
 
 func noRequest(*api.Call, *None) error { return nil }

@@ -17,11 +17,11 @@ const (
 // ClaimRequest asks whether a VM may be started by hand on the calling host.
 type ClaimRequest struct {
 	Claim ledger.Claim `json:"claim"`
-	// Unidentified is set if the host could not identify the VM's disks in time. The claim then has only their paths.
-	Unidentified bool `json:"unidentified,omitempty"`
-	// Departed is set if the VM last left the host by a migration.
-	Departed bool `json:"departed,omitempty"`
-	// Override and MaybeIncoming are as in hook.Start.
+	// DisksUnidentified is set if the host could not identify the VM's disks in time. The claim then has only their paths.
+	DisksUnidentified bool `json:"unidentified,omitempty"`
+	// MigratedAway is set if the VM last left the host by a migration.
+	MigratedAway bool `json:"departed,omitempty"`
+	// Override and MaybeIncoming are as in hook.StartRequest.
 	Override      bool `json:"override,omitempty"`
 	MaybeIncoming bool `json:"maybe_incoming,omitempty"`
 }
@@ -33,8 +33,8 @@ type ClaimAnswer struct {
 	InUse bool `json:"in_use,omitempty"`
 	// Firmware is the encrypted state that the host must restore first.
 	Firmware []byte `json:"firmware,omitempty"`
-	// Last is nil for an unprotected VM, and from an older master.
-	Last *LastRun `json:"last,omitempty"`
+	// LastRun is nil for an unprotected VM, and from an older master.
+	LastRun *LastRun `json:"last,omitempty"`
 }
 
 // LastRun is what the master knows about a VM's most recent run. The claimant uses it to refuse a start from
@@ -52,8 +52,8 @@ type LastRun struct {
 	SameDisks bool `json:"same_disks,omitempty"`
 	// Confirmed is set if the VM's last host or an operator confirms that there are no newer disks.
 	Confirmed bool `json:"confirmed,omitempty"`
-	// Home is set if changes to the claimant's own definition count.
-	Home bool `json:"home,omitempty"`
+	// OwnDefinitionCounts is set if changes to the claimant's own definition count.
+	OwnDefinitionCounts bool `json:"home,omitempty"`
 	// Abandoned and Unused are as in [haven.DefinitionSource].
 	Abandoned haven.DiskSum        `json:"abandoned,omitempty"`
 	Unused    []haven.ImageVersion `json:"unused,omitempty"`

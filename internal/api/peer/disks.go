@@ -32,10 +32,10 @@ type WatchedDisk struct {
 
 // DiskAnswer is the neighbour's result so far.
 type DiskAnswer struct {
-	Active haven.Tri     `json:"active"`
-	Age    client.Millis `json:"age_ms"`             // of its latest reading
-	Quiet  client.Millis `json:"quiet_ms,omitempty"` // from the last change that it found to that reading
-	Span   client.Millis `json:"span_ms,omitempty"`  // how long all disks have been unchanged
-	Seen   int           `json:"seen"`               // number of files that could be examined
-	Why    string        `json:"why,omitempty"`
+	Active          haven.Tri     `json:"active"`
+	Age             client.Millis `json:"age_ms"`             // of its latest reading
+	SinceLastChange client.Millis `json:"quiet_ms,omitempty"` // from the last change that it found to that reading
+	UnchangedFor    client.Millis `json:"span_ms,omitempty"`  // how long all disks have been unchanged
+	UsableFiles     int           `json:"seen"`               // number of files that could be examined
+	Why             string        `json:"why,omitempty"`
 }

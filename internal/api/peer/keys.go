@@ -6,7 +6,7 @@ import (
 
 // KeyChange asks one agent to carry out a step of a gossip key rotation: to add, use or remove a key.
 type KeyChange struct {
-	Do          string           `json:"do"`
+	Step        string           `json:"do"`
 	Key         client.SecretKey `json:"key,omitempty"` // to install
 	Fingerprint string           `json:"fingerprint"`
 }

@@ -20,8 +20,8 @@ type NFSRelease struct {
 type NFSReleaseAnswer struct {
 	// Ticket is the result of the first request, or nil if the server has no such client.
 	Ticket *nfs4.Ticket `json:"ticket,omitempty"`
-	// Alive is set if the supposedly dead host answered the check, and is the address at which it did.
-	Alive string `json:"alive,omitempty"`
+	// AliveAddress is set if the supposedly dead host answered the check, and is the address at which it did.
+	AliveAddress string `json:"alive,omitempty"`
 	// Stale is set if the server refused the ticket.
 	Stale bool `json:"stale,omitempty"`
 	// Failure says why the server could not be asked, or what it refused.

@@ -7,8 +7,8 @@ import "github.com/haven-ha/haven/internal/config"
 type Pace struct {
 	// ID is a digest of the configured values.
 	ID string `json:"id"`
-	// Transition holds the conservative values that the agent uses after a change, until Ack.Settled equals ID.
+	// Transition holds the conservative values that the agent uses after a change, until Ack.SettledPaceID equals ID.
 	Transition *config.Transition `json:"transition,omitempty"`
-	// Lacks describes the step that the host has yet to complete for the change.
-	Lacks string `json:"lacks,omitempty"`
+	// PendingStep describes the step that the host has yet to complete for the change.
+	PendingStep string `json:"lacks,omitempty"`
 }

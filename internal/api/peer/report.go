@@ -31,8 +31,8 @@ type Report struct {
 	Identity
 	// Removable is set once the agent knows that its host is being removed, and has disarmed its watchdog.
 	Removable bool `json:"removable,omitempty"`
-	// Highest is the newest term that the agent has seen.
-	Highest haven.Term `json:"highest_term"`
+	// HighestTerm is the newest term that the agent has seen.
+	HighestTerm haven.Term `json:"highest_term"`
 	// InventorySHA is the inventory's digest. Inventory is sent only when the master does not know
 	// that digest.
 	InventorySHA string           `json:"inventory_sha"`
@@ -55,13 +55,13 @@ type Report struct {
 	Orders     []haven.OrderReport `json:"orders,omitempty"`
 	// Pace is nil while the settings come from a file.
 	Pace *Pace `json:"pace,omitempty"`
-	// Refuses is the reason why the agent accepts no orders now, or empty.
-	Refuses string `json:"refuses,omitempty"`
-	// Released are the VMs that the agent has stopped as its configured response to a failure, such as
+	// WhyRefusesOrders is the reason why the agent accepts no orders now, or empty.
+	WhyRefusesOrders string `json:"refuses,omitempty"`
+	// StoppedByResponse are the VMs that the agent has stopped as its configured response to a failure, such as
 	// isolation, so that they can restart elsewhere.
-	Released []haven.VMID `json:"released,omitempty"`
-	// Departed are the VMs that migrated away, also in earlier boots. It is sent until the host is registered.
-	Departed haven.Departures `json:"departed,omitzero"`
+	StoppedByResponse []haven.VMID `json:"released,omitempty"`
+	// MigratedAway are the VMs that migrated away, also in earlier boots. It is sent until the host is registered.
+	MigratedAway haven.Departures `json:"departed,omitzero"`
 	// PreviousBoot is sent for a short time after a reboot.
 	PreviousBoot *PreviousBoot `json:"previous_boot,omitempty"`
 	// Leaving is set by an agent's last reports.
@@ -100,7 +100,7 @@ type Report struct {
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest checksum of the agent's own copy of the ledger.
 	Ledger LedgerMark `json:"ledger,omitzero"`
-	// DiskSums holds the disk checksums of the hosts in Ack.Watch, and this host's own if they are new.
+	// DiskSums holds the disk checksums of the hosts in Ack.WatchedHosts, and this host's own if they are new.
 	DiskSums []DiskSums `json:"disk_sums,omitempty"`
 	// Startup tells a master whose agent has just restarted how long the cluster has been running.
 	Startup Startup `json:"startup,omitzero"`
@@ -155,12 +155,12 @@ type ObserverView struct {
 // StoreView is the health of one heartbeat store as one agent sees it: whether the agent reads its
 // own heartbeat back, and whether the heartbeats of other hosts change.
 type StoreView struct {
-	Store   string    `json:"store"`
-	ID      string    `json:"id,omitempty"` // empty if it is unknown, or from an older agent
-	OwnBack haven.Tri `json:"own_back"`
-	Others  haven.Tri `json:"others"`
-	Hung    bool      `json:"hung,omitempty"`
-	Why     string    `json:"why,omitempty"`
+	Store        string    `json:"store"`
+	ID           string    `json:"id,omitempty"` // empty if it is unknown, or from an older agent
+	OwnReadBack  haven.Tri `json:"own_back"`
+	OthersMoving haven.Tri `json:"others"`
+	Hung         bool      `json:"hung,omitempty"`
+	Why          string    `json:"why,omitempty"`
 	// ReadMicros and WriteMicros are how long the latest read and write took. They are for display only.
 	ReadMicros  int64 `json:"read_us,omitempty"`
 	WriteMicros int64 `json:"write_us,omitempty"`
@@ -171,26 +171,26 @@ type StoreView struct {
 type HeartbeatView struct {
 	Store   string `json:"store"`
 	StoreID string `json:"store_id,omitempty"` // the identity of what was read
-	// Vouched means that the record was intact, and that the same read returned the reader's own
+	// Verified means that the record was intact, and that the same read returned the reader's own
 	// heartbeat.
-	Vouched bool `json:"vouched,omitempty"`
+	Verified bool `json:"vouched,omitempty"`
 	// Watchdog is the bound of the armed watchdog in the record, or 0 for none.
-	Watchdog   client.Millis     `json:"watchdog_ms,omitempty"`
-	Host       haven.HostID      `json:"host"`
-	Helper     bool              `json:"helper,omitempty"` // written by the helper
-	Absent     bool              `json:"absent,omitempty"`
-	Moving     haven.Tri         `json:"moving"`
-	Still      bool              `json:"still,omitempty"`   // overdue, and this reader never saw it change
-	Undated    bool              `json:"undated,omitempty"` // see storagebeat.View
-	Late       client.Millis     `json:"late_ms,omitempty"` // likewise
-	Took       client.Millis     `json:"took_ms,omitempty"` // likewise; 0 from an older agent
-	ReadAge    client.Millis     `json:"read_age_ms"`
-	ChangedAge client.Millis     `json:"changed_age_ms"`
-	Boot       haven.BootID      `json:"boot,omitempty"`
-	Interval   client.Millis     `json:"interval_ms,omitempty"`
-	Isolated   haven.Tri         `json:"isolated"`
-	SeesOthers haven.Tri         `json:"sees_others"`
-	Left       haven.LeaveReason `json:"left,omitempty"`
+	Watchdog    client.Millis     `json:"watchdog_ms,omitempty"`
+	Host        haven.HostID      `json:"host"`
+	Helper      bool              `json:"helper,omitempty"` // written by the helper
+	Absent      bool              `json:"absent,omitempty"`
+	Moving      haven.Tri         `json:"moving"`
+	Still       bool              `json:"still,omitempty"`   // overdue, and this reader never saw it change
+	Undated     bool              `json:"undated,omitempty"` // see storagebeat.View
+	Late        client.Millis     `json:"late_ms,omitempty"` // likewise
+	Took        client.Millis     `json:"took_ms,omitempty"` // likewise; 0 from an older agent
+	ReadAge     client.Millis     `json:"read_age_ms"`
+	ChangedAge  client.Millis     `json:"changed_age_ms"`
+	Boot        haven.BootID      `json:"boot,omitempty"`
+	Interval    client.Millis     `json:"interval_ms,omitempty"`
+	Isolated    haven.Tri         `json:"isolated"`
+	SeesOthers  haven.Tri         `json:"sees_others"`
+	LeaveReason haven.LeaveReason `json:"left,omitempty"`
 	// State, Incarnation and Sequence, with Boot, identify the record. An older agent omits them.
 	State       haven.StateID     `json:"state,omitempty"`
 	Incarnation haven.Incarnation `json:"incarnation,omitempty"`
@@ -210,8 +210,8 @@ type Ack struct {
 	// RevokedSum is the checksum of the master's revocations. An agent with a different checksum exchanges
 	// revocations with the master.
 	RevokedSum string `json:"revoked_sum,omitempty"`
-	// Settled is the ID of a Pace that all live hosts run.
-	Settled string `json:"settled,omitempty"`
+	// SettledPaceID is the ID of a Pace that all live hosts run.
+	SettledPaceID string `json:"settled,omitempty"`
 	// Transition is the change of timing or stores that is in progress. It is sent to an agent that does not
 	// know of it, because that agent may become the next master.
 	Transition *config.Transition `json:"transition,omitempty"`
@@ -219,8 +219,8 @@ type Ack struct {
 	// no orders. Rejected is the reason if it will never be registered.
 	Registered bool   `json:"registered"`
 	Rejected   string `json:"rejected,omitempty"`
-	// Contested means that another machine may be running under this name. The agent pauses its heartbeats.
-	Contested bool `json:"contested,omitempty"`
+	// NameContested means that another machine may be running under this name. The agent pauses its heartbeats.
+	NameContested bool `json:"contested,omitempty"`
 	// WantInventory requests the inventory and the host's capabilities in the next report.
 	WantInventory bool `json:"want_inventory,omitempty"`
 	// Protected lists the protected VMs that are defined on the host. SetAside lists those whose
@@ -232,9 +232,9 @@ type Ack struct {
 	// LeaveRunning is the reason why the agent must not stop VMs if it is isolated: recovery is
 	// disarmed, or its host is in maintenance. If empty, the configured response applies.
 	LeaveRunning string `json:"leave_running,omitempty"`
-	// Watch lists the hosts whose heartbeats must always be reported. Other hosts are reported only
+	// WatchedHosts lists the hosts whose heartbeats must always be reported. Other hosts are reported only
 	// when their heartbeats stop.
-	Watch []haven.HostID `json:"watch,omitempty"`
+	WatchedHosts []haven.HostID `json:"watch,omitempty"`
 	// Ready lists the readiness checks that the master requests.
 	Ready []ReadinessCheck `json:"ready,omitempty"`
 	// Settings names the ledger's settings. An agent that has others fetches them.
@@ -251,14 +251,14 @@ type Ack struct {
 	// not help. Otherwise the agent arms it. An older agent stays armed, which the ledger continues to
 	// show.
 	WatchdogStandby string `json:"watchdog_standby,omitempty"`
-	// HelperCounts allows the helper's heartbeats to keep the watchdog fed. It is set once the ledger's
+	// HelperMayFeed allows the helper's heartbeats to keep the watchdog fed. It is set once the ledger's
 	// level excludes older masters that ignore those heartbeats.
-	HelperCounts bool `json:"helper_counts,omitempty"`
-	// Verified is the time since the master began its latest successful leadership check with a
+	HelperMayFeed bool `json:"helper_counts,omitempty"`
+	// LeadershipCheckAge is the time since the master began its latest successful leadership check with a
 	// majority. It is negative if there was none, or if the field is absent.
-	Verified client.Millis `json:"verified_ms"`
-	// Every is how long to wait before the next report.
-	Every client.Millis `json:"every_ms"`
+	LeadershipCheckAge client.Millis `json:"verified_ms"`
+	// ReportInterval is how long to wait before the next report.
+	ReportInterval client.Millis `json:"every_ms"`
 	// Startup is what the master knows about the cluster's start, in case the agent becomes the next master.
 	Startup Startup `json:"startup,omitzero"`
 }
@@ -267,7 +267,7 @@ type Ack struct {
 // master that was never verified. Such an Ack does not count as liveness (P2).
 func (a *Ack) UnmarshalJSON(data []byte) error {
 	type plain Ack
-	p := plain{Verified: -1}
+	p := plain{LeadershipCheckAge: -1}
 	if err := json.Unmarshal(data, &p); err != nil {
 		return err
 	}

@@ -22,19 +22,19 @@ func TestAckWithoutVerification(t *testing.T) {
 		{"some time ago", `{"master": "kvm-01", "verified_ms": 1200}`, 1200},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			ack := Ack{Verified: 7}
-			if err := json.Unmarshal([]byte(tc.text), &ack); err != nil || ack.Verified != tc.want || ack.Master != "kvm-01" {
+			ack := Ack{LeadershipCheckAge: 7}
+			if err := json.Unmarshal([]byte(tc.text), &ack); err != nil || ack.LeadershipCheckAge != tc.want || ack.Master != "kvm-01" {
 				t.Errorf("%+v, %v; want verified %d", ack, err, tc.want)
 			}
 		})
 	}
-	sent := Ack{Master: "kvm-01", Watchdog: haven.Watchdog{Bound: 1, Stores: []string{"s"}}, Verified: 3, Protected: []haven.VMStanding{{VM: "v"}}}
+	sent := Ack{Master: "kvm-01", Watchdog: haven.Watchdog{Bound: 1, Stores: []string{"s"}}, LeadershipCheckAge: 3, Protected: []haven.VMStanding{{VM: "v"}}}
 	text, err := json.Marshal(sent)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var got Ack
-	if err := json.Unmarshal(text, &got); err != nil || got.Verified != 3 || !got.Watchdog.Equal(sent.Watchdog) || len(got.Protected) != 1 {
+	if err := json.Unmarshal(text, &got); err != nil || got.LeadershipCheckAge != 3 || !got.Watchdog.Equal(sent.Watchdog) || len(got.Protected) != 1 {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

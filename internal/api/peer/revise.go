@@ -14,28 +14,28 @@ type ReviseRequest struct {
 	// XML and Facts describe the definition in the ledger.
 	XML   []byte        `json:"xml"`
 	Facts haven.VMFacts `json:"facts"`
-	// Own is set if changes to this host's persistent definition should be adopted. With Replace, that
+	// AdoptLocalChanges is set if changes to this host's persistent definition should be adopted. With Replace, that
 	// definition is adopted unchanged.
-	Own     bool `json:"own,omitempty"`
-	Replace bool `json:"replace,omitempty"`
-	// Want is the checksum of the list of disks that the VM last ran with. It is set only if XML lists different
+	AdoptLocalChanges bool `json:"own,omitempty"`
+	Replace           bool `json:"replace,omitempty"`
+	// WantDiskSum is the checksum of the list of disks that the VM last ran with. It is set only if XML lists different
 	// disks.
-	Want haven.DiskSum `json:"want,omitempty"`
+	WantDiskSum haven.DiskSum `json:"want,omitempty"`
 	// DropMissing is an operator's permission to leave out disks that were attached only to the
 	// running VM and no longer exist.
 	DropMissing bool `json:"drop_missing,omitempty"`
-	// Home is set if the VM last ran on this host.
-	Home bool `json:"home,omitempty"`
+	// RanHereLast is set if the VM last ran on this host.
+	RanHereLast bool `json:"home,omitempty"`
 }
 
 // ReviseAnswer has the newest definition that the host could find, which may be the ledger's.
 type ReviseAnswer struct {
 	DefinitionAnswer
-	// Saved is the path of a file on the host that holds the returned definition. It is set if the definition's
-	// disks do not match ReviseRequest.Want.
-	Saved string `json:"saved,omitempty"`
-	// Later is set if the definition's disks are even newer than those that ReviseRequest.Want identifies.
-	Later bool `json:"later,omitempty"`
+	// SavedPath is the path of a file on the host that holds the returned definition. It is set if the definition's
+	// disks do not match ReviseRequest.WantDiskSum.
+	SavedPath string `json:"saved,omitempty"`
+	// NewerThanWanted is set if the definition's disks are even newer than those that ReviseRequest.WantDiskSum identifies.
+	NewerThanWanted bool `json:"later,omitempty"`
 }
 
 // DiskSums holds the disk checksums from a host's newest heartbeat or inventory.
@@ -49,8 +49,8 @@ type DiskSums struct {
 type DiskCheck struct {
 	// Unused is as in [haven.DefinitionSource].
 	Unused []haven.ImageVersion `json:"unused,omitempty"`
-	// Stored is set if the VM last ran on the target, from its persistent definition.
-	Stored bool `json:"stored,omitempty"`
+	// RanFromLocalDefinition is set if the VM last ran on the target, from its persistent definition.
+	RanFromLocalDefinition bool `json:"stored,omitempty"`
 }
 
 // PathForeignImages is the route for an ImageQuery.

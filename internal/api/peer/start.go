@@ -20,10 +20,10 @@ type NeedsAnswer struct {
 // ledger level 3 on.
 type StartDetails struct {
 	// Needs are checked before the start. Listed is false when the VM's host could not list them.
-	Needs  []haven.Need `json:"needs,omitempty"`
-	Listed bool         `json:"listed,omitempty"`
-	// Home is set when the target ran the VM last, so that its local files are the right ones.
-	Home bool `json:"home,omitempty"`
+	Needs       []haven.Need `json:"needs,omitempty"`
+	NeedsListed bool         `json:"listed,omitempty"`
+	// RanHereLast is set when the target ran the VM last, so that its local files are the right ones.
+	RanHereLast bool `json:"home,omitempty"`
 	// HasFirmware is set for a VM with UEFI variables or an emulated TPM. Firmware is the
 	// encrypted copy of them, if there is one that may be used.
 	HasFirmware bool   `json:"has_firmware,omitempty"`

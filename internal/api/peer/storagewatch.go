@@ -16,8 +16,8 @@ const MaxStorageDisks = 1 << 14
 type StorageRequest struct {
 	Disks []storagewatch.Disk `json:"disks"`
 	Term  haven.Term          `json:"term"`
-	// Repeat replaces Disks if they are the same as in the previous request. It is their DisksSHA.
-	Repeat string `json:"repeat,omitempty"`
+	// PreviousDisksSHA replaces Disks if they are the same as in the previous request. It is their DisksSHA.
+	PreviousDisksSHA string `json:"repeat,omitempty"`
 }
 
 // DisksSHA returns the digest of a list of disks.

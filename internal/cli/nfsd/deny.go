@@ -43,7 +43,7 @@ var ErrOtherDenial = errors.New("the host has been denied again in the meantime"
 // Deny makes all exports read-only for a host and releases its locks. When it
 // succeeds, no further write of the host can happen. It returns the released clients.
 func (s Server) Deny(ctx context.Context, addrs []netip.Addr) ([]Client, error) {
-	if err := s.present(); err != nil {
+	if err := s.checkRunning(); err != nil {
 		return nil, err
 	}
 	w, err := s.findWorkers()
@@ -58,7 +58,7 @@ func (s Server) Deny(ctx context.Context, addrs []netip.Addr) ([]Client, error) 
 		return nil, err
 	}
 	defer func() { _ = lock.Close() }() // nothing was written to it
-	denials, err := s.plan(addrs)
+	denials, err := s.planDenials(addrs)
 	if err != nil {
 		return nil, err
 	}
@@ -94,21 +94,21 @@ func (s Server) Deny(ctx context.Context, addrs []netip.Addr) ([]Client, error) 
 
 // stopClients waits for the host's requests and then releases its locks.
 func (s Server) stopClients(ctx context.Context, w workers, addrs []netip.Addr) ([]Client, error) {
-	clients, err := s.Find(addrs)
+	clients, err := s.FindClients(addrs)
 	if err == nil {
 		err = s.drain(ctx, w, clients)
 	}
 	if err == nil {
-		clients, err = s.Find(addrs) // The host may have connected during the drain.
+		clients, err = s.FindClients(addrs) // The host may have connected during the drain.
 	}
 	if err != nil {
 		return nil, err
 	}
-	return clients, s.Release(ctx, clients)
+	return clients, s.ReleaseLocks(ctx, clients)
 }
 
-// plan returns the denial for each address, without changing anything.
-func (s Server) plan(addrs []netip.Addr) ([]denial, error) {
+// planDenials returns the denial for each address, without changing anything.
+func (s Server) planDenials(addrs []netip.Addr) ([]denial, error) {
 	table, err := s.activeExports()
 	if err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func (s Server) plan(addrs []netip.Addr) ([]denial, error) {
 		if err != nil {
 			return nil, err
 		}
-		entries, err := overrides(table, earlier.entries, addr)
+		entries, err := readOnlyOverrides(table, earlier.entries, addr)
 		if err != nil {
 			return nil, err
 		}
@@ -141,7 +141,7 @@ func (s Server) plan(addrs []netip.Addr) ([]denial, error) {
 
 // Status reports a host's access. For a host that is not denied, it fails if Deny would be refused.
 func (s Server) Status(ctx context.Context, addrs []netip.Addr) (Status, error) {
-	if err := s.present(); err != nil {
+	if err := s.checkRunning(); err != nil {
 		return Status{}, err
 	}
 	var status Status
@@ -154,7 +154,7 @@ func (s Server) Status(ctx context.Context, addrs []netip.Addr) (Status, error) 
 			return Status{}, err
 		}
 		status.Denial = cmp.Or(status.Denial, d.id)
-		if err := s.verify(addr, d); err != nil && status.Reason == "" {
+		if err := s.verifyDenial(addr, d); err != nil && status.Reason == "" {
 			status.Reason = err.Error()
 		}
 	}
@@ -180,10 +180,10 @@ func (s Server) admittedStatus(ctx context.Context, addrs []netip.Addr) (Status,
 	if err := s.checkExportsDir(); err != nil {
 		return Status{}, err
 	}
-	if _, err := s.plan(addrs); err != nil {
+	if _, err := s.planDenials(addrs); err != nil {
 		return Status{}, err
 	}
-	clients, err := s.Find(addrs)
+	clients, err := s.FindClients(addrs)
 	if err != nil {
 		return Status{}, err
 	}
@@ -193,8 +193,8 @@ func (s Server) admittedStatus(ctx context.Context, addrs []netip.Addr) (Status,
 	return Status{Access: Unseen}, nil
 }
 
-// verify checks a denial against the export table and the kernel's caches.
-func (s Server) verify(addr netip.Addr, d denial) error {
+// verifyDenial checks a denial against the export table and the kernel's caches.
+func (s Server) verifyDenial(addr netip.Addr, d denial) error {
 	if !d.complete {
 		return fmt.Errorf("the denial of %s has not finished", addr)
 	}
@@ -202,12 +202,12 @@ func (s Server) verify(addr netip.Addr, d denial) error {
 	if err != nil {
 		return err
 	}
-	needed, err := overrides(table, d.entries, addr)
+	needed, err := readOnlyOverrides(table, d.entries, addr)
 	if err != nil {
 		return err
 	}
 	for _, e := range needed {
-		if !hasPath(d.entries, e.path) || !listed(table, e, addr) {
+		if !hasPath(d.entries, e.path) || !hasReadOnlyEntry(table, e, addr) {
 			return fmt.Errorf("%s may write to %s", addr, e.directory())
 		}
 	}
@@ -217,7 +217,7 @@ func (s Server) verify(addr netip.Addr, d denial) error {
 // Admit removes a host's denial. If id is not empty, it removes only that denial, so
 // that a delayed request cannot undo a later one.
 func (s Server) Admit(ctx context.Context, addrs []netip.Addr, id string) error {
-	if err := s.present(); err != nil {
+	if err := s.checkRunning(); err != nil {
 		return err
 	}
 	lock, err := s.lockDenials(ctx)
@@ -225,7 +225,7 @@ func (s Server) Admit(ctx context.Context, addrs []netip.Addr, id string) error 
 		return err
 	}
 	defer func() { _ = lock.Close() }() // nothing was written to it
-	s.Only = nil
+	s.CoveredExports = nil
 	table, err := s.activeExports()
 	if err != nil {
 		return err
@@ -240,7 +240,7 @@ func (s Server) Admit(ctx context.Context, addrs []netip.Addr, id string) error 
 			ids = append(ids, d.id)
 		}
 		for _, e := range d.entries {
-			if listed(table, e, addr) {
+			if hasReadOnlyEntry(table, e, addr) {
 				targets = append(targets, e.target())
 			}
 		}

@@ -32,7 +32,7 @@ func TestOverrides(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := fmt.Sprint(overrides(entries, nil, netip.MustParseAddr("10.0.0.2"))); !strings.Contains(got, want) {
+		if got := fmt.Sprint(readOnlyOverrides(entries, nil, netip.MustParseAddr("10.0.0.2"))); !strings.Contains(got, want) {
 			t.Errorf("%q: got %s, want %s", table, got, want)
 		}
 	}
@@ -181,7 +181,7 @@ func TestDenyRefusesWithoutChanges(t *testing.T) {
 	for want, change := range map[string]func(*Server, func(name, text string)){
 		"would prove nothing": func(_ *Server, put func(name, text string)) { put("etab", "/a\t10.0.1.0/24(rw)\n") },
 		"is not running":      func(_ *Server, put func(name, text string)) { put("proc/8/stat", "8 (sleep) S 1 8") },
-		"is not exported":     func(s *Server, _ func(name, text string)) { s.Only = []string{"/b"} },
+		"is not exported":     func(s *Server, _ func(name, text string)) { s.CoveredExports = []string{"/b"} },
 	} {
 		s, put := denyServer(t)
 		change(&s, put)

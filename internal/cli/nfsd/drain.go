@@ -63,7 +63,7 @@ func (s Server) findWorkers() (workers, error) {
 	return w, nil
 }
 
-func exited(err error) bool { return gone(err) || errors.Is(err, syscall.ESRCH) }
+func exited(err error) bool { return isStateGone(err) || errors.Is(err, syscall.ESRCH) }
 
 // ownProcess reports whether a process belongs to this user. Any user can give a
 // process the name of a daemon.
@@ -84,18 +84,18 @@ func parseStat(stat string) (name, state, parent string) {
 // stack is the text of /proc/PID/stack.
 type stack string
 
-// in reports whether the stack has one of the functions, or a copy that the compiler made of one.
-func (s stack) in(functions ...string) bool {
+// containsAny reports whether the stack has one of the functions, or a copy that the compiler made of one.
+func (s stack) containsAny(functions ...string) bool {
 	return slices.ContainsFunc(functions, func(f string) bool {
 		return strings.Contains(string(s), " "+f+"+") || strings.Contains(string(s), " "+f+".")
 	})
 }
 
-func mountdIdle(s stack) bool { return s.in("core_sys_select", "do_select", "do_epoll_wait") }
+func mountdIdle(s stack) bool { return s.containsAny("core_sys_select", "do_select", "do_epoll_wait") }
 
 // nfsdIdle cannot rely on svc_recv alone: newer kernels also process the request inside it.
 func nfsdIdle(s stack) bool {
-	return s.in("svc_recv") && !s.in("svc_process", "svc_process_common", "nfsd_dispatch")
+	return s.containsAny("svc_recv") && !s.containsAny("svc_process", "svc_process_common", "nfsd_dispatch")
 }
 
 // awaitIdle waits until each process has been seen asleep with an idle stack, or has ended.
@@ -152,7 +152,7 @@ func (s Server) drain(ctx context.Context, w workers, clients []Client) error {
 	}
 	harmless := nfsdIdle
 	if !slices.ContainsFunc(clients, func(c Client) bool { return c.Version == 4 && c.minor != "1" && c.minor != "2" }) {
-		harmless = func(s stack) bool { return nfsdIdle(s) || s.in("nfsd4_proc_compound") } // A busy server may never be idle.
+		harmless = func(s stack) bool { return nfsdIdle(s) || s.containsAny("nfsd4_proc_compound") } // A busy server may never be idle.
 	}
 	// The list is read again because threads may have been added.
 	w, err := s.findWorkers()

@@ -50,7 +50,7 @@ func (e export) directory() string {
 	})
 }
 
-func (e export) has(option string) bool {
+func (e export) hasOption(option string) bool {
 	return slices.Contains(strings.Split(e.options, ","), option)
 }
 
@@ -125,27 +125,27 @@ func (s Server) activeExports() ([]export, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", s.Etab, err)
 	}
-	for _, path := range s.Only {
+	for _, path := range s.CoveredExports {
 		if !slices.ContainsFunc(all, func(e export) bool { return e.directory() == path }) {
 			return nil, fmt.Errorf("--export %s: this path is not exported; exportfs -s lists those that are", path)
 		}
 	}
-	return slices.DeleteFunc(all, s.leavesOut), nil
+	return slices.DeleteFunc(all, s.isUncovered), nil
 }
 
-func (s Server) leavesOut(e export) bool {
-	return len(s.Only) > 0 && !slices.Contains(s.Only, e.directory())
+func (s Server) isUncovered(e export) bool {
+	return len(s.CoveredExports) > 0 && !slices.Contains(s.CoveredExports, e.directory())
 }
 
-// overrides returns the read-only entries that keep an address from writing to any
+// readOnlyOverrides returns the read-only entries that keep an address from writing to any
 // export in table. They grant no access that it does not have. own are the entries
 // of an earlier denial.
-func overrides(table, own []export, addr netip.Addr) ([]export, error) {
+func readOnlyOverrides(table, own []export, addr netip.Addr) ([]export, error) {
 	var paths []string
 	entries := map[string][]export{}
 	for _, e := range table {
 		m := e.match(addr)
-		if m == noMatch || m == byAddress && hasPath(own, e.path) && !e.has("rw") {
+		if m == noMatch || m == byAddress && hasPath(own, e.path) && !e.hasOption("rw") {
 			continue
 		}
 		if entries[e.path] == nil {
@@ -155,7 +155,7 @@ func overrides(table, own []export, addr netip.Addr) ([]export, error) {
 	}
 	var all []export
 	for _, path := range paths {
-		e, needed, err := override(entries[path], addr)
+		e, needed, err := readOnlyOverride(entries[path], addr)
 		if err != nil {
 			return nil, fmt.Errorf("cannot deny %s on export %s: %w", addr, entries[path][0].directory(), err)
 		}
@@ -166,15 +166,15 @@ func overrides(table, own []export, addr netip.Addr) ([]export, error) {
 	return all, nil
 }
 
-// override returns the read-only entry that denies addr on one path, if one is needed. entries are that path's
+// readOnlyOverride returns the read-only entry that denies addr on one path, if one is needed. entries are that path's
 // entries that may apply to addr. It fails if such an entry would not reliably stop the writes.
-func override(entries []export, addr netip.Addr) (e export, needed bool, err error) {
+func readOnlyOverride(entries []export, addr netip.Addr) (e export, needed bool, err error) {
 	slices.SortStableFunc(entries, func(a, b export) int { return int(a.match(addr) - b.match(addr)) })
 	inNetwork := slices.ContainsFunc(entries, func(e export) bool { return e.match(addr) == byNetwork })
 	for _, e := range entries {
 		switch m := e.match(addr); {
-		case !e.has("rw"):
-		case e.has("pnfs"):
+		case !e.hasOption("rw"):
+		case e.hasOption("pnfs"):
 			return e, false, fmt.Errorf("with the option pnfs, clients of %s write to the disks directly; remove the option", e.client)
 		case m == byAddress:
 			return e, false, fmt.Errorf("its entry for this address would win over the denial; write the client as %s/%d", addr, addr.BitLen())
@@ -196,9 +196,9 @@ func hasPath(entries []export, path string) bool {
 	return slices.ContainsFunc(entries, func(e export) bool { return e.path == path })
 }
 
-// listed reports whether the table has a read-only entry for the path and address of e.
-func listed(table []export, e export, addr netip.Addr) bool {
-	return slices.ContainsFunc(table, func(t export) bool { return t.path == e.path && t.match(addr) == byAddress && !t.has("rw") })
+// hasReadOnlyEntry reports whether the table has a read-only entry for the path and address of e.
+func hasReadOnlyEntry(table []export, e export, addr netip.Addr) bool {
+	return slices.ContainsFunc(table, func(t export) bool { return t.path == e.path && t.match(addr) == byAddress && !t.hasOption("rw") })
 }
 
 // target names an entry on the command line of exportfs.

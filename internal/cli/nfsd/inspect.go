@@ -19,13 +19,13 @@ import (
 // Check fails if this server could not deny the hosts at these addresses, now or after a reboot.
 // It changes nothing.
 func (s Server) Check(addrs []netip.Addr) error {
-	if _, err := s.Find(addrs); err != nil {
+	if _, err := s.FindClients(addrs); err != nil {
 		return err
 	}
 	if _, err := s.findWorkers(); err != nil {
 		return err
 	}
-	if err := errors.Join(s.checkExportsDir(), s.checkAlone()); err != nil {
+	if err := errors.Join(s.checkExportsDir(), s.checkNoFailoverPair()); err != nil {
 		return err
 	}
 	for _, addr := range addrs {
@@ -33,7 +33,7 @@ func (s Server) Check(addrs []netip.Addr) error {
 			return err
 		}
 	}
-	_, err := s.plan(addrs)
+	_, err := s.planDenials(addrs)
 	return err
 }
 
@@ -47,7 +47,7 @@ func (s Server) Inspect(ctx context.Context, addrs []netip.Addr) (view client.NF
 		return view, err
 	}
 	view.Denied = status.Denial != ""
-	clients, err := s.Find(addrs)
+	clients, err := s.FindClients(addrs)
 	if err != nil {
 		return view, err
 	}
@@ -63,12 +63,12 @@ func (s Server) Inspect(ctx context.Context, addrs []netip.Addr) (view client.NF
 // exportsFor returns the active exports that a host may use, including those that Only leaves out.
 func (s Server) exportsFor(addrs []netip.Addr) (exports []client.NFSExport, _ error) {
 	whole := s
-	whole.Only = nil
+	whole.CoveredExports = nil
 	table, err := whole.activeExports()
 	for _, e := range table {
 		if slices.ContainsFunc(addrs, func(a netip.Addr) bool { return e.match(a) != noMatch }) {
 			exports = append(exports, client.NFSExport{
-				Path: e.directory(), Root: e.has("fsid=0"), Async: e.has("rw") && e.has("async"), LeftOut: e.has("rw") && s.leavesOut(e),
+				Path: e.directory(), Root: e.hasOption("fsid=0"), Async: e.hasOption("rw") && e.hasOption("async"), LeftOut: e.hasOption("rw") && s.isUncovered(e),
 			})
 		}
 	}
@@ -78,7 +78,7 @@ func (s Server) exportsFor(addrs []netip.Addr) (exports []client.NFSExport, _ er
 // checkMountsCovered fails if a denial would leave one of the host's mounts writable (P2).
 func (s Server) checkMountsCovered(addrs []netip.Addr) error {
 	exports, err := s.exportsFor(addrs)
-	for _, dir := range s.Mounted {
+	for _, dir := range s.MountedDirs {
 		for _, e := range client.NFSExportsAt(dir, exports) {
 			if e.LeftOut {
 				return fmt.Errorf("the key does not cover the export %s, which the host uses; repeat 'haven nfs authorize' on the server, and add --export %s",
@@ -89,8 +89,8 @@ func (s Server) checkMountsCovered(addrs []netip.Addr) error {
 	return err
 }
 
-// checkAlone fails if a program runs that moves an NFS service between machines.
-func (s Server) checkAlone() error {
+// checkNoFailoverPair fails if a program runs that moves an NFS service between machines.
+func (s Server) checkNoFailoverPair() error {
 	stats, err := filepath.Glob(filepath.Join(s.Proc, "[0-9]*/stat"))
 	for _, file := range stats {
 		stat, _ := os.ReadFile(file) // The process may have ended.
@@ -115,7 +115,7 @@ func (s Server) checkExportFiles(addr netip.Addr) error {
 		}
 		table = append(table, parseExportsFile(string(text))...)
 	}
-	if _, err := overrides(slices.DeleteFunc(table, s.leavesOut), nil, addr); err != nil {
+	if _, err := readOnlyOverrides(slices.DeleteFunc(table, s.isUncovered), nil, addr); err != nil {
 		return fmt.Errorf("%w. The entry is in %s or %s; run 'exportfs -ra' after you change it", err, s.ExportsFile, s.ExportsDir)
 	}
 	return nil
@@ -134,7 +134,7 @@ func parseExportsFile(text string) (all []export) {
 			}
 			name, options, _ := strings.Cut(strings.TrimSuffix(w, ")"), "(")
 			e := export{filepath.Clean(strings.ReplaceAll(words[0], `"`, "")), name, options}
-			if !e.has("ro") {
+			if !e.hasOption("ro") {
 				e.options = defaults + "," + options
 			}
 			all = append(all, e)

@@ -35,7 +35,7 @@ func (s Server) verifyCaches(addr netip.Addr, denied []export) error {
 		return fmt.Errorf("read the kernel's export cache: %w", err)
 	}
 	for _, e := range cached {
-		if e.client == domain && e.has("rw") && hasPath(denied, e.path) {
+		if e.client == domain && e.hasOption("rw") && hasPath(denied, e.path) {
 			return fmt.Errorf("the kernel still lets %s write to %s", addr, e.directory())
 		}
 	}

@@ -29,11 +29,11 @@ type Server struct {
 	Exportfs    func(ctx context.Context, args ...string) error
 	// TrueNASMarker is a file that exists only on TrueNAS.
 	TrueNASMarker string
-	// Only limits a denial to these exported paths. If it is empty, all are covered.
-	Only []string
-	// Mounted lists the server's directories that the host has mounted. The host never counts as denied
+	// CoveredExports limits a denial to these exported paths. If it is empty, all are covered.
+	CoveredExports []string
+	// MountedDirs lists the server's directories that the host has mounted. The host never counts as denied
 	// while one of them is on a writable export that is not covered.
-	Mounted []string
+	MountedDirs []string
 }
 
 // DefaultStatdDir is where rpc.statd keeps its state on Debian and SUSE. Red Hat
@@ -62,15 +62,15 @@ type Client struct {
 	Locks    int  `json:"locks"`
 	Released bool `json:"released"`
 
-	dir     string  // of an NFSv4 client
-	minor   string  // its minor version
-	monitor monitor // of an NFSv3 client
+	dir     string      // of an NFSv4 client
+	minor   string      // its minor version
+	monitor statdRecord // of an NFSv3 client
 }
 
-// Find returns the clients at the given addresses. It may return clients and an
+// FindClients returns the clients at the given addresses. It may return clients and an
 // error: then some of the server's state could not be read.
-func (s Server) Find(addrs []netip.Addr) ([]Client, error) {
-	if err := s.present(); err != nil {
+func (s Server) FindClients(addrs []netip.Addr) ([]Client, error) {
+	if err := s.checkRunning(); err != nil {
 		return nil, err
 	}
 	v3, err3 := s.findV3(addrs)
@@ -78,17 +78,17 @@ func (s Server) Find(addrs []netip.Addr) ([]Client, error) {
 	return append(v3, v4...), errors.Join(err3, err4)
 }
 
-func (s Server) present() error {
+func (s Server) checkRunning() error {
 	if _, err := os.Stat(filepath.Join(s.Proc, "fs/nfsd/versions")); err != nil {
 		return fmt.Errorf("this machine does not run the kernel's NFS server; run the command on the server: %w", err)
 	}
 	return nil
 }
 
-// Release drops all locks of the clients that Find returned, and sets Released on
+// ReleaseLocks drops all locks of the clients that Find returned, and sets Released on
 // each one for which the kernel confirmed it. A failure with one client does not
 // keep the others from being released.
-func (s Server) Release(ctx context.Context, clients []Client) error {
+func (s Server) ReleaseLocks(ctx context.Context, clients []Client) error {
 	errs := make([]error, len(clients))
 	// NFSv3 comes first and one at a time, so that its locks can be counted.
 	for i := range clients {
@@ -99,7 +99,7 @@ func (s Server) Release(ctx context.Context, clients []Client) error {
 	var wg sync.WaitGroup
 	for i := range clients {
 		if c := &clients[i]; c.Version == 4 {
-			wg.Go(func() { errs[i] = expire(ctx, c.dir) })
+			wg.Go(func() { errs[i] = expireClient(ctx, c.dir) })
 		}
 	}
 	wg.Wait()

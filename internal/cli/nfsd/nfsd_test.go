@@ -91,14 +91,14 @@ func addrs(text string) []netip.Addr { return []netip.Addr{netip.MustParseAddr(t
 
 func TestFindMatchesWholeAddresses(t *testing.T) {
 	s := testServer(t, nil)
-	got, err := s.Find(addrs("10.0.0.1"))
+	got, err := s.FindClients(addrs("10.0.0.1"))
 	if err != nil || len(got) != 2 || hex.EncodeToString(got[0].monitor.cookie) != deadCookie || got[1].Name != "Linux NFSv4.2 dead" || got[1].Locks != 1 {
 		t.Errorf("10.0.0.1: %+v, %v", got, err)
 	}
-	if got, err := s.Find(addrs("fd00::1")); err != nil || len(got) != 1 || filepath.Base(got[0].dir) != "5" {
+	if got, err := s.FindClients(addrs("fd00::1")); err != nil || len(got) != 1 || filepath.Base(got[0].dir) != "5" {
 		t.Errorf("fd00::1: %+v, %v", got, err)
 	}
-	if got, err := s.Find(addrs("10.0.0.2")); err != nil || len(got) != 0 {
+	if got, err := s.FindClients(addrs("10.0.0.2")); err != nil || len(got) != 0 {
 		t.Errorf("10.0.0.2: %+v, %v", got, err)
 	}
 }
@@ -110,7 +110,7 @@ func TestFindReportsWhatItCannotRead(t *testing.T) {
 		"not a record":      {"nfs/sm/short": "0100007f 000186b5 00000003 00000010 92ec 10.0.0.1 nfs\n"},
 		"no usable address": {"proc/fs/nfsd/clients/9/info": "clientid: 0x9\n"},
 	} {
-		if got, err := testServer(t, files).Find(addrs("10.0.0.1")); err == nil || !strings.Contains(err.Error(), want) || len(got) != 2 {
+		if got, err := testServer(t, files).FindClients(addrs("10.0.0.1")); err == nil || !strings.Contains(err.Error(), want) || len(got) != 2 {
 			t.Errorf("%s: got %d clients, %v", want, len(got), err)
 		}
 	}
@@ -119,7 +119,7 @@ func TestFindReportsWhatItCannotRead(t *testing.T) {
 		if err := os.RemoveAll(filepath.Join(s.Proc, "..", remove)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.Find(addrs("10.0.0.1")); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := s.FindClients(addrs("10.0.0.1")); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("without %s: %v", remove, err)
 		}
 	}
@@ -135,9 +135,9 @@ func TestReleaseIsVerified(t *testing.T) {
 		}
 		return 0
 	})
-	clients, _ := s.Find(addrs("10.0.0.1"))
+	clients, _ := s.FindClients(addrs("10.0.0.1"))
 	// No kernel removes the NFSv4 client here, so its release must count as failed.
-	if err := s.Release(t.Context(), clients); err == nil || !strings.Contains(err.Error(), "still lists the client") || clients[1].Released {
+	if err := s.ReleaseLocks(t.Context(), clients); err == nil || !strings.Contains(err.Error(), "still lists the client") || clients[1].Released {
 		t.Errorf("NFSv4: %+v, %v", clients[1], err)
 	}
 	for dir, want := range map[string]string{"3": "expire\n", "4": ""} {
@@ -157,8 +157,8 @@ func TestReleaseIsVerified(t *testing.T) {
 func TestLockdRefuses(t *testing.T) {
 	s := testServer(t, nil)
 	s.Rpcbind = serveRPC(t, func([]byte) uint32 { return 5 })
-	clients, _ := s.Find(addrs("10.0.0.1"))
-	if err := s.Release(t.Context(), clients[:1]); err == nil || !strings.Contains(err.Error(), "RPC status 5") || clients[0].Released {
+	clients, _ := s.FindClients(addrs("10.0.0.1"))
+	if err := s.ReleaseLocks(t.Context(), clients[:1]); err == nil || !strings.Contains(err.Error(), "RPC status 5") || clients[0].Released {
 		t.Errorf("%+v, %v", clients[0], err)
 	}
 }

@@ -31,7 +31,7 @@ func TestCheckRefusesWhatADenialWouldMiss(t *testing.T) {
 
 func TestInspectReportsExportsAndDeniesNobody(t *testing.T) {
 	s, put := denyServer(t)
-	s.Only, s.Exportfs = []string{"/a"}, nil
+	s.CoveredExports, s.Exportfs = []string{"/a"}, nil
 	put("etab", "/a *(rw,async,fsid=0)\n/b *(rw)\n/c 10.9.0.0/24(rw)")
 	view, err := s.Inspect(t.Context(), []netip.Addr{netip.MustParseAddr("10.0.0.99")})
 	if got := fmt.Sprint(view, s.DeniedAddresses(), err); got != "{false [] [{/a true true false} {/b false false true}]} [] <nil>" {
@@ -119,9 +119,9 @@ func TestKeyThatLeavesOutAMountProvesNothing(t *testing.T) {
 	host := []netip.Addr{netip.MustParseAddr("10.0.0.2")}
 	for dir, advice := range map[string]string{"/b": "--export /b", "/b/vms": "--export /b", "/c": "--export /c/below"} {
 		covered, put := denyServer(t)
-		covered.Only, covered.Mounted = []string{"/a"}, []string{"/a"}
+		covered.CoveredExports, covered.MountedDirs = []string{"/a"}, []string{"/a"}
 		narrow := covered
-		narrow.Mounted = []string{"/a", dir}
+		narrow.MountedDirs = []string{"/a", dir}
 		put("etab", networkEntry+others)
 		if _, err := narrow.Status(t.Context(), host); !strings.Contains(fmt.Sprint(err), advice) {
 			t.Errorf("status with %s: %v", dir, err)

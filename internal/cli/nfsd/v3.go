@@ -29,15 +29,15 @@ const (
 	lockdTimeout = 5 * time.Second
 )
 
-// monitor is one line of a file in statd's sm directory.
-type monitor struct {
+// statdRecord is one line of a file in statd's sm directory.
+type statdRecord struct {
 	program, version, procedure uint32 // of the callback
 	cookie                      []byte
 	name                        string // the client's address, unless nsm_use_hostnames is set
 }
 
-func parseMonitor(line string) (monitor, error) {
-	var m monitor
+func parseMonitor(line string) (statdRecord, error) {
+	var m statdRecord
 	var caller uint32
 	var cookie string
 	_, err := fmt.Sscanf(line, "%x %x %x %x %s %s", &caller, &m.program, &m.version, &m.procedure, &cookie, &m.name)
@@ -56,7 +56,7 @@ func (s Server) findV3(addrs []netip.Addr) ([]Client, error) {
 	var found []Client
 	for _, file := range files {
 		text, err := os.ReadFile(file)
-		if err != nil && !gone(err) {
+		if err != nil && !isStateGone(err) {
 			errs = append(errs, fmt.Errorf("read NFSv3 client: %w", err))
 		}
 		for line := range strings.Lines(string(text)) {

@@ -30,7 +30,7 @@ func (s Server) findV4(addrs []netip.Addr) ([]Client, error) {
 	for _, e := range entries {
 		c, err := readV4(filepath.Join(root, e.Name()), addrs)
 		switch {
-		case gone(err):
+		case isStateGone(err):
 		case err != nil:
 			errs = append(errs, fmt.Errorf("read NFSv4 client: %w", err))
 		case c != nil:
@@ -79,9 +79,9 @@ func infoField(info, name string) string {
 	return ""
 }
 
-// expire ends a client's lease, which drops its locks, opens and delegations,
+// expireClient ends a client's lease, which drops its locks, opens and delegations,
 // and checks that the kernel has removed the client.
-func expire(ctx context.Context, dir string) error {
+func expireClient(ctx context.Context, dir string) error {
 	// The kernel blocks the write until its callbacks to the client have ended, and
 	// the write cannot be interrupted. On timeout the goroutine is left to the
 	// process's exit.
@@ -89,7 +89,7 @@ func expire(ctx context.Context, dir string) error {
 	go func() { written <- writeExisting(filepath.Join(dir, "ctl"), "expire\n") }()
 	select {
 	case err := <-written:
-		if err != nil && !gone(err) {
+		if err != nil && !isStateGone(err) {
 			return err
 		}
 	case <-ctx.Done():
@@ -97,7 +97,7 @@ func expire(ctx context.Context, dir string) error {
 	}
 	_, err := os.ReadFile(filepath.Join(dir, "info"))
 	switch {
-	case gone(err):
+	case isStateGone(err):
 		return nil
 	case err != nil:
 		return err
@@ -114,5 +114,7 @@ func writeExisting(path, text string) error {
 	return errors.Join(err, f.Close())
 }
 
-// gone reports whether an error means that a client's state no longer exists.
-func gone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENXIO) }
+// isStateGone reports whether an error means that a client's state no longer exists.
+func isStateGone(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENXIO)
+}

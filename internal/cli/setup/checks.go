@@ -87,15 +87,15 @@ func (h *Host) examine(ctx context.Context, write func(layout) error) (doctor.Co
 		return seen, nil
 	case len(seen.Facts[0].Config.Problems) > 0:
 		p := seen.Facts[0].Config.Problems[0]
-		return seen, fmt.Errorf("havend refuses the settings: %s: %s; %s", p.At, p.What, p.Do)
+		return seen, fmt.Errorf("havend refuses the settings: %s: %s; %s", p.At, p.What, p.Advice)
 	}
 	return seen, fmt.Errorf("cannot check this host: %s", seen.Facts[0].Data.Error)
 }
 
-// machine checks what the first host and a joining one both need.
-func (f *findings) machine(facts *doctor.Facts) {
-	if facts.Config.Foreign != "" {
-		f.fail(checkNetwork, "no interface of this host has the address %s; choose another with --address", facts.Config.Foreign)
+// checkMachine checks what the first host and a joining one both need.
+func (f *findings) checkMachine(facts *doctor.Facts) {
+	if facts.Config.MissingAddress != "" {
+		f.fail(checkNetwork, "no interface of this host has the address %s; choose another with --address", facts.Config.MissingAddress)
 	}
 	if facts.VMs != nil && facts.VMs.Error != "" {
 		f.fail(checkLibvirt, "%s; start libvirtd or virtqemud, or name its socket with --libvirt-socket", facts.VMs.Error)

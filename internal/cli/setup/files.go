@@ -47,8 +47,8 @@ func (l layout) hostFiles() []string {
 	}
 }
 
-// material is the content of one host's files.
-type material struct {
+// hostMaterial is the content of one host's files.
+type hostMaterial struct {
 	cluster string
 	// peers are asked for the settings if the cache is lost.
 	peers                                 []netip.AddrPort
@@ -56,7 +56,7 @@ type material struct {
 }
 
 // writeKeys writes all of the material but the configuration.
-func (l layout) writeKeys(m material) error {
+func (l layout) writeKeys(m hostMaterial) error {
 	for _, f := range []struct {
 		name string
 		data []byte
@@ -77,7 +77,7 @@ func (l layout) writeKeys(m material) error {
 
 // localConfig returns the text of the local configuration. A Go string literal is also a
 // YAML string.
-func (h *Host) localConfig(l layout, m material) []byte {
+func (h *Host) localConfig(l layout, m hostMaterial) []byte {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	line("# What this host needs to start. The cluster's settings are in its ledger:")
@@ -209,7 +209,7 @@ func (l layout) clusterData() ([]string, error) {
 	entries, err := os.ReadDir(l.dataDir)
 	var paths []string
 	for _, e := range entries {
-		kept := []string{takenFile, asideDir, "lost+found", pendingFile, removedFile}
+		kept := []string{bootGateFile, asideDir, "lost+found", pendingFile, removedFile}
 		if !slices.Contains(kept, e.Name()) && !strings.HasPrefix(e.Name(), formerPrefix) {
 			paths = append(paths, l.data(e.Name()))
 		}

@@ -14,18 +14,18 @@ const (
 	removedFile = "removed"
 	// formerPrefix begins the names of the directories that hold a former cluster's files.
 	formerPrefix = "former-"
-	// takenFile is the boot gate's list of VMs, and asideDir has the definitions that Haven replaced.
-	takenFile, asideDir = "taken-over.json", "set-aside"
+	// bootGateFile is the boot gate's list of VMs, and asideDir has the definitions that Haven replaced.
+	bootGateFile, asideDir = "taken-over.json", "set-aside"
 )
 
-// removed reports whether this host knows that it was removed from its cluster.
-func (l layout) removed() bool { return exists(l.data(removedFile)) }
+// hasRemovedMarker reports whether this host knows that it was removed from its cluster.
+func (l layout) hasRemovedMarker() bool { return exists(l.data(removedFile)) }
 
-// retire stops the services of an earlier installation, which may run although its files were
+// retireOldInstallation stops the services of an earlier installation, which may run although its files were
 // deleted, and moves the files that it has left aside.
-func (h *Host) retire(ctx context.Context, more ...string) error {
+func (h *Host) retireOldInstallation(ctx context.Context, more ...string) error {
 	l := h.layout()
-	if err := h.stopServices(ctx); err != nil || !l.removed() && l.refuseLeftovers(more...) == nil {
+	if err := h.stopServices(ctx); err != nil || !l.hasRemovedMarker() && l.refuseLeftovers(more...) == nil {
 		return err
 	}
 	dirs, err := h.moveAside(more...)
@@ -54,7 +54,7 @@ func (h *Host) moveAside(more ...string) (dirs []string, err error) {
 			continue
 		}
 		// The boot gate's list goes before the marker is written: a removed host owns none of its VMs.
-		if path != l.data(takenFile) && !l.removed() {
+		if path != l.data(bootGateFile) && !l.hasRemovedMarker() {
 			if err := writeFile(l.data(removedFile), nil, 0o600); err != nil {
 				return nil, err
 			}

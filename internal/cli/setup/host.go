@@ -104,7 +104,7 @@ func (r *Result) describe(cfg *config.Config, id haven.HostID) {
 	if self.Role != haven.RoleWitness {
 		r.Watchdog.describe(cfg.Fencing.Watchdog, self.Fencing.Watchdog)
 		for _, s := range cfg.Heartbeat.Stores {
-			r.Stores = append(r.Stores, s.Place())
+			r.Stores = append(r.Stores, s.Location())
 		}
 	}
 }

@@ -23,14 +23,14 @@ func (h *Host) name(given string) (haven.HostID, error) {
 		return "", fmt.Errorf("%w; set the host name with 'hostnamectl set-hostname'", err)
 	case id == "localhost":
 		return "", errors.New("this host is called localhost; give it a name of its own with 'hostnamectl set-hostname'")
-	case !h.isCalled(id):
+	case !h.matchesHostname(id):
 		return "", fmt.Errorf("this host is called %s, not %s; use its short or fully qualified name", h.Hostname, id)
 	}
 	return id, nil
 }
 
-// isCalled reports whether id names this machine. Either name may be the short form of the other.
-func (h *Host) isCalled(id haven.HostID) bool {
+// matchesHostname reports whether id names this machine. Either name may be the short form of the other.
+func (h *Host) matchesHostname(id haven.HostID) bool {
 	own, other := strings.TrimSuffix(strings.ToLower(h.Hostname), ".")+".", string(id)+"."
 	return strings.HasPrefix(own, other) || strings.HasPrefix(other, own)
 }

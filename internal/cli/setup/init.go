@@ -50,7 +50,7 @@ type Plan struct {
 }
 
 // Installed reports whether this host has a configuration that Init would keep.
-func (h *Host) Installed() bool { return exists(h.Config) && !h.layout().removed() }
+func (h *Host) Installed() bool { return exists(h.Config) && !h.layout().hasRemovedMarker() }
 
 // Init creates a cluster with this host as its only member. On a host that is set up it
 // changes nothing but services that do not run.
@@ -67,7 +67,7 @@ func (h *Host) Init(ctx context.Context, p Plan) (r Result, err error) {
 	case was.Command == "join":
 		err = fmt.Errorf("this host has not finished joining cluster %s; repeat 'haven join', or undo it with 'haven reset'", was.Cluster)
 	case h.Installed():
-		err = h.compare(p, &r)
+		err = h.checkPlanMatches(p, &r)
 	default:
 		err = h.create(ctx, p, was, &r)
 	}
@@ -77,7 +77,7 @@ func (h *Host) Init(ctx context.Context, p Plan) (r Result, err error) {
 	if exists(l.file(caKeyFile)) {
 		r.CAKey = l.file(caKeyFile)
 	}
-	if err = errors.Join(l.clearPending(), h.run(ctx, &r)); err != nil {
+	if err = errors.Join(l.clearPending(), h.startAndAwaitHealthy(ctx, &r)); err != nil {
 		return r, fmt.Errorf("%w. The cluster's files are in place: fix the cause and repeat this command", err)
 	}
 	return r, nil
@@ -85,9 +85,9 @@ func (h *Host) Init(ctx context.Context, p Plan) (r Result, err error) {
 
 // newCluster is all that the first host's files hold.
 type newCluster struct {
-	material
+	hostMaterial
 	id     haven.HostID
-	pki    pki.Founding
+	pki    pki.BootstrapCertificates
 	cache  config.Cache
 	config *config.Config
 }
@@ -96,7 +96,7 @@ type newCluster struct {
 // interrupted run, so it makes them all again.
 func (h *Host) create(ctx context.Context, p Plan, was pending, r *Result) error {
 	l := h.layout()
-	if was.Command == "" && !l.removed() {
+	if was.Command == "" && !l.hasRemovedMarker() {
 		if err := l.refuseLeftovers(l.file(caKeyFile)); err != nil {
 			return err
 		}
@@ -112,7 +112,7 @@ func (h *Host) create(ctx context.Context, p Plan, was pending, r *Result) error
 			missing = append(missing, s)
 		}
 	}
-	if f.firstHost(seen); f.err() != nil {
+	if f.checkFirstHost(seen); f.err() != nil {
 		return f.err()
 	}
 	if c, err = h.offerWatchdog(p, c, &seen.Facts[0], r); err != nil {
@@ -131,7 +131,7 @@ func (h *Host) create(ctx context.Context, p Plan, was pending, r *Result) error
 
 // tryPlan designs a cluster and examines this host with it. The cluster is nil if the plan is invalid.
 func (h *Host) tryPlan(ctx context.Context, p Plan) (*newCluster, doctor.Collected, error) {
-	c, err := h.design(p)
+	c, err := h.buildCluster(p)
 	if err != nil {
 		return nil, doctor.Collected{}, err
 	}
@@ -144,8 +144,8 @@ func (h *Host) tryPlan(ctx context.Context, p Plan) (*newCluster, doctor.Collect
 // aside, since the operator may have replaced them.
 func (h *Host) commit(ctx context.Context, c *newCluster, stores []config.Store, was pending, f *findings) error {
 	l := h.layout()
-	if l.removed() || was.Command != "" || h.running(ctx, agentUnit) {
-		if err := h.retire(ctx, l.file(caKeyFile)); err != nil {
+	if l.hasRemovedMarker() || was.Command != "" || h.running(ctx, agentUnit) {
+		if err := h.retireOldInstallation(ctx, l.file(caKeyFile)); err != nil {
 			return err
 		}
 	} else if err := h.stopServices(ctx); err != nil { // A helper outlives its files.
@@ -177,13 +177,13 @@ func (h *Host) commit(ctx context.Context, c *newCluster, stores []config.Store,
 }
 
 func (h *Host) writeCluster(l layout, c *newCluster) error {
-	if err := l.writeKeys(c.material); err != nil {
+	if err := l.writeKeys(c.hostMaterial); err != nil {
 		return err
 	}
 	if err := config.WriteCache(l.dataDir, c.cache); err != nil {
 		return err
 	}
-	return writeFile(l.config, h.localConfig(l, c.material), 0o644)
+	return writeFile(l.config, h.localConfig(l, c.hostMaterial), 0o644)
 }
 
 // How havend reports a device that refused the credentials, and one that did not answer.
@@ -192,12 +192,12 @@ const (
 	failureUnreachable = "unreachable"
 )
 
-// firstHost checks what havend found with the new cluster's files.
-func (f *findings) firstHost(seen doctor.Collected) {
+// checkFirstHost checks what havend found with the new cluster's files.
+func (f *findings) checkFirstHost(seen doctor.Collected) {
 	facts := &seen.Facts[0]
-	f.machine(facts)
+	f.checkMachine(facts)
 	for _, p := range facts.Config.Problems {
-		f.failures = append(f.failures, Failure{"settings", p.At + ": " + p.What + "; " + p.Do})
+		f.failures = append(f.failures, Failure{"settings", p.At + ": " + p.What + "; " + p.Advice})
 	}
 	if why := watchdogProblem(facts.Watchdog); why != "" {
 		f.fail(checkWatchdog, "%s; see docs/reference/watchdog.md", why)
@@ -224,8 +224,8 @@ func (f *findings) firstHost(seen doctor.Collected) {
 	}
 }
 
-// design makes the keys and the settings of a new cluster in memory, and validates them.
-func (h *Host) design(p Plan) (c *newCluster, err error) {
+// buildCluster makes the keys and the settings of a new cluster in memory, and validates them.
+func (h *Host) buildCluster(p Plan) (c *newCluster, err error) {
 	c = &newCluster{}
 	if c.id, err = h.name(p.Name); err != nil {
 		return nil, err
@@ -242,17 +242,17 @@ func (h *Host) design(p Plan) (c *newCluster, err error) {
 	if c.cache.Settings, err = p.Settings(c.id); err != nil {
 		return nil, err
 	}
-	local, err := config.ParseLocal(h.Config, h.localConfig(h.layout(), c.material), h.ConfigOptions...)
+	local, err := config.ParseLocal(h.Config, h.localConfig(h.layout(), c.hostMaterial), h.ConfigOptions...)
 	if err == nil {
 		c.config, err = local.WithSettings(c.cache.Settings, c.cache.Version)
 	}
 	if err == nil {
-		c.cache.Secrets, err = p.seal(c, gossip)
+		c.cache.Secrets, err = p.sealSecrets(c, gossip)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if refused := c.config.Refused(); len(refused) > 0 {
+	if refused := c.config.DisallowedPrograms(); len(refused) > 0 {
 		return nil, fmt.Errorf("%s runs %s as root; allow it with --allow-program", refused[0].Key, strings.Join(refused[0].Argv, " "))
 	}
 	if ids := c.config.HostIDs(); len(ids) != 1 || c.config.Cluster != p.Cluster {
@@ -268,8 +268,8 @@ const gossipKeySize = 32
 // bmcSecret is the name of the BMC password among the cluster's secrets.
 func bmcSecret() string { return config.SecretNameFor(bmcKey + ".password_file") }
 
-// seal returns the secrets of a new cluster.
-func (p Plan) seal(c *newCluster, gossip []byte) (map[string][]byte, error) {
+// sealSecrets returns the secrets of a new cluster.
+func (p Plan) sealSecrets(c *newCluster, gossip []byte) (map[string][]byte, error) {
 	sealed := map[string][]byte{}
 	for _, name := range c.cache.Settings.SecretNames() {
 		if name != bmcSecret() || p.BMCPassword.Reveal() == "" {

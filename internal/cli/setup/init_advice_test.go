@@ -16,7 +16,7 @@ func TestInitAdvisesNothingThatNeedsACluster(t *testing.T) {
 		fencing.FailureRejected, fencing.FailureNoState, fencing.FailureUnfit, fencing.FailureOther,
 	} {
 		var f findings
-		f.firstHost(doctor.Collected{
+		f.checkFirstHost(doctor.Collected{
 			Facts:   make([]doctor.Facts, 1),
 			Devices: []doctor.Devices{{Devices: []client.DeviceWord{{Failed: string(failure), Advice: failure.Advice()}}}},
 		})
@@ -28,7 +28,7 @@ func TestInitAdvisesNothingThatNeedsACluster(t *testing.T) {
 
 func TestInitWarnsOfAMountThatGivesUp(t *testing.T) {
 	var f findings
-	f.firstHost(doctor.Collected{Facts: []doctor.Facts{{
+	f.checkFirstHost(doctor.Collected{Facts: []doctor.Facts{{
 		Stores: []doctor.Store{{Mount: &doctor.Mount{Point: "/mnt/nfs1"}}},
 		System: doctor.System{FragileMounts: []mountpoint.Fragile{{Point: "/home"}, {Point: "/mnt/nfs1", NFS: true, AtBoot: true}}},
 	}}})

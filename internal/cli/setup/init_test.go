@@ -110,7 +110,7 @@ func TestInitChangesNothingIfACheckFails(t *testing.T) {
 		"ca.key":                  func(m *machine, _ *Plan) { m.write("etc/ca.key", "key") },
 		"is not overwritten":      func(m *machine, _ *Plan) { m.write("etc/haven.yaml", "nonsense: [") },
 		"libvirt: no socket":      finds(func(s *doctor.Collected) { s.Facts[0].VMs = &doctor.VMManager{Error: "no socket"} }),
-		"network: no interface":   finds(func(s *doctor.Collected) { s.Facts[0].Config.Foreign = "10.0.0.11" }),
+		"network: no interface":   finds(func(s *doctor.Collected) { s.Facts[0].Config.MissingAddress = "10.0.0.11" }),
 		"bmc: wrong password":     device(client.DeviceWord{Failed: "auth", Detail: "wrong password"}),
 		"belongs to another host": device(client.DeviceWord{Power: haven.PowerOff}),
 		"watchdog: softdog": func(m *machine, p *Plan) {

@@ -11,9 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// installed loads the configuration of a host that is set up, and finds its entry. cluster
+// loadInstalled loads the configuration of a host that is set up, and finds its entry. cluster
 // is the name that the operator expects, or empty.
-func (h *Host) installed(cluster string) (*config.Config, haven.HostID, error) {
+func (h *Host) loadInstalled(cluster string) (*config.Config, haven.HostID, error) {
 	cfg, err := config.Load(h.Config, h.ConfigOptions...)
 	switch {
 	case errors.Is(err, config.ErrNoSettings), errors.Is(err, config.ErrCacheDamaged):
@@ -30,9 +30,9 @@ func (h *Host) installed(cluster string) (*config.Config, haven.HostID, error) {
 	return cfg, id, err
 }
 
-// compare describes an existing cluster, and refuses a plan that differs from it.
-func (h *Host) compare(p Plan, r *Result) error {
-	cfg, id, err := h.installed(p.Cluster)
+// checkPlanMatches describes an existing cluster, and refuses a plan that differs from it.
+func (h *Host) checkPlanMatches(p Plan, r *Result) error {
+	cfg, id, err := h.loadInstalled(p.Cluster)
 	if err != nil {
 		return err
 	}

@@ -52,7 +52,7 @@ type joining struct {
 func (h *Host) Join(ctx context.Context, in Invitation) (Result, error) {
 	j := &joining{Host: h, layout: h.layout(), Invitation: in}
 	j.applicant = enroll.Applicant{Host: in.Token.Host, Address: in.Address, Certificate: in.Certificate}
-	if !h.isCalled(in.Token.Host) {
+	if !h.matchesHostname(in.Token.Host) {
 		return Result{}, fmt.Errorf("the token is for %s, but this host is called %s; run this command there, or 'haven host add' with this host's name",
 			in.Token.Host, h.Hostname)
 	}
@@ -67,22 +67,22 @@ func (h *Host) Join(ctx context.Context, in Invitation) (Result, error) {
 	case was.Command != "" && was != j.pending():
 		err = fmt.Errorf("'haven %s' for cluster %s was interrupted on this host; repeat it, or undo it with 'haven reset'", was.Command, was.Cluster)
 	case h.Installed():
-		err = j.repeat(ctx, was.Command != "")
-	case was.Command == "" && !j.removed():
+		err = j.resumeMembership(ctx, was.Command != "")
+	case was.Command == "" && !j.hasRemovedMarker():
 		if err = j.refuseLeftovers(); err == nil {
-			err = j.enter(ctx, true)
+			err = j.checkAndJoin(ctx, true)
 		}
 	default:
-		err = j.enter(ctx, j.removed())
+		err = j.checkAndJoin(ctx, j.hasRemovedMarker())
 	}
 	return j.result, err
 }
 
 func (j *joining) pending() pending { return pending{Command: "join", Cluster: j.Token.Cluster} }
 
-// repeat handles a host that has the files of a member.
-func (j *joining) repeat(ctx context.Context, interrupted bool) error {
-	cfg, id, err := j.installed(j.Token.Cluster)
+// resumeMembership handles a host that has the files of a member.
+func (j *joining) resumeMembership(ctx context.Context, interrupted bool) error {
+	cfg, id, err := j.loadInstalled(j.Token.Cluster)
 	if err != nil {
 		return err
 	}
@@ -92,8 +92,8 @@ func (j *joining) repeat(ctx context.Context, interrupted bool) error {
 	if j.applicant.Key, err = os.ReadFile(cfg.API.KeyFile); err != nil {
 		return fmt.Errorf("cannot read this host's key: %w", err)
 	}
-	if !interrupted && j.member(ctx, id) != nil && j.invitedAgain(ctx) {
-		return j.enter(ctx, true)
+	if !interrupted && j.checkHealthyMember(ctx, id) != nil && j.invitedAgain(ctx) {
+		return j.checkAndJoin(ctx, true)
 	}
 	if own := cfg.Hosts[id].Address; j.Address.IsValid() && j.Address != own {
 		return fmt.Errorf("this host is a member with the address %s, not %s. %s", own, j.Address, holds.ChangeAddress(j.Address.String()).For(id, ""))
@@ -101,9 +101,9 @@ func (j *joining) repeat(ctx context.Context, interrupted bool) error {
 	j.result.describe(cfg, id)
 	if interrupted {
 		j.result.Changed = true
-		return j.finish(ctx, j.run(ctx, &j.result))
+		return j.finishOrUndo(ctx, j.startAndAwaitHealthy(ctx, &j.result))
 	}
-	return j.run(ctx, &j.result)
+	return j.startAndAwaitHealthy(ctx, &j.result)
 }
 
 // invitedAgain reports whether the token is an unused one. Then the host was removed while it
@@ -131,9 +131,9 @@ func (j *joining) preview(ctx context.Context) (enroll.Preview, error) {
 	return j.cluster.Preview(ctx, j.applicant)
 }
 
-// enter checks this host and joins. If former is set, it stops the services and moves aside the files of
+// checkAndJoin checks this host and joins. If former is set, it stops the services and moves aside the files of
 // any earlier membership before it uses the token.
-func (j *joining) enter(ctx context.Context, former bool) error {
+func (j *joining) checkAndJoin(ctx context.Context, former bool) error {
 	if err := j.chooseKey(); err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func (j *joining) enter(ctx context.Context, former bool) error {
 		}
 	}
 	if former {
-		if err := j.retire(ctx); err != nil {
+		if err := j.retireOldInstallation(ctx); err != nil {
 			return err
 		}
 	}
@@ -161,7 +161,7 @@ func (j *joining) enter(ctx context.Context, former bool) error {
 		return err
 	}
 	j.result.Changed = true
-	return j.finish(ctx, j.redeem(ctx))
+	return j.finishOrUndo(ctx, j.redeem(ctx))
 }
 
 // chooseKey takes the operator's key, that of an earlier attempt, or a new one.
@@ -194,7 +194,7 @@ func (j *joining) redeem(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m := material{
+	m := hostMaterial{
 		cluster: j.Token.Cluster, peers: j.Token.Addresses, ca: g.CA, cert: g.Certificate, key: j.applicant.Key,
 		gossip: g.GossipKeys, helperPassword: g.HelperPassword,
 	}
@@ -207,16 +207,16 @@ func (j *joining) redeem(ctx context.Context) error {
 	if err := writeFile(j.config, j.localConfig(j.layout, m), 0o644); err != nil {
 		return err
 	}
-	cfg, id, err := j.installed(j.Token.Cluster)
+	cfg, id, err := j.loadInstalled(j.Token.Cluster)
 	if err != nil {
 		return err
 	}
 	j.result.describe(cfg, id)
-	return j.run(ctx, &j.result)
+	return j.startAndAwaitHealthy(ctx, &j.result)
 }
 
-// finish ends a join that has used the token, by undoing it if it failed.
-func (j *joining) finish(ctx context.Context, failure error) error {
+// finishOrUndo ends a join that has used the token, by undoing it if it failed.
+func (j *joining) finishOrUndo(ctx context.Context, failure error) error {
 	if failure == nil {
 		return errors.Join(os.RemoveAll(j.file(joinKeyFile)), os.RemoveAll(j.file(requestFile)), j.clearPending())
 	}
@@ -248,13 +248,13 @@ func (j *joining) withdraw(ctx context.Context) error {
 	}
 	// The token may never have been redeemed, or the answer may have been lost.
 	p, refused := j.cluster.Preview(ctx, j.applicant)
-	if refused == nil && !p.Joined || refused != nil && !exists(j.config) && IsRefusal(refused) {
+	if refused == nil && !p.Joined || refused != nil && !exists(j.config) && IsTokenRefusal(refused) {
 		return nil
 	}
 	return err
 }
 
-// IsRefusal reports whether the cluster has refused the token itself.
-func IsRefusal(err error) bool {
+// IsTokenRefusal reports whether the cluster has refused the token itself.
+func IsTokenRefusal(err error) bool {
 	return errors.Is(err, enroll.ErrUnknownToken) || errors.Is(err, enroll.ErrUsed) || errors.Is(err, enroll.ErrExpired) || errors.Is(err, enroll.ErrWrongHost)
 }

@@ -21,7 +21,7 @@ const (
 // check finds out whether this host could run with the cluster's settings.
 func (j *joining) check(ctx context.Context, p enroll.Preview) error {
 	f := findings{ignore: j.Ignore}
-	f.clock(j.Now().Sub(p.Time))
+	f.checkClockOffset(j.Now().Sub(p.Time))
 	j.Progress("Checking this host.")
 	var cfg *config.Config
 	seen, err := j.examine(ctx, func(staged layout) (err error) {
@@ -32,16 +32,16 @@ func (j *joining) check(ctx context.Context, p enroll.Preview) error {
 		return err
 	}
 	facts := &seen.Facts[0]
-	f.machine(facts)
-	f.ports(facts.Reach, cfg.Gossip.Port)
+	f.checkMachine(facts)
+	f.checkGossipPort(facts.Reach, cfg.Gossip.Port)
 	if p.Role != haven.RoleWitness {
 		for _, s := range cfg.Heartbeat.Stores {
 			j.checkSharedStore(ctx, &f, cfg, s)
 		}
 	}
-	f.devices(p)
+	f.checkFenceDevices(p)
 	j.checkWatchdog(&f, cfg, facts.Watchdog)
-	for _, program := range cfg.Refused() {
+	for _, program := range cfg.DisallowedPrograms() {
 		f.warn("This host will not run %s (%s) until it is in allowed_programs in %s.", strings.Join(program.Argv, " "), program.Key, j.config)
 	}
 	j.result.Warnings = f.warnings
@@ -58,14 +58,14 @@ func (j *joining) stage(l layout, p enroll.Preview) (*config.Config, error) {
 		return nil, err
 	}
 	// The helper has a password if it has a user.
-	m := material{cluster: p.Cluster, peers: j.Token.Addresses, helperPassword: []byte(cache.Settings["helper.username"])}
+	m := hostMaterial{cluster: p.Cluster, peers: j.Token.Addresses, helperPassword: []byte(cache.Settings["helper.username"])}
 	if err := writeFile(l.config, j.localConfig(l, m), 0o644); err != nil {
 		return nil, err
 	}
 	return config.Load(l.config, j.ConfigOptions...)
 }
 
-func (f *findings) clock(ahead time.Duration) {
+func (f *findings) checkClockOffset(ahead time.Duration) {
 	side := "ahead of"
 	if ahead < 0 {
 		side = "behind"
@@ -78,15 +78,15 @@ func (f *findings) clock(ahead time.Duration) {
 	}
 }
 
-// ports fails if no member's gossip port can be reached. The API port has answered already.
-func (f *findings) ports(reach []doctor.Reach, port int) {
+// checkGossipPort fails if no member's gossip port can be reached. The API port has answered already.
+func (f *findings) checkGossipPort(reach []doctor.Reach, port int) {
 	if len(reach) > 0 && !slices.ContainsFunc(reach, func(r doctor.Reach) bool { return r.GossipTCP == doctor.AnswerOpen }) {
 		f.fail(checkNetwork, "no member answers on port %d; open it for TCP and UDP in the firewall of every host", port)
 	}
 }
 
-// devices checks the master's tests of this host's fence devices.
-func (f *findings) devices(p enroll.Preview) {
+// checkFenceDevices checks the master's tests of this host's fence devices.
+func (f *findings) checkFenceDevices(p enroll.Preview) {
 	for _, d := range p.Devices {
 		switch {
 		case d.Error != "":

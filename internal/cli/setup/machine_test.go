@@ -83,7 +83,7 @@ func (m *machine) havend(_ context.Context, path string) (doctor.Collected, erro
 		return doctor.Collected{}, err
 	}
 	id, err := cfg.FindHost(m.Hostname)
-	f := doctor.Facts{Host: id, Config: doctor.Config{Managed: cfg.Managed(), Hosts: []doctor.Member{{Host: id}}}}
+	f := doctor.Facts{Host: id, Config: doctor.Config{SettingsInLedger: cfg.Managed(), Hosts: []doctor.Member{{Host: id}}}}
 	f.Watchdog = doctor.Watchdog{Configured: cfg.Hosts[id].Fencing.Watchdog.Device, Present: []string{"/dev/watchdog0"}}
 	seen := doctor.Collected{Facts: []doctor.Facts{f}}
 	if m.found != nil {

@@ -74,7 +74,7 @@ func (h *Host) redfishAddress(p Plan) (netip.AddrPort, bool) {
 		return netip.AddrPort{}, false
 	}
 	p.BMCPin = bmckey.Placeholder
-	c, err := h.design(p)
+	c, err := h.buildCluster(p)
 	if err != nil {
 		return netip.AddrPort{}, false
 	}

@@ -25,10 +25,10 @@ type ResetPlan struct {
 	Force bool
 	// Confirm is asked before a membership or a cluster ends.
 	Confirm func(consequence string) error
-	// Leave has the cluster remove this host, and waits for that.
-	Leave func(context.Context, haven.HostID) error
-	// Release has havend hand VMs back to libvirt. It returns a sentence for each VM that is affected.
-	Release func(context.Context, handover.Release) ([]string, error)
+	// LeaveCluster has the cluster remove this host, and waits for that.
+	LeaveCluster func(context.Context, haven.HostID) error
+	// HandBackVMs has havend hand VMs back to libvirt. It returns a sentence for each VM that is affected.
+	HandBackVMs func(context.Context, handover.AutostartScope) ([]string, error)
 }
 
 // ResetResult says what Reset did.
@@ -56,18 +56,18 @@ type membership struct {
 	removed bool
 	// joining means that a join was interrupted before its agent could start.
 	joining bool
-	// unknown is why the host list cannot be read.
-	unknown error
+	// hostListErr is why the host list cannot be read.
+	hostListErr error
 }
 
-// alone reports whether this host is the only member of a cluster.
-func (m membership) alone() bool {
-	return m.cluster != "" && m.unknown == nil && len(m.others) == 0 && !m.removed && !m.joining
+// isOnlyMember reports whether this host is the only member of a cluster.
+func (m membership) isOnlyMember() bool {
+	return m.cluster != "" && m.hostListErr == nil && len(m.others) == 0 && !m.removed && !m.joining
 }
 
-// bound reports whether other hosts may count on this one.
-func (m membership) bound() bool {
-	return (m.unknown != nil || len(m.others) > 0) && !m.removed && !m.joining
+// mayHavePeers reports whether other hosts may count on this one.
+func (m membership) mayHavePeers() bool {
+	return (m.hostListErr != nil || len(m.others) > 0) && !m.removed && !m.joining
 }
 
 // afterLeaving says what it means for the cluster if this host leaves.
@@ -104,11 +104,11 @@ func (h *Host) Reset(ctx context.Context, p ResetPlan) (ResetResult, error) {
 }
 
 func (r *resetting) reset(ctx context.Context) error {
-	more := []string{r.file(caKeyFile), r.file(joinKeyFile), r.file(requestFile), r.data(pendingFile), r.data(takenFile)}
-	if r.refuseLeftovers(more...) == nil && !r.removed() && !r.running(ctx, agentUnit) && !r.running(ctx, helperUnit) {
+	more := []string{r.file(caKeyFile), r.file(joinKeyFile), r.file(requestFile), r.data(pendingFile), r.data(bootGateFile)}
+	if r.refuseLeftovers(more...) == nil && !r.hasRemovedMarker() && !r.running(ctx, agentUnit) && !r.running(ctx, helperUnit) {
 		return r.stopServices(ctx) // They may be enabled, or run without being enabled.
 	}
-	m := r.survey(ctx)
+	m := r.readMembership(ctx)
 	r.result.Cluster = m.cluster
 	release, err := r.endMembership(ctx, m)
 	if err != nil {
@@ -118,16 +118,16 @@ func (r *resetting) reset(ctx context.Context) error {
 	if err := r.stopServices(ctx); err != nil {
 		return err
 	}
-	if m.alone() && r.survey(ctx).bound() {
+	if m.isOnlyMember() && r.readMembership(ctx).mayHavePeers() {
 		if r.Services != nil {
 			_, err = r.startServices(ctx, haven.RoleHypervisor)
 		}
 		return errors.Join(UnsafeError{errors.New("another host has just joined the cluster, so this one was not reset")}, err)
 	}
-	if r.result.VMs, err = r.Release(ctx, release); err != nil {
+	if r.result.VMs, err = r.HandBackVMs(ctx, release); err != nil {
 		return fmt.Errorf("%w. The files are still in place: fix the cause and repeat this command", err)
 	}
-	if release != handover.ReleaseNone {
+	if release != handover.AutostartNone {
 		r.dropStores(ctx, m)
 	}
 	if r.result.Saved, err = r.moveAside(more...); err != nil {
@@ -141,9 +141,9 @@ func (r *resetting) warn(format string, args ...any) {
 	r.result.Warnings = append(r.result.Warnings, fmt.Sprintf(format, args...))
 }
 
-// survey finds the host list in the configuration, in the settings cache, or at an agent whose files were deleted.
-func (r *resetting) survey(ctx context.Context) membership {
-	m := membership{removed: r.removed()}
+// readMembership finds the host list in the configuration, in the settings cache, or at an agent whose files were deleted.
+func (r *resetting) readMembership(ctx context.Context) membership {
+	m := membership{removed: r.hasRemovedMarker()}
 	var settings config.Settings
 	var view client.Settings
 	was, _ := r.readPending() // A damaged record is moved aside with the rest.
@@ -162,12 +162,12 @@ func (r *resetting) survey(ctx context.Context) membership {
 	case r.Get(ctx, client.PathConfig, &view) == nil:
 		settings, m.managed = view.Values, view.Source == client.SourceLedger
 	case exists(r.config):
-		m.unknown = fmt.Errorf("%s cannot be used; 'haven config check' says why", r.config)
-	case !errors.Is(noCache, fs.ErrNotExist) || exists(r.data("raft")) || exists(r.data(takenFile)):
-		m.unknown = fmt.Errorf("%s is missing, but %s has a cluster's data", r.config, r.dataDir)
+		m.hostListErr = fmt.Errorf("%s cannot be used; 'haven config check' says why", r.config)
+	case !errors.Is(noCache, fs.ErrNotExist) || exists(r.data("raft")) || exists(r.data(bootGateFile)):
+		m.hostListErr = fmt.Errorf("%s is missing, but %s has a cluster's data", r.config, r.dataDir)
 	}
 	m.cluster, m.stores, m.others = settings["cluster"], settings.Stores(), settings.Hosts()
-	own := slices.DeleteFunc(settings.Hosts(), func(id haven.HostID) bool { return !r.isCalled(id) })
+	own := slices.DeleteFunc(settings.Hosts(), func(id haven.HostID) bool { return !r.matchesHostname(id) })
 	if len(own) == 1 {
 		m.self = own[0]
 	}
@@ -176,26 +176,26 @@ func (r *resetting) survey(ctx context.Context) membership {
 }
 
 // endMembership makes sure that no cluster counts on this host, and returns which VMs get their libvirt autostart back.
-func (r *resetting) endMembership(ctx context.Context, m membership) (handover.Release, error) {
+func (r *resetting) endMembership(ctx context.Context, m membership) (handover.AutostartScope, error) {
 	switch {
-	case m.alone():
-		return handover.ReleaseAll, r.Confirm(fmt.Sprintf("Cluster %s has no other host, and ends. VMs keep running, unprotected.", m.cluster))
+	case m.isOnlyMember():
+		return handover.AutostartAll, r.Confirm(fmt.Sprintf("Cluster %s has no other host, and ends. VMs keep running, unprotected.", m.cluster))
 	case m.joining:
 		r.warn("A join was interrupted. If 'haven host list' in cluster %s shows this host, remove it there with 'haven host remove'.", m.cluster)
-		return handover.ReleaseNone, nil
-	case !m.bound():
-		return handover.ReleaseNone, nil
+		return handover.AutostartNone, nil
+	case !m.mayHavePeers():
+		return handover.AutostartNone, nil
 	case m.managed && m.self != "" && r.awaitMaster(ctx):
-		return handover.ReleaseNone, r.leave(ctx, m)
-	case r.removed():
-		return handover.ReleaseNone, nil
+		return handover.AutostartNone, r.leave(ctx, m)
+	case r.hasRemovedMarker():
+		return handover.AutostartNone, nil
 	case r.Force:
-		return r.abandon(ctx, m)
+		return r.forceLeave(ctx, m)
 	}
-	why := fmt.Sprintf("this host is in cluster %s with %s, ", m.cluster, plain.JoinSome(m.others, 3))
+	why := fmt.Sprintf("this host is in cluster %s with %s, ", m.cluster, plain.JoinAtMost(m.others, 3))
 	switch {
-	case m.unknown != nil:
-		why = fmt.Sprintf("this host may be in a cluster: %v", m.unknown)
+	case m.hostListErr != nil:
+		why = fmt.Sprintf("this host may be in a cluster: %v", m.hostListErr)
 	case !m.managed:
 		why += "whose host list is in files. Run 'haven config adopt', and repeat this command"
 	case m.self == "":
@@ -228,46 +228,46 @@ func (r *resetting) leave(ctx context.Context, m membership) error {
 	if err := r.Confirm(m.afterLeaving()); err != nil {
 		return err
 	}
-	if err := r.Leave(ctx, m.self); err != nil {
+	if err := r.LeaveCluster(ctx, m.self); err != nil {
 		return err
 	}
 	r.Progress("The cluster has removed this host. Waiting for its agent to stop.")
 	return poll(ctx, r.Timeout, func(ctx context.Context) error {
-		if !r.removed() || r.running(ctx, agentUnit) {
+		if !r.hasRemovedMarker() || r.running(ctx, agentUnit) {
 			return errors.New("the agent has not stopped; see 'journalctl -u havend', and repeat this command")
 		}
 		return nil
 	})
 }
 
-// abandon ends a membership without asking the cluster, for --force. This host's VMs get their autostart back
+// forceLeave ends a membership without asking the cluster, for --force. This host's VMs get their autostart back
 // only if no other agent remains that could restart them (P1).
-func (r *resetting) abandon(ctx context.Context, m membership) (handover.Release, error) {
+func (r *resetting) forceLeave(ctx context.Context, m membership) (handover.AutostartScope, error) {
 	r.Progress("Looking for other agents of the cluster.")
-	release, text := handover.ReleaseNone, "Its cluster is not asked. If that runs and still lists this host, it may POWER IT OFF."
+	release, text := handover.AutostartNone, "Its cluster is not asked. If that runs and still lists this host, it may POWER IT OFF."
 	switch other, err := r.otherAgent(ctx, m); {
 	case other != "":
-		if _, err := r.Release(ctx, handover.ReleaseCheck); err != nil {
+		if _, err := r.HandBackVMs(ctx, handover.AutostartCheckOnly); err != nil {
 			return "", UnsafeError{fmt.Errorf("%w. The agent on %s still runs, and could start them a second time. Nothing was changed. "+
 				"Run 'systemctl start havend' and repeat this command; or, to end the whole cluster, first stop havend on every host", err, other)}
 		}
 		r.warn("The cluster still runs on %s. If it lists this host, it may power it off; see \"Remove a host\" in docs/reference/operations.md.", other)
 	case err != nil:
 		text += fmt.Sprintf(" Other agents may still run: %v.", err)
-		if _, owns := r.Release(ctx, handover.ReleaseCheck); owns != nil {
+		if _, owns := r.HandBackVMs(ctx, handover.AutostartCheckOnly); owns != nil {
 			text += fmt.Sprintf(" Also, %v. Their autostart stays off.", owns)
 		}
 		r.warn("No autostart was restored, because other agents may still run: %v.", err)
 	default:
-		release = handover.ReleaseCurrent
+		release = handover.AutostartCurrentBoot
 	}
 	return release, r.Confirm(text)
 }
 
 // otherAgent returns a host whose agent answers or writes heartbeats. An error means that there may be one.
 func (r *resetting) otherAgent(ctx context.Context, m membership) (string, error) {
-	if m.unknown != nil {
-		return "", m.unknown
+	if m.hostListErr != nil {
+		return "", m.hostListErr
 	}
 	seen, failed := r.Examine(ctx, r.config)
 	if failed == nil && (len(seen.Facts) == 0 || len(seen.Facts[0].Reach) < len(m.others)) {
@@ -310,10 +310,10 @@ func (r *resetting) dropStores(ctx context.Context, m membership) {
 			err = r.DeleteStore(ctx, s, m.cluster, 0)
 		}
 		if err != nil {
-			r.warn("The store %s was kept: %v. When no host needs it, %s", s.Place(), err, deleteAdvice(s, m.cluster))
+			r.warn("The store %s was kept: %v. When no host needs it, %s", s.Location(), err, deleteAdvice(s, m.cluster))
 			continue
 		}
-		r.result.DeletedStores = append(r.result.DeletedStores, s.Place())
+		r.result.DeletedStores = append(r.result.DeletedStores, s.Location())
 	}
 }
 

@@ -21,12 +21,12 @@ import (
 )
 
 // resetPlan is that of a host with a protected VM, and fails on any other release than the wanted one.
-func (m *machine) resetPlan(want handover.Release) ResetPlan {
+func (m *machine) resetPlan(want handover.AutostartScope) ResetPlan {
 	return ResetPlan{
-		Confirm: func(string) error { return nil },
-		Leave:   func(context.Context, haven.HostID) error { return errors.New("add --drain") },
-		Release: func(_ context.Context, which handover.Release) ([]string, error) {
-			if which == handover.ReleaseCheck {
+		Confirm:      func(string) error { return nil },
+		LeaveCluster: func(context.Context, haven.HostID) error { return errors.New("add --drain") },
+		HandBackVMs: func(_ context.Context, which handover.AutostartScope) ([]string, error) {
+			if which == handover.AutostartCheckOnly {
 				return nil, errors.New("db1 is protected")
 			}
 			if which != want || m.running[agentUnit] {
@@ -80,7 +80,7 @@ func TestResetUndoesInit(t *testing.T) {
 			t.Error("init does not report that nobody is notified")
 		}
 		m.running["holder"] = true
-		for _, name := range []string{takenFile, "start-guard/state.json", asideDir + "/db1.xml"} {
+		for _, name := range []string{bootGateFile, "start-guard/state.json", asideDir + "/db1.xml"} {
 			m.write("data/"+name, p.Cluster)
 		}
 		_, err = m.Join(t.Context(), c.invitation())
@@ -88,11 +88,11 @@ func TestResetUndoesInit(t *testing.T) {
 		m.refusesReset(ResetPlan{Confirm: errors.New}, "has no other host")
 
 		broken := m.resetPlan("")
-		broken.Release = func(context.Context, handover.Release) ([]string, error) { return nil, errors.New("no libvirt") }
+		broken.HandBackVMs = func(context.Context, handover.AutostartScope) ([]string, error) { return nil, errors.New("no libvirt") }
 		_, err = m.Reset(t.Context(), broken)
 		wantError(t, err, "no libvirt", "repeat")
 
-		r := m.resets(m.resetPlan(handover.ReleaseAll))
+		r := m.resets(m.resetPlan(handover.AutostartAll))
 		if left, err := os.ReadDir(p.Store); err != nil || len(left) > 0 || !slices.Equal(r.DeletedStores, made.Stores) {
 			t.Errorf("%+v leaves %v on the storage: %v", r, left, err)
 		}
@@ -115,7 +115,7 @@ func TestResetAfterFilesWereDamaged(t *testing.T) {
 		_, err := m.Init(t.Context(), newPlan(t))
 		check(t, err)
 		damage(m)
-		if r := m.resets(m.resetPlan(handover.ReleaseAll)); len(r.DeletedStores) != 1 {
+		if r := m.resets(m.resetPlan(handover.AutostartAll)); len(r.DeletedStores) != 1 {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}
@@ -125,10 +125,10 @@ func TestResetOfAMemberLeavesFirst(t *testing.T) {
 	t.Parallel()
 	c, m := newInviter(t, haven.RoleWitness), newMachine(t, "kvm-02")
 	c.joins(m, agentUnit)
-	p := m.resetPlan(handover.ReleaseNone)
+	p := m.resetPlan(handover.AutostartNone)
 	p.Force = true // It does not override a master.
 	m.refusesReset(p, "--drain")
-	p.Leave = func(ctx context.Context, _ haven.HostID) error {
+	p.LeaveCluster = func(ctx context.Context, _ haven.HostID) error {
 		return errors.Join(service.MarkRemoved(m.DataDir, "prod"), m.Stop(ctx, agentUnit))
 	}
 	if m.resets(p); !exists(c.store.Path) {
@@ -151,7 +151,7 @@ func (c *inviter) lastBeat() {
 
 func TestResetOfAMemberWithoutAMaster(t *testing.T) {
 	t.Parallel()
-	for _, release := range []handover.Release{handover.ReleaseCurrent, handover.ReleaseNone} {
+	for _, release := range []handover.AutostartScope{handover.AutostartCurrentBoot, handover.AutostartNone} {
 		c, m := newInviter(t, haven.RoleHypervisor), newMachine(t, "kvm-02")
 		c.joins(m, helperUnit, agentUnit)
 		delete(m.running, agentUnit)
@@ -166,9 +166,9 @@ func TestResetOfAMemberWithoutAMaster(t *testing.T) {
 		reach[0].GossipTCP = doctor.AnswerOpen
 		m.refusesReset(p, "db1", "kvm-01 still runs")
 
-		if reach[0].GossipTCP = ""; release == handover.ReleaseNone { // The host is cut off from both.
+		if reach[0].GossipTCP = ""; release == handover.AutostartNone { // The host is cut off from both.
 			check(t, os.RemoveAll(c.store.Path))
-			m.refusesReset(ResetPlan{Force: true, Confirm: errors.New, Release: p.Release}, "may still run", "db1")
+			m.refusesReset(ResetPlan{Force: true, Confirm: errors.New, HandBackVMs: p.HandBackVMs}, "may still run", "db1")
 		}
 		if r := m.resets(p); len(r.DeletedStores) > 0 || len(r.Warnings) != 1 {
 			t.Errorf("%s: %+v", release, r)
@@ -178,13 +178,13 @@ func TestResetOfAMemberWithoutAMaster(t *testing.T) {
 
 func TestResetWithoutAStoreTakesSilenceForUnknown(t *testing.T) {
 	t.Parallel()
-	for answer, want := range map[doctor.Answer]handover.Release{doctor.AnswerRefused: handover.ReleaseCurrent, doctor.AnswerSilent: handover.ReleaseNone} {
+	for answer, want := range map[doctor.Answer]handover.AutostartScope{doctor.AnswerRefused: handover.AutostartCurrentBoot, doctor.AnswerSilent: handover.AutostartNone} {
 		m := newMachine(t, "kvm-02")
 		m.Examine = func(context.Context, string) (doctor.Collected, error) {
 			return doctor.Collected{Facts: []doctor.Facts{{Reach: []doctor.Reach{{To: "kvm-01", GossipTCP: answer}}}}}, nil
 		}
 		r := resetting{Host: &m.Host, ResetPlan: m.resetPlan("")}
-		if got, err := r.abandon(t.Context(), membership{others: []haven.HostID{"kvm-01"}}); err != nil || got != want {
+		if got, err := r.forceLeave(t.Context(), membership{others: []haven.HostID{"kvm-01"}}); err != nil || got != want {
 			t.Errorf("%s: got %s, %v", answer, got, err)
 		}
 	}
@@ -204,7 +204,7 @@ func TestResetKeepsAnArmedWatchdogFed(t *testing.T) {
 	m.refusesReset(m.resetPlan(""), "still armed")
 	m.Services = m
 	check(t, watchdog.File(m.WatchdogFile).Save(watchdog.Record{Boot: boot}))
-	if m.resets(m.resetPlan(handover.ReleaseAll)); exists(m.WatchdogFile) {
+	if m.resets(m.resetPlan(handover.AutostartAll)); exists(m.WatchdogFile) {
 		t.Error("the next agent would read the old cluster's record")
 	}
 }
@@ -235,7 +235,7 @@ func TestStoreInUseIsLeftAlone(t *testing.T) {
 	wantError(t, m.DeleteStore(t.Context(), c.store, "test", 0), "of cluster prod")
 	wantError(t, m.PrepareStore(t.Context(), StorePlan{Store: c.store, Cluster: "prod"}), "kvm-01 writes")
 	// This one is a copy of the machine that writes.
-	if r := c.first.resets(c.first.resetPlan(handover.ReleaseAll)); !exists(c.store.Path) {
+	if r := c.first.resets(c.first.resetPlan(handover.AutostartAll)); !exists(c.store.Path) {
 		t.Errorf("%+v", r)
 	}
 }

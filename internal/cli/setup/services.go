@@ -52,7 +52,7 @@ func (h *Host) stopServices(ctx context.Context) (err error) {
 			err = errors.Join(err, fmt.Errorf("cannot stop %s: %w", unit, failed))
 		}
 		if unit == agentUnit && h.watchdogArmed() {
-			return errors.Join(err, h.feedWatchdog(ctx))
+			return errors.Join(err, h.restartAgentForWatchdog(ctx))
 		}
 	}
 	return err
@@ -74,8 +74,8 @@ func (h *Host) watchdogArmed() bool {
 	return err == nil && json.Unmarshal(data, &left) == nil && left.Armed && left.Device != "auto"
 }
 
-// feedWatchdog starts the agent again before the watchdog fires, and returns the refusal.
-func (h *Host) feedWatchdog(ctx context.Context) error {
+// restartAgentForWatchdog starts the agent again before the watchdog fires, and returns the refusal.
+func (h *Host) restartAgentForWatchdog(ctx context.Context) error {
 	if err := h.Services.Start(context.WithoutCancel(ctx), agentUnit); err != nil {
 		return fmt.Errorf("the watchdog is still armed, and will REBOOT this host, because the agent does not start again: %w", err)
 	}

@@ -45,7 +45,7 @@ func storeAt(path string) (config.Store, error) {
 // withStore does a store's I/O in a child process, which can be given up if it hangs.
 func (h *Host) withStore(s config.Store, cluster string, do func(*storagebeat.Child) error) error {
 	child, err := storagebeat.NewChild(storagebeat.ChildConfig{
-		Command: h.StoreChild, Type: s.Type, Path: s.Place(), Options: s.Options(), Cluster: cluster, Timeout: storeTimeout,
+		Command: h.StoreChild, Type: s.Type, Path: s.Location(), Options: s.Options(), Cluster: cluster, Timeout: storeTimeout,
 	})
 	if err != nil {
 		return err
@@ -87,9 +87,9 @@ func (h *Host) checkNewStore(ctx context.Context, f *findings, s config.Store, c
 	case err == nil:
 		f.failures = append(f.failures, Failure{checkStore, fmt.Sprintf(
 			"%s is the store of an existing cluster %s. To join it, use 'haven host add' on one of its hosts. If it is gone for good, %s",
-			s.Place(), found.Identity.Cluster, deleteAdvice(s, found.Identity.Cluster))})
+			s.Location(), found.Identity.Cluster, deleteAdvice(s, found.Identity.Cluster))})
 	case !errors.Is(err, storagebeat.ErrNoIdentity):
-		f.failures = append(f.failures, Failure{checkStore, fmt.Sprintf("%s: %v", s.Place(), err)})
+		f.failures = append(f.failures, Failure{checkStore, fmt.Sprintf("%s: %v", s.Location(), err)})
 	default:
 		if err := checkMounted(ctx, s); err != nil {
 			f.failures = append(f.failures, Failure{checkStore, err.Error()})
@@ -106,7 +106,7 @@ func (h *Host) createStore(ctx context.Context, f *findings, s config.Store, clu
 		}
 		report, err := c.Check(ctx)
 		if report.Local {
-			f.warn("%s is on a local file system (%s). Other hosts can join only if this host exports it to them.", s.Place(), report.FileSystem)
+			f.warn("%s is on a local file system (%s). Other hosts can join only if this host exports it to them.", s.Location(), report.FileSystem)
 		}
 		return err
 	})
@@ -116,9 +116,9 @@ func (h *Host) createStore(ctx context.Context, f *findings, s config.Store, clu
 // notCreated adds context and advice to an error from creating a store. It returns nil for nil.
 func notCreated(s config.Store, err error) error {
 	if errors.Is(err, storagebeat.ErrNotEmpty) {
-		return fmt.Errorf("cannot create the store: %s holds other data, which is not overwritten; empty it or choose another place: %w", s.Place(), err)
+		return fmt.Errorf("cannot create the store: %s holds other data, which is not overwritten; empty it or choose another place: %w", s.Location(), err)
 	} else if err != nil {
-		return fmt.Errorf("cannot create the store %s: %w", s.Place(), err)
+		return fmt.Errorf("cannot create the store %s: %w", s.Location(), err)
 	}
 	return nil
 }
@@ -150,8 +150,8 @@ func (h *Host) checkSharedStore(ctx context.Context, f *findings, cfg *config.Co
 	})
 	switch {
 	case errors.Is(err, storagebeat.ErrNoIdentity):
-		f.fail(checkStore, "the cluster's store is not at %s; mount the shared storage at the same path as on the other hosts", s.Place())
+		f.fail(checkStore, "the cluster's store is not at %s; mount the shared storage at the same path as on the other hosts", s.Location())
 	case err != nil:
-		f.fail(checkStore, "%s: %v", s.Place(), err)
+		f.fail(checkStore, "%s: %v", s.Location(), err)
 	}
 }

@@ -74,9 +74,9 @@ func (h *Host) PrepareStore(ctx context.Context, p StorePlan) error {
 		}
 		switch report, failed := c.Check(ctx); {
 		case failed != nil:
-			err = fmt.Errorf("%s failed its test: %w", s.Place(), failed)
+			err = fmt.Errorf("%s failed its test: %w", s.Location(), failed)
 		case report.Local && !p.AllowLocal:
-			err = fmt.Errorf("%s is local to this host (%s); mount the shared storage there, or add --force if this host exports it", s.Place(), report.FileSystem)
+			err = fmt.Errorf("%s is local to this host (%s); mount the shared storage there, or add --force if this host exports it", s.Location(), report.FileSystem)
 		}
 		if err != nil && missing {
 			_ = c.Delete(ctx, id) // If it stays, the next attempt takes it.
@@ -92,7 +92,7 @@ func (h *Host) DeleteStore(ctx context.Context, s config.Store, cluster string, 
 		id, err = h.unusedStore(ctx, s, cluster)
 	}
 	if errors.Is(err, storagebeat.ErrNoIdentity) {
-		return fmt.Errorf("there is no store at %s; check the path, and that the storage is mounted", s.Place())
+		return fmt.Errorf("there is no store at %s; check the path, and that the storage is mounted", s.Location())
 	} else if err != nil {
 		return err
 	}
@@ -108,13 +108,13 @@ func (h *Host) unusedStore(ctx context.Context, s config.Store, cluster string) 
 	id := found.Identity
 	switch {
 	case err != nil:
-		return id, fmt.Errorf("cannot read %s: %w", s.Place(), err)
+		return id, fmt.Errorf("cannot read %s: %w", s.Location(), err)
 	case id.Cluster != cluster:
-		return id, fmt.Errorf("%s is a store of cluster %s, not %s. If that cluster is gone for good, %s", s.Place(), id.Cluster, cluster, deleteAdvice(s, id.Cluster))
+		return id, fmt.Errorf("%s is a store of cluster %s, not %s. If that cluster is gone for good, %s", s.Location(), id.Cluster, cluster, deleteAdvice(s, id.Cluster))
 	}
 	writer, err := h.activeWriter(ctx, s, func(storagebeat.Entry) bool { return true })
 	if err == nil && writer != "" {
-		err = fmt.Errorf("%s is %w: %s writes heartbeats to it", s.Place(), errInUse, writer)
+		err = fmt.Errorf("%s is %w: %s writes heartbeats to it", s.Location(), errInUse, writer)
 	}
 	return id, err
 }
@@ -139,7 +139,7 @@ func (h *Host) activeWriter(ctx context.Context, s config.Store, counts func(sto
 			began := time.Now()
 			contents, err := c.ReadAll(ctx)
 			if err != nil {
-				return fmt.Errorf("cannot read %s: %w", s.Place(), err)
+				return fmt.Errorf("cannot read %s: %w", s.Location(), err)
 			}
 			for _, e := range storagebeat.Dump(contents) {
 				if e.Beat == nil || !counts(e) {

@@ -40,8 +40,8 @@ func poll(ctx context.Context, limit time.Duration, try func(context.Context) er
 	}
 }
 
-// run starts the services that do not run, and waits until this host is a healthy member.
-func (h *Host) run(ctx context.Context, r *Result) error {
+// startAndAwaitHealthy starts the services that do not run, and waits until this host is a healthy member.
+func (h *Host) startAndAwaitHealthy(ctx context.Context, r *Result) error {
 	if h.Services == nil {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (h *Host) run(ctx context.Context, r *Result) error {
 	if err != nil {
 		return err
 	}
-	if err := poll(ctx, h.Timeout, func(ctx context.Context) error { return h.member(ctx, r.Host) }); err != nil {
+	if err := poll(ctx, h.Timeout, func(ctx context.Context) error { return h.checkHealthyMember(ctx, r.Host) }); err != nil {
 		return fmt.Errorf("%s did not become a healthy member within %s: %w; see 'journalctl -u havend'", r.Host, h.Timeout, err)
 	}
 	// The host is a member, whatever its readiness is.
@@ -59,7 +59,7 @@ func (h *Host) run(ctx context.Context, r *Result) error {
 		if err := h.Get(ctx, "/v1/status", &st); err != nil {
 			return err
 		}
-		if r.Status = &st; r.Changed && settling(st, r.HostsNeeded()) {
+		if r.Status = &st; r.Changed && readinessIsSettling(st, r.HostsNeeded()) {
 			return errors.New("readiness is not known yet")
 		}
 		return nil
@@ -75,16 +75,16 @@ func (r Result) HostsNeeded() int {
 	return 3
 }
 
-// settling reports whether readiness has a problem that ends by itself within seconds.
-func settling(st client.Status, hostsNeeded int) bool {
+// readinessIsSettling reports whether readiness has a problem that ends by itself within seconds.
+func readinessIsSettling(st client.Status, hostsNeeded int) bool {
 	return st.Readiness != nil && slices.ContainsFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool {
 		awaitsVote := p.Cause == client.CauseQuorum && st.Hosts >= hostsNeeded && st.HostsUp == st.Hosts
 		return awaitsVote || p.Level == client.LevelPending && p.Cause != client.CauseStarting
 	})
 }
 
-// member returns nil if the master counts the host as healthy and has the settings.
-func (h *Host) member(ctx context.Context, id haven.HostID) error {
+// checkHealthyMember returns nil if the master counts the host as healthy and has the settings.
+func (h *Host) checkHealthyMember(ctx context.Context, id haven.HostID) error {
 	var st client.Status
 	if err := h.Get(ctx, "/v1/status", &st); err != nil {
 		return err

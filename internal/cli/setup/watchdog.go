@@ -56,7 +56,7 @@ func (h *Host) offerWatchdog(p Plan, c *newCluster, facts *doctor.Facts, r *Resu
 	p.Watchdog, p.PatientWatchdog = true, timing == doctor.PatientWatchdog
 	p.Set = append(slices.Clone(p.Set), "fencing.watchdog.check_on_join=true")
 	facts.Watchdog = w
-	return h.design(p)
+	return h.buildCluster(p)
 }
 
 // checkWatchdog leaves an unsuitable host out if the settings allow that, and otherwise warns.

@@ -12,9 +12,9 @@ import (
 // parameter links a configuration key to a field of detector.Config. Its two functions return pointers
 // of the same type.
 type parameter struct {
-	key string
-	in  func(*config.Config) any
-	to  func(*detector.Config) any
+	key           string
+	configField   func(*config.Config) any
+	detectorField func(*detector.Config) any
 }
 
 // parameters returns every detector parameter that has a configuration key.
@@ -44,11 +44,11 @@ func parameters() []parameter {
 func Of(c *config.Config) detector.Config {
 	d := base(c.Detection.Profile)
 	for _, n := range parameters() {
-		put(n.to(&d), n.in(c))
+		copyValue(n.detectorField(&d), n.configField(c))
 	}
 	d.Stores = c.ExpectedStores()
-	d.GossipLag = max(d.GossipLag, c.GossipDead()) // Gossip cannot notice a dead host any sooner.
-	Fit(&d)
+	d.GossipLag = max(d.GossipLag, c.GossipDetectionTime()) // Gossip cannot notice a dead host any sooner.
+	AdjustDerived(&d)
 	return d
 }
 
@@ -64,30 +64,30 @@ func base(p config.Profile) detector.Config {
 	return detector.Normal()
 }
 
-// Fit adjusts the parameters without a key to be consistent with the configured ones. Only ProbeFresh
+// AdjustDerived adjusts the parameters without a key to be consistent with the configured ones. Only ProbeFresh
 // can shrink: a probe result that stayed valid for more than half of Silence would use up most of that
 // period.
-func Fit(d *detector.Config) {
+func AdjustDerived(d *detector.Config) {
 	d.PowerEvery = max(d.PowerEvery, d.OffGap)
 	d.OffFresh = max(d.OffFresh, time.Duration(d.OffReadings)*(d.OffGap+d.PowerEvery))
 	d.ProbeFresh = max(d.Round, min(d.ProbeFresh, d.Silence/2))
 	d.GossipLag = max(d.GossipLag, d.Silence)
 }
 
-// Profiled returns was with the parameters of profile p. Configured values that do not depend on the
+// WithProfile returns was with the parameters of profile p. Configured values that do not depend on the
 // profile are kept.
-func Profiled(was detector.Config, p config.Profile) detector.Config {
+func WithProfile(was detector.Config, p config.Profile) detector.Config {
 	d := base(p)
 	is, fast, normal, calm := config.Default(p), config.Default(config.ProfileFast), config.Default(config.ProfileNormal), config.Default(config.ProfileCalm)
 	for _, n := range parameters() {
-		if same(n.in(fast), n.in(normal)) && same(n.in(normal), n.in(calm)) {
-			put(n.to(&d), n.to(&was))
+		if equalValues(n.configField(fast), n.configField(normal)) && equalValues(n.configField(normal), n.configField(calm)) {
+			copyValue(n.detectorField(&d), n.detectorField(&was))
 		} else {
-			put(n.to(&d), n.in(is))
+			copyValue(n.detectorField(&d), n.configField(is))
 		}
 	}
 	d.Stores = was.Stores
-	Fit(&d)
+	AdjustDerived(&d)
 	return d
 }
 
@@ -95,12 +95,12 @@ func Profiled(was detector.Config, p config.Profile) detector.Config {
 func Keys(d *detector.Config) map[string]any {
 	m := map[string]any{}
 	for _, n := range parameters() {
-		m[n.key] = n.to(d)
+		m[n.key] = n.detectorField(d)
 	}
 	return m
 }
 
-func put(to, from any) {
+func copyValue(to, from any) {
 	switch to := to.(type) {
 	case *time.Duration:
 		*to = *from.(*time.Duration)
@@ -113,7 +113,7 @@ func put(to, from any) {
 	}
 }
 
-func same(a, b any) bool {
+func equalValues(a, b any) bool {
 	switch a := a.(type) {
 	case *time.Duration:
 		return *a == *b.(*time.Duration)

@@ -24,13 +24,13 @@ func TestDefaultsMatchDetectorProfiles(t *testing.T) {
 		if got := Of(config.Default(p)); got != want {
 			t.Errorf("%s: %+v, want %+v", p, got, want)
 		}
-		if got := Profiled(Of(config.Default(config.ProfileFast)), p); got != want {
+		if got := WithProfile(Of(config.Default(config.ProfileFast)), p); got != want {
 			t.Errorf("fast as %s: %+v, want %+v", p, got, want)
 		}
 	}
 	was := detector.Normal()
 	was.Stores, was.ProbeCount, was.FlapCount, was.FenceWithoutStore, was.HoldAlarm = 3, 5, 7, true, time.Hour
-	got := Profiled(was, config.ProfileCalm)
+	got := WithProfile(was, config.ProfileCalm)
 	want := detector.Calm()
 	want.Stores, want.ProbeCount, want.FlapCount, want.FenceWithoutStore, want.HoldAlarm = 3, 5, 7, true, time.Hour
 	if got != want {

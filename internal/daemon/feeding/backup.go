@@ -11,37 +11,37 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// Backup runs in the helper and feeds the watchdog whenever the agent does not, so that a crashed agent does
+// BackupFeeder runs in the helper and feeds the watchdog whenever the agent does not, so that a crashed agent does
 // not cause a reset of the host. It never arms or stops the device.
-type Backup struct {
+type BackupFeeder struct {
 	// Feeder does the feeding. The caller need not set its State.
 	Feeder Feeder
 	// Record returns the agent's record for this boot, and State the shared state or nil.
 	Record func() watchdog.Record
 	State  func() *State
-	// Pet gets the device from the service that holds it open, feeds it and closes it again.
-	Pet   func(device string) error
-	Reset func() error
-	Log   *slog.Logger
+	// FeedDevice gets the device from the service that holds it open, feeds it and closes it again.
+	FeedDevice func(device string) error
+	Reset      func() error
+	Log        *slog.Logger
 
 	armed atomic.Pointer[State] // nil unless an agent has armed the device and shares its state
 
-	mu    sync.Mutex
-	wrote map[string]time.Duration // by store, the start of the last write since the last step
+	mu          sync.Mutex
+	writeStarts map[string]time.Duration // by store, the start of the last write since the last step
 }
 
-// Wrote records a completed write of the helper's heartbeat.
-func (b *Backup) Wrote(store string, began time.Duration) {
+// RecordWrite records a completed write of the helper's heartbeat.
+func (b *BackupFeeder) RecordWrite(store string, began time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.wrote == nil {
-		b.wrote = map[string]time.Duration{}
+	if b.writeStarts == nil {
+		b.writeStarts = map[string]time.Duration{}
 	}
-	b.wrote[store] = began
+	b.writeStarts[store] = began
 }
 
 // Run feeds the watchdog until ctx ends, and resets the host if the watchdog should have fired and has not.
-func (b *Backup) Run(ctx context.Context) {
+func (b *BackupFeeder) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	results := make(chan error, 1)
@@ -61,10 +61,10 @@ func (b *Backup) Run(ctx context.Context) {
 }
 
 // step feeds the device if that is due, and returns the time until the next step.
-func (b *Backup) step(results chan<- error) time.Duration {
+func (b *BackupFeeder) step(results chan<- error) time.Duration {
 	b.mu.Lock()
-	wrote := b.wrote
-	b.wrote = nil
+	wrote := b.writeStarts
+	b.writeStarts = nil
 	b.mu.Unlock()
 	r := b.Record() // Read second, so that it has every declaration that is older than those writes.
 	var s *State
@@ -77,20 +77,20 @@ func (b *Backup) step(results chan<- error) time.Duration {
 	now := b.Feeder.Now()
 	for store, began := range wrote {
 		if r.HelperCounts && r.Counts(store) {
-			s.Alive(now, began)
+			s.RecordAlive(now, began)
 		}
 	}
 	pause := min(r.Timeout/4, time.Second) // The agent feeds at least twice as often.
 	if !r.Held || s.suspended.Load() {
 		return pause
 	}
-	if wait := time.Duration(s.fed.Load()) + pause - now; wait > 0 {
+	if wait := time.Duration(s.lastFeed.Load()) + pause - now; wait > 0 {
 		return wait
 	}
 	b.Feeder.State = s
 	b.Feeder.Feed(r.Timeout, func() {
 		select {
-		case results <- b.Pet(r.Device):
+		case results <- b.FeedDevice(r.Device):
 		default:
 		}
 	})
@@ -98,7 +98,7 @@ func (b *Backup) step(results chan<- error) time.Duration {
 }
 
 // logFeeds logs a feed's result once a minute. It has its own goroutine, because the log can block.
-func (b *Backup) logFeeds(ctx context.Context, results <-chan error) {
+func (b *BackupFeeder) logFeeds(ctx context.Context, results <-chan error) {
 	var logged time.Time
 	for {
 		select {

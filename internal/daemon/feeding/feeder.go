@@ -12,10 +12,10 @@ type Feeder struct {
 	State *State
 	Now   func() time.Duration
 	// PID and Started identify this process. Gone reports whether another has exited, and Kill ends it.
-	PID     int
-	Started uint64
-	Gone    func(pid int, started uint64) bool
-	Kill    func(pid int)
+	PID       int
+	Started   uint64
+	HasExited func(pid int, started uint64) bool
+	Kill      func(pid int)
 
 	// blockedBy is the other process's feed that last held the lock, and blockedAt is when the wait for it began.
 	blockedBy turn
@@ -37,9 +37,9 @@ func (f *Feeder) Feed(timeout time.Duration, feed func()) {
 	}
 	if s.mayFeed(f.Now()) {
 		feed()
-		s.fed.Store(int64(f.Now())) // A feed that failed may have arrived.
+		s.lastFeed.Store(int64(f.Now())) // A feed that failed may have arrived.
 	}
-	s.owner.Store(0)
+	s.lockOwner.Store(0)
 }
 
 // lock tries to take the shared lock. A stalled feed can still reach the device while its process exists, so
@@ -47,14 +47,14 @@ func (f *Feeder) Feed(timeout time.Duration, feed func()) {
 // the timeout is killed, if feeding is still allowed.
 func (f *Feeder) lock(timeout time.Duration) bool {
 	s, self := f.State, f.Started<<pidBits|uint64(f.PID)
-	other := turn{s.owner.Load(), s.fed.Load()}
+	other := turn{s.lockOwner.Load(), s.lastFeed.Load()}
 	pid := int(other.owner % (1 << pidBits))
 	switch {
 	case other.owner == 0:
-		return s.owner.CompareAndSwap(0, self)
-	case f.Gone(pid, other.owner>>pidBits):
-		if s.owner.CompareAndSwap(other.owner, self) {
-			s.fed.Store(int64(f.Now()))
+		return s.lockOwner.CompareAndSwap(0, self)
+	case f.HasExited(pid, other.owner>>pidBits):
+		if s.lockOwner.CompareAndSwap(other.owner, self) {
+			s.lastFeed.Store(int64(f.Now()))
 			return true
 		}
 	case other != f.blockedBy:

@@ -44,8 +44,8 @@ func (h *host) restart(n int) {
 	h.gone[h.pids[n]], h.pids[n] = true, len(h.ends)+1
 	f := Feeder{
 		State: h.state, Now: func() time.Duration { return h.now }, PID: h.pids[n],
-		Gone: func(pid int, _ uint64) bool { return h.gone[pid] },
-		Kill: func(int) {}, // A signal can take any time.
+		HasExited: func(pid int, _ uint64) bool { return h.gone[pid] },
+		Kill:      func(int) {}, // A signal can take any time.
 	}
 	resume, end := iter.Pull(func(stall func(struct{}) bool) {
 		for running := true; running; running = running && stall(struct{}{}) {
@@ -67,8 +67,8 @@ func TestTwoFeedersKeepTheBound(t *testing.T) {
 	var latest time.Duration
 	for sequence := range 1 << (2 * moves) {
 		h := &host{state: declared(), now: lastEvent + silence - time.Millisecond, gone: map[int]bool{}}
-		h.state.overdue.Store(int64(time.Hour))
-		h.state.fed.Store(int64(h.now))
+		h.state.resetAfter.Store(int64(time.Hour))
+		h.state.lastFeed.Store(int64(h.now))
 		h.fires = h.now + timeout
 		h.restart(0)
 		h.restart(1)
@@ -97,7 +97,7 @@ func TestNothingRevivesAnOverdueBoot(t *testing.T) {
 	if s.Expired(now - time.Millisecond) {
 		t.Fatal("expired early")
 	}
-	s.Alive(now, now)
+	s.RecordAlive(now, now)
 	s.Update(now, watchdog.Output{Life: now})
 	if !s.Expired(now) || s.mayFeed(now) {
 		t.Error("a new event and a disarm have revived the boot")
@@ -173,13 +173,13 @@ func TestHelperFeedsOnlyOnEventsThatTheMasterCounts(t *testing.T) {
 			s, now, lastPet := declared(), lastEvent, lastEvent
 			r := watchdog.Record{Armed: true, Shared: true, Held: true, HelperCounts: true, Timeout: timeout, Standing: []haven.Watchdog{{Stores: []string{"A"}}}}
 			tc.change(&r, s)
-			b := Backup{
+			b := BackupFeeder{
 				Feeder: Feeder{Now: func() time.Duration { return now }, PID: 1},
 				Record: func() watchdog.Record { return r }, State: func() *State { return s },
-				Pet: func(string) error { lastPet = now; return nil },
+				FeedDevice: func(string) error { lastPet = now; return nil },
 			}
 			for now <= lastEvent+run {
-				b.Wrote("A", now)
+				b.RecordWrite("A", now)
 				now += b.step(nil)
 			}
 			if got := lastPet - lastEvent; got != tc.lastPet {
@@ -202,7 +202,7 @@ func TestHelperFollowsTheAgentsFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		seen := helper()
-		if agent.Alive(life, life); seen.LastAlive() != life {
+		if agent.RecordAlive(life, life); seen.LastAlive() != life {
 			t.Errorf("the helper sees %s, want %s", seen.LastAlive(), life)
 		}
 		if err := os.Remove(path); err != nil {

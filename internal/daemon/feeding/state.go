@@ -15,13 +15,13 @@ import (
 // State is the memory that both processes share. Times are on the boot-time clock. Two versions map
 // it during an upgrade, so new fields go at the end.
 type State struct {
-	owner atomic.Uint64 // the process that is feeding, or 0
-	fed   atomic.Int64  // no earlier than the end of the last feed
-	life  atomic.Int64  // the last liveness event
+	lockOwner atomic.Uint64 // the process that is feeding, or 0
+	lastFeed  atomic.Int64  // no earlier than the end of the last feed
+	lastAlive atomic.Int64  // the last liveness event
 
 	// Both count from the last liveness event: silence is how long feeding may continue, and overdue is when the
 	// host must reset itself. They are 0 while the cluster does not rely on the device. See [watchdog.Output].
-	silence, overdue atomic.Int64
+	silence, resetAfter atomic.Int64
 
 	expired, suspended atomic.Bool
 }
@@ -33,47 +33,47 @@ func (s *State) Init(now time.Duration, out watchdog.Output) {
 	if out.Overdue > 0 && now >= out.Life+out.Overdue {
 		out.Life = now
 	}
-	s.overdue.Store(0)
-	s.owner.Store(0)
-	s.fed.Store(int64(now))
+	s.resetAfter.Store(0)
+	s.lockOwner.Store(0)
+	s.lastFeed.Store(int64(now))
 	s.expired.Store(false)
-	s.life.Store(int64(out.Life))
+	s.lastAlive.Store(int64(out.Life))
 	s.silence.Store(int64(out.Silence))
-	s.overdue.Store(int64(out.Overdue))
+	s.resetAfter.Store(int64(out.Overdue))
 }
 
 // Update publishes the result of the agent's step at now.
 func (s *State) Update(now time.Duration, out watchdog.Output) {
-	s.Alive(now, out.Life)
-	if out.Overdue > 0 && s.overdue.Load() == 0 {
-		s.Alive(now, now) // The master counts from the report or heartbeat that will declare the deadline.
+	s.RecordAlive(now, out.Life)
+	if out.Overdue > 0 && s.resetAfter.Load() == 0 {
+		s.RecordAlive(now, now) // The master counts from the report or heartbeat that will declare the deadline.
 	}
 	s.silence.Store(int64(out.Silence))
-	s.overdue.Store(int64(out.Overdue))
+	s.resetAfter.Store(int64(out.Overdue))
 }
 
-// Alive records a liveness event that began at the given time and was complete by now.
-func (s *State) Alive(now, began time.Duration) {
+// RecordAlive records a liveness event that began at the given time and was complete by now.
+func (s *State) RecordAlive(now, began time.Duration) {
 	if s.Expired(now) {
 		return
 	}
 	for {
-		last := s.life.Load()
-		if int64(began) <= last || s.life.CompareAndSwap(last, int64(began)) {
+		last := s.lastAlive.Load()
+		if int64(began) <= last || s.lastAlive.CompareAndSwap(last, int64(began)) {
 			return
 		}
 	}
 }
 
 // LastAlive returns the time of the last liveness event.
-func (s *State) LastAlive() time.Duration { return time.Duration(s.life.Load()) }
+func (s *State) LastAlive() time.Duration { return time.Duration(s.lastAlive.Load()) }
 
 // Suspend stops or resumes the helper's feeding, for a host that obeys a poison pill.
 func (s *State) Suspend(on bool) { s.suspended.Store(on) }
 
 // resetAt returns when the host must reset itself. declared is false if the cluster does not rely on the device.
 func (s *State) resetAt() (at time.Duration, declared bool) {
-	overdue := time.Duration(s.overdue.Load()) // Loaded before the liveness event, because Update stores them in the opposite order.
+	overdue := time.Duration(s.resetAfter.Load()) // Loaded before the liveness event, because Update stores them in the opposite order.
 	return s.LastAlive() + overdue, overdue > 0
 }
 
@@ -88,5 +88,5 @@ func (s *State) Expired(now time.Duration) bool {
 
 // mayFeed applies the rule of [watchdog.Bound] to the feeds of both processes.
 func (s *State) mayFeed(now time.Duration) bool {
-	return !s.Expired(now) && (s.overdue.Load() == 0 || s.fed.Load()-s.life.Load() < s.silence.Load())
+	return !s.Expired(now) && (s.resetAfter.Load() == 0 || s.lastFeed.Load()-s.lastAlive.Load() < s.silence.Load())
 }

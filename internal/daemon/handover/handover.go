@@ -16,13 +16,13 @@ const ReportArg = "bug-report"
 // configuration file follow.
 const ReleaseArg = "release-vms"
 
-// Release says which VMs get their libvirt autostart back when a host is reset.
-type Release string
+// AutostartScope says which VMs get their libvirt autostart back when a host is reset.
+type AutostartScope string
 
 // The values of Release.
 const (
-	ReleaseCheck   Release = "check"   // change nothing; fail if this host owns protected VMs in this boot
-	ReleaseNone    Release = "none"    // the cluster goes on, and may run any of them elsewhere
-	ReleaseCurrent Release = "current" // those that this host owns in this boot
-	ReleaseAll     Release = "all"     // also those of earlier boots, because there is no other host
+	AutostartCheckOnly   AutostartScope = "check"   // change nothing; fail if this host owns protected VMs in this boot
+	AutostartNone        AutostartScope = "none"    // the cluster goes on, and may run any of them elsewhere
+	AutostartCurrentBoot AutostartScope = "current" // those that this host owns in this boot
+	AutostartAll         AutostartScope = "all"     // also those of earlier boots, because there is no other host
 )

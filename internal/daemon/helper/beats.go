@@ -27,9 +27,9 @@ type Heartbeats struct {
 	Machine storagebeat.Machine
 	// Departures, if set before Run, keeps outgoing migrations across a reboot.
 	Departures DepartureStore
-	// Wrote, if set before Run, is called after each completed write, with an uptime from before it began.
+	// OnWrite, if set before Run, is called after each completed write, with an uptime from before it began.
 	// It must not block.
-	Wrote func(store string, began time.Duration)
+	OnWrite func(store string, began time.Duration)
 
 	config *config.Live
 	vms    Inventories
@@ -39,9 +39,9 @@ type Heartbeats struct {
 	// polled is signalled after each new inventory.
 	polled chan struct{}
 
-	settled atomic.Value // the string last passed to AgentSettled
-	leaving atomic.Bool
-	last    atomic.Pointer[observation]
+	agentSettledMark atomic.Value // the string last passed to AgentSettled
+	leaving          atomic.Bool
+	last             atomic.Pointer[observation]
 }
 
 // observation is the result of one inventory poll, with the time at which the poll began.
@@ -54,10 +54,10 @@ type observation struct {
 	disks    haven.DiskSums // of the latest complete inventory
 }
 
-// NewBeats prepares the heartbeat writers, which follow changes of the configuration. Each run of the
+// NewHeartbeats prepares the heartbeat writers, which follow changes of the configuration. Each run of the
 // helper uses a random state ID. It therefore needs no persistent counter, and its heartbeats cannot
 // be confused with those of an earlier run.
-func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inventories, uptime func() time.Duration, open storeset.Opener, log *slog.Logger) (*Heartbeats, error) {
+func NewHeartbeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inventories, uptime func() time.Duration, open storeset.Opener, log *slog.Logger) (*Heartbeats, error) {
 	b := &Heartbeats{config: live, vms: vms, uptime: uptime, log: log, polled: make(chan struct{}, 1)}
 	state := haven.StateID(rand.Text())
 	stores, err := open.All(live.Current())
@@ -66,7 +66,7 @@ func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inven
 	}
 	b.stores, err = storeset.New(storeset.Options{
 		Config: live, Stores: stores, Open: open, Log: log,
-		Monitor: func(c storagebeat.MonitorConfig, dev storagebeat.Device) (*storagebeat.Monitor, error) {
+		NewMonitor: func(c storagebeat.MonitorConfig, dev storagebeat.Device) (*storagebeat.Monitor, error) {
 			c.Self, c.Writer, c.Boot, c.State, c.Incarnation, c.WriteOnly = host, storagebeat.WriterHelper, boot, state, 1, true
 			var began time.Duration // No lock is needed: one goroutine calls both content and Wrote.
 			content := func() storagebeat.Beat {
@@ -74,8 +74,8 @@ func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inven
 				return b.content()
 			}
 			c.Wrote = func(beat storagebeat.Beat) {
-				if b.Wrote != nil {
-					b.Wrote(beat.Store.String(), began)
+				if b.OnWrite != nil {
+					b.OnWrite(beat.Store.String(), began)
 				}
 			}
 			return storagebeat.NewMonitor(c, dev, content, log)
@@ -96,15 +96,15 @@ func (b *Heartbeats) Run(ctx context.Context) {
 func (b *Heartbeats) interval() time.Duration { return b.config.Current().Timing().WriteInterval }
 
 // AgentSettled passes on the [config.Config.SettledMark] that the agent has saved.
-func (b *Heartbeats) AgentSettled(mark string) { b.settled.Store(mark) }
+func (b *Heartbeats) AgentSettled(mark string) { b.agentSettledMark.Store(mark) }
 
-// settle ends the helper's [config.Transition] once the agent's has ended and a heartbeat was written
+// endTransitionIfSafe ends the helper's [config.Transition] once the agent's has ended and a heartbeat was written
 // to every new store. Until then a removed store may be the only one on which the master sees this
 // host alive (P4).
-func (b *Heartbeats) settle() {
+func (b *Heartbeats) endTransitionIfSafe() {
 	cfg := b.config.Current()
 	t := cfg.Transition()
-	if t == nil || b.settled.Load() != cfg.SettledMark() {
+	if t == nil || b.agentSettledMark.Load() != cfg.SettledMark() {
 		return
 	}
 	var written []string
@@ -115,12 +115,12 @@ func (b *Heartbeats) settle() {
 	}
 	lacks := func(name string) bool { return !slices.Contains(written, name) && !slices.Contains(t.Removed, name) }
 	if !slices.ContainsFunc(t.Added, lacks) {
-		b.config.Settle(cfg.PaceID())
+		b.config.EndTransition(cfg.TimingID())
 	}
 }
 
-// Farewell marks the remaining heartbeats as those of a helper that is stopping on purpose.
-func (b *Heartbeats) Farewell() { b.leaving.Store(true) }
+// MarkStopping marks the remaining heartbeats as those of a helper that is stopping on purpose.
+func (b *Heartbeats) MarkStopping() { b.leaving.Store(true) }
 
 // watch polls the VM inventory at each interval. Heartbeat writers use the latest result, and never
 // wait for a poll.
@@ -131,7 +131,7 @@ func (b *Heartbeats) watch(ctx context.Context, interval time.Duration) {
 		if len(b.stores.Monitors()) > 0 {
 			b.poll(ctx)
 		}
-		b.settle()
+		b.endTransitionIfSafe()
 		select {
 		case <-ctx.Done():
 			return
@@ -150,7 +150,7 @@ func (b *Heartbeats) poll(ctx context.Context) {
 		s.vms, s.complete, s.departed = last.vms, true, last.departed
 		s.disks.Uptime = uptime
 	} else {
-		s.vms, s.complete = present(inv)
+		s.vms, s.complete = presentVMs(inv)
 		s.departed = last.departed.After(last.inv, inv)
 		if inv.Complete {
 			s.disks = haven.DiskSums{Uptime: uptime, VMs: inv.DiskSums()}
@@ -164,9 +164,9 @@ func (b *Heartbeats) poll(ctx context.Context) {
 	}
 }
 
-// present returns the VMs that are on the host, and whether the list is complete. A VM whose presence
+// presentVMs returns the VMs that are on the host, and whether the list is complete. A VM whose presence
 // is unknown makes the list incomplete, and is listed if its state suggests that it is there.
-func present(inv haven.Inventory) (ids []haven.VMID, complete bool) {
+func presentVMs(inv haven.Inventory) (ids []haven.VMID, complete bool) {
 	complete = inv.Complete
 	for _, vm := range inv.VMs {
 		switch inv.Has(vm.ID) {

@@ -27,7 +27,7 @@ func TestPresent(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if ids, complete := present(tt.inv); fmt.Sprint(ids) != tt.want || complete != tt.complete {
+			if ids, complete := presentVMs(tt.inv); fmt.Sprint(ids) != tt.want || complete != tt.complete {
 				t.Errorf("present() = %v, %v, want %s, %v", ids, complete, tt.want, tt.complete)
 			}
 		})

@@ -41,7 +41,7 @@ type listQuery struct {
 
 // get returns the VM names from a running or recent query. It waits little longer than listTimeout.
 func (l *listCache) get(ctx context.Context) ([]string, error) {
-	f := l.join()
+	f := l.sharedQuery()
 	limit := time.NewTimer(listTimeout + 200*time.Millisecond)
 	defer limit.Stop()
 	select {
@@ -54,8 +54,8 @@ func (l *listCache) get(ctx context.Context) ([]string, error) {
 	}
 }
 
-// join returns the running query or a recent successful one, or else starts a new query.
-func (l *listCache) join() *listQuery {
+// sharedQuery returns the running query or a recent successful one, or else starts a new query.
+func (l *listCache) sharedQuery() *listQuery {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if f := l.query; f != nil {

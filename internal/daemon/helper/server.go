@@ -39,12 +39,12 @@ type Options struct {
 
 // Server is the helper's web server.
 type Server struct {
-	opts         Options
-	lists        listCache
-	neighbours   neighbours
-	units        unitCache
-	failedLogins *ratelimit.ByAddress              // limits wrong passwords
-	want         atomic.Pointer[[sha256.Size]byte] // digest of the expected user name and password
+	opts              Options
+	lists             listCache
+	neighbours        neighbours
+	units             unitCache
+	failedLogins      *ratelimit.ByAddress              // limits wrong passwords
+	credentialsDigest atomic.Pointer[[sha256.Size]byte] // digest of the expected user name and password
 
 	mu       sync.Mutex
 	refusals int       // rejected requests since the last log line
@@ -71,7 +71,7 @@ func New(o Options) (*Server, error) {
 	}
 	s.SetNeighbours(o.Neighbours)
 	want := digest(o.Username, o.Password)
-	s.want.Store(&want)
+	s.credentialsDigest.Store(&want)
 	return s, nil
 }
 
@@ -84,8 +84,8 @@ func (s *Server) SetNeighbours(all []netip.AddrPort) {
 	s.neighbours.allowed.Store(&allowed)
 }
 
-// Protected reports whether clients must send a password.
-func (s *Server) Protected() bool { return s.opts.Username != "" }
+// RequiresPassword reports whether clients must send a password.
+func (s *Server) RequiresPassword() bool { return s.opts.Username != "" }
 
 // SetPassword replaces the password that clients must send and that is sent to neighbours. An empty
 // password is ignored.
@@ -94,7 +94,7 @@ func (s *Server) SetPassword(password string) {
 		return
 	}
 	want := digest(s.opts.Username, password)
-	s.want.Store(&want)
+	s.credentialsDigest.Store(&want)
 	s.opts.Client.password.Store(&password)
 }
 
@@ -180,9 +180,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.refuse(w, r, http.StatusMethodNotAllowed, "only GET is allowed")
 	case r.URL.Path == "/healthz":
 		writeJSON(w, http.StatusOK, map[string]string{"status": "ok"})
-	case !s.failedLogins.Left(netx.IPOf(r.RemoteAddr), time.Now()):
+	case !s.failedLogins.HasToken(netx.IPOf(r.RemoteAddr), time.Now()):
 		s.refuse(w, r, http.StatusTooManyRequests, "too many wrong passwords from this address")
-	case !s.allowed(r):
+	case !s.authenticated(r):
 		if r.Header.Get("Authorization") != "" { // A request without credentials does not count as a wrong password.
 			s.failedLogins.Take(netx.IPOf(r.RemoteAddr), 1, time.Now())
 		}
@@ -190,17 +190,17 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("WWW-Authenticate", `Basic realm="haven-helper", charset="UTF-8"`)
 		s.refuse(w, r, http.StatusUnauthorized, "wrong user name or password")
 	case r.URL.Path == "/":
-		s.list(w, r)
+		s.serveVMList(w, r)
 	case r.URL.Path == "/agent":
-		s.agent(w, r)
+		s.serveAgentUnit(w, r)
 	case isCheck:
-		s.check(w, r, neighbour)
+		s.serveNeighbourCheck(w, r, neighbour)
 	default:
 		s.refuse(w, r, http.StatusNotFound, "no such path")
 	}
 }
 
-func (s *Server) list(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveVMList(w http.ResponseWriter, r *http.Request) {
 	names, err := s.lists.get(r.Context())
 	if err != nil {
 		s.refuse(w, r, http.StatusServiceUnavailable, err.Error())
@@ -212,7 +212,7 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, vmList{Count: len(names), VMs: names})
 }
 
-func (s *Server) check(w http.ResponseWriter, r *http.Request, neighbour string) {
+func (s *Server) serveNeighbourCheck(w http.ResponseWriter, r *http.Request, neighbour string) {
 	up, why, err := s.neighbours.check(r.Context(), neighbour)
 	switch {
 	case errors.Is(err, errUnknownNeighbour):
@@ -227,14 +227,14 @@ func (s *Server) check(w http.ResponseWriter, r *http.Request, neighbour string)
 	}
 }
 
-// allowed reports whether the request has the right credentials. It compares digests in constant time,
+// authenticated reports whether the request has the right credentials. It compares digests in constant time,
 // so that timing does not reveal even their length.
-func (s *Server) allowed(r *http.Request) bool {
+func (s *Server) authenticated(r *http.Request) bool {
 	if s.opts.Username == "" {
 		return true
 	}
 	user, password, ok := r.BasicAuth()
-	got, want := digest(user, password), s.want.Load()
+	got, want := digest(user, password), s.credentialsDigest.Load()
 	return subtle.ConstantTimeCompare(got[:], want[:]) == 1 && ok
 }
 

@@ -111,7 +111,7 @@ type unitQuery struct {
 // get returns the unit's state, which is "unknown" after any failure (P5). It waits little longer than
 // unitTimeout.
 func (u *unitCache) get(ctx context.Context) Unit {
-	f := u.join()
+	f := u.sharedQuery()
 	limit := time.NewTimer(unitTimeout + 300*time.Millisecond)
 	defer limit.Stop()
 	select {
@@ -126,8 +126,8 @@ func (u *unitCache) get(ctx context.Context) Unit {
 
 func unknownUnit(why string) Unit { return Unit{Unit: AgentUnit, Active: "unknown", Error: why} }
 
-// join returns the running query or a recent one, or else starts a new query.
-func (u *unitCache) join() *unitQuery {
+// sharedQuery returns the running query or a recent one, or else starts a new query.
+func (u *unitCache) sharedQuery() *unitQuery {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if f := u.query; f != nil {
@@ -174,6 +174,6 @@ func (u *unitCache) wait(ctx context.Context) {
 	}
 }
 
-func (s *Server) agent(w http.ResponseWriter, r *http.Request) {
+func (s *Server) serveAgentUnit(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, s.units.get(r.Context()))
 }

@@ -18,7 +18,7 @@ func (h Hook) copyDir() Dir { return Dir(config.GuardCopyPath(h.ConfigFile)) }
 
 // Load returns what the agent saved last, from the copy if necessary. The error is fs.ErrNotExist only
 // if neither exists.
-func (h Hook) Load() (Saved, error) {
+func (h Hook) Load() (GuardState, error) {
 	saved, err := DirIn(h.DataDir).Load()
 	if errors.Is(err, fs.ErrPermission) || h.ConfigFile == "" {
 		return saved, err
@@ -32,7 +32,7 @@ func (h Hook) Load() (Saved, error) {
 }
 
 // SaveCopy replaces the copy. If it cannot, it tries to delete the outdated one.
-func (h Hook) SaveCopy(s Saved) error {
+func (h Hook) SaveCopy(s GuardState) error {
 	if h.ConfigFile == "" {
 		return nil
 	}
@@ -46,8 +46,8 @@ func (h Hook) SaveCopy(s Saved) error {
 	return err
 }
 
-// Allow lets the next start of a VM on this host pass. It fails if that cannot be recorded.
-func (h Hook) Allow(r Record) error {
+// AllowNextStart lets the next start of a VM on this host pass. It fails if that cannot be recorded.
+func (h Hook) AllowNextStart(r Record) error {
 	dir := DirIn(h.DataDir)
 	if _, err := h.Load(); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("the start guard is not set up in %s; if the agent uses another configuration file, name it with --config", dir)
@@ -65,11 +65,11 @@ func (h Hook) takeOverride(id haven.VMID) bool {
 	return inData || inRun
 }
 
-// Drain passes each pending audit record to keep, and deletes those for which keep returns nil.
-func (h Hook) Drain(keep func(Record) error) error {
-	err := Dir(h.RunDir).Drain(keep)
+// DrainRecords passes each pending audit record to keep, and deletes those for which keep returns nil.
+func (h Hook) DrainRecords(keep func(Record) error) error {
+	err := Dir(h.RunDir).DrainRecords(keep)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	return errors.Join(err, DirIn(h.DataDir).Drain(keep))
+	return errors.Join(err, DirIn(h.DataDir).DrainRecords(keep))
 }

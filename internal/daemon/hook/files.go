@@ -15,12 +15,12 @@ import (
 	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
-// OverrideFor is how long an unused override is valid. An override is an operator's permission for one
+// OverrideLifetime is how long an unused override is valid. An override is an operator's permission for one
 // start of a VM to bypass the start guard.
-const OverrideFor = 5 * time.Minute
+const OverrideLifetime = 5 * time.Minute
 
-// Saved is the state that the agent saves so that the hook can reach it, or decide without it.
-type Saved struct {
+// GuardState is the state that the agent saves so that the hook can reach it, or decide without it.
+type GuardState struct {
 	Socket string           `json:"socket"`
 	Mode   config.GuardMode `json:"mode"`
 	// Protected has the protected VMs of the whole cluster, and Sum is the master's checksum of them.
@@ -30,8 +30,8 @@ type Saved struct {
 	Serial int64 `json:"serial,omitempty"`
 }
 
-// Refuses reports whether a VM's start is refused when the agent or the master does not answer.
-func (s Saved) Refuses(id haven.VMID) bool {
+// RefusesUncheckedStart reports whether a VM's start is refused when the agent or the master does not answer.
+func (s GuardState) RefusesUncheckedStart(id haven.VMID) bool {
 	return s.Mode == config.GuardEnforce && slices.Contains(s.Protected, id)
 }
 
@@ -94,18 +94,18 @@ func (d Dir) write(name string, v any) error {
 }
 
 // Load returns what the agent saved last.
-func (d Dir) Load() (s Saved, err error) {
+func (d Dir) Load() (s GuardState, err error) {
 	if err = d.read(savedName, &s); err == nil && !slices.Contains([]config.GuardMode{config.GuardOff, config.GuardWarn, config.GuardEnforce}, s.Mode) {
 		err = errors.New("it has no valid mode")
 	}
 	if err != nil {
-		return Saved{}, fmt.Errorf("read the state in %s: %w", d, err)
+		return GuardState{}, fmt.Errorf("read the state in %s: %w", d, err)
 	}
 	return s, nil
 }
 
 // Save replaces the saved state.
-func (d Dir) Save(s Saved) error { return d.write(savedName, s) }
+func (d Dir) Save(s GuardState) error { return d.write(savedName, s) }
 
 // allow stores an override, and its record for the audit log.
 func (d Dir) allow(r Record) error {
@@ -119,11 +119,11 @@ func (d Dir) allow(r Record) error {
 func (d Dir) takeOverride(id haven.VMID) bool {
 	var r Record
 	name := overridePrefix + string(id)
-	return d.read(name, &r) == nil && os.Remove(d.path(name)) == nil && time.Since(r.At).Abs() < OverrideFor
+	return d.read(name, &r) == nil && os.Remove(d.path(name)) == nil && time.Since(r.At).Abs() < OverrideLifetime
 }
 
-// Drain passes each pending audit record to keep, and deletes those for which keep returns nil.
-func (d Dir) Drain(keep func(Record) error) error {
+// DrainRecords passes each pending audit record to keep, and deletes those for which keep returns nil.
+func (d Dir) DrainRecords(keep func(Record) error) error {
 	files, err := os.ReadDir(string(d))
 	for _, f := range files {
 		if !strings.HasPrefix(f.Name(), recordPrefix) || filepath.Ext(f.Name()) != ".json" {

@@ -29,8 +29,8 @@ const ExitRefused = 10
 // "prepare", as for any start. If the migration fails in between, there is no further call. The age of
 // the announcement therefore decides whether a "prepare" is, or only may be, part of a migration.
 const (
-	incomingFor      = 2 * time.Second
-	maybeIncomingFor = time.Minute
+	certainMigrationWindow  = 2 * time.Second
+	possibleMigrationWindow = time.Minute
 )
 
 // Hook is the libvirt hook, configured with the paths that it uses.
@@ -40,16 +40,16 @@ type Hook struct {
 	ConfigFile string
 	// RunDir has a file for each announced migration, and the overrides that DataDir could not take.
 	RunDir string
-	// Definitions is where libvirt stores persistent definitions.
-	Definitions string
-	// LeftBehind reports whether this host, after its removal, has the definition of a VM that stayed
+	// DefinitionsDir is where libvirt stores persistent definitions.
+	DefinitionsDir string
+	// HasLeftoverDefinition reports whether this host, after its removal, has the definition of a VM that stayed
 	// in the cluster. Only Run needs it.
-	LeftBehind func(haven.VMID) bool
+	HasLeftoverDefinition func(haven.VMID) bool
 }
 
 // System returns the hook of a real host.
 func System(configFile, dataDir string) Hook {
-	return Hook{DataDir: dataDir, ConfigFile: configFile, RunDir: "/run/haven-hook", Definitions: "/etc/libvirt/qemu"}
+	return Hook{DataDir: dataDir, ConfigFile: configFile, RunDir: "/run/haven-hook", DefinitionsDir: "/etc/libvirt/qemu"}
 }
 
 // Run handles one operation of libvirt. An error refuses the start, and is the message for its user.
@@ -58,7 +58,7 @@ func (h Hook) Run(ctx context.Context, operation string, xml []byte) error {
 	if err != nil {
 		return nil // Haven cannot protect such a VM either.
 	}
-	s := Start{VM: def.ID, Name: def.Name, MemoryMiB: def.MemoryMiB, VCPUs: def.VCPUs, XML: xml}
+	s := StartRequest{VM: def.ID, Name: def.Name, MemoryMiB: def.MemoryMiB, VCPUs: def.VCPUs, XML: xml}
 	switch operation {
 	case "migrate":
 		if os.MkdirAll(h.RunDir, 0o700) == nil {
@@ -80,9 +80,9 @@ func (h Hook) Run(ctx context.Context, operation string, xml []byte) error {
 }
 
 // check decides whether a VM may start. It asks the agent, and falls back on the guard's saved state.
-func (h Hook) check(ctx context.Context, s Start) answer {
+func (h Hook) check(ctx context.Context, s StartRequest) answer {
 	age, announced := h.takeAnnouncement(s)
-	if announced && age < incomingFor {
+	if announced && age < certainMigrationWindow {
 		return answer{}
 	}
 	saved, damage := h.Load()
@@ -95,24 +95,24 @@ func (h Hook) check(ctx context.Context, s Start) answer {
 	if libvirt.ManagerOf(s.XML, protected) != "" {
 		return answer{}
 	}
-	s.MaybeIncoming, s.Override = announced && age < maybeIncomingFor, h.takeOverride(s.VM)
+	s.MayBeIncomingMigration, s.Override = announced && age < possibleMigrationWindow, h.takeOverride(s.VM)
 	if service.CheckMember(h.DataDir) != nil {
 		return h.checkRemoved(s, protected || damage != nil)
 	}
 	if damage != nil {
 		saved.Socket = h.configuredSocket()
 	}
-	a, err := ask(ctx, saved.Socket, s)
+	a, err := askAgent(ctx, saved.Socket, s)
 	switch {
 	case s.Override:
 	case err == nil:
 		return a
-	case s.MaybeIncoming:
+	case s.MayBeIncomingMigration:
 	case damage != nil && !errors.Is(err, fs.ErrPermission) && !h.autostarts(s):
 		return answer{Refusal: fmt.Sprintf("the list of protected VMs cannot be read (%v), and the agent on this host does not answer, "+
 			"so it may be running elsewhere. Run: systemctl status havend", damage)}
 	case !protected:
-	case saved.Refuses(s.VM) && !errors.Is(err, fs.ErrPermission): // A security policy that blocks the socket must not block failovers.
+	case saved.RefusesUncheckedStart(s.VM) && !errors.Is(err, fs.ErrPermission): // A security policy that blocks the socket must not block failovers.
 		return answer{Refusal: "it is protected, and the agent on this host does not answer, so it may be running elsewhere. Run: systemctl status havend"}
 	default:
 		_ = DirIn(h.DataDir).write(recordPrefix+string(s.VM)+".json", Record{VM: s.VM, Reason: "the agent did not answer", At: time.Now()})
@@ -122,8 +122,8 @@ func (h Hook) check(ctx context.Context, s Start) answer {
 
 // checkRemoved decides on a start on a host that was removed. It refuses in the mode "warn" too, because
 // the cluster no longer sees this host, and would raise no alarm.
-func (h Hook) checkRemoved(s Start, mayBeProtected bool) answer {
-	if s.Override || s.MaybeIncoming || !mayBeProtected || !h.LeftBehind(s.VM) {
+func (h Hook) checkRemoved(s StartRequest, mayBeProtected bool) answer {
+	if s.Override || s.MayBeIncomingMigration || !mayBeProtected || !h.HasLeftoverDefinition(s.VM) {
 		return answer{}
 	}
 	name := plain.ShellQuote(s.Name)
@@ -133,8 +133,8 @@ func (h Hook) checkRemoved(s Start, mayBeProtected bool) answer {
 
 // autostarts reports whether libvirt starts a VM at boot. Haven turns that off for protected VMs, so
 // such a VM must start even if their list is lost (P12).
-func (h Hook) autostarts(s Start) bool {
-	_, err := os.Lstat(filepath.Join(h.Definitions, "autostart", s.Name+".xml"))
+func (h Hook) autostarts(s StartRequest) bool {
+	_, err := os.Lstat(filepath.Join(h.DefinitionsDir, "autostart", s.Name+".xml"))
 	return err == nil
 }
 
@@ -149,14 +149,14 @@ func (h Hook) configuredSocket() string {
 
 // takeAnnouncement uses up the announcement of a VM's migration, and returns its age. An offline
 // migration is announced too, but starts nothing and ends by storing the definition.
-func (h Hook) takeAnnouncement(s Start) (age time.Duration, ok bool) {
+func (h Hook) takeAnnouncement(s StartRequest) (age time.Duration, ok bool) {
 	path := filepath.Join(h.RunDir, string(s.VM))
 	mark, err := os.Stat(path)
 	if err != nil {
 		return 0, false
 	}
 	_ = os.Remove(path)
-	def, err := os.Stat(filepath.Join(h.Definitions, s.Name+".xml"))
+	def, err := os.Stat(filepath.Join(h.DefinitionsDir, s.Name+".xml"))
 	offline := err == nil && !def.ModTime().Before(mark.ModTime()) && !def.ModTime().After(time.Now())
 	return time.Since(mark.ModTime()).Abs(), !offline
 }

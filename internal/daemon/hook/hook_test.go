@@ -30,8 +30,8 @@ func must(t *testing.T, err error) {
 }
 
 func withoutAgent(t *testing.T, mode config.GuardMode) (Hook, Dir) {
-	h := Hook{DataDir: t.TempDir(), ConfigFile: filepath.Join(t.TempDir(), "haven.yaml"), RunDir: t.TempDir(), Definitions: t.TempDir()}
-	must(t, DirIn(h.DataDir).Save(Saved{Socket: filepath.Join(h.RunDir, "none"), Mode: mode, Protected: []haven.VMID{db}}))
+	h := Hook{DataDir: t.TempDir(), ConfigFile: filepath.Join(t.TempDir(), "haven.yaml"), RunDir: t.TempDir(), DefinitionsDir: t.TempDir()}
+	must(t, DirIn(h.DataDir).Save(GuardState{Socket: filepath.Join(h.RunDir, "none"), Mode: mode, Protected: []haven.VMID{db}}))
 	return h, DirIn(h.DataDir)
 }
 
@@ -51,7 +51,7 @@ func TestWithoutAnAnswer(t *testing.T) {
 	} {
 		h, dir := withoutAgent(t, tt.mode)
 		err, recorded := h.Run(t.Context(), "prepare", []byte(tt.xml)), false
-		must(t, dir.Drain(func(Record) error { recorded = true; return nil }))
+		must(t, dir.DrainRecords(func(Record) error { recorded = true; return nil }))
 		if (err != nil) != tt.refused || recorded != tt.recorded {
 			t.Errorf("%s: %v; recorded: %t", name, err, recorded)
 		}
@@ -74,17 +74,17 @@ func TestExemptions(t *testing.T) {
 	must(t, os.Chtimes(filepath.Join(h.RunDir, db), longAgo, longAgo))
 	starts("a failed migration", false)
 	announce()
-	must(t, os.WriteFile(filepath.Join(h.Definitions, "db.xml"), nil, 0o600))
+	must(t, os.WriteFile(filepath.Join(h.DefinitionsDir, "db.xml"), nil, 0o600))
 	starts("an offline migration", false)
 
-	must(t, h.Allow(Record{VM: db, By: "ann", At: longAgo}))
+	must(t, h.AllowNextStart(Record{VM: db, By: "ann", At: longAgo}))
 	starts("an expired override", false)
-	must(t, h.Allow(Record{VM: db, By: "bob", At: time.Now()}))
+	must(t, h.AllowNextStart(Record{VM: db, By: "bob", At: time.Now()}))
 	starts("an override", true)
 	starts("a used override", false)
 	audited := ""
 	for _, full := range []error{os.ErrInvalid, nil, nil} {
-		_ = dir.Drain(func(r Record) error { audited += r.By + " "; return full })
+		_ = dir.DrainRecords(func(r Record) error { audited += r.By + " "; return full })
 	}
 	if audited != "ann bob ann bob " {
 		t.Errorf("offered to the audit log: %s", audited)
@@ -113,7 +113,7 @@ func TestScriptFailsOnlyForARefusal(t *testing.T) {
 
 func TestHookTestAdvisesNoOverride(t *testing.T) {
 	h, dir := withoutAgent(t, config.GuardEnforce)
-	must(t, dir.Save(Saved{Socket: filepath.Join(h.RunDir, "none"), Mode: config.GuardEnforce, Protected: []haven.VMID{libvirt.HookTestVM}}))
+	must(t, dir.Save(GuardState{Socket: filepath.Join(h.RunDir, "none"), Mode: config.GuardEnforce, Protected: []haven.VMID{libvirt.HookTestVM}}))
 	err := h.Run(t.Context(), "prepare", []byte(strings.Replace(dbXML, db, string(libvirt.HookTestVM), 1)))
 	if err == nil || strings.Contains(err.Error(), "--allow-start") || strings.Contains(err.Error(), "\n") {
 		t.Errorf("got %v, want a refusal on one line", err)
@@ -138,11 +138,11 @@ func TestDamagedDataDirectory(t *testing.T) {
 			must(t, errors.Join(err, os.WriteFile(h.ConfigFile, nil, 0o600), h.SaveCopy(saved), damage(h.DataDir)))
 			must(t, h.Run(t.Context(), "prepare", []byte(strings.Replace(dbXML, "1111", "9999", 1))))
 			wantRefusal(t, h, "--allow-start "+db)
-			must(t, h.Allow(Record{VM: db, By: "ann", At: time.Now()}))
+			must(t, h.AllowNextStart(Record{VM: db, By: "ann", At: time.Now()}))
 			must(t, h.Run(t.Context(), "prepare", []byte(dbXML)))
 			wantRefusal(t, h, "it is protected")
 			audited := ""
-			_ = h.Drain(func(r Record) error { audited += r.By; return nil })
+			_ = h.DrainRecords(func(r Record) error { audited += r.By; return nil })
 			if audited != "ann" {
 				t.Errorf("offered to the audit log: %q", audited)
 			}
@@ -162,7 +162,7 @@ func wantRefusal(t *testing.T, h Hook, text string) string {
 func serve(t *testing.T, socket string, result error) {
 	l, err := net.Listen("unix", socket)
 	must(t, err)
-	go Serve(t.Context(), l, func(context.Context, Start) error { return result })
+	go Serve(t.Context(), l, func(context.Context, StartRequest) error { return result })
 }
 
 func TestDamagedStateWithoutACopy(t *testing.T) {
@@ -178,7 +178,7 @@ func TestDamagedStateWithoutACopy(t *testing.T) {
 	must(t, os.WriteFile(dir.path(savedName), nil, 0o600))
 	wantRefusal(t, h, "cannot be read")
 
-	link := filepath.Join(h.Definitions, "autostart", "db.xml")
+	link := filepath.Join(h.DefinitionsDir, "autostart", "db.xml")
 	must(t, errors.Join(os.Mkdir(filepath.Dir(link), 0o700), os.Symlink("../db.xml", link)))
 	must(t, h.Run(t.Context(), "prepare", []byte(dbXML)))
 	must(t, os.Remove(link))
@@ -188,7 +188,7 @@ func TestDamagedStateWithoutACopy(t *testing.T) {
 }
 
 func TestNoOverrideIsOfferedForADestructiveStart(t *testing.T) {
-	for refusal, offered := range map[error]bool{DestructiveError("it is running on b"): false, errors.New("no master answers"): true} {
+	for refusal, offered := range map[error]bool{DataLossError("it is running on b"): false, errors.New("no master answers"): true} {
 		h, _ := withoutAgent(t, config.GuardEnforce)
 		serve(t, filepath.Join(h.RunDir, "none"), refusal)
 		if text := wantRefusal(t, h, refusal.Error()); strings.Contains(text, "--allow-start") != offered {
@@ -201,8 +201,8 @@ func TestNewerOfStateAndCopyIsUsed(t *testing.T) {
 	for serial, want := range map[int64]string{0: "state", 1: "copy", 3: "state"} {
 		h, dir := withoutAgent(t, config.GuardEnforce)
 		must(t, os.WriteFile(h.ConfigFile, nil, 0o600))
-		must(t, dir.Save(Saved{Mode: config.GuardEnforce, Sum: "state", Serial: serial}))
-		must(t, h.SaveCopy(Saved{Mode: config.GuardEnforce, Sum: "copy", Serial: 2}))
+		must(t, dir.Save(GuardState{Mode: config.GuardEnforce, Sum: "state", Serial: serial}))
+		must(t, h.SaveCopy(GuardState{Mode: config.GuardEnforce, Sum: "copy", Serial: 2}))
 		if got, err := h.Load(); err != nil || got.Sum != want {
 			t.Errorf("serial %d: got %+v, %v; want the %s", serial, got, err, want)
 		}

@@ -21,12 +21,12 @@ const Timeout = 3 * time.Second
 
 const (
 	maxMessage = 16 << 20
-	// maxAtOnce is more than the workers of libvirt, each of which runs one hook at a time.
-	maxAtOnce = 64
+	// maxConcurrentCalls is more than the workers of libvirt, each of which runs one hook at a time.
+	maxConcurrentCalls = 64
 )
 
-// Start describes a VM that libvirt is about to start. The hook sends it to the agent for approval.
-type Start struct {
+// StartRequest describes a VM that libvirt is about to start. The hook sends it to the agent for approval.
+type StartRequest struct {
 	VM        haven.VMID `json:"vm"`
 	Name      string     `json:"name"`
 	MemoryMiB uint64     `json:"memory_mib"`
@@ -34,14 +34,14 @@ type Start struct {
 	XML       []byte     `json:"xml"`
 	// Override is set if an operator has allowed it. It goes ahead whatever the answer is.
 	Override bool `json:"override,omitempty"`
-	// MaybeIncoming is set if libvirt announced a migration of the VM, but so long ago that it may have failed.
-	MaybeIncoming bool `json:"maybe_incoming,omitempty"`
+	// MayBeIncomingMigration is set if libvirt announced a migration of the VM, but so long ago that it may have failed.
+	MayBeIncomingMigration bool `json:"maybe_incoming,omitempty"`
 }
 
-// DestructiveError refuses a start that is known to destroy data. The hook offers no override for it.
-type DestructiveError string
+// DataLossError refuses a start that is known to destroy data. The hook offers no override for it.
+type DataLossError string
 
-func (e DestructiveError) Error() string { return string(e) }
+func (e DataLossError) Error() string { return string(e) }
 
 type answer struct {
 	Refusal     string `json:"refusal,omitempty"`
@@ -53,8 +53,8 @@ func SocketOf(cfg *config.Config) string {
 	return cmp.Or(cfg.API.Socket, filepath.Join(cfg.DataDir, "agent")) + ".hook"
 }
 
-// ask sends a start to the agent.
-func ask(ctx context.Context, socket string, s Start) (a answer, err error) {
+// askAgent sends a start to the agent.
+func askAgent(ctx context.Context, socket string, s StartRequest) (a answer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	conn, err := netx.Real{}.DialContext(ctx, "unix", socket)
@@ -69,11 +69,11 @@ func ask(ctx context.Context, socket string, s Start) (a answer, err error) {
 }
 
 // Serve answers hooks until ctx ends. An error from check refuses the start.
-func Serve(ctx context.Context, l net.Listener, check func(context.Context, Start) error) {
+func Serve(ctx context.Context, l net.Listener, check func(context.Context, StartRequest) error) {
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	busy := make(chan struct{}, maxAtOnce)
+	busy := make(chan struct{}, maxConcurrentCalls)
 	for {
 		conn, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -87,13 +87,13 @@ func Serve(ctx context.Context, l net.Listener, check func(context.Context, Star
 		calls.Go(func() {
 			defer func() { _ = conn.Close(); <-busy }()
 			_ = conn.SetDeadline(time.Now().Add(Timeout))
-			var s Start
+			var s StartRequest
 			if json.NewDecoder(io.LimitReader(conn, maxMessage)).Decode(&s) != nil {
 				return
 			}
 			var a answer
 			if err := check(ctx, s); err != nil {
-				a = answer{Refusal: err.Error(), Destructive: errors.As(err, new(DestructiveError))}
+				a = answer{Refusal: err.Error(), Destructive: errors.As(err, new(DataLossError))}
 			}
 			_ = json.NewEncoder(conn).Encode(a) // The hook may have given up.
 		})

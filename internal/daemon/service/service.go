@@ -25,7 +25,7 @@ import (
 // ConfigOptions returns the options with which a service reads the configuration. They include the
 // directory in which systemd has put the service's credentials.
 func ConfigOptions() []config.Option {
-	return []config.Option{config.WithStoreTypes(stores.Usable()...), config.WithCredentials(os.Getenv("CREDENTIALS_DIRECTORY"))}
+	return []config.Option{config.WithStoreTypes(stores.SupportedTypeNames()...), config.WithCredentials(os.Getenv("CREDENTIALS_DIRECTORY"))}
 }
 
 // timerSlack is how late the kernel may fire a timer. Whenever a Go program wakes, the runtime's
@@ -33,10 +33,10 @@ func ConfigOptions() []config.Option {
 // thirds of an idle agent's context switches. The detection loop's fast interval is 50 ms.
 const timerSlack = 2 * time.Millisecond
 
-// Economize limits this process to a number of processors, collects garbage early, and sets the timer
+// LimitResourceUse limits this process to a number of processors, collects garbage early, and sets the timer
 // slack. By default Go uses all of a hypervisor's processors, keeps memory for each, and wakes an idle
 // processor whenever a goroutine wakes another. GOMAXPROCS and GOGC in the environment take precedence.
-func Economize(processors int) {
+func LimitResourceUse(processors int) {
 	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(min(processors, runtime.GOMAXPROCS(0)))
 	}
@@ -65,8 +65,8 @@ func HostID(name string) (haven.HostID, error) {
 	return haven.ParseHostID(name)
 }
 
-// Self returns the configured host that this machine is, by the given name or its hostname.
-func Self(cfg *config.Config, name string) (haven.HostID, error) {
+// LocalHostID returns the configured host that this machine is, by the given name or its hostname.
+func LocalHostID(cfg *config.Config, name string) (haven.HostID, error) {
 	if name == "" {
 		var err error
 		if name, err = os.Hostname(); err != nil {

@@ -13,8 +13,8 @@ func Types() []storagebeat.Type {
 	return append([]storagebeat.Type{block.Type()}, tagged()...)
 }
 
-// Usable returns the names of the store types that this build supports.
-func Usable() []string {
+// SupportedTypeNames returns the names of the store types that this build supports.
+func SupportedTypeNames() []string {
 	names := []string{storagebeat.TypeDir, storagebeat.TypeBlock}
 	if withCeph {
 		names = append(names, storagebeat.TypeRados)

@@ -16,9 +16,9 @@ func TestTypes(t *testing.T) {
 	for _, kind := range Types() {
 		b, err := kind.Open(storagebeat.OpenOptions{Path: paths[kind.Name]})
 		switch {
-		case slices.Contains(Usable(), kind.Name) && err != nil:
+		case slices.Contains(SupportedTypeNames(), kind.Name) && err != nil:
 			t.Errorf("%s: %v", kind.Name, err)
-		case !slices.Contains(Usable(), kind.Name) && !errors.Is(err, rados.ErrNotBuilt):
+		case !slices.Contains(SupportedTypeNames(), kind.Name) && !errors.Is(err, rados.ErrNotBuilt):
 			t.Errorf("%s: %v", kind.Name, err)
 		case err == nil:
 			if err := b.Close(); err != nil {

@@ -30,7 +30,7 @@ func ChildOpener(command []string, cluster string) Opener {
 	return func(s config.Store) (storagebeat.Device, error) {
 		// The monitor bounds each operation by the timeout that is in force.
 		child, err := storagebeat.NewChild(storagebeat.ChildConfig{
-			Command: command, Type: s.Type, Path: s.Place(), Options: s.Options(), Cluster: cluster, Timeout: config.MaxIOTimeout,
+			Command: command, Type: s.Type, Path: s.Location(), Options: s.Options(), Cluster: cluster, Timeout: config.MaxIOTimeout,
 		})
 		if err != nil {
 			return nil, fmt.Errorf("store %s: %w", s.Name, err)
@@ -58,17 +58,17 @@ type Options struct {
 	// stores never changes.
 	Stores []Store
 	Open   Opener
-	// Monitor creates a store's monitor from a partial configuration that has the store, its hosts and its timing.
-	Monitor func(storagebeat.MonitorConfig, storagebeat.Device) (*storagebeat.Monitor, error)
-	Log     *slog.Logger
+	// NewMonitor creates a store's monitor from a partial configuration that has the store, its hosts and its timing.
+	NewMonitor func(storagebeat.MonitorConfig, storagebeat.Device) (*storagebeat.Monitor, error)
+	Log        *slog.Logger
 }
 
 // Set holds the monitors. A nil Set has none.
 type Set struct {
-	o   Options
-	now atomic.Pointer[view]
+	o       Options
+	current atomic.Pointer[view]
 
-	members   []*member // belongs to Run
+	members   []*monitoredStore // belongs to Run
 	sequences storagebeat.Sequences
 }
 
@@ -77,7 +77,7 @@ type view struct {
 	stores   []Store
 }
 
-type member struct {
+type monitoredStore struct {
 	Store
 	config  config.Store // zero for a store that is not configured
 	monitor *storagebeat.Monitor
@@ -102,7 +102,7 @@ func (s *Set) Monitors() []*storagebeat.Monitor {
 	if s == nil {
 		return nil
 	}
-	return s.now.Load().monitors
+	return s.current.Load().monitors
 }
 
 // Stores returns the present stores. The caller must not modify the slice.
@@ -110,7 +110,7 @@ func (s *Set) Stores() []Store {
 	if s == nil {
 		return nil
 	}
-	return s.now.Load().stores
+	return s.current.Load().stores
 }
 
 // Run writes and reads heartbeats until ctx ends. It returns when all monitors have.
@@ -120,7 +120,7 @@ func (s *Set) Run(ctx context.Context) {
 	}
 	for ctx.Err() == nil {
 		cfg, changed := s.o.Config.Watch()
-		s.follow(ctx, cfg)
+		s.reconcile(ctx, cfg)
 		select {
 		case <-ctx.Done():
 		case <-changed:
@@ -129,13 +129,13 @@ func (s *Set) Run(ctx context.Context) {
 	s.remove(s.members)
 }
 
-func (s *Set) follow(ctx context.Context, cfg *config.Config) {
-	s.apply(ctx, cfg)
+func (s *Set) reconcile(ctx context.Context, cfg *config.Config) {
+	s.setTimingAndStart(ctx, cfg)
 	if s.o.Open == nil {
 		return
 	}
-	var gone []*member
-	s.members = slices.DeleteFunc(s.members, func(m *member) bool {
+	var gone []*monitoredStore
+	s.members = slices.DeleteFunc(s.members, func(m *monitoredStore) bool {
 		if m.config.Name == "" || slices.Contains(cfg.Heartbeat.Stores, m.config) {
 			return false
 		}
@@ -146,7 +146,7 @@ func (s *Set) follow(ctx context.Context, cfg *config.Config) {
 	s.publish()
 	s.remove(gone)
 	for _, c := range cfg.Heartbeat.Stores {
-		if slices.ContainsFunc(s.members, func(m *member) bool { return m.Name == c.Name }) {
+		if slices.ContainsFunc(s.members, func(m *monitoredStore) bool { return m.Name == c.Name }) {
 			continue
 		}
 		dev, err := s.o.Open(c)
@@ -160,11 +160,11 @@ func (s *Set) follow(ctx context.Context, cfg *config.Config) {
 		s.o.Log.Info("store added", "store", c.Name)
 	}
 	s.publish()
-	s.apply(ctx, cfg)
+	s.setTimingAndStart(ctx, cfg)
 }
 
-// apply gives each monitor the timing of cfg, and starts those that do not run yet.
-func (s *Set) apply(ctx context.Context, cfg *config.Config) {
+// setTimingAndStart gives each monitor the timing of cfg, and starts those that do not run yet.
+func (s *Set) setTimingAndStart(ctx context.Context, cfg *config.Config) {
 	t := cfg.Timing()
 	for _, m := range s.members {
 		err := m.monitor.SetTiming(storagebeat.Timing{Interval: t.WriteInterval, Slowest: t.Interval, StaleAfter: t.StaleAfter, Timeout: t.IOTimeout})
@@ -180,11 +180,11 @@ func (s *Set) apply(ctx context.Context, cfg *config.Config) {
 }
 
 func (s *Set) add(cfg *config.Config, store Store) (err error) {
-	m, t := &member{Store: store}, cfg.Timing()
+	m, t := &monitoredStore{Store: store}, cfg.Timing()
 	if i := slices.IndexFunc(cfg.Heartbeat.Stores, func(c config.Store) bool { return c.Name == store.Name }); i >= 0 {
 		m.config = cfg.Heartbeat.Stores[i]
 	}
-	m.monitor, err = s.o.Monitor(storagebeat.MonitorConfig{
+	m.monitor, err = s.o.NewMonitor(storagebeat.MonitorConfig{
 		Store: store.Name, Cluster: cfg.Cluster, Hosts: cfg.Hypervisors(), Sequences: &s.sequences,
 		Interval: t.WriteInterval, StaleAfter: t.StaleAfter, Timeout: t.IOTimeout,
 	}, store.Device)
@@ -195,8 +195,8 @@ func (s *Set) add(cfg *config.Config, store Store) (err error) {
 }
 
 // remove stops monitors and closes their devices. That takes two I/O timeouts at most.
-func (s *Set) remove(members []*member) {
-	members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return m.stop == nil })
+func (s *Set) remove(members []*monitoredStore) {
+	members = slices.DeleteFunc(slices.Clone(members), func(m *monitoredStore) bool { return m.stop == nil })
 	for _, m := range members {
 		m.stop()
 	}
@@ -215,5 +215,5 @@ func (s *Set) publish() {
 	for _, m := range s.members {
 		v.monitors, v.stores = append(v.monitors, m.monitor), append(v.stores, m.Store)
 	}
-	s.now.Store(v)
+	s.current.Store(v)
 }

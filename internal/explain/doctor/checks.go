@@ -55,7 +55,7 @@ func Checks() []string {
 
 // Examine runs all checks and returns their merged, sorted findings.
 func Examine(s Collected) Report {
-	r := Report{By: s.By, Alone: s.Alone, Hosts: []haven.HostID{}}
+	r := Report{By: s.By, LocalOnly: s.LocalOnly, Hosts: []haven.HostID{}}
 	for i := range s.Facts {
 		r.Hosts = append(r.Hosts, s.Facts[i].Host)
 	}
@@ -99,7 +99,7 @@ func (s *Collected) localFacts() *Facts {
 }
 
 func checkAgents(b *reportBuilder, s *Collected) {
-	for _, h := range s.Silent {
+	for _, h := range s.SilentHosts {
 		b.fail(h.Host, "its agent did not respond: "+h.Why,
 			"The host could not be checked, and its VMs are not monitored while its agent is down.",
 			"On that host, run 'systemctl status havend', then 'haven doctor', which also works without an agent.")
@@ -118,29 +118,29 @@ func checkAgents(b *reportBuilder, s *Collected) {
 
 func checkConfig(b *reportBuilder, f *Facts) {
 	for _, p := range f.Config.Problems {
-		b.fail(f.Host, strings.TrimPrefix(p.At+": "+p.What, ": "), "The agent cannot start with this configuration.", p.Do)
+		b.fail(f.Host, strings.TrimPrefix(p.At+": "+p.What, ": "), "The agent cannot start with this configuration.", p.Advice)
 	}
 	for _, p := range f.Config.Warnings {
-		b.warn(f.Host, strings.TrimPrefix(p.At+": "+p.What, ": "), "This is valid, but probably not what you want.", p.Do)
+		b.warn(f.Host, strings.TrimPrefix(p.At+": "+p.What, ": "), "This is valid, but probably not what you want.", p.Advice)
 	}
-	if f.Config.Foreign != "" {
+	if f.Config.MissingAddress != "" {
 		do := "Correct hosts." + string(f.Host) + ".address in the configuration of all hosts and give it a certificate for the new one, or correct the host's network."
-		if f.Config.Managed {
+		if f.Config.SettingsInLedger {
 			do = "Give the host that address again."
-			if len(f.Config.Instead) == 1 {
-				do = "Give the host that address again, or change it. " + holds.ChangeAddress(f.Config.Instead[0]).For(f.Host, "").String()
+			if len(f.Config.CandidateAddresses) == 1 {
+				do = "Give the host that address again, or change it. " + holds.ChangeAddress(f.Config.CandidateAddresses[0]).For(f.Host, "").String()
 			} else {
 				do += " If it has a new one, see 'haven host set-address --help'."
 			}
 		}
-		b.fail(f.Host, "no interface has its configured address, "+f.Config.Foreign,
+		b.fail(f.Host, "no interface has its configured address, "+f.Config.MissingAddress,
 			"The agent cannot listen on the address that the other hosts use for it.", do)
 	}
-	if keys := f.Config.Waiting; len(keys) > 0 {
-		b.warn(f.Host, "the file was changed after the agent started: "+plain.JoinSome(keys, 5),
+	if keys := f.Config.KeysAwaitingRestart; len(keys) > 0 {
+		b.warn(f.Host, "the file was changed after the agent started: "+plain.JoinAtMost(keys, 5),
 			"The agent runs with the old values.", "Restart the agents one at a time: 'systemctl restart havend'.")
 	}
-	if len(f.Config.Problems) == 0 && f.Config.Foreign == "" {
+	if len(f.Config.Problems) == 0 && f.Config.MissingAddress == "" {
 		b.ok(f.Host, "configuration is valid")
 	}
 }
@@ -149,7 +149,7 @@ func checkConfig(b *reportBuilder, f *Facts) {
 func checkAgreement(b *reportBuilder, s *Collected) {
 	parts := map[string]bool{}
 	for i := range s.Facts {
-		for part := range s.Facts[i].Config.Shared {
+		for part := range s.Facts[i].Config.SectionFingerprints {
 			parts[part] = true
 		}
 	}
@@ -158,7 +158,7 @@ func checkAgreement(b *reportBuilder, s *Collected) {
 		clear(parts) // The settings come from the ledger, so the files need not match.
 	}
 	for _, part := range slices.Sorted(maps.Keys(parts)) {
-		differs = reportMismatch(b, s, func(f *Facts) string { return f.Config.Shared[part] },
+		differs = reportMismatch(b, s, func(f *Facts) string { return f.Config.SectionFingerprints[part] },
 			"the section "+part+" of its configuration differs from that of the other hosts",
 			"Any host may become the master, and would then use different settings.",
 			"Make /etc/haven/haven.yaml the same on all hosts, then restart the agents one at a time.") || differs
@@ -269,9 +269,9 @@ func checkCertificates(b *reportBuilder, s *Collected) {
 	for i := range s.Facts {
 		f := &s.Facts[i]
 		for _, c := range f.Certificates {
-			left := c.Ends.Sub(s.Now)
-			what := fmt.Sprintf("the certificate of %s in %s", c.Of, c.File)
-			until := c.Ends.UTC().Format(time.DateOnly)
+			left := c.ExpiresAt.Sub(s.Now)
+			what := fmt.Sprintf("the certificate of %s in %s", c.Subject, c.File)
+			until := c.ExpiresAt.UTC().Format(time.DateOnly)
 			why := "A host whose certificate has expired drops out of the cluster. If the CA certificate expires, all hosts do."
 			do := "Renew it with 'haven pki renew', install the new files, then run 'systemctl reload havend haven-helper'."
 			switch {
@@ -330,7 +330,7 @@ func checkVersions(b *reportBuilder, s *Collected) {
 			if f.VMs == nil {
 				return ""
 			}
-			return series(p.of(f.VMs))
+			return withoutPatchNumber(p.of(f.VMs))
 		})
 		if same != "" {
 			b.ok("", "all hosts run "+p.name+" "+same)
@@ -341,8 +341,8 @@ func checkVersions(b *reportBuilder, s *Collected) {
 	}
 }
 
-// series drops the patch number from a version. Patch releases make no difference to VMs.
-func series(version string) string {
+// withoutPatchNumber drops the patch number from a version. Patch releases make no difference to VMs.
+func withoutPatchNumber(version string) string {
 	if i := strings.LastIndexByte(version, '.'); i > 0 {
 		return version[:i]
 	}
@@ -363,7 +363,7 @@ func versions(s *Collected, of func(*Facts) string) (same, differ string) {
 	var parts []string
 	for _, v := range slices.Sorted(maps.Keys(by)) {
 		same = v
-		parts = append(parts, v+" on "+plain.JoinSome(by[v], 4))
+		parts = append(parts, v+" on "+plain.JoinAtMost(by[v], 4))
 	}
 	switch {
 	case len(by) > 1:

@@ -29,9 +29,9 @@ func healthy() *Collected {
 	for _, h := range hosts {
 		f := Facts{
 			Host: h.Host, Version: "v1", Agent: true, GossipKey: "k1",
-			Config:       Config{Shared: map[string]string{"detection": "1", "hosts": "2"}, Hosts: hosts, Notifies: haven.Yes},
+			Config:       Config{SectionFingerprints: map[string]string{"detection": "1", "hosts": "2"}, Hosts: hosts, Notifies: haven.Yes},
 			Clock:        Clock{Synchronised: haven.Yes},
-			Certificates: []Certificate{{File: "/etc/haven/host.pem", Of: string(h.Host), Ends: now.Add(300 * 24 * time.Hour)}},
+			Certificates: []Certificate{{File: "/etc/haven/host.pem", Subject: string(h.Host), ExpiresAt: now.Add(300 * 24 * time.Hour)}},
 			Data:         Volume{Path: "/var/lib/haven", FreeMiB: 90000, TotalMiB: 100000},
 		}
 		for _, to := range hosts {
@@ -43,9 +43,9 @@ func healthy() *Collected {
 			nfs := Mount{Point: "/srv", Type: "nfs4", Options: []string{"rw", "hard", "local_lock=none"}}
 			f.Stores = []Store{{Name: "nfs1", Type: "dir", Place: "/srv/.haven", Read: 3, Write: 4, Limit: 2000, Mount: &nfs}}
 			f.Disks = []DiskDir{{Mount: nfs, VMs: []string{"web"}}}
-			f.Locks = []LockPlace{{Mount: nfs, Release: "filer", Step: ReleasePrediction{Verified: true}}}
+			f.Locks = []LockPlace{{Mount: nfs, ReleaseStepName: "filer", Step: ReleasePrediction{Verified: true}}}
 			f.VMs = &VMManager{Took: 20, QEMU: "7.2." + h.Zone, Libvirt: "9.0.0", Writes: []WritePlace{{Kind: StorageNFS, Name: "/srv"}}}
-			f.Boot = Boot{Gate: haven.Yes, Guests: haven.Yes, OnShutdown: "shutdown"}
+			f.Boot = Boot{GateEnabled: haven.Yes, LibvirtGuestsEnabled: haven.Yes, OnShutdown: "shutdown"}
 			f.Watchdog = Watchdog{Configured: "/dev/watchdog", Present: []string{"/dev/watchdog"}, View: &client.WatchdogView{State: "armed"}}
 			s.Devices = append(s.Devices, Devices{Host: h.Host, Devices: []client.DeviceWord{{Device: "bmc", Level: 1, Tested: now, Trusted: true, Restore: "on"}}})
 		}
@@ -108,7 +108,7 @@ func TestEachFactCounts(t *testing.T) {
 		{"no proof without the BMC", func(s *Collected) { s.Cluster.Readiness.Hosts[1].PowerLoss.Recovers = haven.No }, "warn power-loss [kvm-02] would wait for an operator"},
 		{"host silent", func(s *Collected) {
 			s.Facts = slices.Delete(s.Facts, 1, 2)
-			s.Silent = []Silent{{"kvm-02", "it did not answer in time"}}
+			s.SilentHosts = []SilentHost{{"kvm-02", "it did not answer in time"}}
 			for i := range s.Facts {
 				for k := range s.Facts[i].Reach {
 					if r := &s.Facts[i].Reach[k]; r.To == "kvm-02" {
@@ -120,11 +120,13 @@ func TestEachFactCounts(t *testing.T) {
 		{"no agent", func(s *Collected) { one(s).Agent, one(s).NoAgent = false, "nothing listens" }, "fail agent [kvm-02] nothing listens"},
 		{"bad configuration", func(s *Collected) { one(s).Config.Problems = []Problem{{At: "x:3: raft", What: "is wrong"}} }, "fail config [kvm-02] x:3: raft: is wrong"},
 		{"doubtful configuration", func(s *Collected) { one(s).Config.Warnings = []Problem{{What: "is odd"}} }, "warn config [kvm-02] is odd"},
-		{"missing other address", func(s *Collected) { one(s).Config.ForeignOthers = []string{"10.2.0.9"} }, "warn ports [kvm-02] 10.2.0.9"},
+		{"missing other address", func(s *Collected) { one(s).Config.MissingOtherAddresses = []string{"10.2.0.9"} }, "warn ports [kvm-02] 10.2.0.9"},
 		{"lost path", func(s *Collected) { one(s).Reach[0].LostAddresses = []string{"10.2.0.9"} }, "warn ports [kvm-02] 10.2.0.9"},
-		{"wrong address", func(s *Collected) { one(s).Config.Foreign = "10.0.0.9" }, "fail config [kvm-02] 10.0.0.9"},
-		{"file changed", func(s *Collected) { one(s).Config.Waiting = []string{"raft.x"} }, "warn config [kvm-02] raft.x"},
-		{"other configuration", func(s *Collected) { one(s).Config.Shared = map[string]string{"detection": "9", "hosts": "2"} }, "fail agreement [kvm-02] detection"},
+		{"wrong address", func(s *Collected) { one(s).Config.MissingAddress = "10.0.0.9" }, "fail config [kvm-02] 10.0.0.9"},
+		{"file changed", func(s *Collected) { one(s).Config.KeysAwaitingRestart = []string{"raft.x"} }, "warn config [kvm-02] raft.x"},
+		{"other configuration", func(s *Collected) {
+			one(s).Config.SectionFingerprints = map[string]string{"detection": "9", "hosts": "2"}
+		}, "fail agreement [kvm-02] detection"},
 		{"other gossip key", func(s *Collected) { one(s).GossipKey = "k2" }, "fail agreement [kvm-02] gossip key differs"},
 		{"no master", func(s *Collected) { s.Cluster.Master, s.Cluster.Why = "", "sees 1 of 4" }, "fail quorum [] sees 1 of 4"},
 		{"disarmed", func(s *Collected) { s.Cluster.Disarmed = "by maria" }, "warn quorum [] by maria"},
@@ -148,12 +150,12 @@ func TestEachFactCounts(t *testing.T) {
 		{"clock adrift", func(s *Collected) { one(s).Clock.Synchronised = haven.No }, "warn clock [kvm-02] not synchronised"},
 		{"clock ahead", func(s *Collected) { s.Clocks[0].Ahead = 3 * time.Second }, "warn clock [kvm-02] 3s ahead of"},
 		{"clock far behind", func(s *Collected) { s.Clocks[0].Ahead = -time.Hour }, "fail clock [kvm-02] 1h0m0s behind"},
-		{"certificate ended", func(s *Collected) { one(s).Certificates[0].Ends = now.Add(-time.Hour) }, "fail certificates [kvm-02] expired on"},
-		{"certificate ends at once", func(s *Collected) { one(s).Certificates[0].Ends = now.Add(49 * time.Hour) }, "fail certificates [kvm-02] 2 days"},
-		{"certificate ends soon", func(s *Collected) { one(s).Certificates[0].Ends = now.Add(20 * 24 * time.Hour) }, "warn certificates [kvm-02] 20 days"},
+		{"certificate ended", func(s *Collected) { one(s).Certificates[0].ExpiresAt = now.Add(-time.Hour) }, "fail certificates [kvm-02] expired on"},
+		{"certificate ends at once", func(s *Collected) { one(s).Certificates[0].ExpiresAt = now.Add(49 * time.Hour) }, "fail certificates [kvm-02] 2 days"},
+		{"certificate ends soon", func(s *Collected) { one(s).Certificates[0].ExpiresAt = now.Add(20 * 24 * time.Hour) }, "warn certificates [kvm-02] 20 days"},
 		{"certificate unreadable", func(s *Collected) { one(s).Certificates[0].Error = "no PEM" }, "fail certificates [kvm-02] no PEM"},
 		{"store missing", func(s *Collected) { one(s).Stores[0].Error = "no identity" }, "fail stores [kvm-02] no identity"},
-		{"store hangs", func(s *Collected) { one(s).Stores[0].Hung = 5000 }, "fail stores [kvm-02] not answered for 5 s"},
+		{"store hangs", func(s *Collected) { one(s).Stores[0].HungFor = 5000 }, "fail stores [kvm-02] not answered for 5 s"},
 		{"store slow", func(s *Collected) { one(s).Stores[0].Write = 1100 }, "warn stores [kvm-02] 1.1s"},
 		{"store not shared", func(s *Collected) { one(s).Stores[0].Mount = &Mount{Point: "/", Type: "ext4"} }, "warn stores [kvm-02] ext4"},
 		{"soft mount", disk("soft"), "warn disks [kvm-02] mounted soft"},
@@ -170,9 +172,9 @@ func TestEachFactCounts(t *testing.T) {
 		{"libvirt away", func(s *Collected) { one(s).VMs.Error = "refused" }, "fail libvirt [kvm-02] refused"},
 		{"libvirt slow", func(s *Collected) { one(s).VMs.Took = 1500 }, "warn libvirt [kvm-02] 1.5s"},
 		{"autostart", func(s *Collected) { one(s).VMs.Autostart = []string{"web"} }, "fail libvirt [kvm-02] by itself: web"},
-		{"disks without locks", func(s *Collected) { one(s).VMs.Devices = []string{"db"} }, "warn libvirt [kvm-02] block devices: db"},
-		{"no gate", func(s *Collected) { one(s).Boot.Gate = haven.No }, "fail boot [kvm-02] not enabled"},
-		{"gate elsewhere", func(s *Collected) { one(s).Boot.Unguarded = "/srv/haven" }, "fail boot [kvm-02] /srv/haven"},
+		{"disks without locks", func(s *Collected) { one(s).VMs.BlockDeviceVMs = []string{"db"} }, "warn libvirt [kvm-02] block devices: db"},
+		{"no gate", func(s *Collected) { one(s).Boot.GateEnabled = haven.No }, "fail boot [kvm-02] not enabled"},
+		{"gate elsewhere", func(s *Collected) { one(s).Boot.UnguardedDataDir = "/srv/haven" }, "fail boot [kvm-02] /srv/haven"},
 		{"guests are suspended", func(s *Collected) { one(s).Boot.OnShutdown = "suspend" }, "warn boot [kvm-02] suspends"},
 		{"device fails", device(func(d *client.DeviceWord) { d.Failed, d.Detail = "auth", "refused" }), "fail fencing [kvm-02] (auth): refused"},
 		{"device not tested", device(func(d *client.DeviceWord) { d.Tested = time.Time{} }), "warn fencing [kvm-02] not tested"},
@@ -211,10 +213,10 @@ func TestEachFactCounts(t *testing.T) {
 				}
 				bad = append(bad, fmt.Sprintf("%s %s %v %s", f.Weight, f.Check, f.Hosts, f.Found))
 				seen[f.Check] = true
-				if term := wording.Private(f.Why + " " + f.Do); term != "" {
-					t.Errorf("%q is not plain: %s %s", term, f.Why, f.Do)
+				if term := wording.Private(f.Why + " " + f.Advice); term != "" {
+					t.Errorf("%q is not plain: %s %s", term, f.Why, f.Advice)
 				}
-				if f.Why == "" || f.Do == "" && !strings.HasPrefix(tt.name, "bad") && !strings.HasPrefix(tt.name, "doubtful") {
+				if f.Why == "" || f.Advice == "" && !strings.HasPrefix(tt.name, "bad") && !strings.HasPrefix(tt.name, "doubtful") {
 					t.Errorf("%q says not why it matters, or not what to do", f.Found)
 				}
 			}
@@ -235,7 +237,7 @@ func TestEachFactCounts(t *testing.T) {
 // cluster can tell is not held against it.
 func TestAlone(t *testing.T) {
 	s := healthy()
-	s.Alone, s.Cluster, s.Clocks, s.Facts = true, Cluster{}, nil, s.Facts[:1]
+	s.LocalOnly, s.Cluster, s.Clocks, s.Facts = true, Cluster{}, nil, s.Facts[:1]
 	s.Facts[0].Agent, s.Facts[0].NoAgent = false, "it does not run"
 	for i := range s.Facts[0].Reach {
 		s.Facts[0].Reach[i] = Reach{To: s.Facts[0].Reach[i].To, API: AnswerRefused, GossipTCP: AnswerRefused}
@@ -274,7 +276,7 @@ func TestMerge(t *testing.T) {
 		t.Errorf("hosts %v, want %v in one finding", hosts, want)
 	}
 	var warned []string
-	for _, f := range r.Of([]haven.HostID{"kvm-03"}).Findings {
+	for _, f := range r.ForHosts([]haven.HostID{"kvm-03"}).Findings {
 		if f.Weight == Warn {
 			warned = append(warned, f.Check)
 		}

@@ -42,31 +42,31 @@ type Config struct {
 	File     string    `json:"file,omitempty"`
 	Problems []Problem `json:"problems,omitempty"` // the agent cannot start with these
 	Warnings []Problem `json:"warnings,omitempty"`
-	// Managed is set if the settings come from the ledger.
-	Managed bool `json:"managed,omitempty"`
-	// Waiting are the keys that were changed in the file since the agent started.
-	Waiting []string `json:"waiting,omitempty"`
+	// SettingsInLedger is set if the settings come from the ledger.
+	SettingsInLedger bool `json:"managed,omitempty"`
+	// KeysAwaitingRestart are the keys that were changed in the file since the agent started.
+	KeysAwaitingRestart []string `json:"waiting,omitempty"`
 	// Settings is zero on a host that is configured by its file.
 	Settings Settings `json:"settings,omitzero"`
-	// Shared has a fingerprint of each part that must be the same on all hosts.
-	Shared      map[string]string `json:"shared,omitempty"`
-	Hosts       []Member          `json:"hosts,omitempty"`
-	FenceAction FenceAction       `json:"fence_action,omitzero"`
+	// SectionFingerprints has a fingerprint of each part that must be the same on all hosts.
+	SectionFingerprints map[string]string `json:"shared,omitempty"`
+	Hosts               []Member          `json:"hosts,omitempty"`
+	FenceAction         FenceAction       `json:"fence_action,omitzero"`
 	// Notifies is whether a notification target is set; unknown from an older agent.
 	Notifies haven.Tri `json:"notifies,omitzero"`
-	// Foreign is the host's configured address when no interface of the host has it.
-	Foreign string `json:"foreign,omitempty"`
-	// Instead has the host's addresses that could take the place of Foreign.
-	Instead []string `json:"instead,omitempty"`
-	// ForeignOthers lists the entries of other_addresses that no interface has.
-	ForeignOthers []string `json:"foreign_others,omitempty"`
+	// MissingAddress is the host's configured address when no interface of the host has it.
+	MissingAddress string `json:"foreign,omitempty"`
+	// CandidateAddresses has the host's addresses that could take the place of Foreign.
+	CandidateAddresses []string `json:"instead,omitempty"`
+	// MissingOtherAddresses lists the entries of other_addresses that no interface has.
+	MissingOtherAddresses []string `json:"foreign_others,omitempty"`
 }
 
 // Problem is an error or a warning about the configuration.
 type Problem struct {
-	At   string `json:"at"` // file, line and key
-	What string `json:"what"`
-	Do   string `json:"do,omitempty"`
+	At     string `json:"at"` // file, line and key
+	What   string `json:"what"`
+	Advice string `json:"do,omitempty"`
 }
 
 // Member is a configured host.
@@ -83,10 +83,10 @@ type Clock struct {
 
 // Certificate describes a certificate in a file that the configuration refers to.
 type Certificate struct {
-	File  string    `json:"file"`
-	Of    string    `json:"of"` // its subject, for display
-	Ends  time.Time `json:"ends,omitzero"`
-	Error string    `json:"error,omitempty"`
+	File      string    `json:"file"`
+	Subject   string    `json:"of"` // its subject, for display
+	ExpiresAt time.Time `json:"ends,omitzero"`
+	Error     string    `json:"error,omitempty"`
 }
 
 // Volume is the size and free space of the file system that holds a path.
@@ -139,10 +139,10 @@ type Store struct {
 	Type  string `json:"type"`
 	Place string `json:"place"`
 	Error string `json:"error,omitempty"`
-	// Hung is how long the store has not answered.
-	Hung  client.Millis `json:"hung_ms,omitempty"`
-	Read  client.Millis `json:"read_ms,omitempty"`  // duration of the last read
-	Write client.Millis `json:"write_ms,omitempty"` // duration of the last write
+	// HungFor is how long the store has not answered.
+	HungFor client.Millis `json:"hung_ms,omitempty"`
+	Read    client.Millis `json:"read_ms,omitempty"`  // duration of the last read
+	Write   client.Millis `json:"write_ms,omitempty"` // duration of the last write
 	// Limit is the configured timeout for one operation.
 	Limit client.Millis `json:"limit_ms,omitempty"`
 	Mount *Mount        `json:"mount,omitempty"` // set if the store is a directory
@@ -160,10 +160,10 @@ type VMManager struct {
 	Took  client.Millis `json:"took_ms,omitempty"`
 	// Autostart are protected VMs that libvirt would start by itself.
 	Autostart []string `json:"autostart,omitempty"`
-	// Locks is lock_manager of qemu.conf; empty when it is not set.
-	Locks string `json:"locks,omitempty"`
-	// Devices are VMs with disks that are block devices.
-	Devices []string `json:"devices,omitempty"`
+	// LockManager is lock_manager of qemu.conf; empty when it is not set.
+	LockManager string `json:"locks,omitempty"`
+	// BlockDeviceVMs are VMs with disks that are block devices.
+	BlockDeviceVMs []string `json:"devices,omitempty"`
 	// Writes is the storage that protected VMs write to.
 	Writes []WritePlace `json:"writes,omitempty"`
 	// QEMU and Libvirt are version numbers.
@@ -173,14 +173,14 @@ type VMManager struct {
 
 // Boot describes the systemd units that affect VMs when the host boots or shuts down.
 type Boot struct {
-	// Gate says whether haven-gate.service is enabled.
-	Gate haven.Tri `json:"gate"`
-	// Unguarded is the agent's data directory when that unit does not name it.
-	Unguarded string `json:"unguarded,omitempty"`
-	// Guests says whether libvirt-guests.service is enabled. OnShutdown is its ON_SHUTDOWN setting:
+	// GateEnabled says whether haven-gate.service is enabled.
+	GateEnabled haven.Tri `json:"gate"`
+	// UnguardedDataDir is the agent's data directory when that unit does not name it.
+	UnguardedDataDir string `json:"unguarded,omitempty"`
+	// LibvirtGuestsEnabled says whether libvirt-guests.service is enabled. OnShutdown is its ON_SHUTDOWN setting:
 	// suspend or shutdown.
-	Guests     haven.Tri `json:"guests"`
-	OnShutdown string    `json:"on_shutdown,omitempty"`
+	LibvirtGuestsEnabled haven.Tri `json:"guests"`
+	OnShutdown           string    `json:"on_shutdown,omitempty"`
 }
 
 // Watchdog is the host's watchdog.
@@ -214,8 +214,8 @@ type Offset struct {
 	Margin time.Duration `json:"margin_ns"`
 }
 
-// Silent is a host that did not answer the request for its facts.
-type Silent struct {
+// SilentHost is a host that did not answer the request for its facts.
+type SilentHost struct {
 	Host haven.HostID `json:"host"`
 	Why  string       `json:"why"`
 }
@@ -225,13 +225,13 @@ type Collected struct {
 	// By is the examining host, which queried the others. Now is the time on its clock.
 	By  haven.HostID `json:"by"`
 	Now time.Time    `json:"now"`
-	// Alone is set if only this host was examined, because its agent is not running.
-	Alone   bool      `json:"alone,omitempty"`
-	Facts   []Facts   `json:"facts"`
-	Silent  []Silent  `json:"silent,omitempty"`
-	Clocks  []Offset  `json:"clocks,omitempty"`
-	Devices []Devices `json:"devices,omitempty"`
-	Cluster Cluster   `json:"cluster"`
+	// LocalOnly is set if only this host was examined, because its agent is not running.
+	LocalOnly   bool         `json:"alone,omitempty"`
+	Facts       []Facts      `json:"facts"`
+	SilentHosts []SilentHost `json:"silent,omitempty"`
+	Clocks      []Offset     `json:"clocks,omitempty"`
+	Devices     []Devices    `json:"devices,omitempty"`
+	Cluster     Cluster      `json:"cluster"`
 	// LockTests are the results of locking between hosts.
 	LockTests []LockTest `json:"lock_tests,omitempty"`
 }

@@ -3,8 +3,8 @@ package doctor
 // FenceAction is set for a host that stays off after Haven has fenced it.
 type FenceAction struct {
 	Off bool `json:"off,omitempty"`
-	// Own is set if the host overrides the cluster's fencing.action.
-	Own bool `json:"own,omitempty"`
+	// HostOverride is set if the host overrides the cluster's fencing.action.
+	HostOverride bool `json:"own,omitempty"`
 }
 
 func checkFenceAction(b *reportBuilder, f *Facts) {
@@ -14,9 +14,9 @@ func checkFenceAction(b *reportBuilder, f *Facts) {
 	}
 	how := "run: haven config set fencing.action=reboot"
 	switch {
-	case !f.Config.Managed:
+	case !f.Config.SettingsInLedger:
 		how = "set fencing.action to reboot in haven.yaml on every host."
-	case action.Own:
+	case action.HostOverride:
 		how += " --host " + string(f.Host)
 	}
 	b.warn(f.Host, "a fenced host stays off, because fencing.action is off",

@@ -27,16 +27,16 @@ type Finding struct {
 	Hosts []haven.HostID `json:"hosts,omitempty"` // empty: the cluster as a whole
 	Found string         `json:"found"`
 	// Why explains the consequence, and Do the fix. Both are empty if Weight is OK.
-	Why string `json:"why,omitempty"`
-	Do  string `json:"do,omitempty"`
+	Why    string `json:"why,omitempty"`
+	Advice string `json:"do,omitempty"`
 }
 
 // Report is the result of [Examine].
 type Report struct {
 	// By is the host that asked the others.
 	By haven.HostID `json:"by"`
-	// Alone is set if no agent runs on that host, so that no other host was queried.
-	Alone bool `json:"alone,omitempty"`
+	// LocalOnly is set if no agent runs on that host, so that no other host was queried.
+	LocalOnly bool `json:"alone,omitempty"`
 	// Hosts lists the hosts that reported their facts.
 	Hosts []haven.HostID `json:"hosts"`
 	// Findings are in the order of their weight: fail, warn, ok.
@@ -54,9 +54,9 @@ func (r Report) Worst() Weight {
 	return worst
 }
 
-// Of returns the report with only the findings about the given hosts and about the whole cluster.
+// ForHosts returns the report with only the findings about the given hosts and about the whole cluster.
 // Without hosts, it keeps all findings.
-func (r Report) Of(hosts []haven.HostID) Report {
+func (r Report) ForHosts(hosts []haven.HostID) Report {
 	if len(hosts) == 0 {
 		return r
 	}
@@ -77,23 +77,23 @@ type reportBuilder struct {
 }
 
 func (b *reportBuilder) note(w Weight, hosts []haven.HostID, found, why, do string) {
-	b.all = append(b.all, Finding{Weight: w, Check: b.check, Hosts: hosts, Found: found, Why: why, Do: do})
+	b.all = append(b.all, Finding{Weight: w, Check: b.check, Hosts: hosts, Found: found, Why: why, Advice: do})
 }
 
 // ok records a check that passed.
 func (b *reportBuilder) ok(host haven.HostID, found string) {
-	b.note(OK, only(host), found, "", "")
+	b.note(OK, hostList(host), found, "", "")
 }
 
 func (b *reportBuilder) fail(host haven.HostID, found, why, do string) {
-	b.note(Fail, only(host), found, why, do)
+	b.note(Fail, hostList(host), found, why, do)
 }
 
 func (b *reportBuilder) warn(host haven.HostID, found, why, do string) {
-	b.note(Warn, only(host), found, why, do)
+	b.note(Warn, hostList(host), found, why, do)
 }
 
-func only(host haven.HostID) []haven.HostID {
+func hostList(host haven.HostID) []haven.HostID {
 	if host == "" {
 		return nil
 	}
@@ -110,7 +110,7 @@ func merge(all []Finding) []Finding {
 	at := map[key]int{}
 	out := []Finding{}
 	for _, f := range all {
-		k := key{f.Weight, f.Check, f.Found, f.Do, len(f.Hosts) == 0}
+		k := key{f.Weight, f.Check, f.Found, f.Advice, len(f.Hosts) == 0}
 		i, known := at[k]
 		if !known {
 			at[k] = len(out)

@@ -22,8 +22,8 @@ func checkStores(b *reportBuilder, f *Facts) {
 		}
 		slowest := max(s.Read, s.Write)
 		switch {
-		case s.Hung > 0:
-			b.fail(f.Host, fmt.Sprintf("%s has not answered for %s", name, plain.Duration(s.Hung.Duration())),
+		case s.HungFor > 0:
+			b.fail(f.Host, fmt.Sprintf("%s has not answered for %s", name, plain.Duration(s.HungFor.Duration())),
 				"This host cannot write or read heartbeats there, and VMs with disks there hang.",
 				"Check the storage, then run 'haven store check "+s.Name+"'.")
 		case s.Error != "":
@@ -71,7 +71,7 @@ func option(m Mount, names ...string) (string, bool) {
 // checkDisks checks the options of the NFS mounts that hold VM disks.
 func checkDisks(b *reportBuilder, f *Facts) {
 	for _, d := range f.Disks {
-		where := fmt.Sprintf("%s, with disks of %s,", d.Mount.Point, plain.JoinSome(d.VMs, 3))
+		where := fmt.Sprintf("%s, with disks of %s,", d.Mount.Point, plain.JoinAtMost(d.VMs, 3))
 		good := true
 		warn := func(found, why, do string) {
 			good = false
@@ -116,19 +116,19 @@ func checkVMManager(b *reportBuilder, f *Facts) {
 		b.ok(f.Host, "libvirt answers")
 	}
 	if len(v.Autostart) > 0 {
-		b.fail(f.Host, "libvirt would start protected VMs by itself: "+plain.JoinSome(v.Autostart, 5),
+		b.fail(f.Host, "libvirt would start protected VMs by itself: "+plain.JoinAtMost(v.Autostart, 5),
 			"After a reboot they could run twice, if they were restarted elsewhere meanwhile.",
 			"The agent normally turns autostart off within seconds. If not, see its log, and run 'virsh autostart --disable VM'.")
 	}
 	switch {
-	case v.Locks == "" && len(v.Devices) > 0:
-		b.warn(f.Host, "nothing locks the disks of VMs on block devices: "+plain.JoinSome(v.Devices, 3),
+	case v.LockManager == "" && len(v.BlockDeviceVMs) > 0:
+		b.warn(f.Host, "nothing locks the disks of VMs on block devices: "+plain.JoinAtMost(v.BlockDeviceVMs, 3),
 			"QEMU's own locks work across hosts only for files. Starting such a VM twice by hand would corrupt its disk.",
 			"Set lock_manager in /etc/libvirt/qemu.conf (lockd or sanlock), with its leases on shared storage, on all hosts.")
-	case v.Locks == "":
+	case v.LockManager == "":
 		b.ok(f.Host, "disks are locked by QEMU itself")
 	default:
-		b.ok(f.Host, "disks are locked by "+v.Locks)
+		b.ok(f.Host, "disks are locked by "+v.LockManager)
 	}
 }
 
@@ -136,13 +136,13 @@ func checkBoot(b *reportBuilder, f *Facts) {
 	if f.VMs == nil {
 		return
 	}
-	switch f.Boot.Gate {
+	switch f.Boot.GateEnabled {
 	case haven.No:
 		b.fail(f.Host, "haven-gate.service is not enabled",
 			"At boot, libvirt or libvirt-guests could start VMs that already run on another host.",
 			"Run 'systemctl unmask haven-gate.service'.")
 	case haven.Yes:
-		if dir := f.Boot.Unguarded; dir != "" {
+		if dir := f.Boot.UnguardedDataDir; dir != "" {
 			b.fail(f.Host, "haven-gate.service does not know the agent's data directory, "+dir,
 				"At boot, libvirt or libvirt-guests could start VMs that already run on another host.",
 				"Run 'systemctl edit --full haven-gate', and replace every /var/lib/haven with "+dir+".")
@@ -151,7 +151,7 @@ func checkBoot(b *reportBuilder, f *Facts) {
 		b.ok(f.Host, "the boot gate is enabled")
 	case haven.Unknown:
 	}
-	if f.Boot.Guests == haven.Yes && f.Boot.OnShutdown == "suspend" {
+	if f.Boot.LibvirtGuestsEnabled == haven.Yes && f.Boot.OnShutdown == "suspend" {
 		b.warn(f.Host, "libvirt-guests suspends VMs to disk when the host shuts down",
 			"Haven does not resume a saved VM, which may have run elsewhere meanwhile. It boots as after a crash.",
 			"Set ON_SHUTDOWN=shutdown in /etc/default/libvirt-guests or /etc/sysconfig/libvirt-guests.")
@@ -176,7 +176,7 @@ func checkDevice(b *reportBuilder, s *Collected, host haven.HostID, d client.Dev
 	case d.Failed != "":
 		b.fail(host, fmt.Sprintf("%s fails its test (%s): %s", name, d.Failed, d.Detail),
 			"If the host fails, this device cannot confirm that it is off, and its VMs may stay down.",
-			strings.TrimSuffix(upper(cmp.Or(d.Advice, "check its settings and its firmware")), ".")+"."+again)
+			strings.TrimSuffix(capitalize(cmp.Or(d.Advice, "check its settings and its firmware")), ".")+"."+again)
 	case d.Tested.IsZero():
 		b.warn(host, name+" was not tested yet", "It is not known whether it works.", "Run 'haven fence test "+string(host)+"'.")
 	case s.Cluster.Master == "":
@@ -201,13 +201,13 @@ func checkDevice(b *reportBuilder, s *Collected, host haven.HostID, d client.Dev
 	}
 }
 
-func upper(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
+func capitalize(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
 
 func checkWatchdog(b *reportBuilder, f *Facts) {
 	w := f.Watchdog
 	users := ""
 	if len(w.Users) > 0 {
-		users = "; it is open in " + plain.JoinSome(w.Users, 3)
+		users = "; it is open in " + plain.JoinAtMost(w.Users, 3)
 	}
 	why := "If this host and its BMC lose power together, nothing confirms that it is off, and its VMs wait for an operator."
 	switch {
@@ -219,7 +219,7 @@ func checkWatchdog(b *reportBuilder, f *Facts) {
 	case w.Configured == "auto" && w.Unusable != "" && (w.View == nil || w.View.State == "off"):
 		b.fail(f.Host, w.Unusable, why, "docs/reference/watchdog.md says what to do. Then restart the agent.")
 	case len(w.Users) > 0:
-		b.fail(f.Host, "another program uses the watchdog: "+plain.JoinSome(w.Users, 3), why+" Only one program can use a watchdog.",
+		b.fail(f.Host, "another program uses the watchdog: "+plain.JoinAtMost(w.Users, 3), why+" Only one program can use a watchdog.",
 			"Disable it in that program, or configure another device; see docs/reference/watchdog.md.")
 	case w.Configured != "auto" && !slices.Contains(w.Present, w.Configured), len(w.Present) == 0:
 		b.fail(f.Host, "there is no watchdog "+w.Configured, why, "Load its driver with "+loadDriver+", or correct fencing.watchdog.device.")

@@ -28,8 +28,8 @@ const (
 // lockspace of virtlockd.
 type LockPlace struct {
 	Mount Mount `json:"mount"`
-	// Release names the lock_release step that covers it; empty for none.
-	Release string `json:"release,omitempty"`
+	// ReleaseStepName names the lock_release step that covers it; empty for none.
+	ReleaseStepName string `json:"release,omitempty"`
 	// Unresolved is set when symbolic links could not be followed, so Mount may be wrong.
 	Unresolved bool         `json:"unresolved,omitempty"`
 	VMs        []haven.VMID `json:"vms,omitempty"`
@@ -45,7 +45,7 @@ type ReleasePrediction struct {
 	Why, Advice                                                      string
 }
 
-func (o ReleasePrediction) why() string {
+func (o ReleasePrediction) reason() string {
 	return cmp.Or(o.Why, "only a running agent tests it")
 }
 
@@ -56,7 +56,7 @@ func (m Mount) Local() bool { return slices.Contains(localTypes(), m.Type) }
 func (p LockPlace) Wait(host haven.HostID) client.LockWait {
 	end, wait, cause, advice := p.storageWait()
 	problem := false
-	switch step := fmt.Sprintf("the lock_release step %q", p.Release); {
+	switch step := fmt.Sprintf("the lock_release step %q", p.ReleaseStepName); {
 	case end == client.LockEndNone:
 	case isNFS(p.Mount) && p.BuiltIn.Verified:
 		cause = "Haven releases them through NFS, which is verified; if that fails, they stay " + duration(end, wait)
@@ -64,14 +64,14 @@ func (p LockPlace) Wait(host haven.HostID) client.LockWait {
 	case p.Step.Verified && !p.BuiltIn.Shared:
 		cause = fmt.Sprintf("%s drops them and passed its test; if it fails, they stay %s", step, duration(end, wait))
 		end, wait, advice = client.LockEndRelease, releaseTime, ""
-	case p.Release != "" && !p.BuiltIn.Shared:
-		cause += fmt.Sprintf("; Haven does not count on %s, because %s", step, p.Step.why())
+	case p.ReleaseStepName != "" && !p.BuiltIn.Shared:
+		cause += fmt.Sprintf("; Haven does not count on %s, because %s", step, p.Step.reason())
 		advice, problem = cmp.Or(p.Step.Advice, "Start havend."), p.Step.Failed
 		if end == client.LockEndNever && (!problem || p.Step.MayWork) {
 			end, problem = client.LockEndUnknown, true // The step may work, but there is no fallback if it does not.
 		}
 	case isNFS(p.Mount) && !isNFS3(p.Mount):
-		cause += "; Haven does not count on its built-in release, because " + p.BuiltIn.why()
+		cause += "; Haven does not count on its built-in release, because " + p.BuiltIn.reason()
 		advice, problem = cmp.Or(p.BuiltIn.Advice, advice), p.BuiltIn.Failed
 	}
 	w := client.LockWait{

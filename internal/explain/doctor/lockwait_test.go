@@ -11,7 +11,7 @@ func TestLockWait(t *testing.T) {
 	on := func(kind, options string) LockPlace {
 		return LockPlace{Mount: Mount{Point: "/srv", Type: kind, Options: strings.Split(options, ",")}}
 	}
-	step := func(p LockPlace, o ReleasePrediction) LockPlace { p.Release, p.Step = "filer", o; return p }
+	step := func(p LockPlace, o ReleasePrediction) LockPlace { p.ReleaseStepName, p.Step = "filer", o; return p }
 	builtIn := func(p LockPlace, o ReleasePrediction) LockPlace { p.BuiltIn = o; return p }
 	verified, failed := ReleasePrediction{Verified: true}, ReleasePrediction{Failed: true, Why: "of this"}
 	released := func(p LockPlace) LockPlace { return step(p, verified) }

@@ -15,7 +15,7 @@ import (
 func checkQuorum(b *reportBuilder, s *Collected) {
 	c := s.Cluster
 	switch {
-	case s.Alone:
+	case s.LocalOnly:
 	case c.Master == "":
 		b.fail("", "there is no master"+prefixed(": ", c.Why), "No host is fenced and no VM is restarted. Running VMs are not affected.",
 			"Make sure that more than half of the voters run and reach each other. The other findings may show the cause.")
@@ -64,7 +64,7 @@ func checkVoters(b *reportBuilder, voters []haven.HostID, hosts []Member) {
 		return
 	}
 	if n%2 == 0 && n > 2 {
-		b.warn("", fmt.Sprintf("%d hosts vote: %s", n, plain.JoinSome(voters, 5)),
+		b.warn("", fmt.Sprintf("%d hosts vote: %s", n, plain.JoinAtMost(voters, 5)),
 			fmt.Sprintf("An even number adds no fault tolerance: %d may fail, the same as with %d voters.", (n-1)/2, n-1),
 			"Bring back the missing voter, or add a host. 'haven raft' lists the voters.")
 	}
@@ -80,9 +80,9 @@ func checkVoters(b *reportBuilder, voters []haven.HostID, hosts []Member) {
 	}
 	for _, zone := range slices.Sorted(maps.Keys(in)) {
 		if len(zones) > 1 && n > 1 && 2*len(in[zone]) > n {
-			found := fmt.Sprintf("%d of %d voters are in zone %s: %s", len(in[zone]), n, zone, plain.JoinSome(in[zone], 5))
+			found := fmt.Sprintf("%d of %d voters are in zone %s: %s", len(in[zone]), n, zone, plain.JoinAtMost(in[zone], 5))
 			if len(in[zone]) == n {
-				found = fmt.Sprintf("all %d voters are in zone %s: %s", n, zone, plain.JoinSome(in[zone], 5))
+				found = fmt.Sprintf("all %d voters are in zone %s: %s", n, zone, plain.JoinAtMost(in[zone], 5))
 			}
 			b.warn("", found, "If that zone fails, the quorum is lost and no VM is restarted.",
 				"Put a witness into a zone of its own, or spread the hosts. 'haven raft' lists the voters.")
@@ -90,7 +90,7 @@ func checkVoters(b *reportBuilder, voters []haven.HostID, hosts []Member) {
 		}
 	}
 	if n%2 == 1 {
-		b.ok("", fmt.Sprintf("%s: %s", plain.Count(n, "voter"), plain.JoinSome(voters, 5)))
+		b.ok("", fmt.Sprintf("%s: %s", plain.Count(n, "voter"), plain.JoinAtMost(voters, 5)))
 	}
 }
 
@@ -98,7 +98,7 @@ func checkVoters(b *reportBuilder, voters []haven.HostID, hosts []Member) {
 // that no host reaches, because checkAgents reports it.
 func checkPorts(b *reportBuilder, s *Collected) {
 	hasAgent, away := map[haven.HostID]bool{}, map[haven.HostID]bool{}
-	for _, h := range s.Silent {
+	for _, h := range s.SilentHosts {
 		away[h.Host] = true
 	}
 	for i := range s.Facts {
@@ -136,7 +136,7 @@ func checkHelpers(b *reportBuilder, f *Facts, away map[haven.HostID]bool) {
 		}
 	}
 	for _, why := range slices.Sorted(maps.Keys(bad)) {
-		b.warn(f.Host, fmt.Sprintf("cannot reach the helper of %s: %s", plain.JoinSome(bad[why], 5), why),
+		b.warn(f.Host, fmt.Sprintf("cannot reach the helper of %s: %s", plain.JoinAtMost(bad[why], 5), why),
 			"The helper shows that a host is alive when only its agent is down. Without it, Haven has less evidence.",
 			"On that host, check 'systemctl status haven-helper', the firewall (helper.port), the helper password, and the address in its certificate ('haven pki show').")
 	}
@@ -147,12 +147,12 @@ func checkHelpers(b *reportBuilder, f *Facts, away map[haven.HostID]bool) {
 
 // portResults groups the results of one host's probes, so that each problem is reported once.
 type portResults struct {
-	b     *reportBuilder
-	from  haven.HostID
-	tried int
-	all   []haven.HostID // hosts that answered every probe
-	bad   map[string][]haven.HostID
-	away  []haven.HostID // hosts that refused a connection and are not known to run an agent
+	b              *reportBuilder
+	from           haven.HostID
+	tried          int
+	reachable      []haven.HostID // hosts that answered every probe
+	hostsByProblem map[string][]haven.HostID
+	withoutAgent   []haven.HostID // hosts that refused a connection and are not known to run an agent
 }
 
 func (p *portResults) add(r Reach, agentRuns bool) {
@@ -170,35 +170,35 @@ func (p *portResults) add(r Reach, agentRuns bool) {
 		}
 		good = false
 		if !agentRuns && way.answer == AnswerRefused {
-			if !slices.Contains(p.away, r.To) {
-				p.away = append(p.away, r.To)
+			if !slices.Contains(p.withoutAgent, r.To) {
+				p.withoutAgent = append(p.withoutAgent, r.To)
 			}
 			continue
 		}
-		if p.bad == nil {
-			p.bad = map[string][]haven.HostID{}
+		if p.hostsByProblem == nil {
+			p.hostsByProblem = map[string][]haven.HostID{}
 		}
 		what := way.name + " is " + string(way.answer)
 		if way.answer == AnswerWrong {
 			what = way.name + " is answered by another service: " + r.Why
 		}
-		p.bad[what] = append(p.bad[what], r.To)
+		p.hostsByProblem[what] = append(p.hostsByProblem[what], r.To)
 	}
 	if good {
-		p.all = append(p.all, r.To)
+		p.reachable = append(p.reachable, r.To)
 	}
 }
 
 func (p *portResults) report() {
-	for _, what := range slices.Sorted(maps.Keys(p.bad)) {
-		p.b.fail(p.from, fmt.Sprintf("cannot reach %s: %s", plain.JoinSome(p.bad[what], 5), what),
+	for _, what := range slices.Sorted(maps.Keys(p.hostsByProblem)) {
+		p.b.fail(p.from, fmt.Sprintf("cannot reach %s: %s", plain.JoinAtMost(p.hostsByProblem[what], 5), what),
 			"Hosts need both ports in both directions, and gossip needs TCP and UDP. Otherwise a healthy host can look dead.",
 			"Check that the other host is up, and the firewalls on and between both hosts. docs/reference/security.md lists the ports.")
 	}
-	if len(p.away) > 0 {
-		p.b.warn(p.from, "no agent is listening on "+plain.JoinSome(p.away, 5), "The host is up, but its agent is not running.", "On that host, run 'systemctl start havend'.")
+	if len(p.withoutAgent) > 0 {
+		p.b.warn(p.from, "no agent is listening on "+plain.JoinAtMost(p.withoutAgent, 5), "The host is up, but its agent is not running.", "On that host, run 'systemctl start havend'.")
 	}
-	if p.tried > 0 && len(p.all) == p.tried {
+	if p.tried > 0 && len(p.reachable) == p.tried {
 		p.b.ok(p.from, "reaches all other hosts over TCP and UDP")
 	}
 }

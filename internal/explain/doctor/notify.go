@@ -10,7 +10,7 @@ func checkNotifications(b *reportBuilder, f *Facts) {
 		return
 	}
 	where := "in haven.yaml"
-	if f.Config.Managed {
+	if f.Config.SettingsInLedger {
 		where = "with 'haven config edit'"
 	}
 	b.warn(f.Host, "no notification target is set",

@@ -10,7 +10,7 @@ import (
 // other hosts that do not answer it.
 func checkPaths(b *reportBuilder, f *Facts) {
 	const effect = "The agents use another network path. If that fails too, the hosts lose contact."
-	for _, addr := range f.Config.ForeignOthers {
+	for _, addr := range f.Config.MissingOtherAddresses {
 		b.warn(f.Host, "no interface has its other address "+addr, effect, "Give the host that address again. If it has a new one, see 'haven host set-address --help'.")
 	}
 	var lost []string
@@ -20,7 +20,7 @@ func checkPaths(b *reportBuilder, f *Facts) {
 		}
 	}
 	if len(lost) > 0 {
-		b.warn(f.Host, "no answer from "+plain.JoinSome(lost, 5), effect,
+		b.warn(f.Host, "no answer from "+plain.JoinAtMost(lost, 5), effect,
 			"Check the links and switches of that network, and that its firewall allows gossip.port (TCP and UDP) and api.port.")
 	}
 }

@@ -56,22 +56,24 @@ func AddWritePlace(places []WritePlace, t haven.WriteTarget, covered bool, mount
 	return append(places, p)
 }
 
-// proof is a method of confirming that a host can no longer write after it has lost power together
+// proofMethod is a method of confirming that a host can no longer write after it has lost power together
 // with its BMC, with the settings that enable it.
-type proof struct {
+type proofMethod struct {
 	name, cost, page string
 	setting          string // keys of the section fencing, as YAML
 	perHost          string // keys for each host's entry; N is a placeholder for a number unique to the host
 	program          string // a program that must be listed in allowed_programs
-	guided           string // a command that leads through the set-up, if the settings are in the ledger
+	setupCommand     string // a command that leads through the set-up, if the settings are in the ledger
 }
 
 // advice returns the instructions, followed by a reference to the manual.
-func (p proof) advice(managed bool) string { return p.instructions(managed) + " See " + p.page + "." }
+func (p proofMethod) advice(managed bool) string {
+	return p.instructions(managed) + " See " + p.page + "."
+}
 
 // instructions returns how to enable the proof: with a command if the settings are in the ledger,
 // otherwise in the file.
-func (p proof) instructions(managed bool) string {
+func (p proofMethod) instructions(managed bool) string {
 	how := "Merge into haven.yaml on every host: fencing: {" + p.setting + "}"
 	if p.perHost != "" {
 		how += ", and into each host's entry, with a different number N and the LUNs that hold these disks: fencing: {" + p.perHost + "}"
@@ -82,10 +84,10 @@ func (p proof) instructions(managed bool) string {
 	return fmt.Sprintf("%s. %s. Cost: %s.", p.name, how, p.cost)
 }
 
-func (p proof) command() string {
+func (p proofMethod) command() string {
 	text := "Run: "
-	if p.guided != "" {
-		return text + p.guided
+	if p.setupCommand != "" {
+		return text + p.setupCommand
 	}
 	if p.program != "" {
 		text = fmt.Sprintf("Add %q to allowed_programs in haven.yaml on every host, run 'systemctl reload havend' there, then run: ", p.program)
@@ -97,9 +99,9 @@ func (p proof) command() string {
 	return text
 }
 
-// managed reports whether the cluster's settings are in the ledger.
-func (s *Collected) managed() bool {
-	return slices.ContainsFunc(s.Facts, func(f Facts) bool { return f.Config.Managed })
+// settingsInLedger reports whether the cluster's settings are in the ledger.
+func (s *Collected) settingsInLedger() bool {
+	return slices.ContainsFunc(s.Facts, func(f Facts) bool { return f.Config.SettingsInLedger })
 }
 
 // ProposePowerLossProof advises a host of a new cluster how to have its VMs restarted if it loses
@@ -107,7 +109,7 @@ func (s *Collected) managed() bool {
 // protected yet, so the advice is based on the mounts of the VMs' disks and of the stores.
 func ProposePowerLossProof(f Facts) string {
 	s := &Collected{Facts: []Facts{f}}
-	var nfs exposure
+	var nfs uncoveredStorage
 	for _, d := range f.Disks {
 		if isNFS(d.Mount) {
 			nfs.add(f.Host, d.Mount.Point)
@@ -120,7 +122,7 @@ func ProposePowerLossProof(f Facts) string {
 	}
 	var ways []string
 	if len(nfs.names) > 0 {
-		ways = append(ways, storageProof(StorageNFS, nfs.names).advice(s.managed()))
+		ways = append(ways, storageProof(StorageNFS, nfs.names).advice(s.settingsInLedger()))
 	}
 	if f.Watchdog.Configured == "" {
 		ways = append(ways, watchdogAdvice(s, []haven.HostID{f.Host}))
@@ -128,12 +130,12 @@ func ProposePowerLossProof(f Facts) string {
 	return strings.Join(ways, " Otherwise: ")
 }
 
-func storageProof(kind StorageKind, names []string) proof {
+func storageProof(kind StorageKind, names []string) proofMethod {
 	const soon = ", which restarts its VMs after about 12 s"
 	device := func(name, keys, covers string) string {
 		return fmt.Sprintf("storage: [%s], devices: {%s: {%s, covers: {%s: [%s]}}}", name, name, keys, covers, yamlList(names))
 	}
-	var p proof
+	var p proofMethod
 	switch kind {
 	case StorageRBD:
 		p.page = "docs/recipes/ceph.md"
@@ -144,7 +146,7 @@ func storageProof(kind StorageKind, names []string) proof {
 		p.page = "docs/recipes/nfs.md"
 		p.name = "If the NFS server runs Linux, have it deny a failed host" + soon
 		p.setting = device("nfs", "driver: nfs, nfs: {command: [/usr/bin/ssh, -F, /etc/haven/ssh_config, nfs1-fence]}", "paths")
-		p.guided = "haven nfs setup"
+		p.setupCommand = "haven nfs setup"
 		p.cost = "the server needs haven-cli and a restricted SSH key, with which any host can take write access from any other"
 	default:
 		p.page = "docs/recipes/san.md"
@@ -166,13 +168,13 @@ func yamlList(names []string) string {
 	return strings.Join(quoted, ", ")
 }
 
-// exposure lists storage for which no storage cut is configured, and the hosts that use it.
-type exposure struct {
+// uncoveredStorage lists storage for which no storage cut is configured, and the hosts that use it.
+type uncoveredStorage struct {
 	hosts []haven.HostID
 	names []string
 }
 
-func (e *exposure) add(host haven.HostID, name string) {
+func (e *uncoveredStorage) add(host haven.HostID, name string) {
 	if !slices.Contains(e.hosts, host) {
 		e.hosts = append(e.hosts, host)
 	}
@@ -191,14 +193,14 @@ func checkPowerLoss(b *reportBuilder, s *Collected) {
 			predicted[h.Host] = h.PowerLoss
 		}
 	}
-	waiting, slow := map[StorageKind]exposure{}, map[StorageKind]exposure{}
+	waiting, slow := map[StorageKind]uncoveredStorage{}, map[StorageKind]uncoveredStorage{}
 	for i := range s.Facts {
 		f, outcome := &s.Facts[i], predicted[s.Facts[i].Host]
 		if f.VMs == nil || len(f.VMs.Writes) == 0 {
 			continue
 		}
 		uncovered := slices.DeleteFunc(slices.Clone(f.VMs.Writes), func(p WritePlace) bool { return p.Covered })
-		expose := func(all map[StorageKind]exposure) {
+		expose := func(all map[StorageKind]uncoveredStorage) {
 			for _, p := range uncovered {
 				e := all[p.Kind]
 				e.add(f.Host, p.Name)
@@ -222,9 +224,9 @@ func checkPowerLoss(b *reportBuilder, s *Collected) {
 	for _, kind := range []StorageKind{StorageRBD, StorageNFS, StorageDevice, StorageOther} {
 		adviseWaiting(b, s, kind, waiting[kind])
 		if e := slow[kind]; len(e.hosts) > 0 {
-			found := "after a power loss, VMs on " + plain.JoinSome(e.names, 3) + " restart without an operator"
+			found := "after a power loss, VMs on " + plain.JoinAtMost(e.names, 3) + " restart without an operator"
 			if kind != StorageOther {
-				found += "; a faster way: " + storageProof(kind, e.names).advice(s.managed())
+				found += "; a faster way: " + storageProof(kind, e.names).advice(s.settingsInLedger())
 			}
 			b.note(OK, e.hosts, found, "", "")
 		}
@@ -232,14 +234,14 @@ func checkPowerLoss(b *reportBuilder, s *Collected) {
 }
 
 // adviseWaiting warns about VMs that would wait for an operator.
-func adviseWaiting(b *reportBuilder, s *Collected, kind StorageKind, e exposure) {
+func adviseWaiting(b *reportBuilder, s *Collected, kind StorageKind, e uncoveredStorage) {
 	if len(e.hosts) == 0 {
 		return
 	}
 	do := watchdogAdvice(s, e.hosts)
 	if kind != StorageOther {
-		do = storageProof(kind, e.names).advice(s.managed()) + " Otherwise: " + do
+		do = storageProof(kind, e.names).advice(s.settingsInLedger()) + " Otherwise: " + do
 	}
-	b.note(Warn, e.hosts, "VMs on "+plain.JoinSome(e.names, 3)+" would wait for an operator if their host lost power together with its BMC",
+	b.note(Warn, e.hosts, "VMs on "+plain.JoinAtMost(e.names, 3)+" would wait for an operator if their host lost power together with its BMC",
 		"A failed power supply, a tripped breaker or a pulled plug also takes the BMC, so nothing can confirm that the host is off.", do)
 }

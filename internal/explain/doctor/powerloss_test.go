@@ -52,7 +52,7 @@ func TestPowerLossAdvice(t *testing.T) {
 			if len(found) != 1 || found[0].Weight != c.weight || len(found[0].Hosts) != 3 {
 				t.Fatalf("want one finding of weight %s for three hosts, got %+v", c.weight, found)
 			}
-			text := found[0].Found + " " + found[0].Do
+			text := found[0].Found + " " + found[0].Advice
 			rest := text
 			for _, want := range c.want {
 				var ok bool
@@ -75,7 +75,7 @@ helper: {plain: true}
 heartbeat: {stores: [{name: s, type: dir, path: /srv/.haven}]}
 hosts:
 `
-	for _, p := range []proof{
+	for _, p := range []proofMethod{
 		watchdogProof(FastWatchdog), watchdogProof(PatientWatchdog), storageProof(StorageRBD, []string{"vms", "true"}),
 		storageProof(StorageNFS, []string{"/srv/my vms, #1"}), storageProof(StorageDevice, []string{"/dev/a", "/dev/b"}),
 	} {
@@ -128,7 +128,7 @@ allowed_programs: [/usr/sbin/fence_scsi]`))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, p := range []proof{
+	for _, p := range []proofMethod{
 		watchdogProof(FastWatchdog), watchdogProof(PatientWatchdog), storageProof(StorageRBD, []string{"vms"}), storageProof(StorageDevice, []string{"/dev/a"}),
 	} {
 		advice := p.advice(true)
@@ -142,14 +142,14 @@ allowed_programs: [/usr/sbin/fence_scsi]`))
 			t.Fatalf("%s: %v", advice, err)
 		}
 		c, err := local.WithSettings(settings, 1)
-		if err != nil || len(c.Refused()) > 0 || c.Fencing.Watchdog.Device == "" && len(c.Fencing.Storage) == 0 || !strings.Contains(advice, "haven config set '") {
+		if err != nil || len(c.DisallowedPrograms()) > 0 || c.Fencing.Watchdog.Device == "" && len(c.Fencing.Storage) == 0 || !strings.Contains(advice, "haven config set '") {
 			t.Errorf("%s: %v", advice, err)
 		}
 	}
 }
 
 func TestProposalForANewCluster(t *testing.T) {
-	f := Facts{Host: "h1", Config: Config{Managed: true}, Stores: []Store{{Mount: &Mount{Point: "/mnt/nfs1", Type: "nfs4"}}}}
+	f := Facts{Host: "h1", Config: Config{SettingsInLedger: true}, Stores: []Store{{Mount: &Mount{Point: "/mnt/nfs1", Type: "nfs4"}}}}
 	nfs, watchdog, _ := strings.Cut(ProposePowerLossProof(f), "Otherwise:")
 	if !regexp.MustCompile(`Run: haven nfs setup.*First load.* config set `).MatchString(nfs + watchdog) {
 		t.Errorf("the steps are not in order: %s %s", nfs, watchdog)

@@ -43,7 +43,7 @@ func checkSettings(b *reportBuilder, s *Collected) (managed, differs bool) {
 				"It acts on old settings.", "Check that it reaches the master: 'haven hosts "+string(f.Host)+"'.")
 		}
 		if len(own.Restart) > 0 {
-			b.warn(f.Host, "changed settings wait for a restart of its agent: "+plain.JoinSome(own.Restart, 5),
+			b.warn(f.Host, "changed settings wait for a restart of its agent: "+plain.JoinAtMost(own.Restart, 5),
 				"The agent runs with the old values.", "Restart the agents one at a time: 'systemctl restart havend'.")
 		}
 	}

@@ -25,9 +25,9 @@ func TestHostThatLagsBehindTheSettings(t *testing.T) {
 
 func TestAdviceForAChangedAddress(t *testing.T) {
 	s := healthy()
-	s.Facts[0].Config.Foreign, s.Facts[0].Config.Managed = "10.0.0.9", true
-	s.Facts[0].Config.Instead = []string{"10.0.0.21"}
-	if do := Examine(*s).Findings[0].Do; !strings.HasPrefix(do, "Give the host that address again") || !strings.HasSuffix(do, "haven host set-address kvm-01 10.0.0.21") {
+	s.Facts[0].Config.MissingAddress, s.Facts[0].Config.SettingsInLedger = "10.0.0.9", true
+	s.Facts[0].Config.CandidateAddresses = []string{"10.0.0.21"}
+	if do := Examine(*s).Findings[0].Advice; !strings.HasPrefix(do, "Give the host that address again") || !strings.HasSuffix(do, "haven host set-address kvm-01 10.0.0.21") {
 		t.Error(do)
 	}
 }

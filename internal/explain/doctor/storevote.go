@@ -10,7 +10,7 @@ import (
 func checkStoreVote(b *reportBuilder, s *Collected) {
 	const noMajority = "If one host fails, the other has no majority, and restarts nothing."
 	switch vote := s.Cluster.StoreVote; {
-	case s.Alone: // Only the agent knows who votes.
+	case s.LocalOnly: // Only the agent knows who votes.
 	case vote.Store == "":
 		b.warn("", "there are two hosts, no witness, and no store that votes"+prefixed(": ", vote.Error), noMajority,
 			"A store in a directory or on a block device gets a vote within a minute, once both hosts run this version. Otherwise add a witness.")

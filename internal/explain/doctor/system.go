@@ -35,10 +35,10 @@ type Kdump struct {
 	// Nodes is the value of fence_kdump_nodes, and Peers the addresses of the other hosts.
 	Nodes []string `json:"nodes,omitempty"`
 	Peers []string `json:"peers,omitempty"`
-	// Sender reports whether fence_kdump_send is installed. Without it, kdump ignores Nodes.
-	Sender bool `json:"sender"`
-	// Remote reports whether the crash kernel has a network for another reason, such as its dump target.
-	Remote bool `json:"remote"`
+	// SenderInstalled reports whether fence_kdump_send is installed. Without it, kdump ignores Nodes.
+	SenderInstalled bool `json:"sender"`
+	// HasOtherNetwork reports whether the crash kernel has a network for another reason, such as its dump target.
+	HasOtherNetwork bool `json:"remote"`
 }
 
 // checkSELinux reports the NFS mounts on which SELinux denies QEMU access. It looks on all hosts for
@@ -57,7 +57,7 @@ func checkSELinux(b *reportBuilder, s *Collected) {
 			if hasDisks[point] {
 				weight = Fail
 			}
-			b.note(weight, only(f.Host), "SELinux does not let QEMU use the NFS mount "+point,
+			b.note(weight, hostList(f.Host), "SELinux does not let QEMU use the NFS mount "+point,
 				"VMs with disks there cannot restart on this host.", "Run 'setsebool -P virt_use_nfs on'.")
 		}
 	}
@@ -79,7 +79,7 @@ func checkKdump(b *reportBuilder, f *Facts) {
 	const why = "Without a message from it, a crashed host is powered off after fencing.kdump.wait. That delays its VMs and can lose the dump."
 	var steps []string
 	cause := "/usr/libexec/fence_kdump_send is not installed"
-	if !k.Sender {
+	if !k.SenderInstalled {
 		steps = append(steps, "Run 'dnf install fence-agents-kdump'.")
 	}
 	if len(k.Nodes) == 0 {
@@ -90,7 +90,7 @@ func checkKdump(b *reportBuilder, f *Facts) {
 	switch {
 	case len(steps) == 0:
 		b.ok(f.Host, "its crash kernel is configured to bring up the network")
-	case k.Remote:
+	case k.HasOtherNetwork:
 		b.warn(f.Host, "its crash kernel may not reach the other hosts: "+cause, why, do)
 	default:
 		b.fail(f.Host, "its crash kernel has no network: "+cause, why, do)

@@ -72,8 +72,8 @@ func (t WatchdogTiming) WhyAdvised() string {
 	return "The fast timing is advised, because management and storage use separate links; choose the patient one if they lead to the same switch"
 }
 
-func watchdogProof(t WatchdogTiming) proof {
-	return proof{name: fmt.Sprintf("Arm the watchdog with the %s timing, which %s", t, t.Benefit()), setting: t.Setting(), cost: t.Cost(), page: "docs/reference/watchdog.md"}
+func watchdogProof(t WatchdogTiming) proofMethod {
+	return proofMethod{name: fmt.Sprintf("Arm the watchdog with the %s timing, which %s", t, t.Benefit()), setting: t.Setting(), cost: t.Cost(), page: "docs/reference/watchdog.md"}
 }
 
 // watchdogAdvice offers both timings, the advised one first, and says what these hosts lack for them.
@@ -97,15 +97,15 @@ func watchdogAdvice(s *Collected, hosts []haven.HostID) string {
 	p, other := watchdogProof(advised), watchdogProof(advised.Other())
 	other.name = fmt.Sprintf("%s. The %s timing %s", advised.WhyAdvised(), advised.Other(), advised.Other().Benefit())
 	if len(noDevice) > 0 {
-		p.name += ". First load the driver of a hardware watchdog on " + plain.JoinSome(noDevice, 5) + ", with " + loadDriver
+		p.name += ". First load the driver of a hardware watchdog on " + plain.JoinAtMost(noDevice, 5) + ", with " + loadDriver
 	}
 	if len(virtual) > 0 {
-		p.name += ". It is unsafe on a virtual machine (" + plain.JoinSome(virtual, 5) + ") that can be paused or migrated"
+		p.name += ". It is unsafe on a virtual machine (" + plain.JoinAtMost(virtual, 5) + ") that can be paused or migrated"
 	}
 	if len(inUse) > 0 {
-		p.name += ". First stop the other program that uses the watchdog on " + plain.JoinSome(inUse, 5)
+		p.name += ". First stop the other program that uses the watchdog on " + plain.JoinAtMost(inUse, 5)
 	}
-	advice := p.instructions(s.managed()) + " " + other.advice(s.managed())
+	advice := p.instructions(s.settingsInLedger()) + " " + other.advice(s.settingsInLedger())
 	if !hasStore {
 		advice += " It also needs a store ('haven store add')."
 	}

@@ -108,12 +108,12 @@ func (d Dir) Remove(name string) error { return os.Remove(filepath.Join(string(d
 
 // The suffixes of recordings. A file also has the second one while it is being written.
 const (
-	suffix = ".jsonl.gz"
-	part   = ".part"
+	suffix        = ".jsonl.gz"
+	partialSuffix = ".part"
 )
 
 func isRecording(name string) bool {
-	return strings.HasSuffix(strings.TrimSuffix(name, part), suffix)
+	return strings.HasSuffix(strings.TrimSuffix(name, partialSuffix), suffix)
 }
 
 var idPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
@@ -131,9 +131,9 @@ func oldestFirst(all []Entry) {
 	slices.SortFunc(all, func(a, b Entry) int { return cmp.Or(cmp.Compare(a.Order, b.Order), cmp.Compare(a.Name, b.Name)) })
 }
 
-// tidy removes the oldest recordings until at most keep files and total bytes remain. It skips those
+// pruneRecordings removes the oldest recordings until at most keep files and total bytes remain. It skips those
 // that are being written.
-func tidy(d Disk, keep int, total int64, busy func(name string) bool) error {
+func pruneRecordings(d Disk, keep int, total int64, busy func(name string) bool) error {
 	all, err := d.List()
 	if err != nil {
 		return err

@@ -36,7 +36,7 @@ func Export(ctx context.Context, d Disk, e Entry, filter func(line []byte) []byt
 	to := gzip.NewWriter(&out)
 	for ctx.Err() == nil {
 		line, err := r.readLine()
-		if errors.Is(err, io.EOF) || errors.Is(err, ErrCut) {
+		if errors.Is(err, io.EOF) || errors.Is(err, ErrTruncated) {
 			err = to.Close()
 			return out.Bytes(), err
 		}

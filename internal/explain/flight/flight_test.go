@@ -176,13 +176,13 @@ func TestCutAnywhere(t *testing.T) {
 	for n := 0; n < len(data); n += 1 + len(data)/25 {
 		r, err := NewReader(bytes.NewReader(data[:n]))
 		if err != nil {
-			if !errors.Is(err, ErrCut) {
+			if !errors.Is(err, ErrTruncated) {
 				t.Fatalf("the first %d octets: %v", n, err)
 			}
 			continue
 		}
 		sum, err := Replay(r, nil, func(Round) error { return nil })
-		if err != nil || sum.Differ != 0 || !errors.Is(sum.Stopped, ErrCut) {
+		if err != nil || sum.Differ != 0 || !errors.Is(sum.Stopped, ErrTruncated) {
 			t.Fatalf("the first %d octets: %+v, %v", n, sum, err)
 		}
 		if sum.Steps < most {
@@ -213,7 +213,7 @@ func TestDamagedFiles(t *testing.T) {
 		is   error
 		want string
 	}{
-		{"empty", nil, ErrCut, "empty"},
+		{"empty", nil, ErrTruncated, "empty"},
 		{"text", []byte("hello, this is no recording"), ErrNotRecording, ""},
 		{"other lines", packText("{}\n"), ErrNotRecording, "line 1"},
 		{"newer", packText(strings.Replace(whole, `"format":1`, `"format":2`, 1)), ErrNewer, "its format is 2, this version reads up to 1"},
@@ -398,7 +398,7 @@ func TestBounds(t *testing.T) {
 		drain(r, w)
 		s.step(r.tape, nil)
 		end(r, w)
-		clear(r.runs)
+		clear(r.recordings)
 	}
 	bytes := int64(0)
 	for _, name := range d.names() {
@@ -456,7 +456,7 @@ func TestTermsAndProcessRuns(t *testing.T) {
 	}
 	again := newRecorder(t, s, Dir(dir))
 	w = &writer{r: again, disk: Dir(dir), log: r.cfg.Log, files: map[string]*openFile{}}
-	if err := w.adopt(); err != nil {
+	if err := w.recoverInterrupted(); err != nil {
 		t.Fatal(err)
 	}
 	if name, ok := again.File(subject.Incident); !ok || filepath.Base(name) != "1122-045449-kvm-02.1.8.jsonl.gz" {
@@ -493,7 +493,7 @@ func TestManyIncidents(t *testing.T) {
 	open = append(open, Subject{Incident: "../../etc/passwd"})
 	s.step(r.tape, open)
 	drain(r, w)
-	if n := len(d.names()); n != maxOpen || len(r.runs) != maxOpen {
+	if n := len(d.names()); n != maxOpen || len(r.recordings) != maxOpen {
 		t.Errorf("%d recordings at a time", n)
 	}
 	s.step(r.tape, nil) // They close, and others open: these are worth more.
@@ -502,8 +502,8 @@ func TestManyIncidents(t *testing.T) {
 	next.Incident += "-later"
 	s.step(r.tape, []Subject{next})
 	drain(r, w)
-	if _, ok := r.File(next.Incident); !ok || len(r.runs) > maxOpen {
-		t.Errorf("a later incident is not recorded beside %d that closed", len(r.runs)-1)
+	if _, ok := r.File(next.Incident); !ok || len(r.recordings) > maxOpen {
+		t.Errorf("a later incident is not recorded beside %d that closed", len(r.recordings)-1)
 	}
 }
 
@@ -529,7 +529,7 @@ func TestOutputIsSummed(t *testing.T) {
 // TestReaderBounds guards P8 for the tool: a file of a kilobyte may not ask for a
 // judgement that takes minutes, nor for memory without end.
 func TestReaderBounds(t *testing.T) {
-	own, err := planOf(reflect.TypeFor[detector.Input]())
+	own, err := layoutOf(reflect.TypeFor[detector.Input]())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -580,7 +580,7 @@ func TestRead(t *testing.T) {
 			all = append(all, p...)
 		}
 	}
-	if got, want := whole(), d.read(t, file1+part); len(got) == 0 || !bytes.Equal(got, want) {
+	if got, want := whole(), d.read(t, file1+partialSuffix); len(got) == 0 || !bytes.Equal(got, want) {
 		t.Errorf("while it is written: %d octets, want %d", len(got), len(want))
 	}
 	end(r, w)
@@ -644,7 +644,7 @@ func FuzzReader(f *testing.F) {
 // FuzzEvidence: whatever numbers make evidence, the tape takes it down so that the
 // reader makes the same of it.
 func FuzzEvidence(f *testing.F) {
-	own, err := planOf(reflect.TypeFor[detector.Input]())
+	own, err := layoutOf(reflect.TypeFor[detector.Input]())
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -670,7 +670,7 @@ func FuzzEvidence(f *testing.F) {
 			in, data = append(in, x), data[n:]
 		}
 		var prev *node
-		for r := (numbers{rest: in}); len(r.rest) > 0; {
+		for r := (diffReader{rest: in}); len(r.rest) > 0; {
 			r.nodes, r.cells = 1<<17, 1<<21 // smaller bounds, for speed
 			cur, err := own.apply(prev, &r)
 			if err != nil {
@@ -680,12 +680,12 @@ func FuzzEvidence(f *testing.F) {
 			if err := json.Unmarshal(append(own.diff(prev, &cur, []byte{'['}), ']'), &again); err != nil {
 				t.Fatal(err)
 			}
-			back := numbers{rest: again}
+			back := diffReader{rest: again}
 			if got, err := own.apply(prev, &back); err != nil || len(back.rest) > 0 || !same(&got, &cur) {
 				t.Fatalf("%v: evidence does not come back as it was", err)
 			}
 			var v detector.Input
-			_ = own.build(&cur, reflect.ValueOf(&v).Elem(), []string{"a", "b"})
+			_ = own.unflatten(&cur, reflect.ValueOf(&v).Elem(), []string{"a", "b"})
 			prev = &cur
 		}
 	})

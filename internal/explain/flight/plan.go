@@ -36,8 +36,8 @@ type node struct {
 	lists [][]node
 }
 
-// planOf derives the plan of a type. It fails if values of the type could not be restored.
-func planOf(t reflect.Type) (*plan, error) {
+// layoutOf derives the plan of a type. It fails if values of the type could not be restored.
+func layoutOf(t reflect.Type) (*plan, error) {
 	p := &plan{}
 	if t.Kind() != reflect.Struct {
 		return p, p.add("", t, []int{})
@@ -79,7 +79,7 @@ func (p *plan) add(name string, t reflect.Type, index []int) error {
 	case reflect.String:
 		kind = "string"
 	case reflect.Slice:
-		elem, err := planOf(t.Elem())
+		elem, err := layoutOf(t.Elem())
 		if err != nil {
 			return err
 		}
@@ -139,8 +139,8 @@ func (p *plan) check(depth int) error {
 	return nil
 }
 
-// fill flattens v into n, reusing the memory of n.
-func (p *plan) fill(v reflect.Value, n *node, intern func(string) int64) {
+// flatten flattens v into n, reusing the memory of n.
+func (p *plan) flatten(v reflect.Value, n *node, intern func(string) int64) {
 	n.vals = resize(n.vals, len(p.Leaves))
 	for i := range p.Leaves {
 		f := field(v, p.Leaves[i].index)
@@ -165,7 +165,7 @@ func (p *plan) fill(v reflect.Value, n *node, intern func(string) int64) {
 		f := field(v, p.Lists[i].index)
 		n.lists[i] = resize(n.lists[i], f.Len())
 		for k := range n.lists[i] {
-			p.Lists[i].Elem.fill(f.Index(k), &n.lists[i][k], intern)
+			p.Lists[i].Elem.flatten(f.Index(k), &n.lists[i][k], intern)
 		}
 	}
 }
@@ -185,8 +185,8 @@ func resize[T any](s []T, n int) []T {
 	return append(s[:cap(s)], make([]T, n-cap(s))...)
 }
 
-// build is the reverse of fill.
-func (p *plan) build(n *node, v reflect.Value, table []string) error {
+// unflatten is the reverse of fill.
+func (p *plan) unflatten(n *node, v reflect.Value, table []string) error {
 	for i := range p.Leaves {
 		l := &p.Leaves[i]
 		if l.index == nil {
@@ -216,7 +216,7 @@ func (p *plan) build(n *node, v reflect.Value, table []string) error {
 		f := field(v, l.index)
 		f.Set(reflect.MakeSlice(f.Type(), len(n.lists[i]), len(n.lists[i])))
 		for k := range n.lists[i] {
-			if err := l.Elem.build(&n.lists[i][k], f.Index(k), table); err != nil {
+			if err := l.Elem.unflatten(&n.lists[i][k], f.Index(k), table); err != nil {
 				return err
 			}
 		}
@@ -279,11 +279,11 @@ func (p *plan) diff(old, cur *node, out []byte) []byte {
 			changed++
 		}
 	}
-	out = number(out, changed)
+	out = appendNumber(out, changed)
 	last := 0
 	for i, x := range cur.vals {
 		if x != old.val(i) {
-			out = number(number(out, int64(i-last)), x-old.val(i))
+			out = appendNumber(appendNumber(out, int64(i-last)), x-old.val(i))
 			last = i
 		}
 	}
@@ -308,11 +308,11 @@ func (p *plan) diffList(old, cur []node, out []byte) []byte {
 			changed++
 		}
 	}
-	out = number(number(number(out, int64(drop)), int64(len(cur))), changed)
+	out = appendNumber(appendNumber(appendNumber(out, int64(drop)), int64(len(cur))), changed)
 	last := 0
 	for k := range cur {
 		if base := at(old, k); !same(base, &cur[k]) {
-			out = p.diff(base, &cur[k], number(out, int64(k-last)))
+			out = p.diff(base, &cur[k], appendNumber(out, int64(k-last)))
 			last = k
 		}
 	}
@@ -326,7 +326,7 @@ func at(list []node, k int) *node {
 	return nil
 }
 
-func number(out []byte, x int64) []byte {
+func appendNumber(out []byte, x int64) []byte {
 	if len(out) > 0 && out[len(out)-1] != '[' {
 		out = append(out, ',')
 	}
@@ -341,15 +341,15 @@ const (
 	maxCells = 1 << 22 // numbers and lists in all nodes
 )
 
-// numbers reads the numbers of a diff, and tracks the size of the decoded value.
-type numbers struct {
+// diffReader reads the numbers of a diff, and tracks the size of the decoded value.
+type diffReader struct {
 	rest  []int64
 	nodes int
 	cells int
 }
 
 // count accounts for n more nodes of a plan, and fails if the limits are exceeded.
-func (r *numbers) count(n int, p *plan) error {
+func (r *diffReader) count(n int, p *plan) error {
 	r.nodes += n
 	r.cells += n * (len(p.Leaves) + len(p.Lists))
 	if r.nodes > maxNodes || r.cells > maxCells {
@@ -364,7 +364,7 @@ var (
 	errOrder = errors.New("the evidence does not fit what came before it")
 )
 
-func (r *numbers) next() (int64, error) {
+func (r *diffReader) next() (int64, error) {
 	if len(r.rest) == 0 {
 		return 0, errShort
 	}
@@ -374,7 +374,7 @@ func (r *numbers) next() (int64, error) {
 }
 
 // upTo reads a number from 0 to most.
-func (r *numbers) upTo(most int) (int, error) {
+func (r *diffReader) upTo(most int) (int, error) {
 	x, err := r.next()
 	if err == nil && (x < 0 || x > int64(most)) {
 		err = errOrder
@@ -383,7 +383,7 @@ func (r *numbers) upTo(most int) (int, error) {
 }
 
 // apply is the reverse of diff.
-func (p *plan) apply(old *node, r *numbers) (cur node, err error) {
+func (p *plan) apply(old *node, r *diffReader) (cur node, err error) {
 	if err := r.count(1, p); err != nil {
 		return cur, err
 	}
@@ -417,7 +417,7 @@ func (p *plan) apply(old *node, r *numbers) (cur node, err error) {
 	return cur, nil
 }
 
-func (p *plan) applyList(old []node, r *numbers) ([]node, error) {
+func (p *plan) applyList(old []node, r *diffReader) ([]node, error) {
 	drop, err := r.upTo(len(old))
 	if err != nil {
 		return nil, err

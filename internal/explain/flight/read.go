@@ -21,8 +21,8 @@ var (
 	// ErrNewer is returned when a recording has a later format than this version
 	// reads.
 	ErrNewer = errors.New("the recording is of a newer version of Haven")
-	// ErrCut is returned for a truncated recording. Everything read before it is valid.
-	ErrCut = errors.New("the recording ends in the middle: its writer was killed, its disk was full, or it is still being written")
+	// ErrTruncated is returned for a truncated recording. Everything read before it is valid.
+	ErrTruncated = errors.New("the recording ends in the middle: its writer was killed, its disk was full, or it is still being written")
 )
 
 // LineError is returned when a line of a recording cannot be read.
@@ -46,15 +46,15 @@ type Reader struct {
 	lines *bufio.Reader
 	line  int
 
-	inBlock bool
-	next    uint64 // number of the next step
-	wall    time.Time
-	zero    time.Duration // time of the block's first step; valid once begun is set
-	begun   bool
-	prev    *node
-	table   []string
-	text    int // bytes in table
-	marks   map[string]mark
+	inBlock   bool
+	next      uint64 // number of the next step
+	wall      time.Time
+	zero      time.Duration // time of the block's first step; valid once begun is set
+	begun     bool
+	prev      *node
+	table     []string
+	text      int // bytes in table
+	decisions map[string]mark
 }
 
 // Limits that protect the reader from a damaged file.
@@ -86,12 +86,12 @@ type Start struct {
 
 // Step is one step of the detector.
 type Step struct {
-	N     uint64
-	At    time.Duration
-	Wall  time.Time
-	Input detector.Input
-	sum   string
-	marks map[string]mark // of all hosts
+	N         uint64
+	At        time.Duration
+	Wall      time.Time
+	Input     detector.Input
+	sum       string
+	decisions map[string]mark // of all hosts
 }
 
 // entry can decode any kind of line.
@@ -104,7 +104,7 @@ type entry struct {
 func NewReader(from io.Reader) (*Reader, error) {
 	zip, err := gzip.NewReader(from)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil, fmt.Errorf("%w: it is empty, or ends in its first line", ErrCut)
+		return nil, fmt.Errorf("%w: it is empty, or ends in its first line", ErrTruncated)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotRecording, err)
@@ -136,7 +136,7 @@ func NewReader(from io.Reader) (*Reader, error) {
 	if err := r.Header.Input.check(0); err != nil {
 		return nil, r.fault(err)
 	}
-	own, err := planOf(reflect.TypeFor[detector.Input]())
+	own, err := layoutOf(reflect.TypeFor[detector.Input]())
 	if err != nil {
 		return nil, err
 	}
@@ -163,13 +163,13 @@ func (r *Reader) readLine() ([]byte, error) {
 		case errors.Is(err, io.EOF) && len(text) == 0:
 			return nil, io.EOF
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-			return nil, r.fault(ErrCut)
+			return nil, r.fault(ErrTruncated)
 		}
 		return nil, r.fault(err)
 	}
 }
 
-// Next returns the next event. It returns io.EOF at the end of the file, ErrCut
+// Next returns the next event. It returns io.EOF at the end of the file, ErrTruncated
 // where it ends too soon, and a LineError for a line that cannot be read, after
 // which nothing can be read.
 func (r *Reader) Next() (Event, error) {
@@ -186,7 +186,7 @@ func (r *Reader) Next() (Event, error) {
 	case e.Block != nil:
 		ev.Block = &Start{e.Block.First, e.Block.State, *cmp.Or(e.Block.Judge, &r.Header.Judge)}
 		r.next, r.wall, r.begun, r.inBlock = e.Block.First, e.Block.Wall, false, true
-		r.prev, r.table, r.text, r.marks = nil, nil, 0, map[string]mark{}
+		r.prev, r.table, r.text, r.decisions = nil, nil, 0, map[string]mark{}
 	case e.Gap != nil, e.Lost != nil, e.End != nil:
 	case !r.inBlock:
 		return Event{}, r.fault(errors.New("a step before the first block"))
@@ -206,7 +206,7 @@ func (r *Reader) step(l *stepLine) (*Step, error) {
 		return nil, errHuge
 	}
 	r.table = append(r.table, l.Strings...)
-	in := numbers{rest: l.In}
+	in := diffReader{rest: l.In}
 	cur, err := r.Header.Input.apply(r.prev, &in)
 	if err != nil {
 		return nil, err
@@ -215,15 +215,15 @@ func (r *Reader) step(l *stepLine) (*Step, error) {
 		return nil, errOrder
 	}
 	r.prev = &cur
-	s := &Step{N: r.next, At: l.At, sum: l.Sum, marks: r.marks}
-	if err := r.Header.Input.build(&cur, reflect.ValueOf(&s.Input).Elem(), r.table); err != nil {
+	s := &Step{N: r.next, At: l.At, sum: l.Sum, decisions: r.decisions}
+	if err := r.Header.Input.unflatten(&cur, reflect.ValueOf(&s.Input).Elem(), r.table); err != nil {
 		return nil, err
 	}
-	if n := len(s.Input.Hosts); n > maxHosts || n*len(s.Input.Observers) > maxPairs || len(r.marks)+len(l.Out) > 2*maxHosts {
+	if n := len(s.Input.Hosts); n > maxHosts || n*len(s.Input.Observers) > maxPairs || len(r.decisions)+len(l.Out) > 2*maxHosts {
 		return nil, errHuge
 	}
 	for _, m := range l.Out {
-		r.marks[string(m.Host)] = m
+		r.decisions[string(m.Host)] = m
 	}
 	if !r.begun {
 		r.begun, r.zero = true, l.At

@@ -19,9 +19,9 @@ import (
 
 // The recording window, and the limits of the buffers.
 const (
-	// Around is how much is recorded before and after each change, and after the incident's end: a replay
+	// RecordingMargin is how much is recorded before and after each change, and after the incident's end: a replay
 	// with other settings may reach its verdict later.
-	Around = time.Minute
+	RecordingMargin = time.Minute
 	// ringBytes limits the recent blocks kept in memory. One minute of 50 hosts, at the faster pace during
 	// a suspicion, takes about half of it.
 	ringBytes = 4 << 20
@@ -63,10 +63,10 @@ type Recorder struct {
 	reading chan struct{} // holds one token while a piece is read
 
 	// Owned by the goroutine in keep.
-	zip  *gzip.Writer
-	ring []packed
-	size int
-	runs map[haven.IncidentID]*run
+	zip        *gzip.Writer
+	ring       []packed
+	size       int
+	recordings map[haven.IncidentID]*recording
 
 	mu    sync.Mutex
 	files map[haven.IncidentID]string // the latest recording of each
@@ -80,39 +80,39 @@ type packed struct {
 	data       []byte
 }
 
-// run is a recording in progress.
-type run struct {
+// recording is a recording in progress.
+type recording struct {
 	Subject
-	name    string
-	next    uint64        // first step that is not written yet
-	until   time.Duration // record at least until this time
-	started bool          // any block was written
-	calm    bool          // a block was left out because nothing happened in it
-	closed  bool          // the incident is closed, or this agent is no longer the master
-	bytes   int64
-	ending  string // why it ends; nothing more is written
+	name             string
+	next             uint64        // first step that is not written yet
+	until            time.Duration // record at least until this time
+	started          bool          // any block was written
+	skippedIdleBlock bool          // a block was left out because nothing happened in it
+	closed           bool          // the incident is closed, or this agent is no longer the master
+	bytes            int64
+	endReason        string // why it ends; nothing more is written
 }
 
 // NewRecorder returns a Recorder. It fails if the detector's input has a type that cannot be recorded.
 func NewRecorder(cfg Config) (*Recorder, error) {
 	r := &Recorder{
 		cfg: cfg, sealed: make(chan *block, blockQueueLen), jobs: make(chan job, jobQueueLen), reading: make(chan struct{}, 1),
-		runs: map[haven.IncidentID]*run{}, files: map[haven.IncidentID]string{},
+		recordings: map[haven.IncidentID]*recording{}, files: map[haven.IncidentID]string{},
 	}
 	zip, err := gzip.NewWriterLevel(nil, gzip.BestSpeed)
 	if err != nil {
 		return nil, err
 	}
 	r.zip = zip
-	r.tape, err = newTape(r.take)
+	r.tape, err = newTape(r.enqueueBlock)
 	return r, err
 }
 
 // Tape returns the tape to which the detector writes.
 func (r *Recorder) Tape() *Tape { return r.tape }
 
-// take queues a block from the detector, or drops it if the queue is full. The step numbers then show the gap.
-func (r *Recorder) take(b *block) {
+// enqueueBlock queues a block from the detector, or drops it if the queue is full. The step numbers then show the gap.
+func (r *Recorder) enqueueBlock(b *block) {
 	select {
 	case r.sealed <- b:
 	default:
@@ -172,7 +172,7 @@ var ErrBusy = errors.New("another recording is being read")
 // readPiece reads a recording, whether it is still being written or not.
 func readPiece(d Disk, name string, off int64) ([]byte, int64, error) {
 	p := make([]byte, PieceBytes)
-	n, size, err := d.ReadAt(name+part, p, off)
+	n, size, err := d.ReadAt(name+partialSuffix, p, off)
 	if errors.Is(err, fs.ErrNotExist) {
 		n, size, err = d.ReadAt(name, p, off)
 	}
@@ -187,7 +187,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	written := make(chan struct{})
 	w := &writer{r: r, disk: r.cfg.Disk, log: r.cfg.Log, files: map[string]*openFile{}}
 	go func() { defer close(written); w.run() }()
-	r.keep(ctx)
+	r.recordBlocks(ctx)
 	r.finishAll()
 	close(r.jobs)
 	t := time.NewTimer(endWait)
@@ -199,7 +199,7 @@ func (r *Recorder) Run(ctx context.Context) {
 	}
 }
 
-func (r *Recorder) keep(ctx context.Context) {
+func (r *Recorder) recordBlocks(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -218,28 +218,28 @@ func (r *Recorder) keep(ctx context.Context) {
 
 // record puts a block into the ring and, if an incident is open, in a file.
 func (r *Recorder) record(b *block) {
-	r.remember(packed{b.first, b.steps, b.begin, b.end, r.pack(b)})
+	r.addToRing(packed{b.first, b.steps, b.begin, b.end, r.pack(b)})
 	for _, s := range b.open {
-		r.follow(s, b)
+		r.recordIncident(s, b)
 	}
-	for id, run := range r.runs {
+	for id, run := range r.recordings {
 		_, taken := b.open[id]
-		switch open := slices.Contains(b.now, run.Subject); {
+		switch open := slices.Contains(b.openAtEnd, run.Subject); {
 		case open:
 		case !run.closed:
-			run.closed, run.until = true, b.end+Around
+			run.closed, run.until = true, b.end+RecordingMargin
 		case !taken:
 			r.advance(run, b)
 		}
 		if run.closed && b.end >= run.until && r.finish(run, "a minute after the incident closed, or another became the master") {
-			delete(r.runs, id)
+			delete(r.recordings, id)
 		}
 	}
 }
 
 // finishAll ends all recordings.
 func (r *Recorder) finishAll() {
-	for _, run := range r.runs {
+	for _, run := range r.recordings {
 		r.finish(run, "the agent ended")
 	}
 }
@@ -261,20 +261,20 @@ func (r *Recorder) compress(text []byte) []byte {
 	return buf.Bytes()
 }
 
-func (r *Recorder) remember(p packed) {
+func (r *Recorder) addToRing(p packed) {
 	r.ring = append(r.ring, p)
 	r.size += len(p.data)
-	for len(r.ring) > 1 && (r.size > ringBytes || r.ring[0].end < p.end-Around-blockTime) {
+	for len(r.ring) > 1 && (r.size > ringBytes || r.ring[0].end < p.end-RecordingMargin-blockTime) {
 		r.size -= len(r.ring[0].data)
 		r.ring[0].data = nil
 		r.ring = r.ring[1:]
 	}
 }
 
-// follow records the relevant parts of an incident: the minute before it, and the minute after each
+// recordIncident records the relevant parts of an incident: the minute before it, and the minute after each
 // change. The rest is marked as a gap.
-func (r *Recorder) follow(s Subject, b *block) {
-	run := r.runs[s.Incident]
+func (r *Recorder) recordIncident(s Subject, b *block) {
+	run := r.recordings[s.Incident]
 	if run != nil && run.Term != s.Term {
 		if !r.finish(run, "the term ended") {
 			return
@@ -287,22 +287,22 @@ func (r *Recorder) follow(s Subject, b *block) {
 		}
 	}
 	if b.changed && !run.closed {
-		run.until = b.end + Around
+		run.until = b.end + RecordingMargin
 	}
 	r.advance(run, b)
 }
 
 // advance writes the blocks of the ring that are not in the file yet.
-func (r *Recorder) advance(run *run, b *block) {
-	if run.ending != "" {
+func (r *Recorder) advance(run *recording, b *block) {
+	if run.endReason != "" {
 		return
 	}
 	if b.begin > run.until {
-		run.calm = true
+		run.skippedIdleBlock = true
 		return
 	}
 	for _, p := range r.ring {
-		if p.first >= run.next && p.end >= run.until-2*Around-blockTime && !r.write(run, p) {
+		if p.first >= run.next && p.end >= run.until-2*RecordingMargin-blockTime && !r.write(run, p) {
 			return // It stays in the ring; the next block tries again.
 		}
 	}
@@ -310,19 +310,19 @@ func (r *Recorder) advance(run *run, b *block) {
 
 // makeRoom reports whether another recording may begin. If necessary, it ends those of closed incidents.
 func (r *Recorder) makeRoom() bool {
-	for id, run := range r.runs {
-		if len(r.runs) < maxOpen {
+	for id, run := range r.recordings {
+		if len(r.recordings) < maxOpen {
 			break
 		}
 		if run.closed && r.finish(run, "the incident closed, and another one opened") {
-			delete(r.runs, id)
+			delete(r.recordings, id)
 		}
 	}
-	return len(r.runs) < maxOpen
+	return len(r.recordings) < maxOpen
 }
 
 // begin opens the recording of an incident.
-func (r *Recorder) begin(s Subject, b *block) *run {
+func (r *Recorder) begin(s Subject, b *block) *recording {
 	name, err := fileName(s)
 	if err == nil && !r.makeRoom() {
 		return nil
@@ -333,25 +333,25 @@ func (r *Recorder) begin(s Subject, b *block) *run {
 	}
 	head := Header{
 		Format: Format, Version: r.cfg.Version, Cluster: r.cfg.Cluster, Host: r.cfg.Host, Subject: s, Begun: b.wall.Add(b.end - b.begin),
-		Judge: r.cfg.Judge, Output: shape(), Input: r.tape.plan,
+		Judge: r.cfg.Judge, Output: outputTypeChecksum(), Input: r.tape.layout,
 	}
 	data := r.compress(append(mustJSON(line{Header: &head}), '\n'))
-	if !r.send(job{do: doOpen, name: name, data: data}) {
+	if !r.send(job{kind: doOpen, name: name, data: data}) {
 		return nil
 	}
-	run := &run{Subject: s, name: name, until: b.end + Around}
-	r.runs[s.Incident] = run
+	run := &recording{Subject: s, name: name, until: b.end + RecordingMargin}
+	r.recordings[s.Incident] = run
 	return run
 }
 
 // write queues one block of the ring for the disk, after a marker for any gap before it. It reports
 // whether the recording continues.
-func (r *Recorder) write(run *run, p packed) bool {
+func (r *Recorder) write(run *recording, p packed) bool {
 	data := p.data
 	if run.started && p.first > run.next {
 		why := "the recorder or its disk was too slow"
-		if run.calm {
-			why = "nothing changed for " + Around.String()
+		if run.skippedIdleBlock {
+			why = "nothing changed for " + RecordingMargin.String()
 		}
 		gap := mustJSON(line{Gap: &Gap{Steps: p.first - run.next, Why: why}})
 		data = append(r.compress(append(gap, '\n')), data...)
@@ -360,23 +360,23 @@ func (r *Recorder) write(run *run, p packed) bool {
 		r.finish(run, "truncated: the recording is as large as it may be")
 		return false
 	}
-	if !r.send(job{do: doWrite, name: run.name, data: data, steps: p.steps}) {
+	if !r.send(job{kind: doWrite, name: run.name, data: data, steps: p.steps}) {
 		return false
 	}
 	run.bytes += int64(len(data))
-	run.started, run.calm, run.next = true, false, p.first+uint64(p.steps)
+	run.started, run.skippedIdleBlock, run.next = true, false, p.first+uint64(p.steps)
 	return true
 }
 
 // finish ends a recording, and reports whether its end marker is queued.
-func (r *Recorder) finish(run *run, why string) bool {
-	if run.ending == "" {
-		run.ending = why
+func (r *Recorder) finish(run *recording, why string) bool {
+	if run.endReason == "" {
+		run.endReason = why
 	}
 	if run.name == "" {
 		return true
 	}
-	if !r.send(job{do: doEnd, name: run.name, data: r.compress(append(mustJSON(line{End: &End{Why: run.ending}}), '\n'))}) {
+	if !r.send(job{kind: doEnd, name: run.name, data: r.compress(append(mustJSON(line{End: &End{Why: run.endReason}}), '\n'))}) {
 		return false
 	}
 	run.name = "" // queue the end marker only once
@@ -398,8 +398,8 @@ func (r *Recorder) send(j job) bool {
 	}
 }
 
-// found adds a recording on the disk to the index that File uses.
-func (r *Recorder) found(name string) {
+// addToIndex adds a recording on the disk to the index that File uses.
+func (r *Recorder) addToIndex(name string) {
 	if id, ok := incidentOf(name); ok {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -407,8 +407,8 @@ func (r *Recorder) found(name string) {
 	}
 }
 
-// forget removes deleted recordings from that index.
-func (r *Recorder) forget(exists func(name string) bool) {
+// pruneIndex removes deleted recordings from that index.
+func (r *Recorder) pruneIndex(exists func(name string) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, name := range r.files {

@@ -30,7 +30,7 @@ type Summary struct {
 	Checked bool   // all codes and numbers of each step were compared, not only verdicts and holds
 	Gaps    []GapAt
 	End     string // why the recording ended; empty if it has no end marker
-	// Stopped is why the rest of the recording could not be read: ErrCut or a
+	// Stopped is why the rest of the recording could not be read: ErrTruncated or a
 	// LineError. All that came before it was replayed.
 	Stopped error
 }
@@ -44,12 +44,12 @@ type GapAt struct {
 // Replay runs a recording through the detector with the recorded settings and, if other is not nil,
 // also with those. It calls visit for each step, and stops if that fails.
 func Replay(r *Reader, other *detector.Config, visit func(Round) error) (Summary, error) {
-	p := player{r: r, other: other, sum: Summary{Checked: r.Header.Output == shape() && len(r.Unknown) == 0}}
+	p := player{r: r, other: other, sum: Summary{Checked: r.Header.Output == outputTypeChecksum() && len(r.Unknown) == 0}}
 	for {
 		ev, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			if p.sum.End == "" {
-				p.sum.Stopped = ErrCut
+				p.sum.Stopped = ErrTruncated
 			}
 			return p.sum, nil
 		}
@@ -107,7 +107,7 @@ func (p *player) start(ev Event) error {
 			return &LineError{1, fmt.Errorf("the recorded settings cannot be used: %w", err)}
 		}
 		p.m = m
-	} else if (p.sum.Checked || p.r.Header.Output == textShape) && !reflect.DeepEqual(normal(p.m.Snapshot()), normal(ev.Block.State)) {
+	} else if (p.sum.Checked || p.r.Header.Output == legacyTypeChecksum) && !reflect.DeepEqual(normalizeSnapshot(p.m.Snapshot()), normalizeSnapshot(ev.Block.State)) {
 		p.differs(fmt.Sprintf("line %d: the detector's state before step %d", ev.Line, ev.Block.First))
 	}
 	if err := p.m.SetConfig(ev.Block.Judge); err != nil {
@@ -124,9 +124,9 @@ func (p *player) start(ev Event) error {
 	return nil
 }
 
-// normal makes snapshots comparable. It clears the text of holds, and the difference between empty and
+// normalizeSnapshot makes snapshots comparable. It clears the text of holds, and the difference between empty and
 // nil lists, which a file does not preserve.
-func normal(s detector.Snapshot) detector.Snapshot {
+func normalizeSnapshot(s detector.Snapshot) detector.Snapshot {
 	m, err := detector.Restore(detector.Normal(), s)
 	if err != nil {
 		return s
@@ -170,13 +170,13 @@ func (p *player) step(ev Event) Round {
 // compare describes how an output differs from the recorded one, or returns "".
 func compare(s *Step, out *detector.Output, whole bool) string {
 	for i := range out.Hosts {
-		got := markOf(&out.Hosts[i])
-		want, known := s.marks[string(got.Host)]
+		got := decisionOf(&out.Hosts[i])
+		want, known := s.decisions[string(got.Host)]
 		if !known || got != want {
 			return fmt.Sprintf("%s is %s, was recorded as %s", got.Host, got, want)
 		}
 	}
-	if got := fmt.Sprintf("%016x", sum(out)); whole && got != s.sum {
+	if got := fmt.Sprintf("%016x", outputChecksum(out)); whole && got != s.sum {
 		return fmt.Sprintf("the verdicts are the same, but some evidence or number is not (%s, was %s)", got, s.sum)
 	}
 	return ""

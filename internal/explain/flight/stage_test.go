@@ -297,7 +297,7 @@ func playLoss(t testing.TB, s *stage, r *Recorder) (died time.Duration) {
 	died = s.now + 90*time.Second
 	s.dies["kvm-02"] = died
 	w := &writer{r: r, disk: r.cfg.Disk, log: r.cfg.Log, files: map[string]*openFile{}}
-	if err := w.adopt(); err != nil {
+	if err := w.recoverInterrupted(); err != nil {
 		t.Fatal(err)
 	}
 	for s.now < died+100*time.Second {

@@ -32,7 +32,7 @@ type block struct {
 	body       []byte                       // a line for each step
 	changed    bool                         // a verdict, hold, suspicion or permission to fence changed in it
 	open       map[haven.IncidentID]Subject // open at any of its steps
-	now        []Subject                    // open at its last step
+	openAtEnd  []Subject                    // open at its last step
 }
 
 // Subject is an incident that is to be recorded.
@@ -51,31 +51,31 @@ type mark struct {
 	Fence     bool          `json:"fence,omitempty"`
 }
 
-func markOf(j *detector.Judgement) mark {
+func decisionOf(j *detector.Judgement) mark {
 	return mark{j.Host, j.Verdict, j.Hold.Reason, j.Suspected, j.MayFence()}
 }
 
 // Tape records the steps of one Machine. It belongs to the detection loop, and never blocks.
 type Tape struct {
-	plan   *plan
+	layout *plan
 	emit   func(*block) // receives each finished block; must not block
 	budget int          // of bytes in a block, for tests
 
-	steps    uint64
-	cur      *block
-	old, new node
-	table    map[string]int64
-	added    []string
-	marks    []mark
-	open     []Subject
+	steps     uint64
+	cur       *block
+	old, new  node
+	table     map[string]int64
+	added     []string
+	decisions []mark
+	open      []Subject
 }
 
 func newTape(emit func(*block)) (*Tape, error) {
-	p, err := planOf(reflect.TypeFor[detector.Input]())
+	p, err := layoutOf(reflect.TypeFor[detector.Input]())
 	if err != nil {
 		return nil, fmt.Errorf("describe evidence: %w", err)
 	}
-	return &Tape{plan: p, emit: emit, budget: blockBytes}, nil
+	return &Tape{layout: p, emit: emit, budget: blockBytes}, nil
 }
 
 // Before is called right before a step. A nil Tape does nothing.
@@ -87,7 +87,7 @@ func (t *Tape) Before(m *detector.Machine) {
 		t.emit(t.cur)
 	}
 	t.cur = &block{first: t.steps, state: m.Snapshot(), config: m.Config(), open: map[haven.IncidentID]Subject{}}
-	t.old, t.table, t.marks = node{}, map[string]int64{}, nil
+	t.old, t.table, t.decisions = node{}, map[string]int64{}, nil
 }
 
 // After records a step's input and output, and the open incidents. It keeps no reference to in or out.
@@ -105,7 +105,7 @@ func (t *Tape) After(at time.Duration, wall time.Time, in *detector.Input, out *
 	first := b.steps == 1
 	decisionChanged := t.line(b, at, in, out, first)
 	news := !slices.Equal(open, t.open)
-	t.open, b.now = open, open
+	t.open, b.openAtEnd = open, open
 	for _, s := range open {
 		b.open[s.Incident] = s
 	}
@@ -130,13 +130,13 @@ type stepLine struct {
 // line appends a step to the block, and reports whether a decision changed.
 func (t *Tape) line(b *block, at time.Duration, in *detector.Input, out *detector.Output, first bool) bool {
 	t.added = t.added[:0]
-	t.plan.fill(reflect.ValueOf(in).Elem(), &t.new, t.intern)
+	t.layout.flatten(reflect.ValueOf(in).Elem(), &t.new, t.intern)
 	body := fmt.Appendf(b.body, `{"at":%d,"in":[`, int64(at))
 	old := &t.old
 	if first {
 		old = nil
 	}
-	body = append(t.plan.diff(old, &t.new, body), ']')
+	body = append(t.layout.diff(old, &t.new, body), ']')
 	t.old, t.new = t.new, t.old
 	if len(t.added) > 0 {
 		body = append(append(body, `,"strings":`...), mustJSON(t.added)...)
@@ -145,7 +145,7 @@ func (t *Tape) line(b *block, at time.Duration, in *detector.Input, out *detecto
 	if len(changed) > 0 {
 		body = append(append(body, `,"out":`...), mustJSON(changed)...)
 	}
-	b.body = fmt.Appendf(body, `,"sum":"%016x"}`+"\n", sum(out))
+	b.body = fmt.Appendf(body, `,"sum":"%016x"}`+"\n", outputChecksum(out))
 	return len(changed) > 0 && !first || slices.ContainsFunc(out.Hosts, func(j detector.Judgement) bool { return j.Changed })
 }
 
@@ -153,18 +153,18 @@ func (t *Tape) line(b *block, at time.Duration, in *detector.Input, out *detecto
 func (t *Tape) compare(out *detector.Output) []mark {
 	var changed []mark
 	for i := range out.Hosts {
-		m := markOf(&out.Hosts[i])
-		if i < len(t.marks) && t.marks[i] == m {
+		m := decisionOf(&out.Hosts[i])
+		if i < len(t.decisions) && t.decisions[i] == m {
 			continue
 		}
 		changed = append(changed, m)
-		if i < len(t.marks) {
-			t.marks[i] = m
+		if i < len(t.decisions) {
+			t.decisions[i] = m
 		} else {
-			t.marks = append(t.marks, m)
+			t.decisions = append(t.decisions, m)
 		}
 	}
-	t.marks = t.marks[:len(out.Hosts)]
+	t.decisions = t.decisions[:len(out.Hosts)]
 	return changed
 }
 
@@ -192,9 +192,9 @@ func isText(field string) bool {
 	return slices.Contains([]string{"Why", "Detail", "Is", "May", "Release", "NoFence"}, field)
 }
 
-// sum returns a checksum of an output's codes and numbers. Sentences are left out, so that they
+// outputChecksum returns a checksum of an output's codes and numbers. Sentences are left out, so that they
 // can be reworded. Of a list of sentences, only the length counts.
-func sum(out *detector.Output) uint64 {
+func outputChecksum(out *detector.Output) uint64 {
 	h := fnv.New64a()
 	var buf [8]byte
 	word := func(x uint64) {
@@ -245,12 +245,12 @@ func sum(out *detector.Output) uint64 {
 	return h.Sum64()
 }
 
-// textShape is the shape in recordings whose checksums include the sentences. Those checksums
+// legacyTypeChecksum is the shape in recordings whose checksums include the sentences. Those checksums
 // cannot be compared, but the detector's state at each block can.
-const textShape = "42feece71550fb63"
+const legacyTypeChecksum = "42feece71550fb63"
 
-// shape returns a checksum of the output's type. Sums are comparable only if their shapes are equal.
-func shape() string {
+// outputTypeChecksum returns a checksum of the output's type. Sums are comparable only if their shapes are equal.
+func outputTypeChecksum() string {
 	h := fnv.New64a()
 	var walk func(reflect.Type)
 	walk = func(t reflect.Type) {

@@ -39,8 +39,8 @@ func TestChecksumCoversDecisionsButNotSentences(t *testing.T) {
 			Evidence: []haven.Evidence{{Kind: haven.EvidenceAgentBeat, Store: "nfs1", Detail: s}},
 		}}}
 	}
-	want := sum(output("old"))
-	if sum(output("reworded")) != want || sum(output("")) != want {
+	want := outputChecksum(output("old"))
+	if outputChecksum(output("reworded")) != want || outputChecksum(output("")) != want {
 		t.Error("the checksum depends on a sentence")
 	}
 	for name, change := range map[string]func(*detector.Judgement){
@@ -53,7 +53,7 @@ func TestChecksumCoversDecisionsButNotSentences(t *testing.T) {
 		"store":               func(j *detector.Judgement) { j.Evidence[0].Store = "nfs2" },
 	} {
 		out := output("old")
-		if change(&out.Hosts[0]); sum(out) == want {
+		if change(&out.Hosts[0]); outputChecksum(out) == want {
 			t.Errorf("the checksum ignores the %s", name)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 // job is one operation for the writer.
 type job struct {
-	do    int
+	kind  int
 	name  string
 	data  []byte
 	steps int
@@ -43,7 +43,7 @@ type openFile struct {
 }
 
 func (w *writer) run() {
-	if err := w.adopt(); err != nil {
+	if err := w.recoverInterrupted(); err != nil {
 		w.log.Warn("could not list earlier recordings", "error", err)
 	}
 	for j := range w.r.jobs {
@@ -52,8 +52,8 @@ func (w *writer) run() {
 	}
 }
 
-// adopt gives recordings that a crash interrupted their final names. They are readable.
-func (w *writer) adopt() error {
+// recoverInterrupted gives recordings that a crash interrupted their final names. They are readable.
+func (w *writer) recoverInterrupted() error {
 	all, err := w.disk.List()
 	if err != nil {
 		return err
@@ -61,16 +61,16 @@ func (w *writer) adopt() error {
 	oldestFirst(all)
 	var errs []error
 	for _, e := range all {
-		name, partly := strings.CutSuffix(e.Name, part)
+		name, partly := strings.CutSuffix(e.Name, partialSuffix)
 		if !isRecording(e.Name) {
 			continue
 		}
 		if partly {
 			errs = append(errs, w.disk.Rename(e.Name, name))
 		}
-		w.r.found(name)
+		w.r.addToIndex(name)
 	}
-	return errors.Join(append(errs, w.tidy())...)
+	return errors.Join(append(errs, w.prune())...)
 }
 
 // incidentOf is the reverse of fileName.
@@ -85,27 +85,27 @@ func incidentOf(name string) (haven.IncidentID, bool) {
 func (w *writer) do(j job) {
 	f := w.files[j.name]
 	switch {
-	case j.do == doOpen:
-		file, err := w.disk.Create(j.name + part)
+	case j.kind == doOpen:
+		file, err := w.disk.Create(j.name + partialSuffix)
 		if err != nil {
 			w.log.Warn("an incident is not recorded", "recording", j.name, "error", err)
 			return
 		}
 		f = &openFile{file: file}
 		w.files[j.name] = f
-		w.r.found(j.name)
+		w.r.addToIndex(j.name)
 		f.write(w, j)
-		w.tidied()
+		w.pruneOrWarn()
 	case f == nil: // The file could not be created.
-	case j.do == doWrite:
+	case j.kind == doWrite:
 		f.write(w, j)
-	case j.do == doEnd:
+	case j.kind == doEnd:
 		f.write(w, j)
 		delete(w.files, j.name)
-		if err := errors.Join(f.file.Sync(), f.file.Close(), w.disk.Rename(j.name+part, j.name)); err != nil {
+		if err := errors.Join(f.file.Sync(), f.file.Close(), w.disk.Rename(j.name+partialSuffix, j.name)); err != nil {
 			w.log.Warn("could not finish a recording", "recording", j.name, "error", err)
 		}
-		w.tidied()
+		w.pruneOrWarn()
 	}
 }
 
@@ -144,22 +144,22 @@ func gzipLine(l line) []byte {
 	return buf.Bytes()
 }
 
-func (w *writer) tidied() {
-	if err := w.tidy(); err != nil {
+func (w *writer) pruneOrWarn() {
+	if err := w.prune(); err != nil {
 		w.log.Warn("old recordings could not be removed", "error", err)
 	}
 }
 
-// tidy enforces the limits on all recordings together. Until the next call, each open recording may
+// prune enforces the limits on all recordings together. Until the next call, each open recording may
 // grow to a quarter of MaxBytes.
-func (w *writer) tidy() error {
-	err := tidy(w.disk, w.r.cfg.Keep, w.r.cfg.MaxBytes, func(name string) bool {
-		return w.files[strings.TrimSuffix(name, part)] != nil
+func (w *writer) prune() error {
+	err := pruneRecordings(w.disk, w.r.cfg.Keep, w.r.cfg.MaxBytes, func(name string) bool {
+		return w.files[strings.TrimSuffix(name, partialSuffix)] != nil
 	})
 	all, listErr := w.disk.List()
 	if listErr == nil {
-		w.r.forget(func(name string) bool {
-			return w.files[name] != nil || slices.ContainsFunc(all, func(e Entry) bool { return strings.TrimSuffix(e.Name, part) == name })
+		w.r.pruneIndex(func(name string) bool {
+			return w.files[name] != nil || slices.ContainsFunc(all, func(e Entry) bool { return strings.TrimSuffix(e.Name, partialSuffix) == name })
 		})
 	}
 	return errors.Join(err, listErr)

@@ -43,7 +43,7 @@ func (a advice) withCommand(format string, args ...any) advice {
 func forHold(severity client.Severity, reason string, host haven.HostID, vm string) advice {
 	a := plain.HoldAdvice(reason, host, vm)
 	switch {
-	case holds.Of(reason).Passes:
+	case holds.Of(reason).EndsByItself:
 		return advice{severity: client.SeverityWorking, next: a.Text}
 	case a.Command == "":
 		return advice{severity: severity, next: a.Text}
@@ -78,13 +78,13 @@ func (f Facts) forAction(a client.ActionRequired) advice {
 		return advise(client.SeverityCritical, "Do not treat %s as off: it shows signs of life. Check its console, and see the evidence with:", a.Host).
 			withCommand("haven explain %s --verbose", a.Host)
 	default:
-		out.next = checkOff(h, a.Reason == haven.HoldHostShutDown || a.Step == holds.StepReleaseHost || h.Verdict == haven.VerdictShutdown)
+		out.next = confirmOffWarning(h, a.Reason == haven.HoldHostShutDown || a.Step == holds.StepReleaseHost || h.Verdict == haven.VerdictShutdown)
 	}
-	return f.withWorkingAdvice(out, a.Host)
+	return f.preferPlannedWorkAdvice(out, a.Host)
 }
 
-// checkOff returns the warning that precedes a command that declares a host off.
-func checkOff(h client.Host, mayBoot bool) string {
+// confirmOffWarning returns the warning that precedes a command that declares a host off.
+func confirmOffWarning(h client.Host, mayBoot bool) string {
 	const risk = "confirming a running host corrupts its VMs' disks. Then run:"
 	switch {
 	case mayBoot && h.Power.State == string(haven.PowerOn):
@@ -102,7 +102,7 @@ func (f Facts) forVMHold(hold haven.Hold, host haven.HostID, vm string) advice {
 	if hold.Reason == "" {
 		return waitFor("Haven is restarting the VMs.")
 	}
-	return f.withWorkingAdvice(forHold(client.SeverityWarning, hold.Reason, host, vm), host)
+	return f.preferPlannedWorkAdvice(forHold(client.SeverityWarning, hold.Reason, host, vm), host)
 }
 
 // kernelAnswers reports whether evidence is a recent answer to a TCP probe.
@@ -113,7 +113,7 @@ func kernelAnswers(e haven.Evidence) bool {
 // forSilentHost returns the advice for an unresponsive host that has no client.ActionRequired.
 func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Hold) advice {
 	id := h.Host
-	if f.holds(haven.HoldGrace) && (hold.Reason == "" || hold.Reason == haven.HoldGrace) && h.Power.State != string(haven.PowerOn) && !showsLife(h) {
+	if f.hasClusterHold(haven.HoldGrace) && (hold.Reason == "" || hold.Reason == haven.HoldGrace) && h.Power.State != string(haven.PowerOn) && !showsLife(h) {
 		return advise(client.SeverityWarning, "Check that %s has power. It may still be booting, so Haven waits for it until the start-up grace period ends.", id)
 	}
 	switch hold.Reason {
@@ -146,10 +146,10 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 func (f Facts) forDeadHost(h client.Host, proof haven.ProofKind) advice {
 	id := h.Host
 	switch {
-	case contradicted(h) && proof == haven.ProofPowerOff:
+	case proofContradicted(h) && proof == haven.ProofPowerOff:
 		return advise(client.SeverityCritical, "Switch %s off by hand now: it shows signs of life, so its VMs may be running twice. "+
 			"Its fence device may belong to another host.", id)
-	case contradicted(h):
+	case proofContradicted(h):
 		return advise(client.SeverityCritical, "Reset %s or switch it off now: it shows signs of life, so its VMs may be running twice.", id)
 	case MayStillRun(h):
 		return advise(client.SeverityWarning, "%s is cut off from its storage, but may still be running. Power-cycle it; it rejoins by itself.", id)

@@ -70,9 +70,9 @@ func (c *chart) lane(kind, label string) *lane {
 // Chart lays out an incident's time line. The ledger keeps evidence only with some entries, so a
 // path that changed and changed back between two of them appears steady.
 func (f Facts) Chart(in client.Incident) *client.Chart {
-	c := &chart{from: Begin(in).Add(-leadIn), to: cmp.Or(in.ClosedAt, f.Now), paths: map[[2]string]*lane{}}
-	if c.to.Before(Begin(in)) {
-		c.to = Begin(in)
+	c := &chart{from: IncidentStart(in).Add(-leadIn), to: cmp.Or(in.ClosedAt, f.Now), paths: map[[2]string]*lane{}}
+	if c.to.Before(IncidentStart(in)) {
+		c.to = IncidentStart(in)
 	}
 	h, open := f.host(in.Host), in.Step != haven.StepClosed
 	for _, e := range in.Timeline {
@@ -113,7 +113,7 @@ func (c *chart) conclude(in client.Incident) {
 		switch {
 		case off && l.Kind == "store": // A power-off is proved before its heartbeat counts as stopped.
 			l.set(l.seen, down, "No heartbeat")
-		case returned(in) && (l.Kind == "store" || l.Kind == "network"):
+		case hostRecovered(in) && (l.Kind == "store" || l.Kind == "network"):
 			l.set(c.to, up, "OK")
 		}
 	}
@@ -148,7 +148,7 @@ func (r reading) add(e haven.Evidence, now time.Time) reading {
 	return r
 }
 
-func (r reading) into(l *lane, yes, no string) {
+func (r reading) addToLane(l *lane, yes, no string) {
 	if r.at.After(l.seen) {
 		l.seen = r.at
 	}
@@ -186,17 +186,17 @@ func (c *chart) observe(now time.Time, all []haven.Evidence) {
 		if r.value == haven.Unknown {
 			worked = time.Time{}
 		}
-		r.into(c.path("store", name, "Storage "+name, worked), "OK", "No heartbeat")
+		r.addToLane(c.path("store", name, "Storage "+name, worked), "OK", "No heartbeat")
 	}
 	if disk.value != haven.Unknown {
-		disk.into(c.path("disk", "", "VM disks", time.Time{}), "Being written", "No writes")
+		disk.addToLane(c.path("disk", "", "VM disks", time.Time{}), "Being written", "No writes")
 	}
 	if power.at.IsZero() {
 		return
 	}
 	begin := c.from.Add(leadIn)
 	if l := c.path("power", "", "Power", time.Time{}); l.seen.IsZero() || power.at.After(l.seen) && power.at.After(begin) {
-		power.into(l, "On", "Off")
+		power.addToLane(l, "On", "Off")
 		if power.at.Before(begin) {
 			l.set(begin, unknown, "No new reading")
 		}
@@ -230,7 +230,7 @@ func (c *chart) network(now time.Time, report, probe reading) {
 func (c *chart) steps(in client.Incident) client.Lane {
 	l := c.lane("haven", "Haven")
 	l.set(c.from, up, "Monitoring")
-	l.set(Begin(in), busy, stepText(haven.StepSuspected))
+	l.set(IncidentStart(in), busy, stepText(haven.StepSuspected))
 	for _, e := range in.Timeline {
 		if e.Step != haven.StepClosed {
 			l.set(e.At, busy, stepText(e.Step))
@@ -257,7 +257,7 @@ func (c *chart) vm(in client.Incident, v client.IncidentVM, verdict haven.Verdic
 	l.VM = v.VM
 	l.set(c.from, up, "On "+string(in.Host))
 	k, target := fateOf(in, v), string(cmp.Or(v.Target, v.Owner))
-	if k == fateOnHost && responds(verdict) && verdict != haven.VerdictStorageLost {
+	if k == fateOnHost && verdictShowsLife(verdict) && verdict != haven.VerdictStorageLost {
 		return l.Lane
 	}
 	l.set(failedAt(in), unknown, "State unknown")

@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Recent is how long a closed incident stays in the status after its host has returned.
-const Recent = time.Hour
+// RecentWindow is how long a closed incident stays in the status after its host has returned.
+const RecentWindow = time.Hour
 
 // OfCluster summarises what is wrong now and what ended recently, the most urgent first.
 // incidents are the open ones and each host's newest, newest first. hosts are those that are not
@@ -23,14 +23,14 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 	}
 	all := f.withOutageMerged(f.ofHosts(incidents, hosts), incidents)
 	for _, h := range st.Held {
-		if h.Of == "vm" && len(h.VMs) > 0 && !f.explains(incidents, h.Hold.Reason) {
+		if h.Of == "vm" && len(h.VMs) > 0 && !f.holdIsExplained(incidents, h.Hold.Reason) {
 			all = append(all, f.ofHeldVMs(h))
 		}
 	}
 	all = slices.Concat(f.unmountedSummaries(), f.ofClusterHolds(st, all), all, ofLostNetworks(st.Readiness), f.ofPlannedWork(st, hosts))
 	st.Summaries = all
 	all = append(all, ofReadiness(st)...)
-	for _, v := range f.Troubled {
+	for _, v := range f.TroubledVMs {
 		if s, ok := f.ofTrouble(v); ok {
 			all = append(all, s)
 		}
@@ -60,15 +60,15 @@ func (f Facts) urgency(s client.Summary) int {
 // ofHosts summarises incidents, actions and hosts in trouble, and names no host twice.
 func (f Facts) ofHosts(incidents []client.Incident, hosts []haven.HostID) (all []client.Summary) {
 	// A cluster-wide hold also explains hosts that only appear to have a problem.
-	outage, vague := f.holds(haven.HoldStorageOutage), len(f.Holds) > 0
+	outage, vague := f.hasClusterHold(haven.HoldStorageOutage), len(f.Holds) > 0
 	listed := map[haven.HostID]bool{}
 	for _, in := range incidents {
 		h := f.host(in.Host)
 		closed := in.Step == haven.StepClosed
-		if closed && (listed[in.Host] || !stillDown(in, h) && (f.Now.Sub(in.ClosedAt) > Recent || slices.Contains(hosts, in.Host))) {
+		if closed && (listed[in.Host] || !stillDown(in, h) && (f.Now.Sub(in.ClosedAt) > RecentWindow || slices.Contains(hosts, in.Host))) {
 			continue
 		}
-		if f.expected(h) && (closed || len(in.VMs) == 0 || f.Work.Shutdown != nil) {
+		if f.explainedByMaintenance(h) && (closed || len(in.VMs) == 0 || f.Work.Shutdown != nil) {
 			continue
 		}
 		listed[in.Host] = true
@@ -77,27 +77,27 @@ func (f Facts) ofHosts(incidents []client.Incident, hosts []haven.HostID) (all [
 		}
 	}
 	for _, a := range f.Actions {
-		if !slices.ContainsFunc(all, func(s client.Summary) bool { return f.covers(s, a) }) {
+		if !slices.ContainsFunc(all, func(s client.Summary) bool { return f.includesAdviceFor(s, a) }) {
 			all, listed[a.Host] = append(all, f.ofAction(a)), true
 		}
 	}
 	for _, id := range hosts {
 		h := f.host(id)
-		if !listed[id] && !f.expected(h) && (!vague || h.Verdict != haven.VerdictUnknown) && (!outage || h.Verdict != haven.VerdictStorageLost) {
+		if !listed[id] && !f.explainedByMaintenance(h) && (!vague || h.Verdict != haven.VerdictUnknown) && (!outage || h.Verdict != haven.VerdictStorageLost) {
 			all = append(all, f.OfHost(h, nil))
 		}
 	}
 	return all
 }
 
-// covers reports whether a summary of an incident already gives the advice for an action.
-func (f Facts) covers(s client.Summary, a client.ActionRequired) bool {
+// includesAdviceFor reports whether a summary of an incident already gives the advice for an action.
+func (f Facts) includesAdviceFor(s client.Summary, a client.ActionRequired) bool {
 	want := f.forAction(a)
 	return s.Of == "incident" && s.Next == want.next && s.Command == want.command
 }
 
-// explains reports whether an action or an open incident is about VMs with this hold.
-func (f Facts) explains(incidents []client.Incident, reason string) bool {
+// holdIsExplained reports whether an action or an open incident is about VMs with this hold.
+func (f Facts) holdIsExplained(incidents []client.Incident, reason string) bool {
 	return reason == haven.HoldMaintenance || slices.ContainsFunc(f.Actions, func(a client.ActionRequired) bool { return a.Reason == reason }) ||
 		slices.ContainsFunc(incidents, func(in client.Incident) bool {
 			return in.Step != haven.StepClosed && slices.ContainsFunc(in.VMs, func(v client.IncidentVM) bool { return v.Hold.Reason == reason })

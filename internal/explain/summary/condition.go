@@ -18,7 +18,7 @@ const (
 	Paused
 	Unknown
 	Running
-	conditions
+	conditionCount
 )
 
 // ProtectedVM is a protected VM that should run.
@@ -48,11 +48,11 @@ func (f Facts) conditionOf(host haven.HostID, name string) VMCondition {
 	return Unknown
 }
 
-// about returns the singular and plural predicate for VMs in a condition, on a host with this verdict.
-func (t verdictText) about(c VMCondition) (one, many string) {
+// vmPredicates returns the singular and plural predicate for VMs in a condition, on a host with this verdict.
+func (t verdictText) vmPredicates(c VMCondition) (one, many string) {
 	switch {
 	case !t.hostRuns || c == Running:
-		return t.one, t.many
+		return t.singular, t.plural
 	case c == Down:
 		return "has stopped there", "have stopped there"
 	case c == Paused:
@@ -61,12 +61,12 @@ func (t verdictText) about(c VMCondition) (one, many string) {
 	return "is left alone there, in an unknown state", "are left alone there, in an unknown state"
 }
 
-// onHost describes the VMs that are still assigned to a host in trouble.
-func (f Facts) onHost(host haven.HostID, names []string, t verdictText) string {
+// describeVMsOnHost describes the VMs that are still assigned to a host in trouble.
+func (f Facts) describeVMsOnHost(host haven.HostID, names []string, t verdictText) string {
 	var order [][2]string
 	groups := map[[2]string][]string{}
 	for _, name := range names {
-		one, many := t.about(f.conditionOf(host, name))
+		one, many := t.vmPredicates(f.conditionOf(host, name))
 		words := [2]string{one, many}
 		if groups[words] == nil {
 			order = append(order, words)
@@ -75,7 +75,7 @@ func (f Facts) onHost(host haven.HostID, names []string, t verdictText) string {
 	}
 	var clauses []string
 	for _, words := range order {
-		clauses = append(clauses, counted(groups[words], len(groups[words]), words[0], words[1]))
+		clauses = append(clauses, vmClause(groups[words], len(groups[words]), words[0], words[1]))
 	}
 	return strings.Join(clauses, "; ")
 }

@@ -37,12 +37,12 @@ func DescribeWalk(d *client.Drill, w *client.DrillWalk) {
 		case vm.Hold != "":
 			vm.Text = holdText(hold, names)
 		case first.Reason != "":
-			vm.Text = plain.Sentence(Cause(first.Reason))
+			vm.Text = plain.Sentence(StayDownReason(first.Reason))
 		}
 	}
-	tally := Count(vms, d.Locks)
+	tally := TallyVMs(vms, d.Locks)
 	tally.OnlyProtected = true // A drill lists the VMs of the ledger.
-	w.Title, w.Summary = Title(w.Cause), Condition(d.Host, w.Cause)+", "+tally.Clause()+"."
+	w.Title, w.Summary = Title(w.Cause), IfClause(d.Host, w.Cause)+", "+tally.Clause()+"."
 	if first.Reason != "" {
 		w.Fix = Fix(first.Reason, d.Host, "")
 	}
@@ -61,7 +61,7 @@ func holdText(h haven.Hold, names plain.Names) string {
 	case "":
 		return plain.Capital(h.Detail)
 	case haven.HoldFenceBlocked: // This hold's detail says to confirm the host as off, but in a drill the host is running.
-		return plain.Sentence(Cause(h.Reason))
+		return plain.Sentence(StayDownReason(h.Reason))
 	}
 	return plain.Hold(h, names)
 }

@@ -25,8 +25,8 @@ type Facts struct {
 	Holds   []haven.Hold
 	Actions []client.ActionRequired
 	Names   plain.Names
-	// Troubled are the VMs that have failing disks, crashed recently or were left saved. Only OfCluster needs them.
-	Troubled []client.VM
+	// TroubledVMs are the VMs that have failing disks, crashed recently or were left saved. Only OfCluster needs them.
+	TroubledVMs []client.VM
 	// Host returns a host's view, or the zero value.
 	Host func(haven.HostID) client.Host
 	// VMs returns the names of the VMs that were last known to run on a host.
@@ -35,18 +35,18 @@ type Facts struct {
 	Protected func() map[haven.HostID][]ProtectedVM
 	// Outages are the open outages of the whole cluster. Only the status needs them.
 	Outages []haven.IncidentID
-	// Lone is the master, if it reaches no other host. Its own network may then be at fault.
-	Lone haven.HostID
-	// OtherStore returns the name of a heartbeat store that is different storage on the given host than on the
+	// IsolatedMaster is the master, if it reaches no other host. Its own network may then be at fault.
+	IsolatedMaster haven.HostID
+	// MismatchedStore returns the name of a heartbeat store that is different storage on the given host than on the
 	// master, or "".
-	OtherStore func(haven.HostID) string
+	MismatchedStore func(haven.HostID) string
 	// Failures returns how often a host has gone down within Recent.
 	Failures func(haven.HostID) int
 	// Unmounted are the mount points that hosts need and lack. Without a master, only this host's are known.
 	Unmounted []Unmounted
-	// Own is needed only without a master.
-	Own  OwnHost
-	Work Work
+	// LocalHost is needed only without a master.
+	LocalHost OwnHost
+	Work      Work
 }
 
 func (f Facts) host(id haven.HostID) (h client.Host) {
@@ -57,11 +57,11 @@ func (f Facts) host(id haven.HostID) (h client.Host) {
 	return h
 }
 
-func (f Facts) otherStore(id haven.HostID) string {
-	if f.OtherStore == nil {
+func (f Facts) mismatchedStore(id haven.HostID) string {
+	if f.MismatchedStore == nil {
 		return ""
 	}
-	return f.OtherStore(id)
+	return f.MismatchedStore(id)
 }
 
 func (f Facts) vmsOn(id haven.HostID) (protected, unprotected []string) {
@@ -71,7 +71,7 @@ func (f Facts) vmsOn(id haven.HostID) (protected, unprotected []string) {
 	return f.VMs(id)
 }
 
-func (f Facts) holds(reason string) bool {
+func (f Facts) hasClusterHold(reason string) bool {
 	return slices.ContainsFunc(f.Holds, func(h haven.Hold) bool { return h.Reason == reason })
 }
 
@@ -99,10 +99,10 @@ func shortList[S ~string](names []S, total int) string {
 	return plain.List(shown)
 }
 
-// counted returns a clause such as "2 VMs (a and b) are down". It ends with one if total is 1, and otherwise
+// vmClause returns a clause such as "2 VMs (a and b) are down". It ends with one if total is 1, and otherwise
 // with many.
-func counted(names []string, total int, one, many string) string {
-	return fmt.Sprintf("%s (%s) %s", plain.Count(total, "VM"), shortList(names, total), plain.Pick(total, one, many))
+func vmClause(names []string, total int, one, many string) string {
+	return fmt.Sprintf("%s (%s) %s", plain.Count(total, "VM"), shortList(names, total), plain.SingularOrPlural(total, one, many))
 }
 
 // freshEvidence is how long an observation counts as a sign of life.
@@ -110,7 +110,7 @@ const freshEvidence = 5 * time.Second
 
 // showsLife reports whether anything says that a host's kernel or VMs are running.
 func showsLife(h client.Host) bool {
-	if h.Connected || responds(h.Verdict) || h.Hold.Reason == haven.HoldContradiction {
+	if h.Connected || verdictShowsLife(h.Verdict) || h.Hold.Reason == haven.HoldContradiction {
 		return true
 	}
 	if writesHeartbeats(h) {
@@ -121,8 +121,8 @@ func showsLife(h client.Host) bool {
 	})
 }
 
-// responds reports whether a verdict rests on a sign of life.
-func responds(v haven.Verdict) bool {
+// verdictShowsLife reports whether a verdict rests on a sign of life.
+func verdictShowsLife(v haven.Verdict) bool {
 	return slices.Contains([]haven.Verdict{
 		haven.VerdictHealthy, haven.VerdictStorageLost, haven.VerdictIsolated, haven.VerdictPartitioned,
 		haven.VerdictAgentDown, haven.VerdictUnreachable,

@@ -16,13 +16,13 @@ import (
 type fate int
 
 const (
-	fateWaiting    fate = iota // down, and to be started
-	fateLeft                   // down, and not to be started
-	fateOnHost                 // still assigned to the incident's host
-	fateStarting               // ordered
-	fateRestarted              // running again
-	fateSuperseded             // later events have replaced the record
-	fates
+	fateWaiting      fate = iota // down, and to be started
+	fateNotRestarted             // down, and not to be started
+	fateOnHost                   // still assigned to the incident's host
+	fateStarting                 // ordered
+	fateRestarted                // running again
+	fateSuperseded               // later events have replaced the record
+	fateCount
 )
 
 func fateOf(in client.Incident, v client.IncidentVM) fate {
@@ -38,13 +38,13 @@ func fateOf(in client.Incident, v client.IncidentVM) fate {
 	case v.Phase == "ordered" || v.Phase == "recovering":
 		return fateStarting
 	case v.Manager != "" && v.Phase != "waiting", v.Hold.Reason == haven.HoldActionNone, in.Step == haven.StepClosed && (in.Proof != nil || len(in.Hosts) > 0):
-		return fateLeft
+		return fateNotRestarted
 	}
 	return fateWaiting
 }
 
-// Begin returns the start of an incident, from which its times are measured.
-func Begin(in client.Incident) time.Time {
+// IncidentStart returns the start of an incident, from which its times are measured.
+func IncidentStart(in client.Incident) time.Time {
 	zero := in.OpenedAt
 	if !in.SuspectedAt.IsZero() && in.SuspectedAt.Before(zero) {
 		zero = in.SuspectedAt
@@ -57,7 +57,7 @@ func Begin(in client.Incident) time.Time {
 
 // failedAt returns the time from which the downtime of an incident's VMs is measured.
 func failedAt(in client.Incident) time.Time {
-	at := cmp.Or(in.FailedAt, Begin(in))
+	at := cmp.Or(in.FailedAt, IncidentStart(in))
 	var last time.Time
 	for _, v := range in.VMs {
 		if v.DownSince.After(last) {
@@ -88,17 +88,17 @@ func VMState(in client.Incident, v client.IncidentVM) string {
 		return fmt.Sprintf("restarted on %s after %s", target, Downtime(downFor(in, v), v.AtLeast))
 	case fateStarting:
 		return "starting on " + string(target)
-	case fateLeft:
+	case fateNotRestarted:
 		return "not restarted"
 	case fateWaiting:
 		return "down, waiting to start"
-	case fateSuperseded, fates:
+	case fateSuperseded, fateCount:
 	}
 	return "changed since"
 }
 
 // byFate groups the VMs of an incident by their outcome.
-func byFate(in client.Incident) (groups [fates][]client.IncidentVM) {
+func byFate(in client.Incident) (groups [fateCount][]client.IncidentVM) {
 	for _, v := range in.VMs {
 		k := fateOf(in, v)
 		groups[k] = append(groups[k], v)
@@ -106,8 +106,8 @@ func byFate(in client.Incident) (groups [fates][]client.IncidentVM) {
 	return groups
 }
 
-// affected describes the outcome for an incident's VMs. t has the texts for those still on the host.
-func (f Facts) affected(in client.Incident, t verdictText) string {
+// describeAffectedVMs describes the outcome for an incident's VMs. t has the texts for those still on the host.
+func (f Facts) describeAffectedVMs(in client.Incident, t verdictText) string {
 	var parts []string
 	for k, vms := range byFate(in) {
 		if len(vms) == 0 {
@@ -118,11 +118,11 @@ func (f Facts) affected(in client.Incident, t verdictText) string {
 			names = append(names, v.Name)
 		}
 		if fate(k) == fateOnHost {
-			parts = append(parts, f.onHost(in.Host, names, t))
+			parts = append(parts, f.describeVMsOnHost(in.Host, names, t))
 			continue
 		}
 		one, many := predicate(in, fate(k), vms)
-		parts = append(parts, counted(names, len(names), one, many))
+		parts = append(parts, vmClause(names, len(names), one, many))
 	}
 	parts = append(parts, f.alsoAffected(in)...)
 	switch {
@@ -140,7 +140,7 @@ func (f Facts) affected(in client.Incident, t verdictText) string {
 			if MayStillRun(h) {
 				one, many = "is not protected and may still be running there", "are not protected and may still be running there"
 			}
-			parts = append(parts, counted(names, len(names), one, many))
+			parts = append(parts, vmClause(names, len(names), one, many))
 		}
 	}
 	return strings.Join(parts, "; ") + "."
@@ -166,7 +166,7 @@ func predicate(in client.Incident, k fate, vms []client.IncidentVM) (one, many s
 	case fateWaiting:
 		why = cmp.Or(why, " and about to restart")
 		return "is down" + why, "are down" + why
-	case fateLeft:
+	case fateNotRestarted:
 		return "was not restarted", "were not restarted"
 	case fateStarting:
 		return "is starting on " + on, "are starting on " + on
@@ -177,7 +177,7 @@ func predicate(in client.Incident, k fate, vms []client.IncidentVM) (one, many s
 			on += " within " + Downtime(longest, false)
 		}
 		return "restarted on " + on, "restarted on " + on
-	case fateOnHost, fateSuperseded, fates:
+	case fateOnHost, fateSuperseded, fateCount:
 	}
 	return "went down with it, and has changed since", "went down with it, and have changed since"
 }

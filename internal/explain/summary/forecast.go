@@ -21,8 +21,8 @@ func Title(cause string) string {
 	}[cause], cause)
 }
 
-// Condition begins a sentence about a failure of the host, as in "If h2 hung now".
-func Condition(host haven.HostID, cause string) string {
+// IfClause begins a sentence about a failure of the host, as in "If h2 hung now".
+func IfClause(host haven.HostID, cause string) string {
 	return fmt.Sprintf(cmp.Or(map[string]string{
 		"hung":       "If %s hung now",
 		"power-lost": "If %s lost power now and its BMC still answered",
@@ -33,8 +33,8 @@ func Condition(host haven.HostID, cause string) string {
 // Tally counts the predicted outcomes for the VMs of a host, if it failed.
 type Tally struct {
 	// Restart is how many Haven restarts, and Last when the last of them runs.
-	Restart int
-	Last    client.Millis
+	Restart          int
+	LastRestartAfter client.Millis
 	// Managed is how many Manager recovers.
 	Managed int
 	Manager haven.Manager
@@ -48,13 +48,13 @@ type Tally struct {
 	OnlyProtected bool
 }
 
-// Count tallies VMs.
-func Count(vms []client.WhatIfVM, locks []client.LockWait) Tally {
+// TallyVMs tallies VMs.
+func TallyVMs(vms []client.WhatIfVM, locks []client.LockWait) Tally {
 	t := Tally{UnknownLocks: slices.ContainsFunc(locks, func(w client.LockWait) bool { return w.End == client.LockEndUnknown })}
 	for _, vm := range vms {
 		switch {
 		case vm.To != "":
-			t.Restart, t.Last = t.Restart+1, max(t.Last, vm.Runs)
+			t.Restart, t.LastRestartAfter = t.Restart+1, max(t.LastRestartAfter, vm.Runs)
 		case vm.RecoveredBy != "":
 			t.Managed, t.Manager = t.Managed+1, vm.RecoveredBy
 		case vm.Unprotected:
@@ -91,7 +91,7 @@ func (t Tally) Clause() string {
 	if t.Stuck > 0 {
 		stuck := plain.Count(t.Stuck, "VM") + " would stay down"
 		if t.Hold != "" {
-			stuck += " (" + Cause(t.Hold) + ")"
+			stuck += " (" + StayDownReason(t.Hold) + ")"
 		}
 		parts = append(parts, stuck)
 	}
@@ -113,15 +113,15 @@ func (t Tally) restarts() string {
 	if t.Restart > 1 && t.Managed+t.Stuck+t.Unprotected == 0 {
 		which = strings.Replace("all "+which, "all 2 ", "both ", 1)
 	}
-	text := fmt.Sprintf("%s would restart in %s", which, About(t.Last))
+	text := fmt.Sprintf("%s would restart in %s", which, FormatEstimate(t.LastRestartAfter))
 	if t.UnknownLocks {
 		text += ", plus an unknown wait for disk locks"
 	}
 	return text
 }
 
-// Cause says why VMs would stay down with a hold of this reason, which may be empty.
-func Cause(reason string) string {
+// StayDownReason says why VMs would stay down with a hold of this reason, which may be empty.
+func StayDownReason(reason string) string {
 	if reason == "" || reason == haven.HoldFenceBlocked {
 		return "nothing could confirm that the host is off"
 	}
@@ -136,18 +136,20 @@ func Fix(reason string, host haven.HostID, vm string) string {
 	case row.Advice.DeclaresOff():
 		return fmt.Sprintf("An operator would have to check that %s is off and confirm it with 'haven fence confirm'. "+
 			"To see how to recover without an operator, run: haven doctor", host)
-	case row.Before.Fix != "" && reason != haven.HoldMaybeElsewhere: // That fix is about another host.
-		return holds.Advice{Text: row.Before.Fix}.For(host, plain.ShellQuote(vm)).Text
+	case row.Predicted.Fix != "" && reason != haven.HoldMaybeElsewhere: // That fix is about another host.
+		return holds.Advice{Text: row.Predicted.Fix}.For(host, plain.ShellQuote(vm)).Text
 	}
 	return "To see what would prevent a failover, run: haven status"
 }
 
-// About formats an estimate in whole seconds, as in "about 12 s".
-func About(ms client.Millis) string { return "about " + plain.Duration(max(ms, 1000).Duration()) }
+// FormatEstimate formats an estimate in whole seconds, as in "about 12 s".
+func FormatEstimate(ms client.Millis) string {
+	return "about " + plain.Duration(max(ms, 1000).Duration())
+}
 
-// Proof says how Haven would know that the host's VMs can be restarted. An empty kind means that
+// ProofSentence says how Haven would know that the host's VMs can be restarted. An empty kind means that
 // it would not.
-func Proof(host haven.HostID, cause string, kind haven.ProofKind) string {
+func ProofSentence(host haven.HostID, cause string, kind haven.ProofKind) string {
 	text := "Nothing would confirm that %s is off, so Haven would restart none of its VMs."
 	switch kind {
 	case haven.ProofPowerOff, haven.ProofDevice:

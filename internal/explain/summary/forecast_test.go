@@ -30,7 +30,7 @@ func TestTally(t *testing.T) {
 		{[]client.WhatIfVM{stuck, stuck}, nil, client.OutcomeBlocked, "2 VMs would stay down (nothing could confirm that the host is off)"},
 		{[]client.WhatIfVM{{RecoveredBy: haven.ManagerNova}}, nil, client.OutcomeRecovers, "OpenStack Nova would recover 1 guest in its own time"},
 	} {
-		if got := Count(tt.vms, tt.locks); got.Clause() != tt.want || got.Outcome() != tt.outcome {
+		if got := TallyVMs(tt.vms, tt.locks); got.Clause() != tt.want || got.Outcome() != tt.outcome {
 			t.Errorf("got %s: %s; want %s: %s", got.Outcome(), got.Clause(), tt.outcome, tt.want)
 		}
 	}

@@ -45,16 +45,16 @@ func (f Facts) Headline(st client.Status) string {
 		}
 		return live[0].Title + "; " + allRun(st) + "."
 	case st.HostsUp < st.Hosts && len(live) > 0:
-		if h := f.host(live[0].Host); h.Verdict == haven.VerdictStorageLost && h.VMs > 0 && f.otherStore(h.Host) == "" {
+		if h := f.host(live[0].Host); h.Verdict == haven.VerdictStorageLost && h.VMs > 0 && f.mismatchedStore(h.Host) == "" {
 			return fmt.Sprintf("%s; %s there may hang.", live[0].Title, plain.Count(h.VMs, "VM"))
 		}
 		return live[0].Title + "; " + allRun(st) + "."
 	case st.HostsUp < st.Hosts:
-		return fmt.Sprintf("%d of %s %s healthy; %s.", st.HostsUp, plain.Count(st.Hosts, "host"), plain.Pick(st.HostsUp, "is", "are"), allRun(st))
+		return fmt.Sprintf("%d of %s %s healthy; %s.", st.HostsUp, plain.Count(st.Hosts, "host"), plain.SingularOrPlural(st.HostsUp, "is", "are"), allRun(st))
 	case !Healthy(st):
 		return st.Readiness.Summary
 	}
-	hosts := plain.Pick(st.Hosts, "The only host is healthy", fmt.Sprintf("All %d hosts are healthy", st.Hosts))
+	hosts := plain.SingularOrPlural(st.Hosts, "The only host is healthy", fmt.Sprintf("All %d hosts are healthy", st.Hosts))
 	if st.VMs == 0 {
 		return hosts + ". No VMs are protected yet."
 	}
@@ -65,7 +65,7 @@ func allRun(st client.Status) string {
 	if st.VMs == 0 {
 		return "no protected VM is affected"
 	}
-	return plain.Pick(st.VMs, "the protected VM runs", fmt.Sprintf("all %d protected VMs run", st.VMs))
+	return plain.SingularOrPlural(st.VMs, "the protected VM runs", fmt.Sprintf("all %d protected VMs run", st.VMs))
 }
 
 // namedCauses is how many causes a headline names. The VMs of any others are only counted.
@@ -129,7 +129,7 @@ func followsFromHost(reason string) bool {
 
 // countVMs returns a clause such as "3 VMs are down and 1 is starting", and the VM that shows the cause best.
 func countVMs(vms []ProtectedVM) (clause string, worst ProtectedVM) {
-	var counts [conditions]int
+	var counts [conditionCount]int
 	worst.Condition = Running
 	for _, vm := range vms {
 		counts[vm.Condition]++
@@ -147,7 +147,7 @@ func countVMs(vms []ProtectedVM) (clause string, worst ProtectedVM) {
 		if len(parts) == 0 {
 			subject = plain.Count(n, "VM")
 		}
-		parts = append(parts, subject+plain.Pick(n, " is ", " are ")+state)
+		parts = append(parts, subject+plain.SingularOrPlural(n, " is ", " are ")+state)
 	}
 	return plain.List(parts), worst
 }

@@ -14,9 +14,9 @@ import (
 // ago the problem began.
 type verdictText struct {
 	title, began, means string
-	// one and many are the singular and plural predicate for the host's VMs. next is the advice, or empty
+	// singular and many are the singular and plural predicate for the host's VMs. next is the advice, or empty
 	// if that depends on more than the verdict.
-	one, many, next, command string
+	singular, plural, next, command string
 	// hostRuns is set if the host is still up. The texts one and many then apply only to VMs that are seen
 	// running.
 	hostRuns bool
@@ -27,23 +27,23 @@ type verdictText struct {
 // different store cannot tell whose mount is wrong.
 func (f Facts) currentVerdictText(id haven.HostID, v haven.Verdict) verdictText {
 	t := verdictTextOf(v)
-	if v == haven.VerdictStorageLost && f.otherStore(id) != "" {
+	if v == haven.VerdictStorageLost && f.mismatchedStore(id) != "" {
 		t = verdictTextOf(haven.VerdictHealthy)
 		t.title, t.began = "%s and the master use different heartbeat stores", "The master stopped seeing the storage heartbeat of %[1]s%[2]s"
 		t.means = "that host writes it to a store with the same name and another ID"
 		t.next = "Leave %s on, and mount the same storage on all hosts. To compare the IDs, run on each host:"
-		t.command = "haven store check " + plain.ShellQuote(f.otherStore(id))
+		t.command = "haven store check " + plain.ShellQuote(f.mismatchedStore(id))
 	}
-	if f.Lone != "" && (v == haven.VerdictIsolated || v == haven.VerdictPartitioned) {
-		t.title, t.began = "%s and "+string(f.Lone)+" cannot reach each other", "%[1]s lost contact with "+string(f.Lone)+"%[2]s"
-		t.next, t.command = "Leave both on, and check the management network of %s and of "+string(f.Lone)+": cable, switch port, bond and firewall.", ""
+	if f.IsolatedMaster != "" && (v == haven.VerdictIsolated || v == haven.VerdictPartitioned) {
+		t.title, t.began = "%s and "+string(f.IsolatedMaster)+" cannot reach each other", "%[1]s lost contact with "+string(f.IsolatedMaster)+"%[2]s"
+		t.next, t.command = "Leave both on, and check the management network of %s and of "+string(f.IsolatedMaster)+": cable, switch port, bond and firewall.", ""
 	}
 	return t
 }
 
 func verdictTextOf(v haven.Verdict) verdictText {
 	const runs, run = "is left running there", "are left running there"
-	t := verdictText{one: runs, many: run, hostRuns: responds(v) || v == haven.VerdictStopped}
+	t := verdictText{singular: runs, plural: run, hostRuns: verdictShowsLife(v) || v == haven.VerdictStopped}
 	switch v {
 	case haven.VerdictAgentDown:
 		t.title, t.began, t.means = "The agent on %s is down", "The agent on %[1]s stopped responding%[2]s", "the host itself is up"
@@ -60,24 +60,24 @@ func verdictTextOf(v haven.Verdict) verdictText {
 		t.next, t.command = "Leave %s on, and repair the network or firewall between the hosts. To test the ports, run:", "haven doctor"
 	case haven.VerdictStorageLost:
 		t.title, t.began, t.means = "%s lost its storage", "%[1]s stopped writing its storage heartbeat%[2]s", "it still answers on the network"
-		t.one, t.many = "is still there, and may hang on disk I/O", "are still there, and may hang on disk I/O"
+		t.singular, t.plural = "is still there, and may hang on disk I/O", "are still there, and may hang on disk I/O"
 		t.next, t.command = "Leave %s on, and repair its mounts or storage network. To test them, run there:", "haven doctor"
 	case haven.VerdictUnreachable:
 		t.title, t.began, t.means = "%s is unreachable, but not down", "%[1]s stopped responding%[2]s", "its VMs still write to their disks"
 		t.next = "Do not treat %s as off. Check its console, its network and havend there."
 	case haven.VerdictShutdown:
-		t.title, t.began, t.one, t.many = "%s was shut down", "%[1]s announced a shutdown%[2]s", "is still assigned to it", "are still assigned to it"
+		t.title, t.began, t.singular, t.plural = "%s was shut down", "%[1]s announced a shutdown%[2]s", "is still assigned to it", "are still assigned to it"
 		t.next = "Boot %s when it is ready; it rejoins by itself."
 	case haven.VerdictFailed, haven.VerdictDead:
 		t.title, t.began = "%s has failed", "%[1]s stopped responding%[2]s"
-		t.one, t.many = "is presumed down, and restarts only once the host is confirmed off", "are presumed down, and restart only once the host is confirmed off"
+		t.singular, t.plural = "is presumed down, and restarts only once the host is confirmed off", "are presumed down, and restart only once the host is confirmed off"
 	case haven.VerdictHealthy:
 		t.title, t.began = "%s responds again", "%[1]s had a problem%[2]s, and responds again"
 	case haven.VerdictSuspect, haven.VerdictUnknown:
 		fallthrough
 	default:
 		t.title, t.began = "%s does not respond", "%[1]s stopped reporting%[2]s"
-		t.one, t.many = "may or may not be running, and is not restarted yet", "may or may not be running, and are not restarted yet"
+		t.singular, t.plural = "may or may not be running, and is not restarted yet", "may or may not be running, and are not restarted yet"
 	}
 	return t
 }
@@ -106,7 +106,7 @@ func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) 
 	case verdict == haven.VerdictAgentDown && slices.ContainsFunc(h.Evidence, gossips):
 		return advise(client.SeverityWarning, "Leave %s on. Its agent is stuck: check its system disk and 'journalctl -u havend' there, then run there:", h.Host).
 			withCommand("systemctl restart havend")
-	case verdict == haven.VerdictStorageLost && f.holds(haven.HoldStorageOutage):
+	case verdict == haven.VerdictStorageLost && f.hasClusterHold(haven.HoldStorageOutage):
 		return clusterHold(haven.HoldStorageOutage).advice
 	case t.next == "" || slices.Contains([]string{haven.HoldContradiction, haven.HoldDump, haven.HoldStorageOutage}, hold.Reason):
 		return f.forSilentHost(h, verdict, hold)
@@ -127,7 +127,7 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 			return f.ofAction(a)
 		}
 	}
-	if s, found := f.planned(h); found && f.expected(h) && !f.Stale {
+	if s, found := f.plannedWorkSummary(h); found && f.explainedByMaintenance(h) && !f.Stale {
 		return s
 	}
 	s := client.Summary{Of: "host", Host: h.Host, Affected: "It runs no protected VMs."}
@@ -136,14 +136,14 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 		ago = f.ago(f.Now.Add(-h.VerdictAge.Duration()))
 	}
 	if h.Verdict == haven.VerdictHealthy {
-		t.one, t.many, t.hostRuns = "is on it", "are on it", false
+		t.singular, t.plural, t.hostRuns = "is on it", "are on it", false
 	} else if h.Proof != nil {
-		t.one, t.many, t.hostRuns = "went down with it", "went down with it", false
+		t.singular, t.plural, t.hostRuns = "went down with it", "went down with it", false
 	}
 	if names, _ := f.vmsOn(h.Host); len(names) > 0 {
-		s.Affected = f.onHost(h.Host, names, t) + "."
+		s.Affected = f.describeVMsOnHost(h.Host, names, t) + "."
 	} else if h.VMs > 0 {
-		s.Affected = fmt.Sprintf("%s %s.", plain.Count(h.VMs, "VM"), plain.Pick(h.VMs, t.one, t.many))
+		s.Affected = fmt.Sprintf("%s %s.", plain.Count(h.VMs, "VM"), plain.SingularOrPlural(h.VMs, t.singular, t.plural))
 	}
 	a := f.adviceFor(h, h.Verdict, h.Hold)
 	s.Title, s.Happened = fmt.Sprintf(t.title, h.Host), t.happened(h.Host, ago)
@@ -198,22 +198,22 @@ func (f Facts) healthyHost(h client.Host) (title, happened string, a advice) {
 		return fmt.Sprintf("%s is unstable", id), fmt.Sprintf("%s is healthy now, but has dropped out repeatedly, so Haven avoids it for new VMs.", id),
 			forHold(client.SeverityWarning, haven.HoldFlapping, id, "")
 	case h.Maintenance != nil:
-		s, _ := f.planned(h)
+		s, _ := f.plannedWorkSummary(h)
 		return s.Title, s.Happened, adviceOf(s)
 	}
 	return fmt.Sprintf("%s is healthy", id), fmt.Sprintf("%s responds normally.", id), advise(client.SeverityOK, "Nothing.")
 }
 
-// contradicted reports whether a host that is confirmed off shows signs of life in the same boot. That
+// proofContradicted reports whether a host that is confirmed off shows signs of life in the same boot. That
 // is normal for a host that was only cut off from its storage.
-func contradicted(h client.Host) bool {
+func proofContradicted(h client.Host) bool {
 	return h.Proof != nil && h.Proof.Kind != haven.ProofDevice && h.Hold.Reason == haven.HoldContradiction
 }
 
 // MayStillRun reports whether a host has a proof that must not be shown as "off": one that is
 // contradicted, or one that only says that the host cannot reach its storage.
 func MayStillRun(h client.Host) bool {
-	return contradicted(h) || h.Proof != nil && h.Proof.Kind == haven.ProofDevice && h.Power.State != string(haven.PowerOff)
+	return proofContradicted(h) || h.Proof != nil && h.Proof.Kind == haven.ProofDevice && h.Power.State != string(haven.PowerOff)
 }
 
 // stillDown reports whether an incident's host is confirmed off and has not rejoined.
@@ -233,7 +233,7 @@ func OnAgain(h client.Host) bool {
 // same for every kind of proof.
 func Explanation(h client.Host) string {
 	switch {
-	case h.Verdict != haven.VerdictDead || h.Proof == nil || contradicted(h):
+	case h.Verdict != haven.VerdictDead || h.Proof == nil || proofContradicted(h):
 		return h.Explanation
 	case MayStillRun(h):
 		return "cut off from its storage; has not rebooted"

@@ -14,7 +14,7 @@ func (f Facts) ofImpostor(s client.Summary, h client.Host) client.Summary {
 	s.Happened = fmt.Sprintf("Haven refused that machine: %s.", h.Impostor)
 	s.Affected = "The registered machine has no protected VMs."
 	if names, _ := f.vmsOn(h.Host); len(names) > 0 {
-		s.Affected = counted(names, len(names), "stays", "stay") + " assigned to the registered machine."
+		s.Affected = vmClause(names, len(names), "stays", "stay") + " assigned to the registered machine."
 	}
 	const stop = "Stop havend and haven-helper on the refused machine."
 	if h.Connected {

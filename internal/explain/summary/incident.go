@@ -26,40 +26,40 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	if verdict == haven.VerdictFailed && in.Hold.Reason == haven.HoldAfterOutage {
 		t = verdictTextOf(haven.VerdictSuspect) // It is probably healthy.
 	}
-	s.Affected = f.affected(in, t)
+	s.Affected = f.describeAffectedVMs(in, t)
 	var a advice
 	switch {
 	case in.Proof != nil:
-		s.Title, s.Happened = f.proved(in)
+		s.Title, s.Happened = f.describeConfirmedOff(in)
 		s.Happened += whyStillOff(in, h)
 		a = f.afterProof(in, h)
 	case in.Step == haven.StepClosed:
-		s.Title, s.Happened, a = f.ended(in)
+		s.Title, s.Happened, a = f.describeClosedWithoutProof(in)
 	case verdict == haven.VerdictUnknown && h.Connected:
 		s.Title, s.Happened, a = unknownHost(in.Host)
-		s.Affected = f.affected(in, verdictTextOf(haven.VerdictHealthy))
+		s.Affected = f.describeAffectedVMs(in, verdictTextOf(haven.VerdictHealthy))
 	default:
-		s.Title, s.Happened = fmt.Sprintf(t.title, in.Host), f.unproved(in, h, verdict)
+		s.Title, s.Happened = fmt.Sprintf(t.title, in.Host), f.describeUnconfirmed(in, h, verdict)
 		a = f.adviceFor(h, verdict, in.Hold)
 		if verdict == haven.VerdictFailed && in.Hold.Reason == "" && recoveredByCut(in) {
 			a = advise(client.SeverityWarning, "Check the power and console of %s. Haven restores its storage access when it is back.", in.Host)
 		}
-		if in.Response != "" && responds(verdict) {
-			t.one, t.many = "is still there, and restarts elsewhere if its policy says so", "are still there, and restart elsewhere if their policies say so"
-			s.Affected = f.affected(in, t)
+		if in.Response != "" && verdictShowsLife(verdict) {
+			t.singular, t.plural = "is still there, and restarts elsewhere if its policy says so", "are still there, and restart elsewhere if their policies say so"
+			s.Affected = f.describeAffectedVMs(in, t)
 		}
 	}
-	if stillDown(in, h) && contradicted(h) { // This is more urgent than any VM that waits.
+	if stillDown(in, h) && proofContradicted(h) { // This is more urgent than any VM that waits.
 		s.Title = fmt.Sprintf("%s was confirmed off, but is running", in.Host)
 		return f.forDeadHost(h, in.Proof.Kind).applyTo(s)
 	}
 	if in.Step == haven.StepClosed {
 		return a.applyTo(s)
 	}
-	if i := slices.IndexFunc(f.Actions, func(r client.ActionRequired) bool { return concerns(r, in) }); i >= 0 {
+	if i := slices.IndexFunc(f.Actions, func(r client.ActionRequired) bool { return incidentAwaitsAction(r, in) }); i >= 0 {
 		a = f.forAction(f.Actions[i])
 		if r := f.Actions[i]; r.Incident != in.ID || r.Step == holds.StepRetry {
-			s.Affected += " " + cause(r.Reason, cmp.Or(r.Why, r.Summary))
+			s.Affected += " " + holdSentence(r.Reason, cmp.Or(r.Why, r.Summary))
 		}
 	}
 	if f.Stale {
@@ -73,8 +73,8 @@ func recoveredByCut(in client.Incident) bool {
 	return in.PartialProof != nil && len(byFate(in)[fateRestarted]) == len(in.VMs)
 }
 
-// concerns reports whether an incident, or a VM that it has freed, waits for an action.
-func concerns(a client.ActionRequired, in client.Incident) bool {
+// incidentAwaitsAction reports whether an incident, or a VM that it has freed, waits for an action.
+func incidentAwaitsAction(a client.ActionRequired, in client.Incident) bool {
 	return a.Incident == in.ID || slices.ContainsFunc(in.VMs, func(v client.IncidentVM) bool {
 		return fateOf(in, v) == fateWaiting && slices.ContainsFunc(a.VMs, func(w client.NamedVM) bool { return w.VM == v.VM })
 	})
@@ -93,8 +93,8 @@ func currentVerdict(in client.Incident, h client.Host) haven.Verdict {
 	return in.Verdict
 }
 
-// unproved describes what happened to a host that is not confirmed off.
-func (f Facts) unproved(in client.Incident, h client.Host, verdict haven.Verdict) string {
+// describeUnconfirmed describes what happened to a host that is not confirmed off.
+func (f Facts) describeUnconfirmed(in client.Incident, h client.Host, verdict haven.Verdict) string {
 	t, ago := f.currentVerdictText(in.Host, verdict), f.ago(failedAt(in))
 	began := fmt.Sprintf(t.began, in.Host, ago)
 	reason := in.Hold.Reason
@@ -110,20 +110,20 @@ func (f Facts) unproved(in client.Incident, h client.Host, verdict haven.Verdict
 		return fmt.Sprintf("%s crashed%s, and is writing a crash dump.", in.Host, ago)
 	case in.PartialProof != nil:
 		return began + "; Haven cut it off from its storage, but it may still be running."
-	case responds(verdict) || t.next != "":
+	case verdictShowsLife(verdict) || t.next != "":
 		return t.happened(in.Host, ago)
 	case reason == haven.HoldAfterOutage && in.BMCLost && h.Power.State == string(haven.PowerOn):
 		return fmt.Sprintf("%s and its BMC stopped responding%s. The BMC is back, and reports that the host is on.", in.Host, ago)
 	case reason != "":
-		return fmt.Sprintf("%s, and Haven cannot confirm that it is off: %s.", began, obstacle(reason, h))
+		return fmt.Sprintf("%s, and Haven cannot confirm that it is off: %s.", began, fencingObstacle(reason, h))
 	case in.Step == haven.StepFencing:
 		return began + ", and Haven is trying to power it off."
 	}
 	return began + "."
 }
 
-// obstacle says why a silent host is not fenced.
-func obstacle(reason string, h client.Host) string {
+// fencingObstacle says why a silent host is not fenced.
+func fencingObstacle(reason string, h client.Host) string {
 	device := "fence device"
 	if len(h.Devices) == 1 && h.Devices[0].Device == "bmc" {
 		device = "BMC"
@@ -142,11 +142,11 @@ func obstacle(reason string, h client.Host) string {
 	return "fencing has failed so far"
 }
 
-// proved describes what happened to a host that is confirmed off.
-func (f Facts) proved(in client.Incident) (title, happened string) {
+// describeConfirmedOff describes what happened to a host that is confirmed off.
+func (f Facts) describeConfirmedOff(in client.Incident) (title, happened string) {
 	id, p, ago := in.Host, in.Proof, f.ago(failedAt(in))
 	began := fmt.Sprintf("%s stopped responding%s", id, ago)
-	if responds(in.Verdict) || in.Verdict == haven.VerdictShutdown || in.Verdict == haven.VerdictStopped {
+	if verdictShowsLife(in.Verdict) || in.Verdict == haven.VerdictShutdown || in.Verdict == haven.VerdictStopped {
 		began = fmt.Sprintf(verdictTextOf(in.Verdict).began, id, ago)
 	}
 	title = fmt.Sprintf("%s failed", id)
@@ -196,7 +196,7 @@ func (f Facts) afterProof(in client.Incident, h client.Host) advice {
 		return f.forVMHold(cmp.Or(groups[fateStarting][0].Hold, in.Hold), in.Host, groups[fateStarting][0].Name)
 	case open && in.Hold.Reason != "":
 		return advise(client.SeverityWarning, "Haven is waiting: %s. For details, run:", plain.HoldTitle(in.Hold.Reason)).withCommand("haven explain %s --verbose", in.ID)
-	case len(groups[fateLeft]) > 0:
+	case len(groups[fateNotRestarted]) > 0:
 		return advise(client.SeverityWarning, "To see why not every VM was restarted, run:").withCommand("haven explain %s --verbose", in.ID)
 	case returns:
 		return cycle
@@ -215,15 +215,15 @@ func (f Facts) afterProof(in client.Incident, h client.Host) advice {
 	return advise(client.SeverityOK, "Nothing: no VM is waiting.")
 }
 
-// ended describes an incident that was closed without a proof.
-func (f Facts) ended(in client.Incident) (title, happened string, a advice) {
+// describeClosedWithoutProof describes an incident that was closed without a proof.
+func (f Facts) describeClosedWithoutProof(in client.Incident) (title, happened string, a advice) {
 	verdict := in.Verdict
 	if verdict == haven.VerdictHealthy {
 		verdict = haven.VerdictSuspect
 	}
-	began := fmt.Sprintf(verdictTextOf(verdict).began, in.Host, f.ago(Begin(in)))
-	took := plain.Duration(in.ClosedAt.Sub(Begin(in)))
-	if !returned(in) {
+	began := fmt.Sprintf(verdictTextOf(verdict).began, in.Host, f.ago(IncidentStart(in)))
+	took := plain.Duration(in.ClosedAt.Sub(IncidentStart(in)))
+	if !hostRecovered(in) {
 		return fmt.Sprintf("%s had a problem", in.Host), fmt.Sprintf("%s; the incident ended after %s: %s.", began, took, in.Outcome),
 			advise(client.SeverityOK, "Nothing: the incident is closed.")
 	}
@@ -231,9 +231,9 @@ func (f Facts) ended(in client.Incident) (title, happened string, a advice) {
 		advise(client.SeverityOK, "Nothing. If it happens again, read the logs of %s.", in.Host)
 }
 
-// returned reports whether an incident ended because its host recovered. The only other end without
+// hostRecovered reports whether an incident ended because its host recovered. The only other end without
 // a proof is a restore of the ledger, whose entry in the time line names no master.
-func returned(in client.Incident) bool {
+func hostRecovered(in client.Incident) bool {
 	end := slices.IndexFunc(in.Timeline, func(e client.TimelineEntry) bool { return e.Step == haven.StepClosed })
 	return in.Proof == nil && end >= 0 && in.Timeline[end].By != ""
 }

@@ -25,7 +25,7 @@ func (f Facts) unmountedSummaries() (all []client.Summary) {
 			Of: "cluster", Title: fmt.Sprintf("%s is not mounted on %s", u.Point, shortList(u.Hosts, len(u.Hosts))),
 			Affected: "VMs with disks on that storage cannot start there.",
 		}
-		s.Happened = s.Title + ". The storage server may have been down when " + plain.Pick(len(u.Hosts), "that host", "those hosts") + " booted."
+		s.Happened = s.Title + ". The storage server may have been down when " + plain.SingularOrPlural(len(u.Hosts), "that host", "those hosts") + " booted."
 		if u.Disks {
 			s.Affected += " Haven keeps trying to start them."
 		}
@@ -40,7 +40,9 @@ func (f Facts) unmountedSummaries() (all []client.Summary) {
 	return all
 }
 
-func (f Facts) pausesFailover(u Unmounted) bool { return u.Store && f.holds(haven.HoldStorageOutage) }
+func (f Facts) pausesFailover(u Unmounted) bool {
+	return u.Store && f.hasClusterHold(haven.HoldStorageOutage)
+}
 
 func (f Facts) unmountedAdvice(u Unmounted) advice {
 	severity := client.SeverityWarning
@@ -50,7 +52,7 @@ func (f Facts) unmountedAdvice(u Unmounted) advice {
 	return advice{
 		severity: severity, command: "mount " + plain.ShellQuote(u.Point),
 		next: fmt.Sprintf("Check that the storage server is up. If the mount does not follow within a minute, run on %s:",
-			plain.Pick(len(u.Hosts), string(u.Hosts[0]), "each of those hosts")),
+			plain.SingularOrPlural(len(u.Hosts), string(u.Hosts[0]), "each of those hosts")),
 	}
 }
 

@@ -15,8 +15,8 @@ type OwnHost struct {
 	// Running are the names of the VMs that run on it, if Listed is set.
 	Running []string
 	Listed  bool
-	// OtherLeads is set if, in a cluster of two hosts, the store votes for the other host.
-	OtherLeads bool
+	// StoreVotesForOther is set if, in a cluster of two hosts, the store votes for the other host.
+	StoreVotesForOther bool
 	// FailedStore is the name of that store if this host cannot use it.
 	FailedStore string
 }
@@ -35,17 +35,17 @@ func problemWith(r *client.Readiness, cause client.Cause) (p client.ReadinessPro
 // headlineWithoutMaster says whom this host waits for, and what runs on it.
 func (f Facts) headlineWithoutMaster(st client.Status) string {
 	text := fmt.Sprintf("%s cannot reach a master", st.Self)
-	if p, _ := problemWith(st.Readiness, client.CauseNoQuorum); len(p.Hosts) == 1 && f.Own.OtherLeads {
+	if p, _ := problemWith(st.Readiness, client.CauseNoQuorum); len(p.Hosts) == 1 && f.LocalHost.StoreVotesForOther {
 		text = fmt.Sprintf("%s cannot reach the master, %s", st.Self, p.Hosts[0])
 	} else if len(p.Hosts) > 0 {
 		text = fmt.Sprintf("%s has no quorum, and waits for %s", st.Self, shortList(p.Hosts, len(p.Hosts)))
 	}
-	switch n := len(f.Own.Running); {
-	case f.Own.Witness || !f.Own.Listed:
+	switch n := len(f.LocalHost.Running); {
+	case f.LocalHost.Witness || !f.LocalHost.Listed:
 	case n == 0:
 		text += "; no VM runs on this host"
 	default:
-		text += fmt.Sprintf("; %s %s on this host", plain.Count(n, "VM"), plain.Pick(n, "runs", "run"))
+		text += fmt.Sprintf("; %s %s on this host", plain.Count(n, "VM"), plain.SingularOrPlural(n, "runs", "run"))
 	}
 	if r := st.Readiness; r != nil && r.State == client.ReadinessNotReady && r.Problems[0].Cause != client.CauseNoQuorum {
 		return text + ". " + r.Summary
@@ -60,12 +60,12 @@ func (f Facts) withoutMaster(st client.Status) client.Summary {
 		Affected: "This host starts no protected VM without a master.",
 	}
 	isolated := st.Local.State == string(haven.VerdictIsolated)
-	if names, w := f.Own.Running, st.Local.Watchdog; len(names) > 0 && w != nil && w.ResetsIn > 0 {
-		s.Affected = counted(names, len(names), "goes", "go") + " down when the watchdog resets this host. " + s.Affected
+	if names, w := f.LocalHost.Running, st.Local.Watchdog; len(names) > 0 && w != nil && w.ResetsIn > 0 {
+		s.Affected = vmClause(names, len(names), "goes", "go") + " down when the watchdog resets this host. " + s.Affected
 	} else if len(names) > 0 && isolated {
-		s.Affected = counted(names, len(names), "keeps", "keep") + " running here, unless an isolation policy says otherwise. " + s.Affected
+		s.Affected = vmClause(names, len(names), "keeps", "keep") + " running here, unless an isolation policy says otherwise. " + s.Affected
 	} else if len(names) > 0 {
-		s.Affected = counted(names, len(names), "keeps", "keep") + " running here. " + s.Affected
+		s.Affected = vmClause(names, len(names), "keeps", "keep") + " running here. " + s.Affected
 	}
 	if p, found := problemWith(st.Readiness, client.CauseSecondMaster); found {
 		s.Title, s.Happened = "The cluster has two masters", p.Text()+"."
@@ -103,7 +103,7 @@ func (f Facts) withoutQuorum(s client.Summary, st client.Status, p client.Readin
 	switch {
 	case len(up) > 0 && !pair:
 		s.Title = fmt.Sprintf("%s is cut off from %s", st.Self, shortList(up, len(up)))
-		s.Happened += fmt.Sprintf(" The storage heartbeats show that %s %s up.", shortList(up, len(up)), plain.Pick(len(up), "is", "are"))
+		s.Happened += fmt.Sprintf(" The storage heartbeats show that %s %s up.", shortList(up, len(up)), plain.SingularOrPlural(len(up), "is", "are"))
 		a = advise(client.SeverityCritical, "Leave the hosts on, and repair the management network between them. There may be a master on the other side: run 'haven status' on %s.", up[0])
 	case len(off) > 0:
 		s.Host = off[0]
@@ -131,11 +131,11 @@ func (f Facts) withoutQuorum(s client.Summary, st client.Status, p client.Readin
 // forHostOfPair returns the advice for one of two hosts that reaches neither the other nor a master.
 func (f Facts) forHostOfPair(other haven.HostID) advice {
 	switch {
-	case f.Own.OtherLeads:
+	case f.LocalHost.StoreVotesForOther:
 		return advise(client.SeverityCritical, "Repair the network between the two hosts. Do not recover the quorum here.")
-	case f.Own.FailedStore != "":
+	case f.LocalHost.FailedStore != "":
 		return advise(client.SeverityCritical, "Repair the store ('haven store check %s' tests it), or bring %s back. Both are unreachable, so check the switch first.",
-			plain.ShellQuote(f.Own.FailedStore), other)
+			plain.ShellQuote(f.LocalHost.FailedStore), other)
 	}
 	return advise(client.SeverityCritical, "Bring %s back: check the power, the network and havend there.", other)
 }
@@ -153,7 +153,7 @@ func (f Facts) mayBeDown(hosts []haven.HostID) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return " " + counted(names, len(names), "was on an unreachable host and may be down.", "were on the unreachable hosts and may be down.")
+	return " " + vmClause(names, len(names), "was on an unreachable host and may be down.", "were on the unreachable hosts and may be down.")
 }
 
 func writesHeartbeats(h client.Host) bool {

@@ -29,7 +29,7 @@ func (f Facts) ofClusterOutage(in client.Incident) client.Summary {
 	if !in.SuspectedAt.IsZero() {
 		s.Happened = fmt.Sprintf("The whole cluster went down%s, and had a master again after %s.", f.ago(in.SuspectedAt), plain.Duration(in.OpenedAt.Sub(in.SuspectedAt)))
 	}
-	s.Affected = f.affected(in, verdictText{one: "is on a host that has not returned", many: "are on hosts that have not returned"})
+	s.Affected = f.describeAffectedVMs(in, verdictText{singular: "is on a host that has not returned", plural: "are on hosts that have not returned"})
 	var away, stayed []haven.HostID
 	for _, id := range in.Missing {
 		if f.host(id).Connected {
@@ -43,7 +43,7 @@ func (f Facts) ofClusterOutage(in client.Incident) client.Summary {
 		s.Happened = fmt.Sprintf("The cluster came back from an outage%s, in which %s kept running but could not be reached.", f.ago(in.OpenedAt), shortList(stayed, len(stayed)))
 	}
 	a := advise(client.SeverityOK, "Nothing: the hosts have rejoined. Their logs may show why they went down.")
-	switch action := slices.IndexFunc(f.Actions, func(r client.ActionRequired) bool { return concerns(r, in) }); {
+	switch action := slices.IndexFunc(f.Actions, func(r client.ActionRequired) bool { return incidentAwaitsAction(r, in) }); {
 	case f.Stale:
 		a = restoreMaster()
 	case action >= 0 && in.Step != haven.StepClosed:
@@ -70,15 +70,15 @@ func (f Facts) withOutageMerged(all []client.Summary, incidents []client.Inciden
 		var others []client.Summary
 		for _, s := range slices.Delete(all, i, i+1) {
 			h := f.host(s.Host)
-			missing := slices.Contains(in.Missing, s.Host) && !h.Connected && !contradicted(h) && h.Impostor == "" && s.Severity != client.SeverityOK
-			if !missing || repairs(s) && repairs(outage) && s.Command != outage.Command {
+			missing := slices.Contains(in.Missing, s.Host) && !h.Connected && !proofContradicted(h) && h.Impostor == "" && s.Severity != client.SeverityOK
+			if !missing || commandChangesState(s) && commandChangesState(outage) && s.Command != outage.Command {
 				others = append(others, s)
 				continue
 			}
 			if len(away) == 0 {
 				outage.Happened += " " + s.Happened
 			}
-			if critical := outage.Severity == client.SeverityCritical; !repairs(outage) && (repairs(s) || !critical && len(away) == 0) {
+			if critical := outage.Severity == client.SeverityCritical; !commandChangesState(outage) && (commandChangesState(s) || !critical && len(away) == 0) {
 				outage = adviceOf(s).applyTo(outage)
 				outage.Host = s.Host
 				if critical {
@@ -88,14 +88,14 @@ func (f Facts) withOutageMerged(all []client.Summary, incidents []client.Inciden
 			away = append(away, s.Host)
 		}
 		if len(away) > 0 {
-			outage.Title += fmt.Sprintf(", and %s %s not returned", shortList(away, len(away)), plain.Pick(len(away), "has", "have"))
+			outage.Title += fmt.Sprintf(", and %s %s not returned", shortList(away, len(away)), plain.SingularOrPlural(len(away), "has", "have"))
 		}
 		all = slices.Insert(others, 0, outage)
 	}
 	return all
 }
 
-// repairs reports whether a summary's command changes something.
-func repairs(s client.Summary) bool {
+// commandChangesState reports whether a summary's command changes something.
+func commandChangesState(s client.Summary) bool {
 	return s.Command == startAgent || s.Step != "" && s.Step != holds.StepInspect
 }

@@ -30,8 +30,8 @@ type Shutdown struct {
 	NotReady []string
 }
 
-// planned returns the summary of the work that has a host in maintenance.
-func (f Facts) planned(h client.Host) (s client.Summary, found bool) {
+// plannedWorkSummary returns the summary of the work that has a host in maintenance.
+func (f Facts) plannedWorkSummary(h client.Host) (s client.Summary, found bool) {
 	switch r := f.Work.Roll; {
 	case h.Maintenance == nil:
 		return s, false
@@ -43,10 +43,10 @@ func (f Facts) planned(h client.Host) (s client.Summary, found bool) {
 	return f.ofMaintenance(h), true
 }
 
-// expected reports whether a host's state is what its maintenance leads to: it is off or booting,
+// explainedByMaintenance reports whether a host's state is what its maintenance leads to: it is off or booting,
 // its agent is stopped, or it is healthy.
-func (f Facts) expected(h client.Host) bool {
-	if h.Maintenance == nil || h.Impostor != "" || contradicted(h) || h.Fenced != nil || h.StorageCut != nil || h.WrongDevice != "" {
+func (f Facts) explainedByMaintenance(h client.Host) bool {
+	if h.Maintenance == nil || h.Impostor != "" || proofContradicted(h) || h.Fenced != nil || h.StorageCut != nil || h.WrongDevice != "" {
 		return false
 	}
 	if slices.ContainsFunc(f.Actions, func(a client.ActionRequired) bool { return a.Host == h.Host }) {
@@ -72,7 +72,7 @@ func (f Facts) ofPlannedWork(st client.Status, hosts []haven.HostID) (all []clie
 		all = append(all, f.ofRoll())
 	}
 	for _, id := range hosts {
-		if h := f.host(id); f.expected(h) && (r == nil || r.Host != id) {
+		if h := f.host(id); f.explainedByMaintenance(h) && (r == nil || r.Host != id) {
 			all = append(all, f.ofMaintenance(h))
 		}
 	}
@@ -82,10 +82,10 @@ func (f Facts) ofPlannedWork(st client.Status, hosts []haven.HostID) (all []clie
 	return all
 }
 
-// withWorkingAdvice returns a, unless it advises ending a maintenance that cannot be ended by hand, such as
+// preferPlannedWorkAdvice returns a, unless it advises ending a maintenance that cannot be ended by hand, such as
 // one that belongs to a roll or a cluster shutdown. It then returns the advice for that work.
-func (f Facts) withWorkingAdvice(a advice, host haven.HostID) advice {
-	if s, found := f.planned(f.host(host)); found && a.step == "end-maintenance" && s.Step != a.step {
+func (f Facts) preferPlannedWorkAdvice(a advice, host haven.HostID) advice {
+	if s, found := f.plannedWorkSummary(f.host(host)); found && a.step == "end-maintenance" && s.Step != a.step {
 		return adviceOf(s)
 	}
 	return a
@@ -109,7 +109,7 @@ func (f Facts) stoppedOn(hosts ...haven.HostID) string {
 	if len(names) == 0 {
 		return "No protected VM is down because of this."
 	}
-	return counted(names, total, "is down, and starts again afterwards.", "are down, and start again afterwards.")
+	return vmClause(names, total, "is down, and starts again afterwards.", "are down, and start again afterwards.")
 }
 
 func (f Facts) ofMaintenance(h client.Host) client.Summary {
@@ -119,7 +119,7 @@ func (f Facts) ofMaintenance(h client.Host) client.Summary {
 		Happened: fmt.Sprintf("%s put %s into maintenance%s%s, so it gets no VMs and is not fenced.", m.By, h.Host, f.ago(m.At), inBrackets(m.Reason)),
 	}
 	if h.VMs > 0 && h.Connected {
-		s.Affected += fmt.Sprintf(" %s still on the host.", plain.Count(h.VMs, "VM")+plain.Pick(h.VMs, " is", " are"))
+		s.Affected += fmt.Sprintf(" %s still on the host.", plain.Count(h.VMs, "VM")+plain.SingularOrPlural(h.VMs, " is", " are"))
 	}
 	switch {
 	case h.Removing:

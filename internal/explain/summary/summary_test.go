@@ -110,7 +110,7 @@ func checkIncident(t *testing.T, h client.Host, step haven.Step, proof haven.Pro
 		s := f.OfIncident(in)
 		checkForm(t, s)
 		if all := text(s); !strings.Contains(s.Affected, "web") || in.Proof == nil && strings.Contains(all, "was off") ||
-			responds(h.Verdict) && strings.Contains(all, "fence confirm") {
+			verdictShowsLife(h.Verdict) && strings.Contains(all, "fence confirm") {
 			t.Fatalf("%s, %s, proof %q, hold %q: %s", h.Verdict, step, proof, h.Hold.Reason, all)
 		}
 	}
@@ -329,7 +329,7 @@ func TestHostThatReportsIsNotCalledSilent(t *testing.T) {
 func TestDifferentStoresBlameNeitherHost(t *testing.T) {
 	h := client.Host{Host: "h2", Verdict: haven.VerdictStorageLost, Registered: true, Connected: true, VMs: 1}
 	f := factsOf(h)
-	f.OtherStore = func(haven.HostID) string { return "nfs1" }
+	f.MismatchedStore = func(haven.HostID) string { return "nfs1" }
 	s := f.OfHost(h, nil)
 	checkForm(t, s)
 	if !strings.Contains(s.Title, "different heartbeat stores") || s.Command != "haven store check nfs1" || strings.Contains(s.Affected, "hang") {

@@ -24,9 +24,9 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 		a = advise(client.SeverityWarning, "Its UEFI and TPM state was replaced. For details, run:").withCommand("haven vms %s", plain.ShellQuote(v.Name))
 	}
 	if v.Hold.Reason != "" {
-		s.Happened = cause(v.Hold.Reason, plain.Hold(v.Hold, f.Names))
+		s.Happened = holdSentence(v.Hold.Reason, plain.Hold(v.Hold, f.Names))
 		a = f.forVMHold(v.Hold, v.Owner, v.Name)
-		if work, found := f.planned(f.host(v.Owner)); found && v.Hold.Reason == haven.HoldMaintenance {
+		if work, found := f.plannedWorkSummary(f.host(v.Owner)); found && v.Hold.Reason == haven.HoldMaintenance {
 			s.Happened = work.Happened
 		}
 	}
@@ -40,7 +40,7 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 				s.Happened += fmt.Sprintf(" %s was %s.", v.Name, VMState(*latest, w))
 			case k == fateOnHost:
 				t := verdictTextOf(currentVerdict(*latest, f.host(latest.Host)))
-				state, _ := t.about(f.conditionOf(v.Owner, v.Name))
+				state, _ := t.vmPredicates(f.conditionOf(v.Owner, v.Name))
 				s.Affected = fmt.Sprintf("%s %s.", v.Name, state)
 				a = adviceOf(about)
 			}
@@ -49,9 +49,9 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 	if t, ok := f.ofTrouble(v); ok && (a.severity == client.SeverityOK || v.StorageProblem+v.NetworkProblem != "" && v.Hold.Reason == "" && v.Incident == "") {
 		s, a = t, adviceOf(t)
 	} else if v.Crashes != nil {
-		s.Happened += fmt.Sprintf(" %s %s.", v.Name, f.Crashed(*v.Crashes))
+		s.Happened += fmt.Sprintf(" %s %s.", v.Name, f.CrashClause(*v.Crashes))
 	}
-	if f.holds(haven.HoldStorageOutage) && v.State.Present() {
+	if f.hasClusterHold(haven.HoldStorageOutage) && v.State.Present() {
 		t := clusterHold(haven.HoldStorageOutage)
 		s.Title, s.Happened, a = t.title, fmt.Sprintf(t.happened, ""), t.advice
 		s.Affected = fmt.Sprintf("%s is still on %s, and may hang or pause if its disks are on that storage.", v.Name, v.Owner)
@@ -120,8 +120,8 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 		one, many = "is down", "are down"
 	}
 	s := client.Summary{
-		Of: "vm", Host: a.Host, Incident: a.Incident, Title: plain.Count(a.Count, "VM") + " " + plain.Pick(a.Count, one, many),
-		Happened: cause(a.Reason, cmp.Or(a.Why, a.Summary)), Affected: counted(names, a.Count, one, many) + ".",
+		Of: "vm", Host: a.Host, Incident: a.Incident, Title: plain.Count(a.Count, "VM") + " " + plain.SingularOrPlural(a.Count, one, many),
+		Happened: holdSentence(a.Reason, cmp.Or(a.Why, a.Summary)), Affected: vmClause(names, a.Count, one, many) + ".",
 	}
 	if a.Count == 1 && len(names) == 1 {
 		s.Title = names[0] + " " + one
@@ -138,14 +138,14 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 // ofHeldVMs summarises VMs that are held for one reason.
 func (f Facts) ofHeldVMs(h client.Held) client.Summary {
 	return f.forVMHold(h.Hold, h.Host, h.VMs[0]).applyTo(client.Summary{
-		Of: "vm", Host: h.Host, Title: plain.Count(h.Count, "VM") + plain.Pick(h.Count, " is waiting", " are waiting"),
-		Happened: cause(h.Hold.Reason, plain.Hold(h.Hold, f.Names)), Affected: counted(h.VMs, h.Count, "is affected.", "are affected."),
+		Of: "vm", Host: h.Host, Title: plain.Count(h.Count, "VM") + plain.SingularOrPlural(h.Count, " is waiting", " are waiting"),
+		Happened: holdSentence(h.Hold.Reason, plain.Hold(h.Hold, f.Names)), Affected: vmClause(h.VMs, h.Count, "is affected.", "are affected."),
 	})
 }
 
-// cause returns the details of a hold as a sentence. Details stored by older versions may suggest "haven
+// holdSentence returns the details of a hold as a sentence. Details stored by older versions may suggest "haven
 // fence confirm" even for a running host, so such details are replaced by the hold's title.
-func cause(reason, details string) string {
+func holdSentence(reason, details string) string {
 	switch {
 	case strings.Contains(details, "fence confirm"):
 		details = plain.HoldTitle(reason)

@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Crashed describes a VM's crashes, as a clause that follows its name.
-func (f Facts) Crashed(c client.Crashes) string {
+// CrashClause describes a VM's crashes, as a clause that follows its name.
+func (f Facts) CrashClause(c client.Crashes) string {
 	if c.Count == 1 {
 		return fmt.Sprintf("crashed on %s%s", c.Host, f.ago(c.Last))
 	}
@@ -29,7 +29,7 @@ func runsAfterCrashes(v client.VM) bool {
 func (f Facts) ofCrashes(v client.VM) client.Summary {
 	s := client.Summary{
 		Of: "vm", Host: v.Owner, Title: v.Name + " crashed repeatedly",
-		Happened: v.Name + " " + f.Crashed(*v.Crashes) + ".", Affected: fmt.Sprintf("%s is running again on %s.", v.Name, v.Owner),
+		Happened: v.Name + " " + f.CrashClause(*v.Crashes) + ".", Affected: fmt.Sprintf("%s is running again on %s.", v.Name, v.Owner),
 	}
 	return advise(client.SeverityWarning, "Look for the cause in the kernel log of %s, and there in QEMU's log:", v.Crashes.Host).
 		withCommand("tail -n 50 %s", plain.ShellQuote("/var/log/libvirt/qemu/"+v.Name+".log")).applyTo(s)
@@ -80,14 +80,14 @@ func (f Facts) alsoAffected(in client.Incident) (parts []string) {
 		names[v.Saved] = append(names[v.Saved], v.Name)
 	}
 	if saved := names[true]; len(saved) > 0 {
-		parts = append(parts, counted(saved, len(saved), "was", "were")+" saved at the time, as for a cold backup, and not restarted")
+		parts = append(parts, vmClause(saved, len(saved), "was", "were")+" saved at the time, as for a cold backup, and not restarted")
 	}
 	if off := names[false]; len(off) > 0 {
-		parts = append(parts, counted(off, len(off), "was", "were")+" shut off at the time, and not restarted")
+		parts = append(parts, vmClause(off, len(off), "was", "were")+" shut off at the time, and not restarted")
 	}
 	for _, v := range in.VMs {
 		if v.Crashes != nil && len(parts) < namedItems {
-			parts = append(parts, v.Name+" then "+f.Crashed(*v.Crashes))
+			parts = append(parts, v.Name+" then "+f.CrashClause(*v.Crashes))
 		}
 	}
 	return parts

@@ -55,10 +55,10 @@ func (s State) Next(r Round) State {
 				seen[host] = answer[i]
 			}
 		}
-		hosts := byCarrier(seen, r.Users[n], s.Networks[n].Hosts)
-		byProbe(seen, hosts)
+		hosts := evaluateLinks(seen, r.Users[n], s.Networks[n].Hosts)
+		applyProbeResults(seen, hosts)
 		for host, st := range hosts {
-			hosts[host] = st.after(s.Of(n, host), r.Now)
+			hosts[host] = st.withHistory(s.Of(n, host), r.Now)
 		}
 		for host, last := range s.Networks[n].Hosts {
 			if _, answered := seen[host]; !answered && r.Now.Sub(last.answered) < keepFor {
@@ -66,15 +66,15 @@ func (s State) Next(r Round) State {
 			}
 		}
 		next.Networks[n] = summarize(hosts)
-		next.Faults = next.Faults || len(next.Networks[n].Faulty) > 0
+		next.HasFaults = next.HasFaults || len(next.Networks[n].Faulty) > 0
 	}
 	return next
 }
 
-// byCarrier returns each host's status from the state of its links. It omits hosts on which the network
+// evaluateLinks returns each host's status from the state of its links. It omits hosts on which the network
 // is not meant to have an uplink. A host that once had a network card on this network is expected to
 // have an uplink, even if most other hosts have lost theirs.
-func byCarrier(seen map[haven.HostID]Observation, users map[haven.HostID]bool, last map[haven.HostID]Status) map[haven.HostID]Status {
+func evaluateLinks(seen map[haven.HostID]Observation, users map[haven.HostID]bool, last map[haven.HostID]Status) map[haven.HostID]Status {
 	count, physical := map[Carrier]int{}, 0
 	for _, o := range seen {
 		if count[o.Carrier]++; o.Physical {
@@ -102,22 +102,24 @@ func byCarrier(seen map[haven.HostID]Observation, users map[haven.HostID]bool, l
 }
 
 func (p *Probe) hears(sender *Probe) bool {
-	return p != sender && slices.ContainsFunc(p.Heard, func(s Stamp) bool { return s.Run == sender.Own.Run && s.Count+maxLag >= sender.Own.Count })
+	return p != sender && slices.ContainsFunc(p.Heard, func(s Stamp) bool { return s.Run == sender.OwnStamp.Run && s.Count+maxLag >= sender.OwnStamp.Count })
 }
 
-// byProbe corrects the result of hosts that have a carrier. Silence counts against a host only while
+// applyProbeResults corrects the result of hosts that have a carrier. Silence counts against a host only while
 // two others hear each other, or another one reaches a gateway (P5).
-func byProbe(seen map[haven.HostID]Observation, hosts map[haven.HostID]Status) {
+func applyProbeResults(seen map[haven.HostID]Observation, hosts map[haven.HostID]Status) {
 	var senders, connected []*Probe
 	gateway, unblamed := false, 0
 	for host, o := range seen {
 		if hosts[host].canProbe && o.Probe.Sent {
-			senders, gateway = append(senders, o.Probe), gateway || o.Probe.Gateway
+			senders, gateway = append(senders, o.Probe), gateway || o.Probe.GatewayAnswers
 		}
 	}
 	for _, p := range senders {
 		// Hosts behind a switch that has lost its own uplink still hear each other.
-		if slices.ContainsFunc(senders, func(q *Probe) bool { return p.hears(q) && q.hears(p) && (!gateway || p.Gateway || q.Gateway) }) {
+		if slices.ContainsFunc(senders, func(q *Probe) bool {
+			return p.hears(q) && q.hears(p) && (!gateway || p.GatewayAnswers || q.GatewayAnswers)
+		}) {
 			connected = append(connected, p)
 		}
 		if !p.Failed {
@@ -133,7 +135,7 @@ func byProbe(seen map[haven.HostID]Observation, hosts map[haven.HostID]Status) {
 		switch {
 		case slices.Contains(connected, p), hears && !p.Sent && (!p.Sending || !p.Failed):
 			st.Works, st.probeFailed, st.Detail = haven.Yes, haven.No, "it hears the probes of other hosts"
-		case p.Gateway:
+		case p.GatewayAnswers:
 			st.Works, st.probeFailed, st.Detail = haven.Yes, haven.No, "a gateway answers"
 		case hears:
 			st.fail("it has a link, but other hosts do not hear its probes")
@@ -144,7 +146,7 @@ func byProbe(seen map[haven.HostID]Observation, hosts map[haven.HostID]Status) {
 		case len(connected) > 0:
 			st.Works, st.Detail = haven.Unknown, "the probe has no result yet"
 		case unblamed > 1:
-			st.Works, st.Unheard, st.Detail = haven.Unknown, true, "it has a link, but no two hosts hear each other's probes"
+			st.Works, st.NoProbesHeard, st.Detail = haven.Unknown, true, "it has a link, but no two hosts hear each other's probes"
 		}
 		hosts[host] = st
 	}
@@ -152,8 +154,8 @@ func byProbe(seen map[haven.HostID]Observation, hosts map[haven.HostID]Status) {
 
 func (s *Status) fail(why string) { s.Works, s.probeFailed, s.Detail = haven.No, haven.Yes, why }
 
-// after adds the history to a new result.
-func (s Status) after(last Status, now time.Time) Status {
+// withHistory adds the history to a new result.
+func (s Status) withHistory(last Status, now time.Time) Status {
 	s.answered, s.Since, s.Failures = now, last.Since, last.Failures
 	if s.Works != last.Works || s.Since.IsZero() {
 		if s.Since = now; s.Works == haven.No {

@@ -21,7 +21,7 @@ func round(seconds int64, hosts string) Round {
 	for i, word := range strings.Fields(hosts) {
 		o := Observation{Link: Link{Carrier: Carrier(word), Physical: word == "up" || word == "down"}}
 		if has := func(flags string) bool { return strings.ContainsAny(word, flags) }; has("+") {
-			o.Carrier, o.Probe = CarrierUp, &Probe{Listened: !has("n"), Sent: !has("ln"), Sending: !has("l"), Own: Stamp{uint64(i), 100}, Gateway: has("g"), Failed: has("f")}
+			o.Carrier, o.Probe = CarrierUp, &Probe{Listened: !has("n"), Sent: !has("ln"), Sending: !has("l"), OwnStamp: Stamp{uint64(i), 100}, GatewayAnswers: has("g"), Failed: has("f")}
 			if has("u") {
 				o.Carrier = CarrierUnknown
 			}
@@ -70,7 +70,7 @@ func TestVerdicts(t *testing.T) {
 		s := State{}.Next(round(1, hosts))
 		var got []string
 		for i := range strings.Fields(hosts) {
-			got = append(got, s.Of(br0, haven.HostID(fmt.Sprint(i))).Word())
+			got = append(got, s.Of(br0, haven.HostID(fmt.Sprint(i))).Label())
 		}
 		if s.Networks[br0].Widespread {
 			got = append(got, "widespread")

@@ -67,11 +67,11 @@ type Probe struct {
 	Sent     bool `json:"sent,omitempty"`
 	// Sending is set while it is one of the senders.
 	Sending bool `json:"sending,omitempty"`
-	// Own is the host's present stamp, and Heard the newest one of each sender that it hears.
-	Own   Stamp   `json:"own"`
-	Heard []Stamp `json:"heard,omitempty"`
-	// Gateway is set if a configured gateway answers.
-	Gateway bool `json:"gateway,omitempty"`
+	// OwnStamp is the host's present stamp, and Heard the newest one of each sender that it hears.
+	OwnStamp Stamp   `json:"own"`
+	Heard    []Stamp `json:"heard,omitempty"`
+	// GatewayAnswers is set if a configured gateway answers.
+	GatewayAnswers bool `json:"gateway,omitempty"`
 	// Failed is the last probe result that a master sent to the host. The host keeps it for the next
 	// master, which may have too few hosts left to determine it again.
 	Failed bool `json:"failed,omitempty"`
@@ -87,8 +87,8 @@ type Status struct {
 	Steady bool
 	// Failures counts the times that it went down, until it has worked for an hour.
 	Failures int
-	// Unheard is set if it is unknown because no two hosts hear each other.
-	Unheard bool
+	// NoProbesHeard is set if it is unknown because no two hosts hear each other.
+	NoProbesHeard bool
 
 	answered    time.Time
 	hadCard     bool // this master has seen a network card among its uplinks
@@ -99,8 +99,8 @@ type Status struct {
 // Recovering reports whether the network works again, but may be flapping.
 func (s Status) Recovering() bool { return s.Works == haven.Yes && s.Failures > 0 && !s.Steady }
 
-// Word returns "up", "down" or "unknown".
-func (s Status) Word() string {
+// Label returns "up", "down" or "unknown".
+func (s Status) Label() string {
 	switch s.Works {
 	case haven.Yes:
 		return "up"
@@ -127,8 +127,8 @@ type State struct {
 	Networks map[haven.GuestNetwork]Network
 	// Asked has the hosts that were asked, whether or not they answered.
 	Asked map[haven.HostID]bool
-	// Faults is set if any network has a faulty host.
-	Faults bool
+	// HasFaults is set if any network has a faulty host.
+	HasFaults bool
 }
 
 // Of returns the status of a network on a host.

@@ -19,7 +19,7 @@ const (
 	Report Source = iota
 	AgentHeartbeat
 	HelperHeartbeat
-	sources
+	sourceCount
 )
 
 // Limits of what a Tracker remembers.
@@ -32,9 +32,9 @@ const (
 
 // Period is the time in which a VM stopped. Seen is when it was last listed, and Gone when it was first
 // missing. Each is zero if unknown.
-type Period struct{ Seen, Gone time.Time }
+type Period struct{ LastSeen, FirstMissing time.Time }
 
-type list struct {
+type vmList struct {
 	since, at time.Time // of the first and the last one
 	vms       []haven.VMID
 	stopped   map[haven.VMID]Period
@@ -44,7 +44,7 @@ type list struct {
 type boot struct {
 	id          haven.BootID
 	first, last time.Time
-	lists       [sources]list
+	lists       [sourceCount]vmList
 	stamp       Stamp
 	wrote       time.Time                // when a disk of its VMs was last found changed
 	undated     time.Time                // when a heartbeat of unknown age was last found
@@ -102,7 +102,7 @@ func (t *Tracker) Observe(host haven.HostID, from Source, s Stamp) {
 		if l.stopped == nil || len(l.stopped) > maxStopped {
 			l.stopped = map[haven.VMID]Period{}
 		}
-		maps.DeleteFunc(l.stopped, func(_ haven.VMID, p Period) bool { return s.At.Sub(p.Gone) > keepFor })
+		maps.DeleteFunc(l.stopped, func(_ haven.VMID, p Period) bool { return s.At.Sub(p.FirstMissing) > keepFor })
 		for _, id := range l.vms {
 			l.stopped[id] = Period{l.at, s.At}
 		}
@@ -159,8 +159,8 @@ func (t *Tracker) ObserveUndated(host haven.HostID, id haven.BootID, found time.
 	}
 }
 
-// MissedEnd returns when the last heartbeat of a boot was found, if its age is unknown. Otherwise it returns zero.
-func (t *Tracker) MissedEnd(host haven.HostID, id haven.BootID) time.Time {
+// UndatedHeartbeatFoundAt returns when the last heartbeat of a boot was found, if its age is unknown. Otherwise it returns zero.
+func (t *Tracker) UndatedHeartbeatFoundAt(host haven.HostID, id haven.BootID) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if b := t.find(host, id); b != nil && b.undated.After(b.last) {
@@ -178,18 +178,18 @@ func (t *Tracker) AddStamp(host haven.HostID, s Stamp) {
 	}
 }
 
-// Boot returns when a boot was last seen, when a later one was first seen, and its stamp.
-func (t *Tracker) Boot(host haven.HostID, id haven.BootID) (p Period, s Stamp) {
+// BootEndPeriod returns when a boot was last seen, when a later one was first seen, and its stamp.
+func (t *Tracker) BootEndPeriod(host haven.HostID, id haven.BootID) (p Period, s Stamp) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	b := t.find(host, id)
 	if b == nil {
 		return p, s
 	}
-	p.Seen = b.last
+	p.LastSeen = b.last
 	for _, next := range t.hosts[host] {
-		if next.first.After(b.last) && (p.Gone.IsZero() || next.first.Before(p.Gone)) {
-			p.Gone = next.first
+		if next.first.After(b.last) && (p.FirstMissing.IsZero() || next.first.Before(p.FirstMissing)) {
+			p.FirstMissing = next.first
 		}
 	}
 	return p, b.stamp
@@ -205,11 +205,11 @@ func (t *Tracker) RunningSince(host haven.HostID, id haven.BootID, vm haven.VMID
 	return time.Time{}
 }
 
-// VM returns the period in which a VM stopped in a boot, according to the source that listed it last.
+// VMStopPeriod returns the period in which a VMStopPeriod stopped in a boot, according to the source that listed it last.
 // Sources whose latest list is older than since are ignored, because they missed what happened later.
 // Heartbeats also list VMs that are only starting, or are paused in a migration. If the reports
-// stopped listing the VM more than Interval earlier, they therefore take precedence.
-func (t *Tracker) VM(host haven.HostID, id haven.BootID, vm haven.VMID, since time.Time) (last Period) {
+// stopped listing the VMStopPeriod more than Interval earlier, they therefore take precedence.
+func (t *Tracker) VMStopPeriod(host haven.HostID, id haven.BootID, vm haven.VMID, since time.Time) (last Period) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	b := t.find(host, id)
@@ -219,14 +219,14 @@ func (t *Tracker) VM(host haven.HostID, id haven.BootID, vm haven.VMID, since ti
 	for _, l := range b.lists {
 		p := l.stopped[vm]
 		if slices.Contains(l.vms, vm) {
-			p.Seen = l.at
+			p.LastSeen = l.at
 		}
-		if !l.at.Before(since) && p.Seen.After(last.Seen) {
+		if !l.at.Before(since) && p.LastSeen.After(last.LastSeen) {
 			last = p
 		}
 	}
-	if r := b.lists[Report]; !r.at.IsZero() && last.Seen.Sub(r.at) < Interval && !slices.Contains(r.vms, vm) {
-		if p := r.stopped[vm]; last.Seen.Sub(cmp.Or(p.Gone, r.since)) > Interval {
+	if r := b.lists[Report]; !r.at.IsZero() && last.LastSeen.Sub(r.at) < Interval && !slices.Contains(r.vms, vm) {
+		if p := r.stopped[vm]; last.LastSeen.Sub(cmp.Or(p.FirstMissing, r.since)) > Interval {
 			return p
 		}
 	}

@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// shareWithin is how long a probe waits for an idle child before it starts another.
-	shareWithin = 100 * time.Millisecond
+	// idleChildWait is how long a probe waits for an idle child before it starts another.
+	idleChildWait = 100 * time.Millisecond
 	// keepSpares is how long extra children are kept after the last slow probe.
 	keepSpares = time.Minute
 )
 
-// children is a pool of child processes. While probes are fast, they share one. While they are slow,
+// childPool is a pool of child processes. While probes are fast, they share one. While they are slow,
 // the pool keeps the extra ones: starting them again for each round would add to the load of a host
 // that is already overloaded.
-type children struct {
+type childPool struct {
 	config storagebeat.ChildConfig
 	idle   chan *storagebeat.Child
 
@@ -26,17 +26,17 @@ type children struct {
 	lastSlow time.Time
 }
 
-func newChildren(config storagebeat.ChildConfig) *children {
-	return &children{config: config, idle: make(chan *storagebeat.Child, 2*maxProbes)}
+func newChildPool(config storagebeat.ChildConfig) *childPool {
+	return &childPool{config: config, idle: make(chan *storagebeat.Child, 2*maxProbes)}
 }
 
 // use calls probe with exclusive use of a child.
-func (c *children) use(probe func(*storagebeat.Child) error) (err error) {
+func (c *childPool) use(probe func(*storagebeat.Child) error) (err error) {
 	begun := time.Now()
 	var child *storagebeat.Child
 	select {
 	case child = <-c.idle:
-	case <-time.After(shareWithin):
+	case <-time.After(idleChildWait):
 		if child, err = storagebeat.NewChild(c.config); err != nil {
 			return err
 		}
@@ -49,10 +49,10 @@ func (c *children) use(probe func(*storagebeat.Child) error) (err error) {
 }
 
 // keep puts a child back into the pool if that still needs it, and reports whether it did.
-func (c *children) keep(child *storagebeat.Child, took time.Duration) bool {
+func (c *childPool) keep(child *storagebeat.Child, took time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if took >= shareWithin {
+	if took >= idleChildWait {
 		c.lastSlow = time.Now()
 	}
 	wanted := 1
@@ -67,7 +67,7 @@ func (c *children) keep(child *storagebeat.Child, took time.Duration) bool {
 }
 
 // close ends the idle children.
-func (c *children) close() (err error) {
+func (c *childPool) close() (err error) {
 	for {
 		select {
 		case child := <-c.idle:

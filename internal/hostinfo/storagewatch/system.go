@@ -19,14 +19,14 @@ const (
 
 // System is the Host of a real machine. It probes in child processes.
 type System struct {
-	children *children
+	children *childPool
 	locating chan struct{} // holds a token during Locate
 }
 
 // NewSystem returns a System whose children run command; see storagebeat.ChildMain.
 func NewSystem(command []string) *System {
 	return &System{
-		children: newChildren(storagebeat.ChildConfig{Command: command, Timeout: probeTimeout}),
+		children: newChildPool(storagebeat.ChildConfig{Command: command, Timeout: probeTimeout}),
 		locating: make(chan struct{}, 1),
 	}
 }

@@ -124,15 +124,15 @@ func (r *Reader) isOVSBridge(ctx context.Context, name string) bool {
 	return found
 }
 
-// virtual reads a device about which the kernel shows nothing. It may be a bridge of Open vSwitch.
-func (r *Reader) virtual(ctx context.Context, name string, exists bool) Result {
+// readVirtualDevice reads a device about which the kernel shows nothing. It may be a bridge of Open vSwitch.
+func (r *Reader) readVirtualDevice(ctx context.Context, name string, exists bool) Result {
 	switch {
 	case r.isOVSBridge(ctx, name):
 		bridge := r.ovs[name]
-		res := anyOf(name, r.ovsLinks(ctx, bridge))
+		res := combineLinks(name, r.ovsLinks(ctx, bridge))
 		res.VLAN = bridge.tag
 		return res
-	case r.ovsErr != nil && (!errors.Is(r.ovsErr, fs.ErrNotExist) || r.has("ovs-system", "") || r.has("ovs-netdev", "")):
+	case r.ovsErr != nil && (!errors.Is(r.ovsErr, fs.ErrNotExist) || r.hasAttribute("ovs-system", "") || r.hasAttribute("ovs-netdev", "")):
 		return result(guestnet.CarrierUnknown, "cannot read Open vSwitch: "+plain.Error(r.ovsErr))
 	case exists:
 		return result(guestnet.NoUplink, name+" has no uplink")

@@ -51,7 +51,7 @@ func (r *Reader) Read(ctx context.Context, device string, vlan uint16) Result {
 		res.VLAN = vlan
 	}
 	// The host's own port of a bridge is usually not in the guests' VLANs, so tagged probes use the uplinks.
-	if res.MayWork() && vlan == 0 && r.has(device, "bridge") && r.text(device, "bridge/vlan_filtering") != "1" {
+	if res.MayWork() && vlan == 0 && r.hasAttribute(device, "bridge") && r.readAttribute(device, "bridge/vlan_filtering") != "1" {
 		res.Devices = []string{device}
 	}
 	return res
@@ -61,12 +61,12 @@ func result(c guestnet.Carrier, detail string) Result {
 	return Result{Link: guestnet.Link{Carrier: c, Detail: detail}}
 }
 
-func (r *Reader) has(device, file string) bool {
+func (r *Reader) hasAttribute(device, file string) bool {
 	_, err := os.Lstat(filepath.Join(r.Dir, device, file))
 	return err == nil
 }
 
-func (r *Reader) text(device, file string) string {
+func (r *Reader) readAttribute(device, file string) string {
 	data, _ := os.ReadFile(filepath.Join(r.Dir, device, file)) // A device may vanish at any time.
 	return strings.TrimSpace(string(data))
 }
@@ -89,25 +89,25 @@ func (r *Reader) inspect(ctx context.Context, name string) Result {
 		return result(guestnet.CarrierUnknown, plain.Error(err))
 	}
 	// The kernel links the ports of a bridge, the members of a bond or team, and the parent of a VLAN or macvlan.
-	bridge := r.has(name, "bridge")
+	bridge := r.hasAttribute(name, "bridge")
 	var lower []Result
 	for _, e := range entries {
 		// A guest's tap device keeps a bridge up, but leads nowhere.
-		if port, ok := strings.CutPrefix(e.Name(), "lower_"); ok && !r.has(port, "tun_flags") {
+		if port, ok := strings.CutPrefix(e.Name(), "lower_"); ok && !r.hasAttribute(port, "tun_flags") {
 			res := r.device(ctx, port)
-			if bridge && res.MayWork() && r.text(port, "brport/state") != forwarding {
+			if bridge && res.MayWork() && r.readAttribute(port, "brport/state") != forwarding {
 				res.Carrier, res.Detail = guestnet.CarrierDown, "its port "+port+" is not forwarding"
 			}
 			lower = append(lower, res)
 		}
 	}
-	res := anyOf(name, lower)
-	switch physical := r.has(name, "device"); {
+	res := combineLinks(name, lower)
+	switch physical := r.hasAttribute(name, "device"); {
 	case physical, len(lower) == 0 && !bridge && r.leadsOut(name) && !r.isOVSBridge(ctx, name):
 		res = result(guestnet.CarrierUp, name+" has a carrier")
-		res.Physical = physical || r.has(name, "bonding") // A bond whose cards have vanished is still the uplink.
+		res.Physical = physical || r.hasAttribute(name, "bonding") // A bond whose cards have vanished is still the uplink.
 	case len(lower) == 0 && !bridge:
-		return r.virtual(ctx, name, err == nil)
+		return r.readVirtualDevice(ctx, name, err == nil)
 	}
 	// A bond without link monitoring has a carrier whatever its members have, and one with fewer
 	// than min_links members has none. So both must agree.
@@ -116,7 +116,7 @@ func (r *Reader) inspect(ctx context.Context, name string) Result {
 			res.Carrier, res.Detail = carrier, why
 		}
 	}
-	if active := r.text(name, "bonding/active_slave"); active != "" && res.Carrier == guestnet.CarrierUp {
+	if active := r.readAttribute(name, "bonding/active_slave"); active != "" && res.Carrier == guestnet.CarrierUp {
 		res.Link = r.device(ctx, active).Link
 	}
 	if res.Carrier == guestnet.CarrierUp && r.lacksPartner(name) {
@@ -134,7 +134,7 @@ const forwarding = "3"
 // leadsOut reports whether a virtual device without lower devices is meant as a link, like a veth,
 // a tunnel or an empty bond, and unlike a dummy.
 func (r *Reader) leadsOut(name string) bool {
-	return r.text(name, "iflink") != r.text(name, "ifindex") || strings.Contains(r.text(name, "uevent"), "DEVTYPE=")
+	return r.readAttribute(name, "iflink") != r.readAttribute(name, "ifindex") || strings.Contains(r.readAttribute(name, "uevent"), "DEVTYPE=")
 }
 
 func (r *Reader) carrier(name string) (guestnet.Carrier, string) {
@@ -150,9 +150,9 @@ func (r *Reader) carrier(name string) (guestnet.Carrier, string) {
 	return guestnet.CarrierUp, ""
 }
 
-// anyOf combines redundant links. Beside a network card, virtual links do not count: they lead to
+// combineLinks combines redundant links. Beside a network card, virtual links do not count: they lead to
 // containers or to guests' firewalls.
-func anyOf(name string, links []Result) Result {
+func combineLinks(name string, links []Result) Result {
 	physical := slices.ContainsFunc(links, func(l Result) bool { return l.Physical })
 	for _, carrier := range []guestnet.Carrier{guestnet.CarrierUp, guestnet.CarrierUnknown, guestnet.CarrierDown} {
 		var details, devices []string
@@ -163,7 +163,7 @@ func anyOf(name string, links []Result) Result {
 		}
 		if len(details) > 0 {
 			slices.Sort(details)
-			return Result{Link: guestnet.Link{Carrier: carrier, Detail: plain.JoinSome(details, 4), Physical: physical}, Devices: devices}
+			return Result{Link: guestnet.Link{Carrier: carrier, Detail: plain.JoinAtMost(details, 4), Physical: physical}, Devices: devices}
 		}
 	}
 	return result(guestnet.NoUplink, name+" has no uplink")

@@ -50,11 +50,11 @@ type Report struct {
 
 // sample is the use between two readings.
 type sample struct {
-	cpu, other int
-	vms        map[haven.VMID]int
-	short      bool
-	// changed means that a VM came or went. Its CPU time then counts as other.
-	changed bool
+	cpu, other     int
+	vms            map[haven.VMID]int
+	memoryPressure bool
+	// vmSetChanged means that a VM came or went. Its CPU time then counts as other.
+	vmSetChanged bool
 }
 
 // Window turns readings into reports. The zero value is empty.
@@ -81,8 +81,8 @@ func (w *Window) Add(now time.Time, c Counters) *Report {
 			s.other = max(0, s.other-s.vms[id])
 		}
 	}
-	s.changed = len(s.vms) != len(c.VMs) || len(s.vms) != len(last.VMs)
-	s.short = c.Stalled-last.Stalled >= took*stalledPercent/100 || float64(c.SwappedIn)-float64(last.SwappedIn) >= swapInRate*took.Seconds()
+	s.vmSetChanged = len(s.vms) != len(c.VMs) || len(s.vms) != len(last.VMs)
+	s.memoryPressure = c.Stalled-last.Stalled >= took*stalledPercent/100 || float64(c.SwappedIn)-float64(last.SwappedIn) >= swapInRate*took.Seconds()
 	w.samples = append(w.samples[max(0, len(w.samples)+1-samplesKept):], s)
 	return w.report(s)
 }
@@ -91,18 +91,18 @@ func (w *Window) report(latest sample) *Report {
 	r := &Report{
 		Full: len(w.samples) == samplesKept, Latest: latest.cpu, VMs: map[haven.VMID]int{}, AvailableMiB: w.last.AvailableMiB,
 		Mean:  w.mean(func(s sample) (int, bool) { return s.cpu, true }),
-		Other: w.mean(func(s sample) (int, bool) { return s.other, !s.changed }),
+		Other: w.mean(func(s sample) (int, bool) { return s.other, !s.vmSetChanged }),
 	}
 	for id := range latest.vms {
 		r.VMs[id] = w.mean(func(s sample) (int, bool) { n, ok := s.vms[id]; return n, ok })
 	}
 	short := 0
 	for _, s := range w.samples {
-		if s.short {
+		if s.memoryPressure {
 			short++
 		}
 	}
-	r.MemoryPressure = r.Full && latest.short && short > samplesKept*3/4
+	r.MemoryPressure = r.Full && latest.memoryPressure && short > samplesKept*3/4
 	return r
 }
 

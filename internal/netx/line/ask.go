@@ -53,7 +53,7 @@ func New(dial func(context.Context) (net.Conn, error), limit int) *Line {
 // Errors from dial are wrapped.
 func (l *Line) Ask(ctx context.Context, question []byte) ([]byte, error) {
 	for l.conn == nil && len(l.dialed) > 0 {
-		_ = l.take(<-l.dialed) // The error of an earlier dial no longer matters.
+		_ = l.handleDialResult(<-l.dialed) // The error of an earlier dial no longer matters.
 	}
 	if l.conn != nil {
 		// If the connection turns out to have closed meanwhile, reconnect instead of failing.
@@ -97,15 +97,15 @@ func (l *Line) connect(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case d := <-l.dialed:
-			if err := l.take(d); err == nil || d.n == l.newest {
+			if err := l.handleDialResult(d); err == nil || d.n == l.newest {
 				return err
 			}
 		}
 	}
 }
 
-// take handles the result of a dial. A success cancels the other dials.
-func (l *Line) take(d dialed) error {
+// handleDialResult handles the result of a dial. A success cancels the other dials.
+func (l *Line) handleDialResult(d dialed) error {
 	if l.dials--; d.err == nil {
 		l.conn, l.in = d.conn, reader{from: d.conn, limit: l.limit}
 		l.endDials()

@@ -35,41 +35,41 @@ func write(w io.Writer, number uint32, body []byte) error {
 
 // reader reads messages. After a timeout it resumes a partly read message.
 type reader struct {
-	from  io.Reader
-	limit int
-	got   []byte
-	taken int // bytes at the start of got that belong to the last returned message
+	from   io.Reader
+	limit  int
+	buffer []byte
+	taken  int // bytes at the start of got that belong to the last returned message
 }
 
 // next returns the next message, which is valid until the next call. The buffer grows as data arrives,
 // not by the announced length.
 func (r *reader) next() (number uint32, body []byte, err error) {
-	if rest := r.got[r.taken:]; r.taken > 0 && cap(r.got) > maxKeptBytes {
-		r.got = append([]byte(nil), rest...)
+	if rest := r.buffer[r.taken:]; r.taken > 0 && cap(r.buffer) > maxKeptBytes {
+		r.buffer = append([]byte(nil), rest...)
 	} else {
-		r.got = append(r.got[:0], rest...)
+		r.buffer = append(r.buffer[:0], rest...)
 	}
 	r.taken = 0
 	for {
-		if len(r.got) >= headSize {
-			size := binary.BigEndian.Uint32(r.got)
+		if len(r.buffer) >= headSize {
+			size := binary.BigEndian.Uint32(r.buffer)
 			if int64(size) > int64(r.limit) {
 				return 0, nil, fmt.Errorf("%w: %d bytes, but the limit is %d", ErrTooLong, size, r.limit)
 			}
-			if end := headSize + int(size); len(r.got) >= end {
+			if end := headSize + int(size); len(r.buffer) >= end {
 				r.taken = end
-				return binary.BigEndian.Uint32(r.got[4:]), r.got[headSize:end], nil
+				return binary.BigEndian.Uint32(r.buffer[4:]), r.buffer[headSize:end], nil
 			}
 		}
 		if err != nil {
 			return 0, nil, err
 		}
-		if len(r.got) == cap(r.got) {
-			r.got = slices.Grow(r.got, growBytes)
+		if len(r.buffer) == cap(r.buffer) {
+			r.buffer = slices.Grow(r.buffer, growBytes)
 		}
 		var n int
-		n, err = r.from.Read(r.got[len(r.got):cap(r.got)])
-		r.got = r.got[:len(r.got)+n]
+		n, err = r.from.Read(r.buffer[len(r.buffer):cap(r.buffer)])
+		r.buffer = r.buffer[:len(r.buffer)+n]
 	}
 }
 

@@ -67,14 +67,14 @@ type question struct {
 
 // serve handles one connection, and returns why it ended.
 func (s *Server) serve(ctx context.Context, from Peer, conn net.Conn) error {
-	defer s.leave(from.Host, conn)
+	defer s.removeConn(from.Host, conn)
 	defer context.AfterFunc(ctx, func() { closeRaw(conn) })()
 	newest, answered := make(chan question, 1), make(chan error, 1)
 	go func() {
 		answered <- s.answer(ctx, from, conn, newest)
 		closeRaw(conn)
 	}()
-	err := s.listen(from, conn, newest)
+	err := s.readRequests(from, conn, newest)
 	close(newest)
 	if failed := <-answered; failed != nil && (errors.Is(err, net.ErrClosed) || errors.Is(failed, ErrPanicked)) {
 		return failed
@@ -82,9 +82,9 @@ func (s *Server) serve(ctx context.Context, from Peer, conn net.Conn) error {
 	return err
 }
 
-// listen reads requests, and keeps only the newest. With a queue, a slow master would still process a
+// readRequests reads requests, and keeps only the newest. With a queue, a slow master would still process a
 // host's reports long after that host has died.
-func (s *Server) listen(from Peer, conn net.Conn, newest chan question) error {
+func (s *Server) readRequests(from Peer, conn net.Conn, newest chan question) error {
 	in := reader{from: conn, limit: s.Limit}
 	for first := true; ; first = false {
 		_ = conn.SetReadDeadline(time.Now().Add(messageTimeout))
@@ -93,7 +93,7 @@ func (s *Server) listen(from Peer, conn net.Conn, newest chan question) error {
 			return fmt.Errorf("read question: %w", err)
 		}
 		if first { // A host may open several connections at once. The first request shows which one it uses.
-			s.use(from.Host, conn)
+			s.setCurrentConn(from.Host, conn)
 		}
 		select { // This is the only sender, so the channel has room afterwards.
 		case <-newest:
@@ -119,8 +119,8 @@ func (s *Server) answer(ctx context.Context, from Peer, conn net.Conn, newest <-
 	return nil
 }
 
-// use makes conn a host's current connection, and closes its previous one.
-func (s *Server) use(host haven.HostID, conn net.Conn) {
+// setCurrentConn makes conn a host's current connection, and closes its previous one.
+func (s *Server) setCurrentConn(host haven.HostID, conn net.Conn) {
 	s.mu.Lock()
 	old := s.inUse[host]
 	s.inUse[host] = conn
@@ -130,7 +130,7 @@ func (s *Server) use(host haven.HostID, conn net.Conn) {
 	}
 }
 
-func (s *Server) leave(host haven.HostID, conn net.Conn) {
+func (s *Server) removeConn(host haven.HostID, conn net.Conn) {
 	s.mu.Lock()
 	if s.inUse[host] == conn {
 		delete(s.inUse, host)

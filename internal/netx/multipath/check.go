@@ -159,7 +159,7 @@ func (s *Stack) finish(p *peer, c *check) {
 		state, silent := p.paths[addr], slices.Contains(c.silent, addr)
 		if lossy := slices.Contains(c.late, addr) && state.countLate(now) >= lossyAfter; silent || lossy && clean {
 			state.failedAt = now
-			p.abandon(addr)
+			p.closeConnsTo(addr)
 		}
 		state.answered = state.answered || !silent
 		p.paths[addr] = state

@@ -17,11 +17,11 @@ const maxRechecks = 8
 // conn is an outgoing connection. If a write gets no answer, it starts a check of all paths to its host.
 type conn struct {
 	net.Conn
-	stack     *Stack
-	peer      *peer
-	first, to netip.Addr
-	hasSpare  atomic.Bool // its host has several addresses, which can change while it is open
-	lost      atomic.Bool
+	stack        *Stack
+	peer         *peer
+	first, to    netip.Addr
+	hasOtherPath atomic.Bool // its host has several addresses, which can change while it is open
+	lost         atomic.Bool
 
 	mu       sync.Mutex
 	waiting  bool // the timer runs
@@ -34,7 +34,7 @@ func (s *Stack) track(first netip.Addr, a attempt) *conn {
 	defer s.mu.Unlock()
 	p := s.peer(first)
 	c := &conn{Conn: a.conn, stack: s, peer: p, first: first, to: a.to}
-	c.hasSpare.Store(len(p.Addresses) > 1)
+	c.hasOtherPath.Store(len(p.Addresses) > 1)
 	p.conns = append(p.conns, c)
 	return c
 }
@@ -43,7 +43,7 @@ func (s *Stack) track(first netip.Addr, a attempt) *conn {
 func (c *conn) NetConn() net.Conn { return c.Conn }
 
 func (c *conn) Write(b []byte) (int, error) {
-	if c.hasSpare.Load() {
+	if c.hasOtherPath.Load() {
 		c.setWaiting(true)
 	}
 	n, err := c.Conn.Write(b)

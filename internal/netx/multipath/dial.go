@@ -22,7 +22,7 @@ func (s *Stack) DialContext(ctx context.Context, network, addr string) (net.Conn
 	}
 	s.mu.Lock()
 	p := s.peer(to.Addr())
-	d := dialer{net: s.cfg.Net, addresses: p.ordered(time.Now()), foreign: p.foreign(), port: to.Port(), delay: stallAfter * s.cfg.Interval}
+	d := dialer{net: s.cfg.Net, addresses: p.ordered(time.Now()), neverAnswered: p.neverAnswered(), port: to.Port(), delay: stallAfter * s.cfg.Interval}
 	s.dropUnused(p)
 	s.mu.Unlock()
 	won := d.dial(ctx)
@@ -47,10 +47,10 @@ func Dial(ctx context.Context, stack netx.Stack, addresses []netip.Addr, port ui
 }
 
 type dialer struct {
-	net                netx.Stack
-	addresses, foreign []netip.Addr
-	port               uint16
-	delay              time.Duration
+	net                      netx.Stack
+	addresses, neverAnswered []netip.Addr
+	port                     uint16
+	delay                    time.Duration
 }
 
 type attempt struct {
@@ -97,12 +97,12 @@ func (d dialer) dial(ctx context.Context) (best attempt) {
 			if a.err == nil {
 				return a
 			}
-			if failed++; d.weight(a) > d.weight(best) {
+			if failed++; d.failureRank(a) > d.failureRank(best) {
 				best = a
 			}
 			timer.Reset(d.delay)
 		case <-timer.C:
-			if started == len(d.addresses) && d.weight(best) == refused {
+			if started == len(d.addresses) && d.failureRank(best) == refused {
 				return best // The host is up, and there is no need to wait for its dead paths.
 			}
 		}
@@ -120,7 +120,7 @@ const (
 	refused
 )
 
-func (d dialer) weight(a attempt) int {
+func (d dialer) failureRank(a attempt) int {
 	is := func(errs ...error) bool {
 		return slices.ContainsFunc(errs, func(err error) bool { return errors.Is(a.err, err) })
 	}
@@ -128,7 +128,7 @@ func (d dialer) weight(a attempt) int {
 	case a.err == nil:
 		return nothing
 	case is(syscall.ECONNREFUSED, syscall.ECONNRESET):
-		if slices.Contains(d.foreign, a.to) {
+		if slices.Contains(d.neverAnswered, a.to) {
 			return nothing
 		}
 		return refused

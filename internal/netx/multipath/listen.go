@@ -21,7 +21,7 @@ type port struct {
 // newPort returns nil unless addr is a fixed port at this host's first address.
 func (s *Stack) newPort(addr string) *port {
 	at, err := netip.ParseAddrPort(addr)
-	if err != nil || at.Addr() != s.first() || at.Port() == 0 {
+	if err != nil || at.Addr() != s.primaryAddress() || at.Port() == 0 {
 		return nil
 	}
 	return &port{stack: s, at: at, sockets: map[netip.Addr]io.Closer{}, closed: make(chan struct{})}
@@ -36,9 +36,9 @@ func (p *port) start() error {
 	if s.ctx.Err() != nil {
 		return net.ErrClosed
 	}
-	first := errors.Join(p.bind([]netip.Addr{s.first()})...)
+	first := errors.Join(p.bind([]netip.Addr{s.primaryAddress()})...)
 	if first == nil || errors.Is(first, syscall.EADDRNOTAVAIL) {
-		p.bind(s.own) // Bind reports what fails here.
+		p.bind(s.localAddresses) // Bind reports what fails here.
 	}
 	if len(p.sockets) == 0 {
 		return first

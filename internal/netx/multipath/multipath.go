@@ -49,19 +49,19 @@ type Stack struct {
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
-	mu      sync.Mutex
-	own     []netip.Addr
-	hosts   map[netip.Addr]Host  // by first address
-	peers   map[netip.Addr]*peer // those of hosts that have been in use
-	ports   []*port
-	senders map[int]net.PacketConn // see sender
-	checks  map[nonce]*check
+	mu             sync.Mutex
+	localAddresses []netip.Addr
+	hosts          map[netip.Addr]Host  // by first address
+	peers          map[netip.Addr]*peer // those of hosts that have been in use
+	ports          []*port
+	senders        map[int]net.PacketConn // see sender
+	checks         map[nonce]*check
 }
 
 // New returns a stack that knows no other host yet. It does no I/O.
 func New(cfg Config) *Stack {
 	s := &Stack{
-		cfg: cfg, self: sumOf(cfg.Self.Name), own: cfg.Self.Addresses,
+		cfg: cfg, self: sumOf(cfg.Self.Name), localAddresses: cfg.Self.Addresses,
 		peers: map[netip.Addr]*peer{}, senders: map[int]net.PacketConn{}, checks: map[nonce]*check{},
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
@@ -96,17 +96,17 @@ func (s *Stack) host(first netip.Addr) Host {
 func (s *Stack) Bind(addresses []netip.Addr) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.own = addresses; !slices.Contains(addresses, s.first()) {
-		s.own = append([]netip.Addr{s.first()}, addresses...)
+	if s.localAddresses = addresses; !slices.Contains(addresses, s.primaryAddress()) {
+		s.localAddresses = append([]netip.Addr{s.primaryAddress()}, addresses...)
 	}
 	var errs []error
 	for _, p := range s.ports {
-		errs = append(errs, p.bind(s.own)...)
+		errs = append(errs, p.bind(s.localAddresses)...)
 	}
 	return errors.Join(errs...)
 }
 
-func (s *Stack) first() netip.Addr { return s.cfg.Self.Addresses[0] }
+func (s *Stack) primaryAddress() netip.Addr { return s.cfg.Self.Addresses[0] }
 
 // Close closes all listening sockets, and waits for the stack's goroutines. Connections stay open.
 func (s *Stack) Close() error {

@@ -106,7 +106,7 @@ func (c *packetConn) WriteTo(b []byte, addr net.Addr) (int, error) {
 	s, to := c.stack, udp.AddrPort()
 	s.mu.Lock()
 	addresses := s.host(to.Addr().Unmap()).Addresses
-	socket, bound := c.sockets[s.first()].(net.PacketConn)
+	socket, bound := c.sockets[s.primaryAddress()].(net.PacketConn)
 	s.mu.Unlock()
 	if len(addresses) == 1 && bound {
 		return socket.WriteTo(b, addr)

@@ -55,17 +55,17 @@ func (p *peer) setHost(h Host) {
 	for _, addr := range p.Addresses {
 		if !slices.Contains(h.Addresses, addr) {
 			delete(p.paths, addr)
-			p.abandon(addr)
+			p.closeConnsTo(addr)
 		}
 	}
 	p.Host = h
 	for _, c := range p.conns {
-		c.hasSpare.Store(len(h.Addresses) > 1)
+		c.hasOtherPath.Store(len(h.Addresses) > 1)
 	}
 }
 
-// abandon closes the connections to one address.
-func (p *peer) abandon(addr netip.Addr) {
+// closeConnsTo closes the connections to one address.
+func (p *peer) closeConnsTo(addr netip.Addr) {
 	for _, c := range p.conns {
 		if c.to == addr && !c.lost.Swap(true) {
 			_ = c.Conn.Close() // Its user gets ErrPathLost.
@@ -84,9 +84,9 @@ func (p *peer) ordered(now time.Time) []netip.Addr {
 	return slices.SortedStableFunc(slices.Values(p.Addresses), func(a, b netip.Addr) int { return failed(a).Compare(failed(b)) })
 }
 
-// foreign returns the spare addresses that have failed every check. A refusal from one probably comes
+// neverAnswered returns the spare addresses that have failed every check. A refusal from one probably comes
 // from a firewall or another machine, and would make a dead host look alive.
-func (p *peer) foreign() (all []netip.Addr) {
+func (p *peer) neverAnswered() (all []netip.Addr) {
 	for _, addr := range p.Addresses[1:] {
 		if state := p.paths[addr]; !state.answered && !state.failedAt.IsZero() {
 			all = append(all, addr)

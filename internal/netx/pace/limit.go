@@ -12,8 +12,8 @@ const burst = 20 * time.Millisecond
 type Limit struct {
 	rate func() int64
 
-	mu   sync.Mutex
-	free time.Time // when all reserved bytes have been sent
+	mu            sync.Mutex
+	reservedUntil time.Time // when all reserved bytes have been sent
 }
 
 // NewLimit returns a limit of rate() bytes a second, where 0 means none. A new rate applies at once.
@@ -29,9 +29,9 @@ func (l *Limit) reserve(want int, now time.Time) (int, time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	start := now.Add(-burst)
-	if l.free.After(start) {
-		start = l.free
+	if l.reservedUntil.After(start) {
+		start = l.reservedUntil
 	}
-	l.free = start.Add(time.Duration(float64(n) / rate * float64(time.Second)))
+	l.reservedUntil = start.Add(time.Duration(float64(n) / rate * float64(time.Second)))
 	return n, start.Sub(now)
 }

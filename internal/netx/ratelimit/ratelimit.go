@@ -36,7 +36,7 @@ func (l *ByAddress) Take(ip string, n int, now time.Time) bool {
 	bucket := l.all[prefix]
 	if bucket == nil {
 		if len(l.all) >= l.maxAddresses {
-			l.forget(now)
+			l.dropFullBuckets(now)
 		}
 		if len(l.all) >= l.maxAddresses {
 			return false
@@ -51,16 +51,16 @@ func (l *ByAddress) Take(ip string, n int, now time.Time) bool {
 	return true
 }
 
-// Left reports whether an address has a token, without taking it.
-func (l *ByAddress) Left(ip string, now time.Time) bool {
+// HasToken reports whether an address has a token, without taking it.
+func (l *ByAddress) HasToken(ip string, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	bucket := l.all[network(ip)]
 	return bucket == nil || bucket.TokensAt(now) >= 1
 }
 
-// forget drops the full buckets, which are the same as new ones.
-func (l *ByAddress) forget(now time.Time) {
+// dropFullBuckets drops the full buckets, which are the same as new ones.
+func (l *ByAddress) dropFullBuckets(now time.Time) {
 	for prefix, bucket := range l.all {
 		if bucket.TokensAt(now) >= float64(l.burst) {
 			delete(l.all, prefix)

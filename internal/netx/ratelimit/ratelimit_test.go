@@ -24,13 +24,13 @@ func TestTake(t *testing.T) {
 	if allowed != burst {
 		t.Errorf("%d times at once were allowed, want %d", allowed, burst)
 	}
-	if l.Left("10.0.0.1", now) || l.Left("::ffff:10.0.0.1", now) || !l.Left("10.0.0.2", now) || !l.Take("10.0.0.2", 1, now) {
+	if l.HasToken("10.0.0.1", now) || l.HasToken("::ffff:10.0.0.1", now) || !l.HasToken("10.0.0.2", now) || !l.Take("10.0.0.2", 1, now) {
 		t.Error("another address pays for it, or the same one, written in another way, does not")
 	}
 	if now = now.Add(5 * every); !l.Take("10.0.0.1", 10, now) {
 		t.Error("it was refused later")
 	}
-	if now = now.Add(5 * every); l.Left("10.0.0.1", now) || l.Take("10.0.0.1", 1, now) {
+	if now = now.Add(5 * every); l.HasToken("10.0.0.1", now) || l.Take("10.0.0.1", 1, now) {
 		t.Error("it owed 5 and paid back 5, and has one left")
 	}
 }
@@ -40,7 +40,7 @@ func TestNetworks(t *testing.T) {
 	for i := range burst {
 		l.Take(fmt.Sprintf("2001:db8::%d", i+1), 1, now)
 	}
-	if l.Left("2001:db8::ffff", now) || !l.Left("2001:db8:0:1::1", now) {
+	if l.HasToken("2001:db8::ffff", now) || !l.HasToken("2001:db8:0:1::1", now) {
 		t.Error("a network of 64 bits is not counted as one address")
 	}
 }

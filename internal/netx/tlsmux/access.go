@@ -14,7 +14,7 @@ import (
 // refused by the API instead, which can give the reason.
 func (m *Mux) allow(state tls.ConnectionState, peer pki.Identity) error {
 	proto := state.NegotiatedProtocol
-	if peer.IsHost() && proto != ProtoMembership && m.cfg.Known != nil && !m.cfg.Known(peer.Host) {
+	if peer.IsHost() && proto != ProtoMembership && m.cfg.IsMember != nil && !m.cfg.IsMember(peer.Host) {
 		return fmt.Errorf("%w: %s is not in this host's configuration", pki.ErrWrongIdentity, peer)
 	}
 	if (proto == ProtoRaft || proto == ProtoMigration || proto == ProtoReport || proto == ProtoMembership) && !peer.IsHost() {
@@ -26,26 +26,26 @@ func (m *Mux) allow(state tls.ConnectionState, peer pki.Identity) error {
 	return nil
 }
 
-// SetHosts is called after the answers of Config.Known have changed, with the new number of hosts.
+// SetHosts is called after the answers of Config.IsMember have changed, with the new number of hosts.
 // It ends the connections of hosts that are no longer known.
 func (m *Mux) SetHosts(hosts int) {
 	m.mu.Lock()
 	m.hosts = hosts
 	m.mu.Unlock()
-	m.CutLapsed()
+	m.CloseUntrusted()
 }
 
-// CutLapsed closes the connections whose certificate is no longer valid. Otherwise a stolen key would
+// CloseUntrusted closes the connections whose certificate is no longer valid. Otherwise a stolen key would
 // keep its access for as long as a connection stays open.
-func (m *Mux) CutLapsed() {
+func (m *Mux) CloseUntrusted() {
 	m.mu.Lock()
-	proved := maps.Clone(m.proved)
+	proved := maps.Clone(m.verifiedChains)
 	m.mu.Unlock()
 	for conn, chains := range proved {
-		if err := m.cfg.Credentials.Lapsed(chains, time.Now()); err != nil {
+		if err := m.cfg.Credentials.CheckStillTrusted(chains, time.Now()); err != nil {
 			m.cfg.Refusals.Refuse(remoteIP(conn), "credential", "why", err.Error())
 			_ = conn.Close()
-		} else if conn.host != "" && m.cfg.Known != nil && !m.cfg.Known(conn.host) {
+		} else if conn.host != "" && m.cfg.IsMember != nil && !m.cfg.IsMember(conn.host) {
 			_ = conn.Close()
 		}
 	}

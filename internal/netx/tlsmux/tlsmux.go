@@ -47,8 +47,8 @@ const (
 	protoHTTP1      = "http/1.1"
 )
 
-// lapseEvery is how often the certificates of open connections are checked again.
-const lapseEvery = 10 * time.Second
+// trustCheckInterval is how often the certificates of open connections are checked again.
+const trustCheckInterval = 10 * time.Second
 
 // hostConns is how many connections one host has to the master: one for reports, one for other
 // requests, and one that has broken unnoticed.
@@ -60,9 +60,9 @@ type Config struct {
 	Addr        string // address to listen on, host:port
 	Credentials *pki.Credentials
 	Log         *slog.Logger
-	// Known reports whether a host is a member of the cluster. It keeps out a removed host, whose
-	// certificate stays valid until it expires. If Known is nil, every host is a member.
-	Known func(haven.HostID) bool
+	// IsMember reports whether a host is a member of the cluster. It keeps out a removed host, whose
+	// certificate stays valid until it expires. If IsMember is nil, every host is a member.
+	IsMember func(haven.HostID) bool
 
 	// HandshakeTimeout bounds one handshake: 5 s. It is far more than any
 	// host in one data centre needs, and short enough to free the slot.
@@ -75,10 +75,10 @@ type Config struct {
 	// MaxConns bounds all open connections: 1024, and hostConns for each of Hosts.
 	Hosts    int
 	MaxConns int
-	// MaxGuests and MaxGuestsPerIP bound the open connections of clients that are not hosts: 512 and 64.
+	// MaxNonHostConns and MaxNonHostConnsPerIP bound the open connections of clients that are not hosts: 512 and 64.
 	// So operators, browsers and unknown clients cannot use up the hosts' connections.
-	MaxGuests      int
-	MaxGuestsPerIP int
+	MaxNonHostConns      int
+	MaxNonHostConnsPerIP int
 	// Refusals records refused connections. If it is nil, the Mux creates its own.
 	Refusals *obs.Refusals
 }
@@ -93,11 +93,11 @@ func (c Config) withDefaults() Config {
 	if c.MaxHandshakesPerIP == 0 {
 		c.MaxHandshakesPerIP = 8
 	}
-	if c.MaxGuests == 0 {
-		c.MaxGuests = 512
+	if c.MaxNonHostConns == 0 {
+		c.MaxNonHostConns = 512
 	}
-	if c.MaxGuestsPerIP == 0 {
-		c.MaxGuestsPerIP = 64
+	if c.MaxNonHostConnsPerIP == 0 {
+		c.MaxNonHostConnsPerIP = 64
 	}
 	if c.Refusals == nil {
 		c.Refusals = obs.NewRefusals(c.Log, nil)
@@ -107,24 +107,24 @@ func (c Config) withDefaults() Config {
 
 // Mux is the one listening port of an agent.
 type Mux struct {
-	cfg  Config
-	ln   net.Listener
-	tls  *tls.Config
-	raft *queue
-	move *queue
-	tell *queue
-	asks *queue
-	http *queue
+	cfg               Config
+	ln                net.Listener
+	tls               *tls.Config
+	raft              *queue
+	migrations        *queue
+	reports           *queue
+	membershipQueries *queue
+	http              *queue
 
-	mu      sync.Mutex
-	hosts   int            // see SetHosts
-	conns   int            // open connections
-	shaking []net.Conn     // handshakes under way, the oldest first
-	perIP   map[string]int // the same by address
-	guests  int            // open connections of clients that are not hosts
-	guestIP map[string]int // the same by address
-	// proved are the open connections that showed a certificate, with its chains.
-	proved map[*countedConn][][]*x509.Certificate
+	mu                sync.Mutex
+	hosts             int            // see SetHosts
+	conns             int            // open connections
+	handshakes        []net.Conn     // handshakes under way, the oldest first
+	handshakesPerIP   map[string]int // the same by address
+	nonHostConns      int            // open connections of clients that are not hosts
+	nonHostConnsPerIP map[string]int // the same by address
+	// verifiedChains are the open connections that showed a certificate, with its chains.
+	verifiedChains map[*countedConn][][]*x509.Certificate
 }
 
 // Listen opens the port. Nothing is accepted before Run.
@@ -135,15 +135,15 @@ func Listen(cfg Config) (*Mux, error) {
 		return nil, fmt.Errorf("listen on %s: %w", cfg.Addr, err)
 	}
 	m := &Mux{
-		cfg:   cfg,
-		ln:    ln,
-		hosts: cfg.Hosts,
-		raft:  newQueue(ln.Addr()),
-		move:  newQueue(ln.Addr()),
-		tell:  newQueue(ln.Addr()),
-		asks:  newQueue(ln.Addr()),
-		http:  newQueue(ln.Addr()),
-		perIP: map[string]int{}, guestIP: map[string]int{}, proved: map[*countedConn][][]*x509.Certificate{},
+		cfg:               cfg,
+		ln:                ln,
+		hosts:             cfg.Hosts,
+		raft:              newQueue(ln.Addr()),
+		migrations:        newQueue(ln.Addr()),
+		reports:           newQueue(ln.Addr()),
+		membershipQueries: newQueue(ln.Addr()),
+		http:              newQueue(ln.Addr()),
+		handshakesPerIP:   map[string]int{}, nonHostConnsPerIP: map[string]int{}, verifiedChains: map[*countedConn][][]*x509.Certificate{},
 	}
 	m.tls = cfg.Credentials.ServerConfig([]string{ProtoRaft, ProtoMigration, ProtoReport, ProtoMembership, protoH2, protoHTTP1}, m.allow, protoH2, protoHTTP1, "")
 	return m, nil
@@ -161,14 +161,16 @@ func (m *Mux) HTTP() net.Listener { return m.http }
 func (m *Mux) Raft() *Stream { return &Stream{mux: m, proto: ProtoRaft, queue: m.raft} }
 
 // Migrations is the stream for the libvirt and QEMU connections of live migrations.
-func (m *Mux) Migrations() *Stream { return &Stream{mux: m, proto: ProtoMigration, queue: m.move} }
+func (m *Mux) Migrations() *Stream {
+	return &Stream{mux: m, proto: ProtoMigration, queue: m.migrations}
+}
 
 // Reports is the stream on which hosts report to the master.
-func (m *Mux) Reports() *Stream { return &Stream{mux: m, proto: ProtoReport, queue: m.tell} }
+func (m *Mux) Reports() *Stream { return &Stream{mux: m, proto: ProtoReport, queue: m.reports} }
 
 // MembershipQueries is the stream on which hosts ask whether they are members.
 func (m *Mux) MembershipQueries() *Stream {
-	return &Stream{mux: m, proto: ProtoMembership, queue: m.asks}
+	return &Stream{mux: m, proto: ProtoMembership, queue: m.membershipQueries}
 }
 
 // Run accepts connections until ctx ends or the listener fails permanently. It returns when all its
@@ -179,14 +181,14 @@ func (m *Mux) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() {
-		for sleep.For(ctx, lapseEvery) {
-			m.CutLapsed()
+		for sleep.For(ctx, trustCheckInterval) {
+			m.CloseUntrusted()
 		}
 		_ = m.ln.Close()
 		_ = m.raft.Close()
-		_ = m.move.Close()
-		_ = m.tell.Close()
-		_ = m.asks.Close()
+		_ = m.migrations.Close()
+		_ = m.reports.Close()
+		_ = m.membershipQueries.Close()
 		_ = m.http.Close()
 	})
 	delay := time.Duration(0)
@@ -225,83 +227,83 @@ func (m *Mux) admit(conn net.Conn) bool {
 	ip := remoteIP(conn)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.perIP[ip] >= m.cfg.MaxHandshakesPerIP || m.conns >= cmp.Or(m.cfg.MaxConns, 1024+hostConns*m.hosts) {
+	if m.handshakesPerIP[ip] >= m.cfg.MaxHandshakesPerIP || m.conns >= cmp.Or(m.cfg.MaxConns, 1024+hostConns*m.hosts) {
 		return false
 	}
-	if len(m.shaking) >= m.cfg.MaxHandshakes {
+	if len(m.handshakes) >= m.cfg.MaxHandshakes {
 		m.makeRoom()
 	}
 	m.conns++
-	m.shaking = append(m.shaking, conn)
-	m.perIP[ip]++
+	m.handshakes = append(m.handshakes, conn)
+	m.handshakesPerIP[ip]++
 	return true
 }
 
 // makeRoom ends the oldest handshake of the address that has the most under way. Its
 // connection is counted until the handshake notices.
 func (m *Mux) makeRoom() {
-	oldest := m.shaking[0]
-	for _, c := range m.shaking {
-		if m.perIP[remoteIP(c)] > m.perIP[remoteIP(oldest)] {
+	oldest := m.handshakes[0]
+	for _, c := range m.handshakes {
+		if m.handshakesPerIP[remoteIP(c)] > m.handshakesPerIP[remoteIP(oldest)] {
 			oldest = c
 		}
 	}
-	m.drop(oldest)
+	m.removeHandshake(oldest)
 	_ = oldest.Close()
 }
 
-// release gives the handshake's slot back.
-func (m *Mux) release(conn net.Conn) {
+// endHandshake gives the handshake's slot back.
+func (m *Mux) endHandshake(conn net.Conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.drop(conn)
+	m.removeHandshake(conn)
 }
 
-// drop takes a handshake off the list, if it is there still.
-func (m *Mux) drop(conn net.Conn) {
-	i := slices.Index(m.shaking, conn)
+// removeHandshake takes a handshake off the list, if it is there still.
+func (m *Mux) removeHandshake(conn net.Conn) {
+	i := slices.Index(m.handshakes, conn)
 	if i < 0 {
 		return
 	}
-	m.shaking = slices.Delete(m.shaking, i, i+1)
+	m.handshakes = slices.Delete(m.handshakes, i, i+1)
 	ip := remoteIP(conn)
-	if m.perIP[ip]--; m.perIP[ip] == 0 {
-		delete(m.perIP, ip)
+	if m.handshakesPerIP[ip]--; m.handshakesPerIP[ip] == 0 {
+		delete(m.handshakesPerIP, ip)
 	}
 }
 
-// gone frees the slots of a closed connection.
-func (m *Mux) gone(c *countedConn) {
+// connClosed frees the slots of a closed connection.
+func (m *Mux) connClosed(c *countedConn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.conns--
-	delete(m.proved, c)
-	if ip := remoteIP(c.Conn); c.guest {
-		m.guests--
-		if m.guestIP[ip]--; m.guestIP[ip] == 0 {
-			delete(m.guestIP, ip)
+	delete(m.verifiedChains, c)
+	if ip := remoteIP(c.Conn); c.nonHost {
+		m.nonHostConns--
+		if m.nonHostConnsPerIP[ip]--; m.nonHostConnsPerIP[ip] == 0 {
+			delete(m.nonHostConnsPerIP, ip)
 		}
 	}
 }
 
-// welcome takes a slot for a client that is not a host. It returns false if none is free.
-func (m *Mux) welcome(c *countedConn) bool {
+// admitNonHost takes a slot for a client that is not a host. It returns false if none is free.
+func (m *Mux) admitNonHost(c *countedConn) bool {
 	ip := remoteIP(c.Conn)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.guests >= m.cfg.MaxGuests || m.guestIP[ip] >= m.cfg.MaxGuestsPerIP {
+	if m.nonHostConns >= m.cfg.MaxNonHostConns || m.nonHostConnsPerIP[ip] >= m.cfg.MaxNonHostConnsPerIP {
 		return false
 	}
-	c.guest = true
-	m.guests++
-	m.guestIP[ip]++
+	c.nonHost = true
+	m.nonHostConns++
+	m.nonHostConnsPerIP[ip]++
 	return true
 }
 
 // handshake authenticates the peer, and passes the connection to the queue for its protocol. If ctx
 // ends first, the connection is closed.
 func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
-	counted := &countedConn{Conn: raw, gone: m.gone}
+	counted := &countedConn{Conn: raw, onClose: m.connClosed}
 	conn := tls.Server(counted, m.tls)
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.HandshakeTimeout)
 	defer cancel()
@@ -310,9 +312,9 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 		answerPlainHTTP(ctx, raw)
 		err = errors.New("the client sent plain HTTP to this HTTPS port")
 	}
-	m.release(raw) // makeRoom can no longer close this connection.
+	m.endHandshake(raw) // makeRoom can no longer close this connection.
 	if err != nil {
-		if vanished(err) {
+		if isDisconnect(err) {
 			// Other hosts probe whether the port is open, so this does not count as a refusal.
 			m.cfg.Log.Debug("connection closed during the TLS handshake", "remote", raw.RemoteAddr().String(), "err", err)
 		} else {
@@ -323,14 +325,14 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 	}
 	if peer, err := pki.PeerIdentity(conn.ConnectionState()); err == nil && peer.IsHost() {
 		counted.host = peer.Host
-	} else if !m.welcome(counted) {
+	} else if !m.admitNonHost(counted) {
 		m.cfg.Refusals.Refuse(remoteIP(raw), "connection", "why", "too many connections from clients that are not hosts")
 		_ = conn.NetConn().Close()
 		return
 	}
 	if chains := conn.ConnectionState().VerifiedChains; len(chains) > 0 {
 		m.mu.Lock()
-		m.proved[counted] = chains
+		m.verifiedChains[counted] = chains
 		m.mu.Unlock()
 	}
 	target := m.http
@@ -338,12 +340,12 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 	case ProtoRaft:
 		target = m.raft
 	case ProtoMigration:
-		target = m.move
+		target = m.migrations
 		counted.ahead = bufio.NewReaderSize(raw, readAhead)
 	case ProtoReport:
-		target = m.tell
+		target = m.reports
 	case ProtoMembership:
-		target = m.asks
+		target = m.membershipQueries
 	}
 	if !target.put(ctx, conn) {
 		m.cfg.Log.Warn("connection dropped: the agent did not accept it in time", "remote", raw.RemoteAddr().String())
@@ -351,19 +353,19 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 	}
 }
 
-// vanished reports whether a handshake failed because the peer disconnected or this agent is stopping.
-func vanished(err error) bool {
+// isDisconnect reports whether a handshake failed because the peer disconnected or this agent is stopping.
+func isDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, context.Canceled)
 }
 
 // countedConn reports once when it is closed.
 type countedConn struct {
 	net.Conn
-	guest bool          // not a host; set before the connection is shared
-	host  haven.HostID  // likewise; empty for a guest
-	ahead *bufio.Reader // likewise; nil unless it carries a migration
-	once  sync.Once
-	gone  func(*countedConn)
+	nonHost bool          // not a host; set before the connection is shared
+	host    haven.HostID  // likewise; empty for a guest
+	ahead   *bufio.Reader // likewise; nil unless it carries a migration
+	once    sync.Once
+	onClose func(*countedConn)
 }
 
 // readAhead saves system calls: TLS reads about one record at a time.
@@ -377,7 +379,7 @@ func (c *countedConn) Read(p []byte) (int, error) {
 }
 
 func (c *countedConn) Close() error {
-	c.once.Do(func() { c.gone(c) })
+	c.once.Do(func() { c.onClose(c) })
 	return c.Conn.Close()
 }
 

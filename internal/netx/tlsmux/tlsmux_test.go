@@ -204,7 +204,7 @@ func TestRefused(t *testing.T) {
 	}
 	// Without a certificate one gets as far as HTTP, and no further.
 	for proto, want := range map[string]bool{ProtoRaft: false, ProtoMigration: false, protoHTTP1: true, "": true} {
-		visitor, err := pki.NewVisitor(ca.Pair().Cert)
+		visitor, err := pki.NewAnonymous(ca.Pair().Cert)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -305,8 +305,8 @@ func TestStrangersMakeRoom(t *testing.T) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.shaking) != 3 || m.perIP["127.0.0.2"] != 1 {
-		t.Errorf("%d handshakes are counted, %v by address", len(m.shaking), m.perIP)
+	if len(m.handshakes) != 3 || m.handshakesPerIP["127.0.0.2"] != 1 {
+		t.Errorf("%d handshakes are counted, %v by address", len(m.handshakes), m.handshakesPerIP)
 	}
 }
 
@@ -315,7 +315,7 @@ func TestStrangersMakeRoom(t *testing.T) {
 func TestHostThatWasTakenOut(t *testing.T) {
 	ca := newCA(t)
 	m := start(t, Config{
-		Credentials: credentials(t, ca, "kvm-01", ""), Known: func(id haven.HostID) bool { return id != "kvm-09" },
+		Credentials: credentials(t, ca, "kvm-01", ""), IsMember: func(id haven.HostID) bool { return id != "kvm-09" },
 	})
 	serve(t, m)
 	if got, err := get(t, transport(t, credentials(t, ca, "kvm-09", ""), m), "https://kvm-01/"); err == nil {
@@ -332,7 +332,7 @@ func TestHostThatWasTakenOut(t *testing.T) {
 func TestHostThatIsRemoved(t *testing.T) {
 	ca := newCA(t)
 	var removed atomic.Bool
-	m := start(t, Config{Credentials: credentials(t, ca, "kvm-01", ""), Known: func(haven.HostID) bool { return !removed.Load() }})
+	m := start(t, Config{Credentials: credentials(t, ca, "kvm-01", ""), IsMember: func(haven.HostID) bool { return !removed.Load() }})
 	other := start(t, Config{Credentials: credentials(t, ca, "kvm-02", "")})
 	conn, err := other.Reports().Dial(t.Context(), "kvm-01", m.Addr().String())
 	if err != nil {
@@ -384,7 +384,7 @@ func TestMaxConns(t *testing.T) {
 // all of them.
 func TestGuestsAreBounded(t *testing.T) {
 	ca := newCA(t)
-	m := start(t, Config{Credentials: credentials(t, ca, "kvm-01", ""), MaxGuests: 3, MaxGuestsPerIP: 2})
+	m := start(t, Config{Credentials: credentials(t, ca, "kvm-01", ""), MaxNonHostConns: 3, MaxNonHostConnsPerIP: 2})
 	serve(t, m)
 	ann := credentials(t, ca, "", "ann")
 	connect := func(from byte) (*tls.Conn, error) {
@@ -459,7 +459,7 @@ func TestPlainHTTPGetsAHint(t *testing.T) {
 		// The peer keeps the connection open, and still loses its slot.
 		for deadline := time.Now().Add(patience); ; time.Sleep(time.Millisecond) {
 			m.mu.Lock()
-			open := m.conns + len(m.shaking)
+			open := m.conns + len(m.handshakes)
 			m.mu.Unlock()
 			if open == 0 {
 				return string(answer)

@@ -297,7 +297,7 @@ func redactError(err error, password string) error {
 	if e == nil {
 		e = &notify.Error{}
 	}
-	return &notify.Error{Err: errors.New(text), After: e.After, Permanent: e.Permanent}
+	return &notify.Error{Err: errors.New(text), RetryAfter: e.RetryAfter, Permanent: e.Permanent}
 }
 
 // messageID returns the Message-ID. Every agent derives the same ID for the same event, so that mail

@@ -195,9 +195,9 @@ func (s *Sender) version3(g *gosnmp.GoSNMP, read func(string, func() (string, er
 
 // Bounds that keep a notification within one datagram, in bytes.
 const (
-	maxShort = 128
-	maxDo    = 200
-	maxText  = 500
+	maxShort  = 128
+	maxAdvice = 200
+	maxText   = 500
 )
 
 // variables returns the variable bindings of a notification, in the order of the MIB.
@@ -221,7 +221,7 @@ func (s *Sender) variables(m notify.Message) []gosnmp.SnmpPDU {
 	text(string(m.VM), maxShort)
 	text(string(m.Incident), maxShort)
 	text(m.Text, maxText)
-	text(m.Do, maxDo)
+	text(m.Do, maxAdvice)
 	text(m.Time.UTC().Format(time.RFC3339), maxShort)
 	add(gosnmp.Gauge32, uint32(m.Count))
 	add(gosnmp.Gauge32, uint32(m.Dropped))

@@ -60,11 +60,11 @@ type Document struct {
 	Count   int                `json:"count"`
 	Dropped int                `json:"dropped,omitempty"`
 	Summary []notify.KindCount `json:"summary,omitempty"`
-	First   []Named            `json:"first,omitempty"`
+	First   []SummaryEvent     `json:"first,omitempty"`
 }
 
-// Named is one event of a summary.
-type Named struct {
+// SummaryEvent is one event of a summary.
+type SummaryEvent struct {
 	notify.Event
 	Severity string `json:"severity"`
 }
@@ -122,7 +122,7 @@ func (s *Sender) post(req *http.Request) error {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
 		e.Permanent = true // The server rejects this particular message.
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
-		e.After = retryAfter(answer.Header.Get("Retry-After"), s.cfg.Now())
+		e.RetryAfter = retryAfter(answer.Header.Get("Retry-After"), s.cfg.Now())
 	}
 	switch code := answer.StatusCode; {
 	case code/100 == 3:
@@ -178,20 +178,20 @@ func (s *Sender) request(ctx context.Context, m notify.Message) (req *http.Reque
 // redactError removes secrets from an error. This is a safety net: errors that are known to contain
 // the URL are unwrapped earlier.
 func redactError(err error, secrets []string) error {
-	if err == nil || !redact.Holds(err.Error(), secrets...) {
+	if err == nil || !redact.ContainsSecret(err.Error(), secrets...) {
 		return err
 	}
 	e, _ := errors.AsType[*notify.Error](err)
 	if e == nil {
 		e = &notify.Error{}
 	}
-	return &notify.Error{Err: errors.New(redact.Text(err.Error(), secrets...)), After: e.After, Permanent: e.Permanent}
+	return &notify.Error{Err: errors.New(redact.Text(err.Error(), secrets...)), RetryAfter: e.RetryAfter, Permanent: e.Permanent}
 }
 
 func document(m notify.Message) Document {
 	d := Document{Version: 1, Event: m.Event, Severity: m.Severity.String(), Number: m.Number, Count: m.Count, Dropped: m.Dropped, Summary: m.Summary}
 	for _, e := range m.First {
-		d.First = append(d.First, Named{e, e.Severity.String()})
+		d.First = append(d.First, SummaryEvent{e, e.Severity.String()})
 	}
 	return d
 }

@@ -102,7 +102,7 @@ func TestStatusDeterminesRetry(t *testing.T) {
 			defer srv.Close()
 			err := to(srv.URL).Send(t.Context(), blocked())
 			e, ok := errors.AsType[*notify.Error](err)
-			if !ok || e.After != tt.want || e.Permanent != tt.permanent {
+			if !ok || e.RetryAfter != tt.want || e.Permanent != tt.permanent {
 				t.Errorf("%#v", err)
 			}
 		})

@@ -130,7 +130,7 @@ func (c *Counter) Inc(labelValues ...string) { c.Add(1, labelValues...) }
 // Add adds v, which is not negative. A negative v, or a wrong number of label
 // values, is ignored.
 func (c *Counter) Add(v float64, labelValues ...string) {
-	if s, err := c.vec.GetMetricWithLabelValues(valid(labelValues)...); err == nil && v >= 0 {
+	if s, err := c.vec.GetMetricWithLabelValues(toValidUTF8(labelValues)...); err == nil && v >= 0 {
 		s.Add(v)
 	}
 }
@@ -149,14 +149,14 @@ func (m *Metrics) Gauge(name, help string, labels ...string) *Gauge {
 
 // Set sets the series with the given label values.
 func (g *Gauge) Set(v float64, labelValues ...string) {
-	if s, err := g.vec.GetMetricWithLabelValues(valid(labelValues)...); err == nil {
+	if s, err := g.vec.GetMetricWithLabelValues(toValidUTF8(labelValues)...); err == nil {
 		s.Set(v)
 	}
 }
 
 // Add adds v, which may be negative.
 func (g *Gauge) Add(v float64, labelValues ...string) {
-	if s, err := g.vec.GetMetricWithLabelValues(valid(labelValues)...); err == nil {
+	if s, err := g.vec.GetMetricWithLabelValues(toValidUTF8(labelValues)...); err == nil {
 		s.Add(v)
 	}
 }
@@ -184,7 +184,7 @@ func (g gauges) Describe(to chan<- *prometheus.Desc) { to <- g.desc }
 
 func (g gauges) Collect(to chan<- prometheus.Metric) {
 	g.read(func(v float64, labelValues ...string) {
-		if s, err := prometheus.NewConstMetric(g.desc, prometheus.GaugeValue, v, valid(labelValues)...); err == nil {
+		if s, err := prometheus.NewConstMetric(g.desc, prometheus.GaugeValue, v, toValidUTF8(labelValues)...); err == nil {
 			to <- s
 		}
 	})
@@ -206,13 +206,13 @@ func (m *Metrics) Histogram(name, help string, bounds []float64, labels ...strin
 
 // Observe counts one value, in the unit of the name.
 func (h *Histogram) Observe(v float64, labelValues ...string) {
-	if s, err := h.vec.GetMetricWithLabelValues(valid(labelValues)...); err == nil {
+	if s, err := h.vec.GetMetricWithLabelValues(toValidUTF8(labelValues)...); err == nil {
 		s.Observe(v)
 	}
 }
 
-// valid replaces invalid UTF-8 in label values, which would fail the whole scrape.
-func valid(values []string) []string {
+// toValidUTF8 replaces invalid UTF-8 in label values, which would fail the whole scrape.
+func toValidUTF8(values []string) []string {
 	for i, v := range values {
 		if fixed := strings.ToValidUTF8(v, "?"); fixed != v {
 			values = append([]string(nil), values...)

@@ -18,8 +18,8 @@ import (
 	"unicode/utf8"
 )
 
-// Blot replaces a redacted secret.
-const Blot = "[redacted]"
+// Placeholder replaces a redacted secret.
+const Placeholder = "[redacted]"
 
 // Text redacts the secrets from text, in any of their Forms or with any of their characters escaped.
 // Empty secrets are ignored.
@@ -32,12 +32,12 @@ func Text(text string, secrets ...string) string {
 	slices.SortStableFunc(forms, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
 	pairs := make([]string, 0, 2*len(forms))
 	for _, f := range forms {
-		pairs = append(pairs, f, Blot)
+		pairs = append(pairs, f, Placeholder)
 	}
 	text = strings.NewReplacer(pairs...).Replace(text)
 	for _, s := range secrets {
 		if e := escaped(s); e != nil {
-			text = e.ReplaceAllLiteralString(text, Blot)
+			text = e.ReplaceAllLiteralString(text, Placeholder)
 		}
 	}
 	return text
@@ -73,8 +73,8 @@ func escaped(secret string) *regexp.Regexp {
 
 var entities = map[rune]string{'&': "amp", '<': "lt", '>': "gt", '"': "quot", '\'': "apos"}
 
-// Holds reports whether text contains any of the secrets in a form that Text would redact.
-func Holds(text string, secrets ...string) bool { return Text(text, secrets...) != text }
+// ContainsSecret reports whether text contains any of the secrets in a form that Text would redact.
+func ContainsSecret(text string, secrets ...string) bool { return Text(text, secrets...) != text }
 
 // Forms returns the secret followed by its encodings: escaped for a URL, JSON, HTML, a shell or Go, in
 // hexadecimal, and in base64, alone or as part of longer data. It returns nil for an empty secret.
@@ -96,7 +96,7 @@ func Forms(secret string) []string {
 	digits := hex.EncodeToString([]byte(secret))
 	add(digits, strings.ToUpper(digits))
 	add(inJSON(secret, true), inJSON(secret, false))
-	add(inner(strconv.Quote(secret)), inner(strconv.QuoteToASCII(secret)))
+	add(trimQuotes(strconv.Quote(secret)), trimQuotes(strconv.QuoteToASCII(secret)))
 	add(html.EscapeString(secret), strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", `"`, "&quot;", "'", "&apos;").Replace(secret))
 	add(strings.ReplaceAll(secret, "'", `'\''`), strings.ReplaceAll(secret, "'", `'"'"'`), inShell(secret))
 	add(strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`, "`", "\\`").Replace(secret))
@@ -130,10 +130,10 @@ func inJSON(s string, forHTML bool) string {
 	if e.Encode(s) != nil {
 		return "" // A text can always be encoded.
 	}
-	return inner(strings.TrimSuffix(b.String(), "\n"))
+	return trimQuotes(strings.TrimSuffix(b.String(), "\n"))
 }
 
-func inner(quoted string) string { return quoted[1 : len(quoted)-1] }
+func trimQuotes(quoted string) string { return quoted[1 : len(quoted)-1] }
 
 // inShell escapes as printf %q of a shell does.
 func inShell(s string) string {

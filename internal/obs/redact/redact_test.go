@@ -47,11 +47,11 @@ func TestText(t *testing.T) {
 		for name, write := range writers() {
 			text := before + write(secret) + behind
 			got := redact.Text(text, "", secret)
-			if !strings.Contains(got, redact.Blot) || !redact.Holds(text, secret) {
+			if !strings.Contains(got, redact.Placeholder) || !redact.ContainsSecret(text, secret) {
 				t.Fatalf("%s: %q is left of a text with %q", name, got, secret)
 			}
 			for _, f := range redact.Forms(secret) {
-				if strings.Contains(got, f) && !strings.Contains(redact.Blot, f) {
+				if strings.Contains(got, f) && !strings.Contains(redact.Placeholder, f) {
 					t.Fatalf("%s: %q holds %q", name, got, f)
 				}
 			}
@@ -63,7 +63,7 @@ func TestTextWithoutSecrets(t *testing.T) {
 	const text = "535 5.7.8 authentication failed"
 	for name, secrets := range map[string][]string{"none": nil, "empty": {""}, "another": {"knock-knock"}} {
 		t.Run(name, func(t *testing.T) {
-			if got := redact.Text(text, secrets...); got != text || redact.Holds(text, secrets...) {
+			if got := redact.Text(text, secrets...); got != text || redact.ContainsSecret(text, secrets...) {
 				t.Errorf("%q", got)
 			}
 		})
@@ -72,7 +72,7 @@ func TestTextWithoutSecrets(t *testing.T) {
 
 // A secret that is part of another leaves nothing of the longer one.
 func TestLongerFirst(t *testing.T) {
-	if got := redact.Text("<open-sesame-now>", "sesame", "open-sesame-now"); got != "<"+redact.Blot+">" {
+	if got := redact.Text("<open-sesame-now>", "sesame", "open-sesame-now"); got != "<"+redact.Placeholder+">" {
 		t.Error(got)
 	}
 }

@@ -55,13 +55,13 @@ func NewScrubber(secrets ...string) *Scrubber {
 	for _, secret := range secrets {
 		for _, f := range Forms(secret) {
 			// The log quotes an error's text, in which the secret may be escaped already.
-			forms = append(forms, f, inner(strconv.Quote(f)), inJSON(f, true))
+			forms = append(forms, f, trimQuotes(strconv.Quote(f)), inJSON(f, true))
 		}
 	}
 	slices.SortFunc(forms, func(a, b string) int { return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(a, b)) })
 	var pairs []string
 	for _, f := range slices.Compact(forms) {
-		pairs = append(pairs, f, Blot)
+		pairs = append(pairs, f, Placeholder)
 	}
 	s := &Scrubber{known: strings.NewReplacer(pairs...), key: regexp.MustCompile(privateKey), harmless: map[string]bool{}}
 	for _, shape := range shapes() {
@@ -73,7 +73,7 @@ func NewScrubber(secrets ...string) *Scrubber {
 // Text returns text without secrets.
 func (s *Scrubber) Text(text string) string {
 	var out strings.Builder
-	for line := range strings.Lines(s.key.ReplaceAllLiteralString(text, Blot)) {
+	for line := range strings.Lines(s.key.ReplaceAllLiteralString(text, Placeholder)) {
 		out.WriteString(s.line(line))
 	}
 	return out.String()
@@ -85,7 +85,7 @@ func (s *Scrubber) Text(text string) string {
 func (s *Scrubber) line(line string) string {
 	byValue, byShape := s.known.Replace(line), withoutEncodedData(line)
 	for _, shape := range s.shapes {
-		byShape = shape.ReplaceAllString(byShape, "${1}"+Blot)
+		byShape = shape.ReplaceAllString(byShape, "${1}"+Placeholder)
 	}
 	switch {
 	case byShape == line || byShape == byValue:
@@ -93,8 +93,8 @@ func (s *Scrubber) line(line string) string {
 	case byValue == line:
 		return byShape
 	}
-	first := min(strings.Index(byValue, Blot), strings.Index(byShape, Blot))
-	return line[:first] + Blot + line[len(strings.TrimSuffix(line, "\n")):]
+	first := min(strings.Index(byValue, Placeholder), strings.Index(byShape, Placeholder))
+	return line[:first] + Placeholder + line[len(strings.TrimSuffix(line, "\n")):]
 }
 
 // minEncoded is the length from which base64 or hexadecimal digits count as data. Checksums are shorter.
@@ -107,7 +107,7 @@ func withoutEncodedData(line string) string {
 	}
 	for word := range strings.FieldsFuncSeq(line, separates) {
 		if len(word) >= minEncoded {
-			line = strings.Replace(line, word, Blot, 1)
+			line = strings.Replace(line, word, Placeholder, 1)
 		}
 	}
 	return line

@@ -12,8 +12,8 @@ import (
 
 func notPrintable(r rune) bool { return !unicode.IsPrint(r) }
 
-// with returns the formatted value, or nothing if the value is empty.
-func with(format, value string) string {
+// formatIfSet returns the formatted value, or nothing if the value is empty.
+func formatIfSet(format, value string) string {
 	if value == "" {
 		return ""
 	}
@@ -71,7 +71,7 @@ func vmAction(route, vm string, d details) action {
 		return policyAction(vm, d)
 	}
 	return map[string]action{
-		"migrate":    {"request", "requested", "the migration of " + vm + with(" to %s", d.To)},
+		"migrate":    {"request", "requested", "the migration of " + vm + formatIfSet(" to %s", d.To)},
 		"retry":      {"retry", "retried", "the start of " + vm},
 		"start":      {"start", "started", vm},
 		"definition": {"read", "read", "the definition of " + vm},
@@ -87,7 +87,7 @@ func policyAction(vm string, d details) action {
 	for _, key := range d.Clear {
 		changes = append(changes, key+" reset")
 	}
-	list := with(" (%s)", strings.Join(changes, ", "))
+	list := formatIfSet(" (%s)", strings.Join(changes, ", "))
 	switch d.Protect {
 	case "yes":
 		return action{"protect", "protected", vm + list}
@@ -143,17 +143,17 @@ func clusterAction(route, name string, d details) action {
 		"notify/test":         {"send", "sent", "a test notification"},
 		"drill":               {"run", "ran", "a drill"},
 		"report":              {"collect", "collected", "a bug report"},
-		"roll":                {"start", "started", "a roll" + with(" (%s)", d.Change)},
+		"roll":                {"start", "started", "a roll" + formatIfSet(" (%s)", d.Change)},
 		"roll/pause":          {"pause", "paused", "the roll"},
 		"roll/resume":         {"resume", "resumed", "the roll"},
-		"roll/skip":           {"skip", "skipped", "a step of the roll" + with(" (%s)", d.Change)},
+		"roll/skip":           {"skip", "skipped", "a step of the roll" + formatIfSet(" (%s)", d.Change)},
 		"roll/cancel":         {"cancel", "cancelled", "the roll"},
 		"roll/confirm":        {"confirm", "confirmed", "the upgrade"},
 		"cluster/shutdown":    {"shut", "shut", "the cluster down"},
 		"cluster/start":       {"end", "ended", "the cluster shutdown"},
 		"rebalance":           {"start", "started", "a rebalance"},
 		"rebalance/cancel":    {"cancel", "cancelled", "the rebalance"},
-		"tokens":              {"create", "created", token + with(" (%s)", d.Role)},
+		"tokens":              {"create", "created", token + formatIfSet(" (%s)", d.Role)},
 		"tokens/revoke":       {"revoke", "revoked", token + descendants},
 		"certificates/revoke": {"revoke", "revoked", certificates + descendants},
 		"keys/install":        {"install", "installed", "a gossip key"},
@@ -163,12 +163,12 @@ func clusterAction(route, name string, d details) action {
 		"raft/servers/remove": {"remove", "removed", name + " from the voters"},
 		"raft/snapshot":       {"download", "downloaded", "a backup of the ledger"},
 		"raft/restore":        {"restore", "restored", "the ledger from a backup"},
-		"config":              {"change", "changed", "the settings" + with(" (%s)", d.Change)},
-		"config/rollback":     {"roll", "rolled", "back the settings" + with(" %s", d.Change)},
+		"config":              {"change", "changed", "the settings" + formatIfSet(" (%s)", d.Change)},
+		"config/rollback":     {"roll", "rolled", "back the settings" + formatIfSet(" %s", d.Change)},
 		"nfs/setup":           {"create", "created", "the SSH key for NFS fencing"},
 		"nfs/enable":          {"enable", "enabled", "NFS fencing"},
 		"config/adopt":        {"move", "moved", "the settings from the hosts' files into the cluster"},
-		"invitations":         {"create", "created", "a join token" + with(" for %s", strings.TrimPrefix(d.Change, "invite "))},
+		"invitations":         {"create", "created", "a join token" + formatIfSet(" for %s", strings.TrimPrefix(d.Change, "invite "))},
 		"invitations/revoke":  {"revoke", "revoked", "the join token of " + name},
 		"signer":              {"set", "set", "the key that signs the hosts' certificates"},
 		"join/redeem":         {"join", "joined", "the cluster"},

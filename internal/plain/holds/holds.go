@@ -11,21 +11,21 @@ import (
 type Row struct {
 	// Title is the cause, as a short clause. VMTitle, if set, replaces it when a VM is held.
 	Title, VMTitle string
-	// Vague is set if the hold's details do not name the cause, so that the title goes before them.
-	Vague bool
-	// Ends is what ends the hold, as a noun phrase.
-	Ends string
+	// DetailLacksCause is set if the hold's details do not name the cause, so that the title goes before them.
+	DetailLacksCause bool
+	// EndedBy is what ends the hold, as a noun phrase.
+	EndedBy string
 	// Advice is what an operator should do. ForVM, if set, replaces it when a VM is held.
 	Advice, ForVM Advice
-	// Passes is set if the hold ends by itself in a known time.
-	Passes bool
-	Before Before
-	Manual Manual
+	// EndsByItself is set if the hold ends by itself in a known time.
+	EndsByItself bool
+	Predicted    PredictedProblem
+	Manual       Manual
 }
 
-// Before has the texts with which the readiness check warns that a future failure would lead to this hold.
+// PredictedProblem has the texts with which the readiness check warns that a future failure would lead to this hold.
 // It is empty if the row's Title and Advice serve that purpose too.
-type Before struct {
+type PredictedProblem struct {
 	// Cause is the code of the readiness problem, a client.Cause.
 	Cause        string
 	Problem, Fix string

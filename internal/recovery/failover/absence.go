@@ -43,7 +43,7 @@ func oneProblemPerCause(f Facts, all []finding) []finding {
 	if i < 0 || len(away) > 1 {
 		return all
 	}
-	all[i].detail += ", and a failure of " + plain.Pick(len(lastVotes), string(lastVotes[0]), "another voter") + " would end the quorum"
+	all[i].detail += ", and a failure of " + plain.SingularOrPlural(len(lastVotes), string(lastVotes[0]), "another voter") + " would end the quorum"
 	stopped := all[i]
 	return slices.DeleteFunc(all, func(x finding) bool {
 		return x.cause == client.CauseQuorum || x.cause == stopped.cause && x.host == stopped.host && x != stopped
@@ -73,7 +73,7 @@ func (a *Alarm) StepDuring(now time.Time, r client.Readiness, maintenance []have
 	r.Problems = slices.DeleteFunc(slices.Clone(r.Problems), CausedByRoll(maintenance, rolling))
 	n, due := a.Step(now, r)
 	if _, other := away.Unexplained(&r); n.Alarm && !other {
-		n.Title = "Failover is limited during the maintenance of " + plain.JoinSome(maintenance, noticeProblems)
+		n.Title = "Failover is limited during the maintenance of " + plain.JoinAtMost(maintenance, noticeProblems)
 	}
 	return n, due
 }

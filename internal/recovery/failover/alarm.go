@@ -12,9 +12,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Settle is how long a change of failover readiness must last before operators are notified. A start-up, a
+// AlarmDelay is how long a change of failover readiness must last before operators are notified. A start-up, a
 // change of master and an ordinary failover are over by then.
-const Settle = time.Minute
+const AlarmDelay = time.Minute
 
 // Alarm decides when to notify people that readiness has changed. The zero value is that of a
 // new master, which notifies only if the cluster is not ready.
@@ -38,7 +38,7 @@ func (a *Alarm) Step(now time.Time, r client.Readiness) (recovery.Notice, bool) 
 			since = now
 		}
 		seen[p.Cause] = since
-		news = news || now.Sub(since) >= Settle && !slices.Contains(a.notified, p.Cause)
+		news = news || now.Sub(since) >= AlarmDelay && !slices.Contains(a.notified, p.Cause)
 	}
 	a.seen = seen
 	if r.State != client.ReadinessReady {
@@ -49,8 +49,8 @@ func (a *Alarm) Step(now time.Time, r client.Readiness) (recovery.Notice, bool) 
 	switch {
 	case news:
 		return a.lost(now, problems), true
-	case len(a.notified) > 0 && !a.readyAt.IsZero() && now.Sub(a.readyAt) >= Settle:
-		n := recovery.Notice{Kind: notify.KindReady, About: a.episode(), Text: "Failover works again. " + r.Summary}
+	case len(a.notified) > 0 && !a.readyAt.IsZero() && now.Sub(a.readyAt) >= AlarmDelay:
+		n := recovery.Notice{Kind: notify.KindReady, DedupKey: a.episode(), Text: "Failover works again. " + r.Summary}
 		a.notified, a.lostAt = nil, time.Time{}
 		return n, true
 	}
@@ -66,7 +66,7 @@ func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery
 	parts := []string{"Failover would not work."}
 	if i := slices.IndexFunc(problems, func(p client.ReadinessProblem) bool { return p.Cause == client.CauseVMStorage }); i >= 0 {
 		problems[0], problems[i] = problems[i], problems[0] // This is an outage now, and not a risk.
-		n.Title, n.Do = "VM storage has failed", "Repair the storage now. For details, run: haven status"
+		n.Title, n.Advice = "VM storage has failed", "Repair the storage now. For details, run: haven status"
 		parts[0] = "VMs cannot use their disks."
 	}
 	for i, p := range problems {
@@ -83,7 +83,7 @@ func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery
 	if more := len(problems) - noticeProblems; more > 0 {
 		parts = append(parts, "And "+plain.Count(more, "more problem")+".")
 	}
-	n.About, n.Text = a.episode()+fmt.Sprint(a.notified), strings.Join(parts, " ")
+	n.DedupKey, n.Text = a.episode()+fmt.Sprint(a.notified), strings.Join(parts, " ")
 	return n
 }
 

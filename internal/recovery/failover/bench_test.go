@@ -17,7 +17,7 @@ import (
 func BenchmarkPrediction(b *testing.B) {
 	c := largeSite(1000, 20)
 	for _, vm := range c.s.VMs {
-		vm.NeedsEpoch, vm.Facts.Needs = 1, haven.VMNeeds{
+		vm.RequirementsEpoch, vm.Facts.Needs = 1, haven.VMNeeds{
 			Listed: true, MachineType: "q35-39", Networks: []string{"bridge:br0"},
 			Host: []haven.Need{{Kind: haven.NeedDisk, Name: "/srv/" + vm.Name}},
 		}
@@ -60,7 +60,7 @@ func BenchmarkPrediction(b *testing.B) {
 	})
 	b.Run("plan", func(b *testing.B) {
 		for b.Loop() {
-			failover.Fail(c.s, recovery.NewPredictor(c.s, c.in, c.cfg, c.f), outlook(), c.ids[5:6]).Plan(recovery.Hung)
+			failover.PredictFailure(c.s, recovery.NewPredictor(c.s, c.in, c.cfg, c.f), outlook(), c.ids[5:6]).Plan(recovery.Hung)
 		}
 	})
 }

@@ -25,7 +25,7 @@ const (
 // Unknown.
 func Capacity(o recovery.PlanningInput, checked client.Capacity, failures int) client.Capacity {
 	s := o.Survives(failures)
-	v := client.Capacity{Failures: failures, Survives: s.Holds(), Cases: s.Cases, Tried: s.Tried, Lost: s.Lost, Waits: o.Waits, Tied: o.Tied()}
+	v := client.Capacity{Failures: failures, Survives: s.Holds(), Cases: s.Cases, Tried: s.Tried, Lost: s.Lost, Waits: o.WaitingVMs, Tied: o.CountSingleHostVMs()}
 	if v.Survived = failures; v.Survives != haven.Yes {
 		for v.Survived--; v.Survived > 0 && o.Survives(v.Survived).Holds() != haven.Yes; {
 			v.Survived--
@@ -115,7 +115,7 @@ func (c *CapacityAlarm) Step(now time.Time, v client.Capacity) *recovery.Notice 
 	}
 	was := c.notified
 	c.notified = c.state
-	n := recovery.Notice{About: fmt.Sprint(v.Failures), Text: v.Sentence}
+	n := recovery.Notice{DedupKey: fmt.Sprint(v.Failures), Text: v.Sentence}
 	switch {
 	case c.state == haven.No:
 		n.Kind, n.Alarm = notify.KindCapacityLost, true

@@ -27,7 +27,7 @@ func TestCapacitySays(t *testing.T) {
 	}{
 		{"room", recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 4096)}}, 1, 1, "All VMs would find a host if any 1 host failed."},
 		{"room for two", recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 4096)}}, 2, 2, "All VMs would find a host if any 2 hosts at once failed."},
-		{"no room", recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 6144)}, Waits: 3}, 1, 0, "If a failed, 1 VM would find no host; 6.0 GiB are missing."},
+		{"no room", recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 6144)}, WaitingVMs: 3}, 1, 0, "If a failed, 1 VM would find no host; 6.0 GiB are missing."},
 		{
 			"one that cannot move",
 			recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{{ID: "1", Last: "a", MemoryMiB: 1, Allowed: []haven.HostID{"a"}}}},

@@ -15,7 +15,7 @@ import (
 // clusterFindings lists what stands in the way whichever host fails. Root causes come before
 // their effects, because the summary names the first.
 func clusterFindings(f Facts) (all []finding) {
-	for _, check := range []func(Facts, Host) (finding, bool){secondMaster, impostor, certificate, dataDisk, configuration} {
+	for _, check := range []func(Facts, Host) (finding, bool){secondMaster, impostor, certificateFinding, dataDisk, configFinding} {
 		for _, h := range f.Hosts {
 			if x, found := check(f, h); found {
 				all = append(all, x)
@@ -27,10 +27,10 @@ func clusterFindings(f Facts) (all []finding) {
 			"Add it to the hosts section again. If it is gone for good: haven fence confirm {host}. Then, once its incident has closed: haven host remove {host}"))
 	}
 	for _, id := range f.PathLost {
-		all = append(all, blocking(client.CausePathLost, id, f.PathLostWhy, "Repair that network. To see which hosts cannot reach each other: haven doctor").at(client.LevelWarning))
+		all = append(all, blocking(client.CausePathLost, id, f.PathLostWhy, "Repair that network. To see which hosts cannot reach each other: haven doctor").withLevel(client.LevelWarning))
 	}
 	if f.Starting {
-		all = append(all, holdFinding("", haven.Hold{Reason: haven.HoldGrace}).at(client.LevelPending))
+		all = append(all, holdFinding("", haven.Hold{Reason: haven.HoldGrace}).withLevel(client.LevelPending))
 	}
 	all = append(all, platformFindings(f, "")...)
 	if !f.Planned {
@@ -50,7 +50,7 @@ func impostor(_ Facts, h Host) (finding, bool) {
 	return blocking(client.CauseImpostor, h.ID, "another machine uses this name and is refused: "+h.Impostor, notify.ImpostorAdvice), h.Impostor != ""
 }
 
-func certificate(f Facts, h Host) (finding, bool) {
+func certificateFinding(f Facts, h Host) (finding, bool) {
 	expired := !h.CertificateEnds.IsZero() && !f.Now.Before(h.CertificateEnds)
 	return blocking(client.CauseCertificateExpired, h.ID,
 		"the certificate expired on "+h.CertificateEnds.UTC().Format(time.DateOnly)+", so new connections fail",
@@ -62,12 +62,12 @@ func certificate(f Facts, h Host) (finding, bool) {
 func dataDisk(_ Facts, h Host) (finding, bool) {
 	const fix = "Free space in data_dir on {host}"
 	if h.DataDisk == DiskLow {
-		return blocking(client.CauseDataDiskLow, h.ID, "the data disk is nearly full: "+h.DataDiskWhy, fix).at(client.LevelWarning), true
+		return blocking(client.CauseDataDiskLow, h.ID, "the data disk is nearly full: "+h.DataDiskWhy, fix).withLevel(client.LevelWarning), true
 	}
 	return blocking(client.CauseDataDiskFull, h.ID, "the data disk is full or not writable: "+h.DataDiskWhy, fix).asRisk(), h.DataDisk == DiskFull
 }
 
-func configuration(f Facts, h Host) (finding, bool) {
+func configFinding(f Facts, h Host) (finding, bool) {
 	if h.SettingsProblem != "" {
 		return blocking(client.CauseConfigDiffers, h.ID, "the cluster's settings are not fully in force: "+h.SettingsProblem,
 			"See the log of havend on {host}. It tries again by itself; 'haven config rollback' undoes a change"), true
@@ -78,9 +78,9 @@ func configuration(f Facts, h Host) (finding, bool) {
 
 const fixLibvirt = "On {host}: systemctl status libvirtd virtqemud"
 
-// stores reports hosts without a working heartbeat store. The findings are warnings, unless the prediction
+// storeFindings reports hosts without a working heartbeat store. The findings are warnings, unless the prediction
 // for some host shows that the missing store would prevent its recovery.
-func stores(f Facts) (all []finding) {
+func storeFindings(f Facts) (all []finding) {
 	if f.Stores == 0 {
 		if f.FenceWithoutStore {
 			return nil
@@ -97,7 +97,7 @@ func stores(f Facts) (all []finding) {
 	}
 	for i := range f.Hosts {
 		if h := &f.Hosts[i]; h.InService && h.StoreWorks == haven.No {
-			all = append(all, blocking(client.CauseNoStore, h.ID, "no heartbeat store is usable: "+h.StoreWhy, holds.Of(haven.HoldStorageOutage).Before.Fix).at(level))
+			all = append(all, blocking(client.CauseNoStore, h.ID, "no heartbeat store is usable: "+h.StoreWhy, holds.Of(haven.HoldStorageOutage).Predicted.Fix).withLevel(level))
 		}
 	}
 	return all

@@ -83,8 +83,8 @@ type Host struct {
 	// OtherMasterFix tells the operator how to get back to one master. That depends on which ledger is newer.
 	OtherMasterFix string
 
-	// Hang and Mains predict what would happen if the host hung, or if it lost all power, including its BMC's.
-	Hang, Mains recovery.Prediction
+	// Hang and MainsLoss predict what would happen if the host hung, or if it lost all power, including its BMC's.
+	Hang, MainsLoss recovery.Prediction
 	// Stranded are its VMs that would not start elsewhere.
 	Stranded []VM
 	// LostAutostarts names its unprotected VMs whose autostart Haven has left off.
@@ -103,7 +103,7 @@ func Predicted(p *recovery.Predictor, id haven.HostID) Host {
 	h.Overcommitted = p.Overcommitted(id)
 	h.Routers = p.Routers(id)
 	if alone := []haven.HostID{id}; h.InService {
-		h.Hang, h.Mains = p.Predict(id, recovery.Hung, alone), p.Predict(id, recovery.MainsLost, alone)
+		h.Hang, h.MainsLoss = p.Predict(id, recovery.Hung, alone), p.Predict(id, recovery.MainsLost, alone)
 	}
 	return h
 }
@@ -115,9 +115,9 @@ func StoreWorks(stores []peer.StoreView) (works haven.Tri, why string) {
 		switch {
 		case s.Hung:
 			why = s.Store + " does not respond"
-		case s.OwnBack == haven.Yes:
+		case s.OwnReadBack == haven.Yes:
 			return haven.Yes, ""
-		case s.OwnBack == haven.No:
+		case s.OwnReadBack == haven.No:
 			why = s.Store + ": " + cmp.Or(s.Why, "the heartbeat is not read back")
 		default:
 			works = haven.Unknown
@@ -144,6 +144,6 @@ type VM struct {
 	Name string
 	// Hold is the hold that it would get.
 	Hold string
-	// MayBeReleased is set if the release of the locks on the VM's disks depends on which host becomes the master.
-	MayBeReleased bool
+	// LocksMayBeReleased is set if the release of the locks on the VM's disks depends on which host becomes the master.
+	LocksMayBeReleased bool
 }

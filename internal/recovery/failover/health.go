@@ -38,7 +38,7 @@ type Health struct {
 func healthFindings(f Facts) (all []finding) {
 	for _, h := range f.Hosts {
 		warn := func(cause client.Cause, detail, fix string) {
-			all = append(all, blocking(cause, h.ID, detail, fix).at(client.LevelWarning))
+			all = append(all, blocking(cause, h.ID, detail, fix).withLevel(client.LevelWarning))
 		}
 		if why := h.Health.BadFile; why != "" {
 			warn(client.CauseConfigBroken, "the agent would not start again with its haven.yaml: "+why,

@@ -15,7 +15,7 @@ import (
 func hostFindings(h Host) (all []finding) {
 	if h.Dark {
 		all = append(all, blocking(client.CauseHostSilent, h.ID, "not responding, and not confirmed off; only its own VMs wait for it",
-			"Power {host} on. If it is off: haven fence confirm {host}").at(client.LevelWarning))
+			"Power {host} on. If it is off: haven fence confirm {host}").withLevel(client.LevelWarning))
 	}
 	if h.LibvirtDormant {
 		all = append(all, blocking(client.CauseLibvirtDown, h.ID, "libvirt is not running, so changes to its VMs are not seen", fixLibvirt).asRisk())
@@ -30,9 +30,9 @@ func hostFindings(h Host) (all []finding) {
 		if len(h.Hang.UncertainTarget) > 0 && reason != haven.HoldLocked {
 			all, x = append(all, describe(h.Hang.UncertainTarget.First())), x.asRisk()
 		}
-		if !slices.ContainsFunc(h.Stranded, func(vm VM) bool { return vm.Hold == reason && !vm.MayBeReleased }) {
+		if !slices.ContainsFunc(h.Stranded, func(vm VM) bool { return vm.Hold == reason && !vm.LocksMayBeReleased }) {
 			open := blocking(client.CauseLockRelease, h.ID, releaseUncertain, "Repair the step (docs/recipes/nfs.md)")
-			all, x = append(all, open.at(client.LevelPending)), x.asRisk()
+			all, x = append(all, open.withLevel(client.LevelPending)), x.asRisk()
 		}
 		all = append(all, x)
 	}

@@ -26,7 +26,7 @@ func lockWait(vm haven.VMID, waits []client.LockWait) (wait time.Duration, never
 			longest = w
 		}
 	}
-	wait = min(longest.Wait.Duration(), ledger.LockPatience) // Retries become rarer after that.
+	wait = min(longest.Wait.Duration(), ledger.LockGracePeriod) // Retries become rarer after that.
 	for _, delay := range recovery.RetryDelays() {
 		if wait < longest.Wait.Duration() {
 			wait += delay
@@ -56,7 +56,7 @@ func Stranded(o recovery.PlanningInput, unplaced map[haven.HostID][]vmrestart.Pl
 		if k := slices.IndexFunc(left, func(p vmrestart.Placement) bool { return p.VM == vm.ID }); k >= 0 {
 			all[vm.Last] = append(all[vm.Last], VM{Name: vm.Name, Hold: left[k].Hold})
 		} else if _, never := lockWait(vm.ID, locks(vm.Last)); never != "" && vm.Priority != haven.PriorityOff && !recovery.Pinned(*vm) {
-			all[vm.Last] = append(all[vm.Last], VM{Name: vm.Name, Hold: haven.HoldLocked, MayBeReleased: mayBeReleased(vm.ID, locks(vm.Last))})
+			all[vm.Last] = append(all[vm.Last], VM{Name: vm.Name, Hold: haven.HoldLocked, LocksMayBeReleased: mayBeReleased(vm.ID, locks(vm.Last))})
 		}
 	}
 	return all
@@ -82,7 +82,7 @@ func locksAfter(route recovery.Route, waits []client.LockWait) []client.LockWait
 // releases them.
 func lockedAfterCut(h *Host, p *recovery.Prediction) (all []finding) {
 	for _, w := range h.Locks {
-		onlyCut := func(vm haven.VMID) bool { return p.Of(vm).LeavesLocks }
+		onlyCut := func(vm haven.VMID) bool { return p.RouteOf(vm).LeavesLocks }
 		needsRelease := w.DependsOnMaster || w.End == client.LockEndRelease && w.UnreleasedEnd == client.LockEndNever
 		if needsRelease && slices.ContainsFunc(w.VMs, onlyCut) {
 			all = append(all, holdFinding(h.ID, haven.Hold{Reason: haven.HoldLocked, Detail: "its VMs on " + w.Place}))

@@ -37,13 +37,13 @@ func networkFindings(f Facts) (all []finding) {
 	}
 	var unheard []string
 	for n, network := range f.Networks.Networks {
-		if slices.ContainsFunc(f.Hosts, func(h Host) bool { return network.Hosts[h.ID].Unheard }) {
+		if slices.ContainsFunc(f.Hosts, func(h Host) bool { return network.Hosts[h.ID].NoProbesHeard }) {
 			unheard = append(unheard, n.String())
 		}
 	}
 	if slices.Sort(unheard); len(unheard) > 0 {
-		all = append(all, blocking(client.CauseNetworkUnheard, "", "no two hosts hear each other on "+plain.JoinSome(unheard, 3)+", so VMs may be cut off",
-			"Check the switch and its VLANs. With response.network_lost.gateways, Haven can tell which host is affected").at(client.LevelWarning))
+		all = append(all, blocking(client.CauseNetworkUnheard, "", "no two hosts hear each other on "+plain.JoinAtMost(unheard, 3)+", so VMs may be cut off",
+			"Check the switch and its VLANs. With response.network_lost.gateways, Haven can tell which host is affected").withLevel(client.LevelWarning))
 	}
 	return append(all, risks...)
 }
@@ -56,7 +56,7 @@ func (n Networks) lostOn(host haven.HostID) (finding, bool) {
 	}
 	problem := recovery.NetworkProblems(n.State, down, host)
 	if len(vms) == 0 {
-		return blocking(client.CauseNetworkDown, host, problem+", so VMs that need it restart there only as a last resort", fixUplink).at(client.LevelWarning), len(down) > 0
+		return blocking(client.CauseNetworkDown, host, problem+", so VMs that need it restart there only as a last resort", fixUplink).withLevel(client.LevelWarning), len(down) > 0
 	}
 	slices.SortFunc(vms, natural.Compare)
 	fix := fixUplink

@@ -62,7 +62,7 @@ func describe(o recovery.Obstacle) finding {
 // holdFinding returns the finding for a hold that the failure of host would lead to. If host is empty, the hold is
 // already in force for the whole cluster.
 func holdFinding(host haven.HostID, hold haven.Hold) finding {
-	row := holds.Of(hold.Reason).Before
+	row := holds.Of(hold.Reason).Predicted
 	cause := cmp.Or(client.Cause(row.Cause), client.CauseSafetyLimit)
 	if row.Problem == "" || host == "" && cause == client.CauseSafetyLimit {
 		return blocking(cause, host, "recovery is paused: "+plain.HoldTitle(hold.Reason)+" ("+hold.Detail+")",
@@ -118,16 +118,16 @@ func predictedFindings(h *Host) (hang, mains, warnings []finding) {
 		}
 		hang = append(hang, x)
 	}
-	for _, o := range h.Mains.Obstacles {
+	for _, o := range h.MainsLoss.Obstacles {
 		if x := describe(o); x.cause != client.CausePowerLoss {
 			mains = append(mains, x)
 		}
 	}
-	hang, mains = append(hang, lockedAfterCut(h, &h.Hang)...), append(mains, lockedAfterCut(h, &h.Mains)...)
+	hang, mains = append(hang, lockedAfterCut(h, &h.Hang)...), append(mains, lockedAfterCut(h, &h.MainsLoss)...)
 	if h.Routers != "" {
-		warnings = append(warnings, routerFinding(h.ID, h.Routers).at(client.LevelWarning))
+		warnings = append(warnings, routerFinding(h.ID, h.Routers).withLevel(client.LevelWarning))
 	}
-	for _, o := range h.Hang.Spare {
+	for _, o := range h.Hang.HarmlessObstacles {
 		if o.Pending || o.Fault == recovery.FaultRouter || o.Hold.Reason == haven.HoldNoDevice && h.Hang.First.Proof == haven.ProofStorageCut {
 			continue
 		}
@@ -135,11 +135,11 @@ func predictedFindings(h *Host) (hang, mains, warnings []finding) {
 		if h.Hang.First.Proof == haven.ProofWatchdog && o.Host != "" && !slices.Contains(hang, x) {
 			x.detail += "; recovery relies on the watchdog"
 		}
-		warnings = append(warnings, x.at(client.LevelWarning))
+		warnings = append(warnings, x.withLevel(client.LevelWarning))
 	}
-	if h.Mains.NeedsBMC {
-		x := describe(recovery.Obstacle{Host: h.ID, Hold: haven.Hold{Reason: haven.HoldFenceBlocked}, WatchdogStandby: h.Mains.WatchdogStandby})
-		mains, warnings = append(mains, x), append(warnings, x.at(client.LevelWarning))
+	if h.MainsLoss.NeedsBMC {
+		x := describe(recovery.Obstacle{Host: h.ID, Hold: haven.Hold{Reason: haven.HoldFenceBlocked}, WatchdogStandby: h.MainsLoss.WatchdogStandby})
+		mains, warnings = append(mains, x), append(warnings, x.withLevel(client.LevelWarning))
 	}
 	return hang, mains, warnings
 }

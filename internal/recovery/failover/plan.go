@@ -31,8 +31,8 @@ type Failure struct {
 	measured  int
 }
 
-// Fail predicts the failure of these hosts by each cause.
-func Fail(s *ledger.State, p *recovery.Predictor, o recovery.PlanningInput, hosts []haven.HostID) *Failure {
+// PredictFailure predicts the failure of these hosts by each cause.
+func PredictFailure(s *ledger.State, p *recovery.Predictor, o recovery.PlanningInput, hosts []haven.HostID) *Failure {
 	f := &Failure{
 		Hosts: hosts, Predictions: map[recovery.Cause]map[haven.HostID]*recovery.Prediction{}, vms: map[haven.VMID]*vmrestart.PlanVM{},
 		Unchecked: func(haven.VMID) bool { return false }, offline: o.Offline,
@@ -66,11 +66,11 @@ func (f *Failure) stages(cause recovery.Cause) map[haven.VMID]recovery.Stage {
 	stages := map[haven.VMID]recovery.Stage{}
 	for id, vm := range f.vms {
 		p := f.Predictions[cause][vm.Last]
-		switch route := p.Of(id); {
+		switch route := p.RouteOf(id); {
 		case route.Obstacles.Clear() == haven.No:
-			stages[id] = recovery.NotReleased
+			stages[id] = recovery.NeverFreed
 		case route.Proof != p.First.Proof:
-			stages[id] = recovery.ReleasedLater
+			stages[id] = recovery.FreedByLaterProof
 		}
 	}
 	return stages
@@ -84,7 +84,7 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 	held := 0
 	for _, placed := range f.forecasts[cause].Placed {
 		vm := f.vms[placed.VM]
-		v, route := PlannedVM(vm, placed), f.Predictions[cause][vm.Last].Of(vm.ID)
+		v, route := PlannedVM(vm, placed), f.Predictions[cause][vm.Last].RouteOf(vm.ID)
 		f.addStart(&p, &v, route)
 		if v.NoNetwork = f.offline[v.VM][v.To]; v.NoNetwork != "" {
 			v.Notes = append(slices.Clip(v.Notes), fmt.Sprintf("it would be cut off: on %s, %s", v.To, v.NoNetwork))
@@ -92,19 +92,19 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 		open := f.Predictions[cause][vm.Last].UncertainTarget
 		switch o := route.Obstacles.First(); {
 		case route.Obstacles.Clear() == haven.No:
-			v.Recovers, v.HeldBy, v.HeldWhy = haven.No, o.Hold.Reason, why(o, vm.Last)
+			v.Recovers, v.HeldBy, v.HeldWhy = haven.No, o.Hold.Reason, obstacleText(o, vm.Last)
 			first, held = cmp.Or(first, o), held+1
 		case f.Unchecked(vm.ID) && len(open) > 0: // Over an unreliable connection, the VM's check may never finish.
-			v.HeldBy, v.HeldWhy = haven.HoldNoHost, why(open.First(), vm.Last)
+			v.HeldBy, v.HeldWhy = haven.HoldNoHost, obstacleText(open.First(), vm.Last)
 		case f.Unchecked(vm.ID):
 		case placed.Host == "" && len(open) > 0 && v.Hold != haven.HoldActionNone && !recovery.Pinned(*vm):
-			v.HeldBy, v.HeldWhy = v.Hold, why(open.First(), vm.Last)
+			v.HeldBy, v.HeldWhy = v.Hold, obstacleText(open.First(), vm.Last)
 		case v.Hold == haven.HoldLocked && !route.LeavesLocks && mayBeReleased(vm.ID, f.Locks):
 			v.HeldBy, v.HeldWhy = v.Hold, releaseUncertain
 		case v.To == "":
 			v.Recovers = haven.No
 		case o.Pending:
-			v.HeldBy, v.HeldWhy = o.Hold.Reason, why(o, vm.Last)
+			v.HeldBy, v.HeldWhy = o.Hold.Reason, obstacleText(o, vm.Last)
 		default:
 			v.Recovers = haven.Yes
 		}
@@ -167,8 +167,8 @@ func PlannedVM(vm *vmrestart.PlanVM, p vmrestart.Placement) client.PlannedVM {
 // Problem describes an obstacle as the status would.
 func Problem(o recovery.Obstacle) client.ReadinessProblem { return merge([]finding{describe(o)})[0] }
 
-// why describes an obstacle to the VMs of a failed host. It names the host with the fault only if that is another one.
-func why(o recovery.Obstacle, failed haven.HostID) string {
+// obstacleText describes an obstacle to the VMs of a failed host. It names the host with the fault only if that is another one.
+func obstacleText(o recovery.Obstacle, failed haven.HostID) string {
 	if o.Host == failed {
 		return describe(o).detail
 	}

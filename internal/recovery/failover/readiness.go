@@ -33,7 +33,7 @@ func blocking(cause client.Cause, host haven.HostID, detail, fix string) finding
 	return finding{cause: cause, level: client.LevelBlocking, host: host, detail: detail, fix: fix}
 }
 
-func (f finding) at(level client.ProblemLevel) finding {
+func (f finding) withLevel(level client.ProblemLevel) finding {
 	f.level = level
 	return f
 }
@@ -50,7 +50,7 @@ func Assess(f Facts) client.Readiness {
 	}
 	var r client.Readiness
 	shared := clusterFindings(f)
-	all := slices.Concat(shared, stores(f), healthFindings(f), networkFindings(f))
+	all := slices.Concat(shared, storeFindings(f), healthFindings(f), networkFindings(f))
 	shared = slices.CompactFunc(shared, func(a, b finding) bool { return a.cause == b.cause && a.level == b.level })
 	var effects []finding // findings about the failing host itself, which are listed after all others
 	for _, h := range f.Hosts {
@@ -81,7 +81,7 @@ func Assess(f Facts) client.Readiness {
 	}
 	r.Problems = merge(all)
 	r.State, r.Summary = summarize(r.Problems, slices.ContainsFunc(all, func(x finding) bool { return x.level == client.LevelBlocking && !x.risk }))
-	if r.HangOnly() {
+	if r.ReadyOnlyForHangs() {
 		r.Summary += " A total power loss needs an operator."
 	}
 	return r
@@ -94,7 +94,7 @@ func WithoutMaster(now time.Time, self Host) client.Readiness {
 		cause: client.CauseNoMaster, level: client.LevelPending, detail: "no master can be reached",
 		fix: "Check that a majority of the voters run and reach each other: haven raft",
 	}}
-	for _, check := range []func(Facts, Host) (finding, bool){certificate, dataDisk} {
+	for _, check := range []func(Facts, Host) (finding, bool){certificateFinding, dataDisk} {
 		if x, found := check(Facts{Now: now}, self); found {
 			all = append(all, x)
 		}
@@ -132,10 +132,10 @@ func merge(all []finding) []client.ReadinessProblem {
 	slices.SortStableFunc(all, func(x, y finding) int { return slices.Index(order, x.level) - slices.Index(order, y.level) })
 	index, listed := map[finding]int{}, map[finding]bool{}
 	for _, x := range all {
-		if listed[x.at("")] { // Only its most serious level is shown.
+		if listed[x.withLevel("")] { // Only its most serious level is shown.
 			continue
 		}
-		listed[x.at("")] = true
+		listed[x.withLevel("")] = true
 		host := x.host
 		x.host = ""
 		i, seen := index[x]

@@ -185,7 +185,7 @@ func TestStranded(t *testing.T) {
 func TestAlarm(t *testing.T) {
 	ready, starting, disarmed := assess(both()), assess(held(haven.HoldGrace)), assess(disarm)
 	worse := assess(disarm, atLimit)
-	const long, short = 10 * failover.Settle, failover.Settle / 2
+	const long, short = 10 * failover.AlarmDelay, failover.AlarmDelay / 2
 	var alarm failover.Alarm
 	now, about := noon(), map[string]bool{}
 	for i, step := range []struct {
@@ -214,10 +214,10 @@ func TestAlarm(t *testing.T) {
 				continue
 			}
 			got += n.Kind
-			if about[n.Kind+n.About] || n.Alarm && !strings.Contains(n.Text, "recovery is disarmed. Fix: Run: haven arm.") {
+			if about[n.Kind+n.DedupKey] || n.Alarm && !strings.Contains(n.Text, "recovery is disarmed. Fix: Run: haven arm.") {
 				t.Errorf("step %d: a repeat, or no fix: %+v", i, n)
 			}
-			about[n.Kind+n.About] = true
+			about[n.Kind+n.DedupKey] = true
 		}
 		if got != step.want {
 			t.Errorf("step %d: notified %q, want %q", i, got, step.want)

@@ -38,7 +38,7 @@ func newSite(vms int, ids ...haven.HostID) *site {
 		s:   &ledger.State{Level: ledger.Newest, Hosts: map[haven.HostID]*ledger.Host{}, VMs: map[haven.VMID]*ledger.VM{}},
 		in:  recovery.Input{Now: noon(), Self: ids[0], Hosts: map[haven.HostID]recovery.HostView{}},
 		cfg: recovery.Config{
-			Action: haven.ActionOff, Devices: map[haven.HostID]bool{}, Cap: fencing.Limit{Count: 2, Window: time.Hour}, AbsenceAge: 2 * time.Second, HasStores: true,
+			Action: haven.ActionOff, Devices: map[haven.HostID]bool{}, PowerOffLimit: fencing.Limit{Count: 2, Window: time.Hour}, AbsenceAge: 2 * time.Second, HasStores: true,
 			Storage:      map[haven.HostID][]recovery.StorageDevice{},
 			WriteTargets: func(vm *ledger.VM) []haven.WriteTarget { return []haven.WriteTarget{{Path: "/srv/" + vm.Name}} },
 		},
@@ -87,7 +87,7 @@ func (c *site) assess() client.Readiness {
 func assess(changes ...change) client.Readiness { return threeHosts(changes...).assess() }
 
 func (c *site) fail(hosts ...haven.HostID) *failover.Failure {
-	return failover.Fail(c.s, recovery.NewPredictor(c.s, c.in, c.cfg, c.f), recovery.NewPlanningInput(c.s, c.in, c.cfg), hosts)
+	return failover.PredictFailure(c.s, recovery.NewPredictor(c.s, c.in, c.cfg, c.f), recovery.NewPlanningInput(c.s, c.in, c.cfg), hosts)
 }
 
 func both(changes ...change) change {

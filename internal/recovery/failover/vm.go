@@ -39,10 +39,10 @@ func vmReadiness(shared []finding, h Host, v *client.VM) *client.VMReadiness {
 		own = append(own, holdFinding(h.ID, haven.Hold{Reason: haven.HoldNoHost, Detail: v.Name}))
 	}
 	hang, mains := slices.Clone(shared), slices.Clone(shared)
-	for _, o := range h.Hang.Of(v.VM).Obstacles {
+	for _, o := range h.Hang.RouteOf(v.VM).Obstacles {
 		hang = append(hang, describe(o))
 	}
-	for _, o := range h.Mains.Of(v.VM).Obstacles {
+	for _, o := range h.MainsLoss.RouteOf(v.VM).Obstacles {
 		mains = append(mains, describe(o))
 	}
 	r := &client.VMReadiness{Hang: outcome(hang, own).Recovers, PowerLoss: outcome(mains, own).Recovers, Text: "ready"}

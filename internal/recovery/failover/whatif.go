@@ -34,9 +34,9 @@ func (w whatIf) answer() client.WhatIf {
 		c, tally := w.caseOf(cause)
 		switch {
 		case len(a.Cases) == 0:
-			a.Summary = summary.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
+			a.Summary = summary.IfClause(w.host, c.Cause) + ", " + tally.Clause() + "."
 		case cause == recovery.MainsLost && c.Outcome != a.Cases[0].Outcome:
-			a.Summary += " " + summary.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
+			a.Summary += " " + summary.IfClause(w.host, c.Cause) + ", " + tally.Clause() + "."
 		}
 		a.Cases = append(a.Cases, c)
 	}
@@ -47,18 +47,18 @@ func (w whatIf) caseOf(cause recovery.Cause) (client.WhatIfCase, summary.Tally) 
 	r := w.forecast.Plan(cause)
 	c := client.WhatIfCase{
 		Cause: string(cause), Title: summary.Title(string(cause)), VMs: []client.WhatIfVM{},
-		Proof: r.Proof, ProofText: summary.Proof(w.host, string(cause), r.Proof), Proved: r.Proved,
+		Proof: r.Proof, ProofText: summary.ProofSentence(w.host, string(cause), r.Proof), Proved: r.Proved,
 	}
 	for i := range w.vms {
 		if vm := &w.vms[i]; runs(vm) {
-			c.VMs = append(c.VMs, w.fate(vm, r))
+			c.VMs = append(c.VMs, w.vmOutcome(vm, r))
 		}
 	}
 	slices.SortFunc(c.VMs, func(a, b client.WhatIfVM) int {
 		return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM))
 	})
-	tally := summary.Count(c.VMs, w.forecast.Locks)
-	c.Outcome, c.Summary, c.Total = tally.Outcome(), plain.Sentence(tally.Clause()), tally.Last
+	tally := summary.TallyVMs(c.VMs, w.forecast.Locks)
+	c.Outcome, c.Summary, c.Total = tally.Outcome(), plain.Sentence(tally.Clause()), tally.LastRestartAfter
 	if i := slices.IndexFunc(c.VMs, func(vm client.WhatIfVM) bool { return vm.Hold != "" && !vm.Unprotected }); i >= 0 {
 		c.Fix = summary.Fix(c.VMs[i].Hold, w.host, c.VMs[i].Name)
 	}
@@ -73,8 +73,8 @@ func runs(vm *client.VM) bool {
 	return vm.State.Present()
 }
 
-// fate returns what would become of one VM.
-func (w whatIf) fate(vm *client.VM, plan client.FailurePlan) client.WhatIfVM {
+// vmOutcome returns what would become of one VM.
+func (w whatIf) vmOutcome(vm *client.VM, plan client.FailurePlan) client.WhatIfVM {
 	v := client.WhatIfVM{VM: vm.VM, Name: vm.Name, MemoryMiB: vm.MemoryMiB, Unprotected: !MeantToRestart(vm)}
 	var p client.PlannedVM
 	if i := slices.IndexFunc(plan.VMs, func(p client.PlannedVM) bool { return p.VM == vm.VM }); i >= 0 {
@@ -82,7 +82,7 @@ func (w whatIf) fate(vm *client.VM, plan client.FailurePlan) client.WhatIfVM {
 	}
 	host := w.forecast.Predictions[recovery.Cause(plan.Cause)][w.host]
 	// A cloud manager does not wait for other hosts to list their VMs.
-	guest := slices.DeleteFunc(slices.Concat(host.Off.Obstacles, host.Held), func(o recovery.Obstacle) bool { return o.Hold.Reason == haven.HoldMaybeElsewhere })
+	guest := slices.DeleteFunc(slices.Concat(host.Off.Obstacles, host.StartObstacles), func(o recovery.Obstacle) bool { return o.Hold.Reason == haven.HoldMaybeElsewhere })
 	switch {
 	case p.To != "" && p.Recovers != haven.No:
 		v.To, v.Runs, v.Notes, v.Unprotected = p.To, plan.Proved+*cmp.Or(p.Runs, &plan.All), p.Notes, false

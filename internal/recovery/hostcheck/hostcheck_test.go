@@ -22,7 +22,7 @@ func cluster(needs haven.VMNeeds, hosts ...haven.HostID) (*ledger.State, *ledger
 	for _, id := range hosts {
 		s.Hosts[id] = &ledger.Host{ID: id, Boot: "boot", Role: haven.RoleHypervisor}
 	}
-	vm := &ledger.VM{ID: "1", Name: "web", Owner: hosts[0], LastHost: hosts[0], Epoch: 1, NeedsEpoch: 1, Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning}
+	vm := &ledger.VM{ID: "1", Name: "web", Owner: hosts[0], LastHost: hosts[0], Epoch: 1, RequirementsEpoch: 1, Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning}
 	vm.Facts.Needs = needs
 	s.VMs[vm.ID] = vm
 	return s, vm
@@ -109,7 +109,7 @@ func TestProblemsThatNeedNoQuestion(t *testing.T) {
 		{"host device", func(vm *ledger.VM) { vm.Facts.Obstacles = []haven.Obstacle{{Why: "a GPU"}} }, client.FailoverBlocked, "haven vm set web allowed_hosts="},
 		{"no copy of its TPM", func(vm *ledger.VM) { vm.Facts.Needs.FirmwareState = true }, client.FailoverBlocked, "log of havend on a"},
 		{"outdated definition", func(vm *ledger.VM) { vm.Hold.Reason = haven.HoldOutdated }, client.FailoverBlocked, "newer disks"},
-		{"needs not listed", func(vm *ledger.VM) { vm.NeedsEpoch = 0 }, client.FailoverUnchecked, ""},
+		{"needs not listed", func(vm *ledger.VM) { vm.RequirementsEpoch = 0 }, client.FailoverUnchecked, ""},
 		{"priority off", func(vm *ledger.VM) { vm.Facts.Policy.Priority = haven.PriorityOff }, client.FailoverOff, ""},
 		{"pinned", func(vm *ledger.VM) { vm.Facts.Policy.AllowedHosts = []haven.HostID{"a"} }, client.FailoverOff, ""},
 	}

@@ -39,7 +39,7 @@ func TestIdleRoundsRecomputeNothing(t *testing.T) {
 			sv.Record(now, q, slices.Repeat([]haven.NeedCheck{{Met: haven.Yes}}, len(q.Needs)))
 		}
 		// A result that is computed again has a new address.
-		views := map[haven.HostID]recovery.HostView{"b": {Connected: true, Reported: now}}
+		views := map[haven.HostID]recovery.HostView{"b": {Connected: true, LastReportAt: now}}
 		assessments[&sv.Assess(s, at, views)["1"].checked[0]] = true
 		lists[&sv.StorageQuestions(now, s, at, nil, nil)[0].Disks[0]] = true
 	}
@@ -119,7 +119,7 @@ func randomHistory(seed uint64, at func(*ledger.State) ledger.Position) (results
 		case 14:
 			s.Hosts[host].Boot = pick[haven.BootID](r, "boot", "boot", "boot", "next", "")
 		case 15:
-			vm.Phase, vm.NeedsEpoch = pick(r, ledger.PhaseOwned, ledger.PhaseOwned, ledger.PhaseFreed), pick[haven.Epoch](r, 1, 1, 1, 0)
+			vm.Phase, vm.RequirementsEpoch = pick(r, ledger.PhaseOwned, ledger.PhaseOwned, ledger.PhaseFreed), pick[haven.Epoch](r, 1, 1, 1, 0)
 		}
 		results = append(results, sv.Assess(s, at(s), views), sv.Unmet(host), sv.StorageFaults(host))
 	}

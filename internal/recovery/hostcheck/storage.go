@@ -58,7 +58,7 @@ func (sv *Survey) StorageQuestions(now time.Time, s *ledger.State, at ledger.Pos
 	lists := sv.diskLists
 	if len(urgent) > 0 || lists.questions == nil || lists.at != at || !slices.Equal(lists.shared, shared) {
 		targets := newTargets(s)
-		sv.follow(s, targets.all)
+		sv.syncHosts(s, targets.all)
 		lists = diskLists{at, shared, listDisks(s, targets, shared, urgent)}
 	}
 	if len(urgent) == 0 {
@@ -75,7 +75,7 @@ func (sv *Survey) StorageQuestions(now time.Time, s *ledger.State, at ledger.Pos
 func listDisks(s *ledger.State, targets targets, shared []string, urgent []haven.HostID) (all []StorageQuestion) {
 	disks, concerned := map[haven.HostID][]storagewatch.Disk{}, map[haven.HostID]bool{}
 	for _, vm := range watched(s) {
-		hosts := append(targets.of(vm), home(vm))
+		hosts := append(targets.of(vm), lastHostOf(vm))
 		if slices.Contains(urgent, vm.Owner) {
 			for _, host := range hosts {
 				concerned[host] = true

@@ -99,7 +99,7 @@ func TestUnknownIsOverdueAfterAMinute(t *testing.T) {
 			answer(sv, now, s, nil)
 		},
 		"needs not listed": func(sv *Survey, now time.Time, s *ledger.State) {
-			s.VMs["1"].NeedsEpoch = 0
+			s.VMs["1"].RequirementsEpoch = 0
 			answer(sv, now, s, yes)
 		},
 		"no answer about storage": func(sv *Survey, now time.Time, s *ledger.State) {

@@ -75,10 +75,10 @@ type answers struct {
 }
 
 type result struct {
-	check haven.NeedCheck
-	at    time.Time // when the answer arrived; zero if the host must be asked at once
-	open  time.Time // since when a yes or no has been awaited
-	round uint64    // the last round (scan by Due) in which a VM had this need
+	check        haven.NeedCheck
+	at           time.Time // when the answer arrived; zero if the host must be asked at once
+	awaitedSince time.Time // since when a yes or no has been awaited
+	round        uint64    // the last round (scan by Due) in which a VM had this need
 }
 
 // Question is what one host is to be asked.
@@ -101,7 +101,7 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, at ledger.Position, reacha
 	sv.round++
 	sv.scanned, sv.nextDue, sv.assessed = at, now.Add(metFor), assessed{}
 	targets := newTargets(s)
-	sv.follow(s, targets.all)
+	sv.syncHosts(s, targets.all)
 	due := map[haven.HostID][]haven.Need{}
 	vms := watched(s)
 	// A need that several VMs share is handled only for the first of them, so the most urgent VMs must come first.
@@ -109,7 +109,7 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, at ledger.Position, reacha
 	unlisted := sv.unlisted
 	sv.unlisted = map[haven.VMID]time.Time{}
 	for _, vm := range vms {
-		if vm.NeedsEpoch == 0 {
+		if vm.RequirementsEpoch == 0 {
 			sv.unlisted[vm.ID] = cmp.Or(unlisted[vm.ID], now)
 		}
 		needs, patience := needsOf(vm), urgencyOf(vm, urgent)
@@ -128,7 +128,7 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, at ledger.Position, reacha
 				if len(due[host]) < maxDue && !now.Before(expires) {
 					due[host] = append(due[host], need)
 					if len(urgent) == 0 { // An urgent round may end before it has asked every host.
-						r.open = cmp.Or(r.open, now)
+						r.awaitedSince = cmp.Or(r.awaitedSince, now)
 					}
 				}
 				results[need] = r
@@ -149,26 +149,26 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, at ledger.Position, reacha
 
 // The urgency of a VM's checks, most urgent first.
 const (
-	askedFor = iota // an operator waits for its plan
-	down
-	running
+	urgencyRequested = iota // an operator waits for its plan
+	urgencyDown
+	urgencyRunning
 )
 
 func urgencyOf(vm *ledger.VM, urgent []haven.HostID) int {
 	switch {
 	case slices.Contains(urgent, vm.Owner):
-		return askedFor
+		return urgencyRequested
 	case vm.Phase == ledger.PhaseFreed:
-		return down
+		return urgencyDown
 	}
-	return running
+	return urgencyRunning
 }
 
 func lifetime(c haven.NeedCheck, patience int) time.Duration {
 	switch {
-	case patience == askedFor:
+	case patience == urgencyRequested:
 		return 0
-	case patience == down && c.Met != haven.Yes:
+	case patience == urgencyDown && c.Met != haven.Yes:
 		return urgentFor
 	case c.Met == haven.Yes:
 		return metFor
@@ -176,8 +176,8 @@ func lifetime(c haven.NeedCheck, patience int) time.Duration {
 	return unmetFor
 }
 
-// follow keeps one record for each host, and starts it afresh when the host has rebooted.
-func (sv *Survey) follow(s *ledger.State, hosts []haven.HostID) {
+// syncHosts keeps one record for each host, and starts it afresh when the host has rebooted.
+func (sv *Survey) syncHosts(s *ledger.State, hosts []haven.HostID) {
 	next := make(map[haven.HostID]*answers, len(hosts))
 	for _, id := range hosts {
 		if next[id] = sv.hosts[id]; next[id] == nil || next[id].boot != s.Hosts[id].Boot {
@@ -210,8 +210,8 @@ func (sv *Survey) Record(now time.Time, q Question, checks []haven.NeedCheck) {
 		if r.at, r.check = now, (haven.NeedCheck{}); i < len(checks) {
 			r.check = checks[i]
 		}
-		if r.open = cmp.Or(r.open, now); r.check.Met != haven.Unknown {
-			r.open = time.Time{}
+		if r.awaitedSince = cmp.Or(r.awaitedSince, now); r.check.Met != haven.Unknown {
+			r.awaitedSince = time.Time{}
 		}
 		a.results[need] = r
 	}
@@ -263,7 +263,7 @@ func (sv *Survey) check(a *answers, need haven.Need) (c haven.NeedCheck, overdue
 		return c, false
 	}
 	r := a.results[need]
-	if overdue = r.check.Met != haven.No && sv.overdue(r.open); overdue && r.check.Problem == "" {
+	if overdue = r.check.Met != haven.No && sv.overdue(r.awaitedSince); overdue && r.check.Problem == "" {
 		return unanswered(), true
 	}
 	return r.check, overdue

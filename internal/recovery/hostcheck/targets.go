@@ -10,9 +10,9 @@ import (
 
 // targets chooses the hosts on which each VM is checked.
 type targets struct {
-	s    *ledger.State
-	all  []haven.HostID // the hypervisors that are not known to be off, sorted
-	most int
+	s        *ledger.State
+	all      []haven.HostID // the hypervisors that are not known to be off, sorted
+	maxPerVM int
 }
 
 func newTargets(s *ledger.State) targets {
@@ -26,7 +26,7 @@ func newTargets(s *ledger.State) targets {
 	for _, vm := range s.VMs {
 		needs += max(1, len(vm.Facts.Needs.Host), len(vm.Facts.Needs.Disks))
 	}
-	t.most = max(minHosts, maxResults/needs)
+	t.maxPerVM = max(minHosts, maxResults/needs)
 	return t
 }
 
@@ -34,10 +34,10 @@ func newTargets(s *ledger.State) targets {
 // more than t.most, it takes the ones that follow the VM's host in name order, which spreads the checks over the
 // cluster.
 func (t targets) of(vm *ledger.VM) []haven.HostID {
-	own, allowed := home(vm), t.s.PolicyOfMove(vm).AllowedHosts
+	own, allowed := lastHostOf(vm), t.s.PolicyOfMove(vm).AllowedHosts
 	first, _ := slices.BinarySearch(t.all, own)
 	var hosts []haven.HostID
-	for i := 0; i < len(t.all) && len(hosts) < t.most; i++ {
+	for i := 0; i < len(t.all) && len(hosts) < t.maxPerVM; i++ {
 		if id := t.all[(first+i)%len(t.all)]; id != own && (len(allowed) == 0 || slices.Contains(allowed, id)) {
 			hosts = append(hosts, id)
 		}
@@ -46,5 +46,5 @@ func (t targets) of(vm *ledger.VM) []haven.HostID {
 	return hosts
 }
 
-// home is the host that has the VM's local files.
-func home(vm *ledger.VM) haven.HostID { return cmp.Or(vm.LastHost, vm.Owner) }
+// lastHostOf is the host that has the VM's local files.
+func lastHostOf(vm *ledger.VM) haven.HostID { return cmp.Or(vm.LastHost, vm.Owner) }

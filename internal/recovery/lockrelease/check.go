@@ -37,9 +37,9 @@ type Objection struct {
 	alarm string
 }
 
-// Due returns the incidents whose host's locks may need releasing: those with a
+// DueIncidents returns the incidents whose host's locks may need releasing: those with a
 // committed proof for the boot that the host is still registered with.
-func Due(now time.Time, s *ledger.State) []*ledger.Incident {
+func DueIncidents(now time.Time, s *ledger.State) []*ledger.Incident {
 	var due []*ledger.Incident
 	for _, id := range slices.Sorted(maps.Keys(s.Incidents)) {
 		in := s.Incidents[id]
@@ -57,10 +57,10 @@ func Due(now time.Time, s *ledger.State) []*ledger.Incident {
 // Check returns the objection, if any, to releasing locks for an incident that
 // Due returned.
 func Check(now time.Time, s *ledger.State, in *ledger.Incident, seen Observation) Objection {
-	if in.On != nil { // No alarm: the master that powered the host on waited for the release first.
+	if in.PowerOn != nil { // No alarm: the master that powered the host on waited for the release first.
 		return Objection{Why: "the host was switched on again and may have booted since", Final: true}
 	}
-	if why := mayRun(now, s.Hosts[in.Host], in, seen); why != "" {
+	if why := whyMayRun(now, s.Hosts[in.Host], in, seen); why != "" {
 		o := Objection{Why: why, Final: true}
 		if in.Open() && len(in.VMs) > 0 && in.Proof.Kind != haven.ProofReboot {
 			o.alarm = "not-run" // VMs may be waiting for these locks
@@ -68,7 +68,7 @@ func Check(now time.Time, s *ledger.State, in *ledger.Incident, seen Observation
 		return o
 	}
 	switch {
-	case s.Stopped(in.ID):
+	case s.BlockedByDisarm(in.ID):
 		return Objection{Why: "recovery is disarmed"}
 	case !seen.Dead:
 		return Objection{Why: "the master cannot confirm that the host is still down"}
@@ -80,8 +80,8 @@ func Check(now time.Time, s *ledger.State, in *ledger.Incident, seen Observation
 	return Objection{}
 }
 
-// mayRun returns why the host may be running in spite of the proof, or "".
-func mayRun(now time.Time, h *ledger.Host, in *ledger.Incident, seen Observation) string {
+// whyMayRun returns why the host may be running in spite of the proof, or "".
+func whyMayRun(now time.Time, h *ledger.Host, in *ledger.Incident, seen Observation) string {
 	const booted = "the host has booted again; an NFS server drops its old locks when it reconnects"
 	switch in.Proof.Kind {
 	case haven.ProofPowerOff, haven.ProofOperator:

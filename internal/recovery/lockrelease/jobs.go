@@ -64,8 +64,8 @@ func (c Settings) coverages(now time.Time, s *ledger.State, in *ledger.Incident)
 // switched on by hand, and its lease is running out anyway.
 func tooLate(now time.Time, s *ledger.State, in *ledger.Incident) bool {
 	proof := in.Proof
-	if h := s.Hosts[in.Host]; h != nil && h.Off != nil && h.Off.Boot == in.Boot {
-		proof = h.Off // After a shutdown, the incident's proof only repeats this earlier one.
+	if h := s.Hosts[in.Host]; h != nil && h.ShutdownProof != nil && h.ShutdownProof.Boot == in.Boot {
+		proof = h.ShutdownProof // After a shutdown, the incident's proof only repeats this earlier one.
 	}
 	return now.Sub(proof.At) > BootWindow
 }
@@ -79,7 +79,7 @@ func (c Settings) HasJobs(now time.Time, s *ledger.State, in *ledger.Incident) b
 // is Output.Tried of the latest step.
 func (c Settings) Awaiting(now time.Time, s *ledger.State, tried map[Job]bool) map[haven.VMID]bool {
 	awaiting := map[haven.VMID]bool{}
-	for _, in := range Due(now, s) {
+	for _, in := range DueIncidents(now, s) {
 		all := c.coverages(now, s, in)
 		for _, id := range in.VMs {
 			if vm := s.VMs[id]; vm != nil && slices.ContainsFunc(vm.Facts.Needs.Disks, func(disk string) bool { return awaits(disk, all, tried) }) {
@@ -94,7 +94,7 @@ func (c Settings) Awaiting(now time.Time, s *ledger.State, tried map[Job]bool) m
 // latest Output.
 func (c Settings) Unfinished(now time.Time, s *ledger.State, finished map[Job]bool) map[haven.IncidentID]bool {
 	unfinished := map[haven.IncidentID]bool{}
-	for _, in := range Due(now, s) {
+	for _, in := range DueIncidents(now, s) {
 		unfinished[in.ID] = slices.ContainsFunc(c.coverages(now, s, in), func(c coverage) bool { return !finished[c.Job] })
 	}
 	return unfinished

@@ -53,7 +53,7 @@ func TestWhichClientsAreReleased(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newNFSBench(t)
 			tt.change(&b.s.Hosts["h2"].LockTests, &b.s.Hosts["h1"].LockTests)
-			if o := builtIn.NFSOutlook(b.s, "h2", "/a"); o.Verified != (tt.why == "") || !strings.Contains(o.Why, tt.why) {
+			if o := builtIn.PredictNFS(b.s, "h2", "/a"); o.Verified != (tt.why == "") || !strings.Contains(o.Why, tt.why) {
 				t.Errorf("outlook %+v, want %q", o, tt.why)
 			}
 			b.expect(b.step(0))
@@ -151,10 +151,10 @@ func TestReleaseIsRememberedWithoutItsLine(t *testing.T) {
 	b.s.Level = 5
 	b.prove(haven.ProofPowerOff)
 	b.expect(b.step(0), "start")
-	note := ledger.NoteIncident{ID: b.job.Incident, Released: b.step(0, b.result(nil)).Reports[0].Released}
+	note := ledger.NoteIncident{ID: b.job.Incident, ReleasedNFSClient: b.step(0, b.result(nil)).Reports[0].Released}
 	b.apply(note)
 	b.apply(note)
-	if got := b.s.Incidents[note.ID].Released; len(got) != 1 {
+	if got := b.s.Incidents[note.ID].ReleasedNFSClients; len(got) != 1 {
 		t.Errorf("after a repeated command: %v", got)
 	}
 	b.m = lockrelease.New(builtIn)

@@ -112,7 +112,7 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 		m.finish(now, r, &out)
 	}
 	due := map[Job]bool{}
-	for _, incident := range Due(now, s) {
+	for _, incident := range DueIncidents(now, s) {
 		objection := Check(now, s, incident, in.Hosts[incident.Host])
 		for _, c := range m.settings.coverages(now, s, incident) {
 			due[c.Job] = true
@@ -144,7 +144,7 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 // releasedBefore reports whether an incident records the success of a built-in release. A repeat could
 // only drop the locks of a later boot.
 func releasedBefore(in *ledger.Incident, job Job) bool {
-	return job.Owner != "" && (slices.Contains(in.Released, job.client()) || releasedBelowLevel5(in, job))
+	return job.Owner != "" && (slices.Contains(in.ReleasedNFSClients, job.client()) || releasedBelowLevel5(in, job))
 }
 
 // releasedBelowLevel5 looks for the line that is the only record of a release below ledger level 5.

@@ -131,7 +131,7 @@ func TestNeverForAHostThatMayRun(t *testing.T) {
 		},
 		"switched on": {
 			haven.ProofPowerOff, func(b *bench) {
-				b.s.Incidents["i1"].On = &ledger.PowerOn{BegunAt: b.now}
+				b.s.Incidents["i1"].PowerOn = &ledger.PowerOn{BegunAt: b.now}
 			},
 			[]string{":may have booted"},
 		},

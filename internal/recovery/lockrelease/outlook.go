@@ -32,8 +32,8 @@ func untested(s *ledger.State) Prediction {
 	return Prediction{Why: "it has not been tested yet", Advice: "Ask again in a few seconds."}
 }
 
-// NFSOutlook says whether the built-in release would end a host's locks on one of its NFS mounts.
-func (c Settings) NFSOutlook(s *ledger.State, host haven.HostID, point string) Prediction {
+// PredictNFS says whether the built-in release would end a host's locks on one of its NFS mounts.
+func (c Settings) PredictNFS(s *ledger.State, host haven.HostID, point string) Prediction {
 	if !c.NFS {
 		if len(s.UnsafeServers("")) > 0 { // Give no advice to enable the release, because it does not work with such a server.
 			return Prediction{UnsafeServer: true, Why: "restart.release_nfs_locks is off"}

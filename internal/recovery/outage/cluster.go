@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// Settle is how long Recognise waits after the cluster has started, so that hosts that never went down can report.
-	Settle = 5 * time.Second
+	// RecogniseDelay is how long Recognise waits after the cluster has started, so that hosts that never went down can report.
+	RecogniseDelay = 5 * time.Second
 	// recogniseFor is how long after that start an outage is looked for.
 	recogniseFor = time.Minute
 )
@@ -21,14 +21,14 @@ const (
 // not have that outage yet. The cluster counts as having been down if at least one hypervisor has rebooted, and
 // none has been seen to continue in its old boot.
 func Recognise(s *ledger.State, seen *lastalive.Tracker, self haven.HostID, started, now time.Time) (ledger.ClusterOutage, bool) {
-	if age := now.Sub(started); age < Settle || age > recogniseFor {
+	if age := now.Sub(started); age < RecogniseDelay || age > recogniseFor {
 		return ledger.ClusterOutage{}, false
 	}
-	if d := s.Shutdown; d.Active() || d != nil && d.Since.After(started.Add(-Settle)) {
+	if d := s.Shutdown; d.Active() || d != nil && d.Since.After(started.Add(-RecogniseDelay)) {
 		return ledger.ClusterOutage{}, false // It was planned.
 	}
 	o := ledger.ClusterOutage{ID: haven.IncidentID(started.UTC().Format("0102-150405") + "-all-hosts"), BackAt: started, By: self, Due: ledger.DueBoth}
-	news, before := false, started.Add(-Settle) // The first host registers just before the start is noted.
+	news, before := false, started.Add(-RecogniseDelay) // The first host registers just before the start is noted.
 	for _, id := range s.HostIDs() {
 		h := s.Hosts[id]
 		b, rebooted := ledger.HostBoot{Host: id, Boot: h.Boot}, h.RebootedAt.After(before) && len(h.PastBoots) > 0
@@ -36,15 +36,15 @@ func Recognise(s *ledger.State, seen *lastalive.Tracker, self haven.HostID, star
 			b.Boot = h.PastBoots[len(h.PastBoots)-1]
 		}
 		wasOff := func(p *haven.Proof) bool { return p != nil && p.Boot == b.Boot && p.At.Before(before) }
-		if h.Role == haven.RoleWitness || wasOff(h.Proof) || wasOff(h.Off) {
+		if h.Role == haven.RoleWitness || wasOff(h.Proof) || wasOff(h.ShutdownProof) {
 			continue
 		}
-		boot, _ := seen.Boot(id, b.Boot)
-		if boot.Seen.After(started) {
+		boot, _ := seen.BootEndPeriod(id, b.Boot)
+		if boot.LastSeen.After(started) {
 			return ledger.ClusterOutage{}, false
 		}
 		if finalStamp(s, seen, b).Boot != "" {
-			o.From = later(o.From, boot.Seen)
+			o.From = later(o.From, boot.LastSeen)
 		}
 		o.Boots = append(o.Boots, b)
 		news = news || rebooted && Covering(s, b, h.RebootedAt) == nil
@@ -54,7 +54,7 @@ func Recognise(s *ledger.State, seen *lastalive.Tracker, self haven.HostID, star
 
 // includes reports whether the failure of boot b, noticed at the given time, is part of the cluster outage o.
 func includes(o *ledger.ClusterOutage, b ledger.HostBoot, at time.Time) bool {
-	if at.Before(o.BackAt.Add(-Settle)) || !o.ClosedAt.IsZero() && at.After(o.ClosedAt) {
+	if at.Before(o.BackAt.Add(-RecogniseDelay)) || !o.ClosedAt.IsZero() && at.After(o.ClosedAt) {
 		return false
 	}
 	i, found := slices.BinarySearchFunc(o.Boots, b, func(x, y ledger.HostBoot) int { return cmp.Compare(x.Host, y.Host) })
@@ -73,7 +73,7 @@ func Covering(s *ledger.State, b ledger.HostBoot, at time.Time) *ledger.ClusterO
 
 // Cause returns the outage of the whole cluster that a VM's outage is part of, or nil.
 func Cause(s *ledger.State, o ledger.Outage) *ledger.ClusterOutage {
-	if !o.WithHost() {
+	if !o.CausedByHost() {
 		return nil
 	}
 	return Covering(s, ledger.HostBoot{Host: o.Host, Boot: o.Boot}, o.Noticed)
@@ -119,7 +119,7 @@ func VMs(s *ledger.State, c *ledger.ClusterOutage) (down []Affected, unproved []
 // whole cluster went down, and that restarted after it came back.
 func RestartedAfter(s *ledger.State, c *ledger.ClusterOutage) []Affected {
 	return affected(s, func(o ledger.Outage) bool {
-		return o.WithHost() && o.Noticed.Before(c.BackAt) && o.Until.After(c.BackAt) && Cause(s, o) != c
+		return o.CausedByHost() && o.Noticed.Before(c.BackAt) && o.Until.After(c.BackAt) && Cause(s, o) != c
 	})
 }
 
@@ -141,8 +141,8 @@ func Close(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledg
 			continue
 		}
 		silent := func(vm *ledger.VM) bool {
-			boot, _ := seen.Boot(vm.Owner, vm.OwnerBoot)
-			return !boot.Seen.After(c.BackAt)
+			boot, _ := seen.BootEndPeriod(vm.Owner, vm.OwnerBoot)
+			return !boot.LastSeen.After(c.BackAt)
 		}
 		down, unproved := VMs(s, c)
 		if !anyWaits(s, down) && !slices.ContainsFunc(unproved, silent) {

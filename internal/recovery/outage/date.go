@@ -26,8 +26,8 @@ const (
 	reviseFor = 20 * time.Minute
 )
 
-// Date returns the commands that move the start of recent outages to the VMs' last signs of life.
-func Date(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledger.Command) {
+// CorrectStartTimes returns the commands that move the start of recent outages to the VMs' last signs of life.
+func CorrectStartTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledger.Command) {
 	open := func(o ledger.Outage) bool { return !o.Dated && now.Sub(o.Noticed) < reviseFor }
 	for _, vm := range vmsWith(s, open) {
 		var earliest time.Time
@@ -46,9 +46,9 @@ func Date(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledge
 	return cmds
 }
 
-// DateEnds returns the commands that move the end of outages back to the first report that the VM runs again.
+// CorrectEndTimes returns the commands that move the end of outages back to the first report that the VM runs again.
 // The ledger ends an outage when it records the start, which is late if the master could not commit for a while.
-func DateEnds(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledger.Command) {
+func CorrectEndTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledger.Command) {
 	recent := func(o ledger.Outage) bool { return o.Boot != "" && now.Sub(o.Until) < reviseFor }
 	for _, vm := range vmsWith(s, recent) {
 		o, order := vm.Outages[len(vm.Outages)-1], vm.Order
@@ -66,33 +66,33 @@ func DateEnds(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []l
 // start returns when a VM's outage began. If dated is true, from is the VM's last sign of life. Otherwise the
 // beginning is unknown, and from is the earliest time at which the VM is known to have been down.
 func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Outage) (from time.Time, dated bool) {
-	boot, _ := seen.Boot(o.Host, o.Boot)
-	failed, down := o.Noticed, earlier(o.From, boot.Gone)
+	boot, _ := seen.BootEndPeriod(o.Host, o.Boot)
+	failed, down := o.Noticed, earlier(o.From, boot.FirstMissing)
 	var stamp lastalive.Stamp
-	if o.WithHost() {
+	if o.CausedByHost() {
 		upTo := o.Noticed
-		if !boot.Gone.IsZero() {
-			upTo = earlier(upTo, later(boot.Gone.Add(-startUp), boot.Seen.Add(maxGap)))
+		if !boot.FirstMissing.IsZero() {
+			upTo = earlier(upTo, later(boot.FirstMissing.Add(-startUp), boot.LastSeen.Add(maxGap)))
 		}
 		stamp = finalStamp(s, seen, ledger.HostBoot{Host: o.Host, Boot: o.Boot})
-		failed = earlier(earlier(s.SilentSince(o, upTo), boot.Gone), stamp.At)
+		failed = earlier(earlier(s.SilentSince(o, upTo), boot.FirstMissing), stamp.At)
 		failed = earlier(failed, idleSince(s, seen, o))
-		failed = later(failed, earlier(boot.Seen, o.Noticed))
+		failed = later(failed, earlier(boot.LastSeen, o.Noticed))
 	}
-	p := seen.VM(o.Host, o.Boot, vm, failed.Add(-maxGap))
+	p := seen.VMStopPeriod(o.Host, o.Boot, vm, failed.Add(-maxGap))
 	switch missed := missedShutdown(s, seen, o); {
-	case p.Seen.After(o.Noticed): // It has been started there again, or the host has returned with an old list.
+	case p.LastSeen.After(o.Noticed): // It has been started there again, or the host has returned with an old list.
 	case stamp.At.After(o.Noticed) && slices.Contains(stamp.VMs, vm): // The same, recorded by the host itself.
-	case stamp.Complete && stamp.At.After(p.Seen) && slices.Contains(stamp.VMs, vm):
+	case stamp.Complete && stamp.At.After(p.LastSeen) && slices.Contains(stamp.VMs, vm):
 		return stamp.At, true
-	case !missed.IsZero() && p.Gone.IsZero() && stamp.Boot == "":
-		down = earlier(missed, boot.Gone)
-	case !p.Seen.IsZero() && (p.Gone.IsZero() || p.Gone.Sub(p.Seen) <= maxGap):
-		return p.Seen, true
-	case p.Seen.After(down): // It ran on after its host announced a shutdown.
-		down = p.Gone
-	case !p.Gone.IsZero():
-		down = earlier(down, p.Gone)
+	case !missed.IsZero() && p.FirstMissing.IsZero() && stamp.Boot == "":
+		down = earlier(missed, boot.FirstMissing)
+	case !p.LastSeen.IsZero() && (p.FirstMissing.IsZero() || p.FirstMissing.Sub(p.LastSeen) <= maxGap):
+		return p.LastSeen, true
+	case p.LastSeen.After(down): // It ran on after its host announced a shutdown.
+		down = p.FirstMissing
+	case !p.FirstMissing.IsZero():
+		down = earlier(down, p.FirstMissing)
 	case stamp.Boot != "":
 		down = earlier(down, stamp.At.Add(lastalive.Interval))
 	}
@@ -106,10 +106,10 @@ func missedShutdown(s *ledger.State, seen *lastalive.Tracker, o ledger.Outage) t
 	announced := func(d ledger.Decision) bool {
 		return d.Host == o.Host && d.Boot == o.Boot && d.To == haven.VerdictShutdown
 	}
-	if !o.WithHost() || !slices.ContainsFunc(s.Decisions, announced) {
+	if !o.CausedByHost() || !slices.ContainsFunc(s.Decisions, announced) {
 		return time.Time{}
 	}
-	return seen.MissedEnd(o.Host, o.Boot)
+	return seen.UndatedHeartbeatFoundAt(o.Host, o.Boot)
 }
 
 // idleSince returns when a host got the verdict unreachable, if no write was seen after that, or else zero.
@@ -131,7 +131,7 @@ func idleSince(s *ledger.State, seen *lastalive.Tracker, o ledger.Outage) time.T
 // finalStamp returns the last-alive stamp of a boot: the host's own last record of the time and of its running
 // VMs. It returns the zero Stamp if the host is known to have kept running after that record.
 func finalStamp(s *ledger.State, seen *lastalive.Tracker, b ledger.HostBoot) lastalive.Stamp {
-	boot, stamp := seen.Boot(b.Host, b.Boot)
+	boot, stamp := seen.BootEndPeriod(b.Host, b.Boot)
 	ranOn := func(d ledger.Decision) bool {
 		if d.Host != b.Host || d.Boot != b.Boot {
 			return false
@@ -140,7 +140,7 @@ func finalStamp(s *ledger.State, seen *lastalive.Tracker, b ledger.HostBoot) las
 		agentless := d.To == haven.VerdictAgentDown || d.To == haven.VerdictStopped || d.To == haven.VerdictUnreachable
 		return agentless && after > 0 && after < startUp
 	}
-	if stamp.Boot == "" || boot.Seen.Sub(stamp.At) > lastalive.Interval+2*time.Second || slices.ContainsFunc(s.Decisions, ranOn) {
+	if stamp.Boot == "" || boot.LastSeen.Sub(stamp.At) > lastalive.Interval+2*time.Second || slices.ContainsFunc(s.Decisions, ranOn) {
 		return lastalive.Stamp{}
 	}
 	return stamp

@@ -21,8 +21,8 @@ import (
 type Message struct {
 	// Event has the same ID whichever master sends it. It is zero if nothing is to be sent, and only Sent matters.
 	Event notify.Event
-	// Sent are the commands that mark the message as sent in the ledger, so that it is not repeated.
-	Sent []ledger.Command
+	// MarkSent are the commands that mark the message as sent in the ledger, so that it is not repeated.
+	MarkSent []ledger.Command
 }
 
 // maxNamed is how many VMs or hosts a message names.
@@ -33,7 +33,7 @@ const maxNamed = 10
 func Messages(s *ledger.State, now time.Time) (all []Message) {
 	for i := range s.ClusterOutages {
 		if c := &s.ClusterOutages[i]; c.Due != ledger.DueNothing {
-			all = append(all, ofCluster(s, c)...)
+			all = append(all, clusterMessages(s, c)...)
 		}
 	}
 	var incidents []*ledger.Incident
@@ -44,22 +44,22 @@ func Messages(s *ledger.State, now time.Time) (all []Message) {
 	}
 	slices.SortFunc(incidents, func(a, b *ledger.Incident) int { return cmp.Compare(a.ID, b.ID) })
 	for _, in := range incidents {
-		all = append(all, ofIncident(s, in, now)...)
+		all = append(all, incidentMessages(s, in, now)...)
 	}
 	groups := map[string][]Affected{}
 	for _, a := range affected(s, func(o ledger.Outage) bool { return o.Due != ledger.DueNothing }) {
 		key := string(a.Host) + "/" + string(a.Boot)
 		switch {
 		case a.Incident != "" || Cause(s, a.Outage) != nil || s.Shutdown.Active() && a.Due == ledger.DueBoth:
-			all = append(all, Message{Sent: outagesSent([]Affected{a}, ledger.DueNothing)})
+			all = append(all, Message{MarkSent: outagesSent([]Affected{a}, ledger.DueNothing)})
 			continue
-		case !a.WithHost():
+		case !a.CausedByHost():
 			key = fmt.Sprintf("%s/%s/%d", a.Host, a.VM.ID, a.Noticed.UnixMilli())
 		}
 		groups[key] = append(groups[key], a)
 	}
 	for _, key := range slices.Sorted(maps.Keys(groups)) {
-		all = append(all, ofOutages(s, key, groups[key])...)
+		all = append(all, vmOutageMessages(s, key, groups[key])...)
 	}
 	return all
 }
@@ -75,11 +75,11 @@ func outagesSent(all []Affected, due ledger.Due) (cmds []ledger.Command) {
 	return cmds
 }
 
-func ofCluster(s *ledger.State, c *ledger.ClusterOutage) (all []Message) {
+func clusterMessages(s *ledger.State, c *ledger.ClusterOutage) (all []Message) {
 	down, unproved := VMs(s, c)
 	missing := ""
 	if hosts := Missing(s, c); len(hosts) > 0 {
-		missing = " Not back yet: " + plain.Some(hosts, maxNamed) + "."
+		missing = " Not back yet: " + plain.ListAtMost(hosts, maxNamed) + "."
 	}
 	if c.Due > ledger.DueEnd {
 		e := notify.Event{Kind: notify.KindClusterOutage, ID: notify.NewID(notify.KindClusterOutage, string(c.ID)), Incident: c.ID}
@@ -99,13 +99,13 @@ func ofCluster(s *ledger.State, c *ledger.ClusterOutage) (all []Message) {
 	return all
 }
 
-func ofIncident(s *ledger.State, in *ledger.Incident, now time.Time) (all []Message) {
+func incidentMessages(s *ledger.State, in *ledger.Incident, now time.Time) (all []Message) {
 	if in.Due > ledger.DueEnd {
 		switch covered := isCovered(s, in, now); {
 		case covered && !in.Open():
-			return []Message{{Sent: incidentSent(in.ID, ledger.DueNothing)}}
+			return []Message{{MarkSent: incidentSent(in.ID, ledger.DueNothing)}}
 		case covered && in.Due == ledger.DueBoth && in.Hold.Reason == haven.HoldStorageOutage:
-			return []Message{{Sent: incidentSent(in.ID, ledger.DueIfWorse)}}
+			return []Message{{MarkSent: incidentSent(in.ID, ledger.DueIfWorse)}}
 		case covered:
 			return nil
 		}
@@ -153,9 +153,9 @@ func incidentBegan(s *ledger.State, in *ledger.Incident) notify.Event {
 	e.Title = plain.HostIs(in.Host, in.Verdict, "")
 	switch e.Text = e.Title; {
 	case in.Proof != nil:
-		e.Title, e.Text = fmt.Sprintf("%s went down", in.Host), plain.Confirmed(*in.Proof)
+		e.Title, e.Text = fmt.Sprintf("%s went down", in.Host), plain.ProofAnnouncement(*in.Proof)
 	case len(in.Timeline) > 0:
-		e.Text = plain.About(in.Host, in.Timeline[0].What)
+		e.Text = plain.WithSubject(in.Host, in.Timeline[0].What)
 	}
 	var names []string
 	for _, vm := range recovery.AwaitingProof(s, in) {
@@ -166,16 +166,16 @@ func incidentBegan(s *ledger.State, in *ledger.Incident) notify.Event {
 	}
 	if e.Text += "."; len(names) > 0 {
 		slices.SortFunc(names, natural.Compare)
-		e.Text += " Its protected VMs: " + plain.Some(names, maxNamed) + "."
+		e.Text += " Its protected VMs: " + plain.ListAtMost(names, maxNamed) + "."
 	}
 	return e
 }
 
 func incidentEnded(s *ledger.State, in *ledger.Incident, down []Affected) notify.Event {
 	e := incidentEvent("incident-closed", in)
-	e.Resolves, e.Text = notify.Critical, plain.About(in.Host, in.Outcome)+"."+results(down)
+	e.Resolves, e.Text = notify.Critical, plain.WithSubject(in.Host, in.Outcome)+"."+results(down)
 	if len(down) > 0 {
-		e.Title = fmt.Sprintf("%s after the failure of %s", running(down), in.Host)
+		e.Title = fmt.Sprintf("%s after the failure of %s", restartSummary(down), in.Host)
 	}
 	if h := s.Hosts[in.Host]; h != nil && in.Proof != nil && h.Boot == in.Boot {
 		e.Text += fmt.Sprintf(" %s has not rejoined yet.", in.Host)
@@ -184,9 +184,9 @@ func incidentEnded(s *ledger.State, in *ledger.Incident, down []Affected) notify
 	return e
 }
 
-// ofOutages returns the messages for VM outages that have no incident: either of one VM that stopped, or of the
+// vmOutageMessages returns the messages for VM outages that have no incident: either of one VM that stopped, or of the
 // VMs of a host that rebooted before an incident was opened.
-func ofOutages(s *ledger.State, key string, down []Affected) (all []Message) {
+func vmOutageMessages(s *ledger.State, key string, down []Affected) (all []Message) {
 	first := down[0]
 	event := func(kind string) notify.Event {
 		e := notify.Event{Kind: kind, ID: notify.NewID(kind, key), Host: first.Host, Audience: notify.OnlyBrief}
@@ -198,20 +198,20 @@ func ofOutages(s *ledger.State, key string, down []Affected) (all []Message) {
 	began := event("vm-ended")
 	began.Severity, began.Text = notify.Warning, fmt.Sprintf("%s stopped unexpectedly on %s.", first.VM.Name, first.Host)
 	for _, a := range first.VM.Attempts {
-		if a.Ended && a.At.Equal(first.Noticed) {
+		if a.StoppedUnexpectedly && a.At.Equal(first.Noticed) {
 			began.Text = fmt.Sprintf("%s on %s %s.", first.VM.Name, first.Host, strings.TrimSuffix(a.Detail, ": "))
 		}
 	}
 	if first.Cause == ledger.FreedByFailure {
 		began.Text = fmt.Sprintf("%s stopped on %s, because a snapshot revert or a restart by hand failed or was refused.", first.VM.Name, first.Host)
 	}
-	if first.WithHost() {
+	if first.CausedByHost() {
 		var names []string
 		for _, a := range down {
 			names = append(names, a.VM.Name)
 		}
 		began.Severity, began.Title = notify.Critical, fmt.Sprintf("%s rebooted", first.Host)
-		began.Text = fmt.Sprintf("%s rebooted, which stopped %s.", first.Host, plain.Some(names, maxNamed))
+		began.Text = fmt.Sprintf("%s rebooted, which stopped %s.", first.Host, plain.ListAtMost(names, maxNamed))
 	}
 	if first.Due > ledger.DueEnd {
 		all = append(all, Message{began, outagesSent(down, ledger.DueEnd)})
@@ -220,15 +220,15 @@ func ofOutages(s *ledger.State, key string, down []Affected) (all []Message) {
 		var e notify.Event
 		if slices.ContainsFunc(down, func(a Affected) bool { return a.To != "" }) {
 			e = event("vm-started")
-			e.Resolves, e.Title, e.Text = began.Severity, running(down), strings.TrimSpace(results(down))
+			e.Resolves, e.Title, e.Text = began.Severity, restartSummary(down), strings.TrimSpace(results(down))
 		}
 		all = append(all, Message{e, outagesSent(down, ledger.DueNothing)})
 	}
 	return all
 }
 
-// running says how many of the VMs run again.
-func running(down []Affected) string {
+// restartSummary says how many of the VMs run again.
+func restartSummary(down []Affected) string {
 	n := len(slices.DeleteFunc(slices.Clone(down), func(a Affected) bool { return a.To == "" }))
 	switch {
 	case n < len(down):

@@ -74,8 +74,8 @@ func TestDate(t *testing.T) {
 		if tt.stamp.Boot != "" {
 			tracker.AddStamp("a", tt.stamp)
 		}
-		apply(t, s, Date(s, tracker, at(601)))
-		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated || len(Date(s, tracker, at(602))) > 0 {
+		apply(t, s, CorrectStartTimes(s, tracker, at(601)))
+		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated || len(CorrectStartTimes(s, tracker, at(602))) > 0 {
 			t.Errorf("%s: %+v, want it from %s, dated %t, and no further change", name, o, at(tt.from), tt.dated)
 		}
 	}
@@ -112,8 +112,8 @@ func TestOutageEndsWithTheFirstReportOfTheVM(t *testing.T) {
 			tracker.Observe("b", lastalive.Report, listing(r.boot, r.second, lastalive.Running(&inv)...))
 			tracker.ObserveStarts("b", r.boot, &inv, at(r.second))
 		}
-		apply(t, s, DateEnds(s, tracker, at(121)))
-		if o := s.VMs["v"].Outages[0]; !o.Until.Equal(at(tt.until)) || !o.From.Equal(at(100)) || len(DateEnds(s, tracker, at(122))) > 0 {
+		apply(t, s, CorrectEndTimes(s, tracker, at(121)))
+		if o := s.VMs["v"].Outages[0]; !o.Until.Equal(at(tt.until)) || !o.From.Equal(at(100)) || len(CorrectEndTimes(s, tracker, at(122))) > 0 {
 			t.Errorf("%s: %+v, want it until %s, and no further change", name, o, at(tt.until))
 		}
 	}
@@ -135,8 +135,8 @@ func TestLowerBoundExcludesTimeInWhichTheVMRan(t *testing.T) {
 		for _, l := range tt.seen {
 			tracker.Observe("a", lastalive.HelperHeartbeat, l)
 		}
-		apply(t, s, Date(s, tracker, at(201)))
-		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated || len(Date(s, tracker, at(202))) > 0 {
+		apply(t, s, CorrectStartTimes(s, tracker, at(201)))
+		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated || len(CorrectStartTimes(s, tracker, at(202))) > 0 {
 			t.Errorf("%s: %+v, want a lower bound from %s, and no further change", name, o, at(tt.from))
 		}
 	}
@@ -186,8 +186,8 @@ func TestPausedCopyOfAMigrationIsNoSignOfLife(t *testing.T) {
 		tracker.Observe("a", lastalive.AgentHeartbeat, listing("1", second, "v"))
 		inv.VMs[0].State, inv.VMs[0].Reason = haven.VMPaused, "migration"
 	}
-	if p := tracker.VM("a", "1", "v", at(195)); !p.Seen.Equal(at(100)) {
-		t.Errorf("last seen at %s, want %s", p.Seen, at(100))
+	if p := tracker.VMStopPeriod("a", "1", "v", at(195)); !p.LastSeen.Equal(at(100)) {
+		t.Errorf("last seen at %s, want %s", p.LastSeen, at(100))
 	}
 }
 
@@ -211,7 +211,7 @@ func TestDelayedReportDoesNotDateAnOutage(t *testing.T) {
 		for _, l := range tt.heartbeats {
 			tracker.Observe("a", lastalive.AgentHeartbeat, l)
 		}
-		apply(t, s, Date(s, tracker, at(123)))
+		apply(t, s, CorrectStartTimes(s, tracker, at(123)))
 		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated {
 			t.Errorf("%s: from %s, dated %t; want %s, %t", name, o.From, o.Dated, at(tt.from), tt.dated)
 		}
@@ -237,8 +237,8 @@ func TestShutdownThatWasNotWatchedToItsEnd(t *testing.T) {
 		if tt.stamp.Boot != "" {
 			tracker.AddStamp("a", tt.stamp)
 		}
-		apply(t, s, Date(s, tracker, at(201)))
-		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated || len(Date(s, tracker, at(202))) > 0 {
+		apply(t, s, CorrectStartTimes(s, tracker, at(201)))
+		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated || len(CorrectStartTimes(s, tracker, at(202))) > 0 {
 			t.Errorf("%s: %+v, want it from %s, dated %t, and no further change", name, o, at(tt.from), tt.dated)
 		}
 	}
@@ -248,8 +248,8 @@ func TestCrashMessageHasItsCause(t *testing.T) {
 	s, _ := withOutage(ledger.Outage{Noticed: at(5), Cause: ledger.FreedByGone, Due: ledger.DueBoth})
 	s.VMs["v"].Name = "db"
 	s.VMs["v"].Attempts = []ledger.Attempt{
-		{At: at(5), Ended: true, Detail: "stopped unexpectedly: a signal from earlyoom"},
-		{At: at(8), Ended: true, Detail: "stopped unexpectedly: panicked"},
+		{At: at(5), StoppedUnexpectedly: true, Detail: "stopped unexpectedly: a signal from earlyoom"},
+		{At: at(8), StoppedUnexpectedly: true, Detail: "stopped unexpectedly: panicked"},
 	}
 	if got := Messages(s, at(9)); len(got) == 0 || got[0].Event.Text != "db on a stopped unexpectedly: a signal from earlyoom." {
 		t.Errorf("the messages are %+v", got)

@@ -83,10 +83,10 @@ func (f *Facts) notWorking(h *ledger.Host) string {
 		return ""
 	case !v.Inventory.Complete:
 		return "libvirt does not list its VMs"
-	case v.Hung != "":
-		return fmt.Sprintf("store %s does not respond there", v.Hung)
+	case v.HungStore != "":
+		return fmt.Sprintf("store %s does not respond there", v.HungStore)
 	default:
-		return v.Refuses
+		return v.RefusalReason
 	}
 }
 
@@ -132,8 +132,8 @@ func (f *Facts) Accept(force bool) (keys []string) {
 	return slices.Compact(keys)
 }
 
-// cannotSpare returns why the cluster would lose its quorum without a host, or "".
-func (f *Facts) cannotSpare(host haven.HostID) string {
+// whyNeededForQuorum returns why the cluster would lose its quorum without a host, or "".
+func (f *Facts) whyNeededForQuorum(host haven.HostID) string {
 	if why := f.Quorum.NoQuorum(f.Self, host); why != "" {
 		return "without it, " + why
 	}
@@ -142,5 +142,5 @@ func (f *Facts) cannotSpare(host haven.HostID) string {
 
 // someNames lists a few VMs or hosts.
 func someNames[S ~string](names []S) string {
-	return plain.JoinSome(slices.Sorted(slices.Values(names)), 5)
+	return plain.JoinAtMost(slices.Sorted(slices.Values(names)), 5)
 }

@@ -143,7 +143,7 @@ func migrationRisks(f *Facts, host haven.HostID, moves []recovery.DrainMove) (ri
 
 // PlanShutdown says what a cluster shutdown would do.
 func PlanShutdown(s *ledger.State, f *Facts) client.Shutdown {
-	v := client.Shutdown{State: client.StatePlanned, Summary: "This is a dry run. Nothing was changed.", Hosts: s.MayHave()}
+	v := client.Shutdown{State: client.StatePlanned, Summary: "This is a dry run. Nothing was changed.", Hosts: s.HostsThatMayHaveVMs()}
 	var stayOff, others []string
 	for _, group := range recovery.StopOrder(s, f.Now) {
 		var names []string

@@ -13,8 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// patience is how long a step without a timeout of its own may make no progress.
-const patience = 5 * time.Minute
+// stallTimeout is how long a step without a timeout of its own may make no progress.
+const stallTimeout = 5 * time.Minute
 
 // roll combines the ledger's record of a roll with the inputs for deciding its next step.
 type roll struct {
@@ -32,13 +32,13 @@ func StepRoll(s *ledger.State, f *Facts) Decision {
 	r := roll{s.Rollout, s, f, s.Hosts[s.Rollout.Host]}
 	needed, waiting := recovery.NeededFromRoll(s, f.Input, f.Config)
 	switch {
-	case r.Step == ledger.RollDrain && r.Holds(r.h) && r.incident(f.Now) != "":
+	case r.Step == ledger.RollDrain && r.OwnsMaintenanceOf(r.h) && r.incident(f.Now) != "":
 		// Going back to the prepare step ends the maintenance, so that the host can be fenced or take a failed host's VMs.
 		p := r.next(ledger.RollPaused)
 		p.Step, p.Why = ledger.RollPrepare, r.incident(f.Now)
 		return r.commit(p)
 	case needed != "":
-		return r.release(needed, waiting)
+		return r.endMaintenanceEarly(needed, waiting)
 	case r.State == ledger.RollPaused:
 		return Decision{}
 	case r.h == nil:
@@ -61,14 +61,14 @@ func StepRoll(s *ledger.State, f *Facts) Decision {
 	case ledger.RollCheck:
 		return r.job(r.Check)
 	case ledger.RollReturn:
-		return r.giveBack()
+		return r.awaitVMsReturn()
 	}
 	return r.pause(fmt.Sprintf("this master does not know the step %q", r.Step))
 }
 
-// release pauses the roll, and then ends the maintenance of a host that a VM needs. The roll keeps
+// endMaintenanceEarly pauses the roll, and then ends the maintenance of a host that a VM needs. The roll keeps
 // its step, so a resumed one drains the host again and repeats no program.
-func (r roll) release(host haven.HostID, vm *ledger.VM) Decision {
+func (r roll) endMaintenanceEarly(host haven.HostID, vm *ledger.VM) Decision {
 	why := fmt.Sprintf("%s is down and needs %s", vm.Name, host)
 	if r.State == ledger.RollRunning {
 		return r.pause(why)
@@ -76,7 +76,7 @@ func (r roll) release(host haven.HostID, vm *ledger.VM) Decision {
 	return Decision{
 		Command: ledger.SetMaintenance{Host: host, By: "Haven", Reason: why, At: r.f.Now},
 		Notice: &recovery.Notice{
-			Kind: notify.KindRollPaused, Alarm: true, Host: host, About: fmt.Sprint(r.ID, "/", r.Revision, "/", host),
+			Kind: notify.KindRollPaused, Alarm: true, Host: host, DedupKey: fmt.Sprint(r.ID, "/", r.Revision, "/", host),
 			Text: fmt.Sprintf("the roll is paused, and has ended the maintenance of %s early: %s", host, why),
 		},
 	}
@@ -87,7 +87,7 @@ func (r roll) interruption(since time.Time) string {
 	if d := r.s.Disarm; d != nil {
 		return d.By + " disarmed recovery; to arm it, run 'haven arm'"
 	}
-	if h := r.s.Removing(); h != nil {
+	if h := r.s.HostBeingRemoved(); h != nil {
 		return fmt.Sprintf("%s is being removed", h.ID)
 	}
 	return r.incident(since)
@@ -100,7 +100,7 @@ func (r roll) incident(since time.Time) string {
 	atWork := slices.Contains([]ledger.RollStep{ledger.RollRun, ledger.RollReboot, ledger.RollReady}, r.Step)
 	var first *ledger.Incident
 	for _, in := range r.s.Incidents {
-		expected := in.Host == r.Host && atWork || slices.Contains(r.Incomplete, in.Host) && r.Holds(r.s.Hosts[in.Host])
+		expected := in.Host == r.Host && atWork || slices.Contains(r.Incomplete, in.Host) && r.OwnsMaintenanceOf(r.s.Hosts[in.Host])
 		if !expected && (in.Open() || in.OpenedAt.After(since)) && (first == nil || in.ID < first.ID) {
 			first = in
 		}
@@ -120,9 +120,9 @@ func (r roll) prepare() Decision {
 	}
 	switch {
 	case why != "":
-		return r.wait(r.Since, patience, why)
+		return r.wait(r.Since, stallTimeout, why)
 	case r.Host == r.f.Self:
-		return r.act(HandOver, patience, "another host is becoming the master")
+		return r.act(HandOver, stallTimeout, "another host is becoming the master")
 	}
 	return r.nextStep()
 }
@@ -132,7 +132,7 @@ func (f *Facts) unavailable(h *ledger.Host) string {
 	if h.Maintenance != nil {
 		return fmt.Sprintf("it is in maintenance; to end that, run 'haven maintenance off %s'", h.ID)
 	}
-	return cmp.Or(f.notWorking(h), f.cannotSpare(h.ID))
+	return cmp.Or(f.notWorking(h), f.whyNeededForQuorum(h.ID))
 }
 
 func obstacle(m recovery.DrainMove) string {
@@ -146,19 +146,19 @@ func obstacle(m recovery.DrainMove) string {
 func (r roll) onceEmpty(then func() Decision) Decision {
 	if d, waits := r.awaitVMs("waiting for %s to leave", func(vm *ledger.VM) bool {
 		return vm.Owner == r.Host && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning ||
-			vm.Moving() != nil && vm.Moving().To == r.Host
+			vm.OpenMigration() != nil && vm.OpenMigration().To == r.Host
 	}); waits {
 		return d
 	}
 	inv := r.f.Hosts[r.Host].Inventory
 	for _, info := range inv.VMs {
 		if info.State.Present() {
-			return r.wait(r.lastMove(), patience, plain.Detailed(info.Name+" is still on it", recovery.WhyNotTrackable(r.s, info)))
+			return r.wait(r.lastMove(), stallTimeout, plain.Detailed(info.Name+" is still on it", recovery.WhyNotTrackable(r.s, info)))
 		}
 	}
 	// Check the host's health only in the drain step. Later, the operator's program may restart the agent or libvirt.
-	if why := cmp.Or(r.f.notWorking(r.h), r.f.cannotSpare(r.Host)); why != "" && r.Step == ledger.RollDrain {
-		return r.wait(r.lastMove(), patience, why)
+	if why := cmp.Or(r.f.notWorking(r.h), r.f.whyNeededForQuorum(r.Host)); why != "" && r.Step == ledger.RollDrain {
+		return r.wait(r.lastMove(), stallTimeout, why)
 	}
 	return then()
 }
@@ -190,7 +190,7 @@ func (r roll) awaitVMs(format string, pending func(*ledger.VM) bool) (d Decision
 	if detail != "" {
 		text += " (" + detail + ")"
 	}
-	return r.wait(r.lastMove(), patience, text), true
+	return r.wait(r.lastMove(), stallTimeout, text), true
 }
 
 // lastMove returns when a VM last moved from or to the host in this step. During a migration it returns the
@@ -235,8 +235,8 @@ func (r roll) reboot() Decision {
 		return r.nextStep()
 	case !v.Connected || v.Leave != haven.LeaveNone:
 		return r.wait(r.Since, r.BootTimeout, rebooting)
-	case r.f.cannotSpare(r.Host) != "":
-		return r.wait(r.Since, patience, r.f.cannotSpare(r.Host))
+	case r.f.whyNeededForQuorum(r.Host) != "":
+		return r.wait(r.Since, stallTimeout, r.f.whyNeededForQuorum(r.Host))
 	}
 	return r.onceEmpty(func() Decision { return r.act(Reboot, r.BootTimeout, rebooting) })
 }
@@ -259,9 +259,9 @@ func (r roll) ready() Decision {
 	return r.nextStep()
 }
 
-// giveBack waits until a host's VMs have returned to it, before the next host is drained. That way the VMs always
+// awaitVMsReturn waits until a host's VMs have returned to it, before the next host is drained. That way the VMs always
 // fit, each moves only twice, and none moves from an updated host to one that is not.
-func (r roll) giveBack() Decision {
+func (r roll) awaitVMsReturn() Decision {
 	if d, waits := r.awaitVMs("waiting for %s to return", func(vm *ledger.VM) bool {
 		starts := vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && slices.Contains(r.Stop, vm.ID)
 		return recovery.AwayFrom(vm, r.Host) || starts && vm.Owner == r.Host && r.s.PolicyOf(vm).Priority != haven.PriorityOff
@@ -269,7 +269,7 @@ func (r roll) giveBack() Decision {
 		return d
 	}
 	if why := r.f.notReady(r.Accepted); why != "" {
-		return r.wait(r.lastMove(), patience, why)
+		return r.wait(r.lastMove(), stallTimeout, why)
 	}
 	return r.nextHost()
 }
@@ -361,15 +361,15 @@ func (r roll) commit(p ledger.RollProgress) Decision {
 	about := fmt.Sprint(r.ID, "/", p.Revision)
 	switch p.State {
 	case ledger.RollPaused:
-		d.Notice = &recovery.Notice{Kind: notify.KindRollPaused, Alarm: true, Host: p.Host, About: about, Text: fmt.Sprintf("the roll is paused at %s: %s", p.Host, p.Why)}
+		d.Notice = &recovery.Notice{Kind: notify.KindRollPaused, Alarm: true, Host: p.Host, DedupKey: about, Text: fmt.Sprintf("the roll is paused at %s: %s", p.Host, p.Why)}
 	case ledger.RollDone:
-		d.Notice = &recovery.Notice{Kind: notify.KindRollDone, About: about, Text: fmt.Sprintf("the roll that %s started is done", r.By)}
+		d.Notice = &recovery.Notice{Kind: notify.KindRollDone, DedupKey: about, Text: fmt.Sprintf("the roll that %s started is done", r.By)}
 		incomplete := r.Incomplete
 		if r.Skipped { // The ledger adds the last host only with this command.
 			incomplete = append(slices.Clone(incomplete), r.Host)
 		}
 		if len(incomplete) > 0 {
-			d.Notice.Alarm, d.Notice.Do = true, "For hosts that are still in maintenance, run: haven roll status"
+			d.Notice.Alarm, d.Notice.Advice = true, "For hosts that are still in maintenance, run: haven roll status"
 			d.Notice.Text += ", but steps were skipped on " + someNames(incomplete)
 		}
 	case ledger.RollRunning, ledger.RollCancelled:

@@ -154,7 +154,7 @@ func TestRestoreEndsPlannedWork(t *testing.T) {
 	s := rollingAt(t, ledger.RollReboot)
 	s.apply(ledger.BeginShutdown{By: "op", At: s.f.Now})
 	s.apply(ledger.Found{Cluster: "c", Generation: 2, By: "op"})
-	if s.PlannedWork() || s.Hosts["b"].Maintenance != nil || s.Hosts["a"].Maintenance == nil {
+	if s.HasPlannedWork() || s.Hosts["b"].Maintenance != nil || s.Hosts["a"].Maintenance == nil {
 		t.Errorf("roll %+v, shutdown %+v", s.Rollout, s.Shutdown)
 	}
 }

@@ -50,7 +50,7 @@ func StepShutdown(s *ledger.State, f *Facts) Decision {
 		due = due.Add(d.GuestTimeout + forceTakes)
 	}
 	late := f.Now.Sub(due) > lateAfter || d.Since.Sub(f.Now) > lateAfter
-	if h := newcomer(s, f); h != nil && !late {
+	if h := hostBootedDuringShutdown(s, f); h != nil && !late {
 		return Decision{Command: ledger.JoinShutdown{Begun: d.At, Host: h.ID, Boot: h.Boot}}
 	}
 	// A host that missed the shutdown must not be powered off when the others return.
@@ -102,7 +102,7 @@ func start(s *ledger.State, f *Facts) Decision {
 	if len(missing) > 0 {
 		text += " without " + someNames(missing) + ", which did not become ready"
 	}
-	next.Notice = &recovery.Notice{Kind: notify.KindClusterStarts, Alarm: len(missing) > 0, About: fmt.Sprint(d.At.Unix()), Text: text}
+	next.Notice = &recovery.Notice{Kind: notify.KindClusterStarts, Alarm: len(missing) > 0, DedupKey: fmt.Sprint(d.At.Unix()), Text: text}
 	return next
 }
 

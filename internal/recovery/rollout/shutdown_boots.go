@@ -7,12 +7,12 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// newcomer returns a hypervisor that has booted during a cluster shutdown and is to be powered off too, or nil. At
+// hostBootedDuringShutdown returns a hypervisor that has booted during a cluster shutdown and is to be powered off too, or nil. At
 // least one host must still report from the boot in which it was shutting down. Otherwise the new boot may mean
 // that power has returned, and the host must stay on.
-func newcomer(s *ledger.State, f *Facts) (found *ledger.Host) {
+func hostBootedDuringShutdown(s *ledger.State, f *Facts) (found *ledger.Host) {
 	stillUp := false
-	for _, id := range s.MayHave() {
+	for _, id := range s.HostsThatMayHaveVMs() {
 		switch h := s.Hosts[id]; {
 		case !f.Hosts[id].Connected:
 		case s.Shutdown.Boots[id] == h.Boot:

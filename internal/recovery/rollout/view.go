@@ -27,7 +27,7 @@ func ViewRoll(s *ledger.State, r *ledger.Rollout, waiting string) client.Roll {
 		v.Detail = waiting
 	}
 	for _, id := range r.Hosts {
-		row := client.RollHost{Host: id, State: "waiting", Maintenance: r.ID != "" && r.Holds(s.Hosts[id])}
+		row := client.RollHost{Host: id, State: "waiting", Maintenance: r.ID != "" && r.OwnsMaintenanceOf(s.Hosts[id])}
 		if h := s.Hosts[id]; h != nil {
 			row.Version = h.Version
 		}

@@ -53,7 +53,7 @@ func (m *Machine) awaitsReports() bool {
 		return false
 	}
 	for id, h := range m.hosts {
-		if view := m.in.Hosts[id]; m.in.Config.PlatformName(id) != "" && !h.ConfirmedOff() && !view.Connected && view.Reported.IsZero() {
+		if view := m.in.Hosts[id]; m.in.Config.PlatformName(id) != "" && !h.ConfirmedOff() && !view.Connected && view.LastReportAt.IsZero() {
 			return true
 		}
 	}

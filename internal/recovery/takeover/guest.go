@@ -48,7 +48,7 @@ func (m *Machine) recoverGuests(s *ledger.State) {
 	var queue []guest
 	active, groups := 0, map[string]bool{}
 	run := func(g guest) {
-		active, g.tr.admitted = active+1, true
+		active, g.tr.holdsSlot = active+1, true
 		for _, id := range g.Groups {
 			groups[id] = true
 		}
@@ -57,16 +57,16 @@ func (m *Machine) recoverGuests(s *ledger.State) {
 	for _, g := range m.pendingGuests(s) {
 		hold := Objection(s, g.takeover.Incident, m.in.Hosts[g.host.ID])
 		switch {
-		case !g.tr.idle() || g.Call.InEffect() && m.serves(g.host):
+		case !g.tr.idle() || g.Call.InEffect() && m.usesSameManager(g.host):
 			run(g)
-		case !m.serves(g.host):
+		case !m.usesSameManager(g.host):
 			m.abandon(g, "the cloud manager was taken out of the configuration")
 		case !s.AllowsTakeover(g.takeover.Incident):
-			m.leave(g)
+			m.leaveOnHost(g)
 		case !g.takeover.Down:
 		case hold.Reason != "":
 			m.noteHold(g.takeover.Incident, hold.Reason, "%s", hold.Detail)
-		case g.tr.admitted:
+		case g.tr.holdsSlot:
 			run(g)
 		case g.tr.yielded:
 			if m.explain(g); m.reached(g.tr.notBefore) {
@@ -79,7 +79,7 @@ func (m *Machine) recoverGuests(s *ledger.State) {
 		}
 	}
 	slices.SortStableFunc(queue, func(a, b guest) int {
-		return cmp.Or(m.turn(a).Compare(m.turn(b)), Compare(a.ManagedGuest, b.ManagedGuest))
+		return cmp.Or(m.queueSortKey(a).Compare(m.queueSortKey(b)), Compare(a.ManagedGuest, b.ManagedGuest))
 	})
 	for _, g := range queue {
 		if active < m.cfg().Parallel && !slices.ContainsFunc(g.Groups, func(id string) bool { return groups[id] }) {
@@ -91,10 +91,10 @@ func (m *Machine) recoverGuests(s *ledger.State) {
 	}
 }
 
-// turn returns the primary sort key of a guest in the queue; priorities only break ties. Guests that have given up
+// queueSortKey returns the primary sort key of a guest in the queue; priorities only break ties. Guests that have given up
 // their slot come after the others. Once they have waited for quickFor, they are sorted by when their next read is
 // due, so that polling one of them cannot starve the rest.
-func (m *Machine) turn(g guest) time.Time {
+func (m *Machine) queueSortKey(g guest) time.Time {
 	switch {
 	case !g.tr.yielded:
 		return time.Time{}
@@ -118,7 +118,7 @@ func (m *Machine) pendingGuests(s *ledger.State) (all []guest) {
 			g.tr = m.track(g.key)
 			m.noteCall(g.tr, g.Call)
 			if g.tr.failures != g.Failures && !g.Call.InEffect() && g.Failures < maxFailures {
-				g.tr.failures, g.tr.admitted = g.Failures, false
+				g.tr.failures, g.tr.holdsSlot = g.Failures, false
 				m.pause(g.tr, failurePause<<max(g.Failures-1, 0))
 			}
 			all = append(all, g)
@@ -143,7 +143,7 @@ func (m *Machine) stepGuest(s *ledger.State, g guest) {
 
 // explain gives the incident a hold that says why a guest's recovery is not advancing, if that is the case.
 func (m *Machine) explain(g guest) {
-	switch why := m.trouble(g.tr); {
+	switch why := m.requestProblem(g.tr); {
 	case g.Call.Open() && g.tr.sending == nil && g.tr.outcome == nil && (why != "" || m.reached(g.tr.callSeen.Add(slowAfter))):
 		m.noteHold(g.takeover.Incident, haven.HoldPlatform, "%s of %s got no reply, and is repeated only once it can no longer arrive%s", g.Call.Step, g.Name, suffix(why))
 	case why != "":
@@ -169,7 +169,7 @@ func suffix(why string) string {
 func (m *Machine) resolve(g guest, p vmrestart.Progress) {
 	end := ledger.EndPlatformCall{Host: g.host.ID, N: g.Call.N}
 	switch {
-	case clip(p.Attempt) != g.Call.Before, p.Phase == vmrestart.PhaseDone, p.Phase == vmrestart.PhaseGone:
+	case clip(p.Attempt) != g.Call.PreviousAttempt, p.Phase == vmrestart.PhaseDone, p.Phase == vmrestart.PhaseGone:
 		end.State, end.Entry = ledger.CallAccepted, m.entry("%s of %s has arrived, without a reply", g.Call.Step, g.Name)
 		end.Job = clip(p.Job)
 	case g.tr.began.Before(g.tr.arrivedBy(g.Call)):
@@ -178,7 +178,7 @@ func (m *Machine) resolve(g guest, p vmrestart.Progress) {
 	default:
 		end.State, end.Entry = ledger.CallDropped, m.entry("%s of %s has left no trace%s", g.Call.Step, g.Name, suffix(g.tr.problem))
 		g.tr.lost, g.tr.lostWhy = g.tr.lost+1, cmp.Or(g.tr.problem, g.tr.lostWhy)
-		g.tr.admitted, g.tr.yielded = false, true
+		g.tr.holdsSlot, g.tr.yielded = false, true
 	}
 	g.tr.tookEffect()
 	m.propose(end)
@@ -189,18 +189,18 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 	accepted := g.Call.State == ledger.CallAccepted
 	failed, repeats := p.Phase == vmrestart.PhaseFailed, string(p.Next) == g.Call.Step
 	// A read may lag behind the call, and still show the attempt before it.
-	current := clip(p.Attempt) != g.Call.Before || g.Call.Job != "" && (failed || p.Job == g.Call.Job)
+	current := clip(p.Attempt) != g.Call.PreviousAttempt || g.Call.Job != "" && (failed || p.Job == g.Call.Job)
 	switch {
 	case m.leftToManager(g, p):
-		m.follow(g)
+		m.schedulePoll(g)
 	case m.settleIfMoved(g, p):
 	case p.Reconnected && g.host.Boot != g.takeover.Boot && m.has(g.host.ID, g.VM) == haven.Yes: // The manager has started it on its old host, which is back.
-		m.settle(g, ledger.GuestResumed, "", "it runs on "+g.takeover.Name+" again")
+		m.recordResult(g, ledger.GuestResumed, "", "it runs on "+g.takeover.Name+" again")
 	case p.Reconnected && g.host.Boot != g.takeover.Boot:
-		m.leave(g)
+		m.leaveOnHost(g)
 	case p.Phase == vmrestart.PhaseWorking, !failed && p.Next == "", accepted && (failed || repeats) && !current:
 		g.tr.busyWith, g.tr.stalled = clip(p.Detail), p.Stalled
-		m.follow(g)
+		m.schedulePoll(g)
 	case accepted && (failed || repeats):
 		detail := cmp.Or(clip(p.Detail), "it is still on the failed host")
 		m.propose(ledger.EndPlatformCall{
@@ -211,11 +211,11 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 		if g.Stopped {
 			result = ledger.GuestAbandoned
 		}
-		m.settle(g, result, "", cmp.Or(clip(p.Detail), g.Call.Detail, g.tr.lostWhy, "the calls had no effect"))
+		m.recordResult(g, result, "", cmp.Or(clip(p.Detail), g.Call.Detail, g.tr.lostWhy, "the calls had no effect"))
 	case !s.AllowsTakeover(g.takeover.Incident) && p.Host != "" && p.Host != g.takeover.Name:
 		m.abandon(g, fmt.Sprintf("it is on %s, and still needs the step %s", clip(p.Host), p.Next))
 	case !s.AllowsTakeover(g.takeover.Incident):
-		m.leave(g)
+		m.leaveOnHost(g)
 	default:
 		m.recover(s, g, p)
 	}
@@ -231,7 +231,7 @@ func (m *Machine) recover(s *ledger.State, g guest, p vmrestart.Progress) {
 		return
 	}
 	record := ledger.BeginPlatformCall{
-		Purpose: ledger.PurposeRecover, Guest: g.ID, After: g.Call.N, Call: ledger.PlatformCall{Before: clip(p.Attempt)},
+		Purpose: ledger.PurposeRecover, Guest: g.ID, After: g.Call.N, Call: ledger.PlatformCall{PreviousAttempt: clip(p.Attempt)},
 	}
 	if g.Call.State != ledger.CallDropped || g.Call.Detail == "" { // Calls that are rate-limited would flood the timeline.
 		record.Entry = m.entry("asking %s to recover %s: %s", g.takeover.Manager.Title(), g.Name, p.Next)
@@ -249,12 +249,12 @@ func (m *Machine) stays(s *ledger.State, g guest, p vmrestart.Progress) bool {
 	now, other := replan(m.cfg(), g.ManagedGuest, s.Incidents[g.takeover.Incident].Proof.Kind), m.lastSeenOn(g)
 	switch {
 	case now.Result != ledger.GuestPending:
-		m.settle(g, now.Result, "", now.Detail)
+		m.recordResult(g, now.Result, "", now.Detail)
 	case p.OwnerStopped:
-		m.settle(g, ledger.GuestExcluded, "", ownerStopped)
+		m.recordResult(g, ledger.GuestExcluded, "", ownerStopped)
 	case other != "":
 		g.tr.waitsFor = fmt.Sprintf("%s is present on host %s, although %s has it on %s", g.Name, other, g.takeover.Manager.Title(), g.takeover.Name)
-		m.follow(g)
+		m.schedulePoll(g)
 	case m.awaitsReports():
 		m.pause(g.tr, poll)
 	default:
@@ -263,14 +263,14 @@ func (m *Machine) stays(s *ledger.State, g guest, p vmrestart.Progress) bool {
 	return true
 }
 
-// follow schedules the next read of a guest that the manager is busy with, or abandons the guest after
+// schedulePoll schedules the next read of a guest that the manager is busy with, or abandons the guest after
 // abandonAfter. If no call of Haven's is in effect, the guest gives up its slot meanwhile. A system guest keeps
 // its slot for quickFor, because the other guests depend on it.
-func (m *Machine) follow(g guest) {
+func (m *Machine) schedulePoll(g guest) {
 	g.tr.tookEffect()
 	age := m.in.Now.Sub(g.tr.since)
 	if !g.Call.InEffect() && (!g.System || age >= quickFor) {
-		g.tr.admitted, g.tr.yielded = false, true
+		g.tr.holdsSlot, g.tr.yielded = false, true
 	}
 	switch {
 	case age >= abandonAfter:
@@ -286,30 +286,30 @@ func (m *Machine) follow(g guest) {
 func (m *Machine) settleIfMoved(g guest, p vmrestart.Progress) bool {
 	switch {
 	case p.Phase == vmrestart.PhaseGone:
-		m.settle(g, ledger.GuestDeleted, "", "it no longer exists")
+		m.recordResult(g, ledger.GuestDeleted, "", "it no longer exists")
 	case p.Phase == vmrestart.PhaseDone && p.Stopped:
-		m.settle(g, ledger.GuestRecovered, clip(p.Host), "it is stopped on "+cmp.Or(clip(p.Host), "another host"))
+		m.recordResult(g, ledger.GuestRecovered, clip(p.Host), "it is stopped on "+cmp.Or(clip(p.Host), "another host"))
 	case p.Phase == vmrestart.PhaseDone:
-		m.settle(g, ledger.GuestRecovered, clip(p.Host), "it runs on "+cmp.Or(clip(p.Host), "another host"))
+		m.recordResult(g, ledger.GuestRecovered, clip(p.Host), "it runs on "+cmp.Or(clip(p.Host), "another host"))
 	default:
 		return false
 	}
 	return true
 }
 
-func (m *Machine) leave(g guest) {
-	m.settle(g, staysResult(g.ManagedGuest), "", "its host has booted again, or is no longer confirmed off")
+func (m *Machine) leaveOnHost(g guest) {
+	m.recordResult(g, staysResult(g.ManagedGuest), "", "its host has booted again, or is no longer confirmed off")
 }
 
 func (m *Machine) abandon(g guest, why string) {
 	if g.Call.Open() {
 		m.propose(ledger.EndPlatformCall{Host: g.host.ID, N: g.Call.N, State: ledger.CallAccepted, Detail: "not followed"})
 	}
-	m.settle(g, ledger.GuestAbandoned, "", why)
+	m.recordResult(g, ledger.GuestAbandoned, "", why)
 }
 
-// settle records and announces the result of a guest.
-func (m *Machine) settle(g guest, result ledger.GuestResult, to, detail string) {
+// recordResult records and announces the result of a guest.
+func (m *Machine) recordResult(g guest, result ledger.GuestResult, to, detail string) {
 	m.propose(ledger.SettleGuest{
 		Host: g.host.ID, ID: g.takeover.Incident, Guest: g.ID, Result: result, To: to, Detail: detail, Entry: m.entry("guest %s: %s%s", g.Name, result, suffix(detail)),
 	})
@@ -317,14 +317,14 @@ func (m *Machine) settle(g guest, result ledger.GuestResult, to, detail string) 
 }
 
 func (m *Machine) announce(host haven.HostID, id haven.IncidentID, g *ledger.ManagedGuest, result ledger.GuestResult, detail string) {
-	n := recovery.Notice{Kind: "vm-started", Host: host, VM: g.VM, Incident: id, About: string(result), Text: fmt.Sprintf("%s: %s%s", g.Name, result, suffix(detail))}
+	n := recovery.Notice{Kind: "vm-started", Host: host, VM: g.VM, Incident: id, DedupKey: string(result), Text: fmt.Sprintf("%s: %s%s", g.Name, result, suffix(detail))}
 	n.Title = fmt.Sprintf("%s: %s", g.Name, result)
 	switch result {
 	case ledger.GuestRecovered, ledger.GuestResumed:
-	case ledger.GuestLeft, ledger.GuestFailed:
-		n.Kind, n.Alarm, n.Do = "vm-failed", true, "It is started again when its host is back. To move it, use "+m.cfg().Type.Title()
+	case ledger.GuestNotMoved, ledger.GuestFailed:
+		n.Kind, n.Alarm, n.Advice = "vm-failed", true, "It is started again when its host is back. To move it, use "+m.cfg().Type.Title()
 	case ledger.GuestAbandoned:
-		n.Kind, n.Alarm, n.Do = "vm-failed", true, "Haven does nothing more for it. Check its state in the cloud manager"
+		n.Kind, n.Alarm, n.Advice = "vm-failed", true, "Haven does nothing more for it. Check its state in the cloud manager"
 	case ledger.GuestPending, ledger.GuestDeleted, ledger.GuestExcluded:
 		return
 	}

@@ -45,12 +45,12 @@ func (b *bench) reports(id haven.HostID, boot haven.BootID, vms ...haven.VMID) {
 		inv.VMs = append(inv.VMs, haven.VMInfo{ID: vm, Name: "domain-" + string(vm), State: haven.VMRunning, Manager: b.in.Config.Platform.Type})
 	}
 	b.in.Config.Hosts[id] = config.Host{ID: id, Role: haven.RoleHypervisor}
-	b.in.Hosts[id] = recovery.HostView{Boot: boot, Verdict: haven.VerdictHealthy, Connected: true, Reported: b.in.Now, Inventory: inv}
+	b.in.Hosts[id] = recovery.HostView{Boot: boot, Verdict: haven.VerdictHealthy, Connected: true, LastReportAt: b.in.Now, Inventory: inv}
 }
 
 func TestChangedSettingsStopAnEvacuation(t *testing.T) {
 	for want, change := range map[ledger.GuestResult]func(*config.Platform){
-		ledger.GuestLeft:     func(p *config.Platform) { p.ImageDisks = config.ImageDisksLeave },
+		ledger.GuestNotMoved: func(p *config.Platform) { p.ImageDisks = config.ImageDisksLeave },
 		ledger.GuestExcluded: func(p *config.Platform) { p.Guests = config.GuestsHAEnabled },
 	} {
 		b := newBench(t)
@@ -213,7 +213,7 @@ func TestPreparingStepClaimsNoMark(t *testing.T) {
 	b := newBench(t)
 	b.progress, b.host = stranded, vmrestart.PlatformHost{DownStep: "reconnect", Prepares: true}
 	b.run(5 * time.Second)
-	if b.want(ledger.GuestPending, 1); b.s.Hosts["a"].Platform.Marked != "" {
+	if b.want(ledger.GuestPending, 1); b.s.Hosts["a"].Platform.MarkedDownAs != "" {
 		t.Error("Haven would clear a mark that it did not set")
 	}
 }
@@ -235,7 +235,7 @@ func TestUnansweredRestartsDoNotEndAResume(t *testing.T) {
 	b.reports("a", "2")
 	b.s.Hosts["a"].Fenced = nil
 	b.run(5 * restartGap)
-	b.want(ledger.GuestLeft, 5)
+	b.want(ledger.GuestNotMoved, 5)
 	b.fail = func(vmrestart.Call) error { return nil }
 	b.run(5 * restartGap)
 	b.want(ledger.GuestAbandoned, 5+maxRestarts)

@@ -20,13 +20,13 @@ func Objection(s *ledger.State, id haven.IncidentID, view recovery.HostView) hav
 	switch {
 	case !s.ArmedFor(id):
 		return haven.Hold{Reason: haven.HoldDisarmed, Detail: "operator " + s.Disarm.By + " disarmed recovery"}
-	case view.Boot != h.Boot || view.Outdated:
+	case view.Boot != h.Boot || view.VerdictOutdated:
 		return haven.Hold{Reason: holdBriefly}
 	case view.Hold.Reason == haven.HoldContradiction:
 		return view.Hold
-	case view.MayOutlive:
+	case view.MayHaveOutlivedProof:
 		return haven.Hold{Reason: holdBriefly}
-	case len(view.Disowned) > 0 || view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot):
+	case len(view.RejectedReportVMs) > 0 || view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot):
 		return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
 			"host %s is still active and may be running its guests; start havend there, or power it off", h.ID)}
 	}
@@ -59,7 +59,7 @@ func (m *Machine) recordHold(in *ledger.Incident) {
 		hold.Since = in.Hold.Since
 	case hold.Reason != "":
 		hold.Since, note.Entry = m.in.Now, m.entry("recovery paused: %s", plain.HoldClause(hold))
-		m.notice(recovery.Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, About: hold.Reason, Text: plain.About(in.Host, plain.HoldClause(hold))})
+		m.notice(recovery.Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, DedupKey: hold.Reason, Text: plain.WithSubject(in.Host, plain.HoldClause(hold))})
 	}
 	tr.notBefore = m.in.Now.Add(longestPause)
 	m.propose(note)

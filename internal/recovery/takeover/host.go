@@ -29,7 +29,7 @@ const (
 func (m *Machine) dueIncidents(s *ledger.State) map[haven.HostID][]*ledger.Incident {
 	due := map[haven.HostID][]*ledger.Incident{}
 	for _, in := range s.OpenIncidents() {
-		if in.Proof != nil && in.Guests == "" && (m.in.Config.PlatformName(in.Host) != "" || s.TakingOver(in)) {
+		if in.Proof != nil && in.TakeoverOutcome == "" && (m.in.Config.PlatformName(in.Host) != "" || s.TakingOver(in)) {
 			due[in.Host] = append(due[in.Host], in)
 		}
 	}
@@ -53,7 +53,7 @@ func (m *Machine) stepIncidents(s *ledger.State, h *ledger.Host, due []*ledger.I
 		return
 	}
 	switch {
-	case !s.TakingOver(in), !t.Down && s.AllowsTakeover(in.ID) && m.serves(h):
+	case !s.TakingOver(in), !t.Down && s.AllowsTakeover(in.ID) && m.usesSameManager(h):
 		m.markDown(s, h, in)
 	case !t.Pending():
 		m.end(in, Outcome(t))
@@ -77,7 +77,7 @@ func Outcome(t *ledger.Takeover) string {
 	}
 	parts := []string{fmt.Sprintf("%s recovered %d of %s", t.Manager.Title(), count[ledger.GuestRecovered], plain.Count(len(t.Guests), "guest"))}
 	for _, r := range []ledger.GuestResult{
-		ledger.GuestFailed, ledger.GuestLeft, ledger.GuestResumed, ledger.GuestExcluded, ledger.GuestDeleted, ledger.GuestAbandoned,
+		ledger.GuestFailed, ledger.GuestNotMoved, ledger.GuestResumed, ledger.GuestExcluded, ledger.GuestDeleted, ledger.GuestAbandoned,
 	} {
 		if count[r] > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", count[r], r))
@@ -130,13 +130,13 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 		// failing. The guests are recovered one by one instead.
 		state.Down = true
 	}
-	m.list(s, h, in, name, tr.answer, allowed && state.Down)
+	m.recordGuests(s, h, in, name, tr.answer, allowed && state.Down)
 	switch {
 	case !allowed || hold.Reason != "":
 	case state.Down:
 		m.hostCallArrived(tr, h, last)
 	case state.DownStep != "" && m.mayRepeat(tr, last, state.DownStep):
-		record := ledger.BeginPlatformCall{Purpose: ledger.PurposeDown, Call: ledger.PlatformCall{Marks: !state.Prepares && !state.Marked}}
+		record := ledger.BeginPlatformCall{Purpose: ledger.PurposeDown, Call: ledger.PlatformCall{MarksHostDown: !state.Prepares && !state.Marked}}
 		if last.Step != string(state.DownStep) {
 			tr.jobFailure, tr.failedJobs = "", 0
 			record.Entry = m.entry("asking %s to mark %s down: %s", m.cfg().Type.Title(), name, state.DownStep)
@@ -150,7 +150,7 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 
 // holdIfStuck gives an incident a hold if requests to the manager fail, or if it is slow to mark the host down.
 func (m *Machine) holdIfStuck(id haven.IncidentID, tr *track) {
-	if why := m.trouble(tr); why != "" {
+	if why := m.requestProblem(tr); why != "" {
 		m.noteHold(id, haven.HoldPlatform, "%s", why)
 	} else if tr.waitsFor != "" && m.reached(tr.since.Add(slowAfter)) && m.reached(tr.deferredAt.Add(migrationWait+slowAfter)) {
 		m.noteHold(id, haven.HoldPlatform, "%s has not marked the host down yet: %s", m.cfg().Type.Title(), tr.waitsFor)
@@ -161,7 +161,7 @@ func (m *Machine) holdIfStuck(id haven.IncidentID, tr *track) {
 // still reach the manager.
 func (m *Machine) seeHostCall(tr *track, call ledger.PlatformCall) {
 	if m.noteCall(tr, call); call.Open() && tr.idle() {
-		tr.quietAt = tr.arrivedBy(call)
+		tr.callsExpireAt = tr.arrivedBy(call)
 	}
 }
 
@@ -177,8 +177,8 @@ func (m *Machine) mayRepeat(tr *track, last ledger.PlatformCall, step vmrestart.
 	return last.Step != string(step) || !taken || m.reached(tr.callSeen.Add(repeatAfter))
 }
 
-// list records the guests that the takeover does not have yet.
-func (m *Machine) list(s *ledger.State, h *ledger.Host, in *ledger.Incident, name string, answer *Result, down bool) {
+// recordGuests records the guests that the takeover does not have yet.
+func (m *Machine) recordGuests(s *ledger.State, h *ledger.Host, in *ledger.Incident, name string, answer *Result, down bool) {
 	t := &ledger.Takeover{}
 	if s.TakingOver(in) {
 		t = h.Takeover()

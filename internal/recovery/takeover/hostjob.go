@@ -41,7 +41,7 @@ func (m *Machine) watchHostJob(h *ledger.Host) {
 	if tr := m.track(key); tr.answer != nil {
 		m.noteFailedJob(tr, h, call)
 		m.pause(tr, returnPoll)
-	} else if jobOf(call) != "" && m.serves(h) {
+	} else if jobOf(call) != "" && m.usesSameManager(h) {
 		m.read(tr, Read{Key: key, Job: call.Job})
 	}
 }

@@ -155,7 +155,7 @@ func (m *Machine) reached(t time.Time) bool {
 	return left <= 0
 }
 
-// serves reports whether a host is still configured for the cloud manager with which its takeover began.
-func (m *Machine) serves(h *ledger.Host) bool {
+// usesSameManager reports whether a host is still configured for the cloud manager with which its takeover began.
+func (m *Machine) usesSameManager(h *ledger.Host) bool {
 	return m.in.Config.PlatformName(h.ID) != "" && m.cfg().Type == h.Takeover().Manager
 }

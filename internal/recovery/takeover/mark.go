@@ -23,17 +23,17 @@ type hostReturn struct {
 // clearMark asks the cloud manager to clear the "down" mark that Haven set on a host, once the host is back. It
 // then polls the manager until the host is in service again.
 func (m *Machine) clearMark(s *ledger.State, h *ledger.Host) {
-	if h.Platform == nil || h.Platform.Marked == "" {
+	if h.Platform == nil || h.Platform.MarkedDownAs == "" {
 		return
 	}
-	if !m.serves(h) {
+	if !m.usesSameManager(h) {
 		m.handOverMark(h)
 		return
 	}
-	key, name, last := Key{Host: h.ID}, h.Platform.Marked, h.Platform.Call
+	key, name, last := Key{Host: h.ID}, h.Platform.MarkedDownAs, h.Platform.Call
 	tr := m.track(key)
 	m.seeHostCall(tr, last)
-	if KeepsMark(s, h, m.in.Hosts[h.ID]) != "" || !m.reached(tr.quietAt) {
+	if WhyMarkStays(s, h, m.in.Hosts[h.ID]) != "" || !m.reached(tr.callsExpireAt) {
 		return
 	}
 	if tr.back.boot != h.Boot {
@@ -65,9 +65,9 @@ func (m *Machine) clearMark(s *ledger.State, h *ledger.Host) {
 	if !tr.back.alarmed && m.reached(tr.back.since.Add(stuckAfter)) {
 		tr.back.alarmed = true
 		m.notice(recovery.Notice{
-			Kind: "held", Alarm: true, Host: h.ID, Incident: h.Takeover().Incident, About: "not-in-service", Title: name + " is back, but not in service",
-			Text: fmt.Sprintf("%s is back, but not in service in %s%s", name, m.cfg().Type.Title(), suffix(cmp.Or(tr.problem, tr.jobFailure, clip(state.Detail)))),
-			Do:   "Check the cloud manager's log, and that its agent runs on the host",
+			Kind: "held", Alarm: true, Host: h.ID, Incident: h.Takeover().Incident, DedupKey: "not-in-service", Title: name + " is back, but not in service",
+			Text:   fmt.Sprintf("%s is back, but not in service in %s%s", name, m.cfg().Type.Title(), suffix(cmp.Or(tr.problem, tr.jobFailure, clip(state.Detail)))),
+			Advice: "Check the cloud manager's log, and that its agent runs on the host",
 		})
 	}
 }
@@ -79,20 +79,20 @@ func (m *Machine) handOverMark(h *ledger.Host) {
 	if h.Boot == t.Boot {
 		return
 	}
-	text := fmt.Sprintf("%s may still be marked down in %s, which is no longer configured for it", h.Platform.Marked, t.Manager.Title())
+	text := fmt.Sprintf("%s may still be marked down in %s, which is no longer configured for it", h.Platform.MarkedDownAs, t.Manager.Title())
 	m.propose(ledger.ClearMark{Host: h.ID, After: h.Platform.Call.N, Entry: m.entry("%s", text)})
 	m.notice(recovery.Notice{
-		Kind: "held", Alarm: true, Host: h.ID, Incident: t.Incident, About: "marked-down", Text: text, Do: "Clear the mark in " + t.Manager.Title(),
+		Kind: "held", Alarm: true, Host: h.ID, Incident: t.Incident, DedupKey: "marked-down", Text: text, Advice: "Clear the mark in " + t.Manager.Title(),
 		Title: fmt.Sprintf("%s may still be marked down in %s", h.ID, t.Manager.Title()),
 	})
 }
 
-// KeepsMark returns why Haven does not try to clear its mark on a host, or "".
-func KeepsMark(s *ledger.State, h *ledger.Host, view recovery.HostView) string {
+// WhyMarkStays returns why Haven does not try to clear its mark on a host, or "".
+func WhyMarkStays(s *ledger.State, h *ledger.Host, view recovery.HostView) string {
 	switch t := h.Takeover(); {
 	case h.Boot == t.Boot || h.ConfirmedOff() || !view.Connected || view.Boot != h.Boot || view.Verdict != haven.VerdictHealthy:
 		return "the host is not back and healthy"
-	case h.Fenced != nil || h.Excluded():
+	case h.Fenced != nil || h.HasCutOrStaleCopies():
 		return "the host is not released yet"
 	case t.Pending():
 		return "its guests are still being recovered"

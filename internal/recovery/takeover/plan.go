@@ -53,13 +53,13 @@ func replan(cfg *config.Platform, g *ledger.ManagedGuest, proof haven.ProofKind)
 	return Plan(cfg, *listed, proof)
 }
 
-// staysResult returns the result for a guest that stays on its failed host. GuestLeft starts the guest when the
+// staysResult returns the result for a guest that stays on its failed host. GuestNotMoved starts the guest when the
 // host is back, so a stopped guest gets GuestExcluded.
 func staysResult(g *ledger.ManagedGuest) ledger.GuestResult {
 	if g.Stopped {
 		return ledger.GuestExcluded
 	}
-	return ledger.GuestLeft
+	return ledger.GuestNotMoved
 }
 
 // Compare orders guests for recovery: system guests, then running ones by priority, those with HA

@@ -30,11 +30,11 @@ func (m *Machine) restartGuests(s *ledger.State, h *ledger.Host) {
 	if m.in.Config.PlatformName(h.ID) == "" || h.ConfirmedOff() || !view.Connected || !view.Inventory.Complete || view.Inventory.Boot != h.Boot {
 		return
 	}
-	allowed := s.Disarm == nil && h.Maintenance == nil && h.Fenced == nil && !h.Excluded() && view.Verdict == haven.VerdictHealthy &&
-		(h.Platform == nil || h.Platform.Marked == "")
+	allowed := s.Disarm == nil && h.Maintenance == nil && h.Fenced == nil && !h.HasCutOrStaleCopies() && view.Verdict == haven.VerdictHealthy &&
+		(h.Platform == nil || h.Platform.MarkedDownAs == "")
 	room, t := m.cfg().Parallel, h.Takeover()
 	resuming := map[haven.VMID]bool{}
-	for i := 0; t != nil && t.Boot != h.Boot && m.serves(h) && i < len(t.Guests); i++ {
+	for i := 0; t != nil && t.Boot != h.Boot && m.usesSameManager(h) && i < len(t.Guests); i++ {
 		if g := &t.Guests[i]; g.Result.AwaitsHost() {
 			key := Key{Host: h.ID, VM: g.VM}
 			resuming[g.VM] = true
@@ -83,14 +83,14 @@ func (m *Machine) restartCrashed(h *ledger.Host, vm haven.VMID, sawRunning bool)
 	running := listed
 	running.Stopped = false
 	g := Plan(m.cfg(), running, "")
-	n := recovery.Notice{Kind: "vm-treated", Alarm: true, Host: h.ID, VM: vm, About: m.in.Now.UTC().Format(time.RFC3339)}
+	n := recovery.Notice{Kind: "vm-treated", Alarm: true, Host: h.ID, VM: vm, DedupKey: m.in.Now.UTC().Format(time.RFC3339)}
 	switch {
 	case g.Result == ledger.GuestExcluded || listed.Stopped && !sawRunning:
 		tr.ignored = true
 		return
 	case count >= maxRestarts:
 		tr.ignored = true
-		n.Kind, n.Do = "vm-failed", "Find the cause, then start it in "+m.cfg().Type.Title()
+		n.Kind, n.Advice = "vm-failed", "Find the cause, then start it in "+m.cfg().Type.Title()
 		n.Title = g.Name + " keeps crashing, and stays down"
 		n.Text = fmt.Sprintf("%s is down after %s within %s, and is not restarted again", g.Name, plain.Count(count, "restart"), plain.Duration(restartWindow))
 	case tr.sendFailed && restartDropped(h, vm): // It was announced with the first try.
@@ -117,7 +117,7 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 	switch {
 	case !g.tr.idle():
 	case info.State == haven.VMRunning:
-		m.settle(g, ledger.GuestResumed, "", "it runs on "+g.takeover.Name+" again")
+		m.recordResult(g, ledger.GuestResumed, "", "it runs on "+g.takeover.Name+" again")
 	case m.reached(g.tr.since.Add(resumeWithin)):
 		m.abandon(g, fmt.Sprintf("it was not started within %s of its host's return", plain.Duration(resumeWithin)))
 	case !allowed || !due || inv.Has(g.VM) != haven.No:
@@ -125,7 +125,7 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 		m.read(g.tr, Read{Key: g.key, Name: g.takeover.Name, OfGuest: asListed(g.ManagedGuest)})
 	case m.settleIfMoved(g, g.tr.answer.Progress):
 	case g.tr.answer.Progress.OwnerStopped:
-		m.settle(g, ledger.GuestExcluded, "", ownerStopped)
+		m.recordResult(g, ledger.GuestExcluded, "", ownerStopped)
 	case m.lastSeenOn(g) != "", m.awaitsReports():
 		m.pause(g.tr, slowPoll)
 	case g.tr.answer.Progress.BeforeRestart != "" && m.deferredFor(g.tr, reportWait): // The inventory may lag behind a start.
@@ -152,9 +152,9 @@ func (m *Machine) reportUnsent(g guest) {
 	}
 	g.tr.alarmed = true
 	m.notice(recovery.Notice{
-		Kind: "vm-failed", Alarm: true, Host: g.host.ID, VM: g.VM, Incident: g.takeover.Incident, About: "resume", Title: g.Name + " cannot be started yet",
-		Text: fmt.Sprintf("%s cannot be started on its host yet: %s", g.Name, g.tr.problem),
-		Do:   fmt.Sprintf("Fix the cause; Haven retries until %s after the host's return", plain.Duration(resumeWithin)),
+		Kind: "vm-failed", Alarm: true, Host: g.host.ID, VM: g.VM, Incident: g.takeover.Incident, DedupKey: "resume", Title: g.Name + " cannot be started yet",
+		Text:   fmt.Sprintf("%s cannot be started on its host yet: %s", g.Name, g.tr.problem),
+		Advice: fmt.Sprintf("Fix the cause; Haven retries until %s after the host's return", plain.Duration(resumeWithin)),
 	})
 }
 

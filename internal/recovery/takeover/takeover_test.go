@@ -34,11 +34,11 @@ func TestPlan(t *testing.T) {
 		"HA not enabled":               {guests: config.GuestsHAEnabled, want: ledger.GuestExcluded},
 		"HA enabled":                   {guest: vmrestart.Guest{HA: new(true)}, guests: config.GuestsHAEnabled},
 		"a router without HA":          {guest: vmrestart.Guest{System: true}, guests: config.GuestsHAEnabled},
-		"an image disk":                {guest: vmrestart.Guest{ImageDisk: true}, want: ledger.GuestLeft},
+		"an image disk":                {guest: vmrestart.Guest{ImageDisk: true}, want: ledger.GuestNotMoved},
 		"a stopped one":                {guest: vmrestart.Guest{ImageDisk: true, Stopped: true}, want: ledger.GuestExcluded},
 		"a shared one":                 {guest: vmrestart.Guest{ImageDisk: true}, disks: config.ImageDisksShared, proof: haven.ProofDevice},
 		"a local one":                  {guest: vmrestart.Guest{ImageDisk: true}, disks: config.ImageDisksRebuild},
-		"a local one on a living host": {guest: vmrestart.Guest{ImageDisk: true}, disks: config.ImageDisksRebuild, proof: haven.ProofDevice, want: ledger.GuestLeft},
+		"a local one on a living host": {guest: vmrestart.Guest{ImageDisk: true}, disks: config.ImageDisksRebuild, proof: haven.ProofDevice, want: ledger.GuestNotMoved},
 	} {
 		cfg := settings().Platform
 		cfg.Guests, cfg.ImageDisks = cmp.Or(tc.guests, cfg.Guests), cmp.Or(tc.disks, cfg.ImageDisks)
@@ -114,7 +114,7 @@ func (b *bench) run(d time.Duration) {
 func (b *bench) want(result ledger.GuestResult, calls int) {
 	b.t.Helper()
 	g := b.s.Hosts["a"].Takeover().Guest("g")
-	if over := b.s.Incidents["i"].Guests != ""; g.Result != result || len(b.sent) != calls || over != (result != ledger.GuestPending) {
+	if over := b.s.Incidents["i"].TakeoverOutcome != ""; g.Result != result || len(b.sent) != calls || over != (result != ledger.GuestPending) {
 		b.t.Errorf("result %q (%s) after %v, over: %t; want %q after %d calls", g.Result, g.Detail, b.sent, over, result, calls)
 	}
 }
@@ -171,7 +171,7 @@ func TestMarkOfAnotherIsNotClaimed(t *testing.T) {
 	b := newBench(t)
 	b.progress, b.host = stranded, vmrestart.PlatformHost{Marked: true, DownStep: "force-down"}
 	b.run(5 * time.Second)
-	if b.want(ledger.GuestPending, 1); b.s.Hosts["a"].Platform.Marked != "" {
+	if b.want(ledger.GuestPending, 1); b.s.Hosts["a"].Platform.MarkedDownAs != "" {
 		t.Error("Haven would clear the mark")
 	}
 }

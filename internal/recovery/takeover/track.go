@@ -56,15 +56,15 @@ type track struct {
 	stalled  bool // see [vmrestart.Progress]
 	alarmed  bool // an alarm has said why the guest cannot be resumed
 	// seenOn is the latest other host that had the guest, until it is known not to.
-	seenOn   haven.HostID
-	yielded  bool      // the guest gave up its slot, because it had to wait with no call in effect
-	lost     int       // calls of this master that left no trace
-	lostWhy  string    // the error of the latest lost call
-	admitted bool      // the guest holds one of the parallel slots
-	accepted int       // calls of this master that the manager accepted
-	failures int       // failures of the guest that have already caused a pause
-	ignored  bool      // the crashed guest is not to be restarted
-	quietAt  time.Time // from then on, no call about the host can still arrive
+	seenOn        haven.HostID
+	yielded       bool      // the guest gave up its slot, because it had to wait with no call in effect
+	lost          int       // calls of this master that left no trace
+	lostWhy       string    // the error of the latest lost call
+	holdsSlot     bool      // the guest holds one of the parallel slots
+	accepted      int       // calls of this master that the manager accepted
+	failures      int       // failures of the guest that have already caused a pause
+	ignored       bool      // the crashed guest is not to be restarted
+	callsExpireAt time.Time // from then on, no call about the host can still arrive
 
 	// deferredAt is when a call was first put off, to let the manager finish work of its own.
 	deferredAt time.Time
@@ -202,8 +202,8 @@ func (m *Machine) recordOutcomes(s *ledger.State) {
 	}
 }
 
-// trouble returns what keeps the key's requests from succeeding, or "".
-func (m *Machine) trouble(tr *track) string {
+// requestProblem returns what keeps the key's requests from succeeding, or "".
+func (m *Machine) requestProblem(tr *track) string {
 	manager := m.cfg().Type.Title()
 	switch {
 	case tr.problem != "":

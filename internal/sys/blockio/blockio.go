@@ -92,7 +92,7 @@ func (f *File) Direct() bool { return f.direct }
 // ReadAt fills p from off, and returns fewer bytes than len(p), without an
 // error, only at the end of the file.
 func (f *File) ReadAt(p []byte, off int64) (int, error) {
-	if err := check(p, off); err != nil {
+	if err := checkAlignment(p, off); err != nil {
 		return 0, err
 	}
 	if !f.direct {
@@ -114,7 +114,7 @@ func (f *File) ReadAt(p []byte, off int64) (int, error) {
 
 // WriteAt writes all of p at off, and returns once the storage has acknowledged it.
 func (f *File) WriteAt(p []byte, off int64) error {
-	if err := check(p, off); err != nil {
+	if err := checkAlignment(p, off); err != nil {
 		return err
 	}
 	_, err := f.f.WriteAt(p, off)
@@ -130,7 +130,7 @@ func (f *File) WriteAt(p []byte, off int64) error {
 // Reserve allocates the first size bytes of a file without changing its data, if the file system can.
 func (f *File) Reserve(size int64) error {
 	err := f.control(func(fd int) error { return unix.Fallocate(fd, 0, 0, size) })
-	return unless(err, unix.EOPNOTSUPP, unix.ENOSYS, unix.EINVAL)
+	return ignoreErrors(err, unix.EOPNOTSUPP, unix.ENOSYS, unix.EINVAL)
 }
 
 // Size returns the size of a regular file in bytes; it is 0 for a device.
@@ -196,7 +196,7 @@ func FileSystem(path string) (name string, local bool, err error) {
 	return fmt.Sprintf("0x%x", uint32(st.Type)), false, nil
 }
 
-func check(p []byte, off int64) error {
+func checkAlignment(p []byte, off int64) error {
 	if len(p) == 0 || len(p)%Align != 0 || off%Align != 0 || uintptr(unsafe.Pointer(&p[0]))%Align != 0 {
 		return fmt.Errorf("transfer of %d bytes at %d is not aligned to %d", len(p), off, Align)
 	}

@@ -188,7 +188,7 @@ func rdevOf(st os.FileInfo) uint64 {
 
 // ReadAt fills p from off. Reading past the end of the device is an error.
 func (d *Device) ReadAt(p []byte, off int64) error {
-	if err := check(p, off); err != nil {
+	if err := checkAlignment(p, off); err != nil {
 		return err
 	}
 	_, err := d.f.ReadAt(p, off)
@@ -200,7 +200,7 @@ func (d *Device) ReadAt(p []byte, off int64) error {
 
 // WriteAt writes all of p at off, and returns once the device has acknowledged it.
 func (d *Device) WriteAt(p []byte, off int64) error {
-	if err := check(p, off); err != nil {
+	if err := checkAlignment(p, off); err != nil {
 		return err
 	}
 	_, err := d.f.WriteAt(p, off)

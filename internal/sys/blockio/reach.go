@@ -10,13 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reach tests the storage of a VM's disk past this host's caches, and with write also whether it
+// ProbeStorage tests the storage of a VM's disk past this host's caches, and with write also whether it
 // accepts changes. It takes no lock, creates no file and never opens the disk for writing.
 //
 // The error matches fs.ErrNotExist if there is no such disk, and syscall.EROFS if the storage is
 // read-only. A denied permission is no error: under root_squash QEMU has rights that root lacks.
-// Reach blocks while the storage hangs, so the agent calls it in a child process.
-func Reach(disk string, write bool) error {
+// ProbeStorage blocks while the storage hangs, so the agent calls it in a child process.
+func ProbeStorage(disk string, write bool) error {
 	var st unix.Statx_t
 	err := unix.Statx(unix.AT_FDCWD, disk, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, &st)
 	if err != nil && !errors.Is(err, fs.ErrPermission) {
@@ -57,7 +57,7 @@ func readFirstBlock(disk string) error {
 		_ = f.Close() // Nothing was written.
 	}
 	// EBADE is a SCSI reservation, which a guest may hold.
-	return unless(err, fs.ErrPermission, unix.EBADE)
+	return ignoreErrors(err, fs.ErrPermission, unix.EBADE)
 }
 
 // touch sets a directory's access time, the smallest change that a file server must accept or
@@ -65,14 +65,14 @@ func readFirstBlock(disk string) error {
 func touch(dir string) error {
 	err := unix.UtimesNanoAt(unix.AT_FDCWD, dir, []unix.Timespec{{Nsec: unix.UTIME_NOW}, {Nsec: unix.UTIME_OMIT}}, 0)
 	// A VM starts on full storage, and can overwrite what it has.
-	if unless(err, fs.ErrPermission, errors.ErrUnsupported, unix.EINVAL, unix.ENOSPC, unix.EDQUOT) != nil {
+	if ignoreErrors(err, fs.ErrPermission, errors.ErrUnsupported, unix.EINVAL, unix.ENOSPC, unix.EDQUOT) != nil {
 		return fmt.Errorf("touch %s: %w", dir, err)
 	}
 	return nil
 }
 
-// unless returns err, or nil if it matches one of the harmless errors.
-func unless(err error, harmless ...error) error {
+// ignoreErrors returns err, or nil if it matches one of the harmless errors.
+func ignoreErrors(err error, harmless ...error) error {
 	if slices.ContainsFunc(harmless, func(e error) bool { return errors.Is(err, e) }) {
 		return nil
 	}

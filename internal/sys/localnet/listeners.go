@@ -57,10 +57,10 @@ func parseSocket(text string) (netip.Addr, string) {
 	return addr.Unmap(), strconv.FormatUint(port, 10)
 }
 
-// Abandoned reports whether path exists, but no Unix socket is bound to it. It connects a datagram
+// IsStaleSocket reports whether path exists, but no Unix socket is bound to it. It connects a datagram
 // socket, which the kernel rejects for its type before a stream server is involved. Unlike
 // /proc/net/unix, this also finds servers in containers. path must be on a local file system.
-func Abandoned(path string) bool {
+func IsStaleSocket(path string) bool {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return false

@@ -68,13 +68,13 @@ func TestAbandonedSocketIsFoundWithoutAConnection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if Abandoned(path) {
+	if IsStaleSocket(path) {
 		t.Error("a socket with a server counts as abandoned")
 	}
 	wantNoClient(t, listener)
 	listener.SetUnlinkOnClose(false)
 	listener.Close()
-	if !Abandoned(path) {
+	if !IsStaleSocket(path) {
 		t.Error("a socket without a server counts as served")
 	}
 }

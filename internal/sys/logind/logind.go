@@ -34,11 +34,11 @@ type Watcher struct {
 }
 
 const (
-	service   = "org.freedesktop.login1"
-	object    = dbus.ObjectPath("/org/freedesktop/login1")
-	manager   = "org.freedesktop.login1.Manager"
-	signal    = manager + ".PrepareForShutdown"
-	ownerless = "org.freedesktop.DBus.NameOwnerChanged"
+	service          = "org.freedesktop.login1"
+	object           = dbus.ObjectPath("/org/freedesktop/login1")
+	manager          = "org.freedesktop.login1.Manager"
+	signal           = manager + ".PrepareForShutdown"
+	nameOwnerChanged = "org.freedesktop.DBus.NameOwnerChanged"
 	// callLimit bounds one D-Bus call.
 	callLimit = 5 * time.Second
 )
@@ -83,12 +83,12 @@ var (
 
 // session is one connection to the bus.
 type session struct {
-	w       *Watcher
-	conn    *dbus.Conn
-	owner   string // logind's unique name on the bus
-	lock    *os.File
-	coming  *bool // the last value reported
-	refused bool  // a lock was refused, and that was logged
+	w            *Watcher
+	conn         *dbus.Conn
+	owner        string // logind's unique name on the bus
+	lock         *os.File
+	shuttingDown *bool // the last value reported
+	refused      bool  // a lock was refused, and that was logged
 }
 
 // listen connects and handles signals until the connection or ctx ends. It calls up once logind has answered.
@@ -98,8 +98,8 @@ func (w *Watcher) listen(ctx context.Context, coming *bool, up func()) error {
 		return errors.Join(errBus, err)
 	}
 	defer func() { _ = conn.Close() }()
-	s := &session{w: w, conn: conn, coming: coming}
-	defer s.release()
+	s := &session{w: w, conn: conn, shuttingDown: coming}
+	defer s.releaseInhibitor()
 	signals := make(chan *dbus.Signal, 64)
 	conn.Signal(signals)
 	for _, match := range [][]dbus.MatchOption{
@@ -127,7 +127,7 @@ func (w *Watcher) listen(ctx context.Context, coming *bool, up func()) error {
 			if !ok {
 				return errEnded
 			}
-			if err := s.take(ctx, sig); err != nil {
+			if err := s.handleSignal(ctx, sig); err != nil {
 				return err
 			}
 		}
@@ -183,7 +183,7 @@ func (s *session) begin(ctx context.Context) error {
 // inhibit takes the lock that delays a shutdown. Without it the signal still arrives, but notifying
 // the cluster races with the shutdown.
 func (s *session) inhibit(ctx context.Context) {
-	s.release()
+	s.releaseInhibitor()
 	var fd dbus.UnixFD
 	err := s.conn.Object(service, object).CallWithContext(ctx, manager+".Inhibit", 0,
 		"shutdown", "havend", "Notifying the cluster that this host is shutting down", "delay").Store(&fd)
@@ -198,15 +198,15 @@ func (s *session) inhibit(ctx context.Context) {
 	s.lock = os.NewFile(uintptr(fd), "logind lock")
 }
 
-// release drops the inhibitor lock, so that a shutdown can proceed.
-func (s *session) release() {
+// releaseInhibitor drops the inhibitor lock, so that a shutdown can proceed.
+func (s *session) releaseInhibitor() {
 	if s.lock != nil {
 		_ = s.lock.Close() // Closing the descriptor releases the lock.
 		s.lock = nil
 	}
 }
 
-func (s *session) take(ctx context.Context, sig *dbus.Signal) error {
+func (s *session) handleSignal(ctx context.Context, sig *dbus.Signal) error {
 	switch sig.Name {
 	case signal:
 		// Check the sender, because any client of the bus can send such a signal.
@@ -220,13 +220,13 @@ func (s *session) take(ctx context.Context, sig *dbus.Signal) error {
 			defer cancel()
 			s.inhibit(limited)
 		}
-	case ownerless:
+	case nameOwnerChanged:
 		var name, old, owner string
 		if sig.Sender != "org.freedesktop.DBus" || dbus.Store(sig.Body, &name, &old, &owner) != nil || name != service || owner == s.owner {
 			return nil
 		}
 		if owner == "" {
-			s.release()
+			s.releaseInhibitor()
 			return nil // logind is restarting, and will get a new unique name.
 		}
 		if err := s.begin(ctx); err != nil {
@@ -238,14 +238,14 @@ func (s *session) take(ctx context.Context, sig *dbus.Signal) error {
 
 // notify reports a change to Watcher.OnShutdown, and then lets a shutdown proceed.
 func (s *session) notify(ctx context.Context, coming bool) {
-	if coming != *s.coming {
-		*s.coming = coming
+	if coming != *s.shuttingDown {
+		*s.shuttingDown = coming
 		s.w.Log.Info("logind reported a change of this host's shutdown state", "coming", coming)
 		limited, cancel := context.WithTimeout(ctx, cmp.Or(s.w.Limit, 4*time.Second))
 		s.w.OnShutdown(limited, coming)
 		cancel()
 	}
 	if coming {
-		s.release()
+		s.releaseInhibitor()
 	}
 }

@@ -68,7 +68,7 @@ func (h Host) Hypervisor(d *agent.Deps) *agent.Hypervisor {
 		},
 		Guard: &startguard.Host{
 			HasSavedMemory: h.Machine.HasSavedMemory,
-			Save:           func(hook.Saved) error { return nil },
+			Save:           func(hook.GuardState) error { return nil },
 			Test:           func(context.Context, bool) error { return nil },
 			Drain:          func(func(hook.Record) error) error { return nil },
 			PlaceFirmware:  func(ctx context.Context, _ []byte, s firmware.State) error { return state.Restore(ctx, s, false) },
@@ -80,7 +80,7 @@ func (h Host) Hypervisor(d *agent.Deps) *agent.Hypervisor {
 // Attach gives an agent its disks, a data directory in memory and, unless it is a witness, a hypervisor.
 func Attach(d *agent.Deps, m *world.Machine) {
 	d.Room, d.Space = func() error { return nil }, Space
-	d.Taken, d.Departures, d.LastAlive = &memory[map[haven.VMID]vms.Taken]{}, &memory[haven.Departures]{}, &memory[lastalive.Stamp]{}
+	d.Taken, d.Departures, d.LastAlive = &memory[map[haven.VMID]vms.AutostartRecord]{}, &memory[haven.Departures]{}, &memory[lastalive.Stamp]{}
 	d.Disks = Share{Machine: m}
 	if d.Config.Hosts[d.Host].Role != haven.RoleWitness {
 		d.Hypervisor = Host{Machine: m}.Hypervisor(d)

@@ -88,10 +88,10 @@ func (Share) Written(xml []byte) (disks []diskwatch.Disk, _ error) {
 }
 
 // Stat fails for each disk: a Share does not show disk activity.
-func (Share) Stat(_ context.Context, disks []string) (found []diskwatch.Found) {
+func (Share) Stat(_ context.Context, disks []string) (found []diskwatch.StatResult) {
 	now := time.Now()
 	for _, disk := range disks {
-		found = append(found, diskwatch.Found{Path: disk, Started: now, Ended: now, Err: errors.ErrUnsupported})
+		found = append(found, diskwatch.StatResult{Path: disk, Started: now, Ended: now, Err: errors.ErrUnsupported})
 	}
 	return found
 }

@@ -34,7 +34,7 @@ func (w withToken) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func tokenClient(t *testing.T, c *minicluster.Cluster, secret string) *client.Client {
 	t.Helper()
-	visitor, err := pki.NewVisitor(c.CA().Pair().Cert)
+	visitor, err := pki.NewAnonymous(c.CA().Pair().Cert)
 	if err != nil {
 		t.Fatal(err)
 	}

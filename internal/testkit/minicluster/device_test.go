@@ -88,7 +88,7 @@ func TestWrongBoardBlocksFencing(t *testing.T) {
 			return h.Host == owner.ID && h.Fenced == nil && h.Quarantine == "" && h.WrongDevice == ""
 		})
 	})
-	until(t, c, client.PathActs, "the record of it all", func(acts []client.FenceAct) bool {
+	until(t, c, client.PathFenceLog, "the record of it all", func(acts []client.FenceAct) bool {
 		var all []string
 		for _, a := range acts {
 			all = append(all, string(a.Action)+" "+a.By)

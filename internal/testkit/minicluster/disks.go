@@ -50,12 +50,12 @@ func (d vmDisks) Rest() bool { return d.r.Rest() }
 
 // Stat looks at files. The directory that they are in is shared by all machines of
 // this process, whatever kind of file system it is on.
-func (d vmDisks) Stat(ctx context.Context, paths []string) []diskwatch.Found {
+func (d vmDisks) Stat(ctx context.Context, paths []string) []diskwatch.StatResult {
 	begun := time.Now()
 	if err := d.Gate(ctx); err != nil {
-		found := make([]diskwatch.Found, 0, len(paths))
+		found := make([]diskwatch.StatResult, 0, len(paths))
 		for _, p := range paths {
-			found = append(found, diskwatch.Found{Path: p, Started: begun, Ended: time.Now(), Err: err})
+			found = append(found, diskwatch.StatResult{Path: p, Started: begun, Ended: time.Now(), Err: err})
 		}
 		return found
 	}

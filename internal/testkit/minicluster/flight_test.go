@@ -69,7 +69,7 @@ func replay(t *testing.T, path string, host haven.HostID) (recorded, later time.
 		}
 		return nil
 	})
-	if err != nil || !errors.Is(sum.Stopped, flight.ErrCut) || sum.Differ != 0 || !sum.Checked || len(sum.Gaps) != 0 {
+	if err != nil || !errors.Is(sum.Stopped, flight.ErrTruncated) || sum.Differ != 0 || !sum.Checked || len(sum.Gaps) != 0 {
 		t.Fatalf("%+v, %v", sum, err)
 	}
 	return recorded, later

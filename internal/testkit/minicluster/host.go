@@ -252,7 +252,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 		GossipKeys: []cluster.Key{c.key}, Raft: election.DirStorage(filepath.Join(dir, "raft")),
 		Journal: orders, Room: orders.Room, Space: fakehost.Space, Departures: departures.In(dir), LastAlive: lastalive.In(dir),
 		Helper: h.askHelper, Boottime: bootClock(), Metrics: prom.NewMetrics(), Log: log,
-		Taken:      vms.TakenFile(filepath.Join(dir, "taken-over.json")),
+		Taken:      vms.AutostartFile(filepath.Join(dir, "taken-over.json")),
 		Recordings: flight.Dir(filepath.Join(dir, "flight")),
 	}
 	if c.opts.Files {

@@ -127,7 +127,7 @@ func TestPoisonPill(t *testing.T) {
 	soon(t, "a line about the old pill", func() bool {
 		return log.has("self="+string(owner.ID), "ignoring a poison pill", "it is for boot "+string(boot))
 	})
-	time.Sleep(pill.DefaultPatience + 2*time.Second)
+	time.Sleep(pill.DefaultMasterTimeout + 2*time.Second)
 	incidents := until(t, c, "/v1/incidents", "the incident", func(all []client.Incident) bool { return len(all) == 1 })
 	if in := incidents[0]; in.Proof != nil || owner.Resets() != 1 {
 		t.Errorf("before the new boot registers: proof %+v, %d resets", in.Proof, owner.Resets())
@@ -182,7 +182,7 @@ func TestPillOfAHealthyHost(t *testing.T) {
 	})
 	// What a master said holds, also when it is not reached any more.
 	first.CutNetwork(true)
-	time.Sleep(pill.DefaultPatience + 3*time.Second)
+	time.Sleep(pill.DefaultMasterTimeout + 3*time.Second)
 	first.CutNetwork(false)
 	calm(t, c)
 	for _, h := range c.Hosts() {

@@ -391,7 +391,7 @@ func TestAllAdviceHasACase(t *testing.T) {
 	for _, reason := range holds.Reasons() {
 		row := holds.Of(reason)
 		check(reason, row.Advice.String()+"\n"+row.ForVM.String())
-		check(client.Cause(row.Before.Cause), row.Before.Fix)
+		check(client.Cause(row.Predicted.Cause), row.Predicted.Fix)
 	}
 	causes := regexp.MustCompile(`(\w+) +Cause = "(.*)"`).FindAllStringSubmatch(sourceOf(t, "client"), -1)
 	source := sourceOf(t, "recovery/failover", "agent/master/platform", "agent/core/consensus/quorum")

@@ -57,11 +57,11 @@ func (c *Cluster) siteState() siteState {
 	c.Ledger(func(s *ledger.State) {
 		site.disarmed, site.shuttingDown = s.Disarm != nil, s.Shutdown.Active()
 		for id, h := range s.Hosts {
-			site.hosts[c.Host(id).n].maintenance = h.Maintenance != nil && h.Maintenance.For == ""
+			site.hosts[c.Host(id).n].maintenance = h.Maintenance != nil && h.Maintenance.PlannedWorkID == ""
 			site.hosts[c.Host(id).n].planned = h.Maintenance != nil
 		}
 		for id, vm := range s.VMs {
-			m := vm.Moving()
+			m := vm.OpenMigration()
 			site.contested[id] = m != nil && (away(m.From) || away(m.To)) || vm.Phase == ledger.PhaseOrdered && away(vm.Order.Target)
 			site.holds[id] = vm.Hold
 		}

@@ -262,11 +262,11 @@ type journal struct{ l *processRun }
 // disk is the state of a machine that survives agent restarts and reboots.
 type disk struct {
 	orders      vmrestart.JournalState
-	taken       map[haven.VMID]vms.Taken
+	taken       map[haven.VMID]vms.AutostartRecord
 	state       haven.StateID
 	incarnation haven.Incarnation
 	settings    *config.Cache
-	guard       hook.Saved
+	guard       hook.GuardState
 	guardLost   bool // both copies of guard were lost once
 	wiped       int
 	departed    haven.Departures
@@ -285,13 +285,13 @@ func (h *Host) room() error {
 // taken stores on the machine's disk the VMs whose autostart the agent has taken over from libvirt.
 type taken struct{ l *processRun }
 
-func (t taken) Load() (map[haven.VMID]vms.Taken, error) {
+func (t taken) Load() (map[haven.VMID]vms.AutostartRecord, error) {
 	t.l.h.mu.Lock()
 	defer t.l.h.mu.Unlock()
 	return maps.Clone(t.l.h.disk.taken), nil
 }
 
-func (t taken) Save(all map[haven.VMID]vms.Taken) error {
+func (t taken) Save(all map[haven.VMID]vms.AutostartRecord) error {
 	if t.l.dead() {
 		return errGone
 	}

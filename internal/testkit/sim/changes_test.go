@@ -372,7 +372,7 @@ func TestChangeOfFencing(t *testing.T) {
 			h.Freeze(true)
 			c.Until("three failed attempts", 5*time.Minute, func() bool {
 				in := incidentOf(c, h)
-				_, pending := in.Pending()
+				_, pending := in.PendingAttempt()
 				return len(in.Attempts) == 3 && !pending
 			})
 			mustChange(c, sim.UsePassword(h, "new"))

@@ -58,7 +58,7 @@ func incidentIs(c *sim.Cluster, h *sim.Host, what string, is func(*ledger.Incide
 }
 
 func takenOver(c *sim.Cluster, h *sim.Host) {
-	incidentIs(c, h, "the end of the takeover", func(in *ledger.Incident) bool { return !in.Open() && in.Guests != "" })
+	incidentIs(c, h, "the end of the takeover", func(in *ledger.Incident) bool { return !in.Open() && in.TakeoverOutcome != "" })
 }
 
 func heldFor(c *sim.Cluster, h *sim.Host, reason, words string) {

@@ -92,10 +92,10 @@ func (d vmDisks) each(paths []string, visit func(i int, path string)) {
 }
 
 // Stat returns the attributes of each disk, or its error.
-func (d vmDisks) Stat(ctx context.Context, paths []string) []diskwatch.Found {
-	found := make([]diskwatch.Found, len(paths))
+func (d vmDisks) Stat(ctx context.Context, paths []string) []diskwatch.StatResult {
+	found := make([]diskwatch.StatResult, len(paths))
 	d.each(paths, func(i int, path string) {
-		f := diskwatch.Found{Path: path, Started: time.Now(), Err: files{d.l}.read(ctx, path)}
+		f := diskwatch.StatResult{Path: path, Started: time.Now(), Err: files{d.l}.read(ctx, path)}
 		if f.Err == nil && d.p.isBlind() {
 			f.Err = errIO
 		}

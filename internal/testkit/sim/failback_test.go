@@ -52,7 +52,7 @@ func TestFailback(t *testing.T) {
 				}
 				c.Until("the failback", 5*time.Minute, func() bool {
 					c.Ledger(func(s *ledger.State) {
-						if s.VMs[sim.VMID(first)].Moving() != nil && s.VMs[sim.VMID(second)].Moving() != nil {
+						if s.VMs[sim.VMID(first)].OpenMigration() != nil && s.VMs[sim.VMID(second)].OpenMigration() != nil {
 							c.Broken("two VMs fail back at once")
 						}
 					})

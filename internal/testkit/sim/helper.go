@@ -63,7 +63,7 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	}
 	web, err := helper.New(o)
 	c.must(err)
-	beats, err := helper.NewBeats(p.config, h.ID, l.boot, vms, h.uptimeClock(), l.openStore, log)
+	beats, err := helper.NewHeartbeats(p.config, h.ID, l.boot, vms, h.uptimeClock(), l.openStore, log)
 	c.must(err)
 	h.mu.Lock()
 	p.beats = beats
@@ -72,7 +72,7 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	h.mu.Unlock()
 	if c.s.Watchdogs {
 		backup := h.watchdog.backup(l, log)
-		beats.Wrote = backup.Wrote
+		beats.OnWrite = backup.RecordWrite
 		c.wg.Go(func() { backup.Run(ctx) })
 	}
 	c.wg.Go(func() { beats.Run(ctx) })

@@ -56,7 +56,7 @@ func loseWrite(c *sim.Cluster) {
 	for _, h := range c.Hosts() {
 		must(h.Agent().Ledger().Restore(before))
 	}
-	must(c.Operate(client.PathCapReset, client.Act{By: "sim", Reason: "the log goes on"}))
+	must(c.Operate(client.PathPowerOffLimitReset, client.Act{By: "sim", Reason: "the log goes on"}))
 }
 
 // misled is a change of master and a recovery, in which the outcomes of one kind of command are

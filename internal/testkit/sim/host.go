@@ -489,7 +489,7 @@ func (h *Host) fencing(target haven.HostID) (out bool) {
 	}
 	a.Ledger().View(func(s *ledger.State, _ ledger.Position) {
 		for _, in := range s.OpenIncidents() {
-			if _, pending := in.Pending(); pending && in.Host == target {
+			if _, pending := in.PendingAttempt(); pending && in.Host == target {
 				out = true
 			}
 		}

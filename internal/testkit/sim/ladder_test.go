@@ -231,7 +231,7 @@ func TestLadder(t *testing.T) {
 			held(c, h, haven.HoldCap, time.Minute)
 			c.Sleep(time.Minute)
 			commands(c, 1)
-			if err := c.Operate(client.PathCapReset, client.Act{Reason: "the board was replaced"}); err != nil {
+			if err := c.Operate(client.PathPowerOffLimitReset, client.Act{Reason: "the board was replaced"}); err != nil {
 				c.Broken("cap reset: %v", err)
 			}
 			c.Recovered(time.Minute, 9)

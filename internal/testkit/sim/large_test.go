@@ -33,8 +33,8 @@ func TestLarge(t *testing.T) {
 			c.Recovered(30*time.Second, h.N())
 			once(c, 2, h.N())
 			c.Ledger(func(s *ledger.State) {
-				if o := s.VMs[sim.VMID(h.N())].Order; len(o.Absent) > 0 || o.Roll.Hosts != manyHosts-1 {
-					c.Broken("the order names %d hosts, and has a roll of %d", len(o.Absent), o.Roll.Hosts)
+				if o := s.VMs[sim.VMID(h.N())].Order; len(o.Absent) > 0 || o.AbsenceChecksum.Hosts != manyHosts-1 {
+					c.Broken("the order names %d hosts, and has a roll of %d", len(o.Absent), o.AbsenceChecksum.Hosts)
 				}
 			})
 		}},

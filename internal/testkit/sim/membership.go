@@ -171,7 +171,7 @@ func (c *Cluster) Churn(length time.Duration) (changes int) {
 
 func (c *Cluster) removing() (h *Host) {
 	c.Ledger(func(s *ledger.State) {
-		if r := s.Removing(); r != nil {
+		if r := s.HostBeingRemoved(); r != nil {
 			h = c.Host(r.ID)
 		}
 	})

@@ -118,7 +118,7 @@ func (u *handStarter) startTemplate(n int, home, other *Host, _ time.Duration) {
 // docs/reference/start-guard.md.
 func (c *Cluster) noteGuardedStart(h *Host, id haven.VMID) {
 	lastHost, how := c.World.LastRun(id)
-	covered := h.guardState().Refuses(id)
+	covered := h.guardState().RefusesUncheckedStart(id)
 	c.Ledger(func(s *ledger.State) {
 		vm := s.VMs[id]
 		covered = covered && vm != nil && !vm.Unprotected && (vm.LastHost == lastHost || how == world.ByOrder && s.Generation <= 1)

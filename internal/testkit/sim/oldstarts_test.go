@@ -106,7 +106,7 @@ func TestUnguardedStartKeepsTheRightDefinition(t *testing.T) {
 		s.expect("")
 		var vm ledger.VM
 		s.Ledger(func(l *ledger.State) { vm = *l.VMs[s.vm] })
-		if vm.Owner != other.ID || slices.Contains(vm.StaleOn, s.home.ID) || !s.home.Machine.UserUndefine(s.vm) {
+		if vm.Owner != other.ID || slices.Contains(vm.LeftoverDefinitionHosts, s.home.ID) || !s.home.Machine.UserUndefine(s.vm) {
 			s.Broken("the VM is on %s, and its definition on %s was not kept", vm.Owner, s.home.ID)
 		}
 	})

@@ -111,7 +111,7 @@ func TestPowerOnWithoutQuorum(t *testing.T) {
 			var acts []client.FenceAct
 			var audit []client.Audit
 			m := c.Master()
-			if m == nil || c.Ask(m, client.PathActs, &acts) != nil || c.Ask(m, client.PathAudit, &audit) != nil {
+			if m == nil || c.Ask(m, client.PathFenceLog, &acts) != nil || c.Ask(m, client.PathAudit, &audit) != nil {
 				return false
 			}
 			audit = slices.DeleteFunc(audit, func(a client.Audit) bool {

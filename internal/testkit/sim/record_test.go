@@ -291,7 +291,7 @@ func TestBMCOfAnotherMachine(t *testing.T) {
 					c.Broken("an address that does not answer restored the trust")
 				}
 				mustChange(c, set(key, h.BMCAddress(1).String()))
-				c.Until("trust", 10*time.Second, func() bool { return trust().Blocked() == "" })
+				c.Until("trust", 10*time.Second, func() bool { return trust().WhyBlocked() == "" })
 				h.PowerOff(false)
 				c.Recovered(time.Minute, h.N())
 			}})

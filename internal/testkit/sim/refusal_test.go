@@ -24,7 +24,7 @@ func refuse(c *sim.Cluster, path string, act client.Act, cause string) {
 	}
 	c.Ledger(func(s *ledger.State) {
 		for _, vm := range s.VMs {
-			if vm.Move != nil || s.Hosts[vm.Owner].Maintenance != nil {
+			if vm.MoveRequest != nil || s.Hosts[vm.Owner].Maintenance != nil {
 				c.Broken("%s left a request about %s in the ledger", path, vm.Name)
 			}
 		}

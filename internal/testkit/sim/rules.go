@@ -133,8 +133,8 @@ func (k *checker) orderKeepsRules(by haven.HostID, cmd ledger.CommitOrder) {
 			k.broken("RULE", "%s is ordered to %s, and its user stopped it", shortVM(o.VM), o.Target)
 		}
 		if vm, first := s.VMs[o.VM], s.VMs[VMID(mine.after)]; mine.after > 0 && vm != nil && first != nil && vm.Epoch == o.Epoch &&
-			mustBeAwaited(first) && !k.runsUnrecorded(first) && cmd.At.Sub(vm.Queued) < afterTimeout {
-			k.broken("RULE", "%s is ordered %s after it was queued, and vm%d, after which it starts, is %s", shortVM(o.VM), cmd.At.Sub(vm.Queued), mine.after, first.Phase)
+			mustBeAwaited(first) && !k.runsUnrecorded(first) && cmd.At.Sub(vm.QueuedAt) < afterTimeout {
+			k.broken("RULE", "%s is ordered %s after it was queued, and vm%d, after which it starts, is %s", shortVM(o.VM), cmd.At.Sub(vm.QueuedAt), mine.after, first.Phase)
 		}
 		for id, vm := range s.VMs {
 			theirs := k.c.rules[id]

@@ -22,7 +22,7 @@ func TestTrustWaitsForTheHostAndAnOn(t *testing.T) {
 		wantTrusted := func(when string, want bool) {
 			c.Sleep(40 * time.Second) // The devices are tested every 20 s.
 			why := "there is no master"
-			c.Ledger(func(s *ledger.State) { why = s.Hosts[h.ID].Power.Blocked() })
+			c.Ledger(func(s *ledger.State) { why = s.Hosts[h.ID].Power.WhyBlocked() })
 			if starts := c.Count(sim.StartCall); (why == "") != want || starts > 0 {
 				c.Broken("%s: distrust %q, %d starts", when, why, starts)
 			}
@@ -68,7 +68,7 @@ func TestStartOfAVMInUseIsDestructive(t *testing.T) {
 	t.Parallel()
 	runOnOverlay(t, sim.Scenario{Guard: true, HandStarts: true, PlainHelpers: true}, func(s diskSite) {
 		want := func(err error, host *sim.Host, destructive bool) {
-			if s.wantStart(err, "on "+string(host.ID)); errors.As(err, new(hook.DestructiveError)) != destructive {
+			if s.wantStart(err, "on "+string(host.ID)); errors.As(err, new(hook.DataLossError)) != destructive {
 				s.Broken("%v; want it destructive: %t", err, destructive)
 			}
 		}

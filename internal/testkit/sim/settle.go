@@ -123,7 +123,7 @@ func (c *Cluster) retryUnclaimed() {
 	where := c.vmLocations()
 	c.Ledger(func(s *ledger.State) {
 		for id, vm := range s.VMs {
-			if vm.Unclaimed() && vm.Phase == ledger.PhaseFreed && len(where[id]) == 0 {
+			if vm.MayRunUnseen() && vm.Phase == ledger.PhaseFreed && len(where[id]) == 0 {
 				home = append(home, id)
 			}
 		}
@@ -145,7 +145,7 @@ func (c *Cluster) resumeStranded() {
 			if m := vm.Migration; m != nil && m.Detail == "the ledger was restored" && paused && vm.Owner == m.From {
 				left[id] = *m
 			}
-			if m := vm.Moving(); m != nil && !s.IsLiveBoot(m.To, m.ToBoot) && strings.Contains(vm.Hold.Detail, string(m.From)+": paused (") {
+			if m := vm.OpenMigration(); m != nil && !s.IsLiveBoot(m.To, m.ToBoot) && strings.Contains(vm.Hold.Detail, string(m.From)+": paused (") {
 				left[id] = *m
 			}
 		}
@@ -241,13 +241,13 @@ func (c *Cluster) missing(mayMove bool) string {
 		}
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
-			if vm.Unclaimed() && vm.Phase == ledger.PhaseFreed && slices.Equal(where[id], []haven.HostID{outside}) {
+			if vm.MayRunUnseen() && vm.Phase == ledger.PhaseFreed && slices.Equal(where[id], []haven.HostID{outside}) {
 				continue
 			}
 			if vm.Desired == ledger.DesiredRunning && vm.Phase != ledger.PhaseOwned {
 				say("%s is %s, hold %q %s, freed %+v, order %+v", vm.Name, vm.Phase, vm.Hold.Reason, vm.Hold.Detail, vm.Freed, vm.Order)
 			}
-			if !vm.OnTheMove() {
+			if !vm.InAnyMigration() {
 				claims = append(claims, claim{id, vm.Owner, vm.Desired})
 				continue
 			}

@@ -17,7 +17,7 @@ import (
 )
 
 // saveGuardState writes the start guard's list to the machine's disk.
-func (l *processRun) saveGuardState(s hook.Saved) error {
+func (l *processRun) saveGuardState(s hook.GuardState) error {
 	if l.dead() {
 		return errGone
 	}
@@ -34,10 +34,10 @@ func (l *processRun) saveGuardState(s hook.Saved) error {
 func (h *Host) loseGuardCopy() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.disk.guard, h.disk.guardLost = hook.Saved{}, true
+	h.disk.guard, h.disk.guardLost = hook.GuardState{}, true
 }
 
-func (h *Host) guardState() hook.Saved {
+func (h *Host) guardState() hook.GuardState {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.disk.guard
@@ -49,12 +49,12 @@ func (h *Host) hook(vm haven.VMInfo, xml []byte) error {
 	if a := h.Agent(); a != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), hook.Timeout)
 		defer cancel()
-		err := a.CheckStart(ctx, hook.Start{VM: vm.ID, Name: vm.Name, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, XML: xml})
+		err := a.CheckStart(ctx, hook.StartRequest{VM: vm.ID, Name: vm.Name, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, XML: xml})
 		if ctx.Err() == nil && h.Agent() == a {
 			return err
 		}
 	}
-	if saved.Refuses(vm.ID) {
+	if saved.RefusesUncheckedStart(vm.ID) {
 		return errors.New("it is protected, and the agent does not answer")
 	}
 	return nil
@@ -188,5 +188,5 @@ func (u *handStarter) covered(h *Host, n int) (protected bool) {
 		return true
 	}
 	c.Ledger(func(s *ledger.State) { protected = s.VMs[id] != nil && !s.VMs[id].Unprotected })
-	return protected && h.guardState().Refuses(id)
+	return protected && h.guardState().RefusesUncheckedStart(id)
 }

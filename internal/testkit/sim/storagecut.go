@@ -97,7 +97,7 @@ func withCutYAML(yaml string) string {
 func (h *Host) storageFences(l *processRun, f config.HostFencing) (all []power.Device) {
 	for _, name := range f.Storage {
 		conf := f.Devices[name]
-		key, atBoot := string(h.ID)+"/"+name, conf.Command.Unfences()
+		key, atBoot := string(h.ID)+"/"+name, conf.Command.UnfencesAtBoot()
 		var driver fencing.Driver = cutDriver{h, l, conf.Covers.Paths[0], atBoot}
 		if !atBoot {
 			driver = poolDriver{cutDriver{h, l, conf.Covers.Paths[0], false}}
@@ -263,7 +263,7 @@ func (c *Cluster) stillCut() (why string) {
 	}
 	c.Ledger(func(s *ledger.State) {
 		for _, h := range s.Hosts {
-			if h.Excluded() {
+			if h.HasCutOrStaleCopies() {
 				why = fmt.Sprintf("%s is not readmitted: %+v, stale copies %v", h.ID, h.Cut, h.StaleCopies)
 			}
 		}

@@ -18,20 +18,20 @@ func (d *watchdog) sharedState() *feeding.State {
 }
 
 // backup returns a helper's access to the device, as haven-helper builds it.
-func (d *watchdog) backup(l *processRun, log *slog.Logger) *feeding.Backup {
+func (d *watchdog) backup(l *processRun, log *slog.Logger) *feeding.BackupFeeder {
 	now := d.h.uptimeClock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.lives = append(d.lives, l)
 	feeds := d.sharedState()
-	return &feeding.Backup{
-		Feeder: feeding.Feeder{Now: now, PID: len(d.lives), Gone: d.gone, Kill: d.killer(l)},
+	return &feeding.BackupFeeder{
+		Feeder: feeding.Feeder{Now: now, PID: len(d.lives), HasExited: d.gone, Kill: d.killer(l)},
 		Record: func() (r keeping.Record) {
 			_ = d.do(l, false, func() { r = d.record }) // A dead process reads nothing.
 			return r
 		},
 		State: func() *feeding.State { return feeds },
-		Pet: func(string) error {
+		FeedDevice: func(string) error {
 			return watchdogHolder{d, l}.request(func() error {
 				if !d.held {
 					return keeping.ErrNotHeld

@@ -96,7 +96,7 @@ func (r *reading) readLedger(s *ledger.State) {
 	}
 	for _, in := range s.Incidents {
 		r.add("hold", plain.Hold(in.Hold, s.VMName))
-		render("incident", in.Outcome, in.Guests)
+		render("incident", in.Outcome, in.TakeoverOutcome)
 		for _, e := range in.Timeline {
 			render("time line", e.What)
 			evidence(e.Evidence)

@@ -119,8 +119,8 @@ func (s *suite) findings(t *testing.T) {
 	p.until("the exposed host is first", says(`[aria-label="If a host failed now"] tbody tr`, "kvm-002 1 VMs need an operator"))
 	p.until("a failure of the checks is reported", says(`[aria-label="Setup checks"] [role=alert]`, "The checks could not run"))
 	api.set("/v1/doctor", doctor.Report{Findings: []doctor.Finding{
-		{Weight: doctor.Fail, Check: "clock", Hosts: []haven.HostID{"kvm-003"}, Found: "The clock is 4 min off.", Why: "Certificates may be refused.", Do: "Enable NTP."},
-		{Weight: doctor.Warn, Check: "notify", Found: hostile, Do: "Add a recipient."},
+		{Weight: doctor.Fail, Check: "clock", Hosts: []haven.HostID{"kvm-003"}, Found: "The clock is 4 min off.", Why: "Certificates may be refused.", Advice: "Enable NTP."},
+		{Weight: doctor.Warn, Check: "notify", Found: hostile, Advice: "Add a recipient."},
 		{Weight: doctor.OK, Check: "stores", Found: "All stores answer."},
 	}})
 	p.press("#doctor-run")

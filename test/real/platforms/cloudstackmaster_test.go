@@ -77,7 +77,7 @@ func (m *csMaster) report() {
 			if !view.Connected {
 				continue
 			}
-			view.Reported, view.Inventory = time.Now(), haven.Inventory{Boot: view.Boot, Complete: true}
+			view.LastReportAt, view.Inventory = time.Now(), haven.Inventory{Boot: view.Boot, Complete: true}
 			for _, v := range m.VMs() {
 				if h := m.Host(string(id)); v.RunsOn == h || v.Incoming == h {
 					view.Inventory.VMs = append(view.Inventory.VMs, haven.VMInfo{ID: haven.VMID(v.ID), State: haven.VMRunning, Manager: haven.ManagerCloudStack})
@@ -154,13 +154,13 @@ func (m *csMaster) until(what string, done func() bool) {
 // takeOver runs until the takeover has ended, and checks its outcome.
 func (m *csMaster) takeOver(want string) {
 	m.t.Helper()
-	in := func() string { return m.state.Incidents[m.incident].Guests }
+	in := func() string { return m.state.Incidents[m.incident].TakeoverOutcome }
 	if m.until("the takeover", func() bool { return in() != "" }); !strings.HasSuffix(in(), want) {
 		m.t.Errorf("the outcome is %q, want %q", in(), want)
 	}
 }
 
-func (m *csMaster) marked() bool { return m.state.Hosts["c1"].Platform.Marked != "" }
+func (m *csMaster) marked() bool { return m.state.Hosts["c1"].Platform.MarkedDownAs != "" }
 
 // inService runs until Haven is done with c1, which must be Up and Enabled by then.
 func (m *csMaster) inService() {

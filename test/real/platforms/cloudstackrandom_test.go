@@ -72,7 +72,7 @@ func TestCloudStackRandomFailover(t *testing.T) {
 		m.until("the host's return", func() bool { return time.Now().After(back) && m.state.Hosts["c1"].Takeover() != nil })
 		m.reboot()
 		m.until("every result", func() bool {
-			return m.state.Incidents[m.incident].Guests != "" &&
+			return m.state.Incidents[m.incident].TakeoverOutcome != "" &&
 				!slices.ContainsFunc(m.state.Hosts["c1"].Takeover().Guests, func(g ledger.ManagedGuest) bool { return g.Result.AwaitsHost() })
 		})
 		m.inService()

@@ -34,11 +34,11 @@ func cutMutants() []mutant {
 		},
 		{
 			name: "a host is cut again while an on command may still land", promise: "P1", file: "internal/recovery/cut.go",
-			old: "busy || ct.waitUntil(p.onLands) {", new: "busy && false {", tests: sim, only: scripts,
+			old: "busy || ct.waitUntil(p.onPendingUntil) {", new: "busy && false {", tests: sim, only: scripts,
 		},
 		{
 			name: "a cut ends while an off command may still land", promise: "P7", file: "internal/recovery/cut_readmit.go",
-			old: "later(p.offLands, p.onLands)", new: "p.onLands", tests: sim, only: scripts,
+			old: "later(p.offPendingUntil, p.onPendingUntil)", new: "p.onPendingUntil", tests: sim, only: scripts,
 		},
 		{
 			name: "a host that cannot list its VMs says that its stale copies are gone", promise: "P1", file: "internal/agent/host/readmit/part.go",
@@ -70,7 +70,7 @@ func cutMutants() []mutant {
 		},
 		{
 			name: "a VM starts although its cut has lapsed", promise: "P1", file: "internal/recovery/cut_stale.go",
-			old: "if d.Needed && !d.Verified &&", new: "if false &&", tests: sim, only: "TestStorageCutLapses",
+			old: "if d.EverVerified && !d.Verified &&", new: "if false &&", tests: sim, only: "TestStorageCutLapses",
 		},
 		{
 			name: "a storage device is switched off before it could say on", promise: "P9", file: "internal/agent/master/fence/storage.go",

@@ -13,7 +13,7 @@ func firmwareMutants() []mutant {
 		},
 		{
 			name: "the last host ignores a restored firmware state", promise: "P7", file: "internal/agent/host/vms/vmstart/firmware.go",
-			old: "s.details.Home && !s.details.Restored", new: "s.details.Home", tests: "internal/agent/host/vms/vmstart", only: "^TestRestoredFirmware",
+			old: "s.details.RanHereLast && !s.details.Restored", new: "s.details.RanHereLast", tests: "internal/agent/host/vms/vmstart", only: "^TestRestoredFirmware",
 		},
 	}
 }

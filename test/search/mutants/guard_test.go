@@ -46,7 +46,7 @@ func guardMutants() []mutant {
 		},
 		{
 			name: "a removed host starts the cluster's VMs", promise: "P1", file: "internal/daemon/hook/hook.go",
-			old: "!h.LeftBehind(s.VM)", new: "true", tests: "cmd/havend", only: "TestRemovedHostRefusesTheClustersVMs",
+			old: "!h.HasLeftoverDefinition(s.VM)", new: "true", tests: "cmd/havend", only: "TestRemovedHostRefusesTheClustersVMs",
 		},
 		{
 			name: "a lost data directory turns the hook off", promise: "P1", file: "internal/daemon/hook/fallback.go",
@@ -58,7 +58,7 @@ func guardMutants() []mutant {
 		},
 		{
 			name: "a start passes without a claim when no agent answers", promise: "P1", file: "internal/daemon/hook/hook.go",
-			old: "case saved.Refuses(s.VM) &&", new: "case false &&", tests: "internal/daemon/hook", only: "TestWithoutAnAnswer",
+			old: "case saved.RefusesUncheckedStart(s.VM) &&", new: "case false &&", tests: "internal/daemon/hook", only: "TestWithoutAnAnswer",
 		},
 	}
 }

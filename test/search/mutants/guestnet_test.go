@@ -18,7 +18,7 @@ func guestNetworkMutants() []mutant {
 		},
 		{
 			name: "a replayed network probe counts", promise: "P5", file: rules + "/evaluate.go",
-			old: " && s.Count+maxLag >= sender.Own.Count", new: "", tests: rules, only: "TestVerdicts",
+			old: " && s.Count+maxLag >= sender.OwnStamp.Count", new: "", tests: rules, only: "TestVerdicts",
 		},
 		{
 			name: "a forged network probe counts", promise: "P5", file: watch + "/frame.go",

@@ -10,7 +10,7 @@ func historyMutants() []mutant {
 		},
 		{
 			name: "delayed snapshot metadata replaces newer", promise: "P7", file: "internal/ledger/history.go",
-			old: "c.Copy.Revision != vm.History.Revision+1", new: "false", tests: "internal/ledger", only: "TestSaveHistory",
+			old: "c.Copy.Revision != vm.SnapshotMetadata.Revision+1", new: "false", tests: "internal/ledger", only: "TestSaveHistory",
 		},
 		{
 			name: "snapshots detached for a migration count as deleted", promise: "P7", file: pkg + "/sync.go",

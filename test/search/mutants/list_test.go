@@ -23,7 +23,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "what was seen of a host counts on while nobody reads its beats", promise: "P5", file: "storagebeat/tracker.go",
-			old: "\t\tif !t.reads(k.host) {\n", new: "\t\tif false {\n", tests: "storagebeat",
+			old: "\t\tif !t.readsHost(k.host) {\n", new: "\t\tif false {\n", tests: "storagebeat",
 		},
 		{
 			name: "rounds are counted on a store that is only just back", promise: "P4", file: "detector/paths.go",
@@ -47,7 +47,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a disarmed cluster fences", promise: "P6", file: "internal/recovery/fence.go",
-			old: "\tif s.Disarm != nil {\n\t\treturn disarmed(s)\n\t}\n\tif h.Maintenance != nil {", new: "\tif h.Maintenance != nil {", tests: "internal/recovery internal/testkit/sim",
+			old: "\tif s.Disarm != nil {\n\t\treturn disarmedHold(s)\n\t}\n\tif h.Maintenance != nil {", new: "\tif h.Maintenance != nil {", tests: "internal/recovery internal/testkit/sim",
 		},
 		{
 			name: "the delay after a shutdown replaces the proof", promise: "P2", file: "internal/recovery/incident_proof.go",
@@ -59,11 +59,11 @@ func mutants() []mutant {
 		},
 		{
 			name: "VMs fail back during an incident", promise: "P4", file: "internal/recovery/failback.go",
-			old: "if !fp.calm {", new: "if false {", tests: "internal/recovery",
+			old: "if !fp.allIncidentsClosed {", new: "if false {", tests: "internal/recovery",
 		},
 		{
 			name: "a VM that an operator keeps in place fails back", promise: "P4", file: "internal/ledger/migration.go",
-			old: "vm.Move, vm.Displaced = nil, nil", new: "vm.Move = nil", tests: "internal/recovery",
+			old: "vm.MoveRequest, vm.DisplacedFrom = nil, nil", new: "vm.MoveRequest = nil", tests: "internal/recovery",
 		},
 		{
 			name: "the limit on power-downs is ignored", promise: "P6", file: "internal/recovery/fence.go",
@@ -75,7 +75,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a fence run takes one reading of off for a proof", promise: "P2", file: "fencing/run.go",
-			old: "case r.offs.count >= r.policy.Confirmations:", new: "case r.offs.count >= 1:", tests: "fencing",
+			old: "case r.offReadings.count >= r.policy.Confirmations:", new: "case r.offReadings.count >= 1:", tests: "fencing",
 		},
 		{
 			name: "a late answer to a report passes for that of a newer one", promise: "P2", file: "internal/netx/line/ask.go",
@@ -83,7 +83,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "an off is a proof while the host shows life", promise: "P2", file: "internal/agent/master/fence/silence.go",
-			old: "case j.At.Sub(s.life) <= s.lasts:", new: "case false:", tests: "internal/agent/master/fence",
+			old: "case j.At.Sub(s.lastAlive) <= s.required:", new: "case false:", tests: "internal/agent/master/fence",
 		},
 		{
 			name: "an on that came after the off is overlooked", promise: "P2", file: "internal/agent/watch/power/crosscheck.go",
@@ -103,11 +103,11 @@ func mutants() []mutant {
 		},
 		{
 			name: "readings that overlap count as off at the same time", promise: "P2", file: "internal/agent/watch/power/readings.go",
-			old: "d.Trusted, d.Why = p.withLevelPeers(all, *r, ledger.Doubted())", new: "d.Trusted = p.MaybeOffTogether(all, *r)", tests: "internal/agent/watch/power", only: "TestOneSupplyIsNoProof",
+			old: "d.Trusted, d.Why = p.levelOffTogether(all, *r, ledger.WhyDoubted())", new: "d.Trusted = p.MaybeOffTogether(all, *r)", tests: "internal/agent/watch/power", only: "TestOneSupplyIsNoProof",
 		},
 		{
 			name: "the status of fence_sbd is a proof", promise: "P2", file: "fencing/climb.go",
-			old: "\tif r.Completion > 0 {\n\t\treturn r.complete(", new: "\tif false {\n\t\treturn r.complete(", tests: "internal/agent/master/fence", only: "TestOnlyACompletedOffProves",
+			old: "\tif r.Completion > 0 {\n\t\treturn r.fenceByCompletion(", new: "\tif false {\n\t\treturn r.fenceByCompletion(", tests: "internal/agent/master/fence", only: "TestOnlyACompletedOffProves",
 		},
 		{
 			name: "an off that an earlier master began counts as completed", promise: "P2", file: "fencing/command/complete.go",
@@ -143,7 +143,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a host counts as silent while nobody judges it", promise: "P5", file: "internal/agent/master/fence/silence.go",
-			old: "\t\ts.blind = now\n", new: "", tests: "internal/agent/master/fence",
+			old: "\t\ts.unobservedUntil = now\n", new: "", tests: "internal/agent/master/fence",
 		},
 		{
 			name: "an off that a host outlived is a proof when it hangs again", promise: "P2", file: "internal/agent/master/fence/silence.go",
@@ -171,7 +171,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "the proof by time trusts another host's clock", promise: "P2", file: "fencing/bytime.go",
-			old: "s.ChangedAt = received.Add(-changedAge + changedAge/remoteClockShare + whole)", new: "s.ChangedAt = asked.Add(-changedAge)", tests: "fencing internal/agent/watch/detect",
+			old: "s.ChangedAt = received.Add(-changedAge + changedAge/remoteClockDriftDivisor + whole)", new: "s.ChangedAt = asked.Add(-changedAge)", tests: "fencing internal/agent/watch/detect",
 		},
 		{
 			name: "the short watchdog deadline is declared although the holder refused", promise: "P2", file: "fencing/watchdog/holding.go",
@@ -183,11 +183,11 @@ func mutants() []mutant {
 		},
 		{
 			name: "a failed pet is assumed not to have arrived", promise: "P2", file: "fencing/watchdog/keeper.go",
-			old: "now = k.touched", new: "now = k.lastPet", tests: "fencing/watchdog",
+			old: "now = k.lastPossiblePet", new: "now = k.lastPet", tests: "fencing/watchdog",
 		},
 		{
 			name: "an unauthenticated kdump message is a proof", promise: "P2", file: "internal/agent/watch/kdump/proof.go",
-			old: "l.d.Config.Current().Fencing.Kdump.TrustNetwork && proves(m.stock)", new: "proves(m.stock)", tests: "internal/agent/watch/kdump",
+			old: "l.d.Config.Current().Fencing.Kdump.TrustNetwork && proves(m.fenceKdumpAt)", new: "proves(m.fenceKdumpAt)", tests: "internal/agent/watch/kdump",
 		},
 		{
 			name: "a kdump message is a proof while the host shows life", promise: "P2", file: "internal/agent/watch/kdump/proof.go",
@@ -211,11 +211,11 @@ func mutants() []mutant {
 		},
 		{
 			name: "the recovery is not told of a beat that may outlive the proof", promise: "P1", file: "internal/agent/master/input.go",
-			old: "MayOutlive: h.MayOutlive,", new: "", tests: "internal/agent/master",
+			old: "MayHaveOutlivedProof: h.MayOutlive,", new: "", tests: "internal/agent/master",
 		},
 		{
 			name: "VMs do not wait for a beat that may outlive the proof", promise: "P1", file: "internal/recovery/restart.go",
-			old: "case view.MayOutlive:", new: "case false:", tests: "internal/recovery",
+			old: "case view.MayHaveOutlivedProof:", new: "case false:", tests: "internal/recovery",
 		},
 		{
 			name: "a restored ledger keeps its old proofs", promise: "P1", file: "internal/ledger/apply.go",
@@ -223,7 +223,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a roll counts hosts, whatever their boots", promise: "P1", file: "internal/ledger/roll.go",
-			old: "case rollOf(rest) == roll:", new: "case len(rest) == roll.Hosts:", tests: "internal/ledger",
+			old: "case absenceChecksumOf(rest) == roll:", new: "case len(rest) == roll.Hosts:", tests: "internal/ledger",
 		},
 		{
 			name: "a poll does not look at new processes", promise: "P1", file: "vmrestart/libvirt/process.go",
@@ -231,7 +231,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a VM is ordered without the word of the other hosts", promise: "P1", file: "internal/ledger/apply_vm.go",
-			old: "if err := s.checkAbsences(absent, c.Roll, \"\"); err != nil {", new: "if err := s.checkAbsences(absent, c.Roll, \"\"); err != nil && false {", tests: "internal/ledger",
+			old: "if err := s.checkAbsences(absent, c.AbsenceChecksum, \"\"); err != nil {", new: "if err := s.checkAbsences(absent, c.AbsenceChecksum, \"\"); err != nil && false {", tests: "internal/ledger",
 		},
 		{
 			name: "a start does not wait for the VM's dark owner", promise: "P1", file: "internal/ledger/dark.go",
@@ -251,7 +251,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a host is dark although no store can be read", promise: "P5", file: "internal/recovery/inventory_dark.go",
-			old: "case cfg.HasStores && !view.Stored.Stopped:", new: "case false:", tests: "internal/recovery",
+			old: "case cfg.HasStores && !view.LastHeartbeats.Stopped:", new: "case false:", tests: "internal/recovery",
 		},
 		{
 			name: "a truncated list of VMs counts as complete", promise: "P5", file: "internal/recovery/inventory_dark.go",
@@ -310,15 +310,15 @@ func mutants() []mutant {
 		},
 		{
 			name: "a VM that its user stopped is started again", promise: "P4", file: "internal/recovery/monitor.go",
-			old: "case stopped && !mon.responses.wasReleased(s, vm, view):", new: "case false:", tests: "internal/recovery",
+			old: "case stopped && !mon.responses.wasStoppedByHaven(s, vm, view):", new: "case false:", tests: "internal/recovery",
 		},
 		{
 			name: "a host runs a fence program that its own file does not allow", promise: "rules", file: "internal/config/allowed.go",
-			old: "if !c.allows(p) {", new: "if false {", tests: "internal/config", only: "TestOnlyAllowedProgramsRun",
+			old: "if !c.allowsProgram(p) {", new: "if false {", tests: "internal/config", only: "TestOnlyAllowedProgramsRun",
 		},
 		{
 			name: "VMs that must be kept apart are put together", promise: "rules", file: "vmrestart/planner.go",
-			old: "case len(p.member[v]) > 0 && p.rule(v, h) >= 0:", new: "case false:", tests: "vmrestart",
+			old: "case len(p.groupsOf[v]) > 0 && p.violatedStrictGroup(v, h) >= 0:", new: "case false:", tests: "vmrestart",
 		},
 		{
 			name: "a host is given more VMs than its memory holds", promise: "rules", file: "vmrestart/planner.go",

@@ -6,7 +6,7 @@ func liveMutants() []mutant {
 	return []mutant{
 		{
 			name: "a shorter silence applies to an earlier suspicion", promise: "P2", file: transition,
-			old: "if t.waitsFor(r) != \"\" {", new: "if false {", tests: sim, only: "TestChangeOfTiming",
+			old: "if t.blockingHost(r) != \"\" {", new: "if false {", tests: sim, only: "TestChangeOfTiming",
 		},
 		{
 			name: "a store that no host can write to replaces one that works", promise: "P5", file: transition,
@@ -35,7 +35,7 @@ func liveMutants() []mutant {
 		},
 		{
 			name: "the helper leaves a store that the master relies on", promise: "P4", file: "internal/daemon/helper/beats.go",
-			old: " || b.settled.Load() != cfg.SettledMark()", new: "", tests: sim, only: "TestChangeOfStores",
+			old: " || b.agentSettledMark.Load() != cfg.SettledMark()", new: "", tests: sim, only: "TestChangeOfStores",
 		},
 		{
 			name: "a power-off is sent after fencing was switched off", promise: "P4", file: "internal/agent/master/fence/permit.go",

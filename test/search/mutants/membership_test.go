@@ -34,7 +34,7 @@ func membershipMutants() []mutant {
 		},
 		{
 			name: "the host list changes while hosts run an older one", promise: "P3", file: "internal/agent/core/members/change.go",
-			old: "case h.Connected && !h.Current:", new: "case false:", tests: "internal/agent/core/members",
+			old: "case h.Connected && !h.HasCurrentList:", new: "case false:", tests: "internal/agent/core/members",
 		},
 	}
 }

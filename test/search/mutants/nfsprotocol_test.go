@@ -26,7 +26,7 @@ func nfsProtocolMutants() []mutant {
 		},
 		{
 			name: "an NFS denial takes a request inside svc_recv for an idle thread", promise: "P1", file: nfsd + "/drain.go",
-			old: `s.in("svc_recv") && !s.in(`, new: `s.in("svc_recv") || false && s.in(`, tests: nfsd,
+			old: `s.containsAny("svc_recv") && !s.containsAny(`, new: `s.containsAny("svc_recv") || false && s.containsAny(`, tests: nfsd,
 		},
 		{
 			name: "an NFS denial does not wait for an rpc.mountd that runs a callout", promise: "P1", file: nfsd + "/drain.go",

@@ -14,7 +14,7 @@ func novaMutants() []mutant {
 		},
 		{
 			name: "an evacuation is repeated although a target has claimed the server", promise: "P1", file: dir + "progress.go",
-			old: "case slices.ContainsFunc(s.records, evacuation.claimed):", new: "case false:", tests: tests, only: ended,
+			old: "case slices.ContainsFunc(s.records, evacuation.rebuildBegun):", new: "case false:", tests: tests, only: ended,
 		},
 		{
 			name: "an old failure is taken for that of a new evacuation", promise: "P1", file: dir + "progress.go",

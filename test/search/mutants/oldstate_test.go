@@ -8,7 +8,7 @@ func oldStateMutants() []mutant {
 	return []mutant{
 		{
 			name: "a start by hand takes any host's definition for an edit", promise: "P10", file: revision + "/handstart.go",
-			old: "last.Home && !current", new: "!current", tests: revision, only: newest,
+			old: "last.OwnDefinitionCounts && !current", new: "!current", tests: revision, only: newest,
 		},
 		{
 			name: "a start by hand takes abandoned disks for an edit", promise: "P10", file: revision + "/handstart.go",
@@ -20,7 +20,7 @@ func oldStateMutants() []mutant {
 		},
 		{
 			name: "a start by hand takes old memory for a copy of the latest", promise: "P10", file: "internal/agent/master/lastrun.go",
-			old: " && !s.LeftDefinition(vm, c.Host)", new: "", tests: "internal/agent/master", only: "TestLastRunHasTheNewestKnownState",
+			old: " && !s.IsLeftoverDefinition(vm, c.Host)", new: "", tests: "internal/agent/master", only: "TestLastRunHasTheNewestKnownState",
 		},
 		{
 			name: "a start by hand resumes old memory", promise: "P10", file: "internal/agent/host/startguard/outdated.go",

@@ -6,7 +6,7 @@ func pathMutants() []mutant {
 	return []mutant{
 		{
 			name: "silence on one path hides an answer on another", promise: "P4", file: multipath + "/dial.go",
-			old: "d.weight(a) > d.weight(best)", new: "true", tests: multipath, only: "TestSilenceNeedsAllPaths",
+			old: "d.failureRank(a) > d.failureRank(best)", new: "true", tests: multipath, only: "TestSilenceNeedsAllPaths",
 		},
 		{
 			name: "a path that could not be tried counts as silent", promise: "P5", file: multipath + "/dial.go",

@@ -5,11 +5,11 @@ func rebalanceMutants() []mutant {
 	return []mutant{
 		{
 			name: "a rebalance worsens the failover plan", promise: "P4", file: "vmrestart/rebalance_search.go",
-			old: "s.assess(&t.parent.plan)", new: "s.assess(nil)", tests: "vmrestart", only: "TestRebalanceNeverWorsensAndSettles",
+			old: "s.simulateAllFailures(&t.parent.plan)", new: "s.simulateAllFailures(nil)", tests: "vmrestart", only: "TestRebalanceNeverWorsensAndSettles",
 		},
 		{
 			name: "a move of a rebalance is not checked again", promise: "P4", file: "vmrestart/rebalance.go",
-			old: "b.assess(&before); !ok", new: "b.assess(&before); !ok && false", tests: "vmrestart", only: "TestRebalanceCheckMove",
+			old: "b.simulateAllFailures(&before); !ok", new: "b.simulateAllFailures(&before); !ok && false", tests: "vmrestart", only: "TestRebalanceCheckMove",
 		},
 		{
 			name: "a new master trusts the old one's check of a move", promise: "P7", file: "internal/recovery/rebalance.go",

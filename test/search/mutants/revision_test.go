@@ -14,7 +14,7 @@ func revisionMutants() []mutant {
 		},
 		{
 			name: "the last host's own definition is ignored", promise: "P10", file: "internal/agent/host/vms/revision/revise.go",
-			old: "if !q.Own && !q.Replace {", new: "if !q.Replace {", tests: sim, only: "^TestLastHostsDefinitionWins$",
+			old: "if !q.AdoptLocalChanges && !q.Replace {", new: "if !q.Replace {", tests: sim, only: "^TestLastHostsDefinitionWins$",
 		},
 		{
 			name: "an old heartbeat counts as a change of disks", promise: "P10", file: "internal/ledger/revision.go",
@@ -22,7 +22,7 @@ func revisionMutants() []mutant {
 		},
 		{
 			name: "the ledger takes an order for an outdated definition", promise: "P10", file: "internal/ledger/apply_vm.go",
-			old: "case vm.Revision.Blocks():", new: "case false:", tests: "internal/ledger", only: "TestOutdatedDefinitions",
+			old: "case vm.Revision.BlocksStart():", new: "case false:", tests: "internal/ledger", only: "TestOutdatedDefinitions",
 		},
 	}
 }

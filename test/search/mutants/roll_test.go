@@ -14,7 +14,7 @@ func rollMutants() []mutant {
 		},
 		{
 			name: "a roll reboots a host that the quorum needs", promise: "P3", file: rollout + "/roll.go",
-			old: `case r.f.cannotSpare(r.Host) != "":`, new: "case false:", tests: rollout,
+			old: `case r.f.whyNeededForQuorum(r.Host) != "":`, new: "case false:", tests: rollout,
 		},
 		{
 			name: "a roll updates a host with a VM on it", promise: "P4", file: rollout + "/roll.go",

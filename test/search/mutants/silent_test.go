@@ -9,7 +9,7 @@ func silentMutants() []mutant {
 		},
 		{
 			name: "a VM passes a silent host that has no start guard", promise: "P1", file: "internal/ledger/dark.go",
-			old: ` && h.Guarded()`, new: "", tests: "internal/ledger", only: "TestDarkTwin",
+			old: ` && h.EnforcesStartGuard()`, new: "", tests: "internal/ledger", only: "TestDarkTwin",
 		},
 		{
 			name: "the ledger takes a silent host for a dark one", promise: "P1", file: "internal/ledger/dark.go",
@@ -17,7 +17,7 @@ func silentMutants() []mutant {
 		},
 		{
 			name: "a VM passes a silent host whose heartbeat lists it", promise: "P1", file: "internal/recovery/inventory_presence.go",
-			old: `passable: lists.alive.mayHave(s, vm, h) == ""`, new: "passable: true", tests: "internal/recovery", only: "TestSilentHost",
+			old: `skippableAgentless: lists.agentless.whyMayHave(s, vm, h) == ""`, new: "skippableAgentless: true", tests: "internal/recovery", only: "TestSilentHost",
 		},
 		{
 			name: "a VM passes a silent host during the start-up grace", promise: "P1", file: "internal/recovery/inventory_agentless.go",

@@ -10,7 +10,7 @@ func twiceMutants() []mutant {
 		},
 		{
 			name: "a refused start hides a migration", promise: "P1", file: "internal/agent/core/inventory/departures.go",
-			old: "w.left.Has(vm.ID)", new: "false", tests: sim, only: "TestStartByHandKeepsTheMigrationKnown",
+			old: "w.migratedAway.Has(vm.ID)", new: "false", tests: sim, only: "TestStartByHandKeepsTheMigrationKnown",
 		},
 		{
 			name: "a start by hand passes while Haven's own is under way", promise: "P1", file: "internal/ledger/claim.go",
@@ -26,7 +26,7 @@ func twiceMutants() []mutant {
 		},
 		{
 			name: "a host forgets its outgoing migrations when it reboots", promise: "P1", file: "internal/agent/core/inventory/departures.go",
-			old: "w.left = saved", new: "_ = saved", tests: sim, only: "TestTakenOutsideBeforeOutage",
+			old: "w.migratedAway = saved", new: "_ = saved", tests: sim, only: "TestTakenOutsideBeforeOutage",
 		},
 		{
 			name: "a store that cannot be read shows that the ledger is gone", promise: "P7", file: "internal/agent/core/consensus/bootstrap.go",

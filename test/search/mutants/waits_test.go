@@ -29,7 +29,7 @@ func waitMutants() []mutant {
 		},
 		{
 			name: "a power-on races with the lock release", promise: "P11", file: "internal/recovery/fence_poweron_rules.go",
-			old: "case fc.in.Releasing[in.ID]:", new: "case false:", tests: "internal/testkit/sim", only: "TestPowerOnWaitsForTheLockRelease",
+			old: "case fc.in.LockReleasePending[in.ID]:", new: "case false:", tests: "internal/testkit/sim", only: "TestPowerOnWaitsForTheLockRelease",
 		},
 		{
 			name: "outdated gossip ends the grace", promise: "P12", file: "internal/agent/watch/detect/startup.go",
@@ -53,7 +53,7 @@ func waitMutants() []mutant {
 		},
 		{
 			name: "a watchdog proves an overdue host dead although it answers", promise: "P2", file: "internal/recovery/incident_proof.go",
-			old: "if view.Overdue && ", new: "if false && ", tests: "internal/recovery", only: "TestOverdueHost",
+			old: "if view.ShutdownOverdue && ", new: "if false && ", tests: "internal/recovery", only: "TestOverdueHost",
 		},
 		{
 			name: "any new boot confirms that a VM is absent", promise: "P1", file: "internal/recovery/inventory_boots.go",

@@ -37,7 +37,7 @@ func watchdogChipMutants() []mutant {
 		},
 		{
 			name: "watchdog chip: a stuck timer passes", promise: "P2", file: "fencing/watchdog/timercheck.go",
-			old: " && d.Left != t.left", new: "", tests: "fencing/watchdog", only: "TestChecksBefore",
+			old: " && d.Left != t.timeLeft", new: "", tests: "fencing/watchdog", only: "TestChecksBefore",
 		},
 		{
 			name: "watchdog chip: systemd's settings are ignored", promise: "P2", file: "fencing/watchdog/keeper.go",
@@ -49,11 +49,11 @@ func watchdogChipMutants() []mutant {
 		},
 		{
 			name: "watchdog chip: the turn is taken from a live process", promise: "P2", file: "internal/daemon/feeding/feeder.go",
-			old: "case f.Gone(pid, other.owner>>pidBits):", new: "case pid > 0:", tests: "internal/daemon/feeding",
+			old: "case f.HasExited(pid, other.owner>>pidBits):", new: "case pid > 0:", tests: "internal/daemon/feeding",
 		},
 		{
 			name: "watchdog chip: a dead process is assumed not to have fed", promise: "P2", file: "internal/daemon/feeding/feeder.go",
-			old: "s.fed.Store(int64(f.Now()))\n\t\t\treturn true", new: "return true", tests: "internal/daemon/feeding",
+			old: "s.lastFeed.Store(int64(f.Now()))\n\t\t\treturn true", new: "return true", tests: "internal/daemon/feeding",
 		},
 		{
 			name: "watchdog chip: the helper's heartbeats count under an older master", promise: "P2", file: "internal/daemon/feeding/backup.go",
@@ -65,7 +65,7 @@ func watchdogChipMutants() []mutant {
 		},
 		{
 			name: "watchdog chip: the master overlooks the helper's heartbeats", promise: "P2", file: "fencing/bytime.go",
-			old: "b.base = later(b.base, s.HelperWrote)", new: "", tests: "fencing", only: "TestByTimeCases",
+			old: "b.lastSignOfLife = later(b.lastSignOfLife, s.HelperWrote)", new: "", tests: "fencing", only: "TestByTimeCases",
 		},
 		{
 			name: "watchdog chip: the master takes a torn record of the helper as unchanged", promise: "P2", file: "fencing/bytime.go",

@@ -26,7 +26,7 @@ func watchdogMutants() []mutant {
 		},
 		{
 			name: "watchdog order: heartbeats have a deadline before the device runs", promise: "P2", file: keeper, tests: tests,
-			old: "r.Armed && k.opening == 0 && !k.disarming", new: "r.Armed && !k.disarming",
+			old: "r.Armed && k.openAfterVersion == 0 && !k.disarming", new: "r.Armed && !k.disarming",
 		},
 		{
 			name: "watchdog order: a heartbeat's withdrawal is ignored", promise: "P2", file: "fencing/bytime.go",
@@ -34,7 +34,7 @@ func watchdogMutants() []mutant {
 		},
 		{
 			name: "watchdog order: a late report declares a stopped device", promise: "P2", file: "internal/ledger/watchdog.go",
-			old: "c.Number < h.WatchdogAsked || ", new: "", tests: "internal/ledger", only: "TestStoppedWatchdog",
+			old: "c.Number < h.WatchdogReportNumber || ", new: "", tests: "internal/ledger", only: "TestStoppedWatchdog",
 		},
 		{
 			name: "watchdog order: the ledger takes a stopped device as a proof", promise: "P2", file: "internal/ledger/apply_incident.go",

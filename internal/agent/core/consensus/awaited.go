@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// AwaitFor is how long after the start of a commit the agent still watches for its log entry to be applied.
-	AwaitFor = time.Hour
+	// AwaitEntryTimeout is how long after the start of a commit the agent still watches for its log entry to be applied.
+	AwaitEntryTimeout = time.Hour
 	// maxAwaited bounds the awaited entries. The oldest is dropped first.
 	maxAwaited = 1024
 )
@@ -45,7 +45,7 @@ func (a *awaitedEntries) remove(e *awaitedEntry) {
 func (a *awaitedEntries) take(data []byte) (found []*awaitedEntry) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.entries = slices.DeleteFunc(a.entries, func(e *awaitedEntry) bool { return time.Since(e.since) > AwaitFor })
+	a.entries = slices.DeleteFunc(a.entries, func(e *awaitedEntry) bool { return time.Since(e.since) > AwaitEntryTimeout })
 	if len(a.entries) == 0 {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 func TestSnapshotEndsTheWaitForAnEntry(t *testing.T) {
-	m := fsm{nd: New(Deps{Ledger: ledger.NewStore(), Wake: func() {}})}
+	m := fsm{nd: New(Deps{Ledger: ledger.NewStore(), WakeDetector: func() {}})}
 	var calls [][]error
 	m.nd.awaited.add([]byte("entry"), func(results []error) { calls = append(calls, results) })
 	snapshot, err := m.Snapshot()

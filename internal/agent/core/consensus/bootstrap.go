@@ -14,7 +14,7 @@ import (
 
 // RunBootstrap takes part in bootstrapping the cluster until a ledger exists.
 func (nd *Node) RunBootstrap(ctx context.Context) error {
-	return nd.Election.RunBootstrap(ctx, election.Bootstrap{Current: nd.founders, Live: nd.LiveHosts, Peers: BootstrapPeers{nd}, HasMaster: nd.mustRememberMaster})
+	return nd.Election.RunBootstrap(ctx, election.Bootstrap{Current: nd.bootstrapHosts, Live: nd.LiveHosts, Peers: BootstrapPeers{nd}, HasMaster: nd.mustRememberMaster})
 }
 
 // mustRememberMaster reports whether this host knows a master, and must stay out of later bootstraps.
@@ -24,13 +24,13 @@ func (nd *Node) mustRememberMaster() bool {
 	return known && !nd.d.Config.Current().Managed()
 }
 
-// founders returns the configured hosts, and how many of them must agree to bootstrap the cluster.
+// bootstrapHosts returns the configured hosts, and how many of them must agree to bootstrap the cluster.
 //
 // All hosts must agree if the settings are in the ledger. Such a cluster began with one host and grew by
 // joins, so most of its hosts may have no copy of the ledger. They could otherwise create a second cluster
 // while the voters are unreachable. All hosts must also agree if a ledger is known to have existed, unless
 // this host can read every store, where the heartbeats would show a surviving ledger.
-func (nd *Node) founders() (hosts []haven.HostID, expect int) {
+func (nd *Node) bootstrapHosts() (hosts []haven.HostID, expect int) {
 	hosts, cfg := nd.d.Hosts.All(), nd.d.Config.Current()
 	// Every non-voter calls this once a second, and NewestGeneration copies the member list, so it comes last.
 	if cfg.Managed() || !nd.readsAllStores() && nd.NewestGeneration() > 0 {
@@ -62,7 +62,7 @@ type BootstrapPeers struct{ Node *Node }
 
 // RequestPromise asks a host for its bootstrap vote, but not before the stores were searched for a ledger.
 func (f BootstrapPeers) RequestPromise(ctx context.Context, host haven.HostID, req election.PromiseRequest) (election.PromiseReply, error) {
-	if err := f.Node.d.Searched(); err != nil {
+	if err := f.Node.d.CheckStoresSearched(); err != nil {
 		return election.PromiseReply{}, err
 	}
 	return f.Node.d.Peers.Promise.Call(ctx, host, req)
@@ -75,7 +75,7 @@ func (f BootstrapPeers) ProposalWithdrawn(ctx context.Context, host haven.HostID
 
 // ServePromise answers a host that asks for this host's vote to bootstrap the cluster.
 func (nd *Node) ServePromise(ctx context.Context, from haven.HostID, q election.PromiseRequest) (election.PromiseReply, error) {
-	if err := nd.d.Searched(); err != nil {
+	if err := nd.d.CheckStoresSearched(); err != nil {
 		return election.PromiseReply{Reason: err.Error()}, nil
 	}
 	return nd.Election.Promises().Request(ctx, from, nd.d.Config.Current().HostIDs(), q)

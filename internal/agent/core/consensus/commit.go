@@ -24,7 +24,7 @@ func (nd *Node) LedgerIndex() (index uint64) {
 // LatestChecksum returns the newest checksum of this agent's ledger, with the log index at which
 // it was computed, for the agent's report.
 func (nd *Node) LatestChecksum() peer.LedgerMark {
-	marks := nd.d.Ledger.Marks()
+	marks := nd.d.Ledger.RecentFingerprints()
 	if len(marks) == 0 {
 		return peer.LedgerMark{}
 	}
@@ -46,7 +46,7 @@ func (nd *Node) Commit(ctx context.Context, cmds ...ledger.Command) ([]error, er
 
 // CommitThen is like Commit, with a callback. It calls applied when this agent applies the first of the log
 // entries that hold the commands, and passes the results of that entry. If CommitThen returns
-// election.ErrAmbiguous, the call may come up to AwaitFor later, or never. If a snapshot arrives first, it is
+// election.ErrAmbiguous, the call may come up to AwaitEntryTimeout later, or never. If a snapshot arrives first, it is
 // unknown whether the entry was committed, and applied gets nil. The callback must not block.
 func (nd *Node) CommitThen(ctx context.Context, cmds []ledger.Command, applied func(results []error)) ([]error, error) {
 	var all []error
@@ -103,9 +103,9 @@ func packEntry(level int, cmds []ledger.Command) (int, []byte, error) {
 // VerifyLeadership confirms that this agent still leads in the term of m. On success, the majority's
 // confirmation is at most one lease old.
 func (nd *Node) VerifyLeadership(ctx context.Context, m *Leadership) (err error) {
-	if nd.d.Asked != nil {
-		answered := nd.d.Asked(nil)
-		defer func() { nd.reportRead(answered, err) }()
+	if nd.d.OnRaftRequest != nil {
+		answered := nd.d.OnRaftRequest(nil)
+		defer func() { nd.traceRead(answered, err) }()
 	}
 	for {
 		if g := nd.d.Ledger.Generation(); g != m.Term.Generation {
@@ -128,7 +128,7 @@ func (nd *Node) VerifyLeadership(ctx context.Context, m *Leadership) (err error)
 }
 
 // Outcome is the result of a commit or of a leadership check, as passed to the test hook
-// Deps.Asked. The hook lets tests record when each such request starts and how it ends.
+// Deps.OnRaftRequest. The hook lets tests record when each such request starts and how it ends.
 type Outcome struct {
 	// Index is the index of the committed entry, or of the last entry read.
 	Index      uint64
@@ -140,19 +140,19 @@ type Outcome struct {
 
 // applyEntry commits one log entry, and reports its start and result to the test hook, if any.
 func (nd *Node) applyEntry(ctx context.Context, entry []byte) (election.Applied, error) {
-	if nd.d.Asked == nil {
+	if nd.d.OnRaftRequest == nil {
 		return nd.Election.Apply(ctx, entry)
 	}
-	answered := nd.d.Asked(entry)
+	answered := nd.d.OnRaftRequest(entry)
 	answer, err := nd.Election.Apply(ctx, entry)
 	results, _ := answer.Value.([]error)
 	answered(Outcome{Index: answer.Index, Results: results, Err: err})
 	return answer, err
 }
 
-// reportRead passes the result of a leadership check, and the ledger's position after it, to the
+// traceRead passes the result of a leadership check, and the ledger's position after it, to the
 // test hook's callback.
-func (nd *Node) reportRead(answered func(Outcome), err error) {
+func (nd *Node) traceRead(answered func(Outcome), err error) {
 	o := Outcome{Err: err}
 	nd.d.Ledger.View(func(s *ledger.State, at ledger.Position) { o.Generation, o.Index = s.Generation, at.Index })
 	answered(o)

@@ -22,28 +22,28 @@ func (m fsm) Apply(index, term uint64, at time.Time, data []byte) any {
 		m.nd.d.Fail(fmt.Errorf("apply log entry %d: %w; this agent is too old for the cluster", index, err))
 	}
 	if results, applied := answer.([]error); applied {
-		if m.nd.d.Applied != nil {
-			m.nd.d.Applied(ledger.Position{Index: index, Term: term}, data, results)
+		if m.nd.d.TraceApplied != nil {
+			m.nd.d.TraceApplied(ledger.Position{Index: index, Term: term}, data, results)
 		}
 		for _, e := range m.nd.awaited.take(data) {
 			e.applied(results)
 		}
 	}
-	m.nd.d.Wake()
+	m.nd.d.WakeDetector()
 	return answer
 }
 
 func (m fsm) Snapshot() ([]byte, error) { return m.nd.d.Ledger.Snapshot() }
 
 func (m fsm) Restore(state []byte) error {
-	defer m.nd.d.Wake()
+	defer m.nd.d.WakeDetector()
 	if err := m.nd.d.Ledger.Restore(state); err != nil {
 		if errors.Is(err, ledger.ErrLevel) {
 			m.nd.d.Fail(fmt.Errorf("restore ledger snapshot: %w", err))
 		}
 		return err
 	}
-	m.nd.d.Ledger.View(func(s *ledger.State, at ledger.Position) { m.nd.Events.Jump(s.Generation, at.Index) })
+	m.nd.d.Ledger.View(func(s *ledger.State, at ledger.Position) { m.nd.Events.RecordGap(s.Generation, at.Index) })
 	for _, e := range m.nd.awaited.take(nil) {
 		e.applied(nil)
 	}

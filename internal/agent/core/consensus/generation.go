@@ -14,8 +14,8 @@ import (
 // NoteGeneration records a generation that another agent has seen.
 func (nd *Node) NoteGeneration(g uint64) {
 	for {
-		old := nd.newest.Load()
-		if g <= old || nd.newest.CompareAndSwap(old, g) {
+		old := nd.reportedGeneration.Load()
+		if g <= old || nd.reportedGeneration.CompareAndSwap(old, g) {
 			return
 		}
 	}
@@ -24,7 +24,7 @@ func (nd *Node) NoteGeneration(g uint64) {
 // NewestGeneration returns the highest generation known from this host's disk, reports, gossip and
 // heartbeats.
 func (nd *Node) NewestGeneration() uint64 {
-	newest := max(nd.newest.Load(), nd.d.Executor.Highest().Generation)
+	newest := max(nd.reportedGeneration.Load(), nd.d.Executor.Highest().Generation)
 	for _, m := range nd.Gossip.Members() {
 		// Ignore this agent's own followers. An interrupted restore may have left a higher generation in their
 		// copy of the ledger, which does not mean that another master exists.
@@ -67,7 +67,7 @@ func (nd *Node) PendingOperations() (why string) {
 			if vm.Phase == ledger.PhaseOrdered {
 				starting++
 			}
-			if vm.Moving() != nil {
+			if vm.OpenMigration() != nil {
 				moving++
 			}
 		}

@@ -33,17 +33,17 @@ func (nd *Node) RunGossipUpdates(ctx context.Context) {
 		case l := <-nd.Election.Changes():
 			nd.d.Log.Info("leadership changed", "master", l.Host, "raft_term", l.Term)
 			publish()
-			nd.d.Redirect()
+			nd.d.MasterMayHaveChanged()
 			nd.d.ReportSoon()
-			nd.d.Wake()
+			nd.d.WakeDetector()
 		case e, ok := <-events:
 			if !ok {
 				events = nil
 				continue
 			}
 			nd.d.Log.Info("gossip", "event", e.Kind, "host", e.Member.Host, "detail", e.Detail)
-			nd.d.Redirect()
-			nd.d.Wake()
+			nd.d.MasterMayHaveChanged()
+			nd.d.WakeDetector()
 		}
 	}
 }

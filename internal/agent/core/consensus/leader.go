@@ -47,8 +47,8 @@ func (nd *Node) Term() haven.Term {
 	return nd.d.Executor.Highest()
 }
 
-// MasterFor returns how long this agent has been the master, or false if it is not.
-func (nd *Node) MasterFor() (time.Duration, bool) {
+// TimeAsMaster returns how long this agent has been the master, or false if it is not.
+func (nd *Node) TimeAsMaster() (time.Duration, bool) {
 	if m := nd.Leading(); m != nil {
 		return time.Since(m.Since), true
 	}

@@ -26,20 +26,20 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	// Applied is a test hook that is called for each applied log entry. Optional.
-	Applied func(at ledger.Position, entry []byte, results []error)
-	// Asked is an optional test hook. It is called before each commit, and with nil before each
+	// TraceApplied is a test hook that is called for each applied log entry. Optional.
+	TraceApplied func(at ledger.Position, entry []byte, results []error)
+	// OnRaftRequest is an optional test hook. It is called before each commit, and with nil before each
 	// leadership check. The function that it returns is called with the result.
-	Asked      func(entry []byte) (answered func(Outcome))
-	Boot       haven.BootID
-	Config     *config.Live
-	GossipKeys []cluster.Key
-	Host       haven.HostID
-	Log        *slog.Logger
-	Net        netx.Stack
-	OpenStore  storeset.Opener // optional
-	Raft       election.Storage
-	Version    string
+	OnRaftRequest func(entry []byte) (answered func(Outcome))
+	Boot          haven.BootID
+	Config        *config.Live
+	GossipKeys    []cluster.Key
+	Host          haven.HostID
+	Log           *slog.Logger
+	Net           netx.Stack
+	OpenStore     storeset.Opener // optional
+	Raft          election.Storage
+	Version       string
 
 	Executor *vmrestart.Executor
 	Ledger   *ledger.Store
@@ -59,16 +59,16 @@ type Deps struct {
 	Leaving func() haven.LeaveReason
 	// DataDiskProblem returns what is wrong with the data disk, or nil.
 	DataDiskProblem func() *peer.DataDisk
-	// Redirect tells the reporter that the master may have changed.
-	Redirect func()
+	// MasterMayHaveChanged tells the reporter that the master may have changed.
+	MasterMayHaveChanged func()
 	// ReportSoon triggers an early report to the master.
 	ReportSoon func()
-	// Searched returns an error until the stores were searched for an existing ledger.
-	Searched func() error
+	// CheckStoresSearched returns an error until the stores were searched for an existing ledger.
+	CheckStoresSearched func() error
 	// Snapshots returns the latest heartbeats from each store.
 	Snapshots func() []storagebeat.Snapshot
-	// Wake triggers a detection pass.
-	Wake func()
+	// WakeDetector triggers a detection pass.
+	WakeDetector func()
 }
 
 // Node is this host's place in the cluster: gossip membership, Raft, and commits to the
@@ -76,16 +76,16 @@ type Deps struct {
 type Node struct {
 	d *Deps
 
-	Events       *events.Log
-	Gossip       *cluster.Cluster
-	Election     *election.Node
-	awaited      awaitedEntries
-	stored       storedLedger
-	newest       atomic.Uint64 // highest generation that a host has reported
-	otherMasters atomic.Pointer[[]quorum.OtherMaster]
-	Leadership   atomic.Pointer[Leadership] // set while this agent is master and ready
-	leadMu       sync.Mutex                 // guards firstMaster
-	firstMaster  haven.HostID               // the first that this agent knew
+	Events             *events.Log
+	Gossip             *cluster.Cluster
+	Election           *election.Node
+	awaited            awaitedEntries
+	stored             storedLedger
+	reportedGeneration atomic.Uint64 // highest generation that a host has reported
+	otherMasters       atomic.Pointer[[]quorum.OtherMaster]
+	Leadership         atomic.Pointer[Leadership] // set while this agent is master and ready
+	leadMu             sync.Mutex                 // guards firstMaster
+	firstMaster        haven.HostID               // the first that this agent knew
 }
 
 // New returns the part without starting it. It does no I/O.

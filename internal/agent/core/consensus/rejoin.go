@@ -20,10 +20,10 @@ import (
 var ErrRejoin = errors.New("the agent must restart to rejoin the cluster")
 
 const (
-	// mastersEvery is how often an agent looks for a second master. It is shorter than an election, so that
+	// otherMasterInterval is how often an agent looks for a second master. It is shorter than an election, so that
 	// hosts that return together with an obsolete ledger find the current master before they elect their own.
-	mastersEvery       = 500 * time.Millisecond
-	otherMasterTimeout = 2 * time.Second
+	otherMasterInterval = 500 * time.Millisecond
+	otherMasterTimeout  = 2 * time.Second
 	// maxOtherMasters bounds how many hosts are asked at once.
 	maxOtherMasters = 4
 )
@@ -44,7 +44,7 @@ func (nd *Node) RaftRole() *peer.RaftRole {
 // WatchMasters looks for masters of other ledgers. It returns an *ObsoleteLedgerError when this
 // host has to join one of them.
 func (nd *Node) WatchMasters(ctx context.Context) error {
-	tick := time.NewTicker(mastersEvery)
+	tick := time.NewTicker(otherMasterInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -83,11 +83,11 @@ func (nd *Node) findOtherMasters(ctx context.Context) (others []quorum.OtherMast
 	if len(answers) == 0 {
 		return nil, nil
 	}
-	own := quorum.Own{
+	own := quorum.OwnLedger{
 		Generation: nd.d.Ledger.Generation(), Newest: nd.NewestGeneration(),
-		History: history, Bound: true, HasLeader: leader != "",
+		History: history, BoundToHistory: true, HasLeader: leader != "",
 	}
-	if h, found := own.ToJoin(answers); found {
+	if h, found := own.MasterToJoin(answers); found {
 		return nil, &ObsoleteLedgerError{h}
 	}
 	for _, h := range answers {

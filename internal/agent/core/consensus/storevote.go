@@ -26,7 +26,7 @@ func (nd *Node) voteStores() (all []election.Store) {
 	}
 	cfg := nd.d.Config.Current()
 	for _, s := range cfg.VoteStores() {
-		all = append(all, election.Store{Name: s.Name, Place: s.Place(), Rank: cfg.VoteRank(s), Shared: func() bool { return nd.sharesStore(s.Name) }, Open: func() (election.StoreDevice, error) {
+		all = append(all, election.Store{Name: s.Name, Place: s.Location(), Rank: cfg.VoteRank(s), Shared: func() bool { return nd.sharesStore(s.Name) }, Open: func() (election.StoreDevice, error) {
 			dev, err := nd.d.OpenStore(s)
 			voter, ok := dev.(election.StoreDevice)
 			if err == nil && !ok {
@@ -65,7 +65,7 @@ func (nd *Node) voteKeys() (keys [][]byte) {
 
 // storeMayVote reports whether two hypervisors stay in the cluster, and their agents support the vote.
 func (nd *Node) storeMayVote() bool {
-	able, leaving := 0, nd.leaving()
+	able, leaving := 0, nd.hostBeingRemoved()
 	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range nd.d.Hosts.Hypervisors() {
 			if id != leaving && s.Level >= storeVoteLevel && s.Hosts[id] != nil {
@@ -79,5 +79,5 @@ func (nd *Node) storeMayVote() bool {
 // IsPair reports whether the cluster is two hosts, with a store as the third voter.
 func (nd *Node) IsPair() bool {
 	hosts := nd.d.Hosts.All()
-	return len(hosts) <= 3 && len(nd.d.Hosts.Started(hosts)) == 2 && nd.Election.Store().ID != ""
+	return len(hosts) <= 3 && len(nd.d.Hosts.WithoutUnstarted(hosts)) == 2 && nd.Election.Store().ID != ""
 }

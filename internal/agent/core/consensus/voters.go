@@ -11,16 +11,16 @@ import (
 // RunVoterKeeper replaces dead voters while this agent leads.
 func (nd *Node) RunVoterKeeper(ctx context.Context) {
 	nd.Election.RunKeeper(ctx, election.Keeper{
-		Configured: nd.d.Hosts.All, Unstarted: nd.d.Hosts.Unstarted, Leaving: nd.leaving,
+		Configured: nd.d.Hosts.All, Unstarted: nd.d.Hosts.Unstarted, Leaving: nd.hostBeingRemoved,
 		Members: nd.raftServers, Places: nd.places, StoreMayVote: nd.storeMayVote,
 	})
 }
 
-// leaving returns the host that is about to be removed, or "". That host must lose its vote before it leaves
+// hostBeingRemoved returns the host that is about to be removed, or "". That host must lose its vote before it leaves
 // the host list. Afterwards its connections are refused, so a cluster with two voters would have no majority.
-func (nd *Node) leaving() (host haven.HostID) {
+func (nd *Node) hostBeingRemoved() (host haven.HostID) {
 	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if h := s.Removing(); s.Drained(h) {
+		if h := s.HostBeingRemoved(); s.Drained(h) {
 			host = h.ID
 		}
 	})
@@ -42,7 +42,7 @@ func (nd *Node) raftServers() []election.Member {
 	var all []election.Member
 	for _, m := range nd.Gossip.Members() {
 		addr, ok := nd.d.Hosts.APIAddress(m.Host)
-		if !ok || m.Stranger != "" || m.Meta.Server == "" || nd.refused(m.Host, m.Meta.Boot) {
+		if !ok || m.Stranger != "" || m.Meta.Server == "" || nd.isImpostor(m.Host, m.Meta.Boot) {
 			continue
 		}
 		all = append(all, election.Member{
@@ -52,11 +52,11 @@ func (nd *Node) raftServers() []election.Member {
 	return all
 }
 
-// refused reports whether the ledger has rejected a boot ID because it belongs to another machine that uses
+// isImpostor reports whether the ledger has rejected a boot ID because it belongs to another machine that uses
 // the host's name. Such a machine must not become a voter.
-func (nd *Node) refused(host haven.HostID, boot haven.BootID) (is bool) {
+func (nd *Node) isImpostor(host haven.HostID, boot haven.BootID) (is bool) {
 	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		is = s.Hosts[host] != nil && s.Hosts[host].Refused(ledger.Impostor{Boot: boot})
+		is = s.Hosts[host] != nil && s.Hosts[host].HasImpostor(ledger.Impostor{Boot: boot})
 	})
 	return is
 }

@@ -41,10 +41,10 @@ func (dd *Monitor) Run(ctx context.Context) {
 }
 
 func (dd *Monitor) check(ctx context.Context, was state) (is state) {
-	if err := dd.d.Room(); err != nil {
+	if err := dd.d.CheckWritable(); err != nil {
 		is.full = err.Error()
 	}
-	usage, err := dd.d.Space()
+	usage, err := dd.d.MeasureSpace()
 	if err != nil {
 		dd.d.Throttle.Warn(ctx, dd.d.Log, "space", "cannot measure the free space of the data directory", "error", err)
 		is.low = was.low

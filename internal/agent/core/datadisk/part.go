@@ -17,10 +17,10 @@ type Deps struct {
 	Config *config.Live
 	Host   haven.HostID
 	Log    *slog.Logger
-	// Room returns an error if the order journal is not writable.
-	Room func() error
-	// Space measures the file system of the data directory.
-	Space func() (diskspace.Usage, error)
+	// CheckWritable returns an error if the order journal is not writable.
+	CheckWritable func() error
+	// MeasureSpace measures the file system of the data directory.
+	MeasureSpace func() (diskspace.Usage, error)
 
 	Throttle *obs.Throttle
 

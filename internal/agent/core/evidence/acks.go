@@ -11,32 +11,32 @@ type Ack struct {
 	From haven.HostID
 	Boot haven.BootID
 	At   time.Time
-	// LeaveRunning is why this host must not stop its VMs if it becomes isolated, or empty.
-	LeaveRunning string
+	// KeepVMsReason is why this host must not stop its VMs if it becomes isolated, or empty.
+	KeepVMsReason string
 }
 
 // AddAck records a master's answer.
 func (e *Store) AddAck(heard Ack) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.acked.From != heard.From {
-		e.earlier = e.acked
+	if e.lastAck.From != heard.From {
+		e.previousMasterAck = e.lastAck
 	}
-	e.acked = heard
+	e.lastAck = heard
 }
 
 // LastAck returns the latest answer from any master.
 func (e *Store) LastAck() Ack {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.acked
+	return e.lastAck
 }
 
 // AckOf returns the last answer from host, if it is the latest master or the previous one.
 func (e *Store) AckOf(host haven.HostID) (Ack, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, ack := range []Ack{e.acked, e.earlier} {
+	for _, ack := range []Ack{e.lastAck, e.previousMasterAck} {
 		if ack.From == host {
 			return ack, true
 		}

@@ -33,7 +33,7 @@ func TestReportThatIsNoNews(t *testing.T) {
 		{"and back", same, true},
 		{"the same again", same, false},
 		{"leaving", func(r *peer.Report) { r.Leaving = haven.LeaveStopped }, true},
-		{"it refuses", func(r *peer.Report) { r.Refuses = "x" }, true},
+		{"it refuses", func(r *peer.Report) { r.WhyRefusesOrders = "x" }, true},
 		{"another inventory that is not at hand", func(r *peer.Report) { r.InventorySHA = "y" }, true},
 		{"another boot", func(r *peer.Report) { r.Boot = "c" }, true},
 	}

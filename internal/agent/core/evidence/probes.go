@@ -28,8 +28,8 @@ func (e *Store) ProbesOf(host haven.HostID) []detector.Probe {
 	return slices.Clip(e.probes[host])
 }
 
-// Answered returns the hosts that answered a probe by observer that finished at or after since.
-func (e *Store) Answered(observer haven.HostID, since time.Duration) []haven.HostID {
+// HostsThatAnswered returns the hosts that answered a probe by observer that finished at or after since.
+func (e *Store) HostsThatAnswered(observer haven.HostID, since time.Duration) []haven.HostID {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	var ids []haven.HostID
@@ -45,10 +45,10 @@ func (e *Store) Answered(observer haven.HostID, since time.Duration) []haven.Hos
 
 // NeighbourHeartbeats is what a neighbour read of a suspect's heartbeats when it was asked.
 type NeighbourHeartbeats struct {
-	Observer   haven.HostID
-	Heartbeats []peer.HeartbeatView
-	Asked      time.Time
-	At         time.Time
+	Observer    haven.HostID
+	Heartbeats  []peer.HeartbeatView
+	RequestedAt time.Time
+	At          time.Time
 }
 
 // AddNeighbourBeats stores a neighbour's latest view of a suspect's heartbeats. Views of other hosts are

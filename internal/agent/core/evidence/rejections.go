@@ -13,8 +13,8 @@ type rejection struct {
 	at  time.Time
 }
 
-// RejectionFor is how long a rejection is cached. Each attempt to register costs a Raft log entry.
-const RejectionFor = 5 * time.Second
+// RejectionTTL is how long a rejection is cached. Each attempt to register costs a Raft log entry.
+const RejectionTTL = 5 * time.Second
 
 // AddRejection records that the ledger rejected an identity.
 func (e *Store) AddRejection(id peer.Identity, why error, at time.Time) {
@@ -23,11 +23,11 @@ func (e *Store) AddRejection(id peer.Identity, why error, at time.Time) {
 	e.rejections[id.Host] = rejection{id, why, at}
 }
 
-// LastRejection returns why the ledger rejected exactly this identity within RejectionFor, or nil.
+// LastRejection returns why the ledger rejected exactly this identity within RejectionTTL, or nil.
 func (e *Store) LastRejection(id peer.Identity, now time.Time) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if r, ok := e.rejections[id.Host]; ok && r.id == id && now.Sub(r.at) < RejectionFor {
+	if r, ok := e.rejections[id.Host]; ok && r.id == id && now.Sub(r.at) < RejectionTTL {
 		return r.why
 	}
 	return nil

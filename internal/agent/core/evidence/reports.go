@@ -40,9 +40,9 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 		return old.inventorySHA == r.InventorySHA, false // see Outdated
 	}
 	news = old == nil || old.Identity != r.Identity || r.Inventory != nil || r.SentCapabilities != nil || old.Leaving != r.Leaving ||
-		old.Refuses != r.Refuses || !slices.Equal(old.Orders, r.Orders) || !slices.Equal(old.Released, r.Released) ||
+		old.WhyRefusesOrders != r.WhyRefusesOrders || !slices.Equal(old.Orders, r.Orders) || !slices.Equal(old.StoppedByResponse, r.StoppedByResponse) ||
 		!slices.Equal(old.HungGuests, r.HungGuests) ||
-		!slices.EqualFunc(old.Ready, r.Ready, func(x, y peer.VMReady) bool { return CompareConditions(x, y) == 0 })
+		!slices.EqualFunc(old.Ready, r.Ready, func(x, y peer.VMReady) bool { return CompareReadiness(x, y) == 0 })
 	if old != nil && old.Boot == r.Boot && old.inventorySHA == r.InventorySHA {
 		h.LastInventory, h.inventorySHA, h.running = old.LastInventory, old.inventorySHA, old.running
 	}
@@ -72,14 +72,14 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	return known, news || !known
 }
 
-// CompareConditions orders VM readiness results by VM, then by result.
-func CompareConditions(a, b peer.VMReady) int {
+// CompareReadiness orders VM readiness results by VM, then by result.
+func CompareReadiness(a, b peer.VMReady) int {
 	return cmp.Or(cmp.Compare(a.VM, b.VM), cmp.Compare(a.Ready, b.Ready))
 }
 
-// Outdated reports whether a newer report of the same agent process has already arrived. A report that its
+// HasNewerReport reports whether a newer report of the same agent process has already arrived. A report that its
 // sender gave up on can still arrive after its content was superseded.
-func (e *Store) Outdated(r *peer.Report) bool {
+func (e *Store) HasNewerReport(r *peer.Report) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	old := e.reports[r.Host]

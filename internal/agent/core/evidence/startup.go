@@ -8,9 +8,9 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// BootTime is how long a host may take from power-on to its first heartbeat. A memory test can take
+// MaxBootDuration is how long a host may take from power-on to its first heartbeat. A memory test can take
 // minutes.
-const BootTime = 15 * time.Minute
+const MaxBootDuration = 15 * time.Minute
 
 // outageAfter is the time without a master after which the other hosts may all be booting. It is
 // longer than an election, and shorter than the boot of a server.
@@ -20,28 +20,28 @@ const outageAfter = 15 * time.Second
 // It therefore survives when the agents restart one by one, but not when a majority restarts at once.
 // The zero value is ready for use.
 type Startup struct {
-	mu       sync.Mutex
-	began    time.Time
-	complete bool
-	contact  time.Time // when this agent last was the master, or heard from it
+	mu                sync.Mutex
+	began             time.Time
+	complete          bool
+	lastMasterContact time.Time // when this agent last was the master, or heard from it
 }
 
 // Merge records that the cluster has a master now, and adds what another agent knows.
 func (s *Startup) Merge(now time.Time, other peer.Startup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now.Sub(s.contact) > outageAfter {
+	if now.Sub(s.lastMasterContact) > outageAfter {
 		s.began, s.complete = now, false
 	}
 	// Ages are rounded, so without a margin each exchange could move the start back.
 	if began := now.Add(-other.Age.Duration()); s.began.Sub(began) > time.Second {
 		s.began = began
 	}
-	s.contact, s.complete = now, s.complete || other.Complete
+	s.lastMasterContact, s.complete = now, s.complete || other.Complete
 }
 
-// Complete records that no host is still booting.
-func (s *Startup) Complete() {
+// MarkComplete records that no host is still booting.
+func (s *Startup) MarkComplete() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.complete = true
@@ -51,7 +51,7 @@ func (s *Startup) Complete() {
 func (s *Startup) State(now time.Time) (state peer.Startup, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now.Sub(s.contact) > outageAfter {
+	if now.Sub(s.lastMasterContact) > outageAfter {
 		return peer.Startup{}, false
 	}
 	return peer.Startup{Age: client.MillisOf(max(0, now.Sub(s.began))), Complete: s.complete}, true

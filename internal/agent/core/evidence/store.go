@@ -27,8 +27,8 @@ type Store struct {
 	rejectedReports map[haven.HostID]*HostReport
 	// protected holds the list of protected VMs that each host was sent last.
 	protected map[haven.HostID]ProtectedList
-	// acked is the master's last answer to this agent; earlier is that of the previous master.
-	acked, earlier Ack
+	// lastAck is the master's last answer to this agent; earlier is that of the previous master.
+	lastAck, previousMasterAck Ack
 }
 
 // NewStore returns an empty store.

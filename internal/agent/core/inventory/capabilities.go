@@ -18,7 +18,7 @@ const (
 
 // CapabilityCache caches this host's capabilities.
 type CapabilityCache struct {
-	again chan struct{} // requests an early read
+	refreshRequests chan struct{} // requests an early read
 
 	mu     sync.Mutex
 	latest haven.HostOffers
@@ -26,12 +26,14 @@ type CapabilityCache struct {
 }
 
 // newCapabilityCache returns an empty cache.
-func newCapabilityCache() *CapabilityCache { return &CapabilityCache{again: make(chan struct{}, 1)} }
+func newCapabilityCache() *CapabilityCache {
+	return &CapabilityCache{refreshRequests: make(chan struct{}, 1)}
+}
 
 // Refresh requests an immediate read, because a caller is about to rely on the result. It does not block.
 func (o *CapabilityCache) Refresh() {
 	select {
-	case o.again <- struct{}{}:
+	case o.refreshRequests <- struct{}{}:
 	default:
 	}
 }
@@ -75,7 +77,7 @@ func (cp *Capabilities) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-cp.Cache.again:
+		case <-cp.Cache.refreshRequests:
 		}
 	}
 }

@@ -27,14 +27,14 @@ func (w *Watcher) RestoreDepartures(store DepartureStore, log *slog.Logger) (sav
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.left = saved
+	w.migratedAway = saved
 	return func(ctx context.Context) { w.saveDepartures(ctx, store, saved, log) }
 }
 
 func (w *Watcher) saveDepartures(ctx context.Context, store DepartureStore, saved haven.Departures, log *slog.Logger) {
 	for warned := false; ctx.Err() == nil; {
 		w.mu.Lock()
-		left, changed := w.left, w.changed
+		left, changed := w.migratedAway, w.changed
 		w.mu.Unlock()
 		var again <-chan time.Time
 		if left != saved {
@@ -56,13 +56,13 @@ func (w *Watcher) saveDepartures(ctx context.Context, store DepartureStore, save
 	}
 }
 
-// keepMigrated corrects the shut-off reason of VMs that have migrated away. libvirt changes it from "migrated"
+// restoreMigratedReason corrects the shut-off reason of VMs that have migrated away. libvirt changes it from "migrated"
 // to "failed" when a later start on this host is refused, and the VM would then seem to have crashed here (P1).
-func (w *Watcher) keepMigrated(vms []haven.VMInfo) []haven.VMInfo {
+func (w *Watcher) restoreMigratedReason(vms []haven.VMInfo) []haven.VMInfo {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range vms {
-		if vm := &vms[i]; vm.State == haven.VMShutOff && vm.Reason == "failed" && w.left.Has(vm.ID) {
+		if vm := &vms[i]; vm.State == haven.VMShutOff && vm.Reason == "failed" && w.migratedAway.Has(vm.ID) {
 			vms = slices.Clone(vms) // The source may keep its list.
 			vms[i].Reason = "migrated"
 		}

@@ -39,28 +39,28 @@ type Watcher struct {
 	host haven.HostID
 	boot haven.BootID
 
-	writers *Writers // nil unless TrackWriters was called
-	backing *Writers // nil unless TrackBackingFiles was called
-	usage   atomic.Pointer[usage.Report]
+	writers      *Writers // nil unless TrackWriters was called
+	backingFiles *Writers // nil unless TrackBackingFiles was called
+	usage        atomic.Pointer[usage.Report]
 
-	mu      sync.Mutex
-	latest  haven.Inventory
-	sha     string
-	begun   time.Time
-	load    haven.HostLoad
-	loadWhy string
-	changed chan struct{}
-	runs    map[haven.VMID]time.Time // when each VM was first seen running
-	left    haven.Departures
-	sums    map[haven.VMID]haven.DiskSum // of the latest complete inventory
-	sumsAt  time.Time                    // when its read started
-	sumsNew time.Time                    // when they last changed
+	mu                sync.Mutex
+	latest            haven.Inventory
+	sha               string
+	readStartedAt     time.Time
+	load              haven.HostLoad
+	loadUnknownReason string
+	changed           chan struct{}
+	runningSince      map[haven.VMID]time.Time // when each VM was first seen running
+	migratedAway      haven.Departures
+	sums              map[haven.VMID]haven.DiskSum // of the latest complete inventory
+	sumsAt            time.Time                    // when its read started
+	sumsChangedAt     time.Time                    // when they last changed
 }
 
 // NewWatcher returns a watcher whose inventory is incomplete until the first read. On a witness hyp is
 // nil.
 func NewWatcher(hyp Source, host haven.HostID, boot haven.BootID) *Watcher {
-	w := &Watcher{hyp: hyp, host: host, boot: boot, changed: make(chan struct{}), runs: map[haven.VMID]time.Time{}}
+	w := &Watcher{hyp: hyp, host: host, boot: boot, changed: make(chan struct{}), runningSince: map[haven.VMID]time.Time{}}
 	w.Set(haven.Inventory{Host: host, Boot: boot, Why: "not read yet"}, time.Time{})
 	return w
 }
@@ -106,12 +106,12 @@ func (w *Watcher) read(ctx context.Context, list func(context.Context) (haven.In
 		inv.Complete, inv.Why = false, err.Error()
 	}
 	inv.Host, inv.Boot = w.host, w.boot
-	inv.VMs = w.keepMigrated(inv.VMs)
+	inv.VMs = w.restoreMigratedReason(inv.VMs)
 	if w.writers != nil {
-		inv.Writers = w.writers.follow(inv, begun)
+		inv.Writers = w.writers.updateVMs(inv, begun)
 	}
-	if w.backing != nil {
-		inv.BackingFiles = w.backing.follow(inv, begun)
+	if w.backingFiles != nil {
+		inv.BackingFiles = w.backingFiles.updateVMs(inv, begun)
 	}
 	if err == nil || !errors.Is(ctx.Err(), context.Canceled) {
 		w.Set(inv, begun)
@@ -134,19 +134,19 @@ func (w *Watcher) Set(inv haven.Inventory, begun time.Time) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if begun.Before(w.begun) {
+	if begun.Before(w.readStartedAt) {
 		return // an older read that finished late
 	}
-	w.begun, w.load, w.loadWhy = begun, load, why
+	w.readStartedAt, w.load, w.loadUnknownReason = begun, load, why
 	if inv.Complete {
 		w.sumsAt = begun
 	}
 	if !inv.Equal(w.latest) {
 		if sums := inv.DiskSums(); inv.Complete && !maps.Equal(sums, w.sums) {
-			w.sums, w.sumsNew = sums, begun
+			w.sums, w.sumsChangedAt = sums, begun
 		}
 		w.trackRunning(inv, begun)
-		w.left = w.left.After(w.latest, inv)
+		w.migratedAway = w.migratedAway.After(w.latest, inv)
 		w.latest, w.sha = inv, evidence.Fingerprint(inv)
 		close(w.changed)
 		w.changed = make(chan struct{})
@@ -158,17 +158,17 @@ func (w *Watcher) trackRunning(inv haven.Inventory, at time.Time) {
 	for _, info := range inv.VMs {
 		switch info.State {
 		case haven.VMRunning, haven.VMMigrating:
-			if w.runs[info.ID].IsZero() {
-				w.runs[info.ID] = at
+			if w.runningSince[info.ID].IsZero() {
+				w.runningSince[info.ID] = at
 			}
 		case haven.VMUnknown:
 		case haven.VMPaused, haven.VMIncoming, haven.VMStopping, haven.VMShutOff, haven.VMCrashed:
-			delete(w.runs, info.ID)
+			delete(w.runningSince, info.ID)
 		}
 	}
-	for id := range w.runs {
+	for id := range w.runningSince {
 		if inv.Has(id) == haven.No {
-			delete(w.runs, id)
+			delete(w.runningSince, id)
 		}
 	}
 }
@@ -177,7 +177,7 @@ func (w *Watcher) trackRunning(inv haven.Inventory, at time.Time) {
 func (w *Watcher) RunningSince(id haven.VMID) time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.runs[id]
+	return w.runningSince[id]
 }
 
 // Get returns the latest inventory, its fingerprint, when its read started, and a channel that is closed
@@ -185,7 +185,7 @@ func (w *Watcher) RunningSince(id haven.VMID) time.Time {
 func (w *Watcher) Get() (haven.Inventory, string, time.Time, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.latest, w.sha, w.begun, w.changed
+	return w.latest, w.sha, w.readStartedAt, w.changed
 }
 
 // Name returns the name of a VM on this host, for a log line, or its UUID if it is not listed.
@@ -202,7 +202,7 @@ func (w *Watcher) Name(id haven.VMID) string {
 func (w *Watcher) CurrentLoad() (haven.HostLoad, string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.load, w.loadWhy
+	return w.load, w.loadUnknownReason
 }
 
 // Running returns the VMs on this host, for the heartbeat, and whether the list is complete and fresh.
@@ -225,11 +225,11 @@ func (w *Watcher) Running() ([]haven.VMID, bool) {
 	return ids, inv.Complete && time.Since(begun) < MaxAge
 }
 
-// Departed returns the VMs that recently migrated away, and whether another one may be leaving.
-func (w *Watcher) Departed() (haven.Departures, bool) {
+// MigratedAway returns the VMs that recently migrated away, and whether another one may be leaving.
+func (w *Watcher) MigratedAway() (haven.Departures, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.left, w.left.Misses(w.latest)
+	return w.migratedAway, w.migratedAway.Misses(w.latest)
 }
 
 // DiskSums returns the disk checksums for the heartbeat, given the host's present uptime.
@@ -246,5 +246,5 @@ func (w *Watcher) DiskSums(uptime time.Duration) haven.DiskSums {
 func (w *Watcher) DisksChangedWithin(d time.Duration) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return time.Since(w.sumsNew) < d
+	return time.Since(w.sumsChangedAt) < d
 }

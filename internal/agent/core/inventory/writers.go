@@ -55,8 +55,8 @@ func (w *Watcher) TrackWriters(identify IdentifyFunc) *Writers {
 
 // TrackBackingFiles is like TrackWriters for backing files.
 func (w *Watcher) TrackBackingFiles(identify IdentifyFunc) *Writers {
-	w.backing = newWriters(identify)
-	return w.backing
+	w.backingFiles = newWriters(identify)
+	return w.backingFiles
 }
 
 func newWriters(identify IdentifyFunc) *Writers {
@@ -73,9 +73,9 @@ func (w *Watcher) RefreshWithWriters(ctx context.Context) haven.Inventory {
 	return inv
 }
 
-// follow updates the set of active VMs from an inventory whose read began at readAt. It schedules new and
+// updateVMs updates the set of active VMs from an inventory whose read began at readAt. It schedules new and
 // changed VMs for identification, and returns the disks known so far.
-func (ws *Writers) follow(inv haven.Inventory, readAt time.Time) []haven.DiskWriter {
+func (ws *Writers) updateVMs(inv haven.Inventory, readAt time.Time) []haven.DiskWriter {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	if readAt.Before(ws.readAt) {
@@ -166,7 +166,7 @@ func (ws *Writers) Run(ctx context.Context) {
 			if r := ws.vms[id]; len(busy) == 0 || r.due.IsZero() && len(busy) < identifyAtOnce && !busy[id] {
 				busy[id] = true
 				attempts.Go(func() {
-					ws.attempt(ctx, id, r)
+					ws.identifyVM(ctx, id, r)
 					done <- id
 				})
 			}
@@ -182,8 +182,8 @@ func (ws *Writers) Run(ctx context.Context) {
 	}
 }
 
-// attempt updates one record. After a failure it keeps the disks that were known, and adds new ones.
-func (ws *Writers) attempt(ctx context.Context, id haven.VMID, r *writerRecord) {
+// identifyVM updates one record. After a failure it keeps the disks that were known, and adds new ones.
+func (ws *Writers) identifyVM(ctx context.Context, id haven.VMID, r *writerRecord) {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
 	disks, err := ws.identify(ctx, id)

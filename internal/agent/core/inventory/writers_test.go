@@ -25,7 +25,7 @@ func TestWritersFollowTheInventory(t *testing.T) {
 		inv := haven.Inventory{VMs: []haven.VMInfo{{ID: "a", State: haven.VMRunning}, {ID: "b", State: haven.VMPaused}, {ID: "c", State: haven.VMShutOff}}}
 		check := func(when, want string, wantLookups int32) {
 			t.Helper()
-			ws.follow(inv, time.Now())
+			ws.updateVMs(inv, time.Now())
 			got := ""
 			for _, w := range ws.await(t.Context()) {
 				got += w.Disk.Name
@@ -54,7 +54,7 @@ func TestFailedAttemptAddsNewFilesAndKeepsKnownOnes(t *testing.T) {
 		return []haven.WritableDisk{added, {Name: "base", ID: "path"}}, haven.ErrUnavailable
 	})
 	ws.vms["a"] = &writerRecord{disks: []haven.WritableDisk{known}}
-	ws.attempt(t.Context(), "a", ws.vms["a"])
+	ws.identifyVM(t.Context(), "a", ws.vms["a"])
 	if got := ws.current(); len(got) != 2 || got[0].Disk != known || got[1].Disk != added {
 		t.Errorf("the files are %v", got)
 	}

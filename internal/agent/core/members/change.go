@@ -54,23 +54,23 @@ func CheckChange(from, to *config.Config, origin string) (Change, error) {
 
 // HostStatus is what the master knows of one listed host when the list is about to change.
 type HostStatus struct {
-	Host         haven.HostID
-	Registered   bool // the ledger has it
-	ConfirmedOff bool // the host is confirmed off
-	Connected    bool // the host reports to the master
-	Current      bool // the host uses the current host list
-	// Joined is the version of the settings that added the host, or 0 if that is too long ago. Runs is the
+	Host           haven.HostID
+	Registered     bool // the ledger has it
+	ConfirmedOff   bool // the host is confirmed off
+	Connected      bool // the host reports to the master
+	HasCurrentList bool // the host uses the current host list
+	// JoinedInVersion is the version of the settings that added the host, or 0 if that is too long ago. RunningVersion is the
 	// version that the host last reported to be using, or 0.
-	Joined, Runs uint64
+	JoinedInVersion, RunningVersion uint64
 }
 
-// CheckSettled returns why the host list cannot change yet, or nil.
+// CheckLastChangeApplied returns why the host list cannot change yet, or nil.
 //
 // If two lists differ by one host, any majority of the first overlaps any majority of the second. That is
 // not so if they differ by two hosts, so the previous change must have spread before the next is made.
 // Every connected host must use the current list, and the connected hosts must be at least half of those
 // that are registered and not confirmed off. Exactly half is enough, because the master's half has the Raft quorum.
-func CheckSettled(hosts []HostStatus, c Change) error {
+func CheckLastChangeApplied(hosts []HostStatus, c Change) error {
 	counted, current := 0, 0
 	for _, h := range hosts {
 		switch {
@@ -84,7 +84,7 @@ func CheckSettled(hosts []HostStatus, c Change) error {
 		switch {
 		case !h.Registered || h.ConfirmedOff:
 			continue
-		case h.Connected && !h.Current:
+		case h.Connected && !h.HasCurrentList:
 			return fmt.Errorf("host %s does not run the present host list yet; see 'haven config show'", h.Host)
 		case h.Connected:
 			current++
@@ -107,7 +107,9 @@ func CheckStranded(hosts []HostStatus, c Change) error {
 	}
 	leaves := hosts[i]
 	for _, away := range hosts {
-		knows := func(h HostStatus) bool { return h.Host != away.Host && h.Joined <= max(away.Joined, away.Runs) }
+		knows := func(h HostStatus) bool {
+			return h.Host != away.Host && h.JoinedInVersion <= max(away.JoinedInVersion, away.RunningVersion)
+		}
 		if away.Connected || !away.Registered || away.ConfirmedOff && leaves.ConfirmedOff || !knows(leaves) {
 			continue
 		}

@@ -59,7 +59,7 @@ func TestCheckChange(t *testing.T) {
 }
 
 func TestCheckSettled(t *testing.T) {
-	well := HostStatus{Host: "well", Registered: true, Connected: true, Current: true}
+	well := HostStatus{Host: "well", Registered: true, Connected: true, HasCurrentList: true}
 	behind := HostStatus{Host: "behind", Registered: true, Connected: true}
 	away, dead, joined := HostStatus{Host: "away", Registered: true}, HostStatus{Host: "dead", Registered: true, ConfirmedOff: true}, HostStatus{Host: "joined"}
 	add := Change{Added: "new"}
@@ -78,7 +78,7 @@ func TestCheckSettled(t *testing.T) {
 		{[]HostStatus{behind, joined}, Change{Removed: "joined"}, ""},
 		{[]HostStatus{well, dead, joined}, Change{Removed: "dead"}, ""},
 	} {
-		if err := CheckSettled(c.hosts, c.change); (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+		if err := CheckLastChangeApplied(c.hosts, c.change); (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
 			t.Errorf("%+v for %+v: %v, want %q", c.hosts, c.change, err, c.refusal)
 		}
 	}
@@ -86,15 +86,15 @@ func TestCheckSettled(t *testing.T) {
 
 func TestCheckStranded(t *testing.T) {
 	old := HostStatus{Host: "old", Registered: true, Connected: true}
-	young := HostStatus{Host: "young", Registered: true, Connected: true, Joined: 5}
+	young := HostStatus{Host: "young", Registered: true, Connected: true, JoinedInVersion: 5}
 	dead := HostStatus{Host: "old", Registered: true, ConfirmedOff: true}
 	for name, c := range map[string]struct {
 		hosts   []HostStatus
 		refused bool
 	}{
-		"it knows only the one that leaves": {[]HostStatus{old, young, {Host: "a", Registered: true, Runs: 4}}, true},
-		"it has seen the join":              {[]HostStatus{old, young, {Host: "a", Registered: true, Runs: 5}}, false},
-		"it joined later":                   {[]HostStatus{old, young, {Host: "a", Registered: true, Joined: 6}}, false},
+		"it knows only the one that leaves": {[]HostStatus{old, young, {Host: "a", Registered: true, RunningVersion: 4}}, true},
+		"it has seen the join":              {[]HostStatus{old, young, {Host: "a", Registered: true, RunningVersion: 5}}, false},
+		"it joined later":                   {[]HostStatus{old, young, {Host: "a", Registered: true, JoinedInVersion: 6}}, false},
 		"it reports":                        {[]HostStatus{old, young, {Host: "a", Registered: true, Connected: true}}, false},
 		"both are dead":                     {[]HostStatus{dead, young, {Host: "a", Registered: true, ConfirmedOff: true}}, false},
 	} {
@@ -117,12 +117,12 @@ func TestListGrowsAndShrinks(t *testing.T) {
 		hosts := make([]HostStatus, len(l.All()))
 		for i, id := range l.All() {
 			enough := i < (len(hosts)+1)/2
-			hosts[i] = HostStatus{Host: id, Registered: true, Connected: enough, Current: enough}
+			hosts[i] = HostStatus{Host: id, Registered: true, Connected: enough, HasCurrentList: enough}
 		}
-		if err := CheckSettled(hosts, change); err != nil {
+		if err := CheckLastChangeApplied(hosts, change); err != nil {
 			t.Fatalf("to %d hosts: %v", n, err)
 		}
-		if hosts[0].Connected = false; CheckSettled(hosts, change) == nil {
+		if hosts[0].Connected = false; CheckLastChangeApplied(hosts, change) == nil {
 			t.Fatalf("fewer than half of %d hosts may change the list", len(hosts))
 		}
 		live.Set(next)

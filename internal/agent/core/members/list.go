@@ -65,8 +65,10 @@ func (l *List) Unstarted() (host haven.HostID) {
 	return host
 }
 
-// Started returns hosts without the one that Unstarted names. It does not modify hosts.
-func (l *List) Started(hosts []haven.HostID) []haven.HostID { return Without(hosts, l.Unstarted()) }
+// WithoutUnstarted returns hosts without the one that Unstarted names. It does not modify hosts.
+func (l *List) WithoutUnstarted(hosts []haven.HostID) []haven.HostID {
+	return Without(hosts, l.Unstarted())
+}
 
 // Unregistered returns those of the hosts that the ledger does not have.
 func Unregistered(hosts []haven.HostID, s *ledger.State) (missing []haven.HostID) {
@@ -99,8 +101,8 @@ func (l *List) APIAddress(host haven.HostID) (string, bool) {
 // ConfigFingerprint returns the fingerprint of the settings that all hosts must share.
 func (l *List) ConfigFingerprint() string { return l.current().fingerprint() }
 
-// ConnectedFor is how long a host counts as connected after a report.
-func (l *List) ConnectedFor() time.Duration {
+// ConnectedTimeout is how long a host counts as connected after a report.
+func (l *List) ConnectedTimeout() time.Duration {
 	return max(2*time.Second, 3*l.d.Config.Current().Detection.ReportInterval)
 }
 

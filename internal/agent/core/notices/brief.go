@@ -12,10 +12,10 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// isStep reports whether a notice only describes an intermediate step in the handling of a failure. Targets
+// isIntermediateStep reports whether a notice only describes an intermediate step in the handling of a failure. Targets
 // that want brief notifications do not get such notices. They get the two summary messages of package outage,
 // and an action-required notice if an operator is needed.
-func isStep(s *ledger.State, n recovery.Notice, now time.Time) bool {
+func isIntermediateStep(s *ledger.State, n recovery.Notice, now time.Time) bool {
 	switch n.Kind {
 	case "incident-opened", "verdict-changed", "host-proved-dead", "incident-closed", "response", "fencing", "storage-cut", "vms-fenced",
 		"host-readmitted", "power-on", "power-on-over", "power-on-withheld",
@@ -26,21 +26,21 @@ func isStep(s *ledger.State, n recovery.Notice, now time.Time) bool {
 	case "brake-holds": // These two holds are normal at startup. If one persists, a hold-lasts notice follows.
 		return holdOf(n) == haven.HoldGrace || holdOf(n) == haven.HoldObserver
 	case "vm-failed", "held": // A problem with a cloud manager needs an operator, and no other notice reports it.
-		return n.Do == "" && n.About != haven.HoldPlatform
+		return n.Advice == "" && n.DedupKey != haven.HoldPlatform
 	case "fence-blocked", "blink":
 		in := s.Incidents[n.Incident]
 		return in != nil && len(recovery.AwaitingProof(s, in)) > 0
 	case "vm-held", "hold-over":
 		if holdOf(n) == haven.HoldObserver {
-			return s.AlarmSentAt(notify.NewID("hold-lasts", n.About)).IsZero()
+			return s.AlarmSentAt(notify.NewID("hold-lasts", n.DedupKey)).IsZero()
 		}
-		return n.Incident != "" || holdOf(n) == haven.HoldGrace || inFailure(s, s.VMs[n.VM], now)
+		return n.Incident != "" || holdOf(n) == haven.HoldGrace || affectedByFailure(s, s.VMs[n.VM], now)
 	}
-	return n.Covered
+	return n.HasActionNotice
 }
 
-// inFailure reports whether a VM is down, has just been restarted, or is on a host in trouble.
-func inFailure(s *ledger.State, vm *ledger.VM, now time.Time) bool {
+// affectedByFailure reports whether a VM is down, has just been restarted, or is on a host in trouble.
+func affectedByFailure(s *ledger.State, vm *ledger.VM, now time.Time) bool {
 	if vm == nil {
 		return false
 	}
@@ -50,9 +50,9 @@ func inFailure(s *ledger.State, vm *ledger.VM, now time.Time) bool {
 
 // prepared is a notice that has been converted to an event, but not sent yet.
 type prepared struct {
-	event notify.Event
-	alarm bool
-	step  bool
+	event        notify.Event
+	alarm        bool
+	intermediate bool
 }
 
 // prepare converts a notice to an event, and chooses its audience. Call it before the notice's commands are
@@ -60,10 +60,10 @@ type prepared struct {
 func (ns *Sender) prepare(n recovery.Notice) prepared {
 	p := prepared{event: ns.noticeEvent(n), alarm: n.Alarm}
 	ns.view(func(s *ledger.State) {
-		p.step = isStep(s, n, time.Now())
+		p.intermediate = isIntermediateStep(s, n, time.Now())
 		repeats := time.Since(s.AlarmSentAt(p.event.ID)) < time.Duration(ns.remindEvery.Load())
-		if s.Level >= ledger.FailuresLevel && (p.step || repeats) || p.event.Hold == haven.HoldGrace {
-			p.event.Audience = notify.OnlyAll
+		if s.Level >= ledger.FailuresLevel && (p.intermediate || repeats) || p.event.Hold == haven.HoldGrace {
+			p.event.Audience = notify.OnlyDetailed
 		}
 	})
 	return p
@@ -79,7 +79,7 @@ func (ns *Sender) deliver(p prepared) {
 	}
 	ns.d.Log.Log(context.Background(), level, "notice", "kind", e.Kind, "host", e.Host, "vm", e.VM, "incident", e.Incident, "text", e.Text, "do", e.Do)
 	ns.Notify(e)
-	if ns.d.Notifier != nil && e.Audience == notify.Everyone && !p.step && ns.kinds.Lookup(e.Kind).Ongoing {
+	if ns.d.Notifier != nil && e.Audience == notify.Everyone && !p.intermediate && ns.kinds.Lookup(e.Kind).Ongoing {
 		ns.mu.Lock()
 		ns.alarms = append(ns.alarms[max(0, len(ns.alarms)-maxAlarms+1):], e.ID)
 		ns.mu.Unlock()

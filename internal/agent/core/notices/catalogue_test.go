@@ -49,9 +49,9 @@ func TestEveryNoticeIsInTheCatalogue(t *testing.T) {
 		notify.KindPathLost, notify.KindPathsOK, notify.KindRollPaused, notify.KindRollDone, notify.KindClusterStarts,
 		notify.KindAdmission, notify.KindUncheckedStart, notify.KindClusterOutage, notify.KindClusterBack,
 		notify.KindTest, notify.KindSummary, notify.KindOperator, notify.KindIsolated, notify.KindCutOff, notify.KindRejoined,
-		notify.KindNoQuorum, notify.KindQuorum, notify.KindImpostor, notify.KindReleases, notify.KindReleased, notify.KindHoldAlarm, notify.KindDeviceBad, notify.KindDeviceGood,
+		notify.KindNoQuorum, notify.KindQuorum, notify.KindImpostor, notify.KindStoppingVMs, notify.KindNoLongerStoppingVMs, notify.KindHoldAlarm, notify.KindDeviceBad, notify.KindDeviceGood,
 		notify.KindReloadBad, notify.KindWatchdogTrouble, notify.KindWatchdogWorks, notify.KindCapacityLost, notify.KindCapacityBack,
-		notify.KindCertificateEnds, notify.KindLedgerDiffers, notify.KindDataDir, notify.KindDataDirLow, notify.KindDataDirOK, notify.KindNotReady, notify.KindReady, notify.KindAutostartLost, notify.KindNeedsFullBackup, notify.KindLockReleaseFailed,
+		notify.KindCertificateExpires, notify.KindLedgerDiffers, notify.KindDataDir, notify.KindDataDirLow, notify.KindDataDirOK, notify.KindNotReady, notify.KindReady, notify.KindAutostartLost, notify.KindNeedsFullBackup, notify.KindLockReleaseFailed,
 	}
 	for name := range known {
 		if !given[name] && !slices.Contains(own, name) {

@@ -29,7 +29,7 @@ func (ns *Sender) Commit(ctx context.Context, cmds []ledger.Command, notices ...
 	if len(b.notices) == 0 {
 		return ns.d.Consensus.Commit(ctx, cmds...)
 	}
-	defer b.late.Store(true)
+	defer b.commitReturned.Store(true)
 	return ns.d.Consensus.CommitThen(ctx, cmds, func(results []error) { ns.sendApplied(b, results) })
 }
 
@@ -43,19 +43,19 @@ func isObservation(n recovery.Notice) bool {
 		"runs-twice", "vm-autostart-waits", "vm-firmware-replaced":
 		return true
 	case "held":
-		return n.About == "not-in-service"
+		return n.DedupKey == "not-in-service"
 	case "vm-failed": // A cloud manager's guest cannot be resumed, or keeps crashing.
-		return n.About == "resume" || n.Incident == "" && n.Do != ""
+		return n.DedupKey == "resume" || n.Incident == "" && n.Advice != ""
 	}
 	return false
 }
 
 // batch is the commands of one commit, and their notices.
 type batch struct {
-	cmds    []ledger.Command
-	notices []prepared
-	begun   time.Time
-	late    atomic.Bool // set once Commit has returned
+	cmds           []ledger.Command
+	notices        []prepared
+	begun          time.Time
+	commitReturned atomic.Bool // set once Commit has returned
 }
 
 // sendApplied sends the notices of a batch, given the ledger's results for its first commands.
@@ -72,14 +72,14 @@ func (ns *Sender) sendApplied(b *batch, results []error) {
 	}
 	ns.lateMu.Lock()
 	defer ns.lateMu.Unlock()
-	maps.DeleteFunc(ns.sentLate, func(_ string, at time.Time) bool { return time.Since(at) > consensus.AwaitFor })
+	maps.DeleteFunc(ns.sentLate, func(_ string, at time.Time) bool { return time.Since(at) > consensus.AwaitEntryTimeout })
 	due := slices.DeleteFunc(b.notices, func(p prepared) bool {
 		// A decision that was made again while its first commit was under way has the same notice.
 		repeated := !ns.sentLate[p.event.ID].Before(b.begun)
 		return repeated || unopened[p.event.Incident] || results == nil && !p.alarm
 	})
 	for _, p := range due {
-		if b.late.Load() {
+		if b.commitReturned.Load() {
 			ns.sentLate[p.event.ID] = time.Now()
 		}
 		ns.deliver(p)

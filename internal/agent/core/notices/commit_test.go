@@ -27,11 +27,11 @@ func TestNoticesAfterALateCommit(t *testing.T) {
 		ns.d.Ledger = ledger.NewStore()
 		begin := func(id haven.IncidentID) *batch {
 			return &batch{begun: time.Now(), cmds: []ledger.Command{ledger.OpenIncident{ID: id}, ledger.AdvanceRoll{}}, notices: []prepared{
-				ns.prepare(recovery.Notice{Kind: "held", Incident: id}), ns.prepare(recovery.Notice{Kind: "roll-paused", About: string(id)}),
+				ns.prepare(recovery.Notice{Kind: "held", Incident: id}), ns.prepare(recovery.Notice{Kind: "roll-paused", DedupKey: string(id)}),
 			}}
 		}
 		first, second := begin("i1"), begin(c.incident)
-		first.late.Store(true)
+		first.commitReturned.Store(true)
 		ns.sendApplied(first, []error{nil, nil})
 		ns.sendApplied(second, c.results)
 		var got []string

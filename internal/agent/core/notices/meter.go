@@ -11,18 +11,18 @@ type Meter struct {
 	sent, failed, dropped *prom.Counter
 	queued                *prom.Gauge
 
-	mu   sync.Mutex
-	lost map[string]uint64
+	mu          sync.Mutex
+	lastDropped map[string]uint64
 }
 
 // NewMeter registers the metrics of notifications.
 func NewMeter(m *prom.Metrics) *Meter {
 	return &Meter{
-		sent:    m.Counter("notifications_sent_total", "Notifications delivered, by target.", "target"),
-		failed:  m.Counter("notifications_failed_total", "Failed attempts to send a notification, by target.", "target"),
-		dropped: m.Counter("notifications_dropped_total", "Events that were dropped and never sent, by target.", "target"),
-		queued:  m.Gauge("notifications_queued", "Events that wait to be sent, by target.", "target"),
-		lost:    map[string]uint64{},
+		sent:        m.Counter("notifications_sent_total", "Notifications delivered, by target.", "target"),
+		failed:      m.Counter("notifications_failed_total", "Failed attempts to send a notification, by target.", "target"),
+		dropped:     m.Counter("notifications_dropped_total", "Events that were dropped and never sent, by target.", "target"),
+		queued:      m.Gauge("notifications_queued", "Events that wait to be sent, by target.", "target"),
+		lastDropped: map[string]uint64{},
 	}
 }
 
@@ -37,8 +37,8 @@ func (n *Meter) Queued(target string, waiting int, dropped uint64) {
 	n.queued.Set(float64(waiting), target)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.dropped.Add(float64(dropped-min(dropped, n.lost[target])), target) // A target that is added again counts from 0.
-	n.lost[target] = dropped
+	n.dropped.Add(float64(dropped-min(dropped, n.lastDropped[target])), target) // A target that is added again counts from 0.
+	n.lastDropped[target] = dropped
 }
 
 // newNoticeCounter registers the metric that counts notices.

@@ -65,8 +65,8 @@ func (ns *Sender) VMName(id haven.VMID) (name string) {
 
 // holdOf returns the hold reason that n.About names, or "" if it names no known hold.
 func holdOf(n recovery.Notice) string {
-	reason, _, _ := strings.Cut(strings.TrimPrefix(n.About, "vms/"), "/")
-	if holds.Of(reason).Ends == "" {
+	reason, _, _ := strings.Cut(strings.TrimPrefix(n.DedupKey, "vms/"), "/")
+	if holds.Of(reason).EndedBy == "" {
 		return ""
 	}
 	return reason
@@ -80,24 +80,24 @@ const newMasterFor = 10 * time.Second
 func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 	k := ns.kinds.Lookup(n.Kind)
 	e := notify.Event{
-		ID:   notify.NewID(n.Kind, string(n.Incident), string(n.Host), string(n.VM), n.About),
-		Kind: n.Kind, Severity: k.Severity, Host: n.Host, VM: n.VM, Incident: n.Incident, Title: n.Title, Do: n.Do,
+		ID:   notify.NewID(n.Kind, string(n.Incident), string(n.Host), string(n.VM), n.DedupKey),
+		Kind: n.Kind, Severity: k.Severity, Host: n.Host, VM: n.VM, Incident: n.Incident, Title: n.Title, Do: n.Advice,
 	}
 	e.Text, e.VMName = n.Text, ns.VMName(n.VM)
 	switch {
 	case !n.Alarm && e.Severity == notify.Critical:
 		e.Severity = notify.Info // such as the hold of a start-up grace
 	case n.Alarm && e.Severity == notify.Info,
-		n.Alarm && (n.Kind == "held" && needsOperator(n.About) || n.Kind == "vm-held" && n.About == haven.HoldNeedsOperator):
+		n.Alarm && (n.Kind == "held" && needsOperator(n.DedupKey) || n.Kind == "vm-held" && n.DedupKey == haven.HoldNeedsOperator):
 		e.Severity++
 	}
 	if k.Class == notify.ClassHold {
 		e.Hold = holdOf(n)
 	}
-	if strings.HasPrefix(n.About, "vms/") {
+	if strings.HasPrefix(n.DedupKey, "vms/") {
 		e.Title = "VMs are still on hold: " + plain.HoldTitle(e.Hold)
 	}
-	since, master := ns.d.Consensus.MasterFor()
+	since, master := ns.d.Consensus.TimeAsMaster()
 	cold := ns.d.Consensus.ColdStart()
 	e.Reminder = k.Class == notify.ClassHold && n.Kind != recovery.KindActionRequired && k.Ongoing && master && !cold && since < newMasterFor
 	return k.Complete(e)

@@ -19,11 +19,11 @@ const maxNamed = 5
 // host does not answer, although it answers at another.
 type reports map[peer.LostPath][]haven.HostID
 
-// gather returns the lost paths between hosts that report to this master. more is true if it left out a path
+// reportedLostPaths returns the lost paths between hosts that report to this master. more is true if it left out a path
 // because the host at the far end does not report.
-func (m *Monitor) gather() (all reports, more bool) {
+func (m *Monitor) reportedLostPaths() (all reports, more bool) {
 	all = reports{}
-	connected := m.d.Evidence.Connected(time.Now().Add(-m.d.Hosts.ConnectedFor()))
+	connected := m.d.Evidence.Connected(time.Now().Add(-m.d.Hosts.ConnectedTimeout()))
 	for _, from := range connected {
 		r := m.d.Evidence.ReportOf(from)
 		if r == nil {
@@ -40,10 +40,10 @@ func (m *Monitor) gather() (all reports, more bool) {
 	return all, more
 }
 
-// blamed returns the lost paths that point to the likely fault, sorted. A host whose own link is dead reports
+// likelyFaults returns the lost paths that point to the likely fault, sorted. A host whose own link is dead reports
 // its paths to all other hosts as lost, although those hosts are healthy. A path is therefore left out if
 // every host that reports it has an address that even more hosts report as lost.
-func (r reports) blamed() []peer.LostPath {
+func (r reports) likelyFaults() []peer.LostPath {
 	reported := map[haven.HostID]int{}
 	for p, by := range r {
 		reported[p.Host] = max(reported[p.Host], len(by))
@@ -56,8 +56,8 @@ func (r reports) blamed() []peer.LostPath {
 
 // Warning returns the hosts that have lost a path, and a description. Only the master knows them.
 func (m *Monitor) Warning() (hosts []haven.HostID, text string) {
-	all, _ := m.gather()
-	return describe(all.blamed())
+	all, _ := m.reportedLostPaths()
+	return describe(all.likelyFaults())
 }
 
 func describe(lost []peer.LostPath) (hosts []haven.HostID, text string) {
@@ -66,7 +66,7 @@ func describe(lost []peer.LostPath) (hosts []haven.HostID, text string) {
 		hosts, addresses = append(hosts, p.Host), append(addresses, p.Address.String())
 	}
 	slices.Sort(hosts)
-	return slices.Compact(hosts), "no answer at " + plain.JoinSome(addresses, maxNamed) + "; the agents use another network path"
+	return slices.Compact(hosts), "no answer at " + plain.JoinAtMost(addresses, maxNamed) + "; the agents use another network path"
 }
 
 // alarm decides when to notify operators of lost paths. One failure reaches the master in many reports, so
@@ -108,15 +108,15 @@ func (m *Monitor) notify(a *alarm) {
 		*a = alarm{}
 		return
 	}
-	all, more := m.gather()
-	lost := all.blamed()
+	all, more := m.reportedLostPaths()
+	lost := all.likelyFaults()
 	e := notify.Event{Kind: a.step(lost, more), Text: "Every host answers at all its addresses again"}
 	switch e.Kind {
 	case "":
 		return
 	case notify.KindPathLost:
 		hosts, text := describe(lost)
-		e.Text = fmt.Sprintf("%s: %s", plain.JoinSome(hosts, maxNamed), text)
+		e.Text = fmt.Sprintf("%s: %s", plain.JoinAtMost(hosts, maxNamed), text)
 	}
 	e.ID = notify.NewID(e.Kind, string(m.d.Host), time.Now().UTC().Format(time.RFC3339))
 	m.d.Notices.Notify(e)

@@ -46,7 +46,7 @@ func (m *Monitor) Follow(ctx context.Context) error {
 		case <-restart:
 			// Restart only if the agent can start with the new address. Otherwise keep running, so that corrected
 			// settings can still reach this host.
-			if m.d.Settings.Saved() && !Missing(m.d.Net, self.Address) && m.d.Leaving() == haven.LeaveNone {
+			if m.d.Settings.Saved() && !AddressUnassigned(m.d.Net, self.Address) && m.d.Leaving() == haven.LeaveNone {
 				m.leave(ctx, self.Address)
 				return ErrNewAddress
 			}
@@ -63,8 +63,8 @@ func (m *Monitor) leave(ctx context.Context, next netip.Addr) {
 	}
 }
 
-// Missing reports whether addr is assigned to none of this host's interfaces.
-func Missing(net netx.Stack, addr netip.Addr) bool {
+// AddressUnassigned reports whether addr is assigned to none of this host's interfaces.
+func AddressUnassigned(net netx.Stack, addr netip.Addr) bool {
 	socket, err := net.ListenPacket("udp", members.HostPort(addr, 0))
 	if err == nil {
 		_ = socket.Close() // It was never used.

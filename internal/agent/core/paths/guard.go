@@ -41,14 +41,14 @@ func (m *Monitor) Guard(ctx context.Context, p *settings.Proposal) error {
 	}
 	switch {
 	case len(moved) > 1:
-		return api.Refused("the first addresses of %s cannot change together, because their agents restart: change one at a time with 'haven host set-address'", plain.JoinSome(moved, maxNamed))
+		return api.Refused("the first addresses of %s cannot change together, because their agents restart: change one at a time with 'haven host set-address'", plain.JoinAtMost(moved, maxNamed))
 	case len(moved) == 1 && m.d.Ledger.Level() < readdressLevel:
 		return api.Refused("the address of %s cannot change while some agents are of an older version: upgrade all hosts first", moved[0])
-	case len(moved) == 1 && leavesCut(p.Old.Hosts[moved[0]], p.New.Hosts[moved[0]]):
+	case len(moved) == 1 && escapesStorageFence(p.Old.Hosts[moved[0]], p.New.Hosts[moved[0]]):
 		return api.Refused("%s may still reach its storage from %s, which a storage cut would then miss: first add that address to hosts.%[1]s.storage_addresses",
 			moved[0], p.Old.Hosts[moved[0]].Address)
 	case len(moved) == 1:
-		p.Warnings = append(p.Warnings, m.consequences(moved[0])...)
+		p.Warnings = append(p.Warnings, m.readdressWarnings(moved[0])...)
 	}
 	if p.Force {
 		return nil
@@ -67,14 +67,14 @@ func (m *Monitor) Guard(ctx context.Context, p *settings.Proposal) error {
 	return nil
 }
 
-// leavesCut reports whether storage fencing would no longer block a host's old address. Storage sessions that
+// escapesStorageFence reports whether storage fencing would no longer block a host's old address. Storage sessions that
 // are already open keep using that address, so the host could still write after it was fenced (P1).
-func leavesCut(old, next config.Host) bool {
+func escapesStorageFence(old, next config.Host) bool {
 	return len(next.Fencing.Storage) > 0 && !slices.Contains(next.StorageAddresses, old.Address)
 }
 
-// consequences returns the warnings for a change of a host's first address.
-func (m *Monitor) consequences(host haven.HostID) []string {
+// readdressWarnings returns the warnings for a change of a host's first address.
+func (m *Monitor) readdressWarnings(host haven.HostID) []string {
 	all := []string{fmt.Sprintf("the agent of %s restarts to use its new address; its VMs keep running", host)}
 	m.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if s.Signer == nil {
@@ -88,7 +88,7 @@ func (m *Monitor) consequences(host haven.HostID) []string {
 		}
 	}
 	if len(away) > 0 {
-		all = append(all, "these hosts are away, and can return only while some host keeps an address that they know: "+plain.JoinSome(away, maxNamed))
+		all = append(all, "these hosts are away, and can return only while some host keeps an address that they know: "+plain.JoinAtMost(away, maxNamed))
 	}
 	return all
 }
@@ -124,6 +124,6 @@ func (m *Monitor) connect(ctx context.Context, addr netip.Addr, port int) error 
 
 // ServeMissing returns those of the addresses that this host does not have.
 func (m *Monitor) ServeMissing(_ context.Context, _ haven.HostID, q peer.Addresses) (peer.Addresses, error) {
-	q.Addresses = slices.DeleteFunc(q.Addresses, func(addr netip.Addr) bool { return !Missing(m.d.Net, addr) })
+	q.Addresses = slices.DeleteFunc(q.Addresses, func(addr netip.Addr) bool { return !AddressUnassigned(m.d.Net, addr) })
 	return q, nil
 }

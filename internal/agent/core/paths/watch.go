@@ -41,8 +41,8 @@ func (m *Monitor) Run(ctx context.Context) {
 	}
 }
 
-// watched returns the hosts whose paths this one checks.
-func (m *Monitor) watched(cfg *config.Config) []haven.HostID {
+// watchedHosts returns the hosts whose paths this one checks.
+func (m *Monitor) watchedHosts(cfg *config.Config) []haven.HostID {
 	if len(cfg.Hosts[m.d.Host].OtherAddresses) == 0 {
 		return nil
 	}
@@ -61,24 +61,24 @@ func (m *Monitor) watched(cfg *config.Config) []haven.HostID {
 
 func (m *Monitor) checkAll(ctx context.Context) []result {
 	cfg := m.d.Config.Current()
-	hosts := m.watched(cfg)
+	hosts := m.watchedHosts(cfg)
 	results := make([]result, len(hosts))
 	var checks sync.WaitGroup
 	for i, id := range hosts {
 		checks.Go(func() {
 			to := cfg.Hosts[id]
 			failed, ok := m.d.Stack.Check(ctx, to.Address)
-			results[i] = result{host: id, addresses: to.Addresses(), failed: unexpected(cfg.Hosts[m.d.Host], to, failed), answered: ok}
+			results[i] = result{host: id, addresses: to.Addresses(), failed: unexpectedFailures(cfg.Hosts[m.d.Host], to, failed), answered: ok}
 		})
 	}
 	checks.Wait()
 	return results
 }
 
-// unexpected returns failed, the addresses of host to that host from cannot reach, if they indicate a fault.
+// unexpectedFailures returns failed, the addresses of host to that host from cannot reach, if they indicate a fault.
 // It returns nil if from reaches at least as many addresses as it has itself. For example, a witness that is
 // not on the storage network is not expected to reach addresses there.
-func unexpected(from, to config.Host, failed []netip.Addr) []netip.Addr {
+func unexpectedFailures(from, to config.Host, failed []netip.Addr) []netip.Addr {
 	if len(to.OtherAddresses)-len(failed) >= len(from.OtherAddresses) {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (m *Monitor) Examine(ctx context.Context, host haven.HostID) []netip.Addr {
 			failed = append(failed, addr)
 		}
 	}
-	return unexpected(cfg.Hosts[m.d.Host], to, failed)
+	return unexpectedFailures(cfg.Hosts[m.d.Host], to, failed)
 }
 
 // result is one check of the paths to a host.

@@ -43,10 +43,10 @@ func TestHistory(t *testing.T) {
 
 func TestNetworkThatAHostIsNotOn(t *testing.T) {
 	two, three := config.Host{OtherAddresses: make([]netip.Addr, 1)}, config.Host{OtherAddresses: make([]netip.Addr, 2)}
-	if got := unexpected(two, three, make([]netip.Addr, 1)); len(got) != 0 {
+	if got := unexpectedFailures(two, three, make([]netip.Addr, 1)); len(got) != 0 {
 		t.Error("a host with two networks misses the third")
 	}
-	if got := unexpected(two, three, make([]netip.Addr, 2)); len(got) == 0 {
+	if got := unexpectedFailures(two, three, make([]netip.Addr, 2)); len(got) == 0 {
 		t.Error("a host with two networks is content with one path")
 	}
 }
@@ -88,7 +88,7 @@ func TestOnlyHostsWithDeadLinksAreNamed(t *testing.T) {
 				}
 			}
 		}
-		if hosts, _ := describe(r.blamed()); fmt.Sprint(hosts) != want {
+		if hosts, _ := describe(r.likelyFaults()); fmt.Sprint(hosts) != want {
 			t.Errorf("%d dead links: got %v, want %s", dead, hosts, want)
 		}
 	}

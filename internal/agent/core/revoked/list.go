@@ -44,8 +44,8 @@ type Deps struct {
 type List struct {
 	d *Deps
 
-	differs chan haven.HostID // a master that has another list
-	unsaved chan struct{}
+	exchangeWith chan haven.HostID // a master that has another list
+	unsaved      chan struct{}
 
 	mu  sync.Mutex
 	all pki.Revocations
@@ -54,7 +54,7 @@ type List struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *List {
-	return &List{d: &d, differs: make(chan haven.HostID, 1), unsaved: make(chan struct{}, 1)}
+	return &List{d: &d, exchangeWith: make(chan haven.HostID, 1), unsaved: make(chan struct{}, 1)}
 }
 
 // All returns the revocations.
@@ -100,14 +100,14 @@ func (l *List) merge(more pki.Revocations) (changed bool) {
 	return true
 }
 
-// Follow compares the checksum in a master's answer to a report with that of this host's list. If they differ,
+// CompareWithMaster compares the checksum in a master's answer to a report with that of this host's list. If they differ,
 // it makes Run exchange lists with the master. It does not block.
-func (l *List) Follow(master haven.HostID, sum string) {
+func (l *List) CompareWithMaster(master haven.HostID, sum string) {
 	if sum == l.Sum() {
 		return
 	}
 	select {
-	case l.differs <- master:
+	case l.exchangeWith <- master:
 	default:
 	}
 }
@@ -125,7 +125,7 @@ func (l *List) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changed:
-		case master := <-l.differs:
+		case master := <-l.exchangeWith:
 			l.exchange(ctx, master)
 		}
 	}

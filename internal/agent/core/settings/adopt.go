@@ -25,12 +25,12 @@ import (
 // adopt moves the settings from files into the ledger. It commits the master's configuration file and secret
 // files as version 1, provided that every host has identical ones.
 func (st *Store) adopt(ctx context.Context, q Request) (client.SettingsResult, error) {
-	release, err := acquire(ctx, st.changing)
+	release, err := acquire(ctx, st.changeLock)
 	if err != nil {
 		return client.SettingsResult{}, err
 	}
 	defer release()
-	switch base, err := st.current(ctx); {
+	switch base, err := st.baseForChange(ctx); {
 	case err != nil:
 		return client.SettingsResult{}, err
 	case base != nil:
@@ -52,17 +52,17 @@ func (st *Store) adopt(ctx context.Context, q Request) (client.SettingsResult, e
 		return client.SettingsResult{}, err
 	}
 	p.warnOfAdoption()
-	return st.carryOut(ctx, p)
+	return st.commitProposal(ctx, p)
 }
 
 // warnOfAdoption adds warnings about sensitive values that the ledger will hold unencrypted, and about programs
 // that are allowed only because the configuration file still names them.
 func (p *Proposal) warnOfAdoption() {
 	if keys := maskedKeys(p.Cache.Settings); len(keys) > 0 {
-		p.Warnings = append(p.Warnings, "the ledger and its backups hold these values in clear; check that none contains a credential: "+plain.JoinSome(keys, maxNamed))
+		p.Warnings = append(p.Warnings, "the ledger and its backups hold these values in clear; check that none contains a credential: "+plain.JoinAtMost(keys, maxNamed))
 	}
 	if len(p.New.AllowedByFileOnly()) > 0 {
-		p.Warnings = append(p.Warnings, p.New.BeforeTrimmingFile())
+		p.Warnings = append(p.Warnings, p.New.FileTrimmingAdvice())
 	}
 }
 
@@ -83,7 +83,7 @@ func (st *Store) checkLevel(cfg *config.Config) error {
 	if len(old) == 0 {
 		return fmt.Errorf("the ledger is about to reach level %d, which settings need: %w", ledger.SettingsLevel, haven.ErrUnavailable)
 	}
-	return api.Refused("settings need ledger level %d: first upgrade Haven and start the agent on %s", ledger.SettingsLevel, plain.JoinSome(old, maxNamed))
+	return api.Refused("settings need ledger level %d: first upgrade Haven and start the agent on %s", ledger.SettingsLevel, plain.JoinAtMost(old, maxNamed))
 }
 
 // secretFiles holds the content of secret files by path. One that cannot be read has the zero value.
@@ -114,7 +114,7 @@ func (f secretFiles) digests(salt []byte) map[string]string {
 // ServeFiles describes this host's configuration file and secret files to the master.
 func (st *Store) ServeFiles(_ context.Context, _ haven.HostID, q peer.FilesRequest) (peer.Files, error) {
 	cfg := st.d.Config.Current()
-	f := peer.Files{Shared: cfg.Shared(), Problem: st.fileProblem(cfg)}
+	f := peer.Files{Shared: cfg.SectionFingerprints(), Problem: st.fileProblem(cfg)}
 	if digests := readSecretFiles(cfg.Settings()).digests(q.Salt); evidence.Fingerprint(digests) != q.Expect {
 		f.Secrets = digests
 	}
@@ -128,7 +128,7 @@ func (st *Store) fileProblem(running *config.Config) string {
 	}
 	switch file, err := st.configDisk.read(st.d.ReadFile); {
 	case err != nil:
-		return "its file is not valid: " + brief(err)
+		return "its file is not valid: " + problemsOnOneLine(err)
 	case file.Fingerprint() != running.Fingerprint():
 		return "its file was edited after its agent started; restart havend there"
 	}
@@ -138,7 +138,7 @@ func (st *Store) fileProblem(running *config.Config) string {
 // compareFiles returns how each host differs from the master.
 func (st *Store) compareFiles(ctx context.Context, cfg *config.Config, files secretFiles) findings {
 	q := peer.FilesRequest{Salt: []byte(rand.Text())}
-	shared, digests := cfg.Shared(), files.digests(q.Salt)
+	shared, digests := cfg.SectionFingerprints(), files.digests(q.Salt)
 	q.Expect = evidence.Fingerprint(digests)
 	return askAll(ctx, cfg.HostIDs(), func(ctx context.Context, id haven.HostID) string {
 		f, err := st.d.Peers.SettingsFiles.Call(ctx, id, q)
@@ -148,9 +148,9 @@ func (st *Store) compareFiles(ctx context.Context, cfg *config.Config, files sec
 		case f.Problem != "":
 			return clip(f.Problem)
 		case len(sections) > 0:
-			return "its file differs in " + plain.JoinSome(sections, maxNamed)
+			return "its file differs in " + plain.JoinAtMost(sections, maxNamed)
 		case f.Secrets != nil:
-			return "these files differ there or cannot be read: " + plain.JoinSome(differing(digests, f.Secrets), maxNamed)
+			return "these files differ there or cannot be read: " + plain.JoinAtMost(differing(digests, f.Secrets), maxNamed)
 		}
 		return ""
 	})

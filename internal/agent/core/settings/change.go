@@ -37,8 +37,8 @@ type Request struct {
 	Force, DryRun, Test bool
 	// Origin tells guards who asks; it is empty for the routes of this package.
 	Origin string
-	// With are commands for the same log entry; see [ledger.ChangeSettings].
-	With []ledger.Command
+	// ExtraCommands are commands for the same log entry; see [ledger.ChangeSettings].
+	ExtraCommands []ledger.Command
 
 	rollback uint64 // the version to return to
 }
@@ -68,7 +68,7 @@ type Guard func(ctx context.Context, p *Proposal) error
 // Change validates a request and commits it as a new version, which is in force at the master when
 // it returns. If ctx belongs to an operator's request, the audit entry is committed with it.
 func (st *Store) Change(ctx context.Context, q Request) (client.SettingsResult, error) {
-	release, err := acquire(ctx, st.changing)
+	release, err := acquire(ctx, st.changeLock)
 	if err != nil {
 		return client.SettingsResult{}, err
 	}
@@ -77,12 +77,12 @@ func (st *Store) Change(ctx context.Context, q Request) (client.SettingsResult, 
 	if err != nil {
 		return client.SettingsResult{}, err
 	}
-	return st.carryOut(ctx, p)
+	return st.commitProposal(ctx, p)
 }
 
 // Prepare validates a request as a dry run does, and returns what it would lead to.
 func (st *Store) Prepare(ctx context.Context, q Request) (*Proposal, error) {
-	release, err := acquire(ctx, st.changing)
+	release, err := acquire(ctx, st.changeLock)
 	if err != nil {
 		return nil, err
 	}
@@ -91,9 +91,9 @@ func (st *Store) Prepare(ctx context.Context, q Request) (*Proposal, error) {
 	return st.prepare(ctx, q)
 }
 
-// current returns the ledger's settings to a master that is about to change them. The caller holds
+// baseForChange returns the ledger's settings to a master that is about to change them. The caller holds
 // st.changing.
-func (st *Store) current(ctx context.Context) (*document, error) {
+func (st *Store) baseForChange(ctx context.Context) (*document, error) {
 	if st.d.Consensus.Leading() == nil {
 		return nil, haven.ErrNotMaster
 	}
@@ -106,8 +106,8 @@ func (st *Store) current(ctx context.Context) (*document, error) {
 	return st.committed(), nil
 }
 
-// carryOut commits a proposal, unless it is a dry run or changes nothing.
-func (st *Store) carryOut(ctx context.Context, p *Proposal) (client.SettingsResult, error) {
+// commitProposal commits a proposal, unless it is a dry run or changes nothing.
+func (st *Store) commitProposal(ctx context.Context, p *Proposal) (client.SettingsResult, error) {
 	r := client.SettingsResult{Version: p.Version - 1, Changes: p.Changes, Secrets: p.secretNames(), Warnings: p.Warnings}
 	if p.DryRun || p.empty() {
 		return r, nil
@@ -119,7 +119,7 @@ func (st *Store) carryOut(ctx context.Context, p *Proposal) (client.SettingsResu
 	c := ledger.ChangeSettings{
 		Base: p.base.identity().Stamp, Kind: p.kind, By: p.By, Reason: p.Reason, At: time.Now(), SettingsEdit: editTo(old, p.Cache),
 	}
-	if err := st.commit(ctx, c, p.With); err != nil {
+	if err := st.commit(ctx, c, p.ExtraCommands); err != nil {
 		return client.SettingsResult{}, err
 	}
 	r.Version, r.Committed = p.Version, true
@@ -142,7 +142,9 @@ func (st *Store) commit(ctx context.Context, c ledger.ChangeSettings, with []led
 }
 
 // empty reports whether there is nothing to commit.
-func (p *Proposal) empty() bool { return len(p.Changes)+len(p.ChangedSecrets)+len(p.With) == 0 }
+func (p *Proposal) empty() bool {
+	return len(p.Changes)+len(p.ChangedSecrets)+len(p.ExtraCommands) == 0
+}
 
 func (p *Proposal) secretNames() (names []string) {
 	for _, ref := range p.ChangedSecrets {
@@ -168,5 +170,5 @@ func (q Request) summary() string {
 	case q.Replace:
 		return "all settings"
 	}
-	return plain.JoinSome(keys, maxNamed)
+	return plain.JoinAtMost(keys, maxNamed)
 }

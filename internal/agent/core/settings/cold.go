@@ -58,7 +58,7 @@ func fetchAt(ctx context.Context, addr netip.AddrPort, stack netx.Stack, creds *
 	if err != nil {
 		return nil, err
 	}
-	if d := received(m, nil); d != nil {
+	if d := documentFromMessage(m, nil); d != nil {
 		return d, nil
 	}
 	return nil, fmt.Errorf("version %d does not match its digest", m.ID.Version)
@@ -73,7 +73,7 @@ func DropHosts(cfg *config.Config, c config.Cache, self haven.HostID, hosts []ha
 		case id == self:
 			return c, fmt.Errorf("%s is this host", id)
 		case !slices.Contains(c.Settings.Hosts(), id):
-			return c, fmt.Errorf("%s is not in the host list, which has %s", id, plain.JoinSome(c.Settings.Hosts(), maxNamed))
+			return c, fmt.Errorf("%s is not in the host list, which has %s", id, plain.JoinAtMost(c.Settings.Hosts(), maxNamed))
 		}
 		keys = append(keys, config.HostKey(id, ""))
 	}
@@ -82,7 +82,7 @@ func DropHosts(cfg *config.Config, c config.Cache, self haven.HostID, hosts []ha
 		_, err = cfg.WithSettings(values, c.Version+1)
 	}
 	if err != nil {
-		return c, errors.New(brief(err))
+		return c, errors.New(problemsOnOneLine(err))
 	}
 	return config.Cache{Version: c.Version + 1, Generation: c.Generation + 1, Settings: values, Secrets: c.Secrets}, nil
 }

@@ -15,21 +15,21 @@ var errDiskHangs = errors.New("the file system does not answer")
 
 // disk runs file operations one at a time, so that a hung file system blocks at most one goroutine.
 type disk struct {
-	turn  chan struct{}
+	lock  chan struct{}
 	hangs atomic.Bool // the running call has exceeded diskTimeout
 }
 
-func newDisk() *disk { return &disk{turn: make(chan struct{}, 1)} }
+func newDisk() *disk { return &disk{lock: make(chan struct{}, 1)} }
 
 // do runs f and returns its result. After diskTimeout it returns errDiskHangs, and f continues in the background.
 func (k *disk) do(f func() error) error {
-	if k.hangs.Load() && len(k.turn) > 0 {
+	if k.hangs.Load() && len(k.lock) > 0 {
 		return errDiskHangs
 	}
 	limit := time.NewTimer(diskTimeout)
 	defer limit.Stop()
 	select {
-	case k.turn <- struct{}{}:
+	case k.lock <- struct{}{}:
 		k.hangs.Store(false)
 	case <-limit.C:
 		return errDiskHangs
@@ -37,7 +37,7 @@ func (k *disk) do(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		done <- f()
-		<-k.turn
+		<-k.lock
 	}()
 	select {
 	case err := <-done:

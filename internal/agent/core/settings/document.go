@@ -97,8 +97,8 @@ func (d *document) message(base *document) peer.Settings {
 	return m
 }
 
-// received is the inverse of message. It returns nil if the result does not have the message's ID.
-func received(m peer.Settings, base *document) *document {
+// documentFromMessage is the inverse of message. It returns nil if the result does not have the message's ID.
+func documentFromMessage(m peer.Settings, base *document) *document {
 	c := config.Cache{Version: m.ID.Version, Generation: m.ID.Generation, Seed: m.Seed, Settings: m.Values, Secrets: m.Secrets}
 	if m.Partial && base != nil {
 		c.Settings, c.Secrets = patched(base.Settings, m.Values), patched(base.Secrets, m.Secrets)

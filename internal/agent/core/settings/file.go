@@ -32,7 +32,7 @@ func (st *Store) checkFile() {
 	case errors.Is(err, errDiskHangs):
 		return // The last result stays (P5).
 	case err != nil:
-		problem = clip(brief(err))
+		problem = clip(problemsOnOneLine(err))
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()

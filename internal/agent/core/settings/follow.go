@@ -27,7 +27,7 @@ func (st *Store) State() peer.SettingsState {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return peer.SettingsState{
-		Runs: st.running.Load().identity(), Problem: cmp.Or(st.refusal, st.flaw), Restart: st.d.Config.Current().WaitsForRestart(),
+		Runs: st.running.Load().identity(), Problem: cmp.Or(st.notAppliedReason, st.runningProblem), Restart: st.d.Config.Current().WaitsForRestart(),
 		BadFile: st.badFile,
 	}
 }
@@ -40,7 +40,7 @@ func (st *Store) Facts() doctor.Settings {
 	s := st.State()
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	recent := !st.takenAt.IsZero() && time.Since(st.takenAt) < lagAfter
+	recent := !st.appliedAt.IsZero() && time.Since(st.appliedAt) < lagAfter
 	return doctor.Settings{Version: s.Runs.Version, Recent: recent, Problem: s.Problem, Restart: s.Restart}
 }
 
@@ -48,8 +48,8 @@ func (st *Store) Facts() doctor.Settings {
 func (st *Store) NoteMasterVersion(master haven.HostID, id peer.SettingsID) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if st.named != (named{master, id}) {
-		st.named = named{master, id}
+	if st.announced != (hostVersion{master, id}) {
+		st.announced = hostVersion{master, id}
 		st.wake()
 	}
 }
@@ -68,7 +68,7 @@ func (st *Store) Run(ctx context.Context) {
 	defer retry.Stop()
 	for {
 		changed := st.d.Ledger.Changed()
-		err := errors.Join(st.follow(ctx), st.recoverNewer(ctx))
+		err := errors.Join(st.applyLatest(ctx), st.recoverNewer(ctx))
 		if err != nil && ctx.Err() == nil {
 			st.d.Throttle.Warn(ctx, st.d.Log, "settings", "cannot follow the cluster's settings", "error", err)
 			changed = nil // Do not retry on every ledger change: they are frequent, and do not fix the error.
@@ -84,30 +84,30 @@ func (st *Store) Run(ctx context.Context) {
 	}
 }
 
-// wants reports whether a version should replace the one in force. A host never goes back to an
+// shouldApply reports whether a version should replace the one in force. A host never goes back to an
 // older version. If two versions have the same stamp (generation and version number) but differ
 // in content, the master's version wins.
-func (st *Store) wants(id peer.SettingsID, fromMaster bool) bool {
+func (st *Store) shouldApply(id peer.SettingsID, fromMaster bool) bool {
 	own := st.running.Load().identity()
 	return id.Version != 0 && id != own && (id.After(own.Stamp) || fromMaster && id.Stamp == own.Stamp)
 }
 
-func (st *Store) follow(ctx context.Context) error {
+func (st *Store) applyLatest(ctx context.Context) error {
 	st.mu.Lock()
-	n := st.named
+	n := st.announced
 	if n.id == st.running.Load().identity() {
-		st.refusal = "" // A recovery has dropped the version that was refused.
+		st.notAppliedReason = "" // A recovery has dropped the version that was refused.
 	}
 	st.mu.Unlock()
 	// A host that is still configured by its file may be replaying an old Raft log. It therefore applies the
 	// settings from its own copy of the ledger only if the master has announced the same version.
 	leads := st.d.Consensus.Leading() != nil
 	if d := st.committed(); d != nil && !n.id.After(d.id.Stamp) {
-		if confirmed := leads || d.id == n.id; (confirmed || st.Managed()) && st.wants(d.id, confirmed) {
+		if confirmed := leads || d.id == n.id; (confirmed || st.Managed()) && st.shouldApply(d.id, confirmed) {
 			return st.applyVersion(ctx, d, confirmed)
 		}
 	}
-	if leads || !st.wants(n.id, true) {
+	if leads || !st.shouldApply(n.id, true) {
 		return nil
 	}
 	d, err := st.fetch(ctx, n.host)
@@ -134,7 +134,7 @@ func (st *Store) fetch(ctx context.Context, from haven.HostID) (*document, error
 	if err != nil {
 		return nil, fmt.Errorf("fetch the settings from %s: %w", from, err)
 	}
-	d := received(m, base)
+	d := documentFromMessage(m, base)
 	if d == nil {
 		return nil, fmt.Errorf("fetch the settings from %s: version %d does not match its digest", from, m.ID.Version)
 	}
@@ -159,8 +159,8 @@ func (st *Store) ServeFetch(_ context.Context, _ haven.HostID, has peer.Settings
 	return d.message(nil), nil
 }
 
-// step is a cached message with the differences between two versions of the settings.
-type step struct {
+// versionDelta is a cached message with the differences between two versions of the settings.
+type versionDelta struct {
 	from    peer.SettingsID
 	message peer.Settings
 }
@@ -168,10 +168,10 @@ type step struct {
 // difference returns the message that updates base to d. It caches the last result, because after a change all
 // hosts ask for the same update.
 func (st *Store) difference(base, d *document) peer.Settings {
-	s := st.lastStep.Load()
+	s := st.lastDelta.Load()
 	if s == nil || s.from != base.id || s.message.ID != d.id {
-		s = &step{base.id, d.message(base)}
-		st.lastStep.Store(s)
+		s = &versionDelta{base.id, d.message(base)}
+		st.lastDelta.Store(s)
 	}
 	return s.message
 }
@@ -180,27 +180,27 @@ func (st *Store) difference(base, d *document) peer.Settings {
 // or a secret is unreadable, because stale settings are the greater risk. State reports such a failure, and
 // repair tries again.
 func (st *Store) applyVersion(ctx context.Context, d *document, fromMaster bool) error {
-	release, err := acquire(ctx, st.taking)
+	release, err := acquire(ctx, st.applyLock)
 	if err != nil {
 		return err
 	}
 	defer release()
-	if !st.wants(d.id, fromMaster) {
+	if !st.shouldApply(d.id, fromMaster) {
 		return nil
 	}
 	next, err := st.build(d)
 	if err != nil {
 		err = fmt.Errorf("cannot use version %d: %w", d.Version, err)
-		st.setProblem(&st.refusal, err)
+		st.setProblem(&st.notAppliedReason, err)
 		return err
 	}
 	flaw := st.save(d)
 	_, unreadable := st.openSecrets(d)
 	st.d.Config.Set(next)
-	st.setProblem(&st.flaw, errors.Join(flaw, unreadable))
+	st.setProblem(&st.runningProblem, errors.Join(flaw, unreadable))
 	st.mu.Lock()
 	st.previous.Store(st.running.Swap(d))
-	st.refusal, st.takenAt = "", time.Now()
+	st.notAppliedReason, st.appliedAt = "", time.Now()
 	st.mu.Unlock()
 	st.d.Log.Info("new settings are in force", "version", d.Version)
 	st.d.ReportSoon()
@@ -211,7 +211,7 @@ func (st *Store) applyVersion(ctx context.Context, d *document, fromMaster bool)
 func (st *Store) build(d *document) (*config.Config, error) {
 	next, err := st.d.Config.Current().WithSettings(d.Settings, d.Version)
 	if err != nil {
-		return nil, errors.New(brief(err))
+		return nil, errors.New(problemsOnOneLine(err))
 	}
 	if _, listed := next.Host(st.d.Host); !listed {
 		return nil, errors.New("this host is not in its host list")
@@ -257,19 +257,19 @@ func (st *Store) openSecrets(d *document) (changed bool, err error) {
 func (st *Store) Open() {
 	if d := st.running.Load(); d != nil {
 		_, err := st.openSecrets(d)
-		st.setProblem(&st.flaw, err)
+		st.setProblem(&st.runningProblem, err)
 	}
 }
 
 // repair saves the version in force and opens its secrets again, if either has failed.
 func (st *Store) repair(ctx context.Context) {
-	release, err := acquire(ctx, st.taking)
+	release, err := acquire(ctx, st.applyLock)
 	if err != nil {
 		return
 	}
 	defer release()
 	st.mu.Lock()
-	flawed := st.flaw != ""
+	flawed := st.runningProblem != ""
 	st.mu.Unlock()
 	if !flawed {
 		return
@@ -281,7 +281,7 @@ func (st *Store) repair(ctx context.Context) {
 			st.d.Config.Set(next)
 		}
 	}
-	st.setProblem(&st.flaw, errors.Join(st.save(d), unreadable))
+	st.setProblem(&st.runningProblem, errors.Join(st.save(d), unreadable))
 }
 
 // setProblem stores an error in a field that mu guards, and logs it if it is new.

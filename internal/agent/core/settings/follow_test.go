@@ -23,7 +23,7 @@ func TestHostNeverGoesBackToOlderSettings(t *testing.T) {
 		"older":                     {id(2, 4, "other"), false, false},
 		"of an older generation":    {id(1, 9, "other"), false, false},
 	} {
-		if master, other := st.wants(c.id, true), st.wants(c.id, false); master != c.fromMaster || other != c.fromPeer {
+		if master, other := st.shouldApply(c.id, true), st.shouldApply(c.id, false); master != c.fromMaster || other != c.fromPeer {
 			t.Errorf("%s: taken from the master: %t, from another host: %t", name, master, other)
 		}
 	}

@@ -29,12 +29,12 @@ func (st *Store) NoteHostVersion(host haven.HostID, s peer.SettingsState) peer.S
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if s.Runs == latest {
-		delete(st.behind, host)
-	} else if _, known := st.behind[host]; !known {
-		st.behind[host] = time.Now()
+		delete(st.behindSince, host)
+	} else if _, known := st.behindSince[host]; !known {
+		st.behindSince[host] = time.Now()
 	}
-	if s.Runs.After(latest.Stamp) && s.Runs.After(st.newer.id.Stamp) {
-		st.newer = named{host, s.Runs}
+	if s.Runs.After(latest.Stamp) && s.Runs.After(st.newerOnHost.id.Stamp) {
+		st.newerOnHost = hostVersion{host, s.Runs}
 		st.wake()
 	}
 	return latest
@@ -45,7 +45,7 @@ func (st *Store) NoteHostVersion(host haven.HostID, s peer.SettingsState) peer.S
 func (st *Store) Lag(host haven.HostID, s peer.SettingsState, now time.Time) (problem string, managed bool) {
 	latest := st.committed().identity()
 	st.mu.Lock()
-	since, behind := st.behind[host]
+	since, behind := st.behindSince[host]
 	st.mu.Unlock()
 	switch {
 	case s.Problem != "":
@@ -70,7 +70,7 @@ func (st *Store) Hosts() []client.HostSettings {
 	for _, id := range st.d.Config.Current().HostIDs() {
 		var s peer.SettingsState
 		r := st.d.Evidence.ReportOf(id)
-		silent := r == nil || now.Sub(r.At) > st.d.Hosts.ConnectedFor()
+		silent := r == nil || now.Sub(r.At) > st.d.Hosts.ConnectedTimeout()
 		switch {
 		case id == st.d.Host:
 			s, silent = st.State(), false
@@ -131,7 +131,7 @@ type findings map[string][]haven.HostID
 func (f findings) String() string {
 	var lines []string
 	for text, hosts := range f {
-		lines = append(lines, plain.JoinSome(hosts, maxNamed)+": "+text)
+		lines = append(lines, plain.JoinAtMost(hosts, maxNamed)+": "+text)
 	}
 	slices.Sort(lines)
 	if len(lines) > maxNamed {

@@ -55,8 +55,8 @@ type Deps struct {
 	CheckCuts func(next *config.Config) error
 	// ReportSoon triggers an early report to the master.
 	ReportSoon func()
-	// Waiting returns why the previous timing or a removed store still applies, or "".
-	Waiting func() string
+	// TransitionReason returns why the previous timing or a removed store still applies, or "".
+	TransitionReason func() string
 	// TestDevices tests the fence devices that a proposal changes.
 	TestDevices func(ctx context.Context, p *Proposal) error
 }
@@ -77,30 +77,30 @@ type Store struct {
 	d      *Deps
 	guards []Guard
 
-	changing chan struct{} // held while the master prepares and commits a version
-	taking   chan struct{} // held while this host saves and applies one
-	wakeups  chan struct{}
+	changeLock chan struct{} // held while the master prepares and commits a version
+	applyLock  chan struct{} // held while this host saves and applies one
+	wakeups    chan struct{}
 
 	dataDisk, configDisk *disk
 
-	running  atomic.Pointer[document] // nil while the file is in force
-	saved    atomic.Pointer[document] // what the cache has
-	previous atomic.Pointer[document] // what ran before; other hosts fetch the difference
-	inLedger atomic.Pointer[document] // see committed
-	lastStep atomic.Pointer[step]     // see difference
+	running   atomic.Pointer[document]     // nil while the file is in force
+	saved     atomic.Pointer[document]     // what the cache has
+	previous  atomic.Pointer[document]     // what ran before; other hosts fetch the difference
+	inLedger  atomic.Pointer[document]     // see committed
+	lastDelta atomic.Pointer[versionDelta] // see difference
 
-	mu      sync.Mutex
-	named   named  // the version that the master last announced
-	newer   named  // the newest version that a host runs and the ledger lacks
-	refusal string // why the latest version is not in force
-	flaw    string // what is wrong with the version in force: it is not saved, or a secret is unreadable
-	badFile string // why the agent would not start again; see WatchFile
-	takenAt time.Time
-	behind  map[haven.HostID]time.Time // since when each host has reported another version than the ledger's
+	mu               sync.Mutex
+	announced        hostVersion // the version that the master last announced
+	newerOnHost      hostVersion // the newest version that a host runs and the ledger lacks
+	notAppliedReason string      // why the latest version is not in force
+	runningProblem   string      // what is wrong with the version in force: it is not saved, or a secret is unreadable
+	badFile          string      // why the agent would not start again; see WatchFile
+	appliedAt        time.Time
+	behindSince      map[haven.HostID]time.Time // since when each host has reported another version than the ledger's
 }
 
-// named is a version of the settings, and a host that has it.
-type named struct {
+// hostVersion is a version of the settings, and a host that has it.
+type hostVersion struct {
 	host haven.HostID
 	id   peer.SettingsID
 }
@@ -108,8 +108,8 @@ type named struct {
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Store {
 	st := &Store{
-		d: &d, changing: make(chan struct{}, 1), taking: make(chan struct{}, 1), wakeups: make(chan struct{}, 1),
-		behind: map[haven.HostID]time.Time{}, dataDisk: newDisk(), configDisk: newDisk(),
+		d: &d, changeLock: make(chan struct{}, 1), applyLock: make(chan struct{}, 1), wakeups: make(chan struct{}, 1),
+		behindSince: map[haven.HostID]time.Time{}, dataDisk: newDisk(), configDisk: newDisk(),
 	}
 	if d.Cache != nil {
 		st.running.Store(newDocument(*d.Cache))

@@ -19,7 +19,7 @@ import (
 
 // prepare turns a request into a proposal that has passed all checks. The caller holds st.changing.
 func (st *Store) prepare(ctx context.Context, q Request) (*Proposal, error) {
-	base, err := st.current(ctx)
+	base, err := st.baseForChange(ctx)
 	switch {
 	case err != nil:
 		return nil, err
@@ -59,12 +59,12 @@ func (st *Store) prepare(ctx context.Context, q Request) (*Proposal, error) {
 	}
 	if !q.Force && (!q.DryRun || q.Test) {
 		if err := st.d.TestDevices(ctx, p); err != nil {
-			return nil, api.Refused("%s. Nothing was changed; if the device is down, --force skips this test", brief(err))
+			return nil, api.Refused("%s. Nothing was changed; if the device is down, --force skips this test", problemsOnOneLine(err))
 		}
 	}
 	// Check again: storage fencing may have cut off a host while the hosts and devices were being queried.
 	if err := st.d.CheckCuts(p.New); err != nil {
-		return nil, api.Refused("%s", brief(err))
+		return nil, api.Refused("%s", problemsOnOneLine(err))
 	}
 	return p, nil
 }
@@ -78,7 +78,7 @@ func conflict(now *document, base uint64) error {
 		now.Version, by, base)
 }
 
-func invalid(err error) error { return api.BadRequest(errors.New(brief(err))) }
+func invalid(err error) error { return api.BadRequest(errors.New(problemsOnOneLine(err))) }
 
 // edit applies the request's keys and values.
 func (q Request) edit(s config.Settings) (_ config.Settings, err error) {
@@ -90,7 +90,7 @@ func (q Request) edit(s config.Settings) (_ config.Settings, err error) {
 	}
 	switch s, err = s.Apply(configChanges(q.Changes)); {
 	case errors.Is(err, config.ErrConflict):
-		return nil, api.Refused("%s", brief(err))
+		return nil, api.Refused("%s", problemsOnOneLine(err))
 	case err != nil:
 		return nil, invalid(err)
 	}
@@ -147,23 +147,23 @@ func (q Request) authorize(changes []client.SettingChange) error {
 		return nil
 	}
 	return &client.Error{Problem: client.Problem{
-		Title: "not allowed", Status: http.StatusForbidden, Detail: fmt.Sprintf("changing %s needs the admin role", plain.JoinSome(guarded, maxNamed)),
+		Title: "not allowed", Status: http.StatusForbidden, Detail: fmt.Sprintf("changing %s needs the admin role", plain.JoinAtMost(guarded, maxNamed)),
 	}}
 }
 
 func (st *Store) guard(ctx context.Context, p *Proposal) error {
 	if err := errors.Join(config.CheckChange(p.Old, p.New), st.d.CheckCuts(p.New)); err != nil {
-		return api.Refused("%s", brief(err))
+		return api.Refused("%s", problemsOnOneLine(err))
 	}
 	// A removed store stays in use until its transition ends.
 	if err := config.CheckStores(st.d.Config.Current(), p.New); err != nil {
-		return api.Refused("%s", brief(err))
+		return api.Refused("%s", problemsOnOneLine(err))
 	}
 	if err := p.Old.Settings().CheckStoresKept(p.New.Settings()); err != nil && !p.Force {
 		return api.Refused("%s", err)
 	}
 	if keys := config.NeedsRestart(p.Old, p.New); len(keys) > 0 {
-		p.Warnings = append(p.Warnings, "each host applies these only when its agent restarts: "+plain.JoinSome(keys, maxNamed))
+		p.Warnings = append(p.Warnings, "each host applies these only when its agent restarts: "+plain.JoinAtMost(keys, maxNamed))
 	}
 	p.Warnings = append(p.Warnings, storeWarnings(p.Old.Heartbeat, p.New.Heartbeat)...)
 	for _, g := range st.guards {

@@ -30,7 +30,7 @@ func (st *Store) askHosts(ctx context.Context, p *Proposal) error {
 	hosts := slices.DeleteFunc(p.Old.HostIDs(), func(id haven.HostID) bool { _, stays := p.New.Host(id); return !stays })
 	found := askAll(ctx, hosts, func(ctx context.Context, id haven.HostID) string {
 		if id == st.d.Host {
-			return st.objection(ctx, p.base, p.Changes)
+			return st.refusalReason(ctx, p.base, p.Changes)
 		}
 		v, err := st.d.Peers.CheckSettings.Call(ctx, id, q)
 		if err != nil {
@@ -39,7 +39,7 @@ func (st *Store) askHosts(ctx context.Context, p *Proposal) error {
 		return clip(v.Refusal)
 	})
 	if silent := found[unanswered]; len(silent) > 0 {
-		p.Warnings = append(p.Warnings, "these hosts could not check the change: "+plain.JoinSome(silent, maxNamed))
+		p.Warnings = append(p.Warnings, "these hosts could not check the change: "+plain.JoinAtMost(silent, maxNamed))
 		delete(found, unanswered)
 	}
 	if len(found) > 0 {
@@ -69,11 +69,11 @@ func (st *Store) ServeCheck(ctx context.Context, from haven.HostID, q peer.Setti
 	if d == nil || d.id.Stamp != q.Base {
 		return peer.SettingsVerdict{}, fmt.Errorf("this host does not run version %d of the settings: %w", q.Base.Version, haven.ErrUnavailable)
 	}
-	return peer.SettingsVerdict{Refusal: st.objection(ctx, d, q.Changes)}, nil
+	return peer.SettingsVerdict{Refusal: st.refusalReason(ctx, d, q.Changes)}, nil
 }
 
-// objection returns why this host could not run a change of base, or "".
-func (st *Store) objection(ctx context.Context, base *document, changes []client.SettingChange) string {
+// refusalReason returns why this host could not run a change of base, or "".
+func (st *Store) refusalReason(ctx context.Context, base *document, changes []client.SettingChange) string {
 	if err := st.RereadAllowed(ctx); err != nil {
 		st.d.Log.Warn("cannot read allowed_programs again; the list in force stays", "error", err)
 	}
@@ -83,14 +83,14 @@ func (st *Store) objection(ctx context.Context, base *document, changes []client
 	}
 	values, err := base.Settings.Apply(configChanges(changes))
 	if err != nil {
-		return brief(err)
+		return problemsOnOneLine(err)
 	}
 	next, err := old.WithSettings(values, base.Version+1)
 	if err != nil {
-		return brief(err)
+		return problemsOnOneLine(err)
 	}
-	if refused := newPrograms(old.Refused(), next.Refused()); len(refused) > 0 {
-		return fmt.Sprintf("its haven.yaml does not allow %s: add that to allowed_programs there", plain.JoinSome(refused, maxNamed))
+	if refused := newPrograms(old.DisallowedPrograms(), next.DisallowedPrograms()); len(refused) > 0 {
+		return fmt.Sprintf("its haven.yaml does not allow %s: add that to allowed_programs there", plain.JoinAtMost(refused, maxNamed))
 	}
 	return ""
 }
@@ -106,7 +106,7 @@ func (st *Store) RereadAllowed(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 	defer cancel()
-	release, err := acquire(ctx, st.taking)
+	release, err := acquire(ctx, st.applyLock)
 	if err != nil {
 		return err
 	}

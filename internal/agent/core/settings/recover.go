@@ -16,7 +16,7 @@ func (st *Store) recoverNewer(ctx context.Context) error {
 	if _, ok := st.newerThanLedger(); !ok || st.d.Ledger.Level() < ledger.SettingsLevel {
 		return nil
 	}
-	release, err := acquire(ctx, st.changing)
+	release, err := acquire(ctx, st.changeLock)
 	if err != nil {
 		return err
 	}
@@ -25,18 +25,18 @@ func (st *Store) recoverNewer(ctx context.Context) error {
 }
 
 // newerThanLedger returns the newest version that the master knows of, if the ledger lacks it.
-func (st *Store) newerThanLedger() (named, bool) {
+func (st *Store) newerThanLedger() (hostVersion, bool) {
 	leads, latest := st.d.Consensus.Leading() != nil, st.committed().identity()
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if !leads {
-		st.newer = named{}
-		clear(st.behind)
-		return named{}, false
+		st.newerOnHost = hostVersion{}
+		clear(st.behindSince)
+		return hostVersion{}, false
 	}
-	n := st.newer
+	n := st.newerOnHost
 	if own := st.running.Load().identity(); !n.id.After(own.Stamp) {
-		n = named{st.d.Host, own}
+		n = hostVersion{st.d.Host, own}
 	}
 	return n, n.id.After(latest.Stamp)
 }
@@ -53,7 +53,7 @@ func (st *Store) commitNewer(ctx context.Context) error {
 	}
 	if err != nil {
 		st.mu.Lock()
-		st.newer = named{} // The host's next report names it again, unless the host is gone.
+		st.newerOnHost = hostVersion{} // The host's next report names it again, unless the host is gone.
 		st.mu.Unlock()
 		return fmt.Errorf("%s has version %d of the settings, which the ledger lacks: %w", n.host, n.id.Version, err)
 	}
@@ -66,7 +66,7 @@ func (st *Store) commitNewer(ctx context.Context) error {
 		return nil
 	}
 	c := ledger.ChangeSettings{
-		Base: base.identity().Stamp, As: d.id.Stamp, Kind: ledger.RevisionRecover, By: string(n.host), At: time.Now(), SettingsEdit: editTo(old, d.Cache),
+		Base: base.identity().Stamp, KeepStamp: d.id.Stamp, Kind: ledger.RevisionRecover, By: string(n.host), At: time.Now(), SettingsEdit: editTo(old, d.Cache),
 	}
 	if d.Seed {
 		c.Kind = ledger.RevisionInit

@@ -41,7 +41,7 @@ func (p *Proposal) rolledBack() (config.Settings, error) {
 	}
 	kept := slices.DeleteFunc(then.SecretNames(), func(name string) bool { return now.Secrets[name].Version <= p.rollback })
 	if len(kept) > 0 {
-		p.Warnings = append(p.Warnings, "these secrets were set since then, and keep their present values: "+plain.JoinSome(kept, maxNamed))
+		p.Warnings = append(p.Warnings, "these secrets were set since then, and keep their present values: "+plain.JoinAtMost(kept, maxNamed))
 	}
 	return then, nil
 }

@@ -21,32 +21,32 @@ func (st *Store) Routes() []api.Route {
 	refusals := []int{http.StatusNotFound, http.StatusConflict}
 	return []api.Route{
 		{
-			Pattern: "GET " + client.PathConfig, Need: api.NeedViewer, Serve: st.serveShow, Answer: client.Settings{}, Errors: []int{http.StatusNotFound},
+			Pattern: "GET " + client.PathConfig, Access: api.AccessViewer, Serve: st.serveShow, Answer: client.Settings{}, Errors: []int{http.StatusNotFound},
 			Summary: "The cluster's settings, where each value comes from, and the version that each host runs. Secrets are only named.",
-			Query:   []api.Param{{Name: "host", About: "List the values that apply to this host, with what it inherits.", Example: "kvm-01"}},
+			Query:   []api.Param{{Name: "host", Description: "List the values that apply to this host, with what it inherits.", Example: "kvm-01"}},
 		},
 		{
-			Pattern: "GET " + client.PathConfigKeys, Need: api.NeedViewer, Answer: []client.SettingKey{}, Key: "key",
+			Pattern: "GET " + client.PathConfigKeys, Access: api.AccessViewer, Answer: []client.SettingKey{}, Key: "key",
 			Summary: "The keys that can be set, with their types and allowed values.",
 			Serve:   func(context.Context, *api.Call) (any, error) { return viewKeys(), nil },
 		},
 		{
-			Pattern: "GET " + client.PathConfigHistory, Need: api.NeedViewer, Answer: []client.SettingsRevision{}, Key: "id",
+			Pattern: "GET " + client.PathConfigHistory, Access: api.AccessViewer, Answer: []client.SettingsRevision{}, Key: "id",
 			Summary: "The latest versions of the settings, newest first.",
 			Serve:   st.serveHistory,
 		},
 		{
-			Pattern: "POST " + client.PathConfig, Need: api.NeedOperator, MaxBytes: client.MaxSettingsBytes, Serve: st.serveChange,
+			Pattern: "POST " + client.PathConfig, Access: api.AccessOperator, MaxBytes: client.MaxSettingsBytes, Serve: st.serveChange,
 			Summary: "Validates and commits a change of the settings. Secrets, programs and some other keys need the admin role.",
 			Body:    client.SettingsAct{}, Answer: client.SettingsResult{}, Errors: refusals,
 		},
 		{
-			Pattern: "POST " + client.PathConfigRollback, Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: st.serveRollback,
+			Pattern: "POST " + client.PathConfigRollback, Access: api.AccessOperator, MaxBytes: client.MaxSmallBytes, Serve: st.serveRollback,
 			Summary: "Commits the values of an earlier version as a new one. The host list and the secrets stay as they are.",
 			Body:    client.RollbackAct{}, Answer: client.SettingsResult{}, Errors: refusals,
 		},
 		{
-			Pattern: "POST " + client.PathConfigAdopt, Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Serve: st.serveAdopt,
+			Pattern: "POST " + client.PathConfigAdopt, Access: api.AccessAdmin, MaxBytes: client.MaxSmallBytes, Serve: st.serveAdopt,
 			Summary: "Moves the settings and secrets from the hosts' files into the ledger, if all hosts have the same.",
 			Body:    client.AdoptAct{}, Answer: client.SettingsResult{}, Errors: []int{http.StatusConflict},
 		},
@@ -75,7 +75,7 @@ func (st *Store) serveHistory(ctx context.Context, c *api.Call) (any, error) {
 
 func (st *Store) serveChange(ctx context.Context, c *api.Call) (any, error) {
 	var body client.SettingsAct
-	return st.write(ctx, c, &body, &body.Act, st.Change, func() (Request, error) {
+	return st.serveWrite(ctx, c, &body, &body.Act, st.Change, func() (Request, error) {
 		q := Request{
 			Base: body.Base, Replace: body.Replace, Changes: body.Changes, Unset: body.Unset, Set: body.Set,
 			Secrets: map[string]config.Secret{}, RemoveSecrets: body.RemoveSecrets, DryRun: body.DryRun,
@@ -89,7 +89,7 @@ func (st *Store) serveChange(ctx context.Context, c *api.Call) (any, error) {
 
 func (st *Store) serveRollback(ctx context.Context, c *api.Call) (any, error) {
 	var body client.RollbackAct
-	return st.write(ctx, c, &body, &body.Act, st.Change, func() (Request, error) {
+	return st.serveWrite(ctx, c, &body, &body.Act, st.Change, func() (Request, error) {
 		if body.To == 0 {
 			return Request{}, api.BadRequest(errors.New("version: name the version to return to; 'haven config history' lists them"))
 		}
@@ -99,12 +99,12 @@ func (st *Store) serveRollback(ctx context.Context, c *api.Call) (any, error) {
 
 func (st *Store) serveAdopt(ctx context.Context, c *api.Call) (any, error) {
 	var body client.AdoptAct
-	return st.write(ctx, c, &body, &body.Act, st.adopt, func() (Request, error) { return Request{DryRun: body.DryRun}, nil })
+	return st.serveWrite(ctx, c, &body, &body.Act, st.adopt, func() (Request, error) { return Request{DryRun: body.DryRun}, nil })
 }
 
-// write serves a request that changes the settings. It decodes the body, which contains act. The
+// serveWrite serves a request that changes the settings. It decodes the body, which contains act. The
 // master then calls do with the result of request; any other agent forwards the body.
-func (st *Store) write(
+func (st *Store) serveWrite(
 	ctx context.Context, c *api.Call, body any, act *client.Act,
 	do func(context.Context, Request) (client.SettingsResult, error), request func() (Request, error),
 ) (any, error) {

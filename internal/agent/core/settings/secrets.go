@@ -52,7 +52,7 @@ func (st *Store) proposeSecrets(p *Proposal, old map[string][]byte) (err error) 
 		p.ChangedSecrets = append(p.ChangedSecrets, config.SecretPrefix+name)
 	}
 	if missing := slices.DeleteFunc(used, func(name string) bool { return sealed[name] != nil }); len(missing) > 0 {
-		return api.BadRequest(fmt.Errorf("these secrets are named, but not set: %s; set them in the same change", plain.JoinSome(missing, maxNamed)))
+		return api.BadRequest(fmt.Errorf("these secrets are named, but not set: %s; set them in the same change", plain.JoinAtMost(missing, maxNamed)))
 	}
 	values, unreadable := config.OpenSecrets(keys, sealed)
 	if unreadable != nil {
@@ -99,12 +99,12 @@ func (st *Store) SealedUnder(keyID string) bool {
 // Reseal encrypts, with the primary key, the secrets that use a gossip key about to be removed. It
 // fails unless every reporting host has saved the result, since a cold start reads the cache.
 func (st *Store) Reseal(ctx context.Context, keyID string) error {
-	release, err := acquire(ctx, st.changing)
+	release, err := acquire(ctx, st.changeLock)
 	if err != nil {
 		return err
 	}
 	defer release()
-	base, err := st.current(ctx)
+	base, err := st.baseForChange(ctx)
 	if err != nil || base == nil || len(base.Secrets) == 0 {
 		return err
 	}
@@ -129,7 +129,7 @@ func (st *Store) Reseal(ctx context.Context, keyID string) error {
 	for _, h := range pending {
 		hosts = append(hosts, h.Host)
 	}
-	return api.Refused("%s may still need key %s for the secrets in its cache: 'haven status --verbose' shows why it has not saved the latest settings", plain.JoinSome(hosts, maxNamed), keyID)
+	return api.Refused("%s may still need key %s for the secrets in its cache: 'haven status --verbose' shows why it has not saved the latest settings", plain.JoinAtMost(hosts, maxNamed), keyID)
 }
 
 func resealed(keys [][]byte, sealed map[string][]byte, keyID string) (all []ledger.NewSecret, _ error) {

@@ -52,10 +52,10 @@ func TestDifferenceLeadsToTheSameVersion(t *testing.T) {
 	if !maps.Equal(m.Values, map[string]string{"b": "9", "c": ""}) {
 		t.Errorf("the difference is %v", m.Values)
 	}
-	if received(m, base).identity() != next.id || received(next.message(nil), base).identity() != next.id {
+	if documentFromMessage(m, base).identity() != next.id || documentFromMessage(next.message(nil), base).identity() != next.id {
 		t.Error("the message leads to other settings")
 	}
-	if other := newDocument(config.Cache{Version: 1, Settings: config.Settings{"a": "7"}}); received(m, other) != nil {
+	if other := newDocument(config.Cache{Version: 1, Settings: config.Settings{"a": "7"}}); documentFromMessage(m, other) != nil {
 		t.Error("a difference was applied to another base")
 	}
 }

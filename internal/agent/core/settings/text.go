@@ -12,8 +12,8 @@ import (
 // maxNamed bounds the hosts, keys or problems that one message names.
 const maxNamed = 10
 
-// brief puts the problems of a configuration on one line.
-func brief(err error) string {
+// problemsOnOneLine puts the problems of a configuration on one line.
+func problemsOnOneLine(err error) string {
 	e, ok := errors.AsType[*config.Error](err)
 	if !ok {
 		return strings.ReplaceAll(err.Error(), "\n", "; ")

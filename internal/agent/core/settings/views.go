@@ -22,7 +22,7 @@ func (st *Store) view(host string, stale bool) (any, error) {
 		}
 		v.Source, v.Version, v.Secrets = client.SourceLedger, d.Version, st.viewSecrets(d)
 		if !stale {
-			v.Hosts, v.Waiting = st.Hosts(), st.d.Waiting()
+			v.Hosts, v.Waiting = st.Hosts(), st.d.TransitionReason()
 		}
 	}
 	v.Values = cfg.Settings()

@@ -23,9 +23,9 @@ const keysTimeout = 4 * time.Second
 // newKeyBytes selects AES-256.
 const newKeyBytes = 32
 
-// All asks every host for its gossip keys. A host that does not answer is marked Out if it is proved
+// KeysOfAllHosts asks every host for its gossip keys. A host that does not answer is marked Out if it is proved
 // dead or never joined.
-func (kr *Ring) All(ctx context.Context) []client.HostKeys {
+func (kr *Ring) KeysOfAllHosts(ctx context.Context) []client.HostKeys {
 	hosts := kr.d.Config.Current().HostIDs()
 	out := make([]client.HostKeys, len(hosts))
 	ctx, cancel := context.WithTimeout(ctx, keysTimeout)
@@ -33,14 +33,14 @@ func (kr *Ring) All(ctx context.Context) []client.HostKeys {
 	peer.AskAll(hosts, len(hosts), func(i int, id haven.HostID) {
 		var err error
 		if out[i], err = kr.d.Peers.Keys.Call(ctx, id, peer.None{}); err != nil {
-			out[i] = client.HostKeys{Host: id, Trouble: "cannot list its keys: " + err.Error(), Out: kr.notWaitedFor(id)}
+			out[i] = client.HostKeys{Host: id, Trouble: "cannot list its keys: " + err.Error(), Out: kr.whySkippable(id)}
 		}
 	})
 	return out
 }
 
-// notWaitedFor returns why a rotation may skip a host that does not answer, or "".
-func (kr *Ring) notWaitedFor(id haven.HostID) (why string) {
+// whySkippable returns why a rotation may skip a host that does not answer, or "".
+func (kr *Ring) whySkippable(id haven.HostID) (why string) {
 	kr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		switch h := s.Hosts[id]; {
 		case s.Generation == 0:
@@ -68,7 +68,7 @@ func (kr *Ring) Rotate(do string) func(context.Context, *api.Call, client.Act) e
 		default:
 			return api.Refused("%s", errBusyKeys)
 		}
-		change := peer.KeyChange{Do: do, Fingerprint: q.Fingerprint}
+		change := peer.KeyChange{Step: do, Fingerprint: q.Fingerprint}
 		if do == client.KeyStepAdd {
 			if change.Key = q.Key; len(change.Key) == 0 {
 				change.Key = make([]byte, newKeyBytes)
@@ -81,7 +81,7 @@ func (kr *Ring) Rotate(do string) func(context.Context, *api.Call, client.Act) e
 			}
 			change.Fingerprint = cluster.Key(change.Key).ID()
 		}
-		hosts := kr.All(ctx)
+		hosts := kr.KeysOfAllHosts(ctx)
 		if why := whyStepUnsafe(do, change.Fingerprint, hosts); why != "" {
 			return api.Refused("%s", why)
 		}

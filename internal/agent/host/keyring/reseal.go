@@ -33,7 +33,7 @@ func (kr *Ring) reseal(ctx context.Context) error {
 		if !kr.d.SealsSecrets(old.ID()) {
 			continue
 		}
-		if without, _ := lacking(counted(kr.All(ctx)), keys[0].ID()); len(without) > 0 {
+		if without, _ := hostsWithoutKey(requiredHosts(kr.KeysOfAllHosts(ctx)), keys[0].ID()); len(without) > 0 {
 			return fmt.Errorf("key %s is not confirmed on %s", keys[0].ID(), plain.Join(without))
 		}
 		if err := kr.d.ResealSecrets(ctx, old.ID()); err != nil {

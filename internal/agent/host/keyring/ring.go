@@ -93,8 +93,8 @@ func (kr *Ring) ServeChange(ctx context.Context, _ haven.HostID, q peer.KeyChang
 	if file.readOnly() {
 		// A new key must survive a restart, so it cannot be added here. The other steps take effect in
 		// memory, and the host is reported until an operator updates the file.
-		if q.Do == client.KeyStepAdd && len(next) > len(ring) {
-			return was, api.Refused("%s", byHand(was))
+		if q.Step == client.KeyStepAdd && len(next) > len(ring) {
+			return was, api.Refused("%s", manualUpdateAdvice(was))
 		}
 	} else if err := file.Save(next); err != nil {
 		return was, err
@@ -106,7 +106,7 @@ func (kr *Ring) ServeChange(ctx context.Context, _ haven.HostID, q peer.KeyChang
 	if _, err := kr.useKeys(keys); err != nil {
 		return was, fmt.Errorf("change gossip keys: %w", err)
 	}
-	kr.d.Log.Warn("gossip keys changed", "step", q.Do, "key", q.Fingerprint, "keys", kr.d.Consensus.Gossip.Keys())
+	kr.d.Log.Warn("gossip keys changed", "step", q.Step, "key", q.Fingerprint, "keys", kr.d.Consensus.Gossip.Keys())
 	return kr.hostKeys(), nil
 }
 
@@ -114,7 +114,7 @@ func (kr *Ring) ServeChange(ctx context.Context, _ haven.HostID, q peer.KeyChang
 func changeRing(ring []markedKey, q peer.KeyChange) ([]markedKey, error) {
 	at := slices.IndexFunc(ring, func(k markedKey) bool { return k.ID() == q.Fingerprint })
 	next := slices.Clone(ring)
-	switch q.Do {
+	switch q.Step {
 	case client.KeyStepAdd:
 		k := cluster.Key(q.Key)
 		switch {
@@ -143,7 +143,7 @@ func changeRing(ring []markedKey, q peer.KeyChange) ([]markedKey, error) {
 		}
 		return slices.DeleteFunc(next, func(k markedKey) bool { return k.ID() == q.Fingerprint }), nil
 	}
-	return nil, api.BadRequest(fmt.Errorf("unknown key operation %q", q.Do))
+	return nil, api.BadRequest(fmt.Errorf("unknown key operation %q", q.Step))
 }
 
 // Reload reads the gossip key file again and uses its keys, unless a secret would become unreadable.

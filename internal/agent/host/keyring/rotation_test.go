@@ -65,7 +65,7 @@ func TestRotation(t *testing.T) {
 				}
 				continue
 			}
-			q := peer.KeyChange{Do: step.Do, Fingerprint: step.Fingerprint}
+			q := peer.KeyChange{Step: step.Do, Fingerprint: step.Fingerprint}
 			if step.Do == client.KeyStepAdd {
 				made++
 				q.Key = bytes.Repeat([]byte{byte(made)}, 32)

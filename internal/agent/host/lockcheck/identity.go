@@ -43,15 +43,17 @@ type identity struct {
 	retries   int
 }
 
-// settled reports whether the server has confirmed the only name that the client can have.
-func (id *identity) settled() bool { return len(id.candidates) == 1 && id.owner == id.candidates[0] }
+// nameConfirmed reports whether the server has confirmed the only name that the client can have.
+func (id *identity) nameConfirmed() bool {
+	return len(id.candidates) == 1 && id.owner == id.candidates[0]
+}
 
 // update pings the server, and verifies the identity if that is due.
 func (id *identity) update(ctx context.Context, caller nfs4.Caller) {
 	id.retrySoon = false
 	if id.unreachable = caller.Ping(ctx, id.server); id.unreachable != nil {
 		id.planQuickRetry()
-		if id.settled() {
+		if id.nameConfirmed() {
 			id.next = time.Time{} // Another server may come back at this address.
 		}
 		return
@@ -64,7 +66,7 @@ func (id *identity) update(ctx context.Context, caller nfs4.Caller) {
 	case id.failure != nil:
 		id.pause = min(max(2*id.pause, retryInterval), trialInterval)
 		id.next = time.Now().Add(id.pause)
-	case id.settled():
+	case id.nameConfirmed():
 		id.pause, id.next = 0, time.Now().Add(trialInterval)
 	default: // A renamed host takes its new name when it mounts the storage again.
 		id.pause, id.next = 0, time.Now().Add(testInterval)
@@ -82,7 +84,7 @@ func (id *identity) planQuickRetry() bool {
 // verify asks the server which of the candidates it knows. If it knows several, one may be another
 // machine's, so none is used (P11).
 func (id *identity) verify(ctx context.Context, caller nfs4.Caller) error {
-	if id.settled() {
+	if id.nameConfirmed() {
 		_, err := caller.Verify(ctx, id.server, id.minor) // with the throwaway client only
 		return err
 	}

@@ -18,33 +18,33 @@ const askInterval = 10 * time.Second
 
 // diskIndex lists the disks in the ledger. The master answers all hosts from one pass over the VMs.
 type diskIndex struct {
-	mu    sync.Mutex
-	at    ledger.Position
-	built time.Time
-	own   map[haven.HostID][]string
-	first map[string]string // the alphabetically first disk in each directory
+	mu         sync.Mutex
+	at         ledger.Position
+	built      time.Time
+	byHost     map[haven.HostID][]string
+	firstByDir map[string]string // the alphabetically first disk in each directory
 }
 
-// sample returns the disks whose storage a host should test: those of its own VMs, and one disk from each
+// disksToTest returns the disks whose storage a host should test: those of its own VMs, and one disk from each
 // directory that any VM uses. The latter make a host test an NFS server before it runs a VM from that server,
 // and also if it would only contact the server to release another host's locks.
-func (x *diskIndex) sample(s *ledger.State, at ledger.Position, host haven.HostID, allDirs bool) []string {
+func (x *diskIndex) disksToTest(s *ledger.State, at ledger.Position, host haven.HostID, allDirs bool) []string {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if at != x.at && time.Since(x.built) >= pollInterval/2 {
-		x.at, x.built, x.own, x.first = at, time.Now(), map[haven.HostID][]string{}, map[string]string{}
+		x.at, x.built, x.byHost, x.firstByDir = at, time.Now(), map[haven.HostID][]string{}, map[string]string{}
 		for _, vm := range s.VMs {
-			x.own[vm.Owner] = append(x.own[vm.Owner], vm.Facts.Needs.Disks...)
+			x.byHost[vm.Owner] = append(x.byHost[vm.Owner], vm.Facts.Needs.Disks...)
 			for _, disk := range vm.Facts.Needs.Disks {
-				if dir, _ := path.Split(disk); x.first[dir] == "" || disk < x.first[dir] {
-					x.first[dir] = disk
+				if dir, _ := path.Split(disk); x.firstByDir[dir] == "" || disk < x.firstByDir[dir] {
+					x.firstByDir[dir] = disk
 				}
 			}
 		}
 	}
-	disks := slices.Clone(x.own[host])
-	if allDirs || len(x.first) <= maxMounts { // With a directory for each VM, an answer would be too large.
-		disks = slices.AppendSeq(disks, maps.Values(x.first))
+	disks := slices.Clone(x.byHost[host])
+	if allDirs || len(x.firstByDir) <= maxMounts { // With a directory for each VM, an answer would be too large.
+		disks = slices.AppendSeq(disks, maps.Values(x.firstByDir))
 	}
 	slices.Sort(disks)
 	return slices.Compact(disks)
@@ -58,7 +58,7 @@ func (c *Checker) fromLedger(host haven.HostID, withDisks bool) (in peer.LockInp
 			in = peer.LockInputs{Boot: h.Boot, Slot: int(h.Slot), Recorded: h.LockTests, Level: s.Level}
 			if withDisks {
 				in.Unsafe = s.UnsafeServers(host)
-				in.Disks = c.disks.sample(s, at, host, host == c.d.Host)
+				in.Disks = c.disks.disksToTest(s, at, host, host == c.d.Host)
 			}
 		}
 	})
@@ -74,7 +74,7 @@ func (c *Checker) ServeInputs(_ context.Context, from haven.HostID, _ peer.None)
 }
 
 // updateInputs reads this host's inputs from its ledger, or asks the master if that is due.
-func (c *Checker) updateInputs(ctx context.Context, t *tests, mounted bool) {
+func (c *Checker) updateInputs(ctx context.Context, t *loopState, mounted bool) {
 	if c.d.Consensus.Election.Votes() {
 		t.in = c.fromLedger(c.d.Host, mounted)
 		return

@@ -57,7 +57,7 @@ func TestSchedule(t *testing.T) {
 		} {
 			time.Sleep(tt.after)
 			ran := false
-			if s.run(func() bool { ran = true; return tt.fails }, tt.input); ran != tt.runs {
+			if s.runIfDue(func() bool { ran = true; return tt.fails }, tt.input); ran != tt.runs {
 				t.Errorf("step %d: ran %t", i, ran)
 			}
 		}

@@ -42,7 +42,7 @@ func (n *NFS) mounts() []doctor.Mount {
 
 // nfsTests repeats each stage of the tests only when it is due.
 type nfsTests struct {
-	holding        []string
+	lockedMounts   []string
 	locate, verify schedule
 	identities     map[clientKey]*identity
 	unsafe         unsafeList
@@ -58,17 +58,17 @@ func (c *Checker) updateNFS(ctx context.Context, t *nfsTests, mounts []doctor.Mo
 	}
 	var holding []string
 	if len(mounts) > 0 && c.d.Config.Current().Restart.ReleaseNFSLocks {
-		t.locate.run(func() (unresolved bool) {
-			if t.holding, unresolved = c.d.NFS.Holding(ctx, in.Disks); unresolved { // as while the storage hangs
+		t.locate.runIfDue(func() (unresolved bool) {
+			if t.lockedMounts, unresolved = c.d.NFS.Holding(ctx, in.Disks); unresolved { // as while the storage hangs
 				for _, m := range results.Mounts {
-					t.holding = append(t.holding, m.Point)
+					t.lockedMounts = append(t.lockedMounts, m.Point)
 				}
 			}
 			return unresolved
 		}, mounts, in.Disks)
-		holding = t.holding
+		holding = t.lockedMounts
 	}
-	t.verify.run(func() (repeatSoon bool) {
+	t.verify.runIfDue(func() (repeatSoon bool) {
 		results.Owners, results.Mounts = t.test(ctx, c.d.NFS, mounts, holding, *results, in.Unsafe)
 		return true // Always repeat soon: the test is usually one ping, and failover predictions need a recent result.
 	}, mounts, holding, in.Unsafe)
@@ -105,7 +105,7 @@ func (t *nfsTests) test(ctx context.Context, n *NFS, mounts []doctor.Mount, hold
 		switch {
 		case len(clients) == 0, whyUnsafe(result.Server) != "":
 		case listErr != nil:
-			result.Problem = problem(listErr)
+			result.Problem = problemText(listErr)
 		default:
 			id = t.identityOf(clients, result.Owner)
 			id = cmp.Or(identities[id.clientKey], id)
@@ -122,7 +122,7 @@ func (t *nfsTests) test(ctx context.Context, n *NFS, mounts []doctor.Mount, hold
 		} else if id != nil {
 			result.Owner = id.owner
 			if err := cmp.Or(id.unreachable, id.failure); err != nil {
-				result.Problem = problem(err)
+				result.Problem = problemText(err)
 			}
 		}
 	}
@@ -159,7 +159,7 @@ func (t *nfsTests) callServers(ctx context.Context, n *NFS) {
 				id.update(ctx, n.Caller)
 				if id.serverUnsafe() {
 					mu.Lock()
-					t.unsafe.unsaved = append(t.unsafe.unsaved, ledger.UnsafeServer{Server: server.String(), Why: problem(id.failure)})
+					t.unsafe.unsaved = append(t.unsafe.unsaved, ledger.UnsafeServer{Server: server.String(), Why: problemText(id.failure)})
 					_ = t.unsafe.sync(n.UnsafeFile) // The next test tries again, and calls no server until this works.
 					delete(t.identities, id.clientKey)
 					mu.Unlock()
@@ -176,7 +176,7 @@ func (t *nfsTests) callServers(ctx context.Context, n *NFS) {
 func (n *NFS) identify(m doctor.Mount, last ledger.LockTests) (ledger.NFSMount, []nfs4.Client) {
 	clients, address, err := nfs4.Identify(n.Root, m.Options)
 	if err != nil {
-		return ledger.NFSMount{Point: m.Point, Problem: problem(err)}, nil
+		return ledger.NFSMount{Point: m.Point, Problem: problemText(err)}, nil
 	}
 	result := ledger.NFSMount{Point: m.Point, Server: clients[0].Server.String(), Minor: clients[0].Minor}
 	if address.IsValid() {

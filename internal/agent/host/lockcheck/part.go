@@ -84,8 +84,8 @@ type schedule struct {
 	last, next time.Time
 }
 
-// run runs a test if its inputs have changed or its interval has passed.
-func (s *schedule) run(test func() (repeatSoon bool), inputs ...any) {
+// runIfDue runs a test if its inputs have changed or its interval has passed.
+func (s *schedule) runIfDue(test func() (repeatSoon bool), inputs ...any) {
 	if !reflect.DeepEqual(s.inputs, inputs) {
 		s.inputs, s.next = inputs, time.Now().Add(s.delay)
 	}
@@ -103,7 +103,7 @@ func (s *schedule) run(test func() (repeatSoon bool), inputs ...any) {
 func (c *Checker) Run(ctx context.Context) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	var t tests
+	var t loopState
 	for {
 		select {
 		case <-ctx.Done():
@@ -120,8 +120,8 @@ func (c *Checker) Run(ctx context.Context) {
 	}
 }
 
-// tests is the state of Run.
-type tests struct {
+// loopState is the state of Run.
+type loopState struct {
 	in      peer.LockInputs
 	asked   time.Time
 	nfs     nfsTests
@@ -130,7 +130,7 @@ type tests struct {
 }
 
 // update runs the tests that are due, and records their results.
-func (c *Checker) update(ctx context.Context, t *tests) {
+func (c *Checker) update(ctx context.Context, t *loopState) {
 	mounts := c.d.NFS.mounts()
 	if c.updateInputs(ctx, t, len(mounts) > 0); t.in.Boot != c.d.Boot {
 		return
@@ -151,7 +151,7 @@ func (c *Checker) update(ctx context.Context, t *tests) {
 	record() // before the steps, which can be slow
 	cfg := c.d.Config.Current()
 	t.steps.delay = time.Duration(t.in.Slot) * stepSpacing
-	t.steps.run(func() (failed bool) {
+	t.steps.runIfDue(func() (failed bool) {
 		t.results.Steps, failed = c.testSteps(ctx, cfg)
 		return failed
 	}, cfg.LockRelease, cfg.AllowedPrograms, cfg.Hosts[c.d.Host].StorageAddrs())
@@ -189,7 +189,7 @@ func (c *Checker) ServeSave(ctx context.Context, from haven.HostID, results ledg
 	return peer.None{}, err
 }
 
-// problem returns an error's text as the ledger will return it, so that equal results compare equal.
-func problem(err error) string {
+// problemText returns an error's text as the ledger will return it, so that equal results compare equal.
+func problemText(err error) string {
 	return plain.Clip(err.Error(), maxProblemBytes)
 }

@@ -45,7 +45,7 @@ func (c *Checker) testSteps(ctx context.Context, cfg *config.Config) (results []
 				results[i].Passed = err == nil
 			}
 			if err != nil {
-				results[i].Problem = problem(err)
+				results[i].Problem = problemText(err)
 			}
 		})
 	}

@@ -15,30 +15,30 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 		return false
 	}
 	rp.d.Settings.NoteMasterVersion(ack.Master, ack.Settings)
-	rp.d.Revoked.Follow(ack.Master, ack.RevokedSum)
-	rp.d.Heartbeats.Pause(ack.Contested)
+	rp.d.Revoked.CompareWithMaster(ack.Master, ack.RevokedSum)
+	rp.d.Heartbeats.Pause(ack.NameContested)
 	if ack.Rejected != "" && rp.setRejected(ack.Rejected) {
 		rp.d.Log.Error("the master refused to register this host", "reason", ack.Rejected)
 	}
 	if !ack.Registered {
 		return false
 	}
-	rp.d.Evidence.AddAck(evidence.Ack{From: ack.Master, Boot: rp.d.Consensus.BootOf(ack.Master), At: time.Now(), LeaveRunning: ack.LeaveRunning})
+	rp.d.Evidence.AddAck(evidence.Ack{From: ack.Master, Boot: rp.d.Consensus.BootOf(ack.Master), At: time.Now(), KeepVMsReason: ack.LeaveRunning})
 	rp.d.Evidence.Startup.Merge(time.Now(), ack.Startup)
 	if ack.Transition != nil {
 		rp.d.Config.Join(*ack.Transition)
 	}
-	rp.d.Transition.Settle(ack.Settled)
+	rp.d.Transition.Settle(ack.SettledPaceID)
 	rp.d.Heartbeats.UseSlot(ack.Slot)
 	rp.setRegistered()
-	rp.d.Heartbeats.SetWatched(ack.Watch)
-	rp.d.Health.Conditions.Want(ack.Ready)
-	rp.d.Guard.Follow(ack.GuardSum)
+	rp.d.Heartbeats.SetWatched(ack.WatchedHosts)
+	rp.d.Health.Conditions.SetWatched(ack.Ready)
+	rp.d.Guard.SetMasterChecksum(ack.GuardSum)
 	if ack.WantInventory {
 		return true // The master lacks the inventory, so its lists of VMs mean nothing yet.
 	}
-	rp.d.Definitions.Follow(ack.Protected, ack.SetAside)
-	rp.setGoing(ack.Drained, ack.PowersOff)
+	rp.d.Definitions.SetInstructions(ack.Protected, ack.SetAside)
+	rp.setPlannedDeparture(ack.Drained, ack.PowersOff)
 	return true
 }
 

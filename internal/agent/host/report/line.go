@@ -31,9 +31,9 @@ type masterLine struct {
 	rp   *Reporter
 	to   haven.HostID
 	line *line.Line // nil when to is empty
-	// older is set if the master's version does not support lines. It is atomic because the dialer sets it,
+	// unsupported is set if the master's version does not support lines. It is atomic because the dialer sets it,
 	// possibly after the report that started the dial has timed out.
-	older atomic.Bool
+	unsupported atomic.Bool
 }
 
 // Report implements sendReport. For a master of the former version it falls back to an API request.
@@ -44,10 +44,10 @@ func (l *masterLine) Report(ctx context.Context, master haven.HostID, r peer.Rep
 	if l.to != master {
 		l.Close()
 		l.to, l.line = master, line.New(l.dialer(master), peer.MaxReportBytes)
-		l.older.Store(false)
+		l.unsupported.Store(false)
 	}
-	if !l.older.Load() {
-		if ack, err := l.ask(ctx, &r); err == nil || !l.older.Load() {
+	if !l.unsupported.Load() {
+		if ack, err := l.ask(ctx, &r); err == nil || !l.unsupported.Load() {
 			return ack, err
 		}
 	}
@@ -62,7 +62,7 @@ func (l *masterLine) dialer(master haven.HostID) func(context.Context) (net.Conn
 		}
 		conn, err := l.rp.d.Mux.Reports().Dial(ctx, master, addr)
 		if errors.Is(err, tlsmux.ErrUnsupportedProtocol) {
-			l.older.Store(true)
+			l.unsupported.Store(true)
 		}
 		return conn, err
 	}

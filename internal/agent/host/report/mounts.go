@@ -29,7 +29,7 @@ func (rp *Reporter) WatchMounts(ctx context.Context, find func(ctx context.Conte
 			}
 			return found
 		}
-		stores, disks := points(rp.failingStores()), points(rp.awaitedDisks())
+		stores, disks := points(rp.failingStores()), points(rp.disksOfWaitingVMs())
 		both := slices.Concat(stores, disks)
 		slices.Sort(both)
 		var all []peer.Unmounted
@@ -61,8 +61,8 @@ func (rp *Reporter) failingStores() (paths []string) {
 	return paths
 }
 
-// awaitedDisks returns one image from each shared directory that a VM needs in order to start here now.
-func (rp *Reporter) awaitedDisks() (paths []string) {
+// disksOfWaitingVMs returns one image from each shared directory that a VM needs in order to start here now.
+func (rp *Reporter) disksOfWaitingVMs() (paths []string) {
 	seen := map[string]bool{}
 	rp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range s.VMs {

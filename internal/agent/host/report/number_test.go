@@ -21,7 +21,7 @@ func TestAskedSince(t *testing.T) {
 	}{{haven.Watchdog{}, 0}, {haven.Watchdog{}, 0}, {armed, 3}, {armed, 3}, {haven.Watchdog{}, 5}, {haven.Watchdog{}, 5}, {armed, 7}} {
 		k.Out.Store(&watchdog.Output{Declare: tc.asks})
 		var rep peer.Report
-		if rp.number(&rep); rep.Number != uint64(i+1) || rep.WatchdogSince != tc.since || !rep.Watchdog.Equal(tc.asks) {
+		if rp.assignNumber(&rep); rep.Number != uint64(i+1) || rep.WatchdogSince != tc.since || !rep.Watchdog.Equal(tc.asks) {
 			t.Errorf("report %d: %d, since %d of %+v; want since %d", i+1, rep.Number, rep.WatchdogSince, rep.Watchdog, tc.since)
 		}
 	}

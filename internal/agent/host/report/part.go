@@ -85,14 +85,14 @@ type Reporter struct {
 	unmounted    atomic.Pointer[[]peer.Unmounted]
 	stampNow     chan struct{}
 	wakeups      chan struct{}
-	reporting    atomic.Pointer[underway] // the report in flight, if any
+	inFlight     atomic.Pointer[inFlightReport] // the report in flight, if any
 	mu           sync.Mutex
 	isRegistered bool
 	rejected     string
 	leaveReason  haven.LeaveReason
 	// leaveAccepted is set once a master accepts a report with leaveReason; reportLeaving resets it.
-	leaveAccepted bool
-	made          uint64 // number of the last report
+	leaveAccepted    bool
+	lastReportNumber uint64 // number of the last report
 	// watchdog is the state of this host's watchdog that all reports have carried since report number watchdogSince.
 	watchdog      haven.Watchdog
 	watchdogSince uint64

@@ -11,19 +11,19 @@ import (
 // Drained reports whether the master's last answer said that this host is about to be removed.
 func (rp *Reporter) Drained() bool { return rp.drained.Load() }
 
-// setGoing records whether the master is about to remove this host (drained) or to power it off in a cluster
+// setPlannedDeparture records whether the master is about to remove this host (drained) or to power it off in a cluster
 // shutdown (powersOff). In both cases it disarms the watchdog now, while the master can still record the
 // disarming. If the master cancels the operation, it arms the watchdog again.
-func (rp *Reporter) setGoing(drained, powersOff bool) {
+func (rp *Reporter) setPlannedDeparture(drained, powersOff bool) {
 	if was, wasOff := rp.drained.Swap(drained), rp.powersOff.Swap(powersOff); was != drained || wasOff != powersOff {
 		rp.d.SelfFence.Watchdog.Disarm(drained || powersOff || rp.Leaving() != haven.LeaveNone)
-		rp.Soon()
+		rp.ReportSoon()
 	}
 }
 
-// LeaveForGood is like Leave, for a host that has been removed from the cluster. It sends no report, because the
+// LeaveAfterRemoval is like Leave, for a host that has been removed from the cluster. It sends no report, because the
 // master no longer accepts any from this host.
-func (rp *Reporter) LeaveForGood(ctx context.Context) error {
+func (rp *Reporter) LeaveAfterRemoval(ctx context.Context) error {
 	rp.mu.Lock()
 	rp.leaveReason = haven.LeaveUninstall
 	rp.mu.Unlock()

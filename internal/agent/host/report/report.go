@@ -20,7 +20,7 @@ const notReadyPause = 100 * time.Millisecond
 
 // Run sends reports to the master until ctx ends.
 func (rp *Reporter) Run(ctx context.Context) {
-	r := reporter{rp: rp, line: masterLine{rp: rp}}
+	r := reportLoop{rp: rp, line: masterLine{rp: rp}}
 	defer r.line.Close()
 	var failing string
 	refused := notReadyPause
@@ -35,7 +35,7 @@ func (rp *Reporter) Run(ctx context.Context) {
 		}
 		if ok {
 			ack, err := r.send(ctx, master)
-			if err != nil && failing != err.Error() && ctx.Err() == nil && !errors.Is(err, errRedirected) {
+			if err != nil && failing != err.Error() && ctx.Err() == nil && !errors.Is(err, errMasterChanged) {
 				rp.d.Log.Warn("cannot report to the master", "master", master, "error", err)
 				failing = err.Error()
 			}
@@ -48,9 +48,9 @@ func (rp *Reporter) Run(ctx context.Context) {
 				// ApplyAck also fails if the master's term cannot be saved, as on a full disk. The answer still proves
 				// contact with the master, so the watchdog must get it.
 				if rp.ApplyAck(ack) || ack.Registered && !ack.Term.Older(rp.d.Executor.Highest()) {
-					rp.d.SelfFence.Watchdog.Heard(r.began, r.asked, ack)
+					rp.d.SelfFence.Watchdog.RecordAck(r.began, r.sentWatchdog, ack)
 				}
-				every = max(every, ack.Every.Duration())
+				every = max(every, ack.ReportInterval.Duration())
 				if ack.WantInventory {
 					r.sentTo = ""
 					every = time.Millisecond
@@ -72,9 +72,9 @@ func (rp *Reporter) Run(ctx context.Context) {
 	}
 }
 
-// reporter holds the state of the report loop. It sends the inventory and the host's capabilities only
+// reportLoop holds the state of the report loop. It sends the inventory and the host's capabilities only
 // when they have changed.
-type reporter struct {
+type reportLoop struct {
 	rp   *Reporter
 	line masterLine
 	// sentTo is the master that has received the inventory and the capabilities with the fingerprints sentSHA
@@ -84,8 +84,8 @@ type reporter struct {
 	sentUsage                 *usage.Report
 	protected                 evidence.ProtectedList // of the last answer
 	// began is the time since boot just before the last report was built, and asked the watchdog state in that report.
-	began time.Duration
-	asked haven.Watchdog
+	began        time.Duration
+	sentWatchdog haven.Watchdog
 }
 
 // waitToReport returns when the next report is due, or earlier if there is a change that the master
@@ -108,20 +108,20 @@ func (rp *Reporter) waitToReport(ctx context.Context, every time.Duration, inven
 	}
 }
 
-func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, error) {
+func (r *reportLoop) send(ctx context.Context, master haven.HostID) (peer.Ack, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
-	r.rp.reporting.Store(&underway{master, giveUp})
-	defer r.rp.reporting.Store(nil)
+	r.rp.inFlight.Store(&inFlightReport{master, giveUp})
+	defer r.rp.inFlight.Store(nil)
 	r.began = r.rp.d.Boottime()
 	rep := r.rp.makeReport()
-	r.asked = rep.Watchdog
+	r.sentWatchdog = rep.Watchdog
 	inv, sha, _, _ := r.rp.d.Inventory.Get()
 	rep.InventorySHA = sha
 	// Read after the inventory, so that a VM which is missing there is already known as stopped.
-	rep.Released = r.rp.d.Executor.Released()
+	rep.StoppedByResponse = r.rp.d.Executor.Released()
 	if r.sentTo != master || r.sentSHA != sha {
 		rep.Inventory = &inv
 	}
@@ -137,8 +137,8 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, err
 	}
 	ack, err := r.rp.deliver(ctx, master, rep, r.line.Report)
 	if err != nil {
-		if context.Cause(ctx) == errRedirected { //nolint:errorlint // it is the very one
-			err = errRedirected
+		if context.Cause(ctx) == errMasterChanged { //nolint:errorlint // it is the very one
+			err = errMasterChanged
 		}
 		return peer.Ack{}, err
 	}
@@ -150,22 +150,22 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, err
 	return ack, nil
 }
 
-// underway is a report in flight.
-type underway struct {
+// inFlightReport is a report in flight.
+type inFlightReport struct {
 	to     haven.HostID
 	giveUp context.CancelCauseFunc
 }
 
-var errRedirected = errors.New("the master has changed")
+var errMasterChanged = errors.New("the master has changed")
 
-// Redirect cancels a report to a host that is no longer the master, and triggers the next one. The old
+// CancelReportToOldMaster cancels a report to a host that is no longer the master, and triggers the next one. The old
 // master is usually dead, so the report would run into its timeout, and the new master reaches no
 // verdict until it has reports from the others.
-func (rp *Reporter) Redirect() {
+func (rp *Reporter) CancelReportToOldMaster() {
 	master, known := rp.d.Consensus.Master()
-	if r := rp.reporting.Load(); r != nil && known && r.to != master {
-		r.giveUp(errRedirected)
-		rp.Soon()
+	if r := rp.inFlight.Load(); r != nil && known && r.to != master {
+		r.giveUp(errMasterChanged)
+		rp.ReportSoon()
 	}
 }
 
@@ -186,12 +186,12 @@ func (rp *Reporter) makeReport() *peer.Report {
 	snaps, done := rp.d.Heartbeats.BorrowSnapshots()
 	defer done()
 	rep := &peer.Report{
-		Identity: rp.Identity(), Highest: rp.d.Executor.Highest(), Load: load, Orders: orders,
-		Observer: rp.d.Detector.ObserverView(snaps), Heartbeats: rp.d.Heartbeats.BeatViews(snaps, rp.d.Heartbeats.Watched()), CertificateEnds: rp.d.Credentials.NotAfter().UTC(),
+		Identity: rp.Identity(), HighestTerm: rp.d.Executor.Highest(), Load: load, Orders: orders,
+		Observer: rp.d.Detector.ObserverView(snaps), Heartbeats: rp.d.Heartbeats.HeartbeatViews(snaps, rp.d.Heartbeats.Watched()), CertificateEnds: rp.d.Credentials.NotAfter().UTC(),
 		DiskSums: append(rp.d.Heartbeats.WatchedDiskSums(snaps), rp.ownDiskSums()...),
 	}
 	rep.Removable = rp.Drained() && rp.d.SelfFence.Watchdog.Disarmed()
-	rep.WatchdogStandby, rep.WatchdogRuns = rp.d.SelfFence.Watchdog.Standby(), rp.d.SelfFence.Watchdog.Running()
+	rep.WatchdogStandby, rep.WatchdogRuns = rp.d.SelfFence.Watchdog.StandbyReason(), rp.d.SelfFence.Watchdog.Running()
 	rep.Startup, _ = rp.d.Evidence.Startup.State(time.Now())
 	rep.Pace = rp.d.Transition.Pace()
 	rep.Ledger = rp.d.Consensus.LatestChecksum()
@@ -201,9 +201,9 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep.Ready = rp.d.Health.Conditions.Report(time.Now(), rp.d.Inventory.RunningSince)
 	rep.HungGuests = rp.d.Health.Guests.Hung(time.Now(), rp.d.Inventory.RunningSince)
 	rep.DiskFaults = rp.d.DiskFaults()
-	rp.number(rep)
+	rp.assignNumber(rep)
 	if !rp.Registered() {
-		rep.Departed, _ = rp.d.Inventory.Departed()
+		rep.MigratedAway, _ = rp.d.Inventory.MigratedAway()
 	}
 	rep.LostAutostarts = rp.d.Definitions.LostAutostarts()
 	rep.LostPaths = rp.d.Paths.Lost()
@@ -212,32 +212,32 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep.DataDisk = rp.d.DataDisk.Problem()
 	switch {
 	case rp.d.Hypervisor == nil:
-		rep.Refuses = "it is a witness"
+		rep.WhyRefusesOrders = "it is a witness"
 	case rep.DataDisk != nil && rep.DataDisk.Full:
-		rep.Refuses = "its data directory is not writable: " + rep.DataDisk.Detail
+		rep.WhyRefusesOrders = "its data directory is not writable: " + rep.DataDisk.Detail
 	case !rp.Registered():
-		rep.Refuses = "it is not registered with the master yet"
+		rep.WhyRefusesOrders = "it is not registered with the master yet"
 	case loadWhy != "":
-		rep.Refuses = loadWhy
+		rep.WhyRefusesOrders = loadWhy
 	}
 	return rep
 }
 
-// number gives a report its sequence number. The watchdog declaration and the leave reason are read
+// assignNumber gives a report its sequence number. The watchdog declaration and the leave reason are read
 // under the same lock, so the report with the higher number has the newer values.
-func (rp *Reporter) number(rep *peer.Report) {
+func (rp *Reporter) assignNumber(rep *peer.Report) {
 	rp.mu.Lock()
 	defer rp.mu.Unlock()
-	rp.made++
-	rep.Number, rep.Watchdog, rep.Leaving = rp.made, rp.d.SelfFence.Watchdog.Declared(), rp.leaveReason
+	rp.lastReportNumber++
+	rep.Number, rep.Watchdog, rep.Leaving = rp.lastReportNumber, rp.d.SelfFence.Watchdog.ReportDeclaration(), rp.leaveReason
 	if !rep.Watchdog.Equal(rp.watchdog) {
-		rp.watchdog, rp.watchdogSince = rep.Watchdog, rp.made
+		rp.watchdog, rp.watchdogSince = rep.Watchdog, rp.lastReportNumber
 	}
 	rep.WatchdogSince = rp.watchdogSince
 }
 
-// Soon triggers the next report.
-func (rp *Reporter) Soon() {
+// ReportSoon triggers the next report.
+func (rp *Reporter) ReportSoon() {
 	select {
 	case rp.wakeups <- struct{}{}:
 	default:

@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	answerWithin   = hook.Timeout - 500*time.Millisecond
-	identifyWithin = time.Second
-	// settleWithin is how long a refused start is requested again. The VM that conflicts with it may have just
+	answerTimeout        = hook.Timeout - 500*time.Millisecond
+	identifyDisksTimeout = time.Second
+	// retryRefusalFor is how long a refused start is requested again. The VM that conflicts with it may have just
 	// stopped, without the master knowing yet.
-	settleWithin = 500 * time.Millisecond
-	askEvery     = 125 * time.Millisecond
+	retryRefusalFor = 500 * time.Millisecond
+	askEvery        = 125 * time.Millisecond
 )
 
 // Serve answers the hook until ctx ends.
@@ -34,21 +34,21 @@ func (g *Guard) Serve(ctx context.Context) {
 
 // Check returns why a VM must not start on this host, or nil. libvirt is blocked in its hook during the call, so
 // Check must not wait for any libvirt query about domains.
-func (g *Guard) Check(ctx context.Context, s hook.Start) error {
+func (g *Guard) Check(ctx context.Context, s hook.StartRequest) error {
 	if s.VM == libvirt.HookTestVM {
 		return errors.New(libvirt.HookTestReply)
 	}
-	if g.d.Hook == nil || g.mode() == config.GuardOff || g.ordered(s) {
+	if g.d.Hook == nil || g.mode() == config.GuardOff || g.isOrderedStart(s) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	err := g.decide(ctx, s)
 	if s.Override {
 		if err != nil {
 			g.d.Log.Warn("a VM starts with an override in spite of a problem", "vm", s.Name, "uuid", s.VM, "problem", err)
 		}
-		g.soon() // The loop in Run writes the override's audit entry.
+		g.wakeSyncLoop() // The loop in Run writes the override's audit entry.
 		return nil
 	}
 	if err != nil {
@@ -62,20 +62,20 @@ func (g *Guard) Check(ctx context.Context, s hook.Start) error {
 //
 // If no master answers, only a protected VM is refused, and only in enforce mode. Even that VM may start if an
 // operator has allowed it (s.Override), or if it may be arriving by live migration (s.MaybeIncoming).
-func (g *Guard) decide(ctx context.Context, s hook.Start) error {
+func (g *Guard) decide(ctx context.Context, s hook.StartRequest) error {
 	protected := slices.Contains(g.saved.Load().Protected, s.VM)
-	required := protected && g.mode() == config.GuardEnforce && !s.MaybeIncoming && !s.Override
-	q := g.request(ctx, s)
-	answer, err := g.ask(ctx, q, func(err error) bool {
+	required := protected && g.mode() == config.GuardEnforce && !s.MayBeIncomingMigration && !s.Override
+	q := g.buildClaim(ctx, s)
+	answer, err := g.sendClaim(ctx, q, func(err error) bool {
 		// For a protected VM, retry even if the guard only warns, because a master may be elected shortly.
 		// ErrNotFound comes from a master of an older version, which will never answer this call.
-		return required || protected && !s.MaybeIncoming && !errors.Is(err, haven.ErrNotFound)
+		return required || protected && !s.MayBeIncomingMigration && !errors.Is(err, haven.ErrNotFound)
 	})
 	switch {
 	case answer.Refusal != "":
 		return refusalOf(answer)
 	case err == nil:
-		if err := g.checkCurrent(ctx, s, answer.Last); err != nil {
+		if err := g.checkNotOutdated(ctx, s, answer.LastRun); err != nil {
 			return err
 		}
 		return g.placeFirmware(ctx, s, q, answer.Firmware)
@@ -94,15 +94,15 @@ func (g *Guard) decide(ctx context.Context, s hook.Start) error {
 // are, would destroy data. That case gets an error type for which the hook suggests no override.
 func refusalOf(answer peer.ClaimAnswer) error {
 	if answer.InUse {
-		return hook.DestructiveError(answer.Refusal)
+		return hook.DataLossError(answer.Refusal)
 	}
 	return errors.New(answer.Refusal)
 }
 
-// request builds the claim for a start. Its Departed field tells the master that the VM last left this host by
+// buildClaim builds the claim for a start. Its Departed field tells the master that the VM last left this host by
 // a migration.
-func (g *Guard) request(ctx context.Context, s hook.Start) peer.ClaimRequest {
-	ctx, cancel := context.WithTimeout(ctx, identifyWithin)
+func (g *Guard) buildClaim(ctx context.Context, s hook.StartRequest) peer.ClaimRequest {
+	ctx, cancel := context.WithTimeout(ctx, identifyDisksTimeout)
 	defer cancel()
 	writes, err := g.d.Orders.WritableDisksOf(ctx, s.XML)
 	if err != nil {
@@ -112,15 +112,15 @@ func (g *Guard) request(ctx context.Context, s hook.Start) peer.ClaimRequest {
 	inv, _, _, _ := g.d.Inventory.Get()
 	last, _ := inv.Find(s.VM)
 	return peer.ClaimRequest{
-		Claim:        ledger.Claim{VM: s.VM, Name: s.Name, Boot: g.d.Boot, MemoryMiB: s.MemoryMiB, VCPUs: s.VCPUs, Writes: writes},
-		Unidentified: err != nil, Override: s.Override, MaybeIncoming: s.MaybeIncoming,
-		Departed: last.State == haven.VMMigrating || last.Standing() == haven.StandingMoved,
+		Claim:             ledger.Claim{VM: s.VM, Name: s.Name, Boot: g.d.Boot, MemoryMiB: s.MemoryMiB, VCPUs: s.VCPUs, Writes: writes},
+		DisksUnidentified: err != nil, Override: s.Override, MaybeIncoming: s.MayBeIncomingMigration,
+		MigratedAway: last.State == haven.VMMigrating || last.Standing() == haven.StandingMoved,
 	}
 }
 
-// ask sends a claim to the master. It repeats a refused claim for up to settleWithin, and a failed call for as
+// sendClaim sends a claim to the master. It repeats a refused claim for up to settleWithin, and a failed call for as
 // long as retry returns true. It returns the master's last answer and the error of the last call.
-func (g *Guard) ask(ctx context.Context, q peer.ClaimRequest, retry func(error) bool) (last peer.ClaimAnswer, err error) {
+func (g *Guard) sendClaim(ctx context.Context, q peer.ClaimRequest, retry func(error) bool) (last peer.ClaimAnswer, err error) {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
 	for began := time.Now(); ; {
@@ -131,7 +131,7 @@ func (g *Guard) ask(ctx context.Context, q peer.ClaimRequest, retry func(error) 
 				last = answer
 			}
 		}
-		if err == nil && (last.Refusal == "" || time.Since(began) >= settleWithin) || err != nil && !retry(err) {
+		if err == nil && (last.Refusal == "" || time.Since(began) >= retryRefusalFor) || err != nil && !retry(err) {
 			return last, err
 		}
 		select {
@@ -143,12 +143,12 @@ func (g *Guard) ask(ctx context.Context, q peer.ClaimRequest, retry func(error) 
 }
 
 // placeFirmware writes the UEFI variables and TPM state that the master has sent, if any, to this host's files.
-func (g *Guard) placeFirmware(ctx context.Context, s hook.Start, q peer.ClaimRequest, sealed []byte) error {
+func (g *Guard) placeFirmware(ctx context.Context, s hook.StartRequest, q peer.ClaimRequest, sealed []byte) error {
 	if len(sealed) == 0 {
 		return nil
 	}
 	sum := sha256.Sum256(sealed)
-	if last, _ := g.overridden.Load(s.VM); s.Override && last == sum {
+	if last, _ := g.restoredByOverride.Load(s.VM); s.Override && last == sum {
 		return nil // An earlier override restored this same copy, and the guest may have changed the files since.
 	}
 	state, err := g.d.Orders.FirmwareKeys().Open(s.VM, sealed)
@@ -158,13 +158,13 @@ func (g *Guard) placeFirmware(ctx context.Context, s hook.Start, q peer.ClaimReq
 	if err != nil {
 		return fmt.Errorf("its UEFI variables and TPM state cannot be restored here: %w. Correct that, or start it on its last host", err)
 	}
-	if g.overridden.Delete(s.VM); s.Override {
-		g.overridden.Store(s.VM, sum)
+	if g.restoredByOverride.Delete(s.VM); s.Override {
+		g.restoredByOverride.Store(s.VM, sum)
 	}
 	q.Claim.Firmware = true
 	// Tell the master that the firmware state was restored. Otherwise the ledger assumes that the VM started with
 	// other state, as after a start that the guard did not check, and preserves its own copy.
-	if answer, _ := g.ask(ctx, q, func(error) bool { return false }); answer.Refusal != "" {
+	if answer, _ := g.sendClaim(ctx, q, func(error) bool { return false }); answer.Refusal != "" {
 		return refusalOf(answer) // The master has learned of a conflict meanwhile.
 	}
 	return nil

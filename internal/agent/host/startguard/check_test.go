@@ -40,7 +40,7 @@ func newGuard(mode config.GuardMode) *Guard {
 	cfg := config.Default(config.ProfileNormal)
 	cfg.Restart.StartGuard = mode
 	host := &Host{
-		Saved: hook.Saved{Protected: []haven.VMID{"db", "ordered"}},
+		Saved: hook.GuardState{Protected: []haven.VMID{"db", "ordered"}},
 		Drain: func(func(hook.Record) error) error { return nil },
 	}
 	return New(Deps{
@@ -56,27 +56,27 @@ func TestCheck(t *testing.T) {
 	otherDisk := []byte("<domain><devices><disk><source file='/srv/old.img'/></disk></devices></domain>")
 	for name, tt := range map[string]struct {
 		mode  config.GuardMode
-		start hook.Start
+		start hook.StartRequest
 		// answers are the master's: yes, no, firmware state, unavailable, an older one's error, or it hangs. The last one repeats.
 		answers         string
 		refused, warned bool
 	}{
-		"conflict":           {warn, hook.Start{VM: "db"}, "n", true, false},
-		"conflict, then cut": {warn, hook.Start{VM: "db"}, "nh", true, false},
-		"just stopped":       {enforce, hook.Start{VM: "db"}, "nny", false, false},
-		"election":           {enforce, hook.Start{VM: "db"}, "eeeeeeeey", false, false},
-		"no answer":          {enforce, hook.Start{VM: "db"}, "h", true, false},
-		"election, conflict": {warn, hook.Start{VM: "db"}, "uuuuuuuun", true, false},
-		"no master":          {warn, hook.Start{VM: "db"}, "u", false, true},
-		"firmware":           {enforce, hook.Start{VM: "db"}, "fu", false, false},
-		"firmware, conflict": {enforce, hook.Start{VM: "db"}, "fn", true, false},
-		"older master":       {warn, hook.Start{VM: "db"}, "en", false, true},
-		"unprotected":        {enforce, hook.Start{VM: "other"}, "h", false, false},
-		"Haven's own":        {enforce, hook.Start{VM: "ordered"}, "", false, false},
-		"ordered, old disk":  {enforce, hook.Start{VM: "ordered", XML: otherDisk}, "n", true, false},
-		"ordered, but saved": {enforce, hook.Start{VM: "ordered", Name: "saved"}, "n", true, false},
-		"override":           {enforce, hook.Start{VM: "db", Override: true}, "n", false, false},
-		"off":                {config.GuardOff, hook.Start{VM: "db"}, "", false, false},
+		"conflict":           {warn, hook.StartRequest{VM: "db"}, "n", true, false},
+		"conflict, then cut": {warn, hook.StartRequest{VM: "db"}, "nh", true, false},
+		"just stopped":       {enforce, hook.StartRequest{VM: "db"}, "nny", false, false},
+		"election":           {enforce, hook.StartRequest{VM: "db"}, "eeeeeeeey", false, false},
+		"no answer":          {enforce, hook.StartRequest{VM: "db"}, "h", true, false},
+		"election, conflict": {warn, hook.StartRequest{VM: "db"}, "uuuuuuuun", true, false},
+		"no master":          {warn, hook.StartRequest{VM: "db"}, "u", false, true},
+		"firmware":           {enforce, hook.StartRequest{VM: "db"}, "fu", false, false},
+		"firmware, conflict": {enforce, hook.StartRequest{VM: "db"}, "fn", true, false},
+		"older master":       {warn, hook.StartRequest{VM: "db"}, "en", false, true},
+		"unprotected":        {enforce, hook.StartRequest{VM: "other"}, "h", false, false},
+		"Haven's own":        {enforce, hook.StartRequest{VM: "ordered"}, "", false, false},
+		"ordered, old disk":  {enforce, hook.StartRequest{VM: "ordered", XML: otherDisk}, "n", true, false},
+		"ordered, but saved": {enforce, hook.StartRequest{VM: "ordered", Name: "saved"}, "n", true, false},
+		"override":           {enforce, hook.StartRequest{VM: "db", Override: true}, "n", false, false},
+		"off":                {config.GuardOff, hook.StartRequest{VM: "db"}, "", false, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			g, calls, warned, began := newGuard(tt.mode), 0, false, time.Now()
@@ -110,16 +110,16 @@ func TestCheck(t *testing.T) {
 func TestEnforcedIsReportedOnlyIfTrue(t *testing.T) {
 	for _, tt := range []struct{ save, test error }{{}, {save: os.ErrInvalid}, {test: os.ErrNotExist}} {
 		synctest.Test(t, func(t *testing.T) {
-			g, enforced, saved := newGuard(config.GuardEnforce), false, hook.Saved{}
-			g.d.Hook.Save = func(s hook.Saved) error { saved = s; return tt.save }
+			g, enforced, saved := newGuard(config.GuardEnforce), false, hook.GuardState{}
+			g.d.Hook.Save = func(s hook.GuardState) error { saved = s; return tt.save }
 			g.d.Hook.Test = func(context.Context, bool) error { return tt.test }
 			g.d.Peers.Guard.Serve = func(_ context.Context, _ haven.HostID, q peer.GuardReport) (peer.GuardList, error) {
-				if enforced = enforced || q.Guard.Enforced; enforced && !saved.Refuses("new") {
+				if enforced = enforced || q.Guard.Enforced; enforced && !saved.RefusesUncheckedStart("new") {
 					t.Error("enforced before the list was saved")
 				}
 				return peer.GuardList{Sum: "1", VMs: []haven.VMID{"new"}}, nil
 			}
-			g.Follow("1")
+			g.SetMasterChecksum("1")
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			if g.Run(ctx); enforced != (tt.save == nil && tt.test == nil) {
@@ -136,7 +136,7 @@ func TestSecondOverrideKeepsFirmwareState(t *testing.T) {
 		return peer.ClaimAnswer{Firmware: sealed.Data}, nil
 	}
 	for range 2 {
-		if err := g.Check(t.Context(), hook.Start{VM: "db", Override: true}); err != nil || restores != 1 {
+		if err := g.Check(t.Context(), hook.StartRequest{VM: "db", Override: true}); err != nil || restores != 1 {
 			t.Errorf("restored %d times, want once: %v", restores, err)
 		}
 	}
@@ -151,10 +151,10 @@ func (slowStorage) WritableDisksOf(context.Context, []byte) ([]haven.WritableDis
 func TestClaimHasThePathsOfDisksThatCannotBeIdentified(t *testing.T) {
 	g := newGuard(config.GuardEnforce)
 	g.d.Orders = slowStorage{}
-	q := g.request(t.Context(), hook.Start{VM: "template", XML: []byte(`<domain><devices>
+	q := g.buildClaim(t.Context(), hook.StartRequest{VM: "template", XML: []byte(`<domain><devices>
 		<disk type='file'><source file='/srv//base.img'/></disk>
 		<disk type='file'><source file='/srv/tools.img'/><readonly/></disk></devices></domain>`)})
-	if w := q.Claim.Writes; !q.Unidentified || len(w) != 1 || w[0].Name != "/srv/base.img" {
+	if w := q.Claim.Writes; !q.DisksUnidentified || len(w) != 1 || w[0].Name != "/srv/base.img" {
 		t.Errorf("got %+v", q)
 	}
 }
@@ -169,8 +169,8 @@ func TestOldMemoryIsDestructiveWithAnOldDefinition(t *testing.T) {
 	g := newGuard(config.GuardEnforce)
 	g.d.Orders, g.d.Hook.HasSavedMemory = oldDefinition{}, func(string) bool { return true }
 	for _, old := range []bool{true, false} {
-		err := g.checkCurrent(t.Context(), hook.Start{VM: "db"}, &peer.LastRun{MemoryOutdated: old})
-		if err == nil || errors.As(err, new(hook.DestructiveError)) != old {
+		err := g.checkNotOutdated(t.Context(), hook.StartRequest{VM: "db"}, &peer.LastRun{MemoryOutdated: old})
+		if err == nil || errors.As(err, new(hook.DataLossError)) != old {
 			t.Errorf("old memory %t: got %#v", old, err)
 		}
 	}

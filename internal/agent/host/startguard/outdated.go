@@ -9,10 +9,10 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// ordered reports whether the hook was called for a start that this agent is making on the master's order.
+// isOrderedStart reports whether the hook was called for a start that this agent is making on the master's order.
 // Matching the VM is not enough: a user's "virsh start" may reach libvirt just before the agent's start, while
 // this host still has an old definition or a managed-save image of the VM.
-func (g *Guard) ordered(s hook.Start) bool {
+func (g *Guard) isOrderedStart(s hook.StartRequest) bool {
 	xml, calling := g.d.Orders.CallsLibvirtFor(s.VM)
 	if !calling {
 		return false
@@ -22,10 +22,10 @@ func (g *Guard) ordered(s hook.Start) bool {
 	return libvirt.DiskSum(have) == libvirt.DiskSum(want) && !g.d.Hook.HasSavedMemory(s.Name)
 }
 
-// checkCurrent returns an error if a VM would start from an outdated definition or resume an outdated
+// checkNotOutdated returns an error if a VM would start from an outdated definition or resume an outdated
 // managed-save image (P10). The master has already reserved the VM for this host, so it cannot start elsewhere
 // during the check.
-func (g *Guard) checkCurrent(ctx context.Context, s hook.Start, last *peer.LastRun) error {
+func (g *Guard) checkNotOutdated(ctx context.Context, s hook.StartRequest, last *peer.LastRun) error {
 	if last == nil || s.Override {
 		return nil
 	}
@@ -36,12 +36,12 @@ func (g *Guard) checkCurrent(ctx context.Context, s hook.Start, last *peer.LastR
 	}
 	if err := g.d.Orders.CheckHandStart(ctx, s.XML, *last, start); err != nil {
 		if oldMemory {
-			return hook.DestructiveError("its saved memory on this host is older than its disks, and " + err.Error())
+			return hook.DataLossError("its saved memory on this host is older than its disks, and " + err.Error())
 		}
 		return err
 	}
 	if oldMemory {
-		return hook.DestructiveError("it has been started on another host since its memory was saved here, and resuming that would damage its disks. To discard the saved memory and boot it, run: " + start)
+		return hook.DataLossError("it has been started on another host since its memory was saved here, and resuming that would damage its disks. To discard the saved memory and boot it, run: " + start)
 	}
 	return nil
 }

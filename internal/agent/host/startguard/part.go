@@ -22,8 +22,8 @@ import (
 // Host is what the guard needs from its host.
 type Host struct {
 	// Saved is the guard's mode and list of protected VMs as they were on disk at startup. Save replaces them.
-	Saved hook.Saved
-	Save  func(hook.Saved) error
+	Saved hook.GuardState
+	Save  func(hook.GuardState) error
 	// Test returns why libvirt's starts do not reach this agent. It may repeat its last result, unless
 	// fresh is set.
 	Test func(ctx context.Context, fresh bool) error
@@ -68,17 +68,17 @@ type Deps struct {
 type Guard struct {
 	d *Deps
 
-	saved atomic.Pointer[hook.Saved] // the newest, even if it could not be written
-	sum   atomic.Value               // the checksum of the master's list of protected VMs, a string
-	wake  chan struct{}
-	// overridden has, for each VM, the checksum of the firmware state that an override has restored.
-	overridden sync.Map
+	saved          atomic.Pointer[hook.GuardState] // the newest, even if it could not be written
+	masterChecksum atomic.Value                    // the checksum of the master's list of protected VMs, a string
+	wake           chan struct{}
+	// restoredByOverride has, for each VM, the checksum of the firmware state that an override has restored.
+	restoredByOverride sync.Map
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Guard {
 	g := &Guard{d: &d, wake: make(chan struct{}, 1)}
-	if g.saved.Store(&hook.Saved{}); d.Hook != nil {
+	if g.saved.Store(&hook.GuardState{}); d.Hook != nil {
 		g.saved.Store(&d.Hook.Saved)
 	}
 	return g

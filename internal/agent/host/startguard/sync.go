@@ -22,15 +22,15 @@ const (
 	pausePerVM = 500 * time.Microsecond
 )
 
-// Follow receives the checksum of the master's list of protected VMs, which comes with each answer to a report.
+// SetMasterChecksum receives the checksum of the master's list of protected VMs, which comes with each answer to a report.
 // If this host's list differs, Run fetches the new one.
-func (g *Guard) Follow(sum string) {
-	if g.d.Hook != nil && sum != "" && (g.sum.Swap(sum) != sum || g.saved.Load().Sum != sum) {
-		g.soon()
+func (g *Guard) SetMasterChecksum(sum string) {
+	if g.d.Hook != nil && sum != "" && (g.masterChecksum.Swap(sum) != sum || g.saved.Load().Sum != sum) {
+		g.wakeSyncLoop()
 	}
 }
 
-func (g *Guard) soon() {
+func (g *Guard) wakeSyncLoop() {
 	select {
 	case g.wake <- struct{}{}:
 	default:
@@ -51,14 +51,14 @@ func (g *Guard) runMode(ctx context.Context, mode config.GuardMode) {
 	saved.Mode = mode
 	unsaved := g.d.Hook.Save(saved)
 	for ctx.Err() == nil {
-		g.drain(ctx)
+		g.publishHookRecords(ctx)
 		state := ledger.Guard{Boot: g.d.Boot, Problem: g.test(ctx, false)}
 		if unsaved != nil {
 			state.Problem = "cannot save the list of protected VMs: " + unsaved.Error()
 		}
 		state.Enforced = mode == config.GuardEnforce && state.Problem == "" && saved.Sum != ""
 		wake, pause := g.wake, tick.C
-		if sum := g.sum.Load(); sum != nil && (state != reported || sum != saved.Sum) {
+		if sum := g.masterChecksum.Load(); sum != nil && (state != reported || sum != saved.Sum) {
 			list, err := g.report(ctx, peer.GuardReport{Guard: state, Sum: saved.Sum, TakesPartial: true})
 			if reported = state; err != nil {
 				reported, pause = ledger.Guard{}, time.After(time.Second)
@@ -96,7 +96,7 @@ func (g *Guard) Test(ctx context.Context) (problem string, tested bool) {
 	if g.d.Hook == nil || g.mode() == config.GuardOff {
 		return "", false
 	}
-	defer g.soon()
+	defer g.wakeSyncLoop()
 	return g.test(ctx, true), true
 }
 
@@ -112,8 +112,8 @@ func (g *Guard) test(ctx context.Context, fresh bool) string {
 	return ""
 }
 
-// drain sends a notification for each recorded unchecked start or override, and adds overrides to the audit log.
-func (g *Guard) drain(ctx context.Context) {
+// publishHookRecords sends a notification for each recorded unchecked start or override, and adds overrides to the audit log.
+func (g *Guard) publishHookRecords(ctx context.Context) {
 	err := g.d.Hook.Drain(func(r hook.Record) error {
 		if g.notify(r); r.By == "" {
 			return nil
@@ -133,5 +133,5 @@ func (g *Guard) notify(r hook.Record) {
 	if r.By != "" {
 		text = fmt.Sprintf("%s overrode the start guard for %s on %s.", r.By, name, g.d.Host)
 	}
-	g.d.Publish(recovery.Notice{Kind: notify.KindUncheckedStart, Alarm: true, Host: g.d.Host, VM: r.VM, About: r.At.String(), Text: text})
+	g.d.Publish(recovery.Notice{Kind: notify.KindUncheckedStart, Alarm: true, Host: g.d.Host, VM: r.VM, DedupKey: r.At.String(), Text: text})
 }

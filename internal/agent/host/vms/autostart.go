@@ -12,7 +12,7 @@ import (
 )
 
 // Load reads which autostart flags earlier runs of this agent switched off.
-func (df *Definitions) Load() { df.takeovers = newTakeovers(df.d.Taken, df.d.Boot, df.d.Log) }
+func (df *Definitions) Load() { df.takeovers = newTakeovers(df.d.AutostartStore, df.d.Boot, df.d.Log) }
 
 // ServeDisableAutostart disables a VM's autostart in libvirt, after saving the previous setting on disk.
 // Only the master may ask.
@@ -41,7 +41,7 @@ func (df *Definitions) ServeDisableAutostart(ctx context.Context, from haven.Hos
 }
 
 // takeAutostart records that Haven starts a VM, and disables its autostart.
-func (df *Definitions) takeAutostart(ctx context.Context, info haven.VMInfo, vm haven.VMStanding) (Taken, error) {
+func (df *Definitions) takeAutostart(ctx context.Context, info haven.VMInfo, vm haven.VMStanding) (AutostartRecord, error) {
 	was, err := df.takeovers.Take(ctx, info, vm, func() error {
 		err := df.d.Hypervisor.SetAutostart(ctx, info.ID, false)
 		if err == nil {
@@ -71,7 +71,7 @@ func (df *Definitions) disableAutostarts(ctx context.Context, w instructions) {
 				"autostart of a protected VM could not be switched off", "vm", info.Name, "error", err)
 		}
 		if vm.Define && !info.Persistent {
-			df.define(ctx, info)
+			df.makePersistent(ctx, info)
 		}
 		cancel()
 	}
@@ -104,16 +104,16 @@ func (df *Definitions) restoreAutostarts(ctx context.Context, w instructions) {
 // restoreAutostart hands a VM that is no longer protected back to libvirt. missing is true if the VM is defined
 // here, originally had autostart on, and has it off now. If this host has rebooted since it last owned the VM,
 // the VM may run elsewhere. Autostart then stays off, and operators are notified (P1).
-func (df *Definitions) restoreAutostart(ctx context.Context, id haven.VMID, was Taken, missing bool) error {
+func (df *Definitions) restoreAutostart(ctx context.Context, id haven.VMID, was AutostartRecord, missing bool) error {
 	switch {
 	case missing && was.Lost:
 		return nil
 	case !missing || !was.Here:
 		return df.takeovers.giveBack(ctx, id, func() error { return nil })
-	case !was.Ours(df.d.Boot):
+	case !was.OwnedInBoot(df.d.Boot):
 		return df.takeovers.markLost(ctx, id, func() {
 			df.d.Notices.Publish(recovery.Notice{
-				Kind: notify.KindAutostartLost, Alarm: true, Host: df.d.Host, VM: id, About: string(df.d.Boot), Title: "The autostart of " + was.Name + " stays off",
+				Kind: notify.KindAutostartLost, Alarm: true, Host: df.d.Host, VM: id, DedupKey: string(df.d.Boot), Title: "The autostart of " + was.Name + " stays off",
 				Text: fmt.Sprintf("%s is not protected, and may have been started elsewhere while %s was down: its autostart stays off", was.Name, df.d.Host),
 			})
 		})

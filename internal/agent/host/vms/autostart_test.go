@@ -28,8 +28,8 @@ func TestOnlyOwnVMsAreGivenBack(t *testing.T) {
 		if tt.before {
 			told = "an earlier one"
 		}
-		m := &memory{all: map[haven.VMID]Taken{vm1: {Name: "vm1", Autostart: true, Here: tt.here, Boot: told}}}
-		d.Hypervisor, d.Taken = machine.Hypervisor(), m
+		m := &memory{all: map[haven.VMID]AutostartRecord{vm1: {Name: "vm1", Autostart: true, Here: tt.here, Boot: told}}}
+		d.Hypervisor, d.AutostartStore = machine.Hypervisor(), m
 		d.Inventory = inventory.NewWatcher(d.Hypervisor, "kvm-01", d.Boot)
 		d.Notices = notices.New(notices.Deps{Log: slog.New(slog.DiscardHandler), Consensus: consensus.New(consensus.Deps{})})
 		df := newParts(d).Definitions
@@ -53,8 +53,8 @@ func TestLostAutostartIsTold(t *testing.T) {
 	df := newParts(Deps{ // It has no hypervisor, so enabling autostart would panic.
 
 		Host: "kvm-01", Boot: "boot-2", Inventory: inventory.NewWatcher(nil, "kvm-01", "boot-2"),
-		Taken:   &memory{all: map[haven.VMID]Taken{vm1: {Name: "vm1", Autostart: true, Here: true, Boot: "boot-1"}}},
-		Notices: notices.New(notices.Deps{Log: slog.New(slog.DiscardHandler), Notifier: told, Consensus: consensus.New(consensus.Deps{})}),
+		AutostartStore: &memory{all: map[haven.VMID]AutostartRecord{vm1: {Name: "vm1", Autostart: true, Here: true, Boot: "boot-1"}}},
+		Notices:        notices.New(notices.Deps{Log: slog.New(slog.DiscardHandler), Notifier: told, Consensus: consensus.New(consensus.Deps{})}),
 	}).Definitions
 
 	df.d.Inventory.Set(haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: vm1, State: haven.VMShutOff}}}, time.Now())

@@ -15,7 +15,7 @@ func TestCarryHoldsNothingBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source, a := net.Pipe()
 		b, target := net.Pipe()
-		go Carry(t.Context(), a, b)
+		go CopyBothWays(t.Context(), a, b)
 		sizes := []int{1, 16 << 10, 7, 256 << 10, 1<<20 + 1, 20 << 10}
 		for i, size := range sizes {
 			sent, got := make([]byte, size), make([]byte, size)

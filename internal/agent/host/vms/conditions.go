@@ -47,9 +47,9 @@ type Conditions struct {
 }
 
 type condition struct {
-	met   time.Time // since when it is met; zero if it is not, or unknown
-	tried time.Time
-	busy  bool
+	metSince  time.Time // since when it is met; zero if it is not, or unknown
+	lastProbe time.Time
+	busy      bool
 }
 
 // newConditions returns an empty set of conditions.
@@ -57,8 +57,8 @@ func newConditions() *Conditions {
 	return &Conditions{all: map[peer.ReadinessCheck]*condition{}, wanted: make(chan struct{}, 1)}
 }
 
-// Want replaces the set of conditions, and keeps the results of those that remain.
-func (c *Conditions) Want(list []peer.ReadinessCheck) {
+// SetWatched replaces the set of conditions, and keeps the results of those that remain.
+func (c *Conditions) SetWatched(list []peer.ReadinessCheck) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.all, func(w peer.ReadinessCheck, _ *condition) bool { return !slices.Contains(list, w) })
@@ -91,24 +91,24 @@ func (c *Conditions) due(now time.Time, running func(haven.VMID) time.Time) (due
 	for w, is := range c.all {
 		busy[w.VM] = busy[w.VM] || is.busy
 	}
-	order := slices.SortedFunc(maps.Keys(c.all), func(a, b peer.ReadinessCheck) int { return c.all[a].tried.Compare(c.all[b].tried) })
+	order := slices.SortedFunc(maps.Keys(c.all), func(a, b peer.ReadinessCheck) int { return c.all[a].lastProbe.Compare(c.all[b].lastProbe) })
 	for _, w := range order {
 		is := c.all[w]
 		if c.probes >= maxProbes {
 			break
 		}
-		if w.Ready == haven.ReadyRunning || busy[w.VM] || now.Sub(is.tried) < probeInterval || running(w.VM).IsZero() {
+		if w.Ready == haven.ReadyRunning || busy[w.VM] || now.Sub(is.lastProbe) < probeInterval || running(w.VM).IsZero() {
 			continue
 		}
-		is.busy, is.tried, busy[w.VM] = true, now, true
+		is.busy, is.lastProbe, busy[w.VM] = true, now, true
 		c.probes++
 		due = append(due, w)
 	}
 	return due
 }
 
-// end records the result of a probe, and reports whether the condition changed.
-func (c *Conditions) end(w peer.ReadinessCheck, met bool, now time.Time) bool {
+// recordProbe records the result of a probe, and reports whether the condition changed.
+func (c *Conditions) recordProbe(w peer.ReadinessCheck, met bool, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.probes--
@@ -117,12 +117,12 @@ func (c *Conditions) end(w peer.ReadinessCheck, met bool, now time.Time) bool {
 		return false
 	}
 	is.busy = false
-	was := !is.met.IsZero()
+	was := !is.metSince.IsZero()
 	switch {
 	case !met:
-		is.met = time.Time{}
+		is.metSince = time.Time{}
 	case !was:
-		is.met = now
+		is.metSince = now
 	}
 	return met != was
 }
@@ -133,7 +133,7 @@ func (c *Conditions) Report(now time.Time, running func(haven.VMID) time.Time) [
 	defer c.mu.Unlock()
 	var all []peer.VMReady
 	for w, is := range c.all {
-		since, met := running(w.VM), is.met
+		since, met := running(w.VM), is.metSince
 		if w.Ready == haven.ReadyRunning {
 			met = since
 		}
@@ -141,7 +141,7 @@ func (c *Conditions) Report(now time.Time, running func(haven.VMID) time.Time) [
 			all = append(all, peer.VMReady{VM: w.VM, Ready: w.Ready, For: client.MillisOf(now.Sub(met))})
 		}
 	}
-	slices.SortFunc(all, evidence.CompareConditions)
+	slices.SortFunc(all, evidence.CompareReadiness)
 	return all
 }
 
@@ -163,7 +163,7 @@ func (hl *Health) RunConditions(ctx context.Context) {
 		for _, w := range hl.Conditions.due(time.Now(), hl.d.Inventory.RunningSince) {
 			hl.d.Tasks.Go(func() {
 				err := hl.probe(ctx, w)
-				if hl.Conditions.end(w, err == nil, time.Now()) {
+				if hl.Conditions.recordProbe(w, err == nil, time.Now()) {
 					hl.d.Log.Info("the readiness of a VM that others start after has changed",
 						"vm", w.VM, "name", hl.d.Inventory.Name(w.VM), "condition", w.Ready, "met", err == nil, "error", err)
 					hl.d.ReportSoon()

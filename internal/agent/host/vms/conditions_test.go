@@ -105,14 +105,14 @@ func TestReadiness(t *testing.T) {
 			wishes = append(wishes, peer.ReadinessCheck{VM: vm(i), Ready: "guest-agent"})
 		}
 		g.set(true, vm(0))
-		p.Health.Conditions.Want(wishes)
+		p.Health.Conditions.SetWatched(wishes)
 		time.Sleep(10 * time.Second)
 		if got := told(); len(got) != 1 || got["0 running"] != 20*time.Second {
 			t.Errorf("before its port opens: %v", got)
 		}
 		g.set(false, vm(0))
 		time.Sleep(20 * time.Second)
-		p.Health.Conditions.Want(wishes) // again and again, with every answer to a report
+		p.Health.Conditions.SetWatched(wishes) // again and again, with every answer to a report
 		g.mu.Lock()
 		most := g.most
 		g.mu.Unlock()

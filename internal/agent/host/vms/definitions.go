@@ -42,9 +42,9 @@ const (
 	instructionsTTL = 2 * time.Second
 )
 
-// Follow takes the master's latest instructions for the definitions on this host. Only the
+// SetInstructions takes the master's latest instructions for the definitions on this host. Only the
 // report loop calls it.
-func (df *Definitions) Follow(protected []haven.VMStanding, setAside []haven.VMID) {
+func (df *Definitions) SetInstructions(protected []haven.VMStanding, setAside []haven.VMID) {
 	protected = df.withoutManaged(protected)
 	df.protected.Store(&protected)
 	select { // There is no other sender, so the channel has room after this.
@@ -71,8 +71,8 @@ func (df *Definitions) Run(ctx context.Context) {
 	}
 }
 
-// define makes a transient VM that migrated here persistent.
-func (df *Definitions) define(ctx context.Context, info haven.VMInfo) {
+// makePersistent makes a transient VM that migrated here persistent.
+func (df *Definitions) makePersistent(ctx context.Context, info haven.VMInfo) {
 	if err := df.d.Hypervisor.Keep(ctx, info.ID); err != nil {
 		df.d.Throttle.Warn(ctx, df.d.Log, "define/"+string(info.ID),
 			"cannot make a migrated VM persistent here; it stays defined on the source host", "vm", info.Name, "error", err)
@@ -93,7 +93,7 @@ func (df *Definitions) setAside(ctx context.Context, w instructions) {
 		return // The next instructions repeat it.
 	}
 	for _, id := range w.setAside {
-		if time.Since(df.received[id]) < receivedFor {
+		if time.Since(df.received[id]) < keepReceivedFor {
 			continue
 		}
 		inv, _, _, _ := df.d.Inventory.Get()

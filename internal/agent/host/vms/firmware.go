@@ -39,7 +39,7 @@ func (od *Orders) RunFirmwareReplication(ctx context.Context) {
 		}
 		return od.d.Firmware.Locate(ctx, xml)
 	}
-	tick := time.NewTicker(firmwaresync.Every)
+	tick := time.NewTicker(firmwaresync.Interval)
 	defer tick.Stop()
 	for {
 		select {

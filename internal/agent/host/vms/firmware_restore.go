@@ -42,7 +42,7 @@ func (od *Orders) restoreFirmwareOf(ctx context.Context, id haven.VMID) error {
 	}
 	report := peer.FirmwareRestoreReport{VM: id, N: pending.N}
 	if err := od.writeFirmware(ctx, id, pending.Data); err != nil {
-		if report.Problem = firmwaresync.Problem(err); report.Problem == pending.Problem {
+		if report.Problem = firmwaresync.ProblemText(err); report.Problem == pending.Problem {
 			return nil
 		}
 	}
@@ -63,7 +63,7 @@ func (od *Orders) writeFirmware(ctx context.Context, id haven.VMID, sealed []byt
 	if err != nil {
 		return err
 	}
-	if err := state.Fits(here, xml); err != nil {
+	if err := state.CheckPathsMatch(here, xml); err != nil {
 		return err
 	}
 	if inv, _, _, _ := od.d.Inventory.Get(); inv.Has(id) != haven.No {

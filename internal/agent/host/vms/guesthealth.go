@@ -35,9 +35,9 @@ type guestState struct {
 
 // checkResult is the result of one health check.
 type checkResult struct {
-	Answers  haven.Tri
-	Activity uint64
-	Known    bool // Activity is valid
+	AgentResponds haven.Tri
+	Activity      uint64
+	ActivityKnown bool // Activity is valid
 }
 
 // Record records a check. Neither an unknown result nor a long gap between checks counts as silence
@@ -48,15 +48,15 @@ func (p *guestState) Record(l checkResult, at time.Time, silence time.Duration) 
 	}
 	p.checkEnded = at
 	switch {
-	case !l.Known:
+	case !l.ActivityKnown:
 		p.idleSince = time.Time{}
 	case p.idleSince.IsZero() || l.Activity != p.activity:
 		p.idleSince, p.activity = at, l.Activity
 	}
 	switch {
-	case l.Answers == haven.Yes:
+	case l.AgentResponds == haven.Yes:
 		p.answered, p.misses = true, 0
-	case l.Answers != haven.No || !p.answered:
+	case l.AgentResponds != haven.No || !p.answered:
 		p.misses = 0
 	default:
 		if p.misses == 0 {
@@ -118,7 +118,7 @@ func (p *GuestChecks) record(id haven.VMID, l checkResult, begun, ended time.Tim
 	if is == nil {
 		return false
 	}
-	first = !is.answered && l.Answers == haven.Yes
+	first = !is.answered && l.AgentResponds == haven.Yes
 	is.checkBegan = begun
 	is.Record(l, ended, p.silence)
 	return first
@@ -197,8 +197,8 @@ func (hl *Health) checkGuest(ctx context.Context, id haven.VMID) (l checkResult,
 	if l.Activity, err = hl.d.Guests.Activity(ctx, id); err != nil {
 		return l, err
 	}
-	l.Known = true
-	l.Answers, err = hl.d.Guests.Heartbeat(ctx, id)
+	l.ActivityKnown = true
+	l.AgentResponds, err = hl.d.Guests.Heartbeat(ctx, id)
 	return l, err
 }
 

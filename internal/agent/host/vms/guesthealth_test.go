@@ -18,7 +18,7 @@ import (
 // be told is no silence (P5).
 func TestPulse(t *testing.T) {
 	const s = time.Minute
-	yes, no, dark := checkResult{Answers: haven.Yes, Activity: 0, Known: true}, checkResult{Answers: haven.No, Activity: 0, Known: true}, checkResult{}
+	yes, no, dark := checkResult{AgentResponds: haven.Yes, Activity: 0, ActivityKnown: true}, checkResult{AgentResponds: haven.No, Activity: 0, ActivityKnown: true}, checkResult{}
 	for _, tt := range []struct {
 		name string
 		// looks are ten seconds apart; activity is added to, with busy.
@@ -71,7 +71,7 @@ func TestPulse(t *testing.T) {
 			case n == 0:
 				return yes, false
 			case n%10 == 0:
-				return checkResult{Answers: haven.No}, false
+				return checkResult{AgentResponds: haven.No}, false
 			}
 			return no, false
 		}, 0},
@@ -103,11 +103,11 @@ func TestPulseGap(t *testing.T) {
 	const s = time.Minute
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	p := &guestState{Since: begin}
-	p.Record(checkResult{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
-	p.Record(checkResult{Answers: haven.No, Activity: 1, Known: true}, begin.Add(10*time.Second), s)
+	p.Record(checkResult{AgentResponds: haven.Yes, Activity: 1, ActivityKnown: true}, begin, s)
+	p.Record(checkResult{AgentResponds: haven.No, Activity: 1, ActivityKnown: true}, begin.Add(10*time.Second), s)
 	for i := range 3 {
 		at := begin.Add(time.Hour + time.Duration(i)*10*time.Second)
-		p.Record(checkResult{Answers: haven.No, Activity: 1, Known: true}, at, s)
+		p.Record(checkResult{AgentResponds: haven.No, Activity: 1, ActivityKnown: true}, at, s)
 		if p.isHung(at, s) {
 			t.Fatalf("it hangs %d looks after an hour in which nobody looked", i+1)
 		}
@@ -120,11 +120,11 @@ func TestPulseOfMany(t *testing.T) {
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, s := range []time.Duration{10 * time.Second, time.Minute} {
 		p := &guestState{Since: begin}
-		p.Record(checkResult{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
+		p.Record(checkResult{AgentResponds: haven.Yes, Activity: 1, ActivityKnown: true}, begin, s)
 		at := begin
 		for range 20 {
 			at = at.Add(6 * 5 * time.Second)
-			p.Record(checkResult{Answers: haven.No, Activity: 1, Known: true}, at, s)
+			p.Record(checkResult{AgentResponds: haven.No, Activity: 1, ActivityKnown: true}, at, s)
 		}
 		if !p.isHung(at, s) {
 			t.Errorf("one of six guests that hang does not, with a silence of %s", s)

@@ -42,7 +42,7 @@ func (m historyMaster) Save(ctx context.Context, u peer.HistoryUpdate) error {
 
 // RunHistorySync replicates, restores and repairs snapshot and checkpoint metadata until ctx ends.
 func (mg *Migrations) RunHistorySync(ctx context.Context) {
-	tick := time.NewTicker(historysync.Every)
+	tick := time.NewTicker(historysync.Interval)
 	defer tick.Stop()
 	for {
 		select {
@@ -87,7 +87,7 @@ func (mg *Migrations) withHistory(ctx context.Context, q peer.MigrateRequest, lo
 
 // ServeRestoreHistory restores the snapshots and checkpoints of a VM that the caller migrated here.
 func (mg *Migrations) ServeRestoreHistory(ctx context.Context, from haven.HostID, q peer.FinishMigrationRequest) (peer.None, error) {
-	if !mg.arrivals.from(q.VM, q.N, from) {
+	if !mg.arrivals.cameFrom(q.VM, q.N, from) {
 		return peer.None{}, api.Refused("VM %s did not come from %s by migration %d", q.VM, from, q.N)
 	}
 	return peer.None{}, mg.histories.Receive(ctx, q.VM, mg.d.Inventory.Name(q.VM))
@@ -98,7 +98,7 @@ const jobPollInterval = time.Second
 
 // awaitJob waits while a backup or another job keeps the VM from migrating, and reports which.
 func (mg *Migrations) awaitJob(ctx context.Context, l *migration) error {
-	defer mg.moves.change(l, func(l *migration) { l.Report.WaitsFor = "" })
+	defer mg.outgoing.change(l, func(l *migration) { l.Report.WaitsFor = "" })
 	tick := time.NewTicker(jobPollInterval)
 	defer tick.Stop()
 	var waited error
@@ -106,7 +106,7 @@ func (mg *Migrations) awaitJob(ctx context.Context, l *migration) error {
 		job, err := mg.d.Histories.Job(ctx, l.request.VM)
 		if job != "" {
 			waited = fmt.Errorf("it was waiting for its %s", job)
-			mg.moves.change(l, func(l *migration) { l.Report.WaitsFor = job })
+			mg.outgoing.change(l, func(l *migration) { l.Report.WaitsFor = job })
 		} else if !errors.Is(err, haven.ErrUnavailable) {
 			break // After another error, the migration itself reports what is wrong.
 		}

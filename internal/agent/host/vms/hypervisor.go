@@ -39,7 +39,7 @@ func (od *Orders) ServeInventory(ctx context.Context, _ haven.HostID, generation
 	starting := od.Starting(generation) // first, so that a start that ends meanwhile is in the inventory
 	inv := od.d.Inventory.RefreshWithWriters(ctx)
 	if !inv.Complete && od.d.Hypervisor != nil {
-		if known, err := od.d.Dormant(ctx); err == nil {
+		if known, err := od.d.ListVMsWithoutLibvirt(ctx); err == nil {
 			inv.Dormant, inv.Known = true, append(known, starting...)
 		}
 	}

@@ -24,7 +24,7 @@ type moment struct {
 // state. It says why a stop at the last moment is not allowed.
 func allowed(action config.IsolationAction, delay, shutdown time.Duration, history []moment) error {
 	now := history[len(history)-1]
-	if len(now.out.Stop) == 0 && !now.out.Releasing {
+	if len(now.out.Stop) == 0 && !now.out.AnnounceStopping {
 		return nil
 	}
 	wants := func(m moment, id haven.VMID) config.IsolationAction {
@@ -35,7 +35,7 @@ func allowed(action config.IsolationAction, delay, shutdown time.Duration, histo
 	}
 	acts := action != config.IsolationLeave
 	for _, m := range history {
-		acts = acts || m.in.Stopped
+		acts = acts || m.in.HasStoppedVMs
 		for _, id := range m.in.VMs {
 			acts = acts || wants(m, id) != config.IsolationLeave
 		}
@@ -54,8 +54,8 @@ func allowed(action config.IsolationAction, delay, shutdown time.Duration, histo
 	}
 	long := false
 	for i := from; i < len(history); i++ {
-		for k := i; k < len(history) && history[k].in.Backed; k++ {
-			if history[k].at-history[i].at >= delay && history[k].in.LeaveRunning == "" {
+		for k := i; k < len(history) && history[k].in.OthersHaveMaster; k++ {
+			if history[k].at-history[i].at >= delay && history[k].in.WhyKeepRunning == "" {
 				long = true
 			}
 		}
@@ -63,7 +63,7 @@ func allowed(action config.IsolationAction, delay, shutdown time.Duration, histo
 	if !long {
 		return fmt.Errorf("it acts, and was not isolated and backed for %s", delay)
 	}
-	if len(now.out.Stop) > 0 && (!now.in.Announced || !now.in.Backed) {
+	if len(now.out.Stop) > 0 && (!now.in.Announced || !now.in.OthersHaveMaster) {
 		return fmt.Errorf("it stops VMs, and its word has not landed, or nobody could start them")
 	}
 	for _, s := range now.out.Stop {
@@ -95,7 +95,7 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 	stops := 0
 	property.Check(t, func(t *rapid.T) {
 		action := rapid.SampledFrom([]config.IsolationAction{config.IsolationLeave, config.IsolationShutdown, config.IsolationPowerOff}).Draw(t, "action")
-		r := &isolationResponse{Action: action, Delay: 10 * time.Second, Shutdown: 20 * time.Second}
+		r := &isolationResponse{Action: action, Delay: 10 * time.Second, ShutdownTimeout: 20 * time.Second}
 		// Small numbers are drawn more often than large ones.
 		mostly := func(what string) bool { return rapid.IntRange(0, 79).Draw(t, what) < 79 }
 		var history []moment
@@ -105,9 +105,9 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 		at := time.Duration(0)
 		for range rapid.IntRange(20, 80).Draw(t, "moments") {
 			at += time.Duration(rapid.IntRange(100, 6000).Draw(t, "pause")) * time.Millisecond
-			in := isolationInput{Isolated: mostly("isolated"), Backed: mostly("backed"), Announced: mostly("landed"), Policies: policies, Stopped: !mostly("stopped")}
+			in := isolationInput{Isolated: mostly("isolated"), OthersHaveMaster: mostly("backed"), Announced: mostly("landed"), Policies: policies, HasStoppedVMs: !mostly("stopped")}
 			if !mostly("armed") {
-				in.LeaveRunning = "an operator says so"
+				in.WhyKeepRunning = "an operator says so"
 			}
 			for _, id := range []haven.VMID{vm1, vm2} {
 				if rapid.Bool().Draw(t, "there") {
@@ -117,7 +117,7 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 			out := r.Step(at, in)
 			history = append(history, moment{at, in, out})
 			stops += len(out.Stop)
-			if err := allowed(action, r.Delay, r.Shutdown, history); err != nil {
+			if err := allowed(action, r.Delay, r.ShutdownTimeout, history); err != nil {
 				t.Fatalf("P4: %v at %s: %+v", err, at, out)
 			}
 		}
@@ -133,16 +133,16 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 func TestStoppedBeforeTheAgentRestarted(t *testing.T) {
 	for _, stopped := range []bool{true, false} {
 		r := &isolationResponse{Action: config.IsolationLeave, Delay: 10 * time.Second}
-		in := isolationInput{Isolated: true, Backed: true, Announced: true, Stopped: stopped}
+		in := isolationInput{Isolated: true, OthersHaveMaster: true, Announced: true, HasStoppedVMs: stopped}
 		r.Step(0, in)
-		if out := r.Step(10*time.Second, in); out.Releasing != stopped || len(out.Stop) > 0 {
+		if out := r.Step(10*time.Second, in); out.AnnounceStopping != stopped || len(out.Stop) > 0 {
 			t.Errorf("stopped %t: %+v", stopped, out)
 		}
 	}
 }
 
 func TestIsolationResponse(t *testing.T) {
-	all := isolationInput{Isolated: true, Backed: true, Announced: true, VMs: []haven.VMID{vm1}}
+	all := isolationInput{Isolated: true, OthersHaveMaster: true, Announced: true, VMs: []haven.VMID{vm1}}
 	with := func(change func(in *isolationInput)) isolationInput {
 		in := all
 		change(&in)
@@ -184,7 +184,7 @@ func TestIsolationResponse(t *testing.T) {
 		}},
 		{"the network comes back before the delay", config.IsolationPowerOff, []look{
 			{0, isolated, false, nil},
-			{29 * time.Second, isolationInput{Backed: true}, false, nil},
+			{29 * time.Second, isolationInput{OthersHaveMaster: true}, false, nil},
 			{30 * time.Second, all, false, nil},
 			{59 * time.Second, all, false, nil},
 			{60 * time.Second, all, true, hard},
@@ -195,12 +195,12 @@ func TestIsolationResponse(t *testing.T) {
 			{31 * time.Second, isolationInput{VMs: all.VMs}, false, nil},
 		}},
 		{"nobody could start them", config.IsolationPowerOff, []look{
-			{0, with(func(in *isolationInput) { in.Backed = false }), false, nil}, {time.Hour, with(func(in *isolationInput) { in.Backed = false }), false, nil},
+			{0, with(func(in *isolationInput) { in.OthersHaveMaster = false }), false, nil}, {time.Hour, with(func(in *isolationInput) { in.OthersHaveMaster = false }), false, nil},
 		}},
 		{"the master goes away in the middle", config.IsolationPowerOff, []look{
 			{0, all, false, nil},
 			{30 * time.Second, all, true, hard},
-			{40 * time.Second, with(func(in *isolationInput) { in.Backed = false }), true, nil},
+			{40 * time.Second, with(func(in *isolationInput) { in.OthersHaveMaster = false }), true, nil},
 			{41 * time.Second, all, true, hard},
 		}},
 		{"a VM that is to be left running, where others are not", config.IsolationPowerOff, []look{
@@ -215,15 +215,15 @@ func TestIsolationResponse(t *testing.T) {
 			{31 * time.Second, with(func(in *isolationInput) { in.VMs = []haven.VMID{vm2} }), true, nil},
 		}},
 		{"disarmed, or in maintenance, before", config.IsolationPowerOff, []look{
-			{0, with(func(in *isolationInput) { in.LeaveRunning = "an operator says so" }), false, nil}, {time.Hour, with(func(in *isolationInput) { in.LeaveRunning = "an operator says so" }), false, nil},
+			{0, with(func(in *isolationInput) { in.WhyKeepRunning = "an operator says so" }), false, nil}, {time.Hour, with(func(in *isolationInput) { in.WhyKeepRunning = "an operator says so" }), false, nil},
 		}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			r := &isolationResponse{Action: tt.action, Delay: 30 * time.Second, Shutdown: 2 * time.Minute}
+			r := &isolationResponse{Action: tt.action, Delay: 30 * time.Second, ShutdownTimeout: 2 * time.Minute}
 			for _, l := range tt.looks {
 				out := r.Step(l.at, l.in)
-				if out.Releasing != l.releasing || !slices.Equal(out.Stop, l.stop) {
+				if out.AnnounceStopping != l.releasing || !slices.Equal(out.Stop, l.stop) {
 					t.Errorf("at %s: %+v, want releasing %t and %v", l.at, out, l.releasing, l.stop)
 				}
 			}

@@ -33,7 +33,7 @@ func SendMemory(ctx context.Context, qemu, target net.Conn) (reached bool) {
 	if !timeout.Stop() || err != nil || refusal != "" {
 		return false
 	}
-	Carry(ctx, qemu, target)
+	CopyBothWays(ctx, qemu, target)
 	return true
 }
 
@@ -75,6 +75,6 @@ func (mg *Migrations) receiveMemory(ctx context.Context, conn net.Conn, h hello,
 	if err := answerHello(conn, ""); err != nil {
 		return err
 	}
-	Carry(ctx, conn, qemu)
+	CopyBothWays(ctx, conn, qemu)
 	return nil
 }

@@ -46,7 +46,7 @@ const (
 
 // outgoing tracks the migrations of which this host is the source.
 type outgoing struct {
-	asked chan *migration
+	queue chan *migration
 
 	mu  sync.Mutex
 	all map[haven.VMID]*migration
@@ -58,7 +58,7 @@ type outgoing struct {
 type migration struct {
 	request peer.MigrateRequest
 	Report  haven.MigrationReport
-	Over    time.Time
+	EndedAt time.Time
 	Cancel  context.CancelCauseFunc
 	// cleanedUp is nil until the target is asked to resume the VM. It is closed when Report is final.
 	cleanedUp chan struct{}
@@ -67,7 +67,7 @@ type migration struct {
 // newOutgoing returns an empty tracker.
 func newOutgoing() *outgoing {
 	return &outgoing{
-		asked: make(chan *migration, maxQueuedMigrations), all: map[haven.VMID]*migration{}, shuttingDown: map[haven.VMID]time.Time{},
+		queue: make(chan *migration, maxQueuedMigrations), all: map[haven.VMID]*migration{}, shuttingDown: map[haven.VMID]time.Time{},
 	}
 }
 
@@ -81,11 +81,11 @@ func (m *outgoing) Find(q peer.MigrateRequest) (haven.MigrationReport, bool) {
 	case l == nil:
 		return haven.MigrationReport{}, false
 	case l.request.N == q.N && l.request.Epoch == q.Epoch && l.request.Boot == q.Boot:
-		if q.Cancel != "" && l.Over.IsZero() {
+		if q.Cancel != "" && l.EndedAt.IsZero() {
 			l.Cancel(errors.New(q.Cancel))
 		}
 		return l.Report, true
-	case l.Over.IsZero():
+	case l.EndedAt.IsZero():
 		return haven.MigrationReport{VM: q.VM, N: q.N, State: haven.MigrationWaits, Detail: "an earlier migration of it is not over"}, true
 	}
 	return haven.MigrationReport{}, false
@@ -125,7 +125,7 @@ func (m *outgoing) handOver(l *migration, resume bool) {
 func (m *outgoing) end(l *migration, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	l.Over, l.Report.State, l.Report.Arrived = time.Now(), haven.MigrationOver, err == nil
+	l.EndedAt, l.Report.State, l.Report.Arrived = time.Now(), haven.MigrationOver, err == nil
 	if err != nil {
 		l.Report.Detail = err.Error()
 	}
@@ -139,12 +139,12 @@ func (m *outgoing) Add(l *migration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id, old := range m.all {
-		if !old.Over.IsZero() && time.Since(old.Over) > keepResults {
+		if !old.EndedAt.IsZero() && time.Since(old.EndedAt) > keepResults {
 			delete(m.all, id)
 		}
 	}
 	select {
-	case m.asked <- l:
+	case m.queue <- l:
 		m.all[l.request.VM] = l
 		return true
 	default:
@@ -164,7 +164,7 @@ func (mg *Migrations) RunSource(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case l := <-mg.moves.asked:
+		case l := <-mg.outgoing.queue:
 			mg.d.Tasks.Go(func() { mg.migrate(ctx, l) })
 		}
 	}
@@ -189,8 +189,8 @@ func (mg *Migrations) ServeMigrate(ctx context.Context, from haven.HostID, q pee
 	if err := mg.checkRequest(from, q.Boot, q.Term); err != nil {
 		return haven.MigrationReport{}, err
 	}
-	mg.moves.awaitCleanUp(ctx, q.VM)
-	if r, known := mg.moves.Find(q); known {
+	mg.outgoing.awaitCleanUp(ctx, q.VM)
+	if r, known := mg.outgoing.Find(q); known {
 		return r, nil
 	}
 	report := haven.MigrationReport{VM: q.VM, N: q.N, State: haven.MigrationOver, Detail: q.Cancel}
@@ -212,7 +212,7 @@ func (mg *Migrations) ServeMigrate(ctx context.Context, from haven.HostID, q pee
 	}
 	report.State, report.Detail = haven.MigrationWaits, "it is about to begin"
 	l := &migration{request: q, Report: report, Cancel: func(error) {}}
-	if !mg.moves.Add(l) {
+	if !mg.outgoing.Add(l) {
 		report.Detail = "too many others wait to begin"
 	}
 	return report, nil
@@ -228,7 +228,7 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 	ctx, timeout := context.WithTimeoutCause(ctx, mg.d.Config.Current().Migration.Timeout,
 		fmt.Errorf("it took longer than migration.timeout, %s", mg.d.Config.Current().Migration.Timeout))
 	defer timeout()
-	mg.moves.change(l, func(l *migration) { l.Cancel = cancel })
+	mg.outgoing.change(l, func(l *migration) { l.Cancel = cancel })
 	q := l.request
 	log := mg.d.Log.With("vm", q.VM, "name", mg.d.Inventory.Name(q.VM), "to", q.To, "migration", q.N)
 	err := mg.awaitJob(ctx, l)
@@ -245,7 +245,7 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 	if err == nil || !errors.Is(ctx.Err(), context.Canceled) {
 		mg.failures.record(q, mg.infoOf(q.VM).DefinitionSHA, err, time.Now())
 	}
-	mg.moves.end(l, err)
+	mg.outgoing.end(l, err)
 	log.Info("migration ended", "error", err)
 }
 
@@ -258,7 +258,7 @@ func (mg *Migrations) transfer(ctx context.Context, l *migration, log *slog.Logg
 		return err
 	}
 	log.Info("migration started")
-	mg.moves.change(l, func(l *migration) { l.Report.State, l.Report.Detail = haven.MigrationRunning, "" })
+	mg.outgoing.change(l, func(l *migration) { l.Report.State, l.Report.Detail = haven.MigrationRunning, "" })
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	var convergence transfer.Convergence
@@ -267,7 +267,7 @@ func (mg *Migrations) transfer(ctx context.Context, l *migration, log *slog.Logg
 		DialLibvirt: func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q, "") },
 		DialMemory:  func(ctx context.Context, socket string) (net.Conn, error) { return mg.dialTarget(ctx, q, socket) },
 		Report: func(p transfer.Progress) {
-			mg.moves.change(l, func(l *migration) {
+			mg.outgoing.change(l, func(l *migration) {
 				l.Report.Percent, l.Report.Pass, l.Report.Throttle = p.Percent(), p.Pass, p.Throttle
 			})
 			if err := convergence.Observe(p, time.Now()); err != nil {
@@ -275,7 +275,7 @@ func (mg *Migrations) transfer(ctx context.Context, l *migration, log *slog.Logg
 			}
 		},
 		HandOver: func(resume bool) {
-			mg.moves.handOver(l, resume)
+			mg.outgoing.handOver(l, resume)
 			if resume {
 				mg.resumeOnTarget(context.WithoutCancel(ctx), q, log)
 			} else {
@@ -314,7 +314,7 @@ func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostI
 	defer mg.d.Inventory.Refresh(context.WithoutCancel(ctx))
 	if q.Term.IsZero() {
 		// A request without a term comes from the source, which may resume only what it sent.
-		if q.Discard || !mg.arrivals.from(q.VM, q.N, from) {
+		if q.Discard || !mg.arrivals.cameFrom(q.VM, q.N, from) {
 			return false, api.Refused("VM %s did not come from %s by migration %d", q.VM, from, q.N)
 		}
 		return true, mg.d.Migrator.Resume(ctx, q.VM)
@@ -358,10 +358,10 @@ func (mg *Migrations) confirm(ctx context.Context, vm haven.VMID, n int, other h
 // MigrationRefusal returns why the ledger has no such migration for the asking host, or "" if it has.
 func MigrationRefusal(s *ledger.State, asks haven.HostID, q peer.ConfirmMigrationRequest) string {
 	vm := s.VMs[q.VM]
-	if vm == nil || vm.Moving() == nil || vm.Moving().N != q.N {
+	if vm == nil || vm.OpenMigration() == nil || vm.OpenMigration().N != q.N {
 		return "the ledger has no such migration under way"
 	}
-	mig := vm.Moving()
+	mig := vm.OpenMigration()
 	switch {
 	case !s.IsLiveBoot(asks, q.Boot):
 		return "this boot of the host has ended"

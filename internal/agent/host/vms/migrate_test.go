@@ -56,7 +56,7 @@ func TestMigrationOfAnEarlierProtection(t *testing.T) {
 	if !m.Add(l) {
 		t.Fatal("it is not taken")
 	}
-	l.Over = time.Now()
+	l.EndedAt = time.Now()
 	if r, known := m.Find(first); !known || !r.Arrived {
 		t.Errorf("the one that was carried out: %+v, %t", r, known)
 	}

@@ -40,8 +40,8 @@ func (od *Orders) examine(ctx context.Context, q peer.ExamineRequest) (peer.Exam
 	if od.d.Hypervisor == nil {
 		return peer.ExamineAnswer{}, fmt.Errorf("examine disks: this host runs no VMs: %w", haven.ErrNotFound)
 	}
-	if len(q.Disks) > recovery.MaxExamined {
-		return peer.ExamineAnswer{}, api.BadRequest(fmt.Errorf("%d disks, want at most %d", len(q.Disks), recovery.MaxExamined))
+	if len(q.Disks) > recovery.MaxDisksPerCheck {
+		return peer.ExamineAnswer{}, api.BadRequest(fmt.Errorf("%d disks, want at most %d", len(q.Disks), recovery.MaxDisksPerCheck))
 	}
 	disks := make([]string, len(q.Disks))
 	for i, disk := range q.Disks { // Paths in definitions need not be clean.
@@ -66,7 +66,7 @@ func (od *Orders) examine(ctx context.Context, q peer.ExamineRequest) (peer.Exam
 			answer.Why = fmt.Sprintf("%s: %v", q.Disks[i], err)
 		}
 	}
-	od.d.DiskProbe.Reads.Used()
+	od.d.DiskProbe.Reads.MarkUsed()
 	od.d.Capabilities.Cache.Refresh()
 	return answer, nil
 }
@@ -90,7 +90,7 @@ const listNeedsTimeout = 3 * time.Second
 func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, needs *haven.VMNeeds) {
 	ctx, cancel := context.WithTimeout(ctx, listNeedsTimeout)
 	defer cancel()
-	defer od.d.DiskProbe.Reads.Used()
+	defer od.d.DiskProbe.Reads.MarkUsed()
 	list, err := od.d.Needs.Of(ctx, xml)
 	if err == nil {
 		needs.Writes, err = od.d.WritableDisks(ctx, xml)
@@ -124,12 +124,12 @@ func (od *Orders) ServeNeeds(ctx context.Context, from haven.HostID, q peer.Need
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	defer od.d.DiskProbe.Reads.Used()
+	defer od.d.DiskProbe.Reads.MarkUsed()
 	return peer.NeedsAnswer{Checks: od.d.Needs.Check(ctx, q.Needs, false)}, nil
 }
 
-// Unreadable returns the check result for a disk that does not exist on a host.
-func Unreadable(disk string) haven.NeedCheck {
+// MissingDiskCheck returns the check result for a disk that does not exist on a host.
+func MissingDiskCheck(disk string) haven.NeedCheck {
 	return haven.NeedCheck{
 		Met: haven.No, Problem: fmt.Sprintf("the disk %s does not exist", disk),
 		Remedy: fmt.Sprintf("mount %s there, or move the disk to shared storage", path.Dir(disk)),

@@ -38,7 +38,7 @@ func TestExamine(t *testing.T) {
 		if err != nil || !slices.Equal(got.Readable, []haven.Tri{haven.Unknown, haven.Unknown}) || time.Since(begun) > ExamineTimeout {
 			t.Errorf("of hung storage: %+v, %v after %s", got, err, time.Since(begun))
 		}
-		for _, disks := range [][]string{{"pool/a"}, {"/pool/../etc/shadow"}, make([]string, recovery.MaxExamined+1)} {
+		for _, disks := range [][]string{{"pool/a"}, {"/pool/../etc/shadow"}, make([]string, recovery.MaxDisksPerCheck+1)} {
 			if _, err := orders.examine(t.Context(), peer.ExamineRequest{Disks: disks}); err == nil {
 				t.Errorf("%.40q is taken", disks)
 			}

@@ -40,35 +40,37 @@ func (od *Orders) acceptOrder(q peer.OrderRequest) (haven.OrderReport, error) {
 	if q.Start != nil && q.Start.CheckDisks != nil {
 		starter = &checkedStart{Starter: starter, d: od.d, request: q}
 	}
-	if q.Start != nil && q.Start.Home {
-		starter = homeStart{starter}
+	if q.Start != nil && q.Start.RanHereLast {
+		starter = lastHostStart{starter}
 	}
-	return od.d.Executor.AcceptWith(q.Order, q.XML, ownStart{starter, q.Order.VM, q.XML, od})
+	return od.d.Executor.AcceptWith(q.Order, q.XML, orderedStart{starter, q.Order.VM, q.XML, od})
 }
 
-// homeStart is a start on the host where the VM last ran. It extends the timeouts of the storage checks, because
+// lastHostStart is a start on the host where the VM last ran. It extends the timeouts of the storage checks, because
 // libvirt without Haven would wait for a busy NAS instead of failing the start (P12).
-type homeStart struct{ vmrestart.Starter }
+type lastHostStart struct{ vmrestart.Starter }
 
-func (s homeStart) Prepare(ctx context.Context) error { return s.Starter.Prepare(patience.Extend(ctx)) }
+func (s lastHostStart) Prepare(ctx context.Context) error {
+	return s.Starter.Prepare(patience.Extend(ctx))
+}
 
-// ownStart lets the start guard recognise a start that the master has ordered and confirmed.
-type ownStart struct {
+// orderedStart lets the start guard recognise a start that the master has ordered and confirmed.
+type orderedStart struct {
 	vmrestart.Starter
 	vm     haven.VMID
 	xml    []byte
 	orders *Orders
 }
 
-func (s ownStart) Start(ctx context.Context) (vmrestart.Outcome, []string, error) {
-	s.orders.calling.Store(s.vm, s.xml)
-	defer s.orders.calling.Delete(s.vm)
+func (s orderedStart) Start(ctx context.Context) (vmrestart.Outcome, []string, error) {
+	s.orders.activeStarts.Store(s.vm, s.xml)
+	defer s.orders.activeStarts.Delete(s.vm)
 	return s.Starter.Start(ctx)
 }
 
 // CallsLibvirtFor reports whether this agent is starting a VM at this moment, and from which definition.
 func (od *Orders) CallsLibvirtFor(id haven.VMID) (xml []byte, ok bool) {
-	value, _ := od.calling.Load(id)
+	value, _ := od.activeStarts.Load(id)
 	xml, ok = value.([]byte)
 	return xml, ok
 }

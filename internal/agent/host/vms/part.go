@@ -39,24 +39,24 @@ type Deps struct {
 	Boottime func() time.Duration
 	Config   *config.Live
 	Disks    detect.Disks
-	// Dormant lists the VMs that may exist here while libvirt is not running.
-	Dormant     func(context.Context) ([]haven.VMID, error)
-	Firmware    Firmware
-	Guests      Guests
-	Histories   Histories
-	Host        haven.HostID
-	Hypervisor  Hypervisor
-	Incarnation haven.Incarnation
-	Log         *slog.Logger
-	Migrator    Migrator
-	Needs       Needs
-	Revisions   Revisions
-	Starts      Starts
-	Storage     *storagewatch.Watcher
-	State       haven.StateID
-	Stopper     Stopper
-	Taken       TakenStore
-	Remediator  Remediator
+	// ListVMsWithoutLibvirt lists the VMs that may exist here while libvirt is not running.
+	ListVMsWithoutLibvirt func(context.Context) ([]haven.VMID, error)
+	Firmware              Firmware
+	Guests                Guests
+	Histories             Histories
+	Host                  haven.HostID
+	Hypervisor            Hypervisor
+	Incarnation           haven.Incarnation
+	Log                   *slog.Logger
+	Migrator              Migrator
+	Needs                 Needs
+	Revisions             Revisions
+	Starts                Starts
+	Storage               *storagewatch.Watcher
+	State                 haven.StateID
+	Stopper               Stopper
+	AutostartStore        AutostartStore
+	Remediator            Remediator
 
 	Clock     evidence.Clock
 	Evidence  *evidence.Store
@@ -87,8 +87,8 @@ type Orders struct {
 	d           *Deps
 	definitions *Definitions
 
-	calling sync.Map // definitions by VM ID; see CallsLibvirtFor
-	tested  atomic.Pointer[testedDisks]
+	activeStarts sync.Map // definitions by VM ID; see CallsLibvirtFor
+	tested       atomic.Pointer[testedDisks]
 }
 
 // Definitions keeps libvirt's definitions and autostart flags in line with the ledger.
@@ -109,7 +109,7 @@ type Migrations struct {
 	definitions *Definitions
 
 	histories *historysync.Syncer
-	moves     *outgoing
+	outgoing  *outgoing
 	arrivals  *arrivals
 	bandwidth *pace.Limit
 	failures  failureLog
@@ -131,7 +131,7 @@ type Responses struct {
 	definitions *Definitions
 	migrations  *Migrations
 
-	releasing atomic.Bool // set while the isolation response is stopping VMs
+	stoppingVMs atomic.Bool // set while the isolation response is stopping VMs
 }
 
 // Parts holds the parts of this package.
@@ -141,7 +141,7 @@ type Parts struct {
 	Migrations  *Migrations
 	Health      *Health
 	Responses   *Responses
-	Stopped     *Stopped
+	Stopped     *StoppedVMs
 }
 
 // New returns the parts without starting them. It does no I/O.
@@ -149,7 +149,7 @@ func New(d Deps) *Parts {
 	definitions := &Definitions{d: &d, instructions: make(chan instructions, 1), replacing: make(chan struct{}, 1), received: map[haven.VMID]time.Time{}}
 	orders := &Orders{d: &d, definitions: definitions}
 	histories := &historysync.Syncer{Host: d.Host, Boot: d.Boot, Libvirt: d.Histories, Master: historyMaster{&d}, Keys: orders.FirmwareKeys, Log: d.Log}
-	migrations := &Migrations{d: &d, definitions: definitions, histories: histories, moves: newOutgoing(), arrivals: newArrivals()}
+	migrations := &Migrations{d: &d, definitions: definitions, histories: histories, outgoing: newOutgoing(), arrivals: newArrivals()}
 	migrations.bandwidth = pace.NewLimit(func() int64 { return d.Config.Current().Migration.Bandwidth })
 	return &Parts{
 		Orders:      orders,
@@ -160,6 +160,6 @@ func New(d Deps) *Parts {
 			Conditions: newConditions(), Guests: newGuestChecks(d.Config.Current().Response.GuestHung.Silence),
 		},
 		Responses: &Responses{d: &d, definitions: definitions, migrations: migrations},
-		Stopped:   &Stopped{d: &d, definitions: definitions, migrations: migrations, orders: orders},
+		Stopped:   &StoppedVMs{d: &d, definitions: definitions, migrations: migrations, orders: orders},
 	}
 }

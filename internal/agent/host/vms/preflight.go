@@ -43,7 +43,7 @@ func (mg *Migrations) ServeMigrationNeeds(ctx context.Context, from haven.HostID
 	}
 	ctx, cancel := context.WithTimeout(ctx, listNeedsTimeout)
 	defer cancel()
-	defer mg.d.DiskProbe.Reads.Used()
+	defer mg.d.DiskProbe.Reads.MarkUsed()
 	answer.Failures = mg.failures.of(mg.infoOf(q.VM), time.Now())
 	if answer.Needs, err = mg.d.Needs.OfRunning(ctx, q.VM); err == nil {
 		answer.CanLeave, err = mg.d.Needs.CanLeave(ctx, q.VM)
@@ -64,7 +64,7 @@ func (mg *Migrations) infoOf(id haven.VMID) haven.VMInfo {
 func (mg *Migrations) prepareTarget(ctx context.Context, q peer.MigrateRequest) error {
 	listing, cancel := context.WithTimeout(ctx, prepareTimeout)
 	defer cancel()
-	defer mg.d.DiskProbe.Reads.Used()
+	defer mg.d.DiskProbe.Reads.MarkUsed()
 	needs, err := mg.d.Needs.OfRunning(listing, q.VM)
 	if err != nil && !errors.Is(err, storagebeat.ErrTimeout) { // On slow storage, the disks are left to libvirt.
 		return err
@@ -99,7 +99,7 @@ func (mg *Migrations) ServePrepareMigration(ctx context.Context, from haven.Host
 	}
 	ctx, cancel = context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	defer mg.d.DiskProbe.Reads.Used()
+	defer mg.d.DiskProbe.Reads.MarkUsed()
 	vital := slices.DeleteFunc(slices.Clone(q.Needs), func(n haven.Need) bool { return !n.HoldsData() && n.Kind != haven.NeedGuestCPU })
 	for i, check := range mg.d.Needs.Check(ctx, vital, false) {
 		// An unknown result for a disk is accepted, so that slow storage does not block the evacuation of a host.

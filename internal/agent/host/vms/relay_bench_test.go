@@ -44,8 +44,8 @@ func BenchmarkRelay(b *testing.B) {
 	stopOn(b, target.SetWriteBuffer(1<<20))
 	dialled, accepted := migrationPair(ctx, b, &tasks)
 	unlimited := pace.NewLimit(func() int64 { return 0 })
-	tasks.Go(func() { Carry(ctx, source, pace.New(dialled, unlimited)) })
-	tasks.Go(func() { Carry(ctx, accepted, target) })
+	tasks.Go(func() { CopyBothWays(ctx, source, pace.New(dialled, unlimited)) })
+	tasks.Go(func() { CopyBothWays(ctx, accepted, target) })
 	tasks.Go(func() {
 		pages := make([]byte, writeSize)
 		for {

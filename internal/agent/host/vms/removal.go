@@ -8,13 +8,13 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// GiveBack restores libvirt's autostart flags after this host was removed from the cluster, for the VMs that left
+// RestoreAutostartsAfterRemoval restores libvirt's autostart flags after this host was removed from the cluster, for the VMs that left
 // the cluster with it. Call it only if the master's last answer marked this host as drained: the VMs which that
 // answer assigned to this host are then exactly those that left.
 //
 // Other VMs that are still defined here keep their Taken record. The boot gate, which runs before libvirt at
 // boot, uses the record to prevent them from starting here (P1).
-func (df *Definitions) GiveBack(ctx context.Context) {
+func (df *Definitions) RestoreAutostartsAfterRemoval(ctx context.Context) {
 	protected := df.protectedVMs()
 	if df.d.Hypervisor == nil || protected == nil {
 		return
@@ -24,7 +24,7 @@ func (df *Definitions) GiveBack(ctx context.Context) {
 		var done []haven.VMID
 		for id, was := range t.all {
 			_, listed := inv.Find(id)
-			stays := was.Ours(t.boot) && slices.ContainsFunc(*protected, func(vm haven.VMStanding) bool { return vm.VM == id && vm.Here })
+			stays := was.OwnedInBoot(t.boot) && slices.ContainsFunc(*protected, func(vm haven.VMStanding) bool { return vm.VM == id && vm.Here })
 			if listed && stays && was.Autostart {
 				if err := df.d.Hypervisor.SetAutostart(ctx, id, true); err != nil {
 					df.d.Log.Error("autostart could not be restored; run 'havend --give-back'", "vm", was.Name, "error", err)
@@ -36,8 +36,8 @@ func (df *Definitions) GiveBack(ctx context.Context) {
 			}
 		}
 		df.protected.Store(new([]haven.VMStanding))
-		return t.save(func(all map[haven.VMID]Taken) {
-			maps.DeleteFunc(all, func(id haven.VMID, _ Taken) bool { return slices.Contains(done, id) })
+		return t.save(func(all map[haven.VMID]AutostartRecord) {
+			maps.DeleteFunc(all, func(id haven.VMID, _ AutostartRecord) bool { return slices.Contains(done, id) })
 		})
 	})
 	if err != nil {

@@ -27,10 +27,10 @@ type Stopper interface {
 // loses its storage or shuts down. Before a response stops a VM, it writes a "stopped by Haven" mark to the
 // executor's journal, so that the stop is not mistaken for one by the VM's user.
 const (
-	isolatedInterval = 250 * time.Millisecond
-	StopTimeout      = 10 * time.Second
-	stopsAtOnce      = 8
-	unreleaseAfter   = 30 * time.Second // a VM that still runs this long after a response loses its mark
+	isolatedInterval   = 250 * time.Millisecond
+	StopTimeout        = 10 * time.Second
+	stopsAtOnce        = 8
+	clearStopMarkAfter = 30 * time.Second // a VM that still runs this long after a response loses its mark
 )
 
 // Run carries out the isolation response until ctx ends. It never waits for libvirt: a hung stop
@@ -50,7 +50,7 @@ func (rs *Responses) Run(ctx context.Context) {
 		}
 		if cfg := rs.d.Config.Current(); !r.begun { // Changed settings do not apply to a response that has begun.
 			r.Action = cfg.Hosts[rs.d.Host].Response.Isolation
-			r.Delay, r.Shutdown = cfg.Response.Isolation.Delay, cfg.Response.Isolation.ShutdownTimeout
+			r.Delay, r.ShutdownTimeout = cfg.Response.Isolation.Delay, cfg.Response.Isolation.ShutdownTimeout
 		}
 		in := rs.isolationInput()
 		if in.Isolated != isolated {
@@ -58,20 +58,20 @@ func (rs *Responses) Run(ctx context.Context) {
 			tick.Reset(responseInterval(isolated))
 		}
 		out := r.Step(rs.d.Clock.At(time.Now()), in)
-		if was := rs.releasing.Swap(out.Releasing); was != out.Releasing {
-			rs.d.Log.Warn("isolation response changed", "action", r.Action, "begun", out.Releasing)
-			rs.notifyReleasing(out.Releasing, string(r.Action))
+		if was := rs.stoppingVMs.Swap(out.AnnounceStopping); was != out.AnnounceStopping {
+			rs.d.Log.Warn("isolation response changed", "action", r.Action, "begun", out.AnnounceStopping)
+			rs.notifyStoppingVMs(out.AnnounceStopping, string(r.Action))
 		}
 		for _, s := range out.Stop {
 			select {
 			case slots <- struct{}{}:
 				rs.d.Tasks.Go(func() { defer func() { <-slots }(); rs.stopVM(ctx, s.VM, s.Graceful) })
 			default: // The next step retries.
-				delete(r.last, s.VM)
+				delete(r.lastStopRequest, s.VM)
 			}
 		}
-		if !out.Releasing {
-			rs.unrelease(runs)
+		if !out.AnnounceStopping {
+			rs.clearStaleStopMarks(runs)
 		} else {
 			clear(runs)
 		}
@@ -95,17 +95,17 @@ func (rs *Responses) isolationInput() isolationInput {
 	}
 	snaps := rs.d.Heartbeats.Snapshots()
 	in := isolationInput{
-		Isolated: true, Backed: rs.backed(snaps), Announced: rs.announcementStored(snaps),
-		Policies: map[haven.VMID]config.IsolationAction{}, Stopped: len(rs.d.Executor.Released()) > 0,
+		Isolated: true, OthersHaveMaster: rs.othersHaveMaster(snaps), Announced: rs.announcementStored(snaps),
+		Policies: map[haven.VMID]config.IsolationAction{}, HasStoppedVMs: len(rs.d.Executor.Released()) > 0,
 	}
 	inv, _, _, _ := rs.d.Inventory.Get()
 	protected := rs.definitions.statuses(inv)
 	rs.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		in.LeaveRunning = cmp.Or(LeaveRunning(s, rs.d.Host), rs.d.Evidence.LastAck().LeaveRunning)
+		in.WhyKeepRunning = cmp.Or(WhyKeepVMsRunning(s, rs.d.Host), rs.d.Evidence.LastAck().KeepVMsReason)
 	})
-	if rs.d.Evidence.LastAck().From == "" && !in.Stopped && in.LeaveRunning == "" {
+	if rs.d.Evidence.LastAck().From == "" && !in.HasStoppedVMs && in.WhyKeepRunning == "" {
 		// The local ledger may be stale, and miss that an operator has blocked the response.
-		in.LeaveRunning = "no master has answered since this agent was started"
+		in.WhyKeepRunning = "no master has answered since this agent was started"
 	}
 	for _, info := range inv.VMs {
 		there := info.State == haven.VMRunning || info.State == haven.VMStopping || info.State == haven.VMPaused && info.Reason != "migration"
@@ -117,9 +117,9 @@ func (rs *Responses) isolationInput() isolationInput {
 	return in
 }
 
-// LeaveRunning returns why an isolated host must not stop its VMs, or "". A non-voter has no
+// WhyKeepVMsRunning returns why an isolated host must not stop its VMs, or "". A non-voter has no
 // ledger, and gets this from the master's last response.
-func LeaveRunning(s *ledger.State, host haven.HostID) string {
+func WhyKeepVMsRunning(s *ledger.State, host haven.HostID) string {
 	if s.Disarm != nil {
 		return "recovery was disarmed by " + s.Disarm.By
 	}
@@ -129,10 +129,10 @@ func LeaveRunning(s *ledger.State, host haven.HostID) string {
 	return ""
 }
 
-// backed reports whether the rest of the cluster has a master that could restart this host's VMs. That is so
+// othersHaveMaster reports whether the rest of the cluster has a master that could restart this host's VMs. That is so
 // if a majority of the other hypervisors name the same master in their current storage heartbeats. That master
 // must be another host, in a term no older than the newest known here.
-func (rs *Responses) backed(snaps []storagebeat.Snapshot) bool {
+func (rs *Responses) othersHaveMaster(snaps []storagebeat.Snapshot) bool {
 	sees := map[haven.HostID]map[haven.HostID]bool{}
 	for _, snap := range snaps {
 		for _, h := range snap.Hosts {
@@ -167,7 +167,7 @@ func (rs *Responses) stopVM(ctx context.Context, id haven.VMID, graceful bool) {
 	defer cancel()
 	name := rs.d.Inventory.Name(id)
 	err := rs.d.Executor.Release(id)
-	if !rs.releasing.Load() {
+	if !rs.stoppingVMs.Load() {
 		return // The isolation ended while the journal was written.
 	}
 	if err == nil {
@@ -181,20 +181,20 @@ func (rs *Responses) stopVM(ctx context.Context, id haven.VMID, graceful bool) {
 	rs.d.Log.Warn("stopping a VM, as configured", "vm", id, "name", name, "graceful", graceful)
 }
 
-// unrelease clears the journal's "stopped by Haven" mark on VMs that kept running because the response ended early.
+// clearStaleStopMarks clears the journal's "stopped by Haven" mark on VMs that kept running because the response ended early.
 // A later stop is then attributed to the VM's user again. runs records since when each marked VM was seen running.
-func (rs *Responses) unrelease(runs map[haven.VMID]time.Time) {
+func (rs *Responses) clearStaleStopMarks(runs map[haven.VMID]time.Time) {
 	released := rs.d.Executor.Released()
 	if len(released) == 0 {
 		clear(runs)
 		return
 	}
-	grace := unreleaseAfter + rs.d.Config.Current().Response.Isolation.ShutdownTimeout // a guest may still be shutting down
+	grace := clearStopMarkAfter + rs.d.Config.Current().Response.Isolation.ShutdownTimeout // a guest may still be shutting down
 	inv, _, _, _ := rs.d.Inventory.Get()
 	for _, id := range released {
 		info, _ := inv.Find(id)
 		switch since, seen := runs[id]; {
-		case info.State != haven.VMRunning, rs.migrations.moves.isShuttingDown(id):
+		case info.State != haven.VMRunning, rs.migrations.outgoing.isShuttingDown(id):
 			delete(runs, id)
 		case !seen:
 			runs[id] = time.Now()
@@ -208,14 +208,14 @@ func (rs *Responses) unrelease(runs map[haven.VMID]time.Time) {
 }
 
 // StoppingVMs reports whether this isolated host is stopping its VMs, as configured.
-func (rs *Responses) StoppingVMs() bool { return rs.releasing.Load() }
+func (rs *Responses) StoppingVMs() bool { return rs.stoppingVMs.Load() }
 
-// notifyReleasing sends a notification that this host began or ceased to stop its VMs.
-func (rs *Responses) notifyReleasing(begun bool, action string) {
+// notifyStoppingVMs sends a notification that this host began or ceased to stop its VMs.
+func (rs *Responses) notifyStoppingVMs(begun bool, action string) {
 	now := time.Now()
-	kind, text := notify.KindReleases, fmt.Sprintf("%s is isolated and is stopping its VMs, as configured (%s)", rs.d.Host, action)
+	kind, text := notify.KindStoppingVMs, fmt.Sprintf("%s is isolated and is stopping its VMs, as configured (%s)", rs.d.Host, action)
 	if !begun {
-		kind, text = notify.KindReleased, fmt.Sprintf("%s is no longer stopping its VMs", rs.d.Host)
+		kind, text = notify.KindNoLongerStoppingVMs, fmt.Sprintf("%s is no longer stopping its VMs", rs.d.Host)
 	}
 	rs.d.Notices.Notify(notify.Event{
 		Kind: kind, Host: rs.d.Host, Text: text, ID: notify.NewID(kind, string(rs.d.Host),

@@ -38,7 +38,7 @@ func TestStopAfterIsolation(t *testing.T) {
 	if s.asked != 0 {
 		t.Error("a VM of a host that is not isolated was told to stop")
 	}
-	rs.releasing.Store(true)
+	rs.stoppingVMs.Store(true)
 
 	if rs.stopVM(t.Context(), vm1, false); s.asked != 1 {
 		t.Errorf("an isolated host stopped its VM %d times, want once", s.asked)

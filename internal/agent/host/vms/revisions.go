@@ -23,7 +23,7 @@ type Revisions interface {
 // CheckHandStart returns an error if a user is starting a VM from an outdated definition. start is the shell
 // command that the error advises the user to run once the definition is corrected.
 func (od *Orders) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string) error {
-	defer od.d.DiskProbe.Reads.Used()
+	defer od.d.DiskProbe.Reads.MarkUsed()
 	return od.d.Revisions.CheckHandStart(ctx, xml, last, start, od.d.foreignImages)
 }
 
@@ -48,7 +48,7 @@ func (od *Orders) describeSource(ctx context.Context, info haven.VMInfo, xml []b
 	if info.Manager != "" {
 		return haven.DefinitionSource{SHA: info.SourceSHA}, nil
 	}
-	defer od.d.DiskProbe.Reads.Used()
+	defer od.d.DiskProbe.Reads.MarkUsed()
 	return od.d.Revisions.Describe(ctx, info, xml)
 }
 
@@ -64,7 +64,7 @@ func (od *Orders) ServeRevise(ctx context.Context, from haven.HostID, q peer.Rev
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	defer od.d.DiskProbe.Reads.Used()
+	defer od.d.DiskProbe.Reads.MarkUsed()
 	return od.d.Revisions.Revise(ctx, q)
 }
 
@@ -97,7 +97,7 @@ func (s *checkedStart) Start(ctx context.Context) (vmrestart.Outcome, []string, 
 }
 
 func (s *checkedStart) check(ctx context.Context) error {
-	defer s.d.DiskProbe.Reads.Used()
+	defer s.d.DiskProbe.Reads.MarkUsed()
 	err := s.d.Revisions.CheckDisks(ctx, s.request.Order, s.request.XML, *s.request.Start.CheckDisks, s.d.foreignImages)
 	s.checked = err == nil
 	return err

@@ -58,7 +58,7 @@ func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q pee
 		return goneAnswer(inv, q.VM, rs.d.Heartbeats.HungStore()), nil
 	}
 	if !q.StayOff {
-		rs.migrations.moves.noteShutdown(q.VM)
+		rs.migrations.outgoing.noteShutdown(q.VM)
 		if err := rs.d.Executor.Release(q.VM); err != nil {
 			return peer.StopAnswer{}, err
 		}

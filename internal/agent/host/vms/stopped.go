@@ -17,12 +17,12 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// receivedFor is how long the definition of a stopped VM that has just moved here is safe from removal. Until the
+// keepReceivedFor is how long the definition of a stopped VM that has just moved here is safe from removal. Until the
 // move is committed, the master may mistake it for a stale definition, and ask this host to set it aside.
-const receivedFor = 20 * time.Second
+const keepReceivedFor = 20 * time.Second
 
-// Stopped starts, sends and receives stopped VMs at an operator's request.
-type Stopped struct {
+// StoppedVMs starts, sends and receives stopped VMs at an operator's request.
+type StoppedVMs struct {
 	d           *Deps
 	definitions *Definitions
 	migrations  *Migrations
@@ -31,7 +31,7 @@ type Stopped struct {
 
 // check verifies that the request comes from the master, and that the VM is neither active nor starting here, nor
 // owned by a cloud manager. It returns a fresh inventory.
-func (st *Stopped) check(ctx context.Context, from haven.HostID, q peer.StoppedRequest) (haven.Inventory, error) {
+func (st *StoppedVMs) check(ctx context.Context, from haven.HostID, q peer.StoppedRequest) (haven.Inventory, error) {
 	if err := st.migrations.checkRequest(from, q.Boot, q.Term); err != nil {
 		return haven.Inventory{}, err
 	}
@@ -50,7 +50,7 @@ func (st *Stopped) check(ctx context.Context, from haven.HostID, q peer.StoppedR
 }
 
 // ServeStart does what "virsh start" does, so libvirt's hook asks the start guard.
-func (st *Stopped) ServeStart(ctx context.Context, from haven.HostID, q peer.StoppedRequest) (peer.None, error) {
+func (st *StoppedVMs) ServeStart(ctx context.Context, from haven.HostID, q peer.StoppedRequest) (peer.None, error) {
 	if _, err := st.check(ctx, from, q); err != nil {
 		return peer.None{}, err
 	}
@@ -62,7 +62,7 @@ func (st *Stopped) ServeStart(ctx context.Context, from haven.HostID, q peer.Sto
 }
 
 // ServeHistory returns the snapshot and checkpoint metadata of a stopped VM that is about to move away.
-func (st *Stopped) ServeHistory(ctx context.Context, from haven.HostID, q peer.StoppedRequest) (vmrestart.History, error) {
+func (st *StoppedVMs) ServeHistory(ctx context.Context, from haven.HostID, q peer.StoppedRequest) (vmrestart.History, error) {
 	if _, err := st.check(ctx, from, q); err != nil {
 		return vmrestart.History{}, err
 	}
@@ -74,7 +74,7 @@ func (st *Stopped) ServeHistory(ctx context.Context, from haven.HostID, q peer.S
 }
 
 // ServeReceive prepares this host as for the start of a VM, and then only defines it.
-func (st *Stopped) ServeReceive(ctx context.Context, from haven.HostID, q peer.ReceiveRequest) (peer.None, error) {
+func (st *StoppedVMs) ServeReceive(ctx context.Context, from haven.HostID, q peer.ReceiveRequest) (peer.None, error) {
 	df := st.definitions
 	select {
 	case df.replacing <- struct{}{}:
@@ -93,7 +93,7 @@ func (st *Stopped) ServeReceive(ctx context.Context, from haven.HostID, q peer.R
 	if err := st.prepare(ctx, q); err != nil {
 		return peer.None{}, api.Refused("%s", err)
 	}
-	maps.DeleteFunc(df.received, func(_ haven.VMID, at time.Time) bool { return time.Since(at) > receivedFor })
+	maps.DeleteFunc(df.received, func(_ haven.VMID, at time.Time) bool { return time.Since(at) > keepReceivedFor })
 	df.received[q.VM] = time.Now()
 	if err := st.define(ctx, q); err != nil {
 		return peer.None{}, api.Refused("%s", err)
@@ -105,7 +105,7 @@ func (st *Stopped) ServeReceive(ctx context.Context, from haven.HostID, q peer.R
 
 // checkNeeds verifies the requirements that libvirt checks only when it starts a VM, and not when it defines one,
 // such as networks, devices and the CPU. It includes CD images if "virsh start" would fail without them.
-func (st *Stopped) checkNeeds(ctx context.Context, q peer.ReceiveRequest) error {
+func (st *StoppedVMs) checkNeeds(ctx context.Context, q peer.ReceiveRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	optional := libvirt.OptionalMedia(q.XML)
@@ -124,8 +124,8 @@ func (st *Stopped) checkNeeds(ctx context.Context, q peer.ReceiveRequest) error 
 }
 
 // prepare verifies a VM's needs and disks, and puts its firmware state in place.
-func (st *Stopped) prepare(ctx context.Context, q peer.ReceiveRequest) error {
-	defer st.d.DiskProbe.Reads.Used()
+func (st *StoppedVMs) prepare(ctx context.Context, q peer.ReceiveRequest) error {
+	defer st.d.DiskProbe.Reads.MarkUsed()
 	if err := st.checkNeeds(ctx, q); err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (st *Stopped) prepare(ctx context.Context, q peer.ReceiveRequest) error {
 
 // define replaces whatever this host has of a VM. An old definition, its snapshots and its saved memory
 // are set aside, so that none of them can be taken for the VM's current state (P10).
-func (st *Stopped) define(ctx context.Context, q peer.ReceiveRequest) error {
+func (st *StoppedVMs) define(ctx context.Context, q peer.ReceiveRequest) error {
 	xml, err := libvirt.Persistent(q.XML)
 	if err != nil {
 		return err

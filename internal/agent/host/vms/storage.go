@@ -13,7 +13,7 @@ import (
 )
 
 // testedDisks is the list of disks from the master's last request, with its digest. To have the same disks tested
-// again, the master sends only the digest, in StorageRequest.Repeat.
+// again, the master sends only the digest, in StorageRequest.PreviousDisksSHA.
 type testedDisks struct {
 	list []storagewatch.Disk
 	sha  string
@@ -42,17 +42,17 @@ func (od *Orders) ServeStorage(ctx context.Context, from haven.HostID, q peer.St
 		return peer.StorageAnswer{}, nil
 	}
 	results, err := od.d.Storage.Check(ctx, disks)
-	return peer.StorageAnswer{Results: results, Repeated: q.Repeat != ""}, err
+	return peer.StorageAnswer{Results: results, Repeated: q.PreviousDisksSHA != ""}, err
 }
 
 // disksOf returns the disks that a request lists, or that it refers to by their digest. known is false if the
 // digest does not match the last list that this host received.
 func (od *Orders) disksOf(q peer.StorageRequest) (_ []storagewatch.Disk, known bool) {
-	if q.Repeat == "" {
+	if q.PreviousDisksSHA == "" {
 		od.tested.Store(&testedDisks{q.Disks, peer.DisksSHA(q.Disks)})
 		return q.Disks, true
 	}
-	if last := od.tested.Load(); last != nil && last.sha == q.Repeat {
+	if last := od.tested.Load(); last != nil && last.sha == q.PreviousDisksSHA {
 		return last.list, true
 	}
 	return nil, false

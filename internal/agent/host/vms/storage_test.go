@@ -12,7 +12,7 @@ func TestStorageRequestRepeatsOnlyTheLastDisks(t *testing.T) {
 	od := new(Orders)
 	read, written := []storagewatch.Disk{{Path: "/pool/a"}}, []storagewatch.Disk{{Path: "/pool/a", Write: true}}
 	repeats := func(disks []storagewatch.Disk) bool {
-		got, known := od.disksOf(peer.StorageRequest{Repeat: peer.DisksSHA(disks)})
+		got, known := od.disksOf(peer.StorageRequest{PreviousDisksSHA: peer.DisksSHA(disks)})
 		if known && !slices.Equal(got, disks) {
 			t.Errorf("got %v, want %v", got, disks)
 		}

@@ -79,8 +79,8 @@ func storageNotLost(snaps []storagebeat.Snapshot) string {
 		return "no store is configured here"
 	}
 	for _, snap := range snaps {
-		if v := heartbeat.StoreView(snap); v.OwnBack != haven.No && !v.Hung {
-			return fmt.Sprintf("this host has not confirmed that store %s is lost (own heartbeat read back: %s)", snap.Store, v.OwnBack)
+		if v := heartbeat.StoreView(snap); v.OwnReadBack != haven.No && !v.Hung {
+			return fmt.Sprintf("this host has not confirmed that store %s is lost (own heartbeat read back: %s)", snap.Store, v.OwnReadBack)
 		}
 	}
 	return ""

@@ -12,8 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
-// Taken records a VM whose autostart Haven took over from libvirt, so that it can be restored.
-type Taken struct {
+// AutostartRecord records a VM whose autostart Haven took over from libvirt, so that it can be restored.
+type AutostartRecord struct {
 	Name string `json:"name"`
 	// Autostart is whether libvirt was set to start the VM at boot.
 	Autostart bool `json:"autostart,omitempty"`
@@ -28,39 +28,39 @@ type Taken struct {
 	Lost bool `json:"lost,omitempty"`
 }
 
-// Ours reports whether this host is known to own the VM in the given boot.
-func (t Taken) Ours(boot haven.BootID) bool { return t.Here && t.Boot == boot }
+// OwnedInBoot reports whether this host is known to own the VM in the given boot.
+func (t AutostartRecord) OwnedInBoot(boot haven.BootID) bool { return t.Here && t.Boot == boot }
 
-// TakenStore persists the Taken records. They are on disk when Save returns.
-type TakenStore interface {
-	Load() (map[haven.VMID]Taken, error)
-	Save(all map[haven.VMID]Taken) error
+// AutostartStore persists the Taken records. They are on disk when Save returns.
+type AutostartStore interface {
+	Load() (map[haven.VMID]AutostartRecord, error)
+	Save(all map[haven.VMID]AutostartRecord) error
 }
 
-// TakenFile is a TakenStore in one file, which is replaced atomically. The boot gate reads it
+// AutostartFile is a AutostartStore in one file, which is replaced atomically. The boot gate reads it
 // before libvirt starts.
-type TakenFile string
+type AutostartFile string
 
-// TakenName is the file's name in the data directory.
-const TakenName = "taken-over.json"
+// AutostartFileName is the file's name in the data directory.
+const AutostartFileName = "taken-over.json"
 
-// takenVersion is the version of the file's format.
-const takenVersion = 1
+// autostartFileVersion is the version of the file's format.
+const autostartFileVersion = 1
 
-type takenRecord struct {
-	Version int                  `json:"version"`
-	VMs     map[haven.VMID]Taken `json:"vms"`
+type autostartFileContent struct {
+	Version int                            `json:"version"`
+	VMs     map[haven.VMID]AutostartRecord `json:"vms"`
 }
 
 // Load reads the file. A missing file counts as empty.
-func (f TakenFile) Load() (map[haven.VMID]Taken, error) {
-	r, err := atomicfile.ReadVersioned[takenRecord](string(f), takenVersion)
+func (f AutostartFile) Load() (map[haven.VMID]AutostartRecord, error) {
+	r, err := atomicfile.ReadVersioned[autostartFileContent](string(f), autostartFileVersion)
 	return r.VMs, err
 }
 
 // Save replaces the file.
-func (f TakenFile) Save(all map[haven.VMID]Taken) error {
-	return atomicfile.WriteJSON(string(f), takenRecord{takenVersion, all})
+func (f AutostartFile) Save(all map[haven.VMID]AutostartRecord) error {
+	return atomicfile.WriteJSON(string(f), autostartFileContent{autostartFileVersion, all})
 }
 
 // unprotectedFor is how long a VM must be missing from the master's instructions before its autostart is restored.
@@ -69,10 +69,10 @@ const unprotectedFor = 10 * time.Second
 
 // takeovers tracks the VMs whose autostart this agent took over.
 type takeovers struct {
-	store TakenStore
+	store AutostartStore
 	boot  haven.BootID
 	lock  chan struct{} // a lock with one token, so that callers can give up when the disk hangs
-	all   map[haven.VMID]Taken
+	all   map[haven.VMID]AutostartRecord
 	// lost has the names in the records with Lost, for readers that must not wait for the lock.
 	lost atomic.Pointer[[]string]
 	// missingSince is when each VM was first missing from the instructions, and lastHeard when the
@@ -83,8 +83,8 @@ type takeovers struct {
 
 // newTakeovers loads the records of earlier runs of the agent. If they are unreadable, the master's
 // instructions rebuild them.
-func newTakeovers(store TakenStore, boot haven.BootID, log *slog.Logger) *takeovers {
-	t := &takeovers{store: store, boot: boot, lock: make(chan struct{}, 1), all: map[haven.VMID]Taken{}, missingSince: map[haven.VMID]time.Time{}}
+func newTakeovers(store AutostartStore, boot haven.BootID, log *slog.Logger) *takeovers {
+	t := &takeovers{store: store, boot: boot, lock: make(chan struct{}, 1), all: map[haven.VMID]AutostartRecord{}, missingSince: map[haven.VMID]time.Time{}}
 	all, err := store.Load()
 	if err != nil {
 		log.Error("cannot read the saved autostart flags; the master will send them again", "error", err)
@@ -108,13 +108,13 @@ func (t *takeovers) locked(ctx context.Context, do func() error) error {
 
 // Take records a VM, and then calls off to disable its autostart. A recorded autostart flag stays
 // set, because it was Haven that disabled it in libvirt.
-func (t *takeovers) Take(ctx context.Context, info haven.VMInfo, vm haven.VMStanding, off func() error) (was Taken, err error) {
+func (t *takeovers) Take(ctx context.Context, info haven.VMInfo, vm haven.VMStanding, off func() error) (was AutostartRecord, err error) {
 	err = t.locked(ctx, func() error {
 		old, known := t.all[info.ID]
-		was = Taken{Name: info.Name, Autostart: info.Autostart || vm.Autostart || old.Autostart, Here: vm.Here, Boot: t.boot}
+		was = AutostartRecord{Name: info.Name, Autostart: info.Autostart || vm.Autostart || old.Autostart, Here: vm.Here, Boot: t.boot}
 		delete(t.missingSince, info.ID)
 		if !known || old != was {
-			if err := t.save(func(all map[haven.VMID]Taken) { all[info.ID] = was }); err != nil {
+			if err := t.save(func(all map[haven.VMID]AutostartRecord) { all[info.ID] = was }); err != nil {
 				return err
 			}
 		}
@@ -128,8 +128,8 @@ func (t *takeovers) Take(ctx context.Context, info haven.VMInfo, vm haven.VMStan
 
 // unprotected returns the VMs that have been missing from the instructions for unprotectedFor. A VM
 // that an incomplete inventory omits is skipped, because the master could not have listed it.
-func (t *takeovers) unprotected(ctx context.Context, w instructions, inv haven.Inventory) (free map[haven.VMID]Taken, err error) {
-	free = map[haven.VMID]Taken{}
+func (t *takeovers) unprotected(ctx context.Context, w instructions, inv haven.Inventory) (free map[haven.VMID]AutostartRecord, err error) {
+	free = map[haven.VMID]AutostartRecord{}
 	err = t.locked(ctx, func() error {
 		if w.At.Sub(t.lastHeard) > unprotectedFor {
 			clear(t.missingSince)
@@ -167,7 +167,7 @@ func (t *takeovers) giveBack(ctx context.Context, id haven.VMID, on func() error
 			return err
 		}
 		delete(t.missingSince, id)
-		return t.save(func(all map[haven.VMID]Taken) { delete(all, id) })
+		return t.save(func(all map[haven.VMID]AutostartRecord) { delete(all, id) })
 	})
 }
 
@@ -178,7 +178,9 @@ func (t *takeovers) markLost(ctx context.Context, id haven.VMID, report func()) 
 		if t.missingSince[id].IsZero() {
 			return nil
 		}
-		err := t.save(func(all map[haven.VMID]Taken) { all[id] = Taken{Name: all[id].Name, Autostart: true, Lost: true} })
+		err := t.save(func(all map[haven.VMID]AutostartRecord) {
+			all[id] = AutostartRecord{Name: all[id].Name, Autostart: true, Lost: true}
+		})
 		if err == nil {
 			report()
 		}
@@ -202,7 +204,7 @@ func (t *takeovers) listLost() {
 }
 
 // save applies a change on disk first, and then in memory.
-func (t *takeovers) save(change func(all map[haven.VMID]Taken)) error {
+func (t *takeovers) save(change func(all map[haven.VMID]AutostartRecord)) error {
 	next := maps.Clone(t.all)
 	change(next)
 	if err := t.store.Save(next); err != nil {

@@ -14,13 +14,13 @@ import (
 
 // memory is a store that a test can look into.
 type memory struct {
-	all map[haven.VMID]Taken
+	all map[haven.VMID]AutostartRecord
 	err error
 }
 
-func (m *memory) Load() (map[haven.VMID]Taken, error) { return maps.Clone(m.all), m.err }
+func (m *memory) Load() (map[haven.VMID]AutostartRecord, error) { return maps.Clone(m.all), m.err }
 
-func (m *memory) Save(all map[haven.VMID]Taken) error {
+func (m *memory) Save(all map[haven.VMID]AutostartRecord) error {
 	if m.err == nil {
 		m.all = maps.Clone(all)
 	}
@@ -82,7 +82,7 @@ func TestGivenBackWhenUnprotected(t *testing.T) {
 		"undefined, and known as such ": {{0, nil, haven.Inventory{Complete: true}, false}, {9 * time.Second, nil, haven.Inventory{Complete: true}, false}, {11 * time.Second, nil, haven.Inventory{Complete: true}, true}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			k := newTakeovers(&memory{all: map[haven.VMID]Taken{vm1: {Autostart: true}}}, "boot-1", slog.New(slog.DiscardHandler))
+			k := newTakeovers(&memory{all: map[haven.VMID]AutostartRecord{vm1: {Autostart: true}}}, "boot-1", slog.New(slog.DiscardHandler))
 			for _, ans := range answers {
 				free, err := k.unprotected(t.Context(), instructions{At: begin.Add(ans.after), Protected: ans.told}, ans.inv)
 				if _, is := free[vm1]; err != nil || is != ans.free {
@@ -95,11 +95,11 @@ func TestGivenBackWhenUnprotected(t *testing.T) {
 
 // TestTakenFile: what is damaged is said to be, and never taken for nothing.
 func TestTakenFile(t *testing.T) {
-	f := TakenFile(filepath.Join(t.TempDir(), TakenName))
+	f := AutostartFile(filepath.Join(t.TempDir(), AutostartFileName))
 	if all, err := f.Load(); err != nil || len(all) != 0 {
 		t.Errorf("%v, %v", all, err)
 	}
-	want := map[haven.VMID]Taken{vm1: {Name: "vm1", Autostart: true}}
+	want := map[haven.VMID]AutostartRecord{vm1: {Name: "vm1", Autostart: true}}
 	if err := f.Save(want); err != nil {
 		t.Fatal(err)
 	}

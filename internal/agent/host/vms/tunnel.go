@@ -66,8 +66,8 @@ func (r *arrivals) note(vm haven.VMID, n int, from haven.HostID) {
 	r.all[vm] = arrival{n, from, time.Now()}
 }
 
-// from reports whether migration n of a VM came from host.
-func (r *arrivals) from(vm haven.VMID, n int, host haven.HostID) bool {
+// cameFrom reports whether migration n of a VM came from host.
+func (r *arrivals) cameFrom(vm haven.VMID, n int, host haven.HostID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	known, ok := r.all[vm]
@@ -211,7 +211,7 @@ func (mg *Migrations) receive(ctx context.Context, conn net.Conn, from haven.Hos
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	mg.d.Tasks.Go(func() { mg.watchMigration(ctx, cancel, h, from) })
-	Carry(ctx, conn, manager)
+	CopyBothWays(ctx, conn, manager)
 	return nil
 }
 
@@ -249,8 +249,8 @@ func (mg *Migrations) watchMigration(ctx context.Context, end func(), h hello, f
 	}
 }
 
-// Carry copies in both directions until either side closes or ctx ends.
-func Carry(ctx context.Context, a, b net.Conn) {
+// CopyBothWays copies in both directions until either side closes or ctx ends.
+func CopyBothWays(ctx context.Context, a, b net.Conn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _, _ = a.Close(), b.Close() })

@@ -25,7 +25,7 @@ func (od *Orders) WritableDisks(ctx context.Context, id haven.VMID) ([]haven.Wri
 
 // WritableDisksOf identifies the disks to which a VM with this definition would write.
 func (od *Orders) WritableDisksOf(ctx context.Context, xml []byte) ([]haven.WritableDisk, error) {
-	defer od.d.DiskProbe.Reads.Used()
+	defer od.d.DiskProbe.Reads.MarkUsed()
 	return od.d.WritableDisks(ctx, xml)
 }
 
@@ -34,7 +34,7 @@ type BackingFilesFunc func(ctx context.Context, id haven.VMID) ([]haven.Writable
 
 // BackingFiles identifies the images below the disks of an active VM on this host, and logs a failure.
 func (od *Orders) BackingFiles(ctx context.Context, id haven.VMID) ([]haven.WritableDisk, error) {
-	defer od.d.DiskProbe.Reads.Used()
+	defer od.d.DiskProbe.Reads.MarkUsed()
 	files, err := od.d.BackingFiles(ctx, id)
 	if err != nil {
 		od.d.Throttle.Warn(ctx, od.d.Log, "backing/"+string(id), "cannot identify a VM's backing files, so its template is recognised at most by its path; check libvirt and its storage",

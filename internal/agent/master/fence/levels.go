@@ -36,7 +36,7 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	// That cannot be claimed for a host that obeys poison pills, which are written separately.
 	var permitted atomic.Bool
 	defer func() {
-		d.NothingSent = !permitted.Load() && !fc.d.SelfFence.ObeysPills(act.Host) && fc.begunBy(m, act)
+		d.NothingSent = !permitted.Load() && !fc.d.SelfFence.ObeysPills(act.Host) && fc.begunInTerm(m, act)
 	}()
 	devices, release, err := fc.acquireLevels(act.Host)
 	if err != nil {
@@ -49,7 +49,7 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	fc.d.Tasks.Go(func() { fc.untilProved(ctx, act, devices); cancel() })
 	var notSilent error
 	levels := fc.buildLevels(act.Host, devices)
-	fc.awaitSilence(levels, devices, act, &notSilent)
+	fc.addSilenceCheck(levels, devices, act, &notSilent)
 	out, err := fencing.ExecuteClimb(ctx, fencing.DefaultClimbPolicy(), levels, func(ctx context.Context) error {
 		err := fc.mayPowerOff(ctx, m, act)
 		if err == nil {
@@ -64,7 +64,7 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	case err != nil:
 		d.Err = err
 	case !out.Proved:
-		d.Err = &Unproved{out}
+		d.Err = &UnprovedError{out}
 	case notSilent != nil:
 		d.Err = fmt.Errorf("%s; not accepted as proof: %w", out.Detail, notSilent)
 	default:
@@ -79,22 +79,22 @@ func anyReplaced(devices [][]power.Device) bool {
 	return slices.ContainsFunc(slices.Concat(devices...), power.Device.Replaced)
 }
 
-// begunBy reports whether an attempt began in this master's term. In an older term, a command may have
+// begunInTerm reports whether an attempt began in this master's term. In an older term, a command may have
 // been sent that this master does not know of.
-func (fc *Fencer) begunBy(m *consensus.Leadership, act recovery.Fence) (own bool) {
+func (fc *Fencer) begunInTerm(m *consensus.Leadership, act recovery.Fence) (own bool) {
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := s.Incidents[act.Incident]; in != nil {
-			attempt, pending := in.Pending()
+			attempt, pending := in.PendingAttempt()
 			own = pending && attempt.N == act.N && !attempt.BegunAt.Before(m.Since)
 		}
 	})
 	return own
 }
 
-// awaitSilence makes each level that proves power off also wait until the host is silent. If a device
+// addSilenceCheck makes each level that proves power off also wait until the host is silent. If a device
 // reports on meanwhile, the next level is tried. Any other obstacle ends the attempt and is stored in
 // notSilent.
-func (fc *Fencer) awaitSilence(levels [][]fencing.Rung, devices [][]power.Device, act recovery.Fence, notSilent *error) {
+func (fc *Fencer) addSilenceCheck(levels [][]fencing.Rung, devices [][]power.Device, act recovery.Fence, notSilent *error) {
 	for l, level := range devices {
 		crossCheck := levels[l][0].Confirm
 		if crossCheck == nil {
@@ -104,7 +104,7 @@ func (fc *Fencer) awaitSilence(levels [][]fencing.Rung, devices [][]power.Device
 			if err := crossCheck(ctx, since); err != nil {
 				return err
 			}
-			err := fc.fallsSilent(ctx, act, level, since)
+			err := fc.waitUntilSilent(ctx, act, level, since)
 			if errors.Is(err, power.ErrReportsOn) {
 				return err
 			}
@@ -114,10 +114,10 @@ func (fc *Fencer) awaitSilence(levels [][]fencing.Rung, devices [][]power.Device
 	}
 }
 
-// fallsSilent is called after the devices of a level have reported "off", at the time read. It waits until the host
+// waitUntilSilent is called after the devices of a level have reported "off", at the time read. It waits until the host
 // has been silent for long enough to accept that as proof (see silence), or returns why it cannot. The wait allows
 // two extra heartbeat intervals, because the host's last heartbeat may be read that late.
-func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []power.Device, read time.Time) error {
+func (fc *Fencer) waitUntilSilent(ctx context.Context, act recovery.Fence, level []power.Device, read time.Time) error {
 	s := newSilence(time.Now(), act, fc.d.Detector.LivenessInterval())
 	end := time.After(fc.d.Detector.LivenessInterval() + 2*fc.d.Config.Current().Heartbeat.Interval)
 	look := time.NewTicker(detect.IdleInterval)
@@ -127,9 +127,9 @@ func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []p
 			return err
 		}
 		j := fc.d.Detector.Latest() // Read before the ledger: the detector stops flagging an untrusted device once the ledger does.
-		s.lasts = max(s.lasts, fc.d.Detector.LivenessInterval())
+		s.required = max(s.required, fc.d.Detector.LivenessInterval())
 		err := s.observe(time.Now(), j, fc.d.Power.Readings.LastAlive(act.Host), fc.ledgerDistrust(act.Host))
-		if err == nil && s.life.After(read) {
+		if err == nil && s.lastAlive.After(read) {
 			return fc.stillOff(ctx, act.Host, level)
 		}
 		if err == nil || errors.Is(err, errDistrusted) {
@@ -178,12 +178,12 @@ func proofOf(level []power.Device) haven.ProofKind {
 	return haven.ProofDevice
 }
 
-// Unproved is the error of an attempt that proved nothing. It holds each device's result.
-type Unproved struct{ fencing.ClimbOutcome }
+// UnprovedError is the error of an attempt that proved nothing. It holds each device's result.
+type UnprovedError struct{ fencing.ClimbOutcome }
 
-func (e *Unproved) Error() string { return e.Detail }
+func (e *UnprovedError) Error() string { return e.Detail }
 
-func (e *Unproved) Unwrap() error { return e.Err }
+func (e *UnprovedError) Unwrap() error { return e.Err }
 
 // Levels returns a host's fencing levels in the order in which they are tried.
 func (fc *Fencer) Levels(host haven.HostID) [][]fencing.Rung {

@@ -125,7 +125,7 @@ func (r *lockReleaser) step(ctx context.Context, results []lockrelease.Result) (
 func (r *lockReleaser) observeDue(now time.Time) map[haven.HostID]lockrelease.Observation {
 	boots := map[haven.HostID]haven.BootID{}
 	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, in := range lockrelease.Due(now, s) {
+		for _, in := range lockrelease.DueIncidents(now, s) {
 			if r.settings.HasJobs(now, s, in) {
 				boots[in.Host] = in.Boot
 			}
@@ -162,7 +162,7 @@ func (fc *Fencer) observeDead(now time.Time, host haven.HostID, boot haven.BootI
 	// Add the heartbeats that other hosts have read. This master may be a witness, which reads no store, or may
 	// have lost access to a store.
 	var reported []peer.HeartbeatView
-	for _, id := range fc.d.Evidence.Reporting(now.Add(-fc.d.Hosts.ConnectedFor())) {
+	for _, id := range fc.d.Evidence.Reporting(now.Add(-fc.d.Hosts.ConnectedTimeout())) {
 		if rep := fc.d.Evidence.ReportOf(id); rep != nil {
 			reported = append(reported, rep.Heartbeats...)
 		}
@@ -209,18 +209,18 @@ func (r *lockReleaser) lastCheck(ctx context.Context, job lockrelease.Job) error
 	if err := r.fc.d.Consensus.VerifyLeadership(verifyCtx, r.term); err != nil {
 		return fmt.Errorf("verify leadership: %w", err)
 	}
-	if why := r.objection(job); why != "" {
+	if why := r.whyNotAllowed(job); why != "" {
 		return fmt.Errorf("not started: %s", why)
 	}
 	return nil
 }
 
-func (r *lockReleaser) objection(job lockrelease.Job) string {
+func (r *lockReleaser) whyNotAllowed(job lockrelease.Job) string {
 	now := time.Now()
 	seen := r.observeDue(now)
 	why := "the host has registered again"
 	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, in := range lockrelease.Due(now, s) {
+		for _, in := range lockrelease.DueIncidents(now, s) {
 			if in.ID == job.Incident {
 				why = lockrelease.Check(now, s, in, seen[job.Host]).Why
 			}
@@ -238,10 +238,10 @@ func (r *lockReleaser) record(ctx context.Context, at time.Time, report lockrele
 	} else {
 		fc.d.Notices.Publish(recovery.Notice{
 			Kind: notify.KindLockReleaseFailed, Alarm: true, Host: report.Host, Incident: report.Incident,
-			About: report.Step + "/" + report.Alarm, Text: plain.About(report.Host, report.Text),
+			DedupKey: report.Step + "/" + report.Alarm, Text: plain.WithSubject(report.Host, report.Text),
 		})
 	}
-	note := ledger.NoteIncident{ID: report.Incident, Released: report.Released, Entry: ledger.Entry{At: at, Term: r.term.Term, By: fc.d.Host, What: report.Text}}
+	note := ledger.NoteIncident{ID: report.Incident, ReleasedNFSClient: report.Released, Entry: ledger.Entry{At: at, Term: r.term.Term, By: fc.d.Host, What: report.Text}}
 	if err := fc.d.Consensus.Propose(ctx, note); err != nil && ctx.Err() == nil {
 		fc.d.Log.Warn("could not record a lock release in the incident", "incident", report.Incident, "error", err)
 	}

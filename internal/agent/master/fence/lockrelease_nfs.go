@@ -68,7 +68,7 @@ func (r *lockReleaser) releaseNFS(ctx context.Context, job lockrelease.Job) (str
 func (fc *Fencer) senders(job lockrelease.Job) []haven.HostID {
 	var tested []haven.HostID
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { tested = lockrelease.Senders(s, job.Host, job.Step) })
-	reporting := fc.d.Evidence.Reporting(time.Now().Add(-fc.d.Hosts.ConnectedFor()))
+	reporting := fc.d.Evidence.Reporting(time.Now().Add(-fc.d.Hosts.ConnectedTimeout()))
 	var others, unheard []haven.HostID // Hosts that have not reported are tried too, because a new master has no reports yet.
 	voters := fc.d.Consensus.Voters()  // Only voters have the ledger, which a sender needs to check the request.
 	for _, id := range tested {
@@ -95,8 +95,8 @@ func (fc *Fencer) sendRelease(ctx context.Context, sender haven.HostID, q peer.N
 	switch {
 	case err != nil:
 		err = fmt.Errorf("ask %s: %w", sender, err)
-	case a.Alive != "":
-		err = aliveAt(a.Alive)
+	case a.AliveAddress != "":
+		err = aliveAt(a.AliveAddress)
 	case a.Stale:
 		err = lockrelease.ErrReconnected
 	case a.Failure != "":
@@ -150,7 +150,7 @@ func (fc *Fencer) prepareRelease(ctx context.Context, host haven.HostID, client 
 	ctx, cancel := context.WithDeadline(ctx, probed.Add(nfs4.TicketLifetime))
 	defer cancel()
 	if alive, err := fc.findAlive(ctx, host, address); err != nil || alive != "" {
-		return peer.NFSReleaseAnswer{Alive: alive}, err
+		return peer.NFSReleaseAnswer{AliveAddress: alive}, err
 	}
 	ticket, err := fc.d.NFS.Prepare(ctx, client)
 	if err != nil {

@@ -56,11 +56,11 @@ type Deps struct {
 type Fencer struct {
 	d *Deps
 
-	sent     *sentPills
+	pills    *sentPills
 	releases atomic.Value // the latest lockrelease.Output
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Fencer {
-	return &Fencer{d: &d, sent: newSentPills()}
+	return &Fencer{d: &d, pills: newSentPills()}
 }

@@ -46,7 +46,7 @@ func (fc *Fencer) fencePolicy(dev power.Device) fencing.Policy {
 }
 
 func (fc *Fencer) ledgerDistrust(host haven.HostID) string {
-	return fc.d.Power.LedgerTrust(host).Doubted()
+	return fc.d.Power.LedgerTrust(host).WhyDoubted()
 }
 
 // mayFence is checked right before a power command is sent. This agent must be the master, the attempt
@@ -68,7 +68,7 @@ func (fc *Fencer) mayPowerOff(ctx context.Context, m *consensus.Leadership, act 
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := s.Incidents[act.Incident]; in != nil {
 			now := time.Now()
-			attempt, _ = in.Pending()
+			attempt, _ = in.PendingAttempt()
 			wait = recovery.BMCWaitLeft(now, s, in, fc.BMCState(now, in))
 		}
 	})
@@ -79,7 +79,7 @@ func (fc *Fencer) mayPowerOff(ctx context.Context, m *consensus.Leadership, act 
 		if err := fc.checkAttempt(act); err != nil {
 			return err
 		}
-		if err := fc.d.Consensus.Propose(ctx, ledger.NoteIncident{ID: act.Incident, Sending: act.N}); err != nil {
+		if err := fc.d.Consensus.Propose(ctx, ledger.NoteIncident{ID: act.Incident, SendingAttempt: act.N}); err != nil {
 			return fmt.Errorf("%w: the power-off could not be recorded: %w", fencing.ErrNotYet, err)
 		}
 	}
@@ -97,10 +97,10 @@ func (fc *Fencer) checkAttempt(act recovery.Fence) error {
 	stands := false
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in := s.Incidents[act.Incident]
-		if in == nil || !in.Open() || s.Stopped(act.Incident) {
+		if in == nil || !in.Open() || s.BlockedByDisarm(act.Incident) {
 			return
 		}
-		attempt, pending := in.Pending()
+		attempt, pending := in.PendingAttempt()
 		h := s.Hosts[act.Host]
 		stands = pending && attempt.N == act.N && h != nil && h.Boot == act.Boot && h.Maintenance == nil
 	})
@@ -113,7 +113,7 @@ func (fc *Fencer) checkAttempt(act recovery.Fence) error {
 	if why := fc.d.Power.WrongDevice(act.Host); why != "" {
 		return errors.New("a fence device appears to belong to another host: " + why)
 	}
-	return fc.d.Detector.Latest().StillDead(time.Now(), act)
+	return fc.d.Detector.Latest().CheckStillFailed(time.Now(), act)
 }
 
 // actionAllows returns an error if fencing was switched off for a host after an attempt was decided.

@@ -49,8 +49,8 @@ func (fc *Fencer) writePill(ctx context.Context, m *consensus.Leadership, act re
 		return "no poison pill was written: " + err.Error()
 	}
 	// Track it first: a write that seems to fail may still succeed, and must be withdrawn too.
-	fc.sent.track(sentPill{term: m, Act: act})
-	p := fc.post(ctx, pillOf(m, act, false), permit)
+	fc.pills.track(sentPill{term: m, Act: act})
+	p := fc.writePillToStores(ctx, pillOf(m, act, false), permit)
 	where := "no poison pill could be written"
 	if len(p.Stores) > 0 {
 		where = "a poison pill was written to " + strings.Join(p.Stores, ", ")
@@ -62,8 +62,8 @@ func (fc *Fencer) writePill(ctx context.Context, m *consensus.Leadership, act re
 	return where
 }
 
-// Posted is the outcome of writing one pill.
-type Posted struct {
+// PillWriteResult is the outcome of writing one pill.
+type PillWriteResult struct {
 	Stores []string // the stores to which the pill was written
 	Failed []string // an error message for each of the others
 	Open   bool     // the content of some store is unknown
@@ -75,19 +75,19 @@ func pillOf(m *consensus.Leadership, act recovery.Fence, withdrawn bool) storage
 	}
 }
 
-// post writes a pill to every store of this agent. If all writes fail, it asks other agents.
-func (fc *Fencer) post(ctx context.Context, p storagebeat.Pill, permit fencing.Permit) Posted {
-	all := fc.PostHere(ctx, p)
+// writePillToStores writes a pill to every store of this agent. If all writes fail, it asks other agents.
+func (fc *Fencer) writePillToStores(ctx context.Context, p storagebeat.Pill, permit fencing.Permit) PillWriteResult {
+	all := fc.WritePillLocally(ctx, p)
 	if len(all.Stores) > 0 {
 		return all
 	}
 	all.Open = true // Others may have written to stores that this agent cannot reach.
 	for turn := range pillDelegates {
-		delegate := fc.d.Power.Delegate(p.Host, power.Route{Turn: turn})
+		delegate := fc.d.Power.Delegate(p.Host, power.Route{FailedRelays: turn})
 		if delegate == "" || ctx.Err() != nil {
 			break
 		}
-		ans, err := fc.postThrough(ctx, delegate, p, permit)
+		ans, err := fc.writePillThrough(ctx, delegate, p, permit)
 		if err != nil {
 			all.Failed = append(all.Failed, fmt.Sprintf("through %s: %s", delegate, err))
 			continue
@@ -101,12 +101,12 @@ func (fc *Fencer) post(ctx context.Context, p storagebeat.Pill, permit fencing.P
 	return all
 }
 
-// PostHere writes a pill to all of this agent's own stores at once. The monitors
+// WritePillLocally writes a pill to all of this agent's own stores at once. The monitors
 // bound each write.
-func (fc *Fencer) PostHere(ctx context.Context, p storagebeat.Pill) (all Posted) {
+func (fc *Fencer) WritePillLocally(ctx context.Context, p storagebeat.Pill) (all PillWriteResult) {
 	keys := fc.d.SelfFence.SealKeys()
 	if len(keys) == 0 {
-		return Posted{Failed: []string{"there is no gossip key to sign a poison pill with"}}
+		return PillWriteResult{Failed: []string{"there is no gossip key to sign a poison pill with"}}
 	}
 	p.By = fc.d.Host
 	monitors := fc.d.Heartbeats.Monitors()
@@ -127,12 +127,12 @@ func (fc *Fencer) PostHere(ctx context.Context, p storagebeat.Pill) (all Posted)
 	return all
 }
 
-func (fc *Fencer) postThrough(ctx context.Context, delegate haven.HostID, p storagebeat.Pill, permit fencing.Permit) (ans peer.LeavePillAnswer, err error) {
+func (fc *Fencer) writePillThrough(ctx context.Context, delegate haven.HostID, p storagebeat.Pill, permit fencing.Permit) (ans peer.LeavePillAnswer, err error) {
 	q := peer.LeavePillRequest{
 		Host: p.Host, Boot: p.Boot, Incident: p.Incident, Attempt: int(p.Attempt), Term: p.Term, Withdrawn: p.Withdrawn,
 	}
 	if !p.Withdrawn {
-		name, back := fc.d.Power.Relays.Lend(delegate, permit)
+		name, back := fc.d.Power.Relays.IssuePermit(delegate, permit)
 		defer back()
 		q.Permit = name
 	}
@@ -158,15 +158,15 @@ func (fc *Fencer) ServeLeavePill(ctx context.Context, from haven.HostID, q peer.
 			return peer.LeavePillAnswer{Failed: []string{err.Error()}}, nil
 		}
 	}
-	p := fc.PostHere(ctx, storagebeat.Pill{
+	p := fc.WritePillLocally(ctx, storagebeat.Pill{
 		Host: q.Host, Boot: q.Boot, Incident: q.Incident, Attempt: uint32(q.Attempt), Term: q.Term, Withdrawn: q.Withdrawn,
 	})
 	return peer.LeavePillAnswer{Stores: p.Stores, Failed: p.Failed, Open: p.Open}, nil
 }
 
-// WithPill adds the pill's outcome to the error of a failed fence attempt. An attempt that succeeded
+// AddPillOutcome adds the pill's outcome to the error of a failed fence attempt. An attempt that succeeded
 // does not wait for the pill.
-func WithPill(d *recovery.Done, pillNote func() string) {
+func AddPillOutcome(d *recovery.Done, pillNote func() string) {
 	if d.Err == nil {
 		return
 	}

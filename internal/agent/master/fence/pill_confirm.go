@@ -31,13 +31,13 @@ func (fc *Fencer) ServeConfirmPill(ctx context.Context, from haven.HostID, q pee
 // back (P4). So a pill is confirmed only to a host that keeps asking while none of its reports is
 // accepted.
 func (fc *Fencer) confirmPill(from haven.HostID, q peer.PillRequest, now time.Time) (ans peer.PillAnswer, err error) {
-	asking := fc.sent.asking(from, q.Boot, now)
+	asking := fc.pills.recordQuery(from, q.Boot, now)
 	rep := fc.d.Evidence.ReportOf(from)
-	if rep != nil && rep.Boot == q.Boot && now.Sub(rep.At) <= fc.d.Hosts.ConnectedFor() {
+	if rep != nil && rep.Boot == q.Boot && now.Sub(rep.At) <= fc.d.Hosts.ConnectedTimeout() {
 		ans.Why = "the host's agent reports to the master"
 	} else if err := fc.checkAttempt(recovery.Fence{Incident: q.Incident, N: q.Attempt, Host: from, Boot: q.Boot}); err != nil {
 		ans.Why = err.Error()
-	} else if asking < selffence.PillAskedFor {
+	} else if asking < selffence.PillConfirmDelay {
 		return ans, fmt.Errorf("%s can reach the master, which is waiting for its report: %w", from, haven.ErrUnavailable)
 	} else {
 		ans.Valid = true
@@ -51,8 +51,8 @@ type asker struct {
 	first, last time.Time
 }
 
-// asking records a request and returns how long the host has been asking without a pause.
-func (p *sentPills) asking(host haven.HostID, boot haven.BootID, now time.Time) time.Duration {
+// recordQuery records a request and returns how long the host has been asking without a pause.
+func (p *sentPills) recordQuery(host haven.HostID, boot haven.BootID, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	k, known := p.askers[host]

@@ -24,14 +24,14 @@ import (
 func TestPillIsTold(t *testing.T) {
 	why := errors.New("no answer")
 	d := recovery.Done{Err: why}
-	WithPill(&d, func() string { return "a poison pill lies on nfs1" })
+	AddPillOutcome(&d, func() string { return "a poison pill lies on nfs1" })
 	if !errors.Is(d.Err, why) || d.Err.Error() != "no answer; a poison pill lies on nfs1" || d.Proof != nil {
 		t.Errorf("%v", d.Err)
 	}
 	proved := recovery.Done{Proof: &haven.Proof{Kind: haven.ProofPowerOff}}
-	WithPill(&proved, func() string { t.Error("waited for"); return "" })
+	AddPillOutcome(&proved, func() string { t.Error("waited for"); return "" })
 	none := recovery.Done{Err: why}
-	if WithPill(&none, func() string { return "" }); none.Err != why { //nolint:errorlint // the very same one
+	if AddPillOutcome(&none, func() string { return "" }); none.Err != why { //nolint:errorlint // the very same one
 		t.Errorf("%v", none.Err)
 	}
 }
@@ -48,9 +48,9 @@ func TestLeftPills(t *testing.T) {
 	if all := p.list(); len(all) != 1 || all[0].Act.N != 2 {
 		t.Errorf("%+v", all)
 	}
-	next.tried = time.Now()
+	next.lastWithdrawal = time.Now()
 	p.update(next, false)
-	if all := p.list(); len(all) != 1 || all[0].tried.IsZero() {
+	if all := p.list(); len(all) != 1 || all[0].lastWithdrawal.IsZero() {
 		t.Errorf("%+v", all)
 	}
 	p.update(next, true)
@@ -99,10 +99,10 @@ func testPillsOfFormerMasters(t *testing.T) {
 	a.consensus.Leadership.Store(next)
 	time.Sleep(withdrawEvery)
 	synctest.Wait()
-	if all := a.fence.sent.list(); len(all) != 1 {
+	if all := a.fence.pills.list(); len(all) != 1 {
 		t.Fatalf("tracked pills: %+v, want the inherited one", all)
 	}
-	l := a.fence.sent.list()[0]
+	l := a.fence.pills.list()[0]
 	if want := (recovery.Fence{Incident: "i1", N: 1, Host: "kvm-02", Boot: "b1"}); l.term != next || l.Act != want {
 		t.Errorf("%+v, want %+v", l, want)
 	}
@@ -110,9 +110,9 @@ func testPillsOfFormerMasters(t *testing.T) {
 		t.Errorf("taken back while the incident is open: %s", why)
 	}
 	own := sentPill{term: next, Act: recovery.Fence{Incident: "i1", N: 2, Host: "kvm-02", Boot: "b1"}}
-	a.fence.sent.track(own)
+	a.fence.pills.track(own)
 	a.fence.inheritPills(next, a.fence.d.SelfFence.ObeysPills)
-	if all := a.fence.sent.list(); len(all) != 1 || all[0].Act.N != 2 {
+	if all := a.fence.pills.list(); len(all) != 1 || all[0].Act.N != 2 {
 		t.Errorf("%+v, want the newer one to stay", all)
 	}
 	cancel()
@@ -184,11 +184,11 @@ func TestPillOfHostThatIsBack(t *testing.T) {
 	for after := 22 * time.Second; after < 23*time.Second; after += selffence.PillInterval {
 		_, _ = ask(after)
 	}
-	if ans, err := ask(20*time.Second + selffence.PillAskedFor); err != nil || !ans.Valid {
+	if ans, err := ask(20*time.Second + selffence.PillConfirmDelay); err != nil || !ans.Valid {
 		t.Errorf("of one that is not heard otherwise: %+v, %v", ans, err)
 	}
-	a.ev.AddReport(&peer.Report{Identity: peer.Identity{Host: "a", Boot: "a1"}}, now.Add(20*time.Second+selffence.PillAskedFor))
-	if ans, err := ask(20*time.Second + selffence.PillAskedFor); err != nil || ans.Valid || ans.Why == "" {
+	a.ev.AddReport(&peer.Report{Identity: peer.Identity{Host: "a", Boot: "a1"}}, now.Add(20*time.Second+selffence.PillConfirmDelay))
+	if ans, err := ask(20*time.Second + selffence.PillConfirmDelay); err != nil || ans.Valid || ans.Why == "" {
 		t.Errorf("of one that reports: %+v, %v", ans, err)
 	}
 }

@@ -16,24 +16,24 @@ import (
 
 // sentPill is a pill that this master or an earlier one wrote, or may have written.
 type sentPill struct {
-	term     *consensus.Leadership
-	Act      recovery.Fence
-	unwanted time.Time // since when the detector has objected to it
-	tried    time.Time // of the last withdrawal, if that did not reach every store
+	term           *consensus.Leadership
+	Act            recovery.Fence
+	unwantedSince  time.Time // since when the detector has objected to it
+	lastWithdrawal time.Time // of the last withdrawal, if that did not reach every store
 }
 
 // track tracks a pill in place of any earlier one for the same host.
 func (p *sentPills) track(l sentPill) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.left[l.Act.Host] = l
+	p.byHost[l.Act.Host] = l
 }
 
 // list returns a copy of the tracked pills.
 func (p *sentPills) list() (all []sentPill) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, l := range p.left {
+	for _, l := range p.byHost {
 		all = append(all, l)
 	}
 	return all
@@ -43,13 +43,13 @@ func (p *sentPills) list() (all []sentPill) {
 func (p *sentPills) update(l sentPill, gone bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now, ok := p.left[l.Act.Host]
+	now, ok := p.byHost[l.Act.Host]
 	switch {
 	case !ok || now.term != l.term || now.Act != l.Act:
 	case gone:
-		delete(p.left, l.Act.Host)
+		delete(p.byHost, l.Act.Host)
 	default:
-		p.left[l.Act.Host] = l
+		p.byHost[l.Act.Host] = l
 	}
 }
 
@@ -59,21 +59,21 @@ func (p *sentPills) update(l sentPill, gone bool) {
 func (p *sentPills) inherit(l sentPill) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now, ok := p.left[l.Act.Host]; !ok || now.term != l.term {
-		p.left[l.Act.Host] = l
+	if now, ok := p.byHost[l.Act.Host]; !ok || now.term != l.term {
+		p.byHost[l.Act.Host] = l
 	}
 }
 
 // sentPills tracks, on the master, the pills that it wrote and the hosts that ask about them.
 type sentPills struct {
 	mu     sync.Mutex
-	left   map[haven.HostID]sentPill
+	byHost map[haven.HostID]sentPill
 	askers map[haven.HostID]asker // bounded by the number of hosts
 }
 
 // newSentPills returns an empty set.
 func newSentPills() *sentPills {
-	return &sentPills{left: map[haven.HostID]sentPill{}, askers: map[haven.HostID]asker{}}
+	return &sentPills{byHost: map[haven.HostID]sentPill{}, askers: map[haven.HostID]asker{}}
 }
 
 // attemptsWithPills returns the attempts whose pills may still be on a store, according to the ledger: for each
@@ -126,8 +126,8 @@ func (fc *Fencer) withdrawPills(ctx context.Context, obeyed map[haven.HostID]boo
 			heir = m
 			fc.inheritPills(m, func(id haven.HostID) bool { return obeyed[id] })
 		}
-		for _, l := range fc.sent.list() {
-			fc.review(ctx, l, time.Now())
+		for _, l := range fc.pills.list() {
+			fc.withdrawIfDue(ctx, l, time.Now())
 		}
 	}
 }
@@ -139,34 +139,34 @@ func (fc *Fencer) inheritPills(m *consensus.Leadership, obeys func(haven.HostID)
 	}
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, act := range attemptsWithPills(s, obeys) {
-			fc.sent.inherit(sentPill{term: m, Act: act})
+			fc.pills.inherit(sentPill{term: m, Act: act})
 		}
 	})
 }
 
-// review withdraws a pill if that is due.
-func (fc *Fencer) review(ctx context.Context, l sentPill, now time.Time) {
+// withdrawIfDue withdraws a pill if that is due.
+func (fc *Fencer) withdrawIfDue(ctx context.Context, l sentPill, now time.Time) {
 	if fc.d.Consensus.Leading() != l.term {
-		fc.sent.update(l, true)
+		fc.pills.update(l, true)
 		return
 	}
 	why := fc.whyUnwanted(l.Act)
 	if why == "" {
-		against := fc.d.Detector.Latest().AgainstPill(l.Act)
+		against := fc.d.Detector.Latest().WhyWithdrawPill(l.Act)
 		switch {
 		case against == "":
-			l.unwanted = time.Time{}
-		case l.unwanted.IsZero():
-			l.unwanted = now
-		case now.Sub(l.unwanted) >= unwantedFor:
+			l.unwantedSince = time.Time{}
+		case l.unwantedSince.IsZero():
+			l.unwantedSince = now
+		case now.Sub(l.unwantedSince) >= unwantedFor:
 			why = against
 		}
 		if why == "" {
-			fc.sent.update(l, false)
+			fc.pills.update(l, false)
 			return
 		}
 	}
-	if !l.tried.IsZero() && now.Sub(l.tried) < withdrawAgain {
+	if !l.lastWithdrawal.IsZero() && now.Sub(l.lastWithdrawal) < withdrawAgain {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)
@@ -174,10 +174,10 @@ func (fc *Fencer) review(ctx context.Context, l sentPill, now time.Time) {
 	if err := fc.d.Consensus.VerifyLeadership(ctx, l.term); err != nil {
 		return // The next master takes care of it.
 	}
-	p := fc.post(ctx, pillOf(l.term, l.Act, true), nil)
+	p := fc.writePillToStores(ctx, pillOf(l.term, l.Act, true), nil)
 	fc.d.Log.Info("poison pill withdrawn", "host", l.Act.Host, "incident", l.Act.Incident, "attempt", l.Act.N, "why", why, "stores", p.Stores, "failed", p.Failed)
-	l.tried = now
-	fc.sent.update(l, !p.Open)
+	l.lastWithdrawal = now
+	fc.pills.update(l, !p.Open)
 }
 
 // whyUnwanted returns why the ledger no longer wants a pill for a fence attempt, or "". The pill stays
@@ -190,7 +190,7 @@ func (fc *Fencer) whyUnwanted(act recovery.Fence) (why string) {
 			why = "the incident is closed"
 		case h == nil || h.Boot != act.Boot:
 			why = "the host has rebooted"
-		case s.Stopped(act.Incident):
+		case s.BlockedByDisarm(act.Incident):
 			why = "recovery was disarmed"
 		case h.Maintenance != nil:
 			why = "the host is in maintenance"

@@ -25,18 +25,18 @@ var (
 // shows whether it was powered off or the device is wrong (P1, P2). Only time in which the host was observed
 // counts (P5).
 type silence struct {
-	act   recovery.Fence
-	lasts time.Duration // how long the host must be silent; see detect.Loop.LivenessInterval
+	act      recovery.Fence
+	required time.Duration // how long the host must be silent; see detect.Loop.LivenessInterval
 
-	looked time.Time // of the last call to observe
-	blind  time.Time // until when a sign of life may have been missed
-	life   time.Time // when the host last showed life; kept here because detector results drop older probes
-	sign   string    // describes that sign of life
+	lastObserved    time.Time // of the last call to observe
+	unobservedUntil time.Time // until when a sign of life may have been missed
+	lastAlive       time.Time // when the host last showed life; kept here because detector results drop older probes
+	lastSignOfLife  string    // describes that sign of life
 }
 
 // newSilence starts to observe a host whose devices have just reported off.
 func newSilence(now time.Time, act recovery.Fence, lasts time.Duration) *silence {
-	return &silence{act: act, lasts: lasts, looked: now, blind: now}
+	return &silence{act: act, required: lasts, lastObserved: now, unobservedUntil: now}
 }
 
 // observe takes the latest detector result, the time of the host's last report or heartbeat, and the
@@ -58,23 +58,23 @@ func (s *silence) observe(now time.Time, j *detect.Result, lived time.Time, doub
 	if h.Verdict == haven.VerdictHealthy || h.Verdict == haven.VerdictStorageLost { // The result may keep no evidence for these.
 		s.note(j.At, "its agent is reachable on the network")
 	}
-	slept := now.Sub(s.looked) > detect.MaxResultAge
-	s.looked = now
+	slept := now.Sub(s.lastObserved) > detect.MaxResultAge
+	s.lastObserved = now
 	if !ok || slept || now.Sub(j.At) > detect.MaxResultAge || !j.Output.Trusted || j.Boots[s.act.Host] != s.act.Boot {
-		s.blind = now
+		s.unobservedUntil = now
 		return fmt.Errorf("%w: this master has no recent, reliable detector result for that boot", errUnwatched)
 	}
 	switch { // Measure up to j.At, not now: nothing is known about the time after the detector's result.
-	case j.At.Sub(s.life) <= s.lasts:
-		return fmt.Errorf("%w: %s", errShowsLife, s.sign)
-	case j.At.Sub(s.blind) <= s.lasts && !h.Verdict.Actionable(): // An actionable verdict shows that the detector has watched long enough.
-		return fmt.Errorf("%w for %s without a break", errUnwatched, s.lasts)
+	case j.At.Sub(s.lastAlive) <= s.required:
+		return fmt.Errorf("%w: %s", errShowsLife, s.lastSignOfLife)
+	case j.At.Sub(s.unobservedUntil) <= s.required && !h.Verdict.Actionable(): // An actionable verdict shows that the detector has watched long enough.
+		return fmt.Errorf("%w for %s without a break", errUnwatched, s.required)
 	}
 	return nil
 }
 
 func (s *silence) note(life time.Time, sign string) {
-	if life.After(s.life) {
-		s.life, s.sign = life, sign
+	if life.After(s.lastAlive) {
+		s.lastAlive, s.lastSignOfLife = life, sign
 	}
 }

@@ -30,7 +30,7 @@ func TestOffNeedsSilence(t *testing.T) {
 	}
 	reportsUntil := func(s *fenceScene, at, end time.Duration) {
 		if at <= end {
-			s.a.power.Readings.Alive("a", s.a.power.DeviceKeys("a"), "a1", time.Now())
+			s.a.power.Readings.RecordAlive("a", s.a.power.DeviceKeys("a"), "a1", time.Now())
 		}
 	}
 	for _, tt := range []struct {
@@ -256,7 +256,7 @@ func TestOffIsReadAgainAfterLife(t *testing.T) {
 		bmc.Driver = &offUntil{supply{guid: sceneGUID, off: true}, time.Now().Add(3 * time.Second)}
 		d, _ := sceneWith(t, []power.Device{bmc}).fence(func(s *fenceScene, at time.Duration) {
 			if at <= time.Second {
-				s.a.power.Readings.Alive("a", s.a.power.DeviceKeys("a"), "a1", time.Now())
+				s.a.power.Readings.RecordAlive("a", s.a.power.DeviceKeys("a"), "a1", time.Now())
 			}
 			s.judge(true, detector.Judgement{Verdict: haven.VerdictSuspect})
 		})

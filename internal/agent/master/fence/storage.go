@@ -71,7 +71,7 @@ func (r storageRun) establishTrust(ctx context.Context) (err error) {
 		cmds = r.fc.d.Power.StorageTrustCommands(s, r.host)
 		if h := s.Hosts[r.host]; h != nil && h.Cut != nil && len(h.StaleCopies) > 0 {
 			record := h.Cut.Device(r.dev.Name)
-			needed = record != nil && record.Needed
+			needed = record != nil && record.EverVerified
 		}
 	})
 	switch {
@@ -130,7 +130,7 @@ func (fc *Fencer) Cut(ctx context.Context, m *consensus.Leadership, act recovery
 	lapsed := false
 	// To recheck an earlier cut, reading the device is enough. An untrusted device may be a replacement for the
 	// device that made the cut, so it goes through the whole procedure.
-	if act.Again && fc.d.Power.StorageTrusted(r.host, r.dev) {
+	if act.Reverify && fc.d.Power.StorageTrusted(r.host, r.dev) {
 		if d.Err = r.verifyOff(ctx); d.Err == nil {
 			return
 		}
@@ -177,18 +177,18 @@ func (fc *Fencer) mayCut(ctx context.Context, m *consensus.Leadership, act recov
 			return false
 		}
 		record := h.Cut.Device(act.Device)
-		keepUp = record != nil && record.Needed && len(h.StaleCopies) > 0 && !dev.OnAtBoot
+		keepUp = record != nil && record.EverVerified && len(h.StaleCopies) > 0 && !dev.OnAtBoot
 		return keepUp || s.Disarm == nil && h.Maintenance == nil && fc.actionAllows(act.Host) == nil
 	})
 	if err != nil || keepUp {
 		return err
 	}
-	return fc.d.Detector.Latest().StillDead(time.Now(), recovery.Fence{Host: act.Host, Boot: act.Boot})
+	return fc.d.Detector.Latest().CheckStillFailed(time.Now(), recovery.Fence{Host: act.Host, Boot: act.Boot})
 }
 
 // StopStale asks a host to destroy its stale copies. It succeeds only if they are confirmed gone.
 func (fc *Fencer) StopStale(ctx context.Context, m *consensus.Leadership, act recovery.StopStale, d *recovery.Done) {
-	name, back := fc.d.Power.Relays.Lend(act.Host, func(ctx context.Context) error {
+	name, back := fc.d.Power.Relays.IssuePermit(act.Host, func(ctx context.Context) error {
 		return fc.permitted(ctx, m, act.Host, act.Boot, func(s *ledger.State, h *ledger.Host) bool {
 			return s.Disarm == nil && !slices.ContainsFunc(act.Copies, func(c ledger.FencedVM) bool { return !slices.Contains(h.StaleCopies, c) })
 		})
@@ -264,7 +264,7 @@ func (r storageRun) restore(ctx context.Context, m *consensus.Leadership, act re
 
 // unfenceOnHost has the host do its own part of the readmission.
 func (r storageRun) unfenceOnHost(ctx context.Context, m *consensus.Leadership, act recovery.Readmit, permit func(context.Context) error) error {
-	name, back := r.fc.d.Power.Relays.Lend(act.Host, permit)
+	name, back := r.fc.d.Power.Relays.IssuePermit(act.Host, permit)
 	defer back()
 	ask, cancel := context.WithTimeout(ctx, r.dev.SessionLimit()+peer.Timeout)
 	defer cancel()

@@ -39,12 +39,12 @@ type Deps struct {
 type Manager struct {
 	d Deps
 
-	opened atomic.Pointer[opened]
+	opened atomic.Pointer[openedClient]
 	survey atomic.Pointer[survey]
 }
 
-// opened is a client, or why there is none, and the settings that it was made from.
-type opened struct {
+// openedClient is a client, or why there is none, and the settings that it was made from.
+type openedClient struct {
 	cfg    config.Platform
 	client vmrestart.Platform
 	err    error
@@ -55,7 +55,7 @@ func New(d Deps) *Manager { return &Manager{d: d} }
 
 // open makes a new client. If that fails while the settings are the same, the old one stays in use.
 func (p *Manager) open(cfg config.Platform) {
-	next := &opened{cfg: cfg, err: errors.New("this agent was built without cloud managers")}
+	next := &openedClient{cfg: cfg, err: errors.New("this agent was built without cloud managers")}
 	if p.d.Open != nil {
 		next.client, next.err = p.d.Open(cfg)
 	}

@@ -63,7 +63,7 @@ func (p *Manager) Problems() (all []client.ReadinessProblem) {
 	for _, id := range cfg.HostIDs() {
 		all = append(all, s.guestProblems(cfg, id)...)
 	}
-	return append(all, p.marks(cfg)...)
+	return append(all, p.stillMarkedDown(cfg)...)
 }
 
 // guestProblems compares a host's domains with the manager's listing.
@@ -75,7 +75,7 @@ func (s *survey) guestProblems(cfg *config.Config, id haven.HostID) (all []clien
 	}
 	var left []string
 	for _, g := range l.guests {
-		if takeover.Plan(&cfg.Platform, g, "").Result == ledger.GuestLeft {
+		if takeover.Plan(&cfg.Platform, g, "").Result == ledger.GuestNotMoved {
 			left = append(left, g.Name)
 		}
 	}
@@ -90,9 +90,9 @@ func (s *survey) guestProblems(cfg *config.Config, id haven.HostID) (all []clien
 	return all
 }
 
-// marks returns a warning for each host that has rebooted after a failure, but that Haven still has marked as down
+// stillMarkedDown returns a warning for each host that has rebooted after a failure, but that Haven still has marked as down
 // in the cloud manager.
-func (p *Manager) marks(cfg *config.Config) (all []client.ReadinessProblem) {
+func (p *Manager) stillMarkedDown(cfg *config.Config) (all []client.ReadinessProblem) {
 	views := p.d.Hosts(p.d.Consensus.Leading())
 	awaited := "its compute service has not cleaned up yet"
 	if cfg.Platform.Type == haven.ManagerCloudStack {
@@ -101,8 +101,8 @@ func (p *Manager) marks(cfg *config.Config) (all []client.ReadinessProblem) {
 	p.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.HostIDs() {
 			h := s.Hosts[id]
-			if t := h.Takeover(); t != nil && h.Platform.Marked != "" && h.Boot != t.Boot && t.Manager == cfg.Platform.Type && cfg.PlatformName(id) != "" {
-				why := cmp.Or(takeover.KeepsMark(s, h, views[id]), h.Platform.Call.Detail, awaited)
+			if t := h.Takeover(); t != nil && h.Platform.MarkedDownAs != "" && h.Boot != t.Boot && t.Manager == cfg.Platform.Type && cfg.PlatformName(id) != "" {
+				why := cmp.Or(takeover.WhyMarkStays(s, h, views[id]), h.Platform.Call.Detail, awaited)
 				all = append(all, problem(client.CausePlatformMarked, client.LevelWarning, id,
 					fmt.Sprintf("still marked down in %s: %s", cfg.Platform.Type.Title(), why), "Haven clears the mark by itself. Check that the cloud manager's agent runs on {host}"))
 			}

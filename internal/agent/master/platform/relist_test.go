@@ -30,7 +30,7 @@ func TestNewGuestIsListedOnceMore(t *testing.T) {
 		cfg := &config.Config{Platform: config.Platform{Type: haven.ManagerNova, Timeout: time.Second}, Hosts: map[haven.HostID]config.Host{"h1": {}}}
 		manager := &builder{}
 		p := New(Deps{Config: config.NewLive(cfg)})
-		p.opened.Store(&opened{cfg: cfg.Platform, client: manager})
+		p.opened.Store(&openedClient{cfg: cfg.Platform, client: manager})
 		inventory := haven.Inventory{VMs: []haven.VMInfo{{ID: "web", Manager: haven.ManagerNova, State: haven.VMRunning}}}
 		views := map[haven.HostID]recovery.HostView{"h1": {Connected: true, Inventory: inventory}}
 		var all map[haven.HostID]listing
@@ -60,7 +60,7 @@ func (downCell) Guests(_ context.Context, host string) ([]vmrestart.Guest, error
 func TestUnknownHostDoesNotHideTheOthers(t *testing.T) {
 	cfg := &config.Config{Platform: config.Platform{Type: haven.ManagerNova, Timeout: time.Hour}, Hosts: map[haven.HostID]config.Host{"h1": {}, "h2": {}}}
 	p := New(Deps{Config: config.NewLive(cfg)})
-	p.opened.Store(&opened{cfg: cfg.Platform, client: downCell{}})
+	p.opened.Store(&openedClient{cfg: cfg.Platform, client: downCell{}})
 	if all, err := p.list(t.Context(), cfg, nil, nil); err != nil || len(all["h2"].guests) != 1 {
 		t.Errorf("got %+v, %v", all, err)
 	}

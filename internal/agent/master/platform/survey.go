@@ -18,8 +18,8 @@ const (
 	// checkEvery is the pause between checks of the manager, and recheckAfter that after an error.
 	checkEvery   = time.Minute
 	recheckAfter = 15 * time.Second
-	// afterRefusal is the pause before refused credentials are tried again, because failed logins lock accounts.
-	afterRefusal = 15 * time.Minute
+	// loginRetryPause is the pause before refused credentials are tried again, because failed logins lock accounts.
+	loginRetryPause = 15 * time.Minute
 	// listEvery is how often a host whose guests are the same is listed again, for their metadata.
 	listEvery = 5 * time.Minute
 	// listsAtOnce is how many hosts are listed in one round.
@@ -54,7 +54,7 @@ type listing struct {
 	changed bool
 }
 
-func (s *survey) troubled() bool { return s != nil && s.err != nil }
+func (s *survey) failed() bool { return s != nil && s.err != nil }
 
 // loginComparer is a manager's client that logs in to an account.
 type loginComparer interface {
@@ -64,11 +64,11 @@ type loginComparer interface {
 // checkDue reports whether the manager is to be checked now, with these settings and this client.
 func (s *survey) checkDue(now time.Time, cfg *config.Config, client vmrestart.Platform) bool {
 	pause := checkEvery
-	if s.troubled() {
+	if s.failed() {
 		pause = recheckAfter
 	}
 	if last, ok := s.client.(loginComparer); ok && errors.Is(s.err, vmrestart.ErrLoginRefused) && last.SameLogin(client) {
-		pause = afterRefusal
+		pause = loginRetryPause
 	}
 	return s.cfg != cfg || now.Sub(s.checked) >= pause
 }
@@ -83,14 +83,14 @@ func (p *Manager) RunSurvey(ctx context.Context) {
 		var tick <-chan time.Time
 		if cfg.Platform.Type != "" {
 			o, age := p.opened.Load(), time.Since(openedAt)
-			if cfg != openedFor || age >= reopenEvery || age >= recheckAfter && (o.err != nil || p.current().troubled()) {
+			if cfg != openedFor || age >= reopenEvery || age >= recheckAfter && (o.err != nil || p.current().failed()) {
 				p.open(cfg.Platform)
 				openedAt, openedFor = time.Now(), cfg
 			}
 			if term := p.d.Consensus.Leading(); term != nil {
 				p.refresh(ctx, term, cfg)
 			}
-			tick = time.After(idle)
+			tick = time.After(idleInterval)
 		}
 		select {
 		case <-ctx.Done():

@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// idle is the period of the loops while nothing changes.
-const idle = time.Second
+// idleInterval is the period of the loops while nothing changes.
+const idleInterval = time.Second
 
 // runner carries out the decisions of a takeover.Machine for one master term. It runs beside the
 // reconcile loop, so a slow manager delays no order.
@@ -31,7 +31,7 @@ type runner struct {
 func (p *Manager) RunTakeovers(ctx context.Context, term *consensus.Leadership) {
 	for ctx.Err() == nil {
 		cfg, replaced := p.d.Config.Watch()
-		if cfg.Platform.Type != "" || p.unfinished() {
+		if cfg.Platform.Type != "" || p.hasOpenTakeovers() {
 			r := &runner{Manager: p, term: term, machine: takeover.New(), results: make(chan takeover.Result)}
 			r.run(ctx)
 			return
@@ -39,20 +39,20 @@ func (p *Manager) RunTakeovers(ctx context.Context, term *consensus.Leadership) 
 		select {
 		case <-ctx.Done():
 		case <-replaced:
-		case <-time.After(idle):
+		case <-time.After(idleInterval):
 		}
 	}
 }
 
-// unfinished reports whether the ledger has a takeover in progress or a host that is marked down. These records must
+// hasOpenTakeovers reports whether the ledger has a takeover in progress or a host that is marked down. These records must
 // be closed even if the cloud manager has been removed from the settings.
-func (p *Manager) unfinished() (found bool) {
+func (p *Manager) hasOpenTakeovers() (found bool) {
 	p.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, in := range s.Incidents {
 			found = found || s.TakingOver(in)
 		}
 		for _, h := range s.Hosts {
-			found = found || h.Platform != nil && h.Platform.Marked != ""
+			found = found || h.Platform != nil && h.Platform.MarkedDownAs != ""
 		}
 	})
 	return found
@@ -98,7 +98,7 @@ func (r *runner) step(ctx context.Context, results []takeover.Result) time.Durat
 	}
 	if err = errors.Join(append(rejections, err)...); err != nil {
 		// Pause to avoid a busy loop: even a rejected command counts as a ledger change, which triggers the next step.
-		sleep.For(ctx, idle/4)
+		sleep.For(ctx, idleInterval/4)
 		return 0
 	}
 	return out.Wake
@@ -145,7 +145,7 @@ func (r *runner) permit(ctx context.Context, call ledger.BeginPlatformCall) erro
 	view := r.d.Hosts(r.term)[call.Host]
 	var err error
 	r.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if err = call.Forbids(s); err != nil || call.Purpose != ledger.PurposeDown && call.Purpose != ledger.PurposeRecover {
+		if err = call.CheckAllowed(s); err != nil || call.Purpose != ledger.PurposeDown && call.Purpose != ledger.PurposeRecover {
 			return
 		}
 		if hold := takeover.Objection(s, s.Hosts[call.Host].Takeover().Incident, view); hold.Reason != "" {

@@ -125,7 +125,7 @@ func (p *Manager) Drill(ctx context.Context, host haven.HostID) (asked []client.
 			result.Guests = s.hosts[host].guests
 		}
 	}
-	for _, g := range planned(&cfg.Platform, result.Guests) {
+	for _, g := range inRecoveryOrder(&cfg.Platform, result.Guests) {
 		v := client.DrillVM{VM: g.VM, Name: g.Name}
 		switch {
 		case g.Result != ledger.GuestPending:
@@ -140,8 +140,8 @@ func (p *Manager) Drill(ctx context.Context, host haven.HostID) (asked []client.
 	return []client.DrillProbe{probe}, vms
 }
 
-// planned returns guests in the order of their recovery.
-func planned(cfg *config.Platform, guests []vmrestart.Guest) (all []ledger.ManagedGuest) {
+// inRecoveryOrder returns guests in the order of their recovery.
+func inRecoveryOrder(cfg *config.Platform, guests []vmrestart.Guest) (all []ledger.ManagedGuest) {
 	for _, g := range guests {
 		all = append(all, takeover.Plan(cfg, g, haven.ProofPowerOff))
 	}

@@ -20,13 +20,13 @@ const budgetWait = 3 * time.Second
 // budget limits the time that the master spends on predictions, so that clients who request them in a loop
 // cannot occupy a CPU core. It is a token bucket whose tokens are computing time.
 type budget struct {
-	full time.Time // when the bucket will be full again
+	fullAt time.Time // when the bucket will be full again
 }
 
 // wait blocks until there is budget, and then returns true. It returns false if ctx ends, or at once if
 // the wait would be longer than budgetWait.
 func (b *budget) wait(ctx context.Context) bool {
-	at := b.full.Add(-budgetBurst * budgetShare)
+	at := b.fullAt.Add(-budgetBurst * budgetShare)
 	if time.Until(at) > budgetWait {
 		return false
 	}
@@ -35,8 +35,8 @@ func (b *budget) wait(ctx context.Context) bool {
 
 // charge accounts for work that began at the given time and has just ended.
 func (b *budget) charge(begun time.Time) {
-	if b.full.Before(begun) {
-		b.full = begun
+	if b.fullAt.Before(begun) {
+		b.fullAt = begun
 	}
-	b.full = b.full.Add(budgetShare * time.Since(begun))
+	b.fullAt = b.fullAt.Add(budgetShare * time.Since(begun))
 }

@@ -22,25 +22,25 @@ const (
 	capacityInterval = 10 * time.Second
 	// After a capacity or readiness check, its task pauses for at least this many times the duration of the
 	// check. Together, the two tasks therefore use at most a tenth of one CPU.
-	capacityIdle, readinessIdle = 30, 15
+	capacityPauseFactor, readinessPauseFactor = 30, 15
 )
 
 // CapacityCache holds the latest capacity check. It is informational, and never blocks a recovery.
 type CapacityCache struct {
-	found atomic.Pointer[CapacityResult]
+	latest atomic.Pointer[CapacityResult]
 }
 
 // CapacityResult is the result of one capacity check.
 type CapacityResult struct {
-	by      *master.Term
-	outlook recovery.PlanningInput
-	View    client.Capacity
-	at      time.Time
+	term  *master.Term
+	input recovery.PlanningInput
+	View  client.Capacity
+	at    time.Time
 }
 
 // Latest returns the latest result of the given term, or nil.
 func (c *CapacityCache) Latest(m *master.Term) *CapacityResult {
-	if found := c.found.Load(); found != nil && m != nil && found.by == m {
+	if found := c.latest.Load(); found != nil && m != nil && found.term == m {
 		return found
 	}
 	return nil
@@ -82,14 +82,14 @@ func (pl *Planner) RunCapacity(ctx context.Context, m *master.Term) {
 				pl.d.Notices.Publish(*n)
 			}
 		}
-		return capacityIdle * time.Since(begun)
+		return capacityPauseFactor * time.Since(begun)
 	})
 }
 
-// assessedOutlook returns the hosts and VMs as input for placement, with each VM restricted to the hosts
+// planningInput returns the hosts and VMs as input for placement, with each VM restricted to the hosts
 // that meet its needs. It also returns the assessments from which those restrictions come. ok is false
 // before the term's first reconcile pass.
-func (pl *Planner) assessedOutlook(m *master.Term) (o recovery.PlanningInput, all master.Assessments, ok bool) {
+func (pl *Planner) planningInput(m *master.Term) (o recovery.PlanningInput, all master.Assessments, ok bool) {
 	in := m.LastInput()
 	if in == nil {
 		return o, nil, false
@@ -104,15 +104,15 @@ func (pl *Planner) assessedOutlook(m *master.Term) (o recovery.PlanningInput, al
 
 // checkCapacity updates the cached result. It plans again only if the input has changed.
 func (pl *Planner) checkCapacity(m *master.Term) *CapacityResult {
-	o, assessed, ok := pl.assessedOutlook(m)
+	o, assessed, ok := pl.planningInput(m)
 	if !ok {
 		return nil
 	}
 	for i := range o.Hosts {
 		o.Hosts[i].LoadPercent = 0 // It changes constantly, and affects only the order of hosts.
 	}
-	found := &CapacityResult{by: m, outlook: o, at: time.Now()}
-	if last := pl.CapacityCache.Latest(m); last != nil && reflect.DeepEqual(last.outlook, o) {
+	found := &CapacityResult{term: m, input: o, at: time.Now()}
+	if last := pl.CapacityCache.Latest(m); last != nil && reflect.DeepEqual(last.input, o) {
 		found.View = last.View
 	} else {
 		o.VMs = hostcheck.WithoutUnchecked(o.VMs, assessed)
@@ -120,7 +120,7 @@ func (pl *Planner) checkCapacity(m *master.Term) *CapacityResult {
 		assessed.Summarize(&checked)
 		found.View = failover.Capacity(o, checked, pl.d.Config.Current().Restart.HostFailures)
 	}
-	pl.CapacityCache.found.Store(found)
+	pl.CapacityCache.latest.Store(found)
 	return found
 }
 
@@ -138,7 +138,7 @@ func (pl *Planner) ViewCapacity() (any, error) {
 	} else if v.Failures == 0 {
 		v.Sentence = "It is not watched: restart.host_failures is 0."
 	}
-	if _, assessed, ok := pl.assessedOutlook(m); ok {
+	if _, assessed, ok := pl.planningInput(m); ok {
 		assessed.Summarize(&v)
 	}
 	return v, nil

@@ -55,10 +55,10 @@ func (pl *Planner) testDisks(ctx context.Context, hosts []haven.HostID) map[have
 	return test.unseen
 }
 
-// disksUnseen covers the hosts whose failure detection depends on the activity of their VMs' disks. For
+// whyDisksUnobservable covers the hosts whose failure detection depends on the activity of their VMs' disks. For
 // each, it returns why no voter can observe that activity, or "" if no obstacle is known. others holds the
 // answers of the other voters.
-func (pl *Planner) disksUnseen(m *master.Term, others map[haven.HostID]standby) map[haven.HostID]string {
+func (pl *Planner) whyDisksUnobservable(m *master.Term, others map[haven.HostID]standby) map[haven.HostID]string {
 	hosts := pl.watchedHosts(m)
 	if pl.needsIdleDisks() {
 		hosts = pl.d.Config.Current().Hypervisors()
@@ -77,7 +77,7 @@ func (pl *Planner) disksUnseen(m *master.Term, others map[haven.HostID]standby) 
 			}
 		}
 	}
-	all := pl.d.DiskProbe.Unseen(hosts)
+	all := pl.d.DiskProbe.UnobservableHosts(hosts)
 	for _, id := range hosts {
 		all[id] = cmp.Or(all[id], tested[id])
 	}

@@ -9,10 +9,10 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 )
 
-// askDormant fetches the inventory of each host that reports an incomplete one, as the master does before
+// fetchDormantInventories fetches the inventory of each host that reports an incomplete one, as the master does before
 // it starts a VM. Unlike the periodic report, the answer shows whether libvirt is stopped on the host
 // ("dormant"), and which VMs have left files there. The dormant inventories are cached.
-func (pl *Planner) askDormant(ctx context.Context, m *master.Term) {
+func (pl *Planner) fetchDormantInventories(ctx context.Context, m *master.Term) {
 	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 	defer cancel()
 	var wg sync.WaitGroup

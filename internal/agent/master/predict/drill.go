@@ -69,7 +69,7 @@ func (pl *Planner) drill(ctx context.Context, m *master.Term, host haven.HostID)
 	var asked []client.DrillProbe
 	var guests []client.DrillVM
 	wg.Go(func() { asked, guests = pl.d.Platform.Drill(ctx, host) })
-	s, err := pl.scene(ctx, m, host, &q)
+	s, err := pl.buildScene(ctx, m, host, &q)
 	wg.Wait()
 	if err != nil {
 		return client.Drill{}, err
@@ -81,14 +81,14 @@ func (pl *Planner) drill(ctx context.Context, m *master.Term, host haven.HostID)
 	s.Locks = drillLocks(f.Locks)
 	d := client.Drill{Host: host, By: pl.d.Host, Locks: f.Locks, Election: client.MillisOf(s.Election)}
 	for _, cause := range []recovery.Cause{recovery.PowerLost, recovery.Hung} {
-		r, err := drill.Play(ctx, s, cause)
+		r, err := drill.Simulate(ctx, s, cause)
 		if err != nil {
 			return client.Drill{}, err
 		}
 		plan := f.Plan(cause)
-		r = asPredicted(r, f.Predictions[cause][host].First, plan)
-		w := withGuests(walkOf(cause, r, plan.VMs), guests)
-		if w.ElectionAdds, err = electionAdds(ctx, s, cause, r); err != nil {
+		r = withPredictedObstacles(r, f.Predictions[cause][host].First, plan)
+		w := withGuests(viewDrillResult(cause, r, plan.VMs), guests)
+		if w.ElectionAdds, err = electionDelay(ctx, s, cause, r); err != nil {
 			return client.Drill{}, err
 		}
 		summary.DescribeWalk(&d, &w)
@@ -102,13 +102,13 @@ func (pl *Planner) drill(ctx context.Context, m *master.Term, host haven.HostID)
 	return d, nil
 }
 
-// electionAdds returns how much sooner a recovery would end if it needed no new master.
-func electionAdds(ctx context.Context, s drill.Scene, cause recovery.Cause, with drill.Result) (client.Millis, error) {
+// electionDelay returns how much sooner a recovery would end if it needed no new master.
+func electionDelay(ctx context.Context, s drill.Scene, cause recovery.Cause, with drill.Result) (client.Millis, error) {
 	if s.Election == 0 || with.Proof == "" {
 		return 0, nil
 	}
 	s.Election = 0
-	without, err := drill.Play(ctx, s, cause)
+	without, err := drill.Simulate(ctx, s, cause)
 	return client.MillisOf(max(0, with.Took-without.Took)), err
 }
 
@@ -124,8 +124,8 @@ func withGuests(w client.DrillWalk, guests []client.DrillVM) client.DrillWalk {
 	return w
 }
 
-// walkOf converts the result of simulating one cause of failure into its form in the API.
-func walkOf(cause recovery.Cause, r drill.Result, planned []client.PlannedVM) client.DrillWalk {
+// viewDrillResult converts the result of simulating one cause of failure into its form in the API.
+func viewDrillResult(cause recovery.Cause, r drill.Result, planned []client.PlannedVM) client.DrillWalk {
 	w := client.DrillWalk{
 		Cause: string(cause), Held: r.Held, Total: client.MillisOf(r.Took), Steps: []client.DrillStep{}, VMs: []client.DrillVM{},
 	}
@@ -137,7 +137,7 @@ func walkOf(cause recovery.Cause, r drill.Result, planned []client.PlannedVM) cl
 		}
 	}
 	for _, vm := range r.VMs {
-		v := client.DrillVM{VM: vm.ID, Name: vm.Name, To: vm.To, Runs: client.MillisOf(vm.Runs)}
+		v := client.DrillVM{VM: vm.ID, Name: vm.Name, To: vm.To, Runs: client.MillisOf(vm.RunsAfter)}
 		if vm.Hold.Reason != "" {
 			v.Hold = vm.Hold.Reason + ": " + vm.Hold.Detail
 		}
@@ -150,8 +150,8 @@ func walkOf(cause recovery.Cause, r drill.Result, planned []client.PlannedVM) cl
 	return w
 }
 
-// scene probes everything that a recovery would need, and captures the current state.
-func (pl *Planner) scene(ctx context.Context, m *master.Term, host haven.HostID, q *probeLog) (drill.Scene, error) {
+// buildScene probes everything that a recovery would need, and captures the current state.
+func (pl *Planner) buildScene(ctx context.Context, m *master.Term, host haven.HostID, q *probeLog) (drill.Scene, error) {
 	s := pl.newScene(m, host, q)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -160,7 +160,7 @@ func (pl *Planner) scene(ctx context.Context, m *master.Term, host haven.HostID,
 	})
 	wg.Go(func() { s.Neighbours = pl.drillNeighbours(ctx, host, q) })
 	wg.Go(func() { s.Devices, s.Storage = pl.drillDevices(ctx, host, q) })
-	wg.Go(func() { s.Ask = pl.drillInventories(ctx, host, q) })
+	wg.Go(func() { s.RequestTime = pl.drillInventories(ctx, host, q) })
 	wg.Wait()
 	pl.drillStores(host, q)
 	err := pl.capture(ctx, m, &s)

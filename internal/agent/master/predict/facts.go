@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// guessedVote estimates how long it takes from the expiry of Raft's heartbeat timeout until a new master
+	// estimatedElectionDelay estimates how long it takes from the expiry of Raft's heartbeat timeout until a new master
 	// can act.
-	guessedVote = 200 * time.Millisecond
+	estimatedElectionDelay = 200 * time.Millisecond
 	// voterLag is how long a voter may be silent, or lack committed entries, before its vote is not counted on.
 	voterLag = 5 * time.Second
 )
@@ -42,7 +42,7 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 	f.Election, f.DiskIdle, f.Probe = pl.electionTime(), cfg.Detection.DiskIdle, min(detect.ProbeAfterOff, cfg.Detection.ProbeTimeout)
 	f.NextHops = pl.votersHops(others)
 	pl.dropouts.expire(now)
-	unseen := pl.disksUnseen(m, others)
+	unseen := pl.whyDisksUnobservable(m, others)
 	for _, id := range pl.d.Hosts.All() {
 		h := f.Hosts[id]
 		result, _ := j.Host(id)
@@ -71,7 +71,7 @@ func onlyMasterMisses(id haven.HostID, view recovery.HostView, others map[haven.
 			return false
 		}
 	}
-	return len(others) > 0 && !view.Connected && view.Verdict == haven.VerdictHealthy && len(view.Disowned) == 0 && view.SuspectedFor > standbyValidFor
+	return len(others) > 0 && !view.Connected && view.Verdict == haven.VerdictHealthy && len(view.RejectedReportVMs) == 0 && view.SuspectedFor > standbyValidFor
 }
 
 // mayLeadThroughStore is for a cluster of two hosts, in which a heartbeat store has the third vote. It
@@ -86,14 +86,14 @@ func (pl *Planner) mayLeadThroughStore(id haven.HostID, store string, h recovery
 }
 
 func (pl *Planner) electionTime() time.Duration {
-	return pl.d.Config.Current().Raft.Heartbeat + guessedVote + pl.d.Consensus.Election.Store().Delay
+	return pl.d.Config.Current().Raft.Heartbeat + estimatedElectionDelay + pl.d.Consensus.Election.Store().Delay
 }
 
 // voterFacts returns the facts that the quorum depends on.
 func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 	f := recovery.Facts{Hosts: map[haven.HostID]recovery.HostFacts{}}
 	reached, _ := pl.d.SelfCheck.Reach()
-	masterFor, _ := pl.d.Consensus.MasterFor()
+	masterFor, _ := pl.d.Consensus.TimeAsMaster()
 	status := pl.d.Consensus.Election.Status()
 	f.VotingStore = status.Store.Name
 	for _, srv := range status.Servers {
@@ -133,12 +133,12 @@ func (pl *Planner) QuorumWarning() string {
 
 func (pl *Planner) storesOf(id haven.HostID, now time.Time) (stores map[string]haven.Tri, ids map[string]string) {
 	rep := pl.d.Evidence.ReportOf(id)
-	if rep == nil || now.Sub(rep.At) > pl.d.Hosts.ConnectedFor() {
+	if rep == nil || now.Sub(rep.At) > pl.d.Hosts.ConnectedTimeout() {
 		return nil, nil
 	}
 	stores, ids = map[string]haven.Tri{}, map[string]string{}
 	for _, s := range rep.Observer.Stores {
-		if stores[s.Store] = s.OwnBack; s.Hung {
+		if stores[s.Store] = s.OwnReadBack; s.Hung {
 			stores[s.Store] = haven.No
 		}
 		if s.ID != "" && stores[s.Store] == haven.Yes {
@@ -171,7 +171,7 @@ func (pl *Planner) devicesOf(m *master.Term, id haven.HostID, now time.Time, oth
 			continue
 		}
 		if i := slices.IndexFunc(configured, func(c power.Device) bool { return c.Name == w.Device }); i >= 0 {
-			d.BMC, d.Completes = configured[i].Chassis, configured[i].Completion > 0
+			d.BMC, d.ProvesByCompletion = configured[i].Chassis, configured[i].Completion > 0
 		}
 		for len(levels) < w.Level {
 			levels = append(levels, nil)

@@ -19,7 +19,7 @@ func (pl *Planner) addHealth(m *master.Term, hosts []failover.Host) {
 		}
 		health[h.ID] = &h.Health
 		_, h.Health.HelperDown = pl.helpersDown.Load(h.ID)
-		h.Health.Unguarded = pl.unguarded(h.ID)
+		h.Health.Unguarded = pl.startGuardProblem(h.ID)
 		if rep := pl.d.Evidence.ReportOf(h.ID); rep != nil {
 			h.Health.Stores = rep.Observer.Stores
 			h.Health.BadFile = rep.Settings.BadFile
@@ -55,8 +55,8 @@ func withVM(faults map[haven.NeedCheck][]failover.VM, fault haven.NeedCheck, vm 
 	return faults
 }
 
-// unguarded returns why a host's start guard does not work, if it should be enforced.
-func (pl *Planner) unguarded(id haven.HostID) (problem string) {
+// startGuardProblem returns why a host's start guard does not work, if it should be enforced.
+func (pl *Planner) startGuardProblem(id haven.HostID) (problem string) {
 	if pl.d.Config.Current().Restart.StartGuard != config.GuardEnforce {
 		return ""
 	}

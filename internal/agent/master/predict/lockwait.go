@@ -107,9 +107,9 @@ func (pl *Planner) AddLockReleasePredictions(host haven.HostID, places []doctor.
 	master, _ := pl.d.Consensus.Master()
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for i, p := range places {
-			places[i].BuiltIn = doctor.ReleasePrediction(settings.NFSOutlook(s, host, p.Mount.Point))
-			if p.Release != "" {
-				places[i].Step = doctor.ReleasePrediction(settings.PredictStep(s, host, master, p.Release))
+			places[i].BuiltIn = doctor.ReleasePrediction(settings.PredictNFS(s, host, p.Mount.Point))
+			if p.ReleaseStepName != "" {
+				places[i].Step = doctor.ReleasePrediction(settings.PredictStep(s, host, master, p.ReleaseStepName))
 			}
 		}
 	})

@@ -83,8 +83,8 @@ func (pl *Planner) PredictFailure(ctx context.Context, failed []haven.HostID, re
 		cancel()
 	}
 	defer pl.budget.charge(time.Now())
-	o, assessed, _ := pl.assessedOutlook(m)
-	pl.predict(m, func(s *ledger.State, p *recovery.Predictor) { f = failover.Fail(s, p, o, failed) })
+	o, assessed, _ := pl.planningInput(m)
+	pl.predict(m, func(s *ledger.State, p *recovery.Predictor) { f = failover.PredictFailure(s, p, o, failed) })
 	f.Locks, f.Unchecked = waits, func(id haven.VMID) bool {
 		return assessed[id].State == client.FailoverUnchecked && !assessed[id].Overdue
 	}

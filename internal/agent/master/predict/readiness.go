@@ -20,7 +20,7 @@ const readinessInterval = 2 * time.Second
 
 // placements holds the planned outcome of each host's failure. It is immutable.
 type placements struct {
-	by        *master.Term
+	term      *master.Term
 	stranded  map[haven.HostID][]failover.VM
 	unchecked map[haven.HostID]int
 	locks     map[haven.HostID]hostLocks
@@ -38,7 +38,7 @@ func (pl *Planner) RunReadiness(ctx context.Context, m *master.Term) {
 		if n, due := alarm.StepDuring(begun, pl.Readiness(), maintenance, rolling); due && ctx.Err() == nil {
 			pl.d.Notices.Publish(n)
 		}
-		return readinessIdle * (worked + time.Since(begun))
+		return readinessPauseFactor * (worked + time.Since(begun))
 	})
 }
 
@@ -49,7 +49,7 @@ func (pl *Planner) PlannedWork() (maintenance []haven.HostID, rolling bool) {
 		for _, id := range s.HostIDs() {
 			if h := s.Hosts[id]; h.Maintenance != nil {
 				maintenance = append(maintenance, id)
-				rolling = rolling || s.Rollout.Holds(h) && s.Rollout.State == ledger.RollRunning
+				rolling = rolling || s.Rollout.OwnsMaintenanceOf(h) && s.Rollout.State == ledger.RollRunning
 			}
 		}
 	})
@@ -60,11 +60,11 @@ func (pl *Planner) PlannedWork() (maintenance []haven.HostID, rolling bool) {
 // the wait for other hosts.
 func (pl *Planner) planEachFailure(ctx context.Context, m *master.Term) time.Duration {
 	begun := time.Now()
-	o, assessed, ok := pl.assessedOutlook(m)
+	o, assessed, ok := pl.planningInput(m)
 	if !ok {
 		return 0
 	}
-	p := &placements{by: m, unchecked: map[haven.HostID]int{}}
+	p := &placements{term: m, unchecked: map[haven.HostID]int{}}
 	for i, vm := range o.VMs {
 		if assessed[vm.ID].State == client.FailoverUnchecked {
 			p.unchecked[vm.Last]++
@@ -81,7 +81,7 @@ func (pl *Planner) planEachFailure(ctx context.Context, m *master.Term) time.Dur
 	p.locks = pl.refreshLocks(ctx, o, last.locks)
 	p.stranded = failover.Stranded(o, unplaced, func(id haven.HostID) []client.LockWait { return p.locks[id].Waits })
 	changed := !reflect.DeepEqual(last.stranded, p.stranded) || !maps.Equal(last.unchecked, p.unchecked)
-	if changed && pl.CapacityCache.Latest(m) != nil && len(o.Hosts) <= refreshHosts {
+	if changed && pl.CapacityCache.Latest(m) != nil && len(o.Hosts) <= maxFullRefreshHosts {
 		pl.checkCapacity(m) // The status shows capacity beside readiness, and the two should agree.
 	}
 	if ctx.Err() == nil { // Otherwise hosts had no time to report their locks.
@@ -118,7 +118,7 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 		}
 		f.ShutDown, f.SettingsInFiles = s.Shutdown.Active(), s.Settings == nil
 		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, &recovery.Config{NetworkLost: cfg.Response.NetworkLost.Action})}
-		f.Unconfigured = slices.DeleteFunc(s.MayHave(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
+		f.Unconfigured = slices.DeleteFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
 	})
 	p := pl.placementsOf(m)
 	f.Planned, f.Platform = p != nil, pl.d.Platform.Problems()
@@ -149,7 +149,7 @@ func (pl *Planner) addReportedFacts(h *failover.Host, now time.Time) {
 	if h.InService || h.Witness {
 		h.CertificateEnds = rep.CertificateEnds
 	}
-	if now.Sub(rep.At) > pl.d.Hosts.ConnectedFor() {
+	if now.Sub(rep.At) > pl.d.Hosts.ConnectedTimeout() {
 		return
 	}
 	h.LostAutostarts = rep.LostAutostarts
@@ -168,7 +168,7 @@ func (pl *Planner) addReportedFacts(h *failover.Host, now time.Time) {
 }
 
 func (pl *Planner) placementsOf(m *master.Term) *placements {
-	if p := pl.placements.Load(); p != nil && p.by == m {
+	if p := pl.placements.Load(); p != nil && p.term == m {
 		return p
 	}
 	return nil

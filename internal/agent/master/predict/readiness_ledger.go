@@ -66,7 +66,7 @@ func (pl *Planner) addDataDisk(h *failover.Host, now time.Time) {
 	switch rep, m := pl.d.Evidence.ReportOf(h.ID), pl.d.Consensus.Gossip.Member(h.ID); {
 	case h.ID == pl.d.Host:
 		disk = pl.d.DataDisk.Problem()
-	case rep != nil && now.Sub(rep.At) <= pl.d.Hosts.ConnectedFor():
+	case rep != nil && now.Sub(rep.At) <= pl.d.Hosts.ConnectedTimeout():
 		disk = rep.DataDisk
 	case (h.InService || h.Witness) && m.State == cluster.StateDead && m.Meta.DataDiskLow:
 		disk = &peer.DataDisk{Full: true, Detail: "probably so, as it had little or no space left when the agent stopped responding"}

@@ -20,10 +20,10 @@ const (
 
 // hostLocks caches how long the storage would keep the disk locks of a host's VMs after the host failed.
 type hostLocks struct {
-	vms   []haven.VMID
-	Waits []client.LockWait
-	asked time.Time
-	tests uint64 // the log index of the cluster's newest lock release test at the time of asking
+	vms            []haven.VMID
+	Waits          []client.LockWait
+	asked          time.Time
+	lockTestsIndex uint64 // the log index of the cluster's newest lock release test at the time of asking
 }
 
 // refreshLocks queries the hosts whose answers are stale or whose VMs have changed, oldest first.
@@ -42,7 +42,7 @@ func (pl *Planner) refreshLocks(ctx context.Context, o recovery.PlanningInput, l
 	var due []haven.HostID
 	for _, h := range o.Hosts {
 		known := last[h.ID]
-		stale := now.Sub(known.asked) >= locksInterval || known.tests != tests
+		stale := now.Sub(known.asked) >= locksInterval || known.lockTestsIndex != tests
 		if all[h.ID] = known; !slices.Equal(known.vms, vms[h.ID]) || len(known.vms) > 0 && stale {
 			due = append(due, h.ID)
 		}
@@ -52,7 +52,7 @@ func (pl *Planner) refreshLocks(ctx context.Context, o recovery.PlanningInput, l
 	waits := pl.LockWaits(ctx, due)
 	for _, id := range due {
 		own := slices.DeleteFunc(slices.Clone(waits), func(w client.LockWait) bool { return w.Host != id })
-		all[id] = hostLocks{vms: vms[id], Waits: own, asked: now, tests: tests}
+		all[id] = hostLocks{vms: vms[id], Waits: own, asked: now, lockTestsIndex: tests}
 	}
 	return all
 }

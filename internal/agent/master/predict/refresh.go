@@ -15,8 +15,8 @@ import (
 const (
 	// RefreshTimeout bounds a refresh. It takes that long only if a device or a storage does not answer.
 	RefreshTimeout = power.OperatorWait + time.Second/2
-	// refreshHosts is the size of the largest cluster in which a refresh checks every VM again.
-	refreshHosts = 32
+	// maxFullRefreshHosts is the size of the largest cluster in which a refresh checks every VM again.
+	maxFullRefreshHosts = 32
 	// surveyFreshFor is the least time between two such checks.
 	surveyFreshFor = 10 * time.Second
 )
@@ -43,7 +43,7 @@ func (pl *Planner) Refresh(ctx context.Context) {
 	wg.Go(func() { pl.d.Power.Refresh(ctx, up) })
 	wg.Go(func() { pl.askStandbys(ctx, m, true) })
 	wg.Go(func() { pl.d.LockTests.Refresh(ctx) })
-	if len(hosts) <= refreshHosts {
+	if len(hosts) <= maxFullRefreshHosts {
 		if time.Since(pl.surveyed) >= surveyFreshFor && !pl.startingVMs() {
 			pl.surveyed = time.Now()
 			pl.d.Survey.Round(ctx, m, hosts)
@@ -51,7 +51,7 @@ func (pl *Planner) Refresh(ctx context.Context) {
 		pl.planEachFailure(ctx, m)
 	}
 	wg.Wait()
-	if len(hosts) <= refreshHosts && len(pl.d.Config.Current().LockRelease) > 0 {
+	if len(hosts) <= maxFullRefreshHosts && len(pl.d.Config.Current().LockRelease) > 0 {
 		pl.planEachFailure(ctx, m) // again, to include the lock release tests that have just finished
 	}
 }

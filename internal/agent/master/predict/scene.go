@@ -28,7 +28,7 @@ func (pl *Planner) newScene(m *master.Term, host haven.HostID, q *probeLog) dril
 	cfg := pl.d.Config.Current()
 	return drill.Scene{
 		Host: host, Self: pl.d.Host, Term: m.Term, Detector: detectorcfg.Of(cfg), Recovery: pl.d.Master.RecoveryConfig(),
-		ProbeTimeout: cfg.Detection.ProbeTimeout, ProbeAfterOff: detect.ProbeAfterOff, GossipDead: cfg.GossipDead(),
+		ProbeTimeout: cfg.Detection.ProbeTimeout, ProbeAfterOff: detect.ProbeAfterOff, GossipDead: cfg.GossipDetectionTime(),
 		HostView: func(now time.Time, j detector.Judgement) recovery.HostView { return pl.d.Master.HostView(now, j, nil) },
 		ClusterHolds: func(_ time.Time, out detector.Output) (all []haven.Hold) {
 			for _, h := range out.Holds {
@@ -36,13 +36,13 @@ func (pl *Planner) newScene(m *master.Term, host haven.HostID, q *probeLog) dril
 			}
 			return all
 		},
-		Examine: pl.examiner(m, q),
+		CheckDisks: pl.cachedDiskChecker(m, q),
 	}
 }
 
-// examiner returns a function that asks a host which disks it can read. The function caches the answers,
+// cachedDiskChecker returns a function that asks a host which disks it can read. The function caches the answers,
 // because a drill simulates the same scene several times.
-func (pl *Planner) examiner(m *master.Term, q *probeLog) func(context.Context, haven.HostID, []string) ([]haven.Tri, time.Duration, error) {
+func (pl *Planner) cachedDiskChecker(m *master.Term, q *probeLog) func(context.Context, haven.HostID, []string) ([]haven.Tri, time.Duration, error) {
 	type answer struct {
 		recovery.Done
 		took time.Duration
@@ -55,7 +55,7 @@ func (pl *Planner) examiner(m *master.Term, q *probeLog) func(context.Context, h
 			began := time.Now()
 			ctx, cancel := context.WithTimeout(ctx, vms.ExamineTimeout)
 			defer cancel()
-			pl.d.Actions.Examine(ctx, m.Leadership, recovery.CheckDisks{Host: at, Disks: disks}, &a.Done)
+			pl.d.Actions.CheckReadableDisks(ctx, m.Leadership, recovery.CheckDisks{Host: at, Disks: disks}, &a.Done)
 			a.took = time.Since(began)
 			answers[key] = a
 			readable := len(slices.DeleteFunc(slices.Clone(a.Readable), func(can haven.Tri) bool { return can != haven.Yes }))
@@ -71,7 +71,7 @@ func (pl *Planner) capture(ctx context.Context, m *master.Term, s *drill.Scene) 
 	if err != nil {
 		return err
 	}
-	s.At, s.Now, s.Memory, s.Evidence = snapshot.At, pl.d.Clock.TimeOf(snapshot.At), snapshot.Memory, snapshot.Evidence
+	s.At, s.Now, s.DetectorState, s.Evidence = snapshot.At, pl.d.Clock.TimeOf(snapshot.At), snapshot.Memory, snapshot.Evidence
 	s.View = *m.LastInput()
 	if s.Ledger, err = pl.d.Ledger.Snapshot(); err != nil {
 		return err
@@ -111,22 +111,22 @@ func (pl *Planner) addTimes(s *drill.Scene) {
 			s.WatchdogDeadline = s.Election + fencing.WatchdogWait(h.Watchdog.Bound)
 		}
 		s.Start, _ = recovery.StartTook(st)
-		s.Fence, s.Unanswered = recovery.FenceTook(st), recovery.Unanswered
+		s.Fence, s.DeadDeviceWait = recovery.FenceTook(st), recovery.DeadBMCTimeout
 	})
 	for _, b := range s.Devices {
 		if b.Answers {
 			s.Fence = max(s.Fence, 3*b.Took)
 		}
 	}
-	if len(pl.d.DiskProbe.Unseen([]haven.HostID{s.Host})) == 0 {
+	if len(pl.d.DiskProbe.UnobservableHosts([]haven.HostID{s.Host})) == 0 {
 		s.DisksIdle = s.Detector.SuspectAfter + pl.d.Config.Current().Detection.DiskIdle
 	}
 }
 
-// asPredicted corrects the result of a drill's simulation where the prediction knows of an obstacle. The
+// withPredictedObstacles corrects the result of a drill's simulation where the prediction knows of an obstacle. The
 // simulation has only the master's view of the cluster, and assumes that every start succeeds. first is
 // the predicted route to confirming the host off, and plan the prediction for each VM.
-func asPredicted(played drill.Result, first recovery.Route, plan client.FailurePlan) drill.Result {
+func withPredictedObstacles(played drill.Result, first recovery.Route, plan client.FailurePlan) drill.Result {
 	holdOf := func(o recovery.Obstacle) haven.Hold {
 		if o.Hold.Reason != haven.HoldNoQuorum {
 			o.Hold.Detail = failover.Problem(o).Text()

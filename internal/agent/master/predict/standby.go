@@ -25,8 +25,8 @@ import (
 
 const (
 	standbyInterval = 5 * time.Second
-	// greetTimeout is how long a standby waits for another voter to answer a Hello call.
-	greetTimeout = time.Second
+	// helloTimeout is how long a standby waits for another voter to answer a Hello call.
+	helloTimeout = time.Second
 	// standbyValidFor is how long a voter's answer counts. It is also how long a new master lets its
 	// own tests stand in for missing answers.
 	standbyValidFor = 30 * time.Second
@@ -40,8 +40,8 @@ type standbys struct {
 
 type standby struct {
 	peer.StandbyAnswer
-	by *master.Term
-	at time.Time
+	term *master.Term
+	at   time.Time
 	// tooOld is set for an agent that does not know the request.
 	tooOld bool
 	// missed lists the voters that the standby failed to reach in this round. Unreachable is reduced to those
@@ -61,7 +61,7 @@ func (st *standbys) record(id haven.HostID, a standby) {
 func (st *standbys) current(m *master.Term, now time.Time) map[haven.HostID]standby {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	maps.DeleteFunc(st.answers, func(_ haven.HostID, a standby) bool { return a.by != m || now.Sub(a.at) > standbyValidFor })
+	maps.DeleteFunc(st.answers, func(_ haven.HostID, a standby) bool { return a.term != m || now.Sub(a.at) > standbyValidFor })
 	return maps.Clone(st.answers)
 }
 
@@ -75,7 +75,7 @@ func (pl *Planner) RunStandby(ctx context.Context, m *master.Term) {
 			return
 		case <-tick.C:
 		}
-		round, cancel := context.WithTimeout(ctx, greetTimeout+peer.OperatorTimeout)
+		round, cancel := context.WithTimeout(ctx, helloTimeout+peer.OperatorTimeout)
 		pl.askStandbys(round, m, false)
 		cancel()
 	}
@@ -98,7 +98,7 @@ func (pl *Planner) askStandbys(ctx context.Context, m *master.Term, fresh bool) 
 	q.Watched = q.Watched[:min(len(q.Watched), peer.MaxStandbyHosts)]
 	var wg sync.WaitGroup
 	wg.Go(func() { pl.testDisks(ctx, q.Watched) })
-	wg.Go(func() { pl.askDormant(ctx, m) })
+	wg.Go(func() { pl.fetchDormantInventories(ctx, m) })
 	wg.Go(func() { pl.nextHops(fresh) })
 	for _, id := range pl.d.Consensus.KnownVoters() {
 		if id == pl.d.Host || !m.LastInput().Hosts[id].Connected {
@@ -109,7 +109,7 @@ func (pl *Planner) askStandbys(ctx context.Context, m *master.Term, fresh bool) 
 			ask.Retest = pl.refusalIsOutdated(m, id)
 			answer, err := pl.d.Peers.Standby.Call(ctx, id, ask)
 			if err == nil || errors.Is(err, haven.ErrNotFound) {
-				pl.standbys.record(id, standby{StandbyAnswer: answer, by: m, at: time.Now(), tooOld: err != nil})
+				pl.standbys.record(id, standby{StandbyAnswer: answer, term: m, at: time.Now(), tooOld: err != nil})
 			}
 		})
 	}
@@ -123,7 +123,7 @@ func (pl *Planner) refusalIsOutdated(m *master.Term, voter haven.HostID) bool {
 	now := time.Now()
 	return slices.ContainsFunc(pl.d.Power.ViewDevices(pl.d.Host, ledger.PowerTrust{}, now), func(own client.DeviceWord) bool {
 		w, tested := pl.standbys.current(m, now)[voter].testOf(now, pl.d.Host, own)
-		return tested && power.Refused(fencing.Failure(w.Failed)) && repairedAfter(own, w)
+		return tested && power.IsAccountRefused(fencing.Failure(w.Failed)) && repairedAfter(own, w)
 	})
 }
 
@@ -140,7 +140,7 @@ func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.S
 	var wg sync.WaitGroup
 	for i, id := range voters {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, greetTimeout)
+			ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 			defer cancel()
 			_, errs[i] = pl.d.Peers.Hello.Call(ctx, id, peer.None{})
 		})
@@ -189,7 +189,7 @@ func survivorsTest(now time.Time, host haven.HostID, own client.DeviceWord, othe
 	for _, id := range slices.Sorted(maps.Keys(others)) {
 		switch w, tested := others[id].testOf(now, host, own); {
 		case !tested || id == host:
-		case power.Refused(fencing.Failure(w.Failed)) && !repairedAfter(own, w):
+		case power.IsAccountRefused(fencing.Failure(w.Failed)) && !repairedAfter(own, w):
 			return w, id, true
 		default:
 			all = append(all, w)
@@ -208,7 +208,7 @@ func survivorsTest(now time.Time, host haven.HostID, own client.DeviceWord, othe
 		if w.Failed == "" {
 			return w.Age.Duration()
 		}
-		return lasted(w)
+		return resultDuration(w)
 	}
 	test = slices.MinFunc(all, func(a, b client.DeviceWord) int { return cmp.Compare(age(a), age(b)) })
 	if repairedAfter(own, test) {
@@ -232,10 +232,12 @@ func (a standby) testOf(now time.Time, host haven.HostID, own client.DeviceWord)
 	return own, a.tooOld
 }
 
-// lasted returns for how long a device has had its present result.
-func lasted(w client.DeviceWord) time.Duration { return w.Age.Duration() + w.Tested.Sub(w.Since) }
+// resultDuration returns for how long a device has had its present result.
+func resultDuration(w client.DeviceWord) time.Duration {
+	return w.Age.Duration() + w.Tested.Sub(w.Since)
+}
 
 // repairedAfter reports whether a device has just begun to work for the master, after another voter's test.
 func repairedAfter(own, test client.DeviceWord) bool {
-	return own.Failed == "" && !own.Tested.IsZero() && lasted(own) < min(test.Age.Duration(), time.Minute)
+	return own.Failed == "" && !own.Tested.IsZero() && resultDuration(own) < min(test.Age.Duration(), time.Minute)
 }

@@ -17,29 +17,29 @@ import (
 	"github.com/haven-ha/haven/internal/obs/redact"
 )
 
-const aloneTimeout = 40 * time.Second
+const agentlessTimeout = 40 * time.Second
 
-// Alone collects a bug report on a host whose agent does not answer.
-type Alone struct {
+// AgentlessCollector collects a bug report on a host whose agent does not answer.
+type AgentlessCollector struct {
 	Host    haven.HostID
 	Version string
 	Config  *config.Config // nil if it cannot be loaded
-	// Salvaged has the secrets that could be extracted from a configuration that does not load, so that they
+	// SalvagedSecrets has the secrets that could be extracted from a configuration that does not load, so that they
 	// are still removed from the report.
-	Salvaged   []string
-	Machine    *diagnose.Machine
-	Logs       Logs
-	Recordings flight.Disk
+	SalvagedSecrets []string
+	Machine         *diagnose.Machine
+	Logs            Logs
+	Recordings      flight.Disk
 	// DefinitionDirs have libvirt's XML files, which are read only for their passwords.
 	DefinitionDirs []string
-	Examine        func(context.Context) doctor.Report
+	RunDoctor      func(context.Context) doctor.Report
 	// Audit saves the report's audit entry.
 	Audit func() error
 }
 
 // Collect returns the host's part of a report.
-func (a Alone) Collect(ctx context.Context) client.BugReportPart {
-	ctx, cancel := context.WithTimeout(ctx, aloneTimeout)
+func (a AgentlessCollector) Collect(ctx context.Context) client.BugReportPart {
+	ctx, cancel := context.WithTimeout(ctx, agentlessTimeout)
 	defer cancel()
 	var unread error
 	scrubber := func(context.Context) *redact.Scrubber {
@@ -55,14 +55,14 @@ func (a Alone) Collect(ctx context.Context) client.BugReportPart {
 			b.addJSON("settings.json", maskedSettings(a.Config))
 		}
 		b.addLogs(ctx, a.Logs)
-		b.addJSON("doctor.json", a.Examine(ctx))
+		b.addJSON("doctor.json", a.RunDoctor(ctx))
 		b.noteOmission(auditEntry, a.Audit())
 		b.addRecordings(ctx, a.Recordings)
 	})
 }
 
 // secrets returns the secrets that can be read, and an error if some of the cluster's cannot.
-func (a Alone) secrets() (all []string, err error) {
+func (a AgentlessCollector) secrets() (all []string, err error) {
 	for _, dir := range a.DefinitionDirs {
 		files, _ := filepath.Glob(filepath.Join(dir, "*.xml")) // The pattern is valid.
 		for _, file := range files {
@@ -72,7 +72,7 @@ func (a Alone) secrets() (all []string, err error) {
 		}
 	}
 	if a.Config == nil {
-		return append(all, a.Salvaged...), errors.New("the configuration cannot be loaded")
+		return append(all, a.SalvagedSecrets...), errors.New("the configuration cannot be loaded")
 	}
 	held, err := a.Config.CachedSecrets(slog.New(slog.DiscardHandler))
 	return append(all, a.Config.SecretValues(held)...), errors.Join(err, a.Config.NeedsCredentials())

@@ -41,7 +41,7 @@ func (b *bundle) contents() (files []byte, omitted []string) {
 	return b.files, slices.Clone(b.omitted)
 }
 
-func (b *bundle) room() int { return b.limit - len(b.files) }
+func (b *bundle) bytesLeft() int { return b.limit - len(b.files) }
 
 // store adds scrubbed data, if it takes at most room bytes in the archive.
 func (b *bundle) store(name string, data []byte, room int) error {
@@ -72,7 +72,7 @@ func (b *bundle) noteOmission(what string, err error) {
 func (b *bundle) addJSON(name string, v any) {
 	doc, err := json.MarshalIndent(v, "", "  ")
 	if err == nil {
-		err = b.store(name, append(b.scrubber.JSON(doc), '\n'), b.room())
+		err = b.store(name, append(b.scrubber.JSON(doc), '\n'), b.bytesLeft())
 	}
 	b.noteOmission(name, err)
 }
@@ -80,11 +80,11 @@ func (b *bundle) addJSON(name string, v any) {
 // addLog adds a log that is already scrubbed. It drops the oldest lines until the log fits into half of
 // the remaining space, which leaves the other half for incident recordings.
 func (b *bundle) addLog(name, text string) {
-	err := b.store(name, []byte(text), b.room()/2)
+	err := b.store(name, []byte(text), b.bytesLeft()/2)
 	b.noteOmission("the older lines of "+name, err)
 	for err != nil && text != "" {
 		_, text, _ = strings.Cut(text[len(text)/3:], "\n")
-		err = b.store(name, []byte(text), b.room()/2)
+		err = b.store(name, []byte(text), b.bytesLeft()/2)
 	}
 	b.noteOmission(name, err)
 }
@@ -110,12 +110,12 @@ func (b *bundle) addRecordings(ctx context.Context, disk flight.Disk) {
 }
 
 func (b *bundle) addRecording(ctx context.Context, disk flight.Disk, e flight.Entry) error {
-	if e.Bytes > int64(b.room()) {
+	if e.Bytes > int64(b.bytesLeft()) {
 		return errNoRoom
 	}
 	data, err := flight.Export(ctx, disk, e, b.scrubber.JSON)
 	if err != nil {
 		return err
 	}
-	return b.store("recordings/"+e.Name, data, b.room())
+	return b.store("recordings/"+e.Name, data, b.bytesLeft())
 }

@@ -67,14 +67,14 @@ func (b *bundle) addVMLogs(ctx context.Context, dir string) {
 		}
 	}
 	slices.SortStableFunc(logs, func(x, y fs.FileInfo) int { return y.ModTime().Compare(x.ModTime()) })
-	reserved := b.room() / 2
+	reserved := b.bytesLeft() / 2
 	for i, log := range logs {
 		if ctx.Err() != nil {
 			return
 		}
 		err := errNoRoom
 		if i < maxVMLogs {
-			err = b.addVMLog(dir, log, b.room()-reserved)
+			err = b.addVMLog(dir, log, b.bytesLeft()-reserved)
 		}
 		if errors.Is(err, errNoRoom) {
 			b.noteOmission("the logs of "+plain.Count(len(logs)-i, "VM"), err)
@@ -114,4 +114,6 @@ func vmMessages(log string) string { return strings.Join(vmMessage.FindAllString
 
 // withoutGuestData redacts the values that QEMU arguments pass to a guest, which may be secrets, from
 // messages that quote such an argument.
-func withoutGuestData(log string) string { return guestData.ReplaceAllString(log, "${1}"+redact.Blot) }
+func withoutGuestData(log string) string {
+	return guestData.ReplaceAllString(log, "${1}"+redact.Placeholder)
+}

@@ -31,13 +31,13 @@ const auditEntry = "the audit entry about this report"
 func (co *Collector) Routes() []api.Route {
 	return []api.Route{
 		{
-			Pattern: "GET " + client.PathBugReport, Need: api.NeedAdmin, Serve: co.serveCluster, Answer: client.BugReportPart{},
+			Pattern: "GET " + client.PathBugReport, Access: api.AccessAdmin, Serve: co.serveCluster, Answer: client.BugReportPart{},
 			Summary: "Returns the cluster's part of a bug report: its status, hosts, VMs, incidents and audit log, and the doctor's findings.",
 		},
 		{
-			Pattern: "GET /v1/hosts/{host}/report", Need: api.NeedAdmin, Serve: co.askHost, Answer: client.BugReportPart{},
+			Pattern: "GET /v1/hosts/{host}/report", Access: api.AccessAdmin, Serve: co.askHost, Answer: client.BugReportPart{},
 			Summary: "Returns a host's part of a bug report: its versions, status, settings, logs and recordings.",
-			Query:   []api.Param{{Name: "max_bytes", About: "The size limit of the files, in bytes. The default and maximum is 20 MiB.", Example: "1048576"}},
+			Query:   []api.Param{{Name: "max_bytes", Description: "The size limit of the files, in bytes. The default and maximum is 20 MiB.", Example: "1048576"}},
 			Errors:  []int{http.StatusNotFound},
 		},
 	}

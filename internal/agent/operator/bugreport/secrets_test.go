@@ -207,7 +207,7 @@ func TestReportContainsNoSecrets(t *testing.T) {
 			t.Fatalf("%d files; omitted: %s", len(files), b.omitted)
 		}
 		for name, text := range files {
-			if !strings.Contains(text, redact.Blot) {
+			if !strings.Contains(text, redact.Placeholder) {
 				t.Errorf("nothing was planted in %s", name)
 			}
 			text = strings.NewReplacer(`\u0026`, "&", `\u003c`, "<", `\`, "").Replace(text)

@@ -26,16 +26,16 @@ func examineAddresses(facts *doctor.Config, self config.Host) {
 	}
 	for _, addr := range self.OtherAddresses {
 		if foreign(addr) {
-			facts.ForeignOthers = append(facts.ForeignOthers, addr.String())
+			facts.MissingOtherAddresses = append(facts.MissingOtherAddresses, addr.String())
 		}
 	}
 	if !foreign(self.Address) {
 		return
 	}
-	facts.Foreign = self.Address.String()
+	facts.MissingAddress = self.Address.String()
 	for _, p := range present {
 		if p.Contains(self.Address) {
-			facts.Instead = append(facts.Instead, p.Addr().String())
+			facts.CandidateAddresses = append(facts.CandidateAddresses, p.Addr().String())
 		}
 	}
 }

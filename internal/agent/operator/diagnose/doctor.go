@@ -20,7 +20,7 @@ import (
 const (
 	examineAllTimeout = 11 * time.Second
 	askFactsTimeout   = 9 * time.Second
-	greetTimeout      = 4 * time.Second
+	helloTimeout      = 4 * time.Second
 	clockSamples      = 3 // the fastest gives the best clock estimate
 )
 
@@ -45,7 +45,7 @@ func (dr *Doctor) ServeDoctor(ctx context.Context, c *api.Call) (any, error) {
 	case <-ctx.Done():
 		return nil, fmt.Errorf("another doctor check is running; try again: %w", haven.ErrUnavailable)
 	}
-	return doctor.Examine(dr.gather(ctx, named)).Of(named), nil
+	return doctor.Examine(dr.gather(ctx, named)).ForHosts(named), nil
 }
 
 // gather collects facts from all hosts, or from the named ones and this one.
@@ -83,7 +83,7 @@ func (dr *Doctor) gather(ctx context.Context, named []haven.HostID) doctor.Colle
 			s.Clocks = append(s.Clocks, *clocks[i])
 		}
 		if why[i] != nil {
-			s.Silent = append(s.Silent, doctor.Silent{Host: id, Why: peer.ShortError(why[i])})
+			s.SilentHosts = append(s.SilentHosts, doctor.SilentHost{Host: id, Why: peer.ShortError(why[i])})
 			continue
 		}
 		facts[i].Host = id // Trust the certificate, not the answer.
@@ -104,7 +104,7 @@ func (dr *Doctor) clusterFacts() doctor.Cluster {
 	c.StoreVote, c.DurableStores = client.StoreVote{Store: vote.Name, Error: vote.Error}, dr.d.Config.Current().Heartbeat.DurableStores
 	if master, ok := dr.d.Consensus.Master(); ok {
 		c.Master = master
-	} else if h, held := dr.d.SelfCheck.SelfHold(); held {
+	} else if h, held := dr.d.SelfCheck.NoQuorumHold(); held {
 		c.Why = h.Detail
 	} else {
 		c.Why = dr.d.SelfCheck.WhyAlone()
@@ -181,7 +181,7 @@ func (dr *Doctor) deviceFacts(ctx context.Context, hosts []haven.HostID) []docto
 // host read its clock halfway through the call. It returns an error only if the host did not answer at
 // all.
 func (dr *Doctor) compareClock(ctx context.Context, id haven.HostID) (best *doctor.Offset, err error) {
-	ctx, cancel := context.WithTimeout(ctx, greetTimeout)
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	for range clockSamples {
 		asked := time.Now()

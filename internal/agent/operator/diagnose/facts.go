@@ -35,7 +35,7 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 	var reach []doctor.Reach
 	var around sync.WaitGroup
 	var locks []doctor.LockPlace
-	around.Go(func() { reach = dr.reachAll(ctx) })
+	around.Go(func() { reach = dr.probeAllHosts(ctx) })
 	around.Go(func() { locks = dr.lockPlacesOf(ctx, dr.d.Host) })
 	m := MachineFacts{}
 	if dr.d.Machine != nil {
@@ -48,8 +48,8 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 		f.Config, f.Clock, f.Certificates, f.Data, f.Watchdog, f.Boot = m.Config, m.Clock, m.Certificates, m.Data, m.Watchdog, m.Boot
 		f.System = m.System
 	}
-	if f.Config.Shared == nil {
-		shareConfig(&f.Config, dr.d.Config.Current())
+	if f.Config.SectionFingerprints == nil {
+		fillSharedSettings(&f.Config, dr.d.Config.Current())
 	}
 	f.Config.Settings = dr.d.Settings.Facts()
 	f.Config.FenceAction = fenceAction(dr.d.Config.Current(), dr.d.Host)
@@ -75,13 +75,13 @@ func (dr *Doctor) storeFacts(mounts string) (all []doctor.Store) {
 	for _, snap := range dr.d.Heartbeats.Snapshots() {
 		h := snap.Health
 		s := doctor.Store{
-			Name: snap.Store, Error: h.Problem, Hung: client.MillisOf(h.HungFor), Read: client.MillisOf(h.ReadLatency),
+			Name: snap.Store, Error: h.Problem, HungFor: client.MillisOf(h.HungFor), Read: client.MillisOf(h.ReadLatency),
 			Write: client.MillisOf(h.WriteLatency),
 			Limit: client.MillisOf(dr.d.Config.Current().Heartbeat.IOTimeout),
 		}
 		for _, c := range dr.d.Config.Current().Heartbeat.Stores {
 			if c.Name == snap.Store {
-				s.Type, s.Place = c.Type, c.Place()
+				s.Type, s.Place = c.Type, c.Location()
 			}
 		}
 		s.Mount = MountOfStore(s, mounts)
@@ -102,7 +102,7 @@ func MountOfStore(s doctor.Store, mounts string) *doctor.Mount {
 func VMFacts(
 	ctx context.Context, hyp vms.Hypervisor, protected func(haven.VMID) bool, m MachineFacts,
 ) (*doctor.VMManager, []doctor.DiskDir) {
-	v := &doctor.VMManager{Locks: m.locks}
+	v := &doctor.VMManager{LockManager: m.lockManager}
 	ctx, cancel := context.WithTimeout(ctx, vmListTimeout)
 	defer cancel()
 	begun := time.Now()
@@ -129,7 +129,7 @@ func VMFacts(
 		disks, _ := hyp.Disks(xml) // A definition that cannot be read has none.
 		for _, disk := range disks {
 			if strings.HasPrefix(disk, "/dev/") {
-				v.Devices = addName(v.Devices, vm.Name)
+				v.BlockDeviceVMs = addName(v.BlockDeviceVMs, vm.Name)
 			} else if mount, ok := doctor.MountOf(m.Mounts, disk); ok {
 				dirs = addDisk(dirs, mount, vm.Name)
 			}

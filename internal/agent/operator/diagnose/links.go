@@ -42,11 +42,11 @@ func storeServers(cfg *config.Config, mounts string) (servers []netip.Addr) {
 
 // StoreServers returns the addresses from which a store is mounted, as far as the mount table has them.
 func (m *Machine) StoreServers(s config.Store) []netip.Addr {
-	return serversOf(s, m.text("proc/self/mountinfo"))
+	return serversOf(s, m.readText("proc/self/mountinfo"))
 }
 
 func serversOf(s config.Store, mounts string) (servers []netip.Addr) {
-	mount := MountOfStore(doctor.Store{Type: s.Type, Place: s.Place()}, mounts)
+	mount := MountOfStore(doctor.Store{Type: s.Type, Place: s.Location()}, mounts)
 	if mount == nil {
 		return nil
 	}

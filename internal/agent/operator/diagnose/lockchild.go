@@ -20,8 +20,8 @@ import (
 const (
 	// lockProbePrefix starts the name of every probe file.
 	lockProbePrefix = ".haven-lock-test-"
-	// lockProbeLife is the longest time for which a child holds its lock.
-	lockProbeLife = 15 * time.Second
+	// maxLockHoldTime is the longest time for which a child holds its lock.
+	maxLockHoldTime = 15 * time.Second
 	// The test imitates QEMU, which takes shared locks on single bytes starting at offsets 100 and 200, and
 	// looks for other processes' locks with F_OFD_GETLK. One host, the holder, locks lockTestPeers bytes
 	// starting at lockedByte. Each other host tries to lock one of those bytes, which should fail, and one
@@ -78,7 +78,7 @@ func LockChildMain(in io.Reader, out io.Writer) error {
 	}()
 	select {
 	case <-ended:
-	case <-time.After(lockProbeLife):
+	case <-time.After(maxLockHoldTime):
 	}
 	return nil
 }

@@ -50,8 +50,8 @@ func (dr *Doctor) lockingVMs(host haven.HostID) (vms []lockingVM) {
 
 // lockPlaces groups VMs by the mounts of this host on which they hold locks.
 func (m *Machine) lockPlaces(ctx context.Context, cfg *config.Config, vms []lockingVM) []LockPlace {
-	mountinfo, stats := m.text("proc/self/mountinfo"), m.text("proc/self/mountstats")
-	manager := setting(m.text("etc/libvirt/qemu.conf"), "lock_manager")
+	mountinfo, stats := m.readText("proc/self/mountinfo"), m.readText("proc/self/mountstats")
+	manager := setting(m.readText("etc/libvirt/qemu.conf"), "lock_manager")
 	vms = m.lockedFiles(manager, vms)
 	mountOf := mountCache(mountinfo)
 	resolved := m.resolveLocal(ctx, mountOf, vms)
@@ -71,7 +71,7 @@ func (m *Machine) lockPlaces(ctx context.Context, cfg *config.Config, vms []lock
 			if !covered {
 				step, _ = cfg.LockReleaseFor(path)
 			}
-			p.Mount, p.Release, p.dir = mountOf(path), step.Name, filepath.Dir(path)
+			p.Mount, p.ReleaseStepName, p.dir = mountOf(path), step.Name, filepath.Dir(path)
 			if !isDevice(path) && p.Mount.Point != "" && (p.Unresolved || !p.Mount.Local()) {
 				places = addLocker(places, p, vm)
 			}
@@ -112,7 +112,7 @@ func isDevice(path string) bool { return strings.HasPrefix(path, "/dev/") }
 func (m *Machine) lockedFiles(manager string, vms []lockingVM) []lockingVM {
 	lockd := ""
 	if manager == "lockd" {
-		lockd = m.text("etc/libvirt/qemu-lockd.conf")
+		lockd = m.readText("etc/libvirt/qemu-lockd.conf")
 	}
 	files := slices.Clone(vms)
 	for i, vm := range vms {
@@ -157,7 +157,7 @@ func (m *Machine) resolveLocal(ctx context.Context, mountOf func(string) doctor.
 
 func addLocker(places []LockPlace, p LockPlace, vm lockingVM) []LockPlace {
 	i := slices.IndexFunc(places, func(q LockPlace) bool {
-		return q.Mount.Point == p.Mount.Point && q.Release == p.Release && q.Unresolved == p.Unresolved
+		return q.Mount.Point == p.Mount.Point && q.ReleaseStepName == p.ReleaseStepName && q.Unresolved == p.Unresolved
 	})
 	if i < 0 {
 		i, places = len(places), append(places, p)
@@ -185,7 +185,7 @@ func (dr *Doctor) lockPlacesOf(ctx context.Context, host haven.HostID) []doctor.
 func LockPlacesFromDisks(cfg *config.Config, disks []doctor.DiskDir) (all []doctor.LockPlace) {
 	for _, d := range disks {
 		if step, _ := cfg.LockReleaseFor(d.Mount.Point); !d.Mount.Local() {
-			all = append(all, doctor.LockPlace{Mount: d.Mount, Release: step.Name})
+			all = append(all, doctor.LockPlace{Mount: d.Mount, ReleaseStepName: step.Name})
 		}
 	}
 	return all

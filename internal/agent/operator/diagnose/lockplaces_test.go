@@ -47,7 +47,7 @@ func TestLockPlaces(t *testing.T) {
 		write("etc/libvirt/qemu.conf", fmt.Sprintf("lock_manager = %q\n", tt.manager))
 		got := ""
 		for _, p := range m.lockPlaces(t.Context(), cfg, []lockingVM{{id: "a", Paths: []string{tt.disk}}}) {
-			p.Step.Verified = p.Release != ""
+			p.Step.Verified = p.ReleaseStepName != ""
 			w := p.Wait("h1")
 			got += fmt.Sprintf("%s %d;", w.End, w.Wait)
 		}

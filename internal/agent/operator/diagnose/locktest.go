@@ -17,7 +17,7 @@ import (
 )
 
 // Limits of a lock test. The timeouts are nested: a test includes holding the lock, which includes the
-// other hosts' attempts to take it. All are shorter than lockProbeLife.
+// other hosts' attempts to take it. All are shorter than maxLockHoldTime.
 const (
 	lockTryTimeout  = 2 * time.Second
 	lockHoldTimeout = 4 * time.Second
@@ -172,10 +172,10 @@ func (dr *Doctor) probeDirs(ctx context.Context, mount string) ([]string, error)
 		return nil, errors.New("on this host it is not a shared mount with disks of protected VMs")
 	}
 	dirs := []string{mount}
-	mountinfo := m.text("proc/self/mountinfo")
+	mountinfo := m.readText("proc/self/mountinfo")
 	for _, s := range dr.d.Config.Current().Heartbeat.Stores {
-		if at := MountOfStore(doctor.Store{Type: s.Type, Place: s.Place()}, mountinfo); at != nil && at.Point == mount {
-			dirs = append(dirs, filepath.Clean(s.Place()))
+		if at := MountOfStore(doctor.Store{Type: s.Type, Place: s.Location()}, mountinfo); at != nil && at.Point == mount {
+			dirs = append(dirs, filepath.Clean(s.Location()))
 		}
 	}
 	if !slices.Contains(dirs, places[i].dir) {

@@ -38,16 +38,16 @@ type Machine struct {
 	root    string
 	finder  *mountpoint.Finder
 	options []config.Option
-	// turn holds a token while no read is running, so a hung disk blocks only one goroutine however
+	// readToken holds a token while no read is running, so a hung disk blocks only one goroutine however
 	// many requests arrive.
-	turn chan struct{}
+	readToken chan struct{}
 }
 
 // NewMachine returns a Machine that reads below root, normally "/". The options are those with
 // which the agent loads its configuration.
 func NewMachine(root string, options ...config.Option) *Machine {
-	m := &Machine{root: root, finder: mountpoint.NewFinder(root), options: options, turn: make(chan struct{}, 1)}
-	m.turn <- struct{}{}
+	m := &Machine{root: root, finder: mountpoint.NewFinder(root), options: options, readToken: make(chan struct{}, 1)}
+	m.readToken <- struct{}{}
 	return m
 }
 
@@ -60,24 +60,24 @@ type MachineFacts struct {
 	doctor.Facts
 	// FileConfig is the configuration that the agent would load from its file at the next start, or nil if the file
 	// is invalid.
-	FileConfig *config.Config
-	Mounts     string // the text of /proc/self/mountinfo
-	locks      string // lock_manager in qemu.conf
+	FileConfig  *config.Config
+	Mounts      string // the text of /proc/self/mountinfo
+	lockManager string // lock_manager in qemu.conf
 }
 
 // Examine reads all facts. It returns when ctx ends, even if a read hangs.
 func (m *Machine) Examine(ctx context.Context, file string, running *config.Config, host haven.HostID) (MachineFacts, error) {
 	if m.mounts != nil {
-		return MachineFacts{Mounts: m.text("proc/self/mountinfo")}, nil
+		return MachineFacts{Mounts: m.readText("proc/self/mountinfo")}, nil
 	}
 	select {
-	case <-m.turn:
+	case <-m.readToken:
 	case <-ctx.Done():
 		return MachineFacts{}, errors.New("an earlier check of this host's files has not finished: a disk is not responding")
 	}
 	done := make(chan MachineFacts, 1)
 	go func() {
-		defer func() { m.turn <- struct{}{} }()
+		defer func() { m.readToken <- struct{}{} }()
 		done <- m.read(file, running, host)
 	}()
 	select {
@@ -95,18 +95,18 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 		if running == nil {
 			cfg = t.FileConfig
 		} else if t.FileConfig != nil {
-			t.Config.Waiting = slices.DeleteFunc(running.Changes(t.FileConfig), func(key string) bool {
+			t.Config.KeysAwaitingRestart = slices.DeleteFunc(running.Changes(t.FileConfig), func(key string) bool {
 				return t.FileConfig.Managed() && config.Within(key, "allowed_programs") // A reload is enough.
 			})
 		}
 	}
-	t.Mounts = m.text("proc/self/mountinfo")
-	if t.locks = setting(m.text("etc/libvirt/qemu.conf"), "lock_manager"); t.locks == "nop" {
-		t.locks = "" // libvirt's name for no lock manager
+	t.Mounts = m.readText("proc/self/mountinfo")
+	if t.lockManager = setting(m.readText("etc/libvirt/qemu.conf"), "lock_manager"); t.lockManager == "nop" {
+		t.lockManager = "" // libvirt's name for no lock manager
 	}
 	t.Clock.Synchronised = synchronised()
 	t.Boot = doctor.Boot{
-		Gate: m.unitEnabled("haven-gate.service"), Guests: m.unitEnabled("libvirt-guests.service"), OnShutdown: m.onShutdown(),
+		GateEnabled: m.unitEnabled("haven-gate.service"), LibvirtGuestsEnabled: m.unitEnabled("libvirt-guests.service"), OnShutdown: m.onShutdown(),
 	}
 	t.Watchdog.Present, t.Watchdog.Users = m.watchdogs()
 	if len(t.Watchdog.Present) > 0 && m.systemdFeedsWatchdog() {
@@ -116,8 +116,8 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 	if cfg == nil {
 		return t
 	}
-	t.Boot.Unguarded = m.unguardedDir(cfg.DataDir)
-	shareConfig(&t.Config, cfg)
+	t.Boot.UnguardedDataDir = m.unguardedDir(cfg.DataDir)
+	fillSharedSettings(&t.Config, cfg)
 	self, _ := cfg.Host(host)
 	examineAddresses(&t.Config, self)
 	t.Watchdog.Configured = self.Fencing.Watchdog.Device
@@ -136,7 +136,7 @@ func (m *Machine) readConfig(c *doctor.Config, file string) *config.Config {
 	c.File = file
 	next, problems, warnings, err := config.Examine(file, m.options...)
 	if err != nil {
-		c.Problems = []doctor.Problem{{What: err.Error(), Do: "For details, run 'haven config check'."}}
+		c.Problems = []doctor.Problem{{What: err.Error(), Advice: "For details, run 'haven config check'."}}
 		return nil
 	}
 	c.Problems, c.Warnings = problemsOf(problems), problemsOf(warnings)
@@ -152,14 +152,14 @@ func problemsOf(all []config.Problem) (out []doctor.Problem) {
 		if p.Key != "" {
 			at += ": " + p.Key
 		}
-		out = append(out, doctor.Problem{At: at, What: p.Message, Do: p.Advice})
+		out = append(out, doctor.Problem{At: at, What: p.Message, Advice: p.Advice})
 	}
 	return out
 }
 
-// shareConfig fills in the settings that must be the same on all hosts.
-func shareConfig(c *doctor.Config, cfg *config.Config) {
-	c.Shared, c.Managed, c.Settings.Version = cfg.Shared(), cfg.Managed(), cfg.Version()
+// fillSharedSettings fills in the settings that must be the same on all hosts.
+func fillSharedSettings(c *doctor.Config, cfg *config.Config) {
+	c.SectionFingerprints, c.SettingsInLedger, c.Settings.Version = cfg.SectionFingerprints(), cfg.Managed(), cfg.Version()
 	c.Notifies = haven.TriOf(cfg.Notify.HasTarget())
 	for _, id := range cfg.HostIDs() {
 		h, _ := cfg.Host(id)
@@ -170,18 +170,18 @@ func shareConfig(c *doctor.Config, cfg *config.Config) {
 // fenceAction returns whether a host stays off after it is fenced.
 func fenceAction(cfg *config.Config, id haven.HostID) doctor.FenceAction {
 	f := cfg.Hosts[id].Fencing
-	return doctor.FenceAction{Off: f.Action == haven.ActionOff && len(f.Levels) > 0, Own: f.Action != cfg.Fencing.Action}
+	return doctor.FenceAction{Off: f.Action == haven.ActionOff && len(f.Levels) > 0, HostOverride: f.Action != cfg.Fencing.Action}
 }
 
 // OSRelease returns the name of the operating system and the version of its kernel. It reads files, and may hang.
 func (m *Machine) OSRelease() (system, kernel string) {
-	return setting(m.text("etc/os-release"), "PRETTY_NAME"), strings.TrimSpace(m.text("proc/sys/kernel/osrelease"))
+	return setting(m.readText("etc/os-release"), "PRETTY_NAME"), strings.TrimSpace(m.readText("proc/sys/kernel/osrelease"))
 }
 
 func (m *Machine) path(name string) string { return filepath.Join(m.root, name) }
 
-// text returns the content of a system file, or "" if it cannot be read.
-func (m *Machine) text(name string) string {
+// readText returns the content of a system file, or "" if it cannot be read.
+func (m *Machine) readText(name string) string {
 	if m.mounts != nil {
 		data, _ := fs.ReadFile(m.mounts, name) // A missing file counts as empty.
 		return string(data)
@@ -225,14 +225,14 @@ func (m *Machine) unitEnabled(unit string) haven.Tri {
 // returns "".
 func (m *Machine) unguardedDir(dataDir string) string {
 	const unit = "systemd/system/haven-gate.service"
-	text := cmp.Or(m.text("etc/"+unit), m.text("usr/lib/"+unit), m.text("lib/"+unit))
+	text := cmp.Or(m.readText("etc/"+unit), m.readText("usr/lib/"+unit), m.readText("lib/"+unit))
 	if text == "" {
 		return "" // There is no such unit, or it cannot be read.
 	}
 	for _, dir := range []string{"usr/lib/", "run/", "etc/"} {
 		more, _ := filepath.Glob(m.path(dir + unit + ".d/*.conf")) // the pattern is valid
 		for _, path := range more {
-			text += "\n" + m.text(strings.TrimPrefix(path, m.path("")))
+			text += "\n" + m.readText(strings.TrimPrefix(path, m.path("")))
 		}
 	}
 	var starts, wants []string // An empty value resets the list.
@@ -343,7 +343,7 @@ func certificatesIn(file string, data []byte) (all []doctor.Certificate) {
 		if cert.IsCA {
 			of = "the authority " + of
 		}
-		all = append(all, doctor.Certificate{File: file, Of: of, Ends: cert.NotAfter})
+		all = append(all, doctor.Certificate{File: file, Subject: of, ExpiresAt: cert.NotAfter})
 	}
 	return all
 }

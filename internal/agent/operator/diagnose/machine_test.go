@@ -54,7 +54,7 @@ func TestMachine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := (doctor.Boot{Gate: haven.Yes, Guests: haven.No, OnShutdown: "shutdown"}); f.Boot != want {
+	if want := (doctor.Boot{GateEnabled: haven.Yes, LibvirtGuestsEnabled: haven.No, OnShutdown: "shutdown"}); f.Boot != want {
 		t.Errorf("boot %+v, want %+v", f.Boot, want)
 	}
 	gate := filepath.Join(root, "usr/lib/systemd/system/haven-gate.service")
@@ -83,8 +83,8 @@ func TestMachine(t *testing.T) {
 	if got := NewMachine(root).unitEnabled("haven-gate.service"); got != haven.No {
 		t.Errorf("a unit that is masked is enabled: %s", got)
 	}
-	if f.locks != "lockd" || !strings.Contains(f.Mounts, "ext4") {
-		t.Errorf("locks %q, mounts %q", f.locks, f.Mounts)
+	if f.lockManager != "lockd" || !strings.Contains(f.Mounts, "ext4") {
+		t.Errorf("locks %q, mounts %q", f.lockManager, f.Mounts)
 	}
 	if !slices.Equal(f.Watchdog.Present, []string{"/dev/watchdog0"}) || !slices.Equal(f.Watchdog.Users, []string{"sbd (process 77)"}) {
 		t.Errorf("watchdog %+v", f.Watchdog)
@@ -110,7 +110,7 @@ func TestMachineHangs(t *testing.T) {
 		}
 		cancel()
 	}
-	if len(m.turn) != 0 {
+	if len(m.readToken) != 0 {
 		t.Error("the look that hangs gave its turn back")
 	}
 	// The one reader ends when the file answers.
@@ -121,5 +121,5 @@ func TestMachineHangs(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	m.turn <- <-m.turn
+	m.readToken <- <-m.readToken
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// reachAll probes the ports of all other hosts.
-func (dr *Doctor) reachAll(ctx context.Context) []doctor.Reach {
-	return EachOther(dr.d.Config.Current().HostIDs(), dr.d.Host, func(id haven.HostID) doctor.Reach {
+// probeAllHosts probes the ports of all other hosts.
+func (dr *Doctor) probeAllHosts(ctx context.Context) []doctor.Reach {
+	return ProbeOtherHosts(dr.d.Config.Current().HostIDs(), dr.d.Host, func(id haven.HostID) doctor.Reach {
 		r := doctor.Reach{To: id}
 		ctx, cancel := context.WithTimeout(ctx, 2*ReachTimeout)
 		defer cancel()
@@ -39,7 +39,7 @@ func (dr *Doctor) reachAll(ctx context.Context) []doctor.Reach {
 		})
 		_, packet := dr.d.Consensus.Gossip.Ping(id)
 		both.Wait()
-		r.API, r.GossipTCP, r.GossipUDP = AnswerOf(hello), AnswerOf(stream), doctor.AnswerOpen
+		r.API, r.GossipTCP, r.GossipUDP = ClassifyConnection(hello), ClassifyConnection(stream), doctor.AnswerOpen
 		if packet != nil {
 			r.GossipUDP = doctor.AnswerSilent
 		}
@@ -65,8 +65,8 @@ func (dr *Doctor) probeHelper(ctx context.Context, id haven.HostID) (doctor.Answ
 	}
 }
 
-// EachOther calls try for every host except self, at most MaxParallelProbes at a time.
-func EachOther(hosts []haven.HostID, self haven.HostID, try func(haven.HostID) doctor.Reach) []doctor.Reach {
+// ProbeOtherHosts calls try for every host except self, at most MaxParallelProbes at a time.
+func ProbeOtherHosts(hosts []haven.HostID, self haven.HostID, try func(haven.HostID) doctor.Reach) []doctor.Reach {
 	others := slices.DeleteFunc(slices.Clone(hosts), func(id haven.HostID) bool { return id == self })
 	all := make([]doctor.Reach, len(others))
 	peer.AskAll(others, MaxParallelProbes, func(i int, id haven.HostID) { all[i] = try(id) })
@@ -87,8 +87,8 @@ func Connect(ctx context.Context, d Dialer, addr string) error {
 	return conn.Close()
 }
 
-// AnswerOf classifies the result of a connection attempt.
-func AnswerOf(err error) doctor.Answer {
+// ClassifyConnection classifies the result of a connection attempt.
+func ClassifyConnection(err error) doctor.Answer {
 	if err == nil {
 		return doctor.AnswerOpen
 	}

@@ -12,11 +12,11 @@ import (
 )
 
 // MountTable returns the text of /proc/self/mountinfo.
-func (m *Machine) MountTable() string { return m.text("proc/self/mountinfo") }
+func (m *Machine) MountTable() string { return m.readText("proc/self/mountinfo") }
 
-// Source returns the local address from which this host reaches the given address, with the prefix length
+// SourceAddress returns the local address from which this host reaches the given address, with the prefix length
 // of its subnet.
-func (m *Machine) Source(ctx context.Context, to netip.Addr) (netip.Prefix, error) {
+func (m *Machine) SourceAddress(ctx context.Context, to netip.Addr) (netip.Prefix, error) {
 	const anyPort = 2049 // Connecting a UDP socket sends nothing.
 	conn, err := netx.Real{}.DialContext(ctx, "udp", netip.AddrPortFrom(to, anyPort).String())
 	if err != nil {
@@ -44,9 +44,9 @@ func (m *Machine) HasAddress(addr netip.Addr) bool {
 	return false
 }
 
-// Resolve follows the symbolic links in paths. Shared storage can hang, so it does this in a child process,
+// ResolveSymlinks follows the symbolic links in paths. Shared storage can hang, so it does this in a child process,
 // which it starts through the same prober as the lock tests.
-func (m *Machine) Resolve(ctx context.Context, paths []string) (resolved map[string]string, err error) {
+func (m *Machine) ResolveSymlinks(ctx context.Context, paths []string) (resolved map[string]string, err error) {
 	if m.Locks == nil {
 		return nil, errors.ErrUnsupported
 	}

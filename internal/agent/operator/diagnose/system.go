@@ -45,10 +45,10 @@ func (m *Machine) unmountedStores(cfg *config.Config) (points map[string]string)
 
 // selinuxBlocks returns the NFS mount points that a confined QEMU may not use.
 func (m *Machine) selinuxBlocks(mountinfo string) []string {
-	enforcing := strings.TrimSpace(m.text("sys/fs/selinux/enforce")) == "1"
+	enforcing := strings.TrimSpace(m.readText("sys/fs/selinux/enforce")) == "1"
 	// A boolean's file has its current value and then its pending one.
-	denied := strings.HasPrefix(m.text("sys/fs/selinux/booleans/virt_use_nfs"), "0")
-	qemu := m.text("etc/libvirt/qemu.conf")
+	denied := strings.HasPrefix(m.readText("sys/fs/selinux/booleans/virt_use_nfs"), "0")
+	qemu := m.readText("etc/libvirt/qemu.conf")
 	driver := setting(qemu, "security_driver")
 	confined := (driver == "" || strings.Contains(driver, "selinux")) && setting(qemu, "security_default_confined") != "0"
 	if !enforcing || !denied || !confined {
@@ -62,8 +62,8 @@ func (m *Machine) kdump(cfg *config.Config, host haven.HostID) *doctor.Kdump {
 		return nil
 	}
 	sender, err := os.Stat(m.path("usr/libexec/fence_kdump_send"))
-	k := &doctor.Kdump{Sender: err == nil && sender.Mode()&0o111 != 0}
-	for line := range strings.Lines(m.text("etc/kdump.conf")) {
+	k := &doctor.Kdump{SenderInstalled: err == nil && sender.Mode()&0o111 != 0}
+	for line := range strings.Lines(m.readText("etc/kdump.conf")) {
 		line, _, _ = strings.Cut(line, "#")
 		words := strings.Fields(strings.ReplaceAll(line, `"`, ""))
 		if len(words) == 0 {
@@ -73,12 +73,12 @@ func (m *Machine) kdump(cfg *config.Config, host haven.HostID) *doctor.Kdump {
 		case "fence_kdump_nodes":
 			k.Nodes = words[1:]
 		case "nfs", "ssh":
-			k.Remote = true
+			k.HasOtherNetwork = true
 		case "dracut_args":
-			k.Remote = k.Remote || slices.Contains(words, "nfs") || slices.Contains(words, "nfs4")
+			k.HasOtherNetwork = k.HasOtherNetwork || slices.Contains(words, "nfs") || slices.Contains(words, "nfs4")
 		}
 	}
-	k.Remote = k.Remote || strings.Contains(setting(m.text("etc/sysconfig/kdump"), "KDUMP_COMMANDLINE_APPEND"), "rd.neednet")
+	k.HasOtherNetwork = k.HasOtherNetwork || strings.Contains(setting(m.readText("etc/sysconfig/kdump"), "KDUMP_COMMANDLINE_APPEND"), "rd.neednet")
 	for _, id := range cfg.HostIDs() {
 		if id != host {
 			k.Peers = append(k.Peers, cfg.Hosts[id].Address.String())
@@ -91,7 +91,7 @@ func (m *Machine) kdump(cfg *config.Config, host haven.HostID) *doctor.Kdump {
 // skips devices that name their own file, which the configuration check covers, and devices with a custom
 // program, which may not need the file.
 func (m *Machine) noCephConf(cfg *config.Config) (devices []string) {
-	if m.text("etc/ceph/ceph.conf") != "" {
+	if m.readText("etc/ceph/ceph.conf") != "" {
 		return nil
 	}
 	for _, id := range cfg.Hypervisors() {

@@ -102,7 +102,7 @@ func TestSystemSettings(t *testing.T) {
 			var got []string
 			for _, f := range report.Findings {
 				if f.Weight != doctor.OK && (f.Check == "disks" || f.Check == "stores" || f.Check == "fencing") {
-					got = append(got, fmt.Sprintf("%s %s: %s %s", f.Weight, f.Check, f.Found, f.Do))
+					got = append(got, fmt.Sprintf("%s %s: %s %s", f.Weight, f.Check, f.Found, f.Advice))
 				}
 			}
 			if len(got) != min(len(tt.want), 1) || !regexp.MustCompile("^"+tt.want).MatchString(strings.Join(got, "")) {

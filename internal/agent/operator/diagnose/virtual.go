@@ -8,12 +8,12 @@ import (
 // isVirtual reports whether this host is a virtual machine. The CPU flag exists only on x86, and
 // can be hidden, so the firmware's description counts too.
 func (m *Machine) isVirtual() bool {
-	for line := range strings.Lines(m.text("proc/cpuinfo")) {
+	for line := range strings.Lines(m.readText("proc/cpuinfo")) {
 		if strings.HasPrefix(line, "flags") && slices.Contains(strings.Fields(line), "hypervisor") {
 			return true
 		}
 	}
-	firmware := m.text("sys/class/dmi/id/sys_vendor") + m.text("sys/class/dmi/id/product_name") + m.text("sys/firmware/devicetree/base/compatible")
+	firmware := m.readText("sys/class/dmi/id/sys_vendor") + m.readText("sys/class/dmi/id/product_name") + m.readText("sys/firmware/devicetree/base/compatible")
 	hypervisors := []string{"QEMU", "qemu", "dummy-virt", "KVM", "OpenStack", "KubeVirt", "VMware", "VirtualBox", "Virtual Machine", "Parallels", "Xen"}
 	return slices.ContainsFunc(hypervisors, func(name string) bool { return strings.Contains(firmware, name) })
 }

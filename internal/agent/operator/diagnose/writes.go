@@ -25,7 +25,7 @@ func (dr *Doctor) writePlaces(ctx context.Context, mountinfo string) (places []d
 			continue
 		}
 		for _, t := range libvirt.ParseWrites(xml).Targets(dr.needsOf(ctx, vm.ID, xml)) {
-			places = doctor.AddWritePlace(places, t, cutOff(self.Fencing, t), mountinfo)
+			places = doctor.AddWritePlace(places, t, fencingBlocksWrites(self.Fencing, t), mountinfo)
 		}
 	}
 	return places
@@ -46,10 +46,10 @@ func (dr *Doctor) needsOf(ctx context.Context, id haven.VMID, xml []byte) (needs
 	return needs
 }
 
-// cutOff reports whether fencing can block a host's writes to storage t. That needs either a device in
+// fencingBlocksWrites reports whether fencing can block a host's writes to storage t. That needs either a device in
 // fencing.storage that covers t, or a fencing level made only of devices that cut storage access. Such a
 // level is taken to cover all storage.
-func cutOff(f config.HostFencing, t haven.WriteTarget) bool {
+func fencingBlocksWrites(f config.HostFencing, t haven.WriteTarget) bool {
 	return slices.ContainsFunc(f.Storage, func(name string) bool { return f.Devices[name].Covers.Includes(t) }) ||
 		slices.ContainsFunc(f.Levels, func(level []string) bool {
 			return len(level) > 0 && !slices.ContainsFunc(level, func(name string) bool { return f.Devices[name].Command.Proves != config.ProvesStorage })

@@ -24,7 +24,7 @@ func TestCutOff(t *testing.T) {
 		"a level that needs a BMC too": {[][]string{{"bmc", "scsi"}}, nil, "/mnt/a", false},
 	} {
 		f := config.HostFencing{Levels: c.levels, Storage: c.storage, Devices: devices}
-		if got := cutOff(f, haven.WriteTarget{Path: c.path}); got != c.want {
+		if got := fencingBlocksWrites(f, haven.WriteTarget{Path: c.path}); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}

@@ -139,10 +139,10 @@ func invitedAddress(inv ledger.Invitation) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// standInAddress returns an unused address of the same kind (loopback, IPv4 or IPv6) as the hosts have. It
+// placeholderAddress returns an unused address of the same kind (loopback, IPv4 or IPv6) as the hosts have. It
 // is a placeholder for validating the settings of a new host whose address is not known yet, and is never
 // contacted.
-func standInAddress(cfg *config.Config) (addr netip.Addr) {
+func placeholderAddress(cfg *config.Config) (addr netip.Addr) {
 	taken := map[netip.Addr]bool{}
 	for _, h := range cfg.Hosts {
 		taken[h.Address] = true
@@ -162,8 +162,8 @@ func standInAddress(cfg *config.Config) (addr netip.Addr) {
 	return addr
 }
 
-// addition returns the change that adds an invited host.
-func addition(inv ledger.Invitation, secret enroll.Secret, addr netip.Addr) (settings.Request, error) {
+// addHostRequest returns the change that adds an invited host.
+func addHostRequest(inv ledger.Invitation, secret enroll.Secret, addr netip.Addr) (settings.Request, error) {
 	q := settings.Request{
 		Set: map[string]string{}, Secrets: map[string]config.Secret{}, Origin: members.OriginJoin,
 		By: inv.By, Reason: fmt.Sprintf("host %s joined", inv.Host), Admin: true, Force: inv.Untested,
@@ -200,7 +200,7 @@ func (sv *Server) leaveOutOfWatchdog(ctx context.Context, q *settings.Request, h
 
 // prepare validates the settings with an invited host in them, and changes nothing.
 func (sv *Server) prepare(ctx context.Context, inv ledger.Invitation, secret enroll.Secret, addr netip.Addr) (*settings.Proposal, error) {
-	q, err := addition(inv, secret, addr)
+	q, err := addHostRequest(inv, secret, addr)
 	if err != nil {
 		return nil, err
 	}

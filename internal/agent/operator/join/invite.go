@@ -91,7 +91,7 @@ func (sv *Server) inviteHere(ctx context.Context, q client.InviteAct, origin led
 // mayInvite refuses a host name that is in use. A second machine under a member's name would look like a
 // reboot of the first, and Haven would restart VMs that are still running there.
 func (sv *Server) mayInvite(host haven.HostID) error {
-	if err := sv.ready(); err != nil {
+	if err := sv.checkSettingsInLedger(); err != nil {
 		return err
 	}
 	known := sv.isMember(host)
@@ -106,7 +106,7 @@ func (sv *Server) mayInvite(host haven.HostID) error {
 func (sv *Server) prepareInvitation(ctx context.Context, inv ledger.Invitation, secret enroll.Secret) (*settings.Proposal, error) {
 	addr, ok := invitedAddress(inv)
 	if !ok {
-		addr = standInAddress(sv.d.Config.Current())
+		addr = placeholderAddress(sv.d.Config.Current())
 	}
 	return sv.prepare(ctx, inv, secret, addr)
 }

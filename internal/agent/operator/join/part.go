@@ -78,8 +78,8 @@ func (sv *Server) gossipKeys() (keys [][]byte) {
 	return keys
 }
 
-// ready returns an error unless the settings are in the ledger, which joining builds on.
-func (sv *Server) ready() error {
+// checkSettingsInLedger returns an error unless the settings are in the ledger, which joining builds on.
+func (sv *Server) checkSettingsInLedger() error {
 	inLedger := false
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { inLedger = s.Settings != nil })
 	switch {

@@ -82,7 +82,7 @@ func (sv *Server) redeem(ctx context.Context, a *applicant) (any, error) {
 		g.HelperPassword = []byte(password + "\n")
 	}
 	if a.joined() {
-		sv.record(ctx, a, enroll.PathRedeem, fmt.Sprintf("host %s fetched its keys again", a.Host))
+		sv.auditTokenUse(ctx, a, enroll.PathRedeem, fmt.Sprintf("host %s fetched its keys again", a.Host))
 	} else if err := sv.admit(ctx, a, addr); err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (sv *Server) redeem(ctx context.Context, a *applicant) (any, error) {
 // certify returns the applicant's certificate: the one that it brought, or a new one.
 func (sv *Server) certify(a *applicant, addr netip.Addr) ([]byte, error) {
 	if len(a.Certificate) > 0 {
-		if err := errors.Join(a.request.Matches(a.Certificate, addr), sv.d.Credentials.Accepts(a.Host, a.Certificate)); err != nil {
+		if err := errors.Join(a.request.Matches(a.Certificate, addr), sv.d.Credentials.CheckHostCertificate(a.Host, a.Certificate)); err != nil {
 			return nil, api.Refused("the cluster does not accept this certificate: %s", err)
 		}
 		return a.Certificate, nil
@@ -119,7 +119,7 @@ func (sv *Server) certify(a *applicant, addr netip.Addr) ([]byte, error) {
 func (sv *Server) sign(signer *pki.Signer, host haven.HostID, addrs []netip.Addr, r pki.Request) ([]byte, error) {
 	cert, err := signer.SignHost(host, addrs, r.Key, pki.SignedLifetime)
 	if err == nil {
-		err = sv.d.Credentials.Accepts(host, cert)
+		err = sv.d.Credentials.CheckHostCertificate(host, cert)
 	}
 	if errors.Is(err, pki.ErrRevoked) && sv.revokedSince(host, time.Now().Add(-time.Second)) {
 		return nil, fmt.Errorf("the certificates of %s were revoked at a time that the clock of %s has not passed yet: %w", host, sv.d.Host, haven.ErrUnavailable)
@@ -137,7 +137,7 @@ func (sv *Server) revokedSince(host haven.HostID, at time.Time) bool {
 
 // admit uses the invitation up and adds the host, in one log entry.
 func (sv *Server) admit(ctx context.Context, a *applicant, addr netip.Addr) error {
-	q, err := addition(a.invited.Invitation, a.secret, addr)
+	q, err := addHostRequest(a.invited.Invitation, a.secret, addr)
 	if err != nil {
 		return err
 	}
@@ -146,11 +146,11 @@ func (sv *Server) admit(ctx context.Context, a *applicant, addr netip.Addr) erro
 			return sv.explainRace(a, err)
 		}
 	}
-	q.With = []ledger.Command{ledger.UseInvitation{Host: a.Host, Hash: a.invited.Hash, Key: a.request.KeyID, At: time.Now()}}
+	q.ExtraCommands = []ledger.Command{ledger.UseInvitation{Host: a.Host, Hash: a.invited.Hash, Key: a.request.KeyID, At: time.Now()}}
 	if _, err := sv.d.Settings.Change(ctx, q); err != nil {
 		return sv.explainRace(a, err)
 	}
-	sv.record(ctx, a, enroll.PathRedeem, fmt.Sprintf("host %s joined with the address %s", a.Host, addr))
+	sv.auditTokenUse(ctx, a, enroll.PathRedeem, fmt.Sprintf("host %s joined with the address %s", a.Host, addr))
 	return nil
 }
 
@@ -182,7 +182,7 @@ func (sv *Server) withdraw(ctx context.Context, a *applicant) (any, error) {
 	text := fmt.Sprintf("host %s withdrew its join", a.Host)
 	q := settings.Request{
 		Unset: []string{config.HostKey(a.Host, "")}, Origin: members.OriginRemove, By: a.invited.By, Reason: text, Admin: true,
-		With: []ledger.Command{ledger.WithdrawJoin{Host: a.Host, Hash: a.invited.Hash, Key: a.request.KeyID, At: time.Now()}},
+		ExtraCommands: []ledger.Command{ledger.WithdrawJoin{Host: a.Host, Hash: a.invited.Hash, Key: a.request.KeyID, At: time.Now()}},
 	}
 	for _, s := range a.invited.Secrets {
 		q.RemoveSecrets = append(q.RemoveSecrets, s.Name)
@@ -190,12 +190,12 @@ func (sv *Server) withdraw(ctx context.Context, a *applicant) (any, error) {
 	if _, err := sv.d.Settings.Change(ctx, q); err != nil {
 		return nil, sv.explainRace(a, err)
 	}
-	sv.record(ctx, a, enroll.PathWithdraw, text)
+	sv.auditTokenUse(ctx, a, enroll.PathWithdraw, text)
 	return done, nil
 }
 
-// record audits, logs and notifies what a token was used for.
-func (sv *Server) record(ctx context.Context, a *applicant, path, text string) {
+// auditTokenUse audits, logs and notifies what a token was used for.
+func (sv *Server) auditTokenUse(ctx context.Context, a *applicant, path, text string) {
 	now := time.Now()
 	sv.d.Log.Warn("join token used", "host", a.Host, "invited_by", a.invited.By, "what", text, "key", a.request.KeyID)
 	sv.d.Notices.Notify(notify.Event{

@@ -20,8 +20,8 @@ const (
 	firstCheck = time.Minute // after the start, and after a check without a master
 	checkEvery = time.Hour
 	// While the certificate lacks one of the host's addresses, it is checked every addressCheck, at most
-	// maxHurried times after each change of the settings.
-	addressCheck, maxHurried = 2 * time.Second, 10
+	// maxAddressChecks times after each change of the settings.
+	addressCheck, maxAddressChecks = 2 * time.Second, 10
 )
 
 // Wake starts a check of this host's certificate.
@@ -40,7 +40,7 @@ func (sv *Server) RunRenewal(ctx context.Context) {
 	warned, hurried := "", 0
 	for {
 		_, replaced := sv.d.Config.Watch()
-		if hurried < maxHurried && sv.lacksAddress() {
+		if hurried < maxAddressChecks && sv.lacksAddress() {
 			hurried++
 			timer.Reset(addressCheck)
 		}
@@ -76,11 +76,11 @@ func (sv *Server) warnOfSigner(today string) bool {
 	var text string
 	if signer, err := sv.signer(); err != nil {
 		text = err.Error()
-	} else if text = signerEnding(signer.NotAfter(), time.Now()); text == "" {
+	} else if text = signerExpiryWarning(signer.NotAfter(), time.Now()); text == "" {
 		return false
 	}
 	sv.d.Log.Warn("the signer needs attention", "problem", text)
-	sv.d.Notices.Notify(notify.Event{Kind: notify.KindCertificateEnds, Text: text, ID: notify.NewID(notify.KindCertificateEnds, signerSecret, today)})
+	sv.d.Notices.Notify(notify.Event{Kind: notify.KindCertificateExpires, Text: text, ID: notify.NewID(notify.KindCertificateExpires, signerSecret, today)})
 	return true
 }
 
@@ -153,7 +153,7 @@ func (sv *Server) ServeRenew(_ context.Context, from haven.HostID, q peer.RenewR
 	if !addr.IsValid() {
 		return peer.Chain{}, api.Refused("%s is not a host of the cluster", from)
 	}
-	if err := sv.d.Credentials.Accepts(from, q.Present); err != nil {
+	if err := sv.d.Credentials.CheckHostCertificate(from, q.Present); err != nil {
 		return peer.Chain{}, api.Refused("the present certificate of %s cannot be renewed: %s", from, err)
 	}
 	request, err := pki.ParseRequest(q.Request)

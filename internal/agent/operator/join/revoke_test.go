@@ -34,7 +34,7 @@ func (u *user) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func (s *site) user(creds *pki.Credentials, token string) *user {
 	if creds == nil {
-		creds = got(pki.NewVisitor(s.ca.Pair().Cert))
+		creds = got(pki.NewAnonymous(s.ca.Pair().Cert))
 	}
 	transport := tlsmux.NewTransport(s.desk, creds, func(id haven.HostID) (string, bool) { return "10.0.0." + string(id[1:]) + ":7947", true })
 	s.t.Cleanup(transport.CloseIdleConnections)

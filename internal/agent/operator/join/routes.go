@@ -17,24 +17,24 @@ func (sv *Server) Routes() []api.Route {
 	refused, missing := []int{http.StatusConflict}, []int{http.StatusNotFound}
 	return append(sv.applicantRoutes(), []api.Route{
 		{
-			Pattern: "GET " + client.PathInvitations, Need: api.NeedViewer, Key: "host", Answer: []client.Invitation{},
+			Pattern: "GET " + client.PathInvitations, Access: api.AccessViewer, Key: "host", Answer: []client.Invitation{},
 			Summary: "The invitations of new hosts, without their tokens.", Serve: sv.d.Audit.AtMaster(sv.viewInvitations),
 		},
 		{
-			Pattern: "POST " + client.PathInvitations, Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Errors: refused,
+			Pattern: "POST " + client.PathInvitations, Access: api.AccessAdmin, MaxBytes: client.MaxSmallBytes, Errors: refused,
 			Summary: "Invites a host and returns its join token once. An earlier token for the host stops working.",
 			Body:    client.InviteAct{}, Answer: client.NewInvitation{}, Serve: sv.invite,
 		},
 		{
-			Pattern: "POST " + client.PathInvitations + "/{host}/revoke", Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Errors: missing,
+			Pattern: "POST " + client.PathInvitations + "/{host}/revoke", Access: api.AccessAdmin, MaxBytes: client.MaxSmallBytes, Errors: missing,
 			Summary: "Revokes a host's join token.", Body: client.Act{}, Answer: client.Done{}, Serve: sv.revoke,
 		},
 		{
-			Pattern: "GET " + client.PathSigner, Need: api.NeedViewer, Errors: missing, Answer: client.Signer{},
+			Pattern: "GET " + client.PathSigner, Access: api.AccessViewer, Errors: missing, Answer: client.Signer{},
 			Summary: "The signer of host certificates, without its key.", Serve: sv.d.Audit.AtMaster(sv.viewSigner),
 		},
 		{
-			Pattern: "POST " + client.PathSigner, Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Errors: refused,
+			Pattern: "POST " + client.PathSigner, Access: api.AccessAdmin, MaxBytes: client.MaxSmallBytes, Errors: refused,
 			Summary: "Installs or replaces the signer, if every host accepts its certificates.",
 			Body:    client.SignerAct{}, Answer: client.Signer{}, Serve: sv.installSigner,
 		},
@@ -44,13 +44,13 @@ func (sv *Server) Routes() []api.Route {
 func (sv *Server) applicantRoutes() []api.Route {
 	route := func(path, summary string, answer any, serve func(context.Context, *applicant) (any, error)) api.Route {
 		return api.Route{
-			Pattern: "POST " + path, Need: api.NeedNobody, MaxBytes: client.MaxSmallBytes, Summary: summary,
+			Pattern: "POST " + path, Access: api.AccessPublic, MaxBytes: client.MaxSmallBytes, Summary: summary,
 			Body: enroll.Application{}, Answer: answer, Errors: []int{http.StatusConflict}, Serve: sv.withToken(serve),
 		}
 	}
 	return []api.Route{
 		{
-			Pattern: "GET " + enroll.PathCA, Need: api.NeedNobody, Answer: enroll.Authorities{},
+			Pattern: "GET " + enroll.PathCA, Access: api.AccessPublic, Answer: enroll.Authorities{},
 			Summary: "The cluster's CA certificates, which a joining host compares with its token.",
 			Serve: func(context.Context, *api.Call) (any, error) {
 				return enroll.Authorities{CA: sv.d.Credentials.CA()}, nil

@@ -142,7 +142,7 @@ func (sv *Server) RunImport(ctx context.Context) {
 		if _, err := os.Stat(sv.d.SignerFile); errors.Is(err, fs.ErrNotExist) {
 			return
 		}
-		if sv.storedSigner() != nil || sv.d.Consensus.IsMaster() && sv.ready() == nil {
+		if sv.storedSigner() != nil || sv.d.Consensus.IsMaster() && sv.checkSettingsInLedger() == nil {
 			if err := sv.importSigner(ctx); err != nil && err.Error() != last {
 				last = err.Error()
 				sv.d.Log.Error("the signer is not in the ledger, so no host can join", "error", err)
@@ -171,7 +171,7 @@ func (sv *Server) installSigner(ctx context.Context, c *api.Call) (any, error) {
 	if !sv.d.Consensus.IsMaster() {
 		return sv.d.Audit.Forward(ctx, c, q)
 	}
-	if err := sv.ready(); err != nil {
+	if err := sv.checkSettingsInLedger(); err != nil {
 		return nil, err
 	}
 	if err := sv.checkTrust(ctx, signer, q.Force); err != nil {
@@ -234,7 +234,7 @@ func (sv *Server) checkTrust(ctx context.Context, signer *pki.Signer, skipSilent
 
 // ServeTrustsSigner returns an error unless this host would accept a certificate from its sender.
 func (sv *Server) ServeTrustsSigner(_ context.Context, from haven.HostID, q peer.Chain) (peer.None, error) {
-	if err := sv.d.Credentials.Accepts(from, q.PEM); err != nil {
+	if err := sv.d.Credentials.CheckHostCertificate(from, q.PEM); err != nil {
 		return peer.None{}, api.Refused("%s", err)
 	}
 	return peer.None{}, nil
@@ -250,13 +250,13 @@ func (sv *Server) viewSigner(bool) (any, error) {
 	if err != nil {
 		v.Problem = err.Error()
 	} else {
-		v.NotAfter, v.Problem = signer.NotAfter(), signerEnding(signer.NotAfter(), time.Now())
+		v.NotAfter, v.Problem = signer.NotAfter(), signerExpiryWarning(signer.NotAfter(), time.Now())
 	}
 	return v, nil
 }
 
-// signerEnding returns a warning if the signer expires soon, or "".
-func signerEnding(end, now time.Time) string {
+// signerExpiryWarning returns a warning if the signer expires soon, or "".
+func signerExpiryWarning(end, now time.Time) string {
 	if end.Sub(now) > signerEndsSoon {
 		return ""
 	}

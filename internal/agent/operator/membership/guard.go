@@ -28,11 +28,11 @@ func (k *Keeper) Guard(_ context.Context, p *settings.Proposal) error {
 	if err != nil {
 		return err
 	}
-	hosts := k.standings(p.Old.HostIDs())
+	hosts := k.hostStatuses(p.Old.HostIDs())
 	if err := members.CheckStranded(hosts, change); err != nil {
 		return api.Refused("%s", err)
 	}
-	if err := members.CheckSettled(hosts, change); err != nil && !p.DryRun {
+	if err := members.CheckLastChangeApplied(hosts, change); err != nil && !p.DryRun {
 		return fmt.Errorf("the host list cannot change yet: %w: %w", err, haven.ErrUnavailable)
 	}
 	return nil
@@ -41,7 +41,7 @@ func (k *Keeper) Guard(_ context.Context, p *settings.Proposal) error {
 // checkLedger refuses a change that would make the host list disagree with the ledger: adding a name that
 // the ledger still has, or removing a host from the settings while it stays in the ledger.
 func checkLedger(s *ledger.State, c members.Change, p *settings.Proposal) error {
-	leavesLedger := slices.ContainsFunc(p.With, func(cmd ledger.Command) bool {
+	leavesLedger := slices.ContainsFunc(p.ExtraCommands, func(cmd ledger.Command) bool {
 		r, ok := cmd.(ledger.RemoveHost)
 		return ok && r.Host == c.Removed
 	})
@@ -54,32 +54,32 @@ func checkLedger(s *ledger.State, c members.Change, p *settings.Proposal) error 
 	return nil
 }
 
-// standings returns for each host whether it is registered and connected, and which version of the
+// hostStatuses returns for each host whether it is registered and connected, and which version of the
 // settings it runs.
-func (k *Keeper) standings(hosts []haven.HostID) []members.HostStatus {
+func (k *Keeper) hostStatuses(hosts []haven.HostID) []members.HostStatus {
 	runs := map[haven.HostID]uint64{}
 	for _, h := range k.d.Settings.Hosts() {
 		runs[h.Host] = h.Version
 	}
-	connected := k.d.Evidence.Connected(time.Now().Add(-k.d.Hosts.ConnectedFor()))
+	connected := k.d.Evidence.Connected(time.Now().Add(-k.d.Hosts.ConnectedTimeout()))
 	all := make([]members.HostStatus, len(hosts))
 	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		since, joined := listedSince(s.Settings), joinedIn(s.Settings)
+		since, joined := hostListVersion(s.Settings), joinVersions(s.Settings)
 		for i, id := range hosts {
 			h := s.Hosts[id]
 			_, reports := slices.BinarySearch(connected, id)
 			all[i] = members.HostStatus{
 				Host: id, Registered: h != nil, ConfirmedOff: h != nil && h.ConfirmedOff(), Connected: reports,
-				Current: runs[id] >= since, Joined: joined[id], Runs: runs[id],
+				HasCurrentList: runs[id] >= since, JoinedInVersion: joined[id], RunningVersion: runs[id],
 			}
 		}
 	})
 	return all
 }
 
-// listedSince returns the version of the settings in which the host list last changed. If the history does
+// hostListVersion returns the version of the settings in which the host list last changed. If the history does
 // not go back that far, it returns the oldest version in the history.
-func listedSince(s *ledger.Settings) uint64 {
+func hostListVersion(s *ledger.Settings) uint64 {
 	if s == nil {
 		return 0
 	}
@@ -93,8 +93,8 @@ func listedSince(s *ledger.Settings) uint64 {
 	return since
 }
 
-// joinedIn returns the version that last added or removed each host, as far as the history goes.
-func joinedIn(s *ledger.Settings) map[haven.HostID]uint64 {
+// joinVersions returns the version that last added or removed each host, as far as the history goes.
+func joinVersions(s *ledger.Settings) map[haven.HostID]uint64 {
 	joined := map[haven.HostID]uint64{}
 	if s == nil {
 		return joined

@@ -40,8 +40,8 @@ type Deps struct {
 	Revoked   *revoked.List
 	Settings  *settings.Store
 
-	// GiveBack restores the autostart of the VMs that stay with this host after its removal.
-	GiveBack func(ctx context.Context)
+	// RestoreAutostarts restores the autostart of the VMs that stay with this host after its removal.
+	RestoreAutostarts func(ctx context.Context)
 }
 
 // Keeper validates changes of the host list, carries out removals and notices this host's own removal.

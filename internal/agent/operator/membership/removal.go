@@ -21,8 +21,8 @@ import (
 // removalEvery is how often the master looks at a removal.
 const removalEvery = time.Second
 
-// moveAgain is the pause after a stopped VM could not move. Each attempt makes hosts check its disks.
-const moveAgain = 10 * time.Second
+// moveRetryPause is the pause after a stopped VM could not move. Each attempt makes hosts check its disks.
+const moveRetryPause = 10 * time.Second
 
 type action int
 
@@ -37,7 +37,7 @@ const (
 // ledger and the host's report alone, so any master can continue (P7).
 type step struct {
 	host    haven.HostID // empty if there is no removal
-	do      action
+	action  action
 	waiting string // for the operator
 	removal ledger.Removal
 	boot    haven.BootID
@@ -46,7 +46,7 @@ type step struct {
 // facts is what the master knows, besides the ledger, about the host that is being removed.
 type facts struct {
 	report    *evidence.HostReport // nil unless it is fresh
-	leads     bool
+	isMaster  bool
 	inRaft    bool // it votes, or is being sent the log
 	voters    int
 	inventory func(haven.HostID) haven.Inventory
@@ -56,32 +56,32 @@ type facts struct {
 func plan(s *ledger.State, h *ledger.Host, f facts) step {
 	next := step{host: h.ID, removal: *h.Removal, boot: h.Boot}
 	then := func(do action, format string, args ...any) step {
-		next.do, next.waiting = do, fmt.Sprintf(format, args...)
+		next.action, next.waiting = do, fmt.Sprintf(format, args...)
 		return next
 	}
 	running, stopped := vmsOf(s, h.ID)
 	switch {
-	case !h.ConfirmedOff() && (f.report == nil || !s.Knows(h.ID, f.report.Boot, f.report.State)):
+	case !h.ConfirmedOff() && (f.report == nil || !s.IsRegisteredAs(h.ID, f.report.Boot, f.report.State)):
 		return then(wait, "its agent does not report; if the host is off for good, run 'haven fence confirm %s'", h.ID)
 	case len(running) > 0:
-		return then(wait, "VMs are still on it: %s", plain.JoinSome(slices.Sorted(slices.Values(running)), 5))
-	case len(stopped) > 0 && !h.Removal.Stopped && h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceMigrate:
-		return then(moveStopped, "VMs that are shut off are moving to other hosts: %s", plain.JoinSome(slices.Sorted(slices.Values(stopped)), 5))
-	case len(stopped) > 0 && !h.Removal.Stopped:
-		return then(wait, "protected VMs are shut off on it: %s; repeat the command with --drain or --forget", plain.JoinSome(slices.Sorted(slices.Values(stopped)), 5))
-	case s.CheckEmpty(h, h.Removal.Stopped) != nil:
+		return then(wait, "VMs are still on it: %s", plain.JoinAtMost(slices.Sorted(slices.Values(running)), 5))
+	case len(stopped) > 0 && !h.Removal.ForgetStoppedVMs && h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceMigrate:
+		return then(moveStopped, "VMs that are shut off are moving to other hosts: %s", plain.JoinAtMost(slices.Sorted(slices.Values(stopped)), 5))
+	case len(stopped) > 0 && !h.Removal.ForgetStoppedVMs:
+		return then(wait, "protected VMs are shut off on it: %s; repeat the command with --drain or --forget", plain.JoinAtMost(slices.Sorted(slices.Values(stopped)), 5))
+	case s.CheckEmpty(h, h.Removal.ForgetStoppedVMs) != nil:
 		return then(wait, "an incident or a migration of it is still open")
 	case h.ConfirmedOff():
 		return then(finish, "it is being taken out of the settings")
-	case h.Excluded():
+	case h.HasCutOrStaleCopies():
 		return then(wait, "it is cut off from its storage; see 'haven hosts %s'", h.ID)
 	}
-	switch why := keepsCopies(s, h.ID, f); {
+	switch why := whyMayRunCopies(s, h.ID, f); {
 	case why != "":
 		return then(wait, "%s", why)
-	case f.leads && f.voters == 1:
+	case f.isMaster && f.voters == 1:
 		return then(wait, "another host is getting a vote, so that it can become the master")
-	case f.leads:
+	case f.isMaster:
 		return then(handOver, "another host is becoming the master")
 	case f.inRaft:
 		return then(wait, "it is giving up its vote, which needs a majority of the other voters; see 'haven raft'")
@@ -91,10 +91,10 @@ func plan(s *ledger.State, h *ledger.Host, f facts) step {
 	return then(finish, "it is being taken out of the settings")
 }
 
-// keepsCopies returns why a host may still run or autostart a VM that stays in the cluster, or "". The
+// whyMayRunCopies returns why a host may still run or autostart a VM that stays in the cluster, or "". The
 // removal must wait, because afterwards the master no longer asks this host before it starts the VM
 // elsewhere (P1).
-func keepsCopies(s *ledger.State, host haven.HostID, f facts) string {
+func whyMayRunCopies(s *ledger.State, host haven.HostID, f facts) string {
 	inv := f.report.LastInventory
 	if s.Hosts[host].Role == haven.RoleWitness {
 		return ""
@@ -128,7 +128,7 @@ func vmsOf(s *ledger.State, host haven.HostID) (running, stopped []string) {
 }
 
 func (k *Keeper) freshReport(host haven.HostID) *evidence.HostReport {
-	if rep := k.d.Evidence.ReportOf(host); rep != nil && time.Since(rep.At) <= k.d.Hosts.ConnectedFor() {
+	if rep := k.d.Evidence.ReportOf(host); rep != nil && time.Since(rep.At) <= k.d.Hosts.ConnectedTimeout() {
 		return rep
 	}
 	return nil
@@ -137,9 +137,9 @@ func (k *Keeper) freshReport(host haven.HostID) *evidence.HostReport {
 func (k *Keeper) nextStep() (next step) {
 	voters := len(k.d.Consensus.Voters())
 	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if h := s.Removing(); h != nil {
+		if h := s.HostBeingRemoved(); h != nil {
 			next = plan(s, h, facts{
-				report: k.freshReport(h.ID), leads: h.ID == k.d.Host, inRaft: k.d.Consensus.Election.HasServer(h.ID), voters: voters,
+				report: k.freshReport(h.ID), isMaster: h.ID == k.d.Host, inRaft: k.d.Consensus.Election.HasServer(h.ID), voters: voters,
 				inventory: k.d.Evidence.InventoryOf,
 			})
 		}
@@ -154,8 +154,8 @@ func (k *Keeper) RunRemovals(ctx context.Context) {
 		next := k.nextStep()
 		if err := k.performStep(ctx, next); err != nil {
 			k.failure.Store(&err)
-			if next.do == moveStopped {
-				sleep.For(ctx, moveAgain)
+			if next.action == moveStopped {
+				sleep.For(ctx, moveRetryPause)
 			}
 		} else {
 			k.failure.Store(nil)
@@ -164,7 +164,7 @@ func (k *Keeper) RunRemovals(ctx context.Context) {
 }
 
 func (k *Keeper) performStep(ctx context.Context, s step) error {
-	switch s.do {
+	switch s.action {
 	case wait:
 	case moveStopped:
 		return k.d.Commands.DrainStopped(ctx, s.host, s.removal.By, s.removal.Reason)
@@ -172,15 +172,15 @@ func (k *Keeper) performStep(ctx context.Context, s step) error {
 		k.d.Log.Info("this master is being removed, and hands over to another voter")
 		return k.d.Consensus.Election.Transfer(ctx, "")
 	case finish:
-		return k.unlist(ctx, s.host, s.removal.By, s.removal.Reason, false,
-			ledger.RemoveHost{Host: s.host, Boot: s.boot, Stopped: s.removal.Stopped, Listed: true, By: s.removal.By, At: time.Now()})
+		return k.removeFromSettings(ctx, s.host, s.removal.By, s.removal.Reason, false,
+			ledger.RemoveHost{Host: s.host, Boot: s.boot, ForgetStoppedVMs: s.removal.ForgetStoppedVMs, LeavesSettings: true, By: s.removal.By, At: time.Now()})
 	}
 	return nil
 }
 
-// unlist takes a host out of the settings, with the secrets that only it uses, and revokes its
+// removeFromSettings takes a host out of the settings, with the secrets that only it uses, and revokes its
 // certificates.
-func (k *Keeper) unlist(ctx context.Context, host haven.HostID, by, reason string, dryRun bool, with ...ledger.Command) error {
+func (k *Keeper) removeFromSettings(ctx context.Context, host haven.HostID, by, reason string, dryRun bool, with ...ledger.Command) error {
 	cache, ok := k.d.Settings.Latest()
 	if !ok {
 		return fmt.Errorf("the settings are not in the ledger yet: %w", haven.ErrUnavailable)
@@ -199,7 +199,7 @@ func (k *Keeper) unlist(ctx context.Context, host haven.HostID, by, reason strin
 		reason = "remove host " + string(host)
 	}
 	_, err = k.d.Settings.Change(ctx, settings.Request{
-		Base: cache.Version, Unset: []string{section}, Origin: members.OriginRemove, With: with,
+		Base: cache.Version, Unset: []string{section}, Origin: members.OriginRemove, ExtraCommands: with,
 		RemoveSecrets: slices.DeleteFunc(cache.Settings.SecretNames(), func(name string) bool { return slices.Contains(used, name) }),
 		By:            by, Reason: reason, Admin: true, DryRun: dryRun,
 	})

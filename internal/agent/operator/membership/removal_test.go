@@ -28,8 +28,8 @@ func TestRemovalWaitsUntilItIsSafe(t *testing.T) {
 		"has a paused copy":    {has(haven.VMInfo{ID: "vm", State: haven.VMPaused}), wait, "a copy of web"},
 		"would start a copy":   {has(haven.VMInfo{ID: "vm", State: haven.VMShutOff, Autostart: true}), wait, "a copy of web"},
 		"runs an unprotected":  {has(haven.VMInfo{ID: "other", State: haven.VMRunning, Autostart: true}), finish, ""},
-		"is the only voter":    {func(_ *ledger.State, f *facts) { f.leads, f.inRaft, f.voters = true, true, 1 }, wait, "getting a vote"},
-		"leads":                {func(_ *ledger.State, f *facts) { f.leads, f.inRaft = true, true }, handOver, ""},
+		"is the only voter":    {func(_ *ledger.State, f *facts) { f.isMaster, f.inRaft, f.voters = true, true, 1 }, wait, "getting a vote"},
+		"leads":                {func(_ *ledger.State, f *facts) { f.isMaster, f.inRaft = true, true }, handOver, ""},
 		"votes":                {func(_ *ledger.State, f *facts) { f.inRaft = true }, wait, "its vote"},
 		"declares a watchdog":  {func(s *ledger.State, _ *facts) { s.Hosts["a"].Watchdog.Bound = time.Minute }, wait, "watchdog"},
 		"has not disarmed yet": {func(_ *ledger.State, f *facts) { f.report.Removable = false }, wait, "watchdog"},
@@ -43,8 +43,8 @@ func TestRemovalWaitsUntilItIsSafe(t *testing.T) {
 			rep.Boot, rep.State, rep.Removable = "a1", "sa", true
 			f := facts{report: rep, voters: 3, inventory: func(haven.HostID) haven.Inventory { return haven.Inventory{} }}
 			c.change(s, &f)
-			if got := plan(s, s.Hosts["a"], f); got.do != c.do || !strings.Contains(got.waiting, c.waiting) {
-				t.Errorf("step %d, %q; want %d, %q", got.do, got.waiting, c.do, c.waiting)
+			if got := plan(s, s.Hosts["a"], f); got.action != c.do || !strings.Contains(got.waiting, c.waiting) {
+				t.Errorf("step %d, %q; want %d, %q", got.action, got.waiting, c.do, c.waiting)
 			}
 		})
 	}
@@ -57,10 +57,10 @@ func TestListedSince(t *testing.T) {
 		{Version: 3, From: 2, Changes: []ledger.SettingChange{{Key: "hosts.b.fencing.devices.bmc.address", New: "10.1.0.2"}}},
 		{Version: 4, From: 3, Changes: []ledger.SettingChange{{Key: "fencing.action", New: "off"}}},
 	}}
-	if got := listedSince(s); got != 2 {
+	if got := hostListVersion(s); got != 2 {
 		t.Errorf("the list is that of version %d, want 2", got)
 	}
-	if s.History = s.History[2:]; listedSince(s) != 3 {
-		t.Errorf("with a short history it is that of version %d, want 3", listedSince(s))
+	if s.History = s.History[2:]; hostListVersion(s) != 3 {
+		t.Errorf("with a short history it is that of version %d, want 3", hostListVersion(s))
 	}
 }

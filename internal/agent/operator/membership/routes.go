@@ -21,12 +21,12 @@ import (
 func (k *Keeper) Routes() []api.Route {
 	return []api.Route{
 		{
-			Pattern: "POST /v1/hosts/{host}/remove", Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Serve: k.serveRemove,
+			Pattern: "POST /v1/hosts/{host}/remove", Access: api.AccessAdmin, MaxBytes: client.MaxSmallBytes, Serve: k.serveRemove,
 			Summary: "Removes a host. For a host that is alive the status is \"begun\", and the master continues by itself.",
 			Body:    client.Act{}, Answer: client.Done{}, Errors: []int{http.StatusNotFound, http.StatusConflict},
 		},
 		{
-			Pattern: "GET /v1/hosts/{host}/removal", Need: api.NeedViewer, Serve: k.serveRemoval,
+			Pattern: "GET /v1/hosts/{host}/removal", Access: api.AccessViewer, Serve: k.serveRemoval,
 			Summary: "Whether a host is a member, and what its removal waits for.", Answer: client.Removal{},
 		},
 	}
@@ -44,7 +44,7 @@ func (k *Keeper) serveRemove(ctx context.Context, c *api.Call) (any, error) {
 		return k.d.Audit.Forward(ctx, c, q)
 	}
 	id, done := haven.HostID(c.Path("host")), client.Done{Status: "done"}
-	if left := k.leftBehind(id); left != "" && !q.Cancel {
+	if left := k.leftBehindNote(id); left != "" && !q.Cancel {
 		done.Notes = []string{left}
 	}
 	begun, err := k.remove(ctx, id, q, c)
@@ -58,10 +58,10 @@ func (k *Keeper) serveRemove(ctx context.Context, c *api.Call) (any, error) {
 	return done, nil
 }
 
-// leftBehind returns a note about the VMs that would leave the cluster with a host: unprotected VMs, such
+// leftBehindNote returns a note about the VMs that would leave the cluster with a host: unprotected VMs, such
 // as templates, that are shut off there and defined nowhere else. Draining does not move them. It returns
 // "" if the master knows of none.
-func (k *Keeper) leftBehind(id haven.HostID) string {
+func (k *Keeper) leftBehindNote(id haven.HostID) string {
 	rep := k.d.Evidence.ReportOf(id)
 	if rep == nil {
 		return ""
@@ -83,14 +83,14 @@ func (k *Keeper) leftBehind(id haven.HostID) string {
 		return ""
 	}
 	return fmt.Sprintf("These templates or unprotected VMs are defined only on %s, and leave the cluster with it, even with --drain: %s. "+
-		"To keep them, copy their definitions from /etc/libvirt/qemu there.", id, plain.JoinSome(slices.Sorted(slices.Values(names)), 20))
+		"To keep them, copy their definitions from /etc/libvirt/qemu there.", id, plain.JoinAtMost(slices.Sorted(slices.Values(names)), 20))
 }
 
 // refuseForVMs returns the error for the removal of a host that has protected VMs. The message includes
 // the note from leftBehind.
 func (k *Keeper) refuseForVMs(id haven.HostID, state string, names []string, advice string) error {
 	return api.Refused("protected VMs %s on %s: %s. %s Nothing was changed",
-		state, id, plain.JoinSome(slices.Sorted(slices.Values(names)), 5), strings.TrimSpace(advice+" "+k.leftBehind(id)))
+		state, id, plain.JoinAtMost(slices.Sorted(slices.Values(names)), 5), strings.TrimSpace(advice+" "+k.leftBehindNote(id)))
 }
 
 // remove removes a host that is dead or never started, and begins to remove one that is alive.
@@ -103,7 +103,7 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 			h = *known
 		}
 		_, stopped = vmsOf(s, id)
-		gone = joinedIn(s.Settings)[id] != 0
+		gone = joinVersions(s.Settings)[id] != 0
 	})
 	listed := k.d.Hosts.Has(id)
 	managed := listed && k.d.Settings.Managed()
@@ -120,10 +120,10 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 	case managed && slices.Equal(k.d.Hosts.Hypervisors(), []haven.HostID{id}):
 		return false, api.Refused("%s is the only hypervisor: add another first, or end the cluster with 'haven reset' on each witness and then on %[1]s", id)
 	case managed && h.ID == "":
-		return false, k.unlist(ctx, id, q.By, q.Reason, false)
+		return false, k.removeFromSettings(ctx, id, q.By, q.Reason, false)
 	case managed && (alive || h.Removal != nil):
-		return true, k.begin(ctx, id, q, c, alive)
-	case managed && h.Boot != "" && !h.ConfirmedOff() && h.Released == "":
+		return true, k.beginRemoval(ctx, id, q, c, alive)
+	case managed && h.Boot != "" && !h.ConfirmedOff() && h.ReleasedBy == "":
 		if k.d.Commands.CheckConfirmation(ctx, id, client.Act{}) != nil {
 			return false, api.Refused("%s is not confirmed off and may be running, but its agent does not report. Start the agent, "+
 				"or power the host off, and repeat this command. If the agent does not start, run there: haven doctor", id)
@@ -144,17 +144,17 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 			return false, err
 		}
 	}
-	cmd := ledger.RemoveHost{Host: id, Boot: h.Boot, Stopped: q.Stopped, Listed: managed, By: q.By, At: c.At}
+	cmd := ledger.RemoveHost{Host: id, Boot: h.Boot, ForgetStoppedVMs: q.Stopped, LeavesSettings: managed, By: q.By, At: c.At}
 	if managed {
-		return false, k.unlist(ctx, id, q.By, q.Reason, false, cmd)
+		return false, k.removeFromSettings(ctx, id, q.By, q.Reason, false, cmd)
 	}
 	return false, k.d.Audit.Commit(ctx, cmd)
 }
 
-// begin records the start of a running host's removal, which RunRemovals then carries out. It refuses a
+// beginRemoval records the start of a running host's removal, which RunRemovals then carries out. It refuses a
 // removal that clearly could not finish.
-func (k *Keeper) begin(ctx context.Context, id haven.HostID, q client.Act, c *api.Call, alive bool) (err error) {
-	if err := k.unlist(ctx, id, q.By, q.Reason, true); err != nil {
+func (k *Keeper) beginRemoval(ctx context.Context, id haven.HostID, q client.Act, c *api.Call, alive bool) (err error) {
+	if err := k.removeFromSettings(ctx, id, q.By, q.Reason, true); err != nil {
 		return err
 	}
 	var running, stopped []string
@@ -165,7 +165,7 @@ func (k *Keeper) begin(ctx context.Context, id haven.HostID, q client.Act, c *ap
 			again = *h.Removal
 		}
 	})
-	mustMove := len(stopped) > 0 && !q.Stopped && !again.Stopped
+	mustMove := len(stopped) > 0 && !q.Stopped && !again.ForgetStoppedVMs
 	if mustMove && q.Drain {
 		if err := k.d.Commands.CheckDrainStopped(id); err != nil {
 			return err
@@ -183,7 +183,7 @@ func (k *Keeper) begin(ctx context.Context, id haven.HostID, q client.Act, c *ap
 	if err != nil {
 		return err
 	}
-	return k.d.Audit.Commit(ctx, ledger.SetRemoval{Host: id, On: true, Drain: q.Drain, Stopped: q.Stopped, By: q.By, Reason: q.Reason, At: c.At})
+	return k.d.Audit.Commit(ctx, ledger.SetRemoval{Host: id, On: true, Drain: q.Drain, ForgetStoppedVMs: q.Stopped, By: q.By, Reason: q.Reason, At: c.At})
 }
 
 func (k *Keeper) serveRemoval(ctx context.Context, c *api.Call) (any, error) {
@@ -211,7 +211,7 @@ func (k *Keeper) viewRemoval(id haven.HostID) client.Removal {
 		v.State = client.RemovalDone
 	case step.host == id:
 		v.State, v.Waiting = client.RemovalWaiting, step.waiting
-		if failure := k.failure.Load(); step.do != wait && failure != nil && !errors.Is(*failure, haven.ErrNotMaster) {
+		if failure := k.failure.Load(); step.action != wait && failure != nil && !errors.Is(*failure, haven.ErrNotMaster) {
 			v.Waiting = (*failure).Error()
 		}
 	}

@@ -38,14 +38,14 @@ const (
 	// host can see the result.
 	linger       = 5 * time.Second
 	leaveTimeout = 10 * time.Second
-	// drainedFor is how long the master's last list of this host's VMs is relied on. A host that was cut
+	// vmListValidFor is how long the master's last list of this host's VMs is relied on. A host that was cut
 	// off for longer may have been declared dead, and its VMs started elsewhere (P1).
-	drainedFor = 20 * time.Second
+	vmListValidFor = 20 * time.Second
 )
 
-// standing is the answer to a membership query: whether the caller is listed in the answering host's newest
+// membershipAnswer is the answer to a membership query: whether the caller is listed in the answering host's newest
 // settings.
-type standing struct {
+type membershipAnswer struct {
 	Settings ledger.Stamp `json:"settings"`
 	Listed   bool         `json:"listed"`
 	// Replaced means that the host was removed, and that another one has joined under its name.
@@ -65,14 +65,14 @@ func (k *Keeper) ServeMembershipQueries(context.Context) {
 		turns <- struct{}{}
 		running.Go(func() {
 			defer func() { _ = conn.Close(); <-turns }()
-			stamp, cfg := k.stamp(), k.d.Config.Current()
+			stamp, cfg := k.settingsStamp(), k.d.Config.Current()
 			if cfg.Version() != stamp.Version {
 				return // A version is just being applied. An older list would tell a new host that it was removed.
 			}
 			_, named := cfg.Host(from)
 			replaced := named && k.revokedByRemoval(conn)
 			_ = conn.SetDeadline(time.Now().Add(askTimeout))
-			_ = json.NewEncoder(conn).Encode(standing{Settings: stamp, Listed: named && !replaced, Replaced: replaced}) // After an error, the host asks again.
+			_ = json.NewEncoder(conn).Encode(membershipAnswer{Settings: stamp, Listed: named && !replaced, Replaced: replaced}) // After an error, the host asks again.
 		})
 	}
 }
@@ -106,13 +106,13 @@ func (k *Keeper) WatchMembership(ctx context.Context) error {
 			continue
 		}
 		if !managed { // The settings may have moved into the ledger, and this host may have lost its cached copy.
-			k.pull(ctx, last)
+			k.pullSettings(ctx, last)
 			quiet = time.Now()
 			continue
 		}
-		answer, err := k.ask(ctx, last)
+		answer, err := k.queryMembership(ctx, last)
 		switch {
-		case err != nil || !answer.Settings.After(k.stamp()):
+		case err != nil || !answer.Settings.After(k.settingsStamp()):
 		case answer.Replaced:
 			// Stop at once and announce nothing: a departure in gossip or in a heartbeat would be attributed to the
 			// new host of this name.
@@ -123,19 +123,19 @@ func (k *Keeper) WatchMembership(ctx context.Context) error {
 			k.leave(ctx, last, answer.Settings)
 			return ErrRemoved
 		default:
-			k.pull(ctx, last)
+			k.pullSettings(ctx, last)
 		}
 	}
 	return nil
 }
 
-func (k *Keeper) pull(ctx context.Context, from haven.HostID) {
+func (k *Keeper) pullSettings(ctx context.Context, from haven.HostID) {
 	if err := k.d.Settings.Pull(ctx, from); err != nil {
 		k.d.Log.Debug("newer settings could not be fetched", "from", from, "error", err)
 	}
 }
 
-func (k *Keeper) stamp() ledger.Stamp { return k.d.Settings.State().Runs.Stamp }
+func (k *Keeper) settingsStamp() ledger.Stamp { return k.d.Settings.State().Runs.Stamp }
 
 // hostAfter returns the next other host in name order, preferring hosts that are alive in gossip.
 func (k *Keeper) hostAfter(last haven.HostID) haven.HostID {
@@ -153,7 +153,7 @@ func (k *Keeper) hostAfter(last haven.HostID) haven.HostID {
 	return hosts[i%len(hosts)]
 }
 
-func (k *Keeper) ask(ctx context.Context, host haven.HostID) (answer standing, err error) {
+func (k *Keeper) queryMembership(ctx context.Context, host haven.HostID) (answer membershipAnswer, err error) {
 	addr, ok := k.d.Hosts.APIAddress(host)
 	if !ok {
 		return answer, haven.ErrNotFound
@@ -177,10 +177,10 @@ func (k *Keeper) leave(ctx context.Context, from haven.HostID, settings ledger.S
 	k.d.Log.Warn("this host was removed from the cluster", "told_by", from, "settings_version", settings.Version)
 	limited, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	if k.d.Reporter.Drained() && time.Since(k.d.Evidence.LastAck().At) < drainedFor {
-		k.d.GiveBack(limited)
+	if k.d.Reporter.Drained() && time.Since(k.d.Evidence.LastAck().At) < vmListValidFor {
+		k.d.RestoreAutostarts(limited)
 	}
-	if err := k.d.Reporter.LeaveForGood(limited); err != nil {
+	if err := k.d.Reporter.LeaveAfterRemoval(limited); err != nil {
 		k.d.Log.Error("this host did not leave the cluster cleanly", "error", err)
 	}
 	k.removed.Store(true)

@@ -40,7 +40,7 @@ func eachHost(hosts []haven.HostID, ask func(i int, id haven.HostID) error) erro
 	}
 	var problems []string
 	for _, text := range slices.Sorted(maps.Keys(affected)) {
-		problems = append(problems, plain.JoinSome(affected[text], maxNamed)+": "+text)
+		problems = append(problems, plain.JoinAtMost(affected[text], maxNamed)+": "+text)
 	}
 	if len(problems) == 0 {
 		return nil
@@ -101,9 +101,9 @@ func (su *Setup) inspect(ctx context.Context, id haven.HostID, q peer.NFSInspect
 	return found, callError(err)
 }
 
-// question returns a request that asks the NFS server about all addresses that fencing host id would
+// inspectRequest returns a request that asks the NFS server about all addresses that fencing host id would
 // block.
-func (p *plan) question(id haven.HostID, hostKey string) peer.NFSInspectRequest {
+func (p *plan) inspectRequest(id haven.HostID, hostKey string) peer.NFSInspectRequest {
 	return peer.NFSInspectRequest{Server: p.server, HostKey: hostKey, Addresses: append(p.storageAddresses(id), p.cfg.Hosts[id].Address)}
 }
 
@@ -111,7 +111,7 @@ func (p *plan) question(id haven.HostID, hostKey string) peer.NFSInspectRequest 
 // checkView.
 func (su *Setup) verify(ctx context.Context, p *plan, hostKey string) error {
 	return eachHost(p.hosts, func(_ int, id haven.HostID) error {
-		found, err := su.inspect(ctx, id, p.question(id, hostKey))
+		found, err := su.inspect(ctx, id, p.inspectRequest(id, hostKey))
 		if err != nil {
 			return err
 		}
@@ -126,7 +126,7 @@ func (su *Setup) verifyWitnesses(ctx context.Context, p *plan, hostKey string) e
 	defer cancel()
 	witnesses := slices.DeleteFunc(p.cfg.HostIDs(), func(id haven.HostID) bool { return slices.Contains(p.hosts, id) })
 	return eachHost(witnesses, func(_ int, id haven.HostID) error {
-		_, err := su.inspect(ctx, id, p.question(p.hosts[0], hostKey))
+		_, err := su.inspect(ctx, id, p.inspectRequest(p.hosts[0], hostKey))
 		if err != nil && ctx.Err() != nil {
 			return fmt.Errorf("no answer from %s; check the route and the firewall", p.server)
 		}

@@ -65,7 +65,7 @@ func (su *Setup) ServeInspect(ctx context.Context, _ haven.HostID, q peer.NFSIns
 		return peer.NFSInspection{Problem: "the cluster's SSH key has not arrived there; see 'haven config show'"}, nil
 	}
 	server := sshcall.Server{Net: su.d.Machine.Net, Address: q.Server, Fingerprint: q.HostKey}
-	out, err := server.Run(ctx, key, "inspect "+strings.Join(texts(q.Addresses), " "))
+	out, err := server.Run(ctx, key, "inspect "+strings.Join(sortedStrings(q.Addresses), " "))
 	last := out[strings.LastIndexByte(out, '\n')+1:] // Root's shell may print something first.
 	if err != nil {
 		found.Problem, found.KeyRefused = plain.Error(err), errors.Is(err, sshcall.ErrKeyRefused)
@@ -142,8 +142,8 @@ func within(path, dir string) bool {
 	return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/")
 }
 
-// texts returns the values as sorted strings, each once.
-func texts[T fmt.Stringer](values []T) (all []string) {
+// sortedStrings returns the values as sorted strings, each once.
+func sortedStrings[T fmt.Stringer](values []T) (all []string) {
 	for _, v := range values {
 		all = append(all, v.String())
 	}

@@ -47,7 +47,7 @@ func (s survey) chooseServer(given netip.Addr) (netip.Addr, error) {
 			servers = append(servers, m.Server)
 		}
 	}
-	switch names := texts(servers); {
+	switch names := sortedStrings(servers); {
 	case len(names) == 0:
 		return given, errors.New("no hypervisor has a writable NFS mount; mount the export on all of them first")
 	case slices.Contains(servers, given):
@@ -126,7 +126,7 @@ func (p *plan) checkAddresses(s survey) error {
 		if absent := s[id].Absent; len(absent) > 0 {
 			kept := slices.DeleteFunc(p.storageAddresses(id), func(a netip.Addr) bool { return slices.Contains(absent, a) })
 			return fmt.Errorf("%s does not have the storage address %s, so a denial could hit another machine; first run 'haven config set storage_addresses=%s --host %[1]s'",
-				id, plain.Join(texts(absent)), strings.Join(texts(kept), ","))
+				id, plain.Join(sortedStrings(absent)), strings.Join(sortedStrings(kept), ","))
 		}
 	}
 	return nil
@@ -143,7 +143,7 @@ func (p *plan) checkStillCovered() error {
 			return slices.ContainsFunc(p.mounts[id], func(m peer.NFSMount) bool { return m.Point == dir })
 		})
 		return fmt.Errorf("fence device %s covers %s, which is not mounted from %s on %s; mount it there, or remove it from fencing.devices.%[1]s.covers.paths",
-			name, dir, p.server.Addr(), plain.JoinSome(lacking, maxNamed))
+			name, dir, p.server.Addr(), plain.JoinAtMost(lacking, maxNamed))
 	}
 	return nil
 }
@@ -187,10 +187,10 @@ func (p *plan) warnOfLimits() {
 		}
 	}
 	if len(old) > 0 {
-		p.warnings = append(p.warnings, "with NFSv3 or 4.0, a denied host gets no VMs until it reboots; mount with vers=4.2 on "+plain.Some(old, maxNamed))
+		p.warnings = append(p.warnings, "with NFSv3 or 4.0, a denied host gets no VMs until it reboots; mount with vers=4.2 on "+plain.ListAtMost(old, maxNamed))
 	}
 	if len(passive) > 0 {
-		p.warnings = append(p.warnings, "Haven does not deny "+plain.Some(passive, maxNamed)+" until you set fencing.action to off or reboot")
+		p.warnings = append(p.warnings, "Haven does not deny "+plain.ListAtMost(passive, maxNamed)+" until you set fencing.action to off or reboot")
 	}
 	if len(p.cfg.Hosts) == 2 && !slices.ContainsFunc(p.cfg.Heartbeat.Stores, func(s config.Store) bool { return !p.covers(s.Path) }) {
 		p.warnings = append(p.warnings, "with two hosts, a denied one cannot become the master if the other fails; add a store on other storage with 'haven store add'")
@@ -281,10 +281,10 @@ func (p *plan) hostSettings() map[string]string {
 		h := p.cfg.Hosts[id]
 		elsewhere := slices.DeleteFunc(slices.Clone(h.CheckedNFSMounts), func(m config.NFSMount) bool { return m.Server == p.server.Addr() })
 		if mounts := slices.Concat(elsewhere, p.checked[i]); len(mounts) > 0 {
-			set[config.HostKey(id, "checked_nfs_mounts")] = yamlList(texts(mounts))
+			set[config.HostKey(id, "checked_nfs_mounts")] = yamlList(sortedStrings(mounts))
 		}
 		if !slices.Contains(h.StorageAddresses, p.source(id)) {
-			set[config.HostKey(id, "storage_addresses")] = yamlList(texts(p.storageAddresses(id)))
+			set[config.HostKey(id, "storage_addresses")] = yamlList(sortedStrings(p.storageAddresses(id)))
 		}
 	}
 	return set
@@ -323,9 +323,9 @@ func (p *plan) serverName() string {
 }
 
 func (p *plan) view(hostKey string) client.NFSFencing {
-	v := client.NFSFencing{Server: p.serverName(), HostKey: hostKey, Networks: texts(p.networks), Paths: p.paths, Warnings: p.warnings}
+	v := client.NFSFencing{Server: p.serverName(), HostKey: hostKey, Networks: sortedStrings(p.networks), Paths: p.paths, Warnings: p.warnings}
 	for _, id := range p.hosts {
-		v.Hosts = append(v.Hosts, client.NFSHost{Host: id, Addresses: texts(p.storageAddresses(id))})
+		v.Hosts = append(v.Hosts, client.NFSHost{Host: id, Addresses: sortedStrings(p.storageAddresses(id))})
 	}
 	return v
 }

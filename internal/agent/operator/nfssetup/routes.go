@@ -18,15 +18,15 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// level is the ledger level that the set-up requires. From this level on, no host can be downgraded to a
+// minLedgerLevel is the ledger level that the set-up requires. From this level on, no host can be downgraded to a
 // version that would reject the new fence device's settings.
-const level = 6
+const minLedgerLevel = 6
 
 // Routes returns the operator routes.
 func (su *Setup) Routes() []api.Route {
 	route := func(path, summary string, do step) api.Route {
 		return api.Route{
-			Pattern: "POST " + path, Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Serve: su.atMaster(do),
+			Pattern: "POST " + path, Access: api.AccessAdmin, MaxBytes: client.MaxSmallBytes, Serve: su.atMaster(do),
 			Summary: summary, Body: client.NFSAct{}, Answer: client.NFSFencing{}, Errors: []int{http.StatusConflict},
 		}
 	}
@@ -39,9 +39,9 @@ func (su *Setup) Routes() []api.Route {
 // request is an operator's request, with what the master has found out for it.
 type request struct {
 	client.NFSAct
-	plan   *plan
-	shown  string           // the fingerprint of the SSH host key that the server presented
-	change settings.Request // the change of the settings, which the step fills in
+	plan             *plan
+	presentedHostKey string           // the fingerprint of the SSH host key that the server presented
+	change           settings.Request // the change of the settings, which the step fills in
 }
 
 // step carries out a request, and reports whether it changed the settings.
@@ -89,8 +89,8 @@ func (su *Setup) prepare(ctx context.Context, act client.NFSAct) (q request, err
 	switch {
 	case !su.d.Settings.Managed():
 		return q, refuse(errors.New("this cluster keeps its settings in each host's haven.yaml, so it cannot store a key; run 'haven config adopt' first"))
-	case su.d.Ledger.Level() < level:
-		return q, refuse(fmt.Errorf("this needs ledger level %d; finish the upgrade first, as 'haven status' describes", level))
+	case su.d.Ledger.Level() < minLedgerLevel:
+		return q, refuse(fmt.Errorf("this needs ledger level %d; finish the upgrade first, as 'haven status' describes", minLedgerLevel))
 	}
 	q = request{NFSAct: act, change: su.newChange(act.By, act.Reason)}
 	q.change.DryRun = act.DryRun
@@ -101,7 +101,7 @@ func (su *Setup) prepare(ctx context.Context, act client.NFSAct) (q request, err
 	if err != nil {
 		return q, refuse(fmt.Errorf("%s: %w", q.plan.hosts[0], err))
 	}
-	q.shown = found.HostKey
+	q.presentedHostKey = found.HostKey
 	return q, nil
 }
 
@@ -129,7 +129,7 @@ func (su *Setup) planFor(ctx context.Context, given netip.AddrPort) (*plan, erro
 
 // setUp makes the cluster's key, unless it has one.
 func (su *Setup) setUp(ctx context.Context, q request) (view client.NFSFencing, changed bool, err error) {
-	view = q.plan.view(q.shown)
+	view = q.plan.view(q.presentedHostKey)
 	key, missing := su.key()
 	if missing != nil {
 		if q.DryRun {
@@ -154,8 +154,8 @@ func (su *Setup) enable(ctx context.Context, q request) (view client.NFSFencing,
 		return view, false, api.BadRequest(errors.New("host_key: give the fingerprint that 'haven nfs authorize' printed on the server"))
 	case missing != nil:
 		return view, false, refuse(errors.New("the cluster has no SSH key yet; run 'haven nfs setup' first"))
-	case q.HostKey != q.shown:
-		other := &sshcall.HostKeyError{Server: q.plan.server.Addr(), Got: q.shown, Want: q.HostKey}
+	case q.HostKey != q.presentedHostKey:
+		other := &sshcall.HostKeyError{Server: q.plan.server.Addr(), Got: q.presentedHostKey, Want: q.HostKey}
 		return view, false, refuse(fmt.Errorf("%w; if 'haven nfs authorize' printed the latter, it ran on another machine than the one at this address", other))
 	}
 	if err := su.verify(ctx, q.plan, q.HostKey); err != nil {
@@ -166,7 +166,7 @@ func (su *Setup) enable(ctx context.Context, q request) (view client.NFSFencing,
 	}
 	q.change.Set = q.plan.settings(q.HostKey)
 	result, err := su.d.Settings.Change(ctx, q.change)
-	view = q.plan.view(q.shown)
+	view = q.plan.view(q.presentedHostKey)
 	view.Settings = &result
 	return view, result.Committed, err
 }

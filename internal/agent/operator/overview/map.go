@@ -26,8 +26,8 @@ type mapFacts struct {
 	access map[haven.HostID][]client.MapPath
 	// off holds the hosts that are confirmed off.
 	off map[haven.HostID]bool
-	// from has the last host of each VM that is down or starting, or that was restarted recently.
-	from map[haven.VMID]haven.HostID
+	// previousHost has the last host of each VM that is down or starting, or that was restarted recently.
+	previousHost map[haven.VMID]haven.HostID
 	// stopped holds the VMs that silent hosts had defined, but not running, when they last reported.
 	stopped map[placedVM]bool
 }
@@ -48,7 +48,7 @@ func (o *Overview) clusterMap(stale bool) client.Map {
 func (o *Overview) mapFacts() mapFacts {
 	f := mapFacts{
 		hosts: o.d.Views.Hosts(), vms: o.d.Views.VMs(), stores: []string{}, access: map[haven.HostID][]client.MapPath{},
-		off: map[haven.HostID]bool{}, from: map[haven.VMID]haven.HostID{}, stopped: map[placedVM]bool{},
+		off: map[haven.HostID]bool{}, previousHost: map[haven.VMID]haven.HostID{}, stopped: map[placedVM]bool{},
 	}
 	for _, s := range o.stores() {
 		f.stores = append(f.stores, s.Store)
@@ -63,7 +63,7 @@ func (o *Overview) mapFacts() mapFacts {
 		}
 		for id, vm := range s.VMs {
 			if host := previousHost(vm, now); host != "" {
-				f.from[id] = host
+				f.previousHost[id] = host
 			}
 		}
 	})
@@ -152,7 +152,7 @@ func placeVMs(hosts []client.MapHost, f mapFacts) {
 	for i := range f.vms {
 		vm := &f.vms[i]
 		on := byName[vm.Owner]
-		if last := byName[f.from[vm.VM]]; last != nil && vm.Phase == string(ledger.PhaseFreed) {
+		if last := byName[f.previousHost[vm.VM]]; last != nil && vm.Phase == string(ledger.PhaseFreed) {
 			on = last // Its owner may be a host on which a start failed.
 		}
 		if on == nil {
@@ -180,7 +180,7 @@ func mapVM(vm *client.VM, on *client.MapHost, f mapFacts) client.MapVM {
 	if t.Hold != "" {
 		t.Why = plain.Sentence(plain.VMHoldTitle(t.Hold))
 	}
-	if from := f.from[vm.VM]; from != on.Host {
+	if from := f.previousHost[vm.VM]; from != on.Host {
 		t.From = from
 	}
 	if m := vm.Migration; m != nil && m.Result == "" && t.State == client.RunMigrating {

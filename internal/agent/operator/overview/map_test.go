@@ -46,7 +46,7 @@ func TestVMsOnTheMap(t *testing.T) {
 		suspect.Verdict = haven.VerdictSuspect
 		m := buildMap(mapFacts{
 			hosts: []client.Host{healthy("up"), suspect, healthy("off")}, vms: tt.vms, off: map[haven.HostID]bool{"off": true},
-			from: map[haven.VMID]haven.HostID{"": tt.from}, stopped: map[placedVM]bool{{host: tt.on}: tt.stopped},
+			previousHost: map[haven.VMID]haven.HostID{"": tt.from}, stopped: map[placedVM]bool{{host: tt.on}: tt.stopped},
 		})
 		for _, h := range m.Hosts {
 			if h.Host == tt.on && (len(h.VMs) != 1 || h.VMs[0] != tt.want) || h.Host != tt.on && len(h.VMs) > 0 {

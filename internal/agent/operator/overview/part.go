@@ -52,24 +52,24 @@ func New(d Deps) *Overview { return &Overview{d: &d} }
 func (o *Overview) Routes() []api.Route {
 	return []api.Route{
 		{
-			Pattern: "GET " + client.PathMap, Need: api.NeedViewer, Answer: client.Map{},
+			Pattern: "GET " + client.PathMap, Access: api.AccessViewer, Answer: client.Map{},
 			Summary: "Returns every host with its paths and VMs, in a form that is small enough to poll.",
 			Serve:   o.d.Audit.AtMaster(func(stale bool) (any, error) { return o.clusterMap(stale), nil }),
 		},
 		{
-			Pattern: "GET /v1/hosts/{host}/what-if", Need: api.NeedViewer, Answer: client.WhatIf{}, Serve: o.serveWhatIf,
+			Pattern: "GET /v1/hosts/{host}/what-if", Access: api.AccessViewer, Answer: client.WhatIf{}, Serve: o.serveWhatIf,
 			Summary: "Predicts a hang, a power loss and a loss of mains on one hypervisor. It changes nothing and contacts no BMC.",
 			Errors:  []int{http.StatusNotFound, http.StatusConflict},
 		},
 		{
-			Pattern: "GET " + client.PathStores, Need: api.NeedViewer, Answer: []client.Store{}, Key: "store",
+			Pattern: "GET " + client.PathStores, Access: api.AccessViewer, Answer: []client.Store{}, Key: "store",
 			Summary: "Lists the heartbeat stores, with the state and latency that each host last reported.",
 			Serve:   o.d.Audit.AtMaster(func(bool) (any, error) { return o.stores(), nil }),
 		},
 		{
-			Pattern: "GET " + client.PathDowntime, Need: api.NeedViewer, Answer: client.Downtime{}, Errors: []int{http.StatusNotFound, http.StatusConflict},
+			Pattern: "GET " + client.PathDowntime, Access: api.AccessViewer, Answer: client.Downtime{}, Errors: []int{http.StatusNotFound, http.StatusConflict},
 			Summary: "Returns the latest outages of each protected VM.",
-			Query:   []api.Param{{Name: "vm", About: "Only this VM, by name or UUID.", Example: "web-01"}},
+			Query:   []api.Param{{Name: "vm", Description: "Only this VM, by name or UUID.", Example: "web-01"}},
 			Serve: func(ctx context.Context, c *api.Call) (any, error) {
 				return o.d.Audit.AtMaster(func(bool) (any, error) { return o.downtime(c.Query("vm")) })(ctx, c)
 			},

@@ -27,7 +27,7 @@ func (o *Overview) stores() []client.Store {
 			snap = snaps[i]
 		}
 		for i, id := range hosts {
-			if rep := o.d.Evidence.ReportOf(id); rep != nil && time.Since(rep.At) <= o.d.Hosts.ConnectedFor() {
+			if rep := o.d.Evidence.ReportOf(id); rep != nil && time.Since(rep.At) <= o.d.Hosts.ConnectedTimeout() {
 				s.Hosts[i] = reportedAccess(rep.Observer.Stores, conf.Name, cfg.Heartbeat.Interval)
 			} else {
 				s.Hosts[i] = observedAccess(snap.Host(id))
@@ -51,9 +51,9 @@ func reportedAccess(views []peer.StoreView, store string, interval time.Duration
 	switch {
 	case v.Hung:
 		return client.StoreHost{State: client.PathDown, Text: "Not responding"}
-	case v.OwnBack == haven.No:
+	case v.OwnReadBack == haven.No:
 		return client.StoreHost{State: client.PathDown, Text: storeFailure(v)}
-	case v.OwnBack == haven.Unknown:
+	case v.OwnReadBack == haven.Unknown:
 		h.State, h.Text = client.PathUnknown, "Not checked yet"
 	case max(v.ReadMicros, v.WriteMicros) > interval.Microseconds():
 		h.State, h.Text = client.PathWarn, "Slow"

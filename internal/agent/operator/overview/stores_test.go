@@ -16,7 +16,7 @@ func TestFailedStoreShowsItsCauseAndOneStep(t *testing.T) {
 		{chain + "no such file or directory: " + storagebeat.ErrNoIdentity.Error(), "the store is not there, so its storage may not be mounted"},
 		{"", "the host cannot read back its heartbeat"},
 	} {
-		got := reportedAccess([]peer.StoreView{{Store: "nfs1", OwnBack: haven.No, Why: tt.why}}, "nfs1", time.Second).Text
+		got := reportedAccess([]peer.StoreView{{Store: "nfs1", OwnReadBack: haven.No, Why: tt.why}}, "nfs1", time.Second).Text
 		if want := "Not working: " + tt.cause + ". Run on this host: haven store check nfs1"; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}

@@ -28,9 +28,9 @@ func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
 	if master, ok := o.d.Consensus.Master(); ok && master != o.d.Host && c.From == "" {
 		var answer json.RawMessage
 		err := o.d.Client.Get(ctx, master, c.URI(), &answer)
-		return answer, client.ExplainOlder(err, "the master "+string(master))
+		return answer, client.ExplainOlderAgent(err, "the master "+string(master))
 	}
-	if err := o.inService(host); err != nil {
+	if err := o.checkInService(host); err != nil {
 		return nil, err
 	}
 	f, err := o.d.Planner.PredictFailure(ctx, []haven.HostID{host}, false)
@@ -41,8 +41,8 @@ func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
 	return f.WhatIf(views.VMsOf(all, host), vmNames(all), o.platformProblem(host)), nil
 }
 
-// inService refuses a host whose failure cannot be simulated, because it is not up.
-func (o *Overview) inService(host haven.HostID) (err error) {
+// checkInService refuses a host whose failure cannot be simulated, because it is not up.
+func (o *Overview) checkInService(host haven.HostID) (err error) {
 	o.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		switch h := s.Hosts[host]; {
 		case !o.d.Consensus.IsMaster():

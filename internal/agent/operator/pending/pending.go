@@ -68,9 +68,9 @@ func (q *Queue) All() []ledger.Act {
 	return slices.Clone(q.acts)
 }
 
-// Recorded removes an entry that a master has recorded. If the queued entry's outcome has changed
+// RemoveRecorded removes an entry that a master has recorded. If the queued entry's outcome has changed
 // meanwhile, it stays, so that the new outcome is recorded too.
-func (q *Queue) Recorded(act ledger.Act) error {
+func (q *Queue) RemoveRecorded(act ledger.Act) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	i := q.find(act)

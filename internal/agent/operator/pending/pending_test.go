@@ -29,8 +29,8 @@ func TestSurvivesRestart(t *testing.T) {
 	must(t, q.Put(act(1, ledger.OutcomeDone)))
 	must(t, q.Put(act(2, ledger.OutcomeBegun)))
 	must(t, q.Put(act(2, ledger.OutcomeFailed)))
-	must(t, q.Recorded(act(1, ledger.OutcomeDone)))
-	must(t, q.Recorded(act(2, ledger.OutcomeBegun))) // Its end is still to be recorded.
+	must(t, q.RemoveRecorded(act(1, ledger.OutcomeDone)))
+	must(t, q.RemoveRecorded(act(2, ledger.OutcomeBegun))) // Its end is still to be recorded.
 	q, err = pending.Open(path)
 	must(t, err)
 	if got := q.All(); !slices.Equal(got, []ledger.Act{act(2, ledger.OutcomeFailed)}) {

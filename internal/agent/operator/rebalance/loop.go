@@ -16,9 +16,9 @@ const (
 	// one.
 	idleInterval, runInterval = 5 * time.Second, time.Second
 	// proposeInterval is the least time between two proposals that are computed in the background. The
-	// interval is also at least proposeIdle times as long as the last computation took.
-	proposeInterval = 15 * time.Second
-	proposeIdle     = 50
+	// interval is also at least proposePauseFactor times as long as the last computation took.
+	proposeInterval    = 15 * time.Second
+	proposePauseFactor = 50
 )
 
 // obstacle records why a planned migration failed its latest check. run is the number of the rebalance, and
@@ -99,9 +99,9 @@ func (b *Balancer) step(ctx context.Context, t *termState) ledger.Command {
 	case run.Next() != nil || mode == config.RebalanceOff || in.Now.Before(t.proposeAt):
 		return nil
 	}
-	defer func() { t.proposeAt = in.Now.Add(max(proposeInterval, proposeIdle*time.Since(in.Now))) }()
+	defer func() { t.proposeAt = in.Now.Add(max(proposeInterval, proposePauseFactor*time.Since(in.Now))) }()
 	if p, err := b.propose(ctx, t.term); err == nil && due && mode == config.RebalanceAuto {
-		if moves := p.automatic(); len(moves) > 0 {
+		if moves := p.automaticMoves(); len(moves) > 0 {
 			return ledger.BeginRebalance{N: run.N + 1, At: time.Now(), Moves: moves}
 		}
 	}
@@ -110,21 +110,21 @@ func (b *Balancer) step(ctx context.Context, t *termState) ledger.Command {
 
 // approve checks the next move against the cluster as it is now. It returns nil if the move must wait.
 func (b *Balancer) approve(m *master.Term, run *ledger.Rebalance) ledger.Command {
-	p, next := b.gather(m), run.Next()
+	p, next := b.gatherInput(m), run.Next()
 	err := p.blocked
 	if err == nil {
 		err = p.input.CheckMove(vmrestart.Move{VM: next.VM, From: next.From, To: next.To, Goal: vmrestart.MoveGoal(next.Goal)})
 	}
 	if err != nil {
-		b.obstacle.Store(&obstacle{run: run.N, move: run.Done, why: err.Error()})
+		b.obstacle.Store(&obstacle{run: run.N, move: run.MovesDone, why: err.Error()})
 		return nil
 	}
 	b.obstacle.Store(nil)
-	return ledger.ApproveRebalance{N: run.N, Move: run.Done, Term: m.Term, At: time.Now()}
+	return ledger.ApproveRebalance{N: run.N, Move: run.MovesDone, Term: m.Term, At: time.Now()}
 }
 
 func (b *Balancer) obstacleOf(run *ledger.Rebalance) string {
-	if o := b.obstacle.Load(); o != nil && o.run == run.N && o.move == run.Done {
+	if o := b.obstacle.Load(); o != nil && o.run == run.N && o.move == run.MovesDone {
 		return o.why
 	}
 	return ""

@@ -27,27 +27,27 @@ const checkBudget = 4 * time.Second
 // proposal is a list of migrations that would improve the placement of VMs, with the input from which it
 // was computed. It is immutable once it is published.
 type proposal struct {
-	term      *master.Term
-	after     int // the number of the latest run
-	keepUntil time.Time
+	term          *master.Term
+	lastRunNumber int // the number of the latest run
+	keepUntil     time.Time
 
-	input     vmrestart.Balance
-	blocked   error
-	failed    []string // the VMs that are left out after a failed migration
-	moves     []ledger.RebalanceMove
-	remaining []string
+	input              vmrestart.Balance
+	blocked            error
+	failedVMs          []string // the VMs that are left out after a failed migration
+	moves              []ledger.RebalanceMove
+	unresolvedProblems []string
 }
 
-// gather returns a proposal without moves. It has either the input for planning or, in blocked, the reason
+// gatherInput returns a proposal without moves. It has either the input for planning or, in blocked, the reason
 // why nothing can be planned now.
-func (b *Balancer) gather(m *master.Term) *proposal {
+func (b *Balancer) gatherInput(m *master.Term) *proposal {
 	p := &proposal{term: m}
 	// Until a host has reported, it would seem to have no room for a failover.
-	collecting := time.Since(m.ReadyAt) < b.d.Hosts.ConnectedFor()
+	collecting := time.Since(m.ReadyAt) < b.d.Hosts.ConnectedTimeout()
 	in, reports := b.d.Master.CurrentInput(m)
 	cfg := b.d.Master.RecoveryConfig()
 	b.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
-		if p.after, p.blocked = s.Rebalance.Number(), recovery.CheckQuiet(s); p.blocked != nil {
+		if p.lastRunNumber, p.blocked = s.Rebalance.Number(), recovery.CheckRebalanceAllowed(s); p.blocked != nil {
 			return
 		}
 		if collecting {
@@ -62,7 +62,7 @@ func (b *Balancer) gather(m *master.Term) *proposal {
 				return
 			}
 			if recovery.RebalanceFailed(s, s.VMs[vm.ID], in.Now) {
-				p.failed = append(p.failed, vm.Name)
+				p.failedVMs = append(p.failedVMs, vm.Name)
 			}
 		}
 		hostcheck.Restrict(&o, s, assessed)
@@ -79,11 +79,11 @@ func (b *Balancer) propose(ctx context.Context, m *master.Term) (*proposal, erro
 	case <-ctx.Done():
 		return nil, fmt.Errorf("the master is busy with another proposal; try again: %w", haven.ErrUnavailable)
 	}
-	begun, last := time.Now(), b.cached(m, b.currentRun())
+	begun, last := time.Now(), b.cachedProposal(m, b.currentRun())
 	if last != nil && begun.Before(last.keepUntil) {
 		return last, nil
 	}
-	p := b.search(m, last)
+	p := b.computeProposal(m, last)
 	cost := time.Since(begun)
 	// Ask the hosts whether the proposed VMs can migrate. New answers may rule out a move, so search again
 	// until all proposed VMs have been checked.
@@ -91,7 +91,7 @@ func (b *Balancer) propose(ctx context.Context, m *master.Term) (*proposal, erro
 	defer cancel()
 	for b.d.Master.CheckMigrations(ctx, recovery.MigrationCheckLasts, p.movesVM) > 0 {
 		again := time.Now()
-		p = b.search(m, p)
+		p = b.computeProposal(m, p)
 		cost += time.Since(again)
 	}
 	p.keepUntil = time.Now().Add(reuseFactor * cost)
@@ -104,22 +104,22 @@ func (p *proposal) movesVM(_ *ledger.State, _ haven.HostID, id haven.VMID) bool 
 	return slices.ContainsFunc(p.moves, func(m ledger.RebalanceMove) bool { return m.VM == id })
 }
 
-// search makes a proposal. It takes the moves of last, which may be nil, if the input is the same.
-func (b *Balancer) search(m *master.Term, last *proposal) *proposal {
-	p := b.gather(m)
+// computeProposal makes a proposal. It takes the moves of last, which may be nil, if the input is the same.
+func (b *Balancer) computeProposal(m *master.Term, last *proposal) *proposal {
+	p := b.gatherInput(m)
 	switch {
 	case p.blocked != nil:
 	case last != nil && reflect.DeepEqual(last.input, p.input):
-		p.moves, p.remaining = last.moves, last.remaining
+		p.moves, p.unresolvedProblems = last.moves, last.unresolvedProblems
 	default:
-		p.moves, p.remaining = plan(p.input)
+		p.moves, p.unresolvedProblems = plan(p.input)
 	}
 	return p
 }
 
-// cached returns the latest proposal, unless another term or run has begun since.
-func (b *Balancer) cached(m *master.Term, run *ledger.Rebalance) *proposal {
-	if p := b.latest.Load(); p != nil && p.term == m && p.after == run.Number() {
+// cachedProposal returns the latest proposal, unless another term or run has begun since.
+func (b *Balancer) cachedProposal(m *master.Term, run *ledger.Rebalance) *proposal {
+	if p := b.latest.Load(); p != nil && p.term == m && p.lastRunNumber == run.Number() {
 		return p
 	}
 	return nil
@@ -134,8 +134,8 @@ func plan(input vmrestart.Balance) (moves []ledger.RebalanceMove, remaining []st
 	return moves, found.Remaining
 }
 
-// automatic returns the moves of an automatic run, which leaves alone the VMs that migrated recently.
-func (p *proposal) automatic() []ledger.RebalanceMove {
+// automaticMoves returns the moves of an automatic run, which leaves alone the VMs that migrated recently.
+func (p *proposal) automaticMoves() []ledger.RebalanceMove {
 	if len(p.moves) == 0 {
 		return nil
 	}

@@ -19,23 +19,23 @@ const proposalTimeout = 7 * time.Second
 func (b *Balancer) Routes() []api.Route {
 	return []api.Route{
 		{
-			Pattern: "GET " + client.PathRebalance, Need: api.NeedViewer, Serve: b.serveView,
+			Pattern: "GET " + client.PathRebalance, Access: api.AccessViewer, Serve: b.serveView,
 			Summary: "Returns the migrations that would improve the placement of VMs, and the latest rebalance.", Answer: client.Rebalance{},
 		},
 		{
-			Pattern: "POST " + client.PathRebalance, Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: b.serveStart,
+			Pattern: "POST " + client.PathRebalance, Access: api.AccessOperator, MaxBytes: client.MaxSmallBytes, Serve: b.serveStart,
 			Summary: "Starts the proposed migrations, if there are any. The master makes them one at a time.",
 			Body:    client.RebalanceAct{}, Answer: client.Rebalance{}, Errors: []int{http.StatusConflict},
 		},
 		{
-			Pattern: "POST " + client.PathRebalanceCancel, Need: api.NeedOperator, MaxBytes: client.MaxSmallBytes, Serve: b.serveCancel,
+			Pattern: "POST " + client.PathRebalanceCancel, Access: api.AccessOperator, MaxBytes: client.MaxSmallBytes, Serve: b.serveCancel,
 			Summary: "Cancels the rebalance and its current migration.", Body: client.Act{}, Answer: client.Done{}, Errors: []int{http.StatusConflict},
 		},
 	}
 }
 
-// state returns the latest run and, unless that is still going, the proposal.
-func (b *Balancer) state(ctx context.Context) (*ledger.Rebalance, *proposal, error) {
+// runAndProposal returns the latest run and, unless that is still going, the proposal.
+func (b *Balancer) runAndProposal(ctx context.Context) (*ledger.Rebalance, *proposal, error) {
 	m, run := b.readyTerm(), b.currentRun()
 	switch {
 	case m == nil:
@@ -49,7 +49,7 @@ func (b *Balancer) state(ctx context.Context) (*ledger.Rebalance, *proposal, err
 
 func (b *Balancer) serveView(ctx context.Context, c *api.Call) (any, error) {
 	return b.d.Audit.AtMasterWithin(proposalTimeout, func(bool) (any, error) {
-		run, p, err := b.state(ctx)
+		run, p, err := b.runAndProposal(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -69,7 +69,7 @@ func (b *Balancer) serveStart(ctx context.Context, c *api.Call) (any, error) {
 	if q.By = act.By; !b.d.Consensus.IsMaster() {
 		return b.d.Audit.Forward(ctx, c, q)
 	}
-	run, p, err := b.state(ctx)
+	run, p, err := b.runAndProposal(ctx)
 	switch {
 	case err != nil:
 		return nil, err

@@ -18,7 +18,7 @@ func (b *Balancer) Summary() string {
 	if run.Next() != nil {
 		return b.view(run, nil).Sentence
 	}
-	if p := b.cached(b.readyTerm(), run); p != nil && len(p.moves) > 0 && b.mode() != config.RebalanceOff {
+	if p := b.cachedProposal(b.readyTerm(), run); p != nil && len(p.moves) > 0 && b.mode() != config.RebalanceOff {
 		return p.sentence()
 	}
 	return ""
@@ -31,7 +31,7 @@ func (b *Balancer) view(run *ledger.Rebalance, p *proposal) client.Rebalance {
 	switch next := run.Next(); {
 	case next != nil:
 		v.Blocked = b.obstacleOf(run)
-		v.Sentence = fmt.Sprintf("Migration %d of %d: %s from %s to %s.", run.Done+1, len(run.Moves), next.Name, next.From, next.To)
+		v.Sentence = fmt.Sprintf("Migration %d of %d: %s from %s to %s.", run.MovesDone+1, len(run.Moves), next.Name, next.From, next.To)
 		if v.Blocked != "" {
 			v.Sentence += " Waiting: " + v.Blocked + "."
 		}
@@ -39,10 +39,10 @@ func (b *Balancer) view(run *ledger.Rebalance, p *proposal) client.Rebalance {
 		v.Blocked = p.blocked.Error()
 		v.Sentence = "No migration can be proposed now: " + v.Blocked + "."
 	default:
-		v.Sentence, v.Plan, v.Moves, v.Remaining = p.sentence(), p.id(), viewMoves(p.moves), p.remaining
-		v.Load = p.load()
-		if len(p.failed) > 0 {
-			v.Sentence += " Left out for a few minutes after a failed migration: " + plain.JoinSome(p.failed, 3) + "."
+		v.Sentence, v.Plan, v.Moves, v.Remaining = p.sentence(), p.id(), viewMoves(p.moves), p.unresolvedProblems
+		v.Load = p.describeLoad()
+		if len(p.failedVMs) > 0 {
+			v.Sentence += " Left out for a few minutes after a failed migration: " + plain.JoinAtMost(p.failedVMs, 3) + "."
 		}
 	}
 	return v
@@ -60,7 +60,7 @@ func (p *proposal) sentence() string {
 	switch {
 	case len(gains) > 0:
 		return fmt.Sprintf("%s would %s.", plain.Count(len(p.moves), "live migration"), plain.List(slices.Compact(gains)))
-	case len(p.remaining) > 0:
+	case len(p.unresolvedProblems) > 0:
 		return "No migration was found that would help without harming a failover, breaking a rule or overloading its target."
 	}
 	return "No migration is needed."
@@ -70,11 +70,11 @@ func viewRun(run *ledger.Rebalance) *client.RebalanceRun {
 	if run == nil {
 		return nil
 	}
-	v := &client.RebalanceRun{State: client.RebalanceRunning, By: run.By, BegunAt: run.At, EndedAt: run.EndedAt, Moves: viewMoves(run.Moves), Done: run.Done}
-	if run.Done == len(run.Moves) {
+	v := &client.RebalanceRun{State: client.RebalanceRunning, By: run.By, BegunAt: run.At, EndedAt: run.EndedAt, Moves: viewMoves(run.Moves), Done: run.MovesDone}
+	if run.MovesDone == len(run.Moves) {
 		v.State = client.RebalanceDone
-	} else if run.Stopped != "" {
-		v.State, v.Detail = client.RebalanceStopped, run.Stopped
+	} else if run.StopReason != "" {
+		v.State, v.Detail = client.RebalanceStopped, run.StopReason
 	}
 	return v
 }
@@ -86,8 +86,8 @@ func viewMoves(moves []ledger.RebalanceMove) (all []client.RebalanceMove) {
 	return all
 }
 
-// load names the busiest host, and those whose load is not known.
-func (p *proposal) load() string {
+// describeLoad names the busiest host, and those whose load is not known.
+func (p *proposal) describeLoad() string {
 	var parts, unknown []string
 	most := -1
 	for _, h := range p.input.Hosts {
@@ -98,7 +98,7 @@ func (p *proposal) load() string {
 		}
 	}
 	if len(unknown) > 0 {
-		parts = append(parts, "not measured yet on "+plain.JoinSome(unknown, 3))
+		parts = append(parts, "not measured yet on "+plain.JoinAtMost(unknown, 3))
 	}
 	return strings.Join(parts, "; ")
 }

@@ -30,9 +30,9 @@ const (
 	maxProblems = 5 // in a refusal
 )
 
-// timeout validates a timeout from a request, which must lie between least and maxTimeout. It returns
+// validTimeout validates a timeout from a request, which must lie between least and maxTimeout. It returns
 // usual if the request gives none.
-func timeout(name string, ms client.Millis, least, usual time.Duration) (time.Duration, error) {
+func validTimeout(name string, ms client.Millis, least, usual time.Duration) (time.Duration, error) {
 	if ms != 0 && (ms < client.MillisOf(least) || ms > client.MillisOf(maxTimeout)) {
 		return 0, api.BadRequest(fmt.Errorf("the %s must be between %s and %s", name, plain.Duration(least), plain.Duration(maxTimeout)))
 	}
@@ -54,16 +54,16 @@ func specOf(q *client.RollRequest, at time.Time) (spec ledger.RollSpec, err erro
 		}
 	}
 	spec = ledger.RollSpec{ID: at.UTC().Format("20060102-150405"), By: q.By, Reason: q.Reason, At: at, Run: q.Run, Check: q.Check, Reboot: q.Reboot}
-	if spec.RunTimeout, err = timeout("run timeout", q.RunTimeout, 5*time.Second, client.DefaultRunTimeout); err != nil {
+	if spec.RunTimeout, err = validTimeout("run timeout", q.RunTimeout, 5*time.Second, client.DefaultRunTimeout); err != nil {
 		return spec, err
 	}
-	spec.BootTimeout, err = timeout("boot timeout", q.BootTimeout, 5*time.Second, client.DefaultBootTimeout)
+	spec.BootTimeout, err = validTimeout("boot timeout", q.BootTimeout, 5*time.Second, client.DefaultBootTimeout)
 	return spec, err
 }
 
 func (dr *Driver) serveRoll(ctx context.Context, c *api.Call) (any, error) {
 	var q client.RollRequest
-	return dr.atMaster(ctx, c, &q, &q.Act, func() (any, error) {
+	return dr.serveOrForward(ctx, c, &q, &q.Act, func() (any, error) {
 		if q.DryRun {
 			dr.d.Audit.Skip(ctx)
 		}
@@ -79,7 +79,7 @@ func (dr *Driver) serveRoll(ctx context.Context, c *api.Call) (any, error) {
 		if n := len(plan.Problems); n > 0 {
 			return nil, api.Refused("the roll cannot start: %s. Nothing was changed", strings.Join(plan.Problems[:min(n, maxProblems)], ". "))
 		}
-		err = dr.commitFor(ctx, c, ledger.BeginRoll{RollSpec: spec})
+		err = dr.commitRequest(ctx, c, ledger.BeginRoll{RollSpec: spec})
 		return dr.viewRoll(), err
 	})
 }
@@ -94,7 +94,7 @@ func describe(q *client.RollRequest) string {
 		parts = append(parts, "reboot")
 	}
 	if len(q.Stop) > 0 {
-		parts = append(parts, "stop "+plain.JoinSome(q.Stop, 10))
+		parts = append(parts, "stop "+plain.JoinAtMost(q.Stop, 10))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -123,7 +123,7 @@ func (dr *Driver) planRoll(ctx context.Context, q *client.RollRequest, spec *led
 	}
 	var checking sync.WaitGroup
 	checking.Go(func() { dr.d.Master.CheckMigrations(ctx, 0, master.OnHosts(spec.Hosts...)) })
-	plan.Problems = append(plan.Problems, dr.askHosts(ctx, spec.Hosts, programsOf(q))...)
+	plan.Problems = append(plan.Problems, dr.checkHostsCanRoll(ctx, spec.Hosts, programsOf(q))...)
 	checking.Wait()
 	for i, begun := 0, time.Now(); i < len(plan.Hosts) && err == nil; i++ {
 		row := &plan.Hosts[i]
@@ -140,8 +140,8 @@ func (dr *Driver) planRoll(ctx context.Context, q *client.RollRequest, spec *led
 	return plan, err
 }
 
-// askHosts returns why hosts could not run the programs or shut down.
-func (dr *Driver) askHosts(ctx context.Context, hosts []haven.HostID, programs [][]string) []string {
+// checkHostsCanRoll returns why hosts could not run the programs or shut down.
+func (dr *Driver) checkHostsCanRoll(ctx context.Context, hosts []haven.HostID, programs [][]string) []string {
 	return callAll(ctx, hosts, func(ctx context.Context, host haven.HostID) string {
 		why, err := dr.d.Peers.CanRoll.Call(ctx, host, peer.CanRollRequest{Programs: programs})
 		return cmp.Or(whyFailed(err), why)
@@ -152,15 +152,15 @@ func (dr *Driver) askHosts(ctx context.Context, hosts []haven.HostID, programs [
 // instead of a refusal, because the power may be about to fail.
 func (dr *Driver) serveShutdown(ctx context.Context, c *api.Call) (any, error) {
 	var q client.ShutdownRequest
-	return dr.atMaster(ctx, c, &q, &q.Act, func() (_ any, err error) {
+	return dr.serveOrForward(ctx, c, &q, &q.Act, func() (_ any, err error) {
 		if q.DryRun {
 			dr.d.Audit.Skip(ctx)
 		}
 		cmd := ledger.BeginShutdown{By: q.By, Reason: q.Reason, At: c.At}
-		if cmd.GuestTimeout, err = timeout("guest timeout", q.GuestTimeout, time.Second, client.DefaultGuestTimeout); err != nil {
+		if cmd.GuestTimeout, err = validTimeout("guest timeout", q.GuestTimeout, time.Second, client.DefaultGuestTimeout); err != nil {
 			return nil, err
 		}
-		if cmd.StartWait, err = timeout("start wait", q.StartWait, rollout.MinStartWait, client.DefaultStartWait); err != nil {
+		if cmd.StartWait, err = validTimeout("start wait", q.StartWait, rollout.MinStartWait, client.DefaultStartWait); err != nil {
 			return nil, err
 		}
 		var v client.Shutdown
@@ -168,14 +168,14 @@ func (dr *Driver) serveShutdown(ctx context.Context, c *api.Call) (any, error) {
 			return nil, err
 		}
 		if !q.DryRun {
-			if err := dr.commitFor(ctx, c, cmd); err != nil {
+			if err := dr.commitRequest(ctx, c, cmd); err != nil {
 				return nil, err
 			}
 			plan := v
 			v = dr.viewShutdown()
 			v.Order, v.Warnings = plan.Order, plan.Warnings
 		}
-		for _, why := range dr.askHosts(ctx, v.Hosts, nil) {
+		for _, why := range dr.checkHostsCanRoll(ctx, v.Hosts, nil) {
 			v.Warnings = append(v.Warnings, "cannot power off "+why)
 		}
 		return v, nil

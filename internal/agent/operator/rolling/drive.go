@@ -20,22 +20,22 @@ import (
 )
 
 const (
-	stepEvery   = time.Second
-	callTimeout = 4 * time.Second
-	maxFailure  = 500 // bytes of another host's error
+	stepEvery       = time.Second
+	callTimeout     = 4 * time.Second
+	maxFailureBytes = 500 // bytes of another host's error
 )
 
 // outcome is the result of the latest attempt at a step: what the step waits for, the state of its
 // program, and any failure of a call to a host.
 type outcome struct {
-	position string // see positionOf
-	waiting  string
-	job      peer.JobAnswer
-	failure  string
+	stepID     string // see positionOf
+	waitReason string
+	job        peer.JobAnswer
+	failure    string
 }
 
-// positionOf identifies the step that is in progress, or returns "" if there is nothing to do.
-func positionOf(s *ledger.State) string {
+// currentStepID identifies the step that is in progress, or returns "" if there is nothing to do.
+func currentStepID(s *ledger.State) string {
 	switch r := s.Rollout; {
 	case s.Shutdown.Active():
 		return fmt.Sprint(s.Shutdown.At.UnixNano(), "/", s.Shutdown.Phase)
@@ -47,15 +47,15 @@ func positionOf(s *ledger.State) string {
 
 // outcomeOf returns the latest outcome of the step that is in progress.
 func (dr *Driver) outcomeOf(s *ledger.State) outcome {
-	if last := dr.last.Load(); last != nil && last.position == positionOf(s) {
+	if last := dr.lastOutcome.Load(); last != nil && last.stepID == currentStepID(s) {
 		return *last
 	}
-	return outcome{position: positionOf(s)}
+	return outcome{stepID: currentStepID(s)}
 }
 
 // Run is the master's task that advances a roll or cluster shutdown.
 func (dr *Driver) Run(ctx context.Context, m *master.Term) {
-	defer dr.last.Store(nil)
+	defer dr.lastOutcome.Store(nil)
 	master.Repeat(ctx, stepEvery, func() time.Duration {
 		begun := time.Now()
 		dr.step(ctx, m)
@@ -71,11 +71,11 @@ func (dr *Driver) step(ctx context.Context, m *master.Term) {
 			roll = s.Rollout.RollProgress
 		}
 	})
-	if before.position == "" {
+	if before.stepID == "" {
 		return
 	}
-	problems := dr.problemsFor(ctx, roll, before.waiting == "")
-	dr.checkMigrations(ctx, roll, before.waiting == "")
+	problems := dr.problemsFor(ctx, roll, before.waitReason == "")
+	dr.checkMigrations(ctx, roll, before.waitReason == "")
 	var d rollout.Decision
 	err := dr.withFacts(func(s *ledger.State, f *rollout.Facts) error {
 		last = dr.outcomeOf(s)
@@ -87,16 +87,16 @@ func (dr *Driver) step(ctx context.Context, m *master.Term) {
 		}
 		return nil
 	})
-	if err != nil || last.position != before.position {
+	if err != nil || last.stepID != before.stepID {
 		return
 	}
 	if d.Command != nil {
 		dr.commit(ctx, d)
 		return
 	}
-	last.waiting = d.Waiting
-	last.job, last.failure = dr.act(ctx, m, d, last.position)
-	dr.last.Store(&last)
+	last.waitReason = d.Waiting
+	last.job, last.failure = dr.performAction(ctx, m, d, last.stepID)
+	dr.lastOutcome.Store(&last)
 }
 
 // problemsFor returns the readiness problems if the roll's current step waits until they are resolved.
@@ -159,13 +159,13 @@ func (dr *Driver) commit(ctx context.Context, d rollout.Decision) {
 	dr.d.Detector.Wake()
 }
 
-// act performs a decision's action, if this agent is still the master and the step is still in progress (P3).
-func (dr *Driver) act(ctx context.Context, m *master.Term, d rollout.Decision, position string) (job peer.JobAnswer, failure string) {
+// performAction performs a decision's action, if this agent is still the master and the step is still in progress (P3).
+func (dr *Driver) performAction(ctx context.Context, m *master.Term, d rollout.Decision, position string) (job peer.JobAnswer, failure string) {
 	if d.Action == rollout.Nothing || dr.d.Consensus.VerifyLeadership(ctx, m.Leadership) != nil {
 		return job, ""
 	}
 	current := false
-	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { current = positionOf(s) == position })
+	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { current = currentStepID(s) == position })
 	if !current {
 		return job, ""
 	}
@@ -183,7 +183,7 @@ func (dr *Driver) act(ctx context.Context, m *master.Term, d rollout.Decision, p
 		}
 		return whyFailed(err)
 	})
-	return job, plain.Some(failures, 3)
+	return job, plain.ListAtMost(failures, 3)
 }
 
 // callAll calls all hosts at once, so that dead ones delay no others. It returns the failures, with
@@ -194,7 +194,7 @@ func callAll(ctx context.Context, hosts []haven.HostID, call func(context.Contex
 	results := make([]string, len(hosts))
 	var wg sync.WaitGroup
 	for i, host := range hosts {
-		wg.Go(func() { results[i] = plain.Clip(call(ctx, host), maxFailure) })
+		wg.Go(func() { results[i] = plain.Clip(call(ctx, host), maxFailureBytes) })
 	}
 	wg.Wait()
 	failed := map[string][]haven.HostID{}
@@ -205,7 +205,7 @@ func callAll(ctx context.Context, hosts []haven.HostID, call func(context.Contex
 	}
 	for why, on := range failed {
 		slices.Sort(on)
-		failures = append(failures, plain.JoinSome(on, 5)+": "+why)
+		failures = append(failures, plain.JoinAtMost(on, 5)+": "+why)
 	}
 	slices.Sort(failures)
 	return failures

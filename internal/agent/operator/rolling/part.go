@@ -62,7 +62,7 @@ type Deps struct {
 type Driver struct {
 	d *Deps
 
-	last atomic.Pointer[outcome]
+	lastOutcome atomic.Pointer[outcome]
 }
 
 // New returns the part without starting it. It does no I/O.

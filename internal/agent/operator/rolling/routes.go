@@ -17,38 +17,40 @@ type handler = func(context.Context, *api.Call) (any, error)
 
 // Routes returns the operators' routes.
 func (dr *Driver) Routes() []api.Route {
-	post := func(path string, need api.Need, body, answer any, serve handler, summary string) api.Route {
+	post := func(path string, need api.Access, body, answer any, serve handler, summary string) api.Route {
 		return api.Route{
-			Pattern: "POST " + path, Need: need, MaxBytes: client.MaxSmallBytes, Serve: serve,
+			Pattern: "POST " + path, Access: need, MaxBytes: client.MaxSmallBytes, Serve: serve,
 			Summary: summary, Body: body, Answer: answer, Errors: []int{http.StatusConflict},
 		}
 	}
-	control := func(verb string, need api.Need, do rollout.Control, summary string) api.Route {
+	control := func(verb string, need api.Access, do rollout.Control, summary string) api.Route {
 		return post(client.PathRoll+"/"+verb, need, client.Act{}, client.Roll{}, serveControl(dr, do, dr.viewRoll), summary)
 	}
 	return []api.Route{
 		{
-			Pattern: "GET " + client.PathRoll, Need: api.NeedViewer, Serve: serveView(dr, dr.viewRoll),
+			Pattern: "GET " + client.PathRoll, Access: api.AccessViewer, Serve: serveView(dr, dr.viewRoll),
 			Summary: "The progress of the latest roll.", Answer: client.Roll{},
 		},
-		post(client.PathRoll, api.NeedAdmin, client.RollRequest{}, client.Roll{}, dr.serveRoll, "Starts or plans a roll: a program or a reboot on one drained host after another."),
-		control("pause", api.NeedOperator, rollout.Pause, "Pauses the roll before its next step."),
-		control("resume", api.NeedAdmin, rollout.Resume, "Tries the paused roll's step again."),
-		control("skip", api.NeedAdmin, rollout.Skip, "Continues the paused roll without its step."),
-		control("cancel", api.NeedAdmin, rollout.Cancel, "Ends the roll."),
-		control("confirm", api.NeedAdmin, rollout.Confirm, "Lets the ledger level rise after a roll that upgraded Haven."),
+		post(client.PathRoll, api.AccessAdmin, client.RollRequest{}, client.Roll{}, dr.serveRoll, "Starts or plans a roll: a program or a reboot on one drained host after another."),
+		control("pause", api.AccessOperator, rollout.Pause, "Pauses the roll before its next step."),
+		control("resume", api.AccessAdmin, rollout.Resume, "Tries the paused roll's step again."),
+		control("skip", api.AccessAdmin, rollout.Skip, "Continues the paused roll without its step."),
+		control("cancel", api.AccessAdmin, rollout.Cancel, "Ends the roll."),
+		control("confirm", api.AccessAdmin, rollout.Confirm, "Lets the ledger level rise after a roll that upgraded Haven."),
 		{
-			Pattern: "GET " + client.PathShutdown, Need: api.NeedViewer, Serve: serveView(dr, dr.viewShutdown),
+			Pattern: "GET " + client.PathShutdown, Access: api.AccessViewer, Serve: serveView(dr, dr.viewShutdown),
 			Summary: "The progress of the latest cluster shutdown.", Answer: client.Shutdown{},
 		},
-		post(client.PathShutdown, api.NeedAdmin, client.ShutdownRequest{}, client.Shutdown{}, dr.serveShutdown, "Starts or plans a shutdown of all VMs and hypervisors."),
-		post(client.PathClusterStart, api.NeedAdmin, client.Act{}, client.Shutdown{}, serveControl(dr, rollout.Start, dr.viewShutdown),
+		post(client.PathShutdown, api.AccessAdmin, client.ShutdownRequest{}, client.Shutdown{}, dr.serveShutdown, "Starts or plans a shutdown of all VMs and hypervisors."),
+		post(client.PathClusterStart, api.AccessAdmin, client.Act{}, client.Shutdown{}, serveControl(dr, rollout.Start, dr.viewShutdown),
 			"Ends a cluster shutdown, so that the VMs start now."),
 	}
 }
 
 func (dr *Driver) viewRoll() (v client.Roll) {
-	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { v = rollout.ViewRoll(s, s.Rollout, dr.outcomeOf(s).waiting) })
+	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		v = rollout.ViewRoll(s, s.Rollout, dr.outcomeOf(s).waitReason)
+	})
 	return v
 }
 
@@ -56,7 +58,7 @@ func (dr *Driver) viewShutdown() (v client.Shutdown) {
 	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		waiting := ""
 		if s.Shutdown.Active() {
-			waiting = dr.outcomeOf(s).waiting
+			waiting = dr.outcomeOf(s).waitReason
 		}
 		v = rollout.ViewShutdown(s.Shutdown, waiting)
 	})
@@ -72,9 +74,9 @@ func serveView[V any](dr *Driver, view func() V) handler {
 	})
 }
 
-// atMaster decodes the body into request, and sets the operator's name in act, which must point into
+// serveOrForward decodes the body into request, and sets the operator's name in act, which must point into
 // request. On the master it then calls serve. Any other agent forwards the request to the master.
-func (dr *Driver) atMaster(ctx context.Context, c *api.Call, request any, act *client.Act, serve func() (any, error)) (any, error) {
+func (dr *Driver) serveOrForward(ctx context.Context, c *api.Call, request any, act *client.Act, serve func() (any, error)) (any, error) {
 	if err := c.Decode(request); err != nil {
 		return nil, err
 	}
@@ -97,7 +99,7 @@ func (dr *Driver) atMaster(ctx context.Context, c *api.Call, request any, act *c
 func serveControl[V any](dr *Driver, do rollout.Control, view func() V) handler {
 	return func(ctx context.Context, c *api.Call) (any, error) {
 		var q client.Act
-		return dr.atMaster(ctx, c, &q, &q, func() (any, error) {
+		return dr.serveOrForward(ctx, c, &q, &q, func() (any, error) {
 			var cmd ledger.Command
 			err := dr.withFacts(func(s *ledger.State, f *rollout.Facts) (err error) {
 				if r := s.Rollout; r.Active() {
@@ -111,15 +113,15 @@ func serveControl[V any](dr *Driver, do rollout.Control, view func() V) handler 
 			case cmd == nil:
 				dr.d.Audit.Skip(ctx)
 			default:
-				err = dr.commitFor(ctx, c, cmd)
+				err = dr.commitRequest(ctx, c, cmd)
 			}
 			return view(), err
 		})
 	}
 }
 
-// commitFor commits an operator's request.
-func (dr *Driver) commitFor(ctx context.Context, c *api.Call, cmd ledger.Command) error {
+// commitRequest commits an operator's request.
+func (dr *Driver) commitRequest(ctx context.Context, c *api.Call, cmd ledger.Command) error {
 	if err := dr.d.Audit.Commit(ctx, cmd); err != nil {
 		return err
 	}

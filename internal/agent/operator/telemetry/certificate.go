@@ -21,11 +21,11 @@ func (mt *Metrics) RunCertificateWatch(ctx context.Context) {
 		now := time.Now()
 		today := now.UTC().Format(time.DateOnly)
 		end := mt.d.Credentials.NotAfter()
-		if text := views.EndingCertificate(mt.d.Host, end, now); text != "" && warnedOn != today {
+		if text := views.CertificateWarning(mt.d.Host, end, now); text != "" && warnedOn != today {
 			warnedOn = today
 			mt.d.Log.Warn("this host's certificate expires soon", "not_after", end)
 			mt.d.Notices.Notify(notify.Event{
-				Kind: notify.KindCertificateEnds, Host: mt.d.Host, Text: text, ID: notify.NewID(notify.KindCertificateEnds, string(mt.d.Host), today),
+				Kind: notify.KindCertificateExpires, Host: mt.d.Host, Text: text, ID: notify.NewID(notify.KindCertificateExpires, string(mt.d.Host), today),
 			})
 		}
 		select {

@@ -28,7 +28,7 @@ func (mt *Metrics) Register(m *prom.Metrics) {
 	mt.measureHosts(m)
 	mt.measureRecovery(m)
 	mt.d.Power.MeasureDevices(m)
-	mt.countArmed(m)
+	mt.measureWatchdogs(m)
 	mt.d.Planner.RegisterCapacityMetrics(m)
 	mt.measureReadiness(m)
 	mt.measureGuestNetworks(m)
@@ -47,7 +47,7 @@ func (mt *Metrics) measureSelf(m *prom.Metrics) {
 		return prom.Bool(known)
 	})
 	m.GaugeFunc("no_quorum", "1 if this agent has had no master for a while, although it reaches at least half of the hosts.", func() float64 {
-		_, held := mt.d.SelfCheck.SelfHold()
+		_, held := mt.d.SelfCheck.NoQuorumHold()
 		return prom.Bool(held)
 	})
 	m.GaugeFunc("isolated", "1 while this host finds that it is itself cut off from the network.",
@@ -102,8 +102,8 @@ func (mt *Metrics) measureRaft(m *prom.Metrics) {
 		}))
 }
 
-// voterFresh is the longest time since a voter's last contact for which it counts as answering.
-const voterFresh = 3 * time.Second
+// maxVoterSilence is the longest time since a voter's last contact for which it counts as answering.
+const maxVoterSilence = 3 * time.Second
 
 func countVoters(st election.Status) (voters, answering int) {
 	for _, s := range st.Servers {
@@ -111,7 +111,7 @@ func countVoters(st election.Status) (voters, answering int) {
 			continue
 		}
 		voters++
-		if s.Self || s.ContactMS >= 0 && s.ContactMS <= voterFresh.Milliseconds() {
+		if s.Self || s.ContactMS >= 0 && s.ContactMS <= maxVoterSilence.Milliseconds() {
 			answering++
 		}
 	}
@@ -173,9 +173,9 @@ func (mt *Metrics) measureHosts(m *prom.Metrics) {
 	})
 }
 
-// asMaster returns a collector that reads the ledger, and emits nothing unless this agent is the
+// masterCollector returns a collector that reads the ledger, and emits nothing unless this agent is the
 // master. It emits after releasing the ledger's lock.
-func (mt *Metrics) asMaster(read func(*ledger.State, emit)) func(emit) {
+func (mt *Metrics) masterCollector(read func(*ledger.State, emit)) func(emit) {
 	type series struct {
 		v      float64
 		labels []string
@@ -196,14 +196,14 @@ func (mt *Metrics) asMaster(read func(*ledger.State, emit)) func(emit) {
 
 // measureRecovery registers the metrics about recoveries and their holds.
 func (mt *Metrics) measureRecovery(m *prom.Metrics) {
-	m.GaugesFunc("armed", "0 while recovery is disarmed. Master only.", nil, mt.asMaster(func(s *ledger.State, emit emit) {
+	m.GaugesFunc("armed", "0 while recovery is disarmed. Master only.", nil, mt.masterCollector(func(s *ledger.State, emit emit) {
 		emit(prom.Bool(s.Disarm == nil))
 	}))
-	m.GaugesFunc("incidents_open", "Number of open incidents. Master only.", nil, mt.asMaster(func(s *ledger.State, emit emit) {
+	m.GaugesFunc("incidents_open", "Number of open incidents. Master only.", nil, mt.masterCollector(func(s *ledger.State, emit emit) {
 		emit(float64(len(s.OpenIncidents())))
 	}))
 	m.GaugesFunc("vms_awaiting_operator", "Number of protected VMs that wait for an operator. Master only.", nil,
-		mt.asMaster(func(s *ledger.State, emit emit) {
+		mt.masterCollector(func(s *ledger.State, emit emit) {
 			n := 0
 			for _, v := range mt.d.Views.ActionsRequired(s) {
 				n += v.Count
@@ -211,19 +211,19 @@ func (mt *Metrics) measureRecovery(m *prom.Metrics) {
 			emit(float64(n))
 		}))
 	m.GaugesFunc("holds", "Number of holds, by scope and reason. Master only.", []string{"of", "reason"},
-		mt.asMaster(func(s *ledger.State, emit emit) {
+		mt.masterCollector(func(s *ledger.State, emit emit) {
 			for k, h := range mt.countHolds(s) {
-				emit(float64(h.count), k.of, k.reason)
+				emit(float64(h.count), k.scope, k.reason)
 			}
 		}))
 	m.GaugesFunc("hold_age_seconds", "Age of the oldest hold for each scope and reason. Master only.", []string{"of", "reason"},
-		mt.asMaster(func(s *ledger.State, emit emit) {
+		mt.masterCollector(func(s *ledger.State, emit emit) {
 			for k, h := range mt.countHolds(s) {
-				emit(h.oldest.Seconds(), k.of, k.reason)
+				emit(h.oldest.Seconds(), k.scope, k.reason)
 			}
 		}))
 	m.GaugesFunc("power_downs_counted", "Power-offs that currently count towards fencing.limit. Master only.", nil,
-		mt.asMaster(func(s *ledger.State, emit emit) {
+		mt.masterCollector(func(s *ledger.State, emit emit) {
 			emit(float64(mt.d.Views.PowerDowns(s).Used))
 		}))
 	m.GaugeFunc("power_downs_limit", "Power-offs that fencing.limit allows in its window.",
@@ -239,7 +239,7 @@ func (mt *Metrics) measureRecovery(m *prom.Metrics) {
 		})
 }
 
-type holdKey struct{ of, reason string }
+type holdKey struct{ scope, reason string }
 
 type holdCount struct {
 	count  int
@@ -283,7 +283,7 @@ func (mt *Metrics) countVMs() map[string]int {
 	})
 	for _, host := range mt.d.Hosts.All() {
 		rep := mt.d.Evidence.ReportOf(host)
-		if rep == nil || time.Since(rep.At) > mt.d.Hosts.ConnectedFor() {
+		if rep == nil || time.Since(rep.At) > mt.d.Hosts.ConnectedTimeout() {
 			continue
 		}
 		for _, info := range rep.LastInventory.VMs {
@@ -314,9 +314,9 @@ func vmState(s *ledger.State, vm *ledger.VM, is summary.VMCondition) string {
 	return vmWaiting
 }
 
-// countArmed emits, on the master, which hosts have an armed watchdog in the ledger. Such a host
+// measureWatchdogs emits, on the master, which hosts have an armed watchdog in the ledger. Such a host
 // can be proved dead without its fence device.
-func (mt *Metrics) countArmed(m *prom.Metrics) {
+func (mt *Metrics) measureWatchdogs(m *prom.Metrics) {
 	m.GaugesFunc("host_watchdog_armed", "1 while the ledger records a host's watchdog as armed in its current boot. Master only.",
 		[]string{"host"}, func(emit func(float64, ...string)) {
 			if !mt.d.Consensus.IsMaster() {

@@ -10,12 +10,12 @@ import (
 func TestEndingCertificate(t *testing.T) {
 	now := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
 	for days, want := range map[int]string{-2: "expired on 2026-11-29", 0: "expired on", 12: "expires on 2026-12-13, in 12 days; renew it with 'haven pki renew'", 31: ""} {
-		got := EndingCertificate("kvm-01", now.Add(time.Duration(days)*24*time.Hour), now)
+		got := CertificateWarning("kvm-01", now.Add(time.Duration(days)*24*time.Hour), now)
 		if want == "" && got != "" || !strings.Contains(got, want) {
 			t.Errorf("%d days: %q, want %q", days, got, want)
 		}
 	}
-	if got := EndingCertificate("kvm-01", time.Time{}, now); got != "" {
+	if got := CertificateWarning("kvm-01", time.Time{}, now); got != "" {
 		t.Errorf("of a host that did not tell: %q", got)
 	}
 }

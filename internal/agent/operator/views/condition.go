@@ -13,23 +13,23 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/rollout"
 )
 
-// observed returns a VM's state from the best available source: the confirmation that its host is off, the
+// observedState returns a VM's state from the best available source: the confirmation that its host is off, the
 // host's report, or the host's storage heartbeat. The status, the list of VMs and the map all use it.
-func (vw *Views) observed(s *ledger.State, vm *ledger.VM) haven.VMInfo {
+func (vw *Views) observedState(s *ledger.State, vm *ledger.VM) haven.VMInfo {
 	if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.ConfirmedOff() && !h.ProvedDead() {
 		return haven.VMInfo{State: haven.VMShutOff, Reason: client.ReasonHostOff}
 	}
 	paused := vm.Hold.Reason == haven.HoldIOError || vm.Hold.Reason == haven.HoldPaused || vm.Hold.Reason == haven.HoldRest
-	if info := vw.InfoOf(vm); paused || info.State != haven.VMUnknown || vm.Phase != ledger.PhaseOwned || vm.Moving() != nil {
+	if info := vw.ReportedState(vm); paused || info.State != haven.VMUnknown || vm.Phase != ledger.PhaseOwned || vm.OpenMigration() != nil {
 		return info
 	}
-	return vw.byHeartbeat(vm.Owner, vm.ID)
+	return vw.stateFromHeartbeat(vm.Owner, vm.ID)
 }
 
-// byHeartbeat returns the state of a VM whose host does not report, from the list of VMs in the host's
+// stateFromHeartbeat returns the state of a VM whose host does not report, from the list of VMs in the host's
 // storage heartbeat. That list does not distinguish running from paused VMs, so the state is unknown if
 // the VM was last reported as paused or crashed.
-func (vw *Views) byHeartbeat(host haven.HostID, id haven.VMID) haven.VMInfo {
+func (vw *Views) stateFromHeartbeat(host haven.HostID, id haven.VMID) haven.VMInfo {
 	unknown := haven.VMInfo{State: haven.VMUnknown}
 	j := vw.d.Detector.Latest()
 	if j == nil || !j.VMLists[host].Complete {
@@ -37,7 +37,7 @@ func (vw *Views) byHeartbeat(host haven.HostID, id haven.VMID) haven.VMInfo {
 	}
 	var last haven.VMInfo
 	if rep := vw.d.Evidence.ReportOf(host); rep != nil {
-		if time.Since(rep.At) <= vw.d.Hosts.ConnectedFor() {
+		if time.Since(rep.At) <= vw.d.Hosts.ConnectedTimeout() {
 			return unknown
 		}
 		last, _ = rep.LastInventory.Find(id)
@@ -53,7 +53,7 @@ func (vw *Views) byHeartbeat(host haven.HostID, id haven.VMID) haven.VMInfo {
 
 // protectedVMs returns the protected VMs that should be running, grouped by the host on which they last
 // ran.
-func (r *reading) protectedVMs() map[haven.HostID][]summary.ProtectedVM {
+func (r *viewBuilder) protectedVMs() map[haven.HostID][]summary.ProtectedVM {
 	if r.protected != nil {
 		return r.protected
 	}
@@ -77,9 +77,9 @@ func (r *reading) protectedVMs() map[haven.HostID][]summary.ProtectedVM {
 	return r.protected
 }
 
-func (r *reading) condition(vm *ledger.VM) summary.VMCondition {
+func (r *viewBuilder) condition(vm *ledger.VM) summary.VMCondition {
 	switch {
-	case vm.MayBeOutside():
+	case vm.MayRunOutsideCluster():
 		return summary.Unknown
 	case vm.Phase == ledger.PhaseFreed && vm.Freed.By == ledger.FreedByOperator && vm.Hold.Reason == "":
 		return summary.Starting
@@ -88,23 +88,23 @@ func (r *reading) condition(vm *ledger.VM) summary.VMCondition {
 	case vm.Phase == ledger.PhaseOrdered && r.host(vm.Owner).Connected:
 		return summary.Starting
 	}
-	switch r.vw.observed(r.s, vm).State {
+	switch r.vw.observedState(r.s, vm).State {
 	case haven.VMRunning, haven.VMMigrating, haven.VMStopping, haven.VMIncoming:
 		return summary.Running
 	case haven.VMPaused:
 		return summary.Paused
 	case haven.VMShutOff, haven.VMCrashed:
-		if vm.Moving() != nil || vm.Hold.Reason == haven.HoldMigrating { // It may run on the target.
+		if vm.OpenMigration() != nil || vm.Hold.Reason == haven.HoldMigrating { // It may run on the target.
 			return summary.Unknown
 		}
 		return summary.Down
 	case haven.VMUnknown:
 	}
-	return conditionOn(r.host(vm.Owner))
+	return conditionFromHost(r.host(vm.Owner))
 }
 
-// conditionOn returns the condition of a VM about which its host says nothing.
-func conditionOn(h client.Host) summary.VMCondition {
+// conditionFromHost returns the condition of a VM about which its host says nothing.
+func conditionFromHost(h client.Host) summary.VMCondition {
 	waits := slices.ContainsFunc(h.ActionRequired, func(a client.ActionRequired) bool { return a.Down && a.Incident != "" })
 	switch doubtful := h.Hold.Reason == haven.HoldAfterOutage || h.Hold.Reason == haven.HoldContradiction; {
 	case h.Connected, doubtful && !waits:
@@ -122,7 +122,7 @@ func conditionOn(h client.Host) summary.VMCondition {
 // ownHost returns what this agent knows without a master.
 func (vw *Views) ownHost() summary.OwnHost {
 	vote := vw.d.Consensus.Election.Store()
-	own := summary.OwnHost{Witness: vw.d.Hypervisor == nil, OtherLeads: vote.OtherLeads}
+	own := summary.OwnHost{Witness: vw.d.Hypervisor == nil, StoreVotesForOther: vote.OtherLeads}
 	if vote.Error != "" && !vote.Stale {
 		own.FailedStore = vote.Name
 	}

@@ -14,7 +14,7 @@ import (
 func (vw *Views) guestNetworks(host haven.HostID) (all []client.GuestNetwork) {
 	for n, network := range vw.d.Master.CurrentTerm().Networks().Networks {
 		if st, ok := network.Hosts[host]; ok {
-			all = append(all, client.GuestNetwork{Name: n.String(), State: st.Word(), Detail: st.Detail})
+			all = append(all, client.GuestNetwork{Name: n.String(), State: st.Label(), Detail: st.Detail})
 		}
 	}
 	slices.SortFunc(all, func(a, b client.GuestNetwork) int { return natural.Compare(a.Name, b.Name) })

@@ -22,7 +22,7 @@ import (
 // Hosts returns the views of all configured hosts, sorted by name.
 func (vw *Views) Hosts() []client.Host {
 	out := []client.Host{}
-	vw.read(func(r *reading) {
+	vw.withBuilder(func(r *viewBuilder) {
 		newest := r.newestIncidents()
 		for _, id := range r.hostIDs() {
 			out = append(out, r.describedHost(id, newest[id]))
@@ -32,12 +32,12 @@ func (vw *Views) Hosts() []client.Host {
 }
 
 // hostIDs returns the configured hosts, sorted by name.
-func (r *reading) hostIDs() []haven.HostID {
+func (r *viewBuilder) hostIDs() []haven.HostID {
 	return slices.SortedFunc(slices.Values(r.vw.d.Hosts.All()), func(a, b haven.HostID) int { return natural.Compare(string(a), string(b)) })
 }
 
 // describedHost returns a host's view with its summary and its texts in plain words.
-func (r *reading) describedHost(id haven.HostID, newest *ledger.Incident) client.Host {
+func (r *viewBuilder) describedHost(id haven.HostID, newest *ledger.Incident) client.Host {
 	v := r.host(id)
 	var latest *client.Incident
 	if newest != nil && (newest.Open() || v.Proof != nil) {
@@ -61,11 +61,11 @@ func DescribeDevices(devices []client.DeviceWord) []client.DeviceWord {
 }
 
 // host returns a host's view without its summary and rendered texts.
-func (r *reading) host(id haven.HostID) client.Host {
+func (r *viewBuilder) host(id haven.HostID) client.Host {
 	if v, ok := r.hosts[id]; ok {
 		return v
 	}
-	vw, s, j, now := r.vw, r.s, r.latest, r.facts.Now
+	vw, s, j, now := r.vw, r.s, r.detection, r.facts.Now
 	conf, _ := vw.d.Config.Current().Host(id)
 	distrust := ""
 	v := client.Host{
@@ -85,7 +85,7 @@ func (r *reading) host(id haven.HostID) client.Host {
 		v.Explanation = "only voters evaluate this host; ask one of them"
 	}
 	if h := s.Hosts[id]; h != nil {
-		v.Registered, v.Boot, v.Incident, distrust = true, h.Boot, h.Incident, h.Power.Doubted()
+		v.Registered, v.Boot, v.Incident, distrust = true, h.Boot, h.Incident, h.Power.WhyDoubted()
 		vw.addRestrictions(&v, s, h)
 		v.Devices = vw.d.Power.ViewDevices(id, h.Power, now)
 		v.PowerGUID = h.Power.GUID
@@ -94,8 +94,8 @@ func (r *reading) host(id haven.HostID) client.Host {
 			v.Proof = h.Proof
 		}
 		if rep := vw.d.Evidence.ReportOf(id); rep != nil {
-			v.Connected = now.Sub(rep.At) <= vw.d.Hosts.ConnectedFor() && s.Knows(id, rep.Boot, rep.State)
-			v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.Refuses, rep.Capabilities.Networks, rep.CertificateEnds
+			v.Connected = now.Sub(rep.At) <= vw.d.Hosts.ConnectedTimeout() && s.IsRegisteredAs(id, rep.Boot, rep.State)
+			v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.WhyRefusesOrders, rep.Capabilities.Networks, rep.CertificateEnds
 			if rep.Boot == h.Boot && !h.ConfirmedOff() {
 				// A host that is silent on every path cannot have finished disarming its watchdog, so its last report of a
 				// running watchdog still applies.
@@ -105,7 +105,7 @@ func (r *reading) host(id haven.HostID) client.Host {
 		}
 	}
 	v.ActionRequired = actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Host == id })
-	vw.viewPaths(&v, vw.d.Consensus.Gossip.Member(id), r.snaps, distrust, now)
+	vw.addEvidencePaths(&v, vw.d.Consensus.Gossip.Member(id), r.snaps, distrust, now)
 	if v.Verdict == haven.VerdictStorageLost && !r.facts.Stale && !v.Connected && v.Helper.State == "alive" {
 		// The storage works. An agent that is stuck, as on a hung system disk, may still answer gossip.
 		v.Verdict, v.Explanation = haven.VerdictAgentDown, "its agent sends neither reports nor storage heartbeats, but its helper can use the store"
@@ -137,7 +137,7 @@ func (vw *Views) Host(id haven.HostID) (any, error) {
 		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
 	}
 	var v client.Host
-	vw.read(func(r *reading) { v = r.describedHost(id, r.newestIncidents()[id]) })
+	vw.withBuilder(func(r *viewBuilder) { v = r.describedHost(id, r.newestIncidents()[id]) })
 	return v, nil
 }
 
@@ -151,7 +151,7 @@ func (vw *Views) addRestrictions(v *client.Host, s *ledger.State, h *ledger.Host
 	if hold := recovery.CutHold(h); hold.Reason != "" {
 		v.StorageCut = &hold
 	}
-	v.UUID, v.WrongDevice = h.UUID, h.Power.Blocked()
+	v.UUID, v.WrongDevice = h.UUID, h.Power.WhyBlocked()
 	v.Impostor = vw.d.Master.Boots.Impostor(h)
 	if in := s.Incidents[h.Incident]; in != nil && v.Hold.Reason == "" {
 		v.Hold = recovery.IncidentHold(in)
@@ -161,9 +161,9 @@ func (vw *Views) addRestrictions(v *client.Host, s *ledger.State, h *ledger.Host
 	}
 }
 
-// viewPaths adds to a host's view what each source of evidence shows: the network, the storage heartbeats
+// addEvidencePaths adds to a host's view what each source of evidence shows: the network, the storage heartbeats
 // of its agent and its helper, and its fence devices.
-func (vw *Views) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat.Snapshot, distrust string, now time.Time) {
+func (vw *Views) addEvidencePaths(v *client.Host, m cluster.Member, snaps []storagebeat.Snapshot, distrust string, now time.Time) {
 	v.Network = client.PathView{State: string(m.State), Age: client.MillisOf(m.Age), Why: "by gossip"}
 	if rep := vw.d.Evidence.ReportOf(v.Host); rep != nil {
 		age := now.Sub(rep.At)
@@ -187,18 +187,18 @@ func (vw *Views) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat
 		if jh, ok := vw.d.Detector.Latest().Host(v.Host); ok && jh.Suspected && v.Network.State != "alive" {
 			silentSince = vw.d.Clock.TimeOf(jh.SuspectedSince)
 		}
-		v.Power = vw.d.Power.Readings.Path(v.Host, now, silentSince)
+		v.Power = vw.d.Power.Readings.PowerView(v.Host, now, silentSince)
 		for i := range v.Devices {
 			if v.Power.State == string(haven.PowerUnknown) && v.Devices[i].Tested.Before(silentSince) {
 				v.Devices[i].Power = haven.PowerUnknown
 			}
 		}
-		vw.viewTrust(v, distrust, now)
+		vw.addPowerTrust(v, distrust, now)
 	}
 }
 
-// viewTrust adds whether an "off" reading from the host's devices would count as proof.
-func (vw *Views) viewTrust(v *client.Host, distrust string, now time.Time) {
+// addPowerTrust adds whether an "off" reading from the host's devices would count as proof.
+func (vw *Views) addPowerTrust(v *client.Host, distrust string, now time.Time) {
 	v.PowerTrusted = true
 	for _, key := range vw.d.Power.DeviceKeys(v.Host) {
 		if ok, why := vw.d.Power.Readings.WouldTrust(v.Host, key, distrust, now); !ok {
@@ -257,7 +257,7 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 	if m == nil {
 		return nil
 	}
-	v := &client.Maintenance{By: m.By, At: m.At, Reason: m.Reason, Keeps: m.Keeps != "", VMs: string(m.VMs)}
+	v := &client.Maintenance{By: m.By, At: m.At, Reason: m.Reason, Keeps: m.HeldBoot != "", VMs: string(m.VMs)}
 	for id, vm := range s.VMs {
 		here := vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.OwnerBoot == h.Boot &&
 			!h.ProvedDead()
@@ -270,7 +270,7 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 	if rep == nil {
 		return v
 	}
-	if time.Since(rep.At) > vw.d.Hosts.ConnectedFor() {
+	if time.Since(rep.At) > vw.d.Hosts.ConnectedTimeout() {
 		// The last report is too old to show that the host runs no VMs. The host counts as empty only if it is
 		// confirmed off or has announced its shutdown.
 		v.Empty = len(v.Left) == 0 && (h.ConfirmedOff() || rep.Leaving == haven.LeaveShutdown)

@@ -19,12 +19,12 @@ import (
 // Incidents returns the views of all incidents, newest first.
 func (vw *Views) Incidents() []client.Incident {
 	out := []client.Incident{}
-	vw.read(func(r *reading) {
+	vw.withBuilder(func(r *viewBuilder) {
 		for _, in := range r.s.Incidents {
-			out = append(out, r.described(r.bareIncident(in)))
+			out = append(out, r.withIncidentTexts(r.bareIncident(in)))
 		}
 		for i := range r.s.ClusterOutages {
-			out = append(out, r.described(r.clusterOutage(&r.s.ClusterOutages[i])))
+			out = append(out, r.withIncidentTexts(r.clusterOutage(&r.s.ClusterOutages[i])))
 		}
 	})
 	for i := range out {
@@ -41,12 +41,12 @@ func newestFirst(x, y client.Incident) int {
 // Incident returns the view of one incident.
 func (vw *Views) Incident(id haven.IncidentID) (v client.Incident, err error) {
 	err = fmt.Errorf("incident %q: %w", id, haven.ErrNotFound)
-	vw.read(func(r *reading) {
+	vw.withBuilder(func(r *viewBuilder) {
 		if in := r.s.Incidents[id]; in != nil {
-			v, err = r.described(r.bareIncident(in)), nil
+			v, err = r.withIncidentTexts(r.bareIncident(in)), nil
 			v.Chart = r.facts.Chart(v)
 		} else if c := r.s.ClusterOutage(id); c != nil {
-			v, err = r.described(r.clusterOutage(c)), nil
+			v, err = r.withIncidentTexts(r.clusterOutage(c)), nil
 		}
 		for i := range v.Timeline {
 			v.Timeline[i].WhatText = v.Timeline[i].What
@@ -55,8 +55,8 @@ func (vw *Views) Incident(id haven.IncidentID) (v client.Incident, err error) {
 	return v, err
 }
 
-// described returns an incident's view with its summary and its texts in plain words.
-func (r *reading) described(v client.Incident) client.Incident {
+// withIncidentTexts returns an incident's view with its summary and its texts in plain words.
+func (r *viewBuilder) withIncidentTexts(v client.Incident) client.Incident {
 	v.Summary, v.Recording = r.facts.OfIncident(v), r.vw.d.Detector.Recording(v.ID)
 	v.HoldText, v.OutcomeText, v.ResponseText = holdText(r.s, v.Hold), v.Outcome, summary.Response(v.Response)
 	if v.Proof != nil {
@@ -76,21 +76,21 @@ func (r *reading) described(v client.Incident) client.Incident {
 }
 
 // bareIncident returns an incident's view without the summary and the display texts that described adds.
-func (r *reading) bareIncident(in *ledger.Incident) client.Incident {
+func (r *viewBuilder) bareIncident(in *ledger.Incident) client.Incident {
 	v := client.Incident{
 		ID: in.ID, Host: in.Host, Boot: in.Boot, Step: in.Step, Verdict: in.Verdict, Hold: recovery.IncidentHold(in),
 		SuspectedAt: in.SuspectedAt, OpenedAt: in.OpenedAt, FailedAt: r.s.FailedAt(in, r.facts.Now), ClosedAt: in.ClosedAt,
-		Outcome: in.Outcome, Proof: in.Proof, Dropped: in.Dropped, Response: in.Response, PartialProof: in.Partial, VMs: r.incidentVMs(in), Stopped: r.stoppedVMs(in),
+		Outcome: in.Outcome, Proof: in.Proof, Dropped: in.Dropped, Response: in.Response, PartialProof: in.PartialProof, VMs: r.incidentVMs(in), Stopped: r.stoppedVMs(in),
 		ActionRequired: actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Incident == in.ID }),
 	}
 	v.PoweredOffBy, v.BMCLost, v.StaysOff = poweredOffBy(r.s, in), in.BMCLost, in.StaysOff
 	switch {
-	case in.On == nil || in.SwitchingOn():
+	case in.PowerOn == nil || in.SwitchingOn():
 		v.PowerOnDue = recovery.PowersOn(r.s, in, r.vw.d.Config.Current().Hosts[in.Host].Fencing.Action)
-	case in.On.Failed:
-		v.StaysOff = "the power-on failed: " + in.On.Detail
+	case in.PowerOn.Failed:
+		v.StaysOff = "the power-on failed: " + in.PowerOn.Detail
 	default:
-		v.PoweredOnAt = in.On.EndedAt
+		v.PoweredOnAt = in.PowerOn.EndedAt
 	}
 	for _, f := range in.Attempts {
 		v.Attempts = append(v.Attempts, client.FenceAttempt{
@@ -106,9 +106,9 @@ func (r *reading) bareIncident(in *ledger.Incident) client.Incident {
 
 // incidentVMs returns an incident's VMs, sorted by name: those that it has freed (released from their host
 // for a restart), those that wait until the host is confirmed off, and the cloud manager's guests.
-func (r *reading) incidentVMs(in *ledger.Incident) []client.IncidentVM {
+func (r *viewBuilder) incidentVMs(in *ledger.Incident) []client.IncidentVM {
 	all := platform.IncidentGuests(r.s, r.vw.d.Config.Current(), in)
-	for _, vm := range freedBy(r.s, in) {
+	for _, vm := range vmsFreedBy(r.s, in) {
 		v := freedVM(vm, in.ID)
 		v.Crashes = r.crashesAfter(in, vm)
 		v.Superseded = vm.Incident != in.ID && (vm.Phase != ledger.PhaseOwned || v.Target == "" && !in.Open())
@@ -143,9 +143,9 @@ func freedVM(vm *ledger.VM, id haven.IncidentID) client.IncidentVM {
 	return v
 }
 
-// freedBy returns the VMs that an incident has released for a restart: because their host was confirmed
+// vmsFreedBy returns the VMs that an incident has released for a restart: because their host was confirmed
 // off or cut off, or because Haven stopped them in response to the incident.
-func freedBy(s *ledger.State, in *ledger.Incident) (all []*ledger.VM) {
+func vmsFreedBy(s *ledger.State, in *ledger.Incident) (all []*ledger.VM) {
 	for _, id := range in.VMs {
 		if vm := s.VMs[id]; vm != nil {
 			all = append(all, vm)
@@ -163,7 +163,7 @@ func freedBy(s *ledger.State, in *ledger.Incident) (all []*ledger.VM) {
 }
 
 // incidentOf returns the newest incident that affected a VM, or nil.
-func (r *reading) incidentOf(v client.VM) *client.Incident {
+func (r *viewBuilder) incidentOf(v client.VM) *client.Incident {
 	newest := r.s.Incidents[v.Incident]
 	if h := r.s.Hosts[v.Owner]; newest == nil && h != nil && v.Phase != string(ledger.PhaseFreed) && v.Desired != string(ledger.DesiredStopped) {
 		newest = r.s.Incidents[h.Incident]

@@ -21,7 +21,7 @@ func (vw *Views) ActionsRequired(s *ledger.State) []client.ActionRequired {
 	var in recovery.Input
 	var unrecorded []recovery.Intervention
 	if m := vw.d.Master.CurrentTerm(); m != nil {
-		unrecorded = m.Unrecorded()
+		unrecorded = m.UnrecordedInterventions()
 		if last := m.LastInput(); last != nil {
 			in = *last
 		}

@@ -14,7 +14,7 @@ func (vw *Views) unmounted(now time.Time) (all []summary.Unmounted) {
 		var missing []peer.Unmounted
 		if id == vw.d.Host {
 			missing = vw.d.Reporter.Unmounted()
-		} else if rep := vw.d.Evidence.ReportOf(id); rep != nil && now.Sub(rep.At) <= vw.d.Hosts.ConnectedFor() {
+		} else if rep := vw.d.Evidence.ReportOf(id); rep != nil && now.Sub(rep.At) <= vw.d.Hosts.ConnectedTimeout() {
 			missing = rep.Unmounted
 		}
 		for _, m := range missing {

@@ -13,7 +13,7 @@ import (
 )
 
 // clusterOutage returns an outage of the whole cluster as an incident, without its summary.
-func (r *reading) clusterOutage(c *ledger.ClusterOutage) client.Incident {
+func (r *viewBuilder) clusterOutage(c *ledger.ClusterOutage) client.Incident {
 	in := client.Incident{
 		ID: c.ID, Step: haven.StepRestarting, Verdict: haven.VerdictFailed, SuspectedAt: c.From, OpenedAt: c.BackAt, ClosedAt: c.ClosedAt,
 		Missing: outage.Missing(r.s, c),
@@ -64,7 +64,7 @@ func withOutage(v client.IncidentVM, o ledger.Outage) client.IncidentVM {
 
 // lastHostFailure returns the latest host failure that took a VM down, or nil. If the host rebooted before
 // an incident could be opened, the result is a made-up incident without an ID.
-func (r *reading) lastHostFailure(vm *ledger.VM) *client.Incident {
+func (r *viewBuilder) lastHostFailure(vm *ledger.VM) *client.Incident {
 	for _, o := range slices.Backward(vm.Outages) {
 		switch c := outage.Cause(r.s, o); {
 		case c != nil:

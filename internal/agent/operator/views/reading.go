@@ -16,15 +16,15 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// reading builds the views for one request from one state of the ledger, and caches the parts that
-// they share. It is valid only inside Views.read, which holds the ledger's lock.
-type reading struct {
-	vw     *Views
-	s      *ledger.State
-	latest *detect.Result
-	snaps  []storagebeat.Snapshot
-	votes  map[haven.HostID]string
-	facts  summary.Facts
+// viewBuilder builds the views for one request from one state of the ledger, and caches the parts that
+// they share. It is valid only inside Views.withBuilder, which holds the ledger's lock.
+type viewBuilder struct {
+	vw        *Views
+	s         *ledger.State
+	detection *detect.Result
+	snaps     []storagebeat.Snapshot
+	votes     map[haven.HostID]string
+	facts     summary.Facts
 
 	// These are filled on first use.
 	hosts     map[haven.HostID]client.Host
@@ -32,10 +32,10 @@ type reading struct {
 	protected map[haven.HostID][]summary.ProtectedVM
 }
 
-// read calls f with the ledger locked.
-func (vw *Views) read(f func(*reading)) {
-	r := &reading{
-		vw: vw, latest: vw.d.Detector.Latest(), snaps: vw.d.Heartbeats.Snapshots(),
+// withBuilder calls f with the ledger locked.
+func (vw *Views) withBuilder(f func(*viewBuilder)) {
+	r := &viewBuilder{
+		vw: vw, detection: vw.d.Detector.Latest(), snaps: vw.d.Heartbeats.Snapshots(),
 		votes: map[haven.HostID]string{}, hosts: map[haven.HostID]client.Host{},
 	}
 	for _, id := range vw.d.Consensus.KnownVoters() {
@@ -45,17 +45,17 @@ func (vw *Views) read(f func(*reading)) {
 		r.votes[master] = "master"
 	}
 	r.facts = summary.Facts{
-		Now: time.Now(), Stale: !vw.d.Consensus.IsMaster(), Host: r.host, VMs: r.vmsOn, Protected: r.protectedVMs, OtherStore: r.mismatchedStore,
-		Failures: r.failures,
+		Now: time.Now(), Stale: !vw.d.Consensus.IsMaster(), Host: r.host, VMs: r.vmsOn, Protected: r.protectedVMs, MismatchedStore: r.mismatchedStore,
+		Failures: r.recentFailures,
 	}
 	r.facts.Unmounted = vw.unmounted(r.facts.Now)
 	if r.facts.Stale {
-		r.facts.Own = vw.ownHost()
+		r.facts.LocalHost = vw.ownHost()
 	} else if self := vw.d.SelfCheck.Self.Load(); self != nil && self.Reached == 1 {
-		r.facts.Lone = vw.d.Host
+		r.facts.IsolatedMaster = vw.d.Host
 	}
-	if r.latest != nil {
-		for _, h := range r.latest.Output.Holds {
+	if r.detection != nil {
+		for _, h := range r.detection.Output.Holds {
 			r.facts.Holds = append(r.facts.Holds, vw.d.Detector.HoldOf(h))
 		}
 	}
@@ -68,13 +68,13 @@ func (vw *Views) read(f func(*reading)) {
 
 // mismatchedStore detects that a host and this agent use different storage under the same store name. It
 // returns the name of a store that works on that host but has another ID there, or "".
-func (r *reading) mismatchedStore(id haven.HostID) string {
+func (r *viewBuilder) mismatchedStore(id haven.HostID) string {
 	rep := r.vw.d.Evidence.ReportOf(id)
 	if rep == nil {
 		return ""
 	}
 	for _, theirs := range rep.Observer.Stores {
-		if theirs.ID == "" || theirs.OwnBack != haven.Yes || theirs.Hung {
+		if theirs.ID == "" || theirs.OwnReadBack != haven.Yes || theirs.Hung {
 			continue
 		}
 		for _, ours := range r.snaps {
@@ -86,10 +86,10 @@ func (r *reading) mismatchedStore(id haven.HostID) string {
 	return ""
 }
 
-// failures returns how many boots of a host have recently ended without a shutdown.
-func (r *reading) failures(id haven.HostID) (n int) {
+// recentFailures returns how many boots of a host have recently ended without a shutdown.
+func (r *viewBuilder) recentFailures(id haven.HostID) (n int) {
 	for _, in := range r.s.Incidents {
-		if in.Host == id && in.Proof != nil && in.Verdict != haven.VerdictShutdown && r.facts.Now.Sub(in.OpenedAt) <= summary.Recent {
+		if in.Host == id && in.Proof != nil && in.Verdict != haven.VerdictShutdown && r.facts.Now.Sub(in.OpenedAt) <= summary.RecentWindow {
 			n++
 		}
 	}
@@ -97,7 +97,7 @@ func (r *reading) failures(id haven.HostID) (n int) {
 }
 
 // protectedOn returns the names of the protected VMs that are to run on a host, unsorted.
-func (r *reading) protectedOn(id haven.HostID) []string {
+func (r *viewBuilder) protectedOn(id haven.HostID) []string {
 	if r.owned == nil {
 		r.owned = map[haven.HostID][]string{}
 		for _, vm := range r.s.VMs {
@@ -110,7 +110,7 @@ func (r *reading) protectedOn(id haven.HostID) []string {
 }
 
 // vmsOn returns the sorted names of the VMs that were last known to run on a host.
-func (r *reading) vmsOn(id haven.HostID) (protected, unprotected []string) {
+func (r *viewBuilder) vmsOn(id haven.HostID) (protected, unprotected []string) {
 	if rep := r.vw.d.Evidence.ReportOf(id); rep != nil {
 		for _, info := range rep.LastInventory.VMs {
 			if vm := r.s.VMs[info.ID]; (vm == nil || vm.Unprotected && vm.Owner == id) && info.State.Present() && info.Manager == "" {
@@ -124,7 +124,7 @@ func (r *reading) vmsOn(id haven.HostID) (protected, unprotected []string) {
 
 // newestIncidents returns the most relevant incident of each host, which is usually the newest. An open
 // incident is preferred to a closed one, and a recent host failure to a later, minor incident.
-func (r *reading) newestIncidents() map[haven.HostID]*ledger.Incident {
+func (r *viewBuilder) newestIncidents() map[haven.HostID]*ledger.Incident {
 	newest := map[haven.HostID]*ledger.Incident{}
 	for _, in := range r.s.Incidents {
 		if other := newest[in.Host]; other == nil || moreRelevant(r.facts.Now, in, other) {
@@ -136,7 +136,7 @@ func (r *reading) newestIncidents() map[haven.HostID]*ledger.Incident {
 
 func moreRelevant(now time.Time, in, other *ledger.Incident) bool {
 	recentFailure := func(in *ledger.Incident) bool {
-		return (in.Proof != nil || len(in.VMs) > 0) && now.Sub(in.ClosedAt) <= summary.Recent
+		return (in.Proof != nil || len(in.VMs) > 0) && now.Sub(in.ClosedAt) <= summary.RecentWindow
 	}
 	switch {
 	case in.Open() != other.Open():
@@ -151,15 +151,15 @@ func moreRelevant(now time.Time, in, other *ledger.Incident) bool {
 const maxSummaries = 10
 
 // summarise adds the headline, what is wrong now and what ended recently to a status.
-func (r *reading) summarise(st *client.Status) {
+func (r *viewBuilder) summarise(st *client.Status) {
 	var incidents []client.Incident
 	for _, in := range r.s.OpenIncidents() {
-		if in.Response != "" || !r.aloneOnStore(in.Host) {
+		if in.Response != "" || !r.isOnlyStoreUser(in.Host) {
 			incidents = append(incidents, r.bareIncident(in))
 		}
 	}
 	for id, in := range r.newestIncidents() {
-		if h := r.s.Hosts[id]; !in.Open() && h != nil && (h.ProvedDead() || r.facts.Now.Sub(in.ClosedAt) <= summary.Recent) {
+		if h := r.s.Hosts[id]; !in.Open() && h != nil && (h.ProvedDead() || r.facts.Now.Sub(in.ClosedAt) <= summary.RecentWindow) {
 			incidents = append(incidents, r.bareIncident(in))
 		}
 	}
@@ -167,13 +167,13 @@ func (r *reading) summarise(st *client.Status) {
 		if c.ClosedAt.IsZero() {
 			r.facts.Outages = append(r.facts.Outages, c.ID)
 		}
-		if c.ClosedAt.IsZero() || r.facts.Now.Sub(c.ClosedAt) <= summary.Recent {
+		if c.ClosedAt.IsZero() || r.facts.Now.Sub(c.ClosedAt) <= summary.RecentWindow {
 			incidents = append(incidents, r.clusterOutage(&r.s.ClusterOutages[i]))
 		}
 	}
 	slices.SortFunc(incidents, newestFirst)
 	failing := r.vw.FailingVMs(r.s)
-	r.facts.Troubled = append(failingViews(failing), r.troubledVMs()...)
+	r.facts.TroubledVMs = append(failingViews(failing), r.troubledVMs()...)
 	all := r.facts.OfCluster(*st, incidents, slices.DeleteFunc(r.hostIDs(), r.untroubled))
 	st.Summaries = all[:min(len(all), maxSummaries)]
 	st.SummariesOmitted = len(all) - len(st.Summaries)
@@ -182,25 +182,25 @@ func (r *reading) summarise(st *client.Status) {
 }
 
 // untroubled reports whether there is nothing to say about a host.
-func (r *reading) untroubled(id haven.HostID) bool {
-	j, evaluated := r.latest.Host(id)
+func (r *viewBuilder) untroubled(id haven.HostID) bool {
+	j, evaluated := r.detection.Host(id)
 	h := r.s.Hosts[id]
-	return h != nil && h.Maintenance == nil && (!evaluated || j.Verdict == haven.VerdictHealthy && !j.Flapping || r.aloneOnStore(id)) &&
-		h.Fenced == nil && h.Cut == nil && h.Power.Blocked() == ""
+	return h != nil && h.Maintenance == nil && (!evaluated || j.Verdict == haven.VerdictHealthy && !j.Flapping || r.isOnlyStoreUser(id)) &&
+		h.Fenced == nil && h.Cut == nil && h.Power.WhyBlocked() == ""
 }
 
-// aloneOnStore reports whether a host only seems to have lost its storage: it is the only one that
+// isOnlyStoreUser reports whether a host only seems to have lost its storage: it is the only one that
 // can use a store, so that nobody sees its heartbeats.
-func (r *reading) aloneOnStore(id haven.HostID) bool {
+func (r *viewBuilder) isOnlyStoreUser(id haven.HostID) bool {
 	works := func(host haven.HostID) bool {
 		rep := r.vw.d.Evidence.ReportOf(host)
-		if rep == nil || r.facts.Now.Sub(rep.At) > r.vw.d.Hosts.ConnectedFor() {
+		if rep == nil || r.facts.Now.Sub(rep.At) > r.vw.d.Hosts.ConnectedTimeout() {
 			return false
 		}
 		answer, _ := failover.StoreWorks(rep.Observer.Stores)
 		return answer == haven.Yes
 	}
-	if j, _ := r.latest.Host(id); j.Verdict != haven.VerdictStorageLost || !works(id) {
+	if j, _ := r.detection.Host(id); j.Verdict != haven.VerdictStorageLost || !works(id) {
 		return false
 	}
 	return !slices.ContainsFunc(r.vw.d.Hosts.All(), func(other haven.HostID) bool { return other != id && works(other) })
@@ -217,7 +217,7 @@ func holdText(s *ledger.State, h haven.Hold) string {
 // EachVM calls visit for every VM in the ledger, with the ledger locked. The third argument is the VM's
 // condition as the status counts it, which is meaningful only for a protected VM that should be running.
 func (vw *Views) EachVM(visit func(*ledger.State, *ledger.VM, summary.VMCondition)) {
-	vw.read(func(r *reading) {
+	vw.withBuilder(func(r *viewBuilder) {
 		for _, vm := range r.s.VMs {
 			visit(r.s, vm, r.condition(vm))
 		}

@@ -57,7 +57,7 @@ func (vw *Views) Status() client.Status {
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if d := s.Disarm; d != nil {
 			st.Armed, st.DisarmedBy, st.DisarmedAt, st.DisarmReason = false, d.By, d.At, d.Reason
-			st.DisarmPending = recovery.Finishing(s.DisarmPending())
+			st.DisarmPending = recovery.DescribePendingWork(s.DisarmPending())
 		}
 		st.Held = append(HeldViews(withoutPlanned(s, recovery.Holds(s, st.Holds)), time.Now()), vw.HeldHosts(s, j)...)
 		st.Incidents = len(s.OpenIncidents())
@@ -72,18 +72,18 @@ func (vw *Views) Status() client.Status {
 		st.PlannedWork, shutDown = rollout.Status(s), s.Shutdown.Active()
 	})
 	st.Timers = vw.timers(j, time.Now())
-	st.Certificates = vw.endingCertificates(time.Now())
+	st.Certificates = vw.certificateWarnings(time.Now())
 	st.Rebalance = vw.d.Rebalance()
 	if found := vw.d.Planner.CapacityCache.Latest(vw.d.Master.CurrentTerm()); found != nil && !shutDown {
 		st.Capacity = &client.CapacityBrief{Survives: found.View.Survives, Sentence: found.View.Sentence + vw.d.Planner.QuorumWarning()}
 	}
-	if h, ok := vw.d.SelfCheck.SelfHold(); ok {
+	if h, ok := vw.d.SelfCheck.NoQuorumHold(); ok {
 		st.Holds = append([]haven.Hold{h}, st.Holds...)
 	}
 	ready := vw.d.Planner.Readiness()
 	st.Readiness = &ready
 	st.Local = vw.d.SelfCheck.ViewSelf()
-	vw.read(func(r *reading) {
+	vw.withBuilder(func(r *viewBuilder) {
 		st.ActionRequired = r.facts.Actions[:min(len(r.facts.Actions), maxStatusActions)]
 		for i := range st.Held {
 			st.Held[i].HoldText = holdText(r.s, st.Held[i].Hold)
@@ -98,7 +98,7 @@ func (vw *Views) Status() client.Status {
 	return st
 }
 
-func (r *reading) countVMs(st *client.Status) {
+func (r *viewBuilder) countVMs(st *client.Status) {
 	for _, vms := range r.protectedVMs() {
 		for _, vm := range vms {
 			st.VMs++
@@ -132,8 +132,8 @@ func addWatchdogProblem(st *client.Status) {
 	addProblem(st, problem)
 }
 
-// AsOwn adds this host's own state to the master's status.
-func (vw *Views) AsOwn(st client.Status) client.Status {
+// WithLocalState adds this host's own state to the master's status.
+func (vw *Views) WithLocalState(st client.Status) client.Status {
 	st.Sentence = strings.NewReplacer("This host, ", "The master, ", "this host, ", "the master, ").Replace(st.Sentence) // An older master calls itself "this host".
 	st.Self, st.Version, st.Local = vw.d.Host, vw.d.Version, vw.d.SelfCheck.ViewSelf()
 	addWatchdogProblem(&st)
@@ -149,7 +149,7 @@ func HeldViews(all []recovery.Held, now time.Time) []client.Held {
 		if !h.Hold.Since.IsZero() {
 			age = client.MillisOf(max(0, now.Sub(h.Hold.Since)))
 		}
-		if i, seen := vms[h.Hold.Reason]; seen && h.Of == recovery.HeldVM {
+		if i, seen := vms[h.Hold.Reason]; seen && h.SubjectKind == recovery.HeldVM {
 			v := &out[i]
 			v.Count++
 			v.Age = max(v.Age, age)
@@ -158,8 +158,8 @@ func HeldViews(all []recovery.Held, now time.Time) []client.Held {
 			}
 			continue
 		}
-		v := client.Held{Of: h.Of, Host: h.Host, Hold: h.Hold, Age: age, Release: holds.Of(h.Hold.Reason).Ends}
-		switch h.Of {
+		v := client.Held{Of: h.SubjectKind, Host: h.Host, Hold: h.Hold, Age: age, Release: holds.Of(h.Hold.Reason).EndedBy}
+		switch h.SubjectKind {
 		case recovery.HeldVM:
 			vms[h.Hold.Reason] = len(out)
 			v.VMs, v.Count, v.Host = []string{h.Name}, 1, ""
@@ -176,7 +176,7 @@ func (vw *Views) HeldHosts(s *ledger.State, j *detect.Result) (out []client.Held
 	now := time.Now()
 	held := func(host haven.HostID, hold haven.Hold) {
 		out = append(out, client.Held{
-			Of: "host", Host: host, Hold: hold, Age: client.MillisOf(max(0, now.Sub(hold.Since))), Release: holds.Of(hold.Reason).Ends,
+			Of: "host", Host: host, Hold: hold, Age: client.MillisOf(max(0, now.Sub(hold.Since))), Release: holds.Of(hold.Reason).EndedBy,
 		})
 	}
 	for _, id := range s.HostIDs() {
@@ -212,8 +212,8 @@ func (vw *Views) PowerDowns(s *ledger.State) client.PowerDowns {
 	return client.PowerDowns{Used: limit.Allow(time.Now(), history, "", "").Used, Limit: limit.Count, Window: client.MillisOf(limit.Window)}
 }
 
-// endingCertificates returns the expiry warnings for all hosts, based on their reports.
-func (vw *Views) endingCertificates(now time.Time) (all []string) {
+// certificateWarnings returns the expiry warnings for all hosts, based on their reports.
+func (vw *Views) certificateWarnings(now time.Time) (all []string) {
 	for _, id := range vw.d.Hosts.All() {
 		end := time.Time{}
 		if rep := vw.d.Evidence.ReportOf(id); rep != nil {
@@ -221,20 +221,20 @@ func (vw *Views) endingCertificates(now time.Time) (all []string) {
 		} else if id == vw.d.Host {
 			end = vw.d.Credentials.NotAfter()
 		}
-		if text := EndingCertificate(id, end, now); text != "" {
+		if text := CertificateWarning(id, end, now); text != "" {
 			all = append(all, text)
 		}
 	}
 	return all
 }
 
-// EndingCertificate returns a warning if a host's certificate has expired or expires soon, and ""
+// CertificateWarning returns a warning if a host's certificate has expired or expires soon, and ""
 // otherwise.
-func EndingCertificate(host haven.HostID, end, now time.Time) string {
+func CertificateWarning(host haven.HostID, end, now time.Time) string {
 	left := end.Sub(now)
 	day := end.UTC().Format(time.DateOnly)
 	switch {
-	case end.IsZero() || left > pki.EndsSoon:
+	case end.IsZero() || left > pki.ExpiryWarningPeriod:
 		return ""
 	case left <= 0:
 		return fmt.Sprintf("the certificate of %s expired on %s; renew it with 'haven pki renew'", host, day)

@@ -27,7 +27,7 @@ func (vw *Views) timers(j *detect.Result, now time.Time) (out []client.Timer) {
 		left := max(time.Second, t.Until.Sub(now).Round(time.Second))
 		out = append(out, client.Timer{
 			Kind: string(t.Kind), Host: t.Host, Name: t.VM, Until: t.Until.UTC(),
-			Text: fmt.Sprintf("In %s (%s UTC), %s.", plain.Duration(left), t.Until.UTC().Format(time.TimeOnly), t.Then()),
+			Text: fmt.Sprintf("In %s (%s UTC), %s.", plain.Duration(left), t.Until.UTC().Format(time.TimeOnly), t.ExpiryText()),
 		})
 	}
 	return out

@@ -30,18 +30,18 @@ func (vw *Views) VMs() []client.VM {
 				out = append(out, vw.trackedVMView(s, vm))
 				continue
 			}
-			info := vw.observed(s, vm)
+			info := vw.observedState(s, vm)
 			v := client.VM{
 				VM: id, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,
 				Priority: s.PolicyOf(vm).Priority, Obstacles: vm.Obstacles(), FirmwareSaved: vm.Firmware.At,
 				Epoch: vm.Epoch, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Hold: vm.Hold, Incident: vm.Incident,
-				Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
+				Migration: vw.migrationView(vm), ToMove: vm.MoveRequest != nil,
 			}
 			assessed.Describe(&v)
 			vw.addNetworkProblem(&v, s, vm, &cfg)
 			describeFirmware(&v, vm)
 			addTrouble(&v, s, vm, time.Now())
-			v.Backups = backupsView(vm.History)
+			v.Backups = backupsView(vm.SnapshotMetadata)
 			v.Remediations, v.Failback = remediations(vm), recovery.FailbackStatus(s, vm, cfg, time.Now())
 			if vm.Order != nil {
 				v.Order = vm.Order.Status
@@ -61,24 +61,24 @@ func (vw *Views) VMs() []client.VM {
 			}
 			out = append(out, v)
 		}
-		out = vw.d.Platform.DescribeVMs(s, append(out, vw.unprotected(s)...))
+		out = vw.d.Platform.DescribeVMs(s, append(out, vw.unprotectedVMs(s)...))
 		addDiskFaults(out, vw.FailingVMs(s))
 		for i := range out {
-			out[i].HoldText, out[i].Starting, out[i].Stale = holdText(s, out[i].Hold), !stale && vw.starting(s, &out[i]), stale
+			out[i].HoldText, out[i].Starting, out[i].Stale = holdText(s, out[i].Hold), !stale && vw.isStarting(s, &out[i]), stale
 		}
 	})
 	slices.SortStableFunc(out, func(a, b client.VM) int { return natural.Compare(a.Name, b.Name) })
 	return out
 }
 
-// starting reports whether a VM does not run yet, and a host that reports is starting it.
-func (vw *Views) starting(s *ledger.State, v *client.VM) bool {
+// isStarting reports whether a VM does not run yet, and a host that reports is starting it.
+func (vw *Views) isStarting(s *ledger.State, v *client.VM) bool {
 	host := recovery.StartingOn(s, v.VM)
 	if host == "" || v.State == haven.VMRunning {
 		return false
 	}
 	rep := vw.d.Evidence.ReportOf(host)
-	return rep != nil && time.Since(rep.At) <= vw.d.Hosts.ConnectedFor()
+	return rep != nil && time.Since(rep.At) <= vw.d.Hosts.ConnectedTimeout()
 }
 
 // whyDown explains why a VM that waits for a restart is not running.
@@ -111,7 +111,7 @@ func (vw *Views) VM(name string) (any, error) {
 	}
 	vm = vw.d.Planner.WithReadiness([]client.VM{vm})[0]
 	out := client.VMDetail{VM: vm, Configured: configuredPolicy(vw.d.Config.Current(), vm.Owner)}
-	vw.read(func(r *reading) {
+	vw.withBuilder(func(r *viewBuilder) {
 		s := r.s
 		out.Summary = r.facts.OfVM(vm, r.incidentOf(vm))
 		known := s.VMs[vm.VM]
@@ -144,7 +144,7 @@ func (vw *Views) Definition(name string) (out client.VMDefinition, err error) {
 			if xml, err = vm.Definition.Unpack(); err == nil {
 				xml, err = libvirt.Export(xml)
 			}
-			out = client.VMDefinition{VM: vm.ID, Name: vm.Name, Host: vm.Owner, XML: string(xml), Outdated: vm.Revision.Blocks()}
+			out = client.VMDefinition{VM: vm.ID, Name: vm.Name, Host: vm.Owner, XML: string(xml), Outdated: vm.Revision.BlocksStart()}
 		}
 	})
 	return out, err
@@ -204,11 +204,11 @@ func copyRank(v client.VM, lastListed []haven.VMInfo) int {
 	return 2
 }
 
-// InfoOf returns a VM's state from its owner's latest report, or unknown if that report is stale.
-func (vw *Views) InfoOf(vm *ledger.VM) haven.VMInfo {
+// ReportedState returns a VM's state from its owner's latest report, or unknown if that report is stale.
+func (vw *Views) ReportedState(vm *ledger.VM) haven.VMInfo {
 	unknown := haven.VMInfo{State: haven.VMUnknown}
 	rep := vw.d.Evidence.ReportOf(vm.Owner)
-	if rep == nil || rep.Boot != vm.OwnerBoot || time.Since(rep.At) > vw.d.Hosts.ConnectedFor() {
+	if rep == nil || rep.Boot != vm.OwnerBoot || time.Since(rep.At) > vw.d.Hosts.ConnectedTimeout() {
 		return unknown
 	}
 	switch info, listed := rep.LastInventory.Find(vm.ID); {
@@ -222,8 +222,8 @@ func (vw *Views) InfoOf(vm *ledger.VM) haven.VMInfo {
 	return unknown
 }
 
-// unprotected returns the VMs that hosts report and that are not in the ledger.
-func (vw *Views) unprotected(s *ledger.State) []client.VM {
+// unprotectedVMs returns the VMs that hosts report and that are not in the ledger.
+func (vw *Views) unprotectedVMs(s *ledger.State) []client.VM {
 	var out []client.VM
 	for _, host := range s.HostIDs() {
 		rep := vw.d.Evidence.ReportOf(host)
@@ -243,9 +243,9 @@ func (vw *Views) unprotected(s *ledger.State) []client.VM {
 				MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs,
 			}
 			v.NotProtected, v.Why = vw.whyUnprotected(s, info)
-			if busy || time.Since(rep.At) > vw.d.Hosts.ConnectedFor() {
+			if busy || time.Since(rep.At) > vw.d.Hosts.ConnectedTimeout() {
 				v.State, v.Reason = haven.VMUnknown, fmt.Sprintf("%s when %s last reported", info.State, host)
-				if seen := vw.byHeartbeat(host, info.ID); seen.State != haven.VMUnknown && info.Manager == "" {
+				if seen := vw.stateFromHeartbeat(host, info.ID); seen.State != haven.VMUnknown && info.Manager == "" {
 					v.State, v.Reason = seen.State, seen.Reason
 				}
 			}
@@ -258,10 +258,10 @@ func (vw *Views) unprotected(s *ledger.State) []client.VM {
 // trackedVMView returns the view of an unprotected VM that is in the ledger only in order to be moved. The
 // view includes its migration.
 func (vw *Views) trackedVMView(s *ledger.State, vm *ledger.VM) client.VM {
-	info := vw.InfoOf(vm)
+	info := vw.ReportedState(vm)
 	v := client.VM{
 		VM: vm.ID, Name: vm.Name, Owner: vm.Owner, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs,
-		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
+		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: vw.migrationView(vm), ToMove: vm.MoveRequest != nil,
 	}
 	v.NotProtected, v.Why = vw.whyUnprotected(s, haven.VMInfo{
 		ID: vm.ID, Name: vm.Name, State: info.State, Persistent: true, HasPolicy: vm.Facts.HasPolicy,
@@ -303,7 +303,7 @@ func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
 		From: m.From, To: m.To, Cause: string(m.Request.Cause), By: m.Request.By, BegunAt: m.BegunAt, EndedAt: m.EndedAt,
 		Result: string(m.Result), Detail: m.Detail, DetailText: m.Detail, Tries: m.Tries,
 	}
-	v.NeedsFix = m.Waits == recovery.WaitsForFix
+	v.NeedsFix = m.WaitReason == recovery.WaitsForFix
 	if m.Result == "" {
 		r := vw.d.Actions.MigrationProgress(vm.ID, m.N)
 		v.Percent, v.WaitsFor, v.Pass, v.Throttle = r.Percent, r.WaitsFor, r.Pass, r.Throttle
@@ -314,7 +314,7 @@ func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
 // remediations returns a VM's remediation attempts, newest first.
 func remediations(vm *ledger.VM) (all []client.Treatment) {
 	for _, r := range slices.Backward(vm.Remediations) {
-		t := client.Treatment{At: r.BegunAt, Host: r.Host, Do: string(r.Action), For: r.For, Result: "done", Detail: r.Detail}
+		t := client.Treatment{At: r.BegunAt, Host: r.Host, Do: string(r.Action), For: r.HoldReason, Result: "done", Detail: r.Detail}
 		t.DetailText = r.Detail
 		switch {
 		case r.Failed:

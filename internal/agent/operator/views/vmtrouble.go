@@ -15,8 +15,8 @@ import (
 // addTrouble adds two problems to a VM's view that neither its state nor a hold shows: that it crashed
 // recently, and that its host failed while the VM was saved (suspended to disk).
 func addTrouble(v *client.VM, s *ledger.State, vm *ledger.VM, now time.Time) {
-	if v.Crashes = crashesSince(vm, now.Add(-summary.Recent)); v.Crashes != nil {
-		v.CrashesText = summary.Facts{Now: now}.Crashed(*v.Crashes)
+	if v.Crashes = crashesSince(vm, now.Add(-summary.RecentWindow)); v.Crashes != nil {
+		v.CrashesText = summary.Facts{Now: now}.CrashClause(*v.Crashes)
 	}
 	if vm.Saved() && !vm.Save.HostLost.IsZero() && !s.OptedOut(vm.ID) {
 		v.LeftSaved = &client.LeftSaved{Since: vm.Save.HostLost, Incident: vm.Save.Incident, HostBack: s.IsLiveBoot(vm.Owner, vm.OwnerBoot)}
@@ -46,14 +46,14 @@ func crashesSince(vm *ledger.VM, since time.Time) (c *client.Crashes) {
 }
 
 // troubledVMs returns short views of the VMs that crashed recently or were left saved, by name.
-func (r *reading) troubledVMs() (all []client.VM) {
+func (r *viewBuilder) troubledVMs() (all []client.VM) {
 	for id, vm := range r.s.VMs {
 		if len(vm.Outages) == 0 && !vm.Saved() {
 			continue
 		}
 		v := client.VM{VM: id, Name: vm.Name, Owner: vm.Owner, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Hold: vm.Hold}
 		if addTrouble(&v, r.s, vm, r.facts.Now); v.Crashes != nil || v.LeftSaved != nil {
-			v.State = r.vw.InfoOf(vm).State
+			v.State = r.vw.ReportedState(vm).State
 			all = append(all, v)
 		}
 	}
@@ -62,7 +62,7 @@ func (r *reading) troubledVMs() (all []client.VM) {
 }
 
 // stoppedVMs returns the protected VMs that were not running when an incident's host failed, by name.
-func (r *reading) stoppedVMs(in *ledger.Incident) (all []client.StoppedVM) {
+func (r *viewBuilder) stoppedVMs(in *ledger.Incident) (all []client.StoppedVM) {
 	stopped := in.Stopped
 	if in.Proof == nil && in.Open() && in.Verdict.Actionable() {
 		stopped = r.s.StoppedOn(in.Host, in.Boot)
@@ -77,8 +77,8 @@ func (r *reading) stoppedVMs(in *ledger.Incident) (all []client.StoppedVM) {
 }
 
 // crashesAfter counts the recent crashes of a VM since an incident restarted it.
-func (r *reading) crashesAfter(in *ledger.Incident, vm *ledger.VM) *client.Crashes {
-	if r.facts.Now.Sub(in.OpenedAt) > summary.Recent {
+func (r *viewBuilder) crashesAfter(in *ledger.Incident, vm *ledger.VM) *client.Crashes {
+	if r.facts.Now.Sub(in.OpenedAt) > summary.RecentWindow {
 		return nil
 	}
 	return crashesSince(vm, in.OpenedAt)

@@ -20,12 +20,12 @@ func TestCrashesShowForAnHour(t *testing.T) {
 	for age, want := range map[time.Duration]bool{time.Minute: true, 2 * time.Hour: false} {
 		v := client.VM{Name: "db", Owner: "h3", Protected: true, Phase: "owned", State: haven.VMRunning}
 		addTrouble(&v, ledger.New(""), vm, begin.Add(age))
-		f := summary.Facts{Now: begin.Add(age), Troubled: []client.VM{v}}
+		f := summary.Facts{Now: begin.Add(age), TroubledVMs: []client.VM{v}}
 		status := ""
 		for _, s := range f.OfCluster(client.Status{Armed: true}, nil, nil) {
 			status += s.Happened
 		}
-		crashes := (&reading{facts: f}).crashesAfter(&ledger.Incident{OpenedAt: begin}, vm)
+		crashes := (&viewBuilder{facts: f}).crashesAfter(&ledger.Incident{OpenedAt: begin}, vm)
 		incident := f.OfIncident(client.Incident{Proof: &haven.Proof{}, VMs: []client.IncidentVM{{Name: "db", Phase: "owned", Crashes: crashes}}})
 		for where, text := range map[string]string{"vms": v.CrashesText, "explain": f.OfVM(v, nil).Happened, "status": status, "incident": incident.Affected} {
 			if strings.Contains(text, "crashed 5 times in 28 s, last on h2") != want {
@@ -42,7 +42,7 @@ func TestLeftSavedAdviceFollowsTheHost(t *testing.T) {
 		s.Hosts["h2"] = &ledger.Host{ID: "h2", Boot: "b", Proof: proof}
 		v := client.VM{Name: "my db", Owner: "h2", Protected: true, Desired: "stopped"}
 		addTrouble(&v, s, vm, now)
-		f := summary.Facts{Now: now, Troubled: []client.VM{v}}
+		f := summary.Facts{Now: now, TroubledVMs: []client.VM{v}}
 		status := f.OfCluster(client.Status{Armed: true}, nil, nil)
 		if !strings.HasSuffix(v.Why, want) || len(status) != 1 || status[0].Command != want || f.OfVM(v, nil).Command != want {
 			t.Errorf("want %q in %q and %+v", want, v.Why, status)

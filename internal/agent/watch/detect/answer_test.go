@@ -43,7 +43,7 @@ func TestAnswerOf(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := AnswerOf(fmt.Errorf("ask: %w", tt.err)); got != tt.want {
+			if got := LivenessFromError(fmt.Errorf("ask: %w", tt.err)); got != tt.want {
 				t.Errorf("%s, want %s", got, tt.want)
 			}
 		})

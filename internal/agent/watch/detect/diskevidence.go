@@ -41,10 +41,10 @@ type diskSuspect struct {
 }
 
 type diskObserver struct {
-	chosen   time.Time
-	saw      time.Time // when it last reported seeing a file
-	disk     detector.Disk
-	reported bool
+	chosenAt      time.Time
+	lastSawFileAt time.Time // when it last reported seeing a file
+	disk          detector.Disk
+	reported      bool
 }
 
 func newDiskEvidence() *diskEvidence {
@@ -93,7 +93,7 @@ func (e *diskEvidence) observers(host haven.HostID, candidates []haven.HostID, n
 		if !slices.Contains(candidates, id) {
 			continue
 		}
-		if now.Sub(o.chosen) < diskBlindAfter || now.Sub(o.saw) < diskBlindAfter {
+		if now.Sub(o.chosenAt) < diskBlindAfter || now.Sub(o.lastSawFileAt) < diskBlindAfter {
 			chosen = append(chosen, id)
 		} else {
 			blind = append(blind, id)
@@ -105,9 +105,9 @@ func (e *diskEvidence) observers(host haven.HostID, candidates []haven.HostID, n
 			break
 		}
 		if o := known[id]; o != nil {
-			o.chosen = now
+			o.chosenAt = now
 		} else {
-			known[id] = &diskObserver{chosen: now}
+			known[id] = &diskObserver{chosenAt: now}
 		}
 		chosen = append(chosen, id)
 	}
@@ -122,16 +122,16 @@ func (e *diskEvidence) record(host, observer haven.HostID, a peer.DiskAnswer, at
 	defer e.mu.Unlock()
 	o := e.hosts[host].observers[observer]
 	if o == nil { // The observer is the master itself, which is not among the chosen neighbours.
-		o = &diskObserver{chosen: at}
+		o = &diskObserver{chosenAt: at}
 		e.hosts[host].observers[observer] = o
 	}
-	if a.Seen > 0 {
-		o.saw = at
+	if a.UsableFiles > 0 {
+		o.lastSawFileAt = at
 	}
 	o.reported = true
 	o.disk = detector.Disk{
-		Observer: observer, Active: a.Active, At: ago(arrived, max(0, a.Age.Duration())), Quiet: max(0, a.Quiet.Duration()),
-		Span: a.Span.Duration(), Why: a.Why,
+		Observer: observer, Active: a.Active, At: ago(arrived, max(0, a.Age.Duration())), Quiet: max(0, a.SinceLastChange.Duration()),
+		Span: a.UnchangedFor.Duration(), Why: a.Why,
 	}
 }
 
@@ -153,20 +153,20 @@ func (e *diskEvidence) view(host haven.HostID) []detector.Disk {
 	return disks
 }
 
-// askDisks starts checks of the suspects' disks, here and on some neighbours. It does not wait.
-func (dp *DiskProbe) askDisks(ctx context.Context, suspects []haven.HostID) {
-	vms := sync.OnceValue(func() census { return dp.takeCensus(suspects...) })
+// startDiskChecks starts checks of the suspects' disks, here and on some neighbours. It does not wait.
+func (dp *DiskProbe) startDiskChecks(ctx context.Context, suspects []haven.HostID) {
+	vms := sync.OnceValue(func() vmOwnership { return dp.collectOwnership(suspects...) })
 	for _, suspect := range suspects {
 		if dp.evidence.begin(suspect, time.Now()) {
 			dp.d.Tasks.Go(func() {
 				defer dp.evidence.End(suspect)
-				dp.askDisksOf(ctx, suspect, vms())
+				dp.checkDisksOf(ctx, suspect, vms())
 			})
 		}
 	}
 }
 
-func (dp *DiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms census) {
+func (dp *DiskProbe) checkDisksOf(ctx context.Context, suspect haven.HostID, vms vmOwnership) {
 	q := peer.DiskRequest{Host: suspect, Term: dp.d.Consensus.Term()}
 	q.Disks, q.Partial = dp.listDisks(suspect, vms)
 	now := dp.d.Clock.At(time.Now())

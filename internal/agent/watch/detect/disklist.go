@@ -16,7 +16,7 @@ import (
 // also reports is listed as impossible to check. partial is true if the list was cut off at
 // diskwatch.MaxDisks. Parsing the VMs' definitions is slow, so the detection loop must not call this
 // directly.
-func (dp *DiskProbe) listDisks(host haven.HostID, c census) (disks []peer.WatchedDisk, partial bool) {
+func (dp *DiskProbe) listDisks(host haven.HostID, c vmOwnership) (disks []peer.WatchedDisk, partial bool) {
 	vms, elsewhere := c.owned[host], c.elsewhere
 	listed := map[haven.VMID]bool{}
 	add := func(d peer.WatchedDisk) {
@@ -32,7 +32,7 @@ func (dp *DiskProbe) listDisks(host haven.HostID, c census) (disks []peer.Watche
 			add(peer.WatchedDisk{VM: vm.id, Blind: "it is on " + string(at)})
 			continue
 		}
-		for _, d := range dp.evidence.written(dp.d.Disks, vm) {
+		for _, d := range dp.evidence.writableDisks(dp.d.Disks, vm) {
 			add(peer.WatchedDisk(d))
 		}
 	}
@@ -48,10 +48,10 @@ func (dp *DiskProbe) listDisks(host haven.HostID, c census) (disks []peer.Watche
 	return disks, partial
 }
 
-// Unseen returns the hosts for which a disk check could never conclude that all disks are idle, each with
+// UnobservableHosts returns the hosts for which a disk check could never conclude that all disks are idle, each with
 // the reason.
-func (dp *DiskProbe) Unseen(hosts []haven.HostID) map[haven.HostID]string {
-	all, c := map[haven.HostID]string{}, dp.takeCensus(hosts...)
+func (dp *DiskProbe) UnobservableHosts(hosts []haven.HostID) map[haven.HostID]string {
+	all, c := map[haven.HostID]string{}, dp.collectOwnership(hosts...)
 	for _, id := range hosts {
 		disks, partial := dp.listDisks(id, c)
 		disks = slices.DeleteFunc(disks, func(d peer.WatchedDisk) bool { return d.Layer })
@@ -84,17 +84,17 @@ func guestVM(g ledger.Guest) ownedVM {
 	return vm
 }
 
-// census holds the VMs that some hosts may run according to the ledger, and any other host that
+// vmOwnership holds the VMs that some hosts may run according to the ledger, and any other host that
 // reports having one of them. Writes of such a VM are no sign of life of its owner.
-type census struct {
+type vmOwnership struct {
 	owned     map[haven.HostID][]ownedVM
 	elsewhere map[haven.VMID]haven.HostID
 }
 
-// takeCensus scans all VMs once, for any number of hosts. It skips VMs that their user stopped, since
+// collectOwnership scans all VMs once, for any number of hosts. It skips VMs that their user stopped, since
 // those write nothing.
-func (dp *DiskProbe) takeCensus(hosts ...haven.HostID) census {
-	c, owners := census{map[haven.HostID][]ownedVM{}, map[haven.VMID]haven.HostID{}}, map[haven.VMID]haven.HostID{}
+func (dp *DiskProbe) collectOwnership(hosts ...haven.HostID) vmOwnership {
+	c, owners := vmOwnership{map[haven.HostID][]ownedVM{}, map[haven.VMID]haven.HostID{}}, map[haven.VMID]haven.HostID{}
 	for _, id := range hosts {
 		c.owned[id] = nil
 	}
@@ -134,9 +134,9 @@ func (dp *DiskProbe) takeCensus(hosts ...haven.HostID) census {
 // maxLists bounds the cache of disk lists.
 const maxLists = ledger.MaxVMs
 
-// written returns the disks that a VM writes to. If its definition is unreadable, the VM is marked as
+// writableDisks returns the disks that a VM writes to. If its definition is unreadable, the VM is marked as
 // not observable (P5).
-func (e *diskEvidence) written(d Disks, vm ownedVM) []diskwatch.Disk {
+func (e *diskEvidence) writableDisks(d Disks, vm ownedVM) []diskwatch.Disk {
 	if vm.disks != nil {
 		return vm.disks
 	}

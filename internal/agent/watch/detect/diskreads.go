@@ -20,7 +20,7 @@ type Disks interface {
 	Written(xml []byte) ([]diskwatch.Disk, error)
 	// Stat returns the attributes of files without opening them, one result per path, in order. It
 	// returns when ctx ends, even if the storage hangs.
-	Stat(ctx context.Context, paths []string) []diskwatch.Found
+	Stat(ctx context.Context, paths []string) []diskwatch.StatResult
 	// Read reads the first block of each file, with one error for each path, in order.
 	// Only fs.ErrNotExist and fs.ErrPermission say that it cannot be read from here.
 	Read(ctx context.Context, paths []string) []error
@@ -31,7 +31,7 @@ type Disks interface {
 
 // Limits for watching the disks of suspects.
 const (
-	diskPace         = time.Second      // between two rounds of readings
+	diskReadInterval = time.Second      // between two rounds of readings
 	diskRoundTimeout = 8 * time.Second  // timeout of a round; what was not read by then is unknown
 	diskGap          = 10 * time.Second // readings further apart are not compared
 	diskWatchTTL     = time.Minute      // a watch that no master asks about ends after this
@@ -44,9 +44,9 @@ type DiskReads struct {
 	cfg  diskwatch.Config
 	kick chan struct{}
 
-	mu   sync.Mutex
-	All  map[haven.HostID]*diskWatch
-	used bool // something was read since the last call to Disks.Rest
+	mu      sync.Mutex
+	Watches map[haven.HostID]*diskWatch
+	used    bool // something was read since the last call to Disks.Rest
 }
 
 type diskWatch struct {
@@ -59,7 +59,7 @@ type diskWatch struct {
 // newDiskReads returns a DiskReads without watches. See diskwatch.Config for the parameters.
 func newDiskReads(idle time.Duration, repeats int) *DiskReads {
 	return &DiskReads{
-		cfg: diskwatch.Config{Idle: idle, Repeats: repeats, Gap: diskGap}, kick: make(chan struct{}, 1), All: map[haven.HostID]*diskWatch{},
+		cfg: diskwatch.Config{Idle: idle, Repeats: repeats, Gap: diskGap}, kick: make(chan struct{}, 1), Watches: map[haven.HostID]*diskWatch{},
 	}
 }
 
@@ -70,18 +70,18 @@ func (w *DiskReads) configure(idle time.Duration, repeats int) {
 	w.cfg.Idle, w.cfg.Repeats = idle, repeats
 }
 
-// ask starts or renews the watch on a suspect's disks, and returns what the readings so far show. at and now
+// watchAndEvaluate starts or renews the watch on a suspect's disks, and returns what the readings so far show. at and now
 // are both the current time: as a time.Time and on the agent's monotonic clock.
-func (w *DiskReads) ask(host haven.HostID, disks []diskwatch.Disk, partial bool, at time.Time, now time.Duration) (diskwatch.Observation, error) {
+func (w *DiskReads) watchAndEvaluate(host haven.HostID, disks []diskwatch.Disk, partial bool, at time.Time, now time.Duration) (diskwatch.Observation, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	watch := w.All[host]
+	watch := w.Watches[host]
 	if watch == nil {
-		if len(w.All) >= maxWatched {
-			return diskwatch.Observation{}, fmt.Errorf("watch disks of %s: %d hosts are watched already: %w", host, len(w.All), haven.ErrUnavailable)
+		if len(w.Watches) >= maxWatched {
+			return diskwatch.Observation{}, fmt.Errorf("watch disks of %s: %d hosts are watched already: %w", host, len(w.Watches), haven.ErrUnavailable)
 		}
 		watch = &diskWatch{tracker: diskwatch.NewTracker(w.cfg)}
-		w.All[host] = watch
+		w.Watches[host] = watch
 		select {
 		case w.kick <- struct{}{}:
 		default:
@@ -92,52 +92,52 @@ func (w *DiskReads) ask(host haven.HostID, disks []diskwatch.Disk, partial bool,
 	return watch.tracker.Evaluate(now), nil
 }
 
-// forget drops the writes to a host's disks that may predate its silence. A watch outlasts the
+// forgetWritesBefore drops the writes to a host's disks that may predate its silence. A watch outlasts the
 // suspicion that began it, and so sees the normal writes of a host that has recovered.
-func (w *DiskReads) forget(host haven.HostID, before time.Duration) {
+func (w *DiskReads) forgetWritesBefore(host haven.HostID, before time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if watch := w.All[host]; watch != nil {
+	if watch := w.Watches[host]; watch != nil {
 		watch.tracker.Forget(before)
 	}
 }
 
-// due drops expired watches and returns the paths of those whose next round is due. over is true if
+// beginDueRounds drops expired watches and returns the paths of those whose next round is due. over is true if
 // the last watch has just ended.
-func (w *DiskReads) due(now time.Time) (turns map[haven.HostID][]string, over bool) {
+func (w *DiskReads) beginDueRounds(now time.Time) (turns map[haven.HostID][]string, over bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	turns = map[haven.HostID][]string{}
-	for host, watch := range w.All {
+	for host, watch := range w.Watches {
 		switch {
 		case watch.busy:
 		case now.Sub(watch.asked) > diskWatchTTL:
-			delete(w.All, host)
-		case watch.begun.IsZero() || now.Sub(watch.begun) >= diskPace:
+			delete(w.Watches, host)
+		case watch.begun.IsZero() || now.Sub(watch.begun) >= diskReadInterval:
 			watch.begun, watch.busy = now, true
 			turns[host] = watch.tracker.Paths()
 		}
 	}
-	over = w.used && len(w.All) == 0
-	w.used = len(w.All) > 0
+	over = w.used && len(w.Watches) == 0
+	w.used = len(w.Watches) > 0
 	return turns, over
 }
 
-// Used records that disks were read for another purpose, so that Disks.Rest is called afterwards.
-func (w *DiskReads) Used() {
+// MarkUsed records that disks were read for another purpose, so that Disks.Rest is called afterwards.
+func (w *DiskReads) MarkUsed() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.used = true
 }
 
-// take records the readings of a round.
-func (w *DiskReads) take(host haven.HostID, readings []diskwatch.Reading) {
+// recordRound records the readings of a round.
+func (w *DiskReads) recordRound(host haven.HostID, readings []diskwatch.Reading) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	watch := w.All[host]
+	watch := w.Watches[host]
 	watch.busy = false // due never deletes a busy entry.
 	for _, r := range readings {
-		watch.tracker.Read(r)
+		watch.tracker.Record(r)
 	}
 }
 
@@ -146,7 +146,7 @@ func (w *DiskReads) take(host haven.HostID, readings []diskwatch.Reading) {
 func (dp *DiskProbe) RunReads(ctx context.Context) {
 	var turns sync.WaitGroup
 	defer turns.Wait()
-	tick := time.NewTimer(diskPace)
+	tick := time.NewTimer(diskReadInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -154,14 +154,14 @@ func (dp *DiskProbe) RunReads(ctx context.Context) {
 			return
 		case <-dp.Reads.kick:
 		case <-tick.C:
-			tick.Reset(diskPace)
+			tick.Reset(diskReadInterval)
 		}
-		due, over := dp.Reads.due(time.Now())
+		due, over := dp.Reads.beginDueRounds(time.Now())
 		if over && !dp.d.Disks.Rest() {
-			dp.Reads.Used()
+			dp.Reads.MarkUsed()
 		}
 		for host, paths := range due {
-			turns.Go(func() { dp.Reads.take(host, dp.readDisks(ctx, paths)) })
+			turns.Go(func() { dp.Reads.recordRound(host, dp.readDisks(ctx, paths)) })
 		}
 	}
 }
@@ -208,14 +208,14 @@ func (dp *DiskProbe) activity(q peer.DiskRequest) (peer.DiskAnswer, error) {
 	at := time.Now()
 	now := dp.d.Clock.At(at)
 	if q.SilentFor > 0 {
-		dp.Reads.forget(q.Host, now-q.SilentFor.Duration())
+		dp.Reads.forgetWritesBefore(q.Host, now-q.SilentFor.Duration())
 	}
-	s, err := dp.Reads.ask(q.Host, disks, q.Partial, at, now)
+	s, err := dp.Reads.watchAndEvaluate(q.Host, disks, q.Partial, at, now)
 	if err != nil {
 		return peer.DiskAnswer{}, err
 	}
 	return peer.DiskAnswer{
-		Active: s.Active, Age: client.MillisOf(now - s.At), Quiet: client.Millis(s.Quiet / time.Millisecond),
-		Span: client.Millis(s.Span / time.Millisecond), Seen: s.Seen, Why: s.Why,
+		Active: s.Active, Age: client.MillisOf(now - s.At), SinceLastChange: client.Millis(s.SinceLastChange / time.Millisecond),
+		UnchangedFor: client.Millis(s.UnchangedFor / time.Millisecond), UsableFiles: s.UsableFiles, Why: s.Why,
 	}, nil
 }

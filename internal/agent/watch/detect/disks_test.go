@@ -48,7 +48,7 @@ func (p *pool) Written(xml []byte) ([]diskwatch.Disk, error) {
 	return []diskwatch.Disk{{Path: string(xml)}}, nil
 }
 
-func (p *pool) Stat(ctx context.Context, paths []string) (found []diskwatch.Found) {
+func (p *pool) Stat(ctx context.Context, paths []string) (found []diskwatch.StatResult) {
 	p.mu.Lock()
 	hung := p.hung
 	p.reads++
@@ -60,7 +60,7 @@ func (p *pool) Stat(ctx context.Context, paths []string) (found []diskwatch.Foun
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, path := range paths {
-		f := diskwatch.Found{Path: path, Started: begun, Ended: time.Now(), Err: ctx.Err()}
+		f := diskwatch.StatResult{Path: path, Started: begun, Ended: time.Now(), Err: ctx.Err()}
 		if f.Err == nil {
 			f.Attr = blockio.Attr{Dev: 1, Ino: 1, MTime: p.times[path], Regular: true, FileSystem: "nfs", Shared: true}
 		}
@@ -132,21 +132,21 @@ func TestDiskWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pool{times: map[string]int64{}}
 		a := watching(t, p)
-		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Unknown || s.Seen != 0 {
+		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Unknown || s.UsableFiles != 0 {
 			t.Errorf("before the first reading: %+v", s)
 		}
 		time.Sleep(3500 * time.Millisecond)
 		p.write("/pool/b")
 		time.Sleep(time.Second)
-		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Yes || s.Seen != 2 || s.Age.Duration() > 2*time.Second {
+		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Yes || s.UsableFiles != 2 || s.Age.Duration() > 2*time.Second {
 			t.Errorf("after a write: %+v", s)
 		}
 		time.Sleep(34 * time.Second)
-		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Yes || s.Quiet.Duration() < 32*time.Second {
+		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Yes || s.SinceLastChange.Duration() < 32*time.Second {
 			t.Errorf("34s after a write: %+v", s)
 		}
 		time.Sleep(4 * time.Second)
-		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.No || s.Span.Duration() < 35*time.Second {
+		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.No || s.UnchangedFor.Duration() < 35*time.Second {
 			t.Errorf("38s after a write: %+v", s)
 		}
 
@@ -167,8 +167,8 @@ func TestDiskWatch(t *testing.T) {
 		time.Sleep(time.Minute)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.reads != reads || len(a.Reads.All) != 0 || p.rests != 3 {
-			t.Errorf("%d readings, %d watches and %d rests after nobody asked for long", p.reads-reads, len(a.Reads.All), p.rests)
+		if p.reads != reads || len(a.Reads.Watches) != 0 || p.rests != 3 {
+			t.Errorf("%d readings, %d watches and %d rests after nobody asked for long", p.reads-reads, len(a.Reads.Watches), p.rests)
 		}
 	})
 }
@@ -198,8 +198,8 @@ func TestDiskWatchBounded(t *testing.T) {
 func TestDiskListBad(t *testing.T) {
 	a := newDiskProbe(nil)
 	_, err := a.activity(peer.DiskRequest{Host: "kvm-02", Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/pool/../etc/shadow"}}})
-	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 400 || len(a.Reads.All) != 0 {
-		t.Errorf("got %v, and %d watches", err, len(a.Reads.All))
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 400 || len(a.Reads.Watches) != 0 {
+		t.Errorf("got %v, and %d watches", err, len(a.Reads.Watches))
 	}
 }
 
@@ -222,7 +222,7 @@ func TestDiskObservers(t *testing.T) {
 	is("at first", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02", "kvm-03")
 	is("in another order", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-03", "kvm-02", "kvm-01")
 	now = now.Add(diskBlindAfter - time.Second)
-	e.record("kvm-05", "kvm-01", peer.DiskAnswer{Seen: 1, Age: 100, Active: haven.Yes, Quiet: 50, Why: "it writes"}, now, time.Minute)
+	e.record("kvm-05", "kvm-01", peer.DiskAnswer{UsableFiles: 1, Age: 100, Active: haven.Yes, SinceLastChange: 50, Why: "it writes"}, now, time.Minute)
 	e.record("kvm-05", "kvm-02", peer.DiskAnswer{}, now, time.Minute)
 	now = now.Add(2 * time.Second)
 	is("one is blind", []haven.HostID{"kvm-01", "kvm-03"}, "kvm-01", "kvm-02", "kvm-03")
@@ -266,7 +266,7 @@ func TestListDisks(t *testing.T) {
 	report("kvm-02", haven.VMInfo{ID: id(1), State: haven.VMRunning}, haven.VMInfo{ID: id(2), State: haven.VMShutOff}, haven.VMInfo{ID: id(8), State: haven.VMRunning})
 	report("kvm-03", haven.VMInfo{ID: id(7), State: haven.VMRunning})
 
-	got, partial := a.listDisks("kvm-02", a.takeCensus("kvm-02"))
+	got, partial := a.listDisks("kvm-02", a.collectOwnership("kvm-02"))
 	want := []peer.WatchedDisk{
 		{VM: id(1), Path: "/pool/1"},
 		{VM: id(3), Path: "/pool/3"},
@@ -280,7 +280,7 @@ func TestListDisks(t *testing.T) {
 	for n := 100; n < 100+diskwatch.MaxDisks; n++ {
 		add(n, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, fmt.Sprintf("/pool/%d", n))
 	}
-	if got, partial := a.listDisks("kvm-02", a.takeCensus("kvm-02")); len(got) != diskwatch.MaxDisks || !partial {
+	if got, partial := a.listDisks("kvm-02", a.collectOwnership("kvm-02")); len(got) != diskwatch.MaxDisks || !partial {
 		t.Errorf("%d of too many disks, partial %t", len(got), partial)
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/detect/diskwatch"
 )
 
-// testedSingly is how many disks TestDisks examines individually. Beyond that number, one disk stands in for
+// maxIndividualTests is how many disks TestDisks examines individually. Beyond that number, one disk stands in for
 // all disks in its directory.
-const testedSingly = 64
+const maxIndividualTests = 64
 
 // TestDisks checks in advance that this host could watch the disks of the given hosts' VMs if those hosts
 // failed. For each host with disks to test, it returns the problem, or "" if there is none. On a witness it
@@ -22,7 +22,7 @@ func (dp *DiskProbe) TestDisks(ctx context.Context, hosts []haven.HostID) map[ha
 		return nil
 	}
 	var paths []string
-	c, sample, tests := dp.takeCensus(hosts...), map[string]int{}, map[haven.HostID][]int{}
+	c, sample, tests := dp.collectOwnership(hosts...), map[string]int{}, map[haven.HostID][]int{}
 	for _, id := range hosts {
 		disks, _ := dp.listDisks(id, c)
 		for _, d := range disks {
@@ -30,7 +30,7 @@ func (dp *DiskProbe) TestDisks(ctx context.Context, hosts []haven.HostID) map[ha
 				continue
 			}
 			dir := path.Dir(d.Path)
-			if _, sampled := sample[dir]; !sampled || len(paths) < testedSingly {
+			if _, sampled := sample[dir]; !sampled || len(paths) < maxIndividualTests {
 				if len(paths) >= diskwatch.MaxDisks {
 					continue
 				}
@@ -39,7 +39,7 @@ func (dp *DiskProbe) TestDisks(ctx context.Context, hosts []haven.HostID) map[ha
 			tests[id] = append(tests[id], sample[dir])
 		}
 	}
-	defer dp.Reads.Used()
+	defer dp.Reads.MarkUsed()
 	found, all := dp.d.Disks.Stat(ctx, paths), map[haven.HostID]string{}
 	for id, of := range tests {
 		all[id] = ""

@@ -20,7 +20,7 @@ import (
 // evaluate runs the detector once, publishes the result and returns the delay until the next run.
 func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	lp.followConfig()
-	lp.expectBeats()
+	lp.updateExpectedHeartbeats()
 	bystander := lp.d.Heartbeats.Bystander()
 	index := lp.d.Consensus.LedgerIndex()
 	snaps, done := lp.d.Heartbeats.BorrowSnapshots()
@@ -30,7 +30,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	lp.serveSnapshot(lp.d.Clock.At(now), in)
 	j := &Result{At: now, bystander: bystander, Index: index, Output: out, Hosts: make(map[haven.HostID]int, len(out.Hosts)), Boots: make(map[haven.HostID]haven.BootID, len(out.Hosts))}
 	j.VMLists = lp.lists.Update(now, snaps)
-	j.Leadership, j.Watchdogs = lp.countWatchdogs(now, snaps)
+	j.Leadership, j.Watchdogs = lp.advanceCountdowns(now, snaps)
 	for i := range in.Hosts {
 		j.Boots[in.Hosts[i].ID] = in.Hosts[i].Boot
 	}
@@ -49,29 +49,29 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 		}
 	}
 	if master {
-		lp.prober.inquire(ctx, now, out.Hosts)
+		lp.prober.requestEvidence(ctx, now, out.Hosts)
 		lp.addTimers(j, &in)
-		j.Watch, j.Departed = lp.d.Heartbeats.Watchers(j.troubled), map[haven.HostID][]recovery.Departed{}
-		j.Stored = make(map[haven.HostID]recovery.StoredHeartbeats, len(j.troubled))
+		j.WatchedByReader, j.OutgoingMigrations = lp.d.Heartbeats.Watchers(j.troubled), map[haven.HostID][]recovery.HeartbeatDepartures{}
+		j.LastHeartbeats = make(map[haven.HostID]recovery.StoredHeartbeats, len(j.troubled))
 		for _, id := range j.troubled {
-			j.Stored[id] = storedBeats(now, snaps, id, lp.config)
-			j.Departed[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
+			j.LastHeartbeats[id] = storedHeartbeats(now, snaps, id, lp.config)
+			j.OutgoingMigrations[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
 		}
 		for id, list := range j.VMLists {
-			if _, done := j.Departed[id]; !done && len(list.OtherBoots) > 0 { // A new boot can make it look healthy.
-				j.Departed[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
+			if _, done := j.OutgoingMigrations[id]; !done && len(list.OtherBoots) > 0 { // A new boot can make it look healthy.
+				j.OutgoingMigrations[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
 			}
 		}
 	}
-	p := lp.paceAfter(j, &in)
-	if p.reads > 0 {
-		lp.d.Heartbeats.ReadNow(p.reads)
+	p := lp.scheduleAfter(j, &in)
+	if p.storeReadInterval > 0 {
+		lp.d.Heartbeats.ReadNow(p.storeReadInterval)
 	}
 	lp.logHolds(lp.Latest(), &out)
 	lp.Result.Store(j)
 	if lp.woken || p.hasWork || len(out.Ended) > 0 || slices.ContainsFunc(out.Hosts, func(h detector.Judgement) bool { return h.Changed }) {
 		lp.woken = false
-		lp.hasNews.Store(true) // only after the result is published
+		lp.workPending.Store(true) // only after the result is published
 	}
 	select {
 	case lp.evaluations <- struct{}{}:
@@ -80,10 +80,10 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	return p.next
 }
 
-// expectBeats sets the hosts whose heartbeats show that a store works. It excludes hosts that are
+// updateExpectedHeartbeats sets the hosts whose heartbeats show that a store works. It excludes hosts that are
 // proved dead or off, or have never started; otherwise the last two hosts could not evaluate each other.
-func (lp *Loop) expectBeats() {
-	started := lp.d.Hosts.Started(lp.d.Hosts.Hypervisors())
+func (lp *Loop) updateExpectedHeartbeats() {
+	started := lp.d.Hosts.WithoutUnstarted(lp.d.Hosts.Hypervisors())
 	hosts := make([]haven.HostID, 0, len(started))
 	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range started {
@@ -107,9 +107,9 @@ func ago(now, age time.Duration) time.Duration { return now - age }
 
 func (lp *Loop) detectorInput(now time.Time, hosts []haven.HostID, snaps []storagebeat.Snapshot) detector.Input {
 	at := lp.d.Clock.At(now)
-	lp.learnPower(now, snaps)
+	lp.updatePowerTrust(now, snaps)
 	lp.trackHeartbeats(now, snaps)
-	master := lp.dueMaster()
+	master := lp.expectedMaster()
 	in := detector.Input{Self: detector.Self{Host: lp.d.Host, Pair: lp.d.Consensus.IsPair()}}
 	in.Self.Master, in.Self.MasterSince = lp.masterSince()
 	in.Observers = append(in.Observers, lp.observer(lp.d.Host, lp.ObserverView(snaps), at))
@@ -131,10 +131,10 @@ func (lp *Loop) detectorInput(now time.Time, hosts []haven.HostID, snaps []stora
 	return in
 }
 
-// dueMaster returns the host from which this agent expects answers to its reports. While this agent is
+// expectedMaster returns the host from which this agent expects answers to its reports. While this agent is
 // elected but not ready, that is still the previous master, so its silence counts from its last answer
 // and not from when the new master starts listening. Only Run's goroutine calls it.
-func (lp *Loop) dueMaster() haven.HostID {
+func (lp *Loop) expectedMaster() haven.HostID {
 	master, ok := lp.d.Consensus.Master()
 	switch {
 	case !ok:
@@ -151,8 +151,8 @@ func (lp *Loop) observer(host haven.HostID, v peer.ObserverView, at time.Duratio
 	o := detector.Observer{Host: host, At: at, Majority: v.Majority, LoopOK: v.LoopOK}
 	for _, s := range v.Stores {
 		if !lp.d.Config.Current().StoreIsNew(s.Store) {
-			o.Stores = append(o.Stores, detector.StoreView{Store: s.Store, OwnBack: s.OwnBack, Others: s.Others, Hung: s.Hung})
-		} else if s.OwnBack == haven.Yes && !s.Hung {
+			o.Stores = append(o.Stores, detector.StoreView{Store: s.Store, OwnBack: s.OwnReadBack, Others: s.OthersMoving, Hung: s.Hung})
+		} else if s.OwnReadBack == haven.Yes && !s.Hung {
 			o.NewStoreWorks = true
 		}
 	}
@@ -179,14 +179,14 @@ func (lp *Loop) trackHeartbeats(now time.Time, snaps []storagebeat.Snapshot) {
 	}
 }
 
-// learnPower updates the trust in each host's fence devices from the ledger and from the host's last
+// updatePowerTrust updates the trust in each host's fence devices from the ledger and from the host's last
 // sign of life. Every voter does this, so a new master knows which BMC reported on while its host was
 // alive.
-func (lp *Loop) learnPower(now time.Time, snaps []storagebeat.Snapshot) {
+func (lp *Loop) updatePowerTrust(now time.Time, snaps []storagebeat.Snapshot) {
 	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range lp.d.Hosts.All() { // No other host has devices.
 			if h, keys := s.Hosts[id], lp.d.Power.DeviceKeys(id); h != nil && len(keys) > 0 {
-				lp.d.Power.Readings.Record(id, keys, h.Power)
+				lp.d.Power.Readings.ApplyLedgerTrust(id, keys, h.Power)
 			}
 		}
 	})
@@ -195,13 +195,13 @@ func (lp *Loop) learnPower(now time.Time, snaps []storagebeat.Snapshot) {
 			h := &snap.Hosts[i]
 			for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
 				if v.Moving == haven.Yes {
-					lp.d.Power.Readings.Alive(h.Host, lp.d.Power.DeviceKeys(h.Host), v.Beat.Boot, now.Add(-v.Age-v.Late))
+					lp.d.Power.Readings.RecordAlive(h.Host, lp.d.Power.DeviceKeys(h.Host), v.Beat.Boot, now.Add(-v.Age-v.Late))
 				}
 			}
 		}
 	}
 	if ack := lp.d.Evidence.LastAck(); ack.Boot != "" {
-		lp.d.Power.Readings.Alive(ack.From, lp.d.Power.DeviceKeys(ack.From), ack.Boot, ack.At)
+		lp.d.Power.Readings.RecordAlive(ack.From, lp.d.Power.DeviceKeys(ack.From), ack.Boot, ack.At)
 	}
 }
 
@@ -226,7 +226,7 @@ func (lp *Loop) detectorHost(h *detector.Host, s *ledger.State, id haven.HostID,
 			lp.detectorBeat(&snaps[i], detector.WriterHelper, &hv.Helper, at))
 	}
 	since := lp.d.Clock.TimeOf(at - 30*time.Second)
-	lp.d.Power.Readings.Booted(id, h.Boot, lp.d.Clock.TimeOf(at))
+	lp.d.Power.Readings.RecordBoot(id, h.Boot, lp.d.Clock.TimeOf(at))
 	h.Power = lp.d.Power.Readings.AppendReadings(h.Power, id, lp.d.Host, since, trust, lp.d.Clock.At)
 }
 
@@ -305,7 +305,7 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 				continue
 			}
 			beat := neighbourBeat(reader, b, lp.d.Clock.At(arrived))
-			if age, ok := readHere(snaps, b); ok {
+			if age, ok := localReadAge(snaps, b); ok {
 				beat.ChangedAt = min(beat.ChangedAt, ago(lp.d.Clock.At(time.Now()), age))
 			}
 			if i, ok := slices.BinarySearchFunc(in.Hosts, b.Host, byID); ok {
@@ -328,11 +328,11 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 
 func byID(h detector.Host, id haven.HostID) int { return cmp.Compare(h.ID, id) }
 
-// readHere reports whether this agent has read the same heartbeat record that a neighbour reports, and how
+// localReadAge reports whether this agent has read the same heartbeat record that a neighbour reports, and how
 // long ago it first did. The caller uses the earlier of the two times: a neighbour that reads the record
 // later has not seen a newer sign of life, and the slowest reader must not delay the proof that a host is
 // dead.
-func readHere(snaps []storagebeat.Snapshot, b *peer.HeartbeatView) (age time.Duration, same bool) {
+func localReadAge(snaps []storagebeat.Snapshot, b *peer.HeartbeatView) (age time.Duration, same bool) {
 	i := slices.IndexFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Store == b.Store })
 	if i < 0 {
 		return 0, false
@@ -353,6 +353,6 @@ func neighbourBeat(reader haven.HostID, b *peer.HeartbeatView, arrived time.Dura
 	return detector.Beat{
 		Store: b.Store, Writer: w, Reader: reader, Absent: b.Absent, Moving: heartbeatState(b.Moving, b.Still),
 		ReadAt: ago(arrived, b.ReadAge.Duration()), Changed: b.Moving != haven.Unknown, ChangedAt: ago(arrived, b.ChangedAge.Duration()), Undated: b.Undated, Late: b.Late.Duration(),
-		Boot: b.Boot, Interval: b.Interval.Duration(), Isolated: b.Isolated, SeesOthers: b.SeesOthers, Left: b.Left,
+		Boot: b.Boot, Interval: b.Interval.Duration(), Isolated: b.Isolated, SeesOthers: b.SeesOthers, Left: b.LeaveReason,
 	}
 }

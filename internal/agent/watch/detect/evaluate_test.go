@@ -15,7 +15,7 @@ func TestReadHere(t *testing.T) {
 		Seen: true, Age: time.Second, Beat: storagebeat.Beat{Boot: "boot", State: "state", Incarnation: 2, Sequence: 7},
 	}}}}}
 	same := peer.HeartbeatView{Store: "nfs", Host: "a", Boot: "boot", State: "state", Incarnation: 2, Sequence: 7}
-	if age, ok := readHere(snaps, &same); !ok || age != time.Second {
+	if age, ok := localReadAge(snaps, &same); !ok || age != time.Second {
 		t.Errorf("the same record: %s, %t", age, ok)
 	}
 	for name, change := range map[string]func(*peer.HeartbeatView){
@@ -30,7 +30,7 @@ func TestReadHere(t *testing.T) {
 	} {
 		other := same
 		change(&other)
-		if _, ok := readHere(snaps, &other); ok {
+		if _, ok := localReadAge(snaps, &other); ok {
 			t.Errorf("%s is taken for the same", name)
 		}
 	}

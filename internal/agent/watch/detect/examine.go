@@ -24,15 +24,15 @@ func (lp *Loop) Examine(ctx context.Context, host haven.HostID) (missing time.Du
 	if !slices.Contains([]haven.Verdict{haven.VerdictUnknown, haven.VerdictSuspect, haven.VerdictShutdown}, j.Verdict) {
 		return 0, nil
 	}
-	probed := lp.hasFresh(host, func(e haven.Evidence) bool { return e.Kind == haven.EvidenceProbeTCP && e.Observer == lp.d.Host })
-	if probed && lp.heartbeatWait(host) == 0 || lp.hasFresh(host, ShowsLife) {
+	probed := lp.hasRecentEvidence(host, func(e haven.Evidence) bool { return e.Kind == haven.EvidenceProbeTCP && e.Observer == lp.d.Host })
+	if probed && lp.heartbeatWait(host) == 0 || lp.hasRecentEvidence(host, ShowsLife) {
 		return 0, nil
 	}
 	end := time.Now().Add(examineLimit)
 	cfg := lp.d.Config.Current().Detection
 	kinds := []haven.EvidenceKind{haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP}
 	var probes sync.WaitGroup
-	lp.prober.probeAround(ctx, &probes, host, kinds, cfg.ProbeCount, cfg.ProbeTimeout)
+	lp.prober.probeWithNeighbours(ctx, &probes, host, kinds, cfg.ProbeCount, cfg.ProbeTimeout)
 	probes.Wait()
 	return lp.awaitEvidence(ctx, host, end)
 }
@@ -59,8 +59,8 @@ func (lp *Loop) heartbeatWait(host haven.HostID) (wait time.Duration) {
 	return wait
 }
 
-// hasFresh reports whether the latest result has recent evidence about a host that matches.
-func (lp *Loop) hasFresh(host haven.HostID, matches func(haven.Evidence) bool) bool {
+// hasRecentEvidence reports whether the latest result has recent evidence about a host that matches.
+func (lp *Loop) hasRecentEvidence(host haven.HostID, matches func(haven.Evidence) bool) bool {
 	j, _ := lp.Latest().Host(host)
 	return slices.ContainsFunc(j.Evidence, func(e haven.Evidence) bool { return e.Age <= lp.LivenessInterval() && matches(e) })
 }
@@ -71,7 +71,7 @@ func (lp *Loop) awaitEvidence(ctx context.Context, host haven.HostID, end time.T
 	ticker := time.NewTicker(SuspectInterval)
 	defer ticker.Stop()
 	after := time.Now() // Only a later result has all the evidence.
-	for ctx.Err() == nil && !lp.hasFresh(host, ShowsLife) {
+	for ctx.Err() == nil && !lp.hasRecentEvidence(host, ShowsLife) {
 		now, missing := time.Now(), lp.heartbeatWait(host)
 		switch {
 		case missing > 0 && now.Add(missing).Before(end):

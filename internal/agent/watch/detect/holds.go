@@ -75,11 +75,11 @@ func (lp *Loop) notifyHold(of string, h detector.Hold) {
 	audience := notify.Everyone
 	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if host := s.Hosts[haven.HostID(of)]; host != nil && s.Incidents[host.Incident] != nil && s.Incidents[host.Incident].Hold.Reason == h.Reason {
-			audience = notify.OnlyAll // The incident's hold raises its own alarm.
+			audience = notify.OnlyDetailed // The incident's hold raises its own alarm.
 		}
 	})
 	lp.d.Notices.Notify(notify.Event{
-		Kind: notify.KindHoldAlarm, Host: haven.HostID(of), Hold: h.Reason, Text: plain.About(of, plain.HoldClause(haven.Hold{Reason: h.Reason, Detail: h.Detail})),
+		Kind: notify.KindHoldAlarm, Host: haven.HostID(of), Hold: h.Reason, Text: plain.WithSubject(of, plain.HoldClause(haven.Hold{Reason: h.Reason, Detail: h.Detail})),
 		ID: notify.NewID(notify.KindHoldAlarm, of, h.Reason, since), Audience: audience,
 	})
 }

@@ -13,8 +13,8 @@ import (
 // answer is checked again before any action is taken.
 const ProbeAfterOff = 300 * time.Millisecond
 
-// inquire requests the evidence that the detector asks for.
-func (pr *Prober) inquire(ctx context.Context, now time.Time, hosts []detector.Judgement) {
+// requestEvidence requests the evidence that the detector asks for.
+func (pr *Prober) requestEvidence(ctx context.Context, now time.Time, hosts []detector.Judgement) {
 	var probed []haven.HostID
 	for i := range hosts {
 		h := &hosts[i]
@@ -24,16 +24,16 @@ func (pr *Prober) inquire(ctx context.Context, now time.Time, hosts []detector.J
 			if pr.d.Power.Readings.ReportsOff(h.Host) {
 				limit = min(limit, ProbeAfterOff)
 			}
-			pr.probeAround(ctx, pr.d.Tasks, h.Host, h.WantProbes, h.WantNeighbours, limit)
+			pr.probeWithNeighbours(ctx, pr.d.Tasks, h.Host, h.WantProbes, h.WantNeighbours, limit)
 			if h.Suspected {
 				probed = append(probed, h.Host)
 			}
 		}
-		if open && h.WantPower || pr.d.Power.Readings.Unread(h.Host) {
+		if open && h.WantPower || pr.d.Power.Readings.TakeNewBoot(h.Host) {
 			pr.d.Power.ReadPower(ctx, h.Host)
 		}
 	}
-	pr.diskProbe.askDisks(ctx, probed)
+	pr.diskProbe.startDiskChecks(ctx, probed)
 }
 
 // inquiriesPerSecond is how many new suspects a master starts to investigate per second: about one

@@ -18,7 +18,7 @@ import (
 const (
 	IdleInterval    = 200 * time.Millisecond
 	SuspectInterval = 50 * time.Millisecond
-	// calmInterval applies while no verdict is likely to change soon; see Loop.calm.
+	// calmInterval applies while no verdict is likely to change soon; see Loop.canDeferEvaluation.
 	calmInterval = 3 * IdleInterval
 	// minInterval applies when many hosts fall silent one after another.
 	minInterval = 10 * time.Millisecond
@@ -40,7 +40,7 @@ func (lp *Loop) Run(ctx context.Context) {
 		begun := time.Now()
 		next := IdleInterval // Tick even when idle, to detect a stall of this agent.
 		if !lp.canSkip(begun) {
-			next = max(lp.evaluate(ctx, begun), lp.leastBetweenTurns())
+			next = max(lp.evaluate(ctx, begun), lp.minRunInterval())
 		}
 		if lp.d.Consensus.IsMaster() && len(lp.d.Hosts.All()) <= readTwiceUpTo {
 			lp.d.Heartbeats.ReadNow(lp.d.Config.Current().Heartbeat.Interval * 2 / 5)
@@ -53,9 +53,9 @@ func (lp *Loop) Run(ctx context.Context) {
 		case <-timer.C:
 		case <-lp.wakeups:
 			lp.woken = true
-			lp.gather(ctx, timer, begun)
+			lp.batchWakeups(ctx, timer, begun)
 		}
-		lp.Lag.due(begun.Add(next))
+		lp.Lag.setNextRun(begun.Add(next))
 	}
 }
 
@@ -64,9 +64,9 @@ func (lp *Loop) Run(ctx context.Context) {
 // heartbeat is old enough, and that age counts from when the master first read the heartbeat.
 const readTwiceUpTo = 64
 
-// gather waits out the least time between two runs, so that wakeups are batched.
-func (lp *Loop) gather(ctx context.Context, timer *time.Timer, begun time.Time) {
-	timer.Reset(lp.leastBetweenTurns() - time.Since(begun))
+// batchWakeups waits out the least time between two runs, so that wakeups are batched.
+func (lp *Loop) batchWakeups(ctx context.Context, timer *time.Timer, begun time.Time) {
+	timer.Reset(lp.minRunInterval() - time.Since(begun))
 	select {
 	case <-ctx.Done():
 	case <-timer.C:
@@ -96,8 +96,8 @@ func (lp *Loop) Open() (err error) {
 // Evaluated gets a value after each new result. Only the reconcile loop may read it.
 func (lp *Loop) Evaluated() <-chan struct{} { return lp.evaluations }
 
-// TakeNews reports whether anything happened since the last call that the master should act on.
-func (lp *Loop) TakeNews() bool { return lp.hasNews.Swap(false) }
+// TakePendingWork reports whether anything happened since the last call that the master should act on.
+func (lp *Loop) TakePendingWork() bool { return lp.workPending.Swap(false) }
 
 // Reliable reports whether this agent's loop runs on time and it reaches a majority of the hosts.
 func (lp *Loop) Reliable() bool {
@@ -141,7 +141,7 @@ func (lp *Loop) hostsToEvaluate(bystander bool) []haven.HostID {
 	if bystander && lp.d.Hosts.Large() && !lp.d.Consensus.IsMaster() {
 		return []haven.HostID{lp.d.Host}
 	}
-	return lp.d.Hosts.Started(lp.d.Hosts.All())
+	return lp.d.Hosts.WithoutUnstarted(lp.d.Hosts.All())
 }
 
 // ObserverView returns the state of this agent's own network, loop and stores.

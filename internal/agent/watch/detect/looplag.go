@@ -15,7 +15,7 @@ type LoopWatch struct {
 	lagged time.Time
 }
 
-func (l *LoopWatch) due(at time.Time) {
+func (l *LoopWatch) setNextRun(at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.next = at
@@ -29,22 +29,22 @@ func (l *LoopWatch) recordRun(begun, ended time.Time) time.Duration {
 	if !l.next.IsZero() {
 		lag = max(lag, begun.Sub(l.next))
 	}
-	if lag > loopLag {
+	if lag > maxLoopLag {
 		l.lagged = ended
 	}
 	return lag
 }
 
-// OK reports whether the loop has been on time for loopCalm.
+// OK reports whether the loop has been on time for lagRecoveryTime.
 func (l *LoopWatch) OK() haven.Tri {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return haven.TriOf(l.lagged.IsZero() || time.Since(l.lagged) > loopCalm)
+	return haven.TriOf(l.lagged.IsZero() || time.Since(l.lagged) > lagRecoveryTime)
 }
 
-// loopLag is how late a run may be, and loopCalm how long the loop must then be on time to be trusted
+// maxLoopLag is how late a run may be, and lagRecoveryTime how long the loop must then be on time to be trusted
 // again.
 const (
-	loopLag  = 500 * time.Millisecond
-	loopCalm = 2 * time.Second
+	maxLoopLag      = 500 * time.Millisecond
+	lagRecoveryTime = 2 * time.Second
 )

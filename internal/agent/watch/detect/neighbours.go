@@ -19,10 +19,10 @@ type neighbour struct {
 	Reliable bool
 	// Unresponsive means that it did not answer the last request.
 	Unresponsive bool
-	// blind means that it does not read the suspect's heartbeats, like most hosts of a large cluster.
-	blind bool
-	// Turn is the number of the round in which it was last asked; 0 for never.
-	Turn uint64
+	// lacksHeartbeats means that it does not read the suspect's heartbeats, like most hosts of a large cluster.
+	lacksHeartbeats bool
+	// LastAskedRound is the number of the round in which it was last asked; 0 for never.
+	LastAskedRound uint64
 }
 
 func (n neighbour) rank() int {
@@ -31,7 +31,7 @@ func (n neighbour) rank() int {
 		return 3 // A missing answer delays a verdict by a whole window.
 	case !n.Reliable:
 		return 2
-	case n.blind:
+	case n.lacksHeartbeats:
 		return 1
 	}
 	return 0
@@ -47,7 +47,7 @@ func chooseNeighbours(candidates []neighbour, ownZone string, n int) []haven.Hos
 		best := slices.MinFunc(left, func(a, b neighbour) int {
 			return cmp.Or(
 				cmp.Compare(a.rank(), b.rank()), cmp.Compare(taken[a.Zone], taken[b.Zone]),
-				cmp.Compare(a.Turn, b.Turn), cmp.Compare(a.ID, b.ID))
+				cmp.Compare(a.LastAskedRound, b.LastAskedRound), cmp.Compare(a.ID, b.ID))
 		})
 		chosen = append(chosen, best.ID)
 		taken[best.Zone]++
@@ -56,10 +56,10 @@ func chooseNeighbours(candidates []neighbour, ownZone string, n int) []haven.Hos
 	return chosen
 }
 
-// deafFor is how long a neighbour that did not answer is ranked last.
-const deafFor = time.Minute
+// unresponsiveFor is how long a neighbour that did not answer is ranked last.
+const unresponsiveFor = time.Minute
 
-// maxMisses is how many answers a neighbour may miss, each within deafFor of the last, before the
+// maxMisses is how many answers a neighbour may miss, each within unresponsiveFor of the last, before the
 // detector stops waiting for it. Otherwise one flapping link would hold back every verdict.
 const maxMisses = 3
 
@@ -73,10 +73,10 @@ type misses struct {
 // askedNeighbours remembers who was asked about suspects, and who did not answer. It is
 // bounded by the number of hosts.
 type askedNeighbours struct {
-	mu     sync.Mutex
-	count  uint64
-	turns  map[haven.HostID]uint64
-	missed map[haven.HostID]misses
+	mu        sync.Mutex
+	count     uint64
+	lastRound map[haven.HostID]uint64
+	missed    map[haven.HostID]misses
 }
 
 // recordRound records the neighbours that are asked in a new round.
@@ -84,21 +84,21 @@ func (q *askedNeighbours) recordRound(ids []haven.HostID) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.count++
-	if q.turns == nil {
-		q.turns = map[haven.HostID]uint64{}
+	if q.lastRound == nil {
+		q.lastRound = map[haven.HostID]uint64{}
 	}
 	for _, id := range ids {
-		q.turns[id] = q.count
+		q.lastRound[id] = q.count
 	}
 }
 
-// answered records whether a neighbour answered a request. It returns false if the neighbour did not answer
+// recordAnswer records whether a neighbour answered a request. It returns false if the neighbour did not answer
 // and has missed more than maxMisses answers. The caller then acts as if it had not asked that neighbour.
-func (q *askedNeighbours) answered(id haven.HostID, ok bool, at time.Time) (counts bool) {
+func (q *askedNeighbours) recordAnswer(id haven.HostID, ok bool, at time.Time) (counts bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	m := q.missed[id]
-	if at.Sub(m.last) >= deafFor {
+	if at.Sub(m.last) >= unresponsiveFor {
 		m.count = 0
 	}
 	// One stall makes it miss the requests about all suspects at once, which counts as one miss.
@@ -112,12 +112,12 @@ func (q *askedNeighbours) answered(id haven.HostID, ok bool, at time.Time) (coun
 	return ok || m.count <= maxMisses
 }
 
-// Of returns when a neighbour was last asked, and whether it failed to answer within deafFor.
-func (q *askedNeighbours) Of(id haven.HostID, now time.Time) (turn uint64, deaf bool) {
+// History returns when a neighbour was last asked, and whether it failed to answer within unresponsiveFor.
+func (q *askedNeighbours) History(id haven.HostID, now time.Time) (turn uint64, deaf bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	m := q.missed[id]
-	return q.turns[id], !m.answeredSince && now.Sub(m.last) < deafFor
+	return q.lastRound[id], !m.answeredSince && now.Sub(m.last) < unresponsiveFor
 }
 
 // NeighboursFor chooses whom to ask about a suspect. Only agents that report to
@@ -137,8 +137,8 @@ func (pr *Prober) NeighboursFor(suspect haven.HostID, n int) []haven.HostID {
 			continue
 		}
 		c := neighbour{ID: id, Zone: conf.Zone, Reliable: pr.isReliable(last, id)}
-		c.blind = pr.d.Hosts.Large() && last != nil && !slices.Contains(last.Watch[id], suspect)
-		c.Turn, c.Unresponsive = pr.asked.Of(id, now)
+		c.lacksHeartbeats = pr.d.Hosts.Large() && last != nil && !slices.Contains(last.WatchedByReader[id], suspect)
+		c.LastAskedRound, c.Unresponsive = pr.asked.History(id, now)
 		candidates = append(candidates, c)
 	}
 	own, _ := pr.d.Config.Current().Host(pr.d.Host)

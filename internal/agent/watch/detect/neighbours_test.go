@@ -12,7 +12,7 @@ import (
 )
 
 func good(id haven.HostID, zone string, turn uint64) neighbour {
-	return neighbour{ID: id, Zone: zone, Reliable: true, Turn: turn}
+	return neighbour{ID: id, Zone: zone, Reliable: true, LastAskedRound: turn}
 }
 
 // TestChooseNeighbours guards the evidence that a verdict rests on: it comes
@@ -55,7 +55,7 @@ func TestChooseNeighboursProperty(t *testing.T) {
 		for _, id := range ids {
 			in = append(in, neighbour{
 				ID: haven.HostID(id), Zone: rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "zone"),
-				Reliable: rapid.Bool().Draw(t, "sound"), Unresponsive: rapid.Bool().Draw(t, "deaf"), Turn: rapid.Uint64Range(0, 4).Draw(t, "turn"),
+				Reliable: rapid.Bool().Draw(t, "sound"), Unresponsive: rapid.Bool().Draw(t, "deaf"), LastAskedRound: rapid.Uint64Range(0, 4).Draw(t, "turn"),
 			})
 		}
 		got := chooseNeighbours(in, "a", n)
@@ -89,14 +89,14 @@ func TestEveryNeighbourHasATurn(t *testing.T) {
 			var in []neighbour
 			for _, id := range ids {
 				c := neighbour{ID: id, Reliable: true}
-				c.Turn, c.Unresponsive = q.Of(id, time.Now())
+				c.LastAskedRound, c.Unresponsive = q.History(id, time.Now())
 				in = append(in, c)
 			}
 			chosen := chooseNeighbours(in, "", 3)
 			q.recordRound(chosen)
 			for _, id := range chosen {
 				count[id]++
-				q.answered(id, id != "k2", time.Now())
+				q.recordAnswer(id, id != "k2", time.Now())
 			}
 		}
 		for range 12 {
@@ -107,7 +107,7 @@ func TestEveryNeighbourHasATurn(t *testing.T) {
 				t.Errorf("%s was asked %d times", id, count[id])
 			}
 		}
-		time.Sleep(deafFor)
+		time.Sleep(unresponsiveFor)
 		for range 3 {
 			round()
 		}
@@ -122,15 +122,15 @@ func TestNeighbourThatKeepsMissingIsNotWaitedFor(t *testing.T) {
 	now := time.Now()
 	for miss := 1; miss <= maxMisses+1; miss++ {
 		now = now.Add(time.Second)
-		q.answered("k2", false, now) // about another suspect
-		if counts := q.answered("k2", false, now); counts != (miss <= maxMisses) {
+		q.recordAnswer("k2", false, now) // about another suspect
+		if counts := q.recordAnswer("k2", false, now); counts != (miss <= maxMisses) {
 			t.Errorf("missing answer %d counts: %t", miss, counts)
 		}
-		if !q.answered("k2", true, now) {
+		if !q.recordAnswer("k2", true, now) {
 			t.Errorf("after %d misses its answer is dropped", miss)
 		}
 	}
-	if !q.answered("k2", false, now.Add(deafFor)) {
+	if !q.recordAnswer("k2", false, now.Add(unresponsiveFor)) {
 		t.Error("old misses are not forgotten")
 	}
 }

@@ -32,7 +32,7 @@ func TestAgentNotifiesOfItsOwnState(t *testing.T) {
 	}{
 		{"nobody yet", isolation.Isolated, 2 * time.Second, false, nil},
 		{"they came", isolation.Connected, 0, false, nil},
-		{"a moment alone", isolation.Alone, 0, false, nil},
+		{"a moment alone", isolation.Undetermined, 0, false, nil},
 		{"isolated for a moment", isolation.Isolated, 9 * time.Second, false, nil},
 		{"isolated", isolation.Isolated, 10 * time.Second, false, []string{notify.KindIsolated}},
 		{"still", isolation.Isolated, time.Minute, false, nil},
@@ -47,7 +47,7 @@ func TestAgentNotifiesOfItsOwnState(t *testing.T) {
 		now := start.Add(time.Duration(i) * time.Hour)
 		v := &SelfView{Output: isolation.Output{State: tt.state, Since: now.Add(-tt.since), Why: "no answer"}}
 		if tt.noQuorum {
-			v.NoQuorum, v.votes = start, "1 of 3 voters"
+			v.NoQuorumSince, v.votes = start, "1 of 3 voters"
 		}
 		a.SelfCheck.notifySelf(now, v, last)
 		last = v

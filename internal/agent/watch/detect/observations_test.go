@@ -12,12 +12,12 @@ import (
 // and nobody speaks for himself.
 func TestReportedHeartbeats(t *testing.T) {
 	now := time.Now()
-	view := peer.HeartbeatView{Store: "nfs1", StoreID: "s1", Host: "kvm-02", Vouched: true, Boot: "b1", Watchdog: 30000, ReadAge: 500, ChangedAge: 40000, Took: 700}
+	view := peer.HeartbeatView{Store: "nfs1", StoreID: "s1", Host: "kvm-02", Verified: true, Boot: "b1", Watchdog: 30000, ReadAge: 500, ChangedAge: 40000, Took: 700}
 	helper, other, none := view, view, view
 	helper.Helper, other.Host, none.Boot = true, "kvm-03", ""
 	got := reportedHeartbeats("kvm-02", []evidence.NeighbourHeartbeats{
-		{Observer: "kvm-01", Heartbeats: []peer.HeartbeatView{view, helper, other, none}, Asked: now.Add(-time.Second), At: now},
-		{Observer: "kvm-02", Heartbeats: []peer.HeartbeatView{view}, Asked: now, At: now},
+		{Observer: "kvm-01", Heartbeats: []peer.HeartbeatView{view, helper, other, none}, RequestedAt: now.Add(-time.Second), At: now},
+		{Observer: "kvm-02", Heartbeats: []peer.HeartbeatView{view}, RequestedAt: now, At: now},
 	}, time.Second)
 	if len(got) != 1 {
 		t.Fatalf("%+v", got)
@@ -34,18 +34,18 @@ func TestReportedHeartbeats(t *testing.T) {
 // P2: a neighbour's reading counts only together with the helper's record from the same store.
 func TestReportedHeartbeatsIncludeTheHelper(t *testing.T) {
 	now := time.Now()
-	agent := peer.HeartbeatView{Store: "nfs1", Host: "kvm-02", Vouched: true, Boot: "b1", ChangedAge: 40000}
+	agent := peer.HeartbeatView{Store: "nfs1", Host: "kvm-02", Verified: true, Boot: "b1", ChangedAge: 40000}
 	for name, tc := range map[string]struct {
 		helper         peer.HeartbeatView
 		unread, recent bool
 	}{
-		"it wrote later":   {helper: peer.HeartbeatView{Store: "nfs1", Vouched: true, Boot: "b1", ChangedAge: 5000}, recent: true},
+		"it wrote later":   {helper: peer.HeartbeatView{Store: "nfs1", Verified: true, Boot: "b1", ChangedAge: 5000}, recent: true},
 		"it never wrote":   {helper: peer.HeartbeatView{Store: "nfs1", Absent: true}},
 		"it is damaged":    {helper: peer.HeartbeatView{Store: "nfs1"}, unread: true},
-		"on another store": {helper: peer.HeartbeatView{Store: "nfs2", Vouched: true, Boot: "b1"}, unread: true},
+		"on another store": {helper: peer.HeartbeatView{Store: "nfs2", Verified: true, Boot: "b1"}, unread: true},
 	} {
 		tc.helper.Host, tc.helper.Helper = agent.Host, true
-		s := reportedHeartbeats(agent.Host, []evidence.NeighbourHeartbeats{{Observer: "kvm-01", Heartbeats: []peer.HeartbeatView{agent, tc.helper}, Asked: now, At: now}}, time.Second)[0]
+		s := reportedHeartbeats(agent.Host, []evidence.NeighbourHeartbeats{{Observer: "kvm-01", Heartbeats: []peer.HeartbeatView{agent, tc.helper}, RequestedAt: now, At: now}}, time.Second)[0]
 		if s.HelperUnread != tc.unread || s.HelperWrote.After(now.Add(-4*time.Second)) != tc.recent {
 			t.Errorf("%s: %+v", name, s)
 		}

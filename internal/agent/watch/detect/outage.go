@@ -15,7 +15,7 @@ import (
 // tracks outages, because any of them may be the master afterwards.
 func (lp *Loop) markAwaited(in *detector.Input, now time.Time) {
 	at, own, last := lp.d.Clock.At(now), &in.Observers[0], lp.Latest()
-	step := latehosts.Input{Wait: lp.d.Config.Current().Detection.StartUpGrace, Active: lp.lastActive}
+	step := latehosts.Input{Wait: lp.d.Config.Current().Detection.StartUpGrace, LastActive: lp.lastActive}
 	step.NoStore = len(own.Stores) > 0 && !slices.ContainsFunc(own.Stores, func(s detector.StoreView) bool {
 		return !s.Hung && s.OwnBack != haven.No
 	})
@@ -23,7 +23,7 @@ func (lp *Loop) markAwaited(in *detector.Input, now time.Time) {
 	// outage. So losing both the stores and the master's answers also counts. In a two-host cluster a lost
 	// majority alone does not count, because a failure of the master causes that too, until the store votes
 	// again.
-	answered := now.Sub(lp.d.Evidence.LastAck().At) < lp.d.Hosts.ConnectedFor()
+	answered := now.Sub(lp.d.Evidence.LastAck().At) < lp.d.Hosts.ConnectedTimeout()
 	step.NoMajority = own.Majority == haven.No && !in.Self.Pair || step.NoStore && !answered && !in.Self.Master
 	step.Blind = last == nil || !last.Output.Trusted || slices.ContainsFunc(last.Output.Holds, func(h detector.Hold) bool {
 		return h.Reason == haven.HoldStorageOutage
@@ -42,7 +42,7 @@ func (lp *Loop) markAwaited(in *detector.Input, now time.Time) {
 	lp.lateHosts.Step(at, step)
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
-		h.Awaited = lp.lateHosts.Left(h.ID, step.Wait) > 0 || lp.bootWait(h.ID, now) > 0
+		h.Awaited = lp.lateHosts.RemainingWait(h.ID, step.Wait) > 0 || lp.bootWait(h.ID, now) > 0
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/haven-ha/haven/detector"
 )
 
-func (lp *Loop) leastBetweenTurns() time.Duration {
+func (lp *Loop) minRunInterval() time.Duration {
 	return time.Duration(len(lp.d.Hosts.All())) * intervalPerHost
 }
 
@@ -18,18 +18,18 @@ func (lp *Loop) canSkip(now time.Time) bool {
 		return false
 	}
 	if !last.bystander {
-		return !lp.woken && now.Sub(last.At) < calmInterval && lp.calm(now, last)
+		return !lp.woken && now.Sub(last.At) < calmInterval && lp.canDeferEvaluation(now, last)
 	}
-	if now.Sub(lp.looked) < bystanderCheck {
+	if now.Sub(lp.bystanderCheckedAt) < bystanderCheck {
 		return true
 	}
-	lp.looked = now
+	lp.bystanderCheckedAt = now
 	return lp.d.Heartbeats.Bystander() && now.Sub(last.At) < bystanderInterval
 }
 
-// calm reports whether the next evaluation can wait. On the master, all hosts must be healthy and
+// canDeferEvaluation reports whether the next evaluation can wait. On the master, all hosts must be healthy and
 // reporting on time; on other agents, the master must be answering on time.
-func (lp *Loop) calm(now time.Time, last *Result) bool {
+func (lp *Loop) canDeferEvaluation(now time.Time, last *Result) bool {
 	since := now.Add(-lp.lateAfter())
 	if !lp.d.Consensus.IsMaster() {
 		return lp.d.Evidence.LastAck().At.After(since)
@@ -43,27 +43,27 @@ func (lp *Loop) lateAfter() time.Duration {
 	return d.ReportInterval + (d.SuspectAfter-d.ReportInterval)/8
 }
 
-// pace is the schedule that follows an evaluation.
-type pace struct {
-	next    time.Duration // the delay until the next evaluation
-	reads   time.Duration // between two reads of a store; 0 for the heartbeat interval
-	hasWork bool          // the master has work to do, even if no verdict changed
+// loopSchedule is the schedule that follows an evaluation.
+type loopSchedule struct {
+	next              time.Duration // the delay until the next evaluation
+	storeReadInterval time.Duration // between two reads of a store; 0 for the heartbeat interval
+	hasWork           bool          // the master has work to do, even if no verdict changed
 }
 
-func (p *pace) readEvery(d time.Duration) {
-	if p.reads == 0 || d < p.reads {
-		p.reads = d
+func (p *loopSchedule) readEvery(d time.Duration) {
+	if p.storeReadInterval == 0 || d < p.storeReadInterval {
+		p.storeReadInterval = d
 	}
 }
 
-// paceAfter returns when to evaluate and to read the stores next. Both happen more often while a
+// scheduleAfter returns when to evaluate and to read the stores next. Both happen more often while a
 // host's verdict may be about to change.
-func (lp *Loop) paceAfter(j *Result, in *detector.Input) pace {
-	p := pace{next: IdleInterval}
+func (lp *Loop) scheduleAfter(j *Result, in *detector.Input) loopSchedule {
+	p := loopSchedule{next: IdleInterval}
 	if j.bystander {
 		return p
 	}
-	lp.overdue(in, &p)
+	lp.scheduleForLateReports(in, &p)
 	for i := range j.Output.Hosts {
 		h := &j.Output.Hosts[i]
 		if in.Hosts[i].Proved || !lp.verdictNear(j.At, h) {
@@ -92,10 +92,10 @@ func (lp *Loop) verdictNear(now time.Time, h *detector.Judgement) bool {
 	return h.Suspected && lp.d.Clock.At(now)-max(h.Since, h.SuspectedSince) < lp.d.Config.Current().Detection.Silence*3/2
 }
 
-// overdue schedules the next run for when a silent host becomes a suspect. While a report is late it
+// scheduleForLateReports schedules the next run for when a silent host becomes a suspect. While a report is late it
 // also reads the stores more often, because a dead host's last heartbeat ages from when it is first
 // seen.
-func (lp *Loop) overdue(in *detector.Input, p *pace) {
+func (lp *Loop) scheduleForLateReports(in *detector.Input, p *loopSchedule) {
 	now, suspectAfter := lp.d.Clock.At(time.Now()), lp.d.Config.Current().Detection.SuspectAfter
 	for i := range in.Hosts {
 		h := &in.Hosts[i]

@@ -119,18 +119,18 @@ type Loop struct {
 	lists            *heartbeatLists                // owned by Run
 	lateHosts        latehosts.Tracker              // owned by Run
 	lastActive       map[haven.HostID]time.Duration // each host's last sign of life, for lateHosts
-	grace            grace                          // owned by Run
+	grace            startupGrace                   // owned by Run
 	countdowns       countdowns                     // owned by Run
 	inputs           []detector.Host                // owned by Run: the last input, for reuse
 	expected         []haven.HostID                 // owned by Run: hosts whose heartbeats are expected
 	monitors         []*storagebeat.Monitor         // owned by Run: the monitors that were given expected
 	// otherMaster is the last master other than this agent. It is owned by Run.
-	otherMaster haven.HostID
-	wakeups     chan struct{}
-	evaluations chan struct{} // signals a new result
-	hasNews     atomic.Bool   // see TakeNews
-	looked      time.Time     // owned by Run: the last bystander check
-	woken       bool          // owned by Run: Wake was called since the last evaluation
+	otherMaster        haven.HostID
+	wakeups            chan struct{}
+	evaluations        chan struct{} // signals a new result
+	workPending        atomic.Bool   // see TakePendingWork
+	bystanderCheckedAt time.Time     // owned by Run: the last bystander check
+	woken              bool          // owned by Run: Wake was called since the last evaluation
 }
 
 // Parts holds the parts of this package.

@@ -46,7 +46,7 @@ func (pr *Prober) probeOnce(ctx context.Context, host haven.HostID, kind haven.E
 	case haven.EvidenceProbeAgent:
 		hello, err := pr.d.Peers.Hello.Call(ctx, host, peer.None{})
 		if err != nil {
-			return AnswerOf(err), err.Error()
+			return LivenessFromError(err), err.Error()
 		}
 		return haven.Yes, "boot " + string(hello.Boot)
 	case haven.EvidenceProbeHelper:
@@ -71,12 +71,12 @@ func (pr *Prober) ProbeTCP(ctx context.Context, addr string) (haven.Tri, string)
 	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET):
 		return haven.Yes, "connection refused, so its kernel is running"
 	}
-	return AnswerOf(err), err.Error()
+	return LivenessFromError(err), err.Error()
 }
 
-// AnswerOf returns what a failed request shows about whether the peer is alive. Only silence and a
+// LivenessFromError returns what a failed request shows about whether the peer is alive. Only silence and a
 // refused connection mean No; a local failure shows nothing (P5).
-func AnswerOf(err error) haven.Tri {
+func LivenessFromError(err error) haven.Tri {
 	if _, answered := errors.AsType[*client.Error](err); answered {
 		return haven.Yes
 	}
@@ -100,8 +100,8 @@ func AnswerOf(err error) haven.Tri {
 	return haven.No
 }
 
-// probeAround has a suspect probed by this agent and by some neighbours, in goroutines that tasks owns.
-func (pr *Prober) probeAround(
+// probeWithNeighbours has a suspect probed by this agent and by some neighbours, in goroutines that tasks owns.
+func (pr *Prober) probeWithNeighbours(
 	ctx context.Context, tasks *sync.WaitGroup, suspect haven.HostID, kinds []haven.EvidenceKind, neighbours int, limit time.Duration,
 ) {
 	for _, observer := range append(pr.NeighboursFor(suspect, neighbours), pr.d.Host) {
@@ -111,11 +111,11 @@ func (pr *Prober) probeAround(
 			if err != nil && ctx.Err() == nil {
 				pr.d.Log.Debug("no answer to a request to probe a suspected host", "observer", observer, "host", suspect, "error", err)
 			}
-			if ctx.Err() == nil && !pr.asked.answered(observer, err == nil, time.Now()) {
+			if ctx.Err() == nil && !pr.asked.recordAnswer(observer, err == nil, time.Now()) {
 				return
 			}
 			if len(answer.Heartbeats) > 0 {
-				pr.d.Evidence.AddNeighbourBeats(suspect, evidence.NeighbourHeartbeats{Observer: observer, Heartbeats: answer.Heartbeats, Asked: begun, At: time.Now()})
+				pr.d.Evidence.AddNeighbourBeats(suspect, evidence.NeighbourHeartbeats{Observer: observer, Heartbeats: answer.Heartbeats, RequestedAt: begun, At: time.Now()})
 			}
 			pr.recordProbes(observer, suspect, kinds, answer.Results, begun)
 		})
@@ -151,7 +151,7 @@ func (pr *Prober) recordProbes(observer, suspect haven.HostID, kinds []haven.Evi
 		}
 		pr.d.Evidence.AddProbes(suspect, p)
 		if p.Result == haven.Yes && kind != haven.EvidenceProbeTCP {
-			pr.d.Power.Readings.Answered(pr.d.Power.DeviceKeys(suspect), begun, time.Now())
+			pr.d.Power.Readings.RecordProbeAnswer(pr.d.Power.DeviceKeys(suspect), begun, time.Now())
 		}
 	}
 	pr.loop.Wake()
@@ -170,6 +170,6 @@ func (pr *Prober) ServeProbe(ctx context.Context, _ haven.HostID, q peer.ProbeRe
 		return peer.ProbeAnswer{}, fmt.Errorf("probe of %s: that is this host: %w", q.Host, haven.ErrNotFound)
 	}
 	answer := peer.ProbeAnswer{Results: pr.probe(ctx, q.Host, q.Kinds, min(q.Limit.Duration(), pr.d.Config.Current().Detection.ProbeTimeout))}
-	answer.Heartbeats = pr.d.Heartbeats.BeatViews(pr.d.Heartbeats.Snapshots(), []haven.HostID{q.Host})
+	answer.Heartbeats = pr.d.Heartbeats.HeartbeatViews(pr.d.Heartbeats.Snapshots(), []haven.HostID{q.Host})
 	return answer, nil
 }

@@ -49,7 +49,7 @@ func (sc *SelfCheck) Reach() (reached Reach, hosts int) {
 	reached.except = map[haven.HostID]bool{}
 	// An established master ignores gossip. Every host reports to it, so a host that has stopped reporting is
 	// not reached, even if gossip still lists it as alive.
-	if since, master := sc.d.Consensus.MasterFor(); !master || since <= 2*sc.d.Config.Current().Detection.SuspectAfter {
+	if since, master := sc.d.Consensus.TimeAsMaster(); !master || since <= 2*sc.d.Config.Current().Detection.SuspectAfter {
 		reached.live = sc.d.Consensus.Gossip.Live()
 		reached.count = len(reached.live)
 	}
@@ -57,7 +57,7 @@ func (sc *SelfCheck) Reach() (reached Reach, hosts int) {
 	reached.add(sc.d.Evidence.Connected(now.Add(-2 * sc.d.Config.Current().Detection.SuspectAfter))...)
 	// An answer as old as Detection.Silence could predate the failure that also silenced the suspect.
 	// Half of that time covers two rounds of probes.
-	reached.add(sc.d.Evidence.Answered(sc.d.Host, sc.d.Clock.At(now)-sc.d.Config.Current().Detection.Silence/2)...)
+	reached.add(sc.d.Evidence.HostsThatAnswered(sc.d.Host, sc.d.Clock.At(now)-sc.d.Config.Current().Detection.Silence/2)...)
 	hosts = len(sc.d.Hosts.All())
 	if id := sc.d.Hosts.Unstarted(); id != "" && !reached.Has(id) {
 		hosts--

@@ -51,12 +51,12 @@ func (lp *Loop) step(now time.Time, in detector.Input) detector.Output {
 	tape := lp.recorder.Tape()
 	tape.Before(lp.detector)
 	out := lp.detector.Step(lp.d.Clock.At(now), in)
-	tape.After(lp.d.Clock.At(now), now, &in, &out, lp.subjects())
+	tape.After(lp.d.Clock.At(now), now, &in, &out, lp.incidentsToRecord())
 	return out
 }
 
-// subjects are the incidents that this agent records: as master, all open ones.
-func (lp *Loop) subjects() (all []flight.Subject) {
+// incidentsToRecord are the incidents that this agent records: as master, all open ones.
+func (lp *Loop) incidentsToRecord() (all []flight.Subject) {
 	m := lp.d.Consensus.Leading()
 	if m == nil {
 		return nil

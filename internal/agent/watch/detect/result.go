@@ -43,11 +43,11 @@ type Result struct {
 	Boots map[haven.HostID]haven.BootID
 	// VMLists holds the VMs that each host's heartbeats list.
 	VMLists map[haven.HostID]recovery.HeartbeatList
-	// Departed holds, for each suspected or unhealthy host, the VMs that migrated away according to its
+	// OutgoingMigrations holds, for each suspected or unhealthy host, the VMs that migrated away according to its
 	// heartbeats. Master only.
-	Departed map[haven.HostID][]recovery.Departed
-	// Stored holds the last heartbeats of troubled hosts. Master only.
-	Stored map[haven.HostID]recovery.StoredHeartbeats
+	OutgoingMigrations map[haven.HostID][]recovery.HeartbeatDepartures
+	// LastHeartbeats holds the last heartbeats of troubled hosts. Master only.
+	LastHeartbeats map[haven.HostID]recovery.StoredHeartbeats
 	// DiskSums has the disk checksums in the heartbeats of troubled hosts.
 	DiskSums []peer.DiskSums
 	// Watchdogs holds each host's countdown for the master term in Leadership.
@@ -55,17 +55,17 @@ type Result struct {
 	Watchdogs  map[haven.HostID]fencing.TimeCount
 	// Timers are the detector's running timers. Starting is set while hosts may still be booting after
 	// the start of the cluster. Overdue has the hosts that did not return from a shutdown. Master only.
-	Timers   []recovery.Timer
-	Starting bool
-	Overdue  []haven.HostID
+	Timers           []recovery.Timer
+	ClusterStarting  bool
+	OverdueShutdowns []haven.HostID
 	// Pair is [detector.Self.Pair] at the time. Master only.
 	Pair bool
 	// Index is a log index that the ledger had applied at the time.
 	Index uint64
 	// troubled lists the hosts that are suspected or not healthy. Watch maps each reader to the troubled
 	// hosts whose heartbeats it should report. The master sends that list in its answer to a report.
-	troubled []haven.HostID
-	Watch    map[haven.HostID][]haven.HostID
+	troubled        []haven.HostID
+	WatchedByReader map[haven.HostID][]haven.HostID
 }
 
 // Host returns the result for one host. The receiver may be nil.
@@ -95,8 +95,8 @@ var errCameBack = errors.New("the host is active again")
 // MaxResultAge is the age limit of a result that justifies a power command: a few runs of the loop.
 const MaxResultAge = time.Second
 
-// StillDead returns nil if the result still supports powering the host off.
-func (j *Result) StillDead(now time.Time, fence recovery.Fence) error {
+// CheckStillFailed returns nil if the result still supports powering the host off.
+func (j *Result) CheckStillFailed(now time.Time, fence recovery.Fence) error {
 	h, ok := j.Host(fence.Host)
 	switch {
 	case !ok:
@@ -115,11 +115,11 @@ func (j *Result) StillDead(now time.Time, fence recovery.Fence) error {
 	return nil
 }
 
-// AgainstPill returns why a host's poison pill (a reset request on shared storage) should be
+// WhyWithdrawPill returns why a host's poison pill (a reset request on shared storage) should be
 // withdrawn, or "". The reasons are that the host shows life, or that a safety limit applies. A
 // verdict that falls back to suspect only because probes were late is no reason: the host is still
 // silent.
-func (j *Result) AgainstPill(fence recovery.Fence) string {
+func (j *Result) WhyWithdrawPill(fence recovery.Fence) string {
 	h, ok := j.Host(fence.Host)
 	if !ok || j.Boots[fence.Host] != fence.Boot {
 		return ""

@@ -29,20 +29,20 @@ const (
 	// goes down takes its routes with it.
 	gatewaysEvery = 30 * time.Second
 	maxAddresses  = 8
-	// QuorumPatience is how long an agent may be without a master before it reports a loss of quorum. An election
+	// QuorumLossDelay is how long an agent may be without a master before it reports a loss of quorum. An election
 	// takes a second or two.
-	QuorumPatience = 10 * time.Second
+	QuorumLossDelay = 10 * time.Second
 )
 
 // SelfView is an agent's view of its own connectivity.
 type SelfView struct {
 	isolation.Output
 	Reached, Hosts int
-	// NoQuorum is when this agent lost its master, if that counts as a loss of quorum (see SelfWatch.Quorum).
+	// NoQuorumSince is when this agent lost its master, if that counts as a loss of quorum (see SelfWatch.CheckQuorum).
 	// Otherwise it is zero.
-	NoQuorum time.Time
-	votes    string // the number of reachable voters, as text for messages
-	master   bool   // this agent is the master, which in a two-host cluster it can be alone
+	NoQuorumSince time.Time
+	votes         string // the number of reachable voters, as text for messages
+	master        bool   // this agent is the master, which in a two-host cluster it can be alone
 }
 
 // RunSelfCheck updates this agent's SelfView until ctx ends.
@@ -51,7 +51,7 @@ func (sc *SelfCheck) RunSelfCheck(ctx context.Context) {
 	tick := time.NewTicker(SelfCheckInterval)
 	defer tick.Stop()
 	for {
-		w.look(ctx, time.Now())
+		w.updateView(ctx, time.Now())
 		select {
 		case <-ctx.Done():
 			return
@@ -72,38 +72,38 @@ type SelfWatch struct {
 	begun    map[string]time.Time // start of each address's last ping
 	busy     map[string]bool
 
-	Founded    bool      // there is a cluster: a master or a ledger was known
-	masterless time.Time // since when no master is known
-	last       SelfView
+	ClusterExists   bool      // there is a cluster: a master or a ledger was known
+	masterlessSince time.Time // since when no master is known
+	last            SelfView
 }
 
-func (w *SelfWatch) look(ctx context.Context, now time.Time) {
+func (w *SelfWatch) updateView(ctx context.Context, now time.Time) {
 	reached, hosts := w.Check.Reach()
 	in := w.input(now, haven.TriOf(2*reached.count > hosts))
 	v := SelfView{Output: w.machine.Step(now, in), Reached: reached.count, Hosts: hosts, master: w.Check.d.Consensus.IsMaster()}
-	w.Quorum(now, &v, reached)
+	w.CheckQuorum(now, &v, reached)
 	w.handOverIfIsolated(now, v.State)
 	w.publish(&v)
 	w.last = v
 	w.Check.Self.Store(&v)
-	if v.Ask {
-		w.ask(ctx, now, in.Addresses)
+	if v.ShouldPing {
+		w.pingAddresses(ctx, now, in.Addresses)
 	}
 }
 
 func (w *SelfWatch) input(now time.Time, majority haven.Tri) isolation.Input {
 	sc := w.Check
-	since := now.Add(-sc.d.Hosts.ConnectedFor())
-	in := isolation.Input{Majority: majority, Gossip: !sc.d.Consensus.Gossip.Alone()}
+	since := now.Add(-sc.d.Hosts.ConnectedTimeout())
+	in := isolation.Input{Majority: majority, GossipContact: !sc.d.Consensus.Gossip.Alone()}
 	ack := sc.d.Evidence.LastAck()
-	in.Direct = ack.From != "" && ack.From != sc.d.Host && ack.At.After(since) ||
+	in.DirectContact = ack.From != "" && ack.From != sc.d.Host && ack.At.After(since) ||
 		slices.ContainsFunc(sc.d.Evidence.Connected(since), func(id haven.HostID) bool { return id != sc.d.Host }) ||
-		slices.ContainsFunc(sc.d.Evidence.Answered(sc.d.Host, sc.d.Clock.At(since)), func(id haven.HostID) bool { return id != sc.d.Host })
+		slices.ContainsFunc(sc.d.Evidence.HostsThatAnswered(sc.d.Host, sc.d.Clock.At(since)), func(id haven.HostID) bool { return id != sc.d.Host })
 	for _, addr := range w.addresses(now) {
 		in.Addresses = append(in.Addresses, addr.String())
 	}
 	if sc.d.Echo == nil {
-		in.Unusable = "this agent cannot send pings"
+		in.WhyCannotPing = "this agent cannot send pings"
 	}
 	for {
 		select {
@@ -135,8 +135,8 @@ func (w *SelfWatch) addresses(now time.Time) []netip.Addr {
 	return w.gateways
 }
 
-// ask pings every address that is due and has no ping in flight.
-func (w *SelfWatch) ask(ctx context.Context, now time.Time, addresses []string) {
+// pingAddresses pings every address that is due and has no ping in flight.
+func (w *SelfWatch) pingAddresses(ctx context.Context, now time.Time, addresses []string) {
 	for _, text := range addresses {
 		addr, err := netip.ParseAddr(text)
 		if err != nil || w.busy[text] || now.Sub(w.begun[text]) < pingEvery {
@@ -157,24 +157,24 @@ func (w *SelfWatch) ask(ctx context.Context, now time.Time, addresses []string) 
 	}
 }
 
-// Quorum sets v.NoQuorum if this agent has had no master for QuorumPatience although it reaches at least half of
+// CheckQuorum sets v.NoQuorum if this agent has had no master for QuorumLossDelay although it reaches at least half of
 // the hosts. That includes non-voters, which have no copy of the ledger.
-func (w *SelfWatch) Quorum(now time.Time, v *SelfView, reached Reach) {
+func (w *SelfWatch) CheckQuorum(now time.Time, v *SelfView, reached Reach) {
 	_, known := w.Check.d.Consensus.Master()
-	w.Founded = w.Founded || known || w.Check.d.Ledger.Generation() > 0
-	if known || !w.Founded || w.Check.d.Consensus.Election.Store().OtherLeads {
-		w.masterless = time.Time{}
+	w.ClusterExists = w.ClusterExists || known || w.Check.d.Ledger.Generation() > 0
+	if known || !w.ClusterExists || w.Check.d.Consensus.Election.Store().OtherLeads {
+		w.masterlessSince = time.Time{}
 		return
 	}
-	if w.masterless.IsZero() {
-		w.masterless = now
+	if w.masterlessSince.IsZero() {
+		w.masterlessSince = now
 	}
 	// In a small cluster, a host that reaches no other may be the only survivor.
 	left := v.State == isolation.Partitioned && v.Hosts <= 3
-	if now.Sub(w.masterless) < QuorumPatience || 2*v.Reached < v.Hosts && !left {
+	if now.Sub(w.masterlessSince) < QuorumLossDelay || 2*v.Reached < v.Hosts && !left {
 		return
 	}
-	v.NoQuorum = w.masterless
+	v.NoQuorumSince = w.masterlessSince
 	voters := w.Check.d.Consensus.KnownVoters()
 	seen := 0
 	for _, host := range voters {
@@ -191,7 +191,7 @@ func (w *SelfWatch) Quorum(now time.Time, v *SelfView, reached Reach) {
 // publish logs what changed and sends notifications.
 func (w *SelfWatch) publish(v *SelfView) {
 	w.Check.notifySelf(time.Now(), v, &w.last)
-	if v.State == w.last.State && v.NoQuorum.IsZero() == w.last.NoQuorum.IsZero() {
+	if v.State == w.last.State && v.NoQuorumSince.IsZero() == w.last.NoQuorumSince.IsZero() {
 		return
 	}
 	log := w.Check.d.Log.With("reached", v.Reached, "hosts", v.Hosts)
@@ -199,7 +199,7 @@ func (w *SelfWatch) publish(v *SelfView) {
 		switch v.State {
 		case isolation.Connected:
 			log.Info("this host is not isolated", "was", w.last.State, "why", v.Why)
-		case isolation.Alone:
+		case isolation.Undetermined:
 			log.Info("this host reaches no other host", "why", v.Why)
 		case isolation.Partitioned:
 			log.Warn("this host's network works, but no other host answers", "why", v.Why)
@@ -208,9 +208,9 @@ func (w *SelfWatch) publish(v *SelfView) {
 		}
 	}
 	switch {
-	case !v.NoQuorum.IsZero() && w.last.NoQuorum.IsZero():
+	case !v.NoQuorumSince.IsZero() && w.last.NoQuorumSince.IsZero():
 		log.Warn("no quorum: this host cannot fence or restart anything", "voters", v.votes)
-	case v.NoQuorum.IsZero() && !w.last.NoQuorum.IsZero():
+	case v.NoQuorumSince.IsZero() && !w.last.NoQuorumSince.IsZero():
 		log.Info("quorum alarm ended: there is a master again, or this host now reaches fewer than half of the hosts")
 	}
 }

@@ -30,15 +30,15 @@ func (sc *SelfCheck) ViewSelf() client.SelfView {
 	}
 }
 
-// SelfHold returns the no-quorum hold, if it applies. It needs no master, because most hosts may be on
+// NoQuorumHold returns the no-quorum hold, if it applies. It needs no master, because most hosts may be on
 // a side that cannot act.
-func (sc *SelfCheck) SelfHold() (haven.Hold, bool) {
+func (sc *SelfCheck) NoQuorumHold() (haven.Hold, bool) {
 	v := sc.Self.Load()
-	if v == nil || v.NoQuorum.IsZero() {
+	if v == nil || v.NoQuorumSince.IsZero() {
 		return haven.Hold{}, false
 	}
 	return haven.Hold{
-		Reason: haven.HoldNoQuorum, Since: v.NoQuorum.UTC().Round(time.Second),
+		Reason: haven.HoldNoQuorum, Since: v.NoQuorumSince.UTC().Round(time.Second),
 		Detail: fmt.Sprintf("no quorum: %s sees %d of %d hosts and %s, and no master", sc.d.Host, v.Reached, v.Hosts, v.votes),
 	}, true
 }
@@ -64,9 +64,9 @@ func WatchdogProblem(host haven.HostID, v *client.WatchdogView) string {
 	return ""
 }
 
-// selfPatience is how long an agent must see no other host before it notifies: at a cold start the
+// isolationNoticeDelay is how long an agent must see no other host before it notifies: at a cold start the
 // others come up a moment later.
-const selfPatience = 10 * time.Second
+const isolationNoticeDelay = 10 * time.Second
 
 // notifySelf sends notifications about this host's isolation and quorum. It cannot leave that to a
 // master, since this side may have none.
@@ -77,7 +77,7 @@ func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
 	// A master reports what became of the other hosts in their incidents.
 	lost := (v.State == isolation.Isolated || v.State == isolation.Partitioned) && !v.master
 	switch {
-	case lost && v.State != sc.notified && now.Sub(v.Since) >= selfPatience:
+	case lost && v.State != sc.notified && now.Sub(v.Since) >= isolationNoticeDelay:
 		sc.notified = v.State
 		if v.State == isolation.Isolated {
 			send(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s. Haven stops none of its VMs, unless their isolation policy says so.", sc.d.Host, v.Why), v.Since)
@@ -89,9 +89,9 @@ func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
 		send(notify.KindRejoined, fmt.Sprintf("%s is no longer isolated: %s.", sc.d.Host, v.Why), now)
 	}
 	switch {
-	case !v.NoQuorum.IsZero() && was.NoQuorum.IsZero():
-		send(notify.KindNoQuorum, fmt.Sprintf("%s has no quorum: it sees %d of %d hosts, %s and no master. It cannot fence or restart anything.", sc.d.Host, v.Reached, v.Hosts, v.votes), v.NoQuorum)
-	case v.NoQuorum.IsZero() && !was.NoQuorum.IsZero():
+	case !v.NoQuorumSince.IsZero() && was.NoQuorumSince.IsZero():
+		send(notify.KindNoQuorum, fmt.Sprintf("%s has no quorum: it sees %d of %d hosts, %s and no master. It cannot fence or restart anything.", sc.d.Host, v.Reached, v.Hosts, v.votes), v.NoQuorumSince)
+	case v.NoQuorumSince.IsZero() && !was.NoQuorumSince.IsZero():
 		send(notify.KindQuorum, fmt.Sprintf("There is a master again, or %s now reaches fewer than half of the hosts.", sc.d.Host), now)
 	}
 }

@@ -17,6 +17,6 @@ func (lp *Loop) followConfig() {
 	}
 	// The age bound for VM lists never shrinks, because a heartbeat that was written under a longer interval may
 	// still be on a store.
-	lp.lists.oldest = max(lp.lists.oldest, inventory.MaxAge, 2*cfg.Heartbeat.Interval)
+	lp.lists.maxListAge = max(lp.lists.maxListAge, inventory.MaxAge, 2*cfg.Heartbeat.Interval)
 	lp.diskProbe.Reads.configure(cfg.Detection.DiskIdle, cfg.Detection.DiskRepeats)
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// grace is the state of the start-up grace period: the time after the cluster starts in which hosts that are
+// startupGrace is the state of the start-up grace period: the time after the cluster starts in which hosts that are
 // not up yet are not fenced. Once over, it does not begin again in this process.
-type grace struct {
+type startupGrace struct {
 	began time.Duration // on the detector's clock
 	over  bool
 	seen  map[haven.HostID]bool // hosts that have been up since the cluster started
-	// bootLeft is how much longer the other hosts may need to boot. Unlike the grace period, this timer restarts
+	// bootTimeRemaining is how much longer the other hosts may need to boot. Unlike the grace period, this timer restarts
 	// whenever the quorum returns after a loss of power.
-	bootLeft time.Duration
+	bootTimeRemaining time.Duration
 }
 
 // addStartup sets when the cluster started, and whether its start-up grace is over.
@@ -32,7 +32,7 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 	if !known || state.Complete {
 		clear(g.seen)
 	} else if len(in.Hosts) == len(lp.d.Hosts.All()) && g.allBooted(in, s, lp.d.Clock.At(now)-cfg.SuspectAfter) {
-		startup.Complete()
+		startup.MarkComplete()
 	}
 	if age := state.Age.Duration(); known && !g.over {
 		g.began = lp.d.Clock.At(now) - age
@@ -41,9 +41,9 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 		g.over = age >= cfg.StartUpGrace || state.Complete && age >= cfg.Silence
 	}
 	in.Self.Started, in.Self.Running = g.began, g.over
-	g.bootLeft = 0
-	if age := state.Age.Duration(); known && !state.Complete && powerWasLost(s, now.Add(-age)) && !lp.d.Heartbeats.RebootedAlone() {
-		g.bootLeft = max(0, evidence.BootTime-age)
+	g.bootTimeRemaining = 0
+	if age := state.Age.Duration(); known && !state.Complete && powerWasLost(s, now.Add(-age)) && !lp.d.Heartbeats.OnlyThisHostRebooted() {
+		g.bootTimeRemaining = max(0, evidence.MaxBootDuration-age)
 	}
 }
 
@@ -67,11 +67,11 @@ func powerWasLost(s *ledger.State, returned time.Time) bool {
 // power never returns, cutting it off from storage is the only way to recover its VMs, so that is not
 // delayed.
 func (lp *Loop) bootWait(host haven.HostID, now time.Time) time.Duration {
-	left := lp.grace.bootLeft
+	left := lp.grace.bootTimeRemaining
 	if left == 0 || lp.grace.seen[host] {
 		return 0
 	}
-	returned := now.Add(left - evidence.BootTime)
+	returned := now.Add(left - evidence.MaxBootDuration)
 	if _, on := lp.d.Power.Readings.Outage(host, now, returned); !on && len(lp.d.Power.Storage(host)) > 0 {
 		return 0
 	}
@@ -80,7 +80,7 @@ func (lp *Loop) bootWait(host haven.HostID, now time.Time) time.Duration {
 
 // allBooted records which hosts are up. It reports whether every host has been up or need not be waited for,
 // so that the grace period can end early.
-func (g *grace) allBooted(in *detector.Input, s *ledger.State, recent time.Duration) bool {
+func (g *startupGrace) allBooted(in *detector.Input, s *ledger.State, recent time.Duration) bool {
 	all := true
 	for i := range in.Hosts {
 		h := &in.Hosts[i]

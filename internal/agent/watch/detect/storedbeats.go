@@ -9,9 +9,9 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// storedBeats returns the last heartbeats of a host on all stores. A store that cannot be read
+// storedHeartbeats returns the last heartbeats of a host on all stores. A store that cannot be read
 // contributes the records that it showed last, but cannot show that the heartbeats stopped (P5).
-func storedBeats(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, cfg *config.Config) (all recovery.StoredHeartbeats) {
+func storedHeartbeats(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, cfg *config.Config) (all recovery.StoredHeartbeats) {
 	moving, staleAfter := false, cfg.Heartbeat.StaleAfter
 	for i := range snaps {
 		health, h := &snaps[i].Health, snaps[i].Host(host)
@@ -25,7 +25,7 @@ func storedBeats(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID,
 			all.Records = append(all.Records, recovery.StoredHeartbeat{
 				Boot: v.Beat.Boot, Agent: v == &h.Agent, VMs: v.Beat.VMs,
 				Complete: v.Beat.Complete, Truncated: !v.Beat.Complete && len(v.Beat.VMs) >= storagebeat.MaxVMs,
-				Read: now.Add(-v.Age), Dated: v.Moving != haven.Unknown && !v.Undated,
+				Read: now.Add(-v.Age), AgeKnown: v.Moving != haven.Unknown && !v.Undated,
 			})
 		}
 	}

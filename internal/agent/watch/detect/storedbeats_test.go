@@ -37,12 +37,12 @@ func TestStoredBeats(t *testing.T) {
 		"one of two unreadable":       {stores{unreadable, store(works, stopped)}, true},
 		"moves on another store":      {stores{store(works, stopped), store(works, storagebeat.View{Whole: true, Moving: haven.Yes})}, false},
 	} {
-		if got := storedBeats(time.Now(), tc.stores, "d", cfg); got.Stopped != tc.want || len(got.Records) != len(tc.stores) {
+		if got := storedHeartbeats(time.Now(), tc.stores, "d", cfg); got.Stopped != tc.want || len(got.Records) != len(tc.stores) {
 			t.Errorf("%s: got %+v, want stopped %t and a record for each store", name, got, tc.want)
 		}
 	}
 	full := storagebeat.View{Beat: storagebeat.Beat{VMs: make([]haven.VMID, storagebeat.MaxVMs)}}
-	if got := storedBeats(time.Now(), stores{store(works, full)}, "d", cfg); !got.Records[0].Truncated {
+	if got := storedHeartbeats(time.Now(), stores{store(works, full)}, "d", cfg); !got.Records[0].Truncated {
 		t.Error("a full, incomplete list is not marked as truncated")
 	}
 }

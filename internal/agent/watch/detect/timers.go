@@ -38,7 +38,7 @@ func (lp *Loop) addTimers(j *Result, in *detector.Input) {
 	add := func(kind recovery.TimerKind, host haven.HostID, end time.Duration) {
 		j.Timers = append(j.Timers, recovery.Timer{Kind: kind, Host: host, Until: lp.d.Clock.TimeOf(end)})
 	}
-	j.Starting, j.Pair = !in.Self.Running || bootWait > 0, in.Self.Pair
+	j.ClusterStarting, j.Pair = !in.Self.Running || bootWait > 0, in.Self.Pair
 	if !in.Self.Running {
 		add(recovery.TimerGrace, "", in.Self.Started+cfg.StartUpGrace)
 	}
@@ -48,7 +48,7 @@ func (lp *Loop) addTimers(j *Result, in *detector.Input) {
 	for _, id := range j.troubled {
 		h, result := &in.Hosts[j.Hosts[id]], &j.Output.Hosts[j.Hosts[id]]
 		if h.ShutdownOverdue {
-			j.Overdue = append(j.Overdue, id)
+			j.OverdueShutdowns = append(j.OverdueShutdowns, id)
 		}
 		if h.Proved || !result.Suspected {
 			continue
@@ -61,7 +61,7 @@ func (lp *Loop) addTimers(j *Result, in *detector.Input) {
 		case result.Hold.Reason == haven.HoldAfterOutage && lp.bootWait(id, j.At) > 0:
 			add(recovery.TimerBoot, id, now+lp.bootWait(id, j.At))
 		case result.Hold.Reason == haven.HoldAfterOutage:
-			add(recovery.TimerAfterOutage, id, now+lp.lateHosts.Left(id, cfg.StartUpGrace))
+			add(recovery.TimerAfterOutage, id, now+lp.lateHosts.RemainingWait(id, cfg.StartUpGrace))
 		case result.Verdict == haven.VerdictUnreachable:
 			add(recovery.TimerDiskIdle, id, lastWrite(h.Disks, result.SuspectedSince)+cfg.DiskIdle)
 		case result.Verdict != haven.VerdictUnknown || h.Role == haven.RoleWitness || h.Boot == "":

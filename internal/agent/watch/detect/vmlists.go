@@ -17,8 +17,8 @@ import (
 // of the last read that did not show A yet. That start is therefore the earliest time at which B can have
 // been built.
 type heartbeatLists struct {
-	oldest  time.Duration // maximum age of a list when the write of its record begins
-	records map[recordKey]*recordSeen
+	maxListAge time.Duration // maximum age of a list when the write of its record begins
+	records    map[recordKey]*recordSeen
 }
 
 type recordKey struct {
@@ -31,13 +31,13 @@ type recordKey struct {
 // start times of reads: shown of the last read that returned beat, without of the last read before beat
 // appeared, and previous of the last read before the preceding record appeared.
 type recordSeen struct {
-	beat              storagebeat.Beat
-	shown             time.Time
-	without, previous time.Time
+	beat                                  storagebeat.Beat
+	lastRead                              time.Time
+	readBeforeCurrent, readBeforePrevious time.Time
 }
 
 func newHeartbeatLists(oldest time.Duration) *heartbeatLists {
-	return &heartbeatLists{oldest: oldest, records: map[recordKey]*recordSeen{}}
+	return &heartbeatLists{maxListAge: oldest, records: map[recordKey]*recordSeen{}}
 }
 
 // Update records the stores' current heartbeats, and returns each host's freshest VM list.
@@ -48,8 +48,8 @@ func (l *heartbeatLists) Update(now time.Time, snaps []storagebeat.Snapshot) map
 		for i := range snap.Hosts {
 			h := &snap.Hosts[i]
 			best := lists[h.Host]
-			best = l.better(best, recordKey{snap.Store, h.Host, storagebeat.WriterAgent}, &h.Agent, read)
-			best = l.better(best, recordKey{snap.Store, h.Host, storagebeat.WriterHelper}, &h.Helper, read)
+			best = l.preferredList(best, recordKey{snap.Store, h.Host, storagebeat.WriterAgent}, &h.Agent, read)
+			best = l.preferredList(best, recordKey{snap.Store, h.Host, storagebeat.WriterHelper}, &h.Helper, read)
 			lists[h.Host] = best
 		}
 	}
@@ -58,7 +58,7 @@ func (l *heartbeatLists) Update(now time.Time, snaps []storagebeat.Snapshot) map
 			h := &snap.Hosts[i]
 			switch best, b := lists[h.Host], &h.Agent.Beat; {
 			case best.Complete && b.Boot == best.Boot:
-				best.AgentHad = joined(best.AgentHad, b.VMs)
+				best.LastAgentVMs = joined(best.LastAgentVMs, b.VMs)
 				lists[h.Host] = best
 			case h.Helper.Moving == haven.Yes && h.Helper.Beat.Boot != b.Boot: // It is up again, and may have VMs not in its final heartbeat (P1).
 			case !best.Complete && h.Agent.Whole && h.Agent.Left == haven.LeaveShutdown && b.Complete:
@@ -93,7 +93,7 @@ func addOtherBoots(lists map[haven.HostID]recovery.HeartbeatList, snaps []storag
 // If a writer or a store failed before the host did, its last record may name a VM that has since migrated
 // back. Such a VM is left out only if a provably newer record lists it on the host. It is not enough that a
 // record was read or written later (P1).
-func (l *heartbeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.Departed) {
+func (l *heartbeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.HeartbeatDepartures) {
 	var lists []recovery.HeartbeatList
 	for i := range snaps {
 		h := snaps[i].Host(host)
@@ -102,10 +102,10 @@ func (l *heartbeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot,
 				continue
 			}
 			read, writer := now.Add(-v.Age), [...]storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper}[n]
-			all = append(all, recovery.Departed{VMs: v.Beat.Departed, Read: read})
-			since := read.Add(-2 * l.oldest)
-			if seen := l.records[recordKey{snaps[i].Store, host, writer}]; seen != nil && seen.previous.Add(-l.oldest).Before(since) {
-				since = seen.previous.Add(-l.oldest)
+			all = append(all, recovery.HeartbeatDepartures{VMs: v.Beat.Departed, Read: read})
+			since := read.Add(-2 * l.maxListAge)
+			if seen := l.records[recordKey{snaps[i].Store, host, writer}]; seen != nil && seen.readBeforePrevious.Add(-l.maxListAge).Before(since) {
+				since = seen.readBeforePrevious.Add(-l.maxListAge)
 			}
 			if v.Beat.Complete && !v.Undated && !v.Beat.MayDepart {
 				lists = append(lists, recovery.HeartbeatList{VMs: v.Beat.VMs, Since: since})
@@ -119,7 +119,7 @@ func (l *heartbeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot,
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(d recovery.Departed) bool { return d.VMs == haven.Departures{} })
+	return slices.DeleteFunc(all, func(d recovery.HeartbeatDepartures) bool { return d.VMs == haven.Departures{} })
 }
 
 // joined returns the VMs of two lists without changing either. It usually needs no copy.
@@ -130,7 +130,7 @@ func joined(a, b []haven.VMID) []haven.VMID {
 	return slices.Concat(a, b)
 }
 
-func (l *heartbeatLists) better(best recovery.HeartbeatList, key recordKey, v *storagebeat.View, read time.Time) recovery.HeartbeatList {
+func (l *heartbeatLists) preferredList(best recovery.HeartbeatList, key recordKey, v *storagebeat.View, read time.Time) recovery.HeartbeatList {
 	if v.Moving != haven.Yes {
 		return best
 	}
@@ -139,28 +139,28 @@ func (l *heartbeatLists) better(best recovery.HeartbeatList, key recordKey, v *s
 		seen = new(recordSeen)
 		l.records[key] = seen
 	}
-	seen.take(&v.Beat, read)
-	since := seen.previous.Add(-l.oldest)
-	if !v.Beat.Complete || seen.previous.IsZero() {
+	seen.recordRead(&v.Beat, read)
+	since := seen.readBeforePrevious.Add(-l.maxListAge)
+	if !v.Beat.Complete || seen.readBeforePrevious.IsZero() {
 		return best
 	}
 	// An agent sets Releasing while it is stopping its VMs. Its list is then preferred even to a newer
 	// one from the helper, which does not know about the stops.
 	releasing := v.Beat.Releasing && key.Writer == storagebeat.WriterAgent
-	if releasing == best.Releasing && !since.After(best.Since) || best.Releasing && !releasing {
+	if releasing == best.StoppingForIsolation && !since.After(best.Since) || best.StoppingForIsolation && !releasing {
 		return best
 	}
-	return recovery.HeartbeatList{Complete: true, VMs: v.Beat.VMs, Since: since, Boot: v.Beat.Boot, Releasing: releasing, MayDepart: v.Beat.MayDepart}
+	return recovery.HeartbeatList{Complete: true, VMs: v.Beat.VMs, Since: since, Boot: v.Beat.Boot, StoppingForIsolation: releasing, MayDepart: v.Beat.MayDepart}
 }
 
-func (r *recordSeen) take(b *storagebeat.Beat, read time.Time) {
+func (r *recordSeen) recordRead(b *storagebeat.Beat, read time.Time) {
 	sameRun := b.Boot == r.beat.Boot && b.State == r.beat.State && b.Incarnation == r.beat.Incarnation
 	switch {
-	case r.shown.IsZero() || !sameRun || b.Sequence < r.beat.Sequence:
-		*r = recordSeen{beat: *b, shown: read}
+	case r.lastRead.IsZero() || !sameRun || b.Sequence < r.beat.Sequence:
+		*r = recordSeen{beat: *b, lastRead: read}
 	case b.Sequence == r.beat.Sequence:
-		r.shown = read
+		r.lastRead = read
 	default:
-		*r = recordSeen{beat: *b, shown: read, without: r.shown, previous: r.without}
+		*r = recordSeen{beat: *b, lastRead: read, readBeforeCurrent: r.lastRead, readBeforePrevious: r.readBeforeCurrent}
 	}
 }

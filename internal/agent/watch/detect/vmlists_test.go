@@ -75,7 +75,7 @@ func TestAgentHad(t *testing.T) {
 			helper := storagebeat.View{Seen: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b1", Sequence: seq + 1, Complete: true}}
 			got = lists.Update(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: agent, Helper: helper}}}})["kvm-02"]
 		}
-		if !got.Complete || len(got.VMs) != 0 || len(got.AgentHad) != tt.want {
+		if !got.Complete || len(got.VMs) != 0 || len(got.LastAgentVMs) != tt.want {
 			t.Errorf("agent's last beat of boot %s: %+v", tt.boot, got)
 		}
 	}
@@ -138,7 +138,7 @@ func TestDepartureOutlastsLateRead(t *testing.T) {
 	} {
 		l := newHeartbeatLists(2 * time.Second)
 		if name == "was written late" {
-			l.records[recordKey{Store: "san", Host: "kvm-02", Writer: storagebeat.WriterAgent}] = &recordSeen{previous: now.Add(-time.Minute)}
+			l.records[recordKey{Store: "san", Host: "kvm-02", Writer: storagebeat.WriterAgent}] = &recordSeen{readBeforePrevious: now.Add(-time.Minute)}
 		}
 		got := l.Departures(now, []storagebeat.Snapshot{
 			on("nfs", storagebeat.View{Age: 20 * time.Second, Beat: storagebeat.Beat{Departed: left}}), on("san", other),

@@ -21,20 +21,20 @@ import (
 // declaration is a host's statement of how soon its watchdog resets it. Memory use is bounded by the number
 // of hosts.
 type WatchdogAcks struct {
-	mu     sync.Mutex
-	term   *consensus.Leadership
-	acked  map[haven.HostID]watchdogAck
-	doubts map[haven.HostID]bool
-	turns  map[haven.HostID]chan struct{}
+	mu            sync.Mutex
+	term          *consensus.Leadership
+	acked         map[haven.HostID]watchdogAck
+	maybePending  map[haven.HostID]bool
+	proposalLocks map[haven.HostID]chan struct{}
 	// refused holds declarations that the ledger rejected, so that they are not proposed again with
 	// every report: each proposal is a log entry.
 	refused map[haven.HostID]watchdogRefusal
 }
 
 type watchdogRefusal struct {
-	boot  haven.BootID
-	asked haven.Watchdog
-	at    time.Time
+	boot        haven.BootID
+	declaration haven.Watchdog
+	at          time.Time
 }
 
 // watchdogAck is when a host's report was last answered, or at least accepted.
@@ -44,12 +44,12 @@ type watchdogAck struct {
 }
 
 func newWatchdogAcks() *WatchdogAcks {
-	return &WatchdogAcks{acked: map[haven.HostID]watchdogAck{}, doubts: map[haven.HostID]bool{}, turns: map[haven.HostID]chan struct{}{}, refused: map[haven.HostID]watchdogRefusal{}}
+	return &WatchdogAcks{acked: map[haven.HostID]watchdogAck{}, maybePending: map[haven.HostID]bool{}, proposalLocks: map[haven.HostID]chan struct{}{}, refused: map[haven.HostID]watchdogRefusal{}}
 }
 
-// Answered records that a host may extend its watchdog from this moment. Call it before the answer is
+// RecordAnswer records that a host may extend its watchdog from this moment. Call it before the answer is
 // sent.
-func (d *WatchdogAcks) Answered(host haven.HostID, boot haven.BootID, at time.Time) {
+func (d *WatchdogAcks) RecordAnswer(host haven.HostID, boot haven.BootID, at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if old := d.acked[host]; old.boot != boot || at.After(old.at) {
@@ -62,7 +62,7 @@ func (d *WatchdogAcks) Forget(host haven.HostID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.acked, host)
-	delete(d.turns, host)
+	delete(d.proposalLocks, host)
 	delete(d.refused, host)
 }
 
@@ -76,44 +76,44 @@ func (d *WatchdogAcks) LastAnswer(host haven.HostID, boot haven.BootID) time.Tim
 	return time.Time{}
 }
 
-// Turn returns the semaphore that a report holds while it proposes its host's watchdog declaration.
-func (d *WatchdogAcks) Turn(host haven.HostID) chan struct{} {
+// ProposalLock returns the semaphore that a report holds while it proposes its host's watchdog declaration.
+func (d *WatchdogAcks) ProposalLock(host haven.HostID) chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.turns[host] == nil {
-		d.turns[host] = make(chan struct{}, 1)
+	if d.proposalLocks[host] == nil {
+		d.proposalLocks[host] = make(chan struct{}, 1)
 	}
-	return d.turns[host]
+	return d.proposalLocks[host]
 }
 
-// Doubt reports whether this term's log may hold a declaration of the host that is not applied yet.
-func (d *WatchdogAcks) Doubt(m *consensus.Leadership, host haven.HostID) bool {
+// MayBePending reports whether this term's log may hold a declaration of the host that is not applied yet.
+func (d *WatchdogAcks) MayBePending(m *consensus.Leadership, host haven.HostID) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.term != m { // Entries of earlier terms were applied before this one began.
 		d.term = m
-		clear(d.doubts)
+		clear(d.maybePending)
 	}
-	return d.doubts[host]
+	return d.maybePending[host]
 }
 
-// SetDoubt sets the value that Doubt returns.
-func (d *WatchdogAcks) SetDoubt(host haven.HostID, doubt bool) {
+// SetMayBePending sets the value that Doubt returns.
+func (d *WatchdogAcks) SetMayBePending(host haven.HostID, doubt bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.doubts[host] = doubt
+	d.maybePending[host] = doubt
 }
 
-// Refuses reports whether the ledger recently rejected the same declaration.
-func (d *WatchdogAcks) Refuses(r *peer.Report, now time.Time) bool {
+// RecentlyRejected reports whether the ledger recently rejected the same declaration.
+func (d *WatchdogAcks) RecentlyRejected(r *peer.Report, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	no, ok := d.refused[r.Host]
-	return ok && no.boot == r.Boot && no.asked.Equal(r.Watchdog) && now.Sub(no.at) < evidence.RejectionFor
+	return ok && no.boot == r.Boot && no.declaration.Equal(r.Watchdog) && now.Sub(no.at) < evidence.RejectionTTL
 }
 
-// Refuse records that the ledger rejected a report's declaration.
-func (d *WatchdogAcks) Refuse(r *peer.Report, now time.Time) {
+// RecordRejection records that the ledger rejected a report's declaration.
+func (d *WatchdogAcks) RecordRejection(r *peer.Report, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.refused[r.Host] = watchdogRefusal{r.Boot, r.Watchdog, now}
@@ -125,9 +125,9 @@ type countdowns struct {
 	counts map[haven.HostID]*fencing.ByTime
 }
 
-// countWatchdogs advances the countdown of every armed watchdog, on the master only. The snapshots
+// advanceCountdowns advances the countdown of every armed watchdog, on the master only. The snapshots
 // must have been taken after now.
-func (lp *Loop) countWatchdogs(now time.Time, snaps []storagebeat.Snapshot) (*consensus.Leadership, map[haven.HostID]fencing.TimeCount) {
+func (lp *Loop) advanceCountdowns(now time.Time, snaps []storagebeat.Snapshot) (*consensus.Leadership, map[haven.HostID]fencing.TimeCount) {
 	m := lp.d.Consensus.Leading()
 	if m != lp.countdowns.term {
 		lp.countdowns = countdowns{m, map[haven.HostID]*fencing.ByTime{}}
@@ -199,17 +199,17 @@ func reportedHeartbeats(id haven.HostID, reported []evidence.NeighbourHeartbeats
 				continue
 			}
 			s := fencing.BeatSight{
-				Reader: t.Observer, Store: b.StoreID, Name: b.Store, Vouched: b.Vouched, Moving: b.Moving == haven.Yes, Changed: b.Moving != haven.Unknown,
+				Reader: t.Observer, Store: b.StoreID, Name: b.Store, Vouched: b.Verified, Moving: b.Moving == haven.Yes, Changed: b.Moving != haven.Unknown,
 				Boot: b.Boot, Watchdog: b.Watchdog.Duration(), ChangeTook: b.Took.Duration(),
 			}
 			helper := helperBeside(b, t.Heartbeats)
-			s.HelperUnread = !helper.Absent && !helper.Vouched
+			s.HelperUnread = !helper.Absent && !helper.Verified
 			if helper.Boot != "" {
-				seen := fencing.BeatSight{ChangeTook: helper.Took.Duration()}.Told(t.Asked, t.At, helper.ReadAge.Duration(), helper.ChangedAge.Duration())
+				seen := fencing.BeatSight{ChangeTook: helper.Took.Duration()}.Told(t.RequestedAt, t.At, helper.ReadAge.Duration(), helper.ChangedAge.Duration())
 				s.HelperWrote = seen.ChangedAt.Add(cmp.Or(seen.ChangeTook, readTimeout))
 				s.Moving = s.Moving || helper.Moving == haven.Yes && helper.Boot == b.Boot
 			}
-			all = append(all, s.Told(t.Asked, t.At, b.ReadAge.Duration(), b.ChangedAge.Duration()))
+			all = append(all, s.Told(t.RequestedAt, t.At, b.ReadAge.Duration(), b.ChangedAge.Duration()))
 		}
 	}
 	return all

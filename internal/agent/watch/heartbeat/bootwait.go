@@ -14,8 +14,8 @@ const longestReboot = 5 * time.Minute
 // BootWait returns how much longer a host may be booting after a site-wide power cut, or 0.
 func (hb *Stores) BootWait() time.Duration {
 	start, _ := hb.d.Startup.State(time.Now())
-	left := evidence.BootTime - max(hb.d.Boottime(), start.Age.Duration())
-	if start.Complete || left <= 0 || hb.RebootedAlone() {
+	left := evidence.MaxBootDuration - max(hb.d.Boottime(), start.Age.Duration())
+	if start.Complete || left <= 0 || hb.OnlyThisHostRebooted() {
 		return 0
 	}
 	return left
@@ -34,11 +34,11 @@ func (hb *Stores) NoteRebooted(at time.Time) {
 	hb.rebooted.Store(took > -10*time.Second && took <= longestReboot)
 }
 
-// RebootedAlone reports whether this host belongs to a two-host cluster and came back from an orderly
+// OnlyThisHostRebooted reports whether this host belongs to a two-host cluster and came back from an orderly
 // reboot, while the other host announced no stop of its own. There was no power cut then, so there is no
 // need to wait for the other host to boot. Only two-host clusters need this rule: in larger ones, a third
 // host sees a heartbeat stop.
-func (hb *Stores) RebootedAlone() bool {
+func (hb *Stores) OnlyThisHostRebooted() bool {
 	if !hb.rebooted.Load() || !hb.d.Consensus.IsPair() {
 		return false
 	}

@@ -36,22 +36,22 @@ type Deps struct {
 
 	// Isolated reports whether this host considers itself isolated.
 	Isolated func() bool
-	// WatchedBeats returns, for one store, the source of heartbeat content and a callback for completed
+	// HeartbeatSource returns, for one store, the source of heartbeat content and a callback for completed
 	// writes.
-	WatchedBeats func() (content func() storagebeat.Beat, wrote func(storagebeat.Beat))
+	HeartbeatSource func() (content func() storagebeat.Beat, wrote func(storagebeat.Beat))
 }
 
 // Stores writes this host's heartbeat to every store and reads those of other hosts.
 type Stores struct {
 	d *Deps
 
-	set          *storeset.Set  // nil on a witness
-	Searches     []*Search      // one for each store that the agent started with
-	snapshotPool sync.Pool      // buffers for BorrowSnapshots
-	watchMu      sync.Mutex     // guards watched
-	watched      []haven.HostID // hosts whose heartbeats the master last asked for
-	pausedUntil  atomic.Int64   // by Deps.Boottime; see Pause
-	rebooted     atomic.Bool    // see NoteRebooted
+	set          *storeset.Set   // nil on a witness
+	Searches     []*LedgerSearch // one for each store that the agent started with
+	snapshotPool sync.Pool       // buffers for BorrowSnapshots
+	watchMu      sync.Mutex      // guards watched
+	watched      []haven.HostID  // hosts whose heartbeats the master last asked for
+	pausedUntil  atomic.Int64    // by Deps.Boottime; see Pause
+	rebooted     atomic.Bool     // see NoteRebooted
 }
 
 // New returns the part without starting it. It does no I/O.

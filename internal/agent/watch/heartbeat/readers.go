@@ -27,9 +27,9 @@ func (hb *Stores) Bystander() bool {
 	return known || hb.d.Hosts.Large()
 }
 
-// newFocus returns the function that selects the heartbeats to read from one store; nil selects all. Only
+// newHostSelector returns the function that selects the heartbeats to read from one store; nil selects all. Only
 // a bystander reads a subset.
-func (hb *Stores) newFocus() func(failed bool) []haven.HostID {
+func (hb *Stores) newHostSelector() func(failed bool) []haven.HostID {
 	all := hb.d.Hosts.Hypervisors()
 	place, _ := slices.BinarySearch(all, hb.d.Host)
 	s := newSearch(place, len(all))
@@ -46,14 +46,14 @@ func (hb *Stores) newFocus() func(failed bool) []haven.HostID {
 
 // hostsToRead returns the hosts that a bystander reads, or nil for all: the voters, its successors by
 // name, and those that the master asked for. Every host is thus also read by a non-voter.
-func (hb *Stores) hostsToRead(s *Search, failed bool) []haven.HostID {
+func (hb *Stores) hostsToRead(s *LedgerSearch, failed bool) []haven.HostID {
 	hosts := hb.d.Consensus.Gossip.Voters()
 	if _, known := hb.d.Consensus.Master(); !known {
 		var leaderless bool
 		// Two cases need all heartbeats. Before the cluster is bootstrapped, any heartbeat may show that a ledger
 		// already exists. And an isolated host must count how many others still have a master, unless it can see
 		// that no master exists.
-		if hosts, leaderless = hb.ledgerHolders(); len(hosts) == 0 && s.Due(failed) || !leaderless && hb.d.Isolated() {
+		if hosts, leaderless = hb.ledgerHolders(); len(hosts) == 0 && s.FullReadDue(failed) || !leaderless && hb.d.Isolated() {
 			return nil
 		}
 	}

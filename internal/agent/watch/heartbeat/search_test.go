@@ -17,7 +17,7 @@ func TestSearch(t *testing.T) {
 	for place := range hosts {
 		s, turns := newSearch(place, hosts), 0
 		for n := range reads {
-			due := s.Due(false)
+			due := s.FullReadDue(false)
 			if s.done.Load() != (turns > 0) {
 				t.Fatalf("host %d has read all %d times, and says %v", place, turns, s.done.Load())
 			}
@@ -34,7 +34,7 @@ func TestSearch(t *testing.T) {
 	}
 	s := newSearch(0, hosts)
 	for n, read := range []struct{ failed, done bool }{{false, false}, {true, false}, {true, true}, {false, false}} {
-		if due := s.Due(read.failed); due != (n == 0) || s.done.Load() != read.done {
+		if due := s.FullReadDue(read.failed); due != (n == 0) || s.done.Load() != read.done {
 			t.Errorf("read %d of a store that fails twice: due %v, done %v", n, due, s.done.Load())
 		}
 	}
@@ -62,7 +62,7 @@ func TestSearchTwin(t *testing.T) {
 					hopeless = failed
 				}
 			}
-			if due := s.Due(n > 0 && fails[n-1]); due != turn(n) || s.done.Load() != (whole || hopeless) {
+			if due := s.FullReadDue(n > 0 && fails[n-1]); due != turn(n) || s.done.Load() != (whole || hopeless) {
 				t.Fatalf("before read %d: due %t, done %t; the twin says %t, %t", n, due, s.done.Load(), turn(n), whole || hopeless)
 			}
 		}

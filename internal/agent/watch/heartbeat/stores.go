@@ -15,15 +15,15 @@ type Store = storeset.Store
 // Open creates a monitor for each store. A witness has none.
 func (hb *Stores) Open() (err error) {
 	if hb.d.Config.Current().Hosts[hb.d.Host].Role != haven.RoleWitness {
-		hb.set, err = storeset.New(storeset.Options{Config: hb.d.Config, Stores: hb.d.Stores, Open: hb.d.OpenStore, Monitor: hb.newMonitor, Log: hb.d.Log})
+		hb.set, err = storeset.New(storeset.Options{Config: hb.d.Config, Stores: hb.d.Stores, Open: hb.d.OpenStore, NewMonitor: hb.newMonitor, Log: hb.d.Log})
 	}
 	return err
 }
 
 func (hb *Stores) newMonitor(c storagebeat.MonitorConfig, dev storagebeat.Device) (*storagebeat.Monitor, error) {
-	content, wrote := hb.d.WatchedBeats()
+	content, wrote := hb.d.HeartbeatSource()
 	c.Self, c.Writer, c.Boot, c.State, c.Incarnation = hb.d.Host, storagebeat.WriterAgent, hb.d.Boot, hb.d.State, hb.d.Incarnation
-	c.Focus, c.Wrote, c.Boottime = hb.newFocus(), wrote, hb.d.Boottime
+	c.Focus, c.Wrote, c.Boottime = hb.newHostSelector(), wrote, hb.d.Boottime
 	c.Paused = hb.paused
 	return storagebeat.NewMonitor(c, dev, content, hb.d.Log)
 }

@@ -18,23 +18,23 @@ func Verified(s storagebeat.Snapshot, v storagebeat.View) bool {
 // StoreView summarises a store's health for a report.
 func StoreView(s storagebeat.Snapshot) peer.StoreView {
 	h := s.Health
-	v := peer.StoreView{Store: s.Store, ID: StoreID(s), OwnBack: h.OwnReadBack, Hung: h.HungFor > 0, Why: h.Problem}
+	v := peer.StoreView{Store: s.Store, ID: StoreID(s), OwnReadBack: h.OwnReadBack, Hung: h.HungFor > 0, Why: h.Problem}
 	v.ReadMicros, v.WriteMicros = h.ReadLatency.Microseconds(), h.WriteLatency.Microseconds()
 	switch {
 	case h.OthersMoving > 0:
-		v.Others = haven.Yes
+		v.OthersMoving = haven.Yes
 	case h.OthersStopped > 0:
-		v.Others = haven.No
+		v.OthersMoving = haven.No
 	}
 	if h.Readable == haven.No {
-		v.OwnBack = haven.No
+		v.OwnReadBack = haven.No
 	}
 	return v
 }
 
-// BeatViews returns this agent's views of other hosts' heartbeats: all those of watched hosts, and only
+// HeartbeatViews returns this agent's views of other hosts' heartbeats: all those of watched hosts, and only
 // stopped ones of the rest. In a healthy cluster of any size the result is empty.
-func (hb *Stores) BeatViews(snaps []storagebeat.Snapshot, watched []haven.HostID) []peer.HeartbeatView {
+func (hb *Stores) HeartbeatViews(snaps []storagebeat.Snapshot, watched []haven.HostID) []peer.HeartbeatView {
 	var all []peer.HeartbeatView
 	for _, s := range snaps {
 		for i := range s.Hosts {
@@ -44,22 +44,22 @@ func (hb *Stores) BeatViews(snaps []storagebeat.Snapshot, watched []haven.HostID
 				continue
 			}
 			if watch || h.Agent.Moving == haven.No {
-				all = append(all, hb.beatView(s, h.Host, false, h.Agent))
+				all = append(all, hb.heartbeatView(s, h.Host, false, h.Agent))
 			}
 			if watch || h.Helper.Moving == haven.No {
-				all = append(all, hb.beatView(s, h.Host, true, h.Helper))
+				all = append(all, hb.heartbeatView(s, h.Host, true, h.Helper))
 			}
 		}
 	}
 	return all
 }
 
-func (hb *Stores) beatView(s storagebeat.Snapshot, host haven.HostID, helper bool, v storagebeat.View) peer.HeartbeatView {
+func (hb *Stores) heartbeatView(s storagebeat.Snapshot, host haven.HostID, helper bool, v storagebeat.View) peer.HeartbeatView {
 	b := peer.HeartbeatView{
 		Store: s.Store, Host: host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: hb.CountsAsStopped(v.Still),
-		StoreID: StoreID(s), Vouched: Verified(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog),
+		StoreID: StoreID(s), Verified: Verified(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog),
 		ReadAge: client.MillisOf(s.Health.ReadAge), ChangedAge: client.MillisOf(v.Age),
-		Undated: v.Undated, Late: client.MillisOf(v.Late), Took: client.MillisOf(v.Took), Left: v.Left,
+		Undated: v.Undated, Late: client.MillisOf(v.Late), Took: client.MillisOf(v.Took), LeaveReason: v.Left,
 	}
 	if v.Seen {
 		b.Boot, b.Interval = v.Beat.Boot, client.MillisOf(v.Beat.Interval)

@@ -11,9 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// listenAgain is the pause before a failed socket is reopened. The failure does not stop the agent, because
+// listenRetryDelay is the pause before a failed socket is reopened. The failure does not stop the agent, because
 // protecting the VMs matters more than noticing crash dumps.
-const listenAgain = 10 * time.Second
+const listenRetryDelay = 10 * time.Second
 
 // Run receives messages until the context ends.
 func (l *Listener) Run(ctx context.Context) {
@@ -33,7 +33,7 @@ func (l *Listener) serve(ctx context.Context, address string) {
 			return
 		}
 		l.d.Throttle.Warn(ctx, l.d.Log, "kdump socket", "cannot receive crash dump messages; free the port or change fencing.kdump.port", "address", address, "error", err)
-		if !sleep.For(ctx, listenAgain) {
+		if !sleep.For(ctx, listenRetryDelay) {
 			return
 		}
 	}
@@ -67,7 +67,7 @@ func (l *Listener) receive(ctx context.Context, now time.Time, from netip.Addr, 
 	}
 	boot := l.d.BootOf(host)
 	valid := hasToken && boot != "" && validToken(data, l.d.Keys(), host, boot)
-	if !valid && (boot == "" || l.sender(from) != host || !hasToken && !isStock(data)) {
+	if !valid && (boot == "" || l.sender(from) != host || !hasToken && !isFenceKdumpMessage(data)) {
 		l.d.Throttle.Warn(ctx, l.d.Log, "kdump ignored", "ignored a datagram on the kdump port: it is not a crash dump message from a registered host", "from", from)
 		return
 	}
@@ -76,12 +76,12 @@ func (l *Listener) receive(ctx context.Context, now time.Time, from netip.Addr, 
 	if m.boot != boot {
 		m = messages{boot: boot}
 	}
-	first := now.Sub(m.any) > dumpingFor
-	m.any = now
+	first := now.Sub(m.lastAt) > maxMessageAge
+	m.lastAt = now
 	if valid {
-		m.token = now
+		m.tokenAt = now
 	} else if !hasToken {
-		m.stock = now
+		m.fenceKdumpAt = now
 	}
 	l.heard[host] = m
 	l.mu.Unlock()

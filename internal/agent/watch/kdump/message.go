@@ -37,9 +37,9 @@ func validToken(data []byte, keys [][]byte, host haven.HostID, boot haven.BootID
 	return false
 }
 
-// isStock reports whether a datagram is that of fence_kdump_send: a magic number and a version, in
+// isFenceKdumpMessage reports whether a datagram is that of fence_kdump_send: a magic number and a version, in
 // the sender's byte order.
-func isStock(data []byte) bool {
+func isFenceKdumpMessage(data []byte) bool {
 	const magic, version = 0x1B302A40, 1
 	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
 		if len(data) == 8 && order.Uint32(data) == magic && order.Uint32(data[4:]) == version {

@@ -41,8 +41,8 @@ type Listener struct {
 // messages holds the arrival times of the latest messages about one boot of a host: of any kind, from the
 // stock fence_kdump_send, and with a valid [Token].
 type messages struct {
-	boot              haven.BootID
-	any, stock, token time.Time
+	boot                          haven.BootID
+	lastAt, fenceKdumpAt, tokenAt time.Time
 }
 
 // New returns the part without starting it. It does no I/O.

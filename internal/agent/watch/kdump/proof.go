@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// dumpingFor is how long a message shows a dump in progress. Senders repeat it at least every 10 s.
-	dumpingFor = 30 * time.Second
-	// provesFor is how long after its arrival a message proves a crash. It is short so that the proof is
+	// maxMessageAge is how long a message shows a dump in progress. Senders repeat it at least every 10 s.
+	maxMessageAge = 30 * time.Second
+	// maxProofAge is how long after its arrival a message proves a crash. It is short so that the proof is
 	// recorded, and the host's locks are released, before the host boots again.
-	provesFor = 15 * time.Second
+	maxProofAge = 15 * time.Second
 )
 
 // Dump returns what the messages say about the boot in a host's view.
@@ -22,18 +22,18 @@ func (l *Listener) Dump(now time.Time, host haven.HostID, v *recovery.HostView) 
 	m := l.heard[host]
 	l.mu.Unlock()
 	// A message from before the host fell silent was not sent by a crash kernel.
-	if m.boot != v.Boot || now.Sub(m.any) > min(dumpingFor, v.SuspectedFor) {
+	if m.boot != v.Boot || now.Sub(m.lastAt) > min(maxMessageAge, v.SuspectedFor) {
 		return recovery.Dump{}
 	}
 	proves := func(at time.Time) bool {
 		age := now.Sub(at)
-		return age <= min(provesFor, v.SuspectedFor) && silent(v, age, l.d.Config.Current().Detection.Silence)
+		return age <= min(maxProofAge, v.SuspectedFor) && silent(v, age, l.d.Config.Current().Detection.Silence)
 	}
 	d := recovery.Dump{Writing: true}
 	switch {
-	case proves(m.token):
+	case proves(m.tokenAt):
 		d.Proof = "its crash kernel sent the token of this boot"
-	case l.d.Config.Current().Fencing.Kdump.TrustNetwork && proves(m.stock):
+	case l.d.Config.Current().Fencing.Kdump.TrustNetwork && proves(m.fenceKdumpAt):
 		d.Proof = "fence_kdump_send reported a crash dump from its address, and fencing.kdump.trust_network is set"
 	}
 	return d

@@ -54,11 +54,11 @@ type Watcher struct {
 	d       Deps
 	reading chan struct{} // has an element while links are read
 
-	mu       sync.Mutex
-	networks []*network
-	asked    time.Time
-	ticked   time.Time // zero while the probe is off
-	stamp    guestnet.Stamp
+	mu            sync.Mutex
+	networks      []*network
+	lastRequestAt time.Time
+	lastTickAt    time.Time // zero while the probe is off
+	stamp         guestnet.Stamp
 }
 
 // network is the probe's state for one network that has a carrier.
@@ -71,8 +71,8 @@ type network struct {
 	probeState
 }
 
-// lease is how long probing continues after the master's last request, so that a new master finds results.
-const lease = time.Minute
+// probeLease is how long probing continues after the master's last request, so that a new master finds results.
+const probeLease = time.Minute
 
 // New returns a watcher. It does no I/O.
 func New(d Deps) *Watcher {
@@ -131,11 +131,11 @@ func (w *Watcher) observe(now time.Time, questions []guestnet.Question, paths []
 	for _, n := range w.networks {
 		known[n.GuestNetwork] = n
 	}
-	w.networks, w.asked = nil, now
+	w.networks, w.lastRequestAt = nil, now
 	all := make([]guestnet.Observation, len(questions))
 	for i, q := range questions {
 		path := paths[i]
-		if all[i].Link = path.Link; !path.MayWork() || len(path.Devices) == 0 || w.ticked.IsZero() {
+		if all[i].Link = path.Link; !path.MayWork() || len(path.Devices) == 0 || w.lastTickAt.IsZero() {
 			continue
 		}
 		n := known[q.Network]
@@ -143,7 +143,7 @@ func (w *Watcher) observe(now time.Time, questions []guestnet.Question, paths []
 			n = &network{GuestNetwork: q.Network, path: path}
 		}
 		if q.Send {
-			n.sendUntil = now.Add(lease)
+			n.sendUntil = now.Add(probeLease)
 		}
 		if q.Failed != haven.Unknown {
 			n.failed = q.Failed == haven.Yes

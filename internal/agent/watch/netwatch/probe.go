@@ -16,8 +16,8 @@ const (
 	// maxStall is the longest tolerated gap between two ticks of the probe loop. After a longer gap, missing
 	// frames may be this agent's fault and say nothing about the network.
 	maxStall = 2 * guestnet.ProbeInterval
-	// settled is how many consecutive intervals the probe must run before missing frames count as evidence.
-	settled = int(guestnet.ProbeWindow/guestnet.ProbeInterval) + 1
+	// minProbeIntervals is how many consecutive intervals the probe must run before missing frames count as evidence.
+	minProbeIntervals = int(guestnet.ProbeWindow/guestnet.ProbeInterval) + 1
 	// maxHeard bounds the senders that are remembered for one network.
 	maxHeard = 64
 )
@@ -49,7 +49,7 @@ func (w *Watcher) RunProbe(ctx context.Context) {
 	ticker := time.NewTicker(guestnet.ProbeInterval)
 	defer ticker.Stop()
 	for ctx.Err() == nil {
-		w.receive(devices, w.wanted())
+		w.receive(devices, w.devicesToProbe())
 		w.tick(time.Now(), devices)
 		select {
 		case <-ctx.Done():
@@ -59,14 +59,14 @@ func (w *Watcher) RunProbe(ctx context.Context) {
 	w.receive(devices, nil)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.networks, w.ticked = nil, time.Time{}
+	w.networks, w.lastTickAt = nil, time.Time{}
 }
 
-// wanted returns the devices to probe on.
-func (w *Watcher) wanted() (names []string) {
+// devicesToProbe returns the devices to probe on.
+func (w *Watcher) devicesToProbe() (names []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if time.Since(w.asked) > lease {
+	if time.Since(w.lastRequestAt) > probeLease {
 		w.networks = nil
 	}
 	for _, n := range w.networks {
@@ -109,8 +109,8 @@ func (w *Watcher) tick(now time.Time, devices map[string]*device) {
 	keys, gateways := w.d.Keys(), w.d.Config.Current().Response.NetworkLost.Gateways
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	stalled := now.Sub(w.ticked) > maxStall
-	w.ticked = now
+	stalled := now.Sub(w.lastTickAt) > maxStall
+	w.lastTickAt = now
 	w.stamp.Count++
 	for _, n := range w.networks {
 		maps.DeleteFunc(n.heard, func(_ uint64, f heardFrame) bool { return now.Sub(f.at) > guestnet.ProbeWindow })
@@ -127,7 +127,7 @@ func (w *Watcher) tick(now time.Time, devices map[string]*device) {
 			// A guest that floods the socket must not make its host look cut off.
 			reliable = reliable && d.complete
 			for _, f := range d.frames[n.path.VLAN] {
-				n.hear(now, f, keys, gateways)
+				n.recordFrame(now, f, keys, gateways)
 			}
 			if sends {
 				n.send(now, d, seal(keys[0], n.GuestNetwork, w.stamp), gateways)
@@ -141,10 +141,10 @@ func inARow(n int, again bool) int {
 	if !again {
 		return 0
 	}
-	return min(n+1, settled)
+	return min(n+1, minProbeIntervals)
 }
 
-func (n *network) hear(now time.Time, f ether.Frame, keys [][]byte, gateways []netip.Addr) {
+func (n *network) recordFrame(now time.Time, f ether.Frame, keys [][]byte, gateways []netip.Addr) {
 	if f.Type == ether.TypeARP {
 		if from := arpSender(f.Payload); slices.Contains(gateways, from) {
 			n.gateway, n.gatewayAt = from, now
@@ -172,11 +172,11 @@ func (n *network) send(now time.Time, s Socket, payload []byte, gateways []netip
 }
 
 func (w *Watcher) report(now time.Time, n *network) *guestnet.Probe {
-	p := &guestnet.Probe{Own: w.stamp, Failed: n.failed, Sending: now.Before(n.sendUntil)}
-	if now.Sub(w.ticked) > maxStall {
+	p := &guestnet.Probe{OwnStamp: w.stamp, Failed: n.failed, Sending: now.Before(n.sendUntil)}
+	if now.Sub(w.lastTickAt) > maxStall {
 		return p
 	}
-	p.Listened, p.Sent, p.Gateway = n.listened == settled, n.sent == settled, w.ticked.Sub(n.gatewayAt) <= guestnet.ProbeWindow
+	p.Listened, p.Sent, p.GatewayAnswers = n.listened == minProbeIntervals, n.sent == minProbeIntervals, w.lastTickAt.Sub(n.gatewayAt) <= guestnet.ProbeWindow
 	for _, run := range slices.Sorted(maps.Keys(n.heard)) {
 		p.Heard = append(p.Heard, guestnet.Stamp{Run: run, Count: n.heard[run].count})
 	}

@@ -39,7 +39,7 @@ func TestWhichFramesCount(t *testing.T) {
 	if p := step(time.Second, false, 20, append(good, 0, 0)); !slices.Equal(p.Heard, []guestnet.Stamp{stamp}) || p.Listened {
 		t.Errorf("after a padded frame in a flood: %+v", p)
 	}
-	for range settled {
+	for range minProbeIntervals {
 		step(time.Second, true, 20, nil)
 	}
 	if p := step(time.Second, true, 20, nil); len(p.Heard) > 0 || !p.Listened {

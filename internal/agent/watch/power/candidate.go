@@ -111,7 +111,7 @@ func (pw *Devices) testHost(ctx context.Context, next *config.Config, secrets *c
 			if old, ok := pw.directDevice(host, dev.Key); ok && old.target != dev.target {
 				lane += " as a candidate" // It need not wait for a fence at the old address.
 			}
-			r := fencing.TestDevice(ctx, fencing.Device{Host: host, Key: dev.Key, Driver: pw.testQueue.requested(dev, pw.Readings.Gate.Read(lane, dev.Driver))}, true)
+			r := fencing.TestDevice(ctx, fencing.Device{Host: host, Key: dev.Key, Driver: pw.testQueue.requestedDriver(dev, pw.Readings.Gate.Read(lane, dev.Driver))}, true)
 			err := pw.candidateProblem(dev, r)
 			if fencing.PresentedPin(r.Err) != "" && f.Devices[dev.Name].Redfish.Pin != pw.d.Config.Current().Hosts[host].Fencing.Devices[dev.Name].Redfish.Pin {
 				err = r.Err // A wrong pin is refused even if the present one is wrong too.
@@ -164,7 +164,7 @@ func (pw *Devices) foreignGUID(dev Device, host haven.HostID, guid fencing.GUID)
 	recorded := fencing.GUID(known.GUID).Clean()
 	old, _ := pw.directDevice(host, dev.Key)
 	switch {
-	case guid == "" || recorded == "" || guid == recorded || guid.MatchesUUID(uuid) == haven.Yes || slices.Contains(known.Accepted, string(guid)):
+	case guid == "" || recorded == "" || guid == recorded || guid.MatchesUUID(uuid) == haven.Yes || slices.Contains(known.AcceptedGUIDs, string(guid)):
 	case old.target == dev.target: // Only its login changes, as after the replacement of a mainboard.
 	case guid.MatchesUUID(uuid) == haven.No || slices.Index(pw.DeviceKeys(host), dev.Key) == 0:
 		return fmt.Errorf("it has GUID %s, but the BMC of %s has %s; check its address. For a replaced BMC, use --force and then 'haven host trust-bmc %[2]s'", guid, host, recorded)

@@ -26,8 +26,8 @@ type Contact struct {
 	State haven.PowerState
 	err   error
 	took  time.Duration
-	// asked is when the first reading after this exchange began, or zero if none has begun.
-	asked time.Time
+	// pendingSince is when the first reading after this exchange began, or zero if none has begun.
+	pendingSince time.Time
 	// gaps tracks the periods in which the device did not answer. It is carried over to the next Contact.
 	gaps gaps
 }
@@ -35,7 +35,9 @@ type Contact struct {
 // answerTimeout is how long a reading may stay unanswered before the device counts as unresponsive.
 const answerTimeout = 8 * time.Second
 
-func (c Contact) overdue() bool { return !c.asked.IsZero() && time.Since(c.asked) >= answerTimeout }
+func (c Contact) overdue() bool {
+	return !c.pendingSince.IsZero() && time.Since(c.pendingSince) >= answerTimeout
+}
 
 // disproves reports whether this exchange shows that an earlier failure is over. A successful reading shows
 // that the device is reachable and accepts the login, but not that the account may switch power.
@@ -43,13 +45,13 @@ func (c Contact) disproves(f fencing.Failure) bool {
 	return c.err == nil && (f == fencing.FailureUnreachable || f == fencing.FailureAuth)
 }
 
-// ask records that a reading begins.
-func (c *Contacts) ask(key string) {
+// recordRequest records that a reading begins.
+func (c *Contacts) recordRequest(key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if last, ok := c.last[key]; ok && last.asked.IsZero() {
-		last.asked = time.Now()
-		last.gaps.asked(last.asked)
+	if last, ok := c.last[key]; ok && last.pendingSince.IsZero() {
+		last.pendingSince = time.Now()
+		last.gaps.asked(last.pendingSince)
 		c.last[key] = last
 	}
 }
@@ -86,16 +88,16 @@ func (c *Contacts) get(key string) Contact {
 	return c.last[key]
 }
 
-// answered records a reading that succeeded.
-func (c *Contacts) answered(key string, r fencing.Reading) {
+// recordAnswer records a reading that succeeded.
+func (c *Contacts) recordAnswer(key string, r fencing.Reading) {
 	c.Set(key, Contact{At: r.Finish, State: r.State, took: r.Finish.Sub(r.Start)})
 }
 
-// failed records a failed exchange, unless this agent cancelled it.
-func (c *Contacts) failed(key string, err error) {
+// recordFailure records a failed exchange, unless this agent cancelled it.
+func (c *Contacts) recordFailure(key string, err error) {
 	if !errors.Is(err, context.Canceled) && !errors.Is(err, fencing.ErrOursIsAtIt) && !errors.Is(err, ErrReplaced) {
 		is := Contact{At: time.Now(), State: haven.PowerUnknown, err: err}
-		if asked := c.get(key).asked; !asked.IsZero() {
+		if asked := c.get(key).pendingSince; !asked.IsZero() {
 			is.took = is.At.Sub(asked)
 		}
 		c.Set(key, is)
@@ -113,9 +115,9 @@ func (p *Readings) AnswersSince(host haven.HostID, since time.Time) bool {
 	return slices.ContainsFunc(p.layout.Load().levels[host], func(level []Device) bool { return !slices.ContainsFunc(level, silent) })
 }
 
-// outdated returns why a reading no longer shows the host's power state, or an empty string. silentSince
+// whyOutdated returns why a reading no longer shows the host's power state, or an empty string. silentSince
 // is when the host stopped responding, or zero if it responds.
-func (p *Readings) outdated(key string, state haven.PowerState, read, silentSince time.Time) string {
+func (p *Readings) whyOutdated(key string, state haven.PowerState, read, silentSince time.Time) string {
 	c := p.Contacts.get(key)
 	if c.overdue() {
 		return "it does not answer"
@@ -129,8 +131,8 @@ func (p *Readings) outdated(key string, state haven.PowerState, read, silentSinc
 	return ""
 }
 
-// Path returns a host's power state for display: the latest reading that is still valid.
-func (p *Readings) Path(host haven.HostID, now, silentSince time.Time) client.PathView {
+// PowerView returns a host's power state for display: the latest reading that is still valid.
+func (p *Readings) PowerView(host haven.HostID, now, silentSince time.Time) client.PathView {
 	p.mu.Lock()
 	all := p.readings[host] // More are appended, and none is ever changed.
 	p.mu.Unlock()
@@ -140,7 +142,7 @@ func (p *Readings) Path(host haven.HostID, now, silentSince time.Time) client.Pa
 		if slices.ContainsFunc(all[i+1:], func(later Reading) bool { return later.Device == r.Device }) {
 			continue
 		}
-		why := p.outdated(r.Device, r.State, r.Finish, silentSince)
+		why := p.whyOutdated(r.Device, r.State, r.Finish, silentSince)
 		if why == "" {
 			return client.PathView{State: string(r.State), Age: age, Why: r.Device}
 		}

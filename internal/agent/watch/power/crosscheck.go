@@ -39,18 +39,18 @@ const (
 	busyPause   = 500 * time.Millisecond
 )
 
-// track summarises one device's readings during the host's current boot. A zero time means never.
-type track struct {
-	on, off time.Time    // when the latest reading of that state began
-	failed  [2]time.Time // when the last two readings that failed began, the latest first
-	offFrom time.Time    // when the first off after the latest on ended
-	busy    time.Time    // when the current run of answers without a power state began
+// deviceHistory summarises one device's readings during the host's current boot. A zero time means never.
+type deviceHistory struct {
+	on, off   time.Time    // when the latest reading of that state began
+	failed    [2]time.Time // when the last two readings that failed began, the latest first
+	offFrom   time.Time    // when the first off after the latest on ended
+	busySince time.Time    // when the current run of answers without a power state began
 }
 
 // add records a reading. Readings may arrive in any order.
-func (t *track) add(r fencing.Reading) {
+func (t *deviceHistory) add(r fencing.Reading) {
 	if r.State != haven.PowerUnknown {
-		t.busy = time.Time{}
+		t.busySince = time.Time{}
 	}
 	switch r.State {
 	case haven.PowerOn:
@@ -75,28 +75,28 @@ func (t *track) add(r fencing.Reading) {
 
 // askedSince reports whether the device answered, or failed twice, at or after since. The second attempt
 // goes through a delegate, in case only this agent cannot reach the device.
-func (t *track) askedSince(since time.Time) bool {
+func (t *deviceHistory) askedSince(since time.Time) bool {
 	return !latest(latest(t.on, t.off), t.failed[1]).Before(since)
 }
 
-func (t *track) reportsOff() bool { return t.off.After(t.on) }
+func (t *deviceHistory) reportsOff() bool { return t.off.After(t.on) }
 
 // reportsOnSince reports whether the device's last answer is on, from a reading that began at or after since.
-func (t *track) reportsOnSince(since time.Time) bool {
+func (t *deviceHistory) reportsOnSince(since time.Time) bool {
 	return !t.on.IsZero() && !t.reportsOff() && !t.on.Before(since)
 }
 
-// note adds a reading to its device's track. The caller holds p.mu.
-func (p *Readings) note(host haven.HostID, key string, r fencing.Reading) {
-	if p.tracks[host] == nil {
-		p.tracks[host] = map[string]track{}
+// addToHistory adds a reading to its device's track. The caller holds p.mu.
+func (p *Readings) addToHistory(host haven.HostID, key string, r fencing.Reading) {
+	if p.histories[host] == nil {
+		p.histories[host] = map[string]deviceHistory{}
 	}
-	t := p.tracks[host][key]
-	if p.layout.Load().completes[key] {
-		t = track{} // Each completed command counts on its own.
+	t := p.histories[host][key]
+	if p.layout.Load().needsCompletion[key] {
+		t = deviceHistory{} // Each completed command counts on its own.
 	}
 	t.add(r)
-	p.tracks[host][key] = t
+	p.histories[host][key] = t
 }
 
 // NoteEvent records a result that the detector does not get: a failed reading or a completed command.
@@ -104,7 +104,7 @@ func (p *Readings) NoteEvent(host haven.HostID, key string, r fencing.Reading) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.isCurrent(host, key, r) {
-		p.note(host, key, r)
+		p.addToHistory(host, key, r)
 	}
 }
 
@@ -113,19 +113,19 @@ func (p *Readings) NoteEvent(host haven.HostID, key string, r fencing.Reading) {
 func (p *Readings) withinBusyTimeout(host haven.HostID, key string, start time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.tracks[host] == nil {
-		p.tracks[host] = map[string]track{}
+	if p.histories[host] == nil {
+		p.histories[host] = map[string]deviceHistory{}
 	}
-	t := p.tracks[host][key]
-	if t.busy.IsZero() {
-		t.busy = start
-		p.tracks[host][key] = t
+	t := p.histories[host][key]
+	if t.busySince.IsZero() {
+		t.busySince = start
+		p.histories[host][key] = t
 	}
-	return start.Sub(t.busy) < busyTimeout
+	return start.Sub(t.busySince) < busyTimeout
 }
 
-// Others lists the host's devices outside level that would contradict the level's "off" by reporting "on".
-func (p *Readings) Others(host haven.HostID, level []Device) (others []Device) {
+// CrossCheckDevices lists the host's devices outside level that would contradict the level's "off" by reporting "on".
+func (p *Readings) CrossCheckDevices(host haven.HostID, level []Device) (others []Device) {
 	chassis := slices.ContainsFunc(level, func(d Device) bool { return !d.Storage && (d.Chassis || d.Completion > 0) })
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -141,10 +141,10 @@ func (p *Readings) Others(host haven.HostID, level []Device) (others []Device) {
 	return others
 }
 
-// merelyPlugged returns the keys of outlets that still supply power to a host whose BMC reports "off". Their
+// liveOutletsOfOffHost returns the keys of outlets that still supply power to a host whose BMC reports "off". Their
 // readings are withheld from the detector, which counts consecutive "off" readings and would start again at
 // each "on".
-func (p *Readings) merelyPlugged(host haven.HostID) (keys []string) {
+func (p *Readings) liveOutletsOfOffHost(host haven.HostID) (keys []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	chassisOff := false
@@ -171,7 +171,7 @@ func (p *Readings) offFrom(host haven.HostID, level []Device) (from time.Time, o
 		if d.Storage {
 			continue
 		}
-		t := p.tracks[host][d.Key]
+		t := p.histories[host][d.Key]
 		if t.offFrom.IsZero() {
 			return time.Time{}, false
 		}
@@ -186,14 +186,14 @@ func (p *Readings) Contradiction(host haven.HostID, level []Device, read time.Ti
 	if name, on := p.OnSince(host, level, read); on {
 		return fmt.Errorf("%s %w", name, ErrReportsOn)
 	}
-	others := p.Others(host, level)
+	others := p.CrossCheckDevices(host, level)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if from, off := p.offFrom(host, level); off && from.Before(read) {
 		read = from
 	}
 	for _, d := range others {
-		if t := p.tracks[host][d.Key]; t.reportsOnSince(read) {
+		if t := p.histories[host][d.Key]; t.reportsOnSince(read) {
 			return stillOn(d)
 		}
 	}
@@ -209,7 +209,7 @@ func (p *Readings) OnSince(host haven.HostID, level []Device, since time.Time) (
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, dev := range level {
-		if t := p.tracks[host][dev.Key]; dev.reportsPower() && !t.on.IsZero() && !t.on.Before(since) {
+		if t := p.histories[host][dev.Key]; dev.reportsPower() && !t.on.IsZero() && !t.on.Before(since) {
 			return dev.Name, true
 		}
 	}
@@ -230,12 +230,12 @@ func (p *Readings) crossCheck(host haven.HostID, key string) error {
 }
 
 func (p *Readings) crossCheckLevel(host haven.HostID, level []Device) error {
-	others := p.Others(host, level)
+	others := p.CrossCheckDevices(host, level)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	from, off := p.offFrom(host, level)
 	for _, d := range others {
-		switch t := p.tracks[host][d.Key]; {
+		switch t := p.histories[host][d.Key]; {
 		case !off:
 			return errors.New("a device of its fencing level is no longer off")
 		case t.reportsOnSince(from):
@@ -249,7 +249,7 @@ func (p *Readings) crossCheckLevel(host haven.HostID, level []Device) error {
 
 // CrossCheck reads every device that could contradict a level that was just shown off.
 func (pw *Devices) CrossCheck(ctx context.Context, host haven.HostID, level []Device, read time.Time) error {
-	others := pw.Readings.Others(host, level)
+	others := pw.Readings.CrossCheckDevices(host, level)
 	errs := make([]error, len(others))
 	var wg sync.WaitGroup
 	for i, d := range others {

@@ -28,7 +28,7 @@ func (pw *Devices) ServePower(ctx context.Context, from haven.HostID, q peer.Pow
 	var err error
 	switch {
 	case q.Action != "":
-		err = pw.setFor(ctx, from, dev, q)
+		err = pw.sendForMaster(ctx, from, dev, q)
 	case q.Identity:
 		var id fencing.GUID
 		id, err = pw.Readings.Gate.Read(pw.delegateLane(dev), dev.Driver).Identity(ctx)
@@ -56,9 +56,9 @@ func (pw *Devices) delegateLane(dev Device) string {
 	return dev.Key
 }
 
-// setFor sends a power command on behalf of the master. Just before sending, it asks the master whether the
+// sendForMaster sends a power command on behalf of the master. Just before sending, it asks the master whether the
 // command is still permitted.
-func (pw *Devices) setFor(ctx context.Context, from haven.HostID, dev Device, q peer.PowerRequest) error {
+func (pw *Devices) sendForMaster(ctx context.Context, from haven.HostID, dev Device, q peer.PowerRequest) error {
 	if q.Action != haven.ActionOff && q.Action != haven.ActionOn && q.Action != haven.ActionBlink {
 		return fmt.Errorf("%w: action %q", fencing.ErrUnsupported, q.Action)
 	}

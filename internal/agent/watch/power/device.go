@@ -44,7 +44,7 @@ type Device struct {
 	covers      haven.Coverage // of a device of fencing.storage
 	target      string         // see targetOf
 	retired     *atomic.Bool   // shared by all drivers that were built for one target
-	build       *byte          // its address identifies the driver
+	driverID    *byte          // its address identifies the driver
 }
 
 // reportsPower reports whether the device's status is evidence about the host's power.
@@ -80,11 +80,11 @@ func (pw *Devices) FenceDriver(dev Device) fencing.Driver {
 		dev:    dev,
 		Driver: pw.Readings.Gate.Fence(dev.Key, dev.Driver),
 		answered: func(r fencing.Reading) {
-			pw.Readings.Contacts.answered(dev.Key, r)
+			pw.Readings.Contacts.recordAnswer(dev.Key, r)
 			pw.Readings.recordGUID(dev.Key, r.GUID)
 		},
-		asked:  func() { pw.Readings.Contacts.ask(dev.Key) },
-		failed: func(err error) { pw.Readings.Contacts.failed(dev.Key, err) },
+		asked:  func() { pw.Readings.Contacts.recordRequest(dev.Key) },
+		failed: func(err error) { pw.Readings.Contacts.recordFailure(dev.Key, err) },
 	}
 }
 

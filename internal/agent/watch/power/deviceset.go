@@ -69,7 +69,7 @@ func (pw *Devices) prepare(was *deviceSet, cfg *config.Config, host haven.HostID
 		if i >= 0 && sameDevice(was.config, cfg, pw.d.Host, host, dev.Name) {
 			return old[i]
 		}
-		dev.target, dev.retired, dev.build = targetOf(cfg.Hosts[host], dev.Name), new(atomic.Bool), new(byte)
+		dev.target, dev.retired, dev.driverID = targetOf(cfg.Hosts[host], dev.Name), new(atomic.Bool), new(byte)
 		if storage {
 			dev.fingerprint, dev.covers = cfg.Hosts[host].StorageFingerprint(dev.Name), cfg.Hosts[host].Fencing.Devices[dev.Name].Covers
 		}

@@ -106,7 +106,7 @@ func (pw *Devices) runTester(ctx context.Context, policy fencing.TestPolicy) {
 			var all []fencing.Device
 			for _, host := range pw.d.Config.Current().HostIDs() {
 				for _, d := range pw.devicesOf(host) {
-					all = append(all, fencing.Device{Host: host, Key: d.Key, Driver: pw.testQueue.driver(pw.Readings.Gate, d)})
+					all = append(all, fencing.Device{Host: host, Key: d.Key, Driver: pw.testQueue.backgroundDriver(pw.Readings.Gate, d)})
 				}
 			}
 			return all
@@ -152,7 +152,7 @@ func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
 	case r.Err == nil:
 		pw.Readings.Add(r.Host, r.Key, r.Reading)
 	default:
-		pw.Readings.Contacts.failed(r.Key, r.Err)
+		pw.Readings.Contacts.recordFailure(r.Key, r.Err)
 	}
 	if is.Failure != fencing.FailureNone {
 		pw.d.Throttle.Warn(ctx, pw.d.Log, "test/"+r.Key+"/"+string(is.Failure), "fence device failed its test",
@@ -201,7 +201,7 @@ func (pw *Devices) testAudience(r fencing.TestResult, failed bool) notify.Audien
 		pw.announcedBad.Store(r.Key, true)
 		return notify.Everyone
 	}
-	return notify.OnlyAll
+	return notify.OnlyDetailed
 }
 
 // ViewDevices returns the latest test of each of a host's fence devices.
@@ -234,7 +234,7 @@ func (pw *Devices) ViewDevices(id haven.HostID, known ledger.PowerTrust, now tim
 
 // addTrust adds to a device's view whether its off would be a proof, and advice if it has a problem.
 func (pw *Devices) addTrust(w *client.DeviceWord, id haven.HostID, dev Device, known ledger.PowerTrust, now time.Time) {
-	w.Trusted, w.Why = pw.Readings.WouldTrust(id, dev.Key, known.Doubted(), now)
+	w.Trusted, w.Why = pw.Readings.WouldTrust(id, dev.Key, known.WhyDoubted(), now)
 	i := slices.IndexFunc(known.Doubts, func(d ledger.DeviceDoubt) bool { return d.Device == dev.Key })
 	if i >= 0 && w.Failed == "" {
 		w.Failed, w.Detail = string(fencing.FailureIdentity), known.Doubts[i].Why

@@ -104,8 +104,8 @@ func TestWeakButReadable(t *testing.T) {
 	if is, _ := a.tests.Get("k"); is.Failure != fencing.FailurePrivilege || is.Reading.State != haven.PowerOn {
 		t.Errorf("%+v", is)
 	}
-	if len(n.events) != 1 || !strings.Contains(n.events[0].Text, "privilege") || a.Readings.Path("h", now, time.Time{}).State != "on" {
-		t.Errorf("%+v, %+v", n.events, a.Readings.Path("h", now, time.Time{}))
+	if len(n.events) != 1 || !strings.Contains(n.events[0].Text, "privilege") || a.Readings.PowerView("h", now, time.Time{}).State != "on" {
+		t.Errorf("%+v, %+v", n.events, a.Readings.PowerView("h", now, time.Time{}))
 	}
 	if errors.Is(fencing.ErrUnreachable, fencing.ErrPrivilege) {
 		t.Error("kinds are mixed up")

@@ -26,11 +26,11 @@ func (pw *Devices) findRoute(ctx context.Context, host haven.HostID, key string)
 			return
 		}
 		asked = append(asked, delegate)
-		ask, cancel := context.WithTimeout(ctx, promptAnswer)
-		_, err := Relayed{Devices: pw, Host: host, Dev: devices[i]}.Ask(ask, delegate, peer.PowerRequest{})
+		ask, cancel := context.WithTimeout(ctx, slowAnswerThreshold)
+		_, err := Relayed{Devices: pw, Host: host, Dev: devices[i]}.CallDelegate(ask, delegate, peer.PowerRequest{})
 		cancel()
 		if err == nil {
-			pw.Relays.tried(key, delegate, true)
+			pw.Relays.recordAttempt(key, delegate, true)
 			pw.readDevice(ctx, host, devices[i], &client.DeviceWord{})
 		}
 		if !errors.Is(err, fencing.ErrUnreachable) {

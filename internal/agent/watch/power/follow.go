@@ -77,7 +77,7 @@ func (pw *Devices) install(was, next *deviceSet) {
 	for id, h := range was.hosts {
 		now := next.hosts[id].direct.All()
 		for _, dev := range h.direct.All() {
-			if !slices.ContainsFunc(now, func(d Device) bool { return d.build == dev.build }) {
+			if !slices.ContainsFunc(now, func(d Device) bool { return d.driverID == dev.driverID }) {
 				unused = append(unused, dev)
 			}
 			if i := slices.IndexFunc(now, func(d Device) bool { return d.retired == dev.retired }); i >= 0 {

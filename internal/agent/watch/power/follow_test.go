@@ -61,7 +61,7 @@ func TestRebuild(t *testing.T) {
 			pw := New(Deps{Config: config.NewLive(cfg), Fences: fences, Build: build, Log: slog.New(slog.DiscardHandler), Tasks: new(sync.WaitGroup)})
 			old := pw.Levels("a")[0][0]
 			on, _ := old.Driver.Power(t.Context())
-			pw.Readings.Alive("a", pw.DeviceKeys("a"), "boot", time.Now())
+			pw.Readings.RecordAlive("a", pw.DeviceKeys("a"), "boot", time.Now())
 			pw.Readings.Add("a", old.Key, on)
 			<-time.After(time.Second)
 
@@ -69,7 +69,7 @@ func TestRebuild(t *testing.T) {
 			pw.d.Tasks.Wait()
 			pw.Readings.Add("a", old.Key, on) // It was under way.
 			trusted, _ := pw.Readings.Trusted(old.Key, fencing.Reading{Start: time.Now()}, "")
-			if kept := pw.Readings.last("a", old.Key).State == haven.PowerOn; trusted == tt.replaced || kept == tt.replaced {
+			if kept := pw.Readings.lastReading("a", old.Key).State == haven.PowerOn; trusted == tt.replaced || kept == tt.replaced {
 				t.Errorf("%s: trusted %v, reading kept %v", name, trusted, kept)
 			}
 			_, read := old.Driver.Power(t.Context())
@@ -87,7 +87,7 @@ func TestRebuild(t *testing.T) {
 func TestNewHostOfAnOldNameCanBeCleared(t *testing.T) {
 	with := map[haven.HostID][][]Device{"a": {{{Key: "bmc"}}}}
 	p := NewReadings(with)
-	p.Record("a", []string{"bmc"}, ledger.PowerTrust{Cleared: 1})
+	p.ApplyLedgerTrust("a", []string{"bmc"}, ledger.PowerTrust{ClearCount: 1})
 	if p.setDevices(with, nil); p.cleared["a"] != 1 {
 		t.Error("a listed host lost its count of clears")
 	}

@@ -8,10 +8,10 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Doubts returns, by host, the fence devices that seem to belong to another host. Each such finding
+// IdentityDoubts returns, by host, the fence devices that seem to belong to another host. Each such finding
 // is called a doubt, and blocks power commands. It compares device GUIDs with host UUIDs and with
 // each other. A GUID that an operator accepted is not doubted.
-func (pw *Devices) Doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt {
+func (pw *Devices) IdentityDoubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt {
 	var stations []fencing.Station
 	guids := map[string]fencing.GUID{}
 	for _, id := range s.HostIDs() {
@@ -22,7 +22,7 @@ func (pw *Devices) Doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt
 				guid = fencing.GUID(h.Power.GUID).Clean()
 			}
 			guids[key] = guid
-			accepted := guid != "" && slices.Contains(h.Power.Accepted, string(guid))
+			accepted := guid != "" && slices.Contains(h.Power.AcceptedGUIDs, string(guid))
 			stations = append(stations, fencing.Station{Host: id, Key: key, GUID: guid, UUID: h.UUID, Accepted: accepted})
 		}
 		if len(pw.DeviceKeys(id)) == 0 && h.UUID != "" {
@@ -42,8 +42,8 @@ func (pw *Devices) Doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt
 				// An operator cannot accept this: a command for one host would hit the other.
 				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, Why: pw.Readings.layout.Load().shared[key] + "; correct the configuration"})
 			case doubted:
-				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, GUID: string(guid), Why: is.Why, Twin: is.Twin})
-			case before >= 0 && (pw.Readings.unseen(key) || pw.doubtRemains(h.Power.Doubts[before], guid)):
+				out[id] = append(out[id], ledger.DeviceDoubt{Device: key, GUID: string(guid), Why: is.Why, SameGUIDDevice: is.Twin})
+			case before >= 0 && (pw.Readings.guidUnknown(key) || pw.doubtRemains(h.Power.Doubts[before], guid)):
 				out[id] = append(out[id], h.Power.Doubts[before])
 			}
 		}
@@ -60,7 +60,7 @@ func aboutPlaceholder(d ledger.DeviceDoubt) bool {
 // same GUID. The doubt stays until this master has itself read the other device, the twin. The GUID that the
 // ledger holds for the twin is not enough to clear it (P7).
 func (pw *Devices) doubtRemains(before ledger.DeviceDoubt, guid fencing.GUID) bool {
-	return before.Twin != "" && before.GUID == string(guid) && pw.Readings.unseen(before.Twin)
+	return before.SameGUIDDevice != "" && before.GUID == string(guid) && pw.Readings.guidUnknown(before.SameGUIDDevice)
 }
 
 // DoubtCommands returns the commands that bring the ledger's doubts up to date.
@@ -68,7 +68,7 @@ func (pw *Devices) DoubtCommands(s *ledger.State, doubts map[haven.HostID][]ledg
 	var cmds []ledger.Command
 	for _, id := range s.HostIDs() {
 		if h := s.Hosts[id]; !slices.Equal(doubts[id], h.Power.Doubts) {
-			cmds = append(cmds, ledger.DoubtDevices{Host: id, Doubts: doubts[id], Cleared: h.Power.Cleared})
+			cmds = append(cmds, ledger.DoubtDevices{Host: id, Doubts: doubts[id], ClearCount: h.Power.ClearCount})
 		}
 	}
 	return cmds
@@ -82,8 +82,8 @@ func (pw *Devices) WrongDevice(host haven.HostID) (why string) {
 		if h == nil {
 			return
 		}
-		if why = h.Power.Blocked(); why == "" {
-			why = ledger.PowerTrust{Doubts: pw.Doubts(s)[host]}.Blocked()
+		if why = h.Power.WhyBlocked(); why == "" {
+			why = ledger.PowerTrust{Doubts: pw.IdentityDoubts(s)[host]}.WhyBlocked()
 		}
 	})
 	return why
@@ -98,8 +98,8 @@ func (p *Readings) recordGUID(key string, guid fencing.GUID) {
 	}
 }
 
-// unseen reports whether a configured device has not been read yet or reported no GUID.
-func (p *Readings) unseen(key string) bool {
+// guidUnknown reports whether a configured device has not been read yet or reported no GUID.
+func (p *Readings) guidUnknown(key string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.Trust[key]
@@ -116,8 +116,8 @@ func (p *Readings) guid(key string) fencing.GUID {
 	return ""
 }
 
-// expected returns the GUID that a device must show to get a power command, or an empty string.
-func (p *Readings) expected(key string) fencing.GUID {
+// expectedGUID returns the GUID that a device must show to get a power command, or an empty string.
+func (p *Readings) expectedGUID(key string) fencing.GUID {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.trustOf(key).Expected()

@@ -27,15 +27,15 @@ func TestWrongBoardIsDoubted(t *testing.T) {
 	s := ledger.New("c")
 	learn := func(a *Devices) string {
 		t.Helper()
-		for _, c := range a.DoubtCommands(s, a.Doubts(s)) {
+		for _, c := range a.DoubtCommands(s, a.IdentityDoubts(s)) {
 			if err := s.Apply(c, ledger.Position{}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if more := a.DoubtCommands(s, a.Doubts(s)); len(more) > 0 {
+		if more := a.DoubtCommands(s, a.IdentityDoubts(s)); len(more) > 0 {
 			t.Fatalf("it never ends: %+v", more)
 		}
-		return s.Hosts["a"].Power.Blocked() + " | " + s.Hosts["b"].Power.Blocked()
+		return s.Hosts["a"].Power.WhyBlocked() + " | " + s.Hosts["b"].Power.WhyBlocked()
 	}
 	register := func(host haven.HostID, uuid string) {
 		if err := s.Apply(ledger.RegisterHost{Host: host, Boot: haven.BootID(host) + "1", State: "s", Incarnation: 1, UUID: uuid}, ledger.Position{}); err != nil {
@@ -65,15 +65,15 @@ func TestWrongBoardIsDoubted(t *testing.T) {
 	register("a", uuidA)
 	register("b", uuidB)
 	want(learn(m1), "is the UUID "+uuidB+" of b |") // b's is b's own, in another order of bytes
-	if s.Hosts["b"].Power.Blocked() != "" {
-		t.Errorf("b is doubted: %s", s.Hosts["b"].Power.Blocked())
+	if s.Hosts["b"].Power.WhyBlocked() != "" {
+		t.Errorf("b is doubted: %s", s.Hosts["b"].Power.WhyBlocked())
 	}
 	read(m1, "a", "ka", guidA) // the address was corrected
 	want(learn(m1))
 	const odd = "00112233445566778899aabbccddeeff"
 	read(m1, "a", "ka", odd)
 	want(learn(m1), "its GUID "+odd+" is not the UUID "+uuidA+" of a")
-	if err := s.Apply(ledger.LearnPower{Host: "a", By: "maria", Clears: 1, At: time.Now()}, ledger.Position{}); err != nil {
+	if err := s.Apply(ledger.LearnPower{Host: "a", By: "maria", NewClearCount: 1, At: time.Now()}, ledger.Position{}); err != nil {
 		t.Fatal(err)
 	}
 	want(learn(m1))
@@ -112,15 +112,15 @@ func TestAcceptedTwin(t *testing.T) {
 		a, b   bool // doubted
 	}{{"", true, true}, {"a", false, true}, {"b", false, false}} {
 		if tt.accept != "" {
-			apply(ledger.LearnPower{Host: tt.accept, By: "maria", Clears: 1, At: time.Now()})
+			apply(ledger.LearnPower{Host: tt.accept, By: "maria", NewClearCount: 1, At: time.Now()})
 		}
-		for _, c := range a.DoubtCommands(s, a.Doubts(s)) {
+		for _, c := range a.DoubtCommands(s, a.IdentityDoubts(s)) {
 			apply(c)
 		}
-		if got := s.Hosts["a"].Power.Blocked(); (got != "") != tt.a {
+		if got := s.Hosts["a"].Power.WhyBlocked(); (got != "") != tt.a {
 			t.Errorf("accepted %q: a: %q", tt.accept, got)
 		}
-		if got := s.Hosts["b"].Power.Blocked(); (got != "") != tt.b {
+		if got := s.Hosts["b"].Power.WhyBlocked(); (got != "") != tt.b {
 			t.Errorf("accepted %q: b: %q", tt.accept, got)
 		}
 	}
@@ -137,13 +137,13 @@ func TestSharedAddressBlocksFencing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, c := range a.DoubtCommands(s, a.Doubts(s)) {
+	for _, c := range a.DoubtCommands(s, a.IdentityDoubts(s)) {
 		if err := s.Apply(c, ledger.Position{}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for host, want := range map[haven.HostID]string{"a": "also configured for b", "b": "also configured for a", "c": ""} {
-		if got := s.Hosts[host].Power.Blocked(); !strings.Contains(got, want) || (want == "") != (got == "") {
+		if got := s.Hosts[host].Power.WhyBlocked(); !strings.Contains(got, want) || (want == "") != (got == "") {
 			t.Errorf("%s: %q", host, got)
 		}
 	}
@@ -159,20 +159,20 @@ func TestRecordedPlaceholderIsIgnored(t *testing.T) {
 		ledger.RegisterHost{Host: "b", Boot: "b1", State: "s", Incarnation: 1},
 		ledger.LearnPower{Host: "a", GUID: placeholder},
 		ledger.LearnPower{Host: "b", GUID: placeholder},
-		ledger.DoubtDevices{Host: "b", Doubts: []ledger.DeviceDoubt{{Device: "kb", GUID: placeholder, Why: "shared", Twin: "ka"}}},
+		ledger.DoubtDevices{Host: "b", Doubts: []ledger.DeviceDoubt{{Device: "kb", GUID: placeholder, Why: "shared", SameGUIDDevice: "ka"}}},
 	} {
 		if err := s.Apply(c, ledger.Position{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if doubts := pw.Doubts(s); len(doubts) > 0 {
+	if doubts := pw.IdentityDoubts(s); len(doubts) > 0 {
 		t.Errorf("doubts: %+v", doubts)
 	}
 	now, known := time.Now(), s.Hosts["a"].Power
-	pw.Readings.Record("a", []string{"ka"}, known)
-	pw.Readings.Alive("a", []string{"ka"}, "a1", now)
+	pw.Readings.ApplyLedgerTrust("a", []string{"ka"}, known)
+	pw.Readings.RecordAlive("a", []string{"ka"}, "a1", now)
 	pw.Readings.Add("a", "ka", fencing.Reading{State: haven.PowerOn, GUID: guid, Start: now, Finish: now})
-	if learned, distrust := pw.Readings.Learned([]string{"ka"}); learned != guid || distrust != "" {
+	if learned, distrust := pw.Readings.TrustFindings([]string{"ka"}); learned != guid || distrust != "" {
 		t.Errorf("learned %q, distrust %q", learned, distrust)
 	}
 	got := pw.Readings.AppendReadings(nil, "a", "m", now, known, func(at time.Time) time.Duration { return at.Sub(now) })

@@ -32,7 +32,7 @@ func (pw *Devices) TestNewHost(ctx context.Context, next *config.Config, secrets
 	var wg sync.WaitGroup
 	for i, dev := range devices {
 		wg.Go(func() {
-			r := fencing.TestDevice(ctx, fencing.Device{Host: host, Key: dev.Key, Driver: pw.testQueue.requested(dev, pw.Readings.Gate.Read(dev.Key, dev.Driver))}, true)
+			r := fencing.TestDevice(ctx, fencing.Device{Host: host, Key: dev.Key, Driver: pw.testQueue.requestedDriver(dev, pw.Readings.Gate.Read(dev.Key, dev.Driver))}, true)
 			if tests[i] = (NewHostTest{Name: dev.Name, Err: pw.candidateProblem(dev, r)}); dev.Chassis && r.Err == nil {
 				tests[i].Power = r.Reading.State
 			}

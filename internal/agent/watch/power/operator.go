@@ -23,8 +23,8 @@ func CheckLight(action haven.FenceAction, seconds *int) error {
 		return nil
 	case action != haven.ActionBlink:
 		return fmt.Errorf("action %q: light_s applies only to blink", action)
-	case *seconds < 0 || *seconds > client.LightMax:
-		return fmt.Errorf("cannot blink for %d s: want 1 to %d, or 0 to turn the light off", *seconds, client.LightMax)
+	case *seconds < 0 || *seconds > client.MaxBlinkSeconds:
+		return fmt.Errorf("cannot blink for %d s: want 1 to %d, or 0 to turn the light off", *seconds, client.MaxBlinkSeconds)
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func (pw *Devices) readDevice(ctx context.Context, id haven.HostID, dev Device, 
 	ctx, cancel := context.WithTimeout(ctx, min(dev.SessionLimit(), OperatorWait))
 	defer cancel()
 	begun := time.Now()
-	r := fencing.TestDevice(ctx, fencing.Device{Host: id, Key: dev.Key, Driver: pw.testQueue.requested(dev, pw.Readings.Gate.Read(dev.Key, dev.Driver))}, true)
+	r := fencing.TestDevice(ctx, fencing.Device{Host: id, Key: dev.Key, Driver: pw.testQueue.requestedDriver(dev, pw.Readings.Gate.Read(dev.Key, dev.Driver))}, true)
 	cutShort := ctx.Err() != nil && time.Since(begun) < dev.SessionLimit()
 	if r.Err != nil && (cutShort || errors.Is(r.Err, fencing.ErrOursIsAtIt)) {
 		// An operator's timeout, or a fence that took priority, is no evidence about the device. The result goes

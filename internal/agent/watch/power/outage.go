@@ -14,19 +14,19 @@ const suspectedWithin = 30 * time.Second
 // gap is a period in which a device was asked, and did not answer.
 type gap struct {
 	from, until time.Time
-	// usual is the duration of the device's last reading before the gap.
-	usual time.Duration
+	// usualLatency is the duration of the device's last reading before the gap.
+	usualLatency time.Duration
 }
 
 // isOutage reports whether the gap is too long for a lost packet or a slow device. A fence interrupts
 // a reading and begins its own, so a working device can take twice its usual time.
 func (g gap) isOutage() bool {
-	return !g.from.IsZero() && g.until.Sub(g.from) >= answerTimeout+2*g.usual
+	return !g.from.IsZero() && g.until.Sub(g.from) >= answerTimeout+2*g.usualLatency
 }
 
-// sharedWith reports whether the gap is an outage that began at about the time when the host became
+// coincidesWith reports whether the gap is an outage that began at about the time when the host became
 // suspected, or later.
-func (g gap) sharedWith(suspected time.Time) bool {
+func (g gap) coincidesWith(suspected time.Time) bool {
 	if g.from.Before(suspected.Add(-suspectedWithin)) {
 		return false
 	}
@@ -50,13 +50,13 @@ func (g *gaps) answered(at time.Time, took time.Duration) {
 	if g.open.until = at; g.open.isOutage() {
 		g.last = g.open
 	}
-	g.open = gap{usual: took}
+	g.open = gap{usualLatency: took}
 }
 
 // fellSilent reports whether the device has had an outage together with a host that is suspected.
 func (g gaps) fellSilent(now, suspected time.Time) bool {
 	g.open.until = now
-	return g.open.sharedWith(suspected) || g.last.sharedWith(suspected)
+	return g.open.coincidesWith(suspected) || g.last.coincidesWith(suspected)
 }
 
 // Outage describes the power devices of a host that has been suspected since the given time. lost means

@@ -67,10 +67,10 @@ func intersect(as, bs []span) (both []span) {
 	return both
 }
 
-// withLevelPeers reports whether one device's "off" reading shows that the host is off, and why. Just before
+// levelOffTogether reports whether one device's "off" reading shows that the host is off, and why. Just before
 // or after the reading, all devices of its fencing level must have been off together, and the other devices
 // must be trusted too.
-func (p *Readings) withLevelPeers(all []Reading, off Reading, ledgerDistrust string) (bool, string) {
+func (p *Readings) levelOffTogether(all []Reading, off Reading, ledgerDistrust string) (bool, string) {
 	common, _ := offSpans(all, off.Device)
 	common = slices.DeleteFunc(common, func(s span) bool { return !s.from.Equal(off.Finish) && !s.to.Equal(off.Start) })
 	for _, mate := range p.layout.Load().levelPeers[off.Device] {

@@ -45,7 +45,7 @@ func TestOneSupplyIsNoProof(t *testing.T) {
 			p := NewReadings(map[haven.HostID][][]Device{"h": {{{Key: "a", Address: "a"}, {Key: "b", Address: "b"}}}})
 			keys := []string{"a", "b"}
 			at := begin.Add(-time.Minute)
-			p.Alive("h", keys, "boot", at)
+			p.RecordAlive("h", keys, "boot", at)
 			for _, key := range keys {
 				p.Add("h", key, fencing.Reading{State: haven.PowerOn, Start: at, Finish: at.Add(50 * ms)})
 			}
@@ -63,10 +63,10 @@ func TestOneSupplyIsNoProof(t *testing.T) {
 			}
 			if tt.lived {
 				for n := range 5 {
-					p.Alive("h", keys, "boot", begin.Add(time.Duration(3+3*n)*time.Second))
+					p.RecordAlive("h", keys, "boot", begin.Add(time.Duration(3+3*n)*time.Second))
 				}
 			}
-			if _, why := p.Learned(keys); (why != "") != tt.distrst {
+			if _, why := p.TrustFindings(keys); (why != "") != tt.distrst {
 				t.Errorf("distrust %q", why)
 			}
 		})

@@ -17,12 +17,12 @@ func (pw *Devices) ReadPower(ctx context.Context, host haven.HostID) {
 	for _, d := range slices.Concat(pw.Levels(host)...) {
 		// Skip a device with Device.Completion: its power state proves nothing, and its "off" command may keep it
 		// busy for minutes.
-		if d.Completion > 0 || !pw.Readings.Begin(host, d.Key) {
+		if d.Completion > 0 || !pw.Readings.BeginReading(host, d.Key) {
 			continue
 		}
 		pw.d.Tasks.Go(func() {
 			defer pw.d.Wake()
-			defer pw.Readings.End(host, d.Key)
+			defer pw.Readings.EndReading(host, d.Key)
 			if !pw.awaitGap(ctx, host, d.Key) {
 				return
 			}
@@ -37,7 +37,7 @@ func (pw *Devices) ReadPower(ctx context.Context, host haven.HostID) {
 // "off". A proof needs two "off" readings that far apart. An earlier reading would be wasted, and on a slow
 // BMC would delay the useful one. It returns false if ctx ends first.
 func (pw *Devices) awaitGap(ctx context.Context, host haven.HostID, key string) bool {
-	last := pw.Readings.last(host, key)
+	last := pw.Readings.lastReading(host, key)
 	wait := time.Until(last.Finish.Add(pw.d.Config.Current().Detection.OffReadingGap))
 	if last.State != haven.PowerOff || wait <= 0 {
 		return true
@@ -52,8 +52,8 @@ func (pw *Devices) awaitGap(ctx context.Context, host haven.HostID, key string) 
 	}
 }
 
-// last returns a device's latest successful reading, or a zero one.
-func (p *Readings) last(host haven.HostID, key string) fencing.Reading {
+// lastReading returns a device's latest successful reading, or a zero one.
+func (p *Readings) lastReading(host haven.HostID, key string) fencing.Reading {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, r := range slices.Backward(p.readings[host]) {
@@ -69,7 +69,7 @@ func (pw *Devices) readOnce(ctx context.Context, host haven.HostID, d Device, dr
 	limited, cancel := context.WithTimeout(ctx, d.SessionLimit())
 	defer cancel()
 	start := time.Now()
-	pw.Readings.Contacts.ask(d.Key)
+	pw.Readings.Contacts.recordRequest(d.Key)
 	r, err := driver.Power(limited)
 	switch {
 	case err == nil:
@@ -78,7 +78,7 @@ func (pw *Devices) readOnce(ctx context.Context, host haven.HostID, d Device, dr
 	case d.Chassis && (errors.Is(err, fencing.ErrBusy) || errors.Is(err, fencing.ErrNoState)) && pw.Readings.withinBusyTimeout(host, d.Key, start):
 		return fmt.Errorf("%w; %w", err, errBusyForNow)
 	default:
-		pw.Readings.Contacts.failed(d.Key, err)
+		pw.Readings.Contacts.recordFailure(d.Key, err)
 		pw.Readings.NoteEvent(host, d.Key, fencing.Reading{State: haven.PowerUnknown, Start: start})
 	}
 	return err
@@ -90,8 +90,8 @@ type hostDevice struct {
 	key  string
 }
 
-// Begin marks a reading of a device as in progress. It returns false if one already is.
-func (p *Readings) Begin(host haven.HostID, key string) bool {
+// BeginReading marks a reading of a device as in progress. It returns false if one already is.
+func (p *Readings) BeginReading(host haven.HostID, key string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.reading[hostDevice{host, key}] {
@@ -101,8 +101,8 @@ func (p *Readings) Begin(host haven.HostID, key string) bool {
 	return true
 }
 
-// End marks the reading as finished.
-func (p *Readings) End(host haven.HostID, key string) {
+// EndReading marks the reading as finished.
+func (p *Readings) EndReading(host haven.HostID, key string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.reading, hostDevice{host, key})

@@ -186,7 +186,7 @@ func TestOutletDoesNotContradictACompletedOff(t *testing.T) {
 	sbd := answering("sbd")
 	sbd.Completion = time.Minute
 	p := power.NewReadings(map[haven.HostID][][]power.Device{"h": {{answering("outlet")}, {sbd}, {answering("bmc")}}})
-	if others := p.Others("h", []power.Device{sbd}); len(others) != 1 || others[0].Name != "bmc" {
+	if others := p.CrossCheckDevices("h", []power.Device{sbd}); len(others) != 1 || others[0].Name != "bmc" {
 		t.Errorf("it may be contradicted by %v", others)
 	}
 }
@@ -194,10 +194,10 @@ func TestOutletDoesNotContradictACompletedOff(t *testing.T) {
 // P6: the detector's proof by outlets does not wait for each timeout of a BMC without power.
 func TestSlowDeviceDoesNotPaceOthers(t *testing.T) {
 	p := power.NewReadings(nil)
-	if !p.Begin("h", "bmc") || !p.Begin("h", "outlet") || p.Begin("h", "outlet") {
+	if !p.BeginReading("h", "bmc") || !p.BeginReading("h", "outlet") || p.BeginReading("h", "outlet") {
 		t.Fatal("want one reading at a time for each device")
 	}
-	if p.End("h", "outlet"); !p.Begin("h", "outlet") || p.Begin("h", "bmc") {
+	if p.EndReading("h", "outlet"); !p.BeginReading("h", "outlet") || p.BeginReading("h", "bmc") {
 		t.Error("the outlet waits for the BMC")
 	}
 }
@@ -236,16 +236,16 @@ func TestStorageIsNoPower(t *testing.T) {
 	fences := map[haven.HostID][][]power.Device{"a": {{{Name: "scsi", Key: "ks", Address: "ks", Driver: b, Storage: true}, {Name: "bmc", Key: "kb", Address: "kb", Driver: bmc}}}}
 	p := power.NewReadings(fences)
 	at := time.Now().Add(-time.Minute)
-	p.Alive("a", []string{"ks", "kb"}, "a1", at)
+	p.RecordAlive("a", []string{"ks", "kb"}, "a1", at)
 	for _, key := range []string{"ks", "kb"} {
 		p.Add("a", key, fencing.Reading{State: haven.PowerOn, Start: at, Finish: at})
 	}
 	for i := range 3 {
 		now := at.Add(time.Duration(10+i) * time.Second)
 		p.Add("a", "ks", fencing.Reading{State: haven.PowerOff, Start: now, Finish: now})
-		p.Alive("a", []string{"ks", "kb"}, "a1", now.Add(time.Duration(5*i)*time.Second))
+		p.RecordAlive("a", []string{"ks", "kb"}, "a1", now.Add(time.Duration(5*i)*time.Second))
 	}
-	if _, why := p.Learned([]string{"ks", "kb"}); why != "" {
+	if _, why := p.TrustFindings([]string{"ks", "kb"}); why != "" {
 		t.Errorf("it is taken for a liar: %s", why)
 	}
 	for _, r := range p.AppendReadings(nil, "a", "m", at.Add(-time.Hour), ledger.PowerTrust{}, func(at time.Time) time.Duration { return 0 }) {

@@ -25,22 +25,22 @@ type Readings struct {
 	reading    map[hostDevice]bool   // a reading of a suspect is in progress
 	boots      map[haven.HostID]boot // the boot that the readings belong to
 	cleared    map[haven.HostID]uint64
-	lastAlive  map[haven.HostID]time.Time        // the latest sign of life
-	busy       map[haven.HostID]bool             // a power operation is in progress
-	tracks     map[haven.HostID]map[string]track // by key, for the present boot
-	replacedAt map[hostDevice]time.Time          // when the device with this key was last replaced
+	lastAlive  map[haven.HostID]time.Time                // the latest sign of life
+	busy       map[haven.HostID]bool                     // a power operation is in progress
+	histories  map[haven.HostID]map[string]deviceHistory // by key, for the present boot
+	replacedAt map[hostDevice]time.Time                  // when the device with this key was last replaced
 
 	layout atomic.Pointer[layout] // written under mu
 }
 
 // layout holds lookup tables derived from the configured devices. It is read-only.
 type layout struct {
-	levels     map[haven.HostID][][]Device
-	keys       map[haven.HostID][]string // the devices of each host
-	levelPeers map[string][]string       // the other devices of a device's level, by key
-	storage    map[string]bool           // devices whose status is no evidence about power, by key
-	completes  map[string]bool           // devices whose off must complete, by key
-	shared     map[string]string         // why a device is configured for two hosts, by key
+	levels          map[haven.HostID][][]Device
+	keys            map[haven.HostID][]string // the devices of each host
+	levelPeers      map[string][]string       // the other devices of a device's level, by key
+	noPowerEvidence map[string]bool           // devices whose status is no evidence about power, by key
+	needsCompletion map[string]bool           // devices whose off must complete, by key
+	shared          map[string]string         // why a device is configured for two hosts, by key
 }
 
 // boot is a host's current boot and when this agent learned of it, or zero for the first boot seen. unread
@@ -68,7 +68,7 @@ func NewReadings(fences map[haven.HostID][][]Device) *Readings {
 		Gate: fencing.NewGate(), Trust: map[string]*fencing.Trust{},
 		readings: map[haven.HostID][]Reading{}, reading: map[hostDevice]bool{},
 		boots: map[haven.HostID]boot{}, cleared: map[haven.HostID]uint64{}, lastAlive: map[haven.HostID]time.Time{},
-		busy: map[haven.HostID]bool{}, tracks: map[haven.HostID]map[string]track{}, replacedAt: map[hostDevice]time.Time{},
+		busy: map[haven.HostID]bool{}, histories: map[haven.HostID]map[string]deviceHistory{}, replacedAt: map[hostDevice]time.Time{},
 	}
 	p.setDevices(fences, nil)
 	return p
@@ -83,7 +83,7 @@ func (p *Readings) setDevices(fences map[haven.HostID][][]Device, retired []host
 	for _, d := range retired {
 		p.Contacts.forget(d.key)
 		delete(p.Trust, d.key)
-		delete(p.tracks[d.host], d.key)
+		delete(p.histories[d.host], d.key)
 		p.readings[d.host] = slices.DeleteFunc(slices.Clone(p.readings[d.host]), func(r Reading) bool { return r.Device == d.key })
 		p.replacedAt[d] = time.Now()
 	}
@@ -93,7 +93,7 @@ func (p *Readings) setDevices(fences map[haven.HostID][][]Device, retired []host
 		}
 	}
 	l := &layout{
-		levels: fences, levelPeers: levelPeers(fences), keys: map[haven.HostID][]string{}, storage: map[string]bool{}, completes: map[string]bool{},
+		levels: fences, levelPeers: levelPeers(fences), keys: map[haven.HostID][]string{}, noPowerEvidence: map[string]bool{}, needsCompletion: map[string]bool{},
 	}
 	var stations []fencing.Station
 	for host, levels := range fences {
@@ -101,7 +101,7 @@ func (p *Readings) setDevices(fences map[haven.HostID][][]Device, retired []host
 			if p.Trust[d.Key] == nil {
 				p.Trust[d.Key] = new(fencing.Trust)
 			}
-			l.storage[d.Key], l.completes[d.Key] = !d.reportsPower(), d.Completion > 0
+			l.noPowerEvidence[d.Key], l.needsCompletion[d.Key] = !d.reportsPower(), d.Completion > 0
 			l.keys[host] = append(l.keys[host], d.Key)
 			stations = append(stations, fencing.Station{Host: host, Key: d.Key, Address: d.Address})
 		}
@@ -119,9 +119,9 @@ func (p *Readings) isCurrent(host haven.HostID, key string, r fencing.Reading) b
 	return !r.Start.Before(p.boots[host].since) && (!replaced || !r.Start.Before(at))
 }
 
-// Booted drops the readings of a host's previous boot when a new boot registers. An old off proves nothing
+// RecordBoot drops the readings of a host's previous boot when a new boot registers. An old off proves nothing
 // about the new boot, and the new boot's activity does not show that the BMC was wrong.
-func (p *Readings) Booted(host haven.HostID, id haven.BootID, now time.Time) {
+func (p *Readings) RecordBoot(host haven.HostID, id haven.BootID, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	old := p.boots[host]
@@ -132,13 +132,13 @@ func (p *Readings) Booted(host haven.HostID, id haven.BootID, now time.Time) {
 	default:
 		p.boots[host] = boot{id, now, true}
 		delete(p.readings, host)
-		delete(p.tracks, host)
+		delete(p.histories, host)
 	}
 }
 
-// Unread returns true once per new boot, to request a power reading. The next background reading may be a
+// TakeNewBoot returns true once per new boot, to request a power reading. The next background reading may be a
 // minute away, and a BMC becomes trusted by reporting on while the host is alive.
-func (p *Readings) Unread(host haven.HostID) bool {
+func (p *Readings) TakeNewBoot(host haven.HostID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	b := p.boots[host]
@@ -152,13 +152,13 @@ func (p *Readings) Unread(host haven.HostID) bool {
 
 // Add records a reading that succeeded.
 func (p *Readings) Add(host haven.HostID, key string, r fencing.Reading) {
-	p.Contacts.answered(key, r)
+	p.Contacts.recordAnswer(key, r)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.isCurrent(host, key, r) {
 		return // see Booted and setDevices
 	}
-	if p.layout.Load().storage[key] {
+	if p.layout.Load().noPowerEvidence[key] {
 		// This device does not report power. Its "on" still shows that it belongs to the host. Its "off" is ignored:
 		// that does not prove the host off, and is no reason for distrust if the host stays alive.
 		if t := p.Trust[key]; t != nil && r.State == haven.PowerOn {
@@ -166,7 +166,7 @@ func (p *Readings) Add(host haven.HostID, key string, r fencing.Reading) {
 		}
 		return
 	}
-	p.note(host, key, r)
+	p.addToHistory(host, key, r)
 	p.session++
 	own := Reading{r, key, p.session}
 	p.readings[host] = append(p.readings[host], own)
@@ -186,7 +186,7 @@ func (p *Readings) AppendReadings(
 	p.mu.Lock()
 	all := p.readings[host] // More are appended, and none is ever changed.
 	p.mu.Unlock()
-	plugged := p.merelyPlugged(host)
+	plugged := p.liveOutletsOfOffHost(host)
 	firstOff := map[string]*fencing.Reading{}
 	for i := range all {
 		r := &all[i]
@@ -208,9 +208,9 @@ func (p *Readings) AppendReadings(
 		if !off {
 			first = &r.Reading
 		}
-		d.Trusted, d.Why = p.Trusted(r.Device, *first, ledger.Doubted())
+		d.Trusted, d.Why = p.Trusted(r.Device, *first, ledger.WhyDoubted())
 		if d.Trusted && off && len(p.layout.Load().levelPeers[r.Device]) > 0 {
-			d.Trusted, d.Why = p.withLevelPeers(all, *r, ledger.Doubted())
+			d.Trusted, d.Why = p.levelOffTogether(all, *r, ledger.WhyDoubted())
 		}
 		if d.Trusted && off {
 			if err := p.crossCheck(host, r.Device); err != nil {

@@ -24,8 +24,8 @@ func TestPowerIsReadOnceAfterANewBoot(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			p := NewReadings(nil)
 			for i, boot := range tt.boots {
-				p.Booted("kvm-01", boot, time.Now())
-				if got := p.Unread("kvm-01"); got != tt.want[i] {
+				p.RecordBoot("kvm-01", boot, time.Now())
+				if got := p.TakeNewBoot("kvm-01"); got != tt.want[i] {
 					t.Errorf("after boot %d of %v: %t, want %t", i, tt.boots, got, tt.want[i])
 				}
 			}

@@ -17,8 +17,8 @@ const (
 	freshFor = 10 * time.Second
 	// refreshAtOnce is how many devices one refresh tests.
 	refreshAtOnce = 32
-	// promptAnswer is the response time below which a device is not considered slow.
-	promptAnswer = 2 * time.Second
+	// slowAnswerThreshold is the response time below which a device is not considered slow.
+	slowAnswerThreshold = 2 * time.Second
 )
 
 // Refresh tests those devices of the hosts whose results are oldest, and returns within OperatorWait.
@@ -41,8 +41,8 @@ func (pw *Devices) refreshIf(ctx context.Context, hosts []haven.HostID, wanted f
 	for _, id := range hosts {
 		for _, dev := range pw.devicesOf(id) {
 			last, tested := pw.tests.Get(dev.Key)
-			slow := last.Failure == fencing.FailureNone && last.Reading.Finish.Sub(last.Reading.Start) >= promptAnswer
-			if tested && wanted(last) && !slow && !Refused(last.Failure) && time.Since(latest(last.at, pw.Readings.Contacts.get(dev.Key).At)) >= freshFor {
+			slow := last.Failure == fencing.FailureNone && last.Reading.Finish.Sub(last.Reading.Start) >= slowAnswerThreshold
+			if tested && wanted(last) && !slow && !IsAccountRefused(last.Failure) && time.Since(latest(last.at, pw.Readings.Contacts.get(dev.Key).At)) >= freshFor {
 				all = append(all, due{dev, last})
 			}
 		}
@@ -55,8 +55,8 @@ func (pw *Devices) refreshIf(ctx context.Context, hosts []haven.HostID, wanted f
 	wg.Wait()
 }
 
-// Refused reports whether a device rejected the account.
-func Refused(f fencing.Failure) bool {
+// IsAccountRefused reports whether a device rejected the account.
+func IsAccountRefused(f fencing.Failure) bool {
 	return f == fencing.FailureAuth || f == fencing.FailurePrivilege
 }
 
@@ -67,7 +67,7 @@ func (pw *Devices) refresh(caller context.Context, dev Device, last deviceTest) 
 	defer cancel()
 	defer context.AfterFunc(caller, cancel)()
 	if last.Failure != fencing.FailureNone { // A device that is known to be dead must not slow down every check.
-		defer time.AfterFunc(promptAnswer, cancel).Stop()
+		defer time.AfterFunc(slowAnswerThreshold, cancel).Stop()
 	}
 	begun := time.Now()
 	var w client.DeviceWord
@@ -75,6 +75,6 @@ func (pw *Devices) refresh(caller context.Context, dev Device, last deviceTest) 
 	// readDevice does not record a test that was cut short. But this device used to answer promptly, so such a
 	// long silence is recorded as a failure.
 	if w.Failed != "" && time.Since(begun) >= answerTimeout {
-		pw.Readings.Contacts.failed(dev.Key, fmt.Errorf("%w: no answer within %s", fencing.ErrUnreachable, answerTimeout))
+		pw.Readings.Contacts.recordFailure(dev.Key, fmt.Errorf("%w: no answer within %s", fencing.ErrUnreachable, answerTimeout))
 	}
 }

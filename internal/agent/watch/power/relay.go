@@ -30,10 +30,10 @@ type Relays struct {
 
 // Route is how a device is to be reached next.
 type Route struct {
-	relayed bool         // through a delegate
-	last    haven.HostID // the delegate that last reached it
-	slow    bool         // the last reading through a delegate succeeded, and took a second or more
-	Turn    int          // counts failed attempts through delegates
+	relayed      bool         // through a delegate
+	lastDelegate haven.HostID // the delegate that last reached it
+	slow         bool         // the last reading through a delegate succeeded, and took a second or more
+	FailedRelays int          // counts failed attempts through delegates
 }
 
 // issuedPermit is a permit that only one delegate may check.
@@ -57,9 +57,9 @@ func (r *Relays) route(key string) Route {
 	return Route{}
 }
 
-// tried records an attempt; delegate is empty for a direct one. A failure switches to the other route. Any
+// recordAttempt records an attempt; delegate is empty for a direct one. A failure switches to the other route. Any
 // answer, even a refusal, counts as reached.
-func (r *Relays) tried(key string, delegate haven.HostID, reached bool) {
+func (r *Relays) recordAttempt(key string, delegate haven.HostID, reached bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	w := r.routes[key]
@@ -71,10 +71,10 @@ func (r *Relays) tried(key string, delegate haven.HostID, reached bool) {
 	w.relayed = far == reached
 	switch {
 	case far && reached:
-		w.last = delegate
+		w.lastDelegate = delegate
 	case far:
-		w.last = ""
-		w.Turn++
+		w.lastDelegate = ""
+		w.FailedRelays++
 	}
 }
 
@@ -85,8 +85,8 @@ func (r *Relays) forget(key string) {
 	delete(r.routes, key)
 }
 
-// timed records whether a reading through a delegate was slow.
-func (r *Relays) timed(key string, slow bool) {
+// recordSlow records whether a reading through a delegate was slow.
+func (r *Relays) recordSlow(key string, slow bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if w := r.routes[key]; w != nil {
@@ -94,8 +94,8 @@ func (r *Relays) timed(key string, slow bool) {
 	}
 }
 
-// Lend registers a permit that one delegate can check under the returned name, until back is called.
-func (r *Relays) Lend(to haven.HostID, p fencing.Permit) (name string, back func()) {
+// IssuePermit registers a permit that one delegate can check under the returned name, until back is called.
+func (r *Relays) IssuePermit(to haven.HostID, p fencing.Permit) (name string, back func()) {
 	name = rand.Text()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -126,16 +126,16 @@ type Relayed struct {
 // Power reads the power state.
 func (r Relayed) Power(ctx context.Context) (fencing.Reading, error) {
 	reading := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
-	err := r.do(ctx, func(ctx context.Context) (err error) {
+	err := r.callByBestRoute(ctx, func(ctx context.Context) (err error) {
 		reading, err = r.Dev.Driver.Power(ctx)
 		return err
 	}, func(ctx context.Context, delegate haven.HostID) error {
 		// The delegate's clock is not comparable with ours. The state was true at some moment between the request
 		// and the answer.
 		reading = fencing.Reading{State: haven.PowerUnknown, Start: time.Now(), Via: delegate}
-		answer, err := r.Ask(ctx, delegate, peer.PowerRequest{})
+		answer, err := r.CallDelegate(ctx, delegate, peer.PowerRequest{})
 		reading.Finish = time.Now()
-		r.Devices.Relays.timed(r.Dev.Key, err == nil && reading.Finish.Sub(reading.Start) >= time.Second)
+		r.Devices.Relays.recordSlow(r.Dev.Key, err == nil && reading.Finish.Sub(reading.Start) >= time.Second)
 		if err != nil {
 			return err
 		}
@@ -156,11 +156,11 @@ func (r Relayed) Set(ctx context.Context, action haven.FenceAction, permit fenci
 	permit = r.Dev.unlessReplaced(permit)
 	var guid fencing.GUID
 	if action != haven.ActionBlink { // The light is how an operator finds out whose device it is.
-		guid = r.Devices.Readings.expected(r.Dev.Key)
+		guid = r.Devices.Readings.expectedGUID(r.Dev.Key)
 	}
-	return r.doFrom(ctx, func(sender haven.HostID) bool { return r.maySend(sender, action) == nil }, func(ctx context.Context) error {
+	return r.callFromAllowedHost(ctx, func(sender haven.HostID) bool { return r.maySend(sender, action) == nil }, func(ctx context.Context) error {
 		r.readUnverified(ctx, r.Devices.d.Host, action)
-		return r.Dev.Driver.Set(fencing.ExpectDevice(ctx, guid), action, r.sentBy(r.Devices.d.Host, action, permit))
+		return r.Dev.Driver.Set(fencing.ExpectDevice(ctx, guid), action, r.withSenderCheck(r.Devices.d.Host, action, permit))
 	}, func(ctx context.Context, delegate haven.HostID) error {
 		r.readUnverified(ctx, delegate, action)
 		q := peer.PowerRequest{Action: action}
@@ -169,39 +169,39 @@ func (r Relayed) Set(ctx context.Context, action haven.FenceAction, permit fenci
 				q.GUID = string(guid)
 			}
 		})
-		return r.Order(ctx, delegate, q, r.sentBy(delegate, action, permit))
+		return r.SendThroughDelegate(ctx, delegate, q, r.withSenderCheck(delegate, action, permit))
 	})
 }
 
 // Light turns the identify light on for length, or off if length is zero.
 func (r Relayed) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
-	return r.do(ctx, func(ctx context.Context) error {
+	return r.callByBestRoute(ctx, func(ctx context.Context) error {
 		return fencing.Light(ctx, r.Dev.Driver, length, permit)
 	}, func(ctx context.Context, delegate haven.HostID) error {
 		seconds := int((length + time.Second - 1) / time.Second)
-		return r.Order(ctx, delegate, peer.PowerRequest{Action: haven.ActionBlink, Light: &seconds}, permit)
+		return r.SendThroughDelegate(ctx, delegate, peer.PowerRequest{Action: haven.ActionBlink, Light: &seconds}, permit)
 	})
 }
 
-// Order sends one command through a delegate.
-func (r Relayed) Order(ctx context.Context, delegate haven.HostID, q peer.PowerRequest, permit fencing.Permit) error {
+// SendThroughDelegate sends one command through a delegate.
+func (r Relayed) SendThroughDelegate(ctx context.Context, delegate haven.HostID, q peer.PowerRequest, permit fencing.Permit) error {
 	if err := permit.Check(ctx); err != nil {
 		return err
 	}
-	name, back := r.Devices.Relays.Lend(delegate, permit)
+	name, back := r.Devices.Relays.IssuePermit(delegate, permit)
 	defer back()
 	q.Permit = name
-	_, err := r.Ask(ctx, delegate, q)
+	_, err := r.CallDelegate(ctx, delegate, q)
 	return err
 }
 
 // Identity reads the device's GUID.
 func (r Relayed) Identity(ctx context.Context) (id fencing.GUID, err error) {
-	err = r.do(ctx, func(ctx context.Context) error {
+	err = r.callByBestRoute(ctx, func(ctx context.Context) error {
 		id, err = r.Dev.Driver.Identity(ctx)
 		return err
 	}, func(ctx context.Context, delegate haven.HostID) error {
-		answer, err := r.Ask(ctx, delegate, peer.PowerRequest{Identity: true})
+		answer, err := r.CallDelegate(ctx, delegate, peer.PowerRequest{Identity: true})
 		id = fencing.GUID(answer.GUID).Clean()
 		return err
 	})
@@ -216,15 +216,15 @@ func (r Relayed) Examine(ctx context.Context) error {
 	return ExamineDriver(ctx, r.Dev.Driver)
 }
 
-// do uses the route that worked last, and the other one if that fails quickly.
-func (r Relayed) do(ctx context.Context, direct func(context.Context) error, relayed func(context.Context, haven.HostID) error) error {
-	return r.doFrom(ctx, anyHost, direct, relayed)
+// callByBestRoute uses the route that worked last, and the other one if that fails quickly.
+func (r Relayed) callByBestRoute(ctx context.Context, direct func(context.Context) error, relayed func(context.Context, haven.HostID) error) error {
+	return r.callFromAllowedHost(ctx, anyHost, direct, relayed)
 }
 
 func anyHost(haven.HostID) bool { return true }
 
-// doFrom is do for a call that only some hosts may make. If none may, it calls direct, which must refuse.
-func (r Relayed) doFrom(ctx context.Context, may func(haven.HostID) bool, direct func(context.Context) error, relayed func(context.Context, haven.HostID) error) error {
+// callFromAllowedHost is do for a call that only some hosts may make. If none may, it calls direct, which must refuse.
+func (r Relayed) callFromAllowedHost(ctx context.Context, may func(haven.HostID) bool, direct func(context.Context) error, relayed func(context.Context, haven.HostID) error) error {
 	began := time.Now()
 	retryWithin := time.Second
 	if end, ok := ctx.Deadline(); ok {
@@ -250,7 +250,7 @@ func (r Relayed) doFrom(ctx context.Context, may func(haven.HostID) bool, direct
 			return fmt.Errorf("%w; resending through another host was not permitted: %s", first, err.Error())
 		}
 		unreachable := errors.Is(err, fencing.ErrUnreachable)
-		r.Devices.Relays.tried(r.Dev.Key, delegate, !unreachable)
+		r.Devices.Relays.recordAttempt(r.Dev.Key, delegate, !unreachable)
 		if !unreachable || ctx.Err() != nil || time.Since(began) > retryWithin || r.Devices.delegateAmong(r.Host, w, may) == "" {
 			return err
 		}
@@ -268,7 +268,7 @@ func (pw *Devices) Delegate(subject haven.HostID, w Route) haven.HostID {
 func (pw *Devices) delegateAmong(subject haven.HostID, w Route, may func(haven.HostID) bool) haven.HostID {
 	live := pw.d.Consensus.LiveHosts()
 	if pw.d.Consensus.IsMaster() {
-		live = pw.d.Evidence.Connected(time.Now().Add(-pw.d.Hosts.ConnectedFor()))
+		live = pw.d.Evidence.Connected(time.Now().Add(-pw.d.Hosts.ConnectedTimeout()))
 	}
 	var able []haven.HostID
 	for _, id := range live {
@@ -280,15 +280,15 @@ func (pw *Devices) delegateAmong(subject haven.HostID, w Route, may func(haven.H
 	switch {
 	case len(able) == 0:
 		return ""
-	case slices.Contains(able, w.last):
-		return w.last
+	case slices.Contains(able, w.lastDelegate):
+		return w.lastDelegate
 	}
-	return able[w.Turn%len(able)]
+	return able[w.FailedRelays%len(able)]
 }
 
-// Ask sends one request to a delegate. If the delegate cannot be reached, the outcome is unknown, as it is
+// CallDelegate sends one request to a delegate. If the delegate cannot be reached, the outcome is unknown, as it is
 // with an unreachable device.
-func (r Relayed) Ask(ctx context.Context, delegate haven.HostID, q peer.PowerRequest) (peer.PowerAnswer, error) {
+func (r Relayed) CallDelegate(ctx context.Context, delegate haven.HostID, q peer.PowerRequest) (peer.PowerAnswer, error) {
 	q.Host, q.Device, q.Term = r.Host, r.Dev.Key, r.Devices.d.Consensus.Term()
 	q.Limit = client.MillisOf(r.Dev.SessionLimit())
 	if r.Devices.d.Config.Current().Managed() {
@@ -316,13 +316,13 @@ func (r Relayed) Ask(ctx context.Context, delegate haven.HostID, q peer.PowerReq
 
 // relayError is a driver error that a delegate returned.
 type relayError struct {
-	is   error // nil if unclassified: the state is unknown
-	text string
+	cause error // nil if unclassified: the state is unknown
+	text  string
 }
 
 func (e *relayError) Error() string { return e.text }
 
-func (e *relayError) Unwrap() error { return e.is }
+func (e *relayError) Unwrap() error { return e.cause }
 
 // ServePermit answers a delegate that asks whether a power command may still be sent.
 func (pw *Devices) ServePermit(ctx context.Context, from haven.HostID, q peer.PermitRequest) (peer.PermitAnswer, error) {

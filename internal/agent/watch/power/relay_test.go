@@ -17,16 +17,16 @@ func TestWays(t *testing.T) {
 	}{
 		{"the own way is open", "", true, Route{}},
 		{"it closes", "", false, Route{relayed: true}},
-		{"a delegate can", "kvm-2", true, Route{relayed: true, last: "kvm-2"}},
-		{"and again", "kvm-2", true, Route{relayed: true, last: "kvm-2"}},
-		{"it cannot any more", "kvm-2", false, Route{Turn: 1}},
-		{"nor is the own way open", "", false, Route{relayed: true, Turn: 1}},
-		{"another delegate cannot either", "kvm-3", false, Route{Turn: 2}},
-		{"the own way is open again", "", true, Route{Turn: 2}},
+		{"a delegate can", "kvm-2", true, Route{relayed: true, lastDelegate: "kvm-2"}},
+		{"and again", "kvm-2", true, Route{relayed: true, lastDelegate: "kvm-2"}},
+		{"it cannot any more", "kvm-2", false, Route{FailedRelays: 1}},
+		{"nor is the own way open", "", false, Route{relayed: true, FailedRelays: 1}},
+		{"another delegate cannot either", "kvm-3", false, Route{FailedRelays: 2}},
+		{"the own way is open again", "", true, Route{FailedRelays: 2}},
 	}
 	r := newRelays()
 	for _, s := range steps {
-		r.tried("bmc", s.delegate, s.reached)
+		r.recordAttempt("bmc", s.delegate, s.reached)
 		if got := r.route("bmc"); got != s.want {
 			t.Fatalf("%s: %+v, want %+v", s.name, got, s.want)
 		}

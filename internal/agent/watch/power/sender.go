@@ -22,7 +22,7 @@ func (r Relayed) maySend(sender haven.HostID, action haven.FenceAction) (err err
 	if !r.Dev.Storage || action != haven.ActionOff {
 		return nil
 	}
-	for _, dev := range r.unverified(sender) {
+	for _, dev := range r.unverifiedDevices(sender) {
 		stored, _ := r.Devices.barredSenders.Load(dev.Key)
 		if until, barred := stored.(time.Time); barred && time.Now().Before(until) {
 			return fmt.Errorf("%s does not report that %s itself has access to the storage, so another host must send the command", dev.Name, sender)
@@ -36,10 +36,10 @@ func (r Relayed) maySend(sender haven.HostID, action haven.FenceAction) (err err
 	return err
 }
 
-// unverified returns the storage fence devices that may have cut a host off without the ledger knowing. That
+// unverifiedDevices returns the storage fence devices that may have cut a host off without the ledger knowing. That
 // is possible only if the ledger was restored from a backup. The result is the host's device with the same
 // name as r.Dev or, if there is none, all of the host's storage devices.
-func (r Relayed) unverified(host haven.HostID) []Device {
+func (r Relayed) unverifiedDevices(host haven.HostID) []Device {
 	if r.Devices.d.Ledger.Generation() <= 1 {
 		return nil
 	}
@@ -56,7 +56,7 @@ func (r Relayed) readUnverified(ctx context.Context, sender haven.HostID, action
 	if action != haven.ActionOff || !r.Dev.Storage {
 		return
 	}
-	for _, dev := range r.unverified(sender) {
+	for _, dev := range r.unverifiedDevices(sender) {
 		if reading, err := dev.Driver.Power(ctx); reading.State == haven.PowerOn || errors.Is(err, fencing.ErrNoState) {
 			r.Devices.barredSenders.Delete(dev.Key)
 		} else {
@@ -65,8 +65,8 @@ func (r Relayed) readUnverified(ctx context.Context, sender haven.HostID, action
 	}
 }
 
-// sentBy returns a permit that also checks the sender, right before the command leaves.
-func (r Relayed) sentBy(sender haven.HostID, action haven.FenceAction, permit fencing.Permit) fencing.Permit {
+// withSenderCheck returns a permit that also checks the sender, right before the command leaves.
+func (r Relayed) withSenderCheck(sender haven.HostID, action haven.FenceAction, permit fencing.Permit) fencing.Permit {
 	return func(ctx context.Context) error {
 		if permit != nil {
 			if err := permit(ctx); err != nil {

@@ -74,7 +74,7 @@ func TestDelegateDoesNotWaitForItsOwnRelayedCall(t *testing.T) {
 		pw, _ := newDevices(map[haven.HostID][][]Device{"a": {{{Key: "ka", Driver: &slowDriver{}}}}})
 		pw.d.Reliable = func() bool { return true }
 		for relayed, want := range map[bool]time.Duration{true: 2 * time.Second, false: 4 * time.Second} {
-			pw.Relays.tried("ka", "", !relayed)
+			pw.Relays.recordAttempt("ka", "", !relayed)
 			go func() { _, _ = pw.Readings.Gate.Read("ka", &slowDriver{}).Power(t.Context()) }()
 			synctest.Wait()
 			begun := time.Now()
@@ -90,9 +90,9 @@ func TestDelegateDoesNotWaitForItsOwnRelayedCall(t *testing.T) {
 func TestKeepAlivesFollowTheRoute(t *testing.T) {
 	pw, _ := newDevices(nil)
 	d := &heldDevice{Device: Device{Key: "ka"}, holder: &slowDriver{slowLogin: true}}
-	pw.Relays.tried("ka", "b", true)
+	pw.Relays.recordAttempt("ka", "b", true)
 	for _, slow := range []bool{true, false} {
-		pw.Relays.timed("ka", slow)
+		pw.Relays.recordSlow("ka", slow)
 		if got := pw.needsKeepAlive(d); got != slow {
 			t.Errorf("slow through the delegate: %t, keep-alive: %t", slow, got)
 		}

@@ -50,13 +50,13 @@ func (q *testQueue) enter(ctx context.Context, server string, kind testKind) (le
 	}
 }
 
-// driver returns a device's driver for periodic tests. It does not hold the gate while it waits.
-func (q *testQueue) driver(gate *fencing.Gate, dev Device) fencing.Driver {
+// backgroundDriver returns a device's driver for periodic tests. It does not hold the gate while it waits.
+func (q *testQueue) backgroundDriver(gate *fencing.Gate, dev Device) fencing.Driver {
 	return q.wrap(dev, gate.Read(dev.Key, dev.Driver), backgroundTests)
 }
 
-// requested wraps a device's driver for a test that an operator waits for.
-func (q *testQueue) requested(dev Device, driver fencing.Driver) fencing.Driver {
+// requestedDriver wraps a device's driver for a test that an operator waits for.
+func (q *testQueue) requestedDriver(dev Device, driver fencing.Driver) fencing.Driver {
 	return q.wrap(dev, driver, requestedTests)
 }
 

@@ -35,9 +35,9 @@ func TestOnlyTestsQueueForAServer(t *testing.T) {
 			}
 		}
 		waiting, giveUp := context.WithCancel(t.Context())
-		read(t.Context(), queue.driver(gate, Device{Key: "a", Server: "one", Driver: server}), 1)
-		read(waiting, queue.driver(gate, Device{Key: "b", Server: "one", Driver: server}), 1)
-		read(t.Context(), queue.driver(gate, Device{Key: "c", Server: "two", Driver: server}), 2)
+		read(t.Context(), queue.backgroundDriver(gate, Device{Key: "a", Server: "one", Driver: server}), 1)
+		read(waiting, queue.backgroundDriver(gate, Device{Key: "b", Server: "one", Driver: server}), 1)
+		read(t.Context(), queue.backgroundDriver(gate, Device{Key: "c", Server: "two", Driver: server}), 2)
 		read(t.Context(), gate.Fence("b", server), 3)
 		giveUp()
 		if err := <-ended; !errors.Is(err, fencing.ErrOursIsAtIt) {

@@ -17,9 +17,9 @@ func (p *Readings) trustOf(key string) *fencing.Trust {
 	return new(fencing.Trust)
 }
 
-// Alive records a sign of life for all devices of a host. Signs arrive on several paths; one that is older
+// RecordAlive records a sign of life for all devices of a host. Signs arrive on several paths; one that is older
 // than the latest is ignored.
-func (p *Readings) Alive(host haven.HostID, keys []string, boot haven.BootID, at time.Time) {
+func (p *Readings) RecordAlive(host haven.HostID, keys []string, boot haven.BootID, at time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(keys) == 0 || !at.After(p.lastAlive[host]) {
@@ -31,8 +31,8 @@ func (p *Readings) Alive(host haven.HostID, keys []string, boot haven.BootID, at
 	}
 }
 
-// Answered records for all devices of a host that its agent or helper answered a probe.
-func (p *Readings) Answered(keys []string, asked, answered time.Time) {
+// RecordProbeAnswer records for all devices of a host that its agent or helper answered a probe.
+func (p *Readings) RecordProbeAnswer(keys []string, asked, answered time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, key := range keys {
@@ -47,25 +47,25 @@ func (p *Readings) LastAlive(host haven.HostID) time.Time {
 	return p.lastAlive[host]
 }
 
-// Record passes the ledger's GUID to a host's first device. If an operator has cleared a distrust since
+// ApplyLedgerTrust passes the ledger's GUID to a host's first device. If an operator has cleared a distrust since
 // the last call, this agent's own distrust of the host's devices is dropped too.
-func (p *Readings) Record(host haven.HostID, keys []string, trust ledger.PowerTrust) {
+func (p *Readings) ApplyLedgerTrust(host haven.HostID, keys []string, trust ledger.PowerTrust) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if trust.Cleared > p.cleared[host] {
+	if trust.ClearCount > p.cleared[host] {
 		for _, key := range keys {
 			p.trustOf(key).Clear()
 		}
-		p.cleared[host] = trust.Cleared
+		p.cleared[host] = trust.ClearCount
 	}
 	if len(keys) > 0 {
 		p.trustOf(keys[0]).Record(fencing.GUID(trust.GUID))
 	}
 }
 
-// Learned returns what the ledger should record about a host's devices: the GUID of the first, and why any
+// TrustFindings returns what the ledger should record about a host's devices: the GUID of the first, and why any
 // of them is distrusted.
-func (p *Readings) Learned(keys []string) (guid fencing.GUID, distrust string) {
+func (p *Readings) TrustFindings(keys []string) (guid fencing.GUID, distrust string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, key := range keys {
@@ -91,7 +91,7 @@ func (p *Readings) Trusted(key string, first fencing.Reading, ledgerDistrust str
 	if t == nil {
 		return false, "the device is not configured"
 	}
-	if p.layout.Load().completes[key] && p.layout.Load().shared[key] == "" {
+	if p.layout.Load().needsCompletion[key] && p.layout.Load().shared[key] == "" {
 		return true, "only a completed off command counts as proof" // Its status cannot verify it.
 	}
 	return t.Judge(first.Start, first.GUID)

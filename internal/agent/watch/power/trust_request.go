@@ -17,8 +17,8 @@ import (
 // wrongly reports "off" would at once prove a silent, running host dead (P2).
 
 const (
-	// verifiesFor is how recent an "on" reading must be for a pending request to take effect.
-	verifiesFor = 10 * time.Second
+	// maxOnReadingAge is how recent an "on" reading must be for a pending request to take effect.
+	maxOnReadingAge = 10 * time.Second
 	// reportPoll is how often Verify looks for the host's next report.
 	reportPoll = 100 * time.Millisecond
 )
@@ -32,7 +32,7 @@ func (pw *Devices) Verify(ctx context.Context, host haven.HostID) error {
 		return errNoReport
 	}
 	pw.ReadDevices(ctx, host)
-	ctx, cancel := context.WithTimeout(ctx, pw.d.Hosts.ConnectedFor())
+	ctx, cancel := context.WithTimeout(ctx, pw.d.Hosts.ConnectedTimeout())
 	defer cancel()
 	for {
 		if err := pw.verifiedSince(host, begun); !errors.Is(err, errNoReport) || !sleep.For(ctx, reportPoll) {
@@ -47,12 +47,12 @@ func (pw *Devices) TrustRequest(host haven.HostID, by string) ledger.TrustReques
 	return ledger.TrustRequest{By: by, GUID: string(guid)}
 }
 
-// RequestIsDue reports whether an operator's earlier trust can take effect now.
-func (pw *Devices) RequestIsDue(host haven.HostID, r ledger.TrustRequest) bool {
+// CanApplyTrustRequest reports whether an operator's earlier trust can take effect now.
+func (pw *Devices) CanApplyTrustRequest(host haven.HostID, r ledger.TrustRequest) bool {
 	if r.By == "" || r.GUID != "" && r != pw.TrustRequest(host, r.By) {
 		return false
 	}
-	return pw.verifiedSince(host, time.Now().Add(-verifiesFor)) == nil
+	return pw.verifiedSince(host, time.Now().Add(-maxOnReadingAge)) == nil
 }
 
 // verifiedSince returns nil if a device of each fencing level has reported "on" since the given time, and
@@ -64,7 +64,7 @@ func (pw *Devices) verifiedSince(host haven.HostID, since time.Time) error {
 		level = slices.DeleteFunc(slices.Clone(level), func(d Device) bool { return !d.reportsPower() })
 		on := false
 		for _, d := range level {
-			if r := pw.Readings.last(host, d.Key); r.State == haven.PowerOn && !r.Finish.Before(since) {
+			if r := pw.Readings.lastReading(host, d.Key); r.State == haven.PowerOn && !r.Finish.Before(since) {
 				on, read = true, latest(read, r.Finish)
 			}
 		}
@@ -80,5 +80,5 @@ func (pw *Devices) verifiedSince(host haven.HostID, since time.Time) error {
 
 func (pw *Devices) reportsSince(host haven.HostID, since time.Time) bool {
 	rep := pw.d.Evidence.ReportOf(host)
-	return rep != nil && rep.At.After(since) && time.Since(rep.At) <= pw.d.Hosts.ConnectedFor()
+	return rep != nil && rep.At.After(since) && time.Since(rep.At) <= pw.d.Hosts.ConnectedTimeout()
 }

@@ -20,12 +20,12 @@ const (
 	// PillAskTimeout bounds one request to the master. Several fit into the time that a host waits for an
 	// answer.
 	PillAskTimeout = time.Second
-	// PillAskedFor is how long a host must keep asking about a pill, while the master hears nothing else from
+	// PillConfirmDelay is how long a host must keep asking about a pill, while the master hears nothing else from
 	// it, before the master confirms the pill. It spans several report intervals, and is shorter than the time
 	// for which the host waits for an answer.
-	PillAskedFor = 3 * time.Second
-	// ResetAgain is the delay before a failed reset is retried.
-	ResetAgain = 5 * time.Second
+	PillConfirmDelay = 3 * time.Second
+	// ResetRetryDelay is the delay before a failed reset is retried.
+	ResetRetryDelay = 5 * time.Second
 )
 
 // pillState is the state that this host needs to obey poison pills.
@@ -67,7 +67,7 @@ func (gd *Guard) ObeysPills(id haven.HostID) bool {
 // RunPills polls this host's mailboxes until ctx ends. A mailbox is the place on a heartbeat store
 // where the master can leave a poison pill, which asks the host to reset itself.
 func (gd *Guard) RunPills(ctx context.Context) {
-	w := pillWatch{guard: gd, machine: pill.New(pill.Config{Boot: gd.d.Boot, Gap: 2 * PillInterval})}
+	w := pillWatch{guard: gd, machine: pill.New(pill.Config{Boot: gd.d.Boot, MaxStepGap: 2 * PillInterval})}
 	tick := time.NewTicker(PillInterval)
 	defer tick.Stop()
 	for {
@@ -92,8 +92,8 @@ type pillWatch struct {
 	boot      time.Duration // the same on the boot-time clock, which runs during suspend
 }
 
-// slept reports whether this machine was suspended since the last poll.
-func (w *pillWatch) slept(now time.Time) bool {
+// wasSuspended reports whether this machine was suspended since the last poll.
+func (w *pillWatch) wasSuspended(now time.Time) bool {
 	boot := w.guard.d.Boottime()
 	asleep := boot - w.boot - now.Sub(w.polledAt)
 	first := w.polledAt.IsZero()
@@ -107,24 +107,24 @@ const maxLogged = 256
 func (w *pillWatch) poll(ctx context.Context, now time.Time) {
 	hb := w.guard.d.Config.Current().Heartbeat
 	// A slow store is read less often.
-	w.machine.Configure(w.guard.ObeysPills(w.guard.d.Host), max(pill.DefaultFresh, 2*(hb.Interval+hb.IOTimeout)))
+	w.machine.Configure(w.guard.ObeysPills(w.guard.d.Host), max(pill.DefaultMaxReadAge, 2*(hb.Interval+hb.IOTimeout)))
 	in := w.input()
-	in.Slept = w.slept(now)
+	in.WasSuspended = w.wasSuspended(now)
 	out := w.machine.Step(now, in)
 	for _, i := range out.Ignored {
-		w.ignored(i)
+		w.logIgnored(i)
 	}
 	w.guard.setResetting(out.Obey != nil)
 	switch {
 	case out.Obey != nil:
 		w.obey(now, *out.Obey, out.Why)
-	case out.Ask != nil:
-		w.ask(ctx, *out.Ask)
+	case out.ToConfirm != nil:
+		w.requestConfirmation(ctx, *out.ToConfirm)
 	}
 }
 
-// ignored logs each ignored pill once. Most were left by a master before this host was powered off.
-func (w *pillWatch) ignored(i pill.Ignored) {
+// logIgnored logs each ignored pill once. Most were left by a master before this host was powered off.
+func (w *pillWatch) logIgnored(i pill.Ignored) {
 	if w.logged[i] {
 		return
 	}
@@ -138,7 +138,7 @@ func (w *pillWatch) ignored(i pill.Ignored) {
 
 func (w *pillWatch) input() pill.Input {
 	gd := w.guard
-	in := pill.Input{Highest: gd.d.Executor.Highest(), Heard: gd.d.Evidence.LastAck().At}
+	in := pill.Input{HighestTerm: gd.d.Executor.Highest(), LastAckAt: gd.d.Evidence.LastAck().At}
 	keys := gd.SealKeys()
 	for _, m := range gd.d.Heartbeats.Monitors() {
 		box := m.Mailbox()
@@ -157,8 +157,8 @@ func (w *pillWatch) input() pill.Input {
 	}
 }
 
-// ask asks the master to confirm a pill. At most one request is in flight.
-func (w *pillWatch) ask(ctx context.Context, p storagebeat.Pill) {
+// requestConfirmation asks the master to confirm a pill. At most one request is in flight.
+func (w *pillWatch) requestConfirmation(ctx context.Context, p storagebeat.Pill) {
 	if !w.asking.CompareAndSwap(false, true) {
 		return
 	}
@@ -201,7 +201,7 @@ func (gd *Guard) askAboutPill(ctx context.Context, p storagebeat.Pill) (ans peer
 
 // obey writes a final heartbeat and resets the machine. It waits for nothing that can hang.
 func (w *pillWatch) obey(now time.Time, p storagebeat.Pill, why string) {
-	if !w.resetAt.IsZero() && now.Sub(w.resetAt) < ResetAgain || !w.resetting.CompareAndSwap(false, true) {
+	if !w.resetAt.IsZero() && now.Sub(w.resetAt) < ResetRetryDelay || !w.resetting.CompareAndSwap(false, true) {
 		return
 	}
 	w.resetAt = now

@@ -19,7 +19,7 @@ func TestResettingHostPetsNoWatchdog(t *testing.T) {
 		pets   int
 	}{{false, 1}, {true, 1}, {true, 1}, {false, 2}} {
 		gd.setResetting(tc.resets)
-		done := gd.Watchdog.act(watchdog.Output{Do: watchdog.Pet})
+		done := gd.Watchdog.operateDevice(watchdog.Output{Do: watchdog.Pet})
 		if bench.pets != tc.pets || errors.Is(done.Err, errResetting) != tc.resets || gd.Resetting() != tc.resets {
 			t.Errorf("resetting %t: %d pets, want %d; %v", tc.resets, bench.pets, tc.pets, done.Err)
 		}
@@ -47,7 +47,7 @@ func TestPillWatchNoticesSuspension(t *testing.T) {
 		{"the one after that", 500 * time.Millisecond, 0, false},
 	} {
 		now, boot = now.Add(tc.awake), boot+tc.awake+tc.sleep
-		if got := w.slept(now); got != tc.slept {
+		if got := w.wasSuspended(now); got != tc.slept {
 			t.Errorf("%s: %t", tc.name, got)
 		}
 	}

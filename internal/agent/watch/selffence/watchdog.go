@@ -116,15 +116,15 @@ func newWatchdog(d *Watchdog, host haven.HostID, boottime func() time.Duration, 
 	k.in.Host.Pending = d.Prepare != nil
 	out := k.keeper.Step(boottime(), k.in)
 	if !k.idle.Load() {
-		k.attach(out)
+		k.attachSharedState(out)
 	}
 	k.publish(out)
 	return k
 }
 
-// attach sets up the state through which this agent and the helper process take turns to pet the
+// attachSharedState sets up the state through which this agent and the helper process take turns to pet the
 // device. It must run before any heartbeat declares a watchdog deadline.
-func (k *Keeper) attach(out watchdog.Output) {
+func (k *Keeper) attachSharedState(out watchdog.Output) {
 	var state *feeding.State
 	if k.d.Share != nil {
 		state = k.d.Share()
@@ -137,7 +137,7 @@ func (k *Keeper) attach(out watchdog.Output) {
 	}
 	state.Suspend(false)
 	state.Update(k.boottime(), out)
-	k.feeder.Store(&feeding.Feeder{State: state, Now: k.boottime, PID: k.d.Self.PID, Started: k.d.Self.Started, Gone: k.d.Gone, Kill: k.d.Kill})
+	k.feeder.Store(&feeding.Feeder{State: state, Now: k.boottime, PID: k.d.Self.PID, Started: k.d.Self.Started, HasExited: k.d.Gone, Kill: k.d.Kill})
 }
 
 // RunWatchdog runs the watchdog until end is called, which waits for it to stop. Petting continues during
@@ -152,14 +152,14 @@ func (gd *Guard) RunWatchdog(ctx context.Context) (end func()) {
 	start := sync.OnceFunc(func() {
 		gd.Watchdog.stepped.Store(int64(gd.d.Boottime()))
 		if gd.Watchdog.idle.Swap(false) {
-			gd.Watchdog.attach(*gd.Watchdog.Out.Load())
+			gd.Watchdog.attachSharedState(*gd.Watchdog.Out.Load())
 		}
 		state := gd.Watchdog.feeder.Load().State
 		tasks.Go(func() {
 			feeding.ResetWhenOverdue(ctx, func() *feeding.State { return state }, gd.d.Boottime, gd.Watchdog.d.Reset, gd.d.Log)
 		})
 		tasks.Go(func() { gd.Watchdog.prepare(ctx) })
-		tasks.Go(func() { gd.Watchdog.pet(ctx) })
+		tasks.Go(func() { gd.Watchdog.runPetLoop(ctx) })
 		tasks.Go(func() { gd.superviseWatchdog(ctx) })
 	})
 	if !gd.Watchdog.idle.Load() {
@@ -188,15 +188,15 @@ func (gd *Guard) followWatchdog(ctx context.Context, start func()) {
 	})
 }
 
-// Retire removes stores from this host's watchdog declaration, which states how soon the watchdog resets the
+// RetireStores removes stores from this host's watchdog declaration, which states how soon the watchdog resets the
 // host once it can reach neither the master nor the listed stores. The master must read every listed store
-// to prove such a reset, so a removed store must not stay listed. Retire reports whether the ledger can no
+// to prove such a reset, so a removed store must not stay listed. RetireStores reports whether the ledger can no
 // longer hold a declaration that lists a retired store.
 //
 // removed and stay are store IDs. Stores in stay are never retired; "" stands for a store whose ID is not
 // known yet. Once all IDs are known, any other declared store is retired too: it was removed before this
 // agent started.
-func (k *Keeper) Retire(removed, stay []string) bool {
+func (k *Keeper) RetireStores(removed, stay []string) bool {
 	if k == nil {
 		return true
 	}
@@ -236,7 +236,7 @@ func (k *Keeper) update(put func(in *watchdog.Input)) {
 	}
 }
 
-func (k *Keeper) take() watchdog.Input {
+func (k *Keeper) takeInput() watchdog.Input {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	in := k.in
@@ -262,35 +262,35 @@ func (k *Keeper) publish(out watchdog.Output) {
 	}
 }
 
-// Wrote records a completed heartbeat write.
-func (k *Keeper) Wrote(start time.Duration, b storagebeat.Beat) {
+// RecordHeartbeat records a completed heartbeat write.
+func (k *Keeper) RecordHeartbeat(start time.Duration, b storagebeat.Beat) {
 	k.update(func(in *watchdog.Input) {
 		in.Wrote = append(in.Wrote, watchdog.Wrote{Store: b.Store.String(), Start: start, Said: b.Watchdog})
 	})
 }
 
-// Heard records a master's answer to a report, which also says whether the device is to run.
+// RecordAck records a master's answer to a report, which also says whether the device is to run.
 // Sent is a time before the report was built.
-func (k *Keeper) Heard(sent time.Duration, asked haven.Watchdog, ack peer.Ack) {
+func (k *Keeper) RecordAck(sent time.Duration, asked haven.Watchdog, ack peer.Ack) {
 	if k == nil {
 		return
 	}
 	k.update(func(in *watchdog.Input) {
 		k.standby = ack.WatchdogStandby
-		in.Heard = append(in.Heard, watchdog.Heard{Sent: sent, Asked: asked, Verified: ack.Verified.Duration(), Holds: ack.Watchdog, HelperCounts: ack.HelperCounts})
+		in.Heard = append(in.Heard, watchdog.Heard{Sent: sent, Asked: asked, Verified: ack.LeadershipCheckAge.Duration(), Holds: ack.Watchdog, HelperCounts: ack.HelperMayFeed})
 	})
 }
 
-// Declared returns the watchdog deadline that reports declare.
-func (k *Keeper) Declared() haven.Watchdog {
+// ReportDeclaration returns the watchdog deadline that reports declare.
+func (k *Keeper) ReportDeclaration() haven.Watchdog {
 	if k == nil {
 		return haven.Watchdog{}
 	}
 	return k.Out.Load().Declare
 }
 
-// InHeartbeat returns the watchdog deadline that heartbeats declare.
-func (k *Keeper) InHeartbeat() time.Duration {
+// HeartbeatDeadline returns the watchdog deadline that heartbeats declare.
+func (k *Keeper) HeartbeatDeadline() time.Duration {
 	if k == nil {
 		return 0
 	}

@@ -14,8 +14,8 @@ import (
 // goroutine steps every second, but a driver may wait for a BMC.
 const stuckAfter = 4 * time.Second
 
-// stuck returns how long the current device operation has been blocked, or 0 if it is not.
-func (k *Keeper) stuck() time.Duration {
+// blockedFor returns how long the current device operation has been blocked, or 0 if it is not.
+func (k *Keeper) blockedFor() time.Duration {
 	if since := k.boottime() - time.Duration(k.stepped.Load()); since > stuckAfter {
 		return since
 	}
@@ -47,14 +47,14 @@ func (k *Keeper) prepare(ctx context.Context) {
 	}
 }
 
-// pet is the goroutine that owns the device.
-func (k *Keeper) pet(ctx context.Context) {
+// runPetLoop is the goroutine that owns the device.
+func (k *Keeper) runPetLoop(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var done watchdog.Done
 	alone, terms, state := false, k.d.Terms, k.feeder.Load().State
 	for ctx.Err() == nil || done.Action != watchdog.Nothing {
-		in := k.take()
+		in := k.takeInput()
 		in.Done = done
 		if next := k.terms.Load(); next != terms && done.Action == watchdog.Nothing {
 			terms = next
@@ -68,7 +68,7 @@ func (k *Keeper) pet(ctx context.Context) {
 		state.Update(now, out) // The helper obeys a deadline before a report declares it.
 		k.publish(out)
 		if done = (watchdog.Done{}); ctx.Err() == nil {
-			done = k.actInTurn(out)
+			done = k.operateExclusively(out)
 		}
 		if done.Action != watchdog.Nothing {
 			continue
@@ -85,19 +85,19 @@ func (k *Keeper) pet(ctx context.Context) {
 	}
 }
 
-// actInTurn calls act while keeping the helper process, which may also pet the device, away from it. That
+// operateExclusively calls act while keeping the helper process, which may also pet the device, away from it. That
 // includes reading the timer, so that the helper does not restart the timer while it is being checked.
-func (k *Keeper) actInTurn(out watchdog.Output) watchdog.Done {
+func (k *Keeper) operateExclusively(out watchdog.Output) watchdog.Done {
 	if out.Do == watchdog.Nothing || out.Do == watchdog.Hold || out.Do == watchdog.Release {
-		return k.act(out)
+		return k.operateDevice(out)
 	}
 	done := watchdog.Done{Action: out.Do, Skipped: true}
-	k.feeder.Load().Feed(out.Record.Timeout, func() { done = k.act(out) })
+	k.feeder.Load().Feed(out.Record.Timeout, func() { done = k.operateDevice(out) })
 	return done
 }
 
-// act performs the device operation that a step requested.
-func (k *Keeper) act(out watchdog.Output) (done watchdog.Done) {
+// operateDevice performs the device operation that a step requested.
+func (k *Keeper) operateDevice(out watchdog.Output) (done watchdog.Done) {
 	done.Action = out.Do
 	switch out.Do {
 	case watchdog.Nothing:

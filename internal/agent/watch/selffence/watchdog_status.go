@@ -32,13 +32,13 @@ func (gd *Guard) superviseWatchdog(ctx context.Context) {
 			}
 			return
 		case <-tick.C:
-			since := k.stuck()
+			since := k.blockedFor()
 			if hangs++; since == 0 {
 				hangs = 0
 			}
 			if hangs == 2 {
 				last.Trouble = stuckText(since) // The next output clears it.
-				gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s: %s; the host will be RESET if this lasts", gd.d.Host, last.Trouble))
+				gd.reportWatchdogProblem(fmt.Sprintf("the watchdog of %s: %s; the host will be RESET if this lasts", gd.d.Host, last.Trouble))
 			}
 			continue
 		case <-k.output:
@@ -51,7 +51,7 @@ func (gd *Guard) superviseWatchdog(ctx context.Context) {
 				saved, version = out.Record, out.Version
 				k.update(func(in *watchdog.Input) { in.Saved = version })
 			} else if failing == nil {
-				gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s is not armed as configured: %v", gd.d.Host, err))
+				gd.reportWatchdogProblem(fmt.Sprintf("the watchdog of %s is not armed as configured: %v", gd.d.Host, err))
 			}
 			failing = err
 		}
@@ -66,19 +66,19 @@ func stuckText(since time.Duration) string {
 // announceWatchdog logs changes of state and notifies operators of problems.
 func (gd *Guard) announceWatchdog(last *watchdog.Output, out watchdog.Output) {
 	if out.State != last.State {
-		gd.d.Log.Info("watchdog", "state", out.State, "standby", gd.Watchdog.Standby(),
+		gd.d.Log.Info("watchdog", "state", out.State, "standby", gd.Watchdog.StandbyReason(),
 			"device", out.Record.Device, "timeout", out.Record.Timeout, "silence", out.Record.Silence, "kept_open", out.Record.Held)
 	}
 	silent := func(s watchdog.State) bool { return s == watchdog.Silent || s == watchdog.Orphan }
 	left := max(0, out.Resets-gd.d.Boottime()).Round(time.Second)
 	switch {
 	case out.State == watchdog.Silent && last.State != watchdog.Silent:
-		gd.watchdogTrouble(fmt.Sprintf("%s has reached neither the master nor a store for %s: its watchdog will RESET it in %s, unless a master answers or a heartbeat is written",
+		gd.reportWatchdogProblem(fmt.Sprintf("%s has reached neither the master nor a store for %s: its watchdog will RESET it in %s, unless a master answers or a heartbeat is written",
 			gd.d.Host, (gd.d.Boottime() - out.Life).Round(time.Second), left))
 	case out.State == watchdog.Orphan && last.State != watchdog.Orphan:
 		gd.d.Log.Warn("a previous agent process left the watchdog armed; this one takes it over once a master has answered or a heartbeat is written")
 	case out.Trouble != "" && out.Trouble != last.Trouble:
-		gd.watchdogTrouble(fmt.Sprintf("the watchdog of %s: %s", gd.d.Host, out.Trouble))
+		gd.reportWatchdogProblem(fmt.Sprintf("the watchdog of %s: %s", gd.d.Host, out.Trouble))
 	case out.Trouble == "" && !silent(out.State) && (last.Trouble != "" || last.State == watchdog.Silent):
 		gd.d.Log.Info("the watchdog works again", "state", out.State)
 		gd.d.Notices.Notify(notify.Event{
@@ -89,7 +89,7 @@ func (gd *Guard) announceWatchdog(last *watchdog.Output, out watchdog.Output) {
 	*last = out
 }
 
-func (gd *Guard) watchdogTrouble(text string) {
+func (gd *Guard) reportWatchdogProblem(text string) {
 	gd.d.Log.Error("watchdog trouble", "trouble", text)
 	gd.d.Notices.Notify(notify.Event{
 		Kind: notify.KindWatchdogTrouble, Host: gd.d.Host, Text: text,
@@ -108,8 +108,8 @@ func (gd *Guard) ViewWatchdog() *client.WatchdogView {
 	}
 	now := gd.d.Boottime()
 	v := &client.WatchdogView{State: string(out.State), Device: out.Record.Device, Declared: out.Record.Declared, Agreed: out.Agreed, Why: out.Trouble}
-	v.Standby = gd.Watchdog.Standby()
-	if since := gd.Watchdog.stuck(); since > 0 {
+	v.Standby = gd.Watchdog.StandbyReason()
+	if since := gd.Watchdog.blockedFor(); since > 0 {
 		v.Why = stuckText(since)
 	}
 	if out.Life > 0 {
@@ -129,8 +129,8 @@ func (gd *Guard) measureWatchdog(m *prom.Metrics) {
 	m.GaugesFunc("watchdog_armed", "1 while this host's watchdog is armed and fed, 0 while it is configured but not. Absent while it is on standby.",
 		nil, func(emit func(float64, ...string)) {
 			s := gd.Watchdog.Out.Load().State
-			wanted := gd.Watchdog.terms.Load() != nil && gd.Watchdog.Standby() == ""
-			if armed := gd.Watchdog.stuck() == 0 && (s == watchdog.Armed || s == watchdog.Disarming); armed || wanted {
+			wanted := gd.Watchdog.terms.Load() != nil && gd.Watchdog.StandbyReason() == ""
+			if armed := gd.Watchdog.blockedFor() == 0 && (s == watchdog.Armed || s == watchdog.Disarming); armed || wanted {
 				emit(prom.Bool(armed))
 			}
 		})

@@ -15,15 +15,15 @@ func (k *Keeper) Disarm(wanted bool) {
 	}
 }
 
-// DisarmForGood is a Disarm that nothing cancels.
-func (k *Keeper) DisarmForGood() {
+// DisarmPermanently is a Disarm that nothing cancels.
+func (k *Keeper) DisarmPermanently() {
 	if k != nil {
 		k.update(func(*watchdog.Input) { k.ending = true })
 	}
 }
 
-// Standby returns why the master wants a configured watchdog stopped, or "".
-func (k *Keeper) Standby() string {
+// StandbyReason returns why the master wants a configured watchdog stopped, or "".
+func (k *Keeper) StandbyReason() string {
 	if k == nil || k.terms.Load() == nil {
 		return ""
 	}

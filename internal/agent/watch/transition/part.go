@@ -50,12 +50,12 @@ type Tracker struct {
 
 // round is the master's view of one change in one term.
 type round struct {
-	term    *consensus.Leadership
-	paceID  string
-	ready   map[haven.HostID]bool
-	lacks   map[haven.HostID]string // what the other hosts last reported
-	blocker haven.HostID            // the host that waitsFor found last
-	settled bool
+	term         *consensus.Leadership
+	paceID       string
+	ready        map[haven.HostID]bool
+	pendingSteps map[haven.HostID]string // what the other hosts last reported
+	blocker      haven.HostID            // the host that waitsFor found last
+	settled      bool
 }
 
 // New returns the part. It does no I/O.
@@ -67,16 +67,16 @@ func (t *Tracker) Pace() *peer.Pace {
 	if !cfg.Managed() && cfg.Transition() == nil {
 		return nil
 	}
-	p := &peer.Pace{ID: cfg.PaceID(), Transition: cfg.Transition()}
+	p := &peer.Pace{ID: cfg.TimingID(), Transition: cfg.Transition()}
 	// An agent that restarted has no transition, but its watchdog may still name a removed store.
 	if cfg.Hosts[t.d.Host].Role != haven.RoleWitness {
-		p.Lacks = t.lacks(cmp.Or(p.Transition, &config.Transition{}))
+		p.PendingStep = t.pendingStoreStep(cmp.Or(p.Transition, &config.Transition{}))
 	}
 	return p
 }
 
-// lacks returns what this host must still do about its stores, or "".
-func (t *Tracker) lacks(change *config.Transition) string {
+// pendingStoreStep returns what this host must still do about its stores, or "".
+func (t *Tracker) pendingStoreStep(change *config.Transition) string {
 	var removed, stay, works []string
 	for _, s := range t.d.Heartbeats.Snapshots() {
 		if slices.Contains(change.Removed, s.Store) {
@@ -87,7 +87,7 @@ func (t *Tracker) lacks(change *config.Transition) string {
 			works = append(works, s.Store)
 		}
 	}
-	free := t.d.SelfFence.Watchdog.Retire(removed, stay)
+	free := t.d.SelfFence.Watchdog.RetireStores(removed, stay)
 	for _, name := range change.Added {
 		if !slices.Contains(works, name) && !slices.Contains(change.Removed, name) {
 			return "cannot write to store " + name + " yet"
@@ -107,7 +107,7 @@ func (t *Tracker) Observe(host haven.HostID, p *peer.Pace, ack *peer.Ack) {
 		return
 	}
 	if cfg := t.d.Config.Current(); p.Transition == nil && cfg.Transition() == nil {
-		ack.Settled = cfg.PaceID() // The host's helper may still wait for it.
+		ack.SettledPaceID = cfg.TimingID() // The host's helper may still wait for it.
 		return
 	}
 	t.mu.Lock()
@@ -121,9 +121,9 @@ func (t *Tracker) Observe(host haven.HostID, p *peer.Pace, ack *peer.Ack) {
 			t.d.Config.Join(*p.Transition)
 		}
 		// The report shows that the host outlived any earlier suspicion.
-		r.lacks[host] = p.Lacks
-		r.ready[host] = r.ready[host] || p.Lacks == "" && !t.hasIncident(host)
-		if t.waitsFor(r) != "" {
+		r.pendingSteps[host] = p.PendingStep
+		r.ready[host] = r.ready[host] || p.PendingStep == "" && !t.hasIncident(host)
+		if t.blockingHost(r) != "" {
 			if p.Transition == nil {
 				ack.Transition = t.d.Config.Current().Transition()
 			}
@@ -132,16 +132,16 @@ func (t *Tracker) Observe(host haven.HostID, p *peer.Pace, ack *peer.Ack) {
 		r.settled = true
 		t.d.Log.Info("all live hosts run the new timing and stores; the previous ones no longer apply")
 	}
-	t.d.Config.Settle(r.paceID)
-	ack.Settled = r.paceID
+	t.d.Config.EndTransition(r.paceID)
+	ack.SettledPaceID = r.paceID
 }
 
 // roundOf returns the round of a term and the present configuration. The caller holds t.mu.
 func (t *Tracker) roundOf(term *consensus.Leadership) *round {
 	cfg := t.d.Config.Current()
 	// A change and its rollback give the same ID again, but a new transition.
-	if id, r := cfg.PaceID(), &t.round; r.term != term || r.paceID != id || r.settled && cfg.Transition() != nil {
-		t.round = round{term: term, paceID: id, ready: map[haven.HostID]bool{}, lacks: map[haven.HostID]string{}}
+	if id, r := cfg.TimingID(), &t.round; r.term != term || r.paceID != id || r.settled && cfg.Transition() != nil {
+		t.round = round{term: term, paceID: id, ready: map[haven.HostID]bool{}, pendingSteps: map[haven.HostID]string{}}
 	}
 	return &t.round
 }
@@ -153,9 +153,9 @@ func (t *Tracker) hasIncident(host haven.HostID) (open bool) {
 	return open
 }
 
-// waitsFor returns a hypervisor that may be alive and is not ready, or "". Every report asks, so it
+// blockingHost returns a hypervisor that may be alive and is not ready, or "". Every report asks, so it
 // tries the previous answer first.
-func (t *Tracker) waitsFor(r *round) haven.HostID {
+func (t *Tracker) blockingHost(r *round) haven.HostID {
 	t.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		blocks := func(id haven.HostID) bool {
 			h := s.Hosts[id]
@@ -173,8 +173,8 @@ func (t *Tracker) waitsFor(r *round) haven.HostID {
 	return r.blocker
 }
 
-// Waiting returns, on the master, why the previous timing and stores still apply, or "".
-func (t *Tracker) Waiting() string {
+// WhyWaiting returns, on the master, why the previous timing and stores still apply, or "".
+func (t *Tracker) WhyWaiting() string {
 	term := t.d.Consensus.Leading()
 	if term == nil || t.d.Config.Current().Transition() == nil {
 		return ""
@@ -182,8 +182,8 @@ func (t *Tracker) Waiting() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.roundOf(term)
-	host := t.waitsFor(r)
-	why := r.lacks[host]
+	host := t.blockingHost(r)
+	why := r.pendingSteps[host]
 	switch {
 	case host == "":
 		return ""

@@ -8,8 +8,8 @@ func (t *Tracker) Settle(paceID string) {
 	if paceID == "" {
 		return
 	}
-	t.d.Config.Settle(paceID)
-	if cfg := t.d.Config.Current(); cfg.Transition() == nil && cfg.PaceID() == paceID {
+	t.d.Config.EndTransition(paceID)
+	if cfg := t.d.Config.Current(); cfg.Transition() == nil && cfg.TimingID() == paceID {
 		select {
 		case t.settled <- cfg.SettledMark():
 		default: // Run is busy. The master's next answer calls Settle again.

@@ -31,11 +31,11 @@ func TestPlayWithStorageCut(t *testing.T) {
 		s.Storage = []Device{{Device: "ceph", Answers: true, Trusted: true, Took: 300 * time.Millisecond}}
 		s.Recovery.Storage = map[haven.HostID][]recovery.StorageDevice{"c": {{Name: "ceph", Covers: haven.Coverage{RBDPools: []string{"vms"}}}}}
 		s.Recovery.WriteTargets = func(*ledger.VM) []haven.WriteTarget { return []haven.WriteTarget{{RBDPool: tt.pool}} }
-		r, err := Play(t.Context(), s, recovery.PowerLost)
+		r, err := Simulate(t.Context(), s, recovery.PowerLost)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(r.VMs) != 1 || (r.VMs[0].To != "") != tt.runs || r.VMs[0].Hold.Reason != tt.held || (len(r.Held) == 0) != tt.runs || r.VMs[0].Runs > 15*time.Second {
+		if len(r.VMs) != 1 || (r.VMs[0].To != "") != tt.runs || r.VMs[0].Hold.Reason != tt.held || (len(r.Held) == 0) != tt.runs || r.VMs[0].RunsAfter > 15*time.Second {
 			t.Errorf("%s: VMs %+v, held %q", tt.name, r.VMs, r.Held)
 		}
 	}

@@ -24,11 +24,11 @@ type Scene struct {
 	At  time.Duration
 	Now time.Time
 
-	Detector detector.Config
-	Memory   detector.Snapshot // the detector's state
-	Evidence detector.Input    // the detector's last input
-	Recovery recovery.Config
-	View     recovery.Input // the last input of recovery
+	Detector      detector.Config
+	DetectorState detector.Snapshot // the detector's state
+	Evidence      detector.Input    // the detector's last input
+	Recovery      recovery.Config
+	View          recovery.Input // the last input of recovery
 	// Ledger is an encoded snapshot of the ledger.
 	Ledger []byte
 	// ClusterHolds and HostView convert the output of the detector to the input of recovery.
@@ -41,11 +41,11 @@ type Scene struct {
 	// ProbeTimeout is how long a probe of a silent host takes, and ProbeAfterOff the same once a BMC has reported off.
 	// GossipDead is how long gossip takes to declare a host dead.
 	ProbeTimeout, ProbeAfterOff, GossipDead time.Duration
-	// Fence is the duration of a confirmed power-off, Start that of a VM start, and Ask that of a request to another
+	// Fence is the duration of a confirmed power-off, Start that of a VM start, and RequestTime that of a request to another
 	// host.
-	Fence, Start, Ask time.Duration
-	// Unanswered is how long a proof waits for a device that does not answer, which might contradict it.
-	Unanswered time.Duration
+	Fence, Start, RequestTime time.Duration
+	// DeadDeviceWait is how long a proof waits for a device that does not answer, which might contradict it.
+	DeadDeviceWait time.Duration
 	// WatchdogDeadline is when the host's armed watchdog must have fired; 0: none is armed.
 	WatchdogDeadline time.Duration
 	// DisksIdle is when its disks count as idle; 0 if their activity cannot be seen.
@@ -54,8 +54,8 @@ type Scene struct {
 	Election time.Duration
 	// Locks are those that the host leaves behind.
 	Locks []Lock
-	// Examine returns which disks a host can read, and how long the check took. It may contact the real host.
-	Examine func(ctx context.Context, host haven.HostID, disks []string) ([]haven.Tri, time.Duration, error)
+	// CheckDisks returns which disks a host can read, and how long the check took. It may contact the real host.
+	CheckDisks func(ctx context.Context, host haven.HostID, disks []string) ([]haven.Tri, time.Duration, error)
 }
 
 // Neighbour is a host that probes the failed host for the master.
@@ -110,11 +110,11 @@ type Step struct {
 
 // VM is the outcome for one VM of the failed host.
 type VM struct {
-	ID   haven.VMID
-	Name string
-	To   haven.HostID // empty if the VM was not restarted
-	Runs time.Duration
-	Hold haven.Hold
+	ID        haven.VMID
+	Name      string
+	To        haven.HostID // empty if the VM was not restarted
+	RunsAfter time.Duration
+	Hold      haven.Hold
 }
 
 // Limits of a simulation, in simulated time.
@@ -153,8 +153,8 @@ type event struct {
 	do func()
 }
 
-// Play simulates the failure. It returns an error and no result if ctx ends first.
-func Play(ctx context.Context, s Scene, cause recovery.Cause) (Result, error) {
+// Simulate simulates the failure. It returns an error and no result if ctx ends first.
+func Simulate(ctx context.Context, s Scene, cause recovery.Cause) (Result, error) {
 	s.Devices = slices.Clone(s.Devices)
 	for i, b := range s.Devices {
 		s.Devices[i].Answers = b.Answers && (!b.BMC || cause != recovery.MainsLost)
@@ -162,7 +162,7 @@ func Play(ctx context.Context, s Scene, cause recovery.Cause) (Result, error) {
 	p := &simulation{s: s, cause: cause, rec: recovery.New(s.Recovery), ledger: ledger.NewStore(), silence: silence{s: s, cause: cause}, hosts: map[haven.HostID]recovery.HostView{}, runs: map[haven.VMID]time.Duration{}}
 	p.sent = map[haven.OrderID]bool{}
 	var err error
-	if p.detector, err = detector.Restore(s.Detector, s.Memory); err != nil {
+	if p.detector, err = detector.Restore(s.Detector, s.DetectorState); err != nil {
 		return Result{}, fmt.Errorf("copy the detector: %w", err)
 	}
 	if err := p.ledger.Restore(s.Ledger); err != nil {
@@ -231,7 +231,7 @@ func (p *simulation) countDown(after time.Duration, now time.Time, v *recovery.H
 		v.Watchdog = "waiting for its watchdog" // constant, so that the hold is not refreshed
 	default:
 		v.Watchdog = "its watchdog has reset it"
-		v.Fired = &haven.Proof{Kind: haven.ProofWatchdog, Host: p.s.Host, Boot: boot, By: string(p.s.Self), At: now, Detail: v.Watchdog}
+		v.WatchdogProof = &haven.Proof{Kind: haven.ProofWatchdog, Host: p.s.Host, Boot: boot, By: string(p.s.Self), At: now, Detail: v.Watchdog}
 	}
 }
 
@@ -310,8 +310,8 @@ func (p *simulation) schedule(at time.Duration, do func()) {
 	slices.SortStableFunc(p.due, func(a, b event) int { return int(a.at - b.at) })
 }
 
-// end schedules the result of an action that begins at after and lasts for takes.
-func (p *simulation) end(after, takes time.Duration, d recovery.Done) {
+// scheduleResult schedules the result of an action that begins at after and lasts for takes.
+func (p *simulation) scheduleResult(after, takes time.Duration, d recovery.Done) {
 	d.Begun = p.s.Now.Add(after)
 	p.schedule(after+takes, func() { p.done = append(p.done, d) })
 }
@@ -321,14 +321,14 @@ var errNotDone = errors.New("not simulated in a drill")
 // act simulates an action of the recovery. Actions that are unrelated to the failure return an error.
 func (p *simulation) act(ctx context.Context, after time.Duration, act recovery.Action) {
 	d := recovery.Done{Action: act}
-	takes := p.s.Ask
+	takes := p.s.RequestTime
 	switch act := act.(type) {
 	case recovery.Fence:
 		takes = p.s.Fence
 		if d.Err = errors.New("no trusted fence device answers"); p.s.provable() {
 			d.Err, d.Detail = nil, "its fence devices would confirm it"
 			if slices.ContainsFunc(p.s.Devices, func(b Device) bool { return !b.Answers }) {
-				takes += p.s.Unanswered
+				takes += p.s.DeadDeviceWait
 			}
 			d.Proof = &haven.Proof{Kind: haven.ProofPowerOff, Host: act.Host, Boot: act.Boot, By: string(p.s.Self), At: p.s.Now.Add(after + takes), Detail: d.Detail}
 		}
@@ -336,7 +336,7 @@ func (p *simulation) act(ctx context.Context, after time.Duration, act recovery.
 		d.Err = errors.New("it does not answer, or is not trusted")
 		for _, b := range p.s.Storage {
 			if b.Device == act.Device && b.Answers && b.Trusted {
-				d.Err, d.Detail, d.NothingSent, takes = nil, "no access, as the device would report", act.Again, 3*b.Took
+				d.Err, d.Detail, d.NothingSent, takes = nil, "no access, as the device would report", act.Reverify, 3*b.Took
 			}
 		}
 	case recovery.ListVMs:
@@ -347,7 +347,7 @@ func (p *simulation) act(ctx context.Context, after time.Duration, act recovery.
 			d.Err = haven.ErrUnavailable
 		}
 	case recovery.CheckDisks:
-		d.Readable, takes, d.Err = p.s.Examine(ctx, act.Host, act.Disks)
+		d.Readable, takes, d.Err = p.s.CheckDisks(ctx, act.Host, act.Disks)
 	case recovery.SendOrder:
 		if repeated := p.send(after, act, &d); repeated { // An unchanged answer triggers no step.
 			d.Begun = p.s.Now.Add(after)
@@ -357,7 +357,7 @@ func (p *simulation) act(ctx context.Context, after time.Duration, act recovery.
 	default:
 		d.Err = errNotDone
 	}
-	p.end(after, takes, d)
+	p.scheduleResult(after, takes, d)
 }
 
 // send simulates a start order, which the target accepts and completes in Scene.Start. The start fails while the
@@ -378,7 +378,7 @@ func (p *simulation) send(after time.Duration, act recovery.SendOrder, d *recove
 	}
 	p.sent[o.ID] = true
 	lock, delay := p.lockOn(act.VM, after)
-	ends := after + delay + p.s.Ask + p.s.Start
+	ends := after + delay + p.s.RequestTime + p.s.Start
 	p.schedule(ends, func() {
 		v := p.hosts[act.Host]
 		if lock != nil {
@@ -411,7 +411,7 @@ func (p *simulation) over(after time.Duration) bool {
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := p.incident(s); in != nil && in.OpenedAt.After(p.s.Now) {
 			closed, blocked = !in.Open() || p.onlyLockedForever(s, in), in.Hold.Reason == haven.HoldFenceBlocked
-			if in.Proof == nil && in.Partial != nil { // A storage cut leaves the incident open.
+			if in.Proof == nil && in.PartialProof != nil { // A storage cut leaves the incident open.
 				starting := slices.ContainsFunc(in.VMs, func(id haven.VMID) bool { return s.VMs[id] != nil && s.VMs[id].Phase != ledger.PhaseOwned })
 				closed, blocked = closed || !starting && len(recovery.AwaitingProof(s, in)) == 0, blocked && !starting
 			}
@@ -431,7 +431,7 @@ func (p *simulation) result() (r Result) {
 		if in.Open() && in.Hold.Reason != "" {
 			r.Held, r.Hold = append(r.Held, in.Hold.Reason+": "+in.Hold.Detail), in.Hold
 		}
-		if proof := cmp.Or(in.Partial, in.Proof); proof != nil { // A storage cut counts only if it came first.
+		if proof := cmp.Or(in.PartialProof, in.Proof); proof != nil { // A storage cut counts only if it came first.
 			r.Proof, r.Proved = proof.Kind, max(0, proof.At.Sub(p.s.Now))
 		}
 		r.HostOff = in.Proof != nil
@@ -442,10 +442,10 @@ func (p *simulation) result() (r Result) {
 			}
 			v := VM{ID: id, Name: vm.Name, Hold: vm.Hold}
 			if vm.Phase == ledger.PhaseOwned && vm.Owner != p.s.Host {
-				v.To, v.Runs, v.Hold = vm.Owner, p.runs[id], haven.Hold{}
+				v.To, v.RunsAfter, v.Hold = vm.Owner, p.runs[id], haven.Hold{}
 			}
 			r.VMs = append(r.VMs, v)
-			r.Took = max(r.Took, v.Runs)
+			r.Took = max(r.Took, v.RunsAfter)
 		}
 		if r.Took == 0 {
 			r.Took = ended

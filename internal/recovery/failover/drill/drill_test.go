@@ -50,15 +50,15 @@ func scene(t testing.TB, more ...ledger.Command) Scene {
 		Host: "c", Self: "a", Term: haven.Term{Generation: 1, Term: 1}, At: begin, Now: start, Detector: detector.Normal(), Evidence: evidence(begin),
 		Recovery: recovery.Config{
 			Action: haven.ActionOff, Actions: map[haven.HostID]haven.FenceAction{}, Devices: map[haven.HostID]bool{"a": true, "b": true, "c": true},
-			Cap: fencing.Limit{Count: 3, Window: time.Hour}, ReportAfter: 3 * time.Second, ReturnAfter: 5 * time.Second, AbsenceAge: 2 * time.Second, UnknownAfter: 10 * time.Second,
+			PowerOffLimit: fencing.Limit{Count: 3, Window: time.Hour}, ReportAfter: 3 * time.Second, ReturnAfter: 5 * time.Second, AbsenceAge: 2 * time.Second, UnknownAfter: 10 * time.Second,
 			Limits: vmrestart.PlanLimits{StartsPerHost: 2}, ProtectAll: true,
 		},
 		View:         recovery.Input{Hosts: map[haven.HostID]recovery.HostView{}},
 		Neighbours:   []Neighbour{{"b", 10 * time.Millisecond}},
 		Devices:      []Device{{Device: "bmc", Answers: true, Took: 50 * time.Millisecond, Trusted: true, GUID: haven.Yes}},
 		ProbeTimeout: time.Second, ProbeAfterOff: 400 * time.Millisecond, GossipDead: 6 * time.Second,
-		Fence: 4 * time.Second, Start: 2 * time.Second, Ask: 20 * time.Millisecond,
-		Examine: func(_ context.Context, _ haven.HostID, disks []string) ([]haven.Tri, time.Duration, error) {
+		Fence: 4 * time.Second, Start: 2 * time.Second, RequestTime: 20 * time.Millisecond,
+		CheckDisks: func(_ context.Context, _ haven.HostID, disks []string) ([]haven.Tri, time.Duration, error) {
 			return slices.Repeat([]haven.Tri{haven.Yes}, len(disks)), time.Millisecond, nil
 		},
 	}
@@ -75,7 +75,7 @@ func scene(t testing.TB, more ...ledger.Command) Scene {
 	s.HostView = func(now time.Time, j detector.Judgement) recovery.HostView {
 		v := recovery.HostView{Verdict: j.Verdict, Explanation: j.Why, Hold: hold(j.Hold), Off: j.PowerOff}
 		if !j.MayFence() {
-			v.NoFence = "withheld: " + j.NoFence
+			v.NoFenceReason = "withheld: " + j.NoFence
 		}
 		if j.Suspected {
 			v.SuspectedFor = now.Sub(at(j.SuspectedSince))
@@ -89,7 +89,7 @@ func scene(t testing.TB, more ...ledger.Command) Scene {
 	for d := time.Duration(0); d <= begin; d += 500 * time.Millisecond {
 		judge.Step(d, evidence(d))
 	}
-	s.Memory = judge.Snapshot()
+	s.DetectorState = judge.Snapshot()
 
 	definition, err := new(ledger.Packer).Pack([]byte("<domain/>"))
 	if err != nil {
@@ -162,7 +162,7 @@ func TestPlay(t *testing.T) {
 			if tt.change != nil {
 				tt.change(&s)
 			}
-			r, err := Play(t.Context(), s, tt.cause)
+			r, err := Simulate(t.Context(), s, tt.cause)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -173,8 +173,8 @@ func TestPlay(t *testing.T) {
 				t.Fatalf("VMs %+v, held %q", r.VMs, r.Held)
 			}
 			vm := r.VMs[0]
-			if tt.runs && (vm.Runs < tt.from || vm.Runs > tt.to || len(r.Held) > 0) {
-				t.Errorf("it runs after %v, want %v to %v; held %q", vm.Runs, tt.from, tt.to, r.Held)
+			if tt.runs && (vm.RunsAfter < tt.from || vm.RunsAfter > tt.to || len(r.Held) > 0) {
+				t.Errorf("it runs after %v, want %v to %v; held %q", vm.RunsAfter, tt.from, tt.to, r.Held)
 			}
 			if held := strings.Join(append(r.Held, vm.Hold.Reason), "; "); !tt.runs && !strings.Contains(held, tt.held) {
 				t.Errorf("held %q, want %s", held, tt.held)
@@ -206,7 +206,7 @@ func TestPlayWithLocks(t *testing.T) {
 				tt.lock.VMs = []haven.VMID{web}
 			}
 			s.Locks = []Lock{tt.lock}
-			r, err := Play(t.Context(), s, tt.cause)
+			r, err := Simulate(t.Context(), s, tt.cause)
 			if err != nil || len(r.VMs) != 1 {
 				t.Fatalf("%+v, %v", r, err)
 			}
@@ -214,8 +214,8 @@ func TestPlayWithLocks(t *testing.T) {
 				t.Logf("%6.1f %s", step.After.Seconds(), step.What)
 			}
 			vm := r.VMs[0]
-			if vm.Runs < tt.from || vm.Runs > tt.to {
-				t.Errorf("it runs after %v, want %v to %v: %+v", vm.Runs, tt.from, tt.to, vm)
+			if vm.RunsAfter < tt.from || vm.RunsAfter > tt.to {
+				t.Errorf("it runs after %v, want %v to %v: %+v", vm.RunsAfter, tt.from, tt.to, vm)
 			}
 			if tt.to == 0 && (vm.To != "" || vm.Hold.Reason != haven.HoldLocked || !strings.Contains(vm.Hold.Detail, "/mnt/vms")) {
 				t.Errorf("want it held for the locks on /mnt/vms: %+v", vm)
@@ -235,7 +235,7 @@ func TestPlayWithLocks(t *testing.T) {
 func TestPlayEnds(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if r, err := Play(ctx, scene(t), recovery.Hung); err == nil {
+	if r, err := Simulate(ctx, scene(t), recovery.Hung); err == nil {
 		t.Errorf("got %+v", r)
 	}
 }

@@ -55,7 +55,7 @@ func BenchmarkPlay(b *testing.B) {
 	for _, cause := range []recovery.Cause{recovery.Hung, recovery.PowerLost, recovery.MainsLost} {
 		b.Run(string(cause), func(b *testing.B) {
 			for b.Loop() {
-				if _, err := Play(b.Context(), s, cause); err != nil {
+				if _, err := Simulate(b.Context(), s, cause); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -34,7 +34,7 @@ func predict(t *testing.T, s Scene, cause recovery.Cause) (r recovery.Route) {
 	s.View.Now, s.View.Self = s.Now, s.Self
 	store.View(func(st *ledger.State, _ ledger.Position) {
 		p := recovery.NewPredictor(st, s.View, s.Recovery, f).Predict(s.Host, cause, []haven.HostID{s.Host})
-		r = p.Of(web)
+		r = p.RouteOf(web)
 	})
 	return r
 }
@@ -63,7 +63,7 @@ func TestPlayAgreesWithPrediction(t *testing.T) {
 			}
 			change(&s)
 			for _, cause := range recovery.Causes() {
-				played, err := Play(t.Context(), s, cause)
+				played, err := Simulate(t.Context(), s, cause)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -79,34 +79,34 @@ func howToBringBack(host haven.HostID) string {
 		"If they are on, check havend there and the network", host)
 }
 
-// Own is what an agent knows of its own ledger.
-type Own struct {
-	Generation uint64
-	Newest     uint64 // the highest generation that it has heard of
-	History    string
-	Bound      bool // the agent has a Raft log, or waits to receive the log that History identifies
-	HasLeader  bool
+// OwnLedger is what an agent knows of its own ledger.
+type OwnLedger struct {
+	Generation     uint64
+	Newest         uint64 // the highest generation that it has heard of
+	History        string
+	BoundToHistory bool // the agent has a Raft log, or waits to receive the log that History identifies
+	HasLeader      bool
 }
 
 // IsOtherMaster reports whether the sender of h is the master of a different ledger than this agent's.
-func (o Own) IsOtherMaster(h peer.Hello) bool {
+func (o OwnLedger) IsOtherMaster(h peer.Hello) bool {
 	if h.Raft == nil { // an older version
 		return o.HasLeader && h.Master == h.Host && o.Generation > 0 && h.Generation > 0 && h.Generation != o.Generation
 	}
-	return o.Bound && h.Raft.Leader && h.Raft.History != o.History
+	return o.BoundToHistory && h.Raft.Leader && h.Raft.History != o.History
 }
 
 // MustJoin reports whether this agent must discard its log and join the sender of h. Only a working master of the
 // newest generation is joined. A higher generation in the same history is a restored backup, which Raft replicates
 // itself.
-func (o Own) MustJoin(h peer.Hello) bool {
+func (o OwnLedger) MustJoin(h peer.Hello) bool {
 	return o.IsOtherMaster(h) && h.Raft != nil && h.Raft.Ready && h.Generation > o.Generation && h.Generation >= o.Newest
 }
 
-// ToJoin returns the master that this agent must join, if any. An agent that is still waiting for its ledger stays
+// MasterToJoin returns the master that this agent must join, if any. An agent that is still waiting for its ledger stays
 // with its master unless another one is newer. Otherwise it would keep switching between two masters of one
 // generation.
-func (o Own) ToJoin(masters []peer.Hello) (master peer.Hello, found bool) {
+func (o OwnLedger) MasterToJoin(masters []peer.Hello) (master peer.Hello, found bool) {
 	if o.Generation == 0 {
 		if o.HasLeader {
 			return master, false

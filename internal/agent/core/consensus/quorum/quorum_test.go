@@ -48,10 +48,10 @@ func TestOtherMaster(t *testing.T) {
 	hello := func(generation uint64, role *peer.RaftRole) peer.Hello {
 		return peer.Hello{Identity: peer.Identity{Host: "m"}, Master: "m", Generation: generation, Raft: role}
 	}
-	old := quorum.Own{Generation: 1, Newest: 2, Bound: true, HasLeader: true}
-	recovered := quorum.Own{Generation: 2, Newest: 2, History: "x", Bound: true, HasLeader: true}
+	old := quorum.OwnLedger{Generation: 1, Newest: 2, BoundToHistory: true, HasLeader: true}
+	recovered := quorum.OwnLedger{Generation: 2, Newest: 2, History: "x", BoundToHistory: true, HasLeader: true}
 	for name, tt := range map[string]struct {
-		own         quorum.Own
+		own         quorum.OwnLedger
 		hello       peer.Hello
 		other, join bool
 	}{
@@ -61,8 +61,8 @@ func TestOtherMaster(t *testing.T) {
 		"restored backup":            {old, hello(2, &peer.RaftRole{Leader: true, Ready: true}), false, false},
 		"the obsolete master":        {recovered, hello(1, &peer.RaftRole{Leader: true, Ready: true}), true, false},
 		"recovered twice":            {recovered, hello(2, &peer.RaftRole{History: "y", Leader: true, Ready: true}), true, false},
-		"a newer one is known":       {quorum.Own{Generation: 1, Newest: 3, Bound: true}, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), true, false},
-		"no log here":                {quorum.Own{}, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), false, false},
+		"a newer one is known":       {quorum.OwnLedger{Generation: 1, Newest: 3, BoundToHistory: true}, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), true, false},
+		"no log here":                {quorum.OwnLedger{}, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), false, false},
 		"older version":              {old, hello(2, nil), true, false},
 		"older version, same ledger": {old, hello(1, nil), false, false},
 	} {
@@ -90,8 +90,8 @@ func TestWaitingHostDoesNotSwitchBetweenEqualMasters(t *testing.T) {
 		{"the other one is newer", false, []peer.Hello{master("a", 2), master("b", 3)}, "b"},
 		{"its own is gone", false, []peer.Hello{master("b", 2)}, "b"},
 	} {
-		own := quorum.Own{Newest: 2, History: "a", Bound: true, HasLeader: tt.hasLeader}
-		if got, found := own.ToJoin(tt.masters); got.Host != tt.want || found != (tt.want != "") {
+		own := quorum.OwnLedger{Newest: 2, History: "a", BoundToHistory: true, HasLeader: tt.hasLeader}
+		if got, found := own.MasterToJoin(tt.masters); got.Host != tt.want || found != (tt.want != "") {
 			t.Errorf("%s: joins %q (%t), want %q", tt.name, got.Host, found, tt.want)
 		}
 	}

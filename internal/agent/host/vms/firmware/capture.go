@@ -21,9 +21,9 @@ import (
 const (
 	// maxContent bounds the size of the UEFI variables or the TPM state. The raw flash image of an ARM guest has 64 MiB.
 	maxContent = 64 << 20
-	// quiet is how long a file must be left alone before it is copied. The firmware updates
+	// minFileIdle is how long a file must be left alone before it is copied. The firmware updates
 	// a variable in several writes, which follow each other much faster.
-	quiet = 50 * time.Millisecond
+	minFileIdle = 50 * time.Millisecond
 	// maxReads bounds the attempts to read a file while nothing writes to it.
 	maxReads = 30
 )
@@ -38,16 +38,16 @@ func (s *Store) Capture(ctx context.Context, l Location) (State, error) {
 	for i, p := range parts {
 		var err error
 		if parts[i], err = s.capture(ctx, p); errors.Is(err, fs.ErrNotExist) {
-			return State{}, p.fail(ErrNotYet)
+			return State{}, p.wrapError(ErrNotYet)
 		} else if err != nil {
-			return State{}, p.fail(err)
+			return State{}, p.wrapError(err)
 		}
 	}
 	return newState(parts), nil
 }
 
 func (s *Store) capture(ctx context.Context, p part) (part, error) {
-	external, err := s.external(p.Path)
+	external, err := s.isSharedOrDevice(p.Path)
 	if err != nil {
 		return p, err
 	}
@@ -90,8 +90,8 @@ func readSettled(ctx context.Context, p part) (part, error) {
 		if !settled || invalid != nil {
 			// Pause if the file was just written. The last third of the attempts skips that pause for valid content:
 			// two equal reads still show a state that the file really had, like the one a power failure would leave.
-			if reads < maxReads*2/3 && time.Since(time.Unix(0, before.changed)) < quiet || reads > 1 && invalid != nil {
-				if !sleep.For(ctx, quiet) {
+			if reads < maxReads*2/3 && time.Since(time.Unix(0, before.changed)) < minFileIdle || reads > 1 && invalid != nil {
+				if !sleep.For(ctx, minFileIdle) {
 					return p, ctx.Err()
 				}
 			}

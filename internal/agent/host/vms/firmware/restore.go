@@ -34,19 +34,19 @@ const (
 func (s *Store) Restore(ctx context.Context, state State, keepLocal bool) error {
 	var local []part
 	for _, p := range state.parts() {
-		external, err := s.external(p.Path)
+		external, err := s.isSharedOrDevice(p.Path)
 		if err == nil && (external || p.Shared) {
 			err = s.verify(ctx, p)
 		} else {
 			local = append(local, p)
 		}
 		if err != nil {
-			return p.fail(err)
+			return p.wrapError(err)
 		}
 	}
 	for _, p := range local {
 		if err := restore(ctx, p, keepLocal); err != nil {
-			return p.fail(err)
+			return p.wrapError(err)
 		}
 	}
 	return nil
@@ -89,7 +89,7 @@ func restore(ctx context.Context, p part, keepLocal bool) error {
 	}
 	if p.Dir != nil {
 		if err == nil && !same { // Keep the old file, which may be the last copy of the VM's real TPM state.
-			if err := keepAside(filepath.Join(path, old.Name), path+".permall"); err != nil {
+			if err := linkBackup(filepath.Join(path, old.Name), path+".permall"); err != nil {
 				return err
 			}
 		}
@@ -102,14 +102,14 @@ func restore(ctx context.Context, p part, keepLocal bool) error {
 		return errors.New("a file of another kind is there; move it away")
 	}
 	// The old file may belong to another VM of the same name.
-	if err := keepAside(path, path); err != nil {
+	if err := linkBackup(path, path); err != nil {
 		return err
 	}
 	return replace(path, p)
 }
 
-// keepAside gives a file that is about to be replaced a second name, name plus asideSuffix.
-func keepAside(path, name string) error {
+// linkBackup gives a file that is about to be replaced a second name, name plus asideSuffix.
+func linkBackup(path, name string) error {
 	if err := os.Remove(name + asideSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -227,12 +227,12 @@ func inUse(path string) bool {
 // on shared storage are left alone, because they are not outdated.
 func (s *Store) Reset(_ context.Context, l Location) error {
 	for _, p := range l.parts() {
-		external, err := s.external(p.Path)
+		external, err := s.isSharedOrDevice(p.Path)
 		if err == nil && !external {
 			err = reset(p)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return p.fail(err)
+			return p.wrapError(err)
 		}
 	}
 	return nil

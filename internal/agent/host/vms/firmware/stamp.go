@@ -33,8 +33,8 @@ func stampOf(info fs.FileInfo) fileStamp {
 	return f
 }
 
-// grain is a bound on the resolution of the file's times.
-func (f fileStamp) grain() time.Duration {
+// timeResolution is a bound on the resolution of the file's times.
+func (f fileStamp) timeResolution() time.Duration {
 	if f.changed%int64(time.Second) == 0 {
 		return 2 * time.Second
 	}
@@ -48,7 +48,7 @@ func (s *Store) Stamp(l Location) Stamp {
 	look := func(i int, path string) {
 		if info, err := os.Stat(path); err == nil {
 			f := stampOf(info)
-			if stamp.files[i] = f; now.Sub(time.Unix(0, f.changed)).Abs() < f.grain() {
+			if stamp.files[i] = f; now.Sub(time.Unix(0, f.changed)).Abs() < f.timeResolution() {
 				stamp.unsettled = now.UnixNano()
 			}
 		}

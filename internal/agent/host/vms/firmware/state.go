@@ -78,7 +78,7 @@ type owner struct {
 	Mode  fs.FileMode `json:"mode"`
 }
 
-func (p part) fail(err error) error { return fmt.Errorf("%s at %s: %w", p.Kind, p.Path, err) }
+func (p part) wrapError(err error) error { return fmt.Errorf("%s at %s: %w", p.Kind, p.Path, err) }
 
 // State is a snapshot of a VM's firmware state. It holds secrets, such as the keys that
 // unlock the guest's disks. No formatter, logger or encoder shows them.
@@ -141,10 +141,10 @@ func (s State) LogValue() slog.Value { return slog.StringValue(s.String()) }
 // MarshalText hides the content, also from encoding/json.
 func (s State) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// Fits checks that the VM defined by xml would use this state once it is restored. here is where that definition
-// keeps its firmware state. If it names a different path than the state was captured at, Fits returns an error,
+// CheckPathsMatch checks that the VM defined by xml would use this state once it is restored. here is where that definition
+// keeps its firmware state. If it names a different path than the state was captured at, CheckPathsMatch returns an error,
 // because libvirt would create blank state at the new path.
-func (s State) Fits(here Location, xml []byte) error {
+func (s State) CheckPathsMatch(here Location, xml []byte) error {
 	was := s.Location()
 	for _, p := range [][2]string{{was.NVRAM, here.NVRAM}, {was.TPMDir, here.TPMDir}} {
 		if old, now := p[0], p[1]; old != "" && now != "" && old != now && bytes.Contains(xml, []byte(now)) {

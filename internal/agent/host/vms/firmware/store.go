@@ -34,9 +34,9 @@ func (s *Store) readMounts() (fileid.Mounts, error) {
 	return fileid.ReadMounts()
 }
 
-// external reports whether a path is one that this process must not open: on shared
+// isSharedOrDevice reports whether a path is one that this process must not open: on shared
 // storage, or a block device.
-func (s *Store) external(path string) (bool, error) {
+func (s *Store) isSharedOrDevice(path string) (bool, error) {
 	if !filepath.IsAbs(path) {
 		return false, errors.New("the path is not absolute")
 	}
@@ -71,7 +71,7 @@ func (s *Store) identify(ctx context.Context, p part) (string, error) {
 // Present reports whether all parts exist on this host and are valid.
 func (s *Store) Present(ctx context.Context, l Location) bool {
 	for _, p := range l.parts() {
-		external, err := s.external(p.Path)
+		external, err := s.isSharedOrDevice(p.Path)
 		if external {
 			_, err = s.identify(ctx, p)
 		} else if err == nil {

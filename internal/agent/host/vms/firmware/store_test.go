@@ -277,7 +277,7 @@ func TestStamp(t *testing.T) {
 		last = next
 	}
 	for next := s.Stamp(l); next != last; last, next = next, s.Stamp(l) { // It settles.
-		sleep.For(t.Context(), quiet)
+		sleep.For(t.Context(), minFileIdle)
 	}
 	capture(t, s, l)
 	if s.Stamp(l) != last {

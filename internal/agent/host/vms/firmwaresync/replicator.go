@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	// Every is how often Round should be called.
-	Every = time.Second
-	// patience is how long the state of a running VM may be unreadable before its copy is
+	// Interval is how often Round should be called.
+	Interval = time.Second
+	// unreadableGrace is how long the state of a running VM may be unreadable before its copy is
 	// marked outdated. A guest that is writing makes it unreadable for a moment.
-	patience = 3 * time.Second
+	unreadableGrace = 3 * time.Second
 	// resendAfter is the pause before an update that the master has accepted is sent again. This host sees the
 	// effect only when a later answer to a report has the new digest, which never happens if the ledger is full.
 	resendAfter = 30 * time.Second
@@ -51,11 +51,11 @@ type Replicator struct {
 	Send func(ctx context.Context, u peer.FirmwareUpdate) error
 	Log  *slog.Logger
 
-	vms map[haven.VMID]*tracked
+	vms map[haven.VMID]*vmState
 }
 
-// tracked is what is known about one VM's files.
-type tracked struct {
+// vmState is what is known about one VM's files.
+type vmState struct {
 	location firmware.Location
 	located  string // the definition and state for which location holds
 	hasRun   bool
@@ -74,14 +74,14 @@ type tracked struct {
 // Round looks at each VM once. While nothing changes it costs a few stat calls for each.
 func (r *Replicator) Round(ctx context.Context, now time.Time, vms []VM, keys firmware.Keys) {
 	if r.vms == nil {
-		r.vms = map[haven.VMID]*tracked{}
+		r.vms = map[haven.VMID]*vmState{}
 	}
-	maps.DeleteFunc(r.vms, func(id haven.VMID, _ *tracked) bool {
+	maps.DeleteFunc(r.vms, func(id haven.VMID, _ *vmState) bool {
 		return !slices.ContainsFunc(vms, func(vm VM) bool { return vm.ID == id })
 	})
 	for _, vm := range vms {
 		if r.vms[vm.ID] == nil {
-			r.vms[vm.ID] = &tracked{}
+			r.vms[vm.ID] = &vmState{}
 		}
 		if !r.replicate(ctx, now, vm, r.vms[vm.ID], keys) {
 			return
@@ -90,7 +90,7 @@ func (r *Replicator) Round(ctx context.Context, now time.Time, vms []VM, keys fi
 }
 
 // replicate returns false when the master does not answer, so that the round can end.
-func (r *Replicator) replicate(ctx context.Context, now time.Time, vm VM, t *tracked, keys firmware.Keys) bool {
+func (r *Replicator) replicate(ctx context.Context, now time.Time, vm VM, t *vmState, keys firmware.Keys) bool {
 	// QEMU writes the variables of a VM that a migration brought only when it lets the VM run.
 	if t.hasRun = t.hasRun || vm.State == haven.VMRunning; !t.hasRun && vm.Standing() == haven.StandingMoving {
 		return true
@@ -119,12 +119,12 @@ func (r *Replicator) replicate(ctx context.Context, now time.Time, vm VM, t *tra
 	return true
 }
 
-func (t *tracked) justSent(now time.Time, replaces, content string) bool {
+func (t *vmState) justSent(now time.Time, replaces, content string) bool {
 	return t.sent == replaces+">"+content && now.Sub(t.sentAt) < resendAfter
 }
 
 // update returns what the master should be sent, or nil if the ledger has the present state.
-func (r *Replicator) update(ctx context.Context, now time.Time, vm VM, t *tracked, keys firmware.Keys) (*peer.FirmwareUpdate, error) {
+func (r *Replicator) update(ctx context.Context, now time.Time, vm VM, t *vmState, keys firmware.Keys) (*peer.FirmwareUpdate, error) {
 	if key := vm.DefinitionSHA + string(vm.State); key != t.located {
 		location, err := r.Locate(ctx, vm.ID)
 		if err != nil {
@@ -156,22 +156,22 @@ func (r *Replicator) update(ctx context.Context, now time.Time, vm VM, t *tracke
 // failed handles an error in reading a VM's state. Once a running VM's state has been unreadable for the time
 // given by patience, it returns an update that marks the ledger's copy as outdated; otherwise nil. The copy of a
 // VM that is not running is never marked: its state cannot change, so the copy is better than damaged files.
-func (t *tracked) failed(now time.Time, vm VM, err error) *peer.FirmwareUpdate {
+func (t *vmState) failed(now time.Time, vm VM, err error) *peer.FirmwareUpdate {
 	if t.failingSince.IsZero() || vm.State != haven.VMRunning {
 		t.failingSince = now
 	}
-	if now.Sub(t.failingSince) < patience {
+	if now.Sub(t.failingSince) < unreadableGrace {
 		return nil
 	}
-	problem := Problem(err)
+	problem := ProblemText(err)
 	if problem == t.problem && vm.Digest == "" {
 		return nil
 	}
 	return &peer.FirmwareUpdate{VM: vm.ID, Replaces: vm.Digest, Problem: problem}
 }
 
-// Problem returns an error's text, cut to the length that the ledger accepts.
-func Problem(err error) string {
+// ProblemText returns an error's text, cut to the length that the ledger accepts.
+func ProblemText(err error) string {
 	return plain.Clip(err.Error(), ledger.MaxFirmwareProblem)
 }
 

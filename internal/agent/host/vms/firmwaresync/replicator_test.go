@@ -61,7 +61,7 @@ func (g *rig) expect(what string, rounds, updates int) {
 	g.t.Helper()
 	before := len(g.sent)
 	for range rounds {
-		g.now = g.now.Add(Every)
+		g.now = g.now.Add(Interval)
 		g.r.Round(g.t.Context(), g.now, []VM{g.vm}, g.keys)
 	}
 	if got := len(g.sent) - before; got != updates {

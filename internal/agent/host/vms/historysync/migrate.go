@@ -27,8 +27,8 @@ func (s *Syncer) Migrate(ctx context.Context, id haven.VMID, migrate func() erro
 	if err != nil {
 		return false, fmt.Errorf("save its snapshot and checkpoint metadata: %w", err)
 	}
-	revision := t.restored
-	t.restored = 0
+	revision := t.restoredRevision
+	t.restoredRevision = 0
 	if len(before.Snapshots) > 0 {
 		err = s.Libvirt.DetachSnapshots(ctx, id, before.Snapshots)
 	}
@@ -40,7 +40,7 @@ func (s *Syncer) Migrate(ctx context.Context, id haven.VMID, migrate func() erro
 	if err != nil {
 		// If this fails too, the next round restores the ledger's copy.
 		if len(before.Snapshots) == 0 || s.Libvirt.RestoreHistory(ctx, id, vmrestart.History{Snapshots: before.Snapshots}, true) == nil {
-			t.restored = revision
+			t.restoredRevision = revision
 		}
 		return false, err
 	}
@@ -56,7 +56,7 @@ func (s *Syncer) Migrate(ctx context.Context, id haven.VMID, migrate func() erro
 }
 
 // amend replaces the metadata in the ledger's copy after the VM has migrated away.
-func (s *Syncer) amend(ctx context.Context, t *tracked, h vmrestart.History) error {
+func (s *Syncer) amend(ctx context.Context, t *vmState, h vmrestart.History) error {
 	ans, _, err := s.fetch(ctx, t.id)
 	if err != nil {
 		return err

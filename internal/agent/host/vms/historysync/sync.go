@@ -15,7 +15,7 @@ import (
 
 var (
 	errNoCopies = errors.New("the ledger keeps no snapshot metadata for this VM")
-	errLater    = errors.New("the VM is starting or has a job")
+	errVMBusy   = errors.New("the VM is starting or has a job")
 )
 
 // fetch returns the ledger's copy and its content. A copy that cannot be opened counts as empty.
@@ -37,7 +37,7 @@ func (s *Syncer) fetch(ctx context.Context, id haven.VMID) (peer.HistoryAnswer, 
 // sync restores the ledger's copy of a VM's metadata if this host lacks it, and deletes broken checkpoints. It then
 // reads the metadata from libvirt, saves it in the ledger and returns it. handOver is set before a migration:
 // the checkpoints are then left for the next host to check, and no host is recorded as holding the original.
-func (s *Syncer) sync(ctx context.Context, t *tracked, handOver bool) (local vmrestart.History, err error) {
+func (s *Syncer) sync(ctx context.Context, t *vmState, handOver bool) (local vmrestart.History, err error) {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	ans, saved, err := s.fetch(ctx, t.id)
@@ -48,14 +48,14 @@ func (s *Syncer) sync(ctx context.Context, t *tracked, handOver bool) (local vmr
 		return local, errNoCopies
 	}
 	if ans.LastHost != s.Host {
-		return local, errLater
+		return local, errVMBusy
 	}
 	old, next := ans.Copy, ans.Copy
 	if err := s.restore(ctx, t, old, saved); err != nil {
-		return local, s.report(ctx, t, old, err)
+		return local, s.recordProblem(ctx, t, old, err)
 	}
 	next.Holder, next.Boot, next.HandedOver, next.Problem = s.Host, s.Boot, handOver, ""
-	next.NeedsFullBackup = old.NeedsFullBackup || t.lost
+	next.NeedsFullBackup = old.NeedsFullBackup || t.checkpointsLost
 	if local, err = s.Libvirt.History(ctx, t.id); err != nil {
 		return local, err
 	}
@@ -83,14 +83,14 @@ func (s *Syncer) sync(ctx context.Context, t *tracked, handOver bool) (local vmr
 		err = s.save(ctx, t, old, next)
 	}
 	if err != nil {
-		return local, s.report(ctx, t, old, fmt.Errorf("replicate snapshots and checkpoints: %w", err))
+		return local, s.recordProblem(ctx, t, old, fmt.Errorf("replicate snapshots and checkpoints: %w", err))
 	}
 	return local, repairErr
 }
 
 // restore gives libvirt the saved metadata, unless this host has the original.
-func (s *Syncer) restore(ctx context.Context, t *tracked, c ledger.HistoryCopy, saved vmrestart.History) error {
-	if c.Revision == 0 || t.restored == c.Revision || c.Holder == s.Host && c.Boot == s.Boot {
+func (s *Syncer) restore(ctx context.Context, t *vmState, c ledger.HistoryCopy, saved vmrestart.History) error {
+	if c.Revision == 0 || t.restoredRevision == c.Revision || c.Holder == s.Host && c.Boot == s.Boot {
 		return nil
 	}
 	if c.Holder == s.Host {
@@ -102,18 +102,18 @@ func (s *Syncer) restore(ctx context.Context, t *tracked, c ledger.HistoryCopy, 
 	if err := s.Libvirt.RestoreHistory(ctx, t.id, saved, c.HandedOver); err != nil {
 		return err
 	}
-	t.restored, t.validated = c.Revision, false
+	t.restoredRevision, t.validated = c.Revision, false
 	return nil
 }
 
 // repair deletes broken checkpoints, and notes the result in next.
-func (s *Syncer) repair(ctx context.Context, t *tracked, next *ledger.HistoryCopy) error {
+func (s *Syncer) repair(ctx context.Context, t *vmState, next *ledger.HistoryCopy) error {
 	if job, err := s.Libvirt.Job(ctx, t.id); err != nil || job != "" {
-		return cmp.Or(err, errLater)
+		return cmp.Or(err, errVMBusy)
 	}
 	broken, valid, err := s.Libvirt.RepairCheckpoints(ctx, t.id)
 	if broken+valid > 0 {
-		t.lost, next.NeedsFullBackup = valid == 0, valid == 0
+		t.checkpointsLost, next.NeedsFullBackup = valid == 0, valid == 0
 	}
 	if err != nil {
 		next.Problem = problem(err)
@@ -127,24 +127,24 @@ func (s *Syncer) repair(ctx context.Context, t *tracked, next *ledger.HistoryCop
 }
 
 // save replaces old by next, if they differ.
-func (s *Syncer) save(ctx context.Context, t *tracked, old, next ledger.HistoryCopy) error {
+func (s *Syncer) save(ctx context.Context, t *vmState, old, next ledger.HistoryCopy) error {
 	if !next.Same(old) {
 		next.Revision = old.Revision + 1
 		if err := s.Master.Save(ctx, peer.HistoryUpdate{VM: t.id, Copy: next}); err != nil {
 			return err
 		}
-		if t.restored == old.Revision || next.HandedOver && old.Holder == s.Host {
-			t.restored = next.Revision
+		if t.restoredRevision == old.Revision || next.HandedOver && old.Holder == s.Host {
+			t.restoredRevision = next.Revision
 		}
 	}
-	t.lost = false
+	t.checkpointsLost = false
 	return nil
 }
 
-// report shows err to operators, leaves the saved metadata as it is, and returns err.
-func (s *Syncer) report(ctx context.Context, t *tracked, old ledger.HistoryCopy, err error) error {
+// recordProblem shows err to operators, leaves the saved metadata as it is, and returns err.
+func (s *Syncer) recordProblem(ctx context.Context, t *vmState, old ledger.HistoryCopy, err error) error {
 	next := old
-	next.Problem, next.NeedsFullBackup = problem(err), old.NeedsFullBackup || t.lost
+	next.Problem, next.NeedsFullBackup = problem(err), old.NeedsFullBackup || t.checkpointsLost
 	_ = s.save(ctx, t, old, next) // The caller retries because of err.
 	return err
 }

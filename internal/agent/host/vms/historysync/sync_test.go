@@ -67,15 +67,15 @@ func (h *host) round() {
 func (h *host) settlesOn(want vmrestart.History) {
 	h.t.Helper()
 	h.round()
-	saved, err := Open(testKeys(), vmID, h.vm().History.Data)
-	if err != nil || !saved.Equal(want) || !h.local.Equal(want) || h.vm().History.Problem != "" {
-		h.t.Fatalf("libvirt has %v and the ledger %v (%v, %q), want %v", h.local, saved, err, h.vm().History.Problem, want)
+	saved, err := Open(testKeys(), vmID, h.vm().SnapshotMetadata.Data)
+	if err != nil || !saved.Equal(want) || !h.local.Equal(want) || h.vm().SnapshotMetadata.Problem != "" {
+		h.t.Fatalf("libvirt has %v and the ledger %v (%v, %q), want %v", h.local, saved, err, h.vm().SnapshotMetadata.Problem, want)
 	}
 }
 
 func (h *host) Fetch(context.Context, haven.VMID) (peer.HistoryAnswer, error) {
 	h.fetches++
-	return peer.HistoryAnswer{Copy: h.vm().History, LastHost: h.vm().LastHost}, h.fetchErr
+	return peer.HistoryAnswer{Copy: h.vm().SnapshotMetadata, LastHost: h.vm().LastHost}, h.fetchErr
 }
 
 func (h *host) Save(_ context.Context, u peer.HistoryUpdate) error {
@@ -117,7 +117,7 @@ func TestUnchangedVMCostsNothing(t *testing.T) {
 		t.Errorf("%d calls to the master", h.fetches)
 	}
 	h.startAgent("a", "boot1")
-	if h.round(); h.vm().History.Revision != 1 {
+	if h.round(); h.vm().SnapshotMetadata.Revision != 1 {
 		t.Error("a restarted agent saved the same metadata again")
 	}
 }
@@ -141,11 +141,11 @@ func TestRebootedHost(t *testing.T) {
 
 func TestFailedRestoreKeepsTheCopy(t *testing.T) {
 	h := replicated(t)
-	h.vm().LastHost, h.vm().History.Holder = "b", ""
+	h.vm().LastHost, h.vm().SnapshotMetadata.Holder = "b", ""
 	h.local, h.restoreErr = vmrestart.History{}, errors.New("disk full")
 	h.startAgent("b", "boot1")
-	if h.round(); h.vm().History.Problem != "disk full" {
-		t.Errorf("the problem is %q", h.vm().History.Problem)
+	if h.round(); h.vm().SnapshotMetadata.Problem != "disk full" {
+		t.Errorf("the problem is %q", h.vm().SnapshotMetadata.Problem)
 	}
 	h.restoreErr = nil
 	h.settlesOn(sample())
@@ -207,17 +207,17 @@ func TestCrashIsReportedUntilTheNextCheckpoint(t *testing.T) {
 	h.crashed, h.stamp.Process, h.saveErr = true, 2, haven.ErrNotMaster
 	h.round()
 	h.saveErr = nil
-	if h.settlesOn(vmrestart.History{Snapshots: sample().Snapshots}); !h.vm().History.NeedsFullBackup {
+	if h.settlesOn(vmrestart.History{Snapshots: sample().Snapshots}); !h.vm().SnapshotMetadata.NeedsFullBackup {
 		t.Error("no full backup is asked for")
 	}
 	h.local, h.stamp.Checkpoints = sample(), 1
-	if h.settlesOn(sample()); h.vm().History.NeedsFullBackup {
+	if h.settlesOn(sample()); h.vm().SnapshotMetadata.NeedsFullBackup {
 		t.Error("a full backup is still asked for")
 	}
 }
 
 func TestCopyNeedsItsKeyAndVM(t *testing.T) {
-	data := replicated(t).vm().History.Data
+	data := replicated(t).vm().SnapshotMetadata.Data
 	if _, err := Open(firmware.Keys{make([]byte, 32)}, vmID, data); !errors.Is(err, seal.ErrUnknownKey) {
 		t.Errorf("with another key: %v", err)
 	}

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// Every is how often Round should be called.
-	Every = time.Second
+	// Interval is how often Round should be called.
+	Interval = time.Second
 	// recheckEvery is how often a VM is synchronised although nothing has changed on this host. The ledger's copy
 	// may have changed, for example through a restore of the ledger.
 	recheckEvery = 5 * time.Minute
@@ -54,11 +54,11 @@ type Syncer struct {
 	Log     *slog.Logger
 
 	mu  sync.Mutex
-	vms map[haven.VMID]*tracked
+	vms map[haven.VMID]*vmState
 }
 
-// tracked is what a Syncer remembers of a VM. All of it can be lost without losing metadata.
-type tracked struct {
+// vmState is what a Syncer remembers of a VM. All of it can be lost without losing metadata.
+type vmState struct {
 	id   haven.VMID
 	busy chan struct{} // held while the fields below are used; a migration holds it throughout
 	used time.Time     // guarded by Syncer.mu
@@ -68,25 +68,25 @@ type tracked struct {
 	due     time.Time
 	backoff time.Duration
 
-	restored  uint64 // the revision already restored for this QEMU process; restoring it again would undo deletions
-	validated bool   // the checkpoints were validated for this QEMU process
-	lost      bool   // all checkpoints were broken, and the ledger does not know yet
+	restoredRevision uint64 // the revision already restored for this QEMU process; restoring it again would undo deletions
+	validated        bool   // the checkpoints were validated for this QEMU process
+	checkpointsLost  bool   // all checkpoints were broken, and the ledger does not know yet
 }
 
-func (s *Syncer) track(id haven.VMID) *tracked {
+func (s *Syncer) track(id haven.VMID) *vmState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.vms == nil {
-		s.vms = map[haven.VMID]*tracked{}
+		s.vms = map[haven.VMID]*vmState{}
 	}
 	if s.vms[id] == nil {
-		s.vms[id] = &tracked{id: id, busy: make(chan struct{}, 1)}
+		s.vms[id] = &vmState{id: id, busy: make(chan struct{}, 1)}
 	}
 	s.vms[id].used = time.Now()
 	return s.vms[id]
 }
 
-func (t *tracked) lock(ctx context.Context) error {
+func (t *vmState) lock(ctx context.Context) error {
 	select {
 	case t.busy <- struct{}{}:
 		return nil
@@ -95,12 +95,12 @@ func (t *tracked) lock(ctx context.Context) error {
 	}
 }
 
-func (t *tracked) unlock() { <-t.busy }
+func (t *vmState) unlock() { <-t.busy }
 
 // observe makes a VM due if it has changed.
-func (t *tracked) observe(stamp vmrestart.HistoryStamp, running bool) {
+func (t *vmState) observe(stamp vmrestart.HistoryStamp, running bool) {
 	if stamp.Process != t.stamp.Process {
-		t.restored, t.validated, t.backoff = 0, false, 0
+		t.restoredRevision, t.validated, t.backoff = 0, false, 0
 	}
 	// A failed attempt changes the metadata too, and must not cancel its own backoff.
 	if t.backoff == 0 && (stamp != t.stamp || running != t.running) {
@@ -118,14 +118,14 @@ func (s *Syncer) Round(ctx context.Context, now time.Time, vms []haven.VMInfo) {
 		t := s.track(vm.ID)
 		select {
 		case t.busy <- struct{}{}:
-			s.visit(ctx, now, t, vm)
+			s.syncIfDue(ctx, now, t, vm)
 			t.unlock()
 		default: // It is migrating.
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.vms, func(id haven.VMID, t *tracked) bool {
+	maps.DeleteFunc(s.vms, func(id haven.VMID, t *vmState) bool {
 		if listed[id] {
 			return false
 		}
@@ -140,7 +140,7 @@ func (s *Syncer) Round(ctx context.Context, now time.Time, vms []haven.VMInfo) {
 	})
 }
 
-func (s *Syncer) visit(ctx context.Context, now time.Time, t *tracked, vm haven.VMInfo) {
+func (s *Syncer) syncIfDue(ctx context.Context, now time.Time, t *vmState, vm haven.VMInfo) {
 	t.observe(s.Libvirt.HistoryStamp(vm.Name), vm.State == haven.VMRunning)
 	if now.Before(t.due) || ctx.Err() != nil {
 		return
@@ -150,11 +150,11 @@ func (s *Syncer) visit(ctx context.Context, now time.Time, t *tracked, vm haven.
 		t.due, t.backoff = now.Add(recheckEvery), 0
 		return
 	}
-	if errors.Is(err, errLater) {
+	if errors.Is(err, errVMBusy) {
 		return
 	}
 	before := t.backoff
-	t.backoff = min(max(2*before, Every), maxBackoff)
+	t.backoff = min(max(2*before, Interval), maxBackoff)
 	t.due = now.Add(t.backoff)
 	if before < maxBackoff && t.backoff == maxBackoff && !errors.Is(err, errNoCopies) {
 		s.Log.Warn("cannot update the snapshot and checkpoint metadata of a VM; retrying", "vm", vm.Name, "error", err)

@@ -12,10 +12,10 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// withoutForeign removes from found the apparent overlays that the master knows to be disks of other VMs. A guest
+// withoutOtherVMsDisks removes from found the apparent overlays that the master knows to be disks of other VMs. A guest
 // can write a qcow2 header to its raw disk that names another VM's disk as the backing file. That must not
 // prevent the other VM from starting.
-func (h Host) withoutForeign(ctx context.Context, xml []byte, found []newerImage, lookUp peer.ImageLookup) ([]newerImage, error) {
+func (h Host) withoutOtherVMsDisks(ctx context.Context, xml []byte, found []newerImage, lookUp peer.ImageLookup) ([]newerImage, error) {
 	var disks []byte
 	for _, n := range found {
 		if !n.backing {

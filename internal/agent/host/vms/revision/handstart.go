@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// onPurpose is advice in a refusal. The hook prints the command that overrides the refusal after it.
-const onPurpose = "If you chose these disks on purpose, allow the start as shown below"
+// overrideAdvice is advice in a refusal. The hook prints the command that overrides the refusal after it.
+const overrideAdvice = "If you chose these disks on purpose, allow the start as shown below"
 
 // CheckHandStart returns an error, with advice, if a user is starting a VM from a definition that names outdated
 // disks. last is the master's record of the VM's most recent run, and last.Disks the checksum of its disks then.
@@ -21,7 +21,7 @@ const onPurpose = "If you chose these disks on purpose, allow the start as shown
 func (h Host) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string, lookUp peer.ImageLookup) error {
 	own := diskSum(xml)
 	current := own == last.Disks || last.SameDisks
-	edited := last.Home && !current && own != last.Abandoned
+	edited := last.OwnDefinitionCounts && !current && own != last.Abandoned
 	if last.Disks == 0 || edited || current && last.Confirmed {
 		return nil
 	}
@@ -31,8 +31,8 @@ func (h Host) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun,
 		if err != nil {
 			return fmt.Errorf("its definition here is outdated, and Haven cannot read the current one: %w. Start it on %s", err, last.Host)
 		}
-		if known = h.rebuild(ctx, recorded, last.Disks); diskSum(known) != last.Disks {
-			return fmt.Errorf("its disks have changed on %s, and its definition here has other ones. Start it there, or copy its definition from there. %s", last.Host, onPurpose)
+		if known = h.rebuildToMatchSum(ctx, recorded, last.Disks); diskSum(known) != last.Disks {
+			return fmt.Errorf("its disks have changed on %s, and its definition here has other ones. Start it there, or copy its definition from there. %s", last.Host, overrideAdvice)
 		}
 	}
 	found, err := h.unexplainedImages(ctx, known, last.Unused, lookUp)
@@ -48,14 +48,14 @@ func (h Host) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun,
 		return nil
 	case len(found) > 0 && !last.Confirmed:
 		return fmt.Errorf("its definition here may be outdated: %s. %s. If the VM had switched to %s, %s",
-			found[0], onPurpose, found[0].Path, h.redefine(newer, start))
+			found[0], overrideAdvice, found[0].Path, h.redefineAdvice(newer, start))
 	}
 	return fmt.Errorf("its definition here is outdated: %s. %s. To start it with its current disks, %s",
-		difference(xml, known, last.Host), onPurpose, h.redefine(known, start))
+		difference(xml, known, last.Host), overrideAdvice, h.redefineAdvice(known, start))
 }
 
-// redefine saves a definition, and returns the advice to start the VM from it.
-func (h Host) redefine(xml []byte, start string) string {
+// redefineAdvice saves a definition, and returns the advice to start the VM from it.
+func (h Host) redefineAdvice(xml []byte, start string) string {
 	if persistent, err := libvirt.Persistent(xml); err == nil && diskSum(persistent) == diskSum(xml) {
 		xml = persistent // It lacks what was only for the last boot, such as an installation medium.
 	}

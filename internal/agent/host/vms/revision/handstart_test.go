@@ -13,7 +13,7 @@ import (
 
 func TestHandStartNeedsTheNewestDisks(t *testing.T) {
 	const snapshot, commit = "a.img a.1>a.img", "a.img a.1>a.img a.img"
-	confirmed, home := peer.LastRun{Confirmed: true}, peer.LastRun{Confirmed: true, Home: true}
+	confirmed, home := peer.LastRun{Confirmed: true}, peer.LastRun{Confirmed: true, OwnDefinitionCounts: true}
 	for name, tt := range map[string]struct {
 		images, recorded, seen, abandoned, start string
 		last                                     peer.LastRun

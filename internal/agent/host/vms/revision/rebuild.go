@@ -11,10 +11,10 @@ import (
 // maxCombinations bounds the search, and with it the chance of a wrong match to one in a million.
 const maxCombinations = 4096
 
-// rebuild returns a variant of xml whose disks have the checksum want. It is for a VM that switched images through
+// rebuildToMatchSum returns a variant of xml whose disks have the checksum want. It is for a VM that switched images through
 // snapshots or block commits, when only the resulting checksum is known. It tries combinations of each disk's
 // overlays and backing files, and returns xml unchanged if none matches.
-func (h Host) rebuild(ctx context.Context, xml []byte, want haven.DiskSum) []byte {
+func (h Host) rebuildToMatchSum(ctx context.Context, xml []byte, want haven.DiskSum) []byte {
 	drives, err := libvirt.Drives(xml)
 	if err != nil || libvirt.DiskSum(drives) == want {
 		return xml
@@ -22,7 +22,7 @@ func (h Host) rebuild(ctx context.Context, xml []byte, want haven.DiskSum) []byt
 	drives = slices.DeleteFunc(drives, func(d libvirt.Drive) bool { return !d.Writable })
 	choices, combinations := make([][]libvirt.Layer, len(drives)), 1
 	for i, d := range drives {
-		choices[i] = h.relatives(ctx, d)
+		choices[i] = h.relatedImages(ctx, d)
 		combinations = min(combinations*len(choices[i]), maxCombinations)
 	}
 	for n := range combinations {
@@ -44,8 +44,8 @@ func (h Host) rebuild(ctx context.Context, xml []byte, want haven.DiskSum) []byt
 	return xml
 }
 
-// relatives returns the layers of a drive, their backing files, and the overlays of all these.
-func (h Host) relatives(ctx context.Context, d libvirt.Drive) []libvirt.Layer {
+// relatedImages returns the layers of a drive, their backing files, and the overlays of all these.
+func (h Host) relatedImages(ctx context.Context, d libvirt.Drive) []libvirt.Layer {
 	add := func(to []libvirt.Layer, l libvirt.Layer) []libvirt.Layer {
 		if slices.ContainsFunc(to, func(o libvirt.Layer) bool { return o.Name == l.Name }) {
 			return to

@@ -28,14 +28,14 @@ func (h Host) Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnsw
 		return peer.ReviseAnswer{}, err
 	}
 	later := false
-	if q.Want != 0 && !q.Replace {
-		if rebuilt := h.rebuild(ctx, xml, q.Want); diskSum(xml) == q.Facts.Source.DiskSum {
+	if q.WantDiskSum != 0 && !q.Replace {
+		if rebuilt := h.rebuildToMatchSum(ctx, xml, q.WantDiskSum); diskSum(xml) == q.Facts.Source.DiskSum {
 			xml = rebuilt
 		} else {
 			// q.Want is the disk checksum from the last heartbeat. libvirt records snapshots and block commits in the
 			// persistent definition. So if that definition differs from q.Want only by such operations, it is newer
 			// than the heartbeat.
-			later = diskSum(rebuilt) == q.Want
+			later = diskSum(rebuilt) == q.WantDiskSum
 		}
 	}
 	if q.DropMissing && !q.Replace {
@@ -47,8 +47,8 @@ func (h Host) Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnsw
 	if err == nil && !bytes.Equal(xml, q.XML) {
 		_, err = h.Hypervisor.SaveDefinition(q.XML)
 	}
-	if a.Later = later; err == nil && !later && q.Want != 0 && a.Facts.Source.DiskSum != q.Want {
-		a.Saved, err = h.Hypervisor.SaveDefinition(xml)
+	if a.NewerThanWanted = later; err == nil && !later && q.WantDiskSum != 0 && a.Facts.Source.DiskSum != q.WantDiskSum {
+		a.SavedPath, err = h.Hypervisor.SaveDefinition(xml)
 	}
 	return a, err
 }
@@ -58,7 +58,7 @@ func (h Host) Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnsw
 // the running VM are taken from the ledger's definition, unless they were changed in the persistent one too.
 // stored is the persistent definition, if it was read.
 func (h Host) withOwnChanges(ctx context.Context, q peer.ReviseRequest) (xml, stored []byte, err error) {
-	if !q.Own && !q.Replace {
+	if !q.AdoptLocalChanges && !q.Replace {
 		return q.XML, nil, nil
 	}
 	source, err := h.Hypervisor.Source(ctx, q.VM)
@@ -70,7 +70,7 @@ func (h Host) withOwnChanges(ctx context.Context, q peer.ReviseRequest) (xml, st
 	switch {
 	case err != nil:
 		return nil, nil, fmt.Errorf("read the persistent definition: %w", err)
-	case q.Replace, libvirt.DiskSum(own) == q.Want:
+	case q.Replace, libvirt.DiskSum(own) == q.WantDiskSum:
 		return stored, stored, nil
 	case base.StoredSHA == "", base.StoredSHA == libvirt.DefinitionSHA(stored):
 		// The persistent definition is unchanged, or there is no digest to compare it with. In the latter case it
@@ -125,7 +125,7 @@ func (h Host) withoutMissing(ctx context.Context, xml []byte, q peer.ReviseReque
 			chain, _ := h.chainOf(ctx, o.Layers[0])
 			return chain.Modified != 0 && path.Dir(chain.Path) == path.Dir(file)
 		}
-		if slices.Contains(q.Facts.Source.LiveOnly, haven.StoredDrive{Target: d.Target}) && h.missing(ctx, file) && (q.Home || slices.ContainsFunc(drives, beside)) {
+		if slices.Contains(q.Facts.Source.LiveOnly, haven.StoredDrive{Target: d.Target}) && h.missing(ctx, file) && (q.RanHereLast || slices.ContainsFunc(drives, beside)) {
 			gone = append(gone, d.Target)
 		}
 	}

@@ -145,7 +145,7 @@ func TestCheckDisks(t *testing.T) {
 			p, h := newPool(t, strings.Fields(tt.before)...)
 			q := p.record(h, tt.disk, tt.disk)
 			p.write(strings.Fields(tt.after)...)
-			err := h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, q.XML, peer.DiskCheck{Unused: q.Facts.Source.Unused, Stored: tt.home}, foreign())
+			err := h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, q.XML, peer.DiskCheck{Unused: q.Facts.Source.Unused, RanFromLocalDefinition: tt.home}, foreign())
 			if tt.newer == "" {
 				p.ok(err)
 				return
@@ -189,9 +189,9 @@ func TestRevise(t *testing.T) {
 	} {
 		p.source = libvirt.Source{}
 		q := p.record(h, tt.live, tt.stored)
-		p.source.Stored, q.Own, q.DropMissing = p.xml(2, tt.own), tt.own != "", tt.drop
+		p.source.Stored, q.AdoptLocalChanges, q.DropMissing = p.xml(2, tt.own), tt.own != "", tt.drop
 		if tt.heartbeat != "" {
-			q.Want = p.sum(tt.heartbeat)
+			q.WantDiskSum = p.sum(tt.heartbeat)
 		}
 		a, err := h.Revise(t.Context(), q)
 		want := p.xml(tt.memory, tt.want)
@@ -201,8 +201,8 @@ func TestRevise(t *testing.T) {
 		if err != nil || string(a.XML) != string(want) || a.Facts.Source.DiskSum != p.sum(tt.want) {
 			t.Errorf("%s: %s, %v; want %s", name, a.XML, err, tt.want)
 		}
-		if unmet := tt.heartbeat != "" && tt.heartbeat != tt.want && tt.own == ""; unmet != (a.Saved != "") {
-			t.Errorf("%s: saved as %q", name, a.Saved)
+		if unmet := tt.heartbeat != "" && tt.heartbeat != tt.want && tt.own == ""; unmet != (a.SavedPath != "") {
+			t.Errorf("%s: saved as %q", name, a.SavedPath)
 		}
 	}
 }
@@ -220,7 +220,7 @@ func TestRevisedNeeds(t *testing.T) {
 		for file := range strings.FieldsSeq(tt.needs) {
 			q.Facts.Needs.Host = append(q.Facts.Needs.Host, haven.Need{Kind: haven.NeedDisk, Name: p.dir + "/" + file, Value: "recorded"})
 		}
-		q.Want = p.sum(tt.now)
+		q.WantDiskSum = p.sum(tt.now)
 		a, err := h.Revise(t.Context(), q)
 		var got []string
 		for _, n := range a.Facts.Needs.Host {
@@ -236,7 +236,7 @@ func TestRevisedNeeds(t *testing.T) {
 func TestLiveDiskSurvivesAFailureRightAfterARestart(t *testing.T) {
 	p, h := newPool(t, "a.img", "b.img")
 	p.source.Stored = p.xml(1, "a.img")
-	q := peer.ReviseRequest{VM: vmID, Own: true, XML: libvirt.WithPersistent(p.xml(1, "a.img b.img"), p.source.Stored)}
+	q := peer.ReviseRequest{VM: vmID, AdoptLocalChanges: true, XML: libvirt.WithPersistent(p.xml(1, "a.img b.img"), p.source.Stored)}
 	q.Facts.Source = haven.DefinitionSource{DiskSum: p.sum("a.img b.img"), StoredSHA: libvirt.DefinitionSHA(q.XML)}
 	if a, err := h.Revise(t.Context(), q); err != nil || string(a.XML) != string(q.XML) {
 		t.Errorf("the revised definition is %s, %v", a.XML, err)

@@ -94,7 +94,7 @@ func (h Host) unexplainedImages(ctx context.Context, xml []byte, unused []haven.
 		named := n.Format == "" && !n.backing && bytes.Contains(xml, []byte(n.Path)) // such as its UEFI variables
 		return named || slices.Contains(unused, n.version()) || slices.Contains(unused, haven.ImageVersion{Path: n.Path})
 	})
-	return h.withoutForeign(ctx, xml, found, lookUp)
+	return h.withoutOtherVMsDisks(ctx, xml, found, lookUp)
 }
 
 // CheckDisks returns an error that wraps [vmrestart.ErrSuperseded] if the storage suggests that the VM
@@ -104,7 +104,7 @@ func (h Host) CheckDisks(ctx context.Context, o haven.Order, xml []byte, check p
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(found, func(n newerImage) bool { return n.backing }) && check.Stored && h.hasPersistentDisks(ctx, o.VM, diskSum(xml)) {
+	if slices.ContainsFunc(found, func(n newerImage) bool { return n.backing }) && check.RanFromLocalDefinition && h.hasPersistentDisks(ctx, o.VM, diskSum(xml)) {
 		// Ignore newer backing files. A finished block commit would have changed this host's persistent definition,
 		// and after an interrupted commit the overlay is still valid.
 		found = slices.DeleteFunc(found, func(n newerImage) bool { return n.backing })

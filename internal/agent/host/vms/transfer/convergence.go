@@ -10,14 +10,14 @@ import (
 var ErrNotConverging = errors.New("the guest changes its memory faster than the network copies it")
 
 // At fullThrottle percent, QEMU has nearly stopped the guest's CPUs. The migration is then given up once it has
-// exceeded both lastCopies and lastChance.
+// exceeded both maxCopiesAtFullThrottle and minTimeAtFullThrottle.
 const (
 	fullThrottle = 99
-	// lastCopies is how much may still be sent, as a multiple of the remaining memory. It is enough for a migration
+	// maxCopiesAtFullThrottle is how much may still be sent, as a multiple of the remaining memory. It is enough for a migration
 	// in which each pass is a quarter smaller than the one before.
-	lastCopies = 4
-	// lastChance is the least time allowed at full throttle, so that a short burst of writes can end.
-	lastChance = 10 * time.Second
+	maxCopiesAtFullThrottle = 4
+	// minTimeAtFullThrottle is the least time allowed at full throttle, so that a short burst of writes can end.
+	minTimeAtFullThrottle = 10 * time.Second
 )
 
 // Convergence decides from a migration's progress whether it will ever finish. QEMU throttles the guest more and
@@ -41,7 +41,7 @@ func (c *Convergence) Observe(p Progress, now time.Time) error {
 		c.since, c.sentBefore = now, p.Sent
 	}
 	c.largest = max(c.largest, p.Remaining)
-	if now.Sub(c.since) < lastChance || p.Sent <= c.sentBefore+lastCopies*c.largest {
+	if now.Sub(c.since) < minTimeAtFullThrottle || p.Sent <= c.sentBefore+maxCopiesAtFullThrottle*c.largest {
 		return nil
 	}
 	return c.Err()

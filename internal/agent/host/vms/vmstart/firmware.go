@@ -18,7 +18,7 @@ func (s *start) placeFirmware(ctx context.Context) error {
 		return fmt.Errorf("locate UEFI variables and TPM state: %w", err)
 	}
 	here := firmware.Location{NVRAM: nvram, TPMDir: tpmDir}
-	keepLocal := s.details.Home && !s.details.Restored
+	keepLocal := s.details.RanHereLast && !s.details.Restored
 	state, why := s.openCopy(here)
 	if why == nil && !s.details.Outdated {
 		if why = s.Firmware.Restore(ctx, state, keepLocal); why == nil {
@@ -53,5 +53,5 @@ func (s *start) openCopy(here firmware.Location) (firmware.State, error) {
 	if err != nil {
 		return state, err
 	}
-	return state, state.Fits(here, s.xml)
+	return state, state.CheckPathsMatch(here, s.xml)
 }

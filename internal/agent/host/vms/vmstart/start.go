@@ -87,7 +87,7 @@ func (s *start) Prepare(ctx context.Context) error {
 		s.Log.Warn("cannot prepare the storage pools of a VM", "vm", s.order.Name, "error", err)
 	}
 	check := s.checkNeeds
-	if !s.details.Listed {
+	if !s.details.NeedsListed {
 		check = s.checkUnlisted
 	}
 	disks, err := check(ctx)
@@ -129,7 +129,7 @@ func (s *start) checkNeeds(ctx context.Context) (disks []string, err error) {
 		return nil, fmt.Errorf("read definition: %w", err)
 	}
 	data := slices.DeleteFunc(slices.Clone(s.details.Needs), func(n haven.Need) bool { return !n.HoldsData() })
-	for i, check := range s.Needs.Check(ctx, data, s.details.Home) {
+	for i, check := range s.Needs.Check(ctx, data, s.details.RanHereLast) {
 		switch need := data[i]; {
 		case check.Met == haven.Yes && need.Kind == haven.NeedDisk && slices.Contains(defined, need.Name):
 			disks = append(disks, need.Name)
@@ -138,7 +138,7 @@ func (s *start) checkNeeds(ctx context.Context) (disks []string, err error) {
 			s.adapt.EmptyDrives = append(s.adapt.EmptyDrives, need.Name)
 		case s.details.AcceptDisks && check.Met == haven.No && s.notLocal(ctx, need):
 			s.notes = append(s.notes, fmt.Sprintf("started although %s has changed, as an operator allowed", need.Name))
-		case s.details.Home && check.Met == haven.No && !s.details.AcceptDisks && !check.Unmounted:
+		case s.details.RanHereLast && check.Met == haven.No && !s.details.AcceptDisks && !check.Unmounted:
 			return nil, fmt.Errorf("%s, or if the VM no longer uses it: haven vm retry %s --accept-changed-disks", check, plain.ShellQuote(s.order.Name))
 		default:
 			return nil, errors.New(check.String())
@@ -168,7 +168,7 @@ func (s *start) checkUnlisted(ctx context.Context) ([]string, error) {
 		return nil, fmt.Errorf("read definition: %w", err)
 	}
 	for _, disk := range disks {
-		if s.details.Home || s.declaredShared(disk) {
+		if s.details.RanHereLast || s.declaredShared(disk) {
 			continue
 		}
 		id, err := s.Files.Identify(ctx, disk)

@@ -122,7 +122,7 @@ func TestWhichFirmwareStateIsUsed(t *testing.T) {
 	for _, tt := range tests {
 		m := &machine{tpmDir: filepath.Join(t.TempDir(), "swtpm", vm, "tpm2")}
 		keys := firmware.Keys{bytes.Repeat([]byte("a"), 32)}
-		d := peer.StartDetails{Listed: true, HasFirmware: true, Home: tt.home, AcceptLoss: tt.accept, Outdated: tt.copy == none || tt.copy == outdated}
+		d := peer.StartDetails{NeedsListed: true, HasFirmware: true, RanHereLast: tt.home, AcceptLoss: tt.accept, Outdated: tt.copy == none || tt.copy == outdated}
 		if m.setTPM(t, "copy"); tt.copy != none {
 			state, err := new(firmware.Store).Capture(t.Context(), firmware.Location{TPMDir: m.tpmDir})
 			if err != nil {
@@ -160,7 +160,7 @@ func TestDataNeedsAreCheckedBeforeTheStart(t *testing.T) {
 		{haven.Unknown, haven.Yes, "/srv/disk is wrong", ""},
 	} {
 		m := &machine{disks: []string{"/srv/disk", "/iso"}, checks: map[string]haven.Tri{"/srv/disk": tt.disk, "/iso": tt.iso}}
-		refusal, _ := run(t, m.starter(peer.StartDetails{Listed: true, Needs: needs}, nil))
+		refusal, _ := run(t, m.starter(peer.StartDetails{NeedsListed: true, Needs: needs}, nil))
 		if refusal != tt.refusal || strings.Join(m.empty, ",") != tt.empty || refusal == "" && strings.Join(m.probed, ",") != "/srv/disk" {
 			t.Errorf("%+v: refusal %q, empty drives %v, probed %v", tt, refusal, m.empty, m.probed)
 		}
@@ -179,7 +179,7 @@ func TestUnlistedLocalDiskIsUsedOnlyAtHome(t *testing.T) {
 	if refusal, _ := run(t, m.starter(peer.StartDetails{}, nil, dir)); refusal != "" || len(m.probed) > 0 {
 		t.Errorf("declared shared: %q, probed %v", refusal, m.probed)
 	}
-	if refusal, _ := run(t, m.starter(peer.StartDetails{Home: true}, nil)); refusal != "" {
+	if refusal, _ := run(t, m.starter(peer.StartDetails{RanHereLast: true}, nil)); refusal != "" {
 		t.Errorf("at home: %q", refusal)
 	}
 }
@@ -191,7 +191,7 @@ func TestChangedDisksNeedAnOperatorAndSharedStorage(t *testing.T) {
 	}
 	for disk, starts := range map[string]bool{local: false, local + "-merged-and-deleted": true} {
 		m := &machine{checks: map[string]haven.Tri{disk: haven.No}}
-		refusal, notes := run(t, m.starter(peer.StartDetails{Listed: true, AcceptDisks: true, Needs: []haven.Need{{Kind: haven.NeedDisk, Name: disk}}}, nil))
+		refusal, notes := run(t, m.starter(peer.StartDetails{NeedsListed: true, AcceptDisks: true, Needs: []haven.Need{{Kind: haven.NeedDisk, Name: disk}}}, nil))
 		if (refusal == "") != starts || strings.Contains(notes, disk) != starts || strings.Join(m.pooled, ",") != disk {
 			t.Errorf("%s: refusal %q, notes %q, pools for %v", disk, refusal, notes, m.pooled)
 		}
@@ -209,7 +209,7 @@ func TestMovedFirmwarePathIsRefused(t *testing.T) {
 	}
 	m.tpmDir += "-moved"
 	m.xml = []byte("<source path='" + m.tpmDir + "'/>")
-	if refusal, _ := run(t, m.starter(peer.StartDetails{Listed: true, HasFirmware: true, Firmware: sealed.Data}, keys)); !strings.Contains(refusal, "now names "+m.tpmDir) {
+	if refusal, _ := run(t, m.starter(peer.StartDetails{NeedsListed: true, HasFirmware: true, Firmware: sealed.Data}, keys)); !strings.Contains(refusal, "now names "+m.tpmDir) {
 		t.Errorf("refusal %q", refusal)
 	}
 }
@@ -224,7 +224,7 @@ func TestRestoredFirmwareReplacesTheLastHostsFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.setTPM(t, "blank")
-	d := peer.StartDetails{Listed: true, HasFirmware: true, Home: true, Restored: true, Firmware: sealed.Data}
+	d := peer.StartDetails{NeedsListed: true, HasFirmware: true, RanHereLast: true, Restored: true, Firmware: sealed.Data}
 	if refusal, _ := run(t, m.starter(d, nil)); refusal == "" {
 		t.Error("without the key, it started with the host's own files")
 	}

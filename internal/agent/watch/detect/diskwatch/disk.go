@@ -76,7 +76,7 @@ func (r *Reading) whyUnusable() string {
 }
 
 // Problem returns why a result can show neither activity nor idleness, or "".
-func (f *Found) Problem() string {
+func (f *StatResult) Problem() string {
 	if f.Err != nil {
 		return f.Err.Error()
 	}

@@ -23,7 +23,7 @@ type queue struct {
 // Identify returns the identity of a file, directory or block device; see package fileid.
 // Errors match fs.ErrNotExist and fs.ErrPermission where these are the cause.
 func (r *Reader) Identify(ctx context.Context, path string) (id string, err error) {
-	err = r.inTurn(ctx, path, func(ctx context.Context, child *storagebeat.Child) error {
+	err = r.runQueued(ctx, path, func(ctx context.Context, child *storagebeat.Child) error {
 		id, err = child.Identify(ctx, path)
 		return err
 	})
@@ -32,19 +32,19 @@ func (r *Reader) Identify(ctx context.Context, path string) (id string, err erro
 
 // ReadImageChain examines a disk image; see package imagechain. Its errors are like those of Identify.
 func (r *Reader) ReadImageChain(ctx context.Context, path, format string) (chain storagebeat.ImageChain, err error) {
-	err = r.inTurn(ctx, path, func(ctx context.Context, child *storagebeat.Child) error {
+	err = r.runQueued(ctx, path, func(ctx context.Context, child *storagebeat.Child) error {
 		chain, err = child.ReadImageChain(ctx, path, format)
 		return err
 	})
 	return chain, err
 }
 
-// inTurn runs an operation in the child process (lane) that serves the directory of path.
+// runQueued runs an operation in the child process (lane) that serves the directory of path.
 //
 // Concurrent callers wait for their turn until ctx ends. When an operation times out, the callers queued
 // behind it fail with the same error, because each would otherwise hang just as long. A caller whose context
 // has an extended timeout (see package patience) still makes its own attempt.
-func (r *Reader) inTurn(ctx context.Context, path string, op func(context.Context, *storagebeat.Child) error) error {
+func (r *Reader) runQueued(ctx context.Context, path string, op func(context.Context, *storagebeat.Child) error) error {
 	lane := r.lane(filepath.Dir(path))
 	q, arrived := &r.queues[lane], time.Now()
 	select {

@@ -92,7 +92,7 @@ func follow(t *testing.T, r *Reader, cfg Config, path string, enough func(time.D
 			if f.Err != nil {
 				got.Err = f.Err.Error()
 			}
-			tr.Read(got)
+			tr.Record(got)
 		}
 		now := time.Since(begun)
 		if enough(now, tr.Evaluate(now)) {

@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Found is the result of one stat.
-type Found struct {
+// StatResult is the result of one stat.
+type StatResult struct {
 	Path           string
 	Started, Ended time.Time
 	Attr           blockio.Attr
@@ -53,10 +53,10 @@ func NewReader(command []string, timeout func() time.Duration) (*Reader, error) 
 
 // Stat returns the attributes of each path, in order. The files of one directory are read sequentially. It returns
 // early if ctx ends.
-func (r *Reader) Stat(ctx context.Context, paths []string) []Found {
-	found := make([]Found, len(paths))
-	r.each(ctx, paths, func(ctx context.Context, i int, child *storagebeat.Child, hung error) error {
-		f := Found{Path: paths[i], Started: time.Now(), Err: hung}
+func (r *Reader) Stat(ctx context.Context, paths []string) []StatResult {
+	found := make([]StatResult, len(paths))
+	r.forEachPath(ctx, paths, func(ctx context.Context, i int, child *storagebeat.Child, hung error) error {
+		f := StatResult{Path: paths[i], Started: time.Now(), Err: hung}
 		if hung == nil {
 			f.Attr, f.Err = child.Stat(ctx, paths[i])
 		}
@@ -71,7 +71,7 @@ func (r *Reader) Stat(ctx context.Context, paths []string) []Found {
 // order. fs.ErrNotExist comes from the storage itself; fs.ErrPermission may apply only to root.
 func (r *Reader) Read(ctx context.Context, paths []string) []error {
 	errs := make([]error, len(paths))
-	r.each(ctx, paths, func(ctx context.Context, i int, child *storagebeat.Child, hung error) error {
+	r.forEachPath(ctx, paths, func(ctx context.Context, i int, child *storagebeat.Child, hung error) error {
 		if errs[i] = hung; hung == nil {
 			_, errs[i] = child.ReadProbe(ctx, paths[i])
 		}
@@ -80,9 +80,9 @@ func (r *Reader) Read(ctx context.Context, paths []string) []error {
 	return errs
 }
 
-// each processes all files, several lanes at once. After a timeout, the remaining files of that lane get
+// forEachPath processes all files, several lanes at once. After a timeout, the remaining files of that lane get
 // the same error, because each would wait as long again.
-func (r *Reader) each(ctx context.Context, paths []string, look func(ctx context.Context, i int, child *storagebeat.Child, hung error) error) {
+func (r *Reader) forEachPath(ctx context.Context, paths []string, look func(ctx context.Context, i int, child *storagebeat.Child, hung error) error) {
 	var work [lanes][]int
 	for i, p := range paths {
 		lane := r.lane(filepath.Dir(p))

@@ -69,7 +69,7 @@ func TestReader(t *testing.T) {
 	if started > lanes || len(found) != len(paths) {
 		t.Errorf("%d processes for %d answers", started, len(found))
 	}
-	if again := r.Stat(t.Context(), paths); !slices.EqualFunc(again, found, func(a, b Found) bool { return a.Attr == b.Attr }) {
+	if again := r.Stat(t.Context(), paths); !slices.EqualFunc(again, found, func(a, b StatResult) bool { return a.Attr == b.Attr }) {
 		t.Error("nothing was written, and the answers differ")
 	}
 	for i, err := range r.Read(t.Context(), paths) {

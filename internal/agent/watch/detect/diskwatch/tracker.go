@@ -28,22 +28,22 @@ type Tracker struct {
 	cfg     Config
 	disks   []Disk
 	partial bool
-	files   map[string]*file
+	files   map[string]*fileHistory
 }
 
-// file is the reading history of one path.
-type file struct {
-	tried     time.Duration // end of the last reading, usable or not; valid if attempted is set
-	attempted bool
-	err       string // why the last reading was unusable
+// fileHistory is the reading history of one path.
+type fileHistory struct {
+	lastAttemptAt time.Duration // end of the last reading, usable or not; valid if attempted is set
+	attempted     bool
+	err           string // why the last reading was unusable
 
 	seen           bool // there was a usable reading; the next three fields describe the latest
 	attr           blockio.Attr
 	started, ended time.Duration
-	// same counts the consecutive readings that found the file unchanged since a baseline reading. from is when
+	// unchangedReadings counts the consecutive readings that found the file unchanged since a baseline reading. from is when
 	// that baseline reading ended.
-	same int
-	from time.Duration
+	unchangedReadings int
+	unchangedSince    time.Duration
 
 	changed     bool
 	changedAt   time.Duration // end of the reading that last found a change
@@ -51,19 +51,19 @@ type file struct {
 }
 
 // NewTracker makes a Tracker without disks.
-func NewTracker(cfg Config) *Tracker { return &Tracker{cfg: cfg, files: map[string]*file{}} }
+func NewTracker(cfg Config) *Tracker { return &Tracker{cfg: cfg, files: map[string]*fileHistory{}} }
 
 // Watch sets the disks to track, keeping the history of those already tracked. partial means that the host has
 // more disks than are listed.
 func (t *Tracker) Watch(disks []Disk, partial bool) {
 	t.disks, t.partial = disks, partial
-	files := make(map[string]*file, len(disks))
+	files := make(map[string]*fileHistory, len(disks))
 	for _, d := range disks {
 		if d.Path == "" || files[d.Path] != nil {
 			continue
 		}
 		if files[d.Path] = t.files[d.Path]; files[d.Path] == nil {
-			files[d.Path] = &file{}
+			files[d.Path] = &fileHistory{}
 		}
 	}
 	t.files = files
@@ -82,13 +82,13 @@ func (t *Tracker) Paths() []string {
 	return paths
 }
 
-// Read records a reading. It drops a reading that began before the previous one ended.
-func (t *Tracker) Read(r Reading) {
+// Record records a reading. It drops a reading that began before the previous one ended.
+func (t *Tracker) Record(r Reading) {
 	f := t.files[r.Path]
-	if f == nil || r.Ended < r.Started || f.attempted && r.Started < f.tried {
+	if f == nil || r.Ended < r.Started || f.attempted && r.Started < f.lastAttemptAt {
 		return
 	}
-	f.tried, f.attempted = r.Ended, true
+	f.lastAttemptAt, f.attempted = r.Ended, true
 	whole := f.err == ""
 	if f.err = r.whyUnusable(); f.err != "" {
 		return
@@ -96,12 +96,12 @@ func (t *Tracker) Read(r Reading) {
 	related := f.seen && f.attr.SameFile(r.Attr) && r.Started-f.ended <= t.cfg.Gap
 	switch {
 	case related && f.attr == r.Attr && whole:
-		f.same++
+		f.unchangedReadings++
 	case related && f.attr != r.Attr:
 		f.changed, f.changedAt, f.changedFrom = true, r.Ended, f.ended
 		fallthrough
 	default:
-		f.same, f.from = 0, r.Ended
+		f.unchangedReadings, f.unchangedSince = 0, r.Ended
 	}
 	f.seen, f.attr, f.started, f.ended = true, r.Attr, r.Started, r.Ended
 }
@@ -120,28 +120,28 @@ type Observation struct {
 	Active haven.Tri
 	// At is when the latest reading ended. If Active is No, it is the oldest of the disks' latest readings.
 	At time.Duration
-	// Quiet is the time from the last change to At, if Active is Yes.
-	Quiet time.Duration
-	// Span is how long all disks have been unchanged, if Active is No.
-	Span time.Duration
-	// Seen is the number of files whose last reading was usable.
-	Seen int
+	// SinceLastChange is the time from the last change to At, if Active is Yes.
+	SinceLastChange time.Duration
+	// UnchangedFor is how long all disks have been unchanged, if Active is No.
+	UnchangedFor time.Duration
+	// UsableFiles is the number of files whose last reading was usable.
+	UsableFiles int
 	// Why explains the result in one line.
 	Why string
 }
 
 // Evaluate evaluates the readings at an instant.
 func (t *Tracker) Evaluate(now time.Duration) Observation {
-	var last, changed *file
+	var last, changed *fileHistory
 	seen := 0
 	for _, f := range t.files {
-		if !f.attempted || f.tried > now {
+		if !f.attempted || f.lastAttemptAt > now {
 			continue
 		}
 		if f.err == "" {
 			seen++
 		}
-		if last == nil || f.tried > last.tried {
+		if last == nil || f.lastAttemptAt > last.lastAttemptAt {
 			last = f
 		}
 		if t.active(f, now) && (changed == nil || f.changedAt > changed.changedAt) {
@@ -149,37 +149,37 @@ func (t *Tracker) Evaluate(now time.Duration) Observation {
 		}
 	}
 	if changed != nil {
-		return t.sawChange(last.tried, seen, changed)
+		return t.sawChange(last.lastAttemptAt, seen, changed)
 	}
-	s := Observation{At: now, Seen: seen}
+	s := Observation{At: now, UsableFiles: seen}
 	if last != nil {
-		s.At = last.tried
+		s.At = last.lastAttemptAt
 	}
 	if s.Why = t.whyNotIdle(now); s.Why != "" {
 		return s
 	}
 	// There is at least one disk besides backing files, and all of those are idle.
-	s.Active, s.At, s.Span = haven.No, now, now
+	s.Active, s.At, s.UnchangedFor = haven.No, now, now
 	files := 0
 	for _, d := range t.disks {
 		if d.Layer {
 			continue
 		}
 		f := t.files[d.Path]
-		s.At, s.Span = min(s.At, f.tried), min(s.Span, f.started-f.from)
+		s.At, s.UnchangedFor = min(s.At, f.lastAttemptAt), min(s.UnchangedFor, f.started-f.unchangedSince)
 		files++
 	}
-	s.Why = plain.Count(files, "disk") + " unchanged for " + plain.Duration(s.Span)
+	s.Why = plain.Count(files, "disk") + " unchanged for " + plain.Duration(s.UnchangedFor)
 	return s
 }
 
 // active reports whether a change was found recently.
-func (t *Tracker) active(f *file, now time.Duration) bool {
+func (t *Tracker) active(f *fileHistory, now time.Duration) bool {
 	return f.changed && now-f.changedAt < t.cfg.Idle
 }
 
-func (t *Tracker) sawChange(at time.Duration, seen int, f *file) Observation {
-	s := Observation{Active: haven.Yes, At: at, Quiet: at - f.changedAt, Seen: seen}
+func (t *Tracker) sawChange(at time.Duration, seen int, f *fileHistory) Observation {
+	s := Observation{Active: haven.Yes, At: at, SinceLastChange: at - f.changedAt, UsableFiles: seen}
 	for _, d := range t.disks {
 		if t.files[d.Path] == f {
 			s.Why = fmt.Sprintf("%s wrote to %s", d.VM, d.Path)
@@ -205,10 +205,10 @@ func (t *Tracker) whyNotIdle(now time.Duration) string {
 			return fmt.Sprintf("%s of VM %s: %s", name, d.VM, why)
 		}
 		switch f := t.files[d.Path]; {
-		case f.started-f.from < t.cfg.Idle:
-			return fmt.Sprintf("too early to tell (unchanged for %s of %s)", plain.Duration(f.started-f.from), plain.Duration(t.cfg.Idle))
-		case f.same < t.cfg.Repeats:
-			return fmt.Sprintf("too early to tell (unchanged in %d of %d readings)", f.same, t.cfg.Repeats)
+		case f.started-f.unchangedSince < t.cfg.Idle:
+			return fmt.Sprintf("too early to tell (unchanged for %s of %s)", plain.Duration(f.started-f.unchangedSince), plain.Duration(t.cfg.Idle))
+		case f.unchangedReadings < t.cfg.Repeats:
+			return fmt.Sprintf("too early to tell (unchanged in %d of %d readings)", f.unchangedReadings, t.cfg.Repeats)
 		}
 	}
 	switch {
@@ -229,7 +229,7 @@ func (t *Tracker) diskProblem(d Disk, now time.Duration) string {
 		return "not read yet"
 	case f.err != "":
 		return f.err
-	case f.tried > now || now-f.ended > t.cfg.Gap:
+	case f.lastAttemptAt > now || now-f.ended > t.cfg.Gap:
 		return "not read recently"
 	}
 	return ""

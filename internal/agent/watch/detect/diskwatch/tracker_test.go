@@ -42,7 +42,7 @@ func (w *watched) write(path string) {
 
 func (w *watched) read() {
 	for _, p := range w.Paths() {
-		w.Read(Reading{Path: p, Started: w.now, Ended: w.now + 10*time.Millisecond, Attr: w.attrs[p], Err: w.errs[p]})
+		w.Record(Reading{Path: p, Started: w.now, Ended: w.now + 10*time.Millisecond, Attr: w.attrs[p], Err: w.errs[p]})
 	}
 }
 
@@ -129,7 +129,7 @@ func TestTracker(t *testing.T) {
 			w.run(40 * time.Second)
 			old := w.attrs[a.Path]
 			old.MTime--
-			w.Read(Reading{Path: a.Path, Started: w.now - 5*time.Second, Ended: w.now + time.Millisecond, Attr: old})
+			w.Record(Reading{Path: a.Path, Started: w.now - 5*time.Second, Ended: w.now + time.Millisecond, Attr: old})
 		}, want: haven.No},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -150,12 +150,12 @@ func TestObservationTimes(t *testing.T) {
 	w.run(5 * time.Second)
 	w.write(a.Path)
 	w.run(10 * time.Second)
-	if s := w.look(); s.At != 15010*time.Millisecond || s.Quiet != 9*time.Second {
+	if s := w.look(); s.At != 15010*time.Millisecond || s.SinceLastChange != 9*time.Second {
 		t.Errorf("active: got %+v, want a change 9s before 15.01s", s)
 	}
 	w.run(40 * time.Second)
-	w.Read(Reading{Path: b.Path, Started: w.now + 2*time.Second, Ended: w.now + 3*time.Second, Attr: w.attrs[b.Path]})
-	if s := w.Evaluate(w.now + 3*time.Second); s.Active != haven.No || s.At != 55010*time.Millisecond || s.Span != 48990*time.Millisecond {
+	w.Record(Reading{Path: b.Path, Started: w.now + 2*time.Second, Ended: w.now + 3*time.Second, Attr: w.attrs[b.Path]})
+	if s := w.Evaluate(w.now + 3*time.Second); s.Active != haven.No || s.At != 55010*time.Millisecond || s.UnchangedFor != 48990*time.Millisecond {
 		t.Errorf("idle: got %+v, want at 55.01s for 48.99s", s)
 	}
 	if s := w.Evaluate(w.now - 10*time.Second); s.Active == haven.No {

@@ -160,7 +160,7 @@ func TestTwin(t *testing.T) {
 						r.Started, r.Ended = r.Ended, r.Started
 					}
 				}
-				tr.Read(r)
+				tr.Record(r)
 				tw.read(r)
 			}
 			at := now + time.Duration(rapid.IntRange(-1000, 4000).Draw(t, "look"))*time.Millisecond
@@ -172,7 +172,7 @@ func TestTwin(t *testing.T) {
 			if sight.Active == haven.No {
 				provedIdle(t, s, tw, sight, cfg)
 			}
-			if sight.Active == haven.Yes && (sight.Quiet < 0 || sight.At > at) {
+			if sight.Active == haven.Yes && (sight.SinceLastChange < 0 || sight.At > at) {
 				t.Fatalf("dates of %+v", sight)
 			}
 		}
@@ -182,8 +182,8 @@ func TestTwin(t *testing.T) {
 // provedIdle holds a conclusion of idle against what really happened.
 func provedIdle(t *rapid.T, s *shop, tw *twin, sight Observation, cfg Config) {
 	needed := 0
-	if sight.Span < cfg.Idle {
-		t.Fatalf("idle for %s only", sight.Span)
+	if sight.UnchangedFor < cfg.Idle {
+		t.Fatalf("idle for %s only", sight.UnchangedFor)
 	}
 	for _, d := range tw.want {
 		if d.Layer {
@@ -199,7 +199,7 @@ func provedIdle(t *rapid.T, s *shop, tw *twin, sight Observation, cfg Config) {
 			t.Fatalf("idle by %+v, and the last reading of %s is %+v", sight, d.Path, last)
 		}
 		for _, w := range s.writes[d.Path] {
-			if w > last.Ended-sight.Span && w <= last.Started {
+			if w > last.Ended-sight.UnchangedFor && w <= last.Started {
 				t.Fatalf("idle by %+v, and %s was written at %s; last reading %+v", sight, d.Path, w, last)
 			}
 		}

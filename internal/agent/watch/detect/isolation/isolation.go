@@ -22,8 +22,8 @@ type State string
 const (
 	// Connected means that this agent reaches other hosts, or has a majority without them.
 	Connected State = "connected"
-	// Alone means that no other host is reachable, and the cause is not known yet.
-	Alone State = "alone"
+	// Undetermined means that no other host is reachable, and the cause is not known yet.
+	Undetermined State = "alone"
 	// Partitioned means that no other host is reachable but an isolation address answers, so this host's own network
 	// works.
 	Partitioned State = "partitioned"
@@ -39,13 +39,13 @@ const DefaultWindow = 3 * time.Second
 type Input struct {
 	// Majority reports whether this agent reaches more than half of the hosts.
 	Majority haven.Tri
-	// Gossip is set if gossip lists another configured host as alive. Direct is set after recent direct contact: the
+	// GossipContact is set if gossip lists another configured host as alive. DirectContact is set after recent direct contact: the
 	// master accepted a report, a host sent one, or a probe was answered.
-	Gossip, Direct bool
+	GossipContact, DirectContact bool
 	// Addresses are the isolation addresses, such as gateways, without duplicates. Unusable is why they cannot be
 	// pinged, or empty.
-	Addresses []string
-	Unusable  string
+	Addresses     []string
+	WhyCannotPing string
 	// Pings are those that completed since the last step.
 	Pings []Ping
 }
@@ -63,8 +63,8 @@ type Output struct {
 	State State
 	Since time.Time // of this state
 	Why   string
-	// Ask means that the isolation addresses should be pinged now.
-	Ask bool
+	// ShouldPing means that the isolation addresses should be pinged now.
+	ShouldPing bool
 }
 
 // Machine tracks the ping results since direct contact was lost. The zero value is ready for use. It is not safe
@@ -92,7 +92,7 @@ func (m *Machine) Step(now time.Time, in Input) Output {
 		m.out.Since = now
 	}
 	m.out.State, m.out.Why = state, why
-	m.out.Ask = !m.lostAt.IsZero() && in.Unusable == "" && len(in.Addresses) > 0
+	m.out.ShouldPing = !m.lostAt.IsZero() && in.WhyCannotPing == "" && len(in.Addresses) > 0
 	return m.out
 }
 
@@ -101,7 +101,7 @@ func (m *Machine) window() time.Duration { return cmp.Or(m.Window, DefaultWindow
 // recordPings records the pings that began after contact was lost. Pinging starts at that moment, so that the
 // window has passed by the time gossip declares all other hosts dead.
 func (m *Machine) recordPings(now time.Time, in Input) {
-	if in.Direct || in.Majority == haven.Yes {
+	if in.DirectContact || in.Majority == haven.Yes {
 		m.lostAt, m.pings = time.Time{}, nil
 		return
 	}
@@ -133,16 +133,16 @@ func (m *Machine) decide(now time.Time, in Input) (State, string) {
 	switch {
 	case in.Majority == haven.Yes:
 		return Connected, "it reaches a majority of the hosts"
-	case in.Direct:
+	case in.DirectContact:
 		return Connected, "it reaches some hosts, but not a majority"
-	case in.Gossip:
+	case in.GossipContact:
 		// Gossip takes some seconds to declare the last host dead.
 		return Connected, "gossip lists some hosts, but not a majority"
-	case (in.Unusable != "" || len(in.Addresses) == 0) && now.Sub(m.lostAt) < m.window():
+	case (in.WhyCannotPing != "" || len(in.Addresses) == 0) && now.Sub(m.lostAt) < m.window():
 		// An agent that has just started needs time to find the other hosts.
-		return Alone, "it has just lost all other hosts, and has no isolation address"
-	case in.Unusable != "":
-		return Isolated, "no other host answers; the isolation addresses cannot be pinged: " + in.Unusable
+		return Undetermined, "it has just lost all other hosts, and has no isolation address"
+	case in.WhyCannotPing != "":
+		return Isolated, "no other host answers; the isolation addresses cannot be pinged: " + in.WhyCannotPing
 	case len(in.Addresses) == 0:
 		return Isolated, "no other host answers; no isolation address is configured"
 	}
@@ -171,7 +171,7 @@ func (m *Machine) evaluatePings(now time.Time, addresses []string) (State, strin
 	case unknown != "":
 		return Isolated, "no other host answers; an isolation address cannot be pinged: " + unknown
 	case open != "" && now.Sub(m.lostAt) < 2*m.window():
-		return Alone, "no other host answers; pinging the isolation addresses"
+		return Undetermined, "no other host answers; pinging the isolation addresses"
 	case open != "":
 		return Isolated, "no other host answers; the ping of isolation address " + open + " hangs"
 	}

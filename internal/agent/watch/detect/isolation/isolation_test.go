@@ -22,8 +22,8 @@ type moment struct {
 func dumb(history []moment, window time.Duration) State {
 	last := history[len(history)-1]
 	now, in := last.at, last.in
-	seen := func(i Input) bool { return i.Direct || i.Majority == haven.Yes }
-	if seen(in) || in.Gossip {
+	seen := func(i Input) bool { return i.DirectContact || i.Majority == haven.Yes }
+	if seen(in) || in.GossipContact {
 		return Connected
 	}
 	doubt := now
@@ -32,9 +32,9 @@ func dumb(history []moment, window time.Duration) State {
 		doubt = history[begin].at
 		begin--
 	}
-	if in.Unusable != "" || len(in.Addresses) == 0 {
+	if in.WhyCannotPing != "" || len(in.Addresses) == 0 {
 		if now.Sub(doubt) < window {
-			return Alone
+			return Undetermined
 		}
 		return Isolated
 	}
@@ -78,7 +78,7 @@ func dumb(history []moment, window time.Duration) State {
 	if some || all || now.Sub(doubt) >= 2*window {
 		return Isolated
 	}
-	return Alone
+	return Undetermined
 }
 
 // TestAgainstTheReference (P4, P5): whatever happens in whatever order, the machine
@@ -100,10 +100,10 @@ func TestAgainstTheReference(t *testing.T) {
 			}
 			in := Input{
 				Addresses: addresses, Majority: rapid.SampledFrom([]haven.Tri{haven.No, haven.No, haven.No, haven.No, haven.Yes}).Draw(t, "majority"),
-				Gossip: rapid.IntRange(0, 9).Draw(t, "gossip") == 0, Direct: rapid.IntRange(0, 9).Draw(t, "direct") == 0,
+				GossipContact: rapid.IntRange(0, 9).Draw(t, "gossip") == 0, DirectContact: rapid.IntRange(0, 9).Draw(t, "direct") == 0,
 			}
 			if rapid.IntRange(0, 29).Draw(t, "unusable") == 0 {
-				in.Unusable = "no permission"
+				in.WhyCannotPing = "no permission"
 			}
 			for _, addr := range []string{"gw-1", "gw-2"} {
 				if rapid.Bool().Draw(t, "ping ended") {
@@ -120,16 +120,16 @@ func TestAgainstTheReference(t *testing.T) {
 			if (out.State == before.State) != out.Since.Equal(before.Since) && !before.Since.Equal(now) {
 				t.Fatalf("%s since %s, before %s since %s", out.State, out.Since, before.State, before.Since)
 			}
-			if out.State == Isolated && (in.Direct || in.Gossip || in.Majority == haven.Yes) {
+			if out.State == Isolated && (in.DirectContact || in.GossipContact || in.Majority == haven.Yes) {
 				t.Fatal("isolated, and sees somebody")
 			}
-			if out.Why == "" || out.Ask && (in.Direct || len(in.Addresses) == 0) {
+			if out.Why == "" || out.ShouldPing && (in.DirectContact || len(in.Addresses) == 0) {
 				t.Fatalf("%+v", out)
 			}
 			seen[out.State]++
 		}
 	}, func(lacks property.Lacks) {
-		for _, s := range []State{Connected, Alone, Partitioned, Isolated} {
+		for _, s := range []State{Connected, Undetermined, Partitioned, Isolated} {
 			if seen[s] == 0 {
 				lacks("%s never came out", s)
 			}
@@ -164,23 +164,23 @@ func TestStep(t *testing.T) {
 		steps []step
 		why   string
 	}{
-		{"somebody reports", []step{want(with(no, func(i *Input) { i.Direct = true }), Connected)}, "some hosts"},
-		{"gossip still has others", []step{want(with(no, func(i *Input) { i.Gossip = true }), Connected)}, "gossip"},
+		{"somebody reports", []step{want(with(no, func(i *Input) { i.DirectContact = true }), Connected)}, "some hosts"},
+		{"gossip still has others", []step{want(with(no, func(i *Input) { i.GossipContact = true }), Connected)}, "gossip"},
 		{"the last of three, two proved dead", []step{want(with(silent, func(i *Input) { i.Majority = haven.Yes }), Connected)}, "majority"},
-		{"isolated after the window", []step{want(silent, Alone), want(no, Alone), want(no, Alone), want(no, Isolated)}, "no isolation address answered for 3 s: gw"},
-		{"the gateway answers", []step{want(silent, Alone), want(yes, Partitioned)}, "gw answers"},
-		{"its last answer counts for the window", []step{want(silent, Alone), want(yes, Partitioned), want(no, Partitioned), want(no, Partitioned), want(no, Isolated)}, ""},
-		{"pings that began before the doubt do not count", []step{want(with(no, func(i *Input) { i.Direct = true }), Connected), want(yes, Alone)}, ""},
+		{"isolated after the window", []step{want(silent, Undetermined), want(no, Undetermined), want(no, Undetermined), want(no, Isolated)}, "no isolation address answered for 3 s: gw"},
+		{"the gateway answers", []step{want(silent, Undetermined), want(yes, Partitioned)}, "gw answers"},
+		{"its last answer counts for the window", []step{want(silent, Undetermined), want(yes, Partitioned), want(no, Partitioned), want(no, Partitioned), want(no, Isolated)}, ""},
+		{"pings that began before the doubt do not count", []step{want(with(no, func(i *Input) { i.DirectContact = true }), Connected), want(yes, Undetermined)}, ""},
 		{"gossip's delay was used", []step{
-			want(with(silent, func(i *Input) { i.Gossip = true }), Connected), want(with(no, func(i *Input) { i.Gossip = true }), Connected),
-			want(with(no, func(i *Input) { i.Gossip = true }), Connected), want(no, Isolated),
+			want(with(silent, func(i *Input) { i.GossipContact = true }), Connected), want(with(no, func(i *Input) { i.GossipContact = true }), Connected),
+			want(with(no, func(i *Input) { i.GossipContact = true }), Connected), want(no, Isolated),
 		}, ""},
-		{"no permission: the old rule", lasting(func(i *Input) { i.Unusable = "no permission" }, Alone, Alone, Alone, Isolated), "no permission"},
-		{"no gateway: the old rule", lasting(func(i *Input) { i.Addresses = nil }, Alone, Alone, Alone, Isolated), "no isolation address is configured"},
-		{"one that cannot be asked: the old rule", []step{want(silent, Alone), want(unknown, Isolated)}, "cannot be pinged: gw"},
-		{"pings that never end", []step{want(silent, Alone), want(silent, Alone), want(silent, Alone), want(silent, Alone), want(silent, Alone), want(silent, Alone), want(silent, Isolated)}, "hangs"},
+		{"no permission: the old rule", lasting(func(i *Input) { i.WhyCannotPing = "no permission" }, Undetermined, Undetermined, Undetermined, Isolated), "no permission"},
+		{"no gateway: the old rule", lasting(func(i *Input) { i.Addresses = nil }, Undetermined, Undetermined, Undetermined, Isolated), "no isolation address is configured"},
+		{"one that cannot be asked: the old rule", []step{want(silent, Undetermined), want(unknown, Isolated)}, "cannot be pinged: gw"},
+		{"pings that never end", []step{want(silent, Undetermined), want(silent, Undetermined), want(silent, Undetermined), want(silent, Undetermined), want(silent, Undetermined), want(silent, Undetermined), want(silent, Isolated)}, "hangs"},
 		{"another address answers", []step{
-			want(with(silent, func(i *Input) { i.Addresses = []string{"gw", "gw-2"} }), Alone),
+			want(with(silent, func(i *Input) { i.Addresses = []string{"gw", "gw-2"} }), Undetermined),
 			want(with(no, func(i *Input) {
 				i.Addresses = []string{"gw", "gw-2"}
 				i.Pings = append(i.Pings, Ping{Address: "gw-2", Started: i.Pings[0].Started, Ended: i.Pings[0].Ended, Result: haven.Yes})

@@ -36,8 +36,8 @@ type Input struct {
 	Blind bool
 	// Wait is how long hosts may take to return.
 	Wait time.Duration
-	// Active has the time of the last sign of life of each other host that has given one.
-	Active map[haven.HostID]time.Duration
+	// LastActive has the time of the last sign of life of each other host that has given one.
+	LastActive map[haven.HostID]time.Duration
 }
 
 // Tracker follows the outages of one agent. The zero value is ready for use.
@@ -53,8 +53,8 @@ type loss struct {
 	since         time.Duration
 }
 
-// begins reports true once for each loss, when it has lasted long enough.
-func (l *loss) begins(now time.Duration, lost bool, least time.Duration) bool {
+// becameOutage reports true once for each loss, when it has lasted long enough.
+func (l *loss) becameOutage(now time.Duration, lost bool, least time.Duration) bool {
 	if lost != l.lost {
 		*l = loss{lost: lost, since: now}
 	}
@@ -80,29 +80,29 @@ func (t *Tracker) Step(now time.Duration, in Input) {
 			h.waited += elapsed
 			h.total += elapsed
 		}
-		return h.returned(in.Active[id]) || h.left(in.Wait) <= 0
+		return h.returned(in.LastActive[id]) || h.remainingWait(in.Wait) <= 0
 	})
-	if t.majority.begins(now, in.NoMajority, minLoss) {
-		t.await(t.majority.since, in)
+	if t.majority.becameOutage(now, in.NoMajority, minLoss) {
+		t.startWaiting(t.majority.since, in)
 	}
 	least := minStoreLoss
 	if t.majority.counted {
 		least = minLoss
 	}
-	if t.store.begins(now, in.NoStore, least) {
-		t.await(t.store.since, in)
+	if t.store.becameOutage(now, in.NoStore, least) {
+		t.startWaiting(t.store.since, in)
 	}
 }
 
-// await starts the wait for all hosts that were active when a loss began.
-func (t *Tracker) await(began time.Duration, in Input) {
+// startWaiting starts the wait for all hosts that were active when a loss began.
+func (t *Tracker) startWaiting(began time.Duration, in Input) {
 	if t.late == nil {
 		t.late = map[haven.HostID]*lateHost{}
 	}
 	for _, h := range t.late {
 		h.waited = 0
 	}
-	for id, at := range in.Active {
+	for id, at := range in.LastActive {
 		if began-at <= noticeDelay && in.Wait > 0 {
 			t.late[id] = &lateHost{first: t.now, last: t.now}
 		}
@@ -118,14 +118,14 @@ func (h *lateHost) returned(active time.Duration) bool {
 	return h.last-h.first >= steadyAfter
 }
 
-func (h *lateHost) left(wait time.Duration) time.Duration {
+func (h *lateHost) remainingWait(wait time.Duration) time.Duration {
 	return min(wait-h.waited, maxWaits*wait-h.total)
 }
 
-// Left returns how much of a wait is left for a host, or 0 if it is not awaited.
-func (t *Tracker) Left(host haven.HostID, wait time.Duration) time.Duration {
+// RemainingWait returns how much of a wait is left for a host, or 0 if it is not awaited.
+func (t *Tracker) RemainingWait(host haven.HostID, wait time.Duration) time.Duration {
 	if h := t.late[host]; h != nil {
-		return h.left(wait)
+		return h.remainingWait(wait)
 	}
 	return 0
 }

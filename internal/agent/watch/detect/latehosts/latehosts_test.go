@@ -47,11 +47,11 @@ func TestWaitForLateHost(t *testing.T) {
 					if p.active {
 						active["kvm-2"] = now
 					}
-					p.in.Wait, p.in.Active = wait, active
+					p.in.Wait, p.in.LastActive = wait, active
 					tracker.Step(now, p.in)
 				}
 			}
-			if left := tracker.Left("kvm-2", wait); left != c.left {
+			if left := tracker.RemainingWait("kvm-2", wait); left != c.left {
 				t.Errorf("%s are left, want %s", left, c.left)
 			}
 		})

@@ -15,14 +15,14 @@ import (
 
 // The defaults of Config.
 const (
-	// DefaultPatience is how long a host tries to reach a master before it obeys. It allows several requests of one
+	// DefaultMasterTimeout is how long a host tries to reach a master before it obeys. It allows several requests of one
 	// second each.
-	DefaultPatience = 5 * time.Second
-	// DefaultFresh is the maximum age of a mailbox reading: a few heartbeat intervals.
-	DefaultFresh = 4 * time.Second
-	// DefaultGap is the longest pause between two steps. After a longer one the wait starts again, because a stalled
+	DefaultMasterTimeout = 5 * time.Second
+	// DefaultMaxReadAge is the maximum age of a mailbox reading: a few heartbeat intervals.
+	DefaultMaxReadAge = 4 * time.Second
+	// DefaultMaxStepGap is the longest pause between two steps. After a longer one the wait starts again, because a stalled
 	// process has not been trying to reach a master.
-	DefaultGap = time.Second
+	DefaultMaxStepGap = time.Second
 )
 
 // maxVoid bounds the list of withdrawn or rejected pills.
@@ -32,8 +32,8 @@ const maxVoid = 32
 type Config struct {
 	Boot haven.BootID
 	// Enabled is set if the host obeys pills.
-	Enabled              bool
-	Patience, Fresh, Gap time.Duration
+	Enabled                               bool
+	MasterTimeout, MaxReadAge, MaxStepGap time.Duration
 }
 
 // Mailbox is the content of one mailbox at its latest reading.
@@ -69,19 +69,19 @@ type Answer struct {
 // Input holds the observations for one step.
 type Input struct {
 	Mailboxes []Mailbox
-	// Highest is the newest term that this host knows.
-	Highest haven.Term
-	// Heard is when a master last accepted a report from this host, or zero if none has.
-	Heard   time.Time
-	Answers []Answer // since the last step
-	// Slept is set if the machine was suspended since the last step, which the monotonic clock does not show.
-	Slept bool
+	// HighestTerm is the newest term that this host knows.
+	HighestTerm haven.Term
+	// LastAckAt is when a master last accepted a report from this host, or zero if none has.
+	LastAckAt time.Time
+	Answers   []Answer // since the last step
+	// WasSuspended is set if the machine was suspended since the last step, which the monotonic clock does not show.
+	WasSuspended bool
 }
 
 // Output is the decision of one step.
 type Output struct {
-	// Ask is the pill to ask a master about; nil for none.
-	Ask *storagebeat.Pill
+	// ToConfirm is the pill to ask a master about; nil for none.
+	ToConfirm *storagebeat.Pill
 	// Obey is the pill to obey now, or nil. Why is the reason.
 	Obey *storagebeat.Pill
 	Why  string
@@ -108,28 +108,28 @@ type Machine struct {
 
 // New returns a machine that knows of no pill.
 func New(cfg Config) *Machine {
-	cfg.Patience = cmp.Or(cfg.Patience, DefaultPatience)
-	cfg.Fresh = cmp.Or(cfg.Fresh, DefaultFresh)
-	cfg.Gap = cmp.Or(cfg.Gap, DefaultGap)
+	cfg.MasterTimeout = cmp.Or(cfg.MasterTimeout, DefaultMasterTimeout)
+	cfg.MaxReadAge = cmp.Or(cfg.MaxReadAge, DefaultMaxReadAge)
+	cfg.MaxStepGap = cmp.Or(cfg.MaxStepGap, DefaultMaxStepGap)
 	return &Machine{cfg: cfg}
 }
 
 // Configure changes whether pills are obeyed, and how old a read may be. Void pills stay void.
 func (m *Machine) Configure(enabled bool, fresh time.Duration) {
-	m.cfg.Enabled, m.cfg.Fresh = enabled, fresh
+	m.cfg.Enabled, m.cfg.MaxReadAge = enabled, fresh
 }
 
 // Step evaluates the input. now must not decrease between calls.
 func (m *Machine) Step(now time.Time, in Input) (out Output) {
-	stalled := in.Slept || !m.last.IsZero() && now.Sub(m.last) > m.cfg.Gap
+	stalled := in.WasSuspended || !m.last.IsZero() && now.Sub(m.last) > m.cfg.MaxStepGap
 	m.last = now
 	m.recordVoid(in)
 	var best *storagebeat.Pill
 	for _, l := range in.Mailboxes {
-		if l.Pill.Withdrawn || l.Read.IsZero() || now.Sub(l.Read) > m.cfg.Fresh {
+		if l.Pill.Withdrawn || l.Read.IsZero() || now.Sub(l.Read) > m.cfg.MaxReadAge {
 			continue // A pill in an old reading may have been withdrawn since.
 		}
-		if why := m.ignoreReason(l, in.Highest); why != "" {
+		if why := m.ignoreReason(l, in.HighestTerm); why != "" {
 			out.Ignored = append(out.Ignored, Ignored{l.Store, l.Pill, why})
 			continue
 		}
@@ -150,16 +150,16 @@ func (m *Machine) Step(now time.Time, in Input) (out Output) {
 		m.confirmed = m.confirmed || a.Name == m.name && a.Valid
 	}
 	silent := now.Sub(m.since)
-	if in.Heard.After(m.since) {
-		silent = now.Sub(in.Heard)
+	if in.LastAckAt.After(m.since) {
+		silent = now.Sub(in.LastAckAt)
 	}
 	switch {
 	case m.confirmed:
 		out.Obey, out.Why = best, "the master confirmed it"
-	case silent >= m.cfg.Patience:
+	case silent >= m.cfg.MasterTimeout:
 		out.Obey, out.Why = best, fmt.Sprintf("no master was reached for %s", silent.Round(time.Millisecond))
 	default:
-		out.Ask = best
+		out.ToConfirm = best
 	}
 	return out
 }

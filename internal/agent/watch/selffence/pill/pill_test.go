@@ -49,9 +49,9 @@ func enabled() *Machine { return New(Config{Boot: "b1", Enabled: true}) }
 func TestHostCutOffObeysAfterItsPatience(t *testing.T) {
 	m := enabled()
 	got := run(m, 0, time.Minute, func(now time.Duration) Input {
-		return Input{Mailboxes: []Mailbox{letter(now, nil)}, Highest: term(5)}
+		return Input{Mailboxes: []Mailbox{letter(now, nil)}, HighestTerm: term(5)}
 	})
-	if got != DefaultPatience {
+	if got != DefaultMasterTimeout {
 		t.Fatalf("obeyed after %s", got)
 	}
 }
@@ -71,7 +71,7 @@ func TestPillIsNotObeyed(t *testing.T) {
 			return Input{Mailboxes: []Mailbox{letter(now, func(l *Mailbox) { l.Pill.Boot = "b0" })}}
 		}, "boot b0"},
 		{"of an older term", true, func(now time.Duration) Input {
-			return Input{Mailboxes: []Mailbox{letter(now, nil)}, Highest: term(6)}
+			return Input{Mailboxes: []Mailbox{letter(now, nil)}, HighestTerm: term(6)}
 		}, "from term 1.5, which is older than 1.6"},
 		{"without the seal", true, func(now time.Duration) Input {
 			return Input{Mailboxes: []Mailbox{letter(now, func(l *Mailbox) { l.Sealed = false })}}
@@ -84,7 +84,7 @@ func TestPillIsNotObeyed(t *testing.T) {
 			return in
 		}, "no longer valid"},
 		{"a master takes reports, and cannot be asked", true, func(now time.Duration) Input {
-			return Input{Mailboxes: []Mailbox{letter(now, nil)}, Heard: at(now - 2*time.Second)}
+			return Input{Mailboxes: []Mailbox{letter(now, nil)}, LastAckAt: at(now - 2*time.Second)}
 		}, ""},
 		{"it is taken back in time", true, func(now time.Duration) Input {
 			return Input{Mailboxes: []Mailbox{letter(now, func(l *Mailbox) { l.Pill.Withdrawn = now >= 4*time.Second })}}
@@ -125,8 +125,8 @@ func TestPillIsNotObeyed(t *testing.T) {
 
 func TestMasterSaysYes(t *testing.T) {
 	m := enabled()
-	in := Input{Mailboxes: []Mailbox{letter(0, nil)}, Heard: at(0)}
-	if out := m.Step(at(0), in); out.Ask == nil || out.Obey != nil {
+	in := Input{Mailboxes: []Mailbox{letter(0, nil)}, LastAckAt: at(0)}
+	if out := m.Step(at(0), in); out.ToConfirm == nil || out.Obey != nil {
 		t.Fatalf("%+v", out)
 	}
 	in.Answers = []Answer{{Name: Name{"i1", 2, term(5)}, Valid: true}, {Name: Name{"i2", 1, term(5)}, Valid: true}}
@@ -134,7 +134,7 @@ func TestMasterSaysYes(t *testing.T) {
 		t.Fatalf("an answer about another pill was taken: %+v", out)
 	}
 	in.Answers = []Answer{{Name: Name{"i1", 1, term(5)}, Valid: true}}
-	if out := m.Step(at(2*tick), in); out.Obey == nil || out.Ask != nil {
+	if out := m.Step(at(2*tick), in); out.Obey == nil || out.ToConfirm != nil {
 		t.Fatalf("%+v", out)
 	}
 	in.Answers = nil
@@ -157,7 +157,7 @@ func TestNextAttemptIsAnotherPill(t *testing.T) {
 		"another one":  func(l *Mailbox) { l.Pill.Incident = "i2" },
 	} {
 		l := letter(0, change)
-		if out := m.Step(at(0), Input{Mailboxes: []Mailbox{l}}); out.Ask == nil {
+		if out := m.Step(at(0), Input{Mailboxes: []Mailbox{l}}); out.ToConfirm == nil {
 			t.Errorf("%s: %+v", name, out)
 		}
 	}
@@ -171,7 +171,7 @@ func TestStallIsNoSilence(t *testing.T) {
 	if got := run(m, 0, 4*time.Second, in); got >= 0 {
 		t.Fatalf("obeyed at %s", got)
 	}
-	if got := run(m, time.Minute, 2*time.Minute, in); got != time.Minute+DefaultPatience {
+	if got := run(m, time.Minute, 2*time.Minute, in); got != time.Minute+DefaultMasterTimeout {
 		t.Fatalf("obeyed at %s", got)
 	}
 }
@@ -180,9 +180,9 @@ func TestStallIsNoSilence(t *testing.T) {
 func TestSuspensionIsNoSilence(t *testing.T) {
 	m := enabled()
 	got := run(m, 0, time.Minute, func(now time.Duration) Input {
-		return Input{Mailboxes: []Mailbox{letter(now, nil)}, Slept: now == 4*time.Second}
+		return Input{Mailboxes: []Mailbox{letter(now, nil)}, WasSuspended: now == 4*time.Second}
 	})
-	if want := 4*time.Second + DefaultPatience; got != want {
+	if want := 4*time.Second + DefaultMasterTimeout; got != want {
 		t.Fatalf("obeyed at %s, want %s", got, want)
 	}
 }
@@ -218,12 +218,12 @@ func (w *twin) obeys(now time.Time, in Input) bool {
 		for _, a := range p.in.Answers {
 			said = said || a.Valid && a.Name == nameOf(*best)
 		}
-		if i == len(w.past)-1 || w.past[i+1].now.Sub(p.now) <= w.cfg.Gap && since.Equal(w.past[i+1].now) {
+		if i == len(w.past)-1 || w.past[i+1].now.Sub(p.now) <= w.cfg.MaxStepGap && since.Equal(w.past[i+1].now) {
 			since = p.now
 		}
 	}
-	heard := in.Heard
-	return said || now.Sub(since) >= w.cfg.Patience && now.Sub(heard) >= w.cfg.Patience
+	heard := in.LastAckAt
+	return said || now.Sub(since) >= w.cfg.MasterTimeout && now.Sub(heard) >= w.cfg.MasterTimeout
 }
 
 // chosen says whether a pill was the one to be considered at a moment of the past.
@@ -244,7 +244,7 @@ func (w *twin) chosen(p moment, want storagebeat.Pill, until int) bool {
 
 func (w *twin) good(l Mailbox, now time.Time, in Input) bool {
 	p := l.Pill
-	if p.Withdrawn || !l.Sealed || p.Boot != w.cfg.Boot || p.Term.Older(in.Highest) || l.Read.IsZero() || now.Sub(l.Read) > w.cfg.Fresh {
+	if p.Withdrawn || !l.Sealed || p.Boot != w.cfg.Boot || p.Term.Older(in.HighestTerm) || l.Read.IsZero() || now.Sub(l.Read) > w.cfg.MaxReadAge {
 		return false
 	}
 	for _, m := range w.past {
@@ -267,7 +267,7 @@ func (w *twin) good(l Mailbox, now time.Time, in Input) bool {
 // when the rule says so.
 func TestTwin(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		cfg := Config{Boot: "b1", Enabled: rapid.IntRange(0, 5).Draw(t, "enabled") > 0, Patience: DefaultPatience, Fresh: DefaultFresh, Gap: DefaultGap}
+		cfg := Config{Boot: "b1", Enabled: rapid.IntRange(0, 5).Draw(t, "enabled") > 0, MasterTimeout: DefaultMasterTimeout, MaxReadAge: DefaultMaxReadAge, MaxStepGap: DefaultMaxStepGap}
 		m, w := New(cfg), &twin{cfg: cfg}
 		draw := func(now time.Time) Mailbox {
 			return Mailbox{
@@ -287,7 +287,7 @@ func TestTwin(t *testing.T) {
 			held[0] = letter(0, func(l *Mailbox) { l.Pill.Term = term(6) })
 		}
 		kept := slices.Clone(held)
-		in := Input{Highest: term(4)}
+		in := Input{HighestTerm: term(4)}
 		for i := range rapid.IntRange(25, 50).Draw(t, "steps") {
 			now = now.Add(time.Duration(rapid.SampledFrom([]int{500, 500, 500, 500, 900, 3000}).Draw(t, "passes")) * time.Millisecond)
 			n := rapid.IntRange(0, len(held)-1).Draw(t, "store")
@@ -299,9 +299,9 @@ func TestTwin(t *testing.T) {
 			case 2:
 				held[n] = kept[n] // The store is restored.
 			case 3:
-				in.Heard = now
+				in.LastAckAt = now
 			case 4:
-				in.Highest = term(rapid.Uint64Range(in.Highest.Term, 6).Draw(t, "highest"))
+				in.HighestTerm = term(rapid.Uint64Range(in.HighestTerm.Term, 6).Draw(t, "highest"))
 			case 5:
 				held[n].Pill.Withdrawn = true
 			}
@@ -320,18 +320,18 @@ func TestTwin(t *testing.T) {
 			}
 			if p := out.Obey; p != nil {
 				obeyed++
-				if p.Boot != cfg.Boot || p.Term.Older(in.Highest) || p.Withdrawn {
+				if p.Boot != cfg.Boot || p.Term.Older(in.HighestTerm) || p.Withdrawn {
 					t.Fatalf("step %d: obeys %+v", i, p)
 				}
 			}
-			if out.Obey != nil && out.Ask != nil {
+			if out.Obey != nil && out.ToConfirm != nil {
 				t.Fatal("asks and obeys at once")
 			}
 		}
 		// At the end a pill like no other lies there, and nobody is heard: it is obeyed.
 		in.Mailboxes = []Mailbox{letter(0, func(l *Mailbox) { l.Pill.Incident, l.Pill.Term = "i9", term(6) })}
 		in.Answers = nil
-		for range 1 + DefaultPatience/tick {
+		for range 1 + DefaultMasterTimeout/tick {
 			now = now.Add(tick)
 			in.Mailboxes[0].Read = now
 			out, want := m.Step(now, in), w.obeys(now, in)
