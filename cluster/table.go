@@ -28,7 +28,7 @@ type table struct {
 	members map[haven.HostID]*entry
 	// names caches the sorted keys of members; nil if outdated.
 	names []haven.HostID
-	// live has the trusted members, sorted, and informed those of them that vote or know a master. Both
+	// live has the trusted members, sorted, and votersOrMasterAware those of them that vote or know a master. Both
 	// are updated incrementally: they are read several times a second, and at a cluster's start every host
 	// hears of every other.
 	live, votersOrMasterAware []haven.HostID

@@ -183,7 +183,7 @@ func (n *Node) majorityContact() (time.Time, Leadership) {
 	return n.majorityContactAmong(func(ServerID) bool { return true })
 }
 
-// majorityContactAmong is like confirmed, but counts only the answers of some servers.
+// majorityContactAmong is like majorityContact, but counts only the answers of some servers.
 func (n *Node) majorityContactAmong(counts func(ServerID) bool) (time.Time, Leadership) {
 	now := time.Now()
 	lead := n.Leader()

@@ -33,7 +33,7 @@ type StoreStatus struct {
 type storeView struct {
 	id    ServerID
 	state storevote.State
-	// err is that of the latest operation. worked is when the last one succeeded, or when the first one ended.
+	// err is that of the latest operation. lastSuccess is when the last one succeeded, or when the first one ended.
 	err         error
 	lastSuccess time.Time
 	// outdated is set if the vote works, but its store or key has left the settings.

@@ -44,7 +44,7 @@ type Trust struct {
 	lastHadNoGUID bool // the last reading had none
 
 	verifiedOn    Reading // the last "on" that was read while the host was running
-	hasVerifiedOn bool    // on is valid
+	hasVerifiedOn bool    // verifiedOn is valid
 	unverifiedOn  Reading // an "on" that waits for a sign of life close to it
 
 	boot    haven.BootID // of the last sign of life

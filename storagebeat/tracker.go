@@ -88,7 +88,7 @@ type heartbeatState struct {
 	advancingReason     string        // cached View.Why while it advances, which is read ten times a second
 
 	previousBoot *previousBootRecord
-	// otherBootRun is the superseded writer of another boot that was read last; see resumes.
+	// otherBootRun is the superseded writer of another boot that was read last; see oldBootStillWrites.
 	otherBootRun      processRun
 	otherBootSequence uint64
 }
@@ -349,7 +349,7 @@ func (t *Tracker) hasNoThirdHost(subject haven.HostID) bool {
 func (t *Tracker) hasAtMostOnePeer() bool { return len(t.expected) <= 1 }
 
 // verifiedUntil returns the start of the last reading in which the store was shown to work, by a heartbeat
-// other than subject's (see alone). The subject's silence counts only up to then.
+// other than subject's (see hasNoThirdHost). The subject's silence counts only up to then.
 func (t *Tracker) verifiedUntil(subject haven.HostID) (at time.Time, ok bool) {
 	if t.hasNoThirdHost(subject) {
 		if subject == t.cfg.Self {

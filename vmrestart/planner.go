@@ -404,7 +404,7 @@ func (p *planner) groupMisfitPenalty(v, h int) int {
 	return 0
 }
 
-// reserve reserves room for a VM on a host. take undoes it.
+// reserve reserves room for a VM on a host. unreserve undoes it.
 func (p *planner) reserve(v, h int) {
 	p.adjustCounts(v, h, 1)
 	mib, _ := p.demand(v, h)

@@ -47,7 +47,7 @@ type balanceSearch struct {
 
 	best            *trial
 	minProblemCount int64 // no trial can have a lower count
-	// droppedTrials means that this pass dropped trials, and partial that some moves were not tried.
+	// droppedTrials means that this pass dropped trials, and skippedMoves that some moves were not tried.
 	droppedTrials, skippedMoves bool
 }
 

@@ -130,7 +130,7 @@ func (c watchedConn) Read(p []byte) (int, error) {
 }
 
 // interruptOnCancel interrupts reads on conn when ctx ends. The returned function undoes the
-// binding: once it has returned, bind no longer changes the read deadline.
+// binding: once it has returned, interruptOnCancel no longer changes the read deadline.
 func interruptOnCancel(ctx context.Context, conn net.Conn) func() {
 	done := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {

@@ -87,7 +87,7 @@ type Keeper struct {
 	holding holding
 	timer   timerCheck
 
-	// record.Standing has every declaration that the ledger may hold. resolved is set if the master's last
+	// record.Standing has every declaration that the ledger may hold. ledgerAgrees is set if the master's last
 	// answer matched the current one, which was made at declaredAt.
 	declaredAt   time.Duration
 	ledgerAgrees bool

@@ -157,7 +157,7 @@ func findingText(f doctor.Finding) string {
 	return plain.Join(f.Hosts) + ": " + f.Found
 }
 
-// advice prints like hanging, but puts each quoted fencing setting on a line of its own, because it could not be
+// advice prints like printHanging, but puts each quoted fencing setting on a line of its own, because it could not be
 // pasted if it were wrapped.
 func (a *app) advice(prefix, text string) {
 	indent := strings.Repeat(" ", utf8.RuneCountInString(prefix))

@@ -48,7 +48,7 @@ With -o json, each event is one line.`,
 	return cmd
 }
 
-// explainIfError is like explain, but accepts a nil error.
+// explainIfError is like explainError, but accepts a nil error.
 func (s *session) explainIfError(err error) error {
 	if err == nil {
 		return nil

@@ -10,7 +10,7 @@ import (
 // promptAnnotation is the annotation of a flag whose value is prompted for on a terminal. The annotation holds the prompt.
 const promptAnnotation = "haven-ask"
 
-// actWithReasonPrompt is like act, but the command prompts for the reason on a terminal. Without a terminal only a risky
+// actWithReasonPrompt is like addActionFlags, but the command prompts for the reason on a terminal. Without a terminal only a risky
 // command requires --reason, so that suggested commands work as printed.
 func (a *app) actWithReasonPrompt(cmd *cobra.Command, question string, risky bool) *actFlags {
 	f := a.addActionFlags(cmd, "the reason, for the audit log (asked for on a terminal)")

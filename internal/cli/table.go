@@ -228,7 +228,7 @@ func sanitizeText(s string) string {
 	}, s)
 }
 
-// oneLine is like clean, but also collapses each run of white space into one space.
+// oneLine is like sanitizeText, but also collapses each run of white space into one space.
 func oneLine(s string) string { return sanitizeText(strings.Join(strings.Fields(s), " ")) }
 
 // formatAge formats a duration in its short form, such as 45s or 3d.

@@ -227,7 +227,7 @@ type Command struct {
 	ExitOff    int
 	RunTimeout time.Duration
 	Proves     string // ProvesPower or ProvesStorage
-	// These hold the configured values. Use OffCompletionTimeout, Unfences and Chassis, which also account for
+	// These hold the configured values. Use OffCompletionTimeout, UnfencesAtBoot and ReportsHostPower, which also account for
 	// well-known fence agents.
 	OffMustComplete, OnAtBoot, ReadsChassis bool          `json:",omitempty"`
 	OffTimeout                              time.Duration `json:",omitempty"`

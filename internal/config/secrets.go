@@ -98,7 +98,7 @@ const secretReadTimeout = 2 * time.Second
 // ErrSlowSecret is returned when a file could not be read in time.
 var ErrSlowSecret = errors.New("the file system does not answer")
 
-// Text returns the secret. It reads the file on first use and after Refused, and otherwise returns the
+// Text returns the secret. It reads the file on first use and after MarkRejected, and otherwise returns the
 // cached value.
 func (f *SecretFile) Text() (string, error) {
 	f.mu.Lock()

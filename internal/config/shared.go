@@ -35,7 +35,7 @@ func (c *Config) SectionFingerprints() map[string]string {
 	return all
 }
 
-// Fingerprint combines the fingerprints of Shared into one.
+// Fingerprint combines the fingerprints of SectionFingerprints into one.
 func (c *Config) Fingerprint() string {
 	sum := sha256.Sum256(fmt.Append(nil, c.SectionFingerprints())) // Maps are printed in key order.
 	return hex.EncodeToString(sum[:8])

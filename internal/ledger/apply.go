@@ -229,7 +229,7 @@ func (c LearnPower) apply(s *State, _ Position) error {
 		case h.Power.ClearCount:
 			return nil
 		case h.Power.ClearCount + 1:
-			// An operator clears the distrust. Clears numbers such requests and Cleared counts those applied, so a
+			// An operator clears the distrust. NewClearCount numbers such requests and ClearCount counts those applied, so a
 			// repeated command has no effect. The BMC may have been replaced, so its identity is learnt again.
 			h.Power = h.Power.accept(c.GUID)
 			if !c.At.IsZero() {

@@ -57,7 +57,7 @@ type LearnPower struct {
 	Host     haven.HostID `json:"host"`
 	GUID     string       `json:"guid,omitempty"`
 	Distrust string       `json:"distrust,omitempty"`
-	// By is the operator who clears the distrust, and Clears the new value of [PowerTrust.ClearCount].
+	// By is the operator who clears the distrust, and NewClearCount the new value of [PowerTrust.ClearCount].
 	By            string    `json:"by,omitempty"`
 	Reason        string    `json:"reason,omitempty"`
 	At            time.Time `json:"at,omitzero"`

@@ -72,7 +72,7 @@ func (s *State) HeldForMaintenance(vm *VM) bool {
 	return vm.Freed.By == FreedByProof && h.Maintenance.HeldBoot != "" && h.Maintenance.HeldBoot == vm.Freed.Boot
 }
 
-// WouldHoldForMaintenance reports whether the host's VMs would be Kept after a proof that no power-off preceded.
+// WouldHoldForMaintenance reports whether the host's VMs would be HeldForMaintenance after a proof that no power-off preceded.
 func (h *Host) WouldHoldForMaintenance(kind haven.ProofKind) bool {
 	proved := *h
 	proved.updateHeldBoot(&Incident{}, haven.Proof{Kind: kind, Boot: h.Boot})

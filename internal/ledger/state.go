@@ -61,7 +61,7 @@ type State struct {
 	// ClusterOutages and SentAlarms hold the recent records, oldest first.
 	ClusterOutages []ClusterOutage `json:"cluster_outages,omitempty" level:"4"`
 	SentAlarms     []SentAlarm     `json:"sent_alarms,omitempty" level:"4"`
-	// Tokens are the bearer tokens by name, and Revoked the hashes of those that were
+	// Tokens are the bearer tokens by name, and RevokedTokenHashes the hashes of those that were
 	// revoked last.
 	Tokens             map[string]*Token `json:"tokens,omitempty"`
 	RevokedTokenHashes []string          `json:"revoked,omitempty"`
@@ -239,7 +239,7 @@ type VM struct {
 	// Migrating is set if the VM was migrating when it was last seen. It is then not started until the
 	// state of both the source and the target is known.
 	Migrating bool `json:"migrating,omitempty"`
-	// Migration is the latest migration that Haven initiated, Move an operator's pending request, and Left
+	// Migration is the latest migration that Haven initiated, MoveRequest an operator's pending request, and ReturnTo
 	// the host to which the VM returns after planned work.
 	Migration   *Migration `json:"migration,omitempty"`
 	MoveRequest *MoveWish  `json:"move,omitempty"`

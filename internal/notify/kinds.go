@@ -36,7 +36,7 @@ type Kind struct {
 	// Ongoing marks an ongoing condition, for which a repeated event is a reminder. For other kinds, a
 	// repeated event is a new occurrence.
 	Ongoing bool
-	// Title and Do are the defaults of Event.Title and Event.Do. See Complete for their placeholders.
+	// Title and Advice are the defaults of Event.Title and Event.Do. See Complete for their placeholders.
 	Title  string
 	Advice string
 }

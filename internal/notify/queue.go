@@ -21,7 +21,7 @@ type Limits struct {
 	// ReminderInterval is the minimum time before an event for an ongoing condition is sent again. Repetitions
 	// during that time are only counted.
 	ReminderInterval time.Duration
-	// RepeatInterval is like Remind for all other events. It suppresses only rapid duplicates.
+	// RepeatInterval is like ReminderInterval for all other events. It suppresses only rapid duplicates.
 	RepeatInterval time.Duration
 	// FirstPause is the retry delay after the first failure. It doubles with each failure, up to MaxPause.
 	FirstPause, MaxPause time.Duration

@@ -76,7 +76,7 @@ func (ca *CA) reissue(template *x509.Certificate, key crypto.PublicKey, lifetime
 	return Pair{Cert: cert}, nil
 }
 
-// checkIssued returns ErrForeign unless cert was signed by a certificate in the CA's file. During a CA
+// checkIssued returns ErrIssuedByOtherCA unless cert was signed by a certificate in the CA's file. During a CA
 // rotation, that includes the previous CA.
 func (ca *CA) checkIssued(cert *x509.Certificate) error {
 	all, err := parseCertificates(ca.pair.Cert)

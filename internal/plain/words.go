@@ -85,7 +85,7 @@ func Join[S ~string](items []S) string {
 	return strings.Join(words, ", ")
 }
 
-// JoinAtMost is Join for at most so many items, and Some for more.
+// JoinAtMost is Join for at most so many items, and ListAtMost for more.
 func JoinAtMost[S ~string](items []S, most int) string {
 	if len(items) > most {
 		return ListAtMost(items, most)

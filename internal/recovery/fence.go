@@ -58,7 +58,7 @@ type backoff struct {
 	// deviceRevision is the host's entry in Config.DeviceRevisions when the last attempt began.
 	deviceRevision uint64
 	// unanswered is set if the fence devices did not answer during the last attempt. When they answer again, the next
-	// attempt begins early and hurried is set. That happens only once, so that a device that comes and goes is not
+	// attempt begins early and retriedEarly is set. That happens only once, so that a device that comes and goes is not
 	// flooded with requests.
 	unanswered, retriedEarly bool
 }

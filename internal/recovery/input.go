@@ -90,7 +90,7 @@ type HostView struct {
 	HungStore string
 	// Quarantine is why the host is the last choice for VMs although it is healthy, or empty.
 	Quarantine string
-	// Watchdog describes the countdown to the host's watchdog deadline. Fired is the proof of the reset, once the
+	// Watchdog describes the countdown to the host's watchdog deadline. WatchdogProof is the proof of the reset, once the
 	// deadline has passed. Both are unset if there is no countdown.
 	Watchdog      string
 	WatchdogProof *haven.Proof

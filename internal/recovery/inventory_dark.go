@@ -26,7 +26,7 @@ type StoredHeartbeat struct {
 	VMs   []haven.VMID
 	// Complete is set if VMs lists all VMs. Truncated is set if they did not fit.
 	Complete, Truncated bool
-	// Read is when the master first read the record. Unless Dated is set, it may be much older.
+	// Read is when the master first read the record. Unless AgeKnown is set, it may be much older.
 	Read     time.Time
 	AgeKnown bool
 }

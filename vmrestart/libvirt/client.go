@@ -137,7 +137,7 @@ type Client struct {
 	slowCalls *pool
 	// guestAgentConns is for calls that a guest answers, and so can block at will.
 	guestAgentConns *pool
-	// migrationConns has one connection for each migration, for its whole duration. watch is for querying and
+	// migrationConns has one connection for each migration, for its whole duration. migrationControlConns is for querying and
 	// aborting migrations, and for snapshot and checkpoint metadata.
 	migrationConns, migrationControlConns *pool
 	// storage is for starts and refreshes of storage pools, which may hang.
@@ -154,7 +154,7 @@ type Client struct {
 	jobless                map[lv.UUID]stateFile        // state files at which domains were found to have no job
 	changeCount            int                          // counts the hints; definitions cached at a lower count are stale
 	caps                   capabilities
-	pendingGuestCalls      map[haven.VMID]struct{} // pendingGuestCalls with a pending request
+	pendingGuestCalls      map[haven.VMID]struct{} // guests with a pending request
 	reservedResources      map[string]haven.VMID   // ports, tap names and CIDs of starts that have not ended
 	preparing              map[string]poolCall     // by the name of the storage pool
 }

@@ -60,7 +60,7 @@ func sortedUnique(all []string) []string {
 	return all
 }
 
-// namesOrNil is like names, for things that every host has. An empty list means unknown, and is returned as nil.
+// namesOrNil is like sortedUnique, for things that every host has. An empty list means unknown, and is returned as nil.
 func namesOrNil(all []string) []string {
 	if all = sortedUnique(all); len(all) == 0 {
 		return nil

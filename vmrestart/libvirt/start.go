@@ -183,7 +183,7 @@ func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o Sta
 const startAttempts = 5
 
 // start defines and boots the VM on the connection l. It calls send just before the first boot request, to mark
-// that request as sent; see change. If libvirt does not answer after that point, the VM may or may not be running.
+// that request as sent; see modifyingCall. If libvirt does not answer after that point, the VM may or may not be running.
 func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string, o StartOptions, a *Adaptation, send func() bool) ([]string, error) {
 	xml, persistent, err := splitDefinition(xml)
 	if err != nil {

@@ -84,7 +84,7 @@ type Reconciler struct {
 	readinessChecks   atomic.Pointer[map[haven.HostID][]recovery.Condition]
 	guardChecksum     atomic.Value  // the latest guardSum
 	passLock          chan struct{} // held during a reconcile pass, and during a restore of the ledger
-	term              *Term         // guarded by turn
+	term              *Term         // guarded by passLock
 	ownTerms          ownTerms      // likewise
 	lastDecisionIndex atomic.Uint64 // the ledger's index after the latest decisions
 	results           chan *actionResult

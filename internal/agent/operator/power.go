@@ -189,7 +189,7 @@ func (cm *Commands) runPowerCommand(
 		answer.Detail, err = fencing.TurnOn(ctx, levels, permit)
 	case haven.ActionBlink:
 		answer.Detail, err = fencing.Blink(ctx, levels, power.LightLength(q.Light), permit)
-	case haven.ActionNone, haven.ActionReboot, haven.ActionStatus, haven.ActionTest: // see operate
+	case haven.ActionNone, haven.ActionReboot, haven.ActionStatus, haven.ActionTest: // see servePowerCommand
 	}
 	if err != nil {
 		answer.Status, answer.Detail = "failed", plain.Error(err)

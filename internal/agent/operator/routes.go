@@ -168,7 +168,7 @@ func (ap *API) actionRoute(path string, need api.Access, summary string, serve f
 // action carries out an operator's request at the master. Its caller sets the result's status.
 type action func(context.Context, *api.Call, client.Act) (client.Done, error)
 
-// actionRouteWithResult is like act, for an action that returns its own response.
+// actionRouteWithResult is like actionRoute, for an action that returns its own response.
 func (ap *API) actionRouteWithResult(path string, need api.Access, summary string, serve action) api.Route {
 	return api.Route{
 		Pattern: "POST " + path, Access: need, MaxBytes: client.MaxSmallBytes, Serve: ap.actionHandler(serve),

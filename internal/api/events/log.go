@@ -62,7 +62,7 @@ type record struct {
 type Log struct {
 	mu   sync.Mutex
 	kept []record
-	// first is the sequence number of kept[0]. Jump skips a number, so that every reader notices the gap.
+	// first is the sequence number of kept[0]. RecordGap skips a number, so that every reader notices the gap.
 	first uint64
 	since ID // all events after it are kept
 	at    ID // the end of the latest log entry

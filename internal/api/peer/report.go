@@ -263,7 +263,7 @@ type Ack struct {
 	Startup Startup `json:"startup,omitzero"`
 }
 
-// UnmarshalJSON treats an Ack without Verified, as another version may send, as coming from a
+// UnmarshalJSON treats an Ack without LeadershipCheckAge, as another version may send, as coming from a
 // master that was never verified. Such an Ack does not count as liveness (P2).
 func (a *Ack) UnmarshalJSON(data []byte) error {
 	type plain Ack

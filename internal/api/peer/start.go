@@ -19,7 +19,7 @@ type NeedsAnswer struct {
 // StartDetails holds what the target of a start order needs besides the VM's definition. It is sent from
 // ledger level 3 on.
 type StartDetails struct {
-	// Needs are checked before the start. Listed is false when the VM's host could not list them.
+	// Needs are checked before the start. NeedsListed is false when the VM's host could not list them.
 	Needs       []haven.Need `json:"needs,omitempty"`
 	NeedsListed bool         `json:"listed,omitempty"`
 	// RanHereLast is set when the target ran the VM last, so that its local files are the right ones.
@@ -31,7 +31,7 @@ type StartDetails struct {
 	// Outdated is set when Firmware is known to be older than the VM's last state.
 	Outdated bool `json:"outdated,omitempty"`
 	// Restored is set when an operator has restored Firmware from an earlier copy. It then replaces the target's
-	// local files even if Home is set.
+	// local files even if RanHereLast is set.
 	Restored bool `json:"restored,omitempty" level:"4"`
 	// AcceptLoss is an operator's permission to start the VM with outdated or blank firmware state.
 	AcceptLoss bool `json:"accept_loss,omitempty"`

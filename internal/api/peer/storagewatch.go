@@ -34,6 +34,6 @@ func DisksSHA(disks []storagewatch.Disk) string {
 // StorageAnswer has one result for each mount or device that holds some of the disks.
 type StorageAnswer struct {
 	Results []storagewatch.Result `json:"results"`
-	// Repeated is set if the host recognised the digest in Repeat. If it did not, it has tested nothing.
+	// Repeated is set if the host recognised the digest in PreviousDisksSHA. If it did not, it has tested nothing.
 	Repeated bool `json:"repeated,omitempty"`
 }

@@ -60,7 +60,7 @@ func (s Server) Inspect(ctx context.Context, addrs []netip.Addr) (view client.NF
 	return view, err
 }
 
-// exportsFor returns the active exports that a host may use, including those that Only leaves out.
+// exportsFor returns the active exports that a host may use, including those that CoveredExports leaves out.
 func (s Server) exportsFor(addrs []netip.Addr) (exports []client.NFSExport, _ error) {
 	whole := s
 	whole.CoveredExports = nil

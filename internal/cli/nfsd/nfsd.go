@@ -85,7 +85,7 @@ func (s Server) checkRunning() error {
 	return nil
 }
 
-// ReleaseLocks drops all locks of the clients that Find returned, and sets Released on
+// ReleaseLocks drops all locks of the clients that FindClients returned, and sets Released on
 // each one for which the kernel confirmed it. A failure with one client does not
 // keep the others from being released.
 func (s Server) ReleaseLocks(ctx context.Context, clients []Client) error {

@@ -11,7 +11,7 @@ const pidBits = 22
 type Feeder struct {
 	State *State
 	Now   func() time.Duration
-	// PID and Started identify this process. Gone reports whether another has exited, and Kill ends it.
+	// PID and Started identify this process. HasExited reports whether another has exited, and Kill ends it.
 	PID       int
 	Started   uint64
 	HasExited func(pid int, started uint64) bool

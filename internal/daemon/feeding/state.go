@@ -19,7 +19,7 @@ type State struct {
 	lastFeed  atomic.Int64  // no earlier than the end of the last feed
 	lastAlive atomic.Int64  // the last liveness event
 
-	// Both count from the last liveness event: silence is how long feeding may continue, and overdue is when the
+	// Both count from the last liveness event: silence is how long feeding may continue, and resetAfter is when the
 	// host must reset itself. They are 0 while the cluster does not rely on the device. See [watchdog.Output].
 	silence, resetAfter atomic.Int64
 

@@ -12,14 +12,14 @@ const FeedsFile = "/run/haven/watchdog-feeds"
 // configuration file follows.
 const ReportArg = "bug-report"
 
-// ReleaseArg is the hidden argument with which 'haven reset' runs havend. A Release and the
+// ReleaseArg is the hidden argument with which 'haven reset' runs havend. An AutostartScope and the
 // configuration file follow.
 const ReleaseArg = "release-vms"
 
 // AutostartScope says which VMs get their libvirt autostart back when a host is reset.
 type AutostartScope string
 
-// The values of Release.
+// The values of AutostartScope.
 const (
 	AutostartCheckOnly   AutostartScope = "check"   // change nothing; fail if this host owns protected VMs in this boot
 	AutostartNone        AutostartScope = "none"    // the cluster goes on, and may run any of them elsewhere

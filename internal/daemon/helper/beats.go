@@ -68,7 +68,7 @@ func NewHeartbeats(live *config.Live, host haven.HostID, boot haven.BootID, vms 
 		Config: live, Stores: stores, Open: open, Log: log,
 		NewMonitor: func(c storagebeat.MonitorConfig, dev storagebeat.Device) (*storagebeat.Monitor, error) {
 			c.Self, c.Writer, c.Boot, c.State, c.Incarnation, c.WriteOnly = host, storagebeat.WriterHelper, boot, state, 1, true
-			var began time.Duration // No lock is needed: one goroutine calls both content and Wrote.
+			var began time.Duration // No lock is needed: one goroutine calls both content and OnWrite.
 			content := func() storagebeat.Beat {
 				began = uptime()
 				return b.content()

@@ -56,7 +56,7 @@ type Config struct {
 	Notifies haven.Tri `json:"notifies,omitzero"`
 	// MissingAddress is the host's configured address when no interface of the host has it.
 	MissingAddress string `json:"foreign,omitempty"`
-	// CandidateAddresses has the host's addresses that could take the place of Foreign.
+	// CandidateAddresses has the host's addresses that could take the place of MissingAddress.
 	CandidateAddresses []string `json:"instead,omitempty"`
 	// MissingOtherAddresses lists the entries of other_addresses that no interface has.
 	MissingOtherAddresses []string `json:"foreign_others,omitempty"`

@@ -26,7 +26,7 @@ type Finding struct {
 	Check string         `json:"check"`
 	Hosts []haven.HostID `json:"hosts,omitempty"` // empty: the cluster as a whole
 	Found string         `json:"found"`
-	// Why explains the consequence, and Do the fix. Both are empty if Weight is OK.
+	// Why explains the consequence, and Advice the fix. Both are empty if Weight is OK.
 	Why    string `json:"why,omitempty"`
 	Advice string `json:"do,omitempty"`
 }

@@ -439,7 +439,7 @@ type Header struct {
 	Subject Subject         `json:"subject"`
 	Begun   time.Time       `json:"begun"` // when the incident was seen to be open
 	Judge   detector.Config `json:"judge"`
-	Output  string          `json:"output"` // checksum of the output's type; see shape
+	Output  string          `json:"output"` // checksum of the output's type; see outputTypeChecksum
 	Input   *plan           `json:"input"`
 }
 

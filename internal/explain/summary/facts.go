@@ -40,7 +40,7 @@ type Facts struct {
 	// MismatchedStore returns the name of a heartbeat store that is different storage on the given host than on the
 	// master, or "".
 	MismatchedStore func(haven.HostID) string
-	// Failures returns how often a host has gone down within Recent.
+	// Failures returns how often a host has gone down within RecentWindow.
 	Failures func(haven.HostID) int
 	// Unmounted are the mount points that hosts need and lack. Without a master, only this host's are known.
 	Unmounted []Unmounted

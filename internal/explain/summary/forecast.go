@@ -32,7 +32,7 @@ func IfClause(host haven.HostID, cause string) string {
 
 // Tally counts the predicted outcomes for the VMs of a host, if it failed.
 type Tally struct {
-	// Restart is how many Haven restarts, and Last when the last of them runs.
+	// Restart is how many Haven restarts, and LastRestartAfter when the last of them runs.
 	Restart          int
 	LastRestartAfter client.Millis
 	// Managed is how many Manager recovers.

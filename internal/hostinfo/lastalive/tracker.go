@@ -30,7 +30,7 @@ const (
 	keepFor    = time.Hour
 )
 
-// Period is the time in which a VM stopped. Seen is when it was last listed, and Gone when it was first
+// Period is the time in which a VM stopped. LastSeen is when it was last listed, and FirstMissing when it was first
 // missing. Each is zero if unknown.
 type Period struct{ LastSeen, FirstMissing time.Time }
 

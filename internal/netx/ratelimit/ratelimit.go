@@ -22,7 +22,7 @@ type ByAddress struct {
 
 // New returns a limiter whose buckets hold burst tokens, and gain one token per interval every. It
 // tracks up to maxAddresses addresses, and drops full buckets to make room. If none is full, Take
-// refuses new addresses, although Left still returns true for them.
+// refuses new addresses, although HasToken still returns true for them.
 func New(every time.Duration, burst, maxAddresses int) *ByAddress {
 	return &ByAddress{every: every, burst: burst, maxAddresses: maxAddresses, all: map[netip.Prefix]*rate.Limiter{}}
 }

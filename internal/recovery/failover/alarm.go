@@ -57,7 +57,7 @@ func (a *Alarm) Step(now time.Time, r client.Readiness) (recovery.Notice, bool) 
 	return recovery.Notice{}, false
 }
 
-// lost returns one notice for all blocking problems, including those that have not yet lasted for Settle.
+// lost returns one notice for all blocking problems, including those that have not yet lasted for AlarmDelay.
 func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery.Notice {
 	if a.lostAt.IsZero() {
 		a.lostAt = now

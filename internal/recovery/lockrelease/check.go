@@ -55,7 +55,7 @@ func DueIncidents(now time.Time, s *ledger.State) []*ledger.Incident {
 }
 
 // Check returns the objection, if any, to releasing locks for an incident that
-// Due returned.
+// DueIncidents returned.
 func Check(now time.Time, s *ledger.State, in *ledger.Incident, seen Observation) Objection {
 	if in.PowerOn != nil { // No alarm: the master that powered the host on waited for the release first.
 		return Objection{Why: "the host was switched on again and may have booted since", Final: true}

@@ -45,7 +45,7 @@ type coverage struct {
 	path string
 }
 
-// coverages returns the jobs of an incident that Due returned, once for each of their paths.
+// coverages returns the jobs of an incident that DueIncidents returned, once for each of their paths.
 func (c Settings) coverages(now time.Time, s *ledger.State, in *ledger.Incident) (all []coverage) {
 	if c.NFS && !tooLate(now, s, in) {
 		for _, m := range Releasable(s, in.Host) {
@@ -70,7 +70,7 @@ func tooLate(now time.Time, s *ledger.State, in *ledger.Incident) bool {
 	return now.Sub(proof.At) > BootWindow
 }
 
-// HasJobs reports whether there is anything to release for an incident that Due returned.
+// HasJobs reports whether there is anything to release for an incident that DueIncidents returned.
 func (c Settings) HasJobs(now time.Time, s *ledger.State, in *ledger.Incident) bool {
 	return len(c.coverages(now, s, in)) > 0
 }

@@ -19,7 +19,7 @@ import (
 
 // Message is one of the two notifications about a failure: one when it begins, and one when it is over.
 type Message struct {
-	// Event has the same ID whichever master sends it. It is zero if nothing is to be sent, and only Sent matters.
+	// Event has the same ID whichever master sends it. It is zero if nothing is to be sent, and only MarkSent matters.
 	Event notify.Event
 	// MarkSent are the commands that mark the message as sent in the ledger, so that it is not repeated.
 	MarkSent []ledger.Command

@@ -37,7 +37,7 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	h := &HostReport{Report: *r, At: at}
 	old := e.reports[r.Host]
 	if old != nil && old.Identity == r.Identity && r.Number < old.Number {
-		return old.inventorySHA == r.InventorySHA, false // see Outdated
+		return old.inventorySHA == r.InventorySHA, false // see HasNewerReport
 	}
 	news = old == nil || old.Identity != r.Identity || r.Inventory != nil || r.SentCapabilities != nil || old.Leaving != r.Leaving ||
 		old.WhyRefusesOrders != r.WhyRefusesOrders || !slices.Equal(old.Orders, r.Orders) || !slices.Equal(old.StoppedByResponse, r.StoppedByResponse) ||

@@ -27,7 +27,7 @@ type Store struct {
 	rejectedReports map[haven.HostID]*HostReport
 	// protected holds the list of protected VMs that each host was sent last.
 	protected map[haven.HostID]ProtectedList
-	// lastAck is the master's last answer to this agent; earlier is that of the previous master.
+	// lastAck is the master's last answer to this agent; previousMasterAck is that of the previous master.
 	lastAck, previousMasterAck Ack
 }
 

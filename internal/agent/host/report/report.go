@@ -83,7 +83,7 @@ type reportLoop struct {
 	sentSHA, sentCapabilities string
 	sentUsage                 *usage.Report
 	protected                 evidence.ProtectedList // of the last answer
-	// began is the time since boot just before the last report was built, and asked the watchdog state in that report.
+	// began is the time since boot just before the last report was built, and sentWatchdog the watchdog state in that report.
 	began        time.Duration
 	sentWatchdog haven.Watchdog
 }

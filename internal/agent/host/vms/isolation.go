@@ -47,7 +47,7 @@ type isolationResponse struct {
 	Action                 config.IsolationAction
 	Delay, ShutdownTimeout time.Duration
 
-	delayStart       time.Duration // delayStart when the host has been isolated while the other hosts have a master
+	delayStart       time.Duration // since when the host has been isolated while the other hosts have a master
 	delayRunning     bool
 	begun            bool
 	firstStopRequest map[haven.VMID]time.Duration // when each VM was first asked to stop

@@ -12,7 +12,7 @@ import (
 // the cluster with it. Call it only if the master's last answer marked this host as drained: the VMs which that
 // answer assigned to this host are then exactly those that left.
 //
-// Other VMs that are still defined here keep their Taken record. The boot gate, which runs before libvirt at
+// Other VMs that are still defined here keep their AutostartRecord. The boot gate, which runs before libvirt at
 // boot, uses the record to prevent them from starting here (P1).
 func (df *Definitions) RestoreAutostartsAfterRemoval(ctx context.Context) {
 	protected := df.protectedVMs()

@@ -31,7 +31,7 @@ type AutostartRecord struct {
 // OwnedInBoot reports whether this host is known to own the VM in the given boot.
 func (t AutostartRecord) OwnedInBoot(boot haven.BootID) bool { return t.Here && t.Boot == boot }
 
-// AutostartStore persists the Taken records. They are on disk when Save returns.
+// AutostartStore persists the AutostartRecords. They are on disk when Save returns.
 type AutostartStore interface {
 	Load() (map[haven.VMID]AutostartRecord, error)
 	Save(all map[haven.VMID]AutostartRecord) error

@@ -28,7 +28,7 @@ const (
 // outcome is the result of the latest attempt at a step: what the step waits for, the state of its
 // program, and any failure of a call to a host.
 type outcome struct {
-	stepID     string // see positionOf
+	stepID     string // see currentStepID
 	waitReason string
 	job        peer.JobAnswer
 	failure    string

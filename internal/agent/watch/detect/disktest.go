@@ -26,7 +26,7 @@ func (dp *DiskProbe) TestDisks(ctx context.Context, hosts []haven.HostID) map[ha
 	for _, id := range hosts {
 		disks, _ := dp.listDisks(id, c)
 		for _, d := range disks {
-			if d.Layer || d.Blind != "" { // See Unseen.
+			if d.Layer || d.Blind != "" { // See UnobservableHosts.
 				continue
 			}
 			dir := path.Dir(d.Path)

@@ -53,8 +53,8 @@ type Result struct {
 	// Watchdogs holds each host's countdown for the master term in Leadership.
 	Leadership *consensus.Leadership
 	Watchdogs  map[haven.HostID]fencing.TimeCount
-	// Timers are the detector's running timers. Starting is set while hosts may still be booting after
-	// the start of the cluster. Overdue has the hosts that did not return from a shutdown. Master only.
+	// Timers are the detector's running timers. ClusterStarting is set while hosts may still be booting after
+	// the start of the cluster. OverdueShutdowns has the hosts that did not return from a shutdown. Master only.
 	Timers           []recovery.Timer
 	ClusterStarting  bool
 	OverdueShutdowns []haven.HostID
@@ -62,7 +62,7 @@ type Result struct {
 	Pair bool
 	// Index is a log index that the ledger had applied at the time.
 	Index uint64
-	// troubled lists the hosts that are suspected or not healthy. Watch maps each reader to the troubled
+	// troubled lists the hosts that are suspected or not healthy. WatchedByReader maps each reader to the troubled
 	// hosts whose heartbeats it should report. The master sends that list in its answer to a report.
 	troubled        []haven.HostID
 	WatchedByReader map[haven.HostID][]haven.HostID

@@ -157,7 +157,7 @@ func (w *SelfWatch) pingAddresses(ctx context.Context, now time.Time, addresses 
 	}
 }
 
-// CheckQuorum sets v.NoQuorum if this agent has had no master for QuorumLossDelay although it reaches at least half of
+// CheckQuorum sets v.NoQuorumSince if this agent has had no master for QuorumLossDelay although it reaches at least half of
 // the hosts. That includes non-voters, which have no copy of the ledger.
 func (w *SelfWatch) CheckQuorum(now time.Time, v *SelfView, reached Reach) {
 	_, known := w.Check.d.Consensus.Master()

@@ -97,7 +97,7 @@ func (d *WatchdogAcks) MayBePending(m *consensus.Leadership, host haven.HostID) 
 	return d.maybePending[host]
 }
 
-// SetMayBePending sets the value that Doubt returns.
+// SetMayBePending sets the value that MayBePending returns.
 func (d *WatchdogAcks) SetMayBePending(host haven.HostID, doubt bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

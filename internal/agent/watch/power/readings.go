@@ -156,7 +156,7 @@ func (p *Readings) Add(host haven.HostID, key string, r fencing.Reading) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.isCurrent(host, key, r) {
-		return // see Booted and setDevices
+		return // see RecordBoot and setDevices
 	}
 	if p.layout.Load().noPowerEvidence[key] {
 		// This device does not report power. Its "on" still shows that it belongs to the host. Its "off" is ignored:

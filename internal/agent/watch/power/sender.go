@@ -49,7 +49,7 @@ func (r Relayed) unverifiedDevices(host haven.HostID) []Device {
 	return r.Devices.Storage(host)
 }
 
-// readUnverified reads the sender's own storage devices (see unverified) before it cuts off another host,
+// readUnverified reads the sender's own storage devices (see unverifiedDevices) before it cuts off another host,
 // and records the result for maySend. Reading them within the permit check would take too long: a delegate
 // discards a permit that is granted slowly.
 func (r Relayed) readUnverified(ctx context.Context, sender haven.HostID, action haven.FenceAction) {

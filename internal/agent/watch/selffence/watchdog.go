@@ -66,7 +66,7 @@ type WatchdogHolder interface {
 }
 
 // Keeper runs the watchdog. One goroutine pets the device and does nothing else that can block. Another
-// saves the record and sends notifications. The exported methods other than Wrote accept a nil
+// saves the record and sends notifications. The exported methods other than RecordHeartbeat accept a nil
 // Keeper, which means that the host has no watchdog.
 type Keeper struct {
 	d        Watchdog
@@ -76,7 +76,7 @@ type Keeper struct {
 
 	wake       chan struct{} // there is new input
 	output     chan struct{} // there is a new output
-	reportSoon func()        // called when the result of Declared changes
+	reportSoon func()        // called when the result of ReportDeclaration changes
 	device     WatchdogDevice
 	// feeder is nil while the Keeper is idle. shared is set if the helper can see its state.
 	feeder atomic.Pointer[feeding.Feeder]

@@ -154,7 +154,7 @@ func (r *Replicator) update(ctx context.Context, now time.Time, vm VM, t *vmStat
 }
 
 // failed handles an error in reading a VM's state. Once a running VM's state has been unreadable for the time
-// given by patience, it returns an update that marks the ledger's copy as outdated; otherwise nil. The copy of a
+// given by unreadableGrace, it returns an update that marks the ledger's copy as outdated; otherwise nil. The copy of a
 // VM that is not running is never marked: its state cannot change, so the copy is better than damaged files.
 func (t *vmState) failed(now time.Time, vm VM, err error) *peer.FirmwareUpdate {
 	if t.failingSince.IsZero() || vm.State != haven.VMRunning {

@@ -40,7 +40,7 @@ type fileHistory struct {
 	seen           bool // there was a usable reading; the next three fields describe the latest
 	attr           blockio.Attr
 	started, ended time.Duration
-	// unchangedReadings counts the consecutive readings that found the file unchanged since a baseline reading. from is when
+	// unchangedReadings counts the consecutive readings that found the file unchanged since a baseline reading. unchangedSince is when
 	// that baseline reading ended.
 	unchangedReadings int
 	unchangedSince    time.Duration

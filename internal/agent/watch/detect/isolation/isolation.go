@@ -42,7 +42,7 @@ type Input struct {
 	// GossipContact is set if gossip lists another configured host as alive. DirectContact is set after recent direct contact: the
 	// master accepted a report, a host sent one, or a probe was answered.
 	GossipContact, DirectContact bool
-	// Addresses are the isolation addresses, such as gateways, without duplicates. Unusable is why they cannot be
+	// Addresses are the isolation addresses, such as gateways, without duplicates. WhyCannotPing is why they cannot be
 	// pinged, or empty.
 	Addresses     []string
 	WhyCannotPing string
