@@ -52,7 +52,7 @@ func (st *Store) recordFingerprint(next uint64) {
 	}
 }
 
-// RecentFingerprints returns the latest marks, oldest first. An agent that keeps no copy of the log has none.
+// RecentFingerprints returns the latest fingerprints, oldest first. An agent that keeps no copy of the log has none.
 func (st *Store) RecentFingerprints() []IndexedFingerprint {
 	st.mu.RLock()
 	defer st.mu.RUnlock()

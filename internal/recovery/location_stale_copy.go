@@ -23,7 +23,7 @@ func (vl *vmLocator) clearInterrupted(id haven.VMID, standing haven.Standing) {
 // left nor resumed. A migration in progress has none.
 func (vl *vmLocator) interruptedHold(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	halved := info.Reason == "postcopy-failed"
-	if !halved && (info.State == haven.VMMigrating || vl.migratingToOwner(vm) && !vl.seenAsStale(vm)) { // No migration can target a stale copy.
+	if !halved && (info.State == haven.VMMigrating || vl.migratingFromOtherHost(vm) && !vl.seenAsStale(vm)) { // No migration can target a stale copy.
 		delete(vl.pausedSince, vm.ID)
 		delete(vl.staleEpoch, vm.ID)
 		return haven.Hold{}
@@ -86,8 +86,8 @@ func (vl *vmLocator) seenAsStale(vm *ledger.VM) bool {
 	return seen && epoch == vm.Epoch || vm.Hold.Reason == haven.HoldRest || isLegacyStaleCopyHold(vm.Hold)
 }
 
-// migratingToOwner reports whether another host is migrating a VM to its owner.
-func (vl *vmLocator) migratingToOwner(vm *ledger.VM) bool {
+// migratingFromOtherHost reports whether a host other than the owner is migrating a VM.
+func (vl *vmLocator) migratingFromOtherHost(vm *ledger.VM) bool {
 	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
 		info, _ := vl.reportedInventory(id).Find(vm.ID)
 		return id != vm.Owner && info.State == haven.VMMigrating
