@@ -56,7 +56,7 @@ func (d *Driver) takeKeptSession(ctx context.Context, cred credentials) *session
 
 // keepOrLogout keeps or closes a session after a call that ended with err.
 func (d *Driver) keepOrLogout(ctx context.Context, ses *session, err error) {
-	keep := d.cfg.KeepSession && ses.loginTook >= slot.SlowLogin && !lostSession(err) && !errors.Is(err, context.DeadlineExceeded)
+	keep := d.cfg.KeepSession && ses.loginTook >= slot.Slow && !lostSession(err) && !errors.Is(err, context.DeadlineExceeded)
 	d.mu.Lock()
 	d.keptLastSession = keep
 	length := max(slot.Linger, time.Until(d.heldUntil))

@@ -96,7 +96,7 @@ func (d *Driver) login(ctx context.Context, password string) (*session, error) {
 			s.close()
 			return nil, fmt.Errorf("log in: %w", err)
 		}
-		s.slowLogin = time.Since(begun) >= slot.SlowLogin
+		s.slowLogin = time.Since(begun) >= slot.Slow
 		return s, nil
 	})
 }
@@ -178,7 +178,7 @@ func (d *Driver) logout(ctx context.Context, s *session) bool {
 	begun := time.Now()
 	_, err := s.request(ctx, request{method: http.MethodDelete, path: s.location})
 	d.mu.Lock()
-	d.slowLogout = time.Since(begun) >= slot.SlowLogin
+	d.slowLogout = time.Since(begun) >= slot.Slow
 	d.mu.Unlock()
 	if err == nil || s.status == http.StatusUnauthorized {
 		return true

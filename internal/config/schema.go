@@ -117,7 +117,7 @@ func duration(name string, dst *time.Duration, least, most time.Duration, doc st
 			case bare == nil && !ok:
 				d.reject(n, path, fmt.Sprintf("%s has no unit", text), fmt.Sprintf("write %s; the range is %s", withUnits(text, least, most), limits))
 			case !ok:
-				d.reject(n, path, durationFault(text), "write a number with a unit: ms, s, m, h or d, such as 500ms, 1.5s or 1h30m; the range is "+limits)
+				d.reject(n, path, durationFault(text), "write a number with a unit: ms, s, m, h or d, such as 500ms, 15s or 1h30m; the range is "+limits)
 			case v < least || v > most:
 				d.reject(n, path, fmt.Sprintf("%s is out of range", formatDuration(v)), "choose from "+limits)
 			default:

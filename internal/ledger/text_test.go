@@ -57,7 +57,7 @@ func TestOldRejectionsAreKept(t *testing.T) {
 	}
 	for format := range strings.SplitSeq(strings.TrimSpace(string(formats)), "\n") {
 		if !strings.Contains(source.String(), `"`+format+`"`) {
-			t.Errorf("the format %q is gone: move it to text.go, and pass it to reworded", format)
+			t.Errorf("the format %q is gone: move it to text.go, and pass it to rejectReworded", format)
 		}
 	}
 }

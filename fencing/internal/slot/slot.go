@@ -13,9 +13,9 @@ const (
 	// Linger is how long a session waits for the next call: longer than the pauses between the readings of a
 	// suspect host.
 	Linger = 3 * time.Second
-	// SlowLogin is how long a login or logout must take before a session is worth keeping. A fast BMC gets its
+	// Slow is how long a login or logout must take before a session is worth keeping. A fast BMC gets its
 	// session back at once, because every voter needs one for its tests.
-	SlowLogin = time.Second
+	Slow = time.Second
 
 	jobMax    = time.Minute     // bounds a login or logout in the background
 	takeWait  = 3 * time.Second // how long a call waits for one

@@ -29,7 +29,7 @@ func exempt(dir string) bool {
 }
 
 // reporter matches the names of the functions that make an error, a log line or a stored sentence.
-var reporter = regexp.MustCompile(`^(New|Errorf|Refused|Sprintf|entry|reject|reworded|(Debug|Info|Warn|Error)(Context)?)$`)
+var reporter = regexp.MustCompile(`^(New|Errorf|Refused|Sprintf|entry|reject|rejectReworded|(Debug|Info|Warn|Error)(Context)?)$`)
 
 // privateTerms returns the private terms in a file's errors and log lines, each with its position.
 // src is as for parser.ParseFile.
