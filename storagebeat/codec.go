@@ -27,7 +27,7 @@ const MaxVMs = (offTail - offVMs) / 16
 //	  10  writer, leave     u8, u8
 //	  12  checksum          u32, CRC-32C of the record with this field zero
 //	  16  flags             u32
-//	  20  number of VM ids  u32
+//	  20  number of entries u32, in the list at 384
 //	  24  store id          16 bytes
 //	  40  incarnation, sequence, interval (ns), generation, term, watchdog (ns)   u64 each
 //	  88  machine           u32 each for system UUID and state ID
@@ -37,7 +37,7 @@ const MaxVMs = (offTail - offVMs) / 16
 //	4080  uptime (ns) at which the disk checksums were read   u64
 //	4088  sequence again: detects a torn record independently of the checksum
 //
-// A newer release may put optional data in reserved bytes and flags, which older readers
+// A newer release may put optional data in unused flags, which older readers
 // ignore. Any other change needs a new format version, which must not be written until
 // every agent and helper can read it.
 const (

@@ -22,7 +22,8 @@ func (a *app) actWithReasonPrompt(cmd *cobra.Command, question string, risky boo
 	return f
 }
 
-// completeAuditFlags prompts for a missing --reason. It rejects an empty reason, and placeholders in --reason and --by.
+// completeAuditFlags rejects placeholders in --reason and --by. For a command that has a prompt for
+// its reason, it also asks for a missing reason and rejects an empty one.
 func (a *app) completeAuditFlags(c *cobra.Command) error {
 	reason, by := c.Flag("reason"), c.Flag("by")
 	if reason == nil || by == nil {
@@ -53,7 +54,8 @@ func refusePlaceholder(flag, value string) error {
 	return nil
 }
 
-// askName prompts a local root user for a name, for actions that must be recorded under a person's name.
+// askName prompts for the operator's name, for actions that must be recorded under a person's name.
+// It does not ask if sudo or a remote login already identifies the operator.
 func (f *actFlags) askName(c *cobra.Command) error {
 	if f.a.Terminal == nil || f.server != "" || f.a.Getenv("SUDO_USER") != "" {
 		return nil

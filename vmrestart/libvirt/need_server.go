@@ -19,10 +19,12 @@ import (
 // This file finds the network addresses in a definition that lead to the VM's own host, such
 // as a disk server on localhost. Another host can run the VM only if it provides them too.
 
-// endpoint is a network address in a definition. ports is as the Value of a NeedAddress.
+// endpoint is a network address in a definition. ports says where a server must listen, as in
+// "tcp/3300,6789" for either of two ports. It is empty if only the address matters.
 type endpoint struct{ host, ports string }
 
-// portsOf returns the Value of a NeedAddress. A port that is a service's name is not checked.
+// portsOf formats the ports of an endpoint. It returns "" for a port that is given as a service's name,
+// so that port is not checked.
 func portsOf(transport, ports string) string {
 	if ports == "" || strings.Trim(ports, "0123456789,") != "" {
 		return ""
@@ -45,7 +47,8 @@ func (l *needList) addAnyEndpoint(alternatives ...endpoint) {
 	}
 }
 
-// addListenAddress records an address on which a device listens, and which a start does not adapt.
+// addListenAddress records an address on which a device listens. Use it only for addresses that stay
+// in the definition when the VM starts on another host.
 func (l *needList) addListenAddress(address string) { l.addAnyEndpoint(endpoint{host: address}) }
 
 // diskServers records the servers of an image.
@@ -132,9 +135,10 @@ func (l *needList) addHostLocalAddresses() error {
 	}
 	for _, alternatives := range l.endpoints {
 		if slices.ContainsFunc(alternatives, func(e endpoint) bool { return len(host.Resolve(e.host)) == 0 }) {
-			continue
+			continue // One alternative is another machine, which every host can use.
 		}
-		// A loopback address is the one that another host can provide.
+		// All alternatives lead to this host. Prefer a loopback address, because another host can run the
+		// same server there. Without a port, a loopback address is no need, because every host has it.
 		e := alternatives[max(0, slices.IndexFunc(alternatives, func(e endpoint) bool { return localnet.Loopback(e.host) }))]
 		if e.ports != "" || !localnet.Loopback(e.host) {
 			l.add(NeedAddress, e.host, e.ports)

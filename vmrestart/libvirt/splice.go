@@ -148,8 +148,8 @@ func (s *splicer) content(n *xmlNode) string {
 	return strings.TrimSpace(s.text[n.inner:n.innerEnd])
 }
 
-// render applies the edits within a range. An edit inside text that another edit replaces
-// has no effect.
+// render applies the edits within a range. Of two edits that overlap, only the one that starts first
+// applies, or the shorter one if they start at the same place.
 func (s *splicer) render(from, to int) string {
 	slices.SortStableFunc(s.edits, func(a, b textEdit) int {
 		return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.to, b.to))

@@ -72,8 +72,9 @@ type Config struct {
 	// address is closed, so that a few unknown clients cannot keep a host out.
 	MaxHandshakes      int
 	MaxHandshakesPerIP int
+	// Hosts is the number of hosts in the cluster.
+	Hosts int
 	// MaxConns bounds all open connections: 1024, and hostConns for each of Hosts.
-	Hosts    int
 	MaxConns int
 	// MaxNonHostConns and MaxNonHostConnsPerIP bound the open connections of clients that are not hosts: 512 and 64.
 	// So operators, browsers and unknown clients cannot use up the hosts' connections.
@@ -362,7 +363,7 @@ func isDisconnect(err error) bool {
 type countedConn struct {
 	net.Conn
 	nonHost bool          // not a host; set before the connection is shared
-	host    haven.HostID  // likewise; empty for a guest
+	host    haven.HostID  // likewise; empty if nonHost is set
 	ahead   *bufio.Reader // likewise; nil unless it carries a migration
 	once    sync.Once
 	onClose func(*countedConn)

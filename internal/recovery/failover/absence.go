@@ -11,13 +11,17 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
+// This file adjusts the failover readiness while hosts are down or in maintenance, so that the expected
+// consequences are not reported as further problems.
+
 // oneProblemPerCause removes redundant findings when a host is down or the cluster has only one host. The
 // failure of a remaining voter may then end the quorum, which by itself prevents any failover. Other
 // findings about that voter's failure, such as too few hosts left to read a store or to take its VMs, add
 // nothing and are dropped. If the cause is a single stopped agent, the quorum findings are merged into the
 // finding about that agent.
 func oneProblemPerCause(f Facts, all []finding) []finding {
-	var away, lastVotes []haven.HostID
+	var away []haven.HostID
+	var neededVoters []haven.HostID // the failure of each would end the quorum
 	for _, h := range f.Hosts {
 		if h.Down {
 			away = append(away, h.ID)
@@ -25,15 +29,15 @@ func oneProblemPerCause(f Facts, all []finding) []finding {
 	}
 	for _, x := range all {
 		if x.cause == client.CauseQuorum && x.level == client.LevelBlocking {
-			lastVotes = append(lastVotes, x.host)
+			neededVoters = append(neededVoters, x.host)
 		}
 	}
-	if len(away) == 0 && len(f.Hosts) > 1 || len(lastVotes) == 0 {
+	if len(away) == 0 && len(f.Hosts) > 1 || len(neededVoters) == 0 {
 		return all
 	}
 	repeats := []client.Cause{client.CauseNoCapacity, client.CauseNoSuitableHost, client.CauseVMsUnchecked, client.CauseSafetyLimit}
 	all = slices.DeleteFunc(all, func(x finding) bool {
-		return slices.Contains(lastVotes, x.host) && (x.tooFewHosts || slices.Contains(repeats, x.cause))
+		return slices.Contains(neededVoters, x.host) && (x.tooFewHosts || slices.Contains(repeats, x.cause))
 	})
 	if len(f.Hosts) == 1 {
 		only := &all[slices.IndexFunc(all, func(x finding) bool { return x.cause == client.CauseQuorum })]
@@ -43,7 +47,7 @@ func oneProblemPerCause(f Facts, all []finding) []finding {
 	if i < 0 || len(away) > 1 {
 		return all
 	}
-	all[i].detail += ", and a failure of " + plain.SingularOrPlural(len(lastVotes), string(lastVotes[0]), "another voter") + " would end the quorum"
+	all[i].detail += ", and a failure of " + plain.SingularOrPlural(len(neededVoters), string(neededVoters[0]), "another voter") + " would end the quorum"
 	stopped := all[i]
 	return slices.DeleteFunc(all, func(x finding) bool {
 		return x.cause == client.CauseQuorum || x.cause == stopped.cause && x.host == stopped.host && x != stopped
@@ -69,10 +73,11 @@ func CausedByRoll(maintenance []haven.HostID, rolling bool) func(client.Readines
 // roll are not announced, because a roll sends its own notification if it pauses. Problems caused by manual
 // maintenance are announced, because an operator may forget to end it.
 func (a *Alarm) StepDuring(now time.Time, r client.Readiness, maintenance []haven.HostID, rolling bool) (recovery.Notice, bool) {
+	// With one of two hosts in maintenance, a lack of spare capacity is expected too.
 	away := summary.Absence{Hosts: maintenance, LimitsCapacity: rolling || len(r.Hosts) <= 2}
 	r.Problems = slices.DeleteFunc(slices.Clone(r.Problems), CausedByRoll(maintenance, rolling))
 	n, due := a.Step(now, r)
-	if _, other := away.Unexplained(&r); n.Alarm && !other {
+	if _, hasOtherCause := away.Unexplained(&r); n.Alarm && !hasOtherCause {
 		n.Title = "Failover is limited during the maintenance of " + plain.JoinAtMost(maintenance, noticeProblems)
 	}
 	return n, due
