@@ -57,7 +57,7 @@ notify: {webhook: [{name: chat, format: slack, url_file: DIR/url}]}
 hosts: {h1: {address: 127.0.0.1}}
 `
 	for name, tt := range map[string]struct{ config, journal, omitted string }{
-		"valid configuration":  {valid, "havend failed at https://a.example/hunter5", ""},
+		"valid configuration":  {valid, "havend failed at https://a.example/hunter5\nstart failed: -fw_cfg name=a,string=hunter3", ""},
 		"broken configuration": {"gossip: {key_file: DIR/key\npassword_file: 'DIR/password'", "havend failed with password=hunter6\nand hunter8, hunter9 at https://a.example/hunter5", "a complete search for the cluster's passwords in the logs: the configuration cannot be loaded"},
 	} {
 		t.Run(name, func(t *testing.T) {

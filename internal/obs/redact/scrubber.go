@@ -44,6 +44,8 @@ func shapes() []string {
 		`()AQ[A-Za-z0-9+/]{36}==`,          // a Ceph key
 		`()H4sI[\w+/=-]+`,                  // gzip in base64, as the ledger stores definitions
 		`()1f8b08[0-9a-f]{60,}`,            // gzip in hexadecimal digits
+		// QEMU's errors quote arguments of -object secret, -fw_cfg and -smbios, which may hold a guest's secrets.
+		`(,(?:data|string|value)=|"data\\*":).*`,
 		`(--` + label + ` )` + value,
 		`(` + label + `(?:=|: |\\*": ?))` + value,
 	}

@@ -13,6 +13,7 @@ func TestScrubberHandlesOverlapsAndKeepsOrdinaryText(t *testing.T) {
 	for text, want := range map[string]string{
 		ordinary: ordinary,
 		"a haven_" + strings.Repeat("a", 52) + "\nb": "a [redacted]\nb",
+		"-fw_cfg name=a,string=b c: bad name\nd":     "-fw_cfg name=a,string=[redacted]\nd",
 		"password=two words":                         "password=[redacted]",
 		`<graphics passwd='a b' port='1'/>`:          `<graphics passwd=[redacted] port='1'/>`,
 	} {

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/haven-ha/haven/internal/obs/redact"
 	"github.com/haven-ha/haven/internal/plain"
 )
 
@@ -27,14 +26,14 @@ type Logs struct {
 const maxVMLogs, maxVMLogBytes = 50, 64 << 10
 
 func (b *bundle) addLogs(ctx context.Context, logs Logs) {
-	b.addJournal(ctx, "journal.log", logs.Haven, nil)
-	b.addJournal(ctx, "libvirt/journal.log", logs.Libvirt, withoutGuestData)
+	b.addJournal(ctx, "journal.log", logs.Haven)
+	b.addJournal(ctx, "libvirt/journal.log", logs.Libvirt)
 	if logs.VMDir != "" {
 		b.addVMLogs(ctx, logs.VMDir)
 	}
 }
 
-func (b *bundle) addJournal(ctx context.Context, name string, read func(context.Context) ([]byte, error), filter func(string) string) {
+func (b *bundle) addJournal(ctx context.Context, name string, read func(context.Context) ([]byte, error)) {
 	if read == nil {
 		b.noteOmission(name, errors.New("this host has no journal"))
 		return
@@ -46,11 +45,7 @@ func (b *bundle) addJournal(ctx context.Context, name string, read func(context.
 		b.noteOmission(name, err)
 		return
 	}
-	text := b.scrubber.Text(string(log))
-	if filter != nil {
-		text = filter(text)
-	}
-	b.addLog(name, text)
+	b.addLog(name, b.scrubber.Text(string(log)))
 }
 
 // addVMLogs adds the tail of each VM's log, the most recently modified first. It leaves half of the
@@ -94,26 +89,16 @@ func (b *bundle) addVMLog(dir string, log fs.FileInfo, room int) error {
 	if err != nil {
 		return err
 	}
-	text := withoutGuestData(b.scrubber.Text(vmMessages(string(end))))
+	text := b.scrubber.Text(vmMessages(string(end)))
 	if text == "" {
 		return nil
 	}
 	return b.store("libvirt/qemu/"+b.scrubber.Text(log.Name()), []byte(text), room)
 }
 
-var (
-	// vmMessage matches a line that libvirt or QEMU has dated, or that begins with QEMU's name.
-	vmMessage = regexp.MustCompile(`(?m)^(\d{4}-\d\d-\d\d( [\d:.]+\+0000: |T[\d:.]+Z \S*(qemu|kvm))|(qemu[\w-]*|kvm|KVM|libvirt): |KVM internal error).*\n?`)
-	// guestData matches the rest of a line from an argument of -object secret, -fw_cfg or -smbios.
-	guestData = regexp.MustCompile(`(,(?:data|string|value)=|"data\\*":).*`)
-)
+// vmMessage matches a line that libvirt or QEMU has dated, or that begins with QEMU's name.
+var vmMessage = regexp.MustCompile(`(?m)^(\d{4}-\d\d-\d\d( [\d:.]+\+0000: |T[\d:.]+Z \S*(qemu|kvm))|(qemu[\w-]*|kvm|KVM|libvirt): |KVM internal error).*\n?`)
 
 // vmMessages returns the messages in a VM's log. That leaves out QEMU's command line, which is as
 // confidential as the definition, and the output of a guest's console, which may be in the same directory.
 func vmMessages(log string) string { return strings.Join(vmMessage.FindAllString(log, -1), "") }
-
-// withoutGuestData redacts the values that QEMU arguments pass to a guest, which may be secrets, from
-// messages that quote such an argument.
-func withoutGuestData(log string) string {
-	return guestData.ReplaceAllString(log, "${1}"+redact.Placeholder)
-}

@@ -199,7 +199,7 @@ func TestReportContainsNoSecrets(t *testing.T) {
 		b := &bundle{limit: 1 << 20, scrubber: redact.NewScrubber(known...)}
 		b.addJSON("settings.json", maskedSettings(cfg))
 		b.addJSON("status.json", lines)
-		b.addJournal(t.Context(), "journal.log", func(context.Context) ([]byte, error) { return log.Bytes(), nil }, nil)
+		b.addJournal(t.Context(), "journal.log", func(context.Context) ([]byte, error) { return log.Bytes(), nil })
 		b.addRecordings(t.Context(), flight.Dir(dir))
 		b.noteOmission("something", errors.New(inLedger))
 		files := unpack(b)
