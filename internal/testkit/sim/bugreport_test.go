@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -66,6 +67,17 @@ func (d *desk) readReport(file string) string {
 			check(os.WriteFile(file+".recording", data, 0o600))
 			d.expect("haven replay "+file+".recording", 0, "→ dead")
 		}
+	}
+}
+
+// fetchOnlyHostPart calls the route for one host's part, as a program other than the CLI may.
+func (d *desk) fetchOnlyHostPart(h *sim.Host) {
+	socket, _ := d.sockets.Load(d.at)
+	transport := &http.Transport{DialContext: socket.(*localSocket).dial, DisableKeepAlives: true}
+	var part client.BugReportPart
+	err := client.NewAt(transport, "http://local").Get(context.Background(), "", "/v1/hosts/"+string(h.ID)+"/report", &part)
+	if err != nil || len(part.Files) == 0 {
+		d.Broken("the part of %s: %v %s", h.ID, err, part.Missing)
 	}
 }
 
@@ -133,5 +145,11 @@ func TestBugReportWithAndWithoutMaster(t *testing.T) {
 		if n := strings.Count(d.expect("haven audit", 0), "collected a bug report"); n != 4 {
 			t.Errorf("the audit log has %d reports, want 4 with those made without a master", n)
 		}
+		hung.Store(false)
+		d.expect("haven audit", 0, "!bug report from")
+		d.Sleep(5 * time.Minute)
+		d.fetchOnlyHostPart(master)
+		d.Sleep(5 * time.Second)
+		d.expect("haven audit", 0, "root collected a bug report from "+string(master.ID))
 	})
 }

@@ -3,6 +3,8 @@
 package bugreport
 
 import (
+	"sync/atomic"
+
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/agent/core/inventory"
@@ -43,7 +45,8 @@ type Deps struct {
 type Collector struct {
 	d *Deps
 
-	collecting chan struct{} // holds a token during a collection, so a hung disk blocks only one goroutine
+	collecting chan struct{}                 // holds a token during a collection, so a hung disk blocks only one goroutine
+	latest     atomic.Pointer[reportRequest] // nil until somebody has asked for the cluster's part
 }
 
 // New returns the part. It does no I/O.

@@ -23,9 +23,17 @@ const (
 	logTimeout    = 5 * time.Second
 	// libvirtTimeout is short, because a libvirt that hangs may be what is being reported.
 	libvirtTimeout = time.Second
+	// sameReportFor is how long after the cluster's part a host's part belongs to the same report.
+	sameReportFor = 5 * time.Minute
 )
 
 const auditEntry = "the audit entry about this report"
+
+// reportRequest says who has asked for the cluster's part of a report, and when.
+type reportRequest struct {
+	by string
+	at time.Time
+}
 
 // Routes returns the routes of bug reports.
 func (co *Collector) Routes() []api.Route {
@@ -45,6 +53,7 @@ func (co *Collector) Routes() []api.Route {
 
 func (co *Collector) serveCluster(ctx context.Context, c *api.Call) (any, error) {
 	act := co.d.Audit.Detach(ctx)
+	co.latest.Store(&reportRequest{by: act.By, at: time.Now()})
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	master, _ := co.d.Consensus.Master()
@@ -59,7 +68,6 @@ func (co *Collector) serveCluster(ctx context.Context, c *api.Call) (any, error)
 // askHost fetches a host's part of the report. If the host does not answer, the returned part says why,
 // and the error is nil.
 func (co *Collector) askHost(ctx context.Context, c *api.Call) (any, error) {
-	co.d.Audit.Skip(ctx) // serveCluster writes one audit entry for the whole report.
 	host := haven.HostID(c.Path("host"))
 	if _, ok := co.d.Config.Current().Host(host); !ok {
 		return nil, fmt.Errorf("host %q: %w", host, haven.ErrNotFound)
@@ -68,13 +76,27 @@ func (co *Collector) askHost(ctx context.Context, c *api.Call) (any, error) {
 	if err != nil || limit < 1 || limit > client.MaxBugReportBytes {
 		return nil, api.BadRequest(fmt.Errorf("max_bytes is %.30q; use a number from 1 to %d", c.Query("max_bytes"), client.MaxBugReportBytes))
 	}
+	auditErr := co.auditHostPart(ctx)
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	part, err := co.d.Peers.BugReport.Call(ctx, host, peer.BugReportRequest{MaxBytes: limit})
 	if err != nil {
 		return client.BugReportPart{Host: host, Missing: whyMissing(err)}, nil
 	}
+	if auditErr != nil {
+		part.Omitted = append(part.Omitted, fmt.Sprintf("%s: %v", auditEntry, auditErr))
+	}
 	return part, nil
+}
+
+// auditHostPart records a request for a host's part, unless the entry for the whole report covers it.
+// One entry for each host would push others out of the audit log of a large cluster.
+func (co *Collector) auditHostPart(ctx context.Context) error {
+	act := co.d.Audit.Detach(ctx)
+	if whole := co.latest.Load(); whole != nil && whole.by == act.By && time.Since(whole.at) < sameReportFor {
+		return nil
+	}
+	return co.d.Audit.RecordLater(act)
 }
 
 func whyMissing(err error) string {
