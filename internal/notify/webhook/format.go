@@ -77,7 +77,7 @@ func slackMessage(m notify.Message) object {
 
 var (
 	// ordinaryWord matches a word that no dialect of Markdown takes for markup, a link or an emoji.
-	ordinaryWord = regexp.MustCompile(`^[\pL\pM\pN'"(),/=%+-]*(\d([.:]\d+){1,2}\)?)?[.,:;?…]*$`)
+	ordinaryWord = regexp.MustCompile(`^[\pL\pM\pN'"(),/=%+-]*(\d((\.\d+){1,2}|(:\d\d){1,2})\)?)?[.,:;?…]*$`)
 	// linkPart matches the punctuation by which clients recognise a domain, a URL or an IP address.
 	linkPart       = regexp.MustCompile(`\.\pL{2}|:/|\.\d+\.`)
 	discordWebhook = regexp.MustCompile(`^(\w+\.)?discord(app)?\.com/api(/v\d+)?/webhooks/\d+/[^/]+/?$`)

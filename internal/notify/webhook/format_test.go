@@ -75,7 +75,7 @@ func readTeams(body []byte) (string, bool) {
 // markdownIn finds mentions and Slack's links anywhere, and other markup outside code spans.
 func markdownIn(text string) string {
 	outside := regexp.MustCompile(" `[^`\n]+`").ReplaceAllString(text, " code")
-	return regexp.MustCompile(`[<>@]`).FindString(text) + regexp.MustCompile("(?m)[`*_~|#$&[\\\\]|^[^A-Z]|[.:][a-z/]").FindString(outside)
+	return regexp.MustCompile(`[<>@]`).FindString(text) + regexp.MustCompile("(?m)[`*_~|#$&[\\\\]|^[^A-Z]|[.:][a-z/]|:\\d{3,}:").FindString(outside)
 }
 
 // show posts a message to a local stand-in for the service.
@@ -122,7 +122,7 @@ func TestVMNamesStayText(t *testing.T) {
 	for _, vm := range []string{
 		"@everyone", "<!channel>", "<@123>", "<https://a.example|here>", "[here](https://a.example)", "www.example.org", "192.0.2.1",
 		"*a b*", "_a_", "~town-square", "||a||", "# a", "- a", "1. a", "> a", ":fire:", "$x$", "a` *b* `c", "```", `a\ *b*`, "a&b",
-		"{{{DATE(2026-01-01T00:00:00Z)}}", "数据库",
+		"{{{DATE(2026-01-01T00:00:00Z)}}", "数据库", "vm1:100:",
 	} {
 		for name, service := range chatServices() {
 			shown := service.show(t, aboutVM(vm))
