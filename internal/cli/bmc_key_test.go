@@ -1,9 +1,16 @@
 package cli
 
 import (
+	"context"
+	"encoding/json"
 	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/haven-ha/haven/internal/client"
 )
@@ -26,6 +33,48 @@ func TestBMCKeyNeedsAnExplicitAnswer(t *testing.T) {
 		}
 	}
 	wantUsageError(t, "64 hexadecimal digits", "host", "add", "kvm-02", "--bmc-pin", "abc")
+}
+
+func TestHostAddSendsThePinOnlyOnceItIsAccepted(t *testing.T) {
+	pin := strings.Repeat("ab", 32)
+	for answer, want := range map[string]struct {
+		code int
+		pins []string
+	}{
+		"yes": {ExitOK, []string{"", pin}},
+		"no":  {ExitRefused, []string{""}},
+	} {
+		var pins []string
+		agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var request client.InviteAct
+			if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
+				t.Error(err)
+			}
+			pins = append(pins, request.BMCPin)
+			var response any = client.NewInvitation{Token: "TOKEN", Signer: true}
+			w.Header().Set("Content-Type", "application/json")
+			if request.BMCPin == "" {
+				response = client.Problem{Title: "refused", Status: http.StatusConflict, BMCKey: &client.BMCKey{Pin: pin}}
+				w.WriteHeader(http.StatusConflict)
+			}
+			if err := json.NewEncoder(w).Encode(response); err != nil {
+				t.Error(err)
+			}
+		}))
+		var out strings.Builder
+		code := Run(t.Context(), Env{
+			Args:     []string{"host", "add", "kvm-02", "--bmc", "192.0.2.12", "--socket", "unused"},
+			Terminal: &typist{answers: []string{answer}},
+			Stdout:   &out, Stderr: &out, Now: time.Now, Getenv: func(string) string { return "" },
+			Dial: func(context.Context, string, string) (net.Conn, error) {
+				return net.Dial("tcp", agent.Listener.Addr().String())
+			},
+		})
+		agent.Close()
+		if code != want.code || !slices.Equal(pins, want.pins) || !strings.Contains(out.String(), pin) {
+			t.Errorf("answer %q: exit code %d, pins %q:\n%s", answer, code, pins, &out)
+		}
+	}
 }
 
 func TestCommandWithAPinStaysOnOneLine(t *testing.T) {
