@@ -86,10 +86,10 @@ type storeVoter struct {
 	devices  map[string]StoreDevice // by place
 	wantedAt time.Time              // when a device was last needed for anything but the seat
 	// The seat stays open if its store or key leaves the settings, until the vote is removed.
-	id       ServerID
-	store    Store
-	seat     *storevote.Seat
-	pulsedAt time.Time
+	id                ServerID
+	store             Store
+	seat              *storevote.Seat
+	livenessWrittenAt time.Time
 
 	mu   sync.Mutex
 	view storeView

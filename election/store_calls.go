@@ -66,15 +66,15 @@ func (v *storeVoter) preVote(id ServerID, term uint64, last storevote.Position) 
 		return false, 0, nil
 	}
 	state, err := v.withSeat(id, readSeat)
-	var firstPulseDue time.Time // when a leader that has just lost contact must have written to the store
-	if slack := v.maxPulseGap(); slack > 0 {
-		firstPulseDue = v.n.raft.LastContact().Add(slack)
+	var firstWriteDue time.Time // when a leader that has just lost contact must have written to the store
+	if slack := v.maxLivenessGap(); slack > 0 {
+		firstWriteDue = v.n.raft.LastContact().Add(slack)
 	}
 	otherMayLead := func() bool {
-		return time.Now().Before(firstPulseDue) || time.Now().Before(v.currentView().otherAliveUntil)
+		return time.Now().Before(firstWriteDue) || time.Now().Before(v.currentView().otherAliveUntil)
 	}
-	for pulse := state.Other.Pulse; err == nil && otherMayLead(); state, err = v.withSeat(id, readSeat) {
-		if state.Other.Pulse != pulse || !sleep.For(v.ctx, v.n.cfg.Heartbeat/4) {
+	for counter := state.Other.Pulse; err == nil && otherMayLead(); state, err = v.withSeat(id, readSeat) {
+		if state.Other.Pulse != counter || !sleep.For(v.ctx, v.n.cfg.Heartbeat/4) {
 			return false, 0, nil
 		}
 	}
@@ -117,7 +117,7 @@ func (v *storeVoter) acknowledge(id ServerID, term uint64, last storevote.Positi
 func (v *storeVoter) append(id ServerID, term uint64, last storevote.Position) (uint64, error) {
 	var begun time.Time
 	state, err := v.withSeat(id, func(ctx context.Context, seat *storevote.Seat) error {
-		if begun = time.Now(); last.Index == 0 && begun.Sub(v.pulsedAt) < v.n.cfg.Heartbeat/4 {
+		if begun = time.Now(); last.Index == 0 && begun.Sub(v.livenessWrittenAt) < v.n.cfg.Heartbeat/4 {
 			return seat.Read(ctx)
 		}
 		entries := v.n.entriesToStore(seat.State().Own, term, last)
@@ -126,7 +126,7 @@ func (v *storeVoter) append(id ServerID, term uint64, last storevote.Position) (
 		}
 		err := seat.Append(ctx, term, entries)
 		if err == nil {
-			v.pulsedAt = time.Now()
+			v.livenessWrittenAt = time.Now()
 			if len(entries.Data) < storevote.BlockSize { // More would take longer on any store.
 				v.update(func(w *storeView) { w.speed.commit = time.Since(begun) })
 			}

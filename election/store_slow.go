@@ -48,9 +48,9 @@ func (v *storeVoter) slowCommit() time.Duration {
 	return min(took, v.n.cfg.storeLimits().commit)
 }
 
-// maxPulseGap returns the longest expected gap between a leader's liveness writes (Seat.Pulse) on a slow store, or 0
+// maxLivenessGap returns the longest expected gap between a leader's liveness writes (Seat.Pulse) on a slow store, or 0
 // on a fast one. It covers a pause, a tick of watch, two queued operations, and the write itself.
-func (v *storeVoter) maxPulseGap() time.Duration {
+func (v *storeVoter) maxLivenessGap() time.Duration {
 	took := v.slowCommit()
 	if took == 0 {
 		return 0
@@ -82,7 +82,7 @@ func (v *storeVoter) leadsOnSlowStore() bool {
 // taken a write and shown no newer term.
 func (v *storeVoter) extendsLease(term uint64) bool {
 	w := v.currentView()
-	return v.leadsOnSlowStore() && w.err == nil && w.state.Term() <= term && time.Since(w.ownChangedAt) < v.maxPulseGap()
+	return v.leadsOnSlowStore() && w.err == nil && w.state.Term() <= term && time.Since(w.ownChangedAt) < v.maxLivenessGap()
 }
 
 // errNotNeeded ends an operation before it does any I/O.

@@ -43,9 +43,9 @@ type storeView struct {
 	// suspendedUntil is how long this server does not use the vote; see StandAside.
 	suspendedUntil time.Time
 	// otherAliveUntil is the time until which the other server is assumed to lead, because its Pulse
-	// counter advanced. pulsed is false if the counter was only read, and not seen to advance.
+	// counter advanced. counterAdvanced is false if the counter was only read, and not seen to advance.
 	otherAliveUntil time.Time
-	pulsed          bool
+	counterAdvanced bool
 	// unreplayable is the end of a journal that this server cannot catch up from.
 	unreplayable storevote.Position
 	createErr    error
@@ -79,7 +79,7 @@ func (v *storeVoter) update(f func(*storeView)) {
 func (v *storeVoter) observe(id ServerID, state storevote.State, err error) {
 	now := time.Now()
 	outdated := err == nil && v.outdated()
-	slack := v.maxPulseGap()
+	slack := v.maxLivenessGap()
 	v.update(func(w *storeView) {
 		if w.id != id {
 			*w = storeView{id: id, lastSuccess: now, otherChangedAt: now, lastFastTest: now, speed: w.speed}
@@ -91,7 +91,7 @@ func (v *storeVoter) observe(id ServerID, state storevote.State, err error) {
 		case w.otherAliveUntil.IsZero():
 			w.otherAliveUntil = now.Add(v.n.cfg.Heartbeat + slack)
 		case state.Other.Pulse != w.state.Other.Pulse:
-			w.otherAliveUntil, w.pulsed = now.Add(2*v.n.cfg.Heartbeat+slack), true
+			w.otherAliveUntil, w.counterAdvanced = now.Add(2*v.n.cfg.Heartbeat+slack), true
 		}
 		if state.Own != w.state.Own {
 			w.ownChangedAt = now
@@ -186,10 +186,10 @@ func (n *Node) Store() (s StoreStatus) {
 	case w.err != nil || time.Since(w.lastSuccess) > storeReadEvery+n.cfg.RPCTimeout:
 		s.Error = cmp.Or(w.err, errors.New("it does not answer")).Error()
 	default:
-		s.Usable, s.OtherLeads = true, w.pulsed && time.Now().Before(w.otherAliveUntil)
+		s.Usable, s.OtherLeads = true, w.counterAdvanced && time.Now().Before(w.otherAliveUntil)
 		s.Stale = w.unreplayable.Index > 0 && w.unreplayable == w.state.Other.Last
 		s.OtherError = w.otherError(n.cfg.RPCTimeout, n.otherSeatMatched(n.Leader().Term))
-		s.Delay = n.store.maxPulseGap() + failoverOperations*n.store.slowCommit()
+		s.Delay = n.store.maxLivenessGap() + failoverOperations*n.store.slowCommit()
 		if w.slowTests >= maxSlowTests {
 			s.Error = w.tooSlow
 		}
@@ -211,7 +211,7 @@ func (w storeView) otherError(timeout time.Duration, matched uint64) string {
 
 // StandAside stops this server from using the store's vote for at least d. If it leads alone, the other host can then take over.
 func (n *Node) StandAside(d time.Duration) {
-	d += 3 * n.store.maxPulseGap()
+	d += 3 * n.store.maxLivenessGap()
 	n.store.update(func(w *storeView) { w.suspendedUntil = time.Now().Add(d) })
 }
 

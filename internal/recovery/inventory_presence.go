@@ -117,8 +117,8 @@ type presence struct {
 func (w presence) complete() bool { return len(w.pending)+len(w.unanswered) == 0 }
 
 // presenceOf asks every host that may have a VM whether it does. Only answers requested after the VM
-// entered its current phase count. The VM is ruled out on a silent host only by other evidence, such as a
-// newer heartbeat whose complete list omits it, or because the host is dark (P1); see answerOf.
+// entered its current phase count. On a host that does not answer, the VM is ruled out only by other evidence,
+// such as a newer heartbeat whose complete list omits it, or because the host is dark (P1); see answerOf.
 func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 	var said presence
 	since := later(ic.phases[vm.ID].since, ic.atOwner[vm.ID])

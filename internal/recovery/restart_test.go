@@ -9,8 +9,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// TestHeadOfQueue: of a long queue the most urgent are planned, and no group in parts.
-func TestHeadOfQueue(t *testing.T) {
+func TestLongQueueIsPlannedByPriorityInWholeGroups(t *testing.T) {
 	vm := func(name string, p haven.Priority, groups ...string) queued {
 		q := queued{vm: &ledger.VM{ID: vmID(name), Name: name}, turn: vmrestart.Turn{Priority: p}}
 		for _, g := range groups {

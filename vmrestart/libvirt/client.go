@@ -181,7 +181,7 @@ func New(o Options) *Client {
 	c.jobs = newPool(base, "jobs", &c.opts, 3, o.ReadHold)
 	c.probe = newPool(base, "probe", &c.opts, 1, o.ReadHold)
 	c.control = newPool(base, "control", &c.opts, o.Starts, o.ControlHold)
-	c.slowCalls = newPool(base, "leisure", &c.opts, 2, o.ReadHold)
+	c.slowCalls = newPool(base, "slow calls", &c.opts, 2, o.ReadHold)
 	c.guestAgentConns = newPool(base, "guest agents", &c.opts, 2, o.ReadHold)
 	c.migrationConns = newPool(base, "migration", &c.opts, MostMigrations, moveHold)
 	c.migrationControlConns = newPool(base, "migration control", &c.opts, MostMigrations, o.ReadHold)
