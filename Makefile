@@ -71,7 +71,7 @@ clean: ## remove what was built
 
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants simmutants model
 SIM_TARGETS     := sim random fixedcases transcript predictions twohosts sites statuses sweeps simrace pairs steps configs minimise days
-LAB_TARGETS     := packages adapters libvirttest scenarios hostlab vmlab startraces chaos database kernels nfsfailover nfsfencing apparmor nfslocks servers ceph cephlab scsi openstack
+LAB_TARGETS     := packages adapters libvirttest scenarios hostlab vmlab startraces chaos database kernels nfsfailover nfsfencing apparmor nfslocks nfsprotocol servers ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint idle phases outages hbal migrations
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
 

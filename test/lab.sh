@@ -34,9 +34,8 @@ ceph_lab() {
 # All scenarios together take more than an hour, so the nightly run has these in a part of their own.
 VM_SCENARIOS='VM|Guest|Definition|Firmware|Start|Migration|Maintenance|Backup'
 START_RACES='^TestStart(Races|GuardTime)'
-NFS_LOCK_TESTS='^Test(BuiltIn|Protocol)$'
 APPARMOR_TESTS='^Test(MigrationAndFailoverUnderAppArmor|DestroyedCopyLeavesAccess)$'
-SEPARATE_KERNEL_TESTS="$NFS_LOCK_TESTS|$APPARMOR_TESTS|^TestServers\$"
+SEPARATE_KERNEL_TESTS="$APPARMOR_TESTS|^Test(BuiltIn|Protocol|Servers)\$"
 
 # exactly NAME... prints a regular expression that matches only these names.
 exactly() {
@@ -91,7 +90,8 @@ kernels) kernel_test -skip "$SEPARATE_KERNEL_TESTS" ;; # Both of the next two.
 nfsfailover) kernel_test -run '^TestNFS$' | .ci/require-pass TestNFS ;; # Failovers between real kernels on kernel NFS.
 nfsfencing) kernel_test -skip "$SEPARATE_KERNEL_TESTS|^TestNFS\$" ;; # Denials, leases and the store's vote on kernel NFS.
 apparmor) kernel_test -run "$APPARMOR_TESTS" ;; # Confined VMs on an export with no_root_squash.
-nfslocks) kernel_test -run "$NFS_LOCK_TESTS" ;; # The built-in lock release, on the same machines.
+nfslocks) kernel_test -run '^TestBuiltIn$' | .ci/require-pass TestBuiltIn ;; # Failovers with the built-in lock release.
+nfsprotocol) kernel_test -run '^TestProtocol$' | .ci/require-pass TestProtocol ;; # The calls of that release, without agents.
 servers) # Real watchdog drivers and KVM, on emulated servers. ONLY=REGEXP selects scenarios.
 	kernel_test -run "^TestServers\$/(${ONLY:-.})" | .ci/require-pass TestServers
 	;;
