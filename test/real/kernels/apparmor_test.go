@@ -14,7 +14,7 @@ import (
 // TestMigrationAndFailoverUnderAppArmor follows one VM whose image root created with mode 600.
 // QEMU can use it only while libvirt has changed its owner and added it to the VM's profile.
 func TestMigrationAndFailoverUnderAppArmor(t *testing.T) {
-	c := newClusterOf(t, 2)
+	c := newConfinedPair(t)
 	c.mountNoSquash(t)
 	t.Cleanup(func() { c.showLibvirtLogs(t) })
 	c.installGuard(t)

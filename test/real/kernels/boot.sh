@@ -49,7 +49,7 @@ set_up_server() {
 	printf '%s\n' 'PermitRootLogin forced-commands-only' 'UsePAM no' >/etc/ssh/sshd_config.d/lab.conf
 }
 
-# qemu.conf is Debian's, so QEMU runs as its own user, confined by AppArmor.
+# qemu.conf is Debian's, so QEMU runs as its own user, confined by AppArmor if the kernel has it on.
 set_up_libvirt() {
 	mask nfs-server.service nfsdcld.service proc-fs-nfsd.mount ssh.service
 	for driver in interface nodedev nwfilter; do

@@ -16,7 +16,7 @@ const withoutWriteLock = `<commandline xmlns="http://libvirt.org/schemas/domain/
 
 // TestDestroyedCopyLeavesAccess destroys a paused copy of a VM that runs on another host. No agent runs.
 func TestDestroyedCopyLeavesAccess(t *testing.T) {
-	c := newClusterOf(t, 2)
+	c := newConfinedPair(t)
 	t.Cleanup(func() { c.showLibvirtLogs(t) })
 	c.mountNoSquash(t)
 	owner, other := c.hosts[0], c.hosts[1]

@@ -35,6 +35,9 @@ type machine struct {
 	board  *board // nil for a machine without KVM and watchdogs
 	// packaged is true for a host on which the test installs the deb packages.
 	packaged bool
+	// confined is true for a host with AppArmor. Under emulation, compiling a VM's profiles adds
+	// about a minute to each start, so most tests leave it off.
+	confined bool
 
 	mu       sync.Mutex
 	qemu     *exec.Cmd
@@ -59,7 +62,10 @@ func (m *machine) qemuArgs() []string {
 	cmdline := "console=ttyS0 quiet net.ifnames=0 nokaslr norandmaps mitigations=off cryptomgr.notests " +
 		fmt.Sprintf("no_timer_check tsc=reliable systemd.default_timeout_start_sec=900 machine=%s number=%d", m.name, m.number)
 	if m.packaged {
-		cmdline += " packaged=1 apparmor=0 selinux=0" // AppArmor's profiles are slow under emulation.
+		cmdline += " packaged=1"
+	}
+	if !m.confined {
+		cmdline += " apparmor=0 selinux=0"
 	}
 	hardware := []string{"-accel", "tcg,tb-size=512", "-cpu", "qemu64,+rdrand"}
 	if m.board != nil {

@@ -81,6 +81,16 @@ func newClusterOf(t *testing.T, hosts int) *cluster {
 	return c
 }
 
+// newConfinedPair boots the NFS server and two hosts with AppArmor. Haven does not run yet.
+func newConfinedPair(t *testing.T) *cluster {
+	c := planCluster(t, 2)
+	for _, h := range c.hosts {
+		h.confined = true
+	}
+	c.boot(t)
+	return c
+}
+
 // planCluster prepares the files of the NFS server and some hosts, and starts nothing.
 func planCluster(t *testing.T, hosts int) *cluster {
 	dir := t.TempDir()

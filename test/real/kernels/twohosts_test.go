@@ -10,9 +10,10 @@ import (
 )
 
 // TestTwoHosts kills the master of two hosts. The other is elected with the vote of a store on NFS 4.2,
-// while the server still holds the dead host's open files.
+// while the server still holds the dead host's open files. The hosts have AppArmor, whose helper
+// cannot read the image on this export with root_squash.
 func TestTwoHosts(t *testing.T) {
-	c := newClusterOf(t, 2)
+	c := newConfinedPair(t)
 	c.mounts = []string{"v4"}
 	c.prepare(t, withBuiltIn)
 	master, _ := c.roles(t)
