@@ -153,19 +153,26 @@ func (l lock) held(t *testing.T) bool {
 
 // watch returns a function that waits until the server no longer has the lock,
 // and returns when that happened, within one interval. Frequent polls take much of a core.
+// The time limit begins with that wait, because the test may go through other waits first.
 func (l lock) watch(t *testing.T, interval time.Duration) func() time.Time {
 	var at time.Time
 	ended := make(chan error, 1)
+	// read times out with a status above 128, and fails with 1 when the test hangs up.
+	poll := fmt.Sprintf("while %s; do read -rt %g || [ $? -gt 128 ]; done; echo free", l.heldTest(), interval.Seconds())
 	go func() {
 		var err error
-		// read times out with a status above 128, and fails with 1 when the test hangs up.
-		_, at, err = l.server.exec(t.Context(), fmt.Sprintf("while %s; do read -rt %g || [ $? -gt 128 ]; done; echo free", l.heldTest(), interval.Seconds()))
+		_, at, err = l.server.execUntilDone(t.Context(), poll)
 		ended <- err
 	}()
 	return func() time.Time {
 		t.Helper()
-		if err := <-ended; err != nil {
-			t.Fatalf("the lock on %s did not end: %v", l.file, err)
+		select {
+		case err := <-ended:
+			if err != nil {
+				t.Fatalf("watch the lock on %s: %v", l.file, err)
+			}
+		case <-time.After(patience):
+			t.Fatalf("the lock on %s did not end in %s", l.file, patience)
 		}
 		return at
 	}

@@ -147,6 +147,11 @@ func (m *machine) SetPower(_ context.Context, on bool) error {
 func (m *machine) exec(ctx context.Context, script string) (output string, first time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	return m.execUntilDone(ctx, script)
+}
+
+// execUntilDone is exec with no other time limit than that of ctx.
+func (m *machine) execUntilDone(ctx context.Context, script string) (output string, first time.Time, err error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", fmt.Sprintf("10.78.0.%d:2323", m.number))
 	if err != nil {
 		return "", first, err
