@@ -17,7 +17,14 @@ import (
 func inNetns(path string, f func() error) error {
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread is not to be used again
+		runtime.LockOSThread() // A thread that enters the namespace stays locked, so Go ends it.
+		if unix.Gettid() == unix.Getpid() {
+			// Go cannot end the main thread, and /proc/net shows that thread's namespace to the
+			// whole process. While this goroutine holds it, the next one gets another thread.
+			defer runtime.UnlockOSThread()
+			done <- inNetns(path, f)
+			return
+		}
 		done <- func() error {
 			fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 			if err != nil {
