@@ -147,6 +147,7 @@ type Client struct {
 
 	mu                     sync.Mutex
 	starting               map[haven.VMID]struct{}      // starts and migrations whose call has not ended
+	unreportedFailures     map[haven.VMID]startFailure  // failed starts that no caller has been told of
 	pendingVMCalls         map[haven.VMID]struct{}      // pending calls of callOncePerVM
 	storageQueriesResumeAt time.Time                    // storage queries fail at once until this time
 	pendingJobQueries      map[lv.UUID]struct{}         // pending job queries of the inventory
@@ -165,17 +166,18 @@ func New(o Options) *Client {
 	base, cancel := context.WithCancel(context.Background())
 	c := &Client{
 		opts: o, base: base, cancel: cancel,
-		hints:             make(chan struct{}, 1),
-		precheckLock:      make(chan struct{}, 1),
-		procs:             newScanner(o.ProcRoot),
-		starting:          map[haven.VMID]struct{}{},
-		pendingVMCalls:    map[haven.VMID]struct{}{},
-		pendingJobQueries: map[lv.UUID]struct{}{},
-		defs:              map[lv.UUID]cachedDefinition{},
-		jobless:           map[lv.UUID]stateFile{},
-		pendingGuestCalls: map[haven.VMID]struct{}{},
-		reservedResources: map[string]haven.VMID{},
-		preparing:         map[string]poolCall{},
+		hints:              make(chan struct{}, 1),
+		precheckLock:       make(chan struct{}, 1),
+		procs:              newScanner(o.ProcRoot),
+		starting:           map[haven.VMID]struct{}{},
+		unreportedFailures: map[haven.VMID]startFailure{},
+		pendingVMCalls:     map[haven.VMID]struct{}{},
+		pendingJobQueries:  map[lv.UUID]struct{}{},
+		defs:               map[lv.UUID]cachedDefinition{},
+		jobless:            map[lv.UUID]stateFile{},
+		pendingGuestCalls:  map[haven.VMID]struct{}{},
+		reservedResources:  map[string]haven.VMID{},
+		preparing:          map[string]poolCall{},
 	}
 	c.inventory = newPool(base, "inventory", &c.opts, 1, o.ReadHold)
 	c.jobs = newPool(base, "jobs", &c.opts, 3, o.ReadHold)

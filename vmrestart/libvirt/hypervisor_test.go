@@ -1,7 +1,12 @@
 package libvirt
 
 import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	lv "github.com/digitalocean/go-libvirt"
 
@@ -60,5 +65,69 @@ func TestOutcome(t *testing.T) {
 				t.Errorf("Start() = %v, %v, want %v", got, err, tt.want)
 			}
 		})
+	}
+}
+
+// A start that always takes longer than its caller waits must still end, or the VM is never tried on another host.
+func TestFailureAfterTheTimeoutIsReported(t *testing.T) {
+	tests := []struct {
+		name    string
+		fail    string
+		code    lv.ErrorNumber
+		process bool
+		age     time.Duration // between the failure and the next start
+		want    vmrestart.Outcome
+		creates int
+	}{
+		{name: "failed", fail: "hook script timed out", want: vmrestart.Failed, creates: 1},
+		{name: "locked", fail: "resource busy: Lockspace resource '/a.img' is locked", code: lv.ErrResourceBusy, want: vmrestart.Locked, creates: 1},
+		{name: "P1: a process remains", fail: "hook script timed out", process: true, want: vmrestart.Unclear, creates: 1},
+		{name: "long ago", fail: "hook script timed out", age: keepFailureFor, want: vmrestart.Failed, creates: 2},
+		{name: "started", want: vmrestart.Started, creates: 1},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			f := newFake(t, shutOff(1))
+			if tt.fail != "" {
+				f.fail(procCreate, cmp.Or(tt.code, lv.ErrHookScriptFailed), tt.fail)
+			}
+			entered, release := f.hang(procCreate)
+			h := Hypervisor{Client: newClient(t, f, func(o *Options) {
+				if tt.process {
+					o.ProcRoot = fakeProc(t, vmNumber(1))
+				}
+			})}
+			ctx, giveUp := context.WithCancel(t.Context())
+			go func() { <-entered; giveUp() }()
+			if got, err := h.Start(ctx, vmNumber(1), []byte(testXML(1))); got != vmrestart.Unclear {
+				t.Fatalf("the first Start() = %v, %v, want an unclear outcome", got, err)
+			}
+			release()
+			h.control.callGoroutines.Wait()
+			for id, failure := range h.unreportedFailures {
+				failure.at = failure.at.Add(-tt.age)
+				h.unreportedFailures[id] = failure
+			}
+
+			got, err := h.Start(t.Context(), vmNumber(1), []byte(testXML(1)))
+			if got != tt.want || tt.fail != "" && !strings.Contains(fmt.Sprint(err), tt.fail) {
+				t.Errorf("the second Start() = %v, %v, want %v", got, err, tt.want)
+			}
+			if n := f.count(procCreate); n != tt.creates {
+				t.Errorf("libvirt was asked to start the VM %d times, want %d", n, tt.creates)
+			}
+		})
+	}
+}
+
+func TestFailureIsReportedOnce(t *testing.T) {
+	f := newFake(t, shutOff(1))
+	f.fail(procCreate, lv.ErrInternalError, "no")
+	h := Hypervisor{Client: newClient(t, f)}
+	for want := 1; want <= 3; want++ {
+		got, err := h.Start(t.Context(), vmNumber(1), []byte(testXML(1)))
+		if n := f.count(procCreate); got != vmrestart.Failed || n != want {
+			t.Errorf("Start() = %v, %v after %d requests, want a failure after %d", got, err, n, want)
+		}
 	}
 }

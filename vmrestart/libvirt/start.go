@@ -109,7 +109,8 @@ func (c *Client) Destroy(ctx context.Context, id haven.VMID) error {
 // If Start returns nil, the VM runs. A definite error (see the sentinels) means that libvirt's attempt
 // has ended; use Gone to confirm that nothing is left of it. ErrOutcomeUnknown means that the VM may
 // be running, or may start much later, until the inventory shows the result or the host is off. While
-// such a start is pending, further starts of the VM return the same error. haven.ErrUnavailable means
+// such a start is pending, further starts of the VM return the same error. If it then fails, the next
+// start within a minute returns that failure instead of making a new attempt. haven.ErrUnavailable means
 // that no start was attempted.
 func (c *Client) Start(ctx context.Context, id haven.VMID, xml []byte, o StartOptions) error {
 	_, err := c.startWith(ctx, id, xml, o, nil)
@@ -157,20 +158,26 @@ func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o Sta
 	if !c.markStarting(id) {
 		return nil, &Error{Op: op, Kind: ErrOutcomeUnknown, Err: errors.New("an earlier start or migration of it has not ended")}
 	}
+	if err := c.takeFailure(id); err != nil {
+		c.unmarkStarting(id)
+		return nil, err
+	}
 	var notes []string // The callback writes it on another goroutine, so it is read only after a success.
 	sent, err := c.modifyingCall(ctx, op+" "+string(id), func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
 		mine := false // Once send has succeeded, this goroutine must release the claim.
-		defer func() {
-			if mine {
-				c.unmarkStarting(id)
-			}
-		}()
 		var err error
 		notes, err = c.start(ctx, l, p, string(xml), o, a, func() bool { mine = send(); return mine })
+		if mine {
+			c.keepFailure(id, classifyChangeError(op, true, err))
+			c.unmarkStarting(id)
+		}
 		return err
 	})
 	if !sent {
 		c.unmarkStarting(id)
+	}
+	if !errors.Is(err, errTimeout) {
+		_ = c.takeFailure(id) // This call reports it.
 	}
 	if err != nil {
 		return nil, classifyChangeError(op, sent, err)
