@@ -668,6 +668,10 @@ func TestTransferAndRemove(t *testing.T) {
 // entries, and a host that discards its old log joins the survivor.
 func TestRecovery(t *testing.T) {
 	race.Skip(t)
+	wait := time.Minute
+	if testing.Short() {
+		wait = 15 * time.Second
+	}
 	bubble(t, func(t *testing.T) {
 		c := newTestCluster(t, 5, 5, nil)
 		c.startAll()
@@ -718,7 +722,7 @@ func TestRecovery(t *testing.T) {
 		old := append(slices.Clone(lost), other)
 		was := c.waitLeader(time.Minute, old...)
 		c.apply(was, "four")
-		time.Sleep(5 * time.Minute) // Both leaders try to add every host.
+		time.Sleep(5 * wait) // Both leaders try to add every host.
 		if got := survivor.fsm.list(); !slices.Equal(got, want) || c.leader(survivor) == nil {
 			t.Fatalf("the survivor has %v", got)
 		}
@@ -732,7 +736,7 @@ func TestRecovery(t *testing.T) {
 				t.Fatal(err)
 			}
 			h.start()
-			time.Sleep(time.Minute)
+			time.Sleep(wait)
 			if got, bound := h.node.History(); got != history || !bound || slices.Contains(h.fsm.list(), "one") || len(h.mem.Aside()) != 1 {
 				t.Fatalf("%s has history %q and %v", h.id, got, h.fsm.list())
 			}

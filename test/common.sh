@@ -27,8 +27,9 @@ go_test() {
 }
 
 # The next three skip vet, because the linter runs it. Only short_test may use cached results.
+# The linker and the tests are faster with less garbage collection.
 short_test() {
-	CGO_ENABLED=0 "$GO" test -short -vet=off -timeout 20m "$@"
+	GOGC=400 CGO_ENABLED=0 "$GO" test -short -vet=off -timeout 20m "$@"
 }
 
 long_test() {

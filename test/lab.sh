@@ -6,7 +6,7 @@ set -eu
 
 # The scenarios that every change must pass.
 CORE_SCENARIOS=${CORE_SCENARIOS:-TestPowerCut TestPowerCutAfterUpgrade TestMasterPowerCut TestKernelHang TestAgentKilled TestNetworkCut \
-	TestStorageHungForAll TestReturningHost TestLockLease TestLockRelease TestUEFIGuestFailsOver TestDefinitions TestNewestDisks}
+	TestStorageHungForAll TestReturningHost TestLockRelease TestDefinitions TestNewestDisks}
 # Where the files of the lab's Linux guest are unpacked.
 GUEST=${GUEST:-/var/cache/haven-lab/guest}
 

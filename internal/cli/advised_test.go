@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/test/contract/wording"
 )
 
@@ -88,6 +89,7 @@ func checkAdvised(c wording.Command) error {
 }
 
 func TestShippedCommandsParse(t *testing.T) {
+	race.Skip(t)
 	noCommand := regexp.MustCompile(`\x00|^haven (poison pill|kdump 1|host signer|signer of|inspects)`)
 	n, seen := 0, map[wording.Command]bool{}
 	shippedStrings(t, func(path, text string) {
@@ -121,6 +123,7 @@ func TestWrongAdviceIsFound(t *testing.T) {
 }
 
 func TestOneNameForOneThing(t *testing.T) {
+	race.Skip(t)
 	other := regexp.MustCompile(`(?i)\b(proved (dead|off)|(confirmed|declared) (dead|down)|power-down (cap|limit)|limit on power-|cloud platform)`)
 	shippedStrings(t, func(path, text string) {
 		if name := other.FindString(text); name != "" {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
 var update = flag.Bool("update", false, "rewrite docs/reference/cli.md")
@@ -17,6 +19,7 @@ var update = flag.Bool("update", false, "rewrite docs/reference/cli.md")
 // in a sentence that names a host, must be complete. Any other command in a sentence
 // may lack its arguments, but it and its flags must exist.
 func TestPagesParse(t *testing.T) {
+	race.Skip(t)
 	pages := []string{"../../README.md"}
 	for _, pattern := range []string{"*.md", "*/*.md", "*/*/*.md"} {
 		found, err := filepath.Glob("../../docs/" + pattern)

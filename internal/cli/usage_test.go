@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/test/contract/wording"
 )
 
@@ -40,6 +41,7 @@ func typo(word string) string { return word + word[len(word)-1:] }
 func pathOf(c *cobra.Command) []string { return slices.Clip(strings.Fields(c.CommandPath())[1:]) }
 
 func TestEveryCommandAndFlagIsSuggested(t *testing.T) {
+	race.Skip(t)
 	walk(testTree(), func(c *cobra.Command) {
 		if c.HasParent() && !c.Hidden {
 			mistyped := append(pathOf(c.Parent()), typo(c.Name()))

@@ -52,6 +52,9 @@ func testQuorum(t *testing.T, bin string) {
 	}
 	for name, hosts := range map[string]int{"rejoin": 5, "recovered-twice": 3, "disk": 3, "revoke": 3} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name == "rejoin" {
+				t.Skip("it takes a minute; the simulator's TestRejoinAfterRecovery is its short form")
+			}
 			t.Parallel()
 			dir := quorumFiles(t, hosts)
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)

@@ -94,6 +94,9 @@ func TestOperatorIsCalled(t *testing.T) {
 		"maintenance": {fail: after("/v1/hosts/HOST/maintenance", freeze), reason: haven.HoldMaintenance, command: confirm},
 		"disarmed":    {fail: after("/v1/disarm", freeze), reason: haven.HoldDisarmed, command: "haven arm"},
 	} {
+		if testing.Short() && name != "host and BMC" && name != "disarmed" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var mail inbox

@@ -105,11 +105,8 @@ func TestPredictionSeeds(t *testing.T) {
 		425, // The NFS locks of a non-voter.
 		584, // Only the failing master misses a voter.
 	}
-	failedInFullRuns := []uint64{10, 79, 83, 92, 93, 108, 109, 134, 149, 220, 239, 261, 270, 321, 341, 372, 386, 443, 465, 560, 769, 780, 802, 848, 895, 1003, 1128}
-	if !testing.Short() {
-		failedBefore = append(failedBefore, failedInFullRuns...)
-	}
-	onePath := slices.Concat(failedBefore, failedInFullRuns)
+	failedBefore = append(failedBefore, 10, 79, 83, 92, 93, 108, 109, 134, 149, 220, 239, 261, 270, 321, 341, 372, 386, 443, 465, 560, 769, 780, 802, 848, 895, 1003, 1128)
+	onePath := slices.Clone(failedBefore)
 	failedBefore = append(failedBefore,
 		67,  // A lock_release step works only on the master.
 		253, // A power loss, while the only survivor's store times out.

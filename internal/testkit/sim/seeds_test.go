@@ -15,12 +15,13 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
-// seedList holds the seeds that every change must pass.
+// seedList holds the fixed seeds of TestSeeds.
 //
 //go:embed testdata/seeds.txt
 var seedList string
 
-// listedSeeds returns the seeds of seedList; under the race detector, only the first.
+// listedSeeds returns the seeds of seedList. With -short it returns the first eight and the newest, and under the
+// race detector only the first.
 func listedSeeds(t *testing.T) (all []uint64) {
 	t.Helper()
 	for line := range strings.Lines(seedList) {
@@ -38,6 +39,9 @@ func listedSeeds(t *testing.T) (all []uint64) {
 	}
 	if race.Enabled {
 		return all[:1]
+	}
+	if testing.Short() {
+		return slices.Concat(all[:8], newest(all))
 	}
 	return all
 }
@@ -112,12 +116,19 @@ func seeds(byDefault int) (all []uint64) {
 }
 
 // seedsAnd returns what seeds returns and, unless flags choose the seeds, those that have failed before.
+// With -short it returns at most one of the former, and the newest of the latter.
 func seedsAnd(byDefault int, failedBefore ...uint64) []uint64 {
 	if *flagSeed >= 0 || *flagSeeds > 0 || race.Enabled {
 		return seeds(byDefault)
 	}
+	if testing.Short() {
+		return append(seeds(min(1, byDefault)), newest(failedBefore)...)
+	}
 	return append(seeds(byDefault), failedBefore...)
 }
+
+// newest returns the last two seeds of a list. The nightly part "sweeps" plays the older ones.
+func newest(listed []uint64) []uint64 { return listed[max(0, len(listed)-2):] }
 
 // TestSeeds plays random faults, and checks all promises (P1 to P7) and what users
 // asked for.

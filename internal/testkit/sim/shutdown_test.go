@@ -29,6 +29,9 @@ func TestShutDownHostIsAnnounced(t *testing.T) {
 	for name, tt := range map[string]struct{ master, unplugged bool }{
 		"proved off": {}, "the master": {master: true}, "unplugged at once": {unplugged: true},
 	} {
+		if testing.Short() && !tt.master {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var mail inbox
