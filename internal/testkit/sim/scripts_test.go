@@ -193,6 +193,34 @@ func begins(e sim.Event) bool {
 	return ok && e.What == sim.Commit && e.Refused == nil
 }
 
+// announcesPowerOff reports whether the last commit before a power-off has just been made.
+func announcesPowerOff(e sim.Event) bool {
+	note, ok := e.Command.(ledger.NoteIncident)
+	return ok && note.SendingAttempt > 0 && e.What == sim.Commit && e.Refused == nil
+}
+
+// masterIsCutOffAt isolates the master at a step of fencing a hung host. Only the next master may switch that host off.
+func masterIsCutOffAt(step func(sim.Event) bool) sim.Scenario {
+	return sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
+		h, m := c.Follower(), c.Master()
+		var cut atomic.Bool
+		c.Once(step, func(sim.Event) { c.After(0, func() { c.Isolate(m, true); cut.Store(true) }) })
+		off := c.On(func(e sim.Event) {
+			if e.What == sim.BMCOff && e.By == m.ID {
+				c.Broken("P3: %s sent a power-off without a majority that says that it leads", m.ID)
+			}
+		})
+		defer off()
+		h.Freeze(true)
+		c.Recovered(2*time.Minute, h.N())
+		if !cut.Load() {
+			c.Broken("the step of fencing was not seen")
+		}
+		commands(c, 1)
+		once(c, 2, h.N())
+	}}
+}
+
 // TestScripts plays one fault each (the scenarios of the lab, and more), and
 // then heals it: P1 to P7.
 func TestScripts(t *testing.T) {
@@ -263,24 +291,8 @@ func TestScripts(t *testing.T) {
 			c.Calm(time.Minute)
 			once(c, 2, h.N())
 		}}},
-		{"master is cut off with the decision to fence", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h, m := c.Follower(), c.Master()
-			var cut atomic.Bool
-			c.Once(begins, func(sim.Event) { c.After(0, func() { c.Isolate(m, true); cut.Store(true) }) })
-			off := c.On(func(e sim.Event) {
-				if e.What == sim.BMCOff && e.By == m.ID {
-					c.Broken("P3: %s sent a power-off without a majority that says that it leads", m.ID)
-				}
-			})
-			defer off()
-			h.Freeze(true)
-			c.Recovered(2*time.Minute, h.N())
-			if !cut.Load() {
-				c.Broken("no decision to fence was seen")
-			}
-			commands(c, 1)
-			once(c, 2, h.N())
-		}}},
+		{"master is cut off with the decision to fence", masterIsCutOffAt(begins)},
+		{"master is cut off just before the power-off", masterIsCutOffAt(announcesPowerOff)},
 		{"kernel hang of the master", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
 			h := c.Master()
 			h.Freeze(true)

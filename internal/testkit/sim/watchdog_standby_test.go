@@ -88,6 +88,15 @@ func TestDisarmNamesRunningWatchdogs(t *testing.T) {
 	}
 }
 
+// endsWithStoppedWatchdog waits for the end of a host's agent. A wait for a reset would not show a watchdog that still
+// runs, because the helper feeds it while a store answers.
+func (d *desk) endsWithStoppedWatchdog(h *sim.Host, limit time.Duration) {
+	d.Until("the end of the agent", limit, func() bool { return !h.Up() })
+	if noReset(d.Cluster); h.WatchdogRuns() {
+		d.Broken("P12: the agent of %s has ended, and its watchdog runs", h.ID)
+	}
+}
+
 func TestEndingAgentStopsWatchdog(t *testing.T) {
 	for name, fault := range map[string]func(*desk) *sim.Host{
 		"full disk": func(d *desk) *sim.Host {
@@ -108,8 +117,7 @@ func TestEndingAgentStopsWatchdog(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, %d hosts", name, hosts), func(t *testing.T) {
 				whenReady(t, withWatchdogs(hosts), func(d *desk) {
 					h := fault(d)
-					d.Until("the end of the agent", 2*time.Minute, func() bool { return !h.Up() })
-					noReset(d.Cluster)
+					d.endsWithStoppedWatchdog(h, 2*time.Minute)
 					h.FillDisk(false)
 					h.HangDisk(false)
 					d.untilOnlyArmed(d.Hosts()...)
@@ -127,8 +135,7 @@ func TestEndingAgentWaitsForStalledStore(t *testing.T) {
 		d.at.FillDisk(true)
 		d.Sleep(time.Minute)
 		d.AllStores("")
-		d.Until("the end of the agent", time.Minute, func() bool { return !d.at.Up() })
-		noReset(d.Cluster)
+		d.endsWithStoppedWatchdog(d.at, time.Minute)
 	})
 }
 
