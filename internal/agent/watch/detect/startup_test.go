@@ -1,0 +1,34 @@
+package detect
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// P12: the grace ends early only when every host is known to be up. Gossip alone may be outdated.
+func TestWhatEndsTheGraceEarly(t *testing.T) {
+	const recent = time.Minute
+	alive := detector.Gossip{State: detector.GossipAlive}
+	writing := []detector.Beat{{Moving: haven.Yes}}
+	for name, tt := range map[string]struct {
+		host detector.Host
+		want bool
+	}{
+		"a recent report":                 {detector.Host{Report: detector.Report{Heard: true, At: recent}}, true},
+		"an old report":                   {detector.Host{Report: detector.Report{Heard: true, At: recent - time.Second}}, false},
+		"gossip and heartbeats":           {detector.Host{Gossip: alive, Beats: writing}, true},
+		"gossip of a host without stores": {detector.Host{Gossip: alive, Storeless: true}, true},
+		"gossip alone":                    {detector.Host{Gossip: alive, Beats: []detector.Beat{{Moving: haven.No}}}, false},
+		"gossip and an undated heartbeat": {detector.Host{Gossip: alive, Beats: []detector.Beat{{Moving: haven.Yes, Undated: true}}}, false},
+		"heartbeats alone":                {detector.Host{Beats: writing}, false},
+	} {
+		grace := startupGrace{seen: map[haven.HostID]bool{}}
+		if got := grace.allBooted(&detector.Input{Hosts: []detector.Host{tt.host}}, ledger.New(""), recent); got != tt.want {
+			t.Errorf("%s: allBooted() = %t, want %t", name, got, tt.want)
+		}
+	}
+}
