@@ -18,7 +18,7 @@ func membershipMutants() []mutant {
 		},
 		{
 			name: "a removed host registers again", promise: "P8", file: "internal/agent/master/reports.go",
-			old: "if removed {", new: "if removed && false {", tests: sim, only: "^TestRemovedHostDoesNotRegisterAgain$",
+			old: "if removed {", new: "if removed && false {", tests: "internal/agent/master",
 		},
 		{
 			name: "hosts that joined found a second cluster", promise: "P3", file: "internal/agent/core/consensus/bootstrap.go",
