@@ -32,7 +32,7 @@ func signRelease(m *machine) {
 func repositoryCommands(t *testing.T, manager string) string {
 	t.Helper()
 	const prelude = `URL=file:///release; curl() { cp "${2#file://}" "$4"; }; `
-	return "unshare --pid --fork sh -ec '" + prelude + blocks(t, "repositories.md", manager)[0].text + "'\n"
+	return "unshare --pid --fork sh -ec '" + prelude + blocks(t, "reference/repositories.md", manager)[0].text + "'\n"
 }
 
 func TestReleaseRepositories(t *testing.T) {
