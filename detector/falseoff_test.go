@@ -73,3 +73,31 @@ func TestOffAroundLastHeartbeatProvesNothing(t *testing.T) {
 		}
 	}
 }
+
+// P2: the stores fail before a host's next heartbeat could contradict its BMC.
+func TestOffBeforeTheNextHeartbeatProvesNothingWithoutStores(t *testing.T) {
+	for firstReading, want := range map[time.Duration]bool{200 * time.Millisecond: false, 1300 * time.Millisecond: true} {
+		w := testWorld(t, nil)
+		c := w.host("c")
+		c.hung, c.bmc = true, "dead"
+		for _, store := range w.stores {
+			store.hung = map[haven.HostID]bool{"": true}
+		}
+		w.tamper = func(in *Input) {
+			h := &in.Hosts[2]
+			life := h.Report.At
+			for _, b := range h.Beats {
+				life = max(life, b.ChangedAt)
+			}
+			h.Power = nil
+			for n := range 2 {
+				at := life + firstReading + time.Duration(n)*400*time.Millisecond
+				h.Power = append(h.Power, PowerReading{State: haven.PowerOff, Trusted: true, GUID: haven.Yes, Session: uint64(n), Started: at, Finished: at})
+			}
+		}
+		w.pass(6 * time.Second)
+		if j := w.judgement("c"); j.PowerOff != want {
+			t.Errorf("first reading %s after the last sign of life: proved is %t, want %t (%s)", firstReading, j.PowerOff, want, j.Why)
+		}
+	}
+}

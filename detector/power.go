@@ -30,8 +30,10 @@ func (s *hostView) evaluatePower() powerResult {
 	since := lastOn
 	if s.st.lastActive.ok {
 		since.advance(s.st.lastActive.at)
-		// A BMC that reported off before that sign may be wrong, and the host may have run until the next one was due.
-		if full := s.firstFullSeries(lastOn); full.ok && full.at < s.st.lastActive.at {
+		// The host may have run until its next sign of life was due. That matters if its BMC already reported off
+		// before the last one, and if the stores have failed, so that the next heartbeat cannot expose a false reading.
+		storesFailed := !s.storeless && len(s.stores) == 0
+		if full := s.firstFullSeries(lastOn); storesFailed || full.ok && full.at < s.st.lastActive.at {
 			since.advance(s.st.lastActive.at + s.heartbeatMargin())
 		}
 	}

@@ -837,7 +837,8 @@ func (d *reference) aliveVerdict(k int, h *Host, s situation) haven.Verdict {
 
 // proof looks for enough "off" readings, each OffGap after the previous one.
 func (d *reference) proof(k int, h *Host, noStore bool, life time.Duration, lived bool, due map[haven.HostID]bool) bool {
-	if lived && slices.ContainsFunc(d.offChains(k, h, 0, false), func(c []PowerReading) bool { return c[len(c)-1].Finished < life }) {
+	offBefore := slices.ContainsFunc(d.offChains(k, h, 0, false), func(c []PowerReading) bool { return c[len(c)-1].Finished < life })
+	if lived && (offBefore || !noStore && len(d.goodStores(k, h, due)) == 0) {
 		life += d.margin(h)
 	}
 	chains := d.offChains(k, h, life, lived)
