@@ -96,6 +96,10 @@ func (n Need) HoldsData() bool {
 	return false
 }
 
+// Unidentified reports whether the need is for a disk that the VM's host could not identify.
+// The Value of a disk is its identity, optionally followed by "?" and a storage pool.
+func (n Need) Unidentified() bool { return n.Kind == NeedDisk && (n.Value == "" || n.Value[0] == '?') }
+
 // Optional reports whether a VM starts on a host that does not meet the need.
 func (n Need) Optional() bool { return n.Kind == NeedMedium }
 

@@ -75,6 +75,8 @@ type Done struct {
 	Facts      haven.VMFacts
 	Info       haven.VMInfo
 	Boot       haven.BootID
+	// MissingDisks is set by a FetchDefinition: the disks of an active VM whose paths do not exist on its host.
+	MissingDisks []string
 	// NewerDisks is set by a Revise if the definition that it found has even newer disks than those that Revise.Want asked
 	// for.
 	NewerDisks bool

@@ -52,12 +52,31 @@ func shouldRecordNeeds(s *ledger.State, vm *ledger.VM, d Done) bool {
 // losesIdentity reports whether a fresh list cannot identify a disk that the known one does, as when
 // the host has lost a mount. The VM still has the same file open, and a failover needs its identity.
 func losesIdentity(known, fresh []haven.Need) bool {
-	identified := func(n haven.Need) bool { return n.Value != "" && n.Value[0] != '?' } // Value is the identity, optionally followed by "?" and a storage pool.
-	return slices.ContainsFunc(fresh, func(n haven.Need) bool {
-		return n.Kind == haven.NeedDisk && !identified(n) && slices.ContainsFunc(known, func(old haven.Need) bool {
-			return old.Kind == n.Kind && old.Name == n.Name && identified(old)
-		})
-	})
+	return slices.ContainsFunc(fresh, func(n haven.Need) bool { return n.Unidentified() && identifiedDisk(known, n.Name) >= 0 })
+}
+
+// identifiedDisk returns the index of the disk at a path if it has an identity, and otherwise -1.
+func identifiedDisk(needs []haven.Need, path string) int {
+	return slices.IndexFunc(needs, func(n haven.Need) bool { return n.Kind == haven.NeedDisk && n.Name == path && !n.Unidentified() })
+}
+
+// withKnownIdentities returns a fresh list in which the missing disks of an active VM keep their known identities, also
+// after a migration or a change of the definition. A disk that exists but that root may not access gets no such
+// identity: it may be a newer copy on other storage, and a failover must not fall back to the old one.
+func withKnownIdentities(known, fresh haven.VMNeeds, missing []string) haven.VMNeeds {
+	fresh.Host, fresh.Writes = slices.Clone(fresh.Host), slices.Clone(fresh.Writes)
+	for i, need := range fresh.Host {
+		old := identifiedDisk(known.Host, need.Name)
+		if !need.Unidentified() || old < 0 || !slices.Contains(missing, need.Name) {
+			continue
+		}
+		fresh.Host[i] = known.Host[old]
+		named := func(d haven.WritableDisk) bool { return d.Name == need.Name }
+		if to, from := slices.IndexFunc(fresh.Writes, named), slices.IndexFunc(known.Writes, named); to >= 0 && from >= 0 {
+			fresh.Writes[to].ID = known.Writes[from].ID
+		}
+	}
+	return fresh
 }
 
 // mayListNeeds reports whether a new list would be as good as the one in the ledger. libvirt

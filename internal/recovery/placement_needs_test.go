@@ -116,6 +116,39 @@ func TestLostMountKeepsTheIdentityOfADisk(t *testing.T) {
 	}
 }
 
+func TestOnlyAMissingDiskKeepsItsIdentityOnAnotherHost(t *testing.T) {
+	const path = "/srv/web"
+	list := func(id string) haven.VMNeeds {
+		return haven.VMNeeds{Listed: true, Host: []haven.Need{{Kind: haven.NeedDisk, Name: path, Value: id}}}
+	}
+	for _, tt := range []struct {
+		name, fresh, want string
+		missing           []string
+	}{
+		{"its mount is lost", "", "known", []string{path}},
+		{"its pool is not mounted", "?pool", "known", []string{path}},
+		{"root may not access it", "", "", nil},
+		{"it is another file", "new", "new", []string{path}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			w, vm := needsWorld(t, list("known"))
+			w.needs[vm.ID], w.missingDisks = list(tt.fresh), tt.missing
+			if w.kill("a"); vm.RequirementsEpoch != 2 || vm.Facts.Needs.Host[0].Value != tt.want {
+				t.Errorf("the needs of epoch %d are %v, want the identity %q in epoch 2", vm.RequirementsEpoch, vm.Facts.Needs.Host, tt.want)
+			}
+		})
+	}
+}
+
+func TestMissingDiskKeepsItsIdentityAsAWritableDisk(t *testing.T) {
+	list := func(id, writes string) haven.VMNeeds {
+		return haven.VMNeeds{Host: []haven.Need{{Kind: haven.NeedDisk, Name: "/a", Value: id}}, Writes: []haven.WritableDisk{{Name: "/a", ID: writes}}}
+	}
+	if got := withKnownIdentities(list("known", "known"), list("", "by path"), []string{"/a"}); got.Writes[0].ID != "known" {
+		t.Errorf("it writes to %+v, want the known identity", got.Writes)
+	}
+}
+
 func TestNeedsOfAStoppedVMAreKept(t *testing.T) {
 	base := haven.Need{Kind: haven.NeedDisk, Name: "/images/base"}
 	w, vm := needsWorld(t, haven.VMNeeds{Host: []haven.Need{base}})

@@ -238,6 +238,9 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 	if d.Err != nil || d.Definition.SHA == "" {
 		return
 	}
+	if vm := s.VMs[act.VM]; vm != nil {
+		d.Facts.Needs = withKnownIdentities(vm.Facts.Needs, d.Facts.Needs, d.MissingDisks)
+	}
 	enters, trackOnly := pr.shouldRecord(s, act.Host, d.Info)
 	switch vm := s.VMs[act.VM]; {
 	case d.Info.DefinitionSHA != d.Definition.SHA:

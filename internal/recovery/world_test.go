@@ -21,6 +21,8 @@ import (
 // world is what the machine acts on: a real ledger, and hosts with agents, VMs
 // and a BMC, all of them very small. Time passes only when nothing is left to do.
 type world struct {
+	missingDisks []string // on every host
+
 	backup []byte // a copy of the ledger
 	tpms   map[haven.VMID]bool
 	needs  map[haven.VMID]haven.VMNeeds
@@ -664,7 +666,7 @@ func (w *world) act(a Action) {
 			}
 			facts := w.factsOf(a.VM)
 			facts.HasPolicy = info.HasPolicy
-			end(Done{Info: info, Boot: h.boot, Definition: w.definitionOf(a.VM), Facts: facts})
+			end(Done{Info: info, Boot: h.boot, Definition: w.definitionOf(a.VM), Facts: facts, MissingDisks: w.missingDisks})
 		})
 	case DisableAutostart:
 		w.in(0, func() { w.takeOver(a, end) })

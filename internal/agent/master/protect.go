@@ -24,7 +24,7 @@ func (ac *Actions) FetchDefinition(ctx context.Context, act recovery.FetchDefini
 // takeDefinition copies a host's answer into d and packs its XML. It returns an error if the ledger could
 // not store the facts or the definition.
 func (ac *Actions) takeDefinition(answer peer.DefinitionAnswer, d *recovery.Done) (err error) {
-	d.Info, d.Boot, d.Facts = answer.Info, answer.Boot, answer.Facts
+	d.Info, d.Boot, d.Facts, d.MissingDisks = answer.Info, answer.Boot, answer.Facts, answer.MissingDisks
 	if err = ledger.CheckFacts(answer.Facts); err == nil {
 		d.Definition, err = ac.packer.Pack(answer.XML)
 	}

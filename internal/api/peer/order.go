@@ -35,6 +35,8 @@ type DefinitionAnswer struct {
 	XML  []byte       `json:"xml"`
 	// Facts are derived from the definition.
 	Facts haven.VMFacts `json:"facts,omitzero"`
+	// MissingDisks are the disks of an active VM whose paths do not exist on the host, as after the loss of a mount.
+	MissingDisks []string `json:"missing_disks,omitempty"`
 }
 
 // DisableAutostartRequest asks an agent to take over a VM's autostart from libvirt, because the VM is about

@@ -86,6 +86,19 @@ func TestStorageFaultOnAllOtherHosts(t *testing.T) {
 	}))
 }
 
+func TestVMFailsOverFromAHostThatLostItsMount(t *testing.T) {
+	t.Parallel()
+	run(t, withSecondDatastore(func(c *sim.Cluster) {
+		home, vm := c.At(1), sim.VMID(4)
+		c.BreakDatastore(home, 2, sim.StoreUnmounted)
+		home.Machine.UserRedefine(vm) // The master then records the VM's disks again.
+		c.Sleep(10 * time.Second)
+		home.PowerOff(false)
+		c.Until("the restart of vm4", 2*time.Minute, func() bool { return len(c.World.RunsOn(vm)) == 1 })
+		c.BreakDatastore(home, 2, "")
+	}))
+}
+
 // Storage that answers after heartbeat.io_timeout blocks restarts until the timeout is raised, as advised.
 func TestSlowStorageNeedsALongerTimeout(t *testing.T) {
 	run(t, withSecondDatastore(func(c *sim.Cluster) {

@@ -80,5 +80,9 @@ func (od *Orders) ServeDefinition(ctx context.Context, _ haven.HostID, id haven.
 	if facts.Source, err = od.describeSource(ctx, info, xml); err != nil {
 		return peer.DefinitionAnswer{}, fmt.Errorf("read definition of VM %s: %w", id, err)
 	}
-	return peer.DefinitionAnswer{Boot: od.d.Boot, Info: info, XML: xml, Facts: facts}, nil
+	answer := peer.DefinitionAnswer{Boot: od.d.Boot, Info: info, XML: xml, Facts: facts}
+	if info.State.Present() {
+		answer.MissingDisks = od.missingDisks(ctx, facts.Needs.Host)
+	}
+	return answer, nil
 }

@@ -82,8 +82,11 @@ type Needs interface {
 	Check(ctx context.Context, needs []haven.Need, home bool) []haven.NeedCheck
 }
 
-// listNeedsTimeout leaves time to answer a master that waits for a definition.
-const listNeedsTimeout = 3 * time.Second
+// These limits leave time to answer a master that waits for a definition.
+const (
+	listNeedsTimeout    = 3 * time.Second
+	missingDisksTimeout = time.Second
+)
 
 // listNeeds adds a VM's needs to its facts. If that fails, the VM is still protected, and the
 // master asks again.
@@ -107,6 +110,29 @@ func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, ne
 		}
 	}
 	needs.Host, needs.Listed = list, true
+}
+
+// missingDisks returns the unidentified disks whose paths do not exist here. The other unidentified disks do exist,
+// but root may not access them.
+func (od *Orders) missingDisks(ctx context.Context, needs []haven.Need) (missing []string) {
+	var paths []string
+	for _, need := range needs {
+		if need.Unidentified() {
+			paths = append(paths, need.Name)
+		}
+	}
+	if len(paths) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, missingDisksTimeout)
+	defer cancel()
+	defer od.d.DiskProbe.Reads.MarkUsed()
+	for i, err := range od.d.Disks.Read(ctx, paths) {
+		if errors.Is(err, fs.ErrNotExist) {
+			missing = append(missing, paths[i])
+		}
+	}
+	return missing
 }
 
 // ServeNeeds reports which needs this host meets. Only the master may ask, because the
