@@ -62,7 +62,7 @@ func (m *Machine) otherHost(s *ledger.State, c ledger.Claim) haven.HostID {
 			continue
 		}
 		unregistered, _ := m.inventories.unregisteredVMs(s, id)
-		inHeartbeat := !s.Hosts[id].ConfirmedOff() && slices.Contains(view.Heartbeat.VMs, c.VM)
+		inHeartbeat := !s.Hosts[id].ConfirmedOff() && (slices.Contains(view.Heartbeat.VMs, c.VM) || slices.Contains(view.Heartbeat.UndatedVMs, c.VM))
 		if reported && writes != haven.No || inHeartbeat || slices.Contains(unregistered, c.VM) {
 			return id
 		}

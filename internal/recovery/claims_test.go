@@ -59,6 +59,20 @@ func TestCheckClaim(t *testing.T) {
 	}
 }
 
+// P1: a VM was migrated by hand to a host that no longer reports, and the master has read its heartbeat only once.
+func TestUndatedHeartbeatRefusesAClaim(t *testing.T) {
+	w := newWriterWorld(t, diskOnNFS)
+	w.stopWeb()
+	w.hosts["b"].network = false
+	in := w.input()
+	view := in.Hosts["b"]
+	view.Heartbeat = HeartbeatList{UndatedVMs: []haven.VMID{w.web.ID}}
+	in.Hosts["b"] = view
+	if err := CheckClaim(w.state, in, w.cfg, w.claimOf("web", "c", diskOnNFS), false); !strings.Contains(fmt.Sprint(err), "may be running on b") {
+		t.Errorf("the claim gave %v, want a refusal that names b", err)
+	}
+}
+
 // P1: a claim outlasts a slow start, a partition and a change of master, and holds the failover meanwhile.
 func TestClaimHoldsFailover(t *testing.T) {
 	for name, end := range map[string]func(*writerWorld){

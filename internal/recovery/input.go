@@ -157,6 +157,9 @@ type HeartbeatList struct {
 	// LastAgentVMs is the agent's last list in this boot, however old. Unlike the helper's list, it includes starts in
 	// progress.
 	LastAgentVMs []haven.VMID
+	// UndatedVMs has the VMs that the last heartbeats of the registered boot list, however old, while the list is
+	// neither Complete nor Final. An agent that has just started needs several reads before it can date a list.
+	UndatedVMs []haven.VMID
 	// OtherBoots has the VMs that the host's last heartbeats list, however old, in boots other than
 	// the registered one.
 	OtherBoots map[haven.BootID][]haven.VMID

@@ -69,21 +69,25 @@ func (l *heartbeatLists) Update(now time.Time, snaps []storagebeat.Snapshot) map
 	return lists
 }
 
-// addOtherBoots adds the VMs listed in heartbeats of any boot but a host's registered one.
-func addOtherBoots(lists map[haven.HostID]recovery.HeartbeatList, snaps []storagebeat.Snapshot, registered map[haven.HostID]haven.BootID) {
+// addOldRecords adds the VMs that the last heartbeats list, however old: those of any boot but a host's registered
+// one, and those of the registered boot if the host has no list otherwise.
+func addOldRecords(lists map[haven.HostID]recovery.HeartbeatList, snaps []storagebeat.Snapshot, registered map[haven.HostID]haven.BootID) {
 	for _, snap := range snaps {
 		for i := range snap.Hosts {
 			h := &snap.Hosts[i]
 			for _, b := range []*storagebeat.Beat{&h.Agent.Beat, &h.Helper.Beat} {
-				if b.Boot == "" || b.Boot == registered[h.Host] {
-					continue
-				}
-				list := lists[h.Host]
-				if list.OtherBoots == nil {
-					list.OtherBoots = map[haven.BootID][]haven.VMID{}
+				switch list := lists[h.Host]; {
+				case b.Boot == "":
+				case b.Boot != registered[h.Host]:
+					if list.OtherBoots == nil {
+						list.OtherBoots = map[haven.BootID][]haven.VMID{}
+						lists[h.Host] = list
+					}
+					list.OtherBoots[b.Boot] = joined(list.OtherBoots[b.Boot], b.VMs)
+				case !list.Complete && !list.Final:
+					list.UndatedVMs = joined(list.UndatedVMs, b.VMs)
 					lists[h.Host] = list
 				}
-				list.OtherBoots[b.Boot] = joined(list.OtherBoots[b.Boot], b.VMs)
 			}
 		}
 	}

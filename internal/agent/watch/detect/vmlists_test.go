@@ -120,6 +120,17 @@ func TestFinalHeartbeat(t *testing.T) {
 	}
 }
 
+func TestFirstReadOfAHeartbeatListsItsVMs(t *testing.T) {
+	snaps := []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: storagebeat.View{
+		Seen: true, Whole: true, Undated: true, Beat: storagebeat.Beat{Boot: "b1", Complete: true, VMs: []haven.VMID{diskVM}},
+	}}}}}
+	lists := newHeartbeatLists(0).Update(time.Now(), snaps)
+	addOldRecords(lists, snaps, map[haven.HostID]haven.BootID{"kvm-02": "b1"})
+	if list := lists["kvm-02"]; list.Complete || len(list.UndatedVMs) != 1 {
+		t.Errorf("the list is %+v, want an incomplete one with one undated VM", list)
+	}
+}
+
 // TestDepartureOutlastsLateRead guards P1: an old record on a store that comes back is read last,
 // and was not written last. Only one that is known to be newer outdates a departure.
 func TestDepartureOutlastsLateRead(t *testing.T) {
