@@ -34,7 +34,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	for i := range in.Hosts {
 		j.Boots[in.Hosts[i].ID] = in.Hosts[i].Boot
 	}
-	addOtherBoots(j.VMLists, snaps, j.Boots)
+	addOldRecords(j.VMLists, snaps, j.Boots)
 	master := lp.d.Consensus.IsMaster()
 	for i := range out.Hosts {
 		h := &out.Hosts[i]
@@ -222,8 +222,8 @@ func (lp *Loop) detectorHost(h *detector.Host, s *ledger.State, id haven.HostID,
 	for i := range snaps {
 		hv := snaps[i].Host(id)
 		h.Beats = append(h.Beats,
-			lp.detectorBeat(&snaps[i], detector.WriterAgent, &hv.Agent, at),
-			lp.detectorBeat(&snaps[i], detector.WriterHelper, &hv.Helper, at))
+			lp.detectorBeat(&snaps[i], &hv, detector.WriterAgent, &hv.Agent, at),
+			lp.detectorBeat(&snaps[i], &hv, detector.WriterHelper, &hv.Helper, at))
 	}
 	since := lp.d.Clock.TimeOf(at - 30*time.Second)
 	lp.d.Power.Readings.RecordBoot(id, h.Boot, lp.d.Clock.TimeOf(at))
@@ -273,9 +273,9 @@ func heartbeatState(moving haven.Tri, still bool) haven.Tri {
 	return moving
 }
 
-func (lp *Loop) detectorBeat(s *storagebeat.Snapshot, w detector.Writer, v *storagebeat.View, at time.Duration) detector.Beat {
+func (lp *Loop) detectorBeat(s *storagebeat.Snapshot, host *storagebeat.HostView, w detector.Writer, v *storagebeat.View, at time.Duration) detector.Beat {
 	b := detector.Beat{
-		Store: s.Store, Writer: w, Reader: lp.d.Host, Absent: v.Missing, Moving: heartbeatState(v.Moving, lp.d.Heartbeats.CountsAsStopped(v.Still)),
+		Store: s.Store, Writer: w, Reader: lp.d.Host, Absent: v.Missing, Moving: heartbeatState(v.Moving, lp.d.Heartbeats.CountsAsStopped(host, v)),
 		ReadAt: ago(at, s.Health.ReadAge), Changed: v.Moving != haven.Unknown, ChangedAt: ago(at, v.Age), Undated: v.Undated, Late: v.Late, Left: v.Left,
 	}
 	if v.Seen {

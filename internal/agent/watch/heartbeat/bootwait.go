@@ -5,6 +5,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/storagebeat"
 )
 
 // longestReboot bounds the time from the agent's end to the next kernel's start. If a reboot took
@@ -21,9 +22,15 @@ func (hb *Stores) BootWait() time.Duration {
 	return left
 }
 
-// CountsAsStopped reports whether an overdue heartbeat that this reader never saw change counts as
-// stopped. It does not while its host may still be booting.
-func (hb *Stores) CountsAsStopped(still bool) bool { return still && hb.BootWait() == 0 }
+// CountsAsStopped reports whether v, one of the heartbeats of host, counts as stopped although this reader never saw
+// it change. It does not while the host may still be booting. That is ruled out once the host's other heartbeat has
+// changed in the same boot.
+func (hb *Stores) CountsAsStopped(host *storagebeat.HostView, v *storagebeat.View) bool {
+	changed := func(other *storagebeat.View) bool {
+		return other.Moving != haven.Unknown && other.Beat.Boot == v.Beat.Boot
+	}
+	return v.Still && (changed(&host.Agent) || changed(&host.Helper) || hb.BootWait() == 0)
+}
 
 // NoteRebooted is called if this host's previous boot ended with an orderly reboot while the cluster was
 // running. at is when that reboot began. It records whether the host came back quickly enough to rule out a

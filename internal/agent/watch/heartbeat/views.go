@@ -44,19 +44,19 @@ func (hb *Stores) HeartbeatViews(snaps []storagebeat.Snapshot, watched []haven.H
 				continue
 			}
 			if watch || h.Agent.Moving == haven.No {
-				all = append(all, hb.heartbeatView(s, h.Host, false, h.Agent))
+				all = append(all, hb.heartbeatView(s, h, false, h.Agent))
 			}
 			if watch || h.Helper.Moving == haven.No {
-				all = append(all, hb.heartbeatView(s, h.Host, true, h.Helper))
+				all = append(all, hb.heartbeatView(s, h, true, h.Helper))
 			}
 		}
 	}
 	return all
 }
 
-func (hb *Stores) heartbeatView(s storagebeat.Snapshot, host haven.HostID, helper bool, v storagebeat.View) peer.HeartbeatView {
+func (hb *Stores) heartbeatView(s storagebeat.Snapshot, host *storagebeat.HostView, helper bool, v storagebeat.View) peer.HeartbeatView {
 	b := peer.HeartbeatView{
-		Store: s.Store, Host: host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: hb.CountsAsStopped(v.Still),
+		Store: s.Store, Host: host.Host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: hb.CountsAsStopped(host, &v),
 		StoreID: StoreID(s), Verified: Verified(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog),
 		ReadAge: client.MillisOf(s.Health.ReadAge), ChangedAge: client.MillisOf(v.Age),
 		Undated: v.Undated, Late: client.MillisOf(v.Late), Took: client.MillisOf(v.Took), LeaveReason: v.Left,
