@@ -359,15 +359,16 @@ func (k *statusCheck) try(line string, asked time.Duration) {
 // TestStatusSeeds draws faults so slowly that most states last, and follows the advice of the status.
 func TestStatusSeeds(t *testing.T) {
 	failedBefore := []uint64{
-		1119,     // It advised a command that a cluster with its settings in files refuses.
-		1135,     // P1: it advised starting a VM that had left the cluster.
-		1316,     // A master without storage said that it did not respond itself.
-		20820060, // A VM counted as down although its QEMU process ran.
-		20820126, // It blamed the store, which only waited for the other host.
-		20820215, // It advised a migration that no host could take.
-		20820335, // P1: it advised trusting a BMC that still reported a false "off".
-		20820410, // A master with the wrong store blamed the other host.
-		20820428, // Like 20820335.
+		1119,      // It advised a command that a cluster with its settings in files refuses.
+		1135,      // P1: it advised starting a VM that had left the cluster.
+		1316,      // A master without storage said that it did not respond itself.
+		20820060,  // A VM counted as down although its QEMU process ran.
+		20820126,  // It blamed the store, which only waited for the other host.
+		20820215,  // It advised a migration that no host could take.
+		20820335,  // P1: it advised trusting a BMC that still reported a false "off".
+		20820410,  // A master with the wrong store blamed the other host.
+		20820428,  // Like 20820335.
+		208210009, // A master that had been frozen took a dead host's last heartbeat for a new one.
 	}
 	for _, seed := range seedsAnd(0, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -70,6 +70,28 @@ func TestStatusOfTwoHosts(t *testing.T) {
 	}
 }
 
+// The master is frozen while a host dies. That host's last heartbeat is new to the master when it thaws.
+func TestOldHeartbeatIsNotCountedAsRunning(t *testing.T) {
+	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
+		others := slices.DeleteFunc(slices.Clone(d.Hosts()), func(h *sim.Host) bool { return h == d.at })
+		for _, h := range others {
+			d.Isolate(h, true)
+		}
+		d.at.Freeze(true)
+		d.Sleep(10 * time.Second)
+		d.h.PowerOff(true)
+		d.Sleep(50 * time.Second)
+		d.at.Freeze(false)
+		for _, h := range others {
+			d.Isolate(h, false)
+		}
+		for range 40 {
+			d.Sleep(250 * time.Millisecond)
+			d.expect("haven status", 0, "!3 of 3 protected VMs running")
+		}
+	})
+}
+
 func TestStatusAfterClusterShutdown(t *testing.T) {
 	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
 		if err := d.Operate(client.PathShutdown, client.Act{Reason: "battery low"}); err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/inventory"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -33,6 +34,10 @@ func (vw *Views) stateFromHeartbeat(host haven.HostID, id haven.VMID) haven.VMIn
 	unknown := haven.VMInfo{State: haven.VMUnknown}
 	j := vw.d.Detector.Latest()
 	if j == nil || !j.VMLists[host].Complete {
+		return unknown
+	}
+	// After a pause in this agent's reads, the last heartbeat of a host that died meanwhile looks new.
+	if time.Since(j.VMLists[host].Since) > inventory.MaxAge+3*vw.d.Config.Current().Heartbeat.StaleAfter {
 		return unknown
 	}
 	var last haven.VMInfo
