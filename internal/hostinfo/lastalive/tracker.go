@@ -30,6 +30,9 @@ const (
 	keepFor    = time.Hour
 )
 
+// backlogTime is how long delayed reports may go on arriving after a silence has ended.
+const backlogTime = time.Second
+
 // Period is the time in which a VM stopped. LastSeen is when it was last listed, and FirstMissing when it was first
 // missing. Each is zero if unknown.
 type Period struct{ LastSeen, FirstMissing time.Time }
@@ -38,7 +41,7 @@ type vmList struct {
 	since, at time.Time // of the first and the last one
 	vms       []haven.VMID
 	stopped   map[haven.VMID]Period
-	skipped   bool // a list after the last one was ignored
+	resumed   time.Time // when reports last resumed after a silence
 }
 
 type boot struct {
@@ -92,11 +95,15 @@ func (t *Tracker) Observe(host haven.HostID, from Source, s Stamp) {
 	if !s.Complete || !s.At.After(l.at) {
 		return
 	}
-	// A report is dated by its arrival. The first after a silence may have been sent when that began, and
-	// retransmitted since, so its list has no known time.
-	l.skipped = from == Report && !l.skipped && !l.at.IsZero() && s.At.Sub(l.at) > Interval
-	if l.skipped {
-		return
+	// A report is dated by its arrival. The first ones after a silence may have been sent when that began, and
+	// retransmitted since, so their lists have no known time.
+	if from == Report && !l.at.IsZero() && s.At.Sub(l.at) > Interval {
+		if !l.resumed.After(l.at) {
+			l.resumed = s.At
+		}
+		if s.At.Sub(l.resumed) < backlogTime {
+			return
+		}
 	}
 	if !slices.Equal(l.vms, s.VMs) {
 		if l.stopped == nil || len(l.stopped) > maxStopped {
@@ -205,10 +212,10 @@ func (t *Tracker) RunningSince(host haven.HostID, id haven.BootID, vm haven.VMID
 	return time.Time{}
 }
 
-// VMStopPeriod returns the period in which a VMStopPeriod stopped in a boot, according to the source that listed it last.
+// VMStopPeriod returns the period in which a VM stopped in a boot, according to the source that listed it last.
 // Sources whose latest list is older than since are ignored, because they missed what happened later.
 // Heartbeats also list VMs that are only starting, or are paused in a migration. If the reports
-// stopped listing the VMStopPeriod more than Interval earlier, they therefore take precedence.
+// stopped listing the VM more than Interval earlier, they therefore take precedence.
 func (t *Tracker) VMStopPeriod(host haven.HostID, id haven.BootID, vm haven.VMID, since time.Time) (last Period) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

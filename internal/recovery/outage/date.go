@@ -93,6 +93,8 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 		down = p.FirstMissing
 	case !p.FirstMissing.IsZero():
 		down = earlier(down, p.FirstMissing)
+	case stamp.Boot != "" && !shutdownAnnouncedAt(s, o).Before(down): // It may have run on after the announcement.
+		down = stamp.At.Add(lastalive.Interval)
 	case stamp.Boot != "":
 		down = earlier(down, stamp.At.Add(lastalive.Interval))
 	}
@@ -103,13 +105,20 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 // returns a time by which the host was down, or zero in all other cases. No verdict marks the end of a shutdown,
 // so the VMs may have run for long after this agent last saw them.
 func missedShutdown(s *ledger.State, seen *lastalive.Tracker, o ledger.Outage) time.Time {
-	announced := func(d ledger.Decision) bool {
-		return d.Host == o.Host && d.Boot == o.Boot && d.To == haven.VerdictShutdown
-	}
-	if !o.CausedByHost() || !slices.ContainsFunc(s.Decisions, announced) {
+	if !o.CausedByHost() || shutdownAnnouncedAt(s, o).IsZero() {
 		return time.Time{}
 	}
 	return seen.UndatedHeartbeatFoundAt(o.Host, o.Boot)
+}
+
+// shutdownAnnouncedAt returns when the host of an outage last got the verdict shutdown in that boot, or else zero.
+func shutdownAnnouncedAt(s *ledger.State, o ledger.Outage) time.Time {
+	for _, d := range slices.Backward(s.Decisions) {
+		if d.Host == o.Host && d.Boot == o.Boot && d.To == haven.VerdictShutdown {
+			return d.At
+		}
+	}
+	return time.Time{}
 }
 
 // idleSince returns when a host got the verdict unreachable, if no write was seen after that, or else zero.

@@ -123,17 +123,22 @@ func TestOutageEndsWithTheFirstReportOfTheVM(t *testing.T) {
 func TestLowerBoundExcludesTimeInWhichTheVMRan(t *testing.T) {
 	for name, tt := range map[string]struct {
 		seen      []lastalive.Stamp
+		stamp     lastalive.Stamp
 		migrating bool
 		from      int
 	}{
-		"during a migration":  {[]lastalive.Stamp{listing("1", 100, "v"), listing("1", 160, "v")}, true, 160},
-		"while nobody looked": {[]lastalive.Stamp{listing("1", 130, "v"), listing("1", 160)}, false, 160},
-		"never seen":          {nil, true, 100},
+		"during a migration":  {seen: []lastalive.Stamp{listing("1", 100, "v"), listing("1", 160, "v")}, migrating: true, from: 160},
+		"while nobody looked": {seen: []lastalive.Stamp{listing("1", 130, "v"), listing("1", 160)}, from: 160},
+		"never seen":          {migrating: true, from: 100},
+		"never seen, and gone by the host's last stamp": {stamp: listing("1", 160), from: 165},
 	} {
 		s, tracker := withOutage(ledger.Outage{From: at(100), Noticed: at(200), Cause: ledger.FreedByReboot, Migrating: tt.migrating})
 		s.Decisions = []ledger.Decision{{At: at(100), Host: "a", Boot: "1", To: haven.VerdictShutdown}}
 		for _, l := range tt.seen {
 			tracker.Observe("a", lastalive.HelperHeartbeat, l)
+		}
+		if tt.stamp.Boot != "" {
+			tracker.AddStamp("a", tt.stamp)
 		}
 		apply(t, s, CorrectStartTimes(s, tracker, at(201)))
 		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated || len(CorrectStartTimes(s, tracker, at(202))) > 0 {
@@ -202,6 +207,7 @@ func TestDelayedReportDoesNotDateAnOutage(t *testing.T) {
 	}{
 		"heartbeats show the crash": {delayed, seen{listing("1", 105, "v"), listing("1", 106), listing("1", 122)}, 105, true},
 		"without a store":           {delayed, nil, 122, false},
+		"two delayed reports":       {seen{delayed[0], delayed[1], delayed[1], delayed[2]}, nil, 122, false},
 		"it crashes only later":     {seen{delayed[0], delayed[1], listing("1", 121, "v"), delayed[2]}, nil, 121, true},
 	} {
 		s, tracker := withOutage(ledger.Outage{From: at(122), Noticed: at(122), Cause: ledger.FreedByGone})
