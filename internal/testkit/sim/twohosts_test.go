@@ -20,17 +20,19 @@ import (
 func TestTwoHostSeeds(t *testing.T) {
 	failedBefore := []uint64{
 		20,
-		205,      // P11: a new master repeated a lock release.
-		241,      // P2: a false off just before the host hung.
-		285,      // P9: the later master was cut off itself.
-		417,      // A stale copy resumes while the VM runs elsewhere.
-		950,      // P9: a restore left a migrated VM paused, and it counted as running.
-		20817029, // P7: the copy that keeps a host cut off after a restore is paused.
-		20817550, // P9: a migrating VM's outage counted from the announcement of a shutdown.
-		20817765, // A restart ignored the anti-affinity of a VM that a user had just started.
-		20818456, // P9: a report that a partition had delayed dated a crash too late.
-		20818721, // P9: the next master was frozen while the other host shut down, and dated the outage too early.
-		20818948, // P9: the same, but it was frozen before the shutdown was announced.
+		205,       // P11: a new master repeated a lock release.
+		241,       // P2: a false off just before the host hung.
+		285,       // P9: the later master was cut off itself.
+		417,       // A stale copy resumes while the VM runs elsewhere.
+		950,       // P9: a restore left a migrated VM paused, and it counted as running.
+		20817029,  // P7: the copy that keeps a host cut off after a restore is paused.
+		20817550,  // P9: a migrating VM's outage counted from the announcement of a shutdown.
+		20817765,  // A restart ignored the anti-affinity of a VM that a user had just started.
+		20818456,  // P9: a report that a partition had delayed dated a crash too late.
+		20818721,  // P9: the next master was frozen while the other host shut down, and dated the outage too early.
+		20818948,  // P9: the same, but it was frozen before the shutdown was announced.
+		208210026, // P7: a host that had lost a mount erased the identity of a disk after a migration.
+		208210050, // P1: a false off counted because the store failed just before the host's next heartbeat.
 	}
 	for _, seed := range seedsAnd(1, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -45,11 +47,12 @@ func TestTwoHostSeeds(t *testing.T) {
 func TestTwoHostPredictions(t *testing.T) {
 	failedBefore := []uint64{
 		167, 265, // A host that does not report takes over.
-		445,      // An outdated report let a VM skip its start order.
-		598,      // Each failed write of the vote restarted the detection.
-		20817703, // The plan for an unchecked VM did not name the unreliable connection.
-		20818002, // An operator powers off the hung host, which Haven must not do with fencing.action none.
-		20818468, // The plan took the store of a host that does not report for failed.
+		445,       // An outdated report let a VM skip its start order.
+		598,       // Each failed write of the vote restarted the detection.
+		20817703,  // The plan for an unchecked VM did not name the unreliable connection.
+		20818002,  // An operator powers off the hung host, which Haven must not do with fencing.action none.
+		20818468,  // The plan took the store of a host that does not report for failed.
+		208210063, // A master that had just booted waited for the boot of a host whose helper it had seen running.
 	}
 	playPredictions(t, seedsAnd(2, failedBefore...), nil, true)
 }
@@ -107,6 +110,15 @@ func TestTwoHosts(t *testing.T) {
 			c.Until("its return", time.Minute, func() bool { return other.Agent().Verdict(master.ID) == haven.VerdictHealthy })
 			readinessSays(c, other, "")
 			dies(c, other)
+		},
+		"a host without its agent hangs after the other has lost power": func(c *sim.Cluster, master, other *sim.Host) {
+			other.PowerOff(false)
+			c.Recovered(15*time.Second, other.N())
+			master.KillAgent()
+			other.PowerOn()
+			c.Until("a verdict", time.Minute, func() bool { return other.Up() && other.Agent().Verdict(master.ID) == haven.VerdictAgentDown })
+			master.Freeze(true)
+			c.Recovered(3*time.Minute, master.N(), other.N())
 		},
 		"the follower dies": func(c *sim.Cluster, _, other *sim.Host) { dies(c, other) },
 		"a VM crashes while the old master is unplugged": unplugged,
