@@ -15,6 +15,8 @@ type Adaptation struct {
 	// EmptyDrives names CD and floppy images that this host lacks, or for which it has
 	// another file: by path, or as "pool/volume". Their drives start empty.
 	EmptyDrives []string
+	// Replaces is as [StartOptions.Replaces].
+	Replaces string
 }
 
 // adaptHost checks and reserves the host resources that a starting VM needs.

@@ -115,3 +115,28 @@ func TestAdaptedStartOutcomes(t *testing.T) {
 		})
 	}
 }
+
+func TestStartKeepsAnEditedDefinition(t *testing.T) {
+	ordered := []byte(strings.Replace(testXML(1), "</domain>", "<title>ordered</title></domain>", 1))
+	stored := shutOff(1).xml
+	for _, tt := range []struct {
+		name, replaces string
+		xml            []byte
+		want           vmrestart.Outcome
+		defines        int
+	}{
+		{"the known definition is replaced", DefinitionSHA([]byte(stored)), ordered, vmrestart.Started, 1},
+		{"any definition may be replaced", "", ordered, vmrestart.Started, 1},
+		{"an edited definition is kept", "older", ordered, vmrestart.Failed, 0},
+		{"an earlier attempt has stored the ordered one", "older", []byte(stored), vmrestart.Started, 0},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			f := newFake(t, shutOff(1))
+			h := Hypervisor{Client: newClient(t, f)}
+			got, _, err := h.StartAdapted(t.Context(), vmNumber(1), tt.xml, Adaptation{Replaces: tt.replaces})
+			if got != tt.want || f.count(procDefine) != tt.defines {
+				t.Errorf("%v (%v) after %d definitions, want %v after %d", got, err, f.count(procDefine), tt.want, tt.defines)
+			}
+		})
+	}
+}

@@ -31,7 +31,7 @@ func (h Hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmres
 // that already runs counts as started. A managed-save image is set aside instead of resumed, because
 // the VM may have run elsewhere since it was saved.
 func (h Hypervisor) StartAdapted(ctx context.Context, id haven.VMID, xml []byte, a Adaptation) (outcome vmrestart.Outcome, notes []string, err error) {
-	notes, err = h.startWith(ctx, id, xml, StartOptions{AsideDir: h.AsideDir}, &a)
+	notes, err = h.startWith(ctx, id, xml, StartOptions{AsideDir: h.AsideDir, Replaces: a.Replaces}, &a)
 	outcome, err = h.outcome(ctx, id, err)
 	return outcome, notes, err
 }

@@ -21,6 +21,9 @@ type StartOptions struct {
 	// that the VM boots instead of resuming, and any definition that is replaced; see SetAside. If it is empty, a VM
 	// with a managed-save image is not started.
 	AsideDir string
+	// Replaces is the [DefinitionSHA] of the only definition of the VM that the start may replace. If the host has
+	// another one, it is kept and the start fails. If Replaces is empty, any definition is replaced.
+	Replaces string
 }
 
 // Define stores a definition, in place of the one with the same UUID. It does
@@ -197,13 +200,13 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 		return nil, &Error{Op: "start VM", Kind: ErrUnsuitable, Err: err}
 	}
 	var remarks []string
-	d, err := ensureDefined(ctx, l, p.ID, persistent, o.AsideDir)
+	d, err := ensureDefined(ctx, l, p.ID, persistent, o)
 	if persistent != xml && fromLibvirt(err) {
 		// libvirt has refused the persistent definition, perhaps for a device that the running VM did not have. That must
 		// not keep the VM down, so the live definition is stored instead.
 		remarks = []string{fmt.Sprintf("its live changes are now persistent, because libvirt refused its persistent definition: %v", err)}
 		persistent = xml
-		d, err = ensureDefined(ctx, l, p.ID, xml, o.AsideDir)
+		d, err = ensureDefined(ctx, l, p.ID, xml, o)
 	}
 	if err != nil {
 		return nil, err
@@ -339,8 +342,8 @@ func (c *Client) backUpSavedImage(ctx context.Context, p Parsed, dir string) err
 }
 
 // ensureDefined makes sure that the host has this definition, and that the VM is not
-// active. It saves the definition that it replaces in dir.
-func ensureDefined(ctx context.Context, l *lv.Libvirt, id haven.VMID, xml, dir string) (lv.Domain, error) {
+// active. It saves the definition that it replaces in o.AsideDir.
+func ensureDefined(ctx context.Context, l *lv.Libvirt, id haven.VMID, xml string, o StartOptions) (lv.Domain, error) {
 	d, err := lookup(l, id)
 	if err != nil && !lv.IsNotFound(err) {
 		return d, err
@@ -357,8 +360,11 @@ func ensureDefined(ctx context.Context, l *lv.Libvirt, id haven.VMID, xml, dir s
 		if err != nil || old == xml {
 			return d, err
 		}
-		if dir != "" {
-			if err := backUpDefinition(dir, d.Name, id, []byte(old)); err != nil {
+		if o.Replaces != "" && o.Replaces != DefinitionSHA([]byte(old)) {
+			return d, &Error{Op: "start VM", Kind: ErrFailed, Err: errors.New("its definition was edited just before the start")}
+		}
+		if o.AsideDir != "" {
+			if err := backUpDefinition(o.AsideDir, d.Name, id, []byte(old)); err != nil {
 				return d, &Error{Op: "start VM", Kind: ErrFailed, Err: err}
 			}
 		}

@@ -37,6 +37,15 @@ func (ac *Actions) revise(ctx context.Context, m *Term, act recovery.Revise, d *
 	return ac.takeDefinition(answer.DefinitionAnswer, d)
 }
 
+// knownDefinition returns the digest of the persistent definition that the target of a start order is known to have.
+// It returns "" if the start may replace any definition, because the master would not adopt an edit on that host.
+func knownDefinition(level int, vm *ledger.VM, target haven.HostID) string {
+	if level < ledger.LateEditLevel || vm.Revision.Host != target || vm.Revision.OldAccepted {
+		return ""
+	}
+	return vm.Facts.Source.StoredSHA
+}
+
 // diskCheck returns the details with which the target of a start order looks for disk images that are
 // newer than the recorded definition. It returns nil, which skips that check, if no checksum of the disks
 // is recorded or an operator has accepted the old disks.

@@ -41,6 +41,9 @@ type StartDetails struct {
 	// CheckDisks asks the target to look for images that supersede the VM's disks, such as snapshot overlays. It
 	// is set from ledger level 4 on, unless an operator has allowed a start from outdated disks.
 	CheckDisks *DiskCheck `json:"check_disks,omitempty" level:"4"`
+	// Replaces is the digest of the target's persistent definition as the master knows it, if changes to that
+	// definition count. The start fails if a user has edited it since, so that the master can adopt the edit.
+	Replaces string `json:"replaces,omitempty" level:"6"`
 }
 
 // FirmwareUpdate is a VM's encrypted firmware state, or the reason why it cannot be read.

@@ -1,6 +1,7 @@
 package fakehost
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -74,8 +75,12 @@ func (a adapter) check(ctx context.Context, need haven.Need, home bool) haven.Ne
 	return haven.NeedCheck{Met: haven.Yes}
 }
 
-// StartAdapted starts a VM if the host has its filters and can open its disks for writing.
-func (a adapter) StartAdapted(ctx context.Context, id haven.VMID, xml []byte, _ libvirt.Adaptation) (vmrestart.Outcome, []string, error) {
+// StartAdapted starts a VM if its definition has not just been edited, and the host has its filters and can open its
+// disks for writing.
+func (a adapter) StartAdapted(ctx context.Context, id haven.VMID, xml []byte, how libvirt.Adaptation) (vmrestart.Outcome, []string, error) {
+	if old := a.machine.InactiveDefinition(id); how.Replaces != "" && old != nil && !bytes.Equal(old, xml) && libvirt.DefinitionSHA(old) != how.Replaces {
+		return vmrestart.Failed, nil, errors.New("its definition was edited just before the start")
+	}
 	for _, filter := range world.Filters(xml) {
 		if err := a.machine.FindFilter(filter); err != nil {
 			return vmrestart.Failed, nil, err

@@ -112,6 +112,22 @@ func TestLastHostsDefinitionWins(t *testing.T) {
 	}
 }
 
+func TestEditJustBeforeARestartIsKept(t *testing.T) {
+	runOnOverlay(t, sim.Scenario{}, func(s diskSite) {
+		const edit = "<edited/>"
+		s.Once(func(e sim.Event) bool { return e.What == sim.StartAsked }, func(sim.Event) {
+			s.home.Machine.UserDefine(world.WithMetadata(s.home.Machine.InactiveDefinition(s.vm), edit))
+		})
+		s.Crash(s.home.N())
+		s.expect("")
+		s.Ledger(func(l *ledger.State) {
+			if xml, err := l.VMs[s.vm].Definition.Unpack(); !strings.Contains(string(xml), edit) {
+				s.Broken("the VM runs without the edit: %s (%v)", xml, err)
+			}
+		})
+	})
+}
+
 // The last heartbeat may be older than the ledger's definition. It must not hold the VM or take it back.
 func TestHeartbeatOlderThanTheDefinition(t *testing.T) {
 	runOnOverlay(t, sim.Scenario{PoolApart: true}, func(s diskSite) {

@@ -153,6 +153,16 @@ func (h *Hypervisor) Source(ctx context.Context, id haven.VMID) (libvirt.Source,
 	return libvirt.Source{}, haven.ErrNotFound
 }
 
+// InactiveDefinition returns the persistent definition of a VM that does not run on the machine, or else nil.
+func (m *Machine) InactiveDefinition(id haven.VMID) []byte {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	if v := m.vms[id]; v != nil && !v.info.State.Present() {
+		return v.source().Stored
+	}
+	return nil
+}
+
 // UserDefine defines a VM that does not run on the machine, and reports whether it could.
 func (m *Machine) UserDefine(xml []byte) bool {
 	v, err := parse(xml)
