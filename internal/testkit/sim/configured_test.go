@@ -40,6 +40,9 @@ func TestConfiguredSeeds(t *testing.T) {
 	failedBefore := map[string][]uint64{
 		"storage lost": {20814545}, // A second cut in one incident.
 		"reboot":       {20814443}, // A host is fenced while two others are shut down.
+		"no store, and fenced all the same": {
+			208215011, // A delegate sends a cut before its own ledger has it.
+		},
 		"no store, with the guard": {
 			20814205, // A restore ends a migration whose target then goes dark.
 			20818055, // The master cannot commit for 7 s while a VM starts.

@@ -229,7 +229,8 @@ func (k *checker) cutSent(e Event) {
 			}
 		}
 	}
-	inForce, staleCopies := k.c.Host(e.By).cutOnRecord(e.Host)
+	// The master's ledger counts, because a delegate's copy may lag behind.
+	inForce, staleCopies := k.c.Host(k.decider(e).host).cutOnRecord(e.Host)
 	switch {
 	case !inForce:
 		k.broken("P7", "%s cut %s off, and its ledger does not say so", e.By, e.Host)
