@@ -218,6 +218,9 @@ func (k *checker) commit(e Event) {
 	case ledger.CloseIncident:
 		maps.DeleteFunc(k.fencing, func(_ haven.HostID, id haven.IncidentID) bool { return id == cmd.ID })
 	case ledger.RecordAct:
+		if cmd.Action == ledger.ActCapReset {
+			k.downs = nil
+		}
 		k.ons[cmd.Host] = k.ons[cmd.Host] || cmd.Action == haven.ActionOn
 		if cmd.Action == haven.ActionOff && cmd.Outcome == ledger.OutcomeBegun {
 			k.asked[cmd.Host] = askedOff{cmd.At, k.applied[e.Index].Term, cmd.Force}

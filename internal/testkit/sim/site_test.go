@@ -3,6 +3,7 @@ package sim_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -15,11 +16,13 @@ import (
 // work, and checks P12 beside the other rules.
 func TestSiteSeeds(t *testing.T) {
 	failedBefore := []uint64{
-		7,      // The source of a migration loses power, and the VM is down although its target has a copy.
-		72,     // The master of two hosts alone loses its cables, which is no outage of the other.
-		108,    // A kernel starts half a second before its power-off.
-		158,    // The master keeps its quorum with two of five hosts, because two others no longer vote.
-		840074, // The status blamed the master's BMC for a minute after its switch had returned.
+		7,         // The source of a migration loses power, and the VM is down although its target has a copy.
+		72,        // The master of two hosts alone loses its cables, which is no outage of the other.
+		108,       // A kernel starts half a second before its power-off.
+		158,       // The master keeps its quorum with two of five hosts, because two others no longer vote.
+		840074,    // The status blamed the master's BMC for a minute after its switch had returned.
+		208215065, // An operator resets the power-off limit, and Haven then fences a fourth host.
+		208215081, // No host boots by itself after a blackout during maintenance.
 	}
 	playSites(t, seedsAnd(3, failedBefore...), true, func(s site) {
 		s.drawServers()
@@ -87,10 +90,24 @@ func (s site) sitAtMaster() {
 	}
 }
 
+// switchOnForAQuorum switches all hosts on by hand if their restore policies have left most of them off, so that
+// there can be no master.
+func (s site) switchOnForAQuorum() {
+	off := slices.DeleteFunc(slices.Clone(s.Hosts()), func(h *sim.Host) bool { return h.Boot() != "" || h.Booting() })
+	if s.Master() != nil || len(off) <= len(s.Hosts())/2 {
+		return
+	}
+	for _, h := range off {
+		h.PowerOn()
+	}
+	s.awaitStarts()
+}
+
 // beginWork begins planned work in two of three seeds, and returns what ends it.
 func (s site) beginWork() (end func()) {
 	s.h = s.anyHost()
 	command := func(line string) {
+		s.switchOnForAQuorum()
 		s.Until("a master", 2*time.Minute, func() bool { return s.Master() != nil })
 		s.sitAtMaster()
 		s.haven(line, false) // The event may have made it unnecessary.
