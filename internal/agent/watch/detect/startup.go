@@ -17,6 +17,8 @@ type startupGrace struct {
 	began time.Duration // on the detector's clock
 	over  bool
 	seen  map[haven.HostID]bool // hosts that have been up since the cluster started
+	// booted has the hosts that have written a heartbeat since then, even if only their helper runs.
+	booted map[haven.HostID]bool
 	// bootTimeRemaining is how much longer the other hosts may need to boot. Unlike the grace period, this timer restarts
 	// whenever the quorum returns after a loss of power.
 	bootTimeRemaining time.Duration
@@ -31,6 +33,7 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 	state, known := startup.State(now)
 	if !known || state.Complete {
 		clear(g.seen)
+		clear(g.booted)
 	} else if len(in.Hosts) == len(lp.d.Hosts.All()) && g.allBooted(in, s, lp.d.Clock.At(now)-cfg.SuspectAfter) {
 		startup.MarkComplete()
 	}
@@ -68,7 +71,7 @@ func powerWasLost(s *ledger.State, returned time.Time) bool {
 // delayed.
 func (lp *Loop) bootWait(host haven.HostID, now time.Time) time.Duration {
 	left := lp.grace.bootTimeRemaining
-	if left == 0 || lp.grace.seen[host] {
+	if left == 0 || lp.grace.seen[host] || lp.grace.booted[host] {
 		return 0
 	}
 	returned := now.Add(left - evidence.MaxBootDuration)
@@ -87,6 +90,9 @@ func (g *startupGrace) allBooted(in *detector.Input, s *ledger.State, recent tim
 		if isUp(h, recent) {
 			g.seen[h.ID] = true
 		}
+		if writesHeartbeat(h) {
+			g.booted[h.ID] = true
+		}
 		// Only the master knows that its ledger is up to date.
 		exempt := in.Self.Master && (h.Boot == "" || h.Maintenance || s.Hosts[h.ID].ConfirmedOff())
 		all = all && (g.seen[h.ID] || exempt || h.Role == haven.RoleWitness)
@@ -97,6 +103,10 @@ func (g *startupGrace) allBooted(in *detector.Input, s *ledger.State, recent tim
 // isUp reports whether a host's agent runs. Gossip alone does not show that: an agent that was cut off
 // still lists hosts that have gone, and passes them on when it returns.
 func isUp(h *detector.Host, recent time.Duration) bool {
-	writes := slices.ContainsFunc(h.Beats, func(b detector.Beat) bool { return b.Moving == haven.Yes && !b.Undated })
-	return h.Report.Heard && h.Report.At >= recent || h.Gossip.State == detector.GossipAlive && (writes || h.Storeless)
+	return h.Report.Heard && h.Report.At >= recent || h.Gossip.State == detector.GossipAlive && (writesHeartbeat(h) || h.Storeless)
+}
+
+// writesHeartbeat reports whether a host's agent or helper is seen to write to a store.
+func writesHeartbeat(h *detector.Host) bool {
+	return slices.ContainsFunc(h.Beats, func(b detector.Beat) bool { return b.Moving == haven.Yes && !b.Undated })
 }
