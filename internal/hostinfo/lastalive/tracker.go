@@ -38,10 +38,10 @@ const backlogTime = time.Second
 type Period struct{ LastSeen, FirstMissing time.Time }
 
 type vmList struct {
-	since, at time.Time // of the first and the last one
+	since, at time.Time // of the first list since the last silence, and of the last list
 	vms       []haven.VMID
 	stopped   map[haven.VMID]Period
-	resumed   time.Time // when reports last resumed after a silence
+	resumed   time.Time // when the lists last resumed after a silence
 }
 
 type boot struct {
@@ -95,15 +95,18 @@ func (t *Tracker) Observe(host haven.HostID, from Source, s Stamp) {
 	if !s.Complete || !s.At.After(l.at) {
 		return
 	}
-	// A report is dated by its arrival. The first ones after a silence may have been sent when that began, and
-	// retransmitted since, so their lists have no known time.
-	if from == Report && !l.at.IsZero() && s.At.Sub(l.at) > Interval {
+	if !l.at.IsZero() && s.At.Sub(l.at) > Interval {
 		if !l.resumed.After(l.at) {
 			l.resumed = s.At
 		}
-		if s.At.Sub(l.resumed) < backlogTime {
+		// A report is dated by its arrival. The first ones after a silence may have been sent when that began, and
+		// retransmitted since, so their lists have no known time.
+		if from == Report && s.At.Sub(l.resumed) < backlogTime {
 			return
 		}
+		// A VM that had stopped before the silence may have run again in it.
+		clear(l.stopped)
+		l.since = s.At
 	}
 	if !slices.Equal(l.vms, s.VMs) {
 		if l.stopped == nil || len(l.stopped) > maxStopped {

@@ -15,6 +15,14 @@ func listing(boot haven.BootID, second int, vms ...haven.VMID) lastalive.Stamp {
 	return lastalive.Stamp{Boot: boot, At: at(second), VMs: vms, Complete: true}
 }
 
+// withoutVMs returns the lists of boot "1" for each second of a period in which no VM runs.
+func withoutVMs(from, to int) (all []lastalive.Stamp) {
+	for second := from; second <= to; second++ {
+		all = append(all, listing("1", second))
+	}
+	return all
+}
+
 // withOutage returns a ledger in which VM "v" has an outage on host "a" in boot "1", and an empty tracker.
 func withOutage(o ledger.Outage) (*ledger.State, *lastalive.Tracker) {
 	s := ledger.New("lab")
@@ -48,8 +56,8 @@ func TestDate(t *testing.T) {
 		wrote     int
 	}{
 		"nothing is known":                {cause: reboot, from: 600},
-		"a crash that is noticed late":    {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 101), listing("1", 599)}, from: 100, dated: true},
-		"a crash while nobody looked":     {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 400), listing("1", 599)}, from: 400},
+		"a crash that is noticed late":    {cause: gone, seen: append(seen{listing("1", 100, "v")}, withoutVMs(101, 599)...), from: 100, dated: true},
+		"a crash while nobody looked":     {cause: gone, seen: append(seen{listing("1", 100, "v")}, withoutVMs(400, 599)...), from: 400},
 		"an observer that lost track":     {cause: reboot, seen: seen{listing("1", 100, "v")}, from: 600},
 		"its heartbeats stopped first":    {cause: reboot, seen: seen{listing("1", 590, "v")}, from: 600},
 		"a reboot without the agent":      {cause: reboot, seen: seen{listing("1", 100, "v"), listing("2", 105)}, decisions: agentDown, from: 100, dated: true},
@@ -196,6 +204,24 @@ func TestPausedCopyOfAMigrationIsNoSignOfLife(t *testing.T) {
 	}
 }
 
+// The VM stopped at 100. It ran again while this agent was not the master, and so got no reports.
+func TestStopBeforeASilenceDoesNotDateALaterOutage(t *testing.T) {
+	for name, lastHeartbeat := range map[string]int{"without a store": 0, "with heartbeats": 195} {
+		var tracker lastalive.Tracker
+		for _, l := range []lastalive.Stamp{listing("1", 100, "v"), listing("1", 101), listing("1", 198), listing("1", 200)} {
+			tracker.Observe("a", lastalive.Report, l)
+		}
+		var want time.Time
+		if lastHeartbeat != 0 {
+			want = at(lastHeartbeat)
+			tracker.Observe("a", lastalive.AgentHeartbeat, listing("1", lastHeartbeat, "v"))
+		}
+		if p := tracker.VMStopPeriod("a", "1", "v", at(190)); !p.LastSeen.Equal(want) {
+			t.Errorf("%s: last seen at %s, want %s", name, p.LastSeen, want)
+		}
+	}
+}
+
 // A partition begins at 100, and the VM crashes at 105. A report that was sent before that arrives at 120.
 func TestDelayedReportDoesNotDateAnOutage(t *testing.T) {
 	type seen = []lastalive.Stamp
@@ -205,7 +231,7 @@ func TestDelayedReportDoesNotDateAnOutage(t *testing.T) {
 		from                int
 		dated               bool
 	}{
-		"heartbeats show the crash": {delayed, seen{listing("1", 105, "v"), listing("1", 106), listing("1", 122)}, 105, true},
+		"heartbeats show the crash": {delayed, append(seen{listing("1", 105, "v")}, withoutVMs(106, 122)...), 105, true},
 		"without a store":           {delayed, nil, 122, false},
 		"two delayed reports":       {seen{delayed[0], delayed[1], delayed[1], delayed[2]}, nil, 122, false},
 		"it crashes only later":     {seen{delayed[0], delayed[1], listing("1", 121, "v"), delayed[2]}, nil, 121, true},

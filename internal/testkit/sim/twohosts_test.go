@@ -33,6 +33,7 @@ func TestTwoHostSeeds(t *testing.T) {
 		20818948,  // P9: the same, but it was frozen before the shutdown was announced.
 		208210026, // P7: a host that had lost a mount erased the identity of a disk after a migration.
 		208210050, // P1: a false off counted because the store failed just before the host's next heartbeat.
+		208210087, // P9: a stop from before another master's term dated a later outage.
 	}
 	for _, seed := range seedsAnd(1, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
