@@ -20,13 +20,25 @@ type Leadership struct {
 	// SoleMasterSince equals ReadyAt, unless this process has won several terms with no other master in
 	// between. It is then the ReadyAt of the first of those terms.
 	SoleMasterSince time.Time
+
+	ended chan struct{}
 }
+
+// Ended returns a channel that is closed when this published term ends.
+func (l *Leadership) Ended() <-chan struct{} { return l.ended }
 
 // Leading returns the current term if this agent is the master and ready, or nil.
 func (nd *Node) Leading() *Leadership { return nd.Leadership.Load() }
 
 // SetLeading publishes the start of a term, or with nil its end. Only the reconcile loop calls it.
-func (nd *Node) SetLeading(l *Leadership) { nd.Leadership.Store(l) }
+func (nd *Node) SetLeading(l *Leadership) {
+	if l != nil {
+		l.ended = make(chan struct{})
+	}
+	if old := nd.Leadership.Swap(l); old != nil && old.ended != nil {
+		close(old.ended)
+	}
+}
 
 // MasterTerm returns the term in which this agent is master and ready.
 func (nd *Node) MasterTerm() (haven.Term, bool) {

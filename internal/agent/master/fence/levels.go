@@ -47,6 +47,17 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	fc.d.Tasks.Go(func() { fc.untilProved(ctx, act, devices); cancel() })
+	fc.d.Tasks.Go(func() {
+		// A former master may send nothing more. Unless a command is under way, the attempt would only keep an
+		// operator and the next term from using the devices.
+		select {
+		case <-m.Ended():
+			if !permitted.Load() {
+				cancel()
+			}
+		case <-ctx.Done():
+		}
+	})
 	var notSilent error
 	levels := fc.buildLevels(act.Host, devices)
 	fc.addSilenceCheck(levels, devices, act, &notSilent)
