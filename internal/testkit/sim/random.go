@@ -314,6 +314,10 @@ func dataFault(c *Cluster, r *rand.Rand) func() {
 	if c.Now()-c.lostAt < 2*time.Minute && c.lostAt > 0 || !c.healthyFor(dataLostAfter) {
 		return nil
 	}
+	// Of two hosts, one that is cut off from its storage cannot get the store's vote, and only a master readmits it.
+	if len(c.hosts) == 2 && slices.ContainsFunc(c.hosts, func(other *Host) bool { return other != h && other.Machine.IsCutOff(Pool) }) {
+		return nil
+	}
 	c.lostAt = c.Now()
 	h.KillAgent()
 	c.recordFault(true, h, "loses its data directory")
