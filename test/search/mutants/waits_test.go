@@ -33,7 +33,7 @@ func waitMutants() []mutant {
 		},
 		{
 			name: "outdated gossip ends the grace", promise: "P12", file: "internal/agent/watch/detect/startup.go",
-			old: "(writes || h.Storeless)", new: "(writes || true)", tests: "internal/agent/watch/detect",
+			old: "(writesHeartbeat(h) || h.Storeless)", new: "(writesHeartbeat(h) || true)", tests: "internal/agent/watch/detect",
 		},
 		{
 			name: "a source resumes long after its target fell silent", promise: "P1", file: "internal/recovery/migration_outcome.go",

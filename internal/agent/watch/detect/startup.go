@@ -30,6 +30,11 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 	if in.Self.Master {
 		startup.Merge(now, peer.Startup{})
 	}
+	for i := range in.Hosts {
+		if h := &in.Hosts[i]; writesHeartbeat(h) {
+			g.booted[h.ID] = true
+		}
+	}
 	state, known := startup.State(now)
 	if !known || state.Complete {
 		clear(g.seen)
@@ -89,9 +94,6 @@ func (g *startupGrace) allBooted(in *detector.Input, s *ledger.State, recent tim
 		h := &in.Hosts[i]
 		if isUp(h, recent) {
 			g.seen[h.ID] = true
-		}
-		if writesHeartbeat(h) {
-			g.booted[h.ID] = true
 		}
 		// Only the master knows that its ledger is up to date.
 		exempt := in.Self.Master && (h.Boot == "" || h.Maintenance || s.Hosts[h.ID].ConfirmedOff())
