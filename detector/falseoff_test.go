@@ -47,6 +47,14 @@ func (d *reference) margin(h *Host) time.Duration {
 	return time.Duration(d.cfg.OffBeatAge * float64(interval))
 }
 
+func lastReportOrHeartbeat(h *Host) time.Duration {
+	last := h.Report.At
+	for _, b := range h.Beats {
+		last = max(last, b.ChangedAt)
+	}
+	return last
+}
+
 // P2: a BMC reports off around a host's last heartbeat, and then nothing. The host may only have hung.
 func TestOffAroundLastHeartbeatProvesNothing(t *testing.T) {
 	for _, offBefore := range []bool{false, true} {
@@ -56,10 +64,7 @@ func TestOffAroundLastHeartbeatProvesNothing(t *testing.T) {
 		w.pass(2 * time.Second)
 		w.tamper = func(in *Input) {
 			h := &in.Hosts[2]
-			life := h.Report.At
-			for _, b := range h.Beats {
-				life = max(life, b.ChangedAt)
-			}
+			life := lastReportOrHeartbeat(h)
 			h.Power = nil
 			for n, ms := range []time.Duration{-600, -200, 200, 600} {
 				if at := life + ms*time.Millisecond; offBefore || ms > 0 {
@@ -85,10 +90,7 @@ func TestOffBeforeTheNextHeartbeatProvesNothingWithoutStores(t *testing.T) {
 		}
 		w.tamper = func(in *Input) {
 			h := &in.Hosts[2]
-			life := h.Report.At
-			for _, b := range h.Beats {
-				life = max(life, b.ChangedAt)
-			}
+			life := lastReportOrHeartbeat(h)
 			h.Power = nil
 			for n := range 2 {
 				at := life + firstReading + time.Duration(n)*400*time.Millisecond
