@@ -145,15 +145,6 @@ const (
 	systemdDir  = "/run/systemd/system"     // shows that there is a systemctl to ask
 )
 
-// systemctl is all that a host has of one.
-const systemctl = `#!/bin/sh
-[ "$1" != list-jobs ] || exit 0
-[ "$*" = is-system-running ] || exit 1
-state=$(cat ` + systemState + `)
-echo "$state"
-[ "$state" = running ]
-`
-
 // runInit is the child that is PID 1 of a host.
 func runInit(dir, host string, post time.Duration) error {
 	s, err := loadSpec(dir)
