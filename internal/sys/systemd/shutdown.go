@@ -54,11 +54,15 @@ func isInit() bool {
 	return err == nil
 }
 
-// query returns the standard output of systemctl, also with an error.
+// query returns the standard output of systemctl, also with an error. The error includes systemctl's message.
 func query(ctx context.Context, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "systemctl", args...)
 	cmd.WaitDelay = commandTimeout
 	out, err := cmd.Output()
+	var exit *exec.ExitError
+	if errors.As(err, &exit) && len(exit.Stderr) > 0 {
+		err = fmt.Errorf("%w: %s", err, strings.Join(strings.Fields(string(exit.Stderr)), " "))
+	}
 	return strings.TrimSpace(string(out)), err
 }
 

@@ -3,6 +3,8 @@ package systemd
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,5 +48,18 @@ func TestPowerOffIsNoReboot(t *testing.T) {
 		if got := hasRebootJob(jobs); got != want {
 			t.Errorf("%q: got %t", jobs, got)
 		}
+	}
+}
+
+func TestFailedQueryNamesTheCause(t *testing.T) {
+	dir := t.TempDir()
+	script := "#!/bin/sh\necho offline\necho 'Failed to connect to bus:\nHost is down' >&2\nexit 1\n"
+	if err := os.WriteFile(filepath.Join(dir, "systemctl"), []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+	out, err := query(t.Context(), "is-system-running")
+	if want := "exit status 1: Failed to connect to bus: Host is down"; out != "offline" || err == nil || err.Error() != want {
+		t.Errorf("got %q and the error %v, want \"offline\" and %s", out, err, want)
 	}
 }
