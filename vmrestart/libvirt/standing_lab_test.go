@@ -19,6 +19,11 @@ import (
 // virsh is a user at the daemon's own host.
 func (d *daemon) virsh(args ...string) string {
 	d.t.Helper()
+	if args[0] == "change-media" && slices.Contains(args, "--live") {
+		// The firmware of a booting guest resets the drive, which closes the tray that libvirt has just opened.
+		d.virsh("suspend", args[1])
+		defer d.virsh("resume", args[1])
+	}
 	cmd := exec.Command("virsh", append([]string{"-q", "-c", "qemu+unix:///session?socket=" + d.socket}, args...)...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	out, err := cmd.CombinedOutput()
