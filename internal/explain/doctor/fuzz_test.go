@@ -10,6 +10,7 @@ func FuzzMountOf(f *testing.F) {
 	f.Add("22 1 0:20 / / rw,relatime shared:1 - ext4 /dev/sda1 rw\n30 22 0:40 / /srv/my\\040store rw - nfs4 nas:/x rw,hard\n", "/srv/my store/a")
 	f.Add("22 1 0:20 / / rw - ext4", "..")
 	f.Add("a b c d / f - t s", "")
+	f.Add(" b c d / f -  ", "a")
 	f.Fuzz(func(t *testing.T, mountinfo, file string) {
 		m, ok := MountOf(mountinfo, file)
 		if ok != (m.Point != "") {

@@ -22,7 +22,7 @@ func Parse(table string) []Mount {
 		// Only a single space separates fields: the source may be empty, and paths may have other white space.
 		before, after, _ := strings.Cut(line, " - ")
 		left, right := strings.Split(before, " "), strings.Split(after, " ")
-		if len(left) < 6 || len(right) < 2 {
+		if len(left) < 6 || len(right) < 2 || right[0] == "" {
 			continue
 		}
 		m := Mount{

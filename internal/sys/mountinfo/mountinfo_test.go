@@ -16,3 +16,9 @@ func TestParseKeepsUnusualNames(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestParseSkipsLineWithoutType(t *testing.T) {
+	if got := Parse("30 22 0:40 / /srv rw -  nas:/a hard\n"); len(got) != 0 {
+		t.Errorf("got %q, want no mount", got)
+	}
+}
