@@ -18,8 +18,17 @@ targets() {
 [ -n "$(targets)" ] || { echo "no fuzz target is called $only" >&2; exit 1; }
 targets | xargs -P "$(nproc)" -n 2 sh -c '
 	log="$out/$(echo "${1#./}" | tr / _)_$2.log"
-	if "$GO" test -run "^$" -fuzz "^$2\$" -fuzztime "$time" -fuzzminimizetime 10x -parallel 1 "$1" >"$log" 2>&1 ||
-		{ grep -q "^    context deadline exceeded$" "$log" && ! grep -q "Failing input" "$log"; }; then # at the end of the time, a race in Go itself
+	package=$1 target=$2
+	fuzz() {
+		"$GO" test -run "^$" -fuzz "^$target\$" -fuzztime "$1" -fuzzminimizetime 10x -parallel 1 "$package" >"$log" 2>&1 ||
+			{ grep -q "^    context deadline exceeded$" "$log" && ! grep -q "Failing input" "$log"; } # at the end of the time, a race in Go itself
+	}
+	# A slow target can spend all its time on the known inputs. It then runs again, until it has tried as many new ones.
+	fuzz_new_inputs() {
+		known=$(sed -n "s|.*baseline coverage: 0/\([0-9]*\) .*|\1|p" "$log" | head -n 1)
+		grep -q "execs: " "$log" || fuzz "$((2 * ${known:-1000}))x"
+	}
+	if fuzz "$time" && fuzz_new_inputs; then
 		echo "$1 $2: $(grep -o "execs: [0-9]*" "$log" | tail -n 1)"
 	else
 		echo "$1 $2: FAILED, see $log"
