@@ -171,6 +171,27 @@ func TestHostsThatFailedWithTheQuorumGetTimeToBoot(t *testing.T) {
 	}
 }
 
+// With a long heartbeat.stale_after, a heartbeat from before the loss of power is not yet stale when the quorum returns.
+func TestHeartbeatFromBeforeTheOutageEndsNoBootWait(t *testing.T) {
+	onServers(t, 3, sim.Hardware{BMCBoot: 10 * time.Second, POST: 20 * time.Second}, func(d *desk) {
+		mustChange(d.Cluster, client.SettingsAct{Set: map[string]string{"heartbeat.stale_after": "90s", "detection.silence": "100s"}})
+		untilSettled(d.Cluster)
+		d.Sleep(time.Minute)
+		hit := d.allBut(d.Master())
+		hit[1].SetHardware(sim.Hardware{BMCBoot: 30 * time.Second, POST: 6 * time.Minute})
+		for _, h := range hit {
+			h.PowerOff(true)
+			d.After(2*time.Second, h.RestoreMains)
+		}
+		d.Sleep(5 * time.Minute)
+		if left := timerLeft(d.Cluster, recovery.TimerBoot); left < 10*time.Minute {
+			d.Broken("the slow host has only %s left to boot", left)
+		}
+		d.untilRejoined(hit[1])
+		d.expectPowerCommands(0, 0)
+	})
+}
+
 func TestHostThatIsFoundOffStaysOff(t *testing.T) {
 	for _, newMaster := range []bool{false, true} {
 		t.Run(fmt.Sprint("new master: ", newMaster), func(t *testing.T) {

@@ -33,7 +33,7 @@ func waitMutants() []mutant {
 		},
 		{
 			name: "outdated gossip ends the grace", promise: "P12", file: "internal/agent/watch/detect/startup.go",
-			old: "(writesHeartbeat(h) || h.Storeless)", new: "(writesHeartbeat(h) || true)", tests: "internal/agent/watch/detect",
+			old: "(wroteHeartbeatSince(h, began) || h.Storeless)", new: "(wroteHeartbeatSince(h, began) || true)", tests: "internal/agent/watch/detect",
 		},
 		{
 			name: "a source resumes long after its target fell silent", promise: "P1", file: "internal/recovery/migration_outcome.go",

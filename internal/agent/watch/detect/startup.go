@@ -30,20 +30,21 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 	if in.Self.Master {
 		startup.Merge(now, peer.Startup{})
 	}
+	state, known := startup.State(now)
+	began := lp.d.Clock.At(now) - state.Age.Duration()
 	for i := range in.Hosts {
-		if h := &in.Hosts[i]; writesHeartbeat(h) {
+		if h := &in.Hosts[i]; wroteHeartbeatSince(h, began) {
 			g.booted[h.ID] = true
 		}
 	}
-	state, known := startup.State(now)
 	if !known || state.Complete {
 		clear(g.seen)
 		clear(g.booted)
-	} else if len(in.Hosts) == len(lp.d.Hosts.All()) && g.allBooted(in, s, lp.d.Clock.At(now)-cfg.SuspectAfter) {
+	} else if len(in.Hosts) == len(lp.d.Hosts.All()) && g.allBooted(in, s, began, lp.d.Clock.At(now)-cfg.SuspectAfter) {
 		startup.MarkComplete()
 	}
 	if age := state.Age.Duration(); known && !g.over {
-		g.began = lp.d.Clock.At(now) - age
+		g.began = began
 		// Even if all hosts are up, the grace lasts for Silence. No host can be declared failed sooner, and the
 		// status should not suggest otherwise.
 		g.over = age >= cfg.StartUpGrace || state.Complete && age >= cfg.Silence
@@ -88,11 +89,11 @@ func (lp *Loop) bootWait(host haven.HostID, now time.Time) time.Duration {
 
 // allBooted records which hosts are up. It reports whether every host has been up or need not be waited for,
 // so that the grace period can end early.
-func (g *startupGrace) allBooted(in *detector.Input, s *ledger.State, recent time.Duration) bool {
+func (g *startupGrace) allBooted(in *detector.Input, s *ledger.State, began, recent time.Duration) bool {
 	all := true
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
-		if isUp(h, recent) {
+		if isUp(h, began, recent) {
 			g.seen[h.ID] = true
 		}
 		// Only the master knows that its ledger is up to date.
@@ -104,11 +105,12 @@ func (g *startupGrace) allBooted(in *detector.Input, s *ledger.State, recent tim
 
 // isUp reports whether a host's agent runs. Gossip alone does not show that: an agent that was cut off
 // still lists hosts that have gone, and passes them on when it returns.
-func isUp(h *detector.Host, recent time.Duration) bool {
-	return h.Report.Heard && h.Report.At >= recent || h.Gossip.State == detector.GossipAlive && (writesHeartbeat(h) || h.Storeless)
+func isUp(h *detector.Host, began, recent time.Duration) bool {
+	return h.Report.Heard && h.Report.At >= recent || h.Gossip.State == detector.GossipAlive && (wroteHeartbeatSince(h, began) || h.Storeless)
 }
 
-// writesHeartbeat reports whether a host's agent or helper is seen to write to a store.
-func writesHeartbeat(h *detector.Host) bool {
-	return slices.ContainsFunc(h.Beats, func(b detector.Beat) bool { return b.Moving == haven.Yes && !b.Undated })
+// wroteHeartbeatSince reports whether a host's agent or helper was seen to write at or after t. A heartbeat
+// counts as moving until heartbeat.stale_after has passed, which may take longer than another host's boot.
+func wroteHeartbeatSince(h *detector.Host, t time.Duration) bool {
+	return slices.ContainsFunc(h.Beats, func(b detector.Beat) bool { return b.Moving == haven.Yes && !b.Undated && b.ChangedAt >= t })
 }

@@ -11,9 +11,9 @@ import (
 
 // P12: the grace ends early only when every host is known to be up. Gossip alone may be outdated.
 func TestWhatEndsTheGraceEarly(t *testing.T) {
-	const recent = time.Minute
+	const began, recent = 30 * time.Second, time.Minute
 	alive := detector.Gossip{State: detector.GossipAlive}
-	writing := []detector.Beat{{Moving: haven.Yes}}
+	writing := []detector.Beat{{Moving: haven.Yes, ChangedAt: began}}
 	for name, tt := range map[string]struct {
 		host detector.Host
 		want bool
@@ -22,12 +22,13 @@ func TestWhatEndsTheGraceEarly(t *testing.T) {
 		"an old report":                   {detector.Host{Report: detector.Report{Heard: true, At: recent - time.Second}}, false},
 		"gossip and heartbeats":           {detector.Host{Gossip: alive, Beats: writing}, true},
 		"gossip of a host without stores": {detector.Host{Gossip: alive, Storeless: true}, true},
-		"gossip alone":                    {detector.Host{Gossip: alive, Beats: []detector.Beat{{Moving: haven.No}}}, false},
-		"gossip and an undated heartbeat": {detector.Host{Gossip: alive, Beats: []detector.Beat{{Moving: haven.Yes, Undated: true}}}, false},
+		"gossip alone":                    {detector.Host{Gossip: alive, Beats: []detector.Beat{{Moving: haven.No, ChangedAt: began}}}, false},
+		"gossip and an undated heartbeat": {detector.Host{Gossip: alive, Beats: []detector.Beat{{Moving: haven.Yes, ChangedAt: began, Undated: true}}}, false},
+		"gossip and an earlier heartbeat": {detector.Host{Gossip: alive, Beats: []detector.Beat{{Moving: haven.Yes, ChangedAt: began - time.Second}}}, false},
 		"heartbeats alone":                {detector.Host{Beats: writing}, false},
 	} {
 		grace := startupGrace{seen: map[haven.HostID]bool{}}
-		if got := grace.allBooted(&detector.Input{Hosts: []detector.Host{tt.host}}, ledger.New(""), recent); got != tt.want {
+		if got := grace.allBooted(&detector.Input{Hosts: []detector.Host{tt.host}}, ledger.New(""), began, recent); got != tt.want {
 			t.Errorf("%s: allBooted() = %t, want %t", name, got, tt.want)
 		}
 	}
