@@ -204,6 +204,38 @@ func TestTwoHostsWithWatchdogs(t *testing.T) {
 	}})
 }
 
+// The master loses its ledger while the other host is cut off, so two of the three votes are missing. The test
+// follows docs/reference/disaster-recovery.md, and recovers from a ledger that knows of neither the cut nor the restart.
+func TestTwoHostsRecoverFromALedgerWithoutTheCut(t *testing.T) {
+	race.Skip(t)
+	run(t, sim.Scenario{Seed: 1, Hosts: 2, VMs: 2, Cuts: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		other, master := notMaster(c, 2), c.At(1)
+		stall(other)
+		movedOff(c, other, time.Minute, 2)
+		c.Sleep(time.Minute)
+		master.KillAgent()
+		master.LoseData()
+		master.StartAgent()
+		other.Freeze(false)
+		c.Calm(time.Minute)
+		if m := c.Master(); m != nil {
+			c.Broken("%s became the master with one vote", m.ID)
+		}
+		other.PowerOff(false)
+		other.PowerOn()
+		c.Calm(time.Minute)
+		c.RecoverQuorumBeside(other, nil) // The ledger that was lost had more entries, and no host is left on it.
+		c.Until("a master", time.Minute, func() bool { return c.Master() != nil })
+		if err := c.Operate("/v1/hosts/"+string(other.ID)+"/fence/readmit", client.Act{Reason: "it has rebooted"}); err != nil {
+			c.Broken("readmit: %v", err)
+		}
+		readmitted(c, other, time.Minute)
+		c.Calm(time.Minute)
+		statusUntil(c, other, "both VMs to run", func(st client.Status) bool { return st.VMsUp == 2 })
+		c.Until("the store's vote", 2*time.Minute, c.StoreVotes)
+	}})
+}
+
 // gateway always answers pings.
 type gateway struct{}
 
