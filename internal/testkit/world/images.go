@@ -2,6 +2,7 @@ package world
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -176,7 +177,7 @@ func (m *Machine) UserDefine(xml []byte) bool {
 	return true
 }
 
-// ImageChain returns an image with its backing files and overlays.
+// ImageChain returns an image with its backing files and its overlays, newest first as in [imagechain.Read].
 func (m *Machine) ImageChain(disk string) (imagechain.Chain, error) {
 	w := m.w
 	w.mu.Lock()
@@ -200,5 +201,6 @@ func (m *Machine) ImageChain(disk string) (imagechain.Chain, error) {
 			c.Overlays = append(c.Overlays, describe(p))
 		}
 	}
+	slices.SortStableFunc(c.Overlays, func(a, b imagechain.Image) int { return cmp.Compare(b.Modified, a.Modified) })
 	return c, nil
 }

@@ -27,6 +27,7 @@ func TestHandStartNeedsTheNewestDisks(t *testing.T) {
 		"a missing disk":             {images: "a.img b.img", recorded: "a.img b.img", start: "a.img", last: confirmed, advised: "a.img b.img"},
 		"a snapshot in a heartbeat":  {images: snapshot, recorded: "a.img", seen: "a.1", start: "a.img", advised: "a.1"},
 		"an unreported snapshot":     {images: snapshot, recorded: "a.img", start: "a.img", advised: "a.1"},
+		"two unreported snapshots":   {images: snapshot + " a.2>a.1", recorded: "a.img", start: "a.1", advised: "a.2"},
 		"an offline snapshot here":   {images: snapshot, recorded: "a.img", start: "a.1", last: confirmed},
 		"a discarded overlay":        {images: snapshot, recorded: "a.img", start: "a.img", last: confirmed},
 		"an edit or revert at home":  {images: snapshot, recorded: "a.1", start: "a.img", last: home},
