@@ -60,7 +60,7 @@ type baselineHost struct {
 	silent  period // it lacked both, or had no kernel
 	useless period // its reset could have helped nobody
 	noBMC   period // its BMC could not be reached
-	sentOff bool   // Haven has sent it a power-off since its agent last started
+	sentOff sentOff
 	back    hostReturn
 }
 
@@ -124,14 +124,13 @@ func (b *baseline) see(e Event) {
 	case ledger.OpenIncident:
 		b.incidents[cmd.ID] = cmd.Host
 	case ledger.BeginOn:
-		b.checkPowerOn(b.c.Host(b.incidents[cmd.ID]))
+		b.checkPowerOn(b.c.Host(b.incidents[cmd.ID]), cmd.On.BegunAt.Sub(b.c.begun))
 	}
-	if e.What == BMCOff || e.What == AgentUp {
-		b.hosts[h.n].sentOff = e.What == BMCOff
+	if h != nil {
+		b.hosts[h.n].sentOff.see(e)
 	}
 	switch kind := world.Kind(e.What); {
 	case e.What == SwitchedOff:
-		b.hosts[h.n].sentOff = true
 		b.hosts[h.n].back.switchedOff(e.At)
 	case kind == world.VMRuns:
 		b.vms[e.VM] = &baselineVM{host: h, boot: e.Boot, running: true}

@@ -37,9 +37,30 @@ func (b *baseline) sampleReturns(site siteState, now time.Duration) {
 	}
 }
 
+// sentOff follows the last power-off that Haven has sent to a host.
+type sentOff struct {
+	sent    bool
+	agentUp time.Duration // when the host's agent first started afterwards, or 0
+}
+
+func (o *sentOff) see(e Event) {
+	switch {
+	case e.What == BMCOff || e.What == SwitchedOff:
+		*o = sentOff{sent: true}
+	case e.What == AgentUp && o.agentUp == 0:
+		o.agentUp = e.At
+	}
+}
+
+// allowsPowerOn reports whether a power-off was sent, and the host's agent had not started again at that time.
+func (o *sentOff) allowsPowerOn(at time.Duration) bool {
+	return o.sent && (o.agentUp == 0 || at < o.agentUp)
+}
+
 // checkPowerOn allows Haven to switch on only a host to which it has sent a power-off, and once a day.
-func (b *baseline) checkPowerOn(h *Host) {
-	if past := b.hosts[h.n]; !past.sentOff {
+// It uses the time of the decision, because an entry that waited for a majority may commit after the host has booted.
+func (b *baseline) checkPowerOn(h *Host, decided time.Duration) {
+	if past := b.hosts[h.n]; !past.sentOff.allowsPowerOn(decided) {
 		b.c.check.violate("P12", "Haven switches %s on, although it did not switch it off", h.ID)
 	} else if past.back.repeated {
 		b.c.check.violate("P12", "Haven switches %s on after its second power-off in a day", h.ID)

@@ -2,6 +2,8 @@ package sim_test
 
 import (
 	"fmt"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,6 +86,34 @@ func TestHostRejoinsAfterPanic(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The master loses its quorum just as it decides on a power-on. The entry commits only when the host itself
+// has booted and restored the quorum, and must then have no effect.
+func TestPowerOnThatCommitsAfterTheBootSendsNothing(t *testing.T) {
+	onServers(t, 3, sim.Hardware{POST: time.Minute}, func(d *desk) {
+		third := d.Hosts()[slices.IndexFunc(d.Hosts(), func(h *sim.Host) bool { return h != d.h && h != d.Master() })]
+		var begun, late atomic.Bool
+		d.On(func(e sim.Event) {
+			switch e.Command.(type) {
+			case ledger.ProveDead:
+				d.After(4500*time.Millisecond, third.KillAgent) // The power-on is due 5 s after the proof.
+			case ledger.BeginOn:
+				begun.Store(true)
+				late.Store(d.h.Up())
+			}
+		})
+		d.h.Panic()
+		d.Sleep(time.Minute)
+		d.h.PowerOn()
+		d.Until("the commit of the power-on", 2*time.Minute, begun.Load)
+		if !late.Load() {
+			d.Broken("the power-on committed before the host's agent started")
+		}
+		third.StartAgent()
+		d.untilRejoined(d.h)
+		d.expectPowerCommands(1, 0)
+	})
 }
 
 func TestHostWhoseBMCReturnsFirstIsNotTouched(t *testing.T) {

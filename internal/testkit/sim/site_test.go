@@ -21,6 +21,7 @@ func TestSiteSeeds(t *testing.T) {
 		108,       // A kernel starts half a second before its power-off.
 		158,       // The master keeps its quorum with two of five hosts, because two others no longer vote.
 		840074,    // The status blamed the master's BMC for a minute after its switch had returned.
+		208210136, // A power-on waits for a quorum, and commits only after its host has booted.
 		208215065, // An operator resets the power-off limit, and Haven then fences a fourth host.
 		208215081, // No host boots by itself after a blackout during maintenance.
 	}
