@@ -40,6 +40,7 @@ const (
 	FaultUnreliable            // a survivor's connection leaves the outcome open
 	FaultLoneReader            // a store works for one survivor, which would see no other heartbeat there
 	FaultWitnessMustLead       // the last hypervisor has no store, so only a witness as master would trust its view
+	FaultProofMayBeLate        // a lone reader confirms a power loss only until the host's last heartbeat is stale
 	FaultRouter                // the survivors would lose a next hop, which is a VM on the failed host
 )
 

@@ -10,6 +10,8 @@ import (
 // Some faults make the outcome of a failure uncertain: a flapping connection, and a host that only the failing
 // master cannot reach. A prediction that depends on such a fault is unknown, and names the fault.
 
+const storeDropsOut = "its connection to a heartbeat store keeps dropping out"
+
 // unreliableHosts returns the hosts with such a fault, sorted.
 func (f *Facts) unreliableHosts() []haven.HostID {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.Hosts)), func(id haven.HostID) bool {
@@ -28,7 +30,7 @@ func (f *failure) unreliableHostObstacle(hold string) (Obstacle, bool) {
 		case !f.survives(id):
 			continue
 		case h.StoreFlaps && (hold == haven.HoldStorageOutage || hold == haven.HoldNoQuorum && f.f.isPair() && h.Votes):
-			o.Hold.Detail = "its connection to a heartbeat store keeps dropping out"
+			o.Hold.Detail = storeDropsOut
 		case h.Flaps && f.couldEnd(hold, h):
 			o.Hold.Detail = "its heartbeats keep dropping out"
 		case f.f.VotingStore != "" && f.f.rejoins(id, f.m.in.Self, f.failed) && (needsReport || hold == haven.HoldObserver || hold == haven.HoldMassFailure):

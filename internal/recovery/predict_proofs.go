@@ -115,12 +115,32 @@ func (f *failure) byReading() (all []Route) {
 		}
 		took := level[0].Took
 		read := max(d.SuspectAfter, f.election) + took + max(f.f.Probe, time.Duration(d.OffReadings-1)*(d.OffGap+took))
-		all = append(all, Route{
-			Proof: haven.ProofPowerOff, After: max(read, time.Duration(d.OffBeatAge*float64(d.BeatInterval))),
-			Obstacles: obstacles,
-		})
+		after := max(read, time.Duration(d.OffBeatAge*float64(d.BeatInterval)))
+		all = append(all, Route{Proof: haven.ProofPowerOff, After: after, Obstacles: f.beforeHeartbeatIsStale(after, obstacles)})
 	}
 	return all
+}
+
+// beforeHeartbeatIsStale returns the obstacles that apply to a proof that is complete at the given time after the
+// failure. Until the failed host's last heartbeat is stale, it still verifies the store for a lone reader. The reader
+// may have seen that heartbeat up to one interval before or after the failure.
+func (f *failure) beforeHeartbeatIsStale(after time.Duration, all Obstacles) Obstacles {
+	d := &f.f.Detector
+	loneReader := func(o Obstacle) bool { return o.Fault == FaultLoneReader || o.Fault == FaultWitnessMustLead }
+	if after > d.StaleAfter+d.BeatInterval || !slices.ContainsFunc(all, loneReader) || !f.lastHeartbeatVerifiesStore() {
+		return all
+	}
+	all = slices.DeleteFunc(all, loneReader)
+	open := Obstacle{Host: f.h.ID, Hold: haven.Hold{Reason: haven.HoldStorageOutage}, Pending: true}
+	switch {
+	case f.facts.StoreFlaps:
+		open.Fault, open.Hold.Detail = FaultUnreliable, storeDropsOut
+	case after > d.StaleAfter-d.BeatInterval:
+		open.Fault = FaultProofMayBeLate
+	default:
+		return all
+	}
+	return append(all, open)
 }
 
 // byWatchdog returns the route through the host's watchdog, if that is armed.

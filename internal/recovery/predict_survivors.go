@@ -216,6 +216,20 @@ func (f *failure) detectByStorage(left survivors) {
 	}
 }
 
+// lastHeartbeatVerifiesStore reports whether a survivor reads a store on which it may see a failed host's heartbeat
+// advance until the failure.
+func (f *failure) lastHeartbeatVerifiesStore() bool {
+	left := f.survivorCounts()
+	if len(f.unobserved) > 0 && left.writers > 2 { // Even after a proof, the master would fail its self-check.
+		return false
+	}
+	if !f.facts.StoreFlaps { // A store that drops out does not count as working, but may have the heartbeat.
+		maps.DeleteFunc(left.working, func(store storeKey, _ int) bool { return f.survivors.working[store]+f.survivors.unheard < 2 })
+	}
+	left.unheard++ // The failed host adds a heartbeat, but no reader.
+	return left.storeWorks() == haven.Yes && f.storesLostWith(left) == ""
+}
+
 // witnessMayBeElected reports whether the failure would lead to an election that a witness can win.
 func (f *failure) witnessMayBeElected() bool {
 	return !f.survives(f.m.in.Self) && slices.ContainsFunc(f.f.Voters, func(id haven.HostID) bool {

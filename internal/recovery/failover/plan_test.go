@@ -177,6 +177,37 @@ func TestPowerLossIsOpenWhileTheStoreMayWork(t *testing.T) {
 	}
 }
 
+// The failed host's last heartbeat verifies the store for its only remaining reader, until that heartbeat is stale.
+func TestLoneReaderConfirmsOnlyAQuickPowerLoss(t *testing.T) {
+	answersIn := func(took time.Duration) change {
+		return facts("abc", func(h *recovery.HostFacts) { h.Levels[0][0].Took = took })
+	}
+	noGUID := facts("abc", func(h *recovery.HostFacts) { h.Levels[0][0].Identified = false })
+	for name, tt := range map[string]struct {
+		set    change
+		failed haven.HostID
+		want   haven.Tri
+	}{
+		"the master reads the store":        {storeLost("c"), "b", haven.Yes},
+		"a follower reads the store":        {storeLost("a"), "b", haven.Yes},
+		"the master fails":                  {storeLost("c"), "a", haven.Yes},
+		"the device may be too slow":        {both(storeLost("c"), answersIn(1300*time.Millisecond)), "b", haven.Unknown},
+		"the device is too slow":            {both(storeLost("c"), answersIn(2*time.Second)), "b", haven.No},
+		"the failed host's store drops out": {both(storeLost("bc"), facts("b", func(h *recovery.HostFacts) { h.StoreFlaps = true })), "b", haven.Unknown},
+		"the failed host has no store":      {storeLost("bc"), "b", haven.No},
+		"it has a different store":          {both(storeLost("c"), differentStoreOnB), "b", haven.No},
+		"no survivor has a store":           {storeLost("ac"), "b", haven.No},
+	} {
+		after := threeHosts(noGUID, tt.set).fail(tt.failed).Predictions
+		if got := after[recovery.PowerLost][tt.failed].Off.Obstacles; got.Clear() != tt.want {
+			t.Errorf("%s, power loss: got %+v, want %s", name, got, tt.want)
+		}
+		if got := after[recovery.Hung][tt.failed].Off.Obstacles; got.Clear() != haven.No {
+			t.Errorf("%s, hang: got %+v, want no", name, got)
+		}
+	}
+}
+
 func TestReleaseThatDependsOnTheNextMaster(t *testing.T) {
 	never := client.LockWait{Host: "a", Place: "/srv", End: client.LockEndNever, VMs: []haven.VMID{"a-0"}}
 	maybe := never

@@ -119,6 +119,9 @@ func TestPredictionSeeds(t *testing.T) {
 		20818445, // The survivors' storage answers, but too slowly for the checks before a start.
 		20818767, // The watchdog relies on a store that only its host has mounted.
 		20818866, // Probes of three silent helpers must not pile up connection attempts.
+
+		208210134, // The master's outlets read off while its last heartbeat still verifies the store for one survivor.
+		208210166, // The same for a follower, while the master's storage hangs.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }
