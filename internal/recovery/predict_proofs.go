@@ -135,7 +135,7 @@ func (f *failure) beforeHeartbeatIsStale(after time.Duration, all Obstacles) Obs
 	switch {
 	case f.facts.StoreFlaps:
 		open.Fault, open.Hold.Detail = FaultUnreliable, storeDropsOut
-	case after > d.StaleAfter-d.BeatInterval:
+	case after > d.StaleAfter-d.BeatInterval || f.election > 0: // A split vote can use up the time.
 		open.Fault = FaultProofMayBeLate
 	default:
 		return all

@@ -190,7 +190,7 @@ func TestLoneReaderConfirmsOnlyAQuickPowerLoss(t *testing.T) {
 	}{
 		"the master reads the store":        {storeLost("c"), "b", haven.Yes},
 		"a follower reads the store":        {storeLost("a"), "b", haven.Yes},
-		"the master fails":                  {storeLost("c"), "a", haven.Yes},
+		"the master fails":                  {storeLost("c"), "a", haven.Unknown},
 		"the device may be too slow":        {both(storeLost("c"), answersIn(1300*time.Millisecond)), "b", haven.Unknown},
 		"the device is too slow":            {both(storeLost("c"), answersIn(2*time.Second)), "b", haven.No},
 		"the failed host's store drops out": {both(storeLost("bc"), facts("b", func(h *recovery.HostFacts) { h.StoreFlaps = true })), "b", haven.Unknown},

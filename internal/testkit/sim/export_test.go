@@ -70,6 +70,13 @@ func (c *Cluster) ReleaseDiffersWithout(failed *Host) bool {
 	return len(states) == 2
 }
 
+// LeavesNoStoreWithTwoHosts reports whether each store works for at most one of the other hosts.
+func (c *Cluster) LeavesNoStoreWithTwoHosts(failed *Host) bool {
+	return !slices.ContainsFunc(c.beatStores(), func(s *store) bool {
+		return len(slices.DeleteFunc(slices.Clone(c.hosts), func(h *Host) bool { return h == failed || h.Witness || !s.works(h.ID) })) > 1
+	})
+}
+
 // LeavesWitnessAndHostWithoutStore reports whether the other hosts are a witness and one hypervisor for which no store works.
 func (c *Cluster) LeavesWitnessAndHostWithoutStore(failed *Host) bool {
 	left := slices.DeleteFunc(slices.Clone(c.hosts), func(h *Host) bool { return h == failed || h.Witness })

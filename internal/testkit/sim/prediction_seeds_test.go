@@ -174,6 +174,7 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 	story = fmt.Sprintf("faults %q; %s (master: %t) %s at %s", faults, tr.victim.ID, tr.victim == c.Master(), tr.how, c.Now().Round(time.Second))
 	election := tr.victim == c.Master()
 	witnessDecides := c.LeavesWitnessAndHostWithoutStore(tr.victim)
+	loneReader := c.LeavesNoStoreWithTwoHosts(tr.victim)
 	o := tr.fail()
 	tr.checkNetworks(promises, o, results)
 	for _, p := range promises {
@@ -190,6 +191,8 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 			result = "left open by a lock_release step that works on only some hosts"
 		case p.needsWitness && election && tr.how == sim.PowerLoss && witnessDecides:
 			result = "left open, because a witness must win the election"
+		case p.needsQuickElection && election && tr.how == sim.PowerLoss && loneReader:
+			result = "left open, because the election may take too long"
 		default:
 			result = "WRONG"
 			c.Broken("%s", wrong)

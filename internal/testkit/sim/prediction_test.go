@@ -41,6 +41,8 @@ type promise struct {
 	openRelease bool
 	// needsWitness is set for an unknown answer that needs a witness to win the election.
 	needsWitness bool
+	// needsQuickElection is set for an unknown answer that needs a master before the victim's last heartbeat is stale.
+	needsQuickElection bool
 	// reachable is set if the plan promises a host with the VM's network.
 	reachable bool
 }
@@ -99,6 +101,7 @@ func (tr trial) plan() []promise {
 		p.open = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "may be late or fail")
 		p.openRelease = p.recovers == haven.Unknown && vm.HeldBy == haven.HoldLocked
 		p.needsWitness = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "a witness becomes the master")
+		p.needsQuickElection = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "before its last heartbeat is stale")
 		p.reachable = vm.Recovers == haven.Yes && vm.NoNetwork == ""
 		if vm.Runs != nil {
 			p.within = (plan.Proved + *vm.Runs).Duration()
