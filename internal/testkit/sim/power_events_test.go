@@ -176,6 +176,23 @@ func TestWaitAfterTheBMCsReturn(t *testing.T) {
 	}
 }
 
+// expectTimeToBoot cuts the power of the other two hosts for a moment. One of them has a POST of six minutes, and
+// must rejoin without a power command.
+func expectTimeToBoot(d *desk, survivor *sim.Host) {
+	hit := d.allBut(survivor)
+	hit[1].SetHardware(sim.Hardware{BMCBoot: 30 * time.Second, POST: 6 * time.Minute})
+	for _, h := range hit {
+		h.PowerOff(true)
+		d.After(2*time.Second, h.RestoreMains)
+	}
+	d.Sleep(5 * time.Minute)
+	if left := timerLeft(d.Cluster, recovery.TimerBoot); left < 10*time.Minute {
+		d.Broken("the slow host has only %s left to boot", left)
+	}
+	d.untilRejoined(hit[1])
+	d.expectPowerCommands(0, 0)
+}
+
 func TestHostsThatFailedWithTheQuorumGetTimeToBoot(t *testing.T) {
 	for _, masterSurvives := range []bool{false, true} {
 		t.Run(fmt.Sprint("the master survives: ", masterSurvives), func(t *testing.T) {
@@ -184,18 +201,7 @@ func TestHostsThatFailedWithTheQuorumGetTimeToBoot(t *testing.T) {
 				if masterSurvives {
 					survivor = d.Master()
 				}
-				hit := d.allBut(survivor)
-				hit[1].SetHardware(sim.Hardware{BMCBoot: 30 * time.Second, POST: 6 * time.Minute})
-				for _, h := range hit {
-					h.PowerOff(true)
-					d.After(2*time.Second, h.RestoreMains)
-				}
-				d.Sleep(5 * time.Minute)
-				if left := timerLeft(d.Cluster, recovery.TimerBoot); left < 10*time.Minute {
-					d.Broken("the slow host has only %s left to boot", left)
-				}
-				d.untilRejoined(hit[1])
-				d.expectPowerCommands(0, 0)
+				expectTimeToBoot(d, survivor)
 			})
 		})
 	}
@@ -207,18 +213,7 @@ func TestHeartbeatFromBeforeTheOutageEndsNoBootWait(t *testing.T) {
 		mustChange(d.Cluster, client.SettingsAct{Set: map[string]string{"heartbeat.stale_after": "90s", "detection.silence": "100s"}})
 		untilSettled(d.Cluster)
 		d.Sleep(time.Minute)
-		hit := d.allBut(d.Master())
-		hit[1].SetHardware(sim.Hardware{BMCBoot: 30 * time.Second, POST: 6 * time.Minute})
-		for _, h := range hit {
-			h.PowerOff(true)
-			d.After(2*time.Second, h.RestoreMains)
-		}
-		d.Sleep(5 * time.Minute)
-		if left := timerLeft(d.Cluster, recovery.TimerBoot); left < 10*time.Minute {
-			d.Broken("the slow host has only %s left to boot", left)
-		}
-		d.untilRejoined(hit[1])
-		d.expectPowerCommands(0, 0)
+		expectTimeToBoot(d, d.Master())
 	})
 }
 
