@@ -28,7 +28,7 @@ func describe(o recovery.Obstacle) finding {
 	case recovery.FaultWitnessMustLead:
 		x.detail = "the remaining hypervisor cannot use a heartbeat store, so the failure is confirmed only if a witness becomes the master"
 	case recovery.FaultProofMayBeLate:
-		x.detail = "too few hosts would be left on the heartbeat store, so the failure is confirmed only if a master reads its power as off before its last heartbeat is stale"
+		x.detail = "too few hosts would be left on the heartbeat store, so the failure is confirmed only if the host is seen to be off before its last heartbeat is stale"
 	case recovery.FaultDevice:
 		x = deviceFinding(o.Host, o.Device)
 	case recovery.FaultRouter:
