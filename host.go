@@ -26,7 +26,7 @@ func isHostID(s string) bool {
 	}
 	for i := range len(s) {
 		c, inside := s[i], i > 0 && i < len(s)-1
-		good := c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || inside && (c == '.' || c == '-')
+		good := (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || (inside && (c == '.' || c == '-'))
 		if !good {
 			return false
 		}

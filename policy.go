@@ -121,7 +121,7 @@ func (r Readiness) Parse() (kind Readiness, n int, err error) {
 	limit := map[Readiness]int{ReadyTCP: 65535, ReadyDelay: maxDelayS}[Readiness(name)]
 	n, bad := strconv.Atoi(number)
 	switch kind = Readiness(name); {
-	case !slices.Contains(ReadinessKinds(), kind) || !has && limit > 0:
+	case !slices.Contains(ReadinessKinds(), kind) || (!has && limit > 0):
 		return "", 0, fmt.Errorf("%q is not one of running, guest-agent, tcp:PORT, delay:SECONDS", string(r))
 	case limit == 0 && has:
 		return "", 0, fmt.Errorf("%q: %s takes no number", string(r), kind)

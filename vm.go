@@ -31,7 +31,7 @@ func isVMID(s string) bool {
 				return false
 			}
 		default:
-			if hex := c >= '0' && c <= '9' || c >= 'a' && c <= 'f'; !hex {
+			if hex := (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f'); !hex {
 				return false
 			}
 		}

@@ -59,7 +59,7 @@ func (s *hostView) evidence() []haven.Evidence {
 	}
 	for i := range s.in.Observers {
 		o := &s.in.Observers[i]
-		if o.Host == h.ID || o.Host == self && (o.Majority != haven.Yes || o.LoopOK != haven.Yes) {
+		if o.Host == h.ID || (o.Host == self && (o.Majority != haven.Yes || o.LoopOK != haven.Yes)) {
 			v := haven.TriOf(o.Majority == haven.Yes && o.LoopOK == haven.Yes)
 			add(haven.Evidence{
 				Kind: haven.EvidenceObserver, Observer: o.Host, Value: v,

@@ -171,7 +171,7 @@ func (m *Machine) evaluate(v *clusterView, h *Host, j *Judgement) {
 	s.decide(j)
 	s.latchFailed(j, newActivity)
 	s.requestEvidence(j)
-	if j.Verdict != haven.VerdictHealthy || j.Verdict != st.verdict || j.Hold.Held() || st.suspected && s.disksActive == haven.Yes {
+	if j.Verdict != haven.VerdictHealthy || j.Verdict != st.verdict || j.Hold.Held() || (st.suspected && s.disksActive == haven.Yes) {
 		j.Evidence = s.evidence()
 	}
 }
@@ -188,7 +188,7 @@ func (m *Machine) updateSuspicion(s *hostView) {
 	case !st.suspected && (silent || gone):
 		st.suspected, st.suspectedSince = true, now
 		st.restartRounds(now)
-	case st.suspected && (s.reportFresh || !s.reportsExpected && s.connected && !gone):
+	case st.suspected && (s.reportFresh || (!s.reportsExpected && s.connected && !gone)):
 		st.suspected = false
 	}
 	if !st.suspected {
@@ -211,7 +211,7 @@ func (m *Machine) countRounds(s *hostView, newActivity bool) {
 	st, now := s.st, s.now
 	switch {
 	case !st.suspected:
-	case newActivity && st.lastActive.at > st.countStart || !s.trusted:
+	case (newActivity && st.lastActive.at > st.countStart) || !s.trusted:
 		st.restartRounds(now)
 	case now-st.roundStart < m.cfg.Round:
 	case s.roundSilent(st.roundStart):

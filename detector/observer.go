@@ -115,7 +115,7 @@ func (v *clusterView) selfCheck() (outage, observerHold Hold) {
 			dead++
 		}
 	}
-	if dead >= 2 || dead >= 1 && len(own.Stores) == 0 {
+	if dead >= 2 || (dead >= 1 && len(own.Stores) == 0) {
 		return storeHold(haven.HoldStorageOutage, fmt.Sprintf("shared storage is down: %d of %s cannot use any store", dead, plain.Count(readers, "host"))), Hold{}
 	}
 	if newStoreWorks {

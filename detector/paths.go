@@ -29,7 +29,7 @@ type hostView struct {
 func (s *hostView) readPaths() {
 	s.storeless = s.cfg.Stores == 0 || s.h.Storeless
 	s.reportsExpected = s.in.Self.Master || s.h.Report.Expected
-	s.reportFresh = s.h.ID == s.in.Self.Host || s.h.Report.Heard && s.now-s.reportAt() <= s.cfg.SuspectAfter
+	s.reportFresh = s.h.ID == s.in.Self.Host || (s.h.Report.Heard && s.now-s.reportAt() <= s.cfg.SuspectAfter)
 	if !s.storeless {
 		s.stores = s.usableStores(s.h, s.storeBuf[:0])
 		s.agentHeartbeat = s.heartbeatState(WriterAgent)
@@ -165,7 +165,7 @@ func (s *hostView) rebootedWithoutAgent() bool {
 	up := false
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
-		up = up || b.Writer == WriterHelper && !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.Boot != "" && s.h.Boot != "" && b.Boot != s.h.Boot
+		up = up || (b.Writer == WriterHelper && !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.Boot != "" && s.h.Boot != "" && b.Boot != s.h.Boot)
 	}
 	if !up {
 		s.st.rebootedAt = moment{}
@@ -191,7 +191,7 @@ func (s *hostView) recordGossip(agent moment, certainlyActive func(*moment, time
 	if st.suspected {
 		last = max(last, st.suspectedSince)
 	}
-	if s.now-last >= s.cfg.GossipLag || !s.reportsExpected && !st.suspected {
+	if s.now-last >= s.cfg.GossipLag || (!s.reportsExpected && !st.suspected) {
 		s.connected = true
 		certainlyActive(&st.lastNetwork, s.now)
 	}
@@ -255,7 +255,7 @@ func (s *hostView) probeResult(kind haven.EvidenceKind, after, start time.Durati
 		if p.Result == haven.Unknown {
 			reported = false
 		}
-		neighbour = neighbour || p.Result == haven.No && (p.Observer != s.in.Self.Host || s.in.Self.Pair)
+		neighbour = neighbour || (p.Result == haven.No && (p.Observer != s.in.Self.Host || s.in.Self.Pair))
 	}
 	if neighbour && reported {
 		return haven.No
@@ -269,7 +269,7 @@ func (h *Host) superseded(i int, now time.Duration) bool {
 	p := &h.Probes[i]
 	for k := len(h.Probes) - 1; k >= 0; k-- { // The newest are usually last.
 		q := &h.Probes[k]
-		if (q.Finished > p.Finished || q.Finished == p.Finished && k > i) && q.Finished <= now &&
+		if (q.Finished > p.Finished || (q.Finished == p.Finished && k > i)) && q.Finished <= now &&
 			q.Kind == p.Kind && q.Observer == p.Observer {
 			return true
 		}
@@ -338,7 +338,7 @@ func (s *hostView) stoppedOn(store string, w Writer, age time.Duration, how cert
 			}
 			continue
 		}
-		known := b.Moving == haven.No || how == lastKnown || how == reread && b.ReadAt-b.ChangedAt >= age-age/10
+		known := b.Moving == haven.No || how == lastKnown || (how == reread && b.ReadAt-b.ChangedAt >= age-age/10)
 		if b.ChangedAt <= s.now && s.now-b.ChangedAt > age && known {
 			return true
 		}
@@ -433,7 +433,7 @@ func (s *hostView) storageSilent(start time.Duration) bool {
 // disksAllowFailure reports whether the disks of a host without storage heartbeats allow the verdict
 // failed: they are idle, or FenceWithoutStore waives that.
 func (s *hostView) disksAllowFailure() bool {
-	return s.disksActive == haven.No || s.disksActive == haven.Unknown && s.cfg.FenceWithoutStore && s.cfg.Stores == 0 && !s.mayStillWrite()
+	return s.disksActive == haven.No || (s.disksActive == haven.Unknown && s.cfg.FenceWithoutStore && s.cfg.Stores == 0 && !s.mayStillWrite())
 }
 
 // mayStillWrite reports whether the host had the verdict unreachable during this suspicion, and its disks

@@ -33,7 +33,7 @@ func (s *hostView) evaluatePower() powerResult {
 		// The host may have run until its next sign of life was due. That matters if its BMC already reported off
 		// before the last one, and if the stores have failed, so that the next heartbeat cannot expose a false reading.
 		storesFailed := !s.storeless && len(s.stores) == 0
-		if full := s.firstFullSeries(lastOn); storesFailed || full.ok && full.at < s.st.lastActive.at {
+		if full := s.firstFullSeries(lastOn); storesFailed || (full.ok && full.at < s.st.lastActive.at) {
 			since.advance(s.st.lastActive.at + s.heartbeatMargin())
 		}
 	}
@@ -58,8 +58,8 @@ func (s *hostView) evaluatePower() powerResult {
 // consider keeps the best series: any that is a proof, or else the longest and then the earliest.
 func (p *powerResult) consider(s *hostView, r offSeries) {
 	missing := s.missingForProof(r)
-	better := r.count > p.count || r.count == p.count && r.first.at < p.first.at
-	if p.proved || missing != "" && !better {
+	better := r.count > p.count || (r.count == p.count && r.first.at < p.first.at)
+	if p.proved || (missing != "" && !better) {
 		return
 	}
 	p.first, p.count, p.complete = r.first, r.count, r.count >= s.cfg.OffReadings

@@ -11,7 +11,7 @@ import (
 func (s *hostView) requestEvidence(j *Judgement) {
 	h, st := s.h, s.st
 	// Only the master makes requests. The timers are cleared so that a new master makes them at once.
-	if !s.in.Self.Master || !h.Configured || h.Proved && !s.unregisteredBootStopped() || h.ID == s.in.Self.Host || !st.suspected && !s.watchAfterLeave() {
+	if !s.in.Self.Master || !h.Configured || (h.Proved && !s.unregisteredBootStopped()) || h.ID == s.in.Self.Host || (!st.suspected && !s.watchAfterLeave()) {
 		st.probed, st.powerRead, st.probedAlone = moment{}, moment{}, false
 		return
 	}
@@ -31,7 +31,7 @@ func (s *hostView) requestEvidence(j *Judgement) {
 	after := s.power.count > 0 && s.power.first != st.offAt
 	// A new master probes before any host has reported to it, and again as soon as one has.
 	neighbours := s.hasNeighbours()
-	if !st.probed.within(s.now, every) || after || st.probedAlone && neighbours {
+	if !st.probed.within(s.now, every) || after || (st.probedAlone && neighbours) {
 		st.probed, st.probedAlone = moment{true, s.now}, !neighbours
 		st.offAt = s.power.first
 		j.WantProbes = []haven.EvidenceKind{haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP}

@@ -71,7 +71,7 @@ func (s *hostView) applyLedgerProof(j *Judgement) bool {
 	same := s.reportFresh && h.Report.Heard && h.Report.Boot == h.Boot && s.reportAt() > over
 	for i := range h.Beats {
 		b := &h.Beats[i]
-		same = same || s.advancesInBoot(b) && b.changedAfter(over)
+		same = same || (s.advancesInBoot(b) && b.changedAfter(over))
 	}
 	if same {
 		j.Hold = newHold(haven.HoldContradiction, "it was confirmed off, but is still active", "", "it stops or reboots").

@@ -133,6 +133,6 @@ func (v *storeVoter) health(c VoterConfig, wanted bool, choice *storeChoice) Sto
 	v.update(func(w *storeView) { w.createErr = err })
 	known := votes && w.id == server.ID
 	// If the other host does not write here, this one may just have the wrong storage mounted.
-	lost := errors.Is(w.err, errStoreUnknown) || errors.Is(w.err, storevote.ErrGone) && choice.shared(name)
+	lost := errors.Is(w.err, errStoreUnknown) || (errors.Is(w.err, storevote.ErrGone) && choice.shared(name))
 	return StoreHealth{Spare: choice.spare, Lost: known && lost && now.Sub(w.lastSuccess) > storeWriteEvery, Outdated: known && w.outdated}
 }

@@ -52,7 +52,7 @@ func (l localLog) encode(after uint64, last storevote.Position, room int) (e sto
 	for i := after + 1; ok && i <= last.Index; i++ {
 		var entry raft.Log
 		// Entries that an installed snapshot overruled may still be in the log.
-		if l.GetLog(i, &entry) != nil || i == l.snapshot.Index && entry.Term != l.snapshot.Term {
+		if l.GetLog(i, &entry) != nil || (i == l.snapshot.Index && entry.Term != l.snapshot.Term) {
 			return e, false
 		}
 		var at int64

@@ -27,7 +27,7 @@ type newestSnapshot struct {
 func (s *newestSnapshot) note(index, term uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if term > s.term || term == s.term && index > s.index {
+	if term > s.term || (term == s.term && index > s.index) {
 		s.index, s.term = index, term
 	}
 }

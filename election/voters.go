@@ -290,7 +290,7 @@ func (m *voterMap) dropNonvoter() (Change, bool) {
 		switch {
 		case !m.alive(s):
 			return m.remove(s, "it stopped responding, or took too long to catch up")
-		case i > 0 || !m.needsVoter(1+len(m.candidates)) && !m.improves(s):
+		case i > 0 || (!m.needsVoter(1+len(m.candidates)) && !m.improves(s)):
 			return m.remove(s, "no further voter is needed")
 		}
 	}
@@ -343,7 +343,7 @@ func (m *voterMap) shouldDropTwoDead() bool {
 // of two hosts that vote with a store.
 func (m *voterMap) mayGrow(candidates int) bool {
 	n := len(m.voters)
-	return m.leaderLeaving && n == 1 || n <= m.target && len(m.dead) > 0 || n < m.target && (n%2 == 0 || candidates >= 2 || m.usesStore())
+	return (m.leaderLeaving && n == 1) || (n <= m.target && len(m.dead) > 0) || (n < m.target && (n%2 == 0 || candidates >= 2 || m.usesStore()))
 }
 
 // safeWith reports whether a majority of the voters, with s added, has responded within
@@ -360,7 +360,7 @@ func (m *voterMap) safeWith(s Server) bool {
 
 func (m *voterMap) promote() (Change, bool) {
 	s, ok := m.caughtUpNonvoter()
-	if !ok || !m.safeWith(s) || !m.mayGrow(1+len(m.candidates)) && !m.improves(s) {
+	if !ok || !m.safeWith(s) || (!m.mayGrow(1+len(m.candidates)) && !m.improves(s)) {
 		return Change{}, false
 	}
 	s.Voter = true
@@ -385,7 +385,7 @@ func (m *voterMap) shrink() (Change, bool) {
 	n := len(m.voters)
 	tooMany := n > m.target
 	staysEven := n%2 == 0 && len(m.candidates) == 0 && len(m.nonvoters) == 0
-	if m.leaderLeaving || m.store.ID != "" || len(m.dead) > 0 || !tooMany && !staysEven || m.now.Sub(m.health.LeaderSince) < m.policy.ShrinkAfter {
+	if m.leaderLeaving || m.store.ID != "" || len(m.dead) > 0 || (!tooMany && !staysEven) || m.now.Sub(m.health.LeaderSince) < m.policy.ShrinkAfter {
 		return Change{}, false
 	}
 	last, ok := m.leastUseful(m.voters)

@@ -234,7 +234,7 @@ func (c *Climb) onChecked(now time.Time, results []Word) ClimbEffect {
 		}
 		last = later(last, r.Finish)
 		switch {
-		case w.Err != nil || r.State != haven.PowerOn && r.State != haven.PowerOff:
+		case w.Err != nil || (r.State != haven.PowerOn && r.State != haven.PowerOff):
 			ok = false
 			c.lastErr = w.Err
 			c.results[i] = `reports "off", but could not be read at the same time as the others`

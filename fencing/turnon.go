@@ -103,7 +103,7 @@ func (t *powerOn) poll(ctx context.Context, permit Permit) {
 		return
 	}
 	t.Read(ev.Reading)
-	if t.state != haven.PowerOff || !t.sent.IsZero() && time.Since(t.sent) < onResend {
+	if t.state != haven.PowerOff || (!t.sent.IsZero() && time.Since(t.sent) < onResend) {
 		return
 	}
 	limited, cancel := context.WithTimeout(ctx, t.Policy.Session)
@@ -167,7 +167,7 @@ func blink(ctx context.Context, d Driver, length *time.Duration, permit Permit) 
 		asked = *length
 	}
 	err = Light(ctx, d, asked, permit)
-	if asked < time.Second || asked > BlinkFor || !errors.Is(err, ErrUnsupported) && !errors.Is(err, ErrRejected) {
+	if asked < time.Second || asked > BlinkFor || (!errors.Is(err, ErrUnsupported) && !errors.Is(err, ErrRejected)) {
 		return false, err
 	}
 	return true, d.Set(ctx, haven.ActionBlink, permit)

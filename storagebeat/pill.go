@@ -229,7 +229,7 @@ func (p Pill) SealedBy(keys ...[]byte) bool {
 	ok := false
 	for _, key := range keys {
 		want, err := p.Sealed(key)
-		ok = err == nil && hmac.Equal(want.Seal[:], p.Seal[:]) || ok
+		ok = (err == nil && hmac.Equal(want.Seal[:], p.Seal[:])) || ok
 	}
 	return ok
 }

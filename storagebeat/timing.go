@@ -34,7 +34,7 @@ func (m *Monitor) SetTiming(t Timing) error {
 // marked, so that a longer stale time does not make it count as advancing again.
 func (t *Tracker) setTiming(now time.Time, interval, staleAfter time.Duration) {
 	for _, tr := range t.tracks {
-		tr.staleAtTimingChange = tr.staleAtTimingChange || tr.seen && now.Sub(tr.changedAt) >= t.staleTime(&View{Beat: tr.beat})
+		tr.staleAtTimingChange = tr.staleAtTimingChange || (tr.seen && now.Sub(tr.changedAt) >= t.staleTime(&View{Beat: tr.beat}))
 	}
 	t.cfg.Interval, t.cfg.StaleAfter = interval, staleAfter
 }

@@ -310,7 +310,7 @@ func (tr *heartbeatState) superseded(b Beat) bool {
 		return true
 	}
 	return slices.ContainsFunc(tr.pastProcessRuns, func(p processRun) bool {
-		return p.boot == b.Boot && b.Boot != tr.beat.Boot || p.state == b.State && b.State != tr.beat.State
+		return (p.boot == b.Boot && b.Boot != tr.beat.Boot) || (p.state == b.State && b.State != tr.beat.State)
 	})
 }
 
@@ -342,7 +342,7 @@ func (t *Tracker) checkOwn(r Reading) (haven.Tri, string) {
 // hasNoThirdHost reports whether only the reader and the subject are expected here. If so, the reader's own
 // heartbeat verifies the store; otherwise those of the others do.
 func (t *Tracker) hasNoThirdHost(subject haven.HostID) bool {
-	return len(t.expected) == 0 || len(t.expected) == 1 && t.expected[subject]
+	return len(t.expected) == 0 || (len(t.expected) == 1 && t.expected[subject])
 }
 
 // hasAtMostOnePeer reports whether at most one other host is expected here.

@@ -116,7 +116,7 @@ func (d *dirStore) WriteBlocks(ctx context.Context, first int, data []byte) erro
 func (d *dirStore) withVoteFile(first int, mode blockio.Mode, use func(file) error) error {
 	return retryStale(func() error {
 		now := time.Now()
-		if d.writeHandles[votesName] == nil || mode == blockio.Create || first == 0 && !now.Before(d.votesLookupDue) {
+		if d.writeHandles[votesName] == nil || mode == blockio.Create || (first == 0 && !now.Before(d.votesLookupDue)) {
 			if _, err := d.verifyIdentityAndRun(func() { d.dropIfReplaced(votesName) }); err != nil {
 				return err
 			}

@@ -243,7 +243,7 @@ func (e *Executor) AcceptWith(o haven.Order, xml []byte, s Starter) (haven.Order
 // reports whether the hypervisor may have been called for the old order with an unknown result. The
 // new order then counts as tried too.
 func (e *Executor) supersede(old OrderRecord, o haven.Order) (tried bool, err error) {
-	if old.Order.Term.Generation == o.Term.Generation && o.Epoch <= old.Order.Epoch || o.Term.Generation < old.Order.Term.Generation {
+	if (old.Order.Term.Generation == o.Term.Generation && o.Epoch <= old.Order.Epoch) || o.Term.Generation < old.Order.Term.Generation {
 		return false, fmt.Errorf("order %s is older than order %s: %w", o.ID, old.Order.ID, haven.ErrStaleTerm)
 	}
 	e.mu.Lock()
@@ -296,7 +296,7 @@ func (e *Executor) Starting(generation uint64) []haven.VMID {
 	defer e.mu.Unlock()
 	var all []haven.VMID
 	for _, r := range e.journal.VMs {
-		if e.inProgress[r.Order.ID] || e.startOutcomeUnknown(r) && r.Order.Term.Generation < generation {
+		if e.inProgress[r.Order.ID] || (e.startOutcomeUnknown(r) && r.Order.Term.Generation < generation) {
 			all = append(all, r.Order.VM)
 		}
 	}
@@ -333,7 +333,7 @@ func wasStarted(info haven.VMInfo) bool {
 	case "", "starting-up":
 		return info.State == haven.VMRunning
 	}
-	return info.State == haven.VMRunning || info.State == haven.VMPaused && info.Standing() != haven.StandingMoving
+	return info.State == haven.VMRunning || (info.State == haven.VMPaused && info.Standing() != haven.StandingMoving)
 }
 
 func (e *Executor) wakeRun() {

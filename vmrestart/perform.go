@@ -178,7 +178,7 @@ func (e *Executor) skipStart(ctx context.Context, r OrderRecord) bool {
 		return false
 	case haven.Yes:
 		info, _ := inv.Find(r.Order.VM)
-		if info.State == haven.VMRunning || r.Tried && wasStarted(info) {
+		if info.State == haven.VMRunning || (r.Tried && wasStarted(info)) {
 			e.saveStatus(r, haven.OrderStarted, "it runs")
 		} else {
 			e.saveStatus(r, haven.OrderUnknown, strings.TrimSpace(fmt.Sprintf("it is active, but not running: %s %s", info.State, info.Reason)))

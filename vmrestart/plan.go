@@ -256,7 +256,7 @@ func (p *planner) score(v, h int) score {
 	if host.LastResort {
 		s.lastResort = 1
 	}
-	if p.returnHost[v] == h || p.returnHost[v] < 0 && host.ID == vm.Last {
+	if p.returnHost[v] == h || (p.returnHost[v] < 0 && host.ID == vm.Last) {
 		s.notLastHost = 0
 	}
 	return s

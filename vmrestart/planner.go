@@ -116,7 +116,7 @@ func (p *planner) sort() {
 // unmetRequirement returns the requirement of a VM that a host does not meet regardless of its load, or "".
 func unmetRequirement(vm *PlanVM, host *PlanHost) string {
 	missing := func(kind, name string, offer Offer) string {
-		if name == "" || !offer.Known || slices.Contains(offer.Names, name) || kind != "disk" && host.ID == vm.RanOn {
+		if name == "" || !offer.Known || slices.Contains(offer.Names, name) || (kind != "disk" && host.ID == vm.RanOn) {
 			return ""
 		}
 		return kind + " " + name + " is missing"
@@ -184,7 +184,7 @@ func (p *planner) findSuitableHosts() {
 			}
 			there := has[offered{kind, name}]
 			for h := range row {
-				row[h] = row[h] && ((there != nil && there[h]) || !p.offer(kind, h).Known || kind != 'd' && p.hosts[h].ID == vm.RanOn)
+				row[h] = row[h] && ((there != nil && there[h]) || !p.offer(kind, h).Known || (kind != 'd' && p.hosts[h].ID == vm.RanOn))
 			}
 		}
 		needs('m', vm.MachineType)

@@ -42,7 +42,7 @@ func (s *balanceSearch) candidates(focus []failureLoss) iter.Seq2[int, int] {
 			if s.stepsUsed > s.stepLimit {
 				return
 			}
-			if s.fixed[v] || s.goal == relieveLoad && s.vms[v].MovedRecently {
+			if s.fixed[v] || (s.goal == relieveLoad && s.vms[v].MovedRecently) {
 				continue
 			}
 			targets := s.hostsFor(v, func(h int) bool { return s.accepts(s.goal, v, h) })

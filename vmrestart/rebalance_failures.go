@@ -118,7 +118,7 @@ func (b *balancer) simulateAllFailures(before *failoverPlan) (plan failoverPlan,
 		}
 		plan.losses = append(plan.losses, l)
 	}
-	return plan, before == nil || b.unplacedNotIncreased(*before, plan, true) && b.unplacedNotIncreased(*before, plan, false)
+	return plan, before == nil || (b.unplacedNotIncreased(*before, plan, true) && b.unplacedNotIncreased(*before, plan, false))
 }
 
 func (p failoverPlan) loss(failure int) failureLoss {
@@ -193,7 +193,7 @@ func (b *balancer) surelyFit(down []int) bool {
 	for _, v := range down {
 		wanted := 0
 		for _, w := range down {
-			if b.rank[w] < b.rank[v] || b.rank[w] == b.rank[v] && p.memoryMiB[w] >= p.memoryMiB[v] {
+			if b.rank[w] < b.rank[v] || (b.rank[w] == b.rank[v] && p.memoryMiB[w] >= p.memoryMiB[v]) {
 				wanted++
 			}
 		}

@@ -124,7 +124,7 @@ func (s *balanceSearch) try(parent *trial, focus []failureLoss, v, to int) *tria
 	s.move(v, to)
 	defer s.move(v, t.from)
 	strict, preferred = s.violations(v, true)-strict, s.violations(v, false)-preferred
-	if strict > 0 || preferred > 0 && s.goal == relieveLoad {
+	if strict > 0 || (preferred > 0 && s.goal == relieveLoad) {
 		return nil
 	}
 	t.strict, t.preferred = t.strict+strict, t.preferred+preferred
@@ -156,7 +156,7 @@ func (s *balanceSearch) keepBest(all []*trial, width int) (beam []*trial) {
 		if kept[t.key] {
 			continue
 		}
-		if len(beam) == width || i > 0 && s.stepsUsed > s.stepLimit {
+		if len(beam) == width || (i > 0 && s.stepsUsed > s.stepLimit) {
 			s.droppedTrials = true
 			break
 		}

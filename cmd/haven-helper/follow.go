@@ -30,7 +30,7 @@ func followCache(ctx context.Context, live *config.Live, web *helper.Server, bea
 		cfg := live.Current()
 		beats.AgentSettled(config.ReadSettled(cfg.DataDir))
 		info, err := os.Stat(config.CachePath(cfg.DataDir))
-		if err != nil || seen != nil && os.SameFile(seen, info) && seen.ModTime().Equal(info.ModTime()) {
+		if err != nil || (seen != nil && os.SameFile(seen, info) && seen.ModTime().Equal(info.ModTime())) {
 			continue
 		}
 		next, err := config.Load(cfg.File(), service.ConfigOptions()...)

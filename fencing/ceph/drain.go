@@ -62,7 +62,7 @@ func checkDrained(table string, addresses []netip.Addr) error {
 func socketAddress(text string) (netip.Addr, error) {
 	digits, _, _ := strings.Cut(text, ":")
 	b, err := hex.DecodeString(digits)
-	if err != nil || len(b) != 4 && len(b) != 16 {
+	if err != nil || (len(b) != 4 && len(b) != 16) {
 		return netip.Addr{}, fmt.Errorf("%q is not an address", text)
 	}
 	for word := range slices.Chunk(b, 4) {

@@ -145,7 +145,7 @@ func New(cfg Config) (*Driver, error) {
 		return nil, fmt.Errorf("command: program %q: want an absolute path", cfg.Program)
 	case cfg.Timeout < time.Second || cfg.Timeout > timeoutMax:
 		return nil, fmt.Errorf("command: timeout %s: want 1 s to %s", cfg.Timeout, timeoutMax)
-	case cfg.OffTimeout < 0 || cfg.SBD && cfg.OffTimeout == 0:
+	case cfg.OffTimeout < 0 || (cfg.SBD && cfg.OffTimeout == 0):
 		return nil, fmt.Errorf("command: off timeout %s: want a positive one", cfg.OffTimeout)
 	case cfg.ExitOn == cfg.ExitOff || min(cfg.ExitOn, cfg.ExitOff) < 0 || max(cfg.ExitOn, cfg.ExitOff) > 125:
 		return nil, fmt.Errorf("command: exit codes %d for on and %d for off: want two different ones from 0 to 125", cfg.ExitOn, cfg.ExitOff)
@@ -179,7 +179,7 @@ func (d *Driver) Target() string {
 // secretOption reports whether a fence agent's option holds a secret, such as an SNMP
 // privacy password or community.
 func secretOption(name string) bool {
-	return strings.Contains(name, "passw") && !strings.HasSuffix(name, "_script") || strings.Contains(name, "community")
+	return (strings.Contains(name, "passw") && !strings.HasSuffix(name, "_script")) || strings.Contains(name, "community")
 }
 
 // checkTemplate rejects a template that lacks {action} or has an unknown placeholder.

@@ -24,7 +24,7 @@ func (d *Driver) Completion() time.Duration {
 
 // timeout limits one run. sbd waits for msgwait after any message, also after "clear".
 func (d *Driver) timeout(a Action) time.Duration {
-	if a == Off && d.cfg.OffTimeout > 0 || a == On && d.cfg.SBD {
+	if (a == Off && d.cfg.OffTimeout > 0) || (a == On && d.cfg.SBD) {
 		return d.cfg.OffTimeout
 	}
 	return d.cfg.Timeout
@@ -68,7 +68,7 @@ func (d *Driver) completeOff(ctx context.Context, permit fencing.Permit) error {
 // the "on" action clears the old message. With any other agent "on" might start the host, so
 // clearEarlierOff returns an error instead.
 func (d *Driver) clearEarlierOff(ctx context.Context, permit fencing.Permit) error {
-	if d.cfg.Words[Status] == "" || d.cfg.Style != StyleAgent && !d.cfg.SBD {
+	if d.cfg.Words[Status] == "" || (d.cfg.Style != StyleAgent && !d.cfg.SBD) {
 		return nil
 	}
 	// An unknown status does not stop the command: not every agent has one, and fence_sbd

@@ -65,11 +65,11 @@ func (s *session) requestOrFollowLink(ctx context.Context, linked func(serviceRo
 	res, err := s.request(ctx, q)
 	status := s.status
 	// Some BMCs answer 401 or 500 for a path that they do not have.
-	if err == nil || status == 0 || errors.Is(err, fencing.ErrBusy) && status != http.StatusInternalServerError {
+	if err == nil || status == 0 || (errors.Is(err, fencing.ErrBusy) && status != http.StatusInternalServerError) {
 		return res, q.path, err
 	}
 	path, pathErr := localPath(linked(s.serviceRoot(ctx)))
-	if pathErr != nil || strings.TrimSuffix(path, "/") == strings.TrimSuffix(q.path, "/") && errors.Is(err, fencing.ErrAuth) || path == q.path {
+	if pathErr != nil || (strings.TrimSuffix(path, "/") == strings.TrimSuffix(q.path, "/") && errors.Is(err, fencing.ErrAuth)) || path == q.path {
 		s.status = status
 		return nil, q.path, err
 	}

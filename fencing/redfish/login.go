@@ -75,7 +75,7 @@ func (d *Driver) run(ctx context.Context, password string, f func(context.Contex
 // mayBeDropped reports whether the last answer may mean that the BMC no longer has the session. A BMC that
 // refuses a logout may also have a status of its own for an expired token.
 func (s *session) mayBeDropped() bool {
-	return s.status == http.StatusUnauthorized || s.status == http.StatusForbidden || s.undeletable && s.status != 0
+	return s.status == http.StatusUnauthorized || s.status == http.StatusForbidden || (s.undeletable && s.status != 0)
 }
 
 // login opens a session. With basic authentication there is nothing to send.

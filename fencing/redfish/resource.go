@@ -201,7 +201,7 @@ func localPath(ref string) (string, error) {
 		return "", errors.New("the link is not a path")
 	}
 	p := u.EscapedPath()
-	if u.RawQuery != "" || u.Fragment != "" || p != root && !strings.HasPrefix(p, root+"/") || path.Clean(p) != strings.TrimSuffix(p, "/") {
+	if u.RawQuery != "" || u.Fragment != "" || (p != root && !strings.HasPrefix(p, root+"/")) || path.Clean(p) != strings.TrimSuffix(p, "/") {
 		return "", fmt.Errorf("want the path of a resource below %s", root)
 	}
 	for _, c := range p {

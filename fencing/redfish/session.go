@@ -127,7 +127,7 @@ func (s *session) request(ctx context.Context, q request) (*answer, error) {
 // redirect returns the target path of a redirect. The redirect must keep the address
 // and the method, so that a password or a power command never reaches another device.
 func (s *session) redirect(q request, res *answer) (string, error) {
-	keeps := res.status == http.StatusTemporaryRedirect || res.status == http.StatusPermanentRedirect || q.method == http.MethodGet && res.status != http.StatusNotModified
+	keeps := res.status == http.StatusTemporaryRedirect || res.status == http.StatusPermanentRedirect || (q.method == http.MethodGet && res.status != http.StatusNotModified)
 	u, err := url.Parse(res.header.Get("Location"))
 	if err != nil || !keeps {
 		return "", fmt.Errorf("%w: HTTP status %d", fencing.ErrUnsupported, res.status)
@@ -158,7 +158,7 @@ func (d *Driver) isAt(u *url.URL) bool {
 		return false
 	}
 	a, err := netip.ParseAddr(u.Hostname())
-	return err == nil && a.Unmap() == d.addr.Addr().Unmap() || d.cfg.Name != "" && u.Hostname() == d.cfg.Name
+	return (err == nil && a.Unmap() == d.addr.Addr().Unmap()) || (d.cfg.Name != "" && u.Hostname() == d.cfg.Name)
 }
 
 // retryAfter returns the delay in the Retry-After header if it is at most retryAfterMax.

@@ -58,7 +58,7 @@ func handshakeError(err error) error {
 	}
 	var alert *net.OpError // crypto/tls reports alerts as this type.
 	var record tls.RecordHeaderError
-	if errors.As(err, &alert) && strings.HasSuffix(alert.Op, " error") || errors.As(err, &record) {
+	if (errors.As(err, &alert) && strings.HasSuffix(alert.Op, " error")) || errors.As(err, &record) {
 		return fmt.Errorf("%w: TLS handshake failed (Haven needs TLS 1.2, and a pin if the BMC has only RSA key exchange): %w", fencing.ErrUnsupported, err)
 	}
 	return fmt.Errorf("%w: %w", fencing.ErrUnreachable, err)

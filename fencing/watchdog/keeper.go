@@ -243,8 +243,8 @@ func (k *Keeper) onActionFailed(now time.Duration, d Done) {
 // rounding is known only after it is set. So does a device that was armed without this version's checks.
 func (k *Keeper) updateDisarm(now time.Duration, wanted bool) {
 	r := &k.record
-	wanted = wanted || k.want == nil || k.unusableReason != "" || k.holding.ended || r.Armed && (r.Device != k.want.Device || r.Asked < k.want.Timeout)
-	wanted = wanted || r.Armed && k.openAfterVersion == 0 && !r.Checked
+	wanted = wanted || k.want == nil || k.unusableReason != "" || k.holding.ended || (r.Armed && (r.Device != k.want.Device || r.Asked < k.want.Timeout))
+	wanted = wanted || (r.Armed && k.openAfterVersion == 0 && !r.Checked)
 	if wanted && !k.disarming {
 		k.disarmedAt, k.disarmWritten = now, false
 	}
@@ -365,7 +365,7 @@ func (k *Keeper) declaration(now time.Duration) haven.Watchdog {
 	switch {
 	case k.disarming || !r.Armed || k.openAfterVersion > 0:
 		return haven.Watchdog{}
-	case !k.open || !k.timeoutSet() || k.checksTimer() || k.want.KeepOpen && !r.Held && !k.holding.mayBeHeld:
+	case !k.open || !k.timeoutSet() || k.checksTimer() || (k.want.KeepOpen && !r.Held && !k.holding.mayBeHeld):
 		return r.Declared
 	}
 	var stores []string
@@ -423,7 +423,7 @@ func (k *Keeper) nextAction(now time.Duration, out *Output) {
 		k.nextReading(now, out)
 	default:
 		pause := min(r.Timeout/4, time.Second)
-		if r.Held || k.want != nil && k.want.KeepOpen {
+		if r.Held || (k.want != nil && k.want.KeepOpen) {
 			pause = heldPetInterval
 		}
 		switch {

@@ -121,7 +121,7 @@ func Gone(pid int, started uint64) bool {
 		return errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) // With hidepid, /proc also lacks live processes.
 	}
 	// The first thread of a process may be a zombie while others still end.
-	return begun != started || (state == 'Z' || state == 'X') && threads <= 1
+	return begun != started || ((state == 'Z' || state == 'X') && threads <= 1)
 }
 
 func processStat(pid int) (state byte, started uint64, threads int, err error) {

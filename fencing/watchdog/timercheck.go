@@ -41,7 +41,7 @@ func (k *Keeper) nextReading(now time.Duration, out *Output) {
 // finishReading takes the result of ReadTimer.
 func (k *Keeper) finishReading(now time.Duration, d Done) {
 	t := &k.timer
-	if d.Left == 0 || t.equalReadings > 0 && d.Left != t.timeLeft {
+	if d.Left == 0 || (t.equalReadings > 0 && d.Left != t.timeLeft) {
 		t.due = false
 		return
 	}

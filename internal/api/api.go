@@ -122,7 +122,7 @@ func (c *Call) LastEvent() string { return c.req.Header.Get("Last-Event-ID") }
 // which this agent applies itself.
 func (c *Call) URI() string {
 	query := c.req.URL.Query()
-	if !c.paged || !query.Has(limitParam.Name) && !query.Has(afterParam.Name) {
+	if !c.paged || (!query.Has(limitParam.Name) && !query.Has(afterParam.Name)) {
 		return c.req.URL.RequestURI()
 	}
 	query.Del(limitParam.Name)

@@ -33,7 +33,7 @@ func (r Route) hasETag() bool {
 // pagination parameters, it returns the answer unchanged.
 func (r Route) page(answer any, c *Call) (any, error) {
 	query := c.req.URL.Query()
-	if !r.paged() || !query.Has(limitParam.Name) && !query.Has(afterParam.Name) {
+	if !r.paged() || (!query.Has(limitParam.Name) && !query.Has(afterParam.Name)) {
 		return answer, nil
 	}
 	limit := maxPage

@@ -73,7 +73,7 @@ type session struct {
 
 func (s *session) expired(now time.Time) bool {
 	idle := now.Sub(s.used)
-	return idle > sessionIdle || s.pending && idle > linkLifetime || !s.until.IsZero() && now.After(s.until)
+	return idle > sessionIdle || (s.pending && idle > linkLifetime) || (!s.until.IsZero() && now.After(s.until))
 }
 
 // NewSessions returns an empty session table.
@@ -159,7 +159,7 @@ func (s *Sessions) login(ctx context.Context, c *Call) (any, error) {
 	if c.Via == ViaCertificate || c.Via == ViaLocal {
 		return nil, problem(http.StatusConflict, "refused", "you are already authenticated by your "+string(c.Via)+", so a token would be ignored")
 	}
-	if q.Token == "" && q.Link == "" || len(q.Token) > maxTokenBytes {
+	if (q.Token == "" && q.Link == "") || len(q.Token) > maxTokenBytes {
 		return nil, unauthenticated("this is not a valid token")
 	}
 	who, err := s.callerOf(ctx, sess)

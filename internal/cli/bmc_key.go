@@ -46,7 +46,7 @@ func (q *questions) acceptBMCKey(key client.BMCKey) error {
 		}
 		answer = strings.ToLower(strings.TrimSpace(answer))
 		pin, isPin := parsePin(answer)
-		if answer == "yes" || isPin && pin == key.Pin {
+		if answer == "yes" || (isPin && pin == key.Pin) {
 			return nil
 		}
 		if isPin {

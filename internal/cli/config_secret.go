@@ -62,7 +62,7 @@ func (d *draft) passwordKey(arg string) (string, error) {
 	if key, ok := devices[strings.ToLower(arg)]; ok {
 		return key, nil
 	}
-	if _, named := config.SecretName(arg); named || strings.Contains(arg, ".") && strings.HasSuffix(arg, "_file") || strings.Contains(arg, ".command.options.") {
+	if _, named := config.SecretName(arg); named || (strings.Contains(arg, ".") && strings.HasSuffix(arg, "_file")) || strings.Contains(arg, ".command.options.") {
 		return arg, nil
 	}
 	if len(names) == 0 {

@@ -124,7 +124,7 @@ func (a *app) showSettings(view client.Settings, defaults bool) {
 	}
 	t := newTable("SOURCE", "KEY", "VALUE")
 	for _, s := range view.Effective {
-		if defaults || s.Origin != client.OriginDefault && s.Origin != client.OriginProfile {
+		if defaults || (s.Origin != client.OriginDefault && s.Origin != client.OriginProfile) {
 			t.rows = append(t.rows, tableRow{cells: []string{sanitizeText(s.Origin), sanitizeText(strings.TrimPrefix(s.Key, keyOf(view.Host, "")+".")), sanitizeText(s.Value)}})
 		}
 	}

@@ -128,7 +128,7 @@ func (t *target) setUpRemoteClient(s *session) error {
 		}
 	}
 	hasCert := t.cert != "" && t.key != ""
-	if t.ca == "" || !hasCert && t.token == "" {
+	if t.ca == "" || (!hasCert && t.token == "") {
 		return usagef("--server needs --ca, and either --cert and --key (see 'haven pki client') or --token (see 'haven token create')")
 	}
 	ca, err := os.ReadFile(t.ca)
@@ -258,7 +258,7 @@ func (s *session) post(path string, act any) (json.RawMessage, error) {
 	if err := s.client.Post(s.ctx, s.host, path, act, &doc); err != nil {
 		_, answered := errors.AsType[*client.Error](err)
 		op, _ := errors.AsType[*net.OpError](err)
-		unsent := op != nil && op.Op == "dial" || errors.Is(err, tlsmux.ErrNotConnected)
+		unsent := (op != nil && op.Op == "dial") || errors.Is(err, tlsmux.ErrNotConnected)
 		if !unsent && !answered {
 			return nil, exitError{ExitUnreachable, fmt.Errorf("%w. The request may have been carried out: check before you repeat it", s.explainError(err))}
 		}

@@ -20,7 +20,7 @@ func (a *app) awaitWatchdogs(ctx context.Context, to *target) {
 	waiting, cancel := context.WithTimeout(ctx, watchdogsWait)
 	defer cancel()
 	runs := func(h client.Host) bool {
-		return h.WatchdogMayRun || h.Watchdog != nil && h.Proof == nil && !h.Watchdog.Stopped
+		return h.WatchdogMayRun || (h.Watchdog != nil && h.Proof == nil && !h.Watchdog.Stopped)
 	}
 	hosts, err := fetch[[]client.Host](ctx, to, "/v1/hosts")
 	for err == nil && slices.ContainsFunc(hosts, runs) && sleep.For(waiting, watchdogsEvery) {

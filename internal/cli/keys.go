@@ -118,7 +118,7 @@ func (a *app) readKeys(path string) ([]keyInfo, error) {
 	var infos []keyInfo
 	for i, l := range lines {
 		key, err := base64.StdEncoding.DecodeString(l.Reveal())
-		if err != nil || len(key) != 16 && len(key) != 24 && len(key) != 32 {
+		if err != nil || (len(key) != 16 && len(key) != 24 && len(key) != 32) {
 			return nil, fmt.Errorf("key %d in %s is not 16, 24 or 32 bytes in base64", i+1, path)
 		}
 		infos = append(infos, keyInfo{Number: i + 1, Bits: len(key) * 8, Fingerprint: seal.KeyID(key), Encrypts: i == 0})

@@ -28,7 +28,7 @@ func (a *app) keysInstall() *cobra.Command {
 			return fmt.Errorf("cannot read the key: %w", err)
 		}
 		key, err := base64.StdEncoding.DecodeString(lines[0].Reveal())
-		if err != nil || len(key) != 16 && len(key) != 24 && len(key) != 32 {
+		if err != nil || (len(key) != 16 && len(key) != 24 && len(key) != 32) {
 			return fmt.Errorf("the first key in %s is not 16, 24 or 32 bytes in base64", args[0])
 		}
 		return f.postAction(cmd.Context(), client.PathKeys+"/"+client.KeyStepAdd, client.Act{Key: key},

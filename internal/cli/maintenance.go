@@ -136,7 +136,7 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossib
 				printed[vm.VM] = line
 			}
 			needsFix := vm.Migration != nil && vm.Migration.NeedsFix && !vm.Migration.BegunAt.Before(m.At)
-			stuck = stuck && (ends || needsFix && !whenPossible)
+			stuck = stuck && (ends || (needsFix && !whenPossible))
 		}
 		if stuck {
 			return fmt.Errorf("%s is not empty: you need to stop or move %s by hand", host, plain.Count(len(m.Left), "VM"))

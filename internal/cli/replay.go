@@ -238,7 +238,7 @@ func (v *replayView) step(r flight.Round) error {
 		is := replayHostState{j.Verdict, j.Hold.Reason, j.Suspected, j.Rounds}
 		was, known := v.last[j.Host]
 		v.last[j.Host] = is
-		if v.wanted(j.Host) && (known && is != was || v.f.all && (v.f.host != "" || j.Verdict != haven.VerdictHealthy)) {
+		if v.wanted(j.Host) && ((known && is != was) || (v.f.all && (v.f.host != "" || j.Verdict != haven.VerdictHealthy))) {
 			news = append(news, j)
 		}
 	}

@@ -244,7 +244,7 @@ func (a *app) heldItemText(h client.Held, summarised bool) string {
 		return what + a.holdText(h.Hold, plain.VMHoldTitle(reason))
 	case summarised && reason != haven.HoldFlapping:
 		return what + a.holdText(h.Hold, plain.HoldTitle(reason))
-	case summarised || h.Host == "" && len(h.VMs) == 0:
+	case summarised || (h.Host == "" && len(h.VMs) == 0):
 		return what + a.holdText(h.Hold, h.HoldText)
 	}
 	vm := ""

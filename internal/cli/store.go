@@ -80,7 +80,7 @@ func (f *storeFlags) find(arg string) (storeLocation, error) {
 	byPath := filepath.IsAbs(arg)
 	for _, s := range known {
 		// Store names contain no slash, so an argument with one can match a configured POOL/NAMESPACE.
-		if s.Name == arg || byPath && s.Path == filepath.Clean(arg) || strings.Contains(arg, "/") && s.Location() == arg {
+		if s.Name == arg || (byPath && s.Path == filepath.Clean(arg)) || (strings.Contains(arg, "/") && s.Location() == arg) {
 			p.kind, p.path, p.options = s.Type, s.Location(), s.Options()
 			break
 		}

@@ -36,7 +36,7 @@ Without a master, it shows what this host last knew of the protected VMs.`,
 		if len(args) > 0 {
 			path += "?check=" + url.QueryEscape(args[0])
 			is = func(v client.VM) bool {
-				return v.Name == args[0] || v.Domain != "" && v.Domain == args[0] || strings.EqualFold(string(v.VM), args[0])
+				return v.Name == args[0] || (v.Domain != "" && v.Domain == args[0]) || strings.EqualFold(string(v.VM), args[0])
 			}
 		}
 		if *verbose {
@@ -103,7 +103,7 @@ func vmState(v client.VM) string {
 	if v.NetworkProblem != "" && v.State == haven.VMRunning {
 		return "running (network down)"
 	}
-	if v.Reason == "" || v.Reason != client.ReasonHeartbeat && v.State != haven.VMPaused && v.State != haven.VMShutOff && v.State != haven.VMCrashed {
+	if v.Reason == "" || (v.Reason != client.ReasonHeartbeat && v.State != haven.VMPaused && v.State != haven.VMShutOff && v.State != haven.VMCrashed) {
 		return string(v.State)
 	}
 	return fmt.Sprintf("%s (%s)", v.State, v.Reason)

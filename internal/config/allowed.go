@@ -159,7 +159,7 @@ func (k *checker) allowedPrograms() {
 	for i, entry := range k.c.AllowedPrograms {
 		key := fmt.Sprintf("allowed_programs.%d", i)
 		switch option, _, isOption := strings.Cut(entry, "="); {
-		case entry == "" || isOption && optionRunsOrWrites(option):
+		case entry == "" || (isOption && optionRunsOrWrites(option)):
 		case !filepath.IsAbs(entry):
 			k.reject("does not begin with the absolute path of a program", "write the path as in the settings, such as /usr/sbin/fence_apc", key)
 		case slices.Contains([]string{"sh", "bash", "dash", "env", "ssh", "sudo", "perl", "python3"}, filepath.Base(entry)) && !strings.Contains(entry, " "):

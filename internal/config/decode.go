@@ -95,7 +95,7 @@ func (d *decoder) mapping(path string, n *yaml.Node, fold func(string) string, v
 			first[k.Value] = k.Line
 			// Problems with a missing value or a whole section are shown at the key.
 			at := v
-			if isNullNode(v) && v.Value == "" || v.Kind == yaml.MappingNode {
+			if (isNullNode(v) && v.Value == "") || v.Kind == yaml.MappingNode {
 				at = k
 			}
 			d.src.positions[join(path, k.Value)] = pos{at.Line, at.Column}

@@ -217,7 +217,7 @@ var plainScalar = regexp.MustCompile(`^[A-Za-z0-9/_]([A-Za-z0-9/_.@=+:-]*[A-Za-z
 // yamlScalar quotes text unless both YAML 1.1 and 1.2 would read it back unchanged.
 func yamlScalar(text string) string {
 	_, isBool := parseBool(text)
-	if !plainScalar.MatchString(text) || strings.EqualFold(text, "null") || isBool && text != "0" && text != "1" {
+	if !plainScalar.MatchString(text) || strings.EqualFold(text, "null") || (isBool && text != "0" && text != "1") {
 		return strconv.Quote(text)
 	}
 	return text

@@ -171,7 +171,7 @@ func (s Settings) resolve(d *decoder, root *keyNode, written string) (r resolved
 func (n *keyNode) cutName(parts []string, exists func(name string) bool) (name string, used int) {
 	first := func(i int) string { return strings.ToLower(strings.Join(parts[:i], ".")) }
 	isKey := func(i int) bool { return i < len(parts) && n.entry.child(foldKey(parts[i])) != nil }
-	if strings.Contains(parts[0], ".") || isKey(1) && exists(first(1)) {
+	if strings.Contains(parts[0], ".") || (isKey(1) && exists(first(1))) {
 		return first(1), 1
 	}
 	for i := len(parts); i > 0; i-- {

@@ -14,7 +14,7 @@ func Mask(key, value string) string {
 	if _, ok := optionOf(key); ok {
 		return Masked
 	}
-	if strings.HasSuffix(key, ".command.arguments") || strings.HasSuffix(key, ".nfs.command") || Within(key, "lock_release") && strings.HasSuffix(key, "command") {
+	if strings.HasSuffix(key, ".command.arguments") || strings.HasSuffix(key, ".nfs.command") || (Within(key, "lock_release") && strings.HasSuffix(key, "command")) {
 		return "[" + Masked + "]"
 	}
 	return value

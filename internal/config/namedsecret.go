@@ -54,7 +54,7 @@ func HoldsSecret(key string) bool { return keyTree().holdsSecret(key) }
 func (n *keyNode) holdsSecret(key string) bool {
 	n, _ = n.find(key)
 	option, isOption := optionOf(key)
-	return n != nil && (n.kind == kindSecretFile && !IsLocal(key) || isOption && takesSecret(option))
+	return n != nil && ((n.kind == kindSecretFile && !IsLocal(key)) || (isOption && takesSecret(option)))
 }
 
 // NeedsSecret reports whether a canonical key of Settings refuses a clear-text value.
@@ -86,7 +86,7 @@ func (s Settings) SecretNames() []string { return sortedKeys(s.SecretKeys()) }
 // SecretNameFor derives the name of a secret from the canonical key that refers to it.
 func SecretNameFor(key string) string {
 	name := strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '.' || r == '_' {
+		if (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9') || r == '.' || r == '_' {
 			return r
 		}
 		return '-'

@@ -272,7 +272,7 @@ func publicURL(key string, dst *string, doc string) field {
 // webURL parses an HTTP or HTTPS URL. It returns nil for anything else.
 func webURL(text string) *url.URL {
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.Fragment != "" {
+	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || u.Fragment != "" {
 		return nil
 	}
 	return u

@@ -8,10 +8,10 @@ func (k *checker) checkPoisonPills() {
 	shared := false // whether the cluster-wide settings were already checked
 	for _, id := range k.c.Hypervisors() {
 		f, own := k.c.Hosts[id].Fencing, fmt.Sprintf("hosts.%s.fencing", id)
-		if !f.PoisonPill || shared && !k.isSet(own+".poison_pill") && !k.isSet(own+".watchdog") {
+		if !f.PoisonPill || (shared && !k.isSet(own+".poison_pill") && !k.isSet(own+".watchdog")) {
 			continue
 		}
-		shared = shared || !k.isSet(own+".poison_pill") && !k.isSet(own+".watchdog")
+		shared = shared || (!k.isSet(own+".poison_pill") && !k.isSet(own+".watchdog"))
 		keys := []string{"fencing.poison_pill"}
 		if k.isSet(own + ".poison_pill") {
 			keys = []string{own + ".poison_pill"}

@@ -170,7 +170,7 @@ func (s *source) positionOf(keys ...string) pos {
 
 // problem returns a Problem at a position. The zero position refers to the whole file.
 func (s *source) problem(at pos, key, message, advice string) Problem {
-	if at.line >= settingsLine || at.line == 0 && s.managed != nil {
+	if at.line >= settingsLine || (at.line == 0 && s.managed != nil) {
 		p := Problem{File: settingsFile, Key: key, Message: message, Advice: advice}
 		if IsLocal(key) && s.name != "" {
 			p.File = s.name

@@ -68,7 +68,7 @@ func list(name, kind, doc string, most int, entry func() ([]field, func())) fiel
 		name: name, kind: kind, limits: fmt.Sprintf("at most %d", most), doc: doc,
 		inner: func() []field { fields, _ := entry(); return fields },
 		set: func(d *decoder, path string, n *yaml.Node) {
-			if isNullNode(n) || n.Kind == yaml.MappingNode && len(n.Content) > 0 {
+			if isNullNode(n) || (n.Kind == yaml.MappingNode && len(n.Content) > 0) {
 				n = oneOrList(n)
 			}
 			if !d.isKind(path, n, yaml.SequenceNode, "a list", "write it as [{…}, {…}] or as lines that begin with a dash") {

@@ -10,15 +10,15 @@ import (
 
 // secretOption reports whether the value of a fence agent's option is a secret, as fencing/command does.
 func secretOption(name string) bool {
-	return strings.Contains(name, "passw") && !strings.HasSuffix(name, "_script") || strings.Contains(name, "community")
+	return (strings.Contains(name, "passw") && !strings.HasSuffix(name, "_script")) || strings.Contains(name, "community")
 }
 
 // credentialOption reports whether an option's name suggests a credential, which Settings must not
 // hold in clear. The name "key" does not count, because the key of fence_scsi is not secret.
 func credentialOption(name string) bool {
 	folded := foldKey(name)
-	return secretOption(name) || !optionRunsOrWrites(name) &&
-		(strings.Contains(folded, "secret") || strings.HasSuffix(folded, "token") || strings.HasSuffix(folded, "api_key") || strings.HasSuffix(folded, "apikey"))
+	return secretOption(name) || (!optionRunsOrWrites(name) &&
+		(strings.Contains(folded, "secret") || strings.HasSuffix(folded, "token") || strings.HasSuffix(folded, "api_key") || strings.HasSuffix(folded, "apikey")))
 }
 
 // takesSecret reports whether an option's value may be secret:NAME. Options that run a program may
@@ -40,7 +40,7 @@ func optionOf(key string) (name string, ok bool) {
 func (f flattener) hideOption(key string, v *yaml.Node) bool {
 	option, ok := optionOf(key)
 	_, named := SecretName(v.Value)
-	if !ok || v.Value == "" || named && f.inline == nil || !credentialOption(option) && (!named || !takesSecret(option)) {
+	if !ok || v.Value == "" || (named && f.inline == nil) || (!credentialOption(option) && (!named || !takesSecret(option))) {
 		return false
 	}
 	if f.inline == nil {

@@ -68,7 +68,7 @@ func (k *checker) watchdogs() {
 	shared := false // whether the cluster-wide settings were already checked
 	for _, id := range k.c.Hypervisors() {
 		w, own := k.c.Hosts[id].Fencing.Watchdog, fmt.Sprintf("hosts.%s.fencing.watchdog", id)
-		if w.Device == "" || shared && !k.isSet(own) {
+		if w.Device == "" || (shared && !k.isSet(own)) {
 			continue
 		}
 		shared = shared || !k.isSet(own)

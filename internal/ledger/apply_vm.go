@@ -140,7 +140,7 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	if err != nil {
 		return err
 	}
-	if !vm.arrivesAtTarget(c) && !c.Live || vm.RestoresFirmware() {
+	if (!vm.arrivesAtTarget(c) && !c.Live) || vm.RestoresFirmware() {
 		s.firmwareAtManualStart(vm, c.Host)
 	}
 	s.auditFailback(vm, OutcomeDone, "")

@@ -127,7 +127,7 @@ func (h *Host) MayHaveForgottenCopies() bool {
 	if h.Cut == nil || h.ConfirmedOff() {
 		return false
 	}
-	return h.Cut.Boot == "" || h.Cut.Boot == h.Boot && h.Cut.MayHideCopies // A restore clears the boot.
+	return h.Cut.Boot == "" || (h.Cut.Boot == h.Boot && h.Cut.MayHideCopies) // A restore clears the boot.
 }
 
 // seenConnected reports whether each device has reported "on" for the host in this generation.

@@ -59,7 +59,7 @@ func (c LearnPower) events(s *State) []Event {
 
 func (c DoubtDevices) events(s *State) []Event {
 	h := s.Hosts[c.Host]
-	if h == nil || len(c.Doubts) == 0 && len(h.Power.Doubts) == 0 {
+	if h == nil || (len(c.Doubts) == 0 && len(h.Power.Doubts) == 0) {
 		return nil
 	}
 	after := PowerTrust{Doubts: c.Doubts}.WhyBlocked()

@@ -19,7 +19,7 @@ func (c OpenIncident) events(s *State) []Event {
 
 func (c NoteIncident) events(s *State) []Event {
 	in := s.Incidents[c.ID]
-	if in == nil || c.Entry.What != "" && slices.ContainsFunc(in.Timeline, c.Entry.same) {
+	if in == nil || (c.Entry.What != "" && slices.ContainsFunc(in.Timeline, c.Entry.same)) {
 		return nil
 	}
 	kind, text := "incident-goes-on", c.Entry.What
@@ -57,7 +57,7 @@ func (c EndFence) events(s *State) []Event {
 }
 
 func (c RecordAct) events(s *State) []Event {
-	if s.findAudit(c.Act) != nil || c.Action == "" && c.Outcome == "" { // The other commands of the log entry produce the events.
+	if s.findAudit(c.Act) != nil || (c.Action == "" && c.Outcome == "") { // The other commands of the log entry produce the events.
 		return nil
 	}
 	return s.auditEvent(c.Act)
@@ -121,7 +121,7 @@ func (c ProveDead) events(s *State) []Event {
 }
 
 func (c ProveOff) events(s *State) []Event {
-	if h := s.Hosts[c.Proof.Host]; h == nil || h.ConfirmedOff() && !c.Unregistered || slices.Contains(h.OffBoots, c.Proof.Boot) && c.Unregistered {
+	if h := s.Hosts[c.Proof.Host]; h == nil || (h.ConfirmedOff() && !c.Unregistered) || (slices.Contains(h.OffBoots, c.Proof.Boot) && c.Unregistered) {
 		return nil
 	}
 	return singleEvent(Event{Kind: "host-proved-off", At: c.Proof.At, Host: c.Proof.Host, Text: plain.ProofAnnouncement(c.Proof)})

@@ -95,7 +95,7 @@ func (c EndMigration) events(s *State) []Event {
 
 func (c DeferMigration) events(s *State) []Event {
 	vm := s.VMs[c.VM]
-	if vm == nil || vm.Migration != nil && vm.Migration.Request.Same(c.Request) && vm.Migration.Detail == c.Detail {
+	if vm == nil || (vm.Migration != nil && vm.Migration.Request.Same(c.Request) && vm.Migration.Detail == c.Detail) {
 		return nil
 	}
 	return singleEvent(Event{Kind: "vm-move-waits", At: c.At, Host: vm.Owner, VM: c.VM, Text: fmt.Sprintf("%s cannot leave %s yet: %s", vm.Name, vm.Owner, c.Detail)})
@@ -155,7 +155,7 @@ func (c RetryVM) events(s *State) []Event {
 	case c.AcceptOldDisks:
 		return operatorEvent(c.At, "", c.VM, "", "%s allowed %s to start from its recorded disks although it may have newer ones", c.By, s.nameOf(c.VM))
 	}
-	if vm := s.VMs[c.VM]; vm == nil || vm.AttemptsResetEpoch >= vm.Epoch && vm.GaveUp == nil {
+	if vm := s.VMs[c.VM]; vm == nil || (vm.AttemptsResetEpoch >= vm.Epoch && vm.GaveUp == nil) {
 		return nil
 	}
 	return operatorEvent(c.At, "", c.VM, "", "%s asked to retry %s", c.By, s.nameOf(c.VM))
@@ -170,7 +170,7 @@ func (c StartVM) events(s *State) []Event {
 
 func (c HoldVM) events(s *State) []Event {
 	vm := s.VMs[c.VM]
-	if vm == nil || vm.Hold.Reason == c.Hold.Reason && vm.Hold.Detail == c.Hold.Detail {
+	if vm == nil || (vm.Hold.Reason == c.Hold.Reason && vm.Hold.Detail == c.Hold.Detail) {
 		return nil
 	}
 	e := Event{Kind: "vm-held", Host: vm.Owner, VM: c.VM, Incident: vm.Incident, Text: plain.WithSubject(vm.Name, plain.HoldClause(c.Hold))}

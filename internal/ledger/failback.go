@@ -51,7 +51,7 @@ func (s *State) checkPolicyFields(names []string) error {
 		return nil
 	}
 	known := slices.DeleteFunc(haven.PolicyFields(), func(name string) bool {
-		return name == networkLostField || name == failbackField && s.Level < FailbackLevel
+		return name == networkLostField || (name == failbackField && s.Level < FailbackLevel)
 	})
 	for _, name := range names {
 		if !slices.Contains(known, name) {

@@ -88,7 +88,7 @@ func (h FirmwareHistory) withCopy(f FirmwareCopy, cause FirmwareCause, host have
 		h.LastN++
 		kept.N = h.LastN
 		h.States = append(h.States, kept)
-	case kept.Unresolved || cause.pins() && !h.States[i].Cause.pins():
+	case kept.Unresolved || (cause.pins() && !h.States[i].Cause.pins()):
 		kept.N = h.States[i].N
 		h.States[i] = kept
 	}
@@ -104,7 +104,7 @@ func (h FirmwareHistory) indexToDrop(added FirmwareCause) int {
 	var peers []int
 	firstUnresolved := slices.IndexFunc(h.States, func(e EarlierFirmware) bool { return e.Unresolved })
 	for i, e := range h.States {
-		if e.Cause == added || e.Cause.pins() && added.pins() {
+		if e.Cause == added || (e.Cause.pins() && added.pins()) {
 			peers = append(peers, i)
 		}
 	}

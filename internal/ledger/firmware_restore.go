@@ -79,7 +79,7 @@ func (c RestoreFirmware) apply(s *State, _ Position) error {
 		return reject("VM %s has no firmware state %d", c.VM, c.N)
 	case !vm.Facts.Needs.FirmwareState:
 		return reject("VM %s has neither UEFI variables nor a TPM; add them to its definition first", c.VM)
-	case vm.Phase != PhaseFreed && vm.Desired != DesiredStopped || vm.InAnyMigration():
+	case (vm.Phase != PhaseFreed && vm.Desired != DesiredStopped) || vm.InAnyMigration():
 		return reject("VM %s is running or starting; shut it down first", c.VM)
 	}
 	h := vm.FirmwareHistory.withCopy(vm.Firmware, FirmwareRestored, vm.LastHost)

@@ -59,7 +59,7 @@ func (c SaveHistory) apply(s *State, _ Position) error {
 	switch {
 	case vm == nil:
 		return reject("VM %s is not protected", c.VM)
-	case vm.LastHost != c.Host || c.Copy.Holder != "" && c.Copy.Holder != c.Host:
+	case vm.LastHost != c.Host || (c.Copy.Holder != "" && c.Copy.Holder != c.Host):
 		return reject("VM %s ran last on %s, not on %s", c.VM, vm.LastHost, c.Host)
 	case c.Copy.Revision == vm.SnapshotMetadata.Revision && c.Copy.Same(vm.SnapshotMetadata):
 		return nil // a command may be in the log twice

@@ -138,7 +138,7 @@ func (c UseInvitation) apply(s *State, _ Position) error {
 		return reject("no key or no time is named")
 	case i.Key == c.Key && i.Joined.Equal(c.At):
 		return nil
-	case !i.Joined.IsZero() || i.Key != "" && i.Key != c.Key:
+	case !i.Joined.IsZero() || (i.Key != "" && i.Key != c.Key):
 		return reject("the invitation of %s was used already", c.Host)
 	case !c.At.Before(i.Until):
 		return reject("the invitation of %s has expired", c.Host)

@@ -65,8 +65,8 @@ func (c Creator) created(o Origin, by string) bool {
 	if o.Certificate.Name != "" || len(o.Tokens) > 0 {
 		return slices.Contains(o.Tokens, c.Token) || c.Certificates.Covers(o.Certificate)
 	}
-	return c.Token != "" && strings.HasSuffix(by, "admin "+c.Token+" (token)") ||
-		c.Certificates.Name != "" && strings.HasSuffix(by, "admin "+c.Certificates.Name)
+	return (c.Token != "" && strings.HasSuffix(by, "admin "+c.Token+" (token)")) ||
+		(c.Certificates.Name != "" && strings.HasSuffix(by, "admin "+c.Certificates.Name))
 }
 
 // Descendants returns the usable tokens and invitations that come from a creator, directly or

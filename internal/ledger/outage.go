@@ -62,7 +62,7 @@ func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
 // FailedAt returns when the host of an incident stopped showing activity. It is zero unless
 // the host has failed, and the incident began earlier with a lesser problem.
 func (s *State) FailedAt(in *Incident, now time.Time) time.Time {
-	if !in.Verdict.Actionable() || !in.Open() && in.Proof == nil {
+	if !in.Verdict.Actionable() || (!in.Open() && in.Proof == nil) {
 		return time.Time{}
 	}
 	decisions := s.Decisions
@@ -114,7 +114,7 @@ func (s *State) silenceStart(decisions []Decision, why Freed, in *Incident) time
 			since = d.At
 		}
 		recovered := s.Level >= FailuresLevel && d.To == haven.VerdictHealthy && last.Sub(since) > decisionLag
-		if recovered || slices.Contains(alive, d.To) && last.After(since) {
+		if recovered || (slices.Contains(alive, d.To) && last.After(since)) {
 			since = last
 		}
 		if d.To == haven.VerdictHealthy || slices.Contains(alive, d.To) {

@@ -156,7 +156,7 @@ func (t *Takeover) Pending() bool {
 // have stopped them since. If the host is confirmed off again, they are listed again.
 func (t *Takeover) abandonGuests() {
 	for i := 0; t != nil && i < len(t.Guests); i++ {
-		if g := &t.Guests[i]; g.Result.AwaitsHost() || g.Result == GuestPending && !g.Call.InEffect() {
+		if g := &t.Guests[i]; g.Result.AwaitsHost() || (g.Result == GuestPending && !g.Call.InEffect()) {
 			g.Result, g.Detail = GuestAbandoned, "the ledger was restored"
 		}
 	}

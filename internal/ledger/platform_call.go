@@ -119,7 +119,7 @@ func (c BeginPlatformCall) mayRecover(t *Takeover) error {
 		return reject("guest %s does not wait for recovery, or its host is not marked down", c.Guest)
 	case g.Call.N != c.After:
 		return reject("the latest call for guest %s is %d, not %d", g.Name, g.Call.N, c.After)
-	case g.Call.Open() || g.Call.State == CallAccepted && g.Call.Step == c.Call.Step:
+	case g.Call.Open() || (g.Call.State == CallAccepted && g.Call.Step == c.Call.Step):
 		return reject("call %d for guest %s may be in effect", g.Call.N, g.Name)
 	}
 	return nil

@@ -79,7 +79,7 @@ func (c ListGuests) apply(s *State, _ Position) error {
 		return nil
 	case in.TakeoverOutcome != "":
 		return reject("the takeover of incident %s is over", c.ID)
-	case c.Name == "" || same && old.Name != c.Name:
+	case c.Name == "" || (same && old.Name != c.Name):
 		return reject("%q is not the manager's name for host %s", c.Name, h.ID)
 	case !same && old.Pending():
 		return reject("guests of incident %s have no result yet", old.Incident)

@@ -170,7 +170,7 @@ func (s *State) mergeProtection(p *State) {
 		}
 	}
 	for id, w := range p.Overrides {
-		if w.Protect == nil || s.Overrides[id] == nil && len(s.Overrides) >= MaxOverrides {
+		if w.Protect == nil || (s.Overrides[id] == nil && len(s.Overrides) >= MaxOverrides) {
 			continue
 		}
 		override := Wish{By: w.By, At: w.At, Protect: w.Protect}

@@ -40,7 +40,7 @@ type SeenDisks struct {
 
 // BlocksStart reports whether the definition must not be started as it is.
 func (r *VMRevision) BlocksStart() bool {
-	return r.From != "" || (r.Outdated || r.Superseded != "") && !r.OldAccepted
+	return r.From != "" || ((r.Outdated || r.Superseded != "") && !r.OldAccepted)
 }
 
 // NoteDisks records that a heartbeat shows a VM with other disks than it was last seen with.

@@ -100,7 +100,7 @@ func (s *State) HasPlannedWork() bool { return s.Rollout.Active() || s.Shutdown.
 // EndsMaintenance reports whether planned work will end a host's maintenance by itself. The host may be nil.
 func (s *State) EndsMaintenance(h *Host) bool {
 	r := s.Rollout
-	return r.Active() && r.OwnsMaintenanceOf(h) && r.Host == h.ID || h != nil && h.Maintenance != nil && h.Maintenance.PlannedWorkID == forShutdown
+	return (r.Active() && r.OwnsMaintenanceOf(h) && r.Host == h.ID) || (h != nil && h.Maintenance != nil && h.Maintenance.PlannedWorkID == forShutdown)
 }
 
 // MaintenanceOf returns what a host's maintenance does with one of its VMs.

@@ -149,7 +149,7 @@ func (c ChangeSettings) isIn(s *Settings) bool {
 // applyEdit changes settings that are not published yet, and lists the changes in r.
 func (s *Settings) applyEdit(e SettingsEdit, r *Revision) error {
 	for i, v := range e.Values {
-		if v.Key == "" || i > 0 && v.Key <= e.Values[i-1].Key {
+		if v.Key == "" || (i > 0 && v.Key <= e.Values[i-1].Key) {
 			return reject("the keys of a change must be sorted, and not empty or repeated")
 		}
 		if old := s.Values[v.Key]; old != v.Value {

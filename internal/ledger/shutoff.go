@@ -22,7 +22,7 @@ func (ProveOff) kind() string { return "prove-off" }
 
 // ConfirmedOff reports whether the host's registered boot is confirmed off, after a failure or a clean shutdown.
 func (h *Host) ConfirmedOff() bool {
-	return h.ProvedDead() || h.ShutdownProof != nil && h.ShutdownProof.Boot == h.Boot
+	return h.ProvedDead() || (h.ShutdownProof != nil && h.ShutdownProof.Boot == h.Boot)
 }
 
 func (c ProveOff) apply(s *State, _ Position) error {
@@ -54,7 +54,7 @@ func (h *Host) endUnregistered(p haven.Proof) error {
 	switch {
 	case !h.ConfirmedOff() || !h.Unregistered(p.Boot):
 		return reject("host %s has registered, with boot %s", p.Host, h.Boot)
-	case p.Kind != haven.ProofPowerOff && p.Kind != haven.ProofOperator || p.By == "":
+	case (p.Kind != haven.ProofPowerOff && p.Kind != haven.ProofOperator) || p.By == "":
 		return reject("that host %s is off is proved by %q in the name of %q", p.Host, p.Kind, p.By)
 	case !slices.Contains(h.OffBoots, p.Boot):
 		h.OffBoots = keepLast(append(h.OffBoots, p.Boot), MaxPastBoots)

@@ -53,5 +53,5 @@ func without(hosts []haven.HostID, id haven.HostID) []haven.HostID {
 // than an operator's. Where the ledger has no record, as below StaleLevel, it returns true.
 func (s *State) IsLeftoverDefinition(vm *VM, host haven.HostID) bool {
 	h := s.Hosts[host]
-	return s.Level < StaleLevel || h != nil && h.MayHaveUnlistedDefinitions || slices.Contains(vm.LeftoverDefinitionHosts, host)
+	return s.Level < StaleLevel || (h != nil && h.MayHaveUnlistedDefinitions) || slices.Contains(vm.LeftoverDefinitionHosts, host)
 }

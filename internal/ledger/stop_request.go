@@ -87,7 +87,7 @@ func (s *State) StartCancellable(vm *VM) bool {
 		return false
 	}
 	// A stopped VM has its last host's definition, which must not replace one that an operator chose (P10).
-	if r := vm.Revision; r.From != "" || r.Host != "" && r.Host != vm.LastHost {
+	if r := vm.Revision; r.From != "" || (r.Host != "" && r.Host != vm.LastHost) {
 		return false
 	}
 	by := vm.Freed.By

@@ -38,7 +38,7 @@ func (c DeclareWatchdog) apply(s *State, _ Position) error {
 		return reject("host %s is a witness: it has no VMs to be reset for", c.Host)
 	case h.State != c.State || h.Incarnation != c.Incarnation:
 		return reject("host %s is registered as incarnation %d of agent state %s", c.Host, h.Incarnation, h.State)
-	case c.Number < h.WatchdogReportNumber || c.Number == h.WatchdogReportNumber && !w.Equal(h.Watchdog):
+	case c.Number < h.WatchdogReportNumber || (c.Number == h.WatchdogReportNumber && !w.Equal(h.Watchdog)):
 		return reject("report %d of host %s asked already, this is %d", h.WatchdogReportNumber, c.Host, c.Number)
 	case w.Bound < 0 || w.Bound > MaxWatchdogBound:
 		return reject("a watchdog that resets after %s", w.Bound)

@@ -124,7 +124,7 @@ func (e Event) sanitized() Event {
 // clean replaces control characters, line breaks and invalid UTF-8, and truncates s to limit bytes.
 func clean(s string, limit int) string {
 	s = strings.Map(func(r rune) rune {
-		if r < ' ' || r >= 0x7f && r < 0xa0 || r == '\u2028' || r == '\u2029' {
+		if r < ' ' || (r >= 0x7f && r < 0xa0) || r == '\u2028' || r == '\u2029' {
 			return ' '
 		}
 		return r

@@ -60,7 +60,7 @@ func (r Revocation) Valid() bool {
 // Covers reports whether the revocation applies to a certificate.
 func (r Revocation) Covers(id CertificateID) bool {
 	switch {
-	case id.Name == "" || r.Name != id.Name || r.HostOnly && !id.Host:
+	case id.Name == "" || r.Name != id.Name || (r.HostOnly && !id.Host):
 		return false
 	case r.Key != "":
 		return r.Key == id.Key

@@ -85,7 +85,7 @@ func inputWithStarts(s *ledger.State, in Input, cfg Config) pendingInput {
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.Claims)) {
 		c, known := s.ClaimOn(id), s.VMs[id]
-		if c.Host == "" || mayRun(s, known) || known == nil && whyNotSelected(s, cfg.ProtectAll, id, false) != "" {
+		if c.Host == "" || mayRun(s, known) || (known == nil && whyNotSelected(s, cfg.ProtectAll, id, false) != "") {
 			continue
 		}
 		vm := ledger.VM{ID: id}

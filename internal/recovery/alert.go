@@ -93,7 +93,7 @@ func (al *alerter) stillDown(s *ledger.State, h Held) bool {
 	case HeldVM:
 		vm := s.VMs[haven.VMID(h.ID)]
 		return vm != nil && vm.Desired == ledger.DesiredRunning &&
-			(vm.Phase != ledger.PhaseOwned || h.Hold.Reason == haven.HoldHostShutDown && !al.in.Hosts[vm.Owner].Connected)
+			(vm.Phase != ledger.PhaseOwned || (h.Hold.Reason == haven.HoldHostShutDown && !al.in.Hosts[vm.Owner].Connected))
 	case HeldCluster: // It may give way to another hold, as the start-up grace does.
 		return slices.ContainsFunc(s.OpenIncidents(), func(in *ledger.Incident) bool {
 			return in.Proof != nil || hasFailed(s, in, al.in.Hosts[in.Host])
@@ -137,7 +137,7 @@ func (al *alerter) alarmHolds(s *ledger.State) {
 		case !memo.ended.IsZero(), key.reason == haven.HoldStorageCut:
 		case key.reason == haven.HoldAfterOutage: // It ends by itself.
 		case key.reason == haven.HoldHostShutDown: // Its action-required notice is repeated.
-		case key.reason == haven.HoldGrace || key.reason == haven.HoldStartAfter || key.of == HeldVM && key.reason == haven.HoldActionNone || !al.alarmDue(memo):
+		case key.reason == haven.HoldGrace || key.reason == haven.HoldStartAfter || (key.of == HeldVM && key.reason == haven.HoldActionNone) || !al.alarmDue(memo):
 		case key.of == HeldVM:
 			vms[key.reason] = append(vms[key.reason], memo)
 		default:

@@ -62,5 +62,5 @@ func FirmwareOrigin(e ledger.EarlierFirmware) string {
 // Migrating flag counts too.
 func (vl *vmLocator) arrivedLive(vm *ledger.VM, host haven.HostID) bool {
 	info, _ := vl.inventories.lastAnswer(host).Find(vm.ID)
-	return vm.Desired == ledger.DesiredRunning && (info.Reason == "migrated" || vm.Migrating && info.Reason != "booted")
+	return vm.Desired == ledger.DesiredRunning && (info.Reason == "migrated" || (vm.Migrating && info.Reason != "booted"))
 }

@@ -54,7 +54,7 @@ func (m *Machine) otherHost(s *ledger.State, c ledger.Claim) haven.HostID {
 		}
 		writes := m.writers.writes(s, &diskid.Writer{DiskWriter: haven.DiskWriter{VM: c.VM}, Host: id})
 		info, listed := view.Inventory.Find(c.VM)
-		reported := listed && info.State.Present() || view.Inventory.Has(c.VM) == haven.Yes
+		reported := (listed && info.State.Present()) || view.Inventory.Has(c.VM) == haven.Yes
 		if writes == haven.Yes && (reported || !view.Connected) {
 			return id
 		}
@@ -63,7 +63,7 @@ func (m *Machine) otherHost(s *ledger.State, c ledger.Claim) haven.HostID {
 		}
 		unregistered, _ := m.inventories.unregisteredVMs(s, id)
 		inHeartbeat := !s.Hosts[id].ConfirmedOff() && (slices.Contains(view.Heartbeat.VMs, c.VM) || slices.Contains(view.Heartbeat.UndatedVMs, c.VM))
-		if reported && writes != haven.No || inHeartbeat || slices.Contains(unregistered, c.VM) {
+		if (reported && writes != haven.No) || inHeartbeat || slices.Contains(unregistered, c.VM) {
 			return id
 		}
 	}

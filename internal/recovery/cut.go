@@ -165,7 +165,7 @@ func (ct *cutter) runDevices(s *ledger.State, h *ledger.Host, p *cutProgress, ma
 		var due bool
 		switch age := ct.now.Sub(d.verified); {
 		case !dev.Verified:
-			due = mayCut || len(h.StaleCopies) > 0 && dev.EverVerified
+			due = mayCut || (len(h.StaleCopies) > 0 && dev.EverVerified)
 		case slices.Contains(wanted, dev.Name):
 			due, outstanding = age > cutValidFor, true
 		default:
@@ -278,7 +278,7 @@ func (ct *cutter) cutDone(s *ledger.State, act Cut, d Done) {
 	}
 	dev.verified = time.Time{}
 	dev.retry.fail(ct.now, d.Err)
-	if h.ConfirmedOff() || d.NothingSent && !was.Verified && ct.in.Hosts[h.ID].Verdict != haven.VerdictFailed {
+	if h.ConfirmedOff() || (d.NothingSent && !was.Verified && ct.in.Hosts[h.ID].Verdict != haven.VerdictFailed) {
 		return // It was withdrawn, and did not fail.
 	}
 	if note.Problem = plain.Error(d.Err); was.Verified || was.Problem != note.Problem {

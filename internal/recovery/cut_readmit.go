@@ -82,7 +82,7 @@ func (ct *cutter) mayReadmit(h *ledger.Host) bool {
 	if !h.ConfirmedOff() {
 		return view.Connected && !view.Verdict.Actionable()
 	}
-	if h.ProvedDead() && h.Proof.Kind == haven.ProofDevice || view.Hold.Reason == haven.HoldContradiction || view.MayHaveOutlivedProof || len(view.RejectedReportVMs) > 0 {
+	if (h.ProvedDead() && h.Proof.Kind == haven.ProofDevice) || view.Hold.Reason == haven.HoldContradiction || view.MayHaveOutlivedProof || len(view.RejectedReportVMs) > 0 {
 		return false
 	}
 	return !ct.waitUntil(ct.fencing.offSince[h.ID].Add(readmitDeadAfter))
@@ -138,7 +138,7 @@ func (ct *cutter) mayRunElsewhere(s *ledger.State, h *ledger.Host, id haven.VMID
 			return slices.Contains(view.Heartbeat.VMs, id)
 		}
 		has := view.Inventory.Has(id)
-		return has == haven.Yes || has == haven.Unknown && !view.Inventory.Dormant
+		return has == haven.Yes || (has == haven.Unknown && !view.Inventory.Dormant)
 	})
 }
 

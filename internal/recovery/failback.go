@@ -33,7 +33,7 @@ const failbackCooldown = 24 * time.Hour
 // of planned work, an operator or a fault of its own.
 func displacedByFailure(vm *ledger.VM) bool {
 	by := []ledger.FreedBy{ledger.FreedByProof, ledger.FreedByReboot, ledger.FreedByHeartbeat, ledger.FreedByFence}
-	return vm.Incident != "" || vm.Freed != nil && slices.Contains(by, vm.Freed.By)
+	return vm.Incident != "" || (vm.Freed != nil && slices.Contains(by, vm.Freed.By))
 }
 
 // track notes which hosts are stable, once per step.
@@ -64,7 +64,7 @@ func failbackHosts(s *ledger.State, vm *ledger.VM, cfg Config) []haven.HostID {
 		return nil
 	}
 	policy := s.PolicyOfMove(vm)
-	if policy.Failback == haven.FailbackOff || policy.Failback == "" && !cfg.FailbackAfterFailure || s.OptedOut(vm.ID) {
+	if policy.Failback == haven.FailbackOff || (policy.Failback == "" && !cfg.FailbackAfterFailure) || s.OptedOut(vm.ID) {
 		return nil
 	}
 	hosts := policy.PreferredHosts
@@ -75,7 +75,7 @@ func failbackHosts(s *ledger.State, vm *ledger.VM, cfg Config) []haven.HostID {
 		return nil
 	}
 	return slices.DeleteFunc(hosts, func(id haven.HostID) bool {
-		return s.Hosts[id] == nil || len(policy.AllowedHosts) > 0 && !slices.Contains(policy.AllowedHosts, id)
+		return s.Hosts[id] == nil || (len(policy.AllowedHosts) > 0 && !slices.Contains(policy.AllowedHosts, id))
 	})
 }
 

@@ -54,7 +54,7 @@ func (ih *incidentHandler) silentEverywhere(h *ledger.Host, view *HostView) bool
 		return false // A host that is overdue after a shutdown can have the verdict "failed" although its kernel answers.
 	}
 	withheld := ih.in.Starting && inconclusive(view.Verdict) && (view.Hold.Reason == "" || view.Hold.Reason == haven.HoldGrace)
-	return view.Verdict == haven.VerdictFailed || withheld && view.LastHeartbeats.Stopped && isInactive(h.ID, view, ih.cfg.DarkAfter)
+	return view.Verdict == haven.VerdictFailed || (withheld && view.LastHeartbeats.Stopped && isInactive(h.ID, view, ih.cfg.DarkAfter))
 }
 
 // trackReboot records since when a host's heartbeats have come from a new boot whose agent has not registered. It
@@ -104,7 +104,7 @@ func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
 // VMs need not wait for its report. It is treated as a dead host only if it took down VMs that were
 // to restart elsewhere.
 func (ih *incidentHandler) recordShutOff(s *ledger.State, h *ledger.Host, view HostView) {
-	if view.Verdict != haven.VerdictShutdown || view.Connected || h.ProvedDead() || !view.Off && !h.ConfirmedOff() {
+	if view.Verdict != haven.VerdictShutdown || view.Connected || h.ProvedDead() || (!view.Off && !h.ConfirmedOff()) {
 		return
 	}
 	if n := ih.countLeftBehind(s, h); n > 0 {

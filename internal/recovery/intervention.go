@@ -131,7 +131,7 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 			a.seen = al.now
 		}
 		settled := al.now.Sub(a.seen) >= announceAfter && al.now.Sub(al.firstStep) >= settleAfter
-		if settled && (a.sent.IsZero() || al.cfg.HoldAlarmEvery > 0 && al.now.Sub(a.sent) >= al.cfg.HoldAlarmEvery) {
+		if settled && (a.sent.IsZero() || (al.cfg.HoldAlarmEvery > 0 && al.now.Sub(a.sent) >= al.cfg.HoldAlarmEvery)) {
 			a.sent = al.now
 			n.Title, n.Text, n.Advice = "Action required: "+iv.title(), iv.Summary(), iv.Advice.String()
 			al.notice(n)
@@ -143,7 +143,7 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 // hasIntervention reports whether one of the interventions already covers the hold h.
 func hasIntervention(all []Intervention, h Held) bool {
 	return slices.ContainsFunc(all, func(iv Intervention) bool {
-		return h.SubjectKind == HeldIncident && iv.Incident == incidentOf(h) || h.SubjectKind == HeldCluster && iv.Reason == h.Hold.Reason ||
-			h.SubjectKind == HeldVM && slices.ContainsFunc(iv.VMs, func(vm *ledger.VM) bool { return vm.ID == vmOf(h) })
+		return (h.SubjectKind == HeldIncident && iv.Incident == incidentOf(h)) || (h.SubjectKind == HeldCluster && iv.Reason == h.Hold.Reason) ||
+			(h.SubjectKind == HeldVM && slices.ContainsFunc(iv.VMs, func(vm *ledger.VM) bool { return vm.ID == vmOf(h) }))
 	})
 }

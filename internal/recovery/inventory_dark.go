@@ -90,7 +90,7 @@ func examineLists(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) 
 	for _, r := range records {
 		last := !outdated(r, records, cfg.DarkAfter, false)
 		// Only the agent lists the starts that it has begun, so the helper's list does not replace it.
-		if last || r.Agent && !outdated(r, records, cfg.DarkAfter, true) {
+		if last || (r.Agent && !outdated(r, records, cfg.DarkAfter, true)) {
 			for _, id := range r.VMs {
 				d.listed[id] = true
 			}
@@ -220,7 +220,7 @@ const darkPatience = 3
 // that long without a hold.
 func (ic *inventoryCache) turningDark(s *ledger.State, id haven.HostID) bool {
 	view := ic.in.Hosts[id]
-	if ic.cfg.WaitForDark || s.Level < ledger.DarkLevel || view.Connected || view.Verdict != haven.VerdictSuspect && view.Verdict != haven.VerdictUnknown {
+	if ic.cfg.WaitForDark || s.Level < ledger.DarkLevel || view.Connected || (view.Verdict != haven.VerdictSuspect && view.Verdict != haven.VerdictUnknown) {
 		return false
 	}
 	return ic.dark(s, id).host == nil && ic.now.Sub(later(view.LastReportAt, ic.firstStep)) < darkPatience*ic.cfg.DarkAfter
@@ -270,7 +270,7 @@ func (ic *inventoryCache) settleDark(vm *ledger.VM, said presence) presence {
 		info, _ := ic.lastAnswer(said.present[0]).Find(vm.ID)
 		found = canWrite(info)
 	}
-	if found || len(said.present) == 0 && !vm.MigratesByHand() {
+	if found || (len(said.present) == 0 && !vm.MigratesByHand()) {
 		return said
 	}
 	return said.awaitingDark()

@@ -75,7 +75,7 @@ func StartsInPlace(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	if vm == nil || vm.Unprotected {
 		return true
 	}
-	return info.Persistent && (vm.IsStopped() && info.ManagedSave || s.PolicyOf(vm).Priority == haven.PriorityOff)
+	return info.Persistent && ((vm.IsStopped() && info.ManagedSave) || s.PolicyOf(vm).Priority == haven.PriorityOff)
 }
 
 // CheckStartInPlace returns why libvirt on the claim's host should not be asked to start a VM.
@@ -166,7 +166,7 @@ func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info ha
 	switch {
 	case s.Level < ledger.LifecycleLevel:
 		return errOldLevel(s)
-	case standing == haven.StandingMoving || vm != nil && vm.InAnyMigration():
+	case standing == haven.StandingMoving || (vm != nil && vm.InAnyMigration()):
 		return errors.New("it is migrating; try again when that has ended")
 	case vm != nil && !vm.Unprotected && !info.Persistent:
 		return fmt.Errorf("it is transient, so its definition and any UEFI or TPM state would be lost. "+
@@ -230,7 +230,7 @@ func PlaceStopped(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven
 	if err := checkMovable(s, in, cfg, vm); err != nil {
 		return "", err
 	}
-	hosts := slices.DeleteFunc(Candidates(s, in, cfg), func(h vmrestart.PlanHost) bool { return h.ID == vm.Owner || to != "" && h.ID != to })
+	hosts := slices.DeleteFunc(Candidates(s, in, cfg), func(h vmrestart.PlanHost) bool { return h.ID == vm.Owner || (to != "" && h.ID != to) })
 	switch {
 	case to == vm.Owner:
 		return "", fmt.Errorf("it is already on %s", to)
@@ -266,7 +266,7 @@ func checkMovable(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	switch {
 	case !vm.IsStopped():
 		return errors.New("it is no longer stopped")
-	case info.ManagedSave || vm.Saved() && StoppedInEndedBoot(s, vm):
+	case info.ManagedSave || (vm.Saved() && StoppedInEndedBoot(s, vm)):
 		return fmt.Errorf("its memory is saved on %s, and would be lost. Start it first with 'haven vm start %s'", vm.Owner, vmArgument(vm.Name))
 	case vm.Revision.BlocksStart():
 		return fmt.Errorf("its disks changed on %s after its definition was recorded. Start it first with 'haven vm start %s'", vm.Owner, vmArgument(vm.Name))

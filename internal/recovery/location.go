@@ -113,7 +113,7 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 		}
 		// A user who destroyed the stale copy may also have stopped the VM, or moved it out of the cluster (P1).
 		own, _ := vl.inventories.lastAnswer(vm.Owner).Find(vm.ID)
-		if !vl.reachedCluster(vm) || vl.hasStaleCopy(vm) && own.Standing() == haven.StandingStopped {
+		if !vl.reachedCluster(vm) || (vl.hasStaleCopy(vm) && own.Standing() == haven.StandingStopped) {
 			seen := "was seen on no host of the cluster since"
 			if vl.hasStaleCopy(vm) {
 				seen = "no host of the cluster has it now"

@@ -48,7 +48,7 @@ const departureLags = 4 * time.Second
 // report lists the VM as migrating away or already gone.
 func (vl *vmLocator) heartbeatShowsDeparture(vm *ledger.VM) bool {
 	view := vl.in.Hosts[vm.Owner]
-	if len(view.OutgoingMigrations) == 0 || view.Boot != vm.OwnerBoot || view.Connected && view.SuspectedFor == 0 {
+	if len(view.OutgoingMigrations) == 0 || view.Boot != vm.OwnerBoot || (view.Connected && view.SuspectedFor == 0) {
 		return false
 	}
 	since := view.LastReportAt

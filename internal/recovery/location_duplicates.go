@@ -73,7 +73,7 @@ func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 		vl.notice(Notice{Kind: "runs-twice", Alarm: true, VM: vm.ID, Host: at[0], Text: vm.Name + ": " + hold.Detail})
 	}
 	// A host that does not answer now may still have one of the two.
-	twice := len(at) > 1 || held && !vl.allConnected(s)
+	twice := len(at) > 1 || (held && !vl.allConnected(s))
 	var next haven.Hold
 	if held && vm.Migrating && vm.Phase == ledger.PhaseOwned {
 		// The hold for running twice may have replaced the hold for a stale copy on the owner. Put the stale copy's hold

@@ -23,7 +23,7 @@ func (vl *vmLocator) clearInterrupted(id haven.VMID, standing haven.Standing) {
 // left nor resumed. A migration in progress has none.
 func (vl *vmLocator) interruptedHold(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	halved := info.Reason == "postcopy-failed"
-	if !halved && (info.State == haven.VMMigrating || vl.migratingFromOtherHost(vm) && !vl.seenAsStale(vm)) { // No migration can target a stale copy.
+	if !halved && (info.State == haven.VMMigrating || (vl.migratingFromOtherHost(vm) && !vl.seenAsStale(vm))) { // No migration can target a stale copy.
 		delete(vl.pausedSince, vm.ID)
 		delete(vl.staleEpoch, vm.ID)
 		return haven.Hold{}
@@ -83,7 +83,7 @@ func (vl *vmLocator) hasStaleCopy(vm *ledger.VM) bool {
 // hold shows what an earlier master saw.
 func (vl *vmLocator) seenAsStale(vm *ledger.VM) bool {
 	epoch, seen := vl.staleEpoch[vm.ID]
-	return seen && epoch == vm.Epoch || vm.Hold.Reason == haven.HoldRest || isLegacyStaleCopyHold(vm.Hold)
+	return (seen && epoch == vm.Epoch) || vm.Hold.Reason == haven.HoldRest || isLegacyStaleCopyHold(vm.Hold)
 }
 
 // migratingFromOtherHost reports whether a host other than the owner is migrating a VM.

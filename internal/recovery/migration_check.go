@@ -90,7 +90,7 @@ func checkedObstacles(s *ledger.State, in Input, l pendingMove) map[haven.HostID
 		}
 	}
 	for _, f := range check.Failures {
-		if !f.Repeats || l.want.ignoresPastFailures() || !l.vm.Unprotected && f.Epoch != l.vm.Epoch {
+		if !f.Repeats || l.want.ignoresPastFailures() || (!l.vm.Unprotected && f.Epoch != l.vm.Epoch) {
 			continue
 		}
 		why := fmt.Sprintf("its last migration failed: %s (once that is fixed, run 'haven vm migrate %s %s')", f.Detail, vmArgument(l.vm.Name), f.To)
@@ -114,7 +114,7 @@ func checkedObstacles(s *ledger.State, in Input, l pendingMove) map[haven.HostID
 // ignoresPastFailures reports whether a request is tried despite earlier refusals: an operator has named the
 // target, or the VM would otherwise go down with its host.
 func (r moveRequest) ignoresPastFailures() bool {
-	return r.Cause == ledger.MoveOperator && r.to != "" || r.Cause == ledger.MoveShutdown
+	return (r.Cause == ledger.MoveOperator && r.to != "") || r.Cause == ledger.MoveShutdown
 }
 
 // MigrationObstacles maps each host to which a running VM cannot migrate, whatever its policy and the
@@ -147,7 +147,7 @@ func (mg *migrator) lastChoices(l pendingMove) map[haven.HostID]int {
 		}
 	}
 	for i, f := range check.Failures {
-		if l.want.Cause != "" && !f.At.Before(l.want.Since) || mg.now.Sub(f.At) < MigrationCheckLasts {
+		if (l.want.Cause != "" && !f.At.Before(l.want.Since)) || mg.now.Sub(f.At) < MigrationCheckLasts {
 			ranks[f.To] = rankTried + i
 		}
 	}

@@ -108,7 +108,7 @@ func (f migrationFacts) neverRanOnTarget() bool {
 	if f.to.info.Reason == "shutdown" {
 		return false
 	}
-	return f.mayRetryResume || f.targetSameBoot && f.to.info.Reason != "crashed"
+	return f.mayRetryResume || (f.targetSameBoot && f.to.info.Reason != "crashed")
 }
 
 // shouldRetryResume reports whether to resume the source before the target reports that its copy is gone.
@@ -126,7 +126,7 @@ type migrationEnd struct {
 
 // runs reports whether the VM is there and not about to leave.
 func (e migrationEnd) runs() bool {
-	return e.has == haven.Yes && (e.info.State == haven.VMRunning || e.info.State == haven.VMPaused && e.info.Standing() != haven.StandingMoving)
+	return e.has == haven.Yes && (e.info.State == haven.VMRunning || (e.info.State == haven.VMPaused && e.info.Standing() != haven.StandingMoving))
 }
 
 // hasPausedCopy reports whether the target has a migrated copy that it does not run. A VM that a disk

@@ -200,7 +200,7 @@ func (mg *migrator) thirdHost(vm *ledger.VM) haven.HostID {
 	mig := vm.OpenMigration()
 	for _, id := range mg.hostIDs {
 		view := mg.in.Hosts[id]
-		has := view.Connected && view.Inventory.Has(vm.ID) == haven.Yes || !view.Connected && slices.Contains(view.Heartbeat.VMs, vm.ID)
+		has := (view.Connected && view.Inventory.Has(vm.ID) == haven.Yes) || (!view.Connected && slices.Contains(view.Heartbeat.VMs, vm.ID))
 		if has && id != mig.From && id != mig.To {
 			return id
 		}

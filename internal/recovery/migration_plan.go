@@ -200,7 +200,7 @@ func (mg *migrator) whyBusy(vm *ledger.VM) (kind, why string) {
 // attemptsExhausted reports whether a VM has used up its attempts for one request.
 func (mg *migrator) attemptsExhausted(vm *ledger.VM, e ledger.Errand) bool {
 	last := vm.Migration
-	if last == nil || !last.Request.Same(e) || last.Result != ledger.MoveFailed && last.Result != ledger.MoveWaits {
+	if last == nil || !last.Request.Same(e) || (last.Result != ledger.MoveFailed && last.Result != ledger.MoveWaits) {
 		return false
 	}
 	return last.Tries >= moveTries
@@ -315,7 +315,7 @@ func (mg *migrator) deferMove(l pendingMove, kind, why string) {
 		why = plain.HoldClause(haven.Hold{Reason: kind, Detail: why})
 	}
 	if last != nil && last.Result == ledger.MoveWaits && last.Request.Same(l.want.Errand) {
-		if at, known := mg.lastDeferred[l.vm.ID]; last.WaitReason == kind || last.Detail == why || known && mg.now.Sub(at) < deferredEvery {
+		if at, known := mg.lastDeferred[l.vm.ID]; last.WaitReason == kind || last.Detail == why || (known && mg.now.Sub(at) < deferredEvery) {
 			return
 		}
 	}

@@ -74,7 +74,7 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 	}
 	switch {
 	case present == haven.Yes && listed:
-		migrating := info.Standing() == haven.StandingMoving || info.Standing() == haven.StandingUnknown && vm.Migrating
+		migrating := info.Standing() == haven.StandingMoving || (info.Standing() == haven.StandingUnknown && vm.Migrating)
 		mon.locations.trackStay(vm, migrating)
 		if vm.Desired != ledger.DesiredRunning || vm.Migrating != migrating {
 			mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredRunning, Migrating: migrating})
@@ -99,7 +99,7 @@ func endsWithStop(h haven.Hold) bool {
 // earlier in this boot: a host whose disk was replaced has lost the definition, and the ledger has
 // the last copy.
 func (mon *vmMonitor) checkUndefined(s *ledger.State, vm *ledger.VM) {
-	if mon.listedInBoot[vm.ID] != vm.OwnerBoot && !receivedInThisBoot(vm) || definedElsewhere(s, vm, mon.reportedInventory) {
+	if (mon.listedInBoot[vm.ID] != vm.OwnerBoot && !receivedInThisBoot(vm)) || definedElsewhere(s, vm, mon.reportedInventory) {
 		return
 	}
 	inv, ok := mon.inventories.query(vm.Owner, mon.inventories.phaseSince(vm.ID))

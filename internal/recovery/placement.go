@@ -62,8 +62,8 @@ func (pl *placer) spareMemory(s *ledger.State, of haven.HostID) freeMemory {
 		vm := s.VMs[id]
 		waits := vm.Phase == ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !hasRoom[id] && pl.startsElsewhere(s, vm)
 		r, remediating := vm.CurrentRemediation()
-		stops := vm.Owner != of && pl.pendingStops(vm) > 0 || remediating && r.Action == ledger.RemediationStop
-		if waits || vm.Phase == ledger.PhaseOwned && stops {
+		stops := (vm.Owner != of && pl.pendingStops(vm) > 0) || (remediating && r.Action == ledger.RemediationStop)
+		if waits || (vm.Phase == ledger.PhaseOwned && stops) {
 			left.take(vm.MemoryMiB)
 		}
 	}

@@ -30,7 +30,7 @@ func UnlistedDisks(vm *ledger.VM) []string {
 // needsOutdated reports whether the owner should list a VM's needs again. A file may be replaced while its VM is
 // down, so a list is valid only for one epoch, that is, until the VM is next assigned to a host.
 func needsOutdated(s *ledger.State, vm *ledger.VM) bool {
-	return s.Level >= ledger.FirmwareLevel && (vm.RequirementsEpoch == 0 || vm.RequirementsEpoch != vm.Epoch && len(vm.Facts.Needs.Host) > 0)
+	return s.Level >= ledger.FirmwareLevel && (vm.RequirementsEpoch == 0 || (vm.RequirementsEpoch != vm.Epoch && len(vm.Facts.Needs.Host) > 0))
 }
 
 // shouldRecordNeeds reports whether a freshly fetched list of needs should be committed.
@@ -46,7 +46,7 @@ func shouldRecordNeeds(s *ledger.State, vm *ledger.VM, d Done) bool {
 		return false
 	}
 	return mayListNeeds(vm, d.Info) && (needsOutdated(s, vm) || !slices.Equal(fresh.Host, vm.Facts.Needs.Host) || writesChanged(s, vm, fresh) ||
-		networksUnread(s, vm) && len(fresh.Connected) > 0)
+		(networksUnread(s, vm) && len(fresh.Connected) > 0))
 }
 
 // losesIdentity reports whether a fresh list cannot identify a disk that the known one does, as when
@@ -128,7 +128,7 @@ func (pl *placer) startObstaclesByHost(s *ledger.State, vm *ledger.VM) map[haven
 // firmwareAvailable reports whether a VM's UEFI variables and TPM state could be sent with a start order. If the
 // ledger has no usable copy, they can still be fetched from the VM's last host while that host answers.
 func (pl *placer) firmwareAvailable(vm *ledger.VM) bool {
-	return !vm.LacksFirmware() || pl.in.Hosts[vm.LastHost].Connected && vm.Firmware.Problem == ""
+	return !vm.LacksFirmware() || (pl.in.Hosts[vm.LastHost].Connected && vm.Firmware.Problem == "")
 }
 
 // allowLackingHostsAsLastChoice turns hosts that want.Lacks rules out into last choices, unless they lack something that holds the

@@ -16,7 +16,7 @@ import (
 // keepsMemoryReserved reports whether a VM's memory stays reserved on its last host: the VM is waiting to start, and may do
 // so there. An order to start it on another host does not end the reservation, because that start can still fail.
 func keepsMemoryReserved(s *ledger.State, in *Input, vm *ledger.VM) bool {
-	waits := vm.Phase == ledger.PhaseFreed || vm.Phase == ledger.PhaseOrdered && vm.Owner != vm.LastHost
+	waits := vm.Phase == ledger.PhaseFreed || (vm.Phase == ledger.PhaseOrdered && vm.Owner != vm.LastHost)
 	if !waits || vm.Desired != ledger.DesiredRunning || vm.GaveUp != nil || s.ClaimOn(vm.ID).Host != "" {
 		return false
 	}

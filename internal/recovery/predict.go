@@ -92,7 +92,7 @@ func bestRoute(first Route, others ...Route) Route {
 		return slices.Index([]haven.Tri{haven.Yes, haven.Unknown, haven.No}, r.Obstacles.Clear())
 	}
 	for _, r := range others {
-		if rank(r) < rank(first) || rank(r) == rank(first) && r.Obstacles.Clear() != haven.No && r.After < first.After {
+		if rank(r) < rank(first) || (rank(r) == rank(first) && r.Obstacles.Clear() != haven.No && r.After < first.After) {
 			first = r
 		}
 	}
@@ -204,7 +204,7 @@ func (p *Predictor) InService(host haven.HostID) bool {
 // Predict predicts the failure of a host. failed lists all hosts that fail together, that one included.
 func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostID) Prediction {
 	h := p.s.Hosts[host]
-	if h == nil || h.Maintenance != nil && !p.hasVMs(h) {
+	if h == nil || (h.Maintenance != nil && !p.hasVMs(h)) {
 		return Prediction{} // It is empty, and gets no VMs.
 	}
 	f := failure{Predictor: p, h: h, facts: p.f.Hosts[host], cause: cause, failed: failed}

@@ -29,7 +29,7 @@ func (f *failure) unreliableHostObstacle(hold string) (Obstacle, bool) {
 		switch h := f.f.Hosts[id]; {
 		case !f.survives(id):
 			continue
-		case h.StoreFlaps && (hold == haven.HoldStorageOutage || hold == haven.HoldNoQuorum && f.f.isPair() && h.Votes):
+		case h.StoreFlaps && (hold == haven.HoldStorageOutage || (hold == haven.HoldNoQuorum && f.f.isPair() && h.Votes)):
 			o.Hold.Detail = storeDropsOut
 		case h.Flaps && f.couldEnd(hold, h):
 			o.Hold.Detail = "its heartbeats keep dropping out"
@@ -51,7 +51,7 @@ func (f *failure) couldEnd(hold string, h HostFacts) bool {
 	case haven.HoldNoQuorum:
 		lost := func(id haven.HostID) bool {
 			v := f.f.Hosts[id]
-			return !f.survives(id) || !v.Flaps && (!v.Votes || v.Behind)
+			return !f.survives(id) || (!v.Flaps && (!v.Votes || v.Behind))
 		}
 		votes := len(slices.DeleteFunc(slices.Clone(f.f.Voters), lost))
 		if f.f.VotingStore != "" && h.StoreVoteError == "" {
@@ -77,7 +77,7 @@ func (f *failure) markUncertain(all Obstacles) Obstacles {
 		hold := o.Hold.Reason
 		if o.Fault == FaultWatchdogStore {
 			hold = haven.HoldStorageOutage
-		} else if o.Fault != FaultUsual && o.Fault != FaultLoneReader || hold == haven.HoldMaybeElsewhere && !f.f.Hosts[o.Host].Flaps {
+		} else if (o.Fault != FaultUsual && o.Fault != FaultLoneReader) || (hold == haven.HoldMaybeElsewhere && !f.f.Hosts[o.Host].Flaps) {
 			continue
 		}
 		if d, found := f.unreliableHostObstacle(hold); found {

@@ -165,7 +165,7 @@ func (f *failure) detect() {
 	if why := f.f.NoQuorum(f.m.in.Self, slices.Concat(f.failed, f.flapping())...); why != "" {
 		why = cmp.Or(f.f.NoQuorum(f.m.in.Self, f.failed...), why) // If even the flapping voters are too few, the message counts them.
 		f.unobserved = Obstacles{obstacle(id, haven.HoldNoQuorum, why)}
-	} else if reached := min(left.reached, left.agents); 2*reached < f.f.Living || left.connected < 2 && !f.f.isPair() { // A probe needs a neighbour of the master.
+	} else if reached := min(left.reached, left.agents); 2*reached < f.f.Living || (left.connected < 2 && !f.f.isPair()) { // A probe needs a neighbour of the master.
 		f.unobserved = Obstacles{obstacle(id, haven.HoldObserver, fmt.Sprintf("the master would reach only %d of %d hosts", reached, f.f.Living))}
 	}
 	f.confirmedAfter = max(d.Silence, d.StaleAfter+time.Duration(d.Rounds)*d.Round)

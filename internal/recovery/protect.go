@@ -58,7 +58,7 @@ func whyNotSelected(s *ledger.State, protectAll bool, id haven.VMID, hasPolicy b
 	switch {
 	case s.OptedOut(id):
 		return UnprotectedOperator
-	case protectAll || hasPolicy || w != nil && w.Protect != nil:
+	case protectAll || hasPolicy || (w != nil && w.Protect != nil):
 		return ""
 	}
 	return UnprotectedNobody
@@ -116,12 +116,12 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 		yes, _ := pr.shouldRecord(s, host, info)
 		return yes
 	}
-	if vm.Phase != ledger.PhaseOwned || vm.Owner != host || !info.Persistent && vm.InAnyMigration() || lostLiveChanges(vm, info) {
+	if vm.Phase != ledger.PhaseOwned || vm.Owner != host || (!info.Persistent && vm.InAnyMigration()) || lostLiveChanges(vm, info) {
 		return false
 	}
 	claim := s.CanProtectAgain(vm) && info.State == haven.VMRunning
 	return vm.Definition.SHA != info.DefinitionSHA || factsOutdated(vm) || claim || pr.selectedForProtection(s, vm, info) || sourceChanged(s, vm, info) ||
-		mayListNeeds(vm, info) && (needsOutdated(s, vm) || networksUnread(s, vm) || pr.someHostLacksNeeds(vm) || lacksWrites(s, vm, pr.reportedInventory(host)))
+		(mayListNeeds(vm, info) && (needsOutdated(s, vm) || networksUnread(s, vm) || pr.someHostLacksNeeds(vm) || lacksWrites(s, vm, pr.reportedInventory(host))))
 }
 
 // lostLiveChanges reports whether the definition that a host has for an inactive VM is worse than the ledger's,
@@ -155,12 +155,12 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 		view := pr.in.Hosts[host]
 		info, listed := view.Inventory.Find(vm.ID)
 		// A transient VM that is active on its owner qualifies too: without Haven, it has no stored definition either.
-		kept := listed && (info.Persistent || host == vm.Owner && info.State.Present()) && info.DefinitionSHA == vm.Definition.SHA
+		kept := listed && (info.Persistent || (host == vm.Owner && info.State.Present())) && info.DefinitionSHA == vm.Definition.SHA
 		// An operator may drop the last definition of a VM that is known only from a restored ledger, or that its user
 		// stopped and no host lists.
-		gone := vm.MayRunUnseen() && vm.Phase == ledger.PhaseFreed || vm.Desired == ledger.DesiredStopped && !pr.listedAnywhere(vm)
-		kept = kept || why == UnprotectedOperator && gone
-		if !view.Connected || !kept || vm.Phase == ledger.PhaseOwned && host != vm.Owner {
+		gone := (vm.MayRunUnseen() && vm.Phase == ledger.PhaseFreed) || (vm.Desired == ledger.DesiredStopped && !pr.listedAnywhere(vm))
+		kept = kept || (why == UnprotectedOperator && gone)
+		if !view.Connected || !kept || (vm.Phase == ledger.PhaseOwned && host != vm.Owner) {
 			continue
 		}
 		if left := ownershipKnownAfter - pr.now.Sub(s.Hosts[host].RegisteredAt); left > 0 && left <= ownershipKnownAfter {
@@ -213,7 +213,7 @@ func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo
 		// A backup tool can take a VM back to the same disks within seconds.
 		tried, again = fmt.Sprintf("%s/%s/%d/%d", tried, info.SourceSHA, vm.Epoch, vm.Revision.Seen.Uptime), fetchAgain
 	}
-	if at, ok := pr.lastFetch[tried]; ok && pr.now.Sub(at) < again || !pr.begin(act) {
+	if at, ok := pr.lastFetch[tried]; (ok && pr.now.Sub(at) < again) || !pr.begin(act) {
 		return false
 	}
 	pr.lastFetch[tried] = pr.now

@@ -71,7 +71,7 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 		})
 		if isStale(s, vm, host) && inv.Has(vm.ID) == haven.No {
 			// Set this definition aside only if the owner has a persistent one. Otherwise it may be the last copy (P5).
-			if now, listed := latest(vm.Owner).Find(vm.ID); listed && now.Persistent || receivedInThisBoot(vm) {
+			if now, listed := latest(vm.Owner).Find(vm.ID); (listed && now.Persistent) || receivedInThisBoot(vm) {
 				to.SetAside = append(to.SetAside, vm.ID)
 			}
 		}

@@ -56,7 +56,7 @@ func (pr *protector) dropGuest(s *ledger.State, vm *ledger.VM, manager haven.Man
 		host = pr.in.Self // The ledger accepts the command from any host if the VM has no owner.
 	}
 	h := s.Hosts[host]
-	if h == nil || !s.IsLiveBoot(host, h.Boot) || vm.Phase == ledger.PhaseOrdered || vm.MigrationUnresolved() || vm.Phase == ledger.PhaseOwned && h.Boot != vm.OwnerBoot {
+	if h == nil || !s.IsLiveBoot(host, h.Boot) || vm.Phase == ledger.PhaseOrdered || vm.MigrationUnresolved() || (vm.Phase == ledger.PhaseOwned && h.Boot != vm.OwnerBoot) {
 		return
 	}
 	if s.OptedIn(vm.ID) {

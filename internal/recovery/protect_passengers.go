@@ -137,7 +137,7 @@ func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
 		back := ledger.Errand{Cause: ledger.MoveBack, Since: vm.ReturnTo.At}
 		returns = !pr.migrations.attemptsExhausted(vm, back) && !pr.migrations.waitedForFix(vm, back)
 	}
-	return vm.MigrationUnresolved() || drainsUnprotected(s.Hosts[vm.Owner]) || vm.Runs() && (vm.MoveRequest != nil || returns)
+	return vm.MigrationUnresolved() || drainsUnprotected(s.Hosts[vm.Owner]) || (vm.Runs() && (vm.MoveRequest != nil || returns))
 }
 
 // ownerKnownToAll reports whether every host can learn who owns a tracked VM, and the host that the VM left has

@@ -14,9 +14,9 @@ func isStale(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 	if s.Disarm != nil {
 		return false
 	}
-	settled := vm.Runs() || vm.Relocated() && s.ClaimOn(vm.ID).Host == ""
+	settled := vm.Runs() || (vm.Relocated() && s.ClaimOn(vm.ID).Host == "")
 	runsElsewhere := settled && vm.Owner != host && !vm.InAnyMigration() && s.IsLiveBoot(vm.Owner, vm.OwnerBoot)
-	return runsElsewhere && s.IsLeftoverDefinition(vm, host) || neverArrived(s, vm, host)
+	return (runsElsewhere && s.IsLeftoverDefinition(vm, host)) || neverArrived(s, vm, host)
 }
 
 // hasOtherDisks reports whether a host runs a VM with other disks than it was last seen with.

@@ -37,7 +37,7 @@ func CheckRebalanceAllowed(s *ledger.State) error {
 		return errors.New("an incident is open")
 	}
 	for _, vm := range s.VMs {
-		if vm.InAnyMigration() || vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.Hold.Reason == "" {
+		if vm.InAnyMigration() || (vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.Hold.Reason == "") {
 			return errors.New("a VM is starting or migrating")
 		}
 	}

@@ -56,7 +56,7 @@ func mayRebalance(s *ledger.State, in Input, cfg Config, vm *ledger.VM) bool {
 	info, _ := in.Hosts[vm.Owner].Inventory.Find(vm.ID)
 	_, treated := vm.CurrentRemediation()
 	if vm.Phase != ledger.PhaseOwned || info.State != haven.VMRunning || vm.Hold.Reason != "" || treated ||
-		vm.InAnyMigration() || vm.MoveRequest != nil || vm.ReturnTo != nil && s.Hosts[vm.ReturnTo.Host] != nil || RebalanceFailed(s, vm, in.Now) {
+		vm.InAnyMigration() || vm.MoveRequest != nil || (vm.ReturnTo != nil && s.Hosts[vm.ReturnTo.Host] != nil) || RebalanceFailed(s, vm, in.Now) {
 		return false
 	}
 	if len(failbackHosts(s, vm, cfg)) > 0 {
@@ -69,7 +69,7 @@ func mayRebalance(s *ledger.State, in Input, cfg Config, vm *ledger.VM) bool {
 // RebalanceFailed reports whether a VM is left out because a rebalance has just failed to migrate it.
 func RebalanceFailed(s *ledger.State, vm *ledger.VM, now time.Time) bool {
 	last := vm.Migration
-	if last == nil || last.Request.Cause != ledger.MoveRebalance || s.Rebalance.Caused(last) && s.Rebalance.Next() != nil {
+	if last == nil || last.Request.Cause != ledger.MoveRebalance || (s.Rebalance.Caused(last) && s.Rebalance.Next() != nil) {
 		return false
 	}
 	return last.Result == ledger.MoveFailed && now.Sub(last.EndedAt) < rebalanceRetry

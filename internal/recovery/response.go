@@ -72,7 +72,7 @@ func (rp *responder) respond(s *ledger.State, h *ledger.Host, in *ledger.Inciden
 // boundTo reports whether a policy rules out a restart on another host, so that stopping the VM would be
 // pointless.
 func boundTo(owner haven.HostID, policy haven.Policy) bool {
-	return policy.Priority == haven.PriorityOff || len(policy.AllowedHosts) == 1 && policy.AllowedHosts[0] == owner
+	return policy.Priority == haven.PriorityOff || (len(policy.AllowedHosts) == 1 && policy.AllowedHosts[0] == owner)
 }
 
 // onIsolation returns what to do with a VM when its host is isolated. "" means that the host's setting applies.
@@ -276,7 +276,7 @@ func (rp *responder) wasStoppedByHaven(s *ledger.State, vm *ledger.VM, view Host
 		return true
 	}
 	in := s.Incidents[s.Hosts[vm.Owner].Incident]
-	return in != nil && (in.Response == ResponseIsolation && rp.stopsIsolated(s, vm) || in.Response == ResponseStorageLost && rp.stopsOnStorageLoss(s, vm))
+	return in != nil && ((in.Response == ResponseIsolation && rp.stopsIsolated(s, vm)) || (in.Response == ResponseStorageLost && rp.stopsOnStorageLoss(s, vm)))
 }
 
 // trackStorageLoss records since when a host's verdict has been storage-lost.

@@ -68,7 +68,7 @@ func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
 			continue
 		}
 		refused = 0
-		if !a.CountsAgainstLimit() || a.At.Before(vm.QueuedAt) && now.Sub(a.At) >= ledger.AttemptsWindow {
+		if !a.CountsAgainstLimit() || (a.At.Before(vm.QueuedAt) && now.Sub(a.At) >= ledger.AttemptsWindow) {
 			continue
 		}
 		if failed++; a.StoppedUnexpectedly {

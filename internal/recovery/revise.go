@@ -141,7 +141,7 @@ func (rv *reviser) storedSHA(vm *ledger.VM, host haven.HostID) string {
 func (rv *reviser) request(s *ledger.State, vm *ledger.VM) {
 	q, awaited := rv.buildRequest(vm)
 	refused := len(vm.Facts.Needs.Host) > 0 && (vm.Freed.By == ledger.FreedByRefusal || vm.Hold.Reason == haven.HoldNoHost)
-	if !awaited && !refused || rv.running >= revisionsAtOnce {
+	if (!awaited && !refused) || rv.running >= revisionsAtOnce {
 		return
 	}
 	last, answered := rv.resultOf(q)
@@ -188,7 +188,7 @@ func (rv *reviser) reviseDone(s *ledger.State, act Revise, d Done) {
 	if vm == nil || vm.Phase != ledger.PhaseFreed || vm.Epoch != act.Epoch || vm.Definition.SHA != act.SHA || vm.Revision.From != act.From {
 		return
 	}
-	if d.Err != nil || act.From == "" && d.Definition.SHA == act.SHA && reflect.DeepEqual(d.Facts, vm.Facts) {
+	if d.Err != nil || (act.From == "" && d.Definition.SHA == act.SHA && reflect.DeepEqual(d.Facts, vm.Facts)) {
 		last, _ := rv.resultOf(act)
 		rv.results[vm.ID] = revisionResult{asked: act, at: rv.now, err: d.Err, saved: d.Detail, tries: last.tries + 1}
 		return
@@ -214,9 +214,9 @@ func (rv *reviser) definitionUpToDate(vm *ledger.VM) bool {
 	switch {
 	case r.From != "" && !rv.in.Hosts[r.From].Connected:
 		why = fmt.Sprintf("its definition is to come from %s, which does not answer. To withdraw that, run 'haven vm retry %s'", r.From, name)
-	case awaited && (!answered || last.err != nil && last.tries < revisePatience):
+	case awaited && (!answered || (last.err != nil && last.tries < revisePatience)):
 		return false
-	case last.err != nil && (q.From != "" || q.Want != 0 || q.OwnSHA != "" && !r.OldAccepted):
+	case last.err != nil && (q.From != "" || q.Want != 0 || (q.OwnSHA != "" && !r.OldAccepted)):
 		why = fmt.Sprintf("it has a newer definition, which %s cannot provide: %v. Haven keeps trying. %s", last.asked.Host, last.err, orAccept)
 	case q.Want != 0:
 		why = fmt.Sprintf("its disks changed on %s after its definition was recorded, and Haven cannot find the new ones. "+
@@ -233,7 +233,7 @@ func (rv *reviser) definitionUpToDate(vm *ledger.VM) bool {
 
 // sourceChanged reports whether the owner's report shows a change that the definition's digest misses.
 func sourceChanged(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
-	return s.Level >= ledger.RevisionLevel && (info.SourceSHA != "" && info.SourceSHA != vm.Facts.Source.SHA || vm.Revision.Outdated)
+	return s.Level >= ledger.RevisionLevel && ((info.SourceSHA != "" && info.SourceSHA != vm.Facts.Source.SHA) || vm.Revision.Outdated)
 }
 
 // shouldRecordSource reports whether to commit an unchanged definition because its source has changed. It returns false if

@@ -104,7 +104,7 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 		vm := s.VMs[id]
 		yes, force := sh.mustShutDown(s, vm)
 		asked := sh.requests[id]
-		if !yes || notDue[id] && !slices.Contains(sh.in.Hosts[vm.Owner].StoppedByHaven, id) || !sh.in.Hosts[vm.Owner].Connected || sh.migrations.beginsNow(id) {
+		if !yes || (notDue[id] && !slices.Contains(sh.in.Hosts[vm.Owner].StoppedByHaven, id)) || !sh.in.Hosts[vm.Owner].Connected || sh.migrations.beginsNow(id) {
 			if asked != nil && sh.reportedSince(asked) {
 				delete(sh.requests, id)
 			}
@@ -126,7 +126,7 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 			sh.wake(left)
 			continue
 		}
-		overdue := sh.guestsOverdue(s) || force && sh.now.Sub(asked.first) >= sh.cfg.ShutdownTimeout
+		overdue := sh.guestsOverdue(s) || (force && sh.now.Sub(asked.first) >= sh.cfg.ShutdownTimeout)
 		if sh.begin(ShutDown{Host: vm.Owner, Boot: vm.OwnerBoot, VM: id, Epoch: vm.Epoch, Force: overdue, Resume: !overdue && sh.mayResume(s, vm)}) {
 			asked.last = sh.now
 		}
@@ -150,7 +150,7 @@ func (sh *shutdownHandler) mayResume(s *ledger.State, vm *ledger.VM) bool {
 	}
 	copied := slices.ContainsFunc(sh.hostIDs, func(id haven.HostID) bool {
 		view := sh.in.Hosts[id]
-		has := view.Inventory.Has(vm.ID) == haven.Yes || !view.Connected && slices.Contains(view.Heartbeat.VMs, vm.ID)
+		has := view.Inventory.Has(vm.ID) == haven.Yes || (!view.Connected && slices.Contains(view.Heartbeat.VMs, vm.ID))
 		return has && id != vm.Owner && !s.Hosts[id].ConfirmedOff()
 	})
 	return !copied && vm.Hold.Reason != haven.HoldRunsTwice
@@ -159,7 +159,7 @@ func (sh *shutdownHandler) mayResume(s *ledger.State, vm *ledger.VM) bool {
 // anyHostDrains reports whether any host has planned work for which guests may have to shut down.
 func (sh *shutdownHandler) anyHostDrains(s *ledger.State) bool {
 	for id, h := range s.Hosts {
-		if h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown || s.Rollout.OwnsMaintenanceOf(h) || sh.in.Hosts[id].Leave == haven.LeaveShutdown {
+		if (h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown) || s.Rollout.OwnsMaintenanceOf(h) || sh.in.Hosts[id].Leave == haven.LeaveShutdown {
 			return true
 		}
 	}
@@ -197,7 +197,7 @@ func (sh *shutdownHandler) reportedSince(asked *shutdownRequest) bool {
 func (sh *shutdownHandler) shutdownRequested(vm *ledger.VM) bool {
 	_, inFlight := sh.inFlight[ShutDown{Host: vm.Owner, VM: vm.ID}.Key()]
 	asked := sh.requests[vm.ID]
-	return inFlight || asked != nil && !asked.last.IsZero() || slices.Contains(sh.in.Hosts[vm.Owner].StoppedByHaven, vm.ID)
+	return inFlight || (asked != nil && !asked.last.IsZero()) || slices.Contains(sh.in.Hosts[vm.Owner].StoppedByHaven, vm.ID)
 }
 
 // shutDownDone handles the result of a shutdown request. Only proof that the VM is gone frees it

@@ -65,7 +65,7 @@ func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
 // restartsElsewhere reports whether a stranded VM is to start on another host as soon as its own is
 // confirmed off.
 func (sh *shutdownHandler) restartsElsewhere(s *ledger.State, vm *ledger.VM) bool {
-	return sh.leftBehind(s, vm) || sh.stranded(s, vm) && sh.delayOver(s, vm)
+	return sh.leftBehind(s, vm) || (sh.stranded(s, vm) && sh.delayOver(s, vm))
 }
 
 // delayOver reports whether a stranded VM has waited for its host for as long as configured.

@@ -127,7 +127,7 @@ func (wt *writerTracker) writes(s *ledger.State, w *diskid.Writer) haven.Tri {
 // disk that is handed from one VM to another shows on both for a moment.
 func (wt *writerTracker) alarm(s *ledger.State, c diskConflict) conflictAlarm {
 	a := wt.alarms[c.key()]
-	if vm := s.VMs[c.first.VM]; a.raised || vm != nil && vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer == c.second.VM {
+	if vm := s.VMs[c.first.VM]; a.raised || (vm != nil && vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer == c.second.VM) {
 		return conflictAlarm{since: cmp.Or(a.since, wt.now), raised: true}
 	}
 	if wt.writes(s, c.first) != haven.Yes || wt.writes(s, c.second) != haven.Yes {
@@ -182,7 +182,7 @@ func (wt *writerTracker) describe(s *ledger.State, w *diskid.Writer) string {
 // returns true if it set, kept or cleared the hold. Haven stops neither VM: it cannot know which is the right one.
 func (wt *writerTracker) sharesDisk(s *ledger.State, vm *ledger.VM) bool {
 	held := vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer != ""
-	if !held && len(wt.conflicts[vm.ID]) == 0 || s.Level < writersLevel {
+	if (!held && len(wt.conflicts[vm.ID]) == 0) || s.Level < writersLevel {
 		return false
 	}
 	if vm.Phase == ledger.PhaseOwned && wt.reportedInventory(vm.Owner).Has(vm.ID) != haven.No {

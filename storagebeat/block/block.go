@@ -96,7 +96,7 @@ func (s *store) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 	}
 	missing := slices.DeleteFunc(slices.Clone(hosts), func(h haven.HostID) bool { return placed[h] })
 	fresh := slices.ContainsFunc(missing, func(h haven.HostID) bool { return !slices.Contains(s.searched, h) })
-	if age := s.now().Sub(s.lastFullScan); s.lastFullScan.IsZero() || age >= scanEvery || fresh && age >= scanMissing {
+	if age := s.now().Sub(s.lastFullScan); s.lastFullScan.IsZero() || age >= scanEvery || (fresh && age >= scanMissing) {
 		c, err := s.ReadAll(ctx)
 		if err == nil {
 			s.searched = missing // Hosts that this scan found are no longer missing in the next call.

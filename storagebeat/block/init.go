@@ -109,7 +109,7 @@ func (s *store) mayInit(ctx context.Context, d *blockio.Device, h header, g bloc
 	if err != nil {
 		return storagebeat.Identity{}, fmt.Errorf("read the device: %w", err)
 	}
-	if what == "" || ours && o.Erase == storagebeat.EraseName(s.path, o.Cluster) {
+	if what == "" || (ours && o.Erase == storagebeat.EraseName(s.path, o.Cluster)) {
 		return storagebeat.Identity{}, nil
 	}
 	return storagebeat.Identity{}, fmt.Errorf("the device holds %s; to overwrite it, repeat 'haven store init' with --erase %q: %w",

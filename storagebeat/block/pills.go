@@ -23,7 +23,7 @@ func (s *store) readPills(ctx context.Context, d *blockio.Device, slots []slotDa
 		return nil
 	}
 	for _, at := range slots {
-		if at.owner == "" || len(s.writtenSlots) > 0 && s.writtenSlots[at.owner] != at.n {
+		if at.owner == "" || (len(s.writtenSlots) > 0 && s.writtenSlots[at.owner] != at.n) {
 			continue
 		}
 		if err := ctx.Err(); err != nil {

@@ -109,7 +109,7 @@ func isNotFound(err error) bool {
 // isCommandDenied reports whether an error says that the role lacks a command.
 func isCommandDenied(err error) bool {
 	status := rest.Status(err)
-	return status == statusNoCommand || status == http.StatusUnauthorized && strings.Contains(err.Error(), "not available")
+	return status == statusNoCommand || (status == http.StatusUnauthorized && strings.Contains(err.Error(), "not available"))
 }
 
 // Guests lists a host's routers, system VMs, load balancers and users' VMs. A stopped VM has no
@@ -179,7 +179,7 @@ func (c *Client) vmsByID(ctx context.Context, k kind, ids []string) (all []vm, e
 
 func (v vm) guest(k kind, failed host) vmrestart.Guest {
 	// Without a job, a stop on a disconnected host is CloudStack's own, and not the owner's.
-	stopped := v.State == "Stopped" || v.State == "Stopping" && (v.JobID != "" || v.HostID != failed.ID || !failed.disconnected())
+	stopped := v.State == "Stopped" || (v.State == "Stopping" && (v.JobID != "" || v.HostID != failed.ID || !failed.disconnected()))
 	g := vmrestart.Guest{
 		ID: v.ID, Name: rest.Text(cmp.Or(v.DisplayName, v.Name)), Domain: cmp.Or(v.InstanceName, v.Name),
 		State: v.State, Kind: k.name, System: k.name != "", Stopped: stopped, Moving: v.State == "Migrating",

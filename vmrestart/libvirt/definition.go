@@ -131,7 +131,7 @@ func (p *Parsed) disk(d *libvirtxml.DomainDisk) {
 	default:
 		out.Source = "other"
 	}
-	if out.Source == "file" && out.Path == "" || out.Source == "block" && out.Path == "" {
+	if (out.Source == "file" && out.Path == "") || (out.Source == "block" && out.Path == "") {
 		return // An empty drive.
 	}
 	p.Disks = append(p.Disks, out)

@@ -56,7 +56,7 @@ func (c *Client) DiskRequests(ctx context.Context, id haven.VMID, target string)
 	counts, err := call(ctx, c.slowCalls, op+" of "+string(id), func(ctx context.Context, l *lv.Libvirt) (none haven.DiskRequests, _ error) {
 		if earlier := c.pendingStatsDomain.Load(); earlier != nil {
 			// libvirt answers with an error if that VM has stopped.
-			if busy, err := monitorBusy(l, *earlier); busy || err != nil && !fromLibvirt(err) {
+			if busy, err := monitorBusy(l, *earlier); busy || (err != nil && !fromLibvirt(err)) {
 				return none, fmt.Errorf("%s has not answered an earlier query: %w", earlier.Name, haven.ErrUnavailable)
 			}
 		}

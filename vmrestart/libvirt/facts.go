@@ -102,7 +102,7 @@ func keepsFirmwareState(d *libvirtxml.Domain) bool {
 // check='none', where the guest gets what the host has, or if features are disabled, because the host
 // may then lack them.
 func cpuModel(c *libvirtxml.DomainCPU) string {
-	if c == nil || c.Model == nil || c.Mode != "" && c.Mode != "custom" || c.Check == "none" {
+	if c == nil || c.Model == nil || (c.Mode != "" && c.Mode != "custom") || c.Check == "none" {
 		return ""
 	}
 	if slices.ContainsFunc(c.Features, func(f libvirtxml.DomainCPUFeature) bool { return f.Policy == "disable" }) {

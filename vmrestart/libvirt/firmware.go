@@ -27,7 +27,7 @@ func (c *Client) FirmwarePaths(ctx context.Context, xml []byte) (nvram, tpmDir s
 		if err == nil && d.ID > 0 {
 			live, err = l.DomainGetXMLDesc(d, 0)
 		}
-		if lv.IsNotFound(err) || err == nil && live == "" {
+		if lv.IsNotFound(err) || (err == nil && live == "") {
 			return string(xml), nil
 		}
 		return live, err

@@ -91,7 +91,7 @@ func attachmentOf(network *libvirtxml.Network, n haven.GuestNetwork) Attachment 
 		a.Devices = []string{network.Bridge.Name}
 	}
 	for _, g := range network.PortGroups {
-		if g.Name == n.PortGroup || n.PortGroup == "" && g.Default == "yes" {
+		if g.Name == n.PortGroup || (n.PortGroup == "" && g.Default == "yes") {
 			vlan = cmp.Or(g.VLAN, vlan)
 		}
 	}

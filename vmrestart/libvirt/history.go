@@ -136,7 +136,7 @@ func readCheckpoints(l *lv.Libvirt, d lv.Domain) ([]vmrestart.HistoryEntry, erro
 // unsupported reports whether libvirtd or its driver does not implement a call.
 func unsupported(err error) bool {
 	var le lv.Error
-	return errors.Is(err, lv.ErrUnsupported) || errors.As(err, &le) && lv.ErrorNumber(le.Code) == lv.ErrNoSupport
+	return errors.Is(err, lv.ErrUnsupported) || (errors.As(err, &le) && lv.ErrorNumber(le.Code) == lv.ErrNoSupport)
 }
 
 // keep writes the history to a directory, which it creates atomically, and reports whether that is

@@ -140,7 +140,7 @@ func missingEntries(saved, local []vmrestart.HistoryEntry) (missing []vmrestart.
 	for _, e := range saved {
 		created := parseEntry(e).Created
 		e.Current = e.Current && created > takenHere
-		if have, found := findEntry(local, e.Name); !found || have != e && parseEntry(have).Created <= created {
+		if have, found := findEntry(local, e.Name); !found || (have != e && parseEntry(have).Created <= created) {
 			missing = append(missing, e)
 		}
 	}

@@ -164,7 +164,7 @@ func snapshotLost(e vmrestart.HistoryEntry, images []openImage) (lost bool) {
 				return false
 			}
 			inside := slices.ContainsFunc(image.Image.Snapshots, func(s imageItem) bool { return s.Name == e.Name })
-			return disk.Snapshot == "external" && image.top || disk.Snapshot == "internal" && !inside
+			return (disk.Snapshot == "external" && image.top) || (disk.Snapshot == "internal" && !inside)
 		})
 		if !lost {
 			return false

@@ -266,7 +266,7 @@ func (m *liveMerge) fittingMemory(devices []*xmlNode) []*xmlNode {
 			return false
 		}
 		size, ok := kibibytes(m.live, n.child("target").child("size"))
-		if !ok || total+added+size > limit || needsSlot(n) && slots <= 0 {
+		if !ok || total+added+size > limit || (needsSlot(n) && slots <= 0) {
 			return true
 		}
 		if added += size; needsSlot(n) {

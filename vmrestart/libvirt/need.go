@@ -147,7 +147,7 @@ func (c *Client) activeDefinition(ctx context.Context, id haven.VMID) (*libvirtx
 		}
 		return l.DomainGetXMLDesc(d, 0)
 	})
-	if lv.IsNotFound(err) || err == nil && text == "" {
+	if lv.IsNotFound(err) || (err == nil && text == "") {
 		return nil, nil
 	} else if err != nil {
 		return nil, wrapCallError(op, err)
@@ -268,7 +268,7 @@ func needLookupFailed(what, driver string, err error) haven.NeedCheck {
 // driverMissing reports whether libvirt lacks a driver, or cannot connect to its daemon.
 func driverMissing(err error) bool {
 	return errors.Is(err, lv.ErrUnsupported) || isLibvirtError(err, lv.ErrNoSupport, lv.ErrNoConnect) ||
-		isLibvirtError(err, lv.ErrSystemError) && strings.Contains(err.Error(), "d-sock")
+		(isLibvirtError(err, lv.ErrSystemError) && strings.Contains(err.Error(), "d-sock"))
 }
 
 // needQuery encodes a need's value. It leaves out empty fields, and keeps paths readable.
@@ -294,7 +294,7 @@ func (c *Client) checkName(ctx context.Context, need haven.Need) haven.NeedCheck
 			return haven.NeedCheck{}, err
 		}
 		// The VM may have been defined between the two calls.
-		if d, err = lookup(l, haven.VMID(need.Value)); lv.IsNotFound(err) || err == nil && d.Name == need.Name {
+		if d, err = lookup(l, haven.VMID(need.Value)); lv.IsNotFound(err) || (err == nil && d.Name == need.Name) {
 			return needMet(), nil
 		}
 		return needUnmet(fmt.Sprintf("domain %s has the UUID of %s", d.Name, need.Name),

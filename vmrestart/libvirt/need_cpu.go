@@ -17,12 +17,12 @@ import (
 // host-model or host-passthrough bring are not needed: a restarted guest gets the new host's.
 func (l *needList) cpu(ctx context.Context) error {
 	c, e := l.def.CPU, emulatorOf(l.def)
-	if c == nil || e.arch != "x86_64" && e.arch != "i686" {
+	if c == nil || (e.arch != "x86_64" && e.arch != "i686") {
 		return nil
 	}
 	custom := c.Mode == "" || c.Mode == "custom"
 	check := c.Check
-	if check == "" && (c.Mode == "host-model" || custom && e.virt == "kvm") {
+	if check == "" && (c.Mode == "host-model" || (custom && e.virt == "kvm")) {
 		check = "partial"
 	}
 	if check == "" || check == "none" {

@@ -146,7 +146,7 @@ func wantedSupport(d *libvirtxml.Domain) url.Values {
 	if loader := d.OS.Loader; d.OS.Firmware != "" && (loader == nil || loader.Path == "") {
 		w.add(true, "firmware", d.OS.Firmware)
 		secure := libvirtxml.DomainOSFirmwareFeature{Name: "secure-boot", Enabled: "yes"}
-		w.add(loader != nil && loader.Secure == "yes" || d.OS.FirmwareInfo != nil && slices.Contains(d.OS.FirmwareInfo.Features, secure), "secure-boot", "yes")
+		w.add((loader != nil && loader.Secure == "yes") || (d.OS.FirmwareInfo != nil && slices.Contains(d.OS.FirmwareInfo.Features, secure)), "secure-boot", "yes")
 	}
 	if m := d.MemoryBacking; m != nil && m.MemorySource != nil {
 		w.add(true, "memory", m.MemorySource.Type)

@@ -109,7 +109,7 @@ func (v poolVolume) source() (name string, servers []string) {
 	for _, h := range s.Host {
 		addr, _ := netip.ParseAddr(h.Name)
 		// Through a local Gluster server a host reaches the whole cluster's volume.
-		gluster := v.pool.Type == "gluster" || s.Format != nil && s.Format.Type == "glusterfs"
+		gluster := v.pool.Type == "gluster" || (s.Format != nil && s.Format.Type == "glusterfs")
 		if (h.Name == "localhost" || addr.IsLoopback()) && !gluster {
 			return "", nil
 		}

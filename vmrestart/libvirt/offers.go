@@ -220,7 +220,7 @@ func hostBridges(dir string) ([]string, error) {
 	for _, e := range entries {
 		device := e.Name()
 		internal := kernelOVS && !there(device, "device") && !there(device, "tun_flags") && text(device, "iflink") == text(device, "ifindex")
-		if there(device, "bridge") || internal || userspaceOVS && persistentTap(device) {
+		if there(device, "bridge") || internal || (userspaceOVS && persistentTap(device)) {
 			all = append(all, "bridge:"+device)
 		}
 	}

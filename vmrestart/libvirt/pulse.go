@@ -98,7 +98,7 @@ func activity(params []lv.TypedParam) (sum uint64, err error) {
 			network, sum = true, sum+count
 		}
 	}
-	if disks && !disk || !disk && !network {
+	if (disks && !disk) || (!disk && !network) {
 		return 0, fmt.Errorf("libvirt returned no statistics: %w", haven.ErrUnavailable)
 	}
 	return sum, nil

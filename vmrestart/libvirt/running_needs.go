@@ -126,7 +126,7 @@ func (n Needs) checkInserted(ctx context.Context, need haven.Need) haven.NeedChe
 		}
 		return result
 	}
-	if _, pool := n.Client.mountingPool(need.Name); n.declaredShared(need.Name) || pool != nil && n.awaitsPool(ctx, need.Name, needQuery(pool)) {
+	if _, pool := n.Client.mountingPool(need.Name); n.declaredShared(need.Name) || (pool != nil && n.awaitsPool(ctx, need.Name, needQuery(pool))) {
 		return needMet()
 	}
 	switch size, err := n.sizeOf(ctx, need.Name); {

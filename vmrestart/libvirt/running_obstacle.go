@@ -90,7 +90,7 @@ func blocksMigrationChecks(l *lv.Libvirt, d lv.Domain) (bool, error) {
 	state, _, millis, err := l.DomainGetControlInfo(d, 0)
 	control := lv.DomainControlState(state)
 	brief := control == lv.DomainControlOccupied && time.Duration(millis)*time.Millisecond < time.Second
-	if err != nil || control != lv.DomainControlOk && !brief {
+	if err != nil || (control != lv.DomainControlOk && !brief) {
 		return true, err
 	}
 	if snapshots, err := l.DomainSnapshotNum(d, 0); snapshots > 0 || err != nil {
@@ -110,7 +110,7 @@ func (n Needs) explainTrial(ctx context.Context, domain *xmlNode, trial migratio
 	if found := unmigratableDevice(domain, trial.version); found.Met == haven.No {
 		return found
 	}
-	if unsafe || !trial.conclusive && !n.Client.declaresSharedFilesystems() {
+	if unsafe || (!trial.conclusive && !n.Client.declaresSharedFilesystems()) {
 		if found := n.unsharedDisk(ctx, domain); found.Met == haven.No {
 			return found
 		}
@@ -179,5 +179,5 @@ var sharedFilesystems = regexp.MustCompile(`(?m)^\s*shared_filesystems\s*=`)
 // declaresSharedFilesystems reports whether qemu.conf may override what libvirt counts as shared.
 func (c *Client) declaresSharedFilesystems() bool {
 	text, err := os.ReadFile(c.opts.ConfigDir + ".conf")
-	return err != nil && !errors.Is(err, os.ErrNotExist) || sharedFilesystems.Match(text)
+	return (err != nil && !errors.Is(err, os.ErrNotExist)) || sharedFilesystems.Match(text)
 }

@@ -30,7 +30,7 @@ const unknownSender = "<unknown process>"
 // reason, and the VM would then count as crashed. And libvirt reports a clean shutdown when
 // another program, such as earlyoom, has terminated QEMU.
 func (c *Client) stopReasonFromLog(vm *haven.VMInfo) {
-	if vm.State != haven.VMShutOff || vm.Reason != "" && vm.Reason != "shutdown" {
+	if vm.State != haven.VMShutOff || (vm.Reason != "" && vm.Reason != "shutdown") {
 		return
 	}
 	erased := vm.Reason == ""

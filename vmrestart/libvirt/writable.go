@@ -82,7 +82,7 @@ func storageDevices(def *libvirtxml.Domain) []libvirtxml.DomainDisk {
 		}
 	}
 	for _, m := range devices.Memorydevs {
-		readOnly := m.Access == "private" || m.Target != nil && m.Target.ReadOnly != nil
+		readOnly := m.Access == "private" || (m.Target != nil && m.Target.ReadOnly != nil)
 		if m.Source != nil && !readOnly {
 			file := &libvirtxml.DomainDiskSourceFile{File: m.Source.Path}
 			disks = append(disks, libvirtxml.DomainDisk{Source: &libvirtxml.DomainDiskSource{File: file}})

@@ -64,7 +64,7 @@ func ParseWrites(xml []byte) Writes {
 
 func addsStorage(arg libvirtxml.DomainQEMUCommandlineArg) bool {
 	options := []string{"drive", "blockdev", "hda", "hdb", "hdc", "hdd", "fda", "fdb", "sd", "mtdblock", "pflash", "fsdev", "virtfs", "set", "readconfig"}
-	return strings.HasPrefix(arg.Value, "-") && slices.Contains(options, strings.TrimLeft(arg.Value, "-")) ||
+	return (strings.HasPrefix(arg.Value, "-") && slices.Contains(options, strings.TrimLeft(arg.Value, "-"))) ||
 		strings.Contains(arg.Value, "mem-path") || strings.Contains(arg.Value, "vhost-")
 }
 
@@ -75,7 +75,7 @@ func (w *Writes) addUnknownTarget(what string) {
 
 func (w *Writes) disk(d *libvirtxml.DomainDisk) {
 	s := d.Source
-	if s == nil || layerName(s) == "" && (s.File != nil || s.Block != nil || d.Device == "cdrom") {
+	if s == nil || (layerName(s) == "" && (s.File != nil || s.Block != nil || d.Device == "cdrom")) {
 		return // An empty drive.
 	}
 	w.named = append(w.named, layerName(s))

@@ -81,7 +81,7 @@ func (c *Client) catalogURL(reply tokenReply, service string) (string, error) {
 			entry.Type = volumeService
 		}
 		for _, e := range entry.Endpoints {
-			if entry.Type != service || e.Interface != iface || wantRegion != "" && e.Region != wantRegion {
+			if entry.Type != service || e.Interface != iface || (wantRegion != "" && e.Region != wantRegion) {
 				continue
 			}
 			if url != "" && e.Region != region {

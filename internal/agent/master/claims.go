@@ -82,7 +82,7 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 		switch conflict := recovery.CheckClaim(s, in, cfg, c, q.MigratedAway); {
 		case conflict != nil && !q.Override: // Check this first: after a mere error, the host may allow the start.
 			refusal, inUse = conflict.Error(), errors.As(conflict, new(recovery.InUseError))
-		case !s.IsLiveBoot(c.Host, c.Boot) || unheard && in.Now.Sub(m.ReadyAt) < firstReportsWithin:
+		case !s.IsLiveBoot(c.Host, c.Boot) || (unheard && in.Now.Sub(m.ReadyAt) < firstReportsWithin):
 			err = fmt.Errorf("the master is waiting for this or another host to register: %w", haven.ErrUnavailable)
 		case q.Override:
 		case needsFirmware(vm, c.Host) && vm.LacksFirmware() && settings.StartGuard == config.GuardEnforce:

@@ -25,7 +25,7 @@ func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	// If the VM never left a definition on the starting host, a managed-save image there is no leftover: a user may
 	// have copied the latest image to that host.
 	copied := vm.Saved() && !s.IsLeftoverDefinition(vm, c.Host)
-	last.MemoryOutdated = last.Host != c.Host && !copied || ordered && vm.Owner != c.Host
+	last.MemoryOutdated = (last.Host != c.Host && !copied) || (ordered && vm.Owner != c.Host)
 	if source.DiskSum == 0 {
 		return last
 	}
@@ -40,7 +40,7 @@ func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	if stored.DiskSum != 0 && stored.DiskSum != source.AbandonedSum && (edited || vm.Desired == ledger.DesiredStopped) {
 		last.Disks = stored.DiskSum // The ledger is about to get that definition.
 	}
-	last.Confirmed = r.OldAccepted || !ordered && (last.OwnDefinitionCounts || stored.DiskSum == last.Disks)
+	last.Confirmed = r.OldAccepted || (!ordered && (last.OwnDefinitionCounts || stored.DiskSum == last.Disks))
 	last.SameDisks = last.Disks == source.DiskSum && sameDisks(c.Writes, vm.Facts.Needs.Writes)
 	return last
 }

@@ -49,8 +49,8 @@ func (bc *BootCheck) registeredBootActive(h *ledger.Host, snaps []storagebeat.Sn
 		return true
 	}
 	writes := func(b peer.HeartbeatView) bool {
-		return b.Host == h.ID && (b.FormerBoot == h.Boot && b.FormerAge.Duration() < quiet ||
-			b.Boot == h.Boot && !b.Undated && b.LeaveReason == haven.LeaveNone && b.ChangedAge.Duration() < quiet)
+		return b.Host == h.ID && ((b.FormerBoot == h.Boot && b.FormerAge.Duration() < quiet) ||
+			(b.Boot == h.Boot && !b.Undated && b.LeaveReason == haven.LeaveNone && b.ChangedAge.Duration() < quiet))
 	}
 	return slices.ContainsFunc(bc.d.Evidence.Connected(connected), func(reader haven.HostID) bool {
 		rep := bc.d.Evidence.ReportOf(reader)

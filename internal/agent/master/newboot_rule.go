@@ -48,12 +48,12 @@ func evaluateBoot(h *ledger.Host, c bootClaim, old oldBoot, waiting, quiet time.
 	switch {
 	case hasVMs && same == haven.No && h.UUID != "" && c.machine.UUID != 0:
 		return bootResult{refused: "its system UUID is not the registered one, " + h.UUID}
-	case hasVMs && (same == haven.No || same == haven.Unknown && h.Level >= ledger.ImpostorLevel):
+	case hasVMs && (same == haven.No || (same == haven.Unknown && h.Level >= ledger.ImpostorLevel)):
 		return bootResult{refused: "it has a different data directory, and no system UUID shows that it is the same machine"}
 	case old.overlap >= concurrentAfter*quiet, hasVMs && h.HasImpostor(ledger.Impostor{Boot: c.boot, Concurrent: true}):
 		return bootResult{refused: "it was running at the same time as the registered machine", concurrent: true}
 	}
 	// Also wait briefly if a VM has migrated away and the ledger does not know yet. Recovery can record that migration
 	// only while the VM still belongs to the old boot (P1).
-	return bootResult{wait: old.active || old.departures && waiting < quiet}
+	return bootResult{wait: old.active || (old.departures && waiting < quiet)}
 }

@@ -31,7 +31,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	}
 	cfg := sv.d.Config.Current()
 	// A removed host still has its certificate, and a new host may have its name.
-	if h, ok := cfg.Host(r.Host); !ok || cfg.Managed() && h.Address.String() != r.Address && !sv.registered(r.Identity) {
+	if h, ok := cfg.Host(r.Host); !ok || (cfg.Managed() && h.Address.String() != r.Address && !sv.registered(r.Identity)) {
 		return peer.Ack{}, fmt.Errorf("report by %s: not a configured host: %w", r.Host, haven.ErrNotFound)
 	}
 	sv.d.Consensus.NoteGeneration(r.HighestTerm.Generation)

@@ -32,7 +32,7 @@ func (cm *Commands) checkFeasible(what string, whenPossible bool, check func(*le
 	})
 	waits := errors.Is(err, recovery.ErrMustWait)
 	switch {
-	case err == nil || waits && whenPossible:
+	case err == nil || (waits && whenPossible):
 		return nil
 	case cm.d.Master.AwaitsFirstReports(m, in):
 		return fmt.Errorf("a new master is still collecting the hosts' reports; try again in a moment: %w", haven.ErrUnavailable)

@@ -77,7 +77,7 @@ const (
 // request keeps the name that the first agent set.
 func attributeRequest(q *client.Act, c *api.Call) error {
 	switch {
-	case q.By == "" || c.From == "" && c.Role != pki.RoleAdmin:
+	case q.By == "" || (c.From == "" && c.Role != pki.RoleAdmin):
 		q.By = c.By
 	case c.From == "":
 		q.By += " as " + c.By

@@ -219,7 +219,7 @@ func (cm *Commands) checkPowerCommand(id haven.HostID, action haven.FenceAction,
 			if _, p := in.PendingAttempt(); p && in.Host == id {
 				pending = true
 			}
-			guests = guests || in.Host == id && s.AllowsTakeover(in.ID) && s.TakingOver(in) && in.Hold.Reason == ""
+			guests = guests || (in.Host == id && s.AllowsTakeover(in.ID) && s.TakingOver(in) && in.Hold.Reason == "")
 		}
 	})
 	switch {

@@ -77,7 +77,7 @@ func (cm *Commands) Token(ctx context.Context, hash api.TokenHash) (api.Token, e
 	t, known := cm.findLocalToken(hex.EncodeToString(hash[:]))
 	follows := cm.d.Consensus.Election.Leader().Host != ""
 	master, led := cm.d.Consensus.Master()
-	if cm.d.Consensus.IsMaster() || known && follows || !led || master == cm.d.Host {
+	if cm.d.Consensus.IsMaster() || (known && follows) || !led || master == cm.d.Host {
 		return cm.localTokenResult(t, known)
 	}
 	ctx, cancel := context.WithTimeout(ctx, peer.OperatorTimeout)

@@ -22,7 +22,7 @@ func (ap *API) readVMs(ctx context.Context, c *api.Call, timeout time.Duration, 
 		return read(ap.d.Views)
 	}
 	forwarded, err := ap.audit.askMaster(ctx, c, timeout)
-	if e, answered := errors.AsType[*client.Error](err); err == nil || answered && slices.Contains(mayBeRefused, e.Status) {
+	if e, answered := errors.AsType[*client.Error](err); err == nil || (answered && slices.Contains(mayBeRefused, e.Status)) {
 		return forwarded, err
 	}
 	known, err := ap.d.Consensus.LastKnown(ctx)
@@ -70,7 +70,7 @@ func (ap *API) serveDefinition(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	_, hasMaster := ap.d.Consensus.Master()
-	if known.Generation() == 0 || hasMaster && !ap.d.Consensus.Election.Votes() {
+	if known.Generation() == 0 || (hasMaster && !ap.d.Consensus.Election.Votes()) {
 		return nil, api.Refused("%s has no current copy of the ledger; run the command on a voter, which 'haven raft' lists", ap.d.Host)
 	}
 	definition, err := ap.d.Views.WithLedger(known).Definition(c.Path("vm"))

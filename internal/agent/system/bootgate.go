@@ -64,7 +64,7 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 func BootGateBlocks(dataDir string, id haven.VMID) bool {
 	all, err := vms.AutostartFile(filepath.Join(dataDir, vms.AutostartFileName)).Load()
 	was, taken := all[id]
-	return err != nil || taken && !was.Lost
+	return err != nil || (taken && !was.Lost)
 }
 
 // RestoreAutostart restores the autostart flags that Haven switched off. Use it only on a host that leaves

@@ -69,7 +69,7 @@ func releaseVMs(ctx context.Context, which handover.AutostartScope, all map[have
 			fmt.Fprintf(out, "%s did not get its autostart back. If it belongs here, run: virsh autostart %s\n", was.Name, plain.ShellQuote(was.Name))
 			continue
 		}
-		own := which == handover.AutostartAll && was.Here || which == handover.AutostartCurrentBoot && was.OwnedInBoot(boot)
+		own := (which == handover.AutostartAll && was.Here) || (which == handover.AutostartCurrentBoot && was.OwnedInBoot(boot))
 		if own && !was.Autostart {
 			continue
 		}

@@ -76,7 +76,7 @@ func (r Real) cachedSecrets() *config.Secrets {
 // them from its peers. If that fails, the file alone is used, provided that it is complete.
 func LoadConfig(ctx context.Context, path string, opts ...config.Option) (*config.Config, error) {
 	cfg, missing := config.Load(path, opts...)
-	if missing == nil && cfg.Managed() || missing != nil && !errors.Is(missing, config.ErrNoSettings) {
+	if (missing == nil && cfg.Managed()) || (missing != nil && !errors.Is(missing, config.ErrNoSettings)) {
 		return cfg, missing
 	}
 	local, err := config.LoadLocal(path, opts...)

@@ -118,6 +118,6 @@ func chooseWatchdog(finder watchdog.Finder, left watchdog.Record, log *slog.Logg
 // old threads and closed the device.
 func newExitCheck(pid int, started uint64) func(int, uint64) bool {
 	return func(earlier int, earlierStarted uint64) bool {
-		return earlier == pid && earlierStarted == started || watchdog.Gone(earlier, earlierStarted)
+		return (earlier == pid && earlierStarted == started) || watchdog.Gone(earlier, earlierStarted)
 	}
 }

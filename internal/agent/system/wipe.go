@@ -44,7 +44,7 @@ func shred(path string) error {
 	} else if err != nil {
 		return err
 	}
-	if st, ok := info.Sys().(*syscall.Stat_t); !info.Mode().IsRegular() || ok && st.Nlink > 1 {
+	if st, ok := info.Sys().(*syscall.Stat_t); !info.Mode().IsRegular() || (ok && st.Nlink > 1) {
 		return fmt.Errorf("%s was kept, because it is a link", path)
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)

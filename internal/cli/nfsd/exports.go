@@ -145,7 +145,7 @@ func readOnlyOverrides(table, own []export, addr netip.Addr) ([]export, error) {
 	entries := map[string][]export{}
 	for _, e := range table {
 		m := e.match(addr)
-		if m == noMatch || m == byAddress && hasPath(own, e.path) && !e.hasOption("rw") {
+		if m == noMatch || (m == byAddress && hasPath(own, e.path) && !e.hasOption("rw")) {
 			continue
 		}
 		if entries[e.path] == nil {

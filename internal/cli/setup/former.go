@@ -25,7 +25,7 @@ func (l layout) hasRemovedMarker() bool { return exists(l.data(removedFile)) }
 // deleted, and moves the files that it has left aside.
 func (h *Host) retireOldInstallation(ctx context.Context, more ...string) error {
 	l := h.layout()
-	if err := h.stopServices(ctx); err != nil || !l.hasRemovedMarker() && l.refuseLeftovers(more...) == nil {
+	if err := h.stopServices(ctx); err != nil || (!l.hasRemovedMarker() && l.refuseLeftovers(more...) == nil) {
 		return err
 	}
 	dirs, err := h.moveAside(more...)

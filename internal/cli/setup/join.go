@@ -248,7 +248,7 @@ func (j *joining) withdraw(ctx context.Context) error {
 	}
 	// The token may never have been redeemed, or the answer may have been lost.
 	p, refused := j.cluster.Preview(ctx, j.applicant)
-	if refused == nil && !p.Joined || refused != nil && !exists(j.config) && IsTokenRefusal(refused) {
+	if (refused == nil && !p.Joined) || (refused != nil && !exists(j.config) && IsTokenRefusal(refused)) {
 		return nil
 	}
 	return err

@@ -79,7 +79,7 @@ func (r Result) HostsNeeded() int {
 func readinessIsSettling(st client.Status, hostsNeeded int) bool {
 	return st.Readiness != nil && slices.ContainsFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool {
 		awaitsVote := p.Cause == client.CauseQuorum && st.Hosts >= hostsNeeded && st.HostsUp == st.Hosts
-		return awaitsVote || p.Level == client.LevelPending && p.Cause != client.CauseStarting
+		return awaitsVote || (p.Level == client.LevelPending && p.Cause != client.CauseStarting)
 	})
 }
 

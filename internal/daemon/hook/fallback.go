@@ -25,7 +25,7 @@ func (h Hook) Load() (GuardState, error) {
 	}
 	copied, copyErr := h.copyDir().Load()
 	newer := saved.Serial != 0 && copied.Serial > saved.Serial // An older agent writes no serial and no copy.
-	if copyErr == nil && (err != nil || newer) || errors.Is(err, fs.ErrNotExist) {
+	if (copyErr == nil && (err != nil || newer)) || errors.Is(err, fs.ErrNotExist) {
 		return copied, copyErr
 	}
 	return saved, err

@@ -80,7 +80,7 @@ func newTape(emit func(*block)) (*Tape, error) {
 
 // Before is called right before a step. A nil Tape does nothing.
 func (t *Tape) Before(m *detector.Machine) {
-	if t == nil || t.cur != nil && t.cur.config == m.Config() {
+	if t == nil || (t.cur != nil && t.cur.config == m.Config()) {
 		return
 	}
 	if t.cur != nil { // A block has one configuration.
@@ -146,7 +146,7 @@ func (t *Tape) line(b *block, at time.Duration, in *detector.Input, out *detecto
 		body = append(append(body, `,"out":`...), mustJSON(changed)...)
 	}
 	b.body = fmt.Appendf(body, `,"sum":"%016x"}`+"\n", outputChecksum(out))
-	return len(changed) > 0 && !first || slices.ContainsFunc(out.Hosts, func(j detector.Judgement) bool { return j.Changed })
+	return (len(changed) > 0 && !first) || slices.ContainsFunc(out.Hosts, func(j detector.Judgement) bool { return j.Changed })
 }
 
 // compare finds the hosts whose mark changed since the step before.

@@ -17,9 +17,9 @@ type Absence struct {
 
 // AbsenceIn returns the absence that the summaries of a status describe.
 func AbsenceIn(st client.Status) Absence {
-	a := Absence{LimitsCapacity: st.PlannedWork != "" || st.Readiness != nil && len(st.Readiness.Hosts) <= 2}
+	a := Absence{LimitsCapacity: st.PlannedWork != "" || (st.Readiness != nil && len(st.Readiness.Hosts) <= 2)}
 	for _, s := range st.Summaries {
-		if s.Of == OfPlanned || s.Of == "host" && st.HostsUp < st.Hosts {
+		if s.Of == OfPlanned || (s.Of == "host" && st.HostsUp < st.Hosts) {
 			a.Hosts = append(a.Hosts, s.Host)
 		}
 	}
@@ -31,8 +31,8 @@ func (a Absence) Explains(p client.ReadinessProblem) bool {
 	is := func(causes ...client.Cause) bool { return len(a.Hosts) > 0 && slices.Contains(causes, p.Cause) }
 	onlyThose := !slices.ContainsFunc(p.Hosts, func(id haven.HostID) bool { return !slices.Contains(a.Hosts, id) })
 	return is(client.CauseQuorum, client.CauseSafetyLimit) ||
-		onlyThose && is(client.CauseMaintenance, client.CauseHostSilent) ||
-		a.LimitsCapacity && is(client.CauseNoCapacity, client.CauseNoSuitableHost, client.CauseVMsUnchecked, client.CauseFenceUntested)
+		(onlyThose && is(client.CauseMaintenance, client.CauseHostSilent)) ||
+		(a.LimitsCapacity && is(client.CauseNoCapacity, client.CauseNoSuitableHost, client.CauseVMsUnchecked, client.CauseFenceUntested))
 }
 
 // Unexplained returns the first obstacle to a failover that the absence does not explain.

@@ -82,7 +82,7 @@ func (f Facts) Chart(in client.Incident) *client.Chart {
 		c.observe(f.Now, h.Evidence)
 	}
 	c.conclude(in)
-	if p := in.Proof; p != nil && p.Kind == haven.ProofWatchdog || p == nil && open && h.Watchdog != nil && h.Watchdog.State == "waiting" {
+	if p := in.Proof; (p != nil && p.Kind == haven.ProofWatchdog) || (p == nil && open && h.Watchdog != nil && h.Watchdog.State == "waiting") {
 		l := c.path("watchdog", "", "Watchdog", c.to)
 		l.set(failedAt(in), busy, "Counting down")
 		if p != nil {
@@ -142,7 +142,7 @@ type reading struct {
 }
 
 func (r reading) add(e haven.Evidence, now time.Time) reading {
-	if at := now.Add(-e.Age); e.Value > r.value || e.Value == r.value && at.After(r.at) {
+	if at := now.Add(-e.Age); e.Value > r.value || (e.Value == r.value && at.After(r.at)) {
 		return reading{e.Value, at}
 	}
 	return r
@@ -195,7 +195,7 @@ func (c *chart) observe(now time.Time, all []haven.Evidence) {
 		return
 	}
 	begin := c.from.Add(leadIn)
-	if l := c.path("power", "", "Power", time.Time{}); l.seen.IsZero() || power.at.After(l.seen) && power.at.After(begin) {
+	if l := c.path("power", "", "Power", time.Time{}); l.seen.IsZero() || (power.at.After(l.seen) && power.at.After(begin)) {
 		power.addToLane(l, "On", "Off")
 		if power.at.Before(begin) {
 			l.set(begin, unknown, "No new reading")

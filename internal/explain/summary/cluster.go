@@ -65,14 +65,14 @@ func (f Facts) ofHosts(incidents []client.Incident, hosts []haven.HostID) (all [
 	for _, in := range incidents {
 		h := f.host(in.Host)
 		closed := in.Step == haven.StepClosed
-		if closed && (listed[in.Host] || !stillDown(in, h) && (f.Now.Sub(in.ClosedAt) > RecentWindow || slices.Contains(hosts, in.Host))) {
+		if closed && (listed[in.Host] || (!stillDown(in, h) && (f.Now.Sub(in.ClosedAt) > RecentWindow || slices.Contains(hosts, in.Host)))) {
 			continue
 		}
 		if f.explainedByMaintenance(h) && (closed || len(in.VMs) == 0 || f.Work.Shutdown != nil) {
 			continue
 		}
 		listed[in.Host] = true
-		if !outage || in.Proof != nil || !closed && currentVerdict(in, h) != haven.VerdictStorageLost {
+		if !outage || in.Proof != nil || (!closed && currentVerdict(in, h) != haven.VerdictStorageLost) {
 			all = append(all, f.OfIncident(in))
 		}
 	}

@@ -133,7 +133,7 @@ func countVMs(vms []ProtectedVM) (clause string, worst ProtectedVM) {
 	worst.Condition = Running
 	for _, vm := range vms {
 		counts[vm.Condition]++
-		if vm.Condition < worst.Condition || vm.Condition == worst.Condition && worst.Hold == "" && vm.Hold != "" {
+		if vm.Condition < worst.Condition || (vm.Condition == worst.Condition && worst.Hold == "" && vm.Hold != "") {
 			worst = vm
 		}
 	}
@@ -169,7 +169,7 @@ func (f Facts) explainsVM(s client.Summary, vm ProtectedVM) bool {
 
 // isSiteWide reports whether a summary is about a shutdown or an open outage of the whole cluster.
 func (f Facts) isSiteWide(s client.Summary) bool {
-	return s.Of == OfPlanned && s.Host == "" || s.Incident != "" && slices.Contains(f.Outages, s.Incident)
+	return (s.Of == OfPlanned && s.Host == "") || (s.Incident != "" && slices.Contains(f.Outages, s.Incident))
 }
 
 // explainsOutage reports whether a summary is about the reason why some VM does not run.

@@ -213,7 +213,7 @@ func proofContradicted(h client.Host) bool {
 // MayStillRun reports whether a host has a proof that must not be shown as "off": one that is
 // contradicted, or one that only says that the host cannot reach its storage.
 func MayStillRun(h client.Host) bool {
-	return proofContradicted(h) || h.Proof != nil && h.Proof.Kind == haven.ProofDevice && h.Power.State != string(haven.PowerOff)
+	return proofContradicted(h) || (h.Proof != nil && h.Proof.Kind == haven.ProofDevice && h.Power.State != string(haven.PowerOff))
 }
 
 // stillDown reports whether an incident's host is confirmed off and has not rejoined.

@@ -71,14 +71,14 @@ func (f Facts) withOutageMerged(all []client.Summary, incidents []client.Inciden
 		for _, s := range slices.Delete(all, i, i+1) {
 			h := f.host(s.Host)
 			missing := slices.Contains(in.Missing, s.Host) && !h.Connected && !proofContradicted(h) && h.Impostor == "" && s.Severity != client.SeverityOK
-			if !missing || commandChangesState(s) && commandChangesState(outage) && s.Command != outage.Command {
+			if !missing || (commandChangesState(s) && commandChangesState(outage) && s.Command != outage.Command) {
 				others = append(others, s)
 				continue
 			}
 			if len(away) == 0 {
 				outage.Happened += " " + s.Happened
 			}
-			if critical := outage.Severity == client.SeverityCritical; !commandChangesState(outage) && (commandChangesState(s) || !critical && len(away) == 0) {
+			if critical := outage.Severity == client.SeverityCritical; !commandChangesState(outage) && (commandChangesState(s) || (!critical && len(away) == 0)) {
 				outage = adviceOf(s).applyTo(outage)
 				outage.Host = s.Host
 				if critical {
@@ -97,5 +97,5 @@ func (f Facts) withOutageMerged(all []client.Summary, incidents []client.Inciden
 
 // commandChangesState reports whether a summary's command changes something.
 func commandChangesState(s client.Summary) bool {
-	return s.Command == startAgent || s.Step != "" && s.Step != holds.StepInspect
+	return s.Command == startAgent || (s.Step != "" && s.Step != holds.StepInspect)
 }

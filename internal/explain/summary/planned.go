@@ -56,7 +56,7 @@ func (f Facts) explainedByMaintenance(h client.Host) bool {
 		return false
 	}
 	unseen := func(vm ProtectedVM) bool { return vm.Condition == Unknown || vm.Condition == PresumedDown }
-	if h.Verdict == haven.VerdictStorageLost || !h.Connected && f.Work.Shutdown == nil && slices.ContainsFunc(f.protected()[h.Host], unseen) {
+	if h.Verdict == haven.VerdictStorageLost || (!h.Connected && f.Work.Shutdown == nil && slices.ContainsFunc(f.protected()[h.Host], unseen)) {
 		return false
 	}
 	return h.VMs == 0 || slices.Contains([]haven.Verdict{haven.VerdictHealthy, haven.VerdictStopped, haven.VerdictShutdown}, h.Verdict)

@@ -46,7 +46,7 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 			}
 		}
 	}
-	if t, ok := f.ofTrouble(v); ok && (a.severity == client.SeverityOK || v.StorageProblem+v.NetworkProblem != "" && v.Hold.Reason == "" && v.Incident == "") {
+	if t, ok := f.ofTrouble(v); ok && (a.severity == client.SeverityOK || (v.StorageProblem+v.NetworkProblem != "" && v.Hold.Reason == "" && v.Incident == "")) {
 		s, a = t, adviceOf(t)
 	} else if v.Crashes != nil {
 		s.Happened += fmt.Sprintf(" %s %s.", v.Name, f.CrashClause(*v.Crashes))

@@ -76,5 +76,5 @@ func (d *disk) evaluate(now time.Time, requests *haven.DiskRequests) (watch bool
 // succeeded reports whether the disk worked between two readings. libvirt does not say whether a read
 // or a write had failed, so a read is enough only for a disk that the guest has never written to.
 func succeeded(before, after haven.DiskRequests) bool {
-	return after.Writes != before.Writes || after.Writes == 0 && after.Reads != before.Reads
+	return after.Writes != before.Writes || (after.Writes == 0 && after.Reads != before.Reads)
 }

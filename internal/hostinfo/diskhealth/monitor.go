@@ -129,7 +129,7 @@ func (m *Monitor) checkDisk(ctx context.Context, d *disk) (watch bool) {
 		return true
 	}
 	named, found := attached.ByAlias[d.Alias]
-	if attached.Run != d.Run || !found && d.Alias != "" {
+	if attached.Run != d.Run || (!found && d.Alias != "") {
 		return false
 	}
 	if d.Fault.Disk.Target != named.Target { // This is the first check of the disk.

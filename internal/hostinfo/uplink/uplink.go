@@ -25,7 +25,7 @@ type Result struct {
 
 // MayWork reports whether the link is up, or is unknown and has devices on which a probe can find out.
 func (r Result) MayWork() bool {
-	return r.Carrier == guestnet.CarrierUp || r.Carrier == guestnet.CarrierUnknown && len(r.Devices) > 0
+	return r.Carrier == guestnet.CarrierUp || (r.Carrier == guestnet.CarrierUnknown && len(r.Devices) > 0)
 }
 
 // Reader reads the devices at one moment: it remembers its results.

@@ -84,7 +84,7 @@ func readRoot(ctx context.Context, transport *http.Transport, u *url.URL) (strin
 	defer func() { _ = res.Body.Close() }()
 	var root struct{ RedfishVersion, Systems any }
 	decoded := json.NewDecoder(io.LimitReader(res.Body, maxAnswer)).Decode(&root) == nil
-	if !decoded || res.StatusCode != http.StatusOK || root.RedfishVersion == nil && root.Systems == nil {
+	if !decoded || res.StatusCode != http.StatusOK || (root.RedfishVersion == nil && root.Systems == nil) {
 		return "", nil
 	}
 	return Pin(res.TLS.PeerCertificates[0]), nil

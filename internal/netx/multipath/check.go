@@ -157,7 +157,7 @@ func (s *Stack) finish(p *peer, c *check) {
 	})
 	for _, addr := range c.Addresses {
 		state, silent := p.paths[addr], slices.Contains(c.silent, addr)
-		if lossy := slices.Contains(c.late, addr) && state.countLate(now) >= lossyAfter; silent || lossy && clean {
+		if lossy := slices.Contains(c.late, addr) && state.countLate(now) >= lossyAfter; silent || (lossy && clean) {
 			state.failedAt = now
 			p.closeConnsTo(addr)
 		}

@@ -193,7 +193,7 @@ func (s *Sender) authenticate(c *smtp.Client, password string) error {
 	offered := strings.Fields(strings.ToUpper(words))
 	var auth smtp.Auth = plainAuth{s.cfg.Username, password}
 	onlyLogin := !slices.Contains(offered, "PLAIN") && slices.Contains(offered, "LOGIN")
-	if s.cfg.Auth == AuthLogin || s.cfg.Auth == AuthAuto && onlyLogin {
+	if s.cfg.Auth == AuthLogin || (s.cfg.Auth == AuthAuto && onlyLogin) {
 		auth = &loginAuth{user: s.cfg.Username, password: password}
 	}
 	if err := c.Auth(auth); err != nil {

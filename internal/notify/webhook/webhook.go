@@ -207,7 +207,7 @@ func Sign(secret, stamp string, body []byte) string {
 // CheckURL returns an error if text is not a usable webhook URL. The error does not quote the URL.
 func CheckURL(text string) error {
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.User != nil || u.Fragment != "" {
+	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || u.User != nil || u.Fragment != "" {
 		return errors.New("it is not a URL that begins with https:// or http:// and has no user name in it")
 	}
 	return nil

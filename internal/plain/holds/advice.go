@@ -27,7 +27,7 @@ func (a Advice) For(host haven.HostID, vm string) Advice {
 	if vm == "" && a.Command == showVM {
 		a.Command = "haven vms"
 	}
-	if a.Text == "" || host == "" && strings.Contains(a.Command, "{host}") || vm == "" && strings.Contains(a.Command, "{vm}") {
+	if a.Text == "" || (host == "" && strings.Contains(a.Command, "{host}")) || (vm == "" && strings.Contains(a.Command, "{vm}")) {
 		return Advice{details, "haven status"}
 	}
 	if strings.HasPrefix(strings.TrimPrefix(vm, "'"), "-") && a.Command != destroyCopy { // It would be taken for a flag.

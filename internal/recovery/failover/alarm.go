@@ -38,7 +38,7 @@ func (a *Alarm) Step(now time.Time, r client.Readiness) (recovery.Notice, bool) 
 			since = now
 		}
 		seen[p.Cause] = since
-		news = news || now.Sub(since) >= AlarmDelay && !slices.Contains(a.notified, p.Cause)
+		news = news || (now.Sub(since) >= AlarmDelay && !slices.Contains(a.notified, p.Cause))
 	}
 	a.seen = seen
 	if r.State != client.ReadinessReady {

@@ -83,7 +83,7 @@ func locksAfter(route recovery.Route, waits []client.LockWait) []client.LockWait
 func lockedAfterCut(h *Host, p *recovery.Prediction) (all []finding) {
 	for _, w := range h.Locks {
 		onlyCut := func(vm haven.VMID) bool { return p.RouteOf(vm).LeavesLocks }
-		needsRelease := w.DependsOnMaster || w.End == client.LockEndRelease && w.UnreleasedEnd == client.LockEndNever
+		needsRelease := w.DependsOnMaster || (w.End == client.LockEndRelease && w.UnreleasedEnd == client.LockEndNever)
 		if needsRelease && slices.ContainsFunc(w.VMs, onlyCut) {
 			all = append(all, holdFinding(h.ID, haven.Hold{Reason: haven.HoldLocked, Detail: "its VMs on " + w.Place}))
 		}

@@ -66,7 +66,7 @@ func describe(o recovery.Obstacle) finding {
 func holdFinding(host haven.HostID, hold haven.Hold) finding {
 	row := holds.Of(hold.Reason).Predicted
 	cause := cmp.Or(client.Cause(row.Cause), client.CauseSafetyLimit)
-	if row.Problem == "" || host == "" && cause == client.CauseSafetyLimit {
+	if row.Problem == "" || (host == "" && cause == client.CauseSafetyLimit) {
 		return blocking(cause, host, "recovery is paused: "+plain.HoldTitle(hold.Reason)+" ("+hold.Detail+")",
 			strings.TrimSuffix(plain.HoldAdvice(hold.Reason, "", "").String(), "."))
 	}
@@ -130,7 +130,7 @@ func predictedFindings(h *Host) (hang, mains, warnings []finding) {
 		warnings = append(warnings, routerFinding(h.ID, h.Routers).withLevel(client.LevelWarning))
 	}
 	for _, o := range h.Hang.HarmlessObstacles {
-		if o.Pending || o.Fault == recovery.FaultRouter || o.Hold.Reason == haven.HoldNoDevice && h.Hang.First.Proof == haven.ProofStorageCut {
+		if o.Pending || o.Fault == recovery.FaultRouter || (o.Hold.Reason == haven.HoldNoDevice && h.Hang.First.Proof == haven.ProofStorageCut) {
 			continue
 		}
 		x := describe(o)

@@ -111,5 +111,5 @@ func (w whatIf) vmOutcome(vm *client.VM, plan client.FailurePlan) client.WhatIfV
 
 // MeantToRestart reports whether Haven or a cloud manager is to restart a VM when its host fails.
 func MeantToRestart(vm *client.VM) bool {
-	return vm.Protected && vm.Priority != haven.PriorityOff || vm.RecoveredBy != ""
+	return (vm.Protected && vm.Priority != haven.PriorityOff) || vm.RecoveredBy != ""
 }

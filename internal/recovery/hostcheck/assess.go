@@ -141,7 +141,7 @@ func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host h
 		data := need.HoldsData() || need.Kind == NeedReadable
 		switch {
 		case c.Met == haven.Yes:
-		case c.Met == haven.Unknown && (need.Optional() || need.Kind == NeedReadable && !late):
+		case c.Met == haven.Unknown && (need.Optional() || (need.Kind == NeedReadable && !late)):
 		case c.Met == haven.Unknown && data && storage.Met == haven.No: // The cause is noted already.
 		case need.Optional():
 			a.note(vm, host, c, true)

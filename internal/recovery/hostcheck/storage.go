@@ -84,7 +84,7 @@ func listDisks(s *ledger.State, targets targets, shared []string, urgent []haven
 		recovery.EachDisk(vm, func(disk string, write bool) {
 			declared := slices.ContainsFunc(shared, func(dir string) bool { return strings.HasPrefix(disk+"/", strings.TrimSuffix(dir, "/")+"/") })
 			for _, host := range hosts {
-				if !declared || host == vm.Owner && vm.Phase == ledger.PhaseOwned {
+				if !declared || (host == vm.Owner && vm.Phase == ledger.PhaseOwned) {
 					disks[host] = append(disks[host], storagewatch.Disk{Path: disk, Write: write})
 				}
 			}
@@ -136,7 +136,7 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 			next.unknownSince, next.doubted = cmp.Or(last.unknownSince, q.At), last.doubted
 		}
 	}
-	if !maps.Equal(last.present, next.present) || last.present == nil && len(results) > 0 {
+	if !maps.Equal(last.present, next.present) || (last.present == nil && len(results) > 0) {
 		a.recheckDisks()
 		sv.nextDue = time.Time{}
 	}

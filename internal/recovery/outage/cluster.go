@@ -24,7 +24,7 @@ func Recognise(s *ledger.State, seen *lastalive.Tracker, self haven.HostID, star
 	if age := now.Sub(started); age < RecogniseDelay || age > recogniseFor {
 		return ledger.ClusterOutage{}, false
 	}
-	if d := s.Shutdown; d.Active() || d != nil && d.Since.After(started.Add(-RecogniseDelay)) {
+	if d := s.Shutdown; d.Active() || (d != nil && d.Since.After(started.Add(-RecogniseDelay))) {
 		return ledger.ClusterOutage{}, false // It was planned.
 	}
 	o := ledger.ClusterOutage{ID: haven.IncidentID(started.UTC().Format("0102-150405") + "-all-hosts"), BackAt: started, By: self, Due: ledger.DueBoth}
@@ -47,14 +47,14 @@ func Recognise(s *ledger.State, seen *lastalive.Tracker, self haven.HostID, star
 			o.From = later(o.From, boot.LastSeen)
 		}
 		o.Boots = append(o.Boots, b)
-		news = news || rebooted && Covering(s, b, h.RebootedAt) == nil
+		news = news || (rebooted && Covering(s, b, h.RebootedAt) == nil)
 	}
 	return o, news && s.ClusterOutage(o.ID) == nil
 }
 
 // includes reports whether the failure of boot b, noticed at the given time, is part of the cluster outage o.
 func includes(o *ledger.ClusterOutage, b ledger.HostBoot, at time.Time) bool {
-	if at.Before(o.BackAt.Add(-RecogniseDelay)) || !o.ClosedAt.IsZero() && at.After(o.ClosedAt) {
+	if at.Before(o.BackAt.Add(-RecogniseDelay)) || (!o.ClosedAt.IsZero() && at.After(o.ClosedAt)) {
 		return false
 	}
 	i, found := slices.BinarySearchFunc(o.Boots, b, func(x, y ledger.HostBoot) int { return cmp.Compare(x.Host, y.Host) })

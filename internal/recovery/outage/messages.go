@@ -50,7 +50,7 @@ func Messages(s *ledger.State, now time.Time) (all []Message) {
 	for _, a := range affected(s, func(o ledger.Outage) bool { return o.Due != ledger.DueNothing }) {
 		key := string(a.Host) + "/" + string(a.Boot)
 		switch {
-		case a.Incident != "" || Cause(s, a.Outage) != nil || s.Shutdown.Active() && a.Due == ledger.DueBoth:
+		case a.Incident != "" || Cause(s, a.Outage) != nil || (s.Shutdown.Active() && a.Due == ledger.DueBoth):
 			all = append(all, Message{MarkSent: outagesSent([]Affected{a}, ledger.DueNothing)})
 			continue
 		case !a.CausedByHost():
@@ -131,7 +131,7 @@ const coverBegins = 10 * time.Minute
 // of an outage of the whole cluster or its storage.
 func isCovered(s *ledger.State, in *ledger.Incident, now time.Time) bool {
 	end := cmp.Or(in.ClosedAt, now)
-	if d := s.Shutdown; d != nil && in.OpenedAt.After(d.At) && (d.Active() || in.OpenedAt.Before(d.Since) && end.Sub(d.Since) < coverLasts) {
+	if d := s.Shutdown; d != nil && in.OpenedAt.After(d.At) && (d.Active() || (in.OpenedAt.Before(d.Since) && end.Sub(d.Since) < coverLasts)) {
 		return true
 	}
 	if c := Covering(s, ledger.HostBoot{Host: in.Host, Boot: in.Boot}, in.OpenedAt); c != nil && in.OpenedAt.Sub(c.BackAt) < coverBegins {
@@ -141,7 +141,7 @@ func isCovered(s *ledger.State, in *ledger.Incident, now time.Time) bool {
 		return false
 	}
 	n := len(in.Timeline)
-	return in.Hold.Reason == haven.HoldStorageOutage || in.Due == ledger.DueIfWorse && n > 0 && end.Sub(in.Timeline[n-1].At) < coverLasts
+	return in.Hold.Reason == haven.HoldStorageOutage || (in.Due == ledger.DueIfWorse && n > 0 && end.Sub(in.Timeline[n-1].At) < coverLasts)
 }
 
 func incidentEvent(kind string, in *ledger.Incident) notify.Event {

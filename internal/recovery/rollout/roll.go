@@ -100,7 +100,7 @@ func (r roll) incident(since time.Time) string {
 	atWork := slices.Contains([]ledger.RollStep{ledger.RollRun, ledger.RollReboot, ledger.RollReady}, r.Step)
 	var first *ledger.Incident
 	for _, in := range r.s.Incidents {
-		expected := in.Host == r.Host && atWork || slices.Contains(r.Incomplete, in.Host) && r.OwnsMaintenanceOf(r.s.Hosts[in.Host])
+		expected := (in.Host == r.Host && atWork) || (slices.Contains(r.Incomplete, in.Host) && r.OwnsMaintenanceOf(r.s.Hosts[in.Host]))
 		if !expected && (in.Open() || in.OpenedAt.After(since)) && (first == nil || in.ID < first.ID) {
 			first = in
 		}
@@ -145,8 +145,8 @@ func obstacle(m recovery.DrainMove) string {
 // onceEmpty returns the result of then if the current host has no VMs left, and otherwise a decision to wait.
 func (r roll) onceEmpty(then func() Decision) Decision {
 	if d, waits := r.awaitVMs("waiting for %s to leave", func(vm *ledger.VM) bool {
-		return vm.Owner == r.Host && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning ||
-			vm.OpenMigration() != nil && vm.OpenMigration().To == r.Host
+		return (vm.Owner == r.Host && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning) ||
+			(vm.OpenMigration() != nil && vm.OpenMigration().To == r.Host)
 	}); waits {
 		return d
 	}
@@ -199,7 +199,7 @@ func (r roll) lastMove() time.Time {
 	last := r.Since
 	for _, vm := range r.s.VMs {
 		switch m := vm.Migration; {
-		case m == nil || m.From != r.Host && m.To != r.Host || m.Result == ledger.MoveWaits:
+		case m == nil || (m.From != r.Host && m.To != r.Host) || m.Result == ledger.MoveWaits:
 		case m.Result == "":
 			return r.f.Now
 		case m.EndedAt.After(last):
@@ -264,7 +264,7 @@ func (r roll) ready() Decision {
 func (r roll) awaitVMsReturn() Decision {
 	if d, waits := r.awaitVMs("waiting for %s to return", func(vm *ledger.VM) bool {
 		starts := vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && slices.Contains(r.Stop, vm.ID)
-		return recovery.AwayFrom(vm, r.Host) || starts && vm.Owner == r.Host && r.s.PolicyOf(vm).Priority != haven.PriorityOff
+		return recovery.AwayFrom(vm, r.Host) || (starts && vm.Owner == r.Host && r.s.PolicyOf(vm).Priority != haven.PriorityOff)
 	}); waits {
 		return d
 	}
@@ -336,7 +336,7 @@ func (r roll) following() ledger.RollStep {
 	steps := slices.DeleteFunc([]ledger.RollStep{
 		ledger.RollPrepare, ledger.RollDrain, ledger.RollRun, ledger.RollReboot, ledger.RollReady, ledger.RollCheck, ledger.RollReturn,
 	}, func(s ledger.RollStep) bool {
-		return s == ledger.RollRun && len(r.Run) == 0 || s == ledger.RollReboot && !r.Reboot || s == ledger.RollCheck && len(r.Check) == 0
+		return (s == ledger.RollRun && len(r.Run) == 0) || (s == ledger.RollReboot && !r.Reboot) || (s == ledger.RollCheck && len(r.Check) == 0)
 	})
 	return steps[slices.Index(steps, r.Step)+1]
 }

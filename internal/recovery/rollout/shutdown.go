@@ -91,7 +91,7 @@ func start(s *ledger.State, f *Facts) Decision {
 	d, waited := s.Shutdown, f.waited(s.Shutdown.Since)
 	var missing []haven.HostID
 	for id, boot := range d.Boots {
-		if h := s.Hosts[id]; h != nil && (f.notWorking(h) != "" || h.Boot == boot && waited < MinStartWait) {
+		if h := s.Hosts[id]; h != nil && (f.notWorking(h) != "" || (h.Boot == boot && waited < MinStartWait)) {
 			missing = append(missing, id)
 		}
 	}

@@ -36,7 +36,7 @@ func booting(s *ledger.State, f *Facts) (hosts []haven.HostID) {
 	booted := []haven.Verdict{haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictStopped, haven.VerdictUnreachable}
 	for id, h := range s.Hosts {
 		v := f.Hosts[id]
-		if h.Role == haven.RoleWitness || v.Connected && v.Leave != haven.LeaveShutdown || slices.Contains(booted, v.Verdict) {
+		if h.Role == haven.RoleWitness || (v.Connected && v.Leave != haven.LeaveShutdown) || slices.Contains(booted, v.Verdict) {
 			continue
 		}
 		if v.Connected || hasPower(v.Evidence) {

@@ -40,7 +40,7 @@ func (m *Machine) leftToManager(g guest, p vmrestart.Progress) bool {
 		return false
 	}
 	host := m.track(Key{Host: g.host.ID})
-	if p.Phase == vmrestart.PhaseDone || p.Automatic && p.Phase == vmrestart.PhaseWorking {
+	if p.Phase == vmrestart.PhaseDone || (p.Automatic && p.Phase == vmrestart.PhaseWorking) {
 		host.activeAt = m.in.Now
 	}
 	return p.Automatic && m.deferredFor(g.tr, stuckAfter) && (m.deferredFor(g.tr, automaticWait) || !m.reached(host.activeAt.Add(automaticWait)))

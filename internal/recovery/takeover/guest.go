@@ -57,7 +57,7 @@ func (m *Machine) recoverGuests(s *ledger.State) {
 	for _, g := range m.pendingGuests(s) {
 		hold := Objection(s, g.takeover.Incident, m.in.Hosts[g.host.ID])
 		switch {
-		case !g.tr.idle() || g.Call.InEffect() && m.usesSameManager(g.host):
+		case !g.tr.idle() || (g.Call.InEffect() && m.usesSameManager(g.host)):
 			run(g)
 		case !m.usesSameManager(g.host):
 			m.abandon(g, "the cloud manager was taken out of the configuration")
@@ -189,7 +189,7 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 	accepted := g.Call.State == ledger.CallAccepted
 	failed, repeats := p.Phase == vmrestart.PhaseFailed, string(p.Next) == g.Call.Step
 	// A read may lag behind the call, and still show the attempt before it.
-	current := clip(p.Attempt) != g.Call.PreviousAttempt || g.Call.Job != "" && (failed || p.Job == g.Call.Job)
+	current := clip(p.Attempt) != g.Call.PreviousAttempt || (g.Call.Job != "" && (failed || p.Job == g.Call.Job))
 	switch {
 	case m.leftToManager(g, p):
 		m.schedulePoll(g)

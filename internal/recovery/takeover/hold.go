@@ -26,7 +26,7 @@ func Objection(s *ledger.State, id haven.IncidentID, view recovery.HostView) hav
 		return view.Hold
 	case view.MayHaveOutlivedProof:
 		return haven.Hold{Reason: holdBriefly}
-	case len(view.RejectedReportVMs) > 0 || view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot):
+	case len(view.RejectedReportVMs) > 0 || (view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot)):
 		return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
 			"host %s is still active and may be running its guests; start havend there, or power it off", h.ID)}
 	}

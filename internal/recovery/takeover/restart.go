@@ -61,7 +61,7 @@ func (m *Machine) restartGuests(s *ledger.State, h *ledger.Host) {
 }
 
 func crashed(info haven.VMInfo) bool {
-	return info.State == haven.VMCrashed || info.State == haven.VMShutOff && info.Reason == "crashed"
+	return info.State == haven.VMCrashed || (info.State == haven.VMShutOff && info.Reason == "crashed")
 }
 
 // restartCrashed restarts a guest whose process has died. If this master did not see that happen,
@@ -85,7 +85,7 @@ func (m *Machine) restartCrashed(h *ledger.Host, vm haven.VMID, sawRunning bool)
 	g := Plan(m.cfg(), running, "")
 	n := recovery.Notice{Kind: "vm-treated", Alarm: true, Host: h.ID, VM: vm, DedupKey: m.in.Now.UTC().Format(time.RFC3339)}
 	switch {
-	case g.Result == ledger.GuestExcluded || listed.Stopped && !sawRunning:
+	case g.Result == ledger.GuestExcluded || (listed.Stopped && !sawRunning):
 		tr.ignored = true
 		return
 	case count >= maxRestarts:

@@ -114,7 +114,7 @@ func (d *Device) inspect(mode DeviceMode) error {
 // deviceOrFile reports whether path is a block device or a regular file.
 func deviceOrFile(path string) bool {
 	st, err := os.Stat(path)
-	return err == nil && (st.Mode().IsRegular() || st.Mode()&os.ModeDevice != 0 && st.Mode()&os.ModeCharDevice == 0)
+	return err == nil && (st.Mode().IsRegular() || (st.Mode()&os.ModeDevice != 0 && st.Mode()&os.ModeCharDevice == 0))
 }
 
 // readOnly reports whether path is a read-only device.

@@ -39,7 +39,7 @@ func Same(a, b string, oneHost bool) bool {
 		return ok && name == otherName && (servers == "" || others == "" || slices.ContainsFunc(strings.Split(servers, ","), common))
 	}
 	if oneHost {
-		return a == b && strings.HasPrefix(a, localFormat) || fileid.SameOnHost(a, b)
+		return (a == b && strings.HasPrefix(a, localFormat)) || fileid.SameOnHost(a, b)
 	}
 	return fileid.Same(a, b)
 }

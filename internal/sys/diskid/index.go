@@ -93,7 +93,7 @@ func (x *Index[S]) Has(source S, w *Writer) bool { return slices.Contains(x.sour
 // Conflicts returns the other VMs that write to w's disk, unless both declare it shareable.
 func (x *Index[S]) Conflicts(w *Writer) []*Writer {
 	return x.find(w, keys(w.Disk.ID), func(o *Writer) bool {
-		return Same(w.Disk.ID, o.Disk.ID, w.Host == o.Host) || w.Host == o.Host && w.Disk == o.Disk
+		return Same(w.Disk.ID, o.Disk.ID, w.Host == o.Host) || (w.Host == o.Host && w.Disk == o.Disk)
 	})
 }
 
@@ -104,7 +104,7 @@ func (x *Index[S]) AtPath(w *Writer) []*Writer {
 		return nil
 	}
 	device := strings.HasPrefix(w.Disk.Name, "/dev/") // Each host names its devices by itself.
-	return x.find(w, []string{w.Disk.Name}, func(o *Writer) bool { return w.Host == o.Host || !device && shared(w.Disk.ID) && shared(o.Disk.ID) })
+	return x.find(w, []string{w.Disk.Name}, func(o *Writer) bool { return w.Host == o.Host || (!device && shared(w.Disk.ID) && shared(o.Disk.ID)) })
 }
 
 func (x *Index[S]) find(w *Writer, keys []string, same func(*Writer) bool) (found []*Writer) {

@@ -17,5 +17,5 @@ func Keys(id string) (keys []string) {
 // only if they have more than an inode number, which two file systems may have in common.
 func SameOnHost(a, b string) bool {
 	f, ok := parseFile(a)
-	return ok && a == b && f.birth+f.generation != "" || Same(a, b)
+	return (ok && a == b && f.birth+f.generation != "") || Same(a, b)
 }

@@ -35,7 +35,7 @@ func ParseMounts(text string) Mounts {
 func (ms Mounts) typeOf(st *unix.Statx_t) string {
 	id, device := strconv.FormatUint(st.Mnt_id, 10), fmt.Sprintf("%d:%d", st.Dev_major, st.Dev_minor)
 	for _, m := range ms {
-		if st.Mask&unix.STATX_MNT_ID != 0 && m.ID == id || m.Device == device {
+		if (st.Mask&unix.STATX_MNT_ID != 0 && m.ID == id) || m.Device == device {
 			return m.Type
 		}
 	}

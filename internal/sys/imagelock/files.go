@@ -73,7 +73,7 @@ func (f Files) openShared(path string, flag int) (*image, error) {
 		return nil, err
 	}
 	uid, gid, err := owner(file) // Opening it has refreshed an NFS client's cache.
-	if err != nil || uid == 0 && gid == 0 {
+	if err != nil || (uid == 0 && gid == 0) {
 		return nil, errors.Join(err, file.Close())
 	}
 	return &image{file, uid, gid}, nil

@@ -82,7 +82,7 @@ func (h Host) fixedAddresses() (fixed []netip.Addr) {
 		others := slices.Concat(h.prefixes[:i], h.prefixes[i+1:])
 		covers := func(o netip.Prefix) bool { return o.Addr() != p.Addr() && o.Contains(p.Addr()) }
 		secondary := p.Addr().Is4() && slices.ContainsFunc(h.prefixes[:i], covers)
-		floating := secondary || p.IsSingleIP() && slices.ContainsFunc(others, covers)
+		floating := secondary || (p.IsSingleIP() && slices.ContainsFunc(others, covers))
 		if !floating {
 			fixed = append(fixed, p.Addr())
 		}

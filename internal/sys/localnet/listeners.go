@@ -28,11 +28,11 @@ func Listens(proc, transport string, addresses []netip.Addr, ports []string) (bo
 		}
 		for line := range strings.Lines(string(text)) {
 			fields := strings.Fields(line)
-			if len(fields) < 4 || transport == "tcp" && fields[3] != tcpListen {
+			if len(fields) < 4 || (transport == "tcp" && fields[3] != tcpListen) {
 				continue
 			}
 			bound, port := parseSocket(fields[1])
-			serves := func(a netip.Addr) bool { return a == bound || bound.IsUnspecified() && (bound.Is6() || a.Is4()) }
+			serves := func(a netip.Addr) bool { return a == bound || (bound.IsUnspecified() && (bound.Is6() || a.Is4())) }
 			if slices.Contains(ports, port) && slices.ContainsFunc(addresses, serves) {
 				return true, nil
 			}

@@ -78,7 +78,7 @@ func (f *Finder) configured(mounts fileid.Mounts, path string) (point string) {
 	resolved, mounted, id := mounts.Locate(path)
 	onlyTrigger := slices.ContainsFunc(mounts, func(m mountinfo.Mount) bool { return m.ID == id && m.Type == "autofs" })
 	for _, e := range readEntries(f.root, mounts) {
-		missing := len(e.point) > len(mounted) || e.point == mounted && onlyTrigger
+		missing := len(e.point) > len(mounted) || (e.point == mounted && onlyTrigger)
 		if missing && within(resolved, e.point) && len(e.point) > len(point) {
 			point = e.point
 		}

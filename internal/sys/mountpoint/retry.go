@@ -47,7 +47,7 @@ func FindFragile(root fs.FS) (all []Fragile) {
 func (e entry) keepsTrying(fsType string) bool {
 	minutes, _ := strconv.Atoi(e.retry) // mount.nfs ignores a bad value too.
 	unlimited := e.timeout == "infinity" || e.timeout == "0"
-	return e.automount || e.atBoot && isNFS(fsType) && unlimited && minutes >= enoughRetryMinutes
+	return e.automount || (e.atBoot && isNFS(fsType) && unlimited && minutes >= enoughRetryMinutes)
 }
 
 func hasServer(fsType string) bool {
@@ -56,7 +56,7 @@ func hasServer(fsType string) bool {
 
 // mountsOnAccess reports whether m comes with parent, which is an automount or an NFS export that has others below it.
 func mountsOnAccess(parent, m mountinfo.Mount) bool {
-	return within(m.Point, parent.Point) && (parent.Type == "autofs" || isNFS(parent.Type) && parent.Point != m.Point)
+	return within(m.Point, parent.Point) && (parent.Type == "autofs" || (isNFS(parent.Type) && parent.Point != m.Point))
 }
 
 // poolDirs returns the mount points of libvirt's netfs pools. Each attempt to start a VM starts its pools.

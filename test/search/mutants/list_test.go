@@ -51,7 +51,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "the delay after a shutdown replaces the proof", promise: "P2", file: "internal/recovery/incident_proof.go",
-			old: " || !view.Off && !h.ConfirmedOff() {", new: " {", tests: "internal/recovery",
+			old: " || (!view.Off && !h.ConfirmedOff()) {", new: " {", tests: "internal/recovery",
 		},
 		{
 			name: "the delay after a shutdown ignores a disarm", promise: "P6", file: "internal/recovery/shutdown_stranded.go",

@@ -10,7 +10,7 @@ func membershipMutants() []mutant {
 		},
 		{
 			name: "a host is removed while it would start a protected VM at boot", promise: "P1", file: membership + "/removal.go",
-			old: " || info.Autostart && vm.Owner != host", new: "", tests: membership,
+			old: " || (info.Autostart && vm.Owner != host)", new: "", tests: membership,
 		},
 		{
 			name: "a live host is removed with an armed watchdog", promise: "P4", file: "internal/ledger/remove.go",

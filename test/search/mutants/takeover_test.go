@@ -14,7 +14,7 @@ func takeoverMutants() []mutant {
 		},
 		{
 			name: "the ledger takes a second call to a cloud manager for one guest", promise: "P1", file: ledger + "/platform_call.go",
-			old: "case g.Call.Open() || g.Call.State == CallAccepted && g.Call.Step == c.Call.Step:", new: "case false:", tests: ledger, only: "TestPlatformGuards",
+			old: "case g.Call.Open() || (g.Call.State == CallAccepted && g.Call.Step == c.Call.Step):", new: "case false:", tests: ledger, only: "TestPlatformGuards",
 		},
 		{
 			name: "a cloud manager is called about a host that has rebooted", promise: "P2", file: ledger + "/platform.go",
@@ -26,7 +26,7 @@ func takeoverMutants() []mutant {
 		},
 		{
 			name: "a cloud manager is called about a host that runs without its agent", promise: "P1", file: dir + "hold.go",
-			old: "view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot):", new: "false:", tests: sim, only: "^TestCloud$/without_its_agent",
+			old: "(view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot)):", new: "false:", tests: sim, only: "^TestCloud$/without_its_agent",
 		},
 		{
 			name: "a cloud manager evacuates a guest that is on another host", promise: "P1", file: dir + "elsewhere.go",

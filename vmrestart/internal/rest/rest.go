@@ -160,7 +160,7 @@ func Text(message string, secrets ...string) string {
 func CheckURL(address string) error {
 	u, err := url.Parse(address)
 	switch {
-	case err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https":
+	case err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https"):
 		return errors.New("want an http:// or https:// URL")
 	case u.User != nil || u.RawQuery != "" || u.Fragment != "":
 		return errors.New("the URL must have no user, query or fragment")

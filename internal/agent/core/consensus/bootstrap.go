@@ -33,7 +33,7 @@ func (nd *Node) mustRememberMaster() bool {
 func (nd *Node) bootstrapHosts() (hosts []haven.HostID, expect int) {
 	hosts, cfg := nd.d.Hosts.All(), nd.d.Config.Current()
 	// Every non-voter calls this once a second, and NewestGeneration copies the member list, so it comes last.
-	if cfg.Managed() || !nd.readsAllStores() && nd.NewestGeneration() > 0 {
+	if cfg.Managed() || (!nd.readsAllStores() && nd.NewestGeneration() > 0) {
 		return hosts, len(hosts)
 	}
 	return hosts, cfg.BootstrapExpect

@@ -13,7 +13,7 @@ import (
 // host may run an older version, and while a rolling upgrade waits for 'haven roll confirm'.
 func (nd *Node) RaiseLevel(s *ledger.State) []ledger.Command {
 	level := s.CommonLevel()
-	if level == s.Level || s.Rollout != nil && s.Rollout.HoldsLevel {
+	if level == s.Level || (s.Rollout != nil && s.Rollout.HoldsLevel) {
 		return nil
 	}
 	for _, m := range nd.Gossip.Members() {

@@ -163,7 +163,7 @@ func (ws *Writers) Run(ctx context.Context) {
 		ws.mu.Lock()
 		for _, id := range ws.dueBy(time.Now()) {
 			// Repeated attempts run one at a time, so that hung storage leaves room for new VMs.
-			if r := ws.vms[id]; len(busy) == 0 || r.due.IsZero() && len(busy) < identifyAtOnce && !busy[id] {
+			if r := ws.vms[id]; len(busy) == 0 || (r.due.IsZero() && len(busy) < identifyAtOnce && !busy[id]) {
 				busy[id] = true
 				attempts.Go(func() {
 					ws.identifyVM(ctx, id, r)

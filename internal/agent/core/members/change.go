@@ -110,7 +110,7 @@ func CheckStranded(hosts []HostStatus, c Change) error {
 		knows := func(h HostStatus) bool {
 			return h.Host != away.Host && h.JoinedInVersion <= max(away.JoinedInVersion, away.RunningVersion)
 		}
-		if away.Connected || !away.Registered || away.ConfirmedOff && leaves.ConfirmedOff || !knows(leaves) {
+		if away.Connected || !away.Registered || (away.ConfirmedOff && leaves.ConfirmedOff) || !knows(leaves) {
 			continue
 		}
 		if others := func(h HostStatus) bool { return h.Host != leaves.Host && knows(h) }; !slices.ContainsFunc(hosts, others) {

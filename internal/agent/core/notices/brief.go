@@ -45,7 +45,7 @@ func affectedByFailure(s *ledger.State, vm *ledger.VM, now time.Time) bool {
 		return false
 	}
 	h, n := s.Hosts[vm.Owner], len(vm.Outages)
-	return vm.Phase != ledger.PhaseOwned || h != nil && h.Incident != "" || n > 0 && now.Sub(vm.Outages[n-1].Until) < 2*time.Second
+	return vm.Phase != ledger.PhaseOwned || (h != nil && h.Incident != "") || (n > 0 && now.Sub(vm.Outages[n-1].Until) < 2*time.Second)
 }
 
 // prepared is a notice that has been converted to an event, but not sent yet.
@@ -62,7 +62,7 @@ func (ns *Sender) prepare(n recovery.Notice) prepared {
 	ns.view(func(s *ledger.State) {
 		p.intermediate = isIntermediateStep(s, n, time.Now())
 		repeats := time.Since(s.AlarmSentAt(p.event.ID)) < time.Duration(ns.remindEvery.Load())
-		if s.Level >= ledger.FailuresLevel && (p.intermediate || repeats) || p.event.Hold == haven.HoldGrace {
+		if (s.Level >= ledger.FailuresLevel && (p.intermediate || repeats)) || p.event.Hold == haven.HoldGrace {
 			p.event.Audience = notify.OnlyDetailed
 		}
 	})

@@ -45,7 +45,7 @@ func isObservation(n recovery.Notice) bool {
 	case "held":
 		return n.DedupKey == "not-in-service"
 	case "vm-failed": // A cloud manager's guest cannot be resumed, or keeps crashing.
-		return n.DedupKey == "resume" || n.Incident == "" && n.Advice != ""
+		return n.DedupKey == "resume" || (n.Incident == "" && n.Advice != "")
 	}
 	return false
 }
@@ -66,7 +66,7 @@ func (ns *Sender) sendApplied(b *batch, results []error) {
 	}
 	unopened := map[haven.IncidentID]bool{} // The ledger rejects a second incident for one host.
 	for i, cmd := range b.cmds {
-		if open, ok := cmd.(ledger.OpenIncident); ok && (results == nil || i < len(results) && results[i] != nil) {
+		if open, ok := cmd.(ledger.OpenIncident); ok && (results == nil || (i < len(results) && results[i] != nil)) {
 			ns.view(func(s *ledger.State) { unopened[open.ID] = s.Incidents[open.ID] == nil })
 		}
 	}
@@ -76,7 +76,7 @@ func (ns *Sender) sendApplied(b *batch, results []error) {
 	due := slices.DeleteFunc(b.notices, func(p prepared) bool {
 		// A decision that was made again while its first commit was under way has the same notice.
 		repeated := !ns.sentLate[p.event.ID].Before(b.begun)
-		return repeated || unopened[p.event.Incident] || results == nil && !p.alarm
+		return repeated || unopened[p.event.Incident] || (results == nil && !p.alarm)
 	})
 	for _, p := range due {
 		if b.commitReturned.Load() {

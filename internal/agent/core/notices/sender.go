@@ -88,7 +88,7 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 	case !n.Alarm && e.Severity == notify.Critical:
 		e.Severity = notify.Info // such as the hold of a start-up grace
 	case n.Alarm && e.Severity == notify.Info,
-		n.Alarm && (n.Kind == "held" && needsOperator(n.DedupKey) || n.Kind == "vm-held" && n.DedupKey == haven.HoldNeedsOperator):
+		n.Alarm && ((n.Kind == "held" && needsOperator(n.DedupKey)) || (n.Kind == "vm-held" && n.DedupKey == haven.HoldNeedsOperator)):
 		e.Severity++
 	}
 	if k.Class == notify.ClassHold {

@@ -195,7 +195,7 @@ const maxImportedName = 100
 // secretNameOf derives a secret's name from its file's.
 func secretNameOf(path string) string {
 	name := strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '.' || r == '_' {
+		if (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9') || r == '.' || r == '_' {
 			return r
 		}
 		return '-'

@@ -89,7 +89,7 @@ func (st *Store) Run(ctx context.Context) {
 // in content, the master's version wins.
 func (st *Store) shouldApply(id peer.SettingsID, fromMaster bool) bool {
 	own := st.running.Load().identity()
-	return id.Version != 0 && id != own && (id.After(own.Stamp) || fromMaster && id.Stamp == own.Stamp)
+	return id.Version != 0 && id != own && (id.After(own.Stamp) || (fromMaster && id.Stamp == own.Stamp))
 }
 
 func (st *Store) applyLatest(ctx context.Context) error {

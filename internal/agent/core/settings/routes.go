@@ -125,7 +125,7 @@ func (st *Store) serveWrite(
 	q.By, q.Reason, q.Force, q.Admin = act.By, act.Reason, act.Force, c.Role.Includes(pki.RoleAdmin)
 	audit.Describe(ctx, q.summary())
 	r, err := do(ctx, q)
-	if q.DryRun || err == nil && !r.Committed {
+	if q.DryRun || (err == nil && !r.Committed) {
 		audit.Skip(ctx)
 	}
 	if r.Committed {

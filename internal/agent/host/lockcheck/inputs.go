@@ -80,7 +80,7 @@ func (c *Checker) updateInputs(ctx context.Context, t *loopState, mounted bool) 
 		return
 	}
 	master, known := c.d.Consensus.Master()
-	if !known || time.Since(t.asked) < askInterval || !mounted && len(c.d.Config.Current().LockRelease) == 0 {
+	if !known || time.Since(t.asked) < askInterval || (!mounted && len(c.d.Config.Current().LockRelease) == 0) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)

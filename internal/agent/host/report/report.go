@@ -47,7 +47,7 @@ func (rp *Reporter) Run(ctx context.Context) {
 				failing = ""
 				// ApplyAck also fails if the master's term cannot be saved, as on a full disk. The answer still proves
 				// contact with the master, so the watchdog must get it.
-				if rp.ApplyAck(ack) || ack.Registered && !ack.Term.Older(rp.d.Executor.Highest()) {
+				if rp.ApplyAck(ack) || (ack.Registered && !ack.Term.Older(rp.d.Executor.Highest())) {
 					rp.d.SelfFence.Watchdog.RecordAck(r.began, r.sentWatchdog, ack)
 				}
 				every = max(every, ack.ReportInterval.Duration())

@@ -69,7 +69,7 @@ func (g *Guard) decide(ctx context.Context, s hook.StartRequest) error {
 	answer, err := g.sendClaim(ctx, q, func(err error) bool {
 		// For a protected VM, retry even if the guard only warns, because a master may be elected shortly.
 		// ErrNotFound comes from a master of an older version, which will never answer this call.
-		return required || protected && !s.MayBeIncomingMigration && !errors.Is(err, haven.ErrNotFound)
+		return required || (protected && !s.MayBeIncomingMigration && !errors.Is(err, haven.ErrNotFound))
 	})
 	switch {
 	case answer.Refusal != "":
@@ -131,7 +131,7 @@ func (g *Guard) sendClaim(ctx context.Context, q peer.ClaimRequest, retry func(e
 				last = answer
 			}
 		}
-		if err == nil && (last.Refusal == "" || time.Since(began) >= retryRefusalFor) || err != nil && !retry(err) {
+		if (err == nil && (last.Refusal == "" || time.Since(began) >= retryRefusalFor)) || (err != nil && !retry(err)) {
 			return last, err
 		}
 		select {

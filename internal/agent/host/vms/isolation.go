@@ -59,7 +59,7 @@ const stopRetryInterval = 5 * time.Second
 
 // Step advances the response to now, and returns what to do.
 func (r *isolationResponse) Step(now time.Duration, in isolationInput) isolationOutput {
-	if !in.Isolated || !r.begun && (in.WhyKeepRunning != "" || !r.hasWork(in)) {
+	if !in.Isolated || (!r.begun && (in.WhyKeepRunning != "" || !r.hasWork(in))) {
 		r.delayRunning, r.begun, r.firstStopRequest, r.lastStopRequest = false, false, nil, nil
 		return isolationOutput{}
 	}

@@ -103,7 +103,7 @@ func (mg *Migrations) ServePrepareMigration(ctx context.Context, from haven.Host
 	vital := slices.DeleteFunc(slices.Clone(q.Needs), func(n haven.Need) bool { return !n.HoldsData() && n.Kind != haven.NeedGuestCPU })
 	for i, check := range mg.d.Needs.Check(ctx, vital, false) {
 		// An unknown result for a disk is accepted, so that slow storage does not block the evacuation of a host.
-		if check.Met == haven.No || check.Met == haven.Unknown && vital[i].Kind == haven.NeedGuestCPU {
+		if check.Met == haven.No || (check.Met == haven.Unknown && vital[i].Kind == haven.NeedGuestCPU) {
 			return check, nil
 		}
 	}

@@ -43,7 +43,7 @@ func (fl *failureLog) record(q peer.MigrateRequest, definition string, err error
 		// A target that accepts a VM which it had refused has been fixed, probably for the other VMs too.
 		refusedThere := func(f loggedFailure) bool { return f.To == q.To && f.Repeats && !f.AnyTarget }
 		fixed := slices.ContainsFunc(fl.all, func(f loggedFailure) bool { return f.vm == q.VM && refusedThere(f) })
-		fl.all = slices.DeleteFunc(fl.all, func(f loggedFailure) bool { return f.vm == q.VM || fixed && refusedThere(f) })
+		fl.all = slices.DeleteFunc(fl.all, func(f loggedFailure) bool { return f.vm == q.VM || (fixed && refusedThere(f)) })
 		return
 	}
 	failure := peer.MigrationFailure{To: q.To, Epoch: q.Epoch, Detail: plain.Abbreviate(plain.Error(err), maxFailureDetail)}
@@ -51,7 +51,7 @@ func (fl *failureLog) record(q peer.MigrateRequest, definition string, err error
 	if errors.Is(err, transfer.ErrNotConverging) {
 		failure.Repeats, failure.AnyTarget = true, true
 	}
-	fl.all = slices.DeleteFunc(fl.all, func(f loggedFailure) bool { return f.vm == q.VM && f.To == q.To || now.Sub(f.at) >= keepFailures })
+	fl.all = slices.DeleteFunc(fl.all, func(f loggedFailure) bool { return (f.vm == q.VM && f.To == q.To) || now.Sub(f.at) >= keepFailures })
 	fl.all = append(fl.all[max(0, len(fl.all)+1-maxFailures):], loggedFailure{failure, q.VM, definition, now})
 }
 

@@ -31,7 +31,7 @@ func (df *Definitions) RestoreAutostartsAfterRemoval(ctx context.Context) {
 					continue
 				}
 			}
-			if stays || !listed && inv.Complete {
+			if stays || (!listed && inv.Complete) {
 				done = append(done, id)
 			}
 		}

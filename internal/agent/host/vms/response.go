@@ -108,7 +108,7 @@ func (rs *Responses) isolationInput() isolationInput {
 		in.WhyKeepRunning = "no master has answered since this agent was started"
 	}
 	for _, info := range inv.VMs {
-		there := info.State == haven.VMRunning || info.State == haven.VMStopping || info.State == haven.VMPaused && info.Reason != "migration"
+		there := info.State == haven.VMRunning || info.State == haven.VMStopping || (info.State == haven.VMPaused && info.Reason != "migration")
 		if vm := protected[info.ID]; there && vm.Here && !rs.definitions.orderPending(info.ID) {
 			in.VMs = append(in.VMs, info.ID)
 			in.Policies[info.ID] = config.IsolationAction(vm.Isolation)

@@ -97,7 +97,7 @@ func (u Unfencer) running() (names []string, err error) {
 	for _, e := range entries {
 		// driver.pid is libvirt's own; a VM of that name has its XML beside it.
 		name, isPID := strings.CutSuffix(e.Name(), ".pid")
-		if isPID && name != "driver" || e.Name() == "driver.xml" {
+		if (isPID && name != "driver") || e.Name() == "driver.xml" {
 			names = append(names, strings.TrimSuffix(name, ".xml"))
 		}
 	}

@@ -123,7 +123,7 @@ func (fc *Fencer) ServeReleaseNFS(ctx context.Context, from haven.HostID, q peer
 		return a, api.Refused("%s is not the master", from)
 	case err != nil || fc.d.NFS == nil:
 		return a, api.Refused("%s has no verified NFS client at %s", q.Host, q.Server)
-	case q.Host == fc.d.Host || q.Ticket != nil && !dead: // During prepare, this copy of the ledger may not show the host as dead yet.
+	case q.Host == fc.d.Host || (q.Ticket != nil && !dead): // During prepare, this copy of the ledger may not show the host as dead yet.
 		return a, api.Refused("%s is not confirmed off", q.Host)
 	}
 	client := nfs4.Client{Server: server, Minor: mount.Minor, Owner: mount.Owner}

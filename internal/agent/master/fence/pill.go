@@ -122,7 +122,7 @@ func (fc *Fencer) WritePillLocally(ctx context.Context, p storagebeat.Pill) (all
 			continue
 		}
 		all.Failed = append(all.Failed, err.Error())
-		all.Open = all.Open || !errors.Is(err, storagebeat.ErrNoMailbox) && !errors.Is(err, storagebeat.ErrNewerPill)
+		all.Open = all.Open || (!errors.Is(err, storagebeat.ErrNoMailbox) && !errors.Is(err, storagebeat.ErrNewerPill))
 	}
 	return all
 }

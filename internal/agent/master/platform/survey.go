@@ -83,7 +83,7 @@ func (p *Manager) RunSurvey(ctx context.Context) {
 		var tick <-chan time.Time
 		if cfg.Platform.Type != "" {
 			o, age := p.opened.Load(), time.Since(openedAt)
-			if cfg != openedFor || age >= reopenEvery || age >= recheckAfter && (o.err != nil || p.current().failed()) {
+			if cfg != openedFor || age >= reopenEvery || (age >= recheckAfter && (o.err != nil || p.current().failed())) {
 				p.open(cfg.Platform)
 				openedAt, openedFor = time.Now(), cfg
 			}
@@ -177,7 +177,7 @@ func (p *Manager) list(
 // is therefore repeated sooner if it lacks a domain, or if it was the first after the domains changed.
 func (l listing) due(now listing) bool {
 	age := now.at.Sub(l.at)
-	return age >= listEvery || !slices.Equal(l.domains, now.domains) || age >= recheckAfter && (l.changed || len(l.unlisted()) > 0)
+	return age >= listEvery || !slices.Equal(l.domains, now.domains) || (age >= recheckAfter && (l.changed || len(l.unlisted()) > 0))
 }
 
 // unlisted returns the domains that run on the host although the manager does not have them there.

@@ -52,7 +52,7 @@ func (p *Manager) hasOpenTakeovers() (found bool) {
 			found = found || s.TakingOver(in)
 		}
 		for _, h := range s.Hosts {
-			found = found || h.Platform != nil && h.Platform.MarkedDownAs != ""
+			found = found || (h.Platform != nil && h.Platform.MarkedDownAs != "")
 		}
 	})
 	return found
@@ -145,7 +145,7 @@ func (r *runner) permit(ctx context.Context, call ledger.BeginPlatformCall) erro
 	view := r.d.Hosts(r.term)[call.Host]
 	var err error
 	r.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if err = call.CheckAllowed(s); err != nil || call.Purpose != ledger.PurposeDown && call.Purpose != ledger.PurposeRecover {
+		if err = call.CheckAllowed(s); err != nil || (call.Purpose != ledger.PurposeDown && call.Purpose != ledger.PurposeRecover) {
 			return
 		}
 		if hold := takeover.Objection(s, s.Hosts[call.Host].Takeover().Incident, view); hold.Reason != "" {

@@ -49,8 +49,8 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		h.Reached, h.Troubled, h.DisksUnseen = reached.Has(id), result.Troubled(), unseen[id]
 		h.Stores, h.StoreIDs = pl.storesOf(id, now)
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
-		h.MasterLinkDown = !h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others) ||
-			f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id])
+		h.MasterLinkDown = (!h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others)) ||
+			(f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id]))
 		h.Flaps = result.Flapping && pl.d.Clock.At(now)-result.Since < dropoutWindow
 		h.StoreFlaps = pl.dropouts.apply(now, id, h.Stores)
 		if h.StoreFlaps && h.Stores[f.VotingStore] == haven.No {

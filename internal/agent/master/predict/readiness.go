@@ -49,7 +49,7 @@ func (pl *Planner) PlannedWork() (maintenance []haven.HostID, rolling bool) {
 		for _, id := range s.HostIDs() {
 			if h := s.Hosts[id]; h.Maintenance != nil {
 				maintenance = append(maintenance, id)
-				rolling = rolling || s.Rollout.OwnsMaintenanceOf(h) && s.Rollout.State == ledger.RollRunning
+				rolling = rolling || (s.Rollout.OwnsMaintenanceOf(h) && s.Rollout.State == ledger.RollRunning)
 			}
 		}
 	})

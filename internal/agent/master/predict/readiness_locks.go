@@ -43,7 +43,7 @@ func (pl *Planner) refreshLocks(ctx context.Context, o recovery.PlanningInput, l
 	for _, h := range o.Hosts {
 		known := last[h.ID]
 		stale := now.Sub(known.asked) >= locksInterval || known.lockTestsIndex != tests
-		if all[h.ID] = known; !slices.Equal(known.vms, vms[h.ID]) || len(known.vms) > 0 && stale {
+		if all[h.ID] = known; !slices.Equal(known.vms, vms[h.ID]) || (len(known.vms) > 0 && stale) {
 			due = append(due, h.ID)
 		}
 	}

@@ -61,7 +61,7 @@ func (pl *Planner) Refresh(ctx context.Context) {
 func (pl *Planner) startingVMs() (starting bool) {
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range s.VMs {
-			starting = starting || vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.Hold.Reason == ""
+			starting = starting || (vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.Hold.Reason == "")
 		}
 	})
 	return starting

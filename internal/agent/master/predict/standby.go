@@ -87,7 +87,7 @@ func (pl *Planner) RunStandby(ctx context.Context, m *master.Term) {
 func (pl *Planner) askStandbys(ctx context.Context, m *master.Term, fresh bool) {
 	q := peer.StandbyRequest{Hosts: []haven.HostID{pl.d.Host}, Fresh: fresh}
 	for _, id := range pl.d.Hosts.All() {
-		if id == pl.d.Host || fresh && !m.LastInput().Hosts[id].Connected {
+		if id == pl.d.Host || (fresh && !m.LastInput().Hosts[id].Connected) {
 			continue // A test must not occupy a device that a fence needs.
 		}
 		if len(q.Hosts) < peer.MaxStandbyHosts && slices.ContainsFunc(pl.d.Power.ViewDevices(id, ledger.PowerTrust{}, time.Now()), unreachable) {

@@ -35,7 +35,7 @@ func (dr *Doctor) lockingVMs(host haven.HostID) (vms []lockingVM) {
 	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
-			if vm.Unprotected || host != "" && vm.Owner != host {
+			if vm.Unprotected || (host != "" && vm.Owner != host) {
 				continue
 			}
 			needs := vm.Facts.Needs

@@ -41,7 +41,7 @@ func (dr *Doctor) testLocks(ctx context.Context, facts []doctor.Facts, named []h
 		}
 		for _, p := range f.Locks {
 			known := holders[p.Mount.Point]
-			if !testable(p) || known != nil && known.ListsLocks {
+			if !testable(p) || (known != nil && known.ListsLocks) {
 				continue
 			}
 			if holders[p.Mount.Point] = f; known == nil {

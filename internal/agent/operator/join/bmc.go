@@ -57,7 +57,7 @@ func (sv *Server) offerRedfish(ctx context.Context, q client.InviteAct, secret e
 	name, err := bmcDevice(sv.d.Config.Current().Fencing)
 	device, tested := errors.AsType[*deviceError](failure)
 	silentIPMI := tested && device.test.Name == name && device.driver == "ipmi" && device.silent()
-	if err != nil || q.BMCPin != "" || !silentIPMI && api.ErrorOf(failure).Status != http.StatusBadRequest {
+	if err != nil || q.BMCPin != "" || (!silentIPMI && api.ErrorOf(failure).Status != http.StatusBadRequest) {
 		return failure
 	}
 	q.BMCPin = bmckey.Placeholder

@@ -142,7 +142,7 @@ func (sv *Server) RunImport(ctx context.Context) {
 		if _, err := os.Stat(sv.d.SignerFile); errors.Is(err, fs.ErrNotExist) {
 			return
 		}
-		if sv.storedSigner() != nil || sv.d.Consensus.IsMaster() && sv.checkSettingsInLedger() == nil {
+		if sv.storedSigner() != nil || (sv.d.Consensus.IsMaster() && sv.checkSettingsInLedger() == nil) {
 			if err := sv.importSigner(ctx); err != nil && err.Error() != last {
 				last = err.Error()
 				sv.d.Log.Error("the signer is not in the ledger, so no host can join", "error", err)

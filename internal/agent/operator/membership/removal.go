@@ -103,7 +103,7 @@ func whyMayRunCopies(s *ledger.State, host haven.HostID, f facts) string {
 		return "libvirt does not list its VMs: " + inv.Why
 	}
 	for _, info := range inv.VMs {
-		if vm := s.VMs[info.ID]; vm != nil && (inv.Has(info.ID) != haven.No || info.Autostart && vm.Owner != host) {
+		if vm := s.VMs[info.ID]; vm != nil && (inv.Has(info.ID) != haven.No || (info.Autostart && vm.Owner != host)) {
 			return fmt.Sprintf("it has a copy of %s that is active or starts at boot", vm.Name)
 		}
 	}
@@ -117,7 +117,7 @@ func whyMayRunCopies(s *ledger.State, host haven.HostID, f facts) string {
 func vmsOf(s *ledger.State, host haven.HostID) (running, stopped []string) {
 	for _, vm := range s.VMs {
 		switch {
-		case vm.Owner != host || vm.Unprotected && vm.Phase == ledger.PhaseFreed:
+		case vm.Owner != host || (vm.Unprotected && vm.Phase == ledger.PhaseFreed):
 		case vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredStopped:
 			stopped = append(stopped, vm.Name)
 		default:

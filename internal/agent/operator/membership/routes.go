@@ -204,7 +204,7 @@ func (k *Keeper) viewRemoval(id haven.HostID) client.Removal {
 	member := false
 	step := k.nextStep() // first, so that a removal that ends in between is not taken for a cancelled one
 	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		member = s.Hosts[id] != nil || s.Settings == nil && k.d.Hosts.Has(id) || s.Settings != nil && s.Settings.Values[config.HostKey(id, "address")] != ""
+		member = s.Hosts[id] != nil || (s.Settings == nil && k.d.Hosts.Has(id)) || (s.Settings != nil && s.Settings.Values[config.HostKey(id, "address")] != "")
 	})
 	switch {
 	case !member:

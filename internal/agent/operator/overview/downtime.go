@@ -35,7 +35,7 @@ func downtimeOf(s *ledger.State, only haven.VMID, now time.Time) client.Downtime
 		d.Note = "Outages are recorded once all hosts are upgraded."
 	}
 	for id, vm := range s.VMs {
-		if len(vm.Outages) == 0 || only != "" && id != only {
+		if len(vm.Outages) == 0 || (only != "" && id != only) {
 			continue
 		}
 		v := client.VMDowntime{VM: id, Name: vm.Name}

@@ -111,7 +111,7 @@ func buildMap(f mapFacts) client.Map {
 }
 
 func hostState(h *client.Host, off bool) client.HostState {
-	if off && (summary.OnAgain(*h) || h.Proof == nil && h.Power.State == string(haven.PowerOn)) {
+	if off && (summary.OnAgain(*h) || (h.Proof == nil && h.Power.State == string(haven.PowerOn))) {
 		return client.HostOnAgain
 	}
 	if off && !summary.MayStillRun(*h) {

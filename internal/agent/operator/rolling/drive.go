@@ -127,7 +127,7 @@ func (dr *Driver) checkMigrations(ctx context.Context, at ledger.RollProgress, f
 	}
 	dr.d.Master.CheckMigrations(ctx, maxAge, func(s *ledger.State, host haven.HostID, id haven.VMID) bool {
 		returns := s.VMs[id] != nil && recovery.AwayFrom(s.VMs[id], at.Host)
-		return at.Step == ledger.RollPrepare && host == at.Host || at.Step == ledger.RollReady && returns
+		return (at.Step == ledger.RollPrepare && host == at.Host) || (at.Step == ledger.RollReady && returns)
 	})
 }
 

@@ -111,7 +111,7 @@ func countVoters(st election.Status) (voters, answering int) {
 			continue
 		}
 		voters++
-		if s.Self || s.ContactMS >= 0 && s.ContactMS <= maxVoterSilence.Milliseconds() {
+		if s.Self || (s.ContactMS >= 0 && s.ContactMS <= maxVoterSilence.Milliseconds()) {
 			answering++
 		}
 	}

@@ -244,7 +244,7 @@ func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatc
 	if known && counted && jh.Suspected && c.Boot == h.Boot {
 		v.State, v.Why, v.WhyText, v.Left = string(c.State), c.Why, c.Why, client.MillisOf(c.Left)
 	}
-	v.Stopped = h.ConfirmedOff() && !h.ProvedDead() || c.Withdrawn && jh.Verdict != haven.VerdictHealthy
+	v.Stopped = (h.ConfirmedOff() && !h.ProvedDead()) || (c.Withdrawn && jh.Verdict != haven.VerdictHealthy)
 	if v.Stopped {
 		v.State = string(fencing.TimeUnarmed)
 	}

@@ -111,7 +111,7 @@ func (r *viewBuilder) incidentVMs(in *ledger.Incident) []client.IncidentVM {
 	for _, vm := range vmsFreedBy(r.s, in) {
 		v := freedVM(vm, in.ID)
 		v.Crashes = r.crashesAfter(in, vm)
-		v.Superseded = vm.Incident != in.ID && (vm.Phase != ledger.PhaseOwned || v.Target == "" && !in.Open())
+		v.Superseded = vm.Incident != in.ID && (vm.Phase != ledger.PhaseOwned || (v.Target == "" && !in.Open()))
 		all = append(all, v)
 	}
 	for _, vm := range recovery.AwaitingProof(r.s, in) {
@@ -155,7 +155,7 @@ func vmsFreedBy(s *ledger.State, in *ledger.Incident) (all []*ledger.VM) {
 		return all
 	}
 	for _, vm := range s.VMs {
-		if (vm.Incident == in.ID || vm.Order != nil && vm.Order.Incident == in.ID) && !slices.Contains(in.VMs, vm.ID) {
+		if (vm.Incident == in.ID || (vm.Order != nil && vm.Order.Incident == in.ID)) && !slices.Contains(in.VMs, vm.ID) {
 			all = append(all, vm)
 		}
 	}
@@ -187,7 +187,7 @@ func IncidentsOf(all []client.Incident, host haven.HostID, state string) (any, e
 		return nil, api.BadRequest(fmt.Errorf("state %.30q: want open or closed", state))
 	}
 	return slices.DeleteFunc(all, func(in client.Incident) bool {
-		return host != "" && in.Host != host && !slices.Contains(in.Hosts, host) || state != "" && (state == "closed") != (in.Step == haven.StepClosed)
+		return (host != "" && in.Host != host && !slices.Contains(in.Hosts, host)) || (state != "" && (state == "closed") != (in.Step == haven.StepClosed))
 	}), nil
 }
 

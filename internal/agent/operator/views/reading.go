@@ -113,7 +113,7 @@ func (r *viewBuilder) protectedOn(id haven.HostID) []string {
 func (r *viewBuilder) vmsOn(id haven.HostID) (protected, unprotected []string) {
 	if rep := r.vw.d.Evidence.ReportOf(id); rep != nil {
 		for _, info := range rep.LastInventory.VMs {
-			if vm := r.s.VMs[info.ID]; (vm == nil || vm.Unprotected && vm.Owner == id) && info.State.Present() && info.Manager == "" {
+			if vm := r.s.VMs[info.ID]; (vm == nil || (vm.Unprotected && vm.Owner == id)) && info.State.Present() && info.Manager == "" {
 				unprotected = append(unprotected, info.Name)
 			}
 		}
@@ -185,7 +185,7 @@ func (r *viewBuilder) summarise(st *client.Status) {
 func (r *viewBuilder) untroubled(id haven.HostID) bool {
 	j, evaluated := r.detection.Host(id)
 	h := r.s.Hosts[id]
-	return h != nil && h.Maintenance == nil && (!evaluated || j.Verdict == haven.VerdictHealthy && !j.Flapping || r.isOnlyStoreUser(id)) &&
+	return h != nil && h.Maintenance == nil && (!evaluated || (j.Verdict == haven.VerdictHealthy && !j.Flapping) || r.isOnlyStoreUser(id)) &&
 		h.Fenced == nil && h.Cut == nil && h.Power.WhyBlocked() == ""
 }
 

@@ -235,7 +235,7 @@ func (vw *Views) unprotectedVMs(s *ledger.State) []client.VM {
 			listed = rep.LastListed
 		}
 		for _, info := range listed {
-			if s.VMs[info.ID] != nil || busy && info.Manager != "" {
+			if s.VMs[info.ID] != nil || (busy && info.Manager != "") {
 				continue
 			}
 			v := client.VM{

@@ -100,7 +100,7 @@ func (dp *DiskProbe) collectOwnership(hosts ...haven.HostID) vmOwnership {
 	}
 	dp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, vm := range s.VMs {
-			if vms, asked := c.owned[vm.Owner]; asked && (vm.Phase == ledger.PhaseOrdered || vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning) {
+			if vms, asked := c.owned[vm.Owner]; asked && (vm.Phase == ledger.PhaseOrdered || (vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning)) {
 				c.owned[vm.Owner], owners[id] = append(vms, ownedVM{id: id, definition: vm.Definition}), vm.Owner
 			}
 		}

@@ -301,7 +301,7 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 	add := func(reader haven.HostID, beats []peer.HeartbeatView, arrived time.Time) {
 		for n := range beats {
 			b := &beats[n]
-			if j, ok := last.Host(b.Host); !ok || b.Host == reader || j.Verdict == haven.VerdictHealthy && !j.Suspected {
+			if j, ok := last.Host(b.Host); !ok || b.Host == reader || (j.Verdict == haven.VerdictHealthy && !j.Suspected) {
 				continue
 			}
 			beat := neighbourBeat(reader, b, lp.d.Clock.At(arrived))

@@ -25,7 +25,7 @@ func (lp *Loop) Examine(ctx context.Context, host haven.HostID) (missing time.Du
 		return 0, nil
 	}
 	probed := lp.hasRecentEvidence(host, func(e haven.Evidence) bool { return e.Kind == haven.EvidenceProbeTCP && e.Observer == lp.d.Host })
-	if probed && lp.heartbeatWait(host) == 0 || lp.hasRecentEvidence(host, ShowsLife) {
+	if (probed && lp.heartbeatWait(host) == 0) || lp.hasRecentEvidence(host, ShowsLife) {
 		return 0, nil
 	}
 	end := time.Now().Add(examineLimit)

@@ -46,7 +46,7 @@ func (lp *Loop) logHolds(was *Result, out *detector.Output) {
 }
 
 func (lp *Loop) logHold(of string, was, is detector.Hold) {
-	if !is.Held() || is.Reason == was.Reason && is.Alarm == was.Alarm {
+	if !is.Held() || (is.Reason == was.Reason && is.Alarm == was.Alarm) {
 		return
 	}
 	level := slog.LevelInfo

@@ -29,7 +29,7 @@ func (pr *Prober) requestEvidence(ctx context.Context, now time.Time, hosts []de
 				probed = append(probed, h.Host)
 			}
 		}
-		if open && h.WantPower || pr.d.Power.Readings.TakeNewBoot(h.Host) {
+		if (open && h.WantPower) || pr.d.Power.Readings.TakeNewBoot(h.Host) {
 			pr.d.Power.ReadPower(ctx, h.Host)
 		}
 	}

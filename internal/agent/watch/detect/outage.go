@@ -24,7 +24,7 @@ func (lp *Loop) markAwaited(in *detector.Input, now time.Time) {
 	// majority alone does not count, because a failure of the master causes that too, until the store votes
 	// again.
 	answered := now.Sub(lp.d.Evidence.LastAck().At) < lp.d.Hosts.ConnectedTimeout()
-	step.NoMajority = own.Majority == haven.No && !in.Self.Pair || step.NoStore && !answered && !in.Self.Master
+	step.NoMajority = (own.Majority == haven.No && !in.Self.Pair) || (step.NoStore && !answered && !in.Self.Master)
 	step.Blind = last == nil || !last.Output.Trusted || slices.ContainsFunc(last.Output.Holds, func(h detector.Hold) bool {
 		return h.Reason == haven.HoldStorageOutage
 	})

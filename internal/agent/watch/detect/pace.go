@@ -14,7 +14,7 @@ func (lp *Loop) minRunInterval() time.Duration {
 // canSkip reports whether this tick needs no evaluation.
 func (lp *Loop) canSkip(now time.Time) bool {
 	last := lp.Latest()
-	if last == nil || last.bystander && lp.d.Consensus.IsMaster() {
+	if last == nil || (last.bystander && lp.d.Consensus.IsMaster()) {
 		return false
 	}
 	if !last.bystander {

@@ -83,7 +83,7 @@ func (sc *SelfCheck) majority() haven.Tri {
 	}
 	// A leader's lease shows that the store still votes, even if its latest operation failed.
 	store := sc.d.Consensus.Election.Store()
-	if votes := store.Usable || store.ID != "" && sc.d.Consensus.Election.IsLeader(); hosts == 2 && votes && !store.OtherLeads {
+	if votes := store.Usable || (store.ID != "" && sc.d.Consensus.Election.IsLeader()); hosts == 2 && votes && !store.OtherLeads {
 		return haven.Yes
 	}
 	voters := sc.d.Consensus.KnownVoters()

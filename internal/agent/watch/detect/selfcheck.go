@@ -96,7 +96,7 @@ func (w *SelfWatch) input(now time.Time, majority haven.Tri) isolation.Input {
 	since := now.Add(-sc.d.Hosts.ConnectedTimeout())
 	in := isolation.Input{Majority: majority, GossipContact: !sc.d.Consensus.Gossip.Alone()}
 	ack := sc.d.Evidence.LastAck()
-	in.DirectContact = ack.From != "" && ack.From != sc.d.Host && ack.At.After(since) ||
+	in.DirectContact = (ack.From != "" && ack.From != sc.d.Host && ack.At.After(since)) ||
 		slices.ContainsFunc(sc.d.Evidence.Connected(since), func(id haven.HostID) bool { return id != sc.d.Host }) ||
 		slices.ContainsFunc(sc.d.Evidence.HostsThatAnswered(sc.d.Host, sc.d.Clock.At(since)), func(id haven.HostID) bool { return id != sc.d.Host })
 	for _, addr := range w.addresses(now) {
@@ -171,7 +171,7 @@ func (w *SelfWatch) CheckQuorum(now time.Time, v *SelfView, reached Reach) {
 	}
 	// In a small cluster, a host that reaches no other may be the only survivor.
 	left := v.State == isolation.Partitioned && v.Hosts <= 3
-	if now.Sub(w.masterlessSince) < QuorumLossDelay || 2*v.Reached < v.Hosts && !left {
+	if now.Sub(w.masterlessSince) < QuorumLossDelay || (2*v.Reached < v.Hosts && !left) {
 		return
 	}
 	v.NoQuorumSince = w.masterlessSince

@@ -47,7 +47,7 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 		g.began = began
 		// Even if all hosts are up, the grace lasts for Silence. No host can be declared failed sooner, and the
 		// status should not suggest otherwise.
-		g.over = age >= cfg.StartUpGrace || state.Complete && age >= cfg.Silence
+		g.over = age >= cfg.StartUpGrace || (state.Complete && age >= cfg.Silence)
 	}
 	in.Self.Started, in.Self.Running = g.began, g.over
 	g.bootTimeRemaining = 0
@@ -64,7 +64,7 @@ const clockMargin = 10 * time.Second
 func powerWasLost(s *ledger.State, returned time.Time) bool {
 	since := returned.Add(-clockMargin)
 	for _, h := range s.Hosts {
-		if in := s.Incidents[h.Incident]; h.RebootedAt.After(since) || in != nil && in.BMCLost && in.OpenedAt.After(since) {
+		if in := s.Incidents[h.Incident]; h.RebootedAt.After(since) || (in != nil && in.BMCLost && in.OpenedAt.After(since)) {
 			return true
 		}
 	}
@@ -106,7 +106,7 @@ func (g *startupGrace) allBooted(in *detector.Input, s *ledger.State, began, rec
 // isUp reports whether a host's agent runs. Gossip alone does not show that: an agent that was cut off
 // still lists hosts that have gone, and passes them on when it returns.
 func isUp(h *detector.Host, began, recent time.Duration) bool {
-	return h.Report.Heard && h.Report.At >= recent || h.Gossip.State == detector.GossipAlive && (wroteHeartbeatSince(h, began) || h.Storeless)
+	return (h.Report.Heard && h.Report.At >= recent) || (h.Gossip.State == detector.GossipAlive && (wroteHeartbeatSince(h, began) || h.Storeless))
 }
 
 // wroteHeartbeatSince reports whether a host's agent or helper was seen to write at or after t. A heartbeat

@@ -16,7 +16,7 @@ func storedHeartbeats(now time.Time, snaps []storagebeat.Snapshot, host haven.Ho
 	for i := range snaps {
 		health, h := &snaps[i].Health, snaps[i].Host(host)
 		works := health.Readable == haven.Yes && health.OwnReadBack == haven.Yes && !cfg.StoreIsNew(snaps[i].Store)
-		all.Stopped = all.Stopped || works && hasStopped(&h.Agent, staleAfter) && hasStopped(&h.Helper, staleAfter)
+		all.Stopped = all.Stopped || (works && hasStopped(&h.Agent, staleAfter) && hasStopped(&h.Helper, staleAfter))
 		for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
 			if !v.Seen {
 				continue
@@ -37,5 +37,5 @@ func storedHeartbeats(now time.Time, snaps []storagebeat.Snapshot, host haven.Ho
 // longer changes. If no other host writes either, as when the first hypervisor returns after an
 // outage, the record must be unchanged for three times staleAfter.
 func hasStopped(v *storagebeat.View, staleAfter time.Duration) bool {
-	return v.Missing || v.Whole && (v.Moving == haven.No || v.Still || !v.Lively && v.Age >= 3*staleAfter)
+	return v.Missing || (v.Whole && (v.Moving == haven.No || v.Still || (!v.Lively && v.Age >= 3*staleAfter)))
 }

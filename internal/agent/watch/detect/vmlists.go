@@ -151,7 +151,7 @@ func (l *heartbeatLists) preferredList(best recovery.HeartbeatList, key recordKe
 	// An agent sets Releasing while it is stopping its VMs. Its list is then preferred even to a newer
 	// one from the helper, which does not know about the stops.
 	releasing := v.Beat.Releasing && key.Writer == storagebeat.WriterAgent
-	if releasing == best.StoppingForIsolation && !since.After(best.Since) || best.StoppingForIsolation && !releasing {
+	if (releasing == best.StoppingForIsolation && !since.After(best.Since)) || (best.StoppingForIsolation && !releasing) {
 		return best
 	}
 	return recovery.HeartbeatList{Complete: true, VMs: v.Beat.VMs, Since: since, Boot: v.Beat.Boot, StoppingForIsolation: releasing, MayDepart: v.Beat.MayDepart}

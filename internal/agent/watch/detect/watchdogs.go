@@ -183,7 +183,7 @@ func (lp *Loop) ownHeartbeats(id haven.HostID, before, after time.Time, snaps []
 		}
 		if helper.Seen {
 			observation.HelperWrote = after.Add(cmp.Or(helper.Took, readTimeout) - helper.Age)
-			observation.Moving = observation.Moving || helper.Moving == haven.Yes && helper.Beat.Boot == observation.Boot
+			observation.Moving = observation.Moving || (helper.Moving == haven.Yes && helper.Beat.Boot == observation.Boot)
 		}
 		all = append(all, observation)
 	}
@@ -207,7 +207,7 @@ func reportedHeartbeats(id haven.HostID, reported []evidence.NeighbourHeartbeats
 			if helper.Boot != "" {
 				seen := fencing.BeatSight{ChangeTook: helper.Took.Duration()}.Told(t.RequestedAt, t.At, helper.ReadAge.Duration(), helper.ChangedAge.Duration())
 				s.HelperWrote = seen.ChangedAt.Add(cmp.Or(seen.ChangeTook, readTimeout))
-				s.Moving = s.Moving || helper.Moving == haven.Yes && helper.Boot == b.Boot
+				s.Moving = s.Moving || (helper.Moving == haven.Yes && helper.Boot == b.Boot)
 			}
 			all = append(all, s.Told(t.RequestedAt, t.At, b.ReadAge.Duration(), b.ChangedAge.Duration()))
 		}

@@ -53,7 +53,7 @@ func (hb *Stores) hostsToRead(s *LedgerSearch, failed bool) []haven.HostID {
 		// Two cases need all heartbeats. Before the cluster is bootstrapped, any heartbeat may show that a ledger
 		// already exists. And an isolated host must count how many others still have a master, unless it can see
 		// that no master exists.
-		if hosts, leaderless = hb.ledgerHolders(); len(hosts) == 0 && s.FullReadDue(failed) || !leaderless && hb.d.Isolated() {
+		if hosts, leaderless = hb.ledgerHolders(); (len(hosts) == 0 && s.FullReadDue(failed)) || (!leaderless && hb.d.Isolated()) {
 			return nil
 		}
 	}
@@ -82,7 +82,7 @@ func (hb *Stores) ledgerHolders() (hosts []haven.HostID, leaderless bool) {
 			if h := &s.Hosts[i]; h.Host != hb.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
 				hosts = append(hosts, h.Host)
 				live = live || h.Agent.Moving == haven.Yes
-				led = led || h.Agent.Moving == haven.Yes && h.Agent.Beat.Master != ""
+				led = led || (h.Agent.Moving == haven.Yes && h.Agent.Beat.Master != "")
 			}
 		}
 	}

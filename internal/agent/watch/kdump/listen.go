@@ -67,7 +67,7 @@ func (l *Listener) receive(ctx context.Context, now time.Time, from netip.Addr, 
 	}
 	boot := l.d.BootOf(host)
 	valid := hasToken && boot != "" && validToken(data, l.d.Keys(), host, boot)
-	if !valid && (boot == "" || l.sender(from) != host || !hasToken && !isFenceKdumpMessage(data)) {
+	if !valid && (boot == "" || l.sender(from) != host || (!hasToken && !isFenceKdumpMessage(data))) {
 		l.d.Throttle.Warn(ctx, l.d.Log, "kdump ignored", "ignored a datagram on the kdump port: it is not a crash dump message from a registered host", "from", from)
 		return
 	}

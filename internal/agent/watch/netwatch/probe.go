@@ -152,7 +152,7 @@ func (n *network) recordFrame(now time.Time, f ether.Frame, keys [][]byte, gatew
 		return
 	}
 	stamp, ok := unseal(keys, n.GuestNetwork, f.Payload)
-	if last, known := n.heard[stamp.Run]; !ok || stamp.Count <= last.count || !known && len(n.heard) >= maxHeard {
+	if last, known := n.heard[stamp.Run]; !ok || stamp.Count <= last.count || (!known && len(n.heard) >= maxHeard) {
 		return
 	}
 	if n.heard == nil {

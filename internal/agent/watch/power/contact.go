@@ -110,7 +110,7 @@ func (c *Contacts) recordFailure(key string, err error) {
 func (p *Readings) AnswersSince(host haven.HostID, since time.Time) bool {
 	silent := func(d Device) bool {
 		c := p.Contacts.get(d.Key)
-		return c.err != nil || d.Completion == 0 && (c.overdue() || c.At.IsZero() || c.At.Before(since))
+		return c.err != nil || (d.Completion == 0 && (c.overdue() || c.At.IsZero() || c.At.Before(since)))
 	}
 	return slices.ContainsFunc(p.layout.Load().levels[host], func(level []Device) bool { return !slices.ContainsFunc(level, silent) })
 }

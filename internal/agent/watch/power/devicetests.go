@@ -158,7 +158,7 @@ func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
 		pw.d.Throttle.Warn(ctx, pw.d.Log, "test/"+r.Key+"/"+string(is.Failure), "fence device failed its test",
 			"host", r.Host, "device", r.Key, "kind", is.Failure, "error", is.detail)
 	}
-	if !pw.d.Consensus.IsMaster() || is.Failure == fencing.FailureNone && (!known || was.Failure == fencing.FailureNone) {
+	if !pw.d.Consensus.IsMaster() || (is.Failure == fencing.FailureNone && (!known || was.Failure == fencing.FailureNone)) {
 		return
 	}
 	e := notify.Event{Kind: notify.KindDeviceBad, Host: r.Host}
@@ -197,7 +197,7 @@ func (pw *Devices) testAudience(r fencing.TestResult, failed bool) notify.Audien
 		if _, announced := pw.announcedBad.LoadAndDelete(r.Key); announced {
 			return notify.Everyone
 		}
-	} else if !registered || !down && slices.Contains(pw.d.Consensus.LiveHosts(), r.Host) {
+	} else if !registered || (!down && slices.Contains(pw.d.Consensus.LiveHosts(), r.Host)) {
 		pw.announcedBad.Store(r.Key, true)
 		return notify.Everyone
 	}

@@ -67,7 +67,7 @@ func (p *Readings) Outage(host haven.HostID, now, suspected time.Time) (lost, on
 	for _, d := range devices {
 		c := p.Contacts.get(d.Key)
 		lost = lost && c.gaps.fellSilent(now, suspected)
-		on = on || c.State == haven.PowerOn && c.At.After(suspected) && !c.overdue()
+		on = on || (c.State == haven.PowerOn && c.At.After(suspected) && !c.overdue())
 	}
 	return lost, on
 }

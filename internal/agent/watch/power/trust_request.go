@@ -49,7 +49,7 @@ func (pw *Devices) TrustRequest(host haven.HostID, by string) ledger.TrustReques
 
 // CanApplyTrustRequest reports whether an operator's earlier trust can take effect now.
 func (pw *Devices) CanApplyTrustRequest(host haven.HostID, r ledger.TrustRequest) bool {
-	if r.By == "" || r.GUID != "" && r != pw.TrustRequest(host, r.By) {
+	if r.By == "" || (r.GUID != "" && r != pw.TrustRequest(host, r.By)) {
 		return false
 	}
 	return pw.verifiedSince(host, time.Now().Add(-maxOnReadingAge)) == nil

@@ -201,7 +201,7 @@ func (gd *Guard) askAboutPill(ctx context.Context, p storagebeat.Pill) (ans peer
 
 // obey writes a final heartbeat and resets the machine. It waits for nothing that can hang.
 func (w *pillWatch) obey(now time.Time, p storagebeat.Pill, why string) {
-	if !w.resetAt.IsZero() && now.Sub(w.resetAt) < ResetRetryDelay || !w.resetting.CompareAndSwap(false, true) {
+	if (!w.resetAt.IsZero() && now.Sub(w.resetAt) < ResetRetryDelay) || !w.resetting.CompareAndSwap(false, true) {
 		return
 	}
 	w.resetAt = now

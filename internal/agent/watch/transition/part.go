@@ -122,7 +122,7 @@ func (t *Tracker) Observe(host haven.HostID, p *peer.Pace, ack *peer.Ack) {
 		}
 		// The report shows that the host outlived any earlier suspicion.
 		r.pendingSteps[host] = p.PendingStep
-		r.ready[host] = r.ready[host] || p.PendingStep == "" && !t.hasIncident(host)
+		r.ready[host] = r.ready[host] || (p.PendingStep == "" && !t.hasIncident(host))
 		if t.blockingHost(r) != "" {
 			if p.Transition == nil {
 				ack.Transition = t.d.Config.Current().Transition()
@@ -140,7 +140,7 @@ func (t *Tracker) Observe(host haven.HostID, p *peer.Pace, ack *peer.Ack) {
 func (t *Tracker) roundOf(term *consensus.Leadership) *round {
 	cfg := t.d.Config.Current()
 	// A change and its rollback give the same ID again, but a new transition.
-	if id, r := cfg.TimingID(), &t.round; r.term != term || r.paceID != id || r.settled && cfg.Transition() != nil {
+	if id, r := cfg.TimingID(), &t.round; r.term != term || r.paceID != id || (r.settled && cfg.Transition() != nil) {
 		t.round = round{term: term, paceID: id, ready: map[haven.HostID]bool{}, pendingSteps: map[haven.HostID]string{}}
 	}
 	return &t.round

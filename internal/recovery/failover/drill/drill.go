@@ -413,17 +413,17 @@ func (p *simulation) over(after time.Duration) bool {
 			closed, blocked = !in.Open() || p.onlyLockedForever(s, in), in.Hold.Reason == haven.HoldFenceBlocked
 			if in.Proof == nil && in.PartialProof != nil { // A storage cut leaves the incident open.
 				starting := slices.ContainsFunc(in.VMs, func(id haven.VMID) bool { return s.VMs[id] != nil && s.VMs[id].Phase != ledger.PhaseOwned })
-				closed, blocked = closed || !starting && len(recovery.AwaitingProof(s, in)) == 0, blocked && !starting
+				closed, blocked = closed || (!starting && len(recovery.AwaitingProof(s, in)) == 0), blocked && !starting
 			}
 		}
 	})
-	return closed || after > p.s.WatchdogDeadline+time.Second && (blocked || len(p.due) == 0 && after-p.changed > idleLimit+p.s.DisksIdle+p.s.Recovery.DumpWait+p.s.longestLock())
+	return closed || (after > p.s.WatchdogDeadline+time.Second && (blocked || (len(p.due) == 0 && after-p.changed > idleLimit+p.s.DisksIdle+p.s.Recovery.DumpWait+p.s.longestLock())))
 }
 
 func (p *simulation) result() (r Result) {
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in := p.incident(s)
-		if in == nil || !in.Open() && !in.ClosedAt.After(p.s.Now) {
+		if in == nil || (!in.Open() && !in.ClosedAt.After(p.s.Now)) {
 			r.Held, r.Hold = []string{"no incident was opened"}, p.lastHold
 			return
 		}
@@ -437,7 +437,7 @@ func (p *simulation) result() (r Result) {
 		r.HostOff = in.Proof != nil
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
-			if last := p.s.View.Hosts[p.s.Host].Inventory; vm.Unprotected || last.Has(id) != haven.Yes && !slices.Contains(in.VMs, id) {
+			if last := p.s.View.Hosts[p.s.Host].Inventory; vm.Unprotected || (last.Has(id) != haven.Yes && !slices.Contains(in.VMs, id)) {
 				continue
 			}
 			v := VM{ID: id, Name: vm.Name, Hold: vm.Hold}

@@ -69,7 +69,7 @@ func (p *simulation) onlyLockedForever(s *ledger.State, in *ledger.Incident) boo
 	stuck := false
 	for _, id := range in.VMs {
 		vm := s.VMs[id]
-		if vm == nil || vm.Phase == ledger.PhaseOwned && vm.Owner != p.s.Host {
+		if vm == nil || (vm.Phase == ledger.PhaseOwned && vm.Owner != p.s.Host) {
 			continue
 		}
 		if l, _ := p.lockOn(id, 0); l == nil || !l.Forever || vm.Hold.Reason != haven.HoldLocked {

@@ -90,7 +90,7 @@ func readSettled(ctx context.Context, p part) (part, error) {
 		if !settled || invalid != nil {
 			// Pause if the file was just written. The last third of the attempts skips that pause for valid content:
 			// two equal reads still show a state that the file really had, like the one a power failure would leave.
-			if reads < maxReads*2/3 && time.Since(time.Unix(0, before.changed)) < minFileIdle || reads > 1 && invalid != nil {
+			if (reads < maxReads*2/3 && time.Since(time.Unix(0, before.changed)) < minFileIdle) || (reads > 1 && invalid != nil) {
 				if !sleep.For(ctx, minFileIdle) {
 					return p, ctx.Err()
 				}

@@ -132,12 +132,12 @@ func unpack(plain []byte) ([]part, error) {
 	}
 	for i := range parts {
 		p := &parts[i]
-		named := p.Dir == nil && p.Name == "" || p.Dir != nil && p.Kind == kindTPM && slices.Contains(permanentFiles(), p.Name)
-		if p.Kind != kindNVRAM && p.Kind != kindTPM || !named || p.Size < 0 || p.Size > maxContent {
+		named := (p.Dir == nil && p.Name == "") || (p.Dir != nil && p.Kind == kindTPM && slices.Contains(permanentFiles(), p.Name))
+		if (p.Kind != kindNVRAM && p.Kind != kindTPM) || !named || p.Size < 0 || p.Size > maxContent {
 			return nil, malformed
 		}
 		p.content = make([]byte, p.Size)
-		if _, err := io.ReadFull(r, p.content); err != nil || !p.Shared && p.validate() != nil {
+		if _, err := io.ReadFull(r, p.content); err != nil || (!p.Shared && p.validate() != nil) {
 			return nil, malformed
 		}
 	}

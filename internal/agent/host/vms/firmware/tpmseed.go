@@ -10,7 +10,7 @@ import (
 func (s State) LosesTPM(next State) bool {
 	before, had := s.storageSeed()
 	after, has := next.storageSeed()
-	return had && !has || len(before) > 0 && len(after) > 0 && !bytes.Equal(before, after)
+	return (had && !has) || (len(before) > 0 && len(after) > 0 && !bytes.Equal(before, after))
 }
 
 func (s State) storageSeed() (seed []byte, hasTPM bool) {

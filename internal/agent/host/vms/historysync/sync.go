@@ -90,7 +90,7 @@ func (s *Syncer) sync(ctx context.Context, t *vmState, handOver bool) (local vmr
 
 // restore gives libvirt the saved metadata, unless this host has the original.
 func (s *Syncer) restore(ctx context.Context, t *vmState, c ledger.HistoryCopy, saved vmrestart.History) error {
-	if c.Revision == 0 || t.restoredRevision == c.Revision || c.Holder == s.Host && c.Boot == s.Boot {
+	if c.Revision == 0 || t.restoredRevision == c.Revision || (c.Holder == s.Host && c.Boot == s.Boot) {
 		return nil
 	}
 	if c.Holder == s.Host {
@@ -133,7 +133,7 @@ func (s *Syncer) save(ctx context.Context, t *vmState, old, next ledger.HistoryC
 		if err := s.Master.Save(ctx, peer.HistoryUpdate{VM: t.id, Copy: next}); err != nil {
 			return err
 		}
-		if t.restoredRevision == old.Revision || next.HandedOver && old.Holder == s.Host {
+		if t.restoredRevision == old.Revision || (next.HandedOver && old.Holder == s.Host) {
 			t.restoredRevision = next.Revision
 		}
 	}

@@ -22,7 +22,7 @@ func (h Host) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun,
 	own := diskSum(xml)
 	current := own == last.Disks || last.SameDisks
 	edited := last.OwnDefinitionCounts && !current && own != last.Abandoned
-	if last.Disks == 0 || edited || current && last.Confirmed {
+	if last.Disks == 0 || edited || (current && last.Confirmed) {
 		return nil
 	}
 	known := xml

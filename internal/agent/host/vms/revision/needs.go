@@ -32,8 +32,8 @@ func (h Host) revisedNeeds(ctx context.Context, q peer.ReviseRequest, xml []byte
 	}
 	backing, complete := h.backingFiles(ctx, drives)
 	for _, n := range q.Facts.Needs.Host {
-		used := hasNeed(after, n) || slices.Contains(backing, n.Name) || n.Name == nvram || tpmDir != "" && strings.HasPrefix(n.Name, tpmDir)
-		if used || !hasNeed(before, n) && (n.Kind != haven.NeedDisk || !complete || !h.missing(ctx, n.Name)) {
+		used := hasNeed(after, n) || slices.Contains(backing, n.Name) || n.Name == nvram || (tpmDir != "" && strings.HasPrefix(n.Name, tpmDir))
+		if used || (!hasNeed(before, n) && (n.Kind != haven.NeedDisk || !complete || !h.missing(ctx, n.Name))) {
 			needs = append(needs, n)
 		}
 	}

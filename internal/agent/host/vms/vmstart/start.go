@@ -154,7 +154,7 @@ func (s *start) notLocal(ctx context.Context, need haven.Need) bool {
 		return true // a volume
 	}
 	id, err := s.Files.Identify(ctx, need.Name)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && fileid.Shared(id)
+	return errors.Is(err, fs.ErrNotExist) || (err == nil && fileid.Shared(id))
 }
 
 // checkUnlisted replaces checkNeeds for a VM whose last host failed before it could identify the VM's disks.

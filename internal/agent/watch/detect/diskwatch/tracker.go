@@ -85,7 +85,7 @@ func (t *Tracker) Paths() []string {
 // Record records a reading. It drops a reading that began before the previous one ended.
 func (t *Tracker) Record(r Reading) {
 	f := t.files[r.Path]
-	if f == nil || r.Ended < r.Started || f.attempted && r.Started < f.lastAttemptAt {
+	if f == nil || r.Ended < r.Started || (f.attempted && r.Started < f.lastAttemptAt) {
 		return
 	}
 	f.lastAttemptAt, f.attempted = r.Ended, true

@@ -121,7 +121,7 @@ func (m *Machine) Configure(enabled bool, fresh time.Duration) {
 
 // Step evaluates the input. now must not decrease between calls.
 func (m *Machine) Step(now time.Time, in Input) (out Output) {
-	stalled := in.WasSuspended || !m.last.IsZero() && now.Sub(m.last) > m.cfg.MaxStepGap
+	stalled := in.WasSuspended || (!m.last.IsZero() && now.Sub(m.last) > m.cfg.MaxStepGap)
 	m.last = now
 	m.recordVoid(in)
 	var best *storagebeat.Pill
@@ -147,7 +147,7 @@ func (m *Machine) Step(now time.Time, in Input) (out Output) {
 		m.since = now
 	}
 	for _, a := range in.Answers {
-		m.confirmed = m.confirmed || a.Name == m.name && a.Valid
+		m.confirmed = m.confirmed || (a.Name == m.name && a.Valid)
 	}
 	silent := now.Sub(m.since)
 	if in.LastAckAt.After(m.since) {
