@@ -94,8 +94,10 @@ func (sv *Server) ServeConfirmRemediation(ctx context.Context, from haven.HostID
 	ans := peer.ConfirmRemediationAnswer{}
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		vm, h := s.VMs[q.VM], s.Hosts[from]
+		ownedByCaller := vm != nil && vm.Epoch == q.Epoch && vm.Owner == from && vm.OwnerBoot == q.Boot
+		bootIsLive := h != nil && h.Boot == q.Boot && !h.ProvedDead()
 		switch {
-		case vm == nil || h == nil || vm.Epoch != q.Epoch || vm.Owner != from || vm.OwnerBoot != q.Boot || h.Boot != q.Boot || h.ProvedDead():
+		case !ownedByCaller, !bootIsLive:
 			ans.Why = "the VM is assigned to another host"
 		case s.Disarm != nil:
 			ans.Why = "recovery is disarmed by " + s.Disarm.By

@@ -49,8 +49,16 @@ func (bc *BootCheck) registeredBootActive(h *ledger.Host, snaps []storagebeat.Sn
 		return true
 	}
 	writes := func(b peer.HeartbeatView) bool {
-		return b.Host == h.ID && ((b.FormerBoot == h.Boot && b.FormerAge.Duration() < quiet) ||
-			(b.Boot == h.Boot && !b.Undated && b.LeaveReason == haven.LeaveNone && b.ChangedAge.Duration() < quiet))
+		switch {
+		case b.Host != h.ID:
+			return false
+		case b.FormerBoot == h.Boot && b.FormerAge.Duration() < quiet: // It wrote until another boot replaced its record.
+			return true
+		case b.Boot != h.Boot, b.LeaveReason != haven.LeaveNone: // The record is another boot's, or announces a leave.
+			return false
+		default:
+			return !b.Undated && b.ChangedAge.Duration() < quiet
+		}
 	}
 	return slices.ContainsFunc(bc.d.Evidence.Connected(connected), func(reader haven.HostID) bool {
 		rep := bc.d.Evidence.ReportOf(reader)

@@ -114,6 +114,26 @@ func (sv *Server) registered(id peer.Identity) (is bool) {
 	return is
 }
 
+// recordIsCurrent reports whether the ledger already has everything that registering an identity would record.
+func recordIsCurrent(s *ledger.State, id peer.Identity) bool {
+	if !s.IsRegisteredAs(id.Host, id.Boot, id.State) {
+		return false
+	}
+	h := s.Hosts[id.Host]
+	switch {
+	case h.Incarnation != id.Incarnation: // The agent has restarted.
+		return false
+	case h.Generation != s.Generation: // The record is from an earlier generation of the ledger.
+		return false
+	case h.Role != id.Role, h.Address != id.Address: // The host's settings have changed.
+		return false
+	case id.UUID != "" && h.UUID != id.UUID: // A report without a UUID does not contradict the recorded one.
+		return false
+	default:
+		return h.Version == id.Version && h.Level == max(id.Level, 1)
+	}
+}
+
 // register records a host's identity in the ledger, unless it is there already. listedIn is the version of
 // the settings in which the caller found the host; if newer settings lack it, the host is refused.
 func (sv *Server) register(ctx context.Context, id peer.Identity, departed haven.Departures, listedIn uint64) error {
@@ -122,9 +142,7 @@ func (sv *Server) register(ctx context.Context, id peer.Identity, departed haven
 	id.UUID, id.Version = fencing.CleanUUID(id.UUID), report.CleanVersion(id.Version)
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		h := s.Hosts[id.Host]
-		known = s.IsRegisteredAs(id.Host, id.Boot, id.State) && h.Incarnation == id.Incarnation && h.Generation == s.Generation &&
-			h.Role == id.Role && h.Address == id.Address && (id.UUID == "" || h.UUID == id.UUID) &&
-			h.Version == id.Version && h.Level == max(id.Level, 1)
+		known = recordIsCurrent(s, id)
 		// The ledger shows a removal before this agent has saved and applied the new settings.
 		removed = s.Settings != nil && s.Settings.Version > listedIn && s.Settings.Values[config.HostKey(id.Host, "address")] == ""
 		if h != nil && h.Boot != id.Boot {

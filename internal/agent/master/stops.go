@@ -31,15 +31,7 @@ func (ac *Actions) performStop(ctx context.Context, m *consensus.Leadership, act
 		return
 	}
 	valid := false
-	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		vm, h := s.VMs[act.VM], s.Hosts[act.Host]
-		if vm == nil || h == nil || s.Disarm != nil {
-			return
-		}
-		in := s.Incidents[h.Incident]
-		valid = vm.Phase == ledger.PhaseOwned && vm.Epoch == act.Epoch && vm.Owner == act.Host && h.Boot == act.Boot &&
-			in != nil && in.Response == recovery.ResponseStorageLost
-	})
+	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { valid = stopWanted(s, act) })
 	if !valid {
 		d.Err = errors.New("it is no longer needed")
 		return
@@ -48,6 +40,22 @@ func (ac *Actions) performStop(ctx context.Context, m *consensus.Leadership, act
 	ans, err := ac.d.Peers.Stop.Call(ctx, act.Host, q)
 	d.Err = err
 	d.Gone, d.Detail = ans.Gone, ans.Detail
+}
+
+// stopWanted reports whether the ledger still calls for stopping a VM on a host that lost its storage.
+func stopWanted(s *ledger.State, act recovery.Stop) bool {
+	vm, h := s.VMs[act.VM], s.Hosts[act.Host]
+	switch {
+	case vm == nil, h == nil, s.Disarm != nil:
+		return false
+	case vm.Phase != ledger.PhaseOwned, vm.Epoch != act.Epoch, vm.Owner != act.Host: // The VM's assignment has changed.
+		return false
+	case h.Boot != act.Boot: // The host has rebooted.
+		return false
+	default:
+		in := s.Incidents[h.Incident]
+		return in != nil && in.Response == recovery.ResponseStorageLost
+	}
 }
 
 // remediate asks a host to resume, reset or stop a VM.

@@ -21,12 +21,9 @@ import (
 func (fc *Fencer) untilProved(ctx context.Context, act recovery.Fence, devices [][]power.Device) {
 	for {
 		changed, rebuilt := fc.d.Ledger.Changed(), fc.d.Power.Changed()
-		open := false
-		fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-			in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
-			open = in != nil && in.Open() && in.Proof == nil && h != nil && h.Boot == act.Boot && !h.ProvedDead()
-		})
-		if !open || anyReplaced(devices) {
+		needed := false
+		fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { needed = proofNeeded(s, act) })
+		if !needed || anyReplaced(devices) {
 			return
 		}
 		select {
@@ -36,6 +33,16 @@ func (fc *Fencer) untilProved(ctx context.Context, act recovery.Fence, devices [
 		case <-rebuilt:
 		}
 	}
+}
+
+// proofNeeded reports whether the ledger still lacks the proof that a fencing attempt is meant to give.
+func proofNeeded(s *ledger.State, act recovery.Fence) bool {
+	in := s.Incidents[act.Incident]
+	if in == nil || !in.Open() || in.Proof != nil {
+		return false
+	}
+	h := s.Hosts[act.Host]
+	return h != nil && h.Boot == act.Boot && !h.ProvedDead()
 }
 
 // fencePolicy returns the default policy with the configured timeouts.

@@ -33,19 +33,28 @@ func (fc *Fencer) mayTurnOn(ctx context.Context, m *consensus.Leadership, act re
 	if err := fc.d.Consensus.VerifyLeadership(ctx, m); err != nil {
 		return err
 	}
-	stands := false
-	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
-		stands = in != nil && in.Open() && in.SwitchingOn() && h != nil && h.Boot == act.Boot && h.ProvedDead() &&
-			h.Maintenance == nil && s.Disarm == nil
-	})
-	if !stands {
+	wanted := false
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { wanted = powerOnWanted(s, act) })
+	if !wanted {
 		return errors.New("the power-on is no longer wanted")
 	}
 	if why := fc.d.Power.WrongDevice(act.Host); why != "" {
 		return errors.New("a fence device appears to belong to another host: " + why)
 	}
 	return nil
+}
+
+// powerOnWanted reports whether the ledger still asks for a power-on.
+func powerOnWanted(s *ledger.State, act recovery.PowerOn) bool {
+	in, h := s.Incidents[act.Incident], s.Hosts[act.Host]
+	switch {
+	case in == nil, !in.Open(), !in.SwitchingOn(): // The incident or its power-on has ended.
+		return false
+	case h == nil, h.Boot != act.Boot, !h.ProvedDead(): // The host was removed, or may be running again.
+		return false
+	default:
+		return h.Maintenance == nil && s.Disarm == nil
+	}
 }
 
 // Blink makes a host's identify light blink.
