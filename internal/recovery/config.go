@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -11,18 +12,14 @@ import (
 
 // Config holds the recovery settings.
 type Config struct {
-	Action  haven.FenceAction                  // cluster-wide default
-	Actions map[haven.HostID]haven.FenceAction // overrides
-	Devices map[haven.HostID]bool              // hosts that have a fence device
-	// DeviceRevisions changes for a host when its fence devices or their passwords do.
-	DeviceRevisions map[haven.HostID]uint64
+	// Hosts has the settings of each host. A host without an entry has those of the zero HostConfig.
+	Hosts map[haven.HostID]HostConfig
+	// Action is the default fence action.
+	Action haven.FenceAction
 	// PowerOffLimit is the power-off limit of the whole cluster (P6).
 	PowerOffLimit fencing.Limit
-	// HostPowerOffLimit is the default power-off limit per host, and HostPowerOffLimits overrides it. A count of 0 disables it.
-	HostPowerOffLimit  fencing.Limit
-	HostPowerOffLimits map[haven.HostID]fencing.Limit
-	// ManualRelease lists the hosts that get no VMs after being fenced until an operator releases them.
-	ManualRelease map[haven.HostID]bool
+	// HostPowerOffLimit is the default power-off limit per host. A count of 0 disables it.
+	HostPowerOffLimit fencing.Limit
 	// DumpWait and DumpMax postpone a power-off for a crash dump; see dumpHold. 0: no postponement.
 	DumpWait, DumpMax time.Duration
 	// ReportAfter is how long a problem that needs no action must last to become an incident. It keeps brief problems
@@ -50,18 +47,14 @@ type Config struct {
 	MemoryPercent uint64
 	// StartsTotal is the most starts in flight in the whole cluster; 0: no limit.
 	StartsTotal int
-	// Zones has the failure zone of each host that is in one.
-	Zones map[haven.HostID]string
 	// ProtectAll protects all running persistent VMs by default.
 	ProtectAll bool
 	// HoldAlarmAfter is how long a hold may last before it raises an alarm, and HoldAlarmEvery how often the alarm is
 	// repeated. 0 means never.
 	HoldAlarmAfter, HoldAlarmEvery time.Duration
-	// StopsIsolated are the hosts that stop their VMs themselves while they are
-	// isolated, and StopsStorageLost those whose VMs are stopped after they
-	// lost their storage for StorageLostDelay. Both are empty by default (P4).
-	StopsIsolated, StopsStorageLost map[haven.HostID]bool
-	StorageLostDelay                time.Duration
+	// StorageLostDelay is how long VMs must have lost their storage before they are stopped; see
+	// HostConfig.StopsStorageLost.
+	StorageLostDelay time.Duration
 	// MovesPerHost and MovesTotal bound concurrent live migrations. With Failback, VMs return to the host that they
 	// left for planned work.
 	MovesPerHost, MovesTotal int
@@ -75,35 +68,52 @@ type Config struct {
 	// network must be down before VMs migrate.
 	NetworkLost      haven.NetworkLostPolicy
 	NetworkLostDelay time.Duration
-	// OnShutdown is each host's policy for its VMs when it shuts down. ShutdownTimeout is how long a guest then has to
-	// stop.
-	OnShutdown      map[haven.HostID]ShutdownPolicy
+	// ShutdownTimeout is how long a guest has to stop when its host shuts down.
 	ShutdownTimeout time.Duration
 	// RestartAfterShutdown is how long VMs wait for a host that shut down and is confirmed off,
 	// before they start elsewhere. 0: for ever.
 	RestartAfterShutdown time.Duration
-	// FenceAfterShutdown are the hosts that are fenced if they are not confirmed off by then.
-	FenceAfterShutdown map[haven.HostID]bool
-	// Storage are the devices that cut each host off from its storage. If there are any,
-	// WriteTargets must list what a VM writes to.
-	Storage      map[haven.HostID][]StorageDevice
+	// WriteTargets lists what a VM writes to. It is required if any host has storage devices.
 	WriteTargets func(*ledger.VM) []haven.WriteTarget
 	// ManagerOf reads the cloud manager out of a stored definition. Optional.
 	ManagerOf func(ledger.Definition) haven.Manager
 }
 
+// HostConfig holds the recovery settings of one host.
+type HostConfig struct {
+	// Action overrides Config.Action unless it is empty.
+	Action haven.FenceAction
+	// HasFenceDevice is set if the host has a fence device or takes a poison pill.
+	HasFenceDevice bool
+	// DeviceRevision changes when the host's fence devices or their passwords do.
+	DeviceRevision uint64
+	// PowerOffLimit overrides Config.HostPowerOffLimit unless it is nil. A count of 0 disables the limit.
+	PowerOffLimit *fencing.Limit
+	// ManualRelease is set if the host gets no VMs after being fenced until an operator releases it.
+	ManualRelease bool
+	// Zone is the host's failure zone, if it is in one.
+	Zone string
+	// StopsIsolated is set if the host stops its VMs itself while it is isolated, and StopsStorageLost if its VMs
+	// are stopped after they lost their storage for Config.StorageLostDelay. Both are off by default (P4).
+	StopsIsolated, StopsStorageLost bool
+	// OnShutdown is the host's policy for its VMs when it shuts down.
+	OnShutdown ShutdownPolicy
+	// FenceAfterShutdown is set if the host is fenced when it is not confirmed off Config.RestartAfterShutdown
+	// after it shut down.
+	FenceAfterShutdown bool
+	// Storage are the devices that cut the host off from its storage.
+	Storage []StorageDevice
+}
+
 // action returns the fence action configured for a host.
 func (c *Config) action(host haven.HostID) haven.FenceAction {
-	if a, ok := c.Actions[host]; ok {
-		return a
-	}
-	return c.Action
+	return cmp.Or(c.Hosts[host].Action, c.Action)
 }
 
 // powerOffLimitOf returns the power-off limit of one host.
 func (c *Config) powerOffLimitOf(host haven.HostID) fencing.Limit {
-	if limit, ok := c.HostPowerOffLimits[host]; ok {
-		return limit
+	if limit := c.Hosts[host].PowerOffLimit; limit != nil {
+		return *limit
 	}
 	return c.HostPowerOffLimit
 }

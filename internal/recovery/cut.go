@@ -102,7 +102,7 @@ func (p *cutProgress) device(name string) *deviceProgress {
 
 // step advances the cut of one host, or its return.
 func (ct *cutter) step(s *ledger.State, h *ledger.Host) {
-	if !h.HasCutOrStaleCopies() && len(ct.cfg.Storage[h.ID]) == 0 {
+	if !h.HasCutOrStaleCopies() && len(ct.cfg.Hosts[h.ID].Storage) == 0 {
 		return
 	}
 	p, view := ct.progress(h), ct.in.Hosts[h.ID]
@@ -118,7 +118,7 @@ func (ct *cutter) step(s *ledger.State, h *ledger.Host) {
 			return
 		}
 		ct.holdUncovered(s, h)
-	case mayCut && s.Level >= ledger.CutLevel && len(ct.cfg.Storage[h.ID]) > 0:
+	case mayCut && s.Level >= ledger.CutLevel && len(ct.cfg.Hosts[h.ID].Storage) > 0:
 		ct.beginCut(h, in, p, view)
 		return
 	}
@@ -226,7 +226,7 @@ func (ct *cutter) freeCoveredVMs(s *ledger.State, h *ledger.Host, in *ledger.Inc
 	if len(stayOff) > 0 {
 		what = fmt.Sprintf("%s can no longer write (%s); Haven does not restart %s, which an operator was shutting down", plain.Count(len(vms), "VM"), proof.Detail, plain.ListAtMost(stayOff, maxNamesInMessage))
 	}
-	ct.propose(ledger.FreeFenced{ID: in.ID, Proof: proof, VMs: vms, Cut: h.Cut.N, ManualRelease: ct.cfg.ManualRelease[h.ID], Entry: ct.entry(nil, "%s", what)})
+	ct.propose(ledger.FreeFenced{ID: in.ID, Proof: proof, VMs: vms, Cut: h.Cut.N, ManualRelease: ct.cfg.Hosts[h.ID].ManualRelease, Entry: ct.entry(nil, "%s", what)})
 	ct.notice(Notice{Kind: "vms-fenced", Alarm: true, Host: h.ID, Incident: in.ID, DedupKey: fmt.Sprintf("%d/%s", h.Cut.N, vms[0].VM), Text: plain.WithSubject(h.ID, what)})
 	ct.wake(time.Millisecond)
 	return true

@@ -21,7 +21,7 @@ type StorageDevice struct {
 }
 
 func (c *Config) storageNames(host haven.HostID) (names []string) {
-	for _, d := range c.Storage[host] {
+	for _, d := range c.Hosts[host].Storage {
 		names = append(names, d.Name)
 	}
 	return names
@@ -29,7 +29,7 @@ func (c *Config) storageNames(host haven.HostID) (names []string) {
 
 // storageTarget returns the target of a host's device, or "" if it is not configured.
 func (c *Config) storageTarget(host haven.HostID, name string) string {
-	for _, d := range c.Storage[host] {
+	for _, d := range c.Hosts[host].Storage {
 		if d.Name == name {
 			return d.Target
 		}
@@ -40,7 +40,7 @@ func (c *Config) storageTarget(host haven.HostID, name string) string {
 // cutTimeout returns the longest timeout of a host's storage devices. An abandoned command may take effect for
 // that long.
 func (c *Config) cutTimeout(host haven.HostID) (longest time.Duration) {
-	for _, d := range c.Storage[host] {
+	for _, d := range c.Hosts[host].Storage {
 		longest = max(longest, d.Timeout)
 	}
 	return longest
@@ -55,7 +55,7 @@ func (c *Config) devicesCovering(vm *ledger.VM) (devices []string, why string) {
 	}
 	for _, t := range targets {
 		before := len(devices)
-		for _, d := range c.Storage[vm.Owner] {
+		for _, d := range c.Hosts[vm.Owner].Storage {
 			if d.Covers.Includes(t) {
 				devices = append(devices, d.Name)
 			}
@@ -70,8 +70,8 @@ func (c *Config) devicesCovering(vm *ledger.VM) (devices []string, why string) {
 
 // mayCover reports whether a host's device covers a disk of a VM, or is no longer configured.
 func (c *Config) mayCover(host haven.HostID, device string, vm *ledger.VM) bool {
-	i := slices.IndexFunc(c.Storage[host], func(d StorageDevice) bool { return d.Name == device })
-	return i < 0 || slices.ContainsFunc(c.WriteTargets(vm), c.Storage[host][i].Covers.Includes)
+	i := slices.IndexFunc(c.Hosts[host].Storage, func(d StorageDevice) bool { return d.Name == device })
+	return i < 0 || slices.ContainsFunc(c.WriteTargets(vm), c.Hosts[host].Storage[i].Covers.Includes)
 }
 
 // fenceable returns the devices that together fence a VM, or why the VM is not fenced. off reports whether a
@@ -119,7 +119,7 @@ func cutMayWork(h *ledger.Host, device string) bool {
 
 // cutSuffices reports whether a storage cut has freed all VMs of a host, or can be expected to.
 func (sc *stepContext) cutSuffices(s *ledger.State, h *ledger.Host) bool {
-	if s.Level < ledger.CutLevel || len(sc.cfg.Storage[h.ID]) == 0 || sc.hasGuests(h) {
+	if s.Level < ledger.CutLevel || len(sc.cfg.Hosts[h.ID].Storage) == 0 || sc.hasGuests(h) {
 		return false
 	}
 	return !slices.ContainsFunc(protectedOn(s, h), func(vm *ledger.VM) bool {

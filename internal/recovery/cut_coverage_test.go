@@ -31,9 +31,9 @@ func TestFenceable(t *testing.T) {
 		},
 	} {
 		sc := newStepContext(Config{
-			Storage: map[haven.HostID][]StorageDevice{"a": {
+			Hosts: map[haven.HostID]HostConfig{"a": {Storage: []StorageDevice{
 				{Name: "nfs", Covers: covers("/nfs")}, {Name: "fabric-a", Covers: covers("/san")}, {Name: "fabric-b", Covers: covers("/san")},
-			}},
+			}}},
 			WriteTargets: func(*ledger.VM) (all []haven.WriteTarget) {
 				for _, disk := range tt.disks {
 					all = append(all, haven.WriteTarget{Path: disk})

@@ -11,8 +11,9 @@ import (
 // P1: a cut that was verified at one server frees no VM whose disks are on another.
 func TestVerificationCountsOnlyForItsTarget(t *testing.T) {
 	on := func(export string) Config {
+		device := StorageDevice{Name: "nfs", Target: export, Covers: haven.Coverage{Paths: []string{export}}}
 		return Config{
-			Storage:      map[haven.HostID][]StorageDevice{"a": {{Name: "nfs", Target: export, Covers: haven.Coverage{Paths: []string{export}}}}},
+			Hosts:        map[haven.HostID]HostConfig{"a": {Storage: []StorageDevice{device}}},
 			WriteTargets: func(*ledger.VM) []haven.WriteTarget { return []haven.WriteTarget{{Path: "/y/disk"}} },
 		}
 	}

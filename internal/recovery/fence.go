@@ -55,7 +55,7 @@ type backoff struct {
 	n     int
 	after time.Time
 	why   string
-	// deviceRevision is the host's entry in Config.DeviceRevisions when the last attempt began.
+	// deviceRevision is the host's HostConfig.DeviceRevision when the last attempt began.
 	deviceRevision uint64
 	// unanswered is set if the fence devices did not answer during the last attempt. When they answer again, the next
 	// attempt begins early and retriedEarly is set. That happens only once, so that a device that comes and goes is not
@@ -82,7 +82,7 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 		}
 		return
 	}
-	if devices := fc.cfg.DeviceRevisions[h.ID]; devices != fc.fenceBackoff[in.ID].deviceRevision {
+	if devices := fc.cfg.Hosts[h.ID].DeviceRevision; devices != fc.fenceBackoff[in.ID].deviceRevision {
 		fc.fenceBackoff[in.ID] = backoff{deviceRevision: devices} // Corrected settings are tried at once.
 	}
 	if r, ok := fc.fenceBackoff[in.ID]; ok && fc.now.Before(r.after) {
@@ -95,7 +95,7 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 	}
 	fc.propose(ledger.BeginFence{ID: in.ID, Attempt: ledger.FenceAttempt{
 		N: in.NextAttempt(), Action: haven.ActionOff, Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now, Unsent: s.Level >= ledger.PowerEventsLevel,
-	}, ManualRelease: fc.cfg.ManualRelease[h.ID]})
+	}, ManualRelease: fc.cfg.Hosts[h.ID].ManualRelease})
 	fc.notice(Notice{Kind: "fencing", Alarm: true, Host: h.ID, Incident: in.ID, DedupKey: fmt.Sprint(in.NextAttempt()), Text: plain.WithSubject(h.ID, "fencing started: "+view.Explanation)})
 	fc.wake(time.Millisecond)
 }
@@ -108,7 +108,7 @@ func (fc *fencer) fenceHold(s *ledger.State, h *ledger.Host, in *ledger.Incident
 	if hold := wrongDeviceHold(h); hold.Reason != "" {
 		return hold
 	}
-	if !fc.cfg.Devices[h.ID] {
+	if !fc.cfg.Hosts[h.ID].HasFenceDevice {
 		return awaitingProofHold(haven.HoldNoDevice, "no fence device is configured", view)
 	}
 	return fc.limitHold(s, in, view)
@@ -231,7 +231,7 @@ func (fc *fencer) keepProof(s *ledger.State, act Fence, d Done) bool {
 		return false
 	}
 	fc.proofs[in.ID] = ledger.ProveDead{
-		ID: in.ID, Proof: *d.Proof, Entry: fc.entry(d.Proof.Evidence, "confirmed off: %s", d.Proof.Detail), ManualRelease: fc.cfg.ManualRelease[in.Host],
+		ID: in.ID, Proof: *d.Proof, Entry: fc.entry(d.Proof.Evidence, "confirmed off: %s", d.Proof.Detail), ManualRelease: fc.cfg.Hosts[in.Host].ManualRelease,
 	}
 	return true
 }

@@ -48,7 +48,7 @@ func (ih *incidentHandler) proveByDump(s *ledger.State, h *ledger.Host, in *ledg
 		return false
 	}
 	proof := haven.Proof{Kind: haven.ProofKdump, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: view.Dump.Proof, Evidence: view.Evidence}
-	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed crashed: %s", proof.Detail), ManualRelease: ih.cfg.ManualRelease[h.ID]})
+	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed crashed: %s", proof.Detail), ManualRelease: ih.cfg.Hosts[h.ID].ManualRelease})
 	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.ProofAnnouncement(proof) + "; it is left on to write its dump"})
 	ih.wake(time.Millisecond)
 	return true

@@ -132,7 +132,7 @@ func (fc *fencer) powerOnDone(s *ledger.State, act PowerOn, d Done) {
 
 // blink turns on a host's identify light, and again before it would time out.
 func (fc *fencer) blink(in *ledger.Incident) {
-	if fc.cfg.action(in.Host) != haven.ActionBlink || !fc.cfg.Devices[in.Host] {
+	if fc.cfg.action(in.Host) != haven.ActionBlink || !fc.cfg.Hosts[in.Host].HasFenceDevice {
 		return
 	}
 	if last, ok := fc.lastBlink[in.ID]; ok && fc.now.Sub(last) < blinkEvery {

@@ -24,7 +24,7 @@ func (ih *incidentHandler) proveByPower(h *ledger.Host, in *ledger.Incident, vie
 			Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now,
 			Detail: view.Explanation, Evidence: view.Evidence,
 		},
-		Entry: ih.entry(view.Evidence, "confirmed off by its BMC, so its VMs may restart"), ManualRelease: ih.cfg.ManualRelease[h.ID],
+		Entry: ih.entry(view.Evidence, "confirmed off by its BMC, so its VMs may restart"), ManualRelease: ih.cfg.Hosts[h.ID].ManualRelease,
 	})
 	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.HostIs(h.ID, haven.VerdictDead, view.Explanation)})
 	ih.wake(time.Millisecond)
@@ -41,7 +41,7 @@ func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, 
 		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict})
 	}
 	proof := *view.WatchdogProof
-	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed off: %s", proof.Detail), ManualRelease: ih.cfg.ManualRelease[in.Host]})
+	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed off: %s", proof.Detail), ManualRelease: ih.cfg.Hosts[in.Host].ManualRelease})
 	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.ProofAnnouncement(proof)})
 	ih.wake(time.Millisecond)
 	return true

@@ -94,7 +94,7 @@ func (al *alerter) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostV
 		return haven.HoldActionNone, fmt.Sprintf("its fencing.action is %s", action)
 	case h.Power.WhyBlocked() != "":
 		return haven.HoldIdentity, "its fence device is not trusted (" + h.Power.WhyBlocked() + ")"
-	case !al.cfg.Devices[h.ID]:
+	case !al.cfg.Hosts[h.ID].HasFenceDevice:
 		return haven.HoldNoDevice, "it has no fence device"
 	case in.Hold.Reason == haven.HoldMassFailure:
 		return haven.HoldMassFailure, "fencing is paused because too many hosts failed at once"

@@ -109,7 +109,7 @@ func (al *alerter) placementIntervention(s *ledger.State, vm *ledger.VM) Interve
 	if vm.Hold.Reason == haven.HoldCapacity {
 		iv.Why = "No running host has enough capacity."
 	}
-	if h := s.Hosts[iv.Host]; h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff && al.cfg.Devices[h.ID] {
+	if h := s.Hosts[iv.Host]; h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff && al.cfg.Hosts[h.ID].HasFenceDevice {
 		iv.Advice = holds.PowerOn().For(h.ID, "")
 	}
 	return iv

@@ -203,7 +203,9 @@ func journeyDeeds() map[string]deed {
 			_ = w.apply(ledger.SetMaintenance{Host: h.id, On: true, VMs: ledger.MaintenanceVMs(f[2]), By: "op", At: w.now})
 		}),
 		// on-shutdown HOST POLICY, failback.
-		"on-shutdown": hostDeed(func(w *world, h *host, f []string) { w.cfg.OnShutdown[h.id] = ShutdownPolicy(f[2]) }),
+		"on-shutdown": hostDeed(func(w *world, h *host, f []string) {
+			w.cfg.editHost(h.id, func(hc *HostConfig) { hc.OnShutdown = ShutdownPolicy(f[2]) })
+		}),
 		"failback": clusterDeed(func(w *world, _ []string) error {
 			w.cfg.Failback = true
 			w.m = New(w.cfg)

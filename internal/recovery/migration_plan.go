@@ -21,7 +21,7 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 	switch {
 	case s.Shutdown.Active():
 		return moveRequest{}, false
-	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Unprotected:
+	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.Hosts[h.ID].OnShutdown == ShutdownMigrate && !vm.Unprotected:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}}, true
 	case vm.MoveRequest != nil && !cutOff && (!empties || vm.MoveRequest.At.After(w.At)): // A request from before the maintenance must not block the drain.
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: vm.MoveRequest.At, By: vm.MoveRequest.By, Reason: vm.MoveRequest.Reason}, to: vm.MoveRequest.To}, true

@@ -214,7 +214,7 @@ func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostI
 	out := Prediction{Off: bestRoute(fence, routes...), WatchdogStandby: p.m.in.Hosts[host].WatchdogStandby}
 	out.First = out.Off
 	all := out.Off // the route that lets all VMs restart
-	if len(p.m.cfg.Storage[host]) > 0 {
+	if len(p.m.cfg.Hosts[host].Storage) > 0 {
 		cut := f.byCut(&out)
 		all, routes = bestRoute(all, cut), append(routes, cut)
 	}

@@ -140,11 +140,12 @@ func newChaos(t *rapid.T) *chaos {
 		}
 	}
 	for _, id := range c.hosts {
-		c.cfg.StopsIsolated[id], c.cfg.StopsStorageLost[id] = true, true
+		c.cfg.editHost(id, func(hc *HostConfig) { hc.StopsIsolated, hc.StopsStorageLost = true, true })
 	}
 	c.cfg.StorageLostDelay, c.cfg.ShutdownTimeout, c.cfg.Failback = 5*time.Second, 10*time.Second, rapid.Bool().Draw(t, "failback")
 	for i, id := range c.hosts {
-		c.cfg.OnShutdown[id] = []ShutdownPolicy{ShutdownFreeze, ShutdownFailover, ShutdownMigrate, ShutdownMigrate}[i]
+		policy := []ShutdownPolicy{ShutdownFreeze, ShutdownFailover, ShutdownMigrate, ShutdownMigrate}[i]
+		c.cfg.editHost(id, func(hc *HostConfig) { hc.OnShutdown = policy })
 	}
 	c.cfg.Action = rapid.SampledFrom([]haven.FenceAction{haven.ActionOff, haven.ActionReboot}).Draw(t, "action")
 	c.m = New(c.cfg)

@@ -52,7 +52,7 @@ func TestFencedHostWaits(t *testing.T) {
 		t.Run(fmt.Sprintf("manual %v", manual), func(t *testing.T) {
 			w, logged := watched()
 			w.script(t, "cluster a b c", "vm web a")
-			w.cfg.ManualRelease = map[haven.HostID]bool{"a": manual}
+			w.cfg.editHost("a", func(hc *HostConfig) { hc.ManualRelease = manual })
 			w.m = New(w.cfg)
 			w.script(t, "run 1s", "memory b 0", "memory c 0", "silent a", "verdict a failed", "run 20s")
 			if got := w.ownerOf("web"); got != "freed a" || !w.state.Hosts["a"].ProvedDead() {
@@ -211,7 +211,8 @@ func TestHostCaps(t *testing.T) {
 	w, logged := watched()
 	w.cfg.PowerOffLimit = fencing.Limit{Count: 5, Window: 24 * time.Hour}
 	w.cfg.HostPowerOffLimit = fencing.Limit{Count: 3, Window: 24 * time.Hour}
-	w.cfg.HostPowerOffLimits = map[haven.HostID]fencing.Limit{"a": {Count: 1, Window: 24 * time.Hour}, "b": {Window: 24 * time.Hour}}
+	w.cfg.editHost("a", func(hc *HostConfig) { hc.PowerOffLimit = &fencing.Limit{Count: 1, Window: 24 * time.Hour} })
+	w.cfg.editHost("b", func(hc *HostConfig) { hc.PowerOffLimit = &fencing.Limit{Window: 24 * time.Hour} })
 	w.m = New(w.cfg)
 	w.script(t, "cluster a b c d", "run 1s")
 	for _, id := range []string{"a", "a", "b", "b", "b", "b", "c"} {

@@ -89,7 +89,7 @@ func (rp *responder) stopsIsolated(s *ledger.State, vm *ledger.VM) bool {
 	if policy := onIsolation(vm.Owner, s.PolicyOf(vm)); policy != "" {
 		return policy != haven.IsolationLeave
 	}
-	return rp.cfg.StopsIsolated[vm.Owner]
+	return rp.cfg.Hosts[vm.Owner].StopsIsolated
 }
 
 // stopsOnStorageLoss reports whether a VM is stopped when its host has lost its storage.
@@ -100,12 +100,12 @@ func (rp *responder) stopsOnStorageLoss(s *ledger.State, vm *ledger.VM) bool {
 	case policy.StorageLost != "":
 		return policy.StorageLost == haven.StorageLostRestart
 	}
-	return rp.cfg.StopsStorageLost[vm.Owner]
+	return rp.cfg.Hosts[vm.Owner].StopsStorageLost
 }
 
 // stopsAnyOnStorageLoss reports whether a response applies, or has begun, on a host that lost its storage.
 func (rp *responder) stopsAnyOnStorageLoss(s *ledger.State, h *ledger.Host, in *ledger.Incident) bool {
-	return rp.cfg.StopsStorageLost[h.ID] || in.Response == ResponseStorageLost ||
+	return rp.cfg.Hosts[h.ID].StopsStorageLost || in.Response == ResponseStorageLost ||
 		slices.ContainsFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return rp.stopsOnStorageLoss(s, vm) })
 }
 

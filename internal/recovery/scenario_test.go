@@ -153,9 +153,11 @@ var deeds = map[string]deed{
 	}),
 	// on-fails WHY…: hosts cannot be switched on.
 	"on-fails": clusterDeed(func(w *world, f []string) error { w.onFails = strings.TrimSpace(strings.Join(f[1:], " ")); return nil }),
-	"action":   hostDeed(func(w *world, h *host, f []string) { w.cfg.Actions[h.id] = haven.FenceAction(f[2]) }),
+	"action": hostDeed(func(w *world, h *host, f []string) {
+		w.cfg.editHost(h.id, func(hc *HostConfig) { hc.Action = haven.FenceAction(f[2]) })
+	}),
 	"no-device": hostDeed(func(w *world, h *host, _ []string) {
-		w.cfg.Devices[h.id] = false
+		w.cfg.editHost(h.id, func(hc *HostConfig) { hc.HasFenceDevice = false })
 	}),
 	"memory": hostDeed(func(_ *world, h *host, f []string) { h.freeMiB, _ = strconv.ParseUint(f[2], 10, 64) }),
 	"busy":   hostDeed(func(_ *world, h *host, f []string) { h.busy, _ = strconv.Atoi(f[2]) }),
@@ -369,9 +371,9 @@ var deeds = map[string]deed{
 	"response": clusterDeed(func(w *world, f []string) error {
 		for _, id := range f[2:] {
 			if id != "" && f[1] == ResponseIsolation {
-				w.cfg.StopsIsolated[haven.HostID(id)] = true
+				w.cfg.editHost(haven.HostID(id), func(hc *HostConfig) { hc.StopsIsolated = true })
 			} else if id != "" {
-				w.cfg.StopsStorageLost[haven.HostID(id)] = true
+				w.cfg.editHost(haven.HostID(id), func(hc *HostConfig) { hc.StopsStorageLost = true })
 			}
 		}
 		return nil

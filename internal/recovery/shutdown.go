@@ -77,7 +77,7 @@ func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, fo
 	if view.Leave != haven.LeaveShutdown || !view.Connected || s.Disarm != nil || vm.Unprotected || len(vm.Obstacles()) > 0 {
 		return false, false
 	}
-	switch sh.cfg.OnShutdown[h.ID] {
+	switch sh.cfg.Hosts[h.ID].OnShutdown {
 	case ShutdownFailover:
 		return true, true
 	case ShutdownMigrate:

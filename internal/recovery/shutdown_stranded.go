@@ -31,7 +31,7 @@ func (sh *shutdownHandler) leftBehind(s *ledger.State, vm *ledger.VM) bool {
 // failsOver reports whether a host's VMs are to restart elsewhere when it shuts down; see
 // mustShutDown.
 func (sh *shutdownHandler) failsOver(s *ledger.State, h *ledger.Host) bool {
-	policy := sh.cfg.OnShutdown[h.ID]
+	policy := sh.cfg.Hosts[h.ID].OnShutdown
 	stay := h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown
 	return s.Disarm == nil && !stay && (policy == ShutdownFailover || policy == ShutdownMigrate)
 }
@@ -48,7 +48,7 @@ func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
 		return
 	case !sh.stranded(s, vm):
 		return
-	case !held && sh.leftBehind(s, vm) && sh.cfg.Devices[h.ID]:
+	case !held && sh.leftBehind(s, vm) && sh.cfg.Hosts[h.ID].HasFenceDevice:
 		// The BMC should soon confirm that the host is off, and the VM then restarts. A hold would raise a needless alarm.
 		since := sh.leavingSince[h.ID]
 		if left := sh.cfg.ShutdownTimeout + offPatience - sh.now.Sub(since); since.IsZero() || left > 0 {
@@ -112,9 +112,9 @@ func (al *alerter) strandedIntervention(s *ledger.State, vm *ledger.VM) Interven
 	case al.cfg.RestartAfterShutdown <= 0 || h.Maintenance != nil:
 	case h.ConfirmedOff():
 		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven starts its VMs on other hosts.", at)
-	case al.cfg.FenceAfterShutdown[h.ID]:
+	case al.cfg.Hosts[h.ID].FenceAfterShutdown:
 		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven fences it if its helper has stopped, and starts its VMs on other hosts once it is confirmed off.", at)
-	case al.cfg.Devices[h.ID]:
+	case al.cfg.Hosts[h.ID].HasFenceDevice:
 		iv.Why += fmt.Sprintf(" From %s UTC on, Haven starts its VMs on other hosts if its BMC reports that it is off.", at)
 	default:
 		iv.Why += " It has no BMC to prove that it is off, so response.shutdown.restart_after does not apply."

@@ -138,10 +138,9 @@ func newWorld() *world {
 		now: begin, begin: begin, state: ledger.New(""), self: "m", term: 1, hosts: map[haven.HostID]*host{}, flying: map[string]int{},
 		users: map[haven.VMID]bool{}, names: map[haven.VMID]string{}, texts: map[haven.VMID]string{}, policies: map[haven.VMID]haven.Policy{}, rejected: map[string]int{},
 		cfg: Config{
-			Action: haven.ActionOff, Actions: map[haven.HostID]haven.FenceAction{}, Devices: map[haven.HostID]bool{},
+			Action: haven.ActionOff, Hosts: map[haven.HostID]HostConfig{},
 			PowerOffLimit: fencing.Limit{Count: 3, Window: time.Hour}, ReportAfter: 3 * time.Second, ReturnAfter: 5 * time.Second, AbsenceAge: 2 * time.Second,
-			StopsIsolated: map[haven.HostID]bool{}, StopsStorageLost: map[haven.HostID]bool{}, StorageLostDelay: 60 * time.Second,
-			MovesPerHost: 2, MovesTotal: 4, OnShutdown: map[haven.HostID]ShutdownPolicy{}, ShutdownTimeout: time.Minute,
+			StorageLostDelay: 60 * time.Second, MovesPerHost: 2, MovesTotal: 4, ShutdownTimeout: time.Minute,
 			HoldAlarmAfter: 5 * time.Minute, HoldAlarmEvery: 10 * time.Minute,
 			UnknownAfter: 10 * time.Second, Limits: vmrestart.PlanLimits{StartsPerHost: 2}, ProtectAll: true,
 		},
@@ -158,6 +157,13 @@ func newWorld() *world {
 	return w
 }
 
+// editHost changes the settings of one host. Copies of the Config share the change.
+func (c *Config) editHost(id haven.HostID, edit func(*HostConfig)) {
+	hc := c.Hosts[id]
+	edit(&hc)
+	c.Hosts[id] = hc
+}
+
 func (w *world) addHost(id haven.HostID, role haven.Role) *host {
 	h := &host{
 		id: id, role: role, state: haven.StateID("s-" + id), on: true, agent: true, network: true, freeMiB: 8192, takes: 300 * time.Millisecond,
@@ -165,7 +171,7 @@ func (w *world) addHost(id haven.HostID, role haven.Role) *host {
 		released: map[haven.VMID]bool{}, hangs: map[haven.VMID]bool{}, moves: map[haven.VMID]*moveAt{}, stale: map[haven.VMID]bool{},
 	}
 	w.hosts[id] = h
-	w.cfg.Devices[id] = true
+	w.cfg.editHost(id, func(hc *HostConfig) { hc.HasFenceDevice = true })
 	w.bootHost(h)
 	return h
 }

@@ -34,6 +34,7 @@ const (
 func (rn *Reconciler) RecoveryConfig() recovery.Config {
 	cfg := rn.d.Config.Current()
 	rc := recovery.Config{
+		Hosts:             rn.hostConfigs(cfg),
 		Action:            cfg.Fencing.Action,
 		PowerOffLimit:     fencing.Limit{Count: cfg.Fencing.Limit.Count, Window: cfg.Fencing.Limit.Window},
 		HostPowerOffLimit: fencing.Limit{Count: cfg.Fencing.Limit.PerHost.Count, Window: cfg.Fencing.Limit.PerHost.Window},
@@ -42,7 +43,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		HoldAlarmAfter: cfg.Holds.AlarmAfter, HoldAlarmEvery: cfg.Holds.RepeatEvery,
 		StorageLostDelay: cfg.Response.StorageLost.Delay, ShutdownTimeout: cfg.Response.Shutdown.Timeout / 2,
 		NetworkLost: cfg.Response.NetworkLost.Action, NetworkLostDelay: cfg.Response.NetworkLost.Delay,
-		RestartAfterShutdown: cfg.Response.Shutdown.RestartAfter, FenceAfterShutdown: map[haven.HostID]bool{},
+		RestartAfterShutdown: cfg.Response.Shutdown.RestartAfter,
 
 		DarkAfter: detect.LivenessInterval(cfg), WaitForDark: cfg.Restart.WaitForDarkHosts, HasStores: cfg.ExpectedStores() > 0,
 
@@ -50,35 +51,40 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		ReserveMiB: uint64(cfg.Restart.MemoryReserveMiB), OverheadMiB: uint64(cfg.Restart.MemoryOverheadMiB),
 		MemoryPercent: uint64(cfg.Restart.MemoryPercent), StartsTotal: cfg.Restart.MaxStartsTotal,
 		ProtectAll: cfg.Restart.Protect == "all", ManagerOf: managerOf,
-		Storage: rn.storageDevices(), WriteTargets: rn.writes.targets, DeviceRevisions: rn.d.Power.Revisions(),
+		WriteTargets: rn.writes.targets,
 
 		// Migrations beyond MostMigrations would spend their timeout waiting for a libvirt connection on the source.
 		MovesPerHost: min(cfg.Migration.PerHost, libvirt.MostMigrations),
 		MovesTotal:   cfg.Migration.Total, Failback: cfg.Migration.Failback,
 
 		FailbackAfterFailure: cfg.Migration.FailbackAfterFailure, FailbackDelay: cfg.Migration.FailbackDelay, FailbackMax: cfg.Migration.FailbackMax,
-
-		Actions: map[haven.HostID]haven.FenceAction{}, Devices: map[haven.HostID]bool{}, Zones: map[haven.HostID]string{},
-		HostPowerOffLimits: map[haven.HostID]fencing.Limit{}, ManualRelease: map[haven.HostID]bool{},
-		StopsIsolated: map[haven.HostID]bool{}, StopsStorageLost: map[haven.HostID]bool{},
-		OnShutdown: map[haven.HostID]recovery.ShutdownPolicy{},
 	}
 	if k := cfg.Fencing.Kdump; k.Enabled {
 		rc.DumpWait, rc.DumpMax = k.Wait, k.Max
 	}
+	return rc
+}
+
+// hostConfigs derives the recovery settings of each host.
+func (rn *Reconciler) hostConfigs(cfg *config.Config) map[haven.HostID]recovery.HostConfig {
+	hosts, revisions := map[haven.HostID]recovery.HostConfig{}, rn.d.Power.Revisions()
 	for _, id := range rn.d.Hosts.All() {
 		h, _ := rn.d.Config.Current().Host(id)
-		rc.FenceAfterShutdown[id] = detect.FencesAfterShutdown(cfg, id)
-		rc.Actions[id] = h.Fencing.Action
-		rc.Zones[id] = h.Zone
-		rc.Devices[id] = len(rn.d.Power.Levels(id)) > 0 || h.Fencing.PoisonPill
-		rc.HostPowerOffLimits[id] = fencing.Limit{Count: h.Fencing.Limit.Count, Window: h.Fencing.Limit.Window}
-		rc.ManualRelease[id] = rn.ManualRelease(id)
-		rc.OnShutdown[id] = recovery.ShutdownPolicy(h.Response.Shutdown)
-		rc.StopsIsolated[id] = h.Response.Isolation != config.IsolationLeave
-		rc.StopsStorageLost[id] = h.Response.StorageLost == config.StorageLostRestart
+		hosts[id] = recovery.HostConfig{
+			Action:             h.Fencing.Action,
+			HasFenceDevice:     len(rn.d.Power.Levels(id)) > 0 || h.Fencing.PoisonPill,
+			DeviceRevision:     revisions[id],
+			PowerOffLimit:      &fencing.Limit{Count: h.Fencing.Limit.Count, Window: h.Fencing.Limit.Window},
+			ManualRelease:      rn.ManualRelease(id),
+			Zone:               h.Zone,
+			StopsIsolated:      h.Response.Isolation != config.IsolationLeave,
+			StopsStorageLost:   h.Response.StorageLost == config.StorageLostRestart,
+			OnShutdown:         recovery.ShutdownPolicy(h.Response.Shutdown),
+			FenceAfterShutdown: detect.FencesAfterShutdown(cfg, id),
+			Storage:            rn.storageDevices(id),
+		}
 	}
-	return rc
+	return hosts
 }
 
 // ManualRelease reports whether a fenced host must be released by an operator.

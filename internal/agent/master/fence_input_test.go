@@ -20,8 +20,8 @@ func TestPillIsAMeansToFence(t *testing.T) {
 	other.Fencing.PoisonPill = true
 	cfg.Hosts = map[haven.HostID]config.Host{"kvm-01": {ID: "kvm-01"}, "kvm-02": other}
 	rn := New(Deps{Config: config.NewLive(cfg), Hosts: members.New(members.Deps{Config: config.NewLive(cfg)}), Power: power.New(power.Deps{Config: config.NewLive(cfg)})}).Reconciler
-	if rc := rn.RecoveryConfig(); !rc.Devices["kvm-02"] || rc.Devices["kvm-01"] {
-		t.Errorf("means to fence: %v", rc.Devices)
+	if rc := rn.RecoveryConfig(); !rc.Hosts["kvm-02"].HasFenceDevice || rc.Hosts["kvm-01"].HasFenceDevice {
+		t.Errorf("means to fence: %+v", rc.Hosts)
 	}
 }
 

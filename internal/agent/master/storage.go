@@ -31,13 +31,10 @@ func (c *writesCache) targets(vm *ledger.VM) []haven.WriteTarget {
 	return w.Targets(vm.Facts.Needs)
 }
 
-// storageDevices describes the fencing.storage of all hosts for the recovery machine.
-func (rn *Reconciler) storageDevices() map[haven.HostID][]recovery.StorageDevice {
-	all := map[haven.HostID][]recovery.StorageDevice{}
-	for _, id := range rn.d.Hosts.All() {
-		for _, dev := range rn.d.Power.Storage(id) {
-			all[id] = append(all[id], recovery.StorageDevice{Name: dev.Name, Target: dev.Target(), Covers: dev.Covers(), Timeout: dev.SessionLimit()})
-		}
+// storageDevices describes the fencing.storage of a host for the recovery machine.
+func (rn *Reconciler) storageDevices(id haven.HostID) (all []recovery.StorageDevice) {
+	for _, dev := range rn.d.Power.Storage(id) {
+		all = append(all, recovery.StorageDevice{Name: dev.Name, Target: dev.Target(), Covers: dev.Covers(), Timeout: dev.SessionLimit()})
 	}
 	return all
 }

@@ -38,8 +38,8 @@ func newSite(vms int, ids ...haven.HostID) *site {
 		s:   &ledger.State{Level: ledger.Newest, Hosts: map[haven.HostID]*ledger.Host{}, VMs: map[haven.VMID]*ledger.VM{}},
 		in:  recovery.Input{Now: noon(), Self: ids[0], Hosts: map[haven.HostID]recovery.HostView{}},
 		cfg: recovery.Config{
-			Action: haven.ActionOff, Devices: map[haven.HostID]bool{}, PowerOffLimit: fencing.Limit{Count: 2, Window: time.Hour}, AbsenceAge: 2 * time.Second, HasStores: true,
-			Storage:      map[haven.HostID][]recovery.StorageDevice{},
+			Action: haven.ActionOff, PowerOffLimit: fencing.Limit{Count: 2, Window: time.Hour}, AbsenceAge: 2 * time.Second, HasStores: true,
+			Hosts:        map[haven.HostID]recovery.HostConfig{},
 			WriteTargets: func(vm *ledger.VM) []haven.WriteTarget { return []haven.WriteTarget{{Path: "/srv/" + vm.Name}} },
 		},
 		f: recovery.Facts{
@@ -57,7 +57,8 @@ func newSite(vms int, ids ...haven.HostID) *site {
 			vm := &ledger.VM{ID: haven.VMID(name), Name: name, Owner: id, OwnerBoot: "boot", Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, MemoryMiB: 512}
 			c.s.VMs[vm.ID], view.Inventory.VMs = vm, append(view.Inventory.VMs, haven.VMInfo{ID: vm.ID, State: haven.VMRunning, MemoryMiB: 512})
 		}
-		c.s.Hosts[id], c.in.Hosts[id], c.cfg.Devices[id] = &ledger.Host{ID: id, Boot: "boot"}, view, true
+		c.s.Hosts[id], c.in.Hosts[id] = &ledger.Host{ID: id, Boot: "boot"}, view
+		c.cfg.Hosts[id] = recovery.HostConfig{HasFenceDevice: true}
 		c.f.Hosts[id] = recovery.HostFacts{Levels: [][]recovery.Device{{works("bmc")}}, Reached: true, Votes: true, Stores: map[string]haven.Tri{"nfs1": haven.Yes}}
 	}
 	return c
@@ -155,8 +156,15 @@ func storeLost(hosts string) change {
 func disarm(c *site)      { c.s.Disarm = &ledger.Disarm{By: "admin"} }
 func maintenance(c *site) { c.s.Hosts["b"].Maintenance = &ledger.Maintenance{By: "admin"} }
 func noStore(c *site)     { c.f.Detector.Stores, c.cfg.HasStores = 0, false }
-func noBMC(c *site)       { clear(c.cfg.Devices); levels()(c) }
 func uncovered(c *site)   { c.s.VMs["b-1"].Name = "../local" }
+
+func noBMC(c *site) {
+	for id, h := range c.cfg.Hosts {
+		h.HasFenceDevice = false
+		c.cfg.Hosts[id] = h
+	}
+	levels()(c)
+}
 
 func atLimit(c *site) {
 	c.s.Fences = []ledger.Fence{{Host: "x", Incident: "1", At: noon()}, {Host: "y", Incident: "2", At: noon()}}
@@ -176,7 +184,9 @@ func watchdogs(c *site) {
 
 func storageCut(c *site) {
 	for _, id := range c.ids {
-		c.cfg.Storage[id] = []recovery.StorageDevice{{Name: "nfs", Covers: haven.Coverage{Paths: []string{"/srv"}}}}
+		h := c.cfg.Hosts[id]
+		h.Storage = []recovery.StorageDevice{{Name: "nfs", Covers: haven.Coverage{Paths: []string{"/srv"}}}}
+		c.cfg.Hosts[id] = h
 	}
 	facts("abc", func(h *recovery.HostFacts) { h.Storage = []recovery.Device{works("nfs")} })(c)
 }

@@ -29,7 +29,8 @@ func TestPlayWithStorageCut(t *testing.T) {
 		s := scene(t, tt.more...)
 		s.Devices[0].Answers = false
 		s.Storage = []Device{{Device: "ceph", Answers: true, Trusted: true, Took: 300 * time.Millisecond}}
-		s.Recovery.Storage = map[haven.HostID][]recovery.StorageDevice{"c": {{Name: "ceph", Covers: haven.Coverage{RBDPools: []string{"vms"}}}}}
+		ceph := recovery.StorageDevice{Name: "ceph", Covers: haven.Coverage{RBDPools: []string{"vms"}}}
+		s.Recovery.Hosts["c"] = recovery.HostConfig{HasFenceDevice: true, Storage: []recovery.StorageDevice{ceph}}
 		s.Recovery.WriteTargets = func(*ledger.VM) []haven.WriteTarget { return []haven.WriteTarget{{RBDPool: tt.pool}} }
 		r, err := Simulate(t.Context(), s, recovery.PowerLost)
 		if err != nil {

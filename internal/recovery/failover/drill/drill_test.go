@@ -49,7 +49,7 @@ func scene(t testing.TB, more ...ledger.Command) Scene {
 	s := Scene{
 		Host: "c", Self: "a", Term: haven.Term{Generation: 1, Term: 1}, At: begin, Now: start, Detector: detector.Normal(), Evidence: evidence(begin),
 		Recovery: recovery.Config{
-			Action: haven.ActionOff, Actions: map[haven.HostID]haven.FenceAction{}, Devices: map[haven.HostID]bool{"a": true, "b": true, "c": true},
+			Action: haven.ActionOff, Hosts: map[haven.HostID]recovery.HostConfig{"a": {HasFenceDevice: true}, "b": {HasFenceDevice: true}, "c": {HasFenceDevice: true}},
 			PowerOffLimit: fencing.Limit{Count: 3, Window: time.Hour}, ReportAfter: 3 * time.Second, ReturnAfter: 5 * time.Second, AbsenceAge: 2 * time.Second, UnknownAfter: 10 * time.Second,
 			Limits: vmrestart.PlanLimits{StartsPerHost: 2}, ProtectAll: true,
 		},
