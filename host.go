@@ -38,6 +38,10 @@ func isHostID(s string) bool {
 // one boot only.
 type BootID string
 
+// MaxBootDuration is how long a host may take from power-on to its first heartbeat. The memory test of a
+// large server takes minutes.
+const MaxBootDuration = 15 * time.Minute
+
 // StateID is a random ID that is generated with an agent's data directory. An agent that has lost its
 // directory returns with a new StateID, and counts as an unknown member.
 type StateID string

@@ -115,12 +115,9 @@ func (al *alerter) placementIntervention(s *ledger.State, vm *ledger.VM) Interve
 	return iv
 }
 
-// bootPatience is how long a host may take to boot. A server with much memory takes minutes.
-const bootPatience = 15 * time.Minute
-
 // mayBeBooting reports whether Haven power-cycles the host of an incident, which may still be booting.
 func (al *alerter) mayBeBooting(s *ledger.State, in *ledger.Incident) bool {
-	return in != nil && PowersOn(s, in, al.cfg.action(in.Host)) && al.now.Sub(in.Proof.At) < bootPatience
+	return in != nil && PowersOn(s, in, al.cfg.action(in.Host)) && al.now.Sub(in.Proof.At) < haven.MaxBootDuration
 }
 
 // ownedIntervention returns the intervention for a VM that is still on its host.

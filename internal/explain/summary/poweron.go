@@ -2,14 +2,10 @@ package summary
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 )
-
-// expectedBootTime is how long after its power-on a host is described as booting.
-const expectedBootTime = 15 * time.Minute
 
 // forPowerCycle returns the advice for a host that Haven has switched off and that is still down, while
 // the host is expected to return by itself.
@@ -18,7 +14,7 @@ func (f Facts) forPowerCycle(in client.Incident, h client.Host) (a advice, expec
 	case !stillDown(in, h):
 	case in.PowerOnDue:
 		return waitFor("Haven is going to power %s on again.", in.Host), true
-	case f.Now.Sub(in.PoweredOnAt) < expectedBootTime && h.Power.State != string(haven.PowerOff) && h.Helper.State != "alive":
+	case f.Now.Sub(in.PoweredOnAt) < haven.MaxBootDuration && h.Power.State != string(haven.PowerOff) && h.Helper.State != "alive":
 		return waitFor("Haven has powered %s on again. It rejoins when it has booted.", in.Host), true
 	}
 	return advice{}, false

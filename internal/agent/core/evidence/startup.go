@@ -8,10 +8,6 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// MaxBootDuration is how long a host may take from power-on to its first heartbeat. A memory test can take
-// minutes.
-const MaxBootDuration = 15 * time.Minute
-
 // outageAfter is the time without a master after which the other hosts may all be booting. It is
 // longer than an election, and shorter than the boot of a server.
 const outageAfter = 15 * time.Second

@@ -6,7 +6,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
-	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 )
@@ -52,7 +51,7 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 	in.Self.Started, in.Self.Running = g.began, g.over
 	g.bootTimeRemaining = 0
 	if age := state.Age.Duration(); known && !state.Complete && powerWasLost(s, now.Add(-age)) && !lp.d.Heartbeats.OnlyThisHostRebooted() {
-		g.bootTimeRemaining = max(0, evidence.MaxBootDuration-age)
+		g.bootTimeRemaining = max(0, haven.MaxBootDuration-age)
 	}
 }
 
@@ -80,7 +79,7 @@ func (lp *Loop) bootWait(host haven.HostID, now time.Time) time.Duration {
 	if left == 0 || lp.grace.seen[host] || lp.grace.booted[host] {
 		return 0
 	}
-	returned := now.Add(left - evidence.MaxBootDuration)
+	returned := now.Add(left - haven.MaxBootDuration)
 	if _, on := lp.d.Power.Readings.Outage(host, now, returned); !on && len(lp.d.Power.Storage(host)) > 0 {
 		return 0
 	}

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -15,7 +14,7 @@ const longestReboot = 5 * time.Minute
 // BootWait returns how much longer a host may be booting after a site-wide power cut, or 0.
 func (hb *Stores) BootWait() time.Duration {
 	start, _ := hb.d.Startup.State(time.Now())
-	left := evidence.MaxBootDuration - max(hb.d.Boottime(), start.Age.Duration())
+	left := haven.MaxBootDuration - max(hb.d.Boottime(), start.Age.Duration())
 	if start.Complete || left <= 0 || hb.OnlyThisHostRebooted() {
 		return 0
 	}
