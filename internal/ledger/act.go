@@ -63,9 +63,6 @@ type Act struct {
 	Migration PolicyMigration `json:"migration,omitzero" level:"5"`
 }
 
-// policyMigrationLevel is the level from which audit entries have a PolicyMigration.
-const policyMigrationLevel = 5
-
 // PolicyMigration describes a migration that no operator's request explains.
 type PolicyMigration struct {
 	Policy string       `json:"policy"` // such as audit.Failback

@@ -130,10 +130,6 @@ func (c NoteIncident) apply(s *State, _ Position) error {
 	return nil
 }
 
-// quietRetryLevel is the ledger level from which retrying a blocked fence clears the incident's hold without
-// a timeline entry. An entry would suggest progress, although the host is still not confirmed off.
-const quietRetryLevel = 3
-
 func (c BeginFence) apply(s *State, at Position) error {
 	in, err := s.findOpenIncident(c.ID)
 	if err != nil {
@@ -195,9 +191,6 @@ func (c EndFence) apply(s *State, _ Position) error {
 	return nil
 }
 
-// sentOnlyLevel is the level from which an attempt that sent nothing does not count against the power-off limit.
-const sentOnlyLevel = 3
-
 // countAttempt adds a new attempt to the history that the power-off limit counts.
 func (s *State) countAttempt(next Fence) {
 	if next.Provisional = s.Level >= sentOnlyLevel; !next.Provisional {
@@ -222,9 +215,6 @@ func (s *State) settleAttempt(c EndFence) {
 		s.Fences = nil // Match the state after a snapshot is read.
 	}
 }
-
-// KdumpLevel is the level from which a crash kernel's message can be a proof.
-const KdumpLevel = 3
 
 func (c ProveDead) apply(s *State, _ Position) error {
 	in, err := s.findOpenIncident(c.ID)

@@ -4,9 +4,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// ClaimLevel is the level from which the ledger records starts by hand before they happen.
-const ClaimLevel = 4
-
 // MaxClaims limits the starts by hand that are in progress.
 const MaxClaims = 4096
 

@@ -7,14 +7,6 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// DarkLevel is the level from which a VM may get a new owner although an unresponsive ("dark") host
-// has not confirmed that it does not have the VM.
-const DarkLevel = 3
-
-// SilentLevel is the level from which a VM may start on its last host without an answer from a host
-// that is alive.
-const SilentLevel = 5
-
 // DarkHost is a host that does not report, and that the master did not wait for. The master
 // checks the silence and the host's last VM lists. The ledger checks [State.WhyMustConfirm].
 type DarkHost struct {

@@ -97,8 +97,6 @@ func (p PowerTrust) accept(guid string) PowerTrust {
 	return PowerTrust{GUID: guid, ClearCount: p.ClearCount + 1, AcceptedGUIDs: keepLast(accepted, maxAccepted), Storage: p.Storage}
 }
 
-const restoreTrustLevel = 4
-
 // RestoreTrust ends a distrust that a wrong address caused: the settings have changed since, and the
 // device at the present address shows the recorded GUID.
 type RestoreTrust struct {

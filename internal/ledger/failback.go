@@ -11,11 +11,6 @@ import (
 	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
-// FailbackLevel is the level that introduced failback: migrating a VM back after a host failure has
-// displaced it to another host. From this level, the ledger records displaced VMs, and policies have
-// the field failback.
-const FailbackLevel = 3
-
 const failbackField = "failback"
 
 // displace records that a VM is being restarted because its host failed. After a second failure it

@@ -10,10 +10,6 @@ import (
 // This file records the times of outages, and which notifications were sent about them, so that a new
 // master does not repeat those. No recovery decision depends on it.
 const (
-	// FailuresLevel is the level from which the ledger dates outages, and records outages of the whole
-	// cluster and which messages were sent.
-	FailuresLevel = 4
-
 	maxClusterOutages = 10
 	maxSentAlarms     = 256
 )

@@ -7,10 +7,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// FirmwareLevel is the level from which the ledger keeps what each VM requires of a host, and a copy
-// of its firmware state: its UEFI variables and TPM state.
-const FirmwareLevel = 3
-
 const (
 	// MaxFirmwareTotal limits the copies of all VMs together, so that a backup stays within
 	// the size that can be restored.

@@ -7,9 +7,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// FirmwareHistoryLevel is the level from which replaced firmware state is kept.
-const FirmwareHistoryLevel = 4
-
 const (
 	maxPinnedFirmware  = 8 // states of one VM
 	maxStoppedFirmware = 3

@@ -6,9 +6,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// GuestsLevel is the level from which the ledger lists the disks of cloud managers' guests.
-const GuestsLevel = 3
-
 // MaxGuestsBytes limits one host's list, so that it fits into one log entry.
 const MaxGuestsBytes = 256 << 10
 

@@ -8,8 +8,6 @@ import (
 )
 
 const (
-	// HistoryLevel is the level from which the ledger keeps snapshot and checkpoint metadata.
-	HistoryLevel = 4
 	// MaxHistoryTotal limits the copies of all VMs together.
 	MaxHistoryTotal = 16 << 20
 	// MaxHistoryProblem limits HistoryCopy.Problem.

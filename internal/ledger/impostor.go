@@ -8,10 +8,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// ImpostorLevel is the level from which the ledger itself refuses a boot of another machine, and
-// helpers identify their machine in heartbeats.
-const ImpostorLevel = 4
-
 // Impostor is a boot that used a host's name and was refused.
 type Impostor struct {
 	Boot haven.BootID `json:"boot"`

@@ -7,9 +7,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// JoinLevel is the level from which the ledger holds invitations and the signer.
-const JoinLevel = 3
-
 // Limits of invitations.
 const (
 	MaxInvitations     = MaxHosts

@@ -16,9 +16,6 @@ import (
 // newer than this version supports.
 var ErrLevel = errors.New("not the level of the ledger")
 
-// firstLevel is the level of a new ledger, and of an agent that reports none.
-const firstLevel = 1
-
 // levelTag is the struct tag for the level that introduced a field, such as `level:"2"`. A field
 // without it is as old as its command.
 const levelTag = "level"

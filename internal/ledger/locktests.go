@@ -7,12 +7,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// LockTestsLevel is the level from which the ledger knows how each host's storage locks can be released.
-const LockTestsLevel = 4
-
-// UnsafeServersLevel is the level from which hosts learn of the NFS servers that failed another host's safety test.
-const UnsafeServersLevel = 5
-
 // maxLockTestsBytes limits the texts in one host's results.
 const maxLockTestsBytes = 48 << 10
 

@@ -2,10 +2,6 @@ package ledger
 
 import "github.com/haven-ha/haven/internal/plain/audit"
 
-// NetworkLevel is the level from which the ledger has each VM's networks in full, the policy field
-// network_lost, and migrations with the cause MoveNetwork.
-const NetworkLevel = 4
-
 // MoveNetwork takes a VM away from a host that has lost one of the VM's networks.
 const MoveNetwork MoveCause = "network-lost"
 

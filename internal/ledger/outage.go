@@ -7,12 +7,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-const (
-	// OutagesLevel is the level from which outages are recorded.
-	OutagesLevel = 3
-	// MaxOutages is how many outages are kept for each VM.
-	MaxOutages = 10
-)
+// MaxOutages is how many outages are kept for each VM.
+const MaxOutages = 10
 
 // Outage is a period in which a protected VM was down although it should have been running. No
 // decision depends on it.

@@ -2,9 +2,7 @@ package ledger
 
 import "github.com/haven-ha/haven"
 
-// trackUnprotectedLevel is the level that introduced [VM.Unprotected]. A passenger is an unprotected VM that
-// the ledger tracks while planned work migrates it or shuts it down.
-const trackUnprotectedLevel = 2
+// A passenger is an unprotected VM that the ledger tracks while planned work migrates it or shuts it down.
 
 // CanTrackUnprotected reports whether the ledger's level can track unprotected VMs. At a lower level the
 // flag would be omitted from the command, and the VM would become protected.

@@ -2,9 +2,6 @@ package ledger
 
 import "github.com/haven-ha/haven"
 
-// peakLevel is the level from which the ledger records Host.PeakMiB.
-const peakLevel = 6
-
 // notePeak records how much memory a host's VMs have together, before one of them is stopped.
 func (s *State) notePeak(host haven.HostID) {
 	if h := s.Hosts[host]; h != nil && s.Level >= peakLevel {

@@ -7,9 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// PlatformLevel is the level from which cloud managers are asked to recover their guests. In this file,
-// "platform" and "manager" both mean the cloud manager, and a call is a request to its API.
-const PlatformLevel = 3
+// In this file, "platform" and "manager" both mean the cloud manager, and a call is a request to its API.
 
 // Limits of one host's record.
 const (
@@ -184,6 +182,7 @@ func (s *State) TakingOver(in *Incident) bool {
 	return t != nil && t.Incident == in.ID && in.Open() && in.TakeoverOutcome == ""
 }
 
-// KnowsGuestKind reports whether every possible master can recover guests of a kind. CloudStack's
-// internal load balancers need level 4.
-func (s *State) KnowsGuestKind(kind string) bool { return kind != "internallb" || s.Level >= 4 }
+// KnowsGuestKind reports whether every possible master can recover guests of a kind.
+func (s *State) KnowsGuestKind(kind string) bool {
+	return kind != "internallb" || s.Level >= internalLBLevel
+}

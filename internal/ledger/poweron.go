@@ -7,10 +7,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// PowerEventsLevel is the level from which an incident records whether its power-off was sent, the
-// outage of its host's BMC, and why the host stays off.
-const PowerEventsLevel = 6
-
 // OffTakesEffect is how long a slow BMC may take to carry out a power-off.
 const OffTakesEffect = 30 * time.Second
 

@@ -11,9 +11,6 @@ import (
 	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
-// RebalanceLevel is the level from which VMs can be rebalanced.
-const RebalanceLevel = 4
-
 // MoveRebalance is the cause of the migrations of a Rebalance.
 const MoveRebalance MoveCause = "rebalance"
 

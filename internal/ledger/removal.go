@@ -7,9 +7,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// RemovalLevel is the level from which a host that is alive can be removed.
-const RemovalLevel = 3
-
 // Removal is an operator's request to remove a host that is alive. The master carries it out once
 // the host has no VMs, and [RemoveHost] ends it.
 type Removal struct {

@@ -6,13 +6,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// RevisionLevel is the level from which the ledger knows when a definition is outdated (P10), and
-// can replace that of a waiting VM.
-const RevisionLevel = 4
-
-// LateEditLevel is the level from which a start order names the definition that it may replace on its target.
-const LateEditLevel = 6
-
 // VMRevision is what is known about changes to a VM since its definition was recorded.
 type VMRevision struct {
 	// Host is the host whose persistent definition replaces the ledger's if it changes: the VM's last

@@ -6,9 +6,6 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// RevocationLevel is the level from which the ledger holds revocations and the origins of tokens.
-const RevocationLevel = 5
-
 // RevokeCertificates adds revocations. It succeeds also if the list is full, so that it never holds
 // up the removal of a host. The proposer checks that no member is locked out.
 type RevokeCertificates struct {

@@ -21,11 +21,8 @@ type Roll struct {
 	Sum string `json:"sum"`
 }
 
-const (
-	absenceChecksumLevel = 2
-	// maxListed is the number of hosts up to which an order lists them by name, for readability.
-	maxListed = 16
-)
+// maxListed is the number of hosts up to which an order lists them by name, for readability.
+const maxListed = 16
 
 func absenceChecksumOf(absences []Absence) Roll {
 	if len(absences) == 0 {

@@ -8,11 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// RolloutLevel is the level from which the ledger records cluster shutdowns and rolls. A roll updates
-// or reboots the hosts one at a time.
-const RolloutLevel = 4
-
-// RollState is the overall state of a roll.
+// RollState is the overall state of a roll. A roll updates or reboots the hosts one at a time.
 type RollState string
 
 // The states of a roll.

@@ -8,9 +8,6 @@ import (
 	"time"
 )
 
-// SettingsLevel is the level from which the ledger can hold the cluster's settings.
-const SettingsLevel = 3
-
 // Limits of the settings and their history.
 const (
 	MaxSettingsBytes = 4 << 20 // of all keys, values and sealed secrets

@@ -7,9 +7,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// JoinShutdownLevel is the level from which a cluster shutdown includes hosts that boot during it.
-const JoinShutdownLevel = 5
-
 // JoinShutdown adds a hypervisor's new boot to the cluster shutdown that began at Begun.
 type JoinShutdown struct {
 	Begun time.Time    `json:"begun"`

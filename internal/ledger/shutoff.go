@@ -15,9 +15,6 @@ type ProveOff struct {
 	Unregistered bool `json:"unregistered,omitempty" level:"2"`
 }
 
-// OffBootsLevel is the level from which the ledger keeps [Host.OffBoots].
-const OffBootsLevel = 2
-
 func (ProveOff) kind() string { return "prove-off" }
 
 // ConfirmedOff reports whether the host's registered boot is confirmed off, after a failure or a clean shutdown.

@@ -6,10 +6,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// StaleLevel is the level from which the ledger records stale definitions: those that remain in a
-// host's libvirt after their VM has moved to another host.
-const StaleLevel = 3
-
 // ClearStale records that a host no longer has a VM's stale definition. A definition that appears there
 // later was made by an operator. If VM is empty, the command clears [Host.MayHaveUnlistedDefinitions] instead.
 type ClearStale struct {

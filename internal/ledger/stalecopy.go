@@ -8,9 +8,6 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// CutLevel is the level from which VMs can be freed from a host that is not confirmed off.
-const CutLevel = 3
-
 // FencedVM names a VM at the epoch in which a proof was made for it.
 type FencedVM struct {
 	VM    haven.VMID  `json:"vm"`

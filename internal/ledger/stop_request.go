@@ -6,10 +6,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// LifecycleLevel is the level from which operators shut VMs down, move stopped ones, and start those
-// whose host is alive.
-const LifecycleLevel = 5
-
 // StopRequest is an operator's request to shut a VM down. It is valid in one epoch.
 type StopRequest struct {
 	Epoch haven.Epoch `json:"epoch"`

@@ -8,9 +8,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// stoppedLevel is the level from which the ledger records the stopped VMs of a failed host.
-const stoppedLevel = 4
-
 // Save records that a VM was stopped by saving its memory, as a cold backup does. No decision
 // depends on it.
 type Save struct {

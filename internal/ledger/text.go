@@ -11,9 +11,6 @@ import (
 // the same bytes. Rewording it needs a new level, and it must not come from another package's
 // tables. This file has the sentences that differ between levels.
 
-// rewordedTextLevel is the level from which the second form of each sentence is written.
-const rewordedTextLevel = 4
-
 // sentence names one of these sentences.
 type sentence int
 

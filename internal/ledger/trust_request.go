@@ -7,9 +7,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// TrustRequestLevel is the level from which an operator's trust in fence devices can take effect later.
-const TrustRequestLevel = 6
-
 // TrustRequest is an operator's trust in a host's fence devices that has not taken effect. The master
 // commits it with [LearnPower] once the host reports and the devices read "on" (P2). A new reason to
 // distrust them cancels it, because the operator did not know of that.

@@ -138,14 +138,11 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 	}
 }
 
-// resumeLevel is the ledger level from which all agents accept ShutDown.Resume.
-const resumeLevel = 5
-
 // mayResume reports whether a VM is paused and can safely run again. An operator may have paused it
 // because another copy or another VM writes to its disks (P1).
 func (sh *shutdownHandler) mayResume(s *ledger.State, vm *ledger.VM) bool {
 	info, _ := sh.in.Hosts[vm.Owner].Inventory.Find(vm.ID)
-	if s.Level < resumeLevel || info.Standing() != haven.StandingPaused {
+	if s.Level < ledger.ResumeLevel || info.Standing() != haven.StandingPaused {
 		return false
 	}
 	copied := slices.ContainsFunc(sh.hostIDs, func(id haven.HostID) bool {

@@ -21,12 +21,12 @@ func TestPausedGuestIsResumedOnlyIfSafe(t *testing.T) {
 		level        int
 		want         bool
 	}{
-		"paused by its user":       {owner: paused, level: resumeLevel, want: true},
-		"older agents":             {owner: paused, level: resumeLevel - 1},
-		"paused by a migration":    {owner: has(haven.VMPaused, "migration"), level: resumeLevel},
-		"runs elsewhere":           {owner: paused, other: has(haven.VMRunning, ""), level: resumeLevel},
-		"runs on an isolated host": {owner: paused, other: HostView{Heartbeat: HeartbeatList{VMs: []haven.VMID{web}}}, level: resumeLevel},
-		"shares its disk":          {owner: paused, hold: haven.HoldRunsTwice, level: resumeLevel},
+		"paused by its user":       {owner: paused, level: ledger.ResumeLevel, want: true},
+		"older agents":             {owner: paused, level: ledger.ResumeLevel - 1},
+		"paused by a migration":    {owner: has(haven.VMPaused, "migration"), level: ledger.ResumeLevel},
+		"runs elsewhere":           {owner: paused, other: has(haven.VMRunning, ""), level: ledger.ResumeLevel},
+		"runs on an isolated host": {owner: paused, other: HostView{Heartbeat: HeartbeatList{VMs: []haven.VMID{web}}}, level: ledger.ResumeLevel},
+		"shares its disk":          {owner: paused, hold: haven.HoldRunsTwice, level: ledger.ResumeLevel},
 	} {
 		s := ledger.New("c")
 		s.Level, s.Hosts["a"], s.Hosts["b"] = c.level, &ledger.Host{ID: "a", Boot: "1"}, &ledger.Host{ID: "b", Boot: "1"}

@@ -14,9 +14,6 @@ import (
 	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
-// writersLevel is the ledger level that records VMs' writable disks, and the writer in a hold.
-const writersLevel = 4
-
 // writerTracker finds VMs with different UUIDs that write to one disk. It compares a disk with
 // others only when a host first reports it, and while it is in conflict.
 type writerTracker struct {
@@ -153,7 +150,7 @@ func (wt *writerTracker) reportUnrecorded(s *ledger.State, c diskConflict, since
 	iv := writerIntervention(wt.holdFor(s, c))
 	iv.Reason, iv.Since = haven.HoldRunsTwice, since
 	for _, w := range []*diskid.Writer{c.first, c.second} {
-		if vm := s.VMs[w.VM]; vm != nil && !vm.Unprotected && s.Level >= writersLevel {
+		if vm := s.VMs[w.VM]; vm != nil && !vm.Unprotected && s.Level >= ledger.WritersLevel {
 			return
 		}
 		info, _ := wt.reportedInventory(w.Host).Find(w.VM)
@@ -182,7 +179,7 @@ func (wt *writerTracker) describe(s *ledger.State, w *diskid.Writer) string {
 // returns true if it set, kept or cleared the hold. Haven stops neither VM: it cannot know which is the right one.
 func (wt *writerTracker) sharesDisk(s *ledger.State, vm *ledger.VM) bool {
 	held := vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer != ""
-	if (!held && len(wt.conflicts[vm.ID]) == 0) || s.Level < writersLevel {
+	if (!held && len(wt.conflicts[vm.ID]) == 0) || s.Level < ledger.WritersLevel {
 		return false
 	}
 	if vm.Phase == ledger.PhaseOwned && wt.reportedInventory(vm.Owner).Has(vm.ID) != haven.No {

@@ -16,9 +16,6 @@ const (
 	_ = -uint(storagebeat.VoteBlockSize - election.StoreBlockSize)
 )
 
-// storeVoteLevel is the ledger level from which every agent knows a store as a voter.
-const storeVoteLevel = 4
-
 // voteStores returns the stores that can vote. Each gets a device of its own, so that the vote does not delay heartbeats.
 func (nd *Node) voteStores() (all []election.Store) {
 	if nd.d.OpenStore == nil {
@@ -68,7 +65,7 @@ func (nd *Node) storeMayVote() bool {
 	able, leaving := 0, nd.hostBeingRemoved()
 	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range nd.d.Hosts.Hypervisors() {
-			if id != leaving && s.Level >= storeVoteLevel && s.Hosts[id] != nil {
+			if id != leaving && s.Level >= ledger.StoreVoteLevel && s.Hosts[id] != nil {
 				able++
 			}
 		}

@@ -22,8 +22,6 @@ import (
 )
 
 const (
-	// readdressLevel is the ledger level from which all agents support a change of a host's first (main) address.
-	readdressLevel = 4
 	// testTimeout bounds each test of a host's addresses.
 	testTimeout = time.Second
 	maxTested   = 128 // hosts at once
@@ -42,7 +40,7 @@ func (m *Monitor) Guard(ctx context.Context, p *settings.Proposal) error {
 	switch {
 	case len(moved) > 1:
 		return api.Refused("the first addresses of %s cannot change together, because their agents restart: change one at a time with 'haven host set-address'", plain.JoinAtMost(moved, maxNamed))
-	case len(moved) == 1 && m.d.Ledger.Level() < readdressLevel:
+	case len(moved) == 1 && m.d.Ledger.Level() < ledger.ReaddressLevel:
 		return api.Refused("the address of %s cannot change while some agents are of an older version: upgrade all hosts first", moved[0])
 	case len(moved) == 1 && escapesStorageFence(p.Old.Hosts[moved[0]], p.New.Hosts[moved[0]]):
 		return api.Refused("%s may still reach its storage from %s, which a storage cut would then miss: first add that address to hosts.%[1]s.storage_addresses",

@@ -13,14 +13,11 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/sshcall"
 	"github.com/haven-ha/haven/internal/plain"
 )
-
-// minLedgerLevel is the ledger level that the set-up requires. From this level on, no host can be downgraded to a
-// version that would reject the new fence device's settings.
-const minLedgerLevel = 6
 
 // Routes returns the operator routes.
 func (su *Setup) Routes() []api.Route {
@@ -89,8 +86,8 @@ func (su *Setup) prepare(ctx context.Context, act client.NFSAct) (q request, err
 	switch {
 	case !su.d.Settings.Managed():
 		return q, refuse(errors.New("this cluster keeps its settings in each host's haven.yaml, so it cannot store a key; run 'haven config adopt' first"))
-	case su.d.Ledger.Level() < minLedgerLevel:
-		return q, refuse(fmt.Errorf("this needs ledger level %d; finish the upgrade first, as 'haven status' describes", minLedgerLevel))
+	case su.d.Ledger.Level() < ledger.NFSSetupLevel:
+		return q, refuse(fmt.Errorf("this needs ledger level %d; finish the upgrade first, as 'haven status' describes", ledger.NFSSetupLevel))
 	}
 	q = request{NFSAct: act, change: su.newChange(act.By, act.Reason)}
 	q.change.DryRun = act.DryRun
