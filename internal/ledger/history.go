@@ -36,8 +36,10 @@ type HistoryCopy struct {
 
 // Same reports whether two copies differ at most in their revisions.
 func (h HistoryCopy) Same(o HistoryCopy) bool {
-	return bytes.Equal(h.Data, o.Data) && h.Holder == o.Holder && h.Boot == o.Boot &&
-		h.HandedOver == o.HandedOver && h.NeedsFullBackup == o.NeedsFullBackup && h.Problem == o.Problem
+	sameContent := bytes.Equal(h.Data, o.Data) // The numbers of snapshots and checkpoints follow from the data.
+	sameHolder := h.Holder == o.Holder && h.Boot == o.Boot
+	sameStatus := h.HandedOver == o.HandedOver && h.NeedsFullBackup == o.NeedsFullBackup && h.Problem == o.Problem
+	return sameContent && sameHolder && sameStatus
 }
 
 // SaveHistory replaces a VM's HistoryCopy by its next revision.

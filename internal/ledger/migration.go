@@ -132,9 +132,21 @@ func (EndMigration) kind() string   { return "end-migration" }
 func (DeferMigration) kind() string { return "defer-migration" }
 func (AskMove) kind() string        { return "ask-move" }
 
+// repeats reports whether this command began the VM's latest migration.
+func (c BeginMigration) repeats(s *State) bool {
+	vm := s.VMs[c.VM]
+	if vm == nil || vm.Migration == nil {
+		return false
+	}
+	latest, m := vm.Migration, c.Migration
+	sameMove := latest.N == m.N && latest.To == m.To
+	sameBeginning := latest.Term == m.Term && latest.BegunAt.Equal(m.BegunAt)
+	return sameMove && sameBeginning
+}
+
 func (c BeginMigration) apply(s *State, at Position) error {
 	m := c.Migration
-	if vm := s.VMs[c.VM]; vm != nil && vm.Migration != nil && vm.Migration.N == m.N && vm.Migration.To == m.To && vm.Migration.Term == m.Term && vm.Migration.BegunAt.Equal(m.BegunAt) {
+	if c.repeats(s) {
 		return nil // a command may be in the log twice
 	}
 	vm, err := s.ownedBy(c.VM, c.Epoch, m.From, m.FromBoot)

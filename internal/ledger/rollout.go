@@ -95,8 +95,15 @@ func (s *State) HasPlannedWork() bool { return s.Rollout.Active() || s.Shutdown.
 
 // EndsMaintenance reports whether planned work will end a host's maintenance by itself. The host may be nil.
 func (s *State) EndsMaintenance(h *Host) bool {
-	r := s.Rollout
-	return (r.Active() && r.OwnsMaintenanceOf(h) && r.Host == h.ID) || (h != nil && h.Maintenance != nil && h.Maintenance.PlannedWorkID == forShutdown)
+	switch {
+	case h == nil || h.Maintenance == nil:
+		return false
+	case h.Maintenance.PlannedWorkID == forShutdown: // It ends when the cluster resumes.
+		return true
+	default: // A roll ends only the maintenance that it set, and only that of its current host.
+		r := s.Rollout
+		return r.Active() && r.OwnsMaintenanceOf(h) && r.Host == h.ID
+	}
 }
 
 // MaintenanceOf returns what a host's maintenance does with one of its VMs.

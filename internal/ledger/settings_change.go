@@ -134,8 +134,16 @@ func (c ChangeSettings) repeats(s *Settings) bool {
 	if s == nil || len(s.History) == 0 {
 		return false
 	}
-	r := s.History[len(s.History)-1]
-	return s.Stamp() != c.Base && r.From == c.Base.Version && r.Kind == c.Kind && r.By == c.By && r.At.Equal(c.At) && c.isIn(s)
+	switch last := s.History[len(s.History)-1]; {
+	case s.Stamp() == c.Base: // Nothing has changed since the command was made.
+		return false
+	case last.From != c.Base.Version: // The last change was made for another version.
+		return false
+	case last.Kind != c.Kind || last.By != c.By || !last.At.Equal(c.At): // It was another request.
+		return false
+	default: // One operator may have made two requests at the same time.
+		return c.isIn(s)
+	}
 }
 
 // isIn reports whether the settings have all the values that the command sets.
