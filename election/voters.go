@@ -338,12 +338,21 @@ func (m *voterMap) shouldDropTwoDead() bool {
 	return len(m.dead) >= 2 && healthy >= 3 && len(m.candidates)+len(m.nonvoters) == 0
 }
 
-// mayGrow reports whether a voter may be added: as the successor of a leaving leader or
-// a dead voter, to reach an odd number (now or with a second candidate), or as the second
-// of two hosts that vote with a store.
+// mayGrow reports whether a voter may be added, given the number of candidates.
 func (m *voterMap) mayGrow(candidates int) bool {
 	n := len(m.voters)
-	return (m.leaderLeaving && n == 1) || (n <= m.target && len(m.dead) > 0) || (n < m.target && (n%2 == 0 || candidates >= 2 || m.usesStore()))
+	switch {
+	case m.leaderLeaving && n == 1: // The only voter needs a successor.
+		return true
+	case len(m.dead) > 0 && n <= m.target: // A dead voter's successor votes before it is removed.
+		return true
+	case n >= m.target:
+		return false
+	case m.usesStore(): // The store makes the number odd.
+		return true
+	default: // The number must become odd, now or with a second candidate.
+		return n%2 == 0 || candidates >= 2
+	}
 }
 
 // safeWith reports whether a majority of the voters, with s added, has responded within
@@ -385,7 +394,16 @@ func (m *voterMap) shrink() (Change, bool) {
 	n := len(m.voters)
 	tooMany := n > m.target
 	staysEven := n%2 == 0 && len(m.candidates) == 0 && len(m.nonvoters) == 0
-	if m.leaderLeaving || m.store.ID != "" || len(m.dead) > 0 || (!tooMany && !staysEven) || m.now.Sub(m.health.LeaderSince) < m.policy.ShrinkAfter {
+	switch {
+	case !tooMany && !staysEven:
+		return Change{}, false
+	case m.leaderLeaving: // The leader's own vote is the next to go.
+		return Change{}, false
+	case m.store.ID != "": // The store makes the number odd.
+		return Change{}, false
+	case len(m.dead) > 0: // A dead voter is removed before a live one.
+		return Change{}, false
+	case m.now.Sub(m.health.LeaderSince) < m.policy.ShrinkAfter: // A new leader may not know all candidates yet.
 		return Change{}, false
 	}
 	last, ok := m.leastUseful(m.voters)
