@@ -14,6 +14,14 @@ const powerListed = 4
 // probesListed is the usual number of listed probes: three kinds from each of four observers.
 const probesListed = 12
 
+// listsEvidence reports whether j gets its evidence. A host that stays healthy has none, unless it has a
+// hold, or is suspected while its disks are active.
+func (s *hostView) listsEvidence(j *Judgement) bool {
+	staysHealthy := j.Verdict == haven.VerdictHealthy && s.st.verdict == haven.VerdictHealthy
+	disksWatched := s.st.suspected && s.disksActive == haven.Yes
+	return !staysHealthy || j.Hold.Held() || disksWatched
+}
+
 // evidence lists what is known of the host, path by path (P9).
 func (s *hostView) evidence() []haven.Evidence {
 	now, self, h := s.now, s.in.Self.Host, s.h
@@ -59,10 +67,9 @@ func (s *hostView) evidence() []haven.Evidence {
 	}
 	for i := range s.in.Observers {
 		o := &s.in.Observers[i]
-		if o.Host == h.ID || (o.Host == self && (o.Majority != haven.Yes || o.LoopOK != haven.Yes)) {
-			v := haven.TriOf(o.Majority == haven.Yes && o.LoopOK == haven.Yes)
+		if o.Host == h.ID || (o.Host == self && !o.passes()) {
 			add(haven.Evidence{
-				Kind: haven.EvidenceObserver, Observer: o.Host, Value: v,
+				Kind: haven.EvidenceObserver, Observer: o.Host, Value: haven.TriOf(o.passes()),
 				Detail: fmt.Sprintf("reaches a majority: %s; runs on time: %s", o.Majority, o.LoopOK),
 			}, o.At)
 		}

@@ -255,12 +255,10 @@ func whyClusterHoldEnded(reason string, trusted bool) string {
 // The permission to fence is not latched: see decideFencing.
 func (s *hostView) latchFailed(j *Judgement, newActivity bool) {
 	st := s.st
-	silent := j.Verdict == haven.VerdictSuspect || j.Verdict == haven.VerdictUnknown
-	silent = silent && s.agentHeartbeat != haven.Yes && s.helperState() != haven.Yes && s.disksActive != haven.Yes
 	switch {
 	case s.failedNow:
 		st.failed = true
-	case st.failed && silent && !newActivity && s.trusted && st.suspected && s.h.Configured && !s.h.Proved:
+	case st.failed && !newActivity && s.onlyLacksEvidence(j.Verdict):
 		j.Verdict, j.Why = haven.VerdictFailed, "no activity since it failed; now: "+j.Why
 		if len(j.Missing) == 0 {
 			j.Missing = []string{"a new check of all heartbeats"}
@@ -270,6 +268,20 @@ func (s *hostView) latchFailed(j *Judgement, newActivity bool) {
 	}
 	if j.Verdict == haven.VerdictUnreachable {
 		st.wasUnreachable = true
+	}
+}
+
+// onlyLacksEvidence reports whether this Step's verdict differs from failed only because evidence is missing.
+func (s *hostView) onlyLacksEvidence(verdict haven.Verdict) bool {
+	switch {
+	case verdict != haven.VerdictSuspect && verdict != haven.VerdictUnknown: // Evidence gave another verdict.
+		return false
+	case !s.trusted: // This agent may have missed a sign of life.
+		return false
+	case !s.st.suspected, !s.h.Configured, s.h.Proved: // There is nothing left to fence.
+		return false
+	default: // No path may be up.
+		return s.agentHeartbeat != haven.Yes && s.helperState() != haven.Yes && s.disksActive != haven.Yes
 	}
 }
 

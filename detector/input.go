@@ -52,6 +52,9 @@ type Observer struct {
 	NewStoreWorks bool `json:"new_store_works,omitzero"`
 }
 
+// passes reports whether the observer found its own network and loop in order.
+func (o *Observer) passes() bool { return o.Majority == haven.Yes && o.LoopOK == haven.Yes }
+
 // StoreView is how one observer sees one store.
 type StoreView struct {
 	Store   string    `json:"store,omitzero"`
@@ -63,7 +66,10 @@ type StoreView struct {
 // usableFor reports whether a stopped heartbeat that this observer reads here is evidence. If no other
 // host is expected to write, the reader's own heartbeat is enough to show that the store works.
 func (v *StoreView) usableFor(otherWriters bool) bool {
-	return v.OwnBack == haven.Yes && !v.Hung && (!otherWriters || v.Others == haven.Yes)
+	if v.OwnBack != haven.Yes || v.Hung {
+		return false
+	}
+	return !otherWriters || v.Others == haven.Yes
 }
 
 // down reports whether the observer found that the store does not work, as opposed to not knowing.
@@ -98,6 +104,14 @@ type Host struct {
 	Power  []PowerReading `json:"power,omitzero"` // the last few, 10 s worth or more
 }
 
+// shouldWrite reports whether the configuration and the ledger expect storage heartbeats from the host.
+func (h *Host) shouldWrite() bool {
+	if !h.Configured || h.Storeless {
+		return false
+	}
+	return !h.Proved && !h.Maintenance
+}
+
 // Report is the latest direct message from the host's agent. On the master it is a report; on another
 // agent it is the master's answer.
 type Report struct {
@@ -106,6 +120,9 @@ type Report struct {
 	Boot     haven.BootID  `json:"boot,omitzero"`
 	Expected bool          `json:"expected,omitzero"` // this agent expects such messages; the master always does
 }
+
+// fromBoot reports whether a message was heard, and is known to be from the given boot.
+func (r *Report) fromBoot(boot haven.BootID) bool { return r.Heard && r.Boot != "" && r.Boot == boot }
 
 // GossipState is a host's state according to gossip.
 type GossipState uint8
@@ -167,6 +184,9 @@ type Probe struct {
 	// Detail is for display only. A helper's answer has the state of the agent's systemd unit.
 	Detail string `json:"detail,omitzero"`
 }
+
+// answeredBy reports whether the host's answer had arrived by the instant now.
+func (p *Probe) answeredBy(now time.Duration) bool { return p.Result == haven.Yes && p.Finished <= now }
 
 // Writer identifies the process that writes a storage heartbeat.
 type Writer uint8
@@ -236,6 +256,23 @@ type Beat struct {
 	Isolated   haven.Tri         `json:"isolated,omitzero"`
 	SeesOthers haven.Tri         `json:"sees_others,omitzero"` // it sees a master or other hosts
 	Left       haven.LeaveReason `json:"left,omitzero"`        // why the writer stopped, if it stopped on purpose
+}
+
+// advances reports whether the reader counts the heartbeat as advancing, which it still does for a while
+// after the last write.
+func (b *Beat) advances() bool { return !b.Absent && b.Moving == haven.Yes }
+
+// changeSeenBy reports whether the reader had seen the heartbeat change by the instant now.
+func (b *Beat) changeSeenBy(now time.Duration) bool {
+	return !b.Absent && b.Changed && b.ChangedAt <= now
+}
+
+// inBoot reports whether the heartbeat is known to be from the given boot.
+func (b *Beat) inBoot(boot haven.BootID) bool { return b.Boot != "" && b.Boot == boot }
+
+// inOtherBoot reports whether the heartbeat is known to be from another boot than the given one.
+func (b *Beat) inOtherBoot(boot haven.BootID) bool {
+	return b.Boot != "" && boot != "" && b.Boot != boot
 }
 
 // changedAfter reports whether the change is later than t even after subtracting the reader's

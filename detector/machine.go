@@ -114,6 +114,9 @@ func (m *moment) advance(t time.Duration) bool {
 	return true
 }
 
+// after reports whether m is set and later than t.
+func (m moment) after(t time.Duration) bool { return m.ok && m.at > t }
+
 // within reports whether m is set and less than d before now.
 func (m moment) within(now, d time.Duration) bool { return m.ok && now-m.at < d }
 
@@ -171,7 +174,7 @@ func (m *Machine) evaluate(v *clusterView, h *Host, j *Judgement) {
 	s.decide(j)
 	s.latchFailed(j, newActivity)
 	s.requestEvidence(j)
-	if j.Verdict != haven.VerdictHealthy || j.Verdict != st.verdict || j.Hold.Held() || (st.suspected && s.disksActive == haven.Yes) {
+	if s.listsEvidence(j) {
 		j.Evidence = s.evidence()
 	}
 }
@@ -182,13 +185,15 @@ func (m *Machine) updateSuspicion(s *hostView) {
 	st, now := s.st, s.now
 	silent := s.reportsExpected && now-max(s.reportAt(), st.expectedSince) > m.cfg.SuspectAfter
 	gone := !s.reportFresh && (s.h.Gossip.State == GossipDead || s.agentHeartbeat == haven.No)
+	// Only a report clears a host that should report here. For any other, the network path is enough.
+	back := s.reportFresh || (!s.reportsExpected && s.connected && !gone)
 	switch {
 	case !s.h.Configured || s.h.ID == s.in.Self.Host || st.left != haven.LeaveNone:
 		st.suspected = false
 	case !st.suspected && (silent || gone):
 		st.suspected, st.suspectedSince = true, now
 		st.restartRounds(now)
-	case st.suspected && (s.reportFresh || (!s.reportsExpected && s.connected && !gone)):
+	case st.suspected && back:
 		st.suspected = false
 	}
 	if !st.suspected {

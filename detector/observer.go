@@ -37,7 +37,7 @@ func (m *Machine) viewCluster(in *Input) clusterView {
 			m.hosts[h.ID] = st
 		}
 		st.seenAt = m.steps
-		st.writer = h.Configured && !h.Storeless && !h.Proved && !h.Maintenance && st.left == haven.LeaveNone
+		st.writer = h.shouldWrite() && st.left == haven.LeaveNone
 		if st.writer {
 			v.writers++
 		}
@@ -46,7 +46,7 @@ func (m *Machine) viewCluster(in *Input) clusterView {
 	m.stores = m.stores[:0]
 	for i := range in.Observers {
 		o := &in.Observers[i]
-		if !v.recent(o.At) || o.Majority != haven.Yes || o.LoopOK != haven.Yes {
+		if !v.recent(o.At) || !o.passes() {
 			continue
 		}
 		m.reliable[o.Host] = o

@@ -80,7 +80,7 @@ func (s *hostView) recordActivity() bool {
 	}
 	for i := range s.h.Probes {
 		p := &s.h.Probes[i]
-		if p.Result != haven.Yes || p.Finished > s.now {
+		if !p.answeredBy(s.now) {
 			continue
 		}
 		switch {
@@ -110,7 +110,7 @@ func (s *hostView) recordActivity() bool {
 func (s *hostView) recordHeartbeats(possiblyActive func(*moment, time.Duration)) (agent moment) {
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
-		if b.Absent || !b.Changed || b.ChangedAt > s.now {
+		if !b.changeSeenBy(s.now) {
 			continue
 		}
 		if sure := b.earliestChange(); sure.ok {
@@ -134,7 +134,10 @@ func (s *hostView) recordHeartbeats(possiblyActive func(*moment, time.Duration))
 func (s *hostView) recordLeave(agent, beat moment) {
 	st, g := s.st, &s.h.Gossip
 	announced := func(reason haven.LeaveReason, at time.Duration) {
-		if reason != haven.LeaveNone && at <= s.now && (st.left == haven.LeaveNone || at > st.leftAt) {
+		if reason == haven.LeaveNone || at > s.now {
+			return
+		}
+		if st.left == haven.LeaveNone || at > st.leftAt { // The latest announcement counts.
 			st.left, st.leftAt = reason, at
 		}
 	}
@@ -143,16 +146,30 @@ func (s *hostView) recordLeave(agent, beat moment) {
 	}
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
-		foreign := b.Boot != "" && s.h.Boot != "" && b.Boot != s.h.Boot
-		if b.Writer == WriterAgent && !b.Absent && !foreign && s.recent(b.ReadAt) {
+		if b.Writer != WriterAgent || b.Absent {
+			continue
+		}
+		if s.recent(b.ReadAt) && !b.inOtherBoot(s.h.Boot) {
 			announced(b.Left, b.ChangedAt)
 		}
 	}
-	returned := func(at moment) bool { return at.ok && at.at > st.leftAt+s.cfg.SuspectAfter }
-	rejoined := g.State == GossipAlive && g.Since > st.leftAt && g.Since <= s.now
-	overdue := st.left == haven.LeaveShutdown && s.h.ShutdownOverdue
-	if up := s.rebootedWithoutAgent(); st.left != haven.LeaveNone && (returned(agent) || returned(beat) || up || rejoined || overdue) {
+	if s.rebootedWithoutAgent() || s.leaveEnded(agent, beat) {
 		st.left = haven.LeaveNone
+	}
+}
+
+// leaveEnded reports whether an announced stop no longer explains the agent's silence. The instants are
+// those of its last activity on the network and on a store.
+func (s *hostView) leaveEnded(agent, beat moment) bool {
+	st, g := s.st, &s.h.Gossip
+	settled := st.leftAt + s.cfg.SuspectAfter
+	switch {
+	case agent.after(settled), beat.after(settled): // The agent is active again.
+		return true
+	case g.State == GossipAlive && g.Since > st.leftAt && g.Since <= s.now: // It has rejoined gossip.
+		return true
+	default: // A shutdown explains the silence only until the host is due back.
+		return st.left == haven.LeaveShutdown && s.h.ShutdownOverdue
 	}
 }
 
@@ -160,12 +177,14 @@ func (s *hostView) recordLeave(agent, beat moment) {
 const agentStartTimeout = time.Minute
 
 // rebootedWithoutAgent reports whether the helper has sent heartbeats from an unregistered boot for
-// agentStartTimeout.
+// agentStartTimeout. It tracks since when, so each Step must call it.
 func (s *hostView) rebootedWithoutAgent() bool {
 	up := false
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
-		up = up || (b.Writer == WriterHelper && !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.Boot != "" && s.h.Boot != "" && b.Boot != s.h.Boot)
+		if b.Writer == WriterHelper && s.advancesInOtherBoot(b) {
+			up = true
+		}
 	}
 	if !up {
 		s.st.rebootedAt = moment{}
@@ -173,6 +192,22 @@ func (s *hostView) rebootedWithoutAgent() bool {
 		s.st.rebootedAt.advance(s.now)
 	}
 	return up && s.now-s.st.rebootedAt.at >= agentStartTimeout
+}
+
+// advancing reports whether a recent reading counts the heartbeat as advancing.
+func (s *hostView) advancing(b *Beat) bool { return b.advances() && s.recent(b.ReadAt) }
+
+// advancesInBoot reports whether b is advancing, and is from the host's registered boot.
+func (s *hostView) advancesInBoot(b *Beat) bool { return s.advancing(b) && b.inBoot(s.h.Boot) }
+
+// advancesInOtherBoot reports whether b is advancing, and is from another boot than the registered one.
+func (s *hostView) advancesInOtherBoot(b *Beat) bool {
+	return s.advancing(b) && b.inOtherBoot(s.h.Boot)
+}
+
+// showsRunning reports whether b shows that the writer w runs. A heartbeat that announces a stop does not.
+func (s *hostView) showsRunning(b *Beat, w Writer) bool {
+	return b.Writer == w && s.advancing(b) && b.Left == haven.LeaveNone
 }
 
 // recordGossip evaluates the gossip state alive. The change to alive is a sign of life. That the state
@@ -201,7 +236,7 @@ func (s *hostView) recordGossip(agent moment, certainlyActive func(*moment, time
 func (s *hostView) answersProbe() bool {
 	for i := range s.h.Probes {
 		p := &s.h.Probes[i]
-		if p.Kind == haven.EvidenceProbeAgent && p.Result == haven.Yes && p.Finished <= s.now && s.now-p.Finished <= s.cfg.ProbeFresh {
+		if p.Kind == haven.EvidenceProbeAgent && p.answeredBy(s.now) && s.now-p.Finished <= s.cfg.ProbeFresh {
 			return true
 		}
 	}
@@ -243,7 +278,8 @@ func (s *hostView) probeResult(kind haven.EvidenceKind, after, start time.Durati
 	neighbour, reported := false, true
 	for i := range s.h.Probes {
 		p := &s.h.Probes[i]
-		if p.Kind != kind || p.Finished > s.now || p.Finished <= after || p.Started < start {
+		inWindow := p.Started >= start && p.Finished > after && p.Finished <= s.now
+		if p.Kind != kind || !inWindow {
 			continue
 		}
 		if p.Result == haven.Yes {
@@ -255,7 +291,10 @@ func (s *hostView) probeResult(kind haven.EvidenceKind, after, start time.Durati
 		if p.Result == haven.Unknown {
 			reported = false
 		}
-		neighbour = neighbour || (p.Result == haven.No && (p.Observer != s.in.Self.Host || s.in.Self.Pair))
+		asNeighbour := p.Observer != s.in.Self.Host || s.in.Self.Pair
+		if p.Result == haven.No && asNeighbour {
+			neighbour = true
+		}
 	}
 	if neighbour && reported {
 		return haven.No
@@ -269,8 +308,11 @@ func (h *Host) superseded(i int, now time.Duration) bool {
 	p := &h.Probes[i]
 	for k := len(h.Probes) - 1; k >= 0; k-- { // The newest are usually last.
 		q := &h.Probes[k]
-		if (q.Finished > p.Finished || (q.Finished == p.Finished && k > i)) && q.Finished <= now &&
-			q.Kind == p.Kind && q.Observer == p.Observer {
+		later := q.Finished > p.Finished || (q.Finished == p.Finished && k > i)
+		if !later || q.Finished > now {
+			continue
+		}
+		if q.Kind == p.Kind && q.Observer == p.Observer {
 			return true
 		}
 	}
@@ -282,11 +324,8 @@ func (h *Host) superseded(i int, now time.Duration) bool {
 // that never wrote to a store counts as stale there.
 func (s *hostView) heartbeatState(w Writer) haven.Tri {
 	for i := range s.h.Beats {
-		b := &s.h.Beats[i]
-		if b.Writer == w && !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) {
-			if b.Left == haven.LeaveNone {
-				return haven.Yes
-			}
+		if s.showsRunning(&s.h.Beats[i], w) {
+			return haven.Yes
 		}
 	}
 	if len(s.stores) == 0 {
@@ -305,8 +344,7 @@ func (s *hostView) heartbeatState(w Writer) haven.Tri {
 // is recent.
 func (s *hostView) heartbeatKnownRecent() bool {
 	for i := range s.h.Beats {
-		b := &s.h.Beats[i]
-		if b.Writer == WriterAgent && !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.Left == haven.LeaveNone && !b.Undated {
+		if b := &s.h.Beats[i]; s.showsRunning(b, WriterAgent) && !b.Undated {
 			return true
 		}
 	}
@@ -329,21 +367,33 @@ const (
 func (s *hostView) stoppedOn(store string, w Writer, age time.Duration, how certainty) bool {
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
-		if b.Writer != w || b.Store != store || !s.recent(b.ReadAt) || !s.readsReliably(b.Reader, store, s.h) {
+		if b.Writer != w || b.Store != store {
 			continue
 		}
-		if b.Absent {
-			if w == WriterHelper || how != reportedStale {
-				return true
-			}
-			continue
-		}
-		known := b.Moving == haven.No || how == lastKnown || (how == reread && b.ReadAt-b.ChangedAt >= age-age/10)
-		if b.ChangedAt <= s.now && s.now-b.ChangedAt > age && known {
+		if s.reliableReading(b) && s.unchangedFor(b, age, how) {
 			return true
 		}
 	}
 	return false
+}
+
+// reliableReading reports whether b is a recent reading by an observer that has verified the store.
+func (s *hostView) reliableReading(b *Beat) bool {
+	return s.recent(b.ReadAt) && s.readsReliably(b.Reader, b.Store, s.h)
+}
+
+// unchangedFor reports whether the reading b shows the heartbeat unchanged for longer than age.
+func (s *hostView) unchangedFor(b *Beat, age time.Duration, how certainty) bool {
+	switch {
+	case b.Absent: // A host need not have a helper, but an agent that never wrote is not stale.
+		return b.Writer == WriterHelper || how != reportedStale
+	case b.ChangedAt > s.now, s.now-b.ChangedAt <= age:
+		return false
+	case b.Moving == haven.No, how == lastKnown:
+		return true
+	default:
+		return how == reread && b.ReadAt-b.ChangedAt >= age-age/10
+	}
 }
 
 // isolationFlags returns the flags in the agent's newest advancing heartbeat.
@@ -351,7 +401,7 @@ func (s *hostView) isolationFlags() (isolated, seesOthers haven.Tri) {
 	newest := never
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
-		if b.Writer == WriterAgent && !b.Absent && b.Moving == haven.Yes && b.ChangedAt > newest {
+		if b.Writer == WriterAgent && b.advances() && b.ChangedAt > newest {
 			newest, isolated, seesOthers = b.ChangedAt, b.Isolated, b.SeesOthers
 		}
 	}
@@ -381,7 +431,9 @@ func (s *hostView) diskActivity() haven.Tri {
 // heartbeat with the kernel's answers to TCP probes.
 func (s *hostView) helperState() haven.Tri {
 	switch {
-	case s.helperHeartbeat == haven.Yes, s.answered(haven.EvidenceProbeHelper), s.answered(haven.EvidenceProbeTCP) && !s.h.ShutdownOverdue:
+	case s.helperHeartbeat == haven.Yes, s.answered(haven.EvidenceProbeHelper):
+		return haven.Yes
+	case s.answered(haven.EvidenceProbeTCP) && !s.h.ShutdownOverdue: // A kernel still answers in a stuck shutdown.
 		return haven.Yes
 	case s.st.lastHelper.within(s.now, s.cfg.Silence):
 		return haven.Unknown // It has not been silent for long enough.
@@ -396,7 +448,10 @@ func (s *hostView) helperState() haven.Tri {
 func (s *hostView) answered(kind haven.EvidenceKind) bool {
 	for i := range s.h.Probes {
 		p := &s.h.Probes[i]
-		if p.Kind == kind && p.Result == haven.Yes && p.Finished <= s.now && s.now-p.Finished <= s.cfg.Silence/2 && !s.h.superseded(i, s.now) {
+		if p.Kind != kind || !p.answeredBy(s.now) {
+			continue
+		}
+		if s.now-p.Finished <= s.cfg.Silence/2 && !s.h.superseded(i, s.now) {
 			return true
 		}
 	}
@@ -406,11 +461,16 @@ func (s *hostView) answered(kind haven.EvidenceKind) bool {
 // roundSilent reports whether the round from start until now found no sign of life on any path. Heartbeats
 // need not be stale yet. The verdict checks that separately, so the two waits overlap.
 func (s *hostView) roundSilent(start time.Duration) bool {
-	return !s.connected &&
-		s.probeResult(haven.EvidenceProbeAgent, start, never) == haven.No &&
-		s.probeResult(haven.EvidenceProbeHelper, start, never) == haven.No &&
-		(s.h.ShutdownOverdue || s.probeResult(haven.EvidenceProbeTCP, start, never) != haven.Yes) &&
-		s.storageSilent(start)
+	probed := func(kind haven.EvidenceKind) haven.Tri { return s.probeResult(kind, start, never) }
+	switch {
+	case s.connected:
+		return false
+	case probed(haven.EvidenceProbeAgent) != haven.No, probed(haven.EvidenceProbeHelper) != haven.No:
+		return false // Both must have failed. An unknown result is not silence.
+	case !s.h.ShutdownOverdue && probed(haven.EvidenceProbeTCP) == haven.Yes:
+		return false // Its kernel answers, and not from a stuck shutdown.
+	}
+	return s.storageSilent(start)
 }
 
 // storageSilent is the part of roundSilent that checks heartbeats and disks.
@@ -433,7 +493,14 @@ func (s *hostView) storageSilent(start time.Duration) bool {
 // disksAllowFailure reports whether the disks of a host without storage heartbeats allow the verdict
 // failed: they are idle, or FenceWithoutStore waives that.
 func (s *hostView) disksAllowFailure() bool {
-	return s.disksActive == haven.No || (s.disksActive == haven.Unknown && s.cfg.FenceWithoutStore && s.cfg.Stores == 0 && !s.mayStillWrite())
+	switch {
+	case s.disksActive == haven.No:
+		return true
+	case s.disksActive != haven.Unknown, s.mayStillWrite(): // The setting never overrides observed writes.
+		return false
+	default:
+		return s.cfg.FenceWithoutStore && s.cfg.Stores == 0
+	}
 }
 
 // mayStillWrite reports whether the host had the verdict unreachable during this suspicion, and its disks

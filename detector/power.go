@@ -68,9 +68,24 @@ func (p *powerResult) consider(s *hostView, r offSeries) {
 
 // validOff reports whether r is a fresh, trusted "off" that began after since.
 func (s *hostView) validOff(r *PowerReading, since moment) bool {
-	return r.State == haven.PowerOff && r.Trusted && r.GUID != haven.No &&
-		r.Started <= r.Finished && r.Finished <= s.now && s.now-r.Started <= s.cfg.OffFresh &&
-		(!since.ok || r.Started > since.at)
+	switch {
+	case r.State != haven.PowerOff:
+		return false
+	case !r.Trusted, r.GUID == haven.No: // The BMC may be wrong, or belong to another host.
+		return false
+	case r.Started > r.Finished, r.Finished > s.now: // Its times are impossible.
+		return false
+	case s.now-r.Started > s.cfg.OffFresh: // The host may have been powered on since.
+		return false
+	default:
+		return !since.ok || r.Started > since.at
+	}
+}
+
+// confirmsOff reports whether next can follow r in a series: it is another request to the same device, and
+// began at least OffGap after r ended.
+func (s *hostView) confirmsOff(next, r *PowerReading) bool {
+	return next.Device == r.Device && next.Session != r.Session && next.Started-r.Finished >= s.cfg.OffGap
 }
 
 // offSeries is a series of "off" readings from one device. Each is a separate request, and began at least
@@ -96,8 +111,13 @@ func (s *hostView) seriesFrom(start *PowerReading, since moment, known bool) off
 		var next *PowerReading
 		for i := range s.h.Power {
 			q := &s.h.Power[i]
-			if s.validOff(q, since) && (!known || q.GUID == haven.Yes) && q.Device == r.Device && q.Session != r.Session &&
-				q.Started-r.Finished >= s.cfg.OffGap && (next == nil || q.Finished < next.Finished) {
+			if known && q.GUID != haven.Yes {
+				continue
+			}
+			if !s.validOff(q, since) || !s.confirmsOff(q, r) {
+				continue
+			}
+			if next == nil || q.Finished < next.Finished {
 				next = q
 			}
 		}
@@ -133,7 +153,8 @@ func (s *hostView) powerState() haven.PowerState {
 	for i := range s.h.Power {
 		r := &s.h.Power[i]
 		reported := r.State == haven.PowerOn || r.State == haven.PowerOff
-		if reported && r.Finished <= s.now && s.now-r.Finished <= s.cfg.OffFresh && r.Finished >= newest {
+		fresh := r.Finished <= s.now && s.now-r.Finished <= s.cfg.OffFresh
+		if reported && fresh && r.Finished >= newest {
 			state, newest = r.State, r.Finished
 		}
 	}
@@ -223,12 +244,12 @@ func (s *hostView) contradicted(lastOn moment) (contradicted, sameBoot bool) {
 	}
 	after := full.at + s.heartbeatMargin()
 	contradicted = s.st.lastCertain.at > after
-	if r := &s.h.Report; r.Heard && r.Boot != "" && r.Boot == s.h.Boot && s.reportAt() > after {
+	if s.h.Report.fromBoot(s.h.Boot) && s.reportAt() > after {
 		sameBoot = true
 	}
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
-		if b.Changed && !b.Absent && b.Boot != "" && b.Boot == s.h.Boot && b.changedAfter(after) && b.ChangedAt <= s.now {
+		if b.changeSeenBy(s.now) && b.inBoot(s.h.Boot) && b.changedAfter(after) {
 			sameBoot = true
 		}
 	}

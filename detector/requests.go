@@ -10,8 +10,8 @@ import (
 // start with the first suspicion, at a limited rate.
 func (s *hostView) requestEvidence(j *Judgement) {
 	h, st := s.h, s.st
-	// Only the master makes requests. The timers are cleared so that a new master makes them at once.
-	if !s.in.Self.Master || !h.Configured || (h.Proved && !s.unregisteredBootStopped()) || h.ID == s.in.Self.Host || (!st.suspected && !s.watchAfterLeave()) {
+	if !s.needsEvidence() {
+		// The timers are cleared so that the next requests, such as those of a new master, are made at once.
 		st.probed, st.powerRead, st.probedAlone = moment{}, moment{}, false
 		return
 	}
@@ -43,11 +43,28 @@ func (s *hostView) requestEvidence(j *Judgement) {
 	}
 }
 
+// needsEvidence reports whether this agent should probe the host and read its BMC.
+func (s *hostView) needsEvidence() bool {
+	switch {
+	case !s.in.Self.Master: // Only the master makes requests.
+		return false
+	case !s.h.Configured, s.h.ID == s.in.Self.Host:
+		return false
+	case s.h.Proved && !s.unregisteredBootStopped(): // Nothing is left to prove.
+		return false
+	default:
+		return s.st.suspected || s.watchAfterLeave()
+	}
+}
+
 // unregisteredBootStopped reports whether the helper's heartbeat has stopped in a boot that never
 // registered. No proof covers that boot, and VMs may have been started in it by hand.
 func (s *hostView) unregisteredBootStopped() bool {
 	for i := range s.h.Beats {
-		if b := &s.h.Beats[i]; b.Writer == WriterHelper && !b.Absent && b.Changed && b.Moving == haven.No && b.Boot != "" && b.Boot != s.h.Boot {
+		b := &s.h.Beats[i]
+		stopped := !b.Absent && b.Changed && b.Moving == haven.No
+		unregistered := b.Boot != "" && b.Boot != s.h.Boot
+		if b.Writer == WriterHelper && stopped && unregistered {
 			return true
 		}
 	}
@@ -80,13 +97,14 @@ func (s *hostView) powerEvery() time.Duration {
 	if last := s.st.lastActive; s.cfg.ReadAfterSilence && last.ok && !last.within(s.now, s.cfg.StaleAfter) {
 		since = max(since, last.at)
 	}
+	offNotCounted := s.power.state == haven.PowerOff && s.power.count == 0 && !s.power.contradicted
 	switch age := s.now - since; {
 	case s.power.count > 0 && !s.power.complete:
 		if s.now-s.power.first.at >= s.cfg.OffGap && s.st.powerRead.at < s.power.first.at+s.cfg.OffGap {
 			return 0
 		}
 		return s.cfg.PowerEvery
-	case s.power.state == haven.PowerOff && s.power.count == 0 && !s.power.contradicted && s.st.suspected && age <= 30*time.Second:
+	case offNotCounted && s.st.suspected && age <= 30*time.Second:
 		// The "off" came before the last sign of life, which may only have been seen late. Retry soon.
 		return max(s.cfg.OffGap, s.cfg.PowerEvery/4)
 	case age > 5*time.Minute:

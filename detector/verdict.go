@@ -68,7 +68,8 @@ func (s *hostView) decide(j *Judgement) {
 // unregistered boot does not affect the proof.
 func (s *hostView) applyLedgerProof(j *Judgement) bool {
 	h, over := s.h, s.proofSettles()
-	same := s.reportFresh && h.Report.Heard && h.Report.Boot == h.Boot && s.reportAt() > over
+	bootReports := s.reportFresh && h.Report.Heard && h.Report.Boot == h.Boot
+	same := bootReports && s.reportAt() > over
 	for i := range h.Beats {
 		b := &h.Beats[i]
 		same = same || (s.advancesInBoot(b) && b.changedAfter(over))
@@ -85,12 +86,6 @@ func (s *hostView) applyLedgerProof(j *Judgement) bool {
 
 // proofSettles returns when all messages have arrived that were in flight at the time of the proof.
 func (s *hostView) proofSettles() time.Duration { return s.st.provedAt.at + 2*s.cfg.BeatInterval }
-
-// advancesInBoot reports whether b is from the host's registered boot and counts as advancing, which it
-// still does for a while after the last write.
-func (s *hostView) advancesInBoot(b *Beat) bool {
-	return !b.Absent && b.Moving == haven.Yes && s.recent(b.ReadAt) && b.Boot != "" && b.Boot == s.h.Boot
-}
 
 // decideConnected decides about a host whose agent is up on the network.
 func (s *hostView) decideConnected(j *Judgement) {
@@ -134,8 +129,10 @@ func (s *hostView) helperDetail() string {
 	var last *Probe
 	for i := range s.h.Probes {
 		p := &s.h.Probes[i]
-		if p.Kind == haven.EvidenceProbeHelper && p.Result == haven.Yes && p.Detail != "" && p.Finished <= s.now &&
-			(last == nil || p.Finished > last.Finished) {
+		if p.Kind != haven.EvidenceProbeHelper || !p.answeredBy(s.now) || p.Detail == "" {
+			continue
+		}
+		if last == nil || p.Finished > last.Finished {
 			last = p
 		}
 	}
