@@ -10,8 +10,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -39,7 +41,7 @@ type written struct {
 // that wrote the corpus; docs/dev/compatibility.md says how to change one.
 func TestCorpus(t *testing.T) {
 	race.Skip(t)
-	if *update {
+	if mayUpdate(t) {
 		writeCorpus(t)
 	}
 	files, err := filepath.Glob(filepath.Join(*corpus, "*.jsonl.gz"))
@@ -47,11 +49,68 @@ func TestCorpus(t *testing.T) {
 		t.Fatalf("%d histories, %v", len(files), err)
 	}
 	for _, path := range files {
-		t.Run(filepath.Base(path), func(t *testing.T) { replayHistory(t, path) })
+		t.Run(filepath.Base(path), func(t *testing.T) { replayHistory(t, path, func(*Store, written) {}) })
 	}
 }
 
-func replayHistory(t *testing.T, path string) {
+// TestCorpusUsesNewFields fails when no history of a level sets a field that the level introduced.
+// TestCorpus would not notice a change in what that field does.
+func TestCorpusUsesNewFields(t *testing.T) {
+	race.Skip(t)
+	for level := PowerEventsLevel; level <= Newest; level++ { // The histories of earlier levels lack some.
+		used := map[string]bool{}
+		files, err := filepath.Glob(filepath.Join("testdata", "corpus", fmt.Sprintf("level-%d-*.jsonl.gz", level)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, path := range files {
+			replayHistory(t, path, func(st *Store, w written) {
+				if !w.Taken || st.Level() != level {
+					return
+				}
+				commands, err := Decode(w.Entry)
+				if err != nil {
+					t.Fatal(err)
+				}
+				addSetFields(used, reflect.ValueOf(commands))
+				addSetFields(used, reflect.ValueOf(st.state))
+			})
+		}
+		s := &schema{t: t, level: level, types: map[string]string{}}
+		s.add(reflect.TypeFor[State]())
+		for _, c := range everyCommand() {
+			s.add(reflect.TypeOf(c))
+		}
+		for _, field := range s.added {
+			if !used[field] {
+				t.Errorf("no history of level %d sets %s: add it to a history in corpus_test.go, and run the test with -update", level, field)
+			}
+		}
+	}
+}
+
+// addSetFields adds each field in v that is not zero to set, as Type.Field.
+func addSetFields(set map[string]bool, v reflect.Value) {
+	switch v.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		addSetFields(set, v.Elem())
+	case reflect.Slice, reflect.Map:
+		for _, element := range v.Seq2() {
+			addSetFields(set, element)
+		}
+	case reflect.Struct:
+		for field, value := range v.Fields() {
+			if field.IsExported() && !value.IsZero() {
+				set[v.Type().String()+"."+field.Name] = true
+				addSetFields(set, value)
+			}
+		}
+	default:
+	}
+}
+
+// replayHistory checks a history, and calls applied after each of its entries.
+func replayHistory(t *testing.T, path string, applied func(*Store, written)) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -76,6 +135,7 @@ func replayHistory(t *testing.T, path string) {
 		if taken := errs[0] == nil; err != nil || taken != last.Taken || sum != last.Sum {
 			t.Fatalf("entry %d leads to another ledger than it did: taken %v, was %v (%v): %s", last.Index, taken, last.Taken, errors.Join(errs[0], err), last.Entry)
 		}
+		applied(st, last)
 	}
 	if err := scan.Err(); err != nil || n < 10 {
 		t.Fatalf("%d entries, %v", n, err)
@@ -93,8 +153,8 @@ func replayHistory(t *testing.T, path string) {
 	}
 }
 
-// writeCorpus makes the histories of the newest level anew, by chance, and keeps those
-// in which a command is taken for the first time. Histories of earlier levels stay.
+// writeCorpus rewrites the histories of the newest level: the scripted ones, and each random one in
+// which a command is taken for the first time. Histories of earlier levels stay.
 func writeCorpus(t *testing.T) {
 	dir := filepath.Join("testdata", "corpus")
 	prefix := filepath.Join(dir, fmt.Sprintf("level-%d-", Newest))
@@ -115,14 +175,15 @@ func writeCorpus(t *testing.T) {
 		missing[Kind(c)] = true
 	}
 	files := 0
-	for seed := -1; seed <= 3000 && len(missing) > 0; seed++ {
-		history := scriptedHistory()
+	scripted := [][]happened{revisionHistory(), scriptedHistory(), powerEventsHistory()}
+	for seed := -len(scripted); seed < 3000 && (seed < 0 || len(missing) > 0); seed++ {
+		var history []happened
 		if seed < 0 {
-			history = revisionHistory()
-		} else if seed > 0 {
-			history = rapid.Custom(randomHistory).Example(seed)
+			history = scripted[len(scripted)+seed]
+		} else {
+			history = rapid.Custom(randomHistory).Example(seed + 1)
 		}
-		first := false
+		keep := seed < 0
 		st := NewStore()
 		var lines bytes.Buffer
 		for _, h := range history {
@@ -136,7 +197,7 @@ func writeCorpus(t *testing.T) {
 				t.Fatal(err)
 			}
 			if errs[0] == nil && missing[Kind(h.c)] {
-				first = true
+				keep = true
 				delete(missing, Kind(h.c))
 			}
 			line, err := json.Marshal(written{h.at.Index, h.at.Term, data, errs[0] == nil, sum})
@@ -145,7 +206,7 @@ func writeCorpus(t *testing.T) {
 			}
 			lines.Write(append(line, '\n'))
 		}
-		if !first {
+		if !keep {
 			continue
 		}
 		files++
@@ -193,6 +254,70 @@ func scriptedHistory() (all []happened) {
 		RequestTrust{Host: "x", Request: TrustRequest{By: "op", GUID: "g"}, Reason: "why", At: stamp}) {
 		all = append(all, happened{c, Position{Index: uint64(len(all) + 1), Term: pos.Term}})
 	}
+	return all
+}
+
+// powerEventsHistory fences one host in each of the ways that decide whether it may be powered on again.
+func powerEventsHistory() (all []happened) {
+	add := func(commands ...Command) {
+		for _, c := range commands {
+			all = append(all, happened{c, Position{Index: uint64(len(all) + 1), Term: pos.Term}})
+		}
+	}
+	boot := func(host haven.HostID, n haven.Incarnation) RegisterHost {
+		r := register(host, haven.BootID(fmt.Sprint(host, n)), haven.StateID("s"+host), n)
+		r.Level = Newest
+		return r
+	}
+	fence := func(id haven.IncidentID, host haven.HostID, boot haven.BootID) {
+		begin := beginFence(id, 1)
+		begin.Attempt.Unsent = true
+		add(opened(id, host, boot), note(id, haven.StepConfirmed), begin)
+	}
+	sending := func(id haven.IncidentID) Command { return NoteIncident{ID: id, SendingAttempt: 1} }
+	ended := func(id haven.IncidentID, stillOn bool) Command {
+		return EndFence{ID: id, N: 1, Proved: !stillOn, StillOn: stillOn, At: stamp}
+	}
+	proof := func(id haven.IncidentID, host haven.HostID, kind haven.ProofKind, after time.Duration) Command {
+		p := proved(id, host, haven.BootID(host+"1"))
+		p.Proof.Kind, p.Proof.At = kind, stamp.Add(after)
+		return p
+	}
+	powerOn := func(id haven.IncidentID) Command {
+		return BeginOn{ID: id, On: PowerOn{Term: haven.Term{Generation: 1, Term: pos.Term}, By: "g", BegunAt: stamp}}
+	}
+
+	add(Found{Cluster: "c", Generation: 1, By: "op", At: stamp})
+	for _, host := range []haven.HostID{"a", "b", "c", "d", "e", "f", "g"} {
+		add(boot(host, 1))
+	}
+	add(RaiseLevel{Level: Newest, At: stamp}, protect(vm1, "g", "g1"), StopVM{VM: vm1, Epoch: 1, By: "op", At: stamp})
+
+	// The BMC of a falls silent with it and returns. The host is found off, so it is not powered on.
+	fence("i1", "a", "a1")
+	add(NoteIncident{ID: "i1", BMCLost: true}, NoteIncident{ID: "i1", BMCBack: true, Entry: line("its BMC is back")},
+		NoteIncident{ID: "i1", BMCBack: true, Entry: Entry{At: stamp.Add(time.Minute)}},
+		ended("i1", false), proved("i1", "a", "a1"), powerOn("i1"))
+
+	// The power-on of b removes the reason to stay off, and a later reason is ignored.
+	fence("i2", "b", "b1")
+	staysOff := NoteIncident{ID: "i2", StaysOff: "recovery is disarmed by op"}
+	add(sending("i2"), ended("i2", false), proved("i2", "b", "b1"), staysOff, powerOn("i2"), staysOff, EndOn{ID: "i2", Detail: "on", At: stamp})
+
+	// Two BMCs are still on after the command. Only c goes off soon enough for the command to be the cause.
+	fence("i3", "c", "c1")
+	add(sending("i3"), ended("i3", true), proof("i3", "c", haven.ProofPowerOff, 29*time.Second), powerOn("i3"))
+	fence("i4", "d", "d1")
+	add(sending("i4"), ended("i4", true), proof("i4", "d", haven.ProofPowerOff, 30*time.Second), powerOn("i4"))
+
+	// A crash dump of e overtakes the BMC.
+	fence("i5", "e", "e1")
+	add(sending("i5"), proof("i5", "e", haven.ProofKdump, 0), ended("i5", false), powerOn("i5"))
+
+	// The command for the first boot of f switches off its second one.
+	fence("i6", "f", "f1")
+	add(sending("i6"), ended("i6", true), boot("f", 2), CloseIncident{ID: "i6", Outcome: "rebooted", Entry: line("closed")})
+	add(opened("i7", "f", "f2"), note("i7", haven.StepConfirmed), proved("i7", "f", "f2"), powerOn("i7"))
 	return all
 }
 

@@ -8,13 +8,35 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/haven-ha/haven"
 )
 
-var update = flag.Bool("update", false, "rewrite the golden files of the newest level")
+var update = flag.Bool("update", false, "rewrite the golden files of the newest level, unless it is closed")
+
+// closedLevel returns the newest level that the former version has. The upgrade test compares the two.
+func closedLevel(t *testing.T) int {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("testdata", "closed.txt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	level, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return level
+}
+
+// mayUpdate reports whether the golden files of the newest level are to be rewritten. Those of a closed
+// level never are, so a change to it fails the tests also with -update.
+func mayUpdate(t *testing.T) bool {
+	t.Helper()
+	return *update && Newest > closedLevel(t)
+}
 
 // schema writes down everything that a program of one level reads and writes:
 // commands, the state, and all types in them, with the names that they have in JSON.
@@ -22,6 +44,7 @@ type schema struct {
 	t     *testing.T
 	level int
 	types map[string]string
+	added []string // the fields that this level introduced, as Type.Field
 }
 
 func (s *schema) add(v reflect.Type) string {
@@ -64,6 +87,9 @@ func (s *schema) fields(v reflect.Type) string {
 		if level > s.level {
 			continue
 		}
+		if level == s.level {
+			s.added = append(s.added, v.String()+"."+f.Name)
+		}
 		fmt.Fprintf(&b, "  %s %s", name, s.add(f.Type))
 		if options != "" {
 			fmt.Fprintf(&b, " %s", options)
@@ -100,14 +126,14 @@ func schemaAt(t *testing.T, level int) string {
 func TestPolicyWords(t *testing.T) {
 	path := filepath.Join("testdata", "policy.txt")
 	got := valuesOfPolicy()
-	if *update {
+	if mayUpdate(t) {
 		if err := os.WriteFile(path, []byte(got), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if want, err := os.ReadFile(path); err != nil || got != string(want) {
 		t.Errorf("agents of two versions would not take the same policies: %s (%v).\n"+
-			"Have the commands refuse what is new until its level is in force, see docs/dev/compatibility.md; then run the test with -update.", firstDifference(got, string(want)), err)
+			"Have the commands refuse what is new below a level that is higher than %d, see docs/dev/compatibility.md; then run the test with -update.", firstDifference(got, string(want)), err, closedLevel(t))
 	}
 }
 
@@ -135,7 +161,7 @@ func TestSchema(t *testing.T) {
 	for level := firstLevel; level <= Newest; level++ {
 		path := filepath.Join("testdata", fmt.Sprintf("level-%d.txt", level))
 		got := schemaAt(t, level)
-		if *update && level == Newest {
+		if level == Newest && mayUpdate(t) {
 			if err := os.WriteFile(path, []byte(got), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -146,7 +172,7 @@ func TestSchema(t *testing.T) {
 		}
 		if got != string(want) {
 			t.Errorf("agents of level %d would not understand this ledger any more, or not alike: %s.\n"+
-				"Once a version with that level is out, what is new needs the next one; see docs/dev/compatibility.md. Before, run the test with -update.", level, firstDifference(got, string(want)))
+				"The levels up to %d are closed. Put the change into a higher one, see docs/dev/compatibility.md; then run the test with -update.", level, firstDifference(got, string(want)), closedLevel(t))
 		}
 	}
 }
