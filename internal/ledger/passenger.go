@@ -27,6 +27,9 @@ func (s *State) CountProtected() (n int) {
 // Runs reports whether a VM has an owner and its user has not stopped it.
 func (vm *VM) Runs() bool { return vm.Phase == PhaseOwned && vm.Desired == DesiredRunning }
 
+// RunsOrStarts reports whether a VM has an owner or a start order, and its user has not stopped it.
+func (vm *VM) RunsOrStarts() bool { return vm.Phase != PhaseFreed && vm.Desired == DesiredRunning }
+
 // MigrationUnresolved reports whether a VM's record is still needed to find out whether the source or the target
 // of a migration has it. It is not needed for an unprotected VM whose host died during a migration by
 // hand.

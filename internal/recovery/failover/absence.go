@@ -32,7 +32,8 @@ func oneProblemPerCause(f Facts, all []finding) []finding {
 			neededVoters = append(neededVoters, x.host)
 		}
 	}
-	if (len(away) == 0 && len(f.Hosts) > 1) || len(neededVoters) == 0 {
+	shortOfHosts := len(away) > 0 || len(f.Hosts) <= 1
+	if !shortOfHosts || len(neededVoters) == 0 {
 		return all
 	}
 	repeats := []client.Cause{client.CauseNoCapacity, client.CauseNoSuitableHost, client.CauseVMsUnchecked, client.CauseSafetyLimit}
@@ -50,7 +51,8 @@ func oneProblemPerCause(f Facts, all []finding) []finding {
 	all[i].detail += ", and a failure of " + plain.SingularOrPlural(len(neededVoters), string(neededVoters[0]), "another voter") + " would end the quorum"
 	stopped := all[i]
 	return slices.DeleteFunc(all, func(x finding) bool {
-		return x.cause == client.CauseQuorum || (x.cause == stopped.cause && x.host == stopped.host && x != stopped)
+		repeatsStopped := x.cause == stopped.cause && x.host == stopped.host && x != stopped
+		return x.cause == client.CauseQuorum || repeatsStopped
 	})
 }
 

@@ -130,7 +130,8 @@ func predictedFindings(h *Host) (hang, mains, warnings []finding) {
 		warnings = append(warnings, routerFinding(h.ID, h.Routers).withLevel(client.LevelWarning))
 	}
 	for _, o := range h.Hang.HarmlessObstacles {
-		if o.Pending || o.Fault == recovery.FaultRouter || (o.Hold.Reason == haven.HoldNoDevice && h.Hang.First.Proof == haven.ProofStorageCut) {
+		cutReplacesDevice := o.Hold.Reason == haven.HoldNoDevice && h.Hang.First.Proof == haven.ProofStorageCut
+		if o.Pending || o.Fault == recovery.FaultRouter || cutReplacesDevice {
 			continue
 		}
 		x := describe(o)

@@ -90,6 +90,7 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 			v.Notes = append(slices.Clip(v.Notes), fmt.Sprintf("it would be cut off: on %s, %s", v.To, v.NoNetwork))
 		}
 		open := f.Predictions[cause][vm.Last].UncertainTarget
+		mayRestartElsewhere := v.Hold != haven.HoldActionNone && !recovery.Pinned(*vm)
 		switch o := route.Obstacles.First(); {
 		case route.Obstacles.Clear() == haven.No:
 			v.Recovers, v.HeldBy, v.HeldWhy = haven.No, o.Hold.Reason, obstacleText(o, vm.Last)
@@ -97,7 +98,7 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 		case f.Unchecked(vm.ID) && len(open) > 0: // Over an unreliable connection, the VM's check may never finish.
 			v.HeldBy, v.HeldWhy = haven.HoldNoHost, obstacleText(open.First(), vm.Last)
 		case f.Unchecked(vm.ID):
-		case placed.Host == "" && len(open) > 0 && v.Hold != haven.HoldActionNone && !recovery.Pinned(*vm):
+		case placed.Host == "" && len(open) > 0 && mayRestartElsewhere:
 			v.HeldBy, v.HeldWhy = v.Hold, obstacleText(open.First(), vm.Last)
 		case v.Hold == haven.HoldLocked && !route.LeavesLocks && mayBeReleased(vm.ID, f.Locks):
 			v.HeldBy, v.HeldWhy = v.Hold, releaseUncertain

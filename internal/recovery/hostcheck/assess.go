@@ -80,7 +80,8 @@ func (sv *Survey) Assess(s *ledger.State, at ledger.Position, hosts map[haven.Ho
 
 func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID, views map[haven.HostID]hostView) Assessment {
 	a := Assessment{Name: vm.Name, Owner: vm.Owner, checked: []haven.HostID{vm.Owner}}
-	if c, late := sv.storageOf(s, vm.Owner, vm); (c.Met == haven.No || late) && vm.Phase == ledger.PhaseOwned && views[vm.Owner].connected {
+	ownerReports := vm.Phase == ledger.PhaseOwned && views[vm.Owner].connected
+	if c, late := sv.storageOf(s, vm.Owner, vm); ownerReports && (c.Met == haven.No || late) {
 		a.OwnStorage = c
 	}
 	policy, own := s.PolicyOf(vm), ownProblems(vm)
@@ -141,7 +142,8 @@ func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host h
 		data := need.HoldsData() || need.Kind == NeedReadable
 		switch {
 		case c.Met == haven.Yes:
-		case c.Met == haven.Unknown && (need.Optional() || (need.Kind == NeedReadable && !late)):
+		case c.Met == haven.Unknown && need.Optional(): // The VM can start without it.
+		case c.Met == haven.Unknown && need.Kind == NeedReadable && !late: // The answer is not overdue yet.
 		case c.Met == haven.Unknown && data && storage.Met == haven.No: // The cause is noted already.
 		case need.Optional():
 			a.note(vm, host, c, true)
@@ -149,7 +151,8 @@ func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host h
 			if fails(c, late); c.Met == haven.No && data {
 				unusable.NeedCheck, unusable.Missing = c, true
 			}
-			if c.Met == haven.No && !c.Unmounted && (need.Kind == haven.NeedDisk || need.Kind == NeedReadable) {
+			isDisk := need.Kind == haven.NeedDisk || need.Kind == NeedReadable
+			if isDisk && c.Met == haven.No && !c.Unmounted {
 				absent = append(absent, need.Name)
 			}
 		}

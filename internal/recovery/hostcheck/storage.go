@@ -56,7 +56,8 @@ func (sv *Survey) StorageQuestions(now time.Time, s *ledger.State, at ledger.Pos
 	defer sv.mu.Unlock()
 	sv.now = now
 	lists := sv.diskLists
-	if len(urgent) > 0 || lists.questions == nil || lists.at != at || !slices.Equal(lists.shared, shared) {
+	upToDate := lists.questions != nil && lists.at == at && slices.Equal(lists.shared, shared)
+	if len(urgent) > 0 || !upToDate {
 		targets := newTargets(s)
 		sv.syncHosts(s, targets.all)
 		lists = diskLists{at, shared, listDisks(s, targets, shared, urgent)}
@@ -210,7 +211,8 @@ func (sv *Survey) storageOf(s *ledger.State, host haven.HostID, vm *ledger.VM) (
 	if a := sv.answersOf(s, host); a != nil {
 		f, found := a.storage.faults.Of(vm)
 		overdue = f.Met == haven.Unknown && sv.overdue(a.storage.unknownSince)
-		if found && (f.Met == haven.No || overdue || a.storage.doubted) {
+		missingResultCounts := overdue || a.storage.doubted
+		if found && (f.Met == haven.No || missingResultCounts) {
 			return f.NeedCheck, overdue
 		}
 	}

@@ -44,10 +44,11 @@ func DueIncidents(now time.Time, s *ledger.State) []*ledger.Incident {
 	for _, id := range slices.Sorted(maps.Keys(s.Incidents)) {
 		in := s.Incidents[id]
 		h := s.Hosts[in.Host]
-		if in.Proof == nil || h == nil || h.Role == haven.RoleWitness || h.Boot != in.Boot || !h.ProvedDead() {
-			continue
-		}
-		if in.Open() || now.Sub(in.ClosedAt) < afterClose {
+		switch {
+		case in.Proof == nil:
+		case h == nil || h.Role == haven.RoleWitness: // The host was removed, or runs no VMs.
+		case h.Boot != in.Boot || !h.ProvedDead(): // The host may be running, and hold new locks (P11).
+		case in.Open() || now.Sub(in.ClosedAt) < afterClose:
 			due = append(due, in)
 		}
 	}

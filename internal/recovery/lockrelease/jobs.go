@@ -126,7 +126,8 @@ func Releasable(s *ledger.State, host haven.HostID) []ledger.NFSMount {
 // boots count, because a rebooted host mounts its storage before it reports new results.
 func sharedWith(s *ledger.State, host haven.HostID, owner string) (first haven.HostID) {
 	for id, h := range s.Hosts {
-		if id != host && (first == "" || id < first) && slices.Contains(h.LockTests.Owners, owner) {
+		shares := id != host && slices.Contains(h.LockTests.Owners, owner)
+		if shares && (first == "" || id < first) {
 			first = id
 		}
 	}

@@ -128,7 +128,7 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 		case p.running:
 			p.cancel(job, &out)
 		default:
-			if in := s.Incidents[job.Incident]; !p.finished && job.Owner != "" && in != nil && in.Open() && in.Proof != nil && tooLate(now, s, in) {
+			if !p.finished && missedWindow(now, s, job) {
 				out.report(job, "gave-up", "lock release %s was given up %s after the proof; the locks end with the server's lease", job.Step, BootWindow)
 			}
 			delete(m.jobs, job)
@@ -139,6 +139,18 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 		out.Finished[job] = p.finished
 	}
 	return out
+}
+
+// missedWindow reports whether it has become too late for a built-in release while its incident is still open.
+func missedWindow(now time.Time, s *ledger.State, job Job) bool {
+	switch in := s.Incidents[job.Incident]; {
+	case job.Owner == "": // The job is a configured step, not the built-in release.
+		return false
+	case in == nil || !in.Open(): // No protected VM waits for the locks any more.
+		return false
+	default:
+		return in.Proof != nil && tooLate(now, s, in)
+	}
 }
 
 // releasedBefore reports whether an incident records the success of a built-in release. A repeat could

@@ -84,8 +84,9 @@ func (c Settings) PredictStep(s *ledger.State, host, master haven.HostID, step s
 	all := some && !slices.ContainsFunc(runners, func(id haven.HostID) bool { return !passedOn(id) })
 	for _, id := range s.HostIDs() {
 		h := s.Hosts[id]
+		inService := !h.ConfirmedOff() && h.Maintenance == nil && h.Incident == ""
 		for _, t := range h.CurrentLockTests().Steps {
-			if t.Name == step && t.Problem != "" && !h.ConfirmedOff() && h.Maintenance == nil && h.Incident == "" {
+			if inService && t.Name == step && t.Problem != "" {
 				return Prediction{
 					Failed: true, MayWork: all, DependsOnMaster: some && !all, Why: fmt.Sprintf("its test failed on %s: %s", id, t.Problem),
 					Advice: "Repair the step (docs/recipes/nfs.md). Haven repeats the test within a minute.",

@@ -54,7 +54,9 @@ func Recognise(s *ledger.State, seen *lastalive.Tracker, self haven.HostID, star
 
 // includes reports whether the failure of boot b, noticed at the given time, is part of the cluster outage o.
 func includes(o *ledger.ClusterOutage, b ledger.HostBoot, at time.Time) bool {
-	if at.Before(o.BackAt.Add(-RecogniseDelay)) || (!o.ClosedAt.IsZero() && at.After(o.ClosedAt)) {
+	tooEarly := at.Before(o.BackAt.Add(-RecogniseDelay))
+	tooLate := !o.ClosedAt.IsZero() && at.After(o.ClosedAt)
+	if tooEarly || tooLate {
 		return false
 	}
 	i, found := slices.BinarySearchFunc(o.Boots, b, func(x, y ledger.HostBoot) int { return cmp.Compare(x.Host, y.Host) })
@@ -106,8 +108,7 @@ func affected(s *ledger.State, match func(ledger.Outage) bool) (all []Affected) 
 func VMs(s *ledger.State, c *ledger.ClusterOutage) (down []Affected, unproved []*ledger.VM) {
 	if c.ClosedAt.IsZero() {
 		for _, vm := range s.VMs {
-			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Unprotected &&
-				includes(c, ledger.HostBoot{Host: vm.Owner, Boot: vm.OwnerBoot}, c.BackAt) {
+			if vm.RunsOrStarts() && !vm.Unprotected && includes(c, ledger.HostBoot{Host: vm.Owner, Boot: vm.OwnerBoot}, c.BackAt) {
 				unproved = append(unproved, vm)
 			}
 		}
@@ -119,7 +120,8 @@ func VMs(s *ledger.State, c *ledger.ClusterOutage) (down []Affected, unproved []
 // whole cluster went down, and that restarted after it came back.
 func RestartedAfter(s *ledger.State, c *ledger.ClusterOutage) []Affected {
 	return affected(s, func(o ledger.Outage) bool {
-		return o.CausedByHost() && o.Noticed.Before(c.BackAt) && o.Until.After(c.BackAt) && Cause(s, o) != c
+		downAtReturn := o.Noticed.Before(c.BackAt) && o.Until.After(c.BackAt)
+		return o.CausedByHost() && downAtReturn && Cause(s, o) != c
 	})
 }
 

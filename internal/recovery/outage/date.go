@@ -52,7 +52,8 @@ func CorrectEndTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) (c
 	recent := func(o ledger.Outage) bool { return o.Boot != "" && now.Sub(o.Until) < reviseFor }
 	for _, vm := range vmsWith(s, recent) {
 		o, order := vm.Outages[len(vm.Outages)-1], vm.Order
-		if !recent(o) || order == nil || order.Status != haven.OrderStarted || !o.Until.Equal(order.ReportedAt) {
+		endedByOrder := order != nil && order.Status == haven.OrderStarted && o.Until.Equal(order.ReportedAt)
+		if !recent(o) || !endedByOrder {
 			continue
 		}
 		since := seen.RunningSince(order.Target, order.TargetBoot, vm.ID)
@@ -126,8 +127,11 @@ func shutdownAnnouncedAt(s *ledger.State, o ledger.Outage) time.Time {
 func idleSince(s *ledger.State, seen *lastalive.Tracker, o ledger.Outage) time.Time {
 	wrote := seen.LastWrite(o.Host, o.Boot)
 	for _, d := range slices.Backward(s.Decisions) {
-		if d.Host != o.Host || d.Boot != o.Boot || d.At.After(o.Noticed) || d.To.Actionable() || d.To == haven.VerdictSuspect {
+		if d.Host != o.Host || d.Boot != o.Boot || d.At.After(o.Noticed) {
 			continue
+		}
+		if d.To.Actionable() || d.To == haven.VerdictSuspect {
+			continue // These verdicts belong to the failure itself. The one before them counts.
 		}
 		if d.To == haven.VerdictUnreachable && !wrote.IsZero() && !wrote.After(d.At) {
 			return d.At

@@ -49,8 +49,9 @@ func Messages(s *ledger.State, now time.Time) (all []Message) {
 	groups := map[string][]Affected{}
 	for _, a := range affected(s, func(o ledger.Outage) bool { return o.Due != ledger.DueNothing }) {
 		key := string(a.Host) + "/" + string(a.Boot)
+		partOfShutdown := s.Shutdown.Active() && a.Due == ledger.DueBoth
 		switch {
-		case a.Incident != "" || Cause(s, a.Outage) != nil || (s.Shutdown.Active() && a.Due == ledger.DueBoth):
+		case a.Incident != "", Cause(s, a.Outage) != nil, partOfShutdown: // The wider event has its own messages.
 			all = append(all, Message{MarkSent: outagesSent([]Affected{a}, ledger.DueNothing)})
 			continue
 		case !a.CausedByHost():
@@ -131,8 +132,11 @@ const coverBegins = 10 * time.Minute
 // of an outage of the whole cluster or its storage.
 func isCovered(s *ledger.State, in *ledger.Incident, now time.Time) bool {
 	end := cmp.Or(in.ClosedAt, now)
-	if d := s.Shutdown; d != nil && in.OpenedAt.After(d.At) && (d.Active() || (in.OpenedAt.Before(d.Since) && end.Sub(d.Since) < coverLasts)) {
-		return true
+	if d := s.Shutdown; d != nil && in.OpenedAt.After(d.At) {
+		endedWithShutdown := in.OpenedAt.Before(d.Since) && end.Sub(d.Since) < coverLasts
+		if d.Active() || endedWithShutdown {
+			return true
+		}
 	}
 	if c := Covering(s, ledger.HostBoot{Host: in.Host, Boot: in.Boot}, in.OpenedAt); c != nil && in.OpenedAt.Sub(c.BackAt) < coverBegins {
 		return c.ClosedAt.IsZero() || end.Sub(c.ClosedAt) < coverLasts
@@ -140,8 +144,12 @@ func isCovered(s *ledger.State, in *ledger.Incident, now time.Time) bool {
 	if in.Proof != nil || in.Response != "" || in.Verdict.Actionable() {
 		return false
 	}
+	if in.Hold.Reason == haven.HoldStorageOutage {
+		return true
+	}
 	n := len(in.Timeline)
-	return in.Hold.Reason == haven.HoldStorageOutage || (in.Due == ledger.DueIfWorse && n > 0 && end.Sub(in.Timeline[n-1].At) < coverLasts)
+	changedLately := n > 0 && end.Sub(in.Timeline[n-1].At) < coverLasts
+	return in.Due == ledger.DueIfWorse && changedLately
 }
 
 func incidentEvent(kind string, in *ledger.Incident) notify.Event {

@@ -100,8 +100,11 @@ func (r roll) incident(since time.Time) string {
 	atWork := slices.Contains([]ledger.RollStep{ledger.RollRun, ledger.RollReboot, ledger.RollReady}, r.Step)
 	var first *ledger.Incident
 	for _, in := range r.s.Incidents {
-		expected := (in.Host == r.Host && atWork) || (slices.Contains(r.Incomplete, in.Host) && r.OwnsMaintenanceOf(r.s.Hosts[in.Host]))
-		if !expected && (in.Open() || in.OpenedAt.After(since)) && (first == nil || in.ID < first.ID) {
+		switch {
+		case in.Host == r.Host && atWork: // The host is being updated or rebooted.
+		case slices.Contains(r.Incomplete, in.Host) && r.OwnsMaintenanceOf(r.s.Hosts[in.Host]): // The host was skipped.
+		case !in.Open() && !in.OpenedAt.After(since): // The incident is old and closed.
+		case first == nil || in.ID < first.ID:
 			first = in
 		}
 	}
@@ -145,8 +148,9 @@ func obstacle(m recovery.DrainMove) string {
 // onceEmpty returns the result of then if the current host has no VMs left, and otherwise a decision to wait.
 func (r roll) onceEmpty(then func() Decision) Decision {
 	if d, waits := r.awaitVMs("waiting for %s to leave", func(vm *ledger.VM) bool {
-		return (vm.Owner == r.Host && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning) ||
-			(vm.OpenMigration() != nil && vm.OpenMigration().To == r.Host)
+		isThere := vm.Owner == r.Host && vm.RunsOrStarts()
+		isArriving := vm.OpenMigration() != nil && vm.OpenMigration().To == r.Host
+		return isThere || isArriving
 	}); waits {
 		return d
 	}
@@ -199,7 +203,8 @@ func (r roll) lastMove() time.Time {
 	last := r.Since
 	for _, vm := range r.s.VMs {
 		switch m := vm.Migration; {
-		case m == nil || (m.From != r.Host && m.To != r.Host) || m.Result == ledger.MoveWaits:
+		case m == nil || m.Result == ledger.MoveWaits: // No migration has begun.
+		case m.From != r.Host && m.To != r.Host: // The migration is between other hosts.
 		case m.Result == "":
 			return r.f.Now
 		case m.EndedAt.After(last):
@@ -263,8 +268,13 @@ func (r roll) ready() Decision {
 // fit, each moves only twice, and none moves from an updated host to one that is not.
 func (r roll) awaitVMsReturn() Decision {
 	if d, waits := r.awaitVMs("waiting for %s to return", func(vm *ledger.VM) bool {
-		starts := vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && slices.Contains(r.Stop, vm.ID)
-		return recovery.AwayFrom(vm, r.Host) || (starts && vm.Owner == r.Host && r.s.PolicyOf(vm).Priority != haven.PriorityOff)
+		if recovery.AwayFrom(vm, r.Host) {
+			return true
+		}
+		// A VM that the roll shut down on this host must start again, unless its policy forbids that.
+		stoppedHere := vm.Owner == r.Host && slices.Contains(r.Stop, vm.ID)
+		starts := vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning
+		return stoppedHere && starts && r.s.PolicyOf(vm).Priority != haven.PriorityOff
 	}); waits {
 		return d
 	}
@@ -333,11 +343,14 @@ func (r roll) begin(step ledger.RollStep) ledger.RollProgress {
 
 // following returns the step after the current one, which must not be the last.
 func (r roll) following() ledger.RollStep {
+	omitted := map[ledger.RollStep]bool{
+		ledger.RollRun:    len(r.Run) == 0,
+		ledger.RollReboot: !r.Reboot,
+		ledger.RollCheck:  len(r.Check) == 0,
+	}
 	steps := slices.DeleteFunc([]ledger.RollStep{
 		ledger.RollPrepare, ledger.RollDrain, ledger.RollRun, ledger.RollReboot, ledger.RollReady, ledger.RollCheck, ledger.RollReturn,
-	}, func(s ledger.RollStep) bool {
-		return (s == ledger.RollRun && len(r.Run) == 0) || (s == ledger.RollReboot && !r.Reboot) || (s == ledger.RollCheck && len(r.Check) == 0)
-	})
+	}, func(s ledger.RollStep) bool { return omitted[s] })
 	return steps[slices.Index(steps, r.Step)+1]
 }
 

@@ -91,7 +91,12 @@ func start(s *ledger.State, f *Facts) Decision {
 	d, waited := s.Shutdown, f.waited(s.Shutdown.Since)
 	var missing []haven.HostID
 	for id, boot := range d.Boots {
-		if h := s.Hosts[id]; h != nil && (f.notWorking(h) != "" || (h.Boot == boot && waited < MinStartWait)) {
+		h := s.Hosts[id]
+		if h == nil {
+			continue
+		}
+		mayStillPowerOff := h.Boot == boot && waited < MinStartWait
+		if mayStillPowerOff || f.notWorking(h) != "" {
 			missing = append(missing, id)
 		}
 	}
@@ -111,7 +116,9 @@ func start(s *ledger.State, f *Facts) Decision {
 func startWaitLeft(s *ledger.State, f *Facts) time.Duration {
 	d, began := s.Shutdown, s.Shutdown.Since
 	for id, boot := range d.Boots {
-		if h := s.Hosts[id]; h != nil && h.Boot != boot && h.RebootedAt.After(d.At) && h.RebootedAt.Before(began) {
+		h := s.Hosts[id]
+		isBack := h != nil && h.Boot != boot && h.RebootedAt.After(d.At)
+		if isBack && h.RebootedAt.Before(began) {
 			began = h.RebootedAt
 		}
 	}

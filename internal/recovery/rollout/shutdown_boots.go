@@ -35,11 +35,11 @@ func booting(s *ledger.State, f *Facts) (hosts []haven.HostID) {
 	}
 	booted := []haven.Verdict{haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictStopped, haven.VerdictUnreachable}
 	for id, h := range s.Hosts {
-		v := f.Hosts[id]
-		if h.Role == haven.RoleWitness || (v.Connected && v.Leave != haven.LeaveShutdown) || slices.Contains(booted, v.Verdict) {
-			continue
-		}
-		if v.Connected || hasPower(v.Evidence) {
+		switch v := f.Hosts[id]; {
+		case h.Role == haven.RoleWitness:
+		case v.Connected && v.Leave != haven.LeaveShutdown: // Its agent runs, and can be told to power off.
+		case slices.Contains(booted, v.Verdict): // It is not booting, so waiting would not help.
+		case v.Connected || hasPower(v.Evidence):
 			hosts = append(hosts, id)
 		}
 	}

@@ -273,7 +273,9 @@ func needsAnotherStep(c ledger.Command) bool {
 // noteProof records when the incident got its proof.
 func (p *simulation) noteProof(after time.Duration) {
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if in := p.incident(s); p.proved == 0 && in != nil && in.Proof != nil && in.OpenedAt.After(p.s.Now) {
+		in := p.incident(s)
+		simulated := in != nil && in.OpenedAt.After(p.s.Now)
+		if p.proved == 0 && simulated && in.Proof != nil {
 			p.proved = after
 		}
 	})
@@ -413,11 +415,22 @@ func (p *simulation) over(after time.Duration) bool {
 			closed, blocked = !in.Open() || p.onlyLockedForever(s, in), in.Hold.Reason == haven.HoldFenceBlocked
 			if in.Proof == nil && in.PartialProof != nil { // A storage cut leaves the incident open.
 				starting := slices.ContainsFunc(in.VMs, func(id haven.VMID) bool { return s.VMs[id] != nil && s.VMs[id].Phase != ledger.PhaseOwned })
-				closed, blocked = closed || (!starting && len(recovery.AwaitingProof(s, in)) == 0), blocked && !starting
+				allRestarted := !starting && len(recovery.AwaitingProof(s, in)) == 0
+				closed, blocked = closed || allRestarted, blocked && !starting
 			}
 		}
 	})
-	return closed || (after > p.s.WatchdogDeadline+time.Second && (blocked || (len(p.due) == 0 && after-p.changed > idleLimit+p.s.DisksIdle+p.s.Recovery.DumpWait+p.s.longestLock())))
+	switch {
+	case closed:
+		return true
+	case after <= p.s.WatchdogDeadline+time.Second: // The watchdog may still give a proof.
+		return false
+	case blocked:
+		return true
+	default: // Nothing more happens if no action is pending, and every wait has had time to end.
+		longestWait := idleLimit + p.s.DisksIdle + p.s.Recovery.DumpWait + p.s.longestLock()
+		return len(p.due) == 0 && after-p.changed > longestWait
+	}
 }
 
 func (p *simulation) result() (r Result) {
@@ -437,7 +450,8 @@ func (p *simulation) result() (r Result) {
 		r.HostOff = in.Proof != nil
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
-			if last := p.s.View.Hosts[p.s.Host].Inventory; vm.Unprotected || (last.Has(id) != haven.Yes && !slices.Contains(in.VMs, id)) {
+			wasOnFailedHost := p.s.View.Hosts[p.s.Host].Inventory.Has(id) == haven.Yes || slices.Contains(in.VMs, id)
+			if vm.Unprotected || !wasOnFailedHost {
 				continue
 			}
 			v := VM{ID: id, Name: vm.Name, Hold: vm.Hold}

@@ -84,7 +84,9 @@ func (p *simulation) onlyLockedForever(s *ledger.State, in *ledger.Incident) boo
 // before the recovery is over. It then recomputes the duration of each step.
 func (p *simulation) addLockSteps(r *Result) {
 	for _, l := range p.s.Locks {
-		if end := p.lockEnd(l); p.proved > 0 && !l.Forever && end > p.proved && end <= r.Took {
+		end := p.lockEnd(l)
+		duringRecovery := p.proved > 0 && end > p.proved && end <= r.Took
+		if !l.Forever && duringRecovery {
 			r.Steps = append(r.Steps, Step{After: end, What: "the dead host's locks on " + l.Place + " end"})
 		}
 	}
