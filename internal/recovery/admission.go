@@ -68,7 +68,11 @@ func PrepareAdmissionOfStopped(s *ledger.State, in Input, cfg Config, id haven.V
 // StoppedInEndedBoot reports whether a protected VM is stopped, and belongs to a boot of its host that has since
 // ended. vm may be nil.
 func StoppedInEndedBoot(s *ledger.State, vm *ledger.VM) bool {
-	return vm != nil && !vm.Unprotected && vm.Phase == ledger.PhaseOwned && vm.Desired != ledger.DesiredRunning && !s.IsLiveBoot(vm.Owner, vm.OwnerBoot)
+	if vm == nil || vm.Unprotected {
+		return false
+	}
+	stopped := vm.Phase == ledger.PhaseOwned && vm.Desired != ledger.DesiredRunning
+	return stopped && !s.IsLiveBoot(vm.Owner, vm.OwnerBoot)
 }
 
 // inputWithStarts builds the model of the cluster as [NewPlanningInput] does, and adds the pending
@@ -77,7 +81,9 @@ func StoppedInEndedBoot(s *ledger.State, vm *ledger.VM) bool {
 func inputWithStarts(s *ledger.State, in Input, cfg Config) pendingInput {
 	o, lacking := pendingInput{PlanningInput: NewPlanningInput(s, in, cfg)}, hostsLacking(in)
 	for _, id := range s.VMIDs() {
-		if vm := s.VMs[id]; vm.Phase == ledger.PhaseFreed && vm.GaveUp == nil && !s.HeldForMaintenance(vm) && s.ClaimOn(id).Host == "" {
+		vm := s.VMs[id]
+		waits := vm.Phase == ledger.PhaseFreed && vm.GaveUp == nil && !s.HeldForMaintenance(vm)
+		if waits && s.ClaimOn(id).Host == "" { // A VM that is being started by hand is added below.
 			want := PlanVMFor(s, vm, cfg)
 			want.Lacks = unmetBy(vm, lacking, in)
 			o.waiting = append(o.waiting, want)
@@ -85,7 +91,12 @@ func inputWithStarts(s *ledger.State, in Input, cfg Config) pendingInput {
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.Claims)) {
 		c, known := s.ClaimOn(id), s.VMs[id]
-		if c.Host == "" || mayRun(s, known) || (known == nil && whyNotSelected(s, cfg.ProtectAll, id, false) != "") {
+		switch {
+		case c.Host == "": // The claim is no longer valid.
+			continue
+		case mayRun(s, known): // The model has the VM already.
+			continue
+		case known == nil && whyNotSelected(s, cfg.ProtectAll, id, false) != "": // The VM will not be protected.
 			continue
 		}
 		vm := ledger.VM{ID: id}

@@ -99,7 +99,8 @@ func endsWithStop(h haven.Hold) bool {
 // earlier in this boot: a host whose disk was replaced has lost the definition, and the ledger has
 // the last copy.
 func (mon *vmMonitor) checkUndefined(s *ledger.State, vm *ledger.VM) {
-	if (mon.listedInBoot[vm.ID] != vm.OwnerBoot && !receivedInThisBoot(vm)) || definedElsewhere(s, vm, mon.reportedInventory) {
+	hadItInThisBoot := mon.listedInBoot[vm.ID] == vm.OwnerBoot || receivedInThisBoot(vm)
+	if !hadItInThisBoot || definedElsewhere(s, vm, mon.reportedInventory) {
 		return
 	}
 	inv, ok := mon.inventories.query(vm.Owner, mon.inventories.phaseSince(vm.ID))

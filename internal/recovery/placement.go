@@ -60,14 +60,25 @@ func (pl *placer) spareMemory(s *ledger.State, of haven.HostID) freeMemory {
 	}
 	for _, id := range pl.vmIDs {
 		vm := s.VMs[id]
-		waits := vm.Phase == ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !hasRoom[id] && pl.startsElsewhere(s, vm)
-		r, remediating := vm.CurrentRemediation()
-		stops := (vm.Owner != of && pl.pendingStops(vm) > 0) || (remediating && r.Action == ledger.RemediationStop)
-		if waits || (vm.Phase == ledger.PhaseOwned && stops) {
+		waits := awaitsStart(vm) && !hasRoom[id] && pl.startsElsewhere(s, vm)
+		if waits || pl.isBeingStopped(vm, of) {
 			left.take(vm.MemoryMiB)
 		}
 	}
 	return left
+}
+
+// isBeingStopped reports whether Haven is stopping a VM in order to restart it. Stops for lost storage on the host
+// except do not count.
+func (pl *placer) isBeingStopped(vm *ledger.VM, except haven.HostID) bool {
+	if vm.Phase != ledger.PhaseOwned {
+		return false
+	}
+	if vm.Owner != except && pl.pendingStops(vm) > 0 {
+		return true
+	}
+	r, remediating := vm.CurrentRemediation()
+	return remediating && r.Action == ledger.RemediationStop
 }
 
 // startsElsewhere reports whether a waiting VM will take memory on another host as soon as it can.

@@ -220,12 +220,13 @@ func withManualMoves(s *ledger.State, hosts []vmrestart.PlanHost, found []ledger
 		if vm == nil {
 			continue
 		}
+		countedByClaim := !mayRun(s, vm) && s.ClaimOn(vm.ID).Host == host
 		for i := range hosts {
 			by := 0
-			if hosts[i].ID == host && (mayRun(s, vm) || s.ClaimOn(vm.ID).Host != host) { // A claim has counted it already.
+			if hosts[i].ID == host && !countedByClaim {
 				by++
 			}
-			if hosts[i].ID == vm.Owner && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning {
+			if hosts[i].ID == vm.Owner && vm.RunsOrStarts() {
 				by--
 			}
 			if by != 0 && hosts[i].Groups == nil {

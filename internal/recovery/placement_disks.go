@@ -78,7 +78,9 @@ func (pl *placer) checkDisks(s *ledger.State) {
 	}
 	var hosts []haven.HostID
 	for _, id := range pl.hostIDs {
-		if h := s.Hosts[id]; h.Role != haven.RoleWitness && !h.ProvedDead() && pl.in.Hosts[id].Connected && !pl.inTrouble(h) {
+		h := s.Hosts[id]
+		working := !h.ProvedDead() && pl.in.Hosts[id].Connected && !pl.inTrouble(h)
+		if h.Role != haven.RoleWitness && working {
 			hosts = append(hosts, id)
 		}
 	}
@@ -111,7 +113,9 @@ func (pl *placer) wantedDisks(s *ledger.State) []wantedDisk {
 			continue
 		}
 		waits := vm.Phase == ledger.PhaseFreed
-		if h := s.Hosts[vm.Owner]; !waits && (h == nil || !pl.inTrouble(h)) {
+		h := s.Hosts[vm.Owner]
+		hostInTrouble := h != nil && pl.inTrouble(h)
+		if !waits && !hostInTrouble {
 			continue
 		}
 		for _, disk := range UnlistedDisks(vm) {

@@ -26,7 +26,10 @@ func (faults StorageFaults) Of(vm *ledger.VM) (worst StorageFault, found bool) {
 		return worst, false
 	}
 	EachDisk(vm, func(disk string, write bool) {
-		if f, ok := faults[disk]; ok && (write || !f.ReadOnly) && (worst.Met != haven.No || f.ReadOnly) {
+		switch f, ok := faults[disk]; {
+		case !ok:
+		case f.ReadOnly && !write: // The VM only reads this disk.
+		case f.ReadOnly, worst.Met != haven.No: // Only read-only storage replaces a definite fault, because it rules a start out.
 			worst, found = f, true
 		}
 	})

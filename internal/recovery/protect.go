@@ -58,7 +58,9 @@ func whyNotSelected(s *ledger.State, protectAll bool, id haven.VMID, hasPolicy b
 	switch {
 	case s.OptedOut(id):
 		return UnprotectedOperator
-	case protectAll || hasPolicy || (w != nil && w.Protect != nil):
+	case protectAll, hasPolicy:
+		return ""
+	case w != nil && w.Protect != nil: // An operator has opted it in.
 		return ""
 	}
 	return UnprotectedNobody
@@ -99,7 +101,8 @@ func (pr *protector) step(s *ledger.State) {
 			continue
 		}
 		for _, info := range view.Inventory.VMs {
-			if total < fetchesTotal && fetching[host] < fetchesPerHost && pr.wantsFetch(s, host, info) && pr.fetch(s, host, info) {
+			hasSlot := total < fetchesTotal && fetching[host] < fetchesPerHost
+			if hasSlot && pr.wantsFetch(s, host, info) && pr.fetch(s, host, info) {
 				fetching[host]++
 				total++
 			}
@@ -107,6 +110,7 @@ func (pr *protector) step(s *ledger.State) {
 	}
 }
 
+// wantsFetch reports whether a host's report of a VM calls for fetching the VM's definition from that host.
 func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
 	if info.DefinitionSHA == "" || info.Manager != "" {
 		return false
@@ -116,12 +120,28 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 		yes, _ := pr.shouldRecord(s, host, info)
 		return yes
 	}
-	if vm.Phase != ledger.PhaseOwned || vm.Owner != host || (!info.Persistent && vm.InAnyMigration()) || lostLiveChanges(vm, info) {
+	switch {
+	case vm.Phase != ledger.PhaseOwned || vm.Owner != host: // Only the owner's definition is recorded.
 		return false
+	case !info.Persistent && vm.InAnyMigration(): // The migration may have made the VM transient on this host.
+		return false
+	case lostLiveChanges(vm, info):
+		return false
+	case vm.Definition.SHA != info.DefinitionSHA, sourceChanged(s, vm, info): // The definition has changed.
+		return true
+	case factsOutdated(vm):
+		return true
+	case s.CanProtectAgain(vm) && info.State == haven.VMRunning: // A VM from a restored ledger is found running.
+		return true
+	case pr.selectedForProtection(s, vm, info):
+		return true
+	case !mayListNeeds(vm, info): // The remaining reasons ask only for a new list of needs.
+		return false
+	case needsOutdated(s, vm), pr.someHostLacksNeeds(vm):
+		return true
+	default: // An older version may have left these out of the list.
+		return networksUnread(s, vm) || lacksWrites(s, vm, pr.reportedInventory(host))
 	}
-	claim := s.CanProtectAgain(vm) && info.State == haven.VMRunning
-	return vm.Definition.SHA != info.DefinitionSHA || factsOutdated(vm) || claim || pr.selectedForProtection(s, vm, info) || sourceChanged(s, vm, info) ||
-		(mayListNeeds(vm, info) && (needsOutdated(s, vm) || networksUnread(s, vm) || pr.someHostLacksNeeds(vm) || lacksWrites(s, vm, pr.reportedInventory(host))))
 }
 
 // lostLiveChanges reports whether the definition that a host has for an inactive VM is worse than the ledger's,
@@ -148,19 +168,11 @@ const ownershipKnownAfter = 2 * time.Second
 // an operator has opted out.
 func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 	why := whyNotSelected(s, pr.cfg.ProtectAll, vm.ID, vm.Facts.HasPolicy || factsOutdated(vm))
-	if why == "" || vm.Unprotected || vm.Phase == ledger.PhaseOrdered || vm.MigrationUnresolved() {
+	if why == "" || vm.Unprotected || changingHost(vm) {
 		return
 	}
 	for _, host := range pr.hostIDs {
-		view := pr.in.Hosts[host]
-		info, listed := view.Inventory.Find(vm.ID)
-		// A transient VM that is active on its owner qualifies too: without Haven, it has no stored definition either.
-		kept := listed && (info.Persistent || (host == vm.Owner && info.State.Present())) && info.DefinitionSHA == vm.Definition.SHA
-		// An operator may drop the last definition of a VM that is known only from a restored ledger, or that its user
-		// stopped and no host lists.
-		gone := (vm.MayRunUnseen() && vm.Phase == ledger.PhaseFreed) || (vm.Desired == ledger.DesiredStopped && !pr.listedAnywhere(vm))
-		kept = kept || (why == UnprotectedOperator && gone)
-		if !view.Connected || !kept || (vm.Phase == ledger.PhaseOwned && host != vm.Owner) {
+		if !pr.allowsUnprotect(vm, host, why) {
 			continue
 		}
 		if left := ownershipKnownAfter - pr.now.Sub(s.Hosts[host].RegisteredAt); left > 0 && left <= ownershipKnownAfter {
@@ -174,6 +186,36 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 		}
 		pr.notice(Notice{Kind: "vm-unprotected", Host: host, VM: vm.ID, DedupKey: fmt.Sprint(vm.Epoch), Text: text})
 		return
+	}
+}
+
+// changingHost reports whether a start order or a migration of a VM is unfinished. The VM's record must stay until
+// the outcome is known.
+func changingHost(vm *ledger.VM) bool {
+	return vm.Phase == ledger.PhaseOrdered || vm.MigrationUnresolved()
+}
+
+// allowsUnprotect reports whether a host's report allows a VM's record to be removed, for the reason why.
+func (pr *protector) allowsUnprotect(vm *ledger.VM, host haven.HostID, why Unprotected) bool {
+	view := pr.in.Hosts[host]
+	info, listed := view.Inventory.Find(vm.ID)
+	sameDefinition := listed && info.DefinitionSHA == vm.Definition.SHA
+	switch {
+	case !view.Connected:
+		return false
+	case vm.Phase == ledger.PhaseOwned && host != vm.Owner: // While a VM has an owner, only that host counts.
+		return false
+	case sameDefinition && info.Persistent: // The host keeps the definition.
+		return true
+	case sameDefinition && host == vm.Owner && info.State.Present():
+		// The VM is transient, and active on its owner. Without Haven, it has no stored definition either.
+		return true
+	case why != UnprotectedOperator: // Only an operator may drop the last copy of a definition.
+		return false
+	case vm.MayRunUnseen() && vm.Phase == ledger.PhaseFreed: // The VM is known only from a restored ledger.
+		return true
+	default: // Its user may have stopped and undefined it.
+		return vm.Desired == ledger.DesiredStopped && !pr.listedAnywhere(vm)
 	}
 }
 
@@ -202,22 +244,32 @@ const (
 // fetch requests a definition, and reports whether it did.
 func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
 	act, again := FetchDefinition{Host: host, VM: info.ID}, fetchAgain
-	if vm := s.VMs[info.ID]; vm != nil && vm.Definition.SHA == info.DefinitionSHA && !s.CanProtectAgain(vm) && !pr.selectedForProtection(s, vm, info) {
+	vm := s.VMs[info.ID]
+	if vm != nil && vm.Definition.SHA == info.DefinitionSHA && !pr.awaitsProtection(s, vm, info) {
 		again = readAgain
 	}
 	tried := act.Key() + info.DefinitionSHA
-	if vm := s.VMs[info.ID]; vm != nil && needsOutdated(s, vm) {
+	if vm != nil && needsOutdated(s, vm) {
 		tried, again = fmt.Sprintf("%s/%d", tried, vm.Epoch), min(again, relistNeedsAfter)
 	}
-	if vm := s.VMs[info.ID]; vm != nil && sourceChanged(s, vm, info) {
+	if vm != nil && sourceChanged(s, vm, info) {
 		// A backup tool can take a VM back to the same disks within seconds.
 		tried, again = fmt.Sprintf("%s/%s/%d/%d", tried, info.SourceSHA, vm.Epoch, vm.Revision.Seen.Uptime), fetchAgain
 	}
-	if at, ok := pr.lastFetch[tried]; (ok && pr.now.Sub(at) < again) || !pr.begin(act) {
+	if at, ok := pr.lastFetch[tried]; ok && pr.now.Sub(at) < again {
+		return false
+	}
+	if !pr.begin(act) {
 		return false
 	}
 	pr.lastFetch[tried] = pr.now
 	return true
+}
+
+// awaitsProtection reports whether a VM in the ledger becomes protected once its definition is fetched: it comes
+// from a restored ledger, or it is tracked and has been selected.
+func (pr *protector) awaitsProtection(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
+	return s.CanProtectAgain(vm) || pr.selectedForProtection(s, vm, info)
 }
 
 // fetching counts the fetches in flight, by host and in total.
@@ -247,9 +299,8 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 		return // The name and size belong to another version of the definition.
 	case vm == nil && !enters, vm != nil && lostLiveChanges(vm, d.Info):
 		return
-	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !shouldRecordNeeds(s, vm, d) && !shouldRecordSource(s, vm, d) &&
-		!s.CanProtectAgain(vm) && !pr.selectedForProtection(s, vm, d.Info):
-		return // nothing new
+	case vm != nil && !pr.changesRecord(s, vm, d):
+		return
 	case vm != nil:
 		trackOnly = trackOnly && vm.Unprotected
 	}
@@ -257,6 +308,19 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 		d.Facts.Source.AbandonedSum = 0
 	}
 	pr.protectVM(s, act.Record(d, trackOnly))
+}
+
+// changesRecord reports whether a fetched definition brings anything that the ledger's record of the VM lacks.
+func (pr *protector) changesRecord(s *ledger.State, vm *ledger.VM, d Done) bool {
+	switch {
+	case vm.Definition.SHA != d.Definition.SHA:
+		return true
+	case vm.Facts.Version < d.Facts.Version: // A newer version has read more of the same definition.
+		return true
+	case shouldRecordNeeds(s, vm, d), shouldRecordSource(s, vm, d):
+		return true
+	}
+	return pr.awaitsProtection(s, vm, d.Info)
 }
 
 // Record returns the command that stores a fetched VM in the ledger.

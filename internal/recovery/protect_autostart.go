@@ -57,7 +57,8 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 			continue
 		}
 		policy, here := s.PolicyOf(vm), vm.Owner == host && !vm.InAnyMigration()
-		replicates, digest := vm.Facts.Needs.FirmwareState && vm.LastHost == host && !vm.Unprotected && !vm.RestoresFirmware(), ""
+		activeTransient := !info.Persistent && info.State.Present()
+		replicates, digest := replicatesFirmware(vm, host), ""
 		if replicates {
 			digest = vm.Firmware.Digest
 		}
@@ -65,7 +66,7 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 		to.Protected = append(to.Protected, haven.VMStanding{
 			VM: vm.ID, Here: here, Autostart: vm.Autostart,
 			Isolation: onIsolation(vm.Owner, policy), StorageLost: policy.StorageLost, Heartbeat: policy.Heartbeat != haven.HeartbeatOff,
-			Define:   here && !info.Persistent && info.State.Present() && definedElsewhere(s, vm, latest),
+			Define:   here && activeTransient && definedElsewhere(s, vm, latest),
 			Stays:    s.Disarm != nil || vm.Unprotected || slices.ContainsFunc(vm.Facts.Obstacles, func(o haven.Obstacle) bool { return !o.Travels() }),
 			Firmware: replicates, FirmwareDigest: digest, RestoreFirmware: vm.AwaitsFirmwareOn(host),
 		})
@@ -77,6 +78,17 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 		}
 	}
 	return to
+}
+
+// replicatesFirmware reports whether a host should send its UEFI and TPM state of a VM to the ledger.
+func replicatesFirmware(vm *ledger.VM, host haven.HostID) bool {
+	switch {
+	case !vm.Facts.Needs.FirmwareState, vm.Unprotected:
+		return false
+	case vm.RestoresFirmware(): // The ledger's copy is about to replace the host's files.
+		return false
+	}
+	return vm.LastHost == host
 }
 
 // definedElsewhere reports whether a host other than the owner has a persistent definition of a VM. If no host has

@@ -56,7 +56,12 @@ func (pr *protector) dropGuest(s *ledger.State, vm *ledger.VM, manager haven.Man
 		host = pr.in.Self // The ledger accepts the command from any host if the VM has no owner.
 	}
 	h := s.Hosts[host]
-	if h == nil || !s.IsLiveBoot(host, h.Boot) || vm.Phase == ledger.PhaseOrdered || vm.MigrationUnresolved() || (vm.Phase == ledger.PhaseOwned && h.Boot != vm.OwnerBoot) {
+	switch {
+	case h == nil || !s.IsLiveBoot(host, h.Boot): // The command must name a live boot.
+		return
+	case vm.Phase == ledger.PhaseOwned && h.Boot != vm.OwnerBoot: // The owner has rebooted.
+		return
+	case changingHost(vm):
 		return
 	}
 	if s.OptedIn(vm.ID) {

@@ -68,7 +68,8 @@ func (pr *protector) stepTracked(s *ledger.State) {
 // with the record.
 func (pr *protector) awaitsHistory(vm *ledger.VM) bool {
 	const patience = 5 * time.Minute
-	return len(vm.SnapshotMetadata.Data) > 0 && vm.SnapshotMetadata.Holder == "" && vm.Runs() && pr.now.Sub(pr.inventories.phaseSince(vm.ID)) < patience
+	unrestored := len(vm.SnapshotMetadata.Data) > 0 && vm.SnapshotMetadata.Holder == ""
+	return unrestored && vm.Runs() && pr.now.Sub(pr.inventories.phaseSince(vm.ID)) < patience
 }
 
 // If a tracked VM's autostart stays disabled, that is reported after remindAutostartAfter, and then every remindAutostartEvery.
@@ -122,22 +123,29 @@ func (pr *protector) locateTracked(s *ledger.State, vm *ledger.VM) {
 // because its source died, and the source is running again. For a protected VM, the restart would mark that
 // definition as stale, but a tracked VM is not restarted.
 func neverArrived(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
-	if !vm.Unprotected || vm.Phase != ledger.PhaseFreed || vm.Migration == nil || vm.Owner == host {
+	if !vm.Unprotected || vm.Phase != ledger.PhaseFreed || vm.Owner == host {
 		return false
 	}
-	h := s.Hosts[vm.Owner]
-	return vm.Migration.Result == ledger.MoveLost && vm.Migration.To == host && h != nil && s.IsLiveBoot(h.ID, h.Boot)
+	last, source := vm.Migration, s.Hosts[vm.Owner]
+	lostOnTheWay := last != nil && last.Result == ledger.MoveLost && last.To == host
+	return lostOnTheWay && source != nil && s.IsLiveBoot(source.ID, source.Boot)
 }
 
 // hasPlannedWork reports whether planned work still involves a tracked VM. A VM that is shut down stays tracked
 // for the whole maintenance, because a host that reboots while it restores an autostart setting loses it.
 func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
-	returns := false
-	if vm.ReturnTo != nil {
+	switch {
+	case vm.MigrationUnresolved(), drainsUnprotected(s.Hosts[vm.Owner]):
+		return true
+	case !vm.Runs(): // The remaining work is live migration.
+		return false
+	case vm.MoveRequest != nil:
+		return true
+	case vm.ReturnTo != nil: // It is to return, unless Haven has given that up.
 		back := ledger.Errand{Cause: ledger.MoveBack, Since: vm.ReturnTo.At}
-		returns = !pr.migrations.attemptsExhausted(vm, back) && !pr.migrations.waitedForFix(vm, back)
+		return !pr.migrations.attemptsExhausted(vm, back) && !pr.migrations.waitedForFix(vm, back)
 	}
-	return vm.MigrationUnresolved() || drainsUnprotected(s.Hosts[vm.Owner]) || (vm.Runs() && (vm.MoveRequest != nil || returns))
+	return false
 }
 
 // ownerKnownToAll reports whether every host can learn who owns a tracked VM, and the host that the VM left has
@@ -153,9 +161,17 @@ func (pr *protector) ownerKnownToAll(s *ledger.State, vm *ledger.VM) bool {
 			return id == vm.Owner || view.Verdict != haven.VerdictShutdown
 		}
 		_, listed := view.Inventory.Find(vm.ID)
-		stale := listed && (vm.Runs() || vm.Relocated()) && vm.Migration != nil && vm.Migration.From == id && s.IsLeftoverDefinition(vm, id)
+		stale := listed && leftDefinitionOn(s, vm, id)
 		return id != vm.Owner && (stale || view.Inventory.Has(vm.ID) != haven.No)
 	})
+}
+
+// leftDefinitionOn reports whether a host's definition of a VM, if it has one, is left over from the VM's last move.
+func leftDefinitionOn(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
+	if !vm.Runs() && !vm.Relocated() {
+		return false
+	}
+	return vm.Migration != nil && vm.Migration.From == host && s.IsLeftoverDefinition(vm, host)
 }
 
 // untrackIfIdle removes a tracked VM's record once nothing has needed it for keepTrackedFor.

@@ -283,7 +283,8 @@ func (rm *remediator) remediationDone(s *ledger.State, act Remediate, d Done) {
 	}
 	r, under := vm.CurrentRemediation()
 	switch {
-	case !under || r.N != act.N || vm.Owner != act.Host || vm.OwnerBoot != act.Boot:
+	case !under || r.N != act.N: // That remediation has ended.
+	case vm.Owner != act.Host || vm.OwnerBoot != act.Boot: // The VM has left the boot that answered.
 	case d.Err != nil && !d.Refused: // The remediation stays in the ledger, so the request is repeated.
 	case d.Err != nil:
 		rm.endRemediation(vm, r, true, plain.Error(d.Err))

@@ -52,6 +52,11 @@ type queued struct {
 	answers presence
 }
 
+// awaitsStart reports whether a VM should run, and has no host.
+func awaitsStart(vm *ledger.VM) bool {
+	return vm.Phase == ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning
+}
+
 // planAtOnce is the size of a planning batch, enough for the VMs of dozens of hosts. After a large power cut,
 // planning all VMs would take seconds, and only a few could start at once anyway.
 const planAtOnce = 1024
@@ -62,7 +67,10 @@ func (rs *restarter) step(s *ledger.State) {
 	var queue []queued
 	for _, turn := range rs.turns(s) {
 		vm := s.VMs[turn.VM]
-		if answers, ok := rs.ready(s, vm, turn); ok && !rs.groupIsMigrating(s, vm) && !rs.disks.holds(s, vm) && !rs.placement.awaitsNetworks(s, vm) {
+		switch answers, ok := rs.ready(s, vm, turn); {
+		case !ok:
+		case rs.groupIsMigrating(s, vm), rs.disks.holds(s, vm), rs.placement.awaitsNetworks(s, vm): // The VM must wait.
+		default:
 			queue = append(queue, queued{vm, turn, answers})
 		}
 	}
@@ -150,10 +158,12 @@ func (rs *restarter) groupIsMigrating(s *ledger.State, vm *ledger.VM) bool {
 	if len(mine) == 0 {
 		return false
 	}
+	isMine := func(g vmrestart.PlanGroup) bool { return slices.Contains(mine, g) }
 	for _, id := range rs.vmIDs {
 		mate := s.VMs[id]
 		mig := mate.OpenMigration()
-		if id == vm.ID || mig == nil || mate.Phase != ledger.PhaseOwned || !slices.ContainsFunc(groupsOf(s, mate), func(g vmrestart.PlanGroup) bool { return slices.Contains(mine, g) }) {
+		migrating := mig != nil && mate.Phase == ledger.PhaseOwned
+		if id == vm.ID || !migrating || !slices.ContainsFunc(groupsOf(s, mate), isMine) {
 			continue
 		}
 		if rs.now.Sub(rs.migrations.progressOf(mate).since) > rs.cfg.UnknownAfter {
@@ -311,7 +321,12 @@ const lastHostWait = 5 * time.Second
 func (rs *restarter) waitsForLastHost(s *ledger.State, vm *ledger.VM) bool {
 	h, view := s.Hosts[vm.Freed.Host], rs.in.Hosts[vm.Freed.Host]
 	left := lastHostWait - rs.now.Sub(rs.inventories.phaseSince(vm.ID))
-	if vm.Freed.By != ledger.FreedByReboot || left <= 0 || whyRefusesVMs(s, h, view) == "" || h.Maintenance != nil || h.Fenced != nil || view.Quarantine != "" {
+	switch {
+	case vm.Freed.By != ledger.FreedByReboot || left <= 0:
+		return false
+	case whyRefusesVMs(s, h, view) == "": // The host takes VMs already.
+		return false
+	case h.Maintenance != nil, h.Fenced != nil, view.Quarantine != "": // These refusals do not end within seconds.
 		return false
 	}
 	rs.wake(left)

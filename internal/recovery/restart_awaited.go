@@ -24,7 +24,9 @@ const MaxAwaited = 256
 func AwaitedConditions(s *ledger.State) map[haven.HostID][]Condition {
 	waits := map[haven.VMID][]haven.StartAfter{}
 	for id, vm := range s.VMs {
-		if h := s.Hosts[vm.Owner]; vm.Desired == ledger.DesiredRunning && (vm.Phase == ledger.PhaseFreed || (h != nil && h.Incident != "")) {
+		h := s.Hosts[vm.Owner]
+		hasIncident := h != nil && h.Incident != ""
+		if vm.Desired == ledger.DesiredRunning && (vm.Phase == ledger.PhaseFreed || hasIncident) {
 			if after := s.PolicyOf(vm).StartAfter; len(after) > 0 {
 				waits[id] = after
 			}

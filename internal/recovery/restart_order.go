@@ -35,7 +35,8 @@ func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement
 func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 	o := vm.Order
 	h := s.Hosts[o.Target]
-	if h == nil || h.ProvedDead() || h.Boot != o.TargetBoot || rs.reported(o.ID) {
+	targetGone := h == nil || h.ProvedDead() || h.Boot != o.TargetBoot
+	if targetGone || rs.reported(o.ID) {
 		return
 	}
 	view := rs.in.Hosts[o.Target]
@@ -83,9 +84,12 @@ func (rs *restarter) foundRunning(s *ledger.State, vm *ledger.VM) {
 
 // sendDone handles the target's answer to an order.
 func (rs *restarter) sendDone(s *ledger.State, act SendOrder, d Done) {
-	vm := s.VMs[act.VM]
-	if d.Err != nil || d.Report == nil || vm == nil || vm.Phase != ledger.PhaseOrdered || vm.Order.ID != act.Order {
+	if d.Err != nil || d.Report == nil {
 		return
+	}
+	vm := s.VMs[act.VM]
+	if vm == nil || vm.Phase != ledger.PhaseOrdered || vm.Order.ID != act.Order {
+		return // The order has ended meanwhile.
 	}
 	rs.report(s, vm, *d.Report)
 }
@@ -101,11 +105,17 @@ func (rs *restarter) reported(id haven.OrderID) bool {
 // report records an order's status, and reports whether that ends the order.
 func (rs *restarter) report(s *ledger.State, vm *ledger.VM, r haven.OrderReport) bool {
 	o := vm.Order
-	mayFree := r.State == o.TargetState || (r.Status != haven.OrderRefused && r.Status != haven.OrderFailed)
-	if r.Order != o.ID || r.Boot != o.TargetBoot || !mayFree || r.Status == haven.OrderNone || (r.Status == o.Status && r.Detail == o.Detail) {
+	freesVM := r.Status == haven.OrderRefused || r.Status == haven.OrderFailed
+	switch {
+	case r.Order != o.ID || r.Boot != o.TargetBoot: // The report is about another order or boot.
 		return false
-	}
-	if rs.reported(o.ID) {
+	case freesVM && r.State != o.TargetState: // An agent that lost its data directory may have begun the start before (P1).
+		return false
+	case r.Status == haven.OrderNone:
+		return false
+	case r.Status == o.Status && r.Detail == o.Detail: // The ledger has this status.
+		return false
+	case rs.reported(o.ID):
 		return true
 	}
 	h := s.Hosts[o.Target]
@@ -114,7 +124,9 @@ func (rs *restarter) report(s *ledger.State, vm *ledger.VM, r haven.OrderReport)
 		return false
 	}
 	rs.wake(time.Millisecond)
-	if n := len(vm.Attempts); !r.Locked || n == 0 || !vm.Attempts[n-1].DisksLocked { // Report only the first of repeated lock failures.
+	n := len(vm.Attempts)
+	lockedAgain := r.Locked && n > 0 && vm.Attempts[n-1].DisksLocked
+	if !lockedAgain { // Report only the first of repeated lock failures.
 		rs.notice(Notice{Kind: "vm-" + string(r.Status), Alarm: r.Status != haven.OrderStarted, Host: h.ID, VM: vm.ID, Incident: vm.Incident, DedupKey: fmt.Sprint(r.Epoch), Text: plain.StartOutcome(vm.Name, h.ID, r)})
 	}
 	return true

@@ -18,7 +18,7 @@ func (rs *restarter) turns(s *ledger.State) []vmrestart.Turn {
 	var queue, rest []vmrestart.WaveVM
 	after := false
 	for _, vm := range s.VMs {
-		if vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || rs.locations.isDuplicate(vm.ID) || vm.Unprotected {
+		if !awaitsStart(vm) || rs.locations.isDuplicate(vm.ID) || vm.Unprotected {
 			continue
 		}
 		w := rs.waveVM(s, vm)
@@ -26,7 +26,7 @@ func (rs *restarter) turns(s *ledger.State) []vmrestart.Turn {
 	}
 	if after { // The other VMs matter only as dependencies.
 		for _, vm := range s.VMs {
-			if vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || rs.locations.isDuplicate(vm.ID) {
+			if !awaitsStart(vm) || rs.locations.isDuplicate(vm.ID) {
 				rest = append(rest, rs.waveVM(s, vm))
 			}
 		}

@@ -115,7 +115,9 @@ func (rv *reviser) buildRequest(vm *ledger.VM) (q Revise, awaited bool) {
 	if sha := rv.storedSHA(vm, cmp.Or(r.From, r.Host)); sha != vm.Facts.Source.StoredSHA {
 		q.OwnSHA = sha
 	}
-	return q, q.From != "" || q.Want != 0 || q.OwnSHA != "" || q.DropMissing
+	operatorAsked := q.From != "" || q.DropMissing
+	newerExists := q.Want != 0 || q.OwnSHA != ""
+	return q, operatorAsked || newerExists
 }
 
 // storedSHA returns the digest of a host's persistent definition of a VM that does not run there, or "".
@@ -141,7 +143,8 @@ func (rv *reviser) storedSHA(vm *ledger.VM, host haven.HostID) string {
 func (rv *reviser) request(s *ledger.State, vm *ledger.VM) {
 	q, awaited := rv.buildRequest(vm)
 	refused := len(vm.Facts.Needs.Host) > 0 && (vm.Freed.By == ledger.FreedByRefusal || vm.Hold.Reason == haven.HoldNoHost)
-	if (!awaited && !refused) || rv.running >= revisionsAtOnce {
+	wanted := awaited || refused
+	if !wanted || rv.running >= revisionsAtOnce {
 		return
 	}
 	last, answered := rv.resultOf(q)
@@ -152,7 +155,9 @@ func (rv *reviser) request(s *ledger.State, vm *ledger.VM) {
 	if answered && rv.now.Sub(last.at) < pause {
 		return
 	}
-	if q.Host = cmp.Or(q.From, vm.Revision.Host); q.From == "" && q.OwnSHA == "" && (answered || !rv.in.Hosts[q.Host].Connected) {
+	q.Host = cmp.Or(q.From, vm.Revision.Host)
+	anyHostWillDo := q.From == "" && q.OwnSHA == ""
+	if anyHostWillDo && (answered || !rv.in.Hosts[q.Host].Connected) {
 		q.Host = rv.nextHypervisor(s, last.asked.Host) // The previous one may lack the VM's storage.
 	}
 	if rv.in.Hosts[q.Host].Connected && rv.begin(q) {
@@ -185,10 +190,14 @@ func (rv *reviser) resultOf(q Revise) (revisionResult, bool) {
 func (rv *reviser) reviseDone(s *ledger.State, act Revise, d Done) {
 	rv.running--
 	vm := s.VMs[act.VM]
-	if vm == nil || vm.Phase != ledger.PhaseFreed || vm.Epoch != act.Epoch || vm.Definition.SHA != act.SHA || vm.Revision.From != act.From {
+	switch {
+	case vm == nil || vm.Phase != ledger.PhaseFreed || vm.Epoch != act.Epoch: // The VM no longer waits for that start.
+		return
+	case vm.Definition.SHA != act.SHA || vm.Revision.From != act.From: // The record has changed since the request.
 		return
 	}
-	if d.Err != nil || (act.From == "" && d.Definition.SHA == act.SHA && reflect.DeepEqual(d.Facts, vm.Facts)) {
+	nothingToRecord := act.From == "" && d.Definition.SHA == act.SHA && reflect.DeepEqual(d.Facts, vm.Facts)
+	if d.Err != nil || nothingToRecord {
 		last, _ := rv.resultOf(act)
 		rv.results[vm.ID] = revisionResult{asked: act, at: rv.now, err: d.Err, saved: d.Detail, tries: last.tries + 1}
 		return
@@ -210,13 +219,17 @@ func (rv *reviser) definitionUpToDate(vm *ledger.VM) bool {
 	q, awaited := rv.buildRequest(vm)
 	last, answered := rv.resultOf(q)
 	orAccept := fmt.Sprintf("To start from the recorded disks, and lose what was written to others, run 'haven vm retry %s --accept-old-disks'", name)
+	retrying := last.err != nil && last.tries < revisePatience
+	// An operator who has accepted the old disks does without a definition that was only edited on the host.
+	needsEdited := q.OwnSHA != "" && !r.OldAccepted
+	needsNewer := q.From != "" || q.Want != 0 || needsEdited
 	var why string
 	switch {
 	case r.From != "" && !rv.in.Hosts[r.From].Connected:
 		why = fmt.Sprintf("its definition is to come from %s, which does not answer. To withdraw that, run 'haven vm retry %s'", r.From, name)
-	case awaited && (!answered || (last.err != nil && last.tries < revisePatience)):
+	case awaited && (!answered || retrying):
 		return false
-	case last.err != nil && (q.From != "" || q.Want != 0 || (q.OwnSHA != "" && !r.OldAccepted)):
+	case last.err != nil && needsNewer:
 		why = fmt.Sprintf("it has a newer definition, which %s cannot provide: %v. Haven keeps trying. %s", last.asked.Host, last.err, orAccept)
 	case q.Want != 0:
 		why = fmt.Sprintf("its disks changed on %s after its definition was recorded, and Haven cannot find the new ones. "+
@@ -233,7 +246,8 @@ func (rv *reviser) definitionUpToDate(vm *ledger.VM) bool {
 
 // sourceChanged reports whether the owner's report shows a change that the definition's digest misses.
 func sourceChanged(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
-	return s.Level >= ledger.RevisionLevel && ((info.SourceSHA != "" && info.SourceSHA != vm.Facts.Source.SHA) || vm.Revision.Outdated)
+	otherSource := info.SourceSHA != "" && info.SourceSHA != vm.Facts.Source.SHA
+	return s.Level >= ledger.RevisionLevel && (otherSource || vm.Revision.Outdated)
 }
 
 // shouldRecordSource reports whether to commit an unchanged definition because its source has changed. It returns false if

@@ -71,9 +71,15 @@ func (sh *shutdownHandler) notDue(s *ledger.State) map[haven.VMID]bool {
 
 // MayStillRun reports whether a cluster shutdown should wait for a VM to stop.
 func MayStillRun(s *ledger.State, in Input, vm *ledger.VM) bool {
-	verdict := in.Hosts[vm.Owner].Verdict
-	return vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Unprotected &&
-		s.IsLiveBoot(vm.Owner, vm.OwnerBoot) && !verdict.Actionable() && verdict != haven.VerdictShutdown
+	switch verdict := in.Hosts[vm.Owner].Verdict; {
+	case !vm.RunsOrStarts() || vm.Unprotected:
+		return false
+	case !s.IsLiveBoot(vm.Owner, vm.OwnerBoot): // The VM has ended with its host's boot.
+		return false
+	case verdict.Actionable(), verdict == haven.VerdictShutdown: // Its host has failed or shut down, and will report no stop.
+		return false
+	}
+	return true
 }
 
 // stopsGuests reports whether a cluster shutdown still stops VMs, which it does until a minute after GuestTimeout.

@@ -53,7 +53,11 @@ func (g *diskGuard) update(s *ledger.State) {
 
 // mayRun reports whether the ledger has a VM running or starting.
 func mayRun(s *ledger.State, vm *ledger.VM) bool {
-	return vm != nil && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && s.Hosts[vm.Owner] != nil && !s.Hosts[vm.Owner].ConfirmedOff()
+	if vm == nil || !vm.RunsOrStarts() {
+		return false
+	}
+	owner := s.Hosts[vm.Owner]
+	return owner != nil && !owner.ConfirmedOff()
 }
 
 func (g *diskGuard) record(vm *ledger.VM) {
