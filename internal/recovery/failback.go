@@ -60,11 +60,17 @@ func noOpenIncident(s *ledger.State) bool {
 // failbackHosts returns the hosts to which a displaced VM is to return: its preferred hosts, or else
 // the one that it ran on. There are none if it is to stay.
 func failbackHosts(s *ledger.State, vm *ledger.VM, cfg Config) []haven.HostID {
-	if vm.DisplacedFrom == nil || vm.ReturnTo != nil || vm.Unprotected || vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning {
+	switch {
+	case vm.DisplacedFrom == nil || !vm.Runs():
+		return nil
+	case vm.ReturnTo != nil: // Its return from planned work comes first.
+		return nil
+	case vm.Unprotected || s.OptedOut(vm.ID):
 		return nil
 	}
 	policy := s.PolicyOfMove(vm)
-	if policy.Failback == haven.FailbackOff || (policy.Failback == "" && !cfg.FailbackAfterFailure) || s.OptedOut(vm.ID) {
+	offByDefault := policy.Failback == "" && !cfg.FailbackAfterFailure
+	if policy.Failback == haven.FailbackOff || offByDefault {
 		return nil
 	}
 	hosts := policy.PreferredHosts
@@ -129,8 +135,11 @@ func (fp *failbackPlanner) keepingGroups(s *ledger.State, vm *ledger.VM, hosts [
 		return nil
 	}
 	for _, g := range groupsOf(s, vm) {
+		if g.Strict {
+			continue
+		}
 		for _, mate := range s.VMs {
-			if g.Strict || mate == vm || mate.Phase == ledger.PhaseFreed || mate.Desired != ledger.DesiredRunning || !slices.Contains(groupsOf(s, mate), g) {
+			if mate == vm || !mate.RunsOrStarts() || !slices.Contains(groupsOf(s, mate), g) {
 				continue
 			}
 			at := mate.Owner
@@ -159,12 +168,14 @@ func FailbackStatus(s *ledger.State, vm *ledger.VM, cfg Config, now time.Time) s
 		to = "one of " + to
 	}
 	givenUp, notBefore := failbackHistory(vm)
-	switch last := vm.Migration; {
+	last := vm.Migration
+	isThisFailback := last != nil && last.Request.Cause == ledger.MoveFailback && last.Request.Since.Equal(vm.DisplacedFrom.At)
+	switch {
 	case givenUp:
 		return fmt.Sprintf("gave up after %d attempts (%s); to try again, run 'haven vm migrate %s %s'", last.Tries, last.Detail, vmArgument(vm.Name), hosts[0])
 	case now.Before(notBefore):
 		return fmt.Sprintf("a failure displaced it again after its last failback, so it does not return to %s before %s UTC", to, notBefore.UTC().Format(time.DateTime))
-	case last != nil && last.Request.Cause == ledger.MoveFailback && last.Request.Since.Equal(vm.DisplacedFrom.At) && last.Result == ledger.MoveWaits:
+	case isThisFailback && last.Result == ledger.MoveWaits:
 		return fmt.Sprintf("cannot return to %s yet: %s", to, last.Detail)
 	}
 	return fmt.Sprintf("returns to %s once that host has been healthy for %s, no incident is open and its group rules allow it", to, plain.Duration(cfg.FailbackDelay))

@@ -119,10 +119,16 @@ func (mg *migrator) progressOf(vm *ledger.VM) *migrationProgress {
 	return seen
 }
 
+// inMigration reports whether a VM's migration number n is still in progress. vm may be nil.
+func inMigration(vm *ledger.VM, n int) bool {
+	return vm != nil && vm.OpenMigration() != nil && vm.OpenMigration().N == n
+}
+
 // moveDone handles the source's report on a migration.
 func (mg *migrator) moveDone(s *ledger.State, act Move, d Done) {
 	vm := s.VMs[act.VM]
-	if vm == nil || vm.OpenMigration() == nil || vm.OpenMigration().N != act.N || d.Err != nil || d.Migration == nil || d.Migration.N != act.N {
+	answered := d.Err == nil && d.Migration != nil && d.Migration.N == act.N
+	if !answered || !inMigration(vm, act.N) {
 		return
 	}
 	seen := mg.progressOf(vm)
@@ -140,7 +146,7 @@ func (mg *migrator) moveDone(s *ledger.State, act Move, d Done) {
 // finishDone handles the result of resuming or discarding a paused copy.
 func (mg *migrator) finishDone(s *ledger.State, act FinishMigration, d Done) {
 	vm := s.VMs[act.VM]
-	if vm == nil || vm.OpenMigration() == nil || vm.OpenMigration().N != act.N {
+	if !inMigration(vm, act.N) {
 		return
 	}
 	seen := mg.progressOf(vm)
@@ -230,7 +236,8 @@ func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migrat
 		view := mg.in.Hosts[mig.From]
 		return view.Connected && view.Leave == haven.LeaveNone
 	case ledger.MoveRebalance:
-		return !s.Rebalance.Caused(mig) || s.Rebalance.Next() == nil || s.HasPlannedWork() || lacksHostSince(s, mig.BegunAt)
+		runEnded := !s.Rebalance.Caused(mig) || s.Rebalance.Next() == nil
+		return runEnded || s.HasPlannedWork() || lacksHostSince(s, mig.BegunAt)
 	case ledger.MoveBack:
 		return vm.ReturnTo == nil
 	case ledger.MoveFailback:

@@ -90,7 +90,8 @@ func checkedObstacles(s *ledger.State, in Input, l pendingMove) map[haven.HostID
 		}
 	}
 	for _, f := range check.Failures {
-		if !f.Repeats || l.want.ignoresPastFailures() || (!l.vm.Unprotected && f.Epoch != l.vm.Epoch) {
+		otherEpoch := !l.vm.Unprotected && f.Epoch != l.vm.Epoch
+		if !f.Repeats || l.want.ignoresPastFailures() || otherEpoch {
 			continue
 		}
 		why := fmt.Sprintf("its last migration failed: %s (once that is fixed, run 'haven vm migrate %s %s')", f.Detail, vmArgument(l.vm.Name), f.To)
@@ -147,7 +148,8 @@ func (mg *migrator) lastChoices(l pendingMove) map[haven.HostID]int {
 		}
 	}
 	for i, f := range check.Failures {
-		if (l.want.Cause != "" && !f.At.Before(l.want.Since)) || mg.now.Sub(f.At) < MigrationCheckLasts {
+		sinceRequest := l.want.Cause != "" && !f.At.Before(l.want.Since)
+		if sinceRequest || mg.now.Sub(f.At) < MigrationCheckLasts {
 			ranks[f.To] = rankTried + i
 		}
 	}
@@ -163,7 +165,8 @@ func (mg *migrator) lastChoices(l pendingMove) map[haven.HostID]int {
 func (mg *migrator) awaitsBetterHost(l pendingMove, chosen haven.HostID, inFlight map[haven.HostID]int) bool {
 	ranks := mg.lastChoices(l)
 	for host, n := range inFlight {
-		if n >= mg.cfg.MovesPerHost && host != l.vm.Owner && l.want.accepts(host) && ranks[host] < ranks[chosen] {
+		better := host != l.vm.Owner && l.want.accepts(host) && ranks[host] < ranks[chosen]
+		if better && n >= mg.cfg.MovesPerHost {
 			return true
 		}
 	}

@@ -53,10 +53,11 @@ func (f migrationFacts) classify() migrationOutcome {
 		return outcomePending
 	}
 	unusedCopy := f.to.hasPausedCopy() && !f.ranOnTarget
+	sourceSettled := f.from.has == haven.No || f.from.runs() || f.sourceWaits() // The source will hand nothing more over.
 	switch {
 	case unusedCopy && f.leftSource():
 		return outcomeCompleteCopy
-	case unusedCopy && (f.from.has == haven.No || f.from.runs() || f.sourceWaits()):
+	case unusedCopy && sourceSettled:
 		return outcomeStaleCopy
 	case f.from.runs() && f.to.runs():
 		return outcomeRunsTwice
@@ -95,7 +96,8 @@ func (f migrationFacts) leftSource() bool {
 // endedOnTarget reports whether the VM arrived, and has stopped since. It counts as moved, because
 // only its owner reports whether its user wanted that stop.
 func (f migrationFacts) endedOnTarget() bool {
-	return f.leftSource() && f.to.has == haven.No && f.to.info.State != "" && f.reachedCluster
+	inactiveOnTarget := f.to.has == haven.No && f.to.info.State != ""
+	return f.leftSource() && inactiveOnTarget && f.reachedCluster
 }
 
 // sourceWaits reports whether the source is paused for a switch-over that is not known to have happened.
@@ -113,7 +115,13 @@ func (f migrationFacts) neverRanOnTarget() bool {
 
 // shouldRetryResume reports whether to resume the source before the target reports that its copy is gone.
 func (f migrationFacts) shouldRetryResume() bool {
-	return f.sourceWaits() && f.mayRetryResume && f.thirdHost == "" && (!f.to.known || f.to.hasPausedCopy())
+	switch {
+	case !f.sourceWaits() || !f.mayRetryResume:
+		return false
+	case f.thirdHost != "": // The VM may run on that host (P1).
+		return false
+	}
+	return !f.to.known || f.to.hasPausedCopy()
 }
 
 // migrationEnd is what one end of a migration reports about the VM.
@@ -126,7 +134,13 @@ type migrationEnd struct {
 
 // runs reports whether the VM is there and not about to leave.
 func (e migrationEnd) runs() bool {
-	return e.has == haven.Yes && (e.info.State == haven.VMRunning || (e.info.State == haven.VMPaused && e.info.Standing() != haven.StandingMoving))
+	switch {
+	case e.has != haven.Yes:
+		return false
+	case e.info.State == haven.VMPaused: // A pause counts unless it is part of the migration.
+		return e.info.Standing() != haven.StandingMoving
+	}
+	return e.info.State == haven.VMRunning
 }
 
 // hasPausedCopy reports whether the target has a migrated copy that it does not run. A VM that a disk
@@ -135,6 +149,11 @@ func (e migrationEnd) hasPausedCopy() bool {
 	if standing := e.info.Standing(); standing == haven.StandingIOError || standing == haven.StandingHung {
 		return false
 	}
+	return e.paused()
+}
+
+// paused reports whether the VM is there, and is paused or still incoming.
+func (e migrationEnd) paused() bool {
 	return e.has == haven.Yes && (e.info.State == haven.VMPaused || e.info.State == haven.VMIncoming)
 }
 
@@ -142,7 +161,7 @@ func (e migrationEnd) hasPausedCopy() bool {
 // A libvirtd that restarts at that moment leaves it so on purpose, because it does not know
 // whether the target runs it.
 func (e migrationEnd) stuckAtSwitchover() bool {
-	waits := e.has == haven.Yes && e.info.Reason == "migration" && (e.info.State == haven.VMPaused || e.info.State == haven.VMIncoming)
+	waits := e.paused() && e.info.Reason == "migration"
 	return waits || e.resumeFailed()
 }
 

@@ -18,12 +18,14 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 	w := h.Maintenance
 	empties := s.MaintenanceOf(h, vm) == ledger.MaintenanceMigrate
 	reconnect, cutOff := mg.networkRequest(s, vm)
+	// An operator's request from before the maintenance must not block the drain.
+	requested := vm.MoveRequest != nil && (!empties || vm.MoveRequest.At.After(w.At))
 	switch {
 	case s.Shutdown.Active():
 		return moveRequest{}, false
 	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.Hosts[h.ID].OnShutdown == ShutdownMigrate && !vm.Unprotected:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}}, true
-	case vm.MoveRequest != nil && !cutOff && (!empties || vm.MoveRequest.At.After(w.At)): // A request from before the maintenance must not block the drain.
+	case requested && !cutOff:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: vm.MoveRequest.At, By: vm.MoveRequest.By, Reason: vm.MoveRequest.Reason}, to: vm.MoveRequest.To}, true
 	case empties:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}}, true
@@ -47,7 +49,10 @@ type moveRequest struct {
 
 // accepts reports whether a host is one that the request asks for.
 func (r moveRequest) accepts(host haven.HostID) bool {
-	return (r.to == "" || r.to == host) && (r.among == nil || slices.Contains(r.among, host))
+	if r.to != "" && r.to != host {
+		return false
+	}
+	return r.among == nil || slices.Contains(r.among, host)
 }
 
 // rank sorts failbacks and rebalancing after the migrations that are needed.
@@ -62,7 +67,8 @@ func (r moveRequest) rank() int {
 func (mg *migrator) takesBack(s *ledger.State, id haven.HostID) bool {
 	h, view := s.Hosts[id], mg.in.Hosts[id]
 	since := mg.healthySince[id]
-	return h != nil && whyRefusesVMs(s, h, view) == "" && !since.IsZero() && mg.now.Sub(since) >= mg.cfg.ReturnAfter
+	healthyLongEnough := !since.IsZero() && mg.now.Sub(since) >= mg.cfg.ReturnAfter
+	return h != nil && whyRefusesVMs(s, h, view) == "" && healthyLongEnough
 }
 
 // pendingMove is a VM that is to migrate and has not begun.
@@ -105,12 +111,13 @@ func (mg *migrator) beginAll(s *ledger.State) {
 	})
 	for i, p := range mg.planMoves(s, all, inFlight) {
 		l := all[i]
+		slotsFull := total >= mg.cfg.MovesTotal || inFlight[l.vm.Owner] >= mg.cfg.MovesPerHost || inFlight[p.Host] >= mg.cfg.MovesPerHost
 		switch {
 		case p.Host == "" && p.Hold != "":
 			if mg.obstaclesConfirmed(s, l) {
 				mg.deferMove(l, p.Hold, p.Why)
 			}
-		case p.Host == "" || total >= mg.cfg.MovesTotal || inFlight[l.vm.Owner] >= mg.cfg.MovesPerHost || inFlight[p.Host] >= mg.cfg.MovesPerHost:
+		case p.Host == "" || slotsFull:
 			mg.wake(time.Second) // Wait for a free slot.
 		case mg.awaitsBetterHost(l, p.Host, inFlight):
 			mg.wake(time.Second)
@@ -154,9 +161,11 @@ func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want moveRequest) bo
 	view := mg.in.Hosts[vm.Owner]
 	info, listed := view.Inventory.Find(vm.ID)
 	switch {
-	case vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.Migrating || mg.locations.isDuplicate(vm.ID):
+	case !vm.Runs() || vm.Migrating || mg.locations.isDuplicate(vm.ID):
 		return false
-	case !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) || !view.Connected || !listed || info.State != haven.VMRunning:
+	case !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) || !view.Connected: // The source cannot be asked.
+		return false
+	case !listed || info.State != haven.VMRunning: // The source does not report the VM running.
 		return false
 	case mg.attemptsExhausted(vm, want.Errand):
 		return false
@@ -179,7 +188,7 @@ func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want moveRequest) bo
 // whyBusy returns why a VM must not migrate at this moment, whoever requested it.
 func (mg *migrator) whyBusy(vm *ledger.VM) (kind, why string) {
 	info, _ := mg.in.Hosts[vm.Owner].Inventory.Find(vm.ID)
-	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.Migrating {
+	if !vm.Runs() || vm.Migrating {
 		return "", ""
 	}
 	r, remediating := vm.CurrentRemediation()
@@ -200,10 +209,11 @@ func (mg *migrator) whyBusy(vm *ledger.VM) (kind, why string) {
 // attemptsExhausted reports whether a VM has used up its attempts for one request.
 func (mg *migrator) attemptsExhausted(vm *ledger.VM, e ledger.Errand) bool {
 	last := vm.Migration
-	if last == nil || !last.Request.Same(e) || (last.Result != ledger.MoveFailed && last.Result != ledger.MoveWaits) {
+	if last == nil || !last.Request.Same(e) {
 		return false
 	}
-	return last.Tries >= moveTries
+	unsuccessful := last.Result == ledger.MoveFailed || last.Result == ledger.MoveWaits
+	return unsuccessful && last.Tries >= moveTries
 }
 
 // planMoves chooses the targets of all pending migrations at once. It uses the planner for restarts, whose limit
@@ -265,8 +275,11 @@ func stayTogether(vms []vmrestart.PlanVM, placed []vmrestart.Placement) {
 	for range vms { // Repeat, because groups can overlap.
 		stays := map[vmrestart.PlanGroup]int{}
 		for i, p := range placed {
+			if p.Host != "" || p.Hold == "" {
+				continue // The VM has a host, or only waits for a free slot.
+			}
 			for _, g := range vms[i].Groups {
-				if _, known := stays[g]; !known && g.Strict && !g.Apart && p.Host == "" && p.Hold != "" {
+				if _, known := stays[g]; !known && g.Strict && !g.Apart {
 					stays[g] = i
 				}
 			}
@@ -291,7 +304,8 @@ func stayTogether(vms []vmrestart.PlanVM, placed []vmrestart.Placement) {
 func (mg *migrator) targets(hosts []vmrestart.PlanHost, l pendingMove, allowed []haven.HostID) []haven.HostID {
 	var all []haven.HostID
 	for _, h := range hosts {
-		if h.ID != l.vm.Owner && l.want.accepts(h.ID) && (len(allowed) == 0 || slices.Contains(allowed, h.ID)) {
+		policyAllows := len(allowed) == 0 || slices.Contains(allowed, h.ID)
+		if h.ID != l.vm.Owner && l.want.accepts(h.ID) && policyAllows {
 			all = append(all, h.ID)
 		}
 	}
@@ -315,7 +329,10 @@ func (mg *migrator) deferMove(l pendingMove, kind, why string) {
 		why = plain.HoldClause(haven.Hold{Reason: kind, Detail: why})
 	}
 	if last != nil && last.Result == ledger.MoveWaits && last.Request.Same(l.want.Errand) {
-		if at, known := mg.lastDeferred[l.vm.ID]; last.WaitReason == kind || last.Detail == why || (known && mg.now.Sub(at) < deferredEvery) {
+		at, known := mg.lastDeferred[l.vm.ID]
+		sameReason := last.WaitReason == kind || last.Detail == why
+		tooSoon := known && mg.now.Sub(at) < deferredEvery
+		if sameReason || tooSoon {
 			return
 		}
 	}
@@ -330,7 +347,8 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 	if vm.Migration != nil {
 		n = vm.Migration.N + 1
 	}
-	returns := (mg.cfg.Failback || s.Rollout.OwnsMaintenanceOf(s.Hosts[vm.Owner])) && (l.want.Cause == ledger.MoveMaintenance || l.want.Cause == ledger.MoveShutdown)
+	plannedWork := l.want.Cause == ledger.MoveMaintenance || l.want.Cause == ledger.MoveShutdown
+	returns := plannedWork && (mg.cfg.Failback || s.Rollout.OwnsMaintenanceOf(s.Hosts[vm.Owner]))
 	mg.propose(ledger.BeginMigration{VM: vm.ID, Epoch: vm.Epoch, Migration: ledger.Migration{
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: p.Host, ToBoot: s.Hosts[p.Host].Boot, Term: mg.in.Term,
 		Request: l.want.Errand, ReturnsToSource: returns, BegunAt: mg.now,

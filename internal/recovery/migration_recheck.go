@@ -77,5 +77,8 @@ func (mg *migrator) obstaclesConfirmed(s *ledger.State, l pendingMove) bool {
 func (mg *migrator) waitedForFix(vm *ledger.VM, e ledger.Errand) bool {
 	const patience = 5 * time.Minute
 	last := vm.Migration
-	return last != nil && last.Request.Same(e) && last.WaitReason == WaitsForFix && mg.now.Sub(last.BegunAt) > patience
+	if last == nil || !last.Request.Same(e) {
+		return false
+	}
+	return last.WaitReason == WaitsForFix && mg.now.Sub(last.BegunAt) > patience
 }

@@ -34,7 +34,12 @@ func WatchedNetworks(s *ledger.State, vm *ledger.VM, cfg *Config) []haven.GuestN
 
 // LostNetworks returns the networks from which a running, protected VM is cut off.
 func LostNetworks(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config) []haven.GuestNetwork {
-	if !in.Networks.HasFaults || !vm.Runs() || vm.Unprotected || s.OptedOut(vm.ID) || !in.Hosts[vm.Owner].Connected {
+	switch {
+	case !in.Networks.HasFaults:
+		return nil
+	case !vm.Runs() || vm.Unprotected || s.OptedOut(vm.ID):
+		return nil
+	case !in.Hosts[vm.Owner].Connected: // The state of a silent host's networks is unknown.
 		return nil
 	}
 	return in.Networks.Down(WatchedNetworks(s, vm, cfg), vm.Owner)
@@ -94,10 +99,10 @@ func networkMove(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, lost []
 			want.among = append(want.among, host)
 		}
 	}
-	if left := vm.LostNetwork; len(want.among) == 0 && left != nil && in.Now.Sub(left.At) < networkNoReturn && state.Of(lost[0], left.Host).Steady {
-		return want, fmt.Sprintf("it lost a network on %s within the last hour, and no other host can take it", left.Host)
-	}
 	if len(want.among) == 0 {
+		if left := vm.LostNetwork; left != nil && in.Now.Sub(left.At) < networkNoReturn && state.Of(lost[0], left.Host).Steady {
+			return want, fmt.Sprintf("it lost a network on %s within the last hour, and no other host can take it", left.Host)
+		}
 		return want, "no other host has had its networks for long enough"
 	}
 	want.Errand = ledger.Errand{Cause: ledger.MoveNetwork, Since: since, Reason: fmt.Sprintf("on %s, %s", vm.Owner, NetworkProblems(state, lost, vm.Owner))}

@@ -37,7 +37,8 @@ func CheckRebalanceAllowed(s *ledger.State) error {
 		return errors.New("an incident is open")
 	}
 	for _, vm := range s.VMs {
-		if vm.InAnyMigration() || (vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.Hold.Reason == "") {
+		starting := vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.Hold.Reason == ""
+		if starting || vm.InAnyMigration() {
 			return errors.New("a VM is starting or migrating")
 		}
 	}
@@ -53,7 +54,8 @@ func approved(r *ledger.Rebalance, in Input) bool {
 func (mg *migrator) rebalanceRequest(s *ledger.State, vm *ledger.VM) (moveRequest, bool) {
 	r := s.Rebalance
 	next := r.Next()
-	if next == nil || next.VM != vm.ID || next.From != vm.Owner || !approved(r, mg.in) || CheckRebalanceAllowed(s) != nil {
+	isNext := next != nil && next.VM == vm.ID && next.From == vm.Owner
+	if !isNext || !approved(r, mg.in) || CheckRebalanceAllowed(s) != nil {
 		return moveRequest{}, false
 	}
 	return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveRebalance, Since: r.At, By: r.By, Reason: "rebalance: " + next.Why}, to: next.To}, true
@@ -74,7 +76,8 @@ func (c *RebalanceClock) AutoDue(s *ledger.State, in Input, cfg Config) bool {
 	quiet := CheckRebalanceAllowed(s) == nil && s.Rebalance.Next() == nil
 	var stable []haven.HostID
 	for _, id := range s.HostIDs() {
-		if quiet = quiet && s.Hosts[id].Maintenance == nil; isStable(s, s.Hosts[id], in.Hosts[id]) {
+		quiet = quiet && s.Hosts[id].Maintenance == nil
+		if isStable(s, s.Hosts[id], in.Hosts[id]) {
 			stable = append(stable, id)
 		}
 	}

@@ -54,12 +54,19 @@ func (o PlanningInput) Balance(s *ledger.State, in Input, cfg Config, failures i
 // mayRebalance reports whether a VM can migrate, and nothing else has plans for it.
 func mayRebalance(s *ledger.State, in Input, cfg Config, vm *ledger.VM) bool {
 	info, _ := in.Hosts[vm.Owner].Inventory.Find(vm.ID)
-	_, treated := vm.CurrentRemediation()
-	if vm.Phase != ledger.PhaseOwned || info.State != haven.VMRunning || vm.Hold.Reason != "" || treated ||
-		vm.InAnyMigration() || vm.MoveRequest != nil || (vm.ReturnTo != nil && s.Hosts[vm.ReturnTo.Host] != nil) || RebalanceFailed(s, vm, in.Now) {
+	_, remediating := vm.CurrentRemediation()
+	switch {
+	case vm.Phase != ledger.PhaseOwned || info.State != haven.VMRunning: // Only a running VM can migrate live.
 		return false
-	}
-	if len(failbackHosts(s, vm, cfg)) > 0 {
+	case vm.Hold.Reason != "" || remediating: // The VM has a problem.
+		return false
+	case vm.InAnyMigration() || vm.MoveRequest != nil: // Another migration is in progress or requested.
+		return false
+	case vm.ReturnTo != nil && s.Hosts[vm.ReturnTo.Host] != nil: // It is to return after planned work.
+		return false
+	case RebalanceFailed(s, vm, in.Now):
+		return false
+	case len(failbackHosts(s, vm, cfg)) > 0: // A failback comes first, until it has used all its attempts.
 		givenUp, _ := failbackHistory(vm)
 		return givenUp
 	}
@@ -69,7 +76,10 @@ func mayRebalance(s *ledger.State, in Input, cfg Config, vm *ledger.VM) bool {
 // RebalanceFailed reports whether a VM is left out because a rebalance has just failed to migrate it.
 func RebalanceFailed(s *ledger.State, vm *ledger.VM, now time.Time) bool {
 	last := vm.Migration
-	if last == nil || last.Request.Cause != ledger.MoveRebalance || (s.Rebalance.Caused(last) && s.Rebalance.Next() != nil) {
+	switch {
+	case last == nil || last.Request.Cause != ledger.MoveRebalance:
+		return false
+	case s.Rebalance.Caused(last) && s.Rebalance.Next() != nil: // The run goes on, and may try again.
 		return false
 	}
 	return last.Result == ledger.MoveFailed && now.Sub(last.EndedAt) < rebalanceRetry
