@@ -89,11 +89,17 @@ func (al *alerter) stillDown(s *ledger.State, h Held) bool {
 	switch h.SubjectKind {
 	case HeldIncident:
 		in := s.Incidents[haven.IncidentID(h.ID)]
-		return in != nil && in.Open() && (in.Proof != nil || !al.in.Hosts[in.Host].Connected)
+		if in == nil || !in.Open() {
+			return false
+		}
+		return in.Proof != nil || !al.in.Hosts[in.Host].Connected
 	case HeldVM:
 		vm := s.VMs[haven.VMID(h.ID)]
-		return vm != nil && vm.Desired == ledger.DesiredRunning &&
-			(vm.Phase != ledger.PhaseOwned || (h.Hold.Reason == haven.HoldHostShutDown && !al.in.Hosts[vm.Owner].Connected))
+		if vm == nil || vm.Desired != ledger.DesiredRunning {
+			return false
+		}
+		ownerStillOff := h.Hold.Reason == haven.HoldHostShutDown && !al.in.Hosts[vm.Owner].Connected
+		return vm.Phase != ledger.PhaseOwned || ownerStillOff
 	case HeldCluster: // It may give way to another hold, as the start-up grace does.
 		return slices.ContainsFunc(s.OpenIncidents(), func(in *ledger.Incident) bool {
 			return in.Proof != nil || hasFailed(s, in, al.in.Hosts[in.Host])
@@ -135,9 +141,10 @@ func (al *alerter) alarmHolds(s *ledger.State) {
 		memo := al.holds[key]
 		switch {
 		case !memo.ended.IsZero(), key.reason == haven.HoldStorageCut:
-		case key.reason == haven.HoldAfterOutage: // It ends by itself.
+		case key.reason == haven.HoldAfterOutage, key.reason == haven.HoldGrace, key.reason == haven.HoldStartAfter: // They end by themselves.
 		case key.reason == haven.HoldHostShutDown: // Its action-required notice is repeated.
-		case key.reason == haven.HoldGrace || key.reason == haven.HoldStartAfter || (key.of == HeldVM && key.reason == haven.HoldActionNone) || !al.alarmDue(memo):
+		case key.of == HeldVM && key.reason == haven.HoldActionNone: // The VM's policy asks for it.
+		case !al.alarmDue(memo):
 		case key.of == HeldVM:
 			vms[key.reason] = append(vms[key.reason], memo)
 		default:

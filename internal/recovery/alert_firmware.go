@@ -62,5 +62,11 @@ func FirmwareOrigin(e ledger.EarlierFirmware) string {
 // Migrating flag counts too.
 func (vl *vmLocator) arrivedLive(vm *ledger.VM, host haven.HostID) bool {
 	info, _ := vl.inventories.lastAnswer(host).Find(vm.ID)
-	return vm.Desired == ledger.DesiredRunning && (info.Reason == "migrated" || (vm.Migrating && info.Reason != "booted"))
+	switch {
+	case vm.Desired != ledger.DesiredRunning:
+		return false
+	case info.Reason == "migrated":
+		return true
+	}
+	return vm.Migrating && info.Reason != "booted"
 }

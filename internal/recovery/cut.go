@@ -110,8 +110,9 @@ func (ct *cutter) step(s *ledger.State, h *ledger.Host) {
 	if h.ConfirmedOff() || ct.provedNow(h) {
 		in = nil
 	}
-	mayCut := in != nil && in.Step != haven.StepSuspected && view.Boot == h.Boot && view.Verdict == haven.VerdictFailed &&
-		ct.fencing.cutHold(s, h, in, view).Reason == ""
+	confirmed := in != nil && in.Step != haven.StepSuspected
+	stillFailed := view.Boot == h.Boot && view.Verdict == haven.VerdictFailed
+	mayCut := confirmed && stillFailed && ct.fencing.cutHold(s, h, in, view).Reason == ""
 	switch {
 	case h.Cut.InForce(h.Boot) && in != nil:
 		if ct.freeCoveredVMs(s, h, in, p) || ct.runDevices(s, h, p, mayCut) {
@@ -278,8 +279,11 @@ func (ct *cutter) cutDone(s *ledger.State, act Cut, d Done) {
 	}
 	dev.verified = time.Time{}
 	dev.retry.fail(ct.now, d.Err)
-	if h.ConfirmedOff() || (d.NothingSent && !was.Verified && ct.in.Hosts[h.ID].Verdict != haven.VerdictFailed) {
-		return // It was withdrawn, and did not fail.
+	if h.ConfirmedOff() {
+		return // The host no longer needs the cut.
+	}
+	if d.NothingSent && !was.Verified && ct.in.Hosts[h.ID].Verdict != haven.VerdictFailed {
+		return // The command was withdrawn, and did not fail.
 	}
 	if note.Problem = plain.Error(d.Err); was.Verified || was.Problem != note.Problem {
 		note.Entry = ct.entry(nil, "storage fencing through %s is not verified: %s", act.Device, note.Problem)

@@ -82,10 +82,11 @@ func (sc *stepContext) fenceable(vm *ledger.VM, off func(device string) bool) (d
 	}
 	view := sc.in.Hosts[vm.Owner]
 	info, listed := view.Inventory.Find(vm.ID)
+	otherDefinition := info.DefinitionSHA != "" && info.DefinitionSHA != vm.Definition.SHA
 	switch {
 	case view.Connected && view.Inventory.Has(vm.ID) == haven.No:
 		return nil, "it has ended on its host"
-	case listed && info.State.Present() && info.DefinitionSHA != "" && info.DefinitionSHA != vm.Definition.SHA:
+	case listed && info.State.Present() && otherDefinition:
 		return nil, "its definition changed, and its present disks are not recorded yet"
 	}
 	if devices, why = sc.cfg.devicesCovering(vm); why != "" {
@@ -100,7 +101,8 @@ func (sc *stepContext) fenceable(vm *ledger.VM, off func(device string) bool) (d
 // protectedOn lists the protected VMs that a host runs or was ordered to start.
 func protectedOn(s *ledger.State, h *ledger.Host) (all []*ledger.VM) {
 	for _, vm := range s.VMs {
-		if vm.Owner == h.ID && vm.OwnerBoot == h.Boot && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Unprotected {
+		inThisBoot := vm.Owner == h.ID && vm.OwnerBoot == h.Boot
+		if inThisBoot && vm.RunsOrStarts() && !vm.Unprotected {
 			all = append(all, vm)
 		}
 	}
@@ -130,7 +132,8 @@ func (sc *stepContext) cutSuffices(s *ledger.State, h *ledger.Host) bool {
 
 // cutFinished reports whether a storage cut has left no protected VM on a host.
 func cutFinished(s *ledger.State, h *ledger.Host) bool {
-	return h.Cut.InForce(h.Boot) && slices.ContainsFunc(h.Cut.Devices, func(d ledger.CutDevice) bool { return d.Verified }) && len(protectedOn(s, h)) == 0
+	verified := func(d ledger.CutDevice) bool { return d.Verified }
+	return h.Cut.InForce(h.Boot) && slices.ContainsFunc(h.Cut.Devices, verified) && len(protectedOn(s, h)) == 0
 }
 
 // cutHold returns what forbids a storage cut now. The limits are those of a power-off (P6).
@@ -144,8 +147,9 @@ func (fc *fencer) cutHold(s *ledger.State, h *ledger.Host, in *ledger.Incident, 
 // leftToCut reports whether storage fencing makes further power-off attempts unnecessary. If so, it sets the
 // incident's hold to whatever blocks the storage fencing, or clears it. hold is what blocks a power-off.
 func (fc *fencer) leftToCut(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView, hold haven.Hold) bool {
+	triedOrBlocked := len(in.Attempts) > 0 || hold.Reason != "" // A possible power-off gets one attempt, even after a cut.
 	switch {
-	case cutFinished(s, h) && !fc.hasGuests(h) && (len(in.Attempts) > 0 || hold.Reason != ""):
+	case cutFinished(s, h) && !fc.hasGuests(h) && triedOrBlocked:
 		fc.holdIncident(in, haven.Hold{})
 	case (hold.Reason == haven.HoldNoDevice || hold.Reason == haven.HoldIdentity) && fc.cutSuffices(s, h):
 		fc.holdIncident(in, fc.cutHold(s, h, in, view))

@@ -41,7 +41,8 @@ func FailingVMs(s *ledger.State, in *Input) (all []FailingVM) {
 func failingOn(s *ledger.State, host haven.HostID, view *HostView) (all []FailingVM) {
 	for _, fault := range view.DiskFaults {
 		vm := s.VMs[fault.VM]
-		if view.Inventory.Has(fault.VM) == haven.No || (vm != nil && (vm.Owner != host || vm.Phase != ledger.PhaseOwned)) {
+		staleCopy := vm != nil && (vm.Owner != host || vm.Phase != ledger.PhaseOwned)
+		if staleCopy || view.Inventory.Has(fault.VM) == haven.No {
 			continue
 		}
 		if len(all) > 0 && all[len(all)-1].VM == fault.VM {

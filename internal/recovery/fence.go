@@ -199,7 +199,8 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 	}
 	// An earlier master may have sent a command in an attempt that this one only resumed.
 	attempt, pending := in.PendingAttempt()
-	nothingSent := d.NothingSent && pending && attempt.N == act.N && attempt.Term == fc.in.Term
+	ownAttempt := pending && attempt.N == act.N && attempt.Term == fc.in.Term
+	nothingSent := d.NothingSent && ownAttempt
 	fc.attemptEnds[in.ID] = ledger.EndFence{
 		ID: in.ID, N: act.N, Proved: proves(in, d), Detail: detail, At: fc.now, NothingSent: nothingSent,
 		StillOn: !proves(in, d) && fc.in.Hosts[in.Host].BMC.On,
@@ -227,7 +228,7 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 // is about a boot, so it counts whichever master began the attempt.
 func (fc *fencer) keepProof(s *ledger.State, act Fence, d Done) bool {
 	in := s.Incidents[act.Incident]
-	if in == nil || !in.Open() || in.Proof != nil || !proves(in, d) {
+	if !needsProof(in) || !proves(in, d) {
 		return false
 	}
 	fc.proofs[in.ID] = ledger.ProveDead{
@@ -274,7 +275,7 @@ func (fc *fencer) pruneAttempts(s *ledger.State) {
 		}
 	}
 	for id := range fc.proofs {
-		if in := s.Incidents[id]; in == nil || !in.Open() || in.Proof != nil {
+		if !needsProof(s.Incidents[id]) {
 			delete(fc.proofs, id)
 		}
 	}
@@ -286,6 +287,11 @@ func (fc *fencer) pruneAttempts(s *ledger.State) {
 			delete(fc.attemptEnds, id)
 		}
 	}
+}
+
+// needsProof reports whether an incident is open, and has no proof yet. in may be nil.
+func needsProof(in *ledger.Incident) bool {
+	return in != nil && in.Open() && in.Proof == nil
 }
 
 // proves reports whether the result of a Fence has a proof for the incident's host and boot.

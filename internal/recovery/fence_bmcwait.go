@@ -22,9 +22,10 @@ type BMCState struct {
 
 // BMCWaitLeft returns how much longer the power commands of an incident must wait, or 0.
 func BMCWaitLeft(now time.Time, s *ledger.State, in *ledger.Incident, seen BMCState) time.Duration {
+	wasLost := in.BMCLost || seen.Lost
 	switch since := now.Sub(in.BMCBackAt); {
 	case s.Level < ledger.PowerEventsLevel:
-	case in.BMCBackAt.IsZero() && (in.BMCLost || seen.Lost) && seen.On:
+	case in.BMCBackAt.IsZero() && wasLost && seen.On:
 		return bmcWait // The BMC has just come back, and the ledger does not have that time yet.
 	case since.Abs() < bmcWait: // An earlier master's clock may have been ahead.
 		return bmcWait - since

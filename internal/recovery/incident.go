@@ -293,7 +293,12 @@ func (ih *incidentHandler) refreshWatchdogHold(in *ledger.Incident, view HostVie
 	hold := in.Hold
 	was := hold.Watchdog
 	at := strings.LastIndex(hold.Detail, was)
-	if was == "" || at < 0 || view.Watchdog == "" || view.Watchdog == was || view.WatchdogProof != nil {
+	switch {
+	case was == "" || at < 0: // The hold does not mention the watchdog.
+		return
+	case view.Watchdog == "" || view.Watchdog == was: // There is no new status.
+		return
+	case view.WatchdogProof != nil: // The proof is about to end the hold.
 		return
 	}
 	if last, ok := ih.watchdogRefreshed[in.ID]; ok && ih.now.Sub(last) < watchdogHoldEvery {

@@ -10,8 +10,11 @@ import (
 // awaitsTakeover reports whether a cloud manager (OpenStack or CloudStack) has yet to finish recovering its guests
 // from the host of an incident; see package takeover. Incident.TakeoverOutcome is empty until it holds that outcome.
 func (sc *stepContext) awaitsTakeover(s *ledger.State, in *ledger.Incident) bool {
+	if in.TakeoverOutcome != "" || s.Level < ledger.PlatformLevel {
+		return false
+	}
 	managed := sc.in.Hosts[in.Host].Managed || slices.Contains(sc.in.Unevaluated, in.Host)
-	return in.TakeoverOutcome == "" && s.Level >= ledger.PlatformLevel && (managed || s.TakingOver(in))
+	return managed || s.TakingOver(in)
 }
 
 // withGuests returns the closing text of an incident. It combines outcome, which is about the VMs that Haven
@@ -30,7 +33,6 @@ func withGuests(in *ledger.Incident, outcome string) string {
 // the host is dead: a storage cut is not known to cover their disks.
 func (sc *stepContext) hasGuests(h *ledger.Host) bool {
 	view := sc.in.Hosts[h.ID]
-	return view.Managed && (len(h.Guests) > 0 || slices.ContainsFunc(view.Inventory.VMs, func(info haven.VMInfo) bool {
-		return info.Manager != "" && info.State.Present()
-	}))
+	activeGuest := func(info haven.VMInfo) bool { return info.Manager != "" && info.State.Present() }
+	return view.Managed && (len(h.Guests) > 0 || slices.ContainsFunc(view.Inventory.VMs, activeGuest))
 }

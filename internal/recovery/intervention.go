@@ -47,7 +47,8 @@ func (al *alerter) interventions(s *ledger.State) []Intervention {
 	var waiting []*ledger.VM
 	for _, vm := range s.VMs {
 		_, lost := failed[vm.Owner]
-		if vm.Desired == ledger.DesiredRunning && !vm.Unprotected && (lost || vm.Hold.Reason != "") {
+		blocked := lost || vm.Hold.Reason != ""
+		if blocked && vm.Desired == ledger.DesiredRunning && !vm.Unprotected {
 			waiting = append(waiting, vm)
 		}
 	}
@@ -131,7 +132,8 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 			a.seen = al.now
 		}
 		settled := al.now.Sub(a.seen) >= announceAfter && al.now.Sub(al.firstStep) >= settleAfter
-		if settled && (a.sent.IsZero() || (al.cfg.HoldAlarmEvery > 0 && al.now.Sub(a.sent) >= al.cfg.HoldAlarmEvery)) {
+		repeatDue := al.cfg.HoldAlarmEvery > 0 && al.now.Sub(a.sent) >= al.cfg.HoldAlarmEvery
+		if settled && (a.sent.IsZero() || repeatDue) {
 			a.sent = al.now
 			n.Title, n.Text, n.Advice = "Action required: "+iv.title(), iv.Summary(), iv.Advice.String()
 			al.notice(n)
@@ -143,7 +145,15 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 // hasIntervention reports whether one of the interventions already covers the hold h.
 func hasIntervention(all []Intervention, h Held) bool {
 	return slices.ContainsFunc(all, func(iv Intervention) bool {
-		return (h.SubjectKind == HeldIncident && iv.Incident == incidentOf(h)) || (h.SubjectKind == HeldCluster && iv.Reason == h.Hold.Reason) ||
-			(h.SubjectKind == HeldVM && slices.ContainsFunc(iv.VMs, func(vm *ledger.VM) bool { return vm.ID == vmOf(h) }))
+		switch h.SubjectKind {
+		case HeldIncident:
+			return iv.Incident == incidentOf(h)
+		case HeldCluster:
+			return iv.Reason == h.Hold.Reason
+		case HeldVM:
+			return slices.ContainsFunc(iv.VMs, func(vm *ledger.VM) bool { return vm.ID == vmOf(h) })
+		default:
+			return false
+		}
 	})
 }

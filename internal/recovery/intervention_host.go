@@ -19,7 +19,8 @@ const devicePatience = 8 * time.Second
 // recovery cannot continue without an operator.
 func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Intervention, bool) {
 	h := s.Hosts[in.Host]
-	if in.Proof != nil || h == nil || h.Boot != in.Boot || h.Role == haven.RoleWitness {
+	sameBoot := h != nil && h.Boot == in.Boot
+	if in.Proof != nil || !sameBoot || h.Role == haven.RoleWitness {
 		return Intervention{}, false
 	}
 	view := al.in.Hosts[h.ID]
@@ -79,7 +80,10 @@ func hasFailed(s *ledger.State, in *ledger.Incident, view HostView) bool {
 // such as a missing fence device, do not end with a change of master.
 func keepsHold(s *ledger.State, in *ledger.Incident, view HostView) bool {
 	lasting := []string{haven.HoldMassFailure, haven.HoldCap, haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldActionNone, haven.HoldIdentity}
-	return view.Hold.Reason == "" && !view.Connected && slices.Contains(lasting, in.Hold.Reason) && hasFailed(s, in, view)
+	if view.Hold.Reason != "" || view.Connected {
+		return false // This master knows better than the recorded hold.
+	}
+	return slices.Contains(lasting, in.Hold.Reason) && hasFailed(s, in, view)
 }
 
 // fenceObstacle returns the hold reason and the cause that keep a failed host from being
@@ -128,7 +132,8 @@ func lastFailure(in *ledger.Incident) (ledger.FenceAttempt, bool) {
 func IncidentHold(in *ledger.Incident) haven.Hold {
 	attempt, pending := in.PendingAttempt()
 	last, failed := lastFailure(in)
-	if in.Hold.Reason != "" || in.Proof != nil || !pending || !failed {
+	retrying := pending && failed
+	if in.Hold.Reason != "" || in.Proof != nil || !retrying {
 		return in.Hold
 	}
 	return haven.Hold{Reason: haven.HoldFenceBlocked, Since: last.EndedAt, Detail: fmt.Sprintf("%s; attempt %d is running", last.Detail, attempt.N)}
@@ -138,7 +143,7 @@ func IncidentHold(in *ledger.Incident) haven.Hold {
 // restart until that host is confirmed off.
 func AwaitingProof(s *ledger.State, in *ledger.Incident) []*ledger.VM {
 	h := s.Hosts[in.Host]
-	if !in.Open() || in.Proof != nil || h == nil || h.Boot != in.Boot {
+	if !needsProof(in) || h == nil || h.Boot != in.Boot {
 		return nil
 	}
 	return slices.DeleteFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return vm.Unprotected })

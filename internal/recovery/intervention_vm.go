@@ -109,7 +109,9 @@ func (al *alerter) placementIntervention(s *ledger.State, vm *ledger.VM) Interve
 	if vm.Hold.Reason == haven.HoldCapacity {
 		iv.Why = "No running host has enough capacity."
 	}
-	if h := s.Hosts[iv.Host]; h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff && al.cfg.Hosts[h.ID].HasFenceDevice {
+	h := s.Hosts[iv.Host]
+	poweredOff := h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff
+	if poweredOff && al.cfg.Hosts[h.ID].HasFenceDevice {
 		iv.Advice = holds.PowerOn().For(h.ID, "")
 	}
 	return iv
@@ -173,7 +175,11 @@ func (al *alerter) firstSilent(s *ledger.State, hosts []haven.HostID, failed map
 			return id
 		}
 		view, evaluated := al.in.Hosts[id]
-		if silent == "" && evaluated && h.Role != haven.RoleWitness && !h.ConfirmedOff() && (!view.Connected || !view.Inventory.Complete) {
+		switch {
+		case silent != "": // The first silent host is kept, unless a failed one follows.
+		case !evaluated: // The input has nothing about this host.
+		case h.Role == haven.RoleWitness || h.ConfirmedOff(): // It runs no VMs.
+		case !view.Connected || !view.Inventory.Complete:
 			silent = id
 		}
 	}

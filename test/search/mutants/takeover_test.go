@@ -34,7 +34,7 @@ func takeoverMutants() []mutant {
 		},
 		{
 			name: "a host is powered on before its cloud manager has listed its guests", promise: "P1", file: "internal/recovery/incident_takeover.go",
-			old: "(managed || s.TakingOver(in))", new: "(managed && s.TakingOver(in))", tests: "internal/recovery", only: "^TestTakeoverIsAwaited",
+			old: "managed || s.TakingOver(in)", new: "managed && s.TakingOver(in)", tests: "internal/recovery", only: "^TestTakeoverIsAwaited",
 		},
 		{
 			name: "a storage cut ends the fencing of a cloud manager's host", promise: "P7", file: "internal/recovery/incident_takeover.go",
