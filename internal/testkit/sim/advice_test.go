@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -32,6 +33,10 @@ type localSocket struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
+	// served is set once the agent accepts connections. An agent that fails to start never does.
+	served atomic.Bool
+	// earlier is the socket of the host's previous start, which may succeed after this one has failed.
+	earlier *localSocket
 }
 
 func (s *localSocket) Addr() net.Addr { return &net.UnixAddr{Net: "unix"} }
@@ -42,6 +47,7 @@ func (s *localSocket) Close() error {
 }
 
 func (s *localSocket) Accept() (net.Conn, error) {
+	s.served.Store(true)
 	select {
 	case conn := <-s.conns:
 		return conn, nil
@@ -50,14 +56,20 @@ func (s *localSocket) Accept() (net.Conn, error) {
 	}
 }
 
+// dial connects to the newest agent of the host that serves its socket.
 func (s *localSocket) dial(context.Context, string, string) (net.Conn, error) {
 	near, far := net.Pipe()
-	select {
-	case s.conns <- far:
-		return near, nil
-	case <-s.closed:
-		return nil, net.ErrClosed
+	for socket := s; socket != nil; socket = socket.earlier {
+		if !socket.served.Load() {
+			continue
+		}
+		select {
+		case socket.conns <- far:
+			return near, nil
+		case <-socket.closed:
+		}
 	}
+	return nil, syscall.ECONNREFUSED
 }
 
 // desk is root on the first master, who reads the mail and types commands.
@@ -128,7 +140,11 @@ func atDesk(t *testing.T, setUp func(*sim.Scenario), script func(*desk)) {
 // connect gives an agent that starts its local socket, unless another desk has done so.
 func (d *desk) connect(h *sim.Host, deps *agent.Deps) {
 	if deps.Local == nil {
-		deps.Local = &localSocket{conns: make(chan net.Conn), closed: make(chan struct{})}
+		socket := &localSocket{conns: make(chan net.Conn), closed: make(chan struct{})}
+		if earlier, found := d.sockets.Load(h); found {
+			socket.earlier = earlier.(*localSocket)
+		}
+		deps.Local = socket
 	}
 	d.sockets.Store(h, deps.Local)
 }
