@@ -23,9 +23,12 @@ type VoterPolicy struct {
 	// tried: 5 min.
 	StageFor time.Duration
 	// ShrinkAfter is how long a leader must have led before it removes a live voter
-	// to make the number odd, and how long two voters must have been dead before
-	// they are removed without replacement: 30 s.
+	// to make the number odd: 30 s.
 	ShrinkAfter time.Duration
+	// KeepDeadFor is how long two voters must have been dead before they are removed
+	// without replacement: 30 min, and at least ShrinkAfter. It outlasts a UPS, so that
+	// any majority of the hosts can elect a leader after an outage that hit them in turn.
+	KeepDeadFor time.Duration
 	// ImproveAfter is how long a leader must have led, and a host must have been
 	// alive, before that host replaces a healthy voter: 5 min.
 	ImproveAfter time.Duration
@@ -36,7 +39,7 @@ func DefaultVoterPolicy() VoterPolicy {
 	return VoterPolicy{
 		Max: MaxVoters, Stable: 10 * time.Second, DeadAfter: 5 * time.Second,
 		StuckAfter: 30 * time.Second, StageFor: 5 * time.Minute, ShrinkAfter: 30 * time.Second,
-		ImproveAfter: 5 * time.Minute,
+		KeepDeadFor: 30 * time.Minute, ImproveAfter: 5 * time.Minute,
 	}
 }
 
@@ -322,9 +325,10 @@ func (m *voterMap) dropVoter() (Change, bool) {
 
 // shouldDropTwoDead reports whether two dead voters should be removed without replacement.
 // Five voters with two dead survive no further failure, whereas three live voters survive one.
+// But if those three go down too, two of them must return, whichever other hosts are up.
 func (m *voterMap) shouldDropTwoDead() bool {
 	for _, s := range m.dead[:min(2, len(m.dead))] {
-		if m.now.Sub(m.caughtUp(s)) < m.policy.ShrinkAfter {
+		if m.now.Sub(m.caughtUp(s)) < max(m.policy.KeepDeadFor, m.policy.ShrinkAfter) {
 			return false
 		}
 	}

@@ -305,7 +305,7 @@ func TestPlanVoters(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	long := now.Add(-time.Hour)
 	ok := ServerContact{At: now, CaughtUp: now}
-	silent := ServerContact{At: now.Add(-time.Minute), CaughtUp: now.Add(-time.Minute)}
+	silent := ServerContact{At: long, CaughtUp: long}
 	type setup struct {
 		voters, staged, up []string // hosts; the first voter leads
 		silent             []string
@@ -327,6 +327,9 @@ func TestPlanVoters(t *testing.T) {
 		{"then the other", setup{voters: []string{"a", "b", "c", "e"}, up: []string{"a", "b", "c"}, silent: []string{"e"}}, "remove e"},
 		{"two dead of five, one for a moment only", setup{voters: []string{"a", "b", "c", "d", "e"}, up: []string{"a", "b", "c"}, silent: []string{"d", "e"}, conf: func(_ *VoterConfig, h *Health) {
 			h.Contacts[server("e", 0)] = ServerContact{At: now.Add(-20 * time.Second), CaughtUp: now.Add(-20 * time.Second)}
+		}}, ""},
+		{"two dead of five keep their votes while a UPS may last", setup{voters: []string{"a", "b", "c", "d", "e"}, up: []string{"a", "b", "c"}, silent: []string{"d", "e"}, conf: func(_ *VoterConfig, h *Health) {
+			h.Contacts[server("e", 0)] = ServerContact{At: now.Add(-29 * time.Minute), CaughtUp: now.Add(-29 * time.Minute)}
 		}}, ""},
 		{"two dead of five, and a successor for one", setup{voters: []string{"a", "b", "c", "d", "e"}, up: []string{"a", "b", "c", "f"}, silent: []string{"d", "e"}}, "add-nonvoter f"},
 		{"first the log", setup{voters: []string{"a", "b", "c"}, up: []string{"a", "b", "d"}, silent: []string{"c"}}, "add-nonvoter d"},
