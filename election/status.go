@@ -2,6 +2,7 @@ package election
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -78,6 +79,19 @@ func (n *Node) Voters() (hosts []haven.HostID) {
 		}
 	}
 	return hosts
+}
+
+// LastEntry returns the term and index of the newest entry in this server's log. It does not block.
+func (n *Node) LastEntry() (term, index uint64) {
+	stats := n.raft.Stats()
+	number := func(key string) uint64 {
+		value, _ := strconv.ParseUint(stats[key], 10, 64) // Raft has formatted it.
+		return value
+	}
+	if number("last_snapshot_index") > number("last_log_index") {
+		return number("last_snapshot_term"), number("last_snapshot_index")
+	}
+	return number("last_log_term"), number("last_log_index")
 }
 
 func convertServers(conf raft.Configuration) []Server {

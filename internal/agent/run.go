@@ -55,6 +55,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("pending audit entries", infallible(a.operator.Audit.RecordPending))
 	part("other masters", a.consensus.WatchMasters)
 	part("voters", infallible(a.consensus.RunVoterKeeper))
+	part("voter lists", infallible(a.consensus.RunVoterListUpdates))
 	part("isolation", infallible(a.detect.SelfCheck.RunSelfCheck))
 	part("detector", infallible(a.detect.Loop.Run))
 	part("flight recorder", infallible(a.detect.Loop.RunRecorder))

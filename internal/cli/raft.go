@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) raft() *cobra.Command {
@@ -68,4 +69,8 @@ func (a *app) showRaft(r client.Raft) {
 		t.row([]string{string(s.Host), yesNo(s.Voter), yesNo(s.Leader), heard, s.Address, s.ID})
 	}
 	a.printTable(t.byName())
+	if len(r.NewerVoters) > 0 {
+		a.printf("\n")
+		a.printWrapped("", fmt.Sprintf("This list is outdated: another host has a newer log. The voters are now %s.", plain.Join(r.NewerVoters)))
+	}
 }

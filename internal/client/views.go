@@ -254,6 +254,8 @@ type Raft struct {
 	AppliedIndex uint64       `json:"applied_index"`
 	Snapshot     uint64       `json:"snapshot_index"`
 	Servers      []RaftServer `json:"servers"`
+	// NewerVoters is set if there is no leader, and another host's newer log has other voters than Servers.
+	NewerVoters []haven.HostID `json:"newer_voters,omitempty"`
 	// Store is set if a store votes, or should and cannot.
 	Store *StoreVote `json:"store,omitempty"`
 }

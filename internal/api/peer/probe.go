@@ -27,6 +27,15 @@ type RaftRole struct {
 	// Leader means that the agent is the Raft leader; Ready that it also acts as the master.
 	Leader bool `json:"leader,omitempty"`
 	Ready  bool `json:"ready,omitempty"`
+	// Voters is the newest list that the agent knows. It is empty in the answer of an older version.
+	Voters VoterList `json:"voters,omitzero"`
+}
+
+// VoterList has the voters according to a Raft log, and the term and index of that log's last entry.
+type VoterList struct {
+	Hosts []haven.HostID `json:"hosts,omitempty"`
+	Term  uint64         `json:"term"`
+	Index uint64         `json:"index"`
 }
 
 // ProbeRequest asks an agent to probe another host that is suspected to have failed.

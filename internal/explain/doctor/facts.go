@@ -243,6 +243,9 @@ type Cluster struct {
 	Why    string       `json:"why,omitempty"`
 	// Voters are the hosts that elect the master.
 	Voters []haven.HostID `json:"voters,omitempty"`
+	// MissingVoters are the unreachable voters, if too few are left for a quorum. If no voter is known,
+	// they are all unreachable hosts.
+	MissingVoters []haven.HostID `json:"missing_voters,omitempty"`
 	// StoreVote describes the store that casts the third vote in a cluster of two hosts. DurableStores is
 	// the setting heartbeat.durable_stores.
 	StoreVote     client.StoreVote `json:"store_vote,omitzero"`

@@ -17,8 +17,7 @@ func checkQuorum(b *reportBuilder, s *Collected) {
 	switch {
 	case s.LocalOnly:
 	case c.Master == "":
-		b.fail("", "there is no master"+prefixed(": ", c.Why), "No host is fenced and no VM is restarted. Running VMs are not affected.",
-			"Make sure that more than half of the voters run and reach each other. The other findings may show the cause.")
+		b.fail("", "there is no master"+prefixed(": ", c.Why), "No host is fenced and no VM is restarted. Running VMs are not affected.", quorumAdvice(c))
 	default:
 		b.ok("", "the master is "+string(c.Master))
 	}
@@ -31,6 +30,22 @@ func checkQuorum(b *reportBuilder, s *Collected) {
 	}
 	checkHostCount(b, s, own.Config.Hosts)
 	checkVoters(b, c.Voters, own.Config.Hosts)
+}
+
+// quorumAdvice says how to get a master again.
+func quorumAdvice(c Cluster) string {
+	const check = "check the power, the network and havend there."
+	missing := plain.JoinAtMost(c.MissingVoters, 5)
+	reachable := len(c.Voters) - len(c.MissingVoters)
+	needed := len(c.Voters)/2 + 1 - reachable
+	switch {
+	case len(c.MissingVoters) == 0:
+		return "Make sure that more than half of the voters run and reach each other. The other findings may show the cause."
+	case len(c.Voters) == 0, needed >= len(c.MissingVoters): // Each of them may be needed.
+		return fmt.Sprintf("Bring back %s: %s", missing, check)
+	default:
+		return fmt.Sprintf("Bring back %d of the voters %s: %s No other host can vote in their place.", needed, missing, check)
+	}
 }
 
 func prefixed(prefix, text string) string {

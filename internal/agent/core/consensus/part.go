@@ -83,9 +83,10 @@ type Node struct {
 	stored             storedLedger
 	reportedGeneration atomic.Uint64 // highest generation that a host has reported
 	otherMasters       atomic.Pointer[[]quorum.OtherMaster]
-	Leadership         atomic.Pointer[Leadership] // set while this agent is master and ready
-	leadMu             sync.Mutex                 // guards firstMaster
-	firstMaster        haven.HostID               // the first that this agent knew
+	learnedVoters      atomic.Pointer[peer.VoterList] // from other hosts, while there is no master
+	Leadership         atomic.Pointer[Leadership]     // set while this agent is master and ready
+	leadMu             sync.Mutex                     // guards firstMaster
+	firstMaster        haven.HostID                   // the first that this agent knew
 }
 
 // New returns the part without starting it. It does no I/O.

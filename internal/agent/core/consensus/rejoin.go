@@ -38,7 +38,7 @@ func (o *ObsoleteLedgerError) Error() string {
 // RaftRole returns this agent's Raft state for a peer.Hello.
 func (nd *Node) RaftRole() *peer.RaftRole {
 	history, _ := nd.Election.History()
-	return &peer.RaftRole{History: history, Leader: nd.Election.Leader().Self, Ready: nd.IsMaster()}
+	return &peer.RaftRole{History: history, Leader: nd.Election.Leader().Self, Ready: nd.IsMaster(), Voters: nd.newestVoterList()}
 }
 
 // WatchMasters looks for masters of other ledgers. It returns an *ObsoleteLedgerError when this
@@ -79,7 +79,7 @@ func (nd *Node) findOtherMasters(ctx context.Context) (others []quorum.OtherMast
 		}
 	}
 	masters := slices.Sorted(maps.Keys(followers))
-	answers := nd.askMasters(ctx, masters[:min(len(masters), maxOtherMasters)])
+	answers := nd.askForHellos(ctx, masters[:min(len(masters), maxOtherMasters)])
 	if len(answers) == 0 {
 		return nil, nil
 	}
@@ -99,8 +99,8 @@ func (nd *Node) findOtherMasters(ctx context.Context) (others []quorum.OtherMast
 	return others, nil
 }
 
-// askMasters returns the hellos of those hosts that answer.
-func (nd *Node) askMasters(ctx context.Context, hosts []haven.HostID) []peer.Hello {
+// askForHellos returns the hellos of those hosts that answer.
+func (nd *Node) askForHellos(ctx context.Context, hosts []haven.HostID) []peer.Hello {
 	ctx, cancel := context.WithTimeout(ctx, otherMasterTimeout)
 	defer cancel()
 	answers := make([]peer.Hello, len(hosts))

@@ -28,7 +28,7 @@ func (pl *Planner) MasterProblems() (all []client.ReadinessProblem) {
 
 // lostQuorum returns the problem if this agent reaches too few voters to elect a master.
 func (pl *Planner) lostQuorum() (client.ReadinessProblem, bool) {
-	voters, live := pl.d.Consensus.KnownVoters(), pl.d.Consensus.LiveHosts()
+	voters, live := pl.d.Consensus.NewestVoters(), pl.d.Consensus.LiveHosts()
 	if len(voters) == 0 && pl.d.Consensus.NewestGeneration() > 0 {
 		return quorum.NoVoter(pl.d.Hosts.All(), live)
 	}

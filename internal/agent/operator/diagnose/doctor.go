@@ -99,7 +99,7 @@ func (dr *Doctor) gather(ctx context.Context, named []haven.HostID) doctor.Colle
 
 // clusterFacts returns facts from the local ledger copy and the election.
 func (dr *Doctor) clusterFacts() doctor.Cluster {
-	c := doctor.Cluster{Voters: dr.d.Consensus.KnownVoters()}
+	c := doctor.Cluster{Voters: dr.d.Consensus.NewestVoters()}
 	vote := dr.d.Consensus.Election.Store()
 	c.StoreVote, c.DurableStores = client.StoreVote{Store: vote.Name, Error: vote.Error}, dr.d.Config.Current().Heartbeat.DurableStores
 	if master, ok := dr.d.Consensus.Master(); ok {
@@ -108,6 +108,11 @@ func (dr *Doctor) clusterFacts() doctor.Cluster {
 		c.Why = h.Detail
 	} else {
 		c.Why = dr.d.SelfCheck.WhyAlone()
+	}
+	for _, p := range dr.d.Planner.MasterProblems() {
+		if p.Cause == client.CauseNoQuorum {
+			c.MissingVoters = p.Hosts
+		}
 	}
 	slices.Sort(c.Voters)
 	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

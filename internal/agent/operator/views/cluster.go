@@ -1,6 +1,8 @@
 package views
 
 import (
+	"slices"
+
 	"github.com/haven-ha/haven/internal/agent/core/members"
 	"github.com/haven-ha/haven/internal/client"
 )
@@ -46,6 +48,12 @@ func (vw *Views) Raft() client.Raft {
 			v.LastContact = &ms
 		}
 		out.Servers = append(out.Servers, v)
+	}
+	own, newest := vw.d.Consensus.Voters(), vw.d.Consensus.NewestVoters()
+	slices.Sort(own)
+	slices.Sort(newest)
+	if len(own) > 0 && !slices.Equal(own, newest) {
+		out.NewerVoters = newest
 	}
 	return out
 }

@@ -175,7 +175,7 @@ func (w *SelfWatch) CheckQuorum(now time.Time, v *SelfView, reached Reach) {
 		return
 	}
 	v.NoQuorumSince = w.masterlessSince
-	voters := w.Check.d.Consensus.KnownVoters()
+	voters := w.Check.d.Consensus.NewestVoters()
 	seen := 0
 	for _, host := range voters {
 		if reached.Has(host) {

@@ -3,6 +3,7 @@
 package quorum
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -37,6 +38,14 @@ func Lost(voters, reachable []haven.HostID) (p client.ReadinessProblem, found bo
 		Detail: fmt.Sprintf("unreachable (%d of %d voters), so there is no quorum", len(lost), all),
 		Fix:    fmt.Sprintf("Bring back %d of them: %s. %s", needed, howToBringBack(lost[0]), last),
 	}, true
+}
+
+// NewerVoters returns the list from the newer log, which Raft would prefer in an election.
+func NewerVoters(own, other peer.VoterList) peer.VoterList {
+	if len(other.Hosts) > 0 && cmp.Or(cmp.Compare(other.Term, own.Term), cmp.Compare(other.Index, own.Index)) > 0 {
+		return other
+	}
+	return own
 }
 
 // LostInPair adapts the result of Lost to a cluster of two hosts with a store as the third voter, in which

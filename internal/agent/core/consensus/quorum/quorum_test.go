@@ -96,3 +96,20 @@ func TestWaitingHostDoesNotSwitchBetweenEqualMasters(t *testing.T) {
 		}
 	}
 }
+
+func TestVotersComeFromTheNewerLog(t *testing.T) {
+	own := peer.VoterList{Hosts: hosts("abcde"), Term: 3, Index: 50}
+	for name, tt := range map[string]struct {
+		other peer.VoterList
+		want  string
+	}{
+		"a later entry":                   {peer.VoterList{Hosts: hosts("cde"), Term: 3, Index: 51}, "cde"},
+		"a later term with fewer entries": {peer.VoterList{Hosts: hosts("cde"), Term: 4, Index: 40}, "cde"},
+		"more entries of an earlier term": {peer.VoterList{Hosts: hosts("cde"), Term: 2, Index: 60}, "abcde"},
+		"no list":                         {peer.VoterList{Term: 4, Index: 60}, "abcde"},
+	} {
+		if got := quorum.NewerVoters(own, tt.other).Hosts; !slices.Equal(got, hosts(tt.want)) {
+			t.Errorf("%s: got %v, want %s", name, got, tt.want)
+		}
+	}
+}
