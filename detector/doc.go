@@ -41,7 +41,7 @@
 //   - This agent passes its self-check, and the host is registered and silent on the network.
 //   - After the first "off", the agent probes of every neighbour asked have failed.
 //   - On every usable store, both heartbeats are older than OffBeatAge intervals, and were read
-//     again near the end of that time.
+//     again near the end of that time. Each counts from the latest time at which it can have been written.
 //
 // If stores are configured and none works, no heartbeat can reveal that the BMC belongs to another
 // host, so its GUID must match instead. A storage outage blocks only power commands, not this proof.
@@ -49,9 +49,11 @@
 // Activity of the same boot more than OffBeatAge intervals after those readings is a contradiction.
 // It sets a hold and [Judgement.Distrust], and the other paths decide the verdict.
 //
-// A heartbeat that was read late may be the last one of a host that died in the meantime. Against a
-// BMC or a proof in the ledger, it therefore counts from its earliest possible time. Restarts still
-// wait ([Judgement.MayOutlive]) until it advances again or is stale.
+// Each heartbeat has an earliest and a latest time. One that was read late ([Beat.Late]) may be the
+// last one of a host that died in the meantime. One that a stalled read returned ([Beat.Took]) may
+// have been written only just now. So whether a host wrote after some instant is yes, no or unknown.
+// A proof needs no, and only yes contradicts a BMC or a proof in the ledger. After a proof, unknown
+// makes restarts wait ([Judgement.MayOutlive]) until the heartbeat advances again or is stale.
 //
 // # Paths
 //

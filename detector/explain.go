@@ -56,7 +56,7 @@ func (s *hostView) evidence() []haven.Evidence {
 		add(haven.Evidence{Kind: p.Kind, Observer: p.Observer, Value: p.Result, Detail: p.Detail}, p.Finished)
 	}
 	for i := range h.Beats {
-		list = appendHeartbeat(list, now, h.ID, &h.Beats[i])
+		list = s.appendHeartbeat(list, &h.Beats[i])
 	}
 	for i := range h.Disks {
 		d := &h.Disks[i]
@@ -85,11 +85,12 @@ func (d *Disk) detail() string {
 	return "over " + plain.Duration(d.Span)
 }
 
-// appendHeartbeat appends the evidence in a heartbeat. Its age is that of the last change.
-func appendHeartbeat(list []haven.Evidence, now time.Duration, subject haven.HostID, b *Beat) []haven.Evidence {
-	e := haven.Evidence{Subject: subject, Observer: b.Reader, Store: b.Store, Kind: b.Writer.kind(), Value: b.Moving, Age: max(0, now-b.ChangedAt)}
+// appendHeartbeat appends the evidence in a heartbeat. Its age counts from the latest time at which it can
+// have been written, because other proofs, such as that by a crash dump, rely on that age.
+func (s *hostView) appendHeartbeat(list []haven.Evidence, b *Beat) []haven.Evidence {
+	e := haven.Evidence{Subject: s.h.ID, Observer: b.Reader, Store: b.Store, Kind: b.Writer.kind(), Value: b.Moving, Age: max(0, s.now-s.latestWrite(b))}
 	if b.Absent {
-		e.Value, e.Age, e.Detail = haven.Unknown, max(0, now-b.ReadAt), "never written"
+		e.Value, e.Age, e.Detail = haven.Unknown, max(0, s.now-b.ReadAt), "never written"
 	}
 	list = append(list, e)
 	if b.Absent || b.Writer != WriterAgent {

@@ -250,6 +250,10 @@ type Beat struct {
 	// Late is how much later the reader may have seen the change than one that reads every interval. Older
 	// agents do not report it.
 	Late time.Duration `json:"late,omitzero"`
+	// Took is the duration of the read that began at ChangedAt, and ReadTook of the one that began at
+	// ReadAt. A read can return a heartbeat that was written just before its end. They are 0 if unknown.
+	Took     time.Duration `json:"took,omitzero"`
+	ReadTook time.Duration `json:"read_took,omitzero"`
 	// The remaining fields come from the heartbeat record.
 	Boot       haven.BootID      `json:"boot,omitzero"`
 	Interval   time.Duration     `json:"interval,omitzero"`
@@ -273,20 +277,6 @@ func (b *Beat) inBoot(boot haven.BootID) bool { return b.Boot != "" && b.Boot ==
 // inOtherBoot reports whether the heartbeat is known to be from another boot than the given one.
 func (b *Beat) inOtherBoot(boot haven.BootID) bool {
 	return b.Boot != "" && boot != "" && b.Boot != boot
-}
-
-// changedAfter reports whether the change is later than t even after subtracting the reader's
-// delay (Late). Only such a change can contradict a proof or a BMC. A change that is merely
-// possibly later can only delay an action.
-func (b *Beat) changedAfter(t time.Duration) bool {
-	at := b.earliestChange()
-	return at.ok && at.at > t
-}
-
-// earliestChange returns ChangedAt minus the reader's delay. The result is unset if the change
-// may be much older than ChangedAt (Undated) and the delay is unknown.
-func (b *Beat) earliestChange() moment {
-	return moment{b.Late > 0 || !b.Undated, b.ChangedAt - max(0, b.Late)}
 }
 
 // Disk is what one observer sees of the disks of the host's VMs.

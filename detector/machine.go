@@ -64,7 +64,7 @@ type hostState struct {
 	lastNetwork    moment        // last sign of life of its agent on the network
 	lastHelper     moment        // last sign of life of its helper or kernel, on the network or a store
 	lastActive     moment        // last sign of life on any path
-	lastCertain    moment        // the same, with heartbeats dated by Beat.earliestChange
+	lastCertain    moment        // the same, with heartbeats dated by earliestWrite
 	boot           haven.BootID  // its newest registered boot
 	bootAt         moment        // when that boot replaced an earlier one
 	provedAt       moment        // since when the ledger has held a proof of this boot's end

@@ -113,7 +113,7 @@ func (s *hostView) recordHeartbeats(possiblyActive func(*moment, time.Duration))
 		if !b.changeSeenBy(s.now) {
 			continue
 		}
-		if sure := b.earliestChange(); sure.ok {
+		if sure := earliestWrite(b); sure.ok {
 			s.st.lastCertain.advance(sure.at)
 		}
 		if b.Writer == WriterHelper {
@@ -333,7 +333,7 @@ func (s *hostView) heartbeatState(w Writer) haven.Tri {
 	}
 	for _, store := range s.stores {
 		back, dated := s.m.storeSince[store]
-		if !dated || s.now-back <= s.cfg.StaleAfter || !s.stoppedOn(store, w, s.cfg.StaleAfter, reportedStale) {
+		if !dated || s.now-back <= s.cfg.StaleAfter || !s.stoppedOn(store, w, s.stale) {
 			return haven.Unknown
 		}
 	}
@@ -351,26 +351,14 @@ func (s *hostView) heartbeatKnownRecent() bool {
 	return false
 }
 
-// certainty is how firmly a heartbeat must be known to have stopped.
-type certainty int
-
-const (
-	lastKnown certainty = iota // no newer one is known
-	// reread needs a read in the last tenth of the required age, or later. A read from before the next
-	// heartbeat was due does not show that none came (P2).
-	reread
-	reportedStale // the reader itself reports it stale
-)
-
-// stoppedOn reports whether a reliable reader has seen the writer's heartbeat on the store unchanged for
-// longer than age.
-func (s *hostView) stoppedOn(store string, w Writer, age time.Duration, how certainty) bool {
+// stoppedOn reports whether a reliable reading of the writer's heartbeat on the store passes the test stopped.
+func (s *hostView) stoppedOn(store string, w Writer, stopped func(*Beat) bool) bool {
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
 		if b.Writer != w || b.Store != store {
 			continue
 		}
-		if s.reliableReading(b) && s.unchangedFor(b, age, how) {
+		if s.reliableReading(b) && stopped(b) {
 			return true
 		}
 	}
@@ -382,18 +370,12 @@ func (s *hostView) reliableReading(b *Beat) bool {
 	return s.recent(b.ReadAt) && s.readsReliably(b.Reader, b.Store, s.h)
 }
 
-// unchangedFor reports whether the reading b shows the heartbeat unchanged for longer than age.
-func (s *hostView) unchangedFor(b *Beat, age time.Duration, how certainty) bool {
-	switch {
-	case b.Absent: // A host need not have a helper, but an agent that never wrote is not stale.
-		return b.Writer == WriterHelper || how != reportedStale
-	case b.ChangedAt > s.now, s.now-b.ChangedAt <= age:
-		return false
-	case b.Moving == haven.No, how == lastKnown:
-		return true
-	default:
-		return how == reread && b.ReadAt-b.ChangedAt >= age-age/10
+// stale reports whether the reader itself reports the heartbeat stale, and first saw it more than StaleAfter ago.
+func (s *hostView) stale(b *Beat) bool {
+	if b.Absent {
+		return b.Writer == WriterHelper // A host need not have a helper, but its agent must have written.
 	}
+	return b.Moving == haven.No && s.now-b.ChangedAt > s.cfg.StaleAfter
 }
 
 // isolationFlags returns the flags in the agent's newest advancing heartbeat.
@@ -478,12 +460,13 @@ func (s *hostView) storageSilent(start time.Duration) bool {
 	if s.storeless {
 		return s.disksAllowFailure()
 	}
+	// A change exactly at start belongs to the previous round.
+	unchanged := func(b *Beat) bool { return b.Absent || b.ChangedAt <= start }
 	for _, store := range s.stores {
 		if s.now-s.m.storeSince[store] <= s.cfg.StaleAfter {
 			return false // It is back for some readers, but perhaps not yet for the host.
 		}
-		// A change exactly at start belongs to the previous round.
-		if age := s.now - start - 1; !s.stoppedOn(store, WriterAgent, age, lastKnown) || !s.stoppedOn(store, WriterHelper, age, lastKnown) {
+		if !s.stoppedOn(store, WriterAgent, unchanged) || !s.stoppedOn(store, WriterHelper, unchanged) {
 			return false
 		}
 	}

@@ -28,13 +28,13 @@ func (s *hostView) evaluatePower() powerResult {
 	lastOn := s.lastOn()
 	// A reading that began before the last sign of life proves nothing.
 	since := lastOn
-	if s.st.lastActive.ok {
-		since.advance(s.st.lastActive.at)
+	if last := s.lastPossibleActivity(); last.ok {
+		since.advance(last.at)
 		// The host may have run until its next sign of life was due. That matters if its BMC already reported off
 		// before the last one, and if the stores have failed, so that the next heartbeat cannot expose a false reading.
 		storesFailed := !s.storeless && len(s.stores) == 0
-		if full := s.firstFullSeries(lastOn); storesFailed || (full.ok && full.at < s.st.lastActive.at) {
-			since.advance(s.st.lastActive.at + s.heartbeatMargin())
+		if full := s.firstFullSeries(lastOn); storesFailed || (full.ok && full.at < last.at) {
+			since.advance(last.at + s.heartbeatMargin())
 		}
 	}
 	if s.h.ShutdownOverdue && s.st.lastCertain.ok { // A kernel that answers has power.
@@ -91,16 +91,17 @@ func (s *hostView) confirmsOff(next, r *PowerReading) bool {
 // offSeries is a series of "off" readings from one device. Each is a separate request, and began at least
 // OffGap after the previous one ended.
 type offSeries struct {
-	first     moment // end of the first reading
-	count     int    // at most as many as a proof needs
-	completed moment // end of the reading that completed the series
-	guid      bool   // every reading had the host's GUID
+	began     time.Duration // start of the first reading
+	first     moment        // end of the first reading
+	count     int           // at most as many as a proof needs
+	completed moment        // end of the reading that completed the series
+	guid      bool          // every reading had the host's GUID
 }
 
 // seriesFrom returns the series that begins with start and always takes the earliest next reading. If
 // known is set, it takes only readings with the host's GUID.
 func (s *hostView) seriesFrom(start *PowerReading, since moment, known bool) offSeries {
-	w := offSeries{first: moment{true, start.Finished}, guid: true}
+	w := offSeries{began: start.Started, first: moment{true, start.Finished}, guid: true}
 	for r := start; r != nil; {
 		w.count++
 		w.guid = w.guid && r.GUID == haven.Yes
@@ -161,18 +162,6 @@ func (s *hostView) powerState() haven.PowerState {
 	return state
 }
 
-// heartbeatMargin is how old the host's newest heartbeat must be before an "off" is accepted. It is also
-// how long after an "off" a sign of life must come to contradict it.
-func (s *hostView) heartbeatMargin() time.Duration {
-	interval := s.cfg.BeatInterval
-	for i := range s.h.Beats {
-		if b := &s.h.Beats[i]; !b.Absent {
-			interval = max(interval, b.Interval)
-		}
-	}
-	return time.Duration(s.cfg.OffBeatAge * float64(interval))
-}
-
 // missingForProof returns the first unmet condition of a proof, or "" if the host is proved off.
 func (s *hostView) missingForProof(p offSeries) string {
 	switch {
@@ -193,7 +182,7 @@ func (s *hostView) missingForProof(p offSeries) string {
 	if s.st.left != haven.LeaveNone && s.probeResult(haven.EvidenceProbeHelper, never, asked) != haven.No {
 		return "a failed probe of its helper after the first power-off reading"
 	}
-	if missing := s.missingFromStores(p.guid); missing != "" {
+	if missing := s.missingFromStores(p); missing != "" {
 		return missing
 	}
 	if s.grace.Held() && !s.cfg.ProveInGrace {
@@ -205,30 +194,20 @@ func (s *hostView) missingForProof(p offSeries) string {
 // missingFromStores returns what the storage heartbeats still lack to agree with an "off", or "". They are
 // what would reveal that the BMC belongs to another host. So if stores are configured and none is usable,
 // only a BMC with a matching GUID gives a proof.
-func (s *hostView) missingFromStores(guid bool) string {
+func (s *hostView) missingFromStores(p offSeries) string {
 	if s.storeless {
 		return ""
 	}
-	if len(s.stores) == 0 {
-		if guid {
-			return ""
-		}
-		return "a readable store, or a BMC whose GUID is known to be this host's"
+	alive, missing := s.aliveAfter(p.began)
+	switch {
+	case alive == haven.No:
+		return ""
+	case len(s.stores) > 0:
+		return missing
+	case p.guid:
+		return ""
 	}
-	margin := s.heartbeatMargin()
-	for i := range s.h.Beats {
-		if b := &s.h.Beats[i]; !b.Absent && b.Changed && s.now-b.ChangedAt <= margin {
-			return fmt.Sprintf("no heartbeat on store %s for %s", b.Store, plain.Duration(margin))
-		}
-	}
-	for _, store := range s.stores {
-		for _, w := range [...]Writer{WriterAgent, WriterHelper} {
-			if !s.stoppedOn(store, w, margin, reread) {
-				return "a reading of its heartbeat on store " + store
-			}
-		}
-	}
-	return ""
+	return missing + ", or a BMC whose GUID is known to be this host's"
 }
 
 // contradicted reports whether there was a sign of life well after a full series of "off" readings, and
@@ -249,7 +228,7 @@ func (s *hostView) contradicted(lastOn moment) (contradicted, sameBoot bool) {
 	}
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
-		if b.changeSeenBy(s.now) && b.inBoot(s.h.Boot) && b.changedAfter(after) {
+		if b.changeSeenBy(s.now) && b.inBoot(s.h.Boot) && s.writtenAfter(b, after) == haven.Yes {
 			sameBoot = true
 		}
 	}

@@ -286,6 +286,10 @@ func (h *history) beat(store string, reader haven.HostID, boot haven.BootID, w W
 		b.Late = time.Duration(h.r.IntN(8)) * h.cfg.BeatInterval
 		b.Undated = b.Late == 0 || b.Late >= h.cfg.StaleAfter
 	}
+	if h.odd() { // The read that found it was slow, and the latest one may be too.
+		b.Took = time.Duration(h.r.IntN(8)) * h.cfg.BeatInterval / 2
+		b.ReadTook = time.Duration(h.r.IntN(4)) * h.cfg.BeatInterval / 2
+	}
 	return b
 }
 

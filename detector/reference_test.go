@@ -673,6 +673,12 @@ func writtenAfter(b Beat, at time.Duration) bool {
 	return b.ChangedAt > at && !b.Undated
 }
 
+// writtenBy returns the end of the read that found a heartbeat, less what any read of the store takes.
+func (d *reference) writtenBy(k int, b Beat) time.Duration {
+	end := b.ChangedAt + b.Took - min(b.ReadTook, d.cfg.BeatInterval)
+	return max(b.ChangedAt, min(end, d.hist[k].now))
+}
+
 // mayContradict reports whether any step had a sign of life well after one of this step's "off" readings,
 // apart from heartbeats that may be older. Without one, no BMC is wrong.
 func (d *reference) mayContradict(k int, h *Host) bool {
@@ -697,7 +703,7 @@ func (d *reference) mayContradict(k int, h *Host) bool {
 func (d *reference) mayOutlive(k int, h *Host) bool {
 	for _, b := range h.Beats {
 		own := !b.Absent && b.Boot != "" && b.Boot == h.Boot
-		if h.Proved && own && b.Moving == haven.Yes && d.fresh(k, b.ReadAt) && b.ChangedAt-d.provedSince(k, h) > 2*d.cfg.BeatInterval {
+		if h.Proved && own && b.Moving == haven.Yes && d.fresh(k, b.ReadAt) && d.writtenBy(k, b)-d.provedSince(k, h) > 2*d.cfg.BeatInterval {
 			return true
 		}
 	}
@@ -837,6 +843,11 @@ func (d *reference) aliveVerdict(k int, h *Host, s situation) haven.Verdict {
 
 // proof looks for enough "off" readings, each OffGap after the previous one.
 func (d *reference) proof(k int, h *Host, noStore bool, life time.Duration, lived bool, due map[haven.HostID]bool) bool {
+	for _, b := range h.Beats {
+		if b.Changed && !b.Absent && b.ChangedAt <= d.hist[k].now {
+			life = max(life, d.writtenBy(k, b))
+		}
+	}
 	offBefore := slices.ContainsFunc(d.offChains(k, h, 0, false), func(c []PowerReading) bool { return c[len(c)-1].Finished < life })
 	if lived && (offBefore || !noStore && len(d.goodStores(k, h, due)) == 0) {
 		life += d.margin(h)
@@ -874,13 +885,14 @@ func (d *reference) chainProves(k int, h *Host, chain []PowerReading, noStore bo
 	}
 	margin := d.margin(h)
 	for _, b := range h.Beats {
-		if b.Changed && !b.Absent && r.now-b.ChangedAt <= margin {
+		if b.Changed && !b.Absent && r.now-d.writtenBy(k, b) <= margin {
 			return false
 		}
 	}
 	looked := *h // without the readings that came too early to show the next heartbeat
 	looked.Beats = nil
 	for _, b := range h.Beats {
+		b.ChangedAt = d.writtenBy(k, b)
 		if b.Absent || b.Moving == haven.No || 10*(b.ReadAt-b.ChangedAt) >= 9*margin {
 			looked.Beats = append(looked.Beats, b)
 		}

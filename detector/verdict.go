@@ -2,7 +2,6 @@ package detector
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -15,7 +14,7 @@ import (
 func (s *hostView) decide(j *Judgement) {
 	h, st := s.h, s.st
 	j.PowerOff = s.power.proved
-	j.MayOutlive = h.Proved && slices.ContainsFunc(h.Beats, func(b Beat) bool { return s.advancesInBoot(&b) && b.ChangedAt > s.proofSettles() })
+	j.MayOutlive = h.Proved && s.wroteAfterProof() != haven.No
 	if s.power.contradicted {
 		j.Distrust = s.power.sameBoot
 		j.Hold = newHold(haven.HoldContradiction, "the BMC reports power off, but the host is still active", "", "the two agree, or the BMC is no longer trusted")
@@ -67,14 +66,9 @@ func (s *hostView) decide(j *Judgement) {
 // boot was active after the proof, it sets a hold instead and returns false. Activity of another,
 // unregistered boot does not affect the proof.
 func (s *hostView) applyLedgerProof(j *Judgement) bool {
-	h, over := s.h, s.proofSettles()
+	h := s.h
 	bootReports := s.reportFresh && h.Report.Heard && h.Report.Boot == h.Boot
-	same := bootReports && s.reportAt() > over
-	for i := range h.Beats {
-		b := &h.Beats[i]
-		same = same || (s.advancesInBoot(b) && b.changedAfter(over))
-	}
-	if same {
+	if (bootReports && s.reportAt() > s.proofSettles()) || s.wroteAfterProof() == haven.Yes {
 		j.Hold = newHold(haven.HoldContradiction, "it was confirmed off, but is still active", "", "it stops or reboots").
 			withDetail(". Haven waits until it stops or reboots")
 		return false
@@ -82,6 +76,26 @@ func (s *hostView) applyLedgerProof(j *Judgement) bool {
 	j.Verdict, j.Why = haven.VerdictDead, "fenced; has not rejoined"
 	j.Hold = Hold{}
 	return true
+}
+
+// wroteAfterProof answers whether an advancing heartbeat of the proved boot was written after the proof in
+// the ledger. The proof is valid without heartbeats, so those that no read has returned do not count.
+func (s *hostView) wroteAfterProof() haven.Tri {
+	wrote := haven.No
+	for i := range s.h.Beats {
+		b := &s.h.Beats[i]
+		if !s.advancesInBoot(b) {
+			continue
+		}
+		switch s.writtenAfter(b, s.proofSettles()) {
+		case haven.Yes:
+			return haven.Yes
+		case haven.Unknown:
+			wrote = haven.Unknown
+		case haven.No:
+		}
+	}
+	return wrote
 }
 
 // proofSettles returns when all messages have arrived that were in flight at the time of the proof.

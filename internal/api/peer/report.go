@@ -185,6 +185,7 @@ type HeartbeatView struct {
 	Late        client.Millis     `json:"late_ms,omitempty"` // likewise
 	Took        client.Millis     `json:"took_ms,omitempty"` // likewise; 0 from an older agent
 	ReadAge     client.Millis     `json:"read_age_ms"`
+	ReadTook    client.Millis     `json:"read_took_ms,omitempty"` // of the last read; 0 from an older agent
 	ChangedAge  client.Millis     `json:"changed_age_ms"`
 	Boot        haven.BootID      `json:"boot,omitempty"`
 	Interval    client.Millis     `json:"interval_ms,omitempty"`

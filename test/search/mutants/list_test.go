@@ -207,7 +207,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a beat that was read late is taken for older than the proof", promise: "P1", file: "detector/verdict.go",
-			old: "b.ChangedAt > s.proofSettles()", new: "b.changedAfter(s.proofSettles())", tests: "detector",
+			old: "s.wroteAfterProof() != haven.No", new: "s.wroteAfterProof() == haven.Yes", tests: "detector",
 		},
 		{
 			name: "the recovery is not told of a beat that may outlive the proof", promise: "P1", file: "internal/agent/master/input.go",
@@ -305,8 +305,20 @@ func mutants() []mutant {
 			old: "\tdefault:\n\t\tt.state = threadEnds\n", new: "", tests: "vmrestart/libvirt",
 		},
 		{
-			name: "a beat stands still that nobody has read again", promise: "P2", file: "detector/power.go",
-			old: "margin, reread)", new: "margin, lastKnown)", tests: "detector",
+			name: "a beat stands still that nobody has read again", promise: "P2", file: "detector/dating.go",
+			old: "return b.ReadAt-written >= margin-margin/10", new: "return true", tests: "detector",
+		},
+		{
+			name: "a heartbeat is dated from the start of a stalled read", promise: "P2", file: "detector/dating.go",
+			old: "return b.ChangedAt + max(0, stall)", new: "return b.ChangedAt + min(0, max(0, stall))", tests: "detector", only: "TestProofWaitsForAReadAfterAStalledOne",
+		},
+		{
+			name: "an off during a stalled read counts as later than its heartbeat", promise: "P2", file: "detector/dating.go",
+			old: "last.advance(s.latestWrite(b))", new: "last.advance(b.ChangedAt)", tests: "detector", only: "StalledRead",
+		},
+		{
+			name: "the detector is not told how long a read took", promise: "P2", file: "internal/agent/watch/detect/evaluate.go",
+			old: "Took: v.Took, ", new: "", tests: "internal/testkit/sim", only: "TestFalseOffProvesNothingAfterAStall",
 		},
 		{
 			name: "a VM that its user stopped is started again", promise: "P4", file: "internal/recovery/monitor.go",

@@ -277,6 +277,7 @@ func (lp *Loop) detectorBeat(s *storagebeat.Snapshot, host *storagebeat.HostView
 	b := detector.Beat{
 		Store: s.Store, Writer: w, Reader: lp.d.Host, Absent: v.Missing, Moving: heartbeatState(v.Moving, lp.d.Heartbeats.CountsAsStopped(host, v)),
 		ReadAt: ago(at, s.Health.ReadAge), Changed: v.Moving != haven.Unknown, ChangedAt: ago(at, v.Age), Undated: v.Undated, Late: v.Late, Left: v.Left,
+		Took: v.Took, ReadTook: s.Health.ReadLatency,
 	}
 	if v.Seen {
 		b.Boot, b.Interval = v.Beat.Boot, v.Beat.Interval
@@ -305,8 +306,8 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 				continue
 			}
 			beat := neighbourBeat(reader, b, lp.d.Clock.At(arrived))
-			if age, ok := localReadAge(snaps, b); ok {
-				beat.ChangedAt = min(beat.ChangedAt, ago(lp.d.Clock.At(time.Now()), age))
+			if v, ok := localView(snaps, b); ok {
+				dateByEarlierRead(&beat, ago(lp.d.Clock.At(time.Now()), v.Age), v.Took)
 			}
 			if i, ok := slices.BinarySearchFunc(in.Hosts, b.Host, byID); ok {
 				in.Hosts[i].Beats = append(in.Hosts[i].Beats, beat)
@@ -328,21 +329,28 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 
 func byID(h detector.Host, id haven.HostID) int { return cmp.Compare(h.ID, id) }
 
-// localReadAge reports whether this agent has read the same heartbeat record that a neighbour reports, and how
-// long ago it first did. The caller uses the earlier of the two times: a neighbour that reads the record
-// later has not seen a newer sign of life, and the slowest reader must not delay the proof that a host is
-// dead.
-func localReadAge(snaps []storagebeat.Snapshot, b *peer.HeartbeatView) (age time.Duration, same bool) {
+// localView returns this agent's view of the heartbeat that a neighbour reports, and whether both have read the
+// same record.
+func localView(snaps []storagebeat.Snapshot, b *peer.HeartbeatView) (view *storagebeat.View, same bool) {
 	i := slices.IndexFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Store == b.Store })
 	if i < 0 {
-		return 0, false
+		return nil, false
 	}
 	h := snaps[i].Host(b.Host)
 	v := &h.Agent
 	if b.Helper {
 		v = &h.Helper
 	}
-	return v.Age, v.Seen && v.Beat.Boot == b.Boot && v.Beat.State == b.State && v.Beat.Incarnation == b.Incarnation && v.Beat.Sequence == b.Sequence
+	return v, v.Seen && v.Beat.Boot == b.Boot && v.Beat.State == b.State && v.Beat.Incarnation == b.Incarnation && v.Beat.Sequence == b.Sequence
+}
+
+// dateByEarlierRead dates a neighbour's reading by this agent's read of the same record, where that began or
+// ended sooner. A neighbour that reads the record later has not seen a newer sign of life, and the slowest
+// reader must not delay the proof that a host is dead.
+func dateByEarlierRead(b *detector.Beat, began, took time.Duration) {
+	ended := min(b.ChangedAt+b.Took, began+took)
+	b.ChangedAt = min(b.ChangedAt, began)
+	b.Took = ended - b.ChangedAt
 }
 
 func neighbourBeat(reader haven.HostID, b *peer.HeartbeatView, arrived time.Duration) detector.Beat {
@@ -353,6 +361,7 @@ func neighbourBeat(reader haven.HostID, b *peer.HeartbeatView, arrived time.Dura
 	return detector.Beat{
 		Store: b.Store, Writer: w, Reader: reader, Absent: b.Absent, Moving: heartbeatState(b.Moving, b.Still),
 		ReadAt: ago(arrived, b.ReadAge.Duration()), Changed: b.Moving != haven.Unknown, ChangedAt: ago(arrived, b.ChangedAge.Duration()), Undated: b.Undated, Late: b.Late.Duration(),
+		Took: b.Took.Duration(), ReadTook: b.ReadTook.Duration(),
 		Boot: b.Boot, Interval: b.Interval.Duration(), Isolated: b.Isolated, SeesOthers: b.SeesOthers, Left: b.LeaveReason,
 	}
 }

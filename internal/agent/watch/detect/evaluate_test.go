@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -15,8 +16,8 @@ func TestReadHere(t *testing.T) {
 		Seen: true, Age: time.Second, Beat: storagebeat.Beat{Boot: "boot", State: "state", Incarnation: 2, Sequence: 7},
 	}}}}}
 	same := peer.HeartbeatView{Store: "nfs", Host: "a", Boot: "boot", State: "state", Incarnation: 2, Sequence: 7}
-	if age, ok := localReadAge(snaps, &same); !ok || age != time.Second {
-		t.Errorf("the same record: %s, %t", age, ok)
+	if v, ok := localView(snaps, &same); !ok || v.Age != time.Second {
+		t.Errorf("the same record: %+v, %t", v, ok)
 	}
 	for name, change := range map[string]func(*peer.HeartbeatView){
 		"the next":             func(b *peer.HeartbeatView) { b.Sequence++ },
@@ -30,8 +31,24 @@ func TestReadHere(t *testing.T) {
 	} {
 		other := same
 		change(&other)
-		if _, ok := localReadAge(snaps, &other); ok {
+		if _, ok := localView(snaps, &other); ok {
 			t.Errorf("%s is taken for the same", name)
+		}
+	}
+}
+
+// P2: a record was written before the first read of it ended, which need not be the read that began first.
+func TestRecordIsDatedByTheFirstReadToEnd(t *testing.T) {
+	const ms = time.Millisecond
+	for name, tt := range map[string]struct{ began, took, wantBegan, wantEnded time.Duration }{
+		"this agent read it first":   {4000 * ms, 5 * ms, 4000 * ms, 4005 * ms},
+		"this agent read it later":   {6000 * ms, 5 * ms, 5000 * ms, 5010 * ms},
+		"this agent's read was slow": {4000 * ms, 1500 * ms, 4000 * ms, 5010 * ms},
+	} {
+		b := detector.Beat{ChangedAt: 5000 * ms, Took: 10 * ms}
+		dateByEarlierRead(&b, tt.began, tt.took)
+		if b.ChangedAt != tt.wantBegan || b.ChangedAt+b.Took != tt.wantEnded {
+			t.Errorf("%s: read from %s for %s, want from %s until %s", name, b.ChangedAt, b.Took, tt.wantBegan, tt.wantEnded)
 		}
 	}
 }

@@ -58,7 +58,7 @@ func (hb *Stores) heartbeatView(s storagebeat.Snapshot, host *storagebeat.HostVi
 	b := peer.HeartbeatView{
 		Store: s.Store, Host: host.Host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: hb.CountsAsStopped(host, &v),
 		StoreID: StoreID(s), Verified: Verified(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog),
-		ReadAge: client.MillisOf(s.Health.ReadAge), ChangedAge: client.MillisOf(v.Age),
+		ReadAge: client.MillisOf(s.Health.ReadAge), ReadTook: client.MillisOf(s.Health.ReadLatency), ChangedAge: client.MillisOf(v.Age),
 		Undated: v.Undated, Late: client.MillisOf(v.Late), Took: client.MillisOf(v.Took), LeaveReason: v.Left,
 	}
 	if v.Seen {
