@@ -55,6 +55,16 @@ type Observer struct {
 // passes reports whether the observer found its own network and loop in order.
 func (o *Observer) passes() bool { return o.Majority == haven.Yes && o.LoopOK == haven.Yes }
 
+// LostAllStores reports whether the observer has stores, and cannot read its own heartbeat back from any.
+func (o *Observer) LostAllStores() bool {
+	for i := range o.Stores {
+		if o.Stores[i].OwnBack != haven.No && !o.Stores[i].Hung {
+			return false
+		}
+	}
+	return len(o.Stores) > 0
+}
+
 // StoreView is how one observer sees one store.
 type StoreView struct {
 	Store   string    `json:"store,omitzero"`

@@ -128,12 +128,7 @@ func (s *hostView) reportsStorageLost() bool {
 		if o.Host != s.h.ID || !s.recent(o.At) || len(o.Stores) == 0 {
 			continue
 		}
-		for k := range o.Stores {
-			if o.Stores[k].OwnBack != haven.No && !o.Stores[k].Hung {
-				return false
-			}
-		}
-		return true
+		return o.LostAllStores()
 	}
 	return false
 }

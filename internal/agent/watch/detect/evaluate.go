@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/agent/watch/heartbeat"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
@@ -51,7 +52,8 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	if master {
 		lp.prober.requestEvidence(ctx, now, out.Hosts)
 		lp.addTimers(j, &in)
-		j.WatchedByReader, j.OutgoingMigrations = lp.d.Heartbeats.Watchers(j.troubled), map[haven.HostID][]recovery.HeartbeatDepartures{}
+		j.WatchedByReader = lp.d.Heartbeats.Watchers(hostsToWatch(&in, &out))
+		j.OutgoingMigrations = map[haven.HostID][]recovery.HeartbeatDepartures{}
 		j.LastHeartbeats = make(map[haven.HostID]recovery.StoredHeartbeats, len(j.troubled))
 		for _, id := range j.troubled {
 			j.LastHeartbeats[id] = storedHeartbeats(now, snaps, id, lp.config)
@@ -287,7 +289,7 @@ func (lp *Loop) detectorBeat(s *storagebeat.Snapshot, host *storagebeat.HostView
 }
 
 // addNeighbours adds what the reporting agents say about their own connectivity, and their readings of
-// the heartbeats of hosts that are not healthy.
+// the heartbeats of the hosts that need them.
 func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storagebeat.Snapshot) {
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
@@ -298,32 +300,41 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 			}
 		}
 	}
-	last := lp.Latest()
-	add := func(reader haven.HostID, beats []peer.HeartbeatView, arrived time.Time) {
-		for n := range beats {
-			b := &beats[n]
-			if j, ok := last.Host(b.Host); !ok || b.Host == reader || (j.Verdict == haven.VerdictHealthy && !j.Suspected) {
-				continue
-			}
-			beat := neighbourBeat(reader, b, lp.d.Clock.At(arrived))
-			if v, ok := localView(snaps, b); ok {
-				dateByEarlierRead(&beat, ago(lp.d.Clock.At(time.Now()), v.Age), v.Took)
-			}
-			if i, ok := slices.BinarySearchFunc(in.Hosts, b.Host, byID); ok {
-				in.Hosts[i].Beats = append(in.Hosts[i].Beats, beat)
-			}
-		}
-	}
-	for _, id := range lp.d.Evidence.Reporting(now.Add(-lp.d.Config.Current().Detection.Silence)) {
+	since := now.Add(-lp.d.Config.Current().Detection.Silence)
+	var readings []evidence.NeighbourHeartbeats
+	for _, id := range lp.d.Evidence.Reporting(since) {
 		rep := lp.d.Evidence.ReportOf(id)
 		if id == lp.d.Host || rep == nil {
 			continue
 		}
 		in.Observers = append(in.Observers, lp.observer(id, rep.Observer, lp.d.Clock.At(rep.At)))
-		add(id, rep.Heartbeats, rep.At)
+		if len(rep.Heartbeats) > 0 {
+			readings = append(readings, evidence.NeighbourHeartbeats{Observer: id, Heartbeats: rep.Heartbeats, At: rep.At})
+		}
 	}
-	for _, w := range lp.d.Evidence.NeighbourHeartbeats(now.Add(-lp.d.Config.Current().Detection.Silence)) {
-		add(w.Observer, w.Heartbeats, w.At)
+	last := lp.Latest()
+	for _, r := range append(readings, lp.d.Evidence.NeighbourHeartbeats(since)...) {
+		lp.addReadings(in, last, r, snaps)
+	}
+}
+
+// addReadings adds those of one neighbour's readings that count, given the last result.
+func (lp *Loop) addReadings(in *detector.Input, last *Result, r evidence.NeighbourHeartbeats, snaps []storagebeat.Snapshot) {
+	for n := range r.Heartbeats {
+		b := &r.Heartbeats[n]
+		j, evaluated := last.Host(b.Host)
+		i, found := slices.BinarySearchFunc(in.Hosts, b.Host, byID)
+		if !evaluated || !found || b.Host == r.Observer {
+			continue
+		}
+		beat := neighbourBeat(r.Observer, b, lp.d.Clock.At(r.At))
+		if !readingCounts(in, &in.Hosts[i], &j, &beat) {
+			continue
+		}
+		if v, ok := localView(snaps, b); ok {
+			dateByEarlierRead(&beat, ago(lp.d.Clock.At(time.Now()), v.Age), v.Took)
+		}
+		in.Hosts[i].Beats = append(in.Hosts[i].Beats, beat)
 	}
 }
 
