@@ -239,12 +239,10 @@ func (k *Keeper) onActionFailed(now time.Duration, d Done) {
 	}
 }
 
-// updateDisarm starts or ends disarming. A longer timeout also needs a disarm first, because the device's
-// rounding is known only after it is set. So does a device that was armed without this version's checks.
+// updateDisarm starts or ends disarming.
 func (k *Keeper) updateDisarm(now time.Duration, wanted bool) {
 	r := &k.record
-	wanted = wanted || k.want == nil || k.unusableReason != "" || k.holding.ended || (r.Armed && (r.Device != k.want.Device || r.Asked < k.want.Timeout))
-	wanted = wanted || (r.Armed && k.openAfterVersion == 0 && !r.Checked)
+	wanted = wanted || k.mustDisarm()
 	if wanted && !k.disarming {
 		k.disarmedAt, k.disarmWritten = now, false
 	}
@@ -252,6 +250,25 @@ func (k *Keeper) updateDisarm(now time.Duration, wanted bool) {
 	if wanted && k.openAfterVersion > 0 {
 		k.openAfterVersion, r.Armed = 0, false
 		k.markRecordChanged()
+	}
+}
+
+// mustDisarm reports whether the terms or the state of the device call for a disarm.
+func (k *Keeper) mustDisarm() bool {
+	r := &k.record
+	switch {
+	case k.want == nil, k.unusableReason != "":
+		return true
+	case k.holding.ended: // Without the holder the declared bound cannot be kept.
+		return true
+	case !r.Armed:
+		return false
+	case r.Device != k.want.Device:
+		return true
+	case r.Asked < k.want.Timeout: // The device's rounding of a longer timeout is known only after it is set.
+		return true
+	default: // The device may have been armed without this version's checks.
+		return k.openAfterVersion == 0 && !r.Checked
 	}
 }
 
@@ -365,7 +382,9 @@ func (k *Keeper) declaration(now time.Duration) haven.Watchdog {
 	switch {
 	case k.disarming || !r.Armed || k.openAfterVersion > 0:
 		return haven.Watchdog{}
-	case !k.open || !k.timeoutSet() || k.checksTimer() || (k.want.KeepOpen && !r.Held && !k.holding.mayBeHeld):
+	case !k.open || k.checksTimer() || !k.timeoutSet(): // This process is still checking or setting up the device.
+		return r.Declared
+	case k.want.KeepOpen && !r.Held && !k.holding.mayBeHeld: // The bound depends on whether the holder takes the device.
 		return r.Declared
 	}
 	var stores []string
@@ -440,15 +459,29 @@ func (k *Keeper) nextAction(now time.Duration, out *Output) {
 // exit.
 func (k *Keeper) isSoleOwner() bool { return k.previousExited && k.savedVersion >= k.ownerVersion }
 
+// mayArm reports whether a stopped device may be opened now.
+func (k *Keeper) mayArm(now time.Duration) bool {
+	r := &k.record
+	switch {
+	case !k.isSoleOwner():
+		return false
+	case k.host != (HostCheck{}): // The host's checks are pending or have failed.
+		return false
+	case !k.ledgerAgrees, r.Declared.Armed(), len(r.Standing) > 0: // The ledger may hold a declaration for the device.
+		return false
+	case len(k.stores) == 0: // A declaration needs a heartbeat store.
+		return false
+	default: // The device is petted only shortly after a sign of life.
+		return k.alive && now-k.lastAlive < k.want.Silence
+	}
+}
+
 // arm opens a stopped device, but only if the ledger is known to hold no declaration for it.
 func (k *Keeper) arm(now time.Duration, out *Output) {
+	if !k.mayArm(now) {
+		return
+	}
 	r := &k.record
-	if !k.isSoleOwner() || !k.ledgerAgrees || r.Declared.Armed() || len(r.Standing) > 0 || len(k.stores) == 0 || !k.alive || now-k.lastAlive >= k.want.Silence {
-		return
-	}
-	if k.host != (HostCheck{}) {
-		return
-	}
 	if k.openAfterVersion == 0 {
 		r.Checked = false
 		r.Armed, r.Device, r.Asked, r.Timeout, r.Silence = true, k.want.Device, k.want.Timeout, k.want.Timeout, k.want.Silence
