@@ -85,13 +85,20 @@ func (s Settings) SecretNames() []string { return sortedKeys(s.SecretKeys()) }
 
 // SecretNameFor derives the name of a secret from the canonical key that refers to it.
 func SecretNameFor(key string) string {
-	name := strings.Map(func(r rune) rune {
-		if (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9') || r == '.' || r == '_' {
-			return r
-		}
-		return '-'
-	}, strings.TrimSuffix(strings.Join(splitKey(key), "."), "_file"))
+	name := CleanSecretName(strings.TrimSuffix(strings.Join(splitKey(key), "."), "_file"))
 	return name[:min(len(name), maxSecretName-len("-1000"))]
+}
+
+// CleanSecretName replaces each character that a secret's name cannot contain with a hyphen.
+func CleanSecretName(name string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case r >= 'a' && r <= 'z', r >= '0' && r <= '9', r == '.', r == '_':
+			return r
+		default:
+			return '-'
+		}
+	}, name)
 }
 
 func unusedName(key string, used func(name string) bool) string {

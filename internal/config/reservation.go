@@ -38,8 +38,11 @@ func (c Command) multipath() bool { return filepath.Base(c.Program) == "fence_mp
 // usesReservations reports whether the program is fence_scsi or fence_mpath, configured so that its status
 // action proves that the host is cut off from storage.
 func (c Command) usesReservations() bool {
-	return (filepath.Base(c.Program) == "fence_scsi" || c.multipath()) &&
-		c.Style == "fence-agents" && c.Proves == ProvesStorage && c.Words.Status != "" && c.OffCompletionTimeout() == 0
+	if filepath.Base(c.Program) != "fence_scsi" && !c.multipath() {
+		return false
+	}
+	confirmsByStatus := c.Words.Status != "" && c.OffCompletionTimeout() == 0
+	return c.Style == "fence-agents" && c.Proves == ProvesStorage && confirmsByStatus
 }
 
 func (c Command) reservationKey() string {

@@ -16,9 +16,16 @@ func secretOption(name string) bool {
 // credentialOption reports whether an option's name suggests a credential, which Settings must not
 // hold in clear. The name "key" does not count, because the key of fence_scsi is not secret.
 func credentialOption(name string) bool {
-	folded := foldKey(name)
-	return secretOption(name) || (!optionRunsOrWrites(name) &&
-		(strings.Contains(folded, "secret") || strings.HasSuffix(folded, "token") || strings.HasSuffix(folded, "api_key") || strings.HasSuffix(folded, "apikey")))
+	switch folded := foldKey(name); {
+	case secretOption(name):
+		return true
+	case optionRunsOrWrites(name): // Its value names a program or a file.
+		return false
+	case strings.Contains(folded, "secret"):
+		return true
+	default:
+		return strings.HasSuffix(folded, "token") || strings.HasSuffix(folded, "api_key") || strings.HasSuffix(folded, "apikey")
+	}
 }
 
 // takesSecret reports whether an option's value may be secret:NAME. Options that run a program may
@@ -39,8 +46,7 @@ func optionOf(key string) (name string, ok bool) {
 // else it is an error. hideOption reports whether it handled the value.
 func (f flattener) hideOption(key string, v *yaml.Node) bool {
 	option, ok := optionOf(key)
-	_, named := SecretName(v.Value)
-	if !ok || v.Value == "" || (named && f.inline == nil) || (!credentialOption(option) && (!named || !takesSecret(option))) {
+	if !ok || !f.mustHide(option, v.Value) {
 		return false
 	}
 	if f.inline == nil {
@@ -50,6 +56,21 @@ func (f flattener) hideOption(key string, v *yaml.Node) bool {
 	name := unusedName(key, func(name string) bool { return !f.inline[name].IsZero() })
 	f.out[key], f.inline[name] = SecretPrefix+name, NewSecret(strings.TrimRight(v.Value, "\n"))
 	return true
+}
+
+// mustHide reports whether the value of a fence agent's option must be kept out of Settings.
+func (f flattener) mustHide(option, value string) bool {
+	_, named := SecretName(value)
+	switch {
+	case value == "":
+		return false
+	case named && f.inline == nil: // It is a reference, and not the secret itself.
+		return false
+	case credentialOption(option):
+		return true
+	default: // In a host's own file secret:NAME is plain text, which Settings would take for a reference.
+		return named && takesSecret(option)
+	}
 }
 
 // InlineSecrets returns the clear-text secrets in the file's fence agent options, under the names by

@@ -194,11 +194,6 @@ const maxImportedName = 100
 
 // secretNameOf derives a secret's name from its file's.
 func secretNameOf(path string) string {
-	name := strings.Map(func(r rune) rune {
-		if (r >= 'a' && r <= 'z') || (r >= '0' && r <= '9') || r == '.' || r == '_' {
-			return r
-		}
-		return '-'
-	}, strings.ToLower(filepath.Base(path)))
+	name := config.CleanSecretName(strings.ToLower(filepath.Base(path)))
 	return name[:min(len(name), maxImportedName)]
 }
