@@ -39,10 +39,7 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	if old != nil && old.Identity == r.Identity && r.Number < old.Number {
 		return old.inventorySHA == r.InventorySHA, false // see HasNewerReport
 	}
-	news = old == nil || old.Identity != r.Identity || r.Inventory != nil || r.SentCapabilities != nil || old.Leaving != r.Leaving ||
-		old.WhyRefusesOrders != r.WhyRefusesOrders || !slices.Equal(old.Orders, r.Orders) || !slices.Equal(old.StoppedByResponse, r.StoppedByResponse) ||
-		!slices.Equal(old.HungGuests, r.HungGuests) ||
-		!slices.EqualFunc(old.Ready, r.Ready, func(x, y peer.VMReady) bool { return CompareReadiness(x, y) == 0 })
+	news = hasNews(old, r)
 	if old != nil && old.Boot == r.Boot && old.inventorySHA == r.InventorySHA {
 		h.LastInventory, h.inventorySHA, h.running = old.LastInventory, old.inventorySHA, old.running
 	}
@@ -70,6 +67,24 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	e.reports[r.Host] = h
 	known = h.inventorySHA == r.InventorySHA && h.capabilitiesSHA == r.CapabilitiesSHA
 	return known, news || !known
+}
+
+// hasNews reports whether a report tells the master more than the host's previous one, which may be nil.
+func hasNews(old *HostReport, r *peer.Report) bool {
+	switch {
+	case old == nil, old.Identity != r.Identity: // It is the first report under this identity.
+		return true
+	case r.Inventory != nil, r.SentCapabilities != nil: // A host omits these once the master has them.
+		return true
+	case old.Leaving != r.Leaving, old.WhyRefusesOrders != r.WhyRefusesOrders: // The host's availability has changed.
+		return true
+	case !slices.Equal(old.Orders, r.Orders):
+		return true
+	case !slices.Equal(old.StoppedByResponse, r.StoppedByResponse), !slices.Equal(old.HungGuests, r.HungGuests):
+		return true
+	default:
+		return !slices.EqualFunc(old.Ready, r.Ready, func(x, y peer.VMReady) bool { return CompareReadiness(x, y) == 0 })
+	}
 }
 
 // CompareReadiness orders VM readiness results by VM, then by result.

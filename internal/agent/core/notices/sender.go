@@ -87,8 +87,7 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 	switch {
 	case !n.Alarm && e.Severity == notify.Critical:
 		e.Severity = notify.Info // such as the hold of a start-up grace
-	case n.Alarm && e.Severity == notify.Info,
-		n.Alarm && ((n.Kind == "held" && needsOperator(n.DedupKey)) || (n.Kind == "vm-held" && n.DedupKey == haven.HoldNeedsOperator)):
+	case n.Alarm && (e.Severity == notify.Info || needsOperator(n)):
 		e.Severity++
 	}
 	if k.Class == notify.ClassHold {
@@ -99,14 +98,23 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 	}
 	since, master := ns.d.Consensus.TimeAsMaster()
 	cold := ns.d.Consensus.ColdStart()
-	e.Reminder = k.Class == notify.ClassHold && n.Kind != recovery.KindActionRequired && k.Ongoing && master && !cold && since < newMasterFor
+	justTookOver := master && !cold && since < newMasterFor
+	ongoingHold := k.Class == notify.ClassHold && k.Ongoing && n.Kind != recovery.KindActionRequired
+	e.Reminder = justTookOver && ongoingHold
 	return k.Complete(e)
 }
 
-// needsOperator reports whether an incident's hold may never end without an operator.
-func needsOperator(reason string) bool {
-	return slices.Contains([]string{
-		haven.HoldCap, haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldActionNone,
-		haven.HoldContradiction, haven.HoldNeedsOperator, haven.HoldIdentity,
-	}, reason)
+// needsOperator reports whether a notice is about a hold that may never end without an operator.
+func needsOperator(n recovery.Notice) bool {
+	switch n.Kind {
+	case "held":
+		return slices.Contains([]string{
+			haven.HoldCap, haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldActionNone,
+			haven.HoldContradiction, haven.HoldNeedsOperator, haven.HoldIdentity,
+		}, n.DedupKey)
+	case "vm-held":
+		return n.DedupKey == haven.HoldNeedsOperator
+	default:
+		return false
+	}
 }

@@ -69,8 +69,16 @@ func (p *guestState) Record(l checkResult, at time.Time, silence time.Duration) 
 // isHung reports whether the guest is hung: its agent responded once and has been silent for the
 // silence period, and it had no disk or network activity for twice that time (P4).
 func (p *guestState) isHung(now time.Time, silence time.Duration) bool {
-	return p.misses >= minMisses && !p.idleSince.IsZero() && now.Sub(p.checkEnded) <= max(silence, maxCheckGap) &&
-		p.checkEnded.Sub(p.silentSince) >= silence && p.checkEnded.Sub(p.idleSince) >= 2*silence && p.checkEnded.Sub(p.Since) >= 2*silence
+	switch {
+	case now.Sub(p.checkEnded) > max(silence, maxCheckGap): // The latest check is too old to show anything.
+		return false
+	case p.misses < minMisses, p.checkEnded.Sub(p.silentSince) < silence: // The agent has not been silent for long enough.
+		return false
+	case p.idleSince.IsZero(), p.checkEnded.Sub(p.idleSince) < 2*silence: // The guest's activity is unknown or recent.
+		return false
+	default: // A VM that has only just started is given the same time.
+		return p.checkEnded.Sub(p.Since) >= 2*silence
+	}
 }
 
 // GuestChecks tracks the health of the guests that this host monitors.

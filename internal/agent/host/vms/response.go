@@ -137,8 +137,14 @@ func (rs *Responses) othersHaveMaster(snaps []storagebeat.Snapshot) bool {
 	for _, snap := range snaps {
 		for _, h := range snap.Hosts {
 			b := h.Agent.Beat
-			if h.Host == rs.d.Host || h.Agent.Moving != haven.Yes || b.Isolated || b.Left != haven.LeaveNone || b.Master == "" ||
-				b.Master == rs.d.Host || b.Term.Older(rs.d.Consensus.Term()) || !rs.d.Hosts.Has(h.Host) {
+			switch {
+			case h.Host == rs.d.Host, h.Agent.Moving != haven.Yes: // Only the current heartbeats of other hosts count.
+				continue
+			case b.Isolated, b.Left != haven.LeaveNone: // The writer is cut off itself, or is leaving.
+				continue
+			case b.Master == "", b.Master == rs.d.Host, b.Term.Older(rs.d.Consensus.Term()): // It names no other current master.
+				continue
+			case !rs.d.Hosts.Has(h.Host): // The writer is not in the settings.
 				continue
 			}
 			if sees[b.Master] == nil {

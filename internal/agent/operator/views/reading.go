@@ -183,10 +183,17 @@ func (r *viewBuilder) summarise(st *client.Status) {
 
 // untroubled reports whether there is nothing to say about a host.
 func (r *viewBuilder) untroubled(id haven.HostID) bool {
+	switch h := r.s.Hosts[id]; {
+	case h == nil, h.Maintenance != nil:
+		return false
+	case h.Fenced != nil, h.Cut != nil: // It has not been readmitted after fencing.
+		return false
+	case h.Power.WhyBlocked() != "":
+		return false
+	}
 	j, evaluated := r.detection.Host(id)
-	h := r.s.Hosts[id]
-	return h != nil && h.Maintenance == nil && (!evaluated || (j.Verdict == haven.VerdictHealthy && !j.Flapping) || r.isOnlyStoreUser(id)) &&
-		h.Fenced == nil && h.Cut == nil && h.Power.WhyBlocked() == ""
+	healthy := j.Verdict == haven.VerdictHealthy && !j.Flapping
+	return !evaluated || healthy || r.isOnlyStoreUser(id)
 }
 
 // isOnlyStoreUser reports whether a host only seems to have lost its storage: it is the only one that

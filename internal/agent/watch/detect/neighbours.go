@@ -147,11 +147,14 @@ func (pr *Prober) NeighboursFor(suspect haven.HostID, n int) []haven.HostID {
 	return chosen
 }
 
+// isReliable reports whether a host is a good choice to probe a suspect: it looks well to the
+// detector, and its own self-check has found no fault.
 func (pr *Prober) isReliable(last *Result, id haven.HostID) bool {
 	j, known := last.Host(id)
 	rep := pr.d.Evidence.ReportOf(id)
-	return known && rep != nil && !j.Suspected && goodNeighbour(j) &&
-		rep.Observer.Majority != haven.No && rep.Observer.LoopOK != haven.No
+	looksWell := known && !j.Suspected && goodNeighbour(j)
+	noOwnFault := rep != nil && rep.Observer.Majority != haven.No && rep.Observer.LoopOK != haven.No
+	return looksWell && noOwnFault
 }
 
 // goodNeighbour reports whether a verdict shows that a host's network works. A host that lost a store

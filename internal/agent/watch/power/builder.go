@@ -96,11 +96,20 @@ func targetOf(h config.Host, name string) string {
 func sameDevice(a, b *config.Config, self, host haven.HostID, name string) bool {
 	ha, hb := a.Hosts[host], b.Hosts[host]
 	da, db := ha.Fencing.Devices[name], hb.Fencing.Devices[name]
-	return reflect.DeepEqual(da, db) && slices.Equal(ha.StorageAddrs(), hb.StorageAddrs()) &&
-		(da.Driver != "nfs" || targetOf(ha, name) == targetOf(hb, name)) &&
-		(a.AllowsDevice(da) == nil) == (b.AllowsDevice(db) == nil) &&
-		slices.Contains(ha.Fencing.Storage, name) == slices.Contains(hb.Fencing.Storage, name) &&
-		(da.Driver != "ceph" || slices.Equal(a.Hosts[self].StorageAddrs(), b.Hosts[self].StorageAddrs()))
+	switch {
+	case !reflect.DeepEqual(da, db), !slices.Equal(ha.StorageAddrs(), hb.StorageAddrs()):
+		return false
+	case (a.AllowsDevice(da) == nil) != (b.AllowsDevice(db) == nil): // Only one of the configurations allows it.
+		return false
+	case slices.Contains(ha.Fencing.Storage, name) != slices.Contains(hb.Fencing.Storage, name): // It has joined or left fencing.storage.
+		return false
+	case da.Driver == "nfs": // Its target includes the host's checked NFS directories.
+		return targetOf(ha, name) == targetOf(hb, name)
+	case da.Driver == "ceph": // Its driver is also given this agent's own storage addresses.
+		return slices.Equal(a.Hosts[self].StorageAddrs(), b.Hosts[self].StorageAddrs())
+	default:
+		return true
+	}
 }
 
 // sameDevices reports whether a and b give a host the same devices (see sameDevice) in the same order.

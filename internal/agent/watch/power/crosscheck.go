@@ -132,8 +132,11 @@ func (p *Readings) CrossCheckDevices(host haven.HostID, level []Device) (others 
 	for _, devices := range p.layout.Load().levels[host] {
 		for _, d := range devices {
 			same := func(o Device) bool { return o.Key == d.Key }
-			wrong := p.layout.Load().shared[d.Key] != "" || p.Trust[d.Key].Distrusted() != ""
-			if d.reportsPower() && (d.Chassis || !chassis) && !wrong && !slices.ContainsFunc(level, same) && !slices.ContainsFunc(others, same) {
+			switch {
+			case !d.reportsPower():
+			case chassis && !d.Chassis: // An outlet stays on when the host itself is powered off.
+			case p.layout.Load().shared[d.Key] != "", p.Trust[d.Key].Distrusted() != "": // Its readings may be wrong for this host.
+			case !slices.ContainsFunc(level, same) && !slices.ContainsFunc(others, same):
 				others = append(others, d)
 			}
 		}
