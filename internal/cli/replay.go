@@ -238,7 +238,10 @@ func (v *replayView) step(r flight.Round) error {
 		is := replayHostState{j.Verdict, j.Hold.Reason, j.Suspected, j.Rounds}
 		was, known := v.last[j.Host]
 		v.last[j.Host] = is
-		if v.wanted(j.Host) && ((known && is != was) || (v.f.all && (v.f.host != "" || j.Verdict != haven.VerdictHealthy))) {
+		changed := known && is != was
+		// Even with --all, a healthy host that has not changed is shown only if it was asked for by name.
+		showUnchanged := v.f.all && (v.f.host != "" || j.Verdict != haven.VerdictHealthy)
+		if v.wanted(j.Host) && (changed || showUnchanged) {
 			news = append(news, j)
 		}
 	}

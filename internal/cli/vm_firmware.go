@@ -107,14 +107,21 @@ The replaced state is kept. Restore that one to undo the command.`,
 func (t *target) waitFirmware(ctx context.Context, name string) (client.VMDetail, error) {
 	for deadline := time.Now().Add(firmwareWait); ; {
 		vm, err := t.fetchVM(ctx, name)
-		r := vm.FirmwareRestore
-		if err != nil || r == nil || r.Problem != "" || vm.Phase != "owned" || hostIsAway(vm.VM) || time.Now().After(deadline) {
+		if err != nil || !restoreUnderWay(vm.VM) || time.Now().After(deadline) {
 			return vm, err
 		}
 		if !sleep.For(ctx, pollInterval) {
 			return vm, ctx.Err()
 		}
 	}
+}
+
+// restoreUnderWay reports whether a VM's host is expected to write a restored state soon.
+func restoreUnderWay(v client.VM) bool {
+	if r := v.FirmwareRestore; r == nil || r.Problem != "" { // The restore has finished or has met a problem.
+		return false
+	}
+	return v.Phase == "owned" && !hostIsAway(v)
 }
 
 func hostIsAway(v client.VM) bool {

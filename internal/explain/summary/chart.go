@@ -82,11 +82,11 @@ func (f Facts) Chart(in client.Incident) *client.Chart {
 		c.observe(f.Now, h.Evidence)
 	}
 	c.conclude(in)
-	if p := in.Proof; (p != nil && p.Kind == haven.ProofWatchdog) || (p == nil && open && h.Watchdog != nil && h.Watchdog.State == "waiting") {
+	if involvesWatchdog(in, h) {
 		l := c.path("watchdog", "", "Watchdog", c.to)
 		l.set(failedAt(in), busy, "Counting down")
-		if p != nil {
-			l.set(p.At, down, "Has reset the host")
+		if in.Proof != nil {
+			l.set(in.Proof.At, down, "Has reset the host")
 		}
 	}
 	out := &client.Chart{From: c.from, To: c.to, Lanes: []client.Lane{c.steps(in)}}
@@ -101,6 +101,14 @@ func (f Facts) Chart(in client.Incident) *client.Chart {
 		out.Lanes = append(out.Lanes, c.vm(in, v, verdict))
 	}
 	return out
+}
+
+// involvesWatchdog reports whether an incident has a watchdog proof, or is waiting for one.
+func involvesWatchdog(in client.Incident, h client.Host) bool {
+	if in.Proof != nil {
+		return in.Proof.Kind == haven.ProofWatchdog
+	}
+	return in.Step != haven.StepClosed && h.Watchdog != nil && h.Watchdog.State == "waiting"
 }
 
 // conclude adds what the end of an incident says about the paths.

@@ -65,7 +65,7 @@ func (f Facts) ofHosts(incidents []client.Incident, hosts []haven.HostID) (all [
 	for _, in := range incidents {
 		h := f.host(in.Host)
 		closed := in.Step == haven.StepClosed
-		if closed && (listed[in.Host] || (!stillDown(in, h) && (f.Now.Sub(in.ClosedAt) > RecentWindow || slices.Contains(hosts, in.Host)))) {
+		if closed && (listed[in.Host] || !f.stillMatters(in, h, hosts)) {
 			continue
 		}
 		if f.explainedByMaintenance(h) && (closed || len(in.VMs) == 0 || f.Work.Shutdown != nil) {
@@ -83,11 +83,24 @@ func (f Facts) ofHosts(incidents []client.Incident, hosts []haven.HostID) (all [
 	}
 	for _, id := range hosts {
 		h := f.host(id)
-		if !listed[id] && !f.explainedByMaintenance(h) && (!vague || h.Verdict != haven.VerdictUnknown) && (!outage || h.Verdict != haven.VerdictStorageLost) {
+		explainedByHold := (vague && h.Verdict == haven.VerdictUnknown) || (outage && h.Verdict == haven.VerdictStorageLost)
+		if !listed[id] && !f.explainedByMaintenance(h) && !explainedByHold {
 			all = append(all, f.OfHost(h, nil))
 		}
 	}
 	return all
+}
+
+// stillMatters reports whether a closed incident is worth a summary.
+func (f Facts) stillMatters(in client.Incident, h client.Host, inTrouble []haven.HostID) bool {
+	switch {
+	case stillDown(in, h):
+		return true
+	case f.Now.Sub(in.ClosedAt) > RecentWindow:
+		return false
+	default: // A host's present trouble takes the place of its last incident.
+		return !slices.Contains(inTrouble, in.Host)
+	}
 }
 
 // includesAdviceFor reports whether a summary of an incident already gives the advice for an action.

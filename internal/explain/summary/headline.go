@@ -14,7 +14,9 @@ import (
 // Healthy reports whether all hosts and VMs are up, and a failover would work.
 func Healthy(st client.Status) bool {
 	ready := st.Readiness == nil || st.Readiness.State == client.ReadinessReady
-	return ready && !st.Stale && st.Armed && len(st.Holds) == 0 && st.VMsUp >= st.VMs && st.HostsUp >= st.Hosts
+	failoverWorks := ready && st.Armed && len(st.Holds) == 0
+	allUp := st.VMsUp >= st.VMs && st.HostsUp >= st.Hosts
+	return !st.Stale && allUp && failoverWorks
 }
 
 // Headline returns the first line of a status that has its summaries: the worst problem, and how

@@ -46,7 +46,12 @@ func (f Facts) plannedWorkSummary(h client.Host) (s client.Summary, found bool) 
 // explainedByMaintenance reports whether a host's state is what its maintenance leads to: it is off or booting,
 // its agent is stopped, or it is healthy.
 func (f Facts) explainedByMaintenance(h client.Host) bool {
-	if h.Maintenance == nil || h.Impostor != "" || proofContradicted(h) || h.Fenced != nil || h.StorageCut != nil || h.WrongDevice != "" {
+	switch {
+	case h.Maintenance == nil:
+		return false
+	case h.Fenced != nil, h.StorageCut != nil: // It has not been readmitted after fencing.
+		return false
+	case h.Impostor != "", h.WrongDevice != "", proofContradicted(h): // The evidence about it conflicts.
 		return false
 	}
 	if slices.ContainsFunc(f.Actions, func(a client.ActionRequired) bool { return a.Host == h.Host }) {
