@@ -140,8 +140,14 @@ func (s *balanceSearch) candidateVMs(focus []failureLoss, small bool) (vms []int
 // blockingVMs returns the VMs of the hosts that come closest to having room for a VM.
 func (s *balanceSearch) blockingVMs(v int) (vms []int) {
 	hosts := s.hostsFor(v, func(h int) bool {
-		return h != s.hostOf[v] && s.hosts[h].Refuses == "" && s.p.suited(v, h) && (s.goal != preferredRules || s.preferenceViolations(v, h) == 0) &&
-			slices.ContainsFunc(s.vmsOn[h], func(w int) bool { return !s.fixed[w] })
+		switch {
+		case h == s.hostOf[v], s.hosts[h].Refuses != "", !s.p.suited(v, h): // Room there would be of no use to the VM.
+			return false
+		case s.goal == preferredRules && s.preferenceViolations(v, h) != 0: // The move would not meet the goal.
+			return false
+		default: // Only a VM that may move can make room.
+			return slices.ContainsFunc(s.vmsOn[h], func(w int) bool { return !s.fixed[w] })
+		}
 	})
 	s.stepsUsed += 4 * len(hosts)
 	// A host that has room already may be taken by another VM, so it is what is left over that counts.

@@ -253,7 +253,11 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 	if showsChanges(stored) && (d.ID == -1 || showsChanges(state.modified)) {
 		age *= watchedAgeFactor
 	}
-	if !ok || def.changeCount != from || def.persistent != vm.Persistent || !def.fileModified.Equal(stored) || def.domainID != d.ID || def.state != state || time.Since(def.readAt) > age {
+	hadEvent := def.changeCount != from
+	redefined := def.persistent != vm.Persistent || !def.fileModified.Equal(stored)
+	liveStateChanged := def.domainID != d.ID || def.state != state
+	outdated := hadEvent || redefined || liveStateChanged
+	if !ok || outdated || time.Since(def.readAt) > age {
 		source, err := c.readSource(l, d, vm.Persistent)
 		if err != nil && !fromLibvirt(err) && !errors.Is(err, ErrFailed) {
 			return fmt.Errorf("read definition of %s: %w", d.Name, err)

@@ -29,6 +29,10 @@ type changeMarkers struct {
 	dirs [4]time.Time
 }
 
+func (m changeMarkers) equal(other changeMarkers) bool {
+	return m.hints == other.hints && m.dirs == other.dirs && slices.Equal(m.active, other.active)
+}
+
 const (
 	// mtimeResolution exceeds the resolution of file timestamps. Two changes within it may get the same time.
 	mtimeResolution = time.Second
@@ -44,9 +48,9 @@ const (
 func (c *Client) Poll(ctx context.Context) (haven.Inventory, error) {
 	begun := time.Now()
 	now, reliable := c.readMarkers(ctx)
-	if last := c.polled.Load(); reliable && last != nil && begun.Sub(last.at) < c.opts.DefinitionAge &&
-		now.hints == last.changeMarkers.hints && now.dirs == last.changeMarkers.dirs && slices.Equal(now.active, last.changeMarkers.active) &&
-		c.procs.unchanged(ctx, last.inv.Processes) {
+	last := c.polled.Load()
+	recent := last != nil && begun.Sub(last.at) < c.opts.DefinitionAge
+	if reliable && recent && now.equal(last.changeMarkers) && c.procs.unchanged(ctx, last.inv.Processes) {
 		return last.inv, nil
 	}
 	c.polled.Store(nil)

@@ -250,8 +250,9 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 		err = boot(adapted)
 		// Only a definite failure is followed by another attempt (P1).
 		var failure *Error
-		if !errors.As(err, &failure) || errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrAlreadyRunning) ||
-			attempt == startAttempts || ctx.Err() != nil || !host.noteStartError(err) {
+		failedDefinitely := errors.As(err, &failure) && !errors.Is(err, ErrOutcomeUnknown) && !errors.Is(err, ErrAlreadyRunning)
+		lastAttempt := attempt == startAttempts || ctx.Err() != nil
+		if !failedDefinitely || lastAttempt || !host.noteStartError(err) {
 			return append(remarks, notes...), err
 		}
 		tried := adapted
