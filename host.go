@@ -25,9 +25,13 @@ func isHostID(s string) bool {
 		return false
 	}
 	for i := range len(s) {
-		c, inside := s[i], i > 0 && i < len(s)-1
-		good := (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || (inside && (c == '.' || c == '-'))
-		if !good {
+		switch c := s[i]; {
+		case c >= 'a' && c <= 'z', c >= '0' && c <= '9':
+		case c == '.', c == '-':
+			if i == 0 || i == len(s)-1 {
+				return false
+			}
+		default:
 			return false
 		}
 	}

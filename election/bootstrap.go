@@ -151,8 +151,12 @@ func promisers(v BootstrapView, live []haven.HostID) []Server {
 	servers := []Server{{ID: v.Self, Address: v.Address, Voter: true}}
 	for _, host := range sortedKeys(v.Replies) {
 		r := v.Replies[host]
-		if r.Granted && r.Round == v.Held.Round && r.Server.Host() == host && host != v.Self.Host() &&
-			r.Address != "" && slices.Contains(v.Members, host) {
+		if !r.Granted || r.Round != v.Held.Round {
+			continue
+		}
+		otherMember := host != v.Self.Host() && slices.Contains(v.Members, host)
+		namesItsServer := r.Server.Host() == host && r.Address != ""
+		if otherMember && namesItsServer {
 			servers = append(servers, Server{ID: r.Server, Address: r.Address, Voter: true})
 		}
 	}

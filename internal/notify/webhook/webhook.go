@@ -206,11 +206,16 @@ func Sign(secret, stamp string, body []byte) string {
 
 // CheckURL returns an error if text is not a usable webhook URL. The error does not quote the URL.
 func CheckURL(text string) error {
-	u, err := url.Parse(text)
-	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || u.User != nil || u.Fragment != "" {
+	if u, err := url.Parse(text); err != nil || !isUsableURL(u) {
 		return errors.New("it is not a URL that begins with https:// or http:// and has no user name in it")
 	}
 	return nil
+}
+
+// isUsableURL reports whether u names an HTTP or HTTPS server, and has neither a user name nor a fragment.
+func isUsableURL(u *url.URL) bool {
+	isHTTP := u.Scheme == "https" || u.Scheme == "http"
+	return isHTTP && u.Hostname() != "" && u.User == nil && u.Fragment == ""
 }
 
 // retryAfter parses a Retry-After header, in seconds or as a date, and caps the delay at maxRetryAfter.

@@ -135,11 +135,17 @@ func inJSON(s string, forHTML bool) string {
 
 func trimQuotes(quoted string) string { return quoted[1 : len(quoted)-1] }
 
+// isAlphanumeric reports whether r is an ASCII letter or digit.
+func isAlphanumeric(r rune) bool {
+	isLetter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
+	return isLetter || (r >= '0' && r <= '9')
+}
+
 // inShell escapes as printf %q of a shell does.
 func inShell(s string) string {
 	var b strings.Builder
 	for _, r := range s {
-		plain := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || strings.ContainsRune("_-./:=@%+,", r)
+		plain := isAlphanumeric(r) || strings.ContainsRune("_-./:=@%+,", r)
 		if r < 0x80 && !plain {
 			b.WriteByte('\\')
 		}

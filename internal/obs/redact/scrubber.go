@@ -104,10 +104,8 @@ const minEncoded = 100
 
 // withoutEncodedData removes encoded data, which could be anything, such as a TPM's state.
 func withoutEncodedData(line string) string {
-	separates := func(r rune) bool {
-		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && r != '+' && r != '/'
-	}
-	for word := range strings.FieldsFuncSeq(line, separates) {
+	notBase64 := func(r rune) bool { return !isAlphanumeric(r) && r != '+' && r != '/' }
+	for word := range strings.FieldsFuncSeq(line, notBase64) {
 		if len(word) >= minEncoded {
 			line = strings.Replace(line, word, Placeholder, 1)
 		}

@@ -148,9 +148,18 @@ func disk(dir string) (device, error) {
 func worldwide(id string) bool {
 	const shortest = 16
 	_, number, _ := strings.Cut(id, ".")
-	return len(id) >= shortest && (number == "" || strings.Trim(number, "0-") != "") &&
-		!strings.Contains(id, "QEMU") && !strings.Contains(id, "drive-") &&
-		!strings.HasPrefix(id, "t10.ATA") && !strings.HasPrefix(id, "nvme.")
+	switch {
+	case len(id) < shortest:
+		return false
+	case number != "" && strings.Trim(number, "0-") == "": // The number is all zeros.
+		return false
+	case strings.Contains(id, "QEMU"), strings.Contains(id, "drive-"): // QEMU gives the disks of every VM the same defaults.
+		return false
+	case strings.HasPrefix(id, "t10.ATA"), strings.HasPrefix(id, "nvme."): // The kernel made it up from the model and serial number.
+		return false
+	default:
+		return true
+	}
 }
 
 // attribute returns a value of sysfs, or "" when there is none.
