@@ -116,7 +116,12 @@ func (p *planner) sort() {
 // unmetRequirement returns the requirement of a VM that a host does not meet regardless of its load, or "".
 func unmetRequirement(vm *PlanVM, host *PlanHost) string {
 	missing := func(kind, name string, offer Offer) string {
-		if name == "" || !offer.Known || slices.Contains(offer.Names, name) || (kind != "disk" && host.ID == vm.RanOn) {
+		switch {
+		case name == "", slices.Contains(offer.Names, name):
+			return ""
+		case !offer.Known: // What a host has not reported does not rule it out.
+			return ""
+		case kind != "disk" && host.ID == vm.RanOn: // The VM has run there, so the list may be incomplete.
 			return ""
 		}
 		return kind + " " + name + " is missing"
@@ -184,7 +189,14 @@ func (p *planner) findSuitableHosts() {
 			}
 			there := has[offered{kind, name}]
 			for h := range row {
-				row[h] = row[h] && ((there != nil && there[h]) || !p.offer(kind, h).Known || (kind != 'd' && p.hosts[h].ID == vm.RanOn))
+				switch {
+				case !row[h]: // It is ruled out already.
+				case there != nil && there[h]: // It lists the capability.
+				case !p.offer(kind, h).Known: // It has reported no list.
+				case kind != 'd' && p.hosts[h].ID == vm.RanOn: // Its list may be incomplete.
+				default:
+					row[h] = false
+				}
 			}
 		}
 		needs('m', vm.MachineType)

@@ -27,7 +27,8 @@ const (
 // and the host has not rejoined. A host that was found off is left alone: somebody may be working on it.
 func rebootApplies(s *ledger.State, in *ledger.Incident, action haven.FenceAction) bool {
 	h := s.Hosts[in.Host]
-	return action == haven.ActionReboot && h != nil && h.Boot == in.Boot && h.ProvedDead() && s.PoweredOffByHaven(in)
+	stillOff := h != nil && h.Boot == in.Boot && h.ProvedDead()
+	return action == haven.ActionReboot && stillOff && s.PoweredOffByHaven(in)
 }
 
 // PowersOn reports whether Haven is going to power on the host of an incident, or has done so and waits
@@ -116,7 +117,10 @@ func (fc *fencer) atHostLimit(s *ledger.State, in *ledger.Incident) string {
 // A host that hangs after every boot would otherwise use up the power-off limit of the whole cluster.
 func fencedTwice(s *ledger.State, in *ledger.Incident) bool {
 	for _, earlier := range s.Incidents {
-		if earlier.Host == in.Host && earlier.Boot != in.Boot && s.PoweredOffByHaven(earlier) && in.Proof.At.Sub(earlier.Proof.At) < refenceWindow {
+		if earlier.Host != in.Host || earlier.Boot == in.Boot {
+			continue
+		}
+		if s.PoweredOffByHaven(earlier) && in.Proof.At.Sub(earlier.Proof.At) < refenceWindow {
 			return true
 		}
 	}

@@ -38,7 +38,9 @@ func stopExpired(vm *ledger.VM, in Input) bool {
 // the ledger must have both the stop and the current definition. It returns true for any other VM.
 func CaughtUp(vm *ledger.VM, inv haven.Inventory) bool {
 	info, listed := inv.Find(vm.ID)
-	if vm.Phase != ledger.PhaseOwned || vm.InAnyMigration() || !listed || inv.Has(vm.ID) != haven.No {
+	settled := vm.Phase == ledger.PhaseOwned && !vm.InAnyMigration()
+	showsStop := listed && inv.Has(vm.ID) == haven.No
+	if !settled || !showsStop {
 		return true
 	}
 	return vm.IsStopped() && (info.DefinitionSHA == vm.Definition.SHA || lostLiveChanges(vm, info))
@@ -49,7 +51,9 @@ func CaughtUp(vm *ledger.VM, inv haven.Inventory) bool {
 func StartingOn(s *ledger.State, id haven.VMID) haven.HostID {
 	switch vm := s.VMs[id]; {
 	case vm == nil:
-	case vm.Phase == ledger.PhaseOrdered, vm.Phase == ledger.PhaseFreed && vm.Freed.By == ledger.FreedByOperator && vm.Hold.Reason == "":
+	case vm.Phase == ledger.PhaseOrdered:
+		return vm.Owner
+	case vm.Phase == ledger.PhaseFreed && vm.Freed.By == ledger.FreedByOperator && vm.Hold.Reason == "":
 		return vm.Owner
 	}
 	return s.ClaimOn(id).Host
@@ -75,7 +79,8 @@ func StartsInPlace(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	if vm == nil || vm.Unprotected {
 		return true
 	}
-	return info.Persistent && ((vm.IsStopped() && info.ManagedSave) || s.PolicyOf(vm).Priority == haven.PriorityOff)
+	saved := vm.IsStopped() && info.ManagedSave
+	return info.Persistent && (saved || s.PolicyOf(vm).Priority == haven.PriorityOff)
 }
 
 // CheckStartInPlace returns why libvirt on the claim's host should not be asked to start a VM.
@@ -230,7 +235,10 @@ func PlaceStopped(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven
 	if err := checkMovable(s, in, cfg, vm); err != nil {
 		return "", err
 	}
-	hosts := slices.DeleteFunc(Candidates(s, in, cfg), func(h vmrestart.PlanHost) bool { return h.ID == vm.Owner || (to != "" && h.ID != to) })
+	hosts := slices.DeleteFunc(Candidates(s, in, cfg), func(h vmrestart.PlanHost) bool {
+		requested := to == "" || h.ID == to
+		return h.ID == vm.Owner || !requested
+	})
 	switch {
 	case to == vm.Owner:
 		return "", fmt.Errorf("it is already on %s", to)

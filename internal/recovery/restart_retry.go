@@ -25,7 +25,8 @@ const lockReleaseWait = 3 * time.Second
 // waitsForLockRelease reports whether a VM's first start waits for the release of its dead host's locks.
 func (rs *restarter) waitsForLockRelease(vm *ledger.VM) bool {
 	left := lockReleaseWait - rs.now.Sub(rs.inventories.phaseSince(vm.ID))
-	if left <= 0 || vm.Freed.By != ledger.FreedByProof || !rs.in.AwaitingLockRelease[vm.ID] {
+	locked := vm.Freed.By == ledger.FreedByProof && rs.in.AwaitingLockRelease[vm.ID]
+	if left <= 0 || !locked {
 		return false
 	}
 	rs.wake(left)
@@ -68,7 +69,8 @@ func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
 			continue
 		}
 		refused = 0
-		if !a.CountsAgainstLimit() || (a.At.Before(vm.QueuedAt) && now.Sub(a.At) >= ledger.AttemptsWindow) {
+		expired := a.At.Before(vm.QueuedAt) && now.Sub(a.At) >= ledger.AttemptsWindow // The VM has run since.
+		if !a.CountsAgainstLimit() || expired {
 			continue
 		}
 		if failed++; a.StoppedUnexpectedly {
@@ -133,7 +135,8 @@ func (rs *restarter) failures(vm *ledger.VM) map[haven.HostID]int {
 	failed := map[haven.HostID]int{}
 	for i, a := range vm.Attempts {
 		outdated := a.Status == haven.OrderRefused && a.Host == vm.LastHost && a.At.Before(rs.healthySince[a.Host])
-		if !outdated && rs.now.Sub(a.At) < ledger.AttemptsWindow && (!a.DisksLocked || a.CountsAgainstLimit()) {
+		onlyLocked := a.DisksLocked && !a.CountsAgainstLimit()
+		if !outdated && !onlyLocked && rs.now.Sub(a.At) < ledger.AttemptsWindow {
 			failed[a.Host] = i + 1
 		}
 	}

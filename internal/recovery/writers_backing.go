@@ -47,10 +47,15 @@ func usersOf[S comparable](x *diskid.Index[S], w *diskid.Writer) []*diskid.Write
 
 // unreported reports whether a VM runs or is about to, while no current report has its disks.
 func (wt *writerTracker) unreported(s *ledger.State, vm *ledger.VM) bool {
-	if s.ClaimOn(vm.ID).Host != "" {
+	switch {
+	case s.ClaimOn(vm.ID).Host != "": // It is being started by hand.
+		return true
+	case vm.Desired != ledger.DesiredRunning:
+		return false
+	case vm.Phase != ledger.PhaseOwned: // It waits for its start, or is starting.
 		return true
 	}
-	return vm.Desired == ledger.DesiredRunning && (vm.Phase != ledger.PhaseOwned || !wt.in.Hosts[vm.Owner].Connected || wt.reportLags(vm))
+	return !wt.in.Hosts[vm.Owner].Connected || wt.reportLags(vm)
 }
 
 // reportLags reports whether the owner's report lacks a recorded disk of a VM. After a storage error,
