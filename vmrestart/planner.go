@@ -151,6 +151,9 @@ func unmetRequirement(vm *PlanVM, host *PlanHost) string {
 	return ""
 }
 
+// Suits reports whether a host meets a VM's requirements, regardless of its load.
+func (host *PlanHost) Suits(vm *PlanVM) bool { return unmetRequirement(vm, host) == "" }
+
 // findSuitableHosts computes which hosts meet each VM's requirements.
 func (p *planner) findSuitableHosts() {
 	asks := func(vm PlanVM) bool {

@@ -26,7 +26,8 @@ type restarter struct {
 	migrations  *migrator
 	disks       *diskGuard
 
-	lastSent map[haven.OrderID]time.Time
+	lastSent     map[haven.OrderID]time.Time
+	failedStarts map[haven.VMID]vmrestart.Placement // of the current step; see planFailedStarts
 }
 
 func newRestarter(
@@ -64,6 +65,7 @@ const planAtOnce = 1024
 // step finds hosts for the freed VMs and orders their starts.
 func (rs *restarter) step(s *ledger.State) {
 	rs.disks.beginStep()
+	rs.failedStarts = rs.planFailedStarts(s)
 	var queue []queued
 	for _, turn := range rs.turns(s) {
 		vm := s.VMs[turn.VM]
@@ -233,6 +235,9 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 		return false
 	}
 	next := nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, rs.now)
+	if rs.waitsForSuitableHost(vm, next) {
+		return false
+	}
 	if next.giveUpReason != "" || vm.GaveUp != nil {
 		rs.giveUp(vm, next.giveUpReason)
 		return false

@@ -113,7 +113,7 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, at ledger.Position, reacha
 			sv.unlisted[vm.ID] = cmp.Or(unlisted[vm.ID], now)
 		}
 		needs, patience := needsOf(vm), urgencyOf(vm, urgent)
-		for _, host := range targets.of(vm) {
+		for _, host := range targets.toAsk(vm) {
 			results := sv.hosts[host].results
 			for _, need := range needs {
 				r := results[need]

@@ -46,5 +46,16 @@ func (t targets) of(vm *ledger.VM) []haven.HostID {
 	return hosts
 }
 
+// toAsk returns the hosts to ask about a VM's needs. They include its own host while its start there keeps failing,
+// so that the VM can start as soon as that host has what it lacked.
+func (t targets) toAsk(vm *ledger.VM) []haven.HostID {
+	hosts, own := t.of(vm), lastHostOf(vm)
+	failedThere := func(a ledger.Attempt) bool { return a.Host == own && a.CountsAgainstLimit() && !a.StoppedUnexpectedly }
+	if vm.Phase != ledger.PhaseOwned && slices.ContainsFunc(vm.Attempts, failedThere) && slices.Contains(t.all, own) {
+		hosts = append(hosts, own)
+	}
+	return hosts
+}
+
 // lastHostOf is the host that has the VM's local files.
 func lastHostOf(vm *ledger.VM) haven.HostID { return cmp.Or(vm.LastHost, vm.Owner) }

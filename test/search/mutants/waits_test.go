@@ -63,5 +63,9 @@ func waitMutants() []mutant {
 			name: "a watchdog proves a live host dead while the cluster starts", promise: "P2", file: "internal/recovery/incident_proof.go",
 			old: " && isInactive(h.ID, view, ih.cfg.DarkAfter)", new: "", tests: "internal/recovery", only: "TestWatchdogProofAtStart",
 		},
+		{
+			name: "a VM waits for its next retry although its bridge is there", promise: "P12", file: "internal/recovery/restart_requirements.go",
+			old: "if waitsAlready || (", new: "if !waitsAlready && (", tests: "internal/testkit/sim", only: "TestVMStartsWhenALateBridgeIsThere",
+		},
 	}
 }
