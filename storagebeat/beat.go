@@ -91,6 +91,8 @@ type Beat struct {
 	// it wrote this, and the reset may fail.
 	Resetting bool              `json:"resetting,omitempty"`
 	Left      haven.LeaveReason `json:"left,omitempty"` // why the writer stops on purpose; set only in its final heartbeat
+	// PoweringOff is set if the host's shutdown is known to be a power-off, and not a reboot.
+	PoweringOff bool `json:"powering_off,omitempty"`
 	// Watchdog is the timeout of the armed watchdog, or 0 when none is armed.
 	Watchdog time.Duration `json:"watchdog_ns,omitempty"`
 

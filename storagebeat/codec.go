@@ -68,6 +68,7 @@ const (
 	flagResetting
 	flagMayDepart
 	flagDiskSums
+	flagPoweringOff
 	flagEnd // the first unused flag
 )
 
@@ -176,6 +177,9 @@ func flagsOf(b *Beat) uint32 {
 	}
 	if b.Resetting {
 		f |= flagResetting
+	}
+	if b.PoweringOff {
+		f |= flagPoweringOff
 	}
 	if b.Disks.Uptime > 0 {
 		f |= flagDiskSums
@@ -309,6 +313,7 @@ func unpack(r []byte, earlier *Beat) (Beat, error) {
 		MayDepart:   flags&flagMayDepart != 0,
 		Releasing:   flags&flagReleasing != 0,
 		Resetting:   flags&flagResetting != 0,
+		PoweringOff: flags&flagPoweringOff != 0,
 	}
 	for i := range b.Departed {
 		b.Departed[i] = binary.LittleEndian.Uint32(r[offDeparted+4*i:])

@@ -259,6 +259,7 @@ func drawBeat(t *rapid.T) Beat {
 		Complete:    rapid.Bool().Draw(t, "complete"),
 		Releasing:   rapid.Bool().Draw(t, "releasing"),
 		Resetting:   rapid.Bool().Draw(t, "resetting"),
+		PoweringOff: rapid.Bool().Draw(t, "powering off"),
 		MayDepart:   rapid.Bool().Draw(t, "may depart"),
 	}
 	for range rapid.IntRange(0, 5).Draw(t, "vms") {

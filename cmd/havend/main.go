@@ -273,7 +273,7 @@ func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) erro
 		log.Info("stopping", "signal", sig.String(), "reason", reason)
 		if reason == haven.LeaveShutdown {
 			var noted sync.WaitGroup
-			noted.Go(func() { noteReboot(ctx, a, log) }) // The VMs do not wait for systemd's answer.
+			noted.Go(func() { noteShutdownGoal(ctx, a, log) }) // The VMs do not wait for systemd's answer.
 			leaveVMs(ctx, a, log)
 			noted.Wait()
 		}

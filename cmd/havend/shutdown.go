@@ -57,16 +57,21 @@ func leaveReason(ctx context.Context, a *agent.Agent, log *slog.Logger) haven.Le
 	return cmp.Or(a.Leaving(), haven.LeaveStopped) // logind may have announced it meanwhile.
 }
 
-// noteReboot records it if the host's shutdown is a reboot.
-func noteReboot(ctx context.Context, a *agent.Agent, log *slog.Logger) {
-	if askSystemd(ctx, log, systemd.Rebooting) {
+// noteShutdownGoal tells the agent whether the host's shutdown is a reboot or a power-off.
+func noteShutdownGoal(ctx context.Context, a *agent.Agent, log *slog.Logger) {
+	switch askSystemd(ctx, log, systemd.ShutdownGoal) {
+	case systemd.GoalReboot:
 		log.Info("this host is rebooting")
 		a.NoteReboot()
+	case systemd.GoalPowerOff:
+		log.Info("this host is powering off")
+		a.NotePowerOff()
+	case systemd.GoalUnknown:
 	}
 }
 
 // askSystemd returns the answer to a question, and keeps systemd from killing the agent meanwhile.
-func askSystemd(ctx context.Context, log *slog.Logger, question func(context.Context) (bool, error)) bool {
+func askSystemd[T any](ctx context.Context, log *slog.Logger, question func(context.Context) (T, error)) T {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {

@@ -18,6 +18,9 @@ func (a *Agent) Announce(ctx context.Context, reason haven.LeaveReason) error {
 // NoteReboot records that the host's shutdown is a reboot. Call it before Leave.
 func (a *Agent) NoteReboot() { a.report.NoteReboot() }
 
+// NotePowerOff records that the host's shutdown is a power-off. Call it before Leave.
+func (a *Agent) NotePowerOff() { a.report.NotePowerOff() }
+
 // LeaveVMs waits until the VMs of this host have been moved or stopped for its shutdown, as
 // configured. It calls atWork with the time that this may still take.
 func (a *Agent) LeaveVMs(ctx context.Context, atWork func(time.Duration)) error {

@@ -26,7 +26,7 @@ func (a *Agent) buildHeartbeat() storagebeat.Beat {
 	return storagebeat.Beat{
 		Term: a.consensus.Term(), Master: master, KnowsLedger: a.ledger.Generation() > 0 || a.consensus.Election.HasLedger(),
 		Isolated: a.detect.SelfCheck.Isolated(), Releasing: releasing, Resetting: a.selffence.Resetting(),
-		Left: a.report.Leaving(), VMs: vms, Complete: complete,
+		Left: a.report.Leaving(), PoweringOff: a.report.PoweringOff(), VMs: vms, Complete: complete,
 		Watchdog: a.selffence.Watchdog.HeartbeatDeadline(), Departed: departed, MayDepart: missed,
 		Disks:   a.vmWatcher.DiskSums(a.d.Boottime()),
 		Machine: storagebeat.MachineOf(a.d.UUID, a.d.State),

@@ -39,7 +39,7 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 	if in.PowerOn != nil && !in.SwitchingOn() {
 		return false
 	}
-	why := fc.whyStaysOff(s, h, in)
+	why, booted := fc.whyStaysOff(s, h, in), fc.in.PowerSigns[in.ID].BootedSince
 	if in.SwitchingOn() {
 		if _, inFlight := fc.inFlight[PowerOn{Host: in.Host}.Key()]; inFlight {
 			return true
@@ -47,7 +47,7 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 		end, over := fc.powerOnEnds[in.ID]
 		switch {
 		case over:
-		case h == nil || h.Boot != in.Boot:
+		case h == nil, h.Boot != in.Boot, booted:
 			end = ledger.EndOn{ID: in.ID, Detail: "it booted", At: fc.now}
 		case why != "":
 			end = ledger.EndOn{ID: in.ID, Failed: true, Detail: why, At: fc.now}
@@ -56,7 +56,7 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 				return true
 			}
 		default:
-			// This may resume a previous master's power-on. That is safe, because the power state is read first.
+			// This may resume a previous master's power-on. The power state is read first, so a host that is on gets nothing.
 			fc.begin(PowerOn{Incident: in.ID, Host: in.Host, Boot: in.Boot})
 			return true
 		}
@@ -71,7 +71,7 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 		if s.Level >= ledger.PowerEventsLevel && in.StaysOff == "" {
 			fc.propose(ledger.NoteIncident{ID: in.ID, StaysOff: why, Entry: fc.entry(nil, "it stays off: %s", why)})
 		}
-		if waiting+ordered == 0 {
+		if waiting+ordered == 0 && !booted { // A host that has booted may be about to rejoin.
 			fc.notice(Notice{Kind: "power-on-withheld", Host: in.Host, Incident: in.ID, Text: fmt.Sprintf("%s stays off: %s. To power it on, run: haven fence on %[1]s", in.Host, why)})
 		}
 		return false

@@ -23,6 +23,14 @@ const (
 	refenceWindow = 24 * time.Hour
 )
 
+// PowerSigns are the signs that a fenced host is off because somebody wants it off.
+type PowerSigns struct {
+	// AnnouncedOff is set if the fenced boot had announced a power-off.
+	AnnouncedOff bool
+	// BootedSince is set if the host has run again since the proof, in a boot that has not registered.
+	BootedSince bool
+}
+
 // rebootApplies reports whether Haven has switched off the host of an incident under the action reboot,
 // and the host has not rejoined. A host that was found off is left alone: somebody may be working on it.
 func rebootApplies(s *ledger.State, in *ledger.Incident, action haven.FenceAction) bool {
@@ -68,11 +76,17 @@ func (fc *fencer) whyStaysOff(s *ledger.State, h *ledger.Host, in *ledger.Incide
 	if by := poweredOffBy(s, in); by != "" {
 		return "it was powered off by " + by
 	}
+	if fc.in.PowerSigns[in.ID].AnnouncedOff {
+		return "it hung during a power-off that it had announced"
+	}
 	if in.Proof != nil && fencedTwice(s, in) {
 		return "it was fenced twice within a day"
 	}
 	if h != nil && managerMayRecover(h, in) {
 		return "its cloud manager may still be recovering its guests"
+	}
+	if fc.in.PowerSigns[in.ID].BootedSince {
+		return "it has been on again since it was fenced, and has not rejoined"
 	}
 	return fc.atHostLimit(s, in)
 }

@@ -30,6 +30,8 @@ type Input struct {
 	AwaitingLockRelease map[haven.VMID]bool
 	// LockReleasePending are the incidents whose lock release is not over.
 	LockReleasePending map[haven.IncidentID]bool
+	// PowerSigns has an entry for each incident whose host Haven may have to power on again.
+	PowerSigns map[haven.IncidentID]PowerSigns
 	// Networks says where the guests' networks work.
 	Networks guestnet.State
 	// MigrationChecks has the latest checks of VMs that were to migrate; see MigrationCheckOf. It is never modified.

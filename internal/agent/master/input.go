@@ -111,6 +111,7 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 // adds the VMs of rejected reports. reports must be those that the views were built from.
 func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, reports map[haven.HostID]*evidence.HostReport) {
 	in.AwaitingLockRelease, in.LockReleasePending = rn.d.Fencer.AwaitingRelease(in.Now, s)
+	in.PowerSigns = rn.d.Fencer.PowerSigns(in.Now, s)
 	for id, v := range in.Hosts {
 		rep := reports[id]
 		if h := s.Hosts[id]; h != nil && s.Incidents[h.Incident] != nil {

@@ -66,6 +66,8 @@ type Report struct {
 	PreviousBoot *PreviousBoot `json:"previous_boot,omitempty"`
 	// Leaving is set by an agent's last reports.
 	Leaving haven.LeaveReason `json:"leaving,omitempty"`
+	// PoweringOff is set if the host's shutdown is known to be a power-off, and not a reboot.
+	PoweringOff bool `json:"powering_off,omitempty"`
 	// Number counts the reports of one incarnation. A higher number supersedes a lower one.
 	Number uint64 `json:"number,omitempty"`
 	// Watchdog is the watchdog deadline that the agent wants recorded in the ledger. The agent honours

@@ -37,14 +37,24 @@ func Stopping(ctx context.Context) (bool, error) {
 	})
 }
 
-// Rebooting reports whether systemd is on its way to a reboot, as opposed to a power-off. It can take minutes.
-func Rebooting(ctx context.Context) (bool, error) {
+// Goal is how a shutdown is to end.
+type Goal int
+
+// The goals. A halt counts as a power-off.
+const (
+	GoalUnknown Goal = iota
+	GoalReboot
+	GoalPowerOff
+)
+
+// ShutdownGoal returns the goal of the shutdown that is under way. It can take minutes.
+func ShutdownGoal(ctx context.Context) (Goal, error) {
 	if !isInit() {
-		return false, nil
+		return GoalUnknown, nil
 	}
-	return awaitAnswer(ctx, func(ctx context.Context) (bool, error) {
+	return awaitAnswer(ctx, func(ctx context.Context) (Goal, error) {
 		jobs, err := query(ctx, "list-jobs", "--no-legend", "--full")
-		return hasRebootJob(jobs), err
+		return goalOf(jobs), err
 	})
 }
 
@@ -67,7 +77,7 @@ func query(ctx context.Context, args ...string) (string, error) {
 }
 
 // awaitAnswer repeats a question, because systemctl has a timeout of its own.
-func awaitAnswer(ctx context.Context, ask func(context.Context) (bool, error)) (bool, error) {
+func awaitAnswer[T any](ctx context.Context, ask func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	for quickFailures := 0; ; {
@@ -80,18 +90,26 @@ func awaitAnswer(ctx context.Context, ask func(context.Context) (bool, error)) (
 			quickFailures++
 		}
 		if quickFailures == maxQuickFailures || !sleep.For(ctx, 500*time.Millisecond) {
-			return false, fmt.Errorf("systemd does not answer: %w", err)
+			var none T
+			return none, fmt.Errorf("systemd does not answer: %w", err)
 		}
 	}
 }
 
-// hasRebootJob reads a list with the columns job, unit, type and state.
-func hasRebootJob(jobs string) bool {
+// goalOf reads a list of jobs with the columns job, unit, type and state.
+func goalOf(jobs string) Goal {
+	goal := GoalUnknown
 	for line := range strings.Lines(jobs) {
 		f := strings.Fields(line)
-		if len(f) >= 3 && (f[1] == "reboot.target" || f[1] == "kexec.target") && f[2] == "start" {
-			return true
+		if len(f) < 3 || f[2] != "start" {
+			continue
+		}
+		switch f[1] {
+		case "reboot.target", "kexec.target":
+			return GoalReboot
+		case "poweroff.target", "halt.target":
+			goal = GoalPowerOff
 		}
 	}
-	return false
+	return goal
 }

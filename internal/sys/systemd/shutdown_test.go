@@ -40,13 +40,15 @@ func TestSlowSystemdIsAwaited(t *testing.T) {
 }
 
 func TestPowerOffIsNoReboot(t *testing.T) {
-	for jobs, want := range map[string]bool{
-		"412 havend.service stop  running\n371 reboot.target  start waiting\n":   true,
-		"412 havend.service  stop  running\n371 poweroff.target start waiting\n": false,
-		"No jobs running.\n": false,
+	for jobs, want := range map[string]Goal{
+		"412 havend.service stop  running\n371 reboot.target  start waiting\n":   GoalReboot,
+		"412 havend.service  stop  running\n371 poweroff.target start waiting\n": GoalPowerOff,
+		"371 halt.target start waiting\n":                                        GoalPowerOff,
+		"371 soft-reboot.target start waiting\n":                                 GoalUnknown,
+		"No jobs running.\n":                                                     GoalUnknown,
 	} {
-		if got := hasRebootJob(jobs); got != want {
-			t.Errorf("%q: got %t", jobs, got)
+		if got := goalOf(jobs); got != want {
+			t.Errorf("%q: got %d, want %d", jobs, got, want)
 		}
 	}
 }

@@ -67,5 +67,13 @@ func waitMutants() []mutant {
 			name: "a VM waits for its next retry although its bridge is there", promise: "P12", file: "internal/recovery/restart_requirements.go",
 			old: "if waitsAlready || (", new: "if !waitsAlready && (", tests: "internal/testkit/sim", only: "TestVMStartsWhenALateBridgeIsThere",
 		},
+		{
+			name: "a host whose power-off hung is powered on again", promise: "P12", file: "internal/recovery/fence_poweron_rules.go",
+			old: "if fc.in.PowerSigns[in.ID].AnnouncedOff {", new: "if false {", tests: "internal/testkit/sim", only: "TestHostWhosePowerOffHangsStaysOff",
+		},
+		{
+			name: "a resumed power-on ignores a boot that never registered", promise: "P7", file: "internal/agent/master/fence/poweron_signs.go",
+			old: "case !h.Unregistered(v.Beat.Boot):", new: "case h != nil:", tests: "internal/testkit/sim", only: "TestResumedPowerOnLeavesOffAHostThatHasBooted",
+		},
 	}
 }

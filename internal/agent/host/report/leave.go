@@ -81,3 +81,10 @@ func (rp *Reporter) Leaving() haven.LeaveReason {
 	defer rp.mu.Unlock()
 	return rp.leaveReason
 }
+
+// NotePowerOff makes all further reports and heartbeats say that the host's shutdown is a power-off. If the shutdown
+// hangs and the host is fenced, the master then leaves it off.
+func (rp *Reporter) NotePowerOff() { rp.poweringOff.Store(true) }
+
+// PoweringOff reports whether NotePowerOff was called.
+func (rp *Reporter) PoweringOff() bool { return rp.poweringOff.Load() }

@@ -82,6 +82,7 @@ type Reporter struct {
 	powersOff    atomic.Bool                     // a cluster shutdown is about to power this host off
 	oldStamp     atomic.Pointer[lastalive.Stamp] // of the previous boot, while it is reported
 	rebooting    atomic.Bool                     // see NoteReboot
+	poweringOff  atomic.Bool                     // see NotePowerOff
 	unmounted    atomic.Pointer[[]peer.Unmounted]
 	stampNow     chan struct{}
 	wakeups      chan struct{}

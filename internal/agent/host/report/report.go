@@ -202,6 +202,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep.HungGuests = rp.d.Health.Guests.Hung(time.Now(), rp.d.Inventory.RunningSince)
 	rep.DiskFaults = rp.d.DiskFaults()
 	rp.assignNumber(rep)
+	rep.PoweringOff = rp.PoweringOff()
 	if !rp.Registered() {
 		rep.MigratedAway, _ = rp.d.Inventory.MigratedAway()
 	}

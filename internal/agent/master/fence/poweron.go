@@ -28,13 +28,15 @@ func (fc *Fencer) PowerOn(ctx context.Context, m *consensus.Leadership, act reco
 }
 
 // mayTurnOn is checked right before a power-on is sent: this agent must be the master, the ledger must
-// still ask for it, and neither maintenance nor a disarm may block it.
+// still ask for it, neither maintenance nor a disarm may block it, and the host must not have booted meanwhile.
 func (fc *Fencer) mayTurnOn(ctx context.Context, m *consensus.Leadership, act recovery.PowerOn) error {
 	if err := fc.d.Consensus.VerifyLeadership(ctx, m); err != nil {
 		return err
 	}
 	wanted := false
-	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { wanted = powerOnWanted(s, act) })
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		wanted = powerOnWanted(s, act) && !fc.PowerSigns(time.Now(), s)[act.Incident].BootedSince
+	})
 	if !wanted {
 		return errors.New("the power-on is no longer wanted")
 	}

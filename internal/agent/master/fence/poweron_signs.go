@@ -1,0 +1,77 @@
+package fence
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// PowerSigns returns the signs against a power-on, for each open incident whose host Haven has powered off.
+func (fc *Fencer) PowerSigns(now time.Time, s *ledger.State) map[haven.IncidentID]recovery.PowerSigns {
+	var all map[haven.IncidentID]recovery.PowerSigns
+	for _, in := range s.OpenIncidents() {
+		h, over := s.Hosts[in.Host], in.PowerOn != nil && !in.SwitchingOn()
+		if over || h == nil || !s.PoweredOffByHaven(in) {
+			continue
+		}
+		if all == nil {
+			all = map[haven.IncidentID]recovery.PowerSigns{}
+		}
+		heartbeats := fc.lastHeartbeats(h.ID)
+		all[in.ID] = recovery.PowerSigns{
+			AnnouncedOff: announcedOff(in.Boot, fc.d.Evidence.ReportOf(h.ID), heartbeats),
+			BootedSince:  bootedSince(now, h, in, heartbeats),
+		}
+	}
+	return all
+}
+
+// lastHeartbeats returns the last heartbeats of a host's agent and helper on each store.
+func (fc *Fencer) lastHeartbeats(host haven.HostID) (all []storagebeat.View) {
+	snaps, done := fc.d.Heartbeats.BorrowSnapshots()
+	defer done()
+	for i := range snaps {
+		h := snaps[i].Host(host)
+		all = append(all, h.Agent, h.Helper)
+	}
+	return all
+}
+
+// announcedOff reports whether the last agent that ran in a boot announced a power-off. rep may be nil.
+func announcedOff(boot haven.BootID, rep *evidence.HostReport, heartbeats []storagebeat.View) (announced bool) {
+	var newest haven.Incarnation
+	add := func(of haven.Incarnation, poweringOff bool) {
+		if of > newest { // The agent was started again, so the earlier shutdown was abandoned.
+			newest, announced = of, false
+		}
+		announced = announced || (of == newest && poweringOff)
+	}
+	if rep != nil && rep.Boot == boot {
+		add(rep.Incarnation, rep.PoweringOff)
+	}
+	for i := range heartbeats {
+		if b := &heartbeats[i].Beat; b.Boot == boot && b.Writer == storagebeat.WriterAgent {
+			add(b.Incarnation, b.PoweringOff)
+		}
+	}
+	return announced
+}
+
+// bootedSince reports whether a fenced host has written a heartbeat after the proof, in a boot that never registered.
+func bootedSince(now time.Time, h *ledger.Host, in *ledger.Incident, heartbeats []storagebeat.View) bool {
+	offBy := in.Proof.At.Add(ledger.OffTakesEffect)
+	for i := range heartbeats {
+		switch v := &heartbeats[i]; {
+		case !h.Unregistered(v.Beat.Boot):
+		case now.Add(-v.Age).Before(offBy): // Haven's own power-off may have ended that boot.
+		case v.Undated && in.PowerOn == nil: // It may be older than the proof, and no power-on has been sent (P12).
+		default:
+			return true
+		}
+	}
+	return false
+}
