@@ -117,6 +117,8 @@ type Inventory struct {
 	Writers []DiskWriter `json:"writers,omitempty"`
 	// BackingFiles are the images below those VMs' disks, which they only read.
 	BackingFiles []DiskWriter `json:"backing_files,omitempty"`
+	// BackingUnknown lists, sorted, the active VMs whose backing files have not all been identified yet.
+	BackingUnknown []VMID `json:"backing_unknown,omitempty"`
 }
 
 // Find returns the VM manager's entry for id.
@@ -132,7 +134,7 @@ func (inv Inventory) Find(id VMID) (VMInfo, bool) {
 // Equal reports whether two inventories have the same content, in the same order.
 func (inv Inventory) Equal(o Inventory) bool {
 	return inv.Host == o.Host && inv.Boot == o.Boot && inv.Complete == o.Complete && inv.Why == o.Why && slices.Equal(inv.Writers, o.Writers) &&
-		slices.Equal(inv.BackingFiles, o.BackingFiles) &&
+		slices.Equal(inv.BackingFiles, o.BackingFiles) && slices.Equal(inv.BackingUnknown, o.BackingUnknown) &&
 		inv.Dormant == o.Dormant && slices.Equal(inv.Known, o.Known) && slices.Equal(inv.VMs, o.VMs) && slices.Equal(inv.Processes, o.Processes)
 }
 

@@ -58,15 +58,22 @@ func TestTemplateOfAnActiveCloneIsRefused(t *testing.T) {
 func TestOnlyDisksOfUnrelatedVMsAreForeign(t *testing.T) {
 	image := haven.WritableDisk{Name: "/srv/guest.img", ID: "f1:nfs4:8::i:j"}
 	used := []haven.DiskWriter{{VM: "guest", Disk: haven.WritableDisk{Name: "/link/guest.img", ID: image.ID}}}
+	pending := haven.Inventory{Writers: used, BackingUnknown: []haven.VMID{"guest"}}
 	for name, tt := range map[string]struct {
-		report            haven.Inventory
-		recorded, foreign bool
+		report           haven.Inventory
+		recorded, listed bool
+		foreign, unknown bool
 	}{
 		"nobody's":         {},
 		"a running VM's":   {report: haven.Inventory{Writers: used}, foreign: true},
 		"below a snapshot": {report: haven.Inventory{BackingFiles: used}, foreign: true},
-		"a stopped VM's":   {recorded: true, foreign: true},
+		"a stopped VM's":   {recorded: true, listed: true, foreign: true},
 		"a real clone's":   {report: haven.Inventory{Writers: used, BackingFiles: []haven.DiskWriter{{VM: "guest", Disk: diskOnNFS}}}},
+
+		"backing files are not reported": {report: pending, unknown: true},
+		"backing files are not recorded": {recorded: true, unknown: true},
+		"they are only recorded":         {report: pending, recorded: true, listed: true, foreign: true},
+		"they are only reported":         {report: haven.Inventory{Writers: used}, recorded: true, foreign: true},
 	} {
 		w := newWriterWorld(t, diskOnNFS)
 		in := w.input()
@@ -75,8 +82,18 @@ func TestOnlyDisksOfUnrelatedVMsAreForeign(t *testing.T) {
 		if tt.recorded {
 			w.state.VMs["guest"] = &ledger.VM{ID: "guest", LastHost: "b", Facts: haven.VMFacts{Needs: haven.VMNeeds{Writes: []haven.WritableDisk{image}}}}
 		}
-		if got := ForeignImages(w.state, in, w.web.ID, "c", []haven.WritableDisk{image}); (len(got) > 0) != tt.foreign {
-			t.Errorf("%s: foreign are %v", name, got)
+		if tt.listed {
+			w.state.VMs["guest"].Facts.Needs.Host = []haven.Need{{Kind: haven.NeedDisk, Name: image.Name, Value: image.ID}}
+		}
+		w.web.Phase = ledger.PhaseOrdered
+		got, err := ForeignImages(w.state, in, w.web.ID, "c", []haven.WritableDisk{image})
+		if (len(got) > 0) != tt.foreign || (err != nil) != tt.unknown {
+			t.Errorf("%s: foreign are %v, and the error is %v", name, got, err)
+		}
+		for _, want := range []string{"b has not reported the backing files of guest", "haven vm retry web --accept-old-disks"} {
+			if err != nil && !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %q lacks %q", name, err, want)
+			}
 		}
 	}
 }

@@ -64,8 +64,11 @@ func (sv *Server) ServeForeignImages(_ context.Context, from haven.HostID, q pee
 		return answer, haven.ErrNotMaster
 	}
 	sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, _ recovery.Config) {
-		answer.Names = recovery.ForeignImages(s, in, q.VM, from, q.Images)
+		answer.Names, err = recovery.ForeignImages(s, in, q.VM, from, q.Images)
 	})
+	if err != nil { // An error, unlike a field of the answer, also stops an older agent.
+		return answer, fmt.Errorf("%w: %w", haven.ErrUnavailable, err)
+	}
 	return answer, nil
 }
 

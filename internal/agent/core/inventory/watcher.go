@@ -111,7 +111,8 @@ func (w *Watcher) read(ctx context.Context, list func(context.Context) (haven.In
 		inv.Writers = w.writers.updateVMs(inv, begun)
 	}
 	if w.backingFiles != nil {
-		inv.BackingFiles = w.backingFiles.updateVMs(inv, begun)
+		w.backingFiles.updateVMs(inv, begun)
+		inv.BackingFiles, inv.BackingUnknown = w.backingFiles.knownAndMissing()
 	}
 	if err == nil || !errors.Is(ctx.Err(), context.Canceled) {
 		w.Set(inv, begun)

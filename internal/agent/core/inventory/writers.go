@@ -44,6 +44,7 @@ type writerRecord struct {
 	source     string // changes with the backing chains
 	disks      []haven.WritableDisk
 	due        time.Time // zero until the first attempt with this definition has ended
+	identified bool      // an attempt with this definition has succeeded
 }
 
 // TrackWriters makes inventories list writable disks. Call it before the watcher is used, and run
@@ -123,6 +124,19 @@ func (ws *Writers) current() []haven.DiskWriter {
 	return ws.list
 }
 
+// knownAndMissing returns the disks known so far, and the sorted VMs for which some may be missing.
+func (ws *Writers) knownAndMissing() (known []haven.DiskWriter, missing []haven.VMID) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	for id, r := range ws.vms {
+		if !r.identified {
+			missing = append(missing, id)
+		}
+	}
+	slices.Sort(missing)
+	return ws.current(), missing
+}
+
 func (ws *Writers) await(ctx context.Context) []haven.DiskWriter {
 	ctx, cancel := context.WithTimeout(ctx, identifyWait)
 	defer cancel()
@@ -192,6 +206,7 @@ func (ws *Writers) identifyVM(ctx context.Context, id haven.VMID, r *writerRecor
 	if r.due = time.Now().Add(identifyRetry); err == nil {
 		// All VMs become due together, so the reader processes start only once for them.
 		r.disks, r.due, ws.list = disks, time.Now().Add(identifyAgain).Truncate(identifyAgain), nil
+		r.identified = true
 	}
 	for _, disk := range disks {
 		if !slices.ContainsFunc(r.disks, func(known haven.WritableDisk) bool { return known.Name == disk.Name }) {

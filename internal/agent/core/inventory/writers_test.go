@@ -59,3 +59,26 @@ func TestFailedAttemptAddsNewFilesAndKeepsKnownOnes(t *testing.T) {
 		t.Errorf("the files are %v", got)
 	}
 }
+
+func TestVMIsMissingUntilItsPresentDisksAreIdentified(t *testing.T) {
+	var failure error
+	ws := newWriters(func(context.Context, haven.VMID) ([]haven.WritableDisk, error) { return nil, failure })
+	for _, step := range []struct {
+		name, source  string
+		failure       error
+		before, after int // how many VMs are missing before and after the attempt
+	}{
+		{"a new VM on hung storage", "first", haven.ErrUnavailable, 1, 1},
+		{"the storage is back", "first", nil, 1, 0},
+		{"it hangs again", "first", haven.ErrUnavailable, 0, 0},
+		{"a snapshot", "second", nil, 1, 0},
+	} {
+		failure = step.failure
+		ws.updateVMs(haven.Inventory{VMs: []haven.VMInfo{{ID: "a", State: haven.VMRunning, SourceSHA: step.source}}}, time.Now())
+		_, before := ws.knownAndMissing()
+		ws.identifyVM(t.Context(), "a", ws.vms["a"])
+		if _, after := ws.knownAndMissing(); len(before) != step.before || len(after) != step.after {
+			t.Errorf("%s: missing are %v, and then %v", step.name, before, after)
+		}
+	}
+}
