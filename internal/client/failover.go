@@ -24,7 +24,7 @@ const (
 	FailoverReady     FailoverState = "ready"     // at least one other host meets its needs
 	FailoverBlocked   FailoverState = "blocked"   // no other host does
 	FailoverUnchecked FailoverState = "unchecked" // not known yet
-	FailoverOff       FailoverState = "off"       // its policy does not ask for a failover
+	FailoverOff       FailoverState = "off"       // its policy does not ask for a failover, or it was asked to shut down
 )
 
 // VMReadiness reports whether a VM would be restarted automatically if its host failed now. See

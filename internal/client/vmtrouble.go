@@ -24,9 +24,11 @@ type LeftSaved struct {
 	HostBack bool             `json:"host_back,omitempty"`
 }
 
-// StoppedVM is a protected VM that was not running when its host failed.
+// StoppedVM is a protected VM that was not running when its host failed, or had been asked to shut down.
 type StoppedVM struct {
 	VM    haven.VMID `json:"vm"`
 	Name  string     `json:"name"`
 	Saved bool       `json:"saved,omitempty"`
+	// StopRequested is set if it was still running, and stays off because of an operator's request to shut it down.
+	StopRequested bool `json:"stop_requested,omitempty"`
 }

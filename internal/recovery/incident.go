@@ -273,7 +273,7 @@ func (ih *incidentHandler) advanceProved(s *ledger.State, in *ledger.Incident) {
 		case running < len(in.VMs):
 			outcome = fmt.Sprintf("%d of %s restarted; the rest failed again, were stopped, may run outside the cluster or are set not to restart", running, plain.Count(len(in.VMs), "VM"))
 		}
-		outcome = withGuests(in, outcome)
+		outcome = withLeftOff(s, in, withGuests(in, outcome))
 		ih.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: ih.entry(nil, "incident closed: %s", outcome)})
 		ih.notice(Notice{Kind: "incident-closed", Host: in.Host, Incident: in.ID, Text: plain.WithSubject(in.Host, outcome)})
 	case waiting > 0 && waiting == locked && in.Step == haven.StepRestarting: // two lines for each retry would flood the timeline

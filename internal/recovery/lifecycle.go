@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -32,6 +33,48 @@ func stopExpired(vm *ledger.VM, in Input) bool {
 	}
 	mayBeOff := []haven.Verdict{"", haven.VerdictUnknown, haven.VerdictSuspect, haven.VerdictFailed, haven.VerdictDead, haven.VerdictShutdown}
 	return !slices.Contains(mayBeOff, view.Verdict) && !heartbeatOmits(view.Heartbeat, vm.ID, vm.OwnerBoot, vm.Stop.At)
+}
+
+// StaysOffAfterFailure reports whether a VM would be left off if its host failed now: its priority is off, or an
+// operator has asked it to shut down. Every forecast uses this rule.
+func StaysOffAfterFailure(s *ledger.State, vm *ledger.VM) bool {
+	return vm.StopRequested() || s.PolicyOf(vm).Priority == haven.PriorityOff
+}
+
+// LeftOffBy returns the VMs that went down with the host of an incident and are not restarted, because an operator
+// had asked them to shut down.
+func LeftOffBy(s *ledger.State, in *ledger.Incident) (vms []*ledger.VM) {
+	if in.Proof == nil {
+		return nil
+	}
+	for _, vm := range s.VMs {
+		if vm.Owner != in.Host || vm.Unprotected || !vm.IsStopped() {
+			continue
+		}
+		asked := !vm.Stop.At.IsZero() && vm.Stop.Epoch == vm.Epoch && vm.Stop.At.Before(in.Proof.At)
+		if asked && !slices.ContainsFunc(in.Stopped, func(earlier ledger.StoppedVM) bool { return earlier.VM == vm.ID }) {
+			vms = append(vms, vm)
+		}
+	}
+	slices.SortFunc(vms, func(a, b *ledger.VM) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	return vms
+}
+
+// withLeftOff adds the VMs of LeftOffBy to the closing text of an incident.
+func withLeftOff(s *ledger.State, in *ledger.Incident, outcome string) string {
+	var names []string
+	for _, vm := range LeftOffBy(s, in) {
+		names = append(names, vm.Name)
+	}
+	if len(names) == 0 {
+		return outcome
+	}
+	clause := fmt.Sprintf("%s had been asked to shut down, and %s off until 'haven vm start'",
+		plain.JoinAtMost(names, maxNamesInMessage), plain.SingularOrPlural(len(names), "stays", "stay"))
+	if len(in.VMs) == 0 && in.TakeoverOutcome == "" {
+		return clause
+	}
+	return outcome + "; " + clause
 }
 
 // CaughtUp reports whether the ledger is up to date about a VM that inv, its owner's inventory, shows as stopped:

@@ -37,6 +37,9 @@ func NewPlanningInput(s *ledger.State, in Input, cfg Config) PlanningInput {
 		default:
 			want := PlanVMFor(s, vm, cfg)
 			want.Lacks = withFirmware(unmetBy(vm, lacking, in), s, vm)
+			if StaysOffAfterFailure(s, vm) {
+				want.Priority = haven.PriorityOff
+			}
 			o.VMs = append(o.VMs, want)
 		}
 	}

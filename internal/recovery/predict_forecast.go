@@ -38,7 +38,7 @@ func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[
 		policy := p.s.PolicyOf(vm)
 		w := vmrestart.WaveVM{ID: id, Name: vm.Name, Priority: policy.Priority, After: policy.StartAfter, Phase: vmrestart.WaveQueued}
 		switch down := vm.Phase == ledger.PhaseFreed || slices.Contains(failed, vm.Owner); {
-		case vm.Desired != ledger.DesiredRunning || vm.Unprotected, down && (policy.Priority == haven.PriorityOff || vm.GaveUp != nil):
+		case vm.Desired != ledger.DesiredRunning || vm.Unprotected, down && (StaysOffAfterFailure(p.s, vm) || vm.GaveUp != nil):
 			w.Phase = vmrestart.WaveAbsent
 		case !down && p.m.in.Hosts[vm.Owner].Connected && (vm.Phase == ledger.PhaseOrdered || p.m.restarts.isRunning(p.s, vm)):
 			w.Phase = vmrestart.WaveRunning // Otherwise nobody reports it ready, and others wait for their timeout.

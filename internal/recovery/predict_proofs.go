@@ -184,7 +184,7 @@ func (f *failure) byCut(p *Prediction) Route {
 	for _, vm := range f.vms[id] {
 		devices, why := f.m.fenceable(vm, func(string) bool { return true })
 		switch {
-		case f.s.PolicyOf(vm).Priority == haven.PriorityOff:
+		case StaysOffAfterFailure(f.s, vm):
 		case why != "":
 			p.cut[vm.ID], uncovered = through(nil, vm.Name+": "+why), append(uncovered, vm.Name)
 		default:

@@ -97,7 +97,7 @@ func (f *failure) askAboutEachVM(p *Prediction) {
 	slices.SortFunc(vms, func(a, b *ledger.VM) int { return cmp.Compare(a.ID, b.ID) })
 	for _, vm := range vms {
 		switch {
-		case f.s.PolicyOf(vm).Priority == haven.PriorityOff:
+		case StaysOffAfterFailure(f.s, vm):
 		case migrationInterrupted(vm):
 			p.awaited[vm.ID] = Obstacles{obstacle(f.h.ID, haven.HoldPaused, vm.Name)}
 		case someUnknown:

@@ -97,6 +97,8 @@ func (f Facts) vmState(v client.VM) (title, state string, a advice) {
 	switch {
 	case v.Protected && v.Priority == haven.PriorityOff:
 		return title, title + ", and its priority is \"off\", so Haven does not restart it.", a
+	case v.StopRequested:
+		return title, title + ", and was asked to shut down, so Haven does not restart it.", a
 	case v.RecoveredBy != "":
 		return title, fmt.Sprintf("%s; if its host fails, Haven has %s recover it.", title, v.RecoveredBy.Title()), a
 	case !v.Protected:

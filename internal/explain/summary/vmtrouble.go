@@ -76,8 +76,16 @@ func (f Facts) ofTrouble(v client.VM) (client.Summary, bool) {
 // alsoAffected returns clauses about an incident's stopped VMs, and about those that crashed since.
 func (f Facts) alsoAffected(in client.Incident) (parts []string) {
 	names := map[bool][]string{}
+	var asked []string
 	for _, v := range in.Stopped {
+		if v.StopRequested {
+			asked = append(asked, v.Name)
+			continue
+		}
 		names[v.Saved] = append(names[v.Saved], v.Name)
+	}
+	if len(asked) > 0 {
+		parts = append(parts, vmClause(asked, len(asked), "was", "were")+" not restarted, because an operator had asked for a shutdown")
 	}
 	if saved := names[true]; len(saved) > 0 {
 		parts = append(parts, vmClause(saved, len(saved), "was", "were")+" saved at the time, as for a cold backup, and not restarted")

@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -25,6 +26,7 @@ type Failure struct {
 	Unchecked func(haven.VMID) bool
 
 	vms       map[haven.VMID]*vmrestart.PlanVM
+	stopping  map[haven.VMID]haven.Priority // the priorities of the VMs that were asked to shut down
 	forecasts map[recovery.Cause]recovery.Forecast
 	offline   map[haven.VMID]map[haven.HostID]string
 	start     time.Duration
@@ -35,7 +37,7 @@ type Failure struct {
 func PredictFailure(s *ledger.State, p *recovery.Predictor, o recovery.PlanningInput, hosts []haven.HostID) *Failure {
 	f := &Failure{
 		Hosts: hosts, Predictions: map[recovery.Cause]map[haven.HostID]*recovery.Prediction{}, vms: map[haven.VMID]*vmrestart.PlanVM{},
-		Unchecked: func(haven.VMID) bool { return false }, offline: o.Offline,
+		Unchecked: func(haven.VMID) bool { return false }, offline: o.Offline, stopping: map[haven.VMID]haven.Priority{},
 	}
 	for _, cause := range recovery.Causes() {
 		f.Predictions[cause] = map[haven.HostID]*recovery.Prediction{}
@@ -46,6 +48,9 @@ func PredictFailure(s *ledger.State, p *recovery.Predictor, o recovery.PlanningI
 	for i := range o.VMs {
 		if slices.Contains(hosts, o.VMs[i].Last) {
 			f.vms[o.VMs[i].ID] = &o.VMs[i]
+			if vm := s.VMs[o.VMs[i].ID]; vm != nil && vm.StopRequested() {
+				f.stopping[vm.ID] = s.PolicyOf(vm).Priority
+			}
 		}
 	}
 	f.start, f.measured = recovery.StartTook(s)
@@ -85,6 +90,9 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 	for _, placed := range f.forecasts[cause].Placed {
 		vm := f.vms[placed.VM]
 		v, route := PlannedVM(vm, placed), f.Predictions[cause][vm.Last].RouteOf(vm.ID)
+		if priority, stopping := f.stopping[v.VM]; stopping {
+			v.Priority, v.Why = priority, StaysOffAsAsked(v.Name)
+		}
 		f.addStart(&p, &v, route)
 		if v.NoNetwork = f.offline[v.VM][v.To]; v.NoNetwork != "" {
 			v.Notes = append(slices.Clip(v.Notes), fmt.Sprintf("it would be cut off: on %s, %s", v.To, v.NoNetwork))
@@ -155,6 +163,11 @@ func (f *Failure) addStart(p *client.FailurePlan, v *client.PlannedVM, route rec
 		v.Runs, v.LockWait = new(client.MillisOf(runs+wait)), client.MillisOf(wait)
 		p.All = max(p.All, *v.Runs)
 	}
+}
+
+// StaysOffAsAsked explains why a VM that an operator has asked to shut down would not be restarted.
+func StaysOffAsAsked(name string) string {
+	return "its guest was asked to shut down, so it stays off if it fails now; to withdraw that, run: haven vm start " + plain.ShellQuote(name)
 }
 
 // PlannedVM describes the planner's answer for one VM.

@@ -89,6 +89,8 @@ func (w whatIf) vmOutcome(vm *client.VM, plan client.FailurePlan) client.WhatIfV
 		if p.HeldWhy != "" {
 			v.Notes = append(slices.Clip(v.Notes), "this is not certain yet: "+p.HeldWhy)
 		}
+	case vm.StopRequested:
+		v.Why = plain.Capital(StaysOffAsAsked(vm.Name))
 	case v.Unprotected && vm.Protected:
 		v.Why = "Its priority is off."
 	case v.Unprotected:
@@ -111,5 +113,6 @@ func (w whatIf) vmOutcome(vm *client.VM, plan client.FailurePlan) client.WhatIfV
 
 // MeantToRestart reports whether Haven or a cloud manager is to restart a VM when its host fails.
 func MeantToRestart(vm *client.VM) bool {
-	return (vm.Protected && vm.Priority != haven.PriorityOff) || vm.RecoveredBy != ""
+	staysOff := vm.Priority == haven.PriorityOff || vm.StopRequested
+	return (vm.Protected && !staysOff) || vm.RecoveredBy != ""
 }

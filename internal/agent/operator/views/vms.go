@@ -12,9 +12,9 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/natural"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/failover"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
@@ -53,7 +53,7 @@ func (vw *Views) VMs() []client.VM {
 				v.Why = "it is down and waits for a host: " + whyDown(vm.Freed)
 			}
 			if v.StopRequested = vm.StopRequested(); v.StopRequested {
-				v.Why = "its guest was asked to shut down, so it stays off if it fails now; to withdraw that, run: haven vm start " + plain.ShellQuote(vm.Name)
+				v.Failover, v.FailoverProblems, v.Why = client.FailoverOff, nil, failover.StaysOffAsAsked(vm.Name)
 			}
 			if s.OptedOut(id) {
 				v.NotProtected = string(recovery.UnprotectedOperator)

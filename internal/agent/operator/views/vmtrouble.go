@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // addTrouble adds two problems to a VM's view that neither its state nor a hold shows: that it crashed
@@ -61,7 +62,8 @@ func (r *viewBuilder) troubledVMs() (all []client.VM) {
 	return all
 }
 
-// stoppedVMs returns the protected VMs that were not running when an incident's host failed, by name.
+// stoppedVMs returns the protected VMs that were off, or had been asked to shut down, when an incident's host
+// failed. They are sorted by name.
 func (r *viewBuilder) stoppedVMs(in *ledger.Incident) (all []client.StoppedVM) {
 	stopped := in.Stopped
 	if in.Proof == nil && in.Open() && in.Verdict.Actionable() {
@@ -71,6 +73,9 @@ func (r *viewBuilder) stoppedVMs(in *ledger.Incident) (all []client.StoppedVM) {
 		if vm := r.s.VMs[v.VM]; vm != nil {
 			all = append(all, client.StoppedVM{VM: v.VM, Name: vm.Name, Saved: v.Saved})
 		}
+	}
+	for _, vm := range recovery.LeftOffBy(r.s, in) {
+		all = append(all, client.StoppedVM{VM: vm.ID, Name: vm.Name, StopRequested: true})
 	}
 	slices.SortStableFunc(all, func(a, b client.StoppedVM) int { return natural.Compare(a.Name, b.Name) })
 	return all
