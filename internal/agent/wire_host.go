@@ -10,7 +10,6 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/report"
 	"github.com/haven-ha/haven/internal/agent/host/startguard"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
-	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -47,11 +46,6 @@ func (a *Agent) newStartGuard() *startguard.Guard {
 		Master: a.consensus.Master, Publish: a.notices.Publish,
 		Audit: func(act ledger.Act) error { return a.operator.Audit.RecordLater(act) },
 	})
-}
-
-// CheckStart answers as this agent answers libvirt's hook. An error refuses the start.
-func (a *Agent) CheckStart(ctx context.Context, s hook.StartRequest) error {
-	return a.guard.Check(ctx, s)
 }
 
 func (a *Agent) newKeyring() *keyring.Ring {

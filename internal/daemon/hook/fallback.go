@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 )
 
@@ -57,12 +56,6 @@ func (h Hook) AllowNextStart(r Record) error {
 		return nil
 	}
 	return err
-}
-
-// takeOverride uses up a VM's overrides, and reports whether one was valid.
-func (h Hook) takeOverride(id haven.VMID) bool {
-	inData, inRun := DirIn(h.DataDir).takeOverride(id), Dir(h.RunDir).takeOverride(id)
-	return inData || inRun
 }
 
 // DrainRecords passes each pending audit record to keep, and deletes those for which keep returns nil.

@@ -7,14 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
+	"net"
 	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/daemon/service"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -33,27 +31,33 @@ const (
 	possibleMigrationWindow = time.Minute
 )
 
-// Hook is the libvirt hook, configured with the paths that it uses.
-type Hook struct {
-	DataDir string
-	// ConfigFile has a copy of the guard's state beside it. It may be empty.
-	ConfigFile string
-	// RunDir has a file for each announced migration, and the overrides that DataDir could not take.
-	RunDir string
-	// DefinitionsDir is where libvirt stores persistent definitions.
-	DefinitionsDir string
-	// HasLeftoverDefinition reports whether this host, after its removal, has the definition of a VM that stayed
-	// in the cluster. Only Run needs it.
-	HasLeftoverDefinition func(haven.VMID) bool
-}
-
-// System returns the hook of a real host.
-func System(configFile, dataDir string) Hook {
-	return Hook{DataDir: dataDir, ConfigFile: configFile, RunDir: "/run/haven-hook", DefinitionsDir: "/etc/libvirt/qemu"}
+// Host is the hook's access to the machine on which it runs. [Hook.Run] supplies that of a real one.
+type Host interface {
+	// Load returns what the agent saved last. The error is fs.ErrNotExist only if it has saved nothing.
+	Load() (GuardState, error)
+	// ConfiguredSocket returns the agent's socket, for when Load fails.
+	ConfiguredSocket() string
+	// Dial connects to the agent.
+	Dial(ctx context.Context, socket string) (net.Conn, error)
+	// Announce records that a VM is about to arrive by migration.
+	Announce(haven.VMID)
+	// TakeAnnouncement uses up that record, and returns its age.
+	TakeAnnouncement(StartRequest) (age time.Duration, ok bool)
+	// TakeOverride uses up a VM's overrides, and reports whether one was valid.
+	TakeOverride(haven.VMID) bool
+	// RecordUnchecked leaves the record of a start that could not be checked for the agent, if it can.
+	RecordUnchecked(Record)
+	// Autostarts reports whether libvirt starts a VM at boot. Haven turns that off for protected VMs, so
+	// such a VM must start even if their list is lost (P12).
+	Autostarts(name string) bool
+	// Removed reports whether the host was removed from its cluster.
+	Removed() bool
+	// HasLeftover reports whether a removed host has the definition of a VM that stayed in the cluster.
+	HasLeftover(haven.VMID) bool
 }
 
 // Run handles one operation of libvirt. An error refuses the start, and is the message for its user.
-func (h Hook) Run(ctx context.Context, operation string, xml []byte) error {
+func Run(ctx context.Context, h Host, operation string, xml []byte) error {
 	def, err := libvirt.Parse(xml)
 	if err != nil {
 		return nil // Haven cannot protect such a VM either.
@@ -61,11 +65,9 @@ func (h Hook) Run(ctx context.Context, operation string, xml []byte) error {
 	s := StartRequest{VM: def.ID, Name: def.Name, MemoryMiB: def.MemoryMiB, VCPUs: def.VCPUs, XML: xml}
 	switch operation {
 	case "migrate":
-		if os.MkdirAll(h.RunDir, 0o700) == nil {
-			_ = os.WriteFile(filepath.Join(h.RunDir, string(s.VM)), nil, 0o600) // A host whose /run is full starts no QEMU anyway.
-		}
+		h.Announce(s.VM)
 	case "prepare":
-		switch a := h.check(ctx, s); {
+		switch a := check(ctx, h, s); {
 		case a.Refusal == "":
 		case s.VM == libvirt.HookTestVM: // libvirt logs this as an error, where operators read it.
 			return fmt.Errorf("no action is needed: %s", a.Refusal)
@@ -80,8 +82,8 @@ func (h Hook) Run(ctx context.Context, operation string, xml []byte) error {
 }
 
 // check decides whether a VM may start. It asks the agent, and falls back on the guard's saved state.
-func (h Hook) check(ctx context.Context, s StartRequest) answer {
-	age, announced := h.takeAnnouncement(s)
+func check(ctx context.Context, h Host, s StartRequest) answer {
+	age, announced := h.TakeAnnouncement(s)
 	if announced && age < certainMigrationWindow {
 		return answer{}
 	}
@@ -95,68 +97,38 @@ func (h Hook) check(ctx context.Context, s StartRequest) answer {
 	if libvirt.ManagerOf(s.XML, protected) != "" {
 		return answer{}
 	}
-	s.MayBeIncomingMigration, s.Override = announced && age < possibleMigrationWindow, h.takeOverride(s.VM)
-	if service.CheckMember(h.DataDir) != nil {
-		return h.checkRemoved(s, protected || damage != nil)
+	s.MayBeIncomingMigration, s.Override = announced && age < possibleMigrationWindow, h.TakeOverride(s.VM)
+	if h.Removed() {
+		return checkRemoved(h, s, protected || damage != nil)
 	}
 	if damage != nil {
-		saved.Socket = h.configuredSocket()
+		saved.Socket = h.ConfiguredSocket()
 	}
-	a, err := askAgent(ctx, saved.Socket, s)
+	a, err := askAgent(ctx, h, saved.Socket, s)
 	switch {
 	case s.Override:
 	case err == nil:
 		return a
 	case s.MayBeIncomingMigration:
-	case damage != nil && !errors.Is(err, fs.ErrPermission) && !h.autostarts(s):
+	case damage != nil && !errors.Is(err, fs.ErrPermission) && !h.Autostarts(s.Name):
 		return answer{Refusal: fmt.Sprintf("the list of protected VMs cannot be read (%v), and the agent on this host does not answer, "+
 			"so it may be running elsewhere. Run: systemctl status havend", damage)}
 	case !protected:
 	case saved.RefusesUncheckedStart(s.VM) && !errors.Is(err, fs.ErrPermission): // A security policy that blocks the socket must not block failovers.
 		return answer{Refusal: "it is protected, and the agent on this host does not answer, so it may be running elsewhere. Run: systemctl status havend"}
 	default:
-		_ = DirIn(h.DataDir).write(recordPrefix+string(s.VM)+".json", Record{VM: s.VM, Reason: "the agent did not answer", At: time.Now()})
+		h.RecordUnchecked(Record{VM: s.VM, Reason: "the agent did not answer", At: time.Now()})
 	}
 	return answer{}
 }
 
 // checkRemoved decides on a start on a host that was removed. It refuses in the mode "warn" too, because
 // the cluster no longer sees this host, and would raise no alarm.
-func (h Hook) checkRemoved(s StartRequest, mayBeProtected bool) answer {
-	if s.Override || s.MayBeIncomingMigration || !mayBeProtected || !h.HasLeftoverDefinition(s.VM) {
+func checkRemoved(h Host, s StartRequest, mayBeProtected bool) answer {
+	if s.Override || s.MayBeIncomingMigration || !mayBeProtected || !h.HasLeftover(s.VM) {
 		return answer{}
 	}
 	name := plain.ShellQuote(s.Name)
 	return answer{Refusal: fmt.Sprintf("this host was removed from its cluster, which may be running the VM on another host. Check there with 'haven vms %s'. "+
 		"If the cluster has it, remove the definition here with 'virsh undefine --keep-nvram %[1]s'", name)}
-}
-
-// autostarts reports whether libvirt starts a VM at boot. Haven turns that off for protected VMs, so
-// such a VM must start even if their list is lost (P12).
-func (h Hook) autostarts(s StartRequest) bool {
-	_, err := os.Lstat(filepath.Join(h.DefinitionsDir, "autostart", s.Name+".xml"))
-	return err == nil
-}
-
-// configuredSocket returns the agent's socket according to the configuration file, or the default.
-func (h Hook) configuredSocket() string {
-	cfg, err := config.LoadLocal(h.ConfigFile)
-	if err != nil {
-		cfg = config.Default(config.ProfileNormal)
-	}
-	return SocketOf(cfg)
-}
-
-// takeAnnouncement uses up the announcement of a VM's migration, and returns its age. An offline
-// migration is announced too, but starts nothing and ends by storing the definition.
-func (h Hook) takeAnnouncement(s StartRequest) (age time.Duration, ok bool) {
-	path := filepath.Join(h.RunDir, string(s.VM))
-	mark, err := os.Stat(path)
-	if err != nil {
-		return 0, false
-	}
-	_ = os.Remove(path)
-	def, err := os.Stat(filepath.Join(h.DefinitionsDir, s.Name+".xml"))
-	offline := err == nil && !def.ModTime().Before(mark.ModTime()) && !def.ModTime().After(time.Now())
-	return time.Since(mark.ModTime()).Abs(), !offline
 }

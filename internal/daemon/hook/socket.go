@@ -13,7 +13,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/netx"
 )
 
 // Timeout is how long the hook waits for the agent.
@@ -54,10 +53,10 @@ func SocketOf(cfg *config.Config) string {
 }
 
 // askAgent sends a start to the agent.
-func askAgent(ctx context.Context, socket string, s StartRequest) (a answer, err error) {
+func askAgent(ctx context.Context, h Host, socket string, s StartRequest) (a answer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	conn, err := netx.Real{}.DialContext(ctx, "unix", socket)
+	conn, err := h.Dial(ctx, socket)
 	if err != nil {
 		return a, err
 	}

@@ -268,6 +268,8 @@ type disk struct {
 	settings    *config.Cache
 	guard       hook.GuardState
 	guardLost   bool // both copies of guard were lost once
+	unchecked   map[haven.VMID]hook.Record
+	removed     bool // the agent has learned that its host was removed
 	wiped       int
 	departed    haven.Departures
 	diskErrors  savedDiskErrors

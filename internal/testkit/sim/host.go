@@ -418,7 +418,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		}.Hypervisor(&d)
 		d.Hypervisor.GuestNetworks = guestPort{l}
 		d.Hypervisor.Starts = l.checkStarts(d.Hypervisor.Starts)
-		d.Hypervisor.Guard.Saved, d.Hypervisor.Guard.Save = h.guardState(), l.saveGuardState
+		p.connectGuard(d.Hypervisor.Guard)
 		d.Hypervisor.Reset = func() error { return h.resetItself(l) }
 		if c.s.Watchdogs {
 			d.Watchdog = h.watchdog.deps(l)

@@ -100,7 +100,7 @@ func (h *Host) install(cache config.Cache) {
 	h.replaceRevokedCertificate()
 	h.SetCache(&cache)
 	h.mu.Lock()
-	h.stopped = false
+	h.stopped, h.disk.removed = false, false
 	h.mu.Unlock()
 	h.spare.Store(false)
 	h.PowerOn()
@@ -140,7 +140,7 @@ func (c *Cluster) Listed(h *Host) bool {
 func (h *Host) endRemoved() {
 	h.mu.Lock()
 	p := h.helper
-	h.helper, h.stopped = nil, true
+	h.helper, h.stopped, h.disk.removed = nil, true, true
 	h.mu.Unlock()
 	p.kill()
 }

@@ -33,7 +33,7 @@ func (c *Cluster) AskToStartTemplate(h *Host, image string) error {
 	info := haven.VMInfo{ID: VMID(templateNumber), Name: "template", MemoryMiB: 1, VCPUs: 1}
 	xml := strings.Replace(string(world.XML(info.ID, info.Name, info.MemoryMiB)), "/shared/template.img", image, 1)
 	err := h.hook(info, []byte(xml))
-	c.trace.add(Event{At: c.Now(), What: User, Host: h.ID, Text: fmt.Sprintf("asks to start a template on %s: %v", image, err)})
+	c.trace.add(Event{At: c.Now(), What: User, Host: h.ID, Text: fmt.Sprintf("asks to start a template on %s: %q", image, fmt.Sprint(err))})
 	return err
 }
 

@@ -16,6 +16,7 @@ type process struct {
 	beats      *helper.Heartbeats // nil for an agent
 	processRun *processRun
 	net        *simnet.Process
+	hookSocket *hookSocket // nil for a helper, and on a witness
 	config     *config.Live
 	agent      *agent.Agent // nil for a helper
 	stop       context.CancelFunc

@@ -1,7 +1,6 @@
 package sim_test
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
@@ -68,7 +66,7 @@ func TestStartOfAVMInUseIsDestructive(t *testing.T) {
 	t.Parallel()
 	runOnOverlay(t, sim.Scenario{Guard: true, HandStarts: true, PlainHelpers: true}, func(s diskSite) {
 		want := func(err error, host *sim.Host, destructive bool) {
-			if s.wantStart(err, "on "+string(host.ID)); errors.As(err, new(hook.DataLossError)) != destructive {
+			if s.wantStart(err, "on "+string(host.ID)); strings.Contains(fmt.Sprint(err), "--allow-start") == destructive {
 				s.Broken("%v; want it destructive: %t", err, destructive)
 			}
 		}

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -11,54 +10,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
-
-// saveGuardState writes the start guard's list to the machine's disk.
-func (l *processRun) saveGuardState(s hook.GuardState) error {
-	if l.dead() {
-		return errGone
-	}
-	if err := l.h.room(); err != nil {
-		return err
-	}
-	l.h.mu.Lock()
-	defer l.h.mu.Unlock()
-	l.h.disk.guard = s
-	return nil
-}
-
-// loseGuardCopy deletes the guard's list beside the configuration, as a new installation does.
-func (h *Host) loseGuardCopy() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.disk.guard, h.disk.guardLost = hook.GuardState{}, true
-}
-
-func (h *Host) guardState() hook.GuardState {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.disk.guard
-}
-
-// hook does what libvirt's hook does: it asks the agent, and goes by the saved list without an answer.
-func (h *Host) hook(vm haven.VMInfo, xml []byte) error {
-	saved := h.guardState()
-	if a := h.Agent(); a != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), hook.Timeout)
-		defer cancel()
-		err := a.CheckStart(ctx, hook.StartRequest{VM: vm.ID, Name: vm.Name, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, XML: xml})
-		if ctx.Err() == nil && h.Agent() == a {
-			return err
-		}
-	}
-	if saved.RefusesUncheckedStart(vm.ID) {
-		return errors.New("it is protected, and the agent does not answer")
-	}
-	return nil
-}
 
 // GuardedStart defines the n-th VM on a host and starts it by hand, if the start guard allows that.
 func (c *Cluster) GuardedStart(h *Host, n int) error {
@@ -76,7 +30,7 @@ func (c *Cluster) startThrough(check world.Hook, h *Host, n int, xml []byte) err
 		return err
 	})
 	if err != nil {
-		c.trace.add(Event{At: c.Now(), What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("cannot start vm%d: %v", n, err)})
+		c.trace.add(Event{At: c.Now(), What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("cannot start vm%d: %q", n, err)})
 	}
 	return err
 }

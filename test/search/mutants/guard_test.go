@@ -41,12 +41,12 @@ func guardMutants() []mutant {
 			old: "\tif required {", new: "\tif false {", tests: "internal/agent/host/startguard", only: "TestCheck",
 		},
 		{
-			name: "a start passes without a claim after an offline migration", promise: "P1", file: "internal/daemon/hook/hook.go",
+			name: "a start passes without a claim after an offline migration", promise: "P1", file: "internal/daemon/hook/system.go",
 			old: ".Abs(), !offline", new: ".Abs(), !offline || true", tests: "internal/daemon/hook", only: "TestExemptions",
 		},
 		{
 			name: "a removed host starts the cluster's VMs", promise: "P1", file: "internal/daemon/hook/hook.go",
-			old: "!h.HasLeftoverDefinition(s.VM)", new: "true", tests: "cmd/havend", only: "TestRemovedHostRefusesTheClustersVMs",
+			old: "!h.HasLeftover(s.VM)", new: "true", tests: "cmd/havend", only: "TestRemovedHostRefusesTheClustersVMs",
 		},
 		{
 			name: "a lost data directory turns the hook off", promise: "P1", file: "internal/daemon/hook/fallback.go",
