@@ -78,6 +78,9 @@ type hostAllocation struct {
 	// assignedMiB is the memory of the ledger's VMs that run, start or arrive there.
 	assignedMiB uint64
 	waiting     []*ledger.VM // see keepsMemoryReserved
+	// movedIn is when Haven last brought one of these VMs from another host, and started is when it last
+	// started one for an operator; see noteArrival.
+	movedIn, started time.Time
 }
 
 // join counts a VM as a member of its groups on this host.
@@ -114,6 +117,7 @@ func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*ho
 	for _, vm := range s.VMs {
 		if mig := vm.OpenMigration(); mig != nil && vm.Phase == ledger.PhaseOwned { // A migrating VM counts on both hosts.
 			t := at(mig.To)
+			t.noteArrival(vm, mig.To)
 			t.assignedMiB += vm.MemoryMiB
 			if in.Hosts[mig.To].Inventory.Has(vm.ID) == haven.No {
 				t.unreportedMiB += vm.MemoryMiB + cfg.OverheadMiB
@@ -123,12 +127,14 @@ func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*ho
 		}
 		if keepsMemoryReserved(s, &in, vm) {
 			t := at(vm.LastHost)
+			t.noteArrival(vm, vm.LastHost)
 			t.waiting = append(t.waiting, vm)
 		}
 		if vm.Phase == ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning {
 			continue
 		}
 		t := at(vm.Owner)
+		t.noteArrival(vm, vm.Owner)
 		t.assignedMiB += vm.MemoryMiB
 		if vm.Phase == ledger.PhaseOrdered {
 			t.starting++
@@ -172,10 +178,10 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 			}
 		}
 		free := unallocatedMiB(view, cfg.MemoryPercent)
-		returning, reserved := t.reserve(h, &cfg)
-		used := t.unreportedMiB + reserved + cfg.ReserveMiB + uint64(running)*cfg.OverheadMiB
+		free -= min(free, t.unreportedMiB+cfg.ReserveMiB+uint64(running)*cfg.OverheadMiB)
+		returning, free := t.reserve(h, &cfg, free)
 		hosts = append(hosts, vmrestart.PlanHost{
-			ID: id, Refuses: whyRefusesVMs(s, h, view), LastResort: quarantined, FreeMiB: free - min(free, used),
+			ID: id, Refuses: whyRefusesVMs(s, h, view), LastResort: quarantined, FreeMiB: free,
 			CPUs: view.Load.CPUs, VCPUs: view.Load.VCPUsRunning + t.vcpus, LoadPercent: view.Load.BusyPercent, Zone: cfg.Hosts[id].Zone,
 			Starting: t.starting, Slow: t.slow, Running: running, Groups: t.groups, Returning: returning,
 			MachineTypes: offered(view.Capabilities.MachineTypes), CPUModels: offered(view.Capabilities.CPUModels), Networks: offered(view.Capabilities.Networks),
