@@ -33,6 +33,7 @@ type checker struct {
 	stopped       map[haven.VMID]bool // its holder has reported that it is off
 	dark          *darkRule
 	uptime        uptime
+	post          postRule
 	downs         []powerDown
 	about         map[haven.IncidentID]haven.HostID
 	fencing       map[haven.HostID]haven.IncidentID // the open incident in which it is fenced
@@ -235,6 +236,7 @@ func (k *checker) commit(e Event) {
 		if now, on := k.boots[cmd.Host]; on && now != cmd.Boot && now == k.joined[cmd.Host] {
 			k.broken("P2", "boot %s of %s was registered while it runs in %s", cmd.Boot, cmd.Host, now)
 		}
+		k.followReboot(cmd)
 		k.joined[cmd.Host] = cmd.Boot
 	case ledger.RemoveHost:
 		delete(k.joined, cmd.Host)

@@ -46,6 +46,7 @@ func (k *checker) powerDown(e Event) {
 		return // An operator's unforced request must be refused only if the host is visibly alive.
 	}
 	k.configured(e)
+	k.checkNotInPOST(e, now)
 	k.checkSafetyLimits(e, now)
 }
 

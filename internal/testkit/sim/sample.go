@@ -35,6 +35,7 @@ func (c *Cluster) sampling() {
 		case <-tick.C:
 			if !c.s.Unwatched {
 				c.check.sample()
+				c.memory.sample()
 			}
 			c.trace.ticks.Add(1)
 		case <-c.quit:
@@ -107,6 +108,7 @@ func (k *checker) sample() {
 		since(k.beating, h.ID, lands && s.power && !s.frozen && (s.agent || s.helper), now)
 		since(k.failingSince, h.ID, !s.power || s.frozen || talking <= len(k.boots)/2, now)
 	}
+	k.samplePOST(all, now)
 	switch {
 	case anyStore, k.c.s.NoHeartbeats: // Without heartbeat stores there can be no store outage.
 		k.storesDownSince = -1

@@ -69,6 +69,7 @@ type Cluster struct {
 	level          slog.Level
 	trace          *transcript
 	check          *checker
+	memory         *memoryRule
 	history        *history
 	fork           atomic.Pointer[fork]
 	rng            *rand.Rand
@@ -163,7 +164,7 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	if s.Logs {
 		c.level = slog.LevelInfo
 	}
-	c.check = newChecker(c)
+	c.check, c.memory = newChecker(c), newMemoryRule(c)
 	c.World = world.Observed(c.worldEvent)
 	c.World.Leases(s.Leases)
 	sum := sha256.Sum256([]byte("a key that guards nothing"))
@@ -312,6 +313,7 @@ func (c *Cluster) emit(e Event) {
 	if cmd, is := e.Command.(ledger.FreeFenced); is && e.Refused == nil {
 		c.checkFenced(cmd)
 	}
+	c.memory.see(e)
 	c.mu.Lock()
 	if e.What == Fault || e.What == Heal {
 		c.lastFaultChange = e.At

@@ -1,0 +1,24 @@
+package mutants
+
+// standingCheckMutants show that the simulator notices a power-off during a POST, an overfilled host, and a
+// mistake in the shipped libvirt hook.
+func standingCheckMutants() []mutant {
+	return []mutant{
+		{
+			name: "a host is powered off during its POST after a blackout", promise: "P12", file: "internal/agent/watch/detect/startup.go",
+			old: "max(0, haven.MaxBootDuration-age)", new: "0", tests: simulator, only: "TestHostsFinishTheirPOST/after_a_blackout",
+		},
+		{
+			name: "a failover overfills the host that its VM prefers", promise: "rules", file: "vmrestart/planner.go",
+			old: "return p.memoryMiB[v], max(0, p.vms[v].VCPUs)", new: "return 0, max(0, p.vms[v].VCPUs)", tests: simulator, only: "TestFailoverOverfillsNoHost",
+		},
+		{
+			name: "a VM overfills the host where it lost its room", promise: "rules", file: "internal/recovery/placement_return.go",
+			old: "case t.movedIn.After(down):", new: "case false:", tests: simulator, only: "TestVMThatLostItsRoomNeedsFreeMemory/to_a_migration",
+		},
+		{
+			name: "the hook ignores the agent's refusal", promise: "P1", file: "internal/daemon/hook/hook.go",
+			old: "\t\treturn a\n", new: "\t\ta.Refusal = \"\"\n\t\treturn a\n", tests: simulator, only: "TestStartOfAVMInUseIsDestructive",
+		},
+	}
+}
