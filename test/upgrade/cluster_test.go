@@ -30,6 +30,8 @@ import (
 const (
 	apiPort = 7947
 	bmcPort = 6623
+	// leaverName is the name in the certificate of cluster.leaver.
+	leaverName = "leaver"
 	// patience bounds each wait. It is long: the machine may be busy.
 	patience = 5 * time.Minute
 )
@@ -50,7 +52,9 @@ type cluster struct {
 	dir      string
 	machines []*machine
 	api      *client.Client
+	leaver   *client.Client // an operator whose certificate a test may revoke
 	vms      int
+	action   haven.FenceAction // fencing.action
 }
 
 type machine struct {
@@ -70,12 +74,12 @@ type machine struct {
 var addresses atomic.Uint32
 
 // newCluster prepares the machines, and has a program format their store.
-func newCluster(t *testing.T, hosts int, program string) *cluster {
+func newCluster(t *testing.T, hosts int, program string, action haven.FenceAction) *cluster {
 	dir, err := os.MkdirTemp("", "hv") // t.TempDir is too long for a socket's name.
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{t: t, dir: dir}
+	c := &cluster{t: t, dir: dir, action: action}
 	t.Cleanup(c.close)
 	ca, err := pki.NewCA("upgrade", time.Hour)
 	c.must(err)
@@ -104,15 +108,21 @@ func newCluster(t *testing.T, hosts int, program string) *cluster {
 	c.must(os.MkdirAll(filepath.Join(dir, "store"), 0o750))
 	_, err = c.store(program, storagebeat.ChildConfig{Path: filepath.Join(dir, "store")}).Init(t.Context(), storagebeat.InitOptions{Cluster: "upgrade"})
 	c.must(err)
-	operator, err := ca.IssueOperator("test", pki.RoleAdmin, time.Hour)
+	c.api, c.leaver = c.operator(ca, "test"), c.operator(ca, leaverName)
+	return c
+}
+
+// operator returns the client of an admin with a new certificate.
+func (c *cluster) operator(ca *pki.CA, name string) *client.Client {
+	c.t.Helper()
+	operator, err := ca.IssueOperator(name, pki.RoleAdmin, time.Hour)
 	c.must(err)
 	creds, err := pki.NewCredentials("upgrade", ca.Pair().Cert, operator)
 	c.must(err)
-	c.api = client.New(tlsmux.NewTransport(netx.Real{}, creds, func(id haven.HostID) (string, bool) {
+	return client.New(tlsmux.NewTransport(netx.Real{}, creds, func(id haven.HostID) (string, bool) {
 		i := slices.IndexFunc(c.machines, func(m *machine) bool { return m.name == id })
 		return netip.AddrPortFrom(c.machines[i].addr, apiPort).String(), true
 	}))
-	return c
 }
 
 // boardAddr is on another address than the host: a BMC has its own network.
@@ -123,7 +133,7 @@ func (m *machine) boardAddr() netip.Addr {
 }
 
 func (c *cluster) yaml(m *machine) string {
-	y := strings.NewReplacer("DIR", c.dir, "HOST", string(m.name)).Replace(`
+	y := strings.NewReplacer("DIR", c.dir, "HOST", string(m.name), "ACTION", string(c.action)).Replace(`
 cluster: upgrade
 data_dir: DIR/HOST/data
 bootstrap_expect: 2
@@ -134,6 +144,7 @@ helper: {plain: true}
 heartbeat: {stores: [{name: nfs1, type: dir, path: DIR/store}]}
 detection: {start_up_grace: 3s}
 fencing:
+  action: "ACTION"
   check_interval: 10s
   levels: [[bmc]]
   devices: {bmc: {driver: ipmi, port: 6623, username: haven, password_file: DIR/bmc.password}}
@@ -275,6 +286,17 @@ func (m *machine) lastWords(lines int) string {
 // powerCut takes a machine's power, and waits until its VMs run elsewhere.
 func (c *cluster) powerCut(m *machine) {
 	c.t.Helper()
+	c.fail(m, false)
+}
+
+// hang stops a machine while its BMC reads "on", and waits until its VMs run elsewhere.
+func (c *cluster) hang(m *machine) {
+	c.t.Helper()
+	c.fail(m, true)
+}
+
+func (c *cluster) fail(m *machine, keepsPower bool) {
+	c.t.Helper()
 	lost := strings.Fields(m.ask("vms"))
 	if len(lost) == 0 {
 		c.t.Fatalf("no VM runs on %s: nothing would be tested", m.name)
@@ -287,7 +309,9 @@ func (c *cluster) powerCut(m *machine) {
 		}
 	}
 	m.kill()
-	m.board.SetPower(false)
+	if !keepsPower {
+		m.board.SetPower(false)
+	}
 	m.boots++
 	c.must(os.RemoveAll(filepath.Join(c.dir, string(m.name), "vms")))
 	c.until("the VMs of "+string(m.name)+" run elsewhere", func() error {
@@ -299,7 +323,7 @@ func (c *cluster) powerCut(m *machine) {
 		}
 		return nil
 	})
-	c.t.Logf("%s lost its power; its %d VMs ran elsewhere after %s", m.name, len(lost), time.Since(begun).Round(100*time.Millisecond))
+	c.t.Logf("%s failed; its %d VMs ran elsewhere after %s", m.name, len(lost), time.Since(begun).Round(100*time.Millisecond))
 }
 
 func (m *machine) powerOn(program string) {

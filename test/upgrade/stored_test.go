@@ -3,14 +3,18 @@ package upgrade
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/internal/explain/flight"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/storagebeat"
@@ -21,8 +25,8 @@ import (
 const sameDetectorLevel = 3
 
 // TestStoredDataOpens runs a cluster of each earlier version through a failover, and opens what it
-// stored with this version. The upgraded cluster must have its settings, policies and tokens, accept
-// the old backup, and fail a host over.
+// stored with this version. The upgraded cluster must have its settings, policies, tokens,
+// revocations and power-ons, accept the old backup, and fail a host over.
 func TestStoredDataOpens(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make upgradetest runs it")
@@ -43,7 +47,11 @@ func TestStoredDataOpens(t *testing.T) {
 }
 
 func opensCluster(t *testing.T, old, now string, level int) {
-	c := newCluster(t, 3, old)
+	action := haven.ActionOff
+	if level >= ledger.PowerEventsLevel {
+		action = haven.ActionReboot
+	}
+	c := newCluster(t, 3, old, action)
 	for i, m := range c.machines {
 		m.start(old)
 		c.runVM(i+1, m)
@@ -58,8 +66,15 @@ func opensCluster(t *testing.T, old, now string, level int) {
 	member.powerOn(old)
 	c.runVM(4, member)
 	c.settle(level)
+	if level >= ledger.PowerEventsLevel {
+		c.hangsTwice(member, old, level)
+	}
+	powerEvents := c.powerEvents()
 	if level >= ledger.SettingsLevel {
 		c.adopt(old, level)
+	}
+	if level >= ledger.RevocationLevel {
+		c.revokeLeaver()
 	}
 	var backup client.Backup
 	c.must(c.api.Get(t.Context(), c.master().name, client.PathBackup, &backup))
@@ -69,6 +84,9 @@ func opensCluster(t *testing.T, old, now string, level int) {
 		m.stop()
 	}
 	c.opensStores(old)
+	if level >= ledger.ClaimLevel {
+		c.opensGuardState()
+	}
 	c.replaysRecordings(level >= sameDetectorLevel)
 	c.machines[0].start(now)
 	c.machines[1].start(now)
@@ -84,12 +102,46 @@ func opensCluster(t *testing.T, old, now string, level int) {
 		c.adopt(now, ledger.Newest)
 	}
 	c.hasEverything(file)
+	c.hasPowerEvents(powerEvents)
+	if level >= ledger.RevocationLevel {
+		c.refusesLeaver()
+	}
 
 	c.must(c.post("/v1/vms/vm1/policy", map[string]any{"set": map[string]string{"priority": "low"}}))
 	c.must(c.post(client.PathRestore, client.Act{File: backup.File, Reason: "test", Force: true}))
 	c.settle(ledger.Newest)
 	c.hasEverything(file)
+	c.hasPowerEvents(powerEvents)
 	c.powerCut(c.master())
+}
+
+// revokeLeaver revokes a certificate that has worked until then.
+func (c *cluster) revokeLeaver() {
+	c.t.Helper()
+	c.must(c.leaver.Get(c.t.Context(), c.master().name, "/v1/status", new(client.Status)))
+	c.must(c.post(client.PathRevokeCertificate, client.RevokeCertificateAct{Act: client.Act{Reason: "test"}, Name: leaverName}))
+}
+
+// refusesLeaver checks that no host accepts the revoked certificate.
+func (c *cluster) refusesLeaver() {
+	c.t.Helper()
+	for _, m := range c.machines {
+		err := c.leaver.Get(c.t.Context(), m.name, "/v1/status", new(client.Status))
+		if !strings.Contains(fmt.Sprint(err), "revoked") {
+			c.t.Errorf("%s answers a revoked certificate with: %v", m.name, err)
+		}
+	}
+}
+
+// opensGuardState reads the list of protected VMs that each old agent left for libvirt's hook.
+func (c *cluster) opensGuardState() {
+	c.t.Helper()
+	for _, m := range c.machines {
+		state, err := hook.DirIn(m.path("data")).Load()
+		if err != nil || !slices.Contains(state.Protected, vmID(1)) {
+			c.t.Errorf("the start guard's state on %s is %+v: %v", m.name, state, err)
+		}
+	}
 }
 
 // store opens a store through the child process of a program.

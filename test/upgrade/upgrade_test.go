@@ -22,7 +22,7 @@ const root = "../.."
 // replays a log that the other version wrote; and all come to the same ledger.
 func TestRollingUpgrade(t *testing.T) {
 	old, now, oldLevel, newLevel := buildBoth(t)
-	c := newCluster(t, 3, old)
+	c := newCluster(t, 3, old, haven.ActionOff)
 	for i, m := range c.machines {
 		m.start(old)
 		c.runVM(i+1, m)
@@ -93,7 +93,7 @@ func TestUpgradeOfTwoHosts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newCluster(t, 2, tt.from)
+			c := newCluster(t, 2, tt.from, haven.ActionOff)
 			for i, m := range c.machines {
 				m.start(tt.from)
 				c.runVM(i+1, m)
@@ -143,6 +143,13 @@ func TestFormerLedger(t *testing.T) {
 	for _, version := range commits(t, "older", "former") {
 		t.Run(version[:7], func(t *testing.T) { compareLedger(t, checkOut(t, version)) })
 	}
+	t.Run("its levels are closed", func(t *testing.T) {
+		const path = "internal/ledger/testdata/closed.txt"
+		want := len(schemas(t, checkOut(t, commits(t, "former")[0])))
+		if got, err := os.ReadFile(filepath.Join(root, path)); string(got) != fmt.Sprintln(want) {
+			t.Errorf("%s has %q (%v); write %d into it, the level of the former version", path, got, err, want)
+		}
+	})
 }
 
 // schemas returns the schema files of a version, one for each ledger level.
