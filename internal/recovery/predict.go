@@ -38,7 +38,7 @@ const (
 	FaultLevel                 // the ledger's level does not allow a storage cut
 	FaultWatchdogStore         // no survivor reads a store that keeps the host's watchdog from firing
 	FaultUnreliable            // a survivor's connection leaves the outcome open
-	FaultLoneReader            // a store works for one survivor, which would see no other heartbeat there
+	FaultLoneReader            // the survivors' store lacks a heartbeat that they need: a second one, or the host's
 	FaultWitnessMustLead       // the last hypervisor has no store, so only a witness as master would trust its view
 	FaultProofMayBeLate        // a lone reader confirms a power loss only until the host's last heartbeat is stale
 	FaultRouter                // the survivors would lose a next hop, which is a VM on the failed host

@@ -66,6 +66,8 @@ type HostFacts struct {
 	Stores map[string]haven.Tri
 	// StoreIDs has the IDs of those stores, where they are known.
 	StoreIDs map[string]string
+	// NoRecordOf are the hosts whose agent has no heartbeat record on any store that works for this voter.
+	NoRecordOf []haven.HostID
 	// DisksUnseen is why no other host could tell that its VMs' disks are idle.
 	DisksUnseen string
 	// Dormant is the inventory with which the host answers queries while its libvirt is stopped, and otherwise nil.

@@ -42,3 +42,37 @@ func (p *Predictor) DifferentStores(host haven.HostID) (names []string) {
 	slices.Sort(names)
 	return names
 }
+
+// detectWithoutRecord adds an obstacle if the failed host has never written to a store that the survivors use.
+// They would then not see its heartbeat stop. A BMC that reports off needs no such reading.
+func (f *failure) detectWithoutRecord(left survivors) {
+	if len(f.noStore) > 0 || !f.survivingVotersLackRecord() {
+		return
+	}
+	o := obstacle(f.h.ID, haven.HoldStorageOutage, "")
+	o.Fault, o.Pending = FaultLoneReader, len(f.facts.Stores) == 0
+	for name, works := range f.facts.Stores {
+		if works == haven.Yes && left.working[f.storeOf(f.facts, name)] > 0 {
+			return // It writes to a survivor's store, so the voters' answers are outdated or incomplete.
+		}
+		o.Pending = o.Pending || works == haven.Unknown
+	}
+	f.unconfirmed = append(f.unconfirmed, o)
+}
+
+// survivingVotersLackRecord reports whether some surviving voter uses a store, and none of them finds a record of
+// the failed host.
+func (f *failure) survivingVotersLackRecord() bool {
+	lack := false
+	for _, id := range f.f.Voters {
+		voter := f.f.Hosts[id]
+		if !f.survives(id) || !slices.Contains(slices.Collect(maps.Values(voter.Stores)), haven.Yes) {
+			continue
+		}
+		if !slices.Contains(voter.NoRecordOf, f.h.ID) {
+			return false
+		}
+		lack = true
+	}
+	return lack
+}

@@ -170,6 +170,7 @@ func (f *failure) detect() {
 	}
 	f.confirmedAfter = max(d.Silence, d.StaleAfter+time.Duration(d.Rounds)*d.Round)
 	f.detectByStorage(left)
+	f.detectWithoutRecord(left)
 	f.detectWithoutRouters(left)
 	if f.hasVMs(f.h) {
 		switch f.m.in.Hosts[id].Leave {

@@ -32,6 +32,8 @@ type StandbyAnswer struct {
 	Unreachable []haven.HostID `json:"unreachable,omitempty"`
 	// StoreVoteError is the reason why this voter could not become the master with the store's vote.
 	StoreVoteError string `json:"store_vote_error,omitempty"`
+	// NoRecordOf lists the hosts whose agent has no heartbeat record on any store that works for this voter.
+	NoRecordOf []haven.HostID `json:"no_record_of,omitempty"`
 	// NextHops lists the next hops that the voter's kernel knows.
 	NextHops []NextHop `json:"next_hops,omitempty"`
 }

@@ -48,6 +48,9 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		result, _ := j.Host(id)
 		h.Reached, h.Troubled, h.DisksUnseen = reached.Has(id), result.Troubled(), unseen[id]
 		h.Stores, h.StoreIDs = pl.storesOf(id, now)
+		if h.NoRecordOf = others[id].NoRecordOf; id == pl.d.Host {
+			h.NoRecordOf = pl.hostsWithoutRecord()
+		}
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
 		h.MasterLinkDown = (!h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others)) ||
 			(f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id]))
@@ -146,6 +149,23 @@ func (pl *Planner) storesOf(id haven.HostID, now time.Time) (stores map[string]h
 		}
 	}
 	return stores, ids
+}
+
+// hostsWithoutRecord returns the hypervisors whose agent has no record on any store that works for this agent.
+func (pl *Planner) hostsWithoutRecord() []haven.HostID {
+	snaps, done := pl.d.Heartbeats.BorrowSnapshots()
+	defer done()
+	hosts, anyWorks := slices.Clone(pl.d.Hosts.Hypervisors()), false
+	for _, snap := range snaps {
+		if snap.Health.OwnReadBack == haven.Yes {
+			anyWorks = true
+			hosts = slices.DeleteFunc(hosts, func(id haven.HostID) bool { return !snap.Host(id).Agent.Missing })
+		}
+	}
+	if !anyWorks {
+		return nil
+	}
+	return hosts
 }
 
 // devicesOf returns a host's fence devices, by fencing level, and its storage fence devices. Each has the

@@ -164,7 +164,7 @@ func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.S
 		}
 	}
 	a.StoreVoteError = pl.d.Consensus.Election.Store().Error
-	a.NextHops = pl.nextHops(q.Fresh)
+	a.NextHops, a.NoRecordOf = pl.nextHops(q.Fresh), pl.hostsWithoutRecord()
 	a.Devices = map[haven.HostID][]client.DeviceWord{}
 	for _, id := range q.Hosts {
 		a.Devices[id] = pl.d.Power.ViewDevices(id, pl.d.Power.LedgerTrust(id), time.Now())
