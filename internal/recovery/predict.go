@@ -92,7 +92,12 @@ func bestRoute(first Route, others ...Route) Route {
 		return slices.Index([]haven.Tri{haven.Yes, haven.Unknown, haven.No}, r.Obstacles.Clear())
 	}
 	for _, r := range others {
-		if rank(r) < rank(first) || (rank(r) == rank(first) && r.Obstacles.Clear() != haven.No && r.After < first.After) {
+		switch {
+		case rank(r) < rank(first):
+			first = r
+		case rank(r) > rank(first):
+		case r.Obstacles.Clear() == haven.No: // Neither works, so speed does not matter.
+		case r.After < first.After:
 			first = r
 		}
 	}
@@ -195,10 +200,14 @@ func (p *Predictor) VMs(host haven.HostID) int { return len(p.vms[host]) }
 // InService reports whether a host has registered, and has neither shut down nor been proved off.
 func (p *Predictor) InService(host haven.HostID) bool {
 	h, view := p.s.Hosts[host], p.m.in.Hosts[host]
-	if h == nil || h.Role == haven.RoleWitness || h.ConfirmedOff() {
+	switch {
+	case h == nil, h.Role == haven.RoleWitness, h.ConfirmedOff():
 		return false
+	case view.Verdict != haven.VerdictShutdown:
+		return true
+	default: // It announced a shutdown, but counts until it has confirmed that it has no VMs.
+		return p.Dark(host) || slices.ContainsFunc(p.silent, func(o Obstacle) bool { return o.Host == host })
 	}
-	return view.Verdict != haven.VerdictShutdown || p.Dark(host) || slices.ContainsFunc(p.silent, func(o Obstacle) bool { return o.Host == host })
 }
 
 // Predict predicts the failure of a host. failed lists all hosts that fail together, that one included.

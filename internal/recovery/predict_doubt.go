@@ -24,18 +24,21 @@ func (f *Facts) unreliableHosts() []haven.HostID {
 // would last. If there is one, it returns a pending obstacle that names the host and its fault.
 func (f *failure) unreliableHostObstacle(hold string) (Obstacle, bool) {
 	needsReport := slices.Contains([]string{haven.HoldStorageOutage, haven.HoldNoHost}, hold)
+	countsHosts := hold == haven.HoldObserver || hold == haven.HoldMassFailure
 	for _, id := range f.unreliable {
 		o := Obstacle{Host: id, Hold: haven.Hold{Reason: hold}, Fault: FaultUnreliable, Pending: true}
-		switch h := f.f.Hosts[id]; {
+		h, rejoins := f.f.Hosts[id], f.f.rejoins(id, f.m.in.Self, f.failed)
+		needsStoreVote := hold == haven.HoldNoQuorum && f.f.isPair() && h.Votes
+		switch {
 		case !f.survives(id):
 			continue
-		case h.StoreFlaps && (hold == haven.HoldStorageOutage || (hold == haven.HoldNoQuorum && f.f.isPair() && h.Votes)):
+		case h.StoreFlaps && (hold == haven.HoldStorageOutage || needsStoreVote):
 			o.Hold.Detail = storeDropsOut
 		case h.Flaps && f.couldEnd(hold, h):
 			o.Hold.Detail = "its heartbeats keep dropping out"
-		case f.f.VotingStore != "" && f.f.rejoins(id, f.m.in.Self, f.failed) && (needsReport || hold == haven.HoldObserver || hold == haven.HoldMassFailure):
+		case rejoins && f.f.VotingStore != "" && (needsReport || countsHosts):
 			o.Hold.Detail = "it writes heartbeats, but does not report to the master"
-		case needsReport && f.f.rejoins(id, f.m.in.Self, f.failed):
+		case rejoins && needsReport:
 			o.Hold.Detail = "other hosts reach it, but the master does not"
 		default:
 			continue
@@ -51,7 +54,14 @@ func (f *failure) couldEnd(hold string, h HostFacts) bool {
 	case haven.HoldNoQuorum:
 		lost := func(id haven.HostID) bool {
 			v := f.f.Hosts[id]
-			return !f.survives(id) || (!v.Flaps && (!v.Votes || v.Behind))
+			switch {
+			case !f.survives(id):
+				return true
+			case v.Flaps: // It votes in its healthy moments.
+				return false
+			default:
+				return !v.Votes || v.Behind
+			}
 		}
 		votes := len(slices.DeleteFunc(slices.Clone(f.f.Voters), lost))
 		if f.f.VotingStore != "" && h.StoreVoteError == "" {
@@ -71,13 +81,16 @@ func (f *failure) couldEnd(hold string, h HostFacts) bool {
 	return hold == haven.HoldNoHost || hold == haven.HoldMaybeElsewhere
 }
 
-// markUncertain replaces, in place, each obstacle that depends on an unreliable connection with the result of doubt.
+// markUncertain replaces, in place, each obstacle that depends on an unreliable connection with a pending one.
 func (f *failure) markUncertain(all Obstacles) Obstacles {
 	for i, o := range all {
 		hold := o.Hold.Reason
-		if o.Fault == FaultWatchdogStore {
+		switch {
+		case o.Fault == FaultWatchdogStore: // It ends when a store works, as a storage outage does.
 			hold = haven.HoldStorageOutage
-		} else if (o.Fault != FaultUsual && o.Fault != FaultLoneReader) || (hold == haven.HoldMaybeElsewhere && !f.f.Hosts[o.Host].Flaps) {
+		case o.Fault != FaultUsual && o.Fault != FaultLoneReader: // No connection ends the other faults.
+			continue
+		case hold == haven.HoldMaybeElsewhere && !f.f.Hosts[o.Host].Flaps: // Only the awaited host itself can answer.
 			continue
 		}
 		if d, found := f.unreliableHostObstacle(hold); found {

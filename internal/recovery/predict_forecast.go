@@ -36,13 +36,7 @@ func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[
 	for _, id := range p.s.VMIDs() {
 		vm := p.s.VMs[id]
 		policy := p.s.PolicyOf(vm)
-		w := vmrestart.WaveVM{ID: id, Name: vm.Name, Priority: policy.Priority, After: policy.StartAfter, Phase: vmrestart.WaveQueued}
-		switch down := vm.Phase == ledger.PhaseFreed || slices.Contains(failed, vm.Owner); {
-		case vm.Desired != ledger.DesiredRunning || vm.Unprotected, down && (StaysOffAfterFailure(p.s, vm) || vm.GaveUp != nil):
-			w.Phase = vmrestart.WaveAbsent
-		case !down && p.m.in.Hosts[vm.Owner].Connected && (vm.Phase == ledger.PhaseOrdered || p.m.restarts.isRunning(p.s, vm)):
-			w.Phase = vmrestart.WaveRunning // Otherwise nobody reports it ready, and others wait for their timeout.
-		}
+		w := vmrestart.WaveVM{ID: id, Name: vm.Name, Priority: policy.Priority, After: policy.StartAfter, Phase: p.wavePhase(vm, failed)}
 		waves = append(waves, w)
 	}
 	if rounds := startRounds(p.m.now, waves); len(stages)+len(rounds) > 0 {
@@ -52,6 +46,25 @@ func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[
 	started := slices.DeleteFunc(slices.Clone(f.Placed), func(at vmrestart.Placement) bool { return stages[at.VM] == NeverFreed })
 	f.Runs = vmrestart.StartTimes(waves, started, vmrestart.StartPace{PerHost: o.Limits.StartsPerHost, Total: o.StartsTotal, Took: start})
 	return f
+}
+
+// wavePhase returns a VM's part in the start order after the failure of these hosts.
+func (p *Predictor) wavePhase(vm *ledger.VM, failed []haven.HostID) vmrestart.WavePhase {
+	down := vm.Phase == ledger.PhaseFreed || slices.Contains(failed, vm.Owner)
+	switch {
+	case vm.Desired != ledger.DesiredRunning, vm.Unprotected:
+		return vmrestart.WaveAbsent
+	case down && (StaysOffAfterFailure(p.s, vm) || vm.GaveUp != nil): // Haven would not restart it.
+		return vmrestart.WaveAbsent
+	case down:
+		return vmrestart.WaveQueued
+	case !p.m.in.Hosts[vm.Owner].Connected: // Nobody reports it ready, so others wait for their timeout.
+		return vmrestart.WaveQueued
+	case vm.Phase == ledger.PhaseOrdered, p.m.restarts.isRunning(p.s, vm):
+		return vmrestart.WaveRunning
+	default:
+		return vmrestart.WaveQueued
+	}
 }
 
 // holdSplitGroups cancels the placement of each VM whose strict affinity group has a member that no
@@ -65,9 +78,15 @@ func (p *Predictor) holdSplitGroups(placed []vmrestart.Placement, stages map[hav
 			}
 		}
 	}
+	if len(stays) == 0 {
+		return
+	}
 	for i, at := range placed {
-		if vm := p.s.VMs[at.VM]; vm != nil && len(stays) > 0 && stages[at.VM] != NeverFreed &&
-			slices.ContainsFunc(keptTogether(p.s, vm), func(g vmrestart.PlanGroup) bool { return stays[g] }) {
+		vm := p.s.VMs[at.VM]
+		if vm == nil || stages[at.VM] == NeverFreed {
+			continue
+		}
+		if slices.ContainsFunc(keptTogether(p.s, vm), func(g vmrestart.PlanGroup) bool { return stays[g] }) {
 			placed[i] = vmrestart.Placement{VM: at.VM, Hold: haven.HoldNoHost, Why: "another VM of its affinity group would stay on the failed host"}
 		}
 	}

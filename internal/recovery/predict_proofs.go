@@ -127,7 +127,10 @@ func (f *failure) byReading() (all []Route) {
 func (f *failure) beforeHeartbeatIsStale(after time.Duration, all Obstacles) Obstacles {
 	d := &f.f.Detector
 	loneReader := func(o Obstacle) bool { return o.Fault == FaultLoneReader || o.Fault == FaultWitnessMustLead }
-	if after > d.StaleAfter+d.BeatInterval || !slices.ContainsFunc(all, loneReader) || !f.lastHeartbeatVerifiesStore() {
+	if after > d.StaleAfter+d.BeatInterval { // The last heartbeat is certainly stale by then.
+		return all
+	}
+	if !slices.ContainsFunc(all, loneReader) || !f.lastHeartbeatVerifiesStore() {
 		return all
 	}
 	all = slices.DeleteFunc(all, loneReader)
@@ -152,11 +155,14 @@ func (f *failure) byWatchdog() []Route {
 	left := f.survivorCounts()
 	for _, store := range slices.Sorted(maps.Keys(f.facts.Stores)) {
 		declared := len(f.h.Watchdog.Stores) >= len(f.facts.Stores) || f.facts.Stores[store] == haven.Yes
-		if key := f.storeOf(f.facts, store); declared && left.working[key] == 0 && len(f.noStore) == 0 {
+		if !declared { // The watchdog does not rely on this store.
+			continue
+		}
+		if key := f.storeOf(f.facts, store); left.working[key] == 0 && len(f.noStore) == 0 {
 			o := obstacle(f.h.ID, haven.HoldFenceBlocked, store)
 			o.Fault, o.Pending = FaultWatchdogStore, left.untried[key] > 0
 			r.Obstacles = f.markUncertain(append(r.Obstacles, o))
-		} else if lost := f.cutOffBy(Destination{Store: store}); declared && lost != "" {
+		} else if lost := f.cutOffBy(Destination{Store: store}); lost != "" {
 			r.Obstacles = append(r.Obstacles, f.routerObstacle(lost, haven.HoldFenceBlocked))
 		}
 	}

@@ -22,9 +22,8 @@ func (p *Predictor) askAboutAnyVM() {
 	}
 	for _, id := range p.s.HostsThatMayHaveVMs() {
 		view, seen := p.m.in.Hosts[id]
-		// A witness would hand the master role to a host that reads the heartbeats.
-		handedOver := !view.Connected && p.m.cfg.HasStores && ic.isWitness(p.s) && (reportsByHeartbeat(view.Verdict) || ic.dark(p.s, id).why == waitStores)
-		if seen && !handedOver && (!view.Connected || !view.Inventory.Complete) {
+		listsAllVMs := view.Connected && view.Inventory.Complete
+		if !p.witnessHandsOverFor(id) && seen && !listsAllVMs {
 			ic.survey.hosts = append(ic.survey.hosts, id)
 		}
 		if inv := p.f.Hosts[id].Dormant; inv != nil {
@@ -35,6 +34,16 @@ func (p *Predictor) askAboutAnyVM() {
 		}
 	}
 	p.silent, p.dark = p.awaitedBy(&ledger.VM{})
+}
+
+// witnessHandsOverFor reports whether this master is a witness that would hand its role to a host that reads the
+// stores, because only the heartbeats of host id can answer for that host.
+func (p *Predictor) witnessHandsOverFor(id haven.HostID) bool {
+	ic, view := p.m.inventories, p.m.in.Hosts[id]
+	if view.Connected || !p.m.cfg.HasStores || !ic.isWitness(p.s) {
+		return false
+	}
+	return reportsByHeartbeat(view.Verdict) || ic.dark(p.s, id).why == waitStores
 }
 
 // awaitedBy returns an obstacle for each host whose answer a start of the VM would wait for. It also returns the
@@ -77,7 +86,8 @@ func (f *failure) startObstacles(p *Prediction) (all Obstacles) {
 		all = append(all, Obstacle{Hold: disarmedHold(f.s)})
 	}
 	// A restored ledger does not wait for a host that is proved off.
-	if f.restored.Reason != "" && (p.Off.Obstacles.Clear() == haven.No || slices.ContainsFunc(f.unreported, f.staysAway)) {
+	awaitsHost := p.Off.Obstacles.Clear() == haven.No || slices.ContainsFunc(f.unreported, f.staysAway)
+	if f.restored.Reason != "" && awaitsHost {
 		all = append(all, Obstacle{Hold: f.restored})
 	}
 	if f.h.WouldHoldForMaintenance(p.First.Proof) {

@@ -47,7 +47,8 @@ func (p *Predictor) count(c *survivors, id haven.HostID, n int) {
 	c.connected += when(view.Connected)
 	c.agents += when(view.Connected || view.Verdict == haven.VerdictHealthy || view.Verdict == haven.VerdictStorageLost)
 	c.readers += when(len(facts.Stores) > 0)
-	if h != nil && (h.Role != haven.RoleWitness || len(facts.Stores) > 0) {
+	hasStores := h != nil && (h.Role != haven.RoleWitness || len(facts.Stores) > 0) // A witness needs none.
+	if hasStores {
 		c.writers += when(!h.ConfirmedOff() && h.Maintenance == nil && view.Leave == haven.LeaveNone)
 		c.unheard += when(!view.Connected && view.Verdict != haven.VerdictShutdown && reportsByHeartbeat(view.Verdict))
 		// This host reads no store, but its writes must be arriving. Otherwise its verdict would be storage-lost.
@@ -137,11 +138,11 @@ func (f *Facts) NoQuorum(master haven.HostID, failed ...haven.HostID) string {
 	}
 	switch {
 	case len(f.Voters) == 0:
-	case f.VotingStore != "" && len(f.Voters) == 2 && len(left) == 1:
+	case f.VotingStore != "" && len(f.Voters) == 2 && len(left) == 1: // The survivor of two needs the store's vote.
 		if why := f.Hosts[left[0]].StoreVoteError; why != "" {
 			return fmt.Sprintf("%s would need the vote of store %s, and cannot use it: %s", left[0], f.VotingStore, why)
 		}
-	case f.VotingStore == "" && len(f.Voters) <= 2 && f.Hosts[master].StoreVoteError != "":
+	case f.VotingStore == "" && len(f.Voters) <= 2 && f.Hosts[master].StoreVoteError != "": // A store should vote, and cannot.
 		return f.Hosts[master].StoreVoteError
 	case 2*len(left) <= len(f.Voters):
 		why := fmt.Sprintf("%d of %d voters would be left, which is no majority", len(left), len(f.Voters))
@@ -162,10 +163,12 @@ func (f *failure) detect() {
 	if !f.survives(f.m.in.Self) {
 		f.election = f.f.Election
 	}
+	reached := min(left.reached, left.agents)
+	lacksNeighbour := left.connected < 2 && !f.f.isPair() // A probe needs a neighbour of the master.
 	if why := f.f.NoQuorum(f.m.in.Self, slices.Concat(f.failed, f.flapping())...); why != "" {
 		why = cmp.Or(f.f.NoQuorum(f.m.in.Self, f.failed...), why) // If even the flapping voters are too few, the message counts them.
 		f.unobserved = Obstacles{obstacle(id, haven.HoldNoQuorum, why)}
-	} else if reached := min(left.reached, left.agents); 2*reached < f.f.Living || (left.connected < 2 && !f.f.isPair()) { // A probe needs a neighbour of the master.
+	} else if 2*reached < f.f.Living || lacksNeighbour {
 		f.unobserved = Obstacles{obstacle(id, haven.HoldObserver, fmt.Sprintf("the master would reach only %d of %d hosts", reached, f.f.Living))}
 	}
 	f.confirmedAfter = max(d.Silence, d.StaleAfter+time.Duration(d.Rounds)*d.Round)
@@ -188,11 +191,14 @@ func (f *failure) detect() {
 // detectByStorage adds what the detector needs from the storage: a store that shows that the
 // heartbeats have stopped and, without stores or after it has seen writes, idle disks.
 func (f *failure) detectByStorage(left survivors) {
-	switch d, works := &f.f.Detector, left.storeWorks(); {
+	d, works := &f.f.Detector, left.storeWorks()
+	silenceSuffices := d.Stores > 0 || d.FenceWithoutStore
+	switch {
 	case d.Stores > 0 && works != haven.Yes:
 		o := obstacle(f.h.ID, haven.HoldStorageOutage, "")
 		o.Pending = works == haven.Unknown
-		if !o.Pending && (left.readers == 0 || slices.Contains(slices.Collect(maps.Values(left.working)), 1)) {
+		tooFewReaders := left.readers == 0 || slices.Contains(slices.Collect(maps.Values(left.working)), 1)
+		if !o.Pending && tooFewReaders {
 			o.Fault = FaultLoneReader
 		}
 		f.noStore = f.markUncertain(Obstacles{o})
@@ -205,10 +211,10 @@ func (f *failure) detectByStorage(left survivors) {
 		default: // If the only host that reads the stores sees no heartbeats, it assumes a fault of its own.
 			f.unobserved = append(f.unobserved, o)
 		}
-	case (d.Stores > 0 || d.FenceWithoutStore) && !f.m.in.Hosts[f.h.ID].DisksActive():
+	case silenceSuffices && !f.m.in.Hosts[f.h.ID].DisksActive(): // Its disks need not be watched.
 	case f.facts.DisksUnseen != "" && f.hasVMs(f.h):
 		o := obstacle(f.h.ID, haven.HoldNeedsOperator, f.facts.DisksUnseen)
-		if d.Stores > 0 || d.FenceWithoutStore {
+		if silenceSuffices {
 			o.Fault = FaultDisksActive
 		}
 		f.unconfirmed = append(f.unconfirmed, o)
