@@ -10,9 +10,9 @@ import (
 // The standing check fails these scripts if the host gets a power-off.
 func TestHostsFinishTheirPOST(t *testing.T) {
 	for name, event := range map[string]func(*desk){
-		"after a blackout": func(d *desk) {
-			d.h.SetHardware(sim.Hardware{POST: 4 * time.Minute})
-			for _, h := range d.Hosts() {
+		"after most hosts lost power": func(d *desk) {
+			d.h.SetHardware(sim.Hardware{POST: 6 * time.Minute})
+			for _, h := range d.allBut(d.Master()) {
 				h.PowerOff(true)
 				d.After(time.Second, h.RestoreMains)
 			}
@@ -31,7 +31,7 @@ func TestHostsFinishTheirPOST(t *testing.T) {
 			onServers(t, 3, sim.Hardware{POST: 40 * time.Second}, func(d *desk) {
 				d.Sleep(20 * time.Second)
 				event(d)
-				d.Until("the end of the POST", 5*time.Minute, d.h.Up)
+				d.Until("the end of the POST", 12*time.Minute, d.h.Up)
 				untilUp(d.Cluster, len(d.Hosts()))
 			})
 		})

@@ -5,8 +5,8 @@ package mutants
 func standingCheckMutants() []mutant {
 	return []mutant{
 		{
-			name: "a host is powered off during its POST after a blackout", promise: "P12", file: "internal/agent/watch/detect/startup.go",
-			old: "max(0, haven.MaxBootDuration-age)", new: "0", tests: simulator, only: "TestHostsFinishTheirPOST/after_a_blackout",
+			name: "a host is powered off during its POST after a loss of power", promise: "P12", file: "internal/agent/watch/detect/startup.go",
+			old: "max(0, haven.MaxBootDuration-age)", new: "0", tests: simulator, only: "TestHostsFinishTheirPOST/after_most",
 		},
 		{
 			name: "a failover overfills the host that its VM prefers", promise: "rules", file: "vmrestart/planner.go",
