@@ -60,6 +60,7 @@ func (a *Agent) newPlatform() *platform.Manager {
 	return platform.New(platform.Deps{
 		Config: a.cfg, Host: a.d.Host, Log: a.log, Open: a.d.Platform,
 		Ledger: a.ledger, Consensus: a.consensus, Notices: a.notices, Hosts: a.hostViews,
+		Recovery: func() recovery.Config { return a.master.Reconciler.RecoveryConfig() },
 	})
 }
 
@@ -71,6 +72,7 @@ func (a *Agent) hostViews(term *consensus.Leadership) map[haven.HostID]recovery.
 	}
 	in, reports := a.master.Reconciler.CurrentInput(m)
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) { a.master.Reconciler.FillLedgerViews(s, &in, reports) })
+	a.planner.AddDormantInventories(in.Hosts)
 	return in.Hosts
 }
 

@@ -48,26 +48,34 @@ func (m *Machine) otherHost(s *ledger.State, c ledger.Claim) haven.HostID {
 		return holder
 	}
 	for _, id := range m.hostIDs {
-		view := m.in.Hosts[id]
-		if id == c.Host || s.Hosts[id].HasStaleCopy(c.VM) {
-			continue
-		}
-		writes := m.writers.writes(s, &diskid.Writer{DiskWriter: haven.DiskWriter{VM: c.VM}, Host: id})
-		info, listed := view.Inventory.Find(c.VM)
-		reported := (listed && info.State.Present()) || view.Inventory.Has(c.VM) == haven.Yes
-		if writes == haven.Yes && (reported || !view.Connected) {
-			return id
-		}
-		if s.VMs[c.VM] == nil || view.Connected {
-			continue
-		}
-		unregistered, _ := m.inventories.unregisteredVMs(s, id)
-		inHeartbeat := !s.Hosts[id].ConfirmedOff() && (slices.Contains(view.Heartbeat.VMs, c.VM) || slices.Contains(view.Heartbeat.UndatedVMs, c.VM))
-		if (reported && writes != haven.No) || inHeartbeat || slices.Contains(unregistered, c.VM) {
+		if id != c.Host && m.knownToHave(s, s.Hosts[id], c.VM) {
 			return id
 		}
 	}
 	return ""
+}
+
+// knownToHave reports whether a report or a heartbeat shows that a host has a VM, or had it when it fell silent.
+func (m *Machine) knownToHave(s *ledger.State, h *ledger.Host, id haven.VMID) bool {
+	if h.HasStaleCopy(id) {
+		return false
+	}
+	k := m.known(h)
+	writes := m.writers.writes(s, &diskid.Writer{DiskWriter: haven.DiskWriter{VM: id}, Host: h.ID})
+	switch {
+	case k.Connected:
+		info, listed := k.Inventory.Find(id)
+		reported := (listed && info.State.Present()) || k.Inventory.Has(id) == haven.Yes
+		return reported && writes == haven.Yes
+	case writes == haven.Yes:
+		return true
+	case s.VMs[id] == nil:
+		return false
+	case h.ConfirmedOff():
+		unregistered, _ := m.inventories.unregisteredVMs(s, h.ID)
+		return slices.Contains(unregistered, id)
+	}
+	return k.HadVMSinceReport(id).Suggested()
 }
 
 // checkLocated returns an error if the ledger cannot rule out another copy of a protected VM.

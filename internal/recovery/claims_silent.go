@@ -8,12 +8,12 @@ import (
 )
 
 // possibleTarget returns a host to which a VM may have migrated without Haven noticing, or "". The start
-// guard (Haven's libvirt hook) does not check migrations. So if the VM's last host has lost the VM or
-// migrated it away, a start by hand must wait until the other hosts confirm that they do not run it, just as
+// guard (Haven's libvirt hook) does not check migrations. So unless the VM's last host has seen the VM
+// stop, a start by hand must wait until the other hosts confirm that they do not run it, just as
 // Haven's own restarts do (P1). The hosts' latest reports serve as their answers; CheckClaim explains why
 // they cannot be queried.
 func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.HostID) haven.HostID {
-	ic, unsure := m.inventories, vm.Phase == ledger.PhaseFreed
+	ic, unsure := m.inventories, vm.Phase == ledger.PhaseFreed || m.endUnseen(vm)
 	for id, view := range m.in.Hosts {
 		if view.Connected {
 			info, _ := view.Inventory.Find(vm.ID)
@@ -24,7 +24,7 @@ func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.
 	if !unsure {
 		return ""
 	}
-	ic.atOwner[vm.ID] = m.now.Add(-m.cfg.DarkAfter - 2*m.cfg.AbsenceAge) // Only heartbeats newer than this time count as answers.
+	ic.atOwner[vm.ID] = m.cfg.lately(m.now) // Only heartbeats newer than this time count as answers.
 	answers := ic.presenceOf(s, vm)
 	if own, _ := m.in.Hosts[claimant].Inventory.Find(vm.ID); own.Standing() != haven.StandingMoved {
 		answers = ic.skipAgentlessHosts(s, vm, answers, claimant)
@@ -35,4 +35,17 @@ func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.
 		}
 	}
 	return ""
+}
+
+// endUnseen reports whether the ledger has a VM running, and its owner reports neither that nor an orderly stop.
+// A migration with --undefinesource leaves no trace on its source, and a restart of libvirtd erases the trace of
+// any other.
+func (m *Machine) endUnseen(vm *ledger.VM) bool {
+	if !vm.Runs() {
+		return false
+	}
+	view := m.in.Hosts[vm.Owner]
+	info, _ := view.Inventory.Find(vm.ID)
+	seen := info.Standing() == haven.StandingRuns || info.Standing() == haven.StandingStopped
+	return !view.Connected || !seen
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 func (w *writerWorld) claimOf(name string, host haven.HostID, disks ...haven.WritableDisk) ledger.Claim {
@@ -66,7 +67,7 @@ func TestUndatedHeartbeatRefusesAClaim(t *testing.T) {
 	w.hosts["b"].network = false
 	in := w.input()
 	view := in.Hosts["b"]
-	view.Heartbeat = HeartbeatList{UndatedVMs: []haven.VMID{w.web.ID}}
+	view.Observed = observed(knowledge.Heartbeat{Boot: view.Boot, VMs: []haven.VMID{w.web.ID}})
 	in.Hosts["b"] = view
 	if err := CheckClaim(w.state, in, w.cfg, w.claimOf("web", "c", diskOnNFS), false); !strings.Contains(fmt.Sprint(err), "may be running on b") {
 		t.Errorf("the claim gave %v, want a refusal that names b", err)

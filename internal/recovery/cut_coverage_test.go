@@ -4,9 +4,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 func TestFenceable(t *testing.T) {
@@ -58,17 +60,17 @@ func TestStaleCopyIsOfOneBoot(t *testing.T) {
 	h := &ledger.Host{ID: "a", Boot: "a2", PastBoots: []haven.BootID{"a1"}, StaleCopies: []ledger.FencedVM{{VM: "v"}}}
 	v := []haven.VMID{"v"}
 	for _, tt := range []struct {
-		beat HeartbeatList
+		beat knowledge.Heartbeat
 		want bool
 	}{
-		{HeartbeatList{Boot: "a2", VMs: v}, true},
-		{HeartbeatList{Boot: "a3"}, true},
-		{HeartbeatList{OtherBoots: map[haven.BootID][]haven.VMID{"a1": v}}, true},
-		{HeartbeatList{Boot: "a3", VMs: v}, false},
-		{HeartbeatList{OtherBoots: map[haven.BootID][]haven.VMID{"a3": v}}, false},
+		{knowledge.Heartbeat{Boot: "a2", VMs: v}, true},
+		{knowledge.Heartbeat{Boot: "a3"}, true},
+		{knowledge.Heartbeat{Boot: "a1", VMs: v}, true},
+		{knowledge.Heartbeat{Boot: "a3", VMs: v}, false},
+		{knowledge.Heartbeat{Boot: "a3", VMs: v, Complete: true, Listed: at(time.Unix(1, 0))}, false},
 	} {
 		ic := newInventoryCache(newStepContext(Config{}))
-		ic.in.Hosts = map[haven.HostID]HostView{"a": {Heartbeat: tt.beat}}
+		ic.in.Hosts = map[haven.HostID]HostView{"a": {Observed: observed(tt.beat)}}
 		if got := ic.fencedOn(h, "v"); got != tt.want || ic.fencedOn(h, "other") {
 			t.Errorf("%+v: got %v, want %v", tt.beat, got, tt.want)
 		}

@@ -82,7 +82,8 @@ func (ct *cutter) mayReadmit(h *ledger.Host) bool {
 	if !h.ConfirmedOff() {
 		return view.Connected && !view.Verdict.Actionable()
 	}
-	if (h.ProvedDead() && h.Proof.Kind == haven.ProofDevice) || view.Hold.Reason == haven.HoldContradiction || view.MayHaveOutlivedProof || len(view.RejectedReportVMs) > 0 {
+	onlyCutOff := h.ProvedDead() && h.Proof.Kind == haven.ProofDevice
+	if onlyCutOff || ct.known(h).OutlivedProof().Is != haven.No {
 		return false
 	}
 	return !ct.waitUntil(ct.fencing.offSince[h.ID].Add(readmitDeadAfter))
@@ -93,12 +94,18 @@ func (ct *cutter) foreignVM(s *ledger.State, h *ledger.Host) string {
 	if view := ct.in.Hosts[h.ID]; view.Connected {
 		for _, info := range view.Inventory.VMs {
 			vm := s.VMs[info.ID]
-			if vm != nil && canWrite(info) && vm.Owner != h.ID && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.InAnyMigration() {
+			if vm != nil && canWrite(info) && belongsElsewhere(vm, h.ID) {
 				return fmt.Sprintf("it runs %s, which belongs to %s; %s", vm.Name, vm.Owner, removeCopyAdvice(h, vm))
 			}
 		}
 	}
 	return ""
+}
+
+// belongsElsewhere reports whether a VM is to run on a host other than the given one, and is not migrating.
+func belongsElsewhere(vm *ledger.VM, host haven.HostID) bool {
+	ownedByOther := vm.Phase != ledger.PhaseFreed && vm.Owner != host
+	return ownedByOther && vm.Desired == ledger.DesiredRunning && !vm.InAnyMigration()
 }
 
 // forgottenCopy returns why a host may have a stale copy that a restored ledger does not know of,
@@ -116,30 +123,21 @@ func (ct *cutter) forgottenCopy(s *ledger.State, h *ledger.Host) string {
 		return restored + "the host cannot list its VMs; start libvirtd there, or reboot it"
 	}
 	for _, id := range ct.vmIDs {
-		switch vm := s.VMs[id]; {
-		case inv.Has(id) == haven.No:
-		case vm.Owner != h.ID: // Such a copy is never adopted, so it must go even if it is not stale.
+		vm := s.VMs[id]
+		if inv.Has(id) == haven.No {
+			continue
+		}
+		if vm.Owner != h.ID { // Such a copy is never adopted, so it must go even if it is not stale.
 			return fmt.Sprintf("%sits copy of %s may be stale; %s", restored, vm.Name, removeCopyAdvice(h, vm))
-		case vm.Phase == ledger.PhaseFreed || ct.mayRunElsewhere(s, h, id):
+		}
+		switch other := ct.inventories.findOtherCopy(s, vm, h.ID); {
+		case vm.Phase == ledger.PhaseFreed || other.listed:
 			return fmt.Sprintf("%sits copy of %s may be stale; if that VM has run elsewhere since, %s", restored, vm.Name, removeCopyAdvice(h, vm))
+		case other.host != "":
+			return fmt.Sprintf("%[1]s%[2]s has not confirmed that it does not run %[3]s; repair %[2]s, or power it off and confirm that", restored, other.host, vm.Name)
 		}
 	}
 	return ""
-}
-
-// mayRunElsewhere reports whether another host lists a VM, or reports that it cannot tell.
-func (ct *cutter) mayRunElsewhere(s *ledger.State, h *ledger.Host, id haven.VMID) bool {
-	return slices.ContainsFunc(s.HostsThatMayHaveVMs(), func(other haven.HostID) bool {
-		view := ct.in.Hosts[other]
-		switch {
-		case other == h.ID:
-			return false
-		case !view.Connected:
-			return slices.Contains(view.Heartbeat.VMs, id)
-		}
-		has := view.Inventory.Has(id)
-		return has == haven.Yes || (has == haven.Unknown && !view.Inventory.Dormant)
-	})
 }
 
 // removeCopyAdvice tells an operator how to remove a copy. An NFS client may still send the writes of a

@@ -98,16 +98,7 @@ func (ct *cutter) stopStaleDone(s *ledger.State, act StopStale, d Done) {
 // fencedOn reports whether any process of a VM on a host must be a stale copy. That is not so if the heartbeats of
 // a later, unregistered boot list the VM, because that boot may have restored its own storage access.
 func (ic *inventoryCache) fencedOn(h *ledger.Host, id haven.VMID) bool {
-	if !h.HasStaleCopy(id) {
-		return false
-	}
-	b := ic.in.Hosts[h.ID].Heartbeat
-	for boot, vms := range b.OtherBoots {
-		if h.Unregistered(boot) && slices.Contains(vms, id) {
-			return false
-		}
-	}
-	return !h.Unregistered(b.Boot) || !slices.Contains(b.VMs, id)
+	return h.HasStaleCopy(id) && !ic.known(h).ListedInUnregisteredBoot(id)
 }
 
 // lapsedCutHold returns the hold of a VM whose stale copy may be able to write again, because a cut

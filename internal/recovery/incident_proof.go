@@ -34,7 +34,8 @@ func (ih *incidentHandler) proveByPower(h *ledger.Host, in *ledger.Incident, vie
 // report meanwhile: the first proof wins. The host must be silent on every path, because any
 // activity means that the countdown is wrong.
 func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, view HostView) bool {
-	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || view.WatchdogProof == nil || view.WatchdogProof.Boot != h.Boot || view.WatchdogProof.Host != h.ID || !ih.silentEverywhere(h, &view) {
+	expired := view.WatchdogProof != nil && view.WatchdogProof.Boot == h.Boot && view.WatchdogProof.Host == h.ID
+	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || !expired || !ih.silentEverywhere(h) {
 		return false
 	}
 	if in.Step == haven.StepSuspected {
@@ -49,18 +50,23 @@ func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, 
 
 // silentEverywhere reports whether a host shows no activity on any path. While the cluster starts,
 // the verdict "failed" is withheld to prevent a power-off, which is no reason to ignore a proof.
-func (ih *incidentHandler) silentEverywhere(h *ledger.Host, view *HostView) bool {
-	if view.ShutdownOverdue && !isInactive(h.ID, view, ih.cfg.DarkAfter) {
+func (ih *incidentHandler) silentEverywhere(h *ledger.Host) bool {
+	k := ih.known(h)
+	if k.ShutdownOverdue && !k.Inactive() {
 		return false // A host that is overdue after a shutdown can have the verdict "failed" although its kernel answers.
 	}
-	withheld := ih.in.Starting && inconclusive(view.Verdict) && (view.Hold.Reason == "" || view.Hold.Reason == haven.HoldGrace)
-	return view.Verdict == haven.VerdictFailed || (withheld && view.LastHeartbeats.Stopped && isInactive(h.ID, view, ih.cfg.DarkAfter))
+	if k.Verdict == haven.VerdictFailed {
+		return true
+	}
+	onlyGrace := k.Hold.Reason == "" || k.Hold.Reason == haven.HoldGrace
+	withheld := ih.in.Starting && inconclusive(k.Verdict) && onlyGrace
+	return withheld && k.HeartbeatsStopped() && k.Inactive()
 }
 
 // trackReboot records since when a host's heartbeats have come from a new boot whose agent has not registered. It
 // also runs for hosts without an incident, because a host that announced its shutdown has none yet.
 func (ih *incidentHandler) trackReboot(h *ledger.Host, view HostView) {
-	rebooted := !view.Connected && !view.NameContested && view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot) && !h.ProvedDead()
+	rebooted := !view.Connected && !view.NameContested && !h.ProvedDead() && h.Unregistered(ih.known(h).ListingBoot())
 	trackSince(ih.rebootedSince, h.ID, rebooted, ih.now)
 	if rebooted && !ih.agentOverdue(h) && h.Maintenance == nil {
 		ih.addTimer(Timer{Kind: TimerAgentStart, Host: h.ID}, registerWithin-ih.now.Sub(ih.rebootedSince[h.ID]))
@@ -80,7 +86,7 @@ func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view
 	if !ih.agentOverdue(h) {
 		return false
 	}
-	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: fmt.Sprintf("its helper reports a new boot (%.8s), but its agent has not joined", view.Heartbeat.Boot), Evidence: view.Evidence}
+	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: fmt.Sprintf("its helper reports a new boot (%.8s), but its agent has not joined", ih.known(h).ListingBoot()), Evidence: view.Evidence}
 	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed rebooted: %s", proof.Detail)})
 	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.ProofAnnouncement(proof) + "; check havend on it"})
 	ih.wake(time.Millisecond)
@@ -93,7 +99,7 @@ func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
 	if !h.ConfirmedOff() || !ih.in.Hosts[h.ID].Off || len(ih.inventories.startedByHand(s, h)) == 0 {
 		return
 	}
-	for _, boot := range OpenBoots(s, h, ih.in.Hosts[h.ID].Heartbeat) {
+	for _, boot := range OpenBoots(s, ih.known(h)) {
 		ih.propose(ledger.ProveOff{Unregistered: true, Proof: haven.Proof{
 			Kind: haven.ProofPowerOff, Host: h.ID, Boot: boot, By: string(ih.in.Self), At: ih.now, Detail: "it ran VMs without its agent, and is now off",
 		}})
@@ -104,7 +110,9 @@ func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
 // VMs need not wait for its report. It is treated as a dead host only if it took down VMs that were
 // to restart elsewhere.
 func (ih *incidentHandler) recordShutOff(s *ledger.State, h *ledger.Host, view HostView) {
-	if view.Verdict != haven.VerdictShutdown || view.Connected || h.ProvedDead() || (!view.Off && !h.ConfirmedOff()) {
+	shutDown := view.Verdict == haven.VerdictShutdown && !view.Connected
+	off := view.Off || h.ConfirmedOff()
+	if !shutDown || !off || h.ProvedDead() {
 		return
 	}
 	if n := ih.countLeftBehind(s, h); n > 0 {

@@ -6,6 +6,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/hostinfo/guestnet"
 	"github.com/haven-ha/haven/internal/hostinfo/usage"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // Input is what a step of the Machine knows besides the ledger.
@@ -56,12 +58,8 @@ type HostView struct {
 	// Off is set if the power readings confirm that the host is off (P2). After a clean shutdown, that alone does not
 	// make the verdict dead.
 	Off bool
-	// MayHaveOutlivedProof is set if a boot that was confirmed off may have written a heartbeat after the proof.
-	MayHaveOutlivedProof bool
 	// Connected is set if the agent reports to this master, with the boot and agent state registered in the ledger.
 	Connected bool
-	// LastReportAt is when the last report arrived, or zero if this master has received none.
-	LastReportAt time.Time
 	// Inventory is the VM list of the last report. It is only a hint, because the report may have been delayed.
 	Inventory haven.Inventory
 	Load      haven.HostLoad
@@ -110,59 +108,32 @@ type HostView struct {
 	DevicesAnswer bool
 	// BMC is set for a host with an open incident.
 	BMC BMCState
-	// RejectedReportVMs lists the VMs of a host whose reports the ledger rejects, for example because its boot is confirmed
-	// off. They are used only to detect VMs that run twice.
-	RejectedReportVMs []haven.VMInfo
-	// Heartbeat is the VM list in the host's storage heartbeats. It is used if the host does not answer.
-	Heartbeat HeartbeatList
-	// NameContested is set if the heartbeats behind Heartbeat may come from another machine that uses the host's name.
+	// NameContested is set if the host's heartbeats may come from another machine that uses its name.
 	NameContested bool
-	// Rebooted is set if Heartbeat comes from a new boot that is accepted as this host's, but whose agent has not
+	// Rebooted is set if its heartbeats come from a new boot that is accepted as this host's, but whose agent has not
 	// registered.
 	Rebooted bool
 	// ShutdownOverdue is set if the host did not return from a shutdown in time; see OverdueShutdowns.
 	ShutdownOverdue bool
 	// Managed is set if a cloud manager recovers its own guests from the host; see package takeover.
 	Managed bool
-	// VerdictOutdated is set if the detector has not evaluated the host lately.
-	VerdictOutdated bool
-	// LastHeartbeats has the last heartbeats of a host that is suspected or not healthy.
-	LastHeartbeats StoredHeartbeats
-	// OutgoingMigrations holds the outgoing migrations in the last heartbeats of Boot, however old these are.
-	OutgoingMigrations []HeartbeatDepartures
+	// Observed has its heartbeats and the time of its last report. Read it only through Known.
+	Observed knowledge.Observations
 
 	staleReported bool // its report lists a stale copy as present; see maskStaleCopies
 }
 
-// HeartbeatDepartures holds the outgoing migrations in one heartbeat, and when this agent first read it.
-type HeartbeatDepartures struct {
-	VMs  haven.Departures
-	Read time.Time
-}
-
-// HeartbeatList is the list of VMs in a host's heartbeat on a store.
-type HeartbeatList struct {
-	Complete bool
-	VMs      []haven.VMID
-	// Since is the earliest time at which the heartbeat can have been written, by this agent's clock. It is zero if no
-	// heartbeat was seen.
-	Since time.Time
-	Boot  haven.BootID
-	// MayDepart is set if a listed VM may be migrating away.
-	MayDepart bool
-	// StoppingForIsolation is set if the agent wrote the list while stopping its VMs because it is isolated. VMs that are not
-	// listed have stopped.
-	StoppingForIsolation bool
-	// Final is set for the final heartbeat of a clean shutdown, however old: no VM has started there since. Such a
-	// list is not Complete, because the listed VMs may have moved.
-	Final bool
-	// LastAgentVMs is the agent's last list in this boot, however old. Unlike the helper's list, it includes starts in
-	// progress.
-	LastAgentVMs []haven.VMID
-	// UndatedVMs has the VMs that the last heartbeats of the registered boot list, however old, while the list is
-	// neither Complete nor Final. An agent that has just started needs several reads before it can date a list.
-	UndatedVMs []haven.VMID
-	// OtherBoots has the VMs that the host's last heartbeats list, however old, in boots other than
-	// the registered one.
-	OtherBoots map[haven.BootID][]haven.VMID
+// Known returns what is known about the host at the time now. h is its record in the ledger, and liveness is
+// Config.DarkAfter.
+func (v *HostView) Known(h *ledger.Host, now time.Time, liveness time.Duration) *knowledge.Host {
+	k := &knowledge.Host{
+		Ledger: h, At: now, Liveness: liveness,
+		Boot: v.Boot, Verdict: v.Verdict, Hold: v.Hold, Evidence: v.Evidence,
+		ShutdownOverdue: v.ShutdownOverdue, InTwoHostCluster: v.InTwoHostCluster,
+		Connected: v.Connected, Inventory: v.Inventory, Orders: v.Orders, Observed: v.Observed,
+	}
+	if h != nil {
+		k.ID = h.ID
+	}
+	return k
 }

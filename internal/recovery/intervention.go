@@ -32,7 +32,9 @@ type Intervention struct {
 // retried, under a new master that has no verdicts yet, and on an agent without a master, which sets only in.Now.
 // The VMs in the result point into s and must not be modified.
 func Interventions(s *ledger.State, in Input, cfg Config) []Intervention {
-	return newAlerter(&stepContext{cfg: cfg, in: in, now: in.Now}).interventions(s)
+	sc := newStepContext(cfg)
+	sc.in, sc.now = in, in.Now
+	return newAlerter(sc).interventions(s)
 }
 
 func (al *alerter) interventions(s *ledger.State) []Intervention {

@@ -95,9 +95,7 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 
 // shouldStayOn reports whether a host in trouble is up, so that a power-off would stop its VMs.
 func (al *alerter) shouldStayOn(view HostView) bool {
-	answers := slices.ContainsFunc(view.Evidence, func(e haven.Evidence) bool {
-		return e.Kind == haven.EvidenceProbeTCP && e.Value == haven.Yes && e.Age <= al.cfg.DarkAfter
-	})
+	_, answers := view.Known(nil, al.now, al.cfg.DarkAfter).RecentSignOfLife(haven.EvidenceProbeTCP)
 	return answers || slices.Contains([]haven.Verdict{
 		haven.VerdictAgentDown, haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictStorageLost, haven.VerdictUnreachable,
 	}, view.Verdict)
@@ -159,7 +157,7 @@ func (al *alerter) silentHost(s *ledger.State, failed map[haven.HostID]int) (sil
 	// the more likely cause of a wait, so it comes first.
 	var lit, dark []haven.HostID
 	for _, id := range s.HostIDs() {
-		if IsDark(s, al.cfg, s.Hosts[id], al.in.Hosts[id]) {
+		if d, _ := examineDark(s, &al.cfg, al.known(s.Hosts[id])); d != nil {
 			dark = append(dark, id)
 		} else {
 			lit = append(lit, id)

@@ -19,7 +19,7 @@ type inventoryCache struct {
 	phases  map[haven.VMID]phaseRecord
 	atOwner map[haven.VMID]time.Time // when a VM was last seen on its owner
 	// helperLists has the last VM list from the helper of a host that runs without its agent.
-	helperLists map[haven.HostID]HeartbeatList
+	helperLists map[haven.HostID]helperList
 	survey      hostSurvey                  // of the current step
 	darkHosts   map[haven.HostID]darkResult // of the current step
 
@@ -34,7 +34,7 @@ func newInventoryCache(sc *stepContext) *inventoryCache {
 		queried:     map[haven.HostID]time.Time{},
 		phases:      map[haven.VMID]phaseRecord{},
 		atOwner:     map[haven.VMID]time.Time{},
-		helperLists: map[haven.HostID]HeartbeatList{},
+		helperLists: map[haven.HostID]helperList{},
 		darkHosts:   map[haven.HostID]darkResult{},
 	}
 }
@@ -53,9 +53,8 @@ type phaseRecord struct {
 	epoch haven.Epoch
 	phase ledger.Phase
 	since time.Time
-	// dueSince is since when the restart of a freed VM (one that no host owns) has waited for nothing but the hosts'
-	// inventories.
-	dueSince time.Time
+	// unknownSince is since when some host's answer about the VM has been missing without a break.
+	unknownSince time.Time
 }
 
 // queryEvery is the least time between two inventory queries to one agent.
@@ -75,23 +74,14 @@ func (ic *inventoryCache) trackPhases(s *ledger.State) {
 // phaseSince returns since when this master has seen a VM in its current phase and epoch.
 func (ic *inventoryCache) phaseSince(id haven.VMID) time.Time { return ic.phases[id].since }
 
-// markDue records whether the restart of a freed VM now waits for nothing but the hosts' inventories. It returns
-// when that wait began, or the zero time if due is false.
-func (ic *inventoryCache) markDue(id haven.VMID, due bool) time.Time {
-	phase := ic.phases[id]
-	if !due {
-		phase.dueSince = time.Time{}
-	} else if phase.dueSince.IsZero() {
-		phase.dueSince = ic.now
-	}
-	ic.phases[id] = phase
-	return phase.dueSince
-}
-
 // lastAtOwner returns when a VM was last seen on its owner, or the zero time.
 func (ic *inventoryCache) lastAtOwner(id haven.VMID) time.Time { return ic.atOwner[id] }
 
-func (ic *inventoryCache) markAtOwner(id haven.VMID) { ic.atOwner[id] = ic.now }
+// markAtOwner records that a VM is on its owner.
+func (ic *inventoryCache) markAtOwner(id haven.VMID) {
+	ic.atOwner[id] = ic.now
+	ic.stopWaiting(id)
+}
 
 // excludeDormant keeps VMs away from hosts whose libvirt was not running when they were queried,
 // and has not listed its VMs since.

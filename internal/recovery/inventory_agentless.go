@@ -2,10 +2,10 @@ package recovery
 
 import (
 	"slices"
-	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -17,28 +17,13 @@ import (
 // examineAgentless returns the last known VMs of a host that would count as dark if its machine
 // were inactive too, or nil. It returns nil during the start-up grace period, when the agent may
 // be about to report.
-func (ic *inventoryCache) examineAgentless(s *ledger.State, h *ledger.Host, view *HostView) *darkHost {
+func (ic *inventoryCache) examineAgentless(s *ledger.State, k *knowledge.Host) *darkHost {
 	inGrace := slices.ContainsFunc(ic.in.SafetyLimits, func(b haven.Hold) bool { return b.Reason == haven.HoldGrace })
-	if inGrace || !agentIsInactive(h.ID, view, ic.cfg.DarkAfter) {
+	if inGrace || k.AgentAliveAfter(ic.now.Add(-ic.cfg.DarkAfter)).Is != haven.No {
 		return nil
 	}
-	lists, _ := examineLists(s, &ic.cfg, h, view)
+	lists, _ := examineLists(s, &ic.cfg, k)
 	return lists
-}
-
-// agentIsInactive is isInactive without the signs of life that say nothing about which VMs a host has.
-func agentIsInactive(host haven.HostID, view *HostView, within time.Duration) bool {
-	agent := *view
-	if view.Verdict == haven.VerdictAgentDown || view.Verdict == haven.VerdictUnreachable {
-		agent.Verdict = haven.VerdictSuspect
-	}
-	agent.Evidence = slices.Clone(view.Evidence)
-	for i, e := range agent.Evidence {
-		if e.Kind == haven.EvidenceProbeTCP || e.Kind == haven.EvidenceProbeHelper || e.Kind == haven.EvidenceDisk {
-			agent.Evidence[i].Value = haven.No
-		}
-	}
-	return isInactive(host, &agent, within)
 }
 
 // skipAgentlessHosts adjusts the hosts' answers for a VM that starts or runs on target. Agentless hosts

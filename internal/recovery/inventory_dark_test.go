@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // darkWorld has the VM web on a, and a host d that has lost power with its BMC. change edits the
@@ -39,7 +40,7 @@ func darkWorld(t *testing.T, level int, cfg func(*Config), change func(w *world,
 				{Kind: haven.EvidenceProbeAgent, Observer: "b", Value: haven.No},
 				{Kind: haven.EvidenceProbeTCP, Observer: "b", Value: haven.No},
 			},
-			LastHeartbeats: StoredHeartbeats{Stopped: true, Records: []StoredHeartbeat{{Boot: d.boot, Agent: true, Complete: true, Read: lost}}},
+			Observed: knowledge.Observations{HeartbeatsStopped: true, Heartbeats: []knowledge.Heartbeat{{Boot: d.boot, ByAgent: true, Complete: true, Listed: knowledge.Span{Latest: lost}}}},
 		}
 		if change != nil {
 			change(w, &v)
@@ -59,22 +60,25 @@ func TestDarkHost(t *testing.T) {
 		}
 	}
 	// also adds a record that was read some time after the agent's.
-	also := func(r StoredHeartbeat, after time.Duration) change {
+	also := func(r knowledge.Heartbeat, after time.Duration, dated bool) change {
 		return func(_ *world, v *HostView) {
-			first := &v.LastHeartbeats.Records[0]
-			r.Boot, r.Read, first.AgeKnown = first.Boot, first.Read.Add(after), true
-			v.LastHeartbeats.Records = append(v.LastHeartbeats.Records, r)
+			first := &v.Observed.Heartbeats[0]
+			r.Boot, r.Listed.Latest, first.AppearedAt = first.Boot, first.Listed.Latest.Add(after), first.Listed.Latest
+			if dated {
+				r.AppearedAt = r.Listed.Latest
+			}
+			v.Observed.Heartbeats = append(v.Observed.Heartbeats, r)
 		}
 	}
 	reports := func(inv haven.Inventory, after time.Duration) change {
-		return func(w *world, v *HostView) { v.Inventory, v.LastReportAt = inv, w.begin.Add(after) }
+		return func(w *world, v *HostView) { v.Inventory, v.Observed.ReportAt = inv, w.begin.Add(after) }
 	}
 	both := func(a, b change) change { return func(w *world, v *HostView) { a(w, v); b(w, v) } }
 	noStore := func(c *Config) { c.HasStores = false }
 	noRecords := func(w *world, v *HostView) {
-		v.LastHeartbeats, w.state.Hosts["d"].Guard = StoredHeartbeats{}, ledger.Guard{Boot: v.Boot, Enforced: true}
+		v.Observed, w.state.Hosts["d"].Guard = knowledge.Observations{}, ledger.Guard{Boot: v.Boot, Enforced: true}
 	}
-	lists := func(_ *world, v *HostView) { v.LastHeartbeats.Records[0].VMs = []haven.VMID{web} }
+	lists := func(_ *world, v *HostView) { v.Observed.Heartbeats[0].VMs = []haven.VMID{web} }
 	const starts, alive = "", "waiting for d to confirm"
 	for _, tc := range []struct {
 		name   string
@@ -94,19 +98,19 @@ func TestDarkHost(t *testing.T) {
 		{"disks change", nil, sees(haven.EvidenceDisk, 0), alive},
 		{"alive in gossip", nil, sees(haven.EvidenceGossip, time.Hour), alive},
 		{"isolated", nil, func(_ *world, v *HostView) { v.Verdict = haven.VerdictIsolated }, alive},
-		{"not evaluated lately", nil, func(_ *world, v *HostView) { v.VerdictOutdated = true }, alive},
+		{"not evaluated lately", nil, func(_ *world, v *HostView) { v.Observed.VerdictOutdated = true }, alive},
 		{"probed by the master alone", nil, func(_ *world, v *HostView) { v.Evidence[1].Observer, v.Evidence[2].Observer = "m", "m" }, alive},
-		{"unreadable store", nil, func(_ *world, v *HostView) { v.LastHeartbeats.Stopped = false }, waitStores},
+		{"unreadable store", nil, func(_ *world, v *HostView) { v.Observed.HeartbeatsStopped = false }, waitStores},
 		{"heartbeat lists it", nil, lists, "lists the VM"},
-		{"heartbeat of an unregistered boot lists it", nil, both(lists, func(_ *world, v *HostView) { v.LastHeartbeats.Records[0].Boot = "d/9" }), "lists the VM"},
-		{"only the agent lists it", nil, both(lists, also(StoredHeartbeat{Complete: true, AgeKnown: true}, time.Minute)), "lists the VM"},
-		{"outdated heartbeat lists it", nil, also(StoredHeartbeat{Complete: true, VMs: []haven.VMID{web}}, -time.Minute), starts},
-		{"undated heartbeat does not replace one", nil, both(lists, also(StoredHeartbeat{Agent: true, Complete: true}, time.Minute)), "lists the VM"},
+		{"heartbeat of an unregistered boot lists it", nil, both(lists, func(_ *world, v *HostView) { v.Observed.Heartbeats[0].Boot = "d/9" }), "lists the VM"},
+		{"only the agent lists it", nil, both(lists, also(knowledge.Heartbeat{Complete: true}, time.Minute, true)), "lists the VM"},
+		{"outdated heartbeat lists it", nil, also(knowledge.Heartbeat{Complete: true, VMs: []haven.VMID{web}}, -time.Minute, false), starts},
+		{"undated heartbeat does not replace one", nil, both(lists, also(knowledge.Heartbeat{ByAgent: true, Complete: true}, time.Minute, false)), "lists the VM"},
 		{"report lists it", nil, reports(haven.Inventory{Complete: true, Processes: []haven.VMID{web}}, time.Second), "lists the VM"},
 		{"incomplete report and no store", noStore, both(noRecords, reports(haven.Inventory{}, time.Second)), waitIncomplete},
-		{"truncated heartbeat", nil, also(StoredHeartbeat{Truncated: true}, 0), waitIncomplete},
-		{"truncated heartbeat and a report as new", nil, both(also(StoredHeartbeat{Truncated: true}, 0), reports(haven.Inventory{Complete: true}, time.Second)), starts},
-		{"truncated heartbeat and an older report", nil, both(also(StoredHeartbeat{Truncated: true}, 0), reports(haven.Inventory{Complete: true}, -time.Minute)), waitIncomplete},
+		{"truncated heartbeat", nil, also(knowledge.Heartbeat{Truncated: true}, 0, false), waitIncomplete},
+		{"truncated heartbeat and a report as new", nil, both(also(knowledge.Heartbeat{Truncated: true}, 0, false), reports(haven.Inventory{Complete: true}, time.Second)), starts},
+		{"truncated heartbeat and an older report", nil, both(also(knowledge.Heartbeat{Truncated: true}, 0, false), reports(haven.Inventory{Complete: true}, -time.Minute)), waitIncomplete},
 	} {
 		t.Run(tc.name, func(t *testing.T) { checkDarkFailover(t, darkWorld(t, ledger.DarkLevel, tc.cfg, tc.change), tc.hold) })
 	}

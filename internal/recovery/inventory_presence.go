@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -9,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // hostSurvey summarises the inventories of all hosts for one step. Without it, each of a thousand
@@ -49,14 +49,15 @@ func (ic *inventoryCache) surveyHosts(s *ledger.State) *hostSurvey {
 	all := make([]ledger.Absence, 0, len(r.hosts))
 	for _, host := range r.hosts {
 		a, boot := ic.replies[host], s.Hosts[host].Boot
-		if view := ic.in.Hosts[host]; !view.Connected && !shutDownCleanly(view, boot) {
+		if k := ic.known(s.Hosts[host]); !k.Connected && !k.ShutDownCleanly() {
 			if d := ic.dark(s, host).host; d != nil {
 				maps.Copy(r.present, d.listed)
 				r.dark = append(r.dark, ledger.DarkHost{Host: host, Boot: boot})
 				continue
 			}
 		}
-		if !ic.in.Hosts[host].Connected || a.queriedAt.IsZero() || ic.now.Sub(a.queriedAt) > ic.cfg.AbsenceAge || a.inv.Boot != boot || !a.inv.Complete {
+		recent := a.inv.Boot == boot && ic.now.Sub(a.queriedAt) <= ic.cfg.AbsenceAge
+		if !ic.in.Hosts[host].Connected || !recent || !a.inv.Complete {
 			return r
 		}
 		for _, info := range a.inv.VMs {
@@ -83,8 +84,10 @@ func (ic *inventoryCache) presenceOfFreed(s *ledger.State, vm *ledger.VM) presen
 	if ic.staleAnywhere(s, vm.ID) || s.ClaimOn(vm.ID).Host != "" {
 		return ic.presenceOf(s, vm)
 	}
-	awaitsDark := len(r.dark) > 0 && (vm.InAnyMigration() || fromRestore(s, vm) || ic.darkHosts[vm.Owner].host != nil)
-	if r.absent != nil && r.since.After(since) && !r.present[vm.ID] && !awaitsDark {
+	darkMayHave := vm.InAnyMigration() || fromRestore(s, vm) || ic.darkHosts[vm.Owner].host != nil
+	awaitsDark := len(r.dark) > 0 && darkMayHave
+	allAnswered := r.absent != nil && r.since.After(since)
+	if allAnswered && !r.present[vm.ID] && !awaitsDark {
 		return presence{absent: r.absent, dark: r.dark}
 	}
 	if r.incomplete != nil && !since.Before(r.freedAt) && !vm.InAnyMigration() {
@@ -187,15 +190,20 @@ func (ic *inventoryCache) answerOf(s *ledger.State, vm *ledger.VM, host haven.Ho
 
 // answerWithoutAgent derives the answer of a host that sends no reports.
 func (ic *inventoryCache) answerWithoutAgent(s *ledger.State, vm *ledger.VM, h *ledger.Host, since time.Time) hostAnswer {
-	view := ic.in.Hosts[h.ID]
-	omitted := heartbeatOmits(view.Heartbeat, vm.ID, listingBoot(s, vm, h, &view), since) && !vm.InAnyMigration()
+	k, boot := ic.known(h), ic.listingBoot(s, vm, h)
+	had, rebooted := k.HadVM(boot, vm.ID, since), ic.in.Hosts[h.ID].Rebooted
 	switch {
-	case omitted && !startForgotten(s, vm, view.Heartbeat):
-		return hostAnswer{has: haven.No, via: "beat"}
-	case omitted || slices.Contains(view.Heartbeat.VMs, vm.ID) || view.Rebooted:
-		return hostAnswer{vmSpecific: true}
-	case shutDownCleanly(view, h.Boot) && !vm.InAnyMigration():
+	case had.Is != haven.No:
+	case vm.InAnyMigration(): // It may have arrived since.
+	case had.Why == knowledge.ByFinalHeartbeat:
 		return hostAnswer{has: haven.No, via: "farewell"}
+	case fromRestore(s, vm) && k.AgentListed(boot, vm.ID): // The restore may have lost the order for that start.
+		return hostAnswer{vmSpecific: true}
+	default:
+		return hostAnswer{has: haven.No, via: "beat"}
+	}
+	if had.Suggested() || rebooted {
+		return hostAnswer{vmSpecific: true}
 	}
 	switch lists := ic.dark(s, h.ID); {
 	case lists.host != nil:
@@ -222,8 +230,6 @@ const (
 
 func (ic *inventoryCache) classifyAnswer(s *ledger.State, host haven.HostID, answer hostAnswer, since time.Time) answerCase {
 	view := ic.in.Hosts[host]
-	// A host that answered a moment ago may answer again in a moment.
-	patience := ic.now.Add(-2 * ic.cfg.AbsenceAge)
 	switch {
 	case answer.dark:
 		return answerDark
@@ -235,7 +241,7 @@ func (ic *inventoryCache) classifyAnswer(s *ledger.State, host haven.HostID, ans
 		return answerNeedsOtherMaster
 	case ic.turningDark(s, host):
 		return answerTurningDark
-	case !answer.answered && (since.After(patience) || ic.replies[host].queriedAt.After(patience) || ic.healthySince[host].After(patience)):
+	case !answer.answered && ic.mayAnswerSoon(host, since):
 		return answerPending
 	case !view.Connected && reportsByHeartbeat(view.Verdict):
 		return answerNeedsOtherMaster
@@ -243,43 +249,24 @@ func (ic *inventoryCache) classifyAnswer(s *ledger.State, host haven.HostID, ans
 	return answerMissing
 }
 
-// whyUnknown explains why a host that is alive cannot confirm that it lacks a VM, and what ends
-// that (P9).
-func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, unanswered []haven.HostID) string {
-	for _, host := range unanswered {
-		if slices.Contains(ic.startedByHand(s, s.Hosts[host]), id) {
-			return fmt.Sprintf("; it was started by hand on %s, whose agent does not run: start havend there, or confirm that the host is off", host)
-		}
-		if info, ok := ic.replies[host].inv.Find(id); ok && info.State == haven.VMUnknown && info.Reason != "" {
-			return fmt.Sprintf("; %s: %s", host, info.Reason)
-		}
-		if view := ic.in.Hosts[host]; view.Connected && !view.Inventory.Complete && view.Inventory.Why != "" {
-			return fmt.Sprintf("; %s cannot list its VMs (%s): start or restart libvirtd there, or power the host off", host, view.Inventory.Why)
-		}
-	}
-	return ""
+// mayAnswerSoon reports whether a host has only just been asked, has only just become healthy, or has just listed
+// its VMs. A reply without a list does not count, because a libvirt that hangs causes one every few seconds.
+func (ic *inventoryCache) mayAnswerSoon(host haven.HostID, since time.Time) bool {
+	lately, last := ic.now.Add(-2*ic.cfg.AbsenceAge), ic.replies[host]
+	listed := last.inv.Complete || last.inv.Dormant
+	return since.After(lately) || ic.healthySince[host].After(lately) || (listed && last.queriedAt.After(lately))
 }
 
-// shutdownAdvice returns what an operator can do about the first of the hosts that has shut down
-// and is not confirmed off.
-func (ic *inventoryCache) shutdownAdvice(unanswered []haven.HostID) string {
-	for _, id := range unanswered {
-		if ic.in.Hosts[id].Verdict == haven.VerdictShutdown {
-			return fmt.Sprintf("; %s shut down, but is not confirmed off; confirming that also restarts its own VMs elsewhere", id)
-		}
-	}
-	return ""
-}
-
-// inventoryHas reports whether a host has a VM. A host whose libvirt is not running can still rule
-// out a VM of which it has no files, because nothing would start it there. Only libvirt can confirm
-// that a VM is gone from its owner, or from where a migration left it (P1).
+// inventoryHas reports whether a host has a VM. Only libvirt can confirm that a VM is gone from its owner, or from
+// where a migration left it (P1).
 func inventoryHas(inv haven.Inventory, vm *ledger.VM) (via string, has haven.Tri) {
-	has = inv.Has(vm.ID)
-	if has == haven.Unknown && inv.Dormant && !slices.Contains(inv.Known, vm.ID) && inv.Host != vm.Owner && !vm.InAnyMigration() {
-		return "files", haven.No
+	switch answer := knowledge.InInventory(inv, vm.ID); {
+	case answer.Why != knowledge.ByFiles:
+		return "inventory", answer.Is
+	case inv.Host == vm.Owner || vm.InAnyMigration():
+		return "inventory", haven.Unknown
 	}
-	return "inventory", has
+	return "files", haven.No
 }
 
 // reportsByHeartbeat reports whether a host that sends no reports is alive or shut down, so that
@@ -295,28 +282,9 @@ func reportsByHeartbeat(v haven.Verdict) bool {
 	return false
 }
 
-// shutDownCleanly reports whether a host shut down cleanly in a boot. It then has no VM that its
-// final heartbeat does not list, and nobody needs to wait for its return.
-func shutDownCleanly(view HostView, boot haven.BootID) bool {
-	return (view.Verdict == haven.VerdictShutdown || view.ShutdownOverdue) && view.Heartbeat.Final && view.Heartbeat.Boot == boot
-}
-
-// startForgotten reports whether a host may be about to start a VM on an order that was lost when
-// the ledger was restored: the host's agent, which no longer reports, had listed the VM.
-func startForgotten(s *ledger.State, vm *ledger.VM, b HeartbeatList) bool {
-	return fromRestore(s, vm) && slices.Contains(b.LastAgentVMs, vm.ID)
-}
-
 // fromRestore reports whether the ledger's record of where a VM runs predates a restore.
 func fromRestore(s *ledger.State, vm *ledger.VM) bool {
 	return s.Generation > 1 && vm.Epoch == ledger.FirstEpoch(s.Generation)
-}
-
-func heartbeatOmits(b HeartbeatList, id haven.VMID, boot haven.BootID, since time.Time) bool {
-	if !b.Complete || b.Boot != boot || b.Since.IsZero() || !b.Since.After(since) {
-		return false
-	}
-	return !slices.Contains(b.VMs, id)
 }
 
 // listSomeHosts names the first few of some hosts: after a power cut each VM may wait for hundreds.

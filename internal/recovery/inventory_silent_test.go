@@ -35,9 +35,9 @@ func TestSilentHost(t *testing.T) {
 		{"strict", func(c *Config) { c.WaitForDark = true }, nil, false},
 		{"no guard", nil, func(w *world, _ *HostView) { w.state.Hosts["d"].Guard.Enforced = false }, false},
 		{"below the level", nil, func(w *world, _ *HostView) { w.state.Level = ledger.SilentLevel - 1 }, false},
-		{"unreadable store", nil, func(_ *world, v *HostView) { v.LastHeartbeats.Stopped = false }, false},
-		{"heartbeat lists it", nil, func(_ *world, v *HostView) { v.LastHeartbeats.Records[0].VMs = []haven.VMID{web} }, false},
-		{"incomplete heartbeat", nil, func(_ *world, v *HostView) { v.LastHeartbeats.Records[0].Complete = false }, false},
+		{"unreadable store", nil, func(_ *world, v *HostView) { v.Observed.HeartbeatsStopped = false }, false},
+		{"heartbeat lists it", nil, func(_ *world, v *HostView) { v.Observed.Heartbeats[0].VMs = []haven.VMID{web} }, false},
+		{"incomplete heartbeat", nil, func(_ *world, v *HostView) { v.Observed.Heartbeats[0].Complete = false }, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := darkWorld(t, ledger.SilentLevel, tc.cfg, func(w *world, v *HostView) {

@@ -32,7 +32,7 @@ func stopExpired(vm *ledger.VM, in Input) bool {
 		return view.Inventory.Has(vm.ID) != haven.No
 	}
 	mayBeOff := []haven.Verdict{"", haven.VerdictUnknown, haven.VerdictSuspect, haven.VerdictFailed, haven.VerdictDead, haven.VerdictShutdown}
-	return !slices.Contains(mayBeOff, view.Verdict) && !heartbeatOmits(view.Heartbeat, vm.ID, vm.OwnerBoot, vm.Stop.At)
+	return !slices.Contains(mayBeOff, view.Verdict) && view.Known(nil, in.Now, 0).HadVM(vm.OwnerBoot, vm.ID, vm.Stop.At).Is != haven.No
 }
 
 // StaysOffAfterFailure reports whether a VM would be left off if its host failed now: its priority is off, or an

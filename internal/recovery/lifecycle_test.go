@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 func TestProtectedTransientVMIsNotShutDown(t *testing.T) {
@@ -32,7 +33,7 @@ func TestStopRequestExpiresWhileTheVMMayRun(t *testing.T) {
 	}{
 		{"libvirt does not answer", HostView{Connected: true}, true},
 		{"the agent is down", HostView{Verdict: haven.VerdictAgentDown}, true},
-		{"a heartbeat shows the stop", HostView{Verdict: haven.VerdictAgentDown, Heartbeat: HeartbeatList{Complete: true, Boot: "a1", Since: now}}, false},
+		{"a heartbeat shows the stop", HostView{Verdict: haven.VerdictAgentDown, Observed: observed(knowledge.Heartbeat{Complete: true, Boot: "a1", Listed: at(now)})}, false},
 		{"the host has failed", HostView{Verdict: haven.VerdictFailed}, false},
 	} {
 		if got := stopExpired(vm, Input{Now: now, Hosts: map[haven.HostID]HostView{"a": tt.owner}}); got != tt.expired {

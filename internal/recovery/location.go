@@ -96,9 +96,9 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 	if len(answers.present) == 0 {
 		answers = answers.awaitingDark() // It may have migrated to a dark host, one that shows no sign of life.
 	}
-	if !answers.complete() {
-		if len(answers.unanswered) > 0 {
-			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was migrating; no report from " + listSomeHosts(answers.unanswered)})
+	if overdue := vl.inventories.overdue(vm.ID, answers); !answers.complete() {
+		if len(overdue) > 0 {
+			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was migrating; no report from " + listSomeHosts(overdue) + vl.inventories.whyUnknown(s, vm.ID, overdue)})
 		}
 		return
 	}
@@ -113,7 +113,7 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 		}
 		// A user who destroyed the stale copy may also have stopped the VM, or moved it out of the cluster (P1).
 		own, _ := vl.inventories.lastAnswer(vm.Owner).Find(vm.ID)
-		if !vl.reachedCluster(vm) || (vl.hasStaleCopy(vm) && own.Standing() == haven.StandingStopped) {
+		if !vl.reachedCluster(s, vm) || (vl.hasStaleCopy(vm) && own.Standing() == haven.StandingStopped) {
 			seen := "was seen on no host of the cluster since"
 			if vl.hasStaleCopy(vm) {
 				seen = "no host of the cluster has it now"
@@ -165,15 +165,15 @@ func (vl *vmLocator) trackStay(vm *ledger.VM, migrating bool) {
 // reachedCluster reports whether a VM that left its owner was seen on another host of the cluster,
 // by this master or in the last heartbeat of a host that died. A VM is visible on its target for as
 // long as its memory takes to copy, so one that was never seen has left the cluster.
-func (vl *vmLocator) reachedCluster(vm *ledger.VM) bool {
+func (vl *vmLocator) reachedCluster(s *ledger.State, vm *ledger.VM) bool {
 	if vl.likelyTarget[vm.ID] != "" {
 		return true
 	}
 	// A master that has just been elected did not see where the VM was before.
 	since := later(vl.inventories.lastAtOwner(vm.ID), vl.firstStep.Add(-newMasterLookback))
 	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
-		b := vl.in.Hosts[id].Heartbeat
-		return id != vm.Owner && b.Since.After(since) && slices.Contains(b.VMs, vm.ID)
+		k := vl.known(s.Hosts[id])
+		return id != vm.Owner && k.HadVM(k.ListingBoot(), vm.ID, since).Is == haven.Yes
 	})
 }
 
@@ -248,9 +248,10 @@ func (vl *vmLocator) giveUpOutside(vm *ledger.VM, why string) {
 
 // giveUpIfOutside gives up a VM whose host died while somebody was migrating it by hand, if no host of
 // the cluster was the target. It may have arrived outside the cluster (P1).
-func (vl *vmLocator) giveUpIfOutside(vm *ledger.VM) bool {
+func (vl *vmLocator) giveUpIfOutside(s *ledger.State, vm *ledger.VM) bool {
 	died := vm.Freed.By == ledger.FreedByProof || vm.Freed.By == ledger.FreedByReboot
-	if !died || !vm.Migrating || vm.AttemptsResetEpoch >= vm.Epoch || vl.reachedCluster(vm) {
+	operatorRetried := vm.AttemptsResetEpoch >= vm.Epoch
+	if !died || !vm.Migrating || operatorRetried || vl.reachedCluster(s, vm) {
 		return false
 	}
 	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: fmt.Sprintf("it was being migrated away from %s when that host failed, and was seen on no other host of the cluster; it may run outside", vm.Owner), At: vl.now, Restored: true})

@@ -13,11 +13,11 @@ import (
 // for a restart, so a VM that may have migrated out of the cluster must be marked by then (P1).
 func (vl *vmLocator) noteDepartures(s *ledger.State) {
 	for _, id := range vl.hostIDs {
-		if len(vl.in.Hosts[id].OutgoingMigrations) == 0 {
+		if !vl.known(s.Hosts[id]).HasDepartures() {
 			continue
 		}
 		for _, vm := range vmsOn(s, s.Hosts[id]) {
-			if s.IsLiveBoot(id, vm.OwnerBoot) && vm.OpenMigration() == nil && vl.heartbeatShowsDeparture(vm) {
+			if s.IsLiveBoot(id, vm.OwnerBoot) && vm.OpenMigration() == nil && vl.heartbeatShowsDeparture(s, vm) {
 				vl.departedAt[vm.ID] = vl.now
 				vl.observeMigrating(vm, true)
 			}
@@ -26,9 +26,12 @@ func (vl *vmLocator) noteDepartures(s *ledger.State) {
 	for _, id := range slices.Sorted(maps.Keys(vl.departedAt)) {
 		switch vm := s.VMs[id]; {
 		case vl.departedAt[id].Equal(vl.now):
-		case vm == nil || !vm.Migrating || vm.Phase != ledger.PhaseOwned || !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) || vl.in.Hosts[vm.Owner].Connected:
+		case vm == nil || !vm.Migrating || vm.Phase != ledger.PhaseOwned: // The migration is settled.
 			delete(vl.departedAt, id)
-		case vl.stayed(vm):
+		case !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) || vl.in.Hosts[vm.Owner].Connected: // A proof or a report settles it.
+			delete(vl.departedAt, id)
+		case vl.known(s.Hosts[vm.Owner]).KeptVM(vm.OwnerBoot, id, vl.departedAt[id]):
+			// The migration failed, so the VM must be restarted if the host dies (P7).
 			vl.observeMigrating(vm, false)
 		}
 	}
@@ -46,21 +49,17 @@ const departureLags = 4 * time.Second
 
 // heartbeatShowsDeparture reports whether the VM's owner has stopped reporting, and a heartbeat that was read after its last
 // report lists the VM as migrating away or already gone.
-func (vl *vmLocator) heartbeatShowsDeparture(vm *ledger.VM) bool {
-	view := vl.in.Hosts[vm.Owner]
-	if len(view.OutgoingMigrations) == 0 || view.Boot != vm.OwnerBoot || (view.Connected && view.SuspectedFor == 0) {
+func (vl *vmLocator) heartbeatShowsDeparture(s *ledger.State, vm *ledger.VM) bool {
+	k := vl.known(s.Hosts[vm.Owner])
+	if !k.HasDepartures() || k.Boot != vm.OwnerBoot {
 		return false
 	}
-	since := view.LastReportAt
-	if came := vl.inventories.phaseSince(vm.ID); came.After(vl.firstStep) {
-		since = later(since, came.Add(departureLags))
+	if k.Connected && vl.in.Hosts[vm.Owner].SuspectedFor == 0 {
+		return false // Its reports are newer.
 	}
-	return slices.ContainsFunc(view.OutgoingMigrations, func(d HeartbeatDepartures) bool { return d.VMs.Has(vm.ID) && d.Read.After(since) })
-}
-
-// stayed reports whether the owner lists a VM in a heartbeat that is newer than any that listed it
-// as leaving. Its migration then failed, and it must be restarted if the host dies (P7).
-func (vl *vmLocator) stayed(vm *ledger.VM) bool {
-	b := vl.in.Hosts[vm.Owner].Heartbeat
-	return b.Complete && !b.MayDepart && b.Boot == vm.OwnerBoot && b.Since.After(vl.departedAt[vm.ID]) && slices.Contains(b.VMs, vm.ID)
+	var since time.Time
+	if came := vl.inventories.phaseSince(vm.ID); came.After(vl.firstStep) {
+		since = came.Add(departureLags)
+	}
+	return k.MayHaveSentAway(vm.ID, since)
 }

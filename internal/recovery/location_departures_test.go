@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // beatsTold is what one step was told of a VM by the beats of its silent owner.
@@ -69,7 +70,7 @@ func TestDeparturesTwin(t *testing.T) {
 			b := beatsTold{at: w.now, master: master, lost: left > 0 && seldom("not committed")}
 			view := HostView{Boot: h.boot, Verdict: haven.VerdictPartitioned, SuspectedFor: w.now.Sub(reported)}
 			if master == 0 {
-				view.LastReportAt = reported
+				view.Observed.ReportAt = reported
 			}
 			if left == 0 {
 				w.off(h)
@@ -77,20 +78,21 @@ func TestDeparturesTwin(t *testing.T) {
 			}
 			for range rapid.IntRange(-1, 2).Draw(t, "beats that name it") {
 				read := w.now.Add(-seconds(0, 6, "read ago"))
-				b.named, view.OutgoingMigrations = append(b.named, read), append(view.OutgoingMigrations, HeartbeatDepartures{VMs: leaving, Read: read})
+				b.named, view.Observed.Departures = append(b.named, read), append(view.Observed.Departures, knowledge.Departure{VMs: leaving, Read: read})
 			}
-			view.Heartbeat = HeartbeatList{Complete: true, Boot: h.boot, VMs: []haven.VMID{id, other}, Since: w.now.Add(-seconds(0, 4, "list's age"))}
+			view.Observed.Heartbeats = []knowledge.Heartbeat{{Complete: true, Boot: h.boot, VMs: []haven.VMID{id, other}, Listed: at(w.now.Add(-seconds(0, 4, "list's age")))}}
+			list := &view.Observed.Heartbeats[0]
 			switch {
 			case seldom("incomplete"):
-				view.Heartbeat.Complete = false
+				list.Complete = false
 			case seldom("of another boot"):
-				view.Heartbeat.Boot = "another"
+				list.Boot = "another"
 			case seldom("not sure"):
-				view.Heartbeat.MayDepart = true
+				list.MayDepart = true
 			case seldom("gone"):
-				view.Heartbeat.VMs = []haven.VMID{other}
+				list.VMs = []haven.VMID{other}
 			default:
-				b.listed = view.Heartbeat.Since
+				b.listed = list.Listed.Earliest
 			}
 			out := w.m.Step(w.state, Input{Now: w.now, Self: w.self, Term: haven.Term{Generation: w.state.Generation, Term: w.term}, Hosts: map[haven.HostID]HostView{h.id: view}})
 			for _, c := range out.Commands {

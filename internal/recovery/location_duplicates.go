@@ -17,12 +17,7 @@ type copies map[haven.VMID][]haven.HostID
 func (vl *vmLocator) findCopies(s *ledger.State) {
 	vl.copies, vl.anyMigrating, vl.duplicates = make(copies, len(vl.copies)), false, map[haven.VMID]bool{}
 	for _, host := range vl.hostIDs {
-		view := vl.in.Hosts[host]
-		vms := view.RejectedReportVMs
-		if view.Connected {
-			vms = view.Inventory.VMs
-		}
-		for _, info := range vms {
+		for _, info := range vl.known(s.Hosts[host]).ReportedVMs() {
 			if vm := s.VMs[info.ID]; vm != nil && vm.Owner != host {
 				vl.trackVisit(host, info)
 			}

@@ -84,6 +84,7 @@ func (m *Machine) SetConfig(cfg Config) { m.cfg = cfg }
 func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.now, m.in, m.out = in.Now, in, Output{Wake: time.Second}
 	clear(m.awaited)
+	clear(m.knownHosts)
 	if m.firstStep.IsZero() {
 		m.firstStep = m.now
 	}

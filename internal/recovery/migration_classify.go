@@ -19,6 +19,7 @@ const (
 	outcomeRunsTwice                               // both hosts run the VM
 	outcomeMoved                                   // the VM belongs to the target now
 	outcomeCopyOnThirdHost                         // the source is paused, and a third host has the VM too
+	outcomeThirdHostSilent                         // the source is paused, and a third host has not confirmed that it lacks the VM
 	outcomeSourceResumable                         // the source is paused, and the VM never ran on the target
 	outcomeStayed                                  // only the source has the VM, and needs no help
 	outcomeLost                                    // neither host has the VM
@@ -29,7 +30,7 @@ const (
 // migrationFacts is what the master knows about a migration whose job is over.
 type migrationFacts struct {
 	from, to  migrationEnd
-	thirdHost haven.HostID // see migrator.thirdHost
+	thirdHost otherCopy // a host that is neither source nor target
 
 	handedOver     bool // the source's agent reported that the target has the whole VM
 	ranOnTarget    bool // see migrationProgress.ran
@@ -63,7 +64,7 @@ func (f migrationFacts) classify() migrationOutcome {
 		return outcomeRunsTwice
 	case f.to.runs() && f.from.has == haven.No, f.endedOnTarget():
 		return outcomeMoved
-	case f.sourceWaits() && f.thirdHost != "":
+	case f.sourceWaits() && f.thirdHost.listed:
 		return outcomeCopyOnThirdHost
 	case f.to.has == haven.No:
 		return f.classifyEmptyTarget()
@@ -79,11 +80,22 @@ func (f migrationFacts) classifyEmptyTarget() migrationOutcome {
 	case f.from.has == haven.No:
 		return outcomeLost
 	case f.sourceWaits() && f.neverRanOnTarget():
-		return outcomeSourceResumable
+		return f.classifyResumable()
 	case f.from.stuckAtSwitchover() && f.stuck:
 		return outcomeSourceInDoubt
 	case !f.from.stuckAtSwitchover() && (f.from.runs() || f.cleanUpOverdue):
 		return outcomeStayed
+	}
+	return outcomePending
+}
+
+// classifyResumable returns the outcome for a paused source whose VM never ran on the target.
+func (f migrationFacts) classifyResumable() migrationOutcome {
+	switch {
+	case f.thirdHost.host == "":
+		return outcomeSourceResumable
+	case f.cleanUpOverdue:
+		return outcomeThirdHostSilent
 	}
 	return outcomePending
 }
@@ -118,7 +130,7 @@ func (f migrationFacts) shouldRetryResume() bool {
 	switch {
 	case !f.sourceWaits() || !f.mayRetryResume:
 		return false
-	case f.thirdHost != "": // The VM may run on that host (P1).
+	case f.thirdHost.host != "": // The VM may run on that host (P1).
 		return false
 	}
 	return !f.to.known || f.to.hasPausedCopy()

@@ -3,7 +3,6 @@ package recovery
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -125,10 +124,10 @@ func (mg *migrator) gatherFacts(s *ledger.State, vm *ledger.VM, seen *migrationP
 	return migrationFacts{
 		from:           from,
 		to:             to,
-		thirdHost:      mg.thirdHost(vm),
+		thirdHost:      mg.inventories.findOtherCopy(s, vm, mig.From, mig.To),
 		handedOver:     seen.arrived,
 		ranOnTarget:    seen.ran,
-		reachedCluster: seen.arrived || mg.locations.reachedCluster(vm),
+		reachedCluster: seen.arrived || mg.locations.reachedCluster(s, vm),
 		targetSameBoot: s.IsLiveBoot(mig.To, mig.ToBoot),
 		mayRetryResume: from.resumeFailed() && mg.now.Sub(later(mig.BegunAt, seen.notResumedAt)) < retryResumeFor,
 		reportOverdue:  !seen.unclearSince.IsZero() && mg.now.Sub(seen.unclearSince) > mg.cfg.UnknownAfter,
@@ -162,7 +161,10 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 		mg.recordMove(vm, facts)
 	case outcomeCopyOnThirdHost: // Somebody migrated it by hand meanwhile; resuming the source would run it twice (P1).
 		hold("it is paused on %s, and %s has a copy too; on the host where it did not run last, run: havend --destroy-copy %s",
-			mig.From, facts.thirdHost, plain.ShellQuote(vm.Name))
+			mig.From, facts.thirdHost.host, plain.ShellQuote(vm.Name))
+	case outcomeThirdHostSilent:
+		hold("it is paused on %s, and is resumed once %[2]s confirms that it does not run the VM; repair %[2]s, or power it off and confirm that",
+			mig.From, facts.thirdHost.host)
 	case outcomeSourceResumable:
 		mg.requestFinish(vm, seen, FinishMigration{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot})
 	case outcomeStayed:
@@ -193,19 +195,6 @@ func (mg *migrator) recordMove(vm *ledger.VM, facts migrationFacts) {
 	}
 	mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, DedupKey: fmt.Sprint(mig.N), Text: text})
 	mg.wake(time.Millisecond)
-}
-
-// thirdHost returns a host that lists a VM and is neither source nor target of its migration, or "".
-func (mg *migrator) thirdHost(vm *ledger.VM) haven.HostID {
-	mig := vm.OpenMigration()
-	for _, id := range mg.hostIDs {
-		view := mg.in.Hosts[id]
-		has := (view.Connected && view.Inventory.Has(vm.ID) == haven.Yes) || (!view.Connected && slices.Contains(view.Heartbeat.VMs, vm.ID))
-		if has && id != mig.From && id != mig.To {
-			return id
-		}
-	}
-	return ""
 }
 
 // lostInTransit handles a VM that neither end of its migration has: one end died with it, or its

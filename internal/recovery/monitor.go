@@ -55,7 +55,7 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 		mon.shutdowns.holdStranded(s, vm)
 		return
 	}
-	if mon.locations.heartbeatShowsDeparture(vm) {
+	if mon.locations.heartbeatShowsDeparture(s, vm) {
 		return // The heartbeat that shows the departure is newer than the last report.
 	}
 	if vm.Migrating && stateUnknown(view.Inventory, vm.ID) {

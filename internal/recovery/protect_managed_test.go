@@ -71,7 +71,7 @@ func TestOnlyDefinitionsLeftBehindAreSetAside(t *testing.T) {
 	a.verdict = ""
 	delete(a.vms, vm.ID)
 	w.bootHost(a)
-	w.stale = func(_ haven.HostID, v HostView) HostView { v.LastReportAt = w.now; return v }
+	w.stale = func(_ haven.HostID, v HostView) HostView { v.Observed.ReportAt = w.now; return v }
 	if w.run(10 * time.Second); setAside("a") {
 		t.Errorf("an operator's new definition is set aside where the old one was: stale on %v", vm.LeftoverDefinitionHosts)
 	}

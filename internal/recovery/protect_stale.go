@@ -32,14 +32,18 @@ func (pr *protector) clearStale(s *ledger.State, vm *ledger.VM) {
 		return
 	}
 	for _, host := range vm.LeftoverDefinitionHosts {
-		view := pr.in.Hosts[host]
-		_, listed := view.Inventory.Find(vm.ID)
-		// A report from before the VM reached its current owner may not yet show a definition that a failed start left.
-		gone := view.Connected && view.Inventory.Complete && !listed && view.LastReportAt.After(pr.inventories.phaseSince(vm.ID))
-		if gone || s.Hosts[host] == nil {
+		if h := s.Hosts[host]; h == nil || pr.lacksDefinition(h, vm) {
 			pr.propose(ledger.ClearStale{VM: vm.ID, Host: host, Epoch: vm.Epoch})
 		}
 	}
+}
+
+// lacksDefinition reports whether a host reports that it has no definition of a VM. A report from before the VM
+// reached its current owner may not yet show a definition that a failed start left.
+func (pr *protector) lacksDefinition(h *ledger.Host, vm *ledger.VM) bool {
+	k := pr.known(h)
+	_, listed := k.Inventory.Find(vm.ID)
+	return k.Connected && k.Inventory.Complete && !listed && k.ReportedAfter(pr.inventories.phaseSince(vm.ID))
 }
 
 // clearUnswept clears a host's Unswept flag once the host has no definition of a VM that should run on another host. The

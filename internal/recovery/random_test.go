@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
@@ -327,7 +328,7 @@ func (c *chaos) event() {
 	case 20:
 		h.quarantine = []string{"", "flapping"}[c.int(2, "quarantine")]
 	case 15: // a beat that tells what is true now
-		b := &HeartbeatList{Complete: c.int(4, "complete") > 0, Boot: h.boot, Since: c.now.Add(-time.Second)}
+		b := &knowledge.Heartbeat{Complete: c.int(4, "complete") > 0, Boot: h.boot, Listed: at(c.now.Add(-time.Second))}
 		for id, info := range h.vms {
 			if info.State.Present() {
 				b.VMs = append(b.VMs, id)
@@ -348,7 +349,7 @@ func (c *chaos) release(h *host) {
 	if h.network || !h.on || !h.agent || len(h.starting) > 0 {
 		return
 	}
-	b := &HeartbeatList{Complete: true, Boot: h.boot, Since: c.now, StoppingForIsolation: true}
+	b := &knowledge.Heartbeat{Complete: true, Boot: h.boot, Listed: at(c.now), StoppingForIsolation: true}
 	for id, info := range h.vms {
 		switch {
 		case info.State == haven.VMRunning && c.rng.IntN(5) > 0:

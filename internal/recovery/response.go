@@ -63,7 +63,7 @@ const (
 func (rp *responder) respond(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	switch {
 	case view.Verdict == haven.VerdictIsolated:
-		rp.freeStoppedByIsolatedHost(s, h, in, view)
+		rp.freeStoppedByIsolatedHost(s, h, in)
 	case view.Verdict == haven.VerdictStorageLost && rp.stopsAnyOnStorageLoss(s, h, in):
 		rp.stopAll(s, h, in, view)
 	}
@@ -117,12 +117,12 @@ func (rp *responder) ownsHold(s *ledger.State, h *ledger.Host, in *ledger.Incide
 // freeStoppedByIsolatedHost frees the VMs that an isolated host has stopped, so that they can restart elsewhere. The evidence
 // is the VM list in the host's storage heartbeat. The list must be complete, must be newer than the VM's last
 // change of phase, and must omit the VM. The host omits a VM only when its process is gone (P1).
-func (rp *responder) freeStoppedByIsolatedHost(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
+func (rp *responder) freeStoppedByIsolatedHost(s *ledger.State, h *ledger.Host, in *ledger.Incident) {
 	vms := slices.DeleteFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return !rp.stopsIsolated(s, vm) })
 	if len(vms) > 0 {
 		rp.inventories.handOver(s)
 	}
-	if !view.Heartbeat.StoppingForIsolation || view.Heartbeat.Boot != h.Boot || len(vms) == 0 {
+	if !rp.known(h).StopsVMsForIsolation() || len(vms) == 0 {
 		return
 	}
 	if in.Response != ResponseIsolation {
@@ -130,7 +130,8 @@ func (rp *responder) freeStoppedByIsolatedHost(s *ledger.State, h *ledger.Host, 
 		return
 	}
 	for _, vm := range vms {
-		if vm.InAnyMigration() || rp.locations.heartbeatShowsDeparture(vm) || !heartbeatOmits(view.Heartbeat, vm.ID, h.Boot, rp.inventories.phaseSince(vm.ID)) {
+		mayHaveLeft := vm.InAnyMigration() || rp.locations.heartbeatShowsDeparture(s, vm)
+		if mayHaveLeft || rp.known(h).HadVM(h.Boot, vm.ID, rp.inventories.phaseSince(vm.ID)).Is != haven.No {
 			continue
 		}
 		rp.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h.ID, Boot: h.Boot, By: ledger.FreedByHeartbeat, At: rp.now, Detail: "its isolated host reports that it stopped the VM"})
@@ -246,7 +247,7 @@ func (rp *responder) stop(h *ledger.Host, vm *ledger.VM) {
 // which the host cannot do while its storage hangs (P1).
 func (rp *responder) stopDone(s *ledger.State, act Stop, d Done) {
 	vm, h := s.VMs[act.VM], s.Hosts[act.Host]
-	if vm == nil || h == nil || vm.Phase != ledger.PhaseOwned || vm.Epoch != act.Epoch || vm.Owner != act.Host || h.Boot != act.Boot {
+	if h == nil || h.Boot != act.Boot || !stillOwned(vm, act.Host, act.Epoch) {
 		return
 	}
 	if d.Err == nil && d.Gone == haven.Yes {
@@ -260,6 +261,11 @@ func (rp *responder) stopDone(s *ledger.State, act Stop, d Done) {
 		why = plain.Error(d.Err)
 	}
 	rp.holdVM(vm, unconfirmedStopHold(why))
+}
+
+// stillOwned reports whether a VM, which may be nil, is still where a request to stop it was sent.
+func stillOwned(vm *ledger.VM, host haven.HostID, epoch haven.Epoch) bool {
+	return vm != nil && vm.Phase == ledger.PhaseOwned && vm.Epoch == epoch && vm.Owner == host
 }
 
 // stopping reports whether a VM's owner is being asked to stop it.
@@ -276,7 +282,13 @@ func (rp *responder) wasStoppedByHaven(s *ledger.State, vm *ledger.VM, view Host
 		return true
 	}
 	in := s.Incidents[s.Hosts[vm.Owner].Incident]
-	return in != nil && ((in.Response == ResponseIsolation && rp.stopsIsolated(s, vm)) || (in.Response == ResponseStorageLost && rp.stopsOnStorageLoss(s, vm)))
+	switch {
+	case in == nil:
+		return false
+	case in.Response == ResponseIsolation:
+		return rp.stopsIsolated(s, vm)
+	}
+	return in.Response == ResponseStorageLost && rp.stopsOnStorageLoss(s, vm)
 }
 
 // trackStorageLoss records since when a host's verdict has been storage-lost.

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -259,8 +260,8 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 // ready reports whether a freed VM may be given to a host now, and returns the hosts'
 // confirmations.
 func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) (presence, bool) {
-	dueSince := rs.inventories.markDue(vm.ID, rs.due(s, vm, turn))
-	if dueSince.IsZero() {
+	if !rs.due(s, vm, turn) {
+		rs.inventories.stopWaiting(vm.ID)
 		rs.locations.followManualStart(s, vm)
 		return presence{}, false
 	}
@@ -271,14 +272,14 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	if rs.migrations.checkTarget(s, vm) {
 		return presence{}, false
 	}
+	overdue := rs.inventories.overdue(vm.ID, answers)
 	switch {
 	case vm.OpenMigration() != nil && s.NeverOrdered(vm):
 		rs.migrations.lostWithSource(s, vm)
 		return presence{}, false
-	case len(answers.unanswered) > 0 && rs.now.Sub(dueSince) > 2*rs.cfg.AbsenceAge:
-		// A host that goes silent for a moment is not worth a hold.
-		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "waiting for " + listSomeHosts(answers.unanswered) + " to confirm that the VM is not running there" + rs.inventories.whyUnknown(s, vm.ID, answers.unanswered) +
-			rs.inventories.whyAwaited(s, vm, answers.unanswered) + rs.inventories.shutdownAdvice(answers.unanswered)})
+	case len(overdue) > 0:
+		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "waiting for " + listSomeHosts(overdue) + " to confirm that the VM is not running there" + rs.inventories.whyUnknown(s, vm.ID, overdue) +
+			rs.inventories.whyAwaited(s, vm, overdue) + rs.inventories.shutdownAdvice(overdue)})
 		return presence{}, false
 	case !answers.complete():
 		return presence{}, false
@@ -288,7 +289,7 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	case !turn.Start: // due skipped its dependencies, because an outdated report showed it running.
 		rs.holdForDependencies(vm, turn)
 		return presence{}, false
-	case len(answers.present) > 1, rs.locations.giveUpIfOutside(vm), !rs.revisions.definitionUpToDate(vm), rs.waitsForLockRelease(vm):
+	case len(answers.present) > 1, rs.locations.giveUpIfOutside(s, vm), !rs.revisions.definitionUpToDate(vm), rs.waitsForLockRelease(vm):
 		return presence{}, false
 	}
 	return answers, true
@@ -303,12 +304,14 @@ func (rs *restarter) contradictionHold(s *ledger.State, vm *ledger.VM) haven.Hol
 		hosts = append(hosts, in.Host) // Freed.Host may be a later host, on which the VM failed again.
 	}
 	for _, id := range hosts {
-		h, view := s.Hosts[id], rs.in.Hosts[id]
-		switch {
-		case h == nil || !h.ProvedDead() || view.Boot != h.Boot:
-		case view.Hold.Reason == haven.HoldContradiction:
-			return view.Hold
-		case view.MayHaveOutlivedProof:
+		h := s.Hosts[id]
+		if h == nil || !h.ProvedDead() {
+			continue
+		}
+		switch outlived := rs.known(h).OutlivedProof(); {
+		case outlived.Is == haven.Yes:
+			return rs.in.Hosts[id].Hold
+		case outlived.Why == knowledge.LateHeartbeat: // Any other doubt is no evidence against the proof in the ledger.
 			return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
 				"a heartbeat of %s arrived after it was confirmed off; the restart waits until its heartbeats have stopped", id)}
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 var update = flag.Bool("update", false, "rewrite what the scenarios in testdata lead to")
@@ -264,9 +265,9 @@ var deeds = map[string]deed{
 	}),
 	// beat HOST SEEN-BEFORE|none VM… is the list in its beat, which is fresh or of before.
 	"beat": hostDeed(func(w *world, h *host, f []string) {
-		b := &HeartbeatList{Complete: f[2] != "incomplete", Boot: h.boot, Since: w.now}
+		b := &knowledge.Heartbeat{Complete: f[2] != "incomplete", Boot: h.boot, Listed: at(w.now)}
 		if f[2] == "old" {
-			b.Since = w.begin
+			b.Listed = at(w.begin)
 		}
 		if f[2] == "other-boot" {
 			b.Boot = "another"
@@ -276,13 +277,13 @@ var deeds = map[string]deed{
 				b.VMs = append(b.VMs, vmID(name))
 			}
 		}
-		h.beat = b
+		h.beat, h.agentHad = b, nil
 	}),
 	// agent-had HOST VM… is what its agent listed before it fell silent.
 	"agent-had": hostDeed(func(_ *world, h *host, f []string) {
 		for _, name := range f[2:] {
 			if name != "" {
-				h.beat.LastAgentVMs = append(h.beat.LastAgentVMs, vmID(name))
+				h.agentHad = append(h.agentHad, vmID(name))
 			}
 		}
 	}),
@@ -412,7 +413,7 @@ var deeds = map[string]deed{
 	"hangs": hostDeed(func(_ *world, h *host, f []string) { h.hung = f[2] }),
 	// releases HOST: it stopped its VMs, and its beat says so. The list is of now.
 	"releases": hostDeed(func(w *world, h *host, f []string) {
-		h.beat = &HeartbeatList{Complete: f[2] != "incomplete", Boot: h.boot, Since: w.now, StoppingForIsolation: true}
+		h.beat = &knowledge.Heartbeat{Complete: f[2] != "incomplete", Boot: h.boot, Listed: at(w.now), StoppingForIsolation: true}
 		for id, info := range h.vms {
 			if f[2] == "still" && info.State.Present() {
 				h.beat.VMs = append(h.beat.VMs, id)

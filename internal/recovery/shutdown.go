@@ -64,7 +64,7 @@ const movePatience = 20 * time.Second
 // whether it is destroyed if it does not.
 func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, force bool) {
 	h, view := s.Hosts[vm.Owner], sh.in.Hosts[vm.Owner]
-	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.InAnyMigration() || h == nil || !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) {
+	if !vm.Runs() || vm.InAnyMigration() || h == nil || !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) {
 		return false, false
 	}
 	if s.Shutdown.Active() {
@@ -74,7 +74,9 @@ func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, fo
 		// A later request to migrate takes precedence: the guest may be ignoring the shutdown.
 		return vm.MoveRequest == nil || !vm.MoveRequest.At.After(h.Maintenance.At), false
 	}
-	if view.Leave != haven.LeaveShutdown || !view.Connected || s.Disarm != nil || vm.Unprotected || len(vm.Obstacles()) > 0 {
+	hostShutsDown := view.Connected && view.Leave == haven.LeaveShutdown
+	mayRestartElsewhere := s.Disarm == nil && !vm.Unprotected
+	if !hostShutsDown || !mayRestartElsewhere || len(vm.Obstacles()) > 0 {
 		return false, false
 	}
 	switch sh.cfg.Hosts[h.ID].OnShutdown {
@@ -104,7 +106,8 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 		vm := s.VMs[id]
 		yes, force := sh.mustShutDown(s, vm)
 		asked := sh.requests[id]
-		if !yes || (notDue[id] && !slices.Contains(sh.in.Hosts[vm.Owner].StoppedByHaven, id)) || !sh.in.Hosts[vm.Owner].Connected || sh.migrations.beginsNow(id) {
+		awaitsTurn := notDue[id] && !slices.Contains(sh.in.Hosts[vm.Owner].StoppedByHaven, id)
+		if !yes || awaitsTurn || !sh.in.Hosts[vm.Owner].Connected || sh.migrations.beginsNow(id) {
 			if asked != nil && sh.reportedSince(asked) {
 				delete(sh.requests, id)
 			}
@@ -145,18 +148,14 @@ func (sh *shutdownHandler) mayResume(s *ledger.State, vm *ledger.VM) bool {
 	if s.Level < ledger.ResumeLevel || info.Standing() != haven.StandingPaused {
 		return false
 	}
-	copied := slices.ContainsFunc(sh.hostIDs, func(id haven.HostID) bool {
-		view := sh.in.Hosts[id]
-		has := view.Inventory.Has(vm.ID) == haven.Yes || (!view.Connected && slices.Contains(view.Heartbeat.VMs, vm.ID))
-		return has && id != vm.Owner && !s.Hosts[id].ConfirmedOff()
-	})
-	return !copied && vm.Hold.Reason != haven.HoldRunsTwice
+	return sh.inventories.findOtherCopy(s, vm, vm.Owner).host == "" && vm.Hold.Reason != haven.HoldRunsTwice
 }
 
 // anyHostDrains reports whether any host has planned work for which guests may have to shut down.
 func (sh *shutdownHandler) anyHostDrains(s *ledger.State) bool {
 	for id, h := range s.Hosts {
-		if (h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown) || s.Rollout.OwnsMaintenanceOf(h) || sh.in.Hosts[id].Leave == haven.LeaveShutdown {
+		maintenanceStopsVMs := h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown
+		if maintenanceStopsVMs || s.Rollout.OwnsMaintenanceOf(h) || sh.in.Hosts[id].Leave == haven.LeaveShutdown {
 			return true
 		}
 	}
@@ -201,10 +200,10 @@ func (sh *shutdownHandler) shutdownRequested(vm *ledger.VM) bool {
 // (P1).
 func (sh *shutdownHandler) shutDownDone(s *ledger.State, act ShutDown, d Done) {
 	vm := s.VMs[act.VM]
-	if vm == nil || d.Err != nil || d.Gone != haven.Yes || vm.Phase != ledger.PhaseOwned || vm.Epoch != act.Epoch || vm.Owner != act.Host || vm.OwnerBoot != act.Boot {
-		return
+	gone := d.Err == nil && d.Gone == haven.Yes
+	if gone && stillOwned(vm, act.Host, act.Epoch) && vm.OwnerBoot == act.Boot {
+		sh.free(vm, d.Detail)
 	}
-	sh.free(vm, d.Detail)
 }
 
 // free records that a VM has stopped for planned work, and is to start again.

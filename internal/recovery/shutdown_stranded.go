@@ -19,8 +19,11 @@ const offPatience = time.Minute
 // stranded reports whether a VM that should run went down with its host.
 func (sh *shutdownHandler) stranded(s *ledger.State, vm *ledger.VM) bool {
 	view := sh.in.Hosts[vm.Owner]
-	return view.Verdict == haven.VerdictShutdown && !view.Connected && vm.Phase != ledger.PhaseFreed &&
-		vm.OwnerBoot == s.Hosts[vm.Owner].Boot && vm.Desired == ledger.DesiredRunning && s.PolicyOf(vm).Priority != haven.PriorityOff
+	if view.Verdict != haven.VerdictShutdown || view.Connected {
+		return false
+	}
+	ownedByThatBoot := vm.Phase != ledger.PhaseFreed && vm.OwnerBoot == s.Hosts[vm.Owner].Boot
+	return ownedByThatBoot && vm.Desired == ledger.DesiredRunning && s.PolicyOf(vm).Priority != haven.PriorityOff
 }
 
 // leftBehind reports whether a VM is stranded although its host's shutdown policy should have moved it elsewhere.
@@ -56,7 +59,7 @@ func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
 		}
 	}
 	end, runs := shutdownDeadline(s, vm, sh.cfg.RestartAfterShutdown)
-	if runs && end.After(sh.now) && !h.Unregistered(sh.in.Hosts[h.ID].Heartbeat.Boot) {
+	if runs && end.After(sh.now) && !h.Unregistered(sh.known(h).ListingBoot()) {
 		sh.addTimer(Timer{Kind: TimerShutdown, Host: h.ID}, end.Sub(sh.now))
 	}
 	sh.holdVM(vm, haven.Hold{Reason: haven.HoldHostShutDown, Detail: fmt.Sprintf("its host %s was shut down", h.ID)})
@@ -77,7 +80,8 @@ func (sh *shutdownHandler) delayOver(s *ledger.State, vm *ledger.VM) bool {
 
 // shutdownDeadline returns when a stranded VM stops waiting for its host, if it ever does.
 func shutdownDeadline(s *ledger.State, vm *ledger.VM, delay time.Duration) (time.Time, bool) {
-	if delay <= 0 || vm.Hold.Reason != haven.HoldHostShutDown || vm.Desired != ledger.DesiredRunning || len(vm.Obstacles()) > 0 || s.Disarm != nil {
+	waits := vm.Hold.Reason == haven.HoldHostShutDown && vm.Desired == ledger.DesiredRunning
+	if !waits || delay <= 0 || len(vm.Obstacles()) > 0 || s.Disarm != nil {
 		return time.Time{}, false
 	}
 	h := s.Hosts[vm.Owner]
@@ -107,7 +111,7 @@ func (al *alerter) strandedIntervention(s *ledger.State, vm *ledger.VM) Interven
 	switch {
 	case s.Disarm != nil:
 		iv.Why += " Recovery is disarmed, so nothing starts before 'haven arm'."
-	case h.Unregistered(al.in.Hosts[h.ID].Heartbeat.Boot):
+	case h.Unregistered(al.known(h).ListingBoot()):
 		iv.Why = fmt.Sprintf("%s has rebooted, but its agent does not report. Haven gives it a minute, and then starts its VMs on other hosts.", h.ID)
 	case al.cfg.RestartAfterShutdown <= 0 || h.Maintenance != nil:
 	case h.ConfirmedOff():

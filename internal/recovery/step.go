@@ -7,6 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // stepContext is all that the parts of a Machine share: the configuration, the input and
@@ -18,10 +19,11 @@ type stepContext struct {
 	now             time.Time
 	in              Input
 	out             Output
-	hostIDs         []haven.HostID // in the ledger, sorted
-	vmIDs           []haven.VMID   // in the ledger, sorted
-	hostsWithFaults []haven.HostID // hosts that do not meet the needs of some VM, or have a storage fault
-	awaited         map[Timer]bool // the timers in out.Timers, with Until left zero
+	hostIDs         []haven.HostID                   // in the ledger, sorted
+	vmIDs           []haven.VMID                     // in the ledger, sorted
+	hostsWithFaults []haven.HostID                   // hosts that do not meet the needs of some VM, or have a storage fault
+	awaited         map[Timer]bool                   // the timers in out.Timers, with Until left zero
+	knownHosts      map[haven.HostID]*knowledge.Host // see known
 
 	// These last from step to step.
 	firstStep     time.Time
@@ -34,6 +36,7 @@ func newStepContext(cfg Config) *stepContext {
 	return &stepContext{
 		cfg:           cfg,
 		awaited:       map[Timer]bool{},
+		knownHosts:    map[haven.HostID]*knowledge.Host{},
 		inFlight:      map[string]time.Time{},
 		healthySince:  map[haven.HostID]time.Time{},
 		holdRefreshed: map[haven.VMID]time.Time{},
@@ -66,6 +69,17 @@ func (sc *stepContext) wake(d time.Duration) {
 // entry returns a timeline entry in this master's name.
 func (sc *stepContext) entry(evidence []haven.Evidence, format string, args ...any) ledger.Entry {
 	return ledger.Entry{At: sc.now, Term: sc.in.Term, By: sc.in.Self, What: fmt.Sprintf(format, args...), Evidence: evidence}
+}
+
+// known returns what is known about a host of the ledger. It is built once in each step.
+func (sc *stepContext) known(h *ledger.Host) *knowledge.Host {
+	k := sc.knownHosts[h.ID]
+	if k == nil {
+		view := sc.in.Hosts[h.ID]
+		k = view.Known(h, sc.now, sc.cfg.DarkAfter)
+		sc.knownHosts[h.ID] = k
+	}
+	return k
 }
 
 // reportedInventory returns the inventory in a host's last report.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // TestListingBoot guards P1: a new boot speaks only for its own machine, and not for a VM of the old boot.
@@ -16,8 +17,9 @@ func TestListingBoot(t *testing.T) {
 		rebooted bool
 		want     haven.BootID
 	}{{"b", true, "new"}, {"b", false, "old"}, {"a", true, "old"}} {
-		view := HostView{Rebooted: tt.rebooted, Heartbeat: HeartbeatList{Boot: "new"}}
-		if got := listingBoot(s, &ledger.VM{Owner: tt.owner, OwnerBoot: "old"}, h, &view); got != tt.want {
+		m := New(Config{})
+		m.in.Hosts = map[haven.HostID]HostView{"a": {Rebooted: tt.rebooted, Observed: observed(knowledge.Heartbeat{Boot: "new", Complete: true, Listed: at(time.Unix(1, 0))})}}
+		if got := m.listingBoot(s, &ledger.VM{Owner: tt.owner, OwnerBoot: "old"}, h); got != tt.want {
 			t.Errorf("%+v: got %s", tt, got)
 		}
 	}
@@ -28,7 +30,7 @@ func TestNewMasterWaitsOnlyForAHelperThatMayWrite(t *testing.T) {
 	s := &ledger.State{Hosts: map[haven.HostID]*ledger.Host{"a": h}}
 	for _, stopped := range []bool{true, false} {
 		m := New(Config{})
-		m.in.Hosts = map[haven.HostID]HostView{"a": {LastHeartbeats: StoredHeartbeats{Stopped: stopped}}}
+		m.in.Hosts = map[haven.HostID]HostView{"a": {Observed: knowledge.Observations{HeartbeatsStopped: stopped}}}
 		if _, known := m.inventories.unregisteredVMs(s, "a"); known != stopped || (len(m.out.Timers) == 0) != stopped {
 			t.Errorf("heartbeats stopped %t: known %t, timers %v", stopped, known, m.out.Timers)
 		}
@@ -39,17 +41,18 @@ func TestNewMasterWaitsOnlyForAHelperThatMayWrite(t *testing.T) {
 func TestWatchdogProofAtStartNeedsSilence(t *testing.T) {
 	for name, change := range map[string]func(*HostView){
 		"silent":         func(*HostView) {},
-		"no store":       func(v *HostView) { v.LastHeartbeats.Stopped = false },
+		"no store":       func(v *HostView) { v.Observed.HeartbeatsStopped = false },
 		"blind master":   func(v *HostView) { v.Hold.Reason = haven.HoldObserver },
 		"kernel answers": func(v *HostView) { v.Evidence[1].Value = haven.Yes },
 	} {
 		m := New(Config{DarkAfter: time.Second})
 		m.in.Starting = true
-		view := HostView{Verdict: haven.VerdictUnknown, LastHeartbeats: StoredHeartbeats{Stopped: true}, Evidence: []haven.Evidence{
+		view := HostView{Verdict: haven.VerdictUnknown, Observed: knowledge.Observations{HeartbeatsStopped: true}, Evidence: []haven.Evidence{
 			{Kind: haven.EvidenceProbeAgent, Observer: "b", Value: haven.No}, {Kind: haven.EvidenceProbeTCP, Observer: "b", Value: haven.No},
 		}}
 		change(&view)
-		if got := m.incidents.silentEverywhere(&ledger.Host{ID: "a"}, &view); got != (name == "silent") {
+		m.now, m.in.Hosts = time.Unix(1e9, 0), map[haven.HostID]HostView{"a": view}
+		if got := m.incidents.silentEverywhere(&ledger.Host{ID: "a"}); got != (name == "silent") {
 			t.Errorf("%s: counts as silent: %t", name, got)
 		}
 	}
@@ -59,11 +62,12 @@ func TestMastersProbesSufficeOnlyWithTwoHosts(t *testing.T) {
 	for _, pair := range []bool{false, true} {
 		m := New(Config{DarkAfter: time.Second})
 		m.in.Starting = true
-		view := HostView{InTwoHostCluster: pair, Verdict: haven.VerdictUnknown, LastHeartbeats: StoredHeartbeats{Stopped: true}}
+		view := HostView{InTwoHostCluster: pair, Verdict: haven.VerdictUnknown, Observed: knowledge.Observations{HeartbeatsStopped: true}}
 		for _, kind := range []haven.EvidenceKind{haven.EvidenceGossip, haven.EvidenceProbeAgent, haven.EvidenceProbeTCP} {
 			view.Evidence = append(view.Evidence, haven.Evidence{Kind: kind, Observer: "master", Value: haven.No})
 		}
-		if got := m.incidents.silentEverywhere(&ledger.Host{ID: "a"}, &view); got != pair {
+		m.now, m.in.Hosts = time.Unix(1e9, 0), map[haven.HostID]HostView{"a": view}
+		if got := m.incidents.silentEverywhere(&ledger.Host{ID: "a"}); got != pair {
 			t.Errorf("two hosts: %t; counts as silent: %t", pair, got)
 		}
 	}

@@ -89,7 +89,8 @@ func (r *WatchdogRule) outlives(other, h *ledger.Host) bool {
 	case r.StoreVotes && (view.Verdict == haven.VerdictPartitioned || view.Verdict == haven.VerdictIsolated):
 		return true // It can lead with the store's vote.
 	}
-	return h.Watchdog.Armed() && min(now.Sub(view.LastReportAt), now.Sub(r.MasterSince)) < absentAfter
+	lately := now.Add(-absentAfter)
+	return h.Watchdog.Armed() && (r.MasterSince.After(lately) || view.Known(other, now, 0).ReportedAfter(lately))
 }
 
 // WatchdogArmed reports whether the host's watchdog would reset it after a failure, and so give a proof.

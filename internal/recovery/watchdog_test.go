@@ -7,13 +7,16 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 func TestWatchdogRunsOnlyIfResetHelps(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	type change func(*WatchdogRule)
 	silent := func(id haven.HostID, length time.Duration, v haven.Verdict) change {
-		return func(r *WatchdogRule) { r.Input.Hosts[id] = HostView{Verdict: v, LastReportAt: now.Add(-length)} }
+		return func(r *WatchdogRule) {
+			r.Input.Hosts[id] = HostView{Verdict: v, Observed: knowledge.Observations{ReportAt: now.Add(-length)}}
+		}
 	}
 	maintained := func(id haven.HostID) change {
 		return func(r *WatchdogRule) { r.State.Hosts[id].Maintenance = &ledger.Maintenance{PlannedWorkID: "roll"} }

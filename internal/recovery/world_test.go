@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -96,15 +97,16 @@ type host struct {
 	fired    *haven.Proof  // what its count proves
 	verdict  haven.Verdict // overrides what is true
 	hold     haven.Hold
-	outlives bool      // see HostView.MayHaveOutlivedProof
+	outlives bool      // see knowledge.Observations.LateHeartbeat
 	since    time.Time // since when it has been in trouble
 	vms      map[haven.VMID]haven.VMInfo
 	starting map[haven.VMID]bool // a start in the VM manager that has not ended
 	orders   map[haven.VMID]orderAt
 	onOrder  string // refuse, fail, lock, unknown, lose: what becomes of orders
 	takes    time.Duration
-	beat     *HeartbeatList
-	old      *HostView // the report that counts, when it is not the present one
+	beat     *knowledge.Heartbeat
+	agentHad []haven.VMID // in the last heartbeat of its agent, if beat is from the helper
+	old      *HostView    // the report that counts, when it is not the present one
 	// quarantine is what the detector says; onStop what becomes of a stop: "" ends
 	// the VM, stuck leaves its process in the kernel, forget ends it and the answer
 	// is lost. hung is a store of which an operation does not come back there: a
@@ -406,8 +408,16 @@ func (w *world) watchRejections(c ledger.Command, err error) {
 	}
 }
 
+// at returns the span of a list that was true at one known moment.
+func at(t time.Time) knowledge.Span { return knowledge.Span{Earliest: t, Latest: t} }
+
+// observed returns observations that consist of some heartbeats.
+func observed(heartbeats ...knowledge.Heartbeat) knowledge.Observations {
+	return knowledge.Observations{Heartbeats: heartbeats}
+}
+
 func (w *world) view(h *host) (v HostView) {
-	v = HostView{Boot: w.bootKnown(h), Connected: h.on && h.agent && h.network && h.told, Explanation: "as the script says", Hold: h.hold, Leave: h.leave, Off: h.readOff, MayHaveOutlivedProof: h.outlives}
+	v = HostView{Boot: w.bootKnown(h), Connected: h.on && h.agent && h.network && h.told, Explanation: "as the script says", Hold: h.hold, Leave: h.leave, Off: h.readOff, Observed: knowledge.Observations{LateHeartbeat: h.outlives}}
 	v.Watchdog, v.WatchdogProof = h.watchdog, h.fired
 	v.DevicesAnswer, _, _ = w.fence(h)
 	v.Verdict = h.verdict
@@ -426,10 +436,13 @@ func (w *world) view(h *host) (v HostView) {
 		v.SuspectedFor = w.now.Sub(h.since)
 	}
 	if h.beat != nil {
-		v.Heartbeat = *h.beat
+		v.Observed.Heartbeats = []knowledge.Heartbeat{*h.beat}
+		if h.agentHad != nil {
+			v.Observed.Heartbeats = append(v.Observed.Heartbeats, knowledge.Heartbeat{Boot: h.beat.Boot, ByAgent: true, VMs: h.agentHad})
+		}
 	}
 	if h.disowned {
-		v.RejectedReportVMs = w.inventory(h).VMs
+		v.Observed.RejectedVMs = w.inventory(h).VMs
 	}
 	if !v.Connected {
 		return v

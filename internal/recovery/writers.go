@@ -100,22 +100,22 @@ func orderConflict(s *ledger.State, a, b *diskid.Writer) diskConflict {
 
 // writes reports whether a VM that a host has reported as a writer can still write.
 func (wt *writerTracker) writes(s *ledger.State, w *diskid.Writer) haven.Tri {
-	h, view := s.Hosts[w.Host], wt.in.Hosts[w.Host]
+	h := s.Hosts[w.Host]
+	if h == nil || h.HasStaleCopy(w.VM) {
+		return haven.No
+	}
+	k := wt.known(h)
 	switch {
-	case h == nil || h.HasStaleCopy(w.VM):
-		return haven.No
-	case slices.ContainsFunc(view.RejectedReportVMs, func(info haven.VMInfo) bool { return info.ID == w.VM && canWrite(info) }):
+	case slices.ContainsFunc(k.RejectedVMs(), func(info haven.VMInfo) bool { return info.ID == w.VM && canWrite(info) }):
 		return haven.Yes
-	case h.ConfirmedOff() || view.Inventory.Boot != h.Boot:
+	case h.ConfirmedOff() || k.Inventory.Boot != h.Boot:
 		return haven.No
-	case view.Connected:
+	case k.Connected:
 		return haven.Yes
-	case slices.Contains(view.Heartbeat.VMs, w.VM):
-		if reportsByHeartbeat(view.Verdict) && !view.Heartbeat.Final {
-			return haven.Yes
-		}
-	case shutDownCleanly(view, h.Boot), heartbeatOmits(view.Heartbeat, w.VM, h.Boot, view.LastReportAt):
+	case k.HadVMSinceReport(w.VM).Is == haven.No:
 		return haven.No
+	case reportsByHeartbeat(k.Verdict) && k.HadVM(k.ListingBoot(), w.VM, time.Time{}).Is == haven.Yes:
+		return haven.Yes
 	}
 	return haven.Unknown
 }

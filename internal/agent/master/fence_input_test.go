@@ -29,7 +29,7 @@ func TestPillIsAMeansToFence(t *testing.T) {
 func TestMayOutliveIsTold(t *testing.T) {
 	cfg := config.Default(config.ProfileNormal)
 	rn := New(Deps{Config: config.NewLive(cfg), Detector: detect.New(detect.Deps{Config: config.NewLive(cfg)}).Loop}).Reconciler
-	if v := rn.HostView(time.Now(), detector.Judgement{Host: "a", MayOutlive: true}, nil); !v.MayHaveOutlivedProof {
+	if v := rn.HostView(time.Now(), detector.Judgement{Host: "a", MayOutlive: true}, nil); !v.Observed.LateHeartbeat {
 		t.Error("the recovery does not hear of a beat that may be younger than the proof")
 	}
 }

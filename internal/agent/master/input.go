@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/detect"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // addWatchdog adds the state of a host's watchdog countdown to its view. An expired countdown is a
@@ -48,8 +49,8 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	for _, h := range j.Output.Hosts {
 		reports[h.Host] = rn.d.Evidence.ReportOf(h.Host)
 		v := rn.HostView(in.Now, h, reports[h.Host])
-		v.Boot, v.Heartbeat, v.OutgoingMigrations = j.Boots[h.Host], j.VMLists[h.Host], j.OutgoingMigrations[h.Host]
-		v.LastHeartbeats, v.VerdictOutdated = j.LastHeartbeats[h.Host], in.Now.Sub(j.At) > detect.MaxResultAge
+		v.Boot, v.Observed.VerdictOutdated = j.Boots[h.Host], in.Now.Sub(j.At) > detect.MaxResultAge
+		j.AddHeartbeats(&v.Observed, h.Host)
 		v.UnmetNeeds, v.Managed = m.survey.Unmet(h.Host), rn.d.Config.Current().PlatformName(h.Host) != ""
 		v.StorageFaults = m.survey.StorageFaults(h.Host)
 		v.ShutdownOverdue, v.InTwoHostCluster = slices.Contains(j.OverdueShutdowns, h.Host), j.Pair
@@ -80,7 +81,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidence.HostReport) recovery.HostView {
 	v := recovery.HostView{
 		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: rn.d.Detector.HoldOf(h.Hold), Leave: h.Left,
-		Off: h.PowerOff, MayHaveOutlivedProof: h.MayOutlive,
+		Off: h.PowerOff, Observed: knowledge.Observations{LateHeartbeat: h.MayOutlive},
 	}
 	if !h.MayFence() {
 		v.NoFenceReason = "not powered off yet: " + h.NoFence
@@ -92,7 +93,7 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 		v.SuspectedFor = rn.d.Clock.At(now) - h.SuspectedSince
 	}
 	if rep != nil {
-		v.LastReportAt, v.Capabilities, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readySince(rep), rep.HungGuests
+		v.Observed.ReportAt, v.Capabilities, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readySince(rep), rep.HungGuests
 		v.Inventory, v.Load, v.RefusalReason, v.Orders, v.StoppedByHaven = rep.LastInventory, rep.Load, rep.WhyRefusesOrders, rep.Orders, rep.StoppedByResponse
 		v.Usage, v.DiskFaults, v.WatchdogStandby = rep.Usage, rep.DiskFaults, rep.WatchdogStandby
 		for _, store := range rep.Observer.Stores {
@@ -113,26 +114,17 @@ func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, repor
 	in.AwaitingLockRelease, in.LockReleasePending = rn.d.Fencer.AwaitingRelease(in.Now, s)
 	in.PowerSigns = rn.d.Fencer.PowerSigns(in.Now, s)
 	for id, v := range in.Hosts {
-		rep := reports[id]
-		if h := s.Hosts[id]; h != nil && s.Incidents[h.Incident] != nil {
+		h, rep := s.Hosts[id], reports[id]
+		if h != nil && s.Incidents[h.Incident] != nil {
 			v.BMC = rn.d.Fencer.BMCState(in.Now, s.Incidents[h.Incident])
-			in.Hosts[id] = v
 		}
-		if h := s.Hosts[id]; s.WouldEndLiveBoot(h, v.Heartbeat.Boot) && rn.Boots.isUnaccepted(h, v.Heartbeat.Boot) {
-			v.NameContested = true
-			in.Hosts[id] = v
-		} else if s.WouldEndLiveBoot(h, v.Heartbeat.Boot) {
-			v.Rebooted = rn.Boots.accepts(h, v.Heartbeat.Boot)
-			in.Hosts[id] = v
+		if boot := v.Known(h, in.Now, 0).ListingBoot(); s.WouldEndLiveBoot(h, boot) {
+			v.NameContested = rn.Boots.isUnaccepted(h, boot)
+			v.Rebooted = !v.NameContested && rn.Boots.accepts(h, boot)
 		}
-		if vms := rn.d.Evidence.RejectedVMs(id, in.Now.Add(-rn.d.Hosts.ConnectedTimeout())); len(vms) > 0 {
-			v.RejectedReportVMs = vms
-			in.Hosts[id] = v
-		}
-		if rep != nil && in.Now.Sub(rep.At) <= rn.d.Hosts.ConnectedTimeout() && s.IsRegisteredAs(id, rep.Boot, rep.State) {
-			v.Connected = true
-			in.Hosts[id] = v
-		}
+		v.Observed.RejectedVMs = rn.d.Evidence.RejectedVMs(id, in.Now.Add(-rn.d.Hosts.ConnectedTimeout()))
+		v.Connected = rep != nil && in.Now.Sub(rep.At) <= rn.d.Hosts.ConnectedTimeout() && s.IsRegisteredAs(id, rep.Boot, rep.State)
+		in.Hosts[id] = v
 	}
 }
 

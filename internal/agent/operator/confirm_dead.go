@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/watch/detect"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -46,7 +45,7 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		return cm.audit.commitAudited(ctx, ledger.SetMaintenance{Host: id, AllowStartElsewhere: true, By: q.By, Reason: q.Reason, At: c.At})
 	}
 	if !q.Force && (j.Verdict != haven.VerdictShutdown || !j.PowerOff) {
-		if err := cm.checkOff(id, j.Evidence); err != nil {
+		if err := cm.checkOff(id); err != nil {
 			return err
 		}
 	}
@@ -80,13 +79,12 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 
 // checkOff returns an error while the machine that is registered as host id shows signs of life. If a
 // second machine runs under the same name, signs that could come from the second machine are ignored.
-func (cm *Commands) checkOff(id haven.HostID, evidence []haven.Evidence) error {
+func (cm *Commands) checkOff(id haven.HostID) error {
 	contested, active := cm.d.Master.Boots.Contested(id)
 	if !contested {
 		return cm.checkSilent(id, haven.VerdictShutdown)
 	}
-	disks := slices.DeleteFunc(slices.Clone(evidence), func(e haven.Evidence) bool { return e.Kind != haven.EvidenceDisk })
-	if _, writes := signOfLife(disks, cm.d.Detector.LivenessInterval()); active || writes {
+	if _, writes := cm.d.Detector.Known(id, nil).RecentSignOfLife(haven.EvidenceDisk); active || writes {
 		return stillAliveError("two machines use the name %s, and the registered one is still active", id)
 	}
 	return nil
@@ -95,10 +93,9 @@ func (cm *Commands) checkOff(id haven.HostID, evidence []haven.Evidence) error {
 // confirmUnregisteredBootsOff returns the commands that extend an operator's confirmation to unregistered boots: those in
 // which the host was seen running, but its agent never registered with the master.
 func (cm *Commands) confirmUnregisteredBootsOff(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
-	beats := cm.d.Detector.Latest().VMLists[id] // A master always has a detector result.
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
-			for _, boot := range recovery.OpenBoots(s, h, beats) {
+			for _, boot := range recovery.OpenBoots(s, cm.d.Detector.Known(id, h)) {
 				cmds = append(cmds, ledger.ProveOff{
 					Unregistered: true, Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: at, Detail: q.Reason},
 				})
@@ -168,12 +165,11 @@ func (cm *Commands) checkSilent(id haven.HostID, also ...haven.Verdict) error {
 	if rep := cm.d.Evidence.ReportOf(id); rep != nil && time.Since(rep.At) <= cm.d.Hosts.ConnectedTimeout() {
 		return stillAliveError("%s is still sending network heartbeats", id)
 	}
-	for _, snap := range cm.d.Heartbeats.Snapshots() {
-		if hv := snap.Host(id); hv.Agent.Moving == haven.Yes || hv.Helper.Moving == haven.Yes {
-			return stillAliveError("%s is still writing heartbeats to the store %s", id, snap.Store)
-		}
+	known := cm.d.Detector.Known(id, nil)
+	if store := known.StoreWithHeartbeats(); store != "" {
+		return stillAliveError("%s is still writing heartbeats to the store %s", id, store)
 	}
-	if sign, lives := signOfLife(j.Evidence, cm.d.Detector.LivenessInterval()); lives {
+	if sign, lives := known.RecentSignOfLife(); lives {
 		return stillAliveError("%s is still active. %s", id, plain.Evidence(sign))
 	}
 	return nil
@@ -182,14 +178,4 @@ func (cm *Commands) checkSilent(id haven.HostID, also ...haven.Verdict) error {
 // stillAliveError refuses to treat a host as off.
 func stillAliveError(format string, args ...any) error {
 	return api.Refused("%s. If you are certain, use --force", fmt.Sprintf(format, args...))
-}
-
-// signOfLife returns evidence from any observer that shows liveness and is no older than fresh.
-func signOfLife(all []haven.Evidence, fresh time.Duration) (haven.Evidence, bool) {
-	for _, e := range all {
-		if e.Age <= fresh && detect.ShowsLife(e) {
-			return e, true
-		}
-	}
-	return haven.Evidence{}, false
 }

@@ -26,26 +26,6 @@ func newCommands(cfg *config.Config) *Commands {
 	}).Commands
 }
 
-// TestSignOfLife guards P1 and P7: fresh evidence of liveness blocks an operator's confirmation.
-// Old, lagging or unrelated evidence does not, or confirming a hung host would need --force.
-func TestSignOfLife(t *testing.T) {
-	const fresh = 4 * time.Second
-	for kind, lively := range map[haven.EvidenceKind]bool{
-		haven.EvidenceProbeAgent: true, haven.EvidenceProbeHelper: true, haven.EvidenceProbeTCP: true,
-		haven.EvidenceAgentBeat: true, haven.EvidenceHelperBeat: true, haven.EvidenceDisk: true,
-		haven.EvidenceReport: false, haven.EvidenceGossip: false, haven.EvidencePower: false,
-		haven.EvidenceLeft: false, haven.EvidenceIsolated: false, haven.EvidenceObserver: false,
-	} {
-		others := []haven.Evidence{{Kind: kind, Value: haven.No}, {Kind: kind}, {Kind: kind, Value: haven.Yes, Age: fresh + 1}}
-		if e, lives := signOfLife(others, fresh); lives {
-			t.Errorf("%s is a sign of life", e)
-		}
-		if _, lives := signOfLife(append(others, haven.Evidence{Kind: kind, Value: haven.Yes, Age: fresh}), fresh); lives != lively {
-			t.Errorf("a fresh yes of %s is a sign of life: %t", kind, lives)
-		}
-	}
-}
-
 // TestConfirmDeadOfTheLiving guards P1 against a slip of an operator: a host that
 // shows life is only called dead by force, also while the verdict is unknown
 // because the master does not trust its own paths.

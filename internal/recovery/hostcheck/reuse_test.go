@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // position returns a ledger position that changes whenever a test changes the state.
@@ -39,7 +40,7 @@ func TestIdleRoundsRecomputeNothing(t *testing.T) {
 			sv.Record(now, q, slices.Repeat([]haven.NeedCheck{{Met: haven.Yes}}, len(q.Needs)))
 		}
 		// A result that is computed again has a new address.
-		views := map[haven.HostID]recovery.HostView{"b": {Connected: true, LastReportAt: now}}
+		views := map[haven.HostID]recovery.HostView{"b": {Connected: true, Observed: knowledge.Observations{ReportAt: now}}}
 		assessments[&sv.Assess(s, at, views)["1"].checked[0]] = true
 		lists[&sv.StorageQuestions(now, s, at, nil, nil)[0].Disks[0]] = true
 	}

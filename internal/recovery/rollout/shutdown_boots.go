@@ -2,9 +2,11 @@ package rollout
 
 import (
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // hostBootedDuringShutdown returns a hypervisor that has booted during a cluster shutdown and is to be powered off too, or nil. At
@@ -39,20 +41,23 @@ func booting(s *ledger.State, f *Facts) (hosts []haven.HostID) {
 		case h.Role == haven.RoleWitness:
 		case v.Connected && v.Leave != haven.LeaveShutdown: // Its agent runs, and can be told to power off.
 		case slices.Contains(booted, v.Verdict): // It is not booting, so waiting would not help.
-		case v.Connected || hasPower(v.Evidence):
+		case v.Connected || kernelAnswers(&v, f.Now) || readsOn(v.Evidence):
 			hosts = append(hosts, id)
 		}
 	}
 	return hosts
 }
 
-// hasPower reports whether a host's kernel answers, or the latest reading of its BMC is "on".
-func hasPower(evidence []haven.Evidence) bool {
+// kernelAnswers reports whether a host has answered a TCP probe lately.
+func kernelAnswers(v *recovery.HostView, now time.Time) bool {
+	_, found := v.Known(nil, now, registerTakes).RecentSignOfLife(haven.EvidenceProbeTCP)
+	return found
+}
+
+// readsOn reports whether the latest reading of a host's BMC is "on".
+func readsOn(evidence []haven.Evidence) bool {
 	var reading *haven.Evidence
 	for i, e := range evidence {
-		if e.Kind == haven.EvidenceProbeTCP && e.Value == haven.Yes && e.Age < registerTakes {
-			return true
-		}
 		if e.Kind == haven.EvidencePower && (reading == nil || e.Age <= reading.Age) {
 			reading = &evidence[i]
 		}

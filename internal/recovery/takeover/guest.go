@@ -55,7 +55,7 @@ func (m *Machine) recoverGuests(s *ledger.State) {
 		m.stepGuest(s, g)
 	}
 	for _, g := range m.pendingGuests(s) {
-		hold := Objection(s, g.takeover.Incident, m.in.Hosts[g.host.ID])
+		hold := Objection(s, g.takeover.Incident, m.in.Hosts[g.host.ID], m.in.Now)
 		switch {
 		case !g.tr.idle() || (g.Call.InEffect() && m.usesSameManager(g.host)):
 			run(g)
@@ -194,7 +194,7 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 	case m.leftToManager(g, p):
 		m.schedulePoll(g)
 	case m.settleIfMoved(g, p):
-	case p.Reconnected && g.host.Boot != g.takeover.Boot && m.has(g.host.ID, g.VM) == haven.Yes: // The manager has started it on its old host, which is back.
+	case p.Reconnected && g.host.Boot != g.takeover.Boot && m.has(g.host.ID, g.VM).Suggested(): // The manager has started it on its old host, which is back.
 		m.recordResult(g, ledger.GuestResumed, "", "it runs on "+g.takeover.Name+" again")
 	case p.Reconnected && g.host.Boot != g.takeover.Boot:
 		m.leaveOnHost(g)
@@ -222,7 +222,7 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 }
 
 func (m *Machine) recover(s *ledger.State, g guest, p vmrestart.Progress) {
-	if hold := Objection(s, g.takeover.Incident, m.in.Hosts[g.host.ID]); hold.Reason != "" {
+	if hold := Objection(s, g.takeover.Incident, m.in.Hosts[g.host.ID], m.in.Now); hold.Reason != "" {
 		m.noteHold(g.takeover.Incident, hold.Reason, "%s", hold.Detail)
 		m.pause(g.tr, 2*poll)
 		return
@@ -247,6 +247,7 @@ const ownerStopped = "its owner has stopped it since the failure"
 // schedules another read.
 func (m *Machine) stays(s *ledger.State, g guest, p vmrestart.Progress) bool {
 	now, other := replan(m.cfg(), g.ManagedGuest, s.Incidents[g.takeover.Incident].Proof.Kind), m.lastSeenOn(g)
+	silent := m.unconfirmed(g.VM, g.host.ID)
 	switch {
 	case now.Result != ledger.GuestPending:
 		m.recordResult(g, now.Result, "", now.Detail)
@@ -255,7 +256,10 @@ func (m *Machine) stays(s *ledger.State, g guest, p vmrestart.Progress) bool {
 	case other != "":
 		g.tr.waitsFor = fmt.Sprintf("%s is present on host %s, although %s has it on %s", g.Name, other, g.takeover.Manager.Title(), g.takeover.Name)
 		m.schedulePoll(g)
-	case m.awaitsReports():
+	case silent != "":
+		if m.reached(g.tr.since.Add(reportWait)) {
+			g.tr.waitsFor = unconfirmedHold(g, silent)
+		}
 		m.pause(g.tr, poll)
 	default:
 		return false

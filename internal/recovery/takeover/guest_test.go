@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -45,7 +46,7 @@ func (b *bench) reports(id haven.HostID, boot haven.BootID, vms ...haven.VMID) {
 		inv.VMs = append(inv.VMs, haven.VMInfo{ID: vm, Name: "domain-" + string(vm), State: haven.VMRunning, Manager: b.in.Config.Platform.Type})
 	}
 	b.in.Config.Hosts[id] = config.Host{ID: id, Role: haven.RoleHypervisor}
-	b.in.Hosts[id] = recovery.HostView{Boot: boot, Verdict: haven.VerdictHealthy, Connected: true, LastReportAt: b.in.Now, Inventory: inv}
+	b.in.Hosts[id] = recovery.HostView{Boot: boot, Verdict: haven.VerdictHealthy, Connected: true, Observed: knowledge.Observations{ReportAt: b.in.Now}, Inventory: inv}
 }
 
 func TestChangedSettingsStopAnEvacuation(t *testing.T) {
@@ -161,18 +162,41 @@ func TestUnknownIsNotAbsent(t *testing.T) {
 	}
 }
 
-func TestNewMasterWaitsForReports(t *testing.T) {
-	for calls, beat := range []recovery.HeartbeatList{{Boot: "1", VMs: []haven.VMID{"g"}}, {}} {
-		b := newBench(t)
-		b.progress, b.guests[0].Moving = stranded, true
-		b.reports("b", "1", "g")
-		b.run(10 * time.Second)
-		b.m, b.in.Results, b.in.Hosts["b"] = New(), nil, recovery.HostView{Boot: "1"}
-		b.run(reportWait - time.Second)
-		b.want(ledger.GuestPending, 0)
-		b.in.Hosts["b"] = recovery.HostView{Boot: "1", Heartbeat: beat}
-		b.run(10 * time.Second)
-		b.want(ledger.GuestPending, calls)
+// P1, P5: a silent host's heartbeat rules a guest out only if it is known to be recent.
+func TestEvacuationNeedsADefiniteAnswer(t *testing.T) {
+	guest := []haven.VMID{"g"}
+	for name, c := range map[string]struct {
+		heartbeat knowledge.Heartbeat
+		dated     bool
+		hold      string
+	}{
+		"a recent heartbeat omits it":   {heartbeat: knowledge.Heartbeat{Complete: true}, dated: true},
+		"a recent heartbeat lists it":   {heartbeat: knowledge.Heartbeat{Complete: true, VMs: guest}, dated: true, hold: "present on host b"},
+		"an undated heartbeat lists it": {heartbeat: knowledge.Heartbeat{Complete: true, VMs: guest}, hold: "present on host b"},
+		"an undated heartbeat omits it": {heartbeat: knowledge.Heartbeat{Complete: true}, hold: "b has not confirmed"},
+		"an incomplete heartbeat":       {dated: true, hold: "b has not confirmed"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t)
+			b.progress, b.guests[0].Moving = stranded, true
+			b.reports("b", "1", "g")
+			b.run(10 * time.Second)
+			b.m, b.in.Results, b.in.Hosts["b"] = New(), nil, recovery.HostView{Boot: "1"}
+			b.in.Recovery.AbsenceAge = time.Minute
+			b.run(reportWait - time.Second)
+			b.want(ledger.GuestPending, 0)
+			if c.heartbeat.Boot = "1"; c.dated {
+				c.heartbeat.Listed.Earliest = b.in.Now
+			}
+			b.in.Hosts["b"] = recovery.HostView{Boot: "1", Observed: knowledge.Observations{Heartbeats: []knowledge.Heartbeat{c.heartbeat}}}
+			b.run(15 * time.Second)
+			if c.hold == "" {
+				b.want(ledger.GuestPending, 1)
+				return
+			}
+			b.want(ledger.GuestPending, 0)
+			b.wantHold(haven.HoldMaybeElsewhere, c.hold)
+		})
 	}
 }
 

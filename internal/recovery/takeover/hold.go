@@ -2,33 +2,33 @@ package takeover
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // Objection returns the hold that currently forbids calls to the cloud manager about an incident's dead host, or
 // the zero Hold. The manager does not verify that the host is off. So any sign of life forbids the calls, even
 // from a new boot that has not registered (P1).
-func Objection(s *ledger.State, id haven.IncidentID, view recovery.HostView) haven.Hold {
+func Objection(s *ledger.State, id haven.IncidentID, view recovery.HostView, now time.Time) haven.Hold {
 	if !s.AllowsTakeover(id) {
 		return haven.Hold{}
 	}
-	h := s.Hosts[s.Incidents[id].Host]
-	switch {
+	k := view.Known(s.Hosts[s.Incidents[id].Host], now, 0)
+	switch outlived, rebooted := k.OutlivedProof(), k.RunsUnregistered(); {
 	case !s.ArmedFor(id):
 		return haven.Hold{Reason: haven.HoldDisarmed, Detail: "operator " + s.Disarm.By + " disarmed recovery"}
-	case view.Boot != h.Boot || view.VerdictOutdated:
-		return haven.Hold{Reason: holdBriefly}
-	case view.Hold.Reason == haven.HoldContradiction:
+	case outlived.Is == haven.Yes:
 		return view.Hold
-	case view.MayHaveOutlivedProof:
-		return haven.Hold{Reason: holdBriefly}
-	case len(view.RejectedReportVMs) > 0 || (view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot)):
+	case outlived.Why == knowledge.RejectedReport, outlived.Is == haven.No && rebooted.Is == haven.Yes:
 		return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
-			"host %s is still active and may be running its guests; start havend there, or power it off", h.ID)}
+			"host %s is still active and may be running its guests; start havend there, or power it off", k.ID)}
+	case outlived.Is == haven.Unknown, rebooted.Is == haven.Unknown:
+		return haven.Hold{Reason: holdBriefly}
 	}
 	return haven.Hold{}
 }

@@ -98,7 +98,7 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 		tr.jobFailure, tr.deferredAt = "", time.Time{}
 	}
 	m.seeHostCall(tr, last)
-	hold := Objection(s, in.ID, m.in.Hosts[h.ID])
+	hold := Objection(s, in.ID, m.in.Hosts[h.ID], m.in.Now)
 	if listed && hold.Reason != "" {
 		m.waits[in.ID] = hold
 		return

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -61,12 +62,14 @@ type Result struct {
 
 // Input is what the machine knows besides the ledger.
 type Input struct {
-	Now     time.Time
-	Self    haven.HostID
-	Term    haven.Term
-	Config  *config.Config
-	Hosts   map[haven.HostID]recovery.HostView
-	Results []Result
+	Now    time.Time
+	Self   haven.HostID
+	Term   haven.Term
+	Config *config.Config
+	// Recovery has the rules for dark hosts.
+	Recovery recovery.Config
+	Hosts    map[haven.HostID]recovery.HostView
+	Results  []Result
 }
 
 // Output is what the machine wants done. Commands are committed before the records of Sends.
@@ -82,8 +85,9 @@ type Output struct {
 type Machine struct {
 	in  Input
 	out Output
-	// hosts are the ledger's hosts in the current step.
-	hosts map[haven.HostID]*ledger.Host
+	// state is the ledger in the current step, and knownHosts what is known about its hosts; see known.
+	state      *ledger.State
+	knownHosts map[haven.HostID]*knowledge.Host
 	// began is the time of the first step.
 	began time.Time
 
@@ -106,7 +110,8 @@ func New() *Machine {
 // Step runs one round of decisions. It only reads the state.
 func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.in, m.out, m.waits = in, Output{Wake: time.Second}, map[haven.IncidentID]haven.Hold{}
-	if m.hosts = s.Hosts; m.began.IsZero() {
+	m.state, m.knownHosts = s, map[haven.HostID]*knowledge.Host{}
+	if m.began.IsZero() {
 		m.began = in.Now
 	}
 	if s.Level < ledger.PlatformLevel {

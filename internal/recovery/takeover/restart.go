@@ -27,11 +27,11 @@ const (
 // make a second copy.
 func (m *Machine) restartGuests(s *ledger.State, h *ledger.Host) {
 	view := m.in.Hosts[h.ID]
-	if m.in.Config.PlatformName(h.ID) == "" || h.ConfirmedOff() || !view.Connected || !view.Inventory.Complete || view.Inventory.Boot != h.Boot {
+	listsGuests := view.Connected && view.Inventory.Complete && view.Inventory.Boot == h.Boot
+	if m.in.Config.PlatformName(h.ID) == "" || h.ConfirmedOff() || !listsGuests {
 		return
 	}
-	allowed := s.Disarm == nil && h.Maintenance == nil && h.Fenced == nil && !h.HasCutOrStaleCopies() && view.Verdict == haven.VerdictHealthy &&
-		(h.Platform == nil || h.Platform.MarkedDownAs == "")
+	allowed := s.Disarm == nil && view.Verdict == haven.VerdictHealthy && inService(h)
 	room, t := m.cfg().Parallel, h.Takeover()
 	resuming := map[haven.VMID]bool{}
 	for i := 0; t != nil && t.Boot != h.Boot && m.usesSameManager(h) && i < len(t.Guests); i++ {
@@ -51,13 +51,21 @@ func (m *Machine) restartGuests(s *ledger.State, h *ledger.Host) {
 		case crashed(info) && m.cfg().RestartCrashed:
 			ran[info.ID] = m.running[h.ID][info.ID] && allowed
 			tr := m.track(Key{Host: h.ID, VM: info.ID})
-			if _, due := m.restartsOf(h, info.ID); allowed && due && room > 0 && !tr.ignored && view.Inventory.Has(info.ID) == haven.No {
+			_, due := m.restartsOf(h, info.ID)
+			wanted := due && !tr.ignored && view.Inventory.Has(info.ID) == haven.No
+			if wanted && allowed && room > 0 {
 				m.restartCrashed(h, info.ID, ran[info.ID])
 				room--
 			}
 		}
 	}
 	m.running[h.ID] = ran
+}
+
+// inService reports whether neither Haven nor the manager keeps guests away from a host.
+func inService(h *ledger.Host) bool {
+	markedDown := h.Platform != nil && h.Platform.MarkedDownAs != ""
+	return h.Maintenance == nil && h.Fenced == nil && !h.HasCutOrStaleCopies() && !markedDown
 }
 
 func crashed(info haven.VMInfo) bool {
@@ -126,7 +134,10 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 	case m.settleIfMoved(g, g.tr.answer.Progress):
 	case g.tr.answer.Progress.OwnerStopped:
 		m.recordResult(g, ledger.GuestExcluded, "", ownerStopped)
-	case m.lastSeenOn(g) != "", m.awaitsReports():
+	case m.lastSeenOn(g) != "":
+		m.pause(g.tr, slowPoll)
+	case m.unconfirmed(g.VM, g.host.ID) != "":
+		m.reportUnconfirmed(g)
 		m.pause(g.tr, slowPoll)
 	case g.tr.answer.Progress.BeforeRestart != "" && m.deferredFor(g.tr, reportWait): // The inventory may lag behind a start.
 		m.pause(g.tr, slowPoll)
@@ -145,15 +156,28 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 	}
 }
 
+// reportUnconfirmed raises one alarm if a guest cannot be resumed because another host stays silent.
+func (m *Machine) reportUnconfirmed(g guest) {
+	if m.reached(g.tr.since.Add(reportWait)) {
+		m.reportNotResumed(g, unconfirmedHold(g, m.unconfirmed(g.VM, g.host.ID)))
+	}
+}
+
 // reportUnsent raises one alarm if the call to resume a guest keeps failing.
 func (m *Machine) reportUnsent(g guest) {
-	if g.tr.errors < maxRestarts || g.tr.alarmed {
+	if g.tr.errors >= maxRestarts {
+		m.reportNotResumed(g, g.tr.problem)
+	}
+}
+
+func (m *Machine) reportNotResumed(g guest, why string) {
+	if g.tr.alarmed {
 		return
 	}
 	g.tr.alarmed = true
 	m.notice(recovery.Notice{
 		Kind: "vm-failed", Alarm: true, Host: g.host.ID, VM: g.VM, Incident: g.takeover.Incident, DedupKey: "resume", Title: g.Name + " cannot be started yet",
-		Text:   fmt.Sprintf("%s cannot be started on its host yet: %s", g.Name, g.tr.problem),
+		Text:   fmt.Sprintf("%s cannot be started on its host yet: %s", g.Name, why),
 		Advice: fmt.Sprintf("Fix the cause; Haven retries until %s after the host's return", plain.Duration(resumeWithin)),
 	})
 }

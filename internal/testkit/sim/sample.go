@@ -30,12 +30,14 @@ func (k *checker) link(from, to haven.HostID) link {
 func (c *Cluster) sampling() {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
+	waits := waitCheck{c: c}
 	for {
 		select {
 		case <-tick.C:
 			if !c.s.Unwatched {
 				c.check.sample()
 				c.memory.sample()
+				waits.sample()
 			}
 			c.trace.ticks.Add(1)
 		case <-c.quit:

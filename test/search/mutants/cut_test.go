@@ -54,7 +54,7 @@ func cutMutants() []mutant {
 		},
 		{
 			name: "a VM of a later boot counts as a stale copy", promise: "P1", file: "internal/recovery/cut_stale.go",
-			old: "return !h.Unregistered(b.Boot) || !slices.Contains(b.VMs, id)", new: "return true", tests: "internal/recovery", only: "TestStaleCopyIsOfOneBoot",
+			old: " && !ic.known(h).ListedInUnregisteredBoot(id)", new: "", tests: "internal/recovery", only: "TestStaleCopyIsOfOneBoot",
 		},
 		{
 			name: "a readmitted host keeps its cached denial", promise: "P9", file: "internal/agent/master/fence/storage.go",

@@ -4,7 +4,7 @@ import "slices"
 
 // mutants are the mistakes, in the order in which a recovery goes.
 func mutants() []mutant {
-	return append(slices.Concat(cutMutants(), pathMutants(), machineMutants(), twiceMutants(), storeVoteMutants(), nfsProtocolMutants(), firmwareMutants(), liveMutants(), membershipMutants(), rollMutants(), silentMutants(), settingsMutants(), joinMutants(), resetMutants(), storageMutants(), guestNetworkMutants(), predictionMutants(), historyMutants(), takeoverMutants(), novaMutants(), linkMutants(), writerMutants(), guardMutants(), oldStateMutants(), waitMutants(), watchdogMutants(), watchdogChipMutants(), recordMutants(), rebalanceMutants(), revisionMutants(), lockReleaseMutants(), standingCheckMutants()), []mutant{
+	return append(slices.Concat(knowledgeMutants(), cutMutants(), pathMutants(), machineMutants(), twiceMutants(), storeVoteMutants(), nfsProtocolMutants(), firmwareMutants(), liveMutants(), membershipMutants(), rollMutants(), silentMutants(), settingsMutants(), joinMutants(), resetMutants(), storageMutants(), guestNetworkMutants(), predictionMutants(), historyMutants(), takeoverMutants(), novaMutants(), linkMutants(), writerMutants(), guardMutants(), oldStateMutants(), waitMutants(), watchdogMutants(), watchdogChipMutants(), recordMutants(), rebalanceMutants(), revisionMutants(), lockReleaseMutants(), standingCheckMutants()), []mutant{
 		{
 			name: "the status suggests confirming a host that shows signs of life", promise: "P2", file: "internal/explain/summary/advice.go",
 			old: "case showsLife(h):", new: "case false:", tests: "internal/explain/summary", only: "TestNoConfirmationForALivingHost",
@@ -51,7 +51,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "the delay after a shutdown replaces the proof", promise: "P2", file: "internal/recovery/incident_proof.go",
-			old: " || (!view.Off && !h.ConfirmedOff()) {", new: " {", tests: "internal/recovery",
+			old: "off := view.Off || h.ConfirmedOff()", new: "off := true", tests: "internal/recovery",
 		},
 		{
 			name: "the delay after a shutdown ignores a disarm", promise: "P6", file: "internal/recovery/shutdown_stranded.go",
@@ -191,7 +191,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a kdump message is a proof while the host shows life", promise: "P2", file: "internal/agent/watch/kdump/proof.go",
-			old: " && silent(v, age, l.d.Config.Current().Detection.Silence)", new: "", tests: "internal/agent/watch/kdump",
+			old: " && v.Known(nil, now, 0).SilentSinceCrash(at, l.d.Config.Current().Detection.Silence)", new: "", tests: "internal/agent/watch/kdump",
 		},
 		{
 			name: "a kdump token holds for every boot", promise: "P2", file: "internal/agent/watch/kdump/message.go",
@@ -211,11 +211,11 @@ func mutants() []mutant {
 		},
 		{
 			name: "the recovery is not told of a beat that may outlive the proof", promise: "P1", file: "internal/agent/master/input.go",
-			old: "MayHaveOutlivedProof: h.MayOutlive,", new: "", tests: "internal/agent/master",
+			old: "LateHeartbeat: h.MayOutlive", new: "", tests: "internal/agent/master",
 		},
 		{
 			name: "VMs do not wait for a beat that may outlive the proof", promise: "P1", file: "internal/recovery/restart.go",
-			old: "case view.MayHaveOutlivedProof:", new: "case false:", tests: "internal/recovery",
+			old: "case outlived.Why == knowledge.LateHeartbeat:", new: "case outlived.Why == knowledge.LateHeartbeat && false:", tests: "internal/recovery",
 		},
 		{
 			name: "a restored ledger keeps its old proofs", promise: "P1", file: "internal/ledger/apply.go",
@@ -251,15 +251,15 @@ func mutants() []mutant {
 		},
 		{
 			name: "a host is dark although no store can be read", promise: "P5", file: "internal/recovery/inventory_dark.go",
-			old: "case cfg.HasStores && !view.LastHeartbeats.Stopped:", new: "case false:", tests: "internal/recovery",
+			old: "case cfg.HasStores && !k.HeartbeatsStopped():", new: "case false:", tests: "internal/recovery",
 		},
 		{
-			name: "a truncated list of VMs counts as complete", promise: "P5", file: "internal/recovery/inventory_dark.go",
-			old: "(!complete || truncated)", new: "!complete", tests: "internal/recovery",
+			name: "a truncated list of VMs counts as complete", promise: "P5", file: "internal/recovery/knowledge/vms.go",
+			old: "complete && !truncated", new: "complete", tests: "internal/recovery",
 		},
 		{
-			name: "a host that shows life is dark", promise: "P1", file: "internal/recovery/inventory_dark.go",
-			old: "if alive {", new: "if alive && false {", tests: "internal/recovery",
+			name: "a host that shows life is dark", promise: "P1", file: "internal/recovery/knowledge/life.go",
+			old: "e.Value != haven.Yes || (agentOnly", new: "true || (agentOnly", tests: "internal/recovery",
 		},
 		{
 			name: "an order of an earlier term is committed", promise: "P3", file: "internal/ledger/apply_vm.go",

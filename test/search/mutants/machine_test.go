@@ -14,7 +14,7 @@ func machineMutants() []mutant {
 		},
 		{
 			name: "the helper of another machine proves a reboot", promise: "P2", file: "internal/agent/master/input.go",
-			old: "v.NameContested = true", new: "v.NameContested = false", tests: sim, only: "TestImpostor",
+			old: "v.NameContested = rn.Boots.isUnaccepted(h, boot)", new: "v.NameContested = false", tests: sim, only: "TestImpostor",
 		},
 		{
 			name: "a reboot hides a migration out of the cluster", promise: "P1", file: "internal/agent/master/newboot_rule.go",

@@ -10,7 +10,7 @@ func rollMutants() []mutant {
 		},
 		{
 			name: "a paused second copy is resumed to shut down", promise: "P1", file: "internal/recovery/shutdown.go",
-			old: `return !copied && `, new: "return (!copied || true) && ", tests: "internal/recovery", only: "TestPausedGuest",
+			old: `sh.inventories.findOtherCopy(s, vm, vm.Owner).host == "" && `, new: "", tests: "internal/recovery", only: "TestPausedGuest",
 		},
 		{
 			name: "a roll reboots a host that the quorum needs", promise: "P3", file: rollout + "/roll.go",

@@ -26,11 +26,11 @@ func takeoverMutants() []mutant {
 		},
 		{
 			name: "a cloud manager is called about a host that runs without its agent", promise: "P1", file: dir + "hold.go",
-			old: "(view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot)):", new: "false:", tests: sim, only: "^TestCloud$/without_its_agent",
+			old: "outlived.Is == haven.No && rebooted.Is == haven.Yes:", new: "false:", tests: sim, only: "^TestCloud$/without_its_agent",
 		},
 		{
 			name: "a cloud manager evacuates a guest that is on another host", promise: "P1", file: dir + "elsewhere.go",
-			old: "m.has(id, vm) == haven.Yes {", new: "false {", tests: sim, only: "^TestCloud$/present",
+			old: "m.has(id, vm).Suggested() {", new: "false {", tests: sim, only: "^TestCloud$/present",
 		},
 		{
 			name: "a host is powered on before its cloud manager has listed its guests", promise: "P1", file: "internal/recovery/incident_takeover.go",
@@ -46,7 +46,7 @@ func takeoverMutants() []mutant {
 		},
 		{
 			name: "a cloud manager's guest is taken for absent from a host that no longer reports", promise: "P5", file: dir + "elsewhere.go",
-			old: "m.has(g.tr.seenOn, g.VM) == haven.No {", new: "true {", tests: dir,
+			old: "m.has(g.tr.seenOn, g.VM).Is == haven.No {", new: "true {", tests: dir,
 		},
 		{
 			name: "a new master calls a cloud manager before the hosts have reported", promise: "P1", file: dir + "elsewhere.go",

@@ -18,7 +18,7 @@ func twiceMutants() []mutant {
 		},
 		{
 			name: "a dark host is left out without a store or a start guard", promise: "P1", file: "internal/recovery/inventory_dark.go",
-			old: "case hidesStarts(cfg, h):", new: "case false:", tests: sim, only: "TestStartByHandWithoutAStore",
+			old: "case hidesStarts(cfg, k.Ledger):", new: "case false:", tests: sim, only: "TestStartByHandWithoutAStore",
 		},
 		{
 			name: "the helper saves no outgoing migration", promise: "P1", file: "internal/daemon/helper/departures.go",

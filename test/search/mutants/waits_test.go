@@ -53,15 +53,15 @@ func waitMutants() []mutant {
 		},
 		{
 			name: "a watchdog proves an overdue host dead although it answers", promise: "P2", file: "internal/recovery/incident_proof.go",
-			old: "if view.ShutdownOverdue && ", new: "if false && ", tests: "internal/recovery", only: "TestOverdueHost",
+			old: "if k.ShutdownOverdue && ", new: "if false && ", tests: "internal/recovery", only: "TestOverdueHost",
 		},
 		{
 			name: "any new boot confirms that a VM is absent", promise: "P1", file: "internal/recovery/inventory_boots.go",
-			old: "view.Rebooted && ", new: "", tests: "internal/recovery", only: "TestListingBoot",
+			old: "sc.in.Hosts[h.ID].Rebooted && ", new: "", tests: "internal/recovery", only: "TestListingBoot",
 		},
 		{
 			name: "a watchdog proves a live host dead while the cluster starts", promise: "P2", file: "internal/recovery/incident_proof.go",
-			old: " && isInactive(h.ID, view, ih.cfg.DarkAfter)", new: "", tests: "internal/recovery", only: "TestWatchdogProofAtStart",
+			old: " && k.Inactive()", new: "", tests: "internal/recovery", only: "TestWatchdogProofAtStart",
 		},
 		{
 			name: "a VM waits for its next retry although its bridge is there", promise: "P12", file: "internal/recovery/restart_requirements.go",

@@ -50,10 +50,8 @@ func (s *silence) observe(now time.Time, j *detect.Result, lived time.Time, doub
 		return fmt.Errorf("%w: it reported off while the host was running", errDistrusted)
 	}
 	s.note(lived, "a report or heartbeat")
-	for _, e := range h.Evidence {
-		if detect.ShowsLife(e) {
-			s.note(j.At.Add(-e.Age), plain.Evidence(e))
-		}
+	if e, found := j.Known(s.act.Host, nil, s.required).SignOfLife(s.lastAlive); found {
+		s.note(j.At.Add(-e.Age), plain.Evidence(e))
 	}
 	if h.Verdict == haven.VerdictHealthy || h.Verdict == haven.VerdictStorageLost { // The result may keep no evidence for these.
 		s.note(j.At, "its agent is reachable on the network")

@@ -33,6 +33,8 @@ type Deps struct {
 	Notices   *notices.Sender
 	// Hosts returns the master's current view of each host, or nil if the term is over.
 	Hosts func(*consensus.Leadership) map[haven.HostID]recovery.HostView
+	// Recovery returns the settings of the recovery machine.
+	Recovery func() recovery.Config
 }
 
 // Manager is this agent's connection to the cloud manager.

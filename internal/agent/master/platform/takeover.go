@@ -78,7 +78,7 @@ func (r *runner) run(ctx context.Context) {
 
 // step commits the machine's decisions and starts its jobs. It returns the pause until the next.
 func (r *runner) step(ctx context.Context, results []takeover.Result) time.Duration {
-	in := takeover.Input{Self: r.d.Host, Term: r.term.Term, Config: r.d.Config.Current(), Hosts: r.d.Hosts(r.term), Results: results, Now: time.Now()}
+	in := takeover.Input{Self: r.d.Host, Term: r.term.Term, Config: r.d.Config.Current(), Recovery: r.d.Recovery(), Hosts: r.d.Hosts(r.term), Results: results, Now: time.Now()}
 	var out takeover.Output
 	r.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { out = r.machine.Step(s, in) })
 	for _, read := range out.Reads {
@@ -148,7 +148,7 @@ func (r *runner) permit(ctx context.Context, call ledger.BeginPlatformCall) erro
 		if err = call.CheckAllowed(s); err != nil || (call.Purpose != ledger.PurposeDown && call.Purpose != ledger.PurposeRecover) {
 			return
 		}
-		if hold := takeover.Objection(s, s.Hosts[call.Host].Takeover().Incident, view); hold.Reason != "" {
+		if hold := takeover.Objection(s, s.Hosts[call.Host].Takeover().Incident, view, time.Now()); hold.Reason != "" {
 			err = errors.New("held, " + hold.Reason)
 		}
 	})

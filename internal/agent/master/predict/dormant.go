@@ -7,6 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // fetchDormantInventories fetches the inventory of each host that reports an incomplete one, as the master does before
@@ -42,4 +43,15 @@ func (pl *Planner) dormantInventory(m *master.Term, id haven.HostID) *haven.Inve
 		return nil
 	}
 	return inv
+}
+
+// AddDormantInventories adds to the views of hosts whose libvirt is stopped which VMs have files there.
+func (pl *Planner) AddDormantInventories(views map[haven.HostID]recovery.HostView) {
+	for id, view := range views {
+		stored, _ := pl.dormant.Load(id)
+		if inv, ok := stored.(*haven.Inventory); ok && !view.Inventory.Complete && inv.Boot == view.Inventory.Boot {
+			view.Inventory.Dormant, view.Inventory.Known = true, inv.Known
+			views[id] = view
+		}
+	}
 }

@@ -74,7 +74,7 @@ func onlyMasterMisses(id haven.HostID, view recovery.HostView, others map[haven.
 			return false
 		}
 	}
-	return len(others) > 0 && !view.Connected && view.Verdict == haven.VerdictHealthy && len(view.RejectedReportVMs) == 0 && view.SuspectedFor > standbyValidFor
+	return len(others) > 0 && !view.Connected && view.Verdict == haven.VerdictHealthy && !view.Known(nil, time.Time{}, 0).ReportsRejected() && view.SuspectedFor > standbyValidFor
 }
 
 // mayLeadThroughStore is for a cluster of two hosts, in which a heartbeat store has the third vote. It

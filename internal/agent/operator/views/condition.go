@@ -32,12 +32,11 @@ func (vw *Views) observedState(s *ledger.State, vm *ledger.VM) haven.VMInfo {
 // the VM was last reported as paused or crashed.
 func (vw *Views) stateFromHeartbeat(host haven.HostID, id haven.VMID) haven.VMInfo {
 	unknown := haven.VMInfo{State: haven.VMUnknown}
-	j := vw.d.Detector.Latest()
-	if j == nil || !j.VMLists[host].Complete {
-		return unknown
-	}
+	known := vw.d.Detector.Known(host, nil)
 	// After a pause in this agent's reads, the last heartbeat of a host that died meanwhile looks new.
-	if time.Since(j.VMLists[host].Since) > inventory.MaxAge+3*vw.d.Config.Current().Heartbeat.StaleAfter {
+	lately := time.Now().Add(-inventory.MaxAge - 3*vw.d.Config.Current().Heartbeat.StaleAfter)
+	has := known.HadVM(known.ListingBoot(), id, lately).Is
+	if has == haven.Unknown {
 		return unknown
 	}
 	var last haven.VMInfo
@@ -48,7 +47,7 @@ func (vw *Views) stateFromHeartbeat(host haven.HostID, id haven.VMID) haven.VMIn
 		last, _ = rep.LastInventory.Find(id)
 	}
 	switch {
-	case !slices.Contains(j.VMLists[host].VMs, id):
+	case has == haven.No:
 		return haven.VMInfo{State: haven.VMShutOff, Reason: client.ReasonHeartbeat}
 	case last.State == haven.VMPaused || last.State == haven.VMCrashed:
 		return unknown

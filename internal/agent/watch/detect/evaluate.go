@@ -14,7 +14,6 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -30,12 +29,11 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	out := lp.step(now, in)
 	lp.serveSnapshot(lp.d.Clock.At(now), in)
 	j := &Result{At: now, bystander: bystander, Index: index, Output: out, Hosts: make(map[haven.HostID]int, len(out.Hosts)), Boots: make(map[haven.HostID]haven.BootID, len(out.Hosts))}
-	j.VMLists = lp.lists.Update(now, snaps)
+	j.heartbeats = lp.lists.Update(now, snaps)
 	j.Leadership, j.Watchdogs = lp.advanceCountdowns(now, snaps)
 	for i := range in.Hosts {
 		j.Boots[in.Hosts[i].ID] = in.Hosts[i].Boot
 	}
-	addOldRecords(j.VMLists, snaps, j.Boots)
 	master := lp.d.Consensus.IsMaster()
 	for i := range out.Hosts {
 		h := &out.Hosts[i]
@@ -53,17 +51,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 		lp.prober.requestEvidence(ctx, now, out.Hosts)
 		lp.addTimers(j, &in)
 		j.WatchedByReader = lp.d.Heartbeats.Watchers(hostsToWatch(&in, &out))
-		j.OutgoingMigrations = map[haven.HostID][]recovery.HeartbeatDepartures{}
-		j.LastHeartbeats = make(map[haven.HostID]recovery.StoredHeartbeats, len(j.troubled))
-		for _, id := range j.troubled {
-			j.LastHeartbeats[id] = storedHeartbeats(now, snaps, id, lp.config)
-			j.OutgoingMigrations[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
-		}
-		for id, list := range j.VMLists {
-			if _, done := j.OutgoingMigrations[id]; !done && len(list.OtherBoots) > 0 { // A new boot can make it look healthy.
-				j.OutgoingMigrations[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
-			}
-		}
+		lp.examineHeartbeats(j, snaps)
 	}
 	p := lp.scheduleAfter(j, &in)
 	if p.storeReadInterval > 0 {

@@ -24,8 +24,10 @@ func (lp *Loop) Examine(ctx context.Context, host haven.HostID) (missing time.Du
 	if !slices.Contains([]haven.Verdict{haven.VerdictUnknown, haven.VerdictSuspect, haven.VerdictShutdown}, j.Verdict) {
 		return 0, nil
 	}
-	probed := lp.hasRecentEvidence(host, func(e haven.Evidence) bool { return e.Kind == haven.EvidenceProbeTCP && e.Observer == lp.d.Host })
-	if (probed && lp.heartbeatWait(host) == 0) || lp.hasRecentEvidence(host, ShowsLife) {
+	probed := slices.ContainsFunc(j.Evidence, func(e haven.Evidence) bool {
+		return e.Kind == haven.EvidenceProbeTCP && e.Observer == lp.d.Host && e.Age <= lp.LivenessInterval()
+	})
+	if (probed && lp.heartbeatWait(host) == 0) || lp.showsLife(host) {
 		return 0, nil
 	}
 	end := time.Now().Add(examineLimit)
@@ -59,10 +61,10 @@ func (lp *Loop) heartbeatWait(host haven.HostID) (wait time.Duration) {
 	return wait
 }
 
-// hasRecentEvidence reports whether the latest result has recent evidence about a host that matches.
-func (lp *Loop) hasRecentEvidence(host haven.HostID, matches func(haven.Evidence) bool) bool {
-	j, _ := lp.Latest().Host(host)
-	return slices.ContainsFunc(j.Evidence, func(e haven.Evidence) bool { return e.Age <= lp.LivenessInterval() && matches(e) })
+// showsLife reports whether the latest result has a recent sign of life of a host.
+func (lp *Loop) showsLife(host haven.HostID) bool {
+	_, found := lp.Known(host, nil).RecentSignOfLife()
+	return found
 }
 
 // awaitEvidence waits for a result that has a sign of life of the host, or that is newer than the last
@@ -71,7 +73,7 @@ func (lp *Loop) awaitEvidence(ctx context.Context, host haven.HostID, end time.T
 	ticker := time.NewTicker(SuspectInterval)
 	defer ticker.Stop()
 	after := time.Now() // Only a later result has all the evidence.
-	for ctx.Err() == nil && !lp.hasRecentEvidence(host, ShowsLife) {
+	for ctx.Err() == nil && !lp.showsLife(host) {
 		now, missing := time.Now(), lp.heartbeatWait(host)
 		switch {
 		case missing > 0 && now.Add(missing).Before(end):

@@ -3,7 +3,6 @@ package detect
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -12,7 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // LivenessInterval returns the time within which a live host gives another sign of life. Probes run
@@ -24,14 +25,6 @@ func LivenessInterval(cfg *config.Config) time.Duration {
 // LivenessInterval returns the [LivenessInterval] of this agent's configuration.
 func (lp *Loop) LivenessInterval() time.Duration { return LivenessInterval(lp.d.Config.Current()) }
 
-// ShowsLife reports whether evidence is an answered probe, a moving heartbeat or a changing disk.
-func ShowsLife(e haven.Evidence) bool {
-	kinds := []haven.EvidenceKind{
-		haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP, haven.EvidenceAgentBeat, haven.EvidenceHelperBeat, haven.EvidenceDisk,
-	}
-	return e.Value == haven.Yes && slices.Contains(kinds, e.Kind)
-}
-
 // Result is the outcome of one evaluation. It is read-only once published.
 type Result struct {
 	At        time.Time
@@ -41,13 +34,10 @@ type Result struct {
 	// Boots holds each host's boot in the ledger at the time. A verdict is about one boot, and the
 	// ledger may have the next one by the time it is used.
 	Boots map[haven.HostID]haven.BootID
-	// VMLists holds the VMs that each host's heartbeats list.
-	VMLists map[haven.HostID]recovery.HeartbeatList
-	// OutgoingMigrations holds, for each suspected or unhealthy host, the VMs that migrated away according to its
-	// heartbeats. Master only.
-	OutgoingMigrations map[haven.HostID][]recovery.HeartbeatDepartures
-	// LastHeartbeats holds the last heartbeats of troubled hosts. Master only.
-	LastHeartbeats map[haven.HostID]recovery.StoredHeartbeats
+	// These are what the heartbeats show; see AddHeartbeats. The last two are for troubled hosts, and master only.
+	heartbeats        map[haven.HostID][]knowledge.Heartbeat
+	departures        map[haven.HostID][]knowledge.Departure
+	heartbeatsStopped map[haven.HostID]bool
 	// DiskSums has the disk checksums in the heartbeats of troubled hosts.
 	DiskSums []peer.DiskSums
 	// Watchdogs holds each host's countdown for the master term in Leadership.
@@ -78,6 +68,29 @@ func (j *Result) Host(id haven.HostID) (detector.Judgement, bool) {
 		return detector.Judgement{}, false
 	}
 	return j.Output.Hosts[i], true
+}
+
+// AddHeartbeats adds what the result holds of a host's heartbeats to the observations of that host.
+func (j *Result) AddHeartbeats(to *knowledge.Observations, id haven.HostID) {
+	to.Heartbeats, to.HeartbeatsStopped, to.Departures = j.heartbeats[id], j.heartbeatsStopped[id], j.departures[id]
+}
+
+// Known returns what was known about a host at the time of the result, without its reports. record is the host in
+// the ledger, or nil. The receiver may be nil.
+func (j *Result) Known(id haven.HostID, record *ledger.Host, liveness time.Duration) *knowledge.Host {
+	k := &knowledge.Host{ID: id, Ledger: record, Liveness: liveness}
+	if j != nil {
+		h, _ := j.Host(id)
+		k.At, k.Boot, k.Verdict, k.Evidence = j.At, j.Boots[id], h.Verdict, h.Evidence
+		k.InTwoHostCluster, k.Observed.LateHeartbeat = j.Pair, h.MayOutlive
+		j.AddHeartbeats(&k.Observed, id)
+	}
+	return k
+}
+
+// Known is [Result.Known] for the latest result.
+func (lp *Loop) Known(id haven.HostID, record *ledger.Host) *knowledge.Host {
+	return lp.Latest().Known(id, record, lp.LivenessInterval())
 }
 
 // Latest returns the latest result of the detector, or nil before the first.

@@ -1,41 +1,59 @@
 package detect
 
 import (
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// storedHeartbeats returns the last heartbeats of a host on all stores. A store that cannot be read
-// contributes the records that it showed last, but cannot show that the heartbeats stopped (P5).
-func storedHeartbeats(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, cfg *config.Config) (all recovery.StoredHeartbeats) {
-	moving, staleAfter := false, cfg.Heartbeat.StaleAfter
+// heartbeatsStopped reports whether a working store shows that a host writes nothing, and no store shows that it
+// writes. A store that cannot be read shows neither (P5).
+func heartbeatsStopped(snaps []storagebeat.Snapshot, host haven.HostID, cfg *config.Config) (stopped bool) {
+	staleAfter := cfg.Heartbeat.StaleAfter
 	for i := range snaps {
 		health, h := &snaps[i].Health, snaps[i].Host(host)
+		if h.Agent.Moving == haven.Yes || h.Helper.Moving == haven.Yes {
+			return false
+		}
 		works := health.Readable == haven.Yes && health.OwnReadBack == haven.Yes && !cfg.StoreIsNew(snaps[i].Store)
-		all.Stopped = all.Stopped || (works && hasStopped(&h.Agent, staleAfter) && hasStopped(&h.Helper, staleAfter))
-		for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
-			if !v.Seen {
-				continue
-			}
-			moving = moving || v.Moving == haven.Yes
-			all.Records = append(all.Records, recovery.StoredHeartbeat{
-				Boot: v.Beat.Boot, Agent: v == &h.Agent, VMs: v.Beat.VMs,
-				Complete: v.Beat.Complete, Truncated: !v.Beat.Complete && len(v.Beat.VMs) >= storagebeat.MaxVMs,
-				Read: now.Add(-v.Age), AgeKnown: v.Moving != haven.Unknown && !v.Undated,
-			})
+		if works && hasStopped(&h.Agent, staleAfter) && hasStopped(&h.Helper, staleAfter) {
+			stopped = true
 		}
 	}
-	all.Stopped = all.Stopped && !moving
-	return all
+	return stopped
 }
 
 // hasStopped reports whether a writer's record on a working store is missing, or is intact and no
-// longer changes. If no other host writes either, as when the first hypervisor returns after an
-// outage, the record must be unchanged for three times staleAfter.
+// longer changes.
 func hasStopped(v *storagebeat.View, staleAfter time.Duration) bool {
-	return v.Missing || (v.Whole && (v.Moving == haven.No || v.Still || (!v.Lively && v.Age >= 3*staleAfter)))
+	switch {
+	case v.Missing:
+		return true
+	case !v.Whole: // A damaged record shows nothing.
+		return false
+	case v.Moving == haven.No, v.Still:
+		return true
+	default: // If no other host writes, as when the first hypervisor returns after an outage, only a long silence counts.
+		return !v.Lively && v.Age >= 3*staleAfter
+	}
+}
+
+// examineHeartbeats adds to a master's result what the heartbeats of troubled hosts show.
+func (lp *Loop) examineHeartbeats(j *Result, snaps []storagebeat.Snapshot) {
+	j.departures, j.heartbeatsStopped = map[haven.HostID][]knowledge.Departure{}, map[haven.HostID]bool{}
+	for _, id := range j.troubled {
+		j.heartbeatsStopped[id] = heartbeatsStopped(snaps, id, lp.config)
+		j.departures[id] = lp.lists.Departures(j.At, snaps, id, j.Boots[id])
+	}
+	for id, heartbeats := range j.heartbeats {
+		// A new boot can make a host look healthy.
+		rebooted := slices.ContainsFunc(heartbeats, func(b knowledge.Heartbeat) bool { return b.Boot != j.Boots[id] })
+		if _, done := j.departures[id]; rebooted && !done {
+			j.departures[id] = lp.lists.Departures(j.At, snaps, id, j.Boots[id])
+		}
+	}
 }

@@ -37,12 +37,15 @@ func TestStoredBeats(t *testing.T) {
 		"one of two unreadable":       {stores{unreadable, store(works, stopped)}, true},
 		"moves on another store":      {stores{store(works, stopped), store(works, storagebeat.View{Whole: true, Moving: haven.Yes})}, false},
 	} {
-		if got := storedHeartbeats(time.Now(), tc.stores, "d", cfg); got.Stopped != tc.want || len(got.Records) != len(tc.stores) {
-			t.Errorf("%s: got %+v, want stopped %t and a record for each store", name, got, tc.want)
+		if got := heartbeatsStopped(tc.stores, "d", cfg); got != tc.want {
+			t.Errorf("%s: stopped is %t, want %t", name, got, tc.want)
+		}
+		if got := newHeartbeatLists(0).Update(time.Now(), tc.stores)["d"]; len(got) != len(tc.stores) {
+			t.Errorf("%s: got %+v, want a heartbeat for each store", name, got)
 		}
 	}
 	full := storagebeat.View{Beat: storagebeat.Beat{VMs: make([]haven.VMID, storagebeat.MaxVMs)}}
-	if got := storedHeartbeats(time.Now(), stores{store(works, full)}, "d", cfg); !got.Records[0].Truncated {
+	if got := newHeartbeatLists(0).Update(time.Now(), stores{store(works, full)})["d"]; !got[0].Truncated {
 		t.Error("a full, incomplete list is not marked as truncated")
 	}
 }

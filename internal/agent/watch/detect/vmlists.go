@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -40,65 +40,49 @@ func newHeartbeatLists(oldest time.Duration) *heartbeatLists {
 	return &heartbeatLists{maxListAge: oldest, records: map[recordKey]*recordSeen{}}
 }
 
-// Update records the stores' current heartbeats, and returns each host's freshest VM list.
-func (l *heartbeatLists) Update(now time.Time, snaps []storagebeat.Snapshot) map[haven.HostID]recovery.HeartbeatList {
-	lists := map[haven.HostID]recovery.HeartbeatList{}
+// Update records the stores' current heartbeats, and returns each host's last ones with their dates.
+func (l *heartbeatLists) Update(now time.Time, snaps []storagebeat.Snapshot) map[haven.HostID][]knowledge.Heartbeat {
+	all := map[haven.HostID][]knowledge.Heartbeat{}
 	for _, snap := range snaps {
 		read := now.Add(-snap.Health.ReadAge)
 		for i := range snap.Hosts {
 			h := &snap.Hosts[i]
-			best := lists[h.Host]
-			best = l.preferredList(best, recordKey{snap.Store, h.Host, storagebeat.WriterAgent}, &h.Agent, read)
-			best = l.preferredList(best, recordKey{snap.Store, h.Host, storagebeat.WriterHelper}, &h.Helper, read)
-			lists[h.Host] = best
-		}
-	}
-	for _, snap := range snaps {
-		for i := range snap.Hosts {
-			h := &snap.Hosts[i]
-			switch best, b := lists[h.Host], &h.Agent.Beat; {
-			case best.Complete && b.Boot == best.Boot:
-				best.LastAgentVMs = joined(best.LastAgentVMs, b.VMs)
-				lists[h.Host] = best
-			case h.Helper.Moving == haven.Yes && h.Helper.Beat.Boot != b.Boot: // It is up again, and may have VMs not in its final heartbeat (P1).
-			case !best.Complete && h.Agent.Whole && h.Agent.Left == haven.LeaveShutdown && b.Complete:
-				lists[h.Host] = recovery.HeartbeatList{Final: true, VMs: b.VMs, Boot: b.Boot}
+			for n, v := range [...]*storagebeat.View{&h.Agent, &h.Helper} {
+				if !v.Seen {
+					continue
+				}
+				key := recordKey{snap.Store, h.Host, [...]storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper}[n]}
+				b := heartbeatOf(now, key, v)
+				b.Listed.Earliest = l.earliest(key, v, read)
+				all[h.Host] = append(all[h.Host], b)
 			}
 		}
 	}
-	return lists
+	return all
 }
 
-// addOldRecords adds the VMs that the last heartbeats list, however old: those of any boot but a host's registered
-// one, and those of the registered boot if the host has no list otherwise.
-func addOldRecords(lists map[haven.HostID]recovery.HeartbeatList, snaps []storagebeat.Snapshot, registered map[haven.HostID]haven.BootID) {
-	for _, snap := range snaps {
-		for i := range snap.Hosts {
-			h := &snap.Hosts[i]
-			for _, b := range []*storagebeat.Beat{&h.Agent.Beat, &h.Helper.Beat} {
-				switch list := lists[h.Host]; {
-				case b.Boot == "":
-				case b.Boot != registered[h.Host]:
-					if list.OtherBoots == nil {
-						list.OtherBoots = map[haven.BootID][]haven.VMID{}
-						lists[h.Host] = list
-					}
-					list.OtherBoots[b.Boot] = joined(list.OtherBoots[b.Boot], b.VMs)
-				case !list.Complete && !list.Final:
-					list.UndatedVMs = joined(list.UndatedVMs, b.VMs)
-					lists[h.Host] = list
-				}
-			}
-		}
+// heartbeatOf converts a record. A store that cannot be read contributes the records that it showed last.
+func heartbeatOf(now time.Time, key recordKey, v *storagebeat.View) knowledge.Heartbeat {
+	firstRead, byAgent := now.Add(-v.Age), key.Writer == storagebeat.WriterAgent
+	b := knowledge.Heartbeat{
+		Store: key.Store, Boot: v.Beat.Boot, ByAgent: byAgent,
+		VMs: v.Beat.VMs, Complete: v.Beat.Complete, Truncated: !v.Beat.Complete && len(v.Beat.VMs) >= storagebeat.MaxVMs,
+		Listed: knowledge.Span{Latest: firstRead.Add(v.Took)}, Advancing: v.Moving == haven.Yes,
+		MayDepart: v.Beat.MayDepart, StoppingForIsolation: byAgent && v.Beat.Releasing,
+		Final: byAgent && v.Whole && v.Left == haven.LeaveShutdown,
 	}
+	if v.Moving != haven.Unknown && !v.Undated {
+		b.AppearedAt = firstRead
+	}
+	return b
 }
 
 // Departures returns the VMs that migrated away from a host, according to the last heartbeats of one boot.
 // If a writer or a store failed before the host did, its last record may name a VM that has since migrated
 // back. Such a VM is left out only if a provably newer record lists it on the host. It is not enough that a
 // record was read or written later (P1).
-func (l *heartbeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.HeartbeatDepartures) {
-	var lists []recovery.HeartbeatList
+func (l *heartbeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []knowledge.Departure) {
+	var lists []knowledge.Heartbeat
 	for i := range snaps {
 		h := snaps[i].Host(host)
 		for n, v := range []storagebeat.View{h.Agent.OfBoot(boot), h.Helper.OfBoot(boot)} {
@@ -106,37 +90,31 @@ func (l *heartbeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot,
 				continue
 			}
 			read, writer := now.Add(-v.Age), [...]storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper}[n]
-			all = append(all, recovery.HeartbeatDepartures{VMs: v.Beat.Departed, Read: read})
+			all = append(all, knowledge.Departure{VMs: v.Beat.Departed, Read: read})
 			since := read.Add(-2 * l.maxListAge)
 			if seen := l.records[recordKey{snaps[i].Store, host, writer}]; seen != nil && seen.readBeforePrevious.Add(-l.maxListAge).Before(since) {
 				since = seen.readBeforePrevious.Add(-l.maxListAge)
 			}
 			if v.Beat.Complete && !v.Undated && !v.Beat.MayDepart {
-				lists = append(lists, recovery.HeartbeatList{VMs: v.Beat.VMs, Since: since})
+				lists = append(lists, knowledge.Heartbeat{VMs: v.Beat.VMs, Listed: knowledge.Span{Earliest: since}})
 			}
 		}
 	}
 	for i := range all {
 		for _, list := range lists {
-			if list.Since.After(all[i].Read) {
+			if list.Listed.Earliest.After(all[i].Read) {
 				all[i].VMs = all[i].VMs.Without(list.VMs...)
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(d recovery.HeartbeatDepartures) bool { return d.VMs == haven.Departures{} })
+	return slices.DeleteFunc(all, func(d knowledge.Departure) bool { return d.VMs == haven.Departures{} })
 }
 
-// joined returns the VMs of two lists without changing either. It usually needs no copy.
-func joined(a, b []haven.VMID) []haven.VMID {
-	if len(a) == 0 || slices.Equal(a, b) {
-		return b
-	}
-	return slices.Concat(a, b)
-}
-
-func (l *heartbeatLists) preferredList(best recovery.HeartbeatList, key recordKey, v *storagebeat.View, read time.Time) recovery.HeartbeatList {
+// earliest records a read of a heartbeat, and returns the earliest time at which its list can have been true. It
+// returns the zero time if that is not known.
+func (l *heartbeatLists) earliest(key recordKey, v *storagebeat.View, read time.Time) time.Time {
 	if v.Moving != haven.Yes {
-		return best
+		return time.Time{}
 	}
 	seen := l.records[key]
 	if seen == nil {
@@ -144,17 +122,10 @@ func (l *heartbeatLists) preferredList(best recovery.HeartbeatList, key recordKe
 		l.records[key] = seen
 	}
 	seen.recordRead(&v.Beat, read)
-	since := seen.readBeforePrevious.Add(-l.maxListAge)
-	if !v.Beat.Complete || seen.readBeforePrevious.IsZero() {
-		return best
+	if seen.readBeforePrevious.IsZero() {
+		return time.Time{}
 	}
-	// An agent sets Releasing while it is stopping its VMs. Its list is then preferred even to a newer
-	// one from the helper, which does not know about the stops.
-	releasing := v.Beat.Releasing && key.Writer == storagebeat.WriterAgent
-	if (releasing == best.StoppingForIsolation && !since.After(best.Since)) || (best.StoppingForIsolation && !releasing) {
-		return best
-	}
-	return recovery.HeartbeatList{Complete: true, VMs: v.Beat.VMs, Since: since, Boot: v.Beat.Boot, StoppingForIsolation: releasing, MayDepart: v.Beat.MayDepart}
+	return seen.readBeforePrevious.Add(-l.maxListAge)
 }
 
 func (r *recordSeen) recordRead(b *storagebeat.Beat, read time.Time) {

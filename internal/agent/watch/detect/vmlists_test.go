@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -46,12 +46,12 @@ func TestBeatListIsNeverYoungerThanItIs(t *testing.T) {
 				shown = onDisk
 				age := time.Duration(rapid.IntRange(0, 1000).Draw(t, "read age")) * time.Millisecond
 				snap := storagebeat.Snapshot{Store: "s", Health: storagebeat.Health{ReadAge: age}, Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: v}}}
-				list := lists.Update(now.Add(age), []storagebeat.Snapshot{snap})["kvm-02"]
+				heartbeats := lists.Update(now.Add(age), []storagebeat.Snapshot{snap})["kvm-02"]
 				now = now.Add(age)
-				if list.Complete {
+				if len(heartbeats) > 0 && !heartbeats[0].Listed.Earliest.IsZero() {
 					trusted++
-					if made[onDisk].Before(list.Since) {
-						t.Fatalf("record %d was made %s before the time that its list is said to be newer than", onDisk, list.Since.Sub(made[onDisk]))
+					if earliest := heartbeats[0].Listed.Earliest; made[onDisk].Before(earliest) {
+						t.Fatalf("record %d was made %s before the time that its list is said to be newer than", onDisk, earliest.Sub(made[onDisk]))
 					}
 				}
 			}
@@ -60,22 +60,27 @@ func TestBeatListIsNeverYoungerThanItIs(t *testing.T) {
 	})
 }
 
+// hostWith returns a host with these heartbeats that has announced a shutdown of the boot b1.
+func hostWith(heartbeats []knowledge.Heartbeat) *knowledge.Host {
+	return &knowledge.Host{Boot: "b1", Verdict: haven.VerdictShutdown, Observed: knowledge.Observations{Heartbeats: heartbeats}}
+}
+
 // TestAgentHad: a helper knows nothing of starts that its agent has begun. What the agent
 // listed last in the same boot goes with the helper's list (P1).
 func TestAgentHad(t *testing.T) {
 	for _, tt := range []struct {
 		boot haven.BootID
-		want int
-	}{{"b1", 1}, {"b0", 0}} {
+		want bool
+	}{{"b1", true}, {"b0", false}} {
 		lists, now := newHeartbeatLists(0), time.Now()
-		var got recovery.HeartbeatList
+		var got *knowledge.Host
 		for seq := range uint64(4) {
 			now = now.Add(time.Second)
 			agent := storagebeat.View{Seen: true, Moving: haven.No, Beat: storagebeat.Beat{Boot: tt.boot, Sequence: 7, Complete: true, VMs: []haven.VMID{"x"}}}
 			helper := storagebeat.View{Seen: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b1", Sequence: seq + 1, Complete: true}}
-			got = lists.Update(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: agent, Helper: helper}}}})["kvm-02"]
+			got = hostWith(lists.Update(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: agent, Helper: helper}}}})["kvm-02"])
 		}
-		if !got.Complete || len(got.VMs) != 0 || len(got.LastAgentVMs) != tt.want {
+		if got.HadVM("b1", "x", time.Time{}).Is != haven.No || got.AgentListed("b1", "x") != tt.want {
 			t.Errorf("agent's last beat of boot %s: %+v", tt.boot, got)
 		}
 	}
@@ -86,17 +91,17 @@ func TestAgentHad(t *testing.T) {
 func TestBeatListOfAHealthyHost(t *testing.T) {
 	lists := newHeartbeatLists(2 * time.Second)
 	now := time.Now()
-	var got recovery.HeartbeatList
+	var got *knowledge.Host
 	for seq := range uint64(5) {
 		now = now.Add(time.Second)
 		view := storagebeat.View{Seen: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b", Sequence: seq + 1, Complete: true, VMs: []haven.VMID{"x"}}}
-		got = lists.Update(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Helper: view}}}})["kvm-02"]
-		if trusted := seq >= 2; got.Complete != trusted {
-			t.Errorf("record %d: trusted %t, want %t", seq+1, got.Complete, trusted)
+		got = hostWith(lists.Update(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Helper: view}}}})["kvm-02"])
+		if trusted := seq >= 2; (got.ListingBoot() == "b") != trusted {
+			t.Errorf("record %d: its boot is %q, want trusted %t", seq+1, got.ListingBoot(), trusted)
 		}
 	}
-	if age := now.Sub(got.Since); age > 5*time.Second || got.Boot != "b" || len(got.VMs) != 1 {
-		t.Errorf("the list of a healthy host is %s old: %+v", age, got)
+	if got.HadVM("b", "x", now.Add(-5*time.Second)).Is != haven.Yes {
+		t.Errorf("the list of a healthy host is over 5 s old: %+v", got)
 	}
 }
 
@@ -107,15 +112,15 @@ func TestFinalHeartbeat(t *testing.T) {
 		Seen: true, Whole: true, Left: haven.LeaveShutdown,
 		Beat: storagebeat.Beat{Boot: "b1", Left: haven.LeaveShutdown, Complete: true, VMs: []haven.VMID{diskVM}},
 	}}
-	look := func() recovery.HeartbeatList {
+	look := func() knowledge.Answer {
 		snap := storagebeat.Snapshot{Store: "s", Hosts: []storagebeat.HostView{host}}
-		return newHeartbeatLists(0).Update(time.Now(), []storagebeat.Snapshot{snap})["kvm-02"]
+		return hostWith(newHeartbeatLists(0).Update(time.Now(), []storagebeat.Snapshot{snap})["kvm-02"]).HadVM("b1", "other", time.Now())
 	}
-	if b := look(); !b.Final || b.Complete || b.Boot != "b1" || len(b.VMs) != 1 {
+	if b := look(); b != (knowledge.Answer{Is: haven.No, Why: knowledge.ByFinalHeartbeat}) {
 		t.Errorf("it shut down: %+v", b)
 	}
 	host.Helper = storagebeat.View{Seen: true, Whole: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b2"}}
-	if b := look(); b.Final {
+	if b := look(); b.Is != haven.Unknown {
 		t.Errorf("it is up again: %+v", b)
 	}
 }
@@ -124,10 +129,12 @@ func TestFirstReadOfAHeartbeatListsItsVMs(t *testing.T) {
 	snaps := []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: storagebeat.View{
 		Seen: true, Whole: true, Undated: true, Beat: storagebeat.Beat{Boot: "b1", Complete: true, VMs: []haven.VMID{diskVM}},
 	}}}}}
-	lists := newHeartbeatLists(0).Update(time.Now(), snaps)
-	addOldRecords(lists, snaps, map[haven.HostID]haven.BootID{"kvm-02": "b1"})
-	if list := lists["kvm-02"]; list.Complete || len(list.UndatedVMs) != 1 {
-		t.Errorf("the list is %+v, want an incomplete one with one undated VM", list)
+	host := hostWith(newHeartbeatLists(0).Update(time.Now(), snaps)["kvm-02"])
+	if got := host.HadVM("b1", diskVM, time.Time{}); got != (knowledge.Answer{Why: knowledge.Listed}) {
+		t.Errorf("the answer about the listed VM is %+v, want unknown and listed", got)
+	}
+	if got := host.HadVM("b1", "other", time.Time{}); got.Is != haven.Unknown {
+		t.Errorf("the answer about another VM is %+v, want unknown", got)
 	}
 }
 

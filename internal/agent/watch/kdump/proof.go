@@ -1,7 +1,6 @@
 package kdump
 
 import (
-	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -26,8 +25,8 @@ func (l *Listener) Dump(now time.Time, host haven.HostID, v *recovery.HostView) 
 		return recovery.Dump{}
 	}
 	proves := func(at time.Time) bool {
-		age := now.Sub(at)
-		return age <= min(maxProofAge, v.SuspectedFor) && silent(v, age, l.d.Config.Current().Detection.Silence)
+		recent := now.Sub(at) <= min(maxProofAge, v.SuspectedFor)
+		return recent && v.Known(nil, now, 0).SilentSinceCrash(at, l.d.Config.Current().Detection.Silence)
 	}
 	d := recovery.Dump{Writing: true}
 	switch {
@@ -37,21 +36,4 @@ func (l *Listener) Dump(now time.Time, host haven.HostID, v *recovery.HostView) 
 		d.Proof = "fence_kdump_send reported a crash dump from its address, and fencing.kdump.trust_network is set"
 	}
 	return d
-}
-
-// silent reports whether the host has shown no sign of life within the last window, and none since the crash
-// message, which arrived age ago. The verdict agent-down is accepted as well as failed, because a crash
-// kernel refuses TCP connections, which the detector takes for a running host without an agent.
-func silent(v *recovery.HostView, age, window time.Duration) bool {
-	if v.Verdict != haven.VerdictFailed && v.Verdict != haven.VerdictAgentDown {
-		return false
-	}
-	return !slices.ContainsFunc(v.Evidence, func(e haven.Evidence) bool {
-		heartbeat := e.Kind == haven.EvidenceAgentBeat || e.Kind == haven.EvidenceHelperBeat
-		if heartbeat && e.Value != haven.Unknown && e.Age <= age {
-			return true // It changed after the message.
-		}
-		life := heartbeat || e.Kind == haven.EvidenceProbeAgent || e.Kind == haven.EvidenceProbeHelper || e.Kind == haven.EvidenceDisk
-		return life && e.Value == haven.Yes && e.Age <= max(age, window)
-	})
 }

@@ -213,7 +213,8 @@ func (p *simulation) step(ctx context.Context, after time.Duration) error {
 		news, p.last = news || is != p.last, is
 		last, v := p.s.View.Hosts[j.Host], p.s.HostView(now, *j)
 		p.countDown(after, now, &v, last.Boot)
-		v.Boot, v.Heartbeat, v.Inventory, v.Load, v.Capabilities = last.Boot, last.Heartbeat, last.Inventory, last.Load, last.Capabilities
+		v.Boot, v.Inventory, v.Load, v.Capabilities = last.Boot, last.Inventory, last.Load, last.Capabilities
+		v.Observed.Heartbeats = last.Observed.Heartbeats
 		in.Hosts[j.Host], p.lastHold = v, cmp.Or(append([]haven.Hold{v.Hold}, in.SafetyLimits...)...)
 	}
 	if !news {
