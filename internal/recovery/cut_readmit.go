@@ -104,8 +104,7 @@ func (ct *cutter) foreignVM(s *ledger.State, h *ledger.Host) string {
 
 // belongsElsewhere reports whether a VM is to run on a host other than the given one, and is not migrating.
 func belongsElsewhere(vm *ledger.VM, host haven.HostID) bool {
-	ownedByOther := vm.Phase != ledger.PhaseFreed && vm.Owner != host
-	return ownedByOther && vm.Desired == ledger.DesiredRunning && !vm.InAnyMigration()
+	return vm.RunsOrStarts() && vm.Owner != host && !vm.InAnyMigration()
 }
 
 // forgottenCopy returns why a host may have a stale copy that a restored ledger does not know of,

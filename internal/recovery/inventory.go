@@ -118,8 +118,10 @@ func (ic *inventoryCache) query(host haven.HostID, since time.Time) (haven.Inven
 
 // queryDone stores a host's inventory, unless a newer one is stored.
 func (ic *inventoryCache) queryDone(act ListVMs, d Done) {
-	last := ic.replies[act.Host]
-	if d.Err == nil && d.Inventory != nil && d.Inventory.Host == act.Host && !d.Begun.Before(later(last.queriedAt, last.notBefore)) {
+	if d.Err != nil || d.Inventory == nil || d.Inventory.Host != act.Host {
+		return
+	}
+	if last := ic.replies[act.Host]; !d.Begun.Before(later(last.queriedAt, last.notBefore)) {
 		ic.replies[act.Host] = inventoryReply{inv: *d.Inventory, queriedAt: d.Begun}
 	}
 }

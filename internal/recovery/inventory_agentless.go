@@ -49,7 +49,10 @@ func (rs *restarter) lastHostAccepts(s *ledger.State, vm *ledger.VM) bool {
 	h, view := s.Hosts[vm.LastHost], rs.in.Hosts[vm.LastHost]
 	view.Quarantine = "" // It only ranks the host last.
 	allowed := PlanVMFor(s, vm, rs.cfg).Allowed
-	return h != nil && whyRefusesVMs(s, h, view) == "" && (len(allowed) == 0 || slices.Contains(allowed, h.ID))
+	if h == nil || whyRefusesVMs(s, h, view) != "" {
+		return false
+	}
+	return len(allowed) == 0 || slices.Contains(allowed, h.ID)
 }
 
 // keepOnLastHost restricts a VM to its last host if the start does not wait for an agentless host.

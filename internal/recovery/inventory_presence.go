@@ -94,7 +94,8 @@ func (ic *inventoryCache) presenceOfFreed(s *ledger.State, vm *ledger.VM) presen
 		return *r.incomplete
 	}
 	said := ic.presenceOf(s, vm)
-	if !said.complete() && !said.vmSpecific && !vm.InAnyMigration() && len(said.present) == 0 {
+	sameForOtherVMs := !said.vmSpecific && !vm.InAnyMigration() && len(said.present) == 0
+	if !said.complete() && sameForOtherVMs {
 		r.incomplete, r.freedAt = &said, since
 	}
 	return said

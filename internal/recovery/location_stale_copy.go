@@ -23,7 +23,8 @@ func (vl *vmLocator) clearInterrupted(id haven.VMID, standing haven.Standing) {
 // left nor resumed. A migration in progress has none.
 func (vl *vmLocator) interruptedHold(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	halved := info.Reason == "postcopy-failed"
-	if !halved && (info.State == haven.VMMigrating || (vl.migratingFromOtherHost(vm) && !vl.seenAsStale(vm))) { // No migration can target a stale copy.
+	arriving := vl.migratingFromOtherHost(vm) && !vl.seenAsStale(vm) // No migration can target a stale copy.
+	if !halved && (info.State == haven.VMMigrating || arriving) {
 		delete(vl.pausedSince, vm.ID)
 		delete(vl.staleEpoch, vm.ID)
 		return haven.Hold{}

@@ -144,7 +144,7 @@ func (rp *responder) freeStoppedByIsolatedHost(s *ledger.State, h *ledger.Host, 
 func vmsOn(s *ledger.State, h *ledger.Host) []*ledger.VM {
 	var all []*ledger.VM
 	for _, vm := range s.VMs {
-		if vm.Phase == ledger.PhaseOwned && vm.Owner == h.ID && vm.OwnerBoot == h.Boot && vm.Desired == ledger.DesiredRunning {
+		if vm.Runs() && vm.Owner == h.ID && vm.OwnerBoot == h.Boot {
 			all = append(all, vm)
 		}
 	}

@@ -193,7 +193,8 @@ func (sh *shutdownHandler) reportedSince(asked *shutdownRequest) bool {
 func (sh *shutdownHandler) shutdownRequested(vm *ledger.VM) bool {
 	_, inFlight := sh.inFlight[ShutDown{Host: vm.Owner, VM: vm.ID}.Key()]
 	asked := sh.requests[vm.ID]
-	return inFlight || (asked != nil && !asked.last.IsZero()) || slices.Contains(sh.in.Hosts[vm.Owner].StoppedByHaven, vm.ID)
+	sent := asked != nil && !asked.last.IsZero()
+	return inFlight || sent || slices.Contains(sh.in.Hosts[vm.Owner].StoppedByHaven, vm.ID)
 }
 
 // shutDownDone handles the result of a shutdown request. Only proof that the VM is gone frees it

@@ -124,7 +124,9 @@ func (wt *writerTracker) writes(s *ledger.State, w *diskid.Writer) haven.Tri {
 // disk that is handed from one VM to another shows on both for a moment.
 func (wt *writerTracker) alarm(s *ledger.State, c diskConflict) conflictAlarm {
 	a := wt.alarms[c.key()]
-	if vm := s.VMs[c.first.VM]; a.raised || (vm != nil && vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer == c.second.VM) {
+	vm := s.VMs[c.first.VM]
+	recorded := vm != nil && vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer == c.second.VM
+	if a.raised || recorded {
 		return conflictAlarm{since: cmp.Or(a.since, wt.now), raised: true}
 	}
 	if wt.writes(s, c.first) != haven.Yes || wt.writes(s, c.second) != haven.Yes {

@@ -43,5 +43,8 @@ func (m *Machine) leftToManager(g guest, p vmrestart.Progress) bool {
 	if p.Phase == vmrestart.PhaseDone || (p.Automatic && p.Phase == vmrestart.PhaseWorking) {
 		host.activeAt = m.in.Now
 	}
-	return p.Automatic && m.deferredFor(g.tr, stuckAfter) && (m.deferredFor(g.tr, automaticWait) || !m.reached(host.activeAt.Add(automaticWait)))
+	if !p.Automatic || !m.deferredFor(g.tr, stuckAfter) {
+		return false
+	}
+	return m.deferredFor(g.tr, automaticWait) || !m.reached(host.activeAt.Add(automaticWait))
 }

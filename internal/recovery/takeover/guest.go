@@ -143,14 +143,16 @@ func (m *Machine) stepGuest(s *ledger.State, g guest) {
 
 // explain gives the incident a hold that says why a guest's recovery is not advancing, if that is the case.
 func (m *Machine) explain(g guest) {
+	unanswered := g.Call.Open() && g.tr.sending == nil && g.tr.outcome == nil
+	stuck := g.tr.stalled || !g.Call.InEffect()
 	switch why := m.requestProblem(g.tr); {
-	case g.Call.Open() && g.tr.sending == nil && g.tr.outcome == nil && (why != "" || m.reached(g.tr.callSeen.Add(slowAfter))):
+	case unanswered && (why != "" || m.reached(g.tr.callSeen.Add(slowAfter))):
 		m.noteHold(g.takeover.Incident, haven.HoldPlatform, "%s of %s got no reply, and is repeated only once it can no longer arrive%s", g.Call.Step, g.Name, suffix(why))
 	case why != "":
 		m.noteHold(g.takeover.Incident, haven.HoldPlatform, "%s", why)
 	case g.tr.waitsFor != "":
 		m.noteHold(g.takeover.Incident, haven.HoldMaybeElsewhere, "%s", g.tr.waitsFor)
-	case g.tr.busyWith != "" && (g.tr.stalled || !g.Call.InEffect()) && m.reached(g.tr.since.Add(slowAfter)):
+	case g.tr.busyWith != "" && stuck && m.reached(g.tr.since.Add(slowAfter)):
 		m.noteHold(g.takeover.Incident, haven.HoldPlatform, "guest %s cannot be recovered yet: %s", g.Name, g.tr.busyWith)
 	case m.reached(g.tr.since.Add(stuckAfter)):
 		m.noteHold(g.takeover.Incident, haven.HoldPlatform, "%s has worked on %s for more than %s%s", g.takeover.Manager.Title(), g.Name, plain.Duration(stuckAfter), suffix(g.tr.busyWith))
@@ -189,7 +191,10 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 	accepted := g.Call.State == ledger.CallAccepted
 	failed, repeats := p.Phase == vmrestart.PhaseFailed, string(p.Next) == g.Call.Step
 	// A read may lag behind the call, and still show the attempt before it.
-	current := clip(p.Attempt) != g.Call.PreviousAttempt || (g.Call.Job != "" && (failed || p.Job == g.Call.Job))
+	showsJob := g.Call.Job != "" && (failed || p.Job == g.Call.Job)
+	current := showsJob || clip(p.Attempt) != g.Call.PreviousAttempt
+	hadNoEffect := accepted && (failed || repeats)
+	triedEnough := g.Failures >= maxFailures || g.tr.accepted >= maxAccepted || g.tr.lost >= maxLost
 	switch {
 	case m.leftToManager(g, p):
 		m.schedulePoll(g)
@@ -198,15 +203,15 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 		m.recordResult(g, ledger.GuestResumed, "", "it runs on "+g.takeover.Name+" again")
 	case p.Reconnected && g.host.Boot != g.takeover.Boot:
 		m.leaveOnHost(g)
-	case p.Phase == vmrestart.PhaseWorking, !failed && p.Next == "", accepted && (failed || repeats) && !current:
+	case p.Phase == vmrestart.PhaseWorking, !failed && p.Next == "", hadNoEffect && !current:
 		g.tr.busyWith, g.tr.stalled = clip(p.Detail), p.Stalled
 		m.schedulePoll(g)
-	case accepted && (failed || repeats):
+	case hadNoEffect:
 		detail := cmp.Or(clip(p.Detail), "it is still on the failed host")
 		m.propose(ledger.EndPlatformCall{
 			Host: g.host.ID, N: g.Call.N, State: ledger.CallFailed, Detail: detail, Entry: m.entry("%s of %s failed: %s", g.Call.Step, g.Name, detail),
 		})
-	case p.Next == "" || g.Failures >= maxFailures || g.tr.accepted >= maxAccepted || g.tr.lost >= maxLost:
+	case p.Next == "" || triedEnough:
 		result := ledger.GuestFailed
 		if g.Stopped {
 			result = ledger.GuestAbandoned

@@ -29,7 +29,10 @@ const (
 func (m *Machine) dueIncidents(s *ledger.State) map[haven.HostID][]*ledger.Incident {
 	due := map[haven.HostID][]*ledger.Incident{}
 	for _, in := range s.OpenIncidents() {
-		if in.Proof != nil && in.TakeoverOutcome == "" && (m.in.Config.PlatformName(in.Host) != "" || s.TakingOver(in)) {
+		if in.Proof == nil || in.TakeoverOutcome != "" {
+			continue
+		}
+		if m.in.Config.PlatformName(in.Host) != "" || s.TakingOver(in) {
 			due[in.Host] = append(due[in.Host], in)
 		}
 	}

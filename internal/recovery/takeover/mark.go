@@ -89,8 +89,9 @@ func (m *Machine) handOverMark(h *ledger.Host) {
 
 // WhyMarkStays returns why Haven does not try to clear its mark on a host, or "".
 func WhyMarkStays(s *ledger.State, h *ledger.Host, view recovery.HostView) string {
+	healthy := view.Connected && view.Boot == h.Boot && view.Verdict == haven.VerdictHealthy
 	switch t := h.Takeover(); {
-	case h.Boot == t.Boot || h.ConfirmedOff() || !view.Connected || view.Boot != h.Boot || view.Verdict != haven.VerdictHealthy:
+	case h.Boot == t.Boot || h.ConfirmedOff() || !healthy:
 		return "the host is not back and healthy"
 	case h.Fenced != nil || h.HasCutOrStaleCopies():
 		return "the host is not released yet"

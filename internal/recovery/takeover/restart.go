@@ -34,7 +34,8 @@ func (m *Machine) restartGuests(s *ledger.State, h *ledger.Host) {
 	allowed := s.Disarm == nil && view.Verdict == haven.VerdictHealthy && inService(h)
 	room, t := m.cfg().Parallel, h.Takeover()
 	resuming := map[haven.VMID]bool{}
-	for i := 0; t != nil && t.Boot != h.Boot && m.usesSameManager(h) && i < len(t.Guests); i++ {
+	returned := t != nil && t.Boot != h.Boot && m.usesSameManager(h)
+	for i := 0; returned && i < len(t.Guests); i++ {
 		if g := &t.Guests[i]; g.Result.AwaitsHost() {
 			key := Key{Host: h.ID, VM: g.VM}
 			resuming[g.VM] = true

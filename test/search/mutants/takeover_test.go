@@ -10,7 +10,7 @@ func takeoverMutants() []mutant {
 		},
 		{
 			name: "a cloud manager's lagging read is taken for a failure", promise: "P1", file: dir + "guest.go",
-			old: "(failed || repeats) && !current:", new: "!current && false:", tests: dir,
+			old: "hadNoEffect && !current:", new: "hadNoEffect && !current && false:", tests: dir,
 		},
 		{
 			name: "the ledger takes a second call to a cloud manager for one guest", promise: "P1", file: ledger + "/platform_call.go",
