@@ -320,24 +320,44 @@ func (h *Host) superseded(i int, now time.Duration) bool {
 }
 
 // heartbeatState combines one writer's heartbeats. It is Yes if any reader sees one advance. It is No if
-// there is a usable store and the heartbeat is stale on every such store, and otherwise Unknown. A helper
-// that never wrote to a store counts as stale there.
+// the heartbeat is stale on every usable store that has it, and there is such a store. Otherwise it is
+// Unknown. A helper that never wrote to a store counts as stale there.
 func (s *hostView) heartbeatState(w Writer) haven.Tri {
 	for i := range s.h.Beats {
 		if s.showsRunning(&s.h.Beats[i], w) {
 			return haven.Yes
 		}
 	}
-	if len(s.stores) == 0 {
-		return haven.Unknown
-	}
+	state := haven.Unknown
 	for _, store := range s.stores {
-		back, dated := s.m.storeSince[store]
-		if !dated || s.now-back <= s.cfg.StaleAfter || !s.stoppedOn(store, w, s.stale) {
+		switch back, dated := s.m.storeSince[store]; {
+		case !dated, s.now-back <= s.cfg.StaleAfter: // The writers need time to resume.
+			return haven.Unknown
+		case s.stoppedOn(store, w, s.stale):
+			state = haven.No
+		case s.neverWrittenOn(store, w): // Like a store that cannot be read, it leaves the answer to the others.
+		default:
 			return haven.Unknown
 		}
 	}
-	return haven.No
+	return state
+}
+
+// neverWrittenOn reports whether the store has a reliable reader, and none of them finds a record of the
+// writer. The host has then never reached that store, or has other storage mounted under its name.
+func (s *hostView) neverWrittenOn(store string, w Writer) bool {
+	absent := false
+	for i := range s.h.Beats {
+		b := &s.h.Beats[i]
+		if b.Writer != w || b.Store != store || !s.reliableReading(b) {
+			continue
+		}
+		if !b.Absent {
+			return false
+		}
+		absent = true
+	}
+	return absent
 }
 
 // heartbeatKnownRecent reports whether any reader that saw the agent's heartbeat advance knows that the change

@@ -376,13 +376,22 @@ func (d *reference) beat(k int, h *Host, w Writer, due map[haven.HostID]bool) ha
 		}
 	}
 	good := d.goodStores(k, h, due)
+	stale, blank := 0, 0
 	for _, store := range good {
-		since, ok := d.workingSince(k, store)
-		if !ok || d.hist[k].now-since <= d.cfg.StaleAfter || !d.stopped(k, h, store, w, d.cfg.StaleAfter, true, due) {
+		if since, ok := d.workingSince(k, store); !ok || d.hist[k].now-since <= d.cfg.StaleAfter {
 			return haven.Unknown
 		}
+		readings := slices.DeleteFunc(slices.Clone(h.Beats), func(b Beat) bool {
+			believed := b.Reader != h.ID && d.fresh(k, b.ReadAt) && d.readerGood(k, h, b.Reader, store, due)
+			return b.Store != store || b.Writer != w || !believed
+		})
+		if d.stopped(k, h, store, w, d.cfg.StaleAfter, true, due) {
+			stale++
+		} else if len(readings) > 0 && !slices.ContainsFunc(readings, func(b Beat) bool { return !b.Absent }) {
+			blank++
+		}
 	}
-	if len(good) == 0 {
+	if stale == 0 || stale+blank < len(good) {
 		return haven.Unknown
 	}
 	return haven.No

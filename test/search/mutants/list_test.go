@@ -26,6 +26,10 @@ func mutants() []mutant {
 			old: "\t\tif !t.readsHost(k.host) {\n", new: "\t\tif false {\n", tests: "storagebeat",
 		},
 		{
+			name: "a heartbeat that no store has counts as stopped", promise: "P5", file: "detector/paths.go",
+			old: "case s.neverWrittenOn(store, w):", new: "case s.neverWrittenOn(store, w):\n\t\t\tstate = haven.No", tests: "detector", only: "TestStoreWithoutAHostsRecord",
+		},
+		{
 			name: "rounds are counted on a store that is only just back", promise: "P4", file: "detector/paths.go",
 			old: "if s.now-s.m.storeSince[store] <= s.cfg.StaleAfter {\n\t\t\treturn false // It is back", new: "if false {\n\t\t\treturn false // It is back", tests: "detector",
 		},
