@@ -23,7 +23,7 @@ type Member struct {
 type Keeper struct {
 	Configured func() []haven.HostID // all configured hosts; it must not block
 	Members    func() []Member       // it must not block
-	// Places returns the zone and witness role of the configured hosts. It is optional.
+	// Places returns the zone, witness role and planned absence of the configured hosts. It is optional.
 	Places func() map[haven.HostID]Place
 	Policy VoterPolicy // the zero value is DefaultVoterPolicy
 	// Leaving returns [Health.Leaving]. It is optional, and must not block.

@@ -11,6 +11,8 @@ import (
 type Place struct {
 	Zone    string // failure domain; if empty, the host is its own
 	Witness bool   // the host only votes and observes, and runs no VMs
+	// PlannedOff is set if the host has shut down in order or is in maintenance, so that its absence is no failure.
+	PlannedOff bool
 }
 
 // voterScore rates a set of voters. Lower is better.

@@ -23,9 +23,10 @@ type VoterPolicy struct {
 	// tried: 5 min.
 	StageFor time.Duration
 	// ShrinkAfter is how long a leader must have led before it removes a live voter
-	// to make the number odd: 30 s.
+	// to make the number odd, and how long two voters must have been off for planned
+	// work before they are removed without replacement: 30 s.
 	ShrinkAfter time.Duration
-	// KeepDeadFor is how long two voters must have been dead before they are removed
+	// KeepDeadFor is how long two voters must have failed before they are removed
 	// without replacement: 30 min, and at least ShrinkAfter. It outlasts a UPS, so that
 	// any majority of the hosts can elect a leader after an outage that hit them in turn.
 	KeepDeadFor time.Duration
@@ -328,7 +329,7 @@ func (m *voterMap) dropVoter() (Change, bool) {
 // But if those three go down too, two of them must return, whichever other hosts are up.
 func (m *voterMap) shouldDropTwoDead() bool {
 	for _, s := range m.dead[:min(2, len(m.dead))] {
-		if m.now.Sub(m.caughtUp(s)) < max(m.policy.KeepDeadFor, m.policy.ShrinkAfter) {
+		if m.now.Sub(m.caughtUp(s)) < m.keepVoteFor(s) {
 			return false
 		}
 	}
@@ -340,6 +341,15 @@ func (m *voterMap) shouldDropTwoDead() bool {
 		}
 	}
 	return len(m.dead) >= 2 && healthy >= 3 && len(m.candidates)+len(m.nonvoters) == 0
+}
+
+// keepVoteFor returns how long a dead voter stays if no host can replace it. A failure may be the
+// start of an outage of the whole site. During planned work, another failure is the greater risk.
+func (m *voterMap) keepVoteFor(s Server) time.Duration {
+	if m.health.Places[s.ID.Host()].PlannedOff {
+		return m.policy.ShrinkAfter
+	}
+	return max(m.policy.KeepDeadFor, m.policy.ShrinkAfter)
 }
 
 // mayGrow reports whether a voter may be added, given the number of candidates.

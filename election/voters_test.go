@@ -331,6 +331,10 @@ func TestPlanVoters(t *testing.T) {
 		{"two dead of five keep their votes while a UPS may last", setup{voters: []string{"a", "b", "c", "d", "e"}, up: []string{"a", "b", "c"}, silent: []string{"d", "e"}, conf: func(_ *VoterConfig, h *Health) {
 			h.Contacts[server("e", 0)] = ServerContact{At: now.Add(-29 * time.Minute), CaughtUp: now.Add(-29 * time.Minute)}
 		}}, ""},
+		{"two of five that are off for planned work lose their votes soon", setup{voters: []string{"a", "b", "c", "d", "e"}, up: []string{"a", "b", "c"}, silent: []string{"d", "e"}, conf: func(_ *VoterConfig, h *Health) {
+			h.Places = map[haven.HostID]Place{"e": {PlannedOff: true}}
+			h.Contacts[server("e", 0)] = ServerContact{At: now.Add(-time.Minute), CaughtUp: now.Add(-time.Minute)}
+		}}, "remove d"},
 		{"two dead of five, and a successor for one", setup{voters: []string{"a", "b", "c", "d", "e"}, up: []string{"a", "b", "c", "f"}, silent: []string{"d", "e"}}, "add-nonvoter f"},
 		{"first the log", setup{voters: []string{"a", "b", "c"}, up: []string{"a", "b", "d"}, silent: []string{"c"}}, "add-nonvoter d"},
 		{"then the vote", setup{voters: []string{"a", "b", "c"}, staged: []string{"d"}, up: []string{"a", "b", "d"}, silent: []string{"c"}}, "add-voter d"},

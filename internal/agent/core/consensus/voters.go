@@ -32,9 +32,20 @@ func (nd *Node) places() map[haven.HostID]election.Place {
 	all := map[haven.HostID]election.Place{}
 	for _, id := range nd.d.Hosts.All() {
 		host, _ := nd.d.Config.Current().Host(id)
-		all[id] = election.Place{Zone: host.Zone, Witness: host.Role == haven.RoleWitness}
+		all[id] = election.Place{Zone: host.Zone, Witness: host.Role == haven.RoleWitness, PlannedOff: nd.plannedOff(id)}
 	}
 	return all
+}
+
+// plannedOff reports whether a host has announced a shutdown, or is in maintenance.
+func (nd *Node) plannedOff(id haven.HostID) (planned bool) {
+	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil {
+			shutDown := h.ShutdownProof != nil && h.ShutdownProof.Boot == h.Boot
+			planned = shutDown || h.Maintenance != nil
+		}
+	})
+	return planned || nd.Gossip.Member(id).Leave == haven.LeaveShutdown
 }
 
 // raftServers returns the Raft servers of the configured hosts, according to gossip.
