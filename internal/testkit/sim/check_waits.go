@@ -71,6 +71,7 @@ func (w *waitCheck) sample() {
 func waitingVMs(s *ledger.State) (waiting []ledger.VM) {
 	for _, id := range s.VMIDs() {
 		switch vm := s.VMs[id]; {
+		case vm.Unprotected: // Haven never starts it.
 		case vm.Phase == ledger.PhaseOrdered && vm.Hold.Reason == "":
 			return nil
 		case vm.Phase == ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning:

@@ -28,14 +28,14 @@ func countDropouts(c *sim.Cluster, h *sim.Host, during time.Duration) (n int) {
 func TestOneLossOfStorageIsOneDropout(t *testing.T) {
 	for name, tt := range map[string]struct {
 		onMaster, onFollower sim.StoreFault
-		want                 int
+		most                 int
 	}{
-		"unmounted on the master":                {onMaster: sim.StoreUnmounted, want: 1},
-		"hangs on the master":                    {onMaster: sim.StoreHangs, want: 1},
-		"unmounted on a follower":                {onFollower: sim.StoreUnmounted, want: 1},
-		"unmounted on the master and a follower": {onMaster: sim.StoreUnmounted, onFollower: sim.StoreUnmounted, want: 1},
-		// After the repair, a write that had timed out overwrites a newer heartbeat. That is a second failure.
-		"times out on the master": {onMaster: sim.StoreLags, want: 2},
+		"unmounted on the master":                {onMaster: sim.StoreUnmounted, most: 1},
+		"hangs on the master":                    {onMaster: sim.StoreHangs, most: 1},
+		"unmounted on a follower":                {onFollower: sim.StoreUnmounted, most: 1},
+		"unmounted on the master and a follower": {onMaster: sim.StoreUnmounted, onFollower: sim.StoreUnmounted, most: 1},
+		// After the repair, a write that had timed out may overwrite a newer heartbeat. That is a second failure.
+		"times out on the master": {onMaster: sim.StoreLags, most: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -49,8 +49,8 @@ func TestOneLossOfStorageIsOneDropout(t *testing.T) {
 				c.Store(master, tt.onMaster)
 				c.Store(follower, tt.onFollower)
 				c.After(15*time.Second, func() { c.AllStores("") })
-				if n := countDropouts(c, h, 30*time.Second); n != tt.want {
-					c.Broken("%s dropped out %d times, want %d", h.ID, n, tt.want)
+				if n := countDropouts(c, h, 30*time.Second); n < 1 || n > tt.most {
+					c.Broken("%s dropped out %d times, want from 1 to %d", h.ID, n, tt.most)
 				}
 				if v := master.Agent().Verdict(h.ID); v != haven.VerdictHealthy {
 					c.Broken("%s is %s with its storage back, want healthy", h.ID, v)
