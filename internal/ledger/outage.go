@@ -10,8 +10,8 @@ import (
 // MaxOutages is how many outages are kept for each VM.
 const MaxOutages = 10
 
-// Outage is a period in which a protected VM was down although it should have been running. No
-// decision depends on it.
+// Outage is a period in which a protected VM was down although it should have been running. Placement
+// uses it to tell whether the VM has lost its room on its last host.
 type Outage struct {
 	From     time.Time        `json:"from"`
 	Until    time.Time        `json:"until,omitzero"` // zero while it lasts

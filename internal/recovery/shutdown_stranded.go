@@ -23,7 +23,7 @@ func (sh *shutdownHandler) stranded(s *ledger.State, vm *ledger.VM) bool {
 		return false
 	}
 	ownedByThatBoot := vm.Phase != ledger.PhaseFreed && vm.OwnerBoot == s.Hosts[vm.Owner].Boot
-	return ownedByThatBoot && vm.Desired == ledger.DesiredRunning && s.PolicyOf(vm).Priority != haven.PriorityOff
+	return ownedByThatBoot && vm.Desired == ledger.DesiredRunning && !StaysOffAfterFailure(s, vm)
 }
 
 // leftBehind reports whether a VM is stranded although its host's shutdown policy should have moved it elsewhere.
@@ -44,7 +44,7 @@ func (sh *shutdownHandler) failsOver(s *ledger.State, h *ledger.Host) bool {
 func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
 	h, held := s.Hosts[vm.Owner], vm.Hold.Reason == haven.HoldHostShutDown
 	switch {
-	case h.Maintenance != nil && !sh.leftBehind(s, vm), held && s.PolicyOf(vm).Priority == haven.PriorityOff:
+	case h.Maintenance != nil && !sh.leftBehind(s, vm), held && StaysOffAfterFailure(s, vm):
 		if held { // It is down on purpose. The delay begins again when the maintenance ends.
 			sh.holdVM(vm, haven.Hold{})
 		}

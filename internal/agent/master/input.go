@@ -112,7 +112,7 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 // adds the VMs of rejected reports. reports must be those that the views were built from.
 func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, reports map[haven.HostID]*evidence.HostReport) {
 	in.AwaitingLockRelease, in.LockReleasePending = rn.d.Fencer.AwaitingRelease(in.Now, s)
-	in.PowerSigns = rn.d.Fencer.PowerSigns(in.Now, s)
+	in.PowerSigns = rn.d.Fencer.PowerSigns(s)
 	for id, v := range in.Hosts {
 		h, rep := s.Hosts[id], reports[id]
 		if h != nil && s.Incidents[h.Incident] != nil {

@@ -124,12 +124,23 @@ func (h *Host) OutlivedProof() Answer {
 	return Answer{haven.No, ByDetector}
 }
 
-// RunsUnregistered answers whether the host writes heartbeats in a boot that has not registered.
+// RunsUnregistered answers whether the host writes heartbeats now, in a boot that has not registered.
 func (h *Host) RunsUnregistered() Answer {
+	return h.wroteUnregistered(func(b *Heartbeat) bool { return b.Advancing })
+}
+
+// RanUnregisteredAfter answers whether a heartbeat of a boot that has not registered appeared after t.
+func (h *Host) RanUnregisteredAfter(t time.Time) Answer {
+	return h.wroteUnregistered(func(b *Heartbeat) bool { return b.Listed.Latest.After(t) })
+}
+
+// wroteUnregistered looks for a heartbeat of an unregistered boot that may be new enough. It is unknown if that
+// heartbeat has no date.
+func (h *Host) wroteUnregistered(mayBeNew func(*Heartbeat) bool) Answer {
 	answer := Answer{haven.No, ByHeartbeat}
 	for i := range h.Observed.Heartbeats {
 		switch b := &h.Observed.Heartbeats[i]; {
-		case !b.Advancing || !h.unregistered(b.Boot):
+		case !mayBeNew(b) || !h.unregistered(b.Boot):
 		case b.AppearedAt.IsZero():
 			answer = Answer{haven.Unknown, LateHeartbeat}
 		default:

@@ -73,7 +73,7 @@ func waitMutants() []mutant {
 		},
 		{
 			name: "a resumed power-on ignores a boot that never registered", promise: "P7", file: "internal/agent/master/fence/poweron_signs.go",
-			old: "case !h.Unregistered(v.Beat.Boot):", new: "case h != nil:", tests: "internal/testkit/sim", only: "TestResumedPowerOnLeavesOffAHostThatHasBooted",
+			old: "k.RanUnregisteredAfter(offBy)", new: "k.RanUnregisteredAfter(offBy.AddDate(1, 0, 0))", tests: "internal/testkit/sim", only: "TestResumedPowerOnLeavesOffAHostThatHasBooted",
 		},
 	}
 }

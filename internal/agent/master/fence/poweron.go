@@ -35,7 +35,7 @@ func (fc *Fencer) mayTurnOn(ctx context.Context, m *consensus.Leadership, act re
 	}
 	wanted := false
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		wanted = powerOnWanted(s, act) && !fc.PowerSigns(time.Now(), s)[act.Incident].BootedSince
+		wanted = powerOnWanted(s, act) && !fc.PowerSigns(s)[act.Incident].BootedSince
 	})
 	if !wanted {
 		return errors.New("the power-on is no longer wanted")

@@ -1,17 +1,16 @@
 package fence
 
 import (
-	"time"
-
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
 // PowerSigns returns the signs against a power-on, for each open incident whose host Haven has powered off.
-func (fc *Fencer) PowerSigns(now time.Time, s *ledger.State) map[haven.IncidentID]recovery.PowerSigns {
+func (fc *Fencer) PowerSigns(s *ledger.State) map[haven.IncidentID]recovery.PowerSigns {
 	var all map[haven.IncidentID]recovery.PowerSigns
 	for _, in := range s.OpenIncidents() {
 		h, over := s.Hosts[in.Host], in.PowerOn != nil && !in.SwitchingOn()
@@ -21,10 +20,9 @@ func (fc *Fencer) PowerSigns(now time.Time, s *ledger.State) map[haven.IncidentI
 		if all == nil {
 			all = map[haven.IncidentID]recovery.PowerSigns{}
 		}
-		heartbeats := fc.lastHeartbeats(h.ID)
 		all[in.ID] = recovery.PowerSigns{
-			AnnouncedOff: announcedOff(in.Boot, fc.d.Evidence.ReportOf(h.ID), heartbeats),
-			BootedSince:  bootedSince(now, h, in, heartbeats),
+			AnnouncedOff: announcedOff(in.Boot, fc.d.Evidence.ReportOf(h.ID), fc.lastHeartbeats(h.ID)),
+			BootedSince:  bootedSince(fc.d.Detector.Known(h.ID, h), in),
 		}
 	}
 	return all
@@ -62,16 +60,9 @@ func announcedOff(boot haven.BootID, rep *evidence.HostReport, heartbeats []stor
 }
 
 // bootedSince reports whether a fenced host has written a heartbeat after the proof, in a boot that never registered.
-func bootedSince(now time.Time, h *ledger.Host, in *ledger.Incident, heartbeats []storagebeat.View) bool {
-	offBy := in.Proof.At.Add(ledger.OffTakesEffect)
-	for i := range heartbeats {
-		switch v := &heartbeats[i]; {
-		case !h.Unregistered(v.Beat.Boot):
-		case now.Add(-v.Age).Before(offBy): // Haven's own power-off may have ended that boot.
-		case v.Undated && in.PowerOn == nil: // It may be older than the proof, and no power-on has been sent (P12).
-		default:
-			return true
-		}
-	}
-	return false
+// A heartbeat without a date may be older than the proof, so it counts only once a power-on has been sent (P12).
+func bootedSince(k *knowledge.Host, in *ledger.Incident) bool {
+	offBy := in.Proof.At.Add(ledger.OffTakesEffect) // Haven's own power-off may have ended an earlier boot.
+	booted := k.RanUnregisteredAfter(offBy).Is
+	return booted == haven.Yes || (booted == haven.Unknown && in.PowerOn != nil)
 }

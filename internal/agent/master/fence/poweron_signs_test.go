@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -54,8 +55,12 @@ func TestOnlyABootAfterTheProofEndsAPowerOn(t *testing.T) {
 		if tt.begun {
 			in.PowerOn = &ledger.PowerOn{}
 		}
-		heartbeats := []storagebeat.View{{Beat: storagebeat.Beat{Boot: tt.boot}, Age: tt.age, Undated: tt.undated}}
-		if got := bootedSince(now, h, in, heartbeats); got != tt.want {
+		heartbeat := knowledge.Heartbeat{Boot: tt.boot, Listed: knowledge.Span{Latest: now.Add(-tt.age)}}
+		if !tt.undated {
+			heartbeat.AppearedAt = heartbeat.Listed.Latest
+		}
+		known := &knowledge.Host{Ledger: h, Observed: knowledge.Observations{Heartbeats: []knowledge.Heartbeat{heartbeat}}}
+		if got := bootedSince(known, in); got != tt.want {
 			t.Errorf("%s: booted is %t, want %t", name, got, tt.want)
 		}
 	}

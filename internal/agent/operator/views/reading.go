@@ -38,7 +38,7 @@ func (vw *Views) withBuilder(f func(*viewBuilder)) {
 		vw: vw, detection: vw.d.Detector.Latest(), snaps: vw.d.Heartbeats.Snapshots(),
 		votes: map[haven.HostID]string{}, hosts: map[haven.HostID]client.Host{},
 	}
-	for _, id := range vw.d.Consensus.KnownVoters() {
+	for _, id := range vw.d.Consensus.NewestVoters() {
 		r.votes[id] = "voter"
 	}
 	if master, ok := vw.d.Consensus.Master(); ok {
