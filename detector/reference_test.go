@@ -824,7 +824,7 @@ func (d *reference) aliveVerdict(k int, h *Host, s situation) haven.Verdict {
 	case s.noStore, s.agent == haven.Yes:
 		return haven.VerdictHealthy
 	case s.agent == haven.No:
-		if r.now-st.aliveAt < d.cfg.StaleAfter {
+		if r.now-st.aliveAt < d.cfg.StaleAfter && st.verdict != haven.VerdictStorageLost {
 			return haven.VerdictHealthy
 		}
 		return haven.VerdictStorageLost

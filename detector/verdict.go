@@ -103,12 +103,14 @@ func (s *hostView) proofSettles() time.Duration { return s.st.provedAt.at + 2*s.
 
 // decideConnected decides about a host whose agent is up on the network.
 func (s *hostView) decideConnected(j *Judgement) {
+	// A host that has just returned gets time to write, unless it has reported since that it cannot.
+	justBack := s.st.connectedSince.within(s.now, s.cfg.StaleAfter) && s.st.verdict != haven.VerdictStorageLost
 	switch {
 	case s.storeless:
 		j.Verdict, j.Why = haven.VerdictHealthy, "network heartbeat is OK; it has no heartbeat store"
 	case s.agentHeartbeat == haven.Yes:
 		j.Verdict, j.Why = haven.VerdictHealthy, "network and storage heartbeats are OK"
-	case s.agentHeartbeat == haven.No && s.st.connectedSince.within(s.now, s.cfg.StaleAfter):
+	case s.agentHeartbeat == haven.No && justBack:
 		j.Verdict, j.Why = haven.VerdictHealthy, "back on the network; waiting for its storage heartbeat"
 	case s.agentHeartbeat == haven.No:
 		j.Verdict, j.Why = haven.VerdictStorageLost, "network heartbeat is OK, but the storage heartbeat has stopped"

@@ -1,0 +1,37 @@
+package detector
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// The readings of a host's heartbeat come and go with its verdict, because neighbours send them only on request.
+func TestReturnedHostThatReportsLostStorageDoesNotFlap(t *testing.T) {
+	w := testWorld(t, func(*world) {})
+	w.host("c").group = 1
+	w.pass(10 * time.Second)
+	w.host("c").group = 0
+	lost, recovered := false, false
+	w.tamper = func(in *Input) {
+		verdict := w.judgement("c").Verdict
+		recovered = recovered || (lost && verdict == haven.VerdictHealthy)
+		lost = lost || verdict == haven.VerdictStorageLost
+		for i := range in.Observers {
+			if o := &in.Observers[i]; o.Host == "c" {
+				o.Stores[0].OwnBack = haven.No
+			}
+		}
+		for i := range in.Hosts[2].Beats {
+			in.Hosts[2].Beats[i].Moving, in.Hosts[2].Beats[i].ChangedAt = haven.No, time.Second
+			if verdict != haven.VerdictStorageLost {
+				in.Hosts[2].Beats[i].Moving = haven.Unknown
+			}
+		}
+	}
+	w.pass(10 * time.Second)
+	if !lost || recovered {
+		t.Errorf("it lost its storage: %t, and was healthy again: %t; want only the first", lost, recovered)
+	}
+}
