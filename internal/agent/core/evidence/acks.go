@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
 )
 
 // Ack records a master's answer to this agent's report.
@@ -23,6 +24,9 @@ func (e *Store) AddAck(heard Ack) {
 		e.previousMasterAck = e.lastAck
 	}
 	e.lastAck = heard
+	if heard.Boot != "" { // A master reports to nobody, so without a store this is its only sign of life.
+		e.LastAlive.Observe(heard.From, lastalive.Report, lastalive.Stamp{Boot: heard.Boot, At: heard.At})
+	}
 }
 
 // LastAck returns the latest answer from any master.
