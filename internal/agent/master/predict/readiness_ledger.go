@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/internal/agent/core/consensus/quorum"
 	"github.com/haven-ha/haven/internal/agent/watch/power"
@@ -30,9 +31,9 @@ func (pl *Planner) MasterProblems() (all []client.ReadinessProblem) {
 func (pl *Planner) lostQuorum() (client.ReadinessProblem, bool) {
 	voters, live := pl.d.Consensus.NewestVoters(), pl.d.Consensus.LiveHosts()
 	if len(voters) == 0 && pl.d.Consensus.NewestGeneration() > 0 {
-		return quorum.NoVoter(pl.d.Hosts.All(), live)
+		return quorum.NoVoter(pl.d.Hosts.All(), live, pl.hostsWithDevice())
 	}
-	p, found := quorum.Lost(voters, live)
+	p, found := quorum.Lost(voters, live, pl.hostsWithDevice())
 	if store := pl.d.Consensus.Election.Store(); found && store.ID != "" && len(p.Hosts) == 1 {
 		return quorum.LostInPair(p, store)
 	}
@@ -78,4 +79,9 @@ func (pl *Planner) addDataDisk(h *failover.Host, now time.Time) {
 	if disk.Full {
 		h.DataDisk = failover.DiskFull
 	}
+}
+
+// hostsWithDevice returns the hosts that have a fence device.
+func (pl *Planner) hostsWithDevice() []haven.HostID {
+	return slices.DeleteFunc(slices.Clone(pl.d.Hosts.All()), func(id haven.HostID) bool { return len(pl.d.Power.Levels(id)) == 0 })
 }

@@ -14,8 +14,8 @@ import (
 )
 
 // Lost returns a problem that lists the unreachable voters, if too few voters are reachable to elect a
-// master. It finds no problem if voters is empty.
-func Lost(voters, reachable []haven.HostID) (p client.ReadinessProblem, found bool) {
+// master. It finds no problem if voters is empty. withDevice are the hosts that have a fence device.
+func Lost(voters, reachable, withDevice []haven.HostID) (p client.ReadinessProblem, found bool) {
 	var lost, left []haven.HostID
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(voters))) {
 		if slices.Contains(reachable, id) {
@@ -36,7 +36,7 @@ func Lost(voters, reachable []haven.HostID) (p client.ReadinessProblem, found bo
 	return client.ReadinessProblem{
 		Cause: client.CauseNoQuorum, Level: client.LevelBlocking, Hosts: lost,
 		Detail: fmt.Sprintf("unreachable (%d of %d voters), so there is no quorum", len(lost), all),
-		Fix:    fmt.Sprintf("Bring back %d of them: %s. %s", needed, howToBringBack(lost[0]), last),
+		Fix:    fmt.Sprintf("Bring back %d of them: %s. %s", needed, howToBringBack(lost, withDevice), last),
 	}, true
 }
 
@@ -69,7 +69,7 @@ func LostInPair(p client.ReadinessProblem, store election.StoreStatus) (_ client
 // NoVoter returns the problem of an agent that has no log and has seen no voter since it started,
 // although the cluster has had a master. The voters are then among the unreachable hosts. There is
 // no problem if all hosts are reachable, because they may be creating a new ledger.
-func NoVoter(hosts, reachable []haven.HostID) (p client.ReadinessProblem, found bool) {
+func NoVoter(hosts, reachable, withDevice []haven.HostID) (p client.ReadinessProblem, found bool) {
 	lost := slices.DeleteFunc(slices.Sorted(slices.Values(hosts)), func(id haven.HostID) bool { return slices.Contains(reachable, id) })
 	if len(lost) == 0 {
 		return p, false
@@ -77,15 +77,20 @@ func NoVoter(hosts, reachable []haven.HostID) (p client.ReadinessProblem, found 
 	return client.ReadinessProblem{
 		Cause: client.CauseNoQuorum, Level: client.LevelBlocking, Hosts: lost,
 		Detail: "unreachable, and no reachable host is a voter, so there is no quorum",
-		Fix:    fmt.Sprintf("Bring them back: %s. %s", howToBringBack(lost[0]), allVotersGone),
+		Fix:    fmt.Sprintf("Bring them back: %s. %s", howToBringBack(lost, withDevice), allVotersGone),
 	}, true
 }
 
 const allVotersGone = `If all voters are gone for good, follow "All voters are lost" in the manual, which ends with 'haven restore'`
 
-func howToBringBack(host haven.HostID) string {
+// howToBringBack names power commands only for a host that has a fence device, because others refuse them.
+func howToBringBack(lost, withDevice []haven.HostID) string {
+	i := slices.IndexFunc(lost, func(id haven.HostID) bool { return slices.Contains(withDevice, id) })
+	if i < 0 {
+		return "check their power, havend there and the network"
+	}
 	return fmt.Sprintf("'haven fence status %s' shows its power state, 'haven fence on %[1]s' powers it on. "+
-		"If they are on, check havend there and the network", host)
+		"If they are on, check havend there and the network", lost[i])
 }
 
 // OwnLedger is what an agent knows of its own ledger.

@@ -26,20 +26,29 @@ func TestLost(t *testing.T) {
 		{"abcd", "ab", "cd", "c, d: unreachable (2 of 4 voters), so there is no quorum. Bring back 1 "},
 		{"abc", "x", "abc", "haven restore"},
 	} {
-		p, found := quorum.Lost(hosts(tt.voters), hosts(tt.reachable))
+		p, found := quorum.Lost(hosts(tt.voters), hosts(tt.reachable), hosts(tt.voters))
 		if found != (tt.lost != "") || !slices.Equal(p.Hosts, hosts(tt.lost)) || !strings.Contains(p.Text()+". "+p.Fix, tt.says) {
 			t.Errorf("voters %s, reachable %s: got %+v, want %s and %q", tt.voters, tt.reachable, p, tt.lost, tt.says)
 		}
 	}
 }
 
+func TestPowerCommandsAreAdvisedOnlyForAHostWithADevice(t *testing.T) {
+	if p, _ := quorum.Lost(hosts("abc"), hosts("a"), hosts("ac")); !strings.Contains(p.Fix, "haven fence on c") {
+		t.Errorf("only c has a device, and the advice is %q", p.Fix)
+	}
+	if p, _ := quorum.Lost(hosts("abc"), hosts("a"), hosts("a")); strings.Contains(p.Fix, "haven fence") {
+		t.Errorf("no lost host has a device, and the advice is %q", p.Fix)
+	}
+}
+
 func TestNoVoter(t *testing.T) {
-	p, found := quorum.NoVoter(hosts("dcba"), hosts("ac"))
+	p, found := quorum.NoVoter(hosts("dcba"), hosts("ac"), hosts("abcd"))
 	if want := "b, d: unreachable, and no reachable host is a voter, so there is no quorum"; !found || p.Text() != want ||
 		!strings.Contains(p.Fix, "'haven fence on b'") || !strings.Contains(p.Fix, "All voters are lost") {
 		t.Errorf("got %+v, want %q", p, want)
 	}
-	if p, found := quorum.NoVoter(hosts("ab"), hosts("ba")); found {
+	if p, found := quorum.NoVoter(hosts("ab"), hosts("ba"), nil); found {
 		t.Errorf("all hosts are reachable, but got %+v", p)
 	}
 }
