@@ -22,6 +22,9 @@ func (cm *Commands) retryVM(ctx context.Context, c *api.Call, q client.Act) erro
 	if vm.State == haven.VMRunning && vm.Hold.Reason == "" && vm.Phase == string(ledger.PhaseOwned) {
 		return api.Refused("%s is already running on %s", vm.Name, vm.Owner)
 	}
+	if vm.Phase == string(ledger.PhaseOrdered) && !changesStart(q) {
+		return nil // Haven's own retry has just begun.
+	}
 	if err := cm.checkRetry(vm); err != nil {
 		return err
 	}
@@ -32,6 +35,11 @@ func (cm *Commands) retryVM(ctx context.Context, c *api.Call, q client.Act) erro
 		VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now(), AcceptFirmwareLoss: q.AcceptFirmwareLoss, AcceptChangedDisks: q.AcceptChangedDisks,
 		AcceptOldDisks: q.AcceptOldDisks, DefinitionFrom: q.DefinitionFrom,
 	})
+}
+
+// changesStart reports whether a request to retry also changes how the VM starts.
+func changesStart(q client.Act) bool {
+	return q.AcceptFirmwareLoss || q.AcceptChangedDisks || q.AcceptOldDisks || q.DefinitionFrom != ""
 }
 
 // checkDefinitionFrom refuses a host from which a VM's definition cannot be taken.

@@ -37,12 +37,13 @@ func TestSiteSeeds(t *testing.T) {
 // TestInstantSiteSeeds is TestSiteSeeds for hosts without a POST, such as virtual machines.
 func TestInstantSiteSeeds(t *testing.T) {
 	failedBefore := []uint64{
-		47,   // P12: no VM started from a busy NAS.
-		108,  // The status blamed the only host whose storage worked.
-		154,  // The status blamed the storage for an agent that hung on its system disk.
-		255,  // The status blamed a BMC that had its power back.
-		278,  // P12: after an interrupted migration, a VM waited for a silent host that was neither end.
-		7069, // P12: power returned during a cluster shutdown, and the wait for a missing host began late.
+		47,        // P12: no VM started from a busy NAS.
+		108,       // The status blamed the only host whose storage worked.
+		154,       // The status blamed the storage for an agent that hung on its system disk.
+		255,       // The status blamed a BMC that had its power back.
+		278,       // P12: after an interrupted migration, a VM waited for a silent host that was neither end.
+		7069,      // P12: power returned during a cluster shutdown, and the wait for a missing host began late.
+		270104006, // The advised retry was refused while Haven's own retry was in progress.
 	}
 	playSites(t, seedsAnd(0, failedBefore...), false, func(s site) { s.play(s.siteEvents()) })
 }
