@@ -60,9 +60,11 @@ func announcedOff(boot haven.BootID, rep *evidence.HostReport, heartbeats []stor
 }
 
 // bootedSince reports whether a fenced host has written a heartbeat after the proof, in a boot that never registered.
-// A heartbeat without a date may be older than the proof, so it counts only once a power-on has been sent (P12).
 func bootedSince(k *knowledge.Host, in *ledger.Incident) bool {
 	offBy := in.Proof.At.Add(ledger.OffTakesEffect) // Haven's own power-off may have ended an earlier boot.
-	booted := k.RanUnregisteredAfter(offBy).Is
-	return booted == haven.Yes || (booted == haven.Unknown && in.PowerOn != nil)
+	if booted := k.RanUnregisteredAfter(offBy); booted.Is != haven.Unknown {
+		return booted.Is == haven.Yes
+	}
+	// A heartbeat without a date may be older than the proof. It counts only if a power-on may have caused it (P12).
+	return in.PowerOn != nil && k.RanUnregisteredAfter(in.PowerOn.BegunAt).Is != haven.No
 }

@@ -43,17 +43,18 @@ func TestOnlyABootAfterTheProofEndsAPowerOn(t *testing.T) {
 		age                  time.Duration
 		undated, begun, want bool
 	}{
-		"no heartbeat":                 {begun: true},
-		"the fenced boot":              {boot: "a2", begun: true},
-		"an earlier boot":              {boot: "a1", begun: true},
-		"a boot before the power-off":  {boot: "a3", age: 6 * time.Minute, begun: true},
-		"a boot after it":              {boot: "a3", age: time.Minute, want: true},
-		"undated, before any power-on": {boot: "a3", undated: true},
-		"undated, during a power-on":   {boot: "a3", undated: true, begun: true, want: true},
+		"no heartbeat":                            {begun: true},
+		"the fenced boot":                         {boot: "a2", begun: true},
+		"an earlier boot":                         {boot: "a1", begun: true},
+		"a boot before the power-off":             {boot: "a3", age: 6 * time.Minute, begun: true},
+		"a boot after it":                         {boot: "a3", age: time.Minute, want: true},
+		"undated, before any power-on":            {boot: "a3", undated: true},
+		"undated, read before the power-on began": {boot: "a3", age: 2 * time.Second, undated: true, begun: true},
+		"undated, during a power-on":              {boot: "a3", undated: true, begun: true, want: true},
 	} {
 		in := &ledger.Incident{Proof: &haven.Proof{At: now.Add(-5 * time.Minute)}}
 		if tt.begun {
-			in.PowerOn = &ledger.PowerOn{}
+			in.PowerOn = &ledger.PowerOn{BegunAt: now.Add(-time.Second)}
 		}
 		heartbeat := knowledge.Heartbeat{Boot: tt.boot, Listed: knowledge.Span{Latest: now.Add(-tt.age)}}
 		if !tt.undated {
