@@ -85,8 +85,23 @@ func (vl *vmLocator) absentEverywhere(s *ledger.State, vm *ledger.VM) bool {
 	answers := vl.inventories.presenceOf(s, vm).awaitingDark()
 	if len(answers.present) > 0 {
 		vl.followMove(s, vm)
+		return false
 	}
-	return answers.complete() && len(answers.present) == 0
+	if overdue := vl.inventories.overdue(vm.ID, answers); len(overdue) > 0 && vm.Desired == ledger.DesiredRunning {
+		vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("it was undefined or migrated away from %s; no report from %s%s",
+			vm.Owner, listSomeHosts(overdue), vl.inventories.whyUnknown(s, vm.ID, overdue))})
+	}
+	return answers.complete()
+}
+
+// leftItsOwner reports whether a VM has been gone from its owner for a while, and stays on record there only until
+// the other hosts have answered. It uses no memory there, and keeps no other VM away.
+func leftItsOwner(in *Input, vm *ledger.VM) bool {
+	if vm.Hold.Reason != haven.HoldMigrating || vm.Phase != ledger.PhaseOwned || vm.InAnyMigration() {
+		return false
+	}
+	view := in.Hosts[vm.Owner]
+	return view.Connected && view.Inventory.Has(vm.ID) == haven.No
 }
 
 // followMove records the host that runs a VM now as its owner, once every other host confirms that it does not

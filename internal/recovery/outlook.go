@@ -31,7 +31,7 @@ func NewPlanningInput(s *ledger.State, in Input, cfg Config) PlanningInput {
 	for _, id := range s.VMIDs() {
 		vm := s.VMs[id]
 		switch {
-		case vm.Desired != ledger.DesiredRunning || vm.Unprotected:
+		case vm.Desired != ledger.DesiredRunning || vm.Unprotected || leftItsOwner(&in, vm):
 		case vm.Phase == ledger.PhaseFreed:
 			o.WaitingVMs++
 		default:

@@ -130,7 +130,7 @@ func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*ho
 			t.noteArrival(vm, vm.LastHost)
 			t.waiting = append(t.waiting, vm)
 		}
-		if vm.Phase == ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning {
+		if !vm.RunsOrStarts() || leftItsOwner(&in, vm) {
 			continue
 		}
 		t := at(vm.Owner)

@@ -55,6 +55,7 @@ func TestTwoHostPredictions(t *testing.T) {
 		20818002,  // An operator powers off the hung host, which Haven must not do with fencing.action none.
 		20818468,  // The plan took the store of a host that does not report for failed.
 		208210063, // A master that had just booted waited for the boot of a host whose helper it had seen running.
+		270104030, // The plan counted an undefined VM that only the failing host kept in the ledger.
 	}
 	playPredictions(t, seedsAnd(2, failedBefore...), nil, true)
 }
