@@ -29,7 +29,7 @@ func (ic *inventoryCache) findOtherCopy(s *ledger.State, vm *ledger.VM, except .
 			continue
 		}
 		unregistered, known := ic.unregisteredVMs(s, id)
-		if slices.Contains(unregistered, vm.ID) {
+		if slices.Contains(unregistered, vm.ID) || ic.heartbeatLists(s.Hosts[id], vm.ID) {
 			return otherCopy{host: id, listed: true}
 		}
 		if !known && found.host == "" {
@@ -50,6 +50,13 @@ func (ic *inventoryCache) findOtherCopy(s *ledger.State, vm *ledger.VM, except .
 	return found
 }
 
+// heartbeatLists reports whether a host that does not report has just listed a VM, even if the ledger has ruled that
+// host out.
+func (ic *inventoryCache) heartbeatLists(h *ledger.Host, id haven.VMID) bool {
+	k := ic.known(h)
+	return !k.Connected && !ic.fencedOn(h, id) && k.HadVM(k.ListingBoot(), id, ic.cfg.lately(ic.now)).Is == haven.Yes
+}
+
 // hasCopy answers whether a host has a copy of a VM that can write.
 func (ic *inventoryCache) hasCopy(s *ledger.State, vm *ledger.VM, h *ledger.Host) knowledge.Answer {
 	k := ic.known(h)
@@ -61,7 +68,8 @@ func (ic *inventoryCache) hasCopy(s *ledger.State, vm *ledger.VM, h *ledger.Host
 	case k.Connected && !k.Inventory.Complete && k.Inventory.Has(vm.ID) == haven.Unknown:
 		// Only the reply to a query shows whether libvirt is stopped, and which VMs have files there.
 		ic.query(h.ID, time.Time{})
-		if reply := ic.replies[h.ID]; reply.inv.Boot == h.Boot && reply.queriedAt.After(ic.cfg.lately(ic.now)) {
+		reply := ic.replies[h.ID]
+		if reply.inv.Dormant && reply.inv.Boot == h.Boot && reply.queriedAt.After(ic.now.Add(-2*ic.cfg.AbsenceAge)) {
 			return knowledge.InInventory(reply.inv, vm.ID)
 		}
 	}
@@ -84,6 +92,9 @@ func HasCopy(s *ledger.State, cfg *Config, k *knowledge.Host, boot haven.BootID,
 	}
 	had := k.HadVM(boot, vm.ID, cfg.lately(k.At))
 	if had.Is != haven.Unknown || had.Suggested() {
+		return had
+	}
+	if vm.MigratesByHand() { // Its target may be any host.
 		return had
 	}
 	if d, _ := examineDark(s, cfg, k); d != nil && d.whyMayHave(s, vm, k.Ledger) == "" {

@@ -95,3 +95,31 @@ func TestSlowAnswersEndInAHold(t *testing.T) {
 		})
 	}
 }
+
+// A VM that was undefined stays in the ledger until all hosts have answered, which b cannot.
+func TestUndefinedVMIsHeldAndTakesNoRoom(t *testing.T) {
+	w := newWriterWorld(t, diskOnNFS)
+	w.hosts["b"].partial = true
+	delete(w.hosts["a"].vms, w.web.ID)
+	free := func() uint64 { return Candidates(w.state, w.input(), w.cfg)[0].FreeMiB }
+	before := free()
+	w.run(10 * time.Second)
+	if hold := w.state.VMs[w.web.ID].Hold; !strings.Contains(hold.Detail, "no report from b") {
+		t.Errorf("the hold is %+v, want one that names b", hold)
+	}
+	if planned := NewPlanningInput(w.state, w.input(), w.cfg).VMs; len(planned) > 0 || free() < before+w.web.MemoryMiB {
+		t.Errorf("the plan has %v, and a has %d MiB free after %d MiB", planned, free(), before)
+	}
+}
+
+// P1: a host that the ledger has ruled out still writes heartbeats, and they list the VM.
+func TestHeartbeatOfAHostThatIsConfirmedOffShowsACopy(t *testing.T) {
+	now, s := time.Unix(1e9, 0), ledger.New("c")
+	s.Hosts["b"] = &ledger.Host{ID: "b", Boot: "1", Proof: &haven.Proof{Kind: haven.ProofOperator, Boot: "1"}}
+	in := Input{Now: now, Hosts: map[haven.HostID]HostView{
+		"b": {Boot: "1", Observed: observed(knowledge.Heartbeat{Boot: "1", Complete: true, Listed: at(now), VMs: []haven.VMID{"web"}})},
+	}}
+	if got := dryRun(s, in, Config{AbsenceAge: time.Second}).inventories.findOtherCopy(s, &ledger.VM{ID: "web"}); got != (otherCopy{"b", true}) {
+		t.Errorf("got %+v, want a copy on b", got)
+	}
+}

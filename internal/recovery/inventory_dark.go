@@ -15,7 +15,9 @@ import (
 
 // darkHost is what is known of the VMs of a dark host.
 type darkHost struct {
-	listed map[haven.VMID]bool // by its last report or its last heartbeats
+	// listed has the VMs of its last report, reply and heartbeats. Only inventoryCache.dark fills it; other callers
+	// ask knowledge.Host.HadVM first.
+	listed map[haven.VMID]bool
 	// unlisted is set if there is neither a report nor a heartbeat to look at.
 	unlisted bool
 }
@@ -38,8 +40,8 @@ func examineDark(s *ledger.State, cfg *Config, k *knowledge.Host) (d *darkHost, 
 	return examineLists(s, cfg, k)
 }
 
-// examineLists checks the conditions for a dark host other than its inactivity. It returns what the
-// host's last lists show, or nil and the reason.
+// examineLists checks the conditions for a dark host other than its inactivity. If one is not met,
+// it returns nil and the reason.
 func examineLists(s *ledger.State, cfg *Config, k *knowledge.Host) (d *darkHost, why string) {
 	complete := k.LastListsComplete()
 	switch {
@@ -56,9 +58,7 @@ func examineLists(s *ledger.State, cfg *Config, k *knowledge.Host) (d *darkHost,
 	case complete == haven.No:
 		return nil, waitIncomplete
 	}
-	d = &darkHost{listed: map[haven.VMID]bool{}, unlisted: complete == haven.Unknown}
-	d.add(k.LastListed())
-	return d, ""
+	return &darkHost{unlisted: complete == haven.Unknown}, ""
 }
 
 // hidesStarts reports whether a VM could be started manually on a host without a new master
@@ -90,9 +90,12 @@ func (ic *inventoryCache) dark(s *ledger.State, id haven.HostID) darkResult {
 	if r.host == nil {
 		r.agentless = ic.examineAgentless(s, k)
 	}
-	lists := cmp.Or(r.host, r.agentless)
-	if a := ic.replies[id]; lists != nil && a.inv.Boot == k.Boot && !k.ReportedAfter(a.queriedAt) {
-		lists.add(knowledge.Named(a.inv))
+	if lists := cmp.Or(r.host, r.agentless); lists != nil {
+		lists.listed = map[haven.VMID]bool{}
+		lists.add(k.LastListed())
+		if a := ic.replies[id]; a.inv.Boot == k.Boot && !k.ReportedAfter(a.queriedAt) {
+			lists.add(knowledge.Named(a.inv))
+		}
 	}
 	ic.darkHosts[id] = r
 	return r

@@ -34,6 +34,11 @@ func TestHadVM(t *testing.T) {
 	finalWithWeb.VMs = web
 	reported := hostWith(haven.VerdictSuspect)
 	reported.Inventory.Processes = web
+	reportedAt := func(age time.Duration) *Host {
+		h := hostWith(haven.VerdictSuspect, dated("now", 5, nil))
+		h.Inventory.Processes, h.Observed.ReportAt = web, ago(age)
+		return h
+	}
 
 	const down, off = haven.VerdictAgentDown, haven.VerdictShutdown
 	unknown, listed := Answer{haven.Unknown, NotObserved}, Answer{haven.Unknown, Listed}
@@ -41,24 +46,26 @@ func TestHadVM(t *testing.T) {
 		host *Host
 		want Answer
 	}{
-		"no heartbeat":                       {hostWith(down), unknown},
-		"a new list has it":                  {hostWith(down, dated("now", 5, web)), Answer{haven.Yes, ByHeartbeat}},
-		"a new list omits it":                {hostWith(down, dated("now", 5, nil)), Answer{haven.No, ByHeartbeat}},
-		"the newer of two lists omits it":    {hostWith(down, dated("now", 7, web), dated("now", 5, nil)), Answer{haven.No, ByHeartbeat}},
-		"a list that may be older omits it":  {hostWith(down, dated("now", 11, nil)), unknown},
-		"a list that may be older has it":    {hostWith(down, dated("now", 11, web)), listed},
-		"an undated list omits it":           {hostWith(down, undated("now", nil)), unknown},
-		"an undated list has it":             {hostWith(down, undated("now", web)), listed},
-		"an incomplete list omits it":        {hostWith(down, incomplete), unknown},
-		"a list of another boot omits it":    {hostWith(down, dated("next", 5, nil)), unknown},
-		"an unregistered boot has it":        {hostWith(down, dated("next", 5, web)), listed},
-		"a boot that has ended had it":       {hostWith(down, undated("past", web)), unknown},
-		"the last report has it":             {reported, listed},
-		"the final list omits it":            {hostWith(off, final), Answer{haven.No, ByFinalHeartbeat}},
-		"the final list has it":              {hostWith(off, finalWithWeb), listed},
-		"the host is alive after that list":  {hostWith(down, final), unknown},
-		"a helper writes after that list":    {hostWith(off, final, Heartbeat{Boot: "next", Advancing: true}), unknown},
-		"a later boot had it, and has ended": {hostWith(off, final, undated("next", web)), listed},
+		"no heartbeat":                             {hostWith(down), unknown},
+		"a new list has it":                        {hostWith(down, dated("now", 5, web)), Answer{haven.Yes, ByHeartbeat}},
+		"a new list omits it":                      {hostWith(down, dated("now", 5, nil)), Answer{haven.No, ByHeartbeat}},
+		"the newer of two lists omits it":          {hostWith(down, dated("now", 7, web), dated("now", 5, nil)), Answer{haven.No, ByHeartbeat}},
+		"a list that may be older omits it":        {hostWith(down, dated("now", 11, nil)), unknown},
+		"a list that may be older has it":          {hostWith(down, dated("now", 11, web)), listed},
+		"an undated list omits it":                 {hostWith(down, undated("now", nil)), unknown},
+		"an undated list has it":                   {hostWith(down, undated("now", web)), listed},
+		"an incomplete list omits it":              {hostWith(down, incomplete), unknown},
+		"a list of another boot omits it":          {hostWith(down, dated("next", 5, nil)), unknown},
+		"an unregistered boot has it":              {hostWith(down, dated("next", 5, web)), listed},
+		"a boot that has ended had it":             {hostWith(down, undated("past", web)), unknown},
+		"the last report has it":                   {reported, listed},
+		"a report has it, and may be newer":        {reportedAt(4), listed},
+		"a report had it before a list omitted it": {reportedAt(6), Answer{haven.No, ByHeartbeat}},
+		"the final list omits it":                  {hostWith(off, final), Answer{haven.No, ByFinalHeartbeat}},
+		"the final list has it":                    {hostWith(off, finalWithWeb), listed},
+		"the host is alive after that list":        {hostWith(down, final), unknown},
+		"a helper writes after that list":          {hostWith(off, final, Heartbeat{Boot: "next", Advancing: true}), unknown},
+		"a later boot had it, and has ended":       {hostWith(off, final, undated("next", web)), listed},
 	} {
 		if got := c.host.HadVM("now", "web", ago(10)); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)

@@ -12,7 +12,13 @@ import (
 // report has no earliest time.
 func (h *Host) HadVM(boot haven.BootID, vm haven.VMID, t time.Time) Answer {
 	if b := h.current(); b != nil && b.Boot == boot && b.Listed.Earliest.After(t) {
-		return Answer{haven.TriOf(slices.Contains(b.VMs, vm)), ByHeartbeat}
+		switch {
+		case slices.Contains(b.VMs, vm):
+			return Answer{haven.Yes, ByHeartbeat}
+		case h.Inventory.Has(vm) == haven.Yes && h.ReportedAfter(b.Listed.Earliest): // It may have arrived since.
+			return Answer{haven.Unknown, Listed}
+		}
+		return Answer{haven.No, ByHeartbeat}
 	}
 	// No VM starts after a shutdown. One that the final heartbeat lists may have stopped or moved since.
 	if b := h.final(boot); b != nil && !slices.Contains(b.VMs, vm) && !h.ListedInUnregisteredBoot(vm) {

@@ -265,7 +265,7 @@ func (m *Machine) stays(s *ledger.State, g guest, p vmrestart.Progress) bool {
 		if m.reached(g.tr.since.Add(reportWait)) {
 			g.tr.waitsFor = unconfirmedHold(g, silent)
 		}
-		m.pause(g.tr, poll)
+		m.schedulePoll(g)
 	default:
 		return false
 	}

@@ -3,12 +3,22 @@ package predict
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
+
+// dormantValidFor is how long the reply of a host whose libvirt is stopped can rule a VM out. It covers a few rounds.
+const dormantValidFor = 15 * time.Second
+
+// dormantReply is such a reply, and when it was requested.
+type dormantReply struct {
+	inventory *haven.Inventory
+	askedAt   time.Time
+}
 
 // fetchDormantInventories fetches the inventory of each host that reports an incomplete one, as the master does before
 // it starts a VM. Unlike the periodic report, the answer shows whether libvirt is stopped on the host
@@ -25,8 +35,9 @@ func (pl *Planner) fetchDormantInventories(ctx context.Context, m *master.Term) 
 		}
 		asked++
 		wg.Go(func() {
+			askedAt := time.Now()
 			if inv, err := pl.d.Actions.Inventory(ctx, id); err == nil && inv.Dormant {
-				pl.dormant.Store(id, &inv)
+				pl.dormant.Store(id, dormantReply{&inv, askedAt})
 			} else {
 				pl.dormant.Delete(id)
 			}
@@ -37,20 +48,24 @@ func (pl *Planner) fetchDormantInventories(ctx context.Context, m *master.Term) 
 
 // dormantInventory returns the answer of a host whose libvirt is stopped, or nil.
 func (pl *Planner) dormantInventory(m *master.Term, id haven.HostID) *haven.Inventory {
-	stored, _ := pl.dormant.Load(id)
-	inv, _ := stored.(*haven.Inventory)
 	if view := m.LastInput().Hosts[id]; !view.Connected || view.Inventory.Complete {
 		return nil
 	}
-	return inv
+	return pl.lastDormantReply(id).inventory
+}
+
+func (pl *Planner) lastDormantReply(id haven.HostID) dormantReply {
+	stored, _ := pl.dormant.Load(id)
+	reply, _ := stored.(dormantReply)
+	return reply
 }
 
 // AddDormantInventories adds to the views of hosts whose libvirt is stopped which VMs have files there.
 func (pl *Planner) AddDormantInventories(views map[haven.HostID]recovery.HostView) {
 	for id, view := range views {
-		stored, _ := pl.dormant.Load(id)
-		if inv, ok := stored.(*haven.Inventory); ok && !view.Inventory.Complete && inv.Boot == view.Inventory.Boot {
-			view.Inventory.Dormant, view.Inventory.Known = true, inv.Known
+		reply := pl.lastDormantReply(id)
+		if time.Since(reply.askedAt) < dormantValidFor && !view.Inventory.Complete && reply.inventory.Boot == view.Inventory.Boot {
+			view.Inventory.Dormant, view.Inventory.Known = true, reply.inventory.Known
 			views[id] = view
 		}
 	}
