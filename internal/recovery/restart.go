@@ -67,15 +67,20 @@ const planAtOnce = 1024
 func (rs *restarter) step(s *ledger.State) {
 	rs.disks.beginStep()
 	rs.failedStarts = rs.planFailedStarts(s)
-	var queue []queued
+	var queue, locked []queued
 	for _, turn := range rs.turns(s) {
 		vm := s.VMs[turn.VM]
 		switch answers, ok := rs.ready(s, vm, turn); {
 		case !ok:
 		case rs.groupIsMigrating(s, vm), rs.disks.holds(s, vm), rs.placement.awaitsNetworks(s, vm): // The VM must wait.
+		case rs.keepsPlace(vm):
+			locked = append(locked, queued{vm, turn, answers})
 		default:
 			queue = append(queue, queued{vm, turn, answers})
 		}
+	}
+	if len(locked) > 0 {
+		rs.placeTogether(s, locked)
 	}
 	if len(queue) > planAtOnce && rs.startsLeft(s) == 0 {
 		rs.wake(200 * time.Millisecond)
@@ -132,8 +137,8 @@ func (rs *restarter) placeTogether(s *ledger.State, queue []queued) (taken bool,
 		vms[i].Priority = q.turn.Priority
 		keepOnLastHost(&vms[i], q.vm, q.answers)
 	}
-	left := rs.startsLeft(s)
-	hosts := withManualMoves(s, Candidates(s, rs.in, rs.cfg), rs.out.Commands)
+	left := rs.startsLeft(s) - len(rs.orderedInThisStep())
+	hosts := rs.withKeptPlaces(s, withManualMoves(s, Candidates(s, rs.in, rs.cfg), rs.out.Commands), byID)
 	for _, p := range vmrestart.Plan(vms, rs.placement.withDisks(s, vms, hosts), rs.cfg.Limits) {
 		q := byID[p.VM]
 		taken = taken || p.Host != ""

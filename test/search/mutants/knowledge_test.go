@@ -45,6 +45,10 @@ func knowledgeMutants() []mutant {
 			old: ">= unknownPatience:", new: ">= 100*unknownPatience:", tests: recovery, only: "TestSlowAnswers",
 		},
 		{
+			name: "a VM that waits for a lock loses its place", promise: "P9", file: recovery + "/restart_locked.go",
+			old: "return last.DisksLocked && ", new: "return false && ", tests: recovery, only: "TestScenarios/disk_locked",
+		},
+		{
 			name: "a VM waits for a silent host without a hold", promise: "P9", file: recovery + "/restart.go",
 			old: "case len(overdue) > 0:", new: "case false:", tests: simulator, only: "^TestWaitForASilentHostIsExplained$",
 		},
