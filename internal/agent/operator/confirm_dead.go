@@ -28,6 +28,9 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 	if err := cm.gatherLivenessEvidence(ctx, id, q); err != nil {
 		return err
 	}
+	if !q.Force {
+		cm.awaitOwnPowerOff(ctx, id)
+	}
 	j, _ := cm.d.Detector.Latest().Host(id)
 	var incident haven.IncidentID
 	var boot haven.BootID
@@ -75,6 +78,37 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: now, Detail: q.Reason, Evidence: j.Evidence},
 	})
 	return cm.audit.commitAudited(ctx, cmds...)
+}
+
+// ownPowerOffWithin is how long a confirmation waits for the result of a power-off that Haven has sent.
+const ownPowerOffWithin = 10 * time.Second
+
+// awaitOwnPowerOff lets Haven confirm a power-off that it has just sent. If the operator's confirmation came first,
+// the host would count as switched off by the operator, and Haven would not power it on again (P12).
+func (cm *Commands) awaitOwnPowerOff(ctx context.Context, id haven.HostID) {
+	ctx, cancel := context.WithTimeout(ctx, ownPowerOffWithin)
+	defer cancel()
+	for {
+		changed, sent := cm.d.Ledger.Changed(), false
+		cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { sent = powerOffUnconfirmed(s, s.Hosts[id]) })
+		if !sent {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// powerOffUnconfirmed reports whether Haven has sent a power-off to a host, which may be nil, and awaits its result.
+func powerOffUnconfirmed(s *ledger.State, h *ledger.Host) bool {
+	if h == nil || h.ProvedDead() || s.Incidents[h.Incident] == nil {
+		return false
+	}
+	attempt, pending := s.Incidents[h.Incident].PendingAttempt()
+	return pending && s.Level >= ledger.PowerEventsLevel && attempt.Sent() // Lower levels do not record the sending.
 }
 
 // checkOff returns an error while the machine that is registered as host id shows signs of life. If a

@@ -88,6 +88,19 @@ func TestHostRejoinsAfterPanic(t *testing.T) {
 	}
 }
 
+// P12: the operator follows advice that is a few seconds old.
+func TestConfirmationDuringAPowerOffDoesNotKeepTheHostOff(t *testing.T) {
+	onServers(t, 3, sim.Hardware{POST: time.Minute}, func(d *desk) {
+		d.h.Panic()
+		d.Until("the power-off", 12*time.Second, func() bool { return d.Count(sim.BMCOff) > 0 })
+		if err := d.Operate("/v1/hosts/"+string(d.h.ID)+"/confirm-dead", client.Act{By: "maria"}); err != nil {
+			d.Broken("the confirmation was refused: %v", err)
+		}
+		d.untilRejoined(d.h)
+		d.expectPowerCommands(1, 1)
+	})
+}
+
 // The master loses its quorum just as it decides on a power-on. The entry commits only when the host itself
 // has booted and restored the quorum, and must then have no effect.
 func TestPowerOnThatCommitsAfterTheBootSendsNothing(t *testing.T) {

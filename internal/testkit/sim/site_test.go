@@ -24,6 +24,7 @@ func TestSiteSeeds(t *testing.T) {
 		208210136, // A power-on waits for a quorum, and commits only after its host has booted.
 		208215065, // An operator resets the power-off limit, and Haven then fences a fourth host.
 		208215081, // No host boots by itself after a blackout during maintenance.
+		270104211, // P12: an operator confirmed a host off a second after Haven's own power-off.
 	}
 	playSites(t, seedsAnd(3, failedBefore...), true, func(s site) {
 		s.drawServers()
