@@ -56,6 +56,7 @@ func TestTwoHostPredictions(t *testing.T) {
 		20818468,  // The plan took the store of a host that does not report for failed.
 		208210063, // A master that had just booted waited for the boot of a host whose helper it had seen running.
 		270104030, // The plan counted an undefined VM that only the failing host kept in the ledger.
+		270104167, // The predictions sampled a store that tears only in the moments in which it worked.
 	}
 	playPredictions(t, seedsAnd(2, failedBefore...), nil, true)
 }

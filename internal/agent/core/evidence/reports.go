@@ -21,7 +21,8 @@ type HostReport struct {
 	running         []haven.VMID     // of LastInventory
 	Capabilities    haven.HostOffers // also not repeated in every report
 	capabilitiesSHA string
-	usageAt         time.Time // when Usage arrived
+	usageAt         time.Time             // when Usage arrived
+	dropouts        map[string]dropoutRun // by store
 
 	// LastListed are the VMs of the latest complete inventory in this boot. They are only for display.
 	LastListed []haven.VMInfo
@@ -64,6 +65,7 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	if r.Usage == nil && old != nil && old.Boot == r.Boot && at.Sub(old.usageAt) < 3*usage.Interval {
 		h.Usage, h.usageAt = old.Usage, old.usageAt
 	}
+	h.countDropouts(old)
 	e.reports[r.Host] = h
 	known = h.inventorySHA == r.InventorySHA && h.capabilitiesSHA == r.CapabilitiesSHA
 	return known, news || !known

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/watch/detect"
 	"github.com/haven-ha/haven/internal/agent/watch/power"
@@ -41,7 +42,6 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 	f.Detector, f.Living, f.FailuresLeft = detectorcfg.Of(cfg), living, j.Output.Allowed-j.Output.Bad
 	f.Election, f.DiskIdle, f.Probe = pl.electionTime(), cfg.Detection.DiskIdle, min(detect.ProbeAfterOff, cfg.Detection.ProbeTimeout)
 	f.NextHops = pl.votersHops(others)
-	pl.dropouts.expire(now)
 	unseen := pl.whyDisksUnobservable(m, others)
 	for _, id := range pl.d.Hosts.All() {
 		h := f.Hosts[id]
@@ -54,8 +54,8 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
 		h.MasterLinkDown = (!h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others)) ||
 			(f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id]))
-		h.Flaps = result.Flapping && pl.d.Clock.At(now)-result.Since < dropoutWindow
-		h.StoreFlaps = pl.dropouts.apply(now, id, h.Stores)
+		h.Flaps = result.Flapping && pl.d.Clock.At(now)-result.Since < evidence.DropoutWindow
+		h.StoreFlaps = pl.markUnreliableStores(id, h.Stores)
 		if h.StoreFlaps && h.Stores[f.VotingStore] == haven.No {
 			h.StoreVoteError = cmp.Or(h.StoreVoteError, "it keeps dropping out")
 		}
@@ -149,6 +149,17 @@ func (pl *Planner) storesOf(id haven.HostID, now time.Time) (stores map[string]h
 		}
 	}
 	return stores, ids
+}
+
+// markUnreliableStores sets the entries of a host's stores that keep failing to No, and reports whether there is one.
+func (pl *Planner) markUnreliableStores(id haven.HostID, stores map[string]haven.Tri) (found bool) {
+	rep := pl.d.Evidence.ReportOf(id)
+	for store := range stores {
+		if rep != nil && rep.KeepsDroppingOut(store) {
+			stores[store], found = haven.No, true
+		}
+	}
+	return found
 }
 
 // hostsWithoutRecord returns the hypervisors whose agent has no record on any store that works for this agent.

@@ -78,7 +78,6 @@ type Planner struct {
 
 	CapacityCache CapacityCache
 	placements    atomic.Pointer[placements]
-	dropouts      dropouts
 	standbys      standbys
 
 	// Each of these is a semaphore of size one, held while an expensive request of its kind is served.

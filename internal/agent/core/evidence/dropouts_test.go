@@ -1,0 +1,35 @@
+package evidence
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
+)
+
+func TestEveryReportCountsForDropouts(t *testing.T) {
+	store, now := NewStore(), time.Unix(1e9, 0)
+	report := func(after time.Duration, works haven.Tri) bool {
+		r := &peer.Report{Identity: peer.Identity{Host: "a"}}
+		r.Observer.Stores = []peer.StoreView{{Store: "nfs", OwnReadBack: works}}
+		now = now.Add(after)
+		store.AddReport(r, now)
+		return store.ReportOf("a").KeepsDroppingOut("nfs")
+	}
+	for range 100 {
+		if report(time.Second, haven.No) {
+			t.Fatal("one long failure counts as many")
+		}
+	}
+	for range maxDropouts {
+		report(time.Second, haven.Yes)
+		report(time.Second, haven.No)
+	}
+	if !report(time.Second, haven.Yes) {
+		t.Error("the store counts as reliable in a moment in which it works")
+	}
+	if report(DropoutWindow, haven.Yes) {
+		t.Error("the store still counts as unreliable long after its last failure")
+	}
+}
