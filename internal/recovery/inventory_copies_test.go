@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -121,5 +122,23 @@ func TestHeartbeatOfAHostThatIsConfirmedOffShowsACopy(t *testing.T) {
 	}}
 	if got := dryRun(s, in, Config{AbsenceAge: time.Second}).inventories.findOtherCopy(s, &ledger.VM{ID: "web"}); got != (otherCopy{"b", true}) {
 		t.Errorf("got %+v, want a copy on b", got)
+	}
+}
+
+// P9: some host's answer is always about to arrive, as when two slow hosts' answers are never valid at the same time.
+func TestAnswersThatStayPendingEndInAHold(t *testing.T) {
+	m, pending := New(Config{AbsenceAge: 2 * time.Second}), presence{pending: []haven.HostID{"b"}}
+	after := func(d time.Duration, answers presence) []haven.HostID {
+		m.now = m.now.Add(d)
+		return m.inventories.overdue("web", answers)
+	}
+	if hosts := slices.Concat(after(time.Second, pending), after(29*time.Second, pending)); len(hosts) > 0 {
+		t.Errorf("%v is named before 30 s", hosts)
+	}
+	if hosts := after(time.Second, pending); !slices.Equal(hosts, pending.pending) {
+		t.Errorf("after 30 s the hold names %v, want b", hosts)
+	}
+	if hosts := slices.Concat(after(time.Second, presence{}), after(time.Second, pending)); len(hosts) > 0 {
+		t.Errorf("%v is named although all hosts have just answered", hosts)
 	}
 }

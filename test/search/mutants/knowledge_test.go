@@ -42,7 +42,7 @@ func knowledgeMutants() []mutant {
 		},
 		{
 			name: "a host that answers too slowly is awaited without a hold", promise: "P9", file: recovery + "/inventory_waits.go",
-			old: ">= unknownPatience:", new: ">= 100*unknownPatience:", tests: recovery, only: "TestSlowAnswers",
+			old: ">= unknownPatience:", new: ">= 100*unknownPatience:", tests: recovery, only: "TestAnswersThatStayPending",
 		},
 		{
 			name: "a VM that waits for a lock loses its place", promise: "P9", file: recovery + "/restart_locked.go",
