@@ -137,6 +137,17 @@ func (w Watchdog) Equal(o Watchdog) bool {
 	return w.Bound == o.Bound && slices.Equal(w.Stores, o.Stores)
 }
 
+// Lease is the guarantee that a host gives about its storage lease: Term after its last liveness event, its
+// kernel sends no NFS traffic and no frame of a protected VM. The events are those of a [Watchdog]. The zero value
+// guarantees nothing.
+type Lease struct {
+	// Serial numbers the leases of one boot, from 1. A lease never changes.
+	Serial uint64        `json:"serial,omitempty"`
+	Term   time.Duration `json:"term_ns,omitempty"`
+	// Stores are the identities of the stores whose writes count, sorted.
+	Stores []string `json:"stores,omitempty"`
+}
+
 // Departures lists the VMs that recently migrated away from a host or are doing so, newest first. A
 // host that is cut off reports them in its heartbeats, because they may be running outside the cluster
 // when it fails (P1). To save space, each entry is the CRC-32 of a VM's ID; 0 marks a free entry.

@@ -90,6 +90,10 @@ const (
 	ProofReboot   ProofKind = "reboot"    // a newer boot of the host registered: the old one is over
 )
 
+// ProofLease is the kind of proof that a host's storage lease has expired, and that its NFS sessions have ended.
+// The host may still run, but cannot write in this boot. It needs ledger level 7.
+const ProofLease ProofKind = "lease"
+
 // ProofStorageCut is the kind of proof that a host is cut off from all writable disks of some VMs.
 // It frees those VMs, and says nothing about the host or its other VMs.
 const ProofStorageCut ProofKind = "storage-cut"

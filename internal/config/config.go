@@ -155,6 +155,8 @@ type Fencing struct {
 	// Storage names the devices that cut a failed host off from its storage. While it is empty,
 	// the section's fingerprint is the one that older agents compute.
 	Storage []string `json:",omitempty"`
+	// Lease turns on the storage lease.
+	Lease bool `json:",omitempty"`
 }
 
 // FenceReleaseMode selects whether a fenced host that has returned gets VMs again automatically, or only after

@@ -174,3 +174,10 @@ const (
 	// TrustRequestLevel is the level from which an operator's trust in fence devices can take effect later.
 	TrustRequestLevel = 6
 )
+
+// Level 7.
+const (
+	// LeaseLevel is the level from which hosts declare storage leases. From this level on, every agent knows the
+	// setting fencing.lease.
+	LeaseLevel = 7
+)
