@@ -27,8 +27,9 @@ func (a *app) initCluster() *cobra.Command {
 		Long: `Check this host, create the keys, certificates and heartbeat store, and start
 the services. Then add each further host with 'haven host add'.
 
-On a terminal, init asks for what is missing, and proposes the patient watchdog
-on a physical machine that has one. With --no-input it asks nothing.
+On a terminal, init asks for what is missing. For a pulled plug it proposes the
+storage lease, and the patient watchdog on a physical machine that has one.
+With --no-input it asks nothing, and both stay off without their flags.
 
 If the BMC does not answer IPMI, init tries Redfish, and asks you to accept the
 BMC's key. The BMC account is the default for all hosts.
@@ -40,7 +41,7 @@ stopped, and says whether it changed anything. It refuses values that differ
 from the cluster's; 'haven config set' changes those. 'haven reset' undoes it.`,
 		Example: `  haven init
   haven init --cluster prod --store /mnt/nfs1
-  haven init --cluster prod --store /mnt/nfs1 --bmc none -o json
+  haven init --cluster prod --store /mnt/nfs1 --bmc none --lease -o json
   haven init --bmc 10.1.0.11 --bmc-user haven --bmc-password-file bmc.password`,
 	}
 	in := &initFlags{setupFlags: a.setupFlags(cmd)}
@@ -54,6 +55,7 @@ from the cluster's; 'haven config set' changes those. 'haven reset' undoes it.`,
 	f.StringVar(&p.BMCPin, "bmc-pin", "", bmcPinUsage)
 	f.StringVar(&p.Action, "fence-action", "", "`action` for a failed host: reboot (default), off, blink or none")
 	oneOf(cmd, "fence-action", "off", "reboot", "blink", "none")
+	f.BoolVar(&p.Lease, "lease", false, "turn on the storage lease, which restarts VMs on NFS 4.1 or 4.2 half a minute after a pulled plug, and needs no BMC")
 	watchdog := f.VarPF(watchdogFlag{p}, "watchdog", "", "arm each host's watchdog, which can reset a running host; --watchdog=patient outlasts a switch reboot, but recovers in 9 to 10 minutes instead of half a minute")
 	watchdog.NoOptDefVal = "true"
 	f.StringArrayVar(&p.Set, "set", nil, "another setting, as `KEY=VALUE`; may be repeated")
@@ -99,8 +101,9 @@ func (in *initFlags) fillPlan(cmd *cobra.Command) (h *setup.Host, err error) {
 			return nil, err
 		}
 		p.AcceptKey = q.acceptBMCKey
-		if q.interactive && !cmd.Flags().Changed("watchdog") {
-			p.OfferWatchdog = q.offerWatchdog
+		if q.interactive {
+			p.AskAboutPlug = q.askAboutPlug
+			p.LeaseDecided, p.WatchdogDecided = cmd.Flags().Changed("lease"), cmd.Flags().Changed("watchdog")
 		}
 	}
 	for _, value := range []*string{&p.Store, &p.BMC} {
@@ -160,6 +163,8 @@ func fencingText(r setup.Result) string {
 		return ""
 	case r.Action == haven.ActionNone || r.Action == haven.ActionBlink:
 		return fmt.Sprintf("disabled (fencing.action is %s): this host is never powered off, so its VMs may wait for an operator", r.Action)
+	case r.BMC == "" && r.Lease:
+		return "by storage lease, without a BMC: if this host fails while it holds a lease, its VMs restart elsewhere, and it is RESET if it returns"
 	case r.BMC == "":
 		return "not possible yet: no BMC is set for this host; see docs/recipes/bmcs.md"
 	case r.Action == haven.ActionReboot:

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -49,34 +48,6 @@ func noInitArgs(cmd *cobra.Command, args []string) error {
 		return usagef("write --watchdog=%s, with an equals sign instead of the space", args[0])
 	}
 	return usagef("unexpected argument %q; to choose the watchdog's timing, write --watchdog=patient or --watchdog=fast", args[0])
-}
-
-// offerWatchdog asks which timing to arm the watchdog with, if any. Enter takes the patient
-// one, because Haven cannot see whether separate links lead to separate switches.
-func (q *questions) offerWatchdog(advised doctor.WatchdogTiming) (doctor.WatchdogTiming, error) {
-	writeWrapped(q.a.Stderr, "", "If a host loses power together with its BMC, its VMs wait for an operator, unless its watchdog is armed. There are two timings:", lineWidth)
-	for _, t := range []doctor.WatchdogTiming{doctor.PatientWatchdog, doctor.FastWatchdog} {
-		writeWrapped(q.a.Stderr, "  ", fmt.Sprintf("The %s one %s. Cost: %s.", t, t.Benefit(), t.Cost()), lineWidth)
-	}
-	if advised == doctor.FastWatchdog {
-		writeWrapped(q.a.Stderr, "", "Management and storage use separate links here. If those lead to separate switches, answer fast.", lineWidth)
-	}
-	writeWrapped(q.a.Stderr, "", "Hosts that join get the same, unless they are VMs or have no watchdog.", lineWidth)
-	for range maxAttempts {
-		answer, err := q.a.Terminal.Line(q.ctx, "Arm the watchdog with the patient timing? [Yes/no/fast] ")
-		if err != nil {
-			return "", err
-		}
-		switch strings.ToLower(strings.TrimSpace(answer)) {
-		case "n", "no":
-			return "", nil
-		case "", "y", "yes", "p", string(doctor.PatientWatchdog):
-			return doctor.PatientWatchdog, nil
-		case "f", string(doctor.FastWatchdog):
-			return doctor.FastWatchdog, nil
-		}
-	}
-	return "", usagef("answer yes, no or fast, or use --watchdog")
 }
 
 // showWatchdog says whether this host's watchdog can reset it, or why it is off.

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/internal/cli/setup"
-	"github.com/haven-ha/haven/internal/explain/doctor"
 )
 
 func TestWatchdogFlagTakesBooleansAndTimings(t *testing.T) {
@@ -16,17 +15,6 @@ func TestWatchdogFlagTakesBooleansAndTimings(t *testing.T) {
 		got := flags.Lookup("watchdog").Value.String()
 		if got != want && (err == nil || !strings.HasPrefix(want, "use") || !strings.Contains(err.Error(), want)) {
 			t.Errorf("--watchdog%s: %s, %v", suffix, got, err)
-		}
-	}
-}
-
-func TestInitOffersBothTimings(t *testing.T) {
-	for answers, want := range map[string]doctor.WatchdogTiming{"": doctor.PatientWatchdog, "no": "", "y": doctor.PatientWatchdog, "slow,Fast": doctor.FastWatchdog} {
-		var out strings.Builder
-		a := &app{Env: Env{Terminal: &typist{answers: strings.Split(answers, ",")}, Stderr: &out}}
-		got, err := (&questions{ctx: t.Context(), a: a}).offerWatchdog(doctor.FastWatchdog)
-		if err != nil || got != want || strings.Count(out.String(), "Cost:") != 2 {
-			t.Errorf("%q: %q, %v after\n%s", answers, got, err, &out)
 		}
 	}
 }

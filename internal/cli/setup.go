@@ -150,6 +150,7 @@ func (a *app) showSetup(headline string, r setup.Result) {
 	if text := fencingText(r); text != "" {
 		a.printField("Fencing", text)
 	}
+	a.showLease(r)
 	a.showWatchdog(r)
 	if st := r.Status; st != nil {
 		a.printField("Hosts", fmt.Sprintf("%d of %d healthy", st.HostsUp, st.Hosts))

@@ -94,6 +94,7 @@ func (k *checker) checkRelations() {
 	k.fencing()
 	k.storageFencing()
 	k.cephDevices()
+	k.checkLease()
 	k.watchdogs()
 	k.checkPoisonPills()
 	k.kdump()

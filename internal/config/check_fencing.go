@@ -44,11 +44,7 @@ func (k *checker) fencing() {
 	k.warnUnusedDevices(used)
 	k.checkCommandDevices()
 	k.ipmiKeys(used)
-	if len(unfenced) > 0 {
-		k.warn(
-			"no fence device for "+strings.Join(unfenced, ", ")+": if one of them fails, its VMs wait until an operator confirms that it is off",
-			"add levels and devices", "fencing.levels", "fencing")
-	}
+	k.warnUnfenced(unfenced)
 	if a := k.c.Fencing.Action; a == haven.ActionNone || a == haven.ActionBlink {
 		k.warn("a failed host is only reported; its VMs are restarted only if its power is off already or an operator confirms that it is off", "write off to fence failed hosts", "fencing.action")
 	}

@@ -8,9 +8,9 @@ import (
 
 func (f *Fencing) keys() []field {
 	return []field{
-		actionKey(&f.Action, "What to do to a failed host. none: only report it. off: power it off and verify that. reboot: as off, then power it on once its VMs are placed elsewhere; a host that was found off, or is fenced twice within a day, stays off. haven init sets reboot. blink: only blink its identify light. With none and blink, its VMs wait for another proof."),
+		actionKey(&f.Action, "What to do to a failed host. none: only report it. off: power it off and verify that. reboot: as off, then power it on once its VMs are placed elsewhere; a host that was found off, or is fenced twice within a day, stays off. haven init sets reboot. blink: only blink its identify light. With none and blink, Haven revokes no storage lease either, and its VMs wait for another proof."),
 		releaseKey(&f.Release, "When a fenced host may get VMs again. auto: after it has booted and reported its VMs. manual: after that and \"haven fence release\"."),
-		section("limit", "The power-off limit of the whole cluster. At the limit Haven powers off no more hosts and raises an alarm.", []field{
+		section("limit", "The power-off limit of the whole cluster. At the limit Haven powers off no more hosts, revokes no storage lease, and raises an alarm.", []field{
 			integer("count", &f.Limit.Count, 1, 100, "Number of power-offs allowed within the window."),
 			duration("window", &f.Limit.Window, time.Minute, 7*24*time.Hour, "Length of the sliding window."),
 			section("per_host", "The power-off limit of any one host. At the limit, fencing of that host is held, and action reboot does not power it on again.", []field{
@@ -23,7 +23,7 @@ func (f *Fencing) keys() []field {
 		duration("check_interval", &f.CheckInterval, 10*time.Second, 4*time.Minute, "How often each device is tested in the background. The tests find faults such as a wrong password early. A device without a GUID is trusted only if it reported \"on\" for the live host in the last ten minutes."),
 		duration("verify_timeout", &f.VerifyTimeout, 40*time.Second, 10*time.Minute, "How long to wait for a device to report \"off\", including repeated power commands, before trying the next level. Slow BMCs need 10 s to switch and report it 20 s later."),
 		poisonPill(&f.PoisonPill, "Let a host reset itself when it finds a reset request from the master (a poison pill) on a store. If the host can reach a master, it asks for confirmation first. A pill is not a proof: VMs wait for the watchdog deadline or the host's next boot. Needs a store and fencing.watchdog."),
-		boolean("lease", &f.Lease, "Use a storage lease on every host that can have one. A host that loses the master and every store then stops its own NFS traffic, so its VMs restart within half a minute even if its BMC does not answer. See docs/reference/storage-lease.md."),
+		boolean("lease", &f.Lease, "Use a storage lease on every host that can have one. A host that loses the master and every store then stops its own NFS traffic, so its VMs restart within half a minute even if it has no BMC that answers. It obeys fencing.action and the safety limits, like a power-off. Needs a store, restart.release_nfs_locks and a helper with a password. 'haven init' proposes it. See docs/reference/storage-lease.md."),
 		deviceTable(f.Devices, nil, "Fence devices by name, with the settings that all hosts have in common."),
 		section("watchdog", "The host's watchdog device. It confirms a host off when no fence device answers. It needs a store, and is off unless a device is set, which 'haven init' proposes on a physical machine. Read docs/reference/watchdog.md before you enable it.", f.Watchdog.keys()),
 		section("kdump", "Hosts that write a crash dump; see docs/reference/kdump.md. It is off by default.", f.Kdump.keys()),

@@ -77,6 +77,8 @@ type Result struct {
 	BMC      string   `json:"bmc,omitempty"`
 	Stores   []string `json:"stores,omitempty"`
 	Watchdog Watchdog `json:"watchdog,omitzero"`
+	// Lease means that the storage lease is turned on. The host holds one only while it meets the conditions.
+	Lease bool `json:"lease,omitempty"`
 	// ProposedAddresses could become the other_addresses of a host that has none.
 	ProposedAddresses []netip.Addr `json:"proposed_addresses,omitempty"`
 	// CAKey is the path of the root CA's key while it is on this host.
@@ -102,6 +104,7 @@ func (r *Result) describe(cfg *config.Config, id haven.HostID) {
 		r.BMC = bmc.Address.String()
 	}
 	if self.Role != haven.RoleWitness {
+		r.Lease = cfg.Fencing.Lease
 		r.Watchdog.describe(cfg.Fencing.Watchdog, self.Fencing.Watchdog)
 		for _, s := range cfg.Heartbeat.Stores {
 			r.Stores = append(r.Stores, s.Location())

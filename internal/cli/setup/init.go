@@ -39,14 +39,18 @@ type Plan struct {
 	// AcceptKey, if set, is asked about the key of a BMC that needs Redfish. It returns an error for no.
 	AcceptKey func(client.BMCKey) error
 	// Action is the fence action; empty for reboot in a new cluster, and for no change in an existing one.
-	Action   string
+	Action string
+	// Lease turns on the storage lease.
+	Lease    bool
 	Watchdog bool
 	// PatientWatchdog, with Watchdog, selects the patient timing instead of the fast one.
 	PatientWatchdog bool
 	// Set holds more settings, as KEY=VALUE.
 	Set []string
-	// OfferWatchdog, if set, is asked whether to arm the usable watchdog of a physical machine. It returns "" for no.
-	OfferWatchdog func(advised doctor.WatchdogTiming) (doctor.WatchdogTiming, error)
+	// AskAboutPlug, if set, is asked which of the offered proofs for a pulled plug to turn on.
+	AskAboutPlug func(offer PlugProofs) (PlugProofs, error)
+	// LeaseDecided and WatchdogDecided leave a proof out of that offer, because the operator has chosen already.
+	LeaseDecided, WatchdogDecided bool
 }
 
 // Installed reports whether this host has a configuration that Init would keep.
@@ -115,9 +119,10 @@ func (h *Host) create(ctx context.Context, p Plan, was pending, r *Result) error
 	if f.checkFirstHost(seen); f.err() != nil {
 		return f.err()
 	}
-	if c, err = h.offerWatchdog(p, c, &seen.Facts[0], r); err != nil {
+	if c, err = h.askAboutPlug(p, c, &seen.Facts[0], r); err != nil {
 		return err
 	}
+	f.virtualLease(c.config, c.id, &seen.Facts[0])
 	if err := h.commit(ctx, c, missing, was, &f); err != nil {
 		return err
 	}
@@ -326,6 +331,9 @@ func (p Plan) apply(s config.Settings, id haven.HostID) (config.Settings, error)
 	}
 	if p.Address.IsValid() {
 		pairs = append(pairs, [2]string{config.HostKey(id, "address"), p.Address.String()})
+	}
+	if p.Lease {
+		pairs = append(pairs, [2]string{config.LeaseKey, "true"})
 	}
 	if p.Watchdog {
 		timing := doctor.FastWatchdog

@@ -174,8 +174,8 @@ func TestInitResumes(t *testing.T) {
 func TestInitThatFailsAtTheStoreOverwritesNoKeyLater(t *testing.T) {
 	t.Parallel()
 	m, p := newMachine(t, "kvm-01"), newPlan(t)
-	p.OfferWatchdog = func(doctor.WatchdogTiming) (doctor.WatchdogTiming, error) { // It comes after all checks.
-		return "", errors.Join(os.RemoveAll(p.Store), os.WriteFile(p.Store, nil, 0o600))
+	p.AskAboutPlug = func(PlugProofs) (PlugProofs, error) { // It comes after all checks.
+		return PlugProofs{}, errors.Join(os.RemoveAll(p.Store), os.WriteFile(p.Store, nil, 0o600))
 	}
 	_, err := m.Init(t.Context(), p)
 	wantError(t, err, "create the store")
@@ -206,11 +206,11 @@ func TestInitOffersTheWatchdog(t *testing.T) {
 		if !c.usable {
 			m.found = func(s *doctor.Collected) { s.Facts[0].Watchdog.Users = []string{"sbd"} }
 		}
-		p.OfferWatchdog = func(advised doctor.WatchdogTiming) (doctor.WatchdogTiming, error) {
+		p.AskAboutPlug = func(offer PlugProofs) (PlugProofs, error) {
 			if !c.accept {
-				return "", nil
+				return PlugProofs{}, nil
 			}
-			return advised, nil
+			return offer, nil
 		}
 		r, err := m.Init(t.Context(), p)
 		check(t, err)

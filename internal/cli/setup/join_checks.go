@@ -41,6 +41,7 @@ func (j *joining) check(ctx context.Context, p enroll.Preview) error {
 	}
 	f.checkFenceDevices(p)
 	j.checkWatchdog(&f, cfg, facts.Watchdog)
+	f.virtualLease(cfg, j.Token.Host, facts)
 	for _, program := range cfg.DisallowedPrograms() {
 		f.warn("This host will not run %s (%s) until it is in allowed_programs in %s.", strings.Join(program.Argv, " "), program.Key, j.config)
 	}

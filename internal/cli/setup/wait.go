@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
@@ -67,8 +68,12 @@ func (h *Host) startAndAwaitHealthy(ctx context.Context, r *Result) error {
 	return nil
 }
 
-// HostsNeeded returns how many hosts a failover needs. A store can be the third voter of two hypervisors.
+// HostsNeeded returns how many hosts a failover needs. A store can be the third voter of two hypervisors,
+// unless the storage lease is the only proof.
 func (r Result) HostsNeeded() int {
+	if r.Lease && r.BMC == "" && !r.Watchdog.Enabled {
+		return config.LeaseMinHosts
+	}
 	if len(r.Stores) > 0 && r.Role != haven.RoleWitness {
 		return 2
 	}

@@ -1,8 +1,6 @@
 package setup
 
 import (
-	"slices"
-
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 )
@@ -31,32 +29,6 @@ func whyUnsuitable(w doctor.Watchdog) string {
 		return "this host is a virtual machine, whose watchdog would fire too late after a pause or a migration"
 	}
 	return watchdogProblem(w)
-}
-
-// offerWatchdog returns the cluster with the watchdog enabled, if the operator accepts that. It
-// asks nothing if the command line has a setting of the watchdog.
-func (h *Host) offerWatchdog(p Plan, c *newCluster, facts *doctor.Facts, r *Result) (*newCluster, error) {
-	if p.OfferWatchdog == nil || len(c.config.Heartbeat.Stores) == 0 {
-		return c, nil
-	}
-	for key := range c.cache.Settings {
-		if config.Within(key, "fencing.watchdog") || config.Within(key, config.HostKey(c.id, "fencing.watchdog")) {
-			return c, nil
-		}
-	}
-	w := facts.Watchdog
-	w.Configured = "auto"
-	if r.Watchdog.WhyOff = whyUnsuitable(w); r.Watchdog.WhyOff != "" {
-		return c, nil
-	}
-	timing, err := p.OfferWatchdog(doctor.AdvisedTiming(*facts))
-	if err != nil || timing == "" {
-		return c, err
-	}
-	p.Watchdog, p.PatientWatchdog = true, timing == doctor.PatientWatchdog
-	p.Set = append(slices.Clone(p.Set), "fencing.watchdog.check_on_join=true")
-	facts.Watchdog = w
-	return h.buildCluster(p)
 }
 
 // checkWatchdog leaves an unsuitable host out if the settings allow that, and otherwise warns.

@@ -17,9 +17,11 @@ func TestInitArmsAVirtualHostOnlyOnRequest(t *testing.T) {
 	for _, requested := range []bool{false, true} {
 		m, p := newMachine(t, "kvm-01"), newPlan(t)
 		m.found, p.Watchdog = virtualHost, requested
-		p.OfferWatchdog = func(advised doctor.WatchdogTiming) (doctor.WatchdogTiming, error) {
-			t.Error("the watchdog was proposed")
-			return advised, nil
+		p.AskAboutPlug = func(offer PlugProofs) (PlugProofs, error) {
+			if offer.Watchdog != "" {
+				t.Error("the watchdog was proposed")
+			}
+			return PlugProofs{Watchdog: offer.Watchdog}, nil
 		}
 		r, err := m.Init(t.Context(), p)
 		check(t, err)

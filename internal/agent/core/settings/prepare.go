@@ -155,6 +155,9 @@ func (st *Store) guard(ctx context.Context, p *Proposal) error {
 	if err := errors.Join(config.CheckChange(p.Old, p.New), st.d.CheckCuts(p.New)); err != nil {
 		return api.Refused("%s", problemsOnOneLine(err))
 	}
+	if err := checkKeyLevels(p.Changes, st.d.Ledger.Level()); err != nil {
+		return err
+	}
 	// A removed store stays in use until its transition ends.
 	if err := config.CheckStores(st.d.Config.Current(), p.New); err != nil {
 		return api.Refused("%s", problemsOnOneLine(err))
@@ -170,6 +173,17 @@ func (st *Store) guard(ctx context.Context, p *Proposal) error {
 		if err := g(ctx, p); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// checkKeyLevels refuses a key that some agents may not know yet. They would reject the whole version of the
+// settings, whatever the key's value.
+func checkKeyLevels(changes []client.SettingChange, level int) error {
+	setsLease := func(c client.SettingChange) bool { return c.Key == config.LeaseKey && c.New != "" }
+	if level < ledger.LeaseLevel && slices.ContainsFunc(changes, setsLease) {
+		return api.Refused("%s needs ledger level %d, because older agents reject that key, and the cluster is at level %d; finish the upgrade first, as 'haven status' describes",
+			config.LeaseKey, ledger.LeaseLevel, level)
 	}
 	return nil
 }

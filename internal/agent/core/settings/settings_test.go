@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 )
@@ -71,5 +72,23 @@ func TestRollbackKeepsTheHostList(t *testing.T) {
 	got, err := p.rolledBack()
 	if want := []config.Change{{Key: "hosts.a.zone", Old: "east"}}; err != nil || !slices.Equal(now.Diff(got), want) || len(p.Warnings) != 1 {
 		t.Errorf("the rollback changes %v, with warnings %q: %v", now.Diff(got), p.Warnings, err)
+	}
+}
+
+func TestLeaseKeyNeedsItsLedgerLevel(t *testing.T) {
+	for _, tt := range []struct {
+		change  client.SettingChange
+		level   int
+		refused bool
+	}{
+		{client.SettingChange{Key: "fencing.lease", New: "true"}, ledger.LeaseLevel - 1, true},
+		{client.SettingChange{Key: "fencing.lease", New: "false"}, ledger.LeaseLevel - 1, true},
+		{client.SettingChange{Key: "fencing.lease", Old: "true"}, ledger.LeaseLevel - 1, false},
+		{client.SettingChange{Key: "fencing.action", New: "off"}, ledger.LeaseLevel - 1, false},
+		{client.SettingChange{Key: "fencing.lease", New: "true"}, ledger.LeaseLevel, false},
+	} {
+		if err := checkKeyLevels([]client.SettingChange{tt.change}, tt.level); (err != nil) != tt.refused {
+			t.Errorf("%+v at level %d: %v", tt.change, tt.level, err)
+		}
 	}
 }

@@ -74,7 +74,10 @@ func bmcValues(cfg *config.Config, q client.InviteAct) (map[string]string, error
 		return nil, errors.New("a witness is never fenced, so it takes no BMC")
 	case q.BMC == noBMC && q.BMCUser+q.BMCPassword+q.BMCPin == "":
 		if len(cfg.Fencing.Levels) > 0 && q.Set["fencing.levels"] == "" {
-			values["fencing.action"], values["fencing.levels"] = string(haven.ActionNone), "[]"
+			values["fencing.levels"] = "[]"
+			if !cfg.Fencing.Lease { // The action none would also forbid the revocation of the host's lease.
+				values["fencing.action"] = string(haven.ActionNone)
+			}
 		}
 		return values, nil
 	case q.BMC == "" || q.BMC == noBMC:

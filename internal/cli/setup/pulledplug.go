@@ -1,0 +1,64 @@
+package setup
+
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/explain/doctor"
+)
+
+// PlugProofs are the proofs for a host that loses power together with its BMC, as offered or as accepted.
+type PlugProofs struct {
+	Lease bool
+	// Watchdog is empty for none. In an offer, it is the advised timing.
+	Watchdog doctor.WatchdogTiming
+}
+
+// askAboutPlug returns the cluster with the proofs that the operator accepts. It offers none that the command
+// line has decided, and asks nothing if none is left.
+func (h *Host) askAboutPlug(p Plan, c *newCluster, facts *doctor.Facts, r *Result) (*newCluster, error) {
+	if p.AskAboutPlug == nil || len(c.config.Heartbeat.Stores) == 0 {
+		return c, nil
+	}
+	// The lease is offered even if this host cannot have one, because other hosts may.
+	offer := PlugProofs{Lease: !p.LeaseDecided && !c.hasSetting(config.LeaseKey) && c.config.SupportsLease()}
+	auto := facts.Watchdog
+	auto.Configured = "auto"
+	if !p.WatchdogDecided && !c.hasSetting("fencing.watchdog") {
+		if r.Watchdog.WhyOff = whyUnsuitable(auto); r.Watchdog.WhyOff == "" {
+			offer.Watchdog = doctor.AdvisedTiming(*facts)
+		}
+	}
+	if offer == (PlugProofs{}) {
+		return c, nil
+	}
+	accepted, err := p.AskAboutPlug(offer)
+	if err != nil || accepted == (PlugProofs{}) {
+		return c, err
+	}
+	p.Lease = p.Lease || accepted.Lease
+	if accepted.Watchdog != "" {
+		p.Watchdog, p.PatientWatchdog = true, accepted.Watchdog == doctor.PatientWatchdog
+		p.Set = append(slices.Clone(p.Set), "fencing.watchdog.check_on_join=true")
+		facts.Watchdog = auto
+	}
+	return h.buildCluster(p)
+}
+
+// hasSetting reports whether a key or a key below it is set, for the cluster or for its first host.
+func (c *newCluster) hasSetting(name string) bool {
+	for key := range c.cache.Settings {
+		if config.Within(key, name) || config.Within(key, config.HostKey(c.id, name)) {
+			return true
+		}
+	}
+	return false
+}
+
+// virtualLease warns that a hypervisor that is a VM gets no storage lease.
+func (f *findings) virtualLease(cfg *config.Config, id haven.HostID, facts *doctor.Facts) {
+	if cfg.Fencing.Lease && cfg.Hosts[id].Role != haven.RoleWitness && facts.Watchdog.Virtual {
+		f.warn("This host is a virtual machine, so it gets no storage lease: its clock stops while it is paused. See docs/reference/storage-lease.md.")
+	}
+}

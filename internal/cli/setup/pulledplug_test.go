@@ -1,0 +1,66 @@
+package setup
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven/internal/explain/doctor"
+)
+
+func TestInitOffersWhatIsPossibleAndUndecided(t *testing.T) {
+	t.Parallel()
+	const patient = doctor.PatientWatchdog
+	for name, tt := range map[string]struct {
+		change func(*Plan)
+		found  func(*doctor.Collected)
+		offer  PlugProofs
+		lease  bool
+	}{
+		"physical machine":    {func(*Plan) {}, nil, PlugProofs{true, patient}, true},
+		"virtual machine":     {func(*Plan) {}, virtualHost, PlugProofs{Lease: true}, true},
+		"--watchdog=false":    {func(p *Plan) { p.WatchdogDecided = true }, nil, PlugProofs{Lease: true}, true},
+		"--lease":             {func(p *Plan) { p.Lease, p.LeaseDecided = true, true }, nil, PlugProofs{Watchdog: patient}, true},
+		"--lease=false":       {func(p *Plan) { p.LeaseDecided = true }, nil, PlugProofs{Watchdog: patient}, false},
+		"--set":               {func(p *Plan) { p.Set = []string{"fencing.lease=false"} }, nil, PlugProofs{Watchdog: patient}, false},
+		"no release of locks": {func(p *Plan) { p.Set = []string{"restart.release_nfs_locks=false"} }, virtualHost, PlugProofs{}, false},
+		"no store":            {func(p *Plan) { p.Store = "" }, nil, PlugProofs{}, false},
+		"no terminal":         {func(p *Plan) { p.AskAboutPlug = nil }, nil, PlugProofs{}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m, p := newMachine(t, "kvm-01"), newPlan(t)
+			var offered PlugProofs
+			m.found, p.AskAboutPlug = tt.found, func(offer PlugProofs) (PlugProofs, error) {
+				offered = offer
+				return offer, nil
+			}
+			tt.change(&p)
+			r, err := m.Init(t.Context(), p)
+			check(t, err)
+			if on := m.load().Fencing.Lease; offered != tt.offer || on != tt.lease || r.Lease != on {
+				t.Errorf("offered %+v; the lease is %v, and reported as %v", offered, on, r.Lease)
+			}
+		})
+	}
+}
+
+func TestInitWarnsThatAVirtualHostGetsNoLease(t *testing.T) {
+	t.Parallel()
+	m, p := newMachine(t, "kvm-01"), newPlan(t)
+	m.found, p.Lease = virtualHost, true
+	r, err := m.Init(t.Context(), p)
+	check(t, err)
+	if !r.Lease || !strings.Contains(strings.Join(r.Warnings, " "), "gets no storage lease") {
+		t.Errorf("%+v", r)
+	}
+}
+
+func TestRepeatedInitDoesNotTurnTheLeaseOn(t *testing.T) {
+	t.Parallel()
+	m, p := newMachine(t, "kvm-01"), newPlan(t)
+	_, err := m.Init(t.Context(), p)
+	check(t, err)
+	p.Lease = true
+	_, err = m.Init(t.Context(), p)
+	wantError(t, err, "fencing.lease is unset, not true")
+}
