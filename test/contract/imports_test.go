@@ -63,12 +63,14 @@ var owners = map[string][]string{
 	"github.com/ceph/go-ceph":                       {"storagebeat/rados"}, // with the tag ceph
 	"github.com/coreos/go-systemd/v22/daemon":       {"internal/daemon/service"},
 	"github.com/godbus/dbus/v5":                     {"internal/sys/logind"},
+	"github.com/cilium/ebpf":                        {"internal/sys/nfsgate"},
+	"github.com/vishvananda/netlink":                {"internal/sys/nfsgate"},
 	"github.com/gosnmp/gosnmp":                      {"internal/notify/snmp"},
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog", "test/scenarios"},
 	"golang.org/x/crypto/ssh":                       {"internal/netx/sshcall", "internal/testkit/minicluster"}, // the client, and a simulated server
 	"golang.org/x/term":                             {"internal/cli", "cmd/havend"},
 	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
-	"golang.org/x/sys/unix":                         {"internal/netx/ether", "internal/netx/pace", "internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/sys/imagelock", "internal/sys/localnet", "internal/agent/host/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/operator/diagnose", "internal/agent/host/keyring", "internal/daemon/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
+	"golang.org/x/sys/unix":                         {"internal/netx/ether", "internal/netx/pace", "internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/sys/imagelock", "internal/sys/localnet", "internal/sys/nfsgate", "internal/daemon/lease", "internal/agent/host/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/operator/diagnose", "internal/agent/host/keyring", "internal/daemon/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.
 	"pgregory.net/rapid":                 {"internal/testkit/property"},
 	"github.com/anishathalye/porcupine":  {"internal/testkit/sim"},
@@ -89,7 +91,7 @@ var notInBinaries = []string{
 }
 
 // notInHelper may not be linked into the helper, which is to stay small.
-var notInHelper = []string{"github.com/prometheus", "github.com/hashicorp/memberlist", "github.com/hashicorp/raft", module + "/internal/agent"}
+var notInHelper = []string{"github.com/cilium/ebpf", "github.com/vishvananda/netlink", "github.com/prometheus", "github.com/hashicorp/memberlist", "github.com/hashicorp/raft", module + "/internal/agent"}
 
 // notInTool may not be linked into the operator's tool, which is a client.
 var notInTool = []string{

@@ -112,7 +112,7 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 	if len(t.Watchdog.Present) > 0 && m.systemdFeedsWatchdog() {
 		t.Watchdog.Users = append(t.Watchdog.Users, "systemd (set RuntimeWatchdogSec=0, and run 'systemctl daemon-reload')")
 	}
-	t.Watchdog.Virtual = m.isVirtual()
+	t.Watchdog.Virtual = m.IsVirtual()
 	if cfg == nil {
 		return t
 	}

@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// isVirtual reports whether this host is a virtual machine. The CPU flag exists only on x86, and
+// IsVirtual reports whether this host is a virtual machine. The CPU flag exists only on x86, and
 // can be hidden, so the firmware's description counts too.
-func (m *Machine) isVirtual() bool {
+func (m *Machine) IsVirtual() bool {
 	for line := range strings.Lines(m.readText("proc/cpuinfo")) {
 		if strings.HasPrefix(line, "flags") && slices.Contains(strings.Fields(line), "hypervisor") {
 			return true
