@@ -29,7 +29,7 @@ func (k *checker) checkLease() {
 			"set restart.release_nfs_locks to true, or turn fencing.lease off", LeaseKey, "restart.release_nfs_locks")
 	}
 	if k.c.Helper.Plain && k.c.Helper.Username == "" { // Without plain, the helper's own check requires a user name.
-		k.reject("the storage lease needs a helper with a password, because the master tells the helper when a lease has ended",
+		k.reject("the storage lease needs a helper with a password, because a request to the helper can open the NFS gate",
 			"set helper.username and helper.password_file, or turn fencing.lease off", LeaseKey, "helper.username")
 	}
 }

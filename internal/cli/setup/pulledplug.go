@@ -37,7 +37,9 @@ func (h *Host) askAboutPlug(p Plan, c *newCluster, facts *doctor.Facts, r *Resul
 	if err != nil || accepted == (PlugProofs{}) {
 		return c, err
 	}
-	p.Lease = p.Lease || accepted.Lease
+	if accepted.Lease {
+		p.Lease, facts.Config.Lease = true, doctor.LeaseSetting{On: true}
+	}
 	if accepted.Watchdog != "" {
 		p.Watchdog, p.PatientWatchdog = true, accepted.Watchdog == doctor.PatientWatchdog
 		p.Set = append(slices.Clone(p.Set), "fencing.watchdog.check_on_join=true")

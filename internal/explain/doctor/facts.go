@@ -52,6 +52,7 @@ type Config struct {
 	SectionFingerprints map[string]string `json:"shared,omitempty"`
 	Hosts               []Member          `json:"hosts,omitempty"`
 	FenceAction         FenceAction       `json:"fence_action,omitzero"`
+	Lease               LeaseSetting      `json:"lease,omitzero"`
 	// Notifies is whether a notification target is set; unknown from an older agent.
 	Notifies haven.Tri `json:"notifies,omitzero"`
 	// MissingAddress is the host's configured address when no interface of the host has it.

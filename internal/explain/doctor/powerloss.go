@@ -30,6 +30,8 @@ type WritePlace struct {
 	Name string      `json:"name"`
 	// Covered is set if a storage cut is configured for it, so that none needs to be proposed.
 	Covered bool `json:"covered,omitempty"`
+	// Sessions is set for NFS 4.1 or 4.2 over TCP, which a storage lease needs.
+	Sessions bool `json:"sessions,omitempty"`
 }
 
 // AddWritePlace adds the storage that holds a target, unless it is listed. When the list is
@@ -43,12 +45,12 @@ func AddWritePlace(places []WritePlace, t haven.WriteTarget, covered bool, mount
 	case strings.HasPrefix(t.Path, "/dev/"):
 		p.Kind = StorageDevice
 	case mounted && isNFS(mount):
-		p.Kind, p.Name = StorageNFS, mount.Point
+		p.Kind, p.Name, p.Sessions = StorageNFS, mount.Point, hasSessions(mount)
 	case mounted && !mount.Local():
 		p.Name = mount.Point
 	}
 	if len(places) >= maxWritePlaces && !slices.Contains(places, p) {
-		p.Kind, p.Name = StorageOther, "further storage"
+		p = WritePlace{Kind: StorageOther, Name: "further storage", Covered: covered}
 	}
 	if slices.Contains(places, p) {
 		return places
@@ -109,15 +111,29 @@ func (s *Collected) settingsInLedger() bool {
 // protected yet, so the advice is based on the mounts of the VMs' disks and of the stores.
 func ProposePowerLossProof(f Facts) string {
 	s := &Collected{Facts: []Facts{f}}
-	var nfs uncoveredStorage
+	var mounts []Mount
 	for _, d := range f.Disks {
-		if isNFS(d.Mount) {
-			nfs.add(f.Host, d.Mount.Point)
-		}
+		mounts = append(mounts, d.Mount)
 	}
 	for _, store := range f.Stores {
-		if store.Mount != nil && isNFS(*store.Mount) {
-			nfs.add(f.Host, store.Mount.Point)
+		if store.Mount != nil {
+			mounts = append(mounts, *store.Mount)
+		}
+	}
+	var nfs uncoveredStorage
+	for _, m := range mounts {
+		if isNFS(m) {
+			nfs.add(f.Host, m.Point)
+		}
+	}
+	if slices.ContainsFunc(mounts, hasSessions) && !f.Watchdog.Virtual {
+		switch lease := f.Config.Lease; {
+		case lease.On:
+			return ""
+		case lease.Undecided:
+			p := leaseProof()
+			p.name += ". It needs three machines"
+			return p.advice(s.settingsInLedger())
 		}
 	}
 	var ways []string
@@ -184,8 +200,8 @@ func (e *uncoveredStorage) add(host haven.HostID, name string) {
 }
 
 // checkPowerLoss repeats the master's prediction for a host that loses power together with its BMC,
-// and names the strongest proof for each kind of storage. A storage cut comes first: it is faster
-// than the watchdog and resets no host.
+// and names the strongest proof for each kind of storage. The storage lease comes first, because it needs no
+// set-up. A storage cut is next: it is faster than the watchdog and resets no host.
 func checkPowerLoss(b *reportBuilder, s *Collected) {
 	predicted := map[haven.HostID]client.FailureOutcome{}
 	if r := s.Cluster.Readiness; r != nil {
@@ -194,6 +210,8 @@ func checkPowerLoss(b *reportBuilder, s *Collected) {
 		}
 	}
 	waiting, slow := map[StorageKind]uncoveredStorage{}, map[StorageKind]uncoveredStorage{}
+	var waitingForLease uncoveredStorage
+	var onlyWatchdog []haven.HostID
 	for i := range s.Facts {
 		f, outcome := &s.Facts[i], predicted[s.Facts[i].Host]
 		if f.VMs == nil || len(f.VMs.Writes) == 0 {
@@ -207,20 +225,29 @@ func checkPowerLoss(b *reportBuilder, s *Collected) {
 				all[p.Kind] = e
 			}
 		}
+		lacksProof := slices.Contains(outcome.Causes, client.CausePowerLoss) && len(uncovered) > 0 && f.Watchdog.Configured == ""
 		switch only := []haven.HostID{f.Host}; {
 		case outcome.Recovers == haven.Unknown:
 			b.note(Warn, only, "it is unknown whether VMs would restart after a power loss", "Only a master that has finished its checks can tell.", "Run: haven status")
 		case outcome.Recovers == haven.Yes && len(uncovered) == 0:
 			b.ok(f.Host, "after a power loss, its VMs restart without an operator")
+		case outcome.Recovers == haven.Yes && f.Watchdog.Configured != "" && leaseWouldHelp(s, f):
+			onlyWatchdog = append(onlyWatchdog, f.Host)
 		case outcome.Recovers == haven.Yes:
 			expose(slow)
-		case slices.Contains(outcome.Causes, client.CausePowerLoss) && len(uncovered) > 0 && f.Watchdog.Configured == "":
+		case lacksProof && leaseWouldHelp(s, f):
+			for _, p := range uncovered {
+				waitingForLease.add(f.Host, p.Name)
+			}
+		case lacksProof:
 			expose(waiting)
 		default:
 			b.note(Warn, only, "VMs would wait for an operator if their host lost power together with its BMC", "The master predicts this from the state of the cluster.",
 				"For the cause, run: haven plan --fail "+string(f.Host)+" --cause mains-lost")
 		}
 	}
+	warnWaiting(b, waitingForLease, leaseProof().advice(s.settingsInLedger()))
+	adviseLease(b, s, onlyWatchdog)
 	for _, kind := range []StorageKind{StorageRBD, StorageNFS, StorageDevice, StorageOther} {
 		adviseWaiting(b, s, kind, waiting[kind])
 		if e := slow[kind]; len(e.hosts) > 0 {
@@ -233,7 +260,7 @@ func checkPowerLoss(b *reportBuilder, s *Collected) {
 	}
 }
 
-// adviseWaiting warns about VMs that would wait for an operator.
+// adviseWaiting advises a storage cut or the watchdog for VMs that would wait for an operator.
 func adviseWaiting(b *reportBuilder, s *Collected, kind StorageKind, e uncoveredStorage) {
 	if len(e.hosts) == 0 {
 		return
@@ -241,6 +268,14 @@ func adviseWaiting(b *reportBuilder, s *Collected, kind StorageKind, e uncovered
 	do := watchdogAdvice(s, e.hosts)
 	if kind != StorageOther {
 		do = storageProof(kind, e.names).advice(s.settingsInLedger()) + " Otherwise: " + do
+	}
+	warnWaiting(b, e, do)
+}
+
+// warnWaiting warns about VMs that would wait for an operator, if there are any.
+func warnWaiting(b *reportBuilder, e uncoveredStorage, do string) {
+	if len(e.hosts) == 0 {
+		return
 	}
 	b.note(Warn, e.hosts, "VMs on "+plain.JoinAtMost(e.names, 3)+" would wait for an operator if their host lost power together with its BMC",
 		"A failed power supply, a tripped breaker or a pulled plug also takes the BMC, so nothing can confirm that the host is off.", do)

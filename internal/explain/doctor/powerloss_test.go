@@ -90,7 +90,7 @@ hosts:
 }
 
 func TestWritePlaces(t *testing.T) {
-	const mounts = "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 0:40 / /srv rw - nfs4 s:/vms rw,vers=4.2\n3 1 0:41 / /gl rw - fuse.glusterfs s:/v rw\n"
+	const mounts = "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 0:40 / /srv rw - nfs4 s:/vms rw,vers=4.2,proto=tcp\n3 1 0:41 / /gl rw - fuse.glusterfs s:/v rw\n"
 	var got []WritePlace
 	for _, target := range []haven.WriteTarget{
 		{Path: "/srv/a.img"}, {Path: "/srv/x/b.img"}, {RBDPool: "vms"}, {Path: "/dev/sdb"}, {Path: "/gl/c.img"}, {Path: "/var/d.img"}, {Other: "a PCI device"},
@@ -98,7 +98,7 @@ func TestWritePlaces(t *testing.T) {
 		got = AddWritePlace(got, target, false, mounts)
 	}
 	want := []WritePlace{
-		{Kind: StorageNFS, Name: "/srv"},
+		{Kind: StorageNFS, Name: "/srv", Sessions: true},
 		{Kind: StorageRBD, Name: "vms"},
 		{Kind: StorageDevice, Name: "/dev/sdb"},
 		{Kind: StorageOther, Name: "/gl"},

@@ -160,6 +160,8 @@ func problemsOf(all []config.Problem) (out []doctor.Problem) {
 // fillSharedSettings fills in the settings that must be the same on all hosts.
 func fillSharedSettings(c *doctor.Config, cfg *config.Config) {
 	c.SectionFingerprints, c.SettingsInLedger, c.Settings.Version = cfg.SectionFingerprints(), cfg.Managed(), cfg.Version()
+	_, decided := cfg.Settings()[config.LeaseKey]
+	c.Lease = doctor.LeaseSetting{On: cfg.Fencing.Lease, Undecided: !decided && cfg.SupportsLease()}
 	c.Notifies = haven.TriOf(cfg.Notify.HasTarget())
 	for _, id := range cfg.HostIDs() {
 		h, _ := cfg.Host(id)
