@@ -148,6 +148,14 @@ type Lease struct {
 	Stores []string `json:"stores,omitempty"`
 }
 
+// Exists reports whether l is a lease, and not the zero value.
+func (l Lease) Exists() bool { return l.Serial != 0 }
+
+// Equal reports whether l and o are the same lease.
+func (l Lease) Equal(o Lease) bool {
+	return l.Serial == o.Serial && l.Term == o.Term && slices.Equal(l.Stores, o.Stores)
+}
+
 // Departures lists the VMs that recently migrated away from a host or are doing so, newest first. A
 // host that is cut off reports them in its heartbeats, because they may be running outside the cluster
 // when it fails (P1). To save space, each entry is the CRC-32 of a VM's ID; 0 marks a free entry.

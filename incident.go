@@ -74,6 +74,7 @@ const (
 	HoldDumpWait       = "crash-dump-wait" // the power-off waits for a crash kernel to report
 	HoldDump           = "crash-dump"      // the host reports a crash dump, without a proof
 	HoldPlatform       = "cloud-manager"   // a cloud manager has not taken over the dead host's guests
+	HoldLeaseExpired   = "lease-expired"   // the host runs, and its expired storage lease stalls its VMs
 	HoldRelease        = "awaits-release"  // the host was fenced: it is given no VMs until it is released
 )
 

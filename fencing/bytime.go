@@ -73,6 +73,8 @@ type BeatSight struct {
 	// of the helper nor that there is none.
 	HelperWrote  time.Time
 	HelperUnread bool
+	// Lease is set if the records of both the agent and the helper say that this boot holds a storage lease.
+	Lease bool
 }
 
 // TimeInput is the input of one step of a countdown.
@@ -87,6 +89,23 @@ type TimeInput struct {
 	// ReadTimeout bounds one read of a store.
 	ReadTimeout time.Duration
 	Sights      []BeatSight
+
+	words *timeWords // nil for a watchdog
+}
+
+// timeWords are the phrases in which the countdowns of a watchdog and of a storage lease differ.
+type timeWords struct {
+	subject, unarmed, disarmed, willNot string
+	waiting                             string // has the bound
+	proved                              string // has the stores, the time of silence and the bound
+}
+
+func (in TimeInput) wording() *timeWords {
+	return cmp.Or(in.words, &timeWords{
+		subject: "its watchdog", unarmed: "its watchdog is not armed", disarmed: "the watchdog disarmed", willNot: "its watchdog will not fire",
+		waiting: "waiting for its watchdog, which resets it within %s",
+		proved:  "its watchdog has reset it: no heartbeat on %s for %s, and the watchdog fires after %s",
+	})
 }
 
 // ByTime counts down the watchdog of one host, for one master in one term.
@@ -129,7 +148,7 @@ func (b *ByTime) Step(in TimeInput) TimeCount {
 		}
 	}
 	if !in.Promised.Armed() || in.Boot == "" {
-		return TimeCount{State: TimeUnarmed, Boot: in.Boot, Why: "its watchdog is not armed"}
+		return TimeCount{State: TimeUnarmed, Boot: in.Boot, Why: in.wording().unarmed}
 	}
 	c := TimeCount{Boot: in.Boot, Bound: bound}
 	if why := contradicts(in); why != "" {
@@ -148,34 +167,36 @@ func (b *ByTime) Step(in TimeInput) TimeCount {
 // may predate the arming unless it was the last to change.
 func contradicts(in TimeInput) string {
 	var newest BeatSight
+	words := in.wording()
 	for _, s := range in.Sights {
 		declared := slices.Contains(in.Promised.Stores, s.Store)
 		switch {
 		case s.Boot == in.Boot && s.Boot != "" && s.Moving:
-			return fmt.Sprintf("its watchdog will not fire, because %s still sees its heartbeat on store %s", s.Reader, s.storeName())
+			return fmt.Sprintf("%s, because %s still sees its heartbeat on store %s", words.willNot, s.Reader, s.storeName())
 		case s.Boot == "" || !s.Vouched:
 			continue
 		case s.Boot != in.Boot && declared:
-			return fmt.Sprintf("its watchdog gives no proof, because its heartbeat on store %s is from another boot (read by %s)", s.storeName(), s.Reader)
+			return fmt.Sprintf("%s gives no proof, because its heartbeat on store %s is from another boot (read by %s)", words.subject, s.storeName(), s.Reader)
 		case s.Boot != in.Boot:
 			continue
 		case declared && s.Watchdog <= 0:
-			return fmt.Sprintf("its heartbeat on store %s reports the watchdog disarmed (read by %s)", s.storeName(), s.Reader)
+			return fmt.Sprintf("its heartbeat on store %s reports %s (read by %s)", s.storeName(), words.disarmed, s.Reader)
 		}
 		if (declared || s.Changed) && s.ChangedAt.After(newest.ChangedAt) {
 			newest = s
 		}
 	}
 	if newest.Boot != "" && newest.Watchdog <= 0 {
-		return fmt.Sprintf("its last heartbeat on store %s reports the watchdog disarmed (read by %s)", newest.storeName(), newest.Reader)
+		return fmt.Sprintf("its last heartbeat on store %s reports %s (read by %s)", newest.storeName(), words.disarmed, newest.Reader)
 	}
 	return ""
 }
 
 // compareWithDeadline compares the reads of the declared stores with the deadline.
 func (b *ByTime) compareWithDeadline(in TimeInput, c *TimeCount) {
+	words := in.wording()
 	if b.lastSignOfLife.IsZero() {
-		c.State, c.Why = TimeUnknown, "its watchdog gives no proof, because the time of its last heartbeat is not known"
+		c.State, c.Why = TimeUnknown, words.subject+" gives no proof, because the time of its last heartbeat is not known"
 		return
 	}
 	over := b.lastSignOfLife.Add(WatchdogWait(c.Bound))
@@ -194,21 +215,20 @@ func (b *ByTime) compareWithDeadline(in TimeInput, c *TimeCount) {
 			c.State, c.Left = TimeWaiting, time.Second
 		default:
 			c.State, c.Left = TimeUnknown, 0
-			c.Why = "its watchdog gives no proof, because no host can reliably read store " + b.storeName(store)
+			c.Why = words.subject + " gives no proof, because no host can reliably read store " + b.storeName(store)
 			if slices.ContainsFunc(in.Sights, func(s BeatSight) bool { return s.Store == store && s.Vouched && s.HelperUnread }) {
-				c.Why = "its watchdog gives no proof, because its helper's heartbeat cannot be read on store " + b.storeName(store)
+				c.Why = words.subject + " gives no proof, because its helper's heartbeat cannot be read on store " + b.storeName(store)
 			}
 			return
 		}
 	}
 	if c.State == TimeWaiting {
 		// The remaining time is left out, because holds store this text.
-		c.Why = "waiting for its watchdog, which resets it within " + plain.Duration(c.Bound)
+		c.Why = fmt.Sprintf(words.waiting, plain.Duration(c.Bound))
 		return
 	}
 	c.Left = 0
-	c.Why = fmt.Sprintf("its watchdog has reset it: no heartbeat on %s for %s, and the watchdog fires after %s",
-		b.list(in.Promised.Stores), plain.Duration(in.Now.Sub(b.lastSignOfLife)), plain.Duration(c.Bound))
+	c.Why = fmt.Sprintf(words.proved, b.list(in.Promised.Stores), plain.Duration(in.Now.Sub(b.lastSignOfLife)), plain.Duration(c.Bound))
 }
 
 func (b *ByTime) storeName(store string) string { return cmp.Or(b.names[store], store) }

@@ -95,6 +95,8 @@ type Beat struct {
 	PoweringOff bool `json:"powering_off,omitempty"`
 	// Watchdog is the timeout of the armed watchdog, or 0 when none is armed.
 	Watchdog time.Duration `json:"watchdog_ns,omitempty"`
+	// Lease is set while the host holds a storage lease, and this writer obeys it.
+	Lease bool `json:"lease,omitempty"`
 
 	// VMs are the running VMs, sorted by ID. Complete is set if the hypervisor answered and all IDs fit.
 	// Otherwise a missing ID means nothing.

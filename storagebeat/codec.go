@@ -69,6 +69,7 @@ const (
 	flagMayDepart
 	flagDiskSums
 	flagPoweringOff
+	flagLease
 	flagEnd // the first unused flag
 )
 
@@ -180,6 +181,9 @@ func flagsOf(b *Beat) uint32 {
 	}
 	if b.PoweringOff {
 		f |= flagPoweringOff
+	}
+	if b.Lease {
+		f |= flagLease
 	}
 	if b.Disks.Uptime > 0 {
 		f |= flagDiskSums
@@ -314,6 +318,7 @@ func unpack(r []byte, earlier *Beat) (Beat, error) {
 		Releasing:   flags&flagReleasing != 0,
 		Resetting:   flags&flagResetting != 0,
 		PoweringOff: flags&flagPoweringOff != 0,
+		Lease:       flags&flagLease != 0,
 	}
 	for i := range b.Departed {
 		b.Departed[i] = binary.LittleEndian.Uint32(r[offDeparted+4*i:])

@@ -20,6 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/report"
 	"github.com/haven-ha/haven/internal/agent/host/startguard"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/master/platform"
 	"github.com/haven-ha/haven/internal/agent/operator/bugreport"
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
@@ -112,6 +113,10 @@ type Deps struct {
 	NextHops func([]netip.Addr) (map[netip.Addr]string, error) `dep:"optional"`
 	// Watchdog is this host's watchdog.
 	Watchdog *selffence.Watchdog `dep:"optional"`
+	// Gate is the kernel's side of the storage lease; nil on a witness.
+	Gate selffence.Gate `dep:"optional"`
+	// EndLease tells a host's haven-helper which of its storage leases have ended.
+	EndLease fence.HelperLeaseEnd `dep:"optional"`
 	// Services runs the programs of a roll, and shuts this host down.
 	Services rolling.ServiceManager `dep:"optional"`
 	// Boottime is a monotonic clock that also counts while the machine is suspended.

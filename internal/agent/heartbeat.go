@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/haven-ha/haven/internal/daemon/lease"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -34,16 +35,22 @@ func (a *Agent) buildHeartbeat() storagebeat.Beat {
 }
 
 // heartbeatCallbacks returns two callbacks for the heartbeat writer of one store. content builds a heartbeat. wrote
-// reports the finished write to the watchdog, whose deadline counts from when that heartbeat was built.
-// wrote is nil if the host has no watchdog.
+// reports the finished write to the watchdog and the storage lease, whose deadlines count from when that heartbeat
+// was built. One goroutine calls both, content right before each write.
 func (a *Agent) heartbeatCallbacks() (content func() storagebeat.Beat, wrote func(storagebeat.Beat)) {
-	if a.selffence.Watchdog == nil {
-		return a.buildHeartbeat, nil
-	}
-	var began time.Duration // the content is made right before each write, by one goroutine
+	var began time.Duration
+	var leased lease.Heartbeat
 	content = func() storagebeat.Beat {
 		began = a.d.Boottime()
-		return a.buildHeartbeat()
+		leased = a.selffence.Lease.NextHeartbeat(began)
+		b := a.buildHeartbeat()
+		b.Lease = leased.Holds
+		return b
 	}
-	return content, func(b storagebeat.Beat) { a.selffence.Watchdog.RecordHeartbeat(began, b) }
+	return content, func(b storagebeat.Beat) {
+		a.selffence.Lease.RecordHeartbeat(b.Store.String(), leased)
+		if a.selffence.Watchdog != nil {
+			a.selffence.Watchdog.RecordHeartbeat(began, b)
+		}
+	}
 }

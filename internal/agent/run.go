@@ -110,6 +110,7 @@ func (a *Agent) runFencingParts(part func(name string, run func(context.Context)
 		return len(c.Heartbeat.Stores)+len(a.d.Stores) > 0 && c.Hosts[a.d.Host].Role != haven.RoleWitness
 	}, a.selffence.RunPills))
 	part("poison pill withdrawal", infallible(a.fence.RunPillWithdrawal))
+	part("storage lease", infallible(a.selffence.Lease.Run))
 	part("crash dumps", infallible(a.kdump.Run))
 	if a.d.LockRelease != nil || a.d.NFS != nil {
 		part("lock release tests", infallible(a.lockcheck.Run))

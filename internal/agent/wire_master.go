@@ -20,6 +20,7 @@ func (a *Agent) runMasterTasks(ctx context.Context) {
 		a.master.Surveyor.RunNetworks,
 		a.master.Surveyor.RunStorage,
 		a.master.Reconciler.Boots.Run,
+		a.master.Reconciler.RunLeaseChecks,
 		a.planner.RunCapacity,
 		a.planner.RunReadiness,
 		a.planner.RunStandby,
@@ -27,6 +28,7 @@ func (a *Agent) runMasterTasks(ctx context.Context) {
 		a.rebalance.Run,
 		a.rolling.Run,
 		func(ctx context.Context, m *master.Term) { a.fence.RunLockRelease(ctx, m.Leadership) },
+		func(ctx context.Context, m *master.Term) { a.fence.RunLeases(ctx, m.Leadership) },
 		func(ctx context.Context, m *master.Term) { a.platform.RunTakeovers(ctx, m.Leadership) },
 		func(ctx context.Context, _ *master.Term) { a.membership.RunRemovals(ctx) },
 		func(ctx context.Context, _ *master.Term) { a.keyring.RunReseal(ctx) },
@@ -37,7 +39,7 @@ func (a *Agent) runMasterTasks(ctx context.Context) {
 
 func (a *Agent) newFence() *fence.Fencer {
 	return fence.New(fence.Deps{
-		Config: a.cfg, Echo: a.d.Echo, Host: a.d.Host, Log: a.log, NFS: a.d.NFS, Step: a.d.LockRelease,
+		Config: a.cfg, Echo: a.d.Echo, Host: a.d.Host, Log: a.log, NFS: a.d.NFS, Step: a.d.LockRelease, EndLease: a.d.EndLease,
 		Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.taskGoroutines,
 		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members,
 		Notices: a.notices, Power: a.power, Prober: a.detect.Prober, SelfFence: a.selffence,
@@ -53,6 +55,7 @@ func (a *Agent) newMaster() *master.Parts {
 		Consensus: a.consensus, Detector: a.detect.Loop, Dumps: a.kdump, Fencer: a.fence, Hosts: a.members,
 		Notices: a.notices, Orders: a.vms.Orders, Power: a.power, Transition: a.transition, Settings: a.settings,
 		Heartbeats: a.heartbeat, Revoked: a.revoked,
+		NextHops: func(m *master.Term) map[haven.HostID]recovery.NextHops { return a.planner.VotersHops(m) },
 	})
 }
 

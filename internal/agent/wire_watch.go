@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/haven-ha/haven"
@@ -47,16 +48,20 @@ func (a *Agent) newDetect() *detect.Parts {
 		Throttle:  a.logThrottle,
 		Consensus: a.consensus, Heartbeats: a.heartbeat, Hosts: a.members, Notices: a.notices, Power: a.power,
 		ViewWatchdog: func() *client.WatchdogView { return a.selffence.ViewWatchdog() },
+		ViewLease:    func() *client.LeaseView { return a.selffence.Lease.View() },
 	})
 }
 
 func (a *Agent) newSelfFence() *selffence.Guard {
 	return selffence.New(selffence.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, GossipKeys: a.d.GossipKeys, Host: a.d.Host, Log: a.log,
-		Metrics: a.d.Metrics, Reset: a.hyp.Reset, Watchdog: a.d.Watchdog,
+		Metrics: a.d.Metrics, Reset: a.hyp.Reset, Watchdog: a.d.Watchdog, Gate: a.d.Gate,
 		Evidence: a.ev, Executor: a.executor, Peers: a.peers, Tasks: &a.taskGoroutines, Throttle: a.logThrottle,
 		Consensus: a.consensus, Heartbeats: a.heartbeat, Notices: a.notices,
 		ReportSoon: func() { a.report.ReportSoon() },
+		// The master's list may lack a VM that has just arrived, and the start guard's one that was just protected.
+		Protected:      func() []haven.VMID { return append(a.vms.Definitions.ProtectedIDs(), a.guard.Protected()...) },
+		ShutDownOthers: func(ctx context.Context, protected []haven.VMID) { a.vms.Definitions.ShutDownOthers(ctx, protected) },
 	})
 }
 

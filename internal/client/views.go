@@ -103,6 +103,8 @@ type Host struct {
 	WatchdogMayRun bool `json:"watchdog_may_run,omitempty"`
 	// WatchdogStandby is the reason why the master has asked the host to stop its watchdog for now.
 	WatchdogStandby string `json:"watchdog_standby,omitempty"`
+	// Lease is the state of its storage lease. It is nil for a witness, and while fencing.lease is off.
+	Lease *HostLease `json:"lease,omitempty"`
 	// UUID is the system UUID from the firmware, or empty if it is unknown.
 	UUID string `json:"uuid,omitempty"`
 	// StorageCut is set while it may be cut off from its storage, or may run stale copies of VMs.
@@ -353,6 +355,8 @@ type SelfView struct {
 	Majority haven.Tri `json:"majority"`
 	// Watchdog is nil where there is none.
 	Watchdog *WatchdogView `json:"watchdog,omitempty"`
+	// Lease is nil while fencing.lease is off, and no lease is in force.
+	Lease *LeaseView `json:"lease,omitempty"`
 }
 
 // WatchdogView is the state of an agent's own watchdog.

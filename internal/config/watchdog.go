@@ -91,18 +91,17 @@ func (k *checker) watchdog(w Watchdog, keys func(name string) []string) {
 	if w.Timeout%time.Second != 0 {
 		k.reject(formatDuration(w.Timeout)+" is not a whole number of seconds, which watchdog devices require", "write "+formatDuration(w.Timeout.Round(time.Second)), keys("timeout")...)
 	}
-	r, d, b := k.c.Raft, k.c.Detection, k.c.Heartbeat
 	var credit time.Duration
 	less := ""
 	if w.KeepOpen {
 		// The reset comes one timeout after the last feeding, and feeding resumes if a report or a heartbeat
 		// succeeds before then.
 		credit, less = w.Timeout-2*time.Second, " - (timeout - 2s)"
-		k.checkWatchdogSilence(w, keys("silence"), 3*b.Interval, "3 × heartbeat.interval: one late heartbeat must not stop the feeding")
+		k.checkWatchdogSilence(w, keys("silence"), 3*k.c.Heartbeat.Interval, "3 × heartbeat.interval: one late heartbeat must not stop the feeding")
 	}
-	k.checkWatchdogSilence(w, keys("silence"), 2*(r.Heartbeat+r.Election)+4*d.ReportInterval-credit,
+	k.checkWatchdogSilence(w, keys("silence"), k.c.masterChangeTakes()-credit,
 		"2 × (raft.heartbeat_timeout + raft.election_timeout) + 4 × detection.report_interval"+less+": a change of master must not reset any host")
-	k.checkWatchdogSilence(w, keys("silence"), 3*b.Interval+2*b.IOTimeout-credit,
+	k.checkWatchdogSilence(w, keys("silence"), k.c.slowHeartbeatTakes()-credit,
 		"3 × heartbeat.interval + 2 × heartbeat.io_timeout"+less+": a slow store must not reset any host")
 	if w.AllowSoftdog {
 		k.warn("a software watchdog does not reset a kernel that hangs completely: its hosts' VMs may then be started twice", "use a hardware watchdog", keys("allow_softdog")...)

@@ -46,6 +46,7 @@ func (c Found) apply(s *State, _ Position) error {
 		h.ReleasedBy = ""
 		// The watchdog may have been disarmed since the backup was taken.
 		h.Watchdog, h.WatchdogReportNumber = haven.Watchdog{}, 0
+		h.Lease = h.Lease.afterRestore()
 		s.invalidateProofs(h)
 	}
 	first := FirstEpoch(c.Generation)
@@ -141,7 +142,7 @@ func (s *State) carryOverStoppedVMs(host haven.HostID, boot haven.BootID) {
 // endBoot handles the registration of a newer boot, which proves that the old boot and all its VMs have ended.
 func (s *State) endBoot(h *Host, c RegisterHost) {
 	h.PastBoots = keepLast(append(h.PastBoots, h.Boot), MaxPastBoots)
-	h.StaleCopies = nil
+	h.StaleCopies, h.Lease = nil, HostLease{}
 	if s.Level >= FailuresLevel {
 		h.RebootedAt = c.At
 	}

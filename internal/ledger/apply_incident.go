@@ -234,6 +234,8 @@ func (c ProveDead) apply(s *State, _ Position) error {
 		return reject("host %s has declared no armed watchdog in boot %s", in.Host, in.Boot)
 	case h.ProvedDead():
 		return nil
+	case p.Kind == haven.ProofLease && !h.Lease.SessionsEnded(in):
+		return reject("the storage lease of host %s is not revoked, or its NFS sessions have not ended", in.Host)
 	case in.Proof != nil:
 		return rejectReworded(oldHasProof, "incident %s already has a proof that the host is off", c.ID)
 	}

@@ -160,11 +160,16 @@ func (c BeginCut) apply(s *State, at Position) error {
 	}
 	h.nextCut(in.ID, c.Devices, c.Entry.At, s.Generation > 1 && !h.seenConnected(c.Devices))
 	in.Step = haven.StepFencing
-	if !slices.ContainsFunc(s.Fences, func(f Fence) bool { return f.Incident == in.ID && !f.Provisional }) {
-		s.Fences = keepLast(append(s.Fences, Fence{Incident: in.ID, Host: h.ID, At: c.Entry.At}), MaxFences)
-	}
+	s.countOnce(in, c.Entry.At)
 	s.addTimelineEntry(in, c.Entry)
 	return nil
+}
+
+// countOnce counts an incident against the power-off limit, unless it counts already.
+func (s *State) countOnce(in *Incident, at time.Time) {
+	if !slices.ContainsFunc(s.Fences, func(f Fence) bool { return f.Incident == in.ID && !f.Provisional }) {
+		s.Fences = keepLast(append(s.Fences, Fence{Incident: in.ID, Host: in.Host, At: at}), MaxFences)
+	}
 }
 
 // cutOf returns the host that has cut n on record.

@@ -166,6 +166,12 @@ func decodeAboutVM(e envelope) (Command, error) {
 		return decodeBody[ClearStale](e)
 	case "set-lock-tests":
 		return decodeBody[SetLockTests](e)
+	case "declare-lease":
+		return decodeBody[DeclareLease](e)
+	case "end-lease":
+		return decodeBody[EndLease](e)
+	case "revoke-lease":
+		return decodeBody[RevokeLease](e)
 	case "note-disks":
 		return decodeBody[NoteDisks](e)
 	case "revise-vm":

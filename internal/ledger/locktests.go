@@ -21,6 +21,9 @@ type LockTests struct {
 	// Mounts are its NFS mounts that hold disks of protected VMs.
 	Mounts []NFSMount `json:"mounts,omitempty"`
 	Steps  []StepTest `json:"steps,omitempty"`
+	// OtherDirs are directories of disks that are not below an NFS mount point. If a link leads from one of them to
+	// NFS, that mount is in Mounts.
+	OtherDirs []string `json:"other_dirs,omitempty" level:"7"`
 	// Unsafe are the NFS servers that failed this host's safety test, in this boot or an earlier one.
 	Unsafe []UnsafeServer `json:"unsafe,omitempty" level:"5"`
 }
@@ -74,13 +77,15 @@ type StepTest struct {
 
 // Equal reports whether two results are the same. Empty results are the same in any boot.
 func (t LockTests) Equal(o LockTests) bool {
-	return slices.Equal(t.Owners, o.Owners) && slices.Equal(t.Mounts, o.Mounts) && slices.Equal(t.Steps, o.Steps) &&
-		slices.Equal(t.Unsafe, o.Unsafe) && (t.Boot == o.Boot || t.size() == 0)
+	sameMounts := slices.Equal(t.Owners, o.Owners) && slices.Equal(t.Mounts, o.Mounts) && slices.Equal(t.OtherDirs, o.OtherDirs)
+	sameTests := slices.Equal(t.Steps, o.Steps) && slices.Equal(t.Unsafe, o.Unsafe)
+	sameBoot := t.Boot == o.Boot || t.size() == 0
+	return sameMounts && sameTests && sameBoot
 }
 
 func (t LockTests) size() (n int) {
-	for _, owner := range t.Owners {
-		n += 1 + len(owner)
+	for _, text := range slices.Concat(t.Owners, t.OtherDirs) {
+		n += 1 + len(text)
 	}
 	for _, m := range t.Mounts {
 		n += 1 + len(m.Point) + len(m.Server) + len(m.Address) + len(m.Owner) + len(m.Problem)

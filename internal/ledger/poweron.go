@@ -58,7 +58,7 @@ func (s *State) PoweredOffByHaven(in *Incident) bool {
 	if s.Level < PowerEventsLevel {
 		return sent && kind == haven.ProofPowerOff
 	}
-	if kind == haven.ProofWatchdog || kind == haven.ProofKdump { // These can overtake a slow BMC.
+	if kind == haven.ProofWatchdog || kind == haven.ProofKdump || kind == haven.ProofLease { // These can overtake a slow BMC.
 		return sent
 	}
 	return kind == haven.ProofPowerOff && (sent || s.hitByLateOff(in))

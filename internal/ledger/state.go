@@ -130,6 +130,8 @@ type Host struct {
 	// of the report that declared it, within the agent's current run.
 	Watchdog             haven.Watchdog `json:"watchdog,omitzero"`
 	WatchdogReportNumber uint64         `json:"watchdog_asked,omitempty"`
+	// Lease is the state of its storage lease in this boot.
+	Lease HostLease `json:"lease,omitzero" level:"7"`
 	// Fenced is set while a host that was fenced waits for an operator's release.
 	Fenced *Fenced `json:"fenced,omitempty"`
 	// UUID is the system UUID from the firmware, or empty if the agent cannot read it.

@@ -23,7 +23,7 @@ func ProofAnnouncement(p haven.Proof) string {
 		return Detailed(string(p.Host)+" has rebooted", p.Detail)
 	case haven.ProofKdump:
 		return Detailed(string(p.Host)+" has crashed", p.Detail)
-	case haven.ProofDevice, haven.ProofStorageCut:
+	case haven.ProofDevice, haven.ProofStorageCut, haven.ProofLease:
 		return Detailed(string(p.Host)+" is cut off from its storage", p.Detail)
 	default:
 		return Detailed(string(p.Host)+" is confirmed off", p.Detail)

@@ -42,6 +42,7 @@ var proofs = map[haven.ProofKind]string{
 	haven.ProofPowerOff:   "Confirmed off by its BMC",
 	haven.ProofWatchdog:   "Reset by its watchdog: no heartbeat before the deadline",
 	haven.ProofDevice:     "Cut off from its storage by its fence device",
+	haven.ProofLease:      "Cut off from its storage: its lease has expired, and its NFS sessions have ended",
 	haven.ProofOperator:   "Confirmed off by an operator",
 	haven.ProofKdump:      "Confirmed crashed: its crash kernel reported",
 	haven.ProofReboot:     "Rebooted, so its VMs are no longer running there",

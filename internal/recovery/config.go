@@ -73,8 +73,12 @@ type Config struct {
 	// RestartAfterShutdown is how long VMs wait for a host that shut down and is confirmed off,
 	// before they start elsewhere. 0: for ever.
 	RestartAfterShutdown time.Duration
-	// WriteTargets lists what a VM writes to. It is required if any host has storage devices.
+	// WriteTargets lists what a VM writes to. It is required if any host has storage devices or a storage lease.
 	WriteTargets func(*ledger.VM) []haven.WriteTarget
+	// LacksTap reports whether a VM has a network interface that a storage lease cannot filter. Optional.
+	LacksTap func(*ledger.VM) bool
+	// Lease is set if hosts are to hold storage leases. ReleasesNFSLocks is set if the built-in lock release is on.
+	Lease, ReleasesNFSLocks bool
 	// ManagerOf reads the cloud manager out of a stored definition. Optional.
 	ManagerOf func(ledger.Definition) haven.Manager
 }

@@ -75,6 +75,10 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 	if fc.leftToCut(s, h, in, view, hold) {
 		return
 	}
+	if cannotFence := hold.Reason == haven.HoldNoDevice || hold.Reason == haven.HoldIdentity; cannotFence && fc.leaseSuffices(s, h, in, view) {
+		fc.holdIncident(in, fc.leaseHold(s, h, in, view))
+		return
+	}
 	if hold.Reason != "" {
 		fc.holdIncident(in, hold)
 		if hold.Reason == haven.HoldActionNone && h.Role != haven.RoleWitness {
@@ -109,7 +113,7 @@ func (fc *fencer) fenceHold(s *ledger.State, h *ledger.Host, in *ledger.Incident
 		return hold
 	}
 	if !fc.cfg.Hosts[h.ID].HasFenceDevice {
-		return awaitingProofHold(haven.HoldNoDevice, "no fence device is configured", view)
+		return awaitingProofHold(haven.HoldNoDevice, fc.andLease("no fence device is configured", s, h, in, view), view)
 	}
 	return fc.limitHold(s, in, view)
 }
@@ -180,6 +184,9 @@ func (fc *fencer) history(s *ledger.State, of haven.HostID) []fencing.FenceRecor
 		if b, ok := c.(ledger.BeginCut); ok {
 			add(fencing.FenceRecord{Host: s.Incidents[b.ID].Host, Incident: b.ID, At: b.Entry.At})
 		}
+		if r, ok := c.(ledger.RevokeLease); ok {
+			add(fencing.FenceRecord{Host: s.Incidents[r.ID].Host, Incident: r.ID, At: r.Entry.At})
+		}
 	}
 	return history
 }
@@ -215,7 +222,7 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 	r.n++
 	r.after, r.unanswered = fc.now.Add(fencePause(r.n)), !fc.in.Hosts[in.Host].DevicesAnswer
 	fc.fenceBackoff[in.ID] = r
-	if h := s.Hosts[in.Host]; h != nil && fc.cutSuffices(s, h) {
+	if h := s.Hosts[in.Host]; h != nil && (fc.cutSuffices(s, h) || fc.leaseSuffices(s, h, in, fc.in.Hosts[h.ID])) {
 		return // No VM waits for the power-off.
 	}
 	hold := awaitingProofHold(haven.HoldFenceBlocked, fmt.Sprintf("%s; next attempt in %s", detail, plain.Duration(fencePause(r.n))), fc.in.Hosts[in.Host])

@@ -150,7 +150,7 @@ func (ih *incidentHandler) advance(s *ledger.State, h *ledger.Host, in *ledger.I
 			ih.proveByPower(h, in, view)
 			return
 		}
-		if ih.proveByWatchdog(h, in, view) || ih.proveByDump(s, h, in, view) {
+		if ih.proveWithoutDevice(s, h, in, view) {
 			return
 		}
 		// This may resume a previous master's attempt. That is safe, because fencing reads the power state first.
@@ -171,7 +171,7 @@ func (ih *incidentHandler) advance(s *ledger.State, h *ledger.Host, in *ledger.I
 		})
 		ih.notice(Notice{Kind: "verdict-changed", Host: h.ID, Incident: in.ID, DedupKey: string(view.Verdict), Title: plain.HostIs(h.ID, view.Verdict, ""), Text: plain.HostIs(h.ID, view.Verdict, view.Explanation)})
 	}
-	if ih.proveByWatchdog(h, in, view) || ih.proveByDump(s, h, in, view) || ih.proveByBoot(h, in, view) {
+	if ih.proveWithoutDevice(s, h, in, view) || ih.proveByBoot(h, in, view) {
 		return
 	}
 	if view.Verdict == haven.VerdictAgentDown && view.Dump.Writing && view.Hold.Reason == "" {

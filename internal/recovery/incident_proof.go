@@ -30,6 +30,11 @@ func (ih *incidentHandler) proveByPower(h *ledger.Host, in *ledger.Incident, vie
 	ih.wake(time.Millisecond)
 }
 
+// proveWithoutDevice records a proof that needs no fence device, and reports whether there is one.
+func (ih *incidentHandler) proveWithoutDevice(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) bool {
+	return ih.proveByWatchdog(h, in, view) || ih.proveByDump(s, h, in, view) || ih.proveByLease(s, h, in, view)
+}
+
 // proveByWatchdog records that the host's watchdog must have reset it, whatever its fence devices
 // report meanwhile: the first proof wins. The host must be silent on every path, because any
 // activity means that the countdown is wrong.

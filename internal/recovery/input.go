@@ -101,6 +101,8 @@ type HostView struct {
 	WatchdogWithdrawn bool
 	// WatchdogStandby is why its agent has stopped the watchdog for now; see WatchdogRule.
 	WatchdogStandby string
+	// Lease is what the master sees of its storage lease.
+	Lease LeaseView
 	// Dump is what its crash kernel has reported.
 	Dump Dump
 	// DevicesAnswer is set if the fence devices of one level have answered since the host was

@@ -31,6 +31,11 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 	if iv.Since.IsZero() {
 		iv.Since = in.OpenedAt
 	}
+	if sign := al.stalledByLease(h, in, view); sign != "" {
+		iv.Reason, iv.Down, iv.Advice = haven.HoldLeaseExpired, true, plain.HoldAdvice(haven.HoldLeaseExpired, h.ID, "")
+		iv.Why = fmt.Sprintf("%s runs, but %s. Its storage lease has expired, so its VMs are stalled.", h.ID, sign)
+		return iv, true
+	}
 	cause := ""
 	switch {
 	case view.Connected:
@@ -45,9 +50,14 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 		// No operator is needed: the host's watchdog will reset it, which counts as a proof.
 	case al.cutSuffices(s, h) && (h.Cut.InForce(h.Boot) || in.Hold.Reason == ""):
 		// No operator is needed: cutting the host off from its storage will let its VMs restart.
+	case al.leaseSuffices(s, h, in, view):
+		iv.Down = true
+		iv.Reason, cause = al.limitObstacle(h, in) // Otherwise the host's storage lease will give a proof.
 	default:
 		iv.Down = true
-		iv.Reason, cause = al.fenceObstacle(h, in, view, iv.Since)
+		if iv.Reason, cause = al.fenceObstacle(h, in, view, iv.Since); cause != "" {
+			cause = al.andLease(cause, s, h, in, view)
+		}
 	}
 	iv.Why = fmt.Sprintf("%s does not respond, and Haven cannot confirm that it is off: %s.", h.ID, cause)
 	return iv, cause != ""
@@ -89,21 +99,19 @@ func keepsHold(s *ledger.State, in *ledger.Incident, view HostView) bool {
 // fenceObstacle returns the hold reason and the cause that keep a failed host from being
 // fenced, or nothing while fencing can be expected to succeed.
 func (al *alerter) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostView, since time.Time) (reason, cause string) {
-	_, pending := in.PendingAttempt()
-	switch action := al.cfg.action(h.ID); {
-	case pending:
-	case h.Maintenance != nil:
-		return haven.HoldMaintenance, "a host in maintenance is not fenced"
-	case action != haven.ActionOff && action != haven.ActionReboot:
-		return haven.HoldActionNone, fmt.Sprintf("its fencing.action is %s", action)
-	case h.Power.WhyBlocked() != "":
-		return haven.HoldIdentity, "its fence device is not trusted (" + h.Power.WhyBlocked() + ")"
-	case !al.cfg.Hosts[h.ID].HasFenceDevice:
-		return haven.HoldNoDevice, "it has no fence device"
-	case in.Hold.Reason == haven.HoldMassFailure:
-		return haven.HoldMassFailure, "fencing is paused because too many hosts failed at once"
-	case in.Hold.Reason == haven.HoldCap:
-		return haven.HoldCap, "the power-off limit (fencing.limit) is reached"
+	if _, pending := in.PendingAttempt(); !pending {
+		reason, cause = al.limitObstacle(h, in)
+		byOperator := reason == haven.HoldMaintenance || reason == haven.HoldActionNone
+		switch {
+		case byOperator:
+		case h.Power.WhyBlocked() != "":
+			return haven.HoldIdentity, "its fence device is not trusted (" + h.Power.WhyBlocked() + ")"
+		case !al.cfg.Hosts[h.ID].HasFenceDevice:
+			return haven.HoldNoDevice, "it has no fence device"
+		}
+		if reason != "" {
+			return reason, cause
+		}
 	}
 	_, failed := lastFailure(in)
 	switch {
@@ -111,6 +119,22 @@ func (al *alerter) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostV
 		return haven.HoldFenceBlocked, "its BMC or other fence device does not answer, or refuses access"
 	case failed:
 		return haven.HoldFenceBlocked, "fencing failed, and is being retried"
+	}
+	return "", ""
+}
+
+// limitObstacle returns the hold reason and the cause that forbid fencing a host in any way, if only an operator
+// can end them soon.
+func (al *alerter) limitObstacle(h *ledger.Host, in *ledger.Incident) (reason, cause string) {
+	switch action := al.cfg.action(h.ID); {
+	case h.Maintenance != nil:
+		return haven.HoldMaintenance, "a host in maintenance is not fenced"
+	case action != haven.ActionOff && action != haven.ActionReboot:
+		return haven.HoldActionNone, fmt.Sprintf("its fencing.action is %s", action)
+	case in.Hold.Reason == haven.HoldMassFailure:
+		return haven.HoldMassFailure, "fencing is paused because too many hosts failed at once"
+	case in.Hold.Reason == haven.HoldCap:
+		return haven.HoldCap, "the power-off limit (fencing.limit) is reached"
 	}
 	return "", ""
 }

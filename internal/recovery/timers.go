@@ -27,6 +27,7 @@ const (
 	TimerMassFailure TimerKind = "mass-failure"
 	TimerDiskIdle    TimerKind = "disk-idle"
 	TimerWatchdog    TimerKind = "watchdog"
+	TimerLease       TimerKind = "lease"
 	TimerDump        TimerKind = "crash-dump"
 	TimerCap         TimerKind = "power-down-cap"
 	TimerFenceRetry  TimerKind = "fence-retry"
@@ -53,6 +54,8 @@ func (t Timer) ExpiryText() string {
 		return fmt.Sprintf("%s counts as failed, if its VMs' disks are seen to stay idle", t.Host)
 	case TimerWatchdog:
 		return fmt.Sprintf("the watchdog of %s must have reset it", t.Host)
+	case TimerLease:
+		return fmt.Sprintf("the storage lease of %s has expired", t.Host)
 	case TimerDump:
 		return fmt.Sprintf("Haven stops waiting for a crash dump, and fences %s", t.Host)
 	case TimerCap:

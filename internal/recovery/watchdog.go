@@ -27,7 +27,15 @@ type WatchdogRule struct {
 //
 // An empty host stays armed outside maintenance. It can be given a VM at any moment, and until it is
 // confirmed off, its failure counts against the safety limits of other hosts' recoveries.
-func (r *WatchdogRule) Standby(h *ledger.Host) string {
+func (r *WatchdogRule) Standby(h *ledger.Host) string { return r.standby(h, h.Watchdog.Armed()) }
+
+// LeaseStandby returns why a host's storage lease is to be withdrawn, or "". The reasons are the watchdog's.
+func (r *WatchdogRule) LeaseStandby(h *ledger.Host) string {
+	return r.standby(h, h.Lease.Held.Exists())
+}
+
+// standby returns the reason for a standby. armed is the present state of the watchdog or the lease.
+func (r *WatchdogRule) standby(h *ledger.Host, armed bool) string {
 	switch s := r.State; {
 	case s.Disarm != nil:
 		return "recovery is disarmed"
@@ -35,9 +43,9 @@ func (r *WatchdogRule) Standby(h *ledger.Host) string {
 		return "the cluster is shutting down"
 	case h.Maintenance != nil && !drainedByRoll(s, h): // Its VMs would wait for an operator.
 		return "the host is in maintenance"
-	case !r.hasSuccessor(h):
+	case !r.hasSuccessor(h, armed):
 		return "no other host could take over"
-	case !r.leavesQuorum(h):
+	case !r.leavesQuorum(h, armed):
 		return "the other hosts would have no quorum"
 	}
 	return ""
@@ -49,11 +57,11 @@ func drainedByRoll(s *ledger.State, h *ledger.Host) bool {
 }
 
 // hasSuccessor reports whether another host could be given the VMs of h.
-func (r *WatchdogRule) hasSuccessor(h *ledger.Host) bool {
+func (r *WatchdogRule) hasSuccessor(h *ledger.Host, armed bool) bool {
 	for _, other := range r.State.Hosts {
 		// A roll ends its own maintenance when the host is needed.
 		inService := other.Fenced == nil && (other.Maintenance == nil || r.State.Rollout.OwnsMaintenanceOf(other))
-		if other.Role != haven.RoleWitness && inService && r.outlives(other, h) {
+		if other.Role != haven.RoleWitness && inService && r.outlives(other, h, armed) {
 			return true
 		}
 	}
@@ -61,13 +69,13 @@ func (r *WatchdogRule) hasSuccessor(h *ledger.Host) bool {
 }
 
 // leavesQuorum reports whether there could be a master without h.
-func (r *WatchdogRule) leavesQuorum(h *ledger.Host) bool {
+func (r *WatchdogRule) leavesQuorum(h *ledger.Host, armed bool) bool {
 	votes, left := len(r.Voters), 0
 	if r.StoreVotes {
 		votes, left = votes+1, 1
 	}
 	for _, id := range r.Voters {
-		if r.outlives(r.State.Hosts[id], h) {
+		if r.outlives(r.State.Hosts[id], h, armed) {
 			left++
 		}
 	}
@@ -75,8 +83,8 @@ func (r *WatchdogRule) leavesQuorum(h *ledger.Host) bool {
 }
 
 // outlives reports whether the agent of other, which may be nil, would be available after a failure of h. While
-// that is unknown, as for a new master, it returns the value that leaves the watchdog of h unchanged.
-func (r *WatchdogRule) outlives(other, h *ledger.Host) bool {
+// that is unknown, as for a new master, it returns the value that leaves h as armed as it is.
+func (r *WatchdogRule) outlives(other, h *ledger.Host, armed bool) bool {
 	if other == nil || other.ID == h.ID || other.ConfirmedOff() {
 		return false
 	}
@@ -90,7 +98,7 @@ func (r *WatchdogRule) outlives(other, h *ledger.Host) bool {
 		return true // It can lead with the store's vote.
 	}
 	lately := now.Add(-absentAfter)
-	return h.Watchdog.Armed() && (r.MasterSince.After(lately) || view.Known(other, now, 0).ReportedAfter(lately))
+	return armed && (r.MasterSince.After(lately) || view.Known(other, now, 0).ReportedAfter(lately))
 }
 
 // WatchdogArmed reports whether the host's watchdog would reset it after a failure, and so give a proof.

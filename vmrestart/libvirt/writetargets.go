@@ -22,6 +22,7 @@ type Writes struct {
 	// named holds the top image of every disk. readOnly holds the images and volume names
 	// that the VM only reads, including backing images.
 	named, readOnly []string
+	untapped        bool // see HasInterfaceWithoutTap
 }
 
 // ParseWrites reads a definition.
@@ -50,6 +51,7 @@ func ParseWrites(xml []byte) Writes {
 			w.addPath(m.Source.Path)
 		}
 	}
+	w.untapped = slices.ContainsFunc(devices.Interfaces, lacksTap)
 	if len(devices.Hostdevs) > 0 {
 		w.addUnknownTarget("a passed-through device")
 	}
@@ -60,6 +62,18 @@ func ParseWrites(xml []byte) Writes {
 		w.addUnknownTarget("a drive on QEMU's command line")
 	}
 	return w
+}
+
+// HasInterfaceWithoutTap reports whether the VM has a network interface whose frames do not pass a tap device of its
+// host, such as a macvtap or a vhost-user interface. The guest may reach storage of its own through it.
+func (w Writes) HasInterfaceWithoutTap() bool { return w.untapped }
+
+func lacksTap(i libvirtxml.DomainInterface) bool {
+	s := i.Source
+	if s == nil {
+		return false
+	}
+	return s.Bridge == nil && s.Network == nil && s.Ethernet == nil
 }
 
 func addsStorage(arg libvirtxml.DomainQEMUCommandlineArg) bool {

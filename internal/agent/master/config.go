@@ -51,7 +51,8 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		ReserveMiB: uint64(cfg.Restart.MemoryReserveMiB), OverheadMiB: uint64(cfg.Restart.MemoryOverheadMiB),
 		MemoryPercent: uint64(cfg.Restart.MemoryPercent), StartsTotal: cfg.Restart.MaxStartsTotal,
 		ProtectAll: cfg.Restart.Protect == "all", ManagerOf: managerOf,
-		WriteTargets: rn.writes.targets,
+		WriteTargets: rn.writes.targets, LacksTap: rn.writes.lacksTap,
+		Lease: cfg.Fencing.Lease, ReleasesNFSLocks: cfg.Restart.ReleaseNFSLocks,
 
 		// Migrations beyond MostMigrations would spend their timeout waiting for a libvirt connection on the source.
 		MovesPerHost: min(cfg.Migration.PerHost, libvirt.MostMigrations),

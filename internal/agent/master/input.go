@@ -56,6 +56,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 		v.ShutdownOverdue, v.InTwoHostCluster = slices.Contains(j.OverdueShutdowns, h.Host), j.Pair
 		if j.Leadership == m.Leadership {
 			rn.addWatchdog(&v, h.Host, in.Now, j.Watchdogs[h.Host])
+			rn.addLease(&v, h.Host, j.Leases[h.Host])
 		}
 		if h.Suspected {
 			v.Dump = rn.d.Dumps.Dump(in.Now, h.Host, &v)
@@ -96,6 +97,7 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 		v.Observed.ReportAt, v.Capabilities, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readySince(rep), rep.HungGuests
 		v.Inventory, v.Load, v.RefusalReason, v.Orders, v.StoppedByHaven = rep.LastInventory, rep.Load, rep.WhyRefusesOrders, rep.Orders, rep.StoppedByResponse
 		v.Usage, v.DiskFaults, v.WatchdogStandby = rep.Usage, rep.DiskFaults, rep.WatchdogStandby
+		v.Lease.WhyNot = rep.Lease.WhyNot
 		for _, store := range rep.Observer.Stores {
 			if store.Hung || store.OwnReadBack == haven.Unknown { // An agent that was just started does not know yet (P1).
 				v.HungStore = store.Store

@@ -59,6 +59,9 @@ type Deps struct {
 	Transition *transition.Tracker
 	Settings   *settings.Store
 	Revoked    *revoked.List
+
+	// NextHops returns the voters' next hops. It comes from a part that is built later.
+	NextHops func(*Term) map[haven.HostID]recovery.NextHops
 }
 
 // Actions carries out the actions that the recovery machine decides on.

@@ -53,7 +53,11 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	ack.Settings = sv.d.Settings.NoteHostVersion(r.Host, r.Settings)
 	if why := sv.register(ctx, r.Identity, r.MigratedAway, cfg.Version()); why != nil {
 		if errors.Is(why, ledger.ErrRejected) {
-			ack.Rejected, ack.WantInventory = ledger.Reason(why), !sv.d.Evidence.AddRejectedReport(r, time.Now())
+			sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { ack.Lease = leaseRecord(s, r.Identity) })
+			ack.Rejected = ledger.Reason(why)
+			if !ack.Lease.Revoked { // Otherwise its VMs are no duplicates: they can neither write nor send.
+				ack.WantInventory = !sv.d.Evidence.AddRejectedReport(r, time.Now())
+			}
 			return ack, nil
 		}
 		return peer.Ack{}, why
@@ -82,6 +86,9 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	if err := sv.declareWatchdog(ctx, m, r); err != nil {
 		return peer.Ack{}, err
 	}
+	if err := sv.recordLease(ctx, r); err != nil {
+		return peer.Ack{}, err
+	}
 	rule := sv.watchdogRule(m)
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		to := recovery.Instruct(s, r.Host, rep.LastInventory, sv.d.Evidence.InventoryOf)
@@ -92,6 +99,8 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 				rule.State = s
 				ack.Watchdog, ack.WatchdogStandby = h.Watchdog, rule.Standby(h)
 				ack.HelperMayFeed = s.Level >= ledger.PowerEventsLevel
+				ack.Lease = leaseRecord(s, r.Identity)
+				sv.permitLease(&ack.Lease, &rule, h)
 			}
 		}
 		ack.LeaveRunning = vms.WhyKeepVMsRunning(s, r.Host)

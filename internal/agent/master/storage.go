@@ -17,6 +17,12 @@ type writesCache struct {
 }
 
 func (c *writesCache) targets(vm *ledger.VM) []haven.WriteTarget {
+	return c.of(vm).Targets(vm.Facts.Needs)
+}
+
+func (c *writesCache) lacksTap(vm *ledger.VM) bool { return c.of(vm).HasInterfaceWithoutTap() }
+
+func (c *writesCache) of(vm *ledger.VM) libvirt.Writes {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w, known := c.parsed[vm.Definition.SHA]
@@ -28,7 +34,7 @@ func (c *writesCache) targets(vm *ledger.VM) []haven.WriteTarget {
 		w = libvirt.ParseWrites(xml)
 		c.parsed[vm.Definition.SHA] = w
 	}
-	return w.Targets(vm.Facts.Needs)
+	return w
 }
 
 // storageDevices describes the fencing.storage of a host for the recovery machine.

@@ -37,6 +37,9 @@ type Term struct {
 	migrationChecks migrationChecks
 	// networks says where the guests' networks work.
 	networks atomic.Pointer[guestnet.State]
+	// leaseObstacles is the latest result of recovery.LeaseObstacles. It is nil before the first, and while
+	// fencing.lease is off.
+	leaseObstacles atomic.Pointer[map[haven.HostID]string]
 }
 
 // updateTerm begins or ends a term to match the election. It returns the term once that is ready

@@ -9,14 +9,18 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"net/url"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/watch/detect"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/helper"
+	"github.com/haven-ha/haven/internal/daemon/lease"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/multipath"
 	"github.com/haven-ha/haven/internal/pki"
@@ -38,6 +42,27 @@ func NewHelperProbe(live *config.Live, stack netx.Stack, secrets *config.Secrets
 	password := secrets.File(h.PasswordFile)
 	return func(ctx context.Context, id haven.HostID) (haven.Tri, string) {
 		return askHelper(ctx, c, live.Current(), password, id)
+	}
+}
+
+// NewLeaseEnd returns the call that tells a helper which storage leases have ended, or nil if no helpers are
+// configured.
+func NewLeaseEnd(live *config.Live, stack netx.Stack, secrets *config.Secrets, credentials *pki.Credentials) fence.HelperLeaseEnd {
+	h := live.Current().Helper
+	if h.Port == 0 {
+		return nil
+	}
+	c := newHelperClient(live, stack, credentials.Roots)
+	password := secrets.File(h.PasswordFile)
+	return func(ctx context.Context, id haven.HostID, boot haven.BootID, ended uint64) (r lease.Reply, err error) {
+		cfg := live.Current()
+		query := url.Values{"boot": {string(boot)}, "ended": {strconv.FormatUint(ended, 10)}}
+		reply := callHelper(ctx, c, cfg, password, cfg.Hosts[id], http.MethodPost, helper.LeasePath+"?"+query.Encode())
+		if reply.status != http.StatusOK {
+			return r, fmt.Errorf("the helper of %s: %s", id, reply.detail)
+		}
+		err = json.Unmarshal(reply.body, &r)
+		return r, err
 	}
 }
 
@@ -74,7 +99,7 @@ func (r Real) othersWithVMs(ctx context.Context) (hosts []string, err error) {
 	var asking sync.WaitGroup
 	for i, id := range hypervisors {
 		if id != r.Host {
-			asking.Go(func() { replies[i] = getFromHelper(ctx, c, cfg, password, cfg.Hosts[id], "/") })
+			asking.Go(func() { replies[i] = callHelper(ctx, c, cfg, password, cfg.Hosts[id], http.MethodGet, "/") })
 		}
 	}
 	asking.Wait()
@@ -111,8 +136,8 @@ func askHelper(ctx context.Context, c *http.Client, cfg *config.Config, password
 		return haven.Unknown, "it has no helper"
 	}
 	unit := make(chan helperReply, 1)
-	go func() { unit <- getFromHelper(ctx, c, cfg, password, host, "/agent") }() // It ends with ctx.
-	list := getFromHelper(ctx, c, cfg, password, host, "/")
+	go func() { unit <- callHelper(ctx, c, cfg, password, host, http.MethodGet, "/agent") }() // It ends with ctx.
+	list := callHelper(ctx, c, cfg, password, host, http.MethodGet, "/")
 	about := <-unit
 	if list.alive != haven.Yes && about.alive != haven.Yes {
 		return list.alive, list.detail
@@ -138,12 +163,12 @@ type helperReply struct {
 	body   []byte
 }
 
-func getFromHelper(ctx context.Context, c *http.Client, cfg *config.Config, password *config.SecretFile, host config.Host, path string) helperReply {
+func callHelper(ctx context.Context, c *http.Client, cfg *config.Config, password *config.SecretFile, host config.Host, method, path string) helperReply {
 	scheme := "https"
 	if cfg.Helper.Plain {
 		scheme = "http"
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+members.HostPort(host.Address, cfg.Helper.Port)+path, nil)
+	req, err := http.NewRequestWithContext(ctx, method, scheme+"://"+members.HostPort(host.Address, cfg.Helper.Port)+path, nil)
 	if err != nil {
 		return helperReply{alive: haven.Unknown, detail: err.Error()}
 	}

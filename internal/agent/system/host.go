@@ -147,6 +147,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 		return d, nil, err
 	}
 	d.Helper = NewHelperProbe(d.Live, netx.Real{}, d.Secrets, d.Credentials)
+	d.EndLease = NewLeaseEnd(d.Live, netx.Real{}, d.Secrets, d.Credentials)
 	// Read all secrets now, so that a later disk failure cannot prevent fencing. An unreadable secret is only
 	// logged, because the agent must still start and protect the other hosts.
 	for _, f := range d.Secrets.Reload() {

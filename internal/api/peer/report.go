@@ -80,6 +80,8 @@ type Report struct {
 	WatchdogRuns bool `json:"watchdog_runs,omitempty"`
 	// WatchdogStandby echoes Ack.WatchdogStandby, if the host has a watchdog.
 	WatchdogStandby string `json:"watchdog_standby,omitempty"`
+	// Lease is what the host asks the ledger to record about its storage lease.
+	Lease LeaseReport `json:"lease,omitzero"`
 	// Observer is the health of the agent's own paths. Heartbeats are all hosts' heartbeats as it reads
 	// them from the stores.
 	Observer   ObserverView    `json:"observer"`
@@ -176,6 +178,8 @@ type HeartbeatView struct {
 	// Verified means that the record was intact, and that the same read returned the reader's own
 	// heartbeat.
 	Verified bool `json:"vouched,omitempty"`
+	// Lease is set if the record says that the host holds a storage lease.
+	Lease bool `json:"lease,omitempty"`
 	// Watchdog is the bound of the armed watchdog in the record, or 0 for none.
 	Watchdog    client.Millis     `json:"watchdog_ms,omitempty"`
 	Host        haven.HostID      `json:"host"`
@@ -257,6 +261,8 @@ type Ack struct {
 	// HelperMayFeed allows the helper's heartbeats to keep the watchdog fed. It is set once the ledger's
 	// level excludes older masters that ignore those heartbeats.
 	HelperMayFeed bool `json:"helper_counts,omitempty"`
+	// Lease is about the storage lease of the agent's boot. It is set also if the agent is not registered.
+	Lease LeaseAnswer `json:"lease,omitzero"`
 	// LeadershipCheckAge is the time since the master began its latest successful leadership check with a
 	// majority. It is negative if there was none, or if the field is absent.
 	LeadershipCheckAge client.Millis `json:"verified_ms"`

@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/lease"
 	"github.com/haven-ha/haven/internal/daemon/storeset"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -30,6 +31,8 @@ type Heartbeats struct {
 	// OnWrite, if set before Run, is called after each completed write, with an uptime from before it began.
 	// It must not block.
 	OnWrite func(store string, began time.Duration)
+	// Lease, if set before Run, is the storage lease that the heartbeats extend.
+	Lease *lease.Helper
 
 	config *config.Live
 	vms    Inventories
@@ -69,11 +72,16 @@ func NewHeartbeats(live *config.Live, host haven.HostID, boot haven.BootID, vms 
 		NewMonitor: func(c storagebeat.MonitorConfig, dev storagebeat.Device) (*storagebeat.Monitor, error) {
 			c.Self, c.Writer, c.Boot, c.State, c.Incarnation, c.WriteOnly = host, storagebeat.WriterHelper, boot, state, 1, true
 			var began time.Duration // No lock is needed: one goroutine calls both content and OnWrite.
+			var leased lease.Heartbeat
 			content := func() storagebeat.Beat {
 				began = uptime()
-				return b.content()
+				leased = b.Lease.State().NextHeartbeat(began)
+				beat := b.content()
+				beat.Lease = leased.Holds
+				return beat
 			}
 			c.Wrote = func(beat storagebeat.Beat) {
+				leased.RecordWrite(uptime(), beat.Store.String())
 				if b.OnWrite != nil {
 					b.OnWrite(beat.Store.String(), began)
 				}
@@ -90,6 +98,9 @@ func (b *Heartbeats) Run(ctx context.Context) {
 	defer running.Wait()
 	running.Go(func() { b.stores.Run(ctx) })
 	running.Go(func() { b.saveDepartures(ctx) })
+	if b.Lease != nil {
+		running.Go(func() { b.Lease.Run(ctx) })
+	}
 	config.Follow(ctx, config.Select(b.config, func(c *config.Config) time.Duration { return c.Timing().WriteInterval }), b.watch)
 }
 

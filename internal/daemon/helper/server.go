@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/haven-ha/haven/internal/daemon/lease"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/ratelimit"
 )
@@ -33,8 +34,10 @@ type Options struct {
 	VMs        Lister
 	// Unit reads the state of the agent's systemd unit. If it is nil, the state is reported as unknown.
 	Unit UnitReader
-	Net  netx.Stack
-	Log  *slog.Logger
+	// Lease, if set, takes a master's word that the storage lease has ended.
+	Lease *lease.Helper
+	Net   netx.Stack
+	Log   *slog.Logger
 }
 
 // Server is the helper's web server.
@@ -174,8 +177,10 @@ type vmList struct {
 // ServeHTTP answers one request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	neighbour, isCheck := strings.CutPrefix(r.URL.Path, "/check-neighbour/")
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	endsLease := r.Method == http.MethodPost && r.URL.Path == LeasePath
 	switch {
-	case r.Method != http.MethodGet && r.Method != http.MethodHead:
+	case !reads && !endsLease:
 		w.Header().Set("Allow", "GET, HEAD")
 		s.refuse(w, r, http.StatusMethodNotAllowed, "only GET is allowed")
 	case r.URL.Path == "/healthz":
@@ -193,6 +198,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.serveVMList(w, r)
 	case r.URL.Path == "/agent":
 		s.serveAgentUnit(w, r)
+	case endsLease:
+		s.serveLeaseEnd(w, r)
 	case isCheck:
 		s.serveNeighbourCheck(w, r, neighbour)
 	default:

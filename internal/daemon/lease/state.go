@@ -104,27 +104,29 @@ type Heartbeat struct {
 	// Holds goes into the record.
 	Holds bool
 
+	state  *State // nil if no lease was in force
 	serial uint64
 	began  time.Duration
 }
 
 // NextHeartbeat returns what a heartbeat that is built now says. After a term without a master, it withdraws the
-// lease: nothing could open the gate again if the store failed too.
+// lease: nothing could open the gate again if the store failed too. s may be nil.
 func (s *State) NextHeartbeat(now time.Duration) Heartbeat {
-	serial := s.serial.Load()
-	if !s.InForce() {
+	if s == nil || !s.InForce() {
 		return Heartbeat{}
 	}
+	serial := s.serial.Load()
 	masterless := now-time.Duration(s.answeredAt.Load()) >= time.Duration(s.term.Load())
 	if masterless && !s.Closed(now) {
 		s.Withdraw(serial)
 	}
-	return Heartbeat{Holds: s.withdrawing.Load() < serial, serial: serial, began: now}
+	return Heartbeat{Holds: s.withdrawing.Load() < serial, state: s, serial: serial, began: now}
 }
 
-// RecordWrite records that a heartbeat has reached a store. It extends the lease, or completes its withdrawal.
-func (s *State) RecordWrite(now time.Duration, store string, hb Heartbeat) {
-	switch {
+// RecordWrite records that the heartbeat has reached a store. It extends the lease, or completes its withdrawal.
+func (hb Heartbeat) RecordWrite(now time.Duration, store string) {
+	switch s := hb.state; {
+	case s == nil:
 	case !s.lists(store): // The master does not read that store for the proof.
 	case hb.Holds:
 		s.moveDeadline(now, hb.serial, hb.began+time.Duration(s.term.Load()))

@@ -44,6 +44,12 @@ var table = map[string]Row{
 		Advice:  Advice{"Assume that {host} is running. Its fence device may belong to another host; check its address with", "haven fence status {host}"},
 		Manual:  Manual{"Host", "It shows signs of life, although its BMC reports \"off\" or it was confirmed off.", "Assume that it runs. [Check the BMC's address](fencing.md#a-device-belongs-to-another-host)."},
 	},
+	haven.HoldLeaseExpired: {
+		Title:   "the host runs, but its storage lease has expired",
+		EndedBy: "an agent or helper on that host that a master can reach",
+		Advice:  Advice{"Restore the management network of {host}. If it has one, start Haven there with", "systemctl start havend haven-helper"},
+		Manual:  Manual{"Host", "Its kernel answers, but neither its agent nor its helper does. Its [storage lease](storage-lease.md) has expired, so its VMs on NFS are stalled.", "Restore its network, or start `havend` there. The VMs then go on. Or power it off, and they restart elsewhere."},
+	},
 	haven.HoldDump: {
 		Title:   "the host is writing a crash dump",
 		EndedBy: "the host's reboot after its dump, or 'haven fence off'",

@@ -1,6 +1,7 @@
 package lockrelease
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -52,6 +53,9 @@ func (c Settings) coverages(now time.Time, s *ledger.State, in *ledger.Incident)
 			all = append(all, coverage{Job{Incident: in.ID, Host: in.Host, Step: m.Server, Owner: m.Owner}, m.Point})
 		}
 	}
+	if in.Proof == nil { // A revoked lease needs the built-in release, and permits no other.
+		return all
+	}
 	for _, step := range c.Steps {
 		for _, path := range step.Paths {
 			all = append(all, coverage{Job{Incident: in.ID, Host: in.Host, Step: step.Name}, path})
@@ -63,9 +67,10 @@ func (c Settings) coverages(now time.Time, s *ledger.State, in *ledger.Incident)
 // tooLate reports whether the time for a built-in release has passed. By then the host may have been
 // switched on by hand, and its lease is running out anyway.
 func tooLate(now time.Time, s *ledger.State, in *ledger.Incident) bool {
-	proof := in.Proof
-	if h := s.Hosts[in.Host]; h != nil && h.ShutdownProof != nil && h.ShutdownProof.Boot == in.Boot {
-		proof = h.ShutdownProof // After a shutdown, the incident's proof only repeats this earlier one.
+	h := s.Hosts[in.Host]
+	proof := basisOf(h, in)
+	if h != nil && h.ShutdownProof != nil && h.ShutdownProof.Boot == in.Boot {
+		proof = *h.ShutdownProof // After a shutdown, the incident's proof only repeats this earlier one.
 	}
 	return now.Sub(proof.At) > BootWindow
 }
@@ -116,10 +121,34 @@ func awaits(disk string, all []coverage, tried map[Job]bool) bool {
 // test that failed after that does not matter, because a host often loses its storage before it dies. Mounts from
 // servers that failed the safety test are left out.
 func Releasable(s *ledger.State, host haven.HostID) []ledger.NFSMount {
-	unsafe := s.UnsafeServers("")
-	return slices.DeleteFunc(slices.Clone(s.Hosts[host].CurrentLockTests().Mounts), func(m ledger.NFSMount) bool {
-		return m.Owner == "" || sharedWith(s, host, m.Owner) != "" || ledger.WhyUnsafe(unsafe, m.Server) != ""
-	})
+	obstacles := WhyNotReleasable(s, host)
+	return slices.DeleteFunc(slices.Clone(s.Hosts[host].CurrentLockTests().Mounts), func(m ledger.NFSMount) bool { return obstacles[m.Point] != "" })
+}
+
+// WhyNotReleasable returns, by mount point, why Releasable leaves out a mount.
+func WhyNotReleasable(s *ledger.State, host haven.HostID) map[string]string {
+	obstacles, unsafe := map[string]string{}, s.UnsafeServers("")
+	for _, m := range s.Hosts[host].CurrentLockTests().Mounts {
+		switch {
+		case ledger.WhyUnsafe(unsafe, m.Server) != "":
+			obstacles[m.Point] = ledger.WhyUnsafe(unsafe, m.Server)
+		case m.Owner == "":
+			obstacles[m.Point] = cmp.Or(m.Problem, "the server has not confirmed its NFS client identity")
+		case sharedWith(s, host, m.Owner) != "":
+			obstacles[m.Point] = string(sharedWith(s, host, m.Owner)) + " has the same NFS client identity"
+		}
+	}
+	return obstacles
+}
+
+// Clients returns the NFS clients of a host that the built-in release ends.
+func Clients(s *ledger.State, host haven.HostID) (clients []ledger.ReleasedClient) {
+	for _, m := range Releasable(s, host) {
+		if c := (ledger.ReleasedClient{Server: m.Server, Owner: m.Owner}); !slices.Contains(clients, c) {
+			clients = append(clients, c)
+		}
+	}
+	return clients
 }
 
 // sharedWith returns another host that may use the NFS client identity owner, or "". Test results from earlier

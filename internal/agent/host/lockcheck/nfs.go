@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -17,8 +18,12 @@ import (
 	"github.com/haven-ha/haven/internal/netx/nfs4"
 )
 
-// maxMounts limits how many mounts are tested.
-const maxMounts = 64
+const (
+	// maxMounts limits how many mounts are tested.
+	maxMounts = 64
+	// maxOtherDirs limits ledger.LockTests.OtherDirs.
+	maxOtherDirs = 128
+)
 
 // NFS is a host's access to its NFS mounts and their servers.
 type NFS struct {
@@ -43,6 +48,7 @@ func (n *NFS) mounts() []doctor.Mount {
 // nfsTests repeats each stage of the tests only when it is due.
 type nfsTests struct {
 	lockedMounts   []string
+	otherDirs      []string // see ledger.LockTests
 	locate, verify schedule
 	identities     map[clientKey]*identity
 	unsafe         unsafeList
@@ -63,6 +69,8 @@ func (c *Checker) updateNFS(ctx context.Context, t *nfsTests, mounts []doctor.Mo
 				for _, m := range results.Mounts {
 					t.lockedMounts = append(t.lockedMounts, m.Point)
 				}
+			} else {
+				t.otherDirs = dirsOutside(mounts, in.Disks)
 			}
 			return unresolved
 		}, mounts, in.Disks)
@@ -77,10 +85,26 @@ func (c *Checker) updateNFS(ctx context.Context, t *nfsTests, mounts []doctor.Mo
 			t.verify.next = time.Time{}
 		}
 	}
-	results.Unsafe = nil
+	results.Unsafe, results.OtherDirs = nil, nil
+	if c.d.Config.Current().Fencing.Lease && in.Level >= ledger.LeaseLevel && len(results.Mounts) < maxMounts {
+		results.OtherDirs = t.otherDirs
+	}
 	if in.Level >= ledger.UnsafeServersLevel {
 		results.Unsafe = t.unsafe.all()
 	}
+}
+
+// dirsOutside returns the directories of those disks whose names are not below one of the mounts.
+func dirsOutside(mounts []doctor.Mount, disks []string) (dirs []string) {
+	for _, disk := range disks {
+		below := func(m doctor.Mount) bool { return strings.HasPrefix(disk, m.Point+"/") }
+		if !slices.ContainsFunc(mounts, below) {
+			dirs = append(dirs, path.Dir(disk))
+		}
+	}
+	slices.Sort(dirs)
+	dirs = slices.Compact(dirs)
+	return dirs[:min(len(dirs), maxOtherDirs)]
 }
 
 // test returns every identity that this host may be using, and the results for the mounts that hold

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
@@ -24,7 +23,7 @@ func (rp *Reporter) Announce(ctx context.Context, reason haven.LeaveReason) erro
 	rp.mu.Lock()
 	rp.leaveReason = reason
 	rp.mu.Unlock()
-	rp.d.SelfFence.Watchdog.Disarm(reason == haven.LeaveShutdown || rp.Drained() || rp.powersOff.Load())
+	rp.d.SelfFence.Disarm(reason == haven.LeaveShutdown || rp.Drained() || rp.powersOff.Load())
 	rp.d.Log.Info("announcing that this agent is leaving", "leaving", reason)
 	var errs []error
 	if master, ok := rp.d.Consensus.Master(); ok {
@@ -66,12 +65,12 @@ func (rp *Reporter) Leave(ctx context.Context, reason haven.LeaveReason) error {
 	rp.mu.Lock()
 	rp.leaveReason = reason
 	rp.mu.Unlock()
-	rp.d.SelfFence.Watchdog.Disarm(true)
+	rp.d.SelfFence.Disarm(true)
 	var errs []error
 	if master, ok := rp.d.Consensus.Master(); ok {
 		errs = append(errs, rp.reportLeaving(ctx, master))
 	}
-	errs = append(errs, rp.d.SelfFence.Watchdog.WaitDisarmed(ctx, selffence.DisarmLimit), rp.d.Consensus.Gossip.Leave(ctx, reason))
+	errs = append(errs, rp.d.SelfFence.WaitDisarmed(ctx), rp.d.Consensus.Gossip.Leave(ctx, reason))
 	return errors.Join(errs...)
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 )
 
 // Drained reports whether the master's last answer said that this host is about to be removed.
@@ -16,7 +15,7 @@ func (rp *Reporter) Drained() bool { return rp.drained.Load() }
 // disarming. If the master cancels the operation, it arms the watchdog again.
 func (rp *Reporter) setPlannedDeparture(drained, powersOff bool) {
 	if was, wasOff := rp.drained.Swap(drained), rp.powersOff.Swap(powersOff); was != drained || wasOff != powersOff {
-		rp.d.SelfFence.Watchdog.Disarm(drained || powersOff || rp.Leaving() != haven.LeaveNone)
+		rp.d.SelfFence.Disarm(drained || powersOff || rp.Leaving() != haven.LeaveNone)
 		rp.ReportSoon()
 	}
 }
@@ -27,6 +26,6 @@ func (rp *Reporter) LeaveAfterRemoval(ctx context.Context) error {
 	rp.mu.Lock()
 	rp.leaveReason = haven.LeaveUninstall
 	rp.mu.Unlock()
-	rp.d.SelfFence.Watchdog.Disarm(true)
-	return errors.Join(rp.d.SelfFence.Watchdog.WaitDisarmed(ctx, selffence.DisarmLimit), rp.d.Consensus.Gossip.Leave(ctx, haven.LeaveUninstall))
+	rp.d.SelfFence.Disarm(true)
+	return errors.Join(rp.d.SelfFence.WaitDisarmed(ctx), rp.d.Consensus.Gossip.Leave(ctx, haven.LeaveUninstall))
 }

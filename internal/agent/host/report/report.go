@@ -47,9 +47,11 @@ func (rp *Reporter) Run(ctx context.Context) {
 				failing = ""
 				// ApplyAck also fails if the master's term cannot be saved, as on a full disk. The answer still proves
 				// contact with the master, so the watchdog must get it.
-				if rp.ApplyAck(ack) || (ack.Registered && !ack.Term.Older(rp.d.Executor.Highest())) {
+				current := rp.ApplyAck(ack) || (ack.Registered && !ack.Term.Older(rp.d.Executor.Highest()))
+				if current {
 					rp.d.SelfFence.Watchdog.RecordAck(r.began, r.sentWatchdog, ack)
 				}
+				rp.d.SelfFence.Lease.RecordAck(r.began, ack, current)
 				every = max(every, ack.ReportInterval.Duration())
 				if ack.WantInventory {
 					r.sentTo = ""
@@ -190,7 +192,8 @@ func (rp *Reporter) makeReport() *peer.Report {
 		Observer: rp.d.Detector.ObserverView(snaps), Heartbeats: rp.d.Heartbeats.HeartbeatViews(snaps, rp.d.Heartbeats.Watched()), CertificateEnds: rp.d.Credentials.NotAfter().UTC(),
 		DiskSums: append(rp.d.Heartbeats.WatchedDiskSums(snaps), rp.ownDiskSums()...),
 	}
-	rep.Removable = rp.Drained() && rp.d.SelfFence.Watchdog.Disarmed()
+	rep.Removable = rp.Drained() && rp.d.SelfFence.Disarmed()
+	rep.Lease = rp.d.SelfFence.Lease.Report()
 	rep.WatchdogStandby, rep.WatchdogRuns = rp.d.SelfFence.Watchdog.StandbyReason(), rp.d.SelfFence.Watchdog.Running()
 	rep.Startup, _ = rp.d.Evidence.Startup.State(time.Now())
 	rep.Pace = rp.d.Transition.Pace()
@@ -218,6 +221,8 @@ func (rp *Reporter) makeReport() *peer.Report {
 		rep.WhyRefusesOrders = "its data directory is not writable: " + rep.DataDisk.Detail
 	case !rp.Registered():
 		rep.WhyRefusesOrders = "it is not registered with the master yet"
+	case rp.d.SelfFence.Lease.Closed() || rp.d.SelfFence.Lease.Revoked():
+		rep.WhyRefusesOrders = "its storage lease has expired"
 	case loadWhy != "":
 		rep.WhyRefusesOrders = loadWhy
 	}

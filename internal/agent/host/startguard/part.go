@@ -84,4 +84,8 @@ func New(d Deps) *Guard {
 	return g
 }
 
+// Protected returns the protected VMs of the whole cluster, as this host last knew them. The caller must not change
+// the result.
+func (g *Guard) Protected() []haven.VMID { return g.saved.Load().Protected }
+
 func (g *Guard) mode() config.GuardMode { return g.d.Config.Current().Restart.StartGuard }

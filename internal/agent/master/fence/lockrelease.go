@@ -143,7 +143,7 @@ func (fc *Fencer) observeDead(now time.Time, host haven.HostID, boot haven.BootI
 	var o lockrelease.Observation
 	j := fc.d.Detector.Latest()
 	if h, ok := j.Host(host); ok && host != fc.d.Host && j.Boots[host] == boot && now.Sub(j.At) <= detect.MaxResultAge {
-		o.Dead = h.Proved() && !h.MayOutlive
+		o.Dead, o.Failed = h.Proved() && !h.MayOutlive, h.Verdict == haven.VerdictFailed
 	}
 	heartbeat := func(boot haven.BootID, moving haven.Tri) {
 		o.Heartbeat = o.Heartbeat || moving == haven.Yes

@@ -113,7 +113,7 @@ func (fc *Fencer) ServeReleaseNFS(ctx context.Context, from haven.HostID, q peer
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, m := range lockrelease.Releasable(s, q.Host) {
 			if m.Server == q.Server && m.Owner == q.Owner {
-				mount, dead = m, s.Hosts[q.Host].ProvedDead()
+				mount, dead = m, s.Hosts[q.Host].ProvedDead() || s.Hosts[q.Host].Lease.Revoked()
 			}
 		}
 	})

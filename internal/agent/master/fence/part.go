@@ -33,6 +33,8 @@ type Deps struct {
 	// for the two kinds of lock release; either may be nil
 	NFS  *lockcheck.NFS
 	Step lockcheck.StepCommand
+	// nil if no helpers are configured
+	EndLease HelperLeaseEnd
 
 	Evidence *evidence.Store
 	Executor *vmrestart.Executor
@@ -56,8 +58,9 @@ type Deps struct {
 type Fencer struct {
 	d *Deps
 
-	pills    *sentPills
-	releases atomic.Value // the latest lockrelease.Output
+	pills       *sentPills
+	releases    atomic.Value // the latest lockrelease.Output
+	leaseProbes leaseProbes
 }
 
 // New returns the part without starting it. It does no I/O.

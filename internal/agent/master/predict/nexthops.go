@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
@@ -78,6 +79,11 @@ func (pl *Planner) destinations() map[peer.Destination][]netip.Addr {
 		}
 	}
 	return all
+}
+
+// VotersHops returns the voters' next hops, as far as this master knows them.
+func (pl *Planner) VotersHops(m *master.Term) map[haven.HostID]recovery.NextHops {
+	return pl.votersHops(pl.standbys.current(m, time.Now()))
 }
 
 // votersHops returns the next hops of this host, and of the voters that have reported theirs.

@@ -30,7 +30,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	lp.serveSnapshot(lp.d.Clock.At(now), in)
 	j := &Result{At: now, bystander: bystander, Index: index, Output: out, Hosts: make(map[haven.HostID]int, len(out.Hosts)), Boots: make(map[haven.HostID]haven.BootID, len(out.Hosts))}
 	j.heartbeats = lp.lists.Update(now, snaps)
-	j.Leadership, j.Watchdogs = lp.advanceCountdowns(now, snaps)
+	lp.advanceCountdowns(j, now, snaps)
 	for i := range in.Hosts {
 		j.Boots[in.Hosts[i].ID] = in.Hosts[i].Boot
 	}

@@ -69,6 +69,8 @@ type Deps struct {
 	// ViewWatchdog returns the state of this host's watchdog. It comes from a part that is built
 	// later, and is called only once all parts exist.
 	ViewWatchdog func() *client.WatchdogView
+	// ViewLease does the same for its storage lease.
+	ViewLease func() *client.LeaseView
 }
 
 // SelfCheck finds out whether this host is isolated from the network or has lost the quorum.

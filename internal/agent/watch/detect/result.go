@@ -40,9 +40,10 @@ type Result struct {
 	heartbeatsStopped map[haven.HostID]bool
 	// DiskSums has the disk checksums in the heartbeats of troubled hosts.
 	DiskSums []peer.DiskSums
-	// Watchdogs holds each host's countdown for the master term in Leadership.
+	// Watchdogs and Leases hold each host's countdowns for the master term in Leadership.
 	Leadership *consensus.Leadership
 	Watchdogs  map[haven.HostID]fencing.TimeCount
+	Leases     map[haven.HostID]LeaseCount
 	// Timers are the detector's running timers. ClusterStarting is set while hosts may still be booting after
 	// the start of the cluster. OverdueShutdowns has the hosts that did not return from a shutdown. Master only.
 	Timers           []recovery.Timer

@@ -21,12 +21,12 @@ func (sc *SelfCheck) Isolated() bool {
 func (sc *SelfCheck) ViewSelf() client.SelfView {
 	v := sc.Self.Load()
 	if v == nil {
-		return client.SelfView{Watchdog: sc.d.ViewWatchdog()}
+		return client.SelfView{Watchdog: sc.d.ViewWatchdog(), Lease: sc.d.ViewLease()}
 	}
 	return client.SelfView{
 		State: string(v.State), Since: v.Since.UTC().Round(time.Second), Why: v.Why,
 		Reached: v.Reached, Hosts: v.Hosts, Majority: haven.TriOf(2*v.Reached > v.Hosts),
-		Watchdog: sc.d.ViewWatchdog(),
+		Watchdog: sc.d.ViewWatchdog(), Lease: sc.d.ViewLease(),
 	}
 }
 

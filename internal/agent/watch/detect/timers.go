@@ -57,6 +57,9 @@ func (lp *Loop) addTimers(j *Result, in *detector.Input) {
 		if count := j.Watchdogs[id]; silent && count.State == fencing.TimeWaiting {
 			add(recovery.TimerWatchdog, id, now+count.Left)
 		}
+		if count := j.Leases[id]; silent && count.State == fencing.TimeWaiting {
+			add(recovery.TimerLease, id, now+count.Left)
+		}
 		switch {
 		case result.Hold.Reason == haven.HoldAfterOutage && lp.bootWait(id, j.At) > 0:
 			add(recovery.TimerBoot, id, now+lp.bootWait(id, j.At))

@@ -1,23 +1,17 @@
 package detect
 
 import (
-	"cmp"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
-	"github.com/haven-ha/haven/internal/agent/watch/heartbeat"
 	"github.com/haven-ha/haven/internal/api/peer"
-	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/storagebeat"
 )
 
 // WatchdogAcks tracks, on the master, when each host's report was last answered, because an answer allows
-// the host to keep feeding its watchdog. It also tracks which declarations were proposed to the ledger. A
+// the host to keep feeding its watchdog, and extends its storage lease. It also tracks which declarations were proposed to the ledger. A
 // declaration is a host's statement of how soon its watchdog resets it. Memory use is bounded by the number
 // of hosts.
 type WatchdogAcks struct {
@@ -117,109 +111,4 @@ func (d *WatchdogAcks) RecordRejection(r *peer.Report, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.refused[r.Host] = watchdogRefusal{r.Boot, r.Watchdog, now}
-}
-
-// countdowns holds each host's watchdog countdown for one master term. It is owned by Loop.Run.
-type countdowns struct {
-	term   *consensus.Leadership
-	counts map[haven.HostID]*fencing.ByTime
-}
-
-// advanceCountdowns advances the countdown of every armed watchdog, on the master only. The snapshots
-// must have been taken after now.
-func (lp *Loop) advanceCountdowns(now time.Time, snaps []storagebeat.Snapshot) (*consensus.Leadership, map[haven.HostID]fencing.TimeCount) {
-	m := lp.d.Consensus.Leading()
-	if m != lp.countdowns.term {
-		lp.countdowns = countdowns{m, map[haven.HostID]*fencing.ByTime{}}
-	}
-	if m == nil {
-		return nil, nil
-	}
-	ins := map[haven.HostID]fencing.TimeInput{}
-	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for id, h := range s.Hosts {
-			if h.Watchdog.Armed() && !h.ProvedDead() && id != lp.d.Host {
-				ins[id] = fencing.TimeInput{Now: now, Boot: h.Boot, Promised: h.Watchdog, ReadTimeout: lp.d.Config.Current().Heartbeat.IOTimeout}
-			}
-		}
-	})
-	var reported []evidence.NeighbourHeartbeats
-	if len(ins) > 0 {
-		reported = lp.d.Evidence.NeighbourHeartbeats(now.Add(-lp.d.Config.Current().Detection.Silence))
-	}
-	out := make(map[haven.HostID]fencing.TimeCount, len(ins))
-	for id, in := range ins {
-		in.Acked = m.SoleMasterSince
-		if at := lp.Watchdogs.LastAnswer(id, in.Boot); at.After(in.Acked) {
-			in.Acked = at
-		}
-		in.Sights = append(lp.ownHeartbeats(id, now, time.Now(), snaps, in.ReadTimeout), reportedHeartbeats(id, reported, in.ReadTimeout)...)
-		if lp.countdowns.counts[id] == nil {
-			lp.countdowns.counts[id] = &fencing.ByTime{}
-		}
-		out[id] = lp.countdowns.counts[id].Step(in)
-	}
-	for id := range lp.countdowns.counts {
-		if _, armed := ins[id]; !armed {
-			delete(lp.countdowns.counts, id)
-		}
-	}
-	return m, out
-}
-
-// ownHeartbeats returns a host's heartbeats as this agent read them. The snapshots were taken between
-// before and after.
-func (lp *Loop) ownHeartbeats(id haven.HostID, before, after time.Time, snaps []storagebeat.Snapshot, readTimeout time.Duration) []fencing.BeatSight {
-	var all []fencing.BeatSight
-	for _, s := range snaps {
-		v, helper := s.Host(id).Agent, s.Host(id).Helper
-		if !v.Seen {
-			continue
-		}
-		observation := fencing.BeatSight{
-			Reader: lp.d.Host, Store: heartbeat.StoreID(s), Name: s.Store, Vouched: heartbeat.Verified(s, v), Moving: v.Moving == haven.Yes, Changed: v.Moving != haven.Unknown,
-			Boot: v.Beat.Boot, Watchdog: v.Beat.Watchdog, ReadAt: before.Add(-s.Health.ReadAge), ChangedAt: after.Add(-v.Age), ChangeTook: v.Took,
-			HelperUnread: !helper.Missing && !helper.Whole,
-		}
-		if helper.Seen {
-			observation.HelperWrote = after.Add(cmp.Or(helper.Took, readTimeout) - helper.Age)
-			observation.Moving = observation.Moving || (helper.Moving == haven.Yes && helper.Beat.Boot == observation.Boot)
-		}
-		all = append(all, observation)
-	}
-	return all
-}
-
-// reportedHeartbeats returns a host's heartbeats as reported by the neighbours that were asked about it.
-func reportedHeartbeats(id haven.HostID, reported []evidence.NeighbourHeartbeats, readTimeout time.Duration) []fencing.BeatSight {
-	var all []fencing.BeatSight
-	for _, t := range reported {
-		for _, b := range t.Heartbeats {
-			if b.Host != id || b.Helper || b.Boot == "" || t.Observer == id {
-				continue
-			}
-			s := fencing.BeatSight{
-				Reader: t.Observer, Store: b.StoreID, Name: b.Store, Vouched: b.Verified, Moving: b.Moving == haven.Yes, Changed: b.Moving != haven.Unknown,
-				Boot: b.Boot, Watchdog: b.Watchdog.Duration(), ChangeTook: b.Took.Duration(),
-			}
-			helper := helperBeside(b, t.Heartbeats)
-			s.HelperUnread = !helper.Absent && !helper.Verified
-			if helper.Boot != "" {
-				seen := fencing.BeatSight{ChangeTook: helper.Took.Duration()}.Told(t.RequestedAt, t.At, helper.ReadAge.Duration(), helper.ChangedAge.Duration())
-				s.HelperWrote = seen.ChangedAt.Add(cmp.Or(seen.ChangeTook, readTimeout))
-				s.Moving = s.Moving || (helper.Moving == haven.Yes && helper.Boot == b.Boot)
-			}
-			all = append(all, s.Told(t.RequestedAt, t.At, b.ReadAge.Duration(), b.ChangedAge.Duration()))
-		}
-	}
-	return all
-}
-
-// helperBeside returns the helper's heartbeat from the same read as an agent's, or the zero value.
-func helperBeside(agent peer.HeartbeatView, all []peer.HeartbeatView) peer.HeartbeatView {
-	i := slices.IndexFunc(all, func(b peer.HeartbeatView) bool { return b.Helper && b.Host == agent.Host && b.Store == agent.Store })
-	if i < 0 {
-		return peer.HeartbeatView{}
-	}
-	return all[i]
 }

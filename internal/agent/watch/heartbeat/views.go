@@ -57,7 +57,7 @@ func (hb *Stores) HeartbeatViews(snaps []storagebeat.Snapshot, watched []haven.H
 func (hb *Stores) heartbeatView(s storagebeat.Snapshot, host *storagebeat.HostView, helper bool, v storagebeat.View) peer.HeartbeatView {
 	b := peer.HeartbeatView{
 		Store: s.Store, Host: host.Host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: hb.CountsAsStopped(host, &v),
-		StoreID: StoreID(s), Verified: Verified(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog),
+		StoreID: StoreID(s), Verified: Verified(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog), Lease: v.Beat.Lease,
 		ReadAge: client.MillisOf(s.Health.ReadAge), ReadTook: client.MillisOf(s.Health.ReadLatency), ChangedAge: client.MillisOf(v.Age),
 		Undated: v.Undated, Late: client.MillisOf(v.Late), Took: client.MillisOf(v.Took), LeaveReason: v.Left,
 	}

@@ -1,8 +1,10 @@
 // Package selffence resets this host when it must not keep running. It does so through the watchdog, or on
-// finding a poison pill: a reset request that the master leaves on shared storage.
+// finding a poison pill: a reset request that the master leaves on shared storage. It also keeps the storage lease,
+// which cuts the host off from NFS.
 package selffence
 
 import (
+	"context"
 	"log/slog"
 	"sync"
 	"time"
@@ -31,6 +33,7 @@ type Deps struct {
 	Metrics    *prom.Metrics
 	Reset      func() error // resets the machine at once; nil on a witness
 	Watchdog   *Watchdog    // optional
+	Gate       Gate         // optional
 
 	Evidence *evidence.Store
 	Executor *vmrestart.Executor
@@ -44,6 +47,10 @@ type Deps struct {
 
 	// ReportSoon triggers an early report to the master. It is called only once all parts exist.
 	ReportSoon func()
+	// Protected returns the protected VMs that may run here. ShutDownOthers shuts all other VMs down, and returns
+	// when they are off or its context ends. Both come from parts that are built later.
+	Protected      func() []haven.VMID
+	ShutDownOthers func(ctx context.Context, protected []haven.VMID)
 }
 
 // Guard makes this host reset itself: it keeps the watchdog and obeys poison pills.
@@ -51,6 +58,7 @@ type Guard struct {
 	d *Deps
 
 	pills    *pillState
+	Lease    *Lease
 	Watchdog *Keeper // nil: there is no watchdog
 	// watchdogConfig holds the watchdog settings that were last applied. It is owned by followWatchdog.
 	watchdogConfig config.Watchdog
@@ -58,10 +66,10 @@ type Guard struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Guard {
-	return &Guard{d: &d}
+	return &Guard{d: &d, Lease: newLease(&d)}
 }
 
-// Open derives the keys of poison pills, and takes charge of the watchdog.
+// Open derives the keys of poison pills, and takes charge of the watchdog and the storage lease.
 func (gd *Guard) Open() (err error) {
 	if gd.pills, err = newPills(gd.d.Config.Current().Cluster, gd.d.GossipKeys); err != nil {
 		return err
@@ -69,5 +77,6 @@ func (gd *Guard) Open() (err error) {
 	gd.Watchdog = newWatchdog(gd.d.Watchdog, gd.d.Host, gd.d.Boottime, gd.d.ReportSoon)
 	gd.watchdogConfig = gd.d.Config.Current().Hosts[gd.d.Host].Fencing.Watchdog
 	gd.measureWatchdog(gd.d.Metrics)
+	gd.Lease.findState()
 	return nil
 }

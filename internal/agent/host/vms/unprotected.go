@@ -1,0 +1,50 @@
+package vms
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/sleep"
+)
+
+// shutdownRepeat is how often a guest is asked again to shut down.
+const shutdownRepeat = 2 * time.Second
+
+// ProtectedIDs returns the VMs that the master last reported as protected here.
+func (df *Definitions) ProtectedIDs() (ids []haven.VMID) {
+	if protected := df.protectedVMs(); protected != nil {
+		for _, vm := range *protected {
+			ids = append(ids, vm.VM)
+		}
+	}
+	return ids
+}
+
+// ShutDownOthers asks the guests of all VMs but the given ones to shut down. It returns when they are off, or when
+// ctx ends.
+func (df *Definitions) ShutDownOthers(ctx context.Context, except []haven.VMID) {
+	for {
+		running, _ := df.d.Inventory.Running()
+		running = slices.DeleteFunc(running, func(id haven.VMID) bool { return slices.Contains(except, id) })
+		if len(running) == 0 {
+			return
+		}
+		var requests sync.WaitGroup
+		for _, id := range running {
+			requests.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, StopTimeout)
+				defer cancel()
+				if err := df.d.Stopper.Stop(ctx, id, true); err != nil {
+					df.d.Throttle.Warn(ctx, df.d.Log, "shut-down/"+string(id), "cannot ask a VM to shut down", "vm", df.d.Inventory.Name(id), "error", err)
+				}
+			})
+		}
+		requests.Wait()
+		if !sleep.For(ctx, shutdownRepeat) {
+			return
+		}
+	}
+}

@@ -1,0 +1,197 @@
+package recovery
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/lockrelease"
+	"github.com/haven-ha/haven/internal/sys/fileid"
+)
+
+// minLeaseVoters is how many machines must vote. A store cannot vote through closed gates, so two hosts could
+// elect no master to open them.
+const minLeaseVoters = 3
+
+// LeaseFacts are what decides about storage leases besides the ledger and the recovery's input.
+type LeaseFacts struct {
+	Voters []haven.HostID
+	// NextHops is as in Facts.
+	NextHops map[haven.HostID]NextHops
+}
+
+// LeaseObstacles returns, for each hypervisor that must not hold a storage lease, the reason. It calls the host
+// "it". A host that ignores this gives no false proof, because a revocation checks the VMs again.
+func LeaseObstacles(s *ledger.State, in Input, cfg Config, f LeaseFacts) map[haven.HostID]string {
+	sc := newStepContext(cfg)
+	sc.in, sc.now = in, in.Now
+	general := whyNoLeases(s, in, f)
+	vms := map[haven.HostID][]*ledger.VM{}
+	for _, vm := range s.VMs {
+		for _, id := range hostsRunning(vm) {
+			vms[id] = append(vms[id], vm)
+		}
+	}
+	obstacles := map[haven.HostID]string{}
+	for id, h := range s.Hosts {
+		why := general
+		if why == "" {
+			why = sc.whyNotCovered(s, h, vms[id])
+		}
+		if why == "" {
+			why = whyNoSender(s, h)
+		}
+		if why != "" && h.Role != haven.RoleWitness {
+			obstacles[id] = why
+		}
+	}
+	return obstacles
+}
+
+// hostsRunning returns the hosts that run a protected VM, or are about to.
+func hostsRunning(vm *ledger.VM) []haven.HostID {
+	if vm.Unprotected || !vm.RunsOrStarts() {
+		return nil
+	}
+	if m := vm.OpenMigration(); m != nil {
+		return []haven.HostID{m.From, m.To}
+	}
+	return []haven.HostID{vm.Owner}
+}
+
+// whyNoLeases returns why no host of the cluster may hold a lease, or "".
+func whyNoLeases(s *ledger.State, in Input, f LeaseFacts) string {
+	switch {
+	case s.Level < ledger.LeaseLevel:
+		return "not all hosts are upgraded yet"
+	case len(f.Voters) < minLeaseVoters:
+		return "fewer than three machines vote"
+	}
+	if router := routerBetweenVoters(s, in, f.NextHops); router != "" {
+		return fmt.Sprintf("the path to a voter leads through the VM %s, which a lease could cut off", router)
+	}
+	return ""
+}
+
+// routerBetweenVoters returns the name of a VM that is a voter's next hop to another voter, or "".
+func routerBetweenVoters(s *ledger.State, in Input, all map[haven.HostID]NextHops) string {
+	macs := map[string]bool{}
+	for _, hops := range all {
+		for to, addresses := range hops {
+			for _, mac := range addresses {
+				macs[mac] = macs[mac] || (to.Store == "" && to.Device == "")
+			}
+		}
+	}
+	if len(macs) == 0 {
+		return ""
+	}
+	for _, id := range s.HostIDs() {
+		for _, vm := range in.Hosts[id].Inventory.VMs {
+			if vm.State.Present() && slices.ContainsFunc(strings.Fields(vm.MACs), func(mac string) bool { return macs[mac] }) {
+				return vm.Name
+			}
+		}
+	}
+	return ""
+}
+
+// whyNoSender returns why no other host could end the NFS sessions of h now, or "".
+func whyNoSender(s *ledger.State, h *ledger.Host) string {
+	for _, m := range h.CurrentLockTests().Mounts {
+		if len(lockrelease.Senders(s, h.ID, m.Server)) == 0 {
+			return "no other host reaches its NFS server at " + m.Server
+		}
+	}
+	return ""
+}
+
+// whyLeaseFallsShort returns why an expired lease would not stop everything that a host may run, or "".
+func (sc *stepContext) whyLeaseFallsShort(s *ledger.State, h *ledger.Host) string {
+	listed := map[haven.VMID]bool{}
+	for id := range sc.known(h).LastListed() {
+		listed[id] = true
+	}
+	var vms []*ledger.VM
+	for _, vm := range s.VMs {
+		arriving := vm.MigratesByHand() || s.ClaimOn(vm.ID).Host == h.ID
+		mayHave := listed[vm.ID] || arriving || slices.Contains(hostsRunning(vm), h.ID)
+		if mayHave && !vm.Unprotected {
+			vms = append(vms, vm)
+		}
+	}
+	return sc.whyNotCovered(s, h, vms)
+}
+
+// whyNotCovered returns why a lease of h would not stop these VMs, or "". It sorts vms.
+func (sc *stepContext) whyNotCovered(s *ledger.State, h *ledger.Host, vms []*ledger.VM) string {
+	managed := func(info haven.VMInfo) bool { return info.Manager != "" && info.State.Present() }
+	switch {
+	case !sc.cfg.ReleasesNFSLocks:
+		return "restart.release_nfs_locks is off"
+	case len(h.Guests) > 0 || slices.ContainsFunc(sc.in.Hosts[h.ID].Inventory.VMs, managed):
+		return "it runs guests of a cloud manager"
+	}
+	slices.SortFunc(vms, func(a, b *ledger.VM) int { return strings.Compare(a.Name, b.Name) })
+	mounts := lockrelease.WhyNotReleasable(s, h.ID)
+	for _, vm := range vms {
+		if sc.cfg.LacksTap != nil && sc.cfg.LacksTap(vm) {
+			return fmt.Sprintf("its VM %s has a network interface that is not on a bridge, and cannot be filtered", vm.Name)
+		}
+		for _, target := range sc.cfg.WriteTargets(vm) {
+			if why := whyNotGated(vm, target, h.CurrentLockTests(), mounts); why != "" {
+				return fmt.Sprintf("its VM %s writes to %s, %s", vm.Name, target, why)
+			}
+		}
+	}
+	return ""
+}
+
+// whyNotGated returns why a lease would not stop a VM's writes to one target, or "". mounts is the result of
+// lockrelease.WhyNotReleasable for the same tests.
+func whyNotGated(vm *ledger.VM, target haven.WriteTarget, tests ledger.LockTests, mounts map[string]string) string {
+	if !isOnNFS(vm, target.Path) {
+		return "which is not known to be on NFS"
+	}
+	points := mountPointsOf(target.Path, tests)
+	if len(points) == 0 {
+		return "whose NFS mount it has not tested yet"
+	}
+	for _, point := range points {
+		if why := mounts[point]; why != "" {
+			return fmt.Sprintf("and Haven cannot end its NFS sessions for %s: %s", point, why)
+		}
+	}
+	return ""
+}
+
+// isOnNFS reports whether the VM's host found a file on NFS, after following symbolic links.
+func isOnNFS(vm *ledger.VM, file string) bool {
+	return file != "" && slices.ContainsFunc(vm.Facts.Needs.Host, func(n haven.Need) bool {
+		id, _, _ := strings.Cut(n.Value, "?")
+		fs := fileid.FileSystem(id)
+		return n.Kind == haven.NeedDisk && n.Name == file && (fs == "nfs" || fs == "nfs4")
+	})
+}
+
+// mountPointsOf returns the tested mounts on which a file may be: the nearest above it, or all of them if only a link
+// leads from its directory to NFS.
+func mountPointsOf(file string, tests ledger.LockTests) (points []string) {
+	nearest := ""
+	for _, m := range tests.Mounts {
+		points = append(points, m.Point)
+		if strings.HasPrefix(file, m.Point+"/") && len(m.Point) > len(nearest) {
+			nearest = m.Point
+		}
+	}
+	switch {
+	case nearest != "":
+		return []string{nearest}
+	case slices.Contains(tests.OtherDirs, path.Dir(file)):
+		return points
+	}
+	return nil
+}
