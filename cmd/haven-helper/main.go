@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/helper"
+	"github.com/haven-ha/haven/internal/daemon/lease"
 	"github.com/haven-ha/haven/internal/daemon/service"
 	"github.com/haven-ha/haven/internal/daemon/stdflag"
 	"github.com/haven-ha/haven/internal/daemon/stores"
@@ -130,7 +131,8 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 		return err
 	}
 	password := config.NewSecrets(log).File(cfg.Helper.PasswordFile)
-	web, err := newWebServer(cfg, certs, virt, password, log)
+	leases := &lease.Helper{Boot: boot, Now: service.Boottime, Find: lease.Follow()}
+	web, err := newWebServer(cfg, certs, virt, leases, password, log)
 	if err != nil {
 		return err
 	}
@@ -145,7 +147,7 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 	if err != nil {
 		return err
 	}
-	beats.OnWrite = backup.RecordWrite
+	beats.OnWrite, beats.Lease = backup.RecordWrite, leases
 
 	// These tasks outlive ctx, so that the last heartbeats can be marked as a clean stop first.
 	parts, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -189,10 +191,10 @@ func ownHostID(cfg *config.Config, name string) (haven.HostID, error) {
 }
 
 // newWebServer creates the web server. It may contact only the helpers of the configured hosts.
-func newWebServer(cfg *config.Config, certs *certificates, vms helper.Lister, password *config.SecretFile, log *slog.Logger) (*helper.Server, error) {
+func newWebServer(cfg *config.Config, certs *certificates, vms helper.Lister, leases *lease.Helper, password *config.SecretFile, log *slog.Logger) (*helper.Server, error) {
 	o := helper.Options{
 		Address: fmt.Sprintf(":%d", cfg.Helper.Port), Username: cfg.Helper.Username,
-		VMs: vms, Unit: helper.ShowUnit, Net: netx.Real{}, Log: log,
+		VMs: vms, Unit: helper.ShowUnit, Lease: leases, Net: netx.Real{}, Log: log,
 	}
 	if cfg.Helper.PasswordFile != "" {
 		var err error

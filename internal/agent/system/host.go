@@ -138,6 +138,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 		if err = r.openHypervisor(&d, disks, &closers); err != nil {
 			return d, nil, err
 		}
+		d.Gate = r.openGate()
 		if d.Watchdog, err = r.openWatchdog(d.Boot); err != nil {
 			return d, nil, err
 		}
