@@ -87,7 +87,7 @@ upgradetest) # Agents of the former version, built from git, beside those of thi
 	go_test -timeout 10m -v -skip TestNothingIsLost ./test/contract/compat |
 		.ci/require-pass TestGoldenIsOfTheFormerVersion TestPlantedChanges
 	;;
-model) test/search/model/check.sh ;; # The store's vote in the model checker spin.
+model) test/search/model/check.sh ;; # The store's vote and the storage lease in the model checker spin.
 mutants) # Plants bugs one at a time; a test must find each. ONLY=REGEXP selects some.
 	plant_bugs
 	;;
