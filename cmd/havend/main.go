@@ -85,6 +85,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if len(args) == 3 && args[0] == handover.ReleaseArg {
 		return exitCode(system.ReleaseVMs(context.Background(), handover.AutostartScope(args[1]), args[2], stdout), stderr)
 	}
+	if len(args) == 2 && args[0] == handover.GateArg {
+		return exitCode(system.OperateGate(handover.GateAction(args[1]), stdout), stderr)
+	}
 	if len(args) == 2 && args[0] == handover.ReportArg {
 		return exitCode(printBugReport(args[1], stdout), stderr)
 	}
@@ -116,7 +119,7 @@ func runFlags(args []string, stdout, stderr io.Writer) int {
 	var destroy *string // An empty name must not start the agent.
 	flags.Func("destroy-copy", "destroy this host's copy of the VM with this `name` or UUID, and exit; unlike with virsh, another copy keeps access to the disks; needs no agent or master",
 		func(vm string) error { destroy = &vm; return nil })
-	removable := flags.Bool("removable", false, "check whether Haven can be uninstalled from this host; exits with 1 while the host has protected VMs or is in a cluster with others")
+	removable := flags.Bool("removable", false, "check whether Haven can be uninstalled from this host; exits with 1 while the host has protected VMs or a storage lease, or is in a cluster with others")
 	examine := flags.Bool("examine", false, "inspect this host without a running agent, print the results as JSON, and exit; used by 'haven doctor'")
 	showVersion := flags.Bool("version", false, "print the version and exit")
 	if code, ok := stdflag.Parse(flags, about, args, stdout, stderr); !ok {

@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) fence() *cobra.Command {
-	verbs := []*cobra.Command{a.fenceConfirm(), a.fenceRelease(), a.fenceReadmit(), a.fenceCap(), a.fenceLog()}
+	verbs := []*cobra.Command{a.fenceConfirm(), a.fenceOpen(), a.fenceRelease(), a.fenceReadmit(), a.fenceCap(), a.fenceLog()}
 	for _, v := range powerCommands() {
 		verbs = append(verbs, a.fencePower(v))
 	}

@@ -32,9 +32,9 @@ func (a *app) reset() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "reset", Short: "Undo init or join on this host", Args: cobra.NoArgs,
 		Long: `Return this host to its state before 'haven init' or 'haven join'. It stops and
-disables the services, disarms the watchdog, turns the start guard and the boot
-gate off, and gives its VMs their autostart back. No VM is stopped. Keys,
-configuration and data move into directories named former-TIME.
+disables the services, disarms the watchdog, turns the start guard, the boot
+gate and the NFS gate off, and gives its VMs their autostart back. No VM is
+stopped. Keys, configuration and data move into directories named former-TIME.
 
 If this is the cluster's only host, the store is deleted too. Otherwise the host
 first leaves the cluster, as with 'haven host remove'. That needs a master, and
@@ -44,7 +44,7 @@ To end a whole cluster, stop havend on every host, and then use --force on each.
 		Example: "  haven reset\n  haven reset --drain\n  haven reset --force --yes -o json",
 	}
 	f := &resetFlags{actFlags: &actFlags{target: &target{a: a, timeout: defaultTimeout}, reason: "the host was reset"}}
-	plan := setup.ResetPlan{Confirm: f.confirm, LeaveCluster: f.leaveCluster, HandBackVMs: f.handBackVMs}
+	plan := setup.ResetPlan{Confirm: f.confirm, LeaveCluster: f.leaveCluster, HandBackVMs: f.handBackVMs, OperateGate: a.operateGate}
 	cmd.Flags().BoolVar(&f.removal.Drain, "drain", false, "migrate its VMs to other hosts first")
 	cmd.Flags().BoolVar(&f.removal.Stopped, "forget", false, "keep the VMs that are shut off here, unprotected")
 	cmd.Flags().BoolVar(&plan.Force, "force", false, "reset a member that reaches no master")
@@ -104,13 +104,19 @@ func (f *resetFlags) confirm(consequence string) error {
 	if f.yes {
 		return nil
 	}
-	name, err := f.a.Hostname()
+	name, err := f.a.shortHostname()
 	if err != nil {
 		return err
 	}
-	name, _, _ = strings.Cut(name, ".")
 	writeWrapped(f.a.Stderr, "", "This resets "+name+". "+consequence, lineWidth)
 	return f.a.confirmByName("host", name)
+}
+
+// shortHostname returns this machine's name without its domain.
+func (a *app) shortHostname() (string, error) {
+	name, err := a.Hostname()
+	name, _, _ = strings.Cut(name, ".")
+	return name, err
 }
 
 func (f *resetFlags) leaveCluster(ctx context.Context, host haven.HostID) error {
@@ -135,17 +141,23 @@ const handBackTimeout = 5 * time.Minute
 func (f *resetFlags) handBackVMs(ctx context.Context, which handover.AutostartScope) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, handBackTimeout)
 	defer cancel()
+	out, err := f.a.runAgentProgram(ctx, handover.ReleaseArg, string(which), f.a.configPath)
+	return strings.FieldsFunc(out, func(r rune) bool { return r == '\n' }), err
+}
+
+// runAgentProgram runs havend with a hidden argument, and returns its output.
+func (a *app) runAgentProgram(ctx context.Context, args ...string) (string, error) {
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, f.a.Agent, handover.ReleaseArg, string(which), f.a.configPath)
+	cmd := exec.CommandContext(ctx, a.Agent, args...)
 	cmd.Stderr, cmd.WaitDelay = &stderr, time.Second
 	out, err := cmd.Output()
 	switch {
 	case cmd.ProcessState.ExitCode() == ExitFailed:
-		return nil, errors.New(strings.TrimPrefix(strings.TrimSpace(stderr.String()), "havend: "))
+		return "", errors.New(strings.TrimPrefix(strings.TrimSpace(stderr.String()), "havend: "))
 	case err != nil:
-		return nil, fmt.Errorf("cannot run %s: %w; check that 'haven --version' and 'havend --version' match", f.a.Agent, err)
+		return "", fmt.Errorf("cannot run %s: %w; check that 'haven --version' and 'havend --version' match", a.Agent, err)
 	}
-	return strings.FieldsFunc(string(out), func(r rune) bool { return r == '\n' }), nil
+	return string(out), nil
 }
 
 func (f *resetFlags) show(r setup.ResetResult) {

@@ -73,6 +73,12 @@ func TestScripts(t *testing.T) {
 			env.Values[clusterKey{}] = &slot{}
 			return nil
 		},
+		Condition: func(name string) (bool, error) {
+			if name != "root" {
+				return false, fmt.Errorf("unknown condition %q", name)
+			}
+			return os.Geteuid() == 0, nil
+		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"serve": serve, "code": code, "fits": fits, "gossipkeys": gossipKeys, "hang": hang, "hangstore": hangStore, "mode": mode, "backup": saved,
 			"cluster": wholeCluster, "explain": explain, "recording": recording, "damage": damage,

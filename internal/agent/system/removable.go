@@ -18,7 +18,8 @@ const endClusterAdvice = `To end the whole cluster instead, and leave each VM ru
 // CheckUninstall returns an error for the operator if Haven's package must not be uninstalled yet. A member
 // must first leave the cluster, which needs its agent; otherwise the cluster would keep counting on its
 // vote. Protected VMs must first be handed back to libvirt; otherwise, after a reboot, they would either
-// not start at all, or start although they run elsewhere by then.
+// not start at all, or start although they run elsewhere by then. A storage lease must have ended, because
+// nothing could extend it.
 func CheckUninstall(configPath string) error {
 	dataDir, err := config.DataDir(configPath)
 	if err != nil {
@@ -45,7 +46,7 @@ func CheckUninstall(configPath string) error {
 	case len(names) > 0:
 		return fmt.Errorf("%s\nRun 'haven reset' to hand them back to libvirt; they keep running. Then remove the package", protects)
 	}
-	return nil
+	return checkGateRemovable()
 }
 
 // joinedSettings returns the settings of the cluster that this host is a member of, or nil.

@@ -29,6 +29,8 @@ type ResetPlan struct {
 	LeaveCluster func(context.Context, haven.HostID) error
 	// HandBackVMs has havend hand VMs back to libvirt. It returns a sentence for each VM that is affected.
 	HandBackVMs func(context.Context, handover.AutostartScope) ([]string, error)
+	// OperateGate has havend act on the NFS gate. It returns the status that havend found.
+	OperateGate func(context.Context, handover.GateAction) (handover.GateStatus, error)
 }
 
 // ResetResult says what Reset did.
@@ -114,6 +116,9 @@ func (r *resetting) reset(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := r.checkLeaseEnded(ctx); err != nil {
+		return err
+	}
 	r.result.Changed = true
 	if err := r.stopServices(ctx); err != nil {
 		return err
@@ -123,6 +128,9 @@ func (r *resetting) reset(ctx context.Context) error {
 			_, err = r.startServices(ctx, haven.RoleHypervisor)
 		}
 		return errors.Join(UnsafeError{errors.New("another host has just joined the cluster, so this one was not reset")}, err)
+	}
+	if _, err := r.OperateGate(ctx, handover.GateRemove); err != nil {
+		return err
 	}
 	if r.result.VMs, err = r.HandBackVMs(ctx, release); err != nil {
 		return fmt.Errorf("%w. The files are still in place: fix the cause and repeat this command", err)
@@ -134,6 +142,18 @@ func (r *resetting) reset(ctx context.Context) error {
 		return err
 	}
 	r.finish(ctx)
+	return nil
+}
+
+// checkLeaseEnded must pass before the services stop. Without them, a lease would expire and stall the VMs.
+func (r *resetting) checkLeaseEnded(ctx context.Context) error {
+	status, err := r.OperateGate(ctx, handover.GateInspect)
+	if err != nil {
+		return err
+	}
+	if err := status.CheckRemovable(); err != nil {
+		return UnsafeError{err}
+	}
 	return nil
 }
 

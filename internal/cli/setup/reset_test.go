@@ -34,6 +34,9 @@ func (m *machine) resetPlan(want handover.AutostartScope) ResetPlan {
 			}
 			return nil, nil
 		},
+		OperateGate: func(context.Context, handover.GateAction) (handover.GateStatus, error) {
+			return handover.GateUnused, nil
+		},
 	}
 }
 
@@ -66,6 +69,30 @@ func (m *machine) refusesReset(p ResetPlan, texts ...string) {
 	_, err := m.Reset(m.t.Context(), p)
 	if wantError(m.t, err, texts...); !maps.Equal(files, m.files()) || !slices.Equal(units, m.units()) {
 		m.t.Fatalf("a refused reset left %v and %v", m.names(), m.units())
+	}
+}
+
+func TestResetRemovesTheNFSGateOnlyAfterTheLeaseHasEnded(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t, "kvm-02")
+	_, err := m.Init(t.Context(), newPlan(t))
+	check(t, err)
+	p, status, removed := m.resetPlan(handover.AutostartAll), handover.GateUnused, false
+	p.OperateGate = func(_ context.Context, action handover.GateAction) (handover.GateStatus, error) {
+		if action == handover.GateRemove {
+			removed = !m.running[agentUnit] // A running agent would attach the filters again.
+		}
+		return status, nil
+	}
+	advice := map[handover.GateStatus]string{
+		handover.GateLeased: "Leave haven-helper running", handover.GateClosed: "haven fence open", handover.GateRevoked: "power button",
+	}
+	for status = range advice {
+		m.refusesReset(p, advice[status])
+	}
+	status = handover.GateUnused
+	if m.resets(p); !removed {
+		t.Error("the filters were not removed after the agent had stopped")
 	}
 }
 

@@ -1,0 +1,155 @@
+package system
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/daemon/handover"
+	"github.com/haven-ha/haven/internal/daemon/lease"
+	"github.com/haven-ha/haven/internal/daemon/service"
+	"github.com/haven-ha/haven/internal/sys/nfsgate"
+	"github.com/haven-ha/haven/internal/testkit/bpfsandbox"
+)
+
+// sandboxGate returns the gate of a new agent process, with real filters on the sandbox's cgroup.
+// It sees none of this machine's processes.
+func sandboxGate(t *testing.T, s bpfsandbox.Sandbox, machine fs.FS) *kernelGate {
+	t.Helper()
+	return &kernelGate{
+		filters: nfsgate.New(s.Cgroup, s.Pin), machine: newLeaseMachine(machine, "/var/lib/haven"), taps: newTapFinder(newProcessTable(t).finder.proc), lockProgram: func() {},
+	}
+}
+
+// startWithTap starts a process that has a VM's UUID and a tap, like QEMU, and links it into the directory proc.
+// It returns the tap's name.
+func startWithTap(t *testing.T, vm haven.VMID, proc string) string {
+	t.Helper()
+	tun, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0)
+	if err != nil {
+		t.Skip(err)
+	}
+	request, err := unix.NewIfreq("vnet%d")
+	noError(t, err)
+	request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
+	noError(t, unix.IoctlIfreq(int(tun.Fd()), unix.TUNSETIFF, request))
+	qemu := exec.CommandContext(t.Context(), "sh", "-c", "echo; read line", "-uuid", string(vm))
+	qemu.ExtraFiles = []*os.File{tun}
+	_, err = qemu.StdinPipe()
+	noError(t, err)
+	started, err := qemu.StdoutPipe()
+	noError(t, err)
+	noError(t, errors.Join(qemu.Start(), tun.Close()))
+	t.Cleanup(func() { _ = qemu.Wait() })
+	_, err = started.Read(make([]byte, 1))
+	noError(t, err)
+	pid := strconv.Itoa(qemu.Process.Pid)
+	noError(t, os.Symlink(filepath.Join("/proc", pid), filepath.Join(proc, pid)))
+	return request.Name()
+}
+
+func TestGateFindsTheTapOfARealProcess(t *testing.T) {
+	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
+		const vm haven.VMID = "7a9c1e52-0d3b-4f68-9b21-6e5a4c8d0f17"
+		gate := sandboxGate(t, s, physicalMachine(nil))
+		tap := startWithTap(t, vm, gate.taps.proc)
+		_, err := gate.Enforce(t.Context(), []haven.VMID{vm})
+		noError(t, err)
+		if taps := gate.taps.taps; len(taps) != 1 || taps[0] != gate.taps.indexes[tap] {
+			t.Errorf("the taps are %v, want %s of %v", taps, tap, gate.taps.indexes)
+		}
+	})
+}
+
+func TestUnfitMachineGetsNoFilter(t *testing.T) {
+	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
+		gate := sandboxGate(t, s, physicalMachine(map[string]string{clockSourceFile: "kvm-clock\n"}))
+		if _, err := gate.Enforce(t.Context(), nil); err == nil {
+			t.Error("the machine was accepted")
+		}
+		if state, err := gate.Find(); state != nil || err != nil {
+			t.Errorf("Find returned %v and %v", state, err)
+		}
+	})
+}
+
+func TestAgentRemovesTheGateOnlyAfterTheLeaseHasEnded(t *testing.T) {
+	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
+		state, err := sandboxGate(t, s, physicalMachine(nil)).Enforce(t.Context(), nil)
+		noError(t, err)
+		state.Begin(service.Boottime(), haven.Lease{Serial: 7, Term: time.Hour})
+
+		next := sandboxGate(t, s, physicalMachine(nil))
+		if err := next.Remove(); !errors.Is(err, errLeaseInForce) {
+			t.Errorf("Remove returned %v", err)
+		}
+		if found, err := next.Find(); err != nil || found == nil || found.Serial() != 7 {
+			t.Fatalf("the next agent does not find the lease: %v", err)
+		}
+		state.RecordEnd(7)
+		noError(t, next.Remove())
+		if found, err := next.Find(); found != nil || err != nil {
+			t.Errorf("a gate is left: %v", err)
+		}
+	})
+}
+
+func TestOperatorOpensOnlyAClosedGateWithoutAMaster(t *testing.T) {
+	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
+		state, err := sandboxGate(t, s, physicalMachine(nil)).Enforce(t.Context(), nil)
+		noError(t, err)
+		operate := func(action handover.GateAction) (handover.GateStatus, error) {
+			return operateGate(nfsgate.New(s.Cgroup, s.Pin), action)
+		}
+		for i, tt := range []struct {
+			status        handover.GateStatus
+			answeredSince time.Duration
+			term          time.Duration
+			advice        string
+		}{
+			{handover.GateLeased, time.Minute, time.Hour, "still in force"},
+			{handover.GateAnswered, time.Millisecond, time.Microsecond, "haven fence open"},
+			{handover.GateClosed, time.Minute, time.Second, "haven fence open"},
+			{handover.GateRevoked, time.Minute, time.Second, "revoked"},
+		} {
+			state.Begin(service.Boottime()-tt.answeredSince, haven.Lease{Serial: uint64(i + 1), Term: tt.term})
+			if tt.status == handover.GateRevoked {
+				state.RecordRevocation()
+			}
+			if _, err := operate(handover.GateRemove); err == nil || !strings.Contains(err.Error(), tt.advice) {
+				t.Errorf("%s: the removal returned %v", tt.status, err)
+			}
+			for _, action := range []handover.GateAction{handover.GateInspect, handover.GateOpen} {
+				if status, err := operate(action); status != tt.status || err != nil {
+					t.Errorf("%s: %s returned %s and %v", tt.status, action, status, err)
+				}
+			}
+			if opens := tt.status == handover.GateClosed; state.InForce() == opens || state.Forced() != opens {
+				t.Errorf("%s: the lease is in force: %t, and forced: %t", tt.status, state.InForce(), state.Forced())
+			}
+		}
+	})
+}
+
+func TestPackageRemovesAnUnusedGate(t *testing.T) {
+	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
+		_, err := sandboxGate(t, s, physicalMachine(nil)).Enforce(t.Context(), nil)
+		noError(t, err)
+		for range 2 { // The second time, there is none.
+			_, err = operateGate(nfsgate.New(s.Cgroup, s.Pin), handover.GateRemove)
+			noError(t, err)
+		}
+		if page, err := nfsgate.New(s.Cgroup, s.Pin).Find(); lease.StateIn(page) != nil || err != nil {
+			t.Errorf("a gate is left: %v", err)
+		}
+	})
+}
