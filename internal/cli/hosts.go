@@ -86,6 +86,19 @@ func hostWatchdogText(w client.HostWatchdog) string {
 	return text
 }
 
+// hostLeaseText describes a host's storage lease.
+func hostLeaseText(l client.HostLease) string {
+	switch {
+	case l.Revoked:
+		return "revoked: the host may not use NFS again, and resets itself when it returns"
+	case l.Held:
+		return fmt.Sprintf("held: the host stops its NFS traffic %s after it has lost the master and every store", formatAge(l.Term))
+	case l.WhyNot != "":
+		return "none, because " + l.WhyNot
+	}
+	return "none at the moment"
+}
+
 // explanation returns the reason for a host's verdict in plain words.
 func explanation(h client.Host) string {
 	return plain.Capital(h.Explanation)
@@ -221,6 +234,9 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 		a.printField("Watchdog", hostWatchdogText(*h.Watchdog))
 	} else if h.WatchdogStandby != "" {
 		a.printField("Watchdog", "on standby, because "+h.WatchdogStandby)
+	}
+	if h.Lease != nil {
+		a.printField("Lease", hostLeaseText(*h.Lease))
 	}
 	if len(h.Missing) > 0 {
 		a.printField("Missing", plain.Capital(strings.Join(h.Missing, "; ")))

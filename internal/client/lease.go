@@ -2,7 +2,8 @@ package client
 
 // HostLease is the master's view of a host's storage lease.
 type HostLease struct {
-	// Held is set if the ledger has a lease of the host's present boot, and the host has not withdrawn it.
+	// Held is set if the ledger has a lease of the host's present boot, and the host has not withdrawn it. It
+	// stays set after a revocation.
 	Held bool `json:"held"`
 	// Term is how long after its last liveness event the host stops its NFS traffic.
 	Term Millis `json:"term_ms,omitempty"`

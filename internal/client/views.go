@@ -103,7 +103,7 @@ type Host struct {
 	WatchdogMayRun bool `json:"watchdog_may_run,omitempty"`
 	// WatchdogStandby is the reason why the master has asked the host to stop its watchdog for now.
 	WatchdogStandby string `json:"watchdog_standby,omitempty"`
-	// Lease is the state of its storage lease. It is nil for a witness, and while fencing.lease is off.
+	// Lease is the state of its storage lease. It is nil for a witness, and while fencing.lease is off and it has none.
 	Lease *HostLease `json:"lease,omitempty"`
 	// UUID is the system UUID from the firmware, or empty if it is unknown.
 	UUID string `json:"uuid,omitempty"`

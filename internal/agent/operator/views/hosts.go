@@ -89,7 +89,7 @@ func (r *viewBuilder) host(id haven.HostID) client.Host {
 		vw.addRestrictions(&v, s, h)
 		v.Devices = vw.d.Power.ViewDevices(id, h.Power, now)
 		v.PowerGUID = h.Power.GUID
-		v.Watchdog = vw.hostWatchdog(j, h)
+		v.Watchdog, v.Lease = vw.hostWatchdog(j, h), vw.hostLease(j, h, now)
 		if h.ProvedDead() {
 			v.Proof = h.Proof
 		}
