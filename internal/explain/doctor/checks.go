@@ -35,7 +35,7 @@ func checks() []check {
 		{"boot", forEachHost(checkBoot)},
 		{"fencing", combine(checkFencing, forEachHost(checkFenceAction), forEachHost(checkKdump), forEachHost(checkCephConf))},
 		{"watchdog", forEachHost(checkWatchdog)},
-		{"power-loss", checkPowerLoss},
+		{"power-loss", combine(checkPowerLoss, checkLeases)},
 		{"capacity", checkCapacity},
 		{"failover", checkFailover},
 		{"notify", forEachHost(checkNotifications)},

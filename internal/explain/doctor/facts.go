@@ -31,6 +31,8 @@ type Facts struct {
 	Boot      Boot       `json:"boot"`
 	System    System     `json:"system,omitzero"`
 	Guard     Guard      `json:"start_guard,omitzero"`
+	// Lease is the state of the storage lease in the agent. It is nil if no agent runs, or the lease is off.
+	Lease *client.LeaseView `json:"lease,omitempty"`
 	// Locks lists the storage on which the host's protected VMs hold locks. ListsLocks is false if the
 	// agent is too old to report that; Locks is then derived from Disks.
 	Locks      []LockPlace `json:"locks,omitempty"`

@@ -1,8 +1,11 @@
 package doctor
 
-// FenceAction is set for a host that stays off after Haven has fenced it.
+// FenceAction is what Haven does to a host that has failed.
 type FenceAction struct {
+	// Off is set if the host stays off after Haven has fenced it.
 	Off bool `json:"off,omitempty"`
+	// ReportOnly is set for the actions none and blink.
+	ReportOnly bool `json:"report_only,omitempty"`
 	// HostOverride is set if the host overrides the cluster's fencing.action.
 	HostOverride bool `json:"own,omitempty"`
 }

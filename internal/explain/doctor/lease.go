@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/haven-ha/haven"
@@ -59,4 +60,44 @@ func adviseLease(b *reportBuilder, s *Collected, hosts []haven.HostID) {
 	b.note(Warn, hosts, "after a power loss, VMs wait for the watchdog, although their hosts could have a storage lease",
 		"A watchdog is either slow, or resets every host when a shared switch reboots. With a lease, it can keep the patient timing.",
 		leaseProof().advice(s.settingsInLedger())+" To end this warning instead, set fencing.lease to false.")
+}
+
+// checkLeases shows whether each host holds a storage lease, or why not.
+func checkLeases(b *reportBuilder, s *Collected) {
+	for i := range s.Facts {
+		if f := &s.Facts[i]; f.Lease != nil && f.VMs != nil {
+			checkLease(b, s, f)
+		}
+	}
+}
+
+func checkLease(b *reportBuilder, s *Collected, f *Facts) {
+	const page = "docs/reference/storage-lease.md"
+	v := f.Lease
+	held := v.InForce && v.WhyNot == ""
+	none := "it holds no storage lease, because " + cmp.Or(v.WhyNot, "no master has allowed one yet")
+	switch {
+	case v.Revoked:
+		b.fail(f.Host, "its storage lease is revoked", "Its protected VMs may run elsewhere, so it cannot use NFS until it has rebooted.",
+			"It resets itself. If it does not, reset it by hand, because an orderly reboot would hang.")
+	case v.ClosedFor > 0:
+		b.fail(f.Host, "its storage lease has expired", "Its NFS gate is closed, so its VMs are stalled until a master answers.",
+			"Restore its connection to the other hosts. If no master can return, see "+page+".")
+	case held && f.Config.FenceAction.ReportOnly && f.Config.FenceAction.HostOverride: // checkConfig reports the cluster's action.
+		b.warn(f.Host, "its storage lease would never be revoked, because its own fencing.action is none or blink",
+			"If it fails, its VMs wait for another proof.", removeOwnAction(f))
+	case held:
+		b.ok(f.Host, "it holds a storage lease")
+	case suitsLease(s, f):
+		b.warn(f.Host, none, "If it loses power together with its BMC, its VMs wait for the watchdog, storage fencing or an operator.", page+" says what to do.")
+	default: // It is not expected to have one, and checkPowerLoss says what covers it.
+		b.ok(f.Host, none)
+	}
+}
+
+func removeOwnAction(f *Facts) string {
+	if f.Config.SettingsInLedger {
+		return "Run: haven config unset fencing.action --host " + string(f.Host)
+	}
+	return "Remove hosts." + string(f.Host) + ".fencing.action from haven.yaml on every host."
 }

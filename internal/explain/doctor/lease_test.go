@@ -82,3 +82,42 @@ func TestNewClusterIsAdvisedTheLease(t *testing.T) {
 		}
 	}
 }
+
+func TestLeaseOfEachHostIsShown(t *testing.T) {
+	type view = client.LeaseView
+	const macvtap = "it has a macvtap interface"
+	for _, tt := range []struct {
+		view   view
+		change func(*Facts)
+		weight Weight
+		want   string
+	}{
+		{view{InForce: true}, nil, OK, "it holds a storage lease"},
+		{view{InForce: true, ClosedFor: 1}, nil, Fail, "has expired"},
+		{view{InForce: true, ClosedFor: 1, Revoked: true}, nil, Fail, "is revoked"},
+		{view{}, nil, Warn, "no master has allowed one yet"},
+		{view{InForce: true, WhyNot: macvtap}, nil, Warn, "no storage lease, because " + macvtap},
+		{view{WhyNot: "it writes to Ceph"}, func(f *Facts) { f.VMs.Writes[0].Sessions = false }, OK, "because it writes to Ceph"},
+		{view{InForce: true}, func(f *Facts) { f.Config.FenceAction = FenceAction{ReportOnly: true, HostOverride: true} }, Warn, "never be revoked"},
+	} {
+		s := leaseSite(LeaseSetting{On: true})
+		if s.Facts[0].Lease = &tt.view; tt.change != nil {
+			tt.change(&s.Facts[0])
+		}
+		found := slices.DeleteFunc(Examine(*s).Findings, func(f Finding) bool { return !strings.Contains(f.Found, "storage lease") })
+		if len(found) != 1 || found[0].Weight != tt.weight || !strings.Contains(found[0].Found, tt.want) {
+			t.Errorf("want %s %q, got %+v", tt.weight, tt.want, found)
+		}
+	}
+}
+
+func TestHostsWithALeaseNeedNoFenceDevice(t *testing.T) {
+	s := leaseSite(LeaseSetting{On: true})
+	s.Devices = nil
+	for i := range s.Facts[:3] {
+		s.Facts[i].Watchdog, s.Facts[i].Lease = Watchdog{}, &client.LeaseView{InForce: true}
+	}
+	if r := Examine(*s); r.Worst() != OK {
+		t.Errorf("%+v", r.Findings)
+	}
+}

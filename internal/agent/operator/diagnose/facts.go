@@ -53,7 +53,7 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 	}
 	f.Config.Settings = dr.d.Settings.Facts()
 	f.Config.FenceAction = fenceAction(dr.d.Config.Current(), dr.d.Host)
-	f.Watchdog.View = dr.d.SelfFence.ViewWatchdog()
+	f.Watchdog.View, f.Lease = dr.d.SelfFence.ViewWatchdog(), dr.d.SelfFence.Lease.View()
 	if keys := dr.d.Consensus.Gossip.Keys(); len(keys) > 0 {
 		f.GossipKey = keys[0].ID
 	}

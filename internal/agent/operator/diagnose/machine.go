@@ -169,10 +169,14 @@ func fillSharedSettings(c *doctor.Config, cfg *config.Config) {
 	}
 }
 
-// fenceAction returns whether a host stays off after it is fenced.
+// fenceAction returns what Haven does to a host that has failed.
 func fenceAction(cfg *config.Config, id haven.HostID) doctor.FenceAction {
 	f := cfg.Hosts[id].Fencing
-	return doctor.FenceAction{Off: f.Action == haven.ActionOff && len(f.Levels) > 0, HostOverride: f.Action != cfg.Fencing.Action}
+	return doctor.FenceAction{
+		Off:          f.Action == haven.ActionOff && len(f.Levels) > 0,
+		ReportOnly:   f.Action == haven.ActionNone || f.Action == haven.ActionBlink,
+		HostOverride: f.Action != cfg.Fencing.Action,
+	}
 }
 
 // OSRelease returns the name of the operating system and the version of its kernel. It reads files, and may hang.
