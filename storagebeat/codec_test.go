@@ -260,6 +260,7 @@ func drawBeat(t *rapid.T) Beat {
 		Releasing:   rapid.Bool().Draw(t, "releasing"),
 		Resetting:   rapid.Bool().Draw(t, "resetting"),
 		PoweringOff: rapid.Bool().Draw(t, "powering off"),
+		Lease:       rapid.Bool().Draw(t, "lease"),
 		MayDepart:   rapid.Bool().Draw(t, "may depart"),
 	}
 	for range rapid.IntRange(0, 5).Draw(t, "vms") {

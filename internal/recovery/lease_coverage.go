@@ -101,7 +101,7 @@ func routerBetweenVoters(s *ledger.State, in Input, all map[haven.HostID]NextHop
 
 // whyNoSender returns why no other host could end the NFS sessions of h now, or "".
 func whyNoSender(s *ledger.State, h *ledger.Host) string {
-	for _, m := range h.CurrentLockTests().Mounts {
+	for _, m := range lockrelease.Releasable(s, h.ID) {
 		if len(lockrelease.Senders(s, h.ID, m.Server)) == 0 {
 			return "no other host reaches its NFS server at " + m.Server
 		}

@@ -72,3 +72,18 @@ func TestWriteTargets(t *testing.T) {
 		}
 	}
 }
+
+func TestInterfacesWithoutTap(t *testing.T) {
+	for device, want := range map[string]bool{
+		`<interface type='bridge'><source bridge='br0'/></interface>`:                                   false,
+		`<interface type='network'><source network='default'/></interface>`:                             false,
+		`<interface type='ethernet'/>`:                                                                  false,
+		`<interface type='direct'><source dev='eth0' mode='bridge'/></interface>`:                       true,
+		`<interface type='vhostuser'><source type='unix' path='/run/vhost' mode='client'/></interface>`: true,
+		`<interface type='user'/>`:                                                                      true,
+	} {
+		if got := ParseWrites([]byte("<domain><devices>" + device + "</devices></domain>")).HasInterfaceWithoutTap(); got != want {
+			t.Errorf("%s: got %t", device, got)
+		}
+	}
+}

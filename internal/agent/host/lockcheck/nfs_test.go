@@ -16,6 +16,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/nfs4fake"
 )
@@ -248,4 +249,12 @@ func TestQuickRetriesAtASilentServerEnd(t *testing.T) {
 			t.Errorf("%d connections", n)
 		}
 	})
+}
+
+func TestDirectoriesOutsideTheMountsAreListed(t *testing.T) {
+	disks := []string{"/srv/vms/a.img", "/srv/vms2/b.img", "/var/lib/libvirt/images/c.img", "/var/lib/libvirt/images/d.img"}
+	got := dirsOutside([]doctor.Mount{{Point: "/srv/vms"}}, disks)
+	if want := []string{"/srv/vms2", "/var/lib/libvirt/images"}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }
