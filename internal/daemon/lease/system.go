@@ -67,7 +67,7 @@ func mapPinned(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The start of union bpf_attr for BPF_OBJ_GET. Haven runs only where a pointer has 64 bits.
+	// The start of union bpf_attr for BPF_OBJ_GET.
 	attr := struct {
 		path      *byte
 		fd, flags uint32

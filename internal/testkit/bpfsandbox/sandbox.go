@@ -22,14 +22,14 @@ type Sandbox struct{ Cgroup, Pin string }
 // mount namespaces of its own. It skips the test without the privileges for that.
 func Run(t *testing.T, test func(Sandbox)) {
 	t.Helper()
-	if cgroup := os.Getenv(cgroupVariable); cgroup != "" {
+	if cgroup := os.Getenv(cgroupVariable); cgroup != "" { //nolint:forbidigo // It tells the child process from its parent.
 		test(Sandbox{Cgroup: cgroup, Pin: filepath.Join(mountBPF(t), "lease")})
 		return
 	}
 	t.Parallel()
 	cgroup := newChildCgroup(t)
 	cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m")
-	cmd.Env = append(os.Environ(), cgroupVariable+"="+cgroup.Name())
+	cmd.Env = append(os.Environ(), cgroupVariable+"="+cgroup.Name()) //nolint:forbidigo // The child is the same test.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, UseCgroupFD: true, CgroupFD: int(cgroup.Fd())}
 	out, err := cmd.CombinedOutput()
 	switch {
