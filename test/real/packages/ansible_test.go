@@ -140,7 +140,8 @@ func TestAnsibleChecks(t *testing.T) {
 	c.inventory = strings.Replace(complete, "haven_bmc=10.1.0.13", "", 1)
 	c.play("", false, "Cannot set up kvm-03. Set haven_bmc to")
 	c.inventory = complete
-	c.play("--limit kvm-01 -e haven_cluster= -e haven_fence_action=of", false, "Set haven_cluster to", "Set haven_fence_action to")
+	c.play("--limit kvm-01 -e haven_cluster= -e haven_fence_action=of -e haven_lease=ture", false,
+		"Set haven_cluster to", "Set haven_fence_action to", "Set haven_lease to")
 	c.play("--limit kvm-01 -e haven_package_dir="+c.dir, false, "must hold exactly one")
 	c.play("--check", true, "Would install", "Would create cluster prod on kvm-01", "Would join kvm-03")
 	c.inventory = strings.Replace(complete, "rack3", "rack3 ansible_become_method=broken", 1)
