@@ -74,7 +74,10 @@ fencing:
       # gives to the service: credential:NAME. systemctl reload reads them again.
       password_file: /etc/haven/bmc.password
 
-  # The hosts' watchdogs, for when a host and its BMC lose power together. A host
+  # Restart VMs on NFS 4.1 or 4.2 when a host and its BMC lose power together. It
+  # needs three machines. Read docs/reference/storage-lease.md first.
+  # lease: false
+  # The hosts' watchdogs, which cover that case on any storage. A host
   # that loses every path is then RESET. Read docs/reference/watchdog.md first.
   # watchdog: {device: "", timeout: 10s, silence: 10s, keep_open: false}   # auto, or a path
   # Leave a crashed host on until it has written its dump. Read docs/reference/kdump.md first.

@@ -86,7 +86,7 @@ Exits with 0 when it was asked to stop, 1 when it failed, 2 for a wrong command 
 	},
 	"haven-helper": {
 		"lists the virtual machines of a Haven host",
-		`haven-helper runs beside havend(8). It lists the host's virtual machines over HTTPS and writes its own heartbeat to every store, so that a dead agent is not mistaken for a dead host. It changes no virtual machine, and keeps running when the agent is stopped. If the agent dies while the host's watchdog is armed, the helper feeds the watchdog; stopping the helper then resets the host.
+		`haven-helper runs beside havend(8). It lists the host's virtual machines over HTTPS and writes its own heartbeat to every store, so that a dead agent is not mistaken for a dead host. It changes no virtual machine, and keeps running when the agent is stopped. If the agent dies while the host's watchdog is armed, the helper feeds the watchdog; stopping the helper then resets the host. It also keeps the host's storage lease from stalling the virtual machines while the agent is down.
 
 On SIGHUP it rereads its password and certificate.`,
 		"",
