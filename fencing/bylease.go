@@ -7,8 +7,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// leaseMargin is how long after the end of a storage lease's term the master waits. It lets a server finish the
-// requests that it has accepted.
+// leaseMargin is how long after the end of a storage lease's term the master waits. By then, requests that
+// passed the host's gate have normally arrived and finished.
 const leaseMargin = 5 * time.Second
 
 // LeaseWait returns how long after a host's last sign of life a storage lease with this term may be revoked.

@@ -131,7 +131,7 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 		return err
 	}
 	password := config.NewSecrets(log).File(cfg.Helper.PasswordFile)
-	leases := &lease.Helper{Boot: boot, Now: service.Boottime, Find: lease.Follow()}
+	leases := &lease.Helper{Boot: boot, Now: service.Boottime, Find: lease.Follow(), Reset: service.ResetMachine, Log: log}
 	web, err := newWebServer(cfg, certs, virt, leases, password, log)
 	if err != nil {
 		return err

@@ -9,8 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"net/url"
-	"strconv"
 	"sync"
 	"time"
 
@@ -54,10 +52,9 @@ func NewLeaseEnd(live *config.Live, stack netx.Stack, secrets *config.Secrets, c
 	}
 	c := newHelperClient(live, stack, credentials.Roots)
 	password := secrets.File(h.PasswordFile)
-	return func(ctx context.Context, id haven.HostID, boot haven.BootID, ended uint64) (r lease.Reply, err error) {
+	return func(ctx context.Context, id haven.HostID, record lease.Record) (r lease.Reply, err error) {
 		cfg := live.Current()
-		query := url.Values{"boot": {string(boot)}, "ended": {strconv.FormatUint(ended, 10)}}
-		reply := callHelper(ctx, c, cfg, password, cfg.Hosts[id], http.MethodPost, helper.LeasePath+"?"+query.Encode())
+		reply := callHelper(ctx, c, cfg, password, cfg.Hosts[id], http.MethodPost, helper.LeaseRequest(record))
 		if reply.status != http.StatusOK {
 			return r, fmt.Errorf("the helper of %s: %s", id, reply.detail)
 		}

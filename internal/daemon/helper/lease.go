@@ -2,14 +2,21 @@ package helper
 
 import (
 	"net/http"
+	"net/url"
 	"strconv"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/daemon/lease"
 )
 
-// LeasePath is where a master posts that the ledger has ended the storage leases of the boot "boot", up to the
-// serial number "ended". Both are query parameters. The answer is a lease.Reply.
-const LeasePath = "/lease"
+// leasePath is where a master posts a lease.Record. The answer is a lease.Reply.
+const leasePath = "/lease"
+
+// LeaseRequest returns the path and query to which a record is posted.
+func LeaseRequest(r lease.Record) string {
+	query := url.Values{"boot": {string(r.Boot)}, "ended": {strconv.FormatUint(r.Ended, 10)}, "revoked": {strconv.FormatBool(r.Revoked)}}
+	return leasePath + "?" + query.Encode()
+}
 
 func (s *Server) serveLeaseEnd(w http.ResponseWriter, r *http.Request) {
 	if !s.RequiresPassword() {
@@ -22,7 +29,7 @@ func (s *Server) serveLeaseEnd(w http.ResponseWriter, r *http.Request) {
 		s.refuse(w, r, http.StatusBadRequest, "ended must be the serial number of a lease")
 		return
 	}
-	reply, ok := s.opts.Lease.RecordEnd(haven.BootID(query.Get("boot")), ended)
+	reply, ok := s.opts.Lease.Record(lease.Record{Boot: haven.BootID(query.Get("boot")), Ended: ended, Revoked: query.Get("revoked") == "true"})
 	if !ok {
 		s.refuse(w, r, http.StatusNotFound, "this host has no NFS gate")
 		return

@@ -12,7 +12,7 @@ import (
 )
 
 func TestOnlyAnAuthenticatedPostEndsTheLease(t *testing.T) {
-	const end = LeasePath + "?boot=b1&ended=3"
+	end := LeaseRequest(lease.Record{Boot: "b1", Ended: 3})
 	login := []string{"haven", "secret"}
 	for _, tt := range []struct {
 		name, method, path string
@@ -23,11 +23,12 @@ func TestOnlyAnAuthenticatedPostEndsTheLease(t *testing.T) {
 		opens              bool
 	}{
 		{name: "the lease has ended", method: http.MethodPost, path: end, auth: login, code: http.StatusOK, body: `"in_force":0`, opens: true},
-		{name: "an earlier lease has ended", method: http.MethodPost, path: LeasePath + "?boot=b1&ended=2", auth: login, code: http.StatusOK, body: `"in_force":3`},
+		{name: "an earlier lease has ended", method: http.MethodPost, path: leasePath + "?boot=b1&ended=2", auth: login, code: http.StatusOK, body: `"in_force":3`},
+		{name: "the lease is revoked", method: http.MethodPost, path: LeaseRequest(lease.Record{Boot: "b1", Ended: 3, Revoked: true}), auth: login, code: http.StatusOK, body: `"in_force":3`},
 		{name: "wrong password", method: http.MethodPost, path: end, auth: []string{"haven", "guess"}, code: http.StatusUnauthorized},
 		{name: "no password is configured", method: http.MethodPost, path: end, noPassword: true, code: http.StatusForbidden, body: "without a password"},
 		{name: "GET", method: http.MethodGet, path: end, auth: login, code: http.StatusNotFound},
-		{name: "no number", method: http.MethodPost, path: LeasePath + "?boot=b1&ended=-1", auth: login, code: http.StatusBadRequest, body: "serial number"},
+		{name: "no number", method: http.MethodPost, path: leasePath + "?boot=b1&ended=-1", auth: login, code: http.StatusBadRequest, body: "serial number"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			state := &lease.State{}

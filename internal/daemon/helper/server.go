@@ -34,7 +34,7 @@ type Options struct {
 	VMs        Lister
 	// Unit reads the state of the agent's systemd unit. If it is nil, the state is reported as unknown.
 	Unit UnitReader
-	// Lease, if set, takes a master's word that the storage lease has ended.
+	// Lease, if set, gets what a master reports about the storage lease.
 	Lease *lease.Helper
 	Net   netx.Stack
 	Log   *slog.Logger
@@ -178,7 +178,7 @@ type vmList struct {
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	neighbour, isCheck := strings.CutPrefix(r.URL.Path, "/check-neighbour/")
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
-	endsLease := r.Method == http.MethodPost && r.URL.Path == LeasePath
+	endsLease := r.Method == http.MethodPost && r.URL.Path == leasePath
 	switch {
 	case !reads && !endsLease:
 		w.Header().Set("Allow", "GET, HEAD")

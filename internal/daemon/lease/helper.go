@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -9,27 +10,48 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// Helper is the helper's part in the lease. Its heartbeats extend or withdraw the lease as the agent's do, and it
-// opens the gate at a master's word while the agent is down. It never begins a lease.
+// resetWithoutAgentAfter is how long the helper leaves the reset of a revoked host to the agent, which first shuts
+// unprotected VMs down.
+const resetWithoutAgentAfter = 75 * time.Second
+
+// Helper is the helper's part in the lease. Its heartbeats extend or withdraw the lease as the agent's do. While the
+// agent is down, it opens the gate or resets the host, as a master tells it. It never begins a lease.
 type Helper struct {
 	Boot haven.BootID
 	Now  func() time.Duration
 	// Find returns the shared state, or nil while the host has no gate.
-	Find func() *State
+	Find  func() *State
+	Reset func() error
+	Log   *slog.Logger
 
 	state atomic.Pointer[State]
 }
 
 // Run follows the shared state, and shows the agent that the helper uses it, until ctx ends.
 func (h *Helper) Run(ctx context.Context) {
+	resetAt := h.Now() + resetWithoutAgentAfter
 	for {
-		s := h.Find()
+		s, now := h.Find(), h.Now()
 		if h.state.Store(s); s != nil {
-			s.RecordHelper(h.Now())
+			s.RecordHelper(now)
+		}
+		switch {
+		case s == nil || !s.Revoked():
+			resetAt = now + resetWithoutAgentAfter
+		case now >= resetAt:
+			resetAt = now + resetWithoutAgentAfter
+			h.resetHost()
 		}
 		if !sleep.For(ctx, time.Second) {
 			return
 		}
+	}
+}
+
+func (h *Helper) resetHost() {
+	h.Log.Error("resetting this host, because its storage lease is revoked and the agent has not done so")
+	if err := h.Reset(); err != nil {
+		h.Log.Error("cannot reset this host; reset it by hand, because an orderly reboot would hang", "error", err)
 	}
 }
 
@@ -41,22 +63,32 @@ func (h *Helper) State() *State {
 	return h.state.Load()
 }
 
-// Reply is the helper's answer to a master that reports the end of leases.
+// Record is what the ledger has about the leases of one boot. It stays true, so it may arrive late.
+type Record struct {
+	Boot haven.BootID
+	// Ended is the highest serial number that has ended.
+	Ended   uint64
+	Revoked bool
+}
+
+// Reply is the helper's answer to a Record.
 type Reply struct {
 	Boot haven.BootID `json:"boot"`
 	// InForce is the serial number of the lease that is still in force, or 0.
 	InForce uint64 `json:"in_force"`
 }
 
-// RecordEnd takes a master's word that the ledger has ended a boot's leases up to a serial number. ok is false if
-// the helper has no shared state.
-func (h *Helper) RecordEnd(boot haven.BootID, ended uint64) (r Reply, ok bool) {
+// Record applies what a master reports from the ledger. ok is false if the helper has no shared state.
+func (h *Helper) Record(record Record) (r Reply, ok bool) {
 	s := h.State()
-	if s == nil {
+	switch {
+	case s == nil:
 		return r, false
-	}
-	if boot == h.Boot {
-		s.RecordEnd(ended)
+	case record.Boot != h.Boot:
+	case record.Revoked:
+		s.RecordRevocation()
+	default:
+		s.RecordEnd(record.Ended)
 	}
 	if r.Boot = h.Boot; s.InForce() {
 		r.InForce = s.Serial()

@@ -104,7 +104,7 @@ func (k *Keeper) isOutdated(s *State, in Input, stores []string) bool {
 
 func mayBegin(now time.Duration, s *State, in Input, stores []string) bool {
 	switch {
-	case s.InForce(), s.Revoked(), len(stores) == 0:
+	case s.InForce(), len(stores) == 0:
 		return false
 	case in.Answer.Held.Exists(), in.Answer.Ended < s.Serial(): // The ledger may still hold an earlier lease.
 		return false

@@ -150,7 +150,6 @@ func TestNoLeaseBeginsWithoutARecentPermission(t *testing.T) {
 		"new master": func(h *host) { h.in.Answer.MayBegin = false },
 		"no master":  func(h *host) { h.masterDown = true },
 		"no store":   func(h *host) { h.storeDown = true },
-		"revoked":    func(h *host) { h.state.RecordRevocation() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newHost()

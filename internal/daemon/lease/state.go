@@ -164,8 +164,13 @@ func (s *State) RecordEnd(ended uint64) {
 	}
 }
 
-// RecordRevocation records that this boot's VMs may run elsewhere. Nothing undoes that.
-func (s *State) RecordRevocation() { s.revoked.Store(true) }
+// RecordRevocation records that this boot's VMs may run elsewhere. Nothing undoes that. It closes the gate, in case an
+// operator has opened it.
+func (s *State) RecordRevocation() {
+	const longAgo = 1
+	s.revoked.Store(true)
+	s.deadline.Store(longAgo)
+}
 
 // Revoked reports whether RecordRevocation was called in this boot.
 func (s *State) Revoked() bool { return s.revoked.Load() }

@@ -1,7 +1,10 @@
 package lease
 
 import (
+	"context"
+	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unsafe"
 
@@ -116,12 +119,28 @@ func TestStalledFeederCannotTouchTheNextLease(t *testing.T) {
 
 func TestRevokedBootNeverOpensItsGate(t *testing.T) {
 	s := begun()
+	s.ForceOpen()
 	s.RecordRevocation()
 	s.RecordEnd(1)
-	if s.ForceOpen() {
-		t.Error("an operator could open the gate")
+	s.RecordAnswer(105*second, 105*second)
+	if s.ForceOpen() || !s.Closed(105*second) {
+		t.Errorf("the deadline is %s", s.Deadline())
 	}
-	wantDeadline(t, s, 110*second)
+}
+
+func TestHelperResetsARevokedHostIfTheAgentDoesNot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		s, start := begun(), time.Now()
+		h := &Helper{Boot: "b1", Now: func() time.Duration { return time.Since(start) }, Find: func() *State { return s }, Log: slog.New(slog.DiscardHandler)}
+		h.Reset = func() error { cancel(); return nil }
+		time.AfterFunc(time.Minute+second/2, func() { h.Record(Record{Boot: "b1", Revoked: true}) })
+		h.Run(ctx)
+		if after := time.Since(start) - time.Minute; after < resetWithoutAgentAfter || after > resetWithoutAgentAfter+2*second {
+			t.Errorf("the host was reset %s after the revocation", after)
+		}
+	})
 }
 
 func TestOperatorOpensTheGateOfAnExpiredLease(t *testing.T) {
@@ -134,14 +153,14 @@ func TestOperatorOpensTheGateOfAnExpiredLease(t *testing.T) {
 
 func TestHelperEndsOnlyLeasesOfItsOwnBoot(t *testing.T) {
 	h := &Helper{Boot: "b2"}
-	if _, ok := h.RecordEnd("b2", 1); ok {
+	if _, ok := h.Record(Record{Boot: "b2", Ended: 1}); ok {
 		t.Fatal("a helper without a gate has answered")
 	}
 	h.state.Store(begun())
-	if reply, _ := h.RecordEnd("b1", 7); reply != (Reply{Boot: "b2", InForce: 1}) {
+	if reply, _ := h.Record(Record{Boot: "b1", Ended: 7, Revoked: true}); reply != (Reply{Boot: "b2", InForce: 1}) {
 		t.Fatalf("after the end of another boot's leases: %+v", reply)
 	}
-	if reply, _ := h.RecordEnd("b2", 1); reply != (Reply{Boot: "b2"}) {
+	if reply, _ := h.Record(Record{Boot: "b2", Ended: 1}); reply != (Reply{Boot: "b2"}) {
 		t.Fatalf("after the end of its lease: %+v", reply)
 	}
 }

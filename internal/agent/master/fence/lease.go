@@ -3,7 +3,6 @@ package fence
 import (
 	"cmp"
 	"context"
-	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -26,8 +25,8 @@ const (
 	agentSilentAfter = 3 * time.Second
 )
 
-// HelperLeaseEnd tells a host's helper that the ledger has ended a boot's storage leases up to a serial number.
-type HelperLeaseEnd func(ctx context.Context, host haven.HostID, boot haven.BootID, ended uint64) (lease.Reply, error)
+// HelperLeaseEnd tells a host's helper which storage leases the ledger has ended or revoked.
+type HelperLeaseEnd func(ctx context.Context, host haven.HostID, record lease.Record) (lease.Reply, error)
 
 // leaseProbes holds the latest probe of each silent host that has a storage lease.
 type leaseProbes struct {
@@ -67,18 +66,12 @@ type silentHost struct {
 // probes the host's addresses, which a revocation needs.
 func (fc *Fencer) RunLeases(ctx context.Context, term *consensus.Leadership) {
 	defer fc.leaseProbes.set(nil)
-	open := map[haven.HostID]haven.BootID{} // silent hosts whose helpers have said that no lease is in force
 	for pause := agentSilentAfter - time.Since(term.ReadyAt); sleep.For(ctx, pause); pause = leaseRound {
 		hosts := fc.silentHosts()
-		maps.DeleteFunc(open, func(id haven.HostID, boot haven.BootID) bool {
-			return !slices.ContainsFunc(hosts, func(h silentHost) bool { return h.id == id && h.boot == boot })
-		})
-		probes, opened := make([]leaseProbe, len(hosts)), make([]bool, len(hosts))
+		probes := make([]leaseProbe, len(hosts))
 		var calls sync.WaitGroup
 		for i, h := range hosts {
-			if open[h.id] == "" && !h.lease.Revoked() {
-				calls.Go(func() { opened[i] = fc.endLeaseThroughHelper(ctx, h) })
-			}
+			calls.Go(func() { fc.endLeaseThroughHelper(ctx, h) })
 			if h.lease.Held.Exists() {
 				calls.Go(func() { probes[i] = fc.probeAddresses(ctx, h) })
 			}
@@ -86,9 +79,7 @@ func (fc *Fencer) RunLeases(ctx context.Context, term *consensus.Leadership) {
 		calls.Wait()
 		byHost := map[haven.HostID]leaseProbe{}
 		for i, h := range hosts {
-			if byHost[h.id] = probes[i]; opened[i] {
-				open[h.id] = h.boot
-			}
+			byHost[h.id] = probes[i]
 		}
 		fc.leaseProbes.set(byHost)
 	}
@@ -127,20 +118,20 @@ func (fc *Fencer) probeAddresses(ctx context.Context, h silentHost) leaseProbe {
 	return leaseProbe{silentAt: began}
 }
 
-// endLeaseThroughHelper ends a host's lease if its helper answers. It reports whether no lease is in force now.
-func (fc *Fencer) endLeaseThroughHelper(ctx context.Context, h silentHost) (open bool) {
+// endLeaseThroughHelper ends a host's lease if its helper answers, also one that was never declared. If the lease
+// is revoked, the helper only learns that.
+func (fc *Fencer) endLeaseThroughHelper(ctx context.Context, h silentHost) {
 	reply, ok := fc.tellHelper(ctx, h, h.lease.Ended)
 	end := ledger.EndLease{Host: h.id, Boot: h.boot, Serial: max(reply.InForce, h.lease.Held.Serial)}
-	if !ok || end.Serial == 0 {
-		return ok
+	if !ok || h.lease.Revoked() || end.Serial == 0 {
+		return
 	}
 	errs, err := fc.d.Consensus.Commit(ctx, end)
 	if err != nil || errs[0] != nil {
-		return false // The next round reads the ledger again.
+		return // The next round reads the ledger again.
 	}
 	fc.d.Log.Info("storage lease ended, because the host's helper answers and its agent does not", "host", h.id, "serial", end.Serial)
-	reply, ok = fc.tellHelper(ctx, h, end.Serial)
-	return ok && reply.InForce == 0
+	fc.tellHelper(ctx, h, end.Serial)
 }
 
 // tellHelper reports whether the helper of the host's registered boot has answered.
@@ -150,6 +141,6 @@ func (fc *Fencer) tellHelper(ctx context.Context, h silentHost, ended uint64) (_
 	}
 	ctx, cancel := context.WithTimeout(ctx, helperTimeout)
 	defer cancel()
-	reply, err := fc.d.EndLease(ctx, h.id, h.boot, ended)
+	reply, err := fc.d.EndLease(ctx, h.id, lease.Record{Boot: h.boot, Ended: ended, Revoked: h.lease.Revoked()})
 	return reply, err == nil && reply.Boot == h.boot
 }
