@@ -156,5 +156,6 @@ const (
 	CauseInterrupted     Cause = "migration-interrupted"
 	CauseVMsUnchecked    Cause = "vms-unchecked"
 	CauseLockRelease     Cause = "lock-release"
+	CauseNoLease         Cause = "no-storage-lease"
 	CausePowerLoss       Cause = "power-loss-needs-operator"
 )

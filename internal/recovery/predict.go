@@ -23,6 +23,8 @@ type Obstacle struct {
 	// WatchdogStandby is why the host's watchdog is stopped. It is set only if an armed watchdog would overcome the
 	// obstacle.
 	WatchdogStandby string
+	// LeaseStandby is the same for the host's storage lease.
+	LeaseStandby string
 }
 
 // Fault is a reason for a predicted hold other than its usual one.
@@ -42,6 +44,9 @@ const (
 	FaultWitnessMustLead       // the last hypervisor has no store, so only a witness as master would trust its view
 	FaultProofMayBeLate        // a lone reader confirms a power loss only until the host's last heartbeat is stale
 	FaultRouter                // the survivors would lose a next hop, which is a VM on the failed host
+	FaultLeaseStore            // no survivor reads a store that extends the host's storage lease
+	FaultLeaseFallsShort       // the host's storage lease would not stop all its VMs, or its sessions could not be ended
+	FaultLeaseAwaited          // the host may be about to declare a storage lease
 )
 
 func obstacle(host haven.HostID, reason, detail string) Obstacle {
@@ -68,7 +73,7 @@ func (all Obstacles) First() Obstacle {
 }
 
 // Route is one way to get the proof that lets a failed host's VMs restart: a power-off, a BMC that already reports
-// off, the watchdog, or a storage cut.
+// off, the watchdog, the storage lease, or a storage cut.
 type Route struct {
 	Proof haven.ProofKind
 	// After is the time from the failure to the proof.
@@ -84,6 +89,16 @@ func (r Route) devicesWork() bool {
 	return !slices.ContainsFunc(r.Obstacles, func(o Obstacle) bool {
 		return !o.Pending && slices.Contains([]string{haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldNotCovered}, o.Hold.Reason)
 	})
+}
+
+// fastestConfigured returns the fastest route whose devices would work, or the zero value.
+func fastestConfigured(routes []Route) (fastest Route) {
+	for _, r := range routes {
+		if r.devicesWork() && (fastest.Proof == "" || r.After < fastest.After) {
+			fastest = r
+		}
+	}
+	return fastest
 }
 
 // bestRoute returns the route that is most certain to work, and of those that work the fastest.
@@ -118,8 +133,11 @@ type Prediction struct {
 	Obstacles, HarmlessObstacles Obstacles
 	// NeedsBMC is set if, without the BMC, no configured proof would let all VMs restart.
 	NeedsBMC bool
-	// WatchdogStandby is why the host has stopped its watchdog for now, or empty.
-	WatchdogStandby string
+	// ProofWithoutBMC is the fastest proof that is configured for a loss of mains power, if any. It is set only for that cause.
+	ProofWithoutBMC haven.ProofKind
+	// WatchdogStandby is why the host has stopped its watchdog for now, or empty. LeaseStandby is the same for its
+	// storage lease.
+	WatchdogStandby, LeaseStandby string
 	// UncertainTarget is set if a surviving host has an unreliable connection, and describes that fault. Such a host might
 	// still take a VM for which the planner finds no host.
 	UncertainTarget Obstacles
@@ -161,6 +179,9 @@ type Predictor struct {
 	usualStores map[string]string
 	// routers are the running VMs that are some voter's next hop, by MAC address.
 	routers map[string]router
+	// whyNoLeases is why no host may hold a storage lease, or "". movingVMs may arrive on a host that does not own them.
+	whyNoLeases string
+	movingVMs   []*ledger.VM
 }
 
 // NewPredictor prepares predictions. The state must not change while they are made.
@@ -177,6 +198,7 @@ func NewPredictor(s *ledger.State, in Input, cfg Config, f Facts) *Predictor {
 	p.unreported, p.unreliable = s.AwaitedHosts(), f.unreliableHosts()
 	p.countSurvivors()
 	p.findRouters()
+	p.prepareLeases()
 	p.askAboutAnyVM()
 	return p
 }
@@ -219,8 +241,12 @@ func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostI
 	f := failure{Predictor: p, h: h, facts: p.f.Hosts[host], cause: cause, failed: failed}
 	f.detect()
 	fence, spare := f.byFence()
-	routes := slices.Concat([]Route{fence}, f.byReading(), f.byWatchdog())
-	out := Prediction{Off: bestRoute(fence, routes...), WatchdogStandby: p.m.in.Hosts[host].WatchdogStandby}
+	lease := f.byLease()
+	routes := slices.Concat([]Route{fence}, f.byReading(), f.byWatchdog(), lease)
+	if len(f.facts.Levels) == 0 && slices.ContainsFunc(lease, Route.devicesWork) { // The host needs no fence device.
+		routes = slices.Concat(lease, f.byWatchdog())
+	}
+	out := Prediction{Off: bestRoute(routes[0], routes...), WatchdogStandby: p.m.in.Hosts[host].WatchdogStandby, LeaseStandby: f.facts.LeaseStandby}
 	out.First = out.Off
 	all := out.Off // the route that lets all VMs restart
 	if len(p.m.cfg.Hosts[host].Storage) > 0 {
@@ -231,7 +257,10 @@ func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostI
 	for _, r := range routes {
 		spare = append(spare, r.Obstacles...)
 	}
-	out.NeedsBMC = cause == MainsLost && !slices.ContainsFunc(routes, Route.devicesWork)
+	if cause == MainsLost {
+		out.ProofWithoutBMC = fastestConfigured(routes).Proof
+		out.NeedsBMC = out.ProofWithoutBMC == ""
+	}
 	if all.Obstacles.Clear() == haven.No {
 		out.Obstacles, spare = spare, nil
 	}

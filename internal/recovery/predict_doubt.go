@@ -86,7 +86,7 @@ func (f *failure) markUncertain(all Obstacles) Obstacles {
 	for i, o := range all {
 		hold := o.Hold.Reason
 		switch {
-		case o.Fault == FaultWatchdogStore: // It ends when a store works, as a storage outage does.
+		case o.Fault == FaultWatchdogStore, o.Fault == FaultLeaseStore: // It ends when a store works, as a storage outage does.
 			hold = haven.HoldStorageOutage
 		case o.Fault != FaultUsual && o.Fault != FaultLoneReader: // No connection ends the other faults.
 			continue

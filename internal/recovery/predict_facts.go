@@ -39,6 +39,8 @@ type Facts struct {
 	// Election is how long the cluster is without a master after the master fails. DiskIdle is how long disks must be
 	// unchanged to count as idle. Probe is how long the probe of a host takes once its BMC has reported "off".
 	Election, DiskIdle, Probe time.Duration
+	// LeaseTerm is the term of a new storage lease.
+	LeaseTerm time.Duration
 }
 
 // HostFacts describes one host.
@@ -72,6 +74,10 @@ type HostFacts struct {
 	DisksUnseen string
 	// Dormant is the inventory with which the host answers queries while its libvirt is stopped, and otherwise nil.
 	Dormant *haven.Inventory
+	// LeaseStandby is why it has withdrawn its storage lease for now. LeaseAwaited is set if it has no lease for another
+	// reason, but has had little time to declare one.
+	LeaseStandby string
+	LeaseAwaited bool
 }
 
 // Device is a fence device and the result of its latest test.

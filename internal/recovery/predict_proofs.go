@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// commandObstacles returns what would prevent a power-off or a storage cut, whatever the devices do. check
-// is the machine's check for that command.
+// commandObstacles returns what would prevent a power-off, a storage cut or the revocation of a storage lease,
+// whatever the devices do. check is the machine's check for that command.
 func (f *failure) commandObstacles(check func(*ledger.State, *ledger.Host, *ledger.Incident, HostView) haven.Hold) Obstacles {
 	// check returns only the first hold that it finds. So the cluster-wide holds are collected here, and hidden from
 	// check, which then finds the hold that is specific to this host.
@@ -47,7 +47,7 @@ func (f *failure) commandObstacles(check func(*ledger.State, *ledger.Host, *ledg
 
 // noProof returns the obstacle of a device that is missing or gives no proof.
 func (f *failure) noProof(reason string) Obstacle {
-	return Obstacle{Host: f.h.ID, Hold: haven.Hold{Reason: reason}, WatchdogStandby: f.m.in.Hosts[f.h.ID].WatchdogStandby}
+	return Obstacle{Host: f.h.ID, Hold: haven.Hold{Reason: reason}, WatchdogStandby: f.m.in.Hosts[f.h.ID].WatchdogStandby, LeaseStandby: f.facts.LeaseStandby}
 }
 
 // deviceObstacles lists the devices that would give no proof.
@@ -152,21 +152,29 @@ func (f *failure) byWatchdog() []Route {
 		return nil
 	}
 	r := Route{Proof: haven.ProofWatchdog, After: max(f.confirmedAfter, f.election+fencing.WatchdogWait(f.h.Watchdog.Bound)), Obstacles: slices.Clone(f.unconfirmed)}
+	r.Obstacles = f.withUnreadStores(r.Obstacles, FaultWatchdogStore, func(store string) bool {
+		return len(f.h.Watchdog.Stores) >= len(f.facts.Stores) || f.facts.Stores[store] == haven.Yes
+	})
+	return []Route{r}
+}
+
+// withUnreadStores adds an obstacle for each store that a watchdog or a storage lease has declared, and that no
+// survivor could read.
+func (f *failure) withUnreadStores(all Obstacles, fault Fault, declared func(store string) bool) Obstacles {
 	left := f.survivorCounts()
 	for _, store := range slices.Sorted(maps.Keys(f.facts.Stores)) {
-		declared := len(f.h.Watchdog.Stores) >= len(f.facts.Stores) || f.facts.Stores[store] == haven.Yes
-		if !declared { // The watchdog does not rely on this store.
+		if !declared(store) {
 			continue
 		}
 		if key := f.storeOf(f.facts, store); left.working[key] == 0 && len(f.noStore) == 0 {
 			o := obstacle(f.h.ID, haven.HoldFenceBlocked, store)
-			o.Fault, o.Pending = FaultWatchdogStore, left.untried[key] > 0
-			r.Obstacles = f.markUncertain(append(r.Obstacles, o))
+			o.Fault, o.Pending = fault, left.untried[key] > 0
+			all = f.markUncertain(append(all, o))
 		} else if lost := f.cutOffBy(Destination{Store: store}); lost != "" {
-			r.Obstacles = append(r.Obstacles, f.routerObstacle(lost, haven.HoldFenceBlocked))
+			all = append(all, f.routerObstacle(lost, haven.HoldFenceBlocked))
 		}
 	}
-	return []Route{r}
+	return all
 }
 
 // byCut adds each VM's route by a storage cut to a prediction, and returns the route that would let

@@ -159,6 +159,8 @@ func ProofSentence(host haven.HostID, cause string, kind haven.ProofKind) string
 		}
 	case haven.ProofWatchdog:
 		text = "Haven would wait until the watchdog of %s must have reset it."
+	case haven.ProofLease:
+		text = "Haven would wait until the storage lease of %s has expired, and then end its NFS sessions."
 	case haven.ProofStorageCut:
 		text = "Haven would cut %s off from the storage, so that it cannot write to its VMs' disks."
 	case haven.ProofKdump, haven.ProofOperator, haven.ProofReboot: // A simulation gives none of these.

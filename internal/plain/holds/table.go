@@ -86,7 +86,7 @@ var table = map[string]Row{
 		Title: "fencing failed", DetailLacksCause: true,
 		EndedBy:   "the host's return, or a fence device or 'haven fence confirm' confirming that it is off",
 		Advice:    ConfirmOff(),
-		Predicted: PredictedProblem{"power-loss-needs-operator", "after a power loss that includes the BMC, VMs stay down until an operator runs 'haven fence confirm'", "To recover without an operator, set up storage fencing, fencing.watchdog or a switched PDU. For the best one here: haven doctor"},
+		Predicted: PredictedProblem{"power-loss-needs-operator", "after a power loss that includes the BMC, VMs stay down until an operator runs 'haven fence confirm'", "To recover without an operator, set up fencing.lease, storage fencing, fencing.watchdog or a switched PDU. For the best one here: haven doctor"},
 		Manual:    Manual{"Host", "No device confirmed it off. Haven keeps trying.", "[Check the BMC](fencing.md#test-the-devices). If the host is off, confirm it."},
 	},
 	haven.HoldFlapping: {
@@ -166,7 +166,7 @@ var table = map[string]Row{
 		Title:     "the host has no fence device",
 		EndedBy:   "the host's return, or a fence device or 'haven fence confirm' confirming that it is off",
 		Advice:    ConfirmOff(),
-		Predicted: PredictedProblem{"no-fence-device", "no fence device is configured", "Configure its BMC under fencing.devices, or enable fencing.watchdog"},
+		Predicted: PredictedProblem{"no-fence-device", "no fence device is configured", "Configure its BMC under fencing.devices, or enable fencing.lease or fencing.watchdog"},
 		Manual:    Manual{"Host", "It has no fence device.", "If it is off, confirm it."},
 	},
 	haven.HoldNoHost: {

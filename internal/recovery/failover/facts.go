@@ -85,6 +85,8 @@ type Host struct {
 
 	// Hang and MainsLoss predict what would happen if the host hung, or if it lost all power, including its BMC's.
 	Hang, MainsLoss recovery.Prediction
+	// MissingLease is set if it should hold a storage lease, and does not.
+	MissingLease *recovery.MissingLease
 	// Stranded are its VMs that would not start elsewhere.
 	Stranded []VM
 	// LostAutostarts names its unprotected VMs whose autostart Haven has left off.
@@ -102,6 +104,9 @@ func Predicted(p *recovery.Predictor, id haven.HostID) Host {
 	h := Host{ID: id, InService: p.InService(id), Dark: p.Dark(id), VMs: p.VMs(id), DifferentStores: p.DifferentStores(id)}
 	h.Overcommitted = p.Overcommitted(id)
 	h.Routers = p.Routers(id)
+	if missing, found := p.MissingLease(id); found {
+		h.MissingLease = &missing
+	}
 	if alone := []haven.HostID{id}; h.InService {
 		h.Hang, h.MainsLoss = p.Predict(id, recovery.Hung, alone), p.Predict(id, recovery.MainsLost, alone)
 	}

@@ -65,7 +65,10 @@ func Stranded(o recovery.PlanningInput, unplaced map[haven.HostID][]vmrestart.Pl
 // locksAfter returns the waits for locks that apply if the failed host's VMs are freed by the given route. If the
 // route allows no lock release, each wait for a release becomes a wait for the lock to expire.
 func locksAfter(route recovery.Route, waits []client.LockWait) []client.LockWait {
-	if !route.LeavesLocks {
+	switch {
+	case route.Proof == haven.ProofLease: // The end of the host's NFS sessions is a part of that proof.
+		return nil
+	case !route.LeavesLocks:
 		return waits
 	}
 	waits = slices.Clone(waits)

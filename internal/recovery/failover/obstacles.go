@@ -51,8 +51,19 @@ func describe(o recovery.Obstacle) finding {
 	case recovery.FaultWatchdogStore:
 		x = blocking(client.CauseNoStore, o.Host, "its watchdog would prove nothing, because no other host can use store "+o.Hold.Detail,
 			"On another host: haven store check "+plain.ShellQuote(o.Hold.Detail))
+	case recovery.FaultLeaseStore:
+		x = blocking(client.CauseNoStore, o.Host, "its storage lease would prove nothing, because no other host can use store "+o.Hold.Detail,
+			"On another host: haven store check "+plain.ShellQuote(o.Hold.Detail))
+	case recovery.FaultLeaseFallsShort:
+		x = blocking(client.CauseNoLease, o.Host, "its storage lease would prove nothing, because "+o.Hold.Detail, fixLease)
+	case recovery.FaultLeaseAwaited:
+		x = blocking(client.CauseStarting, o.Host, "no storage lease is declared yet", "If this lasts: haven hosts {host}")
 	}
-	if o.WatchdogStandby != "" && (x.cause == client.CausePowerLoss || x.cause == client.CauseNoFenceDevice) {
+	switch {
+	case x.cause != client.CausePowerLoss && x.cause != client.CauseNoFenceDevice:
+	case o.LeaseStandby != "":
+		x.fix = "The storage lease is on standby because " + o.LeaseStandby + ", and begins again when that changes"
+	case o.WatchdogStandby != "":
 		x.fix = "The watchdog is on standby because " + o.WatchdogStandby + ", and is armed again when that changes"
 	}
 	if o.Pending {
@@ -135,14 +146,20 @@ func predictedFindings(h *Host) (hang, mains, warnings []finding) {
 			continue
 		}
 		x := describe(o)
-		if h.Hang.First.Proof == haven.ProofWatchdog && o.Host != "" && !slices.Contains(hang, x) {
+		switch {
+		case o.Host == "" || slices.Contains(hang, x):
+		case h.Hang.First.Proof == haven.ProofWatchdog:
 			x.detail += "; recovery relies on the watchdog"
+		case h.Hang.First.Proof == haven.ProofLease:
+			x.detail += "; recovery relies on the storage lease"
 		}
 		warnings = append(warnings, x.withLevel(client.LevelWarning))
 	}
 	if h.MainsLoss.NeedsBMC {
-		x := describe(recovery.Obstacle{Host: h.ID, Hold: haven.Hold{Reason: haven.HoldFenceBlocked}, WatchdogStandby: h.MainsLoss.WatchdogStandby})
+		x := describe(recovery.Obstacle{
+			Host: h.ID, Hold: haven.Hold{Reason: haven.HoldFenceBlocked}, WatchdogStandby: h.MainsLoss.WatchdogStandby, LeaseStandby: h.MainsLoss.LeaseStandby,
+		})
 		mains, warnings = append(mains, x), append(warnings, x.withLevel(client.LevelWarning))
 	}
-	return hang, mains, warnings
+	return hang, mains, append(warnings, leaseFindings(h)...)
 }

@@ -63,7 +63,11 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		f.Hosts[id] = h
 	}
 	rc := pl.d.Master.RecoveryConfig()
-	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { use(s, recovery.NewPredictor(s, *m.LastInput(), rc, f)) })
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		in := *m.LastInput()
+		pl.addLeaseFacts(m, s, in, &f)
+		use(s, recovery.NewPredictor(s, in, rc, f))
+	})
 }
 
 // onlyMasterMisses reports whether only the link between a host and the master seems broken: the host has

@@ -79,6 +79,7 @@ type Planner struct {
 	CapacityCache CapacityCache
 	placements    atomic.Pointer[placements]
 	standbys      standbys
+	leaseGaps     leaseGaps
 
 	// Each of these is a semaphore of size one, held while an expensive request of its kind is served.
 	planning, drilling, refreshing chan struct{}

@@ -103,12 +103,15 @@ func (pl *Planner) drillDevice(host haven.HostID, w *client.DeviceWord) drill.De
 	return b
 }
 
-// addTimes fills in the expected durations: of fencing, of a VM's start, of the wait for the host's
-// watchdog, and of the wait until its disks count as idle.
+// addTimes fills in the expected durations: of fencing, of a VM's start, of the waits for the host's
+// watchdog and storage lease, and of the wait until its disks count as idle.
 func (pl *Planner) addTimes(s *drill.Scene) {
 	pl.d.Ledger.View(func(st *ledger.State, _ ledger.Position) {
 		if h := st.Hosts[s.Host]; h != nil && s.View.Hosts[s.Host].WatchdogArmed(h) {
 			s.WatchdogDeadline = s.Election + fencing.WatchdogWait(h.Watchdog.Bound)
+		}
+		if h := st.Hosts[s.Host]; h != nil && s.View.Hosts[s.Host].KeepsLease(h) {
+			s.LeaseDeadline = s.Election + fencing.LeaseWait(h.Lease.Held.Term)
 		}
 		s.Start, _ = recovery.StartTook(st)
 		s.Fence, s.DeadDeviceWait = recovery.FenceTook(st), recovery.DeadBMCTimeout

@@ -48,6 +48,8 @@ type Scene struct {
 	DeadDeviceWait time.Duration
 	// WatchdogDeadline is when the host's armed watchdog must have fired; 0: none is armed.
 	WatchdogDeadline time.Duration
+	// LeaseDeadline is when the host's storage lease may be revoked; 0: it holds none.
+	LeaseDeadline time.Duration
 	// DisksIdle is when its disks count as idle; 0 if their activity cannot be seen.
 	DisksIdle time.Duration
 	// Election is how long there is no master; see HandOver.
@@ -81,6 +83,14 @@ func (s *Scene) provable() bool {
 	return slices.ContainsFunc(s.Devices, func(b Device) bool {
 		return !slices.ContainsFunc(s.Devices, func(o Device) bool { return o.Level == b.Level && (!o.Answers || !o.Trusted) })
 	})
+}
+
+// lastDeadline returns until when the host's watchdog or its storage lease may give a proof.
+func (s *Scene) lastDeadline() time.Duration {
+	if s.LeaseDeadline == 0 {
+		return s.WatchdogDeadline
+	}
+	return max(s.WatchdogDeadline, s.LeaseDeadline+recovery.EndSessionsTakes)
 }
 
 // Result is the outcome of a drill.
@@ -137,6 +147,7 @@ type simulation struct {
 	silence  silence
 	due      []event
 	done     []recovery.Done
+	released []ledger.Command                   // the results of lock releases that the ledger does not have yet
 	hosts    map[haven.HostID]recovery.HostView // the surviving hosts
 	runs     map[haven.VMID]time.Duration
 	sent     map[haven.OrderID]bool
@@ -174,7 +185,7 @@ func Simulate(ctx context.Context, s Scene, cause recovery.Cause) (Result, error
 			p.hosts[id] = v
 		}
 	}
-	for after := stepInterval; after <= maxDuration+s.WatchdogDeadline+s.Recovery.DumpWait+s.longestLock(); after += stepInterval {
+	for after := stepInterval; after <= maxDuration+s.lastDeadline()+s.Recovery.DumpWait+s.longestLock(); after += stepInterval {
 		if err := ctx.Err(); err != nil {
 			return Result{}, fmt.Errorf("simulate the failure of %s: %w", s.Host, err)
 		}
@@ -198,6 +209,10 @@ func (p *simulation) step(ctx context.Context, after time.Duration) error {
 		p.due, news = p.due[1:], true
 		e.do()
 	}
+	if _, err := p.commit(p.released); err != nil {
+		return err
+	}
+	p.released = nil
 	out := p.detector.Step(p.s.At+after, p.silence.at(after))
 	if after < p.s.Election {
 		return nil // Only a master decides.
@@ -209,10 +224,11 @@ func (p *simulation) step(ctx context.Context, after time.Duration) error {
 			continue
 		}
 		p.silence.answer(p.s.At+after, j)
-		is := detectorResult{j.Verdict, j.Hold.Reason, j.MayFence(), j.PowerOff}
+		is := detectorResult{j.Verdict, j.Hold.Reason, j.MayFence(), j.PowerOff, after >= p.s.LeaseDeadline}
 		news, p.last = news || is != p.last, is
 		last, v := p.s.View.Hosts[j.Host], p.s.HostView(now, *j)
 		p.countDown(after, now, &v, last.Boot)
+		p.countDownLease(after, &v)
 		v.Boot, v.Inventory, v.Load, v.Capabilities = last.Boot, last.Inventory, last.Load, last.Capabilities
 		v.Observed.Heartbeats = last.Observed.Heartbeats
 		in.Hosts[j.Host], p.lastHold = v, cmp.Or(append([]haven.Hold{v.Hold}, in.SafetyLimits...)...)
@@ -248,6 +264,11 @@ func (p *simulation) decide(ctx context.Context, after time.Duration, in recover
 			return err
 		}
 		p.noteProof(after)
+		for _, c := range out.Commands {
+			if revoked, ok := c.(ledger.RevokeLease); ok {
+				p.endSessions(after, revoked)
+			}
+		}
 		for _, act := range out.Actions {
 			p.act(ctx, after, act)
 		}
@@ -278,16 +299,20 @@ func (p *simulation) noteProof(after time.Duration) {
 		simulated := in != nil && in.OpenedAt.After(p.s.Now)
 		if p.proved == 0 && simulated && in.Proof != nil {
 			p.proved = after
+			if in.Proof.Kind == haven.ProofLease { // The end of the host's NFS sessions is a part of that proof.
+				p.s.Locks = nil
+			}
 		}
 	})
 }
 
 // detectorResult holds the parts of the detector's result on which the recovery acts.
 type detectorResult struct {
-	verdict haven.Verdict
-	hold    string
-	fence   bool
-	off     bool
+	verdict      haven.Verdict
+	hold         string
+	fence        bool
+	off          bool
+	leaseExpired bool
 }
 
 // commit applies commands to the copy of the ledger, and reports whether any was accepted.
@@ -424,7 +449,7 @@ func (p *simulation) over(after time.Duration) bool {
 	switch {
 	case closed:
 		return true
-	case after <= p.s.WatchdogDeadline+time.Second: // The watchdog may still give a proof.
+	case after <= p.s.lastDeadline()+time.Second:
 		return false
 	case blocked:
 		return true

@@ -45,6 +45,11 @@ func evidence(at time.Duration) detector.Input {
 // scene is a cluster of three hosts, of which c runs a VM and has a good board.
 func scene(t testing.TB, more ...ledger.Command) Scene {
 	t.Helper()
+	return sceneWithNeeds(t, haven.VMNeeds{}, more...)
+}
+
+func sceneWithNeeds(t testing.TB, needs haven.VMNeeds, more ...ledger.Command) Scene {
+	t.Helper()
 	start := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	s := Scene{
 		Host: "c", Self: "a", Term: haven.Term{Generation: 1, Term: 1}, At: begin, Now: start, Detector: detector.Normal(), Evidence: evidence(begin),
@@ -108,7 +113,7 @@ func scene(t testing.TB, more ...ledger.Command) Scene {
 		}
 		s.View.Hosts[id] = v
 	}
-	cmds = append(cmds, ledger.ProtectVM{VM: web, Name: "web", Host: "c", Boot: "boot-c", MemoryMiB: 512, VCPUs: 1, Definition: definition, Facts: haven.VMFacts{Version: haven.FactsVersion}})
+	cmds = append(cmds, ledger.ProtectVM{VM: web, Name: "web", Host: "c", Boot: "boot-c", MemoryMiB: 512, VCPUs: 1, Definition: definition, Facts: haven.VMFacts{Version: haven.FactsVersion, Needs: needs}})
 	store := ledger.NewStore()
 	for i, c := range append(cmds, more...) {
 		data, err := ledger.Encode(c)
