@@ -62,6 +62,8 @@ type baselineHost struct {
 	noBMC   period // its BMC could not be reached
 	sentOff sentOff
 	back    hostReturn
+	lease   hostLease
+	revoked haven.BootID // the latest boot whose storage lease was revoked while it ran
 }
 
 // baseline checks P12: it compares each VM with what plain libvirt would have done. It assumes that all VMs
@@ -123,6 +125,8 @@ func (b *baseline) see(e Event) {
 		b.shutdown = true
 	case ledger.OpenIncident:
 		b.incidents[cmd.ID] = cmd.Host
+	case ledger.RevokeLease:
+		b.checkRevocation(e, cmd)
 	case ledger.BeginOn:
 		b.checkPowerOn(b.c.Host(b.incidents[cmd.ID]), cmd.On.BegunAt.Sub(b.c.begun))
 	}
@@ -134,7 +138,7 @@ func (b *baseline) see(e Event) {
 		b.hosts[h.n].back.switchedOff(e.At)
 	case kind == world.VMRuns:
 		b.vms[e.VM] = &baselineVM{host: h, boot: e.Boot, running: true}
-		if vm != nil && vm.running {
+		if vm != nil && vm.running && e.Order.Name == string(world.ByMigration) {
 			b.vms[e.VM].source, b.vms[e.VM].left = vm.host, e.At
 		}
 	case kind == world.VMEnds && vm != nil && vm.host == h && vm.running:
@@ -151,6 +155,8 @@ func (b *baseline) see(e Event) {
 		}
 	case (e.What == BMCOff || e.What == PillObeyed) && !h.frozen() && h.Boot() != "":
 		b.checkPowerOff(e, h)
+	case e.What == GateCloses && b.runsVMs(h):
+		b.checkGateCloses(e, h)
 	case e.What == WatchdogFired && b.runsVMs(h):
 		b.checkReset(e, h)
 	}
@@ -173,7 +179,10 @@ func (b *baseline) checkPowerOff(e Event, h *Host) {
 		b.c.check.violate("P12", "%s is powered off, although it is not silent", h.ID)
 		return
 	}
-	if bmc := b.hosts[h.n].noBMC; bmc.length() > noticeTime && (bmc.from-silent.from).Abs() < noticeTime && e.At-bmc.until < followsBMCWithin {
+	bmc := b.hosts[h.n].noBMC
+	lostWithHost := bmc.length() > noticeTime && (bmc.from-silent.from).Abs() < noticeTime
+	isBack := e.What != Commit || e.At-bmc.until > sampleEvery // A revocation needs no BMC, and does not wait for its return.
+	if lostWithHost && isBack && e.At-bmc.until < followsBMCWithin {
 		b.c.check.violate("P12", "%s is powered off %s after an outage that its BMC suffered too", h.ID, e.At-bmc.until)
 	}
 	if by := b.c.Host(e.By); by != nil {
@@ -209,6 +218,7 @@ func (b *baseline) sample(site siteState) {
 		b.hosts[i].noBMC.observe(now, !h.bmc)
 	}
 	b.sampleReturns(site, now)
+	b.sampleGates(site, now)
 	limit, allRun := StartsWithin, true
 	if b.shutdown {
 		limit = StartsAfterShutdownWithin

@@ -25,6 +25,11 @@ type siteHost struct {
 	disks       bool // a VM could boot from its storage
 	maintenance bool // an operator has asked for it
 	planned     bool // it is in maintenance, also for a roll or a cluster shutdown
+
+	helper bool // it runs
+	// nearMaster is set if it reaches a master that can commit, and agentAnswered if any master answers its agent.
+	nearMaster, agentAnswered bool
+	gateClosed, revoked       bool
 }
 
 // siteState is what the exceptions of P12 depend on. From the ledger it takes only what operators
@@ -43,15 +48,23 @@ func (c *Cluster) siteState() siteState {
 	store := c.stores[0]
 	delay := time.Duration(store.delay.Load())
 	for _, h := range c.hosts {
-		mounted := store.fault(h.ID) == ""
+		mounted := store.pathFault(h.ID) == ""
 		site.hosts = append(site.hosts, siteHost{
 			boot: h.Boot(), agent: h.Up() && !h.frozen() && !h.full.Load() && h.stuck.Load() == nil,
 			power: h.HasPower(), bmc: h.BMC.answers(),
+			helper: h.helperUp() && !h.frozen(), gateClosed: h.GateClosed(), revoked: c.check.isRevoked(h.Boot()),
 			heartbeats: mounted && delay <= slowestHeartbeats, disks: mounted && delay <= slowestDisks,
 		})
 	}
 	for i, h := range c.hosts {
 		site.hosts[i].quorum = site.hasQuorum(h)
+	}
+	if m := c.Master(); m != nil {
+		for i, h := range c.hosts {
+			near := c.net.Talks(h.Addr, m.Addr)
+			site.hosts[i].nearMaster = near && site.hosts[m.n].agent && site.hosts[m.n].quorum
+			site.hosts[i].agentAnswered = near && h.Up()
+		}
 	}
 	away := func(id haven.HostID) bool { return !site.hosts[c.Host(id).n].agent }
 	c.Ledger(func(s *ledger.State) {

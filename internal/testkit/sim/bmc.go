@@ -110,7 +110,7 @@ func (b *BMC) recordPower(on bool) {
 func (b *BMC) answers() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return !b.dark && !b.dead
+	return !b.dark && !b.dead && !b.h.c.s.NoBMCs
 }
 
 // change calls f with the BMC's lock held.

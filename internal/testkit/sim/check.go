@@ -34,6 +34,7 @@ type checker struct {
 	dark          *darkRule
 	uptime        uptime
 	post          postRule
+	leases        leaseRule
 	downs         []powerDown
 	about         map[haven.IncidentID]haven.HostID
 	fencing       map[haven.HostID]haven.IncidentID // the open incident in which it is fenced
@@ -106,7 +107,7 @@ func newChecker(c *Cluster) *checker {
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
 		quorate: map[haven.HostID]time.Duration{}, backed: map[haven.HostID]time.Duration{}, led: map[haven.HostID]masterSample{},
 		beating: map[haven.HostID]time.Duration{}, failingSince: map[haven.HostID]time.Duration{}, shutDown: map[haven.HostID]haven.BootID{},
-		fencing:         map[haven.HostID]haven.IncidentID{},
+		fencing: map[haven.HostID]haven.IncidentID{}, leases: newLeaseRule(),
 		storesDownSince: -1, about: map[haven.IncidentID]haven.HostID{}, ons: map[haven.HostID]bool{}, asked: map[haven.HostID]askedOff{},
 	}
 }
@@ -189,7 +190,9 @@ func (k *checker) see(e Event) []string {
 		k.powerUp(e)
 	case Commit:
 		k.commit(e)
-	case ProgramRuns, ReadmitSent, Access, Refreshed, WatchdogFired, PillObeyed, BMCBlinks, SwitchedOff, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Call, Said, Violated, NFSCall, LocksReleased, Latent: // nothing to check
+	case GateOpens, LateWriteLands:
+		k.followLease(e)
+	case GateCloses, RevokedReset, LateWriteRefused, ProgramRuns, ReadmitSent, Access, Refreshed, WatchdogFired, PillObeyed, BMCBlinks, SwitchedOff, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Call, Said, Violated, NFSCall, LocksReleased, Latent: // nothing to check
 	}
 	return slices.Clone(k.bad[before:])
 }
@@ -199,11 +202,14 @@ func (k *checker) commit(e Event) {
 	if e.Refused != nil {
 		return
 	}
+	if proof, is := isLeaseProof(e); is {
+		k.leaseProof(proof)
+	}
 	k.followProofs(e.Command)
 	switch cmd := e.Command.(type) {
 	case ledger.ProveDead:
 		p := cmd.Proof
-		if k.boots[p.Host] == p.Boot && p.Boot != "" {
+		if k.boots[p.Host] == p.Boot && p.Boot != "" && p.Kind != haven.ProofLease {
 			k.broken("P2", "boot %s of %s was proved dead (%s: %s) while it lives", p.Boot, p.Host, p.Kind, p.Detail)
 		}
 	case ledger.ProveOff:
@@ -216,6 +222,8 @@ func (k *checker) commit(e Event) {
 		k.fencing[k.about[cmd.ID]] = cmd.ID
 	case ledger.BeginCut:
 		k.fencing[k.about[cmd.ID]] = cmd.ID
+	case ledger.RevokeLease:
+		k.revocation(cmd)
 	case ledger.CloseIncident:
 		maps.DeleteFunc(k.fencing, func(_ haven.HostID, id haven.IncidentID) bool { return id == cmd.ID })
 	case ledger.RecordAct:

@@ -103,10 +103,10 @@ func (k *checker) followReboot(cmd ledger.RegisterHost) {
 	}
 }
 
-// checkNotInPOST checks a power-off that Haven has decided on by itself.
+// checkNotInPOST checks a power-off that Haven has decided on by itself, or the revocation of a storage lease.
 func (k *checker) checkNotInPOST(e Event, now time.Duration) {
 	h := k.c.Host(e.Host)
-	if e.What != BMCOff || !h.InPOST() || k.post.hosts == nil {
+	if e.What == CutSent || !h.InPOST() || k.post.hosts == nil {
 		return
 	}
 	if why := k.whyExpectedToBoot(h, k.c.Host(e.By), now); why != "" {
@@ -126,7 +126,8 @@ func (k *checker) whyExpectedToBoot(h, master *Host, now time.Duration) string {
 		return fmt.Sprintf("it shut down cleanly %s ago", now-p.lastRan)
 	}
 	bmcWasLost := p.wasWell() && p.bmcSilentFor > noticeTime && len(h.Outlets) == 0 // An outlet still answers.
-	if bmcWasLost && now-p.bmcBack < followsBMCWithin {
+	bmcIsBack := p.bmcBack > 0 || h.BMC.answers()
+	if bmcWasLost && bmcIsBack && now-p.bmcBack < followsBMCWithin {
 		return fmt.Sprintf("its BMC fell silent with it, and returned %s ago", now-p.bmcBack)
 	}
 	if since := now - k.post.outage.until; since < k.waitAfterOutage(h, cfg.Detection.StartUpGrace)-noticeTime {

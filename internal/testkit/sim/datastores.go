@@ -49,6 +49,7 @@ func (c *Cluster) addDatastores() {
 	}
 	for i, conf := range all {
 		d := &datastore{Datastore: conf, dir: DatastoreDir(i + 1), access: newStore(c, len(c.stores)+i)}
+		d.access.onNFS = c.s.NFS && !conf.Block
 		if conf.Store > 0 {
 			d.access = c.stores[conf.Store-1]
 		}
@@ -89,10 +90,9 @@ func (c *Cluster) repairDatastores(h *Host) {
 }
 
 // writable reports whether the writes of a host's VMs arrive, however slowly.
-func (d *datastore) writable(host haven.HostID) bool {
-	f := d.access.fault(host)
-	return f.serves() || f == StoreLags || f == StoreTears
-}
+func (d *datastore) writable(host haven.HostID) bool { return d.access.fault(host).takesWrites() }
+
+func (f StoreFault) takesWrites() bool { return f.serves() || f == StoreLags || f == StoreTears }
 
 // files is the datastores as one process reaches them.
 type files struct{ l *processRun }

@@ -34,14 +34,9 @@ func (h *Host) LoseLog() { h.raft.Wipe() }
 func (h *Host) StallShutdown(keepHelper bool) {
 	h.c.must(h.prepareShutdown())
 	h.KillAgent()
-	if keepHelper {
-		return
+	if !keepHelper {
+		h.KillHelper()
 	}
-	h.mu.Lock()
-	p := h.helper
-	h.helper = nil
-	h.mu.Unlock()
-	p.kill()
 }
 
 // Frozen reports whether the machine hangs.

@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/agent/watch/detect"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/helper"
+	"github.com/haven-ha/haven/internal/daemon/lease"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -49,6 +51,18 @@ func (h *Host) startHelper(boot haven.BootID) {
 	h.runHelper(ctx, p)
 }
 
+// KillHelper ends the helper as SIGKILL does. It stays down until StartHelper, or the next boot.
+func (h *Host) KillHelper() {
+	h.mu.Lock()
+	p := h.helper
+	h.helper = nil
+	h.mu.Unlock()
+	p.kill()
+}
+
+// StartHelper starts the helper of a host that has booted.
+func (h *Host) StartHelper() { h.startHelper(h.Boot()) }
+
 // runHelper starts the web server and the storage heartbeats, as haven-helper does.
 func (h *Host) runHelper(ctx context.Context, p *process) {
 	c, l, log := h.c, p.processRun, slog.New(slog.DiscardHandler)
@@ -56,6 +70,9 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	o := helper.Options{
 		Address: netip.AddrPortFrom(netip.IPv4Unspecified(), helperPort).String(), Username: c.config.Helper.Username, Password: helperPassword,
 		VMs: vms, Unit: h.unit, Net: p.net, Log: log,
+	}
+	if c.s.StorageLeases {
+		o.Lease = &lease.Helper{Boot: l.boot, Now: h.uptimeClock(), Find: gateHandle{l}.state}
 	}
 	o.Client = helper.NewClient(p.net, h.creds.Roots, o.Username, o.Password)
 	if !c.s.PlainHelpers {
@@ -68,7 +85,7 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	h.mu.Lock()
 	p.beats = beats
 	beats.Machine = storagebeat.MachineOf(h.UUID, h.disk.state)
-	beats.Departures = departures{l}
+	beats.Departures, beats.Lease = departures{l}, o.Lease
 	h.mu.Unlock()
 	if c.s.Watchdogs {
 		backup := h.watchdog.backup(l, log)
@@ -94,6 +111,14 @@ func (h *Host) unit(context.Context) (helper.Unit, error) {
 // askHelper returns the probe with which process p queries the helpers of other hosts.
 func (h *Host) askHelper(p *process) detect.HelperProbe {
 	return system.NewHelperProbe(p.config, p.net, config.NewSecrets(slog.New(slog.DiscardHandler)), h.creds)
+}
+
+// attachLease gives an agent its own NFS gate, and the call that opens those of other hosts.
+func (h *Host) attachLease(p *process, d *agent.Deps) {
+	d.EndLease = system.NewLeaseEnd(p.config, p.net, config.NewSecrets(slog.New(slog.DiscardHandler)), h.creds)
+	if !h.Witness {
+		d.Gate = gateHandle{p.processRun}
+	}
 }
 
 // Poll returns the helper's inventory, which lists the VM processes even if libvirt does not answer.

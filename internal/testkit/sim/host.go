@@ -51,6 +51,7 @@ type Host struct {
 	raft     *election.MemStorage
 	watchdog *watchdog
 	units    units
+	nfsGate  atomic.Pointer[nfsGate]       // nil unless this boot has attached it
 	thawed   atomic.Pointer[chan struct{}] // closed when the machine thaws; nil while it is not frozen
 	stuck    atomic.Pointer[chan struct{}] // closed when the Raft disk recovers; nil unless it hangs
 
@@ -151,7 +152,7 @@ func (h *Host) powerLost(why string) {
 		return
 	}
 	h.chassis.inPOST = false
-	a, p := h.agent, h.helper
+	a, p, boot := h.agent, h.helper, h.boot
 	h.agent, h.helper, h.boot, h.offAt = nil, nil, "", time.Now()
 	h.mu.Unlock()
 	h.watchdog.powerLost()
@@ -160,7 +161,13 @@ func (h *Host) powerLost(why string) {
 	p.kill()
 	h.BMC.recordPower(false)
 	h.c.trace.add(Event{At: h.c.Now(), What: Fault, Host: h.ID, Text: "no power: " + why})
+	if h.LeaseInForce() {
+		h.c.nfs.delayWrites(h, boot)
+	}
 	h.Machine.PowerOff()
+	if h.nfsGate.Swap(nil) != nil && !h.c.nfs.hasSession(boot) { // Its locks have ended with its session.
+		h.c.World.ReleaseLocks(h.ID)
+	}
 	h.thaw()
 }
 
@@ -428,6 +435,9 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 	h.openSettings(l, &d)
 	p.config = config.NewLive(d.Config)
 	d.Live, d.Helper = p.config, h.askHelper(p)
+	if c.s.StorageLeases {
+		h.attachLease(p, &d)
+	}
 	if w := d.Config.Hosts[h.ID].Fencing.Watchdog; d.Watchdog != nil && d.Config.Managed() && w.Device != "" {
 		d.Watchdog.Terms = watchdogTerms(w, d.Watchdog.Left)
 	}

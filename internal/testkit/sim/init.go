@@ -11,9 +11,15 @@ import (
 func (c *Cluster) initSettings(own config.Settings) config.Settings {
 	plan := *c.s.Init
 	plan.Cluster, plan.BMC, plan.BMCUser = clusterName, "10.1.0.11", "haven"
+	if c.s.NoBMCs {
+		plan.BMC, plan.BMCUser = "", ""
+	}
 	settings, err := plan.Settings(c.hosts[0].ID)
 	c.must(err)
 	for key, value := range own {
+		if c.s.NoBMCs && strings.Contains(key, "fencing.devices.") {
+			continue
+		}
 		for _, prefix := range []string{"hosts.", "heartbeat.stores", "helper.", "fencing.devices.bmc.password_file"} {
 			if strings.HasPrefix(key, prefix) {
 				settings[key] = value

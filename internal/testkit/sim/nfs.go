@@ -5,6 +5,8 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
+	"syscall"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/testkit/nfs4fake"
@@ -24,10 +26,12 @@ const storageNetwork = 9
 // nfsServer serves the VMs' disks, and checks that no running host loses its locks (P11).
 type nfsServer struct {
 	*nfs4fake.Server
-	c *Cluster
+	c       *Cluster
+	refuses atomic.Bool // see BreakNFSCalls
 
 	mu     sync.Mutex
 	mounts []nfsMount // by verifier
+	late   []lateWrite
 }
 
 type nfsMount struct {
@@ -44,12 +48,18 @@ func newNFSServer(c *Cluster) *nfsServer {
 	return s
 }
 
-// RestartNFS makes the NFS server forget all clients. The running hosts reconnect.
+// RestartNFS makes the NFS server forget all clients. The running hosts reconnect, as soon as their NFS gates let them.
 func (c *Cluster) RestartNFS() {
 	c.nfs.Restart()
 	for _, h := range c.hosts {
 		c.nfs.mount(h)
 	}
+}
+
+// BreakNFSCalls makes the NFS server refuse new connections, as the agents make them, or accept them again.
+func (c *Cluster) BreakNFSCalls(on bool) {
+	c.recordFault(on, nil, "the NFS server refuses new connections")
+	c.nfs.refuses.Store(on)
 }
 
 func (s *nfsServer) hostName(h *Host) string {
@@ -59,17 +69,22 @@ func (s *nfsServer) hostName(h *Host) string {
 	return string(h.ID)
 }
 
+func (s *nfsServer) owner(h *Host) string { return "Linux NFSv4.2 " + s.hostName(h) }
+
 // mount is what a hypervisor does at the end of its boot. It may hold locks from then on.
 func (s *nfsServer) mount(h *Host) {
 	boot := h.Boot()
 	if !s.c.s.NFS || h.Witness || boot == "" {
 		return
 	}
+	if h.GateClosed() {
+		return
+	}
 	s.mu.Lock()
 	verifier := uint64(len(s.mounts))
 	s.mounts = append(s.mounts, nfsMount{h, boot})
 	s.mu.Unlock()
-	s.Mount("Linux NFSv4.2 "+s.hostName(h), verifier)
+	s.Mount(s.owner(h), verifier)
 	s.c.World.ReleaseLocks(h.ID)
 }
 
@@ -77,7 +92,8 @@ func (s *nfsServer) dropped(owner string, verifier uint64) {
 	s.mu.Lock()
 	m := s.mounts[verifier]
 	s.mu.Unlock()
-	if m.host.bootIs(m.boot) {
+	closedForGood := m.host.GateClosed() && s.c.check.isRevoked(m.boot)
+	if m.host.bootIs(m.boot) && !closedForGood {
 		s.c.check.violate("P11", "the locks of %s were released while it was running", m.host.ID)
 	}
 	s.c.World.ReleaseLocks(m.host.ID)
@@ -102,15 +118,19 @@ func (p storagePort) dial(ctx context.Context, _ netip.AddrPort) (net.Conn, erro
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
+	if p.s.refuses.Load() {
+		return nil, syscall.ECONNREFUSED
+	}
 	near, far := net.Pipe()
 	c.wg.Go(func() { p.s.Serve(far) })
 	return near, nil
 }
 
-// Ping reaches the storage addresses of running hosts, and nothing else.
+// Ping reaches the storage addresses of running hosts, and nothing else. An NFS gate does not stop it.
 func (p storagePort) Ping(ctx context.Context, addr netip.Addr) (haven.Tri, string) {
 	for _, h := range p.s.c.hosts {
-		if h.storageAddress() == addr && h.Boot() != "" && !h.frozen() && p.s.c.pool.works(h.ID) {
+		runs := h.Boot() != "" && !h.frozen()
+		if h.storageAddress() == addr && runs && p.s.c.datastoreAt(Pool).access.pathFault(h.ID).takesWrites() {
 			return haven.Yes, ""
 		}
 	}

@@ -49,7 +49,11 @@ func (h *Host) resetItself(l *processRun) error {
 	if l.dead() || !h.bootIs(l.boot) {
 		return errGone
 	}
-	h.c.emit(Event{What: PillObeyed, Host: h.ID, Text: "it resets itself"})
+	what := PillObeyed
+	if h.c.check.isRevoked(l.boot) {
+		what = RevokedReset
+	}
+	h.c.emit(Event{What: what, Host: h.ID, Text: "it resets itself"})
 	h.c.After(0, func() {
 		if h.bootIs(l.boot) {
 			h.powerLost("reset by itself")

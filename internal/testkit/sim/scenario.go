@@ -20,7 +20,7 @@ type Scenario struct {
 	// can join.
 	Founders int
 	// Init, if set, gives the cluster the settings that 'haven init' writes for this plan, and default
-	// timers. It implies Guard, Founders and, if the plan arms them, Watchdogs.
+	// timers. It implies Guard, Founders and, if the plan has them, Watchdogs and StorageLeases.
 	Init *setup.Plan
 	// VMs are started by their user before the scenario begins, spread over the
 	// hosts: the first on the first host, and so on.
@@ -67,6 +67,13 @@ type Scenario struct {
 	// gives the name by which it knows a host.
 	NFS      bool
 	HostName func(*Host) string
+	// StorageLeases gives the hypervisors NFS gates, and turns fencing.lease on. It implies NFS, with locks that last
+	// 90 s unless Leases is set.
+	StorageLeases bool
+	// BlockStores is how many of the stores, from the last, are not on NFS.
+	BlockStores int
+	// NoBMCs, with Init, leaves the hosts without fence devices.
+	NoBMCs bool
 	// FreeBSD makes that server drop every client that it is asked about.
 	FreeBSD bool
 	// Certificates is the lifetime of the host certificates. Zero selects the default.

@@ -118,6 +118,10 @@ func Play(t *testing.T, s Scenario) (r *Result) {
 	}
 	if s.Init != nil {
 		s.Guard, s.Founders = true, cmp.Or(s.Founders, s.Hosts+s.Witnesses)
+		s.StorageLeases = s.StorageLeases || s.Init.Lease
+	}
+	if s.StorageLeases {
+		s.NFS, s.Leases = true, cmp.Or(s.Leases, 90*time.Second)
 	}
 	if s.BootTakes == 0 {
 		s.BootTakes = 4 * time.Second
@@ -173,6 +177,7 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	c.cloud = &Cloud{c: c, down: map[haven.HostID]bool{}, left: map[haven.HostID][]haven.VMID{}}
 	for i := range s.Stores {
 		c.stores = append(c.stores, newStore(c, i))
+		c.stores[i].onNFS = s.NFS && i < s.Stores-s.BlockStores
 	}
 	c.addDatastores()
 	ca, err := pki.NewCA(clusterName, pki.DefaultCALifetime)
@@ -187,6 +192,9 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	yaml := c.yaml()
 	if s.Cuts {
 		yaml = withCutYAML(yaml)
+	}
+	if s.StorageLeases {
+		yaml = strings.Replace(yaml, "  check_interval:", "  lease: true\n  check_interval:", 1)
 	}
 	if s.Config != nil {
 		yaml = s.Config(yaml)
@@ -222,6 +230,7 @@ func (c *Cluster) addHost(i int, ca *pki.CA) {
 	}
 	h.Machine = c.World.Add(h.ID, hostMiB)
 	h.Machine.MoveTakes(3 * time.Second) // long enough for a fault to interrupt a migration
+	h.Machine.SetGate(h.gateBlocks)
 	h.net = c.net.Add(h.Addr)
 	h.addSparePaths()
 	h.BMC, h.watchdog = newBMC(h, i), &watchdog{h: h}
@@ -312,6 +321,9 @@ func (c *Cluster) emit(e Event) {
 	}
 	if cmd, is := e.Command.(ledger.FreeFenced); is && e.Refused == nil {
 		c.checkFenced(cmd)
+	}
+	if proof, is := isLeaseProof(e); is {
+		c.checkCutOff(proof)
 	}
 	c.memory.see(e)
 	c.mu.Lock()

@@ -97,6 +97,7 @@ func (s site) nasReboots() {
 	}
 	s.AllStores(fault)
 	s.Sleep(s.between(5*time.Second, 5*time.Minute))
+	s.RestartNFS()
 	s.oneByOne(s.Hosts(), time.Minute, func(h *sim.Host) { s.Store(h, "") })
 }
 

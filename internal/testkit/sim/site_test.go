@@ -56,7 +56,10 @@ func playSites(t *testing.T, seeds []uint64, faultyChips bool, play func(site)) 
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bootTakes := []time.Duration{4 * time.Second, 45 * time.Second}[seed/12%2]
 			whenReady(t, func(s *sim.Scenario) {
-				installed([]int{2, 3, 5}[seed%3], plans[seed%4])(s)
+				plan := plans[seed%4]
+				plan.Lease = drawsLeases(seed)
+				installed([]int{2, 3, 5}[seed%3], plan)(s)
+				s.NoBMCs = plan.Lease && seed/48%2 == 0
 				s.Seed, s.Unsettled, s.Logs = seed, false, true
 				s.BootTakes = bootTakes
 				if faultyChips {
@@ -64,10 +67,19 @@ func playSites(t *testing.T, seeds []uint64, faultyChips bool, play func(site)) 
 				}
 				checkStatus(t, s, seed%5 < 2) // In the others, P12 must hold without an operator.
 			}, func(d *desk) {
+				if drawsLeases(seed) {
+					d.untilOnlyLeased(d.Hosts()...)
+				}
 				play(site{desk: d, r: rand.New(rand.NewPCG(seed, 12)), bootTakes: bootTakes, noStartIsDue: d.CompareWithPlainLibvirt()})
 			})
 		})
 	}
+}
+
+// drawsLeases gives storage leases to half of the sites with more than two hosts, which is a third of all. The seeds
+// that found bugs without leases stay as they were.
+func drawsLeases(seed uint64) bool {
+	return seed%3 != 0 && seed/24%2 == 1 && !slices.Contains([]uint64{840074, 208215065, 47, 278, 270104006}, seed)
 }
 
 func (s site) siteEvents() []func() {

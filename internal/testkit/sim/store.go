@@ -48,8 +48,9 @@ type beatKey struct {
 
 // store simulates a heartbeat store that all machines share.
 type store struct {
-	c    *Cluster
-	name string
+	c     *Cluster
+	name  string
+	onNFS bool // a closed NFS gate keeps a host from it
 
 	mixed atomic.Bool  // some host has had the fault StoreSecond
 	delay atomic.Int64 // see DelayStores
@@ -60,10 +61,17 @@ type store struct {
 	faults  map[haven.HostID]StoreFault
 	denied  map[haven.HostID]bool // by a storage cut, whatever their faults
 	changed chan struct{}         // closed when the faults change
-	late    []func()              // writes that wait in a hung store
+	late    []lateHeartbeat       // writes that wait in a hung store
 	reads   int
 
 	voteLookedUp map[haven.HostID]time.Time // see voteNameRequests
+}
+
+// lateHeartbeat is a write that waits in a hung store, or behind its host's NFS gate.
+type lateHeartbeat struct {
+	host       *Host
+	behindGate bool
+	land       func()
 }
 
 func newStore(c *Cluster, n int) *store {
@@ -107,14 +115,30 @@ func (s *store) set(host haven.HostID, f StoreFault) {
 	if f == StoreSecond {
 		s.mixed.Store(true)
 	}
+	s.wake(f)
+}
+
+// resume lets a host's requests go on after its NFS gate has opened.
+func (s *store) resume(host haven.HostID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.wake(s.faults[host])
+}
+
+// wake makes waiting requests look at their faults again, after one has changed to f. The caller holds the lock.
+func (s *store) wake(f StoreFault) {
 	close(s.changed)
 	s.changed = make(chan struct{})
-	if f != StoreHangs {
-		for _, land := range s.late {
-			land()
-		}
-		s.late = nil
+	if f == StoreHangs {
+		return
 	}
+	s.late = slices.DeleteFunc(s.late, func(w lateHeartbeat) bool {
+		if w.behindGate && w.host.nfsStalled() {
+			return false
+		}
+		w.land()
+		return true
+	})
 }
 
 func (s *store) fault(host haven.HostID) StoreFault {
@@ -125,6 +149,31 @@ func (s *store) fault(host haven.HostID) StoreFault {
 
 // faultOf is fault with the lock held.
 func (s *store) faultOf(host haven.HostID) StoreFault {
+	f := s.ungatedFault(host)
+	if f != StoreUnmounted && s.isGated(host) {
+		return StoreHangs
+	}
+	return f
+}
+
+// isGated reports whether a host's NFS gate keeps it from the store.
+func (s *store) isGated(host haven.HostID) bool {
+	if !s.onNFS || !s.c.s.StorageLeases {
+		return false
+	}
+	h := s.c.Host(host)
+	return h != nil && h.nfsStalled()
+}
+
+// pathFault is the fault that a host would have without its NFS gate.
+func (s *store) pathFault(host haven.HostID) StoreFault {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ungatedFault(host)
+}
+
+// ungatedFault is pathFault with the lock held.
+func (s *store) ungatedFault(host haven.HostID) StoreFault {
 	if s.denied[host] {
 		return StoreFails
 	}
@@ -239,6 +288,7 @@ func (d device) Write(ctx context.Context, b storagebeat.RawBeat) error {
 	if d.l.dead() {
 		return errGone
 	}
+	behindGate := d.s.isGated(d.l.h.ID)
 	f, err := d.enter(ctx, writeBeatRequests)
 	if err == nil && f == StoreReadOnly {
 		err = errIO
@@ -247,7 +297,11 @@ func (d device) Write(ctx context.Context, b storagebeat.RawBeat) error {
 	if foreign := d.s.misplaced(at, b); foreign != nil {
 		return cmp.Or(err, foreign)
 	}
-	land := func() { at.records[beatKey{b.Host, b.Writer}], at.last[b.Host] = b.Data, b.Data }
+	land := func() {
+		if !d.s.isGated(d.l.h.ID) || d.s.c.nfs.hasSession(d.l.boot) { // An open gate would let it make a new session.
+			at.records[beatKey{b.Host, b.Writer}], at.last[b.Host] = b.Data, b.Data
+		}
+	}
 	switch {
 	case err == nil:
 		d.s.mu.Lock()
@@ -258,11 +312,11 @@ func (d device) Write(ctx context.Context, b storagebeat.RawBeat) error {
 		d.s.mu.Lock()
 		defer d.s.mu.Unlock()
 		if len(d.s.late) < 64 {
-			d.s.late = append(d.s.late, func() {
+			d.s.late = append(d.s.late, lateHeartbeat{d.l.h, behindGate, func() {
 				if d.l.h.bootIs(d.l.boot) {
 					land()
 				}
-			})
+			}})
 		}
 	case f == StoreLags && errors.Is(err, storagebeat.ErrTimeout):
 		d.s.c.net.After(storeLags, func() {

@@ -218,6 +218,12 @@ func describe(cmd ledger.Command) string {
 		text += fmt.Sprintf(" %s epoch %d by %s: %s %s", shortVM(c.Report.VM), c.Report.Epoch, c.Host, c.Report.Status, c.Report.Detail)
 	case ledger.DeclareWatchdog:
 		text += fmt.Sprintf(" %s %s: %s, stores %v", c.Host, c.Boot, c.Watchdog.Bound, c.Watchdog.Stores)
+	case ledger.DeclareLease:
+		text += fmt.Sprintf(" %s #%d: %s, %d stores", c.Host, c.Lease.Serial, c.Lease.Term, len(c.Lease.Stores))
+	case ledger.EndLease:
+		text += fmt.Sprintf(" %s #%d", c.Host, c.Serial)
+	case ledger.RevokeLease:
+		text += fmt.Sprintf(" %s #%d: %s", c.ID, c.Serial, c.Entry.What)
 	case ledger.LearnPower:
 		text += fmt.Sprintf(" %s guid=%s distrust=%s by=%s", c.Host, c.GUID, c.Distrust, c.By)
 	}

@@ -20,6 +20,10 @@ func (m *Machine) CutOff(dir string, cut bool) {
 		m.cut = append(m.cut, dir)
 		return
 	}
+	m.checkStaleCopies()
+}
+
+func (m *Machine) checkStaleCopies() {
 	for _, v := range m.vms {
 		if m.on && v.overtaken && executes(v.info) && slices.ContainsFunc(v.disks, m.reaches) {
 			m.broken(v, fmt.Sprintf("P1 broken: the stale copy of %s on %s can write again", v.info.Name, m.id))
@@ -77,7 +81,7 @@ func (m *Machine) writes(v *vm) bool {
 }
 
 func (m *Machine) reaches(disk string) bool {
-	return !slices.ContainsFunc(m.cut, func(dir string) bool { return strings.HasPrefix(disk, dir+"/") })
+	return !m.gated(disk) && !slices.ContainsFunc(m.cut, func(dir string) bool { return strings.HasPrefix(disk, dir+"/") })
 }
 
 // denied returns an error if the machine cannot open one of the disks.

@@ -2,6 +2,7 @@ package world
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -61,6 +62,9 @@ func (h *Hypervisor) shutDown(v *vm) {
 	<-time.After(guestTakes)
 	h.m.w.mu.Lock()
 	defer h.m.w.mu.Unlock()
+	if slices.ContainsFunc(v.disks, h.m.gated) { // The guest cannot flush its disks.
+		return
+	}
 	if h.m.on && h.m.boot == h.boot && h.m.vms[v.info.ID] == v && v.info.State == haven.VMRunning {
 		h.m.end(v, "shutdown")
 	}

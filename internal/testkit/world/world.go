@@ -133,7 +133,8 @@ type Machine struct {
 	kept        []haven.VMID // see KeepDefinition
 	runs        int          // counts the starts of VMs
 
-	shutdownErr error // see RefuseShutdowns
+	shutdownErr error                  // see RefuseShutdowns
+	gate        func(disk string) bool // see SetGate
 }
 
 type vm struct {

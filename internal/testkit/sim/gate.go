@@ -1,0 +1,177 @@
+package sim
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/daemon/lease"
+)
+
+// Events of the NFS gate.
+const (
+	GateCloses What = "gate-closes"
+	GateOpens  What = "gate-opens"
+	// RevokedReset is a host's own reset after the revocation of its storage lease.
+	RevokedReset What = "lease-reset"
+)
+
+// resumesWithin is how long NFS traffic may take to resume through a gate that has opened.
+const resumesWithin = 250 * time.Millisecond
+
+// nfsGate is the kernel's side of the storage lease in one boot. Like the real filters, it reads only the deadline,
+// and needs no process. Its clock counts while the kernel is frozen.
+type nfsGate struct {
+	h      *Host
+	boot   haven.BootID
+	uptime func() time.Duration
+	state  lease.State
+	// stalled is set from the deadline until the traffic has resumed.
+	stalled atomic.Bool
+
+	mu       sync.Mutex
+	filtered []haven.VMID // the VMs whose taps have the filter
+}
+
+// closed reports whether the kernel drops NFS traffic. g may be nil.
+func (g *nfsGate) closed() bool {
+	if g == nil {
+		return false
+	}
+	deadline := g.state.Deadline()
+	return deadline != 0 && g.uptime() >= deadline
+}
+
+// GateClosed reports whether the host's kernel drops NFS traffic. It takes no lock.
+func (h *Host) GateClosed() bool { return h.nfsGate.Load().closed() }
+
+// HasGate reports whether the host's kernel has the filters.
+func (h *Host) HasGate() bool { return h.nfsGate.Load() != nil }
+
+// LeaseInForce reports whether the host's kernel obeys a deadline.
+func (h *Host) LeaseInForce() bool {
+	g := h.nfsGate.Load()
+	return g != nil && g.state.Deadline() != 0
+}
+
+// nfsStalled reports whether NFS requests wait behind the gate. It takes no lock.
+func (h *Host) nfsStalled() bool {
+	g := h.nfsGate.Load()
+	return g != nil && (g.closed() || g.stalled.Load())
+}
+
+// gateBlocks reports whether the gate keeps the host's VMs from a disk.
+func (h *Host) gateBlocks(disk string) bool {
+	return h.GateClosed() && h.c.datastoreAt(disk).access.onNFS
+}
+
+// run follows the deadline until the gate is removed, or its boot ends.
+func (g *nfsGate) run() {
+	for g.h.nfsGate.Load() == g {
+		switch closed := g.closed(); {
+		case closed && !g.stalled.Load():
+			g.stall()
+		case closed:
+			g.checkFrames()
+		case g.stalled.Load():
+			g.resume()
+		}
+		pause := resumesWithin
+		if left := g.state.Deadline() - g.uptime(); left > 0 {
+			pause = min(left, time.Second)
+		}
+		select {
+		case <-time.After(pause):
+		case <-g.h.c.quit:
+			return
+		}
+	}
+}
+
+func (g *nfsGate) stall() {
+	g.stalled.Store(true)
+	g.h.c.emit(Event{What: GateCloses, Host: g.h.ID, Boot: g.boot, Text: "its storage lease has expired"})
+	g.h.c.nfs.delayWrites(g.h, g.boot)
+}
+
+// resume lets through what has waited. The kernel makes a new session if the server has ended the old one.
+func (g *nfsGate) resume() {
+	c := g.h.c
+	c.emit(Event{What: GateOpens, Host: g.h.ID, Boot: g.boot, Text: "NFS traffic resumes"})
+	g.h.Machine.CheckStaleCopies()
+	if !c.nfs.hasSession(g.boot) {
+		c.nfs.mount(g.h)
+	}
+	c.nfs.deliverWrites(g.boot)
+	g.stalled.Store(false)
+	for _, s := range c.stores {
+		s.resume(g.h.ID)
+	}
+	for _, d := range c.datastores {
+		d.access.resume(g.h.ID)
+	}
+}
+
+// checkFrames checks that a copy behind the closed gate sends no frame while its VM runs elsewhere (P1).
+func (g *nfsGate) checkFrames() {
+	if g.h.frozen() {
+		return
+	}
+	stale := g.h.Machine.StaleCopies()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, vm := range stale {
+		if !slices.Contains(g.filtered, vm) {
+			g.h.c.check.violate("P1", "%s runs elsewhere, and its copy on %s still sends frames", shortVM(vm), g.h.ID)
+			g.filtered = append(g.filtered, vm) // One report is enough.
+		}
+	}
+}
+
+// gateHandle is the gate as one process reaches it. It implements selffence.Gate.
+type gateHandle struct{ l *processRun }
+
+// state returns the shared state, or nil if the gate is not attached.
+func (p gateHandle) state() *lease.State {
+	if g := p.l.h.nfsGate.Load(); g != nil && !p.l.dead() {
+		return &g.state
+	}
+	return nil
+}
+
+func (p gateHandle) Find() (*lease.State, error) { return p.state(), nil }
+
+func (p gateHandle) Enforce(ctx context.Context, protected []haven.VMID) (*lease.State, error) {
+	if err := p.l.gate(ctx); err != nil {
+		return nil, err
+	}
+	h := p.l.h
+	g := h.nfsGate.Load()
+	if g == nil {
+		g = &nfsGate{h: h, boot: p.l.boot, uptime: h.uptimeClock()}
+		h.nfsGate.Store(g)
+		h.c.wg.Go(g.run)
+	}
+	tapped := slices.DeleteFunc(h.Machine.Present(), func(vm haven.VMID) bool { return !slices.Contains(protected, vm) })
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.filtered = tapped
+	return &g.state, nil
+}
+
+func (p gateHandle) Remove() error {
+	if err := p.l.gate(context.Background()); err != nil {
+		return err
+	}
+	h := p.l.h
+	if h.LeaseInForce() {
+		h.c.check.violate("P2", "%s removes its NFS gate while a storage lease is in force", h.ID)
+	}
+	if g := h.nfsGate.Swap(nil); g != nil && g.stalled.Load() {
+		g.resume()
+	}
+	return nil
+}
