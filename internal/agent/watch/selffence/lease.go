@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/haven-ha/haven/internal/agent/watch/selffence/leasekeeper"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/daemon/lease"
@@ -30,8 +31,8 @@ type Lease struct {
 	state atomic.Pointer[lease.State] // nil while no gate is attached
 
 	mu     sync.Mutex
-	keeper lease.Keeper
-	in     lease.Input
+	keeper leasekeeper.Keeper
+	in     leasekeeper.Input
 	out    peer.LeaseReport
 	// gateProblem is the result of the latest check of the filters, which began at gateCheckedAt.
 	gateProblem   string
@@ -41,7 +42,7 @@ type Lease struct {
 }
 
 func newLease(d *Deps) *Lease {
-	return &Lease{d: d, gateProblem: "its NFS gate has not been checked yet", in: lease.Input{Wrote: map[string]time.Duration{}}}
+	return &Lease{d: d, gateProblem: "its NFS gate has not been checked yet", in: leasekeeper.Input{Wrote: map[string]time.Duration{}}}
 }
 
 // findState takes over the state that an earlier agent has left, so that this one's heartbeats and reports can end

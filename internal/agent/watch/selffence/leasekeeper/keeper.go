@@ -1,4 +1,5 @@
-package lease
+// Package leasekeeper decides when the agent begins and ends its storage leases; see decision 0044.
+package leasekeeper
 
 import (
 	"cmp"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/daemon/lease"
 )
 
 const (
@@ -17,10 +19,10 @@ const (
 	helperPatience = 5 * time.Second
 )
 
-// Keeper decides, in the agent, when a lease begins and ends. The zero value is ready. It is not safe for
+// Keeper decides when a lease begins and ends. The zero value is ready. It is not safe for
 // concurrent use.
 type Keeper struct {
-	lease   haven.Lease // the latest that this process began
+	current haven.Lease // the latest that this process began
 	begunAt time.Duration
 }
 
@@ -38,9 +40,9 @@ type Input struct {
 }
 
 // Step begins or withdraws a lease, and returns what to report. s is nil while the host has no gate.
-func (k *Keeper) Step(now time.Duration, s *State, in Input) peer.LeaseReport {
+func (k *Keeper) Step(now time.Duration, s *lease.State, in Input) peer.LeaseReport {
 	var out peer.LeaseReport
-	if held := in.Answer.Held; held.Exists() && !held.Equal(k.lease) {
+	if held := in.Answer.Held; held.Exists() && !held.Equal(k.current) {
 		out.End = held.Serial // It is an earlier process's lease, whose conditions this one has not checked.
 	}
 	if s == nil {
@@ -48,19 +50,19 @@ func (k *Keeper) Step(now time.Duration, s *State, in Input) peer.LeaseReport {
 		return out
 	}
 	stores := recentStores(now, in)
-	out.WhyNot = k.whyNot(now, s, in, stores)
+	out.WhyNot = whyNot(now, s, in, stores)
 	switch {
 	case s.Holds() && (out.WhyNot != "" || k.isOutdated(s, in, stores)):
 		s.Withdraw(s.Serial())
 	case out.WhyNot == "" && mayBegin(now, s, in, stores):
-		k.lease, k.begunAt = haven.Lease{Serial: in.Answer.Ended + 1, Term: in.Term, Stores: stores}, now
-		s.Begin(now, k.lease)
+		k.current, k.begunAt = haven.Lease{Serial: in.Answer.Ended + 1, Term: in.Term, Stores: stores}, now
+		s.Begin(now, k.current)
 	}
 	switch {
 	case s.Holds() && !s.Closed(now):
 		// The master finds no proof in heartbeats from before the lease, so both writers get time to replace them.
 		if now-k.begunAt >= 2*in.Interval {
-			out.Declare = k.lease
+			out.Declare = k.current
 		}
 	case s.Serial() > in.Answer.Ended:
 		out.End = max(out.End, s.Serial())
@@ -71,12 +73,12 @@ func (k *Keeper) Step(now time.Duration, s *State, in Input) peer.LeaseReport {
 // recentStores returns the stores that got a heartbeat within one term, sorted.
 func recentStores(now time.Duration, in Input) []string {
 	stores := slices.DeleteFunc(slices.Sorted(maps.Keys(in.Wrote)), func(id string) bool { return now-in.Wrote[id] > in.Term })
-	return stores[:min(len(stores), MaxStores)]
+	return stores[:min(len(stores), lease.MaxStores)]
 }
 
 // whyNot returns what forbids a lease, or "". A lease outlasts the loss of its stores, because a master's answers
 // extend it too.
-func (k *Keeper) whyNot(now time.Duration, s *State, in Input, stores []string) string {
+func whyNot(now time.Duration, s *lease.State, in Input, stores []string) string {
 	switch why := cmp.Or(in.Obstacle, in.Answer.WhyNot); {
 	case why != "":
 		return why
@@ -91,18 +93,18 @@ func (k *Keeper) whyNot(now time.Duration, s *State, in Input, stores []string) 
 }
 
 // isOutdated reports whether the lease in force must make way for another.
-func (k *Keeper) isOutdated(s *State, in Input, stores []string) bool {
+func (k *Keeper) isOutdated(s *lease.State, in Input, stores []string) bool {
 	switch {
-	case s.Serial() != k.lease.Serial: // An earlier process began it.
+	case s.Serial() != k.current.Serial: // An earlier process began it.
 		return true
-	case in.Term != k.lease.Term:
+	case in.Term != k.current.Term:
 		return true
 	default:
-		return len(stores) > 0 && !slices.Equal(stores, k.lease.Stores)
+		return len(stores) > 0 && !slices.Equal(stores, k.current.Stores)
 	}
 }
 
-func mayBegin(now time.Duration, s *State, in Input, stores []string) bool {
+func mayBegin(now time.Duration, s *lease.State, in Input, stores []string) bool {
 	switch {
 	case s.InForce(), len(stores) == 0:
 		return false

@@ -1,4 +1,4 @@
-package lease
+package leasekeeper
 
 import (
 	"slices"
@@ -8,12 +8,18 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/daemon/lease"
+)
+
+const (
+	second = time.Second
+	term   = 10 * second
 )
 
 // host is an agent with a helper, one store and a master.
 type host struct {
 	now    time.Duration
-	state  *State
+	state  *lease.State
 	keeper Keeper
 	in     Input
 
@@ -22,7 +28,7 @@ type host struct {
 
 func newHost() *host {
 	return &host{
-		now: 100 * second, state: &State{},
+		now: 100 * second, state: &lease.State{},
 		in: Input{Term: term, Interval: second, Wrote: map[string]time.Duration{}, Answer: peer.LeaseAnswer{MayBegin: true}},
 	}
 }
@@ -163,7 +169,7 @@ func TestNoLeaseBeginsWithoutARecentPermission(t *testing.T) {
 func TestChangeReplacesTheLease(t *testing.T) {
 	for name, change := range map[string]func(*host){
 		"new agent process": func(h *host) { h.keeper = Keeper{} },
-		"lost state":        func(h *host) { h.keeper, h.state = Keeper{}, &State{} },
+		"lost state":        func(h *host) { h.keeper, h.state = Keeper{}, &lease.State{} },
 		"longer term":       func(h *host) { h.in.Term = 2 * term },
 		"another store":     func(h *host) { h.in.Wrote["san"] = h.now },
 	} {
