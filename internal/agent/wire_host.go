@@ -69,7 +69,7 @@ func (a *Agent) newKeyring() *keyring.Ring {
 func (a *Agent) newLockCheck() *lockcheck.Checker {
 	return lockcheck.New(lockcheck.Deps{
 		Config: a.cfg, Host: a.d.Host, Boot: a.d.Boot, Log: a.log, NFS: a.d.NFS, Step: a.d.LockRelease,
-		Consensus: a.consensus, Ledger: a.ledger, Peers: a.peers, Throttle: a.logThrottle,
+		Consensus: a.consensus, Inventory: a.vmWatcher, Ledger: a.ledger, Peers: a.peers, Throttle: a.logThrottle,
 	})
 }
 

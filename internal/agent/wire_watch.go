@@ -61,6 +61,7 @@ func (a *Agent) newSelfFence() *selffence.Guard {
 		ReportSoon: func() { a.report.ReportSoon() },
 		// The master's list may lack a VM that has just arrived, and the start guard's one that was just protected.
 		Protected:      func() []haven.VMID { return append(a.vms.Definitions.ProtectedIDs(), a.guard.Protected()...) },
+		WhyNoLease:     func() string { return a.lockcheck.WhyNoLease() },
 		ShutDownOthers: func(ctx context.Context, protected []haven.VMID) { a.vms.Definitions.ShutDownOthers(ctx, protected) },
 	})
 }

@@ -172,8 +172,7 @@ func whyNotGated(vm *ledger.VM, target haven.WriteTarget, tests ledger.LockTests
 func isOnNFS(vm *ledger.VM, file string) bool {
 	return file != "" && slices.ContainsFunc(vm.Facts.Needs.Host, func(n haven.Need) bool {
 		id, _, _ := strings.Cut(n.Value, "?")
-		fs := fileid.FileSystem(id)
-		return n.Kind == haven.NeedDisk && n.Name == file && (fs == "nfs" || fs == "nfs4")
+		return n.Kind == haven.NeedDisk && n.Name == file && fileid.OnNFS(id)
 	})
 }
 

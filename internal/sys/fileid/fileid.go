@@ -82,3 +82,9 @@ func FileSystem(id string) string {
 	f, _ := parseFile(id)
 	return f.fs
 }
+
+// OnNFS reports whether a file is on an NFS mount of the host that identified it.
+func OnNFS(id string) bool {
+	fs := FileSystem(id)
+	return fs == "nfs" || fs == "nfs4"
+}

@@ -6,10 +6,12 @@ import (
 	"context"
 	"log/slog"
 	"reflect"
+	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/core/inventory"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
@@ -40,6 +42,7 @@ type Deps struct {
 	Step   StepCommand // optional
 
 	Consensus *consensus.Node
+	Inventory *inventory.Watcher
 	Ledger    *ledger.Store
 	Peers     *peer.Calls
 	Throttle  *obs.Throttle
@@ -54,7 +57,8 @@ type Checker struct {
 	commands map[string]command
 	// refresh receives requests to test the lock_release steps again. A request is a channel, which Run closes
 	// when the result is recorded.
-	refresh chan chan struct{}
+	refresh    chan chan struct{}
+	whyNoLease atomic.Pointer[string] // nil before the first check
 }
 
 // New returns the part without starting it. It does no I/O.
@@ -126,12 +130,14 @@ type loopState struct {
 	asked   time.Time
 	nfs     nfsTests
 	steps   schedule
+	stores  schedule
 	results ledger.LockTests
 }
 
 // update runs the tests that are due, and records their results.
 func (c *Checker) update(ctx context.Context, t *loopState) {
 	mounts := c.d.NFS.mounts()
+	c.checkStoresOnServers(ctx, &t.stores, mounts)
 	if c.updateInputs(ctx, t, len(mounts) > 0); t.in.Boot != c.d.Boot {
 		return
 	}

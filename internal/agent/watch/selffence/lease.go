@@ -87,7 +87,7 @@ func (l *Lease) obstacle(now time.Duration) string {
 	case now-l.gateCheckedAt > gateCheckValidFor:
 		return "the check of its NFS gate hangs"
 	}
-	return ""
+	return l.d.WhyNoLease()
 }
 
 // Report returns what the next report says about the lease.

@@ -51,6 +51,8 @@ type Deps struct {
 	// when they are off or its context ends. Both come from parts that are built later.
 	Protected      func() []haven.VMID
 	ShutDownOthers func(ctx context.Context, protected []haven.VMID)
+	// WhyNoLease returns why this host's NFS servers rule out a storage lease, or "". It comes from a later part too.
+	WhyNoLease func() string
 }
 
 // Guard makes this host reset itself: it keeps the watchdog and obeys poison pills.
