@@ -27,7 +27,7 @@ func lockReleaseMutants() []mutant {
 		},
 		{
 			name: "lock release: a shared identity is released", promise: "P11", file: decide + "/jobs.go",
-			old: ` || sharedWith(s, host, m.Owner) != ""`, new: "", tests: sim, only: spares,
+			old: `case sharedWith(s, host, m.Owner) != "":`, new: "case false:", tests: sim, only: spares,
 		},
 		{
 			name: "lock release: an identity of an earlier boot counts", promise: "P11", file: "internal/ledger/locktests.go",

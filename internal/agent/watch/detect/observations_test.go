@@ -4,8 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/storagebeat"
 )
 
 // TestReportedHeartbeats (P2, P5): of what others tell only the agent's own records count,
@@ -48,6 +50,28 @@ func TestReportedHeartbeatsIncludeTheHelper(t *testing.T) {
 		s := reportedHeartbeats(agent.Host, []evidence.NeighbourHeartbeats{{Observer: "kvm-01", Heartbeats: []peer.HeartbeatView{agent, tc.helper}, RequestedAt: now, At: now}}, time.Second)[0]
 		if s.HelperUnread != tc.unread || s.HelperWrote.After(now.Add(-4*time.Second)) != tc.recent {
 			t.Errorf("%s: %+v", name, s)
+		}
+	}
+}
+
+// P2: either writer can withdraw the storage lease.
+func TestLeaseNeedsTheRecordsOfBothWriters(t *testing.T) {
+	for _, tc := range []struct {
+		agent, helper bool
+		helperBoot    haven.BootID
+		want          bool
+	}{{true, true, "b1", true}, {true, false, "b1", false}, {false, true, "b1", false}, {true, true, "b0", false}} {
+		now := time.Now()
+		reported := reportedHeartbeats("kvm-02", []evidence.NeighbourHeartbeats{{Observer: "kvm-01", RequestedAt: now, At: now, Heartbeats: []peer.HeartbeatView{
+			{Host: "kvm-02", Boot: "b1", Lease: tc.agent}, {Host: "kvm-02", Helper: true, Boot: tc.helperBoot, Lease: tc.helper},
+		}}}, time.Second)
+		own := (&Loop{d: &Deps{}}).ownHeartbeats("kvm-02", now, now, []storagebeat.Snapshot{{Hosts: []storagebeat.HostView{{
+			Host:   "kvm-02",
+			Agent:  storagebeat.View{Seen: true, Beat: storagebeat.Beat{Boot: "b1", Lease: tc.agent}},
+			Helper: storagebeat.View{Seen: true, Beat: storagebeat.Beat{Boot: tc.helperBoot, Lease: tc.helper}},
+		}}}}, time.Second)
+		if reported[0].Lease != tc.want || own[0].Lease != tc.want {
+			t.Errorf("%+v: reported %t, read %t", tc, reported[0].Lease, own[0].Lease)
 		}
 	}
 }
