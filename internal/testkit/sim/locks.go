@@ -49,6 +49,11 @@ func (l *processRun) attachMounts(d *agent.Deps) {
 		stats = fmt.Appendf(stats, "device nas:%s mounted on %[1]s with fstype %s statvers=1.1\n\tnfsv4:\tsessions,lease_time=%.0f,lease_expired=0\n",
 			ds.dir, kind, c.s.Leases.Seconds())
 	}
+	for i, s := range c.stores {
+		if s.onNFS && c.s.StorageLeases { // Only a lease asks where the stores are.
+			info = fmt.Appendf(info, "5%d 22 0:6%[1]d / /%s rw - %s nas:/%[2]s rw,vers=%[4]s,proto=tcp,sec=sys,addr=10.9.0.5\n", i, s.name, kind, version)
+		}
+	}
 	root := fstest.MapFS{"proc/sys/kernel/hostname": {Data: []byte(c.nfs.hostName(l.h))}}
 	port := storagePort{c.nfs, l}
 	if !l.h.Witness {

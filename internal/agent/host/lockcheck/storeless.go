@@ -22,7 +22,7 @@ func (c *Checker) WhyNoLease() string {
 	return "its NFS mounts have not been checked yet"
 }
 
-// checkStoresOnServers updates the result of WhyNoLease if that is due. While the storage hangs, the last one stays.
+// checkStoresOnServers updates the result of WhyNoLease if that is due.
 func (c *Checker) checkStoresOnServers(ctx context.Context, due *schedule, mounts []doctor.Mount) {
 	cfg := c.d.Config.Current()
 	if !cfg.Fencing.Lease || c.d.NFS == nil {
@@ -38,11 +38,12 @@ func (c *Checker) checkStoresOnServers(ctx context.Context, due *schedule, mount
 	due.runIfDue(func() (repeatSoon bool) {
 		withDisks, disksUnresolved := c.d.NFS.Holding(ctx, disks)
 		withStores, storesUnresolved := c.d.NFS.Holding(ctx, stores)
-		why, unresolved := whyStoreless(mounts, withDisks, withStores), disksUnresolved || storesUnresolved
-		if !unresolved || c.whyNoLease.Load() == nil {
-			c.whyNoLease.Store(&why)
+		why := whyStoreless(mounts, withDisks, withStores)
+		if disksUnresolved {
+			why = "the symbolic links to its VMs' disks cannot be followed; check its storage"
 		}
-		return unresolved
+		c.whyNoLease.Store(&why)
+		return disksUnresolved || storesUnresolved
 	}, mounts, disks, stores)
 }
 
