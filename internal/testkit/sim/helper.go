@@ -72,7 +72,7 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 		VMs: vms, Unit: h.unit, Net: p.net, Log: log,
 	}
 	if c.s.StorageLeases {
-		o.Lease = &lease.Helper{Boot: l.boot, Now: h.uptimeClock(), Find: gateHandle{l}.state}
+		o.Lease = &lease.Helper{Boot: l.boot, Now: h.uptimeClock(), Find: gateHandle{l}.state, Reset: func() error { return h.resetItself(l) }, Log: log}
 	}
 	o.Client = helper.NewClient(p.net, h.creds.Roots, o.Username, o.Password)
 	if !c.s.PlainHelpers {

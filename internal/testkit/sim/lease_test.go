@@ -155,7 +155,6 @@ func pullPlug(master bool) func(*desk) {
 
 func TestLeaseRecoversPulledPlug(t *testing.T) {
 	witness := func(s *sim.Scenario) { onlyLeases(s); s.Hosts, s.Witnesses, s.VMs = 2, 1, 2 }
-	blockStore := func(s *sim.Scenario) { onlyLeases(s); s.PoolApart, s.BlockStores = true, 1 }
 	twoStores := func(s *sim.Scenario) { onlyLeases(s); s.Stores, s.BlockStores = 2, 1 }
 	five := func(s *sim.Scenario) { onlyLeases(s); s.Hosts, s.VMs = 5, 5 }
 	playLeaseCases(t, []leaseCase{
@@ -164,8 +163,7 @@ func TestLeaseRecoversPulledPlug(t *testing.T) {
 		{name: "follower with its BMC", setUp: withLeases, script: pullPlug(false)},
 		{name: "master with its BMC", setUp: withLeases, script: pullPlug(true)},
 		{name: "two hosts and a witness", setUp: witness, long: true, script: pullPlug(false)},
-		{name: "a store that is not on NFS", setUp: blockStore, script: pullPlug(false)},
-		{name: "two stores", setUp: twoStores, long: true, script: pullPlug(false)},
+		{name: "a second store that is not on NFS", setUp: twoStores, script: pullPlug(false)},
 		{name: "five hosts", setUp: five, long: true, script: pullPlug(true)},
 	})
 }
@@ -216,6 +214,15 @@ func TestLeaseOfHostThatReturns(t *testing.T) {
 			d.Silence(d.h, true)
 			untilCommitted[ledger.RevokeLease](d, leaseProofWithin)
 			d.Silence(d.h, false)
+			d.untilResetAndBack()
+		}},
+		{name: "between the revocation and the proof, without its agent", long: true, script: func(d *desk) {
+			d.Silence(d.h, true)
+			d.h.KillAgent()
+			untilCommitted[ledger.RevokeLease](d, leaseProofWithin)
+			d.Silence(d.h, false)
+			d.Until("the helper's reset", 90*time.Second, func() bool { return d.Count(sim.RevokedReset) > 0 })
+			d.h.StartAgent()
 			d.untilResetAndBack()
 		}},
 		{name: "after the proof", setUp: localVMs, script: func(d *desk) {
@@ -531,5 +538,14 @@ func TestTwoHostsGetNoLease(t *testing.T) {
 		if len(commitsOf[ledger.DeclareLease](d)) > 0 {
 			d.Broken("one of two hosts has declared a lease")
 		}
+	})
+}
+
+// The gates would close while the disks still work, if only the management network and the store failed.
+func TestNoLeaseWithoutAStoreOnTheNFSServer(t *testing.T) {
+	atDesk(t, func(s *sim.Scenario) { withLeases(s); s.PoolApart, s.BlockStores = true, 1 }, func(d *desk) {
+		d.Sleep(20 * time.Second)
+		d.untilOnlyLeased()
+		d.expect("haven hosts "+string(d.h.ID), 0, "has disks of its VMs in "+sim.Pool+", but no store")
 	})
 }
