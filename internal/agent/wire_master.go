@@ -29,6 +29,7 @@ func (a *Agent) runMasterTasks(ctx context.Context) {
 		a.rolling.Run,
 		func(ctx context.Context, m *master.Term) { a.fence.RunLockRelease(ctx, m.Leadership) },
 		func(ctx context.Context, m *master.Term) { a.fence.RunLeases(ctx, m.Leadership) },
+		func(ctx context.Context, _ *master.Term) { a.fence.RunHelperTests(ctx) },
 		func(ctx context.Context, m *master.Term) { a.platform.RunTakeovers(ctx, m.Leadership) },
 		func(ctx context.Context, _ *master.Term) { a.membership.RunRemovals(ctx) },
 		func(ctx context.Context, _ *master.Term) { a.keyring.RunReseal(ctx) },

@@ -152,7 +152,8 @@ func (al *alerter) stalledByLease(h *ledger.Host, in *ledger.Incident, view Host
 	if view.Connected || !view.Lease.expired(h) {
 		return ""
 	}
-	_, fencing := in.PendingAttempt()
+	_, pending := in.PendingAttempt()
+	poweringOff := pending && view.DevicesAnswer
 	switch {
 	case view.Verdict == haven.VerdictAgentDown && view.Dump.Writing:
 		return ""
@@ -161,7 +162,7 @@ func (al *alerter) stalledByLease(h *ledger.Host, in *ledger.Incident, view Host
 			return ""
 		}
 		return "neither its agent nor its helper answers"
-	case view.Lease.AnswersAt != "" && !(fencing && view.DevicesAnswer):
+	case view.Lease.AnswersAt != "" && !poweringOff:
 		return fmt.Sprintf("it answers only at %s", view.Lease.AnswersAt)
 	}
 	return ""

@@ -81,6 +81,6 @@ func (sv *Server) permitLease(a *peer.LeaseAnswer, rule *recovery.WatchdogRule, 
 	if obstacles == nil {
 		return
 	}
-	a.WhyNot = cmp.Or((*obstacles)[h.ID], rule.LeaseStandby(h))
+	a.WhyNot = cmp.Or((*obstacles)[h.ID], rule.LeaseStandby(h), sv.d.Fencer.WhyHelperUnusable(h.ID))
 	a.MayBegin = a.WhyNot == "" && time.Since(m.ReadyAt) >= collectReportsFor // Until then it may not know the voters' next hops.
 }

@@ -53,12 +53,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	ack.Settings = sv.d.Settings.NoteHostVersion(r.Host, r.Settings)
 	if why := sv.register(ctx, r.Identity, r.MigratedAway, cfg.Version()); why != nil {
 		if errors.Is(why, ledger.ErrRejected) {
-			sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { ack.Lease = leaseRecord(s, r.Identity) })
-			ack.Rejected = ledger.Reason(why)
-			if !ack.Lease.Revoked { // Otherwise its VMs are no duplicates: they can neither write nor send.
-				ack.WantInventory = !sv.d.Evidence.AddRejectedReport(r, time.Now())
-			}
-			return ack, nil
+			return sv.reject(ack, r, ledger.Reason(why)), nil
 		}
 		return peer.Ack{}, why
 	}
@@ -114,6 +109,16 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	ack.LeadershipCheckAge = sv.d.Consensus.VerifiedAge(term)
 	sv.d.Detector.Watchdogs.RecordAnswer(r.Host, r.Boot, time.Now()) // must precede sending the response
 	return ack, nil
+}
+
+// reject completes the answer to a report whose registration the ledger has rejected.
+func (sv *Server) reject(ack peer.Ack, r *peer.Report, why string) peer.Ack {
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { ack.Lease = leaseRecord(s, r.Identity) })
+	ack.Rejected = why
+	if !ack.Lease.Revoked { // Otherwise its VMs are no duplicates: they can neither write nor send.
+		ack.WantInventory = !sv.d.Evidence.AddRejectedReport(r, time.Now())
+	}
+	return ack
 }
 
 // registered reports whether the ledger knows the agent by its host name, boot and data directory. Such an

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -56,7 +57,7 @@ func NewLeaseEnd(live *config.Live, stack netx.Stack, secrets *config.Secrets, c
 		cfg := live.Current()
 		reply := callHelper(ctx, c, cfg, password, cfg.Hosts[id], http.MethodPost, helper.LeaseRequest(record))
 		if reply.status != http.StatusOK {
-			return r, fmt.Errorf("the helper of %s: %s", id, reply.detail)
+			return r, errors.New(reply.detail)
 		}
 		err = json.Unmarshal(reply.body, &r)
 		return r, err

@@ -1,14 +1,19 @@
 package sim_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/cli/setup"
+	"github.com/haven-ha/haven/internal/daemon/lease"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -547,5 +552,33 @@ func TestNoLeaseWithoutAStoreOnTheNFSServer(t *testing.T) {
 		d.Sleep(20 * time.Second)
 		d.untilOnlyLeased()
 		d.expect("haven hosts "+string(d.h.ID), 0, "has disks of its VMs in "+sim.Pool+", but no store")
+	})
+}
+
+// Nothing could open the gate if the agent died during an outage of the NAS.
+func TestNoLeaseWhileTheMasterCannotUseTheHelper(t *testing.T) {
+	var blocked atomic.Value
+	firewall := func(s *sim.Scenario) {
+		onlyLeases(s)
+		wrap := s.Wrap
+		s.Wrap = func(h *sim.Host, deps *agent.Deps) {
+			if wrap != nil {
+				wrap(h, deps)
+			}
+			call := deps.EndLease
+			deps.EndLease = func(ctx context.Context, host haven.HostID, r lease.Record) (lease.Reply, error) {
+				if blocked.Load() == host {
+					return lease.Reply{}, errors.New("no route to host")
+				}
+				return call(ctx, host, r)
+			}
+		}
+	}
+	atDesk(t, firewall, func(d *desk) {
+		blocked.Store(d.h.ID)
+		d.Sleep(30 * time.Second)
+		d.expect("haven hosts "+string(d.h.ID), 0, "the master cannot use its helper: no route to host")
+		blocked.Store(haven.HostID(""))
+		d.untilOnlyLeased(d.Hosts()...)
 	})
 }

@@ -79,6 +79,13 @@ func leaseMasterMutants() []mutant {
 			{name: "the master overlooks the helper's withdrawal", promise: "P2", old: "v.Beat.Lease && helper.Beat.Lease && ", new: "v.Beat.Lease && "},
 			{name: "a neighbour overlooks the helper's withdrawal", promise: "P2", old: "b.Lease && helper.Lease && ", new: "b.Lease && "},
 		}),
+		inLeaseFile("internal/agent/master/leases.go", simulator, "TestNoLeaseWhileTheMaster|TestLeaseIsWithdrawn", []mutant{
+			{name: "a host has a lease although the master cannot use its helper", promise: "P12", old: ", sv.d.Fencer.WhyHelperUnusable(h.ID))", new: ")"},
+			{name: "the standby cases do not apply", promise: "P12", old: "rule.LeaseStandby(h), ", new: ""},
+		}),
+		inLeaseFile("internal/agent/master/fence/lease.go", simulator, "TestLeaseWithoutAgentAndHelper", []mutant{
+			{name: "the helper never learns that the lease has ended", promise: "P12", old: "Ended: ended, ", new: ""},
+		}),
 		inLeaseFile("internal/ledger/lease.go", "internal/ledger", "Lease", []mutant{
 			{name: "a late declaration revives an ended lease", promise: "P2", old: "case l.Serial <= h.Lease.Ended:", new: "case false:"},
 			{name: "a revoked lease ends", promise: "P1", old: "l.Revoked() && c.Serial > l.Ended {", new: "false && c.Serial > l.Ended {"},

@@ -61,6 +61,8 @@ type Fencer struct {
 	pills       *sentPills
 	releases    atomic.Value // the latest lockrelease.Output
 	leaseProbes leaseProbes
+	// helperProblems has the results of RunHelperTests.
+	helperProblems atomic.Pointer[map[haven.HostID]string]
 }
 
 // New returns the part without starting it. It does no I/O.
