@@ -13,7 +13,7 @@ const (
 	leaseTerm = 10 * time.Second
 	// opensWithin is how long a gate may stay closed while a master reaches the agent or the helper.
 	opensWithin = 10 * time.Second
-	// resetsWithin is how long an agent that a master reaches may take to end a boot whose lease is revoked.
+	// resetsWithin is how long an agent or helper that a master reaches may take to end a boot whose lease is revoked.
 	resetsWithin = 90 * time.Second
 )
 
@@ -33,7 +33,7 @@ func (b *baseline) sampleGates(site siteState, now time.Duration) {
 		l.writing.observe(now, h.heartbeats && (h.agent || h.helper))
 		limit, served := opensWithin, h.nearMaster && (h.agent || h.helper)
 		if h.revoked {
-			limit, served = resetsWithin, h.nearMaster && h.agent
+			limit = resetsWithin
 		}
 		l.overdue.observe(now, h.gateClosed && served)
 		if l.overdue.until == now && l.overdue.length() > limit && !l.reported {

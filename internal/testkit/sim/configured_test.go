@@ -72,6 +72,8 @@ func TestConfiguredSeeds(t *testing.T) {
 		{"fence after a shutdown", sim.Scenario{Config: strings.NewReplacer("{shutdown: {", "{shutdown: {restart_after: 20s, fence: true, ").Replace}},
 		{"no store, with the guard", sim.Scenario{NoHeartbeats: true, Guard: true}},
 		{"no store, and starts by hand", sim.Scenario{NoHeartbeats: true, Guard: true, HandStarts: true}},
+		{"leases", sim.Scenario{StorageLeases: true, Guard: true, HandStarts: true}},
+		{"leases alone", sim.Scenario{StorageLeases: true, Guard: true, Config: replaced("levels: [[bmc]]", "levels: []")}},
 	} {
 		for _, seed := range seedsAnd(1, failedBefore[tt.name]...) {
 			t.Run(fmt.Sprintf("%s/%d", tt.name, seed), func(t *testing.T) {
@@ -81,6 +83,9 @@ func TestConfiguredSeeds(t *testing.T) {
 				t.Parallel()
 				s := chaos(seed, nil)
 				s.Supplies, s.NoHeartbeats, s.Guard, s.HandStarts = tt.s.Supplies, tt.s.NoHeartbeats, tt.s.Guard, tt.s.HandStarts
+				if s.StorageLeases = tt.s.StorageLeases; s.StorageLeases {
+					s.Cuts = false // Their VMs have disks outside the NFS mounts.
+				}
 				if drawn := s.Config; tt.s.Config != nil {
 					s.Config = func(yaml string) string { return tt.s.Config(drawn(yaml)) }
 				}

@@ -44,7 +44,7 @@ func (s *storeData) readPills(torn bool) (all []storagebeat.RawPill) {
 	return all
 }
 
-// resetItself reboots the machine at the request of its own agent.
+// resetItself reboots the machine at the request of its own agent or helper.
 func (h *Host) resetItself(l *processRun) error {
 	if l.dead() || !h.bootIs(l.boot) {
 		return errGone
