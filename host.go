@@ -46,6 +46,9 @@ type BootID string
 // large server takes minutes.
 const MaxBootDuration = 15 * time.Minute
 
+// MaxSelfResetDuration is how long a host may take to reset itself after it has learnt that its storage lease is revoked.
+const MaxSelfResetDuration = 90 * time.Second
+
 // StateID is a random ID that is generated with an agent's data directory. An agent that has lost its
 // directory returns with a new StateID, and counts as an unknown member.
 type StateID string

@@ -75,6 +75,7 @@ const (
 	HoldDump           = "crash-dump"      // the host reports a crash dump, without a proof
 	HoldPlatform       = "cloud-manager"   // a cloud manager has not taken over the dead host's guests
 	HoldLeaseExpired   = "lease-expired"   // the host runs, and its expired storage lease stalls its VMs
+	HoldLeaseRevoked   = "lease-revoked"   // the host is back with a revoked storage lease, and resets itself
 	HoldRelease        = "awaits-release"  // the host was fenced: it is given no VMs until it is released
 )
 

@@ -34,6 +34,7 @@ func readFile(t *testing.T, path string) string {
 var quietMetrics = []string{
 	"haven_guest_network_up",
 	"haven_watchdog_armed", // it is on standby
+	"haven_lease_held",     // fencing.lease is off
 	"haven_vms_awaiting_operator",
 	"haven_hold_age_seconds", "haven_holds", "haven_notices_total", "haven_recovery_phase_seconds", "haven_watchdog_life_age_seconds",
 	"haven_refused_total", "haven_fence_device_ok", "haven_fence_device_test_age_seconds",

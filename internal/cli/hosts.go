@@ -91,6 +91,8 @@ func hostLeaseText(l client.HostLease) string {
 	switch {
 	case l.Revoked:
 		return "revoked: the host may not use NFS again, and resets itself when it returns"
+	case l.Left > 0:
+		return fmt.Sprintf("expiring: the master revokes it in %s at the earliest", formatAge(l.Left))
 	case l.Held:
 		return fmt.Sprintf("held: the host stops its NFS traffic %s after it has lost the master and every store", formatAge(l.Term))
 	case l.WhyNot != "":

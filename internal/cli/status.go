@@ -149,6 +149,9 @@ func (a *app) showFacts(st client.Status, verbose bool) {
 	if w := st.Local.Watchdog; w != nil {
 		a.printField("Watchdog", watchdogText(st.Self, *w))
 	}
+	if l := st.Local.Lease; l != nil && l.InForce {
+		a.printField("Lease", ownLeaseText(st.Self, *l))
+	}
 	a.printField("Agent", fmt.Sprintf("%s, version %s", st.Self, st.Version))
 }
 
@@ -276,4 +279,15 @@ func watchdogText(host haven.HostID, w client.WatchdogView) string {
 		text += ": " + w.Why
 	}
 	return text
+}
+
+// ownLeaseText describes the storage lease that is in force on the answering host.
+func ownLeaseText(host haven.HostID, l client.LeaseView) string {
+	switch {
+	case l.Revoked:
+		return fmt.Sprintf("REVOKED on %s, which resets itself", host)
+	case l.ClosedFor > 0:
+		return fmt.Sprintf("EXPIRED on %s %s ago: its VMs on NFS are stalled until a master answers", host, plain.Duration(l.ClosedFor.Duration()))
+	}
+	return fmt.Sprintf("in force on %s", host)
 }

@@ -9,6 +9,12 @@ type HostLease struct {
 	Term Millis `json:"term_ms,omitempty"`
 	// Revoked is set once the lease has expired, and the host may not use NFS again until it has rebooted.
 	Revoked bool `json:"revoked,omitempty"`
+	// Awaited is set while the host has failed, and the master expects the proof from the lease. Left is then the
+	// minimum time until the revocation.
+	Awaited bool   `json:"awaited,omitempty"`
+	Left    Millis `json:"left_ms,omitempty"`
+	// BackFor is for how long the host has answered again after the revocation, without a reboot.
+	BackFor Millis `json:"back_for_ms,omitempty"`
 	// WhyNot is why the host has no lease. It calls the host "it".
 	WhyNot string `json:"why_not,omitempty"`
 }
@@ -24,3 +30,6 @@ type LeaseView struct {
 	// WhyNot is why the host has no lease, or withdraws it. It calls the host "it".
 	WhyNot string `json:"why_not,omitempty"`
 }
+
+// GateClosed reports whether the kernel drops the host's NFS traffic. v may be nil.
+func (v *LeaseView) GateClosed() bool { return v != nil && (v.ClosedFor > 0 || v.Revoked) }

@@ -70,7 +70,7 @@ const (
 
 // MapPath is one way in which a host is observed or fenced.
 type MapPath struct {
-	Kind  string    `json:"kind"`           // network, store, bmc or watchdog
+	Kind  string    `json:"kind"`           // network, store, bmc, watchdog or lease
 	Name  string    `json:"name,omitempty"` // of a store
 	State PathState `json:"state"`
 	Text  string    `json:"text"`

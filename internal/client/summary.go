@@ -46,7 +46,7 @@ type Chart struct {
 
 // Lane is the history of one path or VM. Its spans are in order, and cover the chart without gaps.
 type Lane struct {
-	// Kind is haven (the steps of the incident), network, store, disk, power, watchdog or vm.
+	// Kind is haven (the steps of the incident), network, store, disk, power, watchdog, lease or vm.
 	Kind  string     `json:"kind"`
 	Label string     `json:"label"`
 	VM    haven.VMID `json:"vm,omitempty"`

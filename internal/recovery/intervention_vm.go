@@ -87,6 +87,8 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 		return iv, lasts
 	case haven.HoldContradiction:
 		return repairHostIntervention(from, fmt.Sprintf("%s was confirmed off, but still shows activity.", from)), lasts
+	case haven.HoldLeaseRevoked:
+		return overdueResetIntervention(from, al.now.Sub(vm.Hold.Since))
 	case haven.HoldCapacity, haven.HoldNoHost:
 		return al.placementIntervention(s, vm), lasts && !al.mayBeBooting(s, s.Incidents[vm.Incident])
 	}

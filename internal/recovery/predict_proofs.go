@@ -37,7 +37,7 @@ func (f *failure) commandObstacles(check func(*ledger.State, *ledger.Host, *ledg
 	hold := check(&s, f.h, &ledger.Incident{Host: f.h.ID}, HostView{})
 	f.m.in.SafetyLimits = safetyLimits
 	if hold.Reason != "" {
-		all = append(all, Obstacle{Host: f.h.ID, Hold: hold})
+		all = append(all, Obstacle{Host: f.h.ID, Hold: hold, LeaseStandby: f.facts.LeaseStandby})
 	}
 	if added > f.f.FailuresLeft && f.h.Maintenance == nil {
 		all = append(all, obstacle(f.h.ID, haven.HoldMassFailure, ""))

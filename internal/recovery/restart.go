@@ -315,7 +315,7 @@ func (rs *restarter) contradictionHold(s *ledger.State, vm *ledger.VM) haven.Hol
 		}
 		switch outlived := rs.known(h).OutlivedProof(); {
 		case outlived.Is == haven.Yes:
-			return rs.in.Hosts[id].Hold
+			return HoldAfterProof(h, rs.in.Hosts[id].Hold)
 		case outlived.Why == knowledge.LateHeartbeat: // Any other doubt is no evidence against the proof in the ledger.
 			return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
 				"a heartbeat of %s arrived after it was confirmed off; the restart waits until its heartbeats have stopped", id)}

@@ -218,6 +218,14 @@ groups:
           summary: 'The watchdog of {{ $labels.instance }} is configured but not armed'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/reference/watchdog.md#if-it-does-not-arm
 
+      - alert: HavenLeaseNotHeld
+        expr: haven_lease_held == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} holds no storage lease, although fencing.lease is on'
+          runbook_url: https://github.com/haven-ha/haven/blob/main/docs/reference/storage-lease.md#why-a-host-has-no-lease
+
   - name: haven-paths
     rules:
       - alert: HavenStoreFails

@@ -70,7 +70,7 @@ export const fencing = {
   render: () => {
     const hosts = value("/v1/hosts");
     if (!hosts) return loading("/v1/hosts");
-    const without = hosts.filter((h) => h.role !== "witness" && h.power.state === "none");
+    const without = hosts.filter((h) => h.role !== "witness" && h.power.state === "none" && !h.lease?.held);
     const log = value("/v1/fence/log") || [];
     const limit = value("/v1/status")?.power_downs;
     return [

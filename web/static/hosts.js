@@ -47,7 +47,16 @@ export function remarks(host) {
     !host.registered && "Has never joined the cluster",
     ...(host.devices || []).filter((d) => d.failed).map((d) => `Fence device ${d.device} failed its test (${d.failed}): ${d.detail_text || d.detail}`),
     host.watchdog && host.watchdog.state !== "armed" && watchdogNote(host.watchdog),
+    (host.lease?.revoked || host.lease?.awaited) && "Storage lease: " + leaseNote(host.lease),
   ].filter(Boolean);
+}
+
+// leaseNote describes a host's storage lease.
+function leaseNote(lease) {
+  if (lease.revoked) return "Revoked. The host may not use NFS again, and resets itself when it returns.";
+  if (lease.left_ms) return `Expiring. The master revokes it in ${age(lease.left_ms)} at the earliest.`;
+  if (lease.held) return `Held. The host stops its NFS traffic ${age(lease.term_ms)} after it has lost the master and every store.`;
+  return lease.why_not ? `None, because ${lease.why_not}.` : "None at the moment.";
 }
 
 // watchdogNote is what a host promises about its watchdog, and, while it is silent, how
@@ -124,7 +133,8 @@ function one(id) {
       ["Guest networks", (host.guest_networks || []).map((n) => `${n.name} is ${n.state} (${n.detail})`).join("; ")],
       ["Memory", host.connected && host.load.memory_mib > 0 && `${memory(host.load.memory_free_mib)} of ${memory(host.load.memory_mib)} free`],
       ["CPUs", host.connected && host.load.cpus > 0 && `${host.load.cpus}, with ${plural(host.load.vcpus_running, "vCPU")} in use`],
-      ["Watchdog", host.watchdog ? watchdogNote(host.watchdog) : host.watchdog_standby && "On standby: " + host.watchdog_standby], ["Incident", host.incident && link("incidents/" + host.incident, host.incident)]),
+      ["Watchdog", host.watchdog ? watchdogNote(host.watchdog) : host.watchdog_standby && "On standby: " + host.watchdog_standby],
+      ["Storage lease", host.lease && leaseNote(host.lease)], ["Incident", host.incident && link("incidents/" + host.incident, host.incident)]),
     host.maintenance && leaving(host.maintenance),
     (host.devices || []).length > 0 && section("Fence devices", deviceTable([host])),
     host.role !== "witness" && vmSection(id),

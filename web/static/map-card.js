@@ -158,5 +158,5 @@ function pathChip(path) {
   const name = pathName(path);
   const quiet = !isBroken(path);
   return el("li", { class: quiet ? null : "broken", title: `${name}: ${path.text}`, "data-path": path.kind, "data-state": path.state },
-    word(path.state === "none" && !path.name ? `No ${name.replace("Watchdog", "watchdog")}` : name, PATH_TONES[path.state] || "warn"), " ", el("span", { class: quiet ? "unseen" : "why" }, path.text));
+    word(path.state === "none" && !path.name ? `No ${name.replace("Watchdog", "watchdog").replace("Storage lease", "storage lease")}` : name, PATH_TONES[path.state] || "warn"), " ", el("span", { class: quiet ? "unseen" : "why" }, path.text));
 }

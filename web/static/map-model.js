@@ -21,7 +21,7 @@ import { plural } from "./words.js";
 
 /**
  * @typedef {object} MapPath
- * @property {string} kind network, store, bmc or watchdog
+ * @property {string} kind network, store, bmc, watchdog or lease
  * @property {string} [name] of a store
  * @property {string} state ok, warn, down, off, unknown or none
  * @property {string} text
@@ -97,7 +97,7 @@ export const PATH_TONES = { ok: "good", warn: "warn", down: "bad", off: "bad", u
 export const isBroken = (path) => path.state !== "ok" && path.state !== "none";
 
 /** @type {(path: MapPath) => string} */
-export const pathName = (path) => path.name || { network: "Network", bmc: "BMC", watchdog: "Watchdog" }[path.kind] || "Storage";
+export const pathName = (path) => path.name || { network: "Network", bmc: "BMC", watchdog: "Watchdog", lease: "Storage lease" }[path.kind] || "Storage";
 
 /** @type {(host: MapHost) => boolean} */
 export const isDark = (host) => host.state === "down" || host.state === "off";

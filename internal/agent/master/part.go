@@ -81,6 +81,7 @@ type Reconciler struct {
 	d       *Deps
 	actions *Actions
 	Boots   *BootCheck
+	Revoked RevokedBoots
 
 	phases            *prom.Histogram
 	writes            writesCache

@@ -100,6 +100,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 		}
 		ack.LeaveRunning = vms.WhyKeepVMsRunning(s, r.Host)
 	})
+	sv.reconciler.Revoked.record(r.Identity, ack.Lease, time.Now())
 	if ack.ProtectedSHA = sv.d.Evidence.ProtectedFingerprint(r.Host, ack.Protected); ack.ProtectedSHA == r.ProtectedSHA {
 		ack.Protected = nil
 	}
@@ -115,6 +116,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 func (sv *Server) reject(ack peer.Ack, r *peer.Report, why string) peer.Ack {
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { ack.Lease = leaseRecord(s, r.Identity) })
 	ack.Rejected = why
+	sv.reconciler.Revoked.record(r.Identity, ack.Lease, time.Now())
 	if !ack.Lease.Revoked { // Otherwise its VMs are no duplicates: they can neither write nor send.
 		ack.WantInventory = !sv.d.Evidence.AddRejectedReport(r, time.Now())
 	}

@@ -132,6 +132,8 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 			severity: client.SeverityWarning, command: startAgent,
 			next: fmt.Sprintf("%s answers on the network, but its agent does not. If it has finished booting, read 'journalctl -u havend' there, correct the cause, and run there:", id),
 		}
+	case hold.Reason == "" && awaitsLease(h):
+		return forAwaitedLease(h)
 	case w != nil && w.State == "waiting":
 		return waitFor("the watchdog of %s resets it in about %s, and its VMs then restart.", id, plain.Duration(max(w.Left, 1000).Duration()))
 	case hold.Reason != "":
@@ -151,6 +153,8 @@ func (f Facts) forDeadHost(h client.Host, proof haven.ProofKind) advice {
 			"Its fence device may belong to another host.", id)
 	case proofContradicted(h):
 		return advise(client.SeverityCritical, "Reset %s or switch it off now: it shows signs of life, so its VMs may be running twice.", id)
+	case cutOffByLease(h):
+		return advise(client.SeverityWarning, "Check the power and network of %s. It is cut off from its storage, and resets itself if it returns without a reboot.", id)
 	case MayStillRun(h):
 		return advise(client.SeverityWarning, "%s is cut off from its storage, but may still be running. Power-cycle it; it rejoins by itself.", id)
 	case proof == haven.ProofDevice: // 'haven fence on' is refused after it.

@@ -58,8 +58,8 @@ func (l *lane) set(at time.Time, state, text string) {
 // chart builds a client.Chart.
 type chart struct {
 	from, to time.Time
-	// paths has one lane for each way of observing the host: its network, each store, its VMs' disks, its power
-	// and its watchdog. The key is the kind of path and the name of the store, if any.
+	// paths has one lane for each way of observing the host: its network, each store, its VMs' disks, its power,
+	// its watchdog and its storage lease. The key is the kind of path and the name of the store, if any.
 	paths map[[2]string]*lane
 }
 
@@ -89,8 +89,15 @@ func (f Facts) Chart(in client.Incident) *client.Chart {
 			l.set(in.Proof.At, down, "Has reset the host")
 		}
 	}
+	if involvesLease(in, h) {
+		l := c.path("lease", "", "Storage lease", c.to)
+		l.set(failedAt(in), busy, "Counting down")
+		if in.Proof != nil {
+			l.set(in.Proof.At, down, "Has cut the host off")
+		}
+	}
 	out := &client.Chart{From: c.from, To: c.to, Lanes: []client.Lane{c.steps(in)}}
-	order := []string{"network", "store", "disk", "power", "watchdog"}
+	order := []string{"network", "store", "disk", "power", "watchdog", "lease"}
 	for _, key := range slices.SortedFunc(maps.Keys(c.paths), func(a, b [2]string) int {
 		return cmp.Or(slices.Index(order, a[0])-slices.Index(order, b[0]), cmp.Compare(a[1], b[1]))
 	}) {
@@ -109,6 +116,14 @@ func involvesWatchdog(in client.Incident, h client.Host) bool {
 		return in.Proof.Kind == haven.ProofWatchdog
 	}
 	return in.Step != haven.StepClosed && h.Watchdog != nil && h.Watchdog.State == "waiting"
+}
+
+// involvesLease reports whether an incident has a proof by a storage lease, or is waiting for one.
+func involvesLease(in client.Incident, h client.Host) bool {
+	if in.Proof != nil {
+		return in.Proof.Kind == haven.ProofLease
+	}
+	return in.Step != haven.StepClosed && awaitsLease(h)
 }
 
 // conclude adds what the end of an incident says about the paths.

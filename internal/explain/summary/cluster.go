@@ -19,7 +19,7 @@ const RecentWindow = time.Hour
 // simply healthy.
 func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []haven.HostID) []client.Summary {
 	if f.Stale { // Without a master, the known incidents may be long over, and this agent cannot act on them.
-		return append([]client.Summary{f.withoutMaster(st)}, f.unmountedSummaries()...)
+		return slices.Concat([]client.Summary{f.withoutMaster(st)}, f.ofClosedGate(st), f.unmountedSummaries())
 	}
 	all := f.withOutageMerged(f.ofHosts(incidents, hosts), incidents)
 	for _, h := range st.Held {

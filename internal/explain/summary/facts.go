@@ -113,7 +113,7 @@ func showsLife(h client.Host) bool {
 	if h.Connected || verdictShowsLife(h.Verdict) || h.Hold.Reason == haven.HoldContradiction {
 		return true
 	}
-	if writesHeartbeats(h) {
+	if writesHeartbeats(h) || backWithRevokedLease(h) {
 		return true
 	}
 	return slices.ContainsFunc(h.Evidence, func(e haven.Evidence) bool {

@@ -151,6 +151,12 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 	case !h.Registered:
 		s.Title, s.Happened = fmt.Sprintf("%s has not joined", h.Host), fmt.Sprintf("%s is configured, but its agent has never reported.", h.Host)
 		a = advise(client.SeverityWarning, "Start the agent on %s:", h.Host).withCommand(startAgent)
+	case backWithRevokedLease(h):
+		s = describeReturn(s, h)
+		a = adviceOf(s)
+	case cutOffByLease(h):
+		s.Title, s.Happened = fmt.Sprintf("%s is cut off from its storage", h.Host), fmt.Sprintf("%s lost its storage lease%s, and has not rejoined.", h.Host, f.ago(h.Proof.At))
+		a = f.forDeadHost(h, h.Proof.Kind)
 	case MayStillRun(h):
 		s.Title, s.Happened = fmt.Sprintf("%s may still be running", h.Host), fmt.Sprintf("%s was fenced%s, and has not rebooted.", h.Host, f.ago(h.Proof.At))
 		a = f.forDeadHost(h, h.Proof.Kind)
@@ -207,13 +213,17 @@ func (f Facts) healthyHost(h client.Host) (title, happened string, a advice) {
 // proofContradicted reports whether a host that is confirmed off shows signs of life in the same boot. That
 // is normal for a host that was only cut off from its storage.
 func proofContradicted(h client.Host) bool {
-	return h.Proof != nil && h.Proof.Kind != haven.ProofDevice && h.Hold.Reason == haven.HoldContradiction
+	if h.Proof == nil || h.Proof.Kind == haven.ProofDevice || h.Proof.Kind == haven.ProofLease {
+		return false
+	}
+	return h.Hold.Reason == haven.HoldContradiction
 }
 
 // MayStillRun reports whether a host has a proof that must not be shown as "off": one that is
 // contradicted, or one that only says that the host cannot reach its storage.
 func MayStillRun(h client.Host) bool {
-	return proofContradicted(h) || (h.Proof != nil && h.Proof.Kind == haven.ProofDevice && h.Power.State != string(haven.PowerOff))
+	cutOffByDevice := h.Proof != nil && h.Proof.Kind == haven.ProofDevice && h.Power.State != string(haven.PowerOff)
+	return proofContradicted(h) || cutOffByDevice || cutOffByLease(h)
 }
 
 // stillDown reports whether an incident's host is confirmed off and has not rejoined.
@@ -233,6 +243,14 @@ func OnAgain(h client.Host) bool {
 // same for every kind of proof.
 func Explanation(h client.Host) string {
 	switch {
+	case awaitsLease(h):
+		return h.Explanation + "; " + leaseProgress(h.Lease)
+	case resetIsOverdue(h):
+		return "back with a revoked storage lease; has not reset itself"
+	case backWithRevokedLease(h):
+		return "back with a revoked storage lease; resets itself"
+	case cutOffByLease(h):
+		return "cut off by its storage lease; resets itself if it returns"
 	case h.Verdict != haven.VerdictDead || h.Proof == nil || proofContradicted(h):
 		return h.Explanation
 	case MayStillRun(h):

@@ -26,7 +26,14 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	if verdict == haven.VerdictFailed && in.Hold.Reason == haven.HoldAfterOutage {
 		t = verdictTextOf(haven.VerdictSuspect) // It is probably healthy.
 	}
+	if f.stalledByLease(in) || backWithRevokedLease(h) {
+		t = t.withStalledVMs()
+	}
 	s.Affected = f.describeAffectedVMs(in, t)
+	current := in.Step != haven.StepClosed || stillDown(in, h)
+	if current && backWithRevokedLease(h) && !f.awaitsOtherAction(in) {
+		return describeReturn(s, h)
+	}
 	var a advice
 	switch {
 	case in.Proof != nil:
@@ -66,6 +73,13 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 		a = restoreMaster()
 	}
 	return a.applyTo(s)
+}
+
+// awaitsOtherAction reports whether an incident needs an operator for more than the reset of its host.
+func (f Facts) awaitsOtherAction(in client.Incident) bool {
+	return slices.ContainsFunc(f.Actions, func(a client.ActionRequired) bool {
+		return a.Reason != haven.HoldLeaseRevoked && incidentAwaitsAction(a, in)
+	})
 }
 
 // recoveredByCut reports whether all of an incident's VMs have restarted after a storage cut.
@@ -108,6 +122,8 @@ func (f Facts) describeUnconfirmed(in client.Incident, h client.Host, verdict ha
 		return began + "; its fence device reports \"off\", but the host shows signs of life."
 	case reason == haven.HoldDump:
 		return fmt.Sprintf("%s crashed%s, and is writing a crash dump.", in.Host, ago)
+	case reason == haven.HoldLeaseExpired:
+		return began + "; the host still runs, but its storage lease has expired."
 	case in.PartialProof != nil:
 		return began + "; Haven cut it off from its storage, but it may still be running."
 	case verdictShowsLife(verdict) || t.next != "":
@@ -116,6 +132,8 @@ func (f Facts) describeUnconfirmed(in client.Incident, h client.Host, verdict ha
 		return fmt.Sprintf("%s and its BMC stopped responding%s. The BMC is back, and reports that the host is on.", in.Host, ago)
 	case reason != "":
 		return fmt.Sprintf("%s, and Haven cannot confirm that it is off: %s.", began, fencingObstacle(reason, h))
+	case awaitsLease(h):
+		return began + "; " + leaseProgress(h.Lease) + "."
 	case in.Step == haven.StepFencing:
 		return began + ", and Haven is trying to power it off."
 	}
@@ -156,6 +174,8 @@ func (f Facts) describeConfirmedOff(in client.Incident) (title, happened string)
 		return title, fmt.Sprintf("%s, and %s confirmed that it was off.", began, p.By)
 	case p.Kind == haven.ProofWatchdog:
 		return title, began + ", for so long that its watchdog must have reset it."
+	case p.Kind == haven.ProofLease:
+		return title + " and was cut off", began + "; its storage lease expired, and Haven ended its NFS sessions."
 	case p.Kind == haven.ProofKdump:
 		return fmt.Sprintf("%s crashed", id), fmt.Sprintf("%s crashed%s, and its crash kernel reported a dump.", id, ago)
 	case p.Kind == haven.ProofReboot && in.BMCLost:

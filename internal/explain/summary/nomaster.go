@@ -41,9 +41,11 @@ func (f Facts) headlineWithoutMaster(st client.Status) string {
 		text = fmt.Sprintf("%s has no quorum, and waits for %s", st.Self, shortList(p.Hosts, len(p.Hosts)))
 	}
 	switch n := len(f.LocalHost.Running); {
-	case f.LocalHost.Witness || !f.LocalHost.Listed:
-	case n == 0:
+	case f.LocalHost.Listed && !f.LocalHost.Witness && n == 0:
 		text += "; no VM runs on this host"
+	case st.Local.Lease.GateClosed():
+		text += "; the VMs on NFS are stalled on this host"
+	case f.LocalHost.Witness || !f.LocalHost.Listed:
 	default:
 		text += fmt.Sprintf("; %s %s on this host", plain.Count(n, "VM"), plain.SingularOrPlural(n, "runs", "run"))
 	}
@@ -60,11 +62,15 @@ func (f Facts) withoutMaster(st client.Status) client.Summary {
 		Affected: "This host starts no protected VM without a master.",
 	}
 	isolated := st.Local.State == string(haven.VerdictIsolated)
-	if names, w := f.LocalHost.Running, st.Local.Watchdog; len(names) > 0 && w != nil && w.ResetsIn > 0 {
+	switch names, w := f.LocalHost.Running, st.Local.Watchdog; {
+	case len(names) == 0:
+	case w != nil && w.ResetsIn > 0:
 		s.Affected = vmClause(names, len(names), "goes", "go") + " down when the watchdog resets this host. " + s.Affected
-	} else if len(names) > 0 && isolated {
+	case st.Local.Lease.GateClosed():
+		s.Affected = vmClause(names, len(names), "is", "are") + " here, and cannot use NFS. " + s.Affected
+	case isolated:
 		s.Affected = vmClause(names, len(names), "keeps", "keep") + " running here, unless an isolation policy says otherwise. " + s.Affected
-	} else if len(names) > 0 {
+	default:
 		s.Affected = vmClause(names, len(names), "keeps", "keep") + " running here. " + s.Affected
 	}
 	if p, found := problemWith(st.Readiness, client.CauseSecondMaster); found {

@@ -120,3 +120,8 @@ func ChangeRole() Advice {
 		"haven host remove {host} --drain",
 	}
 }
+
+// ResetByHand is the advice for a host that has not reset itself after the revocation of its storage lease.
+func ResetByHand() Advice {
+	return Advice{"Reset {host} by hand, or power-cycle it, because an orderly reboot would hang. To see whether it has rejoined, run", "haven hosts {host}"}
+}

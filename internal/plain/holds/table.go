@@ -50,6 +50,12 @@ var table = map[string]Row{
 		Advice:  Advice{"Restore the management network of {host}. If it has one, start Haven there with", "systemctl start havend haven-helper"},
 		Manual:  Manual{"Host", "Its kernel answers, but neither its agent nor its helper does. Its [storage lease](storage-lease.md) has expired, so its VMs on NFS are stalled.", "Restore its network, or start `havend` there. The VMs then go on. Or power it off, and they restart elsewhere."},
 	},
+	haven.HoldLeaseRevoked: {
+		Title: "the host is back with a revoked storage lease, and resets itself", VMTitle: "the VM's former host is back, and has not reset itself yet",
+		EndedBy: "the reset of that host", EndsByItself: true,
+		Advice: Advice{Text: "Wait for the host to reset itself. If it has not after 90 s, reset it by hand, because an orderly reboot would hang."},
+		Manual: Manual{"Host, VM", "The host is active again after its [storage lease](storage-lease.md) was revoked. It resets itself, and VMs that have not started yet wait for that.", "Wait 90 s. Then reset it by hand, because an orderly reboot would hang."},
+	},
 	haven.HoldDump: {
 		Title:   "the host is writing a crash dump",
 		EndedBy: "the host's reboot after its dump, or 'haven fence off'",
@@ -86,7 +92,7 @@ var table = map[string]Row{
 		Title: "fencing failed", DetailLacksCause: true,
 		EndedBy:   "the host's return, or a fence device or 'haven fence confirm' confirming that it is off",
 		Advice:    ConfirmOff(),
-		Predicted: PredictedProblem{"power-loss-needs-operator", "after a power loss that includes the BMC, VMs stay down until an operator runs 'haven fence confirm'", "To recover without an operator, set up fencing.lease, storage fencing, fencing.watchdog or a switched PDU. For the best one here: haven doctor"},
+		Predicted: PredictedProblem{"power-loss-needs-operator", "after a power loss that includes the BMC, VMs stay down until an operator runs 'haven fence confirm'", "To recover without an operator, use a storage lease, storage fencing, fencing.watchdog or a switched PDU. For the best one here: haven doctor"},
 		Manual:    Manual{"Host", "No device confirmed it off. Haven keeps trying.", "[Check the BMC](fencing.md#test-the-devices). If the host is off, confirm it."},
 	},
 	haven.HoldFlapping: {
@@ -166,7 +172,7 @@ var table = map[string]Row{
 		Title:     "the host has no fence device",
 		EndedBy:   "the host's return, or a fence device or 'haven fence confirm' confirming that it is off",
 		Advice:    ConfirmOff(),
-		Predicted: PredictedProblem{"no-fence-device", "no fence device is configured", "Configure its BMC under fencing.devices, or enable fencing.lease or fencing.watchdog"},
+		Predicted: PredictedProblem{"no-fence-device", "no fence device is configured", "Configure its BMC under fencing.devices, or use a storage lease or fencing.watchdog"},
 		Manual:    Manual{"Host", "It has no fence device.", "If it is off, confirm it."},
 	},
 	haven.HoldNoHost: {

@@ -99,6 +99,10 @@ func TestReadinessWithLeases(t *testing.T) {
 			leaseStandby("b", "no other host could take over"), "yyy", "yny", manual,
 			"The storage lease is on standby because no other host could take over, and begins again when that changes",
 		},
+		"no successor, no BMC": {
+			both(noBMC, leaseStandby("b", "no other host could take over")), "yny", "yny", noDevice + ", " + manual,
+			"its storage lease is on standby because no other host could take over",
+		},
 		"agent restarted":         {leaseAwaited("b"), "yyy", "yuy", "", ""},
 		"agent restarted, no BMC": {both(noBMC, leaseAwaited("b")), "yuy", "yuy", "pending starting", "no storage lease is declared yet"},
 	} {
@@ -159,8 +163,8 @@ func TestPlanByLeaseWaitsForNoLocks(t *testing.T) {
 		if p.Proof != haven.ProofLease || p.Proved.Duration().Round(time.Second) != 16*time.Second {
 			t.Errorf("%s: proof %q after %s", cause, p.Proof, p.Proved.Duration())
 		}
-		if vm := p.VMs[0]; vm.Recovers != haven.Yes || vm.LockWait != 0 {
-			t.Errorf("%s: %+v", cause, vm)
+		if vm := p.VMs[0]; vm.Recovers != haven.Yes || vm.LockWait != 0 || len(p.Locks) > 0 {
+			t.Errorf("%s: %+v with the locks %+v", cause, vm, p.Locks)
 		}
 	}
 	const want = "Haven would wait until the storage lease of b has expired, and then end its NFS sessions."

@@ -57,10 +57,12 @@ func describe(o recovery.Obstacle) finding {
 	case recovery.FaultLeaseFallsShort:
 		x = blocking(client.CauseNoLease, o.Host, "its storage lease would prove nothing, because "+o.Hold.Detail, fixLease)
 	case recovery.FaultLeaseAwaited:
-		x = blocking(client.CauseStarting, o.Host, "no storage lease is declared yet", "If this lasts: haven hosts {host}")
+		x = blocking(client.CauseStarting, o.Host, "no storage lease is declared yet", "")
 	}
 	switch {
 	case x.cause != client.CausePowerLoss && x.cause != client.CauseNoFenceDevice:
+	case o.LeaseStandby != "" && x.cause == client.CauseNoFenceDevice:
+		x.detail, x.fix = "its storage lease is on standby because "+o.LeaseStandby, "The lease begins again when that changes"
 	case o.LeaseStandby != "":
 		x.fix = "The storage lease is on standby because " + o.LeaseStandby + ", and begins again when that changes"
 	case o.WatchdogStandby != "":

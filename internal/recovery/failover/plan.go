@@ -83,7 +83,11 @@ func (f *Failure) stages(cause recovery.Cause) map[haven.VMID]recovery.Stage {
 
 // Plan returns the plan for one cause. VMs that a hold would keep down still show their targets.
 func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
-	p := client.FailurePlan{Hosts: f.Hosts, Cause: string(cause), VMs: []client.PlannedVM{}, Start: client.MillisOf(f.start), Measured: f.measured, Locks: f.Locks}
+	p := client.FailurePlan{Hosts: f.Hosts, Cause: string(cause), VMs: []client.PlannedVM{}, Start: client.MillisOf(f.start), Measured: f.measured}
+	p.Locks = slices.DeleteFunc(slices.Clone(f.Locks), func(w client.LockWait) bool {
+		of := f.Predictions[cause][w.Host]
+		return of != nil && of.First.Proof == haven.ProofLease // See locksAfter.
+	})
 	f.addProofs(&p, cause)
 	var first recovery.Obstacle
 	held := 0

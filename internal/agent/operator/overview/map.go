@@ -100,7 +100,7 @@ func buildMap(f mapFacts) client.Map {
 		m.Hosts[i] = client.MapHost{
 			Host: h.Host, Zone: h.Zone, Role: h.Role, Vote: h.Vote, State: state, Verdict: h.Verdict, Incident: h.Incident, Hold: h.Hold.Reason,
 			Maintenance: h.Maintenance != nil, NoNewVMs: h.Fenced != nil || h.StorageCut != nil || h.Removing, Load: h.Load,
-			Paths: slices.Concat([]client.MapPath{networkPath(h)}, f.access[h.Host], []client.MapPath{bmcPath(h), watchdogPath(h, state)}),
+			Paths: slices.Concat([]client.MapPath{networkPath(h)}, f.access[h.Host], []client.MapPath{bmcPath(h), watchdogPath(h, state)}, leasePaths(h)),
 		}
 	}
 	slices.SortFunc(m.Hosts, func(a, b client.MapHost) int {

@@ -66,6 +66,7 @@ func TestHostThatMayStillRunIsNotOff(t *testing.T) {
 		{haven.ProofOperator, "", haven.VerdictDead, client.HostOff},
 		{haven.ProofOperator, haven.HoldContradiction, haven.VerdictHealthy, client.HostDegraded},
 		{haven.ProofDevice, "", haven.VerdictDead, client.HostDown},
+		{haven.ProofLease, "", haven.VerdictDead, client.HostDown},
 	} {
 		h := client.Host{Proof: &haven.Proof{Kind: tt.proof}, Hold: haven.Hold{Reason: tt.hold}, Verdict: tt.verdict}
 		if got := hostState(&h, true); got != tt.want {
@@ -133,4 +134,21 @@ func BenchmarkMap(b *testing.B) {
 		}
 	}
 	b.ReportMetric(float64(len(data)), "bytes/answer")
+}
+
+func TestLeasePath(t *testing.T) {
+	if paths := leasePaths(&client.Host{}); paths != nil {
+		t.Errorf("a cluster without leases has %+v", paths)
+	}
+	for lease, want := range map[client.HostLease]client.MapPath{
+		{Held: true}:                {State: client.PathOK, Text: "Held"},
+		{Held: true, Awaited: true}: {State: client.PathWarn, Text: "Waiting for its expiry"},
+		{Held: true, Revoked: true}: {State: client.PathOff, Text: "Revoked"},
+		{WhyNot: "it is a VM"}:      {State: client.PathNone, Text: "Not held, because it is a VM"},
+	} {
+		want.Kind = "lease"
+		if got := leasePaths(&client.Host{Lease: &lease}); len(got) != 1 || got[0] != want {
+			t.Errorf("%+v: got %+v", lease, got)
+		}
+	}
 }

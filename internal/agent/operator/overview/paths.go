@@ -81,3 +81,21 @@ func watchdogPath(h *client.Host, host client.HostState) client.MapPath {
 	}
 	return p
 }
+
+// leasePaths returns the path of a host's storage lease, or none while the cluster uses no leases.
+func leasePaths(h *client.Host) []client.MapPath {
+	p := client.MapPath{Kind: "lease", State: client.PathNone, Text: "Not held"}
+	switch l := h.Lease; {
+	case l == nil:
+		return nil
+	case l.Revoked:
+		p.State, p.Text = client.PathOff, "Revoked"
+	case l.Awaited:
+		p.State, p.Text = client.PathWarn, "Waiting for its expiry"
+	case l.Held:
+		p.State, p.Text = client.PathOK, "Held"
+	case l.WhyNot != "":
+		p.Text += ", because " + l.WhyNot
+	}
+	return []client.MapPath{p}
+}

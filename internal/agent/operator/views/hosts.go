@@ -89,7 +89,8 @@ func (r *viewBuilder) host(id haven.HostID) client.Host {
 		vw.addRestrictions(&v, s, h)
 		v.Devices = vw.d.Power.ViewDevices(id, h.Power, now)
 		v.PowerGUID = h.Power.GUID
-		v.Watchdog, v.Lease = vw.hostWatchdog(j, h), vw.hostLease(j, h, now)
+		v.Hold = recovery.HoldAfterProof(h, v.Hold)
+		v.Watchdog, v.Lease = vw.hostWatchdog(j, h), r.hostLease(h, v.Hold)
 		if h.ProvedDead() {
 			v.Proof = h.Proof
 		}

@@ -60,6 +60,7 @@ func (vw *Views) Status() client.Status {
 			st.DisarmPending = recovery.DescribePendingWork(s.DisarmPending())
 		}
 		st.Held = append(HeldViews(withoutPlanned(s, recovery.Holds(s, st.Holds)), time.Now()), vw.HeldHosts(s, j)...)
+		st.HostsUp -= healthyButRevoked(s, j)
 		st.Incidents = len(s.OpenIncidents())
 		for _, c := range s.ClusterOutages {
 			if c.ClosedAt.IsZero() {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/agent/watch/detect/isolation"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs"
@@ -19,7 +20,7 @@ func TestAgentNotifiesOfItsOwnState(t *testing.T) {
 	n, log := &selfEvents{}, slog.New(slog.DiscardHandler)
 	a := New(Deps{
 		Config: config.NewLive(config.Default(config.ProfileNormal)), Host: "kvm-01", Log: log, Throttle: obs.NewThrottle(),
-		Notices: notices.New(notices.Deps{Log: log, Notifier: n}),
+		Notices: notices.New(notices.Deps{Log: log, Notifier: n}), ViewLease: func() *client.LeaseView { return nil },
 	})
 	start := time.Date(2026, 11, 22, 5, 0, 0, 0, time.UTC)
 	last := &SelfView{}
@@ -61,6 +62,38 @@ func TestAgentNotifiesOfItsOwnState(t *testing.T) {
 		n.events = nil
 		if !slices.Equal(kinds, tt.want) {
 			t.Errorf("%d, %s: %v, want %v", i, tt.name, kinds, tt.want)
+		}
+	}
+}
+
+func TestOwnNotificationsSayWhatTheLeaseDoesToTheVMs(t *testing.T) {
+	const (
+		untouched = " Haven stops none of its VMs, unless their isolation policy says so."
+		mayExpire = " If it cannot write to a store either, its storage lease expires, and its VMs on NFS stall until a master is back."
+		expired   = " Its storage lease has expired, so its VMs on NFS are stalled until a master is back, and may be restarted on other hosts."
+		isolated  = "kvm-01 is isolated: no answer."
+	)
+	closed := &client.LeaseView{InForce: true, ClosedFor: 1}
+	for _, tt := range []struct {
+		state isolation.State
+		lease *client.LeaseView
+		want  string
+	}{
+		{isolation.Isolated, nil, isolated + untouched},
+		{isolation.Isolated, &client.LeaseView{}, isolated + untouched},
+		{isolation.Isolated, &client.LeaseView{InForce: true}, isolated + untouched + mayExpire},
+		{isolation.Isolated, closed, isolated + expired},
+		{isolation.Isolated, &client.LeaseView{InForce: true, Revoked: true}, isolated + " Its storage lease is revoked, so it resets itself."},
+		{isolation.Partitioned, closed, "kvm-01 is cut off from the other hosts, or they are down: no answer." + expired},
+	} {
+		n, log, now := &selfEvents{}, slog.New(slog.DiscardHandler), time.Unix(1000, 0)
+		a := New(Deps{
+			Config: config.NewLive(config.Default(config.ProfileNormal)), Host: "kvm-01", Log: log, Throttle: obs.NewThrottle(),
+			Notices: notices.New(notices.Deps{Log: log, Notifier: n}), ViewLease: func() *client.LeaseView { return tt.lease },
+		})
+		a.SelfCheck.notifySelf(now, &SelfView{Output: isolation.Output{State: tt.state, Since: now.Add(-time.Minute), Why: "no answer"}}, &SelfView{})
+		if len(n.events) != 1 || n.events[0].Text != tt.want {
+			t.Errorf("got %+v, want %q", n.events, tt.want)
 		}
 	}
 }

@@ -64,6 +64,28 @@ func WatchdogProblem(host haven.HostID, v *client.WatchdogView) string {
 	return ""
 }
 
+// isolationEffect returns what becomes of the VMs of an isolated host, with a leading space.
+func isolationEffect(v *client.LeaseView) string {
+	if v.GateClosed() {
+		return leaseEffect(v)
+	}
+	return " Haven stops none of its VMs, unless their isolation policy says so." + leaseEffect(v)
+}
+
+// leaseEffect returns a sentence about what the storage lease does to the VMs of a host without a master, or "". The
+// sentence has a leading space, so that it can be appended.
+func leaseEffect(v *client.LeaseView) string {
+	switch {
+	case v == nil || !v.InForce:
+		return ""
+	case v.Revoked:
+		return " Its storage lease is revoked, so it resets itself."
+	case v.ClosedFor > 0:
+		return " Its storage lease has expired, so its VMs on NFS are stalled until a master is back, and may be restarted on other hosts."
+	}
+	return " If it cannot write to a store either, its storage lease expires, and its VMs on NFS stall until a master is back."
+}
+
 // isolationNoticeDelay is how long an agent must see no other host before it notifies: at a cold start the
 // others come up a moment later.
 const isolationNoticeDelay = 10 * time.Second
@@ -80,9 +102,9 @@ func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
 	case lost && v.State != sc.notified && now.Sub(v.Since) >= isolationNoticeDelay:
 		sc.notified = v.State
 		if v.State == isolation.Isolated {
-			send(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s. Haven stops none of its VMs, unless their isolation policy says so.", sc.d.Host, v.Why), v.Since)
+			send(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s.%s", sc.d.Host, v.Why, isolationEffect(sc.d.ViewLease())), v.Since)
 		} else {
-			send(notify.KindCutOff, fmt.Sprintf("%s is cut off from the other hosts, or they are down: %s.", sc.d.Host, v.Why), v.Since)
+			send(notify.KindCutOff, fmt.Sprintf("%s is cut off from the other hosts, or they are down: %s.%s", sc.d.Host, v.Why, leaseEffect(sc.d.ViewLease())), v.Since)
 		}
 	case v.State == isolation.Connected && sc.notified != "":
 		sc.notified = ""
@@ -90,7 +112,8 @@ func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
 	}
 	switch {
 	case !v.NoQuorumSince.IsZero() && was.NoQuorumSince.IsZero():
-		send(notify.KindNoQuorum, fmt.Sprintf("%s has no quorum: it sees %d of %d hosts, %s and no master. It cannot fence or restart anything.", sc.d.Host, v.Reached, v.Hosts, v.votes), v.NoQuorumSince)
+		send(notify.KindNoQuorum, fmt.Sprintf("%s has no quorum: it sees %d of %d hosts, %s and no master. It cannot fence or restart anything.%s",
+			sc.d.Host, v.Reached, v.Hosts, v.votes, leaseEffect(sc.d.ViewLease())), v.NoQuorumSince)
 	case v.NoQuorumSince.IsZero() && !was.NoQuorumSince.IsZero():
 		send(notify.KindQuorum, fmt.Sprintf("There is a master again, or %s now reaches fewer than half of the hosts.", sc.d.Host), now)
 	}

@@ -37,6 +37,7 @@ type Lease struct {
 	// gateProblem is the result of the latest check of the filters, which began at gateCheckedAt.
 	gateProblem   string
 	gateCheckedAt time.Duration
+	standby       bool // the master has put watchdogs and leases on standby
 	leaving       bool // see Guard.Disarm
 	ending        bool // see Guard.DisarmPermanently
 }
@@ -108,7 +109,10 @@ func (l *Lease) RecordAck(sent time.Duration, ack peer.Ack, current bool) {
 		s.RecordEnd(ack.Lease.Ended)
 	}
 	if current {
-		l.step(func(now time.Duration) { l.in.Answer, l.in.AnsweredAt = ack.Lease, now })
+		l.step(func(now time.Duration) {
+			l.in.Answer, l.in.AnsweredAt = ack.Lease, now
+			l.standby = ack.WatchdogStandby != ""
+		})
 	}
 }
 

@@ -80,5 +80,6 @@ func (gd *Guard) Open() (err error) {
 	gd.watchdogConfig = gd.d.Config.Current().Hosts[gd.d.Host].Fencing.Watchdog
 	gd.measureWatchdog(gd.d.Metrics)
 	gd.Lease.findState()
+	gd.Lease.measure(gd.d.Metrics)
 	return nil
 }
