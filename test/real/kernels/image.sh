@@ -1,6 +1,7 @@
 #!/bin/bash
-# Builds the image that the machines of the kernel lab boot: root.img, vmlinuz
-# and initrd in DIR. It installs nothing on this machine. Run it as root.
+# Builds the image that the machines of the kernel lab boot: root.img in DIR, and
+# vmlinuz and initrd in DIR/6.1 and DIR/6.12. It installs nothing on this machine.
+# Run it as root.
 #
 #   image.sh DIR
 #
@@ -24,16 +25,23 @@ install_debian() {
 	printf '%s\n' force-unsafe-io 'path-exclude=/usr/share/'{doc,locale,man}'/*' >"$root/etc/dpkg/dpkg.cfg.d/lab"
 	in_root apt-get -q update
 	in_root apt-get -qy install --no-install-recommends \
-		apparmor busybox-static dbus iproute2 kmod procps systemd systemd-sysv udev \
+		apparmor bpftool busybox-static dbus iproute2 kmod nftables procps systemd systemd-sysv udev \
 		nfs-common nfs-ganesha nfs-ganesha-vfs nfs-kernel-server openssh-client openssh-server \
 		libvirt-clients libvirt-daemon-system qemu-system-x86 qemu-utils
 }
 
+# Debian 12 has Linux 6.12 only in its security archive.
+add_security_archive() {
+	sed -i 'p; s,/* bookworm main$,-security bookworm-security main,' "$root/etc/apt/sources.list"
+	in_root apt-get -q update
+}
+
+# add_kernel SERIES METAPACKAGE
 # The kernel package is unpacked, not installed: installing it would build an
 # initrd that the lab does not use.
-unpack_kernel() {
-	local package
-	package=$(in_root apt-cache depends linux-image-amd64 | awk '$1 == "Depends:" {print $2; exit}')
+add_kernel() {
+	local package version
+	package=$(in_root apt-cache depends "$2" | awk '$1 == "Depends:" {print $2; exit}')
 	in_root sh -c "cd /tmp && apt-get -q download $package"
 	dpkg-deb --fsys-tarfile "$root/tmp/$package"_*.deb |
 		tar -x -C "$root" --keep-directory-symlink --exclude='*/kernel/sound' --exclude='*/drivers/gpu' \
@@ -41,19 +49,25 @@ unpack_kernel() {
 	rm "$root/tmp/$package"_*.deb
 	version=${package#linux-image-}
 	in_root depmod "$version"
-	mv "$root/boot/vmlinuz-$version" "$dir/vmlinuz"
+	mkdir -p "$dir/$1"
+	mv "$root/boot/vmlinuz-$version" "$dir/$1/vmlinuz"
+	make_initrd "$version" >"$dir/$1/initrd"
+	echo "added Linux $version"
 }
 
-# The initrd mounts the root disk and the test's directory, runs boot.sh from
-# that directory, and starts systemd.
+# make_initrd VERSION prints an initrd. It mounts the root disk and the test's directory,
+# runs boot.sh from that directory, and starts systemd.
 make_initrd() {
 	local tree=$dir/initrd.d module n=10
 	rm -rf "$tree"
 	mkdir -p "$tree"/{bin,dev,modules,root} "$root/lab"
 	cp "$root/bin/busybox" "$tree/bin/"
-	in_root modprobe -S "$version" -a --show-depends virtio_pci virtio_blk virtio_net crc32c_generic ext4 9pnet_virtio 9p |
+	in_root modprobe -S "$1" -a --show-depends virtio_pci virtio_blk virtio_net crc32c_generic ext4 9pnet_virtio 9p |
 		awk '$1 == "insmod" && !seen[$2]++ {print $2}' |
-		while read -r module; do cp "$root$module" "$tree/modules/$((n++)).ko"; done
+		while read -r module; do
+			n=$((n + 1))
+			xz -dcf "$root$module" >"$tree/modules/$n.ko"
+		done
 	install -m 755 /dev/stdin "$tree/init" <<-'END'
 		#!/bin/busybox sh
 		busybox mount -t devtmpfs dev /dev
@@ -64,7 +78,7 @@ make_initrd() {
 		busybox chroot /root /bin/sh /lab/boot.sh
 		exec busybox switch_root /root /sbin/init
 	END
-	(cd "$tree" && find . | bin/busybox cpio -o -H newc) >"$dir/initrd"
+	(cd "$tree" && find . | bin/busybox cpio -o -H newc)
 	rm -r "$tree"
 }
 
@@ -83,8 +97,9 @@ make_disk() {
 }
 
 install_debian
-unpack_kernel
-make_initrd
+add_kernel 6.1 linux-image-amd64
+add_security_archive
+add_kernel 6.12 linux-image-6.12-amd64
 make_disk
 rm -rf "$root"
-echo "built $dir with kernel $version"
+echo "built $dir"

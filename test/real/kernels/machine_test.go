@@ -4,6 +4,7 @@ package kernels
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,9 @@ type machine struct {
 	dir    string // of the cluster
 	config string // the configuration file that its agent runs with
 	board  *board // nil for a machine without KVM and watchdogs
-	// packaged is true for a host on which the test installs the deb packages.
+	kernel string // the series of Linux that it boots; 6.1 if empty
+	// packaged is true for a host on which the test installs the deb packages, and for a server
+	// that needs nothing of Haven.
 	packaged bool
 	// confined is true for a host with AppArmor. Under emulation, compiling a VM's profiles adds
 	// about a minute to each start, so most tests leave it off.
@@ -54,7 +57,7 @@ func (m *machine) file(suffix string) string {
 }
 
 func (m *machine) qemuArgs() []string {
-	image, memory := os.Getenv(imageVariable), "1536"
+	kernel, memory := filepath.Join(os.Getenv(imageVariable), cmp.Or(m.kernel, "6.1")), "1536"
 	if m.name == "nfs" {
 		memory = "512"
 	}
@@ -73,7 +76,7 @@ func (m *machine) qemuArgs() []string {
 	}
 	args := []string{
 		"-name", m.name, "-nodefaults", "-display", "none", "-m", memory,
-		"-kernel", image + "/vmlinuz", "-initrd", image + "/initrd", "-append", cmdline,
+		"-kernel", kernel + "/vmlinuz", "-initrd", kernel + "/initrd", "-append", cmdline,
 		"-drive", "if=virtio,cache=unsafe,file=" + m.file(".qcow2"),
 		"-virtfs", "local,mount_tag=lab,security_model=none,readonly=on,path=" + m.dir + "/share",
 		"-chardev", "file,id=console,append=on,path=" + m.file(".console"), "-serial", "chardev:console",
