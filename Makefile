@@ -71,7 +71,7 @@ clean: ## remove what was built
 
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants simmutants model
 SIM_TARGETS     := sim random fixedcases transcript predictions twohosts sites statuses sweeps simrace pairs steps configs minimise days
-LAB_TARGETS     := packages adapters libvirttest scenarios hostlab vmlab startraces chaos database kernels nfsfailover nfsfencing apparmor nfslocks nfsprotocol servers ceph cephlab scsi openstack
+LAB_TARGETS     := packages adapters libvirttest scenarios hostlab vmlab startraces chaos database kernels nfsfailover nfsfencing apparmor nfslocks nfsprotocol servers lease ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint idle phases outages hbal migrations
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
 
@@ -86,7 +86,7 @@ $(PACKAGE_TARGETS): ; @test/real/packages/run.sh $@
 race clusters simrace: compiler
 adapters scenarios hostlab vmlab startraces: packages build
 libvirttest chaos database cephlab scsi openstack footprint idle phases outages migrations: packages
-packagehosts releasetest kernels nfsfencing servers: package
+packagehosts releasetest kernels nfsfencing servers lease: package
 packagetest installtest ansibletest: packagehosts
 
 # Other targets

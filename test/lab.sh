@@ -35,7 +35,7 @@ ceph_lab() {
 VM_SCENARIOS='VM|Guest|Definition|Firmware|Start|Migration|Maintenance|Backup'
 START_RACES='^TestStart(Races|GuardTime)'
 APPARMOR_TESTS='^Test(MigrationAndFailoverUnderAppArmor|DestroyedCopyLeavesAccess)$'
-SEPARATE_KERNEL_TESTS="$APPARMOR_TESTS|^Test(BuiltIn|Protocol|Servers)\$"
+SEPARATE_KERNEL_TESTS="$APPARMOR_TESTS|^Test(BuiltIn|Protocol|Servers|StorageLease)\$"
 
 # exactly NAME... prints a regular expression that matches only these names.
 exactly() {
@@ -94,6 +94,11 @@ nfslocks) kernel_test -run '^TestBuiltIn$' | .ci/require-pass TestBuiltIn ;; # F
 nfsprotocol) kernel_test -run '^TestProtocol$' | .ci/require-pass TestProtocol ;; # The calls of that release, without agents.
 servers) # Real watchdog drivers and KVM, on emulated servers. ONLY=REGEXP selects scenarios.
 	kernel_test -run "^TestServers\$/(${ONLY:-.})" | .ci/require-pass TestServers
+	;;
+lease) # The storage lease, on emulated servers. ONLY=REGEXP selects cases.
+	rm -rf build/newer
+	PACKAGE_VERSION=99.1 packaging/package.sh build/newer
+	kernel_test -run "^TestStorageLease\$/(${ONLY:-.})" | .ci/require-pass TestStorageLease
 	;;
 ceph) # Stores and the blocklist, on a one-node Ceph; then "cephlab", unless CEPHLAB=no.
 	CEPH_TESTS=${CEPH_TESTS-$(tagged ' ceph$')}

@@ -21,14 +21,20 @@ type board struct {
 	driver string // the watchdog driver to load, if any
 	// strap is the no-reboot strap. With it, Intel's watchdog counts but resets nothing.
 	strap bool
+	// physical hides the emulation, so that Haven does not take the host for a VM.
+	physical bool
 }
 
 // qemuArgs makes QEMU exit at a reset. That times the reset, and stands for a long POST:
 // a new boot would prove the old one dead before the watchdog's deadline does.
 func (b board) qemuArgs(number int) []string {
+	cpu, vendor := "Opteron_G3,+svm,+npt,+rdrand,+ssse3,+sse4.1,+sse4.2,+aes,+pclmulqdq,-misalignsse", "QEMU"
+	if b.physical {
+		cpu, vendor = cpu+",-hypervisor", "Lab"
+	}
 	return []string{
 		"-accel", "tcg,tb-size=1024", "-machine", "q35,sata=off", "-uuid", fmt.Sprintf("5a17c39e-4108-4db2-866f-20e4731cd9%02d", number),
-		"-cpu", "Opteron_G3,+svm,+npt,+rdrand,+ssse3,+sse4.1,+sse4.2,+aes,+pclmulqdq,-misalignsse",
+		"-cpu", cpu, "-smbios", "type=0,vendor=" + vendor, "-smbios", "type=1,manufacturer=" + vendor,
 		"-global", fmt.Sprint("ICH9-LPC.noreboot=", b.strap), "-action", "watchdog=reset", "-no-reboot",
 		"-device", "ipmi-bmc-sim,id=bmc", "-device", "isa-ipmi-kcs,bmc=bmc",
 	}

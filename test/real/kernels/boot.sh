@@ -1,7 +1,7 @@
 #!/bin/sh
 # The initrd runs this in each machine before systemd. The kernel's command line
 # sets $machine (its name) and $number (the last byte of its addresses).
-# It sets $packaged on a host that gets Haven from the deb packages.
+# It sets $packaged on a host that gets Haven from the deb packages, and on a server without Haven.
 # shellcheck disable=SC2154
 set -eu
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin
@@ -34,7 +34,6 @@ set_up_common() {
 # The exports v3 and v4 have Debian's defaults, including root_squash. On nosquash,
 # libvirt can change the owner of an image.
 set_up_server() {
-	cp /lab/bin/haven /usr/bin/
 	mask apparmor.service libvirtd.service libvirtd.socket libvirtd-admin.socket libvirtd-ro.socket libvirt-guests.service
 	for version in v3 v4; do
 		install -d -o libvirt-qemu -g libvirt-qemu /srv/$version
@@ -42,6 +41,11 @@ set_up_server() {
 	done
 	mkdir /srv/nosquash
 	echo "/srv/nosquash 10.79.0.0/24(rw,sync,no_subtree_check,no_root_squash)" >>/etc/exports
+	if [ -n "${packaged:-}" ]; then
+		mask ssh.service
+		return
+	fi
+	cp /lab/bin/haven /usr/bin/
 	install -m 600 /lab/etc/server.key /etc/ssh/ssh_host_ed25519_key
 	install -m 644 /lab/etc/server.key.pub /etc/ssh/ssh_host_ed25519_key.pub
 	install -D -m 600 /lab/etc/authorized_keys /root/.ssh/authorized_keys
@@ -100,6 +104,15 @@ for link in eth0:77 eth1:79 eth2:78; do
 	ip address add "10.${link#*:}.0.$number/24" dev "${link%:*}"
 	ip link set "${link%:*}" up
 done
+
+# If the test asks for it, guests get a bridge to the BMC network.
+if [ -e /lab/guest-bridge ] && [ "$machine" != nfs ]; then
+	modprobe bridge
+	ip link add br0 up type bridge
+	ip address flush dev eth2
+	ip link set eth2 master br0
+	ip address add "10.78.0.$number/24" dev br0
+fi
 
 if [ ! -e /etc/hostname ]; then
 	set_up_common

@@ -44,7 +44,10 @@ func runOnAll(t *testing.T, machines []*machine, script string) {
 
 // initOn runs "haven init" on a host, and gives the test a token for the new cluster.
 func (c *cluster) initOn(t *testing.T, h *machine, flags, settings string) {
-	t.Log(h.run(t, "haven init --cluster lab --timeout 5m --address %s %s --set %s", h.address(), flags, strings.Join(strings.Fields(settings), " --set ")))
+	for setting := range strings.FieldsSeq(settings) {
+		flags += " --set " + setting
+	}
+	t.Log(h.run(t, "haven init --cluster lab --timeout 5m --address %s %s", h.address(), flags))
 	var token struct{ Secret string }
 	check(t, json.Unmarshal([]byte(h.run(t, "haven token create tester --role admin -o json 2>/dev/null")), &token))
 	c.etc, c.token = h.dir, "token"

@@ -5,13 +5,10 @@ package kernels
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
@@ -48,7 +45,8 @@ func newRack(t *testing.T) *rack {
 	check(t, os.WriteFile(dir+"/share/hosts", []byte("127.0.0.1 localhost\n10.79.0.1 nfs\n10.77.0.11 h1\n10.77.0.12 h2\n"), 0o644))
 	check(t, os.WriteFile(dir+"/share/guest.bin", guestos.Slow, 0o644))
 	makeNetworks(t, r.hosts)
-	r.serveExport(t)
+	// The lease ends before any watchdog's deadline, so that no image lock hides a second writer.
+	newGanesha(t, r.export, "Graceless = true; Lease_Lifetime = 30;")
 	for _, h := range r.hosts {
 		h.create(t)
 	}
@@ -62,20 +60,6 @@ func newRack(t *testing.T) *rack {
 	r.victim.run(t, "systemctl start %s", r.victim.board.driverUnit())
 	r.survivor.addHost(t, r.victim, "--bmc none --set fencing.watchdog.device=auto")
 	return r
-}
-
-func (r *rack) serveExport(t *testing.T) {
-	var log strings.Builder
-	server := exec.CommandContext(t.Context(), "unshare", "--mount", "--pid", "--fork", "--kill-child",
-		"./ganesha.sh", os.Getenv(imageVariable)+"/root.img", r.export)
-	server.Stderr, server.WaitDelay, server.SysProcAttr = &log, time.Minute, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	check(t, server.Start())
-	t.Cleanup(func() {
-		_ = server.Wait() // The end of the test kills it.
-		if t.Failed() {
-			t.Logf("log of the NFS server:\n%s", log.String()[max(0, log.Len()-2000):])
-		}
-	})
 }
 
 // begin prepares a scenario: the victim has the given board, is armed and runs the VM.
