@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/transition"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 func (a *Agent) newHeartbeat() *heartbeat.Stores {
@@ -61,9 +62,19 @@ func (a *Agent) newSelfFence() *selffence.Guard {
 		ReportSoon: func() { a.report.ReportSoon() },
 		// The master's list may lack a VM that has just arrived, and the start guard's one that was just protected.
 		Protected:      func() []haven.VMID { return append(a.vms.Definitions.ProtectedIDs(), a.guard.Protected()...) },
-		WhyNoLease:     func() string { return a.lockcheck.WhyNoLease() },
+		WhyNoLease:     a.whyNoLease,
 		ShutDownOthers: func(ctx context.Context, protected []haven.VMID) { a.vms.Definitions.ShutDownOthers(ctx, protected) },
 	})
+}
+
+// whyNoLease returns what this host's network or NFS mounts have against a storage lease, or "". The master knows
+// only the next hops of voters.
+func (a *Agent) whyNoLease() string {
+	inv, _, _, _ := a.vmWatcher.Get()
+	if router := a.planner.RouterAmong(inv); router != "" {
+		return recovery.WhyRouterForbidsLease(router)
+	}
+	return a.lockcheck.WhyNoLease()
 }
 
 func (a *Agent) newTransition() *transition.Tracker {

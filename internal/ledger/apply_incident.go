@@ -252,7 +252,7 @@ func (c ProveDead) apply(s *State, _ Position) error {
 	s.setHold(in, haven.Hold{}, c.Entry)
 	in.Step = haven.StepProved
 	in.addVMs(s.freeOwned(h.ID, p.Boot, Freed{By: FreedByProof, Host: h.ID, Boot: p.Boot, At: p.At, Detail: string(p.Kind)}, in.ID))
-	if p.Kind != haven.ProofDevice { // After a ProofDevice the host may still be running.
+	if !h.OnlyCutOff() {
 		h.StaleCopies = nil
 	}
 	s.addTimelineEntry(in, c.Entry)

@@ -121,6 +121,16 @@ func TestLeaseCommands(t *testing.T) {
 	}
 }
 
+// A stale copy on other storage may still run, and only its cut keeps it from writing.
+func TestLeaseProofKeepsStaleCopies(t *testing.T) {
+	s := build(t, with(leased(), revokeLease(1), sessionEnded("nas1"), sessionEnded("nas2"))...)
+	h := s.Hosts["a"]
+	h.StaleCopies = []FencedVM{{VM: "other", Epoch: 1}}
+	if mustApply(t, s, leaseProof()); len(h.StaleCopies) != 1 || !h.OnlyCutOff() {
+		t.Errorf("stale copies %v, only cut off %t", h.StaleCopies, h.OnlyCutOff())
+	}
+}
+
 func TestHostIsPoweredOnIfItsLeaseOvertookThePowerOff(t *testing.T) {
 	proof := []Command{revokeLease(1), sessionEnded("nas1"), sessionEnded("nas2"), leaseProof()}
 	for sent, commands := range map[bool][]Command{true: with(with(leased(), beginFence("i1", 1)), proof...), false: with(leased(), proof...)} {

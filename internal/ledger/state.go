@@ -164,6 +164,11 @@ type Host struct {
 // ProvedDead reports whether there is a Proof for the host's registered boot.
 func (h *Host) ProvedDead() bool { return h.Proof != nil && h.Proof.Boot == h.Boot }
 
+// OnlyCutOff reports whether the proof for the host's registered boot is one after which it may still be running.
+func (h *Host) OnlyCutOff() bool {
+	return h.ProvedDead() && (h.Proof.Kind == haven.ProofDevice || h.Proof.Kind == haven.ProofLease)
+}
+
 // PowerTrust is what the ledger remembers about a host's BMC across masters.
 type PowerTrust struct {
 	// GUID is the BMC's system GUID, as read while the host was alive.

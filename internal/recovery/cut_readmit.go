@@ -75,15 +75,14 @@ func (ct *cutter) cutInFlight(h *ledger.Host) bool {
 }
 
 // mayReadmit reports whether a host's access may be restored: it is back, or it is confirmed off and will need its
-// storage at boot. A proof by a storage device in a fencing level does not count, because that host may still run
+// storage at boot. A proof by a storage lease, or by a storage device in a fencing level, does not count, because that host may still run
 // all its VMs.
 func (ct *cutter) mayReadmit(h *ledger.Host) bool {
 	view := ct.in.Hosts[h.ID]
 	if !h.ConfirmedOff() {
 		return view.Connected && !view.Verdict.Actionable()
 	}
-	onlyCutOff := h.ProvedDead() && h.Proof.Kind == haven.ProofDevice
-	if onlyCutOff || ct.known(h).OutlivedProof().Is != haven.No {
+	if h.OnlyCutOff() || ct.known(h).OutlivedProof().Is != haven.No {
 		return false
 	}
 	return !ct.waitUntil(ct.fencing.offSince[h.ID].Add(readmitDeadAfter))

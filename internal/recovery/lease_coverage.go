@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -28,7 +29,7 @@ type LeaseFacts struct {
 func LeaseObstacles(s *ledger.State, in Input, cfg Config, f LeaseFacts) map[haven.HostID]string {
 	sc := newStepContext(cfg)
 	sc.in, sc.now = in, in.Now
-	general := whyNoLeases(s, in, f)
+	general, survey := whyNoLeases(s, in, f), lockrelease.SurveyOf(s)
 	vms := map[haven.HostID][]*ledger.VM{}
 	for _, vm := range s.VMs {
 		for _, id := range hostsRunning(vm) {
@@ -39,10 +40,10 @@ func LeaseObstacles(s *ledger.State, in Input, cfg Config, f LeaseFacts) map[hav
 	for id, h := range s.Hosts {
 		why := general
 		if why == "" {
-			why = sc.whyNotCovered(s, h, vms[id])
+			why = sc.whyNotCovered(h, vms[id], survey)
 		}
 		if why == "" {
-			why = whyNoSender(s, h)
+			why = whyNoSender(s, h, f.Voters, survey)
 		}
 		if why != "" && h.Role != haven.RoleWitness {
 			obstacles[id] = why
@@ -70,40 +71,46 @@ func whyNoLeases(s *ledger.State, in Input, f LeaseFacts) string {
 	case len(f.Voters) < minLeaseVoters:
 		return "fewer than three machines vote"
 	}
-	if router := routerBetweenVoters(s, in, f.NextHops); router != "" {
-		return fmt.Sprintf("the path to a voter leads through the VM %s, which a lease could cut off", router)
-	}
-	return ""
-}
-
-// routerBetweenVoters returns the name of a VM that is a voter's next hop to another voter, or "".
-func routerBetweenVoters(s *ledger.State, in Input, all map[haven.HostID]NextHops) string {
-	macs := map[string]bool{}
-	for _, hops := range all {
-		for to, addresses := range hops {
-			for _, mac := range addresses {
-				macs[mac] = macs[mac] || (to.Store == "" && to.Device == "")
-			}
-		}
-	}
-	if len(macs) == 0 {
-		return ""
-	}
+	hops := slices.Collect(maps.Values(f.NextHops))
 	for _, id := range s.HostIDs() {
-		for _, vm := range in.Hosts[id].Inventory.VMs {
-			if vm.State.Present() && slices.ContainsFunc(strings.Fields(vm.MACs), func(mac string) bool { return macs[mac] }) {
-				return vm.Name
-			}
+		if router := RouterToVoter(in.Hosts[id].Inventory, hops...); router != "" {
+			return WhyRouterForbidsLease(router)
 		}
 	}
 	return ""
 }
 
-// whyNoSender returns why no other host could end the NFS sessions of h now, or "".
-func whyNoSender(s *ledger.State, h *ledger.Host) string {
-	for _, m := range lockrelease.Releasable(s, h.ID) {
-		if len(lockrelease.Senders(s, h.ID, m.Server)) == 0 {
-			return "no other host reaches its NFS server at " + m.Server
+// WhyRouterForbidsLease returns why a host has no lease if a VM of this name is its next hop to a voter.
+func WhyRouterForbidsLease(vm string) string {
+	return fmt.Sprintf("the path to a voter leads through the VM %s, which a lease could cut off", vm)
+}
+
+// RouterToVoter returns the name of a VM in an inventory that is a next hop to a voter, or "".
+func RouterToVoter(inv haven.Inventory, hops ...NextHops) string {
+	var macs []string
+	for _, h := range hops {
+		for to, addresses := range h {
+			if to.Store == "" && to.Device == "" {
+				macs = append(macs, addresses...)
+			}
+		}
+	}
+	isHop := func(mac string) bool { return slices.Contains(macs, mac) }
+	for i := range inv.VMs {
+		if vm := &inv.VMs[i]; vm.State.Present() && slices.ContainsFunc(strings.Fields(vm.MACs), isHop) {
+			return vm.Name
+		}
+	}
+	return ""
+}
+
+// whyNoSender returns why no other voter could end the NFS sessions of h now, or "".
+func whyNoSender(s *ledger.State, h *ledger.Host, voters []haven.HostID, survey lockrelease.Survey) string {
+	unreleasable := survey.WhyNotReleasable(h)
+	for _, m := range h.CurrentLockTests().Mounts {
+		sends := func(id haven.HostID) bool { return id != h.ID && lockrelease.Reaches(s.Hosts[id], m.Server) }
+		if unreleasable[m.Point] == "" && !slices.ContainsFunc(voters, sends) {
+			return "no other voter reaches its NFS server at " + m.Server
 		}
 	}
 	return ""
@@ -123,20 +130,39 @@ func (sc *stepContext) whyLeaseFallsShort(s *ledger.State, h *ledger.Host) strin
 			vms = append(vms, vm)
 		}
 	}
-	return sc.whyNotCovered(s, h, vms)
+	if why := sc.whyNotCovered(h, vms, lockrelease.SurveyOf(s)); why != "" {
+		return why
+	}
+	if i := slices.IndexFunc(vms, func(vm *ledger.VM) bool { return sc.mayHaveOtherDisks(h, vm) }); i >= 0 {
+		return fmt.Sprintf("its VM %s has changed, and its present disks are not recorded", vms[i].Name)
+	}
+	return ""
+}
+
+// mayHaveOtherDisks reports whether a host's last report or heartbeat shows a VM that differs from the ledger's
+// definition.
+func (sc *stepContext) mayHaveOtherDisks(h *ledger.Host, vm *ledger.VM) bool {
+	info, listed := sc.in.Hosts[h.ID].Inventory.Find(vm.ID)
+	otherDefinition := info.DefinitionSHA != "" && info.DefinitionSHA != vm.Definition.SHA
+	if listed && info.State.Present() && otherDefinition {
+		return true
+	}
+	sums := sc.in.DiskSums[HostBoot{h.ID, h.Boot}]
+	return vm.Revision.Outdated || vm.DisksChanged(ledger.SeenDisks{Host: h.ID, Boot: h.Boot, Uptime: sums.Uptime, Sum: sums.VMs[vm.ID]})
 }
 
 // whyNotCovered returns why a lease of h would not stop these VMs, or "". It sorts vms.
-func (sc *stepContext) whyNotCovered(s *ledger.State, h *ledger.Host, vms []*ledger.VM) string {
+func (sc *stepContext) whyNotCovered(h *ledger.Host, vms []*ledger.VM, survey lockrelease.Survey) string {
+	view := sc.in.Hosts[h.ID]
 	managed := func(info haven.VMInfo) bool { return info.Manager != "" && info.State.Present() }
 	switch {
 	case !sc.cfg.ReleasesNFSLocks:
 		return "restart.release_nfs_locks is off"
-	case len(h.Guests) > 0 || slices.ContainsFunc(sc.in.Hosts[h.ID].Inventory.VMs, managed):
-		return "it runs guests of a cloud manager"
+	case view.Managed || len(h.Guests) > 0 || slices.ContainsFunc(view.Inventory.VMs, managed):
+		return "a cloud manager runs guests on it"
 	}
 	slices.SortFunc(vms, func(a, b *ledger.VM) int { return strings.Compare(a.Name, b.Name) })
-	mounts := lockrelease.WhyNotReleasable(s, h.ID)
+	mounts := survey.WhyNotReleasable(h)
 	for _, vm := range vms {
 		if sc.cfg.LacksTap != nil && sc.cfg.LacksTap(vm) {
 			return fmt.Sprintf("its VM %s has a network interface that is not on a bridge, and cannot be filtered", vm.Name)
@@ -151,7 +177,7 @@ func (sc *stepContext) whyNotCovered(s *ledger.State, h *ledger.Host, vms []*led
 }
 
 // whyNotGated returns why a lease would not stop a VM's writes to one target, or "". mounts is the result of
-// lockrelease.WhyNotReleasable for the same tests.
+// Survey.WhyNotReleasable for the same tests.
 func whyNotGated(vm *ledger.VM, target haven.WriteTarget, tests ledger.LockTests, mounts map[string]string) string {
 	if !isOnNFS(vm, target.Path) {
 		return "which is not known to be on NFS"

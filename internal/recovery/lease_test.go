@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery/knowledge"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
 const (
@@ -209,6 +210,40 @@ func TestVMThatMayHaveArrivedBlocksTheRevocation(t *testing.T) {
 	}
 }
 
+func TestLeaseDoesNotCoverAVMThatHasChanged(t *testing.T) {
+	for name, change := range map[string]func(*leaseScene, *Input){
+		"in the last report": func(_ *leaseScene, in *Input) { in.Hosts["a"].Inventory.VMs[0].DefinitionSHA = "other" },
+		"in the ledger":      func(sc *leaseScene, _ *Input) { sc.db().Revision.Outdated = true },
+		"in a heartbeat": func(sc *leaseScene, in *Input) {
+			sc.db().Facts.Source.DiskSum, sc.db().Revision.Seen = 1, ledger.SeenDisks{Host: "a", Boot: sc.a.boot, Sum: 1}
+			in.DiskSums = map[HostBoot]haven.DiskSums{{"a", sc.a.boot}: {Uptime: time.Hour, VMs: map[haven.VMID]haven.DiskSum{sc.db().ID: 2}}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sc := newLeaseScene(t)
+			step := newStepContext(sc.cfg)
+			step.in = sc.input()
+			change(sc, &step.in)
+			if why := step.whyLeaseFallsShort(sc.state, sc.record()); !strings.Contains(why, "db has changed") {
+				t.Errorf("the reason is %q", why)
+			}
+		})
+	}
+}
+
+func TestLeaseProofStopsOnlyWritersOnNFS(t *testing.T) {
+	sc := newLeaseScene(t)
+	writers := &writerTracker{stepContext: newStepContext(sc.cfg)}
+	writers.in = sc.input()
+	sc.record().Proof = &haven.Proof{Kind: haven.ProofLease, Boot: sc.a.boot}
+	for id, want := range map[string]haven.Tri{nfsFile: haven.No, diskid.Remote("rbd:vms/db"): haven.Unknown} {
+		w := &diskid.Writer{Host: "a", DiskWriter: haven.DiskWriter{VM: vmID("other"), Disk: haven.WritableDisk{ID: id}}}
+		if got := writers.writes(sc.state, w); got != want {
+			t.Errorf("writes to %s: %v, want %v", id, got, want)
+		}
+	}
+}
+
 func TestRevocationIsRepeatedUntilTheSessionsEnd(t *testing.T) {
 	sc := newLeaseScene(t)
 	sc.fail(fencing.TimeProved)
@@ -245,7 +280,11 @@ func TestLeaseObstacles(t *testing.T) {
 		{"a router between voters", "through the VM db", router(Destination{Host: "c"})},
 		{"a router to a BMC", "", router(Destination{Host: "c", Device: "bmc"})},
 		{"no built-in release", "release_nfs_locks is off", func(sc *leaseScene, _ *LeaseFacts) { sc.cfg.ReleasesNFSLocks = false }},
-		{"a cloud manager", "guests of a cloud manager", func(sc *leaseScene, _ *LeaseFacts) { sc.record().Guests = []ledger.Guest{{VM: "guest"}} }},
+		{"an empty host of a cloud manager", "a cloud manager runs guests", func(sc *leaseScene, _ *LeaseFacts) {
+			sc.stale = func(_ haven.HostID, v HostView) HostView { v.Managed = true; return v }
+		}},
+		{"only a host that does not vote reaches the server", "no other voter reaches", func(_ *leaseScene, f *LeaseFacts) { f.Voters = []haven.HostID{"a", "w1", "w2"} }},
+		{"a cloud manager", "a cloud manager runs guests", func(sc *leaseScene, _ *LeaseFacts) { sc.record().Guests = []ledger.Guest{{VM: "guest"}} }},
 		{"macvtap", "cannot be filtered", func(sc *leaseScene, _ *LeaseFacts) { sc.cfg.LacksTap = func(*ledger.VM) bool { return true } }},
 		{"a link from NFS to a local file", "not known to be on NFS", func(sc *leaseScene, _ *LeaseFacts) { sc.db().Facts.Needs.Host[0].Value = "f1:local:1:::" }},
 		{"a volume of a storage pool", "", func(sc *leaseScene, _ *LeaseFacts) { sc.db().Facts.Needs.Host[0].Value += "?pool=default" }},
@@ -264,7 +303,7 @@ func TestLeaseObstacles(t *testing.T) {
 			tests(sc, "b").Unsafe = []ledger.UnsafeServer{{Server: nasServer, Why: "it failed the test"}}
 		}},
 		{"a shared identity", "b has the same NFS client identity", func(sc *leaseScene, _ *LeaseFacts) { tests(sc, "b").Owners = []string{"a"} }},
-		{"no sender", "no other host reaches", func(sc *leaseScene, _ *LeaseFacts) { tests(sc, "b").Mounts, tests(sc, "c").Mounts = nil, nil }},
+		{"no sender", "no other voter reaches", func(sc *leaseScene, _ *LeaseFacts) { tests(sc, "b").Mounts, tests(sc, "c").Mounts = nil, nil }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			sc, facts := newLeaseScene(t), LeaseFacts{Voters: []haven.HostID{"a", "b", "c"}}

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/holds"
 	"github.com/haven-ha/haven/internal/sys/diskid"
+	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
 // writerTracker finds VMs with different UUIDs that write to one disk. It compares a disk with
@@ -108,7 +109,11 @@ func (wt *writerTracker) writes(s *ledger.State, w *diskid.Writer) haven.Tri {
 	switch {
 	case slices.ContainsFunc(k.RejectedVMs(), func(info haven.VMInfo) bool { return info.ID == w.VM && canWrite(info) }):
 		return haven.Yes
-	case h.ConfirmedOff() || k.Inventory.Boot != h.Boot:
+	case k.Inventory.Boot != h.Boot:
+		return haven.No
+	case h.ProvedDead() && h.Proof.Kind == haven.ProofLease && !fileid.OnNFS(w.Disk.ID): // The lease stops only NFS.
+		return haven.Unknown
+	case h.ConfirmedOff():
 		return haven.No
 	case k.Connected:
 		return haven.Yes

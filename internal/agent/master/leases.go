@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -66,7 +67,7 @@ func (sv *Server) recordLease(ctx context.Context, r *peer.Report) error {
 func leaseRecord(s *ledger.State, id peer.Identity) peer.LeaseAnswer {
 	h := s.Hosts[id.Host]
 	if h == nil || h.Boot != id.Boot {
-		return peer.LeaseAnswer{}
+		return peer.LeaseAnswer{ConfirmedOff: h != nil && slices.Contains(h.PastBoots, id.Boot)} // Another machine has replaced it.
 	}
 	return peer.LeaseAnswer{Held: h.Lease.Held, Ended: h.Lease.Ended, Revoked: h.Lease.Revoked(), ConfirmedOff: h.ProvedDead()}
 }

@@ -44,6 +44,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	ack.RevokedSum = sv.d.Revoked.Sum()
 	if ok, refusal := sv.reconciler.Boots.mayRegister(ctx, r.Identity); !ok {
 		ack.NameContested, ack.Rejected = true, refusal
+		sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { ack.Lease = leaseRecord(s, r.Identity) })
 		ack.WantInventory = refusal != "" && !sv.d.Evidence.AddRejectedReport(r, time.Now())
 		return ack, nil
 	}

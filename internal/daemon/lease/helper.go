@@ -49,7 +49,7 @@ func (h *Helper) Run(ctx context.Context) {
 }
 
 func (h *Helper) resetHost() {
-	h.Log.Error("resetting this host, because its storage lease is revoked and the agent has not done so")
+	go h.Log.Error("resetting this host, because its storage lease is revoked and the agent has not done so") // The log may block.
 	if err := h.Reset(); err != nil {
 		h.Log.Error("cannot reset this host; reset it by hand, because an orderly reboot would hang", "error", err)
 	}

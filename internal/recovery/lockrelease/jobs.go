@@ -1,7 +1,6 @@
 package lockrelease
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -121,24 +120,8 @@ func awaits(disk string, all []coverage, tried map[Job]bool) bool {
 // test that failed after that does not matter, because a host often loses its storage before it dies. Mounts from
 // servers that failed the safety test are left out.
 func Releasable(s *ledger.State, host haven.HostID) []ledger.NFSMount {
-	obstacles := WhyNotReleasable(s, host)
+	obstacles := SurveyOf(s).WhyNotReleasable(s.Hosts[host])
 	return slices.DeleteFunc(slices.Clone(s.Hosts[host].CurrentLockTests().Mounts), func(m ledger.NFSMount) bool { return obstacles[m.Point] != "" })
-}
-
-// WhyNotReleasable returns, by mount point, why Releasable leaves out a mount.
-func WhyNotReleasable(s *ledger.State, host haven.HostID) map[string]string {
-	obstacles, unsafe := map[string]string{}, s.UnsafeServers("")
-	for _, m := range s.Hosts[host].CurrentLockTests().Mounts {
-		switch {
-		case ledger.WhyUnsafe(unsafe, m.Server) != "":
-			obstacles[m.Point] = ledger.WhyUnsafe(unsafe, m.Server)
-		case m.Owner == "":
-			obstacles[m.Point] = cmp.Or(m.Problem, "the server has not confirmed its NFS client identity")
-		case sharedWith(s, host, m.Owner) != "":
-			obstacles[m.Point] = string(sharedWith(s, host, m.Owner)) + " has the same NFS client identity"
-		}
-	}
-	return obstacles
 }
 
 // Clients returns the NFS clients of a host that the built-in release ends.
@@ -151,25 +134,18 @@ func Clients(s *ledger.State, host haven.HostID) (clients []ledger.ReleasedClien
 	return clients
 }
 
-// sharedWith returns another host that may use the NFS client identity owner, or "". Test results from earlier
-// boots count, because a rebooted host mounts its storage before it reports new results.
-func sharedWith(s *ledger.State, host haven.HostID, owner string) (first haven.HostID) {
-	for id, h := range s.Hosts {
-		shares := id != host && slices.Contains(h.LockTests.Owners, owner)
-		if shares && (first == "" || id < first) {
-			first = id
-		}
-	}
-	return first
-}
-
 // Senders returns the hosts, other than the failed one, whose latest test of an NFS server passed.
 func Senders(s *ledger.State, failed haven.HostID, server string) (ids []haven.HostID) {
-	reaches := func(m ledger.NFSMount) bool { return m.Server == server && m.Problem == "" }
 	for _, id := range s.HostIDs() {
-		if h := s.Hosts[id]; id != failed && !h.ConfirmedOff() && slices.ContainsFunc(h.CurrentLockTests().Mounts, reaches) {
+		if id != failed && Reaches(s.Hosts[id], server) {
 			ids = append(ids, id)
 		}
 	}
 	return ids
+}
+
+// Reaches reports whether a host's latest test of an NFS server passed. h may be nil.
+func Reaches(h *ledger.Host, server string) bool {
+	passed := func(m ledger.NFSMount) bool { return m.Server == server && m.Problem == "" }
+	return h != nil && !h.ConfirmedOff() && slices.ContainsFunc(h.CurrentLockTests().Mounts, passed)
 }

@@ -47,7 +47,7 @@ func (c Settings) PredictNFS(s *ledger.State, host haven.HostID, point string) P
 	}
 	m := mounts[i]
 	unsafe := ledger.WhyUnsafe(s.UnsafeServers(""), m.Server)
-	switch other := sharedWith(s, host, m.Owner); {
+	switch other := SurveyOf(s).sharedWith(host, m.Owner); {
 	case other != "":
 		return Prediction{
 			Failed: true, Shared: true, Why: fmt.Sprintf("%s and %s have the same NFS client identity, %q, and can break each other's locks", min(host, other), max(host, other), m.Owner),

@@ -261,6 +261,15 @@ func TestLeaseOfHostThatReturns(t *testing.T) {
 			d.Silence(d.h, false)
 			d.untilResetAndBack()
 		}},
+		{name: "after the proof, without its agent", long: true, script: func(d *desk) {
+			d.Silence(d.h, true)
+			d.h.KillAgent()
+			d.untilRunsElsewhere(leaseProofWithin + restartAfterProof)
+			d.Silence(d.h, false)
+			d.Until("the helper's reset", 90*time.Second, func() bool { return d.Count(sim.RevokedReset) > 0 })
+			d.h.StartAgent()
+			d.untilResetAndBack()
+		}},
 		{name: "its kernel thaws after the proof", script: func(d *desk) {
 			d.h.Freeze(true)
 			d.untilRunsElsewhere(leaseProofWithin + restartAfterProof)
@@ -580,5 +589,19 @@ func TestNoLeaseWhileTheMasterCannotUseTheHelper(t *testing.T) {
 		d.expect("haven hosts "+string(d.h.ID), 0, "the master cannot use its helper: no route to host")
 		blocked.Store(haven.HostID(""))
 		d.untilOnlyLeased(d.Hosts()...)
+	})
+}
+
+// No master answers such a host, so it would wait for ever, and an operator might open its gate.
+func TestRemovedHostWithAClosedGateResets(t *testing.T) {
+	atDesk(t, func(s *sim.Scenario) { onlyLeases(s); s.Hosts, s.VMs = 4, 4 }, func(d *desk) {
+		d.untilOnlyLeased(d.Hosts()...)
+		d.Sleep(time.Second)
+		d.Silence(d.h, true)
+		d.untilRunsElsewhere(leaseProofWithin + restartAfterProof)
+		d.Sleep(10 * time.Second)
+		d.expect("haven host remove "+string(d.h.ID), 0)
+		d.Silence(d.h, false)
+		d.Until("the reset", time.Minute, func() bool { return d.Count(sim.RevokedReset) > 0 })
 	})
 }

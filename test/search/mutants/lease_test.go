@@ -51,11 +51,12 @@ func leaseHostMutants() []mutant {
 			{name: "a lease stays although its filters fail", promise: "P2", old: `case l.gateProblem != "":`, new: "case false:"},
 			{name: "a lease stays while the check of its filters hangs", promise: "P2", old: "case now-l.gateCheckedAt > gateCheckValidFor:", new: "case false:"},
 			{name: "a stopping agent leaves its lease in force", promise: "P12", old: "case l.leaving || l.ending:", new: "case l.ending:"},
-			{name: "a lease stays although a server has no store", promise: "P12", old: "\treturn l.d.WhyNoLease()", new: `	return ""`},
+			{name: "a lease stays although a server has no store", promise: "P12", old: "problem := l.d.WhyNoLease()", new: `problem := ""`},
 			{name: "a revoked host does not reset itself", promise: "P12", old: "\t\t\tl.resetHost(ctx)\n", new: ""},
 		}),
-		inLeaseFile("internal/agent/host/lockcheck/storeless.go", "internal/agent/host/lockcheck", "EachServer", []mutant{
-			{name: "a store on any server will do", promise: "P12", old: "!hasStore[serverOf(m)] {", new: "len(withStores) == 0 {"},
+		inLeaseFile("internal/agent/host/lockcheck/layout.go", "internal/agent/host/lockcheck", "Layouts", []mutant{
+			{name: "a link to another mount is overlooked", promise: "P2", old: `case named.Point != "" && named.Point != actual.Point:`, new: `case named.Point == "none":`},
+			{name: "a store on any server will do", promise: "P12", old: "case !hasStore[serverOf(actual)]:", new: "case len(hasStore) == 0:"},
 		}),
 		inLeaseFile("internal/agent/system/lease_machine.go", "internal/agent/system", "Machine", []mutant{
 			{name: "a VM has a lease", promise: "P2", old: "if m.virtual() {", new: "if false {"},
@@ -94,6 +95,12 @@ func leaseMasterMutants() []mutant {
 			{name: "a revocation does not count against the limit", promise: "P6", old: "\ts.countOnce(in, c.Entry.At)\n", new: ""},
 			{name: "a restore keeps a lease that may have ended", promise: "P2", old: "return HostLease{Ended: l.Ended}", new: "return l"},
 		}),
+		inLeaseFile("internal/ledger/state.go", "internal/ledger", "Lease", []mutant{
+			{name: "the proof clears stale copies", promise: "P1", old: " || h.Proof.Kind == haven.ProofLease", new: ""},
+		}),
+		inLeaseFile("internal/recovery/writers.go", "internal/recovery", "Lease", []mutant{
+			{name: "the proof stops a writer that is not on NFS", promise: "P1", old: "&& !fileid.OnNFS(w.Disk.ID):", new: `&& fileid.OnNFS(""):`},
+		}),
 		inLeaseFile("internal/recovery/lease.go", "internal/recovery", "Lease|Revocation", []mutant{
 			{name: "a lease is revoked before it has expired", promise: "P2", old: "v.Count.State == fencing.TimeProved\n}", new: "v.Count.State != \"\"\n}"},
 			{name: "the count of an earlier lease is used", promise: "P2", old: "v.Serial == h.Lease.Held.Serial && ", new: ""},
@@ -110,6 +117,9 @@ func leaseMasterMutants() []mutant {
 			{name: "a mount without a release counts as covered", promise: "P2", old: `if why := mounts[point]; why != "" {`, new: "if why := mounts[point]; false {"},
 			{name: "an interface without a tap counts as covered", promise: "P1", old: "sc.cfg.LacksTap != nil && sc.cfg.LacksTap(vm)", new: "false"},
 			{name: "a host with a cloud manager's guests has a lease", promise: "P1", old: "len(h.Guests) > 0 || ", new: ""},
+			{name: "a host of a cloud manager has a lease while it is empty", promise: "P1", old: "view.Managed || ", new: ""},
+			{name: "a changed definition is trusted", promise: "P1", old: "if listed && info.State.Present() && otherDefinition {", new: "if listed && otherDefinition && false {"},
+			{name: "a change of disks in a heartbeat is overlooked", promise: "P1", old: "vm.Revision.Outdated || vm.DisksChanged(", new: "vm.Revision.Outdated && vm.DisksChanged("},
 			{name: "a VM that only a heartbeat lists is overlooked", promise: "P1", old: "mayHave := listed[vm.ID] || ", new: "mayHave := "},
 			{name: "a VM that migrates by hand is overlooked", promise: "P1", old: "arriving := vm.MigratesByHand() || ", new: "arriving := "},
 		}),

@@ -26,8 +26,8 @@ func lockReleaseMutants() []mutant {
 			old: "ticket.Issued = probed", new: "", tests: sim, only: spares,
 		},
 		{
-			name: "lock release: a shared identity is released", promise: "P11", file: decide + "/jobs.go",
-			old: `case sharedWith(s, host, m.Owner) != "":`, new: "case false:", tests: sim, only: spares,
+			name: "lock release: a shared identity is released", promise: "P11", file: decide + "/survey.go",
+			old: `case other != "":`, new: "case false:", tests: sim, only: spares,
 		},
 		{
 			name: "lock release: an identity of an earlier boot counts", promise: "P11", file: "internal/ledger/locktests.go",

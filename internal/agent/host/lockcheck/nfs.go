@@ -34,6 +34,8 @@ type NFS struct {
 	UnsafeFile string
 	// Holding returns the mount points on which VMs with these disks hold locks, and whether some may be missing.
 	Holding func(ctx context.Context, disks []string) (points []string, unresolved bool)
+	// FollowLinks returns the paths without symbolic links. It is nil on a host that has none.
+	FollowLinks func(ctx context.Context, paths []string) (map[string]string, error)
 }
 
 // mounts returns the NFS mounts, without touching them.

@@ -130,14 +130,14 @@ type loopState struct {
 	asked   time.Time
 	nfs     nfsTests
 	steps   schedule
-	stores  schedule
+	layout  layoutCheck
 	results ledger.LockTests
 }
 
 // update runs the tests that are due, and records their results.
 func (c *Checker) update(ctx context.Context, t *loopState) {
 	mounts := c.d.NFS.mounts()
-	c.checkStoresOnServers(ctx, &t.stores, mounts)
+	c.checkLayout(ctx, &t.layout, mounts)
 	if c.updateInputs(ctx, t, len(mounts) > 0); t.in.Boot != c.d.Boot {
 		return
 	}

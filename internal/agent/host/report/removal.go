@@ -20,6 +20,9 @@ func (rp *Reporter) setPlannedDeparture(drained, powersOff bool) {
 	}
 }
 
+// ResetIfCutOff resets a removed host whose storage lease has expired. It returns at once on any other host.
+func (rp *Reporter) ResetIfCutOff(ctx context.Context) { rp.d.SelfFence.Lease.ResetIfClosed(ctx) }
+
 // LeaveAfterRemoval is like Leave, for a host that has been removed from the cluster. It sends no report, because the
 // master no longer accepts any from this host.
 func (rp *Reporter) LeaveAfterRemoval(ctx context.Context) error {

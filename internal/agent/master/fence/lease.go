@@ -58,6 +58,7 @@ type silentHost struct {
 	id      haven.HostID
 	boot    haven.BootID
 	lease   ledger.HostLease
+	proved  bool
 	storage []netip.Addr // its own addresses towards its NFS servers
 }
 
@@ -72,7 +73,7 @@ func (fc *Fencer) RunLeases(ctx context.Context, term *consensus.Leadership) {
 		var calls sync.WaitGroup
 		for i, h := range hosts {
 			calls.Go(func() { fc.endLeaseThroughHelper(ctx, h) })
-			if h.lease.Held.Exists() {
+			if h.lease.Held.Exists() && !h.proved {
 				calls.Go(func() { probes[i] = fc.probeAddresses(ctx, h) })
 			}
 		}
@@ -91,13 +92,14 @@ func (fc *Fencer) silentHosts() (all []silentHost) {
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, h := range s.Hosts {
 			mayHaveLease := wanted || h.Lease.Held.Exists() || h.Lease.Ended > 0
-			if !mayHaveLease || h.Role == haven.RoleWitness || h.ConfirmedOff() {
+			over := h.ConfirmedOff() && !h.Lease.Revoked() // A revoked boot may return, and must then reset.
+			if !mayHaveLease || h.Role == haven.RoleWitness || over {
 				continue
 			}
 			if rep := fc.d.Evidence.ReportOf(id); rep != nil && rep.At.After(silentSince) {
 				continue
 			}
-			silent := silentHost{id: id, boot: h.Boot, lease: h.Lease}
+			silent := silentHost{id: id, boot: h.Boot, lease: h.Lease, proved: h.ProvedDead()}
 			for _, m := range h.CurrentLockTests().Mounts {
 				address, _ := netip.ParseAddr(m.Address) // It may be unknown.
 				silent.storage = append(silent.storage, address)

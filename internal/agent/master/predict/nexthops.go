@@ -90,12 +90,8 @@ func (pl *Planner) VotersHops(m *master.Term) map[haven.HostID]recovery.NextHops
 func (pl *Planner) votersHops(others map[haven.HostID]standby) map[haven.HostID]recovery.NextHops {
 	all := map[haven.HostID]recovery.NextHops{}
 	add := func(voter haven.HostID, hops []peer.NextHop) {
-		if len(hops) == 0 {
-			return
-		}
-		all[voter] = recovery.NextHops{}
-		for _, hop := range hops {
-			all[voter][recovery.Destination(hop.Destination)] = hop.MACs
+		if len(hops) > 0 {
+			all[voter] = asNextHops(hops)
 		}
 	}
 	if own := pl.ownHops.Load(); own != nil {
@@ -103,6 +99,19 @@ func (pl *Planner) votersHops(others map[haven.HostID]standby) map[haven.HostID]
 	}
 	for id, answer := range others {
 		add(id, answer.NextHops)
+	}
+	return all
+}
+
+// RouterAmong returns the name of a VM in this host's inventory that is its next hop to a voter, or "".
+func (pl *Planner) RouterAmong(inv haven.Inventory) string {
+	return recovery.RouterToVoter(inv, asNextHops(pl.nextHops(false)))
+}
+
+func asNextHops(hops []peer.NextHop) recovery.NextHops {
+	all := recovery.NextHops{}
+	for _, hop := range hops {
+		all[recovery.Destination(hop.Destination)] = hop.MACs
 	}
 	return all
 }

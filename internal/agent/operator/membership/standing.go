@@ -117,9 +117,11 @@ func (k *Keeper) WatchMembership(ctx context.Context) error {
 			// Stop at once and announce nothing: a departure in gossip or in a heartbeat would be attributed to the
 			// new host of this name.
 			k.d.Log.Warn("this host was removed from the cluster, and another host has joined under its name", "told_by", last)
+			k.d.Reporter.ResetIfCutOff(ctx)
 			k.removed.Store(true)
 			return ErrRemoved
 		case !answer.Listed:
+			k.d.Reporter.ResetIfCutOff(ctx)
 			k.leave(ctx, last, answer.Settings)
 			return ErrRemoved
 		default:

@@ -88,7 +88,7 @@ func (l *Lease) obstacle(now time.Duration) string {
 	case now-l.gateCheckedAt > gateCheckValidFor:
 		return "the check of its NFS gate hangs"
 	}
-	return l.d.WhyNoLease()
+	return ""
 }
 
 // Report returns what the next report says about the lease.
@@ -205,11 +205,11 @@ func (l *Lease) checkGate(ctx context.Context) {
 	if state != nil {
 		l.state.Store(state)
 	}
-	l.step(func(time.Duration) {
-		if l.gateProblem, l.gateCheckedAt = "", began; err != nil {
-			l.gateProblem = plain.Error(err)
-		}
-	})
+	problem := l.d.WhyNoLease()
+	if err != nil {
+		problem = plain.Error(err)
+	}
+	l.step(func(time.Duration) { l.gateProblem, l.gateCheckedAt = problem, began })
 }
 
 // removeGate detaches the filters once the ledger has ended every lease.

@@ -110,7 +110,10 @@ func TestHostResetsOnlyIfNoMasterWillOpenItsGate(t *testing.T) {
 func TestHostWithdrawsItsLease(t *testing.T) {
 	for why, change := range map[string]func(*leasedHost){
 		"its agent is stopping": func(h *leasedHost) { h.Disarm(true) },
-		"has no store":          func(h *leasedHost) { h.whyNoLease = "its server has no store" },
+		"has no store": func(h *leasedHost) {
+			h.whyNoLease = "its server has no store"
+			h.Lease.checkGate(t.Context())
+		},
 		"hangs": func(h *leasedHost) {
 			h.now += gateCheckValidFor + 1
 			h.state.RecordHelper(h.now)

@@ -51,7 +51,7 @@ type Deps struct {
 	// when they are off or its context ends. Both come from parts that are built later.
 	Protected      func() []haven.VMID
 	ShutDownOthers func(ctx context.Context, protected []haven.VMID)
-	// WhyNoLease returns why this host's NFS servers rule out a storage lease, or "". It comes from a later part too.
+	// WhyNoLease returns why this host's network or NFS mounts rule out a storage lease, or "".
 	WhyNoLease func() string
 }
 
