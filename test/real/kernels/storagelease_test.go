@@ -246,6 +246,9 @@ func (s *site) removePackages(t *testing.T) {
 		if filters := h.filters(t); filters != "" {
 			t.Errorf("%s still has:\n%s", h.name, filters)
 		}
+		if pins := h.run(t, "find /sys/fs/bpf -ipath '*haven*'"); pins != "" {
+			t.Errorf("%s still has %s", h.name, pins)
+		}
 	}
 	s.awaitWrites(t)
 }
