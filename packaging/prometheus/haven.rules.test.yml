@@ -336,18 +336,19 @@ tests:
               summary: 'The watchdog of kvm-01 is configured but not armed'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/watchdog.md#if-it-does-not-arm'
 
-  - name: HavenLeaseNotHeld
+  - name: HavenLeaseLost
     interval: 1m
     input_series:
-      - {series: 'haven_lease_held{job="haven",instance="kvm-01"}', values: '0x20'}
+      - {series: 'haven_lease_held{job="haven",instance="kvm-01"}', values: '1 0x20'}
       - {series: 'haven_lease_held{job="haven",instance="kvm-02"}', values: '1x20'}
+      - {series: 'haven_lease_held{job="haven",instance="kvm-03"}', values: '0x20'}
     alert_rule_test:
       - eval_time: 12m
-        alertname: HavenLeaseNotHeld
+        alertname: HavenLeaseLost
         exp_alerts:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01}
             exp_annotations:
-              summary: 'kvm-01 holds no storage lease, although fencing.lease is on'
+              summary: 'kvm-01 has lost its storage lease'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/storage-lease.md#why-a-host-has-no-lease'
 
   - name: HavenStoreFails

@@ -218,12 +218,13 @@ groups:
           summary: 'The watchdog of {{ $labels.instance }} is configured but not armed'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/reference/watchdog.md#if-it-does-not-arm
 
-      - alert: HavenLeaseNotHeld
-        expr: haven_lease_held == 0
+      # A host that can never have a lease, as with VMs on Ceph, raises no alert.
+      - alert: HavenLeaseLost
+        expr: haven_lease_held == 0 and max_over_time(haven_lease_held[1d]) == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} holds no storage lease, although fencing.lease is on'
+          summary: '{{ $labels.instance }} has lost its storage lease'
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/reference/storage-lease.md#why-a-host-has-no-lease
 
   - name: haven-paths
