@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -128,6 +129,26 @@ func (g *nfsGate) checkFrames() {
 			g.h.c.check.violate("P1", "%s runs elsewhere, and its copy on %s still sends frames", shortVM(vm), g.h.ID)
 			g.filtered = append(g.filtered, vm) // One report is enough.
 		}
+	}
+}
+
+// leaseChaos silences one host after another, so that each returns around the expiry of its lease, the revocation or
+// the proof. It has its own generator, so that a seed's other faults stay the same.
+func (c *Cluster) leaseChaos(until time.Duration) {
+	r := rand.New(rand.NewPCG(c.s.Seed, 0x1ea5e))
+	between := func(least, most time.Duration) time.Duration {
+		return least + time.Duration(r.Int64N(int64(most-least)))
+	}
+	for {
+		pause, length := between(10*time.Second, 40*time.Second), between(8*time.Second, 22*time.Second)
+		if c.Now()+pause+length >= until {
+			return
+		}
+		c.Sleep(pause)
+		h := c.anyHypervisor(r)
+		c.Silence(h, true)
+		c.Sleep(length)
+		c.Silence(h, false)
 	}
 }
 

@@ -94,6 +94,9 @@ func (x Chaos) Script(c *Cluster) {
 	if until := c.Now() + x.For; c.s.GuestNetwork {
 		c.wg.Go(func() { c.uplinkChaos(until) })
 	}
+	if until := c.Now() + x.For; c.s.StorageLeases {
+		c.wg.Go(func() { c.leaseChaos(until) })
+	}
 	c.changeDisks(c.Now() + x.For)
 	if c.s.HandStarts {
 		c.startByHandUntil(c.Now() + x.For)
