@@ -32,7 +32,8 @@ func TestPlantedLeaseDefects(t *testing.T) {
 		{"the release reaches another server", otherServer, cutOff, []string{"^P2 .* lands after the proof"}},
 		{
 			"no master calls a helper", func(d *agent.Deps, _ *atomic.Bool) { d.EndLease = nil },
-			func(d *desk) { d.h.KillAgent(); d.AllStores(sim.StoreHangs) }, []string{"^P12 .* gate of \\S+ is closed, although"},
+			func(d *desk) { d.h.KillAgent(); d.AllStores(sim.StoreHangs) },
+			[]string{"^P12 .* gate of \\S+ is closed, although"},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
