@@ -98,7 +98,7 @@ func (n *Notify) HasTarget() bool { return len(n.Email)+len(n.SNMP)+len(n.Webhoo
 func (n *Notify) keys() []field {
 	return []field{
 		enum("min_severity", &n.MinSeverity, severities, nil, "Lowest severity that is sent. critical means that VMs are down or their protection has failed. Each target can override it."),
-		integer("messages_per_minute", &n.PerMinute, 1, 600, "Maximum number of messages per minute to one target. Further events are combined into one summary."),
+		integer("messages_per_minute", &n.PerMinute, 1, 600, "Maximum number of messages per minute to one target. Further events are combined into one summary. For a critical message, only other critical messages count."),
 		duration("remind_every", &n.RemindEvery, time.Minute, 7*24*time.Hour, "Minimum time before a lasting condition, such as a hold, is reported again."),
 		integer("queue", &n.Queue, 10, 10_000, "Maximum number of events queued for one target. Beyond it the oldest of the least severe events are dropped, and the next message says how many."),
 		list("email", "list of mail servers", "Mail servers to send events to.", maxTargets, func() ([]field, func()) {

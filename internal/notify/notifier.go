@@ -67,6 +67,12 @@ type Config struct {
 // sendTimeout bounds one delivery. It can allow for slow mail servers, because only that target's queue waits.
 const sendTimeout = 45 * time.Second
 
+// yieldAfter is how long a lesser message's delivery may go on once a critical message waits for it.
+const yieldAfter = 2 * time.Second
+
+// errYielded is the result of a delivery that was interrupted for a critical message.
+var errYielded = errors.New("interrupted for a critical message")
+
 // testTimeout bounds a test delivery, for which an operator is waiting.
 const testTimeout = 10 * time.Second
 
@@ -109,7 +115,8 @@ func (n *Notifier) SetTargets(targets []Target, limits Limits) {
 		if i := slices.IndexFunc(old, func(o *target) bool { return o.Name == t.Name }); i >= 0 {
 			next.mu, next.queue, next.wake = old[i].mu, old[i].queue, old[i].wake
 			next.mu.Lock()
-			next.queue.limits, next.queue.notBefore = limits, time.Time{}
+			next.queue.limits = limits
+			next.queue.clearDelays()
 			next.mu.Unlock()
 		}
 		all = append(all, next)
@@ -208,10 +215,47 @@ func (t *target) run(ctx context.Context) {
 	}
 }
 
-func (t *target) send(ctx context.Context, m Message) {
-	limited, cancel := context.WithTimeout(ctx, sendTimeout)
-	err := t.Sender.Send(limited, m)
+// deliver makes one attempt to send a message. It returns errYielded if a critical message took precedence.
+func (t *target) deliver(ctx context.Context, m Message) error {
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
+	defer cancel()
+	if m.Severity == Critical {
+		return t.Sender.Send(ctx, m)
+	}
+	yielded := make(chan bool, 1)
+	go func() {
+		yielded <- t.awaitOverdueCritical(ctx)
+		cancel()
+	}()
+	err := t.Sender.Send(ctx, m)
 	cancel()
+	if <-yielded && err != nil {
+		return errYielded
+	}
+	return err
+}
+
+// awaitOverdueCritical returns true once a critical event has waited for yieldAfter, and false if ctx ends first.
+func (t *target) awaitOverdueCritical(ctx context.Context) bool {
+	var overdue <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-overdue:
+			return true
+		case <-t.wake: // run looks at the queue after each delivery, so it does not need this signal.
+			t.mu.Lock()
+			if overdue == nil && t.queue.HasCritical() {
+				overdue = time.After(yieldAfter)
+			}
+			t.mu.Unlock()
+		}
+	}
+}
+
+func (t *target) send(ctx context.Context, m Message) {
+	err := t.deliver(ctx, m)
 	log := t.cfg.Log.With("target", t.Name, "type", t.Type, "event", m.ID)
 	t.mu.Lock()
 	if err == nil {
@@ -227,6 +271,8 @@ func (t *target) send(ctx context.Context, m Message) {
 	t.meter()
 	t.mu.Unlock()
 	switch {
+	case errors.Is(err, errYielded):
+		return // The target may only be slow.
 	case err == nil:
 		t.cfg.Meter.Sent(t.Name)
 		if t.down {

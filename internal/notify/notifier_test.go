@@ -106,7 +106,7 @@ func TestHungTargetDoesNotBlockOthers(t *testing.T) {
 		if got := good.ids(); len(got) != DefaultLimits().PerMinute || !strings.HasPrefix(got[len(got)-1], "summary/kvm-01/") {
 			t.Errorf("got %v", got)
 		}
-		time.Sleep(sendTimeout + time.Second)
+		time.Sleep(yieldAfter + sendTimeout + time.Second)
 		synctest.Wait()
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -128,7 +128,7 @@ func TestEventsAreDeliveredAfterAnOutage(t *testing.T) {
 		n.Notify(Event{Kind: "host-proved-dead", Host: "kvm-03", Incident: "i1"})
 		time.Sleep(9 * time.Minute)
 		synctest.Wait()
-		if tries < 4 || tries > 10 {
+		if tries < 4 || tries > 11 { // The critical event begins with short pauses again.
 			t.Errorf("%d tries in ten minutes", tries)
 		}
 		s.set(nil)
@@ -217,6 +217,45 @@ func TestClean(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			if got := clean(tt.in, 20); got != tt.want || len(got) > 20 {
 				t.Errorf("%q, want %q", got, tt.want)
+			}
+		})
+	}
+}
+
+type contextSender func(context.Context, Message) error
+
+func (f contextSender) Send(ctx context.Context, m Message) error { return f(ctx, m) }
+
+func TestCriticalMessageInterruptsASlowDelivery(t *testing.T) {
+	for _, tt := range []struct {
+		takes time.Duration // the delivery of the lesser message
+		want  string
+	}{
+		{time.Second, "[lesser at 1s critical at 1s]"},
+		{30 * time.Second, "[critical at 2s lesser at 32s]"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			begun, delivered, counts := time.Now(), make(chan string, 2), newMeter()
+			slow := contextSender(func(ctx context.Context, m Message) error {
+				if m.Severity != Critical {
+					select {
+					case <-time.After(tt.takes):
+					case <-ctx.Done():
+						return ctx.Err()
+					}
+				}
+				delivered <- fmt.Sprint(m.ID, " at ", time.Since(begun))
+				return nil
+			})
+			n := running(t, Config{Meter: counts, Targets: []Target{{Name: "mail", Sender: slow}}})
+			n.Notify(Event{Kind: "held", ID: "lesser"})
+			synctest.Wait()
+			n.Notify(Event{Kind: "fence-blocked", ID: "critical"})
+			if got := fmt.Sprint([]string{<-delivered, <-delivered}); got != tt.want {
+				t.Errorf("got %s, want %s", got, tt.want)
+			}
+			if synctest.Wait(); counts.failed["mail"] != 0 {
+				t.Error("the interruption counts as a failure of the target")
 			}
 		})
 	}

@@ -12,7 +12,7 @@ import (
 // Limits holds the rate limits, the retry policy and the queue size for one target.
 type Limits struct {
 	// PerMinute is the maximum number of messages in any minute, at least 1. Further events are combined
-	// into a summary.
+	// into a summary. For a critical message, only other critical messages count.
 	PerMinute int
 	// Gap is the minimum time between a delivery and the next message.
 	Gap time.Duration
@@ -76,12 +76,14 @@ type Queue struct {
 	history map[string]*record
 	seq     int64
 
-	sends     []time.Time // delivery attempts within the last minute
-	inFlight  []*entry    // the entries that Next returned, until Sent or Failed is called
-	reported  int         // the Dropped count of the message in flight
-	dropped   int         // dropped events that the target has not been informed of
-	failures  int         // consecutive failed deliveries
-	notBefore time.Time
+	// all paces the messages that are not critical, and counts every attempt. critical counts only the
+	// attempts of critical messages, so that lesser ones never use up their rate or prolong their retry delay.
+	all, critical pace
+
+	inFlight  []*entry  // the entries that Next returned, most severe first, until Sent or Failed is called
+	reported  int       // the Dropped count of the message in flight
+	dropped   int       // dropped events that the target has not been informed of
+	notBefore time.Time // the end of the pause that the target itself needs: Limits.Gap, or a delay that it requested
 	batches   int64
 	lost      uint64
 }
@@ -98,10 +100,11 @@ type entry struct {
 
 // record is the delivery history of one event ID.
 type record struct {
-	sent    time.Time // time of the last delivery; zero if there was none
-	number  int       // Message.Number of the next delivery
-	skipped int       // repetitions suppressed since the last delivery
-	used    int64
+	sent     time.Time // time of the last delivery; zero if there was none
+	number   int       // Message.Number of the next delivery
+	severity Severity  // of the last delivery
+	skipped  int       // repetitions suppressed since the last delivery
+	used     int64
 }
 
 // NewQueue returns an empty queue. ongoing reports whether a kind describes an ongoing condition.
@@ -110,7 +113,8 @@ func NewQueue(l Limits, ongoing func(kind string) bool) *Queue {
 	return &Queue{limits: l, ongoing: ongoing, history: map[string]*record{}}
 }
 
-// Add queues an event. A repetition of a queued or recently sent event is only counted.
+// Add queues an event. A repetition of a queued or recently sent event is only counted, unless it is more
+// severe than the one that was sent.
 func (q *Queue) Add(now time.Time, e Event) {
 	q.seq++
 	if w := q.find(e.ID); w != nil {
@@ -121,7 +125,8 @@ func (q *Queue) Add(now time.Time, e Event) {
 		return
 	}
 	m := q.record(e.ID)
-	if quiet := q.repeatInterval(e.Kind); !m.sent.IsZero() && now.Sub(m.sent) < quiet {
+	sentRecently := !m.sent.IsZero() && now.Sub(m.sent) < q.repeatInterval(e.Kind)
+	if sentRecently && e.Severity <= m.severity {
 		m.skipped++
 		return
 	}
@@ -213,20 +218,25 @@ func (q *Queue) Next(now time.Time) (m Message, ok bool, retryAt time.Time) {
 		return Message{}, false, time.Time{}
 	}
 	q.expire(now)
-	q.sends = slices.DeleteFunc(q.sends, func(at time.Time) bool { return now.Sub(at) >= time.Minute })
-	switch {
-	case len(q.waiting) == 0:
+	if len(q.waiting) == 0 {
 		return Message{}, false, time.Time{}
-	case now.Before(q.notBefore):
-		return Message{}, false, q.notBefore
-	case len(q.sends) >= q.limits.PerMinute:
-		return Message{}, false, q.sends[0].Add(time.Minute)
+	}
+	pacing := &q.all
+	if q.HasCritical() {
+		pacing = &q.critical
+	}
+	left, due := pacing.allowance(now, q.limits.PerMinute)
+	if q.notBefore.After(due) {
+		due = q.notBefore
+	}
+	if now.Before(due) {
+		return Message{}, false, due
 	}
 	batch := slices.Clone(q.waiting)
 	slices.SortStableFunc(batch, func(a, b *entry) int {
 		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(a.seq, b.seq))
 	})
-	if len(q.sends) < q.limits.PerMinute-1 || len(batch) == 1 {
+	if left > 1 || len(batch) == 1 {
 		batch = batch[:1]
 		m = Message{Event: batch[0].Event, Count: batch[0].count, Number: batch[0].number}
 	} else { // The last message that the rate limit allows summarises the whole queue.
@@ -236,8 +246,21 @@ func (q *Queue) Next(now time.Time) (m Message, ok bool, retryAt time.Time) {
 		w.sending = true
 	}
 	q.inFlight, q.reported, m.Dropped = batch, q.dropped, q.dropped
-	q.sends = append(q.sends, now)
+	q.all.attempted(now)
+	if m.Severity == Critical {
+		q.critical.attempted(now)
+	}
 	return m, true, time.Time{}
+}
+
+// HasCritical reports whether a critical event is queued.
+func (q *Queue) HasCritical() bool {
+	return slices.ContainsFunc(q.waiting, func(w *entry) bool { return w.Severity == Critical })
+}
+
+// clearDelays ends all pauses, except those of the rate limit.
+func (q *Queue) clearDelays() {
+	q.notBefore, q.all.retryAt, q.critical.retryAt = time.Time{}, time.Time{}, time.Time{}
 }
 
 // expire drops the entries that are older than MaxAge.
@@ -282,12 +305,14 @@ func (q *Queue) Sent(now time.Time) {
 	for _, w := range q.inFlight {
 		q.remove(w)
 		m := q.record(w.ID)
-		m.sent, m.number, m.skipped = now, w.number+1, 0
+		m.sent, m.number, m.skipped, m.severity = now, w.number+1, 0, w.Severity
 		q.mergeRepetition(m, w)
 	}
 	q.dropped -= q.reported
 	q.clearInFlight()
-	q.failures, q.notBefore = 0, now.Add(q.limits.Gap)
+	q.all.succeeded()
+	q.critical.succeeded()
+	q.notBefore = now.Add(q.limits.Gap)
 }
 
 // mergeRepetition handles a repetition that arrived while the event was in flight. The repetition stays queued
@@ -307,12 +332,11 @@ func (q *Queue) mergeRepetition(m *record, sent *entry) {
 // Failed records that the message from Next was not delivered, and schedules a retry. after is the
 // delay that the target requested, or zero. permanent means that it will never accept the message.
 func (q *Queue) Failed(now time.Time, after time.Duration, permanent bool) {
-	pause := q.limits.FirstPause
-	for range min(q.failures, 30) {
-		pause = min(2*pause, q.limits.MaxPause)
+	q.all.failed(now, q.limits)
+	if len(q.inFlight) > 0 && q.inFlight[0].Severity == Critical {
+		q.critical.failed(now, q.limits)
 	}
-	q.failures++
-	q.notBefore = now.Add(max(pause, min(after, 2*q.limits.MaxPause)))
+	q.notBefore = now.Add(max(q.limits.Gap, min(after, 2*q.limits.MaxPause)))
 	for _, w := range q.inFlight {
 		w.sending = false
 		if permanent {
@@ -337,4 +361,4 @@ func (q *Queue) Len() int { return len(q.waiting) }
 func (q *Queue) Lost() uint64 { return q.lost }
 
 // Failures returns the number of consecutive failed deliveries.
-func (q *Queue) Failures() int { return q.failures }
+func (q *Queue) Failures() int { return q.all.failures }

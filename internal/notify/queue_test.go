@@ -121,6 +121,69 @@ func TestQueueStormBecomesASummary(t *testing.T) {
 	next(t, q, at(time.Minute))
 }
 
+func TestLesserMessagesDoNotUseUpTheRateOfCriticalOnes(t *testing.T) {
+	q := newQueue(func(l *Limits) { l.PerMinute, l.Gap = 3, time.Second })
+	send := func(second time.Duration, want string) {
+		t.Helper()
+		if m := next(t, q, at(second*time.Second)); m.ID != want && m.Kind != want {
+			t.Fatalf("got %s, want %s", m.ID, want)
+		}
+		q.Sent(at(second * time.Second))
+	}
+	for i, id := range []string{"w1", "w2", "w3"} {
+		q.Add(at(0), event("held", id, Warning))
+		send(time.Duration(i), id)
+	}
+	q.Add(at(2*time.Second), event("held", "w4", Warning))
+	none(t, q, at(3*time.Second), at(time.Minute))
+	for _, id := range []string{"c1", "c2", "c3"} {
+		q.Add(at(3*time.Second), event("fencing", id, Critical))
+	}
+	send(3, "c1")
+	send(4, "c2")
+	send(5, KindSummary)
+	q.Add(at(6*time.Second), event("fencing", "c4", Critical))
+	none(t, q, at(6*time.Second), at(63*time.Second)) // Critical messages limit each other.
+}
+
+func TestFailuresOfLesserMessagesDoNotDelayACriticalOne(t *testing.T) {
+	q, now := newQueue(nil), at(0)
+	q.Add(now, event("held", "lesser", Warning))
+	for range 8 {
+		now = now.Add(5 * time.Minute)
+		next(t, q, now)
+		q.Failed(now, 0, false)
+	}
+	q.Add(now, event("fencing", "critical", Critical))
+	if m := next(t, q, now); m.ID != "critical" {
+		t.Errorf("got %s", m.ID)
+	}
+	q.Failed(now, 0, false)
+	none(t, q, now, now.Add(5*time.Second))
+}
+
+func TestCriticalMessageWaitsIfTheTargetAsks(t *testing.T) {
+	q := newQueue(nil)
+	q.Add(at(0), event("held", "lesser", Warning))
+	next(t, q, at(0))
+	q.Failed(at(0), 2*time.Second, false)
+	q.Add(at(0), event("fencing", "critical", Critical))
+	none(t, q, at(0), at(2*time.Second))
+}
+
+func TestWarningDoesNotSuppressItsCriticalRepetition(t *testing.T) {
+	q := newQueue(nil)
+	for _, s := range []Severity{Warning, Critical} {
+		q.Add(at(0), event("held", "held/i1", s))
+		if m := next(t, q, at(0)); m.Severity != s {
+			t.Errorf("got %s, want %s", m.Severity, s)
+		}
+		q.Sent(at(0))
+	}
+	q.Add(at(0), event("held", "held/i1", Critical))
+	none(t, q, at(0), time.Time{})
+}
+
 func TestQueueRetriesWithGrowingPauses(t *testing.T) {
 	q := newQueue(nil)
 	q.Add(at(0), event("fencing", "f", Critical))
@@ -198,7 +261,8 @@ func TestQueueMemoryIsBounded(t *testing.T) {
 }
 
 // Random operations must keep the queue's invariants: nothing is dropped while there is room, less
-// severe events are dropped first, the rate limit holds, and each failure is followed by a pause.
+// severe events are dropped first, the rate limit holds, and each failure is followed by a pause. A
+// critical message is subject to those two only through other critical messages.
 func TestQueueKeepsItsInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := DefaultLimits()
@@ -208,8 +272,17 @@ func TestQueueKeepsItsInvariants(t *testing.T) {
 		now := start
 		came, taken := map[string]int{}, map[string]bool{}
 		severities := map[string]Severity{}
-		var sends []time.Time
-		var failedAt time.Time
+		// By whether they hold back a critical message, or a lesser one.
+		sends, failedAt := map[bool][]time.Time{}, map[bool]time.Time{}
+		critical := false // whether the current message is
+		recent := func(critical bool) (n int) {
+			for _, s := range sends[critical] {
+				if now.Sub(s) < time.Minute {
+					n++
+				}
+			}
+			return n
+		}
 		var inFlight []string // IDs of the events in the current message
 		waiting := func() (ids []string) {
 			for _, w := range q.waiting {
@@ -252,23 +325,25 @@ func TestQueueKeepsItsInvariants(t *testing.T) {
 					if len(inFlight) == 0 && q.Len() > 0 && !again.After(now) {
 						t.Fatalf("%d wait, and nobody says until when", q.Len())
 					}
+					criticalIsFree := recent(true) < l.PerMinute && failedAt[true].IsZero()
+					if len(inFlight) == 0 && q.HasCritical() && criticalIsFree {
+						t.Fatal("a critical message waits because of lesser ones")
+					}
 					continue
 				}
 				if len(inFlight) > 0 {
 					t.Fatal("two messages at once")
 				}
-				if !failedAt.IsZero() && now.Sub(failedAt) < l.FirstPause {
-					t.Fatalf("tried again after %s", now.Sub(failedAt))
+				critical = m.Severity == Critical
+				if failed := failedAt[critical]; !failed.IsZero() && now.Sub(failed) < l.FirstPause {
+					t.Fatalf("tried again after %s", now.Sub(failed))
 				}
-				sends = append(sends, now)
-				recent := 0
-				for _, s := range sends {
-					if now.Sub(s) < time.Minute {
-						recent++
-					}
+				sends[false] = append(sends[false], now)
+				if critical {
+					sends[true] = append(sends[true], now)
 				}
-				if recent > l.PerMinute {
-					t.Fatalf("%d messages in a minute, %d may be", recent, l.PerMinute)
+				if recent(critical) > l.PerMinute {
+					t.Fatalf("%d messages in a minute, %d may be", recent(critical), l.PerMinute)
 				}
 				inFlight = []string{m.ID}
 				if m.Kind == KindSummary {
@@ -289,7 +364,7 @@ func TestQueueKeepsItsInvariants(t *testing.T) {
 					for _, id := range inFlight {
 						taken[id] = true
 					}
-					inFlight, failedAt = nil, time.Time{}
+					inFlight, failedAt = nil, map[bool]time.Time{}
 				}
 			case "failed":
 				if len(inFlight) > 0 {
@@ -300,7 +375,7 @@ func TestQueueKeepsItsInvariants(t *testing.T) {
 							t.Fatalf("%s is lost after a failure", id)
 						}
 					}
-					inFlight, failedAt = nil, now
+					inFlight, failedAt[false], failedAt[critical] = nil, now, now
 				}
 			}
 		}
