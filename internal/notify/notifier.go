@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,6 +44,7 @@ type Target struct {
 	MinSeverity Severity
 	Brief       bool          // see Audience
 	Gap         time.Duration // see Limits
+	MaxPause    time.Duration // replaces that of Limits, unless it is zero
 	Sender      Sender
 }
 
@@ -110,7 +112,8 @@ func (n *Notifier) SetTargets(targets []Target, limits Limits) {
 	old := *n.targets.Load()
 	var all []*target
 	for _, t := range targets {
-		limits.Gap = t.Gap
+		limits := limits
+		limits.Gap, limits.MaxPause = t.Gap, cmp.Or(t.MaxPause, limits.MaxPause)
 		next := &target{Target: t, cfg: &n.cfg, mu: new(sync.Mutex), queue: NewQueue(limits, ongoing), wake: make(chan struct{}, 1)}
 		if i := slices.IndexFunc(old, func(o *target) bool { return o.Name == t.Name }); i >= 0 {
 			next.mu, next.queue, next.wake = old[i].mu, old[i].queue, old[i].wake
@@ -281,7 +284,7 @@ func (t *target) send(ctx context.Context, m Message) {
 	case ctx.Err() == nil:
 		t.cfg.Meter.Failed(t.Name)
 		level := slog.LevelDebug
-		if !t.down || failures%12 == 0 { // about once an hour while it lasts
+		if !t.down || failures%12 == 0 { // about once an hour while it lasts, or every 12 minutes for a chat
 			level = slog.LevelWarn
 		}
 		log.Log(ctx, level, "notification was not sent; retrying", "error", err, "failures", failures, "waiting", waiting)

@@ -48,29 +48,30 @@ func (n notifier) Configure(c config.Notify) error {
 	limits.PerMinute, limits.MaxQueued, limits.ReminderInterval = c.PerMinute, c.Queue, c.RemindEvery
 	var targets []notify.Target
 	var errs []error
-	add := func(name, kind, least, events string, gap time.Duration, s notify.Sender, err error) {
+	add := func(t notify.Target, least, events string, s notify.Sender, err error) {
 		if err != nil {
-			errs = append(errs, fmt.Errorf("notification target %s: %w", name, err))
+			errs = append(errs, fmt.Errorf("notification target %s: %w", t.Name, err))
 			return
 		}
-		severity, _ := notify.ParseSeverity(cmp.Or(least, c.MinSeverity))
-		targets = append(targets, notify.Target{Name: name, Type: kind, MinSeverity: severity, Brief: events == "brief", Gap: gap, Sender: s})
+		t.MinSeverity, _ = notify.ParseSeverity(cmp.Or(least, c.MinSeverity))
+		t.Brief, t.Sender = events == "brief", s
+		targets = append(targets, t)
 	}
 	for _, e := range c.Email {
 		s, err := n.build.email(e)
-		add(e.Name, "email", e.MinSeverity, cmp.Or(e.Events, "brief"), 0, s, err)
+		add(notify.Target{Name: e.Name, Type: "email"}, e.MinSeverity, cmp.Or(e.Events, "brief"), s, err)
 	}
 	for _, p := range c.SNMP {
 		s, err := n.build.snmp(p)
-		add(p.Name, "snmp", p.MinSeverity, p.Events, 0, s, err)
+		add(notify.Target{Name: p.Name, Type: "snmp"}, p.MinSeverity, p.Events, s, err)
 	}
 	for _, w := range c.Webhook {
 		s, err := n.build.webhook(w)
-		events, gap := w.Events, time.Duration(0)
+		t, events := notify.Target{Name: w.Name, Type: "webhook"}, w.Events
 		if w.IsChat() {
-			events, gap = cmp.Or(events, "brief"), webhook.ChatGap
+			events, t.Gap, t.MaxPause = cmp.Or(events, "brief"), webhook.ChatGap, webhook.MaxChatPause
 		}
-		add(w.Name, "webhook", w.MinSeverity, events, gap, s, err)
+		add(t, w.MinSeverity, events, s, err)
 	}
 	n.SetTargets(targets, limits)
 	return errors.Join(errs...)
@@ -154,8 +155,10 @@ func (b targetBuilder) webhook(w config.Webhook) (notify.Sender, error) {
 		return nil, err
 	}
 	c := webhook.Config{Net: b.stack, Roots: roots, Format: webhook.Format(w.Format), URL: func() (string, error) { return w.URL, nil }}
+	section := "notify.webhook." + w.Name
+	c.URLKey = section + ".url"
 	if w.URLFile != "" {
-		c.URL = b.secrets.File(w.URLFile).Text
+		c.URL, c.URLKey = b.secrets.File(w.URLFile).Text, section+".url_file"
 	}
 	if w.SecretFile != "" {
 		c.Secret = b.secrets.File(w.SecretFile).Text

@@ -23,6 +23,8 @@ const (
 	Text  Format = "text" // for ntfy
 )
 
+func (f Format) isChat() bool { return f != JSON && f != "" }
+
 // ChatGap is the time between two messages to a chat. Slack allows one a second, and Teams four.
 const ChatGap = time.Second
 

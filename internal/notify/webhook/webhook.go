@@ -3,7 +3,6 @@ package webhook
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -35,6 +34,8 @@ type Config struct {
 	Format Format // empty for JSON
 	// URL returns the HTTP or HTTPS URL to post to, which may be a secret. It is called for each message.
 	URL func() (string, error)
+	// URLKey is the setting that holds the URL. Errors name it in place of the URL.
+	URLKey string
 	// Secret returns the signing key, and is called for each message. If it is nil, requests are not signed.
 	Secret func() (string, error)
 	Roots  *x509.CertPool // nil for the system's
@@ -90,9 +91,6 @@ func New(cfg Config) *Sender {
 	}}
 }
 
-// maxRetryAfter caps the delay that a server can request with Retry-After.
-const maxRetryAfter = 10 * time.Minute
-
 // Send posts one message. Any status of 2xx is a success.
 func (s *Sender) Send(ctx context.Context, m notify.Message) error {
 	req, secrets, err := s.request(ctx, m)
@@ -112,27 +110,12 @@ func (s *Sender) post(req *http.Request) error {
 		}
 		return fmt.Errorf("post to %s: %w", req.URL.Host, err)
 	}
-	defer func() { _ = answer.Body.Close() }()                      // The result is already known.
-	_, _ = io.Copy(io.Discard, io.LimitReader(answer.Body, 64<<10)) // Only the status matters.
+	defer func() { _ = answer.Body.Close() }()                 // The result is already known.
+	body, _ := io.ReadAll(io.LimitReader(answer.Body, 64<<10)) // The status is enough if the body breaks off.
 	if answer.StatusCode/100 == 2 {
 		return nil
 	}
-	e := &notify.Error{Err: fmt.Errorf("post to %s: the server answers %d %s", req.URL.Host, answer.StatusCode, http.StatusText(answer.StatusCode))}
-	switch answer.StatusCode {
-	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
-		e.Permanent = true // The server rejects this particular message.
-	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
-		e.RetryAfter = retryAfter(answer.Header.Get("Retry-After"), s.cfg.Now())
-	}
-	switch code := answer.StatusCode; {
-	case code/100 == 3:
-		e.Err = fmt.Errorf("%w; redirects are not followed", e.Err)
-	case code == http.StatusBadRequest:
-		e.Err = fmt.Errorf("%w; check that it takes the format %s", e.Err, cmp.Or(s.cfg.Format, JSON))
-	case code == http.StatusUnauthorized, code == http.StatusForbidden, code == http.StatusNotFound, code == http.StatusGone:
-		e.Err = fmt.Errorf("%w; check that the webhook's URL is complete and still valid", e.Err)
-	}
-	return e
+	return s.refusal(req.URL.Host, answer, body)
 }
 
 // request builds the HTTP request. It also returns the strings to redact from errors: the URL, its
@@ -216,15 +199,4 @@ func CheckURL(text string) error {
 func isUsableURL(u *url.URL) bool {
 	isHTTP := u.Scheme == "https" || u.Scheme == "http"
 	return isHTTP && u.Hostname() != "" && u.User == nil && u.Fragment == ""
-}
-
-// retryAfter parses a Retry-After header, in seconds or as a date, and caps the delay at maxRetryAfter.
-func retryAfter(text string, now time.Time) time.Duration {
-	var d time.Duration
-	if n, err := strconv.Atoi(text); err == nil {
-		d = time.Duration(min(n, int(maxRetryAfter/time.Second))) * time.Second
-	} else if at, err := http.ParseTime(text); err == nil {
-		d = at.Sub(now)
-	}
-	return max(0, min(d, maxRetryAfter))
 }

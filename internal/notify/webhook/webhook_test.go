@@ -186,3 +186,26 @@ func TestCheckURL(t *testing.T) {
 		}
 	}
 }
+
+func TestChatIsTriedAgainUnlessItBlamesTheMessage(t *testing.T) {
+	for _, tt := range []struct {
+		name, body string
+		permanent  bool
+	}{
+		{"Mattermost", `{"id":"web.incoming_webhook.invalid.app_error","status_code":400}`, false},
+		{"no reason", "", false},
+		{"Slack", "invalid_payload", true},
+		{"Discord", `{"message": "Message blocked by harmful links filter", "code": 240000}`, true},
+	} {
+		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, tt.body, http.StatusBadRequest)
+		}))
+		s := to(srv.URL)
+		s.cfg.Format = Slack
+		err := s.Send(t.Context(), blocked())
+		if e, ok := errors.AsType[*notify.Error](err); !ok || e.Permanent != tt.permanent {
+			t.Errorf("%s: %#v", tt.name, err)
+		}
+		srv.Close()
+	}
+}

@@ -1,0 +1,69 @@
+package webhook
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strconv"
+	"time"
+
+	"github.com/haven-ha/haven/internal/notify"
+)
+
+// maxRetryAfter caps the delay that a server can request with Retry-After.
+const maxRetryAfter = 10 * time.Minute
+
+// MaxChatPause caps every delay before a chat is tried again. People wait for these messages, and Discord's
+// Retry-After can be in milliseconds.
+const MaxChatPause = time.Minute
+
+// blamesContent matches the answers by which Slack and Discord refuse the content of one message. Discord's codes
+// stand for an invalid body, its automatic moderation and its filter of links.
+var blamesContent = regexp.MustCompile(`^invalid_(payload|blocks)|"code": ?(50035|200000|240000)\b`)
+
+// refusal converts an answer other than 2xx into an error. The error never quotes the body, in which Mattermost
+// repeats the secret part of the URL.
+func (s *Sender) refusal(host string, answer *http.Response, body []byte) *notify.Error {
+	code := answer.StatusCode
+	e := &notify.Error{Err: fmt.Errorf("post to %s: the server answers %d %s%s", host, code, http.StatusText(code), s.advice(code))}
+	switch code {
+	case http.StatusBadRequest:
+		// Mattermost also answers 400 while its database is down, so a chat has to say that the message is at fault.
+		e.Permanent = !s.cfg.Format.isChat() || blamesContent.Match(body)
+	case http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
+		e.Permanent = true // The server rejects this particular message.
+	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
+		e.RetryAfter = retryAfter(answer.Header.Get("Retry-After"), s.cfg.Now())
+		if s.cfg.Format.isChat() {
+			e.RetryAfter = min(e.RetryAfter, MaxChatPause)
+		}
+	}
+	return e
+}
+
+// advice returns the clause that says what to check after a status, or "".
+func (s *Sender) advice(code int) string {
+	checkURL := "that the URL in " + cmp.Or(s.cfg.URLKey, "the webhook's settings") + " is complete and still valid"
+	switch code {
+	case http.StatusBadRequest:
+		return fmt.Sprintf("; check that the service works, that it takes the format %s, and %s", cmp.Or(s.cfg.Format, JSON), checkURL)
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusGone:
+		return "; check " + checkURL
+	}
+	if code/100 == 3 {
+		return "; redirects are not followed"
+	}
+	return ""
+}
+
+// retryAfter parses a Retry-After header, in seconds or as a date, and caps the delay at maxRetryAfter.
+func retryAfter(text string, now time.Time) time.Duration {
+	var d time.Duration
+	if n, err := strconv.Atoi(text); err == nil {
+		d = time.Duration(min(n, int(maxRetryAfter/time.Second))) * time.Second
+	} else if at, err := http.ParseTime(text); err == nil {
+		d = at.Sub(now)
+	}
+	return max(0, min(d, maxRetryAfter))
+}
