@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/plain"
@@ -15,7 +14,7 @@ import (
 // chatLines returns the lines of a chat message: the title, what happened, what to do, and the sender.
 // They total at most limit bytes, including line breaks. Untrusted names can appear anywhere in an
 // event, so every word is escaped and each line begins with fixed text.
-func chatLines(m notify.Message, limit int, escape func(word string) string) []string {
+func chatLines(m notify.Message, limit int, escape func(word) string) []string {
 	title := fmt.Sprintf("%s in %s: %s", strings.ToUpper(m.Severity.String()), m.Cluster, cmp.Or(m.Title, m.Kind))
 	if m.Reminder {
 		title += " (reminder)"
@@ -52,17 +51,16 @@ func footer(m notify.Message) string {
 
 // fitWords returns the escaped words of text that fit into limit bytes. It cuts only between words, so
 // that no escape is left open and no truncated name is mistaken for another.
-func fitWords(text string, limit int, escape func(string) string) string {
+func fitWords(text string, limit int, escape func(word) string) string {
 	const more = "…"
-	separates := func(r rune) bool { return unicode.IsSpace(r) || unicode.In(r, unicode.Cc, unicode.Bidi_Control) }
 	var words []string
-	for word := range strings.FieldsFuncSeq(text, separates) {
-		word = escape(word)
-		if limit -= len(word) + 1; limit < len(more) {
+	for _, w := range splitWords(text) {
+		escaped := escape(w)
+		if limit -= len(escaped) + 1; limit < len(more) {
 			words = append(words, more)
 			break
 		}
-		words = append(words, word)
+		words = append(words, escaped)
 	}
 	return strings.Join(words, " ")
 }

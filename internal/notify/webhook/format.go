@@ -56,7 +56,7 @@ func (f Format) encode(m notify.Message) ([]byte, http.Header, error) {
 		if m.Severity == notify.Critical {
 			header.Set("X-Priority", "high")
 		}
-		return []byte(strings.Join(chatLines(m, maxPlainText, breakLinks), "\n")), header, nil
+		return []byte(strings.Join(chatLines(m, maxPlainText, linkBreaker(m)), "\n")), header, nil
 	default:
 		return nil, nil, fmt.Errorf("unknown format %q", f)
 	}
@@ -68,7 +68,8 @@ func (f Format) encode(m notify.Message) ([]byte, http.Header, error) {
 // Mattermost and Discord show the text field, which they always parse as Markdown.
 func slackMessage(m notify.Message) object {
 	entities := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
-	section := object{"type": "plain_text", "emoji": false, "text": strings.Join(chatLines(m, maxSlackSection, entities.Replace), "\n")}
+	lines := chatLines(m, maxSlackSection, func(w word) string { return entities.Replace(w.text) })
+	section := object{"type": "plain_text", "emoji": false, "text": strings.Join(lines, "\n")}
 	return object{
 		"text":         strings.Join(chatLines(m, maxMarkdown, quoteMarkdown), "\n"),
 		"blocks":       []object{{"type": "section", "text": section}},
@@ -81,23 +82,49 @@ var (
 	// ordinaryWord matches a word that no dialect of Markdown takes for markup, a link or an emoji.
 	ordinaryWord = regexp.MustCompile(`^[\pL\pM\pN'"(),/=%+-]*(\d((\.\d+){1,2}|(:\d\d){1,2})\)?)?[.,:;?…]*$`)
 	// linkPart matches the punctuation by which clients recognise a domain, a URL or an IP address.
-	linkPart       = regexp.MustCompile(`\.\pL{2}|:/|\.\d+\.`)
+	linkPart = regexp.MustCompile(`\.\pL{2}|:/|\.\d+\.`)
+	// setting matches an argument of 'haven config set'.
+	setting        = regexp.MustCompile(`^[a-z_]+(\.[\w-]+)+=[\w:-]+$`)
 	discordWebhook = regexp.MustCompile(`^(\w+\.)?discord(app)?\.com/api(/v\d+)?/webhooks/\d+/[^/]+/?$`)
 )
 
 // quoteMarkdown wraps a word that could be markup in a code span, because Slack, Mattermost and
 // Discord have no escape character in common. Characters that are special even inside a code span are
-// replaced with look-alikes.
-func quoteMarkdown(word string) string {
-	if ordinaryWord.MatchString(word) {
-		return word
+// replaced with look-alikes, or in a command with what a shell reads as the same character.
+func quoteMarkdown(w word) string {
+	if ordinaryWord.MatchString(w.text) {
+		return w.text
 	}
-	return "`" + strings.NewReplacer("`", "ˋ", "<", "‹", ">", "›", "@", "＠").Replace(word) + "`"
+	lookAlikes := map[rune]string{'`': "ˋ", '<': "‹", '>': "›", '@': "＠"}
+	var span strings.Builder
+	for i, r := range w.text {
+		lookAlike, special := lookAlikes[r]
+		switch {
+		case !special:
+			span.WriteRune(r)
+		case w.inCommand && r == '@':
+			span.WriteString("@" + w.separator())
+		case w.inCommand && quotedAfter(w.quoted, w.text[:i]):
+			fmt.Fprintf(&span, `'$'\x%02x''`, r)
+		default:
+			span.WriteString(lookAlike)
+		}
+	}
+	return "`" + span.String() + "`"
 }
 
-// breakLinks keeps ntfy's apps from making a link of a word.
-func breakLinks(word string) string {
-	return linkPart.ReplaceAllStringFunc(word, func(part string) string { return part[:1] + zeroWidthSpace + part[1:] })
+// linkBreaker returns an escape that keeps ntfy's apps from making a link of a word. In a command, it leaves the
+// event's host and a fence device's setting readable, because only an admin chooses those names. In other
+// events, a VM's name could imitate a setting.
+func linkBreaker(m notify.Message) func(word) string {
+	aboutDevice := m.Kind == notify.KindDeviceBad
+	return func(w word) string {
+		fromAdmin := w.text == string(m.Host) || (aboutDevice && setting.MatchString(w.text))
+		if w.inCommand && fromAdmin {
+			return w.text
+		}
+		return linkPart.ReplaceAllStringFunc(w.text, func(part string) string { return part[:1] + w.separator() + part[1:] })
+	}
 }
 
 // slackEndpoint returns the URL that accepts Slack's format. Discord needs "/slack" appended to its webhook URL.
@@ -108,11 +135,13 @@ func slackEndpoint(u *url.URL) *url.URL {
 	return u
 }
 
+func breakBraces(w word) string { return strings.ReplaceAll(w.text, "{", "{"+w.separator()) }
+
 // teamsMessage returns an Adaptive Card. Unlike a TextBlock, a TextRun has no Markdown. It only
 // expands {{DATE()}} and {{TIME()}}.
 func teamsMessage(m notify.Message) object {
 	var body []object
-	for i, line := range chatLines(m, maxTeamsText, strings.NewReplacer("{", "{"+zeroWidthSpace).Replace) {
+	for i, line := range chatLines(m, maxTeamsText, breakBraces) {
 		run := object{"type": "TextRun", "text": line}
 		if i == 0 {
 			run["weight"] = "Bolder"

@@ -6,12 +6,16 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
 
+	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // chatService reads a request as the service's documentation describes it.
@@ -72,10 +76,11 @@ func readTeams(body []byte) (string, bool) {
 	return strings.Join(lines, "\n"), 2*len(body) <= 28000 && m.Attachments[0].ContentType == "application/vnd.microsoft.card.adaptive"
 }
 
-// markdownIn finds mentions and Slack's links anywhere, and other markup outside code spans.
+// markdownIn finds mentions and Slack's links anywhere, and other markup outside code spans. No user's or
+// group's name begins with a quote.
 func markdownIn(text string) string {
 	outside := regexp.MustCompile(" `[^`\n]+`").ReplaceAllString(text, " code")
-	return regexp.MustCompile(`[<>@]`).FindString(text) + regexp.MustCompile("(?m)[`*_~|#$&[\\\\]|^[^A-Z]|[.:][a-z/]|:\\d{3,}:").FindString(outside)
+	return regexp.MustCompile(`[<>]|@($|[^'])`).FindString(text) + regexp.MustCompile("(?m)[`*_~|#$&[\\\\]|^[^A-Z]|[.:][a-z/]|:\\d{3,}:").FindString(outside)
 }
 
 // show posts a message to a local stand-in for the service.
@@ -119,19 +124,73 @@ Reported by kvm-01 at 2026-11-22 05:00:00 UTC. 2 other events could not be sent.
 
 func TestVMNamesStayText(t *testing.T) {
 	undo := strings.NewReplacer("`", "", "ˋ", "", "‹", "<", "›", ">", "＠", "@", zeroWidthSpace, "")
-	for _, vm := range []string{
-		"@everyone", "<!channel>", "<@123>", "<https://a.example|here>", "[here](https://a.example)", "www.example.org", "192.0.2.1",
-		"*a b*", "_a_", "~town-square", "||a||", "# a", "- a", "1. a", "> a", ":fire:", "$x$", "a` *b* `c", "```", `a\ *b*`, "a&b",
-		"{{{DATE(2026-01-01T00:00:00Z)}}", "数据库", "vm1:100:",
-	} {
+	for _, vm := range hostileNames() {
 		for name, service := range chatServices() {
 			shown := service.show(t, aboutVM(vm))
 			if part := service.interpreted(shown); part != "" {
 				t.Errorf("%s interprets %q in:\n%s", name, part, shown)
 			}
-			if !strings.Contains(undo.Replace(html.UnescapeString(shown)), undo.Replace("haven vms "+vm+"\n")) {
+			if !strings.Contains(undo.Replace(html.UnescapeString(shown)), undo.Replace("What happened: "+vm+" crashed")) {
 				t.Errorf("%s does not show the name %q:\n%s", name, vm, shown)
 			}
+		}
+	}
+}
+
+func hostileNames() []string {
+	return []string{
+		"@everyone", "<!channel>", "<@123>", "<https://a.example|here>", "[here](https://a.example)", "www.example.org", "192.0.2.1",
+		"*a b*", "_a_", "~town-square", "||a||", "# a", "- a", "1. a", "> a", ":fire:", "$x$", "a` *b* `c", "```", `a\ *b*`, "a&b",
+		"{{{DATE(2026-01-01T00:00:00Z)}}", "数据库", "vm1:100:",
+	}
+}
+
+// pasted returns the arguments that bash reads if the shown command after "run: " is pasted into it.
+func pasted(t *testing.T, service, shown string) []string {
+	t.Helper()
+	_, advice, _ := strings.Cut(shown, "\nWhat to do: ")
+	advice, _, _ = strings.Cut(advice, "\n")
+	_, command, _ := strings.Cut(advice, "run: ")
+	switch service {
+	case "Slack":
+		command = html.UnescapeString(command)
+	case "Discord and Mattermost": // They show a code span without its backticks.
+		command = strings.ReplaceAll(command, "`", "")
+	}
+	bash := exec.CommandContext(t.Context(), "bash", "-c", `printf '%s\n' `+command)
+	bash.Dir = t.TempDir()
+	out, err := bash.Output()
+	if err != nil {
+		t.Errorf("%s: bash cannot read %s: %v", service, command, err)
+	}
+	return strings.Split(strings.TrimSuffix(string(out), "\n"), "\n")
+}
+
+func TestCommandsCanBePasted(t *testing.T) {
+	for _, vm := range append(hostileNames(), "db@prod", "it's <b>", "a. b,  c.de", "haven config set a.example=x") {
+		m := aboutVM(vm)
+		m.Do = "Try 'haven rebalance', which doesn't stop it. Then run: haven vm start " + plain.ShellQuote(vm) + " --to kvm-2.example.org"
+		for name, service := range chatServices() {
+			shown := service.show(t, m)
+			if got := pasted(t, name, shown); !slices.Equal(got, []string{"haven", "vm", "start", vm, "--to", "kvm-2.example.org"}) {
+				t.Errorf("%s: the command for %q becomes %q", name, vm, got)
+			}
+			if part := service.interpreted(shown); part != "" {
+				t.Errorf("%s interprets %q in:\n%s", name, part, shown)
+			}
+		}
+	}
+}
+
+func TestCommandForANewBMCKeyIsShownAsItIs(t *testing.T) {
+	m := blocked()
+	m.Kind, m.Host = notify.KindDeviceBad, "kvm-03.example.org"
+	m.Do = strings.ReplaceAll(fencing.NewKeyAdvice("bmc", strings.Repeat("0f", 32), false), "{host}", string(m.Host))
+	_, command, _ := strings.Cut(m.Do, "run: ")
+	for name, service := range chatServices() {
+		shown := service.show(t, m)
+		if !strings.Contains(strings.ReplaceAll(shown, "`", ""), command) || !slices.Equal(pasted(t, name, shown), strings.Fields(command)) {
+			t.Errorf("%s shows:\n%s", name, shown)
 		}
 	}
 }
