@@ -112,6 +112,9 @@ func (c *Call) Path(name string) string { return c.req.PathValue(name) }
 // MethodAndPath returns the request's method and path.
 func (c *Call) MethodAndPath() string { return c.req.Method + " " + c.req.URL.EscapedPath() }
 
+// Pattern returns the pattern of the route that serves the request.
+func (c *Call) Pattern() string { return c.req.Pattern }
+
 // Query returns a parameter of the query.
 func (c *Call) Query(name string) string { return c.req.URL.Query().Get(name) }
 

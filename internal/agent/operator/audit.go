@@ -51,6 +51,8 @@ type auditDetails struct {
 	State   int          `json:"state,omitempty"`
 	KeyID   string       `json:"key_id,omitempty"` // the hash of a public key
 	Tokens  bool         `json:"tokens,omitempty"`
+
+	settings []client.SettingChange // only for choosing who is notified; the values are not logged
 }
 
 type auditKey struct{}

@@ -47,7 +47,10 @@ func (*Audit) Describe(ctx context.Context, text string) { auditOf(ctx).details.
 func (*Audit) Skip(ctx context.Context) { auditOf(ctx).readOnly = true }
 
 // Acted logs a request that succeeded, and sends its notification.
-func (au *Audit) Acted(c *api.Call, q client.Act) {
+func (au *Audit) Acted(c *api.Call, q client.Act) { au.ChangedSettings(c, q, nil) }
+
+// ChangedSettings is Acted for a request that made these changes to the settings.
+func (au *Audit) ChangedSettings(c *api.Call, q client.Act, changes []client.SettingChange) {
 	au.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
-	(&Commands{d: au.d}).notifyOperatorAction(c, q, auditDetails{})
+	(&Commands{d: au.d}).notifyOperatorAction(c, q, auditDetails{settings: changes})
 }

@@ -13,7 +13,11 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
 )
+
+// maxWeakenedKeys is how many keys a notification names.
+const maxWeakenedKeys = 5
 
 // notifyOperatorAction sends a notification about an operator's action.
 func (cm *Commands) notifyOperatorAction(c *api.Call, q client.Act, with auditDetails) {
@@ -24,11 +28,14 @@ func (cm *Commands) notifyOperatorAction(c *api.Call, q client.Act, with auditDe
 	}
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { text = s.AuditSentence(act) })
 	title := text
+	if keys := weakenedKeys(with.settings); len(keys) > 0 {
+		text += ". This may weaken protection: " + plain.JoinAtMost(keys, maxWeakenedKeys)
+	}
 	if q.Reason != "" {
 		text += ". Reason: " + q.Reason
 	}
 	cm.d.Notices.Notify(notify.Event{
-		Kind: notify.KindOperator, Host: haven.HostID(c.Path("host")), Title: title, Text: text,
+		Kind: notify.KindOperator, Host: haven.HostID(c.Path("host")), Title: title, Text: text, Audience: audienceOf(c.Pattern(), q, with),
 		ID: notify.NewID(notify.KindOperator, what, time.Now().UTC().Format(time.RFC3339Nano)),
 	})
 }

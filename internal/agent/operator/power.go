@@ -82,14 +82,14 @@ func (cm *Commands) servePowerCommand(ctx context.Context, c *api.Call) (any, er
 }
 
 // deviceReadEvent returns the notification that an operator has read or tested a host's fence devices. It
-// is meant for notification targets that want to know of every access to a BMC.
+// is meant for notification targets that want all events, and so every access to a BMC.
 func deviceReadEvent(answer client.FenceAnswer, by string) notify.Event {
 	var words []string
 	for _, d := range answer.Devices {
 		words = append(words, d.Device+": "+cmp.Or(d.Failed, string(d.Power)))
 	}
 	return notify.Event{
-		Kind: notify.KindOperator, Severity: notify.Info, Host: answer.Host, Title: powerSentence(answer, by),
+		Kind: notify.KindOperator, Severity: notify.Info, Host: answer.Host, Title: powerSentence(answer, by), Audience: notify.OnlyDetailed,
 		Text: powerSentence(answer, by) + " (" + strings.Join(words, ", ") + ")",
 		ID:   notify.NewID(notify.KindOperator, string(answer.Action), string(answer.Host), time.Now().UTC().Format(time.RFC3339Nano)),
 	}

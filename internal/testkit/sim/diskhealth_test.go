@@ -48,7 +48,7 @@ func TestFailingDiskIsReportedOnceAndNothingIsStopped(t *testing.T) {
 		h.Machine.SetGuestIO(sim.VMID(h.N()), world.IOIdle)
 		c.Calm(70 * time.Second)
 		wantDiskFault(c, h.N(), "has not written")
-		mail.want(c, "operator-acted", "vm-disk-errors")
+		mail.want(c, "vm-disk-errors")
 
 		restartAgent(c, h) // This also begins a new master term.
 		wantDiskFault(c, h.N(), "has not written")

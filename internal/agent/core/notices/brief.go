@@ -39,6 +39,18 @@ func isIntermediateStep(s *ledger.State, n recovery.Notice, now time.Time) bool 
 	return n.HasActionNotice
 }
 
+// isRoutineResult reports whether a notice only says that planned work goes as requested. Targets that want brief
+// notifications do not get it. If the work fails, another notice says so.
+func isRoutineResult(n recovery.Notice) bool {
+	switch n.Kind {
+	case "vm-moves", "vm-stopped", notify.KindRollDone:
+		return true
+	case "vm-moved": // Without a migration's number, the VM was found on a host that Haven did not move it to.
+		return n.DedupKey != ""
+	}
+	return false
+}
+
 // affectedByFailure reports whether a VM is down, has just been restarted, or is on a host in trouble.
 func affectedByFailure(s *ledger.State, vm *ledger.VM, now time.Time) bool {
 	if vm == nil {
@@ -62,7 +74,8 @@ func (ns *Sender) prepare(n recovery.Notice) prepared {
 	ns.view(func(s *ledger.State) {
 		p.intermediate = isIntermediateStep(s, n, time.Now())
 		repeats := time.Since(s.AlarmSentAt(p.event.ID)) < time.Duration(ns.remindEvery.Load())
-		if (s.Level >= ledger.FailuresLevel && (p.intermediate || repeats)) || p.event.Hold == haven.HoldGrace {
+		toldOtherwise := s.Level >= ledger.FailuresLevel && (p.intermediate || repeats)
+		if toldOtherwise || p.event.Hold == haven.HoldGrace || isRoutineResult(n) {
 			p.event.Audience = notify.OnlyDetailed
 		}
 	})

@@ -70,6 +70,7 @@ type Audit interface {
 	Describe(ctx context.Context, text string)
 	Skip(ctx context.Context)
 	Acted(c *api.Call, q client.Act)
+	ChangedSettings(c *api.Call, q client.Act, changes []client.SettingChange)
 }
 
 // Store holds the settings that this host runs, and changes the cluster's while it is the master.

@@ -129,7 +129,11 @@ func (st *Store) serveWrite(
 		audit.Skip(ctx)
 	}
 	if r.Committed {
-		audit.Acted(c, *act)
+		changes := r.Changes
+		if r.Version == 1 { // An adoption lists every setting, but changes no value.
+			changes = nil
+		}
+		audit.ChangedSettings(c, *act, changes)
 		r.Pending = st.await(ctx, answerWait)
 	}
 	return r, err
