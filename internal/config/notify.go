@@ -8,12 +8,14 @@ import (
 	"net/netip"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
 	template "github.com/DataDog/datadog-agent/pkg/template/text"
 	"go.yaml.in/yaml/v4"
 
+	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
@@ -74,6 +76,12 @@ type Webhook struct {
 	MinSeverity string
 	Events      string `json:",omitempty"` // brief or all; empty for the default
 	Format      string `json:",omitempty"` // json, slack, teams or text; empty for json
+	ProxyFile   string `json:",omitempty"` // empty for a direct connection
+}
+
+// IsProxyKey reports whether a canonical key of Settings is a webhook's proxy.
+func IsProxyKey(key string) bool {
+	return Within(key, "notify.webhook") && strings.HasSuffix(key, ".proxy_file")
 }
 
 // IsChat reports whether the webhook's messages are for people, and not for a program.
@@ -173,6 +181,7 @@ func (w *Webhook) keys() []field {
 		publicURL("url", &w.URL, "URL to post events to. Set either this or url_file. Formats other than json need url_file."),
 		secretFile("url_file", &w.URLFile, "File with the URL, for a URL that contains a secret."),
 		secretFile("secret_file", &w.SecretFile, "File with the HMAC-SHA256 key for signing requests. If it is not set, requests are not signed."),
+		secretFile("proxy_file", &w.ProxyFile, "File with the URL of an HTTP proxy, as http://HOST:PORT or http://USER:PASSWORD@HOST:PORT. If it is not set, the hosts connect directly."),
 		file("ca_file", &w.CAFile, "CA that signed the server's certificate. The default is the system's CAs."),
 		ownSeverity(&w.MinSeverity),
 		ownEvents(&w.Events, "all for the format json, otherwise brief"),
@@ -278,9 +287,14 @@ func webURL(text string) *url.URL {
 	return u
 }
 
-// checkSecret rejects the value of a named secret if a chat webhook uses it as its URL and it is not a
-// valid URL.
+// checkSecret rejects the value of a named secret if a webhook uses it as its proxy, or a chat as its URL, and
+// it is not valid as that.
 func (n *Notify) checkSecret(name, text string) error {
+	if i := slices.IndexFunc(n.Webhook, func(w Webhook) bool { return w.ProxyFile == SecretPrefix+name }); i >= 0 {
+		if _, err := netx.ParseProxyURL(text); err != nil {
+			return fmt.Errorf("%w: the proxy of webhook %s is not valid; %w", ErrSecret, n.Webhook[i].Name, err)
+		}
+	}
 	if u := webURL(text); u != nil && u.User == nil && !strings.Contains(text, " ") {
 		return nil
 	}
@@ -428,6 +442,7 @@ func (n *Notify) files(add func(path string, kind fileKind, keys ...string)) {
 		key := fmt.Sprintf("notify.webhook.%d.", i)
 		add(w.URLFile, secretLine, key+"url_file")
 		add(w.SecretFile, secretLine, key+"secret_file")
+		add(w.ProxyFile, secretLine, key+"proxy_file")
 		add(w.CAFile, caBundle, key+"ca_file")
 	}
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -83,6 +84,27 @@ func TestMailBodyFile(t *testing.T) {
 		}
 		if (want == "") != (found == "") || !strings.Contains(found, want) {
 			t.Errorf("%.20q: %q, want %q", text, found, want)
+		}
+	}
+}
+
+func TestWebhookProxyIsASecretThatOnlyAnAdminSets(t *testing.T) {
+	const key = "notify.webhook.0.proxy_file"
+	if !IsProxyKey(key) || !NeedsSecret(key) || !NeedsAdmin(key) {
+		t.Errorf("%s: proxy %v, secret %v, admin %v", key, IsProxyKey(key), NeedsSecret(key), NeedsAdmin(key))
+	}
+	inClear := strings.Replace(small+targets, "secret_file: /etc/haven/chat.key", `proxy_file: "http://haven:hunter2@proxy:3128"`, 1)
+	if _, err := Parse("haven.yaml", []byte(inClear)); err == nil || strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("a URL in place of a file: %v", err)
+	}
+	c := Config{Notify: Notify{Webhook: []Webhook{{Name: "chat", ProxyFile: "secret:proxy"}}}}
+	for value, valid := range map[string]bool{
+		"http://proxy:3128": true, "http://proxy:3128/": true, "https://haven:hunter2%2F@[fd00::1]:3128": true,
+		"proxy:3128": false, "socks5://proxy:1080": false, "http://haven:1/hunter2@proxy": false, "http://haven:1#hunter2@proxy": false,
+		"http://haven:hunter2%@proxy": false,
+	} {
+		if err := c.CheckSecret("proxy", NewSecret(value)); (err == nil) != valid || strings.Contains(fmt.Sprint(err), "hunter2") {
+			t.Errorf("%s: %v", value, err)
 		}
 	}
 }

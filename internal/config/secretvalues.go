@@ -102,6 +102,9 @@ func secretParts(text string) (all []string) {
 			parts = append(parts, string(raw))
 		}
 		if u, err := url.Parse(line); err == nil && u.Host != "" {
+			if password, _ := u.User.Password(); password != "" {
+				all = append(all, password)
+			}
 			parts = append(parts, strings.FieldsFunc(u.RequestURI(), func(r rune) bool { return strings.ContainsRune("/?&=", r) })...)
 		}
 		all = append(all, slices.DeleteFunc(parts, func(p string) bool { return len(p) < minSecretPart })...)

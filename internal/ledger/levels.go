@@ -180,4 +180,7 @@ const (
 	// LeaseLevel is the level from which hosts declare storage leases. From this level on, every agent knows the
 	// setting fencing.lease.
 	LeaseLevel = 7
+
+	// WebhookProxyLevel is the level from which every agent knows the setting proxy_file of a webhook.
+	WebhookProxyLevel = 7
 )

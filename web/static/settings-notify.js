@@ -23,7 +23,7 @@ const KINDS = {
       auth_password_file: "Authentication password (v3)", privacy_password_file: "Privacy password (v3)",
     },
   },
-  "notify.webhook": { title: "webhook", labels: { name: "Name", format: "Format", url: "URL", url_file: "Or a secret URL", secret_file: "Signing key" } },
+  "notify.webhook": { title: "webhook", labels: { name: "Name", format: "Format", url: "URL", url_file: "Or a secret URL", secret_file: "Signing key", proxy_file: "HTTP proxy" } },
 };
 
 /**

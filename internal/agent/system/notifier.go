@@ -163,5 +163,8 @@ func (b targetBuilder) webhook(w config.Webhook) (notify.Sender, error) {
 	if w.SecretFile != "" {
 		c.Secret = b.secrets.File(w.SecretFile).Text
 	}
-	return b.withSecretReload(webhook.New(c), nil, w.URLFile, w.SecretFile)
+	if w.ProxyFile != "" {
+		c.Proxy, c.ProxyKey = b.secrets.File(w.ProxyFile).Text, section+".proxy_file"
+	}
+	return b.withSecretReload(webhook.New(c), nil, w.URLFile, w.SecretFile, w.ProxyFile)
 }

@@ -24,9 +24,9 @@ var blamesContent = regexp.MustCompile(`^invalid_(payload|blocks)|"code": ?(5003
 
 // refusal converts an answer other than 2xx into an error. The error never quotes the body, in which Mattermost
 // repeats the secret part of the URL.
-func (s *Sender) refusal(host string, answer *http.Response, body []byte) *notify.Error {
+func (s *Sender) refusal(where string, answer *http.Response, body []byte) *notify.Error {
 	code := answer.StatusCode
-	e := &notify.Error{Err: fmt.Errorf("post to %s: the server answers %d %s%s", host, code, http.StatusText(code), s.advice(code))}
+	e := &notify.Error{Err: fmt.Errorf("post to %s: the server answers %d %s%s", where, code, http.StatusText(code), s.advice(code))}
 	switch code {
 	case http.StatusBadRequest:
 		// Mattermost also answers 400 while its database is down, so a chat has to say that the message is at fault.
@@ -50,6 +50,8 @@ func (s *Sender) advice(code int) string {
 		return fmt.Sprintf("; check that the service works, that it takes the format %s, and %s", cmp.Or(s.cfg.Format, JSON), checkURL)
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusGone:
 		return "; check " + checkURL
+	case http.StatusProxyAuthRequired:
+		return "; check the user name and password in " + s.proxyKey()
 	}
 	if code/100 == 3 {
 		return "; redirects are not followed"

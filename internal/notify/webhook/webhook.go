@@ -36,6 +36,10 @@ type Config struct {
 	URL func() (string, error)
 	// URLKey is the setting that holds the URL. Errors name it in place of the URL.
 	URLKey string
+	// Proxy returns the URL of an HTTP proxy, which may hold a password, and is called for each message. If it is
+	// nil, there is no proxy. ProxyKey is its setting.
+	Proxy    func() (string, error)
+	ProxyKey string
 	// Secret returns the signing key, and is called for each message. If it is nil, requests are not signed.
 	Secret func() (string, error)
 	Roots  *x509.CertPool // nil for the system's
@@ -71,24 +75,27 @@ type SummaryEvent struct {
 }
 
 // Sender posts each message over a new connection.
-type Sender struct {
-	cfg    Config
-	client *http.Client
-}
+type Sender struct{ cfg Config }
 
 // New makes a sender. It does not connect.
 func New(cfg Config) *Sender {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Sender{cfg: cfg, client: &http.Client{
+	return &Sender{cfg: cfg}
+}
+
+// client returns a client for one message. With a nil proxy, it connects directly, whatever the environment says.
+func (s *Sender) client(proxy *url.URL) *http.Client {
+	return &http.Client{
 		// A redirect could lead the signed event anywhere.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: netx.WithConnectTimeout(&http.Transport{
-			DialContext: cfg.Net.DialContext, DisableKeepAlives: true, MaxResponseHeaderBytes: 16 << 10,
-			TLSClientConfig: &tls.Config{RootCAs: cfg.Roots, MinVersion: tls.VersionTLS12},
+			DialContext: s.cfg.Net.DialContext, DisableKeepAlives: true, MaxResponseHeaderBytes: 16 << 10,
+			TLSClientConfig: &tls.Config{RootCAs: s.cfg.Roots, MinVersion: tls.VersionTLS12},
+			Proxy:           http.ProxyURL(proxy), OnProxyConnectResponse: s.checkTunnel,
 		}),
-	}}
+	}
 }
 
 // Send posts one message. Any status of 2xx is a success.
@@ -97,25 +104,33 @@ func (s *Sender) Send(ctx context.Context, m notify.Message) error {
 	if err != nil {
 		return redactError(err, secrets)
 	}
-	return redactError(s.post(req), secrets)
+	proxy, proxySecrets, err := s.proxy()
+	if err != nil {
+		return err
+	}
+	return redactError(s.post(req, proxy), append(secrets, proxySecrets...))
 }
 
 // post sends the request, and converts any status other than 2xx into an error.
-func (s *Sender) post(req *http.Request) error {
-	answer, err := s.client.Do(req)
+func (s *Sender) post(req *http.Request, proxy *url.URL) error {
+	where := req.URL.Host
+	if proxy != nil {
+		where += " through the proxy " + proxy.Host
+	}
+	answer, err := s.client(proxy).Do(req)
 	if err != nil {
 		// The error of the client names the URL, which may be a secret.
 		if e, ok := errors.AsType[*url.Error](err); ok {
 			err = e.Err
 		}
-		return fmt.Errorf("post to %s: %w", req.URL.Host, err)
+		return fmt.Errorf("post to %s: %w", where, err)
 	}
 	defer func() { _ = answer.Body.Close() }()                 // The result is already known.
 	body, _ := io.ReadAll(io.LimitReader(answer.Body, 64<<10)) // The status is enough if the body breaks off.
 	if answer.StatusCode/100 == 2 {
 		return nil
 	}
-	return s.refusal(req.URL.Host, answer, body)
+	return s.refusal(where, answer, body)
 }
 
 // request builds the HTTP request. It also returns the strings to redact from errors: the URL, its

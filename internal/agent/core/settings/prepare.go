@@ -180,12 +180,24 @@ func (st *Store) guard(ctx context.Context, p *Proposal) error {
 // checkKeyLevels refuses a key that some agents may not know yet. They would reject the whole version of the
 // settings, whatever the key's value.
 func checkKeyLevels(changes []client.SettingChange, level int) error {
-	setsLease := func(c client.SettingChange) bool { return c.Key == config.LeaseKey && c.New != "" }
-	if level < ledger.LeaseLevel && slices.ContainsFunc(changes, setsLease) {
-		return api.Refused("%s needs ledger level %d, because older agents reject that key, and the cluster is at level %d; finish the upgrade first, as 'haven status' describes",
-			config.LeaseKey, ledger.LeaseLevel, level)
+	for _, c := range changes {
+		if needed := keyLevel(c.Key); c.New != "" && level < needed {
+			return api.Refused("%s needs ledger level %d, because older agents reject that key, and the cluster is at level %d; finish the upgrade first, as 'haven status' describes",
+				c.Key, needed, level)
+		}
 	}
 	return nil
+}
+
+// keyLevel returns the ledger level from which every agent knows a key, or 0 if all agents do.
+func keyLevel(key string) int {
+	switch {
+	case key == config.LeaseKey:
+		return ledger.LeaseLevel
+	case config.IsProxyKey(key):
+		return ledger.WebhookProxyLevel
+	}
+	return 0
 }
 
 // storeWarnings says what remains to be done after stores were added or removed.

@@ -75,7 +75,7 @@ func TestRollbackKeepsTheHostList(t *testing.T) {
 	}
 }
 
-func TestLeaseKeyNeedsItsLedgerLevel(t *testing.T) {
+func TestNewKeysNeedTheirLedgerLevel(t *testing.T) {
 	for _, tt := range []struct {
 		change  client.SettingChange
 		level   int
@@ -86,6 +86,9 @@ func TestLeaseKeyNeedsItsLedgerLevel(t *testing.T) {
 		{client.SettingChange{Key: "fencing.lease", Old: "true"}, ledger.LeaseLevel - 1, false},
 		{client.SettingChange{Key: "fencing.action", New: "off"}, ledger.LeaseLevel - 1, false},
 		{client.SettingChange{Key: "fencing.lease", New: "true"}, ledger.LeaseLevel, false},
+		{client.SettingChange{Key: "notify.webhook.1.proxy_file", New: "secret:proxy"}, 6, true},
+		{client.SettingChange{Key: "notify.webhook.1.proxy_file", New: "secret:proxy"}, 7, false},
+		{client.SettingChange{Key: "notify.webhook.1.url_file", New: "secret:url"}, 6, false},
 	} {
 		if err := checkKeyLevels([]client.SettingChange{tt.change}, tt.level); (err != nil) != tt.refused {
 			t.Errorf("%+v at level %d: %v", tt.change, tt.level, err)

@@ -93,7 +93,7 @@ notify:
   snmp:
     - {name: b, address: 192.0.2.2, username: u, auth_password_file: $FILE, privacy_password_file: $FILE}
     - {name: c, address: 192.0.2.2, version: v2c, community_file: $FILE}
-  webhook: [{name: d, url_file: $URL, secret_file: $FILE}, {name: e, url: "https://example.org/$WORD"}]
+  webhook: [{name: d, url_file: $URL, secret_file: $FILE, proxy_file: $PROXY}, {name: e, url: "https://example.org/$WORD"}]
 `
 	nova       = "platform: {type: nova, clouds_file: $CLOUDS}"
 	cloudStack = "platform: {type: cloudstack, url: 'https://example.org/client/api', api_key_file: $FILE, secret_key_file: $FILE}"
@@ -120,6 +120,8 @@ func plantSettings(dir, settings string) (_ *config.Config, secrets []string) {
 			text = "[client.u]\n\tkey = " + plant(word)
 		case "$URL":
 			text = "https://example.org/hook?k=" + plant(word)
+		case "$PROXY":
+			text = "http://haven:" + url.QueryEscape(plant(word[:8]+"/@")) + "@example.org:3128"
 		case "$CLOUDS":
 			text = "clouds:\n  a:\n    auth: {password: " + plant(word) + "}"
 			writeFile(dir, "secure.yaml", "clouds: {a: {auth: {application_credential_secret: "+plant(rand.Text())+"}}}")
