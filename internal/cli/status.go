@@ -52,6 +52,9 @@ This works on any host, also when there is no master.`,
 			a.printRaw(doc)
 		} else {
 			a.showStatus(st, *verbose || *check)
+			if *verbose {
+				a.showLastResort(st)
+			}
 		}
 		if *check && !st.Healthy {
 			return unhealthyError(st)
@@ -79,9 +82,9 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 	}
 	a.showFacts(st, verbose)
 	switch {
-	case left > 0 && st.Stale:
+	case left > 0 && lastResort(st) != "":
 		a.printField("Details", "'haven status --verbose' also says what to do if hosts are lost permanently")
-	case left > 0:
+	case left > 0 && !st.Stale:
 		a.printField("Risks", plain.Count(left, "finding")+" about further failures ('haven status --verbose')")
 	}
 	if urgent < len(problems) {
@@ -89,6 +92,23 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 		a.showProblems(problems[urgent:])
 	}
 	a.showResolved(st)
+}
+
+// lastResort returns what the status advises if the missing voters are permanently gone, or "".
+func lastResort(st client.Status) string {
+	for _, s := range st.Summaries {
+		if s.IfVotersLost != "" {
+			return s.IfVotersLost
+		}
+	}
+	return ""
+}
+
+func (a *app) showLastResort(st client.Status) {
+	if text := lastResort(st); text != "" {
+		a.printf("\n")
+		a.printField("If lost", text)
+	}
 }
 
 // showFacts prints the table of the status.

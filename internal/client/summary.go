@@ -23,6 +23,9 @@ type Summary struct {
 	Step     string           `json:"step,omitempty"`
 	Host     haven.HostID     `json:"host,omitempty"`
 	Incident haven.IncidentID `json:"incident,omitempty"`
+	// IfVotersLost says what to do if the missing voters are permanently gone. It is empty while one of them is known
+	// to be up. It is dangerous otherwise too, so show it only on request.
+	IfVotersLost string `json:"if_voters_lost,omitempty"`
 }
 
 // Severity says how urgent a Summary is.

@@ -58,12 +58,12 @@ func (au *Audit) askMaster(ctx context.Context, c *api.Call, timeout time.Durati
 func (au *Audit) noLedgerError() error {
 	why := ""
 	for _, p := range au.d.Planner.MasterProblems() {
-		why += fmt.Sprintf(". %s. %s", p.Text(), p.Fix)
+		why += ". " + p.Text()
 	}
 	if self := au.d.SelfCheck.ViewSelf(); why == "" && self.Reached < self.Hosts {
 		why = fmt.Sprintf(". It reaches %d of %d hosts: %s", self.Reached, self.Hosts, self.Why)
 	}
-	return fmt.Errorf("no master can be reached, and %s cannot answer without one%s: %w", au.d.Host, why, haven.ErrUnavailable)
+	return fmt.Errorf("no master can be reached, and %s cannot answer without one%s. For the next step, run 'haven status': %w", au.d.Host, why, haven.ErrUnavailable)
 }
 
 // Length limits of an operator's name and reason, which are stored in the ledger.

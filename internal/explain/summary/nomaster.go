@@ -19,6 +19,8 @@ type OwnHost struct {
 	StoreVotesForOther bool
 	// FailedStore is the name of that store if this host cannot use it.
 	FailedStore string
+	// ReachableVoters are the voters that this host reaches, sorted. It may be one of them.
+	ReachableVoters []haven.HostID
 }
 
 func problemWith(r *client.Readiness, cause client.Cause) (p client.ReadinessProblem, found bool) {
@@ -98,6 +100,7 @@ func (f Facts) withoutQuorum(s client.Summary, st client.Status, p client.Readin
 		s.Happened = fmt.Sprintf("%s is %s.", hosts, p.Detail)
 	}
 	s.Affected += f.mayBeDown(lost)
+	s.IfVotersLost = f.lastResort(lost)
 	where := func(is func(client.Host) bool) []haven.HostID {
 		return slices.DeleteFunc(slices.Clone(lost), func(id haven.HostID) bool { return !is(f.host(id)) })
 	}

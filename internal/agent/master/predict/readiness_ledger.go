@@ -85,3 +85,10 @@ func (pl *Planner) addDataDisk(h *failover.Host, now time.Time) {
 func (pl *Planner) hostsWithDevice() []haven.HostID {
 	return slices.DeleteFunc(slices.Clone(pl.d.Hosts.All()), func(id haven.HostID) bool { return len(pl.d.Power.Levels(id)) == 0 })
 }
+
+// ReachableVoters returns the voters that this agent reaches, sorted.
+func (pl *Planner) ReachableVoters() []haven.HostID {
+	live := pl.d.Consensus.LiveHosts()
+	voters := slices.Sorted(slices.Values(pl.d.Consensus.NewestVoters()))
+	return slices.DeleteFunc(voters, func(id haven.HostID) bool { return !slices.Contains(live, id) })
+}

@@ -51,6 +51,7 @@ func (vw *Views) withBuilder(f func(*viewBuilder)) {
 	r.facts.Unmounted = vw.unmounted(r.facts.Now)
 	if r.facts.Stale {
 		r.facts.LocalHost = vw.ownHost()
+		r.facts.LocalHost.ReachableVoters = vw.d.Planner.ReachableVoters()
 	} else if self := vw.d.SelfCheck.Self.Load(); self != nil && self.Reached == 1 {
 		r.facts.IsolatedMaster = vw.d.Host
 	}

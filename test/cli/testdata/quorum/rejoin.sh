@@ -4,7 +4,7 @@ agree 1 h1 h2 h3 h4 h5
 crash h3 h4 h5
 touch h3.off h4.off h5.off
 
-await 'h3, h4, h5: unreachable \(3 of 5 voters\).*haven fence on h3.*--recover-quorum.*exit [1-9]' ask h1 status --check
+await 'h3, h4, h5: unreachable \(3 of 5 voters\).*haven fence on h3.*--recover-quorum.*exit [1-9]' ask h1 status --check --verbose
 await 'h2 has no quorum.*Master none.*Agent h2' ask h2 status
 shows 'pdu.* off .*exit 0' ask h1 fence status h3
 shows 'exit 0' ask h1 fence on h3 --reason 'the power is back'

@@ -15,6 +15,7 @@ import (
 
 // Lost returns a problem that lists the unreachable voters, if too few voters are reachable to elect a
 // master. It finds no problem if voters is empty. withDevice are the hosts that have a fence device.
+// The fix never replaces the missing voters, because they may only be cut off. The status decides that.
 func Lost(voters, reachable, withDevice []haven.HostID) (p client.ReadinessProblem, found bool) {
 	var lost, left []haven.HostID
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(voters))) {
@@ -29,14 +30,10 @@ func Lost(voters, reachable, withDevice []haven.HostID) (p client.ReadinessProbl
 	if all == 0 || needed <= 0 {
 		return p, false
 	}
-	last := allVotersGone
-	if len(left) > 0 {
-		last = fmt.Sprintf("Only if they are gone for good, run on %s: systemctl stop havend && havend --recover-quorum YOUR-NAME", left[0])
-	}
 	return client.ReadinessProblem{
 		Cause: client.CauseNoQuorum, Level: client.LevelBlocking, Hosts: lost,
 		Detail: fmt.Sprintf("unreachable (%d of %d voters), so there is no quorum", len(lost), all),
-		Fix:    fmt.Sprintf("Bring back %d of them: %s. %s", needed, howToBringBack(lost, withDevice), last),
+		Fix:    fmt.Sprintf("Bring back %d of them: %s", needed, howToBringBack(lost, withDevice)),
 	}, true
 }
 
@@ -77,11 +74,9 @@ func NoVoter(hosts, reachable, withDevice []haven.HostID) (p client.ReadinessPro
 	return client.ReadinessProblem{
 		Cause: client.CauseNoQuorum, Level: client.LevelBlocking, Hosts: lost,
 		Detail: "unreachable, and no reachable host is a voter, so there is no quorum",
-		Fix:    fmt.Sprintf("Bring them back: %s. %s", howToBringBack(lost, withDevice), allVotersGone),
+		Fix:    "Bring them back: " + howToBringBack(lost, withDevice),
 	}, true
 }
-
-const allVotersGone = `If all voters are gone for good, follow "All voters are lost" in the manual, which ends with 'haven restore'`
 
 // howToBringBack names power commands only for a host that has a fence device, because others refuse them.
 func howToBringBack(lost, withDevice []haven.HostID) string {

@@ -22,9 +22,9 @@ func TestLost(t *testing.T) {
 	for _, tt := range []struct{ voters, reachable, lost, says string }{
 		{"", "a", "", ""},
 		{"abc", "ab", "", ""},
-		{"edcba", "abx", "cde", "run on a: systemctl stop havend && havend --recover-quorum"},
+		{"edcba", "abx", "cde", "Bring back 1 of them"},
 		{"abcd", "ab", "cd", "c, d: unreachable (2 of 4 voters), so there is no quorum. Bring back 1 "},
-		{"abc", "x", "abc", "haven restore"},
+		{"abc", "x", "abc", "Bring back 2 of them"},
 	} {
 		p, found := quorum.Lost(hosts(tt.voters), hosts(tt.reachable), hosts(tt.voters))
 		if found != (tt.lost != "") || !slices.Equal(p.Hosts, hosts(tt.lost)) || !strings.Contains(p.Text()+". "+p.Fix, tt.says) {
@@ -44,8 +44,7 @@ func TestPowerCommandsAreAdvisedOnlyForAHostWithADevice(t *testing.T) {
 
 func TestNoVoter(t *testing.T) {
 	p, found := quorum.NoVoter(hosts("dcba"), hosts("ac"), hosts("abcd"))
-	if want := "b, d: unreachable, and no reachable host is a voter, so there is no quorum"; !found || p.Text() != want ||
-		!strings.Contains(p.Fix, "'haven fence on b'") || !strings.Contains(p.Fix, "All voters are lost") {
+	if want := "b, d: unreachable, and no reachable host is a voter, so there is no quorum"; !found || p.Text() != want || !strings.Contains(p.Fix, "'haven fence on b'") {
 		t.Errorf("got %+v, want %q", p, want)
 	}
 	if p, found := quorum.NoVoter(hosts("ab"), hosts("ba"), nil); found {
