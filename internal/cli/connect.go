@@ -55,7 +55,7 @@ func (a *app) addTargetFlags(cmd *cobra.Command) *target {
 	f.StringVar(&t.cert, "cert", a.env("HAVEN_CERT", ""), "with --server: your `certificate`")
 	f.StringVar(&t.key, "key", a.env("HAVEN_KEY", ""), "with --server: your `key`")
 	f.StringVar(&t.token, "token", a.env("HAVEN_TOKEN", ""), "with --server: a `file` with your bearer token, instead of a certificate")
-	f.DurationVar(&t.timeout, "timeout", defaultTimeout, "give up after this `time`")
+	f.DurationVar(&t.timeout, "timeout", defaultTimeout, "give up a request after this `time`; if given, it also limits --wait")
 	return t
 }
 

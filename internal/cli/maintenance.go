@@ -79,7 +79,7 @@ maintenance, they start on other hosts.`,
 		}
 		return a.waitEmpty(cmd.Context(), f.target, args[0], *later)
 	}
-	return cmd
+	return a.limitWait(cmd)
 }
 
 func (a *app) maintenanceOff() *cobra.Command {
@@ -114,7 +114,7 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossib
 	for {
 		hosts, err := to.fetchHosts(ctx)
 		if err != nil {
-			return err // --timeout applies to each request, not to the whole wait.
+			return err
 		}
 		i := slices.IndexFunc(hosts, func(h client.Host) bool { return string(h.Host) == host })
 		if i < 0 || hosts[i].Maintenance == nil {

@@ -64,7 +64,7 @@ makes one migration at a time, and checks each again just before it begins.`,
 		}
 		return nil
 	}
-	return cmd
+	return a.limitWait(cmd)
 }
 
 // rebalancer implements 'haven rebalance'.

@@ -116,7 +116,7 @@ func (a *app) rollStatus() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return a.sendRollRequest(cmd.Context(), to, client.PathRoll, nil, *wait)
 	}
-	return cmd
+	return a.limitWait(cmd)
 }
 
 func (a *app) rollControl(line, short string, follows bool, long string) *cobra.Command {

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// vmWait is how long --wait waits for a VM to start or to shut down.
+	// vmWait is how long --wait waits for a VM to start or to shut down, unless --timeout is given.
 	vmWait = 5 * time.Minute
 	// busyWait is how long a request is repeated while the VM's host starts other VMs.
 	busyWait = 2 * time.Minute
@@ -29,6 +29,16 @@ type vmBatch struct {
 	*actFlags
 	verb string // for messages
 	jobs []*vmJob
+	// limit is how long --wait waits for each VM.
+	limit time.Duration
+}
+
+func newVMBatch(cmd *cobra.Command, f *actFlags, verb string) *vmBatch {
+	b := &vmBatch{actFlags: f, verb: verb, limit: vmWait}
+	if cmd.Flags().Changed("timeout") {
+		b.limit = f.timeout
+	}
+	return b
 }
 
 // vmJob is the progress of one VM in a batch.
@@ -72,7 +82,7 @@ func (b *vmBatch) request(ctx context.Context, action string, act client.Act, do
 			err := b.submit(ctx, client.PathVM(j.name)+"/"+action, b.withOperator(act), func(answer client.Done) {
 				b.a.printWrapped("", cmp.Or(strings.Join(answer.Notes, " "), done(j)))
 			})
-			if e, ok := errors.AsType[*client.Error](err); !ok || e.Type != client.ProblemBusy || b.a.Now().Sub(began) > busyWait {
+			if e, ok := errors.AsType[*client.Error](err); !ok || e.Type != client.ProblemBusy || b.a.Now().Sub(began) > min(busyWait, b.limit) {
 				b.recordError(j, err)
 				break
 			}
@@ -115,7 +125,7 @@ func (b *vmBatch) read(ctx context.Context, j *vmJob) (client.VM, error) {
 	return now.VM, err
 }
 
-func (b *vmBatch) overdue(j *vmJob) bool { return b.a.Now().Sub(j.requested) >= vmWait }
+func (b *vmBatch) overdue(j *vmJob) bool { return b.a.Now().Sub(j.requested) >= b.limit }
 
 // show prints what a VM waits for, if that has changed.
 func (b *vmBatch) show(j *vmJob, line string) {

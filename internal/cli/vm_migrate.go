@@ -69,7 +69,7 @@ snapshots, and stays off.`,
 		}
 		return a.waitMoved(cmd.Context(), f.target, args[0], last)
 	}
-	return cmd
+	return a.limitWait(cmd)
 }
 
 // waitMoved prints the progress of a VM's migration until it ends. last is when the VM's previous
@@ -79,7 +79,7 @@ func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.
 	for {
 		vm, err := to.fetchVM(ctx, name)
 		if err != nil {
-			return err // --timeout applies to each request, not to the whole wait.
+			return err
 		}
 		m, line := vm.Migration, "queued for migration"
 		if m != nil && (m.Result == "" || !m.BegunAt.Equal(last)) {

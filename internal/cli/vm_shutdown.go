@@ -39,10 +39,10 @@ others go on, and the command fails at the end.`,
 	}
 	f := a.addActionFlags(cmd, "the reason, for the audit log")
 	force := cmd.Flags().Bool("force", false, "power it off at once, without asking its guest")
-	wait := cmd.Flags().Bool("wait", false, "wait until the VMs are off, and fail if that takes more than 5 minutes")
+	wait := cmd.Flags().Bool("wait", false, "wait until the VMs are off, for at most 5 minutes or --timeout")
 	cmd.ValidArgsFunction = completeSeveralVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx, b := cmd.Context(), &vmBatch{actFlags: f, verb: "shut down"}
+		ctx, b := cmd.Context(), newVMBatch(cmd, f, "shut down")
 		if err := b.lookUp(ctx, args); err != nil {
 			return err
 		}
@@ -96,10 +96,10 @@ func (b *vmBatch) awaitOff(ctx context.Context, j *vmJob, vm client.VM, forced b
 		b.a.progress(vm.Name + " is shut off.")
 		return true, nil
 	case b.overdue(j) && (forced || vm.State == haven.VMUnknown):
-		return false, fmt.Errorf("%s has not confirmed within %s that %s is off. For the next step, run: haven explain %[1]s", vm.Owner, plain.Duration(vmWait), vm.Name)
+		return false, fmt.Errorf("%s has not confirmed within %s that %s is off. For the next step, run: haven explain %[1]s", vm.Owner, plain.Duration(b.limit), vm.Name)
 	case b.overdue(j):
 		return false, fmt.Errorf("%s is still running after %s. Look at its console, or power it off with 'haven vm shutdown %s --force'",
-			vm.Name, plain.Duration(vmWait), name)
+			vm.Name, plain.Duration(b.limit), name)
 	case j.vm.StopRequested && !vm.StopRequested:
 		return false, fmt.Errorf("the request to shut %s down has ended, because the VM was started or moved meanwhile. For details, run: haven vms %s", vm.Name, name)
 	case waited < repeatShutdownAfter<<j.shutdownRepeats:

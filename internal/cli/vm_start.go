@@ -23,18 +23,19 @@ A VM that is not protected, has the priority off or has saved memory starts only
 on its own host, as with 'virsh start'. If the host of a saved VM is confirmed
 off, the VM boots on another host without that memory.
 
-For a VM that still runs after 'haven vm shutdown', this withdraws that request.
-The command then fails, because the guest may still power off.
+A VM that runs already is left as it is. If it still runs after
+'haven vm shutdown', this withdraws that request, but cannot stop a guest that
+has begun to shut down.
 
 With several VMs, a mistyped name changes nothing. If one VM is refused, the
 others go on, and the command fails at the end.`,
 		Example: "  haven vm start db1 --reason \"needed for the month's end\"\n  haven vm start web1 web2 --wait",
 	}
 	f := a.addActionFlags(cmd, "the reason, for the audit log")
-	wait := cmd.Flags().Bool("wait", false, "wait until the VMs run, and fail if that takes more than 5 minutes")
+	wait := cmd.Flags().Bool("wait", false, "wait until the VMs run, for at most 5 minutes or --timeout")
 	cmd.ValidArgsFunction = completeSeveralVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx, b := cmd.Context(), &vmBatch{actFlags: f, verb: "start"}
+		ctx, b := cmd.Context(), newVMBatch(cmd, f, "start")
 		if len(args) == 1 && args[0] != "" && !*wait { // The request itself checks the name.
 			b.jobs = []*vmJob{{name: args[0]}}
 		} else if err := b.lookUp(ctx, args); err != nil {
@@ -68,7 +69,7 @@ func (b *vmBatch) awaitStart(_ context.Context, j *vmJob, vm client.VM) (done bo
 	case vm.Hold.Reason == haven.HoldNeedsOperator:
 		return false, fmt.Errorf("%s did not start: %s. For the next step, run: haven explain %s", vm.Name, plain.HoldClause(vm.Hold), name)
 	case b.overdue(j):
-		return false, fmt.Errorf("%s is not running after %s, and may still start. For the cause, run: haven explain %s", vm.Name, plain.Duration(vmWait), name)
+		return false, fmt.Errorf("%s is not running after %s, and may still start. For the cause, run: haven explain %s", vm.Name, plain.Duration(b.limit), name)
 	case vm.HoldText != "" && vm.Hold.Reason != j.vm.Hold.Reason:
 		b.show(j, vm.HoldText)
 	case placed && vm.State == haven.VMPaused && !vm.Starting:

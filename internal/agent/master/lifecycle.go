@@ -186,27 +186,30 @@ func (op *vmOperation) fetchDefinition(ctx context.Context) (d recovery.Done, er
 
 // StartVM starts a stopped VM. A protected VM is normally marked in the ledger as waiting for a start, and the
 // recovery machine then chooses a host. If the VM is still running after a request to shut it down, StartVM
-// withdraws that request. It returns an error nevertheless, because the guest may already be shutting down.
-func (sv *Server) StartVM(ctx context.Context, q VMRequest) error {
-	return sv.operate(ctx, q, "start", func(op *vmOperation, ctx context.Context) error {
-		if op.active() && op.record != nil && op.record.StopRequested() {
-			if err := op.Commit(ctx, ledger.WithdrawStop{VM: op.VM, At: op.record.Stop.At}); err != nil {
-				return err
-			}
-			return api.Refused("%s is still running on %s, and the request to shut it down is withdrawn. If its guest still powers off, start it again", op.Name, op.Host)
+// withdraws that request. For a VM that runs, it succeeds with a note for the operator.
+func (sv *Server) StartVM(ctx context.Context, q VMRequest) (note string, err error) {
+	err = sv.operate(ctx, q, "start", func(op *vmOperation, ctx context.Context) error {
+		switch {
+		case !op.active():
+			return op.start(ctx)
+		case op.record != nil && op.record.StopRequested():
+			note = fmt.Sprintf("%s is still running on %s, and the request to shut it down is withdrawn. If its guest still powers off, start it again.", op.Name, op.Host)
+			return op.Commit(ctx, ledger.WithdrawStop{VM: op.VM, At: op.record.Stop.At})
+		case op.info.State == haven.VMPaused:
+			return op.refuse("it is paused on %s, not shut off. For details, run: haven vms %s", op.Host, plain.ShellQuote(op.Name))
+		case op.info.State != haven.VMRunning:
+			return op.refuse("its state on %s is %s, not shut off. For details, run: haven vms %s", op.Host, op.info.State, plain.ShellQuote(op.Name))
 		}
-		return op.start(ctx)
+		note = fmt.Sprintf("%s is already running on %s.", op.Name, op.Host)
+		return nil
 	})
+	return note, err
 }
 
 func (op *vmOperation) start(ctx context.Context) error {
 	vm, inPlace := op.record, false
 	op.sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { inPlace = recovery.StartsInPlace(s, vm, op.info) })
 	switch {
-	case op.active() && op.info.State == haven.VMPaused:
-		return op.refuse("it is paused on %s, not shut off. For details, run: haven vms %s", op.Host, plain.ShellQuote(op.Name))
-	case op.active():
-		return api.Refused("%s is already running on %s", op.Name, op.Host)
 	case inPlace:
 		return op.startInPlace(ctx)
 	case vm.Hold.Reason != "" && vm.Desired == ledger.DesiredRunning:

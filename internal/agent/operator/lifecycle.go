@@ -15,8 +15,15 @@ import (
 )
 
 // startVM starts a stopped VM, or withdraws the request to shut it down.
-func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) error {
-	return cm.onVM(ctx, c.Path("vm"), q, cm.d.MasterServer.StartVM)
+func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) (done client.Done, err error) {
+	err = cm.onVM(ctx, c.Path("vm"), q, func(ctx context.Context, request master.VMRequest) error {
+		note, err := cm.d.MasterServer.StartVM(ctx, request)
+		if note != "" {
+			done.Notes = []string{note}
+		}
+		return err
+	})
+	return done, err
 }
 
 // shutDownVM shuts a VM down or powers it off.

@@ -12,8 +12,8 @@ import (
 func TestRefusalsAndAuditArePlain(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, VMs: 2, Script: func(c *sim.Cluster) {
 		vm, running := "/v1/vms/"+string(sim.VMID(2)), "vm2 is already running on "+string(c.At(2).ID)
-		if err := c.Operate(vm+"/start", client.Act{By: "maria"}); err == nil || !strings.HasSuffix(err.Error(), running) {
-			c.Broken("start of a running VM: %v", err)
+		if err := c.Operate(vm+"/retry", client.Act{By: "maria"}); err == nil || !strings.HasSuffix(err.Error(), running) {
+			c.Broken("retry of a running VM: %v", err)
 		}
 		if err := c.Operate(vm+"/migrate", client.Act{By: "maria", To: c.At(2).ID}); err == nil || !strings.HasSuffix(err.Error(), "vm2 is already on "+string(c.At(2).ID)) {
 			c.Broken("migration to its own host: %v", err)
@@ -27,7 +27,7 @@ func TestRefusalsAndAuditArePlain(t *testing.T) {
 			return
 		}
 		if !strings.HasSuffix(log[0].Sentence, ` created the API token "ci" (admin)`) || strings.Contains(log[1].DetailText, "ledger") ||
-			!strings.HasSuffix(log[2].Sentence, " tried to start vm2") || log[2].DetailText != running {
+			!strings.HasSuffix(log[2].Sentence, " tried to retry the start of vm2") || log[2].DetailText != running {
 			c.Broken("audit log: %+v", log)
 		}
 	}})

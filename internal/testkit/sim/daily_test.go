@@ -53,7 +53,7 @@ func TestStartAndShutdownWait(t *testing.T) {
 			l.expect("haven vm shutdown vm1 vn2", cli.ExitFailed, "no VM was asked", `did you mean "vm2"`, "!vm1 was asked")
 			l.expect("haven vm shutdown vm1 vm2 vm1 --wait", cli.ExitOK, "vm1 is shut off", "vm2 is shut off", "!vm1 was asked.*vm1 was asked")
 			l.expect("haven vm start vm1 ''", cli.ExitUsage, "empty")
-			l.expect("haven vm start vm1 vm3 vm2 --wait", cli.ExitRefused, "vm3 is already running", "vm1 runs on", "vm2 runs on", "1 of 3 VMs: vm3$")
+			l.expect("haven vm start vm1 vm3 vm2 --wait", cli.ExitOK, "vm3 is already running", "vm1 runs on", "vm2 runs on", "!could not")
 			l.expect("haven vms", cli.ExitOK, "vm1 running", "vm2 running")
 		},
 		"while the master fails": func(l lifecycle) {
@@ -77,11 +77,19 @@ func TestStartAndShutdownWait(t *testing.T) {
 			l.Crash(l.h.N())
 			l.Recovered(time.Minute, l.h.N())
 		},
+		"no longer than the timeout": func(l lifecycle) {
+			l.h.Machine.Deaf(true)
+			began := time.Now()
+			l.expect("haven vm shutdown {vm} --wait --timeout 15s", cli.ExitFailed, "still running after 15 s", "--force")
+			if took := time.Since(began); took < 15*time.Second || took > 18*time.Second {
+				l.Broken("it gave up after %s", took)
+			}
+		},
 		"until a start withdraws the shutdown": func(l lifecycle) {
 			l.h.Machine.Deaf(true)
 			l.After(3*time.Second, func() {
 				l.expect("haven vms {vm}", cli.ExitOK, "asked to shut down.* haven vm start {vm}")
-				l.expect("haven vm start {vm}", cli.ExitRefused, "is still running", "is withdrawn")
+				l.expect("haven vm start {vm}", cli.ExitOK, "is still running", "is withdrawn", "!refused")
 			})
 			l.expect("haven vm shutdown {vm} --wait", cli.ExitFailed, "has ended")
 			if l.Operate(l.fill("/v1/vms/{vm}/shutdown"), client.Act{Again: true}) == nil {
