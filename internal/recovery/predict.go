@@ -39,6 +39,7 @@ const (
 	FaultDisksActive           // its VMs were seen to write while it did not report, and could not be seen to stop
 	FaultLevel                 // the ledger's level does not allow a storage cut
 	FaultWatchdogStore         // no survivor reads a store that keeps the host's watchdog from firing
+	FaultJoining               // the quorum needs a voter that has just returned, and is catching up
 	FaultUnreliable            // a survivor's connection leaves the outcome open
 	FaultLoneReader            // the survivors' store lacks a heartbeat that they need: a second one, or the host's
 	FaultWitnessMustLead       // the last hypervisor has no store, so only a witness as master would trust its view

@@ -60,6 +60,8 @@ type HostFacts struct {
 	Troubled bool
 	// Votes is set if it is a voter that answers the master. Behind is set if it does not store new entries.
 	Votes, Behind bool
+	// Joining is set if it has returned so recently that it may still be behind without a fault.
+	Joining bool
 	// Unreachable are the voters that this voter cannot call.
 	Unreachable []haven.HostID
 	// StoreVoteError is why this voter could not lead with a store's vote.

@@ -146,14 +146,50 @@ func (f *Facts) NoQuorum(master haven.HostID, failed ...haven.HostID) string {
 		return f.Hosts[master].StoreVoteError
 	case 2*len(left) <= len(f.Voters):
 		why := fmt.Sprintf("%d of %d voters would be left, which is no majority", len(left), len(f.Voters))
-		if len(behind) > 0 {
-			why += fmt.Sprintf("; the newest ledger entries are not stored on %s. That is normal just after a restart; if it lasts, check the data disk there", plain.Join(behind))
-		}
-		return why
+		return why + f.whyBehind(behind)
 	case !slices.ContainsFunc(left, leads):
 		return fmt.Sprintf("the remaining voters (%s) cannot reach each other", plain.Join(left))
 	}
 	return ""
+}
+
+// whyBehind explains why the votes of these hosts do not count, as clauses to append.
+func (f *Facts) whyBehind(behind []haven.HostID) (why string) {
+	var joining, stuck []haven.HostID
+	for _, id := range behind {
+		if f.Hosts[id].Joining {
+			joining = append(joining, id)
+		} else {
+			stuck = append(stuck, id)
+		}
+	}
+	if len(joining) > 0 {
+		why += fmt.Sprintf("; %s %s still joining", plain.Join(joining), plain.SingularOrPlural(len(joining), "is", "are"))
+	}
+	if len(stuck) > 0 {
+		why += fmt.Sprintf("; the newest ledger entries are not stored on %s. If that lasts, check the network and the data disk there", plain.Join(stuck))
+	}
+	return why
+}
+
+// awaitedJoiners returns a pending obstacle for each voter that is still joining, if there would be a master
+// without the lost hosts once those voters have caught up.
+func (f *Facts) awaitedJoiners(master haven.HostID, lost []haven.HostID) (all Obstacles) {
+	later := *f
+	later.Hosts = maps.Clone(f.Hosts)
+	for _, id := range f.Voters {
+		h := f.Hosts[id]
+		catchesUp := h.Votes && h.Behind && h.Joining
+		if catchesUp && !slices.Contains(lost, id) {
+			all = append(all, Obstacle{Host: id, Hold: haven.Hold{Reason: haven.HoldNoQuorum}, Fault: FaultJoining, Pending: true})
+			h.Behind = false
+			later.Hosts[id] = h
+		}
+	}
+	if later.NoQuorum(master, lost...) != "" {
+		return nil
+	}
+	return all
 }
 
 // detect predicts whether the survivors would have a master, and whether and when its detector
@@ -165,9 +201,13 @@ func (f *failure) detect() {
 	}
 	reached := min(left.reached, left.agents)
 	lacksNeighbour := left.connected < 2 && !f.f.isPair() // A probe needs a neighbour of the master.
-	if why := f.f.NoQuorum(f.m.in.Self, slices.Concat(f.failed, f.flapping())...); why != "" {
+	lost := slices.Concat(f.failed, f.flapping())
+	if why := f.f.NoQuorum(f.m.in.Self, lost...); why != "" {
 		why = cmp.Or(f.f.NoQuorum(f.m.in.Self, f.failed...), why) // If even the flapping voters are too few, the message counts them.
 		f.unobserved = Obstacles{obstacle(id, haven.HoldNoQuorum, why)}
+		if joiners := f.f.awaitedJoiners(f.m.in.Self, lost); len(joiners) > 0 {
+			f.unobserved = joiners
+		}
 	} else if 2*reached < f.f.Living || lacksNeighbour {
 		f.unobserved = Obstacles{obstacle(id, haven.HoldObserver, fmt.Sprintf("the master would reach only %d of %d hosts", reached, f.f.Living))}
 	}

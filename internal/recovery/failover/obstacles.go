@@ -25,6 +25,8 @@ func describe(o recovery.Obstacle) finding {
 	case recovery.FaultUnreliable: // Unlike a pending check, it does not end by itself.
 		return blocking(client.CauseUnreliable, o.Host, o.Hold.Detail+", so a failover may be late or fail",
 			"Check the network and storage connections of {host} and of the master. For details: haven hosts {host}").asRisk()
+	case recovery.FaultJoining:
+		x.detail, x.fix = "it is joining, and has not caught up with the ledger yet", ""
 	case recovery.FaultWitnessMustLead:
 		x.detail = "the remaining hypervisor cannot use a heartbeat store, so the failure is confirmed only if a witness becomes the master"
 	case recovery.FaultProofMayBeLate:

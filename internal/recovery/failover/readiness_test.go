@@ -123,6 +123,7 @@ func TestLesserProblems(t *testing.T) {
 		{"one of two outlets fails", levels([]recovery.Device{outlet, broken}, []recovery.Device{works("bmc")}), client.ReadinessReady, "yyy", "nnn", []string{"warning fence-device-fails", manual}},
 		{"and there is no BMC", levels([]recovery.Device{outlet, broken}), client.ReadinessNotReady, "nnn", "nnn", []string{"blocking fence-device-fails", manual}},
 		{"an untested BMC", facts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Tested = false }), client.ReadinessUnknown, "yuy", "nnn", []string{"pending fence-device-untested", manual}},
+		{"a voter that is joining", facts("b", func(h *recovery.HostFacts) { h.Behind, h.Joining = true, true }), client.ReadinessUnknown, "uyu", "nnn", []string{"pending quorum-at-risk", manual}},
 		{"start-up", held(haven.HoldGrace), client.ReadinessUnknown, "uuu", "nnn", []string{"pending starting", manual}},
 		{"a new master", reported(func(f *failover.Facts) { f.Planned = false }), client.ReadinessUnknown, "uuu", "nnn", []string{"pending starting", manual}},
 		{"no host yet", func(c *site) { clear(c.s.Hosts) }, client.ReadinessUnknown, "", "", []string{"pending starting"}},

@@ -22,6 +22,8 @@ const (
 	estimatedElectionDelay = 200 * time.Millisecond
 	// voterLag is how long a voter may be silent, or lack committed entries, before its vote is not counted on.
 	voterLag = 5 * time.Second
+	// joinTakes is how long a voter that has returned may need to catch up. Raft calls an absent voter only every 10 s.
+	joinTakes = 30 * time.Second
 )
 
 // readyTerm returns the current term if this agent is the master and has evaluated the hosts, or nil.
@@ -122,10 +124,18 @@ func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 		f.Voters = append(f.Voters, srv.Host)
 		f.Hosts[srv.Host] = recovery.HostFacts{
 			Votes: reached.Has(srv.Host) && !agentless, Unreachable: others[srv.Host].Unreachable, StoreVoteError: storeError,
-			Behind: !srv.Self && max(srv.ContactMS, srv.BehindMS) > voterLag.Milliseconds(),
+			Behind:  !srv.Self && max(srv.ContactMS, srv.BehindMS) > voterLag.Milliseconds(),
+			Joining: justReturned(j.Verdict, pl.d.Clock.At(time.Now())-j.Since),
 		}
 	}
 	return f
+}
+
+// justReturned reports whether a host that the master reaches came back a moment ago. age is that of its verdict.
+func justReturned(v haven.Verdict, age time.Duration) bool {
+	// For a moment after its return, a host still has the verdict of its absence.
+	agentRuns := []haven.Verdict{haven.VerdictHealthy, haven.VerdictStorageLost, haven.VerdictPartitioned, haven.VerdictIsolated}
+	return !slices.Contains(agentRuns, v) || age < joinTakes
 }
 
 // QuorumWarning returns a warning if the loss of one voter would lose the quorum, or "". No VM would
