@@ -68,6 +68,11 @@ func (p *Predictor) Dark(host haven.HostID) bool {
 	return slices.ContainsFunc(p.dark, func(d ledger.DarkHost) bool { return d.Host == host })
 }
 
+// AgentStopped reports whether a host's agent was stopped on purpose, so that its silence shows nothing.
+func (p *Predictor) AgentStopped(host haven.HostID) bool {
+	return p.m.in.Hosts[host].Verdict == haven.VerdictStopped
+}
+
 // maxAwaited bounds the hosts that one prediction names. After a power cut, hundreds may be silent.
 const maxAwaited = 8
 

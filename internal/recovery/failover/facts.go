@@ -52,6 +52,8 @@ type Host struct {
 	// Dark means that the host shows no sign of life, but is not confirmed off. Its own VMs cannot restart, but the
 	// restarts of other VMs do not wait for its answer.
 	Dark bool
+	// AgentStopped means that its agent was stopped on purpose. 'haven fence confirm' then needs --force.
+	AgentStopped bool
 	// Draining means that the host is in maintenance for a roll (a rolling update) or for its removal from the
 	// cluster. An operator cannot simply end such a maintenance.
 	Draining bool
@@ -102,7 +104,7 @@ type Host struct {
 // Predicted returns a Host in which only the fields that come from the predictor are filled in.
 func Predicted(p *recovery.Predictor, id haven.HostID) Host {
 	h := Host{ID: id, InService: p.InService(id), Dark: p.Dark(id), VMs: p.VMs(id), DifferentStores: p.DifferentStores(id)}
-	h.Overcommitted = p.Overcommitted(id)
+	h.Overcommitted, h.AgentStopped = p.Overcommitted(id), p.AgentStopped(id)
 	h.Routers = p.Routers(id)
 	if missing, found := p.MissingLease(id); found {
 		h.MissingLease = &missing

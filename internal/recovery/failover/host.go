@@ -14,8 +14,11 @@ import (
 // hostFindings lists what would keep a host's VMs down even if the host were confirmed off, and related warnings.
 func hostFindings(h Host) (all []finding) {
 	if h.Dark {
-		all = append(all, blocking(client.CauseHostSilent, h.ID, "not responding, and not confirmed off; only its own VMs wait for it",
-			"Power {host} on. If it is off: haven fence confirm {host}").withLevel(client.LevelWarning))
+		all = append(all, finding{
+			cause: client.CauseHostSilent, level: client.LevelWarning, host: h.ID, advisesConfirm: true,
+			detail: "not responding, and not confirmed off; only its own VMs wait for it",
+			fix:    "Power {host} on. If it is off: haven fence confirm {host}",
+		})
 	}
 	if h.LibvirtDormant {
 		all = append(all, blocking(client.CauseLibvirtDown, h.ID, "libvirt is not running, so changes to its VMs are not seen", fixLibvirt).asRisk())

@@ -19,6 +19,7 @@ func describe(o recovery.Obstacle) finding {
 	x := holdFinding(o.Host, o.Hold)
 	switch o.Fault {
 	case recovery.FaultUsual:
+		x.advisesConfirm = o.Hold.Reason == haven.HoldMaybeElsewhere
 		if o.Pending && o.Hold.Reason == haven.HoldStorageOutage {
 			x.detail = "the other hosts have not read their heartbeats back from a store yet"
 		}

@@ -27,7 +27,14 @@ type finding struct {
 	// agentStopped marks the finding about a stopped agent, and tooFewHosts a finding that may only be its
 	// consequence. oneProblemPerCause uses them to avoid reporting one fault twice.
 	agentStopped, tooFewHosts bool
+	// advisesConfirm marks a finding whose fix is to confirm that a silent host is off.
+	advisesConfirm bool
 }
+
+// fixStoppedAndSilent is for a host whose agent was stopped. Haven does not watch such a host, and so refuses a
+// confirmation without --force.
+const fixStoppedAndSilent = "Its agent was stopped, so the host may well be running. Start havend on {host}. " +
+	"Only if you have checked that it is off: haven fence confirm {host} --force"
 
 func blocking(cause client.Cause, host haven.HostID, detail, fix string) finding {
 	return finding{cause: cause, level: client.LevelBlocking, host: host, detail: detail, fix: fix}
@@ -77,6 +84,9 @@ func Assess(f Facts) client.Readiness {
 	for i, x := range all {
 		if f.SettingsInFiles && x.fixInFiles != "" {
 			all[i].fix = x.fixInFiles
+		}
+		if x.advisesConfirm && slices.ContainsFunc(f.Hosts, func(h Host) bool { return h.ID == x.host && h.AgentStopped }) {
+			all[i].fix = fixStoppedAndSilent
 		}
 	}
 	r.Problems = merge(all)
