@@ -4,6 +4,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
@@ -86,6 +88,9 @@ func Run(ctx context.Context, env Env) int {
 	cmd, err := execute(ctx, root, env.Args)
 	if err == nil {
 		return ExitOK
+	}
+	if a.exitCode(err) == ExitUsage || errors.Is(err, haven.ErrNotFound) {
+		err = cmp.Or(verbAfterList(cmd), err)
 	}
 	code := a.exitCode(err)
 	if text := errorText(err); text != "" {

@@ -80,3 +80,18 @@ func harmlessCommandsNamed(group *cobra.Command, name string) []string {
 	}
 	return paths
 }
+
+// verbAfterList explains a line such as 'haven hosts add', in which a list's name stands for the group 'haven host'.
+// It returns nil for any other line.
+func verbAfterList(list *cobra.Command) error {
+	singular, isPlural := strings.CutSuffix(list.Name(), "s")
+	args := list.Flags().Args()
+	if !isPlural || !list.HasParent() || len(args) == 0 {
+		return nil
+	}
+	verb, rest, err := list.Parent().Find([]string{singular, args[0]})
+	if err == nil && len(rest) == 0 {
+		return usagef("'%s' only lists; did you mean '%s'?", list.CommandPath(), verb.CommandPath())
+	}
+	return nil
+}

@@ -41,3 +41,14 @@ func TestHelpLeadsWithTenCommands(t *testing.T) {
 		}
 	}
 }
+
+func TestVerbAfterAListNamesItsCommand(t *testing.T) {
+	for line, want := range map[string]string{
+		"hosts add kvm-04":                 "did you mean 'haven host add'?",
+		"hosts add kvm-04 --bmc 10.1.0.14": "did you mean 'haven host add'?",
+		"vms start web1":                   "did you mean 'haven vm start'?",
+		"hosts kvm-03 kvm-04":              `unexpected argument "kvm-04"`,
+	} {
+		wantUsageError(t, want, strings.Fields(line)...)
+	}
+}

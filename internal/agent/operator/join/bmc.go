@@ -3,15 +3,19 @@ package join
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/netip"
+	"strings"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/watch/power"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/api/enroll"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx/bmckey"
 )
 
@@ -24,6 +28,34 @@ func testProblem(err error) string {
 		return "it does not answer"
 	}
 	return fencing.Explain(err)
+}
+
+// takenBMC says which other host uses the BMC of a new host through the other protocol, or returns "". The check of
+// the settings compares ports too, and so finds only a BMC that two hosts use through the same protocol.
+func takenBMC(cfg *config.Config, host haven.HostID) string {
+	for _, other := range cfg.HostIDs() {
+		if other == host {
+			continue
+		}
+		for _, own := range cfg.Hosts[host].Fencing.Devices {
+			for _, theirs := range cfg.Hosts[other].Fencing.Devices {
+				if isOneBMC(own, theirs) || isOneBMC(theirs, own) {
+					return fmt.Sprintf("%s is the BMC of host %s: the wrong host could be powered off", own.Address, other)
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// isOneBMC reports whether an IPMI device and a Redfish device control the same machine. With another port or a
+// named system, one address may serve several machines.
+func isOneBMC(byIPMI, byRedfish config.Device) bool {
+	const ipmiPort = 623
+	usualIPMI := byIPMI.Driver == "ipmi" && byIPMI.Port == ipmiPort
+	onlySystem := byRedfish.Driver == "redfish" && byRedfish.Redfish.System == ""
+	sameAddress := byIPMI.Address.IsValid() && byIPMI.Address == byRedfish.Address
+	return usualIPMI && onlySystem && sameAddress
 }
 
 // deviceError refuses an invitation because a fence device failed its test.
@@ -66,7 +98,10 @@ func (sv *Server) offerRedfish(ctx context.Context, q client.InviteAct, secret e
 		return failure
 	}
 	p, err := sv.prepareInvitation(ctx, inv, secret)
-	if err != nil {
+	switch {
+	case err != nil && strings.HasPrefix(q.BMC, "https://"): // Only Redfish is meant, so its error is the one that helps.
+		return err
+	case err != nil:
 		return failure
 	}
 	if end, ok := ctx.Deadline(); ok { // Leave time for the answer.

@@ -85,3 +85,20 @@ func TestStatusOfAMixedClusterHasTheCommandForANewKey(t *testing.T) {
 		s.until("the device works", func() bool { return fix() == "" })
 	})
 }
+
+func TestInvitationNamesTheHostThatHasTheBMC(t *testing.T) {
+	onSite(t, true, func(s *site) {
+		h1, h2, bmc := s.hosts[1], s.host(2, ""), s.serveRedfish(s.plugIn(redfishAddress))
+		var invited client.NewInvitation
+		s.must(s.admin(h1, client.PathInvitations, client.InviteAct{Host: h2.id, BMC: redfishAddress, BMCPin: bmc.Pin()}, &invited))
+		s.join(h2, got(enroll.ParseToken(invited.Token)))
+		for name, q := range map[string]client.InviteAct{
+			"by IPMI":    {BMC: redfishAddress},
+			"by Redfish": {BMC: redfishAddress, BMCPin: bmc.Pin()},
+			"by its URL": {BMC: "https://" + redfishAddress},
+		} {
+			q.Host = "h3"
+			s.refused(name, s.admin(h1, client.PathInvitations, q, nil), nil, "of host h2")
+		}
+	})
+}

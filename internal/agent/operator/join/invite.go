@@ -122,6 +122,12 @@ func (sv *Server) tryInvitation(ctx context.Context, inv ledger.Invitation, secr
 	}
 	// Warnings about the number of hosts do not help someone who is adding one.
 	answer.Warnings = slices.DeleteFunc(p.Warnings, func(w string) bool { return len(p.New.Hosts) < 3 && strings.HasPrefix(w, "hosts: ") })
+	if problem := takenBMC(p.New, inv.Host); problem != "" {
+		if !inv.Untested {
+			return answer, api.Refused("%s; give the address of this host's own BMC, or use --force", problem)
+		}
+		answer.Warnings = append(answer.Warnings, problem)
+	}
 	for _, test := range sv.d.Power.TestNewHost(ctx, p.New, p.Secrets, inv.Host) {
 		problem := fmt.Sprintf("fence device %s of %s, tested from %s: %s", test.Name, inv.Host, sv.d.Host, testProblem(test.Err))
 		switch {
