@@ -157,18 +157,20 @@ func (a *app) tree() *cobra.Command {
 	oneOf(root, "output", outputFormats()...)
 	a.versionFlag(root)
 	root.SetFlagErrorFunc(explainFlag)
-	root.AddGroup(&cobra.Group{ID: "look", Title: "Inspect the cluster:"}, &cobra.Group{ID: "act", Title: "Operate the cluster:"}, &cobra.Group{ID: "prepare", Title: "Set up and configure:"})
-	addTo(root, "look", a.status(), a.dashboard(), a.members(), a.hosts(), a.vms(), a.incidents(), a.events(), a.explain(), a.capacity(), a.plan(), a.drill(), a.doctor(), a.report(), a.replay(), a.raft(), a.audit())
-	addTo(root, "act", a.fence(), a.arm(), a.disarm(), a.maintenance(), a.roll(), a.cluster(), a.host(), a.vm(), a.rebalance(), a.notify(), a.token(), a.nfs())
-	addTo(root, "prepare", a.initCluster(), a.join(), a.reset(), a.config(), a.pki(), a.keys(), a.store(), a.backup(), a.restore())
+	addGroup(root, "Daily use:", a.status(), a.dashboard(), a.hosts(), a.vms(), a.vm(), a.maintenance(), a.incidents(), a.explain(), a.doctor())
+	addGroup(root, "Operate the cluster:", a.fence(), a.arm(), a.disarm(), a.roll(), a.cluster(), a.host(), a.rebalance(), a.capacity(), a.plan(), a.drill(), a.events(), a.audit())
+	addGroup(root, "Set up and configure:", a.initCluster(), a.join(), a.reset(), a.config(), a.notify(), a.token(), a.nfs(), a.store(), a.backup(), a.restore())
+	addGroup(root, "Keys and internals:", a.pki(), a.keys(), a.members(), a.raft(), a.replay(), a.report())
 	root.AddCommand(a.version())
 	a.addUsageChecks(root)
 	return root
 }
 
-func addTo(root *cobra.Command, group string, cmds ...*cobra.Command) {
+// addGroup adds commands, which the help lists under a title.
+func addGroup(root *cobra.Command, title string, cmds ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title})
 	for _, c := range cmds {
-		c.GroupID = group
+		c.GroupID = title
 		root.AddCommand(c)
 	}
 }

@@ -121,20 +121,21 @@ func (a *app) showIncidentVMs(in client.Incident, zero time.Time) {
 		return
 	}
 	a.printf("\nVMs\n")
-	head := []string{"NAME", "PHASE", "HOST", "EPOCH", "ORDERED", "REPORTED", "RESULT"}
+	head := []string{"NAME", "STATE", "HOST", "ORDERED", "REPORTED", "RESULT"}
 	if a.wide {
-		head = append(head, "UUID")
+		head = append(head, "EPOCH", "UUID")
 	}
 	t := newTable(head...)
 	for _, v := range in.VMs {
 		cells := []string{
-			v.Name, phaseLabel(v.Phase), string(cmp.Or(v.Target, v.Owner)), fmt.Sprint(v.Epoch), since(zero, v.OrderedAt), since(zero, v.ReportedAt), string(v.Status),
+			v.Name, phaseLabel(v.Phase), string(cmp.Or(v.Target, v.Owner)), since(zero, v.OrderedAt), since(zero, v.ReportedAt), string(v.Status),
+		}
+		epoch := ""
+		if v.Manager == "" {
+			epoch = fmt.Sprint(v.Epoch)
 		}
 		if a.wide {
-			cells = append(cells, string(v.VM))
-		}
-		if v.Manager != "" {
-			cells[3] = ""
+			cells = append(cells, epoch, string(v.VM))
 		}
 		if v.AwaitsProof {
 			cells[1] = "awaits proof"

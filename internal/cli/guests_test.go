@@ -22,7 +22,7 @@ func TestGuestsOfACloudManager(t *testing.T) {
 	}})
 	text := strings.Join(strings.Fields(out.String()), " ")
 	for _, want := range []string{
-		"web running kvm-1 - by nova", "instance-00000001", "OpenStack Nova would recover 1 guest in its own time; 1 unprotected VM would stay down",
+		"web running kvm-1 by nova", "instance-00000001", "OpenStack Nova would recover 1 guest in its own time; 1 unprotected VM would stay down",
 		"web is recovered by OpenStack Nova", "scratch stays down. " + plain.Capital("its priority is off"),
 	} {
 		if !strings.Contains(text, want) {

@@ -52,3 +52,15 @@ func TestVerbAfterAListNamesItsCommand(t *testing.T) {
 		wantUsageError(t, want, strings.Fields(line)...)
 	}
 }
+
+func TestHelpListsDailyCommandsBeforeInternals(t *testing.T) {
+	_, help, _ := runLine(t, "--help")
+	at := func(name string) int { return strings.Index(help, "\n  "+name+" ") }
+	for _, daily := range []string{"status", "vms", "vm", "maintenance", "doctor", "host", "config"} {
+		for _, internal := range []string{"raft", "members", "replay", "keys"} {
+			if at(daily) < 0 || at(internal) < at(daily) {
+				t.Errorf("the help does not list %s before %s", daily, internal)
+			}
+		}
+	}
+}

@@ -19,10 +19,9 @@ func (a *app) vms() *cobra.Command {
 		Use: "vms [VM]", Short: "List VMs, their hosts, and why they wait or are unprotected", Args: cobra.MaximumNArgs(1),
 		Long: `List the cluster's VMs: where each runs, whether it is protected, and why it
 waits, is not protected or could not fail over. Give a name or UUID for one VM.
---wide adds the UUIDs.
 
-PHASE is placed while a host has the VM, waiting while it needs a new host,
-and starting while that host starts it.
+STATE is waiting while a VM needs a new host, and starting while that host
+starts it. --wide adds the UUIDs, and the ledger's phase and epoch.
 
 Without a master, it shows what this host last knew of the protected VMs.`,
 		Example: "  haven vms\n  haven vms --wide\n  haven vms web-1",
@@ -62,9 +61,9 @@ func withoutRepeats(v client.VM) client.VM {
 }
 
 func (a *app) showVMs(vms []client.VM) {
-	head := []string{"NAME", "STATE", "HOST", "PHASE", "PROTECTED", "PRIORITY", "MEMORY"}
+	head := []string{"NAME", "STATE", "HOST", "PROTECTED", "PRIORITY", "MEMORY"}
 	if a.wide {
-		head = append(head, "EPOCH", "VCPUS", "UUID")
+		head = append(head, "PHASE", "EPOCH", "VCPUS", "UUID")
 	}
 	t := newTable(head...)
 	for _, v := range vms {
@@ -72,9 +71,9 @@ func (a *app) showVMs(vms []client.VM) {
 		if v.Protected {
 			epoch = fmt.Sprint(v.Epoch)
 		}
-		cells := []string{v.Name, vmState(v), string(v.Owner), phase(v), protectedBy(v), string(v.Priority), formatMemory(v.MemoryMiB)}
+		cells := []string{v.Name, stateOrPhase(v), string(v.Owner), protectedBy(v), string(v.Priority), formatMemory(v.MemoryMiB)}
 		if a.wide {
-			cells = append(cells, epoch, fmt.Sprint(v.VCPUs), string(v.VM))
+			cells = append(cells, phase(v), epoch, fmt.Sprint(v.VCPUs), string(v.VM))
 		}
 		t.row(cells, a.vmNotes(v)...)
 	}
@@ -107,6 +106,15 @@ func vmState(v client.VM) string {
 		return string(v.State)
 	}
 	return fmt.Sprintf("%s (%s)", v.State, v.Reason)
+}
+
+// stateOrPhase returns a VM's state or, while the master is restarting the VM, how far that has come.
+func stateOrPhase(v client.VM) string {
+	restarting := v.Phase == "freed" || v.Phase == "ordered"
+	if restarting && !v.Stale && !v.Starting {
+		return phaseLabel(v.Phase)
+	}
+	return vmState(v)
 }
 
 func phase(v client.VM) string {
@@ -215,8 +223,12 @@ func (a *app) showVMFields(v client.VM) {
 	a.printField("Protected", protectedBy(v))
 	if v.Protected {
 		a.printField("Wanted", v.Desired)
-		a.printField("Phase", phase(v))
-		a.printField("Epoch", fmt.Sprint(v.Epoch))
+		if a.wide || v.Phase != "owned" {
+			a.printField("Phase", phase(v))
+		}
+		if a.wide {
+			a.printField("Epoch", fmt.Sprint(v.Epoch))
+		}
 	}
 	a.printField("Size", fmt.Sprintf("%s, %s", formatMemory(v.MemoryMiB), plain.Count(v.VCPUs, "vCPU")))
 	if v.Why != "" {
