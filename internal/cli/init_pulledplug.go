@@ -53,7 +53,7 @@ func (q *questions) explainPlug(offer setup.PlugProofs) {
 		return
 	}
 	for _, t := range []doctor.WatchdogTiming{doctor.PatientWatchdog, doctor.FastWatchdog} {
-		say("  ", fmt.Sprintf("The %s watchdog %s. Cost: %s.", t, t.Benefit(), t.Cost()))
+		say("  ", fmt.Sprintf("The %s watchdog %s. Cost: %s.", t, t.Benefit(), t.Cost(offer.LeastSilence)))
 	}
 	switch separateLinks := offer.Watchdog == doctor.FastWatchdog; {
 	case offer.Lease && separateLinks:

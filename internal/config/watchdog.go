@@ -96,7 +96,7 @@ func (k *checker) watchdog(w Watchdog, keys func(name string) []string) {
 	if w.KeepOpen {
 		// The reset comes one timeout after the last feeding, and feeding resumes if a report or a heartbeat
 		// succeeds before then.
-		credit, less = w.Timeout-2*time.Second, " - (timeout - 2s)"
+		credit, less = keepOpenCredit(w.Timeout), " - (timeout - 2s)"
 		k.checkWatchdogSilence(w, keys("silence"), 3*k.c.Heartbeat.Interval, "3 × heartbeat.interval: one late heartbeat must not stop the feeding")
 	}
 	k.checkWatchdogSilence(w, keys("silence"), k.c.masterChangeTakes()-credit,
@@ -106,6 +106,16 @@ func (k *checker) watchdog(w Watchdog, keys func(name string) []string) {
 	if w.AllowSoftdog {
 		k.warn("a software watchdog does not reset a kernel that hangs completely: its hosts' VMs may then be started twice", "use a hardware watchdog", keys("allow_softdog")...)
 	}
+}
+
+// keepOpenCredit is by how much keep_open lets a watchdog's silence be shorter.
+func keepOpenCredit(timeout time.Duration) time.Duration { return timeout - 2*time.Second }
+
+// LeastWatchdogSilence returns the shortest silence that the other timings allow for a watchdog with keep_open and
+// this timeout, rounded up to whole seconds.
+func (c *Config) LeastWatchdogSilence(timeout time.Duration) time.Duration {
+	least := max(3*c.Heartbeat.Interval, max(c.masterChangeTakes(), c.slowHeartbeatTakes())-keepOpenCredit(timeout))
+	return (least + time.Second - 1).Truncate(time.Second)
 }
 
 func (k *checker) checkWatchdogSilence(w Watchdog, keys []string, least time.Duration, why string) {

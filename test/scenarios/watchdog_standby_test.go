@@ -20,7 +20,7 @@ const pastDeadline = 20 * time.Second
 // newWatchdogSite has the settings of 'haven init --watchdog', with the lab's device and the fence action off.
 func newWatchdogSite(t *testing.T, hosts int) *site {
 	t.Helper()
-	_, terms, _ := strings.Cut(strings.TrimSuffix(doctor.FastWatchdog.Setting(), "}"), "device: auto, ")
+	_, terms, _ := strings.Cut(strings.TrimSuffix(doctor.FastWatchdog.Setting(0), "}"), "device: auto, ")
 	s := newSite(t, options{
 		hosts: hosts, watchdog: terms,
 		more: "response: {shutdown: {restart_after: 10m, fence: true}}\nrestart: {start_guard: enforce}",

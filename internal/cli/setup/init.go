@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
@@ -49,6 +50,9 @@ type Plan struct {
 	Set []string
 	// AskAboutPlug, if set, is asked which of the offered proofs for a pulled plug to turn on.
 	AskAboutPlug func(offer PlugProofs) (PlugProofs, error)
+
+	// leastSilence is what the cluster's other timings require of the fast watchdog.
+	leastSilence time.Duration
 	// LeaseDecided and WatchdogDecided leave a proof out of that offer, because the operator has chosen already.
 	LeaseDecided, WatchdogDecided bool
 }
@@ -231,6 +235,14 @@ func (f *findings) checkFirstHost(seen doctor.Collected) {
 
 // buildCluster makes the keys and the settings of a new cluster in memory, and validates them.
 func (h *Host) buildCluster(p Plan) (c *newCluster, err error) {
+	if p.Watchdog && !p.PatientWatchdog { // The fast timing depends on other settings, and the patient one fits all.
+		patient := p
+		patient.PatientWatchdog = true
+		if c, err = h.buildCluster(patient); err != nil {
+			return nil, err
+		}
+		p.leastSilence = c.config.LeastWatchdogSilence(doctor.FastTimeout)
+	}
 	c = &newCluster{}
 	if c.id, err = h.name(p.Name); err != nil {
 		return nil, err
@@ -340,7 +352,7 @@ func (p Plan) apply(s config.Settings, id haven.HostID) (config.Settings, error)
 		if p.PatientWatchdog {
 			timing = doctor.PatientWatchdog
 		}
-		pairs = append(pairs, [2]string{"fencing", "{" + timing.Setting() + "}"})
+		pairs = append(pairs, [2]string{"fencing", "{" + timing.Setting(p.leastSilence) + "}"})
 	}
 	for _, text := range p.Set {
 		key, value, ok := strings.Cut(text, "=")

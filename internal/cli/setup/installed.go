@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/explain/doctor"
 )
 
 // loadInstalled loads the configuration of a host that is set up, and finds its entry. cluster
@@ -51,6 +52,7 @@ func (h *Host) checkPlanMatches(p Plan, r *Result) error {
 }
 
 func (p Plan) differences(cfg *config.Config, id haven.HostID) ([]string, error) {
+	p.leastSilence = cfg.LeastWatchdogSilence(doctor.FastTimeout)
 	wanted, err := p.apply(cfg.Settings(), id)
 	if err != nil {
 		return nil, err

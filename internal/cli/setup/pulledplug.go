@@ -2,6 +2,7 @@ package setup
 
 import (
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
@@ -13,6 +14,8 @@ type PlugProofs struct {
 	Lease bool
 	// Watchdog is empty for none. In an offer, it is the advised timing.
 	Watchdog doctor.WatchdogTiming
+	// LeastSilence is what the cluster's other timings require of the fast watchdog, which its cost depends on.
+	LeastSilence time.Duration
 }
 
 // askAboutPlug returns the cluster with the proofs that the operator accepts. It offers none that the command
@@ -27,7 +30,7 @@ func (h *Host) askAboutPlug(p Plan, c *newCluster, facts *doctor.Facts, r *Resul
 	auto.Configured = "auto"
 	if !p.WatchdogDecided && !c.hasSetting("fencing.watchdog") {
 		if r.Watchdog.WhyOff = whyUnsuitable(auto); r.Watchdog.WhyOff == "" {
-			offer.Watchdog = doctor.AdvisedTiming(*facts)
+			offer.Watchdog, offer.LeastSilence = doctor.AdvisedTiming(*facts), c.config.LeastWatchdogSilence(doctor.FastTimeout)
 		}
 	}
 	if offer == (PlugProofs{}) {

@@ -3,6 +3,7 @@ package setup
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/haven-ha/haven/internal/explain/doctor"
 )
@@ -16,7 +17,7 @@ func TestInitOffersWhatIsPossibleAndUndecided(t *testing.T) {
 		offer  PlugProofs
 		lease  bool
 	}{
-		"physical machine":    {func(*Plan) {}, nil, PlugProofs{true, patient}, true},
+		"physical machine":    {func(*Plan) {}, nil, PlugProofs{Lease: true, Watchdog: patient}, true},
 		"virtual machine":     {func(*Plan) {}, virtualHost, PlugProofs{Lease: true}, true},
 		"--watchdog=false":    {func(p *Plan) { p.WatchdogDecided = true }, nil, PlugProofs{Lease: true}, true},
 		"--lease":             {func(p *Plan) { p.Lease, p.LeaseDecided = true, true }, nil, PlugProofs{Watchdog: patient}, true},
@@ -31,7 +32,7 @@ func TestInitOffersWhatIsPossibleAndUndecided(t *testing.T) {
 			m, p := newMachine(t, "kvm-01"), newPlan(t)
 			var offered PlugProofs
 			m.found, p.AskAboutPlug = tt.found, func(offer PlugProofs) (PlugProofs, error) {
-				offered = offer
+				offered = PlugProofs{Lease: offer.Lease, Watchdog: offer.Watchdog}
 				return offer, nil
 			}
 			tt.change(&p)
@@ -63,4 +64,26 @@ func TestRepeatedInitDoesNotTurnTheLeaseOn(t *testing.T) {
 	p.Lease = true
 	_, err = m.Init(t.Context(), p)
 	wantError(t, err, "fencing.lease is unset, not true")
+}
+
+func TestFastWatchdogFitsEveryProfile(t *testing.T) {
+	t.Parallel()
+	for profile, want := range map[string]time.Duration{"fast": 3 * time.Second, "normal": 3 * time.Second, "calm": 10 * time.Second} {
+		m, p := newMachine(t, "kvm-01"), newPlan(t)
+		p.Set = []string{"detection.profile=" + profile}
+		p.AskAboutPlug = func(offer PlugProofs) (PlugProofs, error) {
+			if setting := doctor.FastWatchdog.Setting(offer.LeastSilence); !strings.Contains(setting, "silence: "+want.String()) {
+				t.Errorf("%s: the offer is %s", profile, setting)
+			}
+			return PlugProofs{Watchdog: doctor.FastWatchdog}, nil
+		}
+		_, err := m.Init(t.Context(), p)
+		check(t, err)
+		if got := m.load().Fencing.Watchdog.Silence; got != want {
+			t.Errorf("%s: the silence is %s, want %s", profile, got, want)
+		}
+		p.Watchdog, p.WatchdogDecided = true, true
+		_, err = m.Init(t.Context(), p) // A repetition with --watchdog=fast finds the same settings.
+		check(t, err)
+	}
 }

@@ -46,6 +46,8 @@ type Config struct {
 	Warnings []Problem `json:"warnings,omitempty"`
 	// SettingsInLedger is set if the settings come from the ledger.
 	SettingsInLedger bool `json:"managed,omitempty"`
+	// LeastSilence is the shortest silence that the cluster's timings allow for the fast watchdog. It is zero if unknown.
+	LeastSilence time.Duration `json:"least_silence,omitempty"`
 	// KeysAwaitingRestart are the keys that were changed in the file since the agent started.
 	KeysAwaitingRestart []string `json:"waiting,omitempty"`
 	// Settings is zero on a host that is configured by its file.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
@@ -33,7 +34,7 @@ func TestPowerLossAdvice(t *testing.T) {
 		},
 		"other storage":     {[]WritePlace{{Kind: StorageOther, Name: "/gluster"}}, free, Warn, []string{"/gluster", "device: auto", "Cost:"}, "storage: ["},
 		"no watchdog":       {[]WritePlace{nfs}, Watchdog{}, Warn, []string{"First load the driver of a hardware watchdog on kvm-01, kvm-02, kvm-03, with 'systemctl enable --now haven-watchdog-driver@"}, "First stop"},
-		"virtual hosts":     {[]WritePlace{nfs}, Watchdog{Virtual: true}, Warn, []string{"unsafe on a virtual machine (kvm-01,"}, "First load"},
+		"virtual hosts":     {[]WritePlace{nfs}, Watchdog{Virtual: true}, Warn, []string{"haven fence confirm", "unsafe on a virtual machine"}, "device: auto"},
 		"only softdog":      {[]WritePlace{nfs}, Watchdog{Present: free.Present, Unusable: "software"}, Warn, []string{"First load"}, "First stop"},
 		"watchdog in use":   {[]WritePlace{nfs}, Watchdog{Present: free.Present, Users: []string{"sbd"}}, Warn, []string{"First stop"}, "First load"},
 		"watchdog is armed": {[]WritePlace{rbd}, Watchdog{Configured: "auto"}, OK, []string{"restart without", "faster", "driver: ceph"}, "wait"},
@@ -76,7 +77,7 @@ heartbeat: {stores: [{name: s, type: dir, path: /srv/.haven}]}
 hosts:
 `
 	for _, p := range []proofMethod{
-		watchdogProof(FastWatchdog), watchdogProof(PatientWatchdog), storageProof(StorageRBD, []string{"vms", "true"}),
+		watchdogProof(FastWatchdog, 0), watchdogProof(PatientWatchdog, 0), storageProof(StorageRBD, []string{"vms", "true"}),
 		storageProof(StorageNFS, []string{"/srv/my vms, #1"}), storageProof(StorageDevice, []string{"/dev/a", "/dev/b"}),
 	} {
 		var hosts strings.Builder
@@ -129,7 +130,7 @@ allowed_programs: [/usr/sbin/fence_scsi]`))
 		t.Fatal(err)
 	}
 	for _, p := range []proofMethod{
-		watchdogProof(FastWatchdog), watchdogProof(PatientWatchdog), storageProof(StorageRBD, []string{"vms"}), storageProof(StorageDevice, []string{"/dev/a"}),
+		watchdogProof(FastWatchdog, 0), watchdogProof(PatientWatchdog, 0), storageProof(StorageRBD, []string{"vms"}), storageProof(StorageDevice, []string{"/dev/a"}),
 	} {
 		advice := p.advice(true)
 		settings, err := config.ParseSettings("s", []byte("cluster: c\nhelper: {plain: true}\nheartbeat: {stores: [{name: s, type: dir, path: /srv/.haven}]}\nhosts: {h1: {address: 10.0.0.1}}"))
@@ -169,5 +170,19 @@ func TestFastTimingIsAdvisedOnlyWithSeparateLinks(t *testing.T) {
 		if got := watchdogAdvice(&Collected{Facts: hosts}, nil); !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("%s does not match %s", got, want)
 		}
+	}
+}
+
+func TestNoWatchdogIsProposedForAVirtualMachine(t *testing.T) {
+	advice := ProposePowerLossProof(Facts{Host: "h1", Watchdog: Watchdog{Virtual: true}, Stores: []Store{{}}})
+	if strings.Contains(advice, "watchdog: {") || !strings.Contains(advice, "haven fence confirm") {
+		t.Errorf("got %q", advice)
+	}
+}
+
+func TestProposedSilenceFitsTheOtherTimings(t *testing.T) {
+	advice := ProposePowerLossProof(Facts{Host: "h1", Config: Config{LeastSilence: 14 * time.Second}, Stores: []Store{{}}})
+	if !strings.Contains(advice, "silence: 14s") || !strings.Contains(advice, "every store for 22 s") {
+		t.Errorf("got %q", advice)
 	}
 }

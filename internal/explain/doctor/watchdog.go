@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/plain"
@@ -18,6 +19,12 @@ const (
 	// reconnecting and an election.
 	PatientWatchdog WatchdogTiming = "patient"
 )
+
+// FastTimeout is the timeout of the fast timing.
+const FastTimeout = 8 * time.Second
+
+// fastSilence returns the silence of the fast timing. least is Config.LeastSilence.
+func fastSilence(least time.Duration) time.Duration { return max(3*time.Second, least) }
 
 // loadDriver is the command that loads a driver now and at every boot, even a blacklisted one.
 const loadDriver = "'systemctl enable --now haven-watchdog-driver@DRIVER'"
@@ -40,12 +47,12 @@ func (t WatchdogTiming) Other() WatchdogTiming {
 	return PatientWatchdog
 }
 
-// Setting returns the key of the section fencing that arms the watchdog, as YAML.
-func (t WatchdogTiming) Setting() string {
+// Setting returns the key of the section fencing that arms the watchdog, as YAML. least is Config.LeastSilence.
+func (t WatchdogTiming) Setting(least time.Duration) string {
 	if t == PatientWatchdog {
 		return "watchdog: {device: auto, keep_open: true, timeout: 30s, silence: 450s}"
 	}
-	return "watchdog: {device: auto, keep_open: true, timeout: 8s, silence: 3s}"
+	return fmt.Sprintf("watchdog: {device: auto, keep_open: true, timeout: %s, silence: %s}", FastTimeout, fastSilence(least))
 }
 
 // Benefit says what a timing does, as the predicate of a sentence.
@@ -56,12 +63,13 @@ func (t WatchdogTiming) Benefit() string {
 	return "restarts any VM after about half a minute"
 }
 
-// Cost says what a timing costs.
-func (t WatchdogTiming) Cost() string {
+// Cost says what a timing costs. least is Config.LeastSilence.
+func (t WatchdogTiming) Cost(least time.Duration) string {
 	if t == PatientWatchdog {
 		return "VMs restart only after 9 to 10 minutes, and a running host is reset if it stalls for 30 s, or loses the master and every store for 8 minutes"
 	}
-	return "a running host is reset if it stalls for 8 s, or loses the master and every store for 11 s, as when a switch that carries both reboots"
+	return fmt.Sprintf("a running host is reset if it stalls for %s, or loses the master and every store for %s, as when a switch that carries both reboots",
+		plain.Duration(FastTimeout), plain.Duration(FastTimeout+fastSilence(least)))
 }
 
 // WhyAdvised gives the reason for a result of AdvisedTiming.
@@ -72,17 +80,24 @@ func (t WatchdogTiming) WhyAdvised() string {
 	return "The fast timing is advised, because management and storage use separate links; choose the patient one if they lead to the same switch"
 }
 
-func watchdogProof(t WatchdogTiming) proofMethod {
-	return proofMethod{name: fmt.Sprintf("Arm the watchdog with the %s timing, which %s", t, t.Benefit()), setting: t.Setting(), cost: t.Cost(), page: "docs/reference/watchdog.md"}
+func watchdogProof(t WatchdogTiming, least time.Duration) proofMethod {
+	return proofMethod{name: fmt.Sprintf("Arm the watchdog with the %s timing, which %s", t, t.Benefit()), setting: t.Setting(least), cost: t.Cost(least), page: "docs/reference/watchdog.md"}
 }
 
-// watchdogAdvice offers both timings, the advised one first, and says what these hosts lack for them.
+// confirmByHand is the advice for hosts that are virtual machines.
+const confirmByHand = "Check that the host is off, and confirm it with 'haven fence confirm'. " +
+	"A watchdog is unsafe on a virtual machine that can be paused or migrated. See docs/reference/watchdog.md."
+
+// watchdogAdvice offers both timings, the advised one first, and says what these hosts lack for them. It offers
+// none if all of them are virtual machines.
 func watchdogAdvice(s *Collected, hosts []haven.HostID) string {
 	var virtual, noDevice, inUse []haven.HostID
+	var least time.Duration
 	hasStore := false
 	for i := range s.Facts {
 		f := &s.Facts[i]
 		hasStore = hasStore || len(f.Stores) > 0
+		least = max(least, f.Config.LeastSilence)
 		switch w := f.Watchdog; {
 		case !slices.Contains(hosts, f.Host):
 		case w.Virtual:
@@ -93,8 +108,11 @@ func watchdogAdvice(s *Collected, hosts []haven.HostID) string {
 			inUse = append(inUse, f.Host)
 		}
 	}
+	if len(virtual) > 0 && len(virtual) == len(hosts) {
+		return confirmByHand
+	}
 	advised := AdvisedTiming(s.Facts...)
-	p, other := watchdogProof(advised), watchdogProof(advised.Other())
+	p, other := watchdogProof(advised, least), watchdogProof(advised.Other(), least)
 	other.name = fmt.Sprintf("%s. The %s timing %s", advised.WhyAdvised(), advised.Other(), advised.Other().Benefit())
 	if len(noDevice) > 0 {
 		p.name += ". First load the driver of a hardware watchdog on " + plain.JoinAtMost(noDevice, 5) + ", with " + loadDriver

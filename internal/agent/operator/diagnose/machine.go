@@ -162,6 +162,7 @@ func fillSharedSettings(c *doctor.Config, cfg *config.Config) {
 	c.SectionFingerprints, c.SettingsInLedger, c.Settings.Version = cfg.SectionFingerprints(), cfg.Managed(), cfg.Version()
 	_, decided := cfg.Settings()[config.LeaseKey]
 	c.Lease = doctor.LeaseSetting{On: cfg.Fencing.Lease, Undecided: !decided && cfg.SupportsLease()}
+	c.LeastSilence = cfg.LeastWatchdogSilence(doctor.FastTimeout)
 	c.Notifies = haven.TriOf(cfg.Notify.HasTarget())
 	for _, id := range cfg.HostIDs() {
 		h, _ := cfg.Host(id)
