@@ -46,8 +46,10 @@ jslint: internal/tools/js/node_modules/.package-lock.json ## lint and type-check
 fmt: bin/golangci-lint ## format the Go code
 	PATH="$(dir $(GO)):$$PATH" bin/golangci-lint fmt
 
+# Not "go run", which fails after Ctrl-C even if the program succeeds.
 demo: ## start five simulated hosts; ARGS=--script plays three failures
-	CGO_ENABLED=0 $(GO) run ./cmd/haven-demo $(ARGS)
+	CGO_ENABLED=0 $(GO) build -o build/haven-demo ./cmd/haven-demo
+	@exec build/haven-demo $(ARGS)
 
 hosts: package ## boot three hosts with systemd and the packages, and open a shell, as root
 	@test/real/packages/run.sh hosts

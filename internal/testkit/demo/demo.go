@@ -55,7 +55,7 @@ func newDemo(o options, dir string) (*demo, error) {
 	d.cluster, err = minicluster.New(minicluster.Options{
 		Hosts: o.hosts, Dir: dir, StoreChild: []string{"/proc/self/exe", storeChild}, Net: freeNet(o.hosts),
 		MemoryMiB: hostMemoryMiB(vms),
-		Config:    func(yaml string) string { return withZones(yaml, o.hosts) },
+		Config:    func(yaml string) string { return withZones(withReboot(yaml), o.hosts) },
 		OnEvent:   d.truth.note,
 		Secrets:   &minicluster.Secrets{BMC: bmcPassword, Gossip: []byte((rand.Text() + rand.Text())[:32])},
 		Log:       func(host haven.HostID) *slog.Logger { return log.With("self", host) },

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/client"
 )
 
@@ -170,6 +171,17 @@ func do(t *testing.T, h http.Handler, method, path string, header map[string]str
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r)
 	return w
+}
+
+func TestDemoFencesAsANewClusterDoes(t *testing.T) {
+	fresh, err := setup.Plan{Cluster: "demo"}.Settings("kvm-01")
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := startDemo(t, options{hosts: 3, vms: 3})
+	if got, want := d.cluster.Config().Fencing.Action, fresh["fencing.action"]; string(got) != want {
+		t.Errorf("fencing.action is %s, and haven init writes %s", got, want)
+	}
 }
 
 func TestFaults(t *testing.T) {

@@ -60,6 +60,11 @@ func hostMemoryMiB(vms []vmSpec) uint64 {
 	return uint64((total+largest)/2/stepGiB+1) * stepGiB << 10
 }
 
+// withReboot has Haven power a fenced host on again, as in a cluster that "haven init" has set up.
+func withReboot(yaml string) string {
+	return strings.Replace(yaml, "  action: off\n", "  action: "+string(haven.ActionReboot)+"\n", 1)
+}
+
 // withZones puts the first half of the hosts in a configuration into one rack, and the rest
 // into another.
 func withZones(yaml string, hosts int) string {

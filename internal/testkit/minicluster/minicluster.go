@@ -268,6 +268,9 @@ func (c *Cluster) Client() (*client.Client, error) {
 // CA signs the certificates of the cluster.
 func (c *Cluster) CA() *pki.CA { return c.ca }
 
+// Config returns the configuration with which the agents start.
+func (c *Cluster) Config() *config.Config { return c.config }
+
 // DataDir is where the agent of a host keeps its data.
 func (c *Cluster) DataDir(id haven.HostID) string { return filepath.Join(c.opts.Dir, string(id)) }
 
