@@ -18,9 +18,9 @@ const maxRetryAfter = 10 * time.Minute
 // Retry-After can be in milliseconds.
 const MaxChatPause = time.Minute
 
-// blamesContent matches the answers by which Slack and Discord refuse the content of one message. Discord's codes
-// stand for an invalid body, its automatic moderation and its filter of links.
-var blamesContent = regexp.MustCompile(`^invalid_(payload|blocks)|"code": ?(50035|200000|240000)\b`)
+// mattermostError matches the body of Mattermost's errors. It answers 400 to whatever goes wrong with a webhook,
+// including an outage of its database.
+var mattermostError = regexp.MustCompile(`"id": ?"[\w.]+\.app_error"`)
 
 // refusal converts an answer other than 2xx into an error. The error never quotes the body, in which Mattermost
 // repeats the secret part of the URL.
@@ -29,8 +29,8 @@ func (s *Sender) refusal(where string, answer *http.Response, body []byte) *noti
 	e := &notify.Error{Err: fmt.Errorf("post to %s: the server answers %d %s%s", where, code, http.StatusText(code), s.advice(code))}
 	switch code {
 	case http.StatusBadRequest:
-		// Mattermost also answers 400 while its database is down, so a chat has to say that the message is at fault.
-		e.Permanent = !s.cfg.Format.isChat() || blamesContent.Match(body)
+		// A message that other servers reject must leave the queue, or it would hold back those behind it.
+		e.Permanent = !mattermostError.Match(body)
 	case http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
 		e.Permanent = true // The server rejects this particular message.
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:

@@ -187,13 +187,14 @@ func TestCheckURL(t *testing.T) {
 	}
 }
 
-func TestChatIsTriedAgainUnlessItBlamesTheMessage(t *testing.T) {
+func TestBadRequestIsARejectionExceptFromMattermost(t *testing.T) {
 	for _, tt := range []struct {
 		name, body string
 		permanent  bool
 	}{
 		{"Mattermost", `{"id":"web.incoming_webhook.invalid.app_error","status_code":400}`, false},
-		{"no reason", "", false},
+		{"no reason", "", true},
+		{"ntfy", `{"code":40014,"http":400,"error":"invalid request: attachments not allowed"}`, true},
 		{"Slack", "invalid_payload", true},
 		{"Discord", `{"message": "Message blocked by harmful links filter", "code": 240000}`, true},
 	} {
