@@ -59,6 +59,6 @@ func manual(ts *testscript.TestScript, _ bool, _ []string) {
 	}
 	const command = "haven config (?:set|unset) [^A-Z][^`#\n]*"
 	for _, e := range examples(ts, 10, "(?m)^(?: *|kvm-\\d+# )("+command+")|`("+command+")`") {
-		run(e, regexp.MustCompile(`--secret [\w.]+$`).ReplaceAllString(e.text, "${0}=secret.txt")) // There is no terminal to ask on.
+		run(e, regexp.MustCompile(`(--secret [\w.]+)( |$)`).ReplaceAllString(e.text, "${1}=secret.txt${2}")) // There is no terminal to ask on.
 	}
 }
