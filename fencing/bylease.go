@@ -33,7 +33,8 @@ func (b *ByTime) StepLease(lease haven.Lease, in TimeInput) TimeCount {
 	in.words = &timeWords{
 		subject: "its storage lease", unarmed: "it has no storage lease", disarmed: "the storage lease withdrawn", willNot: "its storage lease will not expire",
 		waiting: "waiting for its storage lease, which expires within %s",
-		proved:  "its storage lease has expired: no heartbeat on %s for %s, and the lease expires within %s",
+		proved:  "its storage lease has expired: no heartbeat on %s for %s, and the lease lasts %s",
+		term:    lease.Term,
 	}
 	return b.Step(in)
 }

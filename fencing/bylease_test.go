@@ -22,8 +22,8 @@ func TestLeaseCountdown(t *testing.T) {
 		want  fencing.TimeState
 		why   string
 	}{
-		{"read after the margin", lease, leased(16.3), fencing.TimeProved, "its storage lease has expired"},
-		{"read within the margin", lease, leased(16.2), fencing.TimeWaiting, "waiting for its storage lease"},
+		{"read after the margin", lease, leased(16.3), fencing.TimeProved, "has expired: no heartbeat on name-of-s1 for 16 s, and the lease lasts 10 s"},
+		{"read within the margin", lease, leased(16.2), fencing.TimeWaiting, "waiting for its storage lease, which expires within 10 s"},
 		{"without a watchdog", lease, but(leased(16.3), func(s *fencing.BeatSight) { s.Watchdog = 0 }), fencing.TimeProved, ""},
 		{"the helper wrote later", lease, but(leased(16.3), func(s *fencing.BeatSight) { s.HelperWrote = at(2) }), fencing.TimeWaiting, ""},
 		{"withdrawn, with an armed watchdog", lease, seen("s1", -1, 16.3), fencing.TimeUnarmed, "reports the storage lease withdrawn"},

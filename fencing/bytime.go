@@ -98,6 +98,8 @@ type timeWords struct {
 	subject, unarmed, disarmed, willNot string
 	waiting                             string // has the bound
 	proved                              string // has the stores, the time of silence and the bound
+
+	term time.Duration // of a storage lease; it is shown in place of the bound, which includes a margin
 }
 
 func (in TimeInput) wording() *timeWords {
@@ -224,11 +226,11 @@ func (b *ByTime) compareWithDeadline(in TimeInput, c *TimeCount) {
 	}
 	if c.State == TimeWaiting {
 		// The remaining time is left out, because holds store this text.
-		c.Why = fmt.Sprintf(words.waiting, plain.Duration(c.Bound))
+		c.Why = fmt.Sprintf(words.waiting, plain.Duration(cmp.Or(words.term, c.Bound)))
 		return
 	}
 	c.Left = 0
-	c.Why = fmt.Sprintf(words.proved, b.list(in.Promised.Stores), plain.Duration(in.Now.Sub(b.lastSignOfLife)), plain.Duration(c.Bound))
+	c.Why = fmt.Sprintf(words.proved, b.list(in.Promised.Stores), plain.Duration(in.Now.Sub(b.lastSignOfLife)), plain.Duration(cmp.Or(words.term, c.Bound)))
 }
 
 func (b *ByTime) storeName(store string) string { return cmp.Or(b.names[store], store) }
