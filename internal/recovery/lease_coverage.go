@@ -63,13 +63,16 @@ func hostsRunning(vm *ledger.VM) []haven.HostID {
 	return []haven.HostID{vm.Owner}
 }
 
+// TooFewVotersForLease is why the hosts of a cluster of two have no lease.
+const TooFewVotersForLease = "fewer than three machines vote"
+
 // whyNoLeases returns why no host of the cluster may hold a lease, or "".
 func whyNoLeases(s *ledger.State, in Input, f LeaseFacts) string {
 	switch {
 	case s.Level < ledger.LeaseLevel:
 		return "not all hosts are upgraded yet"
 	case len(f.Voters) < minLeaseVoters:
-		return "fewer than three machines vote"
+		return TooFewVotersForLease
 	}
 	hops := slices.Collect(maps.Values(f.NextHops))
 	for _, id := range s.HostIDs() {

@@ -6,6 +6,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 const fixLease = "For the remedy, see \"Why a host has no lease\" in docs/reference/storage-lease.md"
@@ -17,7 +18,11 @@ func leaseFindings(h *Host) []finding {
 		return nil
 	}
 	detail := fmt.Sprintf("no storage lease, because %s; %s", h.MissingLease.Why, insteadOfLease(h))
-	return []finding{blocking(client.CauseNoLease, h.ID, detail, fixLease).withLevel(client.LevelWarning)}
+	fix := fixLease
+	if h.MissingLease.Why == recovery.TooFewVotersForLease {
+		fix = "Add a third host or a witness with 'haven host add NAME'"
+	}
+	return []finding{blocking(client.CauseNoLease, h.ID, detail, fix).withLevel(client.LevelWarning)}
 }
 
 // insteadOfLease returns a clause about what recovers the VMs of a host without a storage lease.
