@@ -33,3 +33,17 @@ func TestWhatEndsTheGraceEarly(t *testing.T) {
 		}
 	}
 }
+
+// P12: a host whose maintenance ends by itself is still given time to boot.
+func TestOnlyAnOperatorsMaintenanceEndsTheGraceEarly(t *testing.T) {
+	for work, want := range map[string]bool{"": true, "shutdown": false, "roll-1": false} {
+		s := ledger.New("")
+		s.Hosts["h1"] = &ledger.Host{ID: "h1", Boot: "b1", Maintenance: &ledger.Maintenance{PlannedWorkID: work}}
+		in := detector.Input{Hosts: []detector.Host{{ID: "h1", Boot: "b1", Maintenance: true}}}
+		in.Self.Master = true
+		grace := startupGrace{seen: map[haven.HostID]bool{}}
+		if got := grace.allBooted(&in, s, 0, 0); got != want {
+			t.Errorf("planned work %q: allBooted() = %t, want %t", work, got, want)
+		}
+	}
+}
