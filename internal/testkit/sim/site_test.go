@@ -25,6 +25,9 @@ func TestSiteSeeds(t *testing.T) {
 		208215065, // An operator resets the power-off limit, and Haven then fences a fourth host.
 		208215081, // No host boots by itself after a blackout during maintenance.
 		270104211, // P12: an operator confirmed a host off a second after Haven's own power-off.
+		270110380, // The operator ends a maintenance while the only host that could give a quorum is in its POST.
+		270110489, // P12: a cluster shutdown ended by itself, and a host that still booted was powered off.
+		270110573, // P12: the same after a blackout during a roll, with a storage lease.
 	}
 	playSites(t, seedsAnd(3, failedBefore...), true, func(s site) {
 		s.drawServers()
@@ -123,6 +126,9 @@ func (s site) beginWork() (end func()) {
 	s.h = s.anyHost()
 	command := func(line string) {
 		s.switchOnForAQuorum()
+		if s.Master() == nil && slices.ContainsFunc(s.Hosts(), (*sim.Host).Booting) {
+			s.awaitStarts()
+		}
 		s.Until("a master", 2*time.Minute, func() bool { return s.Master() != nil })
 		s.sitAtMaster()
 		s.haven(line, false) // The event may have made it unnecessary.
