@@ -78,7 +78,7 @@ func (l lifecycle) definedOnlyOn(want *sim.Host) {
 func TestOperatorStartsVM(t *testing.T) {
 	playLifecycles(t, map[string]func(lifecycle){
 		"on its own host": func(l lifecycle) {
-			l.expect("haven vm start {vm}", cli.ExitRefused, "already running on {host}")
+			l.expect("haven vm start {vm}", cli.ExitOK, "already running on {host}")
 			l.expect("haven vm shutdown {vm} --force", cli.ExitOK, "powered off")
 			l.start(l.h)
 			l.expect("haven audit", cli.ExitOK, "started {vm}", "the shutdown of {vm}, with --force")
