@@ -25,6 +25,17 @@ func (b *bench) revoke() {
 	b.apply(ledger.RevokeLease{ID: "i1", Serial: 1, Clients: lockrelease.Clients(b.s, "h2"), Entry: ledger.Entry{At: b.now, Term: haven.Term{Generation: 1}}})
 }
 
+func TestReleaseIsDueOnlyAfterTheRevocation(t *testing.T) {
+	b := newLeaseBench(t)
+	if due := lockrelease.DueIncidents(b.now, b.s); len(due) != 0 {
+		t.Errorf("%d incidents are due while the lease is held", len(due))
+	}
+	b.revoke()
+	if due := lockrelease.DueIncidents(b.now, b.s); len(due) != 1 {
+		t.Errorf("%d incidents are due after the revocation, want 1", len(due))
+	}
+}
+
 func TestRevokedLeasePermitsOnlyTheBuiltInRelease(t *testing.T) {
 	b := newLeaseBench(t)
 	b.expect(b.step(time.Minute))
