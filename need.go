@@ -55,6 +55,8 @@ type HostOffers struct {
 	// QEMU and Libvirt are their versions, such as "7.2.17"; empty if not reported.
 	QEMU    string `json:"qemu,omitempty"`
 	Libvirt string `json:"libvirt,omitempty"`
+	// BlockDevicesSHA changes when a block device of the host appears, disappears or changes its size.
+	BlockDevicesSHA string `json:"block_devices_sha,omitempty"`
 }
 
 // Need is one thing that a VM requires of the host that starts it. The VM's own host
@@ -97,8 +99,13 @@ func (n Need) HoldsData() bool {
 }
 
 // Unidentified reports whether the need is for a disk that the VM's host could not identify.
-// The Value of a disk is its identity, optionally followed by "?" and a storage pool.
+// The Value of a disk is its identity, optionally followed by "?" and its storage pool or size.
 func (n Need) Unidentified() bool { return n.Kind == NeedDisk && (n.Value == "" || n.Value[0] == '?') }
+
+// BlockDevice reports whether the need is for a disk that is a block device. An older version lists no size.
+func (n Need) BlockDevice() bool {
+	return n.HoldsData() && !n.Optional() && (strings.HasPrefix(n.Name, "/dev/") || strings.Contains(n.Value, "size="))
+}
 
 // Optional reports whether a VM starts on a host that does not meet the need.
 func (n Need) Optional() bool { return n.Kind == NeedMedium }

@@ -23,6 +23,7 @@ type protector struct {
 	nextFetchHost haven.HostID
 	// managers caches the cloud manager of each freed VM's definition, by digest.
 	managers map[string]haven.Manager
+	devices  map[haven.VMID]deviceListing
 
 	idleSince    map[haven.VMID]time.Time // for each tracked VM (see stepTracked), since when its record has not been needed
 	nextReminder map[haven.VMID]time.Time // when to report that such a VM's autostart is still off
@@ -35,6 +36,7 @@ func newProtector(sc *stepContext, inventories *inventoryCache, locations *vmLoc
 		locations:   locations,
 		migrations:  migrations,
 		lastFetch:   map[string]time.Time{},
+		devices:     map[haven.VMID]deviceListing{},
 	}
 }
 
@@ -137,7 +139,7 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 		return true
 	case !mayListNeeds(vm, info): // The remaining reasons ask only for a new list of needs.
 		return false
-	case needsOutdated(s, vm), pr.someHostLacksNeeds(vm):
+	case needsOutdated(s, vm), pr.someHostLacksNeeds(vm), pr.devicesChanged(vm):
 		return true
 	default: // An older version may have left these out of the list.
 		return networksUnread(s, vm) || lacksWrites(s, vm, pr.reportedInventory(host))
@@ -256,6 +258,9 @@ func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo
 		// A backup tool can take a VM back to the same disks within seconds.
 		tried, again = fmt.Sprintf("%s/%s/%d/%d", tried, info.SourceSHA, vm.Epoch, vm.Revision.Seen.Uptime), fetchAgain
 	}
+	if vm != nil && pr.devicesChanged(vm) {
+		tried += "/" + pr.in.Hosts[host].Capabilities.BlockDevicesSHA
+	}
 	if at, ok := pr.lastFetch[tried]; ok && pr.now.Sub(at) < again {
 		return false
 	}
@@ -263,6 +268,7 @@ func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo
 		return false
 	}
 	pr.lastFetch[tried] = pr.now
+	pr.noteDevicesRequested(host, info.ID)
 	return true
 }
 
@@ -292,6 +298,7 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 	}
 	if vm := s.VMs[act.VM]; vm != nil {
 		d.Facts.Needs = withKnownIdentities(vm.Facts.Needs, d.Facts.Needs, d.MissingDisks)
+		pr.confirmDevices(s, vm, d.Facts.Needs)
 	}
 	enters, trackOnly := pr.shouldRecord(s, act.Host, d.Info)
 	switch vm := s.VMs[act.VM]; {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
 // The kinds of need besides haven.NeedDisk and haven.NeedMedium. They are stored in the
@@ -75,10 +76,15 @@ type Needs struct {
 	Client *Client
 	Files  Files
 	// SharedPaths are paths that the operator declares to be right on every host, with
-	// everything below them. Check does not look at them.
+	// everything below them. Check looks only at the block devices among them; see checkDevice.
 	SharedPaths []string
 	// Unmounted, if set, returns the mount point above a path on which nothing is mounted, or "".
 	Unmounted func(ctx context.Context, path string) string
+
+	// inUse has the images to which a guest that is to migrate writes, named as by localImage.
+	inUse map[string]bool
+	// readDevice replaces fileid.ReadBlockDevice in tests.
+	readDevice func(path string) fileid.BlockDevice
 }
 
 // Of lists the needs of a definition, sorted and without duplicates. It must run on the

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -61,9 +62,13 @@ func (l *needList) addIdenticalFile(ctx context.Context, kind haven.NeedKind, pa
 		return nil
 	}
 	id, err := l.identity(ctx, path)
+	query := url.Values{}
 	if v, pool := l.Client.mountingPool(path); pool != nil && kind == haven.NeedDisk {
-		id += "?" + needQuery(pool)
+		query = pool
 		l.poolServers(&v.pool)
+	}
+	if l.describeDevice(query, path, path, id); len(query) > 0 {
+		id += "?" + needQuery(query)
 	}
 	l.add(kind, path, id)
 	return err
@@ -78,17 +83,21 @@ func absolutePath(path string) string {
 }
 
 // checkPathIdentity checks that this host has the same file as the VM's host. The need's Name is the
-// path, and its Value the identity from package fileid. For a disk in the directory of a netfs
-// pool, "?" and a description of the pool follow the identity. home is true on the VM's own host.
+// path, and its Value the identity from package fileid. For a block device, or a disk in the
+// directory of a netfs pool, "?" and a description of that follow. home is true on the VM's own host.
 func (n Needs) checkPathIdentity(ctx context.Context, need haven.Need, home bool) haven.NeedCheck {
-	id, pool, pooled := strings.Cut(need.Value, "?")
+	id, query, described := strings.Cut(need.Value, "?")
 	f := sameFile{noun: "disk", path: need.Name, id: id, optional: need.Kind == NeedOptionalDisk}
 	if need.Kind == NeedDirectory {
 		f.noun = "directory"
 	}
 	result := n.checkSameFile(ctx, f, home)
-	if result.Met == haven.No && pooled && n.awaitsPool(ctx, f.path, pool) {
+	if result.Met == haven.No && described && n.awaitsPool(ctx, f.path, query) {
 		return needMet()
+	}
+	if result.Met == haven.Yes && !home {
+		want, _ := url.ParseQuery(query) // What is unreadable asks for nothing.
+		return n.checkDevice(ctx, f.path, id, want)
 	}
 	return result
 }

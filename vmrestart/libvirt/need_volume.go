@@ -141,6 +141,9 @@ func (l *needList) addVolume(ctx context.Context, kind haven.NeedKind, v Volume)
 			return err
 		}
 		value.Set("id", id)
+		if kind != haven.NeedMedium {
+			l.describeDevice(value, v.Pool+"/"+v.Name, found.path, id)
+		}
 	}
 	if protocol := map[string]string{"rbd": "rbd", "gluster": "gluster", "iscsi-direct": "iscsi"}[found.pool.Type]; protocol != "" {
 		if err := l.blockDriver(ctx, protocol); err != nil {
@@ -186,19 +189,26 @@ func (n Needs) checkVolume(ctx context.Context, need haven.Need, home bool) have
 			return result
 		}
 	}
+	device := needMet()
+	if !home && v.path != "" {
+		device = n.checkDevice(ctx, v.path, want.Get("id"), want)
+	}
 	trusted := home || v.sameSource(want)
 	dormant := !v.active && v.pool.Type != "dir"  // Its volumes appear when it starts.
 	if dormant && need.Kind == haven.NeedMedium { // If the start cannot activate the pool, it must empty the drive.
 		return needUnmet(what+" is not active", "start it: virsh pool-start "+plain.ShellQuote(pool))
 	}
 	if trusted && (dormant || v.path == "") {
-		return needMet()
+		return device
 	}
 	result := needUnmet(fmt.Sprintf("%s does not have the same source as on the VM's host, or lacks volume %s", what, name),
 		define+"; then: virsh pool-refresh "+plain.ShellQuote(pool))
 	if v.path != "" {
 		// An optional volume that is absent from a dormant pool may appear as another file.
 		result = n.checkSameFile(ctx, sameFile{noun: "volume", path: v.path, id: want.Get("id"), optional: optional && !dormant}, trusted)
+	}
+	if result.Met == haven.Yes {
+		return device
 	}
 	if result.Met == haven.No && dormant {
 		return needUnmet(what+" is not active, and its definition does not show the same storage as on the VM's host",

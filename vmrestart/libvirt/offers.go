@@ -34,7 +34,7 @@ type capabilities struct {
 // active libvirt networks, and bridges. A list that could not be read is nil, and the error gives the
 // reason.
 func (c *Client) Offers(ctx context.Context) (haven.HostOffers, error) {
-	var o haven.HostOffers
+	o := haven.HostOffers{BlockDevicesSHA: c.blockDevicesSHA()}
 	networks, err := call(ctx, c.slowCalls, "list networks", func(_ context.Context, l *lv.Libvirt) ([]string, error) { return activeNetworks(l) })
 	errs := []error{wrapCallError("list networks", err)}
 	if err == nil {

@@ -56,8 +56,12 @@ func (n Needs) OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, err
 	}
 	s.remove(s.root.child("cpu").all("feature")...) // guestCPU has listed them.
 	var media []haven.Need
+	n.inUse = map[string]bool{}
 	for _, disk := range s.root.child("devices").all("disk") {
 		source := disk.child("source")
+		if disk.child("readonly") == nil {
+			n.inUse[localImage(source)] = true
+		}
 		if image := localImage(source); removableDrive(disk) && image != "" {
 			media = append(media, n.insertedMediumNeeds(ctx, p.Name, disk, image)...)
 			s.remove(disk)

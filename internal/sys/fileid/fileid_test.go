@@ -109,9 +109,15 @@ func TestRemote(t *testing.T) {
 	}
 }
 
-// host builds a sysfs from "path=value" and "device>member" entries, and returns the
-// identity of the device that is named first.
+// host returns the identity of the device that is named first in the entries of newSysfs.
 func host(t *testing.T, entries string) (string, error) {
+	t.Helper()
+	d, err := deviceOf(sysfs(newSysfs(t, entries)), 8, 0)
+	return d.String(), err
+}
+
+// newSysfs builds a sysfs from "path=value" and "device>member" entries. The device that is named first is 8:0.
+func newSysfs(t *testing.T, entries string) string {
 	t.Helper()
 	sys, fields := t.TempDir(), strings.Fields(entries)
 	link := func(target, name string) {
@@ -126,8 +132,31 @@ func host(t *testing.T, entries string) (string, error) {
 		path, value, _ := strings.Cut(sys+"/"+e, "=")
 		ok(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(value+"\n"), 0o600)))
 	}
-	d, err := deviceOf(sysfs(sys), 8, 0)
-	return d.String(), err
+	return sys
+}
+
+func TestOnlyUnshareableDevicesAreLocal(t *testing.T) {
+	const (
+		zvol = "virtual/block/zd16"
+		sata = "pci/ata3/host2/target2/block/sda"
+		lun  = "platform/host3/session1/target3/block/sdb"
+	)
+	for entries, want := range map[string]bool{
+		zvol: true,
+		zvol + "/zd16p1 " + zvol + "/zd16p1/partition=1": true,
+		"dm-0 dm-0>md0 md0>" + sata:                      true,
+		lun:                                              false,
+		"pci/nvme/nvme0/nvme0n1":                         false,
+		"dm-0":                                           false,
+		"dm-0 dm-0>" + sata + " dm-0>" + lun:             false,
+		"dm-0 dm-0>drbd0 drbd0>" + zvol:                  false,
+	} {
+		first, _, _ := strings.Cut(entries, " ")
+		got := blockDeviceAt(newSysfs(t, entries+" "+first+"/size=8") + "/dev/block/8:0")
+		if got != (BlockDevice{Bytes: 4096, Local: want}) {
+			t.Errorf("%s: got %+v, want local %t", entries, got, want)
+		}
+	}
 }
 
 func TestSameDevice(t *testing.T) {
