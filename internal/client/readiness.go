@@ -122,6 +122,7 @@ const (
 	CauseNetworkDown     Cause = "guest-network-down"
 	CauseNoNetworkTarget Cause = "no-host-with-network"
 	CauseNetworkUnheard  Cause = "network-probe-silent"
+	CauseNetworkLocal    Cause = "network-local-to-host"
 )
 
 // Causes that concern a cloud manager.

@@ -60,12 +60,15 @@ func (s State) Next(r Round) State {
 		for host, st := range hosts {
 			hosts[host] = st.withHistory(s.Of(n, host), r.Now)
 		}
+		local := localHosts(seen, hosts)
 		for host, last := range s.Networks[n].Hosts {
 			if _, answered := seen[host]; !answered && r.Now.Sub(last.answered) < keepFor {
 				hosts[host] = last
 			}
 		}
-		next.Networks[n] = summarize(hosts)
+		network := summarize(hosts)
+		network.LocalOn = local
+		next.Networks[n] = network
 		next.HasFaults = next.HasFaults || len(next.Networks[n].Faulty) > 0
 	}
 	return next
@@ -85,6 +88,8 @@ func evaluateLinks(seen map[haven.HostID]Observation, users map[haven.HostID]boo
 	for host, o := range seen {
 		st := Status{Detail: o.Detail, hadCard: o.Physical || last[host].hadCard}
 		switch {
+		case o.Carrier == Local && physical > 0 && !users[host]: // A guest from a host that bridges it would be cut off here.
+			st.Works, st.Detail = haven.No, "libvirt has it as a NAT, routed or isolated network, but other hosts bridge it"
 		case o.Carrier == Local, o.Carrier == NoUplink && physical < count[NoUplink] && !st.hadCard:
 			continue
 		case o.Carrier == CarrierUp:
@@ -99,6 +104,20 @@ func evaluateLinks(seen map[haven.HostID]Observation, users map[haven.HostID]boo
 		hosts[host] = st
 	}
 	return hosts
+}
+
+// localHosts returns the hosts that evaluateLinks has omitted, or nil.
+func localHosts(seen map[haven.HostID]Observation, hosts map[haven.HostID]Status) (local map[haven.HostID]bool) {
+	for host := range seen {
+		if _, evaluated := hosts[host]; evaluated {
+			continue
+		}
+		if local == nil {
+			local = map[haven.HostID]bool{}
+		}
+		local[host] = true
+	}
+	return local
 }
 
 func (p *Probe) hears(sender *Probe) bool {

@@ -118,6 +118,8 @@ type Network struct {
 	Faulty []haven.HostID
 	// Widespread is set if it is down on more hosts than it is up on.
 	Widespread bool
+	// LocalOn has the hosts on which it is not meant to have an uplink. They are not in Hosts.
+	LocalOn map[haven.HostID]bool
 
 	senders []haven.HostID
 }

@@ -18,6 +18,8 @@ type Networks struct {
 	Lost map[haven.HostID][]recovery.NetworkFault
 	// Offline has, for each host, the names of the VMs that would restart without a network if that host failed.
 	Offline map[haven.HostID][]string
+	// Separable has the networks that end at their host, and whose VMs no rule keeps together.
+	Separable []recovery.LocalNetwork
 }
 
 const fixUplink = "Check the cable, the switch port and the VLANs of {host}"
@@ -44,6 +46,9 @@ func networkFindings(f Facts) (all []finding) {
 	if slices.Sort(unheard); len(unheard) > 0 {
 		all = append(all, blocking(client.CauseNetworkUnheard, "", "no two hosts hear each other on "+plain.JoinAtMost(unheard, 3)+", so VMs may be cut off",
 			"Check the switch and its VLANs. With response.network_lost.gateways, Haven can tell which host is affected").withLevel(client.LevelWarning))
+	}
+	for _, n := range f.Networks.Separable {
+		all = append(all, separableFinding(n))
 	}
 	return append(all, risks...)
 }

@@ -211,6 +211,11 @@ func readinessAdvice() []adviceCase {
 			name: "guests' switch fails", shows: []any{client.CauseNetworkUnheard}, setUp: func(s *sim.Scenario) { withGuestNetwork(s, "probe: true") },
 			fault: func(d *desk) { d.BreakUplink(d.At(2), sim.DropsFrames); d.BreakUplink(d.At(3), sim.DropsFrames) }, repair: repairAll,
 		},
+		{
+			name: "VMs share an isolated bridge", shows: []any{client.CauseNetworkLocal}, setUp: func(s *sim.Scenario) { s.GuestNetwork, s.IsolatedBridge = true, true },
+			fault: func(d *desk) { d.h = d.At(1); d.UserStart(d.h, 4) },
+			run:   "haven vm set vm1 groups=net-{host}/keep-together/strict; haven vm set vm4 groups=net-{host}/keep-together/strict",
+		},
 		{name: "VM not checked", shows: []any{client.CauseVMsUnchecked}, setUp: withDatastore, fault: func(d *desk) { d.UserStart(d.h, 4) }},
 		{
 			name: "datastore fails", shows: []any{client.CauseStorageUnusable, client.CauseVMStorage}, setUp: withDatastore,

@@ -96,6 +96,9 @@ func (p guestPort) Read(ctx context.Context, networks []haven.GuestNetwork) []up
 		if p.l.h.UplinkFault() == NoCarrier {
 			all[i].Carrier, all[i].Detail = guestnet.CarrierDown, "eth1 has no carrier"
 		}
+		if p.l.h.c.s.IsolatedBridge {
+			all[i] = uplink.Result{Link: guestnet.Link{Carrier: guestnet.NoUplink}}
+		}
 	}
 	return all
 }

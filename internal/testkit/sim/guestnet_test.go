@@ -75,6 +75,27 @@ func TestLostUplinkIsReported(t *testing.T) {
 	})
 }
 
+func TestVMsOnAnIsolatedBridgeStayTogetherAsAdvised(t *testing.T) {
+	atDesk(t, func(s *sim.Scenario) { s.GuestNetwork, s.IsolatedBridge = true, true }, func(d *desk) {
+		untilHealthy(d.Cluster)
+		d.expect("haven status --check", 0, "!share bridge") // Each host has one VM.
+		d.UserStart(d.h, 4)
+		untilListed(d.Cluster, time.Minute, client.CauseNetworkLocal, client.LevelWarning)
+		untilHealthy(d.Cluster)
+		d.expect("haven status --check", 0, "{vm}, vm4 share bridge br0, which does not reach other hosts")
+		d.expect("haven status", 0, "haven vm set vm4 groups=net-{host}/keep-together/strict")
+		d.expect("haven vm set {vm} groups=net-{host}/keep-together/strict", 0)
+		d.expect("haven vm set vm4 groups=net-{host}/keep-together/strict", 0)
+		d.Sleep(10 * time.Second)
+		d.expect("haven status --check", 0, "!share bridge")
+		d.h.PowerOff(false)
+		d.Recovered(time.Minute, d.h.N(), 4)
+		if a, b := d.World.RunsOn(d.vm()), d.World.RunsOn(sim.VMID(4)); !slices.Equal(a, b) {
+			d.Broken("the VMs restarted on %v and %v", a, b)
+		}
+	})
+}
+
 // The master dies, so its successor must know of the fault before its first start.
 func TestFailoverAvoidsLostUplink(t *testing.T) {
 	for fault, keys := range map[sim.UplinkFault]string{sim.NoCarrier: "", sim.DropsFrames: "probe: true"} {

@@ -40,6 +40,8 @@ type Scenario struct {
 	Datastores []Datastore
 	// GuestNetwork connects every VM to the guests' bridge, and makes Chaos break its uplinks.
 	GuestNetwork bool
+	// IsolatedBridge leaves that bridge without an uplink on every host.
+	IsolatedBridge bool
 	// Cuts gives every hypervisor the storage devices pool and lun. Unless PoolApart is set, a cut
 	// of the pool takes the first store along.
 	Cuts bool

@@ -117,7 +117,8 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 			f.Hosts = append(f.Hosts, h)
 		}
 		f.ShutDown, f.SettingsInFiles = s.Shutdown.Active(), s.Settings == nil
-		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, &recovery.Config{NetworkLost: cfg.Response.NetworkLost.Action})}
+		policy := &recovery.Config{NetworkLost: cfg.Response.NetworkLost.Action}
+		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, policy), Separable: recovery.SeparableNeighbours(s, in, policy)}
 		f.Unconfigured = slices.DeleteFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
 	})
 	p := pl.placementsOf(m)
