@@ -117,6 +117,10 @@ type HostLoad struct {
 	VCPUsRunning  int    `json:"vcpus_running"`   // virtual processors of the active VMs
 	// BusyPercent is the one-minute load per processor, capped at 100. It is 0 if unknown.
 	BusyPercent int `json:"busy_percent,omitempty"`
+	// HugePagesMiB is the part of MemoryMiB that the kernel keeps as huge pages, and HugePagesFreeMiB what the
+	// active VMs leave of it. MemoryFreeMiB includes that, but a VM without huge pages cannot use it.
+	HugePagesMiB     uint64 `json:"huge_pages_mib,omitempty"`
+	HugePagesFreeMiB uint64 `json:"huge_pages_free_mib,omitempty"`
 }
 
 // Watchdog is the guarantee that a host gives about its armed watchdog: the host is reset at most

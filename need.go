@@ -82,6 +82,8 @@ const (
 	// NeedMedium is like NeedDisk, for the image in a CD or floppy drive. Where it is not
 	// met, the VM starts with an empty drive.
 	NeedMedium NeedKind = "medium"
+	// NeedHugePages is memory from the host's huge pages.
+	NeedHugePages NeedKind = "hugepages"
 	// NeedGuestCPU is the CPU that a running guest has. Only a live migration needs it.
 	NeedGuestCPU NeedKind = "guest-cpu"
 	// NeedWayBack is met by a host from which a running VM could migrate back. It is only a preference.

@@ -73,6 +73,8 @@ type VMInfo struct {
 	Autostart  bool    `json:"autostart,omitempty"`
 	MemoryMiB  uint64  `json:"memory_mib"`
 	VCPUs      int     `json:"vcpus"`
+	// HugePagesMiB is the part of MemoryMiB that it takes from the host's huge pages.
+	HugePagesMiB uint64 `json:"huge_pages_mib,omitempty"`
 	// DefinitionSHA is the hex SHA-256 of the definition with which the VM would be restarted:
 	// the persistent one, with an active VM's live disks and hot-plugged devices. It is empty
 	// when that could not be read.

@@ -33,7 +33,9 @@ type PlanVM struct {
 	MemoryMiB uint64
 	// OverheadMiB is what the VM takes on its host beyond MemoryMiB.
 	OverheadMiB uint64
-	VCPUs       int
+	// HugePages is set if it may take its memory from a host's huge pages.
+	HugePages bool
+	VCPUs     int
 	// Priority determines the order of placement: a VM never takes room that a VM of higher priority could
 	// have used. VMs with priority off are not placed.
 	Priority haven.Priority
@@ -75,6 +77,8 @@ type PlanHost struct {
 	// FreeMiB is the memory that is neither used by running VMs, nor promised
 	// to VMs under orders, nor reserved for the host itself.
 	FreeMiB uint64
+	// HugePagesMiB is the part of FreeMiB that only VMs with HugePages can use. A negative value counts as 0.
+	HugePagesMiB int64
 	// Returning lists waiting VMs that ran here and are already counted in FreeMiB and VCPUs. They always
 	// fit, count this host as their last, and are not moved to make room for other VMs.
 	Returning []haven.VMID
@@ -95,6 +99,22 @@ type PlanHost struct {
 	Groups map[PlanGroup]int
 	// The host's capabilities.
 	MachineTypes, CPUModels, Networks, Disks Offer
+}
+
+// FreeFor returns the memory in MiB that a host has left for a VM with or without huge pages.
+func (host *PlanHost) FreeFor(hugePages bool) uint64 {
+	if hugePages {
+		return host.FreeMiB
+	}
+	return host.FreeMiB - min(host.FreeMiB, uint64(max(0, host.HugePagesMiB)))
+}
+
+// TakeMemory counts a VM's memory and overhead as used.
+func (host *PlanHost) TakeMemory(vm *PlanVM) {
+	host.FreeMiB -= min(host.FreeMiB, vm.MemoryMiB+vm.OverheadMiB)
+	if vm.HugePages {
+		host.HugePagesMiB -= int64(vm.MemoryMiB)
+	}
 }
 
 // PlanLimits bounds a plan.
@@ -248,7 +268,7 @@ func (p *planner) score(v, h int) score {
 	vm, host := &p.vms[v], &p.hosts[h]
 	s := score{
 		failed: vm.Failed[host.ID], ruleViolations: p.preferredRuleViolations(v, h), groupDoesNotFit: p.groupMisfitPenalty(v, h), zone: p.inZone(v, h), notLastHost: 1,
-		starting: host.Starting, load: max(0, host.LoadPercent) / loadBand, free: host.FreeMiB, running: host.Running,
+		starting: host.Starting, load: max(0, host.LoadPercent) / loadBand, free: p.freeFor(v, h), running: host.Running,
 	}
 	if len(vm.Preferred) > 0 && !slices.Contains(vm.Preferred, host.ID) {
 		s.notPreferred = 1

@@ -80,10 +80,13 @@ func (p *planner) demand(v, h int) (mib uint64, vcpus int) {
 	return p.memoryMiB[v], max(0, p.vms[v].VCPUs)
 }
 
+// freeFor returns the memory that a host has left for a VM.
+func (p *planner) freeFor(v, h int) uint64 { return p.hosts[h].FreeFor(p.vms[v].HugePages) }
+
 // hasRoom reports whether a host has enough memory and vCPUs left for a VM.
 func (p *planner) hasRoom(v, h int) bool {
 	mib, vcpus := p.demand(v, h)
-	return p.hosts[h].FreeMiB >= mib && p.withinVCPURatio(h, vcpus)
+	return p.freeFor(v, h) >= mib && p.withinVCPURatio(h, vcpus)
 }
 
 // sort finds the order of placing: by priority, then returning VMs, then large ones first, where VMs
@@ -402,9 +405,8 @@ func (p *planner) groupMisfitPenalty(v, h int) int {
 	if len(p.keepTogetherWith[v]) == 0 {
 		return 0
 	}
-	host := &p.hosts[h]
 	mib, vcpus := p.demand(v, h)
-	left := host.FreeMiB - min(host.FreeMiB, mib)
+	left := p.freeFor(v, h) - min(p.freeFor(v, h), mib)
 	for _, m := range p.keepTogetherWith[v] {
 		if p.placed[m].Host != "" {
 			continue
@@ -437,7 +439,10 @@ func (p *planner) unreserve(v, h int) {
 
 func (p *planner) adjustCounts(v, h, by int) {
 	host := &p.hosts[h]
-	_, vcpus := p.demand(v, h)
+	mib, vcpus := p.demand(v, h)
+	if p.vms[v].HugePages && mib > 0 {
+		host.HugePagesMiB -= int64(by) * int64(p.vms[v].MemoryMiB)
+	}
 	host.VCPUs += by * vcpus
 	host.Starting += by
 	host.Running += by
@@ -454,7 +459,7 @@ func (p *planner) assign(v, h int, note string) {
 		p.placed[v].Host = host.ID
 		return
 	}
-	why := fmt.Sprintf("%d MiB free, %s running, %d starting", host.FreeMiB, plain.Count(host.Running, "VM"), host.Starting)
+	why := fmt.Sprintf("%d MiB free, %s running, %d starting", p.freeFor(v, h), plain.Count(host.Running, "VM"), host.Starting)
 	if p.returnHost[v] == h {
 		why = "it ran there last"
 	}

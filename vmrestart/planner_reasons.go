@@ -95,6 +95,9 @@ func (p *planner) reason(v, h, obstacle int) string {
 		if host.FreeMiB < p.memoryMiB[v] {
 			return fmt.Sprintf("%d MiB free, %d needed", host.FreeMiB, p.memoryMiB[v])
 		}
+		if free := p.freeFor(v, h); free < p.memoryMiB[v] {
+			return fmt.Sprintf("%d MiB free beside its huge pages, %d needed", free, p.memoryMiB[v])
+		}
 		return fmt.Sprintf("%s on %s, %d more needed, limit %g per CPU", plain.Count(host.VCPUs, "vCPU"), plain.Count(host.CPUs, "CPU"), p.vms[v].VCPUs, p.limits.VCPURatio)
 	}
 	return plain.Count(host.Starting, "start") + " in progress"

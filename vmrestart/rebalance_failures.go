@@ -202,7 +202,8 @@ func (b *balancer) surelyFit(down []int) bool {
 			b.stepsUsed++
 			if h := b.candidateHosts[v][i]; p.obstacle(v, h) == noObstacle {
 				if wanted--; len(p.groupsOf[v]) == 0 && p.limits.VCPURatio <= 0 {
-					wanted -= int((p.hosts[h].FreeMiB - p.memoryMiB[v]) / largest)
+					free := p.hosts[h].FreeFor(false) // Any of the other VMs can use this.
+					wanted -= int((free - min(free, p.memoryMiB[v])) / largest)
 				}
 			}
 		}
@@ -230,7 +231,7 @@ func (b *balancer) plan(down []int, l *failureLoss) {
 		missing := p.memoryMiB[i] // The hosts are now as they were at this VM's turn.
 		for _, h := range b.candidateHosts[v] {
 			if p.obstacle(i, h) == notEnoughRoom {
-				missing = min(missing, p.memoryMiB[i]-min(p.memoryMiB[i], p.hosts[h].FreeMiB))
+				missing = min(missing, p.memoryMiB[i]-min(p.memoryMiB[i], p.freeFor(i, h)))
 			}
 		}
 		l.deficit = deficit{1, l.deficit.distance + int64(missing)}

@@ -277,6 +277,10 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 		if h.Connected {
 			a.printField("Memory", fmt.Sprintf("%s free of %s", formatMemory(h.Load.MemoryFreeMiB), formatMemory(h.Load.MemoryMiB)))
 		}
+		if h.Connected && h.Load.HugePagesMiB > 0 {
+			a.printField("Huge pages", fmt.Sprintf("%s free of %s; other VMs cannot use this part of the memory",
+				formatMemory(h.Load.HugePagesFreeMiB), formatMemory(h.Load.HugePagesMiB)))
+		}
 	}
 	if h.Proof != nil {
 		a.printf("\nProof\n")

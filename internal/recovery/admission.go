@@ -121,7 +121,7 @@ func (p pendingInput) withWaitingPlaced() PlanningInput {
 		}
 		vm, h := p.waiting[i], &o.Hosts[slices.IndexFunc(o.Hosts, func(h vmrestart.PlanHost) bool { return h.ID == at.Host })]
 		if !slices.Contains(h.Returning, vm.ID) {
-			h.FreeMiB -= min(h.FreeMiB, vm.MemoryMiB+vm.OverheadMiB)
+			h.TakeMemory(&vm)
 			h.VCPUs += vm.VCPUs
 		}
 		vm.Last = at.Host

@@ -101,7 +101,7 @@ func (o PlanningInput) Drained(host haven.HostID, moves []DrainMove, overheadMiB
 	for _, m := range moves {
 		if h := hosts[m.To]; h != nil {
 			to[m.VM.ID] = m.To
-			h.FreeMiB -= min(h.FreeMiB, m.VM.MemoryMiB+overheadMiB)
+			h.TakeMemory(memoryOf(m.VM, overheadMiB))
 			h.VCPUs += m.VM.VCPUs
 		}
 	}

@@ -226,7 +226,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, inFlight map[h
 	unstable := slices.ContainsFunc(hosts, func(h vmrestart.PlanHost) bool { return h.LastResort && h.Refuses == "" })
 	for i := range hosts {
 		if free, ok := left[hosts[i].ID]; ok {
-			hosts[i].FreeMiB = free // VMs that are down come first
+			hosts[i].FreeMiB, hosts[i].HugePagesMiB = free.FreeMiB, free.HugePagesMiB // VMs that are down come first
 		}
 		hosts[i].Starting, hosts[i].Slow = inFlight[hosts[i].ID], !unstable
 		if hosts[i].Refuses == "" && !mg.in.Hosts[hosts[i].ID].Inventory.Complete {

@@ -27,21 +27,23 @@ func newPlacer(sc *stepContext, pendingStops func(*ledger.VM) int) *placer {
 	}
 }
 
-// freeMemory is the memory left on each host that accepts VMs, in MiB.
-type freeMemory map[haven.HostID]uint64
+// freeMemory is the memory left on each host that accepts VMs.
+type freeMemory map[haven.HostID]*vmrestart.PlanHost
 
-// take reserves memory on the host that has the most free, and reports whether any host had enough.
-func (r freeMemory) take(mib uint64) bool {
-	best := haven.HostID("")
-	for id, free := range r {
-		if free >= mib && (best == "" || cmp.Or(cmp.Compare(free, r[best]), cmp.Compare(best, id)) > 0) {
-			best = id
+// take reserves a VM's memory on the host that has the most free for it, and reports whether any host had enough.
+func (r freeMemory) take(vm *ledger.VM) bool {
+	want := memoryOf(vm, 0)
+	var best *vmrestart.PlanHost
+	for _, h := range r {
+		free := h.FreeFor(want.HugePages)
+		if free >= want.MemoryMiB && (best == nil || cmp.Or(cmp.Compare(free, best.FreeFor(want.HugePages)), cmp.Compare(best.ID, h.ID)) > 0) {
+			best = h
 		}
 	}
-	if best == "" {
+	if best == nil {
 		return false
 	}
-	r[best] -= mib
+	best.TakeMemory(want)
 	return true
 }
 
@@ -52,7 +54,7 @@ func (pl *placer) spareMemory(s *ledger.State, of haven.HostID) freeMemory {
 	left, hasRoom := freeMemory{}, map[haven.VMID]bool{}
 	for _, c := range Candidates(s, pl.in, pl.cfg) {
 		if c.ID != of && c.Refuses == "" {
-			left[c.ID] = c.FreeMiB
+			left[c.ID] = &c
 			for _, id := range c.Returning {
 				hasRoom[id] = true
 			}
@@ -62,7 +64,7 @@ func (pl *placer) spareMemory(s *ledger.State, of haven.HostID) freeMemory {
 		vm := s.VMs[id]
 		waits := awaitsStart(vm) && !hasRoom[id] && pl.startsElsewhere(s, vm)
 		if waits || pl.isBeingStopped(vm, of) {
-			left.take(vm.MemoryMiB)
+			left.take(vm)
 		}
 	}
 	return left

@@ -33,7 +33,7 @@ func planVMForMigration(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.Pl
 func newPlanVM(vm *ledger.VM, policy haven.Policy, cfg Config, obstacles []haven.Obstacle) vmrestart.PlanVM {
 	needs := vm.Facts.Needs
 	p := vmrestart.PlanVM{
-		ID: vm.ID, Name: vm.Name, MemoryMiB: vm.MemoryMiB, OverheadMiB: cfg.OverheadMiB, VCPUs: vm.VCPUs,
+		ID: vm.ID, Name: vm.Name, MemoryMiB: vm.MemoryMiB, OverheadMiB: cfg.OverheadMiB, HugePages: mayUseHugePages(vm), VCPUs: vm.VCPUs,
 		Priority: policy.Priority, Last: vm.Owner, RanOn: vm.LastHost,
 		Allowed: policy.AllowedHosts, Preferred: policy.PreferredHosts, Groups: planGroups(policy.Groups),
 		MachineType: needs.MachineType, CPUModel: needs.CPUModel, Networks: needs.Networks,
@@ -74,7 +74,9 @@ type hostAllocation struct {
 	// does not count yet.
 	unreportedMiB uint64
 	vcpus         int
-	groups        map[vmrestart.PlanGroup]int
+	// unreportedHugeMiB is the part of unreportedMiB, and of the reserved memory, that is huge pages.
+	unreportedHugeMiB uint64
+	groups            map[vmrestart.PlanGroup]int
 	// assignedMiB is the memory of the ledger's VMs that run, start or arrive there.
 	assignedMiB uint64
 	waiting     []*ledger.VM // see keepsMemoryReserved
@@ -121,6 +123,7 @@ func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*ho
 			t.assignedMiB += vm.MemoryMiB
 			if in.Hosts[mig.To].Inventory.Has(vm.ID) == haven.No {
 				t.unreportedMiB += vm.MemoryMiB + cfg.OverheadMiB
+				t.unreportedHugeMiB += hugePagesMiB(vm)
 				t.vcpus += vm.VCPUs
 			}
 			t.join(s, vm)
@@ -143,6 +146,7 @@ func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*ho
 		}
 		if vm.Phase == ledger.PhaseOrdered || in.Hosts[vm.Owner].Inventory.Has(vm.ID) == haven.No {
 			t.unreportedMiB += vm.MemoryMiB + cfg.OverheadMiB
+			t.unreportedHugeMiB += hugePagesMiB(vm)
 			t.vcpus += vm.VCPUs
 		}
 		t.join(s, vm)
@@ -179,10 +183,12 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 		}
 		free := unallocatedMiB(view, cfg.MemoryPercent)
 		free -= min(free, t.unreportedMiB+cfg.ReserveMiB+uint64(running)*cfg.OverheadMiB)
-		returning, free := t.reserve(h, &cfg, free)
+		huge := freeHugePagesMiB(view.Load, cfg.MemoryPercent)
+		returning, free := t.reserve(h, &cfg, free, huge)
 		hosts = append(hosts, vmrestart.PlanHost{
 			ID: id, Refuses: whyRefusesVMs(s, h, view), LastResort: quarantined, FreeMiB: free,
-			CPUs: view.Load.CPUs, VCPUs: view.Load.VCPUsRunning + t.vcpus, LoadPercent: view.Load.BusyPercent, Zone: cfg.Hosts[id].Zone,
+			HugePagesMiB: huge - int64(t.unreportedHugeMiB),
+			CPUs:         view.Load.CPUs, VCPUs: view.Load.VCPUsRunning + t.vcpus, LoadPercent: view.Load.BusyPercent, Zone: cfg.Hosts[id].Zone,
 			Starting: t.starting, Slow: t.slow, Running: running, Groups: t.groups, Returning: returning,
 			MachineTypes: offered(view.Capabilities.MachineTypes), CPUModels: offered(view.Capabilities.CPUModels), Networks: offered(view.Capabilities.Networks),
 		})

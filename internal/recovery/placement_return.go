@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
 )
 
 // Without Haven, libvirt's autostart would start a VM on its host however little memory is free. Haven disables
@@ -86,16 +87,18 @@ func (t *hostAllocation) claimOf(vm *ledger.VM) roomClaim {
 
 // reserve reserves memory on a host for the waiting VMs that last ran there, as far as their claims allow. It
 // returns those VMs, and what is left of the free memory.
-func (t *hostAllocation) reserve(h *ledger.Host, cfg *Config, freeMiB uint64) (returning []haven.VMID, leftMiB uint64) {
+func (t *hostAllocation) reserve(h *ledger.Host, cfg *Config, freeMiB uint64, freeHugeMiB int64) (returning []haven.VMID, leftMiB uint64) {
 	slices.SortFunc(t.waiting, func(a, b *ledger.VM) int {
 		return cmp.Or(cmp.Compare(t.claimOf(a), t.claimOf(b)), cmp.Compare(a.ID, b.ID))
 	})
 	for _, vm := range t.waiting {
 		mib := vm.MemoryMiB + cfg.OverheadMiB
-		if t.claimOf(vm).granted(mib <= freeMiB, t.assignedMiB+vm.MemoryMiB <= h.PeakMiB) {
+		left := vmrestart.PlanHost{FreeMiB: freeMiB, HugePagesMiB: freeHugeMiB - int64(t.unreportedHugeMiB)}
+		if t.claimOf(vm).granted(mib <= left.FreeFor(mayUseHugePages(vm)), t.assignedMiB+vm.MemoryMiB <= h.PeakMiB) {
 			returning = append(returning, vm.ID)
 			freeMiB -= min(freeMiB, mib)
 			t.assignedMiB += vm.MemoryMiB
+			t.unreportedHugeMiB += hugePagesMiB(vm)
 			t.vcpus += vm.VCPUs
 		}
 	}

@@ -139,7 +139,7 @@ func (o PlanningInput) placeInTurns(placed []vmrestart.Placement, failed []haven
 		for _, vm := range down {
 			if i := slices.IndexFunc(hosts, func(h vmrestart.PlanHost) bool { return h.ID == answers[vm.ID].Host }); i >= 0 {
 				h := &hosts[i]
-				h.FreeMiB -= min(h.FreeMiB, vm.MemoryMiB+vm.OverheadMiB)
+				h.TakeMemory(&vm)
 				h.VCPUs, h.Running, vm.Last = h.VCPUs+vm.VCPUs, h.Running+1, h.ID
 				running = append(running, vm)
 			}

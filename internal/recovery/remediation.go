@@ -159,7 +159,7 @@ func (rm *remediator) wouldStartElsewhere(s *ledger.State, vm *ledger.VM) bool {
 			return false
 		}
 	}
-	return rm.placement.spareMemory(s, vm.Owner).take(vm.MemoryMiB) && rm.placement.whyNoHost(s, vm, rm.placement.othersFor(s, vm)) == ""
+	return rm.placement.spareMemory(s, vm.Owner).take(vm) && rm.placement.whyNoHost(s, vm, rm.placement.othersFor(s, vm)) == ""
 }
 
 // remediationFor returns the remediation that a VM's policy sets for a hold reason, or "" if the VM is only held.

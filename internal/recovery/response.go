@@ -189,7 +189,7 @@ func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Inciden
 			rp.stop(h, vm) // spareMemory has counted it already
 		case why != "" && rp.stopRequests(vm) == 0:
 			rp.holdVM(vm, haven.Hold{Reason: haven.HoldNoHost, Detail: "its host lost its storage, and no other host may run it; it is left where it is: " + why})
-		case left.take(vm.MemoryMiB):
+		case left.take(vm):
 			rp.stop(h, vm)
 		default:
 			rp.holdVM(vm, haven.Hold{Reason: haven.HoldCapacity, Detail: "its host lost its storage, and no other host has room for it; it is left where it is"})

@@ -48,7 +48,7 @@ func (rs *restarter) keepPlace(s *ledger.State, h *vmrestart.PlanHost, vm *ledge
 		h.Starting++
 	}
 	if !slices.Contains(h.Returning, vm.ID) { // The room of a returning VM is counted already.
-		h.FreeMiB -= min(h.FreeMiB, vm.MemoryMiB+rs.cfg.OverheadMiB)
+		h.TakeMemory(memoryOf(vm, rs.cfg.OverheadMiB))
 		h.VCPUs += vm.VCPUs
 	}
 	for _, g := range groupsOf(s, vm) {

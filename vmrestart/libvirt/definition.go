@@ -41,7 +41,9 @@ type Parsed struct {
 	Volumes []Volume
 	// MACs are as in haven.VMInfo.
 	MACs string
-	tpm  bool
+
+	tpm          bool
+	hugePagesKiB uint64
 }
 
 // Volume is a volume of one of libvirt's storage pools.
@@ -78,6 +80,9 @@ func Parse(xml []byte) (Parsed, error) {
 	}
 	if d.Devices != nil {
 		p.devices(d.Devices)
+	}
+	for _, kib := range hugePagesOf(&d) {
+		p.hugePagesKiB += kib
 	}
 	p.commandLine(d.QEMUCommandline)
 	p.needs(&d)

@@ -107,6 +107,23 @@ func TestMebibytes(t *testing.T) {
 	})
 }
 
+func TestNodeInfoCountsHugePagesApart(t *testing.T) {
+	f, c := offering(t)
+	c.opts.ProcRoot = writeTree(t, map[string]string{"stat": "cpu0 1\n", "meminfo": "MemTotal: 102400 kB\nHugePages_Total: 40\nHugetlb: 81920 kB\n"})
+	d := running(1)
+	d.xml = string(needXML("<memoryBacking><hugepages/></memoryBacking>", ""))
+	f.domains = append(f.domains, d)
+	inv, err := c.Inventory(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	inv.VMs = append(inv.VMs, haven.VMInfo{ID: vmNumber(2), State: haven.VMRunning, MemoryMiB: 4})
+	want := haven.HostLoad{MemoryMiB: 100, MemoryFreeMiB: 100 - 16 - 4, HugePagesMiB: 80, HugePagesFreeMiB: 80 - 16, CPUs: 1, VCPUsRunning: 1}
+	if load, err := c.NodeInfo(inv); err != nil || load != want {
+		t.Errorf("got %+v, %v, want %+v", load, err, want)
+	}
+}
+
 func TestNodeInfo(t *testing.T) {
 	root := fakeProc(t)
 	for name, text := range map[string]string{

@@ -28,6 +28,7 @@ const definitionFlags = lv.DomainXMLInactive | lv.DomainXMLSecure | lv.DomainXML
 type cachedDefinition struct {
 	sha       string
 	memory    uint64
+	hugePages uint64
 	vcpus     int
 	macs      string
 	hasPolicy bool // it has a haven element
@@ -279,6 +280,7 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 	}
 	vm.DefinitionSHA, vm.MemoryMiB, vm.VCPUs, vm.HasPolicy = def.sha, def.memory, def.vcpus, def.hasPolicy
 	vm.DiskSum, vm.SourceSHA, vm.MACs = def.disks, def.source, def.macs
+	vm.HugePagesMiB = def.hugePages
 	if def.manager != haven.ManagerCloudStack || !vm.Persistent {
 		vm.Manager = def.manager
 	}
@@ -295,7 +297,10 @@ func (c *Client) parseDefinition(vm *haven.VMInfo, sha string, xml []byte) cache
 		return cachedDefinition{sha: sha}
 	}
 	_, found, err := Policy(xml)
-	return cachedDefinition{sha: sha, memory: p.MemoryMiB, vcpus: p.VCPUs, macs: p.MACs, hasPolicy: found || err != nil, manager: ManagerOf(xml, false)}
+	return cachedDefinition{
+		sha: sha, memory: p.MemoryMiB, hugePages: p.hugePagesKiB >> 10, vcpus: p.VCPUs, macs: p.MACs,
+		hasPolicy: found || err != nil, manager: ManagerOf(xml, false),
+	}
 }
 
 // storedAt returns the modification time of a domain's definition file.

@@ -31,6 +31,7 @@ func (c *Client) NodeInfo(inv haven.Inventory) (haven.HostLoad, error) {
 			continue
 		}
 		load.MemoryFreeMiB -= min(load.MemoryFreeMiB, vm.MemoryMiB)
+		load.HugePagesFreeMiB -= min(load.HugePagesFreeMiB, vm.HugePagesMiB)
 		load.VCPUsRunning += vm.VCPUs
 	}
 	return load, nil
@@ -38,9 +39,9 @@ func (c *Client) NodeInfo(inv haven.Inventory) (haven.HostLoad, error) {
 
 // hostSize is a cached reading of the host's memory and CPU count.
 type hostSize struct {
-	mib  uint64
-	cpus int
-	at   time.Time
+	mib, hugePagesMiB uint64
+	cpus              int
+	at                time.Time
 }
 
 // sizeCacheAge is how long a size is cached. It seldom changes, and reading /proc/stat makes the
@@ -52,7 +53,7 @@ func (c *Client) emptyHostLoad() (load haven.HostLoad, err error) {
 	s := c.size.Load()
 	if s == nil || time.Since(s.at) >= sizeCacheAge {
 		s = &hostSize{at: time.Now()}
-		if s.mib, err = memTotalMiB(filepath.Join(c.opts.ProcRoot, "meminfo")); err != nil {
+		if s.mib, s.hugePagesMiB, err = memorySize(filepath.Join(c.opts.ProcRoot, "meminfo")); err != nil {
 			return load, err
 		}
 		if s.cpus, err = countCPUs(filepath.Join(c.opts.ProcRoot, "stat")); err != nil {
@@ -61,7 +62,10 @@ func (c *Client) emptyHostLoad() (load haven.HostLoad, err error) {
 		c.size.Store(s)
 	}
 	busy := busyPercent(filepath.Join(c.opts.ProcRoot, "loadavg"), s.cpus)
-	return haven.HostLoad{MemoryMiB: s.mib, MemoryFreeMiB: s.mib, CPUs: s.cpus, BusyPercent: busy}, nil
+	return haven.HostLoad{
+		MemoryMiB: s.mib, MemoryFreeMiB: s.mib, HugePagesMiB: s.hugePagesMiB, HugePagesFreeMiB: s.hugePagesMiB,
+		CPUs: s.cpus, BusyPercent: busy,
+	}, nil
 }
 
 // busyPercent returns the one-minute load average as a percentage of the CPUs. It returns 0 on error,
@@ -79,22 +83,25 @@ func busyPercent(path string, cpus int) int {
 	return min(100, int(100*load)/cpus)
 }
 
-func memTotalMiB(path string) (uint64, error) {
+// memorySize returns the host's memory, and the part of it that the kernel keeps as huge pages of any size.
+func memorySize(path string) (totalMiB, hugePagesMiB uint64, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return 0, fmt.Errorf("read memory size: %w", err)
+		return 0, 0, fmt.Errorf("read memory size: %w", err)
 	}
+	kib := map[string]uint64{}
 	for line := range strings.Lines(string(b)) {
-		f := strings.Fields(line)
-		if len(f) == 3 && f[0] == "MemTotal:" && f[2] == "kB" {
-			kib, err := strconv.ParseUint(f[1], 10, 64)
-			if err != nil {
-				return 0, fmt.Errorf("read memory size: %w", err)
+		if f := strings.Fields(line); len(f) == 3 && f[2] == "kB" {
+			if n, err := strconv.ParseUint(f[1], 10, 64); err == nil {
+				kib[f[0]] = n
 			}
-			return kib >> 10, nil
 		}
 	}
-	return 0, fmt.Errorf("read memory size: %s has no MemTotal", path)
+	total, found := kib["MemTotal:"]
+	if !found {
+		return 0, 0, fmt.Errorf("read memory size: %s has no MemTotal", path)
+	}
+	return total >> 10, kib["Hugetlb:"] >> 10, nil
 }
 
 // countCPUs counts the online processors of the machine, not those this process

@@ -49,7 +49,7 @@ const (
 	// NeedSecurityDriver is a security model of libvirt, such as "selinux".
 	NeedSecurityDriver haven.NeedKind = "security-driver"
 	// NeedHugePages is named by the page size in KiB, 0 for the default. Value is a query.
-	NeedHugePages haven.NeedKind = "hugepages"
+	NeedHugePages haven.NeedKind = haven.NeedHugePages
 	// NeedName is the VM's name, which no other domain may have. Value is the VM's UUID.
 	NeedName haven.NeedKind = "name"
 	// NeedAddress is a name or address that leads the VM's host to itself. Value says where a server must

@@ -25,9 +25,20 @@ func amountKiB(n uint, unit string) uint64 {
 // addHugePages adds one need (a requirement on the host) for each huge page size that the VM
 // uses, with the amount of memory that it takes in pages of that size.
 func (l *needList) addHugePages() {
-	d := l.def
+	for size, kib := range hugePagesOf(l.def) {
+		want := url.Values{"kib": {strconv.FormatUint(kib, 10)}}
+		if s := l.def.MemoryBacking.MemorySource; s != nil && s.Type == "memfd" {
+			want.Set("source", "memfd")
+		}
+		l.add(NeedHugePages, strconv.FormatUint(size, 10), needQuery(want))
+	}
+}
+
+// hugePagesOf maps each huge page size that a VM uses, 0 for the host's default, to the memory that it takes in
+// such pages. Both are in KiB.
+func hugePagesOf(d *libvirtxml.Domain) map[uint64]uint64 {
 	if d.MemoryBacking == nil || d.MemoryBacking.MemoryHugePages == nil {
-		return
+		return nil
 	}
 	pages := d.MemoryBacking.MemoryHugePages.Hugepages
 	if len(pages) == 0 {
@@ -54,15 +65,8 @@ func (l *needList) addHugePages() {
 			bySize[amountKiB(pages[at].Size, pages[at].Unit)] += amountKiB(cell.Memory, cell.Unit)
 		}
 	}
-	for size, kib := range bySize {
-		want := url.Values{"kib": {strconv.FormatUint(kib, 10)}}
-		if s := d.MemoryBacking.MemorySource; s != nil && s.Type == "memfd" {
-			want.Set("source", "memfd")
-		}
-		if size != uint64(os.Getpagesize()>>10) { // A cell may ask for ordinary pages.
-			l.add(NeedHugePages, strconv.FormatUint(size, 10), needQuery(want))
-		}
-	}
+	delete(bySize, uint64(os.Getpagesize()>>10)) // A cell may ask for ordinary pages.
+	return bySize
 }
 
 // inNodeset reports whether a set such as "0-3,^2" contains a node.

@@ -338,7 +338,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a host is given more VMs than its memory holds", promise: "rules", file: "vmrestart/planner.go",
-			old: "p.hosts[h].FreeMiB >= mib &&", new: "(p.hosts[h].FreeMiB >= mib || true) &&", tests: "vmrestart",
+			old: "p.freeFor(v, h) >= mib &&", new: "(p.freeFor(v, h) >= mib || true) &&", tests: "vmrestart",
 		},
 	}...)
 }
