@@ -47,9 +47,10 @@ fmt: bin/golangci-lint ## format the Go code
 	PATH="$(dir $(GO)):$$PATH" bin/golangci-lint fmt
 
 # Not "go run", which fails after Ctrl-C even if the program succeeds.
+# An interrupted script has not succeeded, but that is no error for make to report.
 demo: ## start five simulated hosts; ARGS=--script plays three failures
 	CGO_ENABLED=0 $(GO) build -o build/haven-demo ./cmd/haven-demo
-	@exec build/haven-demo $(ARGS)
+	@$(if $(findstring -script,$(ARGS)),trap 'exit 0' INT;,exec) build/haven-demo $(ARGS)
 
 hosts: package ## boot three hosts with systemd and the packages, and open a shell, as root
 	@test/real/packages/run.sh hosts

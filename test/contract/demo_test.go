@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// endsOnInterrupt succeeds after Ctrl-C, as the demo's own tests show that the demo does.
+// endsOnInterrupt succeeds after Ctrl-C, as the demo's own tests show that the demo does. Its script fails.
 const endsOnInterrupt = `package main
 
 import (
@@ -22,10 +22,18 @@ func main() {
 	signal.Notify(interrupted, os.Interrupt)
 	os.Stdout.WriteString("ready\n")
 	<-interrupted
+	os.Exit(len(os.Args) - 1)
 }
 `
 
 func TestMakeDemoReportsNoErrorAfterCtrlC(t *testing.T) {
+	for _, args := range []string{"ARGS=", "ARGS=--script"} {
+		t.Run(args, func(t *testing.T) { interruptDemo(t, args) })
+	}
+}
+
+func interruptDemo(t *testing.T, args string) {
+	t.Helper()
 	makefile, err := os.ReadFile(root + "/Makefile")
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +44,7 @@ func TestMakeDemoReportsNoErrorAfterCtrlC(t *testing.T) {
 	c.write("cmd/haven-demo/main.go", endsOnInterrupt)
 
 	var complaints strings.Builder
-	cmd := exec.CommandContext(t.Context(), "make", "--silent", "--no-print-directory", "demo")
+	cmd := exec.CommandContext(t.Context(), "make", "--silent", "--no-print-directory", "demo", args)
 	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = c.dir, &complaints, &syscall.SysProcAttr{Setpgid: true}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
