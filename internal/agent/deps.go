@@ -78,6 +78,8 @@ type Deps struct {
 	LastAlive report.StampStore
 	// PendingActsFile keeps audit entries until there is a master; empty keeps them in memory.
 	PendingActsFile string
+	// SessionsFile keeps the dashboard's logins; empty keeps them in memory.
+	SessionsFile string
 	// RevokedFile keeps the revoked certificates; empty keeps them in memory.
 	RevokedFile string
 	// Hypervisor is nil on a witness, and only there.

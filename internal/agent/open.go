@@ -57,6 +57,9 @@ func New(d Deps) (_ *Agent, err error) {
 	a.vms.Definitions.Load()
 	a.revoked.Load()
 	a.operator.Audit.OpenPendingActs()
+	if err := a.operator.API.Sessions.Load(d.SessionsFile); err != nil {
+		a.log.Warn("cannot read the dashboard's logins; everybody must log in again", "error", err)
+	}
 	a.telemetry.Register(d.Metrics)
 	if err = a.detect.Loop.Open(); err != nil {
 		return nil, err

@@ -53,6 +53,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("configuration file", infallible(a.settings.WatchFile))
 	part("bootstrap", a.consensus.RunBootstrap)
 	part("pending audit entries", infallible(a.operator.Audit.RecordPending))
+	part("dashboard logins", infallible(func(ctx context.Context) { a.operator.API.Sessions.RunSave(ctx, a.log) }))
 	part("other masters", a.consensus.WatchMasters)
 	part("voters", infallible(a.consensus.RunVoterKeeper))
 	part("voter lists", infallible(a.consensus.RunVoterListUpdates))

@@ -18,10 +18,11 @@ import (
 
 // linkSite is an API that knows one operator's token.
 type linkSite struct {
-	t       *testing.T
-	handler http.Handler
-	revoked bool
-	log     strings.Builder
+	t        *testing.T
+	handler  http.Handler
+	sessions *Sessions
+	revoked  bool
+	log      strings.Builder
 }
 
 func (s *linkSite) Token(_ context.Context, hash TokenHash) (Token, error) {
@@ -34,6 +35,7 @@ func (s *linkSite) Token(_ context.Context, hash TokenHash) (Token, error) {
 func newLinkSite(t *testing.T) *linkSite {
 	s := &linkSite{t: t}
 	sessions := NewSessions(s)
+	s.sessions = sessions
 	s.handler = Handler(Config{
 		Sessions: sessions, Log: slog.New(slog.NewTextHandler(&s.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		Routes: append(sessions.Routes(),

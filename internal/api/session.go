@@ -48,16 +48,19 @@ const (
 )
 
 // Sessions authenticates callers without a client certificate: by a bearer token, or by a session
-// cookie, so that browsers need not store the token. Sessions are kept in this agent's memory. They
-// end immediately when their token is revoked or expires.
+// cookie, so that browsers need not store the token. Sessions are valid on this agent only, and
+// survive its restart. They end immediately when their token is revoked or expires.
 type Sessions struct {
 	// Revoked ends the login links of revoked certificates, and their sessions. Set it before use.
 	Revoked RevocationCheck
 
 	tokens Tokens
+	file   string
+	saves  chan chan struct{} // requests to write the file; each is closed afterwards
 
-	mu  sync.Mutex
-	all map[TokenHash]*session // by the hash of the cookie, or of a link's code
+	mu      sync.Mutex
+	all     map[TokenHash]*session // by the hash of the cookie, or of a link's code
+	unsaved bool
 }
 
 type session struct {
@@ -78,7 +81,7 @@ func (s *session) expired(now time.Time) bool {
 
 // NewSessions returns an empty session table.
 func NewSessions(tokens Tokens) *Sessions {
-	return &Sessions{tokens: tokens, all: map[TokenHash]*session{}}
+	return &Sessions{tokens: tokens, saves: make(chan chan struct{}, maxSessions), all: map[TokenHash]*session{}}
 }
 
 // Routes returns the login and logout routes.
@@ -167,13 +170,14 @@ func (s *Sessions) login(ctx context.Context, c *Call) (any, error) {
 		return nil, err
 	}
 	c.setCookie(s.begin(sess, time.Now()), 0)
+	s.awaitSave()
 	return client.WhoAmI{Name: who.Name, Role: string(who.Role), Via: string(ViaSession)}, nil
 }
 
 // logout ends the session, if there is one.
 func (s *Sessions) logout(_ context.Context, c *Call) (any, error) {
-	if cookie, err := c.req.Cookie(sessionCookie); err == nil {
-		s.end(HashToken(cookie.Value))
+	if cookie, err := c.req.Cookie(sessionCookie); err == nil && s.end(HashToken(cookie.Value)) {
+		s.awaitSave()
 	}
 	c.setCookie("", -1)
 	return client.Done{Status: "done"}, nil
@@ -205,7 +209,7 @@ func (s *Sessions) begin(sess session, now time.Time) string {
 	if len(same) >= maxSessions {
 		delete(s.all, slices.MinFunc(same, func(a, b TokenHash) int { return s.all[a].used.Compare(s.all[b].used) }))
 	}
-	sess.used = now
+	sess.used, s.unsaved = now, true
 	s.all[HashToken(cookie)] = &sess
 	return cookie
 }
@@ -218,12 +222,18 @@ func (s *Sessions) resume(id TokenHash, now time.Time) (session, bool) {
 	if sess == nil || sess.pending || sess.expired(now) {
 		return session{}, false
 	}
-	sess.used = now
+	sess.used, s.unsaved = now, true
 	return *sess, true
 }
 
-func (s *Sessions) end(id TokenHash) {
+// end ends a session, and reports whether there was one.
+func (s *Sessions) end(id TokenHash) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.all[id] == nil {
+		return false
+	}
 	delete(s.all, id)
+	s.unsaved = true
+	return true
 }

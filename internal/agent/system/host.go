@@ -207,6 +207,7 @@ func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 	d.Taken = vms.AutostartFile(filepath.Join(dir, vms.AutostartFileName))
 	d.Departures, d.LastAlive = departures.In(dir), lastalive.In(dir)
 	d.PendingActsFile = filepath.Join(dir, pendingName)
+	d.SessionsFile = filepath.Join(dir, "sessions.json")
 	d.RevokedFile = filepath.Join(dir, "revoked.json")
 	d.Recordings = flight.Dir(filepath.Join(dir, flightName))
 	return nil

@@ -255,6 +255,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 		Taken:      vms.AutostartFile(filepath.Join(dir, "taken-over.json")),
 		Recordings: flight.Dir(filepath.Join(dir, "flight")),
 	}
+	d.SessionsFile = filepath.Join(dir, "sessions.json")
 	if c.opts.Files {
 		if err := h.readFiles(&d); err != nil {
 			return d, nil, err
