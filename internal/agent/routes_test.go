@@ -167,6 +167,7 @@ var rights = map[string]string{
 	"GET /v1/agent/facts":                   "host",
 	"GET /v1/map":                           "host viewer operator admin local",
 	"GET /v1/hosts/{host}/what-if":          "host viewer operator admin local",
+	"GET /v1/capacity/memory":               "host viewer operator admin local",
 	"GET /v1/stores":                        "host viewer operator admin local",
 	"GET /v1/downtime":                      "host viewer operator admin local",
 	"GET /v1/doctor":                        "host viewer operator admin local",

@@ -34,6 +34,25 @@ type Capacity struct {
 	Unchecked int `json:"unchecked,omitempty"`
 }
 
+// PathMemory is where Memory is read.
+const PathMemory = "/v1/capacity/memory"
+
+// Memory says how much of the cluster's memory is used, and how much is left.
+type Memory struct {
+	// TotalMiB is the memory of the hosts that report, and UsedMiB the part of it that is committed to VMs.
+	TotalMiB uint64 `json:"total_mib"`
+	UsedMiB  uint64 `json:"used_mib"`
+	// FreeMiB is what Haven may give to more VMs, on the hosts that accept them. It includes the reserve.
+	FreeMiB uint64 `json:"free_mib"`
+	// Failures is the configured number of simultaneous host failures. ReserveMiB is the most that VMs would need on
+	// other hosts after so many. ReserveFor names the hosts on which those VMs run.
+	Failures   int            `json:"failures"`
+	ReserveMiB uint64         `json:"reserve_mib"`
+	ReserveFor []haven.HostID `json:"reserve_for,omitempty"`
+	// LargestVMMiB is the largest new VM that finds a host and passes the admission check, rounded down to whole GiB.
+	LargestVMMiB uint64 `json:"largest_vm_mib"`
+}
+
 // CapacityBrief is a summary of Capacity.
 type CapacityBrief struct {
 	Survives haven.Tri `json:"survives"`

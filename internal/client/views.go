@@ -334,8 +334,16 @@ type Status struct {
 	Certificates []string `json:"certificates,omitempty"`
 	// Local is what the answering agent knows about itself.
 	Local SelfView `json:"local,omitzero"`
+	// OtherDashboards are those of up to six other hosts than the answering one, voters first.
+	OtherDashboards []Dashboard `json:"other_dashboards,omitempty"`
 	// Stale is set if the agent could not reach the master, so the answer may be outdated.
 	Stale bool `json:"stale,omitempty"`
+}
+
+// Dashboard is the address of a host's dashboard.
+type Dashboard struct {
+	Host haven.HostID `json:"host"`
+	URL  string       `json:"url"`
 }
 
 // PowerDowns counts the power-offs within the window of fencing.limit. At the limit, the next power-off waits.

@@ -9,11 +9,17 @@ const KEPT_EVENTS = 50;   // also how many past ones a new page asks for
 // answers has what was answered to each path: value, tag, at, error.
 const answers = new Map();
 
+// asked has, for each path whose answer is awaited, since when.
+const asked = new Map();
+
 // live is how the stream of events stands: connecting, live, lost or none, since when.
 export const live = { state: "connecting", since: Date.now(), events: [] };
 
 export const value = (path) => (answers.get(path) || {}).value;
 export const failure = (path) => (answers.get(path) || {}).error;
+
+/** @type {(path: string) => number} for how many ms its answer has been awaited */
+export const waited = (path) => (asked.has(path) ? Date.now() - asked.get(path) : 0);
 
 // knownAt is when the older of these paths was answered last; 0 when one never was.
 export const knownAt = (paths) => Math.min(...paths.map((path) => (answers.get(path) || {}).at || 0));
@@ -26,7 +32,7 @@ async function send(path, options, limit) {
   const type = response.headers.get("Content-Type") || "";
   const body = type.includes("json") ? await response.json() : null;
   if (response.ok) return { response, body };
-  const error = new Error((body && (body.detail || body.title)) || `${response.status} ${response.statusText}`);
+  const error = new Error((body && (body.detail?.replace(/: unavailable$/, ".") || body.title)) || `${response.status} ${response.statusText}`);
   error.status = response.status;
   error.problem = body;
   throw error;
@@ -35,6 +41,7 @@ async function send(path, options, limit) {
 // read asks for a path again. What has not changed is not sent again.
 export async function read(path) {
   const known = answers.get(path) || {};
+  asked.set(path, Date.now());
   try {
     const { response, body } = await send(path, { headers: known.tag ? { "If-None-Match": known.tag } : {} }, ANSWER_MS);
     if (response.status !== 304) answers.set(path, { value: body, tag: response.headers.get("ETag"), at: Date.now() });
@@ -44,6 +51,7 @@ export async function read(path) {
     // Who was unknown is so until the API says otherwise, and not until it does not answer.
     else if (error.status || (known.error || {}).status !== 401) answers.set(path, { ...known, error });
   }
+  asked.delete(path);
 }
 
 // act sends an operator's word.

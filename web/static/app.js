@@ -1,8 +1,9 @@
 // The page: which view is shown, what it needs from the API, and how fresh that is.
 
-import { failure, follow, knownAt, listen, live, refresh, value } from "./api.js";
+import { failure, follow, listen, live, refresh, value } from "./api.js";
 import { firstProblem, nextStep, plannedWork } from "./banner.js";
 import { about, capacity, fencing, raft } from "./cluster.js";
+import { ageNote, isOutdated, isSilent, loginAdvice, otherHosts, silentHeadline } from "./contact.js";
 import { isDemo, demoNeeds } from "./demo.js";
 import { el, show } from "./dom.js";
 import { audit } from "./audit.js";
@@ -14,11 +15,10 @@ import { overview } from "./overview.js";
 import { readiness } from "./readiness.js";
 import { rebalance } from "./rebalance.js";
 import { roll } from "./roll.js";
-import { learnWho, loginForm, me, unknown, useLink } from "./session.js";
+import { learnWho, loginForm, me, unknown, useLink, whoFailure } from "./session.js";
 import { settings } from "./settings.js";
 import { stores } from "./stores.js";
 import { vms } from "./vms.js";
-import { clock, seconds } from "./words.js";
 import { button } from "./actions.js";
 
 // How often everything is asked again: events tell most of it sooner.
@@ -27,7 +27,6 @@ const TROUBLE_MS = 1000;  // what leads to a verdict is no event yet
 const ALONE_MS = 2000;    // without a stream of events
 const HIDDEN_MS = 20000;
 const MS_PER_VM = 0.75;   // the answers of a large cluster are large, so it is polled less often
-const OLD_MS = 12000;     // what is older is said to be old
 
 const VIEWS = { "": overview, hosts, vms, incidents, downtime, readiness, drills, capacity, stores, fencing, raft, audit, settings, roll, rebalance };
 const STATUS = "/v1/status";
@@ -78,55 +77,66 @@ function titleOf(name, thing) {
 }
 
 function render() {
-  const s = me() && value(STATUS);
-  renderHead(s);
-  renderLink();
+  renderHead();
   const { name, thing, query } = here();
   for (const item of document.querySelectorAll("#views a")) {
     if (item.hash.replace(/^#\/?/, "") === name) item.setAttribute("aria-current", "page");
     else item.removeAttribute("aria-current");
   }
   const title = titleOf(name, thing);
-  document.title = (s && !s.healthy ? "! " : "") + title + " · Haven" + (s ? " " + s.cluster : "");
   const had = $("view").contains(document.activeElement);
   show($("view"), el("h2", { id: "title", tabindex: "-1", "data-key": "title" }, title), unknown() ? loginForm() : me() && VIEWS[name].render(thing, query));
   // Who was at something that is gone goes on from the title, not from the top of the page.
   if (had && !$("view").contains(document.activeElement)) $("title").focus({ preventScroll: true });
 }
 
-function renderHead(s) {
+// drawnSilent is whether the agent was silent when the page was last drawn.
+let drawnSilent = false;
+
+function renderHead() {
   const who = me();
+  const s = who && value(STATUS);
+  const { name, thing } = here();
+  drawnSilent = who ? isSilent() : Boolean(whoFailure());
+  document.title = (drawnSilent || (s && !s.healthy) ? "! " : "") + titleOf(name, thing) + " · Haven" + (s ? " " + s.cluster : "");
   document.body.classList.toggle("stranger", unknown());
+  document.body.classList.toggle("outdated", Boolean(who) && isOutdated());
+  document.body.classList.toggle("lost", drawnSilent);
   show($("who"), who && [el("span", null, `${who.name}, ${who.role}`), who.via === "session" && [" ", button("logout")]]);
-  if (unknown()) {
-    show($("sentence"), "Log in to see the state of the cluster.");
-    show($("about"));
-    show($("next"));
-    show($("planned"));
-    $("health").className = "";
-  }
-  if (!s) return;
-  const problem = firstProblem(s);
-  const tone = s.healthy ? "good" : (!s.stale && s.vms_up < s.vms) || problem?.severity === "critical" ? "bad" : "warn";
-  $("health").className = tone;
-  show($("sentence"), el("span", { class: "word " + tone }, problem && !s.sentence.includes(problem.title) && [el("b", null, problem.title + "."), " "], s.sentence));
-  show($("next"), nextStep(s));
-  show($("planned"), plannedWork(s, here().name));
-  show($("about"), about(s));
+  show($("about"), s && about(s, drawnSilent));
+  show($("planned"), s && !isOutdated() && plannedWork(s, name));
+  if (unknown()) headline("", "Log in to see the state of the cluster.");
+  else if (drawnSilent) headline("bad", silentHeadline(s, who ? failure(STATUS) : whoFailure()), whoFailure()?.status === 503 && !isDemo ? loginAdvice() : otherHosts(s, location.hash));
+  else if (s) statusHeadline(s);
+  renderAge();
 }
 
-// renderLink says how fresh the page is. What changes each second is no part of what is
-// read aloud.
-function renderLink() {
-  const known = knownAt(wanted());
-  const old = known > 0 && Date.now() - Math.max(known, since) > OLD_MS && !document.hidden;
-  const lost = Boolean(me()) && (live.state === "lost" || old || Boolean(failure(STATUS)));
-  document.body.classList.toggle("lost", lost && Date.now() - known > OLD_MS / 3);
-  show($("live"), el("span", { class: "word " + (lost ? "warn" : live.state === "live" ? "good" : "none") }, lost ? "Not live" : live.state === "live" ? "Live" : live.state === "none" ? "Polling" : "Connecting"));
-  show($("lost"), lost && me() && el("p", { class: "note bad" },
-    el("span", { role: "alert", "data-key": "said" }, live.state === "lost" ? `Live updates stopped at ${clock(live.since)}. Reconnecting.` : "The agent does not answer. Reconnecting."), " ",
-    el("b", { "data-key": "age" }, known ? `What you see is ${seconds(Date.now() - known)} old.` : "Nothing is known yet."),
-    failure(STATUS) && el("span", { "data-key": "why" }, " ", failure(STATUS).message)));
+/** @param {import("./banner.js").Status} s */
+function statusHeadline(s) {
+  const problem = firstProblem(s);
+  const tone = s.healthy ? "good" : (!s.stale && s.vms_up < s.vms) || problem?.severity === "critical" ? "bad" : "warn";
+  headline(tone, [problem && !s.sentence.includes(problem.title) && [el("b", null, problem.title + "."), " "], s.sentence], nextStep(s));
+}
+
+/** @type {(tone: string, sentence: unknown, next?: unknown) => void} */
+function headline(tone, sentence, next) {
+  $("health").className = tone;
+  show($("sentence"), tone ? el("span", { class: "word " + tone }, sentence) : sentence);
+  show($("next"), next);
+}
+
+// renderAge says how fresh the page is.
+function renderAge() {
+  const note = Boolean(me()) && ageNote(wanted(), since);
+  const [text, tone] = note ? ["Not live", "warn"] : { live: ["Live", "good"], none: ["Polling", "none"] }[live.state] || ["Connecting", "none"];
+  show($("live"), el("span", { class: "word " + tone }, text));
+  show($("lost"), note);
+}
+
+// renderContact draws what changes without an answer.
+function renderContact() {
+  if (me() && isSilent() !== drawnSilent) render();
+  else renderAge();
 }
 
 // ---- moving about ----
@@ -184,8 +194,8 @@ async function begin() {
     render();
     if (!me()) await new Promise((resolve) => setTimeout(resolve, unknown() ? 200 : ALONE_MS));
   }
-  setInterval(renderLink, 1000); // The age of the page goes on while nothing answers.
-  listen(renderLink);
+  setInterval(renderContact, 1000); // While the agent hangs, nothing else draws the page.
+  listen(renderContact);
   follow(wanted, every, render);
 }
 

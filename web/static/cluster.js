@@ -6,6 +6,7 @@ import { dim, el, facts, link, section, word } from "./dom.js";
 import { failoverProblems } from "./failover.js";
 import { duration, loading } from "./format.js";
 import { deviceTable } from "./hosts.js";
+import { MEMORY, memoryTiles } from "./memory.js";
 import { priorityRank } from "./policy-labels.js";
 import { table } from "./table.js";
 import { age, memory, plural, when } from "./words.js";
@@ -16,13 +17,14 @@ const planPath = (hosts) => "/v1/plan?fail=" + encodeURIComponent(hosts);
 
 export const capacity = {
   title: "Capacity",
-  needs: (_, query) => ["/v1/capacity", "/v1/hosts", ...(query.get("fail") ? [planPath(query.get("fail"))] : [])],
+  needs: (_, query) => ["/v1/capacity", MEMORY, "/v1/hosts", ...(query.get("fail") ? [planPath(query.get("fail"))] : [])],
   render: (_, query) => {
     const c = value("/v1/capacity");
     if (!c) return loading("/v1/capacity");
     return [
       el("p", { class: "lead" }, el("span", { class: "word " + ({ yes: "good", no: "bad" }[c.survives] || "none") }), c.sentence),
-      c.failures > 0 && facts(["Failures checked", `${c.tried} of ${c.cases}`], ["Short of capacity", c.lost && plural(c.lost, "case")], ["Tied to one host", c.tied && plural(c.tied, "VM")], ["Without a host now", c.waits && plural(c.waits, "VM")]),
+      memoryTiles(),
+      c.cases > 0 && facts(["Failures checked", `${c.tried} of ${c.cases}`], ["Short of capacity", c.lost && plural(c.lost, "case")], ["Tied to one host", c.tied && plural(c.tied, "VM")], ["Without a host now", c.waits && plural(c.waits, "VM")]),
       failoverProblems(c.problems || []),
       (c.worst || []).length > 0 && section("The worst cases", table("Failures that leave VMs without a host", ["If these fail", "#VMs without a host", "#Memory short", "VMs", "Why"], c.worst.map((loss) => ({
         key: loss.hosts.join(), cells: [link("capacity?fail=" + encodeURIComponent(loss.hosts.join()), loss.hosts.join(", ")), loss.count, memory(loss.missing_mib),
@@ -108,4 +110,4 @@ export const raft = {
   },
 };
 
-export const about = (s) => `Cluster ${s.cluster}, master ${s.master || "unknown"}, served by ${s.self}`;
+export const about = (s, silent) => `Cluster ${s.cluster}, master ${(!silent && s.master) || "unknown"}, served by ${s.self}`;

@@ -3,8 +3,7 @@
 
 import { act, read, value } from "./api.js";
 import { tell } from "./dialog.js";
-import { el, section } from "./dom.js";
-import { table } from "./table.js";
+import { el } from "./dom.js";
 import { clock, plural } from "./words.js";
 
 const TRUTH = "/demo/hosts";
@@ -18,28 +17,44 @@ const PARTS = [
   ["storage", "Hang storage", "Resume storage"], ["agent", "Kill agent", "Start agent"], ["bmc", "Disconnect BMC", "Reconnect BMC"],
 ];
 
-// room shows the machines with their switches, and where each VM runs in truth.
+// chosen is the name of the host that the switches act on.
+let chosen = "";
+
+// room has the switches of one machine, in a bar that leaves the map in sight.
 export function room() {
   const truth = value(TRUTH);
   if (!truth) return null;
-  const runs = (host) => truth.vms.filter((vm) => vm.runs_on.includes(host)).length;
+  const host = truth.hosts.find((h) => h.host === chosen) || truth.hosts[0];
+  const broken = (h) => PARTS.some(([part]) => !h[part]);
+  const runs = (h) => plural(truth.vms.filter((vm) => vm.runs_on.includes(h.host)).length, "VM");
   const lost = truth.vms.filter((vm) => vm.runs_on.length === 0).length;
-  return section("Machine room: break something",
-    el("p", { class: "dim" }, "These hosts are simulated. Cut a host's power and watch its VMs restart on the others. Haven does not see this table: it has to detect each fault itself."),
+  return el("section", { class: "card room", "aria-label": "Machine room", "data-key": "room" },
+    el("div", { class: "buttons" }, el("h3", null, "Machine room"),
+      el("select", { id: "machine", "aria-label": "Host to break or repair" }, truth.hosts.map((h) =>
+        el("option", { value: h.host, selected: h === host, "data-key": h.host }, `${h.host}: ${runs(h)}${broken(h) ? ", broken" : ""}`))),
+      PARTS.map(([part, cut, mend]) => el("button", {
+        type: "button", "data-key": part, "data-fault": `/demo/hosts/${encodeURIComponent(host.host)}/${part}/${host[part] ? "off" : "on"}`,
+        class: host[part] ? null : "danger", disabled: (part === "agent" && !host.power) || (["power", "bmc"].includes(part) && host.mains === false), "aria-label": `${host[part] ? cut : mend}: ${host.host}`,
+      }, host[part] ? cut : mend))),
+    el("p", { class: "hint" }, "These hosts are simulated. Cut a host's power and watch its VMs restart on the others. Haven has to detect each fault itself. ",
+      el("b", { class: lost ? "warn" : null }, lost ? `${plural(lost, "VM")} ${lost === 1 ? "is" : "are"} down.` : `All ${truth.vms.length} VMs are running.`)),
     truth.hint && el("p", { class: "note", "data-key": "hint" }, truth.hint),
-    (truth.violations || []).map((text) => el("p", { class: "note bad", role: "alert", "data-key": text }, "Safety rule violated: ", text)),
-    table("Machines of the demo", ["Host", "Running now", "Break or repair"], truth.hosts.map((host) => ({
-      key: host.host, cells: [host.host, plural(runs(host.host), "VM"), el("div", { class: "buttons" }, PARTS.map(([part, cut, mend]) =>
-        el("button", {
-          type: "button", "data-key": part, "data-fault": `/demo/hosts/${encodeURIComponent(host.host)}/${part}/${host[part] ? "off" : "on"}`,
-          class: host[part] ? null : "danger", disabled: (part === "agent" && !host.power) || (["power", "bmc"].includes(part) && host.mains === false), "aria-label": `${host[part] ? cut : mend}: ${host.host}`,
-        }, host[part] ? cut : mend)))],
-    }))),
-    el("p", { class: lost ? "warn" : "dim" }, lost ? `${plural(lost, "VM")} ${lost === 1 ? "is" : "are"} down.` : `All ${truth.vms.length} VMs are running.`),
-    el("details", { "data-key": "happened" }, el("summary", null, "Log of the simulation"),
-      el("ol", { class: "events" }, [...truth.events].reverse().slice(0, 40).map((event) =>
-        el("li", { "data-key": event.at + event.text }, el("span", { class: "mono dim" }, clock(event.at)), " ", event.text)))));
+    (truth.violations || []).map((text) => el("p", { class: "note bad", role: "alert", "data-key": text }, "Safety rule violated: ", text)));
 }
+
+/** @returns {HTMLElement | undefined} what really happened */
+export function simulationLog() {
+  const truth = value(TRUTH);
+  return truth && el("details", { "data-key": "happened" }, el("summary", null, "Log of the simulation"),
+    el("ol", { class: "events" }, [...truth.events].reverse().slice(0, 40).map((event) =>
+      el("li", { "data-key": event.at + event.text }, el("span", { class: "mono dim" }, clock(event.at)), " ", event.text))));
+}
+
+document.addEventListener("change", (event) => {
+  if (event.target.id !== "machine") return;
+  chosen = event.target.value;
+  dispatchEvent(new Event("redraw"));
+});
 
 document.addEventListener("click", async (event) => {
   const pressed = event.target.closest("[data-fault]");

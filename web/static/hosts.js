@@ -7,7 +7,7 @@ import { paragraphs } from "./banner.js";
 import { testResult } from "./device-test.js";
 import { dim, el, facts, link, part, section, word } from "./dom.js";
 import { observations } from "./evidence.js";
-import { duration, migrationProgress } from "./format.js";
+import { duration, loading, migrationProgress } from "./format.js";
 import { invitedHosts } from "./invited-hosts.js";
 import { MAP, PATH_TONES, VM_TONES, hostState, pathName, urgency, vmState, vmStates } from "./map-model.js";
 import { canFail } from "./map-panel.js";
@@ -94,7 +94,7 @@ const decisions = (id) => `/v1/hosts/${encodeURIComponent(id)}/decisions`;
 export const hosts = {
   title: "Hosts",
   needs: (id, query) => (id ? ["/v1/hosts", ...(onFencingTab(query) ? settingsNeeds(id) : [MAP, decisions(id)])] : ["/v1/hosts", MAP, INVITATIONS]),
-  render: (id, query) => (id ? tabs(id, onFencingTab(query)) : value("/v1/hosts") ? [el("div", { class: "buttons" }, button("add-host")), hostTable(value("/v1/hosts")), invitedHosts()] : el("p", { class: "dim" }, "Loading …")),
+  render: (id, query) => (id ? tabs(id, onFencingTab(query)) : value("/v1/hosts") ? [el("div", { class: "buttons" }, button("add-host")), hostTable(value("/v1/hosts")), invitedHosts()] : loading("/v1/hosts")),
 };
 
 /** @type {(query: URLSearchParams) => boolean} */
@@ -118,7 +118,7 @@ function tabs(id, fencing) {
 
 function one(id) {
   const host = (value("/v1/hosts") || []).find((h) => h.host === id);
-  if (!host) return el("p", null, value("/v1/hosts") ? ["There is no such host. ", link("hosts", "Show all hosts")] : "Loading …");
+  if (!host) return value("/v1/hosts") ? el("p", null, "There is no such host. ", link("hosts", "Show all hosts")) : loading("/v1/hosts");
   const mapped = onMap(id);
   return [
     el("p", { class: "lead" }, state(host), dim(` for ${duration(host.verdict_age_ms)}`), !host.summary && `: ${host.explanation}`),

@@ -1,6 +1,7 @@
 // @ts-check
 // The answer of /v1/map, and which of its hosts the map shows in which group.
 
+import { isSilent } from "./contact.js";
 import { matches } from "./filter.js";
 import { plural } from "./words.js";
 
@@ -79,6 +80,7 @@ const VERDICTS = {
  */
 export function hostState(host) {
   const [label, tone] = HOST_STATES[host.state] || [host.state, "none"];
+  if (host.state === "up" && isSilent()) return ["Was up", "none"];
   if (host.state === "up" && host.maintenance) return ["Maintenance", "busy"];
   if (host.state === "up" && (host.paths || []).some(isBroken)) return ["Warning", "warn"];
   return [(["degraded", "stopped"].includes(host.state) && VERDICTS[host.verdict]) || label, tone];

@@ -3,6 +3,7 @@
 
 import { live, value } from "./api.js";
 import { SEVERITY_TONES, firstProblem, paragraphs, summariesOf } from "./banner.js";
+import { isOutdated } from "./contact.js";
 import { el, link, word } from "./dom.js";
 import { VM_TONES, hostState, isDark, mapAddress, vmState } from "./map-model.js";
 import { vmList, whatIfSection } from "./whatif.js";
@@ -52,7 +53,7 @@ export function newsPanel(status) {
     }, el("h3", null, word(summary.title, SEVERITY_TONES[summary.severity])), paragraphs(summary, status, summary.happened !== first?.happened),
     el("p", { class: "links" }, summary.incident && link("incidents/" + summary.incident, "Time line"), summary.host && link("hosts/" + encodeURIComponent(summary.host), summary.host)))),
     Boolean(status.summaries_omitted) && el("p", { "data-key": "more" }, link("incidents", `${plural(status.summaries_omitted, "more problem")}`)),
-    el("div", { class: "card tip", "data-key": "tip" }, el("h3", null, "What if a host failed?"),
+    !isOutdated() && el("div", { class: "card tip", "data-key": "tip" }, el("h3", null, "What if a host failed?"),
       el("p", { class: "dim" }, "Select a host to see where its VMs would restart, and how soon. Nothing is changed.")),
     status.no_notifications && el("p", { class: "dim", "data-key": "notify" }, "Nobody is notified of failures. ", link("settings", "Add a recipient")),
     live.events.length > 0 && el("div", { class: "card recent", "data-key": "events" }, el("h3", null, "Recent events"),

@@ -31,7 +31,6 @@ export function clusterMap(map, query, plan) {
   };
   return el("section", { id: "map", class: drawing.dense ? "dense" : null, "aria-label": "Cluster map", "data-key": "map" },
     filterBox("Filter", "host, VM, zone or state", filter, filter ? `${hosts.length} of ${plural(map.hosts.length, "host")}` : ""),
-    map.stale && el("p", { class: "note warn", "data-key": "stale" }, "This agent cannot reach the master. The map may be out of date."),
     hosts.length === 0 && el("p", { class: "dim", "data-key": "none" }, `No host or VM matches "${filter}".`),
     el("div", { class: "zones", "data-key": "zones" }, shown.map((group) => el("div", { class: group.key === "urgent" ? "zone urgent" : "zone", "data-key": group.key, "data-size": group.hosts.length },
       el("h3", null, group.title, " ", el("span", { class: "dim" }, size(group))),

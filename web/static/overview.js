@@ -2,8 +2,10 @@
 
 import { button } from "./actions.js";
 import { failure, value } from "./api.js";
-import { room } from "./demo.js";
+import { isOutdated, isSilent } from "./contact.js";
+import { room, simulationLog } from "./demo.js";
 import { el, link, name, section } from "./dom.js";
+import { loading } from "./format.js";
 import { clusterMap } from "./map.js";
 import { MAP } from "./map-model.js";
 import { canFail, hostPanel, hostPath, newsPanel } from "./map-panel.js";
@@ -20,8 +22,8 @@ export const overview = {
   needs: (_, query) => [MAP, ...(selectedHost(query) && selectedHost(query).state !== "up" ? [hostPath(query.get("host"))] : [])],
   render: (_, query) => {
     const status = value("/v1/status");
-    if (!status) return el("p", { class: "dim" }, "Loading …");
-    return [tiles(status), stage(status, query)];
+    if (!status) return loading("/v1/status");
+    return [room(), tiles(status), stage(status, query)];
   },
 };
 
@@ -37,7 +39,7 @@ function stage(status, query) {
   return el("div", { class: "stage", "data-key": "stage" },
     el("div", { "data-key": "main" },
       map && query.get("host") && !host && el("p", { class: "note warn", "data-key": "unknown" }, `There is no host named "${query.get("host")}".`),
-      map ? clusterMap(map, query, (answer && chosenCase(answer, query).vms) || []) : noMap(), room(), held(status)),
+      map ? clusterMap(map, query, (answer && chosenCase(answer, query).vms) || []) : noMap(), held(status), simulationLog()),
     host ? hostPanel(host, answer, query) : newsPanel(status));
 }
 
@@ -45,25 +47,26 @@ function stage(status, query) {
 function noMap() {
   const error = failure(MAP);
   if (!error) return el("p", { class: "dim" }, "Loading …");
-  return el("p", { class: "note warn" }, error.status === 404 ? "The map appears once the master is upgraded. " : `The map cannot be shown: ${error.message} `, link("hosts", "Show the list of hosts"));
+  return el("p", { class: "note warn" }, error.status === 404 ? ["The map appears once the master is upgraded. ", link("hosts", "Show the list of hosts")] : `The map cannot be shown: ${error.message}`);
 }
 
 function tiles(s) {
   const tile = (name, to, text, tone, more) => el("div", { class: "tile", "data-key": name }, el("dt", null, to === null ? name : link(to, name)),
     el("dd", null, el("span", { class: "word " + tone }, text), more && [" ", more]));
-  const c = s.capacity;
-  const count = (up, all, tone) => (s.stale ? ["not known", "none"] : [`${up} of ${all}`, up === all ? "good" : tone]); // Only the master can count.
+  const c = !isOutdated() && s.capacity;
+  const count = (up, all, tone) => (isOutdated() ? ["not known", "none"] : [`${up} of ${all}`, up === all ? "good" : tone]); // Only the master can count.
   return el("dl", { class: "tiles", "data-key": "tiles" },
     tile("Hosts healthy", "hosts", ...count(s.hosts_up, s.hosts, "warn")),
     tile("Protected VMs running", "vms", ...count(s.vms_up, s.vms, "bad")),
-    tile("Open incidents", "incidents", s.incidents_open, s.incidents_open ? "busy" : "good"),
-    tile("Spare capacity", "capacity", c ? { yes: "enough", no: "not enough" }[c.survives] || "not known" : "not checked", c ? { yes: "good", no: "bad" }[c.survives] || "none" : "none"),
-    tile("Recovery", "readiness", ...recoveryState(s), button(s.armed ? "disarm" : "arm")));
+    tile("Open incidents", "incidents", ...(isOutdated() ? ["not known", "none"] : [s.incidents_open, s.incidents_open ? "busy" : "good"])),
+    tile("Spare capacity", "capacity", c ? { yes: "enough", no: "not enough" }[c.survives] || "not known" : isOutdated() ? "not known" : "not checked", c ? { yes: "good", no: "bad" }[c.survives] || "none" : "none"),
+    tile("Recovery", "readiness", ...(isSilent() ? ["not known", "none"] : [...recoveryState(s), button(s.armed ? "disarm" : "arm")])));
 }
 
 // held lists all that does not go on, and what would let it.
 function held(s) {
-  const list = (s.held || []).filter((h) => h.of !== "cluster" || h.hold.reason !== "disarmed"); // That is told above.
+  const now = isOutdated() ? {} : s; // Without a master, no hold ends and no timer runs.
+  const list = (now.held || []).filter((h) => h.of !== "cluster" || h.hold.reason !== "disarmed"); // That is told above.
   return [
     !s.armed && el("p", { class: "note warn", "data-key": "disarmed" }, `Recovery is disarmed since ${when(s.disarmed_at)} by ${s.disarmed_by}: ${s.disarm_reason || "no reason was given"}.`,
       s.disarm_pending && ` Still finishing: ${s.disarm_pending}.`),
@@ -71,7 +74,7 @@ function held(s) {
       key: [h.of, h.host, h.incident, h.hold.reason].join(" "),
       cells: [subject(h), [h.hold_text || h.hold.detail, " ", el("span", { class: "badge" }, h.hold.reason)], h.age_ms ? name(age(h.age_ms)) : "", h.release || ""], sort: { 2: h.age_ms },
     })))),
-    (s.timers || []).length > 0 && section("Waiting", el("ul", null, s.timers.map((timer) => el("li", null, timer.text)))),
+    (now.timers || []).length > 0 && section("Waiting", el("ul", null, s.timers.map((timer) => el("li", null, timer.text)))),
     (s.policies || []).length > 0 && section("Policy problems", el("ul", null, s.policies.map((text) => el("li", null, text)))),
   ];
 }

@@ -15,6 +15,9 @@ export const me = () => (unknown() ? undefined : value(WHO));
 
 export const may = (role) => RANKS.indexOf((me() || {}).role) >= RANKS.indexOf(role);
 
+/** @type {() => Error | undefined} why the agent could not say who is asking, unless it wants a login */
+export const whoFailure = () => (unknown() ? undefined : failure(WHO));
+
 export const learnWho = () => read(WHO);
 
 // refused is why the last token was not taken. The page is drawn anew all the time, and the

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 )
@@ -22,6 +23,24 @@ func (*Audit) Sign(q *client.Act, c *api.Call) error { return attributeRequest(q
 // Forward passes a request to the master on the operator's behalf. Call Sign first.
 func (au *Audit) Forward(ctx context.Context, c *api.Call, q any) (any, error) {
 	return au.forward(ctx, c, q)
+}
+
+// AtMasterOrLastKnown is like AtMaster, but without a master it also works after a restart: read then gets the ledger
+// that this host last stored, which is only for display.
+func (au *Audit) AtMasterOrLastKnown(read func(c *api.Call, known *ledger.Store) (any, error)) func(context.Context, *api.Call) (any, error) {
+	return func(ctx context.Context, c *api.Call) (any, error) {
+		if au.d.Consensus.IsMaster() {
+			return read(c, au.d.Ledger)
+		}
+		if answer, err := au.askMaster(ctx, c, peer.OperatorTimeout); err == nil {
+			return answer, nil
+		}
+		known, err := au.lastKnown(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return read(c, known)
+	}
 }
 
 // AtMaster returns a handler that runs serve on the master, forwarding the request if necessary. If no

@@ -12,9 +12,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/operator/views"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/pki"
 )
 
@@ -52,6 +54,20 @@ func (au *Audit) askMaster(ctx context.Context, c *api.Call, timeout time.Durati
 		au.d.Log.Debug("cannot forward a request to the master", "master", master, "error", err)
 	}
 	return answer, err
+}
+
+// lastKnown returns the newest ledger that this host has, or an error if it has none.
+func (au *Audit) lastKnown(ctx context.Context) (*ledger.Store, error) {
+	known, err := au.d.Consensus.LastKnown(ctx)
+	if err == nil && known.Generation() == 0 {
+		return nil, au.noLedgerError()
+	}
+	return known, err
+}
+
+// readViews answers from the master's views or, without a master, from what this host last knew.
+func (ap *API) readViews(read func(*api.Call, *views.Views) (any, error)) func(context.Context, *api.Call) (any, error) {
+	return ap.audit.AtMasterOrLastKnown(func(c *api.Call, known *ledger.Store) (any, error) { return read(c, ap.d.Views.WithLedger(known)) })
 }
 
 // noLedgerError returns the error for a read that neither a master nor a local copy can answer.

@@ -113,15 +113,11 @@ func (ap *API) viewRoutes() []api.Route {
 			func(context.Context, *api.Call) (any, error) { return ap.d.Views.Raft(), nil }),
 		status,
 		listRoute("host", viewRoute("/v1/hosts", "Lists all configured hosts, with their verdicts and evidence.", []client.Host{},
-			ap.audit.readFromMaster(func(bool) (any, error) { return ap.d.Views.Hosts(), nil }))),
+			ap.readViews(func(_ *api.Call, vw *views.Views) (any, error) { return vw.Hosts(), nil }))),
 		objectViewRoute("/v1/hosts/{host}", "Returns one configured host.", client.Host{},
-			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.readFromMaster(func(bool) (any, error) { return ap.d.Views.Host(haven.HostID(c.Path("host"))) })(ctx, c)
-			}),
+			ap.readViews(func(c *api.Call, vw *views.Views) (any, error) { return vw.Host(haven.HostID(c.Path("host"))) })),
 		listRoute("at", objectViewRoute("/v1/hosts/{host}/decisions", "Lists recent changes of a host's verdict, newest first.", []client.Decision{},
-			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.readFromMaster(func(bool) (any, error) { return ap.d.Views.Decisions(haven.HostID(c.Path("host"))) })(ctx, c)
-			})),
+			ap.readViews(func(c *api.Call, vw *views.Views) (any, error) { return vw.Decisions(haven.HostID(c.Path("host"))) }))),
 		listRoute("vm", viewRoute("/v1/vms", "Lists all VMs, protected or not.", []client.VM{}, ap.serveVMs), hostFilter,
 			api.Param{Name: "check", Description: "The name or UUID of a running VM whose migration_targets are wanted, which can take 6 s.", Example: "web-1"}),
 		viewRoute("/v1/capacity", "Returns whether all VMs would fit on the remaining hosts after a failure.", client.Capacity{},
@@ -145,15 +141,11 @@ func (ap *API) incidentRoutes() []api.Route {
 	recording.Query = []api.Param{{Name: "offset", Description: "The offset of the part, in bytes.", Example: "0"}}
 	return []api.Route{
 		listRoute("id", viewRoute("/v1/incidents", "Lists all incidents, newest first, without their timelines.", []client.Incident{},
-			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.readFromMaster(func(bool) (any, error) {
-					return views.IncidentsOf(ap.d.Views.Incidents(), haven.HostID(c.Query("host")), c.Query("state"))
-				})(ctx, c)
-			}), hostFilter, api.Param{Name: "state", Description: "Only open, or only closed incidents.", Example: "open"}),
+			ap.readViews(func(c *api.Call, vw *views.Views) (any, error) {
+				return views.IncidentsOf(vw.Incidents(), haven.HostID(c.Query("host")), c.Query("state"))
+			})), hostFilter, api.Param{Name: "state", Description: "Only open, or only closed incidents.", Example: "open"}),
 		objectViewRoute("/v1/incidents/{id}", "Returns one incident with its timeline.", client.Incident{},
-			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.readFromMaster(func(bool) (any, error) { return ap.d.Views.Incident(haven.IncidentID(c.Path("id"))) })(ctx, c)
-			}),
+			ap.readViews(func(c *api.Call, vw *views.Views) (any, error) { return vw.Incident(haven.IncidentID(c.Path("id"))) })),
 		recording,
 	}
 }

@@ -25,12 +25,9 @@ func (ap *API) readVMs(ctx context.Context, c *api.Call, timeout time.Duration, 
 	if e, answered := errors.AsType[*client.Error](err); err == nil || (answered && slices.Contains(mayBeRefused, e.Status)) {
 		return forwarded, err
 	}
-	known, err := ap.d.Consensus.LastKnown(ctx)
+	known, err := ap.audit.lastKnown(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if known.Generation() == 0 {
-		return nil, ap.audit.noLedgerError()
 	}
 	answer, err := read(ap.d.Views.WithLedger(known))
 	if errors.Is(err, haven.ErrNotFound) {

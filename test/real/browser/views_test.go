@@ -32,6 +32,7 @@ func TestViews(t *testing.T) {
 		{"failed drill", (*suite).failedDrill},
 		{"long incident", (*suite).longIncident},
 		{"machine room", (*suite).machineRoom},
+		{"unchecked token", (*suite).uncheckedToken},
 		{"older master", (*suite).incidentOfOlderMaster},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(s, t) })
@@ -217,21 +218,43 @@ func (s *suite) incidentOfOlderMaster(t *testing.T) {
 
 // machineRoom cuts the mains of a host of the demo, and restores it.
 func (s *suite) machineRoom(t *testing.T) {
-	p, api := s.openMock(t, healthyMap(1, 3, 1))
+	p, api := s.openMock(t, healthyMap(2, 5, 3))
 	var cut atomic.Bool
 	mux := http.NewServeMux()
 	mux.Handle("/", api.Config.Handler)
-	mux.HandleFunc("POST /demo/hosts/kvm-001/mains/{state}", func(_ http.ResponseWriter, r *http.Request) { cut.Store(r.PathValue("state") == "off") })
+	mux.HandleFunc("POST /demo/hosts/kvm-002/mains/{state}", func(_ http.ResponseWriter, r *http.Request) { cut.Store(r.PathValue("state") == "off") })
 	mux.HandleFunc("GET /demo/hosts", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = fmt.Fprintf(w, `{"hosts": [{"host": "kvm-001", "mains": %[1]t, "power": %[1]t, "bmc": %[1]t, "agent": %[1]t, "network": true, "storage": true}], "vms": [], "events": []}`, !cut.Load())
+		_, _ = fmt.Fprintf(w, `{"hosts": [{"host": "kvm-001"}, {"host": "kvm-002", "mains": %[1]t, "power": %[1]t, "bmc": %[1]t, "agent": %[1]t, "network": true, "storage": true}], "vms": [], "events": []}`, !cut.Load())
 	})
 	demo := httptest.NewServer(mux)
 	t.Cleanup(demo.Close)
 	p.do(chromedp.Navigate(demo.URL + "/?demo"))
-	p.press(`[aria-label="Cut mains (BMC too): kvm-001"]`)
+	p.size(1366, 768-130) // A laptop's screen, less the browser's own bars.
+	p.until("the switches and the first hosts are above the fold", has(6, "[data-fault]")+" && "+has(5, "#map .host")+
+		` && [...document.querySelectorAll("[data-fault], #map .zone:first-child .host")].every((e) => e.getBoundingClientRect().bottom <= innerHeight)`)
+	p.write("#machine", "kvm-002")
+	p.press(`[aria-label="Cut mains (BMC too): kvm-002"]`)
 	p.until("power, agent and BMC cannot come back without mains", has(3, "[data-fault]:disabled"))
 	p.look("machine room")
-	p.press(`[aria-label="Restore mains: kvm-001"]`)
+	p.press(`[aria-label="Restore mains: kvm-002"]`)
 	p.until("all switches work again", has(0, "[data-fault]:disabled"))
+}
+
+// uncheckedToken opens the page of an agent that has neither a master nor a ledger to check the login's token with.
+func (s *suite) uncheckedToken(t *testing.T) {
+	p, api := s.openMock(t, healthyMap(1, 3, 1))
+	p.allow(`status of (404|503)`)
+	mux := http.NewServeMux()
+	mux.Handle("/", api.Config.Handler)
+	mux.HandleFunc("/v1/", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusServiceUnavailable)
+		_, _ = fmt.Fprint(w, `{"detail": "cannot verify the token: no master can be reached: unavailable"}`)
+	})
+	agent := httptest.NewServer(mux)
+	t.Cleanup(agent.Close)
+	p.do(chromedp.Navigate(agent.URL))
+	p.until("it says why, and how to get in", says("#sentence", "cannot verify the token: no master can be reached.")+" && "+says("#next", "haven dashboard"))
+	p.picture("unchecked token")
 }

@@ -77,6 +77,7 @@ type Planner struct {
 	ownHops  atomic.Pointer[ownHops]
 
 	CapacityCache CapacityCache
+	memory        memoryCache
 	placements    atomic.Pointer[placements]
 	standbys      standbys
 	leaseGaps     leaseGaps

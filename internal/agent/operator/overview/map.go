@@ -37,17 +37,18 @@ type placedVM struct {
 	vm   haven.VMID
 }
 
-func (o *Overview) clusterMap(stale bool) client.Map {
-	m := buildMap(o.mapFacts())
-	if m.Stale = stale; !stale {
+func (o *Overview) clusterMap(known *ledger.Store) client.Map {
+	m := buildMap(o.mapFacts(known))
+	if m.Stale = !o.d.Consensus.IsMaster(); !m.Stale {
 		m.Master, _ = o.d.Consensus.Master()
 	}
 	return m
 }
 
-func (o *Overview) mapFacts() mapFacts {
+func (o *Overview) mapFacts(known *ledger.Store) mapFacts {
+	vw := o.d.Views.WithLedger(known)
 	f := mapFacts{
-		hosts: o.d.Views.Hosts(), vms: o.d.Views.VMs(), stores: []string{}, access: map[haven.HostID][]client.MapPath{},
+		hosts: vw.Hosts(), vms: vw.VMs(), stores: []string{}, access: map[haven.HostID][]client.MapPath{},
 		off: map[haven.HostID]bool{}, previousHost: map[haven.VMID]haven.HostID{}, stopped: map[placedVM]bool{},
 	}
 	for _, s := range o.stores() {
@@ -57,7 +58,7 @@ func (o *Overview) mapFacts() mapFacts {
 		}
 	}
 	now := time.Now()
-	o.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+	known.View(func(s *ledger.State, _ ledger.Position) {
 		for id, h := range s.Hosts {
 			f.off[id] = h.ConfirmedOff()
 		}

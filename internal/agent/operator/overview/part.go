@@ -1,5 +1,5 @@
 // Package overview serves the reads behind the dashboard's pictures: the map of the cluster, what
-// a host's failure would lead to, the latency of stores and the downtime of VMs.
+// a host's failure would lead to, the memory that is left, the latency of stores and the downtime of VMs.
 package overview
 
 import (
@@ -54,7 +54,7 @@ func (o *Overview) Routes() []api.Route {
 		{
 			Pattern: "GET " + client.PathMap, Access: api.AccessViewer, Answer: client.Map{},
 			Summary: "Returns every host with its paths and VMs, in a form that is small enough to poll.",
-			Serve:   o.d.Audit.AtMaster(func(stale bool) (any, error) { return o.clusterMap(stale), nil }),
+			Serve:   o.d.Audit.AtMasterOrLastKnown(func(_ *api.Call, known *ledger.Store) (any, error) { return o.clusterMap(known), nil }),
 		},
 		{
 			Pattern: "GET /v1/hosts/{host}/what-if", Access: api.AccessViewer, Answer: client.WhatIf{}, Serve: o.serveWhatIf,
@@ -62,9 +62,14 @@ func (o *Overview) Routes() []api.Route {
 			Errors:  []int{http.StatusNotFound, http.StatusConflict},
 		},
 		{
+			Pattern: "GET " + client.PathMemory, Access: api.AccessViewer, Answer: client.Memory{},
+			Summary: "Returns the memory in use, the reserve for a failure, and the size of the largest VM that still fits.",
+			Serve:   o.d.Audit.AtMaster(func(bool) (any, error) { return o.d.Planner.Memory() }),
+		},
+		{
 			Pattern: "GET " + client.PathStores, Access: api.AccessViewer, Answer: []client.Store{}, Key: "store",
 			Summary: "Lists the heartbeat stores, with the state and latency that each host last reported.",
-			Serve:   o.d.Audit.AtMaster(func(bool) (any, error) { return o.stores(), nil }),
+			Serve:   o.d.Audit.AtMasterOrLastKnown(func(*api.Call, *ledger.Store) (any, error) { return o.stores(), nil }),
 		},
 		{
 			Pattern: "GET " + client.PathDowntime, Access: api.AccessViewer, Answer: client.Downtime{}, Errors: []int{http.StatusNotFound, http.StatusConflict},

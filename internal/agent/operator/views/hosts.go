@@ -75,7 +75,7 @@ func (r *viewBuilder) host(id haven.HostID) client.Host {
 	jh, evaluated := j.Host(id)
 	if evaluated {
 		v.Verdict, v.VerdictAge, v.Explanation = jh.Verdict, client.MillisOf(vw.d.Clock.At(now)-jh.Since), jh.Why
-		v.Missing, v.Hold, v.Evidence, v.Left = jh.Missing, vw.d.Detector.HoldOf(jh.Hold), jh.Evidence, jh.Left
+		v.Missing, v.Hold, v.Evidence, v.Left = jh.Missing, withoutCountdown(vw.d.Detector.HoldOf(jh.Hold), r.facts.Stale), jh.Evidence, jh.Left
 		if jh.Flapping {
 			v.Quarantine = cmp.Or(jh.Quarantine.Detail, haven.HoldFlapping)
 		}
@@ -89,7 +89,7 @@ func (r *viewBuilder) host(id haven.HostID) client.Host {
 		vw.addRestrictions(&v, s, h)
 		v.Devices = vw.d.Power.ViewDevices(id, h.Power, now)
 		v.PowerGUID = h.Power.GUID
-		v.Hold = recovery.HoldAfterProof(h, v.Hold)
+		v.Hold = withoutCountdown(recovery.HoldAfterProof(h, v.Hold), r.facts.Stale)
 		v.Watchdog, v.Lease = vw.hostWatchdog(j, h), r.hostLease(h, v.Hold)
 		if h.ProvedDead() {
 			v.Proof = h.Proof
@@ -231,7 +231,7 @@ func betterPath(a, b client.PathView) client.PathView {
 }
 
 // hostWatchdog returns the view of a host's armed watchdog, or nil. The countdown is shown only
-// while the host is suspected.
+// while the host is suspected, and only by the master, which alone acts on it.
 func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatchdog {
 	if !h.Watchdog.Armed() {
 		return nil
@@ -242,7 +242,8 @@ func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatc
 	if j != nil {
 		c, counted = j.Watchdogs[h.ID]
 	}
-	if known && counted && jh.Suspected && c.Boot == h.Boot {
+	counting := known && counted && c.Boot == h.Boot
+	if counting && jh.Suspected && vw.d.Consensus.IsMaster() {
 		v.State, v.Why, v.WhyText, v.Left = string(c.State), c.Why, c.Why, client.MillisOf(c.Left)
 	}
 	v.Stopped = (h.ConfirmedOff() && !h.ProvedDead()) || (c.Withdrawn && jh.Verdict != haven.VerdictHealthy)

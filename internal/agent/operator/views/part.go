@@ -61,6 +61,9 @@ func New(d Deps) *Views { return &Views{d: &d} }
 
 // WithLedger returns the views of another copy of the ledger.
 func (vw *Views) WithLedger(other *ledger.Store) *Views {
+	if other == vw.d.Ledger {
+		return vw
+	}
 	d := *vw.d
 	d.Ledger = other
 	return New(d)

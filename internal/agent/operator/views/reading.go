@@ -57,7 +57,7 @@ func (vw *Views) withBuilder(f func(*viewBuilder)) {
 	}
 	if r.detection != nil {
 		for _, h := range r.detection.Output.Holds {
-			r.facts.Holds = append(r.facts.Holds, vw.d.Detector.HoldOf(h))
+			r.facts.Holds = append(r.facts.Holds, withoutCountdown(vw.d.Detector.HoldOf(h), r.facts.Stale))
 		}
 	}
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

@@ -42,7 +42,7 @@ func (vw *Views) Status() client.Status {
 	j := vw.d.Detector.Latest()
 	if j != nil {
 		for _, h := range j.Output.Holds {
-			st.Holds = append(st.Holds, vw.d.Detector.HoldOf(h))
+			st.Holds = append(st.Holds, withoutCountdown(vw.d.Detector.HoldOf(h), st.Stale))
 		}
 		for _, h := range j.Output.Hosts {
 			if h.Verdict == haven.VerdictHealthy {
@@ -83,7 +83,7 @@ func (vw *Views) Status() client.Status {
 	}
 	ready := vw.d.Planner.Readiness()
 	st.Readiness = &ready
-	st.Local = vw.d.SelfCheck.ViewSelf()
+	st.Local, st.OtherDashboards = vw.d.SelfCheck.ViewSelf(), vw.otherDashboards()
 	vw.withBuilder(func(r *viewBuilder) {
 		st.ActionRequired = r.facts.Actions[:min(len(r.facts.Actions), maxStatusActions)]
 		for i := range st.Held {
@@ -137,6 +137,7 @@ func addWatchdogProblem(st *client.Status) {
 func (vw *Views) WithLocalState(st client.Status) client.Status {
 	st.Sentence = strings.NewReplacer("This host, ", "The master, ", "this host, ", "the master, ").Replace(st.Sentence) // An older master calls itself "this host".
 	st.Self, st.Version, st.Local = vw.d.Host, vw.d.Version, vw.d.SelfCheck.ViewSelf()
+	st.OtherDashboards = vw.otherDashboards()
 	addWatchdogProblem(&st)
 	return st
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/watch/detect"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
@@ -14,6 +15,15 @@ import (
 
 // maxTimers is how many timers a status lists.
 const maxTimers = 10
+
+// withoutCountdown removes the time that is left from a hold in a stale view. Without a master, nothing happens when
+// that time is over.
+func withoutCountdown(h haven.Hold, stale bool) haven.Hold {
+	if stale && h.Reason == haven.HoldGrace {
+		h.Detail = "the cluster has just started; nothing is fenced without a master"
+	}
+	return h
+}
 
 // timers returns the waits that delay a restart. Only the master knows them.
 func (vw *Views) timers(j *detect.Result, now time.Time) (out []client.Timer) {
