@@ -119,7 +119,7 @@ func sentinelsByCode() map[string]error {
 		"blank": ErrBlank, "torn": ErrTorn, "foreign": ErrForeign, "version": ErrVersion,
 		"no-identity": ErrNoIdentity, "not-empty": ErrNotEmpty, "not-plain": blockio.ErrNotPlain, "timeout": ErrTimeout,
 		"no-slot": ErrNoSlot, "slot-taken": ErrSlotTaken, "no-mailbox": ErrNoMailbox, "newer-pill": ErrNewerPill,
-		"not-there": fs.ErrNotExist, "permission": fs.ErrPermission, "read-only": syscall.EROFS,
+		"not-there": fs.ErrNotExist, "permission": fs.ErrPermission, "read-only": syscall.EROFS, "stale": syscall.ESTALE,
 	}
 }
 

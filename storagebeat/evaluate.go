@@ -1,8 +1,10 @@
 package storagebeat
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	haven "github.com/haven-ha/haven"
@@ -141,7 +143,7 @@ func (t *Tracker) health(now time.Time, unreadable string, hosts []HostView) Hea
 	case unreadable == "":
 		h.Readable = haven.Yes
 	case t.err != nil:
-		h.Readable = haven.No
+		h.Readable, h.StaleMount = haven.No, errors.Is(t.err, syscall.ESTALE)
 	}
 	if unreadable != "" {
 		h.OwnReadBack, h.Problem = haven.Unknown, unreadable

@@ -98,6 +98,8 @@ type Health struct {
 	OwnReadBack haven.Tri `json:"own_read_back"`
 	// Problem says what is wrong, for display; empty when nothing is.
 	Problem string `json:"problem,omitempty"`
+	// StaleMount is set if the last read failed because the server no longer accepts the mount's file handles.
+	StaleMount bool `json:"stale_mount,omitempty"`
 	// Outage says why this looks like a failure of the store and not of a
 	// host: it cannot be read, or all other hosts' heartbeats stopped. Empty
 	// when it does not.

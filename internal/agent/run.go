@@ -146,7 +146,7 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 	part("libvirt hook", infallible(a.guard.Serve))
 	part("network probe", a.runWhileEnabled(func(c *config.Config) bool { return c.Response.NetworkLost.Probe }, a.netwatch.RunProbe))
 	part("storage tests", infallible(a.hyp.Storage.Run))
-	part("mount points", infallible(func(ctx context.Context) { a.report.WatchMounts(ctx, a.hyp.Unmounted) }))
+	part("mount points", infallible(func(ctx context.Context) { a.report.WatchMounts(ctx, a.hyp.Unmounted, a.hyp.Storage) }))
 	part("disk health checks", infallible(a.hyp.DiskHealth.Run))
 	part("guests", infallible(a.vms.Health.RunConditions))
 	part("guest health checks", infallible(a.vms.Health.RunGuestChecks))

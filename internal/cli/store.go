@@ -8,14 +8,17 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/natural"
 	"github.com/haven-ha/haven/internal/plain/suggest"
+	"github.com/haven-ha/haven/internal/sys/fileid"
 	"github.com/haven-ha/haven/internal/sys/mountpoint"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -154,6 +157,11 @@ func (f *storeFlags) withChild(ctx context.Context, p storeLocation, cluster str
 		return fmt.Errorf("%s: interrupted", path)
 	case errors.Is(err, storagebeat.ErrTimeout), errors.Is(err, storagebeat.ErrStuck):
 		return rewordedError{fmt.Sprintf("%s did not answer within %s; the storage hangs, or needs a longer --timeout. A write may or may not have completed", path, f.timeout), err}
+	case errors.Is(err, syscall.ESTALE):
+		if mounts, readErr := fileid.ReadMounts(); readErr == nil {
+			_, point, _ := mounts.Locate(path)
+			return rewordedError{plain.StaleMount(point) + "; " + plain.StaleMountRemedy(point), err}
+		}
 	case errors.Is(err, storagebeat.ErrNoIdentity) && p.kind == storagebeat.TypeBlock:
 		return rewordedError{path + " is not a Haven store; check that it is the right device, or create the store with 'haven store init'", err}
 	case errors.Is(err, storagebeat.ErrNoIdentity) && p.kind == storagebeat.TypeRados:

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -104,6 +105,7 @@ func (r Real) readStores(ctx context.Context, mounts string) []doctor.Store {
 			} else if s.Error = err.Error(); errors.Is(err, storagebeat.ErrTimeout) || errors.Is(err, storagebeat.ErrStuck) {
 				s.HungFor = took
 			}
+			s.Stale = errors.Is(err, syscall.ESTALE)
 			all[i] = s
 		})
 	}

@@ -100,6 +100,8 @@ type Report struct {
 	LostPaths []LostPath `json:"lost_paths,omitempty"`
 	// Unmounted are the mount points that the host needs now, and on which nothing is mounted.
 	Unmounted []Unmounted `json:"unmounted,omitempty"`
+	// StaleMounts are the mounts with stores or disks whose server no longer accepts their file handles.
+	StaleMounts []Unmounted `json:"stale_mounts,omitempty"`
 	// DataDisk is set while the host's data disk is nearly full or full.
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest checksum of the agent's own copy of the ledger.
@@ -110,11 +112,11 @@ type Report struct {
 	Startup Startup `json:"startup,omitzero"`
 }
 
-// Unmounted is a mount point on which nothing is mounted.
+// Unmounted is a mount point that needs a mount: it has none, or a stale one.
 type Unmounted struct {
 	Point string `json:"point"`
 	// Store is set if a heartbeat store belongs on this mount. Disks is set if a VM that is waiting to start has
-	// a disk there.
+	// a disk there or, for a stale mount, any VM.
 	Store bool `json:"store,omitempty"`
 	Disks bool `json:"disks,omitempty"`
 }

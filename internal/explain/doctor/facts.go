@@ -144,6 +144,8 @@ type Store struct {
 	Type  string `json:"type"`
 	Place string `json:"place"`
 	Error string `json:"error,omitempty"`
+	// Stale is set if the Error is a stale file handle.
+	Stale bool `json:"stale,omitempty"`
 	// HungFor is how long the store has not answered.
 	HungFor client.Millis `json:"hung_ms,omitempty"`
 	Read    client.Millis `json:"read_ms,omitempty"`  // duration of the last read

@@ -26,9 +26,12 @@ func checkStores(b *reportBuilder, f *Facts) {
 			b.fail(f.Host, fmt.Sprintf("%s has not answered for %s", name, plain.Duration(s.HungFor.Duration())),
 				"This host cannot write or read heartbeats there, and VMs with disks there hang.",
 				"Check the storage, then run 'haven store check "+s.Name+"'.")
+		case s.Stale && s.Mount != nil:
+			b.fail(f.Host, name+": "+plain.StaleMount(s.Mount.Point), "This host cannot write heartbeats there, and VMs with disks there get I/O errors.",
+				"Check that the server exports it, then mount it again with '"+plain.MountAgain(s.Mount.Point)+"'.")
 		case s.Error != "":
 			b.fail(f.Host, name+": "+s.Error, "Without stores, a host that is cut off cannot be told from a dead one.",
-				"Check that "+s.Place+" is mounted or mapped here, and that 'haven store init "+s.Name+"' was run once. Then run 'haven store check "+s.Name+"'.")
+				"Check that "+s.Place+" is mounted or mapped here. 'haven store check "+s.Name+"' names the cause, and says if the store was never created.")
 		case s.Limit > 0 && 2*slowest >= s.Limit:
 			b.warn(f.Host, fmt.Sprintf("%s took %s for one operation; %s are allowed", name, slowest.Duration(), s.Limit.Duration()),
 				"Beyond that limit, the other hosts consider this host's storage heartbeat stopped.",

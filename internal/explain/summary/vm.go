@@ -54,6 +54,10 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 	if f.hasClusterHold(haven.HoldStorageOutage) && v.State.Present() {
 		t := clusterHold(haven.HoldStorageOutage)
 		s.Title, s.Happened, a = t.title, fmt.Sprintf(t.happened, ""), t.advice
+		if u, found := f.unmountedStore(v.Owner); found { // A repair of the server is not enough.
+			mount := f.ofMount(u)
+			s.Title, s.Happened, a = mount.Title, mount.Happened, adviceOf(mount)
+		}
 		s.Affected = fmt.Sprintf("%s is still on %s, and may hang or pause if its disks are on that storage.", v.Name, v.Owner)
 	}
 	for _, r := range f.Actions {

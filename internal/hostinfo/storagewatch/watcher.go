@@ -63,6 +63,8 @@ type Result struct {
 	Storage
 	State State  `json:"state"`
 	Error string `json:"error,omitempty"` // if it is Failing
+	// Stale is set if it is Failing because the server no longer accepts the mount's file handles.
+	Stale bool `json:"stale,omitempty"`
 	// Disks are the indexes of its disks in the argument of Check. They are omitted if it is OK.
 	Disks []int `json:"disks,omitempty"`
 }
@@ -78,7 +80,7 @@ type Host interface {
 	// Locate returns one location for each disk.
 	Locate(ctx context.Context, disks []Disk) ([]Location, error)
 	// Probe tests a disk's storage, and waits for as long as that hangs. Its error matches
-	// fs.ErrNotExist or syscall.EROFS where these are the cause.
+	// fs.ErrNotExist, syscall.EROFS or syscall.ESTALE where these are the cause.
 	Probe(ctx context.Context, disk Disk) error
 }
 
@@ -150,7 +152,7 @@ func (w *Watcher) Check(ctx context.Context, disks []Disk) ([]Result, error) {
 		case OK:
 			r.Disks = nil
 		case Failing:
-			r.Error = p.err.Error()
+			r.Error, r.Stale = p.err.Error(), errors.Is(p.err, syscall.ESTALE)
 		default:
 		}
 	}

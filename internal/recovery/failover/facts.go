@@ -153,4 +153,6 @@ type VM struct {
 	Hold string
 	// LocksMayBeReleased is set if the release of the locks on the VM's disks depends on which host becomes the master.
 	LocksMayBeReleased bool
+	// StorageFails is set if its storage fails on some host. That may be all that keeps it from other hosts.
+	StorageFails bool
 }

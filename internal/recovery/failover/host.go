@@ -11,6 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
+// fixStorageFirst replaces the advice to keep a VM on its host, which would end its failover beyond the repair.
+const fixStorageFirst = "Repair the storage first. For what each host lacks: haven plan --fail {host}"
+
 // hostFindings lists what would keep a host's VMs down even if the host were confirmed off, and related warnings.
 func hostFindings(h Host) (all []finding) {
 	if h.Dark {
@@ -29,6 +32,9 @@ func hostFindings(h Host) (all []finding) {
 	}
 	for _, reason := range slices.Sorted(maps.Keys(byHold)) {
 		x := holdFinding(h.ID, haven.Hold{Reason: reason, Detail: recovery.SomeNames(byHold[reason])})
+		if reason == haven.HoldNoHost && slices.ContainsFunc(h.Stranded, func(vm VM) bool { return vm.Hold == reason && vm.StorageFails }) {
+			x.fix = fixStorageFirst
+		}
 		x.fix = strings.ReplaceAll(x.fix, "{vm}", plain.ShellQuote(byHold[reason][0]))
 		if len(h.Hang.UncertainTarget) > 0 && reason != haven.HoldLocked {
 			all, x = append(all, describe(h.Hang.UncertainTarget.First())), x.asRisk()

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/sys/fileid"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -40,6 +41,13 @@ type StorageProblem struct {
 	Host haven.HostID
 	// Missing means that a disk is not there, as opposed to a fault of its storage.
 	Missing bool
+	// SharedFile means that the Missing disk is known to be on a shared file system.
+	SharedFile bool
+}
+
+// StorageFails reports whether some host cannot use the VM's disks, for another reason than that they may be local.
+func (a Assessment) StorageFails() bool {
+	return a.OwnStorage.Problem != "" || slices.ContainsFunc(a.Storage, func(p StorageProblem) bool { return !p.Missing || p.Unmounted || p.SharedFile })
 }
 
 // assessed is the latest result of Assess, with its arguments.
@@ -150,6 +158,7 @@ func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host h
 		default:
 			if fails(c, late); c.Met == haven.No && data {
 				unusable.NeedCheck, unusable.Missing = c, true
+				unusable.SharedFile = unusable.SharedFile || (fileid.Shared(need.Value) && fileid.FileSystem(need.Value) != "")
 			}
 			isDisk := need.Kind == haven.NeedDisk || need.Kind == NeedReadable
 			if isDisk && c.Met == haven.No && !c.Unmounted {

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -192,6 +193,10 @@ func faultOf(r storagewatch.Result) (f recovery.StorageFault, faulty bool) {
 		f.Remedy = "reduce the load on the storage, or raise heartbeat.io_timeout (up to " + storagewatch.StartTimeout.String() +
 			" helps) and raise heartbeat.stale_after by as much"
 	case storagewatch.Failing:
+		if r.Stale {
+			f.Problem, f.Remedy = plain.StaleMount(r.Name), plain.StaleMountRemedy(r.Name)
+			return f, true
+		}
 		state = "returns errors (" + r.Error + ")"
 	case storagewatch.ReadOnly:
 		state, f.ReadOnly = "is read-only", true

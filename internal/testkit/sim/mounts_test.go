@@ -2,6 +2,7 @@ package sim_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -91,4 +92,61 @@ func answersTo(c *sim.Cluster, paths ...string) string {
 		all = append(all, answer...)
 	}
 	return string(all)
+}
+
+func TestStatusAdvisesANewMountForStaleHandles(t *testing.T) {
+	for name, apart := range map[string]bool{"with the store": false, "only disks": true} {
+		t.Run(name, func(t *testing.T) {
+			run(t, sim.Scenario{Seed: 1, VMs: 3, NFS: true, PoolApart: apart, Script: func(c *sim.Cluster) {
+				breakStorage(c, sim.StoreStale)
+				for range 12 {
+					c.Calm(5 * time.Second)
+					expectNoPinning(c)
+				}
+				expectUnmounted(c, "/shared has stale file handles on "+plain.List([]haven.HostID{c.At(1).ID, c.At(2).ID, c.At(3).ID}), "umount -l /shared && mount /shared")
+				for _, h := range c.Hosts() {
+					c.BreakDatastore(h, 1, "")
+				}
+				for range 30 {
+					c.Sleep(time.Second)
+					expectNoPinning(c)
+				}
+				untilHealthy(c)
+				if said := answersTo(c, "/v1/status"); strings.Contains(said, "stale file handles") {
+					c.Broken("after the new mounts: %s", said)
+				}
+			}})
+		})
+	}
+}
+
+func TestStatusKeepsFailoverWhileStorageFails(t *testing.T) {
+	for _, fault := range []sim.StoreFault{sim.StoreFails, sim.StoreHangs, sim.StoreReadOnly, sim.StoreUnmounted} {
+		for _, apart := range []bool{false, true} {
+			t.Run(fmt.Sprint(fault, ", apart from the store: ", apart), func(t *testing.T) {
+				run(t, sim.Scenario{Seed: 1, VMs: 3, NFS: true, PoolApart: apart, Script: func(c *sim.Cluster) {
+					breakStorage(c, fault)
+					for range 18 {
+						c.Sleep(5 * time.Second)
+						expectNoPinning(c)
+					}
+				}})
+			})
+		}
+	}
+}
+
+// breakStorage gives every host of a healthy cluster a fault of the first datastore.
+func breakStorage(c *sim.Cluster, fault sim.StoreFault) {
+	untilHealthy(c)
+	c.Sleep(10 * time.Second)
+	for _, h := range c.Hosts() {
+		c.BreakDatastore(h, 1, fault)
+	}
+}
+
+func expectNoPinning(c *sim.Cluster) {
+	if said := answersTo(c, "/v1/status", "/v1/vms"); strings.Contains(said, "allowed_hosts=") {
+		c.Broken("advice ends a VM's failover: %s", said)
+	}
 }

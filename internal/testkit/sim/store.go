@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -30,6 +31,8 @@ const (
 	StoreReadOnly StoreFault = "is read-only"
 	// StoreUnmounted leaves an empty directory.
 	StoreUnmounted StoreFault = "is not mounted"
+	// StoreStale is a mount whose server no longer accepts its file handles.
+	StoreStale StoreFault = "has stale file handles"
 	// StoreForeign has the store of another cluster at its path.
 	StoreForeign StoreFault = "is another cluster's"
 )
@@ -224,6 +227,8 @@ func (d device) enter(ctx context.Context, requests int) (StoreFault, error) {
 			}
 		case StoreFails:
 			return f, d.slow(ctx, storeTakes, errIO)
+		case StoreStale:
+			return f, d.slow(ctx, storeTakes, syscall.ESTALE)
 		case StoreUnmounted:
 			return f, d.slow(ctx, storeTakes, storagebeat.ErrNoIdentity)
 		case StoreForeign:

@@ -41,7 +41,7 @@ func (d device) WriteBlocks(ctx context.Context, first int, data []byte) error {
 		return err
 	}
 	before := d.s.fault(d.l.h.ID)
-	if slices.Contains([]StoreFault{StoreFails, StoreReadOnly, StoreUnmounted, StoreForeign}, before) {
+	if slices.Contains([]StoreFault{StoreFails, StoreStale, StoreReadOnly, StoreUnmounted, StoreForeign}, before) {
 		return d.slow(ctx, storeTakes, errIO)
 	}
 	at := d.s.found(before)

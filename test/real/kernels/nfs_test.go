@@ -29,6 +29,7 @@ func TestNFS(t *testing.T) {
 	t.Run("Release", c.testRelease)
 	t.Run("NoRelease", c.testNoRelease)
 	t.Run("ServerRestart", c.testServerRestart)
+	t.Run("StaleHandles", c.testStaleHandles)
 	t.Run("LockManager", c.testLockManager) // last, because it changes libvirt's configuration
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 	"github.com/haven-ha/haven/internal/sys/sleep"
@@ -16,45 +17,61 @@ import (
 
 const mountsInterval = 5 * time.Second
 
-// WatchMounts keeps the result of Unmounted up to date until ctx ends. find returns the mount point above a path
+// MountFaults are the mount points that this host needs and cannot use.
+type MountFaults struct{ Unmounted, Stale []peer.Unmounted }
+
+// WatchMounts keeps the result of MountFaults up to date until ctx ends. find returns the mount point above a path
 // on which nothing is mounted, or "". It is called only for failing heartbeat stores, and for the disks of VMs
 // that are waiting to be started.
-func (rp *Reporter) WatchMounts(ctx context.Context, find func(ctx context.Context, path string) string) {
-	for sleep.For(ctx, mountsInterval) {
-		points := func(paths []string) (found []string) {
-			for _, p := range paths {
-				if point := find(ctx, p); point != "" {
-					found = append(found, point)
-				}
+func (rp *Reporter) WatchMounts(ctx context.Context, find func(ctx context.Context, path string) string, storage *storagewatch.Watcher) {
+	unmounted := func(paths []string) (points []string) {
+		for _, p := range paths {
+			if point := find(ctx, p); point != "" {
+				points = append(points, point)
 			}
-			return found
 		}
-		stores, disks := points(rp.failingStores()), points(rp.disksOfWaitingVMs())
-		both := slices.Concat(stores, disks)
-		slices.Sort(both)
-		var all []peer.Unmounted
-		for _, point := range slices.Compact(both) {
-			all = append(all, peer.Unmounted{Point: point, Store: slices.Contains(stores, point), Disks: slices.Contains(disks, point)})
+		return points
+	}
+	for sleep.For(ctx, mountsInterval) {
+		failing := rp.dirStores(func(h storagebeat.Health) bool { return h.Problem != "" })
+		var staleStores []string
+		for _, s := range storage.StorageOf(ctx, rp.dirStores(func(h storagebeat.Health) bool { return h.StaleMount })) {
+			if s.Name != "/" { // Otherwise the stale mount has been removed since the store was read.
+				staleStores = append(staleStores, s.Name)
+			}
 		}
-		rp.unmounted.Store(&all)
+		rp.mountFaults.Store(&MountFaults{
+			Unmounted: mergePoints(unmounted(failing), unmounted(rp.disksOfWaitingVMs())),
+			Stale:     mergePoints(staleStores, storage.StaleMounts(ctx)),
+		})
 	}
 }
 
-// Unmounted returns the mount points that this host needs and lacks. The caller must not modify them.
-func (rp *Reporter) Unmounted() []peer.Unmounted {
-	if all := rp.unmounted.Load(); all != nil {
-		return *all
+// mergePoints lists each mount point of stores and disks once, sorted.
+func mergePoints(stores, disks []string) (all []peer.Unmounted) {
+	both := slices.Concat(stores, disks)
+	slices.Sort(both)
+	for _, point := range slices.Compact(both) {
+		all = append(all, peer.Unmounted{Point: point, Store: slices.Contains(stores, point), Disks: slices.Contains(disks, point)})
 	}
-	return nil
+	return all
 }
 
-// failingStores returns the paths of the directory stores that this host cannot use.
-func (rp *Reporter) failingStores() (paths []string) {
+// MountFaults returns the latest result of WatchMounts. The caller must not modify it.
+func (rp *Reporter) MountFaults() MountFaults {
+	if faults := rp.mountFaults.Load(); faults != nil {
+		return *faults
+	}
+	return MountFaults{}
+}
+
+// dirStores returns the paths of the directory stores whose health matches.
+func (rp *Reporter) dirStores(matches func(storagebeat.Health) bool) (paths []string) {
 	snaps, done := rp.d.Heartbeats.BorrowSnapshots()
 	defer done()
 	for _, s := range rp.d.Config.Current().Heartbeat.Stores {
-		fails := func(snap storagebeat.Snapshot) bool { return snap.Store == s.Name && snap.Health.Problem != "" }
-		if s.Type == storagebeat.TypeDir && slices.ContainsFunc(snaps, fails) {
+		wanted := func(snap storagebeat.Snapshot) bool { return snap.Store == s.Name && matches(snap.Health) }
+		if s.Type == storagebeat.TypeDir && slices.ContainsFunc(snaps, wanted) {
 			paths = append(paths, s.Path)
 		}
 	}

@@ -83,7 +83,7 @@ type Reporter struct {
 	oldStamp     atomic.Pointer[lastalive.Stamp] // of the previous boot, while it is reported
 	rebooting    atomic.Bool                     // see NoteReboot
 	poweringOff  atomic.Bool                     // see NotePowerOff
-	unmounted    atomic.Pointer[[]peer.Unmounted]
+	mountFaults  atomic.Pointer[MountFaults]
 	stampNow     chan struct{}
 	wakeups      chan struct{}
 	inFlight     atomic.Pointer[inFlightReport] // the report in flight, if any

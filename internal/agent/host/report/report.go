@@ -211,7 +211,8 @@ func (rp *Reporter) makeReport() *peer.Report {
 	}
 	rep.LostAutostarts = rp.d.Definitions.LostAutostarts()
 	rep.LostPaths = rp.d.Paths.Lost()
-	rep.Unmounted = rp.Unmounted()
+	mounts := rp.MountFaults()
+	rep.Unmounted, rep.StaleMounts = mounts.Unmounted, mounts.Stale
 	rep.PreviousBoot = rp.previousBoot()
 	rep.DataDisk = rp.d.DataDisk.Problem()
 	switch {

@@ -1,12 +1,16 @@
 package predict
 
 import (
+	"slices"
+
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/failover"
+	"github.com/haven-ha/haven/internal/recovery/hostcheck"
 )
 
 // addHealth adds what is known about each host's storage and helper.
@@ -66,4 +70,29 @@ func (pl *Planner) startGuardProblem(id haven.HostID) (problem string) {
 		}
 	})
 	return problem
+}
+
+// markFailingStorage sets StorageFails for the stranded VMs. A host that has lost its heartbeat stores takes no
+// VMs, so that concerns all of them.
+func markFailingStorage(stranded map[haven.HostID][]failover.VM, assessed map[haven.VMID]hostcheck.Assessment, in *recovery.Input) {
+	storeLost, failing := false, map[string]bool{}
+	for _, view := range in.Hosts {
+		storeLost = storeLost || view.Verdict == haven.VerdictStorageLost
+	}
+	for id, a := range assessed {
+		if len(stranded[a.Owner]) == 0 {
+			continue
+		}
+		owner := in.Hosts[a.Owner]
+		info, _ := owner.Inventory.Find(id)
+		requestsFail := slices.ContainsFunc(owner.DiskFaults, func(f haven.DiskFault) bool { return f.VM == id })
+		if a.StorageFails() || requestsFail || info.Standing() == haven.StandingIOError {
+			failing[a.Name] = true
+		}
+	}
+	for _, vms := range stranded {
+		for i := range vms {
+			vms[i].StorageFails = storeLost || failing[vms[i].Name]
+		}
+	}
 }

@@ -80,6 +80,7 @@ func (pl *Planner) planEachFailure(ctx context.Context, m *master.Term) time.Dur
 	worked := time.Since(begun)
 	p.locks = pl.refreshLocks(ctx, o, last.locks)
 	p.stranded = failover.Stranded(o, unplaced, func(id haven.HostID) []client.LockWait { return p.locks[id].Waits })
+	markFailingStorage(p.stranded, assessed, m.LastInput())
 	changed := !reflect.DeepEqual(last.stranded, p.stranded) || !maps.Equal(last.unchecked, p.unchecked)
 	if changed && pl.CapacityCache.Latest(m) != nil && len(o.Hosts) <= maxFullRefreshHosts {
 		pl.checkCapacity(m) // The status shows capacity beside readiness, and the two should agree.

@@ -75,7 +75,7 @@ func (dr *Doctor) storeFacts(mounts string) (all []doctor.Store) {
 	for _, snap := range dr.d.Heartbeats.Snapshots() {
 		h := snap.Health
 		s := doctor.Store{
-			Name: snap.Store, Error: h.Problem, HungFor: client.MillisOf(h.HungFor), Read: client.MillisOf(h.ReadLatency),
+			Name: snap.Store, Error: h.Problem, Stale: h.StaleMount, HungFor: client.MillisOf(h.HungFor), Read: client.MillisOf(h.ReadLatency),
 			Write: client.MillisOf(h.WriteLatency),
 			Limit: client.MillisOf(dr.d.Config.Current().Heartbeat.IOTimeout),
 		}
