@@ -92,6 +92,9 @@ type VMInfo struct {
 	ManagedSave bool `json:"managed_save,omitempty"`
 	// Signal names, for people, the signal that ended a crashed VM's process and its sender, if they are known.
 	Signal string `json:"signal,omitempty"`
+	// FullDisk is the image that had no space left, if the VM is paused for that reason. It is empty if the
+	// cause of a pause is another one, or unknown.
+	FullDisk string `json:"full_disk,omitempty"`
 	// MACs are the addresses of its network interfaces, in lower case and separated by spaces.
 	// A slice would make VMInfo incomparable.
 	MACs string `json:"macs,omitempty"`

@@ -32,3 +32,11 @@ func HoldAdvice(reason string, host haven.HostID, vm string) holds.Advice {
 	}
 	return cmp.Or(row.ForVM, row.Advice).For(host, ShellQuote(vm))
 }
+
+// StateAdvice returns how to get a VM running on a host. It is empty for one that runs.
+func StateAdvice(vm haven.VMInfo, host haven.HostID) holds.Advice {
+	if a := holds.ForState(vm); a.Text != "" {
+		return a.For(host, ShellQuote(vm.Name))
+	}
+	return holds.Advice{}
+}

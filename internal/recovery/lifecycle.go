@@ -220,7 +220,7 @@ func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info ha
 		return fmt.Errorf("it is transient, so its definition and any UEFI or TPM state would be lost. "+
 			"First run on %s: virsh dumpxml --migratable --security-info %s | virsh define /dev/stdin", host, vmArgument(info.Name))
 	case !force && info.State == haven.VMPaused && !PausedByUser(info):
-		return fmt.Errorf("it is paused (%s), so its guest cannot shut down; --force powers it off", info.Reason)
+		return fmt.Errorf("it is paused (%s), so its guest cannot shut down; --force powers it off. %s", info.Reason, plain.StateAdvice(info, host))
 	}
 	// When a VM ends, libvirt takes its images away from any other VM that uses them (P4).
 	m := dryRun(s, in, cfg)

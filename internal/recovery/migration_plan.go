@@ -194,7 +194,7 @@ func (mg *migrator) whyBusy(vm *ledger.VM) (kind, why string) {
 	r, remediating := vm.CurrentRemediation()
 	switch {
 	case info.State == haven.VMPaused:
-		return "paused", "it is paused, and a migration would resume it. Resume it or shut it down first"
+		return "paused", "it is paused, and a migration would resume it. Shut it down, or let it run first. " + plain.StateAdvice(info, vm.Owner).String()
 	case info.State != haven.VMRunning:
 		return "", ""
 	case mg.shuttingDown(vm):

@@ -63,15 +63,19 @@ func (rm *remediator) diagnose(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	rm.locations.clearInterrupted(vm.ID, info.Standing())
 	switch info.Standing() {
 	case haven.StandingIOError:
+		if info.FullDisk != "" {
+			return haven.Hold{Reason: haven.HoldIOError, Detail: "its host paused it: the storage of " + info.FullDisk + " is full"}
+		}
 		return haven.Hold{Reason: haven.HoldIOError, Detail: "its host paused it: " + rm.failedDisk(vm)}
 	case haven.StandingHung:
 		return haven.Hold{Reason: haven.HoldGuestHung, Detail: "its watchdog fired and paused it, so it needs a resume after the reset"}
 	case haven.StandingStuck:
 		why := "its host paused it: " + info.Reason
 		if info.Reason == "unknown" {
-			why = "QEMU paused it after an error; see its log on the host"
+			why = "QEMU paused it after an error"
 		}
-		return haven.Hold{Reason: haven.HoldPaused, Detail: fmt.Sprintf("%s. Check it, then run 'virsh resume %s' on its host, or 'haven vm shutdown %[2]s --force' and 'haven vm start %[2]s'", why, plain.ShellQuote(vm.Name))}
+		info.Name = vm.Name
+		return haven.Hold{Reason: haven.HoldPaused, Detail: why + ". " + plain.StateAdvice(info, vm.Owner).String()}
 	case haven.StandingRuns:
 		if slices.Contains(rm.in.Hosts[vm.Owner].HungGuests, vm.ID) {
 			return haven.Hold{Reason: haven.HoldGuestHung, Detail: "its guest agent does not answer, and it has no disk or network activity"}

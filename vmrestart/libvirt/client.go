@@ -272,7 +272,7 @@ func registerEvents(l *lv.Libvirt) error {
 	}
 	for _, id := range []lv.DomainEventID{
 		lv.DomainEventIDDeviceAdded, lv.DomainEventIDDeviceRemoved, lv.DomainEventIDBlockJob2,
-		lv.DomainEventIDDiskChange, lv.DomainEventIDTrayChange, lv.DomainEventIDIoError, lv.DomainEventIDReboot,
+		lv.DomainEventIDDiskChange, lv.DomainEventIDTrayChange, lv.DomainEventIDIoErrorReason, lv.DomainEventIDReboot,
 	} {
 		// If libvirt refuses one of these, the others still work, and its state files show changed devices.
 		if _, err := l.ConnectDomainEventCallbackRegisterAny(int32(id), nil); err != nil && !fromLibvirt(err) {
@@ -289,6 +289,7 @@ func (c *Client) listen(ctx context.Context) error {
 		return err
 	}
 	defer s.logout()
+	defer c.diskErrors.forgetPauses() // A VM may be paused again, for another reason, before the next connection.
 	registered := make(chan error, 1)
 	go func() { registered <- registerEvents(s.l) }()
 	limit := time.NewTimer(c.opts.ConnectLimit)

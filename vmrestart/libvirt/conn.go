@@ -26,7 +26,7 @@ const (
 	typeReply     = 1
 	statusError   = 1
 	procRebootEv  = 319 // REMOTE_PROC_DOMAIN_EVENT_CALLBACK_REBOOT
-	procIOErrorEv = 322 // REMOTE_PROC_DOMAIN_EVENT_CALLBACK_IO_ERROR
+	procIOErrorEv = 324 // REMOTE_PROC_DOMAIN_EVENT_CALLBACK_IO_ERROR_REASON
 	procClosedEv  = 362 // REMOTE_PROC_CONNECT_EVENT_CONNECTION_CLOSED
 
 	// errorHeadLen covers the first two words of an error: its code and its origin.

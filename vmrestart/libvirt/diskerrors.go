@@ -1,6 +1,7 @@
 package libvirt
 
 import (
+	"cmp"
 	"encoding/binary"
 	"sync"
 
@@ -20,6 +21,44 @@ const (
 type diskErrorLog struct {
 	mu  sync.Mutex
 	vms map[lv.UUID]*vmErrors
+	// full has the VMs whose latest pause for an I/O error was for lack of space. libvirt could also be asked for
+	// the cause, but QEMU then reads the size of every image, and hangs if that storage does.
+	full map[lv.UUID]fullDisk
+}
+
+// fullDisk is an image that had no space left in one run of a VM.
+type fullDisk struct {
+	domainID int
+	image    string
+}
+
+// notePause remembers whether a VM was paused for lack of space.
+func (dl *diskErrorLog) notePause(uuid lv.UUID, disk fullDisk, noSpace bool) {
+	dl.mu.Lock()
+	defer dl.mu.Unlock()
+	delete(dl.full, uuid)
+	if dl.full == nil {
+		dl.full = map[lv.UUID]fullDisk{}
+	}
+	if noSpace && len(dl.full) < maxErrorVMs {
+		dl.full[uuid] = disk
+	}
+}
+
+func (dl *diskErrorLog) forgetPauses() {
+	dl.mu.Lock()
+	defer dl.mu.Unlock()
+	clear(dl.full)
+}
+
+// fullDiskOf returns the image whose lack of space last paused a domain in its present run, or "".
+func (dl *diskErrorLog) fullDiskOf(d lv.Domain) string {
+	dl.mu.Lock()
+	defer dl.mu.Unlock()
+	if disk := dl.full[d.UUID]; disk.domainID == int(d.ID) {
+		return disk.image
+	}
+	return ""
 }
 
 // vmErrors has the events of one VM since its last start or reset.
@@ -58,9 +97,11 @@ func (dl *diskErrorLog) record(procedure uint32, body []byte) {
 	run := r.number()
 	var alias []byte
 	if procedure == procIOErrorEv {
-		r.text() // the image's path
+		path := r.text() // A network disk has none.
 		alias = r.text()
-		if r.number() == int(lv.DomainEventIoErrorPause) {
+		action, reason := r.number(), r.text()
+		if action == int(lv.DomainEventIoErrorPause) && !r.truncated {
+			dl.notePause(uuid, fullDisk{run, cmp.Or(string(path), string(alias))}, string(reason) == "enospc")
 			return // The inventory shows the pause, and QEMU repeats the request on resume.
 		}
 	}

@@ -16,8 +16,42 @@ import (
 )
 
 func ioErrorEvent(d *fakeDomain, alias string, action lv.DomainEventIOErrorAction) []byte {
+	return ioErrorEventFor(d, alias, action, "")
+}
+
+func ioErrorEventFor(d *fakeDomain, alias string, action lv.DomainEventIOErrorAction, reason string) []byte {
 	body := putString(putDomain(put32(nil, 1), d), "/srv/a.img")
-	return put32(putString(body, alias), uint32(action))
+	return putString(put32(putString(body, alias), uint32(action)), reason)
+}
+
+func TestInventoryNamesAFullDiskOnlyForThatPause(t *testing.T) {
+	paused, resumed := running(1), running(2)
+	paused.state, paused.reason = int32(lv.DomainPaused), int32(lv.DomainPausedIoerror)
+	c := newClient(t, newFake(t, paused, resumed))
+	pause := func(reason string) func() {
+		return func() {
+			c.handleEvent(procIOErrorEv, ioErrorEventFor(paused, "a", lv.DomainEventIoErrorPause, reason))
+			c.handleEvent(procIOErrorEv, ioErrorEventFor(resumed, "a", lv.DomainEventIoErrorPause, reason))
+		}
+	}
+	for _, step := range []struct {
+		name string
+		do   func()
+		want string
+	}{
+		{"without an event", func() {}, ""},
+		{"no space", pause("enospc"), "/srv/a.img"},
+		{"then another error", pause(""), ""},
+		{"no space again", pause("enospc"), "/srv/a.img"},
+		{"events were missed", c.diskErrors.forgetPauses, ""},
+		{"in an earlier run", func() { c.diskErrors.notePause(paused.uuid, fullDisk{1, "/srv/a.img"}, true) }, ""},
+	} {
+		step.do()
+		inv, err := c.Inventory(t.Context())
+		if err != nil || inv.VMs[0].FullDisk != step.want || inv.VMs[1].FullDisk != "" {
+			t.Errorf("%s: want %q for the paused VM, got %+v, %v", step.name, step.want, inv.VMs, err)
+		}
+	}
 }
 
 func TestFloodOfIOErrorsIsOnlyCounted(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	lv "github.com/digitalocean/go-libvirt"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // states are all pairs of state and reason that libvirt documents, in the names and
@@ -87,4 +88,48 @@ func TestStandingPage(t *testing.T) {
 	if !found || got != rows.String() {
 		t.Errorf("%s has\n%s\nwant\n%s", page, got, rows.String())
 	}
+}
+
+// Every state and reason has a next step, which is one that libvirt and QEMU accept in that state.
+// TestLabNextStepsWork follows those that a guest can bring about.
+func TestEveryStateHasANextStep(t *testing.T) {
+	const (
+		resume  = "virsh resume db"
+		restart = "haven vm shutdown --force db && haven vm start db"
+		start   = "haven vm start db"
+		job     = "virsh domjobinfo db"
+	)
+	want := map[string]string{ // by "state/reason", or else by state
+		"running": "", "running/postcopy failed": job, "blocked": "", "shutdown": "",
+		"paused/user": resume, "paused/from snapshot": resume, "paused/ioerror": resume, "paused/api error": resume,
+		"paused/save": resume, "paused/dump": resume, "paused/snapshot": resume,
+		"paused/unknown": restart, "paused/crashed": restart, "paused/shutting down": restart, "paused/starting up": restart,
+		"paused/migration": job, "paused/postcopy": job, "paused/postcopy failed": job,
+		"paused/watchdog": "virsh reset db && virsh resume db",
+		"pmsuspended":     "virsh dompmwakeup db",
+		"shutoff":         start, "shutoff/migrated": "haven vms", "crashed": start,
+	}
+	check := func(name string, s lv.DomainState, reason int, active bool, command string) {
+		state, word := stateOf(s, int32(reason), active)
+		got := plain.StateAdvice(haven.VMInfo{Name: "db", State: state, Reason: word}, "h1")
+		if got.Command != command || (got.Text == "") != (command == "") {
+			t.Errorf("%s: got %q, want the command %q", name, got, command)
+		}
+	}
+	for _, s := range states {
+		for i, reason := range s.reasons {
+			name := s.name + "/" + reason
+			command, found := want[name]
+			if !found {
+				command, found = want[s.name]
+			}
+			if !found {
+				t.Errorf("%s has no expected step", name)
+			}
+			check(name, s.state, i, s.state != lv.DomainShutoff && s.state != lv.DomainCrashed, command)
+		}
+	}
+	check("crashed and preserved", lv.DomainCrashed, int(lv.DomainCrashedPanicked), true, restart)
+	check("no state", lv.DomainNostate, 0, true, "virsh domstate --reason db")
+	check("a new reason for a pause", lv.DomainPaused, 99, true, resume)
 }

@@ -195,8 +195,10 @@ func (sv *Server) StartVM(ctx context.Context, q VMRequest) (note string, err er
 		case op.record != nil && op.record.StopRequested():
 			note = fmt.Sprintf("%s is still running on %s, and the request to shut it down is withdrawn. If its guest still powers off, start it again.", op.Name, op.Host)
 			return op.Commit(ctx, ledger.WithdrawStop{VM: op.VM, At: op.record.Stop.At})
+		case op.info.State == haven.VMPaused && op.record != nil && op.record.Hold.Reason != "": // The hold may forbid a resume.
+			return op.refuse("it is paused on %s, not shut off. For the next step, run: haven explain %s", op.Host, plain.ShellQuote(op.Name))
 		case op.info.State == haven.VMPaused:
-			return op.refuse("it is paused on %s, not shut off. For details, run: haven vms %s", op.Host, plain.ShellQuote(op.Name))
+			return op.refuse("it is paused on %s, not shut off. %s", op.Host, plain.StateAdvice(op.info, op.Host))
 		case op.info.State != haven.VMRunning:
 			return op.refuse("its state on %s is %s, not shut off. For details, run: haven vms %s", op.Host, op.info.State, plain.ShellQuote(op.Name))
 		}

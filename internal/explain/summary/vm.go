@@ -68,10 +68,28 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 	if a.severity == client.SeverityOK && v.Readiness != nil && v.Readiness.Hang == haven.No {
 		a = advise(client.SeverityWarning, "It would not be restarted if %s hung now. For the cause and its fix, run:", v.Owner).withCommand("haven status --verbose")
 	}
+	if a.severity == client.SeverityOK {
+		a = cmp.Or(forIdleVM(v), a)
+	}
 	if f.Stale {
 		a = restoreMaster()
 	}
 	return a.applyTo(s)
+}
+
+// forIdleVM says how to get a paused or stopped VM running, if neither Haven nor a cloud manager will do that.
+func forIdleVM(v client.VM) advice {
+	info := haven.VMInfo{Name: v.Name, State: v.State, Reason: v.Reason}
+	restarts := v.Protected && v.Desired != "stopped" && v.Priority != haven.PriorityOff
+	staysOff := !v.State.Present() && !restarts
+	if v.Manager != "" || v.Owner == "" {
+		return advice{}
+	}
+	if v.State != haven.VMPaused && !staysOff {
+		return advice{}
+	}
+	step := plain.StateAdvice(info, v.Owner)
+	return advise(client.SeverityOK, "%s:", step.Text).withCommand("%s", step.Command)
 }
 
 // vmState describes what a VM is doing now.

@@ -121,10 +121,10 @@ var table = map[string]Row{
 		Manual:    Manual{"VM", "The VM went down with a host that [shut down cleanly](maintenance.md#shut-down-without-maintenance).", "Power the host on, or make sure that it is off and run `haven fence confirm`."},
 	},
 	haven.HoldIOError: {
-		Title:   "the VM is paused after a disk error",
+		Title:   "the VM is paused because its storage failed or is full",
 		EndedBy: "storage that works, and 'virsh resume'; or the io_error action of its policy",
-		Advice:  Advice{"Repair the storage, then run on {host}", "virsh resume {vm}"},
-		Manual:  Manual{"VM", "It was paused because a disk failed or is full.", "Fix the storage, then run `virsh resume`."},
+		Advice:  Advice{"Repair the storage, or free space on it. If you mount it again, restart the VM with 'haven vm shutdown --force' and 'haven vm start'. Otherwise run on {host}", resumeVM},
+		Manual:  Manual{"VM", "It was paused because a disk failed or is full.", "Fix the storage or free space, then run `virsh resume`. After a [new mount](storage.md#stale-file-handles), restart the VM instead."},
 	},
 	haven.HoldMaintenance: {
 		Title:     "the host is in maintenance",
@@ -276,7 +276,7 @@ var table = map[string]Row{
 		EndedBy:   "'virsh resume', or 'havend --destroy-copy' and 'virsh start'",
 		Advice:    Advice{details, showVM},
 		Predicted: PredictedProblem{"migration-interrupted", "{detail} is paused by an interrupted migration and may run outside the cluster, so it would not be restarted", "If it ran nowhere else, resume it with virsh on {host}; otherwise remove it there with 'havend --destroy-copy'"},
-		Manual:    Manual{"VM", "It is paused after a guest crash, a QEMU error or an interrupted job or migration.", "Inspect it. Run `virsh resume`, or `havend --destroy-copy VM` and, if it runs nowhere else, `virsh start`."},
+		Manual:    Manual{"VM", "It is paused after a guest crash, a QEMU error or an interrupted job or migration.", "Follow the hold's text: a crashed guest [needs a restart](vm-states.md#getting-a-vm-running). Otherwise run `virsh resume`, or `havend --destroy-copy VM` and, if it runs nowhere else, `virsh start`."},
 	},
 	haven.HoldIdentity: {
 		Title:     "a fence device may belong to another host",

@@ -150,3 +150,25 @@ func expectNoPinning(c *sim.Cluster) {
 		c.Broken("advice ends a VM's failover: %s", said)
 	}
 }
+
+func TestStatusSaysThatTheStorageIsFull(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, VMs: 3, NFS: true, Unsettled: true, Script: func(c *sim.Cluster) {
+		untilHealthy(c)
+		for _, h := range c.Hosts() {
+			h.Machine.RunOutOfSpace(sim.VMID(h.N()), fmt.Sprintf("/shared/vm%d.img", h.N()))
+		}
+		c.Sleep(20 * time.Second)
+		st, err := c.Status(c.At(3))
+		if err != nil || len(st.Summaries) < 3 {
+			c.Broken("want a summary for each VM, got %+v, %v", st.Summaries, err)
+			return
+		}
+		first := st.Summaries[0]
+		if !strings.Contains(first.Happened, "the storage of /shared/vm1.img is full") || !strings.HasPrefix(first.Next, "Free space") || first.Command != "virsh resume vm1" {
+			c.Broken("the status leads with %+v", first)
+		}
+		if said := answersTo(c, "/v1/status", "/v1/vms"); strings.Contains(said, "disk error") || strings.Contains(said, "I/O error") {
+			c.Broken("a failing disk is blamed in %s", said)
+		}
+	}})
+}

@@ -295,7 +295,7 @@ func (h *Hypervisor) Resume(ctx context.Context, id haven.VMID) error {
 	case v.info.Reason == resumeFailed && len(h.m.w.where(id, func(i haven.VMInfo) bool { return i.Reason == arrived })) > 0:
 		return errors.New(`failed to get "write" lock`)
 	}
-	v.info.State, v.info.Reason, v.stranded = haven.VMRunning, "unpaused", false
+	v.info.State, v.info.Reason, v.info.FullDisk, v.stranded = haven.VMRunning, "unpaused", "", false
 	h.m.tell(VMRuns, v, ByMigration, "%s runs on %s, %s", v.info.Name, h.m.id, ByMigration)
 	h.m.checkTwice(v)
 	h.m.hint()

@@ -18,6 +18,16 @@ func (m *Machine) Pause(id haven.VMID, reason string) {
 	}
 }
 
+// RunOutOfSpace pauses a VM that runs, because the storage of an image is full.
+func (m *Machine) RunOutOfSpace(id haven.VMID, image string) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	if v := m.vms[id]; m.on && v != nil && v.info.State == haven.VMRunning {
+		v.info.State, v.info.Reason, v.info.FullDisk = haven.VMPaused, "io-error", image
+		m.hint()
+	}
+}
+
 // Reset resets a VM, and lets it execute. A guest that hung answers again.
 func (h *Hypervisor) Reset(ctx context.Context, id haven.VMID) error {
 	if err := h.Resume(ctx, id); err != nil {

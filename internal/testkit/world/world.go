@@ -269,7 +269,7 @@ func (m *Machine) UserStop(id haven.VMID, crashed bool) {
 	if !m.on || v == nil || !v.info.State.Present() {
 		return
 	}
-	v.info.State, v.info.Reason = haven.VMShutOff, "shutdown"
+	v.info.State, v.info.Reason, v.info.FullDisk = haven.VMShutOff, "shutdown", ""
 	if crashed {
 		v.info.State, v.info.Reason = haven.VMCrashed, "crashed"
 	}
