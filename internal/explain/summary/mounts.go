@@ -35,7 +35,7 @@ func (f Facts) ofMount(u Unmounted) client.Summary {
 	if u.Stale {
 		s.Title = fmt.Sprintf("%s has stale file handles on %s", u.Point, hosts)
 		s.Happened = s.Title + ". Its server has stopped exporting it, or has exported it again with other handles."
-		s.Affected += " Those that are running get I/O errors, and after a new mount need 'haven vm shutdown --force' and 'haven vm start'."
+		s.Affected += " Those that are running get I/O errors, and after a new mount need 'haven vm shutdown --force VM' and 'haven vm start VM'."
 	} else {
 		s.Title = fmt.Sprintf("%s is not mounted on %s", u.Point, hosts)
 		s.Happened = s.Title + ". The storage server may have been down when " + plain.SingularOrPlural(len(u.Hosts), "that host", "those hosts") + " booted."

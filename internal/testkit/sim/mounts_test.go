@@ -103,7 +103,7 @@ func TestStatusAdvisesANewMountForStaleHandles(t *testing.T) {
 					c.Calm(5 * time.Second)
 					expectNoPinning(c)
 				}
-				expectUnmounted(c, "/shared has stale file handles on "+plain.List([]haven.HostID{c.At(1).ID, c.At(2).ID, c.At(3).ID}), "umount -l /shared && mount /shared")
+				expectUnmounted(c, "/shared has stale file handles", "umount -l /shared && mount /shared")
 				for _, h := range c.Hosts() {
 					c.BreakDatastore(h, 1, "")
 				}

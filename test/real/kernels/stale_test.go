@@ -13,13 +13,13 @@ import (
 )
 
 // exportAgain gives each export a new directory with the same files. Every file handle contains the inode
-// of its export, so all of them become stale, as after a change of fsid.
+// of its export, so all of them become stale, as after a change of fsid. The old directories stay, because an
+// export that reused the inode of one would answer for its handles.
 const exportAgain = `systemctl stop nfs-server
 	for v in v3 v4; do
-		mv /srv/$v /srv/old
+		mv /srv/$v /srv/$v.old
 		install -d -o libvirt-qemu -g libvirt-qemu /srv/$v
-		find /srv/old -mindepth 1 -maxdepth 1 -exec mv -t /srv/$v {} +
-		rmdir /srv/old
+		find /srv/$v.old -mindepth 1 -maxdepth 1 -exec mv -t /srv/$v {} +
 	done
 	systemctl start nfs-server`
 
