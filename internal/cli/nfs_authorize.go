@@ -70,11 +70,20 @@ func (q authorizeRequest) check(getenv func(string) string) ([]netip.Addr, error
 	return clientAddresses(q.clients, q.allow, getenv, true, "nothing was changed")
 }
 
+// sshAddress returns where the hosts connect to sshd. Without --address, that is any address and the usual port.
+func (q authorizeRequest) sshAddress() netip.AddrPort {
+	const sshPort = 22
+	if at, err := netx.AddrPort(q.address, sshPort); err == nil {
+		return at
+	}
+	return netip.AddrPortFrom(netip.IPv4Unspecified(), sshPort)
+}
+
 // plan checks the server, and returns the change of root's keys and the server's fingerprint.
 func (q authorizeRequest) plan(ctx context.Context, server nfsd.Server, clients []netip.Addr) (change nfsd.KeyChange, fingerprint string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, sshdTimeout)
 	defer cancel()
-	sshd, err := nfsd.ReadSSHD(ctx, cmp.Or(cmp.Or(clients...), netip.IPv6Loopback()))
+	sshd, err := nfsd.ReadSSHD(ctx, cmp.Or(cmp.Or(clients...), netip.IPv6Loopback()), q.sshAddress())
 	command := ""
 	if !q.undo {
 		program, notFound := os.Executable()

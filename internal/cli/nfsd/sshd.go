@@ -30,17 +30,25 @@ type SSHD struct {
 	home   string
 }
 
-// ReadSSHD asks sshd for the configuration that applies to a client.
-func ReadSSHD(ctx context.Context, from netip.Addr) (SSHD, error) {
+// ReadSSHD asks sshd for the configuration that applies to a client's connection to the server's address.
+func ReadSSHD(ctx context.Context, from netip.Addr, to netip.AddrPort) (SSHD, error) {
+	return readSSHD(exec.CommandContext(ctx, "/usr/sbin/sshd"), from, to)
+}
+
+func readSSHD(cmd *exec.Cmd, from netip.Addr, to netip.AddrPort) (SSHD, error) {
 	root, err := user.Lookup("root")
 	if err != nil {
 		return SSHD{}, fmt.Errorf("find root's home directory: %w", err)
 	}
-	cmd := exec.CommandContext(ctx, "/usr/sbin/sshd", "-T", "-C", fmt.Sprintf("user=root,host=%s,addr=%[1]s", from))
+	// sshd can fail if a Match line tests something that is not given here.
+	cmd.Args = append(cmd.Args, "-T", "-C", fmt.Sprintf("user=root,host=%s,addr=%[1]s,laddr=%s,lport=%d", from, to.Addr(), to.Port()))
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
-	if err != nil {
-		return SSHD{}, fmt.Errorf("'sshd -T' failed: %s; install and start OpenSSH's server, and run this command as root", cmp.Or(strings.TrimSpace(string(out)), err.Error()))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return SSHD{}, fmt.Errorf("%s does not exist; install and start OpenSSH's server", cmd.Path)
+	case err != nil:
+		return SSHD{}, fmt.Errorf("'sshd -T' failed: %s; run this command as root, while sshd runs and accepts its configuration", cmp.Or(strings.TrimSpace(string(out)), err.Error()))
 	}
 	return parseSSHD(string(out), root.HomeDir), nil
 }
@@ -199,7 +207,10 @@ func (c KeyChange) Apply() error {
 	}
 	options := atomicfile.Options{TempPrefix: ".haven-"}
 	if old, err := os.Stat(c.File); err == nil {
-		options.Prepare = func(f *os.File) error { return f.Chmod(old.Mode().Perm()) }
+		options.Prepare = func(f *os.File) error {
+			owner := old.Sys().(*syscall.Stat_t) //nolint:forcetypeassert // It has this type on Linux.
+			return cmp.Or(f.Chown(int(owner.Uid), int(owner.Gid)), f.Chmod(old.Mode().Perm()))
+		}
 	}
 	return atomicfile.WriteWith(c.File, []byte(c.after), options)
 }
