@@ -42,6 +42,9 @@ func (d *decoder) section(path string, n *yaml.Node, fields []field) {
 	values := map[string]*yaml.Node{}
 	ok := d.mapping(path, n, foldKey, func(k, v *yaml.Node) {
 		if !slices.ContainsFunc(fields, func(f field) bool { return f.name == k.Value }) {
+			if isNullNode(v) {
+				k = withValue(k, d.src.safeKey(k.Value, pos{k.Line, k.Column}))
+			}
 			d.rejectUnknownKey(path, k, fields)
 			return
 		}
@@ -316,6 +319,9 @@ func syntaxProblem(src *source, err error) Problem {
 	at := pos{e.Mark.Line, e.Mark.Column}
 	line := src.lines[min(max(at.line, 1), len(src.lines))-1]
 	above := src.lines[min(max(at.line-1, 1), len(src.lines))-1]
+	if strings.Contains(message, "unknown anchor") { // The message quotes the name, which may be a password.
+		return src.problem(at, "", "is not YAML: a value begins with *, but no anchor has that name", "put such a value in quotes, or define its anchor above")
+	}
 	switch indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]; {
 	case at.line > 0 && strings.Contains(indent, "\t"):
 		return src.problem(at, "", "is indented with a tab, which YAML does not allow", "indent with spaces, not tabs")

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"unicode"
-	"unicode/utf8"
 
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/sys/fileform"
@@ -170,6 +168,7 @@ func (s *source) positionOf(keys ...string) pos {
 
 // problem returns a Problem at a position. The zero position refers to the whole file.
 func (s *source) problem(at pos, key, message, advice string) Problem {
+	key, message = withoutURLSecrets(key), withoutURLSecrets(message)
 	if at.line >= settingsLine || (at.line == 0 && s.managed != nil) {
 		p := Problem{File: settingsFile, Key: key, Message: message, Advice: advice}
 		if IsLocal(key) && s.name != "" {
@@ -183,47 +182,11 @@ func (s *source) problem(at pos, key, message, advice string) Problem {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if _, ok := s.excerpts[p.Line]; !ok {
-			s.excerpts[p.Line] = excerpt(s.lines[p.Line-1])
+			s.excerpts[p.Line] = s.excerptOf(p.Line)
 		}
 		p.Excerpt = s.excerpts[p.Line]
 	}
 	return p
-}
-
-const (
-	redacted   = "[redacted]"
-	maxExcerpt = 160 // characters; a longer line is cut
-)
-
-// secretKey matches keys whose value could be a secret that was entered by mistake.
-var secretKey = regexp.MustCompile(`(?i)[\w-]*(?:pas|pwd|pw|secret|token|community|private|key|url)[\w-]*["']?\s*:\s*`)
-
-// urlAccount finds the user name and password in a URL.
-var urlAccount = regexp.MustCompile(`://[^\s/@:]*:\S*@`)
-
-// excerpt makes a source line safe to show and log. After a key that matches secretKey, it redacts the
-// rest of the line, because the end of a secret cannot be determined. Absolute paths, sections, lists
-// and comments are not redacted.
-func excerpt(line string) string {
-	line = firstRunes(strings.ToValidUTF8(strings.TrimRight(line, " \t\r"), "\ufffd"), 2*maxExcerpt)
-	line = urlAccount.ReplaceAllString(line, "://"+redacted+"@")
-	for _, m := range secretKey.FindAllStringIndex(line, -1) {
-		value := strings.TrimLeft(line[m[1]:], `"'`)
-		if value != "" && !strings.ContainsRune("/{[#", rune(value[0])) {
-			line = line[:m[1]] + redacted
-			break
-		}
-	}
-	line = strings.Map(func(r rune) rune {
-		if r != '\t' && (r < ' ' || r == 0x7f) {
-			return '\ufffd'
-		}
-		return r
-	}, line)
-	if utf8.RuneCountInString(line) > maxExcerpt {
-		line = firstRunes(line, maxExcerpt) + "…"
-	}
-	return line
 }
 
 // firstInvalid finds the first line with a control character.
