@@ -52,8 +52,8 @@ type UnitReader func(ctx context.Context) (Unit, error)
 
 // ShowUnit is a UnitReader that runs "systemctl show".
 func ShowUnit(ctx context.Context) (Unit, error) {
-	cmd := exec.CommandContext(ctx, "systemctl", "show", AgentUnit, "--timestamp=unix",
-		"--property=Id,LoadState,ActiveState,SubState,Result,StateChangeTimestamp,MainPID")
+	cmd := exec.CommandContext(ctx, "systemctl", "show", AgentUnit, "--property=Id,LoadState,ActiveState,SubState,Result,StateChangeTimestamp,MainPID")
+	cmd.Env = append(cmd.Environ(), "TZ=UTC", "LC_ALL=C") // systemd 249 has no --timestamp=unix.
 	cmd.WaitDelay = 200 * time.Millisecond
 	out, err := cmd.Output()
 	if err != nil {
@@ -80,8 +80,8 @@ func parseUnit(text string) (Unit, error) {
 	if pid, err := strconv.Atoi(v["MainPID"]); err == nil && pid > 0 {
 		u.MainPID = pid
 	}
-	if at, err := strconv.ParseInt(strings.TrimPrefix(v["StateChangeTimestamp"], "@"), 10, 64); err == nil && at > 0 {
-		u.Since = time.Unix(at, 0).UTC()
+	if at, err := time.Parse("Mon 2006-01-02 15:04:05 UTC", v["StateChangeTimestamp"]); err == nil {
+		u.Since = at
 	}
 	return u, nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -21,17 +22,17 @@ func TestParseUnit(t *testing.T) {
 		bad        bool
 	}{
 		{
-			"running", "Id=havend.service\nLoadState=loaded\nActiveState=active\nSubState=running\nResult=success\nMainPID=4711\nStateChangeTimestamp=@1767322800\n",
+			"running", "Id=havend.service\nLoadState=loaded\nActiveState=active\nSubState=running\nResult=success\nMainPID=4711\nStateChangeTimestamp=Fri 2026-01-02 03:00:00 UTC\n",
 			Unit{Unit: AgentUnit, Active: "active", Sub: "running", Result: "success", Since: at, MainPID: 4711},
 			"havend.service is active (running) since 2026-01-02T03:00:00Z", false,
 		},
 		{
-			"killed", "Id=havend.service\nLoadState=loaded\nActiveState=failed\nSubState=failed\nResult=signal\nMainPID=0\nStateChangeTimestamp=@1767322800\n",
+			"killed", "Id=havend.service\nLoadState=loaded\nActiveState=failed\nSubState=failed\nResult=signal\nMainPID=0\nStateChangeTimestamp=Fri 2026-01-02 03:00:00 UTC\n",
 			Unit{Unit: AgentUnit, Active: "failed", Sub: "failed", Result: "signal", Since: at},
 			"havend.service is failed (failed, signal) since 2026-01-02T03:00:00Z", false,
 		},
 		{
-			"older systemd, other time", "Id=havend.service\nActiveState=inactive\nSubState=dead\nStateChangeTimestamp=Fri 2026-01-02 03:00:00 UTC\n",
+			"another time zone", "Id=havend.service\nActiveState=inactive\nSubState=dead\nStateChangeTimestamp=Fri 2026-01-02 03:00:00 CET\n",
 			Unit{Unit: AgentUnit, Active: "inactive", Sub: "dead"},
 			"havend.service is inactive (dead)", false,
 		},
@@ -53,6 +54,25 @@ func TestParseUnit(t *testing.T) {
 	long := Unit{Unit: strings.Repeat("x", 999), Active: strings.Repeat("x", 999), Sub: strings.Repeat("x", 999), Result: strings.Repeat("x", 999)}
 	if n := len(long.String()); n > 200 {
 		t.Errorf("%d octets of words", n)
+	}
+}
+
+// The script follows systemctl of systemd 249, whose --timestamp knows only pretty, us, utc and us+utc.
+func TestShowUnitWorksWithSystemd249(t *testing.T) {
+	const script = `#!/bin/sh
+case "$*" in *--timestamp=unix*) echo "Invalid value: unix." >&2; exit 1 ;; esac
+printf '%s\n' Id=havend.service LoadState=loaded ActiveState=failed SubState=failed Result=oom-kill MainPID=0
+date -d @1767322800 '+StateChangeTimestamp=%a %F %T %Z'
+`
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/systemctl", []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	t.Setenv("TZ", "CET-1")
+	const want = "havend.service is failed (failed, oom-kill) since 2026-01-02T03:00:00Z"
+	if got, err := ShowUnit(t.Context()); err != nil || got.String() != want {
+		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }
 
