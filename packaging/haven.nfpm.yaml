@@ -22,8 +22,9 @@ contents:
   - {src: "${PROGRAM_DIR}/havend", expand: true, dst: /usr/sbin/havend, file_info: {mode: 0755}}
   - {src: "${PROGRAM_DIR}/haven-helper", expand: true, dst: /usr/sbin/haven-helper, file_info: {mode: 0755}}
   - {src: packaging/haven-kdump-send, dst: /usr/sbin/haven-kdump-send, file_info: {mode: 0755}}
-  # Not marked as a configuration file, so that it goes with the package.
+  # These two are not marked as configuration files, so that they go with the package.
   - {src: packaging/libvirt-hook, dst: /etc/libvirt/hooks/qemu.d/haven, file_info: {mode: 0755}}
+  - {src: packaging/needrestart.conf, dst: /etc/needrestart/conf.d/haven.conf, file_info: {mode: 0644}}
   - {src: packaging/havend.service, dst: /usr/lib/systemd/system/havend.service, file_info: {mode: 0644}}
   - {src: packaging/haven-helper.service, dst: /usr/lib/systemd/system/haven-helper.service, file_info: {mode: 0644}}
   - {src: packaging/haven-gate.service, dst: /usr/lib/systemd/system/haven-gate.service, file_info: {mode: 0644}}

@@ -213,6 +213,12 @@ func upgraded(t *testing.T, m *machine) {
 	if out := m.run("dpkg -i /next/*.deb"); !strings.Contains(out, "refuses the configuration") || pids() != was {
 		t.Errorf("restarted: %s, before %s: %s", pids(), was, out)
 	}
+	// Ubuntu runs needrestart in this mode after each upgrade. It must see the old programs, and leave them alone.
+	out := m.run("needrestart -r a -l")
+	_, deferred, _ := strings.Cut(out, "being deferred")
+	if !strings.Contains(deferred, "havend.service") || !strings.Contains(deferred, "haven-helper.service") || pids() != was {
+		t.Errorf("after needrestart: %s, before %s: %s", pids(), was, out)
+	}
 	m.run("sed -i /nonsense/d /etc/haven/haven.yaml; dpkg -i /next/*.deb; systemctl is-active havend haven-helper")
 	for i, pid := range strings.Fields(pids()) {
 		if pid == strings.Fields(was)[i] {

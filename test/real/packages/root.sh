@@ -7,6 +7,7 @@ work=$(mktemp -d "$1.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 debootstrap --variant=minbase --include="$(grep -v '^#' "$(dirname "$0")/host.txt" | paste -sd ,)" bookworm "$work"
 rm -rf "$work"/var/cache/apt/archives/*.deb "$work"/var/lib/apt/lists/*
+rm "$work/etc/apt/apt.conf.d/99needrestart" # It would ask questions in every installation. One test runs it.
 echo kvm-01 >"$work/etc/hostname"
 chmod 755 "$work"
 mv "$work" "$1"
