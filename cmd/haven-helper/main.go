@@ -156,7 +156,8 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 	defer stop()
 	running.Go(func() { certs.renew(parts) })
 	running.Go(func() { beats.Run(parts) })
-	running.Go(func() { backup.Run(parts) })
+	endFeeding := backup.Start(parts)
+	defer endFeeding()
 	go reloadOnSignal(parts, reloads, web, password, certs, log) // It is not waited for: the file system may hang.
 	go followCache(parts, live, web, beats, log)                 // Likewise.
 	ended := make(chan error, 1)
@@ -172,6 +173,7 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 	case <-ctx.Done():
 		log.Info("stopping")
 		service.Notify(log, service.Stopping)
+		disarmOrphan(backup, beats, cfg.DataDir, endFeeding, log)
 		beats.MarkStopping()
 		stop()
 		return <-ended

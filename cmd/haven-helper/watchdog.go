@@ -1,15 +1,21 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"sync"
+	"syscall"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/daemon/feeding"
 	"github.com/haven-ha/haven/internal/daemon/handover"
+	"github.com/haven-ha/haven/internal/daemon/helper"
 	"github.com/haven-ha/haven/internal/daemon/service"
 	"github.com/haven-ha/haven/internal/sys/fdhold"
 )
@@ -37,13 +43,69 @@ func newWatchdogBackup(boot haven.BootID, log *slog.Logger) (*feeding.BackupFeed
 // petHeldDevice feeds the device that haven-watchdog.service keeps open. It keeps no descriptor,
 // because only the last close can stop the device.
 func petHeldDevice(path string) error {
-	fd, err := fdhold.Client(fdhold.WatchdogSocket).Take()
-	if err != nil {
-		return err
-	}
-	device, err := watchdog.Adopt(path, fd)
+	device, err := takeHeldDevice(path)
 	if err != nil {
 		return err
 	}
 	return errors.Join(device.Pet(), device.Close())
+}
+
+// disarmOrphan stops a watchdog that an agent has left armed. It gives up if the data directory or the device hangs.
+func disarmOrphan(backup *feeding.BackupFeeder, beats *helper.Heartbeats, dataDir string, endFeeding func(), log *slog.Logger) {
+	const trouble = "cannot disarm the watchdog, so this host will be RESET unless havend or haven-helper starts now"
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		stopped, err := backup.Disarm(context.Background(), feeding.Disarmer{
+			ExcludeAgents: func() (func(), error) { return excludeAgents(dataDir) }, Save: watchdog.File(handover.WatchdogFile).Save,
+			Withdraw: beats.WithdrawDeadline, StopDevice: stopHeldDevice, EndFeeding: endFeeding,
+		})
+		switch {
+		case stopped:
+			log.Warn("disarmed the watchdog, because no agent runs; the next agent arms it again", "error", err)
+		case err != nil:
+			log.Error(trouble, "error", err)
+		}
+	}()
+	select {
+	case <-done:
+	case <-time.After(feeding.DisarmLimit + 2*time.Second):
+		log.Error(trouble, "error", context.DeadlineExceeded)
+	}
+}
+
+// excludeAgents takes the agent's lock on the data directory. That also works if the disk is full or read-only.
+func excludeAgents(dataDir string) (release func(), err error) {
+	f, err := os.Open(filepath.Join(dataDir, handover.LockName))
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		return nil, errors.Join(fmt.Errorf("an agent may be starting: %w", err), f.Close())
+	}
+	return func() {
+		// A child process that is just being started shares the descriptor, so closing it is not enough.
+		_ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN)
+		_ = f.Close()
+	}, nil
+}
+
+// stopHeldDevice stops the device that haven-watchdog.service keeps open. Only the last close does that.
+func stopHeldDevice(path string) error {
+	device, err := takeHeldDevice(path)
+	if err != nil {
+		return err
+	}
+	if err := fdhold.Client(fdhold.WatchdogSocket).Release(); err != nil {
+		return errors.Join(err, device.Close())
+	}
+	return device.MagicClose()
+}
+
+func takeHeldDevice(path string) (*watchdog.Device, error) {
+	fd, err := fdhold.Client(fdhold.WatchdogSocket).Take()
+	if err != nil {
+		return nil, err
+	}
+	return watchdog.Adopt(path, fd)
 }

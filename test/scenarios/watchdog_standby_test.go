@@ -61,6 +61,25 @@ func TestDisarmedClusterOutlastsSwitchOutage(t *testing.T) {
 	s.armed()
 }
 
+func TestStoppingTheHelperOfACrashedAgentResetsNothing(t *testing.T) {
+	s := newWatchdogSite(t, 3)
+	h := s.slave()
+	guests := s.guests(h, "a")
+	s.ok(h.Hold(t.Context(), "havend"))
+	s.verdictAmong(time.Minute, h, []haven.Verdict{haven.VerdictAgentDown}, h)
+	s.stopProgram(h, "haven-helper")
+	if status, err := h.WatchdogStatus(t.Context()); err != nil || status.Running {
+		t.Fatalf("the watchdog after the stop: %+v, %v", status, err)
+	}
+	s.writingOn(pastDeadline, guests...)
+	s.nobodyWasReset(guests)
+
+	s.ok(h.Start(t.Context(), "haven-helper"))
+	s.ok(h.Start(t.Context(), "havend"))
+	s.armed()
+	s.nobodyWasReset(guests)
+}
+
 func TestMasterWithFullDiskIsNotReset(t *testing.T) {
 	s := newWatchdogSite(t, 3)
 	h := s.slave()

@@ -23,6 +23,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
 	"github.com/haven-ha/haven/internal/agent/operator/nfssetup"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/handover"
 	"github.com/haven-ha/haven/internal/daemon/service"
 	"github.com/haven-ha/haven/internal/daemon/storeset"
 	"github.com/haven-ha/haven/internal/explain/flight"
@@ -67,7 +68,7 @@ type Real struct {
 // directory of the local API socket if one is configured.
 const (
 	identityName = service.IdentityName
-	lockName     = "lock"
+	lockName     = handover.LockName
 	ordersName   = "orders.json"
 	raftName     = "raft"
 	pendingName  = "pending-audit.json"

@@ -12,7 +12,7 @@ import (
 )
 
 // BackupFeeder runs in the helper and feeds the watchdog whenever the agent does not, so that a crashed agent does
-// not cause a reset of the host. It never arms or stops the device.
+// not cause a reset of the host. It never arms the device, and stops it only in Disarm.
 type BackupFeeder struct {
 	// Feeder does the feeding. The caller need not set its State.
 	Feeder Feeder
@@ -38,6 +38,17 @@ func (b *BackupFeeder) RecordWrite(store string, began time.Duration) {
 		b.writeStarts = map[string]time.Duration{}
 	}
 	b.writeStarts[store] = began
+}
+
+// Start calls Run in the background. end ends it and waits for that, and may be called more than once.
+func (b *BackupFeeder) Start(ctx context.Context) (end func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		b.Run(ctx)
+	}()
+	return func() { cancel(); <-done }
 }
 
 // Run feeds the watchdog until ctx ends, and resets the host if the watchdog should have fired and has not.

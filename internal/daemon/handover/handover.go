@@ -8,6 +8,9 @@ const WatchdogFile = "/run/haven/watchdog"
 // FeedsFile is the memory through which agent and helper take turns at feeding the watchdog.
 const FeedsFile = "/run/haven/watchdog-feeds"
 
+// LockName is the file in the data directory on which the agent holds an flock.
+const LockName = "lock"
+
 // ReportArg is the hidden argument with which 'haven report' runs havend if no agent answers. The
 // configuration file follows.
 const ReportArg = "bug-report"

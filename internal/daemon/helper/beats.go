@@ -34,6 +34,9 @@ type Heartbeats struct {
 	// Lease, if set before Run, is the storage lease that the heartbeats extend.
 	Lease *lease.Helper
 
+	host   haven.HostID
+	boot   haven.BootID
+	open   storeset.Opener
 	config *config.Live
 	vms    Inventories
 	uptime func() time.Duration
@@ -61,7 +64,7 @@ type observation struct {
 // helper uses a random state ID. It therefore needs no persistent counter, and its heartbeats cannot
 // be confused with those of an earlier run.
 func NewHeartbeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inventories, uptime func() time.Duration, open storeset.Opener, log *slog.Logger) (*Heartbeats, error) {
-	b := &Heartbeats{config: live, vms: vms, uptime: uptime, log: log, polled: make(chan struct{}, 1)}
+	b := &Heartbeats{host: host, boot: boot, open: open, config: live, vms: vms, uptime: uptime, log: log, polled: make(chan struct{}, 1)}
 	state := haven.StateID(rand.Text())
 	stores, err := open.All(live.Current())
 	if err != nil {

@@ -60,6 +60,20 @@ func (h *Host) KillHelper() {
 	p.kill()
 }
 
+// StopHelper ends the helper as SIGTERM does: it first disarms a watchdog that has no agent.
+func (h *Host) StopHelper() {
+	var disarm func()
+	h.mu.Lock()
+	if h.helper != nil {
+		disarm = h.helper.disarm
+	}
+	h.mu.Unlock()
+	if disarm != nil {
+		disarm()
+	}
+	h.KillHelper()
+}
+
 // StartHelper starts the helper of a host that has booted.
 func (h *Host) StartHelper() { h.startHelper(h.Boot()) }
 
@@ -90,7 +104,11 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	if c.s.Watchdogs {
 		backup := h.watchdog.backup(l, log)
 		beats.OnWrite = backup.RecordWrite
-		c.wg.Go(func() { backup.Run(ctx) })
+		endFeeding := backup.Start(ctx)
+		c.wg.Go(func() { <-ctx.Done(); endFeeding() })
+		h.mu.Lock()
+		p.disarm = func() { _, _ = backup.Disarm(ctx, h.watchdog.disarmer(l, beats, endFeeding)) } // The device shows the result.
+		h.mu.Unlock()
 	}
 	c.wg.Go(func() { beats.Run(ctx) })
 	c.wg.Go(func() {

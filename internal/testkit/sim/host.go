@@ -59,9 +59,11 @@ type Host struct {
 	full      atomic.Bool // the data directory is full
 	broken    atomic.Bool // see Fail
 	badConfig atomic.Bool // see BreakConfig
-	noRelease atomic.Bool // see BreakLockRelease
-	uplink    guestUplink
-	records   atomic.Uint64 // read from stores
+	// dataDirLocked is set while the helper keeps agents from starting.
+	dataDirLocked atomic.Bool
+	noRelease     atomic.Bool // see BreakLockRelease
+	uplink        guestUplink
+	records       atomic.Uint64 // read from stores
 
 	mu      sync.Mutex
 	boot    haven.BootID // empty without power
@@ -335,7 +337,7 @@ func (h *Host) runAgent(boot haven.BootID) {
 		h.mu.Unlock()
 		return
 	}
-	if h.full.Load() { // An agent saves its new incarnation before anything else.
+	if h.full.Load() || h.dataDirLocked.Load() { // An agent locks its directory and saves its new incarnation before anything else.
 		h.mu.Unlock()
 		h.again(boot)
 		return

@@ -14,6 +14,7 @@ import (
 // process is a simulated agent or helper process.
 type process struct {
 	beats      *helper.Heartbeats // nil for an agent
+	disarm     func()             // what a helper with a watchdog does at SIGTERM
 	processRun *processRun
 	net        *simnet.Process
 	hookSocket *hookSocket // nil for a helper, and on a witness

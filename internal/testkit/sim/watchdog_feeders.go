@@ -2,11 +2,13 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
 	keeping "github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/daemon/feeding"
+	"github.com/haven-ha/haven/internal/daemon/helper"
 )
 
 // sharedState returns this boot's memory for the agent and the helper. The lock is held.
@@ -41,6 +43,34 @@ func (d *watchdog) backup(l *processRun, log *slog.Logger) *feeding.BackupFeeder
 			})
 		},
 		Reset: d.resetter(l), Log: log,
+	}
+}
+
+// disarmer returns what a stopping helper needs to disarm the device.
+func (d *watchdog) disarmer(l *processRun, beats *helper.Heartbeats, endFeeding func()) feeding.Disarmer {
+	h, holder := d.h, watchdogHolder{d, l}
+	return feeding.Disarmer{
+		ExcludeAgents: func() (func(), error) {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			if h.agent != nil {
+				return nil, errors.New("an agent has the data directory")
+			}
+			h.dataDirLocked.Store(true)
+			return func() { h.dataDirLocked.Store(false) }, nil
+		},
+		Save:     func(r keeping.Record) error { return d.do(l, false, func() { d.record = r }) },
+		Withdraw: beats.WithdrawDeadline, EndFeeding: endFeeding,
+		StopDevice: func(path string) error {
+			device, err := holder.Take(path)
+			if err == nil {
+				err = holder.Release()
+			}
+			if err != nil {
+				return err
+			}
+			return device.MagicClose()
+		},
 	}
 }
 
