@@ -24,8 +24,8 @@ import (
 //
 // It succeeds if the VM is not defined, and may be repeated after an interruption. For an active VM it
 // changes nothing and returns ErrAlreadyRunning. It returns ErrKept if undefining would lose data:
-// something could not be saved, or an old libvirt would delete the TPM state. The definition then
-// stays, with autostart turned off.
+// something could not be saved, libvirt's files are on shared storage, or an old libvirt would delete
+// the TPM state. The definition then stays, with autostart turned off.
 func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error {
 	const op = "set VM aside"
 	sent, err := c.modifyingCall(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
@@ -51,6 +51,9 @@ func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error 
 		}
 		drop, err := c.backUpHistory(l, d, dir)
 		if err != nil {
+			return leaveDefined(l, d, err)
+		}
+		if err := c.refuseSharedFiles(d.Name, drop); err != nil {
 			return leaveDefined(l, d, err)
 		}
 		// Saving copies was harmless. But if the disk was slow, the VM may belong here again by now.

@@ -158,6 +158,7 @@ type Client struct {
 	pendingGuestCalls      map[haven.VMID]struct{} // guests with a pending request
 	reservedResources      map[string]haven.VMID   // ports, tap names and CIDs of starts that have not ended
 	preparing              map[string]poolCall     // by the name of the storage pool
+	failedNetworks         map[string]time.Time    // when each libvirt network last failed to start
 }
 
 // New makes a client; it does not connect yet.
@@ -167,6 +168,7 @@ func New(o Options) *Client {
 	c := &Client{
 		opts: o, base: base, cancel: cancel,
 		hints:              make(chan struct{}, 1),
+		failedNetworks:     map[string]time.Time{},
 		precheckLock:       make(chan struct{}, 1),
 		procs:              newScanner(o.ProcRoot),
 		starting:           map[haven.VMID]struct{}{},

@@ -3,9 +3,12 @@
 package libvirt
 
 import (
+	"errors"
 	"os"
+	"slices"
 	"testing"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -59,6 +62,33 @@ func TestLabNetworkNeeds(t *testing.T) {
 	check(lan, "", true)
 	// libvirt would start this VM, without the portgroup's VLAN.
 	check("<interface type='network'><source network='lan' portgroup='blue'/></interface>", "libvirt network lan has no portgroup blue", false)
+
+	// A network without autostart is inactive after a boot.
+	offered := func(name string) bool {
+		t.Helper()
+		o, err := c.Offers(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return slices.Contains(o.Networks, "network:"+name)
+	}
+	const idle = "<interface type='network'><source network='idle'/></interface>"
+	define("net-define", "<network><name>idle</name><forward mode='bridge'/><bridge name='lan0'/></network>")
+	if !offered("idle") {
+		t.Error("an inactive network is not offered")
+	}
+	check(idle, "", true)
+	run("virsh", "-c", "qemu:///system", "net-destroy", "idle") // It fails unless the network is active.
+	if err := n.Prepare(t.Context(), []haven.Need{{Kind: NeedNetwork, Name: "idle"}}); err != nil {
+		t.Error(err)
+	}
+	run("virsh", "-c", "qemu:///system", "net-destroy", "idle")
+	// This one cannot start, because its bridge's name is taken.
+	define("net-define", "<network><name>clash</name><bridge name='clash0'/></network>")
+	run("ip", "link", "add", "clash0", "type", "bridge")
+	if err := n.Prepare(t.Context(), []haven.Need{{Kind: NeedNetwork, Name: "clash"}}); !errors.Is(err, ErrNoNetwork) || offered("clash") {
+		t.Errorf("a network that cannot start: %v, offered %v", err, offered("clash"))
+	}
 
 	const tap = "<interface type='ethernet'><target dev='own0' managed='no'/></interface>"
 	check(tap, "network device own0 does not exist", true)

@@ -31,11 +31,11 @@ type capabilities struct {
 }
 
 // Offers returns the host's capabilities: machine types with their aliases, fully usable CPU models,
-// active libvirt networks, and bridges. A list that could not be read is nil, and the error gives the
+// libvirt networks, and bridges. A list that could not be read is nil, and the error gives the
 // reason.
 func (c *Client) Offers(ctx context.Context) (haven.HostOffers, error) {
 	o := haven.HostOffers{BlockDevicesSHA: c.blockDevicesSHA()}
-	networks, err := call(ctx, c.slowCalls, "list networks", func(_ context.Context, l *lv.Libvirt) ([]string, error) { return activeNetworks(l) })
+	networks, err := call(ctx, c.slowCalls, "list networks", func(_ context.Context, l *lv.Libvirt) ([]string, error) { return c.usableNetworks(l) })
 	errs := []error{wrapCallError("list networks", err)}
 	if err == nil {
 		var bridges []string
@@ -66,19 +66,6 @@ func namesOrNil(all []string) []string {
 		return nil
 	}
 	return all
-}
-
-func activeNetworks(l *lv.Libvirt) ([]string, error) {
-	nets, _, err := l.ConnectListAllNetworks(1, lv.ConnectListNetworksActive)
-	var le lv.Error
-	if errors.As(err, &le) && lv.ErrorNumber(le.Code) == lv.ErrNoSupport {
-		return nil, nil // This libvirtd has no network driver, and so no networks.
-	}
-	all := make([]string, 0, len(nets))
-	for _, n := range nets {
-		all = append(all, "network:"+n.Name)
-	}
-	return all, err
 }
 
 // capabilities returns the machine types and CPU models, from the cache if that is recent.

@@ -35,7 +35,7 @@ func offering(t *testing.T) (*fakeLibvirtd, *Client) {
 		procCapabilities:       func([]byte) []byte { return putString(nil, hostWords) },
 		procDomainCapabilities: func([]byte) []byte { return putString(nil, guestWords) },
 		procNetworks: func(args []byte) []byte {
-			if args[7] != byte(lv.ConnectListNetworksActive) {
+			if args[7] != byte(lv.ConnectListNetworksActive|lv.ConnectListNetworksInactive) {
 				t.Errorf("networks are listed with flags %v", args[4:])
 			}
 			return put32(append(putString(put32(nil, 1), "lan"), make([]byte, 16)...), 1)

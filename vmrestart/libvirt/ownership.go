@@ -131,7 +131,12 @@ func (c *Client) destroyKeepingTPM(l *lv.Libvirt, d lv.Domain, def *libvirtxml.D
 	if err := destroy(); err != nil {
 		return err
 	}
-	return undefine(l, d, []byte(xml), lv.DomainUndefineSnapshotsMetadata|lv.DomainUndefineCheckpointsMetadata)
+	const drop = lv.DomainUndefineSnapshotsMetadata | lv.DomainUndefineCheckpointsMetadata
+	if err := c.refuseSharedFiles(d.Name, drop); err != nil {
+		c.opts.Log.Warn("the destroyed copy of a VM stays defined", "vm", d.Name, "error", err)
+		return nil
+	}
+	return undefine(l, d, []byte(xml), drop)
 }
 
 // relabelledFiles lists the files that QEMU keeps open, and that libvirt gives to root when the

@@ -2,6 +2,7 @@ package libvirt
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"path/filepath"
@@ -145,7 +146,7 @@ func (n Needs) checkInserted(ctx context.Context, need haven.Need) haven.NeedChe
 }
 
 // Prepare starts and refreshes the storage pools that a list of needs uses, as [Hypervisor.PreparePools]
-// does for a definition. An error does not mean that the needs are unmet.
+// does for a definition, and starts its libvirt networks. An error does not mean that the needs are unmet.
 func (n Needs) Prepare(ctx context.Context, needs []haven.Need) error {
 	var files []string
 	var volumes []*poolUse
@@ -160,5 +161,6 @@ func (n Needs) Prepare(ctx context.Context, needs []haven.Need) error {
 			}
 		}
 	}
-	return n.Client.preparePools(ctx, append(usedPools(nil, n.Client.poolDirs(), files...), volumes...))
+	pools := append(usedPools(nil, n.Client.poolDirs(), files...), volumes...)
+	return errors.Join(n.Client.prepareNetworks(ctx, needs), n.Client.preparePools(ctx, pools))
 }

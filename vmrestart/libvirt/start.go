@@ -136,6 +136,9 @@ func (c *Client) StartDefined(ctx context.Context, id haven.VMID) error {
 		if err := refuseManaged(op, []byte(xml)); err != nil {
 			return err
 		}
+		if err := c.startNetworksOf(l, xml); err != nil {
+			return err
+		}
 		if err := c.refuseLocked(ctx, l, xml); err != nil || !send() {
 			return err
 		}
@@ -209,6 +212,9 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 		d, err = ensureDefined(ctx, l, p.ID, xml, o)
 	}
 	if err != nil {
+		return nil, err
+	}
+	if err := c.startNetworksOf(l, xml); err != nil {
 		return nil, err
 	}
 	if err := c.refuseLocked(ctx, l, xml); err != nil {

@@ -1,0 +1,42 @@
+package fileid
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestSharedPlace(t *testing.T) {
+	link := filepath.Join(t.TempDir(), "qemu")
+	if err := os.Symlink("/nas/libvirt", link); err != nil {
+		t.Fatal(err)
+	}
+	const disk = "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n"
+	const diskless = "1 0 0:40 / / rw - nfs4 nas:/roots/h1 rw\n"
+	const nas = "2 1 0:40 / /nas rw - nfs4 10.0.0.9:/export rw\n"
+	first, found := ParseMounts(disk + nas).SharedPlace(link)
+	if !found || first.Point != "/nas" {
+		t.Fatalf("a link to the NAS is at %+v, %v", first, found)
+	}
+	for _, tt := range []struct {
+		name, table, path string
+		shared, same      bool
+	}{
+		{"mounted directly, by the server's name", disk + "2 1 0:41 / /defs rw - nfs nas:/export/libvirt rw\n", "/defs", true, true},
+		{"a bind mount", disk + "2 1 0:41 /libvirt /defs rw - nfs4 [fd00::9]:/export rw\n", "/defs", true, true},
+		{"a directory for each host", disk + nas, "/nas/h2/libvirt", true, false},
+		{"a cluster file system", disk + "2 1 253:1 / /gfs rw - gfs2 /dev/mapper/a rw\n", "/gfs/x", true, false},
+		{"the local disk", disk + nas, "/defs", false, false},
+		{"a local disk below the NAS", disk + nas + "3 2 8:2 / /nas/libvirt rw - xfs /dev/sdb rw\n", link, false, false},
+		{"a union of local disks", disk + "2 1 0:41 / /defs rw - fuse.mergerfs a:b rw\n", "/defs", false, false},
+		{"a diskless host", diskless, "/defs", false, false},
+		{"a diskless host in systemd's sandbox", diskless + "2 1 0:40 /defs /defs rw - nfs4 nas:/roots/h1 rw\n", "/defs", false, false},
+		{"a diskless host with a link to its server", diskless + nas, link, true, true},
+		{"no mount table", "", link, false, false},
+	} {
+		got, shared := ParseMounts(tt.table).SharedPlace(tt.path)
+		if shared != tt.shared || (got.Key == first.Key) != tt.same {
+			t.Errorf("%s: %+v, %v; want shared %v, the same place %v", tt.name, got, shared, tt.shared, tt.same)
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package libvirt
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestSetAsideDeletesNothingOnSharedStorage(t *testing.T) {
+	for _, tt := range []struct {
+		dir                   string // it is a link to the NAS
+		snapshot, saved, kept bool
+	}{
+		{dir: "definitions", kept: true},
+		{dir: "snapshot", snapshot: true, kept: true},
+		{dir: "snapshot", saved: true},
+		{dir: "save", saved: true, kept: true},
+		{dir: "save", snapshot: true},
+		{dir: "nvram", snapshot: true, saved: true},
+	} {
+		f, root := newFake(t, shutOff(1)), t.TempDir()
+		f.domains[0].autostart = true
+		at := func(name string) string { return filepath.Join(root, name) }
+		mounts := "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 0:40 / " + at("nas") + " rw - nfs4 nas:/export rw\n"
+		err := errors.Join(
+			os.Mkdir(at("nas"), 0o700), os.Symlink("nas", at(tt.dir)), os.MkdirAll(at("save"), 0o700),
+			os.Mkdir(at("self"), 0o700), os.WriteFile(at("self/mountinfo"), []byte(mounts), 0o600))
+		if tt.saved {
+			err = errors.Join(err, os.WriteFile(at("save/vm1.save"), nil, 0o600))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if tt.snapshot {
+			f.snapshots("before")
+		}
+		c := New(Options{Socket: f.socket, ProcRoot: root, ConfigDir: at("definitions"), SaveDir: at("save")})
+		t.Cleanup(c.Close)
+		err = c.SetAside(t.Context(), vmNumber(1), at("aside"))
+		if !tt.kept {
+			if err != nil || len(f.domains) != 0 {
+				t.Errorf("%+v: SetAside() = %v, and %d definitions are left", tt, err, len(f.domains))
+			}
+			continue
+		}
+		if !errors.Is(err, ErrKept) || !strings.Contains(err.Error(), at(tt.dir)+" is on shared storage") {
+			t.Fatalf("%+v: SetAside() = %v", tt, err)
+		}
+		if f.count(procUndefine) != 0 || f.domains[0].autostart {
+			t.Errorf("%+v: undefined %d times, autostart %v", tt, f.count(procUndefine), f.domains[0].autostart)
+		}
+		if _, err := os.Stat(at("save/vm1.save")); tt.saved && err != nil {
+			t.Errorf("%+v: the saved memory is gone: %v", tt, err)
+		}
+	}
+}
