@@ -59,6 +59,19 @@ func LoadPair(certPath, keyPath string) (Pair, error) {
 	return Pair{Cert: cert, Key: key}, nil
 }
 
+// FileIdentity returns the identity that a certificate file claims. It verifies nothing.
+func FileIdentity(certPath string) (Identity, error) {
+	data, err := readFile(certPath)
+	if err != nil {
+		return Identity{}, err
+	}
+	certs, err := parseCertificates(data)
+	if err != nil {
+		return Identity{}, err
+	}
+	return CertificateIdentity(leafFirst(certs)[0])
+}
+
 // LoadCA reads a CA from its two files.
 func LoadCA(certPath, keyPath string) (*CA, error) {
 	pair, err := LoadPair(certPath, keyPath)

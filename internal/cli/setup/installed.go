@@ -27,7 +27,7 @@ func (h *Host) loadInstalled(cluster string) (*config.Config, haven.HostID, erro
 	case !cfg.Managed():
 		return nil, "", fmt.Errorf("this host is a member of cluster %s, which is configured in %s; 'haven config adopt' moves its settings into the ledger", cfg.Cluster, h.Config)
 	}
-	id, err := cfg.FindHost(h.Hostname)
+	id, err := cfg.HostOfMachine(h.Hostname)
 	return cfg, id, err
 }
 

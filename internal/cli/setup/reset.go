@@ -191,6 +191,11 @@ func (r *resetting) readMembership(ctx context.Context) membership {
 	if len(own) == 1 {
 		m.self = own[0]
 	}
+	if err == nil {
+		if id, unknown := cfg.HostOfMachine(r.Hostname); unknown == nil {
+			m.self = id
+		}
+	}
 	m.others = slices.DeleteFunc(m.others, func(id haven.HostID) bool { return id == m.self })
 	return m
 }

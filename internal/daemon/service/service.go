@@ -65,15 +65,16 @@ func HostID(name string) (haven.HostID, error) {
 	return haven.ParseHostID(name)
 }
 
-// LocalHostID returns the configured host that this machine is, by the given name or its hostname.
+// LocalHostID returns the configured host that this machine is, by the given name or else by its hostname and certificate.
 func LocalHostID(cfg *config.Config, name string) (haven.HostID, error) {
-	if name == "" {
-		var err error
-		if name, err = os.Hostname(); err != nil {
-			return "", fmt.Errorf("find the host's name: %w; set it with --host", err)
-		}
+	if name != "" {
+		return cfg.FindHost(name)
 	}
-	return cfg.FindHost(name)
+	hostname, err := os.Hostname()
+	if err != nil {
+		return "", fmt.Errorf("find the host's name: %w; set it with --host", err)
+	}
+	return cfg.HostOfMachine(hostname)
 }
 
 // KernelBootID is the file in which Linux has the ID of this boot.
