@@ -44,6 +44,9 @@ func childMain(args []string, stdin io.Reader, stdout io.Writer, before func(op)
 	}
 	c := &childServer{before: before}
 	c.store, c.openErr = openBackend(args, append([]Type{Dir()}, types...))
+	if kind := cmp.Or(args[0], TypeDir); kind == TypeDir || kind == TypeBlock {
+		c.mirror = mirrorLookup{path: args[1], find: fileid.Mirror}
+	}
 	requests := make(chan request)
 	go func() {
 		defer close(requests)
@@ -97,6 +100,7 @@ type childServer struct {
 	store   Backend
 	openErr error // why there is no store
 	before  func(op)
+	mirror  mirrorLookup
 }
 
 func (c *childServer) serve(req request) response {
@@ -117,7 +121,9 @@ func (c *childServer) serve(req request) response {
 	case err == nil:
 		ctx, cancel := context.WithTimeout(context.Background(), req.Within)
 		defer cancel()
-		err = c.operate(ctx, req, &resp)
+		if err = c.operate(ctx, req, &resp); err != nil {
+			c.mirror.known = false
+		}
 	}
 	resp.Error = toWire(err)
 	return resp
@@ -129,6 +135,9 @@ func (c *childServer) operate(ctx context.Context, req request, resp *response) 
 	case opRead:
 		var contents Contents
 		if contents, err = readHosts(ctx, c.store, req.Hosts); err == nil {
+			contents.Mirror, err = c.mirror.get()
+		}
+		if err == nil {
 			resp.setContents(contents)
 		}
 	case opWrite:
@@ -136,7 +145,9 @@ func (c *childServer) operate(ctx context.Context, req request, resp *response) 
 	case opPill:
 		err = c.store.WritePill(ctx, RawPill{Host: req.Host, Data: req.record})
 	case opReadVote, opWriteVote:
-		resp.records, err = serveVote(ctx, c.store, req)
+		if err = c.mirror.refuseVote(); err == nil {
+			resp.records, err = serveVote(ctx, c.store, req)
+		}
 	case opInit:
 		if req.Init == nil {
 			err = errors.New("init without options")

@@ -42,6 +42,8 @@ type Contents struct {
 	Pills []RawPill
 	// NoMailbox explains why the store has no mailboxes. It is empty if it has them.
 	NoMailbox string
+	// Mirror names the mirror between the hosts on which the store lies, such as "DRBD". It is empty if there is none.
+	Mirror string
 }
 
 // Of returns the contents that belong to the given hosts. It keeps damaged records of

@@ -53,7 +53,8 @@ type MonitorConfig struct {
 	Paused func() bool
 
 	// Wrote, if set, is called with each written heartbeat, before the next content is requested. It must
-	// not block.
+	// not block. It is not called for a store on a mirror, whose writes may reach no other host; so no watchdog or
+	// storage lease relies on such a store.
 	Wrote func(Beat)
 
 	// Boottime is a clock that, unlike the monotonic one, runs during suspend, so that earlier readings
@@ -111,6 +112,7 @@ type ioState struct {
 	lastWriteStart    time.Time // start of the last write that completed
 	lastWriteDuration time.Duration
 	writeErr          error
+	mirror            string // see Contents.Mirror
 }
 
 // NewMonitor checks the configuration. The content function is called right
@@ -226,6 +228,7 @@ func (m *Monitor) SnapshotOver(earlier []HostView) Snapshot {
 	s := m.tracker.snapshot(now, earlier)
 	s.Store = m.cfg.Store
 	h := &s.Health
+	h.Mirror = m.io.mirror
 	if m.cfg.Boottime != nil && m.tracker.hasReading {
 		h.ReadAge = max(h.ReadAge, m.cfg.Boottime()-m.readAt)
 	}
@@ -294,13 +297,13 @@ func (m *Monitor) write(ctx context.Context, b Beat) {
 		m.store = StoreID{} // The store is gone or was replaced, so read its identity again.
 	}
 	m.mu.Lock()
-	was := m.io.writeErr
+	was, shared := m.io.writeErr, m.io.mirror == ""
 	m.io.writeErr = err
 	if err == nil {
 		m.io.lastWriteStart, m.io.lastWriteDuration = start, time.Since(start)
 	}
 	m.mu.Unlock()
-	if err == nil && m.cfg.Wrote != nil {
+	if err == nil && shared && m.cfg.Wrote != nil {
 		m.cfg.Wrote(b)
 	}
 	m.logChange(ctx, opWrite, was, err)
@@ -343,6 +346,9 @@ func (m *Monitor) read(ctx context.Context) {
 	}
 	m.lastRead, m.readTook, m.readFailed = start, end.Sub(start), err != nil
 	m.mu.Lock()
+	if err == nil {
+		m.io.mirror = c.Mirror
+	}
 	was := m.tracker.err
 	if err == nil {
 		m.recordMailbox(start, c)

@@ -111,6 +111,8 @@ type Health struct {
 	// Alone is set if at most one other host is expected to write to this store. No third
 	// host can then show that the store works, so OwnReadBack is accepted instead.
 	Alone bool `json:"alone,omitempty"`
+	// Mirror is that of the last good read; see Contents.
+	Mirror string `json:"mirror,omitempty"`
 
 	ReadAge      time.Duration `json:"read_age_ns"`      // since the start of the last good read, suspension included; 0 when none
 	ReadLatency  time.Duration `json:"read_latency_ns"`  // of the last good read

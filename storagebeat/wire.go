@@ -69,6 +69,7 @@ type response struct {
 	Beats    []wireBeat   `json:"beats,omitempty"`
 	Pills    []wirePill   `json:"pills,omitempty"`
 	NoMail   string       `json:"no_mailbox,omitempty"`
+	Mirror   string       `json:"mirror,omitempty"`
 	Check    *CheckReport `json:"check,omitempty"`
 	Probe    *Probe       `json:"probe,omitempty"`
 	Attr     *FileAttr    `json:"attr,omitempty"`
@@ -93,7 +94,7 @@ type wirePill struct {
 }
 
 func (r *response) setContents(c Contents) {
-	r.Identity, r.NoMail = &c.Identity, c.NoMailbox
+	r.Identity, r.NoMail, r.Mirror = &c.Identity, c.NoMailbox, c.Mirror
 	r.records = make([]byte, 0, (len(c.Beats)+len(c.Pills))*RecordSize)
 	for _, raw := range c.Beats {
 		r.Beats = append(r.Beats, wireBeat{raw.Host, raw.Writer, raw.Slot, toWire(raw.Err)})
@@ -113,7 +114,7 @@ func (r *response) contents() (Contents, error) {
 	if r.Identity == nil {
 		return Contents{}, errors.New("answer without an identity")
 	}
-	c := Contents{Identity: *r.Identity, NoMailbox: r.NoMail}
+	c := Contents{Identity: *r.Identity, NoMailbox: r.NoMail, Mirror: r.Mirror}
 	rest := r.records
 	next := func(err error) ([]byte, error) {
 		if err != nil {
