@@ -32,9 +32,12 @@ func (Real) ListenPacket(network, addr string) (net.PacketConn, error) {
 	return net.ListenPacket(network, addr)
 }
 
-// DialContext opens a TCP connection.
+// DialContext opens a TCP connection. Only one for a long transfer uses packets of the full MTU; see WithBulk.
 func (Real) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
 	var d net.Dialer
+	if !IsBulk(ctx) {
+		d.Control = useSmallSegments
+	}
 	return d.DialContext(ctx, network, addr)
 }
 
