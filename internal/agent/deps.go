@@ -113,6 +113,8 @@ type Deps struct {
 	Echo detect.Echo `dep:"optional"`
 	// NextHops returns the MAC addresses to which this host sends its packets for addresses.
 	NextHops func([]netip.Addr) (map[netip.Addr]string, error) `dep:"optional"`
+	// PathMTU returns the size of the largest packet that this host would send to an address, or 0.
+	PathMTU func(netip.Addr) int `dep:"optional"`
 	// Watchdog is this host's watchdog.
 	Watchdog *selffence.Watchdog `dep:"optional"`
 	// Gate is the kernel's side of the storage lease; nil on a witness.

@@ -125,6 +125,12 @@ func (a *Agent) runMembershipParts(part func(name string, run func(context.Conte
 	part("revocation file", infallible(a.revoked.RunSave))
 	part("addresses", a.paths.Follow)
 	part("network paths", infallible(a.paths.Run))
+	if a.d.PathMTU != nil {
+		part("MTU tests", infallible(a.paths.RunMTUTests))
+	}
+	if a.d.Machine != nil {
+		part("set-up", infallible(func(ctx context.Context) { a.report.WatchSetup(ctx, a.d.Machine.Setup) }))
+	}
 	part("transition", a.transition.Run)
 	part("membership questions", infallible(a.membership.ServeMembershipQueries))
 	part("membership", a.membership.WatchMembership)

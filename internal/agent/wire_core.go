@@ -96,6 +96,7 @@ func (a *Agent) newDataDisk() *datadisk.Monitor {
 func (a *Agent) newPaths() *paths.Monitor {
 	m := paths.New(paths.Deps{
 		Address: a.d.Config.Hosts[a.d.Host].Address, Config: a.cfg, Host: a.d.Host, Log: a.log, Net: a.d.Net,
+		Credentials: a.d.Credentials, PathMTU: a.d.PathMTU,
 		Evidence: a.ev, Ledger: a.ledger, Peers: a.peers, Stack: a.net, Throttle: a.logThrottle,
 		Consensus: a.consensus, Hosts: a.members, Notices: a.notices, Settings: a.settings,
 		Leave: a.Leave, Leaving: a.Leaving,

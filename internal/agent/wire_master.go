@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/master/platform"
 	"github.com/haven-ha/haven/internal/agent/master/predict"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 )
@@ -89,5 +90,6 @@ func (a *Agent) newPlanner() *predict.Planner {
 		Prober: a.detect.Prober, SelfCheck: a.detect.SelfCheck, Settings: a.settings, Survey: a.master.Surveyor,
 		DiskProbe: a.detect.DiskProbe, LockTests: a.lockcheck, Paths: a.paths, Helper: a.d.Helper,
 		Log: a.log, NextHops: a.d.NextHops, StoreServers: a.d.Machine.StoreServers,
+		OwnSetup: func() peer.Setup { return a.report.Setup() },
 	})
 }

@@ -104,6 +104,9 @@ const (
 	CauseDataDiskFull       Cause = "data-disk-full"
 	CausePathLost           Cause = "path-lost"
 	CauseDataDiskLow        Cause = "data-disk-low"
+	CauseSharedDirectory    Cause = "directory-not-local"
+	CauseAddressMissing     Cause = "address-missing"
+	CauseMTU                Cause = "mtu-mismatch"
 	CauseNoStore            Cause = "no-store"
 )
 
@@ -111,6 +114,7 @@ const (
 const (
 	CauseVMStorage       Cause = "vm-storage-fails"
 	CauseStorageUnusable Cause = "storage-unusable"
+	CauseStoreMirrored   Cause = "store-mirrored"
 	CauseStoreUnusable   Cause = "store-unusable"
 	CauseHelperDown      Cause = "helper-down"
 	CauseUnreliable      Cause = "connection-unreliable"

@@ -62,6 +62,8 @@ type HostFacts struct {
 	Votes, Behind bool
 	// Joining is set if it has returned so recently that it may still be behind without a fault.
 	Joining bool
+	// AddressMissing is set if it reports that no interface has its address.
+	AddressMissing bool
 	// Unreachable are the voters that this voter cannot call.
 	Unreachable []haven.HostID
 	// StoreVoteError is why this voter could not lead with a store's vote.

@@ -157,9 +157,12 @@ func (f *Facts) NoQuorum(master haven.HostID, failed ...haven.HostID) string {
 func (f *Facts) whyBehind(behind []haven.HostID) (why string) {
 	var joining, stuck []haven.HostID
 	for _, id := range behind {
-		if f.Hosts[id].Joining {
+		switch h := f.Hosts[id]; {
+		case h.AddressMissing:
+			why += fmt.Sprintf("; %s has lost its address", id)
+		case h.Joining:
 			joining = append(joining, id)
-		} else {
+		default:
 			stuck = append(stuck, id)
 		}
 	}
@@ -180,7 +183,7 @@ func (f *Facts) awaitedJoiners(master haven.HostID, lost []haven.HostID) (all Ob
 	for _, id := range f.Voters {
 		h := f.Hosts[id]
 		catchesUp := h.Votes && h.Behind && h.Joining
-		if catchesUp && !slices.Contains(lost, id) {
+		if catchesUp && !h.AddressMissing && !slices.Contains(lost, id) {
 			all = append(all, Obstacle{Host: id, Hold: haven.Hold{Reason: haven.HoldNoQuorum}, Fault: FaultJoining, Pending: true})
 			h.Behind = false
 			later.Hosts[id] = h

@@ -18,6 +18,15 @@ func (h *Host) ShapeMgmt(ctx context.Context, mbit int, queue time.Duration) err
 	return feed(ctx, command, "tc", "-n", h.lab.spec.netns(switchNS), "-batch", "-")
 }
 
+// SetMgmtMTU sets the MTU of the host's management interface, and of its port at the switch. A port with a smaller
+// one drops larger frames without a message, as a real switch does.
+func (h *Host) SetMgmtMTU(ctx context.Context, own, switchPort int) error {
+	// A veth passes segmented TCP data of any size, so the host must send single frames.
+	return errors.Join(
+		ipBatch(ctx, h.lab.spec.netns(h.Name), fmt.Sprintf("link set %s mtu %d gso_max_segs 1\n", mgmt, own)),
+		ipBatch(ctx, h.lab.spec.netns(switchNS), fmt.Sprintf("link set %s mtu %d\n", port(h.Name, mgmt), switchPort)))
+}
+
 // FillQueues makes TCP between the hosts fill the queues of [Host.ShapeMgmt]. On the lab's bridge a queued
 // frame still counts against its socket, which holds the sender back as no real switch does. So the
 // traffic is routed through the operator's seat. It uses Reno, which slows down only after a loss.

@@ -42,14 +42,14 @@ func FuzzDataFiles(f *testing.F) {
 				t.Errorf("%v became %v, %v", all, again, err)
 			}
 		}
-		state, n, err := OpenIdentity(dir)
+		state, n, err := OpenIdentity(dir, "a")
 		if err != nil {
 			if !strings.Contains(err.Error(), identity) {
 				t.Errorf("%v does not name the file", err)
 			}
 			return
 		}
-		if again, next, err := OpenIdentity(dir); err != nil || state == "" || again != state || next <= n {
+		if again, next, err := OpenIdentity(dir, "a"); err != nil || state == "" || again != state || next <= n {
 			t.Errorf("%q in life %d became %q in life %d, %v", state, n, again, next, err)
 		}
 	})

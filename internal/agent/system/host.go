@@ -36,6 +36,8 @@ import (
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/sys/diskspace"
+	"github.com/haven-ha/haven/internal/sys/fileid"
+	"github.com/haven-ha/haven/internal/sys/localnet"
 	"github.com/haven-ha/haven/internal/sys/nexthop"
 	"github.com/haven-ha/haven/internal/sys/systemd"
 	"github.com/haven-ha/haven/storagebeat"
@@ -101,7 +103,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	d = agent.Deps{
 		Config: cfg, Live: config.NewLive(cfg), Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: service.Boottime,
 		Echo: icmp.Pinger{}, UUID: service.SystemUUID(service.KernelUUID), Machine: diagnose.NewMachine("/", r.ConfigOptions...),
-		Services: services, Logs: hostLogs(), NextHops: nexthop.MACs,
+		Services: services, Logs: hostLogs(), NextHops: nexthop.MACs, PathMTU: localnet.PathMTU,
 	}
 	if len(r.LockChild) > 0 {
 		d.Machine.Locks = diagnose.NewLockProber(r.LockChild...)
@@ -190,12 +192,16 @@ func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("make data directory: %w", err)
 	}
+	mounts, _ := fileid.ReadMounts() // Without them, nothing is known to be shared.
+	if err := refuseOtherHostsDir(mounts, dir, d.Host); err != nil {
+		return err
+	}
 	unlock, err := lockDir(dir)
 	if err != nil {
 		return err
 	}
 	*closers = append(*closers, unlock)
-	if d.State, d.Incarnation, err = OpenIdentity(dir); err != nil {
+	if d.State, d.Incarnation, err = OpenIdentity(dir, d.Host); err != nil {
 		return err
 	}
 	if err = election.VerifyDir(filepath.Join(dir, raftName)); err != nil {

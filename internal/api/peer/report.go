@@ -98,10 +98,14 @@ type Report struct {
 	LostAutostarts []string `json:"lost_autostarts,omitempty"`
 	// LostPaths are the network paths from this host that have failed.
 	LostPaths []LostPath `json:"lost_paths,omitempty"`
+	// BrokenJumboPaths are the paths from this host that carry small packets, and drop large ones.
+	BrokenJumboPaths []JumboPath `json:"broken_jumbo_paths,omitempty"`
 	// Unmounted are the mount points that the host needs now, and on which nothing is mounted.
 	Unmounted []Unmounted `json:"unmounted,omitempty"`
 	// StaleMounts are the mounts with stores or disks whose server no longer accepts their file handles.
 	StaleMounts []Unmounted `json:"stale_mounts,omitempty"`
+	// Setup has the faults in the host's set-up.
+	Setup Setup `json:"setup,omitzero"`
 	// DataDisk is set while the host's data disk is nearly full or full.
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest checksum of the agent's own copy of the ledger.
@@ -167,6 +171,8 @@ type StoreView struct {
 	OthersMoving haven.Tri `json:"others"`
 	Hung         bool      `json:"hung,omitempty"`
 	Why          string    `json:"why,omitempty"`
+	// Mirror names the mirror between the hosts on which the store lies, such as "DRBD".
+	Mirror string `json:"mirror,omitempty"`
 	// ReadMicros and WriteMicros are how long the latest read and write took. They are for display only.
 	ReadMicros  int64 `json:"read_us,omitempty"`
 	WriteMicros int64 `json:"write_us,omitempty"`

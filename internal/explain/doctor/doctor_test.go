@@ -173,6 +173,8 @@ func TestEachFactCounts(t *testing.T) {
 		{"libvirt slow", func(s *Collected) { one(s).VMs.Took = 1500 }, "warn libvirt [kvm-02] 1.5s"},
 		{"autostart", func(s *Collected) { one(s).VMs.Autostart = []string{"web"} }, "fail libvirt [kvm-02] by itself: web"},
 		{"disks without locks", func(s *Collected) { one(s).VMs.BlockDeviceVMs = []string{"db"} }, "warn libvirt [kvm-02] block devices: db"},
+		{"a disabled agent", func(s *Collected) { one(s).Boot.DisabledUnits = []string{"havend.service"} }, "warn boot [kvm-02] does not start havend.service"},
+		{"a transient network", func(s *Collected) { one(s).Boot.TransientNetworks = []string{"lan"} }, "warn boot [kvm-02] lan is not persistent"},
 		{"no gate", func(s *Collected) { one(s).Boot.GateEnabled = haven.No }, "fail boot [kvm-02] not enabled"},
 		{"gate elsewhere", func(s *Collected) { one(s).Boot.UnguardedDataDir = "/srv/haven" }, "fail boot [kvm-02] /srv/haven"},
 		{"guests are suspended", func(s *Collected) { one(s).Boot.OnShutdown = "suspend" }, "warn boot [kvm-02] suspends"},

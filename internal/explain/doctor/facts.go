@@ -188,6 +188,10 @@ type Boot struct {
 	// suspend or shutdown.
 	LibvirtGuestsEnabled haven.Tri `json:"guests"`
 	OnShutdown           string    `json:"on_shutdown,omitempty"`
+	// DisabledUnits are those of Haven's services that systemd does not start at boot.
+	DisabledUnits []string `json:"disabled_units,omitempty"`
+	// TransientNetworks are the active libvirt networks that have no stored definition.
+	TransientNetworks []string `json:"transient_networks,omitempty"`
 }
 
 // Watchdog is the host's watchdog.

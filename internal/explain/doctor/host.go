@@ -136,6 +136,14 @@ func checkVMManager(b *reportBuilder, f *Facts) {
 }
 
 func checkBoot(b *reportBuilder, f *Facts) {
+	if units := f.Boot.DisabledUnits; f.Agent && len(units) > 0 {
+		b.warn(f.Host, "systemd does not start "+plain.Join(units)+" at boot",
+			"After its next boot, the host would not rejoin the cluster properly.", "Run 'systemctl enable "+strings.Join(units, " ")+"'.")
+	}
+	for _, name := range f.Boot.TransientNetworks {
+		b.warn(f.Host, "the libvirt network "+name+" is not persistent", "It is gone after the next boot, and its VMs cannot start there.",
+			"Run 'virsh net-dumpxml "+plain.ShellQuote(name)+" | virsh net-define /dev/stdin'.")
+	}
 	if f.VMs == nil {
 		return
 	}

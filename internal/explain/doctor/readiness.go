@@ -24,6 +24,10 @@ func checkReadiness(b *reportBuilder, s *Collected) {
 			b.note(Warn, p.Hosts, p.Detail, "Nobody can reach a guest whose network is down.", p.Fix+".")
 		case p.Cause == client.CauseNetworkLocal:
 			b.note(Warn, p.Hosts, p.Detail, "Each host has its own network of that name.", p.Fix+".")
+		case p.Cause == client.CauseSharedDirectory && p.Level == client.LevelWarning:
+			b.note(Warn, p.Hosts, p.Detail, "Other hosts could change its files, and it hangs when the storage does.", p.Fix+".")
+		case p.Cause == client.CauseStoreMirrored:
+			b.note(Warn, p.Hosts, p.Detail, "After a split, each host sees only its own heartbeats there.", p.Fix+".")
 		case p.Level == client.LevelBlocking:
 			b.note(Fail, p.Hosts, "failover would not work: "+p.Detail, "VMs would stay down after a host failure.", cmp.Or(p.Fix, "See 'haven status'")+".")
 		case p.Level == client.LevelWarning && strings.HasPrefix(string(p.Cause), "platform-"):

@@ -28,6 +28,7 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 		}
 	}
 	all = slices.Concat(f.unmountedSummaries(), f.ofClusterHolds(st, all), all, ofLostNetworks(st.Readiness), f.ofPlannedWork(st, hosts))
+	all = slices.DeleteFunc(all, func(s client.Summary) bool { return s.Severity == client.SeverityOK && lacksAddress(st.Readiness, s.Host) })
 	st.Summaries = all
 	all = append(all, ofReadiness(st)...)
 	for _, v := range f.TroubledVMs {
@@ -37,6 +38,13 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 	}
 	slices.SortStableFunc(all, func(a, b client.Summary) int { return f.urgency(b) - f.urgency(a) })
 	return all
+}
+
+// lacksAddress reports whether a host has lost its address. Its incident closes, but it has not recovered.
+func lacksAddress(r *client.Readiness, host haven.HostID) bool {
+	return r != nil && slices.ContainsFunc(r.Problems, func(p client.ReadinessProblem) bool {
+		return p.Cause == client.CauseAddressMissing && slices.Contains(p.Hosts, host)
+	})
 }
 
 // urgency ranks a summary: what needs an operator, why VMs are down, other problems, planned work,

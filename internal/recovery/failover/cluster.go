@@ -15,13 +15,17 @@ import (
 // clusterFindings lists what stands in the way whichever host fails. Root causes come before
 // their effects, because the summary names the first.
 func clusterFindings(f Facts) (all []finding) {
-	for _, check := range []func(Facts, Host) (finding, bool){secondMaster, impostor, certificateFinding, dataDisk, configFinding} {
+	for _, check := range []func(Facts, Host) (finding, bool){secondMaster, impostor, missingAddress, certificateFinding, dataDisk, configFinding} {
 		for _, h := range f.Hosts {
 			if x, found := check(f, h); found {
 				all = append(all, x)
 			}
 		}
 	}
+	if x, found := mtuFinding(f); found {
+		all = append(all, x)
+	}
+	all = append(all, sharedDirFindings(f)...)
 	for _, id := range f.Unconfigured {
 		all = append(all, blocking(client.CauseHostNotConfigured, id, "in the ledger but not in the configuration, so every restart would wait for it",
 			"Add it to the hosts section again. If it is gone for good: haven fence confirm {host}. Then, once its incident has closed: haven host remove {host}"))

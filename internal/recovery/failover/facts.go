@@ -64,6 +64,8 @@ type Host struct {
 	// StoreWorks says whether it reads its own heartbeat back from any store; StoreWhy is why not.
 	StoreWorks haven.Tri
 	StoreWhy   string
+	// Stores are the heartbeat stores as it sees them.
+	Stores []peer.StoreView
 	// ConfigDiffers means that its shared settings are not the master's.
 	ConfigDiffers bool
 	// SettingsProblem is why the host has not applied, or has not saved, the settings in the ledger.
@@ -72,6 +74,10 @@ type Host struct {
 	// DataDisk is the state of the disk with its data directory, and DataDiskWhy the detail.
 	DataDisk    DiskState
 	DataDiskWhy string
+	// Setup has the faults that it has found in its own set-up.
+	Setup peer.Setup
+	// BrokenJumboPaths are the paths from it that drop large packets.
+	BrokenJumboPaths []peer.JumboPath
 	// Health is what is wrong with its storage and helper.
 	Health Health
 	// DifferentStores names the stores whose ID on this host differs from their ID on most hosts.

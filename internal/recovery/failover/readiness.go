@@ -57,7 +57,7 @@ func Assess(f Facts) client.Readiness {
 	}
 	var r client.Readiness
 	shared := clusterFindings(f)
-	all := slices.Concat(shared, storeFindings(f), healthFindings(f), networkFindings(f))
+	all := slices.Concat(shared, storeFindings(f), mirrorFindings(f), healthFindings(f), networkFindings(f))
 	shared = slices.CompactFunc(shared, func(a, b finding) bool { return a.cause == b.cause && a.level == b.level })
 	var effects []finding // findings about the failing host itself, which are listed after all others
 	for _, h := range f.Hosts {
@@ -104,7 +104,7 @@ func WithoutMaster(now time.Time, self Host) client.Readiness {
 		cause: client.CauseNoMaster, level: client.LevelPending, detail: "no master can be reached",
 		fix: "Check that a majority of the voters run and reach each other: haven raft",
 	}}
-	for _, check := range []func(Facts, Host) (finding, bool){certificateFinding, dataDisk} {
+	for _, check := range []func(Facts, Host) (finding, bool){missingAddress, certificateFinding, dataDisk} {
 		if x, found := check(Facts{Now: now}, self); found {
 			all = append(all, x)
 		}

@@ -278,7 +278,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 		return d, nil, err
 	}
 	d.ReadFile, d.ReadLocal = nil, nil // The configuration was never a file.
-	if d.State, d.Incarnation, err = system.OpenIdentity(dir); err != nil {
+	if d.State, d.Incarnation, err = system.OpenIdentity(dir, h.ID); err != nil {
 		return d, nil, err
 	}
 	if d.Notifier, err = system.NewNotifier(c.config, h.ID, d.Incarnation, d.Net, d.Secrets, d.Metrics, log); err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/multipath"
 	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/pki"
 )
 
 // Deps is what this package needs from the host and from other parts of the agent.
@@ -31,7 +32,10 @@ type Deps struct {
 	// Net is the host's own network, below Stack.
 	Net netx.Stack
 	// Address is the first address that the agent started with.
-	Address netip.Addr
+	Address     netip.Addr
+	Credentials *pki.Credentials
+	// PathMTU returns the MTU towards an address. Only RunMTUTests needs it.
+	PathMTU func(netip.Addr) int
 
 	Evidence *evidence.Store
 	Ledger   *ledger.Store
@@ -53,7 +57,8 @@ type Deps struct {
 type Monitor struct {
 	d *Deps
 
-	lost atomic.Pointer[[]peer.LostPath]
+	lost        atomic.Pointer[[]peer.LostPath]
+	brokenJumbo atomic.Pointer[[]peer.JumboPath]
 }
 
 // New returns the part without starting it. It does no I/O.

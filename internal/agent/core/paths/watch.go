@@ -102,6 +102,16 @@ func (m *Monitor) Examine(ctx context.Context, host haven.HostID) []netip.Addr {
 	return unexpectedFailures(cfg.Hosts[m.d.Host], to, failed)
 }
 
+// Connect opens and closes a new connection to a host's agent, by any path.
+func (m *Monitor) Connect(ctx context.Context, host haven.HostID) error {
+	addr, _ := m.d.Hosts.APIAddress(host) // The dial fails for an unknown host.
+	conn, err := m.d.Stack.DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
 // result is one check of the paths to a host.
 type result struct {
 	host              haven.HostID

@@ -84,6 +84,7 @@ type Reporter struct {
 	rebooting    atomic.Bool                     // see NoteReboot
 	poweringOff  atomic.Bool                     // see NotePowerOff
 	mountFaults  atomic.Pointer[MountFaults]
+	setup        atomic.Pointer[peer.Setup]
 	stampNow     chan struct{}
 	wakeups      chan struct{}
 	inFlight     atomic.Pointer[inFlightReport] // the report in flight, if any

@@ -210,9 +210,10 @@ func (rp *Reporter) makeReport() *peer.Report {
 		rep.MigratedAway, _ = rp.d.Inventory.MigratedAway()
 	}
 	rep.LostAutostarts = rp.d.Definitions.LostAutostarts()
-	rep.LostPaths = rp.d.Paths.Lost()
 	mounts := rp.MountFaults()
 	rep.Unmounted, rep.StaleMounts = mounts.Unmounted, mounts.Stale
+	rep.LostPaths, rep.BrokenJumboPaths = rp.d.Paths.Lost(), rp.d.Paths.BrokenJumboPaths()
+	rep.Setup = rp.Setup()
 	rep.PreviousBoot = rp.previousBoot()
 	rep.DataDisk = rp.d.DataDisk.Problem()
 	switch {

@@ -124,11 +124,18 @@ func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 		f.Voters = append(f.Voters, srv.Host)
 		f.Hosts[srv.Host] = recovery.HostFacts{
 			Votes: reached.Has(srv.Host) && !agentless, Unreachable: others[srv.Host].Unreachable, StoreVoteError: storeError,
-			Behind:  !srv.Self && max(srv.ContactMS, srv.BehindMS) > voterLag.Milliseconds(),
-			Joining: justReturned(j.Verdict, pl.d.Clock.At(time.Now())-j.Since),
+			Behind:         !srv.Self && max(srv.ContactMS, srv.BehindMS) > voterLag.Milliseconds(),
+			AddressMissing: pl.lacksAddress(srv.Host),
+			Joining:        justReturned(j.Verdict, pl.d.Clock.At(time.Now())-j.Since),
 		}
 	}
 	return f
+}
+
+// lacksAddress reports whether a host's current report says that it has lost its first address.
+func (pl *Planner) lacksAddress(id haven.HostID) bool {
+	rep := pl.d.Evidence.ReportOf(id)
+	return rep != nil && time.Since(rep.At) <= pl.d.Hosts.ConnectedTimeout() && rep.Setup.MissingAddress != ""
 }
 
 // justReturned reports whether a host that the master reaches came back a moment ago. age is that of its verdict.

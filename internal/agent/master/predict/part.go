@@ -31,6 +31,9 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
+	// OwnSetup returns the faults in this host's set-up.
+	OwnSetup func() peer.Setup
+
 	Config      *config.Live
 	Credentials *pki.Credentials
 	HasMounts   bool // false on most simulated hosts

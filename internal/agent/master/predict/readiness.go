@@ -154,13 +154,14 @@ func (pl *Planner) addReportedFacts(h *failover.Host, now time.Time) {
 	if now.Sub(rep.At) > pl.d.Hosts.ConnectedTimeout() {
 		return
 	}
-	h.LostAutostarts = rep.LostAutostarts
+	h.LostAutostarts, h.Setup, h.BrokenJumboPaths = rep.LostAutostarts, rep.Setup, rep.BrokenJumboPaths
 	var managed bool
 	h.SettingsProblem, managed = pl.d.Settings.Lag(h.ID, rep.Settings, now)
 	// Fingerprints are comparable only between agents of the same version, because keys and defaults change
 	// between versions.
 	h.ConfigDiffers = !managed && rep.ConfigSHA != "" && rep.ConfigSHA != pl.d.Hosts.ConfigFingerprint() &&
 		pl.d.Consensus.Gossip.Member(h.ID).Meta.Version == pl.d.Version
+	h.Stores = rep.Observer.Stores
 	h.StoreWorks, h.StoreWhy = failover.StoreWorks(rep.Observer.Stores)
 	for _, u := range rep.Unmounted {
 		if u.Store && h.StoreWorks == haven.No {

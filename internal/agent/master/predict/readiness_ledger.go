@@ -42,7 +42,7 @@ func (pl *Planner) lostQuorum() (client.ReadinessProblem, bool) {
 
 // readinessWithoutMaster returns the readiness as seen by an agent that is not the master.
 func (pl *Planner) readinessWithoutMaster() client.Readiness {
-	self := failover.Host{ID: pl.d.Host, CertificateEnds: pl.d.Credentials.NotAfter()}
+	self := failover.Host{ID: pl.d.Host, CertificateEnds: pl.d.Credentials.NotAfter(), Setup: pl.d.OwnSetup()}
 	pl.addDataDisk(&self, time.Now())
 	return failover.WithoutMasterBecause(time.Now(), self, pl.MasterProblems())
 }

@@ -142,7 +142,11 @@ func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.S
 		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 			defer cancel()
-			_, errs[i] = pl.d.Peers.Hello.Call(ctx, id, peer.None{})
+			// An election needs a new connection. The call uses an old one, which a changed firewall may still let pass.
+			connected := make(chan error, 1)
+			go func() { connected <- pl.d.Paths.Connect(ctx, id) }()
+			_, err := pl.d.Peers.Hello.Call(ctx, id, peer.None{})
+			errs[i] = errors.Join(err, <-connected)
 		})
 	}
 	if q.Retest {

@@ -116,6 +116,7 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 	if cfg == nil {
 		return t
 	}
+	t.Boot.DisabledUnits, t.Boot.TransientNetworks = m.disabledUnits(cfg.Hosts[host].Role), m.transientNetworks()
 	t.Boot.UnguardedDataDir = m.unguardedDir(cfg.DataDir)
 	fillSharedSettings(&t.Config, cfg)
 	self, _ := cfg.Host(host)

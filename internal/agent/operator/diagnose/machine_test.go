@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -54,7 +55,7 @@ func TestMachine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := (doctor.Boot{GateEnabled: haven.Yes, LibvirtGuestsEnabled: haven.No, OnShutdown: "shutdown"}); f.Boot != want {
+	if want := (doctor.Boot{GateEnabled: haven.Yes, LibvirtGuestsEnabled: haven.No, OnShutdown: "shutdown"}); !reflect.DeepEqual(f.Boot, want) {
 		t.Errorf("boot %+v, want %+v", f.Boot, want)
 	}
 	gate := filepath.Join(root, "usr/lib/systemd/system/haven-gate.service")
@@ -122,4 +123,30 @@ func TestMachineHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.readToken <- <-m.readToken
+}
+
+func TestMachineFindsWhatABootLoses(t *testing.T) {
+	root := t.TempDir()
+	for _, name := range []string{
+		"run/systemd/system/x", "etc/systemd/system/multi-user.target.wants/havend.service",
+		"run/libvirt/network/default.xml", "etc/libvirt/qemu/networks/default.xml", "run/libvirt/network/lan.xml", "run/libvirt/network/default.pid",
+	} {
+		path := filepath.Join(root, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	m := NewMachine(root)
+	if got := m.transientNetworks(); !reflect.DeepEqual(got, []string{"lan"}) {
+		t.Errorf("transient networks: %q", got)
+	}
+	if got := m.disabledUnits(haven.RoleHypervisor); !reflect.DeepEqual(got, []string{"haven-helper.service"}) {
+		t.Errorf("disabled on a hypervisor: %q", got)
+	}
+	if got := m.disabledUnits(haven.RoleWitness); len(got) > 0 {
+		t.Errorf("disabled on a witness: %q", got)
+	}
 }

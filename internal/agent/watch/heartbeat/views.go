@@ -18,7 +18,7 @@ func Verified(s storagebeat.Snapshot, v storagebeat.View) bool {
 // StoreView summarises a store's health for a report.
 func StoreView(s storagebeat.Snapshot) peer.StoreView {
 	h := s.Health
-	v := peer.StoreView{Store: s.Store, ID: StoreID(s), OwnReadBack: h.OwnReadBack, Hung: h.HungFor > 0, Why: h.Problem}
+	v := peer.StoreView{Store: s.Store, ID: StoreID(s), OwnReadBack: h.OwnReadBack, Hung: h.HungFor > 0, Why: h.Problem, Mirror: h.Mirror}
 	v.ReadMicros, v.WriteMicros = h.ReadLatency.Microseconds(), h.WriteLatency.Microseconds()
 	switch {
 	case h.OthersMoving > 0:

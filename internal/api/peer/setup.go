@@ -1,0 +1,43 @@
+package peer
+
+import (
+	"net/netip"
+
+	"github.com/haven-ha/haven"
+)
+
+// Setup lists the faults in a host's set-up that only the host itself can see.
+type Setup struct {
+	// SharedDirs are directories that must be local, and are on shared storage.
+	SharedDirs []SharedDir `json:"shared_dirs,omitempty"`
+	// MissingAddress is the host's first address, if no interface has it. NewAddress is the one address that the
+	// host has in the same network instead, if there is exactly one.
+	MissingAddress string `json:"missing_address,omitempty"`
+	NewAddress     string `json:"new_address,omitempty"`
+}
+
+// SharedDir is a directory on a network or cluster file system.
+type SharedDir struct {
+	Path  string `json:"path"`
+	Use   DirUse `json:"use"`
+	Mount string `json:"mount"`
+	// Place is equal on hosts that use the same directory.
+	Place string `json:"place"`
+}
+
+// DirUse says what a directory holds.
+type DirUse string
+
+// The uses of a directory.
+const (
+	DirDefinitions  DirUse = "definitions"
+	DirLibvirtState DirUse = "libvirt-state"
+	DirData         DirUse = "data"
+)
+
+// JumboPath is a network path to a host's address, with an MTU above Ethernet's 1500 bytes.
+type JumboPath struct {
+	Host    haven.HostID `json:"host"`
+	Address netip.Addr   `json:"address"`
+	MTU     int          `json:"mtu"`
+}
