@@ -57,6 +57,8 @@ type HostOffers struct {
 	Libvirt string `json:"libvirt,omitempty"`
 	// BlockDevicesSHA changes when a block device of the host appears, disappears or changes its size.
 	BlockDevicesSHA string `json:"block_devices_sha,omitempty"`
+	// HostUUIDSHA is a checksum of the UUID by which libvirt tells hosts apart; empty if it is unknown.
+	HostUUIDSHA string `json:"host_uuid_sha,omitempty"`
 }
 
 // Need is one thing that a VM requires of the host that starts it. The VM's own host

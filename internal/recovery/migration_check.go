@@ -79,7 +79,12 @@ func migrationObstacles(s *ledger.State, in Input, lacking []haven.HostID, l pen
 	return obstacles
 }
 
-// checkedObstacles is the part of migrationObstacles that comes from the VM's MigrationCheck.
+// sameHostUUID is why libvirt refuses every migration between two hosts that were cloned, or whose firmware has no
+// UUID of its own.
+const sameHostUUID = "libvirt takes it for the VM's own host, because both have the same UUID " +
+	"(fix: set host_uuid there to the output of 'uuidgen', in libvirtd.conf or virtqemud.conf, and restart that daemon)"
+
+// checkedObstacles is the part of migrationObstacles that comes from the VM's MigrationCheck, and from the hosts' UUIDs.
 func checkedObstacles(s *ledger.State, in Input, l pendingMove) map[haven.HostID]string {
 	check, obstacles := in.MigrationCheckOf(l.vm.ID, l.vm.Owner), map[haven.HostID]string{}
 	everywhere := func(why string) {
@@ -104,6 +109,12 @@ func checkedObstacles(s *ledger.State, in Input, l pendingMove) map[haven.HostID
 	for host, result := range check.Targets {
 		if result.Met == haven.No {
 			obstacles[host] = result.String()
+		}
+	}
+	uuid := in.Hosts[l.vm.Owner].Capabilities.HostUUIDSHA
+	for host := range s.Hosts {
+		if uuid != "" && host != l.vm.Owner && in.Hosts[host].Capabilities.HostUUIDSHA == uuid {
+			obstacles[host] = sameHostUUID
 		}
 	}
 	if check.CanLeave.Met == haven.No {

@@ -228,6 +228,8 @@ func (n Needs) check(ctx context.Context, need haven.Need, home bool) haven.Need
 		return n.Client.checkName(ctx, need)
 	case haven.NeedGuestCPU, haven.NeedWayBack:
 		return n.Client.checkGuestCPU(ctx, need)
+	case needTSCFrequency:
+		return n.Client.checkTSC(ctx, need)
 	case needInserted:
 		return n.checkInserted(ctx, need)
 	case needListenAddress, needFreePort, needFreeTap, needHostCPUs, needHostNodes:

@@ -27,7 +27,9 @@ type capabilities struct {
 	qemu, libvirt  string
 	security       []string                     // the enabled security drivers
 	emulators      map[emulator]emulatorSupport // filled on demand, guarded by Client.mu
+	host           hostTraits
 	read           time.Time
+	driverStarted  time.Time // as of that reading
 }
 
 // Offers returns the host's capabilities: machine types with their aliases, fully usable CPU models,
@@ -47,6 +49,7 @@ func (c *Client) Offers(ctx context.Context) (haven.HostOffers, error) {
 	}
 	caps, err := c.capabilities(ctx)
 	o.MachineTypes, o.CPUModels, o.QEMU, o.Libvirt = caps.machines, caps.cpus, caps.qemu, caps.libvirt
+	o.HostUUIDSHA = caps.host.uuidSHA
 	return o, errors.Join(append(errs, wrapCallError("read capabilities", err))...)
 }
 
@@ -78,7 +81,9 @@ func (c *Client) capabilitiesSince(ctx context.Context, maxAge time.Duration) (c
 	c.mu.Lock()
 	known := c.caps
 	c.mu.Unlock()
-	if !known.read.IsZero() && time.Since(known.read) < maxAge {
+	started := c.driverStarted()
+	restarted := !started.Equal(known.driverStarted) // libvirt may have another configuration now.
+	if !known.read.IsZero() && time.Since(known.read) < maxAge && !restarted {
 		return known, nil
 	}
 	caps, err := call(ctx, c.slowCalls, "read capabilities", func(_ context.Context, l *lv.Libvirt) (capabilities, error) {
@@ -91,6 +96,7 @@ func (c *Client) capabilitiesSince(ctx context.Context, maxAge time.Duration) (c
 			return capabilities{}, err
 		}
 		caps.security, caps.emulators = securityDrivers(text), map[emulator]emulatorSupport{}
+		caps.host, caps.driverStarted = parseHostTraits(text), started
 		// Without arguments this describes the host's architecture, with KVM if available.
 		text, err = l.ConnectGetDomainCapabilities(nil, nil, nil, nil, 0)
 		if err != nil && fromLibvirt(err) {

@@ -74,7 +74,8 @@ func (n Needs) OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, err
 	if err != nil {
 		return haven.VMNeeds{Host: cpu}, err
 	}
-	return haven.VMNeeds{MachineType: p.Needs.MachineType, Networks: p.Needs.Networks, Host: slices.Concat(start, media, resources.needs, cpu)}, nil
+	all := slices.Concat(start, media, resources.needs, cpu, tscNeeds(s.root))
+	return haven.VMNeeds{MachineType: p.Needs.MachineType, Networks: p.Needs.Networks, Host: all}, nil
 }
 
 // migratableDefinition returns the definition that a migration sends to its target.

@@ -28,5 +28,6 @@ func WillRepeat(err error) (repeats, anyTarget bool) {
 		return has("Permission denied"), false
 	}
 	return has("guest CPU doesn't match specification", "migrate guest to the same host", "failed to set guest cid",
+		"does not support the --migration option",
 		"Cannot assign requested address", "Length mismatch", "Size mismatch", "Unknown ramblock", "Unknown savevm section"), false
 }

@@ -130,6 +130,24 @@ func TestObstacleIsNamedBeforehand(t *testing.T) {
 	})
 }
 
+func TestObstacleOfEqualHostUUIDsIsNamedBeforehand(t *testing.T) {
+	withObstacles(t, 3, func(d *desk, o *obstacles, others []haven.HostID) {
+		const named = `both have the same UUID \(fix: set host_uuid`
+		for _, h := range d.Hosts() {
+			h.Machine.Offer(haven.HostOffers{HostUUIDSHA: "cloned"})
+		}
+		d.Sleep(15 * time.Second)
+		d.expect("haven status --check", 0) // A failover needs no migration.
+		d.expect("haven vms {vm}", 0, "not to .*"+named)
+		d.expect(rollDryRun, cli.ExitFailed, named)
+		d.expect(drainAndWait, cli.ExitRefused, named)
+		d.Host(others[1]).Machine.Offer(haven.HostOffers{HostUUIDSHA: "its own"})
+		d.Sleep(15 * time.Second)
+		d.expect(drainAndWait, 0)
+		o.wantTried(d, others[1])
+	})
+}
+
 func TestObstacleKeepsGroupTogether(t *testing.T) {
 	withObstacles(t, 3, func(d *desk, o *obstacles, _ []haven.HostID) {
 		d.UserStart(d.h, 4)

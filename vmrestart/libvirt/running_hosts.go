@@ -1,0 +1,76 @@
+package libvirt
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/haven-ha/haven"
+)
+
+// This file reads what the target's libvirt compares with the source's before it accepts a migration.
+
+// needTSCFrequency is the fixed frequency of a running guest's time stamp counter. Name is in Hz.
+const needTSCFrequency haven.NeedKind = "tsc-frequency"
+
+// hostTraits is what libvirt's capabilities say about the machine itself.
+type hostTraits struct {
+	uuidSHA string
+	tsc     libvirtxml.CapsHostCPUCounter // zero if libvirt could not probe it
+}
+
+// parseHostTraits reads capabilities that machineTypes has accepted.
+func parseHostTraits(text string) (t hostTraits) {
+	var caps libvirtxml.Caps
+	_ = caps.Unmarshal(text)
+	if caps.Host.UUID != "" { // Only root may read the machine's UUID, so it is not passed on.
+		t.uuidSHA = DefinitionSHA([]byte(caps.Host.UUID))[:16]
+	}
+	if cpu := caps.Host.CPU; cpu != nil && cpu.Counter != nil && cpu.Counter.Name == "tsc" {
+		t.tsc = *cpu.Counter
+	}
+	return t
+}
+
+// driverStarted returns when libvirt's QEMU driver last started and read its configuration, or zero if that is unknown.
+func (c *Client) driverStarted() time.Time {
+	info, err := os.Stat(filepath.Join(c.opts.StateDir, "driver.pid"))
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
+}
+
+// tscNeeds returns the need of a domain whose definition fixes the frequency of its time stamp counter.
+func tscNeeds(domain *xmlNode) []haven.Need {
+	for _, timer := range domain.child("clock").all("timer") {
+		if hz := timer.attr("frequency"); timer.attr("name") == "tsc" && hz != "" {
+			return []haven.Need{{Kind: needTSCFrequency, Name: hz}}
+		}
+	}
+	return nil
+}
+
+// checkTSC refuses what libvirt does: a frequency that is too far from the host's, on a CPU that is known not to scale it.
+func (c *Client) checkTSC(ctx context.Context, need haven.Need) haven.NeedCheck {
+	const toleratedPerMillion = 250
+	want, err := strconv.ParseUint(need.Name, 10, 64)
+	if err != nil {
+		return unknownNeedFormat(need)
+	}
+	caps, err := c.capabilities(ctx)
+	if err != nil {
+		return libvirtUnanswered("the TSC frequency", err)
+	}
+	have := uint64(caps.host.tsc.Frequency)
+	if caps.host.tsc.Scaling != "no" || max(want, have)-min(want, have) <= have*toleratedPerMillion/1e6 {
+		return needMet()
+	}
+	return needUnmet(fmt.Sprintf("the guest's TSC runs at %d Hz, but the CPU has %d Hz and cannot scale it", want, have),
+		"remove the frequency of the tsc timer and the CPU feature invtsc"+editAndRestartAdvice)
+}

@@ -1,0 +1,68 @@
+//go:build lab
+
+package libvirt
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// Two hosts report the same UUID exactly when libvirt refuses the pair, also right after a restart of libvirt.
+func TestLabOffersShowEqualHostUUIDs(t *testing.T) {
+	l := newNeedLab(t)
+	id, xml := l.home.guest(1)
+	if err := l.from.Client.Start(t.Context(), id, xml, StartOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = l.from.Client.Destroy(context.WithoutCancel(t.Context()), id)
+		_ = l.to.Client.Destroy(context.WithoutCancel(t.Context()), id)
+	})
+	offers := func(n Needs) haven.HostOffers {
+		t.Helper()
+		o, err := n.Client.Offers(t.Context())
+		if err != nil || o.HostUUIDSHA == "" {
+			t.Fatalf("Offers() = %+v, %v", o, err)
+		}
+		return o
+	}
+	read := func(d *daemon, name string) string {
+		text, err := os.ReadFile(filepath.Join(d.dir, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	const daemonConf = "config/libvirt/libvirtd.conf"
+	own := read(l.target, daemonConf)
+	restartTarget := func(conf string) haven.HostOffers {
+		l.target.kill()
+		l.target.write(daemonConf, conf)
+		l.target.run(l.target.cmd.Path)
+		l.target.until(l.to.Client, 20*time.Second)
+		return offers(l.to)
+	}
+	migrate := func() string {
+		out, _ := exec.CommandContext(t.Context(), "virsh", "-c", "qemu+unix:///session?socket="+l.home.socket, "migrate", "--live", "--p2p", "--unsafe",
+			"--tunnelled", "vm1", "qemu+unix:///session?socket="+l.target.socket).CombinedOutput()
+		return strings.TrimSpace(string(out))
+	}
+
+	home := offers(l.from)
+	offers(l.to) // They are cached now.
+	target := restartTarget(read(l.home, daemonConf))
+	if refusal := migrate(); target.HostUUIDSHA != home.HostUUIDSHA || !strings.Contains(refusal, "to the same host") {
+		t.Errorf("with one UUID, the hosts report %s and %s, and libvirt says %q", home.HostUUIDSHA, target.HostUUIDSHA, refusal)
+	}
+	target = restartTarget(own)
+	if refusal := migrate(); target.HostUUIDSHA == home.HostUUIDSHA || refusal != "" {
+		t.Errorf("after the fix, the hosts report %s and %s, and libvirt says %q", home.HostUUIDSHA, target.HostUUIDSHA, refusal)
+	}
+}
