@@ -125,6 +125,8 @@ type NeedCheck struct {
 	Remedy string `json:"remedy,omitempty"`
 	// Unmounted is set if the need is not met because nothing is mounted where its file should be.
 	Unmounted bool `json:"unmounted,omitempty"`
+	// TooShort is set if the host has the right block device, but with a smaller size.
+	TooShort bool `json:"too_short,omitempty"`
 }
 
 // String joins the problem and its remedy.

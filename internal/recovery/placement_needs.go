@@ -156,7 +156,7 @@ func (pl *placer) allowLackingHostsAsLastChoice(vm *ledger.VM, want *vmrestart.P
 		if i >= 0 && !vm.ChangedDisksAccepted {
 			check := pl.in.Hosts[id].UnmetNeeds[vm.Facts.Needs.Host[i]]
 			want.Lacks[id] = check.String()
-			if !check.Unmounted {
+			if !check.Unmounted && !check.TooShort {
 				want.Lacks[id] += fmt.Sprintf(", or if you restored it since: haven vm retry %s --accept-changed-disks", plain.ShellQuote(vm.Name))
 			}
 			continue

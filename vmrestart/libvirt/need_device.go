@@ -64,8 +64,10 @@ func (n Needs) checkDevice(ctx context.Context, path, id string, want url.Values
 		}
 	}
 	if here.Bytes > 0 && here.Bytes < size {
-		return needUnmet(fmt.Sprintf("disk %s has %d bytes, but %d on the VM's host", path, here.Bytes, size),
-			"rescan it on this host: 'rescan-scsi-bus.sh --resize', and then 'multipathd resize map' or 'lvchange --refresh' if it uses these")
+		return haven.NeedCheck{
+			Met: haven.No, TooShort: true, Problem: fmt.Sprintf("disk %s has %d bytes, but %d on the VM's host", path, here.Bytes, size),
+			Remedy: "rescan it with 'rescan-scsi-bus.sh --resize', and then 'multipathd resize map' or 'lvchange --refresh' if it uses these",
+		}
 	}
 	return needMet()
 }

@@ -60,6 +60,9 @@ func TestShorterDeviceDoesNotMeetTheNeed(t *testing.T) {
 			}
 			wantCheck(t, check(sized(lunID, 1024), false), haven.No, "disk /p/v has 1024 bytes, but 2048 on the VM's host: rescan it")
 			wantCheck(t, check(sized(lunID, 1024), false, "/p"), haven.No, "rescan it")
+			if !check(sized(lunID, 1024), false).TooShort {
+				t.Error("the status would call the disk missing")
+			}
 			wantCheck(t, check(sized(otherLUNID, 1024), false), haven.No, "is not the one")
 			wantCheck(t, check(sized(lunID, 2048), false), haven.Yes, "")
 			wantCheck(t, check(sized(lunID, 4096), false), haven.Yes, "")

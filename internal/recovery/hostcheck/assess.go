@@ -157,11 +157,12 @@ func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host h
 			a.note(vm, host, c, true)
 		default:
 			if fails(c, late); c.Met == haven.No && data {
-				unusable.NeedCheck, unusable.Missing = c, true
+				unusable.NeedCheck, unusable.Missing = c, !c.TooShort
 				unusable.SharedFile = unusable.SharedFile || (fileid.Shared(need.Value) && fileid.FileSystem(need.Value) != "")
 			}
 			isDisk := need.Kind == haven.NeedDisk || need.Kind == NeedReadable
-			if isDisk && c.Met == haven.No && !c.Unmounted {
+			mayBeLocal := !c.Unmounted && !c.TooShort
+			if isDisk && c.Met == haven.No && mayBeLocal {
 				absent = append(absent, need.Name)
 			}
 		}
