@@ -126,7 +126,7 @@ func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 			Votes: reached.Has(srv.Host) && !agentless, Unreachable: others[srv.Host].Unreachable, StoreVoteError: storeError,
 			Behind:         !srv.Self && max(srv.ContactMS, srv.BehindMS) > voterLag.Milliseconds(),
 			AddressMissing: pl.lacksAddress(srv.Host),
-			Joining:        justReturned(j.Verdict, pl.d.Clock.At(time.Now())-j.Since),
+			Joining:        pl.justReturned(srv.Host, j.Verdict, pl.d.Clock.At(time.Now())-j.Since),
 		}
 	}
 	return f
@@ -139,10 +139,15 @@ func (pl *Planner) lacksAddress(id haven.HostID) bool {
 }
 
 // justReturned reports whether a host that the master reaches came back a moment ago. age is that of its verdict.
-func justReturned(v haven.Verdict, age time.Duration) bool {
-	// For a moment after its return, a host still has the verdict of its absence.
+func (pl *Planner) justReturned(host haven.HostID, v haven.Verdict, age time.Duration) bool {
 	agentRuns := []haven.Verdict{haven.VerdictHealthy, haven.VerdictStorageLost, haven.VerdictPartitioned, haven.VerdictIsolated}
-	return !slices.Contains(agentRuns, v) || age < joinTakes
+	if slices.Contains(agentRuns, v) {
+		return age < joinTakes
+	}
+	// For a moment after its return, a host still has the verdict of its absence. But one that has just left also
+	// counts as reached for a moment.
+	rep := pl.d.Evidence.ReportOf(host)
+	return age > 2*standbyInterval || (rep != nil && time.Since(rep.At) < age)
 }
 
 // QuorumWarning returns a warning if the loss of one voter would lose the quorum, or "". No VM would
