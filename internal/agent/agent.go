@@ -30,6 +30,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
 	"github.com/haven-ha/haven/internal/agent/operator/join"
 	"github.com/haven-ha/haven/internal/agent/operator/membership"
+	"github.com/haven-ha/haven/internal/agent/operator/messenger"
 	"github.com/haven-ha/haven/internal/agent/operator/nfssetup"
 	"github.com/haven-ha/haven/internal/agent/operator/rebalance"
 	"github.com/haven-ha/haven/internal/agent/operator/rolling"
@@ -96,6 +97,7 @@ type Agent struct {
 	operator  *operator.Parts
 	join      *join.Server
 	telemetry *telemetry.Metrics
+	messenger *messenger.Messenger
 
 	membership *membership.Keeper
 	rebalance  *rebalance.Balancer

@@ -127,6 +127,7 @@ func (a *Agent) assemble() {
 	a.operator = a.newOperator()
 	a.membership = a.newMembership()
 	a.rolling = a.newRolling()
+	a.messenger = a.newMessenger()
 	a.operator.API.Add(a.settings.Routes()...)
 	a.operator.API.Add(a.newOverview().Routes()...)
 	a.bugreport = a.newBugReport()

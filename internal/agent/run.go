@@ -47,6 +47,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("departures", infallible(a.vmWatcher.RestoreDepartures(a.d.Departures, a.log)))
 	part("inventory", infallible(a.vmWatcher.Run))
 	part("notifications", infallible(func(ctx context.Context) { a.notices.Run(ctx, a.cfg) }))
+	part("messages", infallible(a.messenger.RunWithoutMaster))
 	part("disk activity", infallible(a.detect.DiskProbe.RunReads))
 	part("data disk", infallible(a.datadisk.Run))
 	part("settings", infallible(a.settings.Run))

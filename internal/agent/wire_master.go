@@ -28,6 +28,7 @@ func (a *Agent) runMasterTasks(ctx context.Context) {
 		a.planner.RunHelperChecks,
 		a.rebalance.Run,
 		a.rolling.Run,
+		a.messenger.RunAsMaster,
 		func(ctx context.Context, m *master.Term) { a.fence.RunLockRelease(ctx, m.Leadership) },
 		func(ctx context.Context, m *master.Term) { a.fence.RunLeases(ctx, m.Leadership) },
 		func(ctx context.Context, _ *master.Term) { a.fence.RunHelperTests(ctx) },

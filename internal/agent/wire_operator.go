@@ -6,6 +6,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
 	"github.com/haven-ha/haven/internal/agent/operator/join"
 	"github.com/haven-ha/haven/internal/agent/operator/membership"
+	"github.com/haven-ha/haven/internal/agent/operator/messenger"
 	"github.com/haven-ha/haven/internal/agent/operator/nfssetup"
 	"github.com/haven-ha/haven/internal/agent/operator/overview"
 	"github.com/haven-ha/haven/internal/agent/operator/rebalance"
@@ -74,6 +75,13 @@ func (a *Agent) newTelemetry() *telemetry.Metrics {
 		Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Heartbeats: a.heartbeat,
 		Hosts: a.members, Notices: a.notices, Paths: a.paths, Planner: a.planner, Power: a.power,
 		Master: a.master.Reconciler, SelfCheck: a.detect.SelfCheck, Views: a.views,
+	})
+}
+
+func (a *Agent) newMessenger() *messenger.Messenger {
+	return messenger.New(messenger.Deps{
+		Config: a.cfg, Host: a.d.Host, Evidence: a.ev, Ledger: a.ledger,
+		Consensus: a.consensus, Notices: a.notices, Planner: a.planner, Views: a.views,
 	})
 }
 

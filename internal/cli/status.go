@@ -153,8 +153,8 @@ func (a *app) showFacts(st client.Status, verbose bool) {
 			a.printField("Held", a.heldItemText(h, len(st.Summaries) > 0))
 		}
 	}
-	for _, t := range st.Timers {
-		a.printField("Waiting", t.Text)
+	for _, text := range timerTexts(st.Timers, verbose) {
+		a.printField("Waiting", text)
 	}
 	for _, c := range st.Certificates {
 		a.printField("Expires", c)
@@ -173,6 +173,23 @@ func (a *app) showFacts(st client.Status, verbose bool) {
 		a.printField("Lease", ownLeaseText(st.Self, *l))
 	}
 	a.printField("Agent", fmt.Sprintf("%s, version %s", st.Self, st.Version))
+}
+
+// timerTexts returns a sentence for each timer. Unless verbose is set, the retries of several VMs share one.
+func timerTexts(timers []client.Timer, verbose bool) (texts []string) {
+	isRetry := func(t client.Timer) bool { return t.Kind == client.TimerStartRetry }
+	others := slices.DeleteFunc(slices.Clone(timers), isRetry)
+	merge := !verbose && len(timers)-len(others) > 1
+	if merge {
+		timers = others
+	}
+	for _, t := range timers {
+		texts = append(texts, t.Text)
+	}
+	if merge {
+		texts = append(texts, "Haven keeps trying to start the VMs that did not start.")
+	}
+	return texts
 }
 
 // problemsToShow returns the readiness problems to print, and how many were omitted because a summary explains

@@ -26,7 +26,50 @@ type Summary struct {
 	// IfVotersLost says what to do if the missing voters are permanently gone. It is empty while one of them is known
 	// to be up. It is dangerous otherwise too, so show it only on request.
 	IfVotersLost string `json:"if_voters_lost,omitempty"`
+
+	// The remaining fields stay in the agent, which makes its messages from them.
+	Subject Subject `json:"-"`
+	// VMsDown is set if protected VMs are down because of this.
+	VMsDown bool `json:"-"`
+	// MayBoot is set if the advice applies only once the host has had the time to boot.
+	MayBoot bool `json:"-"`
 }
+
+// Subject is what a Summary is about. It stays the same while the words and the advice change.
+type Subject struct {
+	Topic Topic
+	// Name tells subjects of one topic apart, such as two hosts.
+	Name string
+}
+
+// Topic is a kind of Subject. Its values are stored in the ledger.
+type Topic string
+
+// The topics.
+const (
+	TopicHost        Topic = "host"
+	TopicImpostor    Topic = "impostor"
+	TopicOutage      Topic = "outage" // of the whole cluster
+	TopicPause       Topic = "pause"  // of the whole cluster's failover
+	TopicDisarmed    Topic = "disarmed"
+	TopicMount       Topic = "mount"
+	TopicMaintenance Topic = "maintenance"
+	TopicPlanned     Topic = "planned" // a roll or a cluster shutdown
+	TopicHeldVMs     Topic = "held-vms"
+	TopicVMStops     Topic = "vm-stops"
+	TopicVMDisks     Topic = "vm-disks"
+	TopicVMNetwork   Topic = "vm-network"
+	TopicReadiness   Topic = "readiness"
+	TopicFenceDevice Topic = "fence-device"
+	TopicHostNetwork Topic = "host-network"
+	TopicCapacity    Topic = "capacity"
+	TopicNoMaster    Topic = "no-master"
+	TopicIsolated    Topic = "isolated"
+	TopicCutOff      Topic = "cut-off"
+)
+
+// Of returns the subject of this topic with the given name.
+func (t Topic) Of(name string) Subject { return Subject{Topic: t, Name: name} }
 
 // Severity says how urgent a Summary is.
 type Severity string

@@ -17,3 +17,6 @@ type Timer struct {
 	// Text is a sentence that says when it ends, and what happens then.
 	Text string `json:"text"`
 }
+
+// TimerStartRetry is the kind of the timer for the next attempt to start a VM.
+const TimerStartRetry = "start-retry"

@@ -105,7 +105,7 @@ func (n *Notify) HasTarget() bool { return len(n.Email)+len(n.SNMP)+len(n.Webhoo
 
 func (n *Notify) keys() []field {
 	return []field{
-		enum("min_severity", &n.MinSeverity, severities, nil, "Lowest severity that is sent. critical means that VMs are down or their protection has failed. Each target can override it."),
+		enum("min_severity", &n.MinSeverity, severities, nil, "Lowest severity that is sent. critical means that a VM is down or that a person must act. Each target can override it."),
 		integer("messages_per_minute", &n.PerMinute, 1, 600, "Maximum number of messages per minute to one target. Further events are combined into one summary. For a critical message, only other critical messages count."),
 		duration("remind_every", &n.RemindEvery, time.Minute, 7*24*time.Hour, "Minimum time before a lasting condition, such as a hold, is reported again."),
 		integer("queue", &n.Queue, 10, 10_000, "Maximum number of events queued for one target. Beyond it the oldest of the least severe events are dropped, and the next message says how many."),
@@ -129,7 +129,7 @@ func ownSeverity(dst *string) field {
 }
 
 func ownEvents(dst *string, preset string) field {
-	return enum("events", dst, []string{"brief", "all"}, nil, "brief: one message when a failure begins, one when it ends, and others only if a person is needed. all: every step. The default is "+preset+".")
+	return enum("events", dst, []string{"brief", "all"}, nil, "brief: a message when a problem in the status begins, needs a person or ends. all: every step. The default is "+preset+".")
 }
 
 const targetName = "Name of the target, in the log, in metrics and for \"haven notify test\"."

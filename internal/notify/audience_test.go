@@ -3,6 +3,7 @@ package notify
 import (
 	"slices"
 	"testing"
+	"time"
 )
 
 func TestAudience(t *testing.T) {
@@ -20,5 +21,18 @@ func TestAudience(t *testing.T) {
 		if !slices.Equal(got, want[target.Name]) {
 			t.Errorf("%s gets %q, want %q", target.Name, got, want[target.Name])
 		}
+	}
+}
+
+func TestWithdrawnEventIsNotSent(t *testing.T) {
+	now, q := time.Now(), NewQueue(DefaultLimits(), func(string) bool { return true })
+	q.Add(now, Event{ID: "delivered", Severity: Critical})
+	q.Add(now, Event{ID: "queued", Severity: Critical})
+	if m, _, _ := q.Next(now); m.ID != "delivered" || !q.Withdraw("delivered") {
+		t.Fatalf("an event in flight counts as not received: %+v", m)
+	}
+	q.Sent(now)
+	if !q.Withdraw("delivered") || q.Withdraw("queued") || q.Len() != 0 || q.Lost() != 0 {
+		t.Errorf("%d events wait, and %d count as lost", q.Len(), q.Lost())
 	}
 }

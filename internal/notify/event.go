@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +16,7 @@ type Severity int
 const (
 	Info     Severity = iota + 1 // no action is needed
 	Warning                      // something needs attention
-	Critical                     // VMs are down, or their protection has failed
+	Critical                     // a VM is down, or a person must act
 )
 
 // String returns the severity's stable name.
@@ -63,6 +64,10 @@ type Event struct {
 	Hold string `json:"hold,omitempty"`
 	// Do is advice for the operator, with the exact command. It is empty if no action is needed.
 	Do string `json:"do,omitempty"`
+	// Also has the advice for further problems that the same message reports, each after its title.
+	Also []string `json:"also,omitempty"`
+	// Conversation replaces the ID that Thread returns, unless it is empty.
+	Conversation string `json:"-"`
 	// Reminder is set if the event was sent before, possibly by another agent.
 	Reminder bool     `json:"reminder,omitempty"`
 	Audience Audience `json:"-"`
@@ -78,8 +83,8 @@ type Audience int
 // The audiences.
 const (
 	Everyone     Audience = iota
-	OnlyDetailed          // a single step of a failure, or a repetition
-	OnlyBrief             // a message that summarises such steps
+	OnlyDetailed          // a single step, or something that the status describes
+	OnlyBrief             // a message about a change of the status
 )
 
 // NewID builds an event ID. The parts, such as incident, host and VM, must distinguish the event from
@@ -100,8 +105,11 @@ const (
 	maxText = 4096
 )
 
-// Thread returns an ID that groups related events: that of the incident, or else the event's own.
+// Thread returns an ID that groups related events: that of the conversation or the incident, or else the event's own.
 func (e Event) Thread() string {
+	if e.Conversation != "" {
+		return e.Conversation
+	}
 	if e.Incident != "" {
 		return NewID("incident", string(e.Incident))
 	}
@@ -115,6 +123,10 @@ func (e Event) sanitized() Event {
 	e.VM, e.Incident = haven.VMID(clean(string(e.VM), maxID)), haven.IncidentID(clean(string(e.Incident), maxID))
 	e.Text, e.Do = clean(e.Text, maxText), clean(e.Do, maxText)
 	e.Title, e.VMName, e.Hold = clean(e.Title, maxID), clean(e.VMName, maxID), clean(e.Hold, maxID)
+	e.Conversation, e.Also = clean(e.Conversation, maxID), slices.Clone(e.Also)
+	for i := range e.Also {
+		e.Also[i] = clean(e.Also[i], maxText)
+	}
 	if e.Severity < Info || e.Severity > Critical {
 		e.Severity = Warning
 	}

@@ -153,6 +153,22 @@ func (n *Notifier) Waiting(id string) bool {
 	})
 }
 
+// Withdraw removes an event that is no longer true from all queues. It reports whether some target may have received it.
+func (n *Notifier) Withdraw(id string) (received bool) {
+	for _, t := range *n.targets.Load() {
+		t.mu.Lock()
+		received = t.queue.Withdraw(id) || received
+		t.meter()
+		t.mu.Unlock()
+	}
+	return received
+}
+
+// HasBriefTarget reports whether some target wants brief messages.
+func (n *Notifier) HasBriefTarget() bool {
+	return slices.ContainsFunc(*n.targets.Load(), func(t *target) bool { return t.Brief })
+}
+
 func (n *Notifier) withDefaults(e Event) Event {
 	k := n.kinds.Lookup(e.Kind)
 	e.Cluster, e.By = n.cfg.Cluster, n.cfg.Self

@@ -296,7 +296,7 @@ func (q *Queue) summary(now time.Time, batch []*entry) Message {
 	})
 	m.Title = clean(fmt.Sprintf("%s (and %s)", worst.Title, plain.Count(m.Count-1, "more event")), maxID)
 	m.Text = fmt.Sprintf("%s in a short time. The most severe: %s", plain.Count(m.Count, "event"), worst.Text)
-	m.Do = cmp.Or(worst.Do, seeStatus)
+	m.Do, m.Also = cmp.Or(worst.Do, seeStatus), worst.Also
 	return m
 }
 
@@ -353,6 +353,17 @@ func (q *Queue) Failed(now time.Time, after time.Duration, permanent bool) {
 func (q *Queue) isWaiting(w *entry) bool { return slices.Contains(q.waiting, w) }
 
 func (q *Queue) clearInFlight() { q.inFlight, q.reported = nil, 0 }
+
+// Withdraw removes an event that is no longer true. It reports whether the target has received it, or may be receiving it now.
+func (q *Queue) Withdraw(id string) (received bool) {
+	if w := q.find(id); w != nil {
+		q.remove(w)
+	}
+	if m := q.history[id]; m != nil && !m.sent.IsZero() {
+		return true
+	}
+	return slices.ContainsFunc(q.inFlight, func(w *entry) bool { return w.ID == id })
+}
 
 // Len returns the number of queued events.
 func (q *Queue) Len() int { return len(q.waiting) }

@@ -80,7 +80,7 @@ func (al *alerter) watchHolds(s *ledger.State) {
 			delete(al.holds, key)
 		}
 	}
-	al.alarmHolds(s)
+	al.alarmHolds()
 }
 
 // stillDown reports whether the VMs that a hold kept from running still do not run. The end
@@ -132,7 +132,7 @@ func (al *alerter) holdOver(memo *holdRecord) {
 
 // alarmHolds repeats an alarm for every hold that lasts. VM holds with the same reason share one
 // alarm: a rack that waits for capacity is one problem.
-func (al *alerter) alarmHolds(s *ledger.State) {
+func (al *alerter) alarmHolds() {
 	if al.cfg.HoldAlarmAfter <= 0 {
 		return
 	}
@@ -151,29 +151,28 @@ func (al *alerter) alarmHolds(s *ledger.State) {
 			memo.alarmed = al.now
 			h := memo.held
 			al.notice(Notice{
-				Kind: "hold-lasts", Alarm: true, Host: h.Host, Incident: incidentOf(h), DedupKey: holdInstance(key.reason, memo.since), HasActionNotice: hasIntervention(al.interventions(s), h),
+				Kind: "hold-lasts", Alarm: true, Host: h.Host, Incident: incidentOf(h), DedupKey: holdInstance(key.reason, memo.since),
 				Text: fmt.Sprintf("%s has been on hold for %s. %s", cmp.Or(h.Host, "Failover"), plain.Duration(al.now.Sub(memo.since)), plain.Hold(h.Hold, nil)),
 			})
 		}
 	}
 	for _, reason := range slices.Sorted(maps.Keys(vms)) {
-		al.alarmVMs(s, reason, vms[reason])
+		al.alarmVMs(reason, vms[reason])
 	}
 }
 
-func (al *alerter) alarmVMs(s *ledger.State, reason string, memos []*holdRecord) {
+func (al *alerter) alarmVMs(reason string, memos []*holdRecord) {
 	var names []string
-	longest, covered, waiting := al.now, true, al.interventions(s)
+	longest := al.now
 	for _, memo := range memos {
 		memo.alarmed = al.now
 		if memo.since.Before(longest) {
 			longest = memo.since
 		}
 		names = append(names, memo.held.Name)
-		covered = covered && hasIntervention(waiting, memo.held)
 	}
 	al.notice(Notice{
-		Kind: "hold-lasts", Alarm: true, DedupKey: "vms/" + reason, HasActionNotice: covered,
+		Kind: "hold-lasts", Alarm: true, DedupKey: "vms/" + reason,
 		Text: fmt.Sprintf("%d %s been on hold for up to %s (%s): %s",
 			len(memos), plain.SingularOrPlural(len(memos), "VM has", "VMs have"), plain.Duration(al.now.Sub(longest)), plain.HoldTitle(reason), plain.ListAtMost(names, maxNamesInMessage)),
 	})

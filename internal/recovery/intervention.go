@@ -143,19 +143,3 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 		al.announced[key] = a
 	}
 }
-
-// hasIntervention reports whether one of the interventions already covers the hold h.
-func hasIntervention(all []Intervention, h Held) bool {
-	return slices.ContainsFunc(all, func(iv Intervention) bool {
-		switch h.SubjectKind {
-		case HeldIncident:
-			return iv.Incident == incidentOf(h)
-		case HeldCluster:
-			return iv.Reason == h.Hold.Reason
-		case HeldVM:
-			return slices.ContainsFunc(iv.VMs, func(vm *ledger.VM) bool { return vm.ID == vmOf(h) })
-		default:
-			return false
-		}
-	})
-}

@@ -115,6 +115,4 @@ type Notice struct {
 	// Title and Advice are optional. Title replaces the standard title for this Kind, and Advice replaces the standard advice
 	// on what the operator should do.
 	Title, Advice string
-	// HasActionNotice is set if an action-required notice is about the same problem.
-	HasActionNotice bool
 }

@@ -118,7 +118,7 @@ func (bc *BootCheck) check(ctx context.Context, claim bootClaim) (c openClaim) {
 	if news {
 		bc.d.Log.Error("refused another machine that uses a host's name", "host", c.host, "boot", c.boot, "why", c.why())
 		bc.d.Notices.Notify(notify.Event{
-			Kind: notify.KindImpostor, Host: c.host, ID: notify.NewID(notify.KindImpostor, string(c.host), string(c.boot)),
+			Kind: notify.KindImpostor, Audience: notify.OnlyDetailed, Host: c.host, ID: notify.NewID(notify.KindImpostor, string(c.host), string(c.boot)),
 			Text: fmt.Sprintf("Haven refused a machine that uses the name %s: %s.", c.host, c.why()),
 		})
 	}

@@ -79,7 +79,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		rn.taskTerm.set(m.Leadership)
 	})
 	commands := append(out.Commands, rn.pendingUpdates()...)
-	commands = append(commands, rn.recordFailures(m)...)
+	commands = append(commands, rn.recordFailures()...)
 	_, err := rn.d.Notices.Commit(ctx, commands, out.Notices...)
 	if len(commands) > 0 {
 		rn.lastDecisionIndex.Store(rn.d.Consensus.LedgerIndex())

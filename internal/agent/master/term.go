@@ -23,8 +23,6 @@ type Term struct {
 	config  *config.Config
 	devices <-chan struct{}
 	ready   bool // everything that earlier masters committed is applied here
-	// queuedNotices has the IDs of failure notifications that were sent but are not yet recorded in the ledger.
-	queuedNotices map[string]bool
 	// input is the recovery machine's latest input.
 	input atomic.Pointer[recovery.Input]
 	// unrecorded and timers are from the recovery machine's latest output.

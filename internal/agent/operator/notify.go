@@ -31,13 +31,26 @@ func (cm *Commands) notifyOperatorAction(c *api.Call, q client.Act, with auditDe
 	if keys := weakenedKeys(with.settings); len(keys) > 0 {
 		text += ". This may weaken protection: " + plain.JoinAtMost(keys, maxWeakenedKeys)
 	}
-	if q.Reason != "" {
-		text += ". Reason: " + q.Reason
+	audience := audienceOf(c.Pattern(), q, with)
+	if act.Outcome == ledger.OutcomeBegun {
+		audience = notify.OnlyDetailed
+	}
+	do := ""
+	if c.Pattern() == "POST /v1/disarm" {
+		do = plain.HoldAdvice(haven.HoldDisarmed, "", "").String()
 	}
 	cm.d.Notices.Notify(notify.Event{
-		Kind: notify.KindOperator, Host: haven.HostID(c.Path("host")), Title: title, Text: text, Audience: audienceOf(c.Pattern(), q, with),
+		Kind: notify.KindOperator, Host: haven.HostID(c.Path("host")), Title: title, Text: withReason(text, q), Do: do, Audience: audience,
 		ID: notify.NewID(notify.KindOperator, what, time.Now().UTC().Format(time.RFC3339Nano)),
 	})
+}
+
+// withReason adds the reason that an operator gave for an action, if any.
+func withReason(text string, q client.Act) string {
+	if q.Reason == "" {
+		return text
+	}
+	return text + ". Reason: " + q.Reason
 }
 
 // testNotify sends a test notification from this agent, not the master: each agent has its own

@@ -199,7 +199,7 @@ func (cm *Commands) runPowerCommand(
 		answer.Status, "detail", answer.DetailText)
 	cm.d.Notices.Notify(notify.Event{
 		Kind: notify.KindOperator, Host: answer.Host, Title: powerSentence(answer, q.By),
-		Text: strings.TrimSuffix(powerSentence(answer, q.By)+": "+answer.DetailText, ": "),
+		Text: withReason(strings.TrimSuffix(powerSentence(answer, q.By)+": "+answer.DetailText, ": "), q),
 		ID: notify.NewID(notify.KindOperator, string(answer.Action), string(answer.Host), answer.Status,
 			time.Now().UTC().Format(time.RFC3339Nano)),
 	})

@@ -17,14 +17,17 @@ const startAgent = "systemctl start havend"
 type advice struct {
 	severity            client.Severity
 	next, command, step string
+	mayBoot             bool
 }
 
 func (a advice) applyTo(s client.Summary) client.Summary {
-	s.Severity, s.Next, s.Command, s.Step = a.severity, a.next, a.command, a.step
+	s.Severity, s.Next, s.Command, s.Step, s.MayBoot = a.severity, a.next, a.command, a.step, a.mayBoot
 	return s
 }
 
-func adviceOf(s client.Summary) advice { return advice{s.Severity, s.Next, s.Command, s.Step} }
+func adviceOf(s client.Summary) advice {
+	return advice{s.Severity, s.Next, s.Command, s.Step, s.MayBoot}
+}
 
 func advise(severity client.Severity, format string, args ...any) advice {
 	return advice{severity: severity, next: fmt.Sprintf(format, args...)}
@@ -35,6 +38,12 @@ func (a advice) withCommand(format string, args ...any) advice {
 	if a.step = (holds.Advice{Command: a.command}).Step(); a.step == holds.StepInspect {
 		a.step = ""
 	}
+	return a
+}
+
+// afterBoot marks advice that applies only once the host has had the time to boot.
+func (a advice) afterBoot() advice {
+	a.mayBoot = true
 	return a
 }
 
@@ -73,7 +82,7 @@ func (f Facts) forAction(a client.ActionRequired) advice {
 	case a.Step != holds.StepConfirmOff && a.Step != holds.StepReleaseHost:
 	case showsLife(h) && a.Reason == haven.HoldHostShutDown:
 		return advise(client.SeverityWarning, "Do not treat %s as off: it is still shutting down, or is booting again. "+
-			"If it has finished booting, read 'journalctl -u havend' there, correct the cause, and run there:", a.Host).withCommand(startAgent)
+			"If it has finished booting, read 'journalctl -u havend' there, correct the cause, and run there:", a.Host).withCommand(startAgent).afterBoot()
 	case showsLife(h):
 		return advise(client.SeverityCritical, "Do not treat %s as off: it shows signs of life. Check its console, and see the evidence with:", a.Host).
 			withCommand("haven explain %s --verbose", a.Host)
@@ -102,6 +111,9 @@ func (f Facts) forVMHold(hold haven.Hold, host haven.HostID, vm string) advice {
 	if hold.Reason == "" {
 		return waitFor("Haven is restarting the VMs.")
 	}
+	if u, unmounted := f.mountThatKeepsDown(vm); unmounted {
+		return f.unmountedAdvice(u)
+	}
 	return f.preferPlannedWorkAdvice(forHold(client.SeverityWarning, hold.Reason, host, vm), host)
 }
 
@@ -119,7 +131,11 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 	switch hold.Reason {
 	case haven.HoldContradiction, haven.HoldIdentity:
 		return forHold(client.SeverityCritical, haven.HoldContradiction, id, "")
-	case haven.HoldStorageOutage, haven.HoldMassFailure:
+	case haven.HoldStorageOutage:
+		if !slices.ContainsFunc(f.Unmounted, f.pausesFailover) { // Otherwise the mount's summary says what to do.
+			return forHold(client.SeverityCritical, hold.Reason, id, "")
+		}
+	case haven.HoldMassFailure:
 		return forHold(client.SeverityCritical, hold.Reason, id, "")
 	case haven.HoldDumpWait, haven.HoldDump, haven.HoldDisarmed, haven.HoldObserver, haven.HoldGrace, haven.HoldAfterOutage:
 		return forHold(client.SeverityWarning, hold.Reason, id, "")
@@ -129,7 +145,7 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 		return advise(client.SeverityWarning, "Check the power, console and network of %s: the cluster is one vote short without it.", id)
 	case verdict == haven.VerdictUnknown && slices.ContainsFunc(h.Evidence, kernelAnswers):
 		return advice{
-			severity: client.SeverityWarning, command: startAgent,
+			severity: client.SeverityWarning, command: startAgent, mayBoot: true,
 			next: fmt.Sprintf("%s answers on the network, but its agent does not. If it has finished booting, read 'journalctl -u havend' there, correct the cause, and run there:", id),
 		}
 	case hold.Reason == "" && awaitsLease(h):
@@ -163,7 +179,7 @@ func (f Facts) forDeadHost(h client.Host, proof haven.ProofKind) advice {
 		return advise(client.SeverityWarning, "Find out why %s went down. To power it on and let it rejoin, run:", id).
 			withCommand(`haven fence on %s`, id)
 	case OnAgain(h):
-		return advise(client.SeverityWarning, "%s has not rejoined yet. If it is not back after a boot, check its console and havend there.", id)
+		return advise(client.SeverityWarning, "%s has not rejoined yet. If it is not back after a boot, check its console and havend there.", id).afterBoot()
 	}
 	return advise(client.SeverityWarning, "Repair %s and boot it; it rejoins by itself.", id)
 }

@@ -1,14 +1,12 @@
 package summary
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // RecentWindow is how long a closed incident stays in the status after its host has returned.
@@ -23,12 +21,14 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 	}
 	all := f.withOutageMerged(f.ofHosts(incidents, hosts), incidents)
 	for _, h := range st.Held {
-		if h.Of == "vm" && len(h.VMs) > 0 && !f.holdIsExplained(incidents, h.Hold.Reason) {
+		if h.Of == "vm" && len(h.VMs) > 0 && !f.holdIsExplained(incidents, h.Hold.Reason) && !f.waitForMounts(h) {
 			all = append(all, f.ofHeldVMs(h))
 		}
 	}
 	all = slices.Concat(f.unmountedSummaries(), f.ofClusterHolds(st, all), all, ofLostNetworks(st.Readiness), f.ofPlannedWork(st, hosts))
-	all = slices.DeleteFunc(all, func(s client.Summary) bool { return s.Severity == client.SeverityOK && lacksAddress(st.Readiness, s.Host) })
+	all = slices.DeleteFunc(all, func(s client.Summary) bool {
+		return s.Severity == client.SeverityOK && lacksAddress(st.Readiness, s.Host)
+	})
 	st.Summaries = all
 	all = append(all, ofReadiness(st)...)
 	for _, v := range f.TroubledVMs {
@@ -76,6 +76,9 @@ func (f Facts) ofHosts(incidents []client.Incident, hosts []haven.HostID) (all [
 		if closed && (listed[in.Host] || !f.stillMatters(in, h, hosts)) {
 			continue
 		}
+		if !closed && len(f.Outages) > 0 && f.rebootedInOutage(in) && h.Connected { // The outage's summary has its VMs.
+			continue
+		}
 		if f.explainedByMaintenance(h) && (closed || len(in.VMs) == 0 || f.Work.Shutdown != nil) {
 			continue
 		}
@@ -104,7 +107,7 @@ func (f Facts) stillMatters(in client.Incident, h client.Host, inTrouble []haven
 	switch {
 	case stillDown(in, h):
 		return true
-	case f.Now.Sub(in.ClosedAt) > RecentWindow:
+	case f.Now.Sub(in.ClosedAt) > RecentWindow, f.onlyLateAfterOutage(in): // The outage has its own summary.
 		return false
 	default: // A host's present trouble takes the place of its last incident.
 		return !slices.Contains(inTrouble, in.Host)
@@ -140,17 +143,7 @@ func ofReadiness(st client.Status) []client.Summary {
 		}
 		happened = problemSentence(p)
 	}
-	if p.Cause == client.CauseVMStorage {
-		return []client.Summary{{
-			Of: "readiness", Severity: client.SeverityCritical, Title: "VM storage has failed", Happened: "On " + p.Text() + ".",
-			Affected: "Guests may hang or see I/O errors. Haven stops no VM because of this.", Next: plain.Sentence(p.Fix),
-		}}
-	}
-	return []client.Summary{{
-		Of: "readiness", Severity: client.SeverityWarning, Title: "Failover would not work", Happened: happened,
-		Affected: "No VM is down because of this, but VMs may stay down if a host fails.",
-		Next:     plain.Sentence(cmp.Or(p.Fix, "Run 'haven doctor'")),
-	}}
+	return []client.Summary{ofProblem(p, happened)}
 }
 
 // clusterTrouble holds the texts for a cluster-wide hold. In happened, %s is how long ago it began.
@@ -192,7 +185,7 @@ func (f Facts) ofClusterHolds(st client.Status, others []client.Summary) (all []
 	if !st.Armed && !slices.ContainsFunc(others, func(s client.Summary) bool { return s.Step == "arm" }) {
 		all = append(all, forHold(client.SeverityWarning, haven.HoldDisarmed, "", "").applyTo(client.Summary{
 			Of: "cluster", Title: "Recovery is disarmed", Happened: fmt.Sprintf("%s disarmed recovery%s%s.", st.DisarmedBy, f.ago(st.DisarmedAt), inBrackets(st.DisarmReason)),
-			Affected: "Running VMs are not touched, but those of a host that fails now are not restarted.",
+			Affected: "Running VMs are not touched, but those of a host that fails now are not restarted.", Subject: client.TopicDisarmed.Of(""),
 		}))
 	}
 	for _, h := range f.Holds {
@@ -204,7 +197,9 @@ func (f Facts) ofClusterHolds(st client.Status, others []client.Summary) (all []
 			continue // A repair of the server may not be enough, and the mount has its own summary.
 		}
 		if t := clusterHold(h.Reason); t.title != "" {
-			all = append(all, t.applyTo(client.Summary{Of: "cluster", Title: t.title, Happened: fmt.Sprintf(t.happened, f.ago(h.Since)), Affected: t.affected}))
+			all = append(all, t.applyTo(client.Summary{
+				Of: "cluster", Subject: client.TopicPause.Of(h.Reason), Title: t.title, Happened: fmt.Sprintf(t.happened, f.ago(h.Since)), Affected: t.affected,
+			}))
 		}
 	}
 	return all

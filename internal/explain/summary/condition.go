@@ -21,6 +21,8 @@ const (
 	conditionCount
 )
 
+func (c VMCondition) isDown() bool { return c == Down || c == PresumedDown }
+
 // ProtectedVM is a protected VM that should run.
 type ProtectedVM struct {
 	Name      string
@@ -37,6 +39,16 @@ func (f Facts) protected() map[haven.HostID][]ProtectedVM {
 		return nil
 	}
 	return f.Protected()
+}
+
+// anyVM reports whether some protected VM that should run matches.
+func (f Facts) anyVM(match func(ProtectedVM) bool) bool {
+	for _, vms := range f.protected() {
+		if slices.ContainsFunc(vms, match) {
+			return true
+		}
+	}
+	return false
 }
 
 // conditionOf returns Unknown for a VM that is not in the ledger, such as a cloud manager's guest.

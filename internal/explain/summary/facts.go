@@ -35,6 +35,8 @@ type Facts struct {
 	Protected func() map[haven.HostID][]ProtectedVM
 	// Outages are the open outages of the whole cluster. Only the status needs them.
 	Outages []haven.IncidentID
+	// OutageOf says how a host's incident relates to an outage of the whole cluster.
+	OutageOf func(client.Incident) OutageRelation
 	// IsolatedMaster is the master, if it reaches no other host. Its own network may then be at fault.
 	IsolatedMaster haven.HostID
 	// MismatchedStore returns the name of a heartbeat store that is different storage on the given host than on the

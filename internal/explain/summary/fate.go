@@ -106,6 +106,17 @@ func byFate(in client.Incident) (groups [fateCount][]client.IncidentVM) {
 	return groups
 }
 
+// keepsVMsDown reports whether VMs of an open incident are down, and are meant to run.
+func (f Facts) keepsVMsDown(in client.Incident) bool {
+	return in.Step != haven.StepClosed && slices.ContainsFunc(in.VMs, func(v client.IncidentVM) bool {
+		k := fateOf(in, v)
+		if k == fateOnHost {
+			return f.conditionOf(v.Owner, v.Name).isDown()
+		}
+		return k == fateWaiting || k == fateStarting
+	})
+}
+
 // describeAffectedVMs describes the outcome for an incident's VMs. t has the texts for those still on the host.
 func (f Facts) describeAffectedVMs(in client.Incident, t verdictText) string {
 	var parts []string
@@ -121,7 +132,7 @@ func (f Facts) describeAffectedVMs(in client.Incident, t verdictText) string {
 			parts = append(parts, f.describeVMsOnHost(in.Host, names, t))
 			continue
 		}
-		one, many := predicate(in, fate(k), vms)
+		one, many := f.predicate(in, fate(k), vms)
 		parts = append(parts, vmClause(names, len(names), one, many))
 	}
 	parts = append(parts, f.alsoAffected(in)...)
@@ -146,7 +157,7 @@ func (f Facts) describeAffectedVMs(in client.Incident, t verdictText) string {
 	return strings.Join(parts, "; ") + "."
 }
 
-func predicate(in client.Incident, k fate, vms []client.IncidentVM) (one, many string) {
+func (f Facts) predicate(in client.Incident, k fate, vms []client.IncidentVM) (one, many string) {
 	var hosts []haven.HostID
 	var longest time.Duration
 	why, timed, atLeast := "", false, false
@@ -157,6 +168,9 @@ func predicate(in client.Incident, k fate, vms []client.IncidentVM) (one, many s
 		}
 		if why == "" && v.Hold.Reason != "" {
 			why = ": " + plain.VMHoldTitle(v.Hold.Reason)
+			if u, unmounted := f.mountThatKeepsDown(v.Name); unmounted {
+				why = ": " + u.fault()
+			}
 		}
 	}
 	slices.Sort(hosts)

@@ -85,6 +85,9 @@ func (f Facts) outageHeadline(st client.Status, live []client.Summary) string {
 	var sentences, named []string
 	for _, s := range live {
 		explained := func(vm ProtectedVM) bool { return f.explainsVM(s, vm) }
+		if s.Subject.Topic == client.TopicMount { // It is named as the reason why the VMs do not start.
+			continue
+		}
 		if len(named) == namedCauses || !slices.ContainsFunc(rest, explained) {
 			continue
 		}
@@ -100,7 +103,7 @@ func (f Facts) outageHeadline(st client.Status, live []client.Summary) string {
 	} else if len(rest) > 0 {
 		sentences = append(sentences, count+": "+f.whyNotRunning(worst)+".")
 	}
-	if len(live) > 0 && live[0].Severity == client.SeverityCritical && !slices.Contains(named, live[0].Title) {
+	if len(live) > 0 && live[0].Severity == client.SeverityCritical && !strings.Contains(strings.Join(sentences, " "), live[0].Title) {
 		sentences = append(sentences, live[0].Title+".")
 	}
 	if !st.Armed {
@@ -111,7 +114,9 @@ func (f Facts) outageHeadline(st client.Status, live []client.Summary) string {
 
 // whyNotRunning returns a clause about a VM's own trouble.
 func (f Facts) whyNotRunning(vm ProtectedVM) string {
-	switch {
+	switch u, unmounted := f.mountThatKeepsDown(vm.Name); {
+	case unmounted:
+		return u.title()
 	case vm.Hold != "":
 		return strings.Replace(plain.VMHoldTitle(vm.Hold), "the VM", vm.Name, 1)
 	case vm.Condition == Starting:

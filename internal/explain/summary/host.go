@@ -130,7 +130,7 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 	if s, found := f.plannedWorkSummary(h); found && f.explainedByMaintenance(h) && !f.Stale {
 		return s
 	}
-	s := client.Summary{Of: "host", Host: h.Host, Affected: "It runs no protected VMs."}
+	s := client.Summary{Of: "host", Host: h.Host, Subject: client.TopicHost.Of(string(h.Host)), Affected: "It runs no protected VMs."}
 	t, ago := f.currentVerdictText(h.Host, h.Verdict), ""
 	if h.VerdictAge > 0 {
 		ago = f.ago(f.Now.Add(-h.VerdictAge.Duration()))

@@ -10,6 +10,7 @@ import (
 // ofImpostor summarises a host whose name another machine uses. It leaves out the host's verdict, which
 // mixes the evidence of both machines.
 func (f Facts) ofImpostor(s client.Summary, h client.Host) client.Summary {
+	s.Subject = client.TopicImpostor.Of(string(h.Host))
 	s.Title = fmt.Sprintf("Another machine uses the name %s", h.Host)
 	s.Happened = fmt.Sprintf("Haven refused that machine: %s.", h.Impostor)
 	s.Affected = "The registered machine has no protected VMs."

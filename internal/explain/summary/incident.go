@@ -16,7 +16,7 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	if len(in.Hosts) > 0 {
 		return f.ofClusterOutage(in)
 	}
-	s := client.Summary{Of: "incident", Host: in.Host, Incident: in.ID}
+	s := client.Summary{Of: "incident", Host: in.Host, Incident: in.ID, Subject: client.TopicHost.Of(string(in.Host)), VMsDown: f.keepsVMsDown(in)}
 	h := f.host(in.Host)
 	if h.Impostor != "" && !f.Stale && in.Proof == nil && in.Step != haven.StepClosed {
 		return f.ofImpostor(s, h)
@@ -36,6 +36,9 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	}
 	var a advice
 	switch {
+	case f.onlyLateAfterOutage(in) && !stillDown(in, h):
+		s.Title, s.Happened = describeLateReturn(in)
+		a = advise(client.SeverityOK, "Nothing: %s has rejoined.", in.Host)
 	case in.Proof != nil:
 		s.Title, s.Happened = f.describeConfirmedOff(in)
 		s.Happened += whyStillOff(in, h)
@@ -111,6 +114,9 @@ func currentVerdict(in client.Incident, h client.Host) haven.Verdict {
 func (f Facts) describeUnconfirmed(in client.Incident, h client.Host, verdict haven.Verdict) string {
 	t, ago := f.currentVerdictText(in.Host, verdict), f.ago(failedAt(in))
 	began := fmt.Sprintf(t.began, in.Host, ago)
+	if !verdictShowsLife(verdict) && f.outageOf(in) == DownInOutage {
+		began = fmt.Sprintf("%s has not come back since the outage", in.Host)
+	}
 	reason := in.Hold.Reason
 	for _, a := range f.Actions {
 		if a.Incident == in.ID && a.Host == in.Host {

@@ -79,16 +79,19 @@ func (f Facts) ofClosedGate(st client.Status) []client.Summary {
 	if !st.Local.Lease.GateClosed() {
 		return nil
 	}
+	subject := client.TopicNoMaster.Of("gate")
 	if st.Local.Lease.Revoked {
 		return []client.Summary{{
-			Of: "host", Host: st.Self, Severity: client.SeverityWarning, Title: fmt.Sprintf("%s resets itself", st.Self),
+			Subject: subject,
+			Of:      "host", Host: st.Self, Severity: client.SeverityWarning, Title: fmt.Sprintf("%s resets itself", st.Self),
 			Happened: fmt.Sprintf("The storage lease of %s is revoked, so it stays cut off from NFS until it has rebooted.", st.Self),
 			Affected: "Its protected VMs may already run on other hosts. The others get a minute to shut down.",
 			Next:     fmt.Sprintf("If it has not reset itself after %s, reset it by hand, because an orderly reboot would hang.", plain.Duration(haven.MaxSelfResetDuration)),
 		}}
 	}
 	return []client.Summary{{
-		Of: "host", Host: st.Self, Severity: client.SeverityCritical, Title: fmt.Sprintf("The NFS gate of %s is closed", st.Self),
+		Subject: subject,
+		Of:      "host", Host: st.Self, Severity: client.SeverityCritical, Title: fmt.Sprintf("The NFS gate of %s is closed", st.Self),
 		Happened: fmt.Sprintf("The storage lease of %s expired%s, so its kernel drops NFS traffic and the network frames of protected VMs.",
 			st.Self, f.ago(f.Now.Add(-st.Local.Lease.ClosedFor.Duration()))),
 		Affected: "Its VMs on NFS are stalled until a master is back, even if the storage works. They may have been restarted on other hosts.",

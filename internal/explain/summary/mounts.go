@@ -21,6 +21,39 @@ type Unmounted struct {
 	Stale bool
 }
 
+// fault returns a clause that says what is wrong with the mount.
+func (u Unmounted) fault() string {
+	if u.Stale {
+		return u.Point + " has stale file handles"
+	}
+	return u.Point + " is not mounted"
+}
+
+func (u Unmounted) title() string { return u.fault() + " on " + shortList(u.Hosts, len(u.Hosts)) }
+
+// keepsDown reports whether the missing mount explains the hold of a VM that last ran on the given host.
+func (u Unmounted) keepsDown(host haven.HostID, hold string) bool {
+	return u.Disks && slices.Contains(u.Hosts, host) && (hold == haven.HoldStartFailed || hold == haven.HoldNoHost)
+}
+
+// mountThatKeepsDown returns the missing mount that explains the hold of a VM, if there is one.
+func (f Facts) mountThatKeepsDown(name string) (Unmounted, bool) {
+	for _, u := range f.Unmounted {
+		if f.anyVM(func(vm ProtectedVM) bool { return vm.Name == name && u.keepsDown(vm.Host, vm.Hold) }) {
+			return u, true
+		}
+	}
+	return Unmounted{}, false
+}
+
+// waitForMounts reports whether missing mounts explain all VMs with a hold.
+func (f Facts) waitForMounts(h client.Held) bool {
+	return h.Count == len(h.VMs) && !slices.ContainsFunc(h.VMs, func(name string) bool {
+		_, unmounted := f.mountThatKeepsDown(name)
+		return !unmounted
+	})
+}
+
 // unmountedSummaries returns one summary for each missing or stale mount, with advice on how to mount it.
 func (f Facts) unmountedSummaries() (all []client.Summary) {
 	for _, u := range f.Unmounted {
@@ -30,14 +63,14 @@ func (f Facts) unmountedSummaries() (all []client.Summary) {
 }
 
 func (f Facts) ofMount(u Unmounted) client.Summary {
-	s := client.Summary{Of: "cluster", Affected: "VMs with disks on that storage cannot start there."}
-	hosts := shortList(u.Hosts, len(u.Hosts))
+	s := client.Summary{
+		Of: "cluster", Subject: client.TopicMount.Of(u.Point), Title: u.title(), Affected: "VMs with disks on that storage cannot start there.",
+		VMsDown: f.anyVM(func(vm ProtectedVM) bool { return u.keepsDown(vm.Host, vm.Hold) }),
+	}
 	if u.Stale {
-		s.Title = fmt.Sprintf("%s has stale file handles on %s", u.Point, hosts)
 		s.Happened = s.Title + ". Its server has stopped exporting it, or has exported it again with other handles."
 		s.Affected += " Those that are running get I/O errors, and after a new mount need 'haven vm shutdown --force VM' and 'haven vm start VM'."
 	} else {
-		s.Title = fmt.Sprintf("%s is not mounted on %s", u.Point, hosts)
 		s.Happened = s.Title + ". The storage server may have been down when " + plain.SingularOrPlural(len(u.Hosts), "that host", "those hosts") + " booted."
 		if u.Disks {
 			s.Affected += " Haven keeps trying to start them."

@@ -24,6 +24,7 @@ func ofLostNetworks(r *client.Readiness) (all []client.Summary) {
 			all = append(all, client.Summary{
 				Of: "cluster", Severity: client.SeverityCritical, Title: "VMs are cut off from their network", Happened: "On " + p.Text() + ".",
 				Affected: "They keep running, but cannot be reached on that network.", Next: next, Command: command,
+				Subject: client.TopicVMNetwork.Of(fmt.Sprint(p.Hosts)),
 			})
 		}
 	}
@@ -34,6 +35,7 @@ func ofNetworkProblem(v client.VM) client.Summary {
 	return advise(client.SeverityCritical, checkUplink, v.Owner).applyTo(client.Summary{
 		Of: "vm", Host: v.Owner, Title: v.Name + " is cut off from its network", Happened: fmt.Sprintf("On %s, %s.", v.Owner, v.NetworkProblem),
 		Affected: fmt.Sprintf("%s keeps running, but cannot be reached on that network. %s.", v.Name, v.NetworkResponse),
+		Subject:  client.TopicVMNetwork.Of(string(v.VM)),
 	})
 }
 

@@ -61,7 +61,7 @@ func (f Facts) headlineWithoutMaster(st client.Status) string {
 func (f Facts) withoutMaster(st client.Status) client.Summary {
 	s := client.Summary{
 		Of: "cluster", Title: "No master can be reached", Happened: fmt.Sprintf("%s cannot reach a master, so what it shows may be out of date.", st.Self),
-		Affected: "This host starts no protected VM without a master.",
+		Affected: "This host starts no protected VM without a master.", Subject: topicWithoutMaster(st).Of(string(st.Self)),
 	}
 	isolated := st.Local.State == string(haven.VerdictIsolated)
 	switch names, w := f.LocalHost.Running, st.Local.Watchdog; {
@@ -88,6 +88,16 @@ func (f Facts) withoutMaster(st client.Status) client.Summary {
 		s.Happened += fmt.Sprintf(" It counts itself as isolated: %s.", st.Local.Why)
 	}
 	return s
+}
+
+func topicWithoutMaster(st client.Status) client.Topic {
+	switch st.Local.State {
+	case string(haven.VerdictIsolated):
+		return client.TopicIsolated
+	case string(haven.VerdictPartitioned):
+		return client.TopicCutOff
+	}
+	return client.TopicNoMaster
 }
 
 func (f Facts) withoutQuorum(s client.Summary, st client.Status, p client.ReadinessProblem) client.Summary {

@@ -24,7 +24,8 @@ func Downtime(d time.Duration, atLeast bool) string {
 
 // ofClusterOutage summarises an outage of the whole cluster.
 func (f Facts) ofClusterOutage(in client.Incident) client.Summary {
-	s := client.Summary{Of: "incident", Incident: in.ID, Title: "The whole cluster went down"}
+	s := client.Summary{Of: "incident", Incident: in.ID, Subject: client.TopicOutage.Of(string(in.ID)), Title: "The whole cluster went down"}
+	s.VMsDown = f.keepsVMsDown(in)
 	s.Happened = fmt.Sprintf("The whole cluster was down for an unknown time, and came back%s.", f.ago(in.OpenedAt))
 	if !in.SuspectedAt.IsZero() {
 		s.Happened = fmt.Sprintf("The whole cluster went down%s, and had a master again after %s.", f.ago(in.SuspectedAt), plain.Duration(in.OpenedAt.Sub(in.SuspectedAt)))
@@ -51,9 +52,64 @@ func (f Facts) ofClusterOutage(in client.Incident) client.Summary {
 	case len(away) > 0:
 		a = advise(client.SeverityWarning, "Not back yet: %s. For details, run:", shortList(away, len(away))).withCommand("haven explain %s", away[0])
 	case in.Step != haven.StepClosed:
-		a = waitFor("Haven is restarting the VMs.")
+		a = f.forVMsAfterOutage(in)
 	}
 	return a.applyTo(s)
+}
+
+// forVMsAfterOutage returns the advice for the first VM of an outage that needs some. A missing mount has its own summary.
+func (f Facts) forVMsAfterOutage(in client.Incident) advice {
+	for _, v := range byFate(in)[fateWaiting] {
+		if _, unmounted := f.mountThatKeepsDown(v.Name); unmounted {
+			continue
+		}
+		if a := f.forVMHold(v.Hold, v.Owner, v.Name); a.severity != client.SeverityWorking {
+			return a
+		}
+	}
+	return waitFor("Haven is restarting the VMs.")
+}
+
+// OutageRelation says how a host's incident relates to an outage of the whole cluster.
+type OutageRelation int
+
+// The relations.
+const (
+	NoOutage     OutageRelation = iota
+	DownInOutage                // it is about the boot that went down with the cluster
+	AfterOutage                 // it is about a later boot, and began while the cluster came back
+)
+
+func (f Facts) outageOf(in client.Incident) OutageRelation {
+	if f.OutageOf == nil {
+		return NoOutage
+	}
+	return f.OutageOf(in)
+}
+
+// onlyLateAfterOutage reports whether a closed incident says no more than that its host, or its storage, came back
+// late from an outage of the whole cluster.
+func (f Facts) onlyLateAfterOutage(in client.Incident) bool {
+	// While no host has its storage, the verdicts of all are inconclusive.
+	lacksStorage := slices.Contains([]haven.Verdict{haven.VerdictStorageLost, haven.VerdictUnknown, haven.VerdictSuspect}, in.Verdict)
+	storageWasLate := lacksStorage && hostRecovered(in) && f.outageOf(in) == AfterOutage
+	return in.Step == haven.StepClosed && (storageWasLate || f.rebootedInOutage(in))
+}
+
+// rebootedInOutage reports whether an incident's host went down with the whole cluster, and came back by itself.
+func (f Facts) rebootedInOutage(in client.Incident) bool {
+	rebooted := in.Proof != nil && in.Proof.Kind == haven.ProofReboot && len(in.Attempts) == 0
+	return rebooted && f.outageOf(in) == DownInOutage
+}
+
+// describeLateReturn describes an incident for which onlyLateAfterOutage holds.
+func describeLateReturn(in client.Incident) (title, happened string) {
+	late := plain.Duration(in.ClosedAt.Sub(IncidentStart(in)))
+	title = fmt.Sprintf("%s came back late from the outage", in.Host)
+	if in.Verdict == haven.VerdictStorageLost {
+		return title, fmt.Sprintf("The whole cluster went down. After it came back, %s was without its storage for %s.", in.Host, late)
+	}
+	return title, fmt.Sprintf("The whole cluster went down. After it came back, %s needed another %s to recover.", in.Host, late)
 }
 
 // withOutageMerged merges the summaries of hosts that have not returned from a cluster-wide outage into the

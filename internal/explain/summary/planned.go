@@ -122,6 +122,7 @@ func (f Facts) ofMaintenance(h client.Host) client.Summary {
 	s := client.Summary{
 		Of: OfPlanned, Host: h.Host, Title: fmt.Sprintf("%s is in maintenance", h.Host), Affected: f.stoppedOn(h.Host),
 		Happened: fmt.Sprintf("%s put %s into maintenance%s%s, so it gets no VMs and is not fenced.", m.By, h.Host, f.ago(m.At), inBrackets(m.Reason)),
+		Subject:  client.TopicMaintenance.Of(string(h.Host)),
 	}
 	if h.VMs > 0 && h.Connected {
 		s.Affected += fmt.Sprintf(" %s still on the host.", plain.Count(h.VMs, "VM")+plain.SingularOrPlural(h.VMs, " is", " are"))
@@ -141,7 +142,7 @@ func (f Facts) ofRoll() client.Summary {
 	r := f.Work.Roll
 	s := client.Summary{
 		Of: OfPlanned, Host: r.Host, Title: fmt.Sprintf("A roll is working on %s", r.Host), Affected: f.stoppedOn(r.Host),
-		Happened: fmt.Sprintf("%s %s started it%s%s.", r.Summary, r.By, f.ago(r.At), inBrackets(r.Reason)),
+		Happened: fmt.Sprintf("%s %s started it%s%s.", r.Summary, r.By, f.ago(r.At), inBrackets(r.Reason)), Subject: client.TopicPlanned.Of("roll"),
 	}
 	if r.State == "paused" {
 		s.Title, s.Happened = fmt.Sprintf("A roll is paused at %s", r.Host), fmt.Sprintf("%s Reason: %s.", s.Happened, r.Detail)
@@ -154,7 +155,7 @@ func (f Facts) ofShutdown() client.Summary {
 	d := f.Work.Shutdown
 	s := client.Summary{
 		Of: OfPlanned, Title: "The cluster is shutting down", Affected: f.stoppedOn(slices.Sorted(maps.Keys(f.protected()))...),
-		Happened: fmt.Sprintf("%s shut the cluster down%s%s.", d.By, f.ago(d.At), inBrackets(d.Reason)),
+		Happened: fmt.Sprintf("%s shut the cluster down%s%s.", d.By, f.ago(d.At), inBrackets(d.Reason)), Subject: client.TopicPlanned.Of("shutdown"),
 	}
 	if d.StartsBy.IsZero() {
 		s.Happened += " " + d.Summary

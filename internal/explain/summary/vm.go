@@ -146,12 +146,13 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 	s := client.Summary{
 		Of: "vm", Host: a.Host, Incident: a.Incident, Title: plain.Count(a.Count, "VM") + " " + plain.SingularOrPlural(a.Count, one, many),
 		Happened: holdSentence(a.Reason, cmp.Or(a.Why, a.Summary)), Affected: vmClause(names, a.Count, one, many) + ".",
+		Subject: client.TopicHeldVMs.Of(strings.Join([]string{a.Reason, string(a.Host), a.Command}, " ")), VMsDown: a.Down,
 	}
 	if a.Count == 1 && len(names) == 1 {
 		s.Title = names[0] + " " + one
 	}
 	if a.Reason == haven.HoldHostShutDown {
-		s.Of, s.Title = "host", fmt.Sprintf("%s was shut down", a.Host)
+		s.Of, s.Title, s.Subject = "host", fmt.Sprintf("%s was shut down", a.Host), client.TopicHost.Of(string(a.Host))
 		if showsLife(f.host(a.Host)) {
 			s.Happened = fmt.Sprintf("%s announced a shutdown. It is up, but its agent does not report.", a.Host)
 		}
@@ -161,7 +162,10 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 
 // ofHeldVMs summarises VMs that are held for one reason.
 func (f Facts) ofHeldVMs(h client.Held) client.Summary {
+	staysOffByPolicy := h.Hold.Reason == haven.HoldActionNone
+	down := f.anyVM(func(vm ProtectedVM) bool { return vm.Hold == h.Hold.Reason && vm.Condition.isDown() })
 	return f.forVMHold(h.Hold, h.Host, h.VMs[0]).applyTo(client.Summary{
+		Subject: client.TopicHeldVMs.Of(h.Hold.Reason), VMsDown: down && !staysOffByPolicy,
 		Of: "vm", Host: h.Host, Title: plain.Count(h.Count, "VM") + plain.SingularOrPlural(h.Count, " is waiting", " are waiting"),
 		Happened: holdSentence(h.Hold.Reason, plain.Hold(h.Hold, f.Names)), Affected: vmClause(h.VMs, h.Count, "is affected.", "are affected."),
 	})

@@ -28,17 +28,26 @@ func runsAfterCrashes(v client.VM) bool {
 
 func (f Facts) ofCrashes(v client.VM) client.Summary {
 	s := client.Summary{
-		Of: "vm", Host: v.Owner, Title: v.Name + " crashed repeatedly",
+		Of: "vm", Host: v.Owner, Title: v.Name + " crashed repeatedly", Subject: client.TopicVMStops.Of(string(v.VM)),
 		Happened: v.Name + " " + f.CrashClause(*v.Crashes) + ".", Affected: fmt.Sprintf("%s is running again on %s.", v.Name, v.Owner),
 	}
 	return advise(client.SeverityWarning, "Look for the cause in the kernel log of %s, and there in QEMU's log:", v.Crashes.Host).
 		withCommand("tail -n 50 %s", plain.ShellQuote("/var/log/libvirt/qemu/"+v.Name+".log")).applyTo(s)
 }
 
+// OfRestart summarises an outage of one VM, whose host did not fail, once it is over. how is a predicate that says how the VM stopped.
+func (f Facts) OfRestart(v client.IncidentVM, host haven.HostID, how string) client.Summary {
+	in := client.Incident{Step: haven.StepClosed, VMs: []client.IncidentVM{v}}
+	return advise(client.SeverityOK, "Nothing. For details, run:").withCommand("haven explain %s", plain.ShellQuote(v.Name)).applyTo(client.Summary{
+		Of: "vm", Host: host, Subject: client.TopicVMStops.Of(string(v.VM)), Title: v.Name + " was down, and runs again",
+		Happened: fmt.Sprintf("%s on %s %s.", v.Name, host, how), Affected: fmt.Sprintf("It was %s.", VMState(in, v)),
+	})
+}
+
 // OfLeftSaved summarises a VM whose LeftSaved is set.
 func (f Facts) OfLeftSaved(v client.VM) client.Summary {
 	s := client.Summary{
-		Of: "vm", Host: v.Owner, Incident: v.Incident, Title: v.Name + " was left saved and is not running",
+		Of: "vm", Host: v.Owner, Incident: v.Incident, Title: v.Name + " was left saved and is not running", Subject: client.TopicHeldVMs.Of(string(v.VM)),
 		Happened: fmt.Sprintf("%s was saved, as for a cold backup, when %s went down%s.", v.Name, v.Owner, f.ago(v.LeftSaved.Since)),
 		Affected: v.Name + " stays off: Haven does not start a saved VM, because a backup may still be reading its disks.",
 	}
@@ -53,7 +62,7 @@ func (f Facts) OfLeftSaved(v client.VM) client.Summary {
 func ofStorageProblem(v client.VM) client.Summary {
 	return advise(client.SeverityCritical, "On %s, %s.", v.Owner, v.StorageRemedy).applyTo(client.Summary{
 		Of: "vm", Host: v.Owner, Title: v.Name + " cannot use its disks", Happened: fmt.Sprintf("On %s, %s.", v.Owner, v.StorageProblem),
-		Affected: v.Name + " may hang or see I/O errors. Haven does not stop it because of this.",
+		Affected: v.Name + " may hang or see I/O errors. Haven does not stop it because of this.", Subject: client.TopicVMDisks.Of(string(v.VM)),
 	})
 }
 

@@ -49,6 +49,9 @@ func Fields(m notify.Message) map[string]string {
 		"Host": string(m.Host), "VM": string(m.VM), "Incident": string(m.Incident), "Time": m.Time.UTC().Format(time.RFC3339),
 		"Title": cmp.Or(m.Title, m.Kind), "VMName": m.VMName, "Text": m.Text, "Do": m.Do, "Reminder": "", "Count": "", "Dropped": "", "Summary": summary(m),
 	}
+	for _, also := range m.Also {
+		f["Do"] += "\n  Also: " + also
+	}
 	if m.Reminder {
 		f["Reminder"] = "reminder"
 	}

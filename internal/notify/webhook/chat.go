@@ -23,6 +23,11 @@ func chatLines(m notify.Message, limit int, escape func(word) string) []string {
 	if m.Do != "" {
 		lines = append(lines, fitWords("What to do: "+m.Do, limit/3, escape))
 	}
+	for _, also := range m.Also {
+		if left := limit*4/5 - len(strings.Join(lines, "\n")); left > limit/8 {
+			lines = append(lines, fitWords("Also: "+also, left-limit/8, escape))
+		}
+	}
 	lines = append(lines, fitWords(footer(m), limit/8, escape))
 	room := limit - len(strings.Join(lines, "\n")+"\n")
 	return slices.Insert(lines, 1, fitWords(whatHappened(m), room, escape))

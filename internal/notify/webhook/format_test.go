@@ -122,6 +122,17 @@ Reported by kvm-01 at 2026-11-22 05:00:00 UTC. 2 other events could not be sent.
 	}
 }
 
+func TestFurtherAdviceHasLinesOfItsOwn(t *testing.T) {
+	m := aboutVM("db-1")
+	m.Text = strings.Repeat("Much has happened. ", 200)
+	m.Also = []string{"h2 has failed. Run: haven fence confirm h2", "h3 is off. Run: haven fence on h3"}
+	for name, service := range chatServices() {
+		if got := service.show(t, m); !strings.Contains(got, "haven vms db-1\nAlso: "+m.Also[0]+"\nAlso: "+m.Also[1]+"\n") {
+			t.Errorf("%s shows:\n%s", name, got)
+		}
+	}
+}
+
 func TestVMNamesStayText(t *testing.T) {
 	undo := strings.NewReplacer("`", "", "ˋ", "", "‹", "<", "›", ">", "＠", "@", zeroWidthSpace, "")
 	for _, vm := range hostileNames() {
@@ -198,7 +209,9 @@ func TestCommandForANewBMCKeyIsShownAsItIs(t *testing.T) {
 func TestLongMessagesFitAndKeepTheAdvice(t *testing.T) {
 	for _, filler := range []string{"a ", "& ", "<<<<<<<<<<<<<<< ", "` ", "ü.de ", "x"} {
 		for name, service := range chatServices() {
-			shown := service.show(t, aboutVM(strings.Repeat(filler, 4096)))
+			m := aboutVM(strings.Repeat(filler, 4096))
+			m.Also = []string{m.Do, m.Do, m.Do}
+			shown := service.show(t, m)
 			if !strings.Contains(shown, "…\nWhat to do: Run: haven vms") || service.interpreted(shown) != "" {
 				t.Errorf("%s shows:\n%s", name, shown)
 			}

@@ -71,6 +71,11 @@ func CausedByRoll(maintenance []haven.HostID, rolling bool) func(client.Readines
 	return func(p client.ReadinessProblem) bool { return rolling && away.Explains(p) }
 }
 
+// CausedByBoot returns a predicate for the problems that are expected while hosts boot that Haven has powered on again.
+func CausedByBoot(booting []haven.HostID) func(client.ReadinessProblem) bool {
+	return summary.Absence{Hosts: booting, LimitsCapacity: true}.Explains
+}
+
 // StepDuring is like Step, but takes the hosts in maintenance into account. Problems caused by a running
 // roll are not announced, because a roll sends its own notification if it pauses. Problems caused by manual
 // maintenance are announced, because an operator may forget to end it.

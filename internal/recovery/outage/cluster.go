@@ -73,6 +73,17 @@ func Covering(s *ledger.State, b ledger.HostBoot, at time.Time) *ledger.ClusterO
 	return nil
 }
 
+// coverBegins is how long after the cluster's return a new incident is still taken for part of its outage.
+const coverBegins = 10 * time.Minute
+
+// CameBackAround reports whether the cluster was coming back from an outage at the given time.
+func CameBackAround(s *ledger.State, at time.Time) bool {
+	return slices.ContainsFunc(s.ClusterOutages, func(o ledger.ClusterOutage) bool {
+		soonAfter := !at.Before(o.BackAt.Add(-RecogniseDelay)) && at.Sub(o.BackAt) < coverBegins
+		return soonAfter && (o.ClosedAt.IsZero() || !at.After(o.ClosedAt))
+	})
+}
+
 // Cause returns the outage of the whole cluster that a VM's outage is part of, or nil.
 func Cause(s *ledger.State, o ledger.Outage) *ledger.ClusterOutage {
 	if !o.CausedByHost() {

@@ -180,13 +180,30 @@ func TestRecognise(t *testing.T) {
 	}
 }
 
-func TestStorageOutageCoversItsIncidents(t *testing.T) {
-	s := ledger.New("lab")
-	in := &ledger.Incident{ID: "i", Host: "a", Verdict: haven.VerdictStorageLost, Due: ledger.DueIfWorse, Timeline: []ledger.Entry{{At: at(0)}}}
-	s.Incidents["i"] = in
-	for hold, want := range map[string]int{haven.HoldStorageOutage: 0, "": 1} {
-		if in.Hold.Reason = hold; len(Messages(s, at(10))) != 0 || len(Messages(s, at(100))) != want {
-			t.Errorf("with hold %q: %+v, want %d", hold, Messages(s, at(100)), want)
+func TestOnlyIncidentsWithConsequencesAreReported(t *testing.T) {
+	off := &haven.Proof{Kind: haven.ProofPowerOff}
+	for name, tt := range map[string]struct {
+		in          ledger.Incident
+		maintenance *ledger.Maintenance
+		silent      bool
+	}{
+		"the host recovered":     {silent: true},
+		"it lost power":          {in: ledger.Incident{Proof: off}},
+		"it was shut down":       {in: ledger.Incident{Proof: off, Verdict: haven.VerdictShutdown}, silent: true},
+		"it was in maintenance":  {in: ledger.Incident{Proof: off}, maintenance: &ledger.Maintenance{}, silent: true},
+		"fenced, in maintenance": {in: ledger.Incident{Proof: off, Attempts: []ledger.FenceAttempt{{Proved: true}}}, maintenance: &ledger.Maintenance{}},
+		"cut off, and came back": {in: ledger.Incident{PartialProof: &haven.Proof{}}},
+	} {
+		s, in := ledger.New("lab"), tt.in
+		s.Level = ledger.FailuresLevel
+		in.ID, in.Host, in.Due, in.Step, in.ClosedAt = "i", "a", ledger.DueBoth, haven.StepClosed, at(5)
+		s.Incidents["i"], s.Hosts["a"] = &in, &ledger.Host{Maintenance: tt.maintenance}
+		got := Unreported(s)
+		if len(got) != 1 || got[0].Silent != tt.silent {
+			t.Fatalf("%s: %+v", name, got)
+		}
+		if apply(t, s, got[0].MarkReported); len(Unreported(s)) != 0 {
+			t.Errorf("%s: it is still unreported", name)
 		}
 	}
 }
@@ -273,17 +290,5 @@ func TestShutdownThatWasNotWatchedToItsEnd(t *testing.T) {
 		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated || len(CorrectStartTimes(s, tracker, at(202))) > 0 {
 			t.Errorf("%s: %+v, want it from %s, dated %t, and no further change", name, o, at(tt.from), tt.dated)
 		}
-	}
-}
-
-func TestCrashMessageHasItsCause(t *testing.T) {
-	s, _ := withOutage(ledger.Outage{Noticed: at(5), Cause: ledger.FreedByGone, Due: ledger.DueBoth})
-	s.VMs["v"].Name = "db"
-	s.VMs["v"].Attempts = []ledger.Attempt{
-		{At: at(5), StoppedUnexpectedly: true, Detail: "stopped unexpectedly: a signal from earlyoom"},
-		{At: at(8), StoppedUnexpectedly: true, Detail: "stopped unexpectedly: panicked"},
-	}
-	if got := Messages(s, at(9)); len(got) == 0 || got[0].Event.Text != "db on a stopped unexpectedly: a signal from earlyoom." {
-		t.Errorf("the messages are %+v", got)
 	}
 }

@@ -116,7 +116,9 @@ func atDesk(t *testing.T, setUp func(*sim.Scenario), script func(*desk)) {
 			wrap(h, deps)
 		}
 		d.connect(h, deps)
-		deps.Notifier = &d.mail
+		if deps.Notifier == nil {
+			deps.Notifier = &d.mail
+		}
 		if d.noHook.Load() {
 			deps.Hypervisor.Guard.Test = func(context.Context, bool) error { return errors.New("the hook is not installed") }
 		}

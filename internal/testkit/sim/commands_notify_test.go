@@ -44,7 +44,7 @@ func TestRoutineCommandsSendNoMessage(t *testing.T) {
 
 		operate(host+"/fence/on", client.Act{})
 		c.Sleep(3 * time.Second)
-		mail.want(c, notify.KindOperator, notify.KindOperator) // the request, and its result
+		mail.want(c, notify.KindOperator)
 
 		operate(client.PathConfig, client.SettingsAct{Set: map[string]string{"restart.start_guard": "off"}})
 		c.Sleep(time.Second)

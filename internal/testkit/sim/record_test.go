@@ -27,6 +27,8 @@ type mailbox struct {
 	mu     sync.Mutex
 	events []notify.Event
 	latest map[*sim.Host]*agentSender
+	// read is called for each message, unless it is nil.
+	read func(from *sim.Host, e notify.Event)
 }
 
 // agentSender is one agent's way to a mailbox. A killed agent's goroutines run on for a moment and see
@@ -43,7 +45,14 @@ func (s *agentSender) Send(ctx context.Context, m notify.Message) error {
 	if replaced || s.host.Agent() == nil {
 		return errors.New("this process is gone")
 	}
-	return s.box.Send(ctx, m)
+	if s.host.Frozen() {
+		return errors.New("the kernel hangs")
+	}
+	err := s.box.Send(ctx, m)
+	if err == nil && s.box.read != nil {
+		s.box.read(s.host, m.Event)
+	}
+	return err
 }
 
 func (b *mailbox) Send(_ context.Context, m notify.Message) error {
@@ -67,6 +76,14 @@ func (b *mailbox) wrap(h *sim.Host, d *agent.Deps) {
 	d.Notifier = notify.New(notify.Config{
 		Self: h.ID, Limits: notify.DefaultLimits(), Log: slog.New(slog.DiscardHandler), Targets: []notify.Target{{Name: "ops", Brief: true, Sender: sender}},
 	})
+}
+
+// take returns the messages since the last call.
+func (b *mailbox) take() (events []notify.Event) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	events, b.events = b.events, nil
+	return events
 }
 
 // want checks the kinds of the messages since the last call, apart from alarms about the next failure.
@@ -141,7 +158,7 @@ func TestRecordOfBlackout(t *testing.T) {
 				if err != nil || len(in.Hosts) != 3 || len(in.VMs) != 3 || in.Step != haven.StepClosed || in.SuspectedAt.IsZero() == stamps {
 					c.Broken("incident: %+v, %v", in, err)
 				}
-				mail.want(c, notify.KindClusterOutage, notify.KindClusterBack)
+				mail.want(c, notify.KindClusterOutage) // It is over by the time of the first message.
 			}})
 		})
 	}
@@ -163,18 +180,18 @@ func TestRecordOfFailure(t *testing.T) {
 	}{
 		"power loss": {3, func(_ *sim.Cluster, h *sim.Host, _ *mailbox) { h.PowerOff(false) }, "lost power", []string{opened, closed}},
 		"hang":       {3, func(c *sim.Cluster, h *sim.Host, _ *mailbox) { h.Freeze(true); c.Sleep(20 * time.Second) }, "fenced", []string{opened, closed}},
-		"crash":      {3, func(c *sim.Cluster, h *sim.Host, _ *mailbox) { c.Crash(h.N()) }, "crashed", []string{"vm-ended", "vm-started"}},
+		"crash":      {3, func(c *sim.Cluster, h *sim.Host, _ *mailbox) { c.Crash(h.N()) }, "crashed", []string{"vm-ended"}},
 		"reboot": {3, func(c *sim.Cluster, h *sim.Host, _ *mailbox) {
 			h.ShutDown()
 			c.Sleep(15 * time.Second)
 			h.PowerOn()
-		}, "came back from a reboot", []string{"action-required", "vm-ended", "vm-started"}},
+		}, "came back from a reboot", []string{"action-required", closed}},
 		"reboot without the agent": {3, func(c *sim.Cluster, h *sim.Host, _ *mailbox) {
 			h.ShutDown()
 			c.Sleep(15 * time.Second)
 			h.PowerOn()
 			h.KillAgent()
-		}, "reboot", []string{"action-required", opened, closed}},
+		}, "reboot", []string{"action-required", "action-required", closed}},
 		"a person is needed under two masters": {5, func(c *sim.Cluster, h *sim.Host, _ *mailbox) {
 			h.PowerOff(true)
 			c.Sleep(15 * time.Second)
@@ -190,11 +207,12 @@ func TestRecordOfFailure(t *testing.T) {
 			c.Sleep(10 * time.Second)
 			newMaster(c)
 			mail.down.Store(false)
-		}, "lost power", []string{opened, closed}},
+		}, "lost power", []string{opened}}, // The VM runs again by then.
 	} {
 		t.Run(name, func(t *testing.T) {
 			var mail mailbox
 			run(t, sim.Scenario{Seed: 1, Hosts: tt.hosts, VMs: tt.hosts, Wrap: mail.wrap, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
+				c.Sleep(10 * time.Second) // No message is sent while the cluster starts.
 				h, failed := c.Follower(), time.Now()
 				tt.fail(c, h, &mail)
 				c.Recovered(4*time.Minute, h.N())

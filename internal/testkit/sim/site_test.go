@@ -69,6 +69,7 @@ func playSites(t *testing.T, seeds []uint64, faultyChips bool, play func(site)) 
 					s.Chips = drawChips(seed)
 				}
 				checkStatus(t, s, seed%5 < 2) // In the others, P12 must hold without an operator.
+				checkMessages(t, s)
 			}, func(d *desk) {
 				if drawsLeases(seed) {
 					d.untilOnlyLeased(d.Hosts()...)

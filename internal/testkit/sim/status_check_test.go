@@ -124,11 +124,13 @@ func (k *statusCheck) truthSince(asked time.Duration) moment {
 	return m
 }
 
-// get reads a document through the socket of k.at, which also works on a host without a network.
-func (k *statusCheck) get(path string, into any) error {
+func (k *statusCheck) get(path string, into any) error { return k.getFrom(k.at, path, into) }
+
+// getFrom reads a document through a host's socket, which also works without a network.
+func (d *desk) getFrom(h *sim.Host, path string, into any) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	socket, _ := k.sockets.Load(k.at)
+	socket, _ := d.sockets.Load(h)
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 		return socket.(*localSocket).dial(ctx, network, address)
 	}}

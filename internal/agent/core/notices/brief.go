@@ -12,31 +12,25 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// isIntermediateStep reports whether a notice only describes an intermediate step in the handling of a failure. Targets
-// that want brief notifications do not get such notices. They get the two summary messages of package outage,
-// and an action-required notice if an operator is needed.
-func isIntermediateStep(s *ledger.State, n recovery.Notice, now time.Time) bool {
+// isInStatus reports whether a notice describes something that the status also does. Targets that want brief
+// notifications do not get such a notice, because their messages are made from the status.
+func isInStatus(n recovery.Notice) bool {
 	switch n.Kind {
-	case "incident-opened", "verdict-changed", "host-proved-dead", "incident-closed", "response", "fencing", "storage-cut", "vms-fenced",
-		"host-readmitted", "power-on", "power-on-over", "power-on-withheld",
-		"vm-ended", "vm-released", "vm-ordered", "vm-started", "vm-refused", "vm-not-awaited":
+	case "incident-opened", "verdict-changed", "host-proved-dead", "incident-closed", "response",
+		"fencing", "fence-blocked", "blink", "storage-cut", "vms-fenced", "host-readmitted", "awaits-release", "fence-device-mismatch",
+		"power-on", "power-on-over", "power-on-withheld", "power-on-failed",
+		recovery.KindActionRequired, "brake-holds", "vm-held", "hold-lasts", "hold-over",
+		"vm-ended", "vm-released", "vm-ordered", "vm-started", "vm-refused", "vm-not-awaited",
+		"vm-disk-errors", "vm-disk-errors-over", "vm-network-lost", "host-network-lost", "host-network-back",
+		notify.KindNotReady, notify.KindReady, notify.KindCapacityLost, notify.KindCapacityBack, notify.KindAdmission,
+		notify.KindRollPaused:
 		return true
-	case "vm-treated", "vm-treatment-over":
+	case "vm-treatment-over": // The status does not say that a remediation has failed.
 		return !n.Alarm
-	case "brake-holds": // These two holds are normal at startup. If one persists, a hold-lasts notice follows.
-		return holdOf(n) == haven.HoldGrace || holdOf(n) == haven.HoldObserver
-	case "vm-failed", "held": // A problem with a cloud manager needs an operator, and no other notice reports it.
+	case "vm-failed", "held": // Only these notices have a cloud manager's own error.
 		return n.Advice == "" && n.DedupKey != haven.HoldPlatform
-	case "fence-blocked", "blink":
-		in := s.Incidents[n.Incident]
-		return in != nil && len(recovery.AwaitingProof(s, in)) > 0
-	case "vm-held", "hold-over":
-		if holdOf(n) == haven.HoldObserver {
-			return s.AlarmSentAt(notify.NewID("hold-lasts", n.DedupKey)).IsZero()
-		}
-		return n.Incident != "" || holdOf(n) == haven.HoldGrace || affectedByFailure(s, s.VMs[n.VM], now)
 	}
-	return n.HasActionNotice
+	return false
 }
 
 // isRoutineResult reports whether a notice only says that planned work goes as requested. Targets that want brief
@@ -51,20 +45,10 @@ func isRoutineResult(n recovery.Notice) bool {
 	return false
 }
 
-// affectedByFailure reports whether a VM is down, has just been restarted, or is on a host in trouble.
-func affectedByFailure(s *ledger.State, vm *ledger.VM, now time.Time) bool {
-	if vm == nil {
-		return false
-	}
-	h, n := s.Hosts[vm.Owner], len(vm.Outages)
-	return vm.Phase != ledger.PhaseOwned || (h != nil && h.Incident != "") || (n > 0 && now.Sub(vm.Outages[n-1].Until) < 2*time.Second)
-}
-
 // prepared is a notice that has been converted to an event, but not sent yet.
 type prepared struct {
-	event        notify.Event
-	alarm        bool
-	intermediate bool
+	event notify.Event
+	alarm bool
 }
 
 // prepare converts a notice to an event, and chooses its audience. Call it before the notice's commands are
@@ -72,9 +56,8 @@ type prepared struct {
 func (ns *Sender) prepare(n recovery.Notice) prepared {
 	p := prepared{event: ns.noticeEvent(n), alarm: n.Alarm}
 	ns.view(func(s *ledger.State) {
-		p.intermediate = isIntermediateStep(s, n, time.Now())
 		repeats := time.Since(s.AlarmSentAt(p.event.ID)) < time.Duration(ns.remindEvery.Load())
-		toldOtherwise := s.Level >= ledger.FailuresLevel && (p.intermediate || repeats)
+		toldOtherwise := s.Level >= ledger.FailuresLevel && (isInStatus(n) || repeats)
 		if toldOtherwise || p.event.Hold == haven.HoldGrace || isRoutineResult(n) {
 			p.event.Audience = notify.OnlyDetailed
 		}
@@ -92,7 +75,7 @@ func (ns *Sender) deliver(p prepared) {
 	}
 	ns.d.Log.Log(context.Background(), level, "notice", "kind", e.Kind, "host", e.Host, "vm", e.VM, "incident", e.Incident, "text", e.Text, "do", e.Do)
 	ns.Notify(e)
-	if ns.d.Notifier != nil && e.Audience == notify.Everyone && !p.intermediate && ns.kinds.Lookup(e.Kind).Ongoing {
+	if ns.d.Notifier != nil && e.Audience == notify.Everyone && ns.kinds.Lookup(e.Kind).Ongoing {
 		ns.mu.Lock()
 		ns.alarms = append(ns.alarms[max(0, len(ns.alarms)-maxAlarms+1):], e.ID)
 		ns.mu.Unlock()
@@ -120,6 +103,18 @@ func (ns *Sender) TakeSentAlarms() (sent []ledger.SentAlarm) {
 func (ns *Sender) Waiting(id string) bool {
 	n, ok := ns.d.Notifier.(interface{ Waiting(id string) bool })
 	return ok && n.Waiting(id)
+}
+
+// Withdraw removes an event that is no longer true from the queues. It reports whether somebody may have received it.
+func (ns *Sender) Withdraw(id string) (received bool) {
+	n, ok := ns.d.Notifier.(interface{ Withdraw(id string) bool })
+	return !ok || n.Withdraw(id)
+}
+
+// HasBriefTarget reports whether some target wants brief messages.
+func (ns *Sender) HasBriefTarget() bool {
+	n, ok := ns.d.Notifier.(interface{ HasBriefTarget() bool })
+	return ok && n.HasBriefTarget()
 }
 
 func (ns *Sender) view(f func(*ledger.State)) {

@@ -35,7 +35,9 @@ func (pl *Planner) RunReadiness(ctx context.Context, m *master.Term) {
 		worked := pl.planEachFailure(ctx, m)
 		begun := time.Now()
 		maintenance, rolling := pl.PlannedWork()
-		if n, due := alarm.StepDuring(begun, pl.Readiness(), maintenance, rolling); due && ctx.Err() == nil {
+		ready := pl.Readiness()
+		ready.Problems = slices.DeleteFunc(ready.Problems, failover.CausedByBoot(pl.bootingHosts(begun)))
+		if n, due := alarm.StepDuring(begun, ready, maintenance, rolling); due && ctx.Err() == nil {
 			pl.d.Notices.Publish(n)
 		}
 		return readinessPauseFactor * (worked + time.Since(begun))
@@ -54,6 +56,22 @@ func (pl *Planner) PlannedWork() (maintenance []haven.HostID, rolling bool) {
 		}
 	})
 	return maintenance, rolling
+}
+
+// bootingHosts returns the hosts that Haven has powered on again, and that still have time to rejoin.
+func (pl *Planner) bootingHosts(now time.Time) (hosts []haven.HostID) {
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, in := range s.Incidents {
+			on, h := in.PowerOn, s.Hosts[in.Host]
+			if on == nil || on.Failed || now.Sub(on.EndedAt) >= haven.MaxBootDuration {
+				continue
+			}
+			if h != nil && h.Boot == in.Boot {
+				hosts = append(hosts, in.Host)
+			}
+		}
+	})
+	return hosts
 }
 
 // planEachFailure plans for the failure of each host. It returns the time spent computing, without

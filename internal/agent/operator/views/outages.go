@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain/natural"
 	"github.com/haven-ha/haven/internal/recovery/outage"
@@ -45,6 +46,16 @@ func (r *viewBuilder) clusterOutage(c *ledger.ClusterOutage) client.Incident {
 	return in
 }
 
+func (r *viewBuilder) outageOf(in client.Incident) summary.OutageRelation {
+	switch {
+	case outage.Covering(r.s, ledger.HostBoot{Host: in.Host, Boot: in.Boot}, in.OpenedAt) != nil:
+		return summary.DownInOutage
+	case outage.CameBackAround(r.s, in.OpenedAt):
+		return summary.AfterOutage
+	}
+	return summary.NoOutage
+}
+
 func incidentVM(vm *ledger.VM) client.IncidentVM {
 	return client.IncidentVM{VM: vm.ID, Name: vm.Name, Phase: string(vm.Phase), Owner: vm.Owner, Epoch: vm.Epoch, Hold: vm.Hold}
 }
@@ -75,10 +86,7 @@ func (r *viewBuilder) lastHostFailure(vm *ledger.VM) *client.Incident {
 			}
 			return nil
 		case o.Cause == ledger.FreedByReboot:
-			return &client.Incident{
-				Host: o.Host, Boot: o.Boot, Step: haven.StepClosed, OpenedAt: o.From, Proof: &haven.Proof{Kind: haven.ProofReboot},
-				VMs: []client.IncidentVM{withOutage(incidentVM(vm), o)},
-			}
+			return new(rebootIncident(outage.Affected{VM: vm, Outage: o}))
 		}
 	}
 	return nil

@@ -6,7 +6,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
-	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/plain"
 )
@@ -72,14 +71,8 @@ func (lp *Loop) notifyHold(of string, h detector.Hold) {
 		return
 	}
 	since := lp.d.Clock.TimeOf(h.Since).UTC().Format("20060102T1504Z")
-	audience := notify.Everyone
-	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if host := s.Hosts[haven.HostID(of)]; host != nil && s.Incidents[host.Incident] != nil && s.Incidents[host.Incident].Hold.Reason == h.Reason {
-			audience = notify.OnlyDetailed // The incident's hold raises its own alarm.
-		}
-	})
 	lp.d.Notices.Notify(notify.Event{
 		Kind: notify.KindHoldAlarm, Host: haven.HostID(of), Hold: h.Reason, Text: plain.WithSubject(of, plain.HoldClause(haven.Hold{Reason: h.Reason, Detail: h.Detail})),
-		ID: notify.NewID(notify.KindHoldAlarm, of, h.Reason, since), Audience: audience,
+		ID: notify.NewID(notify.KindHoldAlarm, of, h.Reason, since), Audience: notify.OnlyDetailed,
 	})
 }

@@ -94,7 +94,9 @@ const isolationNoticeDelay = 10 * time.Second
 // master, since this side may have none.
 func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
 	send := func(kind, text string, since time.Time) {
-		sc.d.Notices.Notify(notify.Event{Kind: kind, Host: sc.d.Host, Text: text, ID: notify.NewID(kind, string(sc.d.Host), since.UTC().Format(time.RFC3339))})
+		sc.d.Notices.Notify(notify.Event{
+			Kind: kind, Host: sc.d.Host, Text: text, ID: notify.NewID(kind, string(sc.d.Host), since.UTC().Format(time.RFC3339)), Audience: notify.OnlyDetailed,
+		})
 	}
 	// A master reports what became of the other hosts in their incidents.
 	lost := (v.State == isolation.Isolated || v.State == isolation.Partitioned) && !v.master

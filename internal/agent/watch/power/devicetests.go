@@ -181,6 +181,9 @@ func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
 	}
 	e.ID = notify.NewID(e.Kind, string(r.Host), r.Key, string(about.Failure), about.since.UTC().Format("20060102T1504Z"))
 	e.Audience = pw.testAudience(r, is.Failure != fencing.FailureNone)
+	if !storage && len(slices.Concat(pw.Levels(r.Host)...)) == 1 {
+		e.Audience = notify.OnlyDetailed // The status reports a host's only device.
+	}
 	pw.d.Notices.Notify(e)
 }
 

@@ -1,0 +1,99 @@
+package messenger
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/messages"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+const (
+	// othersBootFor is how long an agent that has just started waits for the other hosts before it reports that it has no master.
+	othersBootFor = 90 * time.Second
+	// masterSpeaksWithin is how long a master that has returned needs to report what is still wrong.
+	masterSpeaksWithin = 35 * time.Second
+)
+
+// absence is this agent's conversation about a time without a master.
+type absence struct {
+	conversation *messages.Conversation
+	sent         []string // the IDs of the messages that may still be queued
+	received     bool     // whether somebody may have received one
+	lastSentAt   time.Time
+	masterSince  time.Time
+}
+
+// RunWithoutMaster reports this host's own status while it has no master, until ctx ends.
+func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
+	quietUntil := time.Now().Add(othersBootFor)
+	var a *absence
+	master.Repeat(ctx, interval, func() time.Duration {
+		now := time.Now()
+		leader, found := ms.d.Consensus.Master()
+		switch {
+		case found:
+			quietUntil = time.Time{}
+			if a != nil && ms.conclude(now, a, leader) {
+				a = nil
+			}
+		case now.After(quietUntil) && ms.d.Notices.HasBriefTarget() && ms.speaksForItsSide():
+			if a == nil {
+				a = &absence{conversation: messages.New(nil)}
+			}
+			a.masterSince = time.Time{}
+			if st := ms.d.Views.Status(); st.Stale {
+				ms.step(now, a, st)
+			}
+		}
+		return pauseFactor * time.Since(now)
+	})
+}
+
+// speaksForItsSide reports whether this agent is the one that reports for the hosts that it reaches. Nobody does
+// during a cluster shutdown, in which the quorum is meant to end.
+func (ms *Messenger) speaksForItsSide() bool {
+	shutsDown := false
+	ms.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { shutsDown = s.Shutdown.Active() })
+	voters := ms.d.Planner.ReachableVoters()
+	return !shutsDown && (len(voters) == 0 || voters[0] == ms.d.Host)
+}
+
+// maxRemembered is how many of its latest messages an agent can withdraw.
+const maxRemembered = 32
+
+func (ms *Messenger) step(now time.Time, a *absence, st client.Status) (sent bool) {
+	m, due := a.conversation.Step(now, messages.Input{Status: st, RemindEvery: ms.d.Config.Current().Notify.RemindEvery})
+	if !due || m.Event.Kind == "" {
+		return false
+	}
+	// No ledger remembers this conversation, so only the time makes an ID a new one.
+	m.Event.ID += now.UTC().Format("/20060102T150405Z")
+	ms.d.Notices.Notify(m.Event)
+	a.sent, a.lastSentAt = append(a.sent[max(0, len(a.sent)-maxRemembered+1):], m.Event.ID), now
+	return true
+}
+
+// conclude ends the conversation once there is a master again, and reports whether it has. Messages that nobody could
+// receive meanwhile are dropped. If the master has sent one since, people already know more than this host could say.
+func (ms *Messenger) conclude(now time.Time, a *absence, leader haven.HostID) (done bool) {
+	if a.masterSince.IsZero() {
+		a.masterSince = now
+	}
+	for _, id := range a.sent {
+		a.received = ms.d.Notices.Withdraw(id) || a.received
+	}
+	a.sent = nil
+	if !a.received || slices.ContainsFunc(ms.records(), func(r messages.Record) bool { return r.At.After(a.lastSentAt) }) {
+		return true
+	}
+	if now.Sub(a.masterSince) < masterSpeaksWithin {
+		return false
+	}
+	return ms.step(now, a, client.Status{Sentence: fmt.Sprintf("%s reaches the master, %s.", ms.d.Host, leader)})
+}

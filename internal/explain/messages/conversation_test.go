@@ -1,0 +1,194 @@
+package messages
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/notify"
+)
+
+// site steps a conversation once a second, and keeps its records as the ledger does.
+type site struct {
+	*testing.T
+	now     time.Time
+	c       *Conversation
+	in      Input
+	records []Record
+}
+
+func newSite(t *testing.T) *site {
+	s := &site{T: t, now: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC), c: New(nil), in: Input{RemindEvery: time.Hour}}
+	s.show()
+	return s
+}
+
+func (s *site) show(summaries ...client.Summary) {
+	s.in.Status = client.Status{Sentence: "The headline.", Summaries: summaries, Readiness: &client.Readiness{State: client.ReadinessReady}}
+}
+
+func (s *site) block(p client.ReadinessProblem) {
+	p.Level = client.LevelBlocking
+	s.in.Status.Readiness = &client.Readiness{State: client.ReadinessNotReady, Problems: []client.ReadinessProblem{p}}
+}
+
+// expect lets time pass, and checks the severities and kinds of the messages.
+func (s *site) expect(within time.Duration, want ...string) (events []notify.Event) {
+	s.Helper()
+	var got []string
+	for end := s.now.Add(within); s.now.Before(end); s.now = s.now.Add(time.Second) {
+		m, due := s.c.Step(s.now, s.in)
+		for _, r := range m.Records {
+			stored, ok := Decode(r.Encode(), r.At)
+			if !ok || stored != r {
+				s.Fatalf("%+v is read back as %+v", r, stored)
+			}
+			s.records = append(s.records, stored)
+		}
+		if due && m.Event.Kind != "" {
+			events, got = append(events, m.Event), append(got, m.Event.Severity.String()+" "+m.Event.Kind)
+		}
+	}
+	if !slices.Equal(got, want) {
+		s.Fatalf("messages %q, want %q: %+v", got, want, events)
+	}
+	return events
+}
+
+func ofHost(host string, severity client.Severity, next, command string) client.Summary {
+	return client.Summary{
+		Of: "incident", Subject: client.TopicHost.Of(host), Host: haven.HostID(host), Incident: haven.IncidentID("i-" + host),
+		Title: host + " has a problem", Severity: severity, Next: next, Command: command,
+	}
+}
+
+func TestBriefProblemSendsNothing(t *testing.T) {
+	s := newSite(t)
+	s.show(ofHost("a", client.SeverityWarning, "Start it:", "systemctl start havend"))
+	s.expect(5 * time.Second)
+	s.show()
+	s.expect(time.Hour)
+}
+
+func TestCountdownIsNoOtherAdvice(t *testing.T) {
+	s := newSite(t)
+	s.show(ofHost("a", client.SeverityWarning, "Reset it within 2 min 5 s.", ""))
+	s.expect(time.Minute, "warning incident-opened")
+	s.show(ofHost("a", client.SeverityWarning, "Reset it within 1 min 5 s.", ""))
+	s.expect(10 * time.Minute)
+	s.show(ofHost("a", client.SeverityWarning, "Check its cable.", ""))
+	s.expect(2*time.Minute, "warning action-required")
+}
+
+func TestNewMasterContinuesTheConversation(t *testing.T) {
+	s := newSite(t)
+	waits := ofHost("a", client.SeverityCritical, "Run:", "haven fence confirm a")
+	s.show(waits)
+	first := s.expect(time.Minute, "critical incident-opened")[0]
+
+	s.c, s.in.Learning = New(s.records), true
+	s.show() // It has not heard of the problem yet.
+	s.expect(time.Minute)
+	s.in.Learning = false
+	s.show(waits)
+	if reminder := s.expect(time.Hour, "critical action-required")[0]; !reminder.Reminder || reminder.ID == first.ID {
+		t.Errorf("the reminder is %+v", reminder)
+	}
+
+	s.c = New(s.records)
+	s.show()
+	last := s.expect(time.Hour, "info incident-closed")[0]
+	if last.Thread() != first.Thread() || last.Resolves != notify.Critical || last.Title != "Resolved: a has a problem" {
+		t.Errorf("the last message is %+v", last)
+	}
+}
+
+func TestUndeliveredMessageKeepsItsIDUnderANewMaster(t *testing.T) {
+	s := newSite(t)
+	problem := client.Summary{Of: "cluster", Subject: client.TopicMount.Of("/nas"), Severity: client.SeverityCritical}
+	s.show(problem)
+	lost := s.expect(time.Minute, "critical brake-holds")[0]
+	s.c = New(nil)
+	if again := s.expect(time.Minute, "critical brake-holds")[0]; again.ID != lost.ID {
+		t.Errorf("%s is repeated as %s", lost.ID, again.ID)
+	}
+	s.show()
+	s.expect(time.Minute, "info hold-over")
+	s.show(problem)
+	if next := s.expect(time.Minute, "critical brake-holds")[0]; next.ID == lost.ID {
+		t.Errorf("the next outage has the same ID, %s, so a queue would drop it", next.ID)
+	}
+}
+
+func TestEntryThatIsLeftOutHasNotEnded(t *testing.T) {
+	s := newSite(t)
+	a, b := ofHost("a", client.SeverityWarning, "Look.", ""), ofHost("b", client.SeverityWarning, "Look.", "")
+	s.show(a, b)
+	s.expect(time.Minute, "warning incident-opened")
+	s.show(a)
+	s.in.Status.SummariesOmitted = 1
+	s.expect(time.Hour)
+	s.in.Status.SummariesOmitted = 0
+	s.expect(2*time.Minute, "info incident-closed")
+}
+
+func TestAllAdviceIsSentInFewMessages(t *testing.T) {
+	s := newSite(t)
+	var all []client.Summary
+	for n := range 10 {
+		all = append(all, ofHost(fmt.Sprint("kvm-", n), client.SeverityCritical, strings.Repeat("Check it. ", 6), fmt.Sprint("haven fence confirm kvm-", n)))
+	}
+	s.show(all...)
+	var advice []string
+	for _, e := range s.expect(time.Minute, "critical incident-opened", "critical incident-opened") {
+		advice = append(append(advice, e.Do), e.Also...)
+	}
+	for _, entry := range all {
+		if !slices.ContainsFunc(advice, func(line string) bool { return strings.HasSuffix(line, entry.Command) }) {
+			t.Errorf("no line ends with %q: %q", entry.Command, advice)
+		}
+	}
+}
+
+func TestRiskWaitsWhileAHostBoots(t *testing.T) {
+	s := newSite(t)
+	quorum := client.ReadinessProblem{Cause: client.CauseQuorum, Fix: "Add hosts"}
+	booting := ofHost("a", client.SeverityWarning, "If it is not back after a boot, check its console.", "")
+	booting.MayBoot = true
+	s.show(booting)
+	s.block(quorum)
+	s.expect(haven.MaxBootDuration)
+	if e := s.expect(time.Minute, "critical incident-opened")[0]; e.Do != booting.Next || len(e.Also) > 0 {
+		t.Errorf("%+v", e)
+	}
+}
+
+func TestRiskIsNotResolvedByAFailureThatHidesIt(t *testing.T) {
+	s := newSite(t)
+	s.block(client.ReadinessProblem{Cause: client.CauseNoCapacity})
+	s.expect(2*time.Minute, "critical failover-not-ready")
+	s.show(ofHost("a", client.SeverityWorking, "Nothing yet.", ""))
+	s.expect(10 * time.Minute)
+	s.show()
+	s.expect(2*time.Minute, "info failover-ready")
+}
+
+func TestFinishedFailoverIsReportedOnce(t *testing.T) {
+	s := newSite(t)
+	s.in.Failures = map[string]client.Summary{"i-a": ofHost("a", client.SeverityOK, "Nothing.", "")}
+	if e := s.expect(time.Hour, "warning incident-opened")[0]; e.Resolves != notify.Critical {
+		t.Errorf("a target for critical messages would miss %+v", e)
+	}
+}
+
+func TestOtherAlarmsAreNoRecords(t *testing.T) {
+	for _, id := range []string{"", "vm-move-waits/a", "status?", "status?need=x&severity=info", "status?%zz"} {
+		if r, ok := Decode(id, time.Time{}); ok {
+			t.Errorf("%q is read as %+v", id, r)
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package summary
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// ofProblem summarises a problem of the failover readiness.
+func ofProblem(p client.ReadinessProblem, happened string) client.Summary {
+	s := client.Summary{
+		Of: "readiness", Subject: subjectOfProblem(p), Severity: client.SeverityWarning, Title: "Failover would not work", Happened: happened,
+		Affected: "No VM is down because of this, but VMs may stay down if a host fails.",
+		Next:     plain.Sentence(cmp.Or(p.Fix, "Run 'haven doctor'")),
+	}
+	switch {
+	case p.Cause == client.CauseVMStorage:
+		s.Severity, s.Title, s.Happened = client.SeverityCritical, "VM storage has failed", "On "+p.Text()+"."
+		s.Affected = "Guests may hang or see I/O errors. Haven stops no VM because of this."
+	case p.Level != client.LevelBlocking:
+		s.Title, s.Affected = "Failover is at risk", "No VM is down because of this."
+	}
+	return s
+}
+
+func subjectOfProblem(p client.ReadinessProblem) client.Subject {
+	switch p.Cause {
+	case client.CauseFenceDevice: // Devices that fail in the same way share one problem.
+		return client.TopicFenceDevice.Of(p.Detail)
+	case client.CauseNetworkDown:
+		return client.TopicHostNetwork.Of("")
+	default:
+		return client.TopicReadiness.Of(string(p.Cause))
+	}
+}
+
+// Risk is a part of the status that is about the next failure, in the form of a summary.
+type Risk struct {
+	client.Summary
+	// Blocks is set if a failover would not work because of it.
+	Blocks bool
+	// Explained is set if it follows from one of the status's summaries, such as a host that is away.
+	Explained bool
+}
+
+// Risks returns the obstacles to a failover, the failed parts that it does without, and a lack of spare capacity.
+func Risks(st client.Status) (all []Risk) {
+	if st.Readiness == nil {
+		return nil
+	}
+	away := Absence{LimitsCapacity: true}
+	for _, s := range st.Summaries {
+		if s.Severity != client.SeverityOK && (s.Of == OfPlanned || s.Subject.Topic == client.TopicHost || s.Subject.Topic == client.TopicImpostor) {
+			away.Hosts = append(away.Hosts, s.Host)
+		}
+	}
+	for _, p := range st.Readiness.Problems {
+		failedPart := p.Level == client.LevelWarning && (p.Cause == client.CauseFenceDevice || p.Cause == client.CauseNetworkDown)
+		if p.Level != client.LevelBlocking && !failedPart {
+			continue
+		}
+		hasSummary := p.Cause == client.CauseVMNetwork || p.Cause == client.CauseDisarmed
+		onlyAway := len(p.Hosts) > 0 && !slices.ContainsFunc(p.Hosts, func(id haven.HostID) bool { return !slices.Contains(away.Hosts, id) })
+		risk := Risk{Summary: ofProblem(p, p.Text()+"."), Blocks: !failedPart, Explained: hasSummary || onlyAway || away.Explains(p)}
+		if len(p.Hosts) == 1 {
+			risk.Host = p.Hosts[0]
+		}
+		all = append(all, risk)
+	}
+	if c := st.Capacity; c != nil && c.Survives == haven.No {
+		all = append(all, Risk{
+			Summary: advise(client.SeverityWarning, "Try 'haven rebalance', free memory or add a host. For details, run:").withCommand("haven capacity").applyTo(client.Summary{
+				Of: "readiness", Subject: client.TopicCapacity.Of(""), Title: "The spare capacity is used up", Happened: c.Sentence,
+				Affected: "No VM is down because of this.",
+			}),
+			Explained: len(away.Hosts) > 0 || st.Readiness.State == client.ReadinessNotReady,
+		})
+	}
+	return all
+}
