@@ -72,10 +72,15 @@ func (b *Heartbeats) withdrawOn(ctx context.Context, s config.Store, counts func
 }
 
 // withoutDeadline returns the successor of an agent's last heartbeat. Readers take it for new, so it repeats nothing
-// that may have changed. It lists the VMs that the helper sees now, and rules out no others.
+// that may have changed. It rules out no VM, and drops one only if the helper sees that it is gone (P1).
 func withoutDeadline(last, helper storagebeat.Beat) storagebeat.Beat {
 	last.Sequence += sequenceLead
 	last.Watchdog, last.Master, last.Isolated, last.Releasing = 0, "", false, false
-	last.VMs, last.Complete, last.MayDepart = helper.VMs, false, true
+	vms := slices.Clone(helper.VMs)
+	if !helper.Complete {
+		vms = append(vms, last.VMs...)
+	}
+	slices.Sort(vms)
+	last.VMs, last.Complete, last.MayDepart = slices.Compact(vms), false, true
 	return last
 }
