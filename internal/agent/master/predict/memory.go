@@ -1,6 +1,7 @@
 package predict
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,9 +26,9 @@ type memoryResult struct {
 
 // Memory returns how much memory is used, and how much is left. The search for the largest VM costs several capacity
 // checks, so it runs only on request, and no more often than those checks.
-func (pl *Planner) Memory() (client.Memory, error) {
-	m := pl.readyTerm()
-	if m == nil || pl.d.Master.AwaitsFirstReports(m, *m.LastInput()) {
+func (pl *Planner) Memory(ctx context.Context) (client.Memory, error) {
+	m := pl.awaitFirstReports(ctx)
+	if m == nil || ctx.Err() != nil {
 		return client.Memory{}, errNoMaster()
 	}
 	last := pl.memory.latest.Load()

@@ -59,10 +59,7 @@ func (pl *Planner) Plan(ctx context.Context, names, cause string) (any, error) {
 // set or some of their VMs are still unchecked, it first asks the other hosts whether they can run those
 // VMs. That is skipped if another prediction was running, or VMs are starting.
 func (pl *Planner) PredictFailure(ctx context.Context, failed []haven.HostID, recheck bool) (f *failover.Failure, err error) {
-	m := pl.readyTerm()
-	for m != nil && pl.d.Master.AwaitsFirstReports(m, *m.LastInput()) && sleep.For(ctx, 50*time.Millisecond) {
-		m = pl.readyTerm()
-	}
+	m := pl.awaitFirstReports(ctx)
 	if m == nil {
 		return nil, errNoMaster()
 	}
@@ -92,6 +89,16 @@ func (pl *Planner) PredictFailure(ctx context.Context, failed []haven.HostID, re
 		f.Election = pl.electionTime()
 	}
 	return f, nil
+}
+
+// awaitFirstReports waits while a new master collects the hosts' reports, or until ctx ends. It returns the ready
+// term, or nil.
+func (pl *Planner) awaitFirstReports(ctx context.Context) *master.Term {
+	m := pl.readyTerm()
+	for m != nil && pl.d.Master.AwaitsFirstReports(m, *m.LastInput()) && sleep.For(ctx, 50*time.Millisecond) {
+		m = pl.readyTerm()
+	}
+	return m
 }
 
 func anyUnchecked(all master.Assessments, hosts []haven.HostID) bool {

@@ -64,7 +64,9 @@ func (o *Overview) Routes() []api.Route {
 		{
 			Pattern: "GET " + client.PathMemory, Access: api.AccessViewer, Answer: client.Memory{},
 			Summary: "Returns the memory in use, the reserve for a failure, and the size of the largest VM that still fits.",
-			Serve:   o.d.Audit.AtMaster(func(bool) (any, error) { return o.d.Planner.Memory() }),
+			Serve: func(ctx context.Context, c *api.Call) (any, error) {
+				return o.d.Audit.AtMaster(func(bool) (any, error) { return o.d.Planner.Memory(ctx) })(ctx, c)
+			},
 		},
 		{
 			Pattern: "GET " + client.PathStores, Access: api.AccessViewer, Answer: []client.Store{}, Key: "store",
