@@ -2,11 +2,13 @@ package messenger
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/explain/messages"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
@@ -90,6 +92,7 @@ func (t *term) report(now time.Time, toReport map[string][]ledger.Command) {
 	in := messages.Input{Learning: now.Sub(t.since) < learnsFor, RemindEvery: t.d.Config.Current().Notify.RemindEvery}
 	if len(toReport) > 0 {
 		in.Failures = t.d.Views.FailureSummaries()
+		maps.DeleteFunc(in.Failures, func(id string, _ client.Summary) bool { return toReport[id] == nil }) // It has only just ended.
 	}
 	if in.Status = t.d.Views.Status(); in.Status.Stale {
 		return
