@@ -31,6 +31,9 @@ func (m *Machine) Setup(cfg *config.Config, host haven.HostID) (s peer.Setup) {
 		mustBeLocal(peer.DirDefinitions, definitions)
 		mustBeLocal(peer.DirLibvirtState, state...)
 	}
+	if m.mounts != nil { // The interfaces of this machine are not those of a simulated host.
+		return s
+	}
 	var addresses doctor.Config
 	examineAddresses(&addresses, cfg.Hosts[host])
 	if s.MissingAddress = addresses.MissingAddress; len(addresses.CandidateAddresses) == 1 {
