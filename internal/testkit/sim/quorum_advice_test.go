@@ -13,7 +13,7 @@ func TestOnlyTheVerboseStatusPrintsAQuorumRecovery(t *testing.T) {
 			l.cutAllPower()
 			l.at.PowerOn()
 			l.Sleep(30 * time.Second)
-			l.expect("haven incidents", cli.ExitUnreachable, "no quorum", "haven status", "!recover-quorum")
+			l.expect("haven incidents", cli.ExitOK, "may be out of date", "!recover-quorum")
 			l.expect("haven doctor", cli.ExitUnhealthy, "!recover-quorum")
 			l.expect("haven status", cli.ExitOK, "status --verbose", "!recover-quorum")
 			l.expect("haven status --check", cli.ExitUnhealthy, "Bring back 1 ", "!recover-quorum")
