@@ -17,6 +17,17 @@ import { age, plural, when } from "./words.js";
 /** @type {(query: URLSearchParams) => import("./map-model.js").MapHost | undefined} */
 const selectedHost = (query) => value(MAP)?.hosts.find((host) => host.host === query.get("host"));
 
+/**
+ * Returns a sentence for each timer. The retries of several VMs share one, as in "haven status".
+ * @param {{kind: string, text: string}[]} timers
+ * @returns {string[]}
+ */
+function timerTexts(timers) {
+  const others = timers.filter((timer) => timer.kind !== "start-retry");
+  if (timers.length - others.length < 2) return timers.map((timer) => timer.text);
+  return [...others.map((timer) => timer.text), "Haven keeps trying to start the VMs that did not start."];
+}
+
 export const overview = {
   title: "Overview",
   needs: (_, query) => [MAP, ...(selectedHost(query) && selectedHost(query).state !== "up" ? [hostPath(query.get("host"))] : [])],
@@ -74,7 +85,7 @@ function held(s) {
       key: [h.of, h.host, h.incident, h.hold.reason].join(" "),
       cells: [subject(h), [h.hold_text || h.hold.detail, " ", el("span", { class: "badge" }, h.hold.reason)], h.age_ms ? name(age(h.age_ms)) : "", h.release || ""], sort: { 2: h.age_ms },
     })))),
-    (now.timers || []).length > 0 && section("Waiting", el("ul", null, s.timers.map((timer) => el("li", null, timer.text)))),
+    (now.timers || []).length > 0 && section("Waiting", el("ul", null, timerTexts(s.timers).map((text) => el("li", null, text)))),
     (s.policies || []).length > 0 && section("Policy problems", el("ul", null, s.policies.map((text) => el("li", null, text)))),
   ];
 }
