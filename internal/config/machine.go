@@ -1,11 +1,11 @@
 package config
 
 import (
-	"net"
 	"net/netip"
 	"slices"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/pki"
 )
 
@@ -25,6 +25,6 @@ func (c *Config) HostOfMachine(hostname string) (haven.HostID, error) {
 }
 
 func isOwnAddress(addr netip.Addr) bool {
-	socket, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(addr, 0)))
+	socket, err := netx.Real{}.ListenPacket("udp", netip.AddrPortFrom(addr, 0).String())
 	return err == nil && socket.Close() == nil
 }

@@ -19,7 +19,8 @@ func (o Options) LocalDirs() (definitions string, state []string) {
 	return o.ConfigDir, []string{o.SaveDir, o.snapshotDir(), o.checkpointDir()}
 }
 
-func (o Options) snapshotDir() string   { return filepath.Join(filepath.Dir(o.SaveDir), "snapshot") }
+func (o Options) snapshotDir() string { return filepath.Join(filepath.Dir(o.SaveDir), "snapshot") }
+
 func (o Options) checkpointDir() string { return filepath.Join(filepath.Dir(o.SaveDir), "checkpoint") }
 
 // refuseSharedFiles returns an error if undefining a domain with these flags would delete files on shared

@@ -1,10 +1,13 @@
 package localnet
 
 import (
-	"net"
+	"context"
 	"net/netip"
+	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven/internal/netx"
 )
 
 // PathMTU returns the size of the largest packet that the kernel would send to another machine's address, or 0
@@ -14,7 +17,7 @@ func PathMTU(to netip.Addr) (mtu int) {
 	if to.IsLoopback() {
 		return 0
 	}
-	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, anyPort)))
+	conn, err := netx.Real{}.DialContext(context.Background(), "udp", netip.AddrPortFrom(to, anyPort).String())
 	if err != nil {
 		return 0
 	}
@@ -23,7 +26,11 @@ func PathMTU(to netip.Addr) (mtu int) {
 	if to.Unmap().Is6() {
 		level, option = unix.IPPROTO_IPV6, unix.IPV6_MTU
 	}
-	if raw, err := conn.SyscallConn(); err == nil {
+	socket, ok := conn.(syscall.Conn)
+	if !ok {
+		return 0
+	}
+	if raw, err := socket.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { mtu, _ = unix.GetsockoptInt(int(fd), level, option) })
 	}
 	return max(mtu, 0)
