@@ -242,7 +242,10 @@ func startupFailures(t *testing.T, bin string) {
 		name, want string
 		setUp      func(*startupHost)
 	}{
-		{"unknown host", "is not in the hosts section", shell("hostname kvm-09")},
+		{"unknown host", "is not in the hosts section", func(h *startupHost) { // A host that is only renamed keeps its address, and with it its name.
+			h.configure("127.0.0.1", "192.0.2.7")
+			h.prepare = "hostname kvm-09"
+		}},
 		{"address of another machine", "192.0.2.7", key("127.0.0.1", "192.0.2.7")},
 		{"certificate of another host", "certificate of host kvm-02, not of host kvm-01", func(h *startupHost) { h.issue("kvm-02", time.Hour) }},
 		{"expired certificate", "expired", func(h *startupHost) { h.issue("kvm-01", -time.Minute) }},

@@ -61,6 +61,10 @@ func hostAdvice() []adviceCase {
 				switchHostOff(d)
 			}, repair: func(d *desk) { d.Cloud().Break(sim.CloudFaults{}) },
 		},
+		{
+			name: "store on DRBD", shows: []any{client.CauseStoreMirrored},
+			fault: func(d *desk) { d.MirrorStores(true) }, repair: func(d *desk) { d.MirrorStores(false) },
+		},
 		{name: "storage outage", shows: []any{haven.HoldStorageOutage, client.CauseNoStore}, fault: func(d *desk) { d.AllStores(sim.StoreFails) }, repair: repairAll},
 		{
 			name: "split in halves", shows: []any{haven.HoldNoQuorum}, setUp: func(s *sim.Scenario) { s.Hosts = 4 },

@@ -55,8 +55,9 @@ type store struct {
 	name  string
 	onNFS bool // a closed NFS gate keeps a host from it
 
-	mixed atomic.Bool  // some host has had the fault StoreSecond
-	delay atomic.Int64 // see DelayStores
+	mixed  atomic.Bool  // some host has had the fault StoreSecond
+	delay  atomic.Int64 // see DelayStores
+	onDRBD atomic.Bool  // see MirrorStores
 
 	mu      sync.Mutex
 	first   *storeData
@@ -283,6 +284,9 @@ func (d device) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 			}
 			c.Beats = append(c.Beats, storagebeat.RawBeat{Host: host, Writer: writer, Data: data})
 		}
+	}
+	if d.s.onDRBD.Load() {
+		c.Mirror = "DRBD"
 	}
 	d.l.h.records.Add(uint64(len(c.Beats)))
 	return c, nil

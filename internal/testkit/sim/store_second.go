@@ -67,3 +67,10 @@ func (s *store) misplaced(at *storeData, b storagebeat.RawBeat) error {
 	_, err := storagebeat.DecodeAt(at.identity.ID, b)
 	return err
 }
+
+// MirrorStores makes the hosts find their heartbeat stores on DRBD, or no longer.
+func (c *Cluster) MirrorStores(mirrored bool) {
+	for _, s := range c.beatStores() {
+		s.onDRBD.Store(mirrored)
+	}
+}

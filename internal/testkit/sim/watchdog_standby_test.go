@@ -52,6 +52,21 @@ func (d *desk) recoversPulledPlug(h *sim.Host, limit time.Duration) {
 	byTime(d.Cluster, h)
 }
 
+// An upgrade finds the store on DRBD, while the watchdogs are armed.
+func TestWatchdogStopsIfNoStoreCanFeedIt(t *testing.T) {
+	whenReady(t, withWatchdogs(3), func(d *desk) {
+		d.untilOnlyArmed(d.Hosts()...)
+		d.MirrorStores(true)
+		d.untilOnlyArmed()
+		d.expect("haven status --verbose", 0, "on standby because its heartbeat stores are on DRBD")
+		for _, h := range d.Hosts() {
+			d.Isolate(h, true)
+		}
+		d.Sleep(2 * time.Minute)
+		noReset(d.Cluster)
+	})
+}
+
 func TestDisarmStopsWatchdogs(t *testing.T) {
 	whenReady(t, withWatchdogs(3), func(d *desk) {
 		d.expect("haven disarm --reason switch", 0, "All watchdogs are stopped", "!RESET")

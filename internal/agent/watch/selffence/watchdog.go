@@ -94,7 +94,9 @@ type Keeper struct {
 
 	mu      sync.Mutex
 	in      watchdog.Input
-	standby string        // why the master wants the device stopped, or empty
+	standby string // why the master wants the device stopped, or empty
+	// mirror names what all stores lie on, if none of them can feed the watchdog.
+	mirror  string
 	ending  bool          // the agent is ending by itself
 	changed chan struct{} // closed at each new output
 }
@@ -240,7 +242,7 @@ func (k *Keeper) takeInput() watchdog.Input {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	in := k.in
-	in.Disarm = in.Disarm || k.standby != "" || k.ending
+	in.Disarm = in.Disarm || k.standby != "" || k.mirror != "" || k.ending
 	k.in.Heard, k.in.Wrote = nil, nil
 	return in
 }

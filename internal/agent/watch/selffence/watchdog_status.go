@@ -32,6 +32,7 @@ func (gd *Guard) superviseWatchdog(ctx context.Context) {
 			}
 			return
 		case <-tick.C:
+			k.noteMirrors(gd.d.Heartbeats.Snapshots())
 			since := k.blockedFor()
 			if hangs++; since == 0 {
 				hangs = 0

@@ -3,9 +3,11 @@ package selffence
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/storagebeat"
 )
 
 // Disarm requests that the device be disarmed, or cancels the request. It does not block.
@@ -29,7 +31,25 @@ func (k *Keeper) StandbyReason() string {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if k.standby == "" && k.mirror != "" {
+		return "its heartbeat stores are on " + k.mirror
+	}
 	return k.standby
+}
+
+// noteMirrors stops a watchdog that no store can feed. One that an earlier version armed would otherwise reset the host
+// whenever it has no master.
+func (k *Keeper) noteMirrors(stores []storagebeat.Snapshot) {
+	mirror := ""
+	if len(stores) > 0 && !slices.ContainsFunc(stores, func(s storagebeat.Snapshot) bool { return s.Health.Mirror == "" }) {
+		mirror = stores[0].Health.Mirror
+	}
+	k.mu.Lock()
+	changed := mirror != k.mirror
+	k.mu.Unlock()
+	if changed {
+		k.update(func(*watchdog.Input) { k.mirror = mirror })
+	}
 }
 
 // Running reports whether the device runs, or is being opened.
