@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/notify"
@@ -14,6 +13,7 @@ import (
 
 // Input is what one step sees.
 type Input struct {
+	// Status must have all of its summaries.
 	Status client.Status
 	// Failures are the summaries of failures that are over, by ID. Each is reported once, even if no status showed it.
 	Failures map[string]client.Summary
@@ -40,6 +40,8 @@ type Conversation struct {
 	failures map[string]failureState
 	// bootsSince says since when each host that may be booting has been seen with power.
 	bootsSince map[client.Subject]time.Time
+	// consequences are the risks that appeared together with a failure.
+	consequences map[client.Subject]bool
 
 	lastAt       time.Time // of the latest message
 	lastSeverity notify.Severity
@@ -67,18 +69,13 @@ func New(records []Record) *Conversation {
 
 // Step returns the message that is due, if any.
 func (c *Conversation) Step(now time.Time, in Input) (Message, bool) {
-	bootsSince := map[client.Subject]time.Time{}
-	r := read(in.Status, func(subject client.Subject) bool {
-		bootsSince[subject] = cmp.Or(c.bootsSince[subject], now)
-		return now.Sub(bootsSince[subject]) < haven.MaxBootDuration
-	})
-	c.bootsSince = bootsSince
-	c.observe(now, &r, in)
-	news, waiting := c.news(now, &r, in)
-	if !news.isDue && (waiting || !c.endIsDue(now, &r)) {
+	r := c.read(now, in.Status)
+	c.observe(now, r, in)
+	news, waiting := c.news(now, r, in)
+	if !news.isDue && (waiting || !c.endIsDue(now, r)) {
 		return Message{}, false
 	}
-	m := c.compose(now, &r, news)
+	m := c.compose(now, r, news)
 	if now.Sub(c.lastAt) < gap && m.Event.Severity <= c.lastSeverity {
 		return Message{}, false
 	}

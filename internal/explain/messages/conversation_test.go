@@ -124,16 +124,31 @@ func TestUndeliveredMessageKeepsItsIDUnderANewMaster(t *testing.T) {
 	}
 }
 
-func TestEntryThatIsLeftOutHasNotEnded(t *testing.T) {
+func TestManyVMsShareAMessageAndHideNoHost(t *testing.T) {
 	s := newSite(t)
-	a, b := ofHost("a", client.SeverityWarning, "Look.", ""), ofHost("b", client.SeverityWarning, "Look.", "")
-	s.show(a, b)
-	s.expect(time.Minute, "warning incident-opened")
-	s.show(a)
-	s.in.Status.SummariesOmitted = 1
-	s.expect(time.Hour)
-	s.in.Status.SummariesOmitted = 0
-	s.expect(2*time.Minute, "info incident-closed")
+	var all []client.Summary
+	for n := range 50 {
+		all = append(all, client.Summary{Of: "vm", Subject: client.TopicVMDisks.Of(fmt.Sprint(n)), Severity: client.SeverityCritical, Next: "Repair it."})
+	}
+	s.show(all...)
+	s.expect(10*time.Minute, "critical vm-disk-errors")
+	s.show(append(all, ofHost("a", client.SeverityWarning, "Look.", ""))...)
+	s.expect(10*time.Minute, "warning incident-opened")
+}
+
+func TestLastingFailureHidesOnlyItsOwnConsequences(t *testing.T) {
+	for _, severity := range []client.Severity{client.SeverityCritical, client.SeverityWarning} {
+		s := newSite(t)
+		s.in.RemindEvery = 0
+		s.show(ofHost("a", severity, "Repair it.", ""))
+		s.block(client.ReadinessProblem{Cause: client.CauseQuorum})
+		s.expect(time.Hour, "critical incident-opened")
+		r := s.in.Status.Readiness
+		r.Problems = append(r.Problems, client.ReadinessProblem{Cause: client.CauseNoCapacity, Level: client.LevelBlocking, Detail: "no room for db"})
+		if e := s.expect(time.Hour, "critical failover-not-ready")[0]; !strings.HasPrefix(e.Text, "no room for db.") {
+			t.Errorf("%+v", e)
+		}
+	}
 }
 
 func TestAllAdviceIsSentInFewMessages(t *testing.T) {

@@ -37,6 +37,8 @@ const (
 	joinsWithin = 10 * time.Second
 	// waitsForOthers is how long the report of a finished failover waits for others that are in progress.
 	waitsForOthers = 30 * time.Second
+	// consequencesWithin is how long after a failure a new risk is taken for its consequence.
+	consequencesWithin = 5 * time.Minute
 	// continuesWithin is how long after a message a new entry belongs to the same conversation.
 	continuesWithin = 10 * time.Minute
 )

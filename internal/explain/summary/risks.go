@@ -42,8 +42,10 @@ type Risk struct {
 	client.Summary
 	// Blocks is set if a failover would not work because of it.
 	Blocks bool
-	// Explained is set if it follows from one of the status's summaries, such as a host that is away.
+	// Explained is set if another summary or planned work accounts for it.
 	Explained bool
+	// MayFollow is set if it is of a kind that a host's absence causes, and some host is away.
+	MayFollow bool
 }
 
 // Risks returns the obstacles to a failover, the failed parts that it does without, and a lack of spare capacity.
@@ -52,6 +54,7 @@ func Risks(st client.Status) (all []Risk) {
 		return nil
 	}
 	away := Absence{LimitsCapacity: true}
+	planned := slices.ContainsFunc(st.Summaries, func(s client.Summary) bool { return s.Of == OfPlanned })
 	for _, s := range st.Summaries {
 		if s.Severity != client.SeverityOK && (s.Of == OfPlanned || s.Subject.Topic == client.TopicHost || s.Subject.Topic == client.TopicImpostor) {
 			away.Hosts = append(away.Hosts, s.Host)
@@ -64,7 +67,8 @@ func Risks(st client.Status) (all []Risk) {
 		}
 		hasSummary := p.Cause == client.CauseVMNetwork || p.Cause == client.CauseDisarmed
 		onlyAway := len(p.Hosts) > 0 && !slices.ContainsFunc(p.Hosts, func(id haven.HostID) bool { return !slices.Contains(away.Hosts, id) })
-		risk := Risk{Summary: ofProblem(p, p.Text()+"."), Blocks: !failedPart, Explained: hasSummary || onlyAway || away.Explains(p)}
+		risk := Risk{Summary: ofProblem(p, p.Text()+"."), Blocks: !failedPart, MayFollow: away.Explains(p)}
+		risk.Explained = hasSummary || onlyAway || (planned && risk.MayFollow)
 		if len(p.Hosts) == 1 {
 			risk.Host = p.Hosts[0]
 		}
@@ -76,7 +80,7 @@ func Risks(st client.Status) (all []Risk) {
 				Of: "readiness", Subject: client.TopicCapacity.Of(""), Title: "The spare capacity is used up", Happened: c.Sentence,
 				Affected: "No VM is down because of this.",
 			}),
-			Explained: len(away.Hosts) > 0 || st.Readiness.State == client.ReadinessNotReady,
+			Explained: planned || st.Readiness.State == client.ReadinessNotReady, MayFollow: len(away.Hosts) > 0,
 		})
 	}
 	return all

@@ -24,8 +24,8 @@ func chatLines(m notify.Message, limit int, escape func(word) string) []string {
 		lines = append(lines, fitWords("What to do: "+m.Do, limit/3, escape))
 	}
 	for _, also := range m.Also {
-		if left := limit*4/5 - len(strings.Join(lines, "\n")); left > limit/8 {
-			lines = append(lines, fitWords("Also: "+also, left-limit/8, escape))
+		if left := limit*2/3 - len(strings.Join(lines, "\n")); left > limit/20 {
+			lines = append(lines, fitWords("Also: "+also, left, escape))
 		}
 	}
 	lines = append(lines, fitWords(footer(m), limit/8, escape))

@@ -94,7 +94,7 @@ func (t *term) report(now time.Time, toReport map[string][]ledger.Command) {
 		in.Failures = t.d.Views.FailureSummaries()
 		maps.DeleteFunc(in.Failures, func(id string, _ client.Summary) bool { return toReport[id] == nil }) // It has only just ended.
 	}
-	if in.Status = t.d.Views.Status(); in.Status.Stale {
+	if in.Status = t.d.Views.FullStatus(); in.Status.Stale {
 		return
 	}
 	m, due := t.conversation.Step(now, in)

@@ -31,7 +31,8 @@ type absence struct {
 
 // RunWithoutMaster reports this host's own status while it has no master, until ctx ends.
 func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
-	quietUntil := time.Now().Add(othersBootFor)
+	started := time.Now()
+	quietUntil := started.Add(othersBootFor)
 	var a *absence
 	master.Repeat(ctx, interval, func() time.Duration {
 		now := time.Now()
@@ -42,12 +43,12 @@ func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
 			if a != nil && ms.conclude(now, a, leader) {
 				a = nil
 			}
-		case now.After(quietUntil) && ms.d.Notices.HasBriefTarget() && ms.speaksForItsSide():
+		case now.After(quietUntil) && ms.d.Notices.HasBriefTarget() && ms.speaksForItsSide(started):
 			if a == nil {
 				a = &absence{conversation: messages.New(nil)}
 			}
 			a.masterSince = time.Time{}
-			if st := ms.d.Views.Status(); st.Stale {
+			if st := ms.d.Views.FullStatus(); st.Stale {
 				ms.step(now, a, st)
 			}
 		}
@@ -56,10 +57,10 @@ func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
 }
 
 // speaksForItsSide reports whether this agent is the one that reports for the hosts that it reaches. Nobody does
-// during a cluster shutdown, in which the quorum is meant to end.
-func (ms *Messenger) speaksForItsSide() bool {
+// while the cluster shuts down, because the quorum is then meant to end. started is when this agent started.
+func (ms *Messenger) speaksForItsSide(started time.Time) bool {
 	shutsDown := false
-	ms.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { shutsDown = s.Shutdown.Active() })
+	ms.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { shutsDown = s.Shutdown.Active() && s.Shutdown.At.After(started) })
 	voters := ms.d.Planner.ReachableVoters()
 	return !shutsDown && (len(voters) == 0 || voters[0] == ms.d.Host)
 }

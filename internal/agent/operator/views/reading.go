@@ -175,9 +175,7 @@ func (r *viewBuilder) summarise(st *client.Status) {
 	slices.SortFunc(incidents, newestFirst)
 	failing := r.vw.FailingVMs(r.s)
 	r.facts.TroubledVMs = append(failingViews(failing), r.troubledVMs()...)
-	all := r.facts.OfCluster(*st, incidents, slices.DeleteFunc(r.hostIDs(), r.untroubled))
-	st.Summaries = all[:min(len(all), maxSummaries)]
-	st.SummariesOmitted = len(all) - len(st.Summaries)
+	st.Summaries = r.facts.OfCluster(*st, incidents, slices.DeleteFunc(r.hostIDs(), r.untroubled))
 	st.Sentence, st.Healthy = r.facts.Headline(*st), summary.Healthy(*st)
 	addProblem(st, diskFaultSentence(failing))
 }

@@ -34,6 +34,14 @@ func (vw *Views) Ready() (any, error) {
 
 // Status returns the cluster status as this agent sees it.
 func (vw *Views) Status() client.Status {
+	st := vw.FullStatus()
+	shown := min(len(st.Summaries), maxSummaries)
+	st.Summaries, st.SummariesOmitted = st.Summaries[:shown], len(st.Summaries)-shown
+	return st
+}
+
+// FullStatus is like Status, but omits no summary.
+func (vw *Views) FullStatus() client.Status {
 	master, _ := vw.d.Consensus.Master()
 	st := client.Status{
 		Cluster: vw.d.Config.Current().Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.Term(), Version: vw.d.Version, Armed: true,
