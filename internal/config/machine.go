@@ -1,11 +1,11 @@
 package config
 
 import (
+	"net"
 	"net/netip"
 	"slices"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/pki"
 )
 
@@ -24,7 +24,14 @@ func (c *Config) HostOfMachine(hostname string) (haven.HostID, error) {
 	return named, err
 }
 
+// isOwnAddress asks the interfaces. With ip_nonlocal_bind, as for keepalived, a socket binds to any address.
 func isOwnAddress(addr netip.Addr) bool {
-	socket, err := netx.Real{}.ListenPacket("udp", netip.AddrPortFrom(addr, 0).String())
-	return err == nil && socket.Close() == nil
+	if addr.IsLoopback() { // The interface lists only 127.0.0.1, but has all of its network.
+		return true
+	}
+	present, _ := net.InterfaceAddrs() // Without the list, no address is known to be this machine's.
+	return slices.ContainsFunc(present, func(a net.Addr) bool {
+		p, err := netip.ParsePrefix(a.String())
+		return err == nil && p.Addr().Unmap() == addr.Unmap().WithZone("")
+	})
 }
