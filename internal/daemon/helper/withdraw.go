@@ -51,6 +51,9 @@ func (b *Heartbeats) withdrawOn(ctx context.Context, s config.Store, counts func
 	if err != nil {
 		return err
 	}
+	if contents.Mirror != "" {
+		return fmt.Errorf("it is on %s, where the other hosts may not see the withdrawal", contents.Mirror)
+	}
 	i := slices.IndexFunc(contents.Beats, func(r storagebeat.RawBeat) bool { return r.Host == b.host && r.Writer == storagebeat.WriterAgent })
 	if i < 0 || !counts(contents.Identity.ID.String()) {
 		return errors.New("the deadline does not rely on this store")
