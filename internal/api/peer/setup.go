@@ -21,7 +21,7 @@ type SharedDir struct {
 	Path  string `json:"path"`
 	Use   DirUse `json:"use"`
 	Mount string `json:"mount"`
-	// Place is equal on hosts that use the same directory.
+	// Place is equal only on hosts that use the same directory. It is empty if the host cannot tell which that is.
 	Place string `json:"place"`
 }
 

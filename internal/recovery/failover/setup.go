@@ -23,7 +23,7 @@ func missingAddress(f Facts, h Host) (finding, bool) {
 }
 
 // sharedDirFindings reports directories that must be local, and are on shared storage. They fail the check only if
-// two hosts keep their definitions or their data in the same one.
+// two hosts are known to keep their definitions or their data in the same one.
 func sharedDirFindings(f Facts) (all []finding) {
 	for i := range f.Hosts {
 		h := &f.Hosts[i]
@@ -45,6 +45,9 @@ func sharedDirFindings(f Facts) (all []finding) {
 
 // hostsUsing counts the hosts that have a directory at the given place on shared storage.
 func hostsUsing(f Facts, place string) (n int) {
+	if place == "" { // It is unknown, and may be another one on each host.
+		return 0
+	}
 	for i := range f.Hosts {
 		if slices.ContainsFunc(f.Hosts[i].Setup.SharedDirs, func(dir peer.SharedDir) bool { return dir.Place == place }) {
 			n++

@@ -41,6 +41,7 @@ func TestSetupFaultsAreNamed(t *testing.T) {
 		{dirs(peer.DirDefinitions, "x", "x"), client.CauseSharedDirectory, false, "a, b: /dir must be local, but is on shared storage (/nas), where", "stop libvirt"},
 		{dirs(peer.DirData, "x", "x"), client.CauseSharedDirectory, false, "a, b: /dir must be local", "stop havend"},
 		{dirs(peer.DirDefinitions, "x", "y"), client.CauseSharedDirectory, true, "a, b: /dir must be local", "stop libvirt"},
+		{dirs(peer.DirDefinitions, "", ""), client.CauseSharedDirectory, true, "a, b: /dir must be local", "stop libvirt"},
 		{dirs(peer.DirLibvirtState, "x", "x"), client.CauseSharedDirectory, true, "a, b: /dir must be local", "stop libvirt"},
 		{broken("ab", "ba", "bc", "cb"), client.CauseMTU, false, "b: large packets to and from it are lost, although the MTU is 9000", "on a: ping -M do -s 8972 10.0.0.2"},
 		{broken("ab", "ba"), client.CauseMTU, false, "large packets are lost between a and b, although", "jumbo frames"},

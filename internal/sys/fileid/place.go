@@ -1,6 +1,7 @@
 package fileid
 
 import (
+	"net/netip"
 	"path"
 	"slices"
 	"strings"
@@ -12,8 +13,8 @@ import (
 type SharedPlace struct {
 	// Point is the mount point on this host.
 	Point string
-	// Key is equal on hosts that use the same directory. It leaves out the server and the device, which
-	// each host may name differently.
+	// Key is equal only on hosts that use the same directory of the same server. It is empty if the mount table
+	// cannot tell. Different keys prove nothing, because a server can have several addresses.
 	Key string
 }
 
@@ -28,7 +29,11 @@ func (ms Mounts) SharedPlace(name string) (SharedPlace, bool) {
 	if !sharedType(holder.Type) || isRoot {
 		return SharedPlace{}, false
 	}
-	return SharedPlace{Point: holder.Point, Key: digest(path.Join(export, strings.TrimPrefix(resolved, holder.Point)))}, true
+	place := SharedPlace{Point: holder.Point}
+	if server := serverOf(holder); server != "" {
+		place.Key = digest(server + " " + path.Join(export, strings.TrimPrefix(resolved, holder.Point)))
+	}
+	return place, true
 }
 
 // holder returns a path without its symbolic links, and the mount that holds it.
@@ -42,8 +47,53 @@ func (ms Mounts) holder(name string) (string, mountinfo.Mount) {
 
 // exportOf returns the directory that a mount shows, as a path on its server.
 func exportOf(m mountinfo.Mount) string {
-	_, export, _ := strings.Cut(m.Source, ":/")
+	_, export := splitSource(m)
 	return path.Join("/", export, m.Root)
+}
+
+// splitSource returns a mount's server, and the export, share or volume on it. Other sources yield neither: a device
+// or a virtiofs tag can have the same name on each host, and yet be that host's own.
+func splitSource(m mountinfo.Mount) (server, export string) {
+	if unc, isShare := strings.CutPrefix(m.Source, "//"); isShare {
+		server, export, _ = strings.Cut(unc, "/")
+		return server, export
+	}
+	switch m.Type {
+	case "gfs2", "ocfs2", "virtiofs":
+		return "", ""
+	case "ceph":
+		if _, rest, named := strings.Cut(m.Source, "@"); named { // USER@FSID.NAME=/PATH
+			server, export, _ = strings.Cut(rest, "=")
+			return server, export
+		}
+	case "fuse.glusterfs":
+		if i := strings.LastIndex(m.Source, ":"); i >= 0 { // The slash before the volume is optional.
+			return m.Source[:i], m.Source[i+1:]
+		}
+	}
+	if server, export, found := strings.Cut(m.Source, ":/"); found {
+		return server, export
+	}
+	return "", ""
+}
+
+// serverOf names a mount's server in a way that means the same on every host, or returns "".
+func serverOf(m mountinfo.Mount) string {
+	server, _ := splitSource(m)
+	var fileSystem string
+	for _, option := range m.Options {
+		switch name, value, _ := strings.Cut(option, "="); name {
+		case "addr": // NFS and CIFS show the address to which the server's name has led.
+			server = value
+		case "mds_namespace": // A Ceph cluster can have several file systems.
+			fileSystem = value
+		}
+	}
+	addr, _ := netip.ParseAddr(strings.Trim(server, "[]"))
+	if server == "" || addr.IsLoopback() || strings.HasPrefix(server, "localhost") {
+		return ""
+	}
+	return server + " " + fileSystem
 }
 
 func within(name, dir string) bool {

@@ -77,7 +77,8 @@ func Serve(o Options) error {
 		AttrTimeout:  &o.AttrCache,
 		EntryTimeout: &o.AttrCache,
 		MountOptions: fuse.MountOptions{
-			FsName: o.Export, Name: subtype, DirectMountStrict: true, AllowOther: true,
+			FsName: "labfs:" + o.Export, // Gluster shows SERVER:VOLUME.
+			Name:   subtype, DirectMountStrict: true, AllowOther: true,
 			MaxWrite: 1 << 20, EnableLocks: o.Locks,
 		},
 	}
