@@ -78,17 +78,18 @@ func (s State) Next(r Round) State {
 // is not meant to have an uplink. A host that once had a network card on this network is expected to
 // have an uplink, even if most other hosts have lost theirs.
 func evaluateLinks(seen map[haven.HostID]Observation, users map[haven.HostID]bool, last map[haven.HostID]Status) map[haven.HostID]Status {
-	count, physical := map[Carrier]int{}, 0
-	for _, o := range seen {
+	count, physical, usedBridged := map[Carrier]int{}, 0, false
+	for host, o := range seen {
 		if count[o.Carrier]++; o.Physical {
 			physical++
+			usedBridged = usedBridged || users[host]
 		}
 	}
 	hosts := map[haven.HostID]Status{}
 	for host, o := range seen {
 		st := Status{Detail: o.Detail, hadCard: o.Physical || last[host].hadCard}
 		switch {
-		case o.Carrier == Local && physical > 0 && !users[host]: // A guest from a host that bridges it would be cut off here.
+		case o.Carrier == Local && usedBridged && !users[host]: // A guest from a host that bridges it would be cut off here.
 			st.Works, st.Detail = haven.No, "libvirt has it as a NAT, routed or isolated network, but other hosts bridge it"
 		case o.Carrier == Local, o.Carrier == NoUplink && physical < count[NoUplink] && !st.hadCard:
 			continue

@@ -21,4 +21,8 @@ func TestNATNetworkDoesNotReplaceABridgedOne(t *testing.T) {
 	if s.Of(n, "unused").Works != haven.No || s.Of(n, "used").Works != haven.Unknown {
 		t.Errorf("with a bridge on one host: %+v", s)
 	}
+	delete(r.Users[n], "a")
+	if s = s.Next(r); s.HasFaults || !s.Networks[n].LocalOn["unused"] {
+		t.Errorf("with a bridge that no VM uses: %+v", s)
+	}
 }
