@@ -155,10 +155,10 @@ type Client struct {
 	jobless                map[lv.UUID]stateFile        // state files at which domains were found to have no job
 	changeCount            int                          // counts the hints; definitions cached at a lower count are stale
 	caps                   capabilities
-	pendingGuestCalls      map[haven.VMID]struct{} // guests with a pending request
-	reservedResources      map[string]haven.VMID   // ports, tap names and CIDs of starts that have not ended
-	preparing              map[string]poolCall     // by the name of the storage pool
-	failedNetworks         map[string]time.Time    // when each libvirt network last failed to start
+	pendingGuestCalls      map[haven.VMID]struct{}   // guests with a pending request
+	reservedResources      map[string]haven.VMID     // ports, tap names and CIDs of starts that have not ended
+	preparing              map[string]poolCall       // by the name of the storage pool
+	failedNetworks         map[string]networkFailure // by name
 }
 
 // New makes a client; it does not connect yet.
@@ -168,7 +168,7 @@ func New(o Options) *Client {
 	c := &Client{
 		opts: o, base: base, cancel: cancel,
 		hints:              make(chan struct{}, 1),
-		failedNetworks:     map[string]time.Time{},
+		failedNetworks:     map[string]networkFailure{},
 		precheckLock:       make(chan struct{}, 1),
 		procs:              newScanner(o.ProcRoot),
 		starting:           map[haven.VMID]struct{}{},

@@ -10,8 +10,14 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// networkRetry is how long a network that failed to start is not offered, unless somebody else starts it.
+// networkRetry is the time between attempts to start a network that has failed to start.
 const networkRetry = 10 * time.Minute
+
+// networkFailure is the last attempt to start a libvirt network that has not been active since.
+type networkFailure struct {
+	at         time.Time
+	definition string
+}
 
 // usableNetworks lists the libvirt networks that are active, or that startNetworks is expected to start.
 func (c *Client) usableNetworks(l *lv.Libvirt) ([]string, error) {
@@ -21,18 +27,50 @@ func (c *Client) usableNetworks(l *lv.Libvirt) ([]string, error) {
 	}
 	all := make([]string, 0, len(nets))
 	for _, n := range nets {
-		if !c.failedToStart(n.Name) || isActive(l, n) {
+		if !c.stillFails(l, n) {
 			all = append(all, "network:"+n.Name)
 		}
 	}
 	return all, err
 }
 
-func (c *Client) failedToStart(network string) bool {
+// stillFails reports whether a network has failed to start, and has not been active since. No VM that needs it
+// comes to this host meanwhile, so no VM's start would notice a repair. It therefore repeats the failed start
+// itself: after networkRetry, or at once if the definition has changed.
+func (c *Client) stillFails(l *lv.Libvirt, n lv.Network) bool {
+	c.mu.Lock()
+	last, failed := c.failedNetworks[n.Name]
+	c.mu.Unlock()
+	switch {
+	case !failed:
+		return false
+	case isActive(l, n):
+		c.forgetNetworkFailure(n)
+		return false
+	case time.Since(last.at) < networkRetry && networkDefinition(l, n) == last.definition:
+		return true
+	}
+	c.recordNetworkFailure(l, n) // An attempt that gets no answer counts too.
+	return c.startNetwork(l, n) != nil
+}
+
+func (c *Client) recordNetworkFailure(l *lv.Libvirt, n lv.Network) {
+	failure := networkFailure{at: time.Now(), definition: networkDefinition(l, n)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at, failed := c.failedNetworks[network]
-	return failed && time.Since(at) < networkRetry
+	c.failedNetworks[n.Name] = failure
+}
+
+func (c *Client) forgetNetworkFailure(n lv.Network) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.failedNetworks, n.Name)
+}
+
+// networkDefinition returns "" if libvirt does not answer.
+func networkDefinition(l *lv.Libvirt, n lv.Network) string {
+	xml, _ := l.NetworkGetXMLDesc(n, uint32(lv.NetworkXMLInactive))
+	return xml
 }
 
 func isActive(l *lv.Libvirt, n lv.Network) bool {
@@ -81,17 +119,23 @@ func (c *Client) startNetworks(l *lv.Libvirt, names []string) error {
 		if err != nil || isActive(l, n) {
 			continue
 		}
-		switch err := l.NetworkCreate(n); {
-		case err == nil:
-			c.opts.Log.Info("started an inactive libvirt network that a VM needs", "network", name)
-		case !fromLibvirt(err):
+		if err := c.startNetwork(l, n); err != nil {
 			return err
-		case !isActive(l, n): // Otherwise the start of another VM was quicker.
-			c.mu.Lock()
-			c.failedNetworks[name] = time.Now()
-			c.mu.Unlock()
-			return &Error{Op: "start VM", Kind: ErrNoNetwork, Err: fmt.Errorf("libvirt network %s does not start: %s", name, err.Error())}
 		}
 	}
+	return nil
+}
+
+func (c *Client) startNetwork(l *lv.Libvirt, n lv.Network) error {
+	switch err := l.NetworkCreate(n); {
+	case err == nil:
+		c.opts.Log.Info("started an inactive libvirt network that a VM needs", "network", n.Name)
+	case !fromLibvirt(err):
+		return err
+	case !isActive(l, n): // Otherwise the start of another VM was quicker.
+		c.recordNetworkFailure(l, n)
+		return &Error{Op: "start VM", Kind: ErrNoNetwork, Err: fmt.Errorf("libvirt network %s does not start: %s", n.Name, err.Error())}
+	}
+	c.forgetNetworkFailure(n)
 	return nil
 }
