@@ -46,6 +46,10 @@ func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error 
 		if err := refuseManaged(op, []byte(xml)); err != nil {
 			return err
 		}
+		// A refusal is repeated with every report, so whatever can be refused without the backups comes first.
+		if err := c.refuseSharedFiles(d.Name, 0); err != nil {
+			return leaveDefined(l, d, err)
+		}
 		if err := backUpDefinition(dir, d.Name, id, []byte(xml)); err != nil {
 			return leaveDefined(l, d, err)
 		}

@@ -51,6 +51,9 @@ func TestSetAsideDeletesNothingOnSharedStorage(t *testing.T) {
 		if f.count(procUndefine) != 0 || f.domains[0].autostart {
 			t.Errorf("%+v: undefined %d times, autostart %v", tt, f.count(procUndefine), f.domains[0].autostart)
 		}
+		if _, err := os.Stat(at("aside")); err == nil && !tt.snapshot {
+			t.Errorf("%+v: a backup was written before the refusal", tt)
+		}
 		if _, err := os.Stat(at("save/vm1.save")); tt.saved && err != nil {
 			t.Errorf("%+v: the saved memory is gone: %v", tt, err)
 		}

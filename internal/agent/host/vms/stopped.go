@@ -148,7 +148,7 @@ func (st *StoppedVMs) define(ctx context.Context, q peer.ReceiveRequest) error {
 		return err
 	}
 	if err := st.d.Hypervisor.SetAside(ctx, q.VM); err != nil {
-		return err
+		return explainKept(err)
 	}
 	if err := st.d.Hypervisor.Define(ctx, xml); err != nil || q.History.Empty() {
 		return err
@@ -161,4 +161,15 @@ func (st *StoppedVMs) define(ctx context.Context, q peer.ReceiveRequest) error {
 		return fmt.Errorf("cannot restore the VM's snapshot metadata: %w; its unused definition stays there: %w", err, undoErr)
 	}
 	return fmt.Errorf("cannot restore the VM's snapshot metadata: %w", err)
+}
+
+// explainKept words the refusal of a move to a host that cannot set the VM's old definition aside.
+func explainKept(err error) error {
+	if !errors.Is(err, libvirt.ErrKept) {
+		return err
+	}
+	if e, ok := errors.AsType[*libvirt.Error](err); ok && e.Err != nil {
+		err = e.Err
+	}
+	return fmt.Errorf("the VM's old definition there cannot be replaced safely: %w. Repeat the move after the repair, or choose another host", err)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
 // restoreResult is a libvirt that answers every restore of snapshot metadata with err.
@@ -52,3 +53,20 @@ func TestFailedMoveLeavesNoDefinition(t *testing.T) {
 		})
 	}
 }
+
+func TestMoveOntoAKeptDefinitionSaysWhy(t *testing.T) {
+	cause := errors.New("/etc/libvirt/qemu is on shared storage")
+	st := newParts(Deps{Hypervisor: setAsideResult{err: &libvirt.Error{Op: "set VM aside", Kind: libvirt.ErrKept, Err: cause}}}).Stopped
+	err := st.define(t.Context(), peer.ReceiveRequest{StoppedRequest: peer.StoppedRequest{VM: vm1}, XML: world.XML(vm1, "vm1", 512)})
+	if !errors.Is(err, cause) || !strings.Contains(err.Error(), "cannot be replaced safely: "+cause.Error()+". Repeat the move") {
+		t.Errorf("got the error %v", err)
+	}
+}
+
+// setAsideResult is a libvirt that answers every SetAside with err.
+type setAsideResult struct {
+	Hypervisor
+	err error
+}
+
+func (r setAsideResult) SetAside(context.Context, haven.VMID) error { return r.err }
