@@ -22,7 +22,7 @@ const (
 	otherActionLasts = 20 * time.Second
 	otherAdviceLasts = time.Minute
 	// reliefLasts is for an entry that no longer needs a person, such as a host that boots. It usually ends meanwhile.
-	reliefLasts = 5 * time.Minute
+	reliefLasts = 2 * time.Minute
 	// forgottenAfter is for planned work, and for anything else that should have ended by itself.
 	forgottenAfter = time.Hour
 	endLasts       = 10 * time.Second

@@ -76,6 +76,7 @@ func restoreMaster() advice {
 func (f Facts) forAction(a client.ActionRequired) advice {
 	h := f.host(a.Host)
 	out := advice{severity: client.SeverityCritical, next: a.Advice + ":", command: a.Command, step: a.Step}
+	out.mayBoot = a.Reason == haven.HoldLeaseExpired // A kernel that boots also answers before its agent does.
 	switch {
 	case f.Stale:
 		return restoreMaster()

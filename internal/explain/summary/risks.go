@@ -56,7 +56,8 @@ func Risks(st client.Status) (all []Risk) {
 	away := Absence{LimitsCapacity: true}
 	planned := slices.ContainsFunc(st.Summaries, func(s client.Summary) bool { return s.Of == OfPlanned })
 	for _, s := range st.Summaries {
-		if s.Severity != client.SeverityOK && (s.Of == OfPlanned || s.Subject.Topic == client.TopicHost || s.Subject.Topic == client.TopicImpostor) {
+		aboutHosts := slices.Contains([]client.Topic{client.TopicHost, client.TopicImpostor, client.TopicOutage}, s.Subject.Topic)
+		if s.Severity != client.SeverityOK && (aboutHosts || s.Of == OfPlanned) {
 			away.Hosts = append(away.Hosts, s.Host)
 		}
 	}

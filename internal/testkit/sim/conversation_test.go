@@ -192,7 +192,7 @@ func TestMessagesOfSiteEvents(t *testing.T) {
 				h.StartAgent()
 			}
 			r.Sleep(3 * time.Minute)
-			r.reads(`^CRITICAL .* Quorum is lost`, `^INFO .* Resolved: Quorum is lost .* reaches the master`)
+			r.reads(`^CRITICAL .* Quorum is lost`, `^INFO .* Resolved: Quorum is lost .* has a master again`)
 		},
 		"a new master ends what the last one began": func(r reader) {
 			r.h.KillAgent()

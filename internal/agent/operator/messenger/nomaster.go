@@ -96,5 +96,5 @@ func (ms *Messenger) conclude(now time.Time, a *absence, leader haven.HostID) (d
 	if now.Sub(a.masterSince) < masterSpeaksWithin {
 		return false
 	}
-	return ms.step(now, a, client.Status{Sentence: fmt.Sprintf("%s reaches the master, %s.", ms.d.Host, leader)})
+	return ms.step(now, a, client.Status{Sentence: fmt.Sprintf("%s has a master again, which is %s.", ms.d.Host, leader)})
 }
