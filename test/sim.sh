@@ -28,7 +28,8 @@ SWEEPS=${SWEEPS:-"^Test($sweeps)\$"}
 # TestConfiguredSeeds plays every configuration.
 random_tests='TestSeeds:8 TestSiteSeeds:8 TestPredictionSeeds:8 TestTwoHostSeeds:8 TestTwoHostPredictions:8
 	TestStatusSeeds:4 TestCloudSeeds:2 TestChangesDuringFaults:2 TestMembershipChangesDuringFaults:2
-	TestSettingsChangeDuringFaults:2 TestConfiguredSeeds:1 TestDogSeeds:1 TestKdumpSeeds:1 TestInstantSiteSeeds:1'
+	TestSettingsChangeDuringFaults:2 TestConfiguredSeeds:1 TestDogSeeds:1 TestKdumpSeeds:1 TestInstantSiteSeeds:1
+	TestCephSiteSeeds:4'
 
 # A simulation runs one goroutine at a time. It is fastest on one processor, with little
 # garbage collection.
@@ -177,9 +178,9 @@ twohosts) # SEEDS clusters of two hosts with random faults, and as many predicti
 	build
 	seeds "$SEEDS" TestTwoHostSeeds TestTwoHostPredictions | run_jobs
 	;;
-sites) # SEEDS sites with the settings of "haven init", and events that hit all their hosts.
+sites) # SEEDS sites with the settings of "haven init", and events that hit all their hosts. As many run Ceph on their hosts.
 	build
-	seeds "$SEEDS" TestSiteSeeds | run_jobs
+	seeds "$SEEDS" TestSiteSeeds TestCephSiteSeeds | run_jobs
 	;;
 statuses) # SEEDS clusters with lasting faults, in which an operator follows the status.
 	build

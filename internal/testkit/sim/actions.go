@@ -272,7 +272,7 @@ func shutdownAction(c *Cluster, r *rand.Rand) func() {
 			c.trace.add(Event{At: c.Now(), What: User, Host: h.ID, Text: "goodbye: " + err.Error()})
 		}
 		if h.bootIs(boot) {
-			h.powerLost("it was shut down")
+			h.endShutdown()
 		}
 	})
 	return func() { h.keepOff(false); h.PowerOn() }

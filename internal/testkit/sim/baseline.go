@@ -212,7 +212,8 @@ func (b *baseline) sample(site siteState) {
 	for i, h := range site.hosts {
 		// One of two hosts has no quorum until the store votes for it, even if only the master has failed.
 		electable := len(site.hosts) == 2 && h.agent && !site.hosts[1-i].heartbeats
-		b.hosts[i].outage.observe(now, !h.quorum && !electable || !h.heartbeats)
+		lostStorage := !h.heartbeats && !h.cephPauses // A pause follows from another host's silence, and cannot explain it.
+		b.hosts[i].outage.observe(now, !h.quorum && !electable || lostStorage)
 		b.hosts[i].silent.observe(now, h.boot == "" || !h.quorum && !h.heartbeats)
 		b.hosts[i].useless.observe(now, !site.canTakeOver(i))
 		b.hosts[i].noBMC.observe(now, !h.bmc)

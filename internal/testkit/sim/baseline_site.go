@@ -22,6 +22,7 @@ type siteHost struct {
 	agent       bool // it runs, and its system disk works
 	quorum      bool // it reaches a majority of the voters
 	heartbeats  bool // the store takes its writes in time
+	cephPauses  bool // only the loss or return of another host keeps the store from that
 	disks       bool // a VM could boot from its storage
 	maintenance bool // an operator has asked for it
 	planned     bool // it is in maintenance, also for a roll or a cluster shutdown
@@ -53,7 +54,7 @@ func (c *Cluster) siteState() siteState {
 			boot: h.Boot(), agent: h.Up() && !h.frozen() && !h.full.Load() && h.stuck.Load() == nil,
 			power: h.HasPower(), bmc: h.BMC.answers(),
 			helper: h.helperUp() && !h.frozen(), gateClosed: h.GateClosed(), revoked: c.check.isRevoked(h.Boot()),
-			heartbeats: mounted && delay <= slowestHeartbeats, disks: mounted && delay <= slowestDisks,
+			heartbeats: mounted && delay <= slowestHeartbeats, disks: mounted && delay <= slowestDisks, cephPauses: c.s.Ceph && c.ceph.pauses(h),
 		})
 	}
 	for i, h := range c.hosts {

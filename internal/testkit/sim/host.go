@@ -129,6 +129,14 @@ func (h *Host) ShutDown() {
 	if err := h.prepareShutdown(); err != nil {
 		h.c.Broken("%s does not shut down in good order: %v", h.ID, err)
 	}
+	h.endShutdown()
+}
+
+// endShutdown stops the machine's other services, and switches it off.
+func (h *Host) endShutdown() {
+	if h.c.s.Ceph {
+		h.c.ceph.stopCleanly(h)
+	}
 	h.powerLost("it was shut down")
 }
 

@@ -72,6 +72,9 @@ type Scenario struct {
 	// StorageLeases gives the hypervisors NFS gates, and turns fencing.lease on. It implies NFS, with locks that last
 	// 90 s unless Leases is set.
 	StorageLeases bool
+	// Ceph puts all stores and disks on Ceph daemons that run on the three hypervisors, so that the loss of a host
+	// stalls the others. The fault StoreHangs then takes a host off Ceph's network, with its daemons.
+	Ceph bool
 	// BlockStores is how many of the stores, from the last, are not on NFS.
 	BlockStores int
 	// NoBMCs, with Init, leaves the hosts without fence devices.

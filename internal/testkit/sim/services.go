@@ -122,5 +122,5 @@ func (s services) PowerOff(_ context.Context, delay time.Duration) error {
 // Halt shuts the machine down, whether or not a master hears of it.
 func (h *Host) Halt() {
 	_ = h.prepareShutdown() // The master may be gone already.
-	h.powerLost("it was shut down")
+	h.endShutdown()
 }

@@ -60,6 +60,7 @@ type Cluster struct {
 	pool           *diskPool
 	datastores     []*datastore
 	nfs            *nfsServer
+	ceph           *ceph // nil without Scenario.Ceph
 	cutDevices     cutDevices
 	cloud          *Cloud
 	config         *config.Config
@@ -210,6 +211,9 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	c.wg.Go(c.sampling)
 	for _, h := range c.hosts {
 		h.PowerOn()
+	}
+	if s.Ceph {
+		c.startCeph()
 	}
 	return c
 }

@@ -17,6 +17,7 @@ type site struct {
 	r            *rand.Rand
 	bootTakes    time.Duration
 	noStartIsDue func() bool
+	noRolls      bool
 	// drawServers sets these.
 	bmcsOnSwitch bool // the BMCs share the hosts' switch
 	pinned       bool // some VMs can run only on their own host

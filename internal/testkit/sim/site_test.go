@@ -152,6 +152,9 @@ func (s site) beginWork() (end func()) {
 		s.h.Halt()
 		return func() { s.h.PowerOn(); command("haven maintenance off {host}") }
 	case 3, 4:
+		if s.noRolls {
+			break
+		}
 		s.expect(fullRoll+" --detach", 0)
 		return func() {
 			active := false

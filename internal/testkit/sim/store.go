@@ -64,6 +64,7 @@ type store struct {
 	second  *storeData // see StoreSecond
 	faults  map[haven.HostID]StoreFault
 	denied  map[haven.HostID]bool // by a storage cut, whatever their faults
+	stalled bool                  // for all hosts; see Scenario.Ceph
 	changed chan struct{}         // closed when the faults change
 	late    []lateHeartbeat       // writes that wait in a hung store
 	reads   int
@@ -140,6 +141,9 @@ func (s *store) wake(f StoreFault) {
 		if w.behindGate && w.host.nfsStalled() {
 			return false
 		}
+		if s.c.s.Ceph && s.ungatedFault(w.host.ID) == StoreHangs {
+			return false
+		}
 		w.land()
 		return true
 	})
@@ -180,6 +184,9 @@ func (s *store) pathFault(host haven.HostID) StoreFault {
 func (s *store) ungatedFault(host haven.HostID) StoreFault {
 	if s.denied[host] {
 		return StoreFails
+	}
+	if s.stalled && s.faults[host] != StoreUnmounted {
+		return StoreHangs
 	}
 	return s.faults[host]
 }

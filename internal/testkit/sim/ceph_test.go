@@ -1,0 +1,245 @@
+package sim_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven/internal/cli/setup"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/sim"
+)
+
+// converged is three hosts that run Ceph, with the settings of 'haven init'.
+func converged(plan setup.Plan) func(*sim.Scenario) {
+	return func(s *sim.Scenario) {
+		installed(3, plan)(s)
+		s.Ceph = true
+	}
+}
+
+// cephSite is a desk at such a cluster.
+type cephSite struct {
+	*desk
+	watchdog bool
+}
+
+// onCeph plays a script with and without the watchdog. d.h is a follower or the master.
+func onCeph(t *testing.T, script func(cephSite)) {
+	t.Helper()
+	for _, watchdog := range []bool{false, true} {
+		for _, role := range []string{"follower", "master"} {
+			if testing.Short() && watchdog != (role == "master") {
+				continue
+			}
+			t.Run(fmt.Sprintf("%s, watchdog %t", role, watchdog), func(t *testing.T) {
+				whenReady(t, func(s *sim.Scenario) {
+					converged(setup.Plan{Watchdog: watchdog})(s)
+					s.Seed = seeds(1)[0]
+				}, func(d *desk) {
+					if watchdog {
+						d.untilOnlyArmed(d.Hosts()...)
+					}
+					if role == "master" {
+						d.at, d.h = d.h, d.at
+					}
+					d.CompareWithPlainLibvirt()
+					script(cephSite{d, watchdog})
+				})
+			})
+		}
+	}
+}
+
+// wantStall waits for the next stall of Ceph and its end, and checks its length.
+func (d *desk) wantStall(least, most time.Duration) {
+	d.Until("a stall", 3*time.Minute, d.CephStalls)
+	began := d.Now()
+	d.Until("the end of the stall", most, func() bool { return !d.CephStalls() })
+	if took := d.Now() - began; took < least {
+		d.Broken("Ceph stalled for only %s, want %s", took, least)
+	}
+}
+
+func TestCephDependsOnTheHosts(t *testing.T) {
+	const grace, detected, peered = 20 * time.Second, 47 * time.Second, 7 * time.Second
+	for name, script := range map[string]func(*desk){
+		"a dead host stalls the others, and its return pauses them": func(d *desk) {
+			d.h.PowerOff(true)
+			d.Sleep(time.Second)
+			if hosts, _ := d.Truth(); hosts[d.at.ID].Storage {
+				d.Broken("%s still has its storage", d.at.ID)
+			}
+			d.wantStall(grace, detected)
+			d.h.PowerOn()
+			d.Until("its agent", time.Minute, d.h.Up)
+			if d.CephStalls() {
+				d.Broken("its OSD has started before its agent")
+			}
+			d.wantStall(time.Second/2, peered)
+		},
+		"a clean stop needs no grace": func(d *desk) {
+			d.h.Halt()
+			d.wantStall(time.Second, peered)
+		},
+		"a short loss of the network ends with it": func(d *desk) {
+			d.Store(d.h, sim.StoreHangs)
+			d.After(5*time.Second, func() { d.Store(d.h, "") })
+			d.wantStall(4*time.Second, 6*time.Second)
+		},
+		"one host is not enough": func(d *desk) {
+			for _, h := range d.allBut(d.at) {
+				d.Store(h, sim.StoreHangs)
+			}
+			d.After(2*time.Minute, func() { d.Store(d.h, "") })
+			d.wantStall(2*time.Minute+grace, 2*time.Minute+detected)
+		},
+	} {
+		t.Run(name, func(t *testing.T) { whenReady(t, converged(setup.Plan{}), script) })
+	}
+}
+
+// spareOthers returns a check that no host but d.h has been reset or powered off since.
+func (d *desk) spareOthers() (check func()) {
+	boots := func() (all []string) {
+		for _, h := range d.allBut(d.h) {
+			all = append(all, string(h.Boot()))
+		}
+		return all
+	}
+	before := boots()
+	return func() {
+		if !slices.Equal(boots(), before) {
+			d.Broken("the other hosts are in the boots %v, want %v", boots(), before)
+		}
+	}
+}
+
+func TestCephHostFails(t *testing.T) {
+	for name, fail := range map[string]func(*desk){"switched off": switchHostOff, "hangs": freezeHost, "unplugged": unplugHost} {
+		t.Run(name, func(t *testing.T) {
+			onCeph(t, func(s cephSite) {
+				wantOthersSpared := s.spareOthers()
+				fail(s.desk)
+				s.wantStall(20*time.Second, time.Minute)
+				if name == "unplugged" && !s.watchdog { // Nothing can prove that it is off.
+					s.Calm(time.Minute)
+					s.follow(confirmHost, true)
+				}
+				s.Recovered(15*time.Second, s.h.N())
+				s.h.PowerOn()
+				s.untilRejoined(s.h)
+				s.Sleep(2 * time.Minute) // Its OSD returns.
+				s.untilReady()
+				for _, h := range s.allBut(s.h) {
+					s.expect("haven status", 0, "!"+string(h.ID)+" is unstable")
+				}
+				s.wantCount(sim.StartCall, 1)
+				wantOthersSpared()
+			})
+		})
+	}
+}
+
+func TestCephHostLosesOneNetwork(t *testing.T) {
+	for name, network := range map[string]struct {
+		cut    func(*desk)
+		status string
+	}{
+		"Ceph's":     {func(d *desk) { d.Store(d.h, sim.StoreHangs) }, "{host} lost its storage"},
+		"management": {func(d *desk) { d.Isolate(d.h, true) }, "{host} is cut off from the network"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onCeph(t, func(s cephSite) {
+				network.cut(s.desk)
+				s.Calm(5 * time.Minute)
+				s.expect("haven status", 0, network.status, "!storage is down")
+				s.HealAll()
+				s.Calm(2 * time.Minute)
+				s.untilReady()
+				s.expect("haven status", 0, "!unstable")
+				s.wantCount(sim.WatchdogFired, 0)
+			})
+		})
+	}
+}
+
+func TestCephStartsAfterHaven(t *testing.T) {
+	for name, stop := range map[string]func(*desk){
+		"blackout": func(d *desk) { d.cycleMains() },
+		"cluster shutdown": func(d *desk) {
+			if err := d.Operate(client.PathShutdown, client.Act{Reason: "battery low"}); err != nil {
+				d.Broken("shutdown: %v", err)
+			}
+			d.blackout(d.Hosts()...)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onCeph(t, func(s cephSite) {
+				stop(s.desk)
+				s.h.PowerOn()
+				s.powerReturns(s.allBut(s.h)...)
+				s.untilReady()
+				s.expect("haven status", 0, "!unstable")
+				s.expectPowerCommands(0, 0)
+				s.wantCount(sim.WatchdogFired, 0)
+				s.wantCount(sim.StartCall, 3)
+			})
+		})
+	}
+}
+
+// TestCephSiteSeeds is TestSiteSeeds for three hosts that are their own storage.
+func TestCephSiteSeeds(t *testing.T) {
+	plans := []setup.Plan{{}, {Watchdog: true}, {Watchdog: true, PatientWatchdog: true}}
+	for _, seed := range seeds(3) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			bootTakes := []time.Duration{4 * time.Second, 45 * time.Second}[seed/3%2]
+			whenReady(t, func(s *sim.Scenario) {
+				converged(plans[seed%3])(s)
+				s.Seed, s.Unsettled, s.Logs = seed, false, true
+				// A hung kernel with a chip that never fires is a documented limit, which a stall makes these sites reach.
+				s.BootTakes, s.Chips = bootTakes, slices.DeleteFunc(drawChips(seed), func(c sim.Chip) bool { return c == sim.NeverFires })
+				checkStatus(t, s, seed%5 < 2)
+				checkMessages(t, s)
+			}, func(d *desk) {
+				s := site{desk: d, r: rand.New(rand.NewPCG(seed, 102)), bootTakes: bootTakes, noStartIsDue: d.CompareWithPlainLibvirt(), noRolls: true}
+				s.drawServers()
+				s.play(append(s.hostEvents(), s.switchReboots, s.powerFails, s.upsShutsDown, s.hostStaysDown, s.hostStaysDown, s.cephNetworkFails, s.cephNetworkFails))
+				if s.oneIn(3) {
+					s.agentDies()
+				}
+			})
+		})
+	}
+}
+
+// hostStaysDown switches a host off, unplugs it or hangs it, for longer than a failover takes.
+func (s site) hostStaysDown() {
+	h := s.anyHost()
+	switch s.r.IntN(3) {
+	case 0:
+		h.PowerOff(false)
+	case 1:
+		h.PowerOff(true)
+	default:
+		s.Note(h, "its kernel hangs")
+		h.Freeze(true)
+	}
+	s.Sleep(s.between(time.Minute, 12*time.Minute))
+	h.Freeze(false)
+	h.PowerOn()
+}
+
+// cephNetworkFails takes only Ceph's network from some hosts or all.
+func (s site) cephNetworkFails() {
+	hosts := s.someHosts()
+	if s.oneIn(4) {
+		hosts = s.Hosts()
+	}
+	s.oneByOne(hosts, time.Second, func(h *sim.Host) { s.Store(h, sim.StoreHangs) })
+	s.Sleep(s.between(5*time.Second, 5*time.Minute))
+	s.oneByOne(hosts, time.Minute, func(h *sim.Host) { s.Store(h, "") })
+}
