@@ -34,6 +34,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/storeset"
 	"github.com/haven-ha/haven/internal/explain/flight"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/hostinfo/diskhealth"
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/hostinfo/usage"
@@ -121,6 +122,8 @@ type Deps struct {
 	Gate selffence.Gate `dep:"optional"`
 	// EndLease tells a host's haven-helper which of its storage leases have ended.
 	EndLease fence.HelperLeaseEnd `dep:"optional"`
+	// Ceph asks whether the Ceph daemons on this host may stop.
+	Ceph *cephhost.Watcher `dep:"optional"`
 	// Services runs the programs of a roll, and shuts this host down.
 	Services rolling.ServiceManager `dep:"optional"`
 	// Boottime is a monotonic clock that also counts while the machine is suspended.

@@ -132,6 +132,9 @@ func (a *Agent) runMembershipParts(part func(name string, run func(context.Conte
 	if a.d.Machine != nil {
 		part("set-up", infallible(func(ctx context.Context) { a.report.WatchSetup(ctx, a.d.Machine.Setup) }))
 	}
+	if a.d.Ceph != nil {
+		part("Ceph", infallible(a.d.Ceph.Run))
+	}
 	part("transition", a.transition.Run)
 	part("membership questions", infallible(a.membership.ServeMembershipQueries))
 	part("membership", a.membership.WatchMembership)

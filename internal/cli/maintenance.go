@@ -74,7 +74,12 @@ maintenance, they start on other hosts.`,
 		case *shutdown:
 			act.VMs, then = "shutdown", "Its VMs will be shut down, and start there again after the maintenance."
 		}
-		if err := f.postAction(cmd.Context(), path, act, fmt.Sprintf("%s is in maintenance: it gets no new VMs and is not fenced. %s", args[0], then)); err != nil || !*wait {
+		if err := f.submit(cmd.Context(), path, f.withOperator(act), func(done client.Done) {
+			a.printWrapped("", fmt.Sprintf("%s is in maintenance: it gets no new VMs and is not fenced. %s", args[0], then))
+			for _, text := range done.Notes {
+				a.printWrapped("", "Warning: "+text)
+			}
+		}); err != nil || !*wait {
 			return err
 		}
 		return a.waitEmpty(cmd.Context(), f.target, args[0], *later)
@@ -121,6 +126,10 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossib
 			return fmt.Errorf("%s left maintenance mode before it was empty", host)
 		}
 		m := hosts[i].Maintenance
+		if m.Empty && m.Ceph != "" {
+			a.progress(fmt.Sprintf("%s is empty, but do not reboot it or power it off yet: %s.", host, m.Ceph))
+			return nil
+		}
 		if m.Empty {
 			a.progress(host + " is empty: it can be rebooted or powered off.")
 			return nil

@@ -37,8 +37,11 @@ type Maintenance struct {
 	VMs string `json:"vms,omitempty"`
 	// Left lists the VMs that are still on the host.
 	Left []LeftVM `json:"left,omitempty"`
-	// Empty is set if no VM is on the host and the host confirms that, so it can safely be rebooted or powered off.
+	// Empty is set if no VM is on the host and the host confirms that, so it can safely be rebooted or powered off,
+	// unless Ceph is set.
 	Empty bool `json:"empty,omitempty"`
+	// Ceph is why the Ceph daemons on the host should not stop now.
+	Ceph string `json:"ceph,omitempty"`
 }
 
 // LeftVM is a VM on a host in maintenance.

@@ -120,6 +120,18 @@ const (
 	CauseUnreliable      Cause = "connection-unreliable"
 )
 
+// Causes that concern Ceph's daemons on a host.
+const (
+	CauseCephNeedsHost  Cause = "ceph-needs-host"
+	CauseCephRecovering Cause = "ceph-recovering"
+	CauseCephUnknown    Cause = "ceph-unknown"
+)
+
+// AboutCeph reports whether the cause concerns Ceph's daemons on a host.
+func (c Cause) AboutCeph() bool {
+	return c == CauseCephNeedsHost || c == CauseCephRecovering || c == CauseCephUnknown
+}
+
 // Causes that concern the guests' networks.
 const (
 	CauseVMNetwork       Cause = "vm-network-down"

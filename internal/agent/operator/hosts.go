@@ -36,6 +36,15 @@ func (cm *Commands) maintenance(on bool) func(context.Context, *api.Call, client
 	}
 }
 
+// beginMaintenance starts a host's maintenance, and warns if its Ceph daemons may not stop.
+func (cm *Commands) beginMaintenance(ctx context.Context, c *api.Call, q client.Act) (done client.Done, err error) {
+	host := haven.HostID(c.Path("host"))
+	if why := cm.d.Planner.CephOn(host).Obstacle(); why != "" {
+		done.Notes = []string{fmt.Sprintf("Do not reboot or power off %s yet: %s. To see when that changes, run 'haven status'.", host, why)}
+	}
+	return done, cm.maintenance(true)(ctx, c, q)
+}
+
 func (cm *Commands) namedHost(c *api.Call) (haven.HostID, error) {
 	id := haven.HostID(c.Path("host"))
 	known := false

@@ -3,6 +3,7 @@ package system
 import (
 	"context"
 	"net/netip"
+	"os"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -10,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/fencing/command"
 	"github.com/haven-ha/haven/internal/agent/watch/power"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/netx"
 )
 
@@ -35,6 +37,15 @@ func (r Real) cephDevice(host haven.HostID, name string, d config.Device) (power
 	return power.Device{
 		Name: name, Key: string(host) + "/" + name, Address: "Ceph blocklist " + name + " of " + string(host), Driver: driver, Storage: true, Session: d.Timeout + 5*time.Second,
 	}, nil
+}
+
+// cephWatcher returns the watcher of this host's Ceph daemons, or nil if the agent has no launcher to run programs with.
+func (r Real) cephWatcher() *cephhost.Watcher {
+	program, err := command.NewTool(r.FenceLauncher, config.Ceph{}.ProgramPath(), 2*cephhost.CallTimeout, 1)
+	if err != nil {
+		return nil
+	}
+	return &cephhost.Watcher{Host: cephhost.Host{Sockets: os.DirFS("/run/ceph"), Program: program}}
 }
 
 func cephAddresses(h config.Host) []netip.Addr {

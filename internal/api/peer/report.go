@@ -7,6 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/hostinfo/usage"
 )
 
@@ -106,6 +107,8 @@ type Report struct {
 	StaleMounts []Unmounted `json:"stale_mounts,omitempty"`
 	// Setup has the faults in the host's set-up.
 	Setup Setup `json:"setup,omitzero"`
+	// Ceph says whether the Ceph daemons on the host may stop. It is zero if there are none, or the agent is too old to look.
+	Ceph cephhost.Answer `json:"ceph,omitzero"`
 	// DataDisk is set while the host's data disk is nearly full or full.
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest checksum of the agent's own copy of the ledger.

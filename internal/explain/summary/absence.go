@@ -30,7 +30,7 @@ func AbsenceIn(st client.Status) Absence {
 func (a Absence) Explains(p client.ReadinessProblem) bool {
 	is := func(causes ...client.Cause) bool { return len(a.Hosts) > 0 && slices.Contains(causes, p.Cause) }
 	onlyThose := !slices.ContainsFunc(p.Hosts, func(id haven.HostID) bool { return !slices.Contains(a.Hosts, id) })
-	return is(client.CauseQuorum, client.CauseSafetyLimit) ||
+	return is(client.CauseQuorum, client.CauseSafetyLimit, client.CauseCephNeedsHost) ||
 		(onlyThose && is(client.CauseMaintenance, client.CauseHostSilent)) ||
 		(a.LimitsCapacity && is(client.CauseNoCapacity, client.CauseNoSuitableHost, client.CauseVMsUnchecked, client.CauseFenceUntested))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -76,6 +77,8 @@ type Host struct {
 	DataDiskWhy string
 	// Setup has the faults that it has found in its own set-up.
 	Setup peer.Setup
+	// Ceph says whether its Ceph daemons may stop.
+	Ceph cephhost.Answer
 	// BrokenJumboPaths are the paths from it that drop large packets.
 	BrokenJumboPaths []peer.JumboPath
 	// Health is what is wrong with its storage and helper.

@@ -57,7 +57,7 @@ func Assess(f Facts) client.Readiness {
 	}
 	var r client.Readiness
 	shared := clusterFindings(f)
-	all := slices.Concat(shared, storeFindings(f), mirrorFindings(f), healthFindings(f), networkFindings(f))
+	all := slices.Concat(shared, storeFindings(f), mirrorFindings(f), healthFindings(f), networkFindings(f), cephFindings(f))
 	shared = slices.CompactFunc(shared, func(a, b finding) bool { return a.cause == b.cause && a.level == b.level })
 	var effects []finding // findings about the failing host itself, which are listed after all others
 	for _, h := range f.Hosts {
@@ -180,6 +180,9 @@ func summarize(problems []client.ReadinessProblem, affected bool) (client.Readin
 		if p.Level == first.Level {
 			n++
 		}
+	}
+	if first.Cause == client.CauseCephRecovering {
+		return client.ReadinessUnknown, fmt.Sprintf("Failover is at risk for now: %s.", first.Text())
 	}
 	if first.Level == client.LevelPending {
 		return client.ReadinessUnknown, fmt.Sprintf("Failover readiness is not known: %s.", first.Text())

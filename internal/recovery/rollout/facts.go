@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -27,6 +28,10 @@ type Facts struct {
 	Problems []client.ReadinessProblem
 	// Quorum has the voters and their state.
 	Quorum recovery.Facts
+	// Ceph has the answers of the hosts that run Ceph's daemons.
+	Ceph map[haven.HostID]cephhost.Answer
+	// WaitedForCeph is when the current step last waited for Ceph. Its other time limits count from then.
+	WaitedForCeph time.Time
 	// Job is the host's latest answer about the current step's program.
 	Job peer.JobAnswer
 	// Failure is why the current step's last action failed, or "".
@@ -58,6 +63,8 @@ type Decision struct {
 
 	// Waiting tells the operator what is going on.
 	Waiting string
+	// WaitsForCeph is set if only Ceph keeps the step from going on.
+	WaitsForCeph bool
 }
 
 // waited returns the time that has passed since the given time, but at most how long this host has been the
@@ -93,6 +100,9 @@ func (f *Facts) notWorking(h *ledger.Host) string {
 // notReady returns the first readiness problem that a roll must wait for, or "".
 func (f *Facts) notReady(accepted []string) string {
 	for _, p := range f.Problems {
+		if p.Cause.AboutCeph() { // See onceCephAllows.
+			continue
+		}
 		if p.Level != client.LevelWarning && !slices.Contains(accepted, problemKey(p)) {
 			return "failover is not ready: " + p.Text()
 		}

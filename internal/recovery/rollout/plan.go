@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/natural"
@@ -70,7 +71,7 @@ func Problems(s *ledger.State, f *Facts, spec ledger.RollSpec) (all []string) {
 		all = append(all, why)
 	}
 	for _, id := range spec.Hosts {
-		if why := f.unavailable(s.Hosts[id]); why != "" {
+		if why := cmp.Or(f.unavailable(s.Hosts[id]), f.lastingCephObstacle(id)); why != "" {
 			all = append(all, fmt.Sprintf("%s: %s", id, why))
 		}
 	}
@@ -102,6 +103,9 @@ func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (
 		plan.Moves = append(plan.Moves, v)
 	}
 	plan.Risks = migrationRisks(f, host, moves)
+	if a := f.Ceph[host]; a.State == cephhost.Recovering {
+		plan.Risks = append(plan.Risks, "the roll waits, because "+a.Why)
+	}
 	needed := slices.DeleteFunc(slices.Clone(f.Quorum.Voters), func(id haven.HostID) bool { return id == host || f.Quorum.NoQuorum(f.Self, host, id) == "" })
 	if len(needed) > 0 {
 		plan.Risks = append(plan.Risks, fmt.Sprintf("while it is down, the quorum needs %s", someNames(needed)))

@@ -51,7 +51,7 @@ func StepRoll(s *ledger.State, f *Facts) Decision {
 	case ledger.RollPrepare:
 		return r.prepare()
 	case ledger.RollDrain:
-		return r.onceEmpty(r.nextStep)
+		return r.onceEmpty(func() Decision { return r.onceCephAllows(r.lastMove(), r.nextStep()) })
 	case ledger.RollRun:
 		return r.onceEmpty(func() Decision { return r.job(r.Run) })
 	case ledger.RollReboot:
@@ -127,7 +127,7 @@ func (r roll) prepare() Decision {
 	case r.Host == r.f.Self:
 		return r.act(HandOver, stallTimeout, "another host is becoming the master")
 	}
-	return r.nextStep()
+	return r.onceCephAllows(r.Since, r.nextStep())
 }
 
 // unavailable returns why a roll cannot take a host out of service now, or "".
@@ -243,7 +243,7 @@ func (r roll) reboot() Decision {
 	case r.f.whyNeededForQuorum(r.Host) != "":
 		return r.wait(r.Since, stallTimeout, r.f.whyNeededForQuorum(r.Host))
 	}
-	return r.onceEmpty(func() Decision { return r.act(Reboot, r.BootTimeout, rebooting) })
+	return r.onceEmpty(func() Decision { return r.onceCephAllows(r.Since, r.act(Reboot, r.BootTimeout, rebooting)) })
 }
 
 func (r roll) ready() Decision {
@@ -286,6 +286,9 @@ func (r roll) awaitVMsReturn() Decision {
 
 // wait returns a decision to keep waiting or, once limit has passed since the given time, to pause the roll.
 func (r roll) wait(since time.Time, limit time.Duration, what string) Decision {
+	if r.f.WaitedForCeph.After(since) {
+		since = r.f.WaitedForCeph
+	}
 	if r.f.waited(since) >= limit {
 		return r.pause(fmt.Sprintf("timed out after %s: %s", plain.Duration(limit), what))
 	}

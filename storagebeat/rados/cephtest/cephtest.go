@@ -1,4 +1,4 @@
-// Package cephtest starts a Ceph cluster of one monitor and one OSD for tests. The
+// Package cephtest starts a Ceph cluster of one host or of several for tests. The
 // cluster keeps its data in memory and in a temporary directory, and requires cephx.
 // It listens on loopback, or in a given network namespace, which needs root. The
 // required packages are listed in test/lab/packages-ceph.txt.
@@ -50,7 +50,8 @@ type Cluster struct {
 	Monitor *Daemon
 	OSD     *Daemon
 
-	cfg Config
+	cfg    Config
+	others []*Daemon // of StartHosts
 }
 
 // Start creates a cluster and waits until its OSD is up. After a successful Start
@@ -282,7 +283,7 @@ func (c *Cluster) WaitFor(ctx context.Context, limit time.Duration, what string,
 // Close ends the daemons and removes the directory.
 func (c *Cluster) Close() error {
 	var errs []error
-	for _, d := range []*Daemon{c.OSD, c.Monitor} {
+	for _, d := range append([]*Daemon{c.OSD, c.Monitor}, c.others...) {
 		if d != nil {
 			errs = append(errs, d.Kill())
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/transition"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
@@ -35,6 +36,9 @@ import (
 type Deps struct {
 	// DiskFaults returns the disks of local VMs whose requests keep failing.
 	DiskFaults func() []haven.DiskFault
+
+	// Ceph may be nil.
+	Ceph *cephhost.Watcher
 
 	Boot haven.BootID
 	// returns the time since boot, including suspension

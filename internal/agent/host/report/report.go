@@ -213,7 +213,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	mounts := rp.MountFaults()
 	rep.Unmounted, rep.StaleMounts = mounts.Unmounted, mounts.Stale
 	rep.LostPaths, rep.BrokenJumboPaths = rp.d.Paths.Lost(), rp.d.Paths.BrokenJumboPaths()
-	rep.Setup = rp.Setup()
+	rep.Setup, rep.Ceph = rp.Setup(), rp.d.Ceph.Latest()
 	rep.PreviousBoot = rp.previousBoot()
 	rep.DataDisk = rp.d.DataDisk.Problem()
 	switch {

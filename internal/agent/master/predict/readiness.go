@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/failover"
@@ -173,6 +174,7 @@ func (pl *Planner) addReportedFacts(h *failover.Host, now time.Time) {
 		return
 	}
 	h.LostAutostarts, h.Setup, h.BrokenJumboPaths = rep.LostAutostarts, rep.Setup, rep.BrokenJumboPaths
+	h.Ceph = pl.CephOn(h.ID)
 	var managed bool
 	h.SettingsProblem, managed = pl.d.Settings.Lag(h.ID, rep.Settings, now)
 	// Fingerprints are comparable only between agents of the same version, because keys and defaults change
@@ -186,6 +188,15 @@ func (pl *Planner) addReportedFacts(h *failover.Host, now time.Time) {
 			h.StoreWhy = u.Point + " is not mounted"
 		}
 	}
+}
+
+// CephOn returns whether the Ceph daemons on a host may stop, according to its latest report.
+func (pl *Planner) CephOn(host haven.HostID) cephhost.Answer {
+	rep := pl.d.Evidence.ReportOf(host)
+	if rep == nil {
+		return cephhost.Answer{}
+	}
+	return rep.Ceph.After(time.Since(rep.At))
 }
 
 func (pl *Planner) placementsOf(m *master.Term) *placements {

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -32,6 +33,8 @@ type outcome struct {
 	waitReason string
 	job        peer.JobAnswer
 	failure    string
+	// waitedForCeph is when the step last waited for Ceph.
+	waitedForCeph time.Time
 }
 
 // currentStepID identifies the step that is in progress, or returns "" if there is nothing to do.
@@ -79,7 +82,7 @@ func (dr *Driver) step(ctx context.Context, m *master.Term) {
 	var d rollout.Decision
 	err := dr.withFacts(func(s *ledger.State, f *rollout.Facts) error {
 		last = dr.outcomeOf(s)
-		f.Problems, f.Job, f.Failure = problems, last.job, last.failure
+		f.Problems, f.Job, f.Failure, f.WaitedForCeph = problems, last.job, last.failure, last.waitedForCeph
 		if s.Shutdown.Active() {
 			d = rollout.StepShutdown(s, f)
 		} else {
@@ -95,6 +98,9 @@ func (dr *Driver) step(ctx context.Context, m *master.Term) {
 		return
 	}
 	last.waitReason = d.Waiting
+	if d.WaitsForCeph {
+		last.waitedForCeph = time.Now()
+	}
 	last.job, last.failure = dr.performAction(ctx, m, d, last.stepID)
 	dr.lastOutcome.Store(&last)
 }
@@ -139,6 +145,10 @@ func (dr *Driver) withFacts(use func(*ledger.State, *rollout.Facts) error) (err 
 	}
 	in, reports := dr.d.Master.CurrentInput(m)
 	f := rollout.Facts{Input: in, Config: dr.d.Master.RecoveryConfig(), MasterFor: in.Now.Sub(m.Since), Quorum: dr.d.Planner.Quorum()}
+	f.Ceph = map[haven.HostID]cephhost.Answer{}
+	for id := range in.Hosts {
+		f.Ceph[id] = dr.d.Planner.CephOn(id)
+	}
 	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		dr.d.Master.FillLedgerViews(s, &f.Input, reports)
 		err = use(s, &f)

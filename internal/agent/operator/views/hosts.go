@@ -283,6 +283,7 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 			v.Left = append(v.Left, vw.untrackedVM(s, m, info))
 		}
 	}
+	v.Ceph = rep.Ceph.After(time.Since(rep.At)).Obstacle()
 	// The host's inventory must be empty too: it may run a VM that the ledger places elsewhere.
 	v.Empty = len(v.Left) == 0 && rep.LastInventory.Complete &&
 		!slices.ContainsFunc(rep.LastInventory.VMs, func(i haven.VMInfo) bool { return i.State.Present() })

@@ -1,0 +1,30 @@
+package failover
+
+import (
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
+)
+
+// cephFindings reports the hosts whose loss would stop a Ceph pool or the monitors. These are risks, because Ceph
+// does not say whether a VM uses that pool. A recovery ends by itself, so it is only pending and calls nobody.
+func cephFindings(f Facts) (all []finding) {
+	for i := range f.Hosts {
+		h := &f.Hosts[i]
+		x := finding{cause: client.CauseCephUnknown, level: client.LevelPending, host: h.ID, detail: h.Ceph.Obstacle(), risk: true}
+		switch h.Ceph.State {
+		case cephhost.NoDaemons, cephhost.MayStop:
+			continue
+		case cephhost.Needed:
+			x.cause, x.level = client.CauseCephNeedsHost, client.LevelBlocking
+			x.fix = "Bring back the monitors and OSDs that are down, or add monitors or copies on other hosts. For details: ceph health detail"
+		case cephhost.Recovering:
+			x.cause, x.fix = client.CauseCephRecovering, "Wait. To follow it: ceph status"
+		case cephhost.NoAccess:
+			x.fix = "Copy its keyring to {host}. To create it: " + cephhost.CreateUser
+		default:
+			x.fix = "On {host}: ceph --id " + cephhost.User + " status"
+		}
+		all = append(all, x)
+	}
+	return all
+}

@@ -1,0 +1,35 @@
+package rollout
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// onceCephAllows returns next if the current host has no Ceph daemons, or if Ceph was asked after since and lets
+// them stop. Otherwise the roll waits. A recovery can take long, so the limit is that of a program.
+func (r roll) onceCephAllows(since time.Time, next Decision) Decision {
+	a, waited := r.f.Ceph[r.Host], r.f.waited(since)
+	why := a.Obstacle()
+	if a.State == cephhost.MayStop && a.Age > waited {
+		why = "asking Ceph whether the host may stop"
+	}
+	switch {
+	case why == "":
+		return next
+	case waited >= max(r.RunTimeout, stallTimeout):
+		return r.pause(fmt.Sprintf("timed out after %s: %s", plain.Duration(max(r.RunTimeout, stallTimeout)), why))
+	}
+	return Decision{Waiting: why, WaitsForCeph: true}
+}
+
+// lastingCephObstacle returns why Ceph would not let a host stop however long a roll waited, or "".
+func (f *Facts) lastingCephObstacle(host haven.HostID) string {
+	if a := f.Ceph[host]; a.State == cephhost.Needed || a.State == cephhost.NoAccess {
+		return a.Obstacle() + "; for the fix, run 'haven status'"
+	}
+	return ""
+}
