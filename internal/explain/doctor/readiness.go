@@ -28,6 +28,10 @@ func checkReadiness(b *reportBuilder, s *Collected) {
 			b.note(Warn, p.Hosts, p.Detail, "Other hosts could change its files, and it hangs when the storage does.", p.Fix+".")
 		case p.Cause == client.CauseStoreMirrored:
 			b.note(Warn, p.Hosts, p.Detail, "After a split, each host sees only its own heartbeats there.", p.Fix+".")
+		case p.Cause == client.CauseCephNeedsHost:
+			b.note(Fail, p.Hosts, p.Detail, "VMs with disks on Ceph may hang after a host failure.", p.Fix+".")
+		case p.Cause.AboutCeph():
+			b.note(Warn, p.Hosts, p.Detail, "A roll does not stop the host until Ceph allows it.", p.Fix+".")
 		case p.Level == client.LevelBlocking:
 			b.note(Fail, p.Hosts, "failover would not work: "+p.Detail, "VMs would stay down after a host failure.", cmp.Or(p.Fix, "See 'haven status'")+".")
 		case p.Level == client.LevelWarning && strings.HasPrefix(string(p.Cause), "platform-"):

@@ -21,7 +21,7 @@ const (
 	MayStop    State = "may-stop"
 	Needed     State = "needed"     // a pool or the monitors would stop
 	Recovering State = "recovering" // a pool would stop, and Ceph is restoring its copies
-	NoAccess   State = "no-access"  // User cannot ask
+	NoAccess   State = "no-access"  // the host lacks the program, its configuration, the key or the rights
 	Unknown    State = "unknown"
 )
 

@@ -1,7 +1,6 @@
 package cephhost
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -76,19 +75,23 @@ func (h *Host) okToStop(ctx context.Context, kind string, ids []string) Answer {
 	}
 	_, stderr, err := h.run(ctx, append([]string{kind, "ok-to-stop"}, ids...)...)
 	message := plain.Clip(errorLine.FindString(stderr), 200)
-	const unknown = "Ceph cannot say whether the host may stop: "
+	const unknown, cannotAsk = "Ceph cannot say whether the host may stop: ", "Haven cannot ask Ceph whether the host may stop: "
 	switch {
 	case err == nil && message == "": // For a monitor that Ceph does not know, there is a message and no error.
 		return Answer{State: MayStop}
 	case strings.HasPrefix(message, "Error EBUSY"):
 		return Answer{State: Needed}
 	case deniesAccess(message, stderr):
-		return Answer{State: NoAccess, Why: "Haven cannot ask Ceph whether the host may stop: client." + User + " has no key there, or lacks read rights"}
+		return Answer{State: NoAccess, Why: cannotAsk + "client." + User + " has no key there, or lacks read rights"}
 	case errors.Is(err, context.DeadlineExceeded):
 		asked := map[string]string{"mon": "the monitors", "osd": "the monitors or the manager"}[kind]
 		return Answer{State: Unknown, Why: fmt.Sprintf("%s%s did not answer in %s", unknown, asked, plain.Duration(CallTimeout))}
+	case strings.Contains(message, "conf_read_file"):
+		return Answer{State: NoAccess, Why: cannotAsk + "/etc/ceph/ceph.conf cannot be read there"}
+	case message == "":
+		return Answer{State: NoAccess, Why: cannotAsk + plain.Clip(err.Error(), 200)}
 	}
-	return Answer{State: Unknown, Why: unknown + cmp.Or(message, fmt.Sprint(err))}
+	return Answer{State: Unknown, Why: unknown + message}
 }
 
 func deniesAccess(message, stderr string) bool {

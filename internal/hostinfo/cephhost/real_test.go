@@ -70,10 +70,17 @@ func TestAnswersOfRealCeph(t *testing.T) {
 		t.Log(time.Now().Format(time.TimeOnly), "reached:", state, why)
 	}
 
-	await(cephhost.NoAccess, "")
+	missing, err := command.NewTool([]string{self, "launch"}, c.Dir+"/ceph", cephhost.CallTimeout, 1)
+	must(err)
+	for _, p := range []withConf{{t, missing, c.Conf()}, {t, tool, c.Dir + "/missing.conf"}} {
+		if a := (&cephhost.Host{Sockets: first.Sockets, Program: p}).Ask(ctx); a.State != cephhost.NoAccess {
+			t.Errorf("without the program or its configuration, got %+v", a)
+		}
+	}
+	await(cephhost.NoAccess, "lacks read rights")
 	must(c.MakePool(ctx, "vms"))
 	must(c.MakeUser(ctx, cephhost.User, "mon", "allow r"))
-	await(cephhost.NoAccess, "") // The manager has rights of its own.
+	await(cephhost.NoAccess, "lacks read rights") // The manager has rights of its own.
 	_, err = c.Ceph(ctx, "auth", "caps", "client."+cephhost.User, "mon", "allow r", "mgr", "allow r")
 	must(err)
 	await(cephhost.MayStop, "")

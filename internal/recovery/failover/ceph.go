@@ -20,7 +20,8 @@ func cephFindings(f Facts) (all []finding) {
 		case cephhost.Recovering:
 			x.cause, x.fix = client.CauseCephRecovering, "Wait. To follow it: ceph status"
 		case cephhost.NoAccess:
-			x.fix = "Copy its keyring to {host}. To create it: " + cephhost.CreateUser
+			x.level = client.LevelWarning // This lasts, and says nothing about Ceph itself.
+			x.fix = "Give {host} the ceph program, ceph.conf and the keyring that this creates: " + cephhost.CreateUser
 		default:
 			x.fix = "On {host}: ceph --id " + cephhost.User + " status"
 		}

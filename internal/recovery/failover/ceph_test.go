@@ -20,7 +20,7 @@ func TestOnlyLastingNeedOfCephNotifies(t *testing.T) {
 		{state: cephhost.Needed, want: client.ReadinessNotReady, notifies: true},
 		{state: cephhost.Needed, want: client.ReadinessNotReady, rolling: true},
 		{state: cephhost.Recovering, want: client.ReadinessUnknown},
-		{state: cephhost.NoAccess, want: client.ReadinessUnknown},
+		{state: cephhost.NoAccess, want: client.ReadinessReady},
 		{state: cephhost.Unknown, want: client.ReadinessUnknown},
 	} {
 		r := client.Readiness{Problems: merge(cephFindings(Facts{Hosts: []Host{{ID: "a", Ceph: cephhost.Answer{State: c.state}}}}))}

@@ -52,7 +52,7 @@ func TestRollWaitsForCeph(t *testing.T) {
 		ceph.groups.Store("active+recovering+degraded")
 		d.Sleep(8 * time.Minute) // This is longer than a step may stall.
 		d.expect("haven roll status", 0, "running at", "step prepare", "1 of 3 hosts completed", "Ceph is recovering")
-		d.expect("haven status --check", cli.ExitFailed, "at risk for now", "Ceph is recovering")
+		d.expect("haven status --check", cli.ExitUnhealthy, "Pending .*Ceph is recovering", "!PROBLEM")
 		ceph.groups.Store("")
 		d.poll("the end of the roll", 20*time.Minute, func() (done bool) {
 			d.Ledger(func(s *ledger.State) { done = s.Rollout.State == ledger.RollDone })
@@ -68,7 +68,7 @@ func TestRollAndMaintenanceWhenCephNeedsEveryHost(t *testing.T) {
 		const why = "a Ceph pool would stop without the host"
 		ceph.groups.Store("active+clean")
 		d.Sleep(20 * time.Second)
-		d.expect("haven status --check", cli.ExitFailed, "Failover is at risk", why)
+		d.expect("haven status --check", cli.ExitUnhealthy, "at risk", why)
 		d.expect("haven roll --reboot --force", cli.ExitRefused, why)
 		d.expect("haven maintenance on {host} --migrate --wait --reason fans", 0, "Warning: Do not reboot", why, "is empty, but", "!can be rebooted")
 		d.expect("haven hosts {host}", 0, why, "!can be rebooted")
