@@ -20,6 +20,8 @@ func ofProblem(p client.ReadinessProblem, happened string) client.Summary {
 	case p.Cause == client.CauseVMStorage:
 		s.Severity, s.Title, s.Happened = client.SeverityCritical, "VM storage has failed", "On "+p.Text()+"."
 		s.Affected = "Guests may hang or see I/O errors. Haven stops no VM because of this."
+	case p.Cause == client.CauseCephNeedsHost:
+		s.Title, s.Affected = "Failover is at risk", "VMs with disks on Ceph may hang if such a host fails."
 	case p.Level != client.LevelBlocking:
 		s.Title, s.Affected = "Failover is at risk", "No VM is down because of this."
 	}
