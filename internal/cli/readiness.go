@@ -23,6 +23,8 @@ func recoveryText(st client.Status) string {
 		return "armed and ready"
 	case len(r.Problems) > 0 && r.Problems[0].Cause == client.CauseShutdown:
 		return "paused until the cluster shutdown is over"
+	case len(r.Problems) > 0 && r.Problems[0].Cause == client.CauseCephRecovering:
+		return "armed, but at risk until Ceph has recovered"
 	case r.State == client.ReadinessUnknown:
 		return "readiness is not known"
 	}

@@ -52,7 +52,7 @@ func TestRollWaitsForCeph(t *testing.T) {
 		ceph.groups.Store("active+recovering+degraded")
 		d.Sleep(8 * time.Minute) // This is longer than a step may stall.
 		d.expect("haven roll status", 0, "running at", "step prepare", "1 of 3 hosts completed", "Ceph is recovering")
-		d.expect("haven status --check", cli.ExitUnhealthy, "Pending .*Ceph is recovering", "!PROBLEM")
+		d.expect("haven status --check", cli.ExitUnhealthy, "Pending .*Ceph is recovering", "at risk until Ceph has recovered", "!PROBLEM")
 		ceph.groups.Store("")
 		d.poll("the end of the roll", 20*time.Minute, func() (done bool) {
 			d.Ledger(func(s *ledger.State) { done = s.Rollout.State == ledger.RollDone })
