@@ -50,8 +50,7 @@ type Cluster struct {
 	Monitor *Daemon
 	OSD     *Daemon
 
-	cfg    Config
-	others []*Daemon // of StartHosts
+	cfg Config
 }
 
 // Start creates a cluster and waits until its OSD is up. After a successful Start
@@ -283,7 +282,7 @@ func (c *Cluster) WaitFor(ctx context.Context, limit time.Duration, what string,
 // Close ends the daemons and removes the directory.
 func (c *Cluster) Close() error {
 	var errs []error
-	for _, d := range append([]*Daemon{c.OSD, c.Monitor}, c.others...) {
+	for _, d := range []*Daemon{c.OSD, c.Monitor} {
 		if d != nil {
 			errs = append(errs, d.Kill())
 		}

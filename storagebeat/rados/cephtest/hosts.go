@@ -17,14 +17,30 @@ type Host struct {
 	Sockets string
 }
 
+// HostCluster is a running cluster of several hosts. Its fields Monitor and OSD are nil.
+type HostCluster struct {
+	Cluster
+
+	daemons []*Daemon
+}
+
+// Close ends the daemons and removes the directory.
+func (c *HostCluster) Close() error {
+	var errs []error
+	for _, d := range c.daemons {
+		errs = append(errs, d.Kill())
+	}
+	return errors.Join(append(errs, c.Cluster.Close())...)
+}
+
 // StartHosts creates a cluster of n hosts and a manager on loopback. Its pools have a copy on each host. It returns
 // once the daemons are started, and the caller must then call Close.
-func StartHosts(ctx context.Context, n int) (_ *Cluster, hosts []Host, err error) {
+func StartHosts(ctx context.Context, n int) (_ *HostCluster, hosts []Host, err error) {
 	dir, err := os.MkdirTemp("", "ceph-")
 	if err != nil {
 		return nil, nil, err
 	}
-	c := &Cluster{Dir: dir, cfg: Config{Address: "127.0.0.1"}}
+	c := &HostCluster{Cluster: Cluster{Dir: dir, cfg: Config{Address: "127.0.0.1"}}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
@@ -63,7 +79,7 @@ func StartHosts(ctx context.Context, n int) (_ *Cluster, hosts []Host, err error
 }
 
 // prepareHosts writes the directories, the configuration, the keys and the monitor map.
-func (c *Cluster) prepareHosts(ctx context.Context, n int) error {
+func (c *HostCluster) prepareHosts(ctx context.Context, n int) error {
 	fsid, keys := newUUID(), c.keyring("all")
 	dirs := []string{"run", "log", "mgr.x"}
 	monmap := []string{"monmaptool", "--create", "--fsid", fsid, filepath.Join(c.Dir, "monmap")}
@@ -109,9 +125,9 @@ func (c *Cluster) prepareHosts(ctx context.Context, n int) error {
 	return nil
 }
 
-func (c *Cluster) startOn(h *Host, kind, id string, args ...string) (*Daemon, error) {
+func (c *HostCluster) startOn(h *Host, kind, id string, args ...string) (*Daemon, error) {
 	command := []string{"ceph-" + kind, "-i", id, "-c", c.Conf(), "-f", "--admin-socket", filepath.Join(h.Sockets, "$cluster-$name.asok")}
 	d := c.daemon(kind+"."+id, append(command, args...)...)
-	c.others = append(c.others, d)
+	c.daemons = append(c.daemons, d)
 	return d, d.Start()
 }
