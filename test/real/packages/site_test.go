@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -231,6 +232,9 @@ func (s *site) follow(page, section string, answers ...string) (outputs []string
 func (s *site) typeOn(name, command string, answers ...string) string {
 	s.t.Helper()
 	m := s.hosts[name]
+	if strings.HasPrefix(command, "haven init") {
+		answers = append(slices.Clone(answers), "") // Enter accepts the storage lease.
+	}
 	m.write("/root/answers", strings.Join(append(answers, ""), "\n"))
 	quoted := strings.NewReplacer("TOKEN", s.token, "'", `'\''`).Replace(command)
 	out := m.run("script -qec '" + quoted + "' /dev/null </root/answers")
