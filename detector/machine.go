@@ -90,6 +90,8 @@ type hostState struct {
 	dropouts     [maxFlapCount]time.Duration
 	dropoutCount int    // in total; dropouts is a ring of the latest
 	healthySince moment // since when it has been healthy without a break
+	// lostOwnStorage is set while it has gone from healthy to storage-lost, and no outage explains that.
+	lostOwnStorage bool
 
 	quarantine Hold
 
@@ -230,7 +232,7 @@ func (m *Machine) countRounds(s *hostView, newActivity bool) {
 func (m *Machine) commit(v *clusterView, h *Host, out *Output, j *Judgement) {
 	st := m.hosts[h.ID]
 	j.Changed = j.Verdict != st.verdict
-	droppedOut := j.Changed && st.verdict == haven.VerdictHealthy && isDropout(j.Verdict)
+	droppedOut := st.dropsOut(j.Verdict, v.outage.Held())
 	if j.Changed {
 		st.verdict, st.since = j.Verdict, v.now
 	}
@@ -238,6 +240,19 @@ func (m *Machine) commit(v *clusterView, h *Host, out *Output, j *Judgement) {
 	m.trackHold(out, h.ID, &st.hold, &j.Hold, func() string { return whyEnded(st.hold.Reason, j) })
 	j.Hold.Alarm = j.Hold.Alarm || j.Distrust
 	m.quarantine(st, out, j, droppedOut)
+}
+
+// dropsOut reports whether a Step's verdict adds a dropout. A loss of storage counts only when it ends, because
+// it may turn out to be an outage for all hosts, which says nothing about this one.
+func (st *hostState) dropsOut(next haven.Verdict, storageOutage bool) bool {
+	wasHealthy := st.verdict == haven.VerdictHealthy
+	if next == haven.VerdictStorageLost {
+		st.lostOwnStorage = (wasHealthy || st.lostOwnStorage) && !storageOutage
+		return false
+	}
+	lostOwnStorage := st.lostOwnStorage
+	st.lostOwnStorage = false
+	return lostOwnStorage || (wasHealthy && isDropout(next))
 }
 
 // isDropout reports whether a change from healthy to v counts as flapping. An announced stop does not. Nor

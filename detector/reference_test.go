@@ -64,6 +64,7 @@ type refStep struct {
 	boot    haven.BootID
 	idle    bool // its disks were found idle
 	suspect bool
+	outage  bool // of the storage, for all hosts
 }
 
 // refVerdict is the reference's result for one host.
@@ -160,12 +161,18 @@ func (d *reference) storeWorks(r rec, name string, due map[haven.HostID]bool) bo
 
 // trusted is the observer rule; a storage outage is not the observer's fault.
 func (d *reference) trusted(r rec, due map[haven.HostID]bool) bool {
+	works, outage := d.storage(r, due)
+	return works || outage
+}
+
+// storage reports whether a sane observer finds that the stores work, or that they are down for all.
+func (d *reference) storage(r rec, due map[haven.HostID]bool) (usable, outage bool) {
 	self := d.saneBy(r, r.in.Self.Host)
 	if self == nil {
-		return false
+		return false, false
 	}
 	if d.cfg.Stores == 0 {
-		return true
+		return true, false
 	}
 	dead := 0
 	for i := range r.in.Observers {
@@ -181,13 +188,13 @@ func (d *reference) trusted(r rec, due map[haven.HostID]bool) bool {
 			}
 		}
 		if works {
-			return true
+			return true, false
 		}
 		if len(o.Stores) > 0 && broken == len(o.Stores) {
 			dead++
 		}
 	}
-	return dead >= 2 || dead == 1 && len(self.Stores) == 0
+	return false, dead >= 2 || dead == 1 && len(self.Stores) == 0
 }
 
 // activity is a sign of life, with its time and path.
@@ -580,8 +587,9 @@ func (d *reference) judge(k int, h *Host, due map[haven.HostID]bool) refVerdict 
 	out.proof = d.trust[k] && (c.ProveInGrace || r.now >= grace) && !alive && h.Boot != "" && d.proof(k, h, noStore, after, has, due)
 	out.verdict = d.verdict(k, h, situation{alive, expected, noStore, agent, helper, disk, out.proof, grace, pathsDead, wrote, due})
 	out.fresh = true
+	_, outage := d.storage(r, due)
 	st.story = append(st.story, refStep{
-		now: r.now, raw: out.verdict, newLife: newActivity, boot: h.Boot, idle: disk == haven.No, suspect: st.suspect,
+		now: r.now, raw: out.verdict, newLife: newActivity, boot: h.Boot, idle: disk == haven.No, suspect: st.suspect, outage: outage,
 		keeps: st.suspect && d.trust[k] && h.Configured && !h.Proved && agent != haven.Yes && helper != haven.Yes && disk != haven.Yes,
 	})
 	if out.verdict != haven.VerdictFailed && st.staysFailed() {
@@ -624,13 +632,26 @@ func (st *refHost) staysFailed() bool {
 	return false
 }
 
+// dropsOutAt reports whether a step ends a healthy time, or the loss of storage that followed one without an outage.
+func (st *refHost) dropsOutAt(i int) bool {
+	if st.story[i].told == haven.VerdictStorageLost {
+		return false
+	}
+	for back, m := range slices.Backward(st.story[:i]) {
+		if m.told != haven.VerdictStorageLost || m.outage {
+			return m.told == haven.VerdictHealthy && (back < i-1 || isDropout(st.story[i].told))
+		}
+	}
+	return false
+}
+
 // flaps reports whether the host once dropped out too often, and has not been healthy for long enough
 // since.
 func (st *refHost) flaps(c Config) bool {
 	var falls []time.Duration
 	flaps, healthy := false, 0 // healthy: the step since which it is
 	for i, m := range st.story {
-		if i > 0 && st.story[i-1].told == haven.VerdictHealthy && isDropout(m.told) {
+		if st.dropsOutAt(i) {
 			falls = append(falls, m.now)
 			if n := len(falls) - c.FlapCount; n >= 0 && m.now-falls[n] < c.FlapWindow {
 				flaps = true

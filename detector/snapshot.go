@@ -58,9 +58,10 @@ type HostSnapshot struct {
 	Failed         bool              `json:"failed,omitempty"` // found failed, with no sign of life since
 	Wrote          bool              `json:"wrote,omitempty"`  // found unreachable, and not idle since
 	Quarantine     Hold              `json:"quarantine,omitzero"`
-	Calm           *time.Duration    `json:"calm,omitempty"`   // since when it has been healthy without a break
-	Falls          []time.Duration   `json:"falls,omitempty"`  // times of its latest dropouts
-	Fallen         int               `json:"fallen,omitempty"` // total number of dropouts
+	Calm           *time.Duration    `json:"calm,omitempty"`             // since when it has been healthy without a break
+	Falls          []time.Duration   `json:"falls,omitempty"`            // times of its latest dropouts
+	Fallen         int               `json:"fallen,omitempty"`           // total number of dropouts
+	LostOwnStorage bool              `json:"lost_own_storage,omitempty"` // a dropout that is not counted yet
 	Probed         *time.Duration    `json:"probed,omitempty"`
 	Alone          bool              `json:"alone,omitempty"` // no neighbour was available for the last probes
 	Read           *time.Duration    `json:"read,omitempty"`  // when a power reading was last requested
@@ -81,6 +82,7 @@ func (m *Machine) Snapshot() Snapshot {
 			Expected: st.expected, Due: st.expectedSince, Alive: st.connectedSince.copied(), Suspected: st.suspected, SuspectedSince: st.suspectedSince,
 			Rounds: st.rounds, RoundStart: st.roundStart, CountStart: st.countStart, Left: st.left, LeftAt: st.leftAt, Up: st.rebootedAt.copied(), Verdict: st.verdict, Since: st.since,
 			Hold: st.hold, Failed: st.failed, Wrote: st.wasUnreachable, Quarantine: st.quarantine, Calm: st.healthySince.copied(), Fallen: st.dropoutCount, Probed: st.probed.copied(), Alone: st.probedAlone, Read: st.powerRead.copied(), OffAt: st.offAt.copied(),
+			LostOwnStorage: st.lostOwnStorage,
 		}
 		if st.dropoutCount > 0 {
 			h.Falls = slices.Clone(st.dropouts[:min(st.dropoutCount, maxFlapCount)])
@@ -108,6 +110,7 @@ func Restore(cfg Config, s Snapshot) (*Machine, error) {
 			expected: h.Expected, expectedSince: h.Due, connectedSince: momentOf(h.Alive), suspected: h.Suspected, suspectedSince: h.SuspectedSince,
 			rounds: h.Rounds, roundStart: h.RoundStart, countStart: h.CountStart, left: h.Left, leftAt: h.LeftAt, rebootedAt: momentOf(h.Up), verdict: h.Verdict, since: h.Since,
 			hold: h.Hold, failed: h.Failed, wasUnreachable: h.Wrote, quarantine: h.Quarantine, healthySince: momentOf(h.Calm), dropoutCount: max(0, h.Fallen), probed: momentOf(h.Probed), probedAlone: h.Alone, powerRead: momentOf(h.Read), offAt: momentOf(h.OffAt),
+			lostOwnStorage: h.LostOwnStorage,
 		}
 		copy(st.dropouts[:], h.Falls)
 		m.hosts[h.Host] = st
