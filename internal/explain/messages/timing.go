@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/notify"
 )
@@ -15,6 +16,8 @@ const (
 	// incidentLasts is for a problem that the detector has already confirmed, and problemLasts for others.
 	incidentLasts = 10 * time.Second
 	problemLasts  = 30 * time.Second
+	// storageOutageLasts outlasts the pause in which Ceph takes a host back.
+	storageOutageLasts = 15 * time.Second
 	// riskLasts outlasts a start-up, a change of master and an ordinary failover.
 	riskLasts = time.Minute
 	// nextFailureLasts is for VMs that go down while people already know of others that are down.
@@ -93,6 +96,8 @@ func firstDelay(e entry, othersDown bool) time.Duration {
 		return forgottenAfter
 	case own != 0:
 		return own
+	case e.Subject == client.TopicPause.Of(haven.HoldStorageOutage):
+		return storageOutageLasts
 	case e.down && e.Of == "incident" && !othersDown:
 		return 0
 	case e.MayBoot && othersDown:

@@ -134,7 +134,7 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 		return forHold(client.SeverityCritical, haven.HoldContradiction, id, "")
 	case haven.HoldStorageOutage:
 		if !slices.ContainsFunc(f.Unmounted, f.pausesFailover) { // Otherwise the mount's summary says what to do.
-			return forHold(client.SeverityCritical, hold.Reason, id, "")
+			return f.clusterHold(hold.Reason).advice
 		}
 	case haven.HoldMassFailure:
 		return forHold(client.SeverityCritical, hold.Reason, id, "")

@@ -152,10 +152,27 @@ type clusterTrouble struct {
 	advice
 }
 
-func clusterHold(reason string) clusterTrouble {
+// storagePause is how long storage that runs on the hosts may need to go on without one. Ceph needs 20 to 50 s.
+const storagePause = time.Minute
+
+// storageMayResume reports whether the storage outage came with the failure of a host, and may still end by itself.
+func (f Facts) storageMayResume() bool {
+	return f.Now.Sub(f.HostFailedAt) < storagePause && slices.ContainsFunc(f.Holds, func(h haven.Hold) bool {
+		return h.Reason == haven.HoldStorageOutage && f.Now.Sub(h.Since) < storagePause
+	})
+}
+
+func (f Facts) clusterHold(reason string) clusterTrouble {
 	const unfenced = "Haven stops no VM, and powers off no host while this lasts."
 	switch reason {
 	case haven.HoldStorageOutage:
+		if f.storageMayResume() {
+			return clusterTrouble{
+				"Shared storage has paused", "The heartbeat stores stopped answering%s, at about the time that a host failed.",
+				"VMs with disks on that storage may hang or pause. " + unfenced,
+				waitFor("storage that runs on the hosts, such as Ceph, needs up to a minute to go on without one."),
+			}
+		}
 		return clusterTrouble{
 			"Shared storage is down", "The hosts lost access to every heartbeat store%s, so failover is paused.",
 			"VMs with disks on that storage may hang or pause. " + unfenced,
@@ -196,7 +213,7 @@ func (f Facts) ofClusterHolds(st client.Status, others []client.Summary) (all []
 		if h.Reason == haven.HoldStorageOutage && slices.ContainsFunc(f.Unmounted, f.pausesFailover) {
 			continue // A repair of the server may not be enough, and the mount has its own summary.
 		}
-		if t := clusterHold(h.Reason); t.title != "" {
+		if t := f.clusterHold(h.Reason); t.title != "" {
 			all = append(all, t.applyTo(client.Summary{
 				Of: "cluster", Subject: client.TopicPause.Of(h.Reason), Title: t.title, Happened: fmt.Sprintf(t.happened, f.ago(h.Since)), Affected: t.affected,
 			}))

@@ -44,6 +44,8 @@ type Facts struct {
 	MismatchedStore func(haven.HostID) string
 	// Failures returns how often a host has gone down within RecentWindow.
 	Failures func(haven.HostID) int
+	// HostFailedAt is when a host last fell silent or went down.
+	HostFailedAt time.Time
 	// Unmounted are the mount points that hosts need and lack. Without a master, only this host's are known.
 	Unmounted []Unmounted
 	// LocalHost is needed only without a master.

@@ -107,7 +107,7 @@ func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) 
 		return advise(client.SeverityWarning, "Leave %s on. Its agent is stuck: check its system disk and 'journalctl -u havend' there, then run there:", h.Host).
 			withCommand("systemctl restart havend")
 	case verdict == haven.VerdictStorageLost && f.hasClusterHold(haven.HoldStorageOutage):
-		return clusterHold(haven.HoldStorageOutage).advice
+		return f.clusterHold(haven.HoldStorageOutage).advice
 	case t.next == "" || slices.Contains([]string{haven.HoldContradiction, haven.HoldDump, haven.HoldStorageOutage}, hold.Reason):
 		return f.forSilentHost(h, verdict, hold)
 	}

@@ -52,7 +52,7 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 		s.Happened += fmt.Sprintf(" %s %s.", v.Name, f.CrashClause(*v.Crashes))
 	}
 	if f.hasClusterHold(haven.HoldStorageOutage) && v.State.Present() {
-		t := clusterHold(haven.HoldStorageOutage)
+		t := f.clusterHold(haven.HoldStorageOutage)
 		s.Title, s.Happened, a = t.title, fmt.Sprintf(t.happened, ""), t.advice
 		if u, found := f.unmountedStore(v.Owner); found { // A repair of the server is not enough.
 			mount := f.ofMount(u)

@@ -62,7 +62,7 @@ func (vw *Views) withBuilder(f func(*viewBuilder)) {
 	}
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		r.s, r.facts.Names, r.facts.Actions = s, s.VMName, vw.ActionsRequired(s)
-		r.facts.Work = vw.plannedWork(s, r.facts.Now)
+		r.facts.Work, r.facts.HostFailedAt = vw.plannedWork(s, r.facts.Now), lastHostFailure(s)
 		f(r)
 	})
 }
@@ -85,6 +85,18 @@ func (r *viewBuilder) mismatchedStore(id haven.HostID) string {
 		}
 	}
 	return ""
+}
+
+// lastHostFailure returns when the latest incident began in which a host fell silent or went down.
+func lastHostFailure(s *ledger.State) (at time.Time) {
+	silent := []haven.Verdict{haven.VerdictSuspect, haven.VerdictUnknown, haven.VerdictFailed, haven.VerdictDead}
+	for _, in := range s.Incidents {
+		failed := in.Proof != nil || (in.Open() && slices.Contains(silent, in.Verdict))
+		if failed && in.OpenedAt.After(at) {
+			at = in.OpenedAt
+		}
+	}
+	return at
 }
 
 // recentFailures returns how many boots of a host have recently ended without a shutdown.
