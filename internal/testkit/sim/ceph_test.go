@@ -3,12 +3,15 @@ package sim_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
@@ -20,9 +23,10 @@ func converged(plan setup.Plan) func(*sim.Scenario) {
 	}
 }
 
-// cephSite is a desk at such a cluster.
+// cephSite is a desk at such a cluster, with the messages that its people get.
 type cephSite struct {
 	*desk
+	box      *mailbox
 	watchdog bool
 }
 
@@ -35,9 +39,10 @@ func onCeph(t *testing.T, script func(cephSite)) {
 				continue
 			}
 			t.Run(fmt.Sprintf("%s, watchdog %t", role, watchdog), func(t *testing.T) {
+				box := &mailbox{}
 				whenReady(t, func(s *sim.Scenario) {
 					converged(setup.Plan{Watchdog: watchdog})(s)
-					s.Seed = seeds(1)[0]
+					s.Wrap, s.Seed = box.wrap, seeds(1)[0]
 				}, func(d *desk) {
 					if watchdog {
 						d.untilOnlyArmed(d.Hosts()...)
@@ -45,8 +50,10 @@ func onCeph(t *testing.T, script func(cephSite)) {
 					if role == "master" {
 						d.at, d.h = d.h, d.at
 					}
+					d.Sleep(3 * time.Minute)
+					box.take()
 					d.CompareWithPlainLibvirt()
-					script(cephSite{d, watchdog})
+					script(cephSite{d, box, watchdog})
 				})
 			})
 		}
@@ -101,6 +108,20 @@ func TestCephDependsOnTheHosts(t *testing.T) {
 	}
 }
 
+// falseAlarm matches what is wrong to say while Ceph merely detects a dead host.
+var falseAlarm = regexp.MustCompile(`unstable|Shared storage is down|repair the storage|storage has failed|lost its storage|no heartbeat store`)
+
+// wantQuietMessages checks that people got at most that many messages, and no false alarm.
+func (s cephSite) wantQuietMessages(most int) {
+	s.Sleep(lastMessageWithin)
+	messages := s.box.take()
+	for _, e := range messages {
+		if len(messages) > most || falseAlarm.MatchString(showMessage(e)) {
+			s.Broken("one of %d messages: %s", len(messages), showMessage(e))
+		}
+	}
+}
+
 // spareOthers returns a check that no host but d.h has been reset or powered off since.
 func (d *desk) spareOthers() (check func()) {
 	boots := func() (all []string) {
@@ -129,18 +150,51 @@ func TestCephHostFails(t *testing.T) {
 					s.follow(confirmHost, true)
 				}
 				s.Recovered(15*time.Second, s.h.N())
+				s.wantQuietMessages(3)
 				s.h.PowerOn()
 				s.untilRejoined(s.h)
 				s.Sleep(2 * time.Minute) // Its OSD returns.
 				s.untilReady()
-				for _, h := range s.allBut(s.h) {
-					s.expect("haven status", 0, "!"+string(h.ID)+" is unstable")
-				}
+				s.wantQuietMessages(1)
+				s.expect("haven status", 0, "!unstable")
 				s.wantCount(sim.StartCall, 1)
 				wantOthersSpared()
 			})
 		})
 	}
+}
+
+// Each loss and return of a host stalls the storage of the others, which is no dropout of theirs.
+func TestCephStallsMakeNoHostUnstable(t *testing.T) {
+	whenReady(t, converged(setup.Plan{}), func(d *desk) {
+		for _, d.h = range d.Hosts() {
+			d.h.PowerOff(false)
+			d.wantStall(20*time.Second, time.Minute)
+			d.h.PowerOn()
+			d.wantStall(time.Second/2, 10*time.Second)
+			d.Sleep(20 * time.Second)
+			d.expect("haven status --verbose", 0, "!unstable")
+		}
+	})
+}
+
+// A stall that outlasts Ceph's timers needs a person, although it began with the failure of a host.
+func TestLastingStallAfterHostFailureIsReported(t *testing.T) {
+	var box mailbox
+	whenReady(t, func(s *sim.Scenario) {
+		installed(3, setup.Plan{})(s)
+		s.Wrap = box.wrap
+	}, func(d *desk) {
+		d.AllStores(sim.StoreHangs)
+		d.h.Freeze(true)
+		d.Sleep(45 * time.Second)
+		d.expect("haven status", 0, "Shared storage has paused", "!repair the storage")
+		d.Sleep(45 * time.Second)
+		d.expect("haven status", 0, "Shared storage is down", "repair the storage")
+		if sent := box.take(); !slices.ContainsFunc(sent, func(e notify.Event) bool { return strings.Contains(adviceIn(e), "repair the storage") }) {
+			d.Broken("no message asks for the repair: %+v", sent)
+		}
+	})
 }
 
 func TestCephHostLosesOneNetwork(t *testing.T) {
