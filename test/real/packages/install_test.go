@@ -40,7 +40,7 @@ func TestInstall(t *testing.T) {
 	if len(out) != 5 {
 		t.Fatalf("the page has %d commands", len(out))
 	}
-	for _, want := range []string{"POWERED OFF", "A failover needs 2 hosts", "haven config set", "Cost:", "haven host add"} {
+	for _, want := range []string{"POWERED OFF", "A failover needs 2 hosts", "Turn on the storage lease?", "Cost:", "haven host add"} {
 		if !strings.Contains(out[0], want) {
 			t.Errorf("init does not print %q", want)
 		}
