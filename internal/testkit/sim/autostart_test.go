@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/cli"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/sim"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
@@ -32,13 +33,17 @@ func TestAdviceForTiedVMKeepsItStarting(t *testing.T) {
 	}
 	playLifecycles(t, map[string]func(lifecycle){
 		"local disk": func(l lifecycle) {
-			disks, err := world.DiskPaths(l.Definition(l.h.N()))
+			definition := bytes.Replace(l.Definition(l.h.N()), []byte(sim.Pool+"/"), []byte(sim.LocalImages), 1)
+			disks, err := world.DiskPaths(definition)
 			if err != nil {
 				l.Broken("%v", err)
 			}
 			for _, h := range l.allBut(l.h) {
 				h.Machine.Lack(disks...)
 			}
+			l.shutDown()
+			l.h.Machine.UserDefine(definition)
+			l.start(l.h)
 			l.haven("haven plan --fail {host}", false) // It checks the other hosts at once.
 			followAdvice(l)
 		},

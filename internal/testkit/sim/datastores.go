@@ -131,5 +131,11 @@ func (f files) Identify(ctx context.Context, path string) (string, error) {
 	if f.l.h.c.datastoreAt(path).Block {
 		return fmt.Sprintf("b1:%x:san", crc32.ChecksumIEEE([]byte(path))), nil
 	}
+	if strings.HasPrefix(path, LocalImages) {
+		return fmt.Sprintf("f1:local:%x:::", crc32.ChecksumIEEE([]byte(path))), nil
+	}
 	return fakehost.NFSIdentity(path), nil
 }
+
+// LocalImages begins the paths of the disks that are identified as files on a local file system.
+const LocalImages = Pool + "/local/"
