@@ -60,7 +60,9 @@ func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
 // while the cluster shuts down, because the quorum is then meant to end. started is when this agent started.
 func (ms *Messenger) speaksForItsSide(started time.Time) bool {
 	shutsDown := false
-	ms.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { shutsDown = s.Shutdown.Active() && s.Shutdown.At.After(started) })
+	ms.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		shutsDown = s.Shutdown.Active() && s.Shutdown.At.After(started)
+	})
 	voters := ms.d.Planner.ReachableVoters()
 	return !shutsDown && (len(voters) == 0 || voters[0] == ms.d.Host)
 }
