@@ -27,7 +27,7 @@ func TestTypedValues(t *testing.T) {
 		{plain.Observation(power, nil), "Power: off, according to the BMC"},
 		{plain.Hold(haven.Hold{Reason: "of-tomorrow", Detail: "soon"}, nil), "Soon"},
 		{plain.Hold(haven.Hold{}, nil), ""},
-		{plain.HoldAdvice(haven.HoldIOError, "h2", "a'b; c").String(), `Repair the storage, or free space on it. If you mount it again, restart the VM with 'haven vm shutdown --force 'a'\''b; c'' and 'haven vm start 'a'\''b; c''. Otherwise run on h2: virsh resume 'a'\''b; c'`},
+		{plain.HoldAdvice(haven.HoldIOError, "h2", "a'b; c").String(), `Repair the storage, or free space on it. If you have to mount it again, the VM must be powered off and started instead. Otherwise run on h2: virsh resume 'a'\''b; c'`},
 		{plain.Proof(haven.Proof{Kind: haven.ProofOperator, By: "maria", Detail: "proved dead"}), "Confirmed off by maria: proved dead"},
 		{plain.Count(1, "VM") + ", " + plain.Count(0, "VM") + ", " + plain.Count(2, "copy") + ", " + plain.Count(2, "day"), "1 VM, 0 VMs, 2 copies, 2 days"},
 		{plain.Hold(haven.Hold{Reason: haven.HoldFenceBlocked, Detail: "the BMC is busy"}, nil), "Fencing failed: the BMC is busy"},

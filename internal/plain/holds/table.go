@@ -123,7 +123,7 @@ var table = map[string]Row{
 	haven.HoldIOError: {
 		Title:   "the VM is paused because its storage failed or is full",
 		EndedBy: "storage that works, and 'virsh resume'; or the io_error action of its policy",
-		Advice:  Advice{"Repair the storage, or free space on it. If you mount it again, restart the VM with 'haven vm shutdown --force {vm}' and 'haven vm start {vm}'. Otherwise run on {host}", resumeVM},
+		Advice:  Advice{"Repair the storage, or free space on it. If you have to mount it again, the VM must be powered off and started instead. Otherwise run on {host}", resumeVM},
 		Manual:  Manual{"VM", "It was paused because a disk failed or is full.", "Fix the storage or free space, then run `virsh resume`. After a [new mount](storage.md#stale-file-handles), restart the VM instead."},
 	},
 	haven.HoldMaintenance: {

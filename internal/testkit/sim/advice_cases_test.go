@@ -106,7 +106,14 @@ func vmAdvice() []adviceCase {
 			fault: func(d *desk) { refuseStarts(d, errors.New("never")); d.Crash(d.h.N()); d.Sleep(23 * time.Minute) }, repair: func(d *desk) { refuseStarts(d, nil) }, run: "haven vm retry {vm}",
 		},
 		{name: "I/O error", shows: []any{haven.HoldIOError}, fault: func(d *desk) { d.h.Machine.Pause(d.vm(), "io-error") }, run: "virsh resume {vm}"},
-		{name: "I/O error and a new mount", shows: []any{haven.HoldIOError}, fault: func(d *desk) { d.h.Machine.Pause(d.vm(), "io-error") }, run: "haven vm shutdown --force {vm}; haven vm start {vm}"},
+		{
+			name: "I/O error and a new mount", shows: []any{haven.HoldIOError}, fault: func(d *desk) { d.h.Machine.Pause(d.vm(), "io-error") },
+			repair: func(d *desk) {
+				d.follow(d.fill("haven vm shutdown --force {vm}"), false)
+				d.Sleep(2 * time.Second)
+				d.follow(d.fill("haven vm start {vm}"), false)
+			},
+		},
 		{name: "guest crashed", shows: []any{haven.HoldPaused}, fault: func(d *desk) { d.h.Machine.Pause(d.vm(), "crashed") }, run: "haven vm shutdown --force {vm}; haven vm start {vm}"},
 		{name: "guest hangs", shows: []any{haven.HoldGuestHung}, fault: func(d *desk) { d.h.Machine.Pause(d.vm(), "watchdog") }, run: "virsh reset {vm}; virsh resume {vm}"},
 		{name: "paused", shows: []any{haven.HoldPaused}, fault: func(d *desk) { d.h.Machine.Pause(d.vm(), "api-error") }, run: "virsh resume {vm}"},
