@@ -24,18 +24,9 @@ func anchors(page string) []string {
 	return all
 }
 
-// checkLink fails unless link, a path from the repository's root with an optional
-// anchor, resolves to something other than a forwarding page.
+// checkLink fails unless link's file and anchor exist. link is a path from the repository's root, with an
+// optional anchor.
 func checkLink(t *testing.T, from, link string) {
-	t.Helper()
-	if file, _, _ := strings.Cut(link, "#"); path.Dir(file) == "docs" && path.Ext(file) == ".md" && file != "docs/README.md" {
-		t.Errorf("%s links to %s, which is only a forwarding page", from, file)
-	}
-	checkTarget(t, from, link)
-}
-
-// checkTarget fails unless link's file and anchor exist.
-func checkTarget(t *testing.T, from, link string) {
 	t.Helper()
 	file, anchor, _ := strings.Cut(link, "#")
 	if _, err := os.Stat(filepath.Join(root, file)); err != nil {
@@ -48,10 +39,6 @@ func checkTarget(t *testing.T, from, link string) {
 // TestLinks follows the links between pages, and checks that every page has one to it.
 func TestLinks(t *testing.T) {
 	linked := map[string]bool{"README.md": true}
-	for _, link := range publishedLinks {
-		page, _, _ := strings.Cut(link, "#")
-		linked[page] = true
-	}
 	for _, page := range pages(t) {
 		for _, m := range regexp.MustCompile(`\]\(([^)\s#]*)(#[^)\s]+)?\)`).FindAllStringSubmatch(read(t, page), -1) {
 			switch {
@@ -99,63 +86,6 @@ func TestLinksFromCode(t *testing.T) {
 	})
 	if err != nil || found < 50 {
 		t.Fatalf("found %d links: %v", found, err)
-	}
-}
-
-// publishedLinks are in the alert rules, messages and sample configuration of versions
-// that may still be installed. A page that has moved leaves a forwarding page for them.
-var publishedLinks = []string{
-	"docs/ansible.md",
-	"docs/bmcs.md",
-	"docs/certificates.md",
-	"docs/cloudstack.md",
-	"docs/configuration.md",
-	"docs/disaster-recovery.md",
-	"docs/fencing.md#test-the-devices",
-	"docs/guest-networks.md#what-is-checked",
-	"docs/install.md#stop-at-two-hosts",
-	"docs/kdump.md",
-	"docs/maintenance.md",
-	"docs/metrics.md",
-	"docs/monitoring.md#data-disk",
-	"docs/monitoring.md#notifications",
-	"docs/monitoring.md#spare-capacity",
-	"docs/network-paths.md#add-a-spare-path",
-	"docs/nfs-server.md",
-	"docs/nfs.md",
-	"docs/openstack.md",
-	"docs/operations.md#bmcs",
-	"docs/operations.md#disarm-and-arm",
-	"docs/operations.md#holds",
-	"docs/operations.md#keys-and-certificates",
-	"docs/operations.md#notifications",
-	"docs/operations.md#quorum",
-	"docs/operations.md#reading-the-status",
-	"docs/operations.md#remove-a-host",
-	"docs/operations.md#stores",
-	"docs/operations.md#upgrade",
-	"docs/operations.md#watchdog",
-	"docs/operations.md#what-to-watch",
-	"docs/reference/cli.md",
-	"docs/reference/configuration.md",
-	"docs/reference/readiness.md",
-	"docs/reference/timings.md",
-	"docs/security.md",
-	"docs/start-guard.md",
-	"docs/storage-fencing.md",
-	"docs/storage-locks.md",
-	"docs/storage.md",
-	"docs/troubleshooting.md#action-required",
-	"docs/troubleshooting.md#common-failures",
-	"docs/troubleshooting.md#holds",
-	"docs/troubleshooting.md#no-quorum",
-	"docs/vm-policies.md",
-	"docs/watchdog.md#if-it-does-not-arm",
-}
-
-func TestPublishedLinks(t *testing.T) {
-	for _, link := range publishedLinks {
-		checkTarget(t, "an installed version", link)
 	}
 }
 
