@@ -100,7 +100,7 @@ restart:
 
 # On NFS 4.1 and 4.2, Haven releases a dead host's locks by itself. With NFSv3 or
 # Kerberos, a step like this one does it after the host is confirmed off.
-# docs/recipes/nfs.md shows how to set up the server. If hosts
+# docs/reference/nfs-ssh.md shows how to set up the server. If hosts
 # reach the storage from other addresses than those below, give each host its
 # storage_addresses. An example, not a default:
 ## lock_release:

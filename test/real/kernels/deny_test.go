@@ -50,7 +50,7 @@ func (d denial) runAll(t *testing.T) {
 
 const fenceSSH = "ssh -n -F /etc/haven/fence_config nfs1 "
 
-// newDenial sets up the key as docs/recipes/nfs.md describes.
+// newDenial sets up the key as docs/reference/nfs-ssh.md describes.
 func newDenial(t *testing.T, c *cluster, victim, other *machine) denial {
 	key := other.run(t, `cd /etc/haven; [ -e fence.key ] || ssh-keygen -q -t ed25519 -N '' -C haven -f fence.key
 		sed s/nfs1.key/fence.key/ ssh_config >fence_config; cat fence.key.pub`)

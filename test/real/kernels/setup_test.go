@@ -50,7 +50,7 @@ const builtInConfig = slowTimers + `  stores: [{name: v4, type: dir, path: /mnt/
 const guardConfig = builtInConfig + `restart: {start_guard: enforce}
 `
 
-// The release step is set up as docs/recipes/nfs.md describes.
+// The release step is set up as docs/reference/nfs-ssh.md describes.
 const (
 	releaseConfig = `lock_release:
   - name: nfs1
