@@ -17,8 +17,8 @@ func (a *app) dashboard() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "dashboard", Short: "Print a link that logs in to the dashboard once", Args: cobra.NoArgs,
 		Long: `Print a link that logs you in to this agent's dashboard. It works once, within
-five minutes, and also while the cluster has no master. The session lasts 12
-hours, or until the agent restarts.
+five minutes, and also while the cluster has no master. The login lasts up to 12
+hours, and survives a restart of the agent.
 
 Through an SSH tunnel or a proxy, replace the address in the link.`,
 		Example: "  haven dashboard\n  haven dashboard --role viewer",

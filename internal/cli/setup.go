@@ -160,7 +160,7 @@ func (a *app) showSetup(headline string, r setup.Result) {
 		}
 	}
 	if r.NoNotifications {
-		a.printField("Notify", "no target is set, so nobody hears of a failure. Add one with 'haven config edit'; see docs/guide/monitoring.md")
+		a.printField("Notify", "no target is set, so nobody hears of a failure. Add a chat with 'haven config set', or mail with 'haven config apply'; see docs/guide/monitoring.md")
 	}
 	for _, w := range r.Warnings {
 		a.printField("Warning", w)

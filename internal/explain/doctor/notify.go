@@ -9,11 +9,11 @@ func checkNotifications(b *reportBuilder, f *Facts) {
 	if f.Config.Notifies != haven.No {
 		return
 	}
-	where := "in haven.yaml"
+	add := "Add mail, a chat, SNMP or a webhook in haven.yaml"
 	if f.Config.SettingsInLedger {
-		where = "with 'haven config edit'"
+		add = "Add a chat with 'haven config set', or mail with 'haven config apply'"
 	}
 	b.warn(f.Host, "no notification target is set",
 		"Unless you alert on Haven's metrics, nobody hears of a failure or of VMs that wait for an operator.",
-		"Add mail, a chat, SNMP or a webhook "+where+"; see docs/guide/monitoring.md. Then run 'haven notify test'.")
+		add+"; see docs/guide/monitoring.md. Then run 'haven notify test'.")
 }
