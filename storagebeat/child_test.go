@@ -19,6 +19,14 @@ import (
 	"time"
 
 	haven "github.com/haven-ha/haven"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
+)
+
+// Tests poll for the state of a child process, because the kernel gives no notification.
+const (
+	waitLimit  = 30 * time.Second
+	retryEvery = 5 * time.Millisecond
 )
 
 // TestMain makes the test program its own store child, one that can be told to
@@ -79,19 +87,6 @@ func startChild(t testing.TB, path string, timeout time.Duration) (c *Child, set
 
 // longTimeout is for operations that must not run into it on a busy machine.
 const longTimeout = time.Minute
-
-// until asks again until ask is content. The kernel tells nobody when it is
-// done with a process.
-func until(t testing.TB, what string, ask func() error) {
-	t.Helper()
-	var err error
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if err = ask(); err == nil {
-			return
-		}
-	}
-	t.Fatalf("%s: %v", what, err)
-}
 
 func TestChildReadsAndWrites(t *testing.T) {
 	path, id := makeStore(t, "prod")
@@ -249,7 +244,7 @@ func TestHungStoreCostsOneProcess(t *testing.T) {
 		t.Errorf("stats %+v", s)
 	}
 	set("hang-read", false)
-	until(t, "the store comes back", func() error { _, err := c.ReadAll(t.Context()); return err })
+	must.Retry(t, waitLimit, retryEvery, "the store comes back", func() error { _, err := c.ReadAll(t.Context()); return err })
 }
 
 // TestUnkillableChildIsTheOnlyOne hangs a store in the kernel, where a kill has
@@ -264,7 +259,7 @@ func TestUnkillableChildIsTheOnlyOne(t *testing.T) {
 		t.Fatalf("first: %v", err)
 	}
 	pid := c.Stats().PID
-	until(t, "the child hangs in the kernel", func() error {
+	must.Retry(t, waitLimit, retryEvery, "the child hangs in the kernel", func() error {
 		tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 		if !slices.ContainsFunc(tasks, func(f string) bool { return stateOf(f) == "D" }) {
 			return fmt.Errorf("no thread of process %d is in state D", pid)
@@ -289,7 +284,7 @@ func TestUnkillableChildIsTheOnlyOne(t *testing.T) {
 		t.Errorf("P8: %d goroutines, before %d", now, before)
 	}
 	release()
-	until(t, "the store comes back", func() error { _, err := c.ReadAll(t.Context()); return err })
+	must.Retry(t, waitLimit, retryEvery, "the store comes back", func() error { _, err := c.ReadAll(t.Context()); return err })
 	if s := c.Stats(); s.Started != 2 || s.Stuck {
 		t.Errorf("stats %+v", s)
 	}
@@ -311,7 +306,7 @@ func TestCloseLeavesAnUnkillableChild(t *testing.T) {
 		t.Errorf("close: %v", err)
 	}
 	release()
-	until(t, "the child ends", c.Close)
+	must.Retry(t, waitLimit, retryEvery, "the child ends", c.Close)
 }
 
 // stateOf reads the state from a stat file of a process or thread; it is empty
@@ -385,7 +380,7 @@ func TestChildThatDiesIsReplaced(t *testing.T) {
 		t.Errorf("stats %+v: it was not abandoned, it died", s)
 	}
 	set("die-write", false)
-	until(t, "a new child", func() error { return c.Write(t.Context(), rawOf(t, beatOf(id.ID, "a", WriterAgent, 2))) })
+	must.Retry(t, waitLimit, retryEvery, "a new child", func() error { return c.Write(t.Context(), rawOf(t, beatOf(id.ID, "a", WriterAgent, 2))) })
 }
 
 func TestChildKilledInTheMiddle(t *testing.T) {
@@ -405,7 +400,7 @@ func TestChildKilledInTheMiddle(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	set("hang-read", false)
-	until(t, "a new child", func() error { _, err := c.ReadAll(t.Context()); return err })
+	must.Retry(t, waitLimit, retryEvery, "a new child", func() error { _, err := c.ReadAll(t.Context()); return err })
 }
 
 func TestOneOperationAtATime(t *testing.T) {
@@ -418,7 +413,7 @@ func TestOneOperationAtATime(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { _, err := c.ReadAll(ctx); done <- err }()
-	until(t, "the first operation has the turn", func() error {
+	must.Retry(t, waitLimit, retryEvery, "the first operation has the turn", func() error {
 		if len(c.operationLock) == 0 {
 			return errors.New("nobody has it")
 		}
@@ -437,7 +432,7 @@ func TestOneOperationAtATime(t *testing.T) {
 		t.Errorf("the first: %v", err)
 	}
 	set("hang-read", false)
-	until(t, "a new child", func() error { _, err := c.ReadAll(t.Context()); return err })
+	must.Retry(t, waitLimit, retryEvery, "a new child", func() error { _, err := c.ReadAll(t.Context()); return err })
 }
 
 func TestCloseEndsTheOperation(t *testing.T) {
@@ -449,7 +444,7 @@ func TestCloseEndsTheOperation(t *testing.T) {
 	set("hang-read", true)
 	done := make(chan error)
 	go func() { _, err := c.ReadAll(t.Context()); done <- err }()
-	until(t, "the operation has the turn", func() error {
+	must.Retry(t, waitLimit, retryEvery, "the operation has the turn", func() error {
 		if len(c.operationLock) == 0 {
 			return errors.New("nobody has it")
 		}
@@ -555,7 +550,7 @@ func TestChildOutlivesTheStopOfItsParentAndNotItsEnd(t *testing.T) {
 		if _, err := parent.Wait(); err != nil {
 			t.Fatal(err)
 		}
-		until(t, "the child dies with its parent", func() error {
+		must.Retry(t, waitLimit, retryEvery, "the child dies with its parent", func() error {
 			if s := stateOf(fmt.Sprintf("/proc/%d/stat", child)); s != "" && s != "Z" && s != "X" {
 				return fmt.Errorf("process %d is in state %q", child, s)
 			}
@@ -652,7 +647,7 @@ func TestMonitorsOnARealStore(t *testing.T) {
 	}
 	sees := func(h haven.HostID, want haven.Tri) {
 		t.Helper()
-		until(t, fmt.Sprintf("a sees %s of %s", want, h), func() error {
+		must.Retry(t, waitLimit, retryEvery, fmt.Sprintf("a sees %s of %s", want, h), func() error {
 			if v := monitors["a"].Snapshot().Host(h).Agent; v.Moving != want {
 				return fmt.Errorf("%s because %q", v.Moving, v.Why)
 			}
@@ -661,7 +656,7 @@ func TestMonitorsOnARealStore(t *testing.T) {
 	}
 	sees("b", haven.Yes)
 	sees("c", haven.Yes)
-	until(t, "a trusts itself", func() error {
+	must.Retry(t, waitLimit, retryEvery, "a trusts itself", func() error {
 		if h := monitors["a"].Snapshot().Health; !h.Trusted() {
 			return fmt.Errorf("%+v", h)
 		}

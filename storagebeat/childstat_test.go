@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // TestStat guards P8 and P5: a child without a store tells of files, whatever they
@@ -61,7 +62,7 @@ func TestStat(t *testing.T) {
 		t.Errorf("hung: %+v", s)
 	}
 	// Nobody asks again; what was killed is buried all the same.
-	until(t, "the killed process is gone", func() error {
+	must.Retry(t, waitLimit, retryEvery, "the killed process is gone", func() error {
 		if s := c.Stats(); !c.Rest() || c.Stats().PID != 0 {
 			return fmt.Errorf("left: %+v", s)
 		}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab/labfs"
 )
 
@@ -47,7 +48,7 @@ func mountLabfs(t *testing.T) (mount, export string, set func(labfs.Mode)) {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
-	until(t, "the file system is there", func() error { _, err := ctl.Status(t.Context()); return err })
+	must.Retry(t, waitLimit, retryEvery, "the file system is there", func() error { _, err := ctl.Status(t.Context()); return err })
 	return mount, export, func(m labfs.Mode) {
 		t.Helper()
 		if err := ctl.Set(t.Context(), m); err != nil {
@@ -122,5 +123,5 @@ func TestDirOnARealFileSystemThatFails(t *testing.T) {
 		t.Errorf("write while it hangs: %v", err)
 	}
 	set(labfs.OK)
-	until(t, "it comes back", func() error { _, err := c.ReadAll(t.Context()); return err })
+	must.Retry(t, waitLimit, retryEvery, "it comes back", func() error { _, err := c.ReadAll(t.Context()); return err })
 }

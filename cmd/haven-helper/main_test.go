@@ -21,6 +21,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -112,18 +113,13 @@ func (s *site) write(name, text string) string {
 // helper can bind the port too, but the kernel assigns it to no other test.
 func freePort(t *testing.T) int {
 	t.Helper()
-	check := func(err error) {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	check(err)
+	must.NoError(t, err)
 	t.Cleanup(func() { _ = syscall.Close(fd) })
-	check(syscall.Bind(fd, &syscall.SockaddrInet4{}))
-	check(syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
+	must.NoError(t, syscall.Bind(fd, &syscall.SockaddrInet4{}))
+	must.NoError(t, syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
 	address, err := syscall.Getsockname(fd)
-	check(err)
+	must.NoError(t, err)
 	return address.(*syscall.SockaddrInet4).Port
 }
 

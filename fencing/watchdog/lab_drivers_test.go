@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab/labdog"
 )
 
@@ -26,8 +27,8 @@ func serveModel(t *testing.T, m labdog.Model) stand {
 func TestLabPretimeoutIsCleared(t *testing.T) {
 	for _, takeOver := range []bool{false, true} {
 		s := serveModel(t, labdog.HPE)
-		d := must(Finder{}.Open(s.path, takeOver))(t)
-		must(d.SetTimeout(10 * time.Second))(t)
+		d := must.Value(Finder{}.Open(s.path, takeOver))(t)
+		must.Value(d.SetTimeout(10 * time.Second))(t)
 		if st := s.status(t); st.Pretimeout != 0 || !st.Running {
 			t.Errorf("take over %v: %+v", takeOver, st)
 		}
@@ -42,7 +43,7 @@ func TestLabFixedPretimeoutIsRefused(t *testing.T) {
 	if _, err := (Finder{}).Open(s.path, false); !errors.Is(err, ErrUnable) || !strings.Contains(err.Error(), "pretimeout of 9s") {
 		t.Fatalf("open: %v", err)
 	}
-	eventually(t, "the refused device is stopped", func() bool { return !s.status(t).Running })
+	must.Eventually(t, waitLimit, "the refused device is stopped", func() bool { return !s.status(t).Running })
 }
 
 func TestLabIPMIWatchdog(t *testing.T) {
@@ -63,12 +64,12 @@ func TestLabIPMIWatchdog(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		if got := must(d.SetTimeout(7 * time.Second))(t); got != 7*time.Second {
+		if got := must.Value(d.SetTimeout(7 * time.Second))(t); got != 7*time.Second {
 			t.Errorf("timeout %s", got)
 		}
 		if err := d.MagicClose(); err != nil {
 			t.Error(err)
 		}
-		eventually(t, "it is stopped", func() bool { return !s.status(t).Running })
+		must.Eventually(t, waitLimit, "it is stopped", func() bool { return !s.status(t).Running })
 	}
 }

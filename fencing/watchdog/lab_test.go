@@ -14,8 +14,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab/labdog"
 )
+
+// waitLimit bounds each wait for a condition.
+const waitLimit = 20 * time.Second
 
 // TestMain is also the program that serves the device: a process that opens files
 // of a file system of its own can wait for itself.
@@ -62,18 +66,8 @@ func serve(t *testing.T, identity string) stand {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
-	eventually(t, "the device is there", func() bool { _, err := s.control.Status(t.Context()); return err == nil })
+	must.Eventually(t, waitLimit, "the device is there", func() bool { _, err := s.control.Status(t.Context()); return err == nil })
 	return s
-}
-
-// eventually waits; its limit only ends a test that fails anyway.
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never came true: %s", what)
-		}
-	}
 }
 
 func (s stand) status(t *testing.T) labdog.Status {
@@ -88,17 +82,17 @@ func (s stand) status(t *testing.T) labdog.Status {
 func TestLabDevice(t *testing.T) {
 	s := serve(t, "labdog")
 	f := Finder{}
-	d := must(f.Open(s.path, false))(t)
+	d := must.Value(f.Open(s.path, false))(t)
 	if d.Identity != "labdog" {
 		t.Errorf("identity %q", d.Identity)
 	}
-	if got := must(d.Timeout())(t); got != 30*time.Second {
+	if got := must.Value(d.Timeout())(t); got != 30*time.Second {
 		t.Errorf("timeout %s before it was set", got)
 	}
-	if got := must(d.SetTimeout(7 * time.Second))(t); got != 7*time.Second {
+	if got := must.Value(d.SetTimeout(7 * time.Second))(t); got != 7*time.Second {
 		t.Errorf("timeout %s after 7 s was set", got)
 	}
-	if left := must(d.Left())(t); left < 5*time.Second || left > 7*time.Second {
+	if left := must.Value(d.Left())(t); left < 5*time.Second || left > 7*time.Second {
 		t.Errorf("%s left of 7 s", left)
 	}
 	if _, err := d.SetTimeout(time.Hour); err == nil {
@@ -116,25 +110,25 @@ func TestLabDevice(t *testing.T) {
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "closed", func() bool { return !s.status(t).Open })
+	must.Eventually(t, waitLimit, "closed", func() bool { return !s.status(t).Open })
 	if st := s.status(t); !st.Running || st.Pets != pets+2 {
 		t.Errorf("after a close without magic: %+v; want it to run, with one pet more than %d", st, pets+1)
 	}
-	d = must(f.Open(s.path, true))(t)
-	if got := must(d.Timeout())(t); got != 7*time.Second {
+	d = must.Value(f.Open(s.path, true))(t)
+	if got := must.Value(d.Timeout())(t); got != 7*time.Second {
 		t.Errorf("timeout %s when it was taken over", got)
 	}
 	if err := d.MagicClose(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "stopped", func() bool { return !s.status(t).Running })
+	must.Eventually(t, waitLimit, "stopped", func() bool { return !s.status(t).Running })
 }
 
 func TestLabDeviceFires(t *testing.T) {
 	s := serve(t, "labdog")
-	d := must(Finder{}.Open(s.path, false))(t)
-	must(d.SetTimeout(time.Second))(t)
-	eventually(t, "it fires", func() bool { _, err := os.Stat(s.fired); return err == nil })
+	d := must.Value(Finder{}.Open(s.path, false))(t)
+	must.Value(d.SetTimeout(time.Second))(t)
+	must.Eventually(t, waitLimit, "it fires", func() bool { _, err := os.Stat(s.fired); return err == nil })
 	_ = d.Close()
 }
 
@@ -156,11 +150,11 @@ func TestLabDeviceNoWayOut(t *testing.T) {
 		t.Errorf("it was started: %+v", st)
 	}
 	// Without that word it shows only when it should stop.
-	d := must(Finder{Sys: t.TempDir()}.Open(s.path, false))(t)
+	d := must.Value(Finder{Sys: t.TempDir()}.Open(s.path, false))(t)
 	if err := d.MagicClose(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "closed", func() bool { return !s.status(t).Open })
+	must.Eventually(t, waitLimit, "closed", func() bool { return !s.status(t).Open })
 	if !s.status(t).Running {
 		t.Error("a device without a way out was stopped")
 	}
@@ -171,8 +165,8 @@ func TestLabSoftDevice(t *testing.T) {
 	if _, err := (Finder{}).Open(s.path, false); !errors.Is(err, ErrSoft) {
 		t.Errorf("opened: %v", err)
 	}
-	eventually(t, "stopped again", func() bool { st := s.status(t); return !st.Open && !st.Running })
-	d := must(Finder{AllowSoft: true}.Open(s.path, false))(t)
+	must.Eventually(t, waitLimit, "stopped again", func() bool { st := s.status(t); return !st.Open && !st.Running })
+	d := must.Value(Finder{AllowSoft: true}.Open(s.path, false))(t)
 	if err := d.MagicClose(); err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +174,7 @@ func TestLabSoftDevice(t *testing.T) {
 
 func TestLabBrokenDevice(t *testing.T) {
 	s := serve(t, "labdog")
-	d := must(Finder{}.Open(s.path, false))(t)
+	d := must.Value(Finder{}.Open(s.path, false))(t)
 	if err := s.control.Broken(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
@@ -192,16 +186,5 @@ func TestLabBrokenDevice(t *testing.T) {
 	}
 	if !s.status(t).Running {
 		t.Error("it was stopped")
-	}
-}
-
-// must returns a value or ends the test.
-func must[T any](v T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return v
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/storagebeat/storetest"
 	"github.com/haven-ha/haven/test/lab/labfs"
@@ -249,7 +250,7 @@ func faulty(t *testing.T) (device string, set func(labfs.Mode)) {
 		_ = cmd.Wait()
 	})
 	ctl := labfs.Control(socket)
-	until(t, "the storage is there", func() error { _, err := ctl.Status(t.Context()); return err })
+	must.Retry(t, 30*time.Second, 10*time.Millisecond, "the storage is there", func() error { _, err := ctl.Status(t.Context()); return err })
 	set = func(m labfs.Mode) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -261,18 +262,6 @@ func faulty(t *testing.T) (device string, set func(labfs.Mode)) {
 	device = loop(t, filepath.Join(mount, "lun"), 512)
 	t.Cleanup(func() { set(labfs.OK) })
 	return device, set
-}
-
-// until polls ask until it succeeds, because the kernel and the storage give no notification.
-func until(t testing.TB, what string, ask func() error) {
-	t.Helper()
-	var err error
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-		if err = ask(); err == nil {
-			return
-		}
-	}
-	t.Fatalf("%s: %v", what, err)
 }
 
 // P8: a LUN that hangs costs one process and one operation, and comes back.
@@ -314,7 +303,7 @@ func hangs(t *testing.T, device string, hang, release func()) {
 		t.Errorf("P8: %+v", s)
 	}
 	release()
-	until(t, "it comes back", func() error { return c.Write(t.Context(), beat(t, id, "kvm-01", agent, 1, 3)) })
+	must.Retry(t, 30*time.Second, 10*time.Millisecond, "it comes back", func() error { return c.Write(t.Context(), beat(t, id, "kvm-01", agent, 1, 3)) })
 	contents, err := c.ReadAll(t.Context())
 	if err != nil || len(contents.Beats) != 1 {
 		t.Fatalf("%+v, %v", contents, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 const quorumConfig = `cluster: test
@@ -74,7 +75,7 @@ func testQuorum(t *testing.T, bin string) {
 func quorumFiles(t *testing.T, hosts int) string {
 	h := newStartupHost(t, "")
 	h.write("outlet", outletProgram)
-	h.must(os.Chmod(filepath.Join(h.dir, "outlet"), 0o700))
+	must.NoError(h.t, os.Chmod(filepath.Join(h.dir, "outlet"), 0o700))
 	h.write("ca.key", string(h.ca.Pair().Key))
 	config := quorumConfig
 	for n := 1; n <= hosts; n++ {
@@ -83,7 +84,7 @@ func quorumFiles(t *testing.T, hosts int) string {
 	for n := 1; n <= hosts; n++ {
 		name := fmt.Sprintf("h%d", n)
 		pair, err := h.ca.IssueHost(haven.HostID(name), []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, byte(n)})}, pki.DefaultHostLifetime)
-		h.must(err)
+		must.NoError(h.t, err)
 		h.write(name+".pem", string(pair.Cert))
 		h.write(name+".key", string(pair.Key))
 		h.write(name+".yaml", strings.NewReplacer("DIR", h.dir, "SELF", name).Replace(config))

@@ -20,6 +20,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // startupHost is one host with its files. Each of its programs runs in new user, network,
@@ -44,7 +45,7 @@ func newStartupHost(t *testing.T, bin string) *startupHost {
 	h := &startupHost{t: t, bin: bin, dir: t.TempDir()}
 	var err error
 	h.ca, err = pki.NewCA("test", time.Hour)
-	h.must(err)
+	must.NoError(h.t, err)
 	h.write("ca.pem", string(h.ca.Pair().Cert))
 	h.write("gossip.key", base64.StdEncoding.EncodeToString(make([]byte, 32)))
 	h.write("password", "s3cret")
@@ -53,17 +54,10 @@ func newStartupHost(t *testing.T, bin string) *startupHost {
 	return h
 }
 
-func (h *startupHost) must(err error) {
-	h.t.Helper()
-	if err != nil {
-		h.t.Fatal(err)
-	}
-}
-
 func (h *startupHost) write(name, text string) {
 	path := filepath.Join(h.dir, name)
-	h.must(os.MkdirAll(filepath.Dir(path), 0o700))
-	h.must(os.WriteFile(path, []byte(text), 0o600))
+	must.NoError(h.t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must.NoError(h.t, os.WriteFile(path, []byte(text), 0o600))
 }
 
 func (h *startupHost) configure(old, with string) {
@@ -72,7 +66,7 @@ func (h *startupHost) configure(old, with string) {
 
 func (h *startupHost) issue(name haven.HostID, lifetime time.Duration) {
 	pair, err := h.ca.IssueHost(name, []netip.Addr{netip.MustParseAddr("127.0.0.1")}, lifetime)
-	h.must(err)
+	must.NoError(h.t, err)
 	h.write("host.pem", string(pair.Cert))
 	h.write("host.key", string(pair.Key))
 }
@@ -104,12 +98,12 @@ func (h *startupHost) start(line, logs string) (stop func()) {
 	h.t.Helper()
 	socket := filepath.Join(h.bin, fmt.Sprintf("notify-%p", h))
 	notify, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket})
-	h.must(err)
+	must.NoError(h.t, err)
 	cmd := h.command(line)
 	cmd.Env = append(cmd.Env, "NOTIFY_SOCKET="+socket)
 	stderr, err := cmd.StderrPipe()
-	h.must(err)
-	h.must(cmd.Start())
+	must.NoError(h.t, err)
+	must.NoError(h.t, cmd.Start())
 	logged, ended := make(chan struct{}), make(chan string, 1)
 	go func() {
 		log, found := "", false
@@ -132,11 +126,11 @@ func (h *startupHost) start(line, logs string) (stop func()) {
 	}
 	return func() {
 		h.t.Helper()
-		h.must(cmd.Process.Signal(syscall.SIGTERM))
+		must.NoError(h.t, cmd.Process.Signal(syscall.SIGTERM))
 		if log, err := <-ended, cmd.Wait(); err != nil {
 			h.t.Errorf("%s: %v\n%s", line, err, log)
 		}
-		h.must(os.Remove(socket))
+		must.NoError(h.t, os.Remove(socket))
 	}
 }
 
@@ -146,7 +140,7 @@ func (h *startupHost) withLedger() { h.start("havend", "host registered")() }
 // files returns the content of each file and directory of the host.
 func (h *startupHost) files() map[string]string {
 	all := map[string]string{}
-	h.must(filepath.WalkDir(h.dir, func(path string, _ fs.DirEntry, err error) error {
+	must.NoError(h.t, filepath.WalkDir(h.dir, func(path string, _ fs.DirEntry, err error) error {
 		data, _ := os.ReadFile(path) // A directory has none.
 		all[path] = string(data)
 		return err
@@ -157,7 +151,7 @@ func (h *startupHost) files() map[string]string {
 func (h *startupHost) damageLog(damage func(data []byte) []byte) {
 	h.withLedger()
 	data, err := os.ReadFile(filepath.Join(h.dir, "data/raft/log.db"))
-	h.must(err)
+	must.NoError(h.t, err)
 	h.write("data/raft/log.db", string(damage(data)))
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -14,9 +15,9 @@ func TestHostAndBMCTakeTimeToBoot(t *testing.T) {
 	l, ctx := newLab(t, lab.Config{Hosts: 2}), t.Context()
 	other, h := l.Host(1), l.Host(2)
 	replug := func(b lab.Boot) {
-		ok(t, h.SetBoot(b))
-		ok(t, h.CutMains(ctx))
-		ok(t, h.RestoreMains(ctx))
+		must.NoError(t, h.SetBoot(b))
+		must.NoError(t, h.CutMains(ctx))
+		must.NoError(t, h.RestoreMains(ctx))
 	}
 	replug(lab.Boot{POST: time.Hour, BMC: time.Hour, Restore: lab.RestoreOn})
 	if pings(t, other, h.BMCAddress) || pings(t, other, h.Address) {
@@ -24,23 +25,23 @@ func TestHostAndBMCTakeTimeToBoot(t *testing.T) {
 	}
 
 	replug(lab.Boot{POST: time.Hour, BMC: time.Second, Restore: lab.RestorePrevious})
-	eventually(t, "the BMC reads on during the POST", func() bool {
+	must.Eventually(t, waitLimit, "the BMC reads on during the POST", func() bool {
 		out, _ := ipmi(t, other, h, 3, "chassis", "power", "status")
 		return out == "Chassis Power is on"
 	})
-	must(ipmi(t, other, h, 3, "chassis", "power", "off"))(t)
+	must.Value(ipmi(t, other, h, 3, "chassis", "power", "off"))(t)
 	expectPower(t, other, h, "off")
 
 	const post = 3 * time.Second
 	replug(lab.Boot{POST: post, Restore: lab.RestorePrevious})
 	expectPower(t, other, h, "off")
 	begin := time.Now()
-	must(ipmi(t, other, h, 3, "chassis", "power", "on"))(t)
-	eventually(t, "the host answers", func() bool { return pings(t, other, h.Address) })
+	must.Value(ipmi(t, other, h, 3, "chassis", "power", "on"))(t)
+	must.Eventually(t, waitLimit, "the host answers", func() bool { return pings(t, other, h.Address) })
 	if took := time.Since(begin); took < post {
 		t.Errorf("the host answered after %v", took)
 	}
-	ok(t, h.WaitReady(ctx))
+	must.NoError(t, h.WaitReady(ctx))
 
 	replug(lab.Boot{Restore: lab.RestoreOff})
 	expectPower(t, other, h, "off")

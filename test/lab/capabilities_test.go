@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -17,13 +18,13 @@ func TestQEMUIsProbedOnce(t *testing.T) {
 	l := newLab(t, lab.Config{Hosts: 2})
 	for _, h := range l.Hosts() {
 		running(t, l, h, "on-"+h.Name)
-		boot := must(os.Stat(h.Path(lab.HostBootIDFile)))(t).ModTime()
-		files := must(filepath.Glob(h.Path("/var/cache/libvirt/qemu/capabilities/*")))(t)
+		boot := must.Value(os.Stat(h.Path(lab.HostBootIDFile)))(t).ModTime()
+		files := must.Value(filepath.Glob(h.Path("/var/cache/libvirt/qemu/capabilities/*")))(t)
 		if len(files) == 0 {
 			t.Errorf("%s knows no QEMU", h.Name)
 		}
 		for _, file := range files {
-			if written := must(os.Stat(file))(t).ModTime(); written.After(boot) {
+			if written := must.Value(os.Stat(file))(t).ModTime(); written.After(boot) {
 				t.Errorf("%s probed QEMU %v after its boot: %s", h.Name, written.Sub(boot), filepath.Base(file))
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -24,23 +25,23 @@ func TestOwnerDies(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			dir, prefix, owner := startOwner(t, tc.word)
-			ok(t, owner.Process.Kill())
+			must.NoError(t, owner.Process.Kill())
 			_ = owner.Wait()
 			if tc.down {
 				if len(leftovers(prefix, dir)) == 0 {
 					t.Fatal("the lab did not outlive its owner")
 				}
-				l := must(lab.Open(dir, nil))(t)
+				l := must.Value(lab.Open(dir, nil))(t)
 				g := running(t, l, l.Host(1), "vm1")
-				ok(t, l.Host(1).Storage(t.Context(), lab.StorageHang))
-				ok(t, l.Close())
+				must.NoError(t, l.Host(1).Storage(t.Context(), lab.StorageHang))
+				must.NoError(t, l.Close())
 				if writes(t, g) || len(leftovers(prefix, dir)) == 0 {
 					t.Error("closing somebody else's lab took it down")
 				}
-				ok(t, lab.Down(t.Context(), dir))
+				must.NoError(t, lab.Down(t.Context(), dir))
 			}
-			eventually(t, "nothing is left", func() bool { return len(leftovers(prefix, dir)) == 0 })
-			ok(t, lab.Down(t.Context(), dir))
+			must.Eventually(t, waitLimit, "nothing is left", func() bool { return len(leftovers(prefix, dir)) == 0 })
+			must.NoError(t, lab.Down(t.Context(), dir))
 		})
 	}
 }
@@ -48,18 +49,18 @@ func TestOwnerDies(t *testing.T) {
 // startOwner starts a process that builds a lab, and waits until it stands.
 func startOwner(t *testing.T, word string) (dir, prefix string, owner *exec.Cmd) {
 	t.Helper()
-	dir = must(os.MkdirTemp("", "lab"))(t)
+	dir = must.Value(os.MkdirTemp("", "lab"))(t)
 	t.Cleanup(func() {
-		ok(t, lab.Down(t.Context(), dir))
-		ok(t, os.RemoveAll(dir))
+		must.NoError(t, lab.Down(t.Context(), dir))
+		must.NoError(t, os.RemoveAll(dir))
 	})
 	owner = exec.Command(os.Args[0], "own-a-lab", dir, word)
-	out := must(owner.StdoutPipe())(t)
-	ok(t, owner.Start())
+	out := must.Value(owner.StdoutPipe())(t)
+	must.NoError(t, owner.Start())
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil || line != "up\n" {
 		t.Fatalf("%q: %v", line, err)
 	}
-	l := must(lab.Open(dir, nil))(t)
+	l := must.Value(lab.Open(dir, nil))(t)
 	return dir, l.Prefix(), owner
 }
 
@@ -76,8 +77,8 @@ func TestNewLeavesNothing(t *testing.T) {
 		{"no command", []lab.Program{{Name: "agent"}}, nil},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			dir := must(os.MkdirTemp("", "lab"))(t)
-			t.Cleanup(func() { ok(t, os.RemoveAll(dir)) })
+			dir := must.Value(os.MkdirTemp("", "lab"))(t)
+			t.Cleanup(func() { must.NoError(t, os.RemoveAll(dir)) })
 			_, err := lab.New(t.Context(), lab.Config{Dir: dir, Prefix: "hv-broken", Hosts: 1, Programs: func(lab.HostInfo) ([]lab.Program, error) {
 				return tc.programs, tc.err
 			}})
@@ -92,8 +93,8 @@ func TestNewLeavesNothing(t *testing.T) {
 }
 
 func TestNewRefuses(t *testing.T) {
-	dir := must(os.MkdirTemp("", "lab"))(t)
-	t.Cleanup(func() { ok(t, os.RemoveAll(dir)) })
+	dir := must.Value(os.MkdirTemp("", "lab"))(t)
+	t.Cleanup(func() { must.NoError(t, os.RemoveAll(dir)) })
 	l := newLab(t, lab.Config{Hosts: 1, Dir: dir})
 	for _, tc := range []struct {
 		name   string
@@ -111,7 +112,7 @@ func TestNewRefuses(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			if other, err := lab.New(t.Context(), tc.config); err == nil {
 				t.Error("it was taken")
-				ok(t, other.Close())
+				must.NoError(t, other.Close())
 			}
 		})
 	}

@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 )
 
 // sitter arms a host's watchdog for 3 s and pets it each second until it ends. Its
 // stop is a magic close.
 func sitter(t *testing.T) lab.Program {
-	return lab.Program{Name: "sitter", Args: []string{must(os.Executable())(t), "sit", lab.HostWatchdog}}
+	return lab.Program{Name: "sitter", Args: []string{must.Value(os.Executable())(t), "sit", lab.HostWatchdog}}
 }
 
 // sit is the sitter.
@@ -50,33 +51,33 @@ func TestWatchdogDevice(t *testing.T) {
 		return []lab.Program{sitter(t)}, nil
 	}})
 	h := l.Host(1)
-	armed := func() { t.Helper(); ok(t, h.WaitWatchdog(within(t, 20*time.Second), true)) }
+	armed := func() { t.Helper(); must.NoError(t, h.WaitWatchdog(within(t, 20*time.Second), true)) }
 	armed()
-	ok(t, h.Stop(t.Context(), "sitter"))
-	ok(t, h.WaitWatchdog(within(t, 10*time.Second), false))
-	ok(t, h.Start(t.Context(), "sitter"))
+	must.NoError(t, h.Stop(t.Context(), "sitter"))
+	must.NoError(t, h.WaitWatchdog(within(t, 10*time.Second), false))
+	must.NoError(t, h.Start(t.Context(), "sitter"))
 	armed()
-	first := must(h.BootID())(t)
+	first := must.Value(h.BootID())(t)
 
-	ok(t, h.Hang(t.Context()))
-	must(h.WaitWatchdogFired(within(t, 20*time.Second), 1))(t)
-	ok(t, h.WaitNewBoot(within(t, 20*time.Second), first))
-	ok(t, h.WaitReady(t.Context()))
+	must.NoError(t, h.Hang(t.Context()))
+	must.Value(h.WaitWatchdogFired(within(t, 20*time.Second), 1))(t)
+	must.NoError(t, h.WaitNewBoot(within(t, 20*time.Second), first))
+	must.NoError(t, h.WaitReady(t.Context()))
 
 	armed()
-	ok(t, h.CutPower(t.Context()))
-	if s := must(h.WatchdogStatus(t.Context()))(t); s.Running || s.Open {
+	must.NoError(t, h.CutPower(t.Context()))
+	if s := must.Value(h.WatchdogStatus(t.Context()))(t); s.Running || s.Open {
 		t.Errorf("a watchdog without power: %+v", s)
 	}
-	ok(t, h.PowerOn(t.Context()))
-	ok(t, h.WaitReady(t.Context()))
+	must.NoError(t, h.PowerOn(t.Context()))
+	must.NoError(t, h.WaitReady(t.Context()))
 	armed()
 
-	ok(t, h.WatchdogDoes(lab.DogPowerOff))
-	ok(t, h.Hold(t.Context(), "sitter"))
-	must(h.WaitWatchdogFired(within(t, 20*time.Second), 2))(t)
-	eventually(t, "the host is off", func() bool { on, err := h.PowerIsOn(); return err == nil && !on })
-	if got := must(h.PowerCommands())(t); len(got) != 0 {
+	must.NoError(t, h.WatchdogDoes(lab.DogPowerOff))
+	must.NoError(t, h.Hold(t.Context(), "sitter"))
+	must.Value(h.WaitWatchdogFired(within(t, 20*time.Second), 2))(t)
+	must.Eventually(t, waitLimit, "the host is off", func() bool { on, err := h.PowerIsOn(); return err == nil && !on })
+	if got := must.Value(h.PowerCommands())(t); len(got) != 0 {
 		t.Errorf("the BMC got %v", got)
 	}
 }

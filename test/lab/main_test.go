@@ -12,8 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 )
+
+// waitLimit bounds each wait for a condition.
+const waitLimit = 30 * time.Second
 
 func TestMain(m *testing.M) {
 	lab.RunChild()
@@ -118,47 +122,20 @@ func within(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-func ok(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// must returns a value or ends the test.
-func must[T any](v T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
-		t.Helper()
-		ok(t, err)
-		return v
-	}
-}
-
-// eventually waits until a state is reached; the time limit only ends a test that
-// fails anyway.
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never came true: %s", what)
-		}
-	}
-}
-
 // running makes a guest that runs and has written on a host.
 func running(t *testing.T, l *lab.Lab, h *lab.Host, name string) *lab.Guest {
 	t.Helper()
-	g := must(l.NewGuest(lab.GuestConfig{Name: name}))(t)
-	ok(t, g.Define(t.Context(), h))
-	ok(t, g.Start(t.Context(), h))
-	must(g.WaitWrite(within(t, 20*time.Second), 0))(t)
+	g := must.Value(l.NewGuest(lab.GuestConfig{Name: name}))(t)
+	must.NoError(t, g.Define(t.Context(), h))
+	must.NoError(t, g.Start(t.Context(), h))
+	must.Value(g.WaitWrite(within(t, 20*time.Second), 0))(t)
 	return g
 }
 
 // writes says whether the guest writes within two seconds, twenty of its periods.
 func writes(t *testing.T, g *lab.Guest) bool {
 	t.Helper()
-	before := must(g.Header())(t)
+	before := must.Value(g.Header())(t)
 	_, err := g.WaitWrite(within(t, 2*time.Second), before.Seq)
 	return err == nil
 }
@@ -177,7 +154,7 @@ func ipmi(t *testing.T, from, to *lab.Host, suite int, words ...string) (string,
 func expectPower(t *testing.T, from, to *lab.Host, want string) {
 	t.Helper()
 	suite := to.BMCCipherSuites[len(to.BMCCipherSuites)-1]
-	if got := must(ipmi(t, from, to, suite, "chassis", "power", "status"))(t); got != "Chassis Power is "+want {
+	if got := must.Value(ipmi(t, from, to, suite, "chassis", "power", "status"))(t); got != "Chassis Power is "+want {
 		t.Fatalf("BMC of %s says %q, want %q", to.Name, got, want)
 	}
 }

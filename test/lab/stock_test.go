@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -15,7 +16,7 @@ func TestQEMURunsAsOnAStockHost(t *testing.T) {
 	g := running(t, l, h, "vm1")
 	expect := func(command, want string) {
 		t.Helper()
-		out := must(h.Exec(t.Context(), "sh", "-c", "qemu=$(cat /run/libvirt/qemu/vm1.pid); "+command))(t)
+		out := must.Value(h.Exec(t.Context(), "sh", "-c", "qemu=$(cat /run/libvirt/qemu/vm1.pid); "+command))(t)
 		if got := strings.TrimSpace(out); got != want {
 			t.Errorf("%s = %q, want %q", command, got, want)
 		}
@@ -26,7 +27,7 @@ func TestQEMURunsAsOnAStockHost(t *testing.T) {
 	expect("stat -c '%U %a' "+g.DiskPath(), "libvirt-qemu 600")
 
 	// As on NFS, libvirt cannot count the users of the image.
-	ok(t, g.Define(t.Context(), other))
+	must.NoError(t, g.Define(t.Context(), other))
 	if err := g.Start(t.Context(), other); err == nil {
 		t.Fatal("a second copy started")
 	}

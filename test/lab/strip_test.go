@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -47,7 +48,7 @@ func TestFeeds(t *testing.T) {
 	expect(1, lab.OutletOn)
 	expectPower(t, h2, h1, "on")
 	outlet(t, h2, h1, 1, "off")
-	if on := must(h1.PowerIsOn())(t); on {
+	if on := must.Value(h1.PowerIsOn())(t); on {
 		t.Fatal("the host lives without power")
 	}
 	expect(1, lab.OutletOff)
@@ -58,23 +59,23 @@ func TestFeeds(t *testing.T) {
 		t.Fatal("the host was powered on without power")
 	}
 	outlet(t, h2, h1, 1, "on")
-	ok(t, h1.WaitReady(t.Context()))
+	must.NoError(t, h1.WaitReady(t.Context()))
 	expectPower(t, h2, h1, "on")
 	expect(0, lab.OutletOff)
 
-	ok(t, h1.StickOutlet("b", true))
+	must.NoError(t, h1.StickOutlet("b", true))
 	if code := outlet(t, h2, h1, 1, "off"); code != 0 {
 		t.Errorf("off at a stuck outlet ends with %d", code)
 	}
 	expect(1, lab.OutletOn)
-	ok(t, h1.StickOutlet("b", false))
-	ok(t, h1.SwitchOutlet(t.Context(), "a", true))
+	must.NoError(t, h1.StickOutlet("b", false))
+	must.NoError(t, h1.SwitchOutlet(t.Context(), "a", true))
 	expect(0, lab.OutletOn)
 	if code := outlet(t, h2, h1, 0, "explode"); code != 1 {
 		t.Errorf("an unknown word ends with %d", code)
 	}
 	var told []string
-	for _, c := range must(h1.OutletCommands())(t) {
+	for _, c := range must.Value(h1.OutletCommands())(t) {
 		told = append(told, c.Command)
 	}
 	if want := []string{"off a", "off b", "on b", "off b"}; !slices.Equal(told, want) {
@@ -89,22 +90,22 @@ func TestSulkingBMC(t *testing.T) {
 		t.Run(string(kind), func(t *testing.T) {
 			l := newLab(t, lab.Config{Hosts: 2, BMC: kind})
 			h1, h2 := l.Host(1), l.Host(2)
-			ok(t, h1.SulkBMC(lab.BMCIgnores))
+			must.NoError(t, h1.SulkBMC(lab.BMCIgnores))
 			if out, err := ipmi(t, h2, h1, 3, "chassis", "power", "off"); err != nil {
 				t.Errorf("%q: %v", out, err)
 			}
 			expectPower(t, h2, h1, "on")
-			ok(t, h1.SulkBMC(lab.BMCRefuses))
+			must.NoError(t, h1.SulkBMC(lab.BMCRefuses))
 			if out, err := ipmi(t, h2, h1, 3, "chassis", "power", "off"); err == nil {
 				t.Errorf("a BMC that refuses says %q", out)
 			}
 			expectPower(t, h2, h1, "on")
-			ok(t, h1.HealBMC(t.Context()))
+			must.NoError(t, h1.HealBMC(t.Context()))
 			if _, err := ipmi(t, h2, h1, 3, "chassis", "power", "off"); err != nil {
 				t.Error(err)
 			}
 			expectPower(t, h2, h1, "off")
-			if cmds := must(h1.PowerCommands())(t); len(cmds) != 3 {
+			if cmds := must.Value(h1.PowerCommands())(t); len(cmds) != 3 {
 				t.Errorf("the BMC got %v", cmds)
 			}
 		})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // waitsForUpgrade runs the last host with a version that has no replicated settings, and stops it
@@ -21,7 +22,7 @@ func (c *cluster) waitsForUpgrade(last *machine, old string, level int) {
 	last.start(old)
 	c.settle(level)
 	if c.master() == last {
-		c.must(c.post(client.PathTransfer, client.Act{To: c.machines[0].name}))
+		must.NoError(c.t, c.post(client.PathTransfer, client.Act{To: c.machines[0].name}))
 		c.settle(level)
 	}
 	c.refusesAdoption("first upgrade Haven and start the agent on " + string(last.name))
@@ -36,11 +37,11 @@ func (c *cluster) adopt(program string, level int) {
 	c.write("h2/haven.yaml", []byte(strings.Replace(c.yaml(second), "check_interval: 10s", "check_interval: 11s", 1)))
 	c.refusesAdoption("h2: its file was edited after its agent started")
 	c.write("h2/haven.yaml", []byte(c.yaml(second)))
-	c.must(c.post(client.PathConfigAdopt, client.AdoptAct{}))
+	must.NoError(c.t, c.post(client.PathConfigAdopt, client.AdoptAct{}))
 
-	c.must(os.Remove(filepath.Join(c.dir, "bmc.password")))
+	must.NoError(c.t, os.Remove(filepath.Join(c.dir, "bmc.password")))
 	for _, m := range c.machines {
-		c.until(string(m.name)+" has saved the settings", func() error {
+		must.Retry(c.t, patience, retryEvery, string(m.name)+" has saved the settings", func() error {
 			_, err := os.Stat(m.path("data/settings.json"))
 			return err
 		})
@@ -84,7 +85,7 @@ func (c *cluster) hasEverything(file *config.Config) {
 	want["fencing.devices.bmc.password_file"] = "secret:bmc.password"
 	for _, m := range c.machines {
 		cfg, err := config.Load(m.path("haven.yaml"))
-		c.must(err)
+		must.NoError(c.t, err)
 		if !maps.Equal(cfg.Settings(), want) {
 			c.t.Errorf("the settings of %s differ: %v", m.name, want.Diff(cfg.Settings()))
 		}
@@ -94,7 +95,7 @@ func (c *cluster) hasEverything(file *config.Config) {
 	}
 	var vm, tokens json.RawMessage
 	master := c.master().name
-	c.must(errors.Join(c.api.Get(c.t.Context(), master, "/v1/vms/vm1", &vm), c.api.Get(c.t.Context(), master, client.PathTokens, &tokens)))
+	must.NoError(c.t, errors.Join(c.api.Get(c.t.Context(), master, "/v1/vms/vm1", &vm), c.api.Get(c.t.Context(), master, client.PathTokens, &tokens)))
 	if !strings.Contains(string(vm), `"high"`) || !strings.Contains(string(tokens), `"wall"`) {
 		c.t.Errorf("the policy or the token is lost: %s\n%s", vm, tokens)
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -34,6 +35,8 @@ const (
 	leaverName = "leaver"
 	// patience bounds each wait. It is long: the machine may be busy.
 	patience = 5 * time.Minute
+	// retryEvery is the interval at which a wait checks its condition.
+	retryEvery = 200 * time.Millisecond
 )
 
 const storeChild = "store-child"
@@ -82,7 +85,7 @@ func newCluster(t *testing.T, hosts int, program string, action haven.FenceActio
 	c := &cluster{t: t, dir: dir, action: action}
 	t.Cleanup(c.close)
 	ca, err := pki.NewCA("upgrade", time.Hour)
-	c.must(err)
+	must.NoError(c.t, err)
 	c.write("ca.pem", ca.Pair().Cert)
 	c.write("gossip.key", []byte(base64.StdEncoding.EncodeToString(make([]byte, 32))))
 	c.write("bmc.password", []byte("knock-knock-bmc"))
@@ -92,22 +95,22 @@ func newCluster(t *testing.T, hosts int, program string, action haven.FenceActio
 			addr: netip.AddrFrom4([4]byte{127, byte(64 + os.Getpid()>>8%128), byte(os.Getpid()), byte(11 + addresses.Add(1)%100)}),
 		}
 		pair, err := ca.IssueHost(m.name, []netip.Addr{m.addr}, time.Hour)
-		c.must(err)
+		must.NoError(c.t, err)
 		c.write(string(m.name)+"/host.pem", pair.Cert)
 		c.write(string(m.name)+"/host.key", pair.Key)
 		m.board, err = ipmitest.Start(netip.AddrPortFrom(m.boardAddr(), bmcPort).String(), ipmitest.Config{
 			Accounts: []ipmitest.Account{{Name: "haven", Password: "knock-knock-bmc", Privilege: ipmitest.Operator}},
 			GUID:     [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, byte(i + 1)},
 		})
-		c.must(err)
+		must.NoError(c.t, err)
 		c.machines = append(c.machines, m)
 	}
 	for _, m := range c.machines {
 		c.write(string(m.name)+"/haven.yaml", []byte(c.yaml(m)))
 	}
-	c.must(os.MkdirAll(filepath.Join(dir, "store"), 0o750))
+	must.NoError(c.t, os.MkdirAll(filepath.Join(dir, "store"), 0o750))
 	_, err = c.store(program, storagebeat.ChildConfig{Path: filepath.Join(dir, "store")}).Init(t.Context(), storagebeat.InitOptions{Cluster: "upgrade"})
-	c.must(err)
+	must.NoError(c.t, err)
 	c.api, c.leaver = c.operator(ca, "test"), c.operator(ca, leaverName)
 	return c
 }
@@ -116,9 +119,9 @@ func newCluster(t *testing.T, hosts int, program string, action haven.FenceActio
 func (c *cluster) operator(ca *pki.CA, name string) *client.Client {
 	c.t.Helper()
 	operator, err := ca.IssueOperator(name, pki.RoleAdmin, time.Hour)
-	c.must(err)
+	must.NoError(c.t, err)
 	creds, err := pki.NewCredentials("upgrade", ca.Pair().Cert, operator)
-	c.must(err)
+	must.NoError(c.t, err)
 	return client.New(tlsmux.NewTransport(netx.Real{}, creds, func(id haven.HostID) (string, bool) {
 		i := slices.IndexFunc(c.machines, func(m *machine) bool { return m.name == id })
 		return netip.AddrPortFrom(c.machines[i].addr, apiPort).String(), true
@@ -157,17 +160,10 @@ hosts:
 	return y
 }
 
-func (c *cluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 func (c *cluster) write(name string, data []byte) {
 	c.t.Helper()
 	path := filepath.Join(c.dir, name)
-	c.must(errors.Join(os.MkdirAll(filepath.Dir(path), 0o750), os.WriteFile(path, data, 0o600)))
+	must.NoError(c.t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o750), os.WriteFile(path, data, 0o600)))
 }
 
 func (c *cluster) close() {
@@ -190,16 +186,16 @@ func (m *machine) start(program string) {
 	m.c.t.Helper()
 	dir := filepath.Join(m.c.dir, string(m.name))
 	log, err := os.OpenFile(filepath.Join(dir, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	m.c.must(err)
+	must.NoError(m.c.t, err)
 	defer func() { _ = log.Close() }() // the process has its own
 	m.process = exec.Command(program, "--config", filepath.Join(dir, "haven.yaml"), "--host", string(m.name),
 		"--boots", fmt.Sprint(m.boots), "--vms", filepath.Join(dir, "vms"), "--disks", filepath.Join(m.c.dir, "disks"))
 	m.process.Stderr = log
 	m.in, err = m.process.StdinPipe()
-	m.c.must(err)
+	must.NoError(m.c.t, err)
 	out, err := m.process.StdoutPipe()
-	m.c.must(err)
-	m.c.must(m.process.Start())
+	must.NoError(m.c.t, err)
+	must.NoError(m.c.t, m.process.Start())
 	answers := make(chan string)
 	m.answers = answers
 	go func() {
@@ -313,8 +309,8 @@ func (c *cluster) fail(m *machine, keepsPower bool) {
 		m.board.SetPower(false)
 	}
 	m.boots++
-	c.must(os.RemoveAll(filepath.Join(c.dir, string(m.name), "vms")))
-	c.until("the VMs of "+string(m.name)+" run elsewhere", func() error {
+	must.NoError(c.t, os.RemoveAll(filepath.Join(c.dir, string(m.name), "vms")))
+	must.Retry(c.t, patience, retryEvery, "the VMs of "+string(m.name)+" run elsewhere", func() error {
 		on := c.running()
 		for _, vm := range lost {
 			if len(on[vm]) == 0 {
@@ -365,26 +361,6 @@ func (c *cluster) runVM(n int, m *machine) {
 	c.vms++
 }
 
-// until waits until something is so.
-func (c *cluster) until(what string, so func() error) {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
-	defer cancel()
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := so()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			c.t.Fatalf("wait until %s: %v", what, err)
-		}
-	}
-}
-
 // status asks any agent.
 func (c *cluster) status() (st client.Status, err error) {
 	for _, m := range c.machines {
@@ -402,7 +378,7 @@ func (c *cluster) status() (st client.Status, err error) {
 func (c *cluster) master() *machine {
 	c.t.Helper()
 	var i int
-	c.until("there is a master", func() error {
+	must.Retry(c.t, patience, retryEvery, "there is a master", func() error {
 		st, err := c.status()
 		if i = slices.IndexFunc(c.machines, func(m *machine) bool { return m.name == st.Master }); err == nil && i < 0 {
 			err = fmt.Errorf("the master is %q", st.Master)
@@ -416,7 +392,7 @@ func (c *cluster) master() *machine {
 func (c *cluster) logIndex() (index uint64) {
 	c.t.Helper()
 	_, err := fmt.Sscan(c.master().ask("ledger"), &index)
-	c.must(err)
+	must.NoError(c.t, err)
 	return index
 }
 
@@ -424,7 +400,7 @@ func (c *cluster) logIndex() (index uint64) {
 // the same ledger, at a level.
 func (c *cluster) settle(level int) {
 	c.t.Helper()
-	c.until("the cluster is well", func() error {
+	must.Retry(c.t, patience, retryEvery, "the cluster is well", func() error {
 		st, err := c.status()
 		if err != nil {
 			return err
@@ -449,7 +425,7 @@ func (c *cluster) settle(level int) {
 // settleUnready waits until all hosts and VMs are up. Of two hosts without the store vote, only one has a ledger.
 func (c *cluster) settleUnready() {
 	c.t.Helper()
-	c.until("all hosts and VMs are up", func() error {
+	must.Retry(c.t, patience, retryEvery, "all hosts and VMs are up", func() error {
 		st, err := c.status()
 		if err == nil && (st.Stale || st.HostsUp != len(c.machines) || st.VMsUp != c.vms) {
 			err = errors.New(st.Sentence)
@@ -462,7 +438,7 @@ func (c *cluster) settleUnready() {
 func (c *cluster) awaitStoreVote() {
 	c.t.Helper()
 	for _, m := range c.machines {
-		c.until(string(m.name)+" can use the store's vote", func() error {
+		must.Retry(c.t, patience, retryEvery, string(m.name)+" can use the store's vote", func() error {
 			ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
 			defer cancel()
 			var raft client.Raft
@@ -478,7 +454,7 @@ func (c *cluster) awaitStoreVote() {
 // awaitOneLedger waits until all agents have the same ledger, at a level, and checks that every VM runs.
 func (c *cluster) awaitOneLedger(level int) {
 	c.t.Helper()
-	c.until(fmt.Sprintf("all have one ledger at level %d", level), func() error {
+	must.Retry(c.t, patience, retryEvery, fmt.Sprintf("all have one ledger at level %d", level), func() error {
 		var first string
 		for _, m := range c.machines {
 			// Index, level, fingerprint.

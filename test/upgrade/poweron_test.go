@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // hangsTwice has Haven fence a machine twice under the action reboot. Haven powers it on after the first
@@ -33,7 +34,7 @@ func (c *cluster) hangsTwice(m *machine, program string, level int) {
 // awaitIncident waits until an incident of a machine is as described.
 func (c *cluster) awaitIncident(m *machine, what string, matches func(client.Incident) bool) {
 	c.t.Helper()
-	c.until(fmt.Sprintf("%s %s", m.name, what), func() error {
+	must.Retry(c.t, patience, retryEvery, fmt.Sprintf("%s %s", m.name, what), func() error {
 		var incidents []client.Incident
 		if err := c.api.Get(c.t.Context(), c.master().name, "/v1/incidents?host="+string(m.name), &incidents); err != nil {
 			return err
@@ -49,7 +50,7 @@ func (c *cluster) awaitIncident(m *machine, what string, matches func(client.Inc
 func (c *cluster) powerEvents() map[haven.IncidentID]string {
 	c.t.Helper()
 	var incidents []client.Incident
-	c.must(c.api.Get(c.t.Context(), c.master().name, "/v1/incidents", &incidents))
+	must.NoError(c.t, c.api.Get(c.t.Context(), c.master().name, "/v1/incidents", &incidents))
 	events := map[haven.IncidentID]string{}
 	for _, in := range incidents {
 		if !in.PoweredOnAt.IsZero() || in.StaysOff != "" {

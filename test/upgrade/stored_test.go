@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/internal/explain/flight"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/storagebeat/block"
 )
@@ -57,10 +58,10 @@ func opensCluster(t *testing.T, old, now string, level int) {
 		c.runVM(i+1, m)
 	}
 	c.settle(level)
-	c.must(c.post("/v1/vms/vm1/policy", map[string]any{"set": map[string]string{"priority": "high"}}))
-	c.must(c.post(client.PathTokens, client.TokenAct{Name: "wall", Role: "viewer"}))
+	must.NoError(c.t, c.post("/v1/vms/vm1/policy", map[string]any{"set": map[string]string{"priority": "high"}}))
+	must.NoError(c.t, c.post(client.PathTokens, client.TokenAct{Name: "wall", Role: "viewer"}))
 	file, err := config.Load(c.machines[0].path("haven.yaml"))
-	c.must(err)
+	must.NoError(c.t, err)
 	member := c.machines[(slices.Index(c.machines, c.master())+1)%len(c.machines)]
 	c.powerCut(member)
 	member.powerOn(old)
@@ -77,7 +78,7 @@ func opensCluster(t *testing.T, old, now string, level int) {
 		c.revokeLeaver()
 	}
 	var backup client.Backup
-	c.must(c.api.Get(t.Context(), c.master().name, client.PathBackup, &backup))
+	must.NoError(c.t, c.api.Get(t.Context(), c.master().name, client.PathBackup, &backup))
 	before := c.logIndex()
 
 	for _, m := range c.machines {
@@ -107,8 +108,8 @@ func opensCluster(t *testing.T, old, now string, level int) {
 		c.refusesLeaver()
 	}
 
-	c.must(c.post("/v1/vms/vm1/policy", map[string]any{"set": map[string]string{"priority": "low"}}))
-	c.must(c.post(client.PathRestore, client.Act{File: backup.File, Reason: "test", Force: true}))
+	must.NoError(c.t, c.post("/v1/vms/vm1/policy", map[string]any{"set": map[string]string{"priority": "low"}}))
+	must.NoError(c.t, c.post(client.PathRestore, client.Act{File: backup.File, Reason: "test", Force: true}))
 	c.settle(ledger.Newest)
 	c.hasEverything(file)
 	c.hasPowerEvents(powerEvents)
@@ -118,8 +119,8 @@ func opensCluster(t *testing.T, old, now string, level int) {
 // revokeLeaver revokes a certificate that has worked until then.
 func (c *cluster) revokeLeaver() {
 	c.t.Helper()
-	c.must(c.leaver.Get(c.t.Context(), c.master().name, "/v1/status", new(client.Status)))
-	c.must(c.post(client.PathRevokeCertificate, client.RevokeCertificateAct{Act: client.Act{Reason: "test"}, Name: leaverName}))
+	must.NoError(c.t, c.leaver.Get(c.t.Context(), c.master().name, "/v1/status", new(client.Status)))
+	must.NoError(c.t, c.post(client.PathRevokeCertificate, client.RevokeCertificateAct{Act: client.Act{Reason: "test"}, Name: leaverName}))
 }
 
 // refusesLeaver checks that no host accepts the revoked certificate.
@@ -149,7 +150,7 @@ func (c *cluster) store(program string, cfg storagebeat.ChildConfig) *storagebea
 	c.t.Helper()
 	cfg.Command, cfg.Cluster, cfg.Timeout = []string{program, storeChild}, "upgrade", patience
 	child, err := storagebeat.NewChild(cfg)
-	c.must(err)
+	must.NoError(c.t, err)
 	c.t.Cleanup(func() { _ = child.Close() })
 	return child
 }
@@ -161,14 +162,14 @@ func (c *cluster) opensStores(old string) {
 	const self = "/proc/self/exe"
 	ctx := c.t.Context()
 	left, err := c.store(self, storagebeat.ChildConfig{Path: filepath.Join(c.dir, "store")}).ReadAll(ctx)
-	c.must(err)
+	must.NoError(c.t, err)
 
 	lun := storagebeat.ChildConfig{Type: "block", Path: filepath.Join(c.dir, "lun"), Options: map[string]string{block.OptionFile: "yes"}}
 	c.write("lun", nil)
-	c.must(os.Truncate(lun.Path, 64<<20))
+	must.NoError(c.t, os.Truncate(lun.Path, 64<<20))
 	writer := c.store(old, lun)
 	identity, err := writer.Init(ctx, storagebeat.InitOptions{Cluster: "upgrade"})
-	c.must(err)
+	must.NoError(c.t, err)
 	for i, raw := range left.Beats {
 		beat, err := storagebeat.DecodeAt(left.Identity.ID, raw)
 		if err != nil || len(beat.VMs) == 0 {
@@ -176,12 +177,12 @@ func (c *cluster) opensStores(old string) {
 		}
 		beat.Store, raw.Slot = identity.ID, uint16(i+1)
 		raw.Data, err = storagebeat.Encode(beat)
-		c.must(err)
-		c.must(writer.Write(ctx, raw))
+		must.NoError(c.t, err)
+		must.NoError(c.t, writer.Write(ctx, raw))
 		left.Beats[i] = raw
 	}
 	got, err := c.store(self, lun).ReadAll(ctx)
-	c.must(err)
+	must.NoError(c.t, err)
 	if len(left.Beats) != len(c.machines) || !slices.EqualFunc(got.Beats, left.Beats, func(a, b storagebeat.RawBeat) bool {
 		return a.Host == b.Host && a.Slot == b.Slot && bytes.Equal(a.Data, b.Data)
 	}) {
@@ -194,13 +195,13 @@ func (c *cluster) opensStores(old string) {
 func (c *cluster) replaysRecordings(exact bool) {
 	c.t.Helper()
 	paths, err := filepath.Glob(filepath.Join(c.dir, "*", "data", "flight", "*"))
-	c.must(err)
+	must.NoError(c.t, err)
 	var steps uint64
 	for _, path := range paths {
 		data, err := os.ReadFile(path)
-		c.must(err)
+		must.NoError(c.t, err)
 		r, err := flight.NewReader(bytes.NewReader(data))
-		c.must(err)
+		must.NoError(c.t, err)
 		sum, err := flight.Replay(r, nil, func(flight.Round) error { return nil })
 		if err != nil || exact && sum.Differ > 0 || sum.Stopped != nil && !errors.Is(sum.Stopped, flight.ErrTruncated) {
 			c.t.Errorf("replay of %s: %+v, %v", path, sum, err)

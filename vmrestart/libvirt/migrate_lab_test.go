@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -367,7 +368,7 @@ func TestMigrateAnswerLost(t *testing.T) {
 	} else {
 		t.Log(e.err)
 	}
-	m.keepsOwner(func() { m.ok(m.c2.Discard(t.Context(), m.id)) })
+	m.keepsOwner(func() { must.NoError(m.t, m.c2.Discard(t.Context(), m.id)) })
 	if e := <-m.begin(MigrateOptions{Tunnel: true}); e.err != nil || !e.resume {
 		t.Fatalf("Migrate() = %+v", e)
 	}

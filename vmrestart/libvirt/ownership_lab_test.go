@@ -9,29 +9,23 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 )
-
-func (m *move) ok(err error) {
-	m.t.Helper()
-	if err != nil {
-		m.t.Fatal(err)
-	}
-}
 
 func (m *move) shell(h *lab.Host, script string) {
 	m.t.Helper()
 	_, err := h.Exec(m.t.Context(), "sh", "-ec", script)
-	m.ok(err)
+	must.NoError(m.t, err)
 }
 
 // keepsOwner fails the test if the guest's image changes its owner, even for a moment.
 func (m *move) keepsOwner(during func()) {
 	m.t.Helper()
 	unchanged, err := m.guest.WatchOwner()
-	m.ok(err)
+	must.NoError(m.t, err)
 	during()
-	m.ok(unchanged())
+	must.NoError(m.t, unchanged())
 	m.shell(m.from, "test $(stat -c %U:%a "+m.guest.DiskPath()+") = libvirt-qemu:600")
 	m.writes()
 }
@@ -47,8 +41,8 @@ func TestStartOnLockedImageLeavesItsOwner(t *testing.T) {
 			}
 		})
 	}
-	m.ok(m.from.CutPower(t.Context()))
-	m.ok(m.c2.Start(t.Context(), m.id, []byte(asVolume), StartOptions{}))
+	must.NoError(m.t, m.from.CutPower(t.Context()))
+	must.NoError(m.t, m.c2.Start(t.Context(), m.id, []byte(asVolume), StartOptions{}))
 }
 
 func TestDestroyedTransientCopyLeavesDiskAndFirmwareState(t *testing.T) {
@@ -58,10 +52,10 @@ func TestDestroyedTransientCopyLeavesDiskAndFirmwareState(t *testing.T) {
 			<nvram template='/usr/share/OVMF/OVMF_VARS_4M.fd'>/srv/vars.fd</nvram></os>`,
 		"</devices>", "<tpm model='tpm-tis'><backend type='emulator' version='2.0'/></tpm></devices>",
 	).Replace(m.guest.XML)
-	m.ok(os.WriteFile(m.to.Path("/run/copy.xml"), []byte(xml), 0o600))
+	must.NoError(m.t, os.WriteFile(m.to.Path("/run/copy.xml"), []byte(xml), 0o600))
 	destroy := func() {
 		m.shell(m.to, "virsh create --paused /run/copy.xml")
-		m.ok(m.c2.DestroyCopy(t.Context(), "vm1"))
+		must.NoError(m.t, m.c2.DestroyCopy(t.Context(), "vm1"))
 		m.shell(m.to, `test $(stat -c %U /srv/vm1.img) = libvirt-qemu
 			test $(stat -c %U /srv/vars.fd) = libvirt-qemu
 			test -s /var/lib/libvirt/swtpm/*/tpm2/tpm2-00.permall
@@ -74,8 +68,8 @@ func TestDestroyedTransientCopyLeavesDiskAndFirmwareState(t *testing.T) {
 
 	// With this setting libvirt ignores the lock, so the owners must be restored afterwards.
 	m.shell(m.to, "echo 'remember_owner = 0' >>/etc/libvirt/qemu.conf")
-	m.ok(m.to.Kill(t.Context(), "libvirtd"))
-	m.ok(m.to.WaitReady(t.Context()))
+	must.NoError(m.t, m.to.Kill(t.Context(), "libvirtd"))
+	must.NoError(m.t, m.to.WaitReady(t.Context()))
 	m.c2 = m.client(m.to)
 	destroy()
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"testing"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // disk is a device whose writes can be held back.
@@ -35,26 +37,19 @@ func (d *disk) WriteBlocks(_ context.Context, first int, data []byte) error {
 	return errors.New("timeout")
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func (d *disk) open(t *testing.T, seat int) *Seat {
 	t.Helper()
 	s, err := Open(t.Context(), Options{
 		Device: d, Keys: [][]byte{[]byte("newer"), []byte("key")}, Name: "vote", Seat: seat,
 		NextLane: func(uint64) (uint64, error) { d.lanes[seat]++; return d.lanes[seat], nil },
 	})
-	must(t, err)
+	must.NoError(t, err)
 	return s
 }
 
 func newVote(t *testing.T) (d *disk, a, b *Seat) {
 	d = &disk{data: make([]byte, Blocks*BlockSize)}
-	must(t, Create(t.Context(), d, []byte("key"), "vote"))
+	must.NoError(t, Create(t.Context(), d, []byte("key"), "vote"))
 	return d, d.open(t, 0), d.open(t, 1)
 }
 
@@ -75,13 +70,13 @@ func TestOneVoteInATerm(t *testing.T) {
 
 func TestVoteAndCommitSeeEachOther(t *testing.T) {
 	d, a, b := newVote(t)
-	must(t, a.Append(t.Context(), 2, Entries{Last: Position{2, 5}}))
+	must.NoError(t, a.Append(t.Context(), 2, Entries{Last: Position{2, 5}}))
 	wantVote(t, b, 3, Position{2, 4}, false)
-	if must(t, a.Read(t.Context())); a.State().Term() != 2 {
+	if must.NoError(t, a.Read(t.Context())); a.State().Term() != 2 {
 		t.Error("a stale candidate deposed the leader")
 	}
 	d.beforeNext = func() { wantVote(t, b, 3, Position{2, 5}, true) }
-	if must(t, a.Append(t.Context(), 2, Entries{Last: Position{2, 6}})); a.State().Term() != 3 {
+	if must.NoError(t, a.Append(t.Context(), 2, Entries{Last: Position{2, 6}})); a.State().Term() != 3 {
 		t.Error("an entry was acknowledged after the next election")
 	}
 }
@@ -91,7 +86,7 @@ func TestRecordNeverGoesBackwards(t *testing.T) {
 	var term uint64
 	check := func() {
 		t.Helper()
-		if must(t, b.Read(t.Context())); b.State().Term() < term {
+		if must.NoError(t, b.Read(t.Context())); b.State().Term() < term {
 			t.Fatalf("term %d was acknowledged, and %d is read", term, b.State().Term())
 		}
 	}
@@ -108,7 +103,7 @@ func TestRecordNeverGoesBackwards(t *testing.T) {
 		}
 		for range 3 {
 			term += 2
-			must(t, a.Append(t.Context(), term, Entries{}))
+			must.NoError(t, a.Append(t.Context(), term, Entries{}))
 			for _, land := range d.underWay {
 				land()
 			}
@@ -125,8 +120,8 @@ func TestJournal(t *testing.T) {
 		if want.Last, want.Data = e.Last, append(want.Data, e.Data...); len(want.Data) > JournalSize {
 			want = e
 		}
-		must(t, a.Append(t.Context(), 2, e))
-		must(t, b.Read(t.Context()))
+		must.NoError(t, a.Append(t.Context(), 2, e))
+		must.NoError(t, b.Read(t.Context()))
 		got, err := b.OtherEntries(t.Context())
 		if err != nil || got.After != want.After || got.Last != want.Last || !bytes.Equal(got.Data, want.Data) {
 			t.Fatalf("step %d: %d bytes after %v, %v; want %d after %v", i, len(got.Data), got.After, err, len(want.Data), want.After)
@@ -144,7 +139,7 @@ func TestJournal(t *testing.T) {
 
 func TestReplacedVoteIsGone(t *testing.T) {
 	d, a, _ := newVote(t)
-	must(t, Create(t.Context(), d, []byte("key"), "next"))
+	must.NoError(t, Create(t.Context(), d, []byte("key"), "next"))
 	before := bytes.Clone(d.data)
 	_, voting := a.Vote(t.Context(), 2, Position{})
 	_, opening := Open(t.Context(), Options{Device: d, Keys: [][]byte{[]byte("wrong")}, Name: "next"})

@@ -15,13 +15,14 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 func TestInit(t *testing.T) {
 	t.Parallel()
 	m, p := newMachine(t, "kvm-01.example.com"), newPlan(t)
 	r, err := m.Init(t.Context(), p)
-	check(t, err)
+	must.NoError(t, err)
 	if !r.Changed || r.Host != "kvm-01" || r.Action != haven.ActionReboot || r.BMC != p.BMC || r.Status == nil || len(m.units()) != 2 {
 		t.Errorf("result %+v, units %v", r, m.units())
 	}
@@ -41,7 +42,7 @@ func TestInit(t *testing.T) {
 	before := m.files()
 	for name, text := range before {
 		info, err := os.Stat(filepath.Join(m.root, name))
-		check(t, err)
+		must.NoError(t, err)
 		public := slices.Contains([]string{"etc/haven.yaml", "etc/ca.pem", "etc/host.pem"}, name)
 		if strings.Contains(text, "bmc-secret") || !public && info.Mode().Perm() != 0o600 {
 			t.Errorf("%s has mode %v, or the password in clear", name, info.Mode())
@@ -63,7 +64,7 @@ func TestInitRefusesOtherValues(t *testing.T) {
 	t.Parallel()
 	m, first := newMachine(t, "kvm-01"), newPlan(t)
 	_, err := m.Init(t.Context(), first)
-	check(t, err)
+	must.NoError(t, err)
 	before := m.files()
 	for want, change := range map[string]func(*Plan){
 		"member of cluster prod, not test": func(p *Plan) { p.Cluster = "test" },
@@ -159,7 +160,7 @@ func TestInitResumes(t *testing.T) {
 				t.Fatal("the step did not fail")
 			}
 			m.found, m.onStart = nil, nil
-			check(t, os.RemoveAll(filepath.Join(m.root, step)))
+			must.NoError(t, os.RemoveAll(filepath.Join(m.root, step)))
 			if r, err := m.Init(t.Context(), p); err != nil || !r.Changed || len(m.units()) != 2 || exists(m.layout().data(pendingFile)) {
 				t.Fatalf("%+v, %v", r, err)
 			}
@@ -193,7 +194,7 @@ func TestResumedInitKeepsTheKeysThatItFinds(t *testing.T) {
 	m.write("data/"+pendingFile, `{"command": "init", "cluster": "prod"}`)
 	m.write("etc/ca.key", "the operator's")
 	_, err := m.Init(t.Context(), newPlan(t))
-	check(t, err)
+	must.NoError(t, err)
 	if !slices.Contains(slices.Collect(maps.Values(m.files())), "the operator's") {
 		t.Errorf("the key is in none of %v", m.names())
 	}
@@ -213,7 +214,7 @@ func TestInitOffersTheWatchdog(t *testing.T) {
 			return offer, nil
 		}
 		r, err := m.Init(t.Context(), p)
-		check(t, err)
+		must.NoError(t, err)
 		w := m.load().Fencing.Watchdog
 		if armed := w.Device == "auto" && w.Silence.Minutes() > 7 && w.CheckOnJoin; armed != r.Watchdog.Enabled || armed != (c.usable && c.accept) || armed != (r.PowerLoss == "") {
 			t.Errorf("%+v: armed %v, proposal %q", c, armed, r.PowerLoss)
@@ -225,7 +226,7 @@ func TestOneRunAtATime(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t, "kvm-01")
 	unlock, err := m.layout().lock()
-	check(t, err)
+	must.NoError(t, err)
 	defer unlock()
 	_, err = m.Init(t.Context(), newPlan(t))
 	wantError(t, err, "is running on this host")
@@ -261,7 +262,7 @@ func TestRepeatedInitKeepsTheFenceAction(t *testing.T) {
 	m, p := newMachine(t, "kvm-01"), newPlan(t)
 	for _, p.Action = range []string{"off", ""} {
 		r, err := m.Init(t.Context(), p)
-		check(t, err)
+		must.NoError(t, err)
 		if got := m.load().Fencing.Action; got != haven.ActionOff || r.Action != haven.ActionOff {
 			t.Errorf("with --fence-action %q, the cluster has %s and init reports %s", p.Action, got, r.Action)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -43,24 +44,24 @@ func newInviter(t *testing.T, role haven.Role) *inviter {
 	t.Helper()
 	c := &inviter{t: t, first: newMachine(t, "kvm-01")}
 	_, err := c.first.Init(t.Context(), newPlan(t))
-	check(t, err)
+	must.NoError(t, err)
 	cfg := c.first.load()
 	cache, err := config.ReadCache(cfg.DataDir)
-	check(t, err)
+	must.NoError(t, err)
 	entry := "{address: 10.0.0.12, fencing: {devices: {bmc: {address: 10.1.0.12}}}}"
 	if role == haven.RoleWitness {
 		entry = "{address: 10.0.0.12, role: witness}"
 	}
 	cache.Settings, err = cache.Settings.Set("hosts.kvm-02", entry)
-	check(t, err)
+	must.NoError(t, err)
 	c.preview = enroll.Preview{
 		Cluster: "prod", Host: "kvm-02", Role: role, Address: netip.MustParseAddr("10.0.0.12"), Signer: true, Cache: config.EncodeCache(cache),
 	}
 	creds, err := pki.LoadCredentials("prod", pki.Files{CA: cfg.API.CAFile, Cert: cfg.API.CertFile, Key: cfg.API.KeyFile}, slog.New(slog.DiscardHandler))
-	check(t, err)
+	must.NoError(t, err)
 	c.token = enroll.Token{Cluster: "prod", Host: "kvm-02", Addresses: []netip.AddrPort{netip.MustParseAddrPort("10.0.0.11:7947")}}
 	c.token.Pin, err = creds.Pin()
-	check(t, err)
+	must.NoError(t, err)
 	c.store = cfg.Heartbeat.Stores[0]
 	c.beat()
 	return c
@@ -111,15 +112,15 @@ func (c *inviter) Redeem(ctx context.Context, a enroll.Applicant) (g enroll.Gran
 	c.key, c.listed, c.noWatchdog = a.Key, true, a.NoWatchdog
 	files := c.first.files()
 	ca, err := pki.ParseCA(pki.Pair{Cert: []byte(files["etc/ca.pem"]), Key: []byte(files["etc/ca.key"])})
-	check(c.t, err)
+	must.NoError(c.t, err)
 	pair, err := ca.IssueSigner(time.Hour)
-	check(c.t, err)
+	must.NoError(c.t, err)
 	signer, err := pki.ParseSigner("prod", pair)
-	check(c.t, err)
+	must.NoError(c.t, err)
 	csr, err := pki.NewRequest("prod", a.Host, c.preview.Address, a.Key)
-	check(c.t, err)
+	must.NoError(c.t, err)
 	request, err := pki.ParseRequest(csr)
-	check(c.t, err)
+	must.NoError(c.t, err)
 	g = enroll.Grant{CA: []byte(files["etc/ca.pem"]), GossipKeys: []byte(files["etc/gossip.key"]), HelperPassword: []byte("pw\n"), Cache: c.preview.Cache}
 	if g.Certificate, err = signer.SignHost(a.Host, []netip.Addr{c.preview.Address}, request.Key, time.Hour); err == nil && c.onRedeem != nil {
 		err = c.onRedeem()
@@ -168,7 +169,7 @@ func TestWitnessNeedsNoStoreAndNoHelper(t *testing.T) {
 	t.Parallel()
 	c := newInviter(t, haven.RoleWitness)
 	c.stopBeats()
-	check(t, os.RemoveAll(c.store.Path))
+	must.NoError(t, os.RemoveAll(c.store.Path))
 	c.joins(newMachine(t, "kvm-02"), agentUnit)
 }
 
@@ -192,7 +193,7 @@ func TestJoinChecksBeforeItUsesTheToken(t *testing.T) {
 		"belongs to another host": func(c *inviter, _ *machine) { c.preview.Devices = []enroll.DeviceTest{{Device: "bmc", Power: "off"}} },
 		"store is not at": func(c *inviter, _ *machine) {
 			c.stopBeats()
-			check(c.t, os.RemoveAll(c.store.Path))
+			must.NoError(c.t, os.RemoveAll(c.store.Path))
 		},
 		"store: ": func(c *inviter, m *machine) { // A copy has heartbeats that do not change.
 			c.stopBeats()
@@ -311,9 +312,9 @@ func TestRemovedHostJoinsAtANewAddress(t *testing.T) {
 	// It is removed while it is off, so its files are still those of a member.
 	delete(m.running, agentUnit)
 	cache, err := config.ReadCache(m.load().DataDir)
-	check(t, err)
+	must.NoError(t, err)
 	cache.Settings, err = cache.Settings.Set("hosts.kvm-02.address", in.Address.String())
-	check(t, err)
+	must.NoError(t, err)
 	c.key, c.listed, c.preview.Address, c.preview.Cache = nil, false, in.Address, config.EncodeCache(cache)
 	if _, err := m.Join(t.Context(), in); err != nil || m.load().Hosts["kvm-02"].Address != in.Address {
 		t.Fatal(err)

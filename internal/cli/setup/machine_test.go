@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -60,7 +61,7 @@ func (m *machine) Start(_ context.Context, unit string) error {
 	}
 	m.running[unit] = true // A unit that fails is enabled all the same.
 	if unit == agentUnit {
-		check(m.t, os.MkdirAll(filepath.Join(m.DataDir, "raft"), 0o700))
+		must.NoError(m.t, os.MkdirAll(filepath.Join(m.DataDir, "raft"), 0o700))
 	}
 	if m.onStart != nil {
 		return m.onStart(unit)
@@ -109,7 +110,7 @@ func (m *machine) get(_ context.Context, path string, out any) error {
 func (m *machine) files() map[string]string {
 	m.t.Helper()
 	all := map[string]string{}
-	check(m.t, filepath.WalkDir(m.root, func(path string, d fs.DirEntry, err error) error {
+	must.NoError(m.t, filepath.WalkDir(m.root, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			var data []byte
 			data, err = os.ReadFile(path)
@@ -125,7 +126,7 @@ func (m *machine) names() []string { return slices.Sorted(maps.Keys(m.files())) 
 func (m *machine) write(name, text string) {
 	m.t.Helper()
 	path := filepath.Join(m.root, name)
-	check(m.t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)))
+	must.NoError(m.t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)))
 }
 
 func (m *machine) load() *config.Config {
@@ -142,13 +143,6 @@ func newPlan(t *testing.T) Plan {
 	return Plan{
 		Cluster: "prod", Address: netip.MustParseAddr("10.0.0.11"), Store: t.TempDir(),
 		BMC: "10.1.0.11", BMCUser: "haven", BMCPassword: config.NewSecret("bmc-secret"),
-	}
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 

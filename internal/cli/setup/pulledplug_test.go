@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/explain/doctor"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 func TestInitOffersWhatIsPossibleAndUndecided(t *testing.T) {
@@ -37,7 +38,7 @@ func TestInitOffersWhatIsPossibleAndUndecided(t *testing.T) {
 			}
 			tt.change(&p)
 			r, err := m.Init(t.Context(), p)
-			check(t, err)
+			must.NoError(t, err)
 			if on := m.load().Fencing.Lease; offered != tt.offer || on != tt.lease || r.Lease != on {
 				t.Errorf("offered %+v; the lease is %v, and reported as %v", offered, on, r.Lease)
 			}
@@ -50,7 +51,7 @@ func TestInitWarnsThatAVirtualHostGetsNoLease(t *testing.T) {
 	m, p := newMachine(t, "kvm-01"), newPlan(t)
 	m.found, p.Lease = virtualHost, true
 	r, err := m.Init(t.Context(), p)
-	check(t, err)
+	must.NoError(t, err)
 	if !r.Lease || !strings.Contains(strings.Join(r.Warnings, " "), "gets no storage lease") {
 		t.Errorf("%+v", r)
 	}
@@ -60,7 +61,7 @@ func TestRepeatedInitDoesNotTurnTheLeaseOn(t *testing.T) {
 	t.Parallel()
 	m, p := newMachine(t, "kvm-01"), newPlan(t)
 	_, err := m.Init(t.Context(), p)
-	check(t, err)
+	must.NoError(t, err)
 	p.Lease = true
 	_, err = m.Init(t.Context(), p)
 	wantError(t, err, "fencing.lease is unset, not true")
@@ -78,12 +79,12 @@ func TestFastWatchdogFitsEveryProfile(t *testing.T) {
 			return PlugProofs{Watchdog: doctor.FastWatchdog}, nil
 		}
 		_, err := m.Init(t.Context(), p)
-		check(t, err)
+		must.NoError(t, err)
 		if got := m.load().Fencing.Watchdog.Silence; got != want {
 			t.Errorf("%s: the silence is %s, want %s", profile, got, want)
 		}
 		p.Watchdog, p.WatchdogDecided = true, true
 		_, err = m.Init(t.Context(), p) // A repetition with --watchdog=fast finds the same settings.
-		check(t, err)
+		must.NoError(t, err)
 	}
 }

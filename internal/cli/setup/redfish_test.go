@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 func TestInitOffersRedfish(t *testing.T) {
@@ -27,16 +28,16 @@ func TestInitOffersRedfish(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bmc, err := redfishtest.Start("127.0.0.1:0", redfishtest.Config{})
-			check(t, err)
+			must.NoError(t, err)
 			defer bmc.Close()
 			if tt.gone {
-				check(t, bmc.Close())
+				must.NoError(t, bmc.Close())
 			}
 			m, p, accepted := newMachine(t, "kvm-01"), newPlan(t), false
 			m.DialBMC, p.Store, p.BMC, p.BMCPassword = netx.Real{}.DialContext, "", tt.scheme+bmc.Addr(), config.NewSecret("pw"+tt.password)
 			m.Examine = func(ctx context.Context, path string) (doctor.Collected, error) {
 				cfg, err := config.Load(path)
-				check(t, err)
+				must.NoError(t, err)
 				seen, err := m.havend(ctx, path)
 				if cfg.Hosts["kvm-01"].Fencing.Devices[bmcDevice].Driver == "ipmi" {
 					seen.Devices = []doctor.Devices{{Devices: []client.DeviceWord{{Device: bmcDevice, Failed: failureUnreachable, Detail: "no answer"}}}}
@@ -58,7 +59,7 @@ func TestInitOffersRedfish(t *testing.T) {
 				}
 				return
 			}
-			check(t, err)
+			must.NoError(t, err)
 			cfg := m.load()
 			if own := cfg.Hosts["kvm-01"].Fencing.Devices[bmcDevice]; own.Driver != "redfish" || own.Redfish.Pin != bmc.Pin() || cfg.Fencing.Devices[bmcDevice].Driver != tt.laterHosts {
 				t.Errorf("settings %v", cfg.Settings())

@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/daemon/handover"
 	"github.com/haven-ha/haven/internal/daemon/service"
 	"github.com/haven-ha/haven/internal/explain/doctor"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -76,7 +77,7 @@ func TestResetRemovesTheNFSGateOnlyAfterTheLeaseHasEnded(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t, "kvm-02")
 	_, err := m.Init(t.Context(), newPlan(t))
-	check(t, err)
+	must.NoError(t, err)
 	p, status, removed := m.resetPlan(handover.AutostartAll), handover.GateUnused, false
 	p.OperateGate = func(_ context.Context, action handover.GateAction) (handover.GateStatus, error) {
 		if action == handover.GateRemove {
@@ -103,7 +104,7 @@ func TestResetUndoesInit(t *testing.T) {
 	c := newInviter(t, haven.RoleWitness)
 	for _, p.Cluster = range []string{"prod", "other"} {
 		made, err := m.Init(t.Context(), p)
-		if check(t, err); !made.NoNotifications {
+		if must.NoError(t, err); !made.NoNotifications {
 			t.Error("init does not report that nobody is notified")
 		}
 		m.running["holder"] = true
@@ -131,16 +132,16 @@ func TestResetUndoesInit(t *testing.T) {
 func TestResetAfterFilesWereDamaged(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(*machine){
-		"no configuration":     func(m *machine) { check(t, os.Remove(m.Config)) },
+		"no configuration":     func(m *machine) { must.NoError(t, os.Remove(m.Config)) },
 		"broken configuration": func(m *machine) { m.write("etc/haven.yaml", "{") },
 		"interrupted init": func(m *machine) {
-			check(t, m.layout().writePending(pending{Cluster: "prod", Store: m.load().Heartbeat.Stores[0]}))
-			check(t, os.Remove(m.Config))
+			must.NoError(t, m.layout().writePending(pending{Cluster: "prod", Store: m.load().Heartbeat.Stores[0]}))
+			must.NoError(t, os.Remove(m.Config))
 		},
 	} {
 		m := newMachine(t, "kvm-01")
 		_, err := m.Init(t.Context(), newPlan(t))
-		check(t, err)
+		must.NoError(t, err)
 		damage(m)
 		if r := m.resets(m.resetPlan(handover.AutostartAll)); len(r.DeletedStores) != 1 {
 			t.Errorf("%s: %+v", name, r)
@@ -165,13 +166,13 @@ func TestResetOfAMemberLeavesFirst(t *testing.T) {
 
 // lastBeat leaves a heartbeat whose short interval ends the wait for another one soon.
 func (c *inviter) lastBeat() {
-	check(c.t, c.first.withStore(c.store, "prod", func(child *storagebeat.Child) error {
+	must.NoError(c.t, c.first.withStore(c.store, "prod", func(child *storagebeat.Child) error {
 		contents, err := child.ReadAll(c.t.Context())
-		check(c.t, err)
+		must.NoError(c.t, err)
 		b := *storagebeat.Dump(contents)[0].Beat
 		b.Interval = 100 * time.Millisecond
 		data, err := storagebeat.Encode(b)
-		check(c.t, err)
+		must.NoError(c.t, err)
 		return child.Write(c.t.Context(), storagebeat.RawBeat{Host: b.Host, Writer: b.Writer, Data: data})
 	}))
 }
@@ -194,7 +195,7 @@ func TestResetOfAMemberWithoutAMaster(t *testing.T) {
 		m.refusesReset(p, "db1", "kvm-01 still runs")
 
 		if reach[0].GossipTCP = ""; release == handover.AutostartNone { // The host is cut off from both.
-			check(t, os.RemoveAll(c.store.Path))
+			must.NoError(t, os.RemoveAll(c.store.Path))
 			m.refusesReset(ResetPlan{Force: true, Confirm: errors.New, HandBackVMs: p.HandBackVMs}, "may still run", "db1")
 		}
 		if r := m.resets(p); len(r.DeletedStores) > 0 || len(r.Warnings) != 1 {
@@ -222,15 +223,15 @@ func TestResetKeepsAnArmedWatchdogFed(t *testing.T) {
 	m := newMachine(t, "kvm-01")
 	m.WatchdogFile = filepath.Join(t.TempDir(), "watchdog")
 	_, err := m.Init(t.Context(), newPlan(t))
-	check(t, err)
+	must.NoError(t, err)
 	boot, err := service.BootID("")
-	check(t, err)
-	check(t, watchdog.File(m.WatchdogFile).Save(watchdog.Record{Boot: boot, Armed: true, Device: "/dev/watchdog0"}))
+	must.NoError(t, err)
+	must.NoError(t, watchdog.File(m.WatchdogFile).Save(watchdog.Record{Boot: boot, Armed: true, Device: "/dev/watchdog0"}))
 	m.refusesReset(m.resetPlan(""), "still armed")
 	m.Services = nil // --no-stop
 	m.refusesReset(m.resetPlan(""), "still armed")
 	m.Services = m
-	check(t, watchdog.File(m.WatchdogFile).Save(watchdog.Record{Boot: boot}))
+	must.NoError(t, watchdog.File(m.WatchdogFile).Save(watchdog.Record{Boot: boot}))
 	if m.resets(m.resetPlan(handover.AutostartAll)); exists(m.WatchdogFile) {
 		t.Error("the next agent would read the old cluster's record")
 	}

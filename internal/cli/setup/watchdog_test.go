@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 func virtualHost(s *doctor.Collected) { s.Facts[0].Watchdog.Virtual = true }
@@ -24,7 +25,7 @@ func TestInitArmsAVirtualHostOnlyOnRequest(t *testing.T) {
 			return PlugProofs{Watchdog: offer.Watchdog}, nil
 		}
 		r, err := m.Init(t.Context(), p)
-		check(t, err)
+		must.NoError(t, err)
 		said := r.Watchdog.WhyOff + strings.Join(r.Warnings, " ")
 		if r.Watchdog.Enabled != requested || m.load().Fencing.Watchdog.CheckOnJoin || !strings.Contains(said, "virtual machine") {
 			t.Errorf("requested %v: %+v", requested, r)
@@ -49,11 +50,11 @@ func TestJoinLeavesOutUnsuitableHosts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c, m, dir := newInviter(t, haven.RoleHypervisor), newMachine(t, "kvm-02"), t.TempDir()
-			check(t, os.WriteFile(config.CachePath(dir), c.preview.Cache, 0o600))
+			must.NoError(t, os.WriteFile(config.CachePath(dir), c.preview.Cache, 0o600))
 			cache, err := config.ReadCache(dir)
-			check(t, err)
+			must.NoError(t, err)
 			cache.Settings, err = set(cache.Settings, tt.settings)
-			check(t, err)
+			must.NoError(t, err)
 			c.preview.Cache, m.found = config.EncodeCache(cache), tt.found
 			r, err := m.Join(t.Context(), c.invitation())
 			if err != nil || c.noWatchdog != tt.leftOut || (r.Watchdog.WhyOff != "") != tt.leftOut {

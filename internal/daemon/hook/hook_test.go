@@ -14,6 +14,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
@@ -22,16 +23,9 @@ const (
 	dbXML = `<domain type='kvm'><name>db</name><uuid>` + db + `</uuid><memory>1024</memory><os><type>hvm</type></os></domain>`
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func withoutAgent(t *testing.T, mode config.GuardMode) (Hook, Dir) {
 	h := Hook{DataDir: t.TempDir(), ConfigFile: filepath.Join(t.TempDir(), "haven.yaml"), RunDir: t.TempDir(), DefinitionsDir: t.TempDir()}
-	must(t, DirIn(h.DataDir).Save(GuardState{Socket: filepath.Join(h.RunDir, "none"), Mode: mode, Protected: []haven.VMID{db}}))
+	must.NoError(t, DirIn(h.DataDir).Save(GuardState{Socket: filepath.Join(h.RunDir, "none"), Mode: mode, Protected: []haven.VMID{db}}))
 	return h, DirIn(h.DataDir)
 }
 
@@ -51,7 +45,7 @@ func TestWithoutAnAnswer(t *testing.T) {
 	} {
 		h, dir := withoutAgent(t, tt.mode)
 		err, recorded := h.Run(t.Context(), "prepare", []byte(tt.xml)), false
-		must(t, dir.DrainRecords(func(Record) error { recorded = true; return nil }))
+		must.NoError(t, dir.DrainRecords(func(Record) error { recorded = true; return nil }))
 		if (err != nil) != tt.refused || recorded != tt.recorded {
 			t.Errorf("%s: %v; recorded: %t", name, err, recorded)
 		}
@@ -66,20 +60,20 @@ func TestExemptions(t *testing.T) {
 			t.Errorf("after %s: %v", after, err)
 		}
 	}
-	announce, longAgo := func() { must(t, h.Run(t.Context(), "migrate", []byte(dbXML))) }, time.Now().Add(-time.Hour)
+	announce, longAgo := func() { must.NoError(t, h.Run(t.Context(), "migrate", []byte(dbXML))) }, time.Now().Add(-time.Hour)
 	announce()
 	starts("an announced migration", true)
 	starts("that migration", false)
 	announce()
-	must(t, os.Chtimes(filepath.Join(h.RunDir, db), longAgo, longAgo))
+	must.NoError(t, os.Chtimes(filepath.Join(h.RunDir, db), longAgo, longAgo))
 	starts("a failed migration", false)
 	announce()
-	must(t, os.WriteFile(filepath.Join(h.DefinitionsDir, "db.xml"), nil, 0o600))
+	must.NoError(t, os.WriteFile(filepath.Join(h.DefinitionsDir, "db.xml"), nil, 0o600))
 	starts("an offline migration", false)
 
-	must(t, h.AllowNextStart(Record{VM: db, By: "ann", At: longAgo}))
+	must.NoError(t, h.AllowNextStart(Record{VM: db, By: "ann", At: longAgo}))
 	starts("an expired override", false)
-	must(t, h.AllowNextStart(Record{VM: db, By: "bob", At: time.Now()}))
+	must.NoError(t, h.AllowNextStart(Record{VM: db, By: "bob", At: time.Now()}))
 	starts("an override", true)
 	starts("a used override", false)
 	audited := ""
@@ -94,13 +88,13 @@ func TestExemptions(t *testing.T) {
 // libvirt kills a running VM if the script fails at reconnect, and takes its output for a definition.
 func TestScriptFailsOnlyForARefusal(t *testing.T) {
 	script, err := os.ReadFile("../../../packaging/libvirt-hook")
-	must(t, err)
+	must.NoError(t, err)
 	refuse := fmt.Sprint("echo text; exit ", ExitRefused)
 	for _, program := range []string{"", "exit 2", "kill -9 $$", refuse} {
 		dir := t.TempDir()
-		must(t, os.WriteFile(dir+"/libvirt-hook.conf", []byte("HAVEND="+dir+"/havend"), 0o600))
+		must.NoError(t, os.WriteFile(dir+"/libvirt-hook.conf", []byte("HAVEND="+dir+"/havend"), 0o600))
 		if program != "" {
-			must(t, os.WriteFile(dir+"/havend", []byte("#!/bin/sh\n"+program), 0o700))
+			must.NoError(t, os.WriteFile(dir+"/havend", []byte("#!/bin/sh\n"+program), 0o700))
 		}
 		for op := range strings.FieldsSeq("prepare start started stopped release migrate restore reconnect attach") {
 			out, err := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(string(script), "/etc/haven", dir), "hook", "db", op, "begin", "-").Output()
@@ -113,7 +107,7 @@ func TestScriptFailsOnlyForARefusal(t *testing.T) {
 
 func TestHookTestAdvisesNoOverride(t *testing.T) {
 	h, dir := withoutAgent(t, config.GuardEnforce)
-	must(t, dir.Save(GuardState{Socket: filepath.Join(h.RunDir, "none"), Mode: config.GuardEnforce, Protected: []haven.VMID{libvirt.HookTestVM}}))
+	must.NoError(t, dir.Save(GuardState{Socket: filepath.Join(h.RunDir, "none"), Mode: config.GuardEnforce, Protected: []haven.VMID{libvirt.HookTestVM}}))
 	err := h.Run(t.Context(), "prepare", []byte(strings.Replace(dbXML, db, string(libvirt.HookTestVM), 1)))
 	if err == nil || strings.Contains(err.Error(), "--allow-start") || strings.Contains(err.Error(), "\n") {
 		t.Errorf("got %v, want a refusal on one line", err)
@@ -135,11 +129,11 @@ func TestDamagedDataDirectory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h, dir := withoutAgent(t, config.GuardEnforce)
 			saved, err := dir.Load()
-			must(t, errors.Join(err, os.WriteFile(h.ConfigFile, nil, 0o600), h.SaveCopy(saved), damage(h.DataDir)))
-			must(t, h.Run(t.Context(), "prepare", []byte(strings.Replace(dbXML, "1111", "9999", 1))))
+			must.NoError(t, errors.Join(err, os.WriteFile(h.ConfigFile, nil, 0o600), h.SaveCopy(saved), damage(h.DataDir)))
+			must.NoError(t, h.Run(t.Context(), "prepare", []byte(strings.Replace(dbXML, "1111", "9999", 1))))
 			wantRefusal(t, h, "--allow-start "+db)
-			must(t, h.AllowNextStart(Record{VM: db, By: "ann", At: time.Now()}))
-			must(t, h.Run(t.Context(), "prepare", []byte(dbXML)))
+			must.NoError(t, h.AllowNextStart(Record{VM: db, By: "ann", At: time.Now()}))
+			must.NoError(t, h.Run(t.Context(), "prepare", []byte(dbXML)))
 			wantRefusal(t, h, "it is protected")
 			audited := ""
 			_ = h.DrainRecords(func(r Record) error { audited += r.By; return nil })
@@ -161,7 +155,7 @@ func wantRefusal(t *testing.T, h Hook, text string) string {
 
 func serve(t *testing.T, socket string, result error) {
 	l, err := net.Listen("unix", socket)
-	must(t, err)
+	must.NoError(t, err)
 	go Serve(t.Context(), l, func(context.Context, StartRequest) error { return result })
 }
 
@@ -169,22 +163,22 @@ func TestDamagedStateWithoutACopy(t *testing.T) {
 	h, dir := withoutAgent(t, config.GuardEnforce)
 	socket := filepath.Join(h.RunDir, "api")
 	local := "cluster: prod\ngossip: {key_file: /k}\napi: {ca_file: /a, cert_file: /c, key_file: /k, socket: " + socket + "}\n"
-	must(t, os.WriteFile(h.ConfigFile, []byte(local), 0o600))
+	must.NoError(t, os.WriteFile(h.ConfigFile, []byte(local), 0o600))
 	_, err := config.LoadLocal(h.ConfigFile)
-	must(t, err)
-	must(t, os.Remove(dir.path(savedName)))
-	must(t, h.Run(t.Context(), "prepare", []byte(dbXML))) // Haven is not set up.
+	must.NoError(t, err)
+	must.NoError(t, os.Remove(dir.path(savedName)))
+	must.NoError(t, h.Run(t.Context(), "prepare", []byte(dbXML))) // Haven is not set up.
 
-	must(t, os.WriteFile(dir.path(savedName), nil, 0o600))
+	must.NoError(t, os.WriteFile(dir.path(savedName), nil, 0o600))
 	wantRefusal(t, h, "cannot be read")
 
 	link := filepath.Join(h.DefinitionsDir, "autostart", "db.xml")
-	must(t, errors.Join(os.Mkdir(filepath.Dir(link), 0o700), os.Symlink("../db.xml", link)))
-	must(t, h.Run(t.Context(), "prepare", []byte(dbXML)))
-	must(t, os.Remove(link))
+	must.NoError(t, errors.Join(os.Mkdir(filepath.Dir(link), 0o700), os.Symlink("../db.xml", link)))
+	must.NoError(t, h.Run(t.Context(), "prepare", []byte(dbXML)))
+	must.NoError(t, os.Remove(link))
 
 	serve(t, socket+".hook", nil)
-	must(t, h.Run(t.Context(), "prepare", []byte(dbXML)))
+	must.NoError(t, h.Run(t.Context(), "prepare", []byte(dbXML)))
 }
 
 func TestNoOverrideIsOfferedForADestructiveStart(t *testing.T) {
@@ -200,9 +194,9 @@ func TestNoOverrideIsOfferedForADestructiveStart(t *testing.T) {
 func TestNewerOfStateAndCopyIsUsed(t *testing.T) {
 	for serial, want := range map[int64]string{0: "state", 1: "copy", 3: "state"} {
 		h, dir := withoutAgent(t, config.GuardEnforce)
-		must(t, os.WriteFile(h.ConfigFile, nil, 0o600))
-		must(t, dir.Save(GuardState{Mode: config.GuardEnforce, Sum: "state", Serial: serial}))
-		must(t, h.SaveCopy(GuardState{Mode: config.GuardEnforce, Sum: "copy", Serial: 2}))
+		must.NoError(t, os.WriteFile(h.ConfigFile, nil, 0o600))
+		must.NoError(t, dir.Save(GuardState{Mode: config.GuardEnforce, Sum: "state", Serial: serial}))
+		must.NoError(t, h.SaveCopy(GuardState{Mode: config.GuardEnforce, Sum: "copy", Serial: 2}))
 		if got, err := h.Load(); err != nil || got.Sum != want {
 			t.Errorf("serial %d: got %+v, %v; want the %s", serial, got, err, want)
 		}

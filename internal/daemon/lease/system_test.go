@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/nfsgate"
 	"github.com/haven-ha/haven/internal/testkit/bpfsandbox"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // withoutCapabilities calls follow on a thread that has no capability, like the helper.
@@ -32,15 +33,9 @@ func TestFollowerTracksThePinWithoutCapabilities(t *testing.T) {
 	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
 		gate, helper := nfsgate.New(s.Cgroup, s.Pin), &follower{path: s.Pin}
 		follow := func() *State { return withoutCapabilities(t, helper.current) }
-		must := func(err error) {
-			t.Helper()
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
 		begin := func(serial uint64) *State {
 			page, err := gate.FilterNFS(nil)
-			must(err)
+			must.NoError(t, err)
 			StateIn(page).Begin(time.Second, haven.Lease{Serial: serial, Term: time.Second})
 			return StateIn(page)
 		}
@@ -58,13 +53,13 @@ func TestFollowerTracksThePinWithoutCapabilities(t *testing.T) {
 		}
 
 		first.RecordEnd(1)
-		must(gate.Remove())
+		must.NoError(t, gate.Remove())
 		second := begin(2)
 		if followed = follow(); followed == nil || followed.Serial() != 2 {
 			t.Fatal("the new pin was not noticed")
 		}
 
-		must(os.Remove(s.Pin))
+		must.NoError(t, os.Remove(s.Pin))
 		if follow() != followed {
 			t.Error("a lease that is in force was abandoned with its pin")
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/haven-ha/haven/fencing/command"
 	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/storagebeat/rados/cephtest"
 )
 
@@ -38,24 +39,18 @@ func (p withConf) Run(ctx context.Context, args []string, input string) (stdout,
 
 func TestAnswersOfRealCeph(t *testing.T) {
 	ctx := t.Context()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	c, hosts, err := cephtest.StartHosts(ctx, 3)
-	must(err)
-	defer func() { must(c.Close()) }()
+	must.NoError(t, err)
+	defer func() { must.NoError(t, c.Close()) }()
 	self, err := os.Executable()
-	must(err)
+	must.NoError(t, err)
 	tool, err := command.NewTool([]string{self, "launch"}, "/usr/bin/ceph", 2*cephhost.CallTimeout, 1)
-	must(err)
+	must.NoError(t, err)
 	first := cephhost.Host{Sockets: os.DirFS(hosts[0].Sockets), Program: withConf{t, tool, c.Conf()}}
 	admin := func(line string) {
 		t.Helper()
 		_, err := c.Ceph(ctx, strings.Fields(line)...)
-		must(err)
+		must.NoError(t, err)
 	}
 	await := func(state cephhost.State, why string) {
 		t.Helper()
@@ -71,28 +66,28 @@ func TestAnswersOfRealCeph(t *testing.T) {
 	}
 
 	missing, err := command.NewTool([]string{self, "launch"}, c.Dir+"/ceph", cephhost.CallTimeout, 1)
-	must(err)
+	must.NoError(t, err)
 	for _, p := range []withConf{{t, missing, c.Conf()}, {t, tool, c.Dir + "/missing.conf"}} {
 		if a := (&cephhost.Host{Sockets: first.Sockets, Program: p}).Ask(ctx); a.State != cephhost.NoAccess {
 			t.Errorf("without the program or its configuration, got %+v", a)
 		}
 	}
 	await(cephhost.NoAccess, "lacks read rights")
-	must(c.MakePool(ctx, "vms"))
-	must(c.MakeUser(ctx, cephhost.User, "mon", "allow r"))
+	must.NoError(t, c.MakePool(ctx, "vms"))
+	must.NoError(t, c.MakeUser(ctx, cephhost.User, "mon", "allow r"))
 	await(cephhost.NoAccess, "lacks read rights") // The manager has rights of its own.
 	_, err = c.Ceph(ctx, "auth", "caps", "client."+cephhost.User, "mon", "allow r", "mgr", "allow r")
-	must(err)
+	must.NoError(t, err)
 	await(cephhost.MayStop, "")
 
 	// Another host's OSD misses writes, and is slow to recover.
 	admin("config set osd osd_recovery_sleep 3")
-	must(hosts[1].OSD.Signal(syscall.SIGSTOP))
+	must.NoError(t, hosts[1].OSD.Signal(syscall.SIGSTOP))
 	admin("osd down 1")
 	await(cephhost.Needed, "because an OSD is down")
 	_, err = c.RBD(ctx, "create", "--size", "64M", "--object-size", "1M", "--thick-provision", "vms/disk")
-	must(err)
-	must(hosts[1].OSD.Signal(syscall.SIGCONT))
+	must.NoError(t, err)
+	must.NoError(t, hosts[1].OSD.Signal(syscall.SIGCONT))
 	await(cephhost.Recovering, "")
 	admin("osd set norecover")
 	await(cephhost.Needed, "norecover or nobackfill is set")
@@ -102,8 +97,8 @@ func TestAnswersOfRealCeph(t *testing.T) {
 
 	admin("osd pool set vms min_size 3")
 	await(cephhost.Needed, "a Ceph pool would stop without the host")
-	must(hosts[2].Monitor.Kill())
+	must.NoError(t, hosts[2].Monitor.Kill())
 	await(cephhost.Needed, "no quorum without the host")
-	must(hosts[1].Monitor.Kill())
+	must.NoError(t, hosts[1].Monitor.Kill())
 	await(cephhost.Unknown, "the monitors did not answer in 15 s")
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 func command(t *testing.T, name string, args ...string) string {
@@ -44,9 +46,9 @@ func TestLabFileSystemAndDevice(t *testing.T) {
 	command(t, "blockdev", "--setrw", device)
 
 	command(t, "mount", device, dir)
-	must(t, os.Mkdir(dir+"/private", 0o700), os.WriteFile(disk, make([]byte, 1<<16), 0o600), os.Chown(dir+"/private", 107, 107))
+	must.NoError(t, os.Mkdir(dir+"/private", 0o700), os.WriteFile(disk, make([]byte, 1<<16), 0o600), os.Chown(dir+"/private", 107, 107))
 	self, err := os.Executable()
-	must(t, err)
+	must.NoError(t, err)
 	// Without capabilities, root is refused as it is under root_squash.
 	squashed := NewSystem([]string{"/usr/bin/setpriv", "--bounding-set=-all", "--inh-caps=-all", self, "store-child"})
 	defer squashed.Close()
@@ -59,11 +61,11 @@ func TestLabFileSystemAndDevice(t *testing.T) {
 	}
 	probe(squashed, dir+"/private/hidden/disk", true, nil)
 
-	must(t, os.Truncate(image, 0))
+	must.NoError(t, os.Truncate(image, 0))
 	command(t, "losetup", "--set-capacity", device)
 	if err := s.Probe(t.Context(), Disk{disk, true}); err == nil || !strings.Contains(err.Error(), syscall.EIO.Error()) {
 		t.Errorf("with a failed device: %v", err)
 	}
-	must(t, syscall.Unmount(dir, 0))
+	must.NoError(t, syscall.Unmount(dir, 0))
 	probe(s, disk, true, fs.ErrNotExist)
 }

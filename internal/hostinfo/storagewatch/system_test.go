@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/internal/sys/fileid"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -24,19 +25,12 @@ func newSystem(t *testing.T) *System {
 	return s
 }
 
-func must(t *testing.T, errs ...error) {
-	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestProbeModifiesNothing(t *testing.T) {
 	s, dir := newSystem(t), t.TempDir()
-	must(t, os.WriteFile(dir+"/disk", []byte("data"), 0o600))
+	must.NoError(t, os.WriteFile(dir+"/disk", []byte("data"), 0o600))
 	for _, name := range []string{dir, dir + "/disk"} {
 		before, err := os.Stat(name)
-		must(t, err, s.Probe(t.Context(), Disk{dir + "/disk", true}))
+		must.NoError(t, err, s.Probe(t.Context(), Disk{dir + "/disk", true}))
 		if after, err := os.Stat(name); err != nil || !after.ModTime().Equal(before.ModTime()) {
 			t.Errorf("%s was modified (%v)", name, err)
 		}
@@ -48,7 +42,7 @@ func TestProbeModifiesNothing(t *testing.T) {
 
 func TestLocate(t *testing.T) {
 	link := t.TempDir() + "/images"
-	must(t, os.Symlink("/nfs/vms", link))
+	must.NoError(t, os.Symlink("/nfs/vms", link))
 	mounts := fileid.ParseMounts("1 0 8:1 / / rw - ext4 a\n2 1 0:5 / /dev rw - devtmpfs b\n" +
 		"3 1 0:7 / /nfs rw - autofs c\n4 3 0:8 / /nfs rw - nfs4 d\n5 4 0:9 / /nfs/fast rw - nfs4 e\n")
 	got := locate(mounts, []Disk{{Path: link + "/a"}, {Path: "/nfs/fast/b"}, {Path: "/nfs2/c"}, {Path: "/dev/no-such-vg/d"}})

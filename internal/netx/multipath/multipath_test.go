@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
@@ -23,13 +24,6 @@ func addr(network, host byte) netip.Addr { return netip.AddrFrom4([4]byte{10, ne
 
 func host(n byte) Host {
 	return Host{Name: fmt.Sprint(n), Addresses: []netip.Addr{addr(0, n), addr(1, n)}}
-}
-
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
 }
 
 type node struct {
@@ -51,13 +45,13 @@ func pair(t *testing.T, test func(t *testing.T, wire *simnet.Net, a, b node)) {
 			t.Cleanup(func() { s.Close(); m.PowerOff() })
 			s.SetHosts([]Host{host(1), host(2)})
 			at := h.Addresses[0].String() + ":7"
-			l := must(s.Listen("tcp", at))
+			l := must.Value(s.Listen("tcp", at))(t)
 			go func() {
 				for c, err := l.Accept(); err == nil; c, err = l.Accept() {
 					go func() { _, _ = io.Copy(c, c) }()
 				}
 			}()
-			return node{s, m, must(s.ListenPacket("udp", at))}
+			return node{s, m, must.Value(s.ListenPacket("udp", at))(t)}
 		}
 		test(t, wire, start(host(1)), start(host(2)))
 	})
@@ -72,7 +66,7 @@ func echo(c net.Conn) error {
 
 func dialVia(t *testing.T, from node, want string) net.Conn {
 	t.Helper()
-	c := must(from.DialContext(t.Context(), "tcp", "10.0.0.2:7"))
+	c := must.Value(from.DialContext(t.Context(), "tcp", "10.0.0.2:7"))(t)
 	if err := echo(c); err != nil || c.RemoteAddr().String() != want {
 		t.Errorf("connected to %s, want %s: %v", c.RemoteAddr(), want, err)
 	}
@@ -83,7 +77,7 @@ func TestOneWayLoss(t *testing.T) {
 	for _, way := range [][2]byte{{1, 2}, {2, 1}} {
 		pair(t, func(t *testing.T, wire *simnet.Net, a, _ node) {
 			c := dialVia(t, a, "10.0.0.2:7")
-			bulk := must(a.DialContext(netx.WithBulk(t.Context()), "tcp", "10.0.0.2:7"))
+			bulk := must.Value(a.DialContext(netx.WithBulk(t.Context()), "tcp", "10.0.0.2:7"))(t)
 			wire.Cut(addr(0, way[0]), addr(0, way[1]), true)
 			if err := echo(c); !errors.Is(err, netx.ErrPathLost) {
 				t.Errorf("on the dead path: %v", err)
@@ -140,7 +134,7 @@ func TestDatagramsArriveOnce(t *testing.T) {
 		for n := range byte(3) {
 			wire.Cut(addr(0, 1), addr(0, 2), n == 1)
 			wire.Cut(addr(1, 1), addr(1, 2), n == 2)
-			must(a.packets.WriteTo([]byte{n}, b.packets.LocalAddr()))
+			must.Value(a.packets.WriteTo([]byte{n}, b.packets.LocalAddr()))(t)
 			got := []byte{9}
 			if _, _, err := b.packets.ReadFrom(got); err != nil || got[0] != n {
 				t.Errorf("got %v, want %d: %v", got, n, err)
@@ -152,8 +146,8 @@ func TestDatagramsArriveOnce(t *testing.T) {
 func TestListenWithoutFirstAddress(t *testing.T) {
 	pair(t, func(t *testing.T, _ *simnet.Net, a, b node) {
 		b.machine.SetAddresses(addr(1, 2))
-		must(b.Listen("tcp", "10.0.0.2:8"))
-		must(a.DialContext(t.Context(), "tcp", "10.0.0.2:8"))
+		must.Value(b.Listen("tcp", "10.0.0.2:8"))(t)
+		must.Value(a.DialContext(t.Context(), "tcp", "10.0.0.2:8"))(t)
 		if err := b.Bind(host(2).Addresses); !errors.Is(err, syscall.EADDRNOTAVAIL) {
 			t.Errorf("without the address: %v", err)
 		}
@@ -161,7 +155,7 @@ func TestListenWithoutFirstAddress(t *testing.T) {
 		if err := b.Bind(host(2).Addresses); err != nil {
 			t.Error(err)
 		}
-		must(a.machine.Process().DialContext(t.Context(), "tcp", "10.0.0.2:8"))
+		must.Value(a.machine.Process().DialContext(t.Context(), "tcp", "10.0.0.2:8"))(t)
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
@@ -46,28 +47,22 @@ func TestLapsedConnectionsAreCut(t *testing.T) {
 // keptOpen connects with a certificate of the old one of two authorities, and tells
 // whether the connection is cut within the time.
 func keptOpen(t *testing.T, operator string, dropCA bool, wait time.Duration) bool {
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	const self haven.HostID = "kvm-01"
 	old, next, dir, log := newCA(t), newCA(t), t.TempDir(), slog.New(slog.DiscardHandler)
 	both := slices.Concat(old.Pair().Cert, next.Pair().Cert)
 	files := pki.Files{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "host.pem"), Key: filepath.Join(dir, "host.key")}
 	pair, err := next.IssueHost(self, nil, time.Hour)
-	must(errors.Join(err, pki.SavePair(pair, files.Cert, files.Key, false), os.WriteFile(files.CA, both, 0o600)))
+	must.NoError(t, errors.Join(err, pki.SavePair(pair, files.Cert, files.Key, false), os.WriteFile(files.CA, both, 0o600)))
 	own, err := pki.LoadCredentials(next.Cluster(), files, log)
-	must(err)
+	must.NoError(t, err)
 	if operator == "" {
 		pair, err = old.IssueHost("kvm-02", nil, time.Hour)
 	} else {
 		pair, err = old.IssueOperator(operator, pki.RoleAdmin, time.Hour)
 	}
-	must(err)
+	must.NoError(t, err)
 	peer, err := pki.NewCredentials(old.Cluster(), both, pair)
-	must(err)
+	must.NoError(t, err)
 
 	n := simnet.New(1, simnet.Link{Latency: time.Millisecond})
 	defer n.Close()
@@ -75,23 +70,23 @@ func keptOpen(t *testing.T, operator string, dropCA bool, wait time.Duration) bo
 	here.PowerOn()
 	there.PowerOn()
 	m, err := Listen(Config{Stack: here.Process(), Addr: "10.0.0.1:7947", Credentials: own, Log: log})
-	must(err)
+	must.NoError(t, err)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	wg.Go(func() { _ = m.Run(ctx) })
 	conn, err := dial(ctx, there.Process(), peer, self, "10.0.0.1:7947", []string{protoH2})
-	must(err)
+	must.NoError(t, err)
 	defer conn.Close()
 	taken, err := m.HTTP().Accept()
-	must(err)
+	must.NoError(t, err)
 	defer taken.Close()
 
 	if dropCA {
-		must(errors.Join(os.WriteFile(files.CA, next.Pair().Cert, 0o600), own.Reload()))
+		must.NoError(t, errors.Join(os.WriteFile(files.CA, next.Pair().Cert, 0o600), own.Reload()))
 	}
-	must(conn.SetReadDeadline(time.Now().Add(wait)))
+	must.NoError(t, conn.SetReadDeadline(time.Now().Add(wait)))
 	_, err = conn.Read(make([]byte, 1))
 	return !errors.Is(err, os.ErrDeadlineExceeded)
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // A file is replaced whole, for its owner only, whatever an earlier attempt left beside it.
@@ -31,20 +33,13 @@ func TestWriteReplacesLeftovers(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestFailedWriteChangesNothing(t *testing.T) {
 	for want, o := range map[error]Options{
 		os.ErrExist:      {TempPrefix: ".x-", KeepExisting: true},
 		os.ErrPermission: {Prepare: func(*os.File) error { return os.ErrPermission }},
 	} {
 		path := filepath.Join(t.TempDir(), "key")
-		must(t, WriteWith(path, []byte("old"), Options{KeepExisting: true}))
+		must.NoError(t, WriteWith(path, []byte("old"), Options{KeepExisting: true}))
 		err := WriteWith(path, []byte("new"), o)
 		got, _ := os.ReadFile(path)
 		files, _ := os.ReadDir(filepath.Dir(path))
@@ -56,8 +51,8 @@ func TestFailedWriteChangesNothing(t *testing.T) {
 
 func TestTempSuffixFollowsNoLink(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "vars")
-	must(t, os.Symlink(path+".other", path+".tmp"))
-	must(t, WriteWith(path, nil, Options{TempSuffix: ".tmp", Prepare: func(f *os.File) error { return f.Chmod(0o666) }}))
+	must.NoError(t, os.Symlink(path+".other", path+".tmp"))
+	must.NoError(t, WriteWith(path, nil, Options{TempSuffix: ".tmp", Prepare: func(f *os.File) error { return f.Chmod(0o666) }}))
 	if st, err := os.Lstat(path); err != nil || st.Mode() != 0o666 {
 		t.Errorf("not a regular file of mode 0666: %v, %v", st, err)
 	}
@@ -75,7 +70,7 @@ func TestReadVersionedReturnsAllOrNothing(t *testing.T) {
 	if got, err := ReadVersioned[record](path, 1); err != nil || got != (record{}) {
 		t.Errorf("missing file: %v, %v", got, err)
 	}
-	must(t, WriteJSON(path, record{1, 7}))
+	must.NoError(t, WriteJSON(path, record{1, 7}))
 	if got, err := ReadVersioned[record](path, 1); err != nil || got.N != 7 {
 		t.Errorf("valid file: %v, %v", got, err)
 	}
@@ -83,7 +78,7 @@ func TestReadVersionedReturnsAllOrNothing(t *testing.T) {
 		"": "is damaged", `{"version":"1"}`: "is damaged", `{"version":1,"n":[]}`: "is damaged",
 		"null": "has version 0", `{"version":2,"n":[]}`: "has version 2",
 	} {
-		must(t, Write(path, []byte(text)))
+		must.NoError(t, Write(path, []byte(text)))
 		if got, err := ReadVersioned[record](path, 1); err == nil || !strings.Contains(err.Error(), want) || got != (record{}) {
 			t.Errorf("%s: %v, %v", text, got, err)
 		}

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // TestMain is also the service's program.
@@ -62,7 +64,7 @@ mount -t tmpfs tmpfs /sys/fs/cgroup; mount -t cgroup2 none /sys/fs/cgroup
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
-	eventually(t, "systemd listens", func() bool { _, err := os.Stat(filepath.Join(dir, "s")); return err == nil })
+	must.Eventually(t, time.Minute, "systemd listens", func() bool { _, err := os.Stat(filepath.Join(dir, "s")); return err == nil })
 	m := manager{t, cmd.Process.Pid}
 	m.await("haven-watchdog.socket", "ActiveState", "active")
 	return m
@@ -83,18 +85,9 @@ func newCgroup(t *testing.T) (fd int) {
 	}
 	t.Cleanup(func() {
 		closeFile(fd)
-		eventually(t, "the cgroup is removed", func() bool { return exec.Command("find", dir, "-depth", "-type", "d", "-delete").Run() == nil })
+		must.Eventually(t, time.Minute, "the cgroup is removed", func() bool { return exec.Command("find", dir, "-depth", "-type", "d", "-delete").Run() == nil })
 	})
 	return fd
-}
-
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never came true: %s", what)
-		}
-	}
 }
 
 func (m manager) ctl(args ...string) (string, error) {
@@ -107,7 +100,7 @@ func (m manager) ctl(args ...string) (string, error) {
 
 func (m manager) await(unit, property, want string) {
 	m.t.Helper()
-	eventually(m.t, unit+" has "+property+"="+want, func() bool {
+	must.Eventually(m.t, time.Minute, unit+" has "+property+"="+want, func() bool {
 		got, _ := m.ctl("show", "--value", "-p", property, unit)
 		return got == want
 	})
@@ -129,7 +122,7 @@ func TestLabSystemd(t *testing.T) {
 				t.Fatal(out, err)
 			}
 			empty := func() bool { _, err := c.Take(); return errors.Is(err, ErrEmpty) }
-			eventually(t, "the service answers", empty)
+			must.Eventually(t, time.Minute, "the service answers", empty)
 			fd, open := pipe(t)
 			err = c.Hold(fd)
 			closeFile(fd)
@@ -148,7 +141,7 @@ func TestLabSystemd(t *testing.T) {
 				m.await("haven-watchdog.socket", "ActiveState", "active")
 			}
 			m.await(service, "NRestarts", "1")
-			eventually(t, "the restarted service has the file", func() bool {
+			must.Eventually(t, time.Minute, "the restarted service has the file", func() bool {
 				taken, err := c.Take()
 				closeFile(taken)
 				return err == nil
@@ -159,7 +152,7 @@ func TestLabSystemd(t *testing.T) {
 			if err := c.Release(); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "the file is closed", func() bool { return !open() })
+			must.Eventually(t, time.Minute, "the file is closed", func() bool { return !open() })
 			if out, err := m.ctl("kill", service); err != nil {
 				t.Fatal(out, err)
 			}

@@ -10,27 +10,22 @@ import (
 	"slices"
 	"strings"
 	"testing"
-)
 
-func ok(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+	"github.com/haven-ha/haven/internal/testkit/must"
+)
 
 func of(t *testing.T, path string) string {
 	t.Helper()
 	id, err := Of(path)
-	ok(t, err)
+	must.NoError(t, err)
 	return id
 }
 
 func TestLocalFiles(t *testing.T) {
 	dir := t.TempDir()
-	ok(t, errors.Join(os.WriteFile(dir+"/a", nil, 0o600), os.WriteFile(dir+"/b", nil, 0), os.Symlink("a", dir+"/link")))
+	must.NoError(t, errors.Join(os.WriteFile(dir+"/a", nil, 0o600), os.WriteFile(dir+"/b", nil, 0), os.Symlink("a", dir+"/link")))
 	a := of(t, dir+"/a")
-	ok(t, os.WriteFile(dir+"/a", []byte("written"), 0))
+	must.NoError(t, os.WriteFile(dir+"/a", []byte("written"), 0))
 	if of(t, dir+"/link") != a || of(t, dir+"/b") == a {
 		t.Error("the identity does not belong to the file alone")
 	}
@@ -80,7 +75,7 @@ func TestGenerationOnServerAndClient(t *testing.T) {
 		"XFS, large inode": {2<<32 | 131, "8300000002000000" + "a1b2c3d4"},
 	} {
 		own, err := hex.DecodeString(tc.handle)
-		ok(t, err)
+		must.NoError(t, err)
 		server := slices.Concat([]byte{1, 0, 6, 1}, []byte("file system UUID"), own)
 		client := slices.Concat(make([]byte, 12), binary.NativeEndian.AppendUint16(nil, uint16(len(server))), server, []byte{0, 0})
 		want := digest("\xa1\xb2\xc3\xd4")[:8]
@@ -92,8 +87,8 @@ func TestGenerationOnServerAndClient(t *testing.T) {
 
 func TestRemote(t *testing.T) {
 	dir, err := filepath.EvalSymlinks(t.TempDir())
-	ok(t, err)
-	ok(t, errors.Join(os.Mkdir(dir+"/n as", 0o700), os.Symlink("n as/vms", dir+"/link"), os.Symlink(dir+"/link", dir+"/second"), os.Symlink("loop", dir+"/loop")))
+	must.NoError(t, err)
+	must.NoError(t, errors.Join(os.Mkdir(dir+"/n as", 0o700), os.Symlink("n as/vms", dir+"/link"), os.Symlink(dir+"/link", dir+"/second"), os.Symlink("loop", dir+"/loop")))
 	mounts := ParseMounts(strings.ReplaceAll(`1 0 8:1 / / rw - ext4 /dev/sda1 rw
 2 1 0:50 / DIR/n\040as rw shared:1 - nfs4 nas:/ rw
 3 1 0:51 / DIR/pool rw - fuse.mergerfs a:b rw
@@ -121,7 +116,7 @@ func newSysfs(t *testing.T, entries string) string {
 	t.Helper()
 	sys, fields := t.TempDir(), strings.Fields(entries)
 	link := func(target, name string) {
-		ok(t, errors.Join(os.MkdirAll(target, 0o700), os.MkdirAll(filepath.Dir(name), 0o700), os.Symlink(target, name)))
+		must.NoError(t, errors.Join(os.MkdirAll(target, 0o700), os.MkdirAll(filepath.Dir(name), 0o700), os.Symlink(target, name)))
 	}
 	link(sys+"/"+fields[0], sys+"/dev/block/8:0")
 	for _, e := range fields[1:] {
@@ -130,7 +125,7 @@ func newSysfs(t *testing.T, entries string) string {
 			continue
 		}
 		path, value, _ := strings.Cut(sys+"/"+e, "=")
-		ok(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(value+"\n"), 0o600)))
+		must.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(value+"\n"), 0o600)))
 	}
 	return sys
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 const childArg = "child"
@@ -24,13 +26,6 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 const qemuUser = 64055
 
 // sharedImage returns an image that does not belong to root, and children that take it for shared.
@@ -38,17 +33,17 @@ func sharedImage(t *testing.T) (*image, *Children) {
 	t.Helper()
 	dir := t.TempDir()
 	file, err := os.Create(filepath.Join(dir, "db.img"))
-	must(t, err)
+	must.NoError(t, err)
 	t.Cleanup(func() { _ = file.Close() })
 	if os.Geteuid() == 0 {
-		must(t, file.Chown(qemuUser, qemuUser))
+		must.NoError(t, file.Chown(qemuUser, qemuUser))
 	}
 	return &image{File: file}, NewChildren(os.Args[0], childArg, dir)
 }
 
 func lock(t *testing.T, img *image, kind int16, offset int64) {
 	t.Helper()
-	must(t, unix.FcntlFlock(img.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: kind, Start: offset, Len: 1}))
+	must.NoError(t, unix.FcntlFlock(img.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: kind, Start: offset, Len: 1}))
 }
 
 func TestOnlyLocksThatExcludeAWriterCountAsUse(t *testing.T) {
@@ -67,11 +62,11 @@ func TestLockOutlastsItsContextUntilRelease(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	release, err := children.KeepOwners(ctx, []string{img.Name() + ".missing", img.Name()})
 	cancel()
-	must(t, err)
+	must.NoError(t, err)
 	if !img.locked(metadataByte) || img.locked(writingByte) {
 		t.Error("want libvirt's byte locked, and QEMU's free")
 	}
-	must(t, release())
+	must.NoError(t, release())
 	if img.locked(metadataByte) {
 		t.Error("the lock is left")
 	}
@@ -93,9 +88,9 @@ func TestReleaseUndoesOnlyAChangeToRoot(t *testing.T) {
 	for changed, want := range map[int]int{0: qemuUser, 1000: 1000} {
 		img, children := sharedImage(t)
 		release, err := children.KeepOwners(t.Context(), []string{img.Name()})
-		must(t, err)
-		must(t, img.Chown(changed, changed))
-		must(t, release())
+		must.NoError(t, err)
+		must.NoError(t, img.Chown(changed, changed))
+		must.NoError(t, release())
 		if uid, gid, err := owner(img.File); err != nil || uid != want || gid != want {
 			t.Errorf("after a change to %d the owner is %d:%d, %v; want %d", changed, uid, gid, err, want)
 		}
@@ -109,11 +104,11 @@ func TestLocalFileIsNotLockedAndCanBeLabelledAgain(t *testing.T) {
 		t.Skipf("this needs a local file system with trusted attributes: %v", err)
 	}
 	release, err := children.KeepOwners(t.Context(), []string{nvram.Name(), img.Name()})
-	must(t, err)
+	must.NoError(t, err)
 	if nvram.locked(metadataByte) {
 		t.Error("the local file is locked")
 	}
-	must(t, release())
+	must.NoError(t, release())
 	if _, err := unix.Getxattr(nvram.Name(), selinuxUsersAttr, nil); !errors.Is(err, unix.ENODATA) {
 		t.Errorf("libvirt's count is left: %v", err)
 	}
@@ -125,7 +120,7 @@ func TestHungChildrenAreLimitedAndBlockNoCaller(t *testing.T) {
 	cancel()
 	for range maxChildren {
 		p, err := children.start(opInUse, nil)
-		must(t, err)
+		must.NoError(t, err)
 		defer p.kill()
 		if _, err := p.await(ctx); err == nil {
 			t.Fatal("a silent child has answered")

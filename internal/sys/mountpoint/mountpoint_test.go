@@ -12,21 +12,16 @@ import (
 	"testing"
 	"testing/fstest"
 	"time"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 const rootMount = "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n"
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func write(t *testing.T, path, text string) {
 	t.Helper()
-	must(t, os.MkdirAll(filepath.Dir(path), 0o755))
-	must(t, os.WriteFile(path, []byte(text), 0o644))
+	must.NoError(t, os.MkdirAll(filepath.Dir(path), 0o755))
+	must.NoError(t, os.WriteFile(path, []byte(text), 0o644))
 }
 
 func TestFindsUnmountedMountPoints(t *testing.T) {
@@ -42,10 +37,10 @@ func TestFindsUnmountedMountPoints(t *testing.T) {
 		write(t, filepath.Join(dir, name), strings.ReplaceAll(text, "@", dir))
 	}
 	for _, name := range []string{"empty", "up/vm", "blank"} {
-		must(t, os.MkdirAll(filepath.Join(dir, name), 0o755))
+		must.NoError(t, os.MkdirAll(filepath.Join(dir, name), 0o755))
 	}
-	must(t, os.Symlink("up", dir+"/link"))
-	must(t, os.Symlink("late one", dir+"/images"))
+	must.NoError(t, os.Symlink("up", dir+"/link"))
+	must.NoError(t, os.Symlink("late one", dir+"/images"))
 	f := NewFinder(dir)
 	for path, want := range map[string]struct{ configured, unmounted string }{
 		"/late one/vm/a.img": {"/late one", "/late one"},
@@ -68,8 +63,8 @@ func TestFindsUnmountedMountPoints(t *testing.T) {
 func TestHungDiskDoesNotBlockTheCaller(t *testing.T) {
 	dir := t.TempDir()
 	table := dir + "/proc/self/mountinfo"
-	must(t, os.MkdirAll(filepath.Dir(table), 0o755))
-	must(t, syscall.Mkfifo(table, 0o600))
+	must.NoError(t, os.MkdirAll(filepath.Dir(table), 0o755))
+	must.NoError(t, syscall.Mkfifo(table, 0o600))
 	f := NewFinder(dir)
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -84,7 +79,7 @@ func TestHungDiskDoesNotBlockTheCaller(t *testing.T) {
 // nfsOptions says for options in fstab whether the mount keeps trying. It includes those of the recipe.
 func nfsOptions(t *testing.T) map[string]bool {
 	recipe, err := os.ReadFile("../../../docs/recipes/nfs.md")
-	must(t, err)
+	must.NoError(t, err)
 	all := map[string]bool{
 		"vers=4.2,hard,_netdev": false, "nofail": false, "retry=10000": false, "x-systemd.mount-timeout=infinity": false,
 		"bg,fg": false, "bg,retry=5": false, "bg,x-systemd.mount-timeout=30s": false, "bg,noauto": false,
@@ -111,7 +106,7 @@ func TestFstabIsReadAsSystemdDoes(t *testing.T) {
 	for options := range nfsOptions(t) {
 		dir, line := t.TempDir(), "nas:/vms /srv/haven nfs "+options+" 0 0\n"
 		units := dir + "/etc/systemd/system"
-		must(t, os.MkdirAll(units, 0o755))
+		must.NoError(t, os.MkdirAll(units, 0o755))
 		write(t, dir+"/fstab", line)
 		cmd := exec.CommandContext(t.Context(), generator, units, units, units)
 		cmd.Env = []string{"SYSTEMD_FSTAB=" + dir + "/fstab", "SYSTEMD_PROC_CMDLINE=", "SYSTEMD_LOG_TARGET=console"}

@@ -16,25 +16,27 @@ import (
 	"github.com/cilium/ebpf/asm"
 	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // passes reports whether the filter lets a connected socket send to a port. UDP shows the verdict at once.
 func passes(t *testing.T, host string, port int) bool {
 	t.Helper()
 	conn, err := net.DialUDP("udp", nil, &net.UDPAddr{IP: net.ParseIP(host), Port: port})
-	must(t, err)
+	must.NoError(t, err)
 	defer func() { _ = conn.Close() }()
 	raw, err := conn.SyscallConn()
-	must(t, err)
+	must.NoError(t, err)
 	// Without these options, UDP hides a drop for congestion.
-	must(t, raw.Control(func(fd uintptr) {
+	must.NoError(t, raw.Control(func(fd uintptr) {
 		_ = unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_RECVERR, 1)
 		_ = unix.SetsockoptInt(int(fd), unix.SOL_IPV6, unix.IPV6_RECVERR, 1)
 	}))
 	if _, err = conn.Write([]byte("x")); errors.Is(err, unix.ENOBUFS) {
 		return false
 	}
-	must(t, err)
+	must.NoError(t, err)
 	return true
 }
 
@@ -45,7 +47,7 @@ func nfsPasses(t *testing.T) bool {
 
 func (s sandbox) programs(t *testing.T) (attached []link.AttachedProgram) {
 	t.Helper()
-	must(t, onCgroup(s.cgroup, func(h hook) (err error) {
+	must.NoError(t, onCgroup(s.cgroup, func(h hook) (err error) {
 		attached, err = h.programs()
 		return err
 	}))
@@ -79,27 +81,27 @@ func TestDataOfAClosedSocketWaitsUntilTheGateOpens(t *testing.T) {
 		for _, host := range []string{"127.0.0.1", "::1"} {
 			address := net.JoinHostPort(host, strconv.Itoa(nfsPort))
 			listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", address)
-			must(t, err)
+			must.NoError(t, err)
 			client, err := new(net.Dialer).DialContext(t.Context(), "tcp", address)
-			must(t, err)
+			must.NoError(t, err)
 			server, err := listener.Accept()
-			must(t, err)
+			must.NoError(t, err)
 
 			deadline.Store(fromNow(t, 0))
 			_, err = client.Write([]byte("late write"))
-			must(t, errors.Join(err, client.Close()))
+			must.NoError(t, errors.Join(err, client.Close()))
 			// That is time for two retries.
-			must(t, server.SetReadDeadline(time.Now().Add(1200*time.Millisecond)))
+			must.NoError(t, server.SetReadDeadline(time.Now().Add(1200*time.Millisecond)))
 			if n, err := server.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Fatalf("%s: read %d bytes through the closed gate: %v", host, n, err)
 			}
 
 			deadline.Store(0)
-			must(t, server.SetReadDeadline(time.Now().Add(time.Minute)))
+			must.NoError(t, server.SetReadDeadline(time.Now().Add(time.Minute)))
 			if got, err := io.ReadAll(server); err != nil || !bytes.Equal(got, []byte("late write")) {
 				t.Errorf("%s: read %q after the gate opened: %v", host, got, err)
 			}
-			must(t, errors.Join(server.Close(), listener.Close()))
+			must.NoError(t, errors.Join(server.Close(), listener.Close()))
 		}
 	})
 }
@@ -109,7 +111,7 @@ func TestPortStaysFilteredAfterItsMountIsGone(t *testing.T) {
 		g, deadline := s.attach(t, 3000)
 		deadline.Store(1)
 		_, err := g.FilterNFS([]uint16{4000})
-		must(t, err)
+		must.NoError(t, err)
 		if passes(t, "127.0.0.1", 3000) || passes(t, "127.0.0.1", 4000) {
 			t.Error("a port is not filtered")
 		}
@@ -142,7 +144,7 @@ func TestNextProcessReplacesTheProgramWithoutAGap(t *testing.T) {
 				t.Fatal("a packet passed during a replacement")
 			}
 		}
-		must(t, <-replaced)
+		must.NoError(t, <-replaced)
 		if after := s.programs(t); len(after) != 1 || after[0].ID == before[0].ID {
 			t.Errorf("the programs were %v, and are %v", before, after)
 		}
@@ -158,15 +160,15 @@ func TestPinIsRepairedFromTheAttachedProgram(t *testing.T) {
 		deadline.Store(42)
 		pinOtherMap := func() {
 			other, err := ebpf.NewMap(pageSpec())
-			must(t, err)
-			must(t, other.Pin(s.pin))
+			must.NoError(t, err)
+			must.NoError(t, other.Pin(s.pin))
 		}
 		for name, damage := range map[string]func(){"removed": func() {}, "replaced": pinOtherMap} {
 			for _, repairer := range []*Gate{g, New(s.cgroup, s.pin)} {
-				must(t, os.Remove(s.pin))
+				must.NoError(t, os.Remove(s.pin))
 				damage()
 				_, err := repairer.FilterNFS(nil)
-				must(t, err)
+				must.NoError(t, err)
 				pinned, err := New("", s.pin).Find()
 				if err != nil || pinned == nil || deadlineIn(pinned).Load() != 42 {
 					t.Fatalf("%s: the pin is not the old page: %v", name, err)
@@ -181,7 +183,7 @@ func TestDetachedFilterIsRepairedWithItsDeadline(t *testing.T) {
 		g, deadline := s.attach(t)
 		deadline.Store(1)
 		for _, repairer := range []*Gate{g, New(s.cgroup, s.pin)} {
-			must(t, onCgroup(s.cgroup, func(h hook) error { return h.detachExcept(0) }))
+			must.NoError(t, onCgroup(s.cgroup, func(h hook) error { return h.detachExcept(0) }))
 			if !nfsPasses(t) {
 				t.Fatal("the filter was not detached")
 			}
@@ -198,8 +200,8 @@ func TestRemoveLeavesOnlyTheProgramsOfOthers(t *testing.T) {
 		other, err := ebpf.NewProgram(&ebpf.ProgramSpec{
 			Name: "firewall", Type: ebpf.CGroupSKB, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, cgroupPass), asm.Return()},
 		})
-		must(t, err)
-		must(t, onCgroup(s.cgroup, func(h hook) error {
+		must.NoError(t, err)
+		must.NoError(t, onCgroup(s.cgroup, func(h hook) error {
 			return link.RawAttachProgram(link.RawAttachProgramOptions{Target: h.target, Program: other, Attach: h.kind, Flags: h.flags})
 		}))
 		before := s.programs(t)
@@ -209,7 +211,7 @@ func TestRemoveLeavesOnlyTheProgramsOfOthers(t *testing.T) {
 		}
 
 		g := New(s.cgroup, s.pin)
-		must(t, g.Remove())
+		must.NoError(t, g.Remove())
 		if after := s.programs(t); len(after) != 1 || after[0] != before[0] {
 			t.Errorf("the programs were %v, and are %v", before, after)
 		}
@@ -226,8 +228,8 @@ func TestRemoveLeavesOnlyTheProgramsOfOthers(t *testing.T) {
 func TestOtherMapAtThePinIsRefused(t *testing.T) {
 	inSandbox(t, func(s sandbox) {
 		other, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.Hash, KeySize: 4, ValueSize: 8, MaxEntries: 1})
-		must(t, err)
-		must(t, other.Pin(s.pin))
+		must.NoError(t, err)
+		must.NoError(t, other.Pin(s.pin))
 		if _, err := New(s.cgroup, s.pin).FilterNFS(nil); !errors.Is(err, ebpf.ErrMapIncompatible) {
 			t.Errorf("got %v", err)
 		}
@@ -241,6 +243,6 @@ func TestWithoutAGateFindAndRemoveDoNothing(t *testing.T) {
 		if page, err := g.Find(); page != nil || err != nil {
 			t.Errorf("cgroup %q: Find returned %d bytes and %v", cgroup, len(page), err)
 		}
-		must(t, g.Remove())
+		must.NoError(t, g.Remove())
 	}
 }

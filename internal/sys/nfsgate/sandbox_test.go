@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven/internal/testkit/bpfsandbox"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 type sandbox struct{ cgroup, pin string }
@@ -18,16 +19,9 @@ type sandbox struct{ cgroup, pin string }
 func inSandbox(t *testing.T, test func(s sandbox)) {
 	t.Helper()
 	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
-		must(t, netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1}}))
+		must.NoError(t, netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1}}))
 		test(sandbox{cgroup: s.Cgroup, pin: s.Pin})
 	})
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // attach returns a new gate with its NFS filter attached, as a new process would, and its deadline.
@@ -35,7 +29,7 @@ func (s sandbox) attach(t *testing.T, ports ...uint16) (*Gate, *atomic.Int64) {
 	t.Helper()
 	g := New(s.cgroup, s.pin)
 	page, err := g.FilterNFS(ports)
-	must(t, err)
+	must.NoError(t, err)
 	return g, deadlineIn(page)
 }
 
@@ -45,6 +39,6 @@ func deadlineIn(page []byte) *atomic.Int64 { return (*atomic.Int64)(unsafe.Point
 func fromNow(t *testing.T, d time.Duration) int64 {
 	t.Helper()
 	var now unix.Timespec
-	must(t, unix.ClockGettime(unix.CLOCK_BOOTTIME, &now))
+	must.NoError(t, unix.ClockGettime(unix.CLOCK_BOOTTIME, &now))
 	return now.Nano() + int64(d)
 }

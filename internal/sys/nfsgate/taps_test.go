@@ -11,6 +11,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // guest is the guest's end of a tap.
@@ -28,12 +30,12 @@ func newGuest(t *testing.T, name string) guest {
 		t.Skip(err)
 	}
 	tap := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: name}, Mode: netlink.TUNTAP_MODE_TAP, Flags: netlink.TUNTAP_NO_PI, Queues: 1, NonPersist: true}
-	must(t, netlink.LinkAdd(tap))
-	must(t, netlink.LinkSetUp(tap))
+	must.NoError(t, netlink.LinkAdd(tap))
+	must.NoError(t, netlink.LinkSetUp(tap))
 	// A socket for one protocol gets a frame only after the filters.
 	listener, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
-	must(t, err)
-	must(t, unix.Bind(listener, &unix.SockaddrLinklayer{Protocol: testEtherType, Ifindex: tap.Index}))
+	must.NoError(t, err)
+	must.NoError(t, unix.Bind(listener, &unix.SockaddrLinklayer{Protocol: testEtherType, Ifindex: tap.Index}))
 	return guest{tap: tap, listener: listener}
 }
 
@@ -42,11 +44,11 @@ func (g guest) sends(t *testing.T) bool {
 	t.Helper()
 	frame := append([]byte{255, 255, 255, 255, 255, 255, 2, 0, 0, 0, 0, 1, testEtherType >> 8, testEtherType & 255}, make([]byte, 50)...)
 	_, err := g.tap.Fds[0].Write(frame)
-	must(t, err)
+	must.NoError(t, err)
 	if _, _, err = unix.Recvfrom(g.listener, frame, unix.MSG_DONTWAIT); errors.Is(err, unix.EAGAIN) {
 		return false
 	}
-	must(t, err)
+	must.NoError(t, err)
 	return true
 }
 
@@ -64,7 +66,7 @@ func eachTapHook(t *testing.T, test func(t *testing.T, newGate func() *Gate, g g
 			}
 			g := newGuest(t, name)
 			t.Run(name, func(t *testing.T) { test(t, newGate, g) })
-			must(t, newGate().Remove())
+			must.NoError(t, newGate().Remove())
 		}
 	})
 }
@@ -75,7 +77,7 @@ func filter(t *testing.T, gate *Gate, guests ...guest) {
 	for _, g := range guests {
 		devices = append(devices, g.tap.Index)
 	}
-	must(t, gate.FilterTaps(t.Context(), devices))
+	must.NoError(t, gate.FilterTaps(t.Context(), devices))
 }
 
 func TestFramesAreDroppedOnlyAfterTheDeadline(t *testing.T) {
@@ -115,11 +117,11 @@ func TestTapsFollowProtectionAcrossProcesses(t *testing.T) {
 		second := newGate()
 		filter(t, second, b)
 		expect("after the next process has taken over", true, false)
-		must(t, second.taps.clear(b.tap.Index))
+		must.NoError(t, second.taps.clear(b.tap.Index))
 		expect("after the filter was detached", true, true)
 		filter(t, second, b)
 		expect("after the repair", true, false)
-		must(t, newGate().Remove())
+		must.NoError(t, newGate().Remove())
 		expect("after the removal", true, true)
 	})
 }
@@ -128,7 +130,7 @@ func TestVanishedTapIsNoError(t *testing.T) {
 	eachTapHook(t, func(t *testing.T, newGate func() *Gate, g guest) {
 		gate := newGate()
 		filter(t, gate, g)
-		must(t, g.tap.Fds[0].Close())
+		must.NoError(t, g.tap.Fds[0].Close())
 		if _, err := net.InterfaceByIndex(g.tap.Index); err == nil {
 			t.Fatal("the tap still exists")
 		}
@@ -159,7 +161,7 @@ func TestBandwidthLimitOfLibvirtWorksBesideTheFilter(t *testing.T) {
 		if filter(t, gate, g); g.sends(t) {
 			t.Error("libvirt's filter bypasses the deadline")
 		}
-		must(t, gate.Remove())
+		must.NoError(t, gate.Remove())
 		if out, err := tc("filter show dev TAP parent ffff:"); err != nil || !strings.Contains(out, "u32") || strings.Contains(out, "bpf") {
 			t.Errorf("after the removal, the filters are %q: %v", out, err)
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/internal/sys/mountinfo"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 const cgroupVariable = "HAVEN_TEST_CGROUP"
@@ -49,7 +50,7 @@ func mountBPF(t *testing.T) string {
 	if err := syscall.Mount("bpf", dir, "bpf", 0, ""); err != nil {
 		t.Skipf("cannot mount a BPF file system: %v", err)
 	}
-	t.Cleanup(func() { check(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	t.Cleanup(func() { must.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
 	return dir
 }
 
@@ -57,9 +58,9 @@ func mountBPF(t *testing.T) string {
 func newChildCgroup(t *testing.T) *os.File {
 	t.Helper()
 	table, err := os.ReadFile("/proc/self/mountinfo")
-	check(t, err)
+	must.NoError(t, err)
 	membership, err := os.ReadFile("/proc/self/cgroup")
-	check(t, err)
+	must.NoError(t, err)
 	_, own, _ := strings.Cut(string(membership), "0::")
 	for _, mount := range mountinfo.Parse(string(table)) {
 		if mount.Type != "cgroup2" {
@@ -70,17 +71,10 @@ func newChildCgroup(t *testing.T) *os.File {
 			t.Skipf("cannot make a cgroup: %v", err)
 		}
 		dir, err := os.Open(path)
-		check(t, err)
-		t.Cleanup(func() { check(t, errors.Join(dir.Close(), os.Remove(path))) })
+		must.NoError(t, err)
+		t.Cleanup(func() { must.NoError(t, errors.Join(dir.Close(), os.Remove(path))) })
 		return dir
 	}
 	t.Skip("no cgroup v2 is mounted")
 	return nil
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
@@ -18,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // withToken shows a token with each request, and no certificate.
@@ -88,7 +90,7 @@ func TestTokensAndAudit(t *testing.T) {
 		t.Error(err)
 	}
 	for _, h := range c.Hosts() { // a slave hears of it with the next heartbeat
-		soon(t, "the end of the token at "+string(h.ID), func() bool {
+		must.Eventually(t, time.Minute, "the end of the token at "+string(h.ID), func() bool {
 			return isStatus(ci.Get(t.Context(), h.ID, client.PathWhoAmI, nil), http.StatusUnauthorized)
 		})
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -276,8 +277,8 @@ func TestHostilePeers(t *testing.T) {
 	t.Run("slow-loris", func(t *testing.T) { h.slowly(t) })
 	t.Run("gossip without the key", func(t *testing.T) { h.gossip(t) })
 
-	soon(t, "goroutines to end", func() bool { return runtime.NumGoroutine() < goroutines+tries/2 })
-	soon(t, "connections to be closed", func() bool { return openFiles(t) < files+tries/2 })
+	must.Eventually(t, time.Minute, "goroutines to end", func() bool { return runtime.NumGoroutine() < goroutines+tries/2 })
+	must.Eventually(t, time.Minute, "connections to be closed", func() bool { return openFiles(t) < files+tries/2 })
 	until(t, h.c, "/v1/status", "a cluster that is as it was", func(s client.Status) bool { return s.Armed && s.HostsUp == 2 })
 	onceStarted(t, h)
 	for _, host := range h.c.Hosts() {
@@ -317,7 +318,7 @@ func newHostile(t *testing.T) hostile {
 	} else if at[0] != h.target.ID {
 		h.target, h.other = h.other, h.target
 	}
-	soon(t, "the order's end in the journal", func() bool {
+	must.Eventually(t, time.Minute, "the order's end in the journal", func() bool {
 		s, err := vmrestart.FileJournal{Path: filepath.Join(h.c.DataDir(h.target.ID), "orders.json")}.Load()
 		h.order = s.VMs[vmID(1)].Order
 		return err == nil && s.VMs[vmID(1)].Status == haven.OrderStarted
@@ -349,7 +350,7 @@ func (h hostile) address(last int) netip.Addr {
 func (p hostilePeer) toldOnce(kind string) {
 	p.t.Helper()
 	told := []string{"level=WARN", "client refused", "client=" + p.addr.String() + " ", "kind=" + kind}
-	soon(p.t, "a line in the log", func() bool { return p.log.has(told...) })
+	must.Eventually(p.t, time.Minute, "a line in the log", func() bool { return p.log.has(told...) })
 	if n := p.log.count("level=WARN", "client="+p.addr.String()+" "); n != 1 {
 		p.t.Errorf("%d lines are about this client, want 1", n)
 	}
@@ -399,7 +400,7 @@ func (h hostile) gossip(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { ended <- outsider.Run(ctx) }()
 	told := []string{"self=" + string(h.target.ID) + " ", "cannot decrypt a gossip message"}
-	soon(t, "a refusal of what cannot be decrypted", func() bool { return h.log.has(told...) })
+	must.Eventually(t, time.Minute, "a refusal of what cannot be decrypted", func() bool { return h.log.has(told...) })
 	if !outsider.Health().Alone {
 		t.Errorf("the outsider sees members: %+v", outsider.Health())
 	}

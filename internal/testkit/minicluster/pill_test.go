@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/selffence/pill"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -47,20 +48,6 @@ func (l *lines) count(all ...string) (n int) {
 		}
 	}
 	return n
-}
-
-// soon polls for something that takes seconds.
-func soon(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.After(60 * time.Second); !ok(); {
-		select {
-		case <-tick.C:
-		case <-end:
-			t.Fatalf("waited in vain for %s", what)
-		}
-	}
 }
 
 // pillCluster is a cluster of three in which all but the second host obey pills,
@@ -113,7 +100,7 @@ func TestPoisonPill(t *testing.T) {
 	owner.BMC.SetFaults(func(f *ipmitest.Faults) { f.Dead = true })
 	owner.RefuseWrites(true)
 	owner.CutNetwork(true)
-	soon(t, "the reset of a host that is cut off", func() bool { return owner.Resets() > 0 })
+	must.Eventually(t, time.Minute, "the reset of a host that is cut off", func() bool { return owner.Resets() > 0 })
 	if !log.has("self="+string(owner.ID), "resetting this host because of a poison pill", "no master was reached") {
 		t.Error("the host does not say why it reset itself")
 	}
@@ -123,8 +110,8 @@ func TestPoisonPill(t *testing.T) {
 	}
 	// The new boot comes up as cut off as the old one was. What was written about
 	// that one proves nothing to the master, and means nothing to this one.
-	soon(t, "its next boot", func() bool { on, now := owner.Machine.On(); return on && now != boot && owner.AgentRuns() })
-	soon(t, "a line about the old pill", func() bool {
+	must.Eventually(t, time.Minute, "its next boot", func() bool { on, now := owner.Machine.On(); return on && now != boot && owner.AgentRuns() })
+	must.Eventually(t, time.Minute, "a line about the old pill", func() bool {
 		return log.has("self="+string(owner.ID), "ignoring a poison pill", "it is for boot "+string(boot))
 	})
 	time.Sleep(pill.DefaultMasterTimeout + 2*time.Second)
@@ -142,7 +129,7 @@ func TestPoisonPill(t *testing.T) {
 	owner.BMC.SetFaults(func(f *ipmitest.Faults) { f.Dead = false })
 	calm(t, c)
 	once(t, c, true)
-	soon(t, "the pill to be taken back", func() bool {
+	must.Eventually(t, time.Minute, "the pill to be taken back", func() bool {
 		pills, err := c.Pills(t.Context())
 		return err == nil && pills[owner.ID].Withdrawn
 	})
@@ -171,13 +158,13 @@ func TestPillOfAHealthyHost(t *testing.T) {
 	leave(first, st.Term)
 	leave(off, st.Term)
 	leave(owner, haven.Term{Generation: st.Term.Generation})
-	soon(t, "a question and its answer", func() bool {
+	must.Eventually(t, time.Minute, "a question and its answer", func() bool {
 		return log.has("self="+string(first.ID), "the poison pill is no longer valid", "reports to the master")
 	})
-	soon(t, "a host on which it is off", func() bool {
+	must.Eventually(t, time.Minute, "a host on which it is off", func() bool {
 		return log.has("self="+string(off.ID), "ignoring a poison pill", "is off for this host")
 	})
-	soon(t, "a host that knows a newer term", func() bool {
+	must.Eventually(t, time.Minute, "a host that knows a newer term", func() bool {
 		return log.has("self="+string(owner.ID), "ignoring a poison pill", "which is older than")
 	})
 	// What a master said holds, also when it is not reached any more.

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 func TestGateModes(t *testing.T) {
@@ -51,14 +53,14 @@ func passing(g *gate) <-chan syscall.Errno {
 func TestGateHangEndsWithTheMode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate()
-		must(t, g.set(Hang))
+		must.NoError(t, g.set(Hang))
 		a := passing(g)
-		must(t, g.set(Hang))
+		must.NoError(t, g.set(Hang))
 		synctest.Wait()
 		if _, held := g.state(); held != 1 {
 			t.Fatalf("%d requests wait, want 1", held)
 		}
-		must(t, g.set(OK))
+		must.NoError(t, g.set(OK))
 		if e := <-a; e != 0 {
 			t.Errorf("released with %v", e)
 		}
@@ -68,7 +70,7 @@ func TestGateHangEndsWithTheMode(t *testing.T) {
 func TestGateReleaseFailsWhoWaitsAndKeepsTheMode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate()
-		must(t, g.set(Hang))
+		must.NoError(t, g.set(Hang))
 		a, b := passing(g), passing(g)
 		g.release()
 		if e, f := <-a, <-b; e != syscall.EIO || f != syscall.EIO {
@@ -78,7 +80,7 @@ func TestGateReleaseFailsWhoWaitsAndKeepsTheMode(t *testing.T) {
 		if m, held := g.state(); m != Hang || held != 1 {
 			t.Errorf("mode %v with %d waiting, want hang with 1", m, held)
 		}
-		must(t, g.set(EIO))
+		must.NoError(t, g.set(EIO))
 		if e := <-c; e != syscall.EIO {
 			t.Errorf("got %v", e)
 		}
@@ -88,7 +90,7 @@ func TestGateReleaseFailsWhoWaitsAndKeepsTheMode(t *testing.T) {
 func TestGateSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGate()
-		must(t, g.set(Slow(700*time.Millisecond)))
+		must.NoError(t, g.set(Slow(700*time.Millisecond)))
 		start := time.Now()
 		if e := g.pass(reading); e != 0 {
 			t.Fatal(e)
@@ -97,16 +99,9 @@ func TestGateSlow(t *testing.T) {
 			t.Errorf("took %v", d)
 		}
 		a := passing(g)
-		must(t, g.set(OK))
+		must.NoError(t, g.set(OK))
 		if e := <-a; e != 0 || time.Since(start) != 700*time.Millisecond {
 			t.Errorf("a slow request did not end with its mode: %v after %v", e, time.Since(start))
 		}
 	})
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/haven-ha/haven/fencing/ceph"
 	"github.com/haven-ha/haven/fencing/command"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/storagebeat/rados/cephtest"
 )
 
@@ -60,14 +61,14 @@ func newSite(t *testing.T, network string) *site {
 	s := &site{T: t}
 	var err error
 	s.self, err = os.Executable()
-	s.ok(err)
+	must.NoError(s, err)
 	prefix := netip.MustParsePrefix(network)
 	address := prefix.Addr()
 	for i, m := range []*machine{&s.server, &s.old, &s.next} {
 		address = address.Next()
 		*m = machine{fmt.Sprintf("haven-ceph-%d-%d", os.Getpid(), i), address}
-		s.ok(exec.Command("ip", "netns", "add", m.netns).Run())
-		t.Cleanup(func() { s.ok(exec.Command("ip", "netns", "delete", m.netns).Run()) })
+		must.NoError(s, exec.Command("ip", "netns", "add", m.netns).Run())
+		t.Cleanup(func() { must.NoError(s, exec.Command("ip", "netns", "delete", m.netns).Run()) })
 		if i == 0 {
 			s.ip(*m, "link add eth0 address 02:00:00:00:00:01 type bridge")
 		} else {
@@ -76,11 +77,11 @@ func newSite(t *testing.T, network string) *site {
 		s.ip(*m, fmt.Sprintf("address add %s/%d dev eth0 nodad", address, prefix.Bits()), "link set eth0 up", "link set lo up")
 	}
 	s.Cluster, err = cephtest.Start(t.Context(), cephtest.Config{Netns: "/run/netns/" + s.server.netns, Address: s.server.address.String()})
-	s.ok(err)
-	t.Cleanup(func() { s.ok(s.Close()) })
-	s.ok(s.MakePool(t.Context(), "vms"))
-	s.ok(s.MakeUser(t.Context(), "fence", "mon", `allow r, allow command "osd blocklist"`))
-	s.ok(s.MakeUser(t.Context(), "qemu", "mon", "profile rbd", "osd", "profile rbd pool=vms"))
+	must.NoError(s, err)
+	t.Cleanup(func() { must.NoError(s, s.Close()) })
+	must.NoError(s, s.MakePool(t.Context(), "vms"))
+	must.NoError(s, s.MakeUser(t.Context(), "fence", "mon", `allow r, allow command "osd blocklist"`))
+	must.NoError(s, s.MakeUser(t.Context(), "qemu", "mon", "profile rbd", "osd", "profile rbd pool=vms"))
 	return s
 }
 
@@ -91,19 +92,6 @@ func (s *site) run(name string, test func(*site)) {
 		sub.T = t
 		test(&sub)
 	})
-}
-
-func (s *site) ok(err error) {
-	s.Helper()
-	if err != nil {
-		s.Fatal(err)
-	}
-}
-
-func (s *site) must(out string, err error) string {
-	s.Helper()
-	s.ok(err)
-	return out
 }
 
 func (s *site) ip(m machine, commands ...string) {
@@ -128,7 +116,7 @@ func (s *site) command(m machine, args ...string) *exec.Cmd {
 func (s *site) driver(m machine, timeout time.Duration, change func(*ceph.Config)) *ceph.Driver {
 	s.Helper()
 	tool, err := command.NewTool(append(s.next.enter(), s.self, "launch"), "/usr/bin/ceph", timeout, 2)
-	s.ok(err)
+	must.NoError(s, err)
 	cfg := ceph.Config{
 		Program: tool, Conf: s.Conf(), User: "fence",
 		Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.7"), m.address}, Own: []netip.Addr{s.next.address},
@@ -137,7 +125,7 @@ func (s *site) driver(m machine, timeout time.Duration, change func(*ceph.Config
 		change(&cfg)
 	}
 	d, err := ceph.New(cfg)
-	s.ok(err)
+	must.NoError(s, err)
 	return d
 }
 
@@ -153,10 +141,10 @@ func (s *site) open(m machine, image string) *writer {
 	s.Helper()
 	cmd := s.command(m, "qemu-io", "-f", "raw", "-t", "none", "rbd:vms/"+image+":id=qemu:conf="+s.Conf())
 	in, err := cmd.StdinPipe()
-	s.ok(err)
+	must.NoError(s, err)
 	out, err := cmd.StdoutPipe()
-	s.ok(err)
-	s.ok(cmd.Start())
+	must.NoError(s, err)
+	must.NoError(s, cmd.Start())
 	w := &writer{s, cmd, in, bufio.NewScanner(out)}
 	s.Cleanup(w.kill)
 	return w
@@ -167,7 +155,7 @@ func (w *writer) kill() { _, _ = w.cmd.Process.Kill(), w.cmd.Wait() }
 func (w *writer) send(command string, pattern int) {
 	w.s.Helper()
 	_, err := fmt.Fprintf(w.in, "%s -P %d 0 4096\n", command, pattern)
-	w.s.ok(err)
+	must.NoError(w.s, err)
 }
 
 // succeeded waits for the result of the command that was sent.

@@ -28,6 +28,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -230,23 +231,15 @@ func (s *suite) whole(t *testing.T) {
 	})
 }
 
-// until waits for something that the API or the truth tells.
-func (s *suite) until(t *testing.T, what string, is func() (bool, string)) {
+// until waits for a condition of the API or the simulated hosts. cond also returns the state for the failure message.
+func (s *suite) until(t *testing.T, what string, cond func() (bool, string)) {
 	t.Helper()
-	limit, tick := time.NewTimer(patience), time.NewTicker(100*time.Millisecond)
-	defer limit.Stop()
-	defer tick.Stop()
-	for {
-		ok, why := is()
-		if ok {
-			return
+	must.Retry(t, patience, 100*time.Millisecond, what, func() error {
+		if ok, state := cond(); !ok {
+			return errors.New(state)
 		}
-		select {
-		case <-limit.C:
-			t.Fatalf("waited %s in vain until %s: %s", patience, what, why)
-		case <-tick.C:
-		}
-	}
+		return nil
+	})
 }
 
 // slave is the host with the most VMs that is not the master.

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // TestMigrationAndFailoverUnderAppArmor follows one VM whose image root created with mode 600.
@@ -74,7 +75,7 @@ func (c *cluster) installGuard(t *testing.T) {
 // migrate has Haven migrate the VM, which must work at the first attempt.
 func (g *guest) migrate(t *testing.T, to *machine) {
 	t.Helper()
-	check(t, g.c.ask(t.Context(), new(any), "vm", "migrate", g.name, to.name, "--when-possible", "--reason", "test"))
+	must.NoError(t, g.c.ask(t.Context(), new(any), "vm", "migrate", g.name, to.name, "--when-possible", "--reason", "test"))
 	vm := g.await(t, "at the end of its migration", func(vm client.VM) bool {
 		return vm.Migration != nil && vm.Migration.Result != "" && vm.Migration.Result != "waits"
 	})

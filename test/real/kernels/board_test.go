@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // The watchdog drivers.
@@ -74,7 +76,7 @@ func (m *machine) awaitReset(t *testing.T) (time.Time, resetCause) {
 		t.Fatalf("the emulator of %s failed: %s", m.name, m.qemu.ProcessState)
 	}
 	console, err := os.ReadFile(m.file(".console"))
-	check(t, err)
+	must.NoError(t, err)
 	switch text := string(console); {
 	case strings.Contains(text, "Kernel panic"), strings.Contains(text, "reboot: Power down"):
 		t.Fatalf("%s crashed or powered off:\n%s", m.name, text)

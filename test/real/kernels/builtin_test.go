@@ -14,13 +14,14 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // TestBuiltIn runs failovers without a lock_release step. Each host mounts the export twice,
 // with NFS 4.2 and 4.1, and so is two clients. HAVEN_LAB_RUNS repeats the timed failover.
 func TestBuiltIn(t *testing.T) {
 	runs, err := strconv.Atoi(cmp.Or(os.Getenv("HAVEN_LAB_RUNS"), "1"))
-	check(t, err)
+	must.NoError(t, err)
 	c := newClusterOf(t, 3) // A host dies while the server is down, so the store cannot be the third vote.
 	c.initStores(t)
 	c.mounts = []string{"v4", "v41"}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // versions names the exports, their mount points and their stores.
@@ -144,7 +145,7 @@ func (c *cluster) ask(ctx context.Context, answer any, args ...string) error {
 func await[T any](t *testing.T, c *cluster, what string, wanted func(T) bool, args ...string) T {
 	t.Helper()
 	var last T
-	eventually(t, what, func() error {
+	must.Retry(t, patience, retryEvery, what, func() error {
 		var answer T
 		if err := c.ask(t.Context(), &answer, args...); err != nil {
 			return err

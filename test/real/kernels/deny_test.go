@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/nfs"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // TestDeny runs driver nfs against the kernel's server, without agents.
@@ -88,14 +89,14 @@ func (d denial) driver(t *testing.T, path string) *nfs.Driver {
 			return err
 		},
 	})
-	check(t, err)
+	must.NoError(t, err)
 	return driver
 }
 
 func (d denial) set(t *testing.T, action haven.FenceAction) {
 	t.Helper()
 	began := time.Now()
-	check(t, d.driver(t, "/mnt").Set(t.Context(), action, nil))
+	must.NoError(t, d.driver(t, "/mnt").Set(t.Context(), action, nil))
 	t.Logf("%s took %s", action, time.Since(began).Round(100*time.Millisecond))
 }
 
@@ -208,7 +209,7 @@ func (d denial) testWritesFail(t *testing.T) {
 		_, _, err := d.victim.exec(t.Context(), fmt.Sprintf(write, v))
 		t.Logf("%s: a write before Refresh: %v", v, err)
 	}
-	check(t, d.driver(t, "/mnt").Refresh(t.Context()))
+	must.NoError(t, d.driver(t, "/mnt").Refresh(t.Context()))
 	for _, v := range versions() {
 		d.victim.run(t, write, v)
 	}
@@ -286,7 +287,7 @@ func (d denial) testQueuedWrites(t *testing.T) {
 			t.Error("Drain succeeded while the server was unreachable")
 		}
 		heal()
-		eventually(t, "Drain", func() error { return driver.Drain(t.Context()) })
+		must.Retry(t, patience, retryEvery, "Drain", func() error { return driver.Drain(t.Context()) })
 		d.set(t, haven.ActionOn)
 		d.awaitQueue(t)
 		for _, i := range images {
@@ -361,7 +362,7 @@ func (d denial) testMountdThreads(t *testing.T) {
 		t.Error("the denied host can write")
 	}
 	d.set(t, haven.ActionOn)
-	check(t, d.driver(t, "/mnt").Refresh(t.Context()))
+	must.NoError(t, d.driver(t, "/mnt").Refresh(t.Context()))
 	d.victim.run(t, "mkdir -p /mnt/again; mount -o vers=4.1 nfs:/srv/v4 /mnt/again; "+asQEMU+"touch /mnt/again/admitted; umount /mnt/again")
 }
 
@@ -389,7 +390,7 @@ func (d denial) testServerReboot(t *testing.T) {
 	d.set(t, haven.ActionOff)
 	// The reset follows when the test hangs up. It writes nothing to disk.
 	d.server.run(t, "(cat; echo b >/proc/sysrq-trigger) <&0 >/dev/null 2>&1 &")
-	eventually(t, "the server to go down", func() error {
+	must.Retry(t, patience, retryEvery, "the server to go down", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if out, _, _ := d.server.exec(ctx, "cat "+bootID); out == boot {

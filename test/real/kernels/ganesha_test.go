@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"syscall"
 	"testing"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // ganesha is an NFS server at 10.79.0.1 that runs without emulation. It exports a directory as /srv/v4.
@@ -47,10 +49,10 @@ func (g *ganesha) kill() {
 // startLogged starts a program, and appends its output to a file.
 func startLogged(t *testing.T, cmd *exec.Cmd, file string) {
 	log, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
-	check(t, err)
+	must.NoError(t, err)
 	defer log.Close()
 	cmd.Stdout, cmd.Stderr = log, log
-	check(t, cmd.Start())
+	must.NoError(t, cmd.Start())
 }
 
 func killAndWait(cmd *exec.Cmd) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab/guestos"
 )
 
@@ -102,7 +103,7 @@ func (g *guest) await(t *testing.T, what string, wanted func(client.VM) bool) cl
 func (g *guest) header(t *testing.T) (guestos.Header, error) {
 	t.Helper()
 	sectors, err := base64.StdEncoding.DecodeString(g.c.server.run(t, "head -c %d /srv/%s | base64", 2*guestos.SectorSize, g.disk))
-	check(t, err)
+	must.NoError(t, err)
 	return guestos.ReadHeader(bytes.NewReader(sectors))
 }
 
@@ -111,7 +112,7 @@ func (g *guest) header(t *testing.T) (guestos.Header, error) {
 func (g *guest) awaitWrite(t *testing.T, boots uint32) {
 	t.Helper()
 	before, _ := g.header(t) // zero if it never wrote
-	eventually(t, g.name+" to write", func() error {
+	must.Retry(t, patience, retryEvery, g.name+" to write", func() error {
 		h, err := g.header(t)
 		if h.Conflicts > 0 || h.Boots > boots {
 			t.Fatalf("%s has %d boots and %d conflicts, want %d and 0", g.name, h.Boots, h.Conflicts, boots)

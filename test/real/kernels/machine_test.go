@@ -18,10 +18,15 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // patience bounds every wait. It is generous because all machines are emulated.
 const patience = 8 * time.Minute
+
+// retryEvery is the interval at which a wait checks its condition.
+const retryEvery = 2 * time.Second
 
 // networks are the bridges, in the order of a machine's interfaces.
 func networks() []string { return []string{"mgmt", "storage", "bmc"} }
@@ -198,7 +203,7 @@ func (m *machine) run(t *testing.T, format string, args ...any) string {
 // await repeats a script until it succeeds.
 func (m *machine) await(t *testing.T, script string) {
 	t.Helper()
-	eventually(t, m.name+": "+script, func() error {
+	must.Retry(t, patience, retryEvery, m.name+": "+script, func() error {
 		out, _, err := m.exec(t.Context(), script)
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
@@ -220,8 +225,8 @@ func (m *machine) awaitBoot(t *testing.T) {
 			return
 		}
 		t.Logf("the clock of %s drifts by %s in 4 s; booting it again", m.name, drift)
-		check(t, m.switchPower(false))
-		check(t, m.switchPower(true))
+		must.NoError(t, m.switchPower(false))
+		must.NoError(t, m.switchPower(true))
 	}
 	t.Fatalf("the clock of %s runs at the wrong rate; these tests need two idle cores", m.name)
 }
@@ -233,34 +238,10 @@ func (m *machine) clockLead(t *testing.T) time.Duration {
 	lead := -time.Hour
 	for range 5 {
 		out, at, err := m.exec(t.Context(), "echo ${EPOCHREALTIME/./}")
-		check(t, err)
+		must.NoError(t, err)
 		micros, err := strconv.ParseInt(out, 10, 64)
-		check(t, err)
+		must.NoError(t, err)
 		lead = max(lead, time.UnixMicro(micros).Sub(at))
 	}
 	return lead
-}
-
-// eventually polls until try succeeds.
-func eventually(t *testing.T, what string, try func() error) {
-	t.Helper()
-	deadline, tick := time.After(patience), time.Tick(2*time.Second)
-	for {
-		err := try()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick:
-		case <-deadline:
-			t.Fatalf("waited %s for %s: %v", patience, what, err)
-		}
-	}
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

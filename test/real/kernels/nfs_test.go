@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/explain/doctor"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // The configuration files. Only the first two have the built-in release.
@@ -81,7 +82,7 @@ func (f *failover) powerOff(t *testing.T) {
 	if f.justBefore != nil {
 		f.justBefore()
 	}
-	check(t, f.victim.switchPower(false))
+	must.NoError(t, f.victim.switchPower(false))
 	f.off = time.Now()
 	f.incident = f.c.provedIncident(t, f.victim, boot)
 	f.proved = f.incident.Proof.At.Add(-leads[f.incident.Proof.By])
@@ -206,7 +207,7 @@ func (c *cluster) testNoRelease(t *testing.T) {
 	} else {
 		f.awaitRestart(t, "v3")
 	}
-	check(t, f.victim.switchPower(true))
+	must.NoError(t, f.victim.switchPower(true))
 	f.victim.awaitBoot(t)
 	f.awaitLockEnd(t, "v3")
 	f.guests["v3"].awaitWrite(t, 2)
@@ -227,9 +228,9 @@ func (c *cluster) testServerRestart(t *testing.T) {
 
 	// The grace period ends early when all clients have come back. This one never does.
 	c.server.run(t, "mount -o vers=4.2 nfs:/srv/v4 /mnt; "+asQEMU+"touch /mnt/absent-client; sync")
-	check(t, c.server.switchPower(false))
+	must.NoError(t, c.server.switchPower(false))
 	off := time.Now()
-	check(t, c.server.switchPower(true))
+	must.NoError(t, c.server.switchPower(true))
 	c.server.await(t, "dmesg | grep 'starting 90-second grace period'")
 	began := time.Now()
 	c.server.await(t, "grep Y /proc/fs/nfsd/v4_end_grace")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // TestFencingSetup installs the deb packages, follows the output of "haven nfs setup", adds a second
@@ -159,7 +160,7 @@ func (s *fencingSite) testPulledPlug(t *testing.T) {
 	victim.run(t, "sync")
 
 	ip(t, "address delete %s/24 dev bmc", victim.bmcAddress())
-	check(t, victim.switchPower(false))
+	must.NoError(t, victim.switchPower(false))
 	f := &failover{c: s.cluster, victim: victim, guests: guests, off: time.Now()}
 	await(t, s.cluster, "the denial", func(hosts []client.Host) bool {
 		return slices.ContainsFunc(hosts, func(h client.Host) bool {

@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // packagedTimers are the settings for "haven init" that leave room for emulation.
@@ -38,7 +40,7 @@ func runOnAll(t *testing.T, machines []*machine, script string) {
 		}()
 	}
 	for range machines {
-		check(t, <-results)
+		must.NoError(t, <-results)
 	}
 }
 
@@ -49,10 +51,10 @@ func (c *cluster) initOn(t *testing.T, h *machine, flags, settings string) {
 	}
 	t.Log(h.run(t, "haven init --cluster lab --timeout 5m --address %s %s", h.address(), flags))
 	var token struct{ Secret string }
-	check(t, json.Unmarshal([]byte(h.run(t, "haven token create tester --role admin -o json 2>/dev/null")), &token))
+	must.NoError(t, json.Unmarshal([]byte(h.run(t, "haven token create tester --role admin -o json 2>/dev/null")), &token))
 	c.etc, c.token = h.dir, "token"
-	check(t, os.WriteFile(filepath.Join(c.etc, c.token), []byte(token.Secret), 0o600))
-	check(t, os.WriteFile(c.etc+"/ca.pem", []byte(h.run(t, "cat /etc/haven/ca.pem")), 0o600))
+	must.NoError(t, os.WriteFile(filepath.Join(c.etc, c.token), []byte(token.Secret), 0o600))
+	must.NoError(t, os.WriteFile(c.etc+"/ca.pem", []byte(h.run(t, "cat /etc/haven/ca.pem")), 0o600))
 }
 
 // addHost invites another host to this one's cluster, and runs the printed command there.

@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/nfs4"
 	"github.com/haven-ha/haven/internal/netx/oncrpc"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // TestProtocol runs package nfs4 against real servers and clients, without agents.
@@ -106,7 +107,7 @@ func (p protocol) identify(t *testing.T) nfs4.Client {
 	}
 	fields := strings.Fields(p.victim.run(t, "grep ' /mnt/v4 ' /proc/self/mountinfo"))
 	clients, local, err := nfs4.Identify(root, strings.Split(fields[len(fields)-1], ","))
-	check(t, err)
+	must.NoError(t, err)
 	if err := verify(t, p.caller, clients[0]); err != nil || local.String() != p.victim.storageAddress() {
 		t.Fatalf("%q at %s: %v", clients[0].Owner, local, err)
 	}
@@ -116,7 +117,7 @@ func (p protocol) identify(t *testing.T) nfs4.Client {
 // verify asks the server about one client. The server must not fail the safety test.
 func verify(t *testing.T, caller nfs4.Caller, client nfs4.Client) error {
 	t.Helper()
-	check(t, caller.Ping(t.Context(), client.Server))
+	must.NoError(t, caller.Ping(t.Context(), client.Server))
 	known, err := caller.Verify(t.Context(), client.Server, client.Minor, client.Owner)
 	if errors.Is(err, nfs4.ErrUnsafeServer) {
 		t.Fatal(err)
@@ -130,7 +131,7 @@ func verify(t *testing.T, caller nfs4.Caller, client nfs4.Client) error {
 func (p protocol) ticket(t *testing.T, client nfs4.Client) nfs4.Ticket {
 	t.Helper()
 	ticket, err := p.caller.Prepare(t.Context(), client)
-	check(t, err)
+	must.NoError(t, err)
 	return ticket
 }
 
@@ -193,7 +194,7 @@ func (p protocol) testServerRestart(t *testing.T, survivor workload) {
 // The host boots and takes locks after the master has found it silent.
 func (p protocol) testBootBeforeConfirm(t *testing.T) {
 	client := p.identify(t)
-	check(t, p.victim.switchPower(false))
+	must.NoError(t, p.victim.switchPower(false))
 	p.victim.ensureOn(t)
 	// The server has not heard of the new boot yet. Preparing only now keeps the ticket younger than a lease.
 	ticket := p.ticket(t, client)
@@ -218,7 +219,7 @@ func (p protocol) testMountedWithoutLocks(t *testing.T) {
 	p.victim.unmount(t)
 	p.victim.mount(t, p.version)
 	client := p.identify(t)
-	check(t, p.caller.Confirm(t.Context(), client, p.ticket(t, client)))
+	must.NoError(t, p.caller.Confirm(t.Context(), client, p.ticket(t, client)))
 	p.use(t, p.victim).checkUnharmed(t)
 }
 
@@ -246,7 +247,7 @@ func (p protocol) testRelease(t *testing.T) {
 	mustFail(t, p.survivor, takeOver, "locked")
 
 	began := time.Now()
-	check(t, p.caller.Confirm(t.Context(), client, p.ticket(t, client)))
+	must.NoError(t, p.caller.Confirm(t.Context(), client, p.ticket(t, client)))
 	t.Log("the release took", time.Since(began).Round(time.Millisecond))
 	if dead.lock.held(t) {
 		t.Error("the lock is still there")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab/guestos"
 )
 
@@ -42,8 +43,8 @@ func newRack(t *testing.T) *rack {
 	local(t, dir, "install", "-d", "share", r.export)
 	local(t, ".", "cp", "boot.sh", dir+"/share")
 	copyPackages(t, dir+"/share")
-	check(t, os.WriteFile(dir+"/share/hosts", []byte("127.0.0.1 localhost\n10.79.0.1 nfs\n10.77.0.11 h1\n10.77.0.12 h2\n"), 0o644))
-	check(t, os.WriteFile(dir+"/share/guest.bin", guestos.Slow, 0o644))
+	must.NoError(t, os.WriteFile(dir+"/share/hosts", []byte("127.0.0.1 localhost\n10.79.0.1 nfs\n10.77.0.11 h1\n10.77.0.12 h2\n"), 0o644))
+	must.NoError(t, os.WriteFile(dir+"/share/guest.bin", guestos.Slow, 0o644))
 	makeNetworks(t, r.hosts)
 	// The lease ends before any watchdog's deadline, so that no image lock hides a second writer.
 	newGanesha(t, r.export, "Graceless = true; Lease_Lifetime = 30;")
@@ -71,7 +72,7 @@ func (r *rack) begin(t *testing.T, b board) {
 			r.showLogs(t)
 			console, _ := os.ReadFile(r.victim.file(".console"))
 			t.Logf("console of %s:\n%s", r.victim.name, console)
-			check(t, r.victim.switchPower(false))
+			must.NoError(t, r.victim.switchPower(false))
 		}
 	})
 	if !r.victim.isOn() || *r.victim.board != b {
@@ -79,7 +80,7 @@ func (r *rack) begin(t *testing.T, b board) {
 			r.vm.remove()
 			r.vm = nil
 		}
-		check(t, r.victim.switchPower(false))
+		must.NoError(t, r.victim.switchPower(false))
 		r.victim.board = &b
 		r.bootVictim(t)
 	}
@@ -99,7 +100,7 @@ func (r *rack) begin(t *testing.T, b board) {
 
 func (r *rack) bootVictim(t *testing.T) {
 	t.Helper()
-	check(t, os.Truncate(r.victim.file(".console"), 0)) // awaitReset must see only this boot.
+	must.NoError(t, os.Truncate(r.victim.file(".console"), 0)) // awaitReset must see only this boot.
 	r.victim.setCables(t, "up", networks()...)
 	r.victim.ensureOn(t)
 }
@@ -145,10 +146,10 @@ func (r *rack) awaitVMOn(t *testing.T, h *machine) {
 func (r *rack) awaitWrites(t *testing.T) {
 	t.Helper()
 	disk, err := os.Open(filepath.Join(r.export, filepath.Base(r.vm.disk)))
-	check(t, err)
+	must.NoError(t, err)
 	defer disk.Close()
 	before, _ := guestos.ReadHeader(disk) // zero if it never wrote
-	eventually(t, r.vm.name+" to write", func() error {
+	must.Retry(t, patience, retryEvery, r.vm.name+" to write", func() error {
 		j, err := guestos.ReadJournal(disk)
 		if j.SecondWriters() > 0 || j.Boots > r.boots {
 			t.Fatalf("%s has %d boots and %d signs of a second writer, want %d and 0: %+v", r.vm.name, j.Boots, j.SecondWriters(), r.boots, j.Runs())

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // senderXML takes the name, the disk below /mnt, and the MAC address.
@@ -66,7 +68,7 @@ func (s *site) newSender(prefix, dir string) *sender {
 func readLocalImage(file string) func(*testing.T) []byte {
 	return func(t *testing.T) []byte {
 		image, err := os.ReadFile(file)
-		check(t, err)
+		must.NoError(t, err)
 		return image[:senderImageStart]
 	}
 }
@@ -74,7 +76,7 @@ func readLocalImage(file string) func(*testing.T) []byte {
 func readImageOn(server *machine, file string) func(*testing.T) []byte {
 	return func(t *testing.T) []byte {
 		image, err := base64.StdEncoding.DecodeString(server.run(t, "head -c %d %s | base64", senderImageStart, file))
-		check(t, err)
+		must.NoError(t, err)
 		return image
 	}
 }
@@ -124,7 +126,7 @@ func (s *sender) droppedAfter(at time.Time) int {
 func (s *sender) awaitWrite(t *testing.T, after time.Time) time.Time {
 	t.Helper()
 	var wrote frame
-	eventually(t, s.name+" to write", func() error {
+	must.Retry(t, patience, retryEvery, s.name+" to write", func() error {
 		if len(s.wire.framesOf(s.mac, s.boot+1, time.Time{})) > 0 {
 			t.Fatalf("%s was restarted", s.name)
 		}

@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"testing"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // nfsServer is a program that can export /srv/v4 on the server machine. Its fields are scripts.
@@ -74,7 +76,7 @@ func (c *cluster) startServer(t *testing.T, s nfsServer) {
 func (m *machine) ensureOn(t *testing.T) {
 	t.Helper()
 	if !m.isOn() {
-		check(t, m.switchPower(true))
+		must.NoError(t, m.switchPower(true))
 		m.awaitBoot(t)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab/gobmc"
 	"github.com/haven-ha/haven/test/lab/guestos"
 )
@@ -123,9 +124,9 @@ func (c *cluster) boot(t *testing.T) {
 // create gives the machine a new disk, and switches it on until the test ends.
 func (m *machine) create(t *testing.T) {
 	local(t, m.dir, "qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", os.Getenv(imageVariable)+"/root.img", m.file(".qcow2"))
-	check(t, m.switchPower(true))
+	must.NoError(t, m.switchPower(true))
 	t.Cleanup(func() {
-		check(t, m.switchPower(false))
+		must.NoError(t, m.switchPower(false))
 		if console, _ := os.ReadFile(m.file(".console")); t.Failed() {
 			t.Logf("console of %s:\n%s", m.name, console[max(0, len(console)-2000):])
 		}
@@ -134,15 +135,17 @@ func (m *machine) create(t *testing.T) {
 
 // writeShare fills the directory that the machines see as /lab.
 func (c *cluster) writeShare(t *testing.T, share string) {
-	check(t, os.MkdirAll(c.etc, 0o755))
-	check(t, os.Mkdir(share+"/units", 0o755))
+	must.NoError(t, os.MkdirAll(c.etc, 0o755))
+	must.NoError(t, os.Mkdir(share+"/units", 0o755))
 	local(t, ".", "cp", "boot.sh", "../../../packaging/libvirt-hook", share)
 	local(t, ".", "cp", "-r", os.Getenv(programsVariable), share+"/bin")
 	local(t, "../../../packaging", "cp", "havend.service", "haven-helper.service", "haven-gate.service", share+"/units")
-	write := func(name, text string) { check(t, os.WriteFile(filepath.Join(share, name), []byte(text), 0o644)) }
+	write := func(name, text string) {
+		must.NoError(t, os.WriteFile(filepath.Join(share, name), []byte(text), 0o644))
+	}
 	read := func(name string) string {
 		text, err := os.ReadFile(filepath.Join(share, name))
-		check(t, err)
+		must.NoError(t, err)
 		return string(text)
 	}
 
@@ -205,14 +208,14 @@ func deleteLinkAtEnd(t *testing.T, name string) {
 func serveBMC(t *testing.T, m *machine) {
 	ip(t, "address add %s/24 dev bmc", m.bmcAddress())
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.ParseIP(m.bmcAddress()), Port: 623})
-	check(t, err)
+	must.NoError(t, err)
 	config := gobmc.Config{
 		GUID:     [16]byte{6: 0x40, 8: 0x80, 15: byte(m.number)},
 		Accounts: []gobmc.Account{{Name: "haven", Password: bmcPassword, Privilege: gobmc.Operator}},
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- gobmc.Serve(t.Context(), conn, config, m) }()
-	t.Cleanup(func() { check(t, <-ended) })
+	t.Cleanup(func() { must.NoError(t, <-ended) })
 }
 
 func ip(t *testing.T, format string, args ...any) {

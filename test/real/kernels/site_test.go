@@ -16,6 +16,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // site is two emulated servers with different kernels, a witness and two NFS servers, set up as
@@ -82,8 +83,8 @@ func (s *site) writeShare(t *testing.T) {
 	local(t, ".", "cp", "-r", "boot.sh", "../../../build/newer", share)
 	copyPackages(t, share)
 	assembleSender(t, share+"/sender.bin")
-	check(t, os.WriteFile(share+"/guest-bridge", nil, 0o644))
-	check(t, os.WriteFile(share+"/hosts", []byte("127.0.0.1 localhost\n10.79.0.1 nfs\n10.77.0.11 h1\n10.77.0.12 h2\n"), 0o644))
+	must.NoError(t, os.WriteFile(share+"/guest-bridge", nil, 0o644))
+	must.NoError(t, os.WriteFile(share+"/hosts", []byte("127.0.0.1 localhost\n10.79.0.1 nfs\n10.77.0.11 h1\n10.77.0.12 h2\n"), 0o644))
 }
 
 func (s *site) addWitness(t *testing.T) {
@@ -96,13 +97,13 @@ func (s *site) addWitness(t *testing.T) {
 		Setsid: true, Pdeathsig: syscall.SIGKILL,
 	}
 	stdin, err := agent.StdinPipe()
-	check(t, err)
+	must.NoError(t, err)
 	startLogged(t, agent, w.file(".log"))
 	s.stopWitness = func() { killAndWait(agent) }
 	t.Cleanup(s.stopWitness)
 	ip(t, "link add %s-mgmt up master mgmt type veth peer name eth0 netns %d", w.name, agent.Process.Pid)
 	_, err = fmt.Fprintln(stdin, token)
-	check(t, err)
+	must.NoError(t, err)
 }
 
 // begin prepares a case: all hosts are healthy and have a lease, and the VMs run on the host with that kernel.

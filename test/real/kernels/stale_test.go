@@ -10,6 +10,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/explain/doctor"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // exportAgain gives each export a new directory with the same files. Every file handle contains the inode
@@ -52,7 +53,7 @@ func (c *cluster) testStaleHandles(t *testing.T) {
 	report := await(t, c, "doctor's findings", func(doctor.Report) bool { return true }, "doctor", owner.name)
 	checked := owner.run(t, "haven store check v4 2>&1 || true")
 	said, err := json.Marshal([]any{status, report, checked})
-	check(t, err)
+	must.NoError(t, err)
 	for _, wrong := range []string{"allowed_hosts=", "store init", "repair the storage server"} {
 		if strings.Contains(string(said), wrong) {
 			t.Errorf("%q misleads in %s", wrong, said)

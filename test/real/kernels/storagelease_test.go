@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // TestStorageLease runs the packages with a storage lease (decision 0044). Every case has one VM on Linux nfsd
@@ -124,10 +125,10 @@ func (s *site) killAgentAndRebootNAS(t *testing.T) {
 	s.victim.run(t, `mkdir %s; printf '[Service]\nRestart=no\n' >%[1]s/down.conf; systemctl daemon-reload
 		systemctl kill --signal=KILL havend`, dropIn)
 	s.ganesha.kill()
-	check(t, s.server.switchPower(false))
+	must.NoError(t, s.server.switchPower(false))
 	s.keepState(t, beyondProof)
 	s.ganesha.start(t)
-	check(t, s.server.switchPower(true))
+	must.NoError(t, s.server.switchPower(true))
 	s.server.await(t, "systemctl is-active nfs-server")
 	s.awaitWrites(t)
 	for _, vm := range s.vms {
@@ -139,7 +140,7 @@ func (s *site) killAgentAndRebootNAS(t *testing.T) {
 
 func (s *site) pullPlug(t *testing.T) {
 	boot := s.victim.bootID(t)
-	check(t, s.victim.switchPower(false))
+	must.NoError(t, s.victim.switchPower(false))
 	s.awaitFailover(t, boot, time.Now())
 	s.checkRejoin(t, boot)
 }
@@ -165,7 +166,7 @@ func (s *site) openAfterProof(t *testing.T) {
 	s.victim.setCables(t, "up", "storage")
 	s.victim.run(t, "haven fence open --yes")
 	for i, vm := range s.vms {
-		eventually(t, "the killed write of "+vm.name, func() error {
+		must.Retry(t, patience, retryEvery, "the killed write of "+vm.name, func() error {
 			if vm.writesOf(t, vm.boot-1) == writes[i] {
 				return errors.New("the image is unchanged")
 			}
@@ -208,7 +209,7 @@ func (s *site) flushDuringCut(t *testing.T) {
 	s.checkStatusShowsGate(t)
 	for _, vm := range s.vms {
 		sent := vm.framesAtTap(t, s.victim)
-		eventually(t, "a frame of the old copy of "+vm.name, func() error {
+		must.Retry(t, patience, retryEvery, "a frame of the old copy of "+vm.name, func() error {
 			if vm.framesAtTap(t, s.victim) == sent {
 				return errors.New("its tap has received none")
 			}
@@ -424,7 +425,7 @@ func (s *site) checkRejoin(t *testing.T, boot haven.BootID) {
 // rejoin boots the victim after a failover. It must leave the VMs to the survivor, which becomes the next victim.
 func (s *site) rejoin(t *testing.T, boot haven.BootID) {
 	t.Helper()
-	check(t, os.Truncate(s.victim.file(".console"), 0)) // awaitReset must see only the next boot.
+	must.NoError(t, os.Truncate(s.victim.file(".console"), 0)) // awaitReset must see only the next boot.
 	s.victim.ensureOn(t)
 	if s.victim.bootID(t) == boot {
 		t.Fatalf("%s has its old boot ID", s.victim.name)

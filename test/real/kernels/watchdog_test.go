@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // TestServers runs the packages on emulated servers with KVM and Linux's own watchdog drivers.
@@ -109,7 +110,7 @@ func (r *rack) cutAndReboot(t *testing.T) {
 // pullPlug also checks that the host returns without starting its old VM.
 func (r *rack) pullPlug(t *testing.T) {
 	armed := r.awaitArmed(t)
-	check(t, r.victim.switchPower(false))
+	must.NoError(t, r.victim.switchPower(false))
 	pulled := time.Now()
 	proved := r.awaitFailover(t, armed).Sub(pulled)
 	t.Logf("deadline %.0f s, proof after %.1f s", deadlineOf(armed).Seconds(), proved.Seconds())
@@ -185,7 +186,7 @@ func (r *rack) awaitFailover(t *testing.T, armed client.Host) time.Time {
 func (r *rack) proofOf(t *testing.T, h client.Host) *haven.Proof {
 	t.Helper()
 	var incidents []client.Incident
-	check(t, r.ask(t.Context(), &incidents, "incidents"))
+	must.NoError(t, r.ask(t.Context(), &incidents, "incidents"))
 	for _, in := range incidents {
 		if in.Boot == h.Boot && in.Proof != nil {
 			return in.Proof

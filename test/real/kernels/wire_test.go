@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 const senderEtherType = 0x88b5
@@ -37,9 +39,9 @@ type wire struct {
 func watchWire(t *testing.T) *wire {
 	everything := int(binary.NativeEndian.Uint16([]byte{0, unix.ETH_P_ALL}))
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, everything)
-	check(t, err)
+	must.NoError(t, err)
 	socket := os.NewFile(uintptr(fd), "packets")
-	check(t, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20))
+	must.NoError(t, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20))
 	w, ended := &wire{frames: map[string][]frame{}, lastNFS: map[string]time.Time{}}, make(chan struct{})
 	go func() {
 		defer close(ended)

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // The APIs' addresses in the cloud's network. Attached lab hosts have all but Placement.
@@ -50,8 +52,8 @@ func NewAdmin(t testing.TB, dial func(ctx context.Context, network, address stri
 	resp, err := a.client.Post(Keystone+"/auth/tokens", "application/json", strings.NewReader(`{"auth": {
 		"identity": {"methods": ["password"], "password": {"user": {"name": "admin", "password": "secret", "domain": {"id": "default"}}}},
 		"scope": {"project": {"name": "admin", "domain": {"id": "default"}}}}}`))
-	must(t, err)
-	must(t, resp.Body.Close())
+	must.NoError(t, err)
+	must.NoError(t, resp.Body.Close())
 	if a.token = resp.Header.Get("X-Subject-Token"); a.token == "" {
 		t.Fatalf("log in to Keystone: %s", resp.Status)
 	}
@@ -61,7 +63,7 @@ func NewAdmin(t testing.TB, dial func(ctx context.Context, network, address stri
 // Call sends a request, and decodes the reply unless into is nil.
 func (a *Admin) Call(method, url, body string, into any) {
 	a.t.Helper()
-	must(a.t, a.try(method, url, body, into))
+	must.NoError(a.t, a.try(method, url, body, into))
 }
 
 func (a *Admin) try(method, url, body string, into any) error {
@@ -162,7 +164,7 @@ func (a *Admin) create(name, host, group string, server map[string]any) string {
 		request["os:scheduler_hints"] = map[string]string{"group": group}
 	}
 	body, err := json.Marshal(request)
-	must(a.t, err)
+	must.NoError(a.t, err)
 	var reply struct{ Server struct{ ID string } }
 	a.Call("POST", Nova+"/servers", string(body), &reply)
 	a.Await(reply.Server.ID, "ACTIVE")

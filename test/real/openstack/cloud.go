@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -42,12 +43,12 @@ func Start(t testing.TB) *Cloud {
 		t.Fatalf("another test uses %s: %v", root, err)
 	}
 	c := &Cloud{services: map[string]*process{}, computes: map[string]bool{}}
-	must(t, os.RemoveAll(c.state("")))
+	must.NoError(t, os.RemoveAll(c.state("")))
 	t.Cleanup(func() {
 		if t.Failed() {
 			kept := filepath.Join(root, "log-"+filepath.Base(t.Name())) // The next cloud removes the state.
-			must(t, os.RemoveAll(kept))
-			must(t, os.Rename(c.state("log"), kept))
+			must.NoError(t, os.RemoveAll(kept))
+			must.NoError(t, os.Rename(c.state("log"), kept))
 			t.Logf("OpenStack's logs are in %s", kept)
 		}
 	})
@@ -55,7 +56,7 @@ func Start(t testing.TB) *Cloud {
 		"chroot", root, "/usr/bin/env", "-i", "/bin/bash", "/inside/cloud.sh", "run")
 	p.awaitLine(t)
 	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.cmd.Process.Pid))
-	must(t, err)
+	must.NoError(t, err)
 	c.pid = strings.TrimSpace(string(children))
 	c.launch(t, "rabbitmq", "keystone", "placement", "other-cell")
 	c.Admin = NewAdmin(t, c.Dial)
@@ -146,7 +147,7 @@ func (c *Cloud) awaitReport(query string) {
 func (c *Cloud) Freeze(name string) (thaw func()) {
 	signal := func(signal string) {
 		_, err := fmt.Fprintln(c.services[name].stdin, signal)
-		must(c.t, err)
+		must.NoError(c.t, err)
 		c.services[name].awaitLine(c.t)
 	}
 	signal("STOP")
@@ -180,11 +181,11 @@ func start(t testing.TB, program string, args ...string) *process {
 	p.cmd.Stderr = os.Stderr
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // an interrupt must not end the script before its services
 	stdout, err := p.cmd.StdoutPipe()
-	must(t, err)
+	must.NoError(t, err)
 	p.stdout = bufio.NewScanner(stdout)
 	p.stdin, err = p.cmd.StdinPipe()
-	must(t, err)
-	must(t, p.cmd.Start())
+	must.NoError(t, err)
+	must.NoError(t, p.cmd.Start())
 	t.Cleanup(p.stop)
 	return p
 }
@@ -200,11 +201,4 @@ func (p *process) awaitLine(t testing.TB) {
 func (p *process) stop() {
 	_ = p.stdin.Close()
 	_ = p.cmd.Wait()
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

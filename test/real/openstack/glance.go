@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 	"github.com/haven-ha/haven/test/lab/guestos"
 )
@@ -38,7 +39,7 @@ func (c *Cloud) serveGlance() {
 	}
 	serve := func(path string, value any) {
 		body, err := json.Marshal(value)
-		must(c.t, err)
+		must.NoError(c.t, err)
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, _ *http.Request) { send(w, "application/json", body) })
 	}
 	link := map[string]string{"rel": "self", "href": glance + "/v2/"}
@@ -54,7 +55,7 @@ func (c *Cloud) serveGlance() {
 // serve answers HTTP in a network namespace until the test ends.
 func (c *Cloud) serve(ns lab.Netns, address string, handler http.Handler) {
 	listener, err := ns.Listen("tcp", address)
-	must(c.t, err)
+	must.NoError(c.t, err)
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}
 	go server.Serve(listener) //nolint:errcheck // it ends with Close
 	c.t.Cleanup(func() { _ = server.Close() })

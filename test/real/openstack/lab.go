@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 	"github.com/haven-ha/haven/test/lab/guestos"
 )
@@ -43,7 +44,7 @@ helper_command = privsep-helper --config-file /etc/nova/nova.conf
 // lab's shared storage. A host's power switch does not reach them: use [Cloud.Kill].
 func (c *Cloud) Attach(l *lab.Lab, onEvacuate func(Evacuation)) {
 	c.t.Helper()
-	must(c.t, os.MkdirAll(filepath.Join(l.ExportDir(), "nova"), 0o755))
+	must.NoError(c.t, os.MkdirAll(filepath.Join(l.ExportDir(), "nova"), 0o755))
 	mount := exec.Command("nsenter", "-t", c.pid, "--mount", "mount", "--bind", l.ExportDir(), root+lab.HostStorePath)
 	if out, err := mount.CombinedOutput(); err != nil {
 		c.t.Fatalf("mount the lab's storage: %v: %s", err, out)
@@ -53,9 +54,9 @@ func (c *Cloud) Attach(l *lab.Lab, onEvacuate func(Evacuation)) {
 			c.serve(h.Netns(), address, c.proxy(address, onEvacuate))
 		}
 		listener, err := net.Listen("unix", c.state(h.Name+".sock"))
-		must(c.t, err)
+		must.NoError(c.t, err)
 		c.relay(listener, func() (net.Conn, error) { return net.Dial("unix", h.LibvirtSocket()) })
-		must(c.t, os.WriteFile(c.state(h.Name+".conf"), fmt.Appendf(nil, libvirtConf, h.Name), 0o600))
+		must.NoError(c.t, os.WriteFile(c.state(h.Name+".conf"), fmt.Appendf(nil, libvirtConf, h.Name), 0o600))
 		c.StartCompute(h.Name)
 	}
 	c.AwaitComputes()

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 	"github.com/haven-ha/haven/test/lab/guestos"
 )
@@ -28,10 +29,10 @@ func (c *Cloud) Volume(properties string) string {
 		c.t.Fatalf("the volume is %+v, with the files %q", reply.Volume, files)
 	}
 	disk, err := os.OpenFile(files[0], os.O_WRONLY, 0)
-	must(c.t, err)
+	must.NoError(c.t, err)
 	_, err = disk.Write(guestos.Slow)
-	must(c.t, err)
-	must(c.t, disk.Close())
+	must.NoError(c.t, err)
+	must.NoError(c.t, disk.Close())
 	c.Call("POST", url+"/action", `{"os-set_bootable": {"bootable": true}}`, nil)
 	c.Call("POST", url+"/action", `{"os-set_image_metadata": {"metadata": `+properties+`}}`, nil)
 	return reply.Volume.ID

@@ -24,13 +24,13 @@ type controller struct {
 func newController(t *testing.T, hosts int) *controller {
 	t.Helper()
 	c := &controller{site: newSite(t, 0), dir: t.TempDir()}
-	must(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(c.dir, "key"))
+	mustRun(t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(c.dir, "key"))
 	for n := 1; n <= hosts; n++ {
 		c.bootHost(n)
 	}
-	_, inventory, _ := strings.Cut(must(t, "cat", "../../../docs/recipes/ansible.md"), "```ini\n")
+	_, inventory, _ := strings.Cut(mustRun(t, "cat", "../../../docs/recipes/ansible.md"), "```ini\n")
 	inventory, _, _ = strings.Cut(inventory, "```")
-	c.inventory = strings.Replace(inventory, "/srv/haven", strings.TrimSpace(must(t, "realpath", "../../..")), 1)
+	c.inventory = strings.Replace(inventory, "/srv/haven", strings.TrimSpace(mustRun(t, "realpath", "../../..")), 1)
 	c.write("secrets.yml", "haven_bmc_password: "+bmcPassword+"\n")
 	c.write("vault-pass", "vault\n")
 	c.write("ansible.cfg", "[defaults]\nremote_user=root\nprivate_key_file=key\nvault_password_file=vault-pass\ninterpreter_python=/usr/bin/python3\n"+
@@ -45,7 +45,7 @@ func newController(t *testing.T, hosts int) *controller {
 func (c *controller) bootHost(n int) *machine {
 	c.t.Helper()
 	m := c.addBareHost(n)
-	m.write("/root/.ssh/authorized_keys", must(c.t, "cat", filepath.Join(c.dir, "key.pub")))
+	m.write("/root/.ssh/authorized_keys", mustRun(c.t, "cat", filepath.Join(c.dir, "key.pub")))
 	// The network has no repositories.
 	m.run("rm /root/bmc.password /etc/apt/sources.list; systemctl start ssh")
 	return m
@@ -72,7 +72,7 @@ func (c *controller) ansible(program string, args ...string) (string, error) {
 func (c *controller) play(args string, succeeds bool, patterns ...string) {
 	c.t.Helper()
 	c.write("inventory", c.inventory)
-	playbook := strings.TrimSpace(must(c.t, "realpath", "../../../packaging/ansible/haven.yml"))
+	playbook := strings.TrimSpace(mustRun(c.t, "realpath", "../../../packaging/ansible/haven.yml"))
 	begin := time.Now()
 	out, err := c.ansible("ansible-playbook", append([]string{"-vvvv", "--diff", "-i", "inventory", "-e", "@secrets.yml", playbook}, strings.Fields(args)...)...)
 	if leak := regexp.MustCompile(`.{0,200}(-secret|havenjoin)`).FindString(out); leak != "" {

@@ -14,7 +14,7 @@ import (
 // and that every relative link in it leads to a file.
 func manualIsInstalled(t *testing.T, m *machine) {
 	t.Helper()
-	pages := strings.Fields(must(t, "sh", "-ec", "cd ../../..; find README.md docs -name '*.md' ! -path 'docs/dev/*'"))
+	pages := strings.Fields(mustRun(t, "sh", "-ec", "cd ../../..; find README.md docs -name '*.md' ! -path 'docs/dev/*'"))
 	link, links := regexp.MustCompile(`\]\(([^)\s#:]+)[)#]`), 0
 	for _, dir := range []string{"/usr/share/doc/haven", "/usr/share/doc/haven-cli"} {
 		for _, page := range pages {

@@ -113,7 +113,7 @@ func (s *site) installCommands(dir string) *net.UnixListener {
 		if err := os.WriteFile(path, []byte(text), 0o755); err != nil {
 			s.t.Fatal(err)
 		}
-		s.t.Cleanup(func() { must(s.t, "rm", "-f", path) })
+		s.t.Cleanup(func() { mustRun(s.t, "rm", "-f", path) })
 	}
 	return listener
 }
@@ -209,9 +209,9 @@ func (s *site) control(verb, name, value string) (string, error) {
 	case verb == "hang":
 		s.hang(name)
 	case verb == "disconnect":
-		must(s.t, "ip", "link", "set", m.port(), "down")
+		mustRun(s.t, "ip", "link", "set", m.port(), "down")
 	case verb == "connect":
-		must(s.t, "ip", "link", "set", m.port(), "up")
+		mustRun(s.t, "ip", "link", "set", m.port(), "up")
 	default:
 		return "", fmt.Errorf("there is no command %q; run hosts without arguments for the list", verb)
 	}

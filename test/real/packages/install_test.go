@@ -156,7 +156,7 @@ func failsOver(s *site) {
 // tutorialIsComplete checks that every command of the tutorial has run, in the page's order.
 func tutorialIsComplete(s *site) {
 	s.t.Helper()
-	want := prompt.FindAllString(must(s.t, "cat", "../../../docs/"+tutorialPage), -1)
+	want := prompt.FindAllString(mustRun(s.t, "cat", "../../../docs/"+tutorialPage), -1)
 	if !slices.Equal(s.tutorialCommands, want) {
 		s.t.Errorf("the test ran %q, but the tutorial has %q", s.tutorialCommands, want)
 	}
@@ -236,14 +236,14 @@ func TestInstallByFile(t *testing.T) {
 	s, desk := newSite(t, 3), t.TempDir()
 	names := slices.Sorted(maps.Keys(s.hosts))
 	for name, m := range s.hosts {
-		must(t, "ln", "-s", m.root, filepath.Join(desk, name))
+		mustRun(t, "ln", "-s", m.root, filepath.Join(desk, name))
 	}
 	bin, err := filepath.Abs("../../../bin")
 	if err != nil {
 		t.Fatal(err)
 	}
 	work := t.TempDir()
-	must(t, "cp", s.hosts["kvm-01"].path("/root/bmc.password"), work)
+	mustRun(t, "cp", s.hosts["kvm-01"].path("/root/bmc.password"), work)
 	for _, b := range blocks(t, installPage, "Configure by file instead") {
 		switch {
 		case b.kind == "yaml":

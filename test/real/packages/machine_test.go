@@ -53,8 +53,8 @@ func newMachine(t *testing.T, name string) *machine {
 			t.Fatal(err)
 		}
 	}
-	must(t, "mount", "-t", "overlay", "-o", fmt.Sprintf("lowerdir=%s,upperdir=%s/upper,workdir=%s/work", *debian, dir, dir), "overlay", m.root)
-	t.Cleanup(func() { must(t, "umount", m.root) })
+	mustRun(t, "mount", "-t", "overlay", "-o", fmt.Sprintf("lowerdir=%s,upperdir=%s/upper,workdir=%s/work", *debian, dir, dir), "overlay", m.root)
+	t.Cleanup(func() { mustRun(t, "umount", m.root) })
 	m.attach("../../../build/packages", "/packages")
 	if *newer != "" {
 		m.attach(*newer, "/next")
@@ -66,14 +66,14 @@ func newMachine(t *testing.T, name string) *machine {
 // attach shows a directory on the machine.
 func (m *machine) attach(dir, at string) {
 	m.t.Helper()
-	must(m.t, "mkdir", "-p", m.path(at))
-	must(m.t, "mount", "--bind", dir, m.path(at))
-	m.t.Cleanup(func() { must(m.t, "umount", m.path(at)) })
+	mustRun(m.t, "mkdir", "-p", m.path(at))
+	mustRun(m.t, "mount", "--bind", dir, m.path(at))
+	m.t.Cleanup(func() { mustRun(m.t, "umount", m.path(at)) })
 }
 
 func (m *machine) path(p string) string { return filepath.Join(m.root, p) }
 
-func must(t *testing.T, name string, args ...string) string {
+func mustRun(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	out, err := exec.Command(name, args...).CombinedOutput()
 	if err != nil {

@@ -24,7 +24,7 @@ func TestReproducible(t *testing.T) {
 	if *debian == "" {
 		t.Skip("make packagetest runs this")
 	}
-	must(t, "diff", "-r", "../../../build/packages", *again)
+	mustRun(t, "diff", "-r", "../../../build/packages", *again)
 }
 
 // Files, modes and owners; and what is left after each step, where no service manager

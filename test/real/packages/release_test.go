@@ -13,7 +13,7 @@ import (
 func releaseMachine(t *testing.T) *machine {
 	t.Helper()
 	m := newMachine(t, "kvm-01")
-	must(t, "cp", "-r", "../../../build/release", m.path("/release"))
+	mustRun(t, "cp", "-r", "../../../build/release", m.path("/release"))
 	m.run("rm /etc/apt/sources.list; mkdir -p /etc/yum.repos.d")
 	return m
 }
@@ -21,7 +21,7 @@ func releaseMachine(t *testing.T) *machine {
 // signRelease signs the machine's copy with a new key.
 func signRelease(m *machine) {
 	m.t.Helper()
-	must(m.t, "env", "GNUPGHOME="+m.t.TempDir(), "sh", "-ec", `trap 'gpgconf --kill all' EXIT
+	mustRun(m.t, "env", "GNUPGHOME="+m.t.TempDir(), "sh", "-ec", `trap 'gpgconf --kill all' EXIT
 		gpg --batch --passphrase '' --quick-generate-key test@example.org rsa3072
 		../../../packaging/sign.sh "$0" test@example.org
 		gpg --verify "$0/SHA256SUMS.asc" "$0/SHA256SUMS"`, m.path("/release"))

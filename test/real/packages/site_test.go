@@ -59,8 +59,8 @@ func newSite(t *testing.T, hosts int) *site {
 		t.Skip("make installtest runs this")
 	}
 	s := &site{t: t, storage: t.TempDir(), hosts: map[string]*machine{}, bmcs: map[string]*ipmitest.BMC{}}
-	must(t, "sh", "-ec", "ip link add lan address 02:00:00:00:00:01 type bridge; ip addr add 10.0.0.1/24 dev lan; ip link set lan up")
-	t.Cleanup(func() { must(t, "ip", "link", "del", "lan") })
+	mustRun(t, "sh", "-ec", "ip link add lan address 02:00:00:00:00:01 type bridge; ip addr add 10.0.0.1/24 dev lan; ip link set lan up")
+	t.Cleanup(func() { mustRun(t, "ip", "link", "del", "lan") })
 	for n := 1; n <= hosts; n++ {
 		s.addHost(n)
 	}
@@ -90,7 +90,7 @@ func (s *site) addBareHost(n int) *machine {
 	s.hosts[name] = m
 	s.powerOn(name)
 	address := fmt.Sprintf("10.1.0.1%d", n)
-	must(t, "ip", "addr", "add", address+"/32", "dev", "lan")
+	mustRun(t, "ip", "addr", "add", address+"/32", "dev", "lan")
 	bmc, err := ipmitest.Start(address+":623", ipmitest.Config{
 		Accounts: []ipmitest.Account{{Name: "haven", Password: bmcPassword, Privilege: ipmitest.Operator}},
 		GUID:     [16]byte{0x5a, 0x17, 0xc3, 0x9e, 0x41, 0x08, 0x4d, 0xb2, 0x86, 0x6f, 0x20, 0xe4, 0x73, 0x1c, 0xd9, byte(n)},
@@ -129,7 +129,7 @@ func TestMain(m *testing.M) {
 func (s *site) mountStorage(m *machine) {
 	s.t.Helper()
 	at := m.path("/mnt/nfs1")
-	must(s.t, "mkdir", at)
+	mustRun(s.t, "mkdir", at)
 	server := exec.Command(os.Args[0], storageServer, s.storage, at, filepath.Join(s.t.TempDir(), "control"))
 	server.Stderr, server.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := server.Start(); err != nil {
@@ -138,7 +138,7 @@ func (s *site) mountStorage(m *machine) {
 	s.t.Cleanup(func() {
 		_ = server.Process.Kill() // It has ended already if it could not mount.
 		_ = server.Wait()
-		must(s.t, "umount", "--lazy", at)
+		mustRun(s.t, "umount", "--lazy", at)
 	})
 	m.comes("test $(stat -c %d /mnt/nfs1) != $(stat -c %d /mnt)")
 }
@@ -151,14 +151,14 @@ func (s *site) powerOn(name string) {
 	s.t.Helper()
 	m, n := s.hosts[name], name[len(name)-1:]
 	if m.chassis.noMount { // The machine keeps the mounts with which it boots.
-		must(s.t, "mount", "--move", m.path("/mnt/nfs1"), m.path(parkedStorage))
-		defer must(s.t, "mount", "--move", m.path(parkedStorage), m.path("/mnt/nfs1"))
+		mustRun(s.t, "mount", "--move", m.path("/mnt/nfs1"), m.path(parkedStorage))
+		defer mustRun(s.t, "mount", "--move", m.path(parkedStorage), m.path("/mnt/nfs1"))
 	}
 	m.boot()
 	port := m.port()
-	must(s.t, "ip", "link", "add", port, "master", "lan", "type", "veth", "peer", "name", "eth0", "address", "02:00:00:00:00:1"+n, "netns", fmt.Sprint(m.pid))
-	must(s.t, "ip", "link", "set", port, "up")
-	must(s.t, "nsenter", "-t", fmt.Sprint(m.pid), "-n", "sh", "-ec", "ip addr add 10.0.0.1"+n+"/24 dev eth0; ip link set eth0 up; ip route add default via 10.0.0.1")
+	mustRun(s.t, "ip", "link", "add", port, "master", "lan", "type", "veth", "peer", "name", "eth0", "address", "02:00:00:00:00:1"+n, "netns", fmt.Sprint(m.pid))
+	mustRun(s.t, "ip", "link", "set", port, "up")
+	mustRun(s.t, "nsenter", "-t", fmt.Sprint(m.pid), "-n", "sh", "-ec", "ip addr add 10.0.0.1"+n+"/24 dev eth0; ip link set eth0 up; ip route add default via 10.0.0.1")
 }
 
 // hang stops all of a machine's processes and its network, as a kernel hang does.
@@ -173,7 +173,7 @@ func (s *site) hang(name string) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	must(s.t, "ip", "link", "set", m.port(), "down")
+	mustRun(s.t, "ip", "link", "set", m.port(), "down")
 }
 
 // block is a fenced code block of a page.

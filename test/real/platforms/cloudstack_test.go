@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	fake "github.com/haven-ha/haven/test/real/fakecloudstack"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/cloudstack"
@@ -143,7 +144,7 @@ func TestCloudStackCheck(t *testing.T) {
 			site.deploy("c1", numbered(9, false)...)
 			tt.prepare(site)
 			problems, err := s.Check(t.Context(), []string{"c1", "c2"})
-			ok(t, err)
+			must.NoError(t, err)
 			if p := cmp.Or(problems...); len(problems) > 1 || p.Kind != tt.kind || p.Blocking != tt.blocking || !strings.Contains(p.Text, tt.text) {
 				t.Errorf("got %+v", problems)
 			}
@@ -185,7 +186,7 @@ func TestCloudStackConfig(t *testing.T) {
 			_, err = client.Check(t.Context(), nil)
 		}
 		if want == "" {
-			ok(t, err)
+			must.NoError(t, err)
 		} else {
 			wantError(t, err, want)
 		}

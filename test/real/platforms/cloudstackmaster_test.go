@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/takeover"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	fake "github.com/haven-ha/haven/test/real/fakecloudstack"
 )
 
@@ -56,7 +57,7 @@ func newMaster(t *testing.T, seed uint64, onC1 ...fake.VM) *csMaster {
 
 func (m *csMaster) commit(c ledger.Command) {
 	m.t.Helper()
-	ok(m.t, m.state.Apply(c, ledger.Position{Term: 1}))
+	must.NoError(m.t, m.state.Apply(c, ledger.Position{Term: 1}))
 }
 
 func (m *csMaster) register(id haven.HostID) {

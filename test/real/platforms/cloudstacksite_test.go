@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	fake "github.com/haven-ha/haven/test/real/fakecloudstack"
 	"github.com/haven-ha/haven/vmrestart/cloudstack"
 )
@@ -41,7 +42,7 @@ func newCloudStack(t *testing.T, seed uint64) (*csSite, subject) {
 	w := &wire{manager: site.dial}
 	// The cs client does not encode a tilde as Java does, so only this key has one.
 	client, err := cloudstack.New(cloudstack.Config{URL: "http://127.0.0.1:8080/client/api", APIKey: fake.APIKey + "~\n", SecretKey: fake.SecretKey + "\n", Dial: w.dial})
-	ok(t, err)
+	must.NoError(t, err)
 	return site, subject{site: site, Platform: client, wire: w, recovery: "command=startVirtualMachine"}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/real/openstack"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -31,13 +32,6 @@ type subject struct {
 	vmrestart.Platform
 	wire     *wire
 	recovery string // matches the request that starts a guest elsewhere
-}
-
-func ok(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func wantError(t *testing.T, err error, text string) {
@@ -67,7 +61,7 @@ func conform(t *testing.T, s subject) {
 
 	s.crash(ids["crashed"])
 	_, err := s.Send(t.Context(), vmrestart.Call{Step: vmrestart.StepRestart, Host: "c1", Guest: guests["crashed"]})
-	ok(t, err)
+	must.NoError(t, err)
 	openstack.Until(t, "the crashed guest to run", func() bool { return s.runsOn(ids["crashed"]) != "" })
 	for _, name := range []string{"crashed", "deleted"} {
 		s.remove(ids[name])
@@ -103,7 +97,7 @@ func conform(t *testing.T, s subject) {
 
 func conformNames(t *testing.T, s subject) {
 	problems, err := s.Check(t.Context(), []string{"c1", "c2", "C3.example.org"})
-	ok(t, err)
+	must.NoError(t, err)
 	if len(problems) != 1 || problems[0].Kind != "host" || problems[0].Host != "C3.example.org" || !problems[0].Blocking || !strings.Contains(problems[0].Fix, `"c3"`) {
 		t.Errorf("problems: %+v", problems)
 	}
@@ -175,14 +169,14 @@ func conformFaults(t *testing.T, s subject, g vmrestart.Guest) {
 func (s subject) host(t *testing.T, name string) vmrestart.PlatformHost {
 	t.Helper()
 	h, err := s.Host(t.Context(), name)
-	ok(t, err)
+	must.NoError(t, err)
 	return h
 }
 
 func (s subject) guests(t *testing.T, host string) map[string]vmrestart.Guest {
 	t.Helper()
 	all, err := s.Guests(t.Context(), host)
-	ok(t, err)
+	must.NoError(t, err)
 	byName := map[string]vmrestart.Guest{}
 	for _, g := range all {
 		byName[g.Name] = g
@@ -196,14 +190,14 @@ func (s subject) guests(t *testing.T, host string) map[string]vmrestart.Guest {
 func (s subject) progress(t *testing.T, g vmrestart.Guest, from, job string) vmrestart.Progress {
 	t.Helper()
 	p, err := s.Progress(t.Context(), g, from, job)
-	ok(t, err)
+	must.NoError(t, err)
 	return p
 }
 
 func (s subject) send(t *testing.T, step vmrestart.Step, host string, g vmrestart.Guest) string {
 	t.Helper()
 	job, err := s.Send(t.Context(), vmrestart.Call{Step: step, Host: host, Guest: g})
-	ok(t, err)
+	must.NoError(t, err)
 	return job
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/real/openstack"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/nova"
@@ -43,7 +44,7 @@ func (n novaSite) subject(t *testing.T, clouds, secure string) subject {
 	t.Helper()
 	w := &wire{manager: n.dial}
 	client, err := nova.New(nova.Config{Clouds: []byte(clouds), Secure: []byte(secure), Dial: w.dial})
-	ok(t, err)
+	must.NoError(t, err)
 	return subject{n, client, w, `"evacuate"`}
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/real/openstack"
 )
 
@@ -52,7 +53,7 @@ func testRealTPMs(t *testing.T, cloud *openstack.Cloud, s subject) {
 	})
 	provider.Traits = append(provider.Traits, "COMPUTE_SECURITY_TPM_2_0", "COMPUTE_SECURITY_TPM_TIS") // Nova's fake driver has none.
 	body, err := json.Marshal(provider)
-	ok(t, err)
+	must.NoError(t, err)
 	cloud.Call("PUT", url, string(body), nil)
 	cloud.BootImage("image", "c3", openstack.TPMImage)
 	cloud.BootVolume("volume", "c3", volume)

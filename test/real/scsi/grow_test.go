@@ -16,6 +16,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/fileid"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
@@ -27,11 +28,11 @@ func (realFiles) Identify(_ context.Context, path string) (string, error) { retu
 func startLibvirt(t *testing.T) *libvirt.Client {
 	t.Helper()
 	dir := t.TempDir()
-	ok(t, os.WriteFile(dir+"/conf", fmt.Appendf(nil, "auth_unix_rw = \"none\"\nunix_sock_dir = %q\n", dir), 0o600))
+	must.NoError(t, os.WriteFile(dir+"/conf", fmt.Appendf(nil, "auth_unix_rw = \"none\"\nunix_sock_dir = %q\n", dir), 0o600))
 	daemon := exec.CommandContext(t.Context(), "libvirtd", "--config", dir+"/conf", "--pid-file", dir+"/pid")
 	daemon.Env = append(os.Environ(), "LIBVIRT_DRIVER_DIR="+dir) // It has no drivers to load.
 	daemon.Stderr = os.Stderr
-	ok(t, daemon.Start())
+	must.NoError(t, daemon.Start())
 	t.Cleanup(func() { _ = daemon.Wait() })
 	c := libvirt.New(libvirt.Options{Socket: dir + "/libvirt-sock", URI: "test:///default"})
 	t.Cleanup(c.Close)
@@ -41,7 +42,7 @@ func startLibvirt(t *testing.T) *libvirt.Client {
 			break
 		}
 	}
-	ok(t, err)
+	must.NoError(t, err)
 	return c
 }
 
@@ -67,14 +68,14 @@ func TestGrownLUNNeedsARescan(t *testing.T) {
 	disk := "/dev/grown-lun"
 	enter := func(device string) {
 		_ = os.Remove(disk)
-		ok(t, os.Symlink(device, disk))
+		must.NoError(t, os.Symlink(device, disk))
 	}
 	check := func() haven.NeedCheck {
 		t.Helper()
 		enter(home)
 		list, err := needs.Of(t.Context(), []byte(`<domain type='test'><name>web</name><uuid>00000000-0000-4000-8000-000000000001</uuid>
 <devices><disk type='block'><driver type='raw'/><source dev='`+disk+`'/><target dev='vda'/></disk></devices></domain>`))
-		ok(t, err)
+		must.NoError(t, err)
 		enter(other)
 		return needs.Check(t.Context(), slices.DeleteFunc(list, func(n haven.Need) bool { return !n.HoldsData() }), false)[0]
 	}
@@ -87,9 +88,9 @@ func TestGrownLUNNeedsARescan(t *testing.T) {
 	}
 
 	before := devices()
-	ok(t, os.WriteFile(fmt.Sprintf("%s/core/fileio_%d/lun/control", targetDir, number), fmt.Appendf(nil, "fd_dev_size=%d", 2*sectors*512), 0o600))
-	ok(t, os.WriteFile("/sys/block/"+filepath.Base(home)+"/device/rescan", []byte("1"), 0o600))
-	ok(t, writeLastBlock(home))
+	must.NoError(t, os.WriteFile(fmt.Sprintf("%s/core/fileio_%d/lun/control", targetDir, number), fmt.Appendf(nil, "fd_dev_size=%d", 2*sectors*512), 0o600))
+	must.NoError(t, os.WriteFile("/sys/block/"+filepath.Base(home)+"/device/rescan", []byte("1"), 0o600))
+	must.NoError(t, writeLastBlock(home))
 	if devices() == before {
 		t.Error("the host reports the same block devices, so the master would not list the needs again")
 	}
@@ -115,5 +116,5 @@ func TestGrownLUNNeedsARescan(t *testing.T) {
 	if got := check(); got.Met != haven.Yes {
 		t.Errorf("after the rescan: %s", got)
 	}
-	ok(t, writeLastBlock(other))
+	must.NoError(t, writeLastBlock(other))
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 const configuration = `cluster: c
@@ -46,7 +47,7 @@ type host struct {
 func newHost(t *testing.T, name haven.HostID, agent, device string) *host {
 	t.Helper()
 	cfg, err := config.Parse("haven.yaml", fmt.Appendf(nil, configuration, agent, device))
-	ok(t, err)
+	must.NoError(t, err)
 	return &host{t: t, device: device, real: system.Real{
 		Config: cfg, Host: name, FenceLauncher: []string{"/proc/self/exe", "launch"}, Log: slog.New(slog.DiscardHandler),
 	}}
@@ -55,7 +56,7 @@ func newHost(t *testing.T, name haven.HostID, agent, device string) *host {
 // enter makes /var/run, where the agents keep the host's key, this host's.
 func (h *host) enter() {
 	h.t.Helper()
-	ok(h.t, errors.Join(os.Remove("/var/run"), os.Symlink(h.runDir, "/var/run")))
+	must.NoError(h.t, errors.Join(os.Remove("/var/run"), os.Symlink(h.runDir, "/var/run")))
 }
 
 // boot does what haven-unfence.service does in a new boot.
@@ -63,16 +64,16 @@ func (h *host) boot(id int) {
 	h.t.Helper()
 	h.runDir = h.t.TempDir()
 	h.real.BootIDFile = filepath.Join(h.runDir, "boot_id")
-	ok(h.t, os.WriteFile(h.real.BootIDFile, fmt.Appendf(nil, "00000000-0000-4000-8000-%012d\n", id), 0o600))
+	must.NoError(h.t, os.WriteFile(h.real.BootIDFile, fmt.Appendf(nil, "00000000-0000-4000-8000-%012d\n", id), 0o600))
 	h.enter()
-	ok(h.t, h.real.Unfence(h.t.Context()))
+	must.NoError(h.t, h.real.Unfence(h.t.Context()))
 }
 
 // driver returns the driver with which this host fences another.
 func (h *host) driver(other *host) fencing.Driver {
 	h.t.Helper()
 	all, err := h.real.StorageFences(config.NewSecrets(h.real.Log))
-	ok(h.t, err)
+	must.NoError(h.t, err)
 	return all[other.real.Host][0].Driver
 }
 
@@ -88,15 +89,15 @@ func (h *host) cuts(other *host, paths ...string) {
 	h.t.Helper()
 	h.enter()
 	h.sees(other, haven.PowerOn)
-	ok(h.t, write(other.device))
-	ok(h.t, h.driver(other).Set(h.t.Context(), haven.ActionOff, nil))
+	must.NoError(h.t, write(other.device))
+	must.NoError(h.t, h.driver(other).Set(h.t.Context(), haven.ActionOff, nil))
 	for _, path := range append(paths, other.device) {
 		if err := write(path); !errors.Is(err, syscall.EBADE) {
 			h.t.Fatalf("P1: a write of %s to %s returns %v, want a reservation conflict", other.real.Host, path, err)
 		}
 	}
 	h.sees(other, haven.PowerOff)
-	ok(h.t, write(h.device))
+	must.NoError(h.t, write(h.device))
 }
 
 func TestFenceSCSI(t *testing.T) {
@@ -104,29 +105,29 @@ func TestFenceSCSI(t *testing.T) {
 	a, b := newHost(t, "a", "fence_scsi", paths[0]), newHost(t, "b", "fence_scsi", paths[1])
 	a.boot(1) // It holds the reservation, which must outlast its key.
 	b.boot(2)
-	ok(t, b.driver(a).(fencing.Examiner).Examine(t.Context()))
+	must.NoError(t, b.driver(a).(fencing.Examiner).Examine(t.Context()))
 	b.cuts(a)
 
 	// A write that is still in the page cache must not reach the LUN after the host is let back in.
 	stale := []byte("stale copy")
 	cached, err := os.OpenFile(a.device, os.O_RDWR, 0)
-	ok(t, err)
+	must.NoError(t, err)
 	_, err = cached.WriteAt(stale, 0)
-	ok(t, err)
-	ok(t, a.driver(a).(interface{ Drain(context.Context) error }).Drain(t.Context()))
+	must.NoError(t, err)
+	must.NoError(t, a.driver(a).(interface{ Drain(context.Context) error }).Drain(t.Context()))
 	a.boot(3)
 	_, _ = cached.Sync(), cached.Close() // They may report the write that was lost.
 	lun, err := os.ReadFile(b.device)
-	if ok(t, err); bytes.HasPrefix(lun, stale) {
+	if must.NoError(t, err); bytes.HasPrefix(lun, stale) {
 		t.Error("P1: a cached write from the time of the cut reached the LUN")
 	}
 	b.sees(a, haven.PowerOn)
-	ok(t, write(a.device))
+	must.NoError(t, write(a.device))
 
 	// The array loses its reservations. The agent then reports success and "off" for a host that can write.
 	run(t, "sg_persist", "--out", "--clear", "--param-rk=a1", a.device)
 	setErr := b.driver(a).Set(t.Context(), haven.ActionOff, nil)
-	ok(t, write(a.device))
+	must.NoError(t, write(a.device))
 	if r, err := b.driver(a).Power(t.Context()); r.State != haven.PowerUnknown || !errors.Is(err, fencing.ErrUnfit) || !errors.Is(setErr, fencing.ErrUnfit) {
 		t.Errorf("P2: without a reservation, off returns %v, and the device reads %s, %v", setErr, r.State, err)
 	}
@@ -138,8 +139,8 @@ func TestFenceMpath(t *testing.T) {
 	a, b := newHost(t, "a", "fence_mpath", newMultipath(t, "a1", paths[:2]...)), newHost(t, "b", "fence_scsi", paths[2])
 	b.boot(4)
 	a.boot(5)
-	ok(t, errors.Join(write(paths[0]), write(paths[1])))
-	ok(t, a.driver(b).(fencing.Examiner).Examine(t.Context()))
+	must.NoError(t, errors.Join(write(paths[0]), write(paths[1])))
+	must.NoError(t, a.driver(b).(fencing.Examiner).Examine(t.Context()))
 	b.cuts(a, paths[:2]...)
 	a.sees(a, haven.PowerOff)
 	a.boot(6)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/fencing/command"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 func TestMain(m *testing.M) {
@@ -27,13 +28,6 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	os.Exit(m.Run())
-}
-
-func ok(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func run(t *testing.T, args ...string) {
@@ -52,9 +46,9 @@ const (
 // be unique.
 func newLUN(t *testing.T, number, n int) (paths []string) {
 	t.Helper()
-	set := func(file, value string) { ok(t, os.WriteFile(file, []byte(value), 0o600)) }
+	set := func(file, value string) { must.NoError(t, os.WriteFile(file, []byte(value), 0o600)) }
 	lun := fmt.Sprintf("%s/core/fileio_%d/lun", targetDir, number)
-	ok(t, os.MkdirAll(lun, 0o700))
+	must.NoError(t, os.MkdirAll(lun, 0o700))
 	set(lun+"/control", fmt.Sprintf("fd_dev_name=%s/lun,fd_dev_size=%d", t.TempDir(), sectors*512))
 	set(lun+"/wwn/vpd_unit_serial", fmt.Sprintf("a%d", number))
 	set(lun+"/enable", "1")
@@ -62,7 +56,7 @@ func newLUN(t *testing.T, number, n int) (paths []string) {
 		// The loopback fabric would be simpler, but it deadlocks on PREEMPT AND ABORT in Linux 6.1.
 		name := fmt.Sprintf("iqn.2003-01.test.haven:lun%d-path%d", number, i)
 		port := targetDir + "/iscsi/" + name + "/tpgt_1"
-		ok(t, errors.Join(os.MkdirAll(port+"/lun/lun_0", 0o700), os.Symlink(lun, port+"/lun/lun_0/lun"), os.Mkdir(port+"/np/127.0.0.1:3260", 0o700)))
+		must.NoError(t, errors.Join(os.MkdirAll(port+"/lun/lun_0", 0o700), os.Symlink(lun, port+"/lun/lun_0/lun"), os.Mkdir(port+"/np/127.0.0.1:3260", 0o700)))
 		for _, setting := range [][2]string{{"authentication", "0"}, {"generate_node_acls", "1"}, {"cache_dynamic_acls", "1"}, {"demo_mode_write_protect", "0"}} {
 			set(port+"/attrib/"+setting[0], setting[1])
 		}
@@ -95,9 +89,9 @@ func blockDevice(t *testing.T, target string) string {
 func newMultipath(t *testing.T, key string, paths ...string) string {
 	t.Helper()
 	id, err := os.ReadFile("/sys/block/" + filepath.Base(paths[0]) + "/device/wwid")
-	ok(t, err)
+	must.NoError(t, err)
 	wwid := "3" + strings.TrimPrefix(strings.TrimSpace(string(id)), "naa.")
-	ok(t, os.WriteFile("/etc/multipath.conf", []byte("defaults {\nreservation_key 0x"+key+"\n}\n"), 0o600))
+	must.NoError(t, os.WriteFile("/etc/multipath.conf", []byte("defaults {\nreservation_key 0x"+key+"\n}\n"), 0o600))
 	table := fmt.Sprintf("0 %d multipath 0 0 1 1 round-robin 0 %d 1 %s 1", sectors, len(paths), strings.Join(paths, " 1 "))
 	run(t, "dmsetup", "--noudevsync", "create", wwid, "--uuid", "mpath-"+wwid, "--table", table)
 	run(t, "dmsetup", "mknodes")
