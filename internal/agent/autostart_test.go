@@ -18,23 +18,22 @@ import (
 
 const autostartVM haven.VMID = "00000000-0000-4000-8000-000000000001"
 
-// hungKeeper is a VM manager that hangs when it is to change a flag.
-type hungKeeper struct {
+// hungAutostart is a VM manager that hangs when asked to change an autostart flag.
+type hungAutostart struct {
 	vms.Hypervisor
 	asked chan struct{}
 	once  *sync.Once
 }
 
-func (h hungKeeper) SetAutostart(ctx context.Context, _ haven.VMID, _ bool) error {
+func (h hungAutostart) SetAutostart(ctx context.Context, _ haven.VMID, _ bool) error {
 	h.once.Do(func() { close(h.asked) })
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-// TestReportsGoOnWhileTheVMManagerHangs guards P8: a host whose VM manager hangs
-// still reports, and is not suspected.
-func TestReportsGoOnWhileTheVMManagerHangs(t *testing.T) {
-	d := partsWith(t, 71, 1)
+// P8: a host whose VM manager hangs still reports, and is not suspected.
+func TestReportsContinueWhileTheVMManagerHangs(t *testing.T) {
+	d := newDepsWithHosts(t, 71, 1)
 	w := world.New(func(string) {})
 	machine := w.Add("kvm-01", 4096)
 	machine.PowerOn()
@@ -45,30 +44,30 @@ func TestReportsGoOnWhileTheVMManagerHangs(t *testing.T) {
 	}
 	machine.Autostart(id, true)
 	AttachFakeHost(&d, machine)
-	h := hungKeeper{machine.Hypervisor(), make(chan struct{}), new(sync.Once)}
+	h := hungAutostart{machine.Hypervisor(), make(chan struct{}), new(sync.Once)}
 	d.Hypervisor.Libvirt = h
 	a := run(t, d)
 	<-h.asked
-	guard := time.After(vms.DefinitionTimeout - time.Second)
+	deadline := time.After(vms.DefinitionTimeout - time.Second)
 	seen := map[*evidence.HostReport]bool{}
 	for len(seen) < 4 {
 		rep := a.ev.ReportOf("kvm-01")
 		seen[rep] = true
 		select {
-		case <-guard:
+		case <-deadline:
 			t.Fatalf("%d reports while the VM manager hangs", len(seen))
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
 }
 
-// stubborn is a VM manager that does not let go of autostart.
-type stubborn struct {
+// refusingAutostart is a VM manager that refuses to change an autostart flag.
+type refusingAutostart struct {
 	vms.Hypervisor
 	refused chan struct{}
 }
 
-func (s stubborn) SetAutostart(context.Context, haven.VMID, bool) error {
+func (s refusingAutostart) SetAutostart(context.Context, haven.VMID, bool) error {
 	select {
 	case s.refused <- struct{}{}:
 	default:
@@ -76,11 +75,11 @@ func (s stubborn) SetAutostart(context.Context, haven.VMID, bool) error {
 	return errors.New("no")
 }
 
-// P1: a VM whose host would start it by itself is not protected. A crash of the host
-// before autostart is off would start it there while another host runs it.
-func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
-	for i, lets := range []bool{true, false} {
-		d := partsWith(t, byte(81+i), 1)
+// P1: a VM is not protected while autostart is on. If its host crashed, autostart would start the VM there while
+// another host runs it.
+func TestVMIsNotProtectedWhileAutostartIsOn(t *testing.T) {
+	for i, allowed := range []bool{true, false} {
+		d := newDepsWithHosts(t, byte(81+i), 1)
 		machine := world.New(func(string) {}).Add("kvm-01", 4096)
 		d.Boot = machine.PowerOn()
 		id, err := machine.UserStart(world.XML(autostartVM, "vm1", 512))
@@ -92,19 +91,19 @@ func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
 		file := vms.AutostartFile(filepath.Join(t.TempDir(), vms.AutostartFileName))
 		d.Taken = file
 		refused := make(chan struct{})
-		if !lets {
-			d.Hypervisor.Libvirt = stubborn{machine.Hypervisor(), refused}
+		if !allowed {
+			d.Hypervisor.Libvirt = refusingAutostart{machine.Hypervisor(), refused}
 		}
 		a := run(t, d)
 		protected := func() (vm *ledger.VM) {
 			a.ledger.View(func(s *ledger.State, _ ledger.Position) { vm = s.VMs[id] })
 			return vm
 		}
-		if !lets {
-			for range 2 { // asked again, and protected neither before nor after
+		if !allowed {
+			for range 2 { // The agent retries, and the VM stays unprotected.
 				<-refused
 				if protected() != nil {
-					t.Error("it is protected, and its host starts it by itself")
+					t.Error("the VM is protected although autostart is still on")
 				}
 			}
 			continue
@@ -112,21 +111,20 @@ func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
 		eventually(t, "a protected VM", func() bool { return protected() != nil })
 		inv := a.vmWatcher.Refresh(t.Context())
 		if info, _ := inv.Find(id); info.Autostart || !protected().Autostart {
-			t.Errorf("on the host %t, in the ledger %t: want off, and remembered", info.Autostart, protected().Autostart)
+			t.Errorf("autostart on the host %t, in the ledger %t; want false, true", info.Autostart, protected().Autostart)
 		}
 		if all, err := file.Load(); err != nil || all[id] != (vms.AutostartRecord{Name: "vm1", Autostart: true, Here: true, Boot: d.Boot}) {
 			t.Errorf("on disk: %+v, %v", all, err)
 		}
 		if _, err := a.vms.Definitions.ServeDisableAutostart(t.Context(), "kvm-02", peer.DisableAutostartRequest{VM: id}); !errors.Is(err, haven.ErrNotMaster) {
-			t.Errorf("a host that does not lead took a VM's start over: %v", err)
+			t.Errorf("a host that is not the master disabled autostart: %v", err)
 		}
 	}
 }
 
-// A witness has no VMs, and a VM that is not here cannot be taken over.
-func TestTakeOverOfNothing(t *testing.T) {
-	a := run(t, partsWith(t, 80, 1))
+func TestDisableAutostartOfUnknownVMFails(t *testing.T) {
+	a := run(t, newDepsWithHosts(t, 80, 1))
 	if _, err := a.vms.Definitions.ServeDisableAutostart(t.Context(), a.d.Host, peer.DisableAutostartRequest{VM: autostartVM}); !errors.Is(err, haven.ErrNotFound) {
-		t.Errorf("%v", err)
+		t.Errorf("got %v, want ErrNotFound", err)
 	}
 }

@@ -18,11 +18,11 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 )
 
-// TestNoPromiseBeforeTheSearch guards P3: a host of a large cluster neither gives a promise nor asks
-// for one before it has had its turn to read all beats of each store. One of them may tell of a ledger.
-func TestNoPromiseBeforeTheSearch(t *testing.T) {
-	d := parts(t, 87)
-	d.Stores = []heartbeat.Store{{Name: "nfs1", Device: &numbered{}}, {Name: "nfs2", Device: &numbered{}}}
+// P3: a host of a large cluster neither grants nor requests a bootstrap promise until it has had its turn to read
+// all heartbeats of each store. One of them may show that a ledger exists.
+func TestNoPromiseBeforeAllStoresAreSearched(t *testing.T) {
+	d := newDeps(t, 87)
+	d.Stores = []heartbeat.Store{{Name: "nfs1", Device: &slottedStore{}}, {Name: "nfs2", Device: &slottedStore{}}}
 	for i := range members.MaxHeartbeatReaders { // They come first by name, and so have the first turn.
 		h := d.Config.Hosts["kvm-02"]
 		h.ID, h.Address = haven.HostID(fmt.Sprintf("first-%02d", i)), netip.AddrFrom4([4]byte{127, 0, 1, byte(1 + i)})
@@ -51,7 +51,7 @@ func TestNoPromiseBeforeTheSearch(t *testing.T) {
 		return answer.(election.PromiseReply)
 	}
 	for _, s := range a.heartbeat.Searches {
-		// Before its first read, while others have their turn, and while it reads all.
+		// Before the first read, during the other hosts' turn, and during its own full read.
 		for n, all := range []bool{false, true, false} {
 			reply := ask()
 			if _, held := a.consensus.Election.Promises().Held(); reply.Granted || held || !strings.Contains(reply.Reason, "not searched") {
@@ -61,7 +61,7 @@ func TestNoPromiseBeforeTheSearch(t *testing.T) {
 				t.Fatalf("before read %d it asks for a promise: %v", n, err)
 			}
 			if due := s.FullReadDue(false); due != all {
-				t.Fatalf("read %d is one of all: %t", n, due)
+				t.Fatalf("read %d is a full read: %t", n, due)
 			}
 		}
 	}

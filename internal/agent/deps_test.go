@@ -22,7 +22,7 @@ func wantMissing(t *testing.T, d Deps, names string) {
 }
 
 func TestIncompleteHypervisorIsRefused(t *testing.T) {
-	d := parts(t, 201)
+	d := newDeps(t, 201)
 	complete := *d.Hypervisor
 	for field, value := range reflect.ValueOf(d.Hypervisor).Elem().Fields() {
 		value.SetZero()
@@ -32,7 +32,7 @@ func TestIncompleteHypervisorIsRefused(t *testing.T) {
 }
 
 func TestAllMissingDependenciesAreNamed(t *testing.T) {
-	d := parts(t, 202)
+	d := newDeps(t, 202)
 	d.Room, d.Disks, d.Hypervisor = nil, nil, nil
 	wantMissing(t, d, "Room, Disks, Hypervisor")
 }

@@ -15,10 +15,10 @@ const diskVM = haven.VMID("11111111-1111-4111-8111-111111111111")
 // untouchedDisks panics at any access: a refused request must not reach the disks.
 type untouchedDisks struct{ detect.Disks }
 
-// TestDiskActivityRights guards a neighbour's files: only the master that it
-// knows, in a term that is not over, may ask, and never about this host.
-func TestDiskActivityRights(t *testing.T) {
-	d := partsWith(t, 7, 2)
+// Only the known master, in a current term, may ask about disk activity, and never about the asked host itself.
+// This protects a neighbour's files.
+func TestOnlyTheMasterMayAskAboutDisks(t *testing.T) {
+	d := newDepsWithHosts(t, 7, 2)
 	d.Disks = untouchedDisks{}
 	a, err := New(d)
 	if err != nil {
@@ -36,8 +36,8 @@ func TestDiskActivityRights(t *testing.T) {
 		want error
 	}{
 		{"about itself", "kvm-02", "kvm-01", haven.ErrNotFound},
-		{"about a stranger", "kvm-02", "kvm-77", haven.ErrNotFound},
-		{"by who does not lead", "kvm-02", "kvm-02", haven.ErrNotMaster},
+		{"about an unknown host", "kvm-02", "kvm-77", haven.ErrNotFound},
+		{"from a host that is not the master", "kvm-02", "kvm-02", haven.ErrNotMaster},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			_, err := a.detect.DiskProbe.ServeDisks(t.Context(), tt.from, peer.DiskRequest{Host: tt.host, Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/etc/shadow"}}})
@@ -45,7 +45,7 @@ func TestDiskActivityRights(t *testing.T) {
 				t.Errorf("got %v and %d watches, want %v", err, len(a.detect.DiskProbe.Reads.Watches), tt.want)
 			}
 			if _, err := a.vms.Orders.ServeExamine(t.Context(), tt.from, peer.ExamineRequest{Disks: []string{"/etc/shadow"}}); !errors.Is(err, haven.ErrNotMaster) {
-				t.Errorf("an examination: %v", err)
+				t.Errorf("ServeExamine: got %v, want ErrNotMaster", err)
 			}
 		})
 	}

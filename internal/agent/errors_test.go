@@ -41,8 +41,8 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
-// echo is what the other side says back: the secret in every way that it may be
-// written. The search knows nothing of how drivers take it out.
+// echo holds what the fake servers send back: the secret in every encoding. The test does not depend on how the
+// drivers redact it.
 type echo struct {
 	mu    sync.Mutex
 	forms []string
@@ -71,7 +71,7 @@ func (e *echo) all() []string {
 func TestErrorsContainNoSecrets(t *testing.T) {
 	var e echo
 	drivers := map[string]func(ctx context.Context, secret string) []error{
-		"ipmi": failingBoard(t), "redfish": echoingRedfish(t, &e), "fence agent": echoingProgram(t, &e),
+		"ipmi": failingBMC(t), "redfish": echoingRedfish(t, &e), "fence agent": echoingProgram(t, &e),
 		"mail": echoingMail(t, &e), "web hook": echoingHook(t, &e), "snmp": echoingManager(t, &e),
 	}
 	names := []string{"ipmi", "redfish", "fence agent", "mail", "web hook", "snmp"}
@@ -80,7 +80,7 @@ func TestErrorsContainNoSecrets(t *testing.T) {
 		secret := rapid.StringMatching(`[!-~]{8,20}`).Draw(t, "secret")
 		e.set(secret)
 		name := names[0]
-		names = append(names[1:], name) // In turn, so that few draws see all of them.
+		names = append(names[1:], name) // Round robin, so that a few draws cover every driver.
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		for _, err := range drivers[name](ctx, secret) {
@@ -91,10 +91,10 @@ func TestErrorsContainNoSecrets(t *testing.T) {
 			var log bytes.Buffer
 			slog.New(slog.NewJSONHandler(&log, nil)).Error("failed", "error", err)
 			slog.New(slog.NewTextHandler(&log, nil)).Error("failed", "error", err)
-			told := fmt.Sprintf("%v\n%+v\n%q\n%s", err, err, err, log.String())
+			output := fmt.Sprintf("%v\n%+v\n%q\n%s", err, err, err, log.String())
 			for _, f := range e.all() {
-				if strings.Contains(told, f) && !strings.Contains("[redacted]", f) {
-					t.Fatalf("%s tells %q: %s", name, f, told)
+				if strings.Contains(output, f) && !strings.Contains("[redacted]", f) {
+					t.Fatalf("%s leaks %q: %s", name, f, output)
 				}
 			}
 		}
@@ -107,11 +107,11 @@ func TestErrorsContainNoSecrets(t *testing.T) {
 	})
 }
 
-func always(secret string) func() (string, error) {
+func staticSecret(secret string) func() (string, error) {
 	return func() (string, error) { return secret, nil }
 }
 
-func failingBoard(t *testing.T) func(context.Context, string) []error {
+func failingBMC(t *testing.T) func(context.Context, string) []error {
 	b, err := ipmitest.Start("127.0.0.1:0", ipmitest.Config{Accounts: []ipmitest.Account{{Name: "haven", Password: "quite-another", Privilege: ipmitest.Operator}}})
 	if err != nil {
 		t.Fatal(err)
@@ -120,11 +120,11 @@ func failingBoard(t *testing.T) func(context.Context, string) []error {
 	return func(ctx context.Context, secret string) []error {
 		b.SetFaults(func(f *ipmitest.Faults) { *f = ipmitest.Faults{} })
 		d, err := ipmi.New(ipmi.Config{
-			Net: netx.Real{}, Address: b.Addr(), Username: "haven", Password: always(secret), PacketTimeout: 20 * time.Millisecond, Attempts: 1, Timeout: time.Second,
+			Net: netx.Real{}, Address: b.Addr(), Username: "haven", Password: staticSecret(secret), PacketTimeout: 20 * time.Millisecond, Attempts: 1, Timeout: time.Second,
 			KG: func() ([]byte, error) { return []byte(secret), nil },
 		})
 		if err != nil {
-			return []error{fmt.Errorf("not made: %w", err)}
+			return []error{fmt.Errorf("creating the driver: %w", err)}
 		}
 		_, refused := d.Power(ctx)
 		b.SetFaults(func(f *ipmitest.Faults) {
@@ -148,7 +148,7 @@ func echoingRedfish(t *testing.T, e *echo) func(context.Context, string) []error
 	t.Cleanup(s.Close)
 	return func(ctx context.Context, secret string) (errs []error) {
 		for _, login := range []redfish.Login{redfish.LoginSession, redfish.LoginBasic} {
-			d, err := redfish.New(redfish.Config{Net: netx.Real{}, Address: s.Listener.Addr().String(), Username: "haven", Password: always(secret), Plain: true, Login: login, Timeout: 2 * time.Second})
+			d, err := redfish.New(redfish.Config{Net: netx.Real{}, Address: s.Listener.Addr().String(), Username: "haven", Password: staticSecret(secret), Plain: true, Login: login, Timeout: 2 * time.Second})
 			if err == nil {
 				_, err = d.Power(ctx)
 			}
@@ -160,17 +160,17 @@ func echoingRedfish(t *testing.T, e *echo) func(context.Context, string) []error
 
 func echoingProgram(t *testing.T, e *echo) func(context.Context, string) []error {
 	dir := t.TempDir()
-	said, program := filepath.Join(dir, "said"), filepath.Join(dir, "agent")
-	if err := os.WriteFile(program, []byte("#!/bin/sh\ncat; cat "+said+" >&2; exit 1\n"), 0o700); err != nil {
+	outputFile, program := filepath.Join(dir, "said"), filepath.Join(dir, "agent")
+	if err := os.WriteFile(program, []byte("#!/bin/sh\ncat; cat "+outputFile+" >&2; exit 1\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	return func(ctx context.Context, secret string) (errs []error) {
-		for _, f := range e.all() { // One at a time: an error tells only the end of what is said.
-			if err := os.WriteFile(said, []byte(f), 0o600); err != nil {
+		for _, f := range e.all() { // One at a time: an error includes only the end of the output.
+			if err := os.WriteFile(outputFile, []byte(f), 0o600); err != nil {
 				return []error{nil}
 			}
 			d, err := command.New(command.Config{
-				Style: command.StyleAgent, Program: program, Username: "haven", Password: always(secret), PasswordFile: said,
+				Style: command.StyleAgent, Program: program, Username: "haven", Password: staticSecret(secret), PasswordFile: outputFile,
 				Launcher: []string{"/bin/sh", "-c", `printf . >&4; exec "$@" 3<&- 4>&-`, "sh"},
 			})
 			if err == nil {
@@ -205,7 +205,7 @@ func echoingMail(t *testing.T, e *echo) func(context.Context, string) []error {
 	})
 	return func(ctx context.Context, secret string) []error {
 		s, err := email.New(email.Config{
-			Net: netx.Real{}, Addr: l.Addr().String(), Mode: email.TLS, Roots: roots, Username: "haven", Password: always(secret),
+			Net: netx.Real{}, Addr: l.Addr().String(), Mode: email.TLS, Roots: roots, Username: "haven", Password: staticSecret(secret),
 			Self: "kvm-01", From: "a@example.org", To: []string{"b@example.org"}, Log: slog.New(slog.DiscardHandler),
 		})
 		if err == nil {
@@ -215,7 +215,7 @@ func echoingMail(t *testing.T, e *echo) func(context.Context, string) []error {
 	}
 }
 
-// refuseMail refuses the login, with every form in the words.
+// refuseMail refuses the login with a reply that contains every form of the secret.
 func refuseMail(conn net.Conn, e *echo) {
 	defer func() { _ = conn.Close() }()
 	_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
@@ -258,7 +258,7 @@ func echoingHook(t *testing.T, e *echo) func(context.Context, string) []error {
 			where = append(where, fmt.Sprintf("%s/%s?status=%d", s.URL, url.PathEscape(secret), status))
 		}
 		for _, u := range where {
-			h := webhook.New(webhook.Config{Net: netx.Real{}, URL: always(u), Secret: always(secret)})
+			h := webhook.New(webhook.Config{Net: netx.Real{}, URL: staticSecret(u), Secret: staticSecret(secret)})
 			errs = append(errs, h.Send(ctx, notify.Message{Event: notify.Event{ID: "x", Kind: notify.KindTest}}))
 		}
 		return errs
@@ -278,15 +278,15 @@ func echoingManager(t *testing.T, e *echo) func(context.Context, string) []error
 			if err != nil {
 				return
 			}
-			_, _ = conn.WriteTo(buf[:n], from) // The question itself, and then what is no answer.
+			_, _ = conn.WriteTo(buf[:n], from) // Echo the request, and then send garbage.
 			_, _ = conn.WriteTo([]byte(strings.Join(e.all(), " ")), from)
 		}
 	})
 	return func(ctx context.Context, secret string) (errs []error) {
 		for _, v := range []snmp.Version{snmp.V2c, snmp.V3} {
 			s, err := snmp.New(snmp.Config{
-				Addr: conn.LocalAddr().String(), Version: v, Inform: true, Community: always(secret), Username: "haven", Auth: "sha256", Privacy: "aes128",
-				AuthSecret: always(secret), PrivacyPass: always(secret), Host: "kvm-01", Boots: 1, Started: time.Now(),
+				Addr: conn.LocalAddr().String(), Version: v, Inform: true, Community: staticSecret(secret), Username: "haven", Auth: "sha256", Privacy: "aes128",
+				AuthSecret: staticSecret(secret), PrivacyPass: staticSecret(secret), Host: "kvm-01", Boots: 1, Started: time.Now(),
 			})
 			if err == nil {
 				ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)

@@ -6,11 +6,11 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-// noted is a notifier that records the events it is given.
-type noted struct{ events []notify.Event }
+// fakeNotifier is a notifier that records the events it is given.
+type fakeNotifier struct{ events []notify.Event }
 
-func (n *noted) Notify(e notify.Event) { n.events = append(n.events, e) }
-func (n *noted) Test(context.Context, string, string) ([]notify.Outcome, error) {
+func (n *fakeNotifier) Notify(e notify.Event) { n.events = append(n.events, e) }
+func (n *fakeNotifier) Test(context.Context, string, string) ([]notify.Outcome, error) {
 	return nil, notify.ErrNoTarget
 }
-func (n *noted) Run(ctx context.Context) { <-ctx.Done() }
+func (n *fakeNotifier) Run(ctx context.Context) { <-ctx.Done() }

@@ -15,9 +15,9 @@ import (
 )
 
 // The master is the only host with an agent. db runs on kvm-02, which exists only in the ledger.
-func TestMasterDecidesOnStarts(t *testing.T) {
+func TestMasterAdmitsOrRefusesVMStarts(t *testing.T) {
 	const db haven.VMID = "00000000-0000-4000-8000-000000000001"
-	d := partsWith(t, 87, 1)
+	d := newDepsWithHosts(t, 87, 1)
 	d.Config.Restart.Admission = config.GuardEnforce
 	a := run(t, d)
 	for limit := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {

@@ -33,15 +33,15 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// parts are what one agent on loopback needs, without a store and a BMC.
-func parts(t *testing.T, last byte) Deps {
+// newDeps returns the dependencies of one agent of two on loopback, without a store or a BMC. last is the last
+// byte of its address.
+func newDeps(t *testing.T, last byte) Deps {
 	t.Helper()
-	return partsWith(t, last, 2)
+	return newDepsWithHosts(t, last, 2)
 }
 
-// partsWith are those of one of several configured hosts, of which the others
-// do not exist.
-func partsWith(t testing.TB, last byte, hosts int) Deps {
+// newDepsWithHosts is newDeps for a given number of configured hosts. The other hosts do not run.
+func newDepsWithHosts(t testing.TB, last byte, hosts int) Deps {
 	t.Helper()
 	dir := t.TempDir()
 	addr := netip.AddrFrom4([4]byte{127, byte(os.Getpid()>>8) | 1, byte(os.Getpid()), last})
@@ -86,9 +86,9 @@ hosts:
 	return d
 }
 
-// settled waits until no more goroutines and files are open than before: the
-// runtime takes a moment to forget those that ended.
-func settled(t *testing.T, goroutines, files int) {
+// awaitNoLeaks waits until the numbers of goroutines and open files are no higher than before. Goroutines take a
+// moment to exit.
+func awaitNoLeaks(t *testing.T, goroutines, files int) {
 	t.Helper()
 	var g, f int
 	for range 200 {
@@ -112,9 +112,8 @@ func openFiles(t *testing.T) int {
 	return len(all)
 }
 
-// TestNewThatFailsLeavesNothing: whatever New opened before it failed is closed,
-// the port above all: the next try must find it free.
-func TestNewThatFailsLeavesNothing(t *testing.T) {
+// New closes whatever it opened before it failed, above all the port, which the next attempt needs.
+func TestFailedNewLeaksNothing(t *testing.T) {
 	tests := []struct {
 		name   string
 		damage func(t *testing.T, d *Deps)
@@ -147,7 +146,7 @@ func TestNewThatFailsLeavesNothing(t *testing.T) {
 	}
 	for i, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			good := parts(t, byte(10+i))
+			good := newDeps(t, byte(10+i))
 			goroutines, files := runtime.NumGoroutine(), openFiles(t)
 			bad := good
 			bad.Metrics = prom.NewMetrics()
@@ -157,7 +156,7 @@ func TestNewThatFailsLeavesNothing(t *testing.T) {
 					t.Fatal("New did not fail")
 				}
 			})
-			settled(t, goroutines, files)
+			awaitNoLeaks(t, goroutines, files)
 			a, err := New(good)
 			if err != nil {
 				t.Fatalf("the next try: %v", err)
@@ -167,15 +166,14 @@ func TestNewThatFailsLeavesNothing(t *testing.T) {
 			if err := a.Run(ctx); err != nil {
 				t.Errorf("Run with a context that has ended: %v", err)
 			}
-			settled(t, goroutines, files)
+			awaitNoLeaks(t, goroutines, files)
 		})
 	}
 }
 
-// TestAgentLeavesNothingBehind (P8): an agent that is started and stopped again
-// and again leaves no goroutine and no file open.
-func TestAgentLeavesNothingBehind(t *testing.T) {
-	d := parts(t, 50)
+// P8: starting and stopping an agent repeatedly leaks no goroutine and no file.
+func TestRestartedAgentLeaksNothing(t *testing.T) {
+	d := newDeps(t, 50)
 	var goroutines, files int
 	for i := range 20 {
 		d.Metrics = prom.NewMetrics()
@@ -186,12 +184,12 @@ func TestAgentLeavesNothingBehind(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- a.Run(ctx) }()
-		for a.detect.Loop.Result.Load() == nil { // it lives
+		for a.detect.Loop.Result.Load() == nil { // Wait for the first detector result.
 			time.Sleep(time.Millisecond)
 		}
-		if i%3 == 0 { // nobody is there to be told, and no master
-			bye, cancel := context.WithTimeout(ctx, 6*time.Second)
-			if err := a.Leave(bye, haven.LeaveStopped); err != nil {
+		if i%3 == 0 { // There is no peer and no master to notify.
+			leaveCtx, cancel := context.WithTimeout(ctx, 6*time.Second)
+			if err := a.Leave(leaveCtx, haven.LeaveStopped); err != nil {
 				t.Errorf("leave: %v", err)
 			}
 			cancel()
@@ -204,7 +202,7 @@ func TestAgentLeavesNothingBehind(t *testing.T) {
 			goroutines, files = runtime.NumGoroutine(), openFiles(t)
 		}
 	}
-	settled(t, goroutines, files)
+	awaitNoLeaks(t, goroutines, files)
 }
 
 // run runs an agent until the test ends.
@@ -226,11 +224,10 @@ func run(t testing.TB, d Deps) *Agent {
 	return a
 }
 
-// TestJudgementDoesNotWaitForCommits (P6, P8): while the ledger takes its time, a
-// master goes on judging, and its loop stays in time. Else every slow commit
-// would make it an observer that trusts nobody, and undo what was confirmed.
-func TestJudgementDoesNotWaitForCommits(t *testing.T) {
-	d := partsWith(t, 60, 1)
+// P6, P8: during a slow commit the master keeps evaluating hosts, and its loop does not lag. Otherwise every slow
+// commit would make it an unreliable observer, and undo confirmed verdicts.
+func TestDetectorDoesNotWaitForCommits(t *testing.T) {
+	d := newDepsWithHosts(t, 60, 1)
 	blocked, free := make(chan struct{}), make(chan struct{})
 	var once sync.Once
 	d.Applied = func(ledger.Position, []byte, []error) {
@@ -241,27 +238,26 @@ func TestJudgementDoesNotWaitForCommits(t *testing.T) {
 	}
 	a := run(t, d)
 	defer close(free)
-	<-blocked                            // the founding of the ledger, which the master's duty waits for
-	guard := time.After(4 * time.Second) // a commit is waited for for five
+	<-blocked                               // The master is now waiting for the ledger's first entry.
+	deadline := time.After(4 * time.Second) // A commit times out after five seconds.
 	seen := map[*detect.Result]bool{}
 	for len(seen) < 10 {
 		seen[a.detect.Loop.Result.Load()] = true
 		select {
-		case <-guard:
-			t.Fatalf("%d judgements while a commit was under way", len(seen))
+		case <-deadline:
+			t.Fatalf("only %d detector results during a commit", len(seen))
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
 	if ok := a.detect.Loop.Lag.OK(); ok != haven.Yes {
-		t.Errorf("the loop is in time: %s", ok)
+		t.Errorf("the loop is on time: got %s, want yes", ok)
 	}
 }
 
-// TestStillDead guards P4 right before a power command: only a fresh judgement
-// of this very boot is for it.
-func TestStillDead(t *testing.T) {
+// P4: only a fresh detector result for the same boot allows a power command.
+func TestPowerCommandNeedsFreshVerdictOfSameBoot(t *testing.T) {
 	now := time.Now()
-	act := recovery.Fence{Host: "kvm-02", Boot: "b2"}
+	action := recovery.Fence{Host: "kvm-02", Boot: "b2"}
 	tests := []struct {
 		name    string
 		verdict haven.Verdict
@@ -273,10 +269,10 @@ func TestStillDead(t *testing.T) {
 		{"dead by its BMC", haven.VerdictDead, "b2", "kvm-02", 0, true},
 		{"failed, but the detector withholds it", haven.VerdictFailed, "b2", "kvm-02", 0, false},
 		{"came back", haven.VerdictHealthy, "b2", "kvm-02", 0, false},
-		{"nobody knows", haven.VerdictUnknown, "b2", "kvm-02", 0, false},
+		{"unknown", haven.VerdictUnknown, "b2", "kvm-02", 0, false},
 		{"in another boot", haven.VerdictDead, "b1", "kvm-02", 0, false},
 		{"another host", haven.VerdictDead, "b2", "kvm-03", 0, false},
-		{"a judgement of long ago", haven.VerdictDead, "b2", "kvm-02", 2 * time.Second, false},
+		{"an old result", haven.VerdictDead, "b2", "kvm-02", 2 * time.Second, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -284,35 +280,35 @@ func TestStillDead(t *testing.T) {
 				At: now.Add(-tt.age), Boots: map[haven.HostID]haven.BootID{tt.host: tt.boot}, Hosts: map[haven.HostID]int{tt.host: 0},
 				Output: detector.Output{Hosts: []detector.Judgement{{Host: tt.host, Verdict: tt.verdict}}},
 			}
-			if err := j.CheckStillFailed(now, act); (err == nil) != tt.want {
+			if err := j.CheckStillFailed(now, action); (err == nil) != tt.want {
 				t.Errorf("%v, want it allowed: %t", err, tt.want)
 			}
 		})
 	}
-	if (*detect.Result)(nil).CheckStillFailed(now, act) == nil {
-		t.Error("allowed without a judgement")
+	if (*detect.Result)(nil).CheckStillFailed(now, action) == nil {
+		t.Error("allowed without a detector result")
 	}
 }
 
-// TestEndIsBounded (P8): a part that never ends does not keep the process.
-func TestEndIsBounded(t *testing.T) {
+// P8: a component that never stops does not block the exit of the process.
+func TestShutdownIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		begun, stuck := time.Now(), make(chan struct{})
+		start, stuck := time.Now(), make(chan struct{})
 		if finishesWithin(shutdownTimeout, func() { <-stuck }) {
-			t.Error("it waited for what never ended")
+			t.Error("a blocked function is reported as finished")
 		}
-		if took := time.Since(begun); took != shutdownTimeout {
+		if took := time.Since(start); took != shutdownTimeout {
 			t.Errorf("it took %s", took)
 		}
 		close(stuck)
 		if !finishesWithin(shutdownTimeout, func() {}) {
-			t.Error("it did not wait for what ended")
+			t.Error("a finished function is reported as blocked")
 		}
 	})
 }
 
-// awaitReign waits until an agent is a master that is ready.
-func awaitReign(t testing.TB, a *Agent) {
+// awaitMaster waits until the agent is the master and ready.
+func awaitMaster(t testing.TB, a *Agent) {
 	t.Helper()
 	for limit := time.Now().Add(time.Minute); !a.consensus.IsMaster(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(limit) {

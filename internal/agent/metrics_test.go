@@ -19,7 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/diskspace"
 )
 
-var update = flag.Bool("update", false, "rewrite what is generated: the table of docs/reference/metrics.md, testdata/api.txt")
+var update = flag.Bool("update", false, "rewrite the generated files: the table of docs/reference/metrics.md, testdata/api.txt")
 
 func readFile(t *testing.T, path string) string {
 	t.Helper()
@@ -30,8 +30,8 @@ func readFile(t *testing.T, path string) string {
 	return string(data)
 }
 
-// quietMetrics have nothing to tell on an agent alone, with which nothing happens.
-var quietMetrics = []string{
+// absentMetrics have no value on a single idle agent.
+var absentMetrics = []string{
 	"haven_guest_network_up",
 	"haven_watchdog_armed", // it is on standby
 	"haven_lease_held",     // fencing.lease is off
@@ -39,19 +39,19 @@ var quietMetrics = []string{
 	"haven_hold_age_seconds", "haven_holds", "haven_notices_total", "haven_recovery_phase_seconds", "haven_watchdog_life_age_seconds",
 	"haven_refused_total", "haven_fence_device_ok", "haven_fence_device_test_age_seconds",
 	"haven_notifications_dropped_total", "haven_notifications_failed_total", "haven_notifications_queued", "haven_notifications_sent_total",
-	"haven_capacity_missing_bytes", "haven_survived_host_failures", // they come after ten seconds
+	"haven_capacity_missing_bytes", "haven_survived_host_failures", // exported after ten seconds
 }
 
-// TestWhatIsMeasured holds the page of metrics, the alerts and the dashboard against
-// what an agent that runs exports. With -update it rewrites the page's table.
-func TestWhatIsMeasured(t *testing.T) {
-	d := partsWith(t, 91, 1)
-	equip(&d, &benchDog{timeout: 30 * time.Second}, newMemoryStore(), watchdog.Record{}, &benchTerms)
+// The metrics reference, the alert rules and the dashboard must match what a running agent exports. -update
+// rewrites the table of the reference.
+func TestMetricsMatchDocsAlertsAndDashboard(t *testing.T) {
+	d := newDepsWithHosts(t, 91, 1)
+	attachWatchdog(&d, &fakeWatchdog{timeout: 30 * time.Second}, newMemoryStore(), watchdog.Record{}, &fastTerms)
 	notices.NewMeter(d.Metrics)
 	d.Room = func() error { return nil }
 	d.Space = func() (diskspace.Usage, error) { return diskspace.Usage{FreeBytes: 4096, TotalBytes: 1 << 30}, nil }
 	a := run(t, d)
-	awaitReign(t, a)
+	awaitMaster(t, a)
 	eventually(t, "the agent to be registered", a.report.Registered)
 	countRequests(a.requests, http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "GET", "/x", nil))
 	page := func() string {
@@ -78,7 +78,7 @@ func TestWhatIsMeasured(t *testing.T) {
 			labels = "`" + strings.Join(def.Labels, "` `") + "`"
 		}
 		table = append(table, fmt.Sprintf("| `%s` | %s | %s | %s |", def.Name, def.Kind, labels, def.Help))
-		if shown := strings.Contains(scraped, "\n# TYPE "+def.Name+" "+def.Kind+"\n"); !shown && !slices.Contains(quietMetrics, def.Name) {
+		if shown := strings.Contains(scraped, "\n# TYPE "+def.Name+" "+def.Kind+"\n"); !shown && !slices.Contains(absentMetrics, def.Name) {
 			t.Errorf("%s is not exported", def.Name)
 		}
 	}
@@ -99,7 +99,7 @@ func checkMetricsPage(t *testing.T, table string) {
 		t.Fatalf("%s has no table", path)
 	case body == table:
 	case !*update:
-		t.Errorf("%s is not what the code says; go test ./internal/agent -run TestWhatIsMeasured -update", path)
+		t.Errorf("%s is out of date; go test ./internal/agent -run TestMetricsMatchDocsAlertsAndDashboard -update", path)
 	default:
 		if err := os.WriteFile(path, []byte(before+begin+table+end+after), 0o644); err != nil {
 			t.Fatal(err)
@@ -142,7 +142,7 @@ func checkExpressions(t *testing.T, where, text string, defs map[string]prom.Def
 func checkDashboard(t *testing.T, text string, defs map[string]prom.Definition) {
 	t.Helper()
 	type source struct{ Type, UID string }
-	var board struct {
+	var dashboard struct {
 		UID, Title    string
 		SchemaVersion int
 		Templating    struct {
@@ -160,14 +160,14 @@ func checkDashboard(t *testing.T, text string, defs map[string]prom.Definition) 
 			}
 		}
 	}
-	if err := json.Unmarshal([]byte(text), &board); err != nil {
+	if err := json.Unmarshal([]byte(text), &dashboard); err != nil {
 		t.Fatal(err)
 	}
-	if board.UID == "" || board.Title == "" || board.SchemaVersion == 0 || len(board.Templating.List) == 0 || board.Templating.List[0].Type != "datasource" {
-		t.Errorf("the dashboard lacks its name, its version, or the variable of its data source: %+v", board.Templating)
+	if dashboard.UID == "" || dashboard.Title == "" || dashboard.SchemaVersion == 0 || len(dashboard.Templating.List) == 0 || dashboard.Templating.List[0].Type != "datasource" {
+		t.Errorf("the dashboard lacks its name, its version, or the variable of its data source: %+v", dashboard.Templating)
 	}
 	taken, ids := map[[2]int]string{}, map[int]bool{}
-	for _, p := range board.Panels {
+	for _, p := range dashboard.Panels {
 		if ids[p.ID] || p.ID == 0 {
 			t.Errorf("panel %q has no id of its own", p.Title)
 		}
@@ -175,7 +175,7 @@ func checkDashboard(t *testing.T, text string, defs map[string]prom.Definition) 
 		for x := p.GridPos.X; x < p.GridPos.X+p.GridPos.W; x++ {
 			for y := p.GridPos.Y; y < p.GridPos.Y+p.GridPos.H; y++ {
 				if other := taken[[2]int{x, y}]; other != "" || x >= 24 {
-					t.Fatalf("panel %q lies over %q, or beside the page", p.Title, other)
+					t.Fatalf("panel %q overlaps %q, or is outside the page", p.Title, other)
 				}
 				taken[[2]int{x, y}] = p.Title
 			}
@@ -184,20 +184,20 @@ func checkDashboard(t *testing.T, text string, defs map[string]prom.Definition) 
 			continue
 		}
 		if p.Title == "" || p.Description == "" || len(p.Targets) == 0 || p.Datasource == nil || p.Datasource.UID != "${datasource}" {
-			t.Errorf("panel %q is not whole", p.Title)
+			t.Errorf("panel %q is incomplete", p.Title)
 		}
 		for _, q := range p.Targets {
 			if q.RefID == "" || q.Datasource.UID != "${datasource}" || !strings.Contains(q.Expr, `job=~"$job"`) {
-				t.Errorf("panel %q asks %+v", p.Title, q)
+				t.Errorf("panel %q has the invalid query %+v", p.Title, q)
 			}
 			checkExpressions(t, "panel "+p.Title, q.Expr, defs)
 		}
 	}
 }
 
-// TestRequestsAreCounted by the route, never by what was asked for; and a handler that
-// sends events can do so.
-func TestRequestsAreCounted(t *testing.T) {
+// Requests are counted by route pattern, never by path. The wrapped handler can still flush, which event streams
+// need.
+func TestRequestsAreCountedByRoute(t *testing.T) {
 	m := prom.NewMetrics()
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/hosts/{host}", func(w http.ResponseWriter, _ *http.Request) {

@@ -24,7 +24,7 @@ func followerOfTwo(t *testing.T) (follower *Agent) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	deps := map[haven.HostID]Deps{"kvm-01": parts(t, 141), "kvm-02": parts(t, 142)}
+	deps := map[haven.HostID]Deps{"kvm-01": newDeps(t, 141), "kvm-02": newDeps(t, 142)}
 	addrs := map[haven.HostID]netip.Addr{}
 	for id, d := range deps {
 		addrs[id] = d.Config.Hosts["kvm-01"].Address

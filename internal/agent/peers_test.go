@@ -7,7 +7,7 @@ import (
 
 // A call without a handler would panic only when another agent first makes it.
 func TestEveryPeerCallIsAnswered(t *testing.T) {
-	a, err := New(parts(t, 97))
+	a, err := New(newDeps(t, 97))
 	if err != nil {
 		t.Fatal(err)
 	}

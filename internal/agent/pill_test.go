@@ -18,25 +18,25 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// postbox is a store with a mailbox for one host, which it can read and not write.
-type postbox struct {
+// fakeMailbox is a store with a mailbox for one host. Heartbeat writes to it fail.
+type fakeMailbox struct {
 	id storagebeat.Identity
 
-	mu    sync.Mutex
-	host  haven.HostID
-	data  []byte
-	last  storagebeat.Beat // that was tried
-	wrote []storagebeat.Pill
-	err   error // of a write of a pill
+	mu      sync.Mutex
+	host    haven.HostID
+	data    []byte
+	last    storagebeat.Beat // the last attempted write
+	written []storagebeat.Pill
+	err     error // returned by WritePill
 }
 
 var errReadOnly = errors.New("read-only storage")
 
-func newPostbox(host haven.HostID) *postbox {
-	return &postbox{host: host, id: storagebeat.Identity{ID: storagebeat.StoreID{1}, Cluster: "prod-a"}}
+func newFakeMailbox(host haven.HostID) *fakeMailbox {
+	return &fakeMailbox{host: host, id: storagebeat.Identity{ID: storagebeat.StoreID{1}, Cluster: "prod-a"}}
 }
 
-func (b *postbox) ReadAll(context.Context) (storagebeat.Contents, error) {
+func (b *fakeMailbox) ReadAll(context.Context) (storagebeat.Contents, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	c := storagebeat.Contents{Identity: b.id}
@@ -46,18 +46,18 @@ func (b *postbox) ReadAll(context.Context) (storagebeat.Contents, error) {
 	return c, nil
 }
 
-func (b *postbox) Write(_ context.Context, raw storagebeat.RawBeat) error {
-	beat, err := storagebeat.Decode(raw.Data)
+func (b *fakeMailbox) Write(_ context.Context, raw storagebeat.RawBeat) error {
+	hb, err := storagebeat.Decode(raw.Data)
 	if err != nil {
 		return err
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.last = beat
+	b.last = hb
 	return errReadOnly
 }
 
-func (b *postbox) WritePill(_ context.Context, raw storagebeat.RawPill) error {
+func (b *fakeMailbox) WritePill(_ context.Context, raw storagebeat.RawPill) error {
 	p, err := storagebeat.DecodePillAt(b.id.ID, raw)
 	if err != nil {
 		return err
@@ -65,19 +65,19 @@ func (b *postbox) WritePill(_ context.Context, raw storagebeat.RawPill) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.err == nil {
-		b.wrote = append(b.wrote, p)
+		b.written = append(b.written, p)
 	}
 	return b.err
 }
 
-func (b *postbox) beat() storagebeat.Beat {
+func (b *fakeMailbox) lastHeartbeat() storagebeat.Beat {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.last
 }
 
-// leave puts a pill into the mailbox, sealed by a's key unless that is left out.
-func (b *postbox) leave(t *testing.T, a *Agent, sealed bool, change func(*storagebeat.Pill)) {
+// putPill puts a pill into the mailbox, signed with a's key if sealed is set.
+func (b *fakeMailbox) putPill(t *testing.T, a *Agent, sealed bool, change func(*storagebeat.Pill)) {
 	t.Helper()
 	p := storagebeat.Pill{
 		Store: b.id.ID, Host: b.host, Boot: a.d.Boot, Incident: "i1", Attempt: 1, Term: haven.Term{Generation: 1, Term: 5}, By: "kvm-02",
@@ -101,30 +101,30 @@ func (b *postbox) leave(t *testing.T, a *Agent, sealed bool, change func(*storag
 	b.data = data
 }
 
-// lines keeps what is logged.
-type lines struct {
+// logBuffer collects log output from several goroutines.
+type logBuffer struct {
 	mu  sync.Mutex
 	all bytes.Buffer
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.all.Write(p)
 }
 
-func (l *lines) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.all.String()
 }
 
-// pilled is a host that runs with a postbox and reaches nobody, and what it counts
-// of its resets.
-func pilled(t *testing.T, last byte, enabled bool) (a *Agent, box *postbox, log *lines, resets chan time.Time) {
+// runWithMailbox runs an agent that has a fakeMailbox and reaches no other host. Each attempt to reset the host is
+// sent to resets.
+func runWithMailbox(t *testing.T, last byte, enabled bool) (a *Agent, box *fakeMailbox, log *logBuffer, resets chan time.Time) {
 	t.Helper()
-	d := partsWith(t, last, 2)
-	box, log, resets = newPostbox(d.Host), &lines{}, make(chan time.Time, 100)
+	d := newDepsWithHosts(t, last, 2)
+	box, log, resets = newFakeMailbox(d.Host), &logBuffer{}, make(chan time.Time, 100)
 	self := d.Config.Hosts[d.Host]
 	self.Fencing.PoisonPill = enabled
 	d.Config.Hosts[d.Host] = self
@@ -146,99 +146,96 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	t.Fatalf("waited in vain for %s", what)
 }
 
-// TestHostThatIsCutOffObeys: a host that reads its store, writes nothing there and
-// reaches no master resets itself because of a pill for its present boot, and of no
-// other one. Its last beat says so. A reset that fails is tried again for as long as
-// the pill lies there.
-func TestHostThatIsCutOffObeys(t *testing.T) {
+// A host that can read its store, but cannot write to it or reach a master, resets itself on a pill for its
+// current boot only. Its last heartbeat says so. A failed reset is retried until the pill is withdrawn.
+func TestIsolatedHostResetsOnItsPill(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes half a minute in real time")
 	}
-	a, box, log, resets := pilled(t, 71, true)
+	a, box, log, resets := runWithMailbox(t, 71, true)
 	ignored := func(why string) {
 		t.Helper()
 		eventually(t, "a line that says "+why, func() bool { return strings.Contains(log.String(), why) })
 	}
-	box.leave(t, a, true, func(p *storagebeat.Pill) { p.Boot = "the boot before" })
+	box.putPill(t, a, true, func(p *storagebeat.Pill) { p.Boot = "the boot before" })
 	ignored("it is for boot the boot before")
-	box.leave(t, a, false, nil)
+	box.putPill(t, a, false, nil)
 	ignored("is not signed")
 	time.Sleep(pill.DefaultMasterTimeout + time.Second)
 	if n := len(resets); n > 0 || a.selffence.Resetting() {
-		t.Fatalf("%d resets by pills that are not for it", n)
+		t.Fatalf("%d resets caused by invalid pills", n)
 	}
-	left := time.Now()
-	box.leave(t, a, true, nil)
+	putAt := time.Now()
+	box.putPill(t, a, true, nil)
 	select {
 	case at := <-resets:
-		if took := at.Sub(left); took < pill.DefaultMasterTimeout {
-			t.Errorf("obeyed after %s", took)
+		if took := at.Sub(putAt); took < pill.DefaultMasterTimeout {
+			t.Errorf("reset too early, after %s", took)
 		}
 	case <-time.After(20 * time.Second):
-		t.Fatal("it was not obeyed")
+		t.Fatal("the host did not reset")
 	}
-	if b := box.beat(); !b.Resetting || b.Left != haven.LeaveNone {
-		t.Errorf("the last beat says %+v", b)
+	if b := box.lastHeartbeat(); !b.Resetting || b.Left != haven.LeaveNone {
+		t.Errorf("the last heartbeat is %+v", b)
 	}
 	if !a.selffence.Resetting() || !strings.Contains(log.String(), "resetting this host because of a poison pill") {
-		t.Error("nothing is said about it")
+		t.Error("the reset is not reported")
 	}
 	select {
 	case <-resets:
 	case <-time.After(3 * selffence.ResetRetryDelay):
 		t.Fatal("a reset that failed is not tried again")
 	}
-	box.leave(t, a, true, func(p *storagebeat.Pill) { p.Withdrawn = true })
-	eventually(t, "the end of it", func() bool { return !a.selffence.Resetting() })
+	box.putPill(t, a, true, func(p *storagebeat.Pill) { p.Withdrawn = true })
+	eventually(t, "the reset attempts to stop", func() bool { return !a.selffence.Resetting() })
 }
 
-// P4: a host whose configuration does not name it obeys no pill, and says so.
+// P4: a host without fencing.poison_pill ignores pills, and logs that.
 func TestPillIsOffByDefault(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes some seconds in real time")
 	}
-	a, box, log, resets := pilled(t, 72, false)
-	box.leave(t, a, true, nil)
-	eventually(t, "a line about it", func() bool { return strings.Contains(log.String(), "fencing.poison_pill is off for this host") })
+	a, box, log, resets := runWithMailbox(t, 72, false)
+	box.putPill(t, a, true, nil)
+	eventually(t, "the log line about the ignored pill", func() bool { return strings.Contains(log.String(), "fencing.poison_pill is off for this host") })
 	time.Sleep(pill.DefaultMasterTimeout + time.Second)
 	if n := len(resets); n > 0 || a.selffence.Resetting() {
 		t.Errorf("%d resets", n)
 	}
 }
 
-// P3: only the master of the moment has a pill left on other agents' stores, for
-// another host, and it is asked right before.
-func TestDelegateLeavesPillsForTheMasterOnly(t *testing.T) {
-	d := partsWith(t, 73, 2)
-	box := newPostbox(d.Host)
+// P3: a delegate writes a pill only for the current master, and asks that master right before.
+func TestDelegateWritesPillsOnlyForTheMaster(t *testing.T) {
+	d := newDepsWithHosts(t, 73, 2)
+	box := newFakeMailbox(d.Host)
 	d.Stores = []heartbeat.Store{{Name: "nfs1", Device: box}}
 	a := run(t, d)
 	q := peer.LeavePillRequest{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: haven.Term{Generation: 1, Term: 1}}
 	if ans, err := a.fence.ServeLeavePill(t.Context(), "kvm-02", q); !errors.Is(err, haven.ErrNotMaster) {
-		t.Errorf("for one that is not the master: %+v, %v", ans, err)
+		t.Errorf("request from a host that is not the master: %+v, %v", ans, err)
 	}
 	if ans, err := a.fence.ServeConfirmPill(t.Context(), "kvm-02", peer.PillRequest{Boot: "b", Incident: "i", Attempt: 1}); !errors.Is(err, haven.ErrNotMaster) {
-		t.Errorf("a question to one that is not the master: %+v, %v", ans, err)
+		t.Errorf("confirmation by a host that is not the master: %+v, %v", ans, err)
 	}
-	if len(box.wrote) > 0 {
-		t.Errorf("wrote %+v", box.wrote)
+	if len(box.written) > 0 {
+		t.Errorf("wrote %+v", box.written)
 	}
-	// What it writes for a master is sealed, and in its own name.
+	// The pill is signed, and names the delegate as its writer.
 	eventually(t, "the store to be read", func() bool { return !a.heartbeat.Monitors()[0].Mailbox().Read.IsZero() })
 	p := a.fence.WritePillLocally(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
-	if len(p.Stores) != 1 || p.Open || len(box.wrote) != 1 {
-		t.Fatalf("%+v, %+v", p, box.wrote)
+	if len(p.Stores) != 1 || p.Open || len(box.written) != 1 {
+		t.Fatalf("%+v, %+v", p, box.written)
 	}
-	if w := box.wrote[0]; w.By != d.Host || w.Host != "kvm-02" || !w.SealedBy(a.selffence.SealKeys()...) {
+	if w := box.written[0]; w.By != d.Host || w.Host != "kvm-02" || !w.SealedBy(a.selffence.SealKeys()...) {
 		t.Errorf("wrote %+v", w)
 	}
 	for name, tc := range map[string]struct {
 		err  error
 		open bool
 	}{
-		"no mailbox":       {storagebeat.ErrNoMailbox, false},
-		"a newer pill":     {storagebeat.ErrNewerPill, false},
-		"a store in doubt": {storagebeat.ErrTimeout, true},
+		"no mailbox":      {storagebeat.ErrNoMailbox, false},
+		"a newer pill":    {storagebeat.ErrNewerPill, false},
+		"a write timeout": {storagebeat.ErrTimeout, true},
 	} {
 		box.err = tc.err
 		p := a.fence.WritePillLocally(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})

@@ -19,37 +19,36 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 )
 
-// lamp is a board with a light that can be timed and put out.
-type lamp struct {
-	board
-	told []string
+// fakeLightBMC is a BMC with an identify light. It records the commands that it receives.
+type fakeLightBMC struct {
+	fakeBMC
+	commands []string
 }
 
-func (l *lamp) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
-	return l.take(ctx, string(action), permit)
+func (l *fakeLightBMC) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
+	return l.record(ctx, string(action), permit)
 }
 
-func (l *lamp) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
-	return l.take(ctx, "light "+length.String(), permit)
+func (l *fakeLightBMC) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
+	return l.record(ctx, "light "+length.String(), permit)
 }
 
-func (l *lamp) take(ctx context.Context, what string, permit fencing.Permit) error {
+func (l *fakeLightBMC) record(ctx context.Context, what string, permit fencing.Permit) error {
 	if err := permit.Check(ctx); err != nil {
 		return err
 	}
-	l.told = append(l.told, what)
+	l.commands = append(l.commands, what)
 	return nil
 }
 
-// TestLight: an operator's word about a light goes from the socket to the board and
-// into the ledger, and one that no board could follow goes nowhere. Through another
-// agent it is the same, with the permit of every command (P3).
-func TestLight(t *testing.T) {
-	d := partsWith(t, 75, 1)
-	near, far := &lamp{}, &lamp{}
+// A valid blink request goes from the socket to the BMC and into the audit log; an invalid one reaches neither.
+// The same holds through a delegate, which needs a permit as for every command (P3).
+func TestBlinkRequestReachesBMCAndAuditLog(t *testing.T) {
+	d := newDepsWithHosts(t, 75, 1)
+	localBMC, remoteBMC := &fakeLightBMC{}, &fakeLightBMC{}
 	withFences(&d, map[haven.HostID][][]power.Device{
-		"kvm-01": {{{Name: "bmc", Key: "bmc-1", Driver: near}, {Name: "strip", Key: "strip-1", Driver: &board{closed: fencing.ErrUnsupported}}}},
-		"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: far}}},
+		"kvm-01": {{{Name: "bmc", Key: "bmc-1", Driver: localBMC}, {Name: "strip", Key: "strip-1", Driver: &fakeBMC{err: fencing.ErrUnsupported}}}},
+		"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: remoteBMC}}},
 	})
 	local, err := netx.Real{}.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -82,35 +81,35 @@ func TestLight(t *testing.T) {
 	for _, tt := range []struct {
 		name, action, body string
 		code               int
-		says               string
+		want               string
 	}{
-		{"as ever", "blink", `{"by":"maria","reason":"which is it"}`, 200, "light to blink; fence device strip cannot be used"},
+		{"default duration", "blink", `{"by":"maria","reason":"which is it"}`, 200, "light to blink; fence device strip cannot be used"},
 		{"the shortest", "blink", `{"by":"maria","light_s":1}`, 200, "to blink for 1 s;"},
 		{"the longest", "blink", `{"by":"maria","light_s":255,"reason":"rack 4"}`, 200, "to blink for 4 min 15 s;"},
-		{"out", "blink", `{"by":"maria","light_s":0,"reason":"found"}`, 200, "the BMC turned the light off;"},
-		{"longer than an octet", "blink", `{"by":"maria","light_s":256}`, 400, "want 1 to 255, or 0"},
+		{"light off", "blink", `{"by":"maria","light_s":0,"reason":"found"}`, 200, "the BMC turned the light off;"},
+		{"more than a byte holds", "blink", `{"by":"maria","light_s":256}`, 400, "want 1 to 255, or 0"},
 		{"negative", "blink", `{"by":"maria","light_s":-1}`, 400, "want 1 to 255, or 0"},
 		{"half a second", "blink", `{"by":"maria","light_s":0.5}`, 400, "bad request"},
-		{"of another action", "on", `{"by":"maria","light_s":30}`, 400, "light_s applies only to blink"},
+		{"with another action", "on", `{"by":"maria","light_s":30}`, 400, "light_s applies only to blink"},
 	} {
-		if code, text := post(tt.action, tt.body); code != tt.code || !strings.Contains(text, tt.says) {
+		if code, text := post(tt.action, tt.body); code != tt.code || !strings.Contains(text, tt.want) {
 			t.Errorf("%s: %d, %s", tt.name, code, text)
 		}
 	}
-	if want := []string{"light 4m15s", "light 1s", "light 4m15s", "light 0s"}; !slices.Equal(near.told, want) {
-		t.Errorf("the board was told %q", near.told)
+	if want := []string{"light 4m15s", "light 1s", "light 4m15s", "light 0s"}; !slices.Equal(localBMC.commands, want) {
+		t.Errorf("the BMC received %q", localBMC.commands)
 	}
-	var acts []string
+	var entries []string
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, act := range s.AuditLog {
-			acts = append(acts, fmt.Sprintf("%s %s: %s", act.Action, act.Host, act.Reason))
+		for _, entry := range s.AuditLog {
+			entries = append(entries, fmt.Sprintf("%s %s: %s", entry.Action, entry.Host, entry.Reason))
 		}
 	})
-	if want := []string{"blink kvm-01: which is it", "blink kvm-01: light for 1 s", "blink kvm-01: light for 255 s: rack 4", "blink kvm-01: light out: found"}; !slices.Equal(acts, want) {
-		t.Errorf("the ledger has %q", acts)
+	if want := []string{"blink kvm-01: which is it", "blink kvm-01: light for 1 s", "blink kvm-01: light for 255 s: rack 4", "blink kvm-01: light out: found"}; !slices.Equal(entries, want) {
+		t.Errorf("the ledger has %q", entries)
 	}
 
-	// Through another agent. One plays both sides, over real sockets.
+	// Through a delegate. One agent plays both sides, over real sockets.
 	r := power.Relayed{Devices: a.power, Host: "kvm-02", Dev: a.power.Direct("kvm-02").Levels[0][0]}
 	var permit error
 	order := func(action haven.FenceAction, seconds int) error {
@@ -121,18 +120,18 @@ func TestLight(t *testing.T) {
 	}
 	for _, bad := range []error{order(haven.ActionBlink, 256), order(haven.ActionBlink, -1), order(haven.ActionOff, 30)} {
 		if !errors.Is(bad, fencing.ErrUnsupported) {
-			t.Errorf("what cannot be asked of a light: %v", bad)
+			t.Errorf("an invalid light request: %v", bad)
 		}
 	}
 	permit = errors.New("a newer master leads")
 	if err := order(haven.ActionBlink, 30); !errors.Is(err, fencing.ErrNotPermitted) {
 		t.Errorf("without a permit: %v", err)
 	}
-	if want := []string{"light 30s", "light 0s"}; !slices.Equal(far.told, want) {
-		t.Errorf("the board behind another agent was told %q", far.told)
+	if want := []string{"light 30s", "light 0s"}; !slices.Equal(remoteBMC.commands, want) {
+		t.Errorf("the BMC behind the delegate received %q", remoteBMC.commands)
 	}
-	far.told = nil
-	if err := r.Light(t.Context(), 2*time.Second, nil); err != nil || !slices.Equal(far.told, []string{"light 2s"}) {
-		t.Errorf("by the own way: %v, %q", err, far.told)
+	remoteBMC.commands = nil
+	if err := r.Light(t.Context(), 2*time.Second, nil); err != nil || !slices.Equal(remoteBMC.commands, []string{"light 2s"}) {
+		t.Errorf("without a delegate: %v, %q", err, remoteBMC.commands)
 	}
 }

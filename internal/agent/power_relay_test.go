@@ -15,21 +15,21 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// board is a fence device that can be out of reach.
-type board struct {
-	closed error
-	sent   int
+// fakeBMC is a fence device. Every call fails with err, if that is set.
+type fakeBMC struct {
+	err  error
+	sent int
 }
 
-func (b *board) Power(context.Context) (fencing.Reading, error) {
-	return fencing.Reading{State: haven.PowerOff, GUID: "aa", Start: time.Unix(1, 0), Finish: time.Unix(2, 0)}, b.closed
+func (b *fakeBMC) Power(context.Context) (fencing.Reading, error) {
+	return fencing.Reading{State: haven.PowerOff, GUID: "aa", Start: time.Unix(1, 0), Finish: time.Unix(2, 0)}, b.err
 }
 
-func (b *board) Identity(context.Context) (fencing.GUID, error) { return "aa", b.closed }
+func (b *fakeBMC) Identity(context.Context) (fencing.GUID, error) { return "aa", b.err }
 
-func (b *board) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Permit) error {
-	if b.closed != nil {
-		return b.closed
+func (b *fakeBMC) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Permit) error {
+	if b.err != nil {
+		return b.err
 	}
 	if err := permit.Check(ctx); err != nil {
 		return err
@@ -38,12 +38,11 @@ func (b *board) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Per
 	return nil
 }
 
-// TestPowerThroughAnother guards P3: an agent that commands a board for another
-// asks back right before, obeys nobody but the master, and passes on what went
-// wrong. One agent plays both sides, over real sockets.
-func TestPowerThroughAnother(t *testing.T) {
-	d := partsWith(t, 72, 1)
-	b := &board{}
+// P3: a delegate that sends a power command checks the permit right before, obeys only the master, and passes
+// errors back. One agent plays both sides, over real sockets.
+func TestDelegateSendsPowerCommandOnlyWithPermit(t *testing.T) {
+	d := newDepsWithHosts(t, 72, 1)
+	b := &fakeBMC{}
 	withFences(&d, map[haven.HostID][][]power.Device{"kvm-02": {{{Name: "bmc", Key: "bmc-2", Driver: b}}}})
 	var slept atomic.Int64
 	boottime := d.Boottime
@@ -63,52 +62,51 @@ func TestPowerThroughAnother(t *testing.T) {
 		t.Errorf("identity: %+v, %v", answer, err)
 	}
 	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: "made up"}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 0 {
-		t.Errorf("with a permit that nobody gave: %v, sent %d", err, b.sent)
+		t.Errorf("with a permit that was never issued: %v, sent %d", err, b.sent)
 	}
 	var permit error
-	name, back := a.power.Relays.IssuePermit("kvm-01", func(context.Context) error { return permit })
+	name, revoke := a.power.Relays.IssuePermit("kvm-01", func(context.Context) error { return permit })
 	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: name}); err != nil || b.sent != 1 {
 		t.Errorf("with a permit: %v, sent %d", err, b.sent)
 	}
-	// The delegate's machine sleeps while the answer is on its way: meanwhile another
-	// may lead.
-	questions := 0
-	late, backLate := a.power.Relays.IssuePermit("kvm-01", func(context.Context) error {
-		if questions++; questions == 1 {
+	// The delegate's machine is suspended while the answer is in transit. Another master may be elected meanwhile.
+	checks := 0
+	late, revokeLate := a.power.Relays.IssuePermit("kvm-01", func(context.Context) error {
+		if checks++; checks == 1 {
 			slept.Add(int64(time.Hour))
 			return nil
 		}
 		return errors.New("a newer master leads")
 	})
-	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: late}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 1 || questions != 2 {
-		t.Errorf("with a permit that is an hour old: %v, sent %d, asked %d times", err, b.sent, questions)
+	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: late}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 1 || checks != 2 {
+		t.Errorf("with a permit that is an hour old: %v, sent %d, asked %d times", err, b.sent, checks)
 	}
-	backLate()
+	revokeLate()
 	permit = errors.New("a newer master leads")
 	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: name}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 1 {
-		t.Errorf("with a permit that was withdrawn: %v, sent %d", err, b.sent)
+		t.Errorf("with a permit whose check fails: %v, sent %d", err, b.sent)
 	}
 	permit = nil
-	back()
+	revoke()
 	if _, err := ask(peer.PowerRequest{Action: haven.ActionOff, Permit: name}); !errors.Is(err, fencing.ErrNotPermitted) || b.sent != 1 {
-		t.Errorf("with a permit that was taken back: %v, sent %d", err, b.sent)
+		t.Errorf("with a revoked permit: %v, sent %d", err, b.sent)
 	}
 	if _, err := ask(peer.PowerRequest{Action: haven.ActionReboot, Permit: name}); err == nil || b.sent != 1 {
-		t.Errorf("an action that is no command: %v, sent %d", err, b.sent)
+		t.Errorf("with an unsupported action: %v, sent %d", err, b.sent)
 	}
-	b.closed = fmt.Errorf("%w: no way", fencing.ErrUnreachable)
+	b.err = fmt.Errorf("%w: no way", fencing.ErrUnreachable)
 	if _, err := ask(peer.PowerRequest{}); !errors.Is(err, fencing.ErrUnreachable) {
-		t.Errorf("a board out of reach: %v", err)
+		t.Errorf("an unreachable BMC: %v", err)
 	}
-	b.closed = fmt.Errorf("%w: wrong password", fencing.ErrAuth)
+	b.err = fmt.Errorf("%w: wrong password", fencing.ErrAuth)
 	if _, err := ask(peer.PowerRequest{}); !errors.Is(err, fencing.ErrAuth) {
-		t.Errorf("a board that refuses: %v", err)
+		t.Errorf("a BMC that refuses the login: %v", err)
 	}
 
-	// These come from a host that does not lead, or about what is not to be had.
-	name, back = a.power.Relays.IssuePermit("kvm-01", nil)
-	defer back()
-	b.closed = nil
+	// Requests from a host that is not the master, and for an unknown device.
+	name, revoke = a.power.Relays.IssuePermit("kvm-01", nil)
+	defer revoke()
+	b.err = nil
 	q := peer.PowerRequest{Host: "kvm-02", Device: "bmc-2", Action: haven.ActionOff, Permit: name, Limit: 1000, Term: a.consensus.Term()}
 	if answer, err := a.power.ServePower(t.Context(), "kvm-03", q); err != nil || answer.Failed != "not-permitted" || b.sent != 1 {
 		t.Errorf("for a host that is not the master: %+v, %v, sent %d", answer, err, b.sent)

@@ -19,29 +19,30 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-// listener is a notifier that only listens.
-type listener struct {
+// lockedRecorder is a notifier that records events from several goroutines.
+type lockedRecorder struct {
 	mu     sync.Mutex
 	events []notify.Event
 }
 
-func (h *listener) Notify(e notify.Event) {
+func (h *lockedRecorder) Notify(e notify.Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.events = append(h.events, e)
 }
 
-func (h *listener) Test(context.Context, string, string) ([]notify.Outcome, error) { return nil, nil }
-func (h *listener) Run(ctx context.Context)                                        { <-ctx.Done() }
+func (h *lockedRecorder) Test(context.Context, string, string) ([]notify.Outcome, error) {
+	return nil, nil
+}
+func (h *lockedRecorder) Run(ctx context.Context) { <-ctx.Done() }
 
-// TestReload: a reload takes up new secrets and gossip keys without a restart, and
-// what is bad leaves the old in use, with an error in the log and a notice that
-// holds no secret.
-func TestReload(t *testing.T) {
-	d := parts(t, 61)
+// A reload applies new secrets and gossip keys without a restart. An invalid file leaves the old value in use, and
+// causes a log error and a notice without the secret.
+func TestReloadAppliesValidSecretsAndKeepsOldOnesOtherwise(t *testing.T) {
+	d := newDeps(t, 61)
 	var log bytes.Buffer
-	people := &listener{}
-	d.Log, d.Notifier = slog.New(slog.NewTextHandler(&log, nil)), people
+	notifier := &lockedRecorder{}
+	d.Log, d.Notifier = slog.New(slog.NewTextHandler(&log, nil)), notifier
 	dir := t.TempDir()
 	write := func(name string, lines ...string) string {
 		path := filepath.Join(dir, name)
@@ -76,38 +77,38 @@ func TestReload(t *testing.T) {
 		t.Errorf("%q, %v", got, err)
 	}
 	if len(a.power.Reloaded) != 1 {
-		t.Error("devices are not tested anew")
+		t.Error("devices are not tested again")
 	}
 	<-a.power.Reloaded
 	if got, want := fmt.Sprint(a.consensus.Gossip.Keys()), fmt.Sprint([]cluster.KeyInfo{{ID: one.ID(), Primary: true}, {ID: two.ID()}}); got != want {
 		t.Errorf("keys %s, want %s", got, want)
 	}
-	if len(people.events) != 0 {
-		t.Errorf("people were told of good reloads: %+v", people.events)
+	if len(notifier.events) != 0 {
+		t.Errorf("successful reloads sent notices: %+v", notifier.events)
 	}
 
 	write("bmc", "third-secret", "and a second line")
 	write("gossip", text(bytes.Repeat([]byte{8}, 32)))
 	if len(a.power.Reloaded) != 0 {
-		t.Error("devices are tested anew although nothing changed")
+		t.Error("devices are tested again although nothing changed")
 	}
 	got := a.Reload(errors.New("haven.yaml:3: is not a known key"))
 	if len(got) != 3 || !errors.Is(got[1], config.ErrSecret) || !errors.Is(got[2], cluster.ErrKeyTooNew) {
 		t.Errorf("%q", got)
 	}
 	if got, err := bmc.Text(); got != "second-secret" || err != nil {
-		t.Errorf("a bad file took the old secret away: %q, %v", got, err)
+		t.Errorf("an invalid file replaced the old secret: %q, %v", got, err)
 	}
 	if len(a.consensus.Gossip.Keys()) != 2 {
 		t.Errorf("keys %v", a.consensus.Gossip.Keys())
 	}
-	if len(people.events) != 1 || people.events[0].Kind != notify.KindReloadBad || people.events[0].Host != d.Host || !strings.Contains(people.events[0].Text, "bmc") {
-		t.Errorf("%+v", people.events)
+	if len(notifier.events) != 1 || notifier.events[0].Kind != notify.KindReloadBad || notifier.events[0].Host != d.Host || !strings.Contains(notifier.events[0].Text, "bmc") {
+		t.Errorf("%+v", notifier.events)
 	}
-	all := log.String() + fmt.Sprint(people.events)
+	all := log.String() + fmt.Sprint(notifier.events)
 	for _, s := range []string{"first-secret", "second-secret", "third-secret", text(one), text(two)} {
 		if strings.Contains(all, s) {
-			t.Errorf("%s was told: %s", s, all)
+			t.Errorf("%s was leaked: %s", s, all)
 		}
 	}
 	if strings.Count(log.String(), "level=ERROR") != 3 {

@@ -31,9 +31,9 @@ import (
 	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
-// rights says who may use each route. It is written by hand, and not taken from
-// the routes: a new route must be added here, by somebody who thinks about it.
-var rights = map[string]string{
+// allowedRoles lists who may use each route. It is deliberately not generated from the routes, so that whoever
+// adds a route has to decide on its access.
+var allowedRoles = map[string]string{
 	"GET /v1/agent/hello":                   "host",
 	"POST /v1/agent/report":                 "host",
 	"GET /v1/agent/inventory":               "host",
@@ -221,7 +221,7 @@ func apiRoutes() []api.Route {
 // perAddress is well below the number of refusals after which an address is throttled.
 const perAddress = 50
 
-// dialsFrom connects from an address of its own in 127.0.0.0/24: each may ask so much only.
+// dialsFrom connects from its own address in 127.0.0.0/24, because requests are limited per address.
 type dialsFrom struct {
 	netx.Real
 	last byte
@@ -231,7 +231,7 @@ func (d dialsFrom) DialContext(ctx context.Context, network, addr string) (net.C
 	return (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, d.last)}}).DialContext(ctx, network, addr)
 }
 
-// roleTokens knows a token for each role, which is its secret.
+// roleTokens has one token for each role. The secret is the role's name.
 type roleTokens struct{}
 
 func (roleTokens) Token(_ context.Context, hash api.TokenHash) (api.Token, error) {
@@ -243,13 +243,13 @@ func (roleTokens) Token(_ context.Context, hash api.TokenHash) (api.Token, error
 	return api.Token{}, haven.ErrNotFound
 }
 
-// TestRights asks every route, over real TLS, as everybody.
-func TestRights(t *testing.T) {
+// Every route is called with every role, over real TLS.
+func TestEachRouteAdmitsOnlyItsRoles(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	routes := apiRoutes()
 	for i, r := range routes {
-		if _, listed := rights[r.Pattern]; !listed {
-			t.Errorf("route %q is not in the table of rights", r.Pattern)
+		if _, listed := allowedRoles[r.Pattern]; !listed {
+			t.Errorf("route %q is not in allowedRoles", r.Pattern)
 		}
 		if strings.HasPrefix(r.Pattern, "POST ") != (r.MaxBytes > 0) {
 			t.Errorf("route %q takes %d bytes", r.Pattern, r.MaxBytes)
@@ -302,7 +302,7 @@ func TestRights(t *testing.T) {
 	if creds["nobody"], err = pki.NewAnonymous(ca.Pair().Cert); err != nil {
 		t.Fatal(err)
 	}
-	for i, who := range []string{"host", "viewer", "operator", "admin", "local", "nobody", "viewer by token", "operator by token", "admin by token", "stranger by token"} {
+	for i, who := range []string{"host", "viewer", "operator", "admin", "local", "nobody", "viewer by token", "operator by token", "admin by token", "unknown by token"} {
 		t.Run(who, func(t *testing.T) {
 			who, token := strings.CutSuffix(who, " by token")
 			role := who
@@ -311,7 +311,7 @@ func TestRights(t *testing.T) {
 			}
 			c, base := http.DefaultClient, "http://"+local.Addr().String()
 			asked := 0
-			for pattern, allowed := range rights {
+			for pattern, allowed := range allowedRoles {
 				if who != "local" && asked%perAddress == 0 {
 					from := dialsFrom{last: byte(10*(i+1) + asked/perAddress)}
 					tr := tlsmux.NewTransport(from, creds[who], func(haven.HostID) (string, bool) { return mux.Addr().String(), true })
@@ -326,7 +326,7 @@ func TestRights(t *testing.T) {
 					t.Fatal(err)
 				}
 				if who != "host" {
-					req.Header.Set(client.HeaderOnBehalf, "admin mallory;admin") // only hosts may speak for others
+					req.Header.Set(client.HeaderOnBehalf, "admin mallory;admin") // Only hosts may act on behalf of others.
 				}
 				if token {
 					req.Header.Set("Authorization", "Bearer "+role)
@@ -343,7 +343,7 @@ func TestRights(t *testing.T) {
 					want = http.StatusNotFound
 				case strings.Contains(" "+allowed+" ", " "+role+" "), strings.Contains(allowed, "nobody"):
 					want = http.StatusOK
-				case role == "nobody", role == "stranger":
+				case role == "nobody", role == "unknown":
 					want = http.StatusUnauthorized
 				}
 				if resp.StatusCode != want {
@@ -354,8 +354,7 @@ func TestRights(t *testing.T) {
 	}
 }
 
-// Every route that is audited has its own sentence in the audit log.
-func TestAuditSentences(t *testing.T) {
+func TestEveryAuditedRouteHasASentence(t *testing.T) {
 	names := strings.NewReplacer("{host}", "h2", "{vm}", "web", "{name}", "ci", "{action}", "off")
 	for _, r := range apiRoutes() {
 		got := audit.Sentence(audit.Entry{By: "maria", What: names.Replace(r.Pattern)})

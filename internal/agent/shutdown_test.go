@@ -7,10 +7,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// TestShutdownIsAnnouncedAndTakenBack (P4): while the host shuts down, the agent
-// says so in its report, its beat and gossip; when that is called off, in none.
-func TestShutdownIsAnnouncedAndTakenBack(t *testing.T) {
-	d := partsWith(t, 73, 1)
+// P4: while the host shuts down, the agent announces it in its report, its heartbeat and gossip. Cancelling the
+// shutdown clears all three.
+func TestShutdownIsAnnouncedAndWithdrawn(t *testing.T) {
+	d := newDepsWithHosts(t, 73, 1)
 	a := run(t, d)
 	for range 3000 {
 		if a.consensus.IsMaster() {
@@ -24,13 +24,13 @@ func TestShutdownIsAnnouncedAndTakenBack(t *testing.T) {
 		}
 		rep := a.ev.ReportOf(d.Host)
 		if rep == nil || rep.Leaving != reason || a.buildHeartbeat().Left != reason || a.Leaving() != reason {
-			t.Fatalf("report %+v, beat %q, want %q", rep, a.buildHeartbeat().Left, reason)
+			t.Fatalf("report %+v, heartbeat %q, want %q", rep, a.buildHeartbeat().Left, reason)
 		}
 	}
 	if err := a.Leave(t.Context(), haven.LeaveShutdown); err != nil {
 		t.Error(err)
 	}
 	if err := a.report.Announce(t.Context(), haven.LeaveNone); err == nil {
-		t.Error("an agent that has left takes it back")
+		t.Error("an agent that has left can withdraw its announcement")
 	}
 }

@@ -11,38 +11,40 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// numbered is a store with numbered places.
-type numbered struct{ told []uint16 }
+// slottedStore is a store with numbered slots. It records the slots that it is given.
+type slottedStore struct{ slots []uint16 }
 
-func (n *numbered) ReadAll(context.Context) (storagebeat.Contents, error) {
+func (n *slottedStore) ReadAll(context.Context) (storagebeat.Contents, error) {
 	return storagebeat.Contents{}, storagebeat.ErrNoIdentity
 }
 
-func (n *numbered) Write(context.Context, storagebeat.RawBeat) error { return storagebeat.ErrNoSlot }
+func (n *slottedStore) Write(context.Context, storagebeat.RawBeat) error {
+	return storagebeat.ErrNoSlot
+}
 
-func (n *numbered) SetSlot(slot uint16) { n.told = append(n.told, slot) }
+func (n *slottedStore) SetSlot(slot uint16) { n.slots = append(n.slots, slot) }
 
-// plain is a store without.
-type plain struct{ storagebeat.Device }
+// slotlessStore hides the SetSlot method of a store.
+type slotlessStore struct{ storagebeat.Device }
 
-// Only what a master says of a host that the ledger has is a slot.
+// A store gets a slot only from an acknowledgement that says that the host is registered.
 func TestStoresLearnTheirSlot(t *testing.T) {
-	d, store := parts(t, 60), &numbered{}
-	d.Stores = []heartbeat.Store{{Name: "lun1", Device: store}, {Name: "nfs1", Device: plain{store}}}
+	d, store := newDeps(t, 60), &slottedStore{}
+	d.Stores = []heartbeat.Store{{Name: "lun1", Device: store}, {Name: "nfs1", Device: slotlessStore{store}}}
 	a, err := New(d)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, ack := range []peer.Ack{
 		{Slot: 3},                               // not registered
-		{Slot: 4, Rejected: "its boot is over"}, // never will be
+		{Slot: 4, Rejected: "its boot is over"}, // rejected
 		{Registered: true, ReportInterval: client.Millis(10)}, // a master that knows no slots
 		{Registered: true, Slot: 7},
 	} {
 		a.report.ApplyAck(ack)
 	}
-	if len(store.told) != 1 || store.told[0] != 7 {
-		t.Errorf("told %v", store.told)
+	if len(store.slots) != 1 || store.slots[0] != 7 {
+		t.Errorf("the store was given the slots %v, want [7]", store.slots)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	cancel()

@@ -24,32 +24,32 @@ import (
 type memoryStore struct {
 	id storagebeat.Identity
 
-	mu    sync.Mutex
-	beats map[storagebeat.Writer]storagebeat.RawBeat
-	dead  bool
+	mu         sync.Mutex
+	heartbeats map[storagebeat.Writer]storagebeat.RawBeat
+	failing    bool
 }
 
 func newMemoryStore() *memoryStore {
 	return &memoryStore{
-		id:    storagebeat.Identity{ID: storagebeat.StoreID{1, 2, 3}, Cluster: "prod-a"},
-		beats: map[storagebeat.Writer]storagebeat.RawBeat{},
+		id:         storagebeat.Identity{ID: storagebeat.StoreID{1, 2, 3}, Cluster: "prod-a"},
+		heartbeats: map[storagebeat.Writer]storagebeat.RawBeat{},
 	}
 }
 
-func (s *memoryStore) die(dead bool) {
+func (s *memoryStore) setFailing(failing bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.dead = dead
+	s.failing = failing
 }
 
 func (s *memoryStore) ReadAll(context.Context) (storagebeat.Contents, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.dead {
+	if s.failing {
 		return storagebeat.Contents{}, errors.New("input/output error")
 	}
 	c := storagebeat.Contents{Identity: s.id}
-	for _, b := range s.beats {
+	for _, b := range s.heartbeats {
 		c.Beats = append(c.Beats, b)
 	}
 	return c, nil
@@ -58,30 +58,30 @@ func (s *memoryStore) ReadAll(context.Context) (storagebeat.Contents, error) {
 func (s *memoryStore) Write(_ context.Context, b storagebeat.RawBeat) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.dead {
+	if s.failing {
 		return errors.New("input/output error")
 	}
-	s.beats[b.Writer] = b
+	s.heartbeats[b.Writer] = b
 	return nil
 }
 
-// said is the newest beat's word on the watchdog.
-func (s *memoryStore) said(t *testing.T) time.Duration {
+// declaredBound returns the watchdog bound in the newest heartbeat.
+func (s *memoryStore) declaredBound(t *testing.T) time.Duration {
 	t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	b, err := storagebeat.Decode(s.beats[storagebeat.WriterAgent].Data)
+	b, err := storagebeat.Decode(s.heartbeats[storagebeat.WriterAgent].Data)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return b.Watchdog
 }
 
-// benchDog is a device that notes what is done with it, and what it says when.
-type benchDog struct {
-	driver  sync.Mutex // a pet waits for it
+// fakeWatchdog is a watchdog device that records the calls to it, and the agent's saved record.
+type fakeWatchdog struct {
+	driver  sync.Mutex // Holding it blocks Pet.
 	mu      sync.Mutex
-	doings  []string
+	calls   []string
 	pets    int
 	open    bool
 	timeout time.Duration
@@ -89,28 +89,28 @@ type benchDog struct {
 	record  watchdog.Record
 }
 
-func (d *benchDog) note(what string) error {
+func (d *fakeWatchdog) recordCall(what string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.fail != nil {
 		return d.fail
 	}
-	d.doings = append(d.doings, what)
+	d.calls = append(d.calls, what)
 	return nil
 }
 
-func (d *benchDog) SetTimeout(t time.Duration) (time.Duration, error) {
+func (d *fakeWatchdog) SetTimeout(t time.Duration) (time.Duration, error) {
 	d.timeout = t
-	return t, d.note("timeout " + t.String())
+	return t, d.recordCall("timeout " + t.String())
 }
 
-func (d *benchDog) Timeout() (time.Duration, error) { return d.timeout, nil }
+func (d *fakeWatchdog) Timeout() (time.Duration, error) { return d.timeout, nil }
 
-func (*benchDog) Left() (time.Duration, error) { return 0, errors.ErrUnsupported }
+func (*fakeWatchdog) Left() (time.Duration, error) { return 0, errors.ErrUnsupported }
 
-func (*benchDog) CountsTwice() bool { return false }
+func (*fakeWatchdog) CountsTwice() bool { return false }
 
-func (d *benchDog) Pet() error {
+func (d *fakeWatchdog) Pet() error {
 	d.driver.Lock()
 	defer d.driver.Unlock()
 	d.mu.Lock()
@@ -119,42 +119,42 @@ func (d *benchDog) Pet() error {
 	return d.fail
 }
 
-func (d *benchDog) MagicClose() error { d.open = false; return d.note("stop") }
-func (d *benchDog) Close() error      { d.open = false; return d.note("close") }
+func (d *fakeWatchdog) MagicClose() error { d.open = false; return d.recordCall("stop") }
+func (d *fakeWatchdog) Close() error      { d.open = false; return d.recordCall("close") }
 
-func (d *benchDog) broken(err error) {
+func (d *fakeWatchdog) failWith(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.fail = err
 }
 
-func (d *benchDog) saw() (doings []string, pets int, record watchdog.Record) {
+func (d *fakeWatchdog) snapshot() (calls []string, pets int, record watchdog.Record) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return slices.Clone(d.doings), d.pets, d.record
+	return slices.Clone(d.calls), d.pets, d.record
 }
 
-// equip gives an agent's parts a watchdog and a store.
-func equip(d *Deps, dog *benchDog, store *memoryStore, left watchdog.Record, terms *watchdog.Terms) {
+// attachWatchdog adds a watchdog and a store to d. previous is the record that an earlier process saved.
+func attachWatchdog(d *Deps, device *fakeWatchdog, store *memoryStore, previous watchdog.Record, terms *watchdog.Terms) {
 	d.Stores = []heartbeat.Store{{Name: "nfs1", Device: store}}
 	d.Watchdog = &selffence.Watchdog{
-		Terms: terms, Left: left, Self: watchdog.Record{Boot: d.Boot, PID: left.PID + 1},
-		Gone: func(int, uint64) bool { return true }, Reset: func() error { return dog.note("reset") },
+		Terms: terms, Left: previous, Self: watchdog.Record{Boot: d.Boot, PID: previous.PID + 1},
+		Gone: func(int, uint64) bool { return true }, Reset: func() error { return device.recordCall("reset") },
 		Open: func(_ string, takeOver bool) (selffence.WatchdogDevice, error) {
 			what := "open"
 			if takeOver {
 				what = "take over"
 			}
-			if err := dog.note(what); err != nil {
+			if err := device.recordCall(what); err != nil {
 				return nil, err
 			}
-			dog.open = true
-			return dog, nil
+			device.open = true
+			return device, nil
 		},
 		Save: func(r watchdog.Record) error {
-			dog.mu.Lock()
-			defer dog.mu.Unlock()
-			dog.record = r
+			device.mu.Lock()
+			defer device.mu.Unlock()
+			device.record = r
 			return nil
 		},
 	}
@@ -170,8 +170,8 @@ func comes(t *testing.T, what string, done func() bool) {
 	}
 }
 
-// inLedger is what the agent's ledger holds of its watchdog.
-func inLedger(a *Agent) (w haven.Watchdog) {
+// watchdogInLedger returns the agent's watchdog as its ledger records it.
+func watchdogInLedger(a *Agent) (w haven.Watchdog) {
 	a.Ledger().View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[a.d.Host]; h != nil {
 			w = h.Watchdog
@@ -180,8 +180,7 @@ func inLedger(a *Agent) (w haven.Watchdog) {
 	return w
 }
 
-// start runs an agent until the returned function is called, which leaves first
-// when it is told to.
+// startAgent runs an agent until end is called. With leave set, the agent leaves the cluster first.
 func startAgent(t *testing.T, d Deps) (a *Agent, end func(leave bool)) {
 	t.Helper()
 	a, err := New(d)
@@ -195,8 +194,8 @@ func startAgent(t *testing.T, d Deps) (a *Agent, end func(leave bool)) {
 	end = func(leave bool) {
 		once.Do(func() {
 			if leave {
-				bye, cancel := context.WithTimeout(ctx, 10*time.Second)
-				if err := a.Leave(bye, haven.LeaveStopped); err != nil {
+				leaveCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
+				if err := a.Leave(leaveCtx, haven.LeaveStopped); err != nil {
 					t.Errorf("leave: %v", err)
 				}
 				cancel()
@@ -211,16 +210,16 @@ func startAgent(t *testing.T, d Deps) (a *Agent, end func(leave bool)) {
 	return a, end
 }
 
-var benchTerms = watchdog.Terms{Device: "/dev/watchdog", Timeout: 2 * time.Second, Silence: 10 * time.Second}
+var fastTerms = watchdog.Terms{Device: "/dev/watchdog", Timeout: 2 * time.Second, Silence: 10 * time.Second}
 
 // slowTerms leave a test time between the end of the silence and the reset.
 var slowTerms = watchdog.Terms{Device: "/dev/watchdog", Timeout: time.Minute, Silence: 10 * time.Second}
 
 // The only host of a cluster never opens its watchdog, and no metric calls that a fault.
 func TestSingleHostKeepsWatchdogOnStandby(t *testing.T) {
-	d := partsWith(t, 61, 1)
-	dog := &benchDog{timeout: 30 * time.Second}
-	equip(&d, dog, newMemoryStore(), watchdog.Record{}, &benchTerms)
+	d := newDepsWithHosts(t, 61, 1)
+	device := &fakeWatchdog{timeout: 30 * time.Second}
+	attachWatchdog(&d, device, newMemoryStore(), watchdog.Record{}, &fastTerms)
 	a, end := startAgent(t, d)
 	comes(t, "the master answers", func() bool { v := a.selffence.ViewWatchdog(); return v.Agreed && v.Standby != "" })
 	w := httptest.NewRecorder()
@@ -229,129 +228,130 @@ func TestSingleHostKeepsWatchdogOnStandby(t *testing.T) {
 		t.Error("haven_watchdog_armed has a value")
 	}
 	end(true)
-	if doings, _, _ := dog.saw(); len(doings) > 0 || inLedger(a).Armed() {
-		t.Errorf("done: %q, and the ledger has %+v", doings, inLedger(a))
+	if calls, _, _ := device.snapshot(); len(calls) > 0 || watchdogInLedger(a).Armed() {
+		t.Errorf("device calls %q, and the ledger has %+v", calls, watchdogInLedger(a))
 	}
 }
 
 // An agent that ends without leaving hands its watchdog to the next one. A clean stop disarms it.
-func TestWatchdogFollowsTheAgent(t *testing.T) {
-	d := parts(t, 61) // there is no master
-	dog, store := &benchDog{timeout: time.Minute}, newMemoryStore()
+func TestWatchdogIsHandedOverOrDisarmedAtExit(t *testing.T) {
+	d := newDeps(t, 61) // there is no master
+	device, store := &fakeWatchdog{timeout: time.Minute}, newMemoryStore()
 	want := haven.Watchdog{Bound: 190 * time.Second, Stores: []string{store.id.ID.String()}}
-	equip(&d, dog, store, watchdog.Record{
+	attachWatchdog(&d, device, store, watchdog.Record{
 		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: time.Minute, Asked: time.Minute,
 		Life: d.Boottime() - 15*time.Second, Declared: want, Standing: []haven.Watchdog{want},
 	}, &slowTerms)
 	a, end := startAgent(t, d)
 	comes(t, "a heartbeat lets it take over", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
-	comes(t, "beats say so", func() bool { return store.said(t) == want.Bound })
-	_, pets, _ := dog.saw()
-	comes(t, "it is petted", func() bool { _, now, _ := dog.saw(); return now > pets })
-	if doings, _, r := dog.saw(); !slices.Equal(doings, []string{"take over"}) || !r.Armed || !slices.ContainsFunc(r.Standing, want.Equal) {
-		t.Errorf("done: %q, record %+v", doings, r)
+	comes(t, "heartbeats declare the bound", func() bool { return store.declaredBound(t) == want.Bound })
+	_, pets, _ := device.snapshot()
+	comes(t, "it is petted", func() bool { _, now, _ := device.snapshot(); return now > pets })
+	if calls, _, r := device.snapshot(); !slices.Equal(calls, []string{"take over"}) || !r.Armed || !slices.ContainsFunc(r.Standing, want.Equal) {
+		t.Errorf("device calls %q, record %+v", calls, r)
 	}
 	end(false)
-	doings, _, left := dog.saw()
-	if !slices.Equal(doings, []string{"take over", "close"}) || !left.Armed || left.Life == 0 {
-		t.Fatalf("after the end: %q, record %+v", doings, left)
+	calls, _, previous := device.snapshot()
+	if !slices.Equal(calls, []string{"take over", "close"}) || !previous.Armed || previous.Life == 0 {
+		t.Fatalf("after the end: %q, record %+v", calls, previous)
 	}
 
-	equip(&d, dog, store, left, &slowTerms)
+	attachWatchdog(&d, device, store, previous, &slowTerms)
 	d.Incarnation++
 	d.Metrics = prom.NewMetrics()
 	a, end = startAgent(t, d)
-	comes(t, "it is taken over", func() bool { doings, _, _ := dog.saw(); return doings[len(doings)-1] == "take over" })
-	comes(t, "it is in order again", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
+	comes(t, "it is taken over", func() bool { calls, _, _ := device.snapshot(); return calls[len(calls)-1] == "take over" })
+	comes(t, "it is armed again", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
 	if got := a.selffence.Watchdog.ReportDeclaration(); !got.Equal(want) {
 		t.Errorf("it declares %+v", got)
 	}
 	end(true)
-	if doings, _, r := dog.saw(); doings[len(doings)-1] != "stop" || r.Armed {
-		t.Errorf("after a leave: %q, record %+v", doings, r)
+	if calls, _, r := device.snapshot(); calls[len(calls)-1] != "stop" || r.Armed {
+		t.Errorf("after a leave: %q, record %+v", calls, r)
 	}
-	if got := store.said(t); got != 0 {
-		t.Errorf("the last beat says %s", got)
+	if got := store.declaredBound(t); got != 0 {
+		t.Errorf("the last heartbeat declares the bound %s", got)
 	}
 }
 
-// What an earlier process left armed is disarmed when the configuration has no
-// watchdog any more.
-func TestWatchdogTakenOutOfTheConfiguration(t *testing.T) {
-	d := partsWith(t, 62, 1)
-	dog, store := &benchDog{timeout: 2 * time.Second}, newMemoryStore()
-	left := watchdog.Record{
+// A watchdog that an earlier process left armed is disarmed if it is no longer configured.
+func TestUnconfiguredWatchdogIsDisarmed(t *testing.T) {
+	d := newDepsWithHosts(t, 62, 1)
+	device, store := &fakeWatchdog{timeout: 2 * time.Second}, newMemoryStore()
+	previous := watchdog.Record{
 		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, Asked: 2 * time.Second,
 		Life: d.Boottime(), Standing: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
 	}
-	equip(&d, dog, store, left, nil)
+	attachWatchdog(&d, device, store, previous, nil)
 	a, _ := startAgent(t, d)
-	comes(t, "it is stopped", func() bool { doings, _, _ := dog.saw(); return slices.Equal(doings, []string{"take over", "stop"}) })
-	comes(t, "that is told", func() bool { return a.selffence.ViewWatchdog().State == string(watchdog.Off) })
+	comes(t, "it is stopped", func() bool {
+		calls, _, _ := device.snapshot()
+		return slices.Equal(calls, []string{"take over", "stop"})
+	})
+	comes(t, "the status shows it as off", func() bool { return a.selffence.ViewWatchdog().State == string(watchdog.Off) })
 }
 
-// A clean stop that nobody hears of leaves it armed and says so.
-func TestWatchdogLeftArmedIsLoud(t *testing.T) {
-	d := parts(t, 63) // there is no master
-	dog, store := &benchDog{timeout: 2 * time.Second}, newMemoryStore()
-	left := watchdog.Record{
+// If a clean stop reaches neither a master nor a store, the watchdog stays armed and Leave returns an error.
+func TestLeaveFailsIfWatchdogStaysArmed(t *testing.T) {
+	d := newDeps(t, 63) // there is no master
+	device, store := &fakeWatchdog{timeout: 2 * time.Second}, newMemoryStore()
+	previous := watchdog.Record{
 		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, Asked: 2 * time.Second,
 		Life: d.Boottime(), Standing: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
 	}
-	store.die(true)
-	equip(&d, dog, store, left, &benchTerms)
+	store.setFailing(true)
+	attachWatchdog(&d, device, store, previous, &fastTerms)
 	a := run(t, d)
 	comes(t, "it is taken over", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
-	bye, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	leaveCtx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	err := a.Leave(bye, haven.LeaveStopped)
+	err := a.Leave(leaveCtx, haven.LeaveStopped)
 	if err == nil || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("leave: %v", err)
 	}
-	if doings, _, _ := dog.saw(); slices.Contains(doings, "stop") {
-		t.Errorf("done: %q", doings)
+	if calls, _, _ := device.snapshot(); slices.Contains(calls, "stop") {
+		t.Errorf("device calls %q", calls)
 	}
 }
 
-// Beats alone are life: with no master there is a host that pets, and trouble with
-// the device is told of.
-func TestWatchdogLivesByBeats(t *testing.T) {
-	d := parts(t, 64)
-	told := &people{}
-	d.Notifier = told
-	dog, store := &benchDog{timeout: time.Minute}, newMemoryStore()
-	left := watchdog.Record{
+// Storage heartbeats alone keep the watchdog petted, without a master. Device errors are reported.
+func TestHeartbeatsAloneKeepWatchdogPetted(t *testing.T) {
+	d := newDeps(t, 64)
+	notifier := &searchableNotifier{}
+	d.Notifier = notifier
+	device, store := &fakeWatchdog{timeout: time.Minute}, newMemoryStore()
+	previous := watchdog.Record{
 		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: time.Minute, Asked: time.Minute,
-		Life:     d.Boottime() - 15*time.Second, // too old, so it waits for new life
+		Life:     d.Boottime() - 15*time.Second, // too old, so the agent waits for a new heartbeat
 		Standing: []haven.Watchdog{{Bound: 190 * time.Second, Stores: []string{store.id.ID.String()}}},
 	}
-	store.die(true)
-	equip(&d, dog, store, left, &slowTerms)
+	store.setFailing(true)
+	attachWatchdog(&d, device, store, previous, &slowTerms)
 	a := run(t, d)
-	comes(t, "people see that it counts down", func() bool { return a.selffence.ViewWatchdog().State == string(watchdog.Orphan) })
-	if doings, _, _ := dog.saw(); len(doings) > 0 {
-		t.Errorf("without life it did %q", doings)
+	comes(t, "the status shows the countdown", func() bool { return a.selffence.ViewWatchdog().State == string(watchdog.Orphan) })
+	if calls, _, _ := device.snapshot(); len(calls) > 0 {
+		t.Errorf("device calls without a heartbeat: %q", calls)
 	}
-	store.die(false)
-	comes(t, "new life brings it back", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
-	dog.broken(errors.New("device gone"))
-	comes(t, "people are told", func() bool { return told.has(notify.KindWatchdogTrouble, "device gone") })
-	dog.broken(nil)
-	comes(t, "and of its end", func() bool { return told.has(notify.KindWatchdogWorks, "works again") })
+	store.setFailing(false)
+	comes(t, "a new heartbeat arms it again", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
+	device.failWith(errors.New("device gone"))
+	comes(t, "the problem is reported", func() bool { return notifier.has(notify.KindWatchdogTrouble, "device gone") })
+	device.failWith(nil)
+	comes(t, "the recovery is reported", func() bool { return notifier.has(notify.KindWatchdogWorks, "works again") })
 }
 
-// P8, P9: a device whose driver does not come back is told of, and not said to be
-// petted; the agent goes on, also to its end.
-func TestWatchdogWhoseDeviceHangs(t *testing.T) {
-	d := parts(t, 65)
-	told := &people{}
-	d.Notifier = told
-	dog, store := &benchDog{timeout: 2 * time.Second}, newMemoryStore()
-	left := watchdog.Record{
+// P8, P9: a device whose driver hangs is reported, and is not shown as petted. The agent keeps running, and can
+// stop.
+func TestHungWatchdogDeviceIsReported(t *testing.T) {
+	d := newDeps(t, 65)
+	notifier := &searchableNotifier{}
+	d.Notifier = notifier
+	device, store := &fakeWatchdog{timeout: 2 * time.Second}, newMemoryStore()
+	previous := watchdog.Record{
 		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, Asked: 2 * time.Second,
 		Life: d.Boottime(), Standing: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
 	}
-	equip(&d, dog, store, left, &benchTerms)
+	attachWatchdog(&d, device, store, previous, &fastTerms)
 	a := run(t, d)
 	armed := func() string {
 		w := httptest.NewRecorder()
@@ -361,33 +361,33 @@ func TestWatchdogWhoseDeviceHangs(t *testing.T) {
 		return value
 	}
 	comes(t, "it is petted", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed && armed() == "1" })
-	dog.driver.Lock()
-	release := sync.OnceFunc(dog.driver.Unlock)
+	device.driver.Lock()
+	release := sync.OnceFunc(device.driver.Unlock)
 	defer release()
-	comes(t, "people are told", func() bool { return told.has(notify.KindWatchdogTrouble, "has been blocked") })
+	comes(t, "the problem is reported", func() bool { return notifier.has(notify.KindWatchdogTrouble, "has been blocked") })
 	if v := a.selffence.ViewWatchdog(); !strings.Contains(v.Why, "not being petted") || armed() != "0" {
 		t.Errorf("%+v, measured as armed %s", v, armed())
 	}
 	release()
-	comes(t, "and of its end", func() bool { return told.has(notify.KindWatchdogWorks, "works again") })
+	comes(t, "the recovery is reported", func() bool { return notifier.has(notify.KindWatchdogWorks, "works again") })
 	if v := a.selffence.ViewWatchdog(); v.Why != "" {
 		t.Errorf("%+v afterwards", v)
 	}
 }
 
-// people hear what is told.
-type people struct {
-	noted
+// searchableNotifier records events from several goroutines, and can search them.
+type searchableNotifier struct {
+	fakeNotifier
 	mu sync.Mutex
 }
 
-func (p *people) Notify(e notify.Event) {
+func (p *searchableNotifier) Notify(e notify.Event) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.noted.Notify(e)
+	p.fakeNotifier.Notify(e)
 }
 
-func (p *people) has(kind, text string) bool {
+func (p *searchableNotifier) has(kind, text string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.ContainsFunc(p.events, func(e notify.Event) bool { return e.Kind == kind && strings.Contains(e.Text, text) })

@@ -13,7 +13,7 @@ import (
 
 // A ledger checksum that differs raises one alarm for each checksum. A host that is merely behind
 // raises none.
-func TestCopiesThatDifferAreTold(t *testing.T) {
+func TestDifferingLedgerCopiesAreReported(t *testing.T) {
 	store := ledger.NewStore()
 	for _, index := range []uint64{1, 5000, 9000} {
 		data, err := ledger.Encode(ledger.Found{Cluster: "c", Generation: index, By: "op"})
@@ -24,37 +24,37 @@ func TestCopiesThatDifferAreTold(t *testing.T) {
 			t.Fatal(errs)
 		}
 	}
-	marks := store.RecentFingerprints()
-	if len(marks) != 2 {
-		t.Fatalf("marks are %+v, want two", marks)
+	checksums := store.RecentFingerprints()
+	if len(checksums) != 2 {
+		t.Fatalf("the checksums are %+v, want two", checksums)
 	}
-	people := &recorder{}
+	notifier := &recorder{}
 	log, node := slog.New(slog.DiscardHandler), consensus.New(consensus.Deps{Ledger: store})
 
-	server := New(Deps{Host: "m", Log: log, Ledger: store, Notices: notices.New(notices.Deps{Log: log, Notifier: people})}).Server
+	server := New(Deps{Host: "m", Log: log, Ledger: store, Notices: notices.New(notices.Deps{Log: log, Notifier: notifier})}).Server
 
-	if last := node.LatestChecksum(); last.Index != marks[1].Index || last.Sum != marks[1].Sum {
-		t.Errorf("it reports %+v, its last mark is %+v", last, marks[1])
+	if last := node.LatestChecksum(); last.Index != checksums[1].Index || last.Sum != checksums[1].Sum {
+		t.Errorf("it reports %+v, its last checksum is %+v", last, checksums[1])
 	}
 	for _, tt := range []struct {
-		name string
-		told peer.LedgerMark
-		want int // events until now
+		name     string
+		reported peer.LedgerMark
+		want     int // events until now
 	}{
 		{"no copy at all", peer.LedgerMark{}, 0},
-		{"the same", peer.LedgerMark{Index: marks[0].Index, Sum: marks[0].Sum}, 0},
-		{"a mark that is not known here", peer.LedgerMark{Index: 1 << 20, Sum: "x"}, 0},
-		{"another state", peer.LedgerMark{Index: marks[0].Index, Sum: "x"}, 1},
-		{"again", peer.LedgerMark{Index: marks[0].Index, Sum: "x"}, 1},
-		{"still at the next mark", peer.LedgerMark{Index: marks[1].Index, Sum: "y"}, 2},
+		{"the same", peer.LedgerMark{Index: checksums[0].Index, Sum: checksums[0].Sum}, 0},
+		{"a checksum at an unknown index", peer.LedgerMark{Index: 1 << 20, Sum: "x"}, 0},
+		{"another state", peer.LedgerMark{Index: checksums[0].Index, Sum: "x"}, 1},
+		{"again", peer.LedgerMark{Index: checksums[0].Index, Sum: "x"}, 1},
+		{"still different at the next checksum", peer.LedgerMark{Index: checksums[1].Index, Sum: "y"}, 2},
 	} {
-		server.compareChecksum("h", tt.told)
-		if len(people.events) != tt.want {
-			t.Fatalf("%s: %d events, want %d: %+v", tt.name, len(people.events), tt.want, people.events)
+		server.compareChecksum("h", tt.reported)
+		if len(notifier.events) != tt.want {
+			t.Fatalf("%s: %d events, want %d: %+v", tt.name, len(notifier.events), tt.want, notifier.events)
 		}
 	}
-	if e := people.events[0]; e.Kind != notify.KindLedgerDiffers || e.Host != "h" {
-		t.Errorf("told is %+v", e)
+	if e := notifier.events[0]; e.Kind != notify.KindLedgerDiffers || e.Host != "h" {
+		t.Errorf("the notice is %+v", e)
 	}
 }
 

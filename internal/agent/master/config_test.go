@@ -9,9 +9,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// No more migrations are begun than the source's libvirtd is given at once: the others
-// would wait there while their time runs.
-func TestMovesPerHost(t *testing.T) {
+// No more migrations start than the source's libvirtd runs at once. The others would be queued there while their
+// timeout runs.
+func TestMigrationsPerHostAreCappedAtLibvirtLimit(t *testing.T) {
 	for chosen, want := range map[int]int{1: 1, libvirt.MostMigrations: libvirt.MostMigrations, 16: libvirt.MostMigrations} {
 		cfg := &config.Config{Migration: config.Migration{PerHost: chosen}}
 		rn := New(Deps{Config: config.NewLive(cfg), Hosts: members.New(members.Deps{Config: config.NewLive(cfg)}), Power: &power.Devices{}}).Reconciler

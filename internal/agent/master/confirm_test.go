@@ -12,9 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// A VM that somebody started by hand while an order for it was on its way is seen at
-// the last question before the start.
-func TestStartedByHandIsSeen(t *testing.T) {
+// The last check before a start finds a VM that was started manually while the order was in transit.
+func TestManuallyStartedVMIsSeenBeforeAStart(t *testing.T) {
 	const vm1 haven.VMID = "00000000-0000-4000-8000-000000000001"
 	hosts := members.New(members.Deps{Config: config.NewLive(config.Default(config.ProfileNormal))})
 
@@ -28,15 +27,15 @@ func TestStartedByHandIsSeen(t *testing.T) {
 		}
 	}
 	for _, tt := range []struct {
-		state haven.VMState
-		boot  haven.BootID
-		but   haven.HostID
-		want  haven.HostID
+		state  haven.VMState
+		boot   haven.BootID
+		except haven.HostID
+		want   haven.HostID
 	}{
 		{haven.VMShutOff, "b1", "kvm-01", ""},
 		{haven.VMRunning, "b1", "kvm-01", "kvm-02"},
-		{haven.VMRunning, "b1", "kvm-02", ""}, // the one that asks
-		{haven.VMRunning, "b0", "kvm-01", ""}, // what an earlier boot ran is over
+		{haven.VMRunning, "b1", "kvm-02", ""}, // the asking host is skipped
+		{haven.VMRunning, "b0", "kvm-01", ""}, // a report of an earlier boot does not count
 	} {
 		ev := evidence.NewStore()
 		server := New(Deps{Evidence: ev, Hosts: hosts}).Server
@@ -45,7 +44,7 @@ func TestStartedByHandIsSeen(t *testing.T) {
 			Identity:  peer.Identity{Host: "kvm-02", Boot: tt.boot, State: "s2", Incarnation: 1},
 			Inventory: &haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: vm1, State: tt.state}}},
 		}, time.Now())
-		if got := server.seenRunning(s, vm1, tt.but); got != tt.want {
+		if got := server.seenRunning(s, vm1, tt.except); got != tt.want {
 			t.Errorf("%+v: seen on %q", tt, got)
 		}
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// TestCountOfAnotherReign (P2): a watchdog countdown of one term is no proof in the next:
-// another master may have answered the host meanwhile.
-func TestCountOfAnotherReign(t *testing.T) {
+// P2: a watchdog countdown of one term is no proof in the next, because another master may have answered the host
+// meanwhile.
+func TestCountdownOfAnotherTermIsNoProof(t *testing.T) {
 	loop := detect.New(detect.Deps{Config: config.NewLive(config.Default(config.ProfileNormal))}).Loop
 	rn := New(Deps{Config: config.NewLive(config.Default(config.ProfileNormal)), Host: "kvm-01", Detector: loop, Evidence: evidence.NewStore(), Fencer: fence.New(fence.Deps{})}).Reconciler
 

@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 )
 
-func TestOnlyAnotherMasterRestartsTheCount(t *testing.T) {
+func TestOnlyAnotherMasterResetsSoleMasterSince(t *testing.T) {
 	for name, tc := range map[string]struct {
 		before     map[uint64]uint64
 		generation uint64

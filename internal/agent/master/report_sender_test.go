@@ -7,8 +7,7 @@ import (
 	"github.com/haven-ha/haven/internal/obs/prom"
 )
 
-// TestHostsSpeakForThemselves: a host cannot report about another.
-func TestHostsSpeakForThemselves(t *testing.T) {
+func TestHostCannotReportForAnother(t *testing.T) {
 	server := New(Deps{Metrics: prom.NewMetrics()}).Server
 	_, err := server.ServeReport(t.Context(), "kvm-02", peer.Report{Identity: peer.Identity{Host: "kvm-03"}})
 	if err == nil {

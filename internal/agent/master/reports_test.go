@@ -15,7 +15,7 @@ import (
 )
 
 // A report that was accepted in an earlier term declares no watchdog in the next one (P2, P7).
-func TestDeclarationOfAnotherTerm(t *testing.T) {
+func TestWatchdogDeclarationOfAnotherTermIsRefused(t *testing.T) {
 	node := consensus.New(consensus.Deps{})
 	node.SetLeading(new(consensus.Leadership))
 	loop := detect.New(detect.Deps{Config: config.NewLive(config.Default(config.ProfileNormal))}).Loop

@@ -11,9 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// TestActsOfAnEarlierMastery: what was begun in one term does not end in the
-// next, and an act that could not be begun has an end all the same.
-func TestActsOfAnEarlierMastery(t *testing.T) {
+// The result of an action from one term is not delivered in the next. An action that could not be started still
+// gets a result.
+func TestActionResultsStayInTheirTerm(t *testing.T) {
 	var tasks sync.WaitGroup
 	node := consensus.New(consensus.Deps{})
 
@@ -30,12 +30,12 @@ func TestActsOfAnEarlierMastery(t *testing.T) {
 	node.SetLeading(second.Leadership)
 	rn.queueResult(t.Context(), first, recovery.Done{Action: fence})
 	if got := rn.takeResults(second); len(got) != 0 {
-		t.Errorf("the second term was told of %v", got)
+		t.Errorf("the second term received %v", got)
 	}
 	rn.failActions(t.Context(), second, []recovery.Action{fence, recovery.ListVMs{Host: "kvm-03"}}, errors.New("not committed"))
 	tasks.Wait()
 	got := rn.takeResults(second)
 	if len(got) != 2 || got[0].Err == nil || got[1].Err == nil {
-		t.Errorf("of two acts that were given up the machine is told %v", got)
+		t.Errorf("two abandoned actions have the results %v, want two errors", got)
 	}
 }

@@ -26,10 +26,9 @@ func newCommands(cfg *config.Config) *Commands {
 	}).Commands
 }
 
-// TestConfirmDeadOfTheLiving guards P1 against a slip of an operator: a host that
-// shows life is only called dead by force, also while the verdict is unknown
-// because the master does not trust its own paths.
-func TestConfirmDeadOfTheLiving(t *testing.T) {
+// P1: without force, an operator cannot confirm that a host is off while it shows signs of life. That also holds
+// while the verdict is unknown because the master does not trust its own network paths.
+func TestLiveHostCannotBeConfirmedOff(t *testing.T) {
 	for _, verdict := range []haven.Verdict{
 		haven.VerdictHealthy, haven.VerdictSuspect, haven.VerdictStorageLost, haven.VerdictStopped, haven.VerdictShutdown,
 		haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictAgentDown, haven.VerdictUnreachable,
@@ -48,15 +47,15 @@ func TestConfirmDeadOfTheLiving(t *testing.T) {
 				haven.VerdictFailed: true, haven.VerdictDead: true, haven.VerdictUnknown: true, haven.VerdictSuspect: true,
 			}
 			if got, want := cm.checkSilent("kvm-02") == nil, silent[verdict] && !reports; got != want {
-				t.Errorf("%s, reports %t: may be called dead: %t, want %t", verdict, reports, got, want)
+				t.Errorf("%s, reports %t: may be confirmed off: %t, want %t", verdict, reports, got, want)
 			}
 		}
 	}
 }
 
-// TestMayBeatHoldsBack guards P2 and P4: a heartbeat that may be advancing withdraws a pill and
-// blocks an operator's confirmation, like one that is known to advance.
-func TestMayBeatHoldsBack(t *testing.T) {
+// P2, P4: a heartbeat that may be advancing withdraws a pill and blocks an operator's confirmation, like one that
+// is known to advance.
+func TestPossibleHeartbeatBlocksPillAndConfirmation(t *testing.T) {
 	j := &detect.Result{
 		Hosts:  map[haven.HostID]int{"a": 0},
 		Output: detector.Output{Hosts: []detector.Judgement{{Host: "a", Verdict: haven.VerdictUnknown, MayBeat: true}}},
@@ -67,6 +66,6 @@ func TestMayBeatHoldsBack(t *testing.T) {
 	cm := newCommands(config.Default(config.ProfileNormal))
 	cm.d.Detector.Result.Store(j)
 	if cm.checkSilent("a") == nil {
-		t.Error("it may be called dead")
+		t.Error("it may be confirmed off")
 	}
 }

@@ -9,9 +9,8 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// TestSign guards who an act is recorded to be by (P2: "an operator said so by
-// name"), also when it comes through an agent that is not the master.
-func TestSign(t *testing.T) {
+// P2: the audit log names the operator who made a request, also when a follower forwards it.
+func TestRequestIsAttributedToItsCaller(t *testing.T) {
 	tests := []struct {
 		name   string
 		call   api.Call
@@ -25,9 +24,9 @@ func TestSign(t *testing.T) {
 		{name: "an admin in another name", call: api.Call{By: "admin alice", Role: pki.RoleAdmin}, by: "bob", want: "bob as admin alice"},
 		{name: "root without a name", call: api.Call{By: api.ByLocal, Role: pki.RoleAdmin}, want: api.ByLocal},
 		{name: "root with a name", call: api.Call{By: api.ByLocal, Role: pki.RoleAdmin}, by: "bob", want: "bob as " + api.ByLocal},
-		{name: "root without a name, passed on", call: api.Call{From: "kvm-02", By: api.ByLocal, Role: pki.RoleAdmin}, by: api.ByLocal, want: api.ByLocal},
-		{name: "root with a name, passed on", call: api.Call{From: "kvm-02", By: api.ByLocal, Role: pki.RoleAdmin}, by: "bob as " + api.ByLocal, want: "bob as " + api.ByLocal},
-		{name: "passed on without a name", call: api.Call{From: "kvm-02", By: "operator alice", Role: pki.RoleOperator}, want: "operator alice"},
+		{name: "root without a name, forwarded", call: api.Call{From: "kvm-02", By: api.ByLocal, Role: pki.RoleAdmin}, by: api.ByLocal, want: api.ByLocal},
+		{name: "root with a name, forwarded", call: api.Call{From: "kvm-02", By: api.ByLocal, Role: pki.RoleAdmin}, by: "bob as " + api.ByLocal, want: "bob as " + api.ByLocal},
+		{name: "forwarded without a name", call: api.Call{From: "kvm-02", By: "operator alice", Role: pki.RoleOperator}, want: "operator alice"},
 		{name: "a name with a terminal's escape", call: api.Call{By: "admin alice", Role: pki.RoleAdmin}, by: "bob\x1b[2J"},
 		{name: "a very long name", call: api.Call{By: "admin alice", Role: pki.RoleAdmin}, by: strings.Repeat("x", 1000)},
 		{name: "a very long reason", call: api.Call{By: "admin alice", Role: pki.RoleAdmin}, reason: strings.Repeat("x", 60000)},

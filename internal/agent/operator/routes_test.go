@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 )
 
-// TestRoutesAreDescribed: whoever adds a route says what it does, takes and gives.
+// Every public route documents what it does, its request and its answer.
 func TestRoutesAreDescribed(t *testing.T) {
 	for _, r := range New(Deps{Peers: peer.New("", nil)}).API.Routes() {
 		if r.Access == api.AccessHost {

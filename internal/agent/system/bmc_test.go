@@ -12,8 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/power"
 )
 
-// The settings reach the driver: a standard BMC with an operator's account refuses both workarounds.
-func TestIPMIWorkaroundSettings(t *testing.T) {
+// A standard BMC with an operator's account refuses both workarounds.
+func TestIPMIWorkaroundSettingsReachTheDriver(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
 	if err := os.WriteFile(file, []byte("s3cret"), 0o600); err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestIPMIWorkaroundSettings(t *testing.T) {
 		"workaround: intel20":                   fencing.FailureAuth,
 	} {
 		common := fmt.Sprintf("{driver: ipmi, username: haven, port: %d, password_file: %s, %s}", netip.MustParseAddrPort(b.Addr()).Port(), file, settings)
-		all, err := fencesOf(t, common, "{address: 127.0.0.1}", "{address: 127.0.0.9}")
+		all, err := buildFenceDevices(t, common, "{address: 127.0.0.1}", "{address: 127.0.0.9}")
 		if err != nil {
 			t.Fatal(err)
 		}

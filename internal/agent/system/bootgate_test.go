@@ -15,9 +15,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// P1: at a boot neither libvirt nor libvirt-guests starts a VM that Haven protects,
-// whoever switched that on again and though no agent works; other VMs start as ever.
-func TestBootGate(t *testing.T) {
+// P1: at boot, neither libvirt nor libvirt-guests starts a protected VM, even if autostart was switched on again
+// and no agent runs. Other VMs start as usual.
+func TestBootGateKeepsProtectedVMsFromStarting(t *testing.T) {
 	dir := t.TempDir()
 	files := libvirt.BootFiles{Autostart: filepath.Join(dir, "autostart"), Guests: filepath.Join(dir, "libvirt-guests")}
 	store := vms.AutostartFile(filepath.Join(dir, vms.AutostartFileName))
@@ -37,7 +37,7 @@ func TestBootGate(t *testing.T) {
 		}
 	}
 	write(files.Guests, "default "+string(gateVM1)+" "+string(gateVM2)+"\n")
-	stands := func() (links []string, guests string) {
+	readBootFiles := func() (links []string, guests string) {
 		t.Helper()
 		entries, err := os.ReadDir(files.Autostart)
 		if err != nil {
@@ -53,7 +53,7 @@ func TestBootGate(t *testing.T) {
 		return links, string(list)
 	}
 
-	// Without a record nothing is Haven's; with a damaged one nobody knows.
+	// Without a record no VM is protected. A damaged record is an error.
 	var out strings.Builder
 	if err := BootGate(dir, files, &out); err != nil {
 		t.Error(err)
@@ -62,15 +62,15 @@ func TestBootGate(t *testing.T) {
 	if err := BootGate(dir, files, &out); err == nil {
 		t.Error("a damaged record passes")
 	}
-	// A record that only warns of a lost autostart holds nothing back.
+	// A record of a lost autostart blocks no start.
 	if err := store.Save(map[haven.VMID]vms.AutostartRecord{gateVM1: {Name: "ours", Autostart: true, Lost: true}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := BootGate(dir, files, &out); err != nil {
 		t.Error(err)
 	}
-	if links, guests := stands(); len(links) != 2 || !strings.Contains(guests, string(gateVM1)) || out.Len() > 0 {
-		t.Errorf("touched: %v, %q, %s", links, guests, out.String())
+	if links, guests := readBootFiles(); len(links) != 2 || !strings.Contains(guests, string(gateVM1)) || out.Len() > 0 {
+		t.Errorf("the boot files changed: %v, %q, %s", links, guests, out.String())
 	}
 
 	if err := store.Save(map[haven.VMID]vms.AutostartRecord{gateVM1: {Name: "ours", Here: true}}); err != nil {
@@ -80,26 +80,25 @@ func TestBootGate(t *testing.T) {
 		if err := BootGate(dir, files, &out); err != nil {
 			t.Error(err)
 		}
-		if links, guests := stands(); len(links) != 1 || links[0] != "other.xml" || guests != "default "+string(gateVM2)+"\n" {
+		if links, guests := readBootFiles(); len(links) != 1 || links[0] != "other.xml" || guests != "default "+string(gateVM2)+"\n" {
 			t.Errorf("%v, %q", links, guests)
 		}
 	}
 	if n := strings.Count(out.String(), "ours is protected"); n != 2 {
-		t.Errorf("told %d times: %s", n, out.String())
+		t.Errorf("reported %d times: %s", n, out.String())
 	}
 	if _, err := os.Stat(filepath.Join(dir, "ours.xml")); err != nil {
 		t.Error("its definition is gone:", err)
 	}
 	if all, err := store.Load(); err != nil || !all[gateVM1].Autostart {
-		t.Errorf("that it was on again is forgotten: %v, %v", all, err)
+		t.Errorf("the record does not show that autostart was on again: %v, %v", all, err)
 	}
 }
 
-// A host that leaves Haven gets back what it started by itself, and nothing of
-// another host's. What cannot be given back now is not forgotten.
-func TestGiveBackAll(t *testing.T) {
+// A host that leaves Haven restores autostart for its own VMs only. A VM for which that fails stays in the record.
+func TestRestoreAllAutostartCoversOnlyOwnVMs(t *testing.T) {
 	const third, fourth haven.VMID = "00000000-0000-4000-8000-000000000003", "00000000-0000-4000-8000-000000000004"
-	m := &takenInMemory{all: map[haven.VMID]vms.AutostartRecord{
+	m := &memoryAutostartStore{all: map[haven.VMID]vms.AutostartRecord{
 		gateVM1: {Name: "vm1", Autostart: true, Here: true, Boot: "b2"}, gateVM2: {Name: "vm2", Autostart: true}, third: {Name: "vm3", Here: true, Boot: "b2"},
 		fourth: {Name: "vm4", Autostart: true, Here: true, Boot: "b1"}, // the host died, and it may have been started elsewhere (P1)
 	}}
@@ -129,15 +128,15 @@ const (
 	gateVM2 haven.VMID = "00000000-0000-4000-8000-000000000002"
 )
 
-type takenInMemory struct {
+type memoryAutostartStore struct {
 	all map[haven.VMID]vms.AutostartRecord
 }
 
-func (m *takenInMemory) Load() (map[haven.VMID]vms.AutostartRecord, error) {
+func (m *memoryAutostartStore) Load() (map[haven.VMID]vms.AutostartRecord, error) {
 	return maps.Clone(m.all), nil
 }
 
-func (m *takenInMemory) Save(all map[haven.VMID]vms.AutostartRecord) error {
+func (m *memoryAutostartStore) Save(all map[haven.VMID]vms.AutostartRecord) error {
 	m.all = maps.Clone(all)
 	return nil
 }

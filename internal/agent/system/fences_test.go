@@ -19,9 +19,9 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// devicesOf is a configuration with these devices, with what two hosts have of their own, and
-// with more sections.
-func devicesOf(devices, h1, h2 string, more ...string) (*config.Config, error) {
+// configWithDevices returns a configuration with the device "strip": its common settings, and those of each of two
+// hosts. more adds further sections.
+func configWithDevices(devices, h1, h2 string, more ...string) (*config.Config, error) {
 	return config.Parse("test.yaml", []byte(strings.NewReplacer("DEVICES", devices, "H1", h1, "H2", h2).Replace(`
 cluster: prod-a
 gossip: {key_file: /k/gossip}
@@ -36,26 +36,25 @@ hosts:
 `)+strings.Join(more, "\n")))
 }
 
-// fencesOf makes the drivers of a configuration whose devices are given.
-func fencesOf(t *testing.T, devices, h1, h2 string) (map[haven.HostID][][]power.Device, error) {
+// buildFenceDevices builds the drivers of such a configuration.
+func buildFenceDevices(t *testing.T, devices, h1, h2 string) (map[haven.HostID][][]power.Device, error) {
 	t.Helper()
-	cfg, err := devicesOf(devices, h1, h2)
+	cfg, err := configWithDevices(devices, h1, h2)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return Real{Config: cfg, FenceLauncher: []string{"/bin/sh", "-c", `printf . >&4; exec "$@" 3<&- 4>&-`, "sh"}}.Fences(config.NewSecrets(slog.New(slog.DiscardHandler)))
 }
 
-// TestCommandDevices: a program is told its host's outlet, and two hosts with one
-// outlet are seen (P2: an off of the one would prove nothing of the other).
-func TestCommandDevices(t *testing.T) {
+// A fence program receives the configured action name, and its host's address, name and credentials.
+func TestFenceProgramGetsItsArguments(t *testing.T) {
 	password, mark := filepath.Join(t.TempDir(), "password"), filepath.Join(t.TempDir(), "mark")
 	if err := os.WriteFile(password, []byte("s3cret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	common := `{driver: command, address: 10.1.0.1, username: apc, password_file: ` + password + `,
   command: {program: /bin/sh, words: {off: cut, blink_off: dark}, exit_off: 11, arguments: ["-c", "echo $* >>` + mark + `; exit 11", sh, "{action}", "{address}", "{host}", "{username}", "{password_file}"]}}`
-	all, err := fencesOf(t, common, "{}", "{}")
+	all, err := buildFenceDevices(t, common, "{}", "{}")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,12 +67,13 @@ func TestCommandDevices(t *testing.T) {
 	got, err := os.ReadFile(mark)
 	rest := " 10.1.0.1 kvm-01 apc " + password + "\n"
 	if want := "status" + rest + "cut" + rest + "dark" + rest; err != nil || string(got) != want {
-		t.Errorf("the program was told %q, %v, want %q", got, err, want)
+		t.Errorf("the program received %q, %v, want %q", got, err, want)
 	}
 }
 
-// TestFenceTargets: the check and the agent find the same devices to be one (P2).
-func TestFenceTargets(t *testing.T) {
+// P2: the configuration check and the agent both detect two hosts with the same outlet. Powering one off would
+// prove nothing about the other.
+func TestSharedFenceTargetIsDetected(t *testing.T) {
 	const agent, script = `command: {style: fence-agents, program: /usr/sbin/fence_apc}`, `command: {program: /bin/true, exit_off: 11, arguments: ["{action}", "{address}"]}`
 	for _, tt := range []struct {
 		name, common, h1, h2 string
@@ -86,12 +86,12 @@ func TestFenceTargets(t *testing.T) {
 		{"one address for both", script, "{address: 10.1.0.1}", "{address: 10.1.0.1}", true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if _, err := devicesOf("{driver: command, "+tt.common+"}", tt.h1, tt.h2); (err != nil) != tt.conflict || tt.conflict && !strings.Contains(err.Error(), "gets the same arguments for kvm-01, kvm-02") {
+			if _, err := configWithDevices("{driver: command, "+tt.common+"}", tt.h1, tt.h2); (err != nil) != tt.conflict || tt.conflict && !strings.Contains(err.Error(), "gets the same arguments for kvm-01, kvm-02") {
 				t.Errorf("the check: %v", err)
 			}
-			fences := map[haven.HostID][][]power.Device{} // each out of a file that is right
+			fences := map[haven.HostID][][]power.Device{} // each from a valid configuration
 			for host, own := range map[haven.HostID]string{"kvm-01": tt.h1, "kvm-02": tt.h2} {
-				all, err := fencesOf(t, "{driver: command, "+tt.common+"}", own, "{address: 10.1.0.9}")
+				all, err := buildFenceDevices(t, "{driver: command, "+tt.common+"}", own, "{address: 10.1.0.9}")
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -110,8 +110,8 @@ func TestFenceTargets(t *testing.T) {
 	}
 }
 
-// TestFenceProgramsAccepted: the check accepts of a program's settings what the driver takes.
-func TestFenceProgramsAccepted(t *testing.T) {
+// The configuration check and the driver accept the same settings.
+func TestCheckAndDriverAgreeOnFencePrograms(t *testing.T) {
 	good := config.Command{
 		Style: "arguments", Program: "/bin/true", Arguments: []string{"{action}", "{host}"}, ExitOff: 11, RunTimeout: time.Minute,
 		Words: config.ActionNames{Off: "off", On: "on", Status: "status"}, Proves: config.ProvesPower,
@@ -126,20 +126,20 @@ func TestFenceProgramsAccepted(t *testing.T) {
 		change func(*config.Command)
 		good   bool
 	}{
-		"as it is":              {func(*config.Command) {}, true},
-		"all places":            {arguments("--{action}={address}", "{host}{username}", "{password_file}", "{{x}}", "}}{{"), true},
-		"three braces":          {arguments("{{{action}}}", "{host}"), true},
-		"no action":             {arguments("off", "{host}"), false},
-		"an action in braces":   {arguments("{{action}}", "{host}"), false},
-		"an unknown place":      {arguments("{action}", "{host}", "{password}"), false},
-		"an open brace":         {arguments("{action}", "{host}", "{x"), false},
-		"a closing brace":       {arguments("{action}", "{host}", "x}"), false},
-		"options beside them":   {func(c *config.Command) { c.Options = map[string]string{"plug": "1"} }, false},
-		"arguments of an agent": {func(c *config.Command) { c.Style = "fence-agents" }, false},
-		"no word":               {func(c *config.Command) { c.Words = config.ActionNames{Status: "status"} }, false},
-		"a light only":          {func(c *config.Command) { c.Words = config.ActionNames{Blink: "blink"} }, true},
-		"one code for both":     {func(c *config.Command) { c.ExitOn = 11 }, false},
-		"option plug":           {option("plug"), true}, "option ip": {option("ip"), false}, "option ipaddr": {option("ipaddr"), false},
+		"as it is":               {func(*config.Command) {}, true},
+		"all placeholders":       {arguments("--{action}={address}", "{host}{username}", "{password_file}", "{{x}}", "}}{{"), true},
+		"three braces":           {arguments("{{{action}}}", "{host}"), true},
+		"no action":              {arguments("off", "{host}"), false},
+		"an action in braces":    {arguments("{{action}}", "{host}"), false},
+		"an unknown placeholder": {arguments("{action}", "{host}", "{password}"), false},
+		"an open brace":          {arguments("{action}", "{host}", "{x"), false},
+		"a closing brace":        {arguments("{action}", "{host}", "x}"), false},
+		"options beside them":    {func(c *config.Command) { c.Options = map[string]string{"plug": "1"} }, false},
+		"arguments of an agent":  {func(c *config.Command) { c.Style = "fence-agents" }, false},
+		"no action name":         {func(c *config.Command) { c.Words = config.ActionNames{Status: "status"} }, false},
+		"a light only":           {func(c *config.Command) { c.Words = config.ActionNames{Blink: "blink"} }, true},
+		"one code for both":      {func(c *config.Command) { c.ExitOn = 11 }, false},
+		"option plug":            {option("plug"), true}, "option ip": {option("ip"), false}, "option ipaddr": {option("ipaddr"), false},
 		"option username": {option("username"), false}, "option login": {option("login"), false}, "option password": {option("password"), false},
 		"option passwd": {option("passwd"), false}, "option action": {option("action"), false}, "an option without a name": {option(""), false},
 		"a blank": {option("a b"), false}, "an equals sign": {option("a=b"), false},
@@ -158,36 +158,36 @@ func TestFenceProgramsAccepted(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := devicesOf("{driver: command, command: "+string(text)+"}", "{address: 10.1.0.1}", "{address: 10.1.0.2}"); (err == nil) != tt.good {
+			if _, err := configWithDevices("{driver: command, command: "+string(text)+"}", "{address: 10.1.0.1}", "{address: 10.1.0.2}"); (err == nil) != tt.good {
 				t.Errorf("the check: %v", err)
 			}
 		})
 	}
 }
 
-// TestFencePasswords: the check knows how long a password each driver takes.
-func TestFencePasswords(t *testing.T) {
+// The configuration check and each driver have the same limit on a password's length.
+func TestCheckAndDriverAgreeOnPasswordLength(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
-	gone, cancel := context.WithCancel(t.Context())
-	cancel() // No board is asked.
-	for driver, most := range map[string]int{"driver: ipmi": 20, "driver: redfish, redfish: {ca_file: /etc/hostname}": 256} {
-		for _, octets := range []int{most, most + 1} {
-			if err := os.WriteFile(file, []byte(strings.Repeat("x", octets)), 0o600); err != nil {
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel() // No BMC is contacted.
+	for driver, limit := range map[string]int{"driver: ipmi": 20, "driver: redfish, redfish: {ca_file: /etc/hostname}": 256} {
+		for _, length := range []int{limit, limit + 1} {
+			if err := os.WriteFile(file, []byte(strings.Repeat("x", length)), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			cfg, err := devicesOf("{"+driver+", username: haven, password_file: "+file+"}", "{address: 127.0.0.8}", "{address: 127.0.0.9}")
+			cfg, err := configWithDevices("{"+driver+", username: haven, password_file: "+file+"}", "{address: 127.0.0.8}", "{address: 127.0.0.9}")
 			if err != nil {
 				t.Fatal(err)
 			}
-			all, err := fencesOf(t, "{"+driver+", username: haven, password_file: "+file+"}", "{address: 127.0.0.8}", "{address: 127.0.0.9}")
+			all, err := buildFenceDevices(t, "{"+driver+", username: haven, password_file: "+file+"}", "{address: 127.0.0.8}", "{address: 127.0.0.9}")
 			if err != nil {
 				t.Fatal(err)
 			}
 			problems, _ := cfg.CheckFiles()
 			refused := slices.ContainsFunc(problems, func(p config.Problem) bool { return strings.Contains(p.Message, "longer than") })
-			_, err = all["kvm-01"][0][0].Driver.Power(gone)
-			if long := octets > most; refused != long || errors.Is(err, fencing.ErrAuth) != long {
-				t.Errorf("%s, %d octets: %v, %v", driver, octets, problems, err)
+			_, err = all["kvm-01"][0][0].Driver.Power(cancelled)
+			if long := length > limit; refused != long || errors.Is(err, fencing.ErrAuth) != long {
+				t.Errorf("%s, %d bytes: %v, %v", driver, length, problems, err)
 			}
 		}
 	}

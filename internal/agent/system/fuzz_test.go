@@ -15,8 +15,8 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// FuzzDataFiles: a file of the data directory is read, and then written and read again
-// as the same, or its error names it.
+// A file of the data directory either survives being saved and loaded again, or fails to load with an error that
+// names it.
 func FuzzDataFiles(f *testing.F) {
 	f.Add([]byte(`{"version":1,"vms":{"00000000-0000-4000-8000-000000000001":{"name":"a","autostart":true,"here":true,"boot":"b"}}}`))
 	f.Add([]byte(`{"state":"ABC","incarnation":18446744073709551615}`))
@@ -24,21 +24,21 @@ func FuzzDataFiles(f *testing.F) {
 	f.Add([]byte(``))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		dir := t.TempDir()
-		taken, identity := filepath.Join(dir, vms.AutostartFileName), filepath.Join(dir, "identity.json")
-		for _, path := range []string{taken, identity} {
+		autostart, identity := filepath.Join(dir, vms.AutostartFileName), filepath.Join(dir, "identity.json")
+		for _, path := range []string{autostart, identity} {
 			if err := os.WriteFile(path, data, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		all, err := vms.AutostartFile(taken).Load()
-		if err != nil && !strings.Contains(err.Error(), taken) {
+		all, err := vms.AutostartFile(autostart).Load()
+		if err != nil && !strings.Contains(err.Error(), autostart) {
 			t.Errorf("%v does not name the file", err)
 		}
 		if err == nil {
-			if err := vms.AutostartFile(taken).Save(all); err != nil {
+			if err := vms.AutostartFile(autostart).Save(all); err != nil {
 				t.Fatal(err)
 			}
-			if again, err := vms.AutostartFile(taken).Load(); err != nil || !reflect.DeepEqual(again, all) {
+			if again, err := vms.AutostartFile(autostart).Load(); err != nil || !reflect.DeepEqual(again, all) {
 				t.Errorf("%v became %v, %v", all, again, err)
 			}
 		}
@@ -50,24 +50,24 @@ func FuzzDataFiles(f *testing.F) {
 			return
 		}
 		if again, next, err := OpenIdentity(dir, "a"); err != nil || state == "" || again != state || next <= n {
-			t.Errorf("%q in life %d became %q in life %d, %v", state, n, again, next, err)
+			t.Errorf("%q in run %d became %q in run %d, %v", state, n, again, next, err)
 		}
 	})
 }
 
-// saying answers every request with the same.
-type saying struct {
+// fixedResponse answers every request with the same status and body.
+type fixedResponse struct {
 	code int
 	body string
 }
 
-func (s saying) RoundTrip(*http.Request) (*http.Response, error) {
+func (s fixedResponse) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: s.code, Status: http.StatusText(s.code), Header: http.Header{}, Body: io.NopCloser(strings.NewReader(s.body))}, nil
 }
 
-// FuzzHelperWord: a helper that answers anything lives, and its words stay short: they
-// are evidence, and go to the ledger.
-func FuzzHelperWord(f *testing.F) {
+// Any answer shows that the helper is alive. The detail stays short, because it is stored in the ledger as
+// evidence.
+func FuzzHelperAnswer(f *testing.F) {
 	cfg, err := config.Parse("test.yaml", []byte(`
 cluster: prod-a
 gossip: {key_file: /k}
@@ -83,9 +83,9 @@ hosts: {kvm-01: {address: 127.0.0.1}}
 	f.Add(500, `{"count":-1}`)
 	f.Add(200, ``)
 	f.Fuzz(func(t *testing.T, code int, body string) {
-		is, words := askHelper(context.Background(), &http.Client{Transport: saying{code, body}}, cfg, nil, "kvm-01")
-		if is != haven.Yes || words == "" || len(words) > 300 {
-			t.Errorf("%s, %q", is, words)
+		alive, detail := askHelper(context.Background(), &http.Client{Transport: fixedResponse{code, body}}, cfg, nil, "kvm-01")
+		if alive != haven.Yes || detail == "" || len(detail) > 300 {
+			t.Errorf("%s, %q", alive, detail)
 		}
 	})
 }

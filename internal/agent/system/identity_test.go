@@ -11,9 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
-// TestIdentity: each start counts; a directory that was lost is a new identity,
-// a damaged file is never taken for a lost one.
-func TestIdentity(t *testing.T) {
+// Each start increments the incarnation. A lost file gives a new identity, but a damaged file is an error.
+func TestIdentityPersistsAndCountsStarts(t *testing.T) {
 	dir := t.TempDir()
 	state, n, err := OpenIdentity(dir, "a")
 	if err != nil || state == "" || n != 1 {
@@ -47,8 +46,7 @@ func TestIdentity(t *testing.T) {
 	}
 }
 
-// TestLockDir: two agents never have one data directory.
-func TestLockDir(t *testing.T) {
+func TestDataDirectoryCanBeLockedOnlyOnce(t *testing.T) {
 	dir := t.TempDir()
 	unlock, err := lockDir(dir)
 	if err != nil {
@@ -61,15 +59,14 @@ func TestLockDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	if unlock, err = lockDir(dir); err != nil {
-		t.Fatalf("after it was given back: %v", err)
+		t.Fatalf("after the unlock: %v", err)
 	}
 	if err := unlock(); err != nil {
 		t.Error(err)
 	}
 }
 
-// The firmware's UUID is read where there is one, and nothing else is taken for one.
-func TestSystemUUID(t *testing.T) {
+func TestSystemUUIDIsEmptyUnlessValid(t *testing.T) {
 	dir := t.TempDir()
 	for text, want := range map[string]string{"A1234567-89AB-CDEF-A123-456789ABCD01\n": "a1234567-89ab-cdef-a123-456789abcd01", "Not Settable\n": "", "": ""} {
 		path := filepath.Join(dir, "uuid")

@@ -15,7 +15,7 @@ import (
 )
 
 // The printed token is the one that a running agent with the same gossip key expects.
-func TestKdumpToken(t *testing.T) {
+func TestPrintedKdumpTokenMatchesTheAgents(t *testing.T) {
 	dir, key := t.TempDir(), bytes.Repeat([]byte("0123456789abcdef"), 2)
 	cfg := config.Default(config.ProfileNormal)
 	cfg.Cluster, cfg.Gossip.KeyFile = "c", filepath.Join(dir, "key")

@@ -13,9 +13,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// TestSmallClearing: a new life of the agent removes the sockets that an earlier one left
-// for migrations, and nothing that somebody else put there.
-func TestSmallClearing(t *testing.T) {
+// A new agent process removes the migration sockets of an earlier one, and no other file. The test's name is part
+// of the sockets' paths, so it must stay short.
+func TestMoverRemovesOldSockets(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "migrate")
 	const id = "11111111-2222-4333-8444-555555555555"
 	for range 2 { // At first, there is no directory.
@@ -49,10 +49,9 @@ func TestSmallClearing(t *testing.T) {
 	}
 }
 
-// TestSmallMigrationBound: the check warns of more migrations than libvirt's adapter carries out.
-func TestSmallMigrationBound(t *testing.T) {
+func TestCheckWarnsOfMoreMigrationsThanLibvirtRuns(t *testing.T) {
 	for _, n := range []int{libvirt.MostMigrations, libvirt.MostMigrations + 1} {
-		cfg, err := devicesOf("{driver: ipmi, username: haven, password_file: /k/bmc}", "{address: 10.1.0.1}", "{address: 10.1.0.2}", fmt.Sprintf("migration: {max_per_host: %d}", n))
+		cfg, err := configWithDevices("{driver: ipmi, username: haven, password_file: /k/bmc}", "{address: 10.1.0.1}", "{address: 10.1.0.2}", fmt.Sprintf("migration: {max_per_host: %d}", n))
 		if err != nil {
 			t.Fatal(err)
 		}

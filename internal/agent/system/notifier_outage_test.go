@@ -57,7 +57,7 @@ func secretFileWith(t *testing.T, text string) string {
 	return path
 }
 
-// runChat runs a notifier whose only target is a chat that serve stands for.
+// runChat runs a notifier whose only target is a chat server with the handler serve.
 func runChat(t *testing.T, serve http.HandlerFunc) notices.Notifier {
 	network := pipeNetwork{conns: make(chan net.Conn, 1), closed: make(chan struct{})}
 	cfg, log := config.Default(config.ProfileNormal), slog.New(slog.DiscardHandler)

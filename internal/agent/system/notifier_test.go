@@ -21,7 +21,7 @@ import (
 	"github.com/haven-ha/haven/internal/obs/prom"
 )
 
-// What becomes of notifications is counted by target; drops only ever grow.
+// Notifications are counted by target and outcome. The count of drops never decreases.
 func TestNotificationsAreCounted(t *testing.T) {
 	m := prom.NewMetrics()
 	n := notices.NewMeter(m)
@@ -42,13 +42,12 @@ func TestNotificationsAreCounted(t *testing.T) {
 	}
 }
 
-// A configuration makes a target for each entry, and may have none.
-func TestNewNotifier(t *testing.T) {
+func TestNotifierHasOneTargetForEachEntry(t *testing.T) {
 	cfg := config.Default(config.ProfileNormal)
-	made := func() (notices.Notifier, error) {
+	build := func() (notices.Notifier, error) {
 		return NewNotifier(cfg, "kvm-01", 7, netx.Real{}, config.NewSecrets(slog.New(slog.DiscardHandler)), prom.NewMetrics(), slog.New(slog.DiscardHandler))
 	}
-	empty, err := made()
+	empty, err := build()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +62,7 @@ func TestNewNotifier(t *testing.T) {
 	cfg.Notify.Email = []config.Email{{Name: "ops", Server: "127.0.0.1", Port: 1, TLS: "starttls", Auth: "auto", From: "a@example.org", To: []string{"b@example.org"}, Username: "haven", PasswordFile: secret}}
 	cfg.Notify.SNMP = []config.SNMP{{Name: "nms", Address: "127.0.0.1", Port: 1, Version: "v3", Auth: "sha256", Privacy: "aes128", Username: "haven", AuthPasswordFile: secret, PrivacyPasswordFile: secret}}
 	cfg.Notify.Webhook = []config.Webhook{{Name: "chat", URL: "http://127.0.0.1:1/"}}
-	n, err := made()
+	n, err := build()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +71,7 @@ func TestNewNotifier(t *testing.T) {
 		t.Errorf("%+v, %v", out, err)
 	}
 	cfg.Notify.Webhook[0].CAFile = filepath.Join(dir, "absent")
-	if _, err := made(); err == nil || !strings.Contains(err.Error(), "notification target chat") {
+	if _, err := build(); err == nil || !strings.Contains(err.Error(), "notification target chat") {
 		t.Errorf("%v", err)
 	}
 }

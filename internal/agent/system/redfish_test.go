@@ -16,10 +16,9 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/power"
 )
 
-// TestRedfishDevices: a board that the configuration describes is read, switched
-// and known, by its pin and by an authority; and two hosts with one system are
-// seen (P2: an off of the one would prove nothing of the other).
-func TestRedfishDevices(t *testing.T) {
+// A configured Redfish BMC can be read and switched, whether a pin or a CA verifies it. Two hosts with the same
+// system are detected (P2: powering one off would prove nothing about the other).
+func TestConfiguredRedfishDevicesWork(t *testing.T) {
 	dir := t.TempDir()
 	password := filepath.Join(dir, "password")
 	if err := os.WriteFile(password, []byte("s3cret\n"), 0o600); err != nil {
@@ -41,7 +40,7 @@ func TestRedfishDevices(t *testing.T) {
 	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: b2.Certificate().Leaf.Raw}), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	all, err := fencesOf(t, "{driver: redfish, username: haven, password_file: "+password+", redfish: {system: /redfish/v1/Systems/1}}",
+	all, err := buildFenceDevices(t, "{driver: redfish, username: haven, password_file: "+password+", redfish: {system: /redfish/v1/Systems/1}}",
 		"{"+at1+", redfish: {pin: \""+b1.Pin()+"\"}}", "{"+at2+", redfish: {ca_file: "+ca+", session: basic}}")
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +48,7 @@ func TestRedfishDevices(t *testing.T) {
 	for host, b := range map[haven.HostID]*redfishtest.Service{"kvm-01": b1, "kvm-02": b2} {
 		d := all[host][0][0]
 		if d.SessionLimit() <= 15*time.Second {
-			t.Errorf("%s: %s for a call leaves no time for the goodbye", host, d.SessionLimit())
+			t.Errorf("%s: %s for a call leaves no time for the logout", host, d.SessionLimit())
 		}
 		if r, err := d.Driver.Power(t.Context()); err != nil || r.State != haven.PowerOn || r.GUID == "" {
 			t.Errorf("%s: %v, %v", host, r, err)
@@ -62,12 +61,12 @@ func TestRedfishDevices(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r, err := all["kvm-02"][0][0].Driver.Power(t.Context()); err == nil || r.State != haven.PowerUnknown {
-		t.Errorf("without its authority: %v, %v", r, err)
+		t.Errorf("without its CA: %v, %v", r, err)
 	}
 
 	p := power.NewReadings(all)
 	if _, why := p.WouldTrust("kvm-01", all["kvm-01"][0][0].Key, "", time.Now()); strings.Contains(why, "kvm-02") {
-		t.Errorf("two boards are taken for one: %s", why)
+		t.Errorf("two BMCs count as one: %s", why)
 	}
 	one := fencing.CrossCheck([]fencing.Station{
 		{Host: "kvm-01", Key: "a", Address: all["kvm-01"][0][0].Address}, {Host: "kvm-02", Key: "b", Address: all["kvm-01"][0][0].Address},

@@ -13,7 +13,7 @@ import (
 )
 
 // P1: after a reset, libvirt starts only the VMs that no other host can have.
-func TestReleaseVMs(t *testing.T) {
+func TestReleaseRestoresAutostartWithinItsScope(t *testing.T) {
 	all := map[haven.VMID]vms.AutostartRecord{
 		"own":       {Name: "own", Autostart: true, Here: true, Boot: "now"},
 		"manual":    {Name: "manual", Here: true, Boot: "now"},

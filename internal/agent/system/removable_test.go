@@ -15,7 +15,7 @@ import (
 )
 
 // P1: Haven cannot be removed from a host while protected VMs or other hosts depend on it.
-func TestRemovable(t *testing.T) {
+func TestUninstallIsRefusedWhileHostIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		hosts                   int
 		owner, removed, damaged bool
@@ -30,9 +30,9 @@ func TestRemovable(t *testing.T) {
 		"damaged list of VMs": {damaged: true, refusal: "cannot read"},
 	} {
 		dir := t.TempDir()
-		path, taken := filepath.Join(dir, "haven.yaml"), filepath.Join(dir, vms.AutostartFileName)
+		path, autostart := filepath.Join(dir, "haven.yaml"), filepath.Join(dir, vms.AutostartFileName)
 		err := errors.Join(os.WriteFile(path, []byte("data_dir: "+dir), 0o600),
-			vms.AutostartFile(taken).Save(map[haven.VMID]vms.AutostartRecord{gateVM1: {Name: "vm1", Here: c.owner}, gateVM2: {Name: "vm2"}}))
+			vms.AutostartFile(autostart).Save(map[haven.VMID]vms.AutostartRecord{gateVM1: {Name: "vm1", Here: c.owner}, gateVM2: {Name: "vm2"}}))
 		settings := config.Settings{"cluster": "prod"}
 		for i := range c.hosts {
 			settings[fmt.Sprintf("hosts.h%d.address", i)] = fmt.Sprint("192.0.2.", i+1)
@@ -44,7 +44,7 @@ func TestRemovable(t *testing.T) {
 			err = errors.Join(err, service.MarkRemoved(dir, "prod"))
 		}
 		if c.damaged {
-			err = errors.Join(err, os.WriteFile(taken, []byte("{"), 0o600))
+			err = errors.Join(err, os.WriteFile(autostart, []byte("{"), 0o600))
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -18,7 +18,7 @@ func TestProgramsOfTheSettingsRunOnlyIfAllowed(t *testing.T) {
 	if err := os.WriteFile(program, []byte("#!/bin/sh\necho \"$1\" >>\"$0.ran\"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	elsewhere, err := devicesOf(fmt.Sprintf(`{driver: command, command: {program: %s, arguments: ["{action}", "{host}"], exit_off: 11}}`, program), "{}", "{}",
+	elsewhere, err := configWithDevices(fmt.Sprintf(`{driver: command, command: {program: %s, arguments: ["{action}", "{host}"], exit_off: 11}}`, program), "{}", "{}",
 		fmt.Sprintf(`lock_release: [{name: nfs, paths: [/mnt], command: [%s, "{host}"]}]`, program))
 	if err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func TestFenceAgentGetsTheSecretOfAnOption(t *testing.T) {
 	if err := os.WriteFile(program, []byte("#!/bin/sh\ntee \"$0.input\" >&2\nexit 1\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	file, err := devicesOf(fmt.Sprintf(`{driver: command, command: {program: %s, style: fence-agents, options: {community: hunter2}}}`, program), "{address: 10.1.0.1}", "{address: 10.1.0.2}")
+	file, err := configWithDevices(fmt.Sprintf(`{driver: command, command: {program: %s, style: fence-agents, options: {community: hunter2}}}`, program), "{address: 10.1.0.1}", "{address: 10.1.0.2}")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -43,6 +43,6 @@ api: {ca_file: %[1]s/ca.pem, cert_file: %[1]s/host.pem, key_file: %[1]s/host.key
 	}
 	// It gets as far as the certificates, which this test lacks.
 	if _, err := LoadConfig(t.Context(), file); !errors.Is(err, config.ErrNoSettings) || !strings.Contains(err.Error(), "load certificates") {
-		t.Errorf("it does not turn to its peers: %v", err)
+		t.Errorf("it does not fetch the settings from its peers: %v", err)
 	}
 }

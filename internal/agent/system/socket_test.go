@@ -15,9 +15,8 @@ import (
 // dialEnv has the test program, started as another user, connect to a socket.
 const dialEnv = "HAVEN_TEST_DIAL"
 
-// TestPeerOfLocalSocket: the kernel's word on who connects counts, whatever became of the mode
-// of the socket's file.
-func TestPeerOfLocalSocket(t *testing.T) {
+// The peer's credentials from the kernel decide who may connect, whatever the mode of the socket file is.
+func TestLocalSocketAdmitsOnlyItsOwner(t *testing.T) {
 	if path := os.Getenv(dialEnv); path != "" {
 		conn, err := net.Dial("unix", path)
 		if err != nil {
@@ -25,7 +24,7 @@ func TestPeerOfLocalSocket(t *testing.T) {
 		}
 		_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
 		if n, err := conn.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) {
-			t.Errorf("it was not cut off: %d, %v", n, err)
+			t.Errorf("the connection was not closed: %d, %v", n, err)
 		}
 		return
 	}
@@ -65,7 +64,7 @@ func TestPeerOfLocalSocket(t *testing.T) {
 		if err := os.WriteFile(self, program, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		cmd := exec.Command(self, "-test.run=^TestPeerOfLocalSocket$")
+		cmd := exec.Command(self, "-test.run=^TestLocalSocketAdmitsOnlyItsOwner$")
 		cmd.Dir, cmd.Env = dir, []string{dialEnv + "=" + path}
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -78,18 +77,17 @@ func TestPeerOfLocalSocket(t *testing.T) {
 	}
 	defer conn.Close()
 	if first, ok := <-accepted; !ok {
-		t.Error("the owner was not let in")
+		t.Error("the owner was not accepted")
 	} else {
 		_ = first.Close()
 	}
 	if len(accepted) > 0 {
-		t.Error("two were let in")
+		t.Error("two connections were accepted")
 	}
 }
 
-// TestLocalSocket: the socket is root's own; one that was left behind is
-// replaced, and nothing else is ever removed.
-func TestLocalSocket(t *testing.T) {
+// Only the owner can use the socket. A stale socket is replaced, but no other file is ever removed.
+func TestLocalSocketReplacesOnlyAStaleSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "run", "havend.sock")
 	l, err := listenLocal(path)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-func TestWipeSecrets(t *testing.T) {
+func TestWipeDeletesOnlyThisHostsSecrets(t *testing.T) {
 	for key, wiped := range map[string]bool{"etc/gossip.key": true, "shared/gossip.key": false, "etc/link.key": false} {
 		t.Run(key, func(t *testing.T) {
 			t.Chdir(t.TempDir())

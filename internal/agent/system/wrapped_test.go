@@ -17,10 +17,9 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// What a driver can do beside what all can is not lost in what is wrapped around it
-// between the configuration and the ladder: an account that may not switch power is
-// found, a program's own test is run, and a light blinks for longer than 15 s.
-func TestWrappedDrivers(t *testing.T) {
+// The wrappers around a driver keep its optional capabilities: an account that may not switch power is detected, a
+// program's self-test runs, and a light blinks for longer than 15 s.
+func TestWrappedDriversKeepOptionalCapabilities(t *testing.T) {
 	dir := t.TempDir()
 	password := filepath.Join(dir, "password")
 	if err := os.WriteFile(password, []byte("s3cret\n"), 0o600); err != nil {
@@ -32,7 +31,7 @@ func TestWrappedDrivers(t *testing.T) {
 		if at != "" {
 			h1, h2 = fmt.Sprintf("{address: 127.0.0.1, port: %d}", netip.MustParseAddrPort(at).Port()), "{address: 127.0.0.2}"
 		}
-		all, err := fencesOf(t, text, h1, h2)
+		all, err := buildFenceDevices(t, text, h1, h2)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,12 +42,12 @@ func TestWrappedDrivers(t *testing.T) {
 	}
 	common := "username: haven, password_file: " + password
 
-	board, err := redfishtest.Start("127.0.0.1:0", redfishtest.Config{Accounts: []redfishtest.Account{{Name: "haven", Password: "s3cret", Role: redfishtest.ReadOnly}}})
+	redfishBMC, err := redfishtest.Start("127.0.0.1:0", redfishtest.Config{Accounts: []redfishtest.Account{{Name: "haven", Password: "s3cret", Role: redfishtest.ReadOnly}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = board.Close() })
-	dev := device("{driver: redfish, "+common+", redfish: {pin: "+board.Pin()+"}}", board.Addr())
+	t.Cleanup(func() { _ = redfishBMC.Close() })
+	dev := device("{driver: redfish, "+common+", redfish: {pin: "+redfishBMC.Pin()+"}}", redfishBMC.Addr())
 	if r := test(dev); r.Err != nil || !errors.Is(r.Weak, fencing.ErrPrivilege) {
 		t.Errorf("an account that may only read: %+v", r)
 	}
@@ -64,11 +63,11 @@ func TestWrappedDrivers(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = bmc.Close() })
 	dev = device("{driver: ipmi, "+common+"}", bmc.Addr())
-	ladder := [][]fencing.Rung{{{Name: "bmc", Driver: fencing.NewGate().Fence(dev.Key, dev.Driver), Policy: fencing.DefaultPolicy()}}}
-	if detail, err := fencing.Blink(t.Context(), ladder, nil, nil); err != nil {
+	levels := [][]fencing.Rung{{{Name: "bmc", Driver: fencing.NewGate().Fence(dev.Key, dev.Driver), Policy: fencing.DefaultPolicy()}}}
+	if detail, err := fencing.Blink(t.Context(), levels, nil, nil); err != nil {
 		t.Errorf("%s, %v", detail, err)
 	}
 	if got := strings.Join(bmc.Commands(), ", "); got != "blink 255 s" {
-		t.Errorf("the light was told %q: it stops before it is told again", got)
+		t.Errorf("the BMC received %q, so the light stops before the next command", got)
 	}
 }

@@ -34,11 +34,11 @@ func guardMutants() []mutant {
 		{
 			name: "a start passes in spite of a known conflict while a host is unheard", promise: "P1", file: "internal/agent/master/claims.go",
 			old: "case conflict != nil && !q.Override:", new: "case conflict != nil && !q.Override && !unheard:",
-			tests: "internal/agent", only: "TestMasterDecidesOnStarts",
+			tests: "internal/agent", only: "TestMasterAdmitsOrRefusesVMStarts",
 		},
 		{
 			name: "a start passes without a claim when no master answers", promise: "P1", file: "internal/agent/host/startguard/check.go",
-			old: "\tif required {", new: "\tif false {", tests: "internal/agent/host/startguard", only: "TestCheck",
+			old: "\tif required {", new: "\tif false {", tests: "internal/agent/host/startguard", only: "TestStartCheckFollowsModeAndMasterAnswers",
 		},
 		{
 			name: "a start passes without a claim after an offline migration", promise: "P1", file: "internal/daemon/hook/system.go",

@@ -22,7 +22,7 @@ func guestNetworkMutants() []mutant {
 		},
 		{
 			name: "a forged network probe counts", promise: "P5", file: watch + "/frame.go",
-			old: "hmac.Equal(seal(key, n, stamp), frame[:probeBytes])", new: "true", tests: watch, only: "TestWhichFramesCount",
+			old: "hmac.Equal(seal(key, n, stamp), frame[:probeBytes])", new: "true", tests: watch, only: "TestOnlyAuthenticFramesOnTheVLANCount",
 		},
 	}
 }

@@ -6,11 +6,11 @@ func joinMutants() []mutant {
 	return []mutant{
 		{
 			name: "a used join token works for another key", promise: "P1", file: join + "/applicant.go",
-			old: "(!sameKey || now.Sub(i.Joined) > repeatWindow)", new: "now.Sub(i.Joined) > repeatWindow", tests: join, only: "TestTokensAreRefused",
+			old: "(!sameKey || now.Sub(i.Joined) > repeatWindow)", new: "now.Sub(i.Joined) > repeatWindow", tests: join, only: "TestInvalidJoinTokensAreRefused",
 		},
 		{
 			name: "a join token works for another host name", promise: "P1", file: join + "/applicant.go",
-			old: "case a.Host != i.Host:", new: "case false:", tests: join, only: "TestTokensAreRefused",
+			old: "case a.Host != i.Host:", new: "case false:", tests: join, only: "TestInvalidJoinTokensAreRefused",
 		},
 		{
 			name: "a certificate request for somebody else redeems a join token", promise: "P1", file: join + "/applicant.go",

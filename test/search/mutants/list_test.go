@@ -91,19 +91,19 @@ func mutants() []mutant {
 		},
 		{
 			name: "an on that came after the off is overlooked", promise: "P2", file: "internal/agent/watch/power/crosscheck.go",
-			old: "dev.reportsPower() && !t.on.IsZero() && !t.on.Before(since)", new: "dev.reportsPower() && t.on.After(since)", tests: "internal/agent/watch/power", only: "TestOnCancelsOffTwin",
+			old: "dev.reportsPower() && !t.on.IsZero() && !t.on.Before(since)", new: "dev.reportsPower() && t.on.After(since)", tests: "internal/agent/watch/power", only: "TestOnCancelsOffAsInReferenceModel",
 		},
 		{
 			name: "a fence does not ask the devices of other levels", promise: "P1", file: "internal/agent/master/fence/levels.go",
-			old: "if err := crossCheck(ctx, since); err != nil {", new: "if err := error(nil); err != nil {", tests: "internal/agent/master/fence", only: "TestContraryEvidence",
+			old: "if err := crossCheck(ctx, since); err != nil {", new: "if err := error(nil); err != nil {", tests: "internal/agent/master/fence", only: "TestDeviceThatReportsOnVoidsAProof",
 		},
 		{
 			name: "the detector believes outlets that a BMC contradicts", promise: "P1", file: "internal/agent/watch/power/readings.go",
-			old: "if err := p.crossCheck(host, r.Device); err != nil {", new: "if err := error(nil); err != nil {", tests: "internal/agent/watch/power", only: "TestDetectorOffTwin",
+			old: "if err := p.crossCheck(host, r.Device); err != nil {", new: "if err := error(nil); err != nil {", tests: "internal/agent/watch/power", only: "TestTrustedOffMatchesReferenceModel",
 		},
 		{
 			name: "a BMC's on is forgotten when it stops answering", promise: "P2", file: "internal/agent/watch/power/crosscheck.go",
-			old: "off && from.Before(read) {", new: "off && from.IsZero() {", tests: "internal/agent/master/fence", only: "TestContraryEvidence",
+			old: "off && from.Before(read) {", new: "off && from.IsZero() {", tests: "internal/agent/master/fence", only: "TestDeviceThatReportsOnVoidsAProof",
 		},
 		{
 			name: "readings that overlap count as off at the same time", promise: "P2", file: "internal/agent/watch/power/readings.go",
@@ -139,7 +139,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a host that runs VMs restores its own storage access", promise: "P1", file: "internal/agent/host/vms/unfence.go",
-			old: "if len(running) == 0 {", new: "if true {", tests: "internal/agent/host/vms", only: "TestUnfence",
+			old: "if len(running) == 0 {", new: "if true {", tests: "internal/agent/host/vms", only: "TestUnfenceRunsOncePerBootAndNeverWithRunningVMs",
 		},
 		{
 			name: "a resumed attempt is taken off the cap", promise: "P6", file: "internal/recovery/fence.go",
@@ -155,7 +155,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a fence does not wait for the silence of its host", promise: "P1", file: "internal/agent/master/fence/levels.go",
-			old: "case notSilent != nil:", new: "case false:", tests: "internal/agent/master/fence", only: "TestOffNeedsSilence",
+			old: "case notSilent != nil:", new: "case false:", tests: "internal/agent/master/fence", only: "TestOffReadingIsProofOnlyAfterObservedSilence",
 		},
 		{
 			name: "a device that was caught lying is believed", promise: "P2", file: "fencing/trust.go",

@@ -43,7 +43,7 @@ func lockReleaseMutants() []mutant {
 		},
 		{
 			name: "lock release: one of two known identities is guessed", promise: "P11", file: check + "/identity.go",
-			old: "case 1:", new: "case 1, 2:", tests: check, only: "TestIdentityThroughOneBoot",
+			old: "case 1:", new: "case 1, 2:", tests: check, only: "TestNFSIdentityFollowsServerAndHostnameChanges",
 		},
 		{
 			name: "lock release: a verified name is sent again", promise: "P11", file: check + "/identity.go",

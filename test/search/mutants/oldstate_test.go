@@ -32,7 +32,7 @@ func oldStateMutants() []mutant {
 		},
 		{
 			name: "a start by hand with old disks passes for Haven's own", promise: "P10", file: "internal/agent/host/startguard/outdated.go",
-			old: "== libvirt.DiskSum(want)", new: "!= 0*libvirt.DiskSum(want)", tests: "internal/agent/host/startguard", only: "TestCheck",
+			old: "== libvirt.DiskSum(want)", new: "!= 0*libvirt.DiskSum(want)", tests: "internal/agent/host/startguard", only: "TestStartCheckFollowsModeAndMasterAnswers",
 		},
 		{
 			name: "a template starts under its clone", promise: "P10", file: recovery + "/claims_check.go",

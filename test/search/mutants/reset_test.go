@@ -22,7 +22,7 @@ func resetMutants() []mutant {
 		},
 		{
 			name: "a reset restores the autostart of an earlier boot's VM", promise: "P1", file: system + "/release.go",
-			old: "handover.AutostartCurrentBoot && was.OwnedInBoot(boot)", new: "handover.AutostartCurrentBoot && was.Here", tests: system, only: "TestReleaseVMs",
+			old: "handover.AutostartCurrentBoot && was.OwnedInBoot(boot)", new: "handover.AutostartCurrentBoot && was.Here", tests: system, only: "TestReleaseRestoresAutostartWithinItsScope",
 		},
 	}
 }

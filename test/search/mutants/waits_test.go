@@ -17,7 +17,7 @@ func waitMutants() []mutant {
 		},
 		{
 			name: "an outage uses up the wait for late hosts", promise: "P12", file: "internal/agent/watch/detect/latehosts/latehosts.go",
-			old: "if !in.Blind {", new: "if true {", tests: "internal/agent/watch/detect/latehosts", only: "TestWaitForLateHost",
+			old: "if !in.Blind {", new: "if true {", tests: "internal/agent/watch/detect/latehosts", only: "TestHostIsAwaitedOnlyAfterACommonOutage",
 		},
 		{
 			name: "a host is powered off as soon as its BMC returns", promise: "P12", file: "internal/agent/master/fence/permit.go",

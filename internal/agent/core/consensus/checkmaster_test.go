@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 )
 
-func TestLeads(t *testing.T) {
+func TestCheckMasterAcceptsOnlyTheCurrentMaster(t *testing.T) {
 	older, newer := haven.Term{Generation: 1, Term: 4}, haven.Term{Generation: 1, Term: 5}
 	for _, tt := range []struct {
 		name          string
@@ -21,7 +21,7 @@ func TestLeads(t *testing.T) {
 		{"an old master", "kvm-01", "kvm-01", older, newer, haven.ErrStaleTerm},
 		{"another host", "kvm-02", "kvm-01", newer, newer, haven.ErrNotMaster},
 		{"no master is known", "kvm-02", "", newer, newer, haven.ErrNotMaster},
-		{"nobody, and no master is known", "", "", newer, newer, haven.ErrNotMaster},
+		{"no sender, and no master is known", "", "", newer, newer, haven.ErrNotMaster},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if err := consensus.CheckMaster(tt.from, tt.master, tt.term, tt.highest); !errors.Is(err, tt.want) || tt.want == nil && err != nil {

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// The next master dates the outages of this one's VMs. The last heartbeat may be much older than the failure.
+// The next master needs this time to date the outages of the old master's VMs. The last heartbeat may be much
+// older than the failure.
 func TestMastersAnswerIsASignOfLife(t *testing.T) {
 	store, at := NewStore(), time.Unix(1e9, 0)
 	store.AddAck(Ack{From: "a", Boot: "1", At: at})

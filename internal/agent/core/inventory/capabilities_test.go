@@ -15,13 +15,13 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
-// hungOffers is a VM manager that does not say what it has.
-type hungOffers struct {
+// hungCapabilities is a VM manager whose capability query hangs once hung is closed.
+type hungCapabilities struct {
 	*world.Hypervisor
 	hung chan struct{}
 }
 
-func (h hungOffers) Offers(ctx context.Context) (haven.HostOffers, error) {
+func (h hungCapabilities) Offers(ctx context.Context) (haven.HostOffers, error) {
 	select {
 	case <-h.hung:
 		<-ctx.Done()
@@ -31,14 +31,13 @@ func (h hungOffers) Offers(ctx context.Context) (haven.HostOffers, error) {
 	}
 }
 
-// TestOffersOfHungManager guards P5: what a VM manager does not tell any more is not
-// known, and not missing.
-func TestOffersOfHungManager(t *testing.T) {
+// P5: the capabilities of a hung VM manager are unknown, not missing.
+func TestCapabilitiesOfHungManagerAreUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		machine := world.New(nil).Add("kvm-01", 1)
 		machine.PowerOn()
 		machine.Offer(haven.HostOffers{Networks: []string{"network:lan"}})
-		h := hungOffers{machine.Hypervisor(), make(chan struct{})}
+		h := hungCapabilities{machine.Hypervisor(), make(chan struct{})}
 		var reports atomic.Int32
 		a := New(Deps{Hypervisor: h, Log: slog.New(slog.DiscardHandler), Throttle: obs.NewThrottle(), ReportSoon: func() { reports.Add(1) }})
 		ctx, stop := context.WithCancel(t.Context())
@@ -46,12 +45,12 @@ func TestOffersOfHungManager(t *testing.T) {
 		go a.Run(ctx)
 		synctest.Wait()
 		if got, name := a.Cache.Get(); !slices.Equal(got.Networks, []string{"network:lan"}) || name == "" || reports.Load() != 1 {
-			t.Errorf("told %+v", got)
+			t.Errorf("got the capabilities %+v", got)
 		}
 		close(h.hung)
 		time.Sleep(capabilitiesInterval + capabilitiesTimeout + time.Second)
 		if got, _ := a.Cache.Get(); got.Networks != nil {
-			t.Errorf("of a manager that hangs: %+v", got)
+			t.Errorf("with a hung manager: %+v", got)
 		}
 	})
 }

@@ -15,8 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Every kind of notice that the recovery gives is in the catalogue, with a
-// severity and what to do (row 19).
+// Every kind of notice that package recovery sends is in the catalogue, with a severity and advice.
 func TestEveryNoticeIsInTheCatalogue(t *testing.T) {
 	paths, err := filepath.Glob("../../../recovery/*.go")
 	if err != nil {
@@ -40,7 +39,7 @@ func TestEveryNoticeIsInTheCatalogue(t *testing.T) {
 				found++
 				given[k] = true
 				if _, ok := known[k]; !ok {
-					t.Errorf("%s gives notices of kind %q: add it to internal/notify/kinds.go", path, k)
+					t.Errorf("%s sends notices of kind %q: add it to internal/notify/kinds.go", path, k)
 				}
 			}
 		}
@@ -55,7 +54,7 @@ func TestEveryNoticeIsInTheCatalogue(t *testing.T) {
 	}
 	for name := range known {
 		if !given[name] && !slices.Contains(own, name) {
-			t.Errorf("nobody gives notices of kind %q", name)
+			t.Errorf("nothing sends notices of kind %q", name)
 		}
 	}
 	if found < 20 {
@@ -63,11 +62,11 @@ func TestEveryNoticeIsInTheCatalogue(t *testing.T) {
 	}
 }
 
-// What the configuration promises of templates is what mails have.
-func TestMailFieldsAgree(t *testing.T) {
+// The template fields that the configuration accepts are those that mails have.
+func TestMailTemplateFieldsMatchTheConfiguration(t *testing.T) {
 	have := slices.Sorted(maps.Keys(email.Fields(notify.Message{})))
-	promised := slices.Sorted(slices.Values(config.MailFields()))
-	if !slices.Equal(have, promised) {
-		t.Errorf("mails have %v, the configuration promises %v", have, promised)
+	accepted := slices.Sorted(slices.Values(config.MailFields()))
+	if !slices.Equal(have, accepted) {
+		t.Errorf("mails have %v, the configuration accepts %v", have, accepted)
 	}
 }

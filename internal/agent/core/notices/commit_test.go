@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-func TestNoticesAfterALateCommit(t *testing.T) {
+func TestLateCommitSendsEachNoticeOnce(t *testing.T) {
 	rejected := ledger.ErrRejected
 	for name, c := range map[string]struct {
 		incident haven.IncidentID

@@ -12,10 +12,10 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// The same notice has the same id from whichever master; only what a new master
-// finds held already is marked as a reminder.
+// A notice has the same ID whichever master sends it. Only a hold that a new master inherits is marked as a
+// reminder.
 func TestNoticesHaveStableIDs(t *testing.T) {
-	fence := recovery.Notice{Kind: "fence-blocked", Alarm: true, Host: "kvm-03", Incident: "i1", Text: "the board does not answer"}
+	fence := recovery.Notice{Kind: "fence-blocked", Alarm: true, Host: "kvm-03", Incident: "i1", Text: "the BMC does not answer"}
 	hold := recovery.Notice{Kind: "hold-lasts", Alarm: true, Host: "kvm-03", Incident: "i1", DedupKey: "power-down-cap/20261122T0458Z", Text: "held for 1m"}
 	var ids [2][]string
 	for i, since := range []time.Duration{time.Hour, time.Second} {

@@ -16,7 +16,7 @@ func pathTo(n byte) peer.LostPath {
 	return peer.LostPath{Host: haven.HostID(fmt.Sprint("h", n)), Address: netip.AddrFrom4([4]byte{10, 0, 0, n})}
 }
 
-func TestHistory(t *testing.T) {
+func TestPathIsLostAfterRepeatedFailures(t *testing.T) {
 	// One letter for each check: the path is up or down, or its host is silent.
 	for checks, want := range map[string]string{
 		"duuuuuud":     "........",
@@ -41,17 +41,17 @@ func TestHistory(t *testing.T) {
 	}
 }
 
-func TestNetworkThatAHostIsNotOn(t *testing.T) {
+func TestNetworkThatAHostIsNotOnIsNotExpected(t *testing.T) {
 	two, three := config.Host{OtherAddresses: make([]netip.Addr, 1)}, config.Host{OtherAddresses: make([]netip.Addr, 2)}
 	if got := unexpectedFailures(two, three, make([]netip.Addr, 1)); len(got) != 0 {
 		t.Error("a host with two networks misses the third")
 	}
 	if got := unexpectedFailures(two, three, make([]netip.Addr, 2)); len(got) == 0 {
-		t.Error("a host with two networks is content with one path")
+		t.Error("a host with two networks does not miss its second path")
 	}
 }
 
-func TestAlarm(t *testing.T) {
+func TestAlarmWaitsForReportsToSettle(t *testing.T) {
 	one, two := []peer.LostPath{pathTo(1)}, []peer.LostPath{pathTo(1), pathTo(2)}
 	var a alarm
 	for i, step := range []struct {

@@ -12,9 +12,9 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// TestKeyFile: keys and marks are read as they were written, the file is for its owner
-// only, a link stays one, and an agent that starts with it has the same keys.
-func TestKeyFile(t *testing.T) {
+// Keys and marks are read as they were written, only the owner can read the file, a symlink stays a symlink, and a
+// starting agent loads the same keys.
+func TestKeyFileRoundTrips(t *testing.T) {
 	dir := t.TempDir()
 	target, link := filepath.Join(dir, "real"), filepath.Join(dir, "gossip.key")
 	one, two := cluster.Key(bytes.Repeat([]byte{1}, 32)), cluster.Key(bytes.Repeat([]byte{2}, 16))
@@ -49,11 +49,11 @@ func TestKeyFile(t *testing.T) {
 		t.Errorf("%v, %v", left, err)
 	}
 	if err := keyFile(filepath.Join(dir, "nowhere", "key")).Save(nil); err == nil {
-		t.Error("saved nowhere")
+		t.Error("saving into a missing directory succeeded")
 	}
 }
 
-// FuzzGossipKeys: keys that were read are keys, and no error tells one.
+// Every key that loads has a valid length, and no error reveals a key.
 func FuzzGossipKeys(f *testing.F) {
 	key := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
 	f.Add([]byte("# new\n" + key + "\n\n" + key + "\r\n"))
@@ -71,14 +71,14 @@ func FuzzGossipKeys(f *testing.F) {
 			}
 			for line := range strings.Lines(string(data)) {
 				if line = strings.TrimSpace(line); len(line) > 16 && strings.Contains(err.Error(), line) && !strings.Contains(path, line) {
-					t.Errorf("%v tells what is in the file", err)
+					t.Errorf("the error reveals the file's content: %v", err)
 				}
 			}
 			return
 		}
 		for _, k := range keys {
 			if len(k) != 16 && len(k) != 24 && len(k) != 32 {
-				t.Errorf("a key of %d octets", len(k))
+				t.Errorf("a key of %d bytes", len(k))
 			}
 		}
 	})

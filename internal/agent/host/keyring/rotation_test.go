@@ -33,17 +33,17 @@ func ringOf(id haven.HostID, h *ringHost) client.HostKeys {
 	return v
 }
 
-// TestRotation: a rotation that is cut off anywhere, again and again, goes on to its end,
-// and at no time does a host encrypt with a key that another one lacks.
-func TestRotation(t *testing.T) {
+// A rotation that is interrupted repeatedly, at any step, still finishes. No host ever encrypts with a key that
+// another host lacks.
+func TestInterruptedRotationFinishesSafely(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 5).Draw(t, "hosts")
 		first := cluster.Key(bytes.Repeat([]byte{1}, 32))
-		hosts, made := make([]*ringHost, n), 1
+		hosts, lastKey := make([]*ringHost, n), 1
 		for i := range hosts {
 			hosts[i] = &ringHost{ring: []markedKey{{Key: first}}}
 		}
-		look := func() (all []client.HostKeys) {
+		listKeys := func() (all []client.HostKeys) {
 			for i, h := range hosts {
 				all = append(all, ringOf(haven.HostID(fmt.Sprintf("kvm-%02d", i+1)), h))
 			}
@@ -52,29 +52,29 @@ func TestRotation(t *testing.T) {
 		ended := false
 		for turn := 0; !ended; turn++ {
 			if turn > 400 {
-				t.Fatalf("it does not end: %+v", look())
+				t.Fatalf("the rotation does not finish: %+v", listKeys())
 			}
-			calm := turn > 200
+			faultFree := turn > 200
 			for _, h := range hosts {
-				h.down = !calm && rapid.IntRange(0, 9).Draw(t, "down") == 0
+				h.down = !faultFree && rapid.IntRange(0, 9).Draw(t, "down") == 0
 			}
-			step := NextStep(look())
+			step := NextStep(listKeys())
 			if step.Do == "" {
 				if !slices.ContainsFunc(hosts, func(h *ringHost) bool { return h.down }) {
-					t.Fatalf("%s: %+v", step.Why, look())
+					t.Fatalf("%s: %+v", step.Why, listKeys())
 				}
 				continue
 			}
 			q := peer.KeyChange{Step: step.Do, Fingerprint: step.Fingerprint}
 			if step.Do == client.KeyStepAdd {
-				made++
-				q.Key = bytes.Repeat([]byte{byte(made)}, 32)
+				lastKey++
+				q.Key = bytes.Repeat([]byte{byte(lastKey)}, 32)
 				q.Fingerprint = cluster.Key(q.Key).ID()
 			}
-			whole := true
-			for _, h := range hosts { // some are not reached any more
-				if !calm && rapid.IntRange(0, 4).Draw(t, "cut off") == 0 {
-					whole = false
+			reachedAll := true
+			for _, h := range hosts { // The step may miss some hosts.
+				if !faultFree && rapid.IntRange(0, 4).Draw(t, "cut off") == 0 {
+					reachedAll = false
 					continue
 				}
 				next, err := changeRing(h.ring, q)
@@ -83,25 +83,25 @@ func TestRotation(t *testing.T) {
 				}
 				h.ring = next
 			}
-			ended = step.Ends && whole
-			for _, speaker := range hosts {
-				for _, listener := range hosts {
-					if !slices.ContainsFunc(listener.ring, func(k markedKey) bool { return k.ID() == speaker.ring[0].ID() }) {
-						t.Fatalf("after %+v a host does not hear another: %+v", step, look())
+			ended = step.Ends && reachedAll
+			for _, sender := range hosts {
+				for _, receiver := range hosts {
+					if !slices.ContainsFunc(receiver.ring, func(k markedKey) bool { return k.ID() == sender.ring[0].ID() }) {
+						t.Fatalf("after %+v a host cannot decrypt another's messages: %+v", step, listKeys())
 					}
 				}
 			}
 		}
 		for _, h := range hosts {
 			if len(h.ring) != 1 || h.ring[0].ID() == first.ID() {
-				t.Fatalf("it ended with %+v", look())
+				t.Fatalf("it ended with %+v", listKeys())
 			}
 		}
 	})
 }
 
-// TestKeySteps: what would cut a host off is refused, with the reason.
-func TestKeySteps(t *testing.T) {
+// A step that would cut a host off is refused, with the reason.
+func TestUnsafeKeyStepIsRefused(t *testing.T) {
 	one, two := cluster.Key(bytes.Repeat([]byte{1}, 32)), cluster.Key(bytes.Repeat([]byte{2}, 32))
 	host := func(id haven.HostID, keys ...markedKey) client.HostKeys {
 		return ringOf(id, &ringHost{ring: keys})
@@ -118,12 +118,12 @@ func TestKeySteps(t *testing.T) {
 		hosts []client.HostKeys
 		want  string
 	}{
-		{"use what one lacks", client.KeyStepUse, two, []client.HostKeys{a, b}, "b would lose contact with the other hosts"},
-		{"use what all have", client.KeyStepUse, two, []client.HostKeys{a, c}, ""},
-		{"use what nobody has", client.KeyStepUse, cluster.Key("x"), []client.HostKeys{a, c}, "no host has"},
-		{"remove what one uses", client.KeyStepRemove, one, []client.HostKeys{b, c}, "host b encrypts"},
-		{"remove what nobody uses", client.KeyStepRemove, one, []client.HostKeys{c}, ""},
-		{"remove what one begins with after a restart", client.KeyStepRemove, one, []client.HostKeys{c, fixed}, "would encrypt with key"},
+		{"use a key that one host lacks", client.KeyStepUse, two, []client.HostKeys{a, b}, "b would lose contact with the other hosts"},
+		{"use a key that all hosts have", client.KeyStepUse, two, []client.HostKeys{a, c}, ""},
+		{"use a key that no host has", client.KeyStepUse, cluster.Key("x"), []client.HostKeys{a, c}, "no host has"},
+		{"remove a key that one host uses", client.KeyStepRemove, one, []client.HostKeys{b, c}, "host b encrypts"},
+		{"remove a key that no host uses", client.KeyStepRemove, one, []client.HostKeys{c}, ""},
+		{"remove a key that one host would use after a restart", client.KeyStepRemove, one, []client.HostKeys{c, fixed}, "would encrypt with key"},
 		{"with a silent host", client.KeyStepAdd, two, []client.HostKeys{a, silent}, "does not answer"},
 		{"with a dead host", client.KeyStepUse, two, []client.HostKeys{a, dead}, ""},
 	} {
@@ -132,6 +132,6 @@ func TestKeySteps(t *testing.T) {
 		}
 	}
 	if step := NextStep([]client.HostKeys{c, c}); step.Do != "" || !strings.Contains(step.Why, "was not installed by a rotation") {
-		t.Errorf("a key that a person put there: %+v", step)
+		t.Errorf("a key that was added manually: %+v", step)
 	}
 }

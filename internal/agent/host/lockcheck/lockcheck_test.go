@@ -40,7 +40,7 @@ func TestStepsRunOnlyTheirTests(t *testing.T) {
 	}
 }
 
-func TestSchedule(t *testing.T) {
+func TestTestsRunWhenDueOrAfterAChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s schedule
 		for i, tt := range []struct {

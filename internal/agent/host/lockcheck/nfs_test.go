@@ -72,18 +72,18 @@ func onHost(t *testing.T, server *nfs4fake.Server, test func(*testing.T, *nfsHos
 			if to.String() != serverAddress {
 				t.Errorf("a call to %s", to)
 			}
-			near, far := net.Pipe()
+			clientEnd, serverEnd := net.Pipe()
 			if h.server != nil {
-				go h.server.Serve(far)
+				go h.server.Serve(serverEnd)
 			}
-			return countingConn{near, h}, nil
+			return countingConn{clientEnd, h}, nil
 		}
 		test(t, h)
 	})
 }
 
-// after runs the regular tests for a while, and checks their last result.
-func (h *nfsHost) after(d time.Duration, owner, problem string) {
+// runAndExpect runs the regular tests for a while, and checks their last result.
+func (h *nfsHost) runAndExpect(d time.Duration, owner, problem string) {
 	h.t.Helper()
 	for range d / retryInterval {
 		time.Sleep(retryInterval)
@@ -96,35 +96,35 @@ func (h *nfsHost) after(d time.Duration, owner, problem string) {
 	}
 }
 
-func TestIdentityThroughOneBoot(t *testing.T) {
+func TestNFSIdentityFollowsServerAndHostnameChanges(t *testing.T) {
 	server := nfs4fake.New()
 	onHost(t, server, func(t *testing.T, h *nfsHost) {
-		h.after(retryInterval, "", "does not know")
+		h.runAndExpect(retryInterval, "", "does not know")
 		server.Mount(first, 1)
-		h.after(retryInterval, first, "")
+		h.runAndExpect(retryInterval, first, "")
 		if len(h.last.Mounts) != 3 || !strings.Contains(h.last.Mounts[1].Problem, "Kerberos") || !slices.Equal(h.last.Owners, []string{"Linux NFSv4.1 first", first}) {
 			t.Errorf("results: %+v", h.last)
 		}
 		h.server = nil
-		h.after(retryInterval, first, "server")
+		h.runAndExpect(retryInterval, first, "server")
 		h.server, h.name.Data = server, []byte("second\n")
-		h.after(retryInterval, first, "")
+		h.runAndExpect(retryInterval, first, "")
 		server.Mount(second, 2) // another machine
-		h.after(testInterval, "", "knows both")
-		h.after(testInterval, "", "knows both")
+		h.runAndExpect(testInterval, "", "knows both")
+		h.runAndExpect(testInterval, "", "knows both")
 	})
 }
 
 func TestLiveNameIsSentOncePerBoot(t *testing.T) {
 	server := mounted(nfs4fake.New())
 	onHost(t, server, func(t *testing.T, h *nfsHost) {
-		h.after(3*time.Hour, first, "")
+		h.runAndExpect(3*time.Hour, first, "")
 		h.server = nil
-		h.after(retryInterval, first, "server")
+		h.runAndExpect(retryInterval, first, "server")
 		h.server = server
-		h.after(retryInterval, first, "")
+		h.runAndExpect(retryInterval, first, "")
 		h.tests = nfsTests{} // The agent restarts.
-		h.after(retryInterval, first, "")
+		h.runAndExpect(retryInterval, first, "")
 		if h.named != 1 {
 			t.Errorf("the name was sent %d times", h.named)
 		}
@@ -133,7 +133,7 @@ func TestLiveNameIsSentOncePerBoot(t *testing.T) {
 
 func TestUnknownNameIsSentLessAndLessOften(t *testing.T) {
 	onHost(t, nfs4fake.New(), func(t *testing.T, h *nfsHost) {
-		h.after(3*time.Hour, "", "does not know")
+		h.runAndExpect(3*time.Hour, "", "does not know")
 		if h.named != 9 {
 			t.Errorf("the name was sent %d times", h.named)
 		}
@@ -142,27 +142,27 @@ func TestUnknownNameIsSentLessAndLessOften(t *testing.T) {
 
 func TestUnsafeServerIsNotCalledUntilFileIsDeleted(t *testing.T) {
 	onHost(t, mounted(nfs4fake.NewFreeBSD()), func(t *testing.T, h *nfsHost) {
-		h.after(retryInterval, "", "safety test")
+		h.runAndExpect(retryInterval, "", "safety test")
 		h.server, h.calls = mounted(nfs4fake.New()), 0
 		h.tests, h.last = nfsTests{}, ledger.LockTests{} // The host reboots.
-		h.after(2*time.Hour, "", "safety test")
+		h.runAndExpect(2*time.Hour, "", "safety test")
 		if h.calls > 0 || h.named > 0 {
 			t.Errorf("%d more calls, and %d with the name", h.calls, h.named)
 		}
 		if err := os.Remove(h.nfs.UnsafeFile); err != nil {
 			t.Fatal(err)
 		}
-		h.after(retryInterval, first, "")
+		h.runAndExpect(retryInterval, first, "")
 	})
 }
 
 func TestReplacedServerIsTriedAgain(t *testing.T) {
 	onHost(t, mounted(nfs4fake.New()), func(t *testing.T, h *nfsHost) {
-		h.after(retryInterval, first, "")
+		h.runAndExpect(retryInterval, first, "")
 		h.server = nil
-		h.after(retryInterval, first, "server")
+		h.runAndExpect(retryInterval, first, "server")
 		h.server = mounted(nfs4fake.NewFreeBSD())
-		h.after(retryInterval, "", "safety test")
+		h.runAndExpect(retryInterval, "", "safety test")
 		if !h.server.Holds(first, 1) {
 			t.Error("the host lost its locks")
 		}
@@ -172,7 +172,7 @@ func TestReplacedServerIsTriedAgain(t *testing.T) {
 func TestServerThatFailedOnAnotherHostIsNotCalled(t *testing.T) {
 	onHost(t, mounted(nfs4fake.New()), func(t *testing.T, h *nfsHost) {
 		h.reported = []ledger.UnsafeServer{{Server: serverAddress, Why: "it failed"}}
-		h.after(testInterval, "", "it failed")
+		h.runAndExpect(testInterval, "", "it failed")
 		if h.calls > 0 {
 			t.Errorf("%d calls", h.calls)
 		}
@@ -185,7 +185,7 @@ func TestDamagedListStopsAllCalls(t *testing.T) {
 			if err := os.WriteFile(h.nfs.UnsafeFile, []byte(content), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			h.after(retryInterval, "", "repair or delete")
+			h.runAndExpect(retryInterval, "", "repair or delete")
 			if h.calls > 0 {
 				t.Errorf("%q: %d calls", content, h.calls)
 			}
@@ -196,15 +196,15 @@ func TestDamagedListStopsAllCalls(t *testing.T) {
 func TestUnsafeServerIsSavedWhenDiskWorksAgain(t *testing.T) {
 	onHost(t, mounted(nfs4fake.NewFreeBSD()), func(t *testing.T, h *nfsHost) {
 		h.nfs.UnsafeFile = filepath.Join(t.TempDir(), "missing", UnsafeFileName)
-		h.after(retryInterval, "", "safety test")
+		h.runAndExpect(retryInterval, "", "safety test")
 		h.server = mounted(nfs4fake.New())
-		h.after(retryInterval, "", "safety test")
+		h.runAndExpect(retryInterval, "", "safety test")
 		if err := os.Mkdir(filepath.Dir(h.nfs.UnsafeFile), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		h.after(retryInterval, "", "safety test")
+		h.runAndExpect(retryInterval, "", "safety test")
 		h.tests = nfsTests{}
-		h.after(retryInterval, "", "safety test")
+		h.runAndExpect(retryInterval, "", "safety test")
 	})
 }
 

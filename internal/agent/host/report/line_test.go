@@ -21,32 +21,33 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
-// P4: a master of the former version hears a host, also when a handshake takes longer than a report waits.
+// P4: a master of the previous version receives reports, even if the TLS handshake takes longer than a report's
+// timeout.
 func TestReportsReachAnOlderMaster(t *testing.T) {
-	for latency, within := range map[time.Duration]int{time.Millisecond: 1, 400 * time.Millisecond: 5} {
+	for latency, attempts := range map[time.Duration]int{time.Millisecond: 1, 400 * time.Millisecond: 5} {
 		synctest.Test(t, func(t *testing.T) {
 			n := simnet.New(1, simnet.Link{Latency: latency})
 			defer n.Close()
-			rp, end := reporterToOlder(t, n)
+			rp, end := reporterWithOldMaster(t, n)
 			defer end()
 			l := masterLine{rp: rp}
 			defer l.Close()
 			var err error
-			for range within {
+			for range attempts {
 				ctx, cancel := context.WithTimeout(t.Context(), Timeout)
 				_, err = l.Report(ctx, "old", peer.Report{})
 				cancel()
 				time.Sleep(500 * time.Millisecond)
 			}
 			if err != nil {
-				t.Errorf("report %d at a latency of %s: %v", within, latency, err)
+				t.Errorf("report %d at a latency of %s: %v", attempts, latency, err)
 			}
 		})
 	}
 }
 
-// reporterToOlder is an agent beside a host "old" that knows nothing but HTTP/2, and takes every report.
-func reporterToOlder(t *testing.T, n *simnet.Net) (rp *Reporter, end func()) {
+// reporterWithOldMaster returns a reporter whose peer "old" speaks only HTTP/2 and accepts every report.
+func reporterWithOldMaster(t *testing.T, n *simnet.Net) (rp *Reporter, end func()) {
 	must := func(err error) {
 		if err != nil {
 			t.Fatal(err)

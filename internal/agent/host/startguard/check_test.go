@@ -50,14 +50,15 @@ func newGuard(mode config.GuardMode) *Guard {
 	})
 }
 
-func TestCheck(t *testing.T) {
+func TestStartCheckFollowsModeAndMasterAnswers(t *testing.T) {
 	const enforce, warn = config.GuardEnforce, config.GuardWarn
 	sealed := sealedFirmware(t)
 	otherDisk := []byte("<domain><devices><disk><source file='/srv/old.img'/></disk></devices></domain>")
 	for name, tt := range map[string]struct {
 		mode  config.GuardMode
 		start hook.StartRequest
-		// answers are the master's: yes, no, firmware state, unavailable, an older one's error, or it hangs. The last one repeats.
+		// answers are the master's replies: y allows, n refuses, f sends firmware state, u is unavailable, e is an older
+		// master's error, h hangs. The last one repeats.
 		answers         string
 		refused, warned bool
 	}{

@@ -15,30 +15,30 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 )
 
-// guests are VMs of which some hang when they are asked.
-type guests struct {
-	mu     sync.Mutex
-	silent map[haven.VMID]bool
-	hang   map[haven.VMID]bool
-	asked  map[haven.VMID]int
-	now    int // questions under way
-	most   int
+// fakeGuests answers readiness probes. Each guest can refuse or hang.
+type fakeGuests struct {
+	mu          sync.Mutex
+	silent      map[haven.VMID]bool
+	hang        map[haven.VMID]bool
+	asked       map[haven.VMID]int
+	inFlight    int // probes in progress
+	maxInFlight int
 }
 
-func (g *guests) AskAgent(ctx context.Context, id haven.VMID) error { return g.TryPort(ctx, id, 0) }
+func (g *fakeGuests) AskAgent(ctx context.Context, id haven.VMID) error { return g.TryPort(ctx, id, 0) }
 
-func (g *guests) Heartbeat(context.Context, haven.VMID) (haven.Tri, error) { return haven.Yes, nil }
+func (g *fakeGuests) Heartbeat(context.Context, haven.VMID) (haven.Tri, error) { return haven.Yes, nil }
 
-func (g *guests) Activity(context.Context, haven.VMID) (uint64, error) { return 0, nil }
+func (g *fakeGuests) Activity(context.Context, haven.VMID) (uint64, error) { return 0, nil }
 
-func (g *guests) TryPort(ctx context.Context, id haven.VMID, _ int) error {
+func (g *fakeGuests) TryPort(ctx context.Context, id haven.VMID, _ int) error {
 	g.mu.Lock()
 	g.asked[id]++
-	g.now++
-	g.most = max(g.most, g.now)
+	g.inFlight++
+	g.maxInFlight = max(g.maxInFlight, g.inFlight)
 	hangs, silent := g.hang[id], g.silent[id]
 	g.mu.Unlock()
-	defer func() { g.mu.Lock(); defer g.mu.Unlock(); g.now-- }()
+	defer func() { g.mu.Lock(); defer g.mu.Unlock(); g.inFlight-- }()
 	if hangs {
 		<-ctx.Done()
 		return ctx.Err()
@@ -49,19 +49,18 @@ func (g *guests) TryPort(ctx context.Context, id haven.VMID, _ int) error {
 	return nil
 }
 
-func (g *guests) set(silent bool, id haven.VMID) {
+func (g *fakeGuests) setSilent(silent bool, id haven.VMID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.silent[id] = silent
 }
 
-// TestReadiness guards the start order and P8: what VMs wait for is told since it is
-// so, and told as lost; guests that hang keep nobody from being asked; and nobody is
-// asked when nobody wants to know.
-func TestReadiness(t *testing.T) {
+// Start order and P8: a readiness condition is reported with how long it has held, and is dropped when it ends.
+// Hung guests do not block the probes of others. No guest is probed unless the master asks for it.
+func TestReadinessIsProbedOnlyOnRequestAndReportedWhileItHolds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		vm := func(n int) haven.VMID { return haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", n)) }
-		g := &guests{silent: map[haven.VMID]bool{}, hang: map[haven.VMID]bool{}, asked: map[haven.VMID]int{}}
+		g := &fakeGuests{silent: map[haven.VMID]bool{}, hang: map[haven.VMID]bool{}, asked: map[haven.VMID]int{}}
 		var reported atomic.Bool
 		var tasks sync.WaitGroup
 
@@ -76,7 +75,7 @@ func TestReadiness(t *testing.T) {
 			}
 			watch.Set(inv, time.Now())
 		}
-		told := func() map[string]time.Duration {
+		report := func() map[string]time.Duration {
 			all := map[string]time.Duration{}
 			for _, r := range p.Health.Conditions.Report(time.Now(), watch.RunningSince) {
 				all[fmt.Sprintf("%s %s", r.VM[len(r.VM)-1:], r.Ready)] = r.For.Duration()
@@ -97,43 +96,43 @@ func TestReadiness(t *testing.T) {
 			g.hang[vm(i)] = true
 		}
 		g.mu.Unlock()
-		if asked != 0 || len(told()) != 0 {
-			t.Fatalf("%d guests were asked, told %v, and nobody wants to know", asked, told())
+		if asked != 0 || len(report()) != 0 {
+			t.Fatalf("%d guests were probed and %v was reported, although no check was requested", asked, report())
 		}
-		wishes := []peer.ReadinessCheck{{VM: vm(0), Ready: "running"}, {VM: vm(0), Ready: "tcp:80"}}
+		checks := []peer.ReadinessCheck{{VM: vm(0), Ready: "running"}, {VM: vm(0), Ready: "tcp:80"}}
 		for i := 1; i < 7; i++ {
-			wishes = append(wishes, peer.ReadinessCheck{VM: vm(i), Ready: "guest-agent"})
+			checks = append(checks, peer.ReadinessCheck{VM: vm(i), Ready: "guest-agent"})
 		}
-		g.set(true, vm(0))
-		p.Health.Conditions.SetWatched(wishes)
+		g.setSilent(true, vm(0))
+		p.Health.Conditions.SetWatched(checks)
 		time.Sleep(10 * time.Second)
-		if got := told(); len(got) != 1 || got["0 running"] != 20*time.Second {
+		if got := report(); len(got) != 1 || got["0 running"] != 20*time.Second {
 			t.Errorf("before its port opens: %v", got)
 		}
-		g.set(false, vm(0))
+		g.setSilent(false, vm(0))
 		time.Sleep(20 * time.Second)
-		p.Health.Conditions.SetWatched(wishes) // again and again, with every answer to a report
+		p.Health.Conditions.SetWatched(checks) // Every acknowledgement repeats the checks.
 		g.mu.Lock()
-		most := g.most
+		maxInFlight := g.maxInFlight
 		g.mu.Unlock()
-		if got := told(); len(got) != 2 || got["0 tcp:80"] < 10*time.Second || most != maxProbes || !reported.Load() {
-			t.Errorf("with its port open: %v, at most %d questions at once", got, most)
+		if got := report(); len(got) != 2 || got["0 tcp:80"] < 10*time.Second || maxInFlight != maxProbes || !reported.Load() {
+			t.Errorf("with its port open: %v, at most %d probes at once", got, maxInFlight)
 		}
-		g.set(true, vm(0))
+		g.setSilent(true, vm(0))
 		time.Sleep(10 * time.Second)
-		if got := told(); len(got) != 1 {
+		if got := report(); len(got) != 1 {
 			t.Errorf("after its port closed: %v", got)
 		}
-		g.set(false, vm(0))
+		g.setSilent(false, vm(0))
 		time.Sleep(10 * time.Second)
 		inventory(haven.VMShutOff)
-		if got := told(); len(got) != 0 {
+		if got := report(); len(got) != 0 {
 			t.Errorf("after it stopped: %v", got)
 		}
 		time.Sleep(time.Second)
 		inventory(run)
-		if got := told(); len(got) != 1 || got["0 running"] != 0 {
-			t.Errorf("right after it was started anew: %v", got)
+		if got := report(); len(got) != 1 || got["0 running"] != 0 {
+			t.Errorf("right after it was started again: %v", got)
 		}
 	})
 }

@@ -14,16 +14,16 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/inventory"
 )
 
-// A guest hangs when its agent went silent and it does nothing (P4). Whatever cannot
-// be told is no silence (P5).
-func TestPulse(t *testing.T) {
-	const s = time.Minute
-	yes, no, dark := checkResult{AgentResponds: haven.Yes, Activity: 0, ActivityKnown: true}, checkResult{AgentResponds: haven.No, Activity: 0, ActivityKnown: true}, checkResult{}
+// A guest is hung when its agent is silent and it shows no activity (P4). A check without a result does not count
+// as silence (P5).
+func TestGuestIsHungOnlyIfSilentAndIdle(t *testing.T) {
+	const silence = time.Minute
+	yes, no, unknown := checkResult{AgentResponds: haven.Yes, Activity: 0, ActivityKnown: true}, checkResult{AgentResponds: haven.No, Activity: 0, ActivityKnown: true}, checkResult{}
 	for _, tt := range []struct {
 		name string
-		// looks are ten seconds apart; activity is added to, with busy.
-		looks func(n int) (l checkResult, busy bool)
-		after int // looks until it hangs; 0: it never does
+		// check returns the result of the nth check. Checks are ten seconds apart, and busy increments the activity.
+		check     func(n int) (result checkResult, busy bool)
+		hungAfter int // the number of checks until it counts as hung, or 0 for never
 	}{
 		{"answers", func(int) (checkResult, bool) { return yes, false }, 0},
 		{"has no agent", func(int) (checkResult, bool) { return no, false }, 0},
@@ -62,11 +62,11 @@ func TestPulse(t *testing.T) {
 			case n == 0:
 				return yes, false
 			case n%6 == 0:
-				return dark, false
+				return unknown, false
 			}
 			return no, false
 		}, 0},
-		{"does what cannot be read now and then", func(n int) (checkResult, bool) {
+		{"has unreadable activity now and then", func(n int) (checkResult, bool) {
 			switch {
 			case n == 0:
 				return yes, false
@@ -78,69 +78,68 @@ func TestPulse(t *testing.T) {
 	} {
 		begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 		p := &guestState{Since: begin}
-		activity, after := uint64(0), 0
+		activity, hungAfter := uint64(0), 0
 		for n := range 200 {
-			l, busy := tt.looks(n)
+			result, busy := tt.check(n)
 			if busy {
 				activity++
 			}
-			l.Activity = activity
-			at := begin.Add(time.Duration(n) * s / 6)
-			p.Record(l, at, s)
-			if p.isHung(at, s) {
-				after = n + 1
+			result.Activity = activity
+			at := begin.Add(time.Duration(n) * silence / 6)
+			p.Record(result, at, silence)
+			if p.isHung(at, silence) {
+				hungAfter = n + 1
 				break
 			}
 		}
-		if after != tt.after {
-			t.Errorf("a guest that %s hangs after %d looks, want %d", tt.name, after, tt.after)
+		if hungAfter != tt.hungAfter {
+			t.Errorf("a guest that %s is hung after %d checks, want %d", tt.name, hungAfter, tt.hungAfter)
 		}
 	}
 }
 
-// What nobody looked at was not silent (P5).
-func TestPulseGap(t *testing.T) {
-	const s = time.Minute
+// P5: the guest may have answered while it was not checked.
+func TestTimeWithoutChecksIsNotSilence(t *testing.T) {
+	const silence = time.Minute
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	p := &guestState{Since: begin}
-	p.Record(checkResult{AgentResponds: haven.Yes, Activity: 1, ActivityKnown: true}, begin, s)
-	p.Record(checkResult{AgentResponds: haven.No, Activity: 1, ActivityKnown: true}, begin.Add(10*time.Second), s)
+	p.Record(checkResult{AgentResponds: haven.Yes, Activity: 1, ActivityKnown: true}, begin, silence)
+	p.Record(checkResult{AgentResponds: haven.No, Activity: 1, ActivityKnown: true}, begin.Add(10*time.Second), silence)
 	for i := range 3 {
 		at := begin.Add(time.Hour + time.Duration(i)*10*time.Second)
-		p.Record(checkResult{AgentResponds: haven.No, Activity: 1, ActivityKnown: true}, at, s)
-		if p.isHung(at, s) {
-			t.Fatalf("it hangs %d looks after an hour in which nobody looked", i+1)
+		p.Record(checkResult{AgentResponds: haven.No, Activity: 1, ActivityKnown: true}, at, silence)
+		if p.isHung(at, silence) {
+			t.Fatalf("it counts as hung %d checks after an hour without checks", i+1)
 		}
 	}
 }
 
-// Guests that hang hold each other up: each is asked less often, and is hung all the
-// same.
-func TestPulseOfMany(t *testing.T) {
+// Hung guests delay each other's checks. Each must still be detected.
+func TestGuestIsHungDespiteInfrequentChecks(t *testing.T) {
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	for _, s := range []time.Duration{10 * time.Second, time.Minute} {
+	for _, silence := range []time.Duration{10 * time.Second, time.Minute} {
 		p := &guestState{Since: begin}
-		p.Record(checkResult{AgentResponds: haven.Yes, Activity: 1, ActivityKnown: true}, begin, s)
+		p.Record(checkResult{AgentResponds: haven.Yes, Activity: 1, ActivityKnown: true}, begin, silence)
 		at := begin
 		for range 20 {
 			at = at.Add(6 * 5 * time.Second)
-			p.Record(checkResult{AgentResponds: haven.No, Activity: 1, ActivityKnown: true}, at, s)
+			p.Record(checkResult{AgentResponds: haven.No, Activity: 1, ActivityKnown: true}, at, silence)
 		}
-		if !p.isHung(at, s) {
-			t.Errorf("one of six guests that hang does not, with a silence of %s", s)
+		if !p.isHung(at, silence) {
+			t.Errorf("one of six hung guests is not detected with a silence of %s", silence)
 		}
 	}
 }
 
-// hearts are guests that stop.
-type hearts struct {
+// fakeHeartbeatGuests are idle guests whose agents answer until silent is set.
+type fakeHeartbeatGuests struct {
 	Guests
 	mu     sync.Mutex
 	silent bool
 	asked  map[haven.VMID]int
 }
 
-func (h *hearts) Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error) {
+func (h *fakeHeartbeatGuests) Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.asked[id]++
@@ -150,13 +149,13 @@ func (h *hearts) Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error
 	return haven.Yes, nil
 }
 
-func (h *hearts) Activity(context.Context, haven.VMID) (uint64, error) { return 5, nil }
+func (h *fakeHeartbeatGuests) Activity(context.Context, haven.VMID) (uint64, error) { return 5, nil }
 
-// Only guests are asked whose policies say so; one that hangs is told at once, and one
-// that was reset or started anew has all the time again.
-func TestPulseLoop(t *testing.T) {
+// Only guests whose policy asks for it are checked. A hung guest is reported at once. After a reset, a guest does
+// not count as hung until its agent has answered again.
+func TestOnlyOptedInGuestsAreCheckedAndReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &hearts{asked: map[haven.VMID]int{}}
+		h := &fakeHeartbeatGuests{asked: map[haven.VMID]int{}}
 		var reported atomic.Bool
 		watch := inventory.NewWatcher(nil, "kvm-01", "b1")
 
@@ -164,39 +163,39 @@ func TestPulseLoop(t *testing.T) {
 
 		p.Health.Guests = newGuestChecks(time.Minute)
 
-		runs := func(ids ...haven.VMID) {
+		setRunning := func(ids ...haven.VMID) {
 			inv := haven.Inventory{Complete: true}
 			for _, id := range ids {
 				inv.VMs = append(inv.VMs, haven.VMInfo{ID: id, State: haven.VMRunning})
 			}
 			watch.Set(inv, time.Now())
 		}
-		told := func() []haven.VMID { return p.Health.Guests.Hung(time.Now(), watch.RunningSince) }
+		hung := func() []haven.VMID { return p.Health.Guests.Hung(time.Now(), watch.RunningSince) }
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan struct{})
 		defer func() { stop(); <-ended }()
 		go func() { defer close(ended); p.Health.RunGuestChecks(ctx) }()
 
-		runs("wants", "not", "left")
-		p.Definitions.protected.Store(&[]haven.VMStanding{{VM: "wants", Here: true, Heartbeat: true}, {VM: "not", Here: true}, {VM: "left", Heartbeat: true}})
+		setRunning("checked", "unchecked", "elsewhere")
+		p.Definitions.protected.Store(&[]haven.VMStanding{{VM: "checked", Here: true, Heartbeat: true}, {VM: "unchecked", Here: true}, {VM: "elsewhere", Heartbeat: true}})
 		time.Sleep(10 * time.Minute)
 		h.mu.Lock()
-		if len(h.asked) != 1 || h.asked["wants"] < 50 || h.asked["wants"] > 61 {
+		if len(h.asked) != 1 || h.asked["checked"] < 50 || h.asked["checked"] > 61 {
 			t.Errorf("asked in ten minutes: %v", h.asked)
 		}
 		h.silent = true
 		h.mu.Unlock()
-		if all := told(); len(all) > 0 {
-			t.Errorf("guests that answer hang: %v", all)
+		if all := hung(); len(all) > 0 {
+			t.Errorf("guests that answer count as hung: %v", all)
 		}
 		time.Sleep(80 * time.Second)
-		if all := told(); !slices.Equal(all, []haven.VMID{"wants"}) || !reported.Load() {
+		if all := hung(); !slices.Equal(all, []haven.VMID{"checked"}) || !reported.Load() {
 			t.Errorf("hung after 80 s: %v", all)
 		}
-		p.Health.Guests.forget("wants")
+		p.Health.Guests.forget("checked")
 		time.Sleep(10 * time.Minute)
-		if all := told(); len(all) > 0 {
-			t.Errorf("a guest whose agent did not answer since its reset hangs: %v", all)
+		if all := hung(); len(all) > 0 {
+			t.Errorf("a guest whose agent has not answered since its reset counts as hung: %v", all)
 		}
 	})
 }

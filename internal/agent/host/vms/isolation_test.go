@@ -13,68 +13,67 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
-// moment is one look of the response, and what was made of it.
-type moment struct {
+// isolationStep is one input to the isolation response, and its output.
+type isolationStep struct {
 	at  time.Duration
 	in  isolationInput
 	out isolationOutput
 }
 
-// allowed is the dumb check: it reads the whole history backwards and knows no
-// state. It says why a stop at the last moment is not allowed.
-func allowed(action config.IsolationAction, delay, shutdown time.Duration, history []moment) error {
+// checkStopAllowed is the reference model: it has no state, and reads the whole history. It returns an error if
+// the output of the last step is not allowed.
+func checkStopAllowed(action config.IsolationAction, delay, shutdown time.Duration, history []isolationStep) error {
 	now := history[len(history)-1]
 	if len(now.out.Stop) == 0 && !now.out.AnnounceStopping {
 		return nil
 	}
-	wants := func(m moment, id haven.VMID) config.IsolationAction {
+	actionFor := func(m isolationStep, id haven.VMID) config.IsolationAction {
 		if own := m.in.Policies[id]; own != "" {
 			return own
 		}
 		return action
 	}
-	acts := action != config.IsolationLeave
+	mayAct := action != config.IsolationLeave
 	for _, m := range history {
-		acts = acts || m.in.HasStoppedVMs
+		mayAct = mayAct || m.in.HasStoppedVMs
 		for _, id := range m.in.VMs {
-			acts = acts || wants(m, id) != config.IsolationLeave
+			mayAct = mayAct || actionFor(m, id) != config.IsolationLeave
 		}
 	}
-	if !acts {
-		return fmt.Errorf("it acts, and is to leave everything running")
+	if !mayAct {
+		return fmt.Errorf("it acts although the action is to leave all VMs running")
 	}
 	if !now.in.Isolated {
-		return fmt.Errorf("it acts, and is not isolated")
+		return fmt.Errorf("it acts although the host is not isolated")
 	}
-	// At some moment since it was isolated last without a break, both had lasted
-	// for the delay.
+	// During the current isolation, the other hosts must at some time have had a master for the whole delay.
 	from := len(history) - 1
 	for from > 0 && history[from-1].in.Isolated {
 		from--
 	}
-	long := false
+	delayPassed := false
 	for i := from; i < len(history); i++ {
 		for k := i; k < len(history) && history[k].in.OthersHaveMaster; k++ {
 			if history[k].at-history[i].at >= delay && history[k].in.WhyKeepRunning == "" {
-				long = true
+				delayPassed = true
 			}
 		}
 	}
-	if !long {
-		return fmt.Errorf("it acts, and was not isolated and backed for %s", delay)
+	if !delayPassed {
+		return fmt.Errorf("it acts although it was not isolated from a working cluster for %s", delay)
 	}
 	if len(now.out.Stop) > 0 && (!now.in.Announced || !now.in.OthersHaveMaster) {
-		return fmt.Errorf("it stops VMs, and its word has not landed, or nobody could start them")
+		return fmt.Errorf("it stops VMs before its announcement is stored, or while no master could restart them")
 	}
 	for _, s := range now.out.Stop {
 		if !slices.Contains(now.in.VMs, s.VM) {
 			return fmt.Errorf("it stops %s, which is not protected here", s.VM)
 		}
-		switch own := wants(now, s.VM); {
+		switch own := actionFor(now, s.VM); {
 		case own == config.IsolationLeave:
-			return fmt.Errorf("it stops %s, which is to be left running", s.VM)
+			return fmt.Errorf("it stops %s, which must be left running", s.VM)
 		case s.Graceful && own == config.IsolationPowerOff:
-			return fmt.Errorf("it asks %s, and is to end it at once", s.VM)
+			return fmt.Errorf("it shuts %s down gracefully, which must be powered off", s.VM)
 		case s.Graceful || own == config.IsolationPowerOff:
 			continue
 		}
@@ -83,41 +82,40 @@ func allowed(action config.IsolationAction, delay, shutdown time.Duration, histo
 			asked = asked || now.at-m.at >= shutdown && slices.Contains(m.out.Stop, vmStop{VM: s.VM, Graceful: true})
 		}
 		if !asked {
-			return fmt.Errorf("it ends %s at once, which was not given %s to shut down", s.VM, shutdown)
+			return fmt.Errorf("it powers %s off without giving it %s to shut down", s.VM, shutdown)
 		}
 	}
 	return nil
 }
 
-// P4: over random histories nothing is stopped without the right to; with leave
-// nothing ever is.
-func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
+// P4: in random histories no VM is stopped unless the model allows it, and none ever with the action "leave".
+func TestIsolationResponseMatchesReferenceModel(t *testing.T) {
 	stops := 0
 	property.Check(t, func(t *rapid.T) {
 		action := rapid.SampledFrom([]config.IsolationAction{config.IsolationLeave, config.IsolationShutdown, config.IsolationPowerOff}).Draw(t, "action")
 		r := &isolationResponse{Action: action, Delay: 10 * time.Second, ShutdownTimeout: 20 * time.Second}
 		// Small numbers are drawn more often than large ones.
 		mostly := func(what string) bool { return rapid.IntRange(0, 79).Draw(t, what) < 79 }
-		var history []moment
+		var history []isolationStep
 		policies := map[haven.VMID]config.IsolationAction{
 			vm2: rapid.SampledFrom([]config.IsolationAction{"", config.IsolationLeave, config.IsolationShutdown, config.IsolationPowerOff}).Draw(t, "policy"),
 		}
 		at := time.Duration(0)
-		for range rapid.IntRange(20, 80).Draw(t, "moments") {
+		for range rapid.IntRange(20, 80).Draw(t, "steps") {
 			at += time.Duration(rapid.IntRange(100, 6000).Draw(t, "pause")) * time.Millisecond
-			in := isolationInput{Isolated: mostly("isolated"), OthersHaveMaster: mostly("backed"), Announced: mostly("landed"), Policies: policies, HasStoppedVMs: !mostly("stopped")}
+			in := isolationInput{Isolated: mostly("isolated"), OthersHaveMaster: mostly("others have a master"), Announced: mostly("announced"), Policies: policies, HasStoppedVMs: !mostly("stopped")}
 			if !mostly("armed") {
 				in.WhyKeepRunning = "an operator says so"
 			}
 			for _, id := range []haven.VMID{vm1, vm2} {
-				if rapid.Bool().Draw(t, "there") {
+				if rapid.Bool().Draw(t, "present") {
 					in.VMs = append(in.VMs, id)
 				}
 			}
 			out := r.Step(at, in)
-			history = append(history, moment{at, in, out})
+			history = append(history, isolationStep{at, in, out})
 			stops += len(out.Stop)
-			if err := allowed(action, r.Delay, r.ShutdownTimeout, history); err != nil {
+			if err := checkStopAllowed(action, r.Delay, r.ShutdownTimeout, history); err != nil {
 				t.Fatalf("P4: %v at %s: %+v", err, at, out)
 			}
 		}
@@ -128,9 +126,9 @@ func TestIsolationResponseAgainstTheDumbCheck(t *testing.T) {
 	})
 }
 
-// An agent that restarts after it stopped the only VM whose policy says so goes on
-// saying it: the VM would stay down until the host is back.
-func TestStoppedBeforeTheAgentRestarted(t *testing.T) {
+// An agent that restarts after it stopped its only stoppable VM keeps announcing the stop. Otherwise the VM would
+// stay down until the host is back.
+func TestRestartedAgentKeepsAnnouncingStoppedVMs(t *testing.T) {
 	for _, stopped := range []bool{true, false} {
 		r := &isolationResponse{Action: config.IsolationLeave, Delay: 10 * time.Second}
 		in := isolationInput{Isolated: true, OthersHaveMaster: true, Announced: true, HasStoppedVMs: stopped}
@@ -141,90 +139,90 @@ func TestStoppedBeforeTheAgentRestarted(t *testing.T) {
 	}
 }
 
-func TestIsolationResponse(t *testing.T) {
-	all := isolationInput{Isolated: true, OthersHaveMaster: true, Announced: true, VMs: []haven.VMID{vm1}}
+func TestIsolatedHostAnnouncesAndThenStopsVMs(t *testing.T) {
+	ready := isolationInput{Isolated: true, OthersHaveMaster: true, Announced: true, VMs: []haven.VMID{vm1}}
 	with := func(change func(in *isolationInput)) isolationInput {
-		in := all
+		in := ready
 		change(&in)
 		return in
 	}
 	isolated := with(func(in *isolationInput) { in.Announced = false })
-	alone := with(func(in *isolationInput) {
+	onlyVM1Stops := with(func(in *isolationInput) {
 		in.VMs, in.Policies = []haven.VMID{vm1, vm2}, map[haven.VMID]config.IsolationAction{vm1: config.IsolationPowerOff}
 	})
-	type look struct {
-		at        time.Duration
-		in        isolationInput
-		releasing bool
-		stop      []vmStop
+	type step struct {
+		at         time.Duration
+		in         isolationInput
+		announcing bool
+		stop       []vmStop
 	}
-	hard, soft := []vmStop{{VM: vm1, Graceful: false}}, []vmStop{{VM: vm1, Graceful: true}}
+	forced, graceful := []vmStop{{VM: vm1, Graceful: false}}, []vmStop{{VM: vm1, Graceful: true}}
 	tests := []struct {
 		name   string
 		action config.IsolationAction
-		looks  []look
+		steps  []step
 	}{
-		{"leave", config.IsolationLeave, []look{{0, all, false, nil}, {time.Hour, all, false, nil}}},
-		{"no action at all", "", []look{{0, all, false, nil}, {time.Hour, all, false, nil}}},
-		{"power-off: the word first, then the VM, again until it is gone", config.IsolationPowerOff, []look{
+		{"leave", config.IsolationLeave, []step{{0, ready, false, nil}, {time.Hour, ready, false, nil}}},
+		{"no action at all", "", []step{{0, ready, false, nil}, {time.Hour, ready, false, nil}}},
+		{"power-off: announce first, then stop the VM until it is gone", config.IsolationPowerOff, []step{
 			{0, isolated, false, nil},
 			{29 * time.Second, isolated, false, nil},
 			{30 * time.Second, isolated, true, nil},
-			{31 * time.Second, all, true, hard},
-			{32 * time.Second, all, true, nil},
-			{37 * time.Second, all, true, hard},
+			{31 * time.Second, ready, true, forced},
+			{32 * time.Second, ready, true, nil},
+			{37 * time.Second, ready, true, forced},
 			{38 * time.Second, with(func(in *isolationInput) { in.VMs = nil }), true, nil},
 		}},
-		{"shutdown: asked, and ended when that does not help", config.IsolationShutdown, []look{
+		{"shutdown: graceful first, forced after the timeout", config.IsolationShutdown, []step{
 			{0, isolated, false, nil},
 			{30 * time.Second, isolated, true, nil},
-			{31 * time.Second, all, true, soft},
-			{90 * time.Second, all, true, soft},
-			{152 * time.Second, all, true, hard},
+			{31 * time.Second, ready, true, graceful},
+			{90 * time.Second, ready, true, graceful},
+			{152 * time.Second, ready, true, forced},
 		}},
-		{"the network comes back before the delay", config.IsolationPowerOff, []look{
+		{"the network comes back before the delay", config.IsolationPowerOff, []step{
 			{0, isolated, false, nil},
 			{29 * time.Second, isolationInput{OthersHaveMaster: true}, false, nil},
-			{30 * time.Second, all, false, nil},
-			{59 * time.Second, all, false, nil},
-			{60 * time.Second, all, true, hard},
+			{30 * time.Second, ready, false, nil},
+			{59 * time.Second, ready, false, nil},
+			{60 * time.Second, ready, true, forced},
 		}},
-		{"it comes back when the word is out, and nothing was stopped", config.IsolationPowerOff, []look{
+		{"the network comes back after the announcement, before any stop", config.IsolationPowerOff, []step{
 			{0, isolated, false, nil},
 			{30 * time.Second, isolated, true, nil},
-			{31 * time.Second, isolationInput{VMs: all.VMs}, false, nil},
+			{31 * time.Second, isolationInput{VMs: ready.VMs}, false, nil},
 		}},
-		{"nobody could start them", config.IsolationPowerOff, []look{
+		{"no master could restart the VMs", config.IsolationPowerOff, []step{
 			{0, with(func(in *isolationInput) { in.OthersHaveMaster = false }), false, nil}, {time.Hour, with(func(in *isolationInput) { in.OthersHaveMaster = false }), false, nil},
 		}},
-		{"the master goes away in the middle", config.IsolationPowerOff, []look{
-			{0, all, false, nil},
-			{30 * time.Second, all, true, hard},
+		{"the master goes away in the middle", config.IsolationPowerOff, []step{
+			{0, ready, false, nil},
+			{30 * time.Second, ready, true, forced},
 			{40 * time.Second, with(func(in *isolationInput) { in.OthersHaveMaster = false }), true, nil},
-			{41 * time.Second, all, true, hard},
+			{41 * time.Second, ready, true, forced},
 		}},
-		{"a VM that is to be left running, where others are not", config.IsolationPowerOff, []look{
+		{"a VM that is to be left running, where others are not", config.IsolationPowerOff, []step{
 			{0, isolated, false, nil},
 			{30 * time.Second, with(func(in *isolationInput) {
 				in.VMs, in.Policies = []haven.VMID{vm1, vm2}, map[haven.VMID]config.IsolationAction{vm2: config.IsolationLeave}
-			}), true, hard},
+			}), true, forced},
 		}},
-		{"a VM that is to be stopped, where others are not", config.IsolationLeave, []look{
-			{0, alone, false, nil},
-			{30 * time.Second, alone, true, hard},
+		{"a VM that is to be stopped, where others are not", config.IsolationLeave, []step{
+			{0, onlyVM1Stops, false, nil},
+			{30 * time.Second, onlyVM1Stops, true, forced},
 			{31 * time.Second, with(func(in *isolationInput) { in.VMs = []haven.VMID{vm2} }), true, nil},
 		}},
-		{"disarmed, or in maintenance, before", config.IsolationPowerOff, []look{
+		{"disarmed, or in maintenance, before", config.IsolationPowerOff, []step{
 			{0, with(func(in *isolationInput) { in.WhyKeepRunning = "an operator says so" }), false, nil}, {time.Hour, with(func(in *isolationInput) { in.WhyKeepRunning = "an operator says so" }), false, nil},
 		}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			r := &isolationResponse{Action: tt.action, Delay: 30 * time.Second, ShutdownTimeout: 2 * time.Minute}
-			for _, l := range tt.looks {
+			for _, l := range tt.steps {
 				out := r.Step(l.at, l.in)
-				if out.AnnounceStopping != l.releasing || !slices.Equal(out.Stop, l.stop) {
-					t.Errorf("at %s: %+v, want releasing %t and %v", l.at, out, l.releasing, l.stop)
+				if out.AnnounceStopping != l.announcing || !slices.Equal(out.Stop, l.stop) {
+					t.Errorf("at %s: %+v, want announcing %t and %v", l.at, out, l.announcing, l.stop)
 				}
 			}
 		})

@@ -11,7 +11,7 @@ import (
 )
 
 // Only the source of a migration may reach the target's libvirt. A host certificate is not enough.
-func TestMigrationStands(t *testing.T) {
+func TestOnlySourceAndTargetMayJoinAMigration(t *testing.T) {
 	const vm = haven.VMID("11111111-2222-4333-8444-555555555555")
 	s := ledger.New("c")
 	for _, id := range []haven.HostID{"a", "b", "c"} {
@@ -23,25 +23,25 @@ func TestMigrationStands(t *testing.T) {
 	}
 	tests := []struct {
 		name   string
-		asks   haven.HostID
+		caller haven.HostID
 		q      peer.ConfirmMigrationRequest
-		stands bool
+		valid  bool
 	}{
 		{"the source begins", "a", peer.ConfirmMigrationRequest{N: 2, Boot: "a1"}, true},
-		{"the target lets it in", "b", peer.ConfirmMigrationRequest{N: 2, Boot: "b1", Peer: "a"}, true},
-		{"the target lets it run", "b", peer.ConfirmMigrationRequest{N: 2, Boot: "b1"}, true},
-		{"a third host knocks at the target", "b", peer.ConfirmMigrationRequest{N: 2, Boot: "b1", Peer: "c"}, false},
-		{"the target knocks at the source", "a", peer.ConfirmMigrationRequest{N: 2, Boot: "a1", Peer: "b"}, false},
-		{"the source knocks at itself", "a", peer.ConfirmMigrationRequest{N: 2, Boot: "a1", Peer: "a"}, false},
-		{"a third host lets it in", "c", peer.ConfirmMigrationRequest{N: 2, Boot: "c1", Peer: "a"}, false},
+		{"the target admits the source", "b", peer.ConfirmMigrationRequest{N: 2, Boot: "b1", Peer: "a"}, true},
+		{"the target resumes the VM", "b", peer.ConfirmMigrationRequest{N: 2, Boot: "b1"}, true},
+		{"a third host connects to the target", "b", peer.ConfirmMigrationRequest{N: 2, Boot: "b1", Peer: "c"}, false},
+		{"the target connects to the source", "a", peer.ConfirmMigrationRequest{N: 2, Boot: "a1", Peer: "b"}, false},
+		{"the source connects to itself", "a", peer.ConfirmMigrationRequest{N: 2, Boot: "a1", Peer: "a"}, false},
+		{"a third host admits the source", "c", peer.ConfirmMigrationRequest{N: 2, Boot: "c1", Peer: "a"}, false},
 		{"an earlier migration", "b", peer.ConfirmMigrationRequest{N: 1, Boot: "b1", Peer: "a"}, false},
 		{"an earlier boot", "b", peer.ConfirmMigrationRequest{N: 2, Boot: "b0", Peer: "a"}, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.q.VM = vm
-			if why := MigrationRefusal(s, tt.asks, tt.q); (why == "") != tt.stands {
-				t.Errorf("it stands: %v (%s), want %v", why == "", why, tt.stands)
+			if why := MigrationRefusal(s, tt.caller, tt.q); (why == "") != tt.valid {
+				t.Errorf("valid: %v (%s), want %v", why == "", why, tt.valid)
 			}
 		})
 	}
@@ -49,21 +49,21 @@ func TestMigrationStands(t *testing.T) {
 
 // The count of a VM's migrations restarts when it is protected again, so an earlier result with the
 // same number must not be returned.
-func TestMigrationOfAnEarlierProtection(t *testing.T) {
+func TestMigrationResultOfAnEarlierProtectionIsNotReturned(t *testing.T) {
 	m := newOutgoing()
 	first := peer.MigrateRequest{VM: "vm", Epoch: 3, N: 1, Boot: "a1"}
 	l := &migration{request: first, Report: haven.MigrationReport{State: haven.MigrationOver, Arrived: true}, Cancel: func(error) {}}
 	if !m.Add(l) {
-		t.Fatal("it is not taken")
+		t.Fatal("the migration was not added")
 	}
 	l.EndedAt = time.Now()
 	if r, known := m.Find(first); !known || !r.Arrived {
-		t.Errorf("the one that was carried out: %+v, %t", r, known)
+		t.Errorf("the finished migration: %+v, %t", r, known)
 	}
 	second := first
 	second.Epoch = 5
 	if r, known := m.Find(second); known {
-		t.Errorf("one that never began: %+v", r)
+		t.Errorf("a migration that never began: %+v", r)
 	}
 }
 

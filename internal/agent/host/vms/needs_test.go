@@ -17,11 +17,11 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
-// TestExamine guards P5 and P8: what the storage says is told, what hangs is
-// unknown after a bound, and nobody is shown around by odd or very many paths.
-func TestExamine(t *testing.T) {
+// P5, P8: examine reports which disks are readable, reports hung storage as unknown after a timeout, and refuses
+// relative, unclean or too many paths.
+func TestExamineReportsReadableDisksWithinATimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pool{file: "/pool/a"}
+		p := &fakePool{file: "/pool/a"}
 		orders := newParts(Deps{
 			Disks: p, Hypervisor: world.New(nil).Add("kvm-01", 1).Hypervisor(), Capabilities: inventory.New(inventory.Deps{}),
 			DiskProbe: detect.New(detect.Deps{Config: config.NewLive(config.Default(config.ProfileNormal))}).DiskProbe,
@@ -36,24 +36,24 @@ func TestExamine(t *testing.T) {
 		begun := time.Now()
 		got, err = orders.examine(t.Context(), q)
 		if err != nil || !slices.Equal(got.Readable, []haven.Tri{haven.Unknown, haven.Unknown}) || time.Since(begun) > ExamineTimeout {
-			t.Errorf("of hung storage: %+v, %v after %s", got, err, time.Since(begun))
+			t.Errorf("with hung storage: %+v, %v after %s", got, err, time.Since(begun))
 		}
 		for _, disks := range [][]string{{"pool/a"}, {"/pool/../etc/shadow"}, make([]string, recovery.MaxDisksPerCheck+1)} {
 			if _, err := orders.examine(t.Context(), peer.ExamineRequest{Disks: disks}); err == nil {
-				t.Errorf("%.40q is taken", disks)
+				t.Errorf("%.40q is accepted", disks)
 			}
 		}
 	})
 }
 
-// pool is storage with one file, which can hang.
-type pool struct {
+// fakePool is storage with one file, which can hang.
+type fakePool struct {
 	detect.Disks
 	file string
 	hung bool
 }
 
-func (p *pool) Read(ctx context.Context, paths []string) []error {
+func (p *fakePool) Read(ctx context.Context, paths []string) []error {
 	errs := make([]error, len(paths))
 	for i, path := range paths {
 		if p.hung {

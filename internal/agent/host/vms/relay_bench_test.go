@@ -23,13 +23,13 @@ import (
 func BenchmarkRelayCipher(b *testing.B) {
 	const size = 16 << 10
 	block, err := aes.NewCipher(make([]byte, 16))
-	stopOn(b, err)
+	must(b, err)
 	gcm, err := cipher.NewGCM(block)
-	stopOn(b, err)
+	must(b, err)
 	nonce, record := make([]byte, gcm.NonceSize()), make([]byte, size, size+gcm.Overhead())
 	measureCPU(b, size, func() {
 		_, err := gcm.Open(record[:0], nonce, gcm.Seal(record[:0], nonce, record, nil), nil)
-		stopOn(b, err)
+		must(b, err)
 	})
 }
 
@@ -41,7 +41,7 @@ func BenchmarkRelay(b *testing.B) {
 	ctx := b.Context()
 	sourceQEMU, source := unixPair(b)
 	target, targetQEMU := unixPair(b)
-	stopOn(b, target.SetWriteBuffer(1<<20))
+	must(b, target.SetWriteBuffer(1<<20))
 	dialled, accepted := migrationPair(ctx, b, &tasks)
 	unlimited := pace.NewLimit(func() int64 { return 0 })
 	tasks.Go(func() { CopyBothWays(ctx, source, pace.New(dialled, unlimited)) })
@@ -57,7 +57,7 @@ func BenchmarkRelay(b *testing.B) {
 	pages := make([]byte, readSize)
 	measureCPU(b, readSize, func() {
 		_, err := io.ReadFull(targetQEMU, pages)
-		stopOn(b, err)
+		must(b, err)
 	})
 }
 
@@ -65,7 +65,7 @@ func BenchmarkRelay(b *testing.B) {
 func measureCPU(b *testing.B, size int64, step func()) {
 	used := func() time.Duration {
 		var usage syscall.Rusage
-		stopOn(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+		must(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
 		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 	}
 	b.SetBytes(size)
@@ -81,12 +81,12 @@ func measureCPU(b *testing.B, size int64, step func()) {
 func unixPair(b *testing.B) (dialled, accepted *net.UnixConn) {
 	addr := &net.UnixAddr{Name: filepath.Join(b.TempDir(), "s")}
 	ln, err := net.ListenUnix("unix", addr)
-	stopOn(b, err)
+	must(b, err)
 	defer ln.Close()
 	dialled, err = net.DialUnix("unix", nil, addr)
-	stopOn(b, err)
+	must(b, err)
 	accepted, err = ln.AcceptUnix()
-	stopOn(b, err)
+	must(b, err)
 	b.Cleanup(func() { _, _ = dialled.Close(), accepted.Close() })
 	return dialled, accepted
 }
@@ -94,22 +94,22 @@ func unixPair(b *testing.B) (dialled, accepted *net.UnixConn) {
 // migrationPair returns both ends of a migration's TLS connection on the loopback interface.
 func migrationPair(ctx context.Context, b *testing.B, tasks *sync.WaitGroup) (dialled, accepted net.Conn) {
 	ca, err := pki.NewCA("bench", time.Hour)
-	stopOn(b, err)
+	must(b, err)
 	pair, err := ca.IssueHost("kvm-1", nil, time.Hour)
-	stopOn(b, err)
+	must(b, err)
 	creds, err := pki.NewCredentials(ca.Cluster(), ca.Pair().Cert, pair)
-	stopOn(b, err)
+	must(b, err)
 	mux, err := tlsmux.Listen(tlsmux.Config{Stack: netx.Real{}, Addr: "127.0.0.1:0", Credentials: creds, Log: slog.New(slog.DiscardHandler)})
-	stopOn(b, err)
+	must(b, err)
 	tasks.Go(func() { _ = mux.Run(ctx) })
 	dialled, err = mux.Migrations().Dial(ctx, "kvm-1", mux.Addr().String())
-	stopOn(b, err)
+	must(b, err)
 	accepted, _, err = mux.Migrations().Accept()
-	stopOn(b, err)
+	must(b, err)
 	return dialled, accepted
 }
 
-func stopOn(b *testing.B, err error) {
+func must(b *testing.B, err error) {
 	if err != nil {
 		b.Helper()
 		b.Fatal(err)

@@ -11,16 +11,16 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// stops counts what is asked of it.
-type stops struct{ asked int }
+// countingStopper counts the requests to stop a VM.
+type countingStopper struct{ calls int }
 
-func (s *stops) Stop(context.Context, haven.VMID, bool) error {
-	s.asked++
+func (s *countingStopper) Stop(context.Context, haven.VMID, bool) error {
+	s.calls++
 	return nil
 }
 
-// P4: a stop that waited for the journal while the isolation ended is not made.
-func TestStopAfterIsolation(t *testing.T) {
+// P4: a stop is dropped if the isolation ended while it waited for the journal.
+func TestNoVMIsStoppedAfterIsolationEnds(t *testing.T) {
 	executor, err := vmrestart.NewExecutor(vmrestart.ExecutorConfig{
 		Host: "kvm-01", Boot: "b1", Journal: vmrestart.FileJournal{Path: filepath.Join(t.TempDir(), "orders.json")},
 		Log: slog.New(slog.DiscardHandler),
@@ -29,18 +29,18 @@ func TestStopAfterIsolation(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	s := &stops{}
+	s := &countingStopper{}
 
 	rs := newParts(Deps{Inventory: inventory.NewWatcher(nil, "kvm-01", "boot-1"), Executor: executor, Stopper: s}).Responses
 
 	rs.stopVM(t.Context(), vm1, false)
 
-	if s.asked != 0 {
-		t.Error("a VM of a host that is not isolated was told to stop")
+	if s.calls != 0 {
+		t.Error("a host that is not isolated stopped a VM")
 	}
 	rs.stoppingVMs.Store(true)
 
-	if rs.stopVM(t.Context(), vm1, false); s.asked != 1 {
-		t.Errorf("an isolated host stopped its VM %d times, want once", s.asked)
+	if rs.stopVM(t.Context(), vm1, false); s.calls != 1 {
+		t.Errorf("an isolated host stopped its VM %d times, want once", s.calls)
 	}
 }

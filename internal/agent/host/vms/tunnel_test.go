@@ -18,7 +18,7 @@ func FuzzMigrationHello(f *testing.F) {
 	f.Add("\nrest")
 	f.Add("{}\n")
 	f.Add(strings.Repeat("x", maxHello+1))
-	f.Fuzz(func(t *testing.T, said string) {
+	f.Fuzz(func(t *testing.T, input string) {
 		received := make(chan error, 1)
 		ours, theirs := net.Pipe()
 		go func() {
@@ -26,25 +26,25 @@ func FuzzMigrationHello(f *testing.F) {
 			_ = theirs.Close()
 			received <- err
 		}()
-		go func() { _, _ = io.WriteString(ours, said+"\n") }()
+		go func() { _, _ = io.WriteString(ours, input+"\n") }()
 		_ = ours.SetReadDeadline(time.Now().Add(time.Minute))
-		answer, _ := io.ReadAll(ours) // that it is closed is no error here
+		answer, _ := io.ReadAll(ours) // A closed pipe is expected here.
 		if line, rest, _ := strings.Cut(string(answer), "\n"); rest != "" || len(line) > maxHello {
-			t.Errorf("the answer to %q is %q", said, answer)
+			t.Errorf("the answer to %q is %q", input, answer)
 		}
 		if err := <-received; err == nil {
-			t.Errorf("%q opened the way", said)
+			t.Errorf("%q opened the tunnel", input)
 		}
 		_ = ours.Close()
 
 		ours, theirs = net.Pipe()
 		go func() {
 			_, _ = readLine(theirs)
-			_, _ = io.WriteString(theirs, said)
+			_, _ = io.WriteString(theirs, input)
 			_ = theirs.Close()
 		}()
-		if err := sendHello(ours, hello{VM: haven.VMID("a"), N: 1}); err == nil && !strings.HasPrefix(said, "\n") {
-			t.Errorf("the answer %q opened the way: %v", said, err)
+		if err := sendHello(ours, hello{VM: haven.VMID("a"), N: 1}); err == nil && !strings.HasPrefix(input, "\n") {
+			t.Errorf("the answer %q opened the tunnel: %v", input, err)
 		}
 		_ = ours.Close()
 	})

@@ -20,22 +20,22 @@ import (
 // tooBusy stands for an answer without a power state.
 const tooBusy haven.PowerState = "busy"
 
-// scripted is a device that gives its answers in turn and then repeats the last one.
+// scriptedDevice is a device that gives its answers in turn and then repeats the last one.
 // Unknown stands for no answer. Its off command needs no permit.
-type scripted struct {
-	mu       sync.Mutex
-	answers  []haven.PowerState
-	offTakes time.Duration
-	offErr   error
-	commands []haven.FenceAction
+type scriptedDevice struct {
+	mu          sync.Mutex
+	answers     []haven.PowerState
+	offDuration time.Duration
+	offErr      error
+	commands    []haven.FenceAction
 }
 
-func (d *scripted) Power(context.Context) (fencing.Reading, error) {
+func (d *scriptedDevice) Power(context.Context) (fencing.Reading, error) {
 	start := time.Now()
 	time.Sleep(50 * time.Millisecond)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	r := fencing.Reading{State: d.answers[0], GUID: sceneGUID, Start: start, Finish: time.Now()}
+	r := fencing.Reading{State: d.answers[0], GUID: testGUID, Start: start, Finish: time.Now()}
 	if len(d.answers) > 1 {
 		d.answers = d.answers[1:]
 	}
@@ -49,25 +49,25 @@ func (d *scripted) Power(context.Context) (fencing.Reading, error) {
 	return r, nil
 }
 
-func (d *scripted) Set(ctx context.Context, action haven.FenceAction, _ fencing.Permit) error {
+func (d *scriptedDevice) Set(ctx context.Context, action haven.FenceAction, _ fencing.Permit) error {
 	d.mu.Lock()
 	d.commands = append(d.commands, action)
 	d.mu.Unlock()
 	select {
-	case <-time.After(d.offTakes):
+	case <-time.After(d.offDuration):
 		return d.offErr
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (d *scripted) Identity(context.Context) (fencing.GUID, error) { return "", nil }
+func (d *scriptedDevice) Identity(context.Context) (fencing.GUID, error) { return "", nil }
 
-const sceneGUID = "a123456789abcdefa123456789abcd01"
+const testGUID = "a123456789abcdefa123456789abcd01"
 
-// P1: a host restores its storage access once in a boot, and never under VMs that run.
-func TestUnfence(t *testing.T) {
-	scsi, outlet := &scripted{answers: []haven.PowerState{haven.PowerOff}}, &scripted{}
+// P1: a host restores its storage access once per boot, and never while VMs run on it.
+func TestUnfenceRunsOncePerBootAndNeverWithRunningVMs(t *testing.T) {
+	scsi, outlet := &scriptedDevice{answers: []haven.PowerState{haven.PowerOff}}, &scriptedDevice{}
 	dir := t.TempDir()
 	u := vms.Unfencer{
 		Devices:  []power.Device{{Name: "scsi", Driver: scsi, OnAtBoot: true}, {Name: "outlet", Driver: outlet}},

@@ -35,7 +35,7 @@ type testMaster struct {
 	ev        *evidence.Store
 	ledger    *ledger.Store
 	power     *power.Devices
-	owned     sync.WaitGroup
+	tasks     sync.WaitGroup
 }
 
 func newTestMaster(cfg *config.Config, fences map[haven.HostID][][]power.Device) *testMaster {
@@ -45,7 +45,7 @@ func newTestMaster(cfg *config.Config, fences map[haven.HostID][][]power.Device)
 	sender := notices.New(notices.Deps{Log: log, Consensus: m.consensus})
 	m.detect = detect.New(detect.Deps{Config: config.NewLive(cfg), Log: log})
 	m.power = power.New(power.Deps{
-		Config: config.NewLive(cfg), Fences: fences, Log: log, Evidence: m.ev, Ledger: m.ledger, Peers: peers, Tasks: &m.owned,
+		Config: config.NewLive(cfg), Fences: fences, Log: log, Evidence: m.ev, Ledger: m.ledger, Peers: peers, Tasks: &m.tasks,
 		Throttle: obs.NewThrottle(), Consensus: m.consensus, Hosts: hosts, Notices: sender,
 		Reliable: m.detect.Loop.Reliable, Suspects: m.detect.Loop.Suspects, Wake: m.detect.Loop.Wake,
 	})
@@ -55,7 +55,7 @@ func newTestMaster(cfg *config.Config, fences map[haven.HostID][][]power.Device)
 		}
 	}
 	m.fence = New(Deps{
-		Config: config.NewLive(cfg), Log: log, Evidence: m.ev, Ledger: m.ledger, Peers: peers, Tasks: &m.owned,
+		Config: config.NewLive(cfg), Log: log, Evidence: m.ev, Ledger: m.ledger, Peers: peers, Tasks: &m.tasks,
 		Consensus: m.consensus, Detector: m.detect.Loop, Hosts: hosts, Notices: sender, Power: m.power,
 		SelfFence: selffence.New(selffence.Deps{Config: config.NewLive(cfg), Log: log}),
 	})
@@ -65,22 +65,22 @@ func newTestMaster(cfg *config.Config, fences map[haven.HostID][][]power.Device)
 // tooBusy stands for an answer without a power state.
 const tooBusy haven.PowerState = "busy"
 
-// scripted is a device that gives its answers in turn and then repeats the last one.
+// scriptedDevice is a device that gives its answers in turn and then repeats the last one.
 // Unknown stands for no answer. Its off command needs no permit.
-type scripted struct {
-	mu       sync.Mutex
-	answers  []haven.PowerState
-	offTakes time.Duration
-	offErr   error
-	commands []haven.FenceAction
+type scriptedDevice struct {
+	mu          sync.Mutex
+	answers     []haven.PowerState
+	offDuration time.Duration
+	offErr      error
+	commands    []haven.FenceAction
 }
 
-func (d *scripted) Power(context.Context) (fencing.Reading, error) {
+func (d *scriptedDevice) Power(context.Context) (fencing.Reading, error) {
 	start := time.Now()
 	time.Sleep(50 * time.Millisecond)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	r := fencing.Reading{State: d.answers[0], GUID: sceneGUID, Start: start, Finish: time.Now()}
+	r := fencing.Reading{State: d.answers[0], GUID: testGUID, Start: start, Finish: time.Now()}
 	if len(d.answers) > 1 {
 		d.answers = d.answers[1:]
 	}
@@ -94,32 +94,32 @@ func (d *scripted) Power(context.Context) (fencing.Reading, error) {
 	return r, nil
 }
 
-func (d *scripted) Set(ctx context.Context, action haven.FenceAction, _ fencing.Permit) error {
+func (d *scriptedDevice) Set(ctx context.Context, action haven.FenceAction, _ fencing.Permit) error {
 	d.mu.Lock()
 	d.commands = append(d.commands, action)
 	d.mu.Unlock()
 	select {
-	case <-time.After(d.offTakes):
+	case <-time.After(d.offDuration):
 		return d.offErr
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (d *scripted) Identity(context.Context) (fencing.GUID, error) { return "", nil }
+func (d *scriptedDevice) Identity(context.Context) (fencing.GUID, error) { return "", nil }
 
-func answering(name string, answers ...haven.PowerState) power.Device {
-	return power.Device{Name: name, Key: name, Address: name, Driver: &scripted{answers: answers}, Chassis: strings.HasPrefix(name, "bmc"), Storage: name == "scsi"}
+func deviceAnswering(name string, answers ...haven.PowerState) power.Device {
+	return power.Device{Name: name, Key: name, Address: name, Driver: &scriptedDevice{answers: answers}, Chassis: strings.HasPrefix(name, "bmc"), Storage: name == "scsi"}
 }
 
-// supply is a device that is on, until it is told to be off.
-type supply struct {
+// fakeSupply is a power device that is on until it receives a command.
+type fakeSupply struct {
 	guid fencing.GUID
 	off  bool
 	sent int
 }
 
-func (b *supply) Power(context.Context) (fencing.Reading, error) {
+func (b *fakeSupply) Power(context.Context) (fencing.Reading, error) {
 	state := haven.PowerOn
 	if b.off {
 		state = haven.PowerOff
@@ -127,7 +127,7 @@ func (b *supply) Power(context.Context) (fencing.Reading, error) {
 	return fencing.Reading{State: state, GUID: b.guid, Start: time.Now(), Finish: time.Now()}, nil
 }
 
-func (b *supply) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Permit) error {
+func (b *fakeSupply) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Permit) error {
 	if err := permit.Check(ctx); err != nil {
 		return err
 	}
@@ -136,18 +136,18 @@ func (b *supply) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Pe
 	return nil
 }
 
-func (b *supply) Identity(context.Context) (fencing.GUID, error) { return b.guid, nil }
+func (b *fakeSupply) Identity(context.Context) (fencing.GUID, error) { return b.guid, nil }
 
-const sceneGUID = "a123456789abcdefa123456789abcd01"
+const testGUID = "a123456789abcdefa123456789abcd01"
 
-// fenceScene is a master that fences host a, whose trusted board says off.
-type fenceScene struct {
+// fenceFixture is a master that fences host a. Its devices are trusted.
+type fenceFixture struct {
 	t     *testing.T
 	a     *testMaster
 	index uint64
 }
 
-func (s *fenceScene) apply(cmds ...ledger.Command) {
+func (s *fenceFixture) apply(cmds ...ledger.Command) {
 	data, err := ledger.Encode(cmds...)
 	s.index++
 	errs, ok := s.a.ledger.Apply(s.index, 1, data).([]error)
@@ -156,28 +156,28 @@ func (s *fenceScene) apply(cmds ...ledger.Command) {
 	}
 }
 
-// judge is one turn of the judge loop.
-func (s *fenceScene) judge(trusted bool, h detector.Judgement) {
+// setResult stores a detector result for host a, as one iteration of the detector loop does.
+func (s *fenceFixture) setResult(trusted bool, h detector.Judgement) {
 	s.a.detect.Loop.Result.Store(&detect.Result{
 		At: time.Now(), Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"},
 		Output: detector.Output{Trusted: trusted, Hosts: []detector.Judgement{h}},
 	})
 }
 
-// fence takes the ladder, while turn is called in the place of the judge loop.
-func (s *fenceScene) fence(turn func(*fenceScene, time.Duration)) (d recovery.Done, took time.Duration) {
+// fence runs one fence attempt. Meanwhile it calls tick in place of the detector loop.
+func (s *fenceFixture) fence(tick func(*fenceFixture, time.Duration)) (d recovery.Done, took time.Duration) {
 	ctx, cancel := context.WithCancel(s.t.Context())
-	defer s.a.owned.Wait()
+	defer s.a.tasks.Wait()
 	defer cancel()
 	begun := time.Now()
-	turn(s, 0)
-	s.a.owned.Go(func() {
-		for tick := time.Tick(detect.SuspectInterval); ; {
+	tick(s, 0)
+	s.a.tasks.Go(func() {
+		for ticker := time.Tick(detect.SuspectInterval); ; {
 			select {
 			case <-ctx.Done():
 				return
-			case <-tick:
-				turn(s, time.Since(begun))
+			case <-ticker:
+				tick(s, time.Since(begun))
 			}
 		}
 	})
@@ -185,17 +185,19 @@ func (s *fenceScene) fence(turn func(*fenceScene, time.Duration)) (d recovery.Do
 	return d, time.Since(begun)
 }
 
-func sceneBMC() power.Device {
-	return power.Device{Name: "bmc", Key: "ka", Address: "ka", Driver: &supply{guid: sceneGUID, off: true}}
+func bmcThatIsOff() power.Device {
+	return power.Device{Name: "bmc", Key: "ka", Address: "ka", Driver: &fakeSupply{guid: testGUID, off: true}}
 }
 
-func newFenceScene(t *testing.T) *fenceScene { return sceneWith(t, []power.Device{sceneBMC()}) }
+func newFenceFixture(t *testing.T) *fenceFixture {
+	return fixtureWith(t, []power.Device{bmcThatIsOff()})
+}
 
-func sceneWith(t *testing.T, levels ...[]power.Device) *fenceScene {
+func fixtureWith(t *testing.T, levels ...[]power.Device) *fenceFixture {
 	fences := map[haven.HostID][][]power.Device{"a": levels}
-	s := &fenceScene{t: t, a: newTestMaster(config.Default(config.ProfileNormal), fences)}
+	s := &fenceFixture{t: t, a: newTestMaster(config.Default(config.ProfileNormal), fences)}
 	for _, d := range slices.Concat(levels...) {
-		s.a.power.Readings.Trust[d.Key].Record(sceneGUID)
+		s.a.power.Readings.Trust[d.Key].Record(testGUID)
 	}
 	s.apply(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: time.Now()},
 		ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},
@@ -203,6 +205,8 @@ func sceneWith(t *testing.T, levels ...[]power.Device) *fenceScene {
 	return s
 }
 
-func (s *fenceScene) fenceFailed() (recovery.Done, time.Duration) {
-	return s.fence(func(s *fenceScene, _ time.Duration) { s.judge(true, detector.Judgement{Verdict: haven.VerdictFailed}) })
+func (s *fenceFixture) fenceFailed() (recovery.Done, time.Duration) {
+	return s.fence(func(s *fenceFixture, _ time.Duration) {
+		s.setResult(true, detector.Judgement{Verdict: haven.VerdictFailed})
+	})
 }

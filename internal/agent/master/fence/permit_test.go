@@ -17,23 +17,22 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Right before a power command what stands against it is looked at once more: that
-// another host's board answers, which shows in this very fence (P2), and that an
-// operator put the host into maintenance while it was going on.
-func TestFenceIsAskedOnceMore(t *testing.T) {
+// The permit is checked again right before a power command. It is refused if the BMC turns out to be another
+// host's during this attempt (P2), or if an operator has put the host into maintenance meanwhile.
+func TestPermitIsRecheckedBeforeThePowerCommand(t *testing.T) {
 	const uuidA, uuidB = "a1234567-89ab-cdef-a123-456789abcd01", "b1234567-89ab-cdef-a123-456789abcd02"
 	for _, tt := range []struct {
 		name string
 		guid fencing.GUID
 		then ledger.Command
-		want string // in the refusal; empty when it goes out
+		want string // in the refusal; empty if the command is sent
 	}{
-		{name: "its own board", guid: "a123456789abcdefa123456789abcd01"},
-		{name: "another host's board", guid: "b123456789abcdefa123456789abcd02", want: "is the UUID " + uuidB},
+		{name: "its own BMC", guid: "a123456789abcdefa123456789abcd01"},
+		{name: "another host's BMC", guid: "b123456789abcdefa123456789abcd02", want: "is the UUID " + uuidB},
 		{name: "maintenance", guid: "a123456789abcdefa123456789abcd01", then: ledger.SetMaintenance{Host: "a", On: true, By: "maria", At: time.Now()}, want: "no longer current"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			b := &supply{guid: tt.guid}
+			b := &fakeSupply{guid: tt.guid}
 			fences := map[haven.HostID][][]power.Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: b}}}}
 			a := newTestMaster(config.Default(config.ProfileNormal), fences)
 			index := uint64(0)
@@ -63,8 +62,8 @@ func TestFenceIsAskedOnceMore(t *testing.T) {
 			j := &detect.Result{At: now, Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"}}
 			j.Output.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
 			a.detect.Loop.Result.Store(j)
-			act := recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}
-			out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), a.fence.Levels("a"), func(context.Context) error { return a.fence.checkAttempt(act) })
+			action := recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}
+			out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), a.fence.Levels("a"), func(context.Context) error { return a.fence.checkAttempt(action) })
 			if err != nil {
 				t.Fatal(err)
 			}

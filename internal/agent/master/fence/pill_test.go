@@ -19,9 +19,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// What happened to a pill is told with the end of a fence attempt that proved
-// nothing, and never makes one that did wait (P2).
-func TestPillIsTold(t *testing.T) {
+// The pill's outcome is added to the error of a fence attempt without a proof. An attempt with a proof never waits
+// for it (P2).
+func TestPillOutcomeIsAddedOnlyToFailedAttempts(t *testing.T) {
 	why := errors.New("no answer")
 	d := recovery.Done{Err: why}
 	AddPillOutcome(&d, func() string { return "a poison pill lies on nfs1" })
@@ -29,22 +29,21 @@ func TestPillIsTold(t *testing.T) {
 		t.Errorf("%v", d.Err)
 	}
 	proved := recovery.Done{Proof: &haven.Proof{Kind: haven.ProofPowerOff}}
-	AddPillOutcome(&proved, func() string { t.Error("waited for"); return "" })
+	AddPillOutcome(&proved, func() string { t.Error("an attempt with a proof waited for the pill"); return "" })
 	none := recovery.Done{Err: why}
 	if AddPillOutcome(&none, func() string { return "" }); none.Err != why { //nolint:errorlint // the very same one
 		t.Errorf("%v", none.Err)
 	}
 }
 
-// The pills that a master keeps in mind are those that it left last.
-func TestLeftPills(t *testing.T) {
+func TestMasterTracksOnlyTheLatestPillOfAHost(t *testing.T) {
 	p := newSentPills()
 	m := &consensus.Leadership{}
 	old := sentPill{term: m, Act: recovery.Fence{Host: "a", N: 1}}
 	p.track(old)
 	next := sentPill{term: m, Act: recovery.Fence{Host: "a", N: 2}}
 	p.track(next)
-	p.update(old, true) // Its end comes late, and is not that of the next one.
+	p.update(old, true) // A late withdrawal of the old pill must not remove the new one.
 	if all := p.list(); len(all) != 1 || all[0].Act.N != 2 {
 		t.Errorf("%+v", all)
 	}
@@ -59,13 +58,11 @@ func TestLeftPills(t *testing.T) {
 	}
 }
 
-// TestPillsOfFormerMasters (P4, P7): a pill that a master left before it fell is the
-// next one's to take back, when an operator disarms recovery, say. The host may come
-// back with its stores and without its network: it hears of no new term, and would
-// obey.
-func TestPillsOfFormerMasters(t *testing.T) { synctest.Test(t, testPillsOfFormerMasters) }
+// P4, P7: a new master withdraws its predecessor's pill, for example when an operator disarms recovery. A host
+// that regains its stores but not its network learns of no new term, and would obey the pill.
+func TestNewMasterInheritsPills(t *testing.T) { synctest.Test(t, testNewMasterInheritsPills) }
 
-func testPillsOfFormerMasters(t *testing.T) {
+func testNewMasterInheritsPills(t *testing.T) {
 	cfg := config.Default(config.ProfileNormal)
 	other := config.Host{}
 	other.Fencing.PoisonPill = true
@@ -107,7 +104,7 @@ func testPillsOfFormerMasters(t *testing.T) {
 		t.Errorf("%+v, want %+v", l, want)
 	}
 	if why := a.fence.whyUnwanted(l.Act); why != "" {
-		t.Errorf("taken back while the incident is open: %s", why)
+		t.Errorf("withdrawn while the incident is open: %s", why)
 	}
 	own := sentPill{term: next, Act: recovery.Fence{Incident: "i1", N: 2, Host: "kvm-02", Boot: "b1"}}
 	a.fence.pills.track(own)
@@ -119,12 +116,12 @@ func testPillsOfFormerMasters(t *testing.T) {
 	<-ended
 	apply(ledger.SetArmed{Armed: false, Now: true, By: "ann", At: time.Now()})
 	if why := a.fence.whyUnwanted(l.Act); why == "" {
-		t.Error("it stays although an operator disarmed recovery")
+		t.Error("the pill stays although an operator disarmed recovery")
 	}
 }
 
-// Whose pills may lie somewhere: of the latest attempt to end a boot that is not over.
-func TestPillsThatMayLie(t *testing.T) {
+// A pill may be on a store only for the latest attempt to fence a current boot that has no proof.
+func TestOnlyLatestAttemptOnCurrentBootMayHaveAPill(t *testing.T) {
 	at := func(n int) time.Time { return time.Date(2026, 1, 1, 0, 0, n, 0, time.UTC) }
 	incident := func(id haven.IncidentID, host haven.HostID, boot haven.BootID, attempts ...ledger.FenceAttempt) *ledger.Incident {
 		return &ledger.Incident{ID: id, Host: host, Boot: boot, Step: haven.StepClosed, Attempts: attempts}
@@ -150,10 +147,9 @@ func TestPillsThatMayLie(t *testing.T) {
 	}
 }
 
-// TestPillOfHostThatIsBack (P4): an agent that was just started may ask about a pill
-// before its first report is taken. The master does not tell it to reset a host that
-// is back: it says yes only to one that asks on and is not heard otherwise.
-func TestPillOfHostThatIsBack(t *testing.T) {
+// P4: an agent that has just started may ask about a pill before its first report is accepted. The master confirms
+// a pill only for a host that keeps asking and does not report.
+func TestPillIsNotConfirmedForHostThatIsBack(t *testing.T) {
 	a := newTestMaster(config.Default(config.ProfileNormal), nil)
 	now := time.Now()
 	entry := ledger.Entry{At: now, Term: haven.Term{Generation: 1, Term: 1}, By: "m"}
@@ -176,7 +172,7 @@ func TestPillOfHostThatIsBack(t *testing.T) {
 		a.detect.Loop.Result.Store(j)
 		return a.fence.confirmPill("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
 	}
-	for _, after := range []time.Duration{0, time.Second, 2 * time.Second, 20 * time.Second, 21 * time.Second} { // it paused in between
+	for _, after := range []time.Duration{0, time.Second, 2 * time.Second, 20 * time.Second, 21 * time.Second} { // The gap restarts the delay.
 		if ans, err := ask(after); ans.Valid || !errors.Is(err, haven.ErrUnavailable) {
 			t.Errorf("after %s: %+v, %v", after, ans, err)
 		}
@@ -185,10 +181,10 @@ func TestPillOfHostThatIsBack(t *testing.T) {
 		_, _ = ask(after)
 	}
 	if ans, err := ask(20*time.Second + selffence.PillConfirmDelay); err != nil || !ans.Valid {
-		t.Errorf("of one that is not heard otherwise: %+v, %v", ans, err)
+		t.Errorf("a host that does not report: %+v, %v", ans, err)
 	}
 	a.ev.AddReport(&peer.Report{Identity: peer.Identity{Host: "a", Boot: "a1"}}, now.Add(20*time.Second+selffence.PillConfirmDelay))
 	if ans, err := ask(20*time.Second + selffence.PillConfirmDelay); err != nil || ans.Valid || ans.Why == "" {
-		t.Errorf("of one that reports: %+v, %v", ans, err)
+		t.Errorf("a host that reports: %+v, %v", ans, err)
 	}
 }

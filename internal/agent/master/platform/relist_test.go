@@ -12,13 +12,13 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// builder has one guest, which is still being built when it is first listed.
-type builder struct {
+// buildingPlatform has one guest, which is still being built when it is first listed.
+type buildingPlatform struct {
 	vmrestart.Platform
 	lists int
 }
 
-func (b *builder) Guests(context.Context, string) ([]vmrestart.Guest, error) {
+func (b *buildingPlatform) Guests(context.Context, string) ([]vmrestart.Guest, error) {
 	if b.lists++; b.lists == 1 {
 		return []vmrestart.Guest{{VM: "web", Skip: "it was still being built"}}, nil
 	}
@@ -28,7 +28,7 @@ func (b *builder) Guests(context.Context, string) ([]vmrestart.Guest, error) {
 func TestNewGuestIsListedOnceMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := &config.Config{Platform: config.Platform{Type: haven.ManagerNova, Timeout: time.Second}, Hosts: map[haven.HostID]config.Host{"h1": {}}}
-		manager := &builder{}
+		manager := &buildingPlatform{}
 		p := New(Deps{Config: config.NewLive(cfg)})
 		p.opened.Store(&openedClient{cfg: cfg.Platform, client: manager})
 		inventory := haven.Inventory{VMs: []haven.VMInfo{{ID: "web", Manager: haven.ManagerNova, State: haven.VMRunning}}}

@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-func TestSurvivorsTest(t *testing.T) {
+func TestDeviceTestOfSurvivingHostsCounts(t *testing.T) {
 	now := time.Unix(1000, 0)
 	// The result was last seen age seconds ago, and first seen since seconds ago.
 	result := func(failed fencing.Failure, age, since int64) client.DeviceWord {

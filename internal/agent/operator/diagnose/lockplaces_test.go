@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-func TestLockPlaces(t *testing.T) {
+func TestLockWaitDependsOnStorageAndLockManager(t *testing.T) {
 	root, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {
 		t.Fatal(err)

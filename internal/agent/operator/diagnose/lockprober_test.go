@@ -31,7 +31,7 @@ func testProber() *LockProber {
 	return NewLockProber("/proc/self/exe", "-test.run=^TestLockChildProcess$", "lock-child")
 }
 
-func TestLockProbe(t *testing.T) {
+func TestLockProbeSeesHeldLocksAndCleansUp(t *testing.T) {
 	p, dir := testProber(), t.TempDir()
 	left, others := filepath.Join(dir, lockProbePrefix+"h1@OLD"), filepath.Join(dir, lockProbePrefix+"h10@OLD")
 	if err := errors.Join(os.WriteFile(left, nil, 0o600), os.WriteFile(others, nil, 0o600)); err != nil {
@@ -65,7 +65,7 @@ func TestLockProbe(t *testing.T) {
 	}
 }
 
-func TestLockOutcome(t *testing.T) {
+func TestHiddenAndBrokenLocksAreDistinguished(t *testing.T) {
 	if got := lockOutcome(false, unix.EAGAIN); got.Outcome != doctor.LockHidden {
 		t.Errorf("refused but not reported: %+v", got)
 	}
@@ -74,8 +74,7 @@ func TestLockOutcome(t *testing.T) {
 	}
 }
 
-// A child that hangs costs one process, however often it is asked.
-func TestLockProberWithHungChild(t *testing.T) {
+func TestHungLockProbeStartsOnlyOneChild(t *testing.T) {
 	dir := t.TempDir()
 	fifo, starts := filepath.Join(dir, "fifo"), filepath.Join(dir, "starts")
 	if err := unix.Mkfifo(fifo, 0o600); err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/explain/doctor"
 )
 
-// machineFiles are those of a host, with a configuration that has one problem.
+// machineFiles creates the root directory of a host whose configuration has one problem.
 func machineFiles(t *testing.T) string {
 	t.Helper()
 	root := t.TempDir()
@@ -48,8 +48,7 @@ func machineFiles(t *testing.T) string {
 	return root
 }
 
-// TestMachine: what files tell of a host is read as it stands there.
-func TestMachine(t *testing.T) {
+func TestMachineFactsAreReadFromItsFiles(t *testing.T) {
 	root := machineFiles(t)
 	f, err := NewMachine(root).Examine(t.Context(), filepath.Join(root, "etc/haven/haven.yaml"), nil, "kvm-01")
 	if err != nil {
@@ -63,11 +62,11 @@ func TestMachine(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m := NewMachine(root); m.unguardedDir("/var/lib/haven") != "" || m.unguardedDir("/srv/haven") != "/srv/haven" {
-		t.Error("the boot gate's directory is not read as it is")
+		t.Error("the boot gate's directory is misread")
 	}
 	drop := filepath.Join(gate+".d", "override.conf")
 	for text, want := range map[string]string{
-		"[Service]\nExecStart=\nExecStart=/usr/sbin/havend --boot-gate /srv/haven\n":                                                               "/srv/haven", // the old condition stands
+		"[Service]\nExecStart=\nExecStart=/usr/sbin/havend --boot-gate /srv/haven\n":                                                               "/srv/haven", // the old condition still applies
 		"[Unit]\nConditionPathExists=\n[Service]\nExecStart=\nExecStart=/usr/sbin/havend --boot-gate /srv/haven\n":                                 "",
 		"[Unit]\nConditionPathExists=\nConditionPathExists=/srv/haven/x\n[Service]\nExecStart=\nExecStart=/usr/sbin/havend --boot-gate /srv/haven": "",
 	} {
@@ -95,9 +94,9 @@ func TestMachine(t *testing.T) {
 	}
 }
 
-// TestMachineHangs guards P8: a file that never answers costs the doctor its time once,
-// and one goroutine however often it is asked.
-func TestMachineHangs(t *testing.T) {
+// P8: a file that hangs blocks only one goroutine, however often the doctor runs, and each run ends at its
+// timeout.
+func TestHungFileBlocksOnlyOneReader(t *testing.T) {
 	root := t.TempDir()
 	path := filepath.Join(root, "haven.yaml")
 	if err := unix.Mkfifo(path, 0o600); err != nil {
@@ -112,7 +111,7 @@ func TestMachineHangs(t *testing.T) {
 		cancel()
 	}
 	if len(m.readToken) != 0 {
-		t.Error("the look that hangs gave its turn back")
+		t.Error("the hung read released its token")
 	}
 	// The one reader ends when the file answers.
 	w, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -125,7 +124,7 @@ func TestMachineHangs(t *testing.T) {
 	m.readToken <- <-m.readToken
 }
 
-func TestMachineFindsWhatABootLoses(t *testing.T) {
+func TestMachineFindsTransientNetworksAndDisabledUnits(t *testing.T) {
 	root := t.TempDir()
 	for _, name := range []string{
 		"run/systemd/system/x", "etc/systemd/system/multi-user.target.wants/havend.service",

@@ -15,8 +15,8 @@ import (
 	"github.com/haven-ha/haven/internal/explain/doctor"
 )
 
-// TestSystemSettings goes from the files of a RHEL host to the doctor's findings.
-func TestSystemSettings(t *testing.T) {
+// Each case changes the files of a RHEL host.
+func TestDoctorReportsWrongSystemSettings(t *testing.T) {
 	type files = map[string]string // An empty file is left out.
 	const (
 		enforce, useNFS = "sys/fs/selinux/enforce", "sys/fs/selinux/booleans/virt_use_nfs"

@@ -7,7 +7,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-func TestCutOff(t *testing.T) {
+func TestFencingBlocksWritesOnlyToCoveredPaths(t *testing.T) {
 	var scsi config.Device
 	scsi.Command.Proves = config.ProvesStorage
 	devices := map[string]config.Device{"bmc": {}, "scsi": scsi, "nfs": {Covers: haven.Coverage{Paths: []string{"/srv"}}}}

@@ -16,7 +16,7 @@ import (
 const redfishAddress = "10.1.0.102"
 
 // serveRedfish starts a BMC without IPMI, and with a new key.
-func (s *site) serveRedfish(m *simnet.Machine) *redfishtest.Service {
+func (s *testCluster) serveRedfish(m *simnet.Machine) *redfishtest.Service {
 	bmc := got(redfishtest.Serve(got(m.Process().Listen("tcp", redfishAddress+":443")), redfishtest.Config{
 		Accounts: []redfishtest.Account{{Name: "haven", Password: clusterPassword, Role: redfishtest.Operator}},
 	}))
@@ -25,8 +25,8 @@ func (s *site) serveRedfish(m *simnet.Machine) *redfishtest.Service {
 }
 
 func TestInvitationOffersRedfishBeforeItSendsAPassword(t *testing.T) {
-	onSite(t, true, func(s *site) {
-		bmc := s.serveRedfish(s.plugIn(redfishAddress))
+	withCluster(t, true, func(s *testCluster) {
+		bmc := s.serveRedfish(s.addMachine(redfishAddress))
 		invite := func(q client.InviteAct) error {
 			q.Host = "h2"
 			return s.admin(s.hosts[1], client.PathInvitations, q, nil)
@@ -41,14 +41,14 @@ func TestInvitationOffersRedfishBeforeItSendsAPassword(t *testing.T) {
 				t.Errorf("%s: %v", name, e)
 			}
 		}
-		s.refused("IPMI by request", invite(client.InviteAct{BMC: redfishAddress, Set: map[string]string{"fencing.devices.bmc.driver": "ipmi"}}), nil, "does not answer")
-		s.refused("wrong address", invite(client.InviteAct{BMC: "10.1.0.103"}), nil, "nothing answers Redfish")
-		s.refused("wrong pin", invite(client.InviteAct{BMC: redfishAddress, BMCPin: bmckey.Placeholder}), nil, "no password was sent")
-		s.refused("malformed pin", invite(client.InviteAct{BMC: redfishAddress, BMCPin: "abc"}), nil, "not a SHA-256")
+		s.wantRefused("IPMI by request", invite(client.InviteAct{BMC: redfishAddress, Set: map[string]string{"fencing.devices.bmc.driver": "ipmi"}}), nil, "does not answer")
+		s.wantRefused("wrong address", invite(client.InviteAct{BMC: "10.1.0.103"}), nil, "nothing answers Redfish")
+		s.wantRefused("wrong pin", invite(client.InviteAct{BMC: redfishAddress, BMCPin: bmckey.Placeholder}), nil, "no password was sent")
+		s.wantRefused("malformed pin", invite(client.InviteAct{BMC: redfishAddress, BMCPin: "abc"}), nil, "not a SHA-256")
 		if sent := slices.Compact(bmc.Requests()); !slices.Equal(sent, []string{"GET /redfish/v1/"}) {
 			t.Errorf("before its key was accepted, the BMC got %q", sent)
 		}
-		s.refused("wrong password", invite(client.InviteAct{BMC: redfishAddress, BMCPin: bmc.Pin(), BMCPassword: "wrong"}), nil, "refused the credentials (HTTP status 401")
+		s.wantRefused("wrong password", invite(client.InviteAct{BMC: redfishAddress, BMCPin: bmc.Pin(), BMCPassword: "wrong"}), nil, "refused the credentials (HTTP status 401")
 		if all := s.state(s.hosts[1]).Invitations; len(all) > 0 {
 			t.Errorf("refusals left %d invitations", len(all))
 		}
@@ -56,8 +56,8 @@ func TestInvitationOffersRedfishBeforeItSendsAPassword(t *testing.T) {
 }
 
 func TestStatusOfAMixedClusterHasTheCommandForANewKey(t *testing.T) {
-	onSite(t, true, func(s *site) {
-		h1, h2, h3, machine := s.hosts[1], s.host(2, ""), s.host(3, clusterPassword), s.plugIn(redfishAddress)
+	withCluster(t, true, func(s *testCluster) {
+		h1, h2, h3, machine := s.hosts[1], s.host(2, ""), s.host(3, clusterPassword), s.addMachine(redfishAddress)
 		bmc := s.serveRedfish(machine)
 		var invited client.NewInvitation
 		s.must(s.admin(h1, client.PathInvitations, client.InviteAct{Host: h2.id, BMC: redfishAddress, BMCPin: bmc.Pin()}, &invited))
@@ -80,15 +80,15 @@ func TestStatusOfAMixedClusterHasTheCommandForANewKey(t *testing.T) {
 		accept := func(pin string) error {
 			return s.admin(h1, "/v1/config", client.SettingsAct{Set: map[string]string{"hosts.h2." + key: pin}}, nil)
 		}
-		s.refused("another wrong pin", accept(bmckey.Placeholder), nil, "does not match the pin")
+		s.wantRefused("another wrong pin", accept(bmckey.Placeholder), nil, "does not match the pin")
 		s.must(accept(pin))
 		s.until("the device works", func() bool { return fix() == "" })
 	})
 }
 
 func TestInvitationNamesTheHostThatHasTheBMC(t *testing.T) {
-	onSite(t, true, func(s *site) {
-		h1, h2, bmc := s.hosts[1], s.host(2, ""), s.serveRedfish(s.plugIn(redfishAddress))
+	withCluster(t, true, func(s *testCluster) {
+		h1, h2, bmc := s.hosts[1], s.host(2, ""), s.serveRedfish(s.addMachine(redfishAddress))
 		var invited client.NewInvitation
 		s.must(s.admin(h1, client.PathInvitations, client.InviteAct{Host: h2.id, BMC: redfishAddress, BMCPin: bmc.Pin()}, &invited))
 		s.join(h2, got(enroll.ParseToken(invited.Token)))
@@ -98,7 +98,7 @@ func TestInvitationNamesTheHostThatHasTheBMC(t *testing.T) {
 			"by its URL": {BMC: "https://" + redfishAddress},
 		} {
 			q.Host = "h3"
-			s.refused(name, s.admin(h1, client.PathInvitations, q, nil), nil, "of host h2")
+			s.wantRefused(name, s.admin(h1, client.PathInvitations, q, nil), nil, "of host h2")
 		}
 	})
 }

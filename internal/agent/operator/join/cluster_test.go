@@ -63,15 +63,15 @@ helper: {cert_file: %[1]s/host.pem, key_file: %[1]s/host.key, password_file: %[1
 `
 )
 
-// site is a cluster of real agents with real files, on a simulated network and in virtual time. It
-// starts as 'haven init' leaves it: with the one host h1.
-type site struct {
-	t     *testing.T
-	net   *simnet.Net
-	world *world.World
-	ca    *pki.CA
-	hosts map[int]*host
-	desk  *simnet.Process // the operator's machine
+// testCluster is a cluster of real agents with real files, on a simulated network and in virtual time. It starts
+// as 'haven init' leaves it: with the one host h1.
+type testCluster struct {
+	t           *testing.T
+	net         *simnet.Net
+	world       *world.World
+	ca          *pki.CA
+	hosts       map[int]*host
+	workstation *simnet.Process // the operator's machine
 
 	mu  sync.Mutex
 	log bytes.Buffer
@@ -96,34 +96,34 @@ func got[T any](v T, err error) T {
 	return v
 }
 
-func (s *site) must(err error) {
+func (s *testCluster) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *site) Write(p []byte) (int, error) {
+func (s *testCluster) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.log.Write(p)
 }
 
-func (s *site) logged() string {
+func (s *testCluster) logged() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.log.String()
 }
 
-func onSite(t *testing.T, withSigner bool, run func(*site)) {
+func withCluster(t *testing.T, withSigner bool, run func(*testCluster)) {
 	t.Helper()
-	onSiteWith(t, seed, withSigner, run)
+	withClusterSettings(t, seed, withSigner, run)
 }
 
-func onSiteWith(t *testing.T, settings string, withSigner bool, run func(*site)) {
+func withClusterSettings(t *testing.T, settings string, withSigner bool, run func(*testCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{t: t, net: simnet.New(1, simnet.Link{Latency: time.Millisecond}), world: world.New(func(string) {}), hosts: map[int]*host{}}
+		s := &testCluster{t: t, net: simnet.New(1, simnet.Link{Latency: time.Millisecond}), world: world.New(func(string) {}), hosts: map[int]*host{}}
 		t.Cleanup(func() {
 			if t.Failed() {
 				t.Log(s.logged())
@@ -131,8 +131,8 @@ func onSiteWith(t *testing.T, settings string, withSigner bool, run func(*site))
 			time.Sleep(5 * time.Minute) // Lets the timers of closed connections run out.
 			s.net.Close()
 		})
-		s.desk = s.plugIn("10.0.0.200").Process()
-		t.Cleanup(s.desk.Kill)
+		s.workstation = s.addMachine("10.0.0.200").Process()
+		t.Cleanup(s.workstation.Kill)
 		first := s.host(1, clusterPassword)
 		f := got(pki.NewCluster("prod", first.id, []netip.Addr{first.addr}))
 		s.ca, first.key = got(pki.ParseCA(f.CA)), f.Host.Key
@@ -152,18 +152,18 @@ func onSiteWith(t *testing.T, settings string, withSigner bool, run func(*site))
 	})
 }
 
-func (s *site) plugIn(addr string) *simnet.Machine {
+func (s *testCluster) addMachine(addr string) *simnet.Machine {
 	m := s.net.Add(netip.MustParseAddr(addr))
 	m.PowerOn()
 	return m
 }
 
 // host adds machine n, and a BMC with the given password.
-func (s *site) host(n int, password string) *host {
+func (s *testCluster) host(n int, password string) *host {
 	h := &host{id: haven.HostID(fmt.Sprint("h", n)), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), dir: s.t.TempDir(), key: got(pki.NewHostKey())}
-	h.machine, s.hosts[n] = s.plugIn(h.addr.String()), h
+	h.machine, s.hosts[n] = s.addMachine(h.addr.String()), h
 	at := fmt.Sprint("10.1.0.", n)
-	bmc := got(ipmitest.Serve(got(s.plugIn(at).Process().ListenPacket("udp", at+":623")), ipmitest.Config{
+	bmc := got(ipmitest.Serve(got(s.addMachine(at).Process().ListenPacket("udp", at+":623")), ipmitest.Config{
 		Accounts: []ipmitest.Account{{Name: "haven", Password: password, Privilege: ipmitest.Operator}},
 		GUID:     [16]byte{0xa1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, byte(n)},
 	}))
@@ -172,7 +172,7 @@ func (s *site) host(n int, password string) *host {
 }
 
 // start writes a grant's files and starts the host's agent from them.
-func (s *site) start(h *host, g enroll.Grant) {
+func (s *testCluster) start(h *host, g enroll.Grant) {
 	s.t.Helper()
 	for name, data := range map[string][]byte{
 		"haven.yaml": fmt.Appendf(nil, localFile, h.dir), "ca.pem": g.CA, "host.pem": g.Certificate, "host.key": h.key,
@@ -192,7 +192,7 @@ func (s *site) start(h *host, g enroll.Grant) {
 		RereadGossipKeys: func() ([]cluster.Key, error) { return keyring.LoadGossipKeys(cfg.Gossip.KeyFile) },
 		Raft:             election.NewMemStorage(), Journal: vmrestart.FileJournal{Path: filepath.Join(h.dir, "orders.json")},
 		Boottime: func() time.Duration { return time.Since(began) }, Metrics: prom.NewMetrics(), Log: log,
-		Secrets: config.NewSecrets(log), Settings: &cache, SignerFile: pki.SignerFile(h.dir), Fences: bmcs(process),
+		Secrets: config.NewSecrets(log), Settings: &cache, SignerFile: pki.SignerFile(h.dir), Fences: bmcBuilder(process),
 	}
 	fakehost.Attach(&d, machine)
 	keys, _, err := config.LoadGossipKeys(cfg.Gossip.KeyFile)
@@ -233,7 +233,7 @@ func (c udpConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func bmcs(from *simnet.Process) power.Builder {
+func bmcBuilder(from *simnet.Process) power.Builder {
 	return func(cfg *config.Config, secrets *config.Secrets, id haven.HostID) (power.HostDevices, error) {
 		d := cfg.Hosts[id].Fencing.Devices["bmc"]
 		if len(cfg.Hosts[id].Fencing.Levels) == 0 {
@@ -250,7 +250,7 @@ func bmcs(from *simnet.Process) power.Builder {
 	}
 }
 
-func (s *site) until(what string, is func() bool) {
+func (s *testCluster) until(what string, is func() bool) {
 	s.t.Helper()
 	for end := time.Now().Add(2 * time.Minute); !is(); time.Sleep(200 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -259,15 +259,15 @@ func (s *site) until(what string, is func() bool) {
 	}
 }
 
-func (s *site) state(h *host) *ledger.State {
+func (s *testCluster) state(h *host) *ledger.State {
 	state, _, err := ledger.ReadSnapshot(got(h.agent.Ledger().Snapshot()))
 	s.must(err)
 	return state
 }
 
 // as sends a request to a host's agent with the given credentials. A nil body makes it a GET.
-func (s *site) as(creds *pki.Credentials, to *host, path string, in, out any) error {
-	transport := tlsmux.NewTransport(s.desk, creds, func(haven.HostID) (string, bool) { return net.JoinHostPort(to.addr.String(), "7947"), true })
+func (s *testCluster) as(creds *pki.Credentials, to *host, path string, in, out any) error {
+	transport := tlsmux.NewTransport(s.workstation, creds, func(haven.HostID) (string, bool) { return net.JoinHostPort(to.addr.String(), "7947"), true })
 	defer transport.CloseIdleConnections()
 	method := http.MethodPost
 	if in == nil {
@@ -276,12 +276,12 @@ func (s *site) as(creds *pki.Credentials, to *host, path string, in, out any) er
 	return client.New(transport).Do(s.t.Context(), to.id, method, path, in, out, client.MaxAnswerBytes)
 }
 
-func (s *site) admin(to *host, path string, in, out any) error {
+func (s *testCluster) admin(to *host, path string, in, out any) error {
 	return s.as(got(pki.NewCredentials("prod", s.ca.Pair().Cert, got(s.ca.IssueOperator("maria", pki.RoleAdmin, time.Hour)))), to, path, in, out)
 }
 
 // invite invites a host, with its BMC unless it is a witness.
-func (s *site) invite(h *host, q client.InviteAct) enroll.Token {
+func (s *testCluster) invite(h *host, q client.InviteAct) enroll.Token {
 	s.t.Helper()
 	if q.Host = h.id; !q.Witness {
 		q.BMC = strings.Replace(h.addr.String(), "10.0.", "10.1.", 1)
@@ -291,13 +291,13 @@ func (s *site) invite(h *host, q client.InviteAct) enroll.Token {
 	return got(enroll.ParseToken(answer.Token))
 }
 
-func (s *site) dial(from *host, t enroll.Token) (*enroll.Client, error) {
+func (s *testCluster) dial(from *host, t enroll.Token) (*enroll.Client, error) {
 	process := from.machine.Process()
 	s.t.Cleanup(process.Kill)
 	return enroll.Dial(s.t.Context(), process.DialContext, t)
 }
 
-func (s *site) redeem(h *host, t enroll.Token, a enroll.Applicant) (enroll.Grant, error) {
+func (s *testCluster) redeem(h *host, t enroll.Token, a enroll.Applicant) (enroll.Grant, error) {
 	c, err := s.dial(h, t)
 	if err != nil {
 		return enroll.Grant{}, err
@@ -309,7 +309,7 @@ func (s *site) redeem(h *host, t enroll.Token, a enroll.Applicant) (enroll.Grant
 }
 
 // join redeems a token, starts the agent and waits until it has registered.
-func (s *site) join(h *host, t enroll.Token) {
+func (s *testCluster) join(h *host, t enroll.Token) {
 	s.t.Helper()
 	g, err := s.redeem(h, t, enroll.Applicant{})
 	s.must(err)
@@ -317,8 +317,8 @@ func (s *site) join(h *host, t enroll.Token) {
 	s.until(string(h.id)+" is registered", func() bool { return s.state(s.hosts[1]).Hosts[h.id] != nil || s.state(h).Hosts[h.id] != nil })
 }
 
-// refused fails the test unless err is the given error, if any, and contains the text.
-func (s *site) refused(what string, err, is error, text string) {
+// wantRefused fails the test unless err is the given error, if any, and contains the text.
+func (s *testCluster) wantRefused(what string, err, is error, text string) {
 	s.t.Helper()
 	if err == nil || is != nil && !errors.Is(err, is) || !strings.Contains(err.Error(), text) {
 		s.t.Errorf("%s: got %v, want %v with %q", what, err, is, text)

@@ -23,12 +23,12 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
-func (s *site) listed(id haven.HostID) bool {
+func (s *testCluster) listed(id haven.HostID) bool {
 	return slices.Contains(config.Settings(s.state(s.hosts[1]).Settings.Values).Hosts(), id)
 }
 
-func TestJoinOutlivesTheFirstHost(t *testing.T) {
-	onSite(t, true, func(s *site) {
+func TestJoinWorksAfterTheFirstHostIsGone(t *testing.T) {
+	withCluster(t, true, func(s *testCluster) {
 		const ownPassword = "second-bmc-secret"
 		h1, h2, h3, h4 := s.hosts[1], s.host(2, ownPassword), s.host(3, ""), s.host(4, clusterPassword)
 		token := s.invite(h2, client.InviteAct{BMCPassword: ownPassword, Zone: "rack2"})
@@ -81,13 +81,13 @@ func TestJoinOutlivesTheFirstHost(t *testing.T) {
 	})
 }
 
-func TestTokensAreRefused(t *testing.T) {
-	onSite(t, true, func(s *site) {
+func TestInvalidJoinTokensAreRefused(t *testing.T) {
+	withCluster(t, true, func(s *testCluster) {
 		h := s.host(2, clusterPassword)
 		try := func(what string, token enroll.Token, a enroll.Applicant, is error, text string) {
 			t.Helper()
 			_, err := s.redeem(h, token, a)
-			s.refused(what, err, is, text)
+			s.wantRefused(what, err, is, text)
 		}
 		expired := s.invite(h, client.InviteAct{TTLSeconds: 2})
 		time.Sleep(2 * time.Second)
@@ -125,12 +125,12 @@ func TestTokensAreRefused(t *testing.T) {
 		h.key = keys[winner]
 		s.join(h, token)
 		try("used", token, enroll.Applicant{Key: keys[1-winner]}, enroll.ErrUsed, "a host joined as h2")
-		s.refused("withdrawal of a running host", got(s.dial(h, token)).Withdraw(s.t.Context(), enroll.Applicant{Key: h.key}), nil, "haven host remove h2")
+		s.wantRefused("withdrawal of a running host", got(s.dial(h, token)).Withdraw(s.t.Context(), enroll.Applicant{Key: h.key}), nil, "haven host remove h2")
 	})
 }
 
 func TestInvitationsAreChecked(t *testing.T) {
-	onSite(t, true, func(s *site) {
+	withCluster(t, true, func(s *testCluster) {
 		s.host(2, "another-password")
 		for text, q := range map[string]client.InviteAct{
 			"already a host":           {Host: "h1", BMC: "10.1.0.2"},
@@ -146,7 +146,7 @@ func TestInvitationsAreChecked(t *testing.T) {
 			"password_file":            {Host: "h2", BMC: "10.1.0.2", Set: map[string]string{"fencing.devices.bmc.password_file": "secret:signer/key"}},
 			"named, but not set: sign": {Host: "h2", BMC: "10.1.0.2", Set: map[string]string{"fencing.devices.bmc.password_file": "secret:signer"}},
 		} {
-			s.refused(text, s.admin(s.hosts[1], client.PathInvitations, q, nil), nil, text)
+			s.wantRefused(text, s.admin(s.hosts[1], client.PathInvitations, q, nil), nil, text)
 		}
 		if n := len(s.state(s.hosts[1]).Invitations); n != 0 {
 			t.Errorf("%d refused invitations were recorded", n)
@@ -156,22 +156,22 @@ func TestInvitationsAreChecked(t *testing.T) {
 	})
 }
 
-func TestWithdraw(t *testing.T) {
-	onSite(t, true, func(s *site) {
+func TestOnlyTheApplicantCanWithdrawAJoin(t *testing.T) {
+	withCluster(t, true, func(s *testCluster) {
 		h := s.host(2, "own-password")
 		token, own, other := s.invite(h, client.InviteAct{BMCPassword: "own-password"}), enroll.Applicant{Key: h.key}, enroll.Applicant{Key: got(pki.NewHostKey())}
 		c := got(s.dial(h, token))
 		g := got(c.Redeem(s.t.Context(), own))
-		s.refused("withdrawal by another key", c.Withdraw(s.t.Context(), other), enroll.ErrUsed, "")
+		s.wantRefused("withdrawal by another key", c.Withdraw(s.t.Context(), other), enroll.ErrUsed, "")
 		s.must(errors.Join(c.Withdraw(s.t.Context(), own), c.Withdraw(s.t.Context(), own)))
 		if secrets := s.state(s.hosts[1]).Settings.Secrets; s.listed("h2") || len(secrets) != 1 {
 			t.Fatalf("after the withdrawal: listed %v, %d secrets", s.listed("h2"), len(secrets))
 		}
 		_, err := c.Redeem(s.t.Context(), other)
-		s.refused("another key after a withdrawal", err, enroll.ErrUsed, "withdrew")
+		s.wantRefused("another key after a withdrawal", err, enroll.ErrUsed, "withdrew")
 		former := got(pki.NewCredentials("prod", g.CA, pki.Pair{Cert: g.Certificate, Key: h.key}))
 		renewal := peer.RenewRequest{Request: got(pki.NewRequest("prod", "h2", h.addr, h.key)), Present: g.Certificate}
-		s.refused("renewal of a former member", s.as(former, s.hosts[1], peer.PathRenewCertificate, renewal, nil), nil, "")
+		s.wantRefused("renewal of a former member", s.as(former, s.hosts[1], peer.PathRenewCertificate, renewal, nil), nil, "")
 		got(c.Redeem(s.t.Context(), own))
 		s.must(c.Withdraw(s.t.Context(), own))
 
@@ -180,12 +180,12 @@ func TestWithdraw(t *testing.T) {
 	})
 }
 
-func TestCompanyCAThenSigner(t *testing.T) {
-	onSite(t, false, func(s *site) {
+func TestClusterWithCompanyCACanAdoptASigner(t *testing.T) {
+	withCluster(t, false, func(s *testCluster) {
 		h1, h2 := s.hosts[1], s.host(2, clusterPassword)
 		token := s.invite(h2, client.InviteAct{})
 		_, err := s.redeem(h2, token, enroll.Applicant{})
-		s.refused("no certificate", err, nil, "has no signer")
+		s.wantRefused("no certificate", err, nil, "has no signer")
 		foreign := got(pki.NewCA("prod", time.Hour))
 		for text, pair := range map[string]pki.Pair{
 			"unknown authority":       got(foreign.IssueHost("h2", []netip.Addr{h2.addr}, time.Hour)),
@@ -194,7 +194,7 @@ func TestCompanyCAThenSigner(t *testing.T) {
 			"not for this host's key": {Cert: got(s.ca.IssueHost("h2", []netip.Addr{h2.addr}, time.Hour)).Cert},
 		} {
 			_, err := s.redeem(h2, token, enroll.Applicant{Key: pair.Key, Certificate: pair.Cert})
-			s.refused(text, err, nil, text)
+			s.wantRefused(text, err, nil, text)
 		}
 		second := netip.MustParseAddr("10.9.0.2")
 		pair := got(s.ca.IssueHost("h2", []netip.Addr{h2.addr, second}, 40*24*time.Hour))
@@ -207,11 +207,11 @@ func TestCompanyCAThenSigner(t *testing.T) {
 			return v, err
 		}
 		_, err = install(s.ca.Pair())
-		s.refused("the root as signer", err, nil, "OU=haven host signer")
+		s.wantRefused("the root as signer", err, nil, "OU=haven host signer")
 		s.must(os.WriteFile(filepath.Join(h1.dir, "ca.pem"), slices.Concat(s.ca.Pair().Cert, foreign.Pair().Cert), 0o600))
 		s.must(h1.creds.Reload())
 		_, err = install(got(foreign.IssueSigner(time.Hour)))
-		s.refused("a signer that only the master trusts", err, nil, "the first is h2")
+		s.wantRefused("a signer that only the master trusts", err, nil, "the first is h2")
 
 		if v := got(install(got(s.ca.IssueSigner(60 * 24 * time.Hour)))); !strings.Contains(v.Problem, "replace it") {
 			t.Errorf("a signer with 60 days left: %+v", v)
@@ -235,7 +235,7 @@ func TestCompanyCAThenSigner(t *testing.T) {
 }
 
 func TestReplacedHostJoinsAgain(t *testing.T) {
-	onSite(t, true, func(s *site) {
+	withCluster(t, true, func(s *testCluster) {
 		old, replacement := s.host(2, ""), s.host(3, "")
 		token := s.invite(old, client.InviteAct{Witness: true})
 		s.join(old, token)
@@ -243,7 +243,7 @@ func TestReplacedHostJoinsAgain(t *testing.T) {
 		s.until("h2 is removed", func() bool { return !s.listed("h2") })
 		old.stop()
 		_, err := s.redeem(old, token, enroll.Applicant{})
-		s.refused("the token of a removed host", err, enroll.ErrUsed, "has since been removed")
+		s.wantRefused("the token of a removed host", err, enroll.ErrUsed, "has since been removed")
 		replacement.id = old.id
 		s.world = world.New(func(string) {})
 		s.join(replacement, s.invite(replacement, client.InviteAct{Witness: true}))

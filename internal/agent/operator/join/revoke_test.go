@@ -32,29 +32,29 @@ func (u *user) RoundTrip(r *http.Request) (*http.Response, error) {
 	return u.browser.Do(r)
 }
 
-func (s *site) user(creds *pki.Credentials, token string) *user {
+func (s *testCluster) user(creds *pki.Credentials, token string) *user {
 	if creds == nil {
 		creds = got(pki.NewAnonymous(s.ca.Pair().Cert))
 	}
-	transport := tlsmux.NewTransport(s.desk, creds, func(id haven.HostID) (string, bool) { return "10.0.0." + string(id[1:]) + ":7947", true })
+	transport := tlsmux.NewTransport(s.workstation, creds, func(id haven.HostID) (string, bool) { return "10.0.0." + string(id[1:]) + ":7947", true })
 	s.t.Cleanup(transport.CloseIdleConnections)
 	u := &user{browser: &http.Client{Transport: transport, Jar: got(cookiejar.New(nil))}, token: token}
 	u.Client = client.New(u)
 	return u
 }
 
-func (s *site) certified(name string) *user {
+func (s *testCluster) userWithCertificate(name string) *user {
 	return s.user(got(pki.NewCredentials("prod", s.ca.Pair().Cert, got(s.ca.IssueOperator(name, pki.RoleAdmin, time.Hour)))), "")
 }
 
 // createToken asks h2, which forwards the request.
-func (s *site) createToken(by *user, name string, days int) *user {
+func (s *testCluster) createToken(by *user, name string, days int) *user {
 	var made client.NewToken
 	s.must(by.Post(s.t.Context(), "h2", client.PathTokens, client.TokenAct{Name: name, Role: "admin", Days: days}, &made))
 	return s.user(nil, made.Secret)
 }
 
-func (s *site) link(by *user) client.Login {
+func (s *testCluster) link(by *user) client.Login {
 	var link client.LoginLink
 	s.must(by.Post(s.t.Context(), "h2", client.PathLoginLink, client.LinkRequest{}, &link))
 	_, code, _ := strings.Cut(link.URL, "#login=")
@@ -62,7 +62,7 @@ func (s *site) link(by *user) client.Login {
 }
 
 // listen opens an event stream, and returns a context that ends with it.
-func (s *site) listen(u *user) context.Context {
+func (s *testCluster) listen(u *user) context.Context {
 	answer := got(u.RoundTrip(got(http.NewRequestWithContext(s.t.Context(), http.MethodGet, "https://h2"+client.PathEvents, nil)))) //nolint:bodyclose // closed below
 	if answer.StatusCode != http.StatusOK {
 		s.t.Fatalf("event stream: %s", answer.Status)
@@ -76,13 +76,13 @@ func (s *site) listen(u *user) context.Context {
 	return open
 }
 
-func (s *site) addSecond() *host {
+func (s *testCluster) joinSecondHost() *host {
 	h := s.host(2, clusterPassword)
 	s.join(h, s.invite(h, client.InviteAct{}))
 	return h
 }
 
-func (s *site) wantDescendants(d client.Descendants, want ...string) {
+func (s *testCluster) wantDescendants(d client.Descendants, want ...string) {
 	s.t.Helper()
 	var names []string
 	for _, t := range d.Tokens {
@@ -97,13 +97,13 @@ func (s *site) wantDescendants(d client.Descendants, want ...string) {
 }
 
 func TestRevocationEndsStreamsLoginsAndTokens(t *testing.T) {
-	onSite(t, true, func(s *site) {
-		ctx, h2 := s.t.Context(), s.addSecond()
-		bob, browser := s.certified("bob"), s.user(nil, "")
+	withCluster(t, true, func(s *testCluster) {
+		ctx, h2 := s.t.Context(), s.joinSecondHost()
+		bob, browser := s.userWithCertificate("bob"), s.user(nil, "")
 		s.must(browser.Post(ctx, "h2", client.PathSession, s.link(bob), nil))
 		unopened, script := s.link(bob), s.createToken(browser, "script", 90)
 		streams := []context.Context{s.listen(bob), s.listen(browser), s.listen(script)}
-		other := s.listen(s.certified("ann"))
+		other := s.listen(s.userWithCertificate("ann"))
 
 		var r client.Done
 		s.must(s.admin(h2, client.PathRevokeCertificate, client.RevokeCertificateAct{Name: "bob", Act: client.Act{Tokens: true}}, &r))
@@ -111,22 +111,22 @@ func TestRevocationEndsStreamsLoginsAndTokens(t *testing.T) {
 		if len(r.Revoked.Pending) > 0 {
 			s.t.Errorf("not confirmed by %v", r.Revoked.Pending)
 		}
-		s.must(s.certified("bob").Get(ctx, "h2", client.PathWhoAmI, nil))
+		s.must(s.userWithCertificate("bob").Get(ctx, "h2", client.PathWhoAmI, nil))
 		time.Sleep(3 * time.Second)
 		for i, u := range []*user{bob, browser, script} {
-			s.refused("a request", u.Get(ctx, "h2", client.PathWhoAmI, nil), nil, "revoked")
+			s.wantRefused("a request", u.Get(ctx, "h2", client.PathWhoAmI, nil), nil, "revoked")
 			if streams[i].Err() == nil {
 				s.t.Errorf("stream %d is still open", i)
 			}
 		}
-		s.refused("a login", browser.Post(ctx, "h2", client.PathSession, unopened, nil), nil, "revoked")
+		s.wantRefused("a login", browser.Post(ctx, "h2", client.PathSession, unopened, nil), nil, "revoked")
 		s.must(other.Err())
 	})
 }
 
 func TestRevokedTokenNamesItsDescendantsAndEndsThem(t *testing.T) {
-	onSite(t, true, func(s *site) {
-		ctx, h2, bob := s.t.Context(), s.addSecond(), s.certified("bob")
+	withCluster(t, true, func(s *testCluster) {
+		ctx, h2, bob := s.t.Context(), s.joinSecondHost(), s.userWithCertificate("bob")
 		unrelated := s.createToken(bob, "wall", 90)
 		middle := s.createToken(s.createToken(bob, "day", 1), "middle", 1)
 		decade := s.createToken(middle, "decade", 3650)
@@ -141,14 +141,14 @@ func TestRevokedTokenNamesItsDescendantsAndEndsThem(t *testing.T) {
 		s.must(s.admin(h2, client.PathRevokeToken("day"), client.Act{Tokens: true}, &ended))
 		s.wantDescendants(ended.Revoked.Ended, "decade", "h3")
 		s.wantDescendants(ended.Revoked.Remaining)
-		s.refused("the ten-year token", decade.Get(ctx, "h1", client.PathWhoAmI, nil), nil, "revoked")
+		s.wantRefused("the ten-year token", decade.Get(ctx, "h1", client.PathWhoAmI, nil), nil, "revoked")
 		s.must(unrelated.Get(ctx, "h1", client.PathWhoAmI, nil))
-		s.refused("a third time", s.admin(h2, client.PathRevokeToken("day"), client.Act{}, nil), haven.ErrNotFound, "")
+		s.wantRefused("a third time", s.admin(h2, client.PathRevokeToken("day"), client.Act{}, nil), haven.ErrNotFound, "")
 	})
 }
 
-func TestRemovedHostsCertificateStaysDeadWhenItsNameReturns(t *testing.T) {
-	onSite(t, true, func(s *site) {
+func TestRemovedHostsCertificateStaysRevokedWhenItsNameReturns(t *testing.T) {
+	withCluster(t, true, func(s *testCluster) {
 		h1, h2 := s.hosts[1], s.host(2, clusterPassword)
 		first := got(s.redeem(h2, s.invite(h2, client.InviteAct{}), enroll.Applicant{}))
 		old := got(pki.NewCredentials("prod", first.CA, pki.Pair{Cert: first.Certificate, Key: h2.key}))
@@ -159,32 +159,32 @@ func TestRemovedHostsCertificateStaysDeadWhenItsNameReturns(t *testing.T) {
 
 		token := s.invite(h2, client.InviteAct{})
 		_, err := s.redeem(h2, token, enroll.Applicant{Certificate: first.Certificate})
-		s.refused("a join with the old certificate", err, nil, "revoked")
+		s.wantRefused("a join with the old certificate", err, nil, "revoked")
 		h2.key = got(pki.NewHostKey())
 		s.join(h2, token)
 		s.must(s.admin(h1, client.PathRestore, client.Act{File: saved.File}, nil))
-		s.refused("the restored ledger", s.state(h1).Revocations.Check(old.ID()), pki.ErrRevoked, "")
+		s.wantRefused("the restored ledger", s.state(h1).Revocations.Check(old.ID()), pki.ErrRevoked, "")
 		s.until("h2 has the list", func() bool { return h2.creds.CheckRevoked(old.ID()) != nil })
 		for _, h := range s.hosts {
-			s.refused("the old certificate", s.as(old, h, client.PathWhoAmI, nil, nil), nil, "")
+			s.wantRefused("the old certificate", s.as(old, h, client.PathWhoAmI, nil, nil), nil, "")
 			s.must(s.as(h2.creds, h, client.PathWhoAmI, nil, nil))
 		}
 	})
 }
 
 func TestOnlyAMembersEarlierCertificateCanBeRevoked(t *testing.T) {
-	onSite(t, true, func(s *site) {
+	withCluster(t, true, func(s *testCluster) {
 		h1, earlier := s.hosts[1], got(s.ca.IssueHost("h2", nil, time.Hour))
-		h2 := s.addSecond()
+		h2 := s.joinSecondHost()
 		revoke := func(cert []byte) error {
 			return s.admin(h1, client.PathRevokeCertificate, client.RevokeCertificateAct{Certificate: string(cert)}, nil)
 		}
 		time.Sleep(time.Second)
-		s.refused("the current one", revoke(h2.creds.Certificate()), nil, "needs its current certificate")
-		s.refused("the master's", revoke(h1.creds.Certificate()), nil, "needs its current certificate")
-		s.refused("the next one", revoke(got(s.ca.IssueHost("h2", nil, time.Hour)).Cert), nil, "newer")
+		s.wantRefused("the current one", revoke(h2.creds.Certificate()), nil, "needs its current certificate")
+		s.wantRefused("the master's", revoke(h1.creds.Certificate()), nil, "needs its current certificate")
+		s.wantRefused("the next one", revoke(got(s.ca.IssueHost("h2", nil, time.Hour)).Cert), nil, "newer")
 		s.must(revoke(earlier.Cert))
-		s.refused("the earlier one", s.as(got(pki.NewCredentials("prod", s.ca.Pair().Cert, earlier)), h1, client.PathWhoAmI, nil, nil), nil, "")
+		s.wantRefused("the earlier one", s.as(got(pki.NewCredentials("prod", s.ca.Pair().Cert, earlier)), h1, client.PathWhoAmI, nil, nil), nil, "")
 		s.must(s.as(h2.creds, h1, client.PathWhoAmI, nil, nil))
 	})
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/pki/seal"
 )
 
-func (s *site) reloadKeys(h *host, keys ...[]byte) error {
+func (s *testCluster) reloadKeys(h *host, keys ...[]byte) error {
 	var text []byte
 	for _, key := range keys {
 		text = append(base64.StdEncoding.AppendEncode(text, key), '\n')
@@ -27,12 +27,12 @@ func (s *site) reloadKeys(h *host, keys ...[]byte) error {
 	return errors.Join(h.agent.Reload(nil)...)
 }
 
-func (s *site) inRole(role pki.Role, to *host, path string, in, out any) error {
+func (s *testCluster) asRole(role pki.Role, to *host, path string, in, out any) error {
 	return s.as(got(pki.NewCredentials("prod", s.ca.Pair().Cert, got(s.ca.IssueOperator("maria", role, time.Hour)))), to, path, in, out)
 }
 
 func TestRotationByFilesKeepsSecrets(t *testing.T) {
-	onSite(t, true, func(s *site) {
+	withCluster(t, true, func(s *testCluster) {
 		h1, h2, h3 := s.hosts[1], s.host(2, ""), s.host(3, clusterPassword)
 		s.join(h2, s.invite(h2, client.InviteAct{Witness: true}))
 		old, next := bytes.Repeat([]byte{7}, 32), bytes.Repeat([]byte{9}, 32)
@@ -45,7 +45,7 @@ func TestRotationByFilesKeepsSecrets(t *testing.T) {
 		}
 		for _, h := range s.hosts {
 			if h.agent != nil {
-				s.refused("dropping the key too early", s.reloadKeys(h, next), nil, was+" still encrypts secrets")
+				s.wantRefused("dropping the key too early", s.reloadKeys(h, next), nil, was+" still encrypts secrets")
 			}
 		}
 		s.must(errors.Join(s.reloadKeys(h2, old, next), s.reloadKeys(h2, next, old)))
@@ -55,24 +55,24 @@ func TestRotationByFilesKeepsSecrets(t *testing.T) {
 }
 
 func TestRedeemingAgainNeedsTheKeyAndIsAudited(t *testing.T) {
-	onSite(t, true, func(s *site) {
+	withCluster(t, true, func(s *testCluster) {
 		h1, h2 := s.hosts[1], s.host(2, "")
 		token := s.invite(h2, client.InviteAct{Witness: true})
 		got(s.redeem(h2, token, enroll.Applicant{}))
 		forCA := enroll.Application{Host: h2.id, Secret: token.Secret[:], Request: got(pki.NewRequest("prod", h2.id, h2.addr, h2.key))}
-		s.refused("the request for a company CA", s.inRole(pki.RoleViewer, h1, enroll.PathRedeem, forCA, nil), nil, "not made for this token")
+		s.wantRefused("the request for a company CA", s.asRole(pki.RoleViewer, h1, enroll.PathRedeem, forCA, nil), nil, "not made for this token")
 		s.join(h2, token)
 		var audit json.RawMessage
 		if s.must(s.admin(h1, client.PathAudit, nil, &audit)); !bytes.Contains(audit, []byte("host h2 fetched its keys again")) {
 			t.Errorf("the audit log lacks the repetition: %s", audit)
 		}
 		_, err := s.redeem(h2, token, enroll.Applicant{})
-		s.refused("after the registration", err, enroll.ErrUsed, "has registered")
+		s.wantRefused("after the registration", err, enroll.ErrUsed, "has registered")
 	})
 }
 
 func TestOnlyAdminsReadArgumentsAndOptions(t *testing.T) {
-	onSite(t, true, func(s *site) {
+	withCluster(t, true, func(s *testCluster) {
 		h1, h2 := s.hosts[1], s.host(2, "")
 		s.join(h2, s.invite(h2, client.InviteAct{Witness: true}))
 		const option = "fencing.devices.pdu.command.options.pin"
@@ -84,17 +84,17 @@ func TestOnlyAdminsReadArgumentsAndOptions(t *testing.T) {
 			for _, path := range []string{client.PathConfig, client.PathConfig + "?host=h1", client.PathConfigHistory, client.PathConfigHistory + "?limit=2"} {
 				for _, role := range []pki.Role{pki.RoleViewer, pki.RoleOperator, pki.RoleAdmin} {
 					var answer json.RawMessage
-					s.must(s.inRole(role, h, path, nil, &answer))
+					s.must(s.asRole(role, h, path, nil, &answer))
 					if bytes.Contains(answer, []byte("hunter2")) != (role == pki.RoleAdmin) || !bytes.Contains(answer, []byte(option)) {
 						t.Errorf("%s reads %s at %s: %s", role, path, h.id, answer)
 					}
 				}
 			}
 		}
-		err := s.inRole(pki.RoleOperator, h2, client.PathConfig, client.SettingsAct{Changes: []client.SettingChange{{Key: option, Old: "a", New: "b"}}}, nil)
+		err := s.asRole(pki.RoleOperator, h2, client.PathConfig, client.SettingsAct{Changes: []client.SettingChange{{Key: option, Old: "a", New: "b"}}}, nil)
 		if err == nil || !strings.Contains(err.Error(), "admin role") {
 			t.Errorf("an operator's conflicting change: %v", err)
 		}
-		s.refused("a masked value", s.admin(h1, client.PathConfig, client.SettingsAct{Set: map[string]string{option: config.Masked}}, nil), nil, "only an admin can read")
+		s.wantRefused("a masked value", s.admin(h1, client.PathConfig, client.SettingsAct{Set: map[string]string{option: config.Masked}}, nil), nil, "only an admin can read")
 	})
 }

@@ -16,10 +16,10 @@ func TestHostIsLeftOutOfTheWatchdogOnlyIfTheSettingsAllowIt(t *testing.T) {
 		"  action: off", "  action: off\n  poison_pill: true\n  watchdog: {device: auto, check_on_join: true}",
 		"10.0.0.1, fencing: {", `10.0.0.1, fencing: {poison_pill: false, watchdog: {device: ""}, `,
 	).Replace(seed)
-	onSiteWith(t, settings, true, func(s *site) {
+	withClusterSettings(t, settings, true, func(s *testCluster) {
 		h2, leaveOut := s.host(2, clusterPassword), enroll.Applicant{NoWatchdog: true}
 		_, err := s.redeem(h2, s.invite(h2, client.InviteAct{Set: map[string]string{"fencing.watchdog.device": "auto"}}), leaveOut)
-		s.refused("a host that was invited with a device", err, nil, "do not let h2 be left out")
+		s.wantRefused("a host that was invited with a device", err, nil, "do not let h2 be left out")
 		s.start(h2, got(s.redeem(h2, s.invite(h2, client.InviteAct{}), leaveOut)))
 		cfg := got(config.Load(filepath.Join(h2.dir, "haven.yaml")))
 		if own := cfg.Hosts["h2"].Fencing; own.Watchdog.Device != "" || own.PoisonPill || cfg.Fencing.Watchdog.Device != "auto" {

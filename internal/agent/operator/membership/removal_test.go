@@ -50,7 +50,7 @@ func TestRemovalWaitsUntilItIsSafe(t *testing.T) {
 	}
 }
 
-func TestListedSince(t *testing.T) {
+func TestHostListVersionIsThatOfItsLastChange(t *testing.T) {
 	s := &ledger.Settings{Version: 4, History: []ledger.Revision{
 		{Version: 1},
 		{Version: 2, From: 1, Changes: []ledger.SettingChange{{Key: "hosts.b.address", New: "10.0.0.2"}}},

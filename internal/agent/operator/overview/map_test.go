@@ -17,7 +17,7 @@ func healthy(id haven.HostID) client.Host {
 	}
 }
 
-func TestVMsOnTheMap(t *testing.T) {
+func TestMapShowsEachVMOnceWithItsState(t *testing.T) {
 	protected := func(phase string, owner haven.HostID, state haven.VMState) client.VM {
 		return client.VM{Protected: true, Desired: "running", Phase: phase, Owner: owner, State: state}
 	}
@@ -75,7 +75,7 @@ func TestHostThatMayStillRunIsNotOff(t *testing.T) {
 	}
 }
 
-func TestBMCPath(t *testing.T) {
+func TestBMCPathShowsPowerFailureAndTrust(t *testing.T) {
 	for _, tt := range []struct {
 		power, failed string
 		trusted       bool
@@ -136,7 +136,7 @@ func BenchmarkMap(b *testing.B) {
 	b.ReportMetric(float64(len(data)), "bytes/answer")
 }
 
-func TestLeasePath(t *testing.T) {
+func TestLeasePathShowsTheStateOfTheLease(t *testing.T) {
 	if paths := leasePaths(&client.Host{}); paths != nil {
 		t.Errorf("a cluster without leases has %+v", paths)
 	}

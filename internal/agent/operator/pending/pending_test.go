@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-func act(n int, outcome ledger.Outcome) ledger.Act {
+func entry(n int, outcome ledger.Outcome) ledger.Act {
 	return ledger.Act{By: "ann", At: time.Unix(int64(n), 0).UTC(), Outcome: outcome}
 }
 
@@ -22,29 +22,29 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestSurvivesRestart(t *testing.T) {
+func TestQueueSurvivesRestart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.json")
 	q, err := pending.Open(path)
 	must(t, err)
-	must(t, q.Put(act(1, ledger.OutcomeDone)))
-	must(t, q.Put(act(2, ledger.OutcomeBegun)))
-	must(t, q.Put(act(2, ledger.OutcomeFailed)))
-	must(t, q.RemoveRecorded(act(1, ledger.OutcomeDone)))
-	must(t, q.RemoveRecorded(act(2, ledger.OutcomeBegun))) // Its end is still to be recorded.
+	must(t, q.Put(entry(1, ledger.OutcomeDone)))
+	must(t, q.Put(entry(2, ledger.OutcomeBegun)))
+	must(t, q.Put(entry(2, ledger.OutcomeFailed)))
+	must(t, q.RemoveRecorded(entry(1, ledger.OutcomeDone)))
+	must(t, q.RemoveRecorded(entry(2, ledger.OutcomeBegun))) // Its end is still to be recorded.
 	q, err = pending.Open(path)
 	must(t, err)
-	if got := q.All(); !slices.Equal(got, []ledger.Act{act(2, ledger.OutcomeFailed)}) {
+	if got := q.All(); !slices.Equal(got, []ledger.Act{entry(2, ledger.OutcomeFailed)}) {
 		t.Errorf("got %+v", got)
 	}
 }
 
-func TestLimit(t *testing.T) {
+func TestFullQueueDropsTheOldestEntry(t *testing.T) {
 	q, err := pending.Open("")
 	must(t, err)
 	for n := range pending.Limit + 1 {
-		must(t, q.Put(act(n, ledger.OutcomeDone)))
+		must(t, q.Put(entry(n, ledger.OutcomeDone)))
 	}
-	if all := q.All(); len(all) != pending.Limit || all[0] != act(1, ledger.OutcomeDone) {
+	if all := q.All(); len(all) != pending.Limit || all[0] != entry(1, ledger.OutcomeDone) {
 		t.Errorf("%d entries, beginning with %+v", len(all), all[0])
 	}
 }
@@ -56,16 +56,16 @@ func TestDamagedFileIsKept(t *testing.T) {
 	if err == nil {
 		t.Error("no error")
 	}
-	must(t, q.Put(act(1, ledger.OutcomeDone)))
+	must(t, q.Put(entry(1, ledger.OutcomeDone)))
 	if kept, err := os.ReadFile(path + ".damaged"); string(kept) != "[{" {
 		t.Errorf("kept %q, %v", kept, err)
 	}
 }
 
-func TestUnwritableFile(t *testing.T) {
+func TestEntryStaysInMemoryIfFileIsUnwritable(t *testing.T) {
 	q, err := pending.Open(filepath.Join(t.TempDir(), "missing", "audit.json"))
 	must(t, err)
-	if err := q.Put(act(1, ledger.OutcomeDone)); err == nil || len(q.All()) != 1 {
+	if err := q.Put(entry(1, ledger.OutcomeDone)); err == nil || len(q.All()) != 1 {
 		t.Errorf("error %v, entries %+v", err, q.All())
 	}
 }

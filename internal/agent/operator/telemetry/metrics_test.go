@@ -8,15 +8,14 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// TestStatesOfVMs: each VM is counted in one state.
-func TestStatesOfVMs(t *testing.T) {
+func TestEachVMIsCountedInOneState(t *testing.T) {
 	no := false
 	s := ledger.New("prod-a")
 	s.Overrides = map[haven.VMID]*ledger.Wish{"out": {Protect: &no}}
 	tests := []struct {
-		vm   ledger.VM
-		is   summary.VMCondition
-		want string
+		vm        ledger.VM
+		condition summary.VMCondition
+		want      string
 	}{
 		{ledger.VM{Phase: ledger.PhaseOwned}, summary.Running, vmRunning},
 		{ledger.VM{Phase: ledger.PhaseOwned}, summary.PresumedDown, vmWaiting},
@@ -29,8 +28,8 @@ func TestStatesOfVMs(t *testing.T) {
 		{ledger.VM{ID: "out", Phase: ledger.PhaseOwned}, summary.Running, vmUnprotected},
 	}
 	for _, tt := range tests {
-		if got := vmState(s, &tt.vm, tt.is); got != tt.want {
-			t.Errorf("%+v in condition %d: %s, want %s", tt.vm, tt.is, got, tt.want)
+		if got := vmState(s, &tt.vm, tt.condition); got != tt.want {
+			t.Errorf("%+v in condition %d: %s, want %s", tt.vm, tt.condition, got, tt.want)
 		}
 	}
 }

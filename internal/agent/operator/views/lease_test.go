@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-func TestLeaseView(t *testing.T) {
+func TestLeaseViewSaysWhetherItIsHeldOrWhyNot(t *testing.T) {
 	lease := haven.Lease{Serial: 1, Term: 10 * time.Second}
 	held, revoked := ledger.HostLease{Held: lease}, ledger.HostLease{Held: lease, Revocations: 1}
 	reports, off := recovery.HostView{Connected: true}, &haven.Proof{Boot: "b"}

@@ -24,8 +24,8 @@ import (
 
 const diskVM = haven.VMID("11111111-1111-4111-8111-111111111111")
 
-// pool is storage whose files change when told to.
-type pool struct {
+// fakePool is storage whose files change when the test calls write.
+type fakePool struct {
 	mu    sync.Mutex
 	times map[string]int64
 	reads int
@@ -33,22 +33,22 @@ type pool struct {
 	hung  bool
 }
 
-// Rest has a process left that hung, the first two times.
-func (p *pool) Rest() bool {
+// Rest reports the first two times that a hung process remains.
+func (p *fakePool) Rest() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.rests++
 	return p.rests > 2
 }
 
-func (p *pool) Written(xml []byte) ([]diskwatch.Disk, error) {
+func (p *fakePool) Written(xml []byte) ([]diskwatch.Disk, error) {
 	if len(xml) == 0 {
 		return nil, errors.New("empty")
 	}
 	return []diskwatch.Disk{{Path: string(xml)}}, nil
 }
 
-func (p *pool) Stat(ctx context.Context, paths []string) (found []diskwatch.StatResult) {
+func (p *fakePool) Stat(ctx context.Context, paths []string) (found []diskwatch.StatResult) {
 	p.mu.Lock()
 	hung := p.hung
 	p.reads++
@@ -69,24 +69,24 @@ func (p *pool) Stat(ctx context.Context, paths []string) (found []diskwatch.Stat
 	return found
 }
 
-func (p *pool) Read(ctx context.Context, paths []string) []error {
+func (p *fakePool) Read(ctx context.Context, paths []string) []error {
 	errs := make([]error, len(paths))
 	for i, path := range paths {
 		p.mu.Lock()
-		_, there := p.times[path]
+		_, exists := p.times[path]
 		hung := p.hung
 		p.mu.Unlock()
 		if hung {
 			<-ctx.Done()
 			errs[i] = ctx.Err()
-		} else if !there {
+		} else if !exists {
 			errs[i] = fs.ErrNotExist
 		}
 	}
 	return errs
 }
 
-func (p *pool) write(path string) {
+func (p *fakePool) write(path string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.times[path]++
@@ -100,8 +100,8 @@ func newDiskProbe(disks Disks) *DiskProbe {
 	}).DiskProbe
 }
 
-// watching returns a DiskProbe whose read loop runs until the test ends.
-func watching(t *testing.T, p *pool) *DiskProbe {
+// runDiskProbe returns a DiskProbe whose read loop runs until the test ends.
+func runDiskProbe(t *testing.T, p *fakePool) *DiskProbe {
 	t.Helper()
 	a := newDiskProbe(p)
 	a.Reads = newDiskReads(35*time.Second, 3)
@@ -112,7 +112,7 @@ func watching(t *testing.T, p *pool) *DiskProbe {
 	return a
 }
 
-func askedDisks(t *testing.T, a *DiskProbe, host haven.HostID, paths ...string) peer.DiskAnswer {
+func askDiskActivity(t *testing.T, a *DiskProbe, host haven.HostID, paths ...string) peer.DiskAnswer {
 	t.Helper()
 	q := peer.DiskRequest{Host: host}
 	for _, p := range paths {
@@ -125,28 +125,27 @@ func askedDisks(t *testing.T, a *DiskProbe, host haven.HostID, paths ...string) 
 	return answer
 }
 
-// TestDiskWatch guards P5 and P8: a neighbour reads on by itself between two
-// questions, tells activity at once and idleness late, lets a hung turn hold
-// nobody else up, and ends a watch that nobody asks about.
-func TestDiskWatch(t *testing.T) {
+// P5, P8: a neighbour keeps reading between requests. It reports activity at once, idleness only after the idle
+// time, and hung storage as unknown. It ends a watch that nobody asks about.
+func TestNeighbourWatchesDisksWhileItIsAsked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pool{times: map[string]int64{}}
-		a := watching(t, p)
-		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Unknown || s.UsableFiles != 0 {
+		p := &fakePool{times: map[string]int64{}}
+		a := runDiskProbe(t, p)
+		if s := askDiskActivity(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Unknown || s.UsableFiles != 0 {
 			t.Errorf("before the first reading: %+v", s)
 		}
 		time.Sleep(3500 * time.Millisecond)
 		p.write("/pool/b")
 		time.Sleep(time.Second)
-		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Yes || s.UsableFiles != 2 || s.Age.Duration() > 2*time.Second {
+		if s := askDiskActivity(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Yes || s.UsableFiles != 2 || s.Age.Duration() > 2*time.Second {
 			t.Errorf("after a write: %+v", s)
 		}
 		time.Sleep(34 * time.Second)
-		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Yes || s.SinceLastChange.Duration() < 32*time.Second {
+		if s := askDiskActivity(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Yes || s.SinceLastChange.Duration() < 32*time.Second {
 			t.Errorf("34s after a write: %+v", s)
 		}
 		time.Sleep(4 * time.Second)
-		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.No || s.UnchangedFor.Duration() < 35*time.Second {
+		if s := askDiskActivity(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.No || s.UnchangedFor.Duration() < 35*time.Second {
 			t.Errorf("38s after a write: %+v", s)
 		}
 
@@ -154,7 +153,7 @@ func TestDiskWatch(t *testing.T) {
 		p.hung = true
 		p.mu.Unlock()
 		time.Sleep(20 * time.Second)
-		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Unknown {
+		if s := askDiskActivity(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Unknown {
 			t.Errorf("while the pool hangs: %+v", s)
 		}
 		p.mu.Lock()
@@ -168,19 +167,19 @@ func TestDiskWatch(t *testing.T) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if p.reads != reads || len(a.Reads.Watches) != 0 || p.rests != 3 {
-			t.Errorf("%d readings, %d watches and %d rests after nobody asked for long", p.reads-reads, len(a.Reads.Watches), p.rests)
+			t.Errorf("%d readings, %d watches and %d calls to Rest long after the last request", p.reads-reads, len(a.Reads.Watches), p.rests)
 		}
 	})
 }
 
-// TestDiskWatchBounded guards P8: there is a limit to what a master can make a
-// neighbour do.
-func TestDiskWatchBounded(t *testing.T) {
+// P8: the master can make a neighbour watch only a limited number of hosts. A hung read for one host delays no
+// other.
+func TestNumberOfWatchedHostsIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pool{times: map[string]int64{}, hung: true}
-		a := watching(t, p)
+		p := &fakePool{times: map[string]int64{}, hung: true}
+		a := runDiskProbe(t, p)
 		for i := range maxWatched {
-			askedDisks(t, a, haven.HostID(fmt.Sprintf("kvm-%02d", i)), "/pool/a")
+			askDiskActivity(t, a, haven.HostID(fmt.Sprintf("kvm-%02d", i)), "/pool/a")
 		}
 		if _, err := a.activity(peer.DiskRequest{Host: "kvm-99"}); !errors.Is(err, haven.ErrUnavailable) {
 			t.Errorf("one host too many: %v", err)
@@ -189,13 +188,12 @@ func TestDiskWatchBounded(t *testing.T) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if p.reads != maxWatched {
-			t.Errorf("%d turns are under way, want one for each of %d hosts", p.reads, maxWatched)
+			t.Errorf("%d reads are in progress, want one for each of %d hosts", p.reads, maxWatched)
 		}
 	})
 }
 
-// TestDiskListBad: what is not a list of disks is refused as a whole.
-func TestDiskListBad(t *testing.T) {
+func TestInvalidDiskListIsRefused(t *testing.T) {
 	a := newDiskProbe(nil)
 	_, err := a.activity(peer.DiskRequest{Host: "kvm-02", Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/pool/../etc/shadow"}}})
 	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 400 || len(a.Reads.Watches) != 0 {
@@ -203,15 +201,14 @@ func TestDiskListBad(t *testing.T) {
 	}
 }
 
-// TestDiskObservers guards the comparison of readings: the same neighbours are
-// asked again as long as they see something, and others in place of the blind.
-func TestDiskObservers(t *testing.T) {
+// Readings are comparable only from the same observer. A neighbour is replaced only if it cannot see the disks.
+func TestDiskObserversStayUnlessTheySeeNothing(t *testing.T) {
 	e := newDiskEvidence()
 	now := time.Now()
 	if !e.begin("kvm-05", now) || e.begin("kvm-05", now) {
-		t.Fatal("one question at a time is begun")
+		t.Fatal("want one request at a time for each host")
 	}
-	is := func(what string, want []haven.HostID, candidates ...haven.HostID) {
+	wantObservers := func(what string, want []haven.HostID, candidates ...haven.HostID) {
 		t.Helper()
 		got := e.observers("kvm-05", candidates, now)
 		slices.Sort(got)
@@ -219,30 +216,30 @@ func TestDiskObservers(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", what, got, want)
 		}
 	}
-	is("at first", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02", "kvm-03")
-	is("in another order", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-03", "kvm-02", "kvm-01")
+	wantObservers("at first", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02", "kvm-03")
+	wantObservers("in another order", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-03", "kvm-02", "kvm-01")
 	now = now.Add(diskBlindAfter - time.Second)
 	e.record("kvm-05", "kvm-01", peer.DiskAnswer{UsableFiles: 1, Age: 100, Active: haven.Yes, SinceLastChange: 50, Why: "it writes"}, now, time.Minute)
 	e.record("kvm-05", "kvm-02", peer.DiskAnswer{}, now, time.Minute)
 	now = now.Add(2 * time.Second)
-	is("one is blind", []haven.HostID{"kvm-01", "kvm-03"}, "kvm-01", "kvm-02", "kvm-03")
-	is("nobody is better than the blind one", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02")
-	is("one is gone", []haven.HostID{"kvm-02", "kvm-03"}, "kvm-02", "kvm-03")
+	wantObservers("one sees no disk", []haven.HostID{"kvm-01", "kvm-03"}, "kvm-01", "kvm-02", "kvm-03")
+	wantObservers("no replacement for the one that sees no disk", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02")
+	wantObservers("one is gone", []haven.HostID{"kvm-02", "kvm-03"}, "kvm-02", "kvm-03")
 
 	d := e.view("kvm-05")
 	if len(d) != 2 || d[0].Observer != "kvm-01" || d[0].Active != haven.Yes || d[0].At != time.Minute-100*time.Millisecond || d[0].Quiet != 50*time.Millisecond || d[0].Why != "it writes" {
-		t.Errorf("what was told: %+v", d)
+		t.Errorf("the recorded activity is %+v", d)
 	}
 	e.End("kvm-05")
 	if !e.begin("kvm-06", now.Add(2*diskWatchTTL)) || e.view("kvm-05") != nil {
-		t.Error("what is long over is not forgotten")
+		t.Error("an ended watch is not forgotten")
 	}
 }
 
-// TestListDisks guards P5: the list is that of the VMs that the host may run, and
-// whatever of it nobody can see is in it as that.
-func TestListDisks(t *testing.T) {
-	a := newDiskProbe(&pool{})
+// P5: the list has the disks of every VM that the host may run. A VM whose disks cannot be observed is listed with
+// the reason.
+func TestDiskListCoversEveryVMTheHostMayRun(t *testing.T) {
+	a := newDiskProbe(&fakePool{})
 	id := func(n int) haven.VMID { return haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", n)) }
 	add := func(n int, owner haven.HostID, phase ledger.Phase, want ledger.Desired, xml string) {
 		d, err := new(ledger.Packer).Pack([]byte(xml))

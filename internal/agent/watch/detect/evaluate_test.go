@@ -9,9 +9,9 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// TestReadHere guards P2: only the very record that the master has read is dated back. Any other
-// one that a neighbour reads is a sign of life.
-func TestReadHere(t *testing.T) {
+// P2: a neighbour's reading is backdated only if the master has read the very same record. Any other record is a
+// sign of life.
+func TestOnlyAnIdenticalRecordIsBackdated(t *testing.T) {
 	snaps := []storagebeat.Snapshot{{Store: "nfs", Hosts: []storagebeat.HostView{{Host: "a", Agent: storagebeat.View{
 		Seen: true, Age: time.Second, Beat: storagebeat.Beat{Boot: "boot", State: "state", Incarnation: 2, Sequence: 7},
 	}}}}}
@@ -20,19 +20,19 @@ func TestReadHere(t *testing.T) {
 		t.Errorf("the same record: %+v, %t", v, ok)
 	}
 	for name, change := range map[string]func(*peer.HeartbeatView){
-		"the next":             func(b *peer.HeartbeatView) { b.Sequence++ },
-		"of a new agent":       func(b *peer.HeartbeatView) { b.Incarnation++ },
-		"of a new disk":        func(b *peer.HeartbeatView) { b.State = "other" },
-		"of another boot":      func(b *peer.HeartbeatView) { b.Boot = "other" },
-		"of the helper":        func(b *peer.HeartbeatView) { b.Helper = true },
-		"of another host":      func(b *peer.HeartbeatView) { b.Host = "b" },
-		"on another store":     func(b *peer.HeartbeatView) { b.Store = "san" },
-		"told by an old agent": func(b *peer.HeartbeatView) { b.State, b.Incarnation, b.Sequence = "", 0, 0 },
+		"the next":                 func(b *peer.HeartbeatView) { b.Sequence++ },
+		"of a new agent":           func(b *peer.HeartbeatView) { b.Incarnation++ },
+		"of a new disk":            func(b *peer.HeartbeatView) { b.State = "other" },
+		"of another boot":          func(b *peer.HeartbeatView) { b.Boot = "other" },
+		"of the helper":            func(b *peer.HeartbeatView) { b.Helper = true },
+		"of another host":          func(b *peer.HeartbeatView) { b.Host = "b" },
+		"on another store":         func(b *peer.HeartbeatView) { b.Store = "san" },
+		"reported by an old agent": func(b *peer.HeartbeatView) { b.State, b.Incarnation, b.Sequence = "", 0, 0 },
 	} {
 		other := same
 		change(&other)
 		if _, ok := localView(snaps, &other); ok {
-			t.Errorf("%s is taken for the same", name)
+			t.Errorf("%s: the record counts as the same", name)
 		}
 	}
 }

@@ -11,13 +11,12 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-func good(id haven.HostID, zone string, turn uint64) neighbour {
-	return neighbour{ID: id, Zone: zone, Reliable: true, LastAskedRound: turn}
+func reliable(id haven.HostID, zone string, lastAsked uint64) neighbour {
+	return neighbour{ID: id, Zone: zone, Reliable: true, LastAskedRound: lastAsked}
 }
 
-// TestChooseNeighbours guards the evidence that a verdict rests on: it comes
-// from several zones, and from agents whose word counts.
-func TestChooseNeighbours(t *testing.T) {
+// The evidence for a verdict comes from several zones, and from reliable agents.
+func TestNeighboursAreChosenByReliabilityAndZone(t *testing.T) {
 	tests := []struct {
 		name string
 		in   []neighbour
@@ -25,15 +24,15 @@ func TestChooseNeighbours(t *testing.T) {
 		n    int
 		want []haven.HostID
 	}{
-		{"nobody", nil, "a", 3, nil},
-		{"none wanted", []neighbour{good("k1", "a", 0)}, "b", 0, nil},
-		{"fewer than wanted", []neighbour{good("k2", "", 0), good("k1", "", 0)}, "", 3, []haven.HostID{"k1", "k2"}},
-		{"another zone first, the own one last", []neighbour{good("k1", "a", 0), good("k2", "a", 0), good("k3", "b", 0), good("k4", "c", 0)}, "a", 3, []haven.HostID{"k3", "k4", "k1"}},
-		{"one of each zone before a second", []neighbour{good("k1", "b", 0), good("k2", "b", 0), good("k3", "c", 5)}, "a", 2, []haven.HostID{"k1", "k3"}},
-		{"not asked for longest", []neighbour{good("k1", "", 3), good("k2", "", 1), good("k3", "", 2)}, "", 2, []haven.HostID{"k2", "k3"}},
-		{"sound ones first, whatever the zone", []neighbour{{ID: "k1", Zone: "b"}, good("k2", "a", 9)}, "a", 1, []haven.HostID{"k2"}},
-		{"who cannot vouch is better than nobody", []neighbour{{ID: "k1", Zone: "b"}, good("k2", "a", 9)}, "a", 2, []haven.HostID{"k2", "k1"}},
-		{"the deaf one last", []neighbour{{ID: "k1", Reliable: true, Unresponsive: true}, {ID: "k2"}, good("k3", "", 9)}, "", 2, []haven.HostID{"k3", "k2"}},
+		{"no candidates", nil, "a", 3, nil},
+		{"none wanted", []neighbour{reliable("k1", "a", 0)}, "b", 0, nil},
+		{"fewer than wanted", []neighbour{reliable("k2", "", 0), reliable("k1", "", 0)}, "", 3, []haven.HostID{"k1", "k2"}},
+		{"another zone first, the own one last", []neighbour{reliable("k1", "a", 0), reliable("k2", "a", 0), reliable("k3", "b", 0), reliable("k4", "c", 0)}, "a", 3, []haven.HostID{"k3", "k4", "k1"}},
+		{"one of each zone before a second", []neighbour{reliable("k1", "b", 0), reliable("k2", "b", 0), reliable("k3", "c", 5)}, "a", 2, []haven.HostID{"k1", "k3"}},
+		{"not asked for longest", []neighbour{reliable("k1", "", 3), reliable("k2", "", 1), reliable("k3", "", 2)}, "", 2, []haven.HostID{"k2", "k3"}},
+		{"reliable ones first, whatever the zone", []neighbour{{ID: "k1", Zone: "b"}, reliable("k2", "a", 9)}, "a", 1, []haven.HostID{"k2"}},
+		{"an unreliable one is better than none", []neighbour{{ID: "k1", Zone: "b"}, reliable("k2", "a", 9)}, "a", 2, []haven.HostID{"k2", "k1"}},
+		{"the unresponsive one last", []neighbour{{ID: "k1", Reliable: true, Unresponsive: true}, {ID: "k2"}, reliable("k3", "", 9)}, "", 2, []haven.HostID{"k3", "k2"}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -44,10 +43,8 @@ func TestChooseNeighbours(t *testing.T) {
 	}
 }
 
-// TestChooseNeighboursProperty: nobody is chosen twice or left out for no reason,
-// the order of candidates does not matter, and among equals everybody has
-// a turn.
-func TestChooseNeighboursProperty(t *testing.T) {
+// No neighbour is chosen twice or passed over for a worse one, and the order of the candidates does not matter.
+func TestChosenNeighboursAreDistinctAndTheBest(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ids := rapid.SliceOfNDistinct(rapid.StringMatching(`k[0-9]{1,2}`), 0, 20, rapid.ID).Draw(t, "hosts")
 		n := rapid.IntRange(0, 6).Draw(t, "n")
@@ -55,7 +52,7 @@ func TestChooseNeighboursProperty(t *testing.T) {
 		for _, id := range ids {
 			in = append(in, neighbour{
 				ID: haven.HostID(id), Zone: rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "zone"),
-				Reliable: rapid.Bool().Draw(t, "sound"), Unresponsive: rapid.Bool().Draw(t, "deaf"), LastAskedRound: rapid.Uint64Range(0, 4).Draw(t, "turn"),
+				Reliable: rapid.Bool().Draw(t, "reliable"), Unresponsive: rapid.Bool().Draw(t, "unresponsive"), LastAskedRound: rapid.Uint64Range(0, 4).Draw(t, "last asked"),
 			})
 		}
 		got := chooseNeighbours(in, "a", n)
@@ -78,9 +75,8 @@ func TestChooseNeighboursProperty(t *testing.T) {
 	})
 }
 
-// TestEveryNeighbourHasATurn: one that never answers is not asked again and again
-// while others could be, and gets another chance later.
-func TestEveryNeighbourHasATurn(t *testing.T) {
+// A neighbour that never answers is skipped while others are available, and is asked again later.
+func TestNeighboursAreAskedInRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var q askedNeighbours
 		ids := []haven.HostID{"k1", "k2", "k3", "k4", "k5", "k6", "k7"}
@@ -112,7 +108,7 @@ func TestEveryNeighbourHasATurn(t *testing.T) {
 			round()
 		}
 		if count["k2"] != 2 {
-			t.Errorf("the deaf one was asked %d times, want a second chance", count["k2"])
+			t.Errorf("the unresponsive neighbour was asked %d times, want a second chance", count["k2"])
 		}
 	})
 }

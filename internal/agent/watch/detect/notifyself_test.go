@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/internal/obs"
 )
 
-// An agent without a master tells of its own host and side (row 19, P3), once what
-// it found has lasted: at a cold start the others come a moment later.
+// P3: an agent without a master reports its own isolation or loss of quorum, but only once that has lasted. At a
+// cold start the other hosts appear a moment later.
 func TestAgentNotifiesOfItsOwnState(t *testing.T) {
 	n, log := &selfEvents{}, slog.New(slog.DiscardHandler)
 	a := New(Deps{
@@ -27,12 +27,12 @@ func TestAgentNotifiesOfItsOwnState(t *testing.T) {
 	for i, tt := range []struct {
 		name     string
 		state    isolation.State
-		since    time.Duration // before the look
+		since    time.Duration // how long the state has lasted
 		noQuorum bool
 		want     []string
 	}{
-		{"nobody yet", isolation.Isolated, 2 * time.Second, false, nil},
-		{"they came", isolation.Connected, 0, false, nil},
+		{"no peer yet", isolation.Isolated, 2 * time.Second, false, nil},
+		{"the peers appeared", isolation.Connected, 0, false, nil},
 		{"a moment alone", isolation.Undetermined, 0, false, nil},
 		{"isolated for a moment", isolation.Isolated, 9 * time.Second, false, nil},
 		{"isolated", isolation.Isolated, 10 * time.Second, false, []string{notify.KindIsolated}},

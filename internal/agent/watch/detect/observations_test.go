@@ -10,9 +10,9 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// TestReportedHeartbeats (P2, P5): of what others tell only the agent's own records count,
-// and nobody speaks for himself.
-func TestReportedHeartbeats(t *testing.T) {
+// P2, P5: of the neighbours' reports only the records of the host's agent count, and a host's report about itself
+// does not.
+func TestOnlyOthersReportsOfAgentHeartbeatsCount(t *testing.T) {
 	now := time.Now()
 	view := peer.HeartbeatView{Store: "nfs1", StoreID: "s1", Host: "kvm-02", Verified: true, Boot: "b1", Watchdog: 30000, ReadAge: 500, ChangedAge: 40000, Took: 700}
 	helper, other, none := view, view, view
@@ -29,7 +29,7 @@ func TestReportedHeartbeats(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	if s.ReadAt.After(now.Add(-1500*time.Millisecond)) || s.ChangedAt.Before(now.Add(-40*time.Second)) {
-		t.Errorf("read %s ago, after it was; changed %s ago, before it did", now.Sub(s.ReadAt), now.Sub(s.ChangedAt))
+		t.Errorf("read %s ago (must not be dated too late), changed %s ago (must not be dated too early)", now.Sub(s.ReadAt), now.Sub(s.ChangedAt))
 	}
 }
 

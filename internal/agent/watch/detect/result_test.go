@@ -10,11 +10,11 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// P6: the brakes are asked again right before each power command: a verdict that
-// stands does not help when the detector withholds power commands meanwhile.
-func TestLimitsBeforeEachPowerCommand(t *testing.T) {
+// P6: the safety limits are checked again right before each power command. A valid verdict is not enough if the
+// detector has begun to withhold power commands.
+func TestSafetyLimitsAreCheckedBeforeEachPowerCommand(t *testing.T) {
 	now := time.Now()
-	act := recovery.Fence{Host: "h", Boot: "b1"}
+	action := recovery.Fence{Host: "h", Boot: "b1"}
 	for _, tt := range []struct {
 		name    string
 		verdict haven.Verdict
@@ -25,21 +25,21 @@ func TestLimitsBeforeEachPowerCommand(t *testing.T) {
 	}{
 		{"failed, and may be fenced", haven.VerdictFailed, "", "b1", 0, true},
 		{"mass failure began meanwhile", haven.VerdictFailed, haven.HoldMassFailure, "b1", 0, false},
-		{"it lives again", haven.VerdictHealthy, "it is healthy", "b1", 0, false},
+		{"it is healthy again", haven.VerdictHealthy, "it is healthy", "b1", 0, false},
 		{"too few answers for a round", haven.VerdictSuspect, "it is suspect", "b1", 0, false},
-		{"an old judgement", haven.VerdictFailed, "", "b1", 2 * time.Second, false},
+		{"an old result", haven.VerdictFailed, "", "b1", 2 * time.Second, false},
 		{"another boot", haven.VerdictFailed, "", "b2", 0, false},
-		{"dead already: reading on sends nothing", haven.VerdictDead, "it is dead", "b1", 0, true},
+		{"already off: further readings send no command", haven.VerdictDead, "it is dead", "b1", 0, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			j := &Result{At: now.Add(-tt.age), Hosts: map[haven.HostID]int{"h": 0}, Boots: map[haven.HostID]haven.BootID{"h": tt.boot}}
 			j.Output.Hosts = []detector.Judgement{{Host: "h", Verdict: tt.verdict, FenceAllowed: tt.noFence == "", NoFence: tt.noFence}}
-			err := j.CheckStillFailed(now, act)
+			err := j.CheckStillFailed(now, action)
 			if (err == nil) != tt.ok {
 				t.Error(err)
 			}
-			if lives := tt.verdict == haven.VerdictHealthy; lives != errors.Is(err, errCameBack) {
-				t.Errorf("%v; that it came back is %v", err, lives)
+			if alive := tt.verdict == haven.VerdictHealthy; alive != errors.Is(err, errCameBack) {
+				t.Errorf("got %v, want errCameBack: %v", err, alive)
 			}
 		})
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // P12: the grace ends early only when every host is known to be up. Gossip alone may be outdated.
-func TestWhatEndsTheGraceEarly(t *testing.T) {
+func TestGraceEndsEarlyOnlyIfAllHostsAreUp(t *testing.T) {
 	const began, recent = 30 * time.Second, time.Minute
 	alive := detector.Gossip{State: detector.GossipAlive}
 	writing := []detector.Beat{{Moving: haven.Yes, ChangedAt: began}}

@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// TestStoredBeats guards P5: only a store that works shows that a host's heartbeats stopped.
-func TestStoredBeats(t *testing.T) {
+// P5: only a store that works shows that a host's heartbeats stopped.
+func TestHeartbeatsCountAsStoppedOnlyOnAWorkingStore(t *testing.T) {
 	const stale = 4 * time.Second
 	cfg := config.Default(config.ProfileNormal)
 	cfg.Heartbeat.StaleAfter = stale

@@ -11,11 +11,10 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// TestBeatListIsNeverYoungerThanItIs guards P1: the word of a heartbeat that a host
-// does not have a VM counts only for what is older than the list in it. A writer
-// fills records and its store hangs, lets a write land late, or works; a reader
-// reads now and then. Whatever it is told, the list was made after Since.
-func TestBeatListIsNeverYoungerThanItIs(t *testing.T) {
+// P1: a heartbeat's list shows that a host lacks a VM only up to the time when the list was made. The writer's
+// store works, hangs or completes a write late, and the reader reads at random times. No list may be dated later
+// than it was made.
+func TestHeartbeatListIsNeverDatedTooLate(t *testing.T) {
 	start := time.Now()
 	rapid.Check(t, func(t *rapid.T) {
 		lists := newHeartbeatLists(0)
@@ -25,16 +24,16 @@ func TestBeatListIsNeverYoungerThanItIs(t *testing.T) {
 		trusted := 0
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			now = now.Add(time.Duration(rapid.IntRange(1, 30_000).Draw(t, "ms")) * time.Millisecond)
-			switch rapid.SampledFrom([]string{"write", "write", "hang", "land", "read", "read", "read"}).Draw(t, "what") {
+			switch rapid.SampledFrom([]string{"write", "write", "hang", "complete", "read", "read", "read"}).Draw(t, "what") {
 			case "write":
-				if seq++; hanging == 0 { // else it fails: one operation at a time
+				if seq++; hanging == 0 { // Otherwise it fails: one operation at a time.
 					made[seq], onDisk = now, seq
 				}
 			case "hang":
 				if seq++; hanging == 0 {
 					made[seq], hanging = now, seq
 				}
-			case "land":
+			case "complete":
 				if hanging != 0 {
 					onDisk, hanging = hanging, 0
 				}
@@ -51,7 +50,7 @@ func TestBeatListIsNeverYoungerThanItIs(t *testing.T) {
 				if len(heartbeats) > 0 && !heartbeats[0].Listed.Earliest.IsZero() {
 					trusted++
 					if earliest := heartbeats[0].Listed.Earliest; made[onDisk].Before(earliest) {
-						t.Fatalf("record %d was made %s before the time that its list is said to be newer than", onDisk, earliest.Sub(made[onDisk]))
+						t.Fatalf("record %d was made %s before its earliest possible time", onDisk, earliest.Sub(made[onDisk]))
 					}
 				}
 			}
@@ -65,9 +64,9 @@ func hostWith(heartbeats []knowledge.Heartbeat) *knowledge.Host {
 	return &knowledge.Host{Boot: "b1", Verdict: haven.VerdictShutdown, Observed: knowledge.Observations{Heartbeats: heartbeats}}
 }
 
-// TestAgentHad: a helper knows nothing of starts that its agent has begun. What the agent
-// listed last in the same boot goes with the helper's list (P1).
-func TestAgentHad(t *testing.T) {
+// P1: the helper does not know of starts that its agent has begun, so the agent's last list of the same boot
+// counts too.
+func TestAgentsLastListSupplementsTheHelpers(t *testing.T) {
 	for _, tt := range []struct {
 		boot haven.BootID
 		want bool
@@ -81,14 +80,14 @@ func TestAgentHad(t *testing.T) {
 			got = hostWith(lists.Update(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: agent, Helper: helper}}}})["kvm-02"])
 		}
 		if got.HadVM("b1", "x", time.Time{}).Is != haven.No || got.AgentListed("b1", "x") != tt.want {
-			t.Errorf("agent's last beat of boot %s: %+v", tt.boot, got)
+			t.Errorf("agent's last heartbeat of boot %s: %+v", tt.boot, got)
 		}
 	}
 }
 
-// TestBeatListOfAHealthyHost: with a heartbeat and a read each second a list is
-// trusted from the third record on, and is at most some seconds old.
-func TestBeatListOfAHealthyHost(t *testing.T) {
+// With one heartbeat and one read per second, a list is trusted from the third record on, and is a few seconds old
+// at most.
+func TestHeartbeatListOfAHealthyHostIsRecent(t *testing.T) {
 	lists := newHeartbeatLists(2 * time.Second)
 	now := time.Now()
 	var got *knowledge.Host
@@ -105,22 +104,22 @@ func TestBeatListOfAHealthyHost(t *testing.T) {
 	}
 }
 
-// TestFinalHeartbeat (P1, P7): the last heartbeat of a host that shut down in good order is its word, until
-// its helper heartbeats in another boot: then somebody may have started VMs there.
-func TestFinalHeartbeat(t *testing.T) {
+// P1, P7: the final heartbeat of a host that shut down cleanly stays valid until its helper writes one in another
+// boot. After that, VMs may have been started there.
+func TestFinalHeartbeatCountsUntilTheNextBoot(t *testing.T) {
 	host := storagebeat.HostView{Host: "kvm-02", Agent: storagebeat.View{
 		Seen: true, Whole: true, Left: haven.LeaveShutdown,
 		Beat: storagebeat.Beat{Boot: "b1", Left: haven.LeaveShutdown, Complete: true, VMs: []haven.VMID{diskVM}},
 	}}
-	look := func() knowledge.Answer {
+	hadVM := func() knowledge.Answer {
 		snap := storagebeat.Snapshot{Store: "s", Hosts: []storagebeat.HostView{host}}
 		return hostWith(newHeartbeatLists(0).Update(time.Now(), []storagebeat.Snapshot{snap})["kvm-02"]).HadVM("b1", "other", time.Now())
 	}
-	if b := look(); b != (knowledge.Answer{Is: haven.No, Why: knowledge.ByFinalHeartbeat}) {
+	if b := hadVM(); b != (knowledge.Answer{Is: haven.No, Why: knowledge.ByFinalHeartbeat}) {
 		t.Errorf("it shut down: %+v", b)
 	}
 	host.Helper = storagebeat.View{Seen: true, Whole: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b2"}}
-	if b := look(); b.Is != haven.Unknown {
+	if b := hadVM(); b.Is != haven.Unknown {
 		t.Errorf("it is up again: %+v", b)
 	}
 }
@@ -138,8 +137,8 @@ func TestFirstReadOfAHeartbeatListsItsVMs(t *testing.T) {
 	}
 }
 
-// TestDepartureOutlastsLateRead guards P1: an old record on a store that comes back is read last,
-// and was not written last. Only one that is known to be newer outdates a departure.
+// P1: an old record on a store that comes back is read last, but was not written last. Only a record that is known
+// to be newer outdates a departure.
 func TestDepartureOutlastsLateRead(t *testing.T) {
 	on := func(store string, v storagebeat.View) storagebeat.Snapshot {
 		v.Seen, v.Beat.Boot, v.Beat.Complete = true, "b", true

@@ -29,12 +29,13 @@ func newListener(trust bool) *Listener {
 	})
 }
 
-func failed() recovery.HostView {
+func failedHost() recovery.HostView {
 	return recovery.HostView{Boot: "boot-2", Verdict: haven.VerdictFailed, SuspectedFor: time.Minute}
 }
 
-// P2: what a message about host a must be, and what else must hold.
-func TestDump(t *testing.T) {
+// P2: a message proves that host a is dumping only if it is authentic and recent, and nothing shows that the host
+// is alive.
+func TestOnlyAuthenticRecentMessageIsAProof(t *testing.T) {
 	const s, own, other = time.Second, "127.0.0.1", "127.0.0.2"
 	token := Token(key, "a", "boot-2")
 	evidence := func(kind haven.EvidenceKind, value haven.Tri, age time.Duration) func(*recovery.HostView) {
@@ -72,7 +73,7 @@ func TestDump(t *testing.T) {
 		"its disks change":         {data: token, from: own, view: evidence(haven.EvidenceDisk, haven.Yes, 2*s), want: "writing"},
 		"a later heartbeat":        {data: token, from: own, age: 12 * s, view: evidence(haven.EvidenceHelperBeat, haven.No, 10*s), want: "writing"},
 	} {
-		l, now, v := newListener(tt.trust), time.Now(), failed()
+		l, now, v := newListener(tt.trust), time.Now(), failedHost()
 		if tt.view != nil {
 			tt.view(&v)
 		}

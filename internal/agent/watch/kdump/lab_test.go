@@ -48,7 +48,7 @@ func TestLabSenders(t *testing.T) {
 		if out, err := exec.Command(argv[0], args...).CombinedOutput(); err != nil {
 			t.Errorf("%s: %v: %s", argv[0], err, out)
 		}
-		for v := failed(); !strings.Contains(l.Dump(time.Now(), "a", &v).Proof, want); time.Sleep(10 * time.Millisecond) {
+		for v := failedHost(); !strings.Contains(l.Dump(time.Now(), "a", &v).Proof, want); time.Sleep(10 * time.Millisecond) {
 			if ctx.Err() != nil {
 				t.Errorf("no proof from %s", argv[0])
 				break

@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/ether"
 )
 
-func TestWhichFramesCount(t *testing.T) {
+func TestOnlyAuthenticFramesOnTheVLANCount(t *testing.T) {
 	keys, br0 := [][]byte{[]byte("new"), []byte("old")}, haven.GuestNetwork{Kind: haven.NetworkBridge, Name: "br0", VLAN: 20}
 	w := New(Deps{Config: config.NewLive(config.Default(config.ProfileNormal)), Keys: func() [][]byte { return keys }})
 	now := time.Unix(1, 0)

@@ -19,9 +19,8 @@ import (
 	"github.com/haven-ha/haven/internal/obs/prom"
 )
 
-// Each kind of failure is one news, with what to do about it; and what the boards
-// are told shows that nothing was switched to find it out.
-func TestWeakAccountIsFound(t *testing.T) {
+// Each kind of failure causes one notice, with advice. The test sends the BMC no power command.
+func TestDeviceTestReportsEachKindOfFailure(t *testing.T) {
 	b, err := ipmitest.Start("127.0.0.1:0", ipmitest.Config{Accounts: []ipmitest.Account{
 		{Name: "haven", Password: "s3cret", Privilege: ipmitest.Operator}, {Name: "viewer", Password: "s3cret", Privilege: ipmitest.User},
 	}})
@@ -49,14 +48,14 @@ func TestWeakAccountIsFound(t *testing.T) {
 		user, password string
 		faults         func(*ipmitest.Faults)
 		want           fencing.Failure
-		kind, do       string // of the news; none when nothing changed
+		kind, do       string // of the notice; empty if nothing changed
 	}{
-		{name: "sound", user: "haven", password: "s3cret"},
+		{name: "working", user: "haven", password: "s3cret"},
 		{name: "wrong password", user: "haven", password: "wr0ng-pw", want: fencing.FailureAuth, kind: notify.KindDeviceBad, do: "password"},
-		{name: "weak", user: "viewer", password: "s3cret", want: fencing.FailurePrivilege, kind: notify.KindDeviceBad, do: "OPERATOR"},
+		{name: "insufficient privilege", user: "viewer", password: "s3cret", want: fencing.FailurePrivilege, kind: notify.KindDeviceBad, do: "OPERATOR"},
 		{name: "sessions taken", user: "haven", password: "s3cret", faults: func(f *ipmitest.Faults) { f.RefuseSessions = true }, want: fencing.FailureBusy, kind: notify.KindDeviceBad, do: "session"},
 		{name: "dead", user: "haven", password: "s3cret", faults: func(f *ipmitest.Faults) { f.Dead = true }, want: fencing.FailureUnreachable, kind: notify.KindDeviceBad, do: "address"},
-		{name: "sound again", user: "haven", password: "s3cret", faults: func(f *ipmitest.Faults) { *f = ipmitest.Faults{} }, kind: notify.KindDeviceGood},
+		{name: "working again", user: "haven", password: "s3cret", faults: func(f *ipmitest.Faults) { *f = ipmitest.Faults{} }, kind: notify.KindDeviceGood},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			user, password, n.events = tt.user, tt.password, nil
@@ -69,13 +68,13 @@ func TestWeakAccountIsFound(t *testing.T) {
 				t.Errorf("%+v", w)
 			}
 			if strings.Contains(w.Detail, tt.password) && tt.want != "" {
-				t.Errorf("the password is told: %s", w.Detail)
+				t.Errorf("the password is leaked: %s", w.Detail)
 			}
 			switch {
 			case tt.kind == "" && len(n.events) > 0:
-				t.Errorf("told %+v", n.events)
+				t.Errorf("notices %+v", n.events)
 			case tt.kind != "" && (len(n.events) != 1 || n.events[0].Kind != tt.kind || !strings.Contains(n.events[0].Do, tt.do)):
-				t.Errorf("told %+v, want %s with %q", n.events, tt.kind, tt.do)
+				t.Errorf("notices %+v, want %s with %q", n.events, tt.kind, tt.do)
 			}
 			page := httptest.NewRecorder()
 			m.Handler().ServeHTTP(page, httptest.NewRequestWithContext(t.Context(), "GET", "/metrics", nil))
@@ -88,12 +87,12 @@ func TestWeakAccountIsFound(t *testing.T) {
 		})
 	}
 	if cmds := b.Commands(); len(cmds) > 0 {
-		t.Errorf("the board was told %v", cmds)
+		t.Errorf("the BMC received %v", cmds)
 	}
 }
 
-// A weak account is news although the board was read: the reading counts.
-func TestWeakButReadable(t *testing.T) {
+// An account with too few privileges is reported, and its reading still counts.
+func TestReadOnlyAccountIsReportedButItsReadingCounts(t *testing.T) {
 	a, n := newDevices(map[haven.HostID][][]Device{"h": {{{Name: "bmc", Key: "k", Address: "k"}}}})
 	a.d.Consensus.SetLeading(&consensus.Leadership{})
 	now := time.Now()
@@ -101,20 +100,19 @@ func TestWeakButReadable(t *testing.T) {
 		Host: "h", Key: "k", Reading: fencing.Reading{State: haven.PowerOn, Start: now, Finish: now},
 		Weak: fmt.Errorf("%w: role ReadOnly", fencing.ErrPrivilege),
 	})
-	if is, _ := a.tests.Get("k"); is.Failure != fencing.FailurePrivilege || is.Reading.State != haven.PowerOn {
-		t.Errorf("%+v", is)
+	if result, _ := a.tests.Get("k"); result.Failure != fencing.FailurePrivilege || result.Reading.State != haven.PowerOn {
+		t.Errorf("%+v", result)
 	}
 	if len(n.events) != 1 || !strings.Contains(n.events[0].Text, "privilege") || a.Readings.PowerView("h", now, time.Time{}).State != "on" {
 		t.Errorf("%+v, %+v", n.events, a.Readings.PowerView("h", now, time.Time{}))
 	}
 	if errors.Is(fencing.ErrUnreachable, fencing.ErrPrivilege) {
-		t.Error("kinds are mixed up")
+		t.Error("ErrUnreachable matches ErrPrivilege")
 	}
 }
 
-// The master tells of a board that fails and of one that works again; no other
-// voter does.
-func TestFenceDevicesAreTold(t *testing.T) {
+// Only the master reports that a BMC fails or works again.
+func TestOnlyTheMasterReportsDeviceFailures(t *testing.T) {
 	a, n := newDevices(nil)
 	bad := errors.New("wrong password")
 	tested := func(host haven.HostID, key string, err error) {
@@ -122,7 +120,7 @@ func TestFenceDevicesAreTold(t *testing.T) {
 	}
 	tested("kvm-03", "10.1.0.13:623", bad)
 	if len(n.events) != 0 {
-		t.Errorf("a voter told: %+v", n.events)
+		t.Errorf("a follower sent notices: %+v", n.events)
 	}
 	a.d.Consensus.SetLeading(&consensus.Leadership{})
 	tested("kvm-02", "10.1.0.12:623", nil) // it always worked

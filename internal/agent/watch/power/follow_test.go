@@ -42,8 +42,8 @@ func withPDUs(a, b config.Device) *config.Config {
 	return c
 }
 
-// TestRebuild guards P2: a device that is pointed elsewhere inherits nothing, although its key stays.
-func TestRebuild(t *testing.T) {
+// P2: a device whose address changes inherits no trust and no readings, although its key stays the same.
+func TestDeviceWithNewAddressInheritsNothing(t *testing.T) {
 	pdu := config.Device{Driver: "command", Address: netip.MustParseAddr("10.1.0.1"), Username: "old"}
 	login, moved := pdu, pdu
 	login.Username, moved.Address = "new", netip.MustParseAddr("10.1.0.2")
@@ -67,7 +67,7 @@ func TestRebuild(t *testing.T) {
 
 			pw.rebuild(t.Context(), withPDUs(tt.next, pdu))
 			pw.d.Tasks.Wait()
-			pw.Readings.Add("a", old.Key, on) // It was under way.
+			pw.Readings.Add("a", old.Key, on) // This reading was in progress during the rebuild.
 			trusted, _ := pw.Readings.Trusted(old.Key, fencing.Reading{Start: time.Now()}, "")
 			if kept := pw.Readings.lastReading("a", old.Key).State == haven.PowerOn; trusted == tt.replaced || kept == tt.replaced {
 				t.Errorf("%s: trusted %v, reading kept %v", name, trusted, kept)

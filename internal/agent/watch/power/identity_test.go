@@ -10,10 +10,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// A board that says another identity than its host, or the same as another host's
-// board, is recorded as doubted; a master that has not read the boards yet keeps
-// what the one before it found; and what an operator accepted is not doubted again.
-func TestWrongBoardIsDoubted(t *testing.T) {
+// A BMC is recorded as doubted if its GUID differs from its host's UUID, or equals that of another host's BMC. A
+// new master keeps the doubts until it has read the BMCs. A GUID that an operator accepted is not doubted again.
+func TestWrongBMCIsDoubted(t *testing.T) {
 	const uuidA, uuidB = "a1234567-89ab-cdef-a123-456789abcd01", "b1234567-89ab-cdef-a123-456789abcd02"
 	const guidA, guidB = "a123456789abcdefa123456789abcd01", "02cdab89674523a1efcdab89674523b1"
 	fences := map[haven.HostID][][]Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka"}}}, "b": {{{Name: "bmc", Key: "kb", Address: "kb"}}}}
@@ -33,7 +32,7 @@ func TestWrongBoardIsDoubted(t *testing.T) {
 			}
 		}
 		if more := a.DoubtCommands(s, a.IdentityDoubts(s)); len(more) > 0 {
-			t.Fatalf("it never ends: %+v", more)
+			t.Fatalf("commands remain after all were applied: %+v", more)
 		}
 		return s.Hosts["a"].Power.WhyBlocked() + " | " + s.Hosts["b"].Power.WhyBlocked()
 	}
@@ -58,42 +57,41 @@ func TestWrongBoardIsDoubted(t *testing.T) {
 	m1 := master()
 	want(learn(m1)) // nothing was read, nothing is known
 	read(m1, "a", "ka", guidB)
-	want(learn(m1)) // a's firmware says nothing
+	want(learn(m1)) // a's UUID is unknown
 	read(m1, "b", "kb", guidB)
 	want(learn(m1), "also that of device kb of b", "also that of device ka of a")
 	want(learn(master()), "also that of device kb of b", "also that of device ka of a") // it read nothing yet
 	register("a", uuidA)
 	register("b", uuidB)
-	want(learn(m1), "is the UUID "+uuidB+" of b |") // b's is b's own, in another order of bytes
+	want(learn(m1), "is the UUID "+uuidB+" of b |") // b's GUID is its own UUID, in another byte order
 	if s.Hosts["b"].Power.WhyBlocked() != "" {
 		t.Errorf("b is doubted: %s", s.Hosts["b"].Power.WhyBlocked())
 	}
 	read(m1, "a", "ka", guidA) // the address was corrected
 	want(learn(m1))
-	const odd = "00112233445566778899aabbccddeeff"
-	read(m1, "a", "ka", odd)
-	want(learn(m1), "its GUID "+odd+" is not the UUID "+uuidA+" of a")
+	const unrelatedGUID = "00112233445566778899aabbccddeeff"
+	read(m1, "a", "ka", unrelatedGUID)
+	want(learn(m1), "its GUID "+unrelatedGUID+" is not the UUID "+uuidA+" of a")
 	if err := s.Apply(ledger.LearnPower{Host: "a", By: "maria", NewClearCount: 1, At: time.Now()}, ledger.Position{}); err != nil {
 		t.Fatal(err)
 	}
 	want(learn(m1))
 	m2 := master()
-	read(m2, "a", "ka", odd)
+	read(m2, "a", "ka", unrelatedGUID)
 	want(learn(m2)) // accepted, whoever is master
 	read(m2, "a", "ka", guidB)
 	want(learn(m2), "is the UUID "+uuidB)
-	// The ledger remembers what a's board was when it was the right one. A master
-	// that has not met the one that answers now takes nothing back (P7).
+	// The ledger has the GUID of a's correct BMC. A master that has not yet read the BMC that answers now withdraws no
+	// doubt (P7).
 	if err := s.Apply(ledger.LearnPower{Host: "a", GUID: guidA}, ledger.Position{}); err != nil {
 		t.Fatal(err)
 	}
 	want(learn(master()), "is the UUID "+uuidB)
 }
 
-// Two hosts' devices give one GUID, and nothing is known of the hosts. When an
-// operator says that a's is a's own, b's is not b's: what is meant for b would power
-// a off (P2). It may be that both are right, when he says so of both.
-func TestAcceptedTwin(t *testing.T) {
+// The devices of two hosts return the same GUID, and the hosts' UUIDs are unknown. If an operator accepts a's
+// device, b's stays doubted: a command for b could power a off (P2). The operator can accept both.
+func TestAcceptingOneOfTwoEqualGUIDsKeepsTheOtherDoubted(t *testing.T) {
 	fences := map[haven.HostID][][]Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka"}}}, "b": {{{Name: "bmc", Key: "kb", Address: "kb"}}}}
 	a, _ := newDevices(fences)
 	s := ledger.New("c")
@@ -126,8 +124,7 @@ func TestAcceptedTwin(t *testing.T) {
 	}
 }
 
-// A device that is configured for two hosts is nobody's: what is meant for the one
-// would hit the other.
+// A device that is configured for two hosts fences neither: a command for one would hit the other.
 func TestSharedAddressBlocksFencing(t *testing.T) {
 	fences := map[haven.HostID][][]Device{"a": {{{Key: "ka", Address: "x"}}}, "b": {{{Key: "kb", Address: "x"}}}, "c": {{{Key: "kc", Address: "y"}}}}
 	a, _ := newDevices(fences)

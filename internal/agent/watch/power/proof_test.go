@@ -29,22 +29,22 @@ import (
 // tooBusy stands for an answer without a power state.
 const tooBusy haven.PowerState = "busy"
 
-// scripted is a device that gives its answers in turn and then repeats the last one.
+// scriptedDevice is a device that gives its answers in turn and then repeats the last one.
 // Unknown stands for no answer. Its off command needs no permit.
-type scripted struct {
-	mu       sync.Mutex
-	answers  []haven.PowerState
-	offTakes time.Duration
-	offErr   error
-	commands []haven.FenceAction
+type scriptedDevice struct {
+	mu          sync.Mutex
+	answers     []haven.PowerState
+	offDuration time.Duration
+	offErr      error
+	commands    []haven.FenceAction
 }
 
-func (d *scripted) Power(context.Context) (fencing.Reading, error) {
+func (d *scriptedDevice) Power(context.Context) (fencing.Reading, error) {
 	start := time.Now()
 	time.Sleep(50 * time.Millisecond)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	r := fencing.Reading{State: d.answers[0], GUID: sceneGUID, Start: start, Finish: time.Now()}
+	r := fencing.Reading{State: d.answers[0], GUID: testGUID, Start: start, Finish: time.Now()}
 	if len(d.answers) > 1 {
 		d.answers = d.answers[1:]
 	}
@@ -58,32 +58,32 @@ func (d *scripted) Power(context.Context) (fencing.Reading, error) {
 	return r, nil
 }
 
-func (d *scripted) Set(ctx context.Context, action haven.FenceAction, _ fencing.Permit) error {
+func (d *scriptedDevice) Set(ctx context.Context, action haven.FenceAction, _ fencing.Permit) error {
 	d.mu.Lock()
 	d.commands = append(d.commands, action)
 	d.mu.Unlock()
 	select {
-	case <-time.After(d.offTakes):
+	case <-time.After(d.offDuration):
 		return d.offErr
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (d *scripted) Identity(context.Context) (fencing.GUID, error) { return "", nil }
+func (d *scriptedDevice) Identity(context.Context) (fencing.GUID, error) { return "", nil }
 
-func answering(name string, answers ...haven.PowerState) power.Device {
-	return power.Device{Name: name, Key: name, Address: name, Driver: &scripted{answers: answers}, Chassis: strings.HasPrefix(name, "bmc"), Storage: name == "scsi"}
+func deviceAnswering(name string, answers ...haven.PowerState) power.Device {
+	return power.Device{Name: name, Key: name, Address: name, Driver: &scriptedDevice{answers: answers}, Chassis: strings.HasPrefix(name, "bmc"), Storage: name == "scsi"}
 }
 
-// supply is a device that is on, until it is told to be off.
-type supply struct {
+// fakeSupply is a power device that is on until it receives a command.
+type fakeSupply struct {
 	guid fencing.GUID
 	off  bool
 	sent int
 }
 
-func (b *supply) Power(context.Context) (fencing.Reading, error) {
+func (b *fakeSupply) Power(context.Context) (fencing.Reading, error) {
 	state := haven.PowerOn
 	if b.off {
 		state = haven.PowerOff
@@ -91,7 +91,7 @@ func (b *supply) Power(context.Context) (fencing.Reading, error) {
 	return fencing.Reading{State: state, GUID: b.guid, Start: time.Now(), Finish: time.Now()}, nil
 }
 
-func (b *supply) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Permit) error {
+func (b *fakeSupply) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Permit) error {
 	if err := permit.Check(ctx); err != nil {
 		return err
 	}
@@ -100,34 +100,34 @@ func (b *supply) Set(ctx context.Context, _ haven.FenceAction, permit fencing.Pe
 	return nil
 }
 
-func (b *supply) Identity(context.Context) (fencing.GUID, error) { return b.guid, nil }
+func (b *fakeSupply) Identity(context.Context) (fencing.GUID, error) { return b.guid, nil }
 
-const sceneGUID = "a123456789abcdefa123456789abcd01"
+const testGUID = "a123456789abcdefa123456789abcd01"
 
-// P1, P2: the detector gets a trusted off of an outlet only if, whenever in their sessions the
-// readings were true, both outlets were between two offs at one moment, and the BMC was asked
-// afterwards and did not say on. The twin walks through the ticks.
-func TestDetectorOffTwin(t *testing.T) {
-	type said struct {
+// P1, P2: the detector gets a trusted "off" from an outlet only if both outlets were between two "off" readings at
+// one moment, and the BMC was asked afterwards and did not report "on". That must hold wherever in its session
+// each reading was taken. The reference model checks every tick.
+func TestTrustedOffMatchesReferenceModel(t *testing.T) {
+	type reading struct {
 		state    haven.PowerState
 		from, to int
 	}
 	at := func(tick int) time.Time { return time.Unix(1000, 0).Add(time.Duration(tick) * 100 * time.Millisecond) }
-	const on, off, gone = haven.PowerOn, haven.PowerOff, haven.PowerUnknown
-	states := map[string][]haven.PowerState{"a": {off, off, off, on}, "b": {off, off, off, on}, "bmc": {gone, gone, off, on}}
+	const on, off, noAnswer = haven.PowerOn, haven.PowerOff, haven.PowerUnknown
+	states := map[string][]haven.PowerState{"a": {off, off, off, on}, "b": {off, off, off, on}, "bmc": {noAnswer, noAnswer, off, on}}
 	trusted := 0
 	check := func(t *rapid.T) {
-		p := power.NewReadings(map[haven.HostID][][]power.Device{"h": {{answering("a"), answering("b")}, {answering("bmc")}}})
-		all := map[string][]said{}
+		p := power.NewReadings(map[haven.HostID][][]power.Device{"h": {{deviceAnswering("a"), deviceAnswering("b")}, {deviceAnswering("bmc")}}})
+		all := map[string][]reading{}
 		for _, key := range []string{"a", "b", "bmc"} {
-			p.Trust[key].Record(sceneGUID)
+			p.Trust[key].Record(testGUID)
 			end := 0
 			for range rapid.IntRange(1, 4).Draw(t, "readings") {
 				from := end + rapid.IntRange(1, 6).Draw(t, "pause")
 				end = from + rapid.IntRange(1, 4).Draw(t, "length")
-				s := said{rapid.SampledFrom(states[key]).Draw(t, "state"), from, end}
+				s := reading{rapid.SampledFrom(states[key]).Draw(t, "state"), from, end}
 				all[key] = append(all[key], s)
-				if r := (fencing.Reading{State: s.state, GUID: sceneGUID, Start: at(from), Finish: at(end)}); s.state == gone {
+				if r := (fencing.Reading{State: s.state, GUID: testGUID, Start: at(from), Finish: at(end)}); s.state == noAnswer {
 					p.NoteEvent("h", key, r)
 				} else {
 					p.Add("h", key, r)
@@ -156,19 +156,19 @@ func TestDetectorOffTwin(t *testing.T) {
 			}
 			since = max(since, first)
 		}
-		last, failures := gone, 0
+		last, failures := noAnswer, 0
 		for _, s := range all["bmc"] {
-			if s.from >= since && s.state == gone {
+			if s.from >= since && s.state == noAnswer {
 				failures++
 			} else if s.from >= since {
 				last = s.state
 			}
 		}
-		want := together && (last == off || last == gone && failures >= 2)
+		want := together && (last == off || last == noAnswer && failures >= 2)
 		got := slices.ContainsFunc(p.AppendReadings(nil, "h", "m", at(0), ledger.PowerTrust{}, func(time.Time) time.Duration { return 0 }),
 			func(r detector.PowerReading) bool { return r.Device != "bmc" && r.State == off && r.Trusted })
 		if got != want {
-			t.Fatalf("an outlet's off counts: %v; the twin says %v of %v", got, want, all)
+			t.Fatalf("an outlet's off counts: %v; the model says %v of %v", got, want, all)
 		}
 		if got {
 			trusted++
@@ -183,9 +183,9 @@ func TestDetectorOffTwin(t *testing.T) {
 
 // sbd powers a host off that stays plugged in.
 func TestOutletDoesNotContradictACompletedOff(t *testing.T) {
-	sbd := answering("sbd")
+	sbd := deviceAnswering("sbd")
 	sbd.Completion = time.Minute
-	p := power.NewReadings(map[haven.HostID][][]power.Device{"h": {{answering("outlet")}, {sbd}, {answering("bmc")}}})
+	p := power.NewReadings(map[haven.HostID][][]power.Device{"h": {{deviceAnswering("outlet")}, {sbd}, {deviceAnswering("bmc")}}})
 	if others := p.CrossCheckDevices("h", []power.Device{sbd}); len(others) != 1 || others[0].Name != "bmc" {
 		t.Errorf("it may be contradicted by %v", others)
 	}
@@ -202,11 +202,14 @@ func TestSlowDeviceDoesNotPaceOthers(t *testing.T) {
 	}
 }
 
-// P1, P2: an on cancels the off of its own level and host, when it was asked for after that off, and
-// whatever the device says later. P7: nothing else does. The twin keeps one mark for each device.
-func TestOnCancelsOffTwin(t *testing.T) {
+// P1, P2: an "on" reading cancels an "off" of the same level and host if it was requested after that "off",
+// whatever the device reports later. P7: nothing else cancels it. The reference model keeps the last "on" of each
+// device.
+func TestOnCancelsOffAsInReferenceModel(t *testing.T) {
 	at := func(tick int) time.Time { return time.Unix(int64(tick), 0) }
-	device := func(key string) power.Device { return power.Device{Name: "the " + key, Key: key, Driver: &supply{}} }
+	device := func(key string) power.Device {
+		return power.Device{Name: "the " + key, Key: key, Driver: &fakeSupply{}}
+	}
 	fences := map[haven.HostID][][]power.Device{"a": {{device("left"), device("right")}, {device("bmc")}}, "b": {{device("other")}}}
 	hostOf := map[string]haven.HostID{"left": "a", "right": "a", "bmc": "a", "other": "b"}
 	rapid.Check(t, func(t *rapid.T) {
@@ -222,7 +225,7 @@ func TestOnCancelsOffTwin(t *testing.T) {
 			for off := 1; off <= 10; off++ {
 				for n, latest := range []int{max(lastOn["the left"], lastOn["the right"]), lastOn["the bmc"]} {
 					if name, on := p.OnSince("a", fences["a"][n], at(off)); on != (latest >= off) || on && lastOn[name] < off {
-						t.Fatalf("level %d, off at %d: %q cancels it: %t; the twin has %v", n, off, name, on, lastOn)
+						t.Fatalf("level %d, off at %d: %q cancels it: %t; the model has %v", n, off, name, on, lastOn)
 					}
 				}
 			}
@@ -230,9 +233,9 @@ func TestOnCancelsOffTwin(t *testing.T) {
 	})
 }
 
-// P2: the state of a storage fence device is no power reading, and its off is no lie while the host lives.
-func TestStorageIsNoPower(t *testing.T) {
-	b, bmc := &supply{}, &supply{}
+// P2: the state of a storage fence device is not a power reading. Its "off" for a live host causes no distrust.
+func TestStorageFenceStateIsNotAPowerReading(t *testing.T) {
+	b, bmc := &fakeSupply{}, &fakeSupply{}
 	fences := map[haven.HostID][][]power.Device{"a": {{{Name: "scsi", Key: "ks", Address: "ks", Driver: b, Storage: true}, {Name: "bmc", Key: "kb", Address: "kb", Driver: bmc}}}}
 	p := power.NewReadings(fences)
 	at := time.Now().Add(-time.Minute)
@@ -246,41 +249,41 @@ func TestStorageIsNoPower(t *testing.T) {
 		p.RecordAlive("a", []string{"ks", "kb"}, "a1", now.Add(time.Duration(5*i)*time.Second))
 	}
 	if _, why := p.TrustFindings([]string{"ks", "kb"}); why != "" {
-		t.Errorf("it is taken for a liar: %s", why)
+		t.Errorf("the device is distrusted: %s", why)
 	}
 	for _, r := range p.AppendReadings(nil, "a", "m", at.Add(-time.Hour), ledger.PowerTrust{}, func(at time.Time) time.Duration { return 0 }) {
 		if r.Device == "ks" {
-			t.Errorf("the detector is told of its storage: %+v", r)
+			t.Errorf("the detector gets a reading of the storage device: %+v", r)
 		}
 	}
 	if ok, why := p.Trusted("ks", fencing.Reading{Start: time.Now()}, ""); !ok {
 		t.Errorf("it is not trusted: %s", why)
 	}
 	if off := (power.Reading{Reading: fencing.Reading{State: haven.PowerOff}, Device: "kb", Session: 1}); !p.MaybeOffTogether(nil, off) {
-		t.Error("an off of the board waits for a word of the storage")
+		t.Error("an off reading of the BMC waits for a reading of the storage device")
 	}
 }
 
-// slow is a device that takes its time.
-type slow struct {
-	*supply
+// slowSupply is slow to return a reading.
+type slowSupply struct {
+	*fakeSupply
 	takes time.Duration
 }
 
-func (d slow) Power(ctx context.Context) (fencing.Reading, error) {
+func (d slowSupply) Power(ctx context.Context) (fencing.Reading, error) {
 	t := time.NewTimer(d.takes)
 	defer t.Stop()
 	select {
 	case <-t.C:
-		return d.supply.Power(ctx)
+		return d.fakeSupply.Power(ctx)
 	case <-ctx.Done():
 		return fencing.Reading{State: haven.PowerUnknown}, fmt.Errorf("%w: no answer", fencing.ErrUnreachable)
 	}
 }
 
-// Nobody is told that a device failed because an operator's question ended before
-// the device's own time, or because a fence came first.
-func TestWhatSaysNothingAboutADevice(t *testing.T) {
+// A device is not reported as failed if an operator's request timed out before the device's own timeout, or if a
+// fence attempt took priority.
+func TestInterruptedReadIsNotADeviceFailure(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		takes time.Duration
@@ -292,7 +295,7 @@ func TestWhatSaysNothingAboutADevice(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				dev := power.Device{Name: "bmc", Key: "ka", Address: "ka", Driver: slow{&supply{}, tt.takes}, Session: 25 * time.Second}
+				dev := power.Device{Name: "bmc", Key: "ka", Address: "ka", Driver: slowSupply{&fakeSupply{}, tt.takes}, Session: 25 * time.Second}
 				n, log, store := &sentEvents{}, slog.New(slog.DiscardHandler), ledger.NewStore()
 				cfg := &config.Config{Hosts: map[haven.HostID]config.Host{"a": {ID: "a"}}}
 				node := consensus.New(consensus.Deps{Config: config.NewLive(cfg), Log: log, Ledger: store})
@@ -312,10 +315,10 @@ func TestWhatSaysNothingAboutADevice(t *testing.T) {
 				w := devices.ReadDevices(t.Context(), "a")[0]
 				synctest.Wait()
 				if len(n.events) > 0 {
-					t.Errorf("told: %+v", n.events)
+					t.Errorf("notices: %+v", n.events)
 				}
 				if (w.Failed == "") != (tt.takes == time.Second) {
-					t.Errorf("the operator is told %+v", w)
+					t.Errorf("the operator gets %+v", w)
 				}
 				time.Sleep(time.Minute) // The fence's reading ends.
 			})

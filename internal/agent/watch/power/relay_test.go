@@ -6,23 +6,22 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// TestWays: a way that is closed makes room for the other one, and a delegate
-// that could is asked again.
-func TestWays(t *testing.T) {
+// When the direct route or a delegate fails, the other route is tried. A delegate that succeeded is used again.
+func TestRouteAlternatesBetweenDirectAndDelegate(t *testing.T) {
 	steps := []struct {
 		name     string
 		delegate haven.HostID
 		reached  bool
 		want     Route
 	}{
-		{"the own way is open", "", true, Route{}},
-		{"it closes", "", false, Route{relayed: true}},
-		{"a delegate can", "kvm-2", true, Route{relayed: true, lastDelegate: "kvm-2"}},
+		{"the direct route works", "", true, Route{}},
+		{"it fails", "", false, Route{relayed: true}},
+		{"a delegate succeeds", "kvm-2", true, Route{relayed: true, lastDelegate: "kvm-2"}},
 		{"and again", "kvm-2", true, Route{relayed: true, lastDelegate: "kvm-2"}},
-		{"it cannot any more", "kvm-2", false, Route{FailedRelays: 1}},
-		{"nor is the own way open", "", false, Route{relayed: true, FailedRelays: 1}},
-		{"another delegate cannot either", "kvm-3", false, Route{FailedRelays: 2}},
-		{"the own way is open again", "", true, Route{FailedRelays: 2}},
+		{"the delegate fails", "kvm-2", false, Route{FailedRelays: 1}},
+		{"the direct route still fails", "", false, Route{relayed: true, FailedRelays: 1}},
+		{"another delegate fails too", "kvm-3", false, Route{FailedRelays: 2}},
+		{"the direct route works again", "", true, Route{FailedRelays: 2}},
 	}
 	r := newRelays()
 	for _, s := range steps {

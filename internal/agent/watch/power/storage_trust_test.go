@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-func TestStorageTrustCommands(t *testing.T) {
+func TestStorageTrustFollowsReadingsAndSettings(t *testing.T) {
 	dev := Device{Name: "san", Key: "a/san", fingerprint: "new"}
 	trust := func(device, fingerprint string) []ledger.Command {
 		return []ledger.Command{ledger.TrustStorage{Host: "a", Device: device, Fingerprint: fingerprint}}

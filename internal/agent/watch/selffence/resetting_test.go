@@ -8,20 +8,20 @@ import (
 	"github.com/haven-ha/haven/fencing/watchdog"
 )
 
-// A host that resets itself pets its watchdog no more: a reset that hangs is ended
-// by that. When the pill is taken back before, it is petted again.
+// A host that is resetting itself stops petting its watchdog, so that the watchdog ends a reset that hangs.
+// Petting resumes if the pill is withdrawn first.
 func TestResettingHostPetsNoWatchdog(t *testing.T) {
-	bench := &petCounter{}
-	gd := New(Deps{})
-	gd.pills, gd.Watchdog = &pillState{}, &Keeper{device: bench}
+	device := &petCounter{}
+	guard := New(Deps{})
+	guard.pills, guard.Watchdog = &pillState{}, &Keeper{device: device}
 	for _, tc := range []struct {
 		resets bool
 		pets   int
 	}{{false, 1}, {true, 1}, {true, 1}, {false, 2}} {
-		gd.setResetting(tc.resets)
-		done := gd.Watchdog.operateDevice(watchdog.Output{Do: watchdog.Pet})
-		if bench.pets != tc.pets || errors.Is(done.Err, errResetting) != tc.resets || gd.Resetting() != tc.resets {
-			t.Errorf("resetting %t: %d pets, want %d; %v", tc.resets, bench.pets, tc.pets, done.Err)
+		guard.setResetting(tc.resets)
+		done := guard.Watchdog.operateDevice(watchdog.Output{Do: watchdog.Pet})
+		if device.pets != tc.pets || errors.Is(done.Err, errResetting) != tc.resets || guard.Resetting() != tc.resets {
+			t.Errorf("resetting %t: %d pets, want %d; %v", tc.resets, device.pets, tc.pets, done.Err)
 		}
 	}
 	none := New(Deps{})
@@ -40,7 +40,7 @@ func TestPillWatchNoticesSuspension(t *testing.T) {
 		awake, sleep time.Duration
 		slept        bool
 	}{
-		{"the first look", 0, 0, false},
+		{"the first check", 0, 0, false},
 		{"the next one", 500 * time.Millisecond, 0, false},
 		{"a late one", 3 * time.Second, 0, false},
 		{"after a night", 500 * time.Millisecond, 8 * time.Hour, true},

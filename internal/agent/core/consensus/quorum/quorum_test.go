@@ -18,7 +18,7 @@ func hosts(letters string) []haven.HostID {
 	return all
 }
 
-func TestLost(t *testing.T) {
+func TestLostQuorumNamesUnreachableVoters(t *testing.T) {
 	for _, tt := range []struct{ voters, reachable, lost, says string }{
 		{"", "a", "", ""},
 		{"abc", "ab", "", ""},
@@ -42,7 +42,7 @@ func TestPowerCommandsAreAdvisedOnlyForAHostWithADevice(t *testing.T) {
 	}
 }
 
-func TestNoVoter(t *testing.T) {
+func TestReportsWhenNoReachableHostIsAVoter(t *testing.T) {
 	p, found := quorum.NoVoter(hosts("dcba"), hosts("ac"), hosts("abcd"))
 	if want := "b, d: unreachable, and no reachable host is a voter, so there is no quorum"; !found || p.Text() != want || !strings.Contains(p.Fix, "'haven fence on b'") {
 		t.Errorf("got %+v, want %q", p, want)
@@ -52,7 +52,7 @@ func TestNoVoter(t *testing.T) {
 	}
 }
 
-func TestOtherMaster(t *testing.T) {
+func TestJoinsOnlyReadyMasterOfNewestLedger(t *testing.T) {
 	hello := func(generation uint64, role *peer.RaftRole) peer.Hello {
 		return peer.Hello{Identity: peer.Identity{Host: "m"}, Master: "m", Generation: generation, Raft: role}
 	}

@@ -41,7 +41,7 @@ func TestLabGuestKeepsItsState(t *testing.T) {
 		if want := (uefiguest.Report{Boots: boots, UEFIBoots: boots, TPMBoots: boots, TPMSecret: secret}); report != want {
 			t.Fatalf("the guest reports %+v, want %+v", report, want)
 		}
-		states = append(states, travel(t, capture(t, s, l)))
+		states = append(states, sealAndOpen(t, capture(t, s, l)))
 		if boots > 1 {
 			if err := s.Restore(t.Context(), states[0], false); !errors.Is(err, ErrInUse) {
 				t.Errorf("restore under the running guest: %v", err)

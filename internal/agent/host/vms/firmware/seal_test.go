@@ -28,7 +28,7 @@ func stateOf(content []byte) State {
 	return newState([]part{{Kind: kindNVRAM, Path: "/var/lib/vars.fd", Size: len(content), content: content}})
 }
 
-func TestSealAndOpen(t *testing.T) {
+func TestSealedStateOpensOnlyIntactWithItsKeyAndVM(t *testing.T) {
 	state := stateOf(volume(256, "secret"))
 	sealed, err := testKeys("a", "b").Seal(vm, state)
 	ok(t, err)
@@ -78,7 +78,7 @@ func TestFormatIsStable(t *testing.T) {
 	}
 }
 
-func TestSizeLimits(t *testing.T) {
+func TestOversizedOrMalformedStateIsRefused(t *testing.T) {
 	content := volume(400<<10, "x")
 	_, _ = rand.NewChaCha8([32]byte{}).Read(content[100:])
 	if _, err := testKeys("a").Seal(vm, stateOf(content)); err == nil || !strings.Contains(err.Error(), "300 KiB") {

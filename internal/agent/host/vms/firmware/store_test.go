@@ -38,7 +38,7 @@ func write(t testing.TB, path string, data []byte) {
 	ok(t, os.WriteFile(path, data, 0o640))
 }
 
-func holds(t *testing.T, path string, want []byte) {
+func wantContent(t *testing.T, path string, want []byte) {
 	t.Helper()
 	if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("%s has other content than expected: %v", path, err)
@@ -71,7 +71,7 @@ func blob(text string) []byte {
 
 func permall(l Location) string { return filepath.Join(l.TPMDir, "tpm2-00.permall") }
 
-func fill(t testing.TB, l Location, text string) {
+func writeState(t testing.TB, l Location, text string) {
 	t.Helper()
 	write(t, l.NVRAM, variables(text))
 	write(t, permall(l), blob(text))
@@ -89,8 +89,8 @@ func capture(t testing.TB, s *Store, l Location) State {
 	return state
 }
 
-// travel returns the state as another host gets it.
-func travel(t testing.TB, state State) State {
+// sealAndOpen returns the state as another host gets it.
+func sealAndOpen(t testing.TB, state State) State {
 	t.Helper()
 	sealed, err := testKeys("a").Seal(vm, state)
 	ok(t, err)
@@ -99,25 +99,25 @@ func travel(t testing.TB, state State) State {
 	return state
 }
 
-func TestRestoreOnEmptyHost(t *testing.T) {
+func TestRestoreOnEmptyHostKeepsModesAndOwners(t *testing.T) {
 	root, l := newLocation(t)
 	s := &Store{}
-	fill(t, l, "one")
+	writeState(t, l, "one")
 	ok(t, os.Chmod(permall(l), 0o640))
 	uid := os.Getuid()
 	if uid == 0 {
 		uid = 1 // daemon or bin
 		ok(t, errors.Join(os.Chown(l.TPMDir, uid, -1), os.Chown(permall(l), uid, -1)))
 	}
-	state := travel(t, capture(t, s, l))
+	state := sealAndOpen(t, capture(t, s, l))
 	ok(t, os.RemoveAll(root))
 	if s.Present(t.Context(), l) {
 		t.Error("removed state is present")
 	}
 	defer syscall.Umask(syscall.Umask(0o077)) // as the agent's unit sets it
 	ok(t, s.Restore(t.Context(), state, false))
-	holds(t, l.NVRAM, variables("one"))
-	holds(t, permall(l), blob("one"))
+	wantContent(t, l.NVRAM, variables("one"))
+	wantContent(t, permall(l), blob("one"))
 	for path, want := range map[string][2]int{filepath.Dir(l.TPMDir): {0o711, os.Getuid()}, l.TPMDir: {0o700, uid}, permall(l): {0o640, uid}} {
 		var st syscall.Stat_t
 		ok(t, syscall.Stat(path, &st))
@@ -130,39 +130,39 @@ func TestRestoreOnEmptyHost(t *testing.T) {
 	}
 }
 
-func TestRestoreOverLocalFiles(t *testing.T) {
+func TestRestoreKeepsLocalFilesOrMovesThemAside(t *testing.T) {
 	_, l := newLocation(t)
 	s := &Store{}
-	fill(t, l, "copy")
+	writeState(t, l, "copy")
 	state := capture(t, s, l)
 
-	fill(t, l, "local")
+	writeState(t, l, "local")
 	ok(t, s.Restore(t.Context(), state, true))
-	holds(t, l.NVRAM, variables("local"))
-	holds(t, permall(l), blob("local"))
+	wantContent(t, l.NVRAM, variables("local"))
+	wantContent(t, permall(l), blob("local"))
 
 	write(t, permall(l), blob("local")[:12])
 	ok(t, s.Restore(t.Context(), state, true))
-	holds(t, l.NVRAM, variables("local"))
-	holds(t, permall(l), blob("copy"))
+	wantContent(t, l.NVRAM, variables("local"))
+	wantContent(t, permall(l), blob("copy"))
 
-	fill(t, l, "local")
+	writeState(t, l, "local")
 	for _, stale := range []string{"tpm2-00.volatilestate", "tpm-00.savestate", "tpm-00.permall", "TMP2-00.permall"} {
 		write(t, filepath.Join(l.TPMDir, stale), blob("stale"))
 	}
 	for range 2 { // A second attempt must not lose what the first one set aside.
 		ok(t, s.Restore(t.Context(), state, false))
 	}
-	holds(t, l.NVRAM, variables("copy"))
-	holds(t, l.NVRAM+asideSuffix, variables("local"))
-	holds(t, l.TPMDir+".permall"+asideSuffix, blob("local"))
-	holds(t, permall(l), blob("copy"))
+	wantContent(t, l.NVRAM, variables("copy"))
+	wantContent(t, l.NVRAM+asideSuffix, variables("local"))
+	wantContent(t, l.TPMDir+".permall"+asideSuffix, blob("local"))
+	wantContent(t, permall(l), blob("copy"))
 	if left, _ := os.ReadDir(l.TPMDir); len(left) != 1 {
 		t.Errorf("the TPM directory holds %v", left)
 	}
 }
 
-func TestRestoreRefuses(t *testing.T) {
+func TestRestoreRefusesUnsafePaths(t *testing.T) {
 	dir, s := t.TempDir(), &Store{}
 	write(t, dir+"/notes", []byte("the operator's own"))
 	write(t, dir+"/locked", variables("running"))
@@ -183,8 +183,8 @@ func TestRestoreRefuses(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", path, err, want)
 		}
 	}
-	holds(t, dir+"/notes", []byte("the operator's own"))
-	holds(t, dir+"/locked", variables("running"))
+	wantContent(t, dir+"/notes", []byte("the operator's own"))
+	wantContent(t, dir+"/locked", variables("running"))
 
 	ok(t, os.Symlink("/etc", dir+"/link"))
 	for _, path := range []string{"/vars.fd", "/usr/share/OVMF/vars.fd", "/var/../etc/vars.fd", dir + "/link/new/vars.fd"} {
@@ -194,12 +194,12 @@ func TestRestoreRefuses(t *testing.T) {
 	}
 }
 
-func TestCaptureRejects(t *testing.T) {
+func TestCaptureRejectsMissingOrDamagedState(t *testing.T) {
 	badSum := variables("x")
 	badSum[0]++
 	for name, tc := range map[string]struct {
-		spoil func(Location) error
-		want  error
+		damage func(Location) error
+		want   error
 	}{
 		"no variables":    {func(l Location) error { return os.Remove(l.NVRAM) }, ErrNotYet},
 		"empty directory": {func(l Location) error { return os.Remove(permall(l)) }, ErrNotYet},
@@ -211,8 +211,8 @@ func TestCaptureRejects(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, l := newLocation(t)
-			fill(t, l, "one")
-			ok(t, tc.spoil(l))
+			writeState(t, l, "one")
+			ok(t, tc.damage(l))
 			s := &Store{}
 			if _, err := s.Capture(t.Context(), l); !errors.Is(err, tc.want) || s.Present(t.Context(), l) {
 				t.Errorf("got %v, want %v and the state absent", err, tc.want)
@@ -221,9 +221,9 @@ func TestCaptureRejects(t *testing.T) {
 	}
 }
 
-// TestCaptureDuringWrites: a writer advances a counter at the file's beginning and then at
-// its end. A torn read shows a newer end than beginning, which the file never had.
-func TestCaptureDuringWrites(t *testing.T) {
+// A writer advances a counter at the file's beginning and then at its end. A torn read shows a newer end than
+// beginning, which the file never had.
+func TestCaptureDuringWritesIsNeverTorn(t *testing.T) {
 	const size, head, tail = 1 << 20, 128, 1<<20 - 8
 	l := Location{NVRAM: t.TempDir() + "/vars.fd"}
 	write(t, l.NVRAM, volume(size, "\x00"))
@@ -256,14 +256,14 @@ func TestCaptureDuringWrites(t *testing.T) {
 	check(capture(t, s, l))
 }
 
-func TestStamp(t *testing.T) {
+func TestStampChangesWithEveryWrite(t *testing.T) {
 	_, l := newLocation(t)
 	s := &Store{}
 	last := s.Stamp(l)
 	if s.Stamp(l) != last {
 		t.Error("the stamp of missing files changes")
 	}
-	fill(t, l, "one")
+	writeState(t, l, "one")
 	for i := range 200 { // Many of these writes fall into one tick of the file system's clock.
 		if i%2 == 0 {
 			write(t, permall(l), blob("two"))
@@ -287,27 +287,27 @@ func TestStamp(t *testing.T) {
 
 func BenchmarkStamp(b *testing.B) {
 	_, l := newLocation(b)
-	fill(b, l, "one")
+	writeState(b, l, "one")
 	s := &Store{}
 	for b.Loop() {
 		s.Stamp(l)
 	}
 }
 
-func TestReset(t *testing.T) {
+func TestResetMovesStateAside(t *testing.T) {
 	_, l := newLocation(t)
 	s := &Store{}
 	ok(t, s.Reset(t.Context(), l))
 	for _, text := range []string{"one", "two"} {
-		fill(t, l, text)
+		writeState(t, l, text)
 		ok(t, s.Reset(t.Context(), l))
 		for _, path := range []string{l.NVRAM, l.TPMDir} {
 			if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("%s is still there: %v", path, err)
 			}
 		}
-		holds(t, l.NVRAM+asideSuffix, variables(text))
-		holds(t, permall(Location{TPMDir: l.TPMDir + asideSuffix}), blob(text))
+		wantContent(t, l.NVRAM+asideSuffix, variables(text))
+		wantContent(t, permall(Location{TPMDir: l.TPMDir + asideSuffix}), blob(text))
 	}
 }
 
@@ -321,7 +321,7 @@ func (n inodes) Identify(_ context.Context, path string) (string, error) {
 	return fmt.Sprintf("f1:nfs4:%d:::", n[path]), nil
 }
 
-func TestSharedState(t *testing.T) {
+func TestSharedStateIsIdentifiedButNotCopied(t *testing.T) {
 	root, l := newLocation(t)
 	onNFS := func(files inodes) *Store {
 		return &Store{Files: files, mounts: func() (fileid.Mounts, error) {
@@ -333,7 +333,7 @@ func TestSharedState(t *testing.T) {
 		t.Errorf("empty TPM directory: %v", err)
 	}
 	files[permall(l)] = 3
-	state := travel(t, capture(t, onNFS(files), l))
+	state := sealAndOpen(t, capture(t, onNFS(files), l))
 	want := []haven.Need{{Kind: haven.NeedDisk, Name: l.NVRAM, Value: "f1:nfs4:1:::"}, {Kind: haven.NeedDisk, Name: l.TPMDir, Value: "f1:nfs4:2:::"}}
 	if !slices.Equal(state.Needs(), want) {
 		t.Errorf("needs %v, want %v", state.Needs(), want)
@@ -351,21 +351,21 @@ func TestSharedState(t *testing.T) {
 	// The files under the mount are not read, written or moved.
 	s := onNFS(files)
 	before := s.Stamp(l)
-	fill(t, l, "copy")
+	writeState(t, l, "copy")
 	local := capture(t, &Store{}, l)
-	fill(t, l, "shared")
+	writeState(t, l, "shared")
 	if err := s.Restore(t.Context(), local, false); err == nil {
 		t.Error("a local copy was accepted for a shared path")
 	}
 	ok(t, s.Reset(t.Context(), l))
-	holds(t, l.NVRAM, variables("shared"))
+	wantContent(t, l.NVRAM, variables("shared"))
 	if s.Stamp(l) != before {
 		t.Error("Stamp looked at shared storage")
 	}
 }
 
-// TestRealFormats validates what the real tools write, whole and cut short.
-func TestRealFormats(t *testing.T) {
+// Files that the real tools write are valid, and truncated ones are not.
+func TestRealFormatsAreValidUnlessTruncated(t *testing.T) {
 	for name, command := range map[string]string{
 		"qcow2":             "qemu-img convert -O qcow2 raw vars",
 		"qcow2 as Fedora's": "qemu-img convert -O qcow2 -o cluster_size=4096 raw vars",
@@ -394,7 +394,7 @@ func TestRealFormats(t *testing.T) {
 				l.TPMDir = dir + "/single"
 			}
 			s := &Store{}
-			state := travel(t, capture(t, s, l))
+			state := sealAndOpen(t, capture(t, s, l))
 			p := state.parts()[0]
 			file := filepath.Join(p.Path, p.Name)
 			ok(t, os.Truncate(file, int64(p.Size/2)))
@@ -402,7 +402,7 @@ func TestRealFormats(t *testing.T) {
 				t.Error("half of the file is valid")
 			}
 			ok(t, s.Restore(t.Context(), state, true))
-			holds(t, file, p.content)
+			wantContent(t, file, p.content)
 		})
 	}
 }

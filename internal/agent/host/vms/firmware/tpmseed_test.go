@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestLosesTPM(t *testing.T) {
+func TestOnlyClearedOrRemovedTPMCountsAsLost(t *testing.T) {
 	tpm := func(content string) State { return newState([]part{{Kind: kindTPM, content: []byte(content)}}) }
 	head := "\x00\x04\x12\x21\x34\x43\x00\x04\x00" + strings.Repeat("\x00\x10", 3) + strings.Repeat("\x00\x00", 5)
 	before := tpm(head + "\x00\x00\x00\x01E\x00\x01S")

@@ -49,7 +49,7 @@ func replicated(t *testing.T) *host {
 	h.state.Generation, h.state.Level = 1, ledger.HistoryLevel
 	h.state.VMs[vmID] = &ledger.VM{ID: vmID, LastHost: "a"}
 	h.startAgent("a", "boot1")
-	h.settlesOn(sample())
+	h.wantSynced(sample())
 	return h
 }
 
@@ -64,7 +64,7 @@ func (h *host) round() {
 	h.Round(h.t.Context(), h.now, []haven.VMInfo{{ID: vmID, State: haven.VMRunning}})
 }
 
-func (h *host) settlesOn(want vmrestart.History) {
+func (h *host) wantSynced(want vmrestart.History) {
 	h.t.Helper()
 	h.round()
 	saved, err := Open(testKeys(), vmID, h.vm().SnapshotMetadata.Data)
@@ -122,21 +122,21 @@ func TestUnchangedVMCostsNothing(t *testing.T) {
 	}
 }
 
-func TestDeletionWhileAgentIsStopped(t *testing.T) {
+func TestDeletionWhileAgentIsStoppedIsReplicated(t *testing.T) {
 	h := replicated(t)
 	h.local = vmrestart.History{}
 	h.startAgent("a", "boot1")
-	h.settlesOn(vmrestart.History{})
+	h.wantSynced(vmrestart.History{})
 }
 
-func TestRebootedHost(t *testing.T) {
+func TestRebootedHostRestoresOnlyLostMetadata(t *testing.T) {
 	h := replicated(t)
 	h.local = vmrestart.History{} // reinstalled
 	h.startAgent("a", "boot2")
-	h.settlesOn(sample())
+	h.wantSynced(sample())
 	h.local.Snapshots = nil // deleted just before the reboot
 	h.startAgent("a", "boot3")
-	h.settlesOn(vmrestart.History{Checkpoints: sample().Checkpoints})
+	h.wantSynced(vmrestart.History{Checkpoints: sample().Checkpoints})
 }
 
 func TestFailedRestoreKeepsTheCopy(t *testing.T) {
@@ -148,7 +148,7 @@ func TestFailedRestoreKeepsTheCopy(t *testing.T) {
 		t.Errorf("the problem is %q", h.vm().SnapshotMetadata.Problem)
 	}
 	h.restoreErr = nil
-	h.settlesOn(sample())
+	h.wantSynced(sample())
 }
 
 func TestFailedMigrationKeepsSnapshots(t *testing.T) {
@@ -168,7 +168,7 @@ func TestFailedMigrationKeepsSnapshots(t *testing.T) {
 			if h.restoreErr = nil; agentDies {
 				h.startAgent("a", "boot1")
 			}
-			h.settlesOn(sample())
+			h.wantSynced(sample())
 		}
 	}
 }
@@ -186,7 +186,7 @@ func TestSnapshotsStayWithoutACopy(t *testing.T) {
 	}
 }
 
-func TestChangesAroundAMigration(t *testing.T) {
+func TestChangesAroundAMigrationAreKept(t *testing.T) {
 	h, late := replicated(t), []vmrestart.HistoryEntry{{Name: "late"}}
 	if restore, err := h.Migrate(t.Context(), vmID, func() error { h.local.Checkpoints = late; return nil }); !restore || err != nil {
 		t.Fatalf("Migrate() = %v, %v", restore, err)
@@ -199,7 +199,7 @@ func TestChangesAroundAMigration(t *testing.T) {
 	h.local.Snapshots = nil // deleted before the ledger knows the new host
 	h.round()
 	h.vm().LastHost = "b"
-	h.settlesOn(vmrestart.History{Checkpoints: late})
+	h.wantSynced(vmrestart.History{Checkpoints: late})
 }
 
 func TestCrashIsReportedUntilTheNextCheckpoint(t *testing.T) {
@@ -207,11 +207,11 @@ func TestCrashIsReportedUntilTheNextCheckpoint(t *testing.T) {
 	h.crashed, h.stamp.Process, h.saveErr = true, 2, haven.ErrNotMaster
 	h.round()
 	h.saveErr = nil
-	if h.settlesOn(vmrestart.History{Snapshots: sample().Snapshots}); !h.vm().SnapshotMetadata.NeedsFullBackup {
+	if h.wantSynced(vmrestart.History{Snapshots: sample().Snapshots}); !h.vm().SnapshotMetadata.NeedsFullBackup {
 		t.Error("no full backup is asked for")
 	}
 	h.local, h.stamp.Checkpoints = sample(), 1
-	if h.settlesOn(sample()); h.vm().SnapshotMetadata.NeedsFullBackup {
+	if h.wantSynced(sample()); h.vm().SnapshotMetadata.NeedsFullBackup {
 		t.Error("a full backup is still asked for")
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// foreign is a master that knows these files as other VMs' disks.
-func foreign(files ...string) peer.ImageLookup {
+// foreignImages is a master that knows these files as other VMs' disks.
+func foreignImages(files ...string) peer.ImageLookup {
 	return func(_ context.Context, q peer.ImageQuery) (answer peer.ForeignImages, _ error) {
 		for _, image := range q.Images {
 			if q.VM == vmID && slices.Contains(files, filepath.Base(image.Name)) {
@@ -40,8 +40,8 @@ func TestHeaderInAnotherGuestsDiskHoldsNoStart(t *testing.T) {
 	check := func(lookUp peer.ImageLookup) error {
 		return h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, xml, peer.DiskCheck{}, lookUp)
 	}
-	p.ok(check(foreign(guest)))
-	p.ok(h.CheckHandStart(t.Context(), xml, peer.LastRun{Disks: p.sum("a.img")}, "virsh start db", foreign(guest)))
+	p.ok(check(foreignImages(guest)))
+	p.ok(h.CheckHandStart(t.Context(), xml, peer.LastRun{Disks: p.sum("a.img")}, "virsh start db", foreignImages(guest)))
 
 	noMaster := func(context.Context, peer.ImageQuery) (peer.ForeignImages, error) {
 		return peer.ForeignImages{}, haven.ErrNotMaster
@@ -50,7 +50,7 @@ func TestHeaderInAnotherGuestsDiskHoldsNoStart(t *testing.T) {
 		t.Errorf("without a master: %v, want an error after which the start is tried again", err)
 	}
 	p.write("a.1>a.img", guest)
-	if err := check(foreign(guest)); !errors.Is(err, vmrestart.ErrSuperseded) || strings.Contains(err.Error(), guest) {
+	if err := check(foreignImages(guest)); !errors.Is(err, vmrestart.ErrSuperseded) || strings.Contains(err.Error(), guest) {
 		t.Errorf("beside a real snapshot: %v", err)
 	}
 }

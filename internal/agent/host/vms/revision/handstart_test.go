@@ -42,7 +42,7 @@ func TestHandStartNeedsTheNewestDisks(t *testing.T) {
 			if tt.seen != "" {
 				last.Disks = p.sum(tt.seen)
 			}
-			err = h.CheckHandStart(t.Context(), p.xml(2, tt.start), last, "virsh start db", foreign())
+			err = h.CheckHandStart(t.Context(), p.xml(2, tt.start), last, "virsh start db", foreignImages())
 			if tt.advised == "" {
 				p.ok(err)
 				return
@@ -59,7 +59,7 @@ func TestHandStartNeedsTheNewestDisks(t *testing.T) {
 			if diskSum(advised) != p.sum(tt.advised) {
 				t.Errorf("the advised definition is %s, want the disks %s", advised, tt.advised)
 			}
-			p.ok(h.CheckHandStart(t.Context(), advised, last, "virsh start db", foreign()))
+			p.ok(h.CheckHandStart(t.Context(), advised, last, "virsh start db", foreignImages()))
 		})
 	}
 }

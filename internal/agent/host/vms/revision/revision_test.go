@@ -123,7 +123,7 @@ func TestDiskSumIsStable(t *testing.T) {
 	}
 }
 
-func TestCheckDisks(t *testing.T) {
+func TestStartIsRefusedIfANewerImageExists(t *testing.T) {
 	for name, tt := range map[string]struct {
 		before, disk, after string // images written before and after the definition was recorded
 		home                bool
@@ -145,7 +145,7 @@ func TestCheckDisks(t *testing.T) {
 			p, h := newPool(t, strings.Fields(tt.before)...)
 			q := p.record(h, tt.disk, tt.disk)
 			p.write(strings.Fields(tt.after)...)
-			err := h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, q.XML, peer.DiskCheck{Unused: q.Facts.Source.Unused, RanFromLocalDefinition: tt.home}, foreign())
+			err := h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, q.XML, peer.DiskCheck{Unused: q.Facts.Source.Unused, RanFromLocalDefinition: tt.home}, foreignImages())
 			if tt.newer == "" {
 				p.ok(err)
 				return
@@ -161,7 +161,7 @@ func TestCheckDisks(t *testing.T) {
 	}
 }
 
-func TestRevise(t *testing.T) {
+func TestReviseMergesLiveAndStoredDisks(t *testing.T) {
 	p, h := newPool(t, "a.img", "b.img", "c.img", "a.1>a.img", "b.1>b.img")
 	for name, tt := range map[string]struct {
 		live, stored string // when it was recorded
@@ -207,7 +207,7 @@ func TestRevise(t *testing.T) {
 	}
 }
 
-func TestRevisedNeeds(t *testing.T) {
+func TestRevisedNeedsFollowTheImageChain(t *testing.T) {
 	p, h := newPool(t, "a.img", "a.1>a.img", "flat.1", "local.img", "thin.1>local.img")
 	p.ok(os.Remove(p.dir + "/local.img"))
 	for name, tt := range map[string]struct{ disk, needs, now, want string }{

@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-func TestRevisedWrites(t *testing.T) {
+func TestRevisedWritesKeepRecordedIdentities(t *testing.T) {
 	h := Host{WritableDisks: func(context.Context, []byte) ([]haven.WritableDisk, error) {
 		return []haven.WritableDisk{{Name: "/overlay", ID: "new"}, {Name: "/data", ID: "seen here", Shareable: true}}, nil
 	}}

@@ -95,7 +95,7 @@ func (m *machine) tpm() string {
 	return string(data[min(10, len(data)):])
 }
 
-func TestWhichFirmwareStateIsUsed(t *testing.T) {
+func TestStartUsesCurrentFirmwareStateOrIsRefused(t *testing.T) {
 	const none, current, outdated, foreign = "none", "current", "outdated", "sealed with another key"
 	tests := []struct {
 		copy, local  string

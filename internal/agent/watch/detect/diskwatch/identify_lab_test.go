@@ -14,9 +14,8 @@ import (
 	"github.com/haven-ha/haven/test/lab/labfs"
 )
 
-// TestLabIdentify: two mounts of one export show the same file. When one hangs, its callers
-// fail and the other still answers (P8).
-func TestLabIdentify(t *testing.T) {
+// Two mounts of one export show the same file. When one hangs, its callers fail and the other still answers (P8).
+func TestLabFileHasOneIdentityAcrossMounts(t *testing.T) {
 	export := t.TempDir()
 	if err := errors.Join(appendTo(export+"/disk"), os.WriteFile(export+"/copy", []byte("journal"), 0o644)); err != nil {
 		t.Fatal(err)

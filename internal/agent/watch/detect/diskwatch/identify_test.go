@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
-func TestIdentify(t *testing.T) {
+func TestIdentifyServesConcurrentCallers(t *testing.T) {
 	r, dir := newReader(t, time.Minute), t.TempDir()
 	want, err := fileid.Of(dir)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/haven-ha/haven/test/lab/labfs"
 )
 
-// mount mounts one host's view of the export, and returns where, and its control.
+// mount mounts one host's view of the export, and returns the mount point and its control.
 func mount(t *testing.T, o labfs.Options) (string, labfs.Control) {
 	t.Helper()
 	dir := t.TempDir()
@@ -46,8 +46,8 @@ func mount(t *testing.T, o labfs.Options) (string, labfs.Control) {
 	return o.Mount, c
 }
 
-// writer appends to a file as the VM of another host does.
-func writer(t *testing.T, path string) (stop func()) {
+// startWriter appends to a file as the VM of another host does.
+func startWriter(t *testing.T, path string) (stop func()) {
 	t.Helper()
 	quit, ended := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -77,9 +77,8 @@ func appendTo(path string) error {
 	return errors.Join(err, f.Close())
 }
 
-// follow reads a disk again and again, and hands each conclusion over until it is
-// told that this was enough.
-func follow(t *testing.T, r *Reader, cfg Config, path string, enough func(time.Duration, Observation) bool) {
+// follow reads a disk repeatedly, and passes each observation to done until that returns true.
+func follow(t *testing.T, r *Reader, cfg Config, path string, done func(time.Duration, Observation) bool) {
 	t.Helper()
 	tr := NewTracker(cfg)
 	tr.Watch([]Disk{{VM: vmA, Path: path}}, false)
@@ -95,7 +94,7 @@ func follow(t *testing.T, r *Reader, cfg Config, path string, enough func(time.D
 			tr.Record(got)
 		}
 		now := time.Since(begun)
-		if enough(now, tr.Evaluate(now)) {
+		if done(now, tr.Evaluate(now)) {
 			return
 		}
 		select {
@@ -106,11 +105,9 @@ func follow(t *testing.T, r *Reader, cfg Config, path string, enough func(time.D
 	}
 }
 
-// TestLabAttributeCache guards P5 on a file system whose attributes are cached, as
-// those of an NFS client are: a disk that is written is never idle, and one that is
-// not becomes idle. The kernel's cache is passed by; that of the storage itself is
-// covered by the time that idleness takes.
-func TestLabAttributeCache(t *testing.T) {
+// P5, with cached attributes as on an NFS client: a disk that is written is never idle, and one that is not
+// becomes idle. The reader bypasses the kernel's cache, and the idle time covers the storage's own.
+func TestLabCachedAttributesDoNotHideWrites(t *testing.T) {
 	cfg := Config{Idle: 4 * time.Second, Repeats: 3, Gap: 2 * time.Second}
 	for _, tt := range []struct {
 		name string
@@ -123,29 +120,29 @@ func TestLabAttributeCache(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.o.Export = t.TempDir()
 			at, _ := mount(t, tt.o)
-			disk, seen := filepath.Join(tt.o.Export, "disk"), filepath.Join(at, "disk")
+			disk, mounted := filepath.Join(tt.o.Export, "disk"), filepath.Join(at, "disk")
 			if err := appendTo(disk); err != nil {
 				t.Fatal(err)
 			}
-			// What a plain stat says is old: the cache is really there.
-			before, err := os.Stat(seen)
+			// A plain stat returns old attributes, which shows that the cache is active.
+			before, err := os.Stat(mounted)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if err := appendTo(disk); err != nil {
 				t.Fatal(err)
 			}
-			if after, err := os.Stat(seen); err != nil || after.Size() != before.Size() {
+			if after, err := os.Stat(mounted); err != nil || after.Size() != before.Size() {
 				t.Fatalf("a plain stat says %v, %v: nothing is cached here", after, err)
 			}
-			if a, err := blockio.Stat(seen); err != nil || !a.Shared || !a.Regular || tt.o.AttrLag == 0 && a.Size == uint64(before.Size()) {
+			if a, err := blockio.Stat(mounted); err != nil || !a.Shared || !a.Regular || tt.o.AttrLag == 0 && a.Size == uint64(before.Size()) {
 				t.Fatalf("Stat() = %+v, %v, size before %d", a, err, before.Size())
 			}
 
 			r := newReader(t, time.Second)
-			stop := writer(t, disk)
+			stop := startWriter(t, disk)
 			active := 0
-			follow(t, r, cfg, seen, func(now time.Duration, s Observation) bool {
+			follow(t, r, cfg, mounted, func(now time.Duration, s Observation) bool {
 				switch s.Active {
 				case haven.No:
 					t.Errorf("idle after %s while it is written: %+v", now, s)
@@ -160,7 +157,7 @@ func TestLabAttributeCache(t *testing.T) {
 			if active == 0 {
 				t.Error("never found active")
 			}
-			follow(t, r, cfg, seen, func(now time.Duration, s Observation) bool {
+			follow(t, r, cfg, mounted, func(now time.Duration, s Observation) bool {
 				if s.Active == haven.No {
 					return true
 				}
@@ -174,9 +171,8 @@ func TestLabAttributeCache(t *testing.T) {
 	}
 }
 
-// TestLabHungPool guards P8: a pool that hangs costs one process, and the disks of
-// another pool are seen all the same.
-func TestLabHungPool(t *testing.T) {
+// P8: a hung pool blocks one process, and the disks of another pool are still read.
+func TestLabHungPoolDoesNotBlockOthers(t *testing.T) {
 	var pools []string
 	var controls []labfs.Control
 	for range 2 {

@@ -33,9 +33,9 @@ func newReader(t *testing.T, timeout time.Duration) *Reader {
 	return r
 }
 
-// TestReader guards P5 and P8 with real children: one answer for each path, in
-// order, and never more processes than lanes, however many directories there are.
-func TestReader(t *testing.T) {
+// P5, P8, with real child processes: there is one answer for each path, in order, and never more processes than
+// lanes, however many directories there are.
+func TestReaderAnswersInOrderWithBoundedProcesses(t *testing.T) {
 	r := newReader(t, 5*time.Second)
 	dir := t.TempDir()
 	var paths []string
@@ -80,10 +80,10 @@ func TestReader(t *testing.T) {
 	r.Rest()
 	for _, s := range r.Stats() {
 		if s.PID != 0 {
-			t.Errorf("at rest: %+v", s)
+			t.Errorf("a process remains after Rest: %+v", s)
 		}
 	}
 	if f := r.Stat(t.Context(), paths[:1])[0]; f.Err != nil {
-		t.Errorf("after a rest: %+v", f)
+		t.Errorf("after Rest: %+v", f)
 	}
 }

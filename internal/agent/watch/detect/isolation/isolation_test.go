@@ -12,49 +12,49 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
-// moment is one call of Step.
-type moment struct {
+// stepInput is the input of one call to Step.
+type stepInput struct {
 	at time.Time
 	in Input
 }
 
-// dumb is the rule once more, read off the whole history each time.
-func dumb(history []moment, window time.Duration) State {
+// referenceState is the reference model. It derives the state from the whole history each time.
+func referenceState(history []stepInput, window time.Duration) State {
 	last := history[len(history)-1]
 	now, in := last.at, last.in
 	seen := func(i Input) bool { return i.DirectContact || i.Majority == haven.Yes }
 	if seen(in) || in.GossipContact {
 		return Connected
 	}
-	doubt := now
+	contactLost := now
 	begin := len(history) - 1
 	for begin >= 0 && !seen(history[begin].in) {
-		doubt = history[begin].at
+		contactLost = history[begin].at
 		begin--
 	}
 	if in.WhyCannotPing != "" || len(in.Addresses) == 0 {
-		if now.Sub(doubt) < window {
+		if now.Sub(contactLost) < window {
 			return Undetermined
 		}
 		return Isolated
 	}
-	all, some := true, false
+	allSilent, someUnpingable := true, false
 	for _, addr := range in.Addresses {
 		var pings []Ping
 		for i := begin + 1; i < len(history); i++ {
-			// An address that was taken off the list is asked again.
+			// An address that was taken off the list is pinged afresh.
 			if !slices.Contains(history[i].in.Addresses, addr) {
 				pings = nil
 				continue
 			}
 			for _, p := range history[i].in.Pings {
-				if p.Address == addr && !p.Started.Before(doubt) {
+				if p.Address == addr && !p.Started.Before(contactLost) {
 					pings = append(pings, p)
 				}
 			}
 		}
 		if len(pings) == 0 || now.Sub(pings[len(pings)-1].Ended) >= window {
-			all = false
+			allSilent = false
 			continue
 		}
 		silent := time.Time{}
@@ -70,28 +70,27 @@ func dumb(history []moment, window time.Duration) State {
 			}
 		}
 		if pings[len(pings)-1].Result == haven.Unknown {
-			some = true
+			someUnpingable = true
 		} else if now.Sub(silent) < window {
-			all = false
+			allSilent = false
 		}
 	}
-	if some || all || now.Sub(doubt) >= 2*window {
+	if someUnpingable || allSilent || now.Sub(contactLost) >= 2*window {
 		return Isolated
 	}
 	return Undetermined
 }
 
-// TestAgainstTheReference (P4, P5): whatever happens in whatever order, the machine
-// and the history agree; and nobody calls itself isolated who sees somebody, or
-// whose isolation address answered within the window.
-func TestAgainstTheReference(t *testing.T) {
+// P4, P5: for any sequence of events, the machine agrees with the model. A host is never isolated while it reaches
+// another host, or if an isolation address answered within the window.
+func TestMachineMatchesReferenceModel(t *testing.T) {
 	seen := map[State]int{}
 	property.Check(t, func(t *rapid.T) {
 		var m Machine
 		now := time.Unix(1e9, 0)
-		var history []moment
+		var history []stepInput
 		addresses := []string{"gw-1", "gw-2"}
-		mood := rapid.SampledFrom([]haven.Tri{haven.Yes, haven.No, haven.No, haven.Unknown})
+		pingResult := rapid.SampledFrom([]haven.Tri{haven.Yes, haven.No, haven.No, haven.Unknown})
 		var out Output
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
 			now = now.Add(time.Duration(rapid.IntRange(0, 4).Draw(t, "half seconds")) * 500 * time.Millisecond)
@@ -108,20 +107,20 @@ func TestAgainstTheReference(t *testing.T) {
 			for _, addr := range []string{"gw-1", "gw-2"} {
 				if rapid.Bool().Draw(t, "ping ended") {
 					started := now.Add(-time.Duration(rapid.IntRange(0, 2).Draw(t, "ping took")) * 500 * time.Millisecond)
-					in.Pings = append(in.Pings, Ping{Address: addr, Started: started, Ended: now, Result: mood.Draw(t, "result")})
+					in.Pings = append(in.Pings, Ping{Address: addr, Started: started, Ended: now, Result: pingResult.Draw(t, "result")})
 				}
 			}
-			history = append(history, moment{now, in})
+			history = append(history, stepInput{now, in})
 			before := out
 			out = m.Step(now, in)
-			if want := dumb(history, DefaultWindow); out.State != want {
-				t.Fatalf("%s (%s), the twin says %s", out.State, out.Why, want)
+			if want := referenceState(history, DefaultWindow); out.State != want {
+				t.Fatalf("%s (%s), the model says %s", out.State, out.Why, want)
 			}
 			if (out.State == before.State) != out.Since.Equal(before.Since) && !before.Since.Equal(now) {
 				t.Fatalf("%s since %s, before %s since %s", out.State, out.Since, before.State, before.Since)
 			}
 			if out.State == Isolated && (in.DirectContact || in.GossipContact || in.Majority == haven.Yes) {
-				t.Fatal("isolated, and sees somebody")
+				t.Fatal("isolated although it reaches another host")
 			}
 			if out.Why == "" || out.ShouldPing && (in.DirectContact || len(in.Addresses) == 0) {
 				t.Fatalf("%+v", out)
@@ -131,17 +130,16 @@ func TestAgainstTheReference(t *testing.T) {
 	}, func(lacks property.Lacks) {
 		for _, s := range []State{Connected, Undetermined, Partitioned, Isolated} {
 			if seen[s] == 0 {
-				lacks("%s never came out", s)
+				lacks("the state %s never occurred", s)
 			}
 		}
 	})
 }
 
-func TestStep(t *testing.T) {
+func TestHostIsIsolatedOnlyIfNothingAnswers(t *testing.T) {
 	start := time.Unix(1e9, 0)
-	cut := Input{Majority: haven.No, Addresses: []string{"gw"}}
-	// each is one step a second later, with the result of a ping that began a
-	// second before.
+	cutOff := Input{Majority: haven.No, Addresses: []string{"gw"}}
+	// Steps are one second apart. A step can bring the result of a ping that began a second before.
 	type step struct {
 		result haven.Tri
 		ping   bool
@@ -151,36 +149,36 @@ func TestStep(t *testing.T) {
 	no, yes, unknown := step{result: haven.No, ping: true}, step{result: haven.Yes, ping: true}, step{result: haven.Unknown, ping: true}
 	want := func(s step, w State) step { s.want = w; return s }
 	with := func(s step, f func(*Input)) step { s.change = f; return s }
-	silent := step{}
-	// lasting is one step for each state that is wanted.
-	lasting := func(f func(*Input), states ...State) (all []step) {
+	noPing := step{}
+	// stepsWith returns one step without a ping for each wanted state.
+	stepsWith := func(f func(*Input), states ...State) (steps []step) {
 		for _, w := range states {
-			all = append(all, want(with(silent, f), w))
+			steps = append(steps, want(with(noPing, f), w))
 		}
-		return all
+		return steps
 	}
 	tests := []struct {
 		name  string
 		steps []step
 		why   string
 	}{
-		{"somebody reports", []step{want(with(no, func(i *Input) { i.DirectContact = true }), Connected)}, "some hosts"},
+		{"another host reports", []step{want(with(no, func(i *Input) { i.DirectContact = true }), Connected)}, "some hosts"},
 		{"gossip still has others", []step{want(with(no, func(i *Input) { i.GossipContact = true }), Connected)}, "gossip"},
-		{"the last of three, two proved dead", []step{want(with(silent, func(i *Input) { i.Majority = haven.Yes }), Connected)}, "majority"},
-		{"isolated after the window", []step{want(silent, Undetermined), want(no, Undetermined), want(no, Undetermined), want(no, Isolated)}, "no isolation address answered for 3 s: gw"},
-		{"the gateway answers", []step{want(silent, Undetermined), want(yes, Partitioned)}, "gw answers"},
-		{"its last answer counts for the window", []step{want(silent, Undetermined), want(yes, Partitioned), want(no, Partitioned), want(no, Partitioned), want(no, Isolated)}, ""},
-		{"pings that began before the doubt do not count", []step{want(with(no, func(i *Input) { i.DirectContact = true }), Connected), want(yes, Undetermined)}, ""},
-		{"gossip's delay was used", []step{
-			want(with(silent, func(i *Input) { i.GossipContact = true }), Connected), want(with(no, func(i *Input) { i.GossipContact = true }), Connected),
+		{"the last of three, two confirmed off", []step{want(with(noPing, func(i *Input) { i.Majority = haven.Yes }), Connected)}, "majority"},
+		{"isolated after the window", []step{want(noPing, Undetermined), want(no, Undetermined), want(no, Undetermined), want(no, Isolated)}, "no isolation address answered for 3 s: gw"},
+		{"the gateway answers", []step{want(noPing, Undetermined), want(yes, Partitioned)}, "gw answers"},
+		{"its last answer counts for the window", []step{want(noPing, Undetermined), want(yes, Partitioned), want(no, Partitioned), want(no, Partitioned), want(no, Isolated)}, ""},
+		{"pings that began before contact was lost do not count", []step{want(with(no, func(i *Input) { i.DirectContact = true }), Connected), want(yes, Undetermined)}, ""},
+		{"pings during gossip's delay count", []step{
+			want(with(noPing, func(i *Input) { i.GossipContact = true }), Connected), want(with(no, func(i *Input) { i.GossipContact = true }), Connected),
 			want(with(no, func(i *Input) { i.GossipContact = true }), Connected), want(no, Isolated),
 		}, ""},
-		{"no permission: the old rule", lasting(func(i *Input) { i.WhyCannotPing = "no permission" }, Undetermined, Undetermined, Undetermined, Isolated), "no permission"},
-		{"no gateway: the old rule", lasting(func(i *Input) { i.Addresses = nil }, Undetermined, Undetermined, Undetermined, Isolated), "no isolation address is configured"},
-		{"one that cannot be asked: the old rule", []step{want(silent, Undetermined), want(unknown, Isolated)}, "cannot be pinged: gw"},
-		{"pings that never end", []step{want(silent, Undetermined), want(silent, Undetermined), want(silent, Undetermined), want(silent, Undetermined), want(silent, Undetermined), want(silent, Undetermined), want(silent, Isolated)}, "hangs"},
+		{"no permission: isolated without pings", stepsWith(func(i *Input) { i.WhyCannotPing = "no permission" }, Undetermined, Undetermined, Undetermined, Isolated), "no permission"},
+		{"no gateway: isolated without pings", stepsWith(func(i *Input) { i.Addresses = nil }, Undetermined, Undetermined, Undetermined, Isolated), "no isolation address is configured"},
+		{"an address that cannot be pinged: isolated at once", []step{want(noPing, Undetermined), want(unknown, Isolated)}, "cannot be pinged: gw"},
+		{"pings that never end", []step{want(noPing, Undetermined), want(noPing, Undetermined), want(noPing, Undetermined), want(noPing, Undetermined), want(noPing, Undetermined), want(noPing, Undetermined), want(noPing, Isolated)}, "hangs"},
 		{"another address answers", []step{
-			want(with(silent, func(i *Input) { i.Addresses = []string{"gw", "gw-2"} }), Undetermined),
+			want(with(noPing, func(i *Input) { i.Addresses = []string{"gw", "gw-2"} }), Undetermined),
 			want(with(no, func(i *Input) {
 				i.Addresses = []string{"gw", "gw-2"}
 				i.Pings = append(i.Pings, Ping{Address: "gw-2", Started: i.Pings[0].Started, Ended: i.Pings[0].Ended, Result: haven.Yes})
@@ -193,7 +191,7 @@ func TestStep(t *testing.T) {
 			var out Output
 			for i, s := range tt.steps {
 				now := start.Add(time.Duration(i) * time.Second)
-				in := cut
+				in := cutOff
 				if s.ping {
 					in.Pings = []Ping{{Address: "gw", Started: now.Add(-time.Second), Ended: now, Result: s.result}}
 				}

@@ -15,7 +15,7 @@ type phase struct {
 	active  bool
 }
 
-func TestWaitForLateHost(t *testing.T) {
+func TestHostIsAwaitedOnlyAfterACommonOutage(t *testing.T) {
 	const wait = 2 * time.Minute
 	down, ownStore := Input{NoMajority: true, NoStore: true, Blind: true}, Input{NoStore: true}
 	reboot := phase{seconds: 300, in: down}

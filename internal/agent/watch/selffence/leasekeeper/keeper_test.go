@@ -63,7 +63,7 @@ func (h *host) answer(report peer.LeaseReport) {
 	h.state.RecordEnd(a.Ended)
 }
 
-func holding(t *testing.T) *host {
+func newHostWithLease(t *testing.T) *host {
 	t.Helper()
 	h := newHost()
 	h.run(5 * second)
@@ -98,7 +98,7 @@ func TestObstacleEndsTheLeaseUntilItIsGone(t *testing.T) {
 		"helper":    func(h *host, on bool) { h.helperDown = on },
 	} {
 		t.Run(why, func(t *testing.T) {
-			h := holding(t)
+			h := newHostWithLease(t)
 			set(h, true)
 			if report := h.run(time.Minute); !strings.Contains(report.WhyNot, why) {
 				t.Errorf("the reason is %q", report.WhyNot)
@@ -112,7 +112,7 @@ func TestObstacleEndsTheLeaseUntilItIsGone(t *testing.T) {
 }
 
 func TestLeaseOutlastsARebootOfTheStore(t *testing.T) {
-	h := holding(t)
+	h := newHostWithLease(t)
 	h.storeDown = true
 	h.run(5 * time.Minute)
 	if h.wantLease(t, 1); h.state.Closed(h.now) {
@@ -121,7 +121,7 @@ func TestLeaseOutlastsARebootOfTheStore(t *testing.T) {
 }
 
 func TestGateOpensOnlyThroughTheLedgerAfterAnOutage(t *testing.T) {
-	h := holding(t)
+	h := newHostWithLease(t)
 	h.storeDown, h.masterDown = true, true
 	h.run(time.Minute)
 	h.storeDown = false
@@ -139,7 +139,7 @@ func TestGateOpensOnlyThroughTheLedgerAfterAnOutage(t *testing.T) {
 func TestNoLeaseBeginsUntilTheLedgerHasEndedTheLast(t *testing.T) {
 	for name, declared := range map[string]bool{"declared": true, "declaration under way": false} {
 		t.Run(name, func(t *testing.T) {
-			h := holding(t)
+			h := newHostWithLease(t)
 			if h.masterDown = true; !declared {
 				h.in.Answer.Held = haven.Lease{}
 			}
@@ -174,7 +174,7 @@ func TestChangeReplacesTheLease(t *testing.T) {
 		"another store":     func(h *host) { h.in.Wrote["san"] = h.now },
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := holding(t)
+			h := newHostWithLease(t)
 			change(h)
 			h.run(6 * second)
 			h.wantLease(t, 2)
@@ -183,7 +183,7 @@ func TestChangeReplacesTheLease(t *testing.T) {
 }
 
 func TestStoreThatFailsLeavesTheLease(t *testing.T) {
-	h := holding(t)
+	h := newHostWithLease(t)
 	h.in.Wrote["san"] = h.now
 	h.run(2 * term)
 	if stores := h.in.Answer.Held.Stores; !slices.Equal(stores, []string{"nas"}) {

@@ -19,22 +19,21 @@ func at(d time.Duration) time.Time { return start.Add(d) }
 
 func term(n uint64) haven.Term { return haven.Term{Generation: 1, Term: n} }
 
-// letter is a good pill for boot b1, of attempt 1 of incident i1 in term 5, that
-// was read at the given moment.
-func letter(read time.Duration, change func(*Mailbox)) Mailbox {
-	l := Mailbox{Store: "nfs1", Read: at(read), Sealed: true, Pill: storagebeat.Pill{
+// mailboxWithPill returns a mailbox that was read at the given time. It has a valid pill for boot b1, from attempt
+// 1 of incident i1 in term 5.
+func mailboxWithPill(read time.Duration, change func(*Mailbox)) Mailbox {
+	box := Mailbox{Store: "nfs1", Read: at(read), Sealed: true, Pill: storagebeat.Pill{
 		Host: "a", Boot: "b1", Incident: "i1", Attempt: 1, Term: term(5), By: "m",
 	}}
 	if change != nil {
-		change(&l)
+		change(&box)
 	}
-	return l
+	return box
 }
 
 const tick = 500 * time.Millisecond
 
-// run steps a host through some time, and returns when it first obeyed; -1 when
-// it never did.
+// run steps the machine through a period, and returns when it first obeyed a pill, or -1.
 func run(m *Machine, from, to time.Duration, in func(now time.Duration) Input) time.Duration {
 	for now := from; now <= to; now += tick {
 		if out := m.Step(at(now), in(now)); out.Obey != nil {
@@ -46,58 +45,58 @@ func run(m *Machine, from, to time.Duration, in func(now time.Duration) Input) t
 
 func enabled() *Machine { return New(Config{Boot: "b1", Enabled: true}) }
 
-func TestHostCutOffObeysAfterItsPatience(t *testing.T) {
+func TestIsolatedHostObeysAfterTheMasterTimeout(t *testing.T) {
 	m := enabled()
 	got := run(m, 0, time.Minute, func(now time.Duration) Input {
-		return Input{Mailboxes: []Mailbox{letter(now, nil)}, HighestTerm: term(5)}
+		return Input{Mailboxes: []Mailbox{mailboxWithPill(now, nil)}, HighestTerm: term(5)}
 	})
 	if got != DefaultMasterTimeout {
 		t.Fatalf("obeyed after %s", got)
 	}
 }
 
-func TestPillIsNotObeyed(t *testing.T) {
+func TestInvalidOrWithdrawnPillIsNotObeyed(t *testing.T) {
 	no := Answer{Name: Name{"i1", 1, term(5)}, Why: "it is healthy"}
 	for _, tc := range []struct {
 		name    string
 		enabled bool
 		in      func(now time.Duration) Input
-		why     string // that the last step gives
+		why     string // the reason in the last step's output
 	}{
 		{"it is off for this host", false, func(now time.Duration) Input {
-			return Input{Mailboxes: []Mailbox{letter(now, nil)}}
+			return Input{Mailboxes: []Mailbox{mailboxWithPill(now, nil)}}
 		}, "off for this host"},
 		{"of another boot", true, func(now time.Duration) Input {
-			return Input{Mailboxes: []Mailbox{letter(now, func(l *Mailbox) { l.Pill.Boot = "b0" })}}
+			return Input{Mailboxes: []Mailbox{mailboxWithPill(now, func(box *Mailbox) { box.Pill.Boot = "b0" })}}
 		}, "boot b0"},
 		{"of an older term", true, func(now time.Duration) Input {
-			return Input{Mailboxes: []Mailbox{letter(now, nil)}, HighestTerm: term(6)}
+			return Input{Mailboxes: []Mailbox{mailboxWithPill(now, nil)}, HighestTerm: term(6)}
 		}, "from term 1.5, which is older than 1.6"},
-		{"without the seal", true, func(now time.Duration) Input {
-			return Input{Mailboxes: []Mailbox{letter(now, func(l *Mailbox) { l.Sealed = false })}}
+		{"without a signature", true, func(now time.Duration) Input {
+			return Input{Mailboxes: []Mailbox{mailboxWithPill(now, func(box *Mailbox) { box.Sealed = false })}}
 		}, "not signed"},
-		{"a master says no", true, func(now time.Duration) Input {
-			in := Input{Mailboxes: []Mailbox{letter(now, nil)}}
+		{"the master denies it", true, func(now time.Duration) Input {
+			in := Input{Mailboxes: []Mailbox{mailboxWithPill(now, nil)}}
 			if now == time.Second {
 				in.Answers = []Answer{no}
 			}
 			return in
 		}, "no longer valid"},
-		{"a master takes reports, and cannot be asked", true, func(now time.Duration) Input {
-			return Input{Mailboxes: []Mailbox{letter(now, nil)}, LastAckAt: at(now - 2*time.Second)}
+		{"a master acknowledges reports, but does not answer about the pill", true, func(now time.Duration) Input {
+			return Input{Mailboxes: []Mailbox{mailboxWithPill(now, nil)}, LastAckAt: at(now - 2*time.Second)}
 		}, ""},
-		{"it is taken back in time", true, func(now time.Duration) Input {
-			return Input{Mailboxes: []Mailbox{letter(now, func(l *Mailbox) { l.Pill.Withdrawn = now >= 4*time.Second })}}
+		{"it is withdrawn in time", true, func(now time.Duration) Input {
+			return Input{Mailboxes: []Mailbox{mailboxWithPill(now, func(box *Mailbox) { box.Pill.Withdrawn = now >= 4*time.Second })}}
 		}, ""},
-		{"it is taken back on another store", true, func(now time.Duration) Input {
-			other := letter(now, func(l *Mailbox) { l.Pill.Withdrawn = now >= 4*time.Second; l.Store = "nfs2" })
-			return Input{Mailboxes: []Mailbox{letter(now, nil), other}}
+		{"it is withdrawn on another store", true, func(now time.Duration) Input {
+			other := mailboxWithPill(now, func(box *Mailbox) { box.Pill.Withdrawn = now >= 4*time.Second; box.Store = "nfs2" })
+			return Input{Mailboxes: []Mailbox{mailboxWithPill(now, nil), other}}
 		}, "withdrawn"},
-		{"the store was restored to what it was before it was taken back", true, func(now time.Duration) Input {
-			return Input{Mailboxes: []Mailbox{letter(now, func(l *Mailbox) { l.Pill.Withdrawn = now == 4*time.Second })}}
+		{"the store is restored to its state before the withdrawal", true, func(now time.Duration) Input {
+			return Input{Mailboxes: []Mailbox{mailboxWithPill(now, func(box *Mailbox) { box.Pill.Withdrawn = now == 4*time.Second })}}
 		}, "withdrawn"},
-		{"the store hangs before the patience is over", true, func(now time.Duration) Input {
-			return Input{Mailboxes: []Mailbox{letter(min(now, 500*time.Millisecond), nil)}}
+		{"the store hangs before the master timeout", true, func(now time.Duration) Input {
+			return Input{Mailboxes: []Mailbox{mailboxWithPill(min(now, 500*time.Millisecond), nil)}}
 		}, ""},
 		{"an empty mailbox", true, func(now time.Duration) Input {
 			return Input{Mailboxes: []Mailbox{{Store: "nfs1", Read: at(now), Pill: storagebeat.Pill{Withdrawn: true}}}}
@@ -123,15 +122,15 @@ func TestPillIsNotObeyed(t *testing.T) {
 	}
 }
 
-func TestMasterSaysYes(t *testing.T) {
+func TestConfirmedPillIsObeyedAtOnce(t *testing.T) {
 	m := enabled()
-	in := Input{Mailboxes: []Mailbox{letter(0, nil)}, LastAckAt: at(0)}
+	in := Input{Mailboxes: []Mailbox{mailboxWithPill(0, nil)}, LastAckAt: at(0)}
 	if out := m.Step(at(0), in); out.ToConfirm == nil || out.Obey != nil {
 		t.Fatalf("%+v", out)
 	}
 	in.Answers = []Answer{{Name: Name{"i1", 2, term(5)}, Valid: true}, {Name: Name{"i2", 1, term(5)}, Valid: true}}
 	if out := m.Step(at(tick), in); out.Obey != nil {
-		t.Fatalf("an answer about another pill was taken: %+v", out)
+		t.Fatalf("an answer about another pill was accepted: %+v", out)
 	}
 	in.Answers = []Answer{{Name: Name{"i1", 1, term(5)}, Valid: true}}
 	if out := m.Step(at(2*tick), in); out.Obey == nil || out.ToConfirm != nil {
@@ -139,35 +138,34 @@ func TestMasterSaysYes(t *testing.T) {
 	}
 	in.Answers = nil
 	if out := m.Step(at(3*tick), in); out.Obey == nil {
-		t.Fatal("a yes was forgotten: a reset that failed is not tried again")
+		t.Fatal("the confirmation was forgotten, so a failed reset is not retried")
 	}
 	in.Answers = []Answer{{Name: Name{"i1", 1, term(5)}}}
 	if out := m.Step(at(4*tick), in); out.Obey != nil {
-		t.Fatalf("a later no does not end it: %+v", out)
+		t.Fatalf("a later denial does not stop the reset: %+v", out)
 	}
 }
 
-// A no is about one attempt. The master that goes on with the incident may ask again.
+// A denial applies to one attempt. The master may write a new pill for the same incident.
 func TestNextAttemptIsAnotherPill(t *testing.T) {
 	m := enabled()
-	m.Step(at(0), Input{Mailboxes: []Mailbox{letter(0, nil)}, Answers: []Answer{{Name: Name{"i1", 1, term(5)}}}})
+	m.Step(at(0), Input{Mailboxes: []Mailbox{mailboxWithPill(0, nil)}, Answers: []Answer{{Name: Name{"i1", 1, term(5)}}}})
 	for name, change := range map[string]func(*Mailbox){
-		"next attempt": func(l *Mailbox) { l.Pill.Attempt = 2 },
-		"next term":    func(l *Mailbox) { l.Pill.Term = term(6) },
-		"another one":  func(l *Mailbox) { l.Pill.Incident = "i2" },
+		"next attempt":     func(box *Mailbox) { box.Pill.Attempt = 2 },
+		"next term":        func(box *Mailbox) { box.Pill.Term = term(6) },
+		"another incident": func(box *Mailbox) { box.Pill.Incident = "i2" },
 	} {
-		l := letter(0, change)
-		if out := m.Step(at(0), Input{Mailboxes: []Mailbox{l}}); out.ToConfirm == nil {
+		box := mailboxWithPill(0, change)
+		if out := m.Step(at(0), Input{Mailboxes: []Mailbox{box}}); out.ToConfirm == nil {
 			t.Errorf("%s: %+v", name, out)
 		}
 	}
 }
 
-// A process that stood still did not try to reach a master, so its patience begins
-// anew: a host that wakes up asks first.
-func TestStallIsNoSilence(t *testing.T) {
+// A stalled process has not tried to reach a master, so its timeout starts again.
+func TestStallRestartsTheMasterTimeout(t *testing.T) {
 	m := enabled()
-	in := func(now time.Duration) Input { return Input{Mailboxes: []Mailbox{letter(now, nil)}} }
+	in := func(now time.Duration) Input { return Input{Mailboxes: []Mailbox{mailboxWithPill(now, nil)}} }
 	if got := run(m, 0, 4*time.Second, in); got >= 0 {
 		t.Fatalf("obeyed at %s", got)
 	}
@@ -176,78 +174,78 @@ func TestStallIsNoSilence(t *testing.T) {
 	}
 }
 
-// So is a suspension, which the clock of the steps does not show.
-func TestSuspensionIsNoSilence(t *testing.T) {
+// The clock of the steps does not show a suspension.
+func TestSuspensionRestartsTheMasterTimeout(t *testing.T) {
 	m := enabled()
 	got := run(m, 0, time.Minute, func(now time.Duration) Input {
-		return Input{Mailboxes: []Mailbox{letter(now, nil)}, WasSuspended: now == 4*time.Second}
+		return Input{Mailboxes: []Mailbox{mailboxWithPill(now, nil)}, WasSuspended: now == 4*time.Second}
 	})
 	if want := 4*time.Second + DefaultMasterTimeout; got != want {
 		t.Fatalf("obeyed at %s, want %s", got, want)
 	}
 }
 
-// twin is the rule said once more, by looking at the whole past.
-type twin struct {
+// referenceMachine is the reference model of Machine. It searches the whole history each time.
+type referenceMachine struct {
 	cfg  Config
-	past []moment
+	past []stepInput
 }
 
-type moment struct {
+type stepInput struct {
 	now time.Time
 	in  Input
 }
 
-func (w *twin) obeys(now time.Time, in Input) bool {
-	w.past = append(w.past, moment{now, in})
+func (model *referenceMachine) obeys(now time.Time, in Input) bool {
+	model.past = append(model.past, stepInput{now, in})
 	var best *storagebeat.Pill
-	for _, l := range in.Mailboxes {
-		if p := l.Pill; w.good(l, now, in) && (best == nil || newer(p, *best)) {
+	for _, box := range in.Mailboxes {
+		if p := box.Pill; model.isValid(box, now, in) && (best == nil || newer(p, *best)) {
 			best = &p
 		}
 	}
-	if best == nil || !w.cfg.Enabled {
+	if best == nil || !model.cfg.Enabled {
 		return false
 	}
-	// Going back, for how long has just this pill been the one, without a gap?
-	since, said := now, false
-	for i, p := range slices.Backward(w.past) {
-		if !w.chosen(p, *best, i) {
+	// Find how long this pill has been the chosen one without a gap.
+	since, confirmed := now, false
+	for i, p := range slices.Backward(model.past) {
+		if !model.chosen(p, *best, i) {
 			break
 		}
 		for _, a := range p.in.Answers {
-			said = said || a.Valid && a.Name == nameOf(*best)
+			confirmed = confirmed || a.Valid && a.Name == nameOf(*best)
 		}
-		if i == len(w.past)-1 || w.past[i+1].now.Sub(p.now) <= w.cfg.MaxStepGap && since.Equal(w.past[i+1].now) {
+		if i == len(model.past)-1 || model.past[i+1].now.Sub(p.now) <= model.cfg.MaxStepGap && since.Equal(model.past[i+1].now) {
 			since = p.now
 		}
 	}
 	heard := in.LastAckAt
-	return said || now.Sub(since) >= w.cfg.MasterTimeout && now.Sub(heard) >= w.cfg.MasterTimeout
+	return confirmed || now.Sub(since) >= model.cfg.MasterTimeout && now.Sub(heard) >= model.cfg.MasterTimeout
 }
 
-// chosen says whether a pill was the one to be considered at a moment of the past.
-func (w *twin) chosen(p moment, want storagebeat.Pill, until int) bool {
-	older := twin{w.cfg, w.past[:until+1]}
+// chosen reports whether want was the newest valid pill at an earlier step.
+func (model *referenceMachine) chosen(p stepInput, want storagebeat.Pill, until int) bool {
+	older := referenceMachine{model.cfg, model.past[:until+1]}
 	found := false
-	for _, l := range p.in.Mailboxes {
-		if !older.good(l, p.now, p.in) {
+	for _, box := range p.in.Mailboxes {
+		if !older.isValid(box, p.now, p.in) {
 			continue
 		}
-		if newer(l.Pill, want) {
+		if newer(box.Pill, want) {
 			return false
 		}
-		found = found || nameOf(l.Pill) == nameOf(want)
+		found = found || nameOf(box.Pill) == nameOf(want)
 	}
 	return found
 }
 
-func (w *twin) good(l Mailbox, now time.Time, in Input) bool {
-	p := l.Pill
-	if p.Withdrawn || !l.Sealed || p.Boot != w.cfg.Boot || p.Term.Older(in.HighestTerm) || l.Read.IsZero() || now.Sub(l.Read) > w.cfg.MaxReadAge {
+func (model *referenceMachine) isValid(box Mailbox, now time.Time, in Input) bool {
+	p := box.Pill
+	if p.Withdrawn || !box.Sealed || p.Boot != model.cfg.Boot || p.Term.Older(in.HighestTerm) || box.Read.IsZero() || now.Sub(box.Read) > model.cfg.MaxReadAge {
 		return false
 	}
-	for _, m := range w.past {
+	for _, m := range model.past {
 		for _, o := range m.in.Mailboxes {
 			if o.Sealed && o.Pill.Withdrawn && nameOf(p).notAfter(nameOf(o.Pill)) {
 				return false
@@ -262,13 +260,12 @@ func (w *twin) good(l Mailbox, now time.Time, in Input) bool {
 	return true
 }
 
-// TestTwin: whatever is on the stores — pills of other boots, of older terms, of
-// forgers, stores that are put back to an older state — the machine obeys exactly
-// when the rule says so.
-func TestTwin(t *testing.T) {
+// The stores hold pills of other boots, pills of older terms and forged pills, and are restored to older states.
+// The machine obeys exactly when the model does.
+func TestMachineMatchesReferenceModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := Config{Boot: "b1", Enabled: rapid.IntRange(0, 5).Draw(t, "enabled") > 0, MasterTimeout: DefaultMasterTimeout, MaxReadAge: DefaultMaxReadAge, MaxStepGap: DefaultMaxStepGap}
-		m, w := New(cfg), &twin{cfg: cfg}
+		m, model := New(cfg), &referenceMachine{cfg: cfg}
 		draw := func(now time.Time) Mailbox {
 			return Mailbox{
 				Store: "s", Read: now.Add(-time.Duration(rapid.SampledFrom([]int{0, 0, 1, 6}).Draw(t, "age")) * time.Second),
@@ -282,41 +279,41 @@ func TestTwin(t *testing.T) {
 			}
 		}
 		now, obeyed := start, 0
-		held := []Mailbox{draw(now), draw(now)}
+		mailboxes := []Mailbox{draw(now), draw(now)}
 		if rapid.IntRange(0, 3).Draw(t, "plain") > 0 {
-			held[0] = letter(0, func(l *Mailbox) { l.Pill.Term = term(6) })
+			mailboxes[0] = mailboxWithPill(0, func(box *Mailbox) { box.Pill.Term = term(6) })
 		}
-		kept := slices.Clone(held)
+		backups := slices.Clone(mailboxes)
 		in := Input{HighestTerm: term(4)}
 		for i := range rapid.IntRange(25, 50).Draw(t, "steps") {
 			now = now.Add(time.Duration(rapid.SampledFrom([]int{500, 500, 500, 500, 900, 3000}).Draw(t, "passes")) * time.Millisecond)
-			n := rapid.IntRange(0, len(held)-1).Draw(t, "store")
+			n := rapid.IntRange(0, len(mailboxes)-1).Draw(t, "store")
 			switch rapid.IntRange(0, 15).Draw(t, "event") {
 			case 0:
-				held[n] = draw(now)
+				mailboxes[n] = draw(now)
 			case 1:
-				kept[n] = held[n]
+				backups[n] = mailboxes[n]
 			case 2:
-				held[n] = kept[n] // The store is restored.
+				mailboxes[n] = backups[n] // The store is restored.
 			case 3:
 				in.LastAckAt = now
 			case 4:
 				in.HighestTerm = term(rapid.Uint64Range(in.HighestTerm.Term, 6).Draw(t, "highest"))
 			case 5:
-				held[n].Pill.Withdrawn = true
+				mailboxes[n].Pill.Withdrawn = true
 			}
-			for j := range held {
+			for j := range mailboxes {
 				if rapid.IntRange(0, 9).Draw(t, "reads") > 0 {
-					held[j].Read = now
+					mailboxes[j].Read = now
 				}
 			}
-			in.Mailboxes, in.Answers = slices.Clone(held), nil
+			in.Mailboxes, in.Answers = slices.Clone(mailboxes), nil
 			if rapid.IntRange(0, 15).Draw(t, "answer") == 0 {
-				in.Answers = []Answer{{Name: nameOf(held[n].Pill), Valid: rapid.Bool().Draw(t, "stands")}}
+				in.Answers = []Answer{{Name: nameOf(mailboxes[n].Pill), Valid: rapid.Bool().Draw(t, "valid")}}
 			}
-			out, want := m.Step(now, in), w.obeys(now, in)
+			out, want := m.Step(now, in), model.obeys(now, in)
 			if (out.Obey != nil) != want {
-				t.Fatalf("step %d: the machine obeys: %t, the rule says %t; %+v", i, out.Obey != nil, want, out)
+				t.Fatalf("step %d: the machine obeys: %t, the model says %t; %+v", i, out.Obey != nil, want, out)
 			}
 			if p := out.Obey; p != nil {
 				obeyed++
@@ -328,18 +325,18 @@ func TestTwin(t *testing.T) {
 				t.Fatal("asks and obeys at once")
 			}
 		}
-		// At the end a pill like no other lies there, and nobody is heard: it is obeyed.
-		in.Mailboxes = []Mailbox{letter(0, func(l *Mailbox) { l.Pill.Incident, l.Pill.Term = "i9", term(6) })}
+		// Finally a new valid pill appears and no master answers, so it must be obeyed.
+		in.Mailboxes = []Mailbox{mailboxWithPill(0, func(box *Mailbox) { box.Pill.Incident, box.Pill.Term = "i9", term(6) })}
 		in.Answers = nil
 		for range 1 + DefaultMasterTimeout/tick {
 			now = now.Add(tick)
 			in.Mailboxes[0].Read = now
-			out, want := m.Step(now, in), w.obeys(now, in)
+			out, want := m.Step(now, in), model.obeys(now, in)
 			if obeyed = 0; out.Obey != nil {
 				obeyed = 1
 			}
 			if (out.Obey != nil) != want {
-				t.Fatalf("at the end the machine obeys: %t, the rule says %t", out.Obey != nil, want)
+				t.Fatalf("at the end the machine obeys: %t, the model says %t", out.Obey != nil, want)
 			}
 		}
 		if (obeyed > 0) != cfg.Enabled {
@@ -348,8 +345,8 @@ func TestTwin(t *testing.T) {
 	})
 }
 
-// The memory of void pills is bounded, and what was settled last is in it.
-func TestMemoryIsBounded(t *testing.T) {
+// The list of void pills is bounded, and keeps the newest.
+func TestVoidPillListIsBounded(t *testing.T) {
 	m := enabled()
 	for i := range 10 * maxVoid {
 		m.Step(at(0), Input{Answers: []Answer{{Name: Name{haven.IncidentID(fmt.Sprint(i)), 1, term(5)}}}})

@@ -20,7 +20,7 @@ type recorder struct {
 
 func (r *recorder) Notify(e notify.Event) { r.events = append(r.events, e) }
 
-// newDevices returns the part for an agent that is not the master, and the notifications it sends.
+// newDevices returns the Devices of an agent that is not the master, and the notifier that records its notices.
 func newDevices(fences map[haven.HostID][][]Device) (*Devices, *recorder) {
 	cfg := &config.Config{Hosts: map[haven.HostID]config.Host{}}
 	for id := range fences {

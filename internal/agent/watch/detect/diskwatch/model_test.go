@@ -12,16 +12,15 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
-// twin is a second, dumb Tracker: it keeps every reading and looks through all of
-// them each time.
-type twin struct {
-	cfg  Config
-	all  map[string][]Reading
-	want []Disk
-	part bool
+// referenceTracker is the reference model of Tracker. It keeps every reading, and searches all of them each time.
+type referenceTracker struct {
+	cfg     Config
+	all     map[string][]Reading
+	want    []Disk
+	partial bool
 }
 
-func (d *twin) read(r Reading) {
+func (d *referenceTracker) read(r Reading) {
 	old := d.all[r.Path]
 	if r.Started > r.Ended || len(old) > 0 && old[len(old)-1].Ended > r.Started {
 		return
@@ -29,10 +28,10 @@ func (d *twin) read(r Reading) {
 	d.all[r.Path] = append(old, r)
 }
 
-func tells(r Reading) bool { return r.Err == "" && r.Attr.Regular && r.Attr.Shared }
+func isUsable(r Reading) bool { return r.Err == "" && r.Attr.Regular && r.Attr.Shared }
 
-// look says yes, no or unknown by the definition in Observation.
-func (d *twin) look(now time.Duration) haven.Tri {
+// evaluate returns yes, no or unknown by the definition in Observation.
+func (d *referenceTracker) evaluate(now time.Duration) haven.Tri {
 	needed, idle := 0, 0
 	for _, disk := range d.want {
 		if d.changedLately(d.all[disk.Path], now) {
@@ -46,17 +45,17 @@ func (d *twin) look(now time.Duration) haven.Tri {
 			idle++
 		}
 	}
-	if needed > 0 && idle == needed && !d.part {
+	if needed > 0 && idle == needed && !d.partial {
 		return haven.No
 	}
 	return haven.Unknown
 }
 
-func (d *twin) changedLately(all []Reading, now time.Duration) bool {
+func (d *referenceTracker) changedLately(all []Reading, now time.Duration) bool {
 	if len(all) == 0 || all[len(all)-1].Ended > now {
 		return false
 	}
-	good := slices.DeleteFunc(slices.Clone(all), func(r Reading) bool { return !tells(r) })
+	good := slices.DeleteFunc(slices.Clone(all), func(r Reading) bool { return !isUsable(r) })
 	for i := 1; i < len(good); i++ {
 		p, r := good[i-1], good[i]
 		if p.Attr.Dev == r.Attr.Dev && p.Attr.Ino == r.Attr.Ino && p.Attr != r.Attr && r.Started-p.Ended <= d.cfg.Gap && r.Ended <= now && r.Ended > now-d.cfg.Idle {
@@ -66,7 +65,7 @@ func (d *twin) changedLately(all []Reading, now time.Duration) bool {
 	return false
 }
 
-func (d *twin) idle(all []Reading, now time.Duration) bool {
+func (d *referenceTracker) idle(all []Reading, now time.Duration) bool {
 	if len(all) == 0 {
 		return false
 	}
@@ -74,38 +73,37 @@ func (d *twin) idle(all []Reading, now time.Duration) bool {
 	if last.Ended > now || last.Ended < now-d.cfg.Gap {
 		return false
 	}
-	row := 0
-	for row < len(all) {
-		r := all[len(all)-1-row]
-		if !tells(r) || r.Attr != last.Attr || row > 0 && all[len(all)-row].Started-r.Ended > d.cfg.Gap {
+	streak := 0
+	for streak < len(all) {
+		r := all[len(all)-1-streak]
+		if !isUsable(r) || r.Attr != last.Attr || streak > 0 && all[len(all)-streak].Started-r.Ended > d.cfg.Gap {
 			break
 		}
-		row++
+		streak++
 	}
-	return row > d.cfg.Repeats && last.Started-all[len(all)-row].Ended >= d.cfg.Idle
+	return streak > d.cfg.Repeats && last.Started-all[len(all)-streak].Ended >= d.cfg.Idle
 }
 
-// shop is storage with files that really change at known instants.
-type shop struct {
+// fakeStorage is storage with files that really change at known instants.
+type fakeStorage struct {
 	writes map[string][]time.Duration
-	odd    map[string]uint64 // another file took the place
+	inode  map[string]uint64 // incremented when a file is replaced
 }
 
-func (s *shop) attr(path string, at time.Duration) blockio.Attr {
+func (s *fakeStorage) attr(path string, at time.Duration) blockio.Attr {
 	n := 0
 	for _, w := range s.writes[path] {
 		if w <= at {
 			n++
 		}
 	}
-	return blockio.Attr{Dev: 1, Ino: s.odd[path], Size: 4096, MTime: int64(n), CTime: int64(n), Regular: true, FileSystem: "nfs", Shared: true}
+	return blockio.Attr{Dev: 1, Ino: s.inode[path], Size: 4096, MTime: int64(n), CTime: int64(n), Regular: true, FileSystem: "nfs", Shared: true}
 }
 
-// TestTwin guards P5 with readings that fail, come late, come twice or stay out,
-// of files that are written at random: the Tracker concludes what its dumb twin
-// does, and no host is ever idle one of whose disks was written within the span,
-// or was not read whole at both of its ends.
-func TestTwin(t *testing.T) {
+// P5: files are written at random, and readings fail, are late, overlap or are missing. The Tracker agrees with
+// the model. A host is never idle if one of its disks was written during the idle span, or was not readable at its
+// end.
+func TestTrackerMatchesReferenceModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := Config{
 			Idle:    time.Duration(rapid.IntRange(3, 12).Draw(t, "idle")) * time.Second,
@@ -113,7 +111,7 @@ func TestTwin(t *testing.T) {
 			Gap:     time.Duration(rapid.IntRange(1, 6).Draw(t, "gap")) * time.Second,
 		}
 		var disks []Disk
-		s := &shop{writes: map[string][]time.Duration{}, odd: map[string]uint64{}}
+		s := &fakeStorage{writes: map[string][]time.Duration{}, inode: map[string]uint64{}}
 		for i := range rapid.IntRange(0, 3).Draw(t, "disks") {
 			d := Disk{VM: vmA, Path: fmt.Sprintf("/pool%d/disk", rapid.IntRange(0, 2).Draw(t, "pool"))}
 			switch rapid.IntRange(0, 11).Draw(t, fmt.Sprint("kind ", i)) {
@@ -127,8 +125,8 @@ func TestTwin(t *testing.T) {
 		partial := rapid.IntRange(0, 9).Draw(t, "partial") == 0
 		tr := NewTracker(cfg)
 		tr.Watch(disks, partial)
-		tw := &twin{cfg: cfg, all: map[string][]Reading{}, want: disks, part: partial}
-		quiet := rapid.IntRange(0, 60).Draw(t, "quiet from") // most runs end with a stretch of peace
+		model := &referenceTracker{cfg: cfg, all: map[string][]Reading{}, want: disks, partial: partial}
+		quiet := rapid.IntRange(0, 60).Draw(t, "quiet from") // Most runs end without writes.
 		faulty := rapid.IntRange(0, 2).Draw(t, "faulty") > 0
 		now := time.Duration(0)
 		seen := map[haven.Tri]int{}
@@ -155,56 +153,56 @@ func TestTwin(t *testing.T) {
 						now += 3 * time.Second
 						r.Started, r.Ended, r.Attr = now, now, s.attr(p, now)
 					case 6:
-						s.odd[p]++
+						s.inode[p]++
 					case 7:
 						r.Started, r.Ended = r.Ended, r.Started
 					}
 				}
 				tr.Record(r)
-				tw.read(r)
+				model.read(r)
 			}
-			at := now + time.Duration(rapid.IntRange(-1000, 4000).Draw(t, "look"))*time.Millisecond
-			sight, want := tr.Evaluate(at), tw.look(at)
-			if sight.Active != want {
-				t.Fatalf("at %s: the Tracker says %+v, the twin %s", at, sight, want)
+			at := now + time.Duration(rapid.IntRange(-1000, 4000).Draw(t, "evaluation time"))*time.Millisecond
+			obs, want := tr.Evaluate(at), model.evaluate(at)
+			if obs.Active != want {
+				t.Fatalf("at %s: the Tracker says %+v, the model %s", at, obs, want)
 			}
 			seen[want]++
-			if sight.Active == haven.No {
-				provedIdle(t, s, tw, sight, cfg)
+			if obs.Active == haven.No {
+				checkReallyIdle(t, s, model, obs, cfg)
 			}
-			if sight.Active == haven.Yes && (sight.SinceLastChange < 0 || sight.At > at) {
-				t.Fatalf("dates of %+v", sight)
+			if obs.Active == haven.Yes && (obs.SinceLastChange < 0 || obs.At > at) {
+				t.Fatalf("invalid times in %+v", obs)
 			}
 		}
 	})
 }
 
-// provedIdle holds a conclusion of idle against what really happened.
-func provedIdle(t *rapid.T, s *shop, tw *twin, sight Observation, cfg Config) {
+// checkReallyIdle compares an idle result with the writes that really happened.
+func checkReallyIdle(t *rapid.T, s *fakeStorage, model *referenceTracker, obs Observation, cfg Config) {
 	needed := 0
-	if sight.UnchangedFor < cfg.Idle {
-		t.Fatalf("idle for %s only", sight.UnchangedFor)
+	if obs.UnchangedFor < cfg.Idle {
+		t.Fatalf("idle for %s only", obs.UnchangedFor)
 	}
-	for _, d := range tw.want {
+	for _, d := range model.want {
 		if d.Layer {
 			continue
 		}
 		needed++
 		if d.Blind != "" {
-			t.Fatalf("idle with a disk that nobody can see")
+			t.Fatalf("idle with a disk that cannot be observed")
 		}
-		all := tw.all[d.Path]
+		all := model.all[d.Path]
 		last := all[len(all)-1]
-		if !tells(last) || last.Ended < sight.At {
-			t.Fatalf("idle by %+v, and the last reading of %s is %+v", sight, d.Path, last)
+		if !isUsable(last) || last.Ended < obs.At {
+			t.Fatalf("idle by %+v, and the last reading of %s is %+v", obs, d.Path, last)
 		}
 		for _, w := range s.writes[d.Path] {
-			if w > last.Ended-sight.UnchangedFor && w <= last.Started {
-				t.Fatalf("idle by %+v, and %s was written at %s; last reading %+v", sight, d.Path, w, last)
+			if w > last.Ended-obs.UnchangedFor && w <= last.Started {
+				t.Fatalf("idle by %+v, and %s was written at %s; last reading %+v", obs, d.Path, w, last)
 			}
 		}
 	}
-	if needed == 0 || tw.part {
-		t.Fatalf("idle without all disks: %+v", sight)
+	if needed == 0 || model.partial {
+		t.Fatalf("idle without all disks: %+v", obs)
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// Data of any size arrives without more data behind it, also after a pause and just before the end.
-func TestCarryHoldsNothingBack(t *testing.T) {
+// Data of any size arrives without waiting for more data, also after a pause and just before the connection
+// closes.
+func TestCopyBothWaysHoldsNoDataBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		source, a := net.Pipe()
 		b, target := net.Pipe()

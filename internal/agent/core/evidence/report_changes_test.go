@@ -8,9 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 )
 
-// TestReportThatIsNoNews: a report that only says that a host still lives does
-// not make the master think at once, however many orders it ever had.
-func TestReportThatIsNoNews(t *testing.T) {
+// A report that changes nothing does not trigger an immediate evaluation, even if it lists old orders.
+func TestOnlyChangedReportWakesTheMaster(t *testing.T) {
 	ev := NewStore()
 	report := func(change func(*peer.Report)) bool {
 		r := peer.Report{
@@ -18,8 +17,8 @@ func TestReportThatIsNoNews(t *testing.T) {
 			Orders: []haven.OrderReport{{Order: "o", Status: haven.OrderStarted}},
 		}
 		change(&r)
-		_, news := ev.AddReport(&r, time.Now())
-		return news
+		_, changed := ev.AddReport(&r, time.Now())
+		return changed
 	}
 	same := func(*peer.Report) {}
 	steps := []struct {
@@ -30,16 +29,16 @@ func TestReportThatIsNoNews(t *testing.T) {
 		{"the first", func(r *peer.Report) { r.Inventory = new(haven.Inventory) }, true},
 		{"the same", same, false},
 		{"an order that changed", func(r *peer.Report) { r.Orders[0].Status = haven.OrderUnknown }, true},
-		{"and back", same, true},
+		{"the order changed back", same, true},
 		{"the same again", same, false},
 		{"leaving", func(r *peer.Report) { r.Leaving = haven.LeaveStopped }, true},
-		{"it refuses", func(r *peer.Report) { r.WhyRefusesOrders = "x" }, true},
-		{"another inventory that is not at hand", func(r *peer.Report) { r.InventorySHA = "y" }, true},
+		{"the host refuses orders", func(r *peer.Report) { r.WhyRefusesOrders = "x" }, true},
+		{"a new inventory that was not sent", func(r *peer.Report) { r.InventorySHA = "y" }, true},
 		{"another boot", func(r *peer.Report) { r.Boot = "c" }, true},
 	}
 	for _, s := range steps {
 		if got := report(s.change); got != s.want {
-			t.Errorf("%s: news %t, want %t", s.name, got, s.want)
+			t.Errorf("%s: changed %t, want %t", s.name, got, s.want)
 		}
 	}
 }

@@ -12,37 +12,36 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 )
 
-// TestAPIStaysAsItIs guards the promise of v1: what a program reads or sends today is
-// there tomorrow. testdata/api.txt has every route and every field; -update adds what is
-// new to it, and never takes anything away.
-func TestAPIStaysAsItIs(t *testing.T) {
+// API v1 is stable: what a program reads or sends today keeps working. testdata/api.txt lists every route and
+// field. -update adds new ones, and never removes any.
+func TestAPIStaysCompatible(t *testing.T) {
 	const path = "testdata/api.txt"
-	now := surface(t, apiRoutes())
+	current := describeAPI(t, apiRoutes())
 	data, err := os.ReadFile(path)
 	if err != nil && !*update {
 		t.Fatal(err)
 	}
-	was := strings.FieldsFunc(string(data), func(r rune) bool { return r == '\n' })
-	for _, line := range was {
-		if !slices.Contains(now, line) {
-			t.Errorf("%q was promised, and is so no more", line)
+	recorded := strings.FieldsFunc(string(data), func(r rune) bool { return r == '\n' })
+	for _, line := range recorded {
+		if !slices.Contains(current, line) {
+			t.Errorf("%q was removed or changed", line)
 		}
 	}
 	if *update && !t.Failed() {
-		if err := os.WriteFile(path, []byte(strings.Join(now, "\n")+"\n"), 0o600); err != nil {
+		if err := os.WriteFile(path, []byte(strings.Join(current, "\n")+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		return
 	}
-	for _, line := range now {
-		if !slices.Contains(was, line) {
+	for _, line := range current {
+		if !slices.Contains(recorded, line) {
 			t.Errorf("%q is new: -update adds it to %s", line, path)
 		}
 	}
 }
 
-// surface lists the routes and fields of the API as lines.
-func surface(t *testing.T, routes []api.Route) (lines []string) {
+// describeAPI lists the routes and fields of the API as lines.
+func describeAPI(t *testing.T, routes []api.Route) (lines []string) {
 	t.Helper()
 	i := slices.IndexFunc(routes, func(r api.Route) bool { return r.Pattern == "GET "+api.PathDocument })
 	answer, err := routes[i].Serve(t.Context(), nil)
@@ -79,10 +78,10 @@ func surface(t *testing.T, routes []api.Route) (lines []string) {
 				lines = append(lines, fmt.Sprintf("%s takes %s in %s", route, p.Name, p.In))
 			}
 			for kind, c := range op.Body.Content {
-				lines = append(lines, fmt.Sprintf("%s takes %s, %s", route, kind, shape(c.Schema)))
+				lines = append(lines, fmt.Sprintf("%s takes %s, %s", route, kind, describeSchema(c.Schema)))
 			}
 			for kind, c := range op.Responses["200"].Content {
-				lines = append(lines, fmt.Sprintf("%s gives %s, %s", route, kind, shape(c.Schema)))
+				lines = append(lines, fmt.Sprintf("%s gives %s, %s", route, kind, describeSchema(c.Schema)))
 			}
 		}
 	}
@@ -92,21 +91,21 @@ func surface(t *testing.T, routes []api.Route) (lines []string) {
 			if slices.Contains(s.Required, field) {
 				always = ", always there"
 			}
-			lines = append(lines, fmt.Sprintf("%s.%s: %s%s", name, field, shape(is), always))
+			lines = append(lines, fmt.Sprintf("%s.%s: %s%s", name, field, describeSchema(is), always))
 		}
 	}
 	slices.Sort(lines)
 	return lines
 }
 
-// shape puts a schema into a few words.
-func shape(s map[string]any) string {
+// describeSchema summarizes a schema in a few words.
+func describeSchema(s map[string]any) string {
 	if ref, ok := s["$ref"].(string); ok {
 		return strings.TrimPrefix(ref, "#/components/schemas/")
 	}
 	for _, inner := range []string{"items", "additionalProperties"} {
 		if of, ok := s[inner].(map[string]any); ok {
-			return fmt.Sprintf("%s of %s", s["type"], shape(of))
+			return fmt.Sprintf("%s of %s", s["type"], describeSchema(of))
 		}
 	}
 	var words []string

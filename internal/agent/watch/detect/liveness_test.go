@@ -14,9 +14,9 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// TestAnswerOf guards P5: what went wrong on the asker's side is not the silence
-// of who was asked, and an answer that refuses is an answer.
-func TestAnswerOf(t *testing.T) {
+// P5: an error on the prober's side does not show that the target is silent, and an HTTP error or TLS alert is an
+// answer.
+func TestLocalErrorIsNotSilenceOfTheTarget(t *testing.T) {
 	dial := func(err error) error {
 		return &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", err)}
 	}
@@ -29,16 +29,16 @@ func TestAnswerOf(t *testing.T) {
 		{"no answer in time, by the kernel", dial(syscall.ETIMEDOUT), haven.No},
 		{"nobody has that address", dial(syscall.EHOSTUNREACH), haven.No},
 		{"refused", dial(syscall.ECONNREFUSED), haven.No},
-		{"the asker gave up", context.Canceled, haven.Unknown},
+		{"the prober gave up", context.Canceled, haven.Unknown},
 		{"no network here", dial(syscall.ENETUNREACH), haven.Unknown},
 		{"no files left here", dial(syscall.EMFILE), haven.Unknown},
-		{"the asker's own firewall", dial(syscall.EPERM), haven.Unknown},
-		{"the asker's own security module", dial(syscall.EACCES), haven.Unknown},
+		{"the prober's own firewall", dial(syscall.EPERM), haven.Unknown},
+		{"the prober's own security module", dial(syscall.EACCES), haven.Unknown},
 		{"no buffers left here", dial(syscall.ENOBUFS), haven.Unknown},
 		{"no memory left here", dial(syscall.ENOMEM), haven.Unknown},
 		{"somebody answers without TLS", tls.RecordHeaderError{Msg: "x"}, haven.Unknown},
 		{"an error by HTTP", &client.Error{Problem: client.Problem{Title: "x", Status: 503}}, haven.Yes},
-		{"another's certificate", &tls.CertificateVerificationError{Err: errors.New("x")}, haven.Unknown},
+		{"another host's certificate", &tls.CertificateVerificationError{Err: errors.New("x")}, haven.Unknown},
 		{"a TLS alert", &net.OpError{Op: "remote error", Err: errors.New("tls: expired certificate")}, haven.Yes},
 	}
 	for _, tt := range tests {
