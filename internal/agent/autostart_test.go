@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
@@ -108,7 +109,7 @@ func TestVMIsNotProtectedWhileAutostartIsOn(t *testing.T) {
 			}
 			continue
 		}
-		eventually(t, "a protected VM", func() bool { return protected() != nil })
+		must.Eventually(t, 30*time.Second, "a protected VM", func() bool { return protected() != nil })
 		inv := a.vmWatcher.Refresh(t.Context())
 		if info, _ := inv.Find(id); info.Autostart || !protected().Autostart {
 			t.Errorf("autostart on the host %t, in the ledger %t; want false, true", info.Autostart, protected().Autostart)

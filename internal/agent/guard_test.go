@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
@@ -20,15 +21,10 @@ func TestMasterAdmitsOrRefusesVMStarts(t *testing.T) {
 	d := newDepsWithHosts(t, 87, 1)
 	d.Config.Restart.Admission = config.GuardEnforce
 	a := run(t, d)
-	for limit := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+	must.Eventually(t, time.Minute, "the master to accept claims", func() bool {
 		m := a.master.Reconciler.CurrentTerm()
-		if m != nil && a.ledger.Level() >= ledger.ClaimLevel && time.Since(m.ReadyAt) > time.Second { // It has waited for first reports.
-			break
-		}
-		if time.Now().After(limit) {
-			t.Fatal("the master does not accept claims")
-		}
-	}
+		return m != nil && a.ledger.Level() >= ledger.ClaimLevel && time.Since(m.ReadyAt) > time.Second // It has waited for first reports.
+	})
 	commit := func(commands ...ledger.Command) {
 		t.Helper()
 		rejected, err := a.consensus.Commit(t.Context(), commands...)

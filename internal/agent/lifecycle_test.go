@@ -29,6 +29,7 @@ import (
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -310,11 +311,7 @@ func TestShutdownIsBounded(t *testing.T) {
 // awaitMaster waits until the agent is the master and ready.
 func awaitMaster(t testing.TB, a *Agent) {
 	t.Helper()
-	for limit := time.Now().Add(time.Minute); !a.consensus.IsMaster(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(limit) {
-			t.Fatal("the agent does not become the master")
-		}
-	}
+	must.Eventually(t, time.Minute, "the agent to become the master", a.consensus.IsMaster)
 }
 
 // uptime returns the boot clock of a host that has been up for an hour.

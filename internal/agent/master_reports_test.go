@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // P2: an acknowledgement shows the watchdog that the ledger holds after the report is applied. An older report
@@ -132,7 +133,7 @@ func TestRejectedWatchdogDeclarationDoesNotFillTheLog(t *testing.T) {
 	declared := countDeclarations(t, &d, base)
 	a := run(t, d)
 	awaitMaster(t, a)
-	eventually(t, "the agent to be registered", a.report.Registered)
+	must.Eventually(t, 30*time.Second, "the agent to be registered", a.report.Registered)
 	for n := range uint64(10) {
 		ack, err := a.master.Server.ServeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.Identity(), Number: base + n, WatchdogSince: base, Watchdog: haven.Watchdog{Bound: time.Second}})
 		if err != nil || ack.Watchdog.Armed() {
@@ -163,7 +164,7 @@ func TestMasterExportsArmedWatchdogs(t *testing.T) {
 			return strings.Contains(page(), fmt.Sprintf(`haven_host_watchdog_armed{host="kvm-01"} %d`, n))
 		}
 	}
-	eventually(t, "a host that is not armed", shows(0))
+	must.Eventually(t, 30*time.Second, "a host that is not armed", shows(0))
 	const base = uint64(1) << 40 // Above the numbers of the agent's own reports.
 	w := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
 	if _, err := a.master.Server.ServeReport(t.Context(), a.d.Host, peer.Report{Identity: a.report.Identity(), Number: base, WatchdogSince: base, Watchdog: w}); err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/sys/diskspace"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 var update = flag.Bool("update", false, "rewrite the generated files: the table of docs/reference/metrics.md, testdata/api.txt")
@@ -52,7 +53,7 @@ func TestMetricsMatchDocsAlertsAndDashboard(t *testing.T) {
 	d.Space = func() (diskspace.Usage, error) { return diskspace.Usage{FreeBytes: 4096, TotalBytes: 1 << 30}, nil }
 	a := run(t, d)
 	awaitMaster(t, a)
-	eventually(t, "the agent to be registered", a.report.Registered)
+	must.Eventually(t, 30*time.Second, "the agent to be registered", a.report.Registered)
 	countRequests(a.requests, http.NotFoundHandler()).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "GET", "/x", nil))
 	page := func() string {
 		w := httptest.NewRecorder()
@@ -66,7 +67,7 @@ func TestMetricsMatchDocsAlertsAndDashboard(t *testing.T) {
 		`haven_api_requests_total{code="404",route="none"} 1`, "\nhaven_power_downs_counted 0\n", "\nhaven_power_downs_limit 3\n", "\nhaven_vm_manager_ok 1\n",
 		"\nhaven_data_disk_free_bytes 4096\n", "\nhaven_data_disk_low 1\n", "\nhaven_data_disk_full 0\n",
 	} {
-		eventually(t, want, func() bool { return strings.Contains(page(), want) })
+		must.Eventually(t, 30*time.Second, want, func() bool { return strings.Contains(page(), want) })
 	}
 
 	defs, scraped := map[string]prom.Definition{}, page()

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // followerOfTwo starts two agents, and returns the one that is not the master.
@@ -45,7 +46,7 @@ func followerOfTwo(t *testing.T) (follower *Agent) {
 		}
 		agents = append(agents, run(t, d))
 	}
-	eventually(t, "a master and a follower", func() bool {
+	must.Eventually(t, 30*time.Second, "a master and a follower", func() bool {
 		for i, a := range agents {
 			if _, known := a.consensus.Master(); known && agents[1-i].consensus.IsMaster() {
 				follower = a

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/agent/watch/selffence/pill"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -134,18 +135,6 @@ func runWithMailbox(t *testing.T, last byte, enabled bool) (a *Agent, box *fakeM
 	return run(t, d), box, log, resets
 }
 
-// eventually waits for something that takes seconds.
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	for range 3000 {
-		if ok() {
-			return
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	t.Fatalf("waited in vain for %s", what)
-}
-
 // A host that can read its store, but cannot write to it or reach a master, resets itself on a pill for its
 // current boot only. Its last heartbeat says so. A failed reset is retried until the pill is withdrawn.
 func TestIsolatedHostResetsOnItsPill(t *testing.T) {
@@ -155,7 +144,7 @@ func TestIsolatedHostResetsOnItsPill(t *testing.T) {
 	a, box, log, resets := runWithMailbox(t, 71, true)
 	ignored := func(why string) {
 		t.Helper()
-		eventually(t, "a line that says "+why, func() bool { return strings.Contains(log.String(), why) })
+		must.Eventually(t, 30*time.Second, "a line that says "+why, func() bool { return strings.Contains(log.String(), why) })
 	}
 	box.putPill(t, a, true, func(p *storagebeat.Pill) { p.Boot = "the boot before" })
 	ignored("it is for boot the boot before")
@@ -187,7 +176,7 @@ func TestIsolatedHostResetsOnItsPill(t *testing.T) {
 		t.Fatal("a reset that failed is not tried again")
 	}
 	box.putPill(t, a, true, func(p *storagebeat.Pill) { p.Withdrawn = true })
-	eventually(t, "the reset attempts to stop", func() bool { return !a.selffence.Resetting() })
+	must.Eventually(t, 30*time.Second, "the reset attempts to stop", func() bool { return !a.selffence.Resetting() })
 }
 
 // P4: a host without fencing.poison_pill ignores pills, and logs that.
@@ -197,7 +186,7 @@ func TestPillIsOffByDefault(t *testing.T) {
 	}
 	a, box, log, resets := runWithMailbox(t, 72, false)
 	box.putPill(t, a, true, nil)
-	eventually(t, "the log line about the ignored pill", func() bool { return strings.Contains(log.String(), "fencing.poison_pill is off for this host") })
+	must.Eventually(t, 30*time.Second, "the log line about the ignored pill", func() bool { return strings.Contains(log.String(), "fencing.poison_pill is off for this host") })
 	time.Sleep(pill.DefaultMasterTimeout + time.Second)
 	if n := len(resets); n > 0 || a.selffence.Resetting() {
 		t.Errorf("%d resets", n)
@@ -221,7 +210,7 @@ func TestDelegateWritesPillsOnlyForTheMaster(t *testing.T) {
 		t.Errorf("wrote %+v", box.written)
 	}
 	// The pill is signed, and names the delegate as its writer.
-	eventually(t, "the store to be read", func() bool { return !a.heartbeat.Monitors()[0].Mailbox().Read.IsZero() })
+	must.Eventually(t, 30*time.Second, "the store to be read", func() bool { return !a.heartbeat.Monitors()[0].Mailbox().Read.IsZero() })
 	p := a.fence.WritePillLocally(t.Context(), storagebeat.Pill{Host: "kvm-02", Boot: "b", Incident: "i", Attempt: 1, Term: q.Term})
 	if len(p.Stores) != 1 || p.Open || len(box.written) != 1 {
 		t.Fatalf("%+v, %+v", p, box.written)

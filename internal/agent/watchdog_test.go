@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -160,16 +161,6 @@ func attachWatchdog(d *Deps, device *fakeWatchdog, store *memoryStore, previous 
 	}
 }
 
-// comes waits for something; its limit only ends a test that fails anyway.
-func comes(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never came true: %s", what)
-		}
-	}
-}
-
 // watchdogInLedger returns the agent's watchdog as its ledger records it.
 func watchdogInLedger(a *Agent) (w haven.Watchdog) {
 	a.Ledger().View(func(s *ledger.State, _ ledger.Position) {
@@ -221,7 +212,7 @@ func TestSingleHostKeepsWatchdogOnStandby(t *testing.T) {
 	device := &fakeWatchdog{timeout: 30 * time.Second}
 	attachWatchdog(&d, device, newMemoryStore(), watchdog.Record{}, &fastTerms)
 	a, end := startAgent(t, d)
-	comes(t, "the master answers", func() bool { v := a.selffence.ViewWatchdog(); return v.Agreed && v.Standby != "" })
+	must.Eventually(t, 20*time.Second, "the master answers", func() bool { v := a.selffence.ViewWatchdog(); return v.Agreed && v.Standby != "" })
 	w := httptest.NewRecorder()
 	d.Metrics.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/metrics", nil))
 	if strings.Contains(w.Body.String(), "\nhaven_watchdog_armed ") {
@@ -243,10 +234,10 @@ func TestWatchdogIsHandedOverOrDisarmedAtExit(t *testing.T) {
 		Life: d.Boottime() - 15*time.Second, Declared: want, Standing: []haven.Watchdog{want},
 	}, &slowTerms)
 	a, end := startAgent(t, d)
-	comes(t, "a heartbeat lets it take over", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
-	comes(t, "heartbeats declare the bound", func() bool { return store.declaredBound(t) == want.Bound })
+	must.Eventually(t, 20*time.Second, "a heartbeat lets it take over", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
+	must.Eventually(t, 20*time.Second, "heartbeats declare the bound", func() bool { return store.declaredBound(t) == want.Bound })
 	_, pets, _ := device.snapshot()
-	comes(t, "it is petted", func() bool { _, now, _ := device.snapshot(); return now > pets })
+	must.Eventually(t, 20*time.Second, "it is petted", func() bool { _, now, _ := device.snapshot(); return now > pets })
 	if calls, _, r := device.snapshot(); !slices.Equal(calls, []string{"take over"}) || !r.Armed || !slices.ContainsFunc(r.Standing, want.Equal) {
 		t.Errorf("device calls %q, record %+v", calls, r)
 	}
@@ -260,8 +251,8 @@ func TestWatchdogIsHandedOverOrDisarmedAtExit(t *testing.T) {
 	d.Incarnation++
 	d.Metrics = prom.NewMetrics()
 	a, end = startAgent(t, d)
-	comes(t, "it is taken over", func() bool { calls, _, _ := device.snapshot(); return calls[len(calls)-1] == "take over" })
-	comes(t, "it is armed again", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
+	must.Eventually(t, 20*time.Second, "it is taken over", func() bool { calls, _, _ := device.snapshot(); return calls[len(calls)-1] == "take over" })
+	must.Eventually(t, 20*time.Second, "it is armed again", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
 	if got := a.selffence.Watchdog.ReportDeclaration(); !got.Equal(want) {
 		t.Errorf("it declares %+v", got)
 	}
@@ -284,11 +275,11 @@ func TestUnconfiguredWatchdogIsDisarmed(t *testing.T) {
 	}
 	attachWatchdog(&d, device, store, previous, nil)
 	a, _ := startAgent(t, d)
-	comes(t, "it is stopped", func() bool {
+	must.Eventually(t, 20*time.Second, "it is stopped", func() bool {
 		calls, _, _ := device.snapshot()
 		return slices.Equal(calls, []string{"take over", "stop"})
 	})
-	comes(t, "the status shows it as off", func() bool { return a.selffence.ViewWatchdog().State == string(watchdog.Off) })
+	must.Eventually(t, 20*time.Second, "the status shows it as off", func() bool { return a.selffence.ViewWatchdog().State == string(watchdog.Off) })
 }
 
 // If a clean stop reaches neither a master nor a store, the watchdog stays armed and Leave returns an error.
@@ -302,7 +293,7 @@ func TestLeaveFailsIfWatchdogStaysArmed(t *testing.T) {
 	store.setFailing(true)
 	attachWatchdog(&d, device, store, previous, &fastTerms)
 	a := run(t, d)
-	comes(t, "it is taken over", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
+	must.Eventually(t, 20*time.Second, "it is taken over", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
 	leaveCtx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	err := a.Leave(leaveCtx, haven.LeaveStopped)
@@ -328,16 +319,16 @@ func TestHeartbeatsAloneKeepWatchdogPetted(t *testing.T) {
 	store.setFailing(true)
 	attachWatchdog(&d, device, store, previous, &slowTerms)
 	a := run(t, d)
-	comes(t, "the status shows the countdown", func() bool { return a.selffence.ViewWatchdog().State == string(watchdog.Orphan) })
+	must.Eventually(t, 20*time.Second, "the status shows the countdown", func() bool { return a.selffence.ViewWatchdog().State == string(watchdog.Orphan) })
 	if calls, _, _ := device.snapshot(); len(calls) > 0 {
 		t.Errorf("device calls without a heartbeat: %q", calls)
 	}
 	store.setFailing(false)
-	comes(t, "a new heartbeat arms it again", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
+	must.Eventually(t, 20*time.Second, "a new heartbeat arms it again", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
 	device.failWith(errors.New("device gone"))
-	comes(t, "the problem is reported", func() bool { return notifier.has(notify.KindWatchdogTrouble, "device gone") })
+	must.Eventually(t, 20*time.Second, "the problem is reported", func() bool { return notifier.has(notify.KindWatchdogTrouble, "device gone") })
 	device.failWith(nil)
-	comes(t, "the recovery is reported", func() bool { return notifier.has(notify.KindWatchdogWorks, "works again") })
+	must.Eventually(t, 20*time.Second, "the recovery is reported", func() bool { return notifier.has(notify.KindWatchdogWorks, "works again") })
 }
 
 // P8, P9: a device whose driver hangs is reported, and is not shown as petted. The agent keeps running, and can
@@ -360,16 +351,16 @@ func TestHungWatchdogDeviceIsReported(t *testing.T) {
 		value, _, _ := strings.Cut(rest, "\n")
 		return value
 	}
-	comes(t, "it is petted", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed && armed() == "1" })
+	must.Eventually(t, 20*time.Second, "it is petted", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed && armed() == "1" })
 	device.driver.Lock()
 	release := sync.OnceFunc(device.driver.Unlock)
 	defer release()
-	comes(t, "the problem is reported", func() bool { return notifier.has(notify.KindWatchdogTrouble, "has been blocked") })
+	must.Eventually(t, 20*time.Second, "the problem is reported", func() bool { return notifier.has(notify.KindWatchdogTrouble, "has been blocked") })
 	if v := a.selffence.ViewWatchdog(); !strings.Contains(v.Why, "not being petted") || armed() != "0" {
 		t.Errorf("%+v, measured as armed %s", v, armed())
 	}
 	release()
-	comes(t, "the recovery is reported", func() bool { return notifier.has(notify.KindWatchdogWorks, "works again") })
+	must.Eventually(t, 20*time.Second, "the recovery is reported", func() bool { return notifier.has(notify.KindWatchdogWorks, "works again") })
 	if v := a.selffence.ViewWatchdog(); v.Why != "" {
 		t.Errorf("%+v afterwards", v)
 	}

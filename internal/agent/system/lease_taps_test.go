@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 const (
@@ -37,12 +38,12 @@ func newProcessTable(t *testing.T) *processTable {
 
 func (p *processTable) path(name string) string {
 	path := filepath.Join(p.finder.proc, name)
-	noError(p.t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must.NoError(p.t, os.MkdirAll(filepath.Dir(path), 0o700))
 	return path
 }
 
 func (p *processTable) write(name, text string) {
-	noError(p.t, os.WriteFile(p.path(name), []byte(text), 0o600))
+	must.NoError(p.t, os.WriteFile(p.path(name), []byte(text), 0o600))
 }
 
 // start adds a QEMU with open files. A name without a slash or a colon is a tap.
@@ -54,7 +55,7 @@ func (p *processTable) start(pid string, vm haven.VMID, files ...string) {
 			p.write(pid+"/fdinfo/"+fd, "pos:\t0\nflags:\t02\niff:\t"+file+"\n")
 			file = "/dev/net/tun"
 		}
-		noError(p.t, os.Symlink(file, p.path(pid+"/fd/"+fd)))
+		must.NoError(p.t, os.Symlink(file, p.path(pid+"/fd/"+fd)))
 	}
 }
 
@@ -66,13 +67,6 @@ func (p *processTable) expect(protected []haven.VMID, want []int, problem string
 	}
 	if (err == nil) != (problem == "") || (err != nil && !strings.Contains(err.Error(), problem)) {
 		p.t.Errorf("got %v, want %q", err, problem)
-	}
-}
-
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 
@@ -131,12 +125,12 @@ func TestHungProcessCostsTheLeaseOnlyAfterAChange(t *testing.T) {
 	p.expect(protected, []int{10}, "")
 
 	hung := p.path("300/cmdline") // To open a FIFO blocks until it has a writer.
-	noError(t, syscall.Mkfifo(hung, 0o600))
+	must.NoError(t, syscall.Mkfifo(hung, 0o600))
 	p.expect(protected, []int{10}, "")
 	p.devices["vnet3"] = 13
 	p.expect(protected, []int{10}, "processes of its VMs cannot be listed")
 
-	noError(t, os.WriteFile(hung, []byte("cp\x00"), 0o600))
-	noError(t, os.Remove(hung))
+	must.NoError(t, os.WriteFile(hung, []byte("cp\x00"), 0o600))
+	must.NoError(t, os.Remove(hung))
 	p.expect(protected, []int{10}, "")
 }

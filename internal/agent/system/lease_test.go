@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/daemon/service"
 	"github.com/haven-ha/haven/internal/sys/nfsgate"
 	"github.com/haven-ha/haven/internal/testkit/bpfsandbox"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // sandboxGate returns the gate of a new agent process, with real filters on the sandbox's cgroup.
@@ -39,21 +40,21 @@ func startWithTap(t *testing.T, vm haven.VMID, proc string) string {
 		t.Skip(err)
 	}
 	request, err := unix.NewIfreq("vnet%d")
-	noError(t, err)
+	must.NoError(t, err)
 	request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
-	noError(t, unix.IoctlIfreq(int(tun.Fd()), unix.TUNSETIFF, request))
+	must.NoError(t, unix.IoctlIfreq(int(tun.Fd()), unix.TUNSETIFF, request))
 	qemu := exec.CommandContext(t.Context(), "sh", "-c", "echo; read line", "-uuid", string(vm))
 	qemu.ExtraFiles = []*os.File{tun}
 	_, err = qemu.StdinPipe()
-	noError(t, err)
+	must.NoError(t, err)
 	started, err := qemu.StdoutPipe()
-	noError(t, err)
-	noError(t, errors.Join(qemu.Start(), tun.Close()))
+	must.NoError(t, err)
+	must.NoError(t, errors.Join(qemu.Start(), tun.Close()))
 	t.Cleanup(func() { _ = qemu.Wait() })
 	_, err = started.Read(make([]byte, 1))
-	noError(t, err)
+	must.NoError(t, err)
 	pid := strconv.Itoa(qemu.Process.Pid)
-	noError(t, os.Symlink(filepath.Join("/proc", pid), filepath.Join(proc, pid)))
+	must.NoError(t, os.Symlink(filepath.Join("/proc", pid), filepath.Join(proc, pid)))
 	return request.Name()
 }
 
@@ -63,7 +64,7 @@ func TestGateFindsTheTapOfARealProcess(t *testing.T) {
 		gate := sandboxGate(t, s, physicalMachine(nil))
 		tap := startWithTap(t, vm, gate.taps.proc)
 		_, err := gate.Enforce(t.Context(), []haven.VMID{vm})
-		noError(t, err)
+		must.NoError(t, err)
 		if taps := gate.taps.taps; len(taps) != 1 || taps[0] != gate.taps.indexes[tap] {
 			t.Errorf("the taps are %v, want %s of %v", taps, tap, gate.taps.indexes)
 		}
@@ -85,7 +86,7 @@ func TestUnfitMachineGetsNoFilter(t *testing.T) {
 func TestAgentRemovesTheGateOnlyAfterTheLeaseHasEnded(t *testing.T) {
 	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
 		state, err := sandboxGate(t, s, physicalMachine(nil)).Enforce(t.Context(), nil)
-		noError(t, err)
+		must.NoError(t, err)
 		state.Begin(service.Boottime(), haven.Lease{Serial: 7, Term: time.Hour})
 
 		next := sandboxGate(t, s, physicalMachine(nil))
@@ -96,7 +97,7 @@ func TestAgentRemovesTheGateOnlyAfterTheLeaseHasEnded(t *testing.T) {
 			t.Fatalf("the next agent does not find the lease: %v", err)
 		}
 		state.RecordEnd(7)
-		noError(t, next.Remove())
+		must.NoError(t, next.Remove())
 		if found, err := next.Find(); found != nil || err != nil {
 			t.Errorf("a gate is left: %v", err)
 		}
@@ -106,7 +107,7 @@ func TestAgentRemovesTheGateOnlyAfterTheLeaseHasEnded(t *testing.T) {
 func TestOperatorOpensOnlyAClosedGateWithoutAMaster(t *testing.T) {
 	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
 		state, err := sandboxGate(t, s, physicalMachine(nil)).Enforce(t.Context(), nil)
-		noError(t, err)
+		must.NoError(t, err)
 		operate := func(action handover.GateAction) (handover.GateStatus, error) {
 			return operateGate(nfsgate.New(s.Cgroup, s.Pin), action)
 		}
@@ -143,10 +144,10 @@ func TestOperatorOpensOnlyAClosedGateWithoutAMaster(t *testing.T) {
 func TestPackageRemovesAnUnusedGate(t *testing.T) {
 	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
 		_, err := sandboxGate(t, s, physicalMachine(nil)).Enforce(t.Context(), nil)
-		noError(t, err)
+		must.NoError(t, err)
 		for range 2 { // The second time, there is none.
 			_, err = operateGate(nfsgate.New(s.Cgroup, s.Pin), handover.GateRemove)
-			noError(t, err)
+			must.NoError(t, err)
 		}
 		if page, err := nfsgate.New(s.Cgroup, s.Pin).Find(); lease.StateIn(page) != nil || err != nil {
 			t.Errorf("a gate is left: %v", err)

@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/daemon/helper"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 const reservingCluster = `cluster: c
@@ -60,21 +61,15 @@ func TestBootingHostDoesNotReserveALUNUnderRunningVMs(t *testing.T) {
 		{"the whole cluster starts", unreserved, nil, nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			ok := func(err error) {
-				t.Helper()
-				if err != nil {
-					t.Fatal(err)
-				}
-			}
 			dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 			ca, err := pki.NewCA("c", 48*time.Hour)
-			ok(err)
+			must.NoError(t, err)
 			pair, err := ca.IssueHost("b", []netip.Addr{netip.MustParseAddr("127.0.0.1")}, 24*time.Hour)
-			ok(err)
+			must.NoError(t, err)
 			cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
-			ok(err)
+			must.NoError(t, err)
 			other, err := helper.New(helper.Options{Username: "haven", Password: "secret", VMs: tt.others, Client: &helper.Client{}, Net: netx.Real{}, Log: log})
-			ok(err)
+			must.NoError(t, err)
 			server := httptest.NewUnstartedServer(other)
 			server.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
 			server.StartTLS()
@@ -84,15 +79,15 @@ func TestBootingHostDoesNotReserveALUNUnderRunningVMs(t *testing.T) {
 				"ca": string(ca.Pair().Cert), "password": "secret",
 				"sg_persist": "echo " + tt.lun, "fence_scsi": `if grep -qx action=on; then touch "$0.on"; fi`,
 			} {
-				ok(os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+				must.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 			}
 			port := netip.MustParseAddrPort(server.Listener.Addr().String()).Port()
 			cfg, err := config.Parse("haven.yaml", fmt.Appendf(nil, reservingCluster, dir, port))
-			ok(err)
+			must.NoError(t, err)
 			launcher := []string{"/bin/sh", "-c", `head -c1 <&3 >/dev/null; printf . >&4; exec sh "$@" 3<&- 4>&-`, "sh"}
 			r := Real{Config: cfg, Host: "a", FenceLauncher: launcher, Log: log}
 			storage, err := r.StorageFences(config.NewSecrets(log))
-			ok(err)
+			must.NoError(t, err)
 			u := r.Unfencer(nil, storage, "boot")
 			u.DoneFile, u.DomainDir = filepath.Join(dir, "done"), dir
 

@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
@@ -48,13 +49,8 @@ func TestReportsReachAnOlderMaster(t *testing.T) {
 
 // reporterWithOldMaster returns a reporter whose peer "old" speaks only HTTP/2 and accepts every report.
 func reporterWithOldMaster(t *testing.T, n *simnet.Net) (rp *Reporter, end func()) {
-	must := func(err error) {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	ca, err := pki.NewCA("c", time.Hour)
-	must(err)
+	must.NoError(t, err)
 	cfg := config.Default(config.ProfileNormal)
 	cfg.Hosts = map[haven.HostID]config.Host{}
 	host := func(id haven.HostID, addr string) (*simnet.Process, *pki.Credentials, string) {
@@ -62,22 +58,22 @@ func reporterWithOldMaster(t *testing.T, n *simnet.Net) (rp *Reporter, end func(
 		m := n.Add(cfg.Hosts[id].Address)
 		m.PowerOn()
 		pair, err := ca.IssueHost(id, nil, time.Hour)
-		must(err)
+		must.NoError(t, err)
 		creds, err := pki.NewCredentials("c", ca.Pair().Cert, pair)
-		must(err)
+		must.NoError(t, err)
 		port, _ := members.New(members.Deps{Config: config.NewLive(cfg)}).APIAddress(id)
 		return m.Process(), creds, port
 	}
 	old, creds, port := host("old", "10.0.0.1")
 	l, err := old.Listen("tcp", port)
-	must(err)
+	must.NoError(t, err)
 	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "{}") })}
 	l = tls.NewListener(l, creds.ServerConfig([]string{"h2"}, nil))
 	go func() { _ = server.Serve(l) }()
 
 	own, creds, port := host("new", "10.0.0.2")
 	mux, err := tlsmux.Listen(tlsmux.Config{Stack: own, Addr: port, Credentials: creds, Log: slog.New(slog.DiscardHandler)})
-	must(err)
+	must.NoError(t, err)
 	hosts := members.New(members.Deps{Config: config.NewLive(cfg)})
 	peers := peer.New("new", client.New(tlsmux.NewTransport(own, creds, hosts.APIAddress)))
 	return New(Deps{Config: config.NewLive(cfg), Host: "new", Hosts: hosts, Mux: mux, Peers: peers}), func() { own.Kill(); old.Kill(); time.Sleep(time.Minute) }

@@ -17,19 +17,20 @@ import (
 	"github.com/haven-ha/haven/internal/netx/pace"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // BenchmarkRelayCipher encrypts and decrypts TLS records, which is the least that BenchmarkRelay can cost.
 func BenchmarkRelayCipher(b *testing.B) {
 	const size = 16 << 10
 	block, err := aes.NewCipher(make([]byte, 16))
-	must(b, err)
+	must.NoError(b, err)
 	gcm, err := cipher.NewGCM(block)
-	must(b, err)
+	must.NoError(b, err)
 	nonce, record := make([]byte, gcm.NonceSize()), make([]byte, size, size+gcm.Overhead())
 	measureCPU(b, size, func() {
 		_, err := gcm.Open(record[:0], nonce, gcm.Seal(record[:0], nonce, record, nil), nil)
-		must(b, err)
+		must.NoError(b, err)
 	})
 }
 
@@ -41,7 +42,7 @@ func BenchmarkRelay(b *testing.B) {
 	ctx := b.Context()
 	sourceQEMU, source := unixPair(b)
 	target, targetQEMU := unixPair(b)
-	must(b, target.SetWriteBuffer(1<<20))
+	must.NoError(b, target.SetWriteBuffer(1<<20))
 	dialled, accepted := migrationPair(ctx, b, &tasks)
 	unlimited := pace.NewLimit(func() int64 { return 0 })
 	tasks.Go(func() { CopyBothWays(ctx, source, pace.New(dialled, unlimited)) })
@@ -57,7 +58,7 @@ func BenchmarkRelay(b *testing.B) {
 	pages := make([]byte, readSize)
 	measureCPU(b, readSize, func() {
 		_, err := io.ReadFull(targetQEMU, pages)
-		must(b, err)
+		must.NoError(b, err)
 	})
 }
 
@@ -65,7 +66,7 @@ func BenchmarkRelay(b *testing.B) {
 func measureCPU(b *testing.B, size int64, step func()) {
 	used := func() time.Duration {
 		var usage syscall.Rusage
-		must(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+		must.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
 		return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 	}
 	b.SetBytes(size)
@@ -81,12 +82,12 @@ func measureCPU(b *testing.B, size int64, step func()) {
 func unixPair(b *testing.B) (dialled, accepted *net.UnixConn) {
 	addr := &net.UnixAddr{Name: filepath.Join(b.TempDir(), "s")}
 	ln, err := net.ListenUnix("unix", addr)
-	must(b, err)
+	must.NoError(b, err)
 	defer ln.Close()
 	dialled, err = net.DialUnix("unix", nil, addr)
-	must(b, err)
+	must.NoError(b, err)
 	accepted, err = ln.AcceptUnix()
-	must(b, err)
+	must.NoError(b, err)
 	b.Cleanup(func() { _, _ = dialled.Close(), accepted.Close() })
 	return dialled, accepted
 }
@@ -94,24 +95,17 @@ func unixPair(b *testing.B) (dialled, accepted *net.UnixConn) {
 // migrationPair returns both ends of a migration's TLS connection on the loopback interface.
 func migrationPair(ctx context.Context, b *testing.B, tasks *sync.WaitGroup) (dialled, accepted net.Conn) {
 	ca, err := pki.NewCA("bench", time.Hour)
-	must(b, err)
+	must.NoError(b, err)
 	pair, err := ca.IssueHost("kvm-1", nil, time.Hour)
-	must(b, err)
+	must.NoError(b, err)
 	creds, err := pki.NewCredentials(ca.Cluster(), ca.Pair().Cert, pair)
-	must(b, err)
+	must.NoError(b, err)
 	mux, err := tlsmux.Listen(tlsmux.Config{Stack: netx.Real{}, Addr: "127.0.0.1:0", Credentials: creds, Log: slog.New(slog.DiscardHandler)})
-	must(b, err)
+	must.NoError(b, err)
 	tasks.Go(func() { _ = mux.Run(ctx) })
 	dialled, err = mux.Migrations().Dial(ctx, "kvm-1", mux.Addr().String())
-	must(b, err)
+	must.NoError(b, err)
 	accepted, _, err = mux.Migrations().Accept()
-	must(b, err)
+	must.NoError(b, err)
 	return dialled, accepted
-}
-
-func must(b *testing.B, err error) {
-	if err != nil {
-		b.Helper()
-		b.Fatal(err)
-	}
 }

@@ -30,42 +30,38 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/flight"
 	"github.com/haven-ha/haven/internal/obs/redact"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
-func writeFile(dir, name, text string) string {
+func writeFile(t *testing.T, dir, name, text string) string {
 	name = filepath.Join(dir, name)
-	return must(name, os.WriteFile(name, []byte(text), 0o600))
+	must.NoError(t, os.WriteFile(name, []byte(text), 0o600))
+	return name
 }
 
-func compress(text string) string {
+func compress(t *testing.T, text string) string {
 	var out strings.Builder
 	w := gzip.NewWriter(&out)
-	must(io.WriteString(w, text))
-	must(0, w.Close())
+	must.Value(io.WriteString(w, text))(t)
+	must.NoError(t, w.Close())
 	return out.String()
 }
 
 // unpack returns the text of each file, with recordings decompressed.
-func unpack(b *bundle) map[string]string {
+func unpack(t *testing.T, b *bundle) map[string]string {
 	files := map[string]string{}
-	archive := tar.NewReader(must(gzip.NewReader(bytes.NewReader(b.files))))
+	archive := tar.NewReader(must.Value(gzip.NewReader(bytes.NewReader(b.files)))(t))
 	for {
 		h, err := archive.Next()
 		if errors.Is(err, io.EOF) {
 			return files
 		}
+		must.NoError(t, err)
 		var content io.Reader = archive
-		if strings.Contains(must(h, err).Name, ".gz") {
-			content = must(gzip.NewReader(archive))
+		if strings.Contains(h.Name, ".gz") {
+			content = must.Value(gzip.NewReader(archive))(t)
 		}
-		files[path.Base(h.Name)] = string(must(io.ReadAll(content)))
+		files[path.Base(h.Name)] = string(must.Value(io.ReadAll(content))(t))
 	}
 }
 
@@ -100,7 +96,7 @@ notify:
 )
 
 // plantSettings returns a configuration and the secrets that it leads to.
-func plantSettings(dir, settings string) (_ *config.Config, secrets []string) {
+func plantSettings(t *testing.T, dir, settings string) (_ *config.Config, secrets []string) {
 	plant := func(secret string) string {
 		secrets = append(secrets, secret)
 		return secret
@@ -124,21 +120,21 @@ func plantSettings(dir, settings string) (_ *config.Config, secrets []string) {
 			text = "http://haven:" + url.QueryEscape(plant(word[:8]+"/@")) + "@example.org:3128"
 		case "$CLOUDS":
 			text = "clouds:\n  a:\n    auth: {password: " + plant(word) + "}"
-			writeFile(dir, "secure.yaml", "clouds: {a: {auth: {application_credential_secret: "+plant(rand.Text())+"}}}")
+			writeFile(t, dir, "secure.yaml", "clouds: {a: {auth: {application_credential_secret: "+plant(rand.Text())+"}}}")
 		}
-		return writeFile(dir, rand.Text(), text+"\n")
+		return writeFile(t, dir, rand.Text(), text+"\n")
 	})
-	return must(config.Parse("haven.yaml", []byte(settings))), secrets
+	return must.Value(config.Parse("haven.yaml", []byte(settings)))(t), secrets
 }
 
 // A leak is a line of text, and the part of it that must not reach a report.
 type leak struct{ line, secret string }
 
 // encodedLeaks returns a known secret in the encodings that programs use.
-func encodedLeaks(secret string) (all []leak) {
+func encodedLeaks(t *testing.T, secret string) (all []leak) {
 	for _, form := range []string{
 		secret, strings.Trim(strconv.Quote(secret), `"`), html.EscapeString(secret), url.QueryEscape(secret),
-		hex.EncodeToString([]byte(secret)), inBase64(secret), inBase64("user:" + secret), inBase64(compress(secret)),
+		hex.EncodeToString([]byte(secret)), inBase64(secret), inBase64("user:" + secret), inBase64(compress(t, secret)),
 	} {
 		all = append(all, leak{"refused " + form, form})
 	}
@@ -146,7 +142,7 @@ func encodedLeaks(secret string) (all []leak) {
 }
 
 // unknownLeaks returns secrets that no agent has in clear.
-func unknownLeaks() (all []leak) {
+func unknownLeaks(t *testing.T) (all []leak) {
 	for _, line := range []string{
 		"<graphics type='vnc' passwd='%s'/>", `<graphics type="spice" passwd="a %s"/>`, `{"password":"%s"}`, "passwd=%s",
 		"<cookie name='c'>%s</cookie>", "Authorization: Bearer %s", "X-Auth-Token: %s", "https://u:%s@example.org/", "patch --token %s",
@@ -158,7 +154,7 @@ func unknownLeaks() (all []leak) {
 	definition := "<domain type='kvm'><name>db</name><devices><graphics type='vnc' passwd='former'/></devices></domain>"
 	for _, secret := range []string{
 		"haven_" + strings.ToLower(rand.Text()+rand.Text()), enroll.Token{Secret: enroll.NewSecret()}.Encode(), kdump.Token(nil, "kvm-01", "boot"),
-		inBase64("\x01\x00" + rand.Text()), inBase64(definition), inBase64(compress(definition)), hex.EncodeToString([]byte(compress(definition))),
+		inBase64("\x01\x00" + rand.Text()), inBase64(definition), inBase64(compress(t, definition)), hex.EncodeToString([]byte(compress(t, definition))),
 	} {
 		all = append(all, leak{"got " + secret, secret})
 	}
@@ -177,13 +173,13 @@ func TestEverySecretKeyIsPlanted(t *testing.T) {
 func TestReportContainsNoSecrets(t *testing.T) {
 	for _, platform := range []string{nova, cloudStack} {
 		dir := t.TempDir()
-		cfg, secrets := plantSettings(dir, everySecret+platform)
+		cfg, secrets := plantSettings(t, dir, everySecret+platform)
 		inLedger, console := rand.Text(), "c&'<sole"
 		held := config.NewSecrets(slog.New(slog.DiscardHandler))
 		held.Replace(map[string]config.Secret{"bmc": config.NewSecret(inLedger)})
-		leaks := unknownLeaks()
+		leaks := unknownLeaks(t)
 		for _, secret := range append(secrets, inLedger, console) {
-			leaks = append(leaks, encodedLeaks(secret)...)
+			leaks = append(leaks, encodedLeaks(t, secret)...)
 		}
 		var log bytes.Buffer
 		var lines []string
@@ -193,9 +189,9 @@ func TestReportContainsNoSecrets(t *testing.T) {
 			slog.New(slog.NewTextHandler(&log, nil)).Info("failed", "error", l.line)
 			slog.New(slog.NewJSONHandler(&log, nil)).Info("failed", "error", l.line)
 		}
-		block := compress(string(must(json.Marshal(map[string]any{"strings": lines}))) + "\n")
-		writeFile(dir, "closed.jsonl.gz", block+block)
-		writeFile(dir, "open.jsonl.gz.part", block+block[:len(block)/2])
+		block := compress(t, string(must.Value(json.Marshal(map[string]any{"strings": lines}))(t))+"\n")
+		writeFile(t, dir, "closed.jsonl.gz", block+block)
+		writeFile(t, dir, "open.jsonl.gz.part", block+block[:len(block)/2])
 
 		known := append(cfg.SecretValues(held), consolePasswords([]byte(`<graphics passwd='c&amp;&apos;&lt;sole'/>`))...)
 		b := &bundle{limit: 1 << 20, scrubber: redact.NewScrubber(known...)}
@@ -204,7 +200,7 @@ func TestReportContainsNoSecrets(t *testing.T) {
 		b.addJournal(t.Context(), "journal.log", func(context.Context) ([]byte, error) { return log.Bytes(), nil })
 		b.addRecordings(t.Context(), flight.Dir(dir))
 		b.noteOmission("something", errors.New(inLedger))
-		files := unpack(b)
+		files := unpack(t, b)
 		if files["omitted"] = fmt.Sprint(b.omitted); len(files) != 6 {
 			t.Fatalf("%d files; omitted: %s", len(files), b.omitted)
 		}
@@ -229,13 +225,13 @@ func TestSizeLimitKeepsTheNewest(t *testing.T) {
 	}
 	dir := t.TempDir()
 	for i := range 4 {
-		writeFile(dir, fmt.Sprint(i, ".jsonl.gz"), compress(noise.String()))
+		writeFile(t, dir, fmt.Sprint(i, ".jsonl.gz"), compress(t, noise.String()))
 	}
-	writeFile(dir, "damaged.jsonl.gz", "text")
+	writeFile(t, dir, "damaged.jsonl.gz", "text")
 	b := &bundle{limit: 32 << 10, scrubber: redact.NewScrubber()}
 	b.addLog("journal.log", noise.String()+"newest\n")
 	b.addRecordings(t.Context(), flight.Dir(dir))
-	files := unpack(b)
+	files := unpack(t, b)
 	if len(b.files) > b.limit || !strings.HasSuffix(files["journal.log"], "newest\n") || files["3.jsonl.gz"] != noise.String() {
 		t.Errorf("%d files in %d bytes", len(files), len(b.files))
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/enroll"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/netx/bmckey"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
@@ -17,9 +18,9 @@ const redfishAddress = "10.1.0.102"
 
 // serveRedfish starts a BMC without IPMI, and with a new key.
 func (s *testCluster) serveRedfish(m *simnet.Machine) *redfishtest.Service {
-	bmc := got(redfishtest.Serve(got(m.Process().Listen("tcp", redfishAddress+":443")), redfishtest.Config{
+	bmc := must.Value(redfishtest.Serve(must.Value(m.Process().Listen("tcp", redfishAddress+":443"))(s.t), redfishtest.Config{
 		Accounts: []redfishtest.Account{{Name: "haven", Password: clusterPassword, Role: redfishtest.Operator}},
-	}))
+	}))(s.t)
 	s.t.Cleanup(func() { _ = bmc.Close() })
 	return bmc
 }
@@ -60,14 +61,14 @@ func TestStatusOfAMixedClusterHasTheCommandForANewKey(t *testing.T) {
 		h1, h2, h3, machine := s.hosts[1], s.host(2, ""), s.host(3, clusterPassword), s.addMachine(redfishAddress)
 		bmc := s.serveRedfish(machine)
 		var invited client.NewInvitation
-		s.must(s.admin(h1, client.PathInvitations, client.InviteAct{Host: h2.id, BMC: redfishAddress, BMCPin: bmc.Pin()}, &invited))
-		s.join(h2, got(enroll.ParseToken(invited.Token)))
+		must.NoError(s.t, s.admin(h1, client.PathInvitations, client.InviteAct{Host: h2.id, BMC: redfishAddress, BMCPin: bmc.Pin()}, &invited))
+		s.join(h2, must.Value(enroll.ParseToken(invited.Token))(s.t))
 		s.join(h3, s.invite(h3, client.InviteAct{}))
-		s.must(bmc.Close())
+		must.NoError(s.t, bmc.Close())
 		pin := s.serveRedfish(machine).Pin()
 		fix := func() (all string) {
 			var st client.Status
-			s.must(s.admin(h1, "/v1/status", nil, &st))
+			must.NoError(s.t, s.admin(h1, "/v1/status", nil, &st))
 			for _, p := range st.Readiness.Problems {
 				if p.Cause == client.CauseFenceDevice {
 					all += p.Fix
@@ -81,7 +82,7 @@ func TestStatusOfAMixedClusterHasTheCommandForANewKey(t *testing.T) {
 			return s.admin(h1, "/v1/config", client.SettingsAct{Set: map[string]string{"hosts.h2." + key: pin}}, nil)
 		}
 		s.wantRefused("another wrong pin", accept(bmckey.Placeholder), nil, "does not match the pin")
-		s.must(accept(pin))
+		must.NoError(s.t, accept(pin))
 		s.until("the device works", func() bool { return fix() == "" })
 	})
 }
@@ -90,8 +91,8 @@ func TestInvitationNamesTheHostThatHasTheBMC(t *testing.T) {
 	withCluster(t, true, func(s *testCluster) {
 		h1, h2, bmc := s.hosts[1], s.host(2, ""), s.serveRedfish(s.addMachine(redfishAddress))
 		var invited client.NewInvitation
-		s.must(s.admin(h1, client.PathInvitations, client.InviteAct{Host: h2.id, BMC: redfishAddress, BMCPin: bmc.Pin()}, &invited))
-		s.join(h2, got(enroll.ParseToken(invited.Token)))
+		must.NoError(s.t, s.admin(h1, client.PathInvitations, client.InviteAct{Host: h2.id, BMC: redfishAddress, BMCPin: bmc.Pin()}, &invited))
+		s.join(h2, must.Value(enroll.ParseToken(invited.Token))(s.t))
 		for name, q := range map[string]client.InviteAct{
 			"by IPMI":    {BMC: redfishAddress},
 			"by Redfish": {BMC: redfishAddress, BMCPin: bmc.Pin()},

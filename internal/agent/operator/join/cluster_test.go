@@ -35,6 +35,7 @@ import (
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/fakehost"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
@@ -89,20 +90,6 @@ type host struct {
 	stop    func()
 }
 
-func got[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
-func (s *testCluster) must(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
-}
-
 func (s *testCluster) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,17 +121,17 @@ func withClusterSettings(t *testing.T, settings string, withSigner bool, run fun
 		s.workstation = s.addMachine("10.0.0.200").Process()
 		t.Cleanup(s.workstation.Kill)
 		first := s.host(1, clusterPassword)
-		f := got(pki.NewCluster("prod", first.id, []netip.Addr{first.addr}))
-		s.ca, first.key = got(pki.ParseCA(f.CA)), f.Host.Key
+		f := must.Value(pki.NewCluster("prod", first.id, []netip.Addr{first.addr}))(s.t)
+		s.ca, first.key = must.Value(pki.ParseCA(f.CA))(s.t), f.Host.Key
 		if withSigner {
-			s.must(pki.SaveSigner(f.Signer, first.dir))
+			must.NoError(s.t, pki.SaveSigner(f.Signer, first.dir))
 		}
 		key := bytes.Repeat([]byte{7}, 32)
 		s.start(first, enroll.Grant{
 			Certificate: f.Host.Cert, CA: f.CA.Cert, GossipKeys: base64.StdEncoding.AppendEncode(nil, key), HelperPassword: []byte(helperPassword),
 			Cache: config.EncodeCache(config.Cache{
-				Version: 1, Seed: true, Settings: got(config.ParseSettings("seed", []byte(settings))),
-				Secrets: map[string][]byte{"bmc": got(config.SealSecret([][]byte{key}, "bmc", config.NewSecret(clusterPassword)))},
+				Version: 1, Seed: true, Settings: must.Value(config.ParseSettings("seed", []byte(settings)))(s.t),
+				Secrets: map[string][]byte{"bmc": must.Value(config.SealSecret([][]byte{key}, "bmc", config.NewSecret(clusterPassword)))(s.t)},
 			}),
 		})
 		s.until("the settings are in the ledger", func() bool { return s.state(first).Settings != nil })
@@ -160,13 +147,13 @@ func (s *testCluster) addMachine(addr string) *simnet.Machine {
 
 // host adds machine n, and a BMC with the given password.
 func (s *testCluster) host(n int, password string) *host {
-	h := &host{id: haven.HostID(fmt.Sprint("h", n)), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), dir: s.t.TempDir(), key: got(pki.NewHostKey())}
+	h := &host{id: haven.HostID(fmt.Sprint("h", n)), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), dir: s.t.TempDir(), key: must.Value(pki.NewHostKey())(s.t)}
 	h.machine, s.hosts[n] = s.addMachine(h.addr.String()), h
 	at := fmt.Sprint("10.1.0.", n)
-	bmc := got(ipmitest.Serve(got(s.addMachine(at).Process().ListenPacket("udp", at+":623")), ipmitest.Config{
+	bmc := must.Value(ipmitest.Serve(must.Value(s.addMachine(at).Process().ListenPacket("udp", at+":623"))(s.t), ipmitest.Config{
 		Accounts: []ipmitest.Account{{Name: "haven", Password: password, Privilege: ipmitest.Operator}},
 		GUID:     [16]byte{0xa1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, byte(n)},
-	}))
+	}))(s.t)
 	s.t.Cleanup(func() { _ = bmc.Close() })
 	return h
 }
@@ -178,17 +165,17 @@ func (s *testCluster) start(h *host, g enroll.Grant) {
 		"haven.yaml": fmt.Appendf(nil, localFile, h.dir), "ca.pem": g.CA, "host.pem": g.Certificate, "host.key": h.key,
 		"gossip.key": g.GossipKeys, "helper.password": g.HelperPassword, filepath.Base(config.CachePath(h.dir)): g.Cache,
 	} {
-		s.must(os.WriteFile(filepath.Join(h.dir, name), data, 0o600))
+		must.NoError(s.t, os.WriteFile(filepath.Join(h.dir, name), data, 0o600))
 	}
-	cfg, cache := got(config.Load(filepath.Join(h.dir, "haven.yaml"))), got(config.ReadCache(h.dir))
+	cfg, cache := must.Value(config.Load(filepath.Join(h.dir, "haven.yaml")))(s.t), must.Value(config.ReadCache(h.dir))(s.t)
 	log, process, began := slog.New(slog.NewTextHandler(s, nil)).With("on", h.id), h.machine.Process(), time.Now()
-	h.creds = got(pki.LoadCredentials("prod", pki.Files{CA: cfg.API.CAFile, Cert: cfg.API.CertFile, Key: cfg.API.KeyFile}, log))
+	h.creds = must.Value(pki.LoadCredentials("prod", pki.Files{CA: cfg.API.CAFile, Cert: cfg.API.CertFile, Key: cfg.API.KeyFile}, log))(s.t)
 	machine := s.world.Add(h.id, 4096)
 	machine.PowerOn()
 	_, boot := machine.On()
 	d := agent.Deps{
 		Config: cfg, Host: h.id, Boot: boot, Version: "test", State: haven.StateID("state-" + h.id), Incarnation: 1,
-		Net: process, Credentials: h.creds, GossipKeys: got(keyring.LoadGossipKeys(cfg.Gossip.KeyFile)), GossipKeyFile: cfg.Gossip.KeyFile,
+		Net: process, Credentials: h.creds, GossipKeys: must.Value(keyring.LoadGossipKeys(cfg.Gossip.KeyFile))(s.t), GossipKeyFile: cfg.Gossip.KeyFile,
 		RereadGossipKeys: func() ([]cluster.Key, error) { return keyring.LoadGossipKeys(cfg.Gossip.KeyFile) },
 		Raft:             election.NewMemStorage(), Journal: vmrestart.FileJournal{Path: filepath.Join(h.dir, "orders.json")},
 		Boottime: func() time.Duration { return time.Since(began) }, Metrics: prom.NewMetrics(), Log: log,
@@ -196,9 +183,9 @@ func (s *testCluster) start(h *host, g enroll.Grant) {
 	}
 	fakehost.Attach(&d, machine)
 	keys, _, err := config.LoadGossipKeys(cfg.Gossip.KeyFile)
-	s.must(err)
-	d.Secrets.Replace(got(config.OpenSecrets(keys, cache.Secrets)))
-	h.agent = got(agent.New(d))
+	must.NoError(s.t, err)
+	d.Secrets.Replace(must.Value(config.OpenSecrets(keys, cache.Secrets))(s.t))
+	h.agent = must.Value(agent.New(d))(s.t)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- h.agent.Run(ctx) }()
@@ -260,8 +247,8 @@ func (s *testCluster) until(what string, is func() bool) {
 }
 
 func (s *testCluster) state(h *host) *ledger.State {
-	state, _, err := ledger.ReadSnapshot(got(h.agent.Ledger().Snapshot()))
-	s.must(err)
+	state, _, err := ledger.ReadSnapshot(must.Value(h.agent.Ledger().Snapshot())(s.t))
+	must.NoError(s.t, err)
 	return state
 }
 
@@ -277,7 +264,7 @@ func (s *testCluster) as(creds *pki.Credentials, to *host, path string, in, out 
 }
 
 func (s *testCluster) admin(to *host, path string, in, out any) error {
-	return s.as(got(pki.NewCredentials("prod", s.ca.Pair().Cert, got(s.ca.IssueOperator("maria", pki.RoleAdmin, time.Hour)))), to, path, in, out)
+	return s.as(must.Value(pki.NewCredentials("prod", s.ca.Pair().Cert, must.Value(s.ca.IssueOperator("maria", pki.RoleAdmin, time.Hour))(s.t)))(s.t), to, path, in, out)
 }
 
 // invite invites a host, with its BMC unless it is a witness.
@@ -287,8 +274,8 @@ func (s *testCluster) invite(h *host, q client.InviteAct) enroll.Token {
 		q.BMC = strings.Replace(h.addr.String(), "10.0.", "10.1.", 1)
 	}
 	var answer client.NewInvitation
-	s.must(s.admin(s.hosts[1], client.PathInvitations, q, &answer))
-	return got(enroll.ParseToken(answer.Token))
+	must.NoError(s.t, s.admin(s.hosts[1], client.PathInvitations, q, &answer))
+	return must.Value(enroll.ParseToken(answer.Token))(s.t)
 }
 
 func (s *testCluster) dial(from *host, t enroll.Token) (*enroll.Client, error) {
@@ -312,7 +299,7 @@ func (s *testCluster) redeem(h *host, t enroll.Token, a enroll.Applicant) (enrol
 func (s *testCluster) join(h *host, t enroll.Token) {
 	s.t.Helper()
 	g, err := s.redeem(h, t, enroll.Applicant{})
-	s.must(err)
+	must.NoError(s.t, err)
 	s.start(h, g)
 	s.until(string(h.id)+" is registered", func() bool { return s.state(s.hosts[1]).Hosts[h.id] != nil || s.state(h).Hosts[h.id] != nil })
 }

@@ -11,25 +11,20 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 // The handshake refuses these hosts too, but a connection may be older than the removal or expiry.
 func TestOnlyMembersWithValidCertificatesAreRenewed(t *testing.T) {
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	ca, err := pki.NewCA("prod", time.Hour)
-	must(err)
+	must.NoError(t, err)
 	issue := func(host haven.HostID, lifetime time.Duration) pki.Pair {
 		pair, err := ca.IssueHost(host, []netip.Addr{netip.MustParseAddr("10.0.0.2")}, lifetime)
-		must(err)
+		must.NoError(t, err)
 		return pair
 	}
 	creds, err := pki.NewCredentials("prod", ca.Pair().Cert, issue("master", time.Hour))
-	must(err)
+	must.NoError(t, err)
 	sv := New(Deps{Credentials: creds, Ledger: ledger.NewStore(), Consensus: consensus.New(consensus.Deps{})})
 	sv.d.Consensus.SetLeading(&consensus.Leadership{})
 	for i, c := range []ledger.Command{
@@ -37,7 +32,7 @@ func TestOnlyMembersWithValidCertificatesAreRenewed(t *testing.T) {
 		ledger.ChangeSettings{Kind: ledger.RevisionInit, By: "op", SettingsEdit: ledger.SettingsEdit{Values: []ledger.NewValue{{Key: "hosts.member.address", Value: "10.0.0.2"}}}},
 	} {
 		entry, err := ledger.Encode(c)
-		must(err)
+		must.NoError(t, err)
 		sv.d.Ledger.Apply(uint64(i+1), 1, entry)
 	}
 	for want, tc := range map[string]struct {
@@ -50,7 +45,7 @@ func TestOnlyMembersWithValidCertificatesAreRenewed(t *testing.T) {
 		"has no signer":                {"member", issue("member", time.Hour)}, // It passed all checks.
 	} {
 		request, err := pki.NewRequest("prod", tc.from, netip.Addr{}, tc.present.Key)
-		must(err)
+		must.NoError(t, err)
 		if _, err = sv.ServeRenew(t.Context(), tc.from, peer.RenewRequest{Request: request, Present: tc.present.Cert}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/pki/seal"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 func (s *testCluster) reloadKeys(h *host, keys ...[]byte) error {
@@ -23,12 +24,12 @@ func (s *testCluster) reloadKeys(h *host, keys ...[]byte) error {
 	for _, key := range keys {
 		text = append(base64.StdEncoding.AppendEncode(text, key), '\n')
 	}
-	s.must(os.WriteFile(filepath.Join(h.dir, "gossip.key"), text, 0o600))
+	must.NoError(s.t, os.WriteFile(filepath.Join(h.dir, "gossip.key"), text, 0o600))
 	return errors.Join(h.agent.Reload(nil)...)
 }
 
 func (s *testCluster) asRole(role pki.Role, to *host, path string, in, out any) error {
-	return s.as(got(pki.NewCredentials("prod", s.ca.Pair().Cert, got(s.ca.IssueOperator("maria", role, time.Hour)))), to, path, in, out)
+	return s.as(must.Value(pki.NewCredentials("prod", s.ca.Pair().Cert, must.Value(s.ca.IssueOperator("maria", role, time.Hour))(s.t)))(s.t), to, path, in, out)
 }
 
 func TestRotationByFilesKeepsSecrets(t *testing.T) {
@@ -38,7 +39,7 @@ func TestRotationByFilesKeepsSecrets(t *testing.T) {
 		old, next := bytes.Repeat([]byte{7}, 32), bytes.Repeat([]byte{9}, 32)
 		sealer := func() string { return seal.KeyIDOf(s.state(h1).Settings.Secrets["bmc"].Data) }
 		was := sealer()
-		s.must(errors.Join(s.reloadKeys(h1, old, next), s.reloadKeys(h1, next, old)))
+		must.NoError(s.t, errors.Join(s.reloadKeys(h1, old, next), s.reloadKeys(h1, next, old)))
 		time.Sleep(6 * time.Second)
 		if sealer() != was {
 			t.Fatal("a secret was sealed under a key that h2 lacks")
@@ -48,7 +49,7 @@ func TestRotationByFilesKeepsSecrets(t *testing.T) {
 				s.wantRefused("dropping the key too early", s.reloadKeys(h, next), nil, was+" still encrypts secrets")
 			}
 		}
-		s.must(errors.Join(s.reloadKeys(h2, old, next), s.reloadKeys(h2, next, old)))
+		must.NoError(s.t, errors.Join(s.reloadKeys(h2, old, next), s.reloadKeys(h2, next, old)))
 		s.until("the old key can go", func() bool { return s.reloadKeys(h1, next) == nil && s.reloadKeys(h2, next) == nil })
 		s.join(h3, s.invite(h3, client.InviteAct{})) // This needs the signer, and opens the secrets with the new key alone.
 	})
@@ -58,12 +59,12 @@ func TestRedeemingAgainNeedsTheKeyAndIsAudited(t *testing.T) {
 	withCluster(t, true, func(s *testCluster) {
 		h1, h2 := s.hosts[1], s.host(2, "")
 		token := s.invite(h2, client.InviteAct{Witness: true})
-		got(s.redeem(h2, token, enroll.Applicant{}))
-		forCA := enroll.Application{Host: h2.id, Secret: token.Secret[:], Request: got(pki.NewRequest("prod", h2.id, h2.addr, h2.key))}
+		must.Value(s.redeem(h2, token, enroll.Applicant{}))(s.t)
+		forCA := enroll.Application{Host: h2.id, Secret: token.Secret[:], Request: must.Value(pki.NewRequest("prod", h2.id, h2.addr, h2.key))(s.t)}
 		s.wantRefused("the request for a company CA", s.asRole(pki.RoleViewer, h1, enroll.PathRedeem, forCA, nil), nil, "not made for this token")
 		s.join(h2, token)
 		var audit json.RawMessage
-		if s.must(s.admin(h1, client.PathAudit, nil, &audit)); !bytes.Contains(audit, []byte("host h2 fetched its keys again")) {
+		if must.NoError(s.t, s.admin(h1, client.PathAudit, nil, &audit)); !bytes.Contains(audit, []byte("host h2 fetched its keys again")) {
 			t.Errorf("the audit log lacks the repetition: %s", audit)
 		}
 		_, err := s.redeem(h2, token, enroll.Applicant{})
@@ -76,7 +77,7 @@ func TestOnlyAdminsReadArgumentsAndOptions(t *testing.T) {
 		h1, h2 := s.hosts[1], s.host(2, "")
 		s.join(h2, s.invite(h2, client.InviteAct{Witness: true}))
 		const option = "fencing.devices.pdu.command.options.pin"
-		s.must(s.admin(h1, client.PathConfig, client.SettingsAct{Set: map[string]string{
+		must.NoError(s.t, s.admin(h1, client.PathConfig, client.SettingsAct{Set: map[string]string{
 			"fencing.devices.pdu":   "{driver: command, command: {program: /bin/pdu, style: fence-agents, options: {pin: hunter2}}}",
 			"fencing.devices.strip": "{driver: command, command: {program: /bin/strip, exit_off: 11, arguments: [-P, hunter2, '{action}', '{host}']}}",
 		}}, nil))
@@ -84,7 +85,7 @@ func TestOnlyAdminsReadArgumentsAndOptions(t *testing.T) {
 			for _, path := range []string{client.PathConfig, client.PathConfig + "?host=h1", client.PathConfigHistory, client.PathConfigHistory + "?limit=2"} {
 				for _, role := range []pki.Role{pki.RoleViewer, pki.RoleOperator, pki.RoleAdmin} {
 					var answer json.RawMessage
-					s.must(s.asRole(role, h, path, nil, &answer))
+					must.NoError(s.t, s.asRole(role, h, path, nil, &answer))
 					if bytes.Contains(answer, []byte("hunter2")) != (role == pki.RoleAdmin) || !bytes.Contains(answer, []byte(option)) {
 						t.Errorf("%s reads %s at %s: %s", role, path, h.id, answer)
 					}

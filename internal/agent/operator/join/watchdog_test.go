@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/enroll"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 func TestHostIsLeftOutOfTheWatchdogOnlyIfTheSettingsAllowIt(t *testing.T) {
@@ -20,8 +21,8 @@ func TestHostIsLeftOutOfTheWatchdogOnlyIfTheSettingsAllowIt(t *testing.T) {
 		h2, leaveOut := s.host(2, clusterPassword), enroll.Applicant{NoWatchdog: true}
 		_, err := s.redeem(h2, s.invite(h2, client.InviteAct{Set: map[string]string{"fencing.watchdog.device": "auto"}}), leaveOut)
 		s.wantRefused("a host that was invited with a device", err, nil, "do not let h2 be left out")
-		s.start(h2, got(s.redeem(h2, s.invite(h2, client.InviteAct{}), leaveOut)))
-		cfg := got(config.Load(filepath.Join(h2.dir, "haven.yaml")))
+		s.start(h2, must.Value(s.redeem(h2, s.invite(h2, client.InviteAct{}), leaveOut))(s.t))
+		cfg := must.Value(config.Load(filepath.Join(h2.dir, "haven.yaml")))(s.t)
 		if own := cfg.Hosts["h2"].Fencing; own.Watchdog.Device != "" || own.PoisonPill || cfg.Fencing.Watchdog.Device != "auto" {
 			t.Errorf("h2 has %+v", own)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 const usualMounts = `1 0 8:1 / / rw - ext4 /dev/sda1 rw
@@ -21,28 +22,21 @@ const usualMounts = `1 0 8:1 / / rw - ext4 /dev/sda1 rw
 4 1 0:41 / /iso ro - nfs4 other:/iso ro,vers=4.2,addr=10.2.0.9
 `
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
-
 // configWith returns a cluster of two hosts after changes of its settings.
-func configWith(changes ...map[string]string) *config.Config {
-	local := must(config.Parse("haven.yaml", []byte(`cluster: c
+func configWith(t *testing.T, changes ...map[string]string) *config.Config {
+	local := must.Value(config.Parse("haven.yaml", []byte(`cluster: c
 gossip: {key_file: /k}
 api: {ca_file: /a, cert_file: /b, key_file: /c}
 helper: {plain: true}
 fencing: {action: reboot}
-hosts: {a: {address: 10.0.0.11}, b: {address: 10.0.0.12}}`)))
+hosts: {a: {address: 10.0.0.11}, b: {address: 10.0.0.12}}`)))(t)
 	s := local.Settings()
 	for _, set := range changes {
 		for key, value := range set {
-			s = must(s.Set(key, value))
+			s = must.Value(s.Set(key, value))(t)
 		}
 	}
-	return must(local.WithSettings(s, 1))
+	return must.Value(local.WithSettings(s, 1))(t)
 }
 
 // planWith gives host a the usual mounts. Host b has the given ones, and a disk that links to target.
@@ -60,7 +54,7 @@ func planWith(t *testing.T, cfg *config.Config, mounts, target string) (*plan, e
 				return map[string]string{disk: cmp.Or(target, disk)}, nil
 			},
 		}})
-		found[id] = must(su.ServeMounts(t.Context(), id, peer.NFSMountsRequest{Disks: []string{disk}[:i]}))
+		found[id] = must.Value(su.ServeMounts(t.Context(), id, peer.NFSMountsRequest{Disks: []string{disk}[:i]}))(t)
 	}
 	server, err := found.chooseServer(netip.Addr{})
 	if err != nil {
@@ -83,7 +77,7 @@ func TestMountsAreChecked(t *testing.T) {
 		{edit("4.2", "4.2,max_connect=2"), "", "max_connect"},
 		{edit("4.2", "3"), "", "mount with vers=4.2 on b"},
 	} {
-		p, err := planWith(t, configWith(), tt.mounts, tt.target)
+		p, err := planWith(t, configWith(t), tt.mounts, tt.target)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprint(p.view(""))
@@ -95,7 +89,7 @@ func TestMountsAreChecked(t *testing.T) {
 }
 
 func TestServerMustSeeTheHostAndCoverItsMounts(t *testing.T) {
-	p, seen := must(planWith(t, configWith(), usualMounts, "")), []string{"10.2.0.11"}
+	p, seen := must.Value(planWith(t, configWith(t), usualMounts, ""))(t), []string{"10.2.0.11"}
 	type exports = []client.NFSExport
 	for want, view := range map[string]client.NFSServerView{
 		"<nil>":                   {Seen: seen, Exports: exports{{Path: "/srv", LeftOut: true}, {Path: "/srv/vms"}, {Path: "/srv/vms2", Async: true}}},
@@ -117,18 +111,18 @@ func TestSettingsKeepOtherDevicesAndAreSafeToRepeat(t *testing.T) {
 		"fencing.devices.nfs1": "{driver: nfs, nfs: {command: [/bin/other]}, covers: {paths: [/other]}}",
 		"fencing.storage":      "[nfs1]", "hosts.b.fencing.storage": "[]", "hosts.b.storage_addresses": "[10.3.0.12]",
 	}
-	first := must(planWith(t, configWith(before), usualMounts, "")).settings(hostKey)
-	cfg := configWith(before, first)
+	first := must.Value(planWith(t, configWith(t, before), usualMounts, ""))(t).settings(hostKey)
+	cfg := configWith(t, before, first)
 	a, b := cfg.Hosts["a"], cfg.Hosts["b"]
 	got := fmt.Sprint(a.Fencing.Storage, a.StorageAddresses, b.Fencing.Storage, b.StorageAddresses, cfg.Settings().SecretNames())
 	if got != "[nfs1 nfs2] [10.2.0.11] [nfs2] [10.2.0.12 10.3.0.12] [nfs-ssh-key]" {
 		t.Errorf("got %s", got)
 	}
-	second := must(planWith(t, cfg, usualMounts, "")).settings(hostKey)
-	if changes := cfg.Settings().Diff(configWith(before, first, second).Settings()); len(changes) > 0 {
+	second := must.Value(planWith(t, cfg, usualMounts, ""))(t).settings(hostKey)
+	if changes := cfg.Settings().Diff(configWith(t, before, first, second).Settings()); len(changes) > 0 {
 		t.Errorf("the second run changes %v", changes)
 	}
-	overlap := configWith(before, map[string]string{"fencing.devices.nfs1.covers.paths": "[/mnt/my vms]"})
+	overlap := configWith(t, before, map[string]string{"fencing.devices.nfs1.covers.paths": "[/mnt/my vms]"})
 	if _, err := planWith(t, overlap, usualMounts, ""); !strings.Contains(fmt.Sprint(err), "nfs1 already covers") {
 		t.Errorf("a second device for one mount: %v", err)
 	}
@@ -147,13 +141,13 @@ func TestOlderAndSilentHostsAreNamed(t *testing.T) {
 }
 
 func TestOutdatedSettingsAreRefused(t *testing.T) {
-	enabled := must(planWith(t, configWith(), usualMounts, "")).settings("SHA256:" + strings.Repeat("A", 43))
+	enabled := must.Value(planWith(t, configWith(t), usualMounts, ""))(t).settings("SHA256:" + strings.Repeat("A", 43))
 	mounts := usualMounts + "5 1 0:42 / /more rw - nfs4 nas:/more rw,vers=4.2,addr=10.2.0.5"
 	for want, change := range map[string]map[string]string{
 		"haven config set storage_addresses=10.2.0.12,10.3.0.12 --host b": {"hosts.b.storage_addresses": "[10.2.0.99, 10.3.0.12]"},
 		"/more, which is not mounted from 10.2.0.5 on a;":                 {"fencing.devices.nfs1.covers.paths": "[/mnt/my vms, /more]"},
 	} {
-		if _, err := planWith(t, configWith(enabled, change), mounts, ""); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := planWith(t, configWith(t, enabled, change), mounts, ""); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
@@ -161,11 +155,11 @@ func TestOutdatedSettingsAreRefused(t *testing.T) {
 
 func TestCheckedMountsAreRecordedByTheirPathOnTheServer(t *testing.T) {
 	before := map[string]string{"hosts.a.checked_nfs_mounts": "['fd00::5:/other', '10.2.0.5:/old']", "hosts.b.storage_addresses": "10.2.0.12"}
-	p := must(planWith(t, configWith(before), usualMounts, ""))
+	p := must.Value(planWith(t, configWith(t, before), usualMounts, ""))(t)
 	if err := p.checkView("a", client.NFSServerView{Seen: []string{"10.2.0.11"}, Exports: []client.NFSExport{{Path: "/my root", Root: true}}}); err != nil {
 		t.Fatal(err)
 	}
-	cfg := configWith(before, p.settings("SHA256:"+strings.Repeat("A", 43)))
+	cfg := configWith(t, before, p.settings("SHA256:"+strings.Repeat("A", 43)))
 	if a := cfg.Hosts["a"]; fmt.Sprint(a.CheckedNFSMounts) != "[10.2.0.5:/my root/srv/vms fd00::5:/other]" || a.AwaitsNFSCheck("nfs1") {
 		t.Errorf("a has %v", a.CheckedNFSMounts)
 	}

@@ -9,30 +9,24 @@ import (
 
 	"github.com/haven-ha/haven/internal/agent/operator/pending"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 func entry(n int, outcome ledger.Outcome) ledger.Act {
 	return ledger.Act{By: "ann", At: time.Unix(int64(n), 0).UTC(), Outcome: outcome}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestQueueSurvivesRestart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.json")
 	q, err := pending.Open(path)
-	must(t, err)
-	must(t, q.Put(entry(1, ledger.OutcomeDone)))
-	must(t, q.Put(entry(2, ledger.OutcomeBegun)))
-	must(t, q.Put(entry(2, ledger.OutcomeFailed)))
-	must(t, q.RemoveRecorded(entry(1, ledger.OutcomeDone)))
-	must(t, q.RemoveRecorded(entry(2, ledger.OutcomeBegun))) // Its end is still to be recorded.
+	must.NoError(t, err)
+	must.NoError(t, q.Put(entry(1, ledger.OutcomeDone)))
+	must.NoError(t, q.Put(entry(2, ledger.OutcomeBegun)))
+	must.NoError(t, q.Put(entry(2, ledger.OutcomeFailed)))
+	must.NoError(t, q.RemoveRecorded(entry(1, ledger.OutcomeDone)))
+	must.NoError(t, q.RemoveRecorded(entry(2, ledger.OutcomeBegun))) // Its end is still to be recorded.
 	q, err = pending.Open(path)
-	must(t, err)
+	must.NoError(t, err)
 	if got := q.All(); !slices.Equal(got, []ledger.Act{entry(2, ledger.OutcomeFailed)}) {
 		t.Errorf("got %+v", got)
 	}
@@ -40,9 +34,9 @@ func TestQueueSurvivesRestart(t *testing.T) {
 
 func TestFullQueueDropsTheOldestEntry(t *testing.T) {
 	q, err := pending.Open("")
-	must(t, err)
+	must.NoError(t, err)
 	for n := range pending.Limit + 1 {
-		must(t, q.Put(entry(n, ledger.OutcomeDone)))
+		must.NoError(t, q.Put(entry(n, ledger.OutcomeDone)))
 	}
 	if all := q.All(); len(all) != pending.Limit || all[0] != entry(1, ledger.OutcomeDone) {
 		t.Errorf("%d entries, beginning with %+v", len(all), all[0])
@@ -51,12 +45,12 @@ func TestFullQueueDropsTheOldestEntry(t *testing.T) {
 
 func TestDamagedFileIsKept(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.json")
-	must(t, os.WriteFile(path, []byte("[{"), 0o600))
+	must.NoError(t, os.WriteFile(path, []byte("[{"), 0o600))
 	q, err := pending.Open(path)
 	if err == nil {
 		t.Error("no error")
 	}
-	must(t, q.Put(entry(1, ledger.OutcomeDone)))
+	must.NoError(t, q.Put(entry(1, ledger.OutcomeDone)))
 	if kept, err := os.ReadFile(path + ".damaged"); string(kept) != "[{" {
 		t.Errorf("kept %q, %v", kept, err)
 	}
@@ -64,7 +58,7 @@ func TestDamagedFileIsKept(t *testing.T) {
 
 func TestEntryStaysInMemoryIfFileIsUnwritable(t *testing.T) {
 	q, err := pending.Open(filepath.Join(t.TempDir(), "missing", "audit.json"))
-	must(t, err)
+	must.NoError(t, err)
 	if err := q.Put(entry(1, ledger.OutcomeDone)); err == nil || len(q.All()) != 1 {
 		t.Errorf("error %v, entries %+v", err, q.All())
 	}

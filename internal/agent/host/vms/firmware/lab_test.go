@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven/internal/sys/sleep"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab/uefiguest"
 )
 
@@ -23,12 +23,12 @@ func TestLabGuestKeepsItsState(t *testing.T) {
 		t.Skip("OVMF is not installed")
 	}
 	variables, err := uefiguest.Install(template)
-	ok(t, err)
+	must.NoError(t, err)
 	root, disk := t.TempDir(), filepath.Join(t.TempDir(), "disk")
 	l := Location{NVRAM: root + "/nvram/vm_VARS.fd", TPMDir: root + "/swtpm/tpm2"}
 	write(t, disk, uefiguest.Disk())
 	write(t, l.NVRAM, variables)
-	ok(t, os.MkdirAll(l.TPMDir, 0o700))
+	must.NoError(t, os.MkdirAll(l.TPMDir, 0o700))
 	s := &Store{}
 
 	var states []State
@@ -51,9 +51,9 @@ func TestLabGuestKeepsItsState(t *testing.T) {
 			}
 		}
 		powerOff()
-		ok(t, os.RemoveAll(root))
+		must.NoError(t, os.RemoveAll(root))
 		for _, state := range states {
-			ok(t, s.Restore(t.Context(), state, false))
+			must.NoError(t, s.Restore(t.Context(), state, false))
 		}
 	}
 }
@@ -73,29 +73,23 @@ func boot(t *testing.T, l Location, disk string, number uint64) (uefiguest.Repor
 	start := func(name string, args ...string) {
 		c := exec.CommandContext(ctx, name, args...)
 		c.Stderr = t.Output()
-		ok(t, c.Start())
+		must.NoError(t, c.Start())
 		running = append(running, c)
 	}
-	until := func(what string, done func() bool) {
-		for !done() {
-			if !sleep.For(ctx, 20*time.Millisecond) {
-				t.Fatalf("waited in vain for %s", what)
-			}
-		}
-	}
+	deadline, _ := ctx.Deadline()
 	socket := filepath.Join(t.TempDir(), "tpm")
 	start("swtpm", "socket", "--tpm2", "--tpmstate", "dir="+l.TPMDir, "--ctrl", "type=unixio,path="+socket)
-	until("swtpm", func() bool { _, err := os.Stat(socket); return err == nil })
+	must.Eventually(t, time.Until(deadline), "swtpm", func() bool { _, err := os.Stat(socket); return err == nil })
 	start("qemu-system-x86_64", "-nodefaults", "-display", "none", "-machine", "q35,smm=on", "-m", "256",
 		"-global", "driver=cfi.pflash01,property=secure,value=on",
 		"-drive", "if=pflash,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE_4M.ms.fd",
 		"-drive", "if=pflash,format=raw,file="+l.NVRAM, "-drive", "if=virtio,format=raw,file="+disk,
 		"-chardev", "socket,id=tpm,path="+socket, "-tpmdev", "emulator,id=tpm,chardev=tpm", "-device", "tpm-crb,tpmdev=tpm")
 	var report uefiguest.Report
-	until("the guest's report", func() bool {
+	must.Eventually(t, time.Until(deadline), "the guest's report", func() bool {
 		var err error
 		report, err = uefiguest.ReadReport(disk)
-		ok(t, err)
+		must.NoError(t, err)
 		return report.Boots >= number
 	})
 	return report, powerOff

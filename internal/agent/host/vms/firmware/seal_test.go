@@ -14,6 +14,7 @@ import (
 
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/internal/pki/seal"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 func testKeys(letters ...string) Keys {
@@ -31,7 +32,7 @@ func stateOf(content []byte) State {
 func TestSealedStateOpensOnlyIntactWithItsKeyAndVM(t *testing.T) {
 	state := stateOf(volume(256, "secret"))
 	sealed, err := testKeys("a", "b").Seal(vm, state)
-	ok(t, err)
+	must.NoError(t, err)
 	if want := cluster.Key(testKeys("a")[0]).ID(); sealed.KeyID != want {
 		t.Errorf("key ID %s, but the cluster calls the key %s", sealed.KeyID, want)
 	}
@@ -70,9 +71,9 @@ func TestSealedStateOpensOnlyIntactWithItsKeyAndVM(t *testing.T) {
 func TestFormatIsStable(t *testing.T) {
 	var data []byte
 	_, err := fmt.Sscanf(formatOne, "%x", &data)
-	ok(t, err)
+	must.NoError(t, err)
 	state, err := testKeys("a").Open(vm, data)
-	ok(t, err)
+	must.NoError(t, err)
 	if p := state.parts()[0]; p.Path != "/var/lib/vars.fd" || !bytes.Equal(p.content, volume(256, "secret")) {
 		t.Errorf("other content, at %s", p.Path)
 	}
@@ -91,7 +92,7 @@ func TestOversizedOrMalformedStateIsRefused(t *testing.T) {
 		"foreign name":  {Kind: kindTPM, Dir: &owner{}, Name: "../x", Size: 11, content: blob("x")},
 	} {
 		plain, err := pack([]part{p})
-		ok(t, err)
+		must.NoError(t, err)
 		if _, err := unpack(plain); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
@@ -105,7 +106,7 @@ func TestNothingPrintsSecrets(t *testing.T) {
 		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%d"} {
 			fmt.Fprintf(&out, verb+"\n", v)
 		}
-		ok(t, json.NewEncoder(&out).Encode(v))
+		must.NoError(t, json.NewEncoder(&out).Encode(v))
 		slog.New(slog.NewTextHandler(&out, nil)).Info("test", "value", v)
 		slog.New(slog.NewJSONHandler(&out, nil)).Info("test", "value", v)
 	}
@@ -120,9 +121,9 @@ func TestNothingPrintsSecrets(t *testing.T) {
 func FuzzOpen(f *testing.F) {
 	state := stateOf(volume(256, "x"))
 	sealed, err := testKeys("a").Seal(vm, state)
-	ok(f, err)
+	must.NoError(f, err)
 	plain, err := pack(state.parts())
-	ok(f, err)
+	must.NoError(f, err)
 	qcow2 := make([]byte, 1024)
 	copy(qcow2, "QFI\xfb")
 	qcow2[23], qcow2[30], qcow2[39], qcow2[46], qcow2[518] = 9, 2, 1, 2, 2
@@ -149,7 +150,7 @@ const formatOne = "0138f3254846c00de49a45b5d23932d8a56e18c6b5e36ca7475db0791655a
 func TestBlobAndDigestMatchEarlierVersion(t *testing.T) {
 	keys := Keys{[]byte("0123456789abcdef")}
 	data, err := hex.DecodeString("01c062cbf6439a263362ab6e3e942509b842267cd339bb2212f926101736542a91b02ecbf852d89bfc0b0acde0f0")
-	ok(t, err)
+	must.NoError(t, err)
 	if got, err := keys.OpenBlob("history", "vm1", data); err != nil || string(got) != "snapshots" {
 		t.Errorf("got %q, %v", got, err)
 	}

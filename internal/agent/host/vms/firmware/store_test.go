@@ -21,21 +21,15 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 	"github.com/haven-ha/haven/internal/sys/sleep"
+	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
 const vm haven.VMID = "5b1d0c1e-0000-4000-8000-000000000004"
 
-func ok(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func write(t testing.TB, path string, data []byte) {
 	t.Helper()
-	ok(t, os.MkdirAll(filepath.Dir(path), 0o700))
-	ok(t, os.WriteFile(path, data, 0o640))
+	must.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must.NoError(t, os.WriteFile(path, data, 0o640))
 }
 
 func wantContent(t *testing.T, path string, want []byte) {
@@ -85,7 +79,7 @@ func newLocation(t testing.TB) (root string, l Location) {
 func capture(t testing.TB, s *Store, l Location) State {
 	t.Helper()
 	state, err := s.Capture(t.Context(), l)
-	ok(t, err)
+	must.NoError(t, err)
 	return state
 }
 
@@ -93,9 +87,9 @@ func capture(t testing.TB, s *Store, l Location) State {
 func sealAndOpen(t testing.TB, state State) State {
 	t.Helper()
 	sealed, err := testKeys("a").Seal(vm, state)
-	ok(t, err)
+	must.NoError(t, err)
 	state, err = testKeys("a").Open(vm, sealed.Data)
-	ok(t, err)
+	must.NoError(t, err)
 	return state
 }
 
@@ -103,24 +97,24 @@ func TestRestoreOnEmptyHostKeepsModesAndOwners(t *testing.T) {
 	root, l := newLocation(t)
 	s := &Store{}
 	writeState(t, l, "one")
-	ok(t, os.Chmod(permall(l), 0o640))
+	must.NoError(t, os.Chmod(permall(l), 0o640))
 	uid := os.Getuid()
 	if uid == 0 {
 		uid = 1 // daemon or bin
-		ok(t, errors.Join(os.Chown(l.TPMDir, uid, -1), os.Chown(permall(l), uid, -1)))
+		must.NoError(t, errors.Join(os.Chown(l.TPMDir, uid, -1), os.Chown(permall(l), uid, -1)))
 	}
 	state := sealAndOpen(t, capture(t, s, l))
-	ok(t, os.RemoveAll(root))
+	must.NoError(t, os.RemoveAll(root))
 	if s.Present(t.Context(), l) {
 		t.Error("removed state is present")
 	}
 	defer syscall.Umask(syscall.Umask(0o077)) // as the agent's unit sets it
-	ok(t, s.Restore(t.Context(), state, false))
+	must.NoError(t, s.Restore(t.Context(), state, false))
 	wantContent(t, l.NVRAM, variables("one"))
 	wantContent(t, permall(l), blob("one"))
 	for path, want := range map[string][2]int{filepath.Dir(l.TPMDir): {0o711, os.Getuid()}, l.TPMDir: {0o700, uid}, permall(l): {0o640, uid}} {
 		var st syscall.Stat_t
-		ok(t, syscall.Stat(path, &st))
+		must.NoError(t, syscall.Stat(path, &st))
 		if got := [2]int{int(st.Mode & 0o777), int(st.Uid)}; got != want {
 			t.Errorf("%s has mode and owner %o, want %o", path, got, want)
 		}
@@ -137,12 +131,12 @@ func TestRestoreKeepsLocalFilesOrMovesThemAside(t *testing.T) {
 	state := capture(t, s, l)
 
 	writeState(t, l, "local")
-	ok(t, s.Restore(t.Context(), state, true))
+	must.NoError(t, s.Restore(t.Context(), state, true))
 	wantContent(t, l.NVRAM, variables("local"))
 	wantContent(t, permall(l), blob("local"))
 
 	write(t, permall(l), blob("local")[:12])
-	ok(t, s.Restore(t.Context(), state, true))
+	must.NoError(t, s.Restore(t.Context(), state, true))
 	wantContent(t, l.NVRAM, variables("local"))
 	wantContent(t, permall(l), blob("copy"))
 
@@ -151,7 +145,7 @@ func TestRestoreKeepsLocalFilesOrMovesThemAside(t *testing.T) {
 		write(t, filepath.Join(l.TPMDir, stale), blob("stale"))
 	}
 	for range 2 { // A second attempt must not lose what the first one set aside.
-		ok(t, s.Restore(t.Context(), state, false))
+		must.NoError(t, s.Restore(t.Context(), state, false))
 	}
 	wantContent(t, l.NVRAM, variables("copy"))
 	wantContent(t, l.NVRAM+asideSuffix, variables("local"))
@@ -167,10 +161,10 @@ func TestRestoreRefusesUnsafePaths(t *testing.T) {
 	write(t, dir+"/notes", []byte("the operator's own"))
 	write(t, dir+"/locked", variables("running"))
 	f, err := os.OpenFile(dir+"/locked", os.O_RDWR, 0)
-	ok(t, err)
+	must.NoError(t, err)
 	defer f.Close()
-	ok(t, unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK, Start: 100, Len: 1})) // as QEMU
-	ok(t, os.Symlink(dir+"/unmounted/nvram", dir+"/dangling"))
+	must.NoError(t, unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK, Start: 100, Len: 1})) // as QEMU
+	must.NoError(t, os.Symlink(dir+"/unmounted/nvram", dir+"/dangling"))
 	for path, want := range map[string]string{
 		"relative":             "not absolute",
 		dir:                    "not a regular file",
@@ -186,7 +180,7 @@ func TestRestoreRefusesUnsafePaths(t *testing.T) {
 	wantContent(t, dir+"/notes", []byte("the operator's own"))
 	wantContent(t, dir+"/locked", variables("running"))
 
-	ok(t, os.Symlink("/etc", dir+"/link"))
+	must.NoError(t, os.Symlink("/etc", dir+"/link"))
 	for _, path := range []string{"/vars.fd", "/usr/share/OVMF/vars.fd", "/var/../etc/vars.fd", dir + "/link/new/vars.fd"} {
 		if got, err := resolve(path); err == nil {
 			t.Errorf("%s is accepted as %s", path, got)
@@ -212,7 +206,7 @@ func TestCaptureRejectsMissingOrDamagedState(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, l := newLocation(t)
 			writeState(t, l, "one")
-			ok(t, tc.damage(l))
+			must.NoError(t, tc.damage(l))
 			s := &Store{}
 			if _, err := s.Capture(t.Context(), l); !errors.Is(err, tc.want) || s.Present(t.Context(), l) {
 				t.Errorf("got %v, want %v and the state absent", err, tc.want)
@@ -228,7 +222,7 @@ func TestCaptureDuringWritesIsNeverTorn(t *testing.T) {
 	l := Location{NVRAM: t.TempDir() + "/vars.fd"}
 	write(t, l.NVRAM, volume(size, "\x00"))
 	f, err := os.OpenFile(l.NVRAM, os.O_WRONLY, 0)
-	ok(t, err)
+	must.NoError(t, err)
 	defer f.Close()
 	var writer sync.WaitGroup
 	ctx, stop := context.WithCancel(t.Context())
@@ -297,10 +291,10 @@ func BenchmarkStamp(b *testing.B) {
 func TestResetMovesStateAside(t *testing.T) {
 	_, l := newLocation(t)
 	s := &Store{}
-	ok(t, s.Reset(t.Context(), l))
+	must.NoError(t, s.Reset(t.Context(), l))
 	for _, text := range []string{"one", "two"} {
 		writeState(t, l, text)
-		ok(t, s.Reset(t.Context(), l))
+		must.NoError(t, s.Reset(t.Context(), l))
 		for _, path := range []string{l.NVRAM, l.TPMDir} {
 			if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 				t.Errorf("%s is still there: %v", path, err)
@@ -339,7 +333,7 @@ func TestSharedStateIsIdentifiedButNotCopied(t *testing.T) {
 		t.Errorf("needs %v, want %v", state.Needs(), want)
 	}
 	files[permall(l)] = 4 // swtpm replaces it at each write.
-	ok(t, onNFS(files).Restore(t.Context(), state, false))
+	must.NoError(t, onNFS(files).Restore(t.Context(), state, false))
 	files[l.NVRAM] = 5
 	if err := onNFS(files).Restore(t.Context(), state, false); err == nil || !strings.Contains(err.Error(), "different file") {
 		t.Errorf("another file: %v", err)
@@ -357,7 +351,7 @@ func TestSharedStateIsIdentifiedButNotCopied(t *testing.T) {
 	if err := s.Restore(t.Context(), local, false); err == nil {
 		t.Error("a local copy was accepted for a shared path")
 	}
-	ok(t, s.Reset(t.Context(), l))
+	must.NoError(t, s.Reset(t.Context(), l))
 	wantContent(t, l.NVRAM, variables("shared"))
 	if s.Stamp(l) != before {
 		t.Error("Stamp looked at shared storage")
@@ -381,7 +375,7 @@ func TestRealFormatsAreValidUnlessTruncated(t *testing.T) {
 			}
 			write(t, dir+"/raw", variables("one"))
 			write(t, dir+"/password", []byte("secret"))
-			ok(t, os.Mkdir(dir+"/tpm", 0o700))
+			must.NoError(t, os.Mkdir(dir+"/tpm", 0o700))
 			cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 			cmd.Dir = dir
 			if out, err := cmd.CombinedOutput(); err != nil {
@@ -397,11 +391,11 @@ func TestRealFormatsAreValidUnlessTruncated(t *testing.T) {
 			state := sealAndOpen(t, capture(t, s, l))
 			p := state.parts()[0]
 			file := filepath.Join(p.Path, p.Name)
-			ok(t, os.Truncate(file, int64(p.Size/2)))
+			must.NoError(t, os.Truncate(file, int64(p.Size/2)))
 			if s.Present(t.Context(), l) {
 				t.Error("half of the file is valid")
 			}
-			ok(t, s.Restore(t.Context(), state, true))
+			must.NoError(t, s.Restore(t.Context(), state, true))
 			wantContent(t, file, p.content)
 		})
 	}

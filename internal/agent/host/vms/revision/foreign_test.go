@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -33,15 +34,15 @@ func TestHeaderInAnotherGuestsDiskHoldsNoStart(t *testing.T) {
 	h.WritableDisks = func(_ context.Context, xml []byte) ([]haven.WritableDisk, error) {
 		return libvirt.WritableFilesByPath(xml)
 	}
-	p.ok(os.Rename(filepath.Join(p.dir, "header"), filepath.Join(p.dir, guest)))
-	p.ok(os.Truncate(filepath.Join(p.dir, guest), 1<<20))
+	must.NoError(p.t, os.Rename(filepath.Join(p.dir, "header"), filepath.Join(p.dir, guest)))
+	must.NoError(p.t, os.Truncate(filepath.Join(p.dir, guest), 1<<20))
 	p.write(guest)
 	xml := p.xml(1, "a.img")
 	check := func(lookUp peer.ImageLookup) error {
 		return h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, xml, peer.DiskCheck{}, lookUp)
 	}
-	p.ok(check(foreignImages(guest)))
-	p.ok(h.CheckHandStart(t.Context(), xml, peer.LastRun{Disks: p.sum("a.img")}, "virsh start db", foreignImages(guest)))
+	must.NoError(p.t, check(foreignImages(guest)))
+	must.NoError(p.t, h.CheckHandStart(t.Context(), xml, peer.LastRun{Disks: p.sum("a.img")}, "virsh start db", foreignImages(guest)))
 
 	noMaster := func(context.Context, peer.ImageQuery) (peer.ForeignImages, error) {
 		return peer.ForeignImages{}, haven.ErrNotMaster

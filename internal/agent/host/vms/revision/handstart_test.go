@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
@@ -36,7 +37,7 @@ func TestHandStartNeedsTheNewestDisks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p, h := newPool(t, strings.Fields(tt.images)...)
 			recorded, err := new(ledger.Packer).Pack(p.xml(1, tt.recorded))
-			p.ok(err)
+			must.NoError(p.t, err)
 			last := tt.last
 			last.Definition, last.Disks, last.Abandoned = recorded, p.sum(tt.recorded), p.sum(tt.abandoned)
 			if tt.seen != "" {
@@ -44,7 +45,7 @@ func TestHandStartNeedsTheNewestDisks(t *testing.T) {
 			}
 			err = h.CheckHandStart(t.Context(), p.xml(2, tt.start), last, "virsh start db", foreignImages())
 			if tt.advised == "" {
-				p.ok(err)
+				must.NoError(p.t, err)
 				return
 			}
 			if err == nil {
@@ -55,11 +56,11 @@ func TestHandStartNeedsTheNewestDisks(t *testing.T) {
 				t.Fatalf("no command in %q", err)
 			}
 			advised, err := os.ReadFile(file[1])
-			p.ok(err)
+			must.NoError(p.t, err)
 			if diskSum(advised) != p.sum(tt.advised) {
 				t.Errorf("the advised definition is %s, want the disks %s", advised, tt.advised)
 			}
-			p.ok(h.CheckHandStart(t.Context(), advised, last, "virsh start db", foreignImages()))
+			must.NoError(p.t, h.CheckHandStart(t.Context(), advised, last, "virsh start db", foreignImages()))
 		})
 	}
 }

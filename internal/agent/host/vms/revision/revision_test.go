@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/sys/imagechain"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -55,13 +56,6 @@ func (p *pool) Of(_ context.Context, xml []byte) (needs []haven.Need, err error)
 	return needs, err
 }
 
-func (p *pool) ok(err error) {
-	p.t.Helper()
-	if err != nil {
-		p.t.Fatal(err)
-	}
-}
-
 func formatOf(name string) string {
 	if strings.HasSuffix(name, ".img") {
 		return "raw"
@@ -79,13 +73,13 @@ func (p *pool) write(images ...string) {
 			if backing != "" {
 				args = append(args, "-b", backing, "-F", formatOf(backing))
 			}
-			p.ok(exec.Command("qemu-img", append(args, path, "1M")...).Run())
+			must.NoError(p.t, exec.Command("qemu-img", append(args, path, "1M")...).Run())
 			if !strings.HasSuffix(name, ".empty") {
-				p.ok(exec.Command("qemu-io", "-f", formatOf(name), "-c", "write 0 512", path).Run())
+				must.NoError(p.t, exec.Command("qemu-io", "-f", formatOf(name), "-c", "write 0 512", path).Run())
 			}
 		}
 		p.clock = p.clock.Add(time.Second)
-		p.ok(os.Chtimes(path, p.clock, p.clock))
+		must.NoError(p.t, os.Chtimes(path, p.clock, p.clock))
 	}
 }
 
@@ -100,7 +94,7 @@ func (p *pool) xml(memory int, disks string) []byte {
 
 func (p *pool) sum(disks string) haven.DiskSum {
 	drives, err := libvirt.Drives(p.xml(1, disks))
-	p.ok(err)
+	must.NoError(p.t, err)
 	return libvirt.DiskSum(drives)
 }
 
@@ -112,7 +106,7 @@ func (p *pool) record(h Host, live, stored string) (q peer.ReviseRequest) {
 	}
 	var err error
 	q.Facts.Source, err = h.Describe(p.t.Context(), haven.VMInfo{ID: vmID, State: haven.VMRunning}, q.XML)
-	p.ok(err)
+	must.NoError(p.t, err)
 	return q
 }
 
@@ -147,7 +141,7 @@ func TestStartIsRefusedIfANewerImageExists(t *testing.T) {
 			p.write(strings.Fields(tt.after)...)
 			err := h.CheckDisks(t.Context(), haven.Order{VM: vmID, Name: "db"}, q.XML, peer.DiskCheck{Unused: q.Facts.Source.Unused, RanFromLocalDefinition: tt.home}, foreignImages())
 			if tt.newer == "" {
-				p.ok(err)
+				must.NoError(p.t, err)
 				return
 			}
 			files, _ := filepath.Glob(p.AsideDir + "/*.xml")
@@ -209,7 +203,7 @@ func TestReviseMergesLiveAndStoredDisks(t *testing.T) {
 
 func TestRevisedNeedsFollowTheImageChain(t *testing.T) {
 	p, h := newPool(t, "a.img", "a.1>a.img", "flat.1", "local.img", "thin.1>local.img")
-	p.ok(os.Remove(p.dir + "/local.img"))
+	must.NoError(p.t, os.Remove(p.dir+"/local.img"))
 	for name, tt := range map[string]struct{ disk, needs, now, want string }{
 		"a snapshot":                    {"a.img", "a.img", "a.1", "a.img=recorded a.1=here"},
 		"a commit":                      {"a.1", "a.1 a.img", "a.img", "a.img=recorded"},
