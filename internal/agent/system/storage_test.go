@@ -23,7 +23,7 @@ func TestPasswordFileDoesNotHideDrain(t *testing.T) {
 	}
 }
 
-func TestNFSDeviceRefreshes(t *testing.T) {
+func TestNFSDeviceSupportsRefresh(t *testing.T) {
 	r := Real{FenceLauncher: []string{"sh"}, Config: &config.Config{Hosts: map[haven.HostID]config.Host{"a": {Address: netip.MustParseAddr("127.0.0.1")}}}}
 	dev, err := r.nfsDevice("a", "nfs1", config.Device{NFS: config.NFS{Command: []string{"/bin/false"}}, Covers: haven.Coverage{Paths: []string{"/mnt/nfs1"}}}, nil)
 	if _, can := dev.Driver.(interface{ Refresh(context.Context) error }); err != nil || !can || !dev.Refreshes {

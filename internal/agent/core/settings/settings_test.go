@@ -29,7 +29,7 @@ hosts: {a: {address: 10.0.0.1}, b: {address: 10.0.0.2}, c: {address: 10.0.0.3}}
 	return cfg
 }
 
-func TestDropHosts(t *testing.T) {
+func TestDropHostsRemovesOnlyOtherListedHosts(t *testing.T) {
 	cfg := threeHosts(t)
 	cache := config.Cache{Version: 4, Generation: 1, Settings: cfg.Settings(), Secrets: map[string][]byte{"bmc": {1}}}
 	got, err := DropHosts(cfg, cache, "a", []haven.HostID{"b", "c"})

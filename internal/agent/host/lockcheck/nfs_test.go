@@ -45,12 +45,12 @@ type nfsHost struct {
 
 type countingConn struct {
 	net.Conn
-	h *nfsHost
+	host *nfsHost
 }
 
 func (c countingConn) Write(call []byte) (int, error) {
-	c.h.calls++
-	c.h.named += bytes.Count(call, []byte("Linux NFS"))
+	c.host.calls++
+	c.host.named += bytes.Count(call, []byte("Linux NFS"))
 	return c.Conn.Write(call)
 }
 

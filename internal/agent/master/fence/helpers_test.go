@@ -142,15 +142,15 @@ const testGUID = "a123456789abcdefa123456789abcd01"
 
 // fenceFixture is a master that fences host a. Its devices are trusted.
 type fenceFixture struct {
-	t     *testing.T
-	a     *testMaster
-	index uint64
+	t      *testing.T
+	master *testMaster
+	index  uint64
 }
 
 func (s *fenceFixture) apply(cmds ...ledger.Command) {
 	data, err := ledger.Encode(cmds...)
 	s.index++
-	errs, ok := s.a.ledger.Apply(s.index, 1, data).([]error)
+	errs, ok := s.master.ledger.Apply(s.index, 1, data).([]error)
 	if err := errors.Join(append(errs, err)...); err != nil || !ok {
 		s.t.Errorf("apply: %v", err)
 	}
@@ -158,7 +158,7 @@ func (s *fenceFixture) apply(cmds ...ledger.Command) {
 
 // setResult stores a detector result for host a, as one iteration of the detector loop does.
 func (s *fenceFixture) setResult(trusted bool, h detector.Judgement) {
-	s.a.detect.Loop.Result.Store(&detect.Result{
+	s.master.detect.Loop.Result.Store(&detect.Result{
 		At: time.Now(), Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"},
 		Output: detector.Output{Trusted: trusted, Hosts: []detector.Judgement{h}},
 	})
@@ -167,11 +167,11 @@ func (s *fenceFixture) setResult(trusted bool, h detector.Judgement) {
 // fence runs one fence attempt. Meanwhile it calls tick in place of the detector loop.
 func (s *fenceFixture) fence(tick func(*fenceFixture, time.Duration)) (d recovery.Done, took time.Duration) {
 	ctx, cancel := context.WithCancel(s.t.Context())
-	defer s.a.tasks.Wait()
+	defer s.master.tasks.Wait()
 	defer cancel()
 	begun := time.Now()
 	tick(s, 0)
-	s.a.tasks.Go(func() {
+	s.master.tasks.Go(func() {
 		for ticker := time.Tick(detect.SuspectInterval); ; {
 			select {
 			case <-ctx.Done():
@@ -181,7 +181,7 @@ func (s *fenceFixture) fence(tick func(*fenceFixture, time.Duration)) (d recover
 			}
 		}
 	})
-	s.a.fence.Fence(ctx, &consensus.Leadership{}, recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}, &d)
+	s.master.fence.Fence(ctx, &consensus.Leadership{}, recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}, &d)
 	return d, time.Since(begun)
 }
 
@@ -195,9 +195,9 @@ func newFenceFixture(t *testing.T) *fenceFixture {
 
 func fixtureWith(t *testing.T, levels ...[]power.Device) *fenceFixture {
 	fences := map[haven.HostID][][]power.Device{"a": levels}
-	s := &fenceFixture{t: t, a: newTestMaster(config.Default(config.ProfileNormal), fences)}
+	s := &fenceFixture{t: t, master: newTestMaster(config.Default(config.ProfileNormal), fences)}
 	for _, d := range slices.Concat(levels...) {
-		s.a.power.Readings.Trust[d.Key].Record(testGUID)
+		s.master.power.Readings.Trust[d.Key].Record(testGUID)
 	}
 	s.apply(ledger.Found{Cluster: "c", Generation: 1, By: "m", At: time.Now()},
 		ledger.RegisterHost{Host: "a", Boot: "a1", State: "s", Incarnation: 1},

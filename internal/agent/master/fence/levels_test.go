@@ -80,13 +80,13 @@ func TestOnlyACompletedOffProves(t *testing.T) {
 				begun := time.Now()
 				for range 2 {
 					r, _ := sbd.Power(t.Context())
-					s.a.power.Readings.Add("a", "sbd", r)
+					s.master.power.Readings.Add("a", "sbd", r)
 				}
 				d, took := s.fenceFailed()
 				if (d.Proof != nil) != tt.proved || tt.proved && took < msgwait || len(sbd.commands) != 1 {
 					t.Errorf("proof %v after %s and %v: %v", d.Proof, took, sbd.commands, d.Err)
 				}
-				if got := s.a.power.Readings.AppendReadings(nil, "a", "m", begun, ledger.PowerTrust{}, func(time.Time) time.Duration { return 0 }); len(got) > 0 {
+				if got := s.master.power.Readings.AppendReadings(nil, "a", "m", begun, ledger.PowerTrust{}, func(time.Time) time.Duration { return 0 }); len(got) > 0 {
 					t.Errorf("the detector is given %+v", got)
 				}
 			})
@@ -99,11 +99,11 @@ func TestMasterDoesNotUnfence(t *testing.T) {
 	scsi := deviceAnswering("scsi", haven.PowerOff)
 	scsi.OnAtBoot = true
 	s := fixtureWith(t, []power.Device{scsi})
-	if _, err := fencing.TurnOn(t.Context(), s.a.fence.Levels("a"), nil); !errors.Is(err, fencing.ErrOnAtBoot) {
+	if _, err := fencing.TurnOn(t.Context(), s.master.fence.Levels("a"), nil); !errors.Is(err, fencing.ErrOnAtBoot) {
 		t.Errorf("on, with no other device: %v", err)
 	}
 	s = fixtureWith(t, []power.Device{scsi}, []power.Device{deviceAnswering("bmc", haven.PowerOn)})
-	if detail, err := fencing.TurnOn(t.Context(), s.a.fence.Levels("a"), nil); err != nil || detail != `the BMC reports "on"` {
+	if detail, err := fencing.TurnOn(t.Context(), s.master.fence.Levels("a"), nil); err != nil || detail != `the BMC reports "on"` {
 		t.Errorf("on, with a BMC: %s, %v", detail, err)
 	}
 	if d, _ := scsi.Driver.(*scriptedDevice); len(d.commands) > 0 {

@@ -13,7 +13,7 @@ import (
 // A host that has announced a shutdown may be the only one that sees a fenced host's heartbeat.
 func TestLockReleaseSeesReportedHeartbeats(t *testing.T) {
 	for _, leaving := range []haven.LeaveReason{haven.LeaveNone, haven.LeaveShutdown} {
-		m, now := newFenceFixture(t).a, time.Now()
+		m, now := newFenceFixture(t).master, time.Now()
 		m.fence.d.Heartbeats = heartbeat.New(heartbeat.Deps{})
 		report := peer.Report{Leaving: leaving, Heartbeats: []peer.HeartbeatView{{Host: "a", Boot: "a2", Moving: haven.Yes}}}
 		report.Host = "b"

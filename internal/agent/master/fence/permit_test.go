@@ -34,7 +34,7 @@ func TestPermitIsRecheckedBeforeThePowerCommand(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			b := &fakeSupply{guid: tt.guid}
 			fences := map[haven.HostID][][]power.Device{"a": {{{Name: "bmc", Key: "ka", Address: "ka", Driver: b}}}}
-			a := newTestMaster(config.Default(config.ProfileNormal), fences)
+			master := newTestMaster(config.Default(config.ProfileNormal), fences)
 			index := uint64(0)
 			apply := func(cmds ...ledger.Command) {
 				t.Helper()
@@ -43,7 +43,7 @@ func TestPermitIsRecheckedBeforeThePowerCommand(t *testing.T) {
 					t.Fatal(err)
 				}
 				index++
-				errs, ok := a.ledger.Apply(index, 1, data).([]error)
+				errs, ok := master.ledger.Apply(index, 1, data).([]error)
 				if err := errors.Join(errs...); err != nil || !ok {
 					t.Fatal(err)
 				}
@@ -59,11 +59,11 @@ func TestPermitIsRecheckedBeforeThePowerCommand(t *testing.T) {
 			if tt.then != nil {
 				apply(tt.then)
 			}
-			j := &detect.Result{At: now, Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"}}
-			j.Output.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
-			a.detect.Loop.Result.Store(j)
+			result := &detect.Result{At: now, Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"}}
+			result.Output.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
+			master.detect.Loop.Result.Store(result)
 			action := recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}
-			out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), a.fence.Levels("a"), func(context.Context) error { return a.fence.checkAttempt(action) })
+			out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), master.fence.Levels("a"), func(context.Context) error { return master.fence.checkAttempt(action) })
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -67,14 +67,14 @@ func testNewMasterInheritsPills(t *testing.T) {
 	other := config.Host{}
 	other.Fencing.PoisonPill = true
 	cfg.Hosts = map[haven.HostID]config.Host{"kvm-02": other}
-	a := newTestMaster(cfg, nil)
+	master := newTestMaster(cfg, nil)
 	apply := func(cmds ...ledger.Command) {
 		t.Helper()
 		data, err := ledger.Encode(cmds...)
 		if err != nil {
 			t.Fatal(err)
 		}
-		errs, ok := a.ledger.Apply(1, 1, data).([]error)
+		errs, ok := master.ledger.Apply(1, 1, data).([]error)
 		if err := errors.Join(errs...); !ok || err != nil {
 			t.Fatal(ok, err)
 		}
@@ -90,32 +90,32 @@ func testNewMasterInheritsPills(t *testing.T) {
 	)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
-	go func() { defer close(ended); a.fence.RunPillWithdrawal(ctx) }()
+	go func() { defer close(ended); master.fence.RunPillWithdrawal(ctx) }()
 	defer func() { cancel(); <-ended }()
 	next := &consensus.Leadership{Term: haven.Term{Generation: 1, Term: 2}}
-	a.consensus.Leadership.Store(next)
+	master.consensus.Leadership.Store(next)
 	time.Sleep(withdrawEvery)
 	synctest.Wait()
-	if all := a.fence.pills.list(); len(all) != 1 {
+	if all := master.fence.pills.list(); len(all) != 1 {
 		t.Fatalf("tracked pills: %+v, want the inherited one", all)
 	}
-	l := a.fence.pills.list()[0]
+	l := master.fence.pills.list()[0]
 	if want := (recovery.Fence{Incident: "i1", N: 1, Host: "kvm-02", Boot: "b1"}); l.term != next || l.Act != want {
 		t.Errorf("%+v, want %+v", l, want)
 	}
-	if why := a.fence.whyUnwanted(l.Act); why != "" {
+	if why := master.fence.whyUnwanted(l.Act); why != "" {
 		t.Errorf("withdrawn while the incident is open: %s", why)
 	}
 	own := sentPill{term: next, Act: recovery.Fence{Incident: "i1", N: 2, Host: "kvm-02", Boot: "b1"}}
-	a.fence.pills.track(own)
-	a.fence.inheritPills(next, a.fence.d.SelfFence.ObeysPills)
-	if all := a.fence.pills.list(); len(all) != 1 || all[0].Act.N != 2 {
+	master.fence.pills.track(own)
+	master.fence.inheritPills(next, master.fence.d.SelfFence.ObeysPills)
+	if all := master.fence.pills.list(); len(all) != 1 || all[0].Act.N != 2 {
 		t.Errorf("%+v, want the newer one to stay", all)
 	}
 	cancel()
 	<-ended
 	apply(ledger.SetArmed{Armed: false, Now: true, By: "ann", At: time.Now()})
-	if why := a.fence.whyUnwanted(l.Act); why == "" {
+	if why := master.fence.whyUnwanted(l.Act); why == "" {
 		t.Error("the pill stays although an operator disarmed recovery")
 	}
 }
@@ -150,7 +150,7 @@ func TestOnlyLatestAttemptOnCurrentBootMayHaveAPill(t *testing.T) {
 // P4: an agent that has just started may ask about a pill before its first report is accepted. The master confirms
 // a pill only for a host that keeps asking and does not report.
 func TestPillIsNotConfirmedForHostThatIsBack(t *testing.T) {
-	a := newTestMaster(config.Default(config.ProfileNormal), nil)
+	master := newTestMaster(config.Default(config.ProfileNormal), nil)
 	now := time.Now()
 	entry := ledger.Entry{At: now, Term: haven.Term{Generation: 1, Term: 1}, By: "m"}
 	data, err := ledger.Encode(
@@ -162,15 +162,15 @@ func TestPillIsNotConfirmedForHostThatIsBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	errs, _ := a.ledger.Apply(1, 1, data).([]error)
+	errs, _ := master.ledger.Apply(1, 1, data).([]error)
 	if err := errors.Join(errs...); err != nil || len(errs) != 5 {
 		t.Fatal(err)
 	}
 	ask := func(after time.Duration) (peer.PillAnswer, error) {
-		j := &detect.Result{At: time.Now(), Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"}}
-		j.Output.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
-		a.detect.Loop.Result.Store(j)
-		return a.fence.confirmPill("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
+		result := &detect.Result{At: time.Now(), Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"}}
+		result.Output.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
+		master.detect.Loop.Result.Store(result)
+		return master.fence.confirmPill("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
 	}
 	for _, after := range []time.Duration{0, time.Second, 2 * time.Second, 20 * time.Second, 21 * time.Second} { // The gap restarts the delay.
 		if ans, err := ask(after); ans.Valid || !errors.Is(err, haven.ErrUnavailable) {
@@ -183,7 +183,7 @@ func TestPillIsNotConfirmedForHostThatIsBack(t *testing.T) {
 	if ans, err := ask(20*time.Second + selffence.PillConfirmDelay); err != nil || !ans.Valid {
 		t.Errorf("a host that does not report: %+v, %v", ans, err)
 	}
-	a.ev.AddReport(&peer.Report{Identity: peer.Identity{Host: "a", Boot: "a1"}}, now.Add(20*time.Second+selffence.PillConfirmDelay))
+	master.ev.AddReport(&peer.Report{Identity: peer.Identity{Host: "a", Boot: "a1"}}, now.Add(20*time.Second+selffence.PillConfirmDelay))
 	if ans, err := ask(20*time.Second + selffence.PillConfirmDelay); err != nil || ans.Valid || ans.Why == "" {
 		t.Errorf("a host that reports: %+v, %v", ans, err)
 	}

@@ -30,7 +30,7 @@ func TestOffReadingIsProofOnlyAfterObservedSilence(t *testing.T) {
 	}
 	reportsUntil := func(s *fenceFixture, at, end time.Duration) {
 		if at <= end {
-			s.a.power.Readings.RecordAlive("a", s.a.power.DeviceKeys("a"), "a1", time.Now())
+			s.master.power.Readings.RecordAlive("a", s.master.power.DeviceKeys("a"), "a1", time.Now())
 		}
 	}
 	for _, tt := range []struct {
@@ -69,7 +69,7 @@ func TestOffReadingIsProofOnlyAfterObservedSilence(t *testing.T) {
 		}},
 		{name: "it hangs again, and the BMC says on again", want: "bmc has since reported on", tick: func(s *fenceFixture, at time.Duration) {
 			if reportsUntil(s, at, 500*time.Millisecond); at == 2*second {
-				s.a.power.Readings.Add("a", "ka", fencing.Reading{State: haven.PowerOn, Start: time.Now(), Finish: time.Now()})
+				s.master.power.Readings.Add("a", "ka", fencing.Reading{State: haven.PowerOn, Start: time.Now(), Finish: time.Now()})
 			}
 			s.setResult(true, suspect)
 		}},
@@ -119,7 +119,7 @@ func TestOnReadingDuringTheLastReadVoidsTheProof(t *testing.T) {
 			s := fixtureWith(t, []power.Device{quick, slow})
 			return s.fence(func(s *fenceFixture, at time.Duration) {
 				if at == onAt {
-					s.a.power.Readings.Add("a", quick.Key, fencing.Reading{State: haven.PowerOn, GUID: testGUID, Start: time.Now(), Finish: time.Now()})
+					s.master.power.Readings.Add("a", quick.Key, fencing.Reading{State: haven.PowerOn, GUID: testGUID, Start: time.Now(), Finish: time.Now()})
 				}
 				s.setResult(true, detector.Judgement{Verdict: haven.VerdictFailed})
 			})
@@ -156,16 +156,16 @@ func drawObservation(t *rapid.T, after int) observation {
 		}
 		return rapid.SampledFrom(others).Draw(t, name)
 	}
-	g := observation{now: after + mostly("pause", 1, 0, 4, 5, 9), age: mostly("age", 0, 1, 4, 5)}
-	g.aliveAt = mostly("alive", 0, g.now, g.now-silentTicks, g.now-silentTicks-1)
-	g.evaluated, g.trusted, g.ownBoot = mostly("evaluated", 1, 0) == 1, mostly("trusted", 1, 0) == 1, mostly("boot", 1, 0) == 1
-	g.detectorDistrusts, g.ledgerDistrusts = mostly("detector distrusts", 0, 0, 0, 1) == 1, mostly("ledger distrusts", 0, 0, 0, 1) == 1
+	obs := observation{now: after + mostly("pause", 1, 0, 4, 5, 9), age: mostly("age", 0, 1, 4, 5)}
+	obs.aliveAt = mostly("alive", 0, obs.now, obs.now-silentTicks, obs.now-silentTicks-1)
+	obs.evaluated, obs.trusted, obs.ownBoot = mostly("evaluated", 1, 0) == 1, mostly("trusted", 1, 0) == 1, mostly("boot", 1, 0) == 1
+	obs.detectorDistrusts, obs.ledgerDistrusts = mostly("detector distrusts", 0, 0, 0, 1) == 1, mostly("ledger distrusts", 0, 0, 0, 1) == 1
 	verdicts := []haven.Verdict{
 		haven.VerdictSuspect, haven.VerdictFailed, haven.VerdictDead, haven.VerdictHealthy, haven.VerdictStorageLost, haven.VerdictUnknown, haven.VerdictShutdown,
 	}
-	g.verdict = verdicts[mostly("verdict", 0, 1, 2, 3, 4, 5, 6)]
+	obs.verdict = verdicts[mostly("verdict", 0, 1, 2, 3, 4, 5, 6)]
 	for range mostly("evidence", 0, 1, 3) {
-		g.evidence = append(g.evidence, haven.Evidence{
+		obs.evidence = append(obs.evidence, haven.Evidence{
 			Kind: rapid.SampledFrom([]haven.EvidenceKind{
 				haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP, haven.EvidenceAgentBeat, haven.EvidenceHelperBeat,
 				haven.EvidenceDisk, haven.EvidenceGossip, haven.EvidencePower,
@@ -174,7 +174,7 @@ func drawObservation(t *rapid.T, after int) observation {
 			Age:   time.Duration(rapid.IntRange(0, silentTicks+2).Draw(t, "evidence age")) * tickLength,
 		})
 	}
-	return g
+	return obs
 }
 
 // modelIsSilent is the reference model. It marks every tick at which the host was alive or unobserved, and then
@@ -182,19 +182,19 @@ func drawObservation(t *rapid.T, after int) observation {
 func modelIsSilent(all []observation) bool {
 	alive, unobserved := map[int]bool{}, map[int]bool{firstTick: true}
 	observed, before := false, firstTick
-	for _, g := range all {
-		alive[g.aliveAt] = true
-		observed = g.evaluated && g.trusted && g.ownBoot && g.age <= 4 && g.now-before <= 4
-		unobserved[g.now], before = unobserved[g.now] || !observed, g.now
-		if !g.evaluated {
+	for _, obs := range all {
+		alive[obs.aliveAt] = true
+		observed = obs.evaluated && obs.trusted && obs.ownBoot && obs.age <= 4 && obs.now-before <= 4
+		unobserved[obs.now], before = unobserved[obs.now] || !observed, obs.now
+		if !obs.evaluated {
 			continue
 		}
-		if g.verdict == haven.VerdictHealthy || g.verdict == haven.VerdictStorageLost {
-			alive[g.now-g.age] = true
+		if obs.verdict == haven.VerdictHealthy || obs.verdict == haven.VerdictStorageLost {
+			alive[obs.now-obs.age] = true
 		}
-		for _, e := range g.evidence {
+		for _, e := range obs.evidence {
 			if e.Value == haven.Yes && e.Kind != haven.EvidenceGossip && e.Kind != haven.EvidencePower {
-				alive[g.now-g.age-int(e.Age/tickLength)] = true
+				alive[obs.now-obs.age-int(e.Age/tickLength)] = true
 			}
 		}
 	}
@@ -215,27 +215,27 @@ func TestSilenceMatchesReferenceModel(t *testing.T) {
 		s := newSilence(at(firstTick), recovery.Fence{Host: "a", Boot: "a1"}, silentTicks*tickLength)
 		var all []observation
 		for now := firstTick; len(all) < 60; {
-			g := drawObservation(t, now)
-			all, now = append(all, g), g.now
-			j := &detect.Result{At: at(now - g.age), Boots: map[haven.HostID]haven.BootID{"a": "a2"}, Output: detector.Output{
-				Trusted: g.trusted, Hosts: []detector.Judgement{{Verdict: g.verdict, Distrust: g.detectorDistrusts, Evidence: g.evidence}},
+			obs := drawObservation(t, now)
+			all, now = append(all, obs), obs.now
+			result := &detect.Result{At: at(now - obs.age), Boots: map[haven.HostID]haven.BootID{"a": "a2"}, Output: detector.Output{
+				Trusted: obs.trusted, Hosts: []detector.Judgement{{Verdict: obs.verdict, Distrust: obs.detectorDistrusts, Evidence: obs.evidence}},
 			}}
-			if g.evaluated {
-				j.Hosts = map[haven.HostID]int{"a": 0}
+			if obs.evaluated {
+				result.Hosts = map[haven.HostID]int{"a": 0}
 			}
-			if g.ownBoot {
-				j.Boots["a"] = "a1"
+			if obs.ownBoot {
+				result.Boots["a"] = "a1"
 			}
-			err := s.observe(at(now), j, at(g.aliveAt), map[bool]string{true: "it lies"}[g.ledgerDistrusts])
-			distrusted := g.ledgerDistrusts || g.evaluated && g.detectorDistrusts
+			err := s.observe(at(now), result, at(obs.aliveAt), map[bool]string{true: "it lies"}[obs.ledgerDistrusts])
+			distrusted := obs.ledgerDistrusts || obs.evaluated && obs.detectorDistrusts
 			if want := !distrusted && modelIsSilent(all); (err == nil) != want || errors.Is(err, errDistrusted) != distrusted {
 				t.Fatalf("observation %d: %v; the model has proof %t, distrusted %t", len(all), err, want, distrusted)
 			}
 			if distrusted {
 				return
 			}
-			seen["a proof by the verdict"] = seen["a proof by the verdict"] || err == nil && g.verdict.Actionable()
-			seen["a proof by silence"] = seen["a proof by silence"] || err == nil && !g.verdict.Actionable()
+			seen["a proof by the verdict"] = seen["a proof by the verdict"] || err == nil && obs.verdict.Actionable()
+			seen["a proof by silence"] = seen["a proof by silence"] || err == nil && !obs.verdict.Actionable()
 			seen["a sign of life"] = seen["a sign of life"] || errors.Is(err, errShowsLife)
 		}
 	}
@@ -249,14 +249,14 @@ func TestSilenceMatchesReferenceModel(t *testing.T) {
 	})
 }
 
-// P2: the BMC's off was wrong, the host hangs after it, and only the fence reads the BMC.
+// P2: the BMC's "off" was wrong, the host hangs after it, and only the fence attempt reads the BMC.
 func TestBMCIsReadAgainAfterASignOfLife(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bmc := bmcThatIsOff()
 		bmc.Driver = &offUntil{fakeSupply{guid: testGUID, off: true}, time.Now().Add(3 * time.Second)}
 		d, _ := fixtureWith(t, []power.Device{bmc}).fence(func(s *fenceFixture, at time.Duration) {
 			if at <= time.Second {
-				s.a.power.Readings.RecordAlive("a", s.a.power.DeviceKeys("a"), "a1", time.Now())
+				s.master.power.Readings.RecordAlive("a", s.master.power.DeviceKeys("a"), "a1", time.Now())
 			}
 			s.setResult(true, detector.Judgement{Verdict: haven.VerdictSuspect})
 		})

@@ -24,8 +24,7 @@ type openSocket struct {
 
 func (s openSocket) ListenPacket(string, string) (net.PacketConn, error) { return s.conn, nil }
 
-// The real senders' messages are understood.
-func TestLabSenders(t *testing.T) {
+func TestLabRealSendersAreUnderstood(t *testing.T) {
 	const script = "../../../../packaging/haven-kdump-send"
 	cmdline := filepath.Join(t.TempDir(), "cmdline")
 	if err := os.WriteFile(cmdline, []byte("ro nr_cpus=1 "+Token(key, "a", "boot-2")+" reset_devices\n"), 0o600); err != nil {

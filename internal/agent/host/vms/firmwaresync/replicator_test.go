@@ -18,21 +18,21 @@ import (
 
 // fixture is one VM with real TPM state files, and a master that keeps the digest.
 type fixture struct {
-	t    *testing.T
-	r    Replicator
-	vm   VM
-	dir  string
-	keys firmware.Keys
-	now  time.Time
-	down bool
-	sent []peer.FirmwareUpdate
+	t          *testing.T
+	replicator Replicator
+	vm         VM
+	dir        string
+	keys       firmware.Keys
+	now        time.Time
+	down       bool
+	sent       []peer.FirmwareUpdate
 }
 
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{t: t, keys: firmware.Keys{bytes.Repeat([]byte("a"), 32)}, now: time.Unix(1, 0)}
 	f.vm.ID, f.vm.State = "11111111-2222-4333-8444-555555555555", haven.VMRunning
 	f.dir = filepath.Join(t.TempDir(), "swtpm", string(f.vm.ID), "tpm2")
-	f.r = Replicator{
+	f.replicator = Replicator{
 		Store: &firmware.Store{}, Log: slog.New(slog.DiscardHandler),
 		Locate: func(context.Context, haven.VMID) (firmware.Location, error) {
 			return firmware.Location{TPMDir: f.dir}, nil
@@ -62,7 +62,7 @@ func (f *fixture) expect(what string, rounds, updates int) {
 	before := len(f.sent)
 	for range rounds {
 		f.now = f.now.Add(Interval)
-		f.r.Round(f.t.Context(), f.now, []VM{f.vm}, f.keys)
+		f.replicator.Round(f.t.Context(), f.now, []VM{f.vm}, f.keys)
 	}
 	if got := len(f.sent) - before; got != updates {
 		f.t.Fatalf("%s: %d updates, want %d", what, got, updates)
