@@ -25,7 +25,7 @@ func BenchmarkStep(b *testing.B) {
 				b.ReportAllocs()
 				for b.Loop() {
 					now += tick
-					age(&in, now, silent)
+					advanceInput(&in, now, silent)
 					m.Step(now, in)
 				}
 			})
@@ -50,7 +50,7 @@ func benchInput(n int) Input {
 	return in
 }
 
-func age(in *Input, now time.Duration, silent int) {
+func advanceInput(in *Input, now time.Duration, silent int) {
 	for i := range in.Hosts {
 		in.Observers[i].At = now
 		for k := range in.Hosts[i].Beats {

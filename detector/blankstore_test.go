@@ -25,14 +25,14 @@ func TestStoreWithoutAHostsRecordLeavesTheVerdictToTheOthers(t *testing.T) {
 				w.cfg.Stores = 2
 				w.stores = append(w.stores, &worldStore{name: "nfs2", hung: map[haven.HostID]bool{}})
 			})
-			w.tamper = func(in *Input) {
+			w.editInput = func(in *Input) {
 				for i := range in.Hosts[2].Beats {
 					tt.change(&in.Hosts[2].Beats[i])
 				}
 			}
 			w.host("c").hung = true
 			w.pass(15 * time.Second)
-			if j := w.judgement("c"); j.Verdict != tt.want {
+			if j := w.result("c"); j.Verdict != tt.want {
 				t.Errorf("got %s (%s), want %s", j.Verdict, j.Why, tt.want)
 			}
 			checkReference(t, w.cfg, w.trace)

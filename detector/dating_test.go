@@ -11,7 +11,7 @@ import (
 // heartbeat, and the helper then stops. Later reads take readTook each.
 func stallHelperRead(w *world, took, readTook time.Duration) (returned time.Duration) {
 	returned = w.now
-	w.tamper = func(in *Input) {
+	w.editInput = func(in *Input) {
 		for i := range in.Hosts[2].Beats {
 			if b := &in.Hosts[2].Beats[i]; b.Writer == WriterHelper {
 				b.Moving, b.Changed, b.ChangedAt, b.Took = haven.Yes, true, returned-took, took
@@ -23,12 +23,12 @@ func stallHelperRead(w *world, took, readTook time.Duration) (returned time.Dura
 	return returned
 }
 
-// timeToProof runs the world until c is proved off, and returns the time since begun.
+// timeToProof runs the world until c is confirmed off, and returns the time since begun.
 func timeToProof(t *testing.T, w *world, begun time.Duration) time.Duration {
 	t.Helper()
-	for !w.judgement("c").PowerOff {
+	for !w.result("c").PowerOff {
 		if w.step(); w.now-begun > 10*time.Second {
-			t.Fatalf("no proof; missing: %q", w.judgement("c").Missing)
+			t.Fatalf("no proof; missing: %q", w.result("c").Missing)
 		}
 	}
 	checkReference(t, w.cfg, w.trace)
@@ -55,8 +55,8 @@ func reportOff(w *world, at time.Duration) {
 			Device: "bmc", Session: uint64(1000 + n), State: haven.PowerOff, GUID: haven.Yes, Started: began, Finished: began,
 		})
 	}
-	others := w.tamper
-	w.tamper = func(in *Input) {
+	others := w.editInput
+	w.editInput = func(in *Input) {
 		others(in)
 		h := &in.Hosts[2]
 		h.Probes = []Probe{{Observer: "b", Kind: haven.EvidenceProbeAgent, Result: haven.No, Started: w.now, Finished: w.now}}
@@ -80,7 +80,7 @@ func TestOffDuringAStalledReadProvesNothing(t *testing.T) {
 	returned := stallHelperRead(w, 2*time.Second, 0)
 	reportOff(w, returned-time.Second)
 	w.pass(3 * time.Second)
-	if j := w.judgement("c"); j.PowerOff || j.Distrust {
+	if j := w.result("c"); j.PowerOff || j.Distrust {
 		t.Errorf("proved: %t; BMC distrusted: %t; want neither", j.PowerOff, j.Distrust)
 	}
 	checkReference(t, w.cfg, w.trace)
@@ -105,7 +105,7 @@ func TestHostIsProvableWithoutStoresAfterAStalledRead(t *testing.T) {
 		returned := stallHelperRead(w, 2*time.Second, 0)
 		reportOff(w, returned+offAfter)
 		w.pass(3 * time.Second)
-		if j := w.judgement("c"); j.PowerOff != want {
+		if j := w.result("c"); j.PowerOff != want {
 			t.Errorf("off %s after the read returned: proved is %t, want %t (%q)", offAfter, j.PowerOff, want, j.Missing)
 		}
 		checkReference(t, w.cfg, w.trace)
@@ -119,7 +119,7 @@ func TestRestartsWaitForAHeartbeatFromAStalledRead(t *testing.T) {
 	w.pass(3 * time.Second)
 	stallHelperRead(w, 3500*time.Millisecond, 0)
 	w.step()
-	if j := w.judgement("c"); !j.MayOutlive || j.Verdict != haven.VerdictDead {
+	if j := w.result("c"); !j.MayOutlive || j.Verdict != haven.VerdictDead {
 		t.Errorf("%s, restarts wait: %t; want dead, and that they wait", j.Verdict, j.MayOutlive)
 	}
 	checkReference(t, w.cfg, w.trace)
@@ -131,7 +131,7 @@ func TestEvidenceDatesAHeartbeatFromTheEndOfAStalledRead(t *testing.T) {
 	stallHelperRead(w, 2*time.Second, 0)
 	w.step()
 	youngest := time.Hour
-	for _, e := range w.judgement("c").Evidence {
+	for _, e := range w.result("c").Evidence {
 		if e.Kind == haven.EvidenceHelperBeat {
 			youngest = min(youngest, e.Age)
 		}

@@ -8,12 +8,12 @@ import (
 )
 
 // offChains returns every full series of "off" readings after a sign of life.
-func (d *reference) offChains(k int, h *Host, life time.Duration, lived bool) [][]PowerReading {
+func (d *reference) offChains(k int, h *Host, lastActive time.Duration, wasActive bool) [][]PowerReading {
 	r := d.hist[k]
 	var chains [][]PowerReading
 	for _, p := range h.Power {
 		good := p.State == haven.PowerOff && p.Trusted && p.GUID != haven.No && p.Started <= p.Finished &&
-			p.Finished <= r.now && r.now-p.Started <= d.cfg.OffFresh && (!lived || p.Started > life)
+			p.Finished <= r.now && r.now-p.Started <= d.cfg.OffFresh && (!wasActive || p.Started > lastActive)
 		for _, q := range h.Power {
 			good = good && (q.State != haven.PowerOn || q.Finished > r.now || q.Finished < p.Started)
 		}
@@ -62,18 +62,18 @@ func TestOffAroundLastHeartbeatProvesNothing(t *testing.T) {
 		c := w.host("c")
 		c.hung, c.bmc = true, "dead"
 		w.pass(2 * time.Second)
-		w.tamper = func(in *Input) {
+		w.editInput = func(in *Input) {
 			h := &in.Hosts[2]
-			life := lastReportOrHeartbeat(h)
+			lastActive := lastReportOrHeartbeat(h)
 			h.Power = nil
 			for n, ms := range []time.Duration{-600, -200, 200, 600} {
-				if at := life + ms*time.Millisecond; offBefore || ms > 0 {
+				if at := lastActive + ms*time.Millisecond; offBefore || ms > 0 {
 					h.Power = append(h.Power, PowerReading{State: haven.PowerOff, Trusted: true, Session: uint64(n), Started: at, Finished: at})
 				}
 			}
 		}
 		w.pass(2 * time.Second)
-		if j := w.judgement("c"); j.PowerOff == offBefore {
+		if j := w.result("c"); j.PowerOff == offBefore {
 			t.Errorf("off before the heartbeat: %t; proved: %t (%s)", offBefore, j.PowerOff, j.Why)
 		}
 	}
@@ -88,17 +88,17 @@ func TestOffBeforeTheNextHeartbeatProvesNothingWithoutStores(t *testing.T) {
 		for _, store := range w.stores {
 			store.hung = map[haven.HostID]bool{"": true}
 		}
-		w.tamper = func(in *Input) {
+		w.editInput = func(in *Input) {
 			h := &in.Hosts[2]
-			life := lastReportOrHeartbeat(h)
+			lastActive := lastReportOrHeartbeat(h)
 			h.Power = nil
 			for n := range 2 {
-				at := life + firstReading + time.Duration(n)*400*time.Millisecond
+				at := lastActive + firstReading + time.Duration(n)*400*time.Millisecond
 				h.Power = append(h.Power, PowerReading{State: haven.PowerOff, Trusted: true, GUID: haven.Yes, Session: uint64(n), Started: at, Finished: at})
 			}
 		}
 		w.pass(6 * time.Second)
-		if j := w.judgement("c"); j.PowerOff != want {
+		if j := w.result("c"); j.PowerOff != want {
 			t.Errorf("first reading %s after the last sign of life: proved is %t, want %t (%s)", firstReading, j.PowerOff, want, j.Why)
 		}
 	}

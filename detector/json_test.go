@@ -23,9 +23,9 @@ func roundTrip[T any](t *testing.T, v T) T {
 	return w
 }
 
-// TestJSONLosesNothing guards recordings (P9): configuration, evidence and
-// conclusions of random histories come back from JSON as they were.
-func TestJSONLosesNothing(t *testing.T) {
+// TestRandomHistoriesSurviveJSON guards recordings (P9): configuration, evidence and results come back from JSON
+// unchanged.
+func TestRandomHistoriesSurviveJSON(t *testing.T) {
 	n := uint64(1000)
 	if testing.Short() {
 		n = 30
@@ -52,9 +52,9 @@ func TestJSONLosesNothing(t *testing.T) {
 	}
 }
 
-// TestJSONHasEverything fills every field, to find one that JSON drops. It also checks that the evidence
+// TestEveryFieldSurvivesJSON fills every field, to find one that JSON drops. It also checks that the evidence
 // has no wall-clock time, which could jump.
-func TestJSONHasEverything(t *testing.T) {
+func TestEveryFieldSurvivesJSON(t *testing.T) {
 	in := filled[Input](t)
 	if got := roundTrip(t, in); !reflect.DeepEqual(got, in) {
 		t.Errorf("input\n got %+v\nwant %+v", got, in)
@@ -70,7 +70,7 @@ func TestJSONHasEverything(t *testing.T) {
 	var s GossipState
 	var w Writer
 	if json.Unmarshal([]byte(`"gone"`), &s) == nil || json.Unmarshal([]byte(`"nobody"`), &w) == nil {
-		t.Error("a word that is none was read")
+		t.Error("an invalid gossip state or writer was accepted")
 	}
 }
 
@@ -82,13 +82,13 @@ func filled[T any](t *testing.T) T {
 	return v
 }
 
-// fill gives every field below v a value of its own that is not zero.
+// fill gives every field below v a distinct value that is not zero.
 func fill(t *testing.T, v reflect.Value, n *int) {
 	t.Helper()
 	*n++
 	switch v.Interface().(type) {
 	case time.Time:
-		t.Fatal("a wall clock among the detector's values")
+		t.Fatal("the detector's values include a wall-clock time")
 	case haven.Tri, GossipState, Writer:
 		v.SetUint(1)
 		return
@@ -116,6 +116,6 @@ func fill(t *testing.T, v reflect.Value, n *int) {
 	case reflect.Float64:
 		v.SetFloat(float64(*n) / 3)
 	default:
-		t.Fatalf("%s: nobody knows how to fill it", v.Type())
+		t.Fatalf("%s: fill does not support this type", v.Type())
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// coarse is a set of numbers with which short histories reach every verdict.
-func coarse() Config {
+// shortTimings returns a configuration with which short histories reach every verdict.
+func shortTimings() Config {
 	c := Normal()
 	c.SuspectAfter, c.Silence, c.Round = 200*time.Millisecond, 1600*time.Millisecond, 300*time.Millisecond
 	c.BeatInterval, c.StaleAfter = 200*time.Millisecond, 600*time.Millisecond
@@ -28,41 +28,39 @@ func coarse() Config {
 	return c
 }
 
-// history draws a random history of evidence. Most hosts die at some moment,
-// and every value may be wrong, missing, late or from the future with a
-// probability drawn for the whole history, so that some are nearly honest and
-// some are noise.
+// history draws a random history of evidence. Most hosts die at some moment. Every value may be wrong, missing, late or
+// from the future, with a probability that is drawn once, so that some histories are nearly accurate and some are noise.
 type history struct {
-	src   *rand.PCG
-	r     *rand.Rand
-	slab  slabs
-	cfg   Config
-	noise float64
-	now   time.Duration
-	dies  map[haven.HostID]time.Duration
-	lives map[haven.HostID]string // what keeps running after that
-	off   map[haven.HostID]bool
-	flap  map[haven.HostID]time.Duration // it comes and goes for so long each time
-	boots map[haven.HostID]bool          // it boots when it comes back
-	guid  haven.Tri                      // of the BMCs
-	// The times of a storage outage and of a master that lags.
+	src      *rand.PCG
+	r        *rand.Rand
+	slab     slabs
+	cfg      Config
+	noise    float64
+	now      time.Duration
+	dies     map[haven.HostID]time.Duration
+	survivor map[haven.HostID]string // what keeps running after the host's failure
+	off      map[haven.HostID]bool
+	flap     map[haven.HostID]time.Duration // how long each of its up and down periods lasts
+	boots    map[haven.HostID]bool          // it boots when it comes back
+	guid     haven.Tri                      // of the BMCs
+	// The periods of a storage outage and of a lagging master.
 	outage, lag [2]time.Duration
 	power       map[haven.HostID][]PowerReading
 	probe       map[haven.HostID][]Probe
 }
 
-// slabs hold what a history is made of, for the next one to use again.
+// slabs holds the memory of one history, for reuse by the next.
 type slabs struct {
-	hosts     slab[Host]
-	observers slab[Observer]
-	stores    slab[StoreView]
-	beats     slab[Beat]
-	probes    slab[Probe]
-	disks     slab[Disk]
-	powers    slab[PowerReading]
+	hosts      slab[Host]
+	observers  slab[Observer]
+	stores     slab[StoreView]
+	heartbeats slab[Beat]
+	probes     slab[Probe]
+	disks      slab[Disk]
+	powers     slab[PowerReading]
 }
 
-// slab gives out slices of one large one.
+// slab allocates small slices from one large slice.
 type slab[T any] struct {
 	all  []T
 	used int
@@ -82,24 +80,24 @@ func (s *slab[T]) copyOf(v []T) []T { return append(s.take(len(v)), v...) }
 func newHistory(seed uint64) *history {
 	src := rand.NewPCG(0, 1)
 	h := &history{
-		src: src, r: rand.New(src), dies: map[haven.HostID]time.Duration{}, lives: map[haven.HostID]string{},
+		src: src, r: rand.New(src), dies: map[haven.HostID]time.Duration{}, survivor: map[haven.HostID]string{},
 		off: map[haven.HostID]bool{}, flap: map[haven.HostID]time.Duration{}, boots: map[haven.HostID]bool{}, power: map[haven.HostID][]PowerReading{}, probe: map[haven.HostID][]Probe{},
 	}
 	h.begin(seed)
 	return h
 }
 
-// begin draws another history. What the one before was made of is lost.
+// begin draws another history. It overwrites the memory of the previous one.
 func (h *history) begin(seed uint64) {
 	h.src.Seed(seed, 1)
-	h.cfg, h.now = coarse(), 0
+	h.cfg, h.now = shortTimings(), 0
 	clear(h.dies)
-	clear(h.lives)
+	clear(h.survivor)
 	clear(h.off)
 	clear(h.flap)
 	clear(h.boots)
 	h.guid = [...]haven.Tri{haven.Yes, haven.Yes, haven.Unknown}[h.r.IntN(3)]
-	h.outage, h.lag = h.sometimes(), h.sometimes()
+	h.outage, h.lag = h.randomPeriod(), h.randomPeriod()
 	for id := range h.power {
 		h.power[id] = h.power[id][:0]
 	}
@@ -107,7 +105,7 @@ func (h *history) begin(seed uint64) {
 		h.probe[id] = h.probe[id][:0]
 	}
 	s := &h.slab
-	s.hosts.used, s.observers.used, s.stores.used, s.beats.used, s.probes.used, s.disks.used, s.powers.used = 0, 0, 0, 0, 0, 0, 0
+	s.hosts.used, s.observers.used, s.stores.used, s.heartbeats.used, s.probes.used, s.disks.used, s.powers.used = 0, 0, 0, 0, 0, 0, 0
 	h.noise = []float64{0, 0, 0.002, 0.01, 0.05, 0.5}[h.r.IntN(6)]
 	h.cfg.Stores = h.r.IntN(3)
 	h.cfg.FenceWithoutStore = h.r.IntN(3) == 0
@@ -123,7 +121,7 @@ func (h *history) begin(seed uint64) {
 		if id == "d" || h.r.IntN(8) == 0 {
 			h.dies[id] = time.Duration(h.r.IntN(1500)) * time.Millisecond
 		}
-		h.lives[id] = ways[h.r.IntN(len(ways))]
+		h.survivor[id] = survivors[h.r.IntN(len(survivors))]
 		h.off[id] = h.r.IntN(2) == 0
 		if h.r.IntN(6) == 0 {
 			h.dies[id], h.flap[id] = time.Duration(h.r.IntN(1500))*time.Millisecond, time.Duration(300+h.r.IntN(2000))*time.Millisecond
@@ -132,11 +130,11 @@ func (h *history) begin(seed uint64) {
 	}
 }
 
-// ways lists what may keep running on a failed host.
-var ways = [...]string{"", "", "", "", "agent-beat", "helper", "disk", "disk-pause", "stopped", "shutdown", "report"}
+// survivors lists what may keep running on a failed host.
+var survivors = [...]string{"", "", "", "", "agent-heartbeat", "helper", "disk", "disk-pause", "stopped", "shutdown", "report"}
 
-// sometimes draws a stretch of time, in one history of four.
-func (h *history) sometimes() [2]time.Duration {
+// randomPeriod draws a period of time in one of four histories.
+func (h *history) randomPeriod() [2]time.Duration {
 	if h.r.IntN(4) > 0 {
 		return [2]time.Duration{}
 	}
@@ -146,11 +144,11 @@ func (h *history) sometimes() [2]time.Duration {
 
 func (h *history) during(t [2]time.Duration) bool { return t[0] <= h.now && h.now < t[1] }
 
-// fate returns whether the host is up at this step, since when, and how often it came back.
-func (h *history) fate(id haven.HostID) (alive bool, since time.Duration, returns int) {
-	dies, mortal := h.dies[id]
+// liveness returns whether the host is up at this step, since when, and how often it came back.
+func (h *history) liveness(id haven.HostID) (alive bool, since time.Duration, returns int) {
+	dies, fails := h.dies[id]
 	switch {
-	case !mortal || h.now < dies:
+	case !fails || h.now < dies:
 		return true, 0, 0
 	case h.flap[id] == 0:
 		return false, dies, 0
@@ -159,33 +157,33 @@ func (h *history) fate(id haven.HostID) (alive bool, since time.Duration, return
 	return turns%2 == 1, dies + time.Duration(turns)*h.flap[id], (turns + 1) / 2
 }
 
-func (h *history) odd() bool { return h.noise > 0 && h.r.Float64() < h.noise }
+func (h *history) noisy() bool { return h.noise > 0 && h.r.Float64() < h.noise }
 
 func (h *history) tri(t haven.Tri) haven.Tri {
-	if h.odd() {
+	if h.noisy() {
 		return haven.Tri(h.r.IntN(3))
 	}
 	return t
 }
 
 func (h *history) at(t time.Duration) time.Duration {
-	if h.odd() {
+	if h.noisy() {
 		return h.now + time.Duration(h.r.IntN(4000)-3500)*time.Millisecond
 	}
 	return t
 }
 
-func (h *history) next() rec {
+func (h *history) next() stepInput {
 	h.now += time.Duration(1+h.r.IntN(4)) * 100 * time.Millisecond
-	in := Input{Self: Self{Host: "a", Master: !h.odd(), MasterSince: h.at(0), ColdStart: h.odd()}}
+	in := Input{Self: Self{Host: "a", Master: !h.noisy(), MasterSince: h.at(0), ColdStart: h.noisy()}}
 	in.Hosts, in.Observers = h.slab.hosts.take(4), h.slab.observers.take(4)
 	for _, id := range [...]haven.HostID{"a", "b", "c", "d"} {
 		in.Hosts = append(in.Hosts, h.host(id))
-		if alive, _, _ := h.fate(id); alive || h.odd() {
+		if alive, _, _ := h.liveness(id); alive || h.noisy() {
 			in.Observers = append(in.Observers, h.observer(id))
 		}
 	}
-	return rec{h.now, in}
+	return stepInput{h.now, in}
 }
 
 var storeNames = [...]string{"s0", "s1"}
@@ -196,33 +194,33 @@ func (h *history) observer(id haven.HostID) Observer {
 	o := Observer{Host: id, At: h.at(h.now), Majority: h.tri(haven.Yes), LoopOK: h.tri(haven.TriOf(id != "a" || !h.during(h.lag)))}
 	o.Stores = h.slab.stores.take(len(h.stores()))
 	for _, s := range h.stores() {
-		if !h.odd() {
-			o.Stores = append(o.Stores, StoreView{Store: s, OwnBack: h.tri(haven.Yes), Others: h.tri(haven.Yes), Hung: h.odd() != h.during(h.outage)})
+		if !h.noisy() {
+			o.Stores = append(o.Stores, StoreView{Store: s, OwnBack: h.tri(haven.Yes), Others: h.tri(haven.Yes), Hung: h.noisy() != h.during(h.outage)})
 		}
 	}
 	return o
 }
 
 func (h *history) host(id haven.HostID) Host {
-	alive, since, returns := h.fate(id)
-	how := ""
+	alive, since, returns := h.liveness(id)
+	survivor := ""
 	seen := h.now
 	if !alive {
-		how, seen = h.lives[id], since
+		survivor, seen = h.survivor[id], since
 	}
 	boot := haven.BootID("x")
 	if h.boots[id] {
 		boot += haven.BootID([...]string{"", "1", "2", "3"}[returns%4])
 	}
-	e := Host{ID: id, Configured: !h.odd(), Role: haven.RoleHypervisor, Boot: boot, Storeless: h.odd(), Maintenance: h.odd()}
-	if h.odd() {
-		e.Proved = h.odd()
+	e := Host{ID: id, Configured: !h.noisy(), Role: haven.RoleHypervisor, Boot: boot, Storeless: h.noisy(), Maintenance: h.noisy()}
+	if h.noisy() {
+		e.Proved = h.noisy()
 	}
-	if h.odd() {
+	if h.noisy() {
 		e.Role, e.Boot = haven.RoleWitness, ""
 	}
-	e.Report = Report{Heard: !h.odd(), At: h.at(seen), Boot: boot, Expected: h.odd()}
-	if how == "report" {
+	e.Report = Report{Heard: !h.noisy(), At: h.at(seen), Boot: boot, Expected: h.noisy()}
+	if survivor == "report" {
 		e.Report.At = h.now
 	}
 	e.Gossip = Gossip{State: GossipAlive}
@@ -230,28 +228,28 @@ func (h *history) host(id haven.HostID) Host {
 		e.Gossip.Since = since
 	}
 	switch {
-	case how == "stopped":
+	case survivor == "stopped":
 		e.Gossip = Gossip{State: GossipLeft, Since: seen, Left: haven.LeaveStopped}
-	case how == "shutdown":
+	case survivor == "shutdown":
 		e.Gossip = Gossip{State: GossipLeft, Since: seen, Left: haven.LeaveShutdown}
 	case !alive && h.now-seen > time.Second:
 		e.Gossip = Gossip{State: GossipDead, Since: seen + time.Second}
 	}
-	if h.odd() {
+	if h.noisy() {
 		e.Gossip = Gossip{State: GossipState(h.r.IntN(4)), Since: h.at(seen), Left: haven.LeaveStopped}
 	}
-	e.Beats = h.slab.beats.take(4 * len(h.stores()))
+	e.Beats = h.slab.heartbeats.take(4 * len(h.stores()))
 	for _, s := range h.stores() {
 		for _, reader := range [...]haven.HostID{"a", "b"} {
-			e.Beats = append(e.Beats, h.beat(s, reader, boot, WriterAgent, seen, alive || how == "agent-beat"),
-				h.beat(s, reader, boot, WriterHelper, seen, alive || how == "helper" || how == "stopped"))
+			e.Beats = append(e.Beats, h.heartbeat(s, reader, boot, WriterAgent, seen, alive || survivor == "agent-heartbeat"),
+				h.heartbeat(s, reader, boot, WriterHelper, seen, alive || survivor == "helper" || survivor == "stopped"))
 		}
 	}
 	d := Disk{Observer: "b", At: h.at(h.now), Active: haven.Unknown}
 	switch {
-	case alive || how == "disk", how == "disk-pause" && h.now-seen < 2200*time.Millisecond:
+	case alive || survivor == "disk", survivor == "disk-pause" && h.now-seen < 2200*time.Millisecond:
 		d.Active = haven.Yes
-	case how == "disk-pause" && h.now-seen < 3500*time.Millisecond:
+	case survivor == "disk-pause" && h.now-seen < 3500*time.Millisecond:
 	case h.now-seen > time.Second:
 		d.Active = haven.No
 	}
@@ -260,17 +258,17 @@ func (h *history) host(id haven.HostID) Host {
 		d.Quiet = time.Duration(h.r.IntN(12000)-1000) * time.Millisecond
 	}
 	e.Disks = append(h.slab.disks.take(1), d)
-	if !alive || h.odd() {
-		h.ask(id, how)
+	if !alive || h.noisy() {
+		h.addAnswers(id, survivor)
 	}
 	e.Probes, e.Power = h.slab.probes.copyOf(h.probe[id]), h.slab.powers.copyOf(h.power[id])
 	return e
 }
 
-func (h *history) beat(store string, reader haven.HostID, boot haven.BootID, w Writer, seen time.Duration, moves bool) Beat {
+func (h *history) heartbeat(store string, reader haven.HostID, boot haven.BootID, w Writer, seen time.Duration, moves bool) Beat {
 	b := Beat{
-		Store: store, Reader: reader, Writer: w, ReadAt: h.at(h.now), Changed: !h.odd(), ChangedAt: h.at(h.now), Boot: boot,
-		Absent: h.odd(), Moving: haven.Yes, Isolated: haven.TriOf(h.r.IntN(2) == 0), SeesOthers: haven.Yes,
+		Store: store, Reader: reader, Writer: w, ReadAt: h.at(h.now), Changed: !h.noisy(), ChangedAt: h.at(h.now), Boot: boot,
+		Absent: h.noisy(), Moving: haven.Yes, Isolated: haven.TriOf(h.r.IntN(2) == 0), SeesOthers: haven.Yes,
 	}
 	if !moves {
 		b.ChangedAt = h.at(seen)
@@ -279,26 +277,26 @@ func (h *history) beat(store string, reader haven.HostID, boot haven.BootID, w W
 		}
 	}
 	b.Moving = h.tri(b.Moving)
-	if h.odd() {
+	if h.noisy() {
 		b.Left, b.Boot = haven.LeaveShutdown, "y"
 	}
-	if h.odd() { // It was read late; an older agent does not report by how much.
+	if h.noisy() { // It was read late; an older agent does not report by how much.
 		b.Late = time.Duration(h.r.IntN(8)) * h.cfg.BeatInterval
 		b.Undated = b.Late == 0 || b.Late >= h.cfg.StaleAfter
 	}
-	if h.odd() { // The read that found it was slow, and the latest one may be too.
+	if h.noisy() { // The read that found it was slow, and the latest one may be too.
 		b.Took = time.Duration(h.r.IntN(8)) * h.cfg.BeatInterval / 2
 		b.ReadTook = time.Duration(h.r.IntN(4)) * h.cfg.BeatInterval / 2
 	}
 	return b
 }
 
-// ask adds what neighbours and the BMC answered since the last step.
-func (h *history) ask(id haven.HostID, how string) {
+// addAnswers adds what neighbours and the BMC answered since the last step.
+func (h *history) addAnswers(id haven.HostID, survivor string) {
 	for _, kind := range [...]haven.EvidenceKind{haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP} {
 		for _, by := range [...]haven.HostID{"a", "b", "c"} {
 			if h.r.IntN(3) > 0 {
-				answer := haven.TriOf(how == "helper" && kind != haven.EvidenceProbeAgent)
+				answer := haven.TriOf(survivor == "helper" && kind != haven.EvidenceProbeAgent)
 				h.probe[id] = append(h.probe[id], Probe{
 					Observer: by, Kind: kind, Result: h.tri(answer),
 					Started: h.at(h.now - 100*time.Millisecond), Finished: h.at(h.now),
@@ -310,21 +308,21 @@ func (h *history) ask(id haven.HostID, how string) {
 	if h.off[id] {
 		state = haven.PowerOff
 	}
-	if h.odd() {
+	if h.noisy() {
 		state = []haven.PowerState{haven.PowerOn, haven.PowerOff, haven.PowerUnknown}[h.r.IntN(3)]
 	}
 	if h.r.IntN(3) == 0 {
 		h.power[id] = append(h.power[id], PowerReading{
 			Device: "bmc", Session: uint64(len(h.power[id])), By: "a", State: state,
-			Started: h.at(h.now - 50*time.Millisecond), Finished: h.at(h.now), Trusted: !h.odd(), GUID: h.tri(h.guid),
+			Started: h.at(h.now - 50*time.Millisecond), Finished: h.at(h.now), Trusted: !h.noisy(), GUID: h.tri(h.guid),
 		})
 	}
-	h.probe[id] = lastOf(h.probe[id], 24)
-	h.power[id] = lastOf(h.power[id], 6)
+	h.probe[id] = keepLast(h.probe[id], 24)
+	h.power[id] = keepLast(h.power[id], 6)
 }
 
-// lastOf moves the last n to the front.
-func lastOf[T any](all []T, n int) []T {
+// keepLast moves the last n elements to the front, and drops the others.
+func keepLast[T any](all []T, n int) []T {
 	if len(all) <= n {
 		return all
 	}
@@ -332,68 +330,68 @@ func lastOf[T any](all []T, n int) []T {
 	return all[:n]
 }
 
-// How many histories TestReferenceAgrees compares.
+// How many histories TestMachineAgreesWithReference compares.
 const (
-	bulk      = 100_000
-	shortBulk = 2_000 // with -short
+	historyCount      = 100_000
+	shortHistoryCount = 2_000 // with -short
 )
 
 var histories = flag.Int("histories", 0, "compare the two implementations on so many random histories")
 
-// TestReferenceAgrees compares the Machine with the reference on 100 000 random histories (P2, P4, P5,
+// TestMachineAgreesWithReference compares the Machine with the reference on 100 000 random histories (P2, P4, P5,
 // P6). It also counts the cases reached, so that the comparison cannot become vacuous.
-func TestReferenceAgrees(t *testing.T) {
-	n := cmp.Or(*histories, bulk)
+func TestMachineAgreesWithReference(t *testing.T) {
+	n := cmp.Or(*histories, historyCount)
 	if testing.Short() {
-		n = cmp.Or(*histories, shortBulk)
+		n = cmp.Or(*histories, shortHistoryCount)
 	}
-	defer debug.SetGCPercent(debug.SetGCPercent(800)) // What is made lives for one history.
+	defer debug.SetGCPercent(debug.SetGCPercent(800)) // Allocations last for one history only.
 	workers := runtime.GOMAXPROCS(0)
-	tallies := make([]tally, workers)
+	coverages := make([]coverage, workers)
 	begun := time.Now()
-	t.Run("here", func(t *testing.T) {
+	t.Run("workers", func(t *testing.T) {
 		for w := range workers {
 			t.Run(fmt.Sprint(w), func(t *testing.T) {
 				t.Parallel()
 				h := newHistory(0)
-				tallies[w].verdicts = map[haven.Verdict]int{}
+				coverages[w].verdicts = map[haven.Verdict]int{}
 				for seed := w; seed < n && !t.Failed(); seed += workers {
-					compareOne(t, h, uint64(seed), &tallies[w])
+					compareOne(t, h, uint64(seed), &coverages[w])
 				}
 			})
 		}
 	})
-	total := tally{verdicts: map[haven.Verdict]int{}}
-	for _, c := range tallies {
+	total := coverage{verdicts: map[haven.Verdict]int{}}
+	for _, c := range coverages {
 		total.add(c)
 	}
 	total.check(t, n)
-	t.Logf("%d histories, %d steps, %d judgements compared in %s: %+v", total.histories, total.steps, total.judgements, time.Since(begun).Round(time.Millisecond), total)
+	t.Logf("%d histories, %d steps, %d results compared in %s: %+v", total.histories, total.steps, total.results, time.Since(begun).Round(time.Millisecond), total)
 }
 
-// tally counts what the histories came to.
-type tally struct {
-	histories, steps, judgements   int
-	fences, proofs, stuck, flaps   int // host results
+// coverage counts the cases that the histories reached.
+type coverage struct {
+	histories, steps, results      int
+	fences, proofs, latched, flaps int // host results
 	massHeld, ended, contradictory int
 	verdicts                       map[haven.Verdict]int
 }
 
-func (a *tally) add(b tally) {
-	a.histories, a.steps, a.judgements = a.histories+b.histories, a.steps+b.steps, a.judgements+b.judgements
-	a.fences, a.proofs, a.stuck, a.flaps = a.fences+b.fences, a.proofs+b.proofs, a.stuck+b.stuck, a.flaps+b.flaps
+func (a *coverage) add(b coverage) {
+	a.histories, a.steps, a.results = a.histories+b.histories, a.steps+b.steps, a.results+b.results
+	a.fences, a.proofs, a.latched, a.flaps = a.fences+b.fences, a.proofs+b.proofs, a.latched+b.latched, a.flaps+b.flaps
 	a.massHeld, a.ended, a.contradictory = a.massHeld+b.massHeld, a.ended+b.ended, a.contradictory+b.contradictory
 	for v, n := range b.verdicts {
 		a.verdicts[v] += n
 	}
 }
 
-func (a *tally) count(out *Output) {
+func (a *coverage) count(out *Output) {
 	a.steps++
 	a.ended += len(out.Ended)
 	for i := range out.Hosts {
 		j := &out.Hosts[i]
-		a.judgements++
+		a.results++
 		a.verdicts[j.Verdict]++
 		for _, c := range [...]struct {
 			is bool
@@ -401,7 +399,7 @@ func (a *tally) count(out *Output) {
 		}{
 			{j.MayFence(), &a.fences},
 			{j.PowerOff, &a.proofs},
-			{j.Verdict == haven.VerdictFailed && len(j.Missing) > 0, &a.stuck},
+			{j.Verdict == haven.VerdictFailed && len(j.Missing) > 0, &a.latched},
 			{j.Flapping, &a.flaps},
 			{j.Hold.Reason == haven.HoldMassFailure, &a.massHeld},
 			{j.Hold.Reason == haven.HoldContradiction, &a.contradictory},
@@ -413,8 +411,8 @@ func (a *tally) count(out *Output) {
 	}
 }
 
-// check complains of what was reached too rarely for n histories.
-func (a *tally) check(t *testing.T, n int) {
+// check reports the cases that were reached too rarely for n histories.
+func (a *coverage) check(t *testing.T, n int) {
 	t.Helper()
 	for _, v := range []haven.Verdict{
 		haven.VerdictUnknown, haven.VerdictHealthy, haven.VerdictSuspect, haven.VerdictStorageLost, haven.VerdictStopped,
@@ -425,8 +423,8 @@ func (a *tally) check(t *testing.T, n int) {
 		}
 	}
 	for what, k := range map[string]int{
-		"permissions to fence": a.fences, "proofs": a.proofs, "verdicts of failed that only stood": a.stuck, "quarantines": a.flaps,
-		"hosts held by the mass-failure brake": a.massHeld, "holds that ended": a.ended, "contradictions": a.contradictory,
+		"permissions to fence": a.fences, "proofs": a.proofs, "latched failed verdicts": a.latched, "quarantines": a.flaps,
+		"hosts held by the mass-failure limit": a.massHeld, "holds that ended": a.ended, "contradictions": a.contradictory,
 	} {
 		if k < n/20 {
 			t.Errorf("only %d %s", k, what)
@@ -434,8 +432,8 @@ func (a *tally) check(t *testing.T, n int) {
 	}
 }
 
-// compareOne compares the two on the history of one seed.
-func compareOne(t *testing.T, h *history, seed uint64, c *tally) {
+// compareOne compares the Machine with the reference on the history of one seed.
+func compareOne(t *testing.T, h *history, seed uint64, c *coverage) {
 	t.Helper()
 	h.begin(seed)
 	m, err := New(h.cfg)
@@ -444,23 +442,23 @@ func compareOne(t *testing.T, h *history, seed uint64, c *tally) {
 	}
 	d := newReference(h.cfg)
 	c.histories++
-	var hist []rec
+	var hist []stepInput
 	for range 20 + h.r.IntN(11) {
 		r := h.next()
 		hist = append(hist, r)
 		out := m.Step(r.now, r.in)
 		c.count(&out)
-		if complaint := d.disagrees(r, &out); complaint != "" {
+		if mismatch := d.disagrees(r, &out); mismatch != "" {
 			short := shrink(h.cfg, hist)
 			record, _ := json.MarshalIndent(short, "", " ")
-			t.Fatalf("seed %d: %s\nconfiguration %+v\nthe shortest history that still does so, %d of %d steps:\n%s", seed, complaint, h.cfg, len(short), len(hist), record)
+			t.Fatalf("seed %d: %s\nconfiguration %+v\nthe shortest history that still fails, %d of %d steps:\n%s", seed, mismatch, h.cfg, len(short), len(hist), record)
 		}
 	}
 }
 
-// shrink leaves out of a history on which the two disagree whatever it can.
-func shrink(cfg Config, hist []rec) []rec {
-	fails := func(hist []rec) bool {
+// shrink removes as much as it can from a history on which the Machine and the reference disagree.
+func shrink(cfg Config, hist []stepInput) []stepInput {
+	fails := func(hist []stepInput) bool {
 		m, _ := New(cfg)
 		d := newReference(cfg)
 		for _, r := range hist {
@@ -500,7 +498,7 @@ func shrink(cfg Config, hist []rec) []rec {
 	return hist
 }
 
-// leaveOut takes one thing out of an input, if there is one at that place.
+// leaveOut removes one element from an input, and reports whether there was one at that position.
 func leaveOut(in *Input, host, what, at int) bool {
 	if host >= len(in.Hosts) {
 		return false
@@ -525,9 +523,8 @@ func leaveOut(in *Input, host, what, at int) bool {
 	return true
 }
 
-// weaken takes something from the evidence about the host at index i in one
-// step: it adds a sign of life, or turns a value that speaks for action into
-// unknown.
+// weaken weakens the evidence about the host at index i in one step. It adds a sign of life, or turns a value that
+// supports an action into unknown.
 func weaken(r *rand.Rand, now time.Duration, in *Input, i int) string {
 	h := &in.Hosts[i]
 	switch r.IntN(14) {
@@ -540,7 +537,7 @@ func weaken(r *rand.Rand, now time.Duration, in *Input, i int) string {
 		return "an answer to " + string(kind)
 	case 4:
 		h.Beats = append(h.Beats, Beat{Store: "s0", Reader: "c", Writer: Writer(r.IntN(2)), ReadAt: now, Changed: true, ChangedAt: now, Moving: haven.Yes, Boot: h.Boot})
-		return "a moving beat"
+		return "an advancing heartbeat"
 	case 5:
 		h.Disks = append(h.Disks, Disk{Observer: "c", At: now, Active: haven.Yes})
 		return "an active disk"
@@ -570,7 +567,7 @@ func weaken(r *rand.Rand, now time.Duration, in *Input, i int) string {
 				h.Beats[k].Moving = haven.Unknown
 			}
 		}
-		return "stale beats unknown"
+		return "stale heartbeats unknown"
 	case 11:
 		for k := range h.Disks {
 			if h.Disks[k].Active == haven.No {
@@ -584,7 +581,7 @@ func weaken(r *rand.Rand, now time.Duration, in *Input, i int) string {
 				h.Power[k].State = haven.PowerUnknown
 			}
 		}
-		return "offs unknown"
+		return "off readings unknown"
 	}
 	for k := range h.Power {
 		h.Power[k].Trusted = false
@@ -607,20 +604,19 @@ func actionable(j *Judgement) int {
 	return n
 }
 
-// TestWeakerEvidenceNeverActsSooner takes a random step of a random history,
-// weakens its evidence about one host, and checks that this host's judgement is
-// not closer to action than without (P5), and that a sign of life keeps it from
-// being failed for the whole window after it (P4). A host the BMC proved dead
-// may fall back to failed, so ranks above 0 are compared only with 0.
-func TestWeakerEvidenceNeverActsSooner(t *testing.T) {
+// TestWeakerEvidenceNeverLeadsToEarlierAction weakens the evidence about one host in a random step of a random history.
+// That host's result must not come closer to an action (P5), and a sign of life must keep it from being failed for the
+// whole window after it (P4). A host that its BMC confirmed off may fall back to failed, so ranks above 0 are compared
+// only with 0.
+func TestWeakerEvidenceNeverLeadsToEarlierAction(t *testing.T) {
 	n := 20_000
 	if testing.Short() {
 		n = 300
 	}
-	acted := 0
+	actionableCount := 0
 	for seed := range uint64(n) {
 		h := newHistory(seed + 1<<40)
-		hist := make([]rec, 18+h.r.IntN(8))
+		hist := make([]stepInput, 18+h.r.IntN(8))
 		for k := range hist {
 			hist[k] = h.next()
 		}
@@ -640,7 +636,7 @@ func TestWeakerEvidenceNeverActsSooner(t *testing.T) {
 		}
 		before, after := actionable(&a.Hosts[3]), actionable(&b.Hosts[3])
 		if before > 0 {
-			acted++
+			actionableCount++
 		}
 		if hist[cut].in.Hosts[3].Proved {
 			continue // The ledger's proof is not the evidence weakened here.
@@ -649,8 +645,8 @@ func TestWeakerEvidenceNeverActsSooner(t *testing.T) {
 			t.Fatalf("seed %d step %d: %s made %s (%d) into %s (%d): %s", seed, cut, what, a.Hosts[3].Verdict, before, b.Hosts[3].Verdict, after, b.Hosts[3].Why)
 		}
 	}
-	if acted < n/50 {
-		t.Errorf("only %d of %d histories were actionable when they were weakened", acted, n)
+	if actionableCount < n/50 {
+		t.Errorf("only %d of %d histories were actionable when they were weakened", actionableCount, n)
 	}
 }
 
@@ -673,17 +669,17 @@ func TestLiveHostIsNeverFenced(t *testing.T) {
 		w.stores = []*worldStore{{name: "nfs1", hung: map[haven.HostID]bool{}}}
 		w.m, _ = New(cfg)
 		w.run(t, 15*time.Second, nil)
-		shows := map[haven.HostID]time.Duration{}
+		observableSince := map[haven.HostID]time.Duration{}
 		for range rapid.IntRange(1, 10).Draw(t, "faults") {
-			fault(t, w)
-			w.run(t, time.Duration(rapid.IntRange(1, 150).Draw(t, "ticks"))*tick, shows)
+			injectFault(t, w)
+			w.run(t, time.Duration(rapid.IntRange(1, 150).Draw(t, "ticks"))*tick, observableSince)
 		}
 		checkReference(t, cfg, w.trace)
 	})
 }
 
-// fault breaks or heals something of one host, or the store.
-func fault(t *rapid.T, w *world) {
+// injectFault breaks or repairs a part of one host, or the store.
+func injectFault(t *rapid.T, w *world) {
 	h := w.hosts[rapid.IntRange(1, 4).Draw(t, "host")]
 	s := w.stores[0]
 	switch rapid.SampledFrom([]string{
@@ -711,9 +707,9 @@ func fault(t *rapid.T, w *world) {
 	case "heal":
 		h.group = 0
 	case "mute":
-		h.mute = true
+		h.dropsReports = true
 	case "unmute":
-		h.mute = false
+		h.dropsReports = false
 	case "hang-store":
 		s.hung[""] = true
 	case "free-store":
@@ -729,25 +725,25 @@ func fault(t *rapid.T, w *world) {
 	}
 }
 
-// run advances the world and checks each result. shows records since when each host has continuously been
-// able to give a sign of life.
-func (w *world) run(t *rapid.T, d time.Duration, shows map[haven.HostID]time.Duration) {
+// run advances the world and checks each result. observableSince records since when each host has continuously been able
+// to give a sign of life.
+func (w *world) run(t *rapid.T, d time.Duration, observableSince map[haven.HostID]time.Duration) {
 	for end := w.now + d; w.now < end; {
 		w.step()
 		for i, h := range w.hosts {
 			j := &w.out.Hosts[i]
 			if j.PowerOff && h.power && h.boot == h.known {
-				t.Fatalf("%v: power off of %s is proved, and it is on", w.now, h.id)
+				t.Fatalf("%v: %s is confirmed off, but it is on", w.now, h.id)
 			}
 			able := h.runs() && (h.agent || h.helper) && (h.group == 0 || w.stores[0].works(h.id))
 			if !able {
-				delete(shows, h.id)
-			} else if _, ok := shows[h.id]; !ok && shows != nil {
-				shows[h.id] = w.now
+				delete(observableSince, h.id)
+			} else if _, ok := observableSince[h.id]; !ok && observableSince != nil {
+				observableSince[h.id] = w.now
 			}
 			// Seeing it takes up to one heartbeat, or one round of probes.
-			if since, ok := shows[h.id]; ok && j.MayFence() && w.now-since > 2500*time.Millisecond {
-				t.Fatalf("%v: %s may be fenced, and has been able to show life since %v: %s", w.now, h.id, since, j.Why)
+			if since, ok := observableSince[h.id]; ok && j.MayFence() && w.now-since > 2500*time.Millisecond {
+				t.Fatalf("%v: %s may be fenced, but has been observable since %v: %s", w.now, h.id, since, j.Why)
 			}
 		}
 	}

@@ -10,14 +10,14 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// rec is one step of a raw history.
-type rec struct {
+// stepInput is one step of a raw history.
+type stepInput struct {
 	now time.Duration
 	in  Input
 }
 
 // MarshalJSON writes a step for display.
-func (r rec) MarshalJSON() ([]byte, error) {
+func (r stepInput) MarshalJSON() ([]byte, error) {
 	return json.Marshal(struct {
 		Now time.Duration `json:"now"`
 		In  Input         `json:"in"`
@@ -28,47 +28,47 @@ func (r rec) MarshalJSON() ([]byte, error) {
 // whole input history; it keeps only the counts that the rules name.
 type reference struct {
 	cfg    Config
-	hist   []rec
-	hosts  map[haven.HostID]*refHost
+	hist   []stepInput
+	hosts  map[haven.HostID]*hostRecord
 	trust  []bool // per step
-	over   []bool // per step: too many hosts were in trouble
+	over   []bool // per step: the mass-failure limit was exceeded
 	stores map[string][]bool
 }
 
-type refHost struct {
-	first     int                      // the step it first appeared in
-	last      map[string]time.Duration // its last sign of life by path, "" for any
-	suspect   bool
-	suspectAt time.Duration
-	dueAt     time.Duration
-	due       bool
-	roundAt   time.Duration
-	countAt   time.Duration
-	rounds    int
-	left      haven.LeaveReason
-	leftAt    time.Duration
-	upFor     []time.Duration // its helper sends heartbeats from another boot
-	aliveAt   time.Duration
-	alive     bool
-	verdict   haven.Verdict
-	story     []refStep // since it first appeared
+type hostRecord struct {
+	first          int                      // the step it first appeared in
+	last           map[string]time.Duration // its last sign of life by path, "" for any
+	suspect        bool
+	suspectAt      time.Duration
+	dueAt          time.Duration
+	due            bool
+	roundAt        time.Duration
+	countAt        time.Duration
+	rounds         int
+	left           haven.LeaveReason
+	leftAt         time.Duration
+	otherBootSteps []time.Duration // the steps at which its helper sent heartbeats from another boot
+	aliveAt        time.Duration
+	alive          bool
+	verdict        haven.Verdict
+	steps          []stepResult // since it first appeared
 }
 
-// refStep is the result of one step for one host.
-type refStep struct {
-	now     time.Duration
-	raw     haven.Verdict // by this step's evidence alone
-	told    haven.Verdict // with a latched verdict failed
-	newLife bool
-	keeps   bool // suspected by a trusted observer, configured, same boot, no proof in the ledger
-	boot    haven.BootID
-	idle    bool // its disks were found idle
-	suspect bool
-	outage  bool // of the storage, for all hosts
+// stepResult is the result of one step for one host.
+type stepResult struct {
+	now         time.Duration
+	raw         haven.Verdict // from this step's evidence alone
+	reported    haven.Verdict // with the failed verdict latched
+	newActivity bool
+	mayLatch    bool // suspected by a trusted observer, configured, same boot, no proof in the ledger
+	boot        haven.BootID
+	idle        bool // its disks were found idle
+	suspect     bool
+	outage      bool // of the storage, for all hosts
 }
 
-// refVerdict is the reference's result for one host.
-type refVerdict struct {
+// hostResult is the reference's result for one host.
+type hostResult struct {
 	verdict  haven.Verdict
 	fresh    bool // this step's evidence confirms it
 	proof    bool
@@ -77,16 +77,16 @@ type refVerdict struct {
 }
 
 func newReference(cfg Config) *reference {
-	return &reference{cfg: cfg, hosts: map[haven.HostID]*refHost{}, stores: map[string][]bool{}}
+	return &reference{cfg: cfg, hosts: map[haven.HostID]*hostRecord{}, stores: map[string][]bool{}}
 }
 
 // step evaluates one more step.
-func (d *reference) step(r rec) []refVerdict {
+func (d *reference) step(r stepInput) []hostResult {
 	k := len(d.hist)
 	d.hist = append(d.hist, r)
 	for i := range r.in.Hosts {
 		if d.hosts[r.in.Hosts[i].ID] == nil {
-			d.hosts[r.in.Hosts[i].ID] = &refHost{first: k, last: map[string]time.Duration{}}
+			d.hosts[r.in.Hosts[i].ID] = &hostRecord{first: k, last: map[string]time.Duration{}}
 		}
 	}
 	due := d.writersDue(r) // before this step's leaves are known
@@ -101,15 +101,15 @@ func (d *reference) step(r rec) []refVerdict {
 	for name := range d.stores {
 		d.stores[name] = append(d.stores[name], d.storeWorks(r, name, due))
 	}
-	out := make([]refVerdict, len(r.in.Hosts))
+	out := make([]hostResult, len(r.in.Hosts))
 	for i := range r.in.Hosts {
-		out[i] = d.judge(k, &r.in.Hosts[i], due)
+		out[i] = d.evaluate(k, &r.in.Hosts[i], due)
 	}
 	d.fences(k, r, out)
 	return out
 }
 
-func (d *reference) writersDue(r rec) map[haven.HostID]bool {
+func (d *reference) writersDue(r stepInput) map[haven.HostID]bool {
 	due := map[haven.HostID]bool{}
 	for _, h := range r.in.Hosts {
 		if h.Configured && !h.Storeless && !h.Proved && !h.Maintenance && d.hosts[h.ID].left == "" {
@@ -119,7 +119,7 @@ func (d *reference) writersDue(r rec) map[haven.HostID]bool {
 	return due
 }
 
-func without(due map[haven.HostID]bool, ids ...haven.HostID) int {
+func countOthers(due map[haven.HostID]bool, ids ...haven.HostID) int {
 	n := len(due)
 	for i, id := range ids {
 		if due[id] && (i == 0 || ids[0] != id) {
@@ -129,29 +129,29 @@ func without(due map[haven.HostID]bool, ids ...haven.HostID) int {
 	return n
 }
 
-func (d *reference) sane(r rec, o *Observer) bool {
+func (d *reference) reliable(r stepInput, o *Observer) bool {
 	age := r.now - o.At
 	return age >= 0 && age <= d.cfg.StaleAfter && o.Majority == haven.Yes && o.LoopOK == haven.Yes
 }
 
-func (d *reference) saneBy(r rec, id haven.HostID) *Observer {
+func (d *reference) reliableObserver(r stepInput, id haven.HostID) *Observer {
 	for i := range r.in.Observers {
-		if o := &r.in.Observers[i]; o.Host == id && d.sane(r, o) {
+		if o := &r.in.Observers[i]; o.Host == id && d.reliable(r, o) {
 			return o
 		}
 	}
 	return nil
 }
 
-func seen(v StoreView, others int, limit int) bool {
+func storeViewWorks(v StoreView, others int, limit int) bool {
 	return v.OwnBack == haven.Yes && !v.Hung && (others <= limit || v.Others == haven.Yes)
 }
 
-func (d *reference) storeWorks(r rec, name string, due map[haven.HostID]bool) bool {
+func (d *reference) storeWorks(r stepInput, name string, due map[haven.HostID]bool) bool {
 	for i := range r.in.Observers {
 		o := &r.in.Observers[i]
 		for _, v := range o.Stores {
-			if v.Store == name && d.sane(r, o) && seen(v, without(due, o.Host), 1) {
+			if v.Store == name && d.reliable(r, o) && storeViewWorks(v, countOthers(due, o.Host), 1) {
 				return true
 			}
 		}
@@ -160,14 +160,14 @@ func (d *reference) storeWorks(r rec, name string, due map[haven.HostID]bool) bo
 }
 
 // trusted is the observer rule; a storage outage is not the observer's fault.
-func (d *reference) trusted(r rec, due map[haven.HostID]bool) bool {
+func (d *reference) trusted(r stepInput, due map[haven.HostID]bool) bool {
 	works, outage := d.storage(r, due)
 	return works || outage
 }
 
 // storage reports whether a sane observer finds that the stores work, or that they are down for all.
-func (d *reference) storage(r rec, due map[haven.HostID]bool) (usable, outage bool) {
-	self := d.saneBy(r, r.in.Self.Host)
+func (d *reference) storage(r stepInput, due map[haven.HostID]bool) (usable, outage bool) {
+	self := d.reliableObserver(r, r.in.Self.Host)
 	if self == nil {
 		return false, false
 	}
@@ -177,12 +177,12 @@ func (d *reference) storage(r rec, due map[haven.HostID]bool) (usable, outage bo
 	dead := 0
 	for i := range r.in.Observers {
 		o := &r.in.Observers[i]
-		if !d.sane(r, o) {
+		if !d.reliable(r, o) {
 			continue
 		}
 		works, broken := false, 0
 		for _, v := range o.Stores {
-			works = works || seen(v, without(due, o.Host), 1)
+			works = works || storeViewWorks(v, countOthers(due, o.Host), 1)
 			if v.OwnBack == haven.No || v.Others == haven.No || v.Hung {
 				broken++
 			}
@@ -204,7 +204,7 @@ type activity struct {
 }
 
 // activities lists every sign of life of a host in one step's evidence.
-func activities(r rec, h *Host) []activity {
+func activities(r stepInput, h *Host) []activity {
 	var all []activity
 	add := func(at time.Duration, path string) { all = append(all, activity{min(at, r.now), path}) }
 	if h.ID == r.in.Self.Host {
@@ -241,14 +241,14 @@ func activities(r rec, h *Host) []activity {
 	return all
 }
 
-// lastLife is the last sign of life so far on a path ("" for any).
-func (d *reference) lastLife(id haven.HostID, path string) (time.Duration, bool) {
+// lastActivity is the last sign of life so far on a path ("" for any).
+func (d *reference) lastActivity(id haven.HostID, path string) (time.Duration, bool) {
 	last, ever := d.hosts[id].last[path]
 	return last, ever
 }
 
-// note keeps a sign of life.
-func (st *refHost) note(l activity) {
+// record stores a sign of life.
+func (st *hostRecord) record(l activity) {
 	for _, path := range []string{l.path, ""} {
 		if last, ever := st.last[path]; !ever || l.at > last {
 			st.last[path] = l.at
@@ -260,13 +260,13 @@ func (st *refHost) note(l activity) {
 func (d *reference) silence(k int, id haven.HostID, path string) time.Duration {
 	now := d.hist[k].now
 	since := d.hist[d.hosts[id].first].now
-	if at, ok := d.lastLife(id, path); ok {
+	if at, ok := d.lastActivity(id, path); ok {
 		since = max(since, at)
 	}
 	return now - max(since, d.trustedAt(k))
 }
 
-// trustedAt is when the present (or else the last) run of trust began.
+// trustedAt returns when the current period of trust began, or else the last one.
 func (d *reference) trustedAt(k int) time.Duration {
 	for k >= 0 && !d.trust[k] {
 		k--
@@ -290,8 +290,8 @@ func (d *reference) workingSince(k int, store string) (time.Duration, bool) {
 	return d.hist[k].now, true
 }
 
-// asked sums up the latest answers of neighbours.
-func (d *reference) asked(k int, h *Host, kind haven.EvidenceKind, pick func(p Probe) bool) haven.Tri {
+// probeResult combines the latest answers of neighbours.
+func (d *reference) probeResult(k int, h *Host, kind haven.EvidenceKind, pick func(p Probe) bool) haven.Tri {
 	r := d.hist[k]
 	type answer struct {
 		p     Probe
@@ -311,7 +311,7 @@ func (d *reference) asked(k int, h *Host, kind haven.EvidenceKind, pick func(p P
 	}
 	no, unknown := 0, 0
 	for id, a := range latest {
-		if !pick(a.p) || d.saneBy(r, id) == nil || id == h.ID {
+		if !pick(a.p) || d.reliableObserver(r, id) == nil || id == h.ID {
 			continue
 		}
 		switch {
@@ -343,13 +343,13 @@ func (d *reference) goodStores(k int, h *Host, due map[haven.HostID]bool) []stri
 }
 
 func (d *reference) readerGood(k int, h *Host, reader haven.HostID, store string, due map[haven.HostID]bool) bool {
-	o := d.saneBy(d.hist[k], reader)
+	o := d.reliableObserver(d.hist[k], reader)
 	if o == nil {
 		return false
 	}
 	for _, v := range o.Stores {
 		if v.Store == store {
-			return seen(v, without(due, h.ID, reader), 0)
+			return storeViewWorks(v, countOthers(due, h.ID, reader), 0)
 		}
 	}
 	return false
@@ -376,7 +376,7 @@ func (d *reference) stopped(k int, h *Host, store string, w Writer, age time.Dur
 	return false
 }
 
-func (d *reference) beat(k int, h *Host, w Writer, due map[haven.HostID]bool) haven.Tri {
+func (d *reference) heartbeat(k int, h *Host, w Writer, due map[haven.HostID]bool) haven.Tri {
 	for _, b := range h.Beats {
 		if b.Writer == w && b.Moving == haven.Yes && !b.Absent && b.Left == "" && d.fresh(k, b.ReadAt) {
 			return haven.Yes
@@ -429,14 +429,14 @@ func (d *reference) disk(k int, h *Host) haven.Tri {
 		if x.Active == haven.Yes {
 			return haven.Yes
 		}
-		if x.Active == haven.No && d.saneBy(r, x.Observer) != nil {
+		if x.Active == haven.No && d.reliableObserver(r, x.Observer) != nil {
 			t = haven.No
 		}
 	}
 	return t
 }
 
-// leave applies what the host said about leaving on purpose.
+// leave applies the host's announcement of a planned stop.
 func (d *reference) leave(k int, h *Host) {
 	r, st := d.hist[k], d.hosts[h.ID]
 	announced := func(reason haven.LeaveReason, at time.Duration) {
@@ -465,10 +465,10 @@ func (d *reference) leave(k int, h *Host) {
 		up = up || b.Writer == WriterHelper && !b.Absent && b.Moving == haven.Yes && d.fresh(k, b.ReadAt) && b.Boot != "" && h.Boot != "" && b.Boot != h.Boot
 	}
 	if up {
-		st.upFor = append(st.upFor, r.now)
-		returned = returned || r.now-st.upFor[0] >= time.Minute
+		st.otherBootSteps = append(st.otherBootSteps, r.now)
+		returned = returned || r.now-st.otherBootSteps[0] >= time.Minute
 	} else {
-		st.upFor = nil
+		st.otherBootSteps = nil
 	}
 	if returned || h.Gossip.State == GossipAlive && h.Gossip.Since > st.leftAt && h.Gossip.Since <= r.now {
 		st.left = ""
@@ -500,21 +500,21 @@ func (d *reference) netAlive(k int, h *Host, due bool) (alive, reported bool) {
 		}
 		if r.now-heard >= d.cfg.GossipLag || !due && !st.suspect {
 			alive = true
-			st.note(activity{r.now, "net"})
+			st.record(activity{r.now, "net"})
 		}
 	}
 	return alive, reported
 }
 
-func (d *reference) judge(k int, h *Host, due map[haven.HostID]bool) refVerdict {
+func (d *reference) evaluate(k int, h *Host, due map[haven.HostID]bool) hostResult {
 	r, st := d.hist[k], d.hosts[h.ID]
 	c := d.cfg
 	before, had := time.Duration(0), false
 	if k > st.first {
-		before, had = d.lastLife(h.ID, "")
+		before, had = d.lastActivity(h.ID, "")
 	}
 	for _, l := range activities(r, h) {
-		st.note(l)
+		st.record(l)
 	}
 	expected := r.in.Self.Master || h.Report.Expected
 	if expected && !st.due {
@@ -526,7 +526,7 @@ func (d *reference) judge(k int, h *Host, due map[haven.HostID]bool) refVerdict 
 	st.due = expected
 	d.leave(k, h)
 	alive, reported := d.netAlive(k, h, expected)
-	after, has := d.lastLife(h.ID, "")
+	after, has := d.lastActivity(h.ID, "")
 	newActivity := has && (!had || after > before)
 	if alive && !st.alive {
 		st.aliveAt = r.now
@@ -536,7 +536,7 @@ func (d *reference) judge(k int, h *Host, due map[haven.HostID]bool) refVerdict 
 	noStore := c.Stores == 0 || h.Storeless
 	agent, helper := haven.Unknown, haven.Unknown
 	if !noStore {
-		agent, helper = d.beat(k, h, WriterAgent, due), d.beat(k, h, WriterHelper, due)
+		agent, helper = d.heartbeat(k, h, WriterAgent, due), d.heartbeat(k, h, WriterHelper, due)
 	}
 	disk := d.disk(k, h)
 
@@ -557,14 +557,14 @@ func (d *reference) judge(k int, h *Host, due map[haven.HostID]bool) refVerdict 
 	}
 
 	// Rounds.
-	wrote := st.suspect && disk != haven.No && st.wrote()
-	pathsDead := disk != haven.Yes && !wrote && d.stoppedSince(k, h, st.roundAt, due)
+	wasWriting := st.suspect && disk != haven.No && st.wasWriting()
+	pathsDead := disk != haven.Yes && !wasWriting && d.stoppedSince(k, h, st.roundAt, due)
 	if noStore {
-		pathsDead = disk == haven.No || disk == haven.Unknown && c.FenceWithoutStore && c.Stores == 0 && !wrote
+		pathsDead = disk == haven.No || disk == haven.Unknown && c.FenceWithoutStore && c.Stores == 0 && !wasWriting
 	}
 	inRound := func(p Probe) bool { return p.Finished > st.roundAt }
-	allDead := !alive && pathsDead && d.asked(k, h, haven.EvidenceProbeAgent, inRound) == haven.No &&
-		d.asked(k, h, haven.EvidenceProbeHelper, inRound) == haven.No && d.asked(k, h, haven.EvidenceProbeTCP, inRound) != haven.Yes
+	allDead := !alive && pathsDead && d.probeResult(k, h, haven.EvidenceProbeAgent, inRound) == haven.No &&
+		d.probeResult(k, h, haven.EvidenceProbeHelper, inRound) == haven.No && d.probeResult(k, h, haven.EvidenceProbeTCP, inRound) != haven.Yes
 	switch {
 	case !st.suspect:
 		st.rounds = 0
@@ -583,30 +583,29 @@ func (d *reference) judge(k int, h *Host, due map[haven.HostID]bool) refVerdict 
 	if r.in.Self.Running {
 		grace = r.now
 	}
-	out := refVerdict{}
+	out := hostResult{}
 	out.proof = d.trust[k] && (c.ProveInGrace || r.now >= grace) && !alive && h.Boot != "" && d.proof(k, h, noStore, after, has, due)
-	out.verdict = d.verdict(k, h, situation{alive, expected, noStore, agent, helper, disk, out.proof, grace, pathsDead, wrote, due})
+	out.verdict = d.verdict(k, h, hostEvidence{alive, expected, noStore, agent, helper, disk, out.proof, grace, pathsDead, wasWriting, due})
 	out.fresh = true
 	_, outage := d.storage(r, due)
-	st.story = append(st.story, refStep{
-		now: r.now, raw: out.verdict, newLife: newActivity, boot: h.Boot, idle: disk == haven.No, suspect: st.suspect, outage: outage,
-		keeps: st.suspect && d.trust[k] && h.Configured && !h.Proved && agent != haven.Yes && helper != haven.Yes && disk != haven.Yes,
+	st.steps = append(st.steps, stepResult{
+		now: r.now, raw: out.verdict, newActivity: newActivity, boot: h.Boot, idle: disk == haven.No, suspect: st.suspect, outage: outage,
+		mayLatch: st.suspect && d.trust[k] && h.Configured && !h.Proved && agent != haven.Yes && helper != haven.Yes && disk != haven.Yes,
 	})
 	if out.verdict != haven.VerdictFailed && st.staysFailed() {
 		out.verdict, out.fresh = haven.VerdictFailed, false
 	}
-	st.story[len(st.story)-1].told = out.verdict
+	st.steps[len(st.steps)-1].reported = out.verdict
 	out.flapping = st.flaps(c)
 	st.verdict = out.verdict
 	return out
 }
 
-// wrote reports whether the host was unreachable in the course of this suspicion,
-// and not idle since.
-func (st *refHost) wrote() bool {
-	for _, m := range slices.Backward(st.story) {
+// wasWriting reports whether the host was unreachable during this suspicion, and its disks were not idle since.
+func (st *hostRecord) wasWriting() bool {
+	for _, m := range slices.Backward(st.steps) {
 		switch {
-		case m.told == haven.VerdictUnreachable:
+		case m.reported == haven.VerdictUnreachable:
 			return true
 		case !m.suspect, m.idle:
 			return false
@@ -617,15 +616,15 @@ func (st *refHost) wrote() bool {
 
 // staysFailed reports whether an earlier step found the host failed, and all later steps only lacked
 // evidence.
-func (st *refHost) staysFailed() bool {
-	boot := st.story[len(st.story)-1].boot
-	for _, m := range slices.Backward(st.story) {
+func (st *hostRecord) staysFailed() bool {
+	boot := st.steps[len(st.steps)-1].boot
+	for _, m := range slices.Backward(st.steps) {
 		switch {
 		case m.boot != boot:
 			return false
 		case m.raw == haven.VerdictFailed:
 			return true
-		case m.newLife, !m.keeps, m.raw != haven.VerdictSuspect && m.raw != haven.VerdictUnknown:
+		case m.newActivity, !m.mayLatch, m.raw != haven.VerdictSuspect && m.raw != haven.VerdictUnknown:
 			return false
 		}
 	}
@@ -633,13 +632,13 @@ func (st *refHost) staysFailed() bool {
 }
 
 // dropsOutAt reports whether a step ends a healthy time, or the loss of storage that followed one without an outage.
-func (st *refHost) dropsOutAt(i int) bool {
-	if st.story[i].told == haven.VerdictStorageLost {
+func (st *hostRecord) dropsOutAt(i int) bool {
+	if st.steps[i].reported == haven.VerdictStorageLost {
 		return false
 	}
-	for back, m := range slices.Backward(st.story[:i]) {
-		if m.told != haven.VerdictStorageLost || m.outage {
-			return m.told == haven.VerdictHealthy && (back < i-1 || isDropout(st.story[i].told))
+	for back, m := range slices.Backward(st.steps[:i]) {
+		if m.reported != haven.VerdictStorageLost || m.outage {
+			return m.reported == haven.VerdictHealthy && (back < i-1 || isDropout(st.steps[i].reported))
 		}
 	}
 	return false
@@ -647,37 +646,37 @@ func (st *refHost) dropsOutAt(i int) bool {
 
 // flaps reports whether the host once dropped out too often, and has not been healthy for long enough
 // since.
-func (st *refHost) flaps(c Config) bool {
-	var falls []time.Duration
+func (st *hostRecord) flaps(c Config) bool {
+	var dropouts []time.Duration
 	flaps, healthy := false, 0 // healthy: the step since which it is
-	for i, m := range st.story {
+	for i, m := range st.steps {
 		if st.dropsOutAt(i) {
-			falls = append(falls, m.now)
-			if n := len(falls) - c.FlapCount; n >= 0 && m.now-falls[n] < c.FlapWindow {
+			dropouts = append(dropouts, m.now)
+			if n := len(dropouts) - c.FlapCount; n >= 0 && m.now-dropouts[n] < c.FlapWindow {
 				flaps = true
 			}
 		}
 		switch {
-		case m.told != haven.VerdictHealthy:
+		case m.reported != haven.VerdictHealthy:
 			healthy = i + 1
-		case m.now-st.story[healthy].now >= c.FlapCalm:
+		case m.now-st.steps[healthy].now >= c.FlapCalm:
 			flaps = false
 		}
 	}
 	return flaps
 }
 
-type situation struct {
+type hostEvidence struct {
 	alive, expected, noStore bool
 	agent, helper, disk      haven.Tri
 	proof                    bool
 	grace                    time.Duration
 	pathsDead                bool
-	wrote                    bool
+	wasWriting               bool
 	due                      map[haven.HostID]bool
 }
 
-// provedSince walks back to the first of the steps in a row that knew the proof.
+// provedSince returns the time of the first of the consecutive steps that knew the proof.
 func (d *reference) provedSince(k int, h *Host) time.Duration {
 	since := d.hist[k].now
 	for i := k - 1; i >= d.hosts[h.ID].first; i-- {
@@ -714,16 +713,16 @@ func (d *reference) writtenBy(k int, b Beat) time.Duration {
 func (d *reference) mayContradict(k int, h *Host) bool {
 	return slices.ContainsFunc(h.Power, func(p PowerReading) bool {
 		after := p.Finished + time.Duration(d.cfg.OffBeatAge*float64(d.cfg.BeatInterval))
-		return p.State == haven.PowerOff && slices.ContainsFunc(d.hist[:k+1], func(r rec) bool {
+		return p.State == haven.PowerOff && slices.ContainsFunc(d.hist[:k+1], func(r stepInput) bool {
 			return slices.ContainsFunc(r.in.Hosts, func(e Host) bool {
 				if e.ID != h.ID {
 					return false
 				}
-				beats := e.Beats
+				heartbeats := e.Beats
 				e.Beats = nil
 				return e.Gossip.State == GossipAlive && r.now > after || // it may count as of this step
 					slices.ContainsFunc(activities(r, &e), func(l activity) bool { return l.at > after }) ||
-					slices.ContainsFunc(beats, func(b Beat) bool { return b.Changed && writtenAfter(b, after) })
+					slices.ContainsFunc(heartbeats, func(b Beat) bool { return b.Changed && writtenAfter(b, after) })
 			})
 		})
 	})
@@ -740,8 +739,8 @@ func (d *reference) mayOutlive(k int, h *Host) bool {
 	return false
 }
 
-// verdict goes down the table.
-func (d *reference) verdict(k int, h *Host, s situation) haven.Verdict {
+// verdict applies the rows of the verdict table in order.
+func (d *reference) verdict(k int, h *Host, s hostEvidence) haven.Verdict {
 	r, st, c := d.hist[k], d.hosts[h.ID], d.cfg
 	window := func(p Probe) bool { return p.Finished > r.now-c.Silence }
 	if !h.Configured || !d.trust[k] {
@@ -775,13 +774,13 @@ func (d *reference) verdict(k int, h *Host, s situation) haven.Verdict {
 		return st.verdict
 	case !st.suspect:
 		return haven.VerdictUnknown
-	case d.silence(k, h.ID, "net") < c.Silence, d.asked(k, h, haven.EvidenceProbeAgent, window) != haven.No:
+	case d.silence(k, h.ID, "net") < c.Silence, d.probeResult(k, h, haven.EvidenceProbeAgent, window) != haven.No:
 		return haven.VerdictSuspect
 	case s.agent == haven.Yes:
 		dated := slices.ContainsFunc(h.Beats, func(b Beat) bool {
 			return b.Writer == WriterAgent && b.Moving == haven.Yes && !b.Absent && b.Left == "" && d.fresh(k, b.ReadAt) && !b.Undated
 		})
-		if !dated && s.wrote {
+		if !dated && s.wasWriting {
 			return haven.VerdictUnreachable
 		} else if !dated {
 			return haven.VerdictUnknown
@@ -801,19 +800,19 @@ func (d *reference) verdict(k int, h *Host, s situation) haven.Verdict {
 	}
 
 	// The agent is down on every path. Check the rest of the host.
-	helperLives := s.helper == haven.Yes
+	helperAlive := s.helper == haven.Yes
 	for i, p := range h.Probes {
 		if p.Kind != haven.EvidenceProbeAgent && p.Result == haven.Yes && p.Finished <= r.now && r.now-p.Finished <= c.Silence/2 {
 			later := false
 			for n, q := range h.Probes {
 				later = later || q.Kind == p.Kind && q.Observer == p.Observer && q.Finished <= r.now && (q.Finished > p.Finished || q.Finished == p.Finished && n > i)
 			}
-			helperLives = helperLives || !later
+			helperAlive = helperAlive || !later
 		}
 	}
-	last, ever := d.lastLife(h.ID, "helper")
+	last, ever := d.lastActivity(h.ID, "helper")
 	recently := ever && r.now-last < c.Silence
-	helperDead := !recently && d.asked(k, h, haven.EvidenceProbeHelper, window) == haven.No && (s.noStore || s.helper == haven.No)
+	helperDead := !recently && d.probeResult(k, h, haven.EvidenceProbeHelper, window) == haven.No && (s.noStore || s.helper == haven.No)
 	silence := d.silence(k, h.ID, "")
 	if !s.noStore {
 		for _, store := range d.goodStores(k, h, s.due) {
@@ -822,9 +821,9 @@ func (d *reference) verdict(k int, h *Host, s situation) haven.Verdict {
 		}
 	}
 	switch {
-	case helperLives:
+	case helperAlive:
 		return haven.VerdictAgentDown
-	case s.disk == haven.Yes, s.wrote:
+	case s.disk == haven.Yes, s.wasWriting:
 		return haven.VerdictUnreachable
 	case !helperDead && recently:
 		return haven.VerdictSuspect
@@ -839,7 +838,7 @@ func (d *reference) verdict(k int, h *Host, s situation) haven.Verdict {
 	return haven.VerdictFailed
 }
 
-func (d *reference) aliveVerdict(k int, h *Host, s situation) haven.Verdict {
+func (d *reference) aliveVerdict(k int, h *Host, s hostEvidence) haven.Verdict {
 	r, st := d.hist[k], d.hosts[h.ID]
 	switch {
 	case s.noStore, s.agent == haven.Yes:
@@ -872,17 +871,17 @@ func (d *reference) aliveVerdict(k int, h *Host, s situation) haven.Verdict {
 }
 
 // proof looks for enough "off" readings, each OffGap after the previous one.
-func (d *reference) proof(k int, h *Host, noStore bool, life time.Duration, lived bool, due map[haven.HostID]bool) bool {
+func (d *reference) proof(k int, h *Host, noStore bool, lastActive time.Duration, wasActive bool, due map[haven.HostID]bool) bool {
 	for _, b := range h.Beats {
 		if b.Changed && !b.Absent && b.ChangedAt <= d.hist[k].now {
-			life = max(life, d.writtenBy(k, b))
+			lastActive = max(lastActive, d.writtenBy(k, b))
 		}
 	}
-	offBefore := slices.ContainsFunc(d.offChains(k, h, 0, false), func(c []PowerReading) bool { return c[len(c)-1].Finished < life })
-	if lived && (offBefore || !noStore && len(d.goodStores(k, h, due)) == 0) {
-		life += d.margin(h)
+	offBefore := slices.ContainsFunc(d.offChains(k, h, 0, false), func(c []PowerReading) bool { return c[len(c)-1].Finished < lastActive })
+	if wasActive && (offBefore || !noStore && len(d.goodStores(k, h, due)) == 0) {
+		lastActive += d.margin(h)
 	}
-	chains := d.offChains(k, h, life, lived)
+	chains := d.offChains(k, h, lastActive, wasActive)
 	for _, c := range chains {
 		if d.chainProves(k, h, c, noStore, due) {
 			return true
@@ -895,10 +894,10 @@ func (d *reference) chainProves(k int, h *Host, chain []PowerReading, noStore bo
 	r := d.hist[k]
 	from := max(chain[0].Finished, d.trustedAt(k))
 	after := func(p Probe) bool { return p.Started >= from }
-	if d.asked(k, h, haven.EvidenceProbeAgent, after) != haven.No {
+	if d.probeResult(k, h, haven.EvidenceProbeAgent, after) != haven.No {
 		return false
 	}
-	if d.hosts[h.ID].left != "" && d.asked(k, h, haven.EvidenceProbeHelper, after) != haven.No {
+	if d.hosts[h.ID].left != "" && d.probeResult(k, h, haven.EvidenceProbeHelper, after) != haven.No {
 		return false
 	}
 	if noStore {
@@ -919,16 +918,16 @@ func (d *reference) chainProves(k int, h *Host, chain []PowerReading, noStore bo
 			return false
 		}
 	}
-	looked := *h // without the readings that came too early to show the next heartbeat
-	looked.Beats = nil
+	timely := *h // without the readings that came too early to show the next heartbeat
+	timely.Beats = nil
 	for _, b := range h.Beats {
 		b.ChangedAt = d.writtenBy(k, b)
 		if b.Absent || b.Moving == haven.No || 10*(b.ReadAt-b.ChangedAt) >= 9*margin {
-			looked.Beats = append(looked.Beats, b)
+			timely.Beats = append(timely.Beats, b)
 		}
 	}
 	for _, store := range good {
-		if !d.stopped(k, &looked, store, WriterAgent, margin, false, due) || !d.stopped(k, &looked, store, WriterHelper, margin, false, due) {
+		if !d.stopped(k, &timely, store, WriterAgent, margin, false, due) || !d.stopped(k, &timely, store, WriterHelper, margin, false, due) {
 			return false
 		}
 	}
@@ -936,7 +935,7 @@ func (d *reference) chainProves(k int, h *Host, chain []PowerReading, noStore bo
 }
 
 // fences works out which failed hosts may be fenced.
-func (d *reference) fences(k int, r rec, out []refVerdict) {
+func (d *reference) fences(k int, r stepInput, out []hostResult) {
 	n, down := 0, 0
 	for i, h := range r.in.Hosts {
 		if !h.Configured || h.Role == haven.RoleWitness || h.Maintenance {
@@ -985,14 +984,14 @@ func (d *reference) massHolds(k int) bool {
 	return true
 }
 
-// fataler is what both testing and rapid give.
+// fataler is the part that testing.T and rapid.T share.
 type fataler interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
 // disagrees takes one more step and compares all results, with no tolerance.
-func (d *reference) disagrees(r rec, out *Output) string {
+func (d *reference) disagrees(r stepInput, out *Output) string {
 	k := len(d.hist)
 	want := d.step(r)
 	if out.Trusted != d.trust[k] {
@@ -1010,7 +1009,7 @@ func (d *reference) disagrees(r rec, out *Output) string {
 			return fmt.Sprintf("step %d at %v: %s may outlive its proof: %t, the reference disagrees", k, r.now, j.Host, j.MayOutlive)
 		}
 		if j.Distrust && !d.mayContradict(k, &r.in.Hosts[i]) {
-			return fmt.Sprintf("step %d at %v: the BMC of %s is distrusted, the reference knows of no life after an off", k, r.now, j.Host)
+			return fmt.Sprintf("step %d at %v: the BMC of %s is distrusted, the reference knows of no activity after an off reading", k, r.now, j.Host)
 		}
 		if j.Flapping != want[i].flapping {
 			return fmt.Sprintf("step %d at %v: %s flapping: %t, the reference says %t", k, r.now, j.Host, j.Flapping, want[i].flapping)
@@ -1024,7 +1023,7 @@ func (d *reference) disagrees(r rec, out *Output) string {
 }
 
 // checkReference runs the history through both implementations and compares them.
-func checkReference(t fataler, cfg Config, hist []rec) {
+func checkReference(t fataler, cfg Config, hist []stepInput) {
 	t.Helper()
 	m, err := New(cfg)
 	if err != nil {
@@ -1033,8 +1032,8 @@ func checkReference(t fataler, cfg Config, hist []rec) {
 	d := newReference(cfg)
 	for _, r := range hist {
 		out := m.Step(r.now, r.in)
-		if complaint := d.disagrees(r, &out); complaint != "" {
-			t.Fatalf("%s", complaint)
+		if mismatch := d.disagrees(r, &out); mismatch != "" {
+			t.Fatalf("%s", mismatch)
 		}
 	}
 }

@@ -14,8 +14,8 @@ func TestReturnedHostThatReportsLostStorageDoesNotFlap(t *testing.T) {
 	w.pass(10 * time.Second)
 	w.host("c").group = 0
 	lost, recovered := false, false
-	w.tamper = func(in *Input) {
-		verdict := w.judgement("c").Verdict
+	w.editInput = func(in *Input) {
+		verdict := w.result("c").Verdict
 		recovered = recovered || (lost && verdict == haven.VerdictHealthy)
 		lost = lost || verdict == haven.VerdictStorageLost
 		for i := range in.Observers {

@@ -14,9 +14,9 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the transcripts in testdata")
 
-// TestScenarios replays the transcripts in testdata. A line at the margin is a command to the world; the
-// indented lines below it are the Machine's results, with their virtual time. The reference checks every
-// step too. They guard P2, P4, P5, P6 and P9.
+// TestScenarios replays the transcripts in testdata. A line that is not indented is a command to the world. The indented
+// lines below it are the Machine's results, with their virtual time. The reference checks every step too. The
+// transcripts guard P2, P4, P5, P6 and P9.
 func TestScenarios(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) < 15 {
@@ -40,8 +40,8 @@ func TestScenarios(t *testing.T) {
 					got.WriteString(p.play(f))
 				}
 			}
-			if p.w.differs != "" {
-				t.Error(p.w.differs)
+			if p.w.mismatch != "" {
+				t.Error(p.w.mismatch)
 			}
 			if *update {
 				if err := os.WriteFile(file, []byte(got.String()), 0o644); err != nil {
@@ -85,9 +85,9 @@ func (p *player) play(f []string) string {
 		return fmt.Sprintf("  %d probes, %d BMC readings\n", p.w.probes, p.w.reads)
 	case "lag":
 		p.w.lag = f[1] == "on"
-	case "mumble":
-		p.w.mumbles = f[1] == "on"
-	case "stall": // self's process is stopped; its loop knows that afterwards
+	case "no-self-check":
+		p.w.noSelfCheck = f[1] == "on"
+	case "stall": // self's process is stopped; its loop notices that afterwards
 		self := p.w.host(p.w.self)
 		self.hung, p.w.stalled = true, true
 		for end := p.w.now + p.duration(f[1]); p.w.now < end; {
@@ -177,7 +177,7 @@ func (p *player) cluster(f []string) {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	w.m, w.twin = m, newReference(w.cfg)
+	w.m, w.reference = m, newReference(w.cfg)
 	p.w, p.last = w, map[haven.HostID]string{}
 }
 
@@ -217,31 +217,31 @@ func (p *player) change(h *worldHost, f []string) {
 			h.group = 1
 		}
 	case "heal":
-		h.group, h.isolated, h.deaf, h.unheard = 0, false, false, false
+		h.group, h.isolated, h.dropsIncoming, h.dropsOutgoing = 0, false, false, false
 	case "isolated":
 		h.isolated = true
 	case "mute":
-		h.mute = true
+		h.dropsReports = true
 	case "unmute":
-		h.mute = false
+		h.dropsReports = false
 	case "sigstop":
 		h.agent = false
 	case "sigcont":
 		h.agent = true
 	case "libvirt-hang":
-		h.silent = true
+		h.libvirtHung = true
 	case "deafen":
-		h.deaf, h.isolated = true, true
+		h.dropsIncoming, h.isolated = true, true
 	case "unheard":
-		h.unheard = true
+		h.dropsOutgoing = true
 	case "idle":
 		h.writing = false
 	case "maintenance":
-		h.maint = true
+		h.maintenance = true
 	case "proved":
 		h.proved = true
 	case "bmc":
-		h.bmc = strings.TrimPrefix(f[2], "real") // "real" tells the truth
+		h.bmc = strings.TrimPrefix(f[2], "real") // "real" reports the true state
 	case "distrust":
 		h.distrust = true
 	case "guid":
@@ -261,7 +261,7 @@ func (p *player) leave(h *worldHost, how string) {
 	h.agent = false
 	h.gossip = Gossip{State: GossipLeft, Since: p.w.now, Left: h.left}
 	for _, s := range p.w.stores {
-		p.w.beat(h, s.name+"/agent", h.left)
+		p.w.heartbeat(h, s.name+"/agent", h.left)
 	}
 }
 
@@ -271,7 +271,7 @@ func (p *player) run(d time.Duration) string {
 		p.w.step()
 		holds := []string{}
 		for _, h := range p.w.out.Holds {
-			holds = append(holds, h.Reason+alarm(h))
+			holds = append(holds, h.Reason+alarmSuffix(h))
 		}
 		if s := strings.Join(holds, " "); s != p.holds {
 			p.holds = s
@@ -291,7 +291,7 @@ func (p *player) run(d time.Duration) string {
 	return b.String()
 }
 
-func alarm(h Hold) string {
+func alarmSuffix(h Hold) string {
 	if h.Alarm {
 		return " ALARM"
 	}
@@ -301,13 +301,13 @@ func alarm(h Hold) string {
 func (p *player) line(b *strings.Builder, j *Judgement) {
 	s := string(j.Verdict)
 	if j.Hold.Held() {
-		s += " held:" + j.Hold.Reason + alarm(j.Hold)
+		s += " held:" + j.Hold.Reason + alarmSuffix(j.Hold)
 	}
 	if j.Distrust {
 		s += " distrust-bmc"
 	}
 	if j.Flapping {
-		s += " flapping" + alarm(j.Quarantine)
+		s += " flapping" + alarmSuffix(j.Quarantine)
 	}
 	if j.MayFence() {
 		s += " may-fence"

@@ -19,7 +19,7 @@ func TestRestoredMachineAgrees(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var twin *Machine
+		var reference *Machine
 		cut := 1 + h.r.IntN(40)
 		for k := range 60 {
 			r := h.next()
@@ -32,18 +32,18 @@ func TestRestoredMachineAgrees(t *testing.T) {
 				if err := json.Unmarshal(data, &s); err != nil {
 					t.Fatal(err)
 				}
-				if twin, err = Restore(h.cfg, s); err != nil {
+				if reference, err = Restore(h.cfg, s); err != nil {
 					t.Fatal(err)
 				}
 			}
 			want := m.Step(r.now, r.in)
-			if twin == nil {
+			if reference == nil {
 				continue
 			}
-			if got := twin.Step(r.now, r.in); !reflect.DeepEqual(got, want) {
+			if got := reference.Step(r.now, r.in); !reflect.DeepEqual(got, want) {
 				t.Fatalf("seed %d: step %d after a snapshot at %d\n got %+v\nwant %+v", seed, k, cut, got, want)
 			}
-			if got, want := twin.Snapshot(), m.Snapshot(); !reflect.DeepEqual(got, want) {
+			if got, want := reference.Snapshot(), m.Snapshot(); !reflect.DeepEqual(got, want) {
 				t.Fatalf("seed %d: memory after step %d\n got %+v\nwant %+v", seed, k, got, want)
 			}
 		}
@@ -55,7 +55,7 @@ func TestSnapshotHasEveryField(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
 		state, saved any
-		not          []string // not memory between steps
+		transient    []string // fields that keep nothing between steps
 	}{
 		{"machine", Machine{}, Snapshot{}, []string{"cfg", "steps", "reliable", "stores", "view"}},
 		{"host", hostState{}, HostSnapshot{Host: "its key"}, []string{"seenAt"}},
@@ -65,8 +65,8 @@ func TestSnapshotHasEveryField(t *testing.T) {
 			if tt.name == "host" {
 				saved-- // its name is the key of the map
 			}
-			if got := state.NumField() - len(tt.not); got != saved {
-				t.Errorf("%s has %d fields to remember, the snapshot has %d", state, got, saved)
+			if got := state.NumField() - len(tt.transient); got != saved {
+				t.Errorf("%s has %d fields to save, the snapshot has %d", state, got, saved)
 			}
 		})
 	}

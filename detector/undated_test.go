@@ -8,8 +8,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// withUndated is a copy in which all changes are undated, or none, and each is late. What lateness does to a
-// contradiction is in the transcripts last_beat_read_late and beat_moves_after_proof.
+// withUndated returns a copy in which all changes are late, and either all or none are undated. The transcripts
+// last_heartbeat_read_late and heartbeat_advances_after_proof show how lateness affects a contradiction.
 func withUndated(in Input, undated bool) Input {
 	in = cloneInput(in)
 	for _, host := range in.Hosts {
@@ -28,25 +28,25 @@ func TestLateHeartbeatsContradictAProof(t *testing.T) {
 		late time.Duration
 		want string
 	}{
-		"since before the proof":      {7 * time.Second, ""},
-		"since after the proof":       {4 * time.Second, haven.HoldContradiction},
-		"an older agent does not say": {0, ""},
+		"since before the proof":                   {7 * time.Second, ""},
+		"since after the proof":                    {4 * time.Second, haven.HoldContradiction},
+		"an older agent does not report the delay": {0, ""},
 	} {
 		w := testWorld(t, nil)
 		c := w.host("c")
 		c.group, c.proved = 1, true
-		w.tamper = func(in *Input) {
+		w.editInput = func(in *Input) {
 			for i := range in.Hosts[2].Beats {
 				b := &in.Hosts[2].Beats[i]
 				b.Undated, b.Late = true, tt.late
 			}
 		}
 		w.pass(8 * time.Second)
-		if j := w.judgement("c"); j.Hold.Reason != tt.want || (j.Verdict == haven.VerdictDead) != (tt.want == "") {
+		if j := w.result("c"); j.Hold.Reason != tt.want || (j.Verdict == haven.VerdictDead) != (tt.want == "") {
 			t.Errorf("%s: %s, held %v", name, j.Verdict, j.Hold)
 		}
-		if !w.judgement("c").MayOutlive {
-			t.Errorf("P1: %s: nothing waits for a beat that moves after the proof", name)
+		if !w.result("c").MayOutlive {
+			t.Errorf("P1: %s: restarts do not wait for a heartbeat that advances after the proof", name)
 		}
 	}
 }
@@ -55,37 +55,37 @@ func TestLateHeartbeatsContradictAProof(t *testing.T) {
 // advancing heartbeat, but rounds, probes, proofs and fencing are timed as if it were one.
 func TestUndatedHeartbeatChangesNoAction(t *testing.T) {
 	moves := func(v haven.Verdict) bool { return v == haven.VerdictPartitioned || v == haven.VerdictIsolated }
-	deeds := func(j Judgement) []any {
+	actions := func(j Judgement) []any {
 		return []any{j.Rounds, j.FenceAllowed, j.PowerOff, j.Distrust, j.WantPower, j.WantProbes, j.Hold.Reason}
 	}
-	met := 0
+	reached := 0
 	h := newHistory(0)
 	for seed := range uint64(300) {
 		h.begin(seed)
 		dated, _ := New(h.cfg)
 		undated, _ := New(h.cfg)
-		twin := newReference(h.cfg)
+		reference := newReference(h.cfg)
 		for range 30 {
 			r := h.next()
 			r.in = withUndated(r.in, false)
 			want := dated.Step(r.now, r.in)
 			r.in = withUndated(r.in, true)
 			got := undated.Step(r.now, r.in)
-			if why := twin.disagrees(r, &got); why != "" {
+			if why := reference.disagrees(r, &got); why != "" {
 				t.Fatalf("seed %d: %s", seed, why)
 			}
 			for i, j := range got.Hosts {
 				w := want.Hosts[i]
-				if moves(j.Verdict) || j.MayBeat != moves(w.Verdict) || !j.MayBeat && j.Verdict != w.Verdict || !reflect.DeepEqual(deeds(j), deeds(w)) {
+				if moves(j.Verdict) || j.MayBeat != moves(w.Verdict) || !j.MayBeat && j.Verdict != w.Verdict || !reflect.DeepEqual(actions(j), actions(w)) {
 					t.Fatalf("seed %d at %s:\nundated %+v\ndated   %+v", seed, r.now, j, w)
 				}
 				if j.MayBeat {
-					met++
+					reached++
 				}
 			}
 		}
 	}
-	if met == 0 {
-		t.Error("no history had a host with a dead network and a beat that moves")
+	if reached == 0 {
+		t.Error("no history had a host with a dead network and an advancing heartbeat")
 	}
 }

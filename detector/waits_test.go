@@ -8,12 +8,12 @@ import (
 )
 
 // Recordings of earlier versions lack ProveInGrace, and must replay to the same verdicts.
-func TestProofDuringGrace(t *testing.T) {
+func TestProofDuringGraceNeedsProveInGrace(t *testing.T) {
 	for _, prove := range []bool{true, false} {
 		w := testWorld(t, func(w *world) { w.cfg.StartupGrace, w.cfg.ProveInGrace = time.Hour, prove })
 		w.host("c").power = false
 		w.pass(3 * time.Second)
-		if j := w.judgement("c"); j.Proved() != prove || (j.Hold.Reason == haven.HoldGrace) == prove {
+		if j := w.result("c"); j.Proved() != prove || (j.Hold.Reason == haven.HoldGrace) == prove {
 			t.Errorf("ProveInGrace %t: %s, held by %q", prove, j.Verdict, j.Hold.Reason)
 		}
 		checkReference(t, w.cfg, w.trace)
@@ -24,22 +24,22 @@ func TestProofDuringGrace(t *testing.T) {
 func TestOverdueHostThatAnswersIsNotOff(t *testing.T) {
 	w := testWorld(t, nil)
 	w.host("c").power = false
-	w.tamper = func(in *Input) {
+	w.editInput = func(in *Input) {
 		h := &in.Hosts[2]
 		h.ShutdownOverdue = true
 		h.Probes = append(h.Probes, Probe{Observer: "b", Kind: haven.EvidenceProbeTCP, Result: haven.Yes, Started: w.now, Finished: w.now})
 	}
 	for range 150 {
 		w.step()
-		if j := w.judgement("c"); j.PowerOff {
+		if j := w.result("c"); j.PowerOff {
 			t.Fatalf("at %v: %s: %s", w.now, j.Verdict, j.Why)
 		}
 	}
 }
 
-// The BMC of a host that has long been in trouble is seldom read. That must not delay the proof of its death.
-func TestPowerCutAfterLongTrouble(t *testing.T) {
-	for name, trouble := range map[string]func(*worldHost){
+// The BMC of a host that has had a fault for long is seldom read. That must not delay the proof that it is off.
+func TestLongFaultDoesNotDelayTheProofOfAPowerCut(t *testing.T) {
+	for name, fault := range map[string]func(*worldHost){
 		"agent down": func(h *worldHost) { h.agent = false },
 		"agent stopped": func(h *worldHost) {
 			h.left, h.gossip = haven.LeaveStopped, Gossip{State: GossipLeft, Left: haven.LeaveStopped}
@@ -51,8 +51,8 @@ func TestPowerCutAfterLongTrouble(t *testing.T) {
 	} {
 		for _, prompt := range []bool{true, false} { // Recordings of earlier versions lack ReadAfterSilence.
 			w := testWorld(t, func(w *world) { w.cfg.ReadAfterSilence = prompt })
-			w.forgets = true
-			trouble(w.host("c"))
+			w.noTrace = true
+			fault(w.host("c"))
 			w.pass(6 * time.Minute)
 			for reads := w.reads; w.reads == reads; {
 				w.step()
@@ -60,7 +60,7 @@ func TestPowerCutAfterLongTrouble(t *testing.T) {
 			w.pass(time.Second)
 			w.host("c").power = false
 			w.pass(w.cfg.StaleAfter + 2*time.Second)
-			if j := w.judgement("c"); j.Proved() != prompt {
+			if j := w.result("c"); j.Proved() != prompt {
 				t.Errorf("%s, ReadAfterSilence %t: %s: %s", name, prompt, j.Verdict, j.Why)
 			}
 		}

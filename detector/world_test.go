@@ -8,70 +8,69 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// tick is how often the world moves and the machine looks.
+// tick is the interval at which the world advances and the Machine steps.
 const tick = 100 * time.Millisecond
 
-// world is an honest model of a cluster as one agent, self, sees it: hosts with
-// power, agents, helpers, VMs, network and stores that can fail, and collectors
-// that turn this into evidence at the pace and with the delays of the real ones.
+// world is a model of a cluster as one agent, self, sees it. Hosts have power, agents, helpers, VMs, a network and
+// stores, all of which can fail. Collectors turn that into evidence, with the intervals and delays of the real ones.
 type world struct {
-	cfg     Config
-	m       *Machine
-	now     time.Duration
-	self    haven.HostID
-	master  bool
-	since   time.Duration
-	cold    bool
-	leader  haven.HostID
-	lag     bool
-	hosts   []*worldHost
-	stores  []*worldStore
-	session uint64
-	out     Output
-	trace   []rec      // the Machine's inputs, for the reference
-	forgets bool       // it keeps no trace
-	twin    *reference // if there is one, it checks each step
-	differs string
-	tamper  func(*Input)
-	stalled bool // self's process is stopped, so nothing is evaluated
-	mumbles bool // self reports no self-check
-	probes  int
-	reads   int
+	cfg         Config
+	m           *Machine
+	now         time.Duration
+	self        haven.HostID
+	master      bool
+	since       time.Duration
+	cold        bool
+	leader      haven.HostID
+	lag         bool
+	hosts       []*worldHost
+	stores      []*worldStore
+	session     uint64
+	out         Output
+	trace       []stepInput // the Machine's inputs, for the reference
+	noTrace     bool        // trace stays empty
+	reference   *reference  // if set, it checks each step
+	mismatch    string
+	editInput   func(*Input)
+	stalled     bool // self's process is stopped, so nothing is evaluated
+	noSelfCheck bool // self reports no self-check
+	probes      int
+	reads       int
 }
 
 type worldHost struct {
-	id        haven.HostID
-	role      haven.Role
-	storeless bool
-	maint     bool
-	power     bool
-	hung      bool
-	agent     bool
-	helper    bool
-	writing   bool // its VMs write to their disks
-	isolated  bool
-	group     int // hosts reach each other within a group
-	boot      int
-	known     int // the newest boot that registered
-	proved    bool
-	bmc       string // "", dead, off, on
-	distrust  bool
-	guid      haven.Tri
-	mute      bool // answers probes, but reports do not arrive
-	deaf      bool // no packet reaches it
-	unheard   bool // no packet of it reaches anybody
-	silent    bool // its helper runs and does not answer, as libvirtd hangs
-	left      haven.LeaveReason
+	id            haven.HostID
+	role          haven.Role
+	storeless     bool
+	maintenance   bool
+	power         bool
+	hung          bool
+	agent         bool
+	helper        bool
+	writing       bool // its VMs write to their disks
+	isolated      bool
+	group         int // hosts reach each other within a group
+	boot          int
+	known         int // the newest boot that registered
+	proved        bool
+	bmc           string // "", dead, off, on
+	distrust      bool
+	guid          haven.Tri
+	dropsReports  bool // answers probes, but reports do not arrive
+	dropsIncoming bool // no packet reaches it
+	dropsOutgoing bool // none of its packets arrives
+	libvirtHung   bool // its helper runs but does not answer, because libvirtd hangs
+	left          haven.LeaveReason
 
-	report Report
-	gossip Gossip
-	probes []Probe
-	powers []PowerReading
-	due    []func() // what answers later
-	dueAt  []time.Duration
-	active time.Duration // its disks last changed
-	beats  map[string]*worldBeat
-	seen   map[string]Beat // by reader, store and writer
+	report     Report
+	gossip     Gossip
+	probes     []Probe
+	powers     []PowerReading
+	due        []func() // answers that arrive later
+	dueAt      []time.Duration
+	active     time.Duration // when its disks last changed
+	heartbeats map[string]*worldHeartbeat
+	seen       map[string]Beat // by reader, store and writer
 }
 
 type worldStore struct {
@@ -79,7 +78,7 @@ type worldStore struct {
 	hung map[haven.HostID]bool // "" for everybody
 }
 
-type worldBeat struct {
+type worldHeartbeat struct {
 	seq  int
 	at   time.Duration
 	left haven.LeaveReason
@@ -91,13 +90,13 @@ func newWorld(cfg Config, self haven.HostID, ids ...haven.HostID) *world {
 	for _, id := range ids {
 		w.hosts = append(w.hosts, &worldHost{
 			id: id, role: haven.RoleHypervisor, power: true, agent: true, helper: true, writing: true,
-			boot: 1, known: 1, guid: haven.Yes, gossip: Gossip{State: GossipAlive}, beats: map[string]*worldBeat{}, seen: map[string]Beat{},
+			boot: 1, known: 1, guid: haven.Yes, gossip: Gossip{State: GossipAlive}, heartbeats: map[string]*worldHeartbeat{}, seen: map[string]Beat{},
 		})
 	}
 	return w
 }
 
-// reaches reports whether two hosts can speak with one another.
+// reaches reports whether two hosts can exchange packets.
 func (h *worldHost) reaches(o *worldHost) bool {
 	return h == o || h.group == o.group && !h.oneWay() && !o.oneWay()
 }
@@ -113,7 +112,7 @@ func (w *world) host(id haven.HostID) *worldHost {
 
 func (h *worldHost) runs() bool                 { return h.power && !h.hung }
 func (h *worldHost) agentRuns() bool            { return h.runs() && h.agent }
-func (h *worldHost) oneWay() bool               { return h.deaf || h.unheard }
+func (h *worldHost) oneWay() bool               { return h.dropsIncoming || h.dropsOutgoing }
 func (s *worldStore) works(h haven.HostID) bool { return !s.hung[""] && !s.hung[h] }
 func bootID(n int) haven.BootID                 { return haven.BootID(fmt.Sprintf("boot-%d", n)) }
 
@@ -123,8 +122,8 @@ func (w *world) step() {
 	self := w.host(w.self)
 	for i, h := range w.hosts {
 		w.deliver(h)
-		w.writeBeats(i, h)
-		if h.agentRuns() && h.left == "" && h.reaches(self) && !h.mute && (w.now+time.Duration(i)*tick)%(500*time.Millisecond) == 0 {
+		w.writeHeartbeats(i, h)
+		if h.agentRuns() && h.left == "" && h.reaches(self) && !h.dropsReports && (w.now+time.Duration(i)*tick)%(500*time.Millisecond) == 0 {
 			h.known, h.proved = h.boot, h.proved && h.known == h.boot
 			if w.master || w.leader == h.id {
 				h.report = Report{Heard: true, At: w.now, Boot: bootID(h.boot)}
@@ -136,23 +135,23 @@ func (w *world) step() {
 		}
 	}
 	for _, r := range w.hosts {
-		w.readBeats(r)
+		w.readHeartbeats(r)
 	}
 	if w.stalled {
 		return
 	}
 	in := w.input()
-	if w.tamper != nil {
-		w.tamper(&in)
+	if w.editInput != nil {
+		w.editInput(&in)
 	}
 	w.out = w.m.Step(w.now, in)
 	switch {
-	case w.twin != nil:
-		if complaint := w.twin.disagrees(rec{w.now, in}, &w.out); w.differs == "" {
-			w.differs = complaint
+	case w.reference != nil:
+		if mismatch := w.reference.disagrees(stepInput{w.now, in}, &w.out); w.mismatch == "" {
+			w.mismatch = mismatch
 		}
-	case !w.forgets:
-		w.trace = append(w.trace, rec{w.now, in})
+	case !w.noTrace:
+		w.trace = append(w.trace, stepInput{w.now, in})
 	}
 	for i := range w.out.Hosts {
 		w.serve(self, w.hosts[i], &w.out.Hosts[i])
@@ -180,7 +179,7 @@ func (w *world) deliver(h *worldHost) {
 	}
 }
 
-func (w *world) writeBeats(i int, h *worldHost) {
+func (w *world) writeHeartbeats(i int, h *worldHost) {
 	if (w.now+time.Duration(i)*tick)%w.cfg.BeatInterval != 0 || h.storeless {
 		return
 	}
@@ -189,19 +188,19 @@ func (w *world) writeBeats(i int, h *worldHost) {
 			continue
 		}
 		if h.agentRuns() && h.left == "" {
-			w.beat(h, s.name+"/agent", "")
+			w.heartbeat(h, s.name+"/agent", "")
 		}
 		if h.runs() && h.helper {
-			w.beat(h, s.name+"/helper", "")
+			w.heartbeat(h, s.name+"/helper", "")
 		}
 	}
 }
 
-func (w *world) beat(h *worldHost, slot string, left haven.LeaveReason) {
-	b := h.beats[slot]
+func (w *world) heartbeat(h *worldHost, slot string, left haven.LeaveReason) {
+	b := h.heartbeats[slot]
 	if b == nil {
-		b = &worldBeat{}
-		h.beats[slot] = b
+		b = &worldHeartbeat{}
+		h.heartbeats[slot] = b
 	}
 	b.seq, b.at, b.left, b.boot = b.seq+1, w.now, left, h.boot
 }
@@ -232,8 +231,8 @@ func (h *worldHost) lastAlive() time.Duration  { return h.seen["gossip"].Changed
 func (h *worldHost) slot(st, wr string) string { return string(h.id) + "/" + st + "/" + wr }
 func (w *world) readsStores(r *worldHost) bool { return r.agentRuns() && !r.storeless }
 
-// readBeats lets reader r look at every slot of every store that works for it.
-func (w *world) readBeats(r *worldHost) {
+// readHeartbeats lets r read every slot of every store that works for it.
+func (w *world) readHeartbeats(r *worldHost) {
 	if !w.readsStores(r) {
 		return
 	}
@@ -243,22 +242,22 @@ func (w *world) readBeats(r *worldHost) {
 		}
 		for _, h := range w.hosts {
 			for writer, name := range []string{"agent", "helper"} {
-				key, rec := r.slot(s.name, name), h.beats[s.name+"/"+name]
+				key, written := r.slot(s.name, name), h.heartbeats[s.name+"/"+name]
 				b, ok := h.seen[key]
 				if !ok {
 					b = Beat{Store: s.name, Writer: Writer(writer), Reader: r.id, ChangedAt: w.now, Absent: true}
 				}
 				gap := w.now - b.ReadAt
 				b.ReadAt = w.now
-				if rec != nil {
-					if n := rec.seq; b.Absent || haven.BootID(fmt.Sprint(n)) != b.seq() {
+				if written != nil {
+					if n := written.seq; b.Absent || haven.BootID(fmt.Sprint(n)) != b.seq() {
 						b.Changed = ok
 						b.Undated, b.Late = ok && gap > w.cfg.StaleAfter, 0
 						if ok && gap > w.cfg.BeatInterval*3/2 {
 							b.Late = gap - w.cfg.BeatInterval
 						}
 						b.ChangedAt, b.Absent = w.now, false
-						b.Boot, b.Left = bootID(rec.boot), rec.left
+						b.Boot, b.Left = bootID(written.boot), written.left
 						b.setSeq(n)
 					}
 					b.Isolated, b.SeesOthers = haven.TriOf(h.isolated), haven.TriOf(!h.isolated)
@@ -279,7 +278,7 @@ func (w *world) input() Input {
 	reached, living := 0, 0
 	for _, h := range w.hosts {
 		if h.proved {
-			continue // It is on nobody's side.
+			continue // It does not count towards a majority.
 		}
 		living++
 		if h.agentRuns() && h.left == "" && h.reaches(self) {
@@ -288,10 +287,10 @@ func (w *world) input() Input {
 	}
 	delegate := haven.HostID("")
 	for _, h := range w.hosts {
-		if h == self && w.mumbles {
+		if h == self && w.noSelfCheck {
 			continue
 		}
-		if h == self || h.agentRuns() && h.left == "" && h.reaches(self) && !h.mute {
+		if h == self || h.agentRuns() && h.left == "" && h.reaches(self) && !h.dropsReports {
 			in.Observers = append(in.Observers, w.observer(h, haven.TriOf(2*reached > living)))
 			if h != self && !h.storeless && delegate == "" {
 				delegate = h.id
@@ -300,7 +299,7 @@ func (w *world) input() Input {
 	}
 	for _, h := range w.hosts {
 		e := Host{
-			ID: h.id, Configured: true, Role: h.role, Storeless: h.storeless, Maintenance: h.maint,
+			ID: h.id, Configured: true, Role: h.role, Storeless: h.storeless, Maintenance: h.maintenance,
 			Boot: bootID(h.known), Proved: h.proved, Report: h.report, Gossip: h.gossip,
 		}
 		e.Report.Expected = w.leader == h.id
@@ -371,7 +370,7 @@ func (w *world) observer(r *worldHost, majority haven.Tri) Observer {
 	return o
 }
 
-// disk returns what neighbour by sees: a change within 3 s, idle after 35 s.
+// disk returns what the neighbour by observes: active within 3 s of a change, and idle after 35 s.
 func (w *world) disk(h *worldHost, by haven.HostID) Disk {
 	d := Disk{Observer: by, At: w.now, Span: w.now - h.active}
 	switch {
@@ -384,24 +383,24 @@ func (w *world) disk(h *worldHost, by haven.HostID) Disk {
 	return d
 }
 
-// serve does what the machine wants: probes by live neighbours, BMC readings.
+// serve carries out the Machine's requests: probes by live neighbours, and BMC readings.
 func (w *world) serve(self, h *worldHost, j *Judgement) {
 	later := func(d time.Duration, f func()) {
 		h.due, h.dueAt = append(h.due, f), append(h.dueAt, w.now+d)
 	}
-	asked := 0
+	probeResult := 0
 	for _, n := range w.hosts {
-		if len(j.WantProbes) == 0 || asked == j.WantNeighbours || n == h || n == self || !n.agentRuns() || n.left != "" || !n.reaches(self) {
+		if len(j.WantProbes) == 0 || probeResult == j.WantNeighbours || n == h || n == self || !n.agentRuns() || n.left != "" || !n.reaches(self) {
 			continue
 		}
-		asked++
+		probeResult++
 		for _, kind := range j.WantProbes {
 			w.probes++
 			p := Probe{Observer: n.id, Kind: kind, Started: w.now, Result: haven.No}
 			delay := 800 * time.Millisecond
 			if h.runs() && h.reaches(n) {
 				delay = tick
-				p.Result = haven.TriOf(kind == haven.EvidenceProbeTCP || kind == haven.EvidenceProbeAgent && h.agent && h.left == "" || kind == haven.EvidenceProbeHelper && h.helper && !h.silent)
+				p.Result = haven.TriOf(kind == haven.EvidenceProbeTCP || kind == haven.EvidenceProbeAgent && h.agent && h.left == "" || kind == haven.EvidenceProbeHelper && h.helper && !h.libvirtHung)
 			}
 			later(delay, func() { p.Finished = w.now; h.probes = append(h.probes, p) })
 		}

@@ -14,9 +14,9 @@ func TestOnlyAStartByHandRaisesTheFirmwareAlarm(t *testing.T) {
 		alarms        int
 	}{{"shutdown", "booted", 1}, {"destroyed", "unpaused", 1}, {"migrated", "migrated", 0}} {
 		w, vm := needsWorld(t, haven.VMNeeds{FirmwareState: true})
-		w.must(t, ledger.RaiseLevel{Level: ledger.FirmwareHistoryLevel, At: w.now})
+		w.mustApply(t, ledger.RaiseLevel{Level: ledger.FirmwareHistoryLevel, At: w.now})
 		save := func(host haven.HostID, state string) {
-			w.must(t, ledger.SaveFirmware{VM: vm.ID, Host: host, Replaces: vm.Firmware.Digest, Copy: ledger.FirmwareCopy{Digest: state, Data: []byte(state)}})
+			w.mustApply(t, ledger.SaveFirmware{VM: vm.ID, Host: host, Replaces: vm.Firmware.Digest, Copy: ledger.FirmwareCopy{Digest: state, Data: []byte(state)}})
 		}
 		save("a", "first")
 		w.hosts["b"].vms[vm.ID] = w.hosts["a"].vms[vm.ID]

@@ -9,7 +9,7 @@ import (
 )
 
 // P6: a master knows that nothing was sent only of an attempt that it began itself.
-func TestNothingSentOnlyInOwnAttempt(t *testing.T) {
+func TestNothingSentCountsOnlyInOwnAttempt(t *testing.T) {
 	own, earlier := haven.Term{Generation: 1, Term: 5}, haven.Term{Generation: 1, Term: 4}
 	for _, tt := range []struct {
 		begun       haven.Term

@@ -24,7 +24,7 @@ func (w *writerWorld) stopWeb() {
 // beginStart claims web, on a host whose libvirt lists nothing until endStart.
 func (w *writerWorld) beginStart(host haven.HostID) {
 	w.hosts[host].partial = true
-	w.must(w.t, ledger.ClaimStart{Claim: w.claimOf("web", host, diskOnNFS)})
+	w.mustApply(w.t, ledger.ClaimStart{Claim: w.claimOf("web", host, diskOnNFS)})
 }
 
 func (w *writerWorld) endStart(state haven.VMState) {
@@ -33,7 +33,7 @@ func (w *writerWorld) endStart(state haven.VMState) {
 	w.set(h, w.web.ID, state, "")
 }
 
-func TestCheckClaim(t *testing.T) {
+func TestClaimIsRefusedWhileTheVMOrItsDiskMayBeInUse(t *testing.T) {
 	nothing := func(*writerWorld) {}
 	starting := func(w *writerWorld) { w.stopWeb(); w.beginStart("b") }
 	for name, tt := range map[string]struct {
@@ -84,12 +84,12 @@ func TestClaimHoldsFailover(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newWriterWorld(t, diskOnNFS)
 			w.set(w.hosts["a"], w.web.ID, haven.VMShutOff, "crashed")
-			w.must(t, ledger.FreeVM{VM: w.web.ID, Epoch: w.web.Epoch, Host: "a", Boot: w.web.OwnerBoot, At: w.now})
+			w.mustApply(t, ledger.FreeVM{VM: w.web.ID, Epoch: w.web.Epoch, Host: "a", Boot: w.web.OwnerBoot, At: w.now})
 			w.beginStart("c")
 			w.run(2 * time.Minute)
 			w.hosts["c"].network = false
 			clear(w.last)
-			w.mastered()
+			w.newMaster()
 			if w.run(time.Minute); w.web.Phase != ledger.PhaseFreed || len(w.state.Claims) != 1 {
 				t.Fatalf("web is %s, with claims %v", w.web.Phase, w.state.Claims)
 			}
@@ -127,7 +127,7 @@ func TestStoppedVMFollowsItsClaim(t *testing.T) {
 }
 
 // Each host has room for one VM, and a runs web.
-func TestAdmission(t *testing.T) {
+func TestAdmissionKeepsRoomForFailovers(t *testing.T) {
 	w := newWriterWorld(t, diskOnNFS)
 	w.cfg.ReserveMiB, w.cfg.OverheadMiB = 0, 0
 	in := w.input()
@@ -145,17 +145,17 @@ func TestAdmission(t *testing.T) {
 	}
 	check("two", "c", 1, "")
 	check("two", "c", 2, "no room")
-	w.must(t, ledger.ClaimStart{Claim: w.claimOf("one", "b")})
+	w.mustApply(t, ledger.ClaimStart{Claim: w.claimOf("one", "b")})
 	check("one", "b", 1, "")
 	check("two", "c", 1, "no room for web if a failed")
 	check("two", "c", 0, "")
-	w.must(t, ledger.FreeVM{VM: w.web.ID, Epoch: w.web.Epoch, Host: "a", Boot: w.web.OwnerBoot, At: w.now})
+	w.mustApply(t, ledger.FreeVM{VM: w.web.ID, Epoch: w.web.Epoch, Host: "a", Boot: w.web.OwnerBoot, At: w.now})
 	check("web", "c", 1, "")
 	check("two", "c", 1, "no room for web, which is waiting to start")
 }
 
 // web was stopped on a, which has died.
-func TestAdmissionOfAStrandedVM(t *testing.T) {
+func TestAdmissionCountsAStrandedVMOnce(t *testing.T) {
 	w := newWriterWorld(t, diskOnNFS)
 	w.stopWeb()
 	w.kill("a")
@@ -179,7 +179,7 @@ func TestAdmissionOfAStrandedVM(t *testing.T) {
 	check(PrepareAdmissionOfStopped(w.state, withRoom(1, 1), w.cfg, w.web.ID), Shortage{})
 	check(PrepareAdmissionOfStopped(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{"b", noRoom})
 	check(PrepareAdmission(w.state, withRoom(1, 1), w.cfg, w.claimOf("two", "c")), Shortage{})
-	w.must(t, ledger.StartVM{VM: w.web.ID, Epoch: w.web.Epoch, By: "op", At: w.now})
+	w.mustApply(t, ledger.StartVM{VM: w.web.ID, Epoch: w.web.Epoch, By: "op", At: w.now})
 	check(PrepareAdmissionOfStopped(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{})
 	check(PrepareAdmission(w.state, withRoom(1, 1), w.cfg, w.claimOf("two", "c")), Shortage{"c", noRoom})
 }

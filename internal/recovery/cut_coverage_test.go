@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
-func TestFenceable(t *testing.T) {
+func TestCutFencesAVMOnlyIfAllItsDisksAreCovered(t *testing.T) {
 	covers := func(paths ...string) haven.Coverage { return haven.Coverage{Paths: paths} }
 	for _, tt := range []struct {
 		name     string
@@ -55,13 +55,13 @@ func TestFenceable(t *testing.T) {
 	}
 }
 
-// A later boot may have unfenced itself, so a VM that was started in it is no stale copy (P1).
-func TestStaleCopyIsOfOneBoot(t *testing.T) {
+// A later boot may have unfenced itself, so a VM that was started in that boot is not a stale copy (P1).
+func TestStaleCopyBelongsToOneBoot(t *testing.T) {
 	h := &ledger.Host{ID: "a", Boot: "a2", PastBoots: []haven.BootID{"a1"}, StaleCopies: []ledger.FencedVM{{VM: "v"}}}
 	v := []haven.VMID{"v"}
 	for _, tt := range []struct {
-		beat knowledge.Heartbeat
-		want bool
+		heartbeat knowledge.Heartbeat
+		want      bool
 	}{
 		{knowledge.Heartbeat{Boot: "a2", VMs: v}, true},
 		{knowledge.Heartbeat{Boot: "a3"}, true},
@@ -70,9 +70,9 @@ func TestStaleCopyIsOfOneBoot(t *testing.T) {
 		{knowledge.Heartbeat{Boot: "a3", VMs: v, Complete: true, Listed: at(time.Unix(1, 0))}, false},
 	} {
 		ic := newInventoryCache(newStepContext(Config{}))
-		ic.in.Hosts = map[haven.HostID]HostView{"a": {Observed: observed(tt.beat)}}
+		ic.in.Hosts = map[haven.HostID]HostView{"a": {Observed: observed(tt.heartbeat)}}
 		if got := ic.fencedOn(h, "v"); got != tt.want || ic.fencedOn(h, "other") {
-			t.Errorf("%+v: got %v, want %v", tt.beat, got, tt.want)
+			t.Errorf("%+v: got %v, want %v", tt.heartbeat, got, tt.want)
 		}
 	}
 }

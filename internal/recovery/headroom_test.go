@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-func TestHeadroom(t *testing.T) {
+func TestHeadroomExcludesTheFailoverReserve(t *testing.T) {
 	hosts := func(freeGiB ...uint64) (all []vmrestart.PlanHost) {
 		for i, gib := range freeGiB {
 			all = append(all, vmrestart.PlanHost{ID: haven.HostID(rune('a' + i)), FreeMiB: gib << 10})

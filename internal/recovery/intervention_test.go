@@ -7,7 +7,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-func TestShellWord(t *testing.T) {
+func TestVMArgumentIsQuotedForTheShell(t *testing.T) {
 	for name, want := range map[string]string{
 		"web-1.example": "web-1.example",
 		"my vm":         "'my vm'",

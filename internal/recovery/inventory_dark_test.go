@@ -20,16 +20,16 @@ func darkWorld(t *testing.T, level int, cfg func(*Config), change func(w *world,
 	if cfg != nil {
 		cfg(&w.cfg)
 	}
-	w.mastered()
+	w.newMaster()
 	for _, id := range []haven.HostID{"a", "b", "d"} {
 		w.addHost(id, haven.RoleHypervisor)
 	}
-	w.must(t, ledger.RaiseLevel{Level: level, At: w.now})
+	w.mustApply(t, ledger.RaiseLevel{Level: level, At: w.now})
 	w.addVM("web", w.hosts["a"], 1024)
 	w.run(time.Second)
 	d, lost := w.hosts["d"], w.now
 	w.off(d)
-	w.stale = func(id haven.HostID, fresh HostView) HostView {
+	w.editView = func(id haven.HostID, fresh HostView) HostView {
 		if id != "d" {
 			return fresh
 		}
@@ -50,8 +50,8 @@ func darkWorld(t *testing.T, level int, cfg func(*Config), change func(w *world,
 	return w
 }
 
-// TestDarkHost guards P1 and P5: when the failover of another host's VM waits for a silent host.
-func TestDarkHost(t *testing.T) {
+// TestFailoverSkipsOnlyAHostThatIsFullyDark guards P1 and P5: when the failover of another host's VM waits for a silent host.
+func TestFailoverSkipsOnlyAHostThatIsFullyDark(t *testing.T) {
 	web := vmID("web")
 	type change = func(*world, *HostView)
 	sees := func(kind haven.EvidenceKind, age time.Duration) change {
@@ -123,8 +123,8 @@ func checkDarkFailover(t *testing.T, w *world, hold string) {
 	w.hosts["a"].verdict = haven.VerdictDead
 	w.run(30 * time.Second)
 	switch vm := w.state.VMs[vmID("web")]; {
-	case len(w.broken)+len(w.rejected) > 0:
-		t.Errorf("violations %v, rejected commands %v", w.broken, w.rejected)
+	case len(w.violations)+len(w.rejected) > 0:
+		t.Errorf("violations %v, rejected commands %v", w.violations, w.rejected)
 	case hold == "" && (vm.Phase != ledger.PhaseOwned || vm.Owner != "b" || !slices.Equal(vm.Order.Dark, []haven.HostID{"d"})):
 		t.Errorf("want a start on b without d, got %s at %s, %+v, %+v", vm.Phase, vm.Owner, vm.Order, vm.Hold)
 	case hold != "" && (vm.Phase != ledger.PhaseFreed || vm.Hold.Reason != haven.HoldMaybeElsewhere || !strings.Contains(vm.Hold.Detail, hold)):
@@ -133,20 +133,20 @@ func checkDarkFailover(t *testing.T, w *world, hold string) {
 }
 
 // An operator's start of a stopped VM, whose host is proved dead, does not wait for a dark host.
-func TestOperatorStartBesideDarkHost(t *testing.T) {
+func TestOperatorStartDoesNotWaitForADarkHost(t *testing.T) {
 	w := darkWorld(t, ledger.DarkLevel, nil, nil)
 	a, web := w.hosts["a"], vmID("web")
 	w.off(a)
 	a.verdict = haven.VerdictDead
-	w.must(t, ledger.ObserveVM{VM: web, Epoch: 1, Host: "a", Boot: a.boot, Desired: ledger.DesiredStopped})
+	w.mustApply(t, ledger.ObserveVM{VM: web, Epoch: 1, Host: "a", Boot: a.boot, Desired: ledger.DesiredStopped})
 	w.run(10 * time.Second)
-	w.must(t, ledger.StartVM{VM: web, Epoch: 1, By: "op", At: w.now})
+	w.mustApply(t, ledger.StartVM{VM: web, Epoch: 1, By: "op", At: w.now})
 	checkDarkFailover(t, w, "")
 }
 
 // A VM that was migrated by hand is followed to a host that runs it. If none does, it may have
 // arrived on the dark host (P1).
-func TestManualMigrationBesideDarkHost(t *testing.T) {
+func TestManualMigrationMayHaveReachedADarkHost(t *testing.T) {
 	for _, arrives := range []bool{true, false} {
 		w := darkWorld(t, ledger.DarkLevel, nil, nil)
 		a, web := w.hosts["a"], vmID("web")

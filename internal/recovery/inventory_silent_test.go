@@ -8,8 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// TestSilentHost guards P1 and P12: when a VM restarts although a host is alive and does not report.
-func TestSilentHost(t *testing.T) {
+// TestRestartInPlaceSkipsOnlyAGuardedSilentHost guards P1 and P12: when a VM restarts although a host is alive and does not report.
+func TestRestartInPlaceSkipsOnlyAGuardedSilentHost(t *testing.T) {
 	web := vmID("web")
 	sees := func(kind haven.EvidenceKind) func(*world, *HostView) {
 		return func(_ *world, v *HostView) {
@@ -52,8 +52,8 @@ func TestSilentHost(t *testing.T) {
 			w.state.VMs[web].Facts.Policy.RestartsInPlace = new(0) // Placement would prefer b.
 			w.run(time.Minute)
 			vm := w.state.VMs[web]
-			if (vm.Epoch > 1) != tc.starts || vm.Owner != "a" || len(w.broken)+len(w.rejected) > 0 {
-				t.Errorf("%s at %s in epoch %d, %+v; violations %v, rejected %v", vm.Phase, vm.Owner, vm.Epoch, vm.Hold, w.broken, w.rejected)
+			if (vm.Epoch > 1) != tc.starts || vm.Owner != "a" || len(w.violations)+len(w.rejected) > 0 {
+				t.Errorf("%s at %s in epoch %d, %+v; violations %v, rejected %v", vm.Phase, vm.Owner, vm.Epoch, vm.Hold, w.violations, w.rejected)
 			}
 		})
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// large is a ledger of many hosts with many VMs each, and what their master knows.
-type large struct {
+// largeCluster is a ledger of many hosts with many VMs each, and the master's input.
+type largeCluster struct {
 	store *ledger.Store
 	index uint64
 	now   time.Time
@@ -23,8 +23,8 @@ type large struct {
 
 func hostN(n int) haven.HostID { return haven.HostID(fmt.Sprintf("kvm-%04d", n)) }
 
-func newLarge(tb testing.TB, hosts, vms int) *large {
-	l := &large{store: ledger.NewStore(), now: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)}
+func newLargeCluster(tb testing.TB, hosts, vms int) *largeCluster {
+	l := &largeCluster{store: ledger.NewStore(), now: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)}
 	l.in = Input{Now: l.now, Self: hostN(0), Term: haven.Term{Generation: 1, Term: 1}, Hosts: map[haven.HostID]HostView{}}
 	l.apply(tb, ledger.Found{Cluster: "c", Generation: 1, By: "op", At: l.now})
 	for n := range hosts {
@@ -50,7 +50,7 @@ func newLarge(tb testing.TB, hosts, vms int) *large {
 }
 
 // boot registers a host that has nothing running.
-func (l *large) boot(tb testing.TB, n, boot int) {
+func (l *largeCluster) boot(tb testing.TB, n, boot int) {
 	id := hostN(n)
 	view := HostView{Verdict: haven.VerdictHealthy, Boot: haven.BootID(fmt.Sprintf("%s/%d", id, boot)), Connected: true}
 	view.Inventory = haven.Inventory{Host: id, Boot: view.Boot, Complete: true}
@@ -59,7 +59,7 @@ func (l *large) boot(tb testing.TB, n, boot int) {
 	l.in.Hosts[id] = view
 }
 
-func (l *large) apply(tb testing.TB, cmds ...ledger.Command) {
+func (l *largeCluster) apply(tb testing.TB, cmds ...ledger.Command) {
 	data, err := ledger.Encode(cmds...)
 	if err != nil {
 		tb.Fatal(err)
@@ -72,15 +72,15 @@ func (l *large) apply(tb testing.TB, cmds ...ledger.Command) {
 	}
 }
 
-func (l *large) step(m *Machine) (out Output) {
+func (l *largeCluster) step(m *Machine) (out Output) {
 	l.in.Now = l.in.Now.Add(time.Millisecond)
 	l.store.View(func(s *ledger.State, _ ledger.Position) { out = m.Step(s, l.in) })
 	l.in.Done = nil
 	return out
 }
 
-// answer has every host tell at once what it was asked.
-func (l *large) answer(out Output) {
+// answer has every host answer its queries at once.
+func (l *largeCluster) answer(out Output) {
 	for _, a := range out.Actions {
 		if ask, ok := a.(ListVMs); ok {
 			inv := l.in.Hosts[ask.Host].Inventory
@@ -89,7 +89,7 @@ func (l *large) answer(out Output) {
 	}
 }
 
-func (l *large) machine() *Machine {
+func (l *largeCluster) machine() *Machine {
 	w := newWorld()
 	w.cfg.StartsTotal, w.cfg.Limits = 64, vmrestart.PlanLimits{StartsPerHost: 4}
 	return New(w.cfg)
@@ -123,10 +123,9 @@ func timed(b *testing.B, name string, f func(*testing.B)) {
 	})
 }
 
-// BenchmarkLarge is what a ledger of 1 000 hosts and 20 000 VMs costs the agents that have
-// it, and its master.
+// BenchmarkLarge measures what a ledger of 1 000 hosts and 20 000 VMs costs the agents and the master.
 func BenchmarkLarge(b *testing.B) {
-	l := newLarge(b, 1000, 20)
+	l := newLargeCluster(b, 1000, 20)
 	var snapshot []byte
 	timed(b, "snapshot", func(b *testing.B) {
 		var err error
@@ -147,7 +146,7 @@ func BenchmarkLarge(b *testing.B) {
 	timed(b, "step=quiet", func(*testing.B) { l.step(m) })
 	boot := 1
 	timed(b, "host-returns", func(b *testing.B) { boot++; l.boot(b, 900, boot) })
-	for n := range 5 { // They boot anew: what ran there has to be started.
+	for n := range 5 { // They reboot, so their VMs have to be started.
 		l.boot(b, n+10, 2)
 	}
 	orders := 0
@@ -171,11 +170,11 @@ func BenchmarkLarge(b *testing.B) {
 	timed(b, "step=all-wait", func(*testing.B) { l.answer(l.step(m)) })
 }
 
-// TestFetchesAreBounded: a master that meets many new VMs asks for so many definitions at once,
-// and for the others after those (P8). With all at once it lost its majority.
+// P8: a master that finds many new VMs fetches their definitions in batches. Fetching all at once can cost it its
+// majority.
 func TestFetchesAreBounded(t *testing.T) {
 	const hosts = 2 * fetchesTotal / fetchesPerHost
-	l := newLarge(t, hosts, 0)
+	l := newLargeCluster(t, hosts, 0)
 	for id, view := range l.in.Hosts {
 		for k := range fetchesPerHost {
 			view.Inventory.VMs = append(view.Inventory.VMs, haven.VMInfo{ID: vmID(fmt.Sprint(id, "/", k)), State: haven.VMRunning, Persistent: true, DefinitionSHA: "sha"})

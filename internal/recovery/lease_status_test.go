@@ -10,7 +10,7 @@ import (
 )
 
 func TestLeaseIsAwaitedOnlyWhileItCanGiveTheProof(t *testing.T) {
-	sc := newLeaseScene(t)
+	sc := newLeaseWorld(t)
 	want := func(when string, awaited bool) {
 		t.Helper()
 		if got := AwaitsLease(sc.state, sc.input(), sc.cfg, sc.record()); got != awaited {
@@ -32,7 +32,7 @@ func TestLeaseIsAwaitedOnlyWhileItCanGiveTheProof(t *testing.T) {
 }
 
 func TestVMWaitsForAResetWithoutAnOperatorAtFirst(t *testing.T) {
-	sc := newLeaseScene(t)
+	sc := newLeaseWorld(t)
 	sc.fail(fencing.TimeProved)
 	sc.run(5 * time.Second)
 	sc.a.hold = haven.Hold{Reason: haven.HoldContradiction}

@@ -8,7 +8,7 @@ import (
 )
 
 // P1: a master never advises resuming a copy that an older master has found to be stale.
-func TestLegacyRestIsRead(t *testing.T) {
+func TestStaleCopyHoldOfAnOlderMasterIsRecognised(t *testing.T) {
 	for detail, stale := range map[string]bool{
 		"it runs on b; what a has, paused, is an old rest of its migration: virsh destroy it there, and never resume it": true,
 		"its migration broke off and left it paused; when no other host has a copy of it: virsh resume web":              false,

@@ -12,21 +12,21 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
-// beatsTold is what one step was told of a VM by the beats of its silent owner.
-type beatsTold struct {
+// stepHeartbeats is what the heartbeats of a VM's silent owner reported in one step.
+type stepHeartbeats struct {
 	at     time.Time
 	master int
-	lost   bool        // what the step decided was not committed
-	named  []time.Time // when each beat that names it as leaving was first read
-	listed time.Time   // a whole list of the owner's boot that is newer than this has it
+	lost   bool        // the step's commands were not committed
+	named  []time.Time // when each heartbeat that lists the VM as leaving was first read
+	listed time.Time   // a complete list of the owner's boot that is newer than this has the VM
 }
 
-// dumbMayHaveLeft is decision 0028 over a whole history. Only the first master had a report,
-// and saw the VM come.
-func dumbMayHaveLeft(all []beatsTold, came, reported time.Time) bool {
-	names := func(b beatsTold) bool {
+// referenceMayHaveLeft applies decision 0028 naively to a whole history. Only the first master had a report, and saw the
+// VM arrive.
+func referenceMayHaveLeft(all []stepHeartbeats, arrived, reported time.Time) bool {
+	names := func(b stepHeartbeats) bool {
 		return slices.ContainsFunc(b.named, func(read time.Time) bool {
-			return b.master > 0 || read.After(reported) && read.Sub(came) > 4*time.Second
+			return b.master > 0 || read.After(reported) && read.Sub(arrived) > 4*time.Second
 		})
 	}
 	for i, b := range slices.Backward(all) {
@@ -36,38 +36,38 @@ func dumbMayHaveLeft(all []beatsTold, came, reported time.Time) bool {
 		if names(b) {
 			return true
 		}
-		namings := slices.DeleteFunc(slices.Clone(all[:i]), func(o beatsTold) bool { return o.master != b.master || !names(o) })
-		if len(namings) > 0 && !slices.ContainsFunc(namings, func(o beatsTold) bool { return !b.listed.After(o.at) }) {
+		earlier := slices.DeleteFunc(slices.Clone(all[:i]), func(o stepHeartbeats) bool { return o.master != b.master || !names(o) })
+		if len(earlier) > 0 && !slices.ContainsFunc(earlier, func(o stepHeartbeats) bool { return !b.listed.After(o.at) }) {
 			return false
 		}
 	}
 	return false
 }
 
-// TestDeparturesTwin guards P1 and P7: at each step, up to the one that proves its host dead, the
-// ledger holds a VM for migrating just when the dumb rule says so. Then it is started, or is not.
-func TestDeparturesTwin(t *testing.T) {
+// TestDeparturesAgreeWithReference guards P1 and P7. At each step, until its host is confirmed off, the ledger marks a
+// VM as migrating exactly if the reference does. The VM is then started only if it is not marked.
+func TestDeparturesAgreeWithReference(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		seconds := func(least, most int, what string) time.Duration {
 			return time.Duration(rapid.IntRange(least, most).Draw(t, what)) * time.Second
 		}
-		seldom := func(what string) bool { return rapid.IntRange(0, 5).Draw(t, what) == 3 }
+		rarely := func(what string) bool { return rapid.IntRange(0, 5).Draw(t, what) == 3 }
 		w := newWorld()
 		w.log = func(string, ...any) {}
 		h := w.addHost("a", haven.RoleHypervisor)
 		w.addHost("b", haven.RoleHypervisor)
 		id, other := w.addVM("v", h, 1024), w.addVM("other", h, 1024)
 		w.run(seconds(1, 6, "heard for"))
-		came, reported, master := w.m.inventories.phases[id].since, w.now, 0
+		arrived, reported, master := w.m.inventories.phases[id].since, w.now, 0
 		leaving := haven.Departures{}.After(haven.Inventory{}, haven.Inventory{VMs: []haven.VMInfo{{ID: id, State: haven.VMMigrating}}})
-		var all []beatsTold
+		var all []stepHeartbeats
 		for left := rapid.IntRange(0, 20).Draw(t, "steps"); left >= 0; left-- {
 			w.now = w.now.Add(seconds(1, 3, "later"))
-			if seldom("new master") {
+			if rarely("new master") {
 				w.m = New(w.cfg)
 				master++
 			}
-			b := beatsTold{at: w.now, master: master, lost: left > 0 && seldom("not committed")}
+			b := stepHeartbeats{at: w.now, master: master, lost: left > 0 && rarely("not committed")}
 			view := HostView{Boot: h.boot, Verdict: haven.VerdictPartitioned, SuspectedFor: w.now.Sub(reported)}
 			if master == 0 {
 				view.Observed.ReportAt = reported
@@ -76,20 +76,20 @@ func TestDeparturesTwin(t *testing.T) {
 				w.off(h)
 				view.Verdict, view.Off = haven.VerdictDead, true
 			}
-			for range rapid.IntRange(-1, 2).Draw(t, "beats that name it") {
+			for range rapid.IntRange(-1, 2).Draw(t, "heartbeats that list it as leaving") {
 				read := w.now.Add(-seconds(0, 6, "read ago"))
 				b.named, view.Observed.Departures = append(b.named, read), append(view.Observed.Departures, knowledge.Departure{VMs: leaving, Read: read})
 			}
 			view.Observed.Heartbeats = []knowledge.Heartbeat{{Complete: true, Boot: h.boot, VMs: []haven.VMID{id, other}, Listed: at(w.now.Add(-seconds(0, 4, "list's age")))}}
 			list := &view.Observed.Heartbeats[0]
 			switch {
-			case seldom("incomplete"):
+			case rarely("incomplete"):
 				list.Complete = false
-			case seldom("of another boot"):
+			case rarely("of another boot"):
 				list.Boot = "another"
-			case seldom("not sure"):
+			case rarely("not sure"):
 				list.MayDepart = true
-			case seldom("gone"):
+			case rarely("gone"):
 				list.VMs = []haven.VMID{other}
 			default:
 				b.listed = list.Listed.Earliest
@@ -104,16 +104,16 @@ func TestDeparturesTwin(t *testing.T) {
 				}
 			}
 			all = append(all, b)
-			if got, want := w.state.VMs[id].Migrating, dumbMayHaveLeft(all, came, reported); got != want || w.state.VMs[other].Migrating {
+			if got, want := w.state.VMs[id].Migrating, referenceMayHaveLeft(all, arrived, reported); got != want || w.state.VMs[other].Migrating {
 				t.Fatalf("step %d: migrating %t, want %t; the VM that nobody named: %t", len(all), got, want, w.state.VMs[other].Migrating)
 			}
 		}
-		w.mastered() // What the last one began was never carried out.
+		w.newMaster() // The last master's actions were never carried out.
 		w.run(5 * time.Second)
-		if len(w.broken) > 0 {
-			t.Fatal(w.broken)
+		if len(w.violations) > 0 {
+			t.Fatal(w.violations)
 		}
-		if held := len(w.running(id)) == 0; held != dumbMayHaveLeft(all, came, reported) || len(w.running(other)) != 1 {
+		if held := len(w.running(id)) == 0; held != referenceMayHaveLeft(all, arrived, reported) || len(w.running(other)) != 1 {
 			t.Fatalf("it runs on %v, the VM that nobody named on %v", w.running(id), w.running(other))
 		}
 	})

@@ -8,8 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// stepper is a world that is stepped by hand.
-func stepper(t *testing.T) *world {
+// twoHostWorld returns a world with the hosts a and b, and the VM web on a.
+func twoHostWorld(t *testing.T) *world {
 	t.Helper()
 	w := newWorld()
 	for _, id := range []haven.HostID{"a", "b"} {
@@ -22,15 +22,15 @@ func stepper(t *testing.T) *world {
 
 func (w *world) input(done ...Done) Input {
 	in := Input{Now: w.now, Self: "m", Term: haven.Term{Generation: 1, Term: w.term}, Hosts: map[haven.HostID]HostView{}, Done: done}
-	for _, h := range w.sorted() {
+	for _, h := range w.sortedHosts() {
 		in.Hosts[h.id] = w.view(h)
 	}
 	return in
 }
 
-// P2: what was judged of one boot says nothing about the next.
-func TestVerdictAboutAnotherBoot(t *testing.T) {
-	w := stepper(t)
+// P2: a verdict about one boot does not apply to the next.
+func TestVerdictAboutAnotherBootIsIgnored(t *testing.T) {
+	w := twoHostWorld(t)
 	in := w.input()
 	v := in.Hosts["a"]
 	v.Verdict = haven.VerdictDead
@@ -45,10 +45,10 @@ func TestVerdictAboutAnotherBoot(t *testing.T) {
 	}
 }
 
-// P1: of two answers the one that was asked for later counts, whichever comes
-// first; and an answer to a question of before counts for nothing.
-func TestAnswersOutOfOrder(t *testing.T) {
-	w := stepper(t)
+// P1: of two answers, the one to the later query counts, whichever arrives first. An answer to a query from before the
+// required time does not count.
+func TestOnlyTheLatestFreshInventoryCounts(t *testing.T) {
+	w := twoHostWorld(t)
 	m, vm := w.m, vmID("web")
 	w.now = w.now.Add(time.Second)
 	since := w.now
@@ -74,19 +74,19 @@ func TestAnswersOutOfOrder(t *testing.T) {
 	}
 }
 
-// P7: one host is fenced once at a time, whatever arrives from an earlier term;
-// but what that proved is proved.
-func TestLateFence(t *testing.T) {
-	w := stepper(t)
+// P7: a host has one fence attempt at a time, whatever arrives from an earlier term. A proof from that term is still
+// valid.
+func TestFenceOfAnEarlierTermCountsOnlyForItsProof(t *testing.T) {
+	w := twoHostWorld(t)
 	w.fence = func(*host) (bool, time.Duration, string) { return true, time.Hour, "" }
 	w.hosts["a"].verdict = haven.VerdictFailed
 	w.run(time.Second)
 	in := w.state.OpenIncidents()[0]
-	act := Fence{Incident: in.ID, N: 1, Host: "a", Boot: "a/1"}
-	if _, flies := w.m.inFlight[act.Key()]; !flies {
-		t.Fatal("nothing is under way")
+	fence := Fence{Incident: in.ID, N: 1, Host: "a", Boot: "a/1"}
+	if _, running := w.m.inFlight[fence.Key()]; !running {
+		t.Fatal("no fence action is running")
 	}
-	late := Done{Action: act, Begun: w.now.Add(-time.Hour), Err: haven.ErrUnavailable}
+	late := Done{Action: fence, Begun: w.now.Add(-time.Hour), Err: haven.ErrUnavailable}
 	for range 3 {
 		out := w.m.Step(w.state, w.input(late))
 		if len(out.Actions) > 0 || len(out.Commands) > 0 {
@@ -108,10 +108,9 @@ func TestLateFence(t *testing.T) {
 	}
 }
 
-// P1: while a host whose boot is proved dead shows life of that very boot, nothing
-// of what it ran is started.
+// P1: while a host that is confirmed off is active in that same boot, none of its VMs is started.
 func TestContradictedProofHolds(t *testing.T) {
-	w := stepper(t)
+	w := twoHostWorld(t)
 	a, b, web := w.hosts["a"], w.hosts["b"], vmID("web")
 	b.freeMiB = 512
 	w.off(a)
@@ -120,26 +119,26 @@ func TestContradictedProofHolds(t *testing.T) {
 	if vm := w.state.VMs[web]; vm.Phase != ledger.PhaseFreed || vm.Hold.Reason != haven.HoldCapacity {
 		t.Fatalf("%s, %+v", vm.Phase, vm.Hold)
 	}
-	a.hold = haven.Hold{Reason: haven.HoldContradiction, Detail: "its beat moves"}
+	a.hold = haven.Hold{Reason: haven.HoldContradiction, Detail: "its heartbeat advances"}
 	b.freeMiB = 4096
 	w.run(10 * time.Second)
 	if vm := w.state.VMs[web]; vm.Phase != ledger.PhaseFreed || vm.Hold.Reason != haven.HoldContradiction {
-		t.Errorf("with a host that shows life: %s, %+v", vm.Phase, vm.Hold)
+		t.Errorf("while the host is active: %s, %+v", vm.Phase, vm.Hold)
 	}
-	a.hold, a.outlives = haven.Hold{}, true
+	a.hold, a.lateHeartbeat = haven.Hold{}, true
 	w.run(10 * time.Second)
 	if vm := w.state.VMs[web]; vm.Phase != ledger.PhaseFreed || vm.Hold.Reason != haven.HoldMaybeElsewhere {
-		t.Errorf("with a beat that was read late: %s, %+v", vm.Phase, vm.Hold)
+		t.Errorf("with a heartbeat that was read late: %s, %+v", vm.Phase, vm.Hold)
 	}
-	a.outlives = false
+	a.lateHeartbeat = false
 	w.run(10 * time.Second)
 	if vm := w.state.VMs[web]; vm.Phase != ledger.PhaseOwned || vm.Owner != "b" {
-		t.Errorf("when it shows none any more: %s at %s, %+v", vm.Phase, vm.Owner, vm.Hold)
+		t.Errorf("after the activity has ended: %s at %s, %+v", vm.Phase, vm.Owner, vm.Hold)
 	}
 }
 
-func TestInstruct(t *testing.T) {
-	w := stepper(t)
+func TestInstructSetsAsideOnlyStaleDefinitions(t *testing.T) {
+	w := twoHostWorld(t)
 	web := vmID("web")
 	inventory := func(host haven.HostID, state haven.VMState) haven.Inventory {
 		return haven.Inventory{Host: host, Complete: true, VMs: []haven.VMInfo{{ID: web, State: state}, {ID: vmID("other"), State: state}}}
@@ -149,17 +148,17 @@ func TestInstruct(t *testing.T) {
 	if to := Instruct(w.state, "b", inventory("b", haven.VMShutOff), latest); len(to.SetAside) != 0 {
 		t.Errorf("P5: the only definition that there is: %+v", to)
 	}
-	bare := inventory("a", haven.VMRunning)
-	if to := Instruct(w.state, "a", bare, latest); to.Protected[0].Define {
+	transient := inventory("a", haven.VMRunning)
+	if to := Instruct(w.state, "a", transient, latest); to.Protected[0].Define {
 		t.Errorf("a VM that its user undefined: %+v", to)
 	}
 	reports["b"] = inventory("b", haven.VMShutOff)
 	reports["b"].VMs[0].Persistent = true
-	if to := Instruct(w.state, "a", bare, latest); !to.Protected[0].Define {
+	if to := Instruct(w.state, "a", transient, latest); !to.Protected[0].Define {
 		t.Errorf("P7: a VM whose definition stayed where it came from: %+v", to)
 	}
 	w.state.VMs[web].Facts.Obstacles = []haven.Obstacle{{Reason: haven.ObstacleHostDevice}}
-	if to := Instruct(w.state, "a", bare, latest); !to.Protected[0].Stays {
+	if to := Instruct(w.state, "a", transient, latest); !to.Protected[0].Stays {
 		t.Errorf("a VM that can run nowhere else holds up the shutdown of its host: %+v", to)
 	}
 	w.state.VMs[web].Facts.Obstacles = nil
@@ -175,10 +174,10 @@ func TestInstruct(t *testing.T) {
 		t.Errorf("a VM that is about to come in: %+v", to)
 	}
 	w.state.VMs[web].Migration = nil
-	unsure := inventory("b", haven.VMShutOff)
-	unsure.Complete = false
-	if to := Instruct(w.state, "b", unsure, latest); len(to.SetAside) != 0 {
-		t.Errorf("P5: an inventory that is not whole: %+v", to)
+	incomplete := inventory("b", haven.VMShutOff)
+	incomplete.Complete = false
+	if to := Instruct(w.state, "b", incomplete, latest); len(to.SetAside) != 0 {
+		t.Errorf("P5: an incomplete inventory: %+v", to)
 	}
 	if to := Instruct(w.state, "a", inventory("a", haven.VMShutOff), latest); len(to.Protected) != 1 || len(to.SetAside) != 0 {
 		t.Errorf("its owner: %+v", to)

@@ -14,7 +14,7 @@ func carrier(c guestnet.Carrier) guestnet.Observation {
 	return guestnet.Observation{Link: guestnet.Link{Carrier: c}}
 }
 
-func TestResponseToLostNetwork(t *testing.T) {
+func TestLostNetworkMovesAVMOnlyIfThatHelps(t *testing.T) {
 	lostAt, networks := time.Unix(1e6, 0), []haven.GuestNetwork{{Kind: haven.NetworkBridge, Name: "br0"}}
 	for name, tt := range map[string]struct {
 		other    guestnet.Carrier

@@ -10,37 +10,37 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// tell gives a protected VM the facts of a definition.
-func (w *world) tell(name string, facts haven.VMFacts) {
+// setFacts sets the facts of a protected VM's definition.
+func (w *world) setFacts(name string, facts haven.VMFacts) {
 	vm := w.state.VMs[vmID(name)]
 	if err := w.apply(ledger.ProtectVM{VM: vm.ID, Name: vm.Name, Host: vm.Owner, Boot: vm.OwnerBoot, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Definition: vm.Definition, Facts: facts}); err != nil {
 		panic(err)
 	}
 }
 
-// P9: what a VM's policy and its definition ask for, and what hosts offer, decides
-// where it goes; when there is no place, each host is named with its reason.
-func TestWhereVMsMayGo(t *testing.T) {
+// P9: a VM's policy, its needs and the hosts' capabilities decide where it goes. If no host fits, the hold names each
+// host with its reason.
+func TestPlacementFollowsPolicyAndHostCapabilities(t *testing.T) {
 	apart := haven.Policy{Groups: []haven.Group{{Name: "db", Rule: haven.KeepApart, Strength: haven.GroupStrict}}}
 	tests := []struct {
-		name  string
-		facts haven.VMFacts
-		offer map[haven.HostID]haven.HostOffers
-		setup func(w *world)
-		at    haven.HostID
-		hold  string
-		why   string
+		name         string
+		facts        haven.VMFacts
+		capabilities map[haven.HostID]haven.HostOffers
+		setup        func(w *world)
+		at           haven.HostID
+		hold         string
+		why          string
 	}{
 		{name: "nothing is asked for", at: "b"},
 		{name: "allowed", facts: haven.VMFacts{Policy: haven.Policy{AllowedHosts: []haven.HostID{"c"}}}, at: "c"},
 		{name: "preferred", facts: haven.VMFacts{Policy: haven.Policy{PreferredHosts: []haven.HostID{"c"}}}, at: "c"},
-		{name: "an operator's word counts more", facts: haven.VMFacts{Policy: haven.Policy{AllowedHosts: []haven.HostID{"b"}}}, setup: func(w *world) {
+		{name: "an override takes precedence", facts: haven.VMFacts{Policy: haven.Policy{AllowedHosts: []haven.HostID{"b"}}}, setup: func(w *world) {
 			w.state.Overrides = map[haven.VMID]*ledger.Wish{vmID("web"): {Policy: haven.Policy{AllowedHosts: []haven.HostID{"c"}}}}
 		}, at: "c"},
-		{name: "a network", facts: haven.VMFacts{Needs: haven.VMNeeds{Networks: []string{"bridge:br0"}}}, offer: map[haven.HostID]haven.HostOffers{"b": {Networks: []string{}}}, at: "c"},
-		{name: "no machine type", facts: haven.VMFacts{Needs: haven.VMNeeds{MachineType: "q35"}}, offer: map[haven.HostID]haven.HostOffers{"b": {MachineTypes: []string{"pc"}}, "c": {MachineTypes: []string{}}}, hold: haven.HoldNoHost, why: "b: machine type q35 is missing; c: machine type q35"},
+		{name: "a network", facts: haven.VMFacts{Needs: haven.VMNeeds{Networks: []string{"bridge:br0"}}}, capabilities: map[haven.HostID]haven.HostOffers{"b": {Networks: []string{}}}, at: "c"},
+		{name: "no machine type", facts: haven.VMFacts{Needs: haven.VMNeeds{MachineType: "q35"}}, capabilities: map[haven.HostID]haven.HostOffers{"b": {MachineTypes: []string{"pc"}}, "c": {MachineTypes: []string{}}}, hold: haven.HoldNoHost, why: "b: machine type q35 is missing; c: machine type q35"},
 		{name: "tied to its host", facts: haven.VMFacts{Obstacles: []haven.Obstacle{{Reason: haven.ObstacleHostDevice, Why: "it uses hostdev 1"}}}, hold: haven.HoldNoHost, why: "b: it can run on a only (host-device): it uses hostdev 1"},
-		{name: "kept apart from one that runs", facts: haven.VMFacts{Policy: apart}, setup: func(w *world) { w.tell("db", haven.VMFacts{Policy: apart}) }, at: "c"},
+		{name: "kept apart from one that runs", facts: haven.VMFacts{Policy: apart}, setup: func(w *world) { w.setFacts("db", haven.VMFacts{Policy: apart}) }, at: "c"},
 		{name: "overhead", setup: func(w *world) { w.cfg.OverheadMiB = 4096; w.m = New(w.cfg) }, at: "c"},
 		{name: "vCPUs", setup: func(w *world) { w.cfg.Limits.VCPURatio = 1; w.m = New(w.cfg) }, at: "c"},
 	}
@@ -50,17 +50,17 @@ func TestWhereVMsMayGo(t *testing.T) {
 			for _, id := range []haven.HostID{"a", "b", "c"} {
 				w.addHost(id, haven.RoleHypervisor)
 			}
-			w.hosts["b"].freeMiB = 9000 // the best one, but for what is told
+			w.hosts["b"].freeMiB = 9000 // preferred, unless a case rules it out
 			w.hosts["c"].freeMiB = 7000
 			w.addVM("web", w.hosts["a"], 1024)
 			w.addVM("db", w.hosts["b"], 1024)
 			w.run(time.Second)
-			w.tell("web", tt.facts)
+			w.setFacts("web", tt.facts)
 			if tt.setup != nil {
 				tt.setup(w)
 			}
-			w.stale = func(id haven.HostID, v HostView) HostView {
-				v.Capabilities = tt.offer[id]
+			w.editView = func(id haven.HostID, v HostView) HostView {
+				v.Capabilities = tt.capabilities[id]
 				v.Load.CPUs = 2
 				if id == "b" {
 					v.Load.VCPUsRunning = 2
@@ -78,15 +78,14 @@ func TestWhereVMsMayGo(t *testing.T) {
 			if vm.Hold.Reason != tt.hold || !strings.Contains(vm.Hold.Detail, tt.why) {
 				t.Errorf("held %+v, want %q for %q", vm.Hold, tt.hold, tt.why)
 			}
-			if len(w.broken) > 0 {
-				t.Error(w.broken)
+			if len(w.violations) > 0 {
+				t.Error(w.violations)
 			}
 		})
 	}
 }
 
-// Starts are bounded in the whole cluster.
-func TestStartsInTheWholeCluster(t *testing.T) {
+func TestConcurrentStartsAreBoundedClusterWide(t *testing.T) {
 	w := newWorld()
 	w.cfg.StartsTotal = 3
 	w.m = New(w.cfg)
@@ -111,14 +110,13 @@ func TestStartsInTheWholeCluster(t *testing.T) {
 	w.off(w.hosts["a"])
 	w.hosts["a"].verdict = haven.VerdictDead
 	w.run(10 * time.Second)
-	if wrong := settled(w); most != 3 || len(wrong) > 0 {
-		t.Errorf("%d starts were in flight at once; %v", most, wrong)
+	if problems := unsettled(w); most != 3 || len(problems) > 0 {
+		t.Errorf("%d starts were in flight at once; %v", most, problems)
 	}
 }
 
-// A VM that is found on another host in the same step in which others are placed counts
-// where it is: a strict rule is kept by the very next order.
-func TestRulesHoldForVMsJustFound(t *testing.T) {
+// A VM that is found on another host counts there in the same step, so that the very next order keeps a strict rule.
+func TestGroupRulesCountVMsFoundInTheSameStep(t *testing.T) {
 	together := haven.VMFacts{Policy: haven.Policy{Groups: []haven.Group{{Name: "pair", Rule: haven.KeepTogether, Strength: haven.GroupStrict}}}}
 	w := newWorld()
 	for _, id := range []haven.HostID{"a", "b", "c"} {
@@ -127,18 +125,18 @@ func TestRulesHoldForVMsJustFound(t *testing.T) {
 	w.addVM("web", w.hosts["a"], 1024)
 	w.addVM("db", w.hosts["b"], 1024)
 	w.run(time.Second)
-	w.tell("web", together)
-	w.tell("db", together)
+	w.setFacts("web", together)
+	w.setFacts("db", together)
 	count := func(found ...ledger.Command) string {
-		said := ""
+		counts := ""
 		for _, h := range withManualMoves(w.state, Candidates(w.state, w.m.in, w.cfg), found) {
 			n := 0
 			for _, members := range h.Groups {
 				n += members
 			}
-			said += fmt.Sprintf("%s%d ", h.ID, n)
+			counts += fmt.Sprintf("%s%d ", h.ID, n)
 		}
-		return said
+		return counts
 	}
 	move := ledger.MoveVM{VM: vmID("db"), Host: "c"}
 	if got := count(); got != "a1 b1 c0 " {

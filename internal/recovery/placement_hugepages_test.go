@@ -21,7 +21,7 @@ func TestHugePagesAreOnlyForVMsThatUseThem(t *testing.T) {
 	} {
 		t.Run(test, func(t *testing.T) {
 			w, vm := needsWorld(t, haven.VMNeeds{Host: []haven.Need{tt.need}})
-			w.stale = func(id haven.HostID, v HostView) HostView {
+			w.editView = func(id haven.HostID, v HostView) HostView {
 				for _, host := range tt.pools {
 					if id == host {
 						v.Load.HugePagesMiB, v.Load.HugePagesFreeMiB = w.hosts[id].freeMiB-1000, w.hosts[id].freeMiB-1000

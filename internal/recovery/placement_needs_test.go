@@ -19,7 +19,7 @@ func needsWorld(t *testing.T, needs haven.VMNeeds) (*world, *ledger.VM) {
 		w.addHost(id, haven.RoleHypervisor)
 	}
 	w.hosts["b"].freeMiB = 9000
-	w.must(t, ledger.RaiseLevel{Level: ledger.FirmwareLevel, At: w.now})
+	w.mustApply(t, ledger.RaiseLevel{Level: ledger.FirmwareLevel, At: w.now})
 	needs.Listed = true
 	w.needs = map[haven.VMID]haven.VMNeeds{vmID("web"): needs}
 	w.addVM("web", w.hosts["a"], 1024)
@@ -27,15 +27,15 @@ func needsWorld(t *testing.T, needs haven.VMNeeds) (*world, *ledger.VM) {
 	return w, w.state.VMs[vmID("web")]
 }
 
-func (w *world) must(t *testing.T, c ledger.Command) {
+func (w *world) mustApply(t *testing.T, c ledger.Command) {
 	t.Helper()
 	if err := w.apply(c); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (w *world) lacking(need haven.Need, hosts ...haven.HostID) {
-	w.stale = func(id haven.HostID, v HostView) HostView {
+func (w *world) withUnmetNeed(need haven.Need, hosts ...haven.HostID) {
+	w.editView = func(id haven.HostID, v HostView) HostView {
 		if slices.Contains(hosts, id) {
 			v.UnmetNeeds = map[haven.Need]haven.NeedCheck{need: {Met: haven.No, Problem: "it is missing", Remedy: "add it"}}
 		}
@@ -60,20 +60,20 @@ func TestUnmetNeedsDecideThePlace(t *testing.T) {
 	tests := []struct {
 		name           string
 		kind           haven.NeedKind
-		lacking        []haven.HostID
+		withUnmetNeed  []haven.HostID
 		at, afterRetry haven.HostID
 	}{
 		{"met everywhere", "secret", nil, "b", "b"},
 		{"one host lacks it", "secret", []haven.HostID{"b"}, "c", "c"},
-		{"all lack it: libvirt has the last word", "secret", []haven.HostID{"b", "c"}, "b", "b"},
-		{"another disk takes an operator", haven.NeedDisk, []haven.HostID{"b", "c"}, "", "b"},
+		{"all lack it: libvirt decides", "secret", []haven.HostID{"b", "c"}, "b", "b"},
+		{"a changed disk needs an operator", haven.NeedDisk, []haven.HostID{"b", "c"}, "", "b"},
 		{"it starts without its ISO", haven.NeedMedium, []haven.HostID{"b", "c"}, "b", "b"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			need := haven.Need{Kind: tt.kind, Name: "x"}
 			w, vm := needsWorld(t, haven.VMNeeds{Host: []haven.Need{need}})
-			w.lacking(need, tt.lacking...)
+			w.withUnmetNeed(need, tt.withUnmetNeed...)
 			if w.kill("a"); hostOf(vm) != tt.at {
 				t.Fatalf("it runs at %q, want %q; held %+v", hostOf(vm), tt.at, vm.Hold)
 			}
@@ -83,11 +83,11 @@ func TestUnmetNeedsDecideThePlace(t *testing.T) {
 			if want := "b: it is missing (fix: add it), or if you restored it since: haven vm retry web --accept-changed-disks; c: same as b"; !strings.HasSuffix(vm.Hold.Detail, want) {
 				t.Errorf("held %+v, want %q", vm.Hold, want)
 			}
-			w.must(t, ledger.RetryVM{VM: vm.ID, Epoch: vm.Epoch, By: "op", At: w.now})
+			w.mustApply(t, ledger.RetryVM{VM: vm.ID, Epoch: vm.Epoch, By: "op", At: w.now})
 			if w.run(5 * time.Second); hostOf(vm) != "" {
 				t.Fatalf("a plain retry started it on %s", hostOf(vm))
 			}
-			w.must(t, ledger.RetryVM{VM: vm.ID, Epoch: vm.Epoch, By: "op", At: w.now, AcceptChangedDisks: true})
+			w.mustApply(t, ledger.RetryVM{VM: vm.ID, Epoch: vm.Epoch, By: "op", At: w.now, AcceptChangedDisks: true})
 			if w.run(5 * time.Second); hostOf(vm) != tt.afterRetry {
 				t.Errorf("after a retry it runs at %q, want %q", hostOf(vm), tt.afterRetry)
 			}
@@ -107,7 +107,7 @@ func TestLostMountKeepsTheIdentityOfADisk(t *testing.T) {
 	disk := haven.Need{Kind: haven.NeedDisk, Name: "/srv/web", Value: "known"}
 	for fresh, want := range map[string]string{"": "known", "?pool": "known", "new": "new"} {
 		w, vm := needsWorld(t, haven.VMNeeds{Host: []haven.Need{disk}})
-		w.lacking(disk, "b", "c") // The master then asks the owner again.
+		w.withUnmetNeed(disk, "b", "c") // The master then asks the owner again.
 		w.needs[vm.ID] = haven.VMNeeds{Listed: true, Host: []haven.Need{{Kind: disk.Kind, Name: disk.Name, Value: fresh}}}
 		w.run(2 * readAgain)
 		if got := vm.Facts.Needs.Host[0].Value; got != want {
@@ -152,9 +152,9 @@ func TestMissingDiskKeepsItsIdentityAsAWritableDisk(t *testing.T) {
 func TestNeedsOfAStoppedVMAreKept(t *testing.T) {
 	base := haven.Need{Kind: haven.NeedDisk, Name: "/images/base"}
 	w, vm := needsWorld(t, haven.VMNeeds{Host: []haven.Need{base}})
-	w.lacking(base, "b", "c")
+	w.withUnmetNeed(base, "b", "c")
 	w.needs[vm.ID] = haven.VMNeeds{Listed: true}
-	w.users[vm.ID] = false
+	w.wantedRunning[vm.ID] = false
 	w.set(w.hosts["a"], vm.ID, haven.VMShutOff, "shutdown")
 	if w.run(2 * readAgain); !slices.Contains(vm.Facts.Needs.Host, base) {
 		t.Errorf("its backing file is forgotten: %v", vm.Facts.Needs.Host)
@@ -170,7 +170,7 @@ func TestCrashedVMRestartsWithItsLiveDefinition(t *testing.T) {
 		}
 		return 100 * time.Millisecond
 	}
-	w.texts[vm.ID] = "with the disk from before a block copy"
+	w.definitionTexts[vm.ID] = "with the disk from before a block copy"
 	info := w.hosts["a"].vms[vm.ID]
 	info.State, info.Reason, info.DefinitionSHA = haven.VMCrashed, "crashed", w.definitionOf(vm.ID).SHA
 	w.hosts["a"].vms[vm.ID] = info
@@ -195,7 +195,7 @@ func TestFirmwareStateGatesFailover(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			w, vm := needsWorld(t, haven.VMNeeds{FirmwareState: true})
 			for _, c := range tt.saves {
-				w.must(t, c)
+				w.mustApply(t, c)
 			}
 			if w.kill("a"); (hostOf(vm) == "") != (tt.held != "") || !strings.Contains(vm.Hold.Detail, tt.held) {
 				t.Fatalf("it runs at %q, held %+v", hostOf(vm), vm.Hold)
@@ -204,7 +204,7 @@ func TestFirmwareStateGatesFailover(t *testing.T) {
 				return
 			}
 			for _, accept := range []bool{false, true} {
-				w.must(t, ledger.RetryVM{VM: vm.ID, Epoch: vm.Epoch, By: "op", At: w.now, AcceptFirmwareLoss: accept})
+				w.mustApply(t, ledger.RetryVM{VM: vm.ID, Epoch: vm.Epoch, By: "op", At: w.now, AcceptFirmwareLoss: accept})
 				if w.run(5 * time.Second); (hostOf(vm) != "") != accept {
 					t.Errorf("loss accepted: %t; it runs at %q", accept, hostOf(vm))
 				}
@@ -218,7 +218,7 @@ func TestVMIsNotStoppedForAMoveWithoutItsFirmware(t *testing.T) {
 	if lacks := w.m.placement.startObstaclesByHost(w.state, vm); len(lacks) > 0 {
 		t.Errorf("its host can still be asked for the state, but: %v", lacks)
 	}
-	w.must(t, ledger.SaveFirmware{VM: vm.ID, Host: "a", Copy: ledger.FirmwareCopy{Problem: "too large"}})
+	w.mustApply(t, ledger.SaveFirmware{VM: vm.ID, Host: "a", Copy: ledger.FirmwareCopy{Problem: "too large"}})
 	if lacks := w.m.placement.startObstaclesByHost(w.state, vm); len(lacks) != 2 {
 		t.Errorf("its state cannot be copied, but only these hosts are ruled out: %v", lacks)
 	}
@@ -239,13 +239,13 @@ func TestTransientVMIsProtectedOnRequest(t *testing.T) {
 		t.Fatal("it is protected, and nobody asked")
 	}
 	for _, id := range []haven.VMID{kept, dropped} {
-		w.must(t, ledger.SetWish{VM: id, Protect: ledger.ProtectYes, By: "op", At: w.now})
+		w.mustApply(t, ledger.SetWish{VM: id, Protect: ledger.ProtectYes, By: "op", At: w.now})
 	}
 	if w.run(3 * time.Second); w.state.VMs[kept] == nil || w.state.VMs[dropped] == nil {
 		t.Fatal("they are not protected")
 	}
-	w.must(t, ledger.SetWish{VM: dropped, Protect: ledger.ProtectNo, By: "op", At: w.now})
-	w.texts[kept] = "after a block copy"
+	w.mustApply(t, ledger.SetWish{VM: dropped, Protect: ledger.ProtectNo, By: "op", At: w.now})
+	w.definitionTexts[kept] = "after a block copy"
 	info := a.vms[kept]
 	info.DefinitionSHA = w.definitionOf(kept).SHA
 	a.vms[kept] = info
@@ -262,7 +262,7 @@ func TestCheckStartAgreesWithTheRestart(t *testing.T) {
 	for kind, starts := range map[haven.NeedKind]bool{"secret": true, haven.NeedDisk: false} {
 		need := haven.Need{Kind: kind, Name: "x"}
 		w, vm := needsWorld(t, haven.VMNeeds{Host: []haven.Need{need}})
-		w.lacking(need, "b", "c")
+		w.withUnmetNeed(need, "b", "c")
 		w.run(time.Second)
 		delete(w.m.in.Hosts, "a") // The VM's own host is gone.
 		w.state.Hosts["a"].Proof = &haven.Proof{Boot: vm.OwnerBoot}

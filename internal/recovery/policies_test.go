@@ -8,11 +8,11 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-func TestPolicyProblems(t *testing.T) {
+func TestInvalidPoliciesAreReported(t *testing.T) {
 	s := ledger.New("c")
 	s.Hosts["a"] = &ledger.Host{ID: "a"}
-	add := func(name string, p haven.Policy, wrong string) {
-		s.VMs[vmID(name)] = &ledger.VM{ID: vmID(name), Name: name, Facts: haven.VMFacts{Policy: p, PolicyError: wrong}}
+	add := func(name string, p haven.Policy, policyError string) {
+		s.VMs[vmID(name)] = &ledger.VM{ID: vmID(name), Name: name, Facts: haven.VMFacts{Policy: p, PolicyError: policyError}}
 	}
 	after := func(name string) haven.Policy { return haven.Policy{StartAfter: []haven.StartAfter{{VM: name}}} }
 	add("web", after("db"), "")

@@ -13,7 +13,7 @@ func TestGrownDeviceIsListedAgain(t *testing.T) {
 	}
 	w, vm := needsWorld(t, list("1024"))
 	devices, fetches, delay := "before", 0, w.delay
-	w.stale = func(_ haven.HostID, v HostView) HostView {
+	w.editView = func(_ haven.HostID, v HostView) HostView {
 		v.Capabilities.BlockDevicesSHA = devices
 		return v
 	}

@@ -18,20 +18,20 @@ func TestManagedGuestsLeaveTheLedger(t *testing.T) {
 	for _, optedIn := range []bool{false, true} {
 		w, vm := needsWorld(t, haven.VMNeeds{})
 		if optedIn {
-			w.must(t, ledger.SetWish{VM: vm.ID, Protect: ledger.ProtectYes, By: "op", At: w.now})
+			w.mustApply(t, ledger.SetWish{VM: vm.ID, Protect: ledger.ProtectYes, By: "op", At: w.now})
 		}
 		w.hosts["a"].manage(vm.ID) // as an upgraded agent reports it
 		if w.run(10 * time.Second); w.state.VMs[vm.ID] != nil {
 			t.Fatalf("opted in: %t; it is still in the ledger", optedIn)
 		}
-		w.must(t, ledger.SetMaintenance{Host: "a", On: true, VMs: ledger.MaintenanceMigrate, By: "op", At: w.now})
+		w.mustApply(t, ledger.SetMaintenance{Host: "a", On: true, VMs: ledger.MaintenanceMigrate, By: "op", At: w.now})
 		if w.run(10 * time.Second); w.state.VMs[vm.ID] != nil || len(w.running(vm.ID)) != 1 || w.running(vm.ID)[0] != "a" {
 			t.Errorf("maintenance took it along: it runs on %v", w.running(vm.ID))
 		}
 	}
 }
 
-// The guest's host died before its agent was upgraded, so only the stored definition tells.
+// The guest's host died before its agent was upgraded, so only the stored definition shows that it is managed.
 func TestManagedGuestOfADeadHostIsNotStarted(t *testing.T) {
 	w := newWorld()
 	w.cfg.ManagerOf = func(d ledger.Definition) haven.Manager {
@@ -59,10 +59,10 @@ func TestOnlyDefinitionsLeftBehindAreSetAside(t *testing.T) {
 	if w.kill("a"); hostOf(vm) != "b" || !setAside("a") || setAside("c") {
 		t.Fatalf("it runs on %q; set aside where it ran: %t, where an operator defined it: %t", hostOf(vm), setAside("a"), setAside("c"))
 	}
-	if w.must(t, ledger.SetArmed{By: "op", At: w.now}); setAside("a") {
+	if w.mustApply(t, ledger.SetArmed{By: "op", At: w.now}); setAside("a") {
 		t.Error("set aside while disarmed")
 	}
-	w.must(t, ledger.SetArmed{Armed: true, By: "op", At: w.now})
+	w.mustApply(t, ledger.SetArmed{Armed: true, By: "op", At: w.now})
 	if vm.Desired = ledger.DesiredStopped; setAside("a") {
 		t.Error("set aside while the VM is stopped")
 	}
@@ -71,7 +71,7 @@ func TestOnlyDefinitionsLeftBehindAreSetAside(t *testing.T) {
 	a.verdict = ""
 	delete(a.vms, vm.ID)
 	w.bootHost(a)
-	w.stale = func(_ haven.HostID, v HostView) HostView { v.Observed.ReportAt = w.now; return v }
+	w.editView = func(_ haven.HostID, v HostView) HostView { v.Observed.ReportAt = w.now; return v }
 	if w.run(10 * time.Second); setAside("a") {
 		t.Errorf("an operator's new definition is set aside where the old one was: stale on %v", vm.LeftoverDefinitionHosts)
 	}
@@ -85,7 +85,7 @@ func TestDefinitionsLeftBeforeLevel3AreStillStale(t *testing.T) {
 	id := w.addVM("web", w.hosts["a"], 512)
 	w.run(time.Second)
 	w.kill("a")
-	w.must(t, ledger.RaiseLevel{Level: ledger.StaleLevel, At: w.now})
+	w.mustApply(t, ledger.RaiseLevel{Level: ledger.StaleLevel, At: w.now})
 	w.run(time.Second)
 	for host, want := range map[haven.HostID]bool{"a": true, "b": false, "c": false} {
 		if got := w.state.IsLeftoverDefinition(w.state.VMs[id], host); got != want {

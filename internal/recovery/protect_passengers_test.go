@@ -7,13 +7,13 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// A passenger that is undefined loses no protection: it had none.
-func TestUndefinedPassenger(t *testing.T) {
-	for _, passenger := range []bool{true, false} {
+// A tracked unprotected VM that is undefined had no protection to lose.
+func TestUndefinedUnprotectedVMLosesNoProtection(t *testing.T) {
+	for _, unprotected := range []bool{true, false} {
 		m := New(Config{})
-		m.monitor.forgetVM(&ledger.VM{Name: "web", Unprotected: passenger})
-		if text := m.out.Notices[0].Text; strings.Contains(text, "no longer protected") == passenger {
-			t.Errorf("passenger %t: %s", passenger, text)
+		m.monitor.forgetVM(&ledger.VM{Name: "web", Unprotected: unprotected})
+		if text := m.out.Notices[0].Text; strings.Contains(text, "no longer protected") == unprotected {
+			t.Errorf("unprotected %t: %s", unprotected, text)
 		}
 	}
 }

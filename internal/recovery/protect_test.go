@@ -7,9 +7,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// What an older version did not read out of a definition is read again, and not
-// for ever when the host's agent is of that version too.
-func TestUnreadDefinitions(t *testing.T) {
+// Facts that an older version did not read from a definition are fetched again. That does not repeat endlessly if the
+// host's agent is of that version too.
+func TestFactsOfAnOlderVersionAreFetchedAgain(t *testing.T) {
 	w := newWorld()
 	w.log = func(string, ...any) {}
 	h := w.addHost("a", haven.RoleHypervisor)
@@ -31,7 +31,7 @@ func TestUnreadDefinitions(t *testing.T) {
 	old := Done{Action: FetchDefinition{Host: "a", VM: vm.ID}, Info: info, Definition: vm.Definition, Boot: vm.OwnerBoot}
 	m.protection.fetchDone(w.state, FetchDefinition{Host: "a", VM: vm.ID}, old)
 	if len(m.out.Commands) != 0 {
-		t.Errorf("an answer without news is committed: %v", m.out.Commands)
+		t.Errorf("an answer without a change is committed: %v", m.out.Commands)
 	}
 	info.DefinitionSHA = "another"
 	old.Info, old.Facts.Version = info, haven.FactsVersion

@@ -16,9 +16,8 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
-// hung is a cluster in which a host hangs and is fenced, with everything that
-// follows. It ends when nothing is left to do.
-func hung(w *world) {
+// runHangAndFence builds a cluster in which a host hangs and is fenced, and runs it until nothing is left to do.
+func runHangAndFence(w *world) {
 	for _, id := range []haven.HostID{"a", "b", "c"} {
 		w.addHost(id, haven.RoleHypervisor)
 	}
@@ -29,59 +28,59 @@ func hung(w *world) {
 	w.run(2 * time.Minute)
 }
 
-// settled says what is not as it should be when everything has calmed down.
-func settled(w *world) []string {
-	wrong := slices.Clone(w.broken)
-	for id, wanted := range w.users {
+// unsettled returns what is wrong once all faults are over.
+func unsettled(w *world) []string {
+	problems := slices.Clone(w.violations)
+	for id, wanted := range w.wantedRunning {
 		vm, at := w.state.VMs[id], w.running(id)
 		switch {
 		case vm == nil:
-			wrong = append(wrong, fmt.Sprintf("P7: %s was forgotten", w.names[id]))
+			problems = append(problems, fmt.Sprintf("P7: %s was forgotten", w.names[id]))
 		case (vm.Desired == ledger.DesiredRunning) != wanted:
-			// Its user changed his mind on a host that nobody heard of any more.
+			// Its user started or stopped it on a host that never reported again.
 		case wanted && (vm.Phase != ledger.PhaseOwned || len(at) != 1 || at[0] != vm.Owner):
-			wrong = append(wrong, fmt.Sprintf("P7: %s runs on %v; the ledger has %+v", w.names[id], at, vm))
+			problems = append(problems, fmt.Sprintf("P7: %s runs on %v; the ledger has %+v", w.names[id], at, vm))
 		case wanted && vm.Hold.Reason != "":
-			wrong = append(wrong, fmt.Sprintf("P9: %s runs and is held: %+v", w.names[id], vm.Hold))
+			problems = append(problems, fmt.Sprintf("P9: %s runs and is held: %+v", w.names[id], vm.Hold))
 		case !wanted && len(at) > 0:
-			wrong = append(wrong, fmt.Sprintf("%s was stopped by its user and runs on %v", w.names[id], at))
+			problems = append(problems, fmt.Sprintf("%s was stopped by its user and runs on %v", w.names[id], at))
 		}
 	}
 	for _, in := range w.state.OpenIncidents() {
-		wrong = append(wrong, fmt.Sprintf("P7: incident %s about %s is %s, held %+v", in.ID, in.Boot, in.Step, in.Hold))
+		problems = append(problems, fmt.Sprintf("P7: incident %s about %s is %s, held %+v", in.ID, in.Boot, in.Step, in.Hold))
 	}
-	return wrong
+	return problems
 }
 
-// P7: the master dies after any entry of the ledger, before any act or with acts
-// under way, and the next one finishes; or the entries do not come through.
-func TestMasterDiesAnywhere(t *testing.T) {
-	t.Run("off", func(t *testing.T) { dieAnywhere(t, haven.ActionOff) })
-	t.Run("reboot", func(t *testing.T) { dieAnywhere(t, haven.ActionReboot) })
+// P7: the master dies after any ledger entry, before its actions or during them, and the next master finishes. Or the
+// entry is not committed.
+func TestNextMasterFinishesAfterAnyLedgerEntry(t *testing.T) {
+	t.Run("off", func(t *testing.T) { failMasterAtEachEntry(t, haven.ActionOff) })
+	t.Run("reboot", func(t *testing.T) { failMasterAtEachEntry(t, haven.ActionReboot) })
 }
 
-func dieAnywhere(t *testing.T, action haven.FenceAction) {
+func failMasterAtEachEntry(t *testing.T, action haven.FenceAction) {
 	probe := newWorld()
 	probe.cfg.Action = action
 	probe.m = New(probe.cfg)
 	entries := 0
 	probe.commit = func([]ledger.Command) bool { entries++; return true }
-	if hung(probe); len(settled(probe)) > 0 || entries < 8 {
-		t.Fatalf("%d entries, %v", entries, settled(probe))
+	if runHangAndFence(probe); len(unsettled(probe)) > 0 || entries < 8 {
+		t.Fatalf("%d entries, %v", entries, unsettled(probe))
 	}
-	ways := map[string]func(w *world) bool{
-		"after the entry, before the acts": func(w *world) bool { w.in(0, w.mastered); return true },
-		"a moment later":                   func(w *world) bool { w.in(10*time.Millisecond, w.mastered); return true },
-		"with the entry":                   func(w *world) bool { w.in(0, w.mastered); return false },
-		"twice":                            func(w *world) bool { w.in(0, w.mastered); w.in(30*time.Millisecond, w.mastered); return true },
+	failures := map[string]func(w *world) bool{
+		"after the entry, before the actions": func(w *world) bool { w.after(0, w.newMaster); return true },
+		"a moment later":                      func(w *world) bool { w.after(10*time.Millisecond, w.newMaster); return true },
+		"with the entry":                      func(w *world) bool { w.after(0, w.newMaster); return false },
+		"twice":                               func(w *world) bool { w.after(0, w.newMaster); w.after(30*time.Millisecond, w.newMaster); return true },
 		"and is elected again": func(w *world) bool {
-			w.self = "again" // the acts of its earlier term still end, and it hears of them
-			w.in(10*time.Millisecond, w.mastered)
+			w.self = "again" // the actions of its earlier term still finish, and it gets their results
+			w.after(10*time.Millisecond, w.newMaster)
 			return true
 		},
-		"no: the entry is lost": func(*world) bool { return false },
+		"only the entry is lost": func(*world) bool { return false },
 	}
-	for name, way := range ways {
+	for name, fail := range failures {
 		t.Run(name, func(t *testing.T) {
 			for at := 1; at <= entries; at++ {
 				w := newWorld()
@@ -95,35 +94,34 @@ func dieAnywhere(t *testing.T, action haven.FenceAction) {
 				w.commit = func([]ledger.Command) bool {
 					if n++; n == at {
 						w.log("--- here")
-						return way(w)
+						return fail(w)
 					}
 					return true
 				}
-				hung(w)
-				wrong := settled(w)
+				runHangAndFence(w)
+				problems := unsettled(w)
 				for _, in := range w.state.Incidents {
 					if len(in.Attempts) > 1 {
-						wrong = append(wrong, fmt.Sprintf("%d power-offs for one hang", len(in.Attempts)))
+						problems = append(problems, fmt.Sprintf("%d power-offs for one hang", len(in.Attempts)))
 					}
 				}
-				if len(wrong) > 0 {
-					t.Fatalf("at entry %d of %d: %v\n%s", at, entries, wrong, transcript.String())
+				if len(problems) > 0 {
+					t.Fatalf("at entry %d of %d: %v\n%s", at, entries, problems, transcript.String())
 				}
 			}
 		})
 	}
 }
 
-// chaos turns a world into one in which everything may be late, lost or wrong,
-// as long as nobody lies about what he saw.
+// chaos is a world in which everything may be late, lost or wrong, except that no host falsifies an observation.
 type chaos struct {
 	*world
-	t       *rapid.T
-	rng     *rand.Rand
-	calm    bool
-	hosts   []haven.HostID
-	past    map[haven.HostID]HostView
-	outside int // VMs that lookOutside let go on
+	t          *rapid.T
+	rng        *rand.Rand
+	faultsOver bool
+	hosts      []haven.HostID
+	past       map[haven.HostID]HostView
+	outside    int // VMs that retryHeldVMs released
 }
 
 func newChaos(t *rapid.T) *chaos {
@@ -152,40 +150,40 @@ func newChaos(t *rapid.T) *chaos {
 	c.m = New(c.cfg)
 	c.run(10 * time.Second)
 	c.delay = func(Action) time.Duration {
-		if c.calm || c.rng.IntN(4) > 0 {
+		if c.faultsOver || c.rng.IntN(4) > 0 {
 			return 20 * time.Millisecond
 		}
 		return time.Duration(c.rng.IntN(3000)) * time.Millisecond
 	}
 	c.fence = func(*host) (bool, time.Duration, string) {
-		return c.calm || c.rng.IntN(2) == 0, time.Duration(c.rng.IntN(6000)) * time.Millisecond, "as it may be"
+		return c.faultsOver || c.rng.IntN(2) == 0, time.Duration(c.rng.IntN(6000)) * time.Millisecond, "random result"
 	}
 	c.commit = func([]ledger.Command) bool {
-		c.checkRoll()
-		return c.calm || c.rng.IntN(30) > 0
+		c.checkAbsenceSurvey()
+		return c.faultsOver || c.rng.IntN(30) > 0
 	}
-	c.stale = func(id haven.HostID, fresh HostView) HostView {
+	c.editView = func(id haven.HostID, fresh HostView) HostView {
 		old, ok := c.past[id]
-		if c.calm || !ok || c.rng.IntN(3) == 0 {
+		if c.faultsOver || !ok || c.rng.IntN(3) == 0 {
 			c.past[id] = fresh
 			return fresh
 		}
-		// The verdict and what it is about are of one moment; so is a report.
+		// A verdict and its subject are from one moment, and so is a report.
 		old.SuspectedFor = fresh.SuspectedFor
 		return old
 	}
 	return c
 }
 
-// checkRoll holds the short way to the word of all hosts against the long one (P1).
-func (c *chaos) checkRoll() {
+// checkAbsenceSurvey compares the shortcut for "absent on all hosts" with the hosts' individual answers (P1).
+func (c *chaos) checkAbsenceSurvey() {
 	r := c.m.inventories.survey
 	for id, vm := range c.state.VMs {
 		if vm.Phase != ledger.PhaseFreed || r.absent == nil || !r.since.After(c.m.inventories.phases[id].since) || r.present[id] {
 			continue
 		}
-		if said := c.m.inventories.presenceOf(c.state, vm); !said.complete() || len(said.present) > 0 || !slices.Equal(said.absent, r.absent) {
-			c.violation("P1: %s counts as absent everywhere, and the hosts say %+v", c.names[id], said)
+		if answers := c.m.inventories.presenceOf(c.state, vm); !answers.complete() || len(answers.present) > 0 || !slices.Equal(answers.absent, r.absent) {
+			c.violation("P1: %s counts as absent everywhere, but the hosts report %+v", c.names[id], answers)
 		}
 	}
 }
@@ -196,8 +194,7 @@ func (c *chaos) host(what string) *host { return c.world.hosts[c.hosts[c.int(len
 
 func (c *chaos) vm() haven.VMID { return vmID(fmt.Sprint("v", c.int(4, "VM"))) }
 
-// at returns the host on which a VM runs, if there is exactly one that nothing
-// else is happening to.
+// at returns the host on which a VM runs, if there is exactly one and no start is pending there.
 func (c *chaos) at(id haven.VMID) *host {
 	if on := c.running(id); len(on) == 1 && !c.world.hosts[on[0]].starting[id] {
 		return c.world.hosts[on[0]]
@@ -205,23 +202,23 @@ func (c *chaos) at(id haven.VMID) *host {
 	return nil
 }
 
-// event is one thing that happens.
+// event applies one random event.
 func (c *chaos) event() {
 	h := c.host("host")
 	kind := c.int(28, "event")
 	c.log("=== event %d on %s", kind, h.id)
 	switch kind {
-	case 0: // the power goes, and somebody notices
+	case 0: // a power cut that is detected
 		c.off(h)
 		h.verdict = haven.VerdictFailed
-	case 1: // it is proved off by readings
+	case 1: // BMC readings confirm that it is off
 		if !h.on {
 			h.verdict = haven.VerdictDead
 		}
 	case 2:
 		c.bootHost(h)
 		h.network = true
-	case 3: // a network that is gone, and a detector that is wrong about it
+	case 3: // its network fails, and the detector may be wrong about it
 		h.network = false
 		h.verdict = []haven.Verdict{haven.VerdictSuspect, haven.VerdictFailed, haven.VerdictPartitioned, haven.VerdictUnknown}[c.int(4, "verdict")]
 	case 4:
@@ -229,17 +226,17 @@ func (c *chaos) event() {
 		if h.on {
 			h.verdict = ""
 		}
-	case 21: // it arms its watchdog; or that has reset it, and somebody counted
+	case 21: // it arms its watchdog, or the watchdog has reset it and the countdown has ended
 		if h.on {
-			c.declare(h)
+			c.declareWatchdog(h)
 		} else if l := c.state.Hosts[h.id]; l.Boot == h.boot && l.Watchdog.Armed() {
-			c.fires(h)
+			c.fireWatchdog(h)
 			h.verdict = haven.VerdictFailed
 		}
 	case 5: // the agent dies, and comes back, perhaps without its directory
-		h.agent, h.told = false, false
+		h.agent, h.registered = false, false
 		lost := c.int(4, "loses its directory") == 0
-		c.in(time.Duration(c.rng.IntN(4000))*time.Millisecond, func() {
+		c.after(time.Duration(c.rng.IntN(4000))*time.Millisecond, func() {
 			if h.on && !h.agent {
 				h.agent = true
 				if h.inc++; lost {
@@ -251,22 +248,22 @@ func (c *chaos) event() {
 	case 6:
 		h.onOrder = []string{"", "", "refuse", "fail", "lose"}[c.int(5, "orders")]
 	case 7:
-		h.takes = time.Duration(c.int(30, "start takes")) * time.Second
+		h.startTakes = time.Duration(c.int(30, "start takes")) * time.Second
 	case 8:
 		h.partial = !h.partial
 	case 9:
-		h.mute = !h.mute
+		h.ignoresRequests = !h.ignoresRequests
 	case 10, 11:
-		c.mastered()
+		c.newMaster()
 		c.self = []haven.HostID{"m", "again"}[c.int(2, "again")]
-	case 12: // a user
+	case 12: // a user stops or starts a VM
 		id := c.vm()
 		if on := c.at(id); on != nil {
-			c.users[id] = false
+			c.wantedRunning[id] = false
 			c.set(on, id, haven.VMShutOff, "destroyed")
 		} else if vm := c.state.VMs[id]; vm != nil && vm.Desired == ledger.DesiredStopped && vm.Phase == ledger.PhaseOwned {
 			if o := c.world.hosts[vm.Owner]; o.on && o.boot == vm.OwnerBoot && !o.starting[id] {
-				c.users[id] = true
+				c.wantedRunning[id] = true
 				c.set(o, id, haven.VMRunning, "")
 			}
 		}
@@ -274,35 +271,35 @@ func (c *chaos) event() {
 		if id := c.vm(); c.at(id) != nil {
 			c.set(c.at(id), id, haven.VMCrashed, "crashed")
 		}
-	case 26: // a disk fails it, or its guest hangs; it may go on by itself, or fail again at once
+	case 26: // a disk fails or a guest hangs; the VM may recover by itself, or fail again at once
 		id := c.vm()
-		h.onTreat = []string{"", "", "refuse", "fails-again", "forget"}[c.int(5, "treatments")]
+		h.onRemediation = []string{"", "", "refuse", "fails-again", "forget"}[c.int(5, "remediations")]
 		if on := c.at(id); on != nil && on.vms[id].State == haven.VMRunning {
 			if trouble := c.int(3, "trouble"); trouble < 2 {
 				c.set(on, id, haven.VMPaused, []string{"io-error", "watchdog"}[trouble])
 			} else {
-				on.hangs[id] = true
+				on.hungGuests[id] = true
 			}
-			c.in(time.Duration(c.rng.IntN(30000))*time.Millisecond, func() {
-				delete(on.hangs, id)
+			c.after(time.Duration(c.rng.IntN(30000))*time.Millisecond, func() {
+				delete(on.hungGuests, id)
 				if on.on && on.vms[id].State == haven.VMPaused {
 					c.set(on, id, haven.VMRunning, "unpaused")
 				}
 			})
 		}
-	case 14: // a migration that takes its time
+	case 14: // a migration by hand
 		id := c.vm()
 		from, to := c.at(id), h
 		if from == nil || from == to || !to.on || to.vms[id].State.Present() && to.vms[id].State != "" {
 			return
 		}
 		c.migrate(id, from, to)
-	case 22: // who wants a VM elsewhere, or no more
+	case 22: // an operator requests or cancels a migration
 		_ = c.apply(ledger.AskMove{VM: c.vm(), Cancel: c.int(4, "cancel") == 0, Request: ledger.MoveWish{To: []haven.HostID{"", h.id}[c.int(2, "to")], By: "op", At: c.now}})
 	case 23: // planned work
 		how := []ledger.MaintenanceVMs{ledger.MaintenanceMigrate, ledger.MaintenanceMigrate, ledger.MaintenanceShutdown}[c.int(3, "how")]
 		_ = c.apply(ledger.SetMaintenance{Host: h.id, On: true, VMs: how, By: "op", At: c.now})
-	case 24: // it shuts down in good order, or that is called off
+	case 24: // it begins or cancels a clean shutdown
 		if h.on && h.agent {
 			h.leave = []haven.LeaveReason{haven.LeaveShutdown, haven.LeaveShutdown, haven.LeaveNone}[c.int(3, "leave")]
 		}
@@ -311,7 +308,7 @@ func (c *chaos) event() {
 		h.leave, h.verdict, h.readOff = haven.LeaveShutdown, haven.VerdictShutdown, true
 	case 25:
 		h.onMove, h.moveTakes = []string{"", "", "fail", "lost", "mute"}[c.int(5, "moves")], time.Duration(c.int(8, "move takes"))*time.Second
-	case 16: // an operator
+	case 16: // an operator begins or ends a maintenance
 		_ = c.apply(ledger.SetMaintenance{Host: h.id, On: c.int(2, "on") == 0, AllowStartElsewhere: c.int(4, "let go") == 0, By: "op", At: c.now})
 	case 17:
 		_ = c.apply(ledger.SetArmed{Armed: c.int(2, "arm") == 0, Now: c.int(3, "now") == 0, By: "op", At: c.now})
@@ -323,11 +320,11 @@ func (c *chaos) event() {
 	case 19: // it is cut off, and stops its VMs as configured
 		if h.on && h.agent {
 			h.network, h.verdict = false, haven.VerdictIsolated
-			c.in(time.Duration(c.rng.IntN(9000))*time.Millisecond, func() { c.release(h) })
+			c.after(time.Duration(c.rng.IntN(9000))*time.Millisecond, func() { c.release(h) })
 		}
 	case 20:
 		h.quarantine = []string{"", "flapping"}[c.int(2, "quarantine")]
-	case 15: // a beat that tells what is true now
+	case 15: // a heartbeat with the current list of VMs
 		b := &knowledge.Heartbeat{Complete: c.int(4, "complete") > 0, Boot: h.boot, Listed: at(c.now.Add(-time.Second))}
 		for id, info := range h.vms {
 			if info.State.Present() {
@@ -337,14 +334,13 @@ func (c *chaos) event() {
 		for id := range h.starting {
 			b.VMs = append(b.VMs, id)
 		}
-		if h.beat = b; !h.on || len(h.starting) > 0 {
-			h.beat = nil
+		if h.heartbeat = b; !h.on || len(h.starting) > 0 {
+			h.heartbeat = nil
 		}
 	}
 }
 
-// release is an isolated host that stops its VMs, unless it is not isolated any
-// more. It writes its beat when they are gone.
+// release simulates an isolated host that stops its VMs, unless the isolation has ended. It then writes a heartbeat.
 func (c *chaos) release(h *host) {
 	if h.network || !h.on || !h.agent || len(h.starting) > 0 {
 		return
@@ -359,7 +355,7 @@ func (c *chaos) release(h *host) {
 			b.VMs = append(b.VMs, id)
 		}
 	}
-	h.beat = b
+	h.heartbeat = b
 }
 
 func (c *chaos) migrate(id haven.VMID, from, to *host) {
@@ -368,7 +364,7 @@ func (c *chaos) migrate(id haven.VMID, from, to *host) {
 	info := from.vms[id]
 	info.State = haven.VMIncoming
 	to.vms[id] = info
-	c.in(time.Duration(c.rng.IntN(8000))*time.Millisecond, func() {
+	c.after(time.Duration(c.rng.IntN(8000))*time.Millisecond, func() {
 		alive := from.on && from.vms[id].State == haven.VMMigrating
 		arrived := to.on && to.boot == boot && to.vms[id].State == haven.VMIncoming
 		switch {
@@ -383,47 +379,47 @@ func (c *chaos) migrate(id haven.VMID, from, to *host) {
 	})
 }
 
-// heal ends all trouble and gives the machine time.
+// heal ends all faults and gives the Machine time to recover.
 func (c *chaos) heal() {
 	c.log("=== healed")
-	c.calm = true
+	c.faultsOver = true
 	_ = c.apply(ledger.SetArmed{Armed: true, By: "op", At: c.now})
 	for _, id := range c.hosts {
 		_ = c.apply(ledger.SetMaintenance{Host: id, By: "op", At: c.now})
 		h := c.world.hosts[id]
-		h.quarantine, h.onStop, h.onMove, h.onTreat, h.leave = "", "", "", "", haven.LeaveNone
+		h.quarantine, h.onStop, h.onMove, h.onRemediation, h.leave = "", "", "", "", haven.LeaveNone
 		for vm, info := range h.vms {
-			if info.State == haven.VMStopping { // the process comes out of the kernel
+			if info.State == haven.VMStopping { // the process leaves the kernel
 				c.set(h, vm, haven.VMShutOff, "destroyed")
 			}
 		}
 	}
 	for _, id := range c.hosts {
 		h := c.world.hosts[id]
-		h.network, h.partial, h.mute, h.onOrder, h.takes, h.beat = true, false, false, "", 300*time.Millisecond, nil
+		h.network, h.partial, h.ignoresRequests, h.onOrder, h.startTakes, h.heartbeat = true, false, false, "", 300*time.Millisecond, nil
 		lostOrder := slices.ContainsFunc(c.state.VMIDs(), func(id haven.VMID) bool {
 			vm := c.state.VMs[id]
 			return vm.Phase == ledger.PhaseOrdered && vm.Owner == h.id && vm.Order.TargetState != h.state
 		})
-		if !h.on || c.state.Hosts[id].ProvedDead() || lostOrder { // an operator looks after these
+		if !h.on || c.state.Hosts[id].ProvedDead() || lostOrder { // an operator boots these
 			c.bootHost(h)
 		}
-		if h.agent, h.verdict = true, ""; !h.told {
+		if h.agent, h.verdict = true, ""; !h.registered {
 			c.register(h)
 		}
 	}
 	for range 180 {
-		if c.run(time.Minute); len(settled(c.world)) == 0 {
+		if c.run(time.Minute); len(unsettled(c.world)) == 0 {
 			break
 		}
-		c.lookOutside()
+		c.retryHeldVMs()
 	}
-	c.run(time.Minute) // and it stays so
+	c.run(time.Minute) // The state must be stable.
 }
 
-// lookOutside is an operator who is told that a VM may run outside the cluster, and knows
-// that it does not.
-func (c *chaos) lookOutside() {
+// retryHeldVMs simulates an operator who retries each VM that is held because it may run outside the cluster, and who
+// knows that it does not.
+func (c *chaos) retryHeldVMs() {
 	for _, id := range c.state.VMIDs() {
 		if vm := c.state.VMs[id]; vm.MayRunUnseen() && len(c.running(id)) == 0 {
 			c.outside++
@@ -432,10 +428,9 @@ func (c *chaos) lookOutside() {
 	}
 }
 
-// P1, P2, P7, P8: random troubles, late and lost answers, lost entries and
-// masters that come and go. Nothing runs twice, nothing is proved that is not so,
-// and in the end everything runs and every incident is closed.
-func TestChaos(t *testing.T) {
+// P1, P2, P7, P8: random faults, late and lost answers, lost entries and changing masters. No VM runs twice and no proof
+// is false. In the end all VMs run and every incident is closed.
+func TestRandomFaultsKeepTheSafetyRules(t *testing.T) {
 	orders, proofs, outside, runs := 0, 0, 0, 0
 	property.Check(t, func(t *rapid.T) {
 		c := newChaos(t)
@@ -456,8 +451,8 @@ func TestChaos(t *testing.T) {
 			c.run(time.Duration(c.int(6000, "pause")) * time.Millisecond)
 		}
 		c.heal()
-		if wrong := settled(c.world); len(wrong) > 0 {
-			t.Fatalf("%s\n%s", strings.Join(wrong, "\n"), transcript.String())
+		if problems := unsettled(c.world); len(problems) > 0 {
+			t.Fatalf("%s\n%s", strings.Join(problems, "\n"), transcript.String())
 		}
 	}, func(lacks property.Lacks) {
 		if !testing.Short() && (orders < 20 || proofs < 5) {

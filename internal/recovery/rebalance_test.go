@@ -35,8 +35,8 @@ func newQuietPair() *quietPair {
 	return p
 }
 
-// onlyUnchanged checks that something holds for a new pair, and not after any of the changes.
-func onlyUnchanged(t *testing.T, holds func(p *quietPair, change func()) bool, changes map[string]func(*quietPair)) {
+// checkOnlyUnchanged checks that something holds for a new pair, and not after any of the changes.
+func checkOnlyUnchanged(t *testing.T, holds func(p *quietPair, change func()) bool, changes map[string]func(*quietPair)) {
 	t.Helper()
 	changes["unchanged"] = func(*quietPair) {}
 	for name, change := range changes {
@@ -47,8 +47,8 @@ func onlyUnchanged(t *testing.T, holds func(p *quietPair, change func()) bool, c
 	}
 }
 
-func TestRebalanceLeavesAlone(t *testing.T) {
-	onlyUnchanged(t, func(p *quietPair, change func()) bool {
+func TestRebalanceSkipsVMsThatShouldNotMove(t *testing.T) {
+	checkOnlyUnchanged(t, func(p *quietPair, change func()) bool {
 		change()
 		return len(vmrestart.Rebalance(NewPlanningInput(p.s, p.in, p.cfg).Balance(p.s, p.in, p.cfg, 1)).Moves) > 0
 	}, map[string]func(*quietPair){
@@ -64,8 +64,8 @@ func TestRebalanceLeavesAlone(t *testing.T) {
 	})
 }
 
-func TestRebalanceRequest(t *testing.T) {
-	onlyUnchanged(t, func(p *quietPair, change func()) bool {
+func TestRebalanceMovesOnlyWithAValidApproval(t *testing.T) {
+	checkOnlyUnchanged(t, func(p *quietPair, change func()) bool {
 		p.s.Rebalance = &ledger.Rebalance{N: 1, Moves: []ledger.RebalanceMove{{VM: "vm", From: "a", To: "b"}}, ApprovedIn: p.in.Term, ApprovedAt: p.in.Now}
 		change()
 		want, ok := dryRun(p.s, p.in, p.cfg).migrations.requestFor(p.s, p.vm)
@@ -81,8 +81,8 @@ func TestRebalanceRequest(t *testing.T) {
 	})
 }
 
-func TestRebalanceAutoDue(t *testing.T) {
-	onlyUnchanged(t, func(p *quietPair, change func()) bool {
+func TestAutomaticRebalanceWaitsForAQuietCluster(t *testing.T) {
+	checkOnlyUnchanged(t, func(p *quietPair, change func()) bool {
 		var c RebalanceClock
 		c.AutoDue(p.s, p.in, p.cfg)
 		p.in.Now = p.in.Now.Add(p.cfg.FailbackDelay + failbackLead)
@@ -100,8 +100,8 @@ func TestRebalanceAutoDue(t *testing.T) {
 	})
 }
 
-func TestRebalanceOverload(t *testing.T) {
-	onlyUnchanged(t, func(p *quietPair, change func()) bool {
+func TestOnlyLastingLoadCountsAsCPUPressure(t *testing.T) {
+	checkOnlyUnchanged(t, func(p *quietPair, change func()) bool {
 		view := p.in.Hosts["a"]
 		view.Usage = &usage.Report{Full: true, Mean: 900, Latest: 900, Other: 400, VMs: map[haven.VMID]int{"vm": 500}}
 		p.in.Hosts["a"] = view

@@ -11,21 +11,21 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// script plays lines of a script, and fails at the first broken promise.
+// script runs lines of a script, and fails at the first violated safety rule.
 func (w *world) script(t *testing.T, lines ...string) {
 	t.Helper()
 	for _, line := range lines {
 		if err := w.do(strings.Fields(line)); err != nil {
 			t.Fatalf("%q: %v", line, err)
 		}
-		if len(w.broken) > 0 {
-			t.Fatalf("%q: %v", line, w.broken)
+		if len(w.violations) > 0 {
+			t.Fatalf("%q: %v", line, w.violations)
 		}
 	}
 }
 
-// watched keeps what the world logs.
-func watched() (*world, func(part string) int) {
+// worldWithLog returns a world, and a function that counts the lines of its log that contain a text.
+func worldWithLog() (*world, func(part string) int) {
 	w := newWorld()
 	var lines []string
 	w.log = func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
@@ -44,13 +44,12 @@ func (w *world) ownerOf(name string) string {
 	return fmt.Sprintf("%s %s", vm.Phase, vm.Owner)
 }
 
-// A host that was fenced is the only one with room when it comes back: it gets the
-// VM when it has registered and said that it does not have it, and, where that is
-// configured, not before an operator released it, whoever is master.
-func TestFencedHostWaits(t *testing.T) {
+// A fenced host comes back as the only one with room. It gets the VM once it has registered and reported that it does
+// not run the VM. With manual release it also waits for an operator, whichever host is master.
+func TestFencedHostGetsVMsOnlyAfterItsReportAndRelease(t *testing.T) {
 	for _, manual := range []bool{false, true} {
 		t.Run(fmt.Sprintf("manual %v", manual), func(t *testing.T) {
-			w, logged := watched()
+			w, logged := worldWithLog()
 			w.script(t, "cluster a b c", "vm web a")
 			w.cfg.editHost("a", func(hc *HostConfig) { hc.ManualRelease = manual })
 			w.m = New(w.cfg)
@@ -58,31 +57,31 @@ func TestFencedHostWaits(t *testing.T) {
 			if got := w.ownerOf("web"); got != "freed a" || !w.state.Hosts["a"].ProvedDead() {
 				t.Fatalf("after the fence: %s", got)
 			}
-			// It has booted, and its agent does not reach the master yet; then it is
-			// registered, and does not say what it has.
+			// It has booted, but its agent does not reach the master yet. Then it is registered, but does not list its
+			// VMs.
 			w.bootHost(w.hosts["a"])
-			w.hosts["a"].mute = true
+			w.hosts["a"].ignoresRequests = true
 			w.script(t, "run 30s")
 			if got := w.ownerOf("web"); got != "freed a" {
 				t.Fatalf("while it is not registered: %s", got)
 			}
 			w.script(t, "heard a")
-			w.hosts["a"].mute = true
+			w.hosts["a"].ignoresRequests = true
 			w.script(t, "run 30s")
 			if got := w.ownerOf("web"); got != "freed a" {
-				t.Fatalf("before its word: %s", got)
+				t.Fatalf("before its report: %s", got)
 			}
-			w.hosts["a"].mute = false
+			w.hosts["a"].ignoresRequests = false
 			w.script(t, "run 30s")
 			if !manual {
 				if got := w.ownerOf("web"); got != "owned a" {
-					t.Errorf("after its word: %s", got)
+					t.Errorf("after its report: %s", got)
 				}
 				return
 			}
 			for range 2 {
 				if got := w.ownerOf("web"); got != "freed a" || logged("alarm awaits-release") == 0 {
-					t.Fatalf("before the release: %s, told %d times", got, logged("alarm awaits-release"))
+					t.Fatalf("before the release: %s, reported %d times", got, logged("alarm awaits-release"))
 				}
 				w.script(t, "master", "run 2m")
 			}
@@ -97,31 +96,31 @@ func TestFencedHostWaits(t *testing.T) {
 	}
 }
 
-// P2: a host of which a device seems to be another host's is not powered off, by no
-// master, before that is resolved; nothing of this is silent.
-func TestWrongDeviceIsNotFenced(t *testing.T) {
+// P2: no master powers off a host whose device seems to belong to another host, until that is resolved. The problem is
+// reported.
+func TestHostWithADoubtfulDeviceIsNotFenced(t *testing.T) {
 	doubt := ledger.DoubtDevices{Host: "a", Doubts: []ledger.DeviceDoubt{{Device: "bmc", GUID: "ff00", Why: "its GUID ff00 is not the UUID a123 of a"}}}
-	distrust := ledger.LearnPower{Host: "a", GUID: "a123", Distrust: "it said off while the host lived on"}
+	distrust := ledger.LearnPower{Host: "a", GUID: "a123", Distrust: "it reported off while the host was running"}
 	t.Run("doubted", func(t *testing.T) {
-		wrongDeviceIsNotFenced(t, doubt, "device bmc: its GUID ff00 is not the UUID a123 of a")
+		checkHostIsNotFenced(t, doubt, "device bmc: its GUID ff00 is not the UUID a123 of a")
 	})
 	t.Run("distrusted", func(t *testing.T) {
-		wrongDeviceIsNotFenced(t, distrust, "its fence device is not trusted: it said off while the host lived on")
+		checkHostIsNotFenced(t, distrust, "its fence device is not trusted: it reported off while the host was running")
 	})
 }
 
-func wrongDeviceIsNotFenced(t *testing.T, lesson ledger.Command, why string) {
-	w, logged := watched()
+func checkHostIsNotFenced(t *testing.T, command ledger.Command, why string) {
+	w, logged := worldWithLog()
 	w.script(t, "cluster a b c", "vm web a", "run 1s")
-	if err := w.apply(lesson); err != nil {
+	if err := w.apply(command); err != nil {
 		t.Fatal(err)
 	}
 	w.script(t, "run 1s")
 	if logged("alarm fence-device-mismatch: a: "+why) != 1 {
-		t.Error("nobody was told before it was needed")
+		t.Error("the mismatch was not reported before the failure")
 	}
 	w.script(t, "silent a", "verdict a failed", "run 1m", "master", "run 10m")
-	if n := logged("act    power off"); n != 0 {
+	if n := logged("action power off"); n != 0 {
 		t.Fatalf("%d power-offs", n)
 	}
 	in := w.state.OpenIncidents()[0]
@@ -132,16 +131,15 @@ func wrongDeviceIsNotFenced(t *testing.T, lesson ledger.Command, why string) {
 		t.Fatal(err)
 	}
 	w.script(t, "run 1m")
-	if got := w.ownerOf("web"); logged("act    power off a") != 1 || got == "freed a" || strings.HasSuffix(got, " a") {
-		t.Errorf("after the operator's word: %d power-offs, web is %s", logged("act    power off a"), got)
+	if got := w.ownerOf("web"); logged("action power off a") != 1 || got == "freed a" || strings.HasSuffix(got, " a") {
+		t.Errorf("after the operator cleared it: %d power-offs, web is %s", logged("action power off a"), got)
 	}
 }
 
-// A host that an operator powers off stays off, although action is reboot and Haven
-// had decided to power it off as well.
-func TestOperatorsOffStaysOff(t *testing.T) {
+// The action is reboot, and Haven had also decided to power the host off.
+func TestHostThatAnOperatorPoweredOffStaysOff(t *testing.T) {
 	for _, operator := range []bool{false, true} {
-		w, logged := watched()
+		w, logged := worldWithLog()
 		w.script(t, "cluster a b c", "vm web a", "run 1s")
 		w.cfg.Action = haven.ActionReboot
 		w.m = New(w.cfg)
@@ -154,33 +152,32 @@ func TestOperatorsOffStaysOff(t *testing.T) {
 		if got := w.ownerOf("web"); got == "freed a" || strings.HasSuffix(got, " a") {
 			t.Fatalf("web is %s", got)
 		}
-		if on := logged("act    switch on a") > 0; on == operator {
+		if on := logged("action switch on a") > 0; on == operator {
 			t.Errorf("powered off by an operator: %v; switched on: %v", operator, on)
 		}
 		if why := w.m.fencing.whyStaysOff(w.state, w.state.Hosts["a"], &ledger.Incident{Host: "a", OpenedAt: w.now.Add(-5 * time.Minute)}); strings.Contains(why, "powered off by maria") != operator {
-			t.Errorf("powered off by an operator: %v; told why it stays off: %q", operator, why)
+			t.Errorf("powered off by an operator: %v; reason to stay off: %q", operator, why)
 		}
 	}
 }
 
-// P6: of incidents at one time, exactly as many hosts are powered off as the limit
-// allows, however many masters there are in between, and those that were begun are
-// gone on with.
-func TestCapOverMasters(t *testing.T) {
+// P6: of simultaneous incidents, exactly as many hosts are powered off as the limit allows, however often the master
+// changes. Power-offs that have begun are continued.
+func TestPowerOffLimitHoldsAcrossMasters(t *testing.T) {
 	for limit := 1; limit <= 3; limit++ {
 		for _, changes := range []int{0, 1, 5} {
 			t.Run(fmt.Sprintf("limit %d, %d changes", limit, changes), func(t *testing.T) {
-				w, logged := watched()
+				w, logged := worldWithLog()
 				w.script(t, "cluster a b c d e f g h", fmt.Sprintf("cap %d", limit), "run 1s", "bmc fails 3s")
 				w.script(t, "silent a", "silent b", "silent c", "verdict a failed", "verdict b failed", "verdict c failed", "run 1500ms")
 				for range changes {
 					w.script(t, "master", "run 2500ms") // in the middle of a fence
 				}
 				w.script(t, "run 5m")
-				hit, held := 0, 0
+				poweredOff, held := 0, 0
 				for _, id := range []string{"a", "b", "c"} {
-					if logged("act    power off "+id) > 0 {
-						hit++
+					if logged("action power off "+id) > 0 {
+						poweredOff++
 					}
 				}
 				for _, in := range w.state.OpenIncidents() {
@@ -188,13 +185,13 @@ func TestCapOverMasters(t *testing.T) {
 						held++
 					}
 				}
-				if hit != limit || held != 3-limit || len(w.state.Fences) != limit {
-					t.Errorf("%d hosts were powered off, %d are held, %d are counted", hit, held, len(w.state.Fences))
+				if poweredOff != limit || held != 3-limit || len(w.state.Fences) != limit {
+					t.Errorf("%d hosts were powered off, %d are held, %d are counted", poweredOff, held, len(w.state.Fences))
 				}
 				w.script(t, "master", "bmc off 2s", "run 6m")
 				for _, id := range []haven.HostID{"a", "b", "c"} {
-					if proved := w.state.Hosts[id].ProvedDead(); proved != (logged("act    power off "+string(id)) > 0) {
-						t.Errorf("%s: proved dead %v", id, proved)
+					if proved := w.state.Hosts[id].ProvedDead(); proved != (logged("action power off "+string(id)) > 0) {
+						t.Errorf("%s: confirmed off: %v", id, proved)
 					}
 				}
 				if len(w.state.Fences) != limit {
@@ -205,10 +202,9 @@ func TestCapOverMasters(t *testing.T) {
 	}
 }
 
-// One host's own limit stands for it instead of the others', and never allows more
-// than the cluster's.
-func TestHostCaps(t *testing.T) {
-	w, logged := watched()
+// A host's own limit replaces the default for hosts, but never allows more than the cluster's limit.
+func TestHostPowerOffLimitOverridesTheDefault(t *testing.T) {
+	w, logged := worldWithLog()
 	w.cfg.PowerOffLimit = fencing.Limit{Count: 5, Window: 24 * time.Hour}
 	w.cfg.HostPowerOffLimit = fencing.Limit{Count: 3, Window: 24 * time.Hour}
 	w.cfg.editHost("a", func(hc *HostConfig) { hc.PowerOffLimit = &fencing.Limit{Count: 1, Window: 24 * time.Hour} })
@@ -219,17 +215,16 @@ func TestHostCaps(t *testing.T) {
 		w.script(t, "silent "+id, "verdict "+id+" failed", "run 20s", "boot "+id, "heard "+id, "run 20s")
 	}
 	for id, want := range map[string]int{"a": 1, "b": 4, "c": 0} {
-		if got := logged("act    power off " + id); got != want {
+		if got := logged("action power off " + id); got != want {
 			t.Errorf("%s was powered off %d times, want %d", id, got, want)
 		}
 	}
 }
 
-// P9: what a hold says of the watchdog is so as long as it stands, whoever is master:
-// a proof that cannot come is not to be waited for, and one that comes is not to be
-// forestalled by a person. It costs no flood of entries, and begins no new hold.
-func TestHoldSaysHowTheWatchdogStands(t *testing.T) {
-	w, logged := watched()
+// P9: a hold's text about the watchdog stays current, whichever host is master. An operator should neither wait for a
+// proof that cannot come, nor preempt one that will. The updates neither flood the ledger nor begin a new hold.
+func TestHoldReportsTheCurrentWatchdogState(t *testing.T) {
+	w, logged := worldWithLog()
 	w.script(t, "cluster a b c", "vm web a", "run 1s", "watchdog a armed", "silent a", "verdict a failed", "bmc fails", "run 100s")
 	h := w.hosts["a"]
 	hold := func() haven.Hold { return w.state.Incidents[w.state.Hosts["a"].Incident].Hold }
@@ -239,18 +234,18 @@ func TestHoldSaysHowTheWatchdogStands(t *testing.T) {
 	}
 	w.script(t, "watchdog a uncountable")
 	uncountable := h.watchdog
-	for _, tc := range []struct{ name, says, not string }{
+	for _, tc := range []struct{ name, want, other string }{
 		{"nobody reads the store", uncountable, awaited},
 		{"it is read again", awaited, uncountable},
 	} {
-		h.watchdog = tc.says
-		w.m = New(w.cfg) // another master, who begins the fence anew
+		h.watchdog = tc.want
+		w.m = New(w.cfg) // another master, which begins the fence again
 		w.script(t, "run 6s")
-		h.watchdog = tc.not // and something in between
+		h.watchdog = tc.other // the state changes in between
 		w.script(t, "run 6s")
-		h.watchdog = tc.says
+		h.watchdog = tc.want
 		w.script(t, "run 11s")
-		if got := hold().Detail; !strings.Contains(got, tc.says) || strings.Contains(got, tc.not) || strings.Count(got, "its watchdog") != 1 {
+		if got := hold().Detail; !strings.Contains(got, tc.want) || strings.Contains(got, tc.other) || strings.Count(got, "its watchdog") != 1 {
 			t.Errorf("%s: %s", tc.name, got)
 		}
 	}

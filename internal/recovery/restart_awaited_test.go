@@ -8,9 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// What others wait for is asked of its host while somebody waits, or may soon, and
-// not otherwise.
-func TestAwaited(t *testing.T) {
+// A host is asked about a start condition only while a VM waits for it, or soon may.
+func TestStartConditionsAreCheckedOnlyWhileAwaited(t *testing.T) {
 	id := func(name string) haven.VMID { return vmID(name) }
 	s := ledger.New("")
 	s.Hosts["a"], s.Hosts["b"] = &ledger.Host{ID: "a"}, &ledger.Host{ID: "b"}

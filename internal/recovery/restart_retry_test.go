@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// When and how a VM is started again follows from the ledger alone.
-func TestNextTry(t *testing.T) {
+// When and where a VM is started again follows from the ledger alone.
+func TestNextStartFollowsFromTheAttempts(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	fail := func(ago time.Duration) ledger.Attempt {
 		return ledger.Attempt{Epoch: 5, Host: "b", Status: haven.OrderFailed, At: now.Add(-ago), Since: now.Add(-ago), Detail: "no"}
@@ -32,20 +32,20 @@ func TestNextTry(t *testing.T) {
 	}
 	with := func(all []ledger.Attempt, more ...ledger.Attempt) []ledger.Attempt { return append(all, more...) }
 	for _, tt := range []struct {
-		name      string
-		by        ledger.FreedBy
-		attempts  []ledger.Attempt
-		forgiven  haven.Epoch
-		want      nextTry
-		wantSpent bool
+		name       string
+		by         ledger.FreedBy
+		attempts   []ledger.Attempt
+		resetEpoch haven.Epoch
+		want       nextTry
+		wantGiveUp bool
 	}{
 		{name: "its host died", by: ledger.FreedByProof, attempts: times(6, fail(time.Minute))},
 		{name: "first failure", by: ledger.FreedByFailure, attempts: times(1, fail(0))},
 		{name: "second", by: ledger.FreedByFailure, attempts: times(2, fail(0)), want: nextTry{pause: 15 * time.Second}},
 		{name: "sixth", by: ledger.FreedByFailure, attempts: times(6, fail(0)), want: nextTry{pause: 15 * time.Minute}},
-		{name: "seventh", by: ledger.FreedByFailure, attempts: times(7, fail(0)), wantSpent: true},
-		{name: "however long they took", by: ledger.FreedByFailure, attempts: times(7, fail(5*time.Hour)), wantSpent: true},
-		{name: "forgiven", by: ledger.FreedByFailure, attempts: times(7, fail(0)), forgiven: 5},
+		{name: "seventh", by: ledger.FreedByFailure, attempts: times(7, fail(0)), wantGiveUp: true},
+		{name: "however long they took", by: ledger.FreedByFailure, attempts: times(7, fail(5*time.Hour)), wantGiveUp: true},
+		{name: "attempts were reset", by: ledger.FreedByFailure, attempts: times(7, fail(0)), resetEpoch: 5},
 		{name: "a refusal", by: ledger.FreedByRefusal, attempts: with(times(6, fail(0)), refusal), want: nextTry{pause: time.Second}},
 		{name: "many refusals", by: ledger.FreedByRefusal, attempts: times(90, refusal), want: nextTry{pause: maxRefusalPause}},
 		{name: "a lock", by: ledger.FreedByFailure, attempts: with(times(5, fail(0)), lock(time.Minute)), want: nextTry{pause: LockRetry}},
@@ -54,23 +54,22 @@ func TestNextTry(t *testing.T) {
 		{name: "for the third time", by: ledger.FreedByGone, attempts: times(3, ended(0)), want: nextTry{inPlace: true}},
 		{name: "for the fourth time", by: ledger.FreedByGone, attempts: times(4, ended(0))},
 		{name: "for the fifth time", by: ledger.FreedByGone, attempts: times(5, ended(0)), want: nextTry{pause: 15 * time.Second}},
-		{name: "too often", by: ledger.FreedByGone, attempts: times(10, ended(0)), wantSpent: true},
+		{name: "too often", by: ledger.FreedByGone, attempts: times(10, ended(0)), wantGiveUp: true},
 		{name: "and cannot be started there", by: ledger.FreedByFailure, attempts: []ledger.Attempt{ended(0), fail(0)}},
 		{name: "long ago", by: ledger.FreedByGone, attempts: with(times(9, ended(2*time.Hour)), ended(0)), want: nextTry{inPlace: true}},
 	} {
-		vm := &ledger.VM{Attempts: tt.attempts, AttemptsResetEpoch: tt.forgiven, Freed: &ledger.Freed{By: tt.by, At: now}, QueuedAt: now.Add(-6 * time.Hour)}
+		vm := &ledger.VM{Attempts: tt.attempts, AttemptsResetEpoch: tt.resetEpoch, Freed: &ledger.Freed{By: tt.by, At: now}, QueuedAt: now.Add(-6 * time.Hour)}
 		if tt.by == ledger.FreedByGone {
 			vm.QueuedAt = now
 		}
 		got := nextTryOf(vm, haven.DefaultRestartsInPlace, now)
-		if spent := got.giveUpReason != ""; spent != tt.wantSpent || got.pause != tt.want.pause || got.inPlace != tt.want.inPlace {
+		if givesUp := got.giveUpReason != ""; givesUp != tt.wantGiveUp || got.pause != tt.want.pause || got.inPlace != tt.want.inPlace {
 			t.Errorf("%s: %+v, want %+v", tt.name, got, tt.want)
 		}
 	}
 }
 
-// The page tells the schedule as it is.
-func TestRetryTable(t *testing.T) {
+func TestDocumentedRetryScheduleMatchesTheCode(t *testing.T) {
 	data, err := os.ReadFile("../../docs/reference/placement.md")
 	if err != nil {
 		t.Fatal(err)

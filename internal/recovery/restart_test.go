@@ -32,10 +32,10 @@ func TestLongQueueIsPlannedByPriorityInWholeGroups(t *testing.T) {
 	}
 }
 
-// TestLongQueueHoldsNobodyUp guards P7: a VM is started behind more than one plan's worth
-// of VMs that fit nowhere.
-func TestLongQueueHoldsNobodyUp(t *testing.T) {
-	l, last := newLarge(t, 1, planAtOnce+1), vmID("vm-0000-00")
+// TestLongQueueDoesNotStarveAVM guards P7: a VM is started even if more VMs than one plan takes are ahead of it and fit
+// nowhere.
+func TestLongQueueDoesNotStarveAVM(t *testing.T) {
+	l, last := newLargeCluster(t, 1, planAtOnce+1), vmID("vm-0000-00")
 	l.boot(t, 0, 2)
 	l.store.View(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range s.VMs {

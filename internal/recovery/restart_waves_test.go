@@ -13,17 +13,16 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
-// mayStart is the dumb twin of the start order: it knows nothing of chains. A VM is
-// ordered only when each VM that it names runs, as asked for, or cannot be waited for,
-// or at least its time has passed.
-func mayStart(w *world, id haven.VMID, died time.Time, runs map[haven.VMID]time.Time, circle func(a, b haven.VMID) bool) error {
+// mayStart is a naive reference for the start order, which ignores chains. A VM may be ordered only if each of its
+// dependencies is ready, cannot be waited for, or has timed out.
+func mayStart(w *world, id haven.VMID, died time.Time, runs map[haven.VMID]time.Time, inCycle func(a, b haven.VMID) bool) error {
 	vm := w.state.VMs[id]
 	for _, after := range w.state.PolicyOf(vm).StartAfter {
 		other := vmID(after.VM)
 		_, delay, _ := after.Ready.Parse()
 		since, up := runs[other]
 		switch {
-		case w.state.VMs[other] == nil || !w.users[other] || circle(id, other):
+		case w.state.VMs[other] == nil || !w.wantedRunning[other] || inCycle(id, other):
 		case up && w.now.Sub(since) >= time.Duration(delay)*time.Second:
 		case w.now.Sub(died) >= time.Duration(after.Timeout())*time.Second:
 		default:
@@ -33,14 +32,14 @@ func mayStart(w *world, id haven.VMID, died time.Time, runs map[haven.VMID]time.
 	return nil
 }
 
-// No VM is started before what it waits for, unless that cannot be or the time is up,
-// whatever masters die meanwhile; and in the end all run.
-func TestStartOrder(t *testing.T) {
+// No VM starts before its dependencies, unless they cannot be waited for or have timed out, however often the master
+// changes. In the end all VMs run.
+func TestNoVMStartsBeforeItsDependencies(t *testing.T) {
 	waited := 0
 	property.Check(t, func(t *rapid.T) {
 		w := newWorld()
 		for _, id := range []haven.HostID{"a", "b", "c"} {
-			w.addHost(id, haven.RoleHypervisor).takes = time.Duration(rapid.IntRange(1, 20).Draw(t, "takes")) * 500 * time.Millisecond
+			w.addHost(id, haven.RoleHypervisor).startTakes = time.Duration(rapid.IntRange(1, 20).Draw(t, "takes")) * 500 * time.Millisecond
 		}
 		const n = 6
 		names := make([]string, n)
@@ -79,7 +78,7 @@ func TestStartOrder(t *testing.T) {
 			}
 			return false
 		}
-		circle := func(a, b haven.VMID) bool { return reaches(b, a, map[haven.VMID]bool{}) }
+		inCycle := func(a, b haven.VMID) bool { return reaches(b, a, map[haven.VMID]bool{}) }
 		runs := map[haven.VMID]time.Time{}
 		var transcript strings.Builder
 		w.log = func(format string, args ...any) {
@@ -87,9 +86,9 @@ func TestStartOrder(t *testing.T) {
 		}
 		if one := rapid.IntRange(0, 2*n).Draw(t, "stopped"); one < n {
 			id := vmID(names[one])
-			for _, h := range w.sorted() {
+			for _, h := range w.sortedHosts() {
 				if h.vms[id].State == haven.VMRunning {
-					w.users[id] = false
+					w.wantedRunning[id] = false
 					w.set(h, id, haven.VMShutOff, "destroyed")
 				}
 			}
@@ -107,30 +106,30 @@ func TestStartOrder(t *testing.T) {
 				} else if runs[id].IsZero() {
 					runs[id] = w.now
 					if on[0] == w.state.VMs[id].Owner && w.state.VMs[id].Epoch == 1 {
-						runs[id] = w.begin.Add(-time.Hour) // it ran all the time: for long, as far as anybody knows
+						runs[id] = w.begin.Add(-time.Hour) // it never stopped, so it counts as running for long
 					}
 				}
 			}
 			for _, c := range cmds {
 				if o, ok := c.(ledger.CommitOrder); ok && early == nil {
-					early = mayStart(w, o.Order.VM, died, runs, circle)
+					early = mayStart(w, o.Order.VM, died, runs, inCycle)
 				}
 				if h, ok := c.(ledger.HoldVM); ok && h.Hold.Reason == haven.HoldStartAfter {
 					waited++
 				}
 			}
 			if rapid.IntRange(0, 9).Draw(t, "the master dies") == 0 {
-				w.in(0, w.mastered)
+				w.after(0, w.newMaster)
 			}
 			return true
 		}
 		w.run(3 * time.Minute)
-		if wrong := settled(w); early != nil || len(wrong) > 0 {
-			t.Fatalf("%v, %v\n%s", early, wrong, transcript.String())
+		if problems := unsettled(w); early != nil || len(problems) > 0 {
+			t.Fatalf("%v, %v\n%s", early, problems, transcript.String())
 		}
 	}, func(lacks property.Lacks) {
 		if waited < 5 {
-			lacks("VMs waited %d times only: this shows nothing", waited)
+			lacks("VMs waited only %d times, which is too few to test the order", waited)
 		}
 	})
 	t.Logf("VMs waited %d times", waited)

@@ -9,8 +9,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
-// TestListingBoot guards P1: a new boot speaks only for its own machine, and not for a VM of the old boot.
-func TestListingBoot(t *testing.T) {
+// TestNewBootListsOnlyForItsOwnMachine guards P1: a new boot's list counts only after a reboot of the same machine, and
+// not for a VM of the old boot.
+func TestNewBootListsOnlyForItsOwnMachine(t *testing.T) {
 	s, h := &ledger.State{Level: ledger.Newest}, &ledger.Host{ID: "a", Boot: "old"}
 	for _, tt := range []struct {
 		owner    haven.HostID
@@ -40,10 +41,10 @@ func TestNewMasterWaitsOnlyForAHelperThatMayWrite(t *testing.T) {
 // TestWatchdogProofAtStartNeedsSilence guards P2.
 func TestWatchdogProofAtStartNeedsSilence(t *testing.T) {
 	for name, change := range map[string]func(*HostView){
-		"silent":         func(*HostView) {},
-		"no store":       func(v *HostView) { v.Observed.HeartbeatsStopped = false },
-		"blind master":   func(v *HostView) { v.Hold.Reason = haven.HoldObserver },
-		"kernel answers": func(v *HostView) { v.Evidence[1].Value = haven.Yes },
+		"silent":                      func(*HostView) {},
+		"no store":                    func(v *HostView) { v.Observed.HeartbeatsStopped = false },
+		"the master distrusts itself": func(v *HostView) { v.Hold.Reason = haven.HoldObserver },
+		"kernel answers":              func(v *HostView) { v.Evidence[1].Value = haven.Yes },
 	} {
 		m := New(Config{DarkAfter: time.Second})
 		m.in.Starting = true

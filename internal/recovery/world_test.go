@@ -19,50 +19,50 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// world is what the machine acts on: a real ledger, and hosts with agents, VMs
-// and a BMC, all of them very small. Time passes only when nothing is left to do.
+// world is what the Machine works on: a real ledger, and minimal models of hosts with agents, VMs and a BMC. Time passes
+// only when nothing is left to do.
 type world struct {
 	missingDisks []string // on every host
 
-	backup []byte // a copy of the ledger
-	tpms   map[haven.VMID]bool
-	needs  map[haven.VMID]haven.VMNeeds
-	now    time.Time
-	begin  time.Time
-	cfg    Config
-	state  *ledger.State
-	m      *Machine
-	self   haven.HostID
-	term   uint64
-	index  uint64
-	hosts  map[haven.HostID]*host
-	brakes []haven.Hold
-	events []event
-	done   []Done
-	flying map[string]int // acts under way, of all masters, by key
-	reign  int            // counts masters; acts of an older one end unheard
+	backup       []byte // a copy of the ledger
+	tpms         map[haven.VMID]bool
+	needs        map[haven.VMID]haven.VMNeeds
+	now          time.Time
+	begin        time.Time
+	cfg          Config
+	state        *ledger.State
+	m            *Machine
+	self         haven.HostID
+	term         uint64
+	index        uint64
+	hosts        map[haven.HostID]*host
+	safetyLimits []haven.Hold
+	events       []event
+	done         []Done
+	inFlight     map[string]int // the running actions of all masters, by key
+	masterNumber int            // counts masters; the results of an earlier master's actions are dropped
 
-	users map[haven.VMID]bool // what the users want: it runs
-	names map[haven.VMID]string
-	texts map[haven.VMID]string // of definitions that were changed
-	// policies are those of definitions that have one. Such a VM has a disk, too.
+	wantedRunning   map[haven.VMID]bool // whether each VM's user wants it to run
+	names           map[haven.VMID]string
+	definitionTexts map[haven.VMID]string // the definitions that were changed
+	// policies has the policy of each definition that has one. Such a VM also has a disk.
 	policies map[haven.VMID]haven.Policy
-	// onFails says why hosts cannot be switched on; empty: they can.
-	onFails string
-	// fence decides what a power-off leads to; delay how long an act takes.
+	// powerOnError is why hosts cannot be powered on, or empty if they can.
+	powerOnError string
+	// fence decides the result of a power-off, and delay how long an action takes.
 	fence func(h *host) (proves bool, after time.Duration, detail string)
 	delay func(a Action) time.Duration
 	// commit may lose the commands of a step.
 	commit func(cmds []ledger.Command) bool
-	// stale may show the machine an older view of a host.
-	stale func(id haven.HostID, fresh HostView) HostView
+	// editView may replace the Machine's view of a host, for example with an older one.
+	editView func(id haven.HostID, fresh HostView) HostView
 
-	log      func(format string, args ...any)
-	broken   []string
-	rejected map[string]int
-	steps    int
-	// examining is how many hosts are asked about disks now, mostExamining the most.
-	examining, mostExamining int
+	log        func(format string, args ...any)
+	violations []string
+	rejected   map[string]int
+	steps      int
+	// checkingDisks is how many hosts are checking disks now, and maxCheckingDisks is its maximum.
+	checkingDisks, maxCheckingDisks int
 }
 
 type event struct {
@@ -72,62 +72,59 @@ type event struct {
 
 // host is one hypervisor with its agent.
 type host struct {
-	id       haven.HostID
-	role     haven.Role
-	boot     haven.BootID
-	state    haven.StateID
-	inc      haven.Incarnation
-	boots    int
-	on       bool         // powered, and its kernel works
-	agent    bool         // its agent works
-	network  bool         // its agent reaches the master
-	told     bool         // registered in this boot
-	mute     bool         // answers no requests, though it reports
-	disowned bool         // the ledger does not take its reports
-	partial  bool         // its inventories are incomplete
-	traces   []haven.VMID // of these there are some, while its VM manager does not run
-	onLand   string       // why migrations do not land there
-	keeps    bool         // its VM manager does not let go of autostart
-	refuses  string
-	busy     int // percent
-	leave    haven.LeaveReason
-	readOff  bool // its BMC says so, with all that a proof needs
-	freeMiB  uint64
-	watchdog string        // what its count says
-	fired    *haven.Proof  // what its count proves
-	verdict  haven.Verdict // overrides what is true
-	hold     haven.Hold
-	outlives bool      // see knowledge.Observations.LateHeartbeat
-	since    time.Time // since when it has been in trouble
-	vms      map[haven.VMID]haven.VMInfo
-	starting map[haven.VMID]bool // a start in the VM manager that has not ended
-	orders   map[haven.VMID]orderAt
-	onOrder  string // refuse, fail, lock, unknown, lose: what becomes of orders
-	takes    time.Duration
-	beat     *knowledge.Heartbeat
-	agentHad []haven.VMID // in the last heartbeat of its agent, if beat is from the helper
-	old      *HostView    // the report that counts, when it is not the present one
-	// quarantine is what the detector says; onStop what becomes of a stop: "" ends
-	// the VM, stuck leaves its process in the kernel, forget ends it and the answer
-	// is lost. hung is a store of which an operation does not come back there: a
-	// process that is gone may still have a write under way.
+	id              haven.HostID
+	role            haven.Role
+	boot            haven.BootID
+	state           haven.StateID
+	inc             haven.Incarnation
+	boots           int
+	on              bool         // powered, and its kernel works
+	agent           bool         // its agent works
+	network         bool         // its agent reaches the master
+	registered      bool         // in this boot
+	ignoresRequests bool         // it still reports
+	reportsRejected bool         // the ledger rejects its reports
+	partial         bool         // its inventories are incomplete
+	dormantVMs      []haven.VMID // the VMs that it has files of while libvirt does not run
+	finishError     string       // why migrations to it cannot be finished
+	keepsAutostart  bool         // libvirt fails to disable autostart
+	refuses         string
+	busy            int // percent
+	leave           haven.LeaveReason
+	readOff         bool // its BMC readings are enough for a proof
+	freeMiB         uint64
+	watchdog        string        // the state of its watchdog's countdown
+	fired           *haven.Proof  // the proof from that countdown
+	verdict         haven.Verdict // overrides the true state
+	hold            haven.Hold
+	lateHeartbeat   bool      // see knowledge.Observations.LateHeartbeat
+	since           time.Time // since when it has not been healthy
+	vms             map[haven.VMID]haven.VMInfo
+	starting        map[haven.VMID]bool // starts that libvirt has not finished
+	orders          map[haven.VMID]hostOrder
+	onOrder         string // the result of orders: refuse, fail, lock, unknown or lose
+	startTakes      time.Duration
+	heartbeat       *knowledge.Heartbeat
+	agentListed     []haven.VMID // the VMs in its agent's last heartbeat, if heartbeat is the helper's
+	frozenReport    *HostView    // if set, it replaces the current report
+	// quarantine is the detector's reason for a quarantine. onStop is the result of a stop: "" ends the VM, "stuck"
+	// leaves its process in the kernel, and "forget" ends the VM but loses the answer.
 	quarantine, onStop string
-	onTreat            string // refuse, fails-again, forget: what becomes of treatments
-	hung               string
-	hangs              map[haven.VMID]bool // guests that hang while their VMs run
+	onRemediation      string // the result of remediations: refuse, fails-again or forget
+	hungStore          string
+	hungGuests         map[haven.VMID]bool // guests that hang while their VMs run
 	released           map[haven.VMID]bool
-	// lacks are disks and networks that are not there, and examined counts the disks
-	// that it was asked about.
-	lacks    map[string]bool
-	examined int
-	// moves are the migrations that its agent was asked for, onMove what becomes of them.
-	moves     map[haven.VMID]*moveAt
-	onMove    string
-	moveTakes time.Duration
-	stale     map[haven.VMID]bool // copies that their source went on without
+	// lacks has the disks and networks that are missing. disksChecked counts the disks that it was asked about.
+	lacks        map[string]bool
+	disksChecked int
+	// moves has the migrations that its agent was asked for, and onMove is their result.
+	moves       map[haven.VMID]*hostMigration
+	onMove      string
+	moveTakes   time.Duration
+	staleCopies map[haven.VMID]bool // copies whose source kept running without them
 }
 
-type orderAt struct {
+type hostOrder struct {
 	order  haven.Order
 	status haven.OrderStatus
 	detail string
@@ -137,8 +134,8 @@ type orderAt struct {
 func newWorld() *world {
 	begin := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	w := &world{
-		now: begin, begin: begin, state: ledger.New(""), self: "m", term: 1, hosts: map[haven.HostID]*host{}, flying: map[string]int{},
-		users: map[haven.VMID]bool{}, names: map[haven.VMID]string{}, texts: map[haven.VMID]string{}, policies: map[haven.VMID]haven.Policy{}, rejected: map[string]int{},
+		now: begin, begin: begin, state: ledger.New(""), self: "m", term: 1, hosts: map[haven.HostID]*host{}, inFlight: map[string]int{},
+		wantedRunning: map[haven.VMID]bool{}, names: map[haven.VMID]string{}, definitionTexts: map[haven.VMID]string{}, policies: map[haven.VMID]haven.Policy{}, rejected: map[string]int{},
 		cfg: Config{
 			Action: haven.ActionOff, Hosts: map[haven.HostID]HostConfig{},
 			PowerOffLimit: fencing.Limit{Count: 3, Window: time.Hour}, ReportAfter: 3 * time.Second, ReturnAfter: 5 * time.Second, AbsenceAge: 2 * time.Second,
@@ -151,7 +148,7 @@ func newWorld() *world {
 	w.fence = func(*host) (bool, time.Duration, string) { return true, 2 * time.Second, "off, read twice" }
 	w.delay = func(Action) time.Duration { return 20 * time.Millisecond }
 	w.commit = func([]ledger.Command) bool { return true }
-	w.stale = func(_ haven.HostID, fresh HostView) HostView { return fresh }
+	w.editView = func(_ haven.HostID, fresh HostView) HostView { return fresh }
 	if err := w.apply(ledger.Found{Cluster: "c", Generation: 1, By: "op", At: w.now}); err != nil {
 		panic(err)
 	}
@@ -168,9 +165,9 @@ func (c *Config) editHost(id haven.HostID, edit func(*HostConfig)) {
 
 func (w *world) addHost(id haven.HostID, role haven.Role) *host {
 	h := &host{
-		id: id, role: role, state: haven.StateID("s-" + id), on: true, agent: true, network: true, freeMiB: 8192, takes: 300 * time.Millisecond,
-		vms: map[haven.VMID]haven.VMInfo{}, starting: map[haven.VMID]bool{}, orders: map[haven.VMID]orderAt{},
-		released: map[haven.VMID]bool{}, hangs: map[haven.VMID]bool{}, moves: map[haven.VMID]*moveAt{}, stale: map[haven.VMID]bool{},
+		id: id, role: role, state: haven.StateID("s-" + id), on: true, agent: true, network: true, freeMiB: 8192, startTakes: 300 * time.Millisecond,
+		vms: map[haven.VMID]haven.VMInfo{}, starting: map[haven.VMID]bool{}, orders: map[haven.VMID]hostOrder{},
+		released: map[haven.VMID]bool{}, hungGuests: map[haven.VMID]bool{}, moves: map[haven.VMID]*hostMigration{}, staleCopies: map[haven.VMID]bool{},
 	}
 	w.hosts[id] = h
 	w.cfg.editHost(id, func(hc *HostConfig) { hc.HasFenceDevice = true })
@@ -178,14 +175,14 @@ func (w *world) addHost(id haven.HostID, role haven.Role) *host {
 	return h
 }
 
-func (w *world) sorted() []*host {
+func (w *world) sortedHosts() []*host {
 	return slices.SortedFunc(maps.Values(w.hosts), func(a, b *host) int { return cmp.Compare(a.id, b.id) })
 }
 
-// bootHost brings a machine up, with nothing running on it.
+// bootHost boots a host, with no VM running on it.
 func (w *world) bootHost(h *host) {
 	h.boots++
-	h.boot, h.on, h.agent, h.told = haven.BootID(fmt.Sprintf("%s/%d", h.id, h.boots)), true, true, false
+	h.boot, h.on, h.agent, h.registered = haven.BootID(fmt.Sprintf("%s/%d", h.id, h.boots)), true, true, false
 	h.inc++
 	h.verdict, h.hold, h.leave, h.watchdog, h.readOff = "", haven.Hold{}, haven.LeaveNone, "", false
 	clear(h.released)
@@ -194,7 +191,7 @@ func (w *world) bootHost(h *host) {
 	w.register(h)
 }
 
-// off ends everything that runs on a machine.
+// off powers a host off, which ends its VMs.
 func (w *world) off(h *host) {
 	h.on = false
 	clear(h.starting)
@@ -206,8 +203,8 @@ func (w *world) off(h *host) {
 	}
 }
 
-// declare puts an armed watchdog into the ledger.
-func (w *world) declare(h *host) {
+// declareWatchdog puts an armed watchdog into the ledger.
+func (w *world) declareWatchdog(h *host) {
 	_ = w.apply(ledger.DeclareWatchdog{
 		Host: h.id, Boot: h.boot, State: h.state, Incarnation: h.inc, Number: w.state.Hosts[h.id].WatchdogReportNumber + 1,
 		Watchdog: haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}},
@@ -215,23 +212,23 @@ func (w *world) declare(h *host) {
 	h.watchdog = "its watchdog is armed with 30s, and the proof by time is awaited"
 }
 
-// fires is the watchdog's reset, as the count proves it. The host stays off.
-func (w *world) fires(h *host) {
+// fireWatchdog resets a host by its watchdog, with the proof. The host stays off.
+func (w *world) fireWatchdog(h *host) {
 	w.off(h)
-	w.counts(h)
+	w.proveByWatchdog(h)
 }
 
-// counts is a count that says that the watchdog has fired.
-func (w *world) counts(h *host) {
+// proveByWatchdog ends a host's watchdog countdown with a proof.
+func (w *world) proveByWatchdog(h *host) {
 	h.watchdog = "its armed watchdog must have fired"
 	h.fired = &haven.Proof{Kind: haven.ProofWatchdog, Host: h.id, Boot: h.boot, By: string(w.self), At: w.now, Detail: h.watchdog}
 }
 
 func (w *world) register(h *host) {
-	if !h.on || !h.agent || !h.network || w.state.IsRegisteredAs(h.id, h.boot, h.state) && h.told {
+	if !h.on || !h.agent || !h.network || w.state.IsRegisteredAs(h.id, h.boot, h.state) && h.registered {
 		return
 	}
-	h.told = w.apply(ledger.RegisterHost{Host: h.id, Role: h.role, Boot: h.boot, State: h.state, Incarnation: h.inc, Level: ledger.Newest, At: w.now}) == nil
+	h.registered = w.apply(ledger.RegisterHost{Host: h.id, Role: h.role, Boot: h.boot, State: h.state, Incarnation: h.inc, Level: ledger.Newest, At: w.now}) == nil
 }
 
 // apply puts a command through the log.
@@ -252,26 +249,26 @@ func (w *world) apply(c ledger.Command) error {
 	return err
 }
 
-// checkCommand holds what was committed against the truth.
+// checkCommand checks a committed command against the true state of the hosts.
 func (w *world) checkCommand(c ledger.Command) {
 	switch c := c.(type) {
 	case ledger.CommitOrder:
-		for _, h := range w.sorted() {
+		for _, h := range w.sortedHosts() {
 			if h.vms[c.Order.VM].State.Present() && h.vms[c.Order.VM].State != "" || h.starting[c.Order.VM] {
 				w.violation("P1: order %s was committed while %s is %q on %s", c.Order.ID, w.names[c.Order.VM], h.vms[c.Order.VM].State, h.id)
 			}
 		}
 	case ledger.ProtectVM:
 		if w.hosts[c.Host].vms[c.VM].Autostart {
-			w.violation("P1: %s is protected, and %s starts it by itself", w.names[c.VM], c.Host)
+			w.violation("P1: %s is protected, but %s still autostarts it", w.names[c.VM], c.Host)
 		}
 	case ledger.FreeVM:
-		// That it is about to come back by a migration does not make its owner's word false.
+		// An incoming migration does not make its owner's earlier report false.
 		if h := w.hosts[c.Host]; h.on && h.boot == c.Boot && h.vms[c.VM].State.Present() && h.vms[c.VM].State != "" && h.vms[c.VM].State != haven.VMIncoming {
 			w.violation("P1: %s was freed (%s) while it is %q on %s", w.names[c.VM], c.By, h.vms[c.VM].State, h.id)
 		}
-		if h := w.hosts[c.Host]; h.on && h.boot == c.Boot && h.hung != "" {
-			w.violation("P1: %s was freed (%s) while a write of it may be under way: store %s hangs on %s", w.names[c.VM], c.By, h.hung, h.id)
+		if h := w.hosts[c.Host]; h.on && h.boot == c.Boot && h.hungStore != "" {
+			w.violation("P1: %s was freed (%s) while a write of it may be under way: store %s hangs on %s", w.names[c.VM], c.By, h.hungStore, h.id)
 		}
 	case ledger.BeginFence:
 		if w.state.Hosts[w.state.Incidents[c.ID].Host].Maintenance != nil || w.state.Disarm != nil {
@@ -281,41 +278,41 @@ func (w *world) checkCommand(c ledger.Command) {
 		in := w.state.Incidents[c.ID]
 		l := w.state.Hosts[in.Host]
 		if in.Proof == nil || l.Maintenance != nil || w.state.Disarm != nil {
-			w.violation("P6: %s is switched on while it is held back, or not proved off", in.Host)
+			w.violation("P6: %s is switched on while it is held back, or not confirmed off", in.Host)
 		}
 	case ledger.ProveDead:
 		if h := w.hosts[c.Proof.Host]; h.on && h.boot == c.Proof.Boot {
-			w.violation("P2: %s is on and proved dead", h.id)
+			w.violation("P2: %s is on, but the ledger records it as dead", h.id)
 		}
 	case ledger.ProveOff:
 		if h := w.hosts[c.Proof.Host]; h.on && h.boot == c.Proof.Boot {
-			w.violation("P2: %s is on and proved off", h.id)
+			w.violation("P2: %s is on, but the ledger records it as off", h.id)
 		}
 	}
 }
 
 func (w *world) violation(format string, args ...any) {
-	w.broken = append(w.broken, fmt.Sprintf("%s "+format, append([]any{w.clock()}, args...)...))
+	w.violations = append(w.violations, fmt.Sprintf("%s "+format, append([]any{w.clock()}, args...)...))
 }
 
 func (w *world) clock() string { return fmt.Sprintf("%.3f", w.now.Sub(w.begin).Seconds()) }
 
-func (w *world) in(d time.Duration, do func()) {
+func (w *world) after(d time.Duration, do func()) {
 	w.events = append(w.events, event{w.now.Add(d), do})
 	slices.SortStableFunc(w.events, func(a, b event) int { return a.at.Compare(b.at) })
 }
 
-// mastered puts another machine in place, as a new master would. Acts of the
-// old one go on, and are heard of when the same host becomes master again.
-func (w *world) mastered() {
-	w.reign++
+// newMaster replaces the Machine, as a new master would. The old one's actions continue, and their results arrive if the
+// same host becomes master again.
+func (w *world) newMaster() {
+	w.masterNumber++
 	w.term++
 	w.done = nil
 	w.now = w.now.Add(time.Microsecond) // no two masters at one instant
 	w.m = New(w.cfg)
 }
 
-// run lets the machine step until the time is up.
+// run steps the Machine for d.
 func (w *world) run(d time.Duration) {
 	for end := w.now.Add(d); ; {
 		again, wake := w.step()
@@ -326,7 +323,7 @@ func (w *world) run(d time.Duration) {
 		if len(w.events) > 0 && w.events[0].at.Before(next) {
 			next = w.events[0].at
 		}
-		if next.After(end) || len(w.broken) > 0 {
+		if next.After(end) || len(w.violations) > 0 {
 			w.now = end
 			return
 		}
@@ -339,20 +336,20 @@ func (w *world) run(d time.Duration) {
 	}
 }
 
-// step steps the machine once and does what it wants, in the order of the
-// contract. It says whether anything was proposed.
+// step steps the Machine once and carries out its output, in the order of the contract. It reports whether a command was
+// proposed.
 func (w *world) step() (bool, time.Duration) {
-	in := Input{Now: w.now, Self: w.self, Term: haven.Term{Generation: w.state.Generation, Term: w.term}, SafetyLimits: w.brakes, Hosts: map[haven.HostID]HostView{}, Done: w.done}
+	in := Input{Now: w.now, Self: w.self, Term: haven.Term{Generation: w.state.Generation, Term: w.term}, SafetyLimits: w.safetyLimits, Hosts: map[haven.HostID]HostView{}, Done: w.done}
 	w.done = nil
-	for _, h := range w.sorted() {
+	for _, h := range w.sortedHosts() {
 		w.register(h)
-		v := w.stale(h.id, w.view(h))
+		v := w.editView(h.id, w.view(h))
 		v.Connected = v.Connected && w.state.IsRegisteredAs(h.id, h.boot, h.state)
 		in.Hosts[h.id] = v
 	}
-	pure := w.pure()
+	checkUnchanged := w.checkUnchanged()
 	out := w.m.Step(w.state, in)
-	if !pure() {
+	if !checkUnchanged() {
 		w.violation("Step changed the ledger")
 	}
 	for _, n := range out.Notices {
@@ -373,14 +370,13 @@ func (w *world) step() (bool, time.Duration) {
 		w.watchRejections(c, err)
 	}
 	for _, a := range out.Actions {
-		w.act(a)
+		w.beginAction(a)
 	}
 	return len(out.Commands) > 0, out.Wake
 }
 
-// pure returns a check that the ledger is as it was. It is dear, and done now and
-// then.
-func (w *world) pure() func() bool {
+// checkUnchanged returns a check that the ledger has not changed. That is expensive, so only every 17th step does it.
+func (w *world) checkUnchanged() func() bool {
 	if w.steps++; w.steps%17 != 0 {
 		return func() bool { return true }
 	}
@@ -395,8 +391,7 @@ func (w *world) pure() func() bool {
 	return func() bool { return text() == before }
 }
 
-// watchRejections finds a machine that proposes again and again what the ledger
-// does not take.
+// watchRejections detects a Machine that keeps proposing a command that the ledger rejects.
 func (w *world) watchRejections(c ledger.Command, err error) {
 	key := ledger.Kind(c)
 	if err == nil {
@@ -417,7 +412,7 @@ func observed(heartbeats ...knowledge.Heartbeat) knowledge.Observations {
 }
 
 func (w *world) view(h *host) (v HostView) {
-	v = HostView{Boot: w.bootKnown(h), Connected: h.on && h.agent && h.network && h.told, Explanation: "as the script says", Hold: h.hold, Leave: h.leave, Off: h.readOff, Observed: knowledge.Observations{LateHeartbeat: h.outlives}}
+	v = HostView{Boot: w.bootKnown(h), Connected: h.on && h.agent && h.network && h.registered, Explanation: "scripted", Hold: h.hold, Leave: h.leave, Off: h.readOff, Observed: knowledge.Observations{LateHeartbeat: h.lateHeartbeat}}
 	v.Watchdog, v.WatchdogProof = h.watchdog, h.fired
 	v.DevicesAnswer, _, _ = w.fence(h)
 	v.Verdict = h.verdict
@@ -435,24 +430,24 @@ func (w *world) view(h *host) (v HostView) {
 	if !h.since.IsZero() {
 		v.SuspectedFor = w.now.Sub(h.since)
 	}
-	if h.beat != nil {
-		v.Observed.Heartbeats = []knowledge.Heartbeat{*h.beat}
-		if h.agentHad != nil {
-			v.Observed.Heartbeats = append(v.Observed.Heartbeats, knowledge.Heartbeat{Boot: h.beat.Boot, ByAgent: true, VMs: h.agentHad})
+	if h.heartbeat != nil {
+		v.Observed.Heartbeats = []knowledge.Heartbeat{*h.heartbeat}
+		if h.agentListed != nil {
+			v.Observed.Heartbeats = append(v.Observed.Heartbeats, knowledge.Heartbeat{Boot: h.heartbeat.Boot, ByAgent: true, VMs: h.agentListed})
 		}
 	}
-	if h.disowned {
+	if h.reportsRejected {
 		v.Observed.RejectedVMs = w.inventory(h).VMs
 	}
 	if !v.Connected {
 		return v
 	}
 	v.Inventory, v.RefusalReason, v.Quarantine = w.inventory(h), h.refuses, h.quarantine
-	v.StoppedByHaven, v.HungStore = slices.Sorted(maps.Keys(h.released)), h.hung
-	v.HungGuests = slices.Sorted(maps.Keys(h.hangs))
+	v.StoppedByHaven, v.HungStore = slices.Sorted(maps.Keys(h.released)), h.hungStore
+	v.HungGuests = slices.Sorted(maps.Keys(h.hungGuests))
 	defer func() {
-		if h.old != nil {
-			v.Inventory, v.Load = h.old.Inventory, h.old.Load
+		if h.frozenReport != nil {
+			v.Inventory, v.Load = h.frozenReport.Inventory, h.frozenReport.Load
 		}
 	}()
 	used := uint64(0)
@@ -470,7 +465,7 @@ func (w *world) view(h *host) (v HostView) {
 	return v
 }
 
-// bootKnown is the boot that the detector judges: the ledger's.
+// bootKnown returns the boot that the detector evaluates, which is the ledger's.
 func (w *world) bootKnown(h *host) haven.BootID {
 	if l := w.state.Hosts[h.id]; l != nil {
 		return l.Boot
@@ -478,22 +473,22 @@ func (w *world) bootKnown(h *host) haven.BootID {
 	return ""
 }
 
-func (w *world) reportOf(h *host, o orderAt) haven.OrderReport {
+func (w *world) reportOf(h *host, o hostOrder) haven.OrderReport {
 	return haven.OrderReport{Boot: h.boot, State: h.state, Order: o.order.ID, VM: o.order.VM, Epoch: o.order.Epoch, Status: o.status, Detail: o.detail, Locked: o.locked}
 }
 
 func (w *world) inventory(h *host) haven.Inventory {
 	inv := haven.Inventory{Host: h.id, Boot: h.boot, Complete: !h.partial}
-	if h.partial && h.traces != nil {
-		inv.Dormant, inv.Known, inv.Why = true, h.traces, "connection refused"
+	if h.partial && h.dormantVMs != nil {
+		inv.Dormant, inv.Known, inv.Why = true, h.dormantVMs, "connection refused"
 		return inv
 	}
 	for _, id := range slices.Sorted(maps.Keys(h.vms)) {
 		info := h.vms[id]
 		if h.starting[id] {
-			info.State = haven.VMUnknown // a start is in the VM manager's hands
+			info.State = haven.VMUnknown // libvirt is starting it
 		} else if info.State == haven.VMUnknown {
-			inv.Processes = append(inv.Processes, id) // its QEMU is there, and what it does is not told
+			inv.Processes = append(inv.Processes, id) // its QEMU runs, but its state is not reported
 		}
 		inv.VMs = append(inv.VMs, info)
 	}
@@ -520,9 +515,9 @@ func definition(name string) ledger.Definition {
 	return d
 }
 
-// definitionOf is a VM's definition as its user left it.
+// definitionOf returns a VM's current definition.
 func (w *world) definitionOf(id haven.VMID) ledger.Definition {
-	return definition(cmp.Or(w.texts[id], w.names[id]))
+	return definition(cmp.Or(w.definitionTexts[id], w.names[id]))
 }
 
 func (w *world) factsOf(id haven.VMID) haven.VMFacts {
@@ -539,30 +534,29 @@ func (w *world) factsOf(id haven.VMID) haven.VMFacts {
 	return facts
 }
 
-// treat is an agent that is asked to treat a VM. A guest that was reset, or got its
-// storage back, goes on.
-func (w *world) treat(a Remediate, end func(Done)) {
+// remediate simulates an agent that remediates a VM. A guest that was reset, or got its storage back, continues.
+func (w *world) remediate(a Remediate, end func(Done)) {
 	h := w.hosts[a.Host]
 	switch {
 	case a.Action == ledger.RemediationStop:
 		w.stop(Stop{Host: a.Host, Boot: a.Boot, VM: a.VM, Epoch: a.Epoch}, end)
-	case !h.on || !h.agent || !h.network || h.mute || h.boot != a.Boot:
+	case !h.on || !h.agent || !h.network || h.ignoresRequests || h.boot != a.Boot:
 		end(Done{Err: haven.ErrUnavailable})
-	case h.onTreat == "refuse":
+	case h.onRemediation == "refuse":
 		end(Done{Err: errors.New("an order for it is at work"), Refused: true})
-	case h.vms[a.VM].State == haven.VMMigrating: // The VM manager lets nothing else be done to it.
+	case h.vms[a.VM].State == haven.VMMigrating: // libvirt allows nothing else during a migration.
 		end(Done{Err: errors.New("it is on its way to another host"), Refused: true})
 	default:
-		for _, other := range w.sorted() {
+		for _, other := range w.sortedHosts() {
 			if s := other.vms[a.VM].State; other != h && other.on && s.Present() && s != "" {
-				w.violation("P1: %s goes on at %s while it is %s on %s", w.names[a.VM], h.id, s, other.id)
+				w.violation("P1: %s resumes on %s while it is %s on %s", w.names[a.VM], h.id, s, other.id)
 			}
 		}
-		if h.onTreat != "fails-again" {
+		if h.onRemediation != "fails-again" {
 			w.set(h, a.VM, haven.VMRunning, "unpaused")
-			delete(h.hangs, a.VM)
+			delete(h.hungGuests, a.VM)
 		}
-		if h.onTreat == "forget" {
+		if h.onRemediation == "forget" {
 			end(Done{Err: haven.ErrUnavailable})
 			return
 		}
@@ -570,10 +564,10 @@ func (w *world) treat(a Remediate, end func(Done)) {
 	}
 }
 
-// addVM is a user who makes a VM and starts it.
+// addVM simulates a user who defines a VM and starts it.
 func (w *world) addVM(name string, h *host, mib uint64) haven.VMID {
 	id := vmID(name)
-	w.names[id], w.users[id] = name, true
+	w.names[id], w.wantedRunning[id] = name, true
 	h.vms[id] = haven.VMInfo{ID: id, Name: name, State: haven.VMRunning, Persistent: true, MemoryMiB: mib, DefinitionSHA: definition(name).SHA}
 	return id
 }
@@ -586,13 +580,13 @@ func (w *world) set(h *host, id haven.VMID, state haven.VMState, reason string) 
 	if state == haven.VMRunning {
 		delete(h.released, id) // it was started since
 	} else {
-		delete(h.hangs, id)
+		delete(h.hungGuests, id)
 	}
 }
 
-// start is the VM manager that carries out a start, or a user's hand.
+// start starts a VM, for an order or by hand.
 func (w *world) start(h *host, id haven.VMID) {
-	for _, other := range w.sorted() {
+	for _, other := range w.sortedHosts() {
 		if s := other.vms[id].State; other != h && other.on && s.Present() && s != "" {
 			w.violation("P1: %s starts on %s while it is %s on %s", w.names[id], h.id, s, other.id)
 		}
@@ -606,45 +600,45 @@ func (w *world) start(h *host, id haven.VMID) {
 	w.log("       %s runs on %s", w.names[id], h.id)
 }
 
-// act begins an act.
-func (w *world) act(a Action) {
-	reign, begun := w.reign, w.now
-	key := fmt.Sprintf("%s of master %d", a.Key(), reign)
+// beginAction begins an action.
+func (w *world) beginAction(a Action) {
+	masterNumber, begun := w.masterNumber, w.now
+	key := fmt.Sprintf("%s of master %d", a.Key(), masterNumber)
 	if f, ok := a.(Fence); ok {
 		in := w.state.Incidents[f.Incident]
 		if attempt, pending := in.PendingAttempt(); !pending || attempt.N != f.N {
 			w.violation("P7: fence %d of %s without its attempt in the ledger", f.N, f.Host)
 		}
-		w.log("act    power off %s, attempt %d", f.Host, f.N)
+		w.log("action power off %s, attempt %d", f.Host, f.N)
 	}
 	if o, ok := a.(SendOrder); ok {
 		if vm := w.state.VMs[o.VM]; vm == nil || vm.Order == nil || vm.Order.ID != o.Order {
 			w.violation("P7: order %s is sent and was never in the ledger", o.Order)
 		}
 	}
-	if w.flying[key]++; w.flying[key] > 1 {
-		w.violation("%s is under way %d times", key, w.flying[key])
+	if w.inFlight[key]++; w.inFlight[key] > 1 {
+		w.violation("%s is under way %d times", key, w.inFlight[key])
 	}
 	end := func(d Done) {
-		w.flying[key]--
+		w.inFlight[key]--
 		d.Action, d.Begun = a, begun
-		if reign == w.reign || w.self == "again" {
+		if masterNumber == w.masterNumber || w.self == "again" {
 			w.done = append(w.done, d)
 		}
 	}
 	switch a := a.(type) {
 	case Fence:
-		w.actFence(a, reign, end)
+		w.fenceHost(a, masterNumber, end)
 	case PowerOn:
-		w.actOn(a, reign, end)
+		w.powerOn(a, masterNumber, end)
 	case Blink:
-		w.log("act    blink %s", a.Host)
-		w.in(w.delay(a), func() { end(Done{Detail: "bmc: blinks"}) })
+		w.log("action blink %s", a.Host)
+		w.after(w.delay(a), func() { end(Done{Detail: "bmc: blinks"}) })
 	case ListVMs:
 		h, half := w.hosts[a.Host], w.delay(a)/2
-		w.in(half, func() {
-			inv, answers := w.inventory(h), h.on && h.agent && h.network && !h.mute
-			w.in(half, func() {
+		w.after(half, func() {
+			inv, answers := w.inventory(h), h.on && h.agent && h.network && !h.ignoresRequests
+			w.after(half, func() {
 				if !answers || !h.network {
 					end(Done{Err: haven.ErrUnavailable})
 					return
@@ -653,30 +647,30 @@ func (w *world) act(a Action) {
 			})
 		})
 	case CheckDisks:
-		w.examining++
-		w.mostExamining = max(w.mostExamining, w.examining)
-		w.in(w.delay(a), func() { w.examining--; w.examine(a, end) })
+		w.checkingDisks++
+		w.maxCheckingDisks = max(w.maxCheckingDisks, w.checkingDisks)
+		w.after(w.delay(a), func() { w.checkingDisks--; w.checkDisks(a, end) })
 	case Remediate:
-		w.log("act    %s %s on %s", a.Action, w.names[a.VM], a.Host)
-		if r, under := w.state.VMs[a.VM].CurrentRemediation(); !under || r.N != a.N {
-			w.violation("P7: %s is treated and the ledger does not say so", w.names[a.VM])
+		w.log("action %s %s on %s", a.Action, w.names[a.VM], a.Host)
+		if r, pending := w.state.VMs[a.VM].CurrentRemediation(); !pending || r.N != a.N {
+			w.violation("P7: %s is remediated without a record in the ledger", w.names[a.VM])
 		}
-		w.in(w.delay(a), func() { w.treat(a, end) })
+		w.after(w.delay(a), func() { w.remediate(a, end) })
 	case Stop:
-		w.log("act    stop %s on %s", w.names[a.VM], a.Host)
-		w.in(w.delay(a), func() { w.stop(a, end) })
+		w.log("action stop %s on %s", w.names[a.VM], a.Host)
+		w.after(w.delay(a), func() { w.stop(a, end) })
 	case SendOrder:
-		w.in(w.delay(a), func() { w.deliver(a, end) })
+		w.after(w.delay(a), func() { w.deliver(a, end) })
 	case Move:
-		w.in(w.delay(a), func() { w.move(a, end) })
+		w.after(w.delay(a), func() { w.move(a, end) })
 	case CheckMigration:
-		w.in(0, func() { end(Done{}) })
+		w.after(0, func() { end(Done{}) })
 	case FinishMigration:
-		w.in(w.delay(a), func() { end(Done{Err: w.landing(a)}) })
+		w.after(w.delay(a), func() { end(Done{Err: w.finishMigration(a)}) })
 	case ShutDown:
-		w.in(w.delay(a), func() { w.shutDown(a, end) })
+		w.after(w.delay(a), func() { w.shutDown(a, end) })
 	case FetchDefinition:
-		w.in(w.delay(a), func() {
+		w.after(w.delay(a), func() {
 			h := w.hosts[a.Host]
 			info, ok := h.vms[a.VM]
 			if !ok || !h.on || !h.agent || !h.network {
@@ -688,18 +682,18 @@ func (w *world) act(a Action) {
 			end(Done{Info: info, Boot: h.boot, Definition: w.definitionOf(a.VM), Facts: facts, MissingDisks: w.missingDisks})
 		})
 	case DisableAutostart:
-		w.in(0, func() { w.takeOver(a, end) })
+		w.after(0, func() { w.disableAutostart(a, end) })
 	}
 }
 
-// examine is an agent that tries to read disks.
-func (w *world) examine(a CheckDisks, end func(Done)) {
+// checkDisks simulates an agent that tries to read disks.
+func (w *world) checkDisks(a CheckDisks, end func(Done)) {
 	h := w.hosts[a.Host]
-	if !h.on || !h.agent || !h.network || h.mute {
+	if !h.on || !h.agent || !h.network || h.ignoresRequests {
 		end(Done{Err: haven.ErrUnavailable})
 		return
 	}
-	h.examined += len(a.Disks)
+	h.disksChecked += len(a.Disks)
 	var readable []haven.Tri
 	for _, disk := range a.Disks {
 		readable = append(readable, haven.TriOf(!h.lacks[disk]))
@@ -707,11 +701,11 @@ func (w *world) examine(a CheckDisks, end func(Done)) {
 	end(Done{Readable: readable})
 }
 
-// takeOver is an agent that switches a VM's autostart off.
-func (w *world) takeOver(a DisableAutostart, end func(Done)) {
+// disableAutostart simulates an agent that disables a VM's autostart.
+func (w *world) disableAutostart(a DisableAutostart, end func(Done)) {
 	h := w.hosts[a.Host]
 	info, ok := h.vms[a.VM]
-	if !ok || !h.on || !h.agent || !h.network || h.keeps {
+	if !ok || !h.on || !h.agent || !h.network || h.keepsAutostart {
 		end(Done{Err: haven.ErrUnavailable})
 		return
 	}
@@ -721,14 +715,14 @@ func (w *world) takeOver(a DisableAutostart, end func(Done)) {
 	end(Done{Autostart: was})
 }
 
-// actFence is the ladder: the permit is asked right before the command leaves.
-func (w *world) actFence(a Fence, reign int, end func(Done)) {
+// fenceHost simulates the fencing levels. It checks the permit right before the command is sent.
+func (w *world) fenceHost(a Fence, masterNumber int, end func(Done)) {
 	h := w.hosts[a.Host]
 	proves, after, detail := w.fence(h)
-	w.in(after, func() {
+	w.after(after, func() {
 		in := w.state.Incidents[a.Incident]
 		attempt, pending := in.PendingAttempt()
-		if h.on && (reign != w.reign || !pending || attempt.N != a.N || !in.Open() || w.state.Hosts[a.Host].Boot != a.Boot || w.state.BlockedByDisarm(in.ID) || h.verdict != haven.VerdictFailed && h.verdict != haven.VerdictDead) {
+		if h.on && (masterNumber != w.masterNumber || !pending || attempt.N != a.N || !in.Open() || w.state.Hosts[a.Host].Boot != a.Boot || w.state.BlockedByDisarm(in.ID) || h.verdict != haven.VerdictFailed && h.verdict != haven.VerdictDead) {
 			end(Done{Err: errors.New("not permitted: it came back, or the ledger does not ask for it any more"), Detail: "not permitted"})
 			return
 		}
@@ -741,24 +735,24 @@ func (w *world) actFence(a Fence, reign int, end func(Done)) {
 	})
 }
 
-// actOn is a device that switches a host on, after it was asked whether it is on.
-func (w *world) actOn(a PowerOn, reign int, end func(Done)) {
+// powerOn simulates a device that powers a host on, unless it is on already.
+func (w *world) powerOn(a PowerOn, masterNumber int, end func(Done)) {
 	h := w.hosts[a.Host]
 	if in := w.state.Incidents[a.Incident]; !in.SwitchingOn() {
-		w.violation("P7: %s is switched on and the ledger does not say so", a.Host)
+		w.violation("P7: %s is switched on without a record in the ledger", a.Host)
 	}
-	w.log("act    switch on %s", a.Host)
-	w.in(2*time.Second, func() {
+	w.log("action switch on %s", a.Host)
+	w.after(2*time.Second, func() {
 		in, l := w.state.Incidents[a.Incident], w.state.Hosts[a.Host]
 		switch {
-		case reign != w.reign || !in.SwitchingOn() || l.Boot != a.Boot || l.Maintenance != nil || w.state.Disarm != nil:
+		case masterNumber != w.masterNumber || !in.SwitchingOn() || l.Boot != a.Boot || l.Maintenance != nil || w.state.Disarm != nil:
 			end(Done{Err: errors.New("not permitted: the ledger does not ask for it any more")})
 			return
-		case w.onFails != "":
-			end(Done{Err: errors.New(w.onFails)})
+		case w.powerOnError != "":
+			end(Done{Err: errors.New(w.powerOnError)})
 			return
 		case !h.on:
-			w.in(5*time.Second, func() {
+			w.after(5*time.Second, func() {
 				if !h.on {
 					w.bootHost(h)
 				}
@@ -768,10 +762,10 @@ func (w *world) actOn(a PowerOn, reign int, end func(Done)) {
 	})
 }
 
-// stop is an agent that is asked to end a VM.
+// stop simulates an agent that stops a VM.
 func (w *world) stop(a Stop, end func(Done)) {
 	h := w.hosts[a.Host]
-	if !h.on || !h.agent || !h.network || h.mute || h.boot != a.Boot {
+	if !h.on || !h.agent || !h.network || h.ignoresRequests || h.boot != a.Boot {
 		end(Done{Err: haven.ErrUnavailable})
 		return
 	}
@@ -789,18 +783,18 @@ func (w *world) stop(a Stop, end func(Done)) {
 		end(Done{Err: haven.ErrUnavailable})
 		return
 	}
-	if h.hung != "" {
-		end(Done{Gone: haven.Unknown, Detail: "its process is gone, but store " + h.hung + " hangs"})
+	if h.hungStore != "" {
+		end(Done{Gone: haven.Unknown, Detail: "its process is gone, but store " + h.hungStore + " hangs"})
 		return
 	}
 	end(Done{Gone: haven.Yes, Detail: "shut off, and no process of it"})
 }
 
-// deliver is an agent that takes an order.
+// deliver simulates an agent that receives an order.
 func (w *world) deliver(a SendOrder, end func(Done)) {
 	h := w.hosts[a.Host]
 	vm := w.state.VMs[a.VM]
-	if !h.on || !h.agent || !h.network || h.mute || vm == nil || vm.Phase != ledger.PhaseOrdered || vm.Order.ID != a.Order {
+	if !h.on || !h.agent || !h.network || h.ignoresRequests || vm == nil || vm.Phase != ledger.PhaseOrdered || vm.Order.ID != a.Order {
 		end(Done{Err: haven.ErrUnavailable})
 		return
 	}
@@ -811,7 +805,7 @@ func (w *world) deliver(a SendOrder, end func(Done)) {
 	}
 	at, known := h.orders[a.VM]
 	if !known || at.order != o {
-		at = orderAt{order: o, status: haven.OrderAccepted}
+		at = hostOrder{order: o, status: haven.OrderAccepted}
 		switch h.onOrder {
 		case "refuse":
 			at.status, at.detail = haven.OrderRefused, "its disk cannot be read"
@@ -824,7 +818,7 @@ func (w *world) deliver(a SendOrder, end func(Done)) {
 			h.starting[a.VM] = true
 		default:
 			h.starting[a.VM] = true
-			w.in(h.takes, func() { w.carryOut(h, o) })
+			w.after(h.startTakes, func() { w.carryOut(h, o) })
 		}
 		h.orders[a.VM] = at
 	}
@@ -836,7 +830,7 @@ func (w *world) deliver(a SendOrder, end func(Done)) {
 	end(Done{Report: &r})
 }
 
-// carryOut starts the VM of an order, when the machine is still in its boot.
+// carryOut starts the VM of an order, if the host has not rebooted.
 func (w *world) carryOut(h *host, o haven.Order) {
 	if !h.on || h.boot != o.TargetBoot || !h.starting[o.VM] {
 		return
@@ -849,10 +843,10 @@ func (w *world) carryOut(h *host, o haven.Order) {
 	}
 }
 
-// running lists where a VM really is.
+// running lists the hosts on which a VM really runs.
 func (w *world) running(id haven.VMID) []haven.HostID {
 	var at []haven.HostID
-	for _, h := range w.sorted() {
+	for _, h := range w.sortedHosts() {
 		if h.on && h.vms[id].State == haven.VMRunning {
 			at = append(at, h.id)
 		}
@@ -860,7 +854,7 @@ func (w *world) running(id haven.VMID) []haven.HostID {
 	return at
 }
 
-// summary is a command as a line of a transcript.
+// summary formats a command as a line of a transcript.
 func summary(w *world, c ledger.Command, err error) string {
 	var s string
 	name := func(id haven.VMID) string { return cmp.Or(w.names[id], string(id)) }
@@ -898,7 +892,7 @@ func summary(w *world, c ledger.Command, err error) string {
 	case ledger.ProtectVM:
 		s = fmt.Sprintf("protect %s on %s", name(c.VM), c.Host)
 		if c.Unprotected {
-			s = fmt.Sprintf("%s on %s is a passenger", name(c.VM), c.Host)
+			s = fmt.Sprintf("%s on %s is tracked unprotected", name(c.VM), c.Host)
 		}
 	case ledger.ForgetVM:
 		s = "forget " + name(c.VM)
@@ -930,9 +924,9 @@ func summary(w *world, c ledger.Command, err error) string {
 	case ledger.DeferMigration:
 		s = fmt.Sprintf("%s waits to move: %s", name(c.VM), c.Detail)
 	case ledger.BeginRemedy:
-		s = fmt.Sprintf("treat %s: %s for %s", name(c.VM), c.Remedy.Action, c.Remedy.HoldReason)
+		s = fmt.Sprintf("remediate %s: %s for %s", name(c.VM), c.Remedy.Action, c.Remedy.HoldReason)
 	case ledger.EndRemedy:
-		s = fmt.Sprintf("treatment of %s is over, failed %t: %s", name(c.VM), c.Failed, c.Detail)
+		s = fmt.Sprintf("remediation of %s is over, failed %t: %s", name(c.VM), c.Failed, c.Detail)
 	case ledger.HoldVM:
 		s = fmt.Sprintf("hold %s: %s", name(c.VM), cmp.Or(c.Hold.Reason, "no more"))
 	case ledger.CommitOrder:

@@ -41,11 +41,11 @@ func newWriterWorld(t *testing.T, disk haven.WritableDisk) *writerWorld {
 	w := &writerWorld{t: t, last: map[haven.HostID]haven.Inventory{}}
 	w.world, w.web = needsWorld(t, haven.VMNeeds{})
 	w.needs[w.web.ID] = haven.VMNeeds{Listed: true, Writes: []haven.WritableDisk{disk}}
-	w.must(t, ledger.RaiseLevel{Level: ledger.WritersLevel, At: w.now})
+	w.mustApply(t, ledger.RaiseLevel{Level: ledger.WritersLevel, At: w.now})
 	w.log = func(format string, args ...any) {
 		w.alarms += strings.Count(fmt.Sprintf(format, args...), "alarm runs-twice")
 	}
-	w.stale = func(id haven.HostID, v HostView) HostView {
+	w.editView = func(id haven.HostID, v HostView) HostView {
 		if v.Connected {
 			w.last[id] = v.Inventory
 		}
@@ -97,7 +97,7 @@ func TestTwoWritersRaiseRunsTwice(t *testing.T) {
 			// A new master has no report of the other host, whose agent then restarts.
 			w.hosts[tt.host].network = false
 			clear(w.last)
-			w.mastered()
+			w.newMaster()
 			w.wantHold(haven.HoldRunsTwice, other)
 			needs := w.needs[other]
 			w.hosts[tt.host].network, w.needs[other] = true, haven.VMNeeds{}
@@ -178,7 +178,7 @@ func TestNoStartWhileDiskInUse(t *testing.T) {
 		"after an alarm": {diskOnNFS, func(w *writerWorld) { w.run(5 * time.Second); crash(w) }},
 		"replaced image": {haven.WritableDisk{Name: diskOnNFS.Name, ID: "f1:nfs4:8::i:j"}, crash},
 		"not reported yet": {diskOnNFS, func(w *writerWorld) {
-			w.hosts["c"].old = &HostView{Inventory: w.last["c"]}
+			w.hosts["c"].frozenReport = &HostView{Inventory: w.last["c"]}
 			crash(w)
 		}},
 	} {
@@ -232,7 +232,7 @@ func TestSavedVMIsRecordedWithItsHostsFailure(t *testing.T) {
 		if len(stopped) != 1 || stopped[0] != want || w.web.Save.HostLost.IsZero() == want.Saved {
 			t.Errorf("%s: the incident has %v, the VM %+v", reason, stopped, w.web.Save)
 		}
-		w.must(t, ledger.StartVM{VM: w.web.ID, Epoch: w.web.Epoch, By: "op", At: w.now})
+		w.mustApply(t, ledger.StartVM{VM: w.web.ID, Epoch: w.web.Epoch, By: "op", At: w.now})
 		w.wantHold("", "")
 		w.set(w.hosts[w.web.Owner], w.web.ID, haven.VMShutOff, "shutdown")
 		if w.run(5 * time.Second); w.web.Saved() {
@@ -244,7 +244,7 @@ func TestSavedVMIsRecordedWithItsHostsFailure(t *testing.T) {
 // BenchmarkWriters has 1 000 cloned hosts with 25 VMs each. Every VM has a shared disk, and a local
 // one with the same path and inode on all hosts.
 func BenchmarkWriters(b *testing.B) {
-	l := newLarge(b, 1000, 0)
+	l := newLargeCluster(b, 1000, 0)
 	for id, view := range l.in.Hosts {
 		for k := range 25 {
 			name := fmt.Sprintf("%s-%d", id, k)

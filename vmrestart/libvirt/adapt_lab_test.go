@@ -41,9 +41,8 @@ func wantNotes(t *testing.T, notes string, want ...string) {
 	}
 }
 
-// TestLabAdaptedStart: a VM starts although nothing host-specific in its definition fits,
-// and the stored definition stays as it is.
-func TestLabAdaptedStart(t *testing.T) {
+// A VM starts although nothing host-specific in its definition fits, and the stored definition stays as it is.
+func TestLabVMStartsWithAnAdaptedDefinition(t *testing.T) {
 	needPrograms(t)
 	d := startDaemon(t)
 	h := d.hypervisor()
@@ -86,9 +85,8 @@ func TestLabAdaptedStart(t *testing.T) {
 	}
 }
 
-// TestLabSamePort: VMs with the same fixed ports all start, at the same time or later, and
-// the first keeps them. libvirt reserves a port for all addresses.
-func TestLabSamePort(t *testing.T) {
+// The VMs start at the same time or later, and the first keeps the ports. libvirt reserves a port for all addresses.
+func TestLabVMsWithTheSameFixedPortsAllStart(t *testing.T) {
 	needPrograms(t)
 	d := startDaemon(t)
 	h := d.hypervisor()
@@ -117,9 +115,9 @@ func TestLabSamePort(t *testing.T) {
 	wantNotes(t, mustStart(t, h, id, xml), "VNC port")
 }
 
-// TestLabAdaptedKeepsState: an adapted start never resumes saved memory, now or later. The
-// UEFI variables and the TPM state outlive it, also when it fails.
-func TestLabAdaptedKeepsState(t *testing.T) {
+// An adapted start never resumes saved memory, now or later. It keeps the UEFI variables and the TPM state, also if it
+// fails.
+func TestLabAdaptedStartKeepsFirmwareState(t *testing.T) {
 	needPrograms(t, "swtpm")
 	if _, err := os.Stat("/usr/share/OVMF"); err != nil {
 		t.Skip("OVMF is not installed")
@@ -151,7 +149,7 @@ func TestLabAdaptedKeepsState(t *testing.T) {
 		t.Errorf("it is %s", got)
 	}
 	d.virsh("destroy", "vm1")
-	vm := d.seen(h.Client, id, "listed", func(haven.VMInfo) bool { return true })
+	vm := d.awaitVM(h.Client, id, "listed", func(haven.VMInfo) bool { return true })
 	if kept, _ := filepath.Glob(filepath.Join(h.AsideDir, "*.save")); vm.ManagedSave || !vm.Persistent || len(kept) != 1 {
 		t.Errorf("%+v; saved images kept: %v", vm, kept)
 	}
@@ -175,9 +173,8 @@ func TestLabAdaptedKeepsState(t *testing.T) {
 	}
 }
 
-// TestLabTakenTap: two VMs that name the same tap device both start. Only a system daemon
-// makes tap devices, so this one runs in mount and network namespaces of its own.
-func TestLabTakenTap(t *testing.T) {
+// Only a system daemon creates tap devices, so this one runs in its own mount and network namespaces.
+func TestLabVMsWithTheSameTapNameBothStart(t *testing.T) {
 	needPrograms(t)
 	if _, err := os.Stat("/dev/net/tun"); err != nil || os.Geteuid() != 0 {
 		t.Skip("tap devices need root and /dev/net/tun")

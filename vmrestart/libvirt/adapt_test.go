@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// crowdedHost lacks 192.0.2.1, has four CPUs and one node, and has no room for port 5901,
-// the tap device web0 or CID 3.
+// crowdedHost has four CPUs and one NUMA node, and lacks the address 192.0.2.1. Port 5901, the tap device web0 and CID 3
+// are taken.
 type crowdedHost struct{}
 
 func (crowdedHost) hasAddress(a string) bool      { return a != "192.0.2.1" }
@@ -64,7 +64,7 @@ func adaptCases() []adaptCase {
 	}
 }
 
-func TestAdapt(t *testing.T) {
+func TestAdaptChangesOnlyWhatTheHostLacks(t *testing.T) {
 	for _, c := range adaptCases() {
 		want, count := domainXML(c.want), 1
 		if c.want == "" {
@@ -77,9 +77,8 @@ func TestAdapt(t *testing.T) {
 	}
 }
 
-// P1: an adapted copy is tried only after a definite failure, and a lost answer to it is
-// as unclear as any other.
-func TestAdaptedStartOutcomes(t *testing.T) {
+// P1: an adapted copy is tried only after a definite failure. If its answer is lost, the outcome is unclear.
+func TestAdaptedStartFollowsOnlyADefiniteFailure(t *testing.T) {
 	const (
 		procCreateXML = 10
 		cidTaken      = "failed to set guest cid: Address already in use"

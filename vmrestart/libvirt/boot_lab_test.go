@@ -13,9 +13,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// P1: a real libvirtd that starts after a boot starts no VM that was held back, and
-// the others as ever. That autostart is off is seen in the files that it reads.
-func TestLabBootGate(t *testing.T) {
+// P1: after a boot, a real libvirtd autostarts all VMs except those that were held back. Its files show whether
+// autostart is off.
+func TestLabHeldBackVMsDoNotAutostart(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("qemu:///session")
 	files := BootFiles{Autostart: filepath.Join(c.opts.ConfigDir, "autostart")}
@@ -36,25 +36,25 @@ func TestLabBootGate(t *testing.T) {
 	if err := files.HoldBack(links[vmNumber(2)]); err != nil {
 		t.Fatal(err)
 	}
-	// libvirt starts VMs by itself once in a boot, and notes that where a boot forgets it.
-	forgotten := 0
+	// libvirt autostarts VMs once per boot, and records that in a file which a reboot removes.
+	removed := 0
 	if err := filepath.WalkDir(filepath.Join(d.dir, "run"), func(p string, e fs.DirEntry, err error) error {
 		if err == nil && e.Name() == "autostarted" {
-			forgotten++
+			removed++
 			return os.Remove(p)
 		}
 		return err
-	}); err != nil || forgotten == 0 {
-		t.Fatalf("%d notes of an earlier start, %v", forgotten, err)
+	}); err != nil || removed == 0 {
+		t.Fatalf("%d markers of an earlier autostart, %v", removed, err)
 	}
 	d.run(d.cmd.Path)
-	d.until(c, 20*time.Second)
+	d.awaitAnswer(c, 20*time.Second)
 	for end := time.Now().Add(20 * time.Second); ; time.Sleep(50 * time.Millisecond) {
 		inv, err := c.Inventory(t.Context())
 		if err != nil || time.Now().After(end) {
 			t.Fatalf("%+v, %v", inv, err)
 		}
-		// The third one shows that this daemon starts VMs by itself at all.
+		// The third VM shows that this daemon has run its autostart.
 		if info, _ := inv.Find(vmNumber(3)); info.State != haven.VMRunning {
 			continue
 		}

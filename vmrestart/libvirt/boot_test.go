@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// What libvirt-guests starts after a shutdown is what is left on its list.
-func TestTakeOffGuests(t *testing.T) {
+// After a shutdown, libvirt-guests starts the VMs that remain on its list.
+func TestHeldVMsAreRemovedFromTheLibvirtGuestsList(t *testing.T) {
 	one, two, other := string(vmNumber(1)), string(vmNumber(2)), string(vmNumber(3))
 	for _, tt := range []struct {
 		name, list, left string

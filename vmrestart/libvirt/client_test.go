@@ -20,7 +20,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// newClient makes a client of the fake with a process table of its own.
+// newClient returns a client of the fake, with its own process table.
 func newClient(t *testing.T, f *fakeLibvirtd, change ...func(*Options)) *Client {
 	t.Helper()
 	o := Options{
@@ -62,15 +62,15 @@ func addProcess(t *testing.T, root string, pid int, cmdline string) {
 	}
 }
 
-// short gives a context that ends soon: for calls that are meant not to end.
-func short(t *testing.T) context.Context {
+// shortContext returns a context that ends soon, for calls that are meant to hang.
+func shortContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-func TestInventory(t *testing.T) {
+func TestInventoryTranslatesEachDomainState(t *testing.T) {
 	withJob := func(d *fakeDomain, op lv.DomainJobOperation) *fakeDomain { d.job = int32(op); return d }
 	in := func(n int, s lv.DomainState, reason int32, active bool) *fakeDomain {
 		d := shutOff(n)
@@ -105,8 +105,8 @@ func TestInventory(t *testing.T) {
 		{"killed", in(13, lv.DomainShutoff, int32(lv.DomainShutoffCrashed), false), haven.VMShutOff, "crashed", nil},
 		{"crashed", in(14, lv.DomainCrashed, 1, false), haven.VMCrashed, "panicked", nil},
 		{"crashed and preserved", in(15, lv.DomainCrashed, 1, true), haven.VMPaused, "crashed", nil},
-		{"a state of the future", in(16, 42, 9, true), haven.VMUnknown, "state 42", nil},
-		{"a reason of the future", in(17, lv.DomainRunning, 99, true), haven.VMRunning, "reason 99", nil},
+		{"an unknown state", in(16, 42, 9, true), haven.VMUnknown, "state 42", nil},
+		{"an unknown reason", in(17, lv.DomainRunning, 99, true), haven.VMRunning, "reason 99", nil},
 	}
 	for _, noStats := range []bool{false, true} {
 		f := newFake(t)
@@ -135,13 +135,13 @@ func TestInventory(t *testing.T) {
 	}
 }
 
-// P5: what was not read whole never says that a VM is absent.
-func TestInventoryIncomplete(t *testing.T) {
+// P5: an inventory that was not read completely never shows that a VM is absent.
+func TestIncompleteInventoryRulesOutNoVM(t *testing.T) {
 	t.Run("libvirtd hangs", func(t *testing.T) {
 		f := newFake(t, shutOff(1))
 		_, release := f.hang(procList)
 		c := newClient(t, f, func(o *Options) { o.ProcRoot = fakeProc(t, vmNumber(9)) })
-		inv, err := c.Inventory(short(t))
+		inv, err := c.Inventory(shortContext(t))
 		if err != nil || inv.Complete || inv.Why == "" || inv.Has(vmNumber(1)) != haven.Unknown || inv.Has(vmNumber(9)) != haven.Yes {
 			t.Errorf("Inventory() = %+v, %v", inv, err)
 		}
@@ -175,9 +175,8 @@ func TestInventoryIncomplete(t *testing.T) {
 	})
 }
 
-// P8: a domain whose job hangs is unknown, and hides no other one; it is not
-// asked again before it has answered.
-func TestHangingJob(t *testing.T) {
+// P8: a domain whose job hangs is unknown, and hides no other domain. It is not queried again until it has answered.
+func TestDomainWithAHungJobIsUnknown(t *testing.T) {
 	d := running(1)
 	f := newFake(t, d, shutOff(2))
 	_, release := f.hang(procJob)
@@ -240,8 +239,8 @@ func TestInventoryHasMACAddresses(t *testing.T) {
 	}
 }
 
-// Events are coalesced and never block, and their connection is made anew.
-func TestHints(t *testing.T) {
+// Events are coalesced and never block, and a lost event connection is opened again.
+func TestHintsCoalesceAndSurviveAReconnect(t *testing.T) {
 	d := running(1)
 	f := newFake(t, d)
 	c := newClient(t, f)
@@ -266,8 +265,7 @@ func TestHints(t *testing.T) {
 	run.Wait()
 }
 
-// P8: a libvirtd that answers nothing costs one place per pool, not one per
-// question, and is heard again as soon as it is back.
+// P8: a hung libvirtd costs one connection per pool, not one per query. Queries work again as soon as it is back.
 func TestHungLibvirtdCostsLittle(t *testing.T) {
 	f := newFake(t, running(1))
 	c := newClient(t, f)
@@ -288,10 +286,10 @@ func TestHungLibvirtdCostsLittle(t *testing.T) {
 		cancel()
 	}
 	f.mu.Lock()
-	opened, most := f.opened, f.most
+	opened, most := f.opened, f.maxInFlight
 	f.mu.Unlock()
 	if opened > 2 || most > 2 {
-		t.Errorf("50 questions made %d connections and %d calls at once, want at most 2 of each", opened, most)
+		t.Errorf("50 queries made %d connections and %d calls at once, want at most 2 of each", opened, most)
 	}
 	if n := runtime.NumGoroutine(); n > before+20 {
 		t.Errorf("%d goroutines, %d before", n, before)
@@ -303,9 +301,8 @@ func TestHungLibvirtdCostsLittle(t *testing.T) {
 	}
 }
 
-// A call that exceeds its hold limit loses its connection, and the place is
-// used again.
-func TestHoldLimit(t *testing.T) {
+// A call that exceeds its hold limit loses its connection, and its slot in the pool is reused.
+func TestCallPastItsHoldLimitFreesItsConnection(t *testing.T) {
 	f := newFake(t, running(1))
 	_, release := f.hang(procList)
 	defer release()
@@ -334,7 +331,7 @@ func TestLostConnectionIsReplaced(t *testing.T) {
 }
 
 // A peer that breaks the framing must not crash the process or hang a call.
-func TestBrokenFraming(t *testing.T) {
+func TestBrokenFramingFailsTheCall(t *testing.T) {
 	for _, size := range []uint32{0, 4, headerLen - 1, maxPacket + 1, 1<<32 - 1} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			f := newFake(t, running(1))
@@ -347,26 +344,26 @@ func TestBrokenFraming(t *testing.T) {
 	}
 }
 
-// P1: gone is both libvirt's word and an empty place in the process table.
-func TestGone(t *testing.T) {
+// P1: a VM is gone only if libvirt reports that, and it has no process.
+func TestGoneNeedsBothLibvirtAndTheProcessTable(t *testing.T) {
 	tests := []struct {
-		name    string
-		domain  *fakeDomain
-		process bool
-		blind   bool // no process table
-		hang    bool
-		want    haven.Tri
+		name           string
+		domain         *fakeDomain
+		process        bool
+		noProcessTable bool // no process table
+		hang           bool
+		want           haven.Tri
 	}{
 		{name: "shut off", domain: shutOff(1), want: haven.Yes},
 		{name: "not known", want: haven.Yes},
 		{name: "running", domain: running(1), process: true, want: haven.No},
 		{name: "shut off, process remains", domain: shutOff(1), process: true, want: haven.No},
 		{name: "not known, process remains", process: true, want: haven.No},
-		{name: "running, no process table", domain: running(1), blind: true, want: haven.No},
-		{name: "shut off, no process table", domain: shutOff(1), blind: true, want: haven.Unknown},
+		{name: "running, no process table", domain: running(1), noProcessTable: true, want: haven.No},
+		{name: "shut off, no process table", domain: shutOff(1), noProcessTable: true, want: haven.Unknown},
 		{name: "libvirtd hangs", domain: shutOff(1), hang: true, want: haven.Unknown},
 		{name: "libvirtd hangs, process remains", domain: shutOff(1), hang: true, process: true, want: haven.No},
-		{name: "a state of the future", domain: &fakeDomain{uuid: uuidOf(vmNumber(1)), state: 77}, want: haven.Unknown},
+		{name: "an unknown state", domain: &fakeDomain{uuid: uuidOf(vmNumber(1)), state: 77}, want: haven.Unknown},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -378,13 +375,13 @@ func TestGone(t *testing.T) {
 			if tt.process {
 				root = fakeProc(t, vmNumber(1))
 			}
-			if tt.blind {
+			if tt.noProcessTable {
 				root = t.TempDir()
 			}
 			ctx := t.Context()
 			if tt.hang {
 				f.hang(procLookup)
-				ctx = short(t)
+				ctx = shortContext(t)
 			}
 			got, err := newClient(t, f, func(o *Options) { o.ProcRoot = root }).Gone(ctx, vmNumber(1))
 			if got != tt.want || (err != nil) != (tt.want == haven.Unknown) {
@@ -394,7 +391,7 @@ func TestGone(t *testing.T) {
 	}
 }
 
-func TestStart(t *testing.T) {
+func TestStartClassifiesEachFailure(t *testing.T) {
 	other := shutOff(1)
 	other.xml = strings.Replace(other.xml, "<vcpu>2", "<vcpu>1", 1)
 	saved := shutOff(1)
@@ -459,7 +456,7 @@ func TestStart(t *testing.T) {
 
 // A VM that a shutdown saved must not stay down, and its memory may be older than its
 // disks: it boots, and the memory is kept.
-func TestStartBesideSavedMemory(t *testing.T) {
+func TestStartBootsAndSetsSavedMemoryAside(t *testing.T) {
 	f := newFake(t)
 	d := shutOff(1)
 	d.saved = true
@@ -478,13 +475,13 @@ func TestStartBesideSavedMemory(t *testing.T) {
 	}
 }
 
-// P1, P5: a start whose answer was not heard is unknown, stays claimed until it
-// has ended, and may well have happened.
+// P1, P5: a start without an answer may have succeeded. Its outcome is unknown, and the VM stays claimed until the call
+// ends.
 func TestStartTimeoutIsUnknown(t *testing.T) {
 	f := newFake(t)
 	_, release := f.hang(procCreate)
 	c := newClient(t, f)
-	err := c.Start(short(t), vmNumber(1), []byte(testXML(1)), StartOptions{})
+	err := c.Start(shortContext(t), vmNumber(1), []byte(testXML(1)), StartOptions{})
 	if !errors.Is(err, ErrOutcomeUnknown) {
 		t.Fatalf("Start() = %v, want unknown", err)
 	}
@@ -497,7 +494,7 @@ func TestStartTimeoutIsUnknown(t *testing.T) {
 	if n := f.count(procCreate); n != 1 {
 		t.Fatalf("%d creates were sent, want 1", n)
 	}
-	release() // The storage is back: libvirtd goes on with it.
+	release() // The storage is back, so libvirtd continues the start.
 	c.control.callGoroutines.Wait()
 	if gone, err := c.Gone(t.Context(), vmNumber(1)); gone != haven.No || err != nil {
 		t.Errorf("Gone() = %v, %v after the late start", gone, err)
@@ -518,8 +515,8 @@ func TestStartLostConnectionIsUnknown(t *testing.T) {
 	release()
 }
 
-// An error of a daemon in between is no word about the VM.
-func TestStartErrorThatTheStateContradicts(t *testing.T) {
+// An error from a proxy daemon says nothing about the VM.
+func TestStartErrorIsUnknownIfTheVMRuns(t *testing.T) {
 	f := newFake(t, shutOff(1))
 	f.mu.Lock()
 	f.hooks[procCreate] = func() {
@@ -535,13 +532,12 @@ func TestStartErrorThatTheStateContradicts(t *testing.T) {
 	}
 }
 
-// A caller that gave up before the request was sent is told so, and nothing is
-// sent afterwards.
-func TestStartGivenUpBeforeItWasSent(t *testing.T) {
+// A caller that gives up before the request is sent gets a definite error, and nothing is sent afterwards.
+func TestCancelledStartIsNeverSent(t *testing.T) {
 	f := newFake(t, shutOff(1))
 	_, release := f.hang(procSaved)
 	c := newClient(t, f)
-	if err := c.Start(short(t), vmNumber(1), []byte(testXML(1)), StartOptions{}); !errors.Is(err, haven.ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
+	if err := c.Start(shortContext(t), vmNumber(1), []byte(testXML(1)), StartOptions{}); !errors.Is(err, haven.ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("Start() = %v, want unavailable and definite", err)
 	}
 	release()
@@ -554,7 +550,7 @@ func TestStartGivenUpBeforeItWasSent(t *testing.T) {
 	}
 }
 
-// The control pool is bounded, and a start that finds no place was not begun.
+// The control pool is bounded, and a start that gets no slot has not begun.
 func TestStartsAreBounded(t *testing.T) {
 	f := newFake(t)
 	entered, release := f.hang(procCreate)
@@ -564,7 +560,7 @@ func TestStartsAreBounded(t *testing.T) {
 		go func() { _ = c.Start(t.Context(), vmNumber(n), []byte(testXML(n)), StartOptions{}) }()
 		<-entered
 	}
-	if err := c.Start(short(t), vmNumber(3), []byte(testXML(3)), StartOptions{}); !errors.Is(err, haven.ErrUnavailable) {
+	if err := c.Start(shortContext(t), vmNumber(3), []byte(testXML(3)), StartOptions{}); !errors.Is(err, haven.ErrUnavailable) {
 		t.Errorf("third Start() = %v, want unavailable", err)
 	}
 	if inv, err := c.Inventory(t.Context()); err != nil || !inv.Complete {
@@ -572,7 +568,7 @@ func TestStartsAreBounded(t *testing.T) {
 	}
 }
 
-func TestAutostartDefineDestroy(t *testing.T) {
+func TestAutostartDefineAndDestroyTakeEffect(t *testing.T) {
 	f := newFake(t, shutOff(1))
 	c := newClient(t, f)
 	for _, on := range []bool{true, false} {
@@ -603,7 +599,7 @@ func TestAutostartDefineDestroy(t *testing.T) {
 	}
 }
 
-func TestSetAside(t *testing.T) {
+func TestSetAsideKeepsDefinitionAndSavedImage(t *testing.T) {
 	f := newFake(t, shutOff(1))
 	f.domains[0].autostart = true
 	dir := filepath.Join(t.TempDir(), "aside")
@@ -645,7 +641,7 @@ func TestSetAside(t *testing.T) {
 	}
 }
 
-func TestSetAsideLeavesInPlace(t *testing.T) {
+func TestSetAsideRefusesWhenItIsUnsafe(t *testing.T) {
 	t.Run("running", func(t *testing.T) {
 		f := newFake(t, running(1))
 		if err := newClient(t, f).SetAside(t.Context(), vmNumber(1), t.TempDir()); !errors.Is(err, ErrAlreadyRunning) || len(f.domains) != 1 {
@@ -688,7 +684,7 @@ func TestSetAsideLeavesInPlace(t *testing.T) {
 }
 
 // Saved images can be as large as a guest's memory: the latest two are kept.
-func TestSavedImagesAreFew(t *testing.T) {
+func TestOnlyTwoSavedImagesAreKept(t *testing.T) {
 	save, dir := t.TempDir(), t.TempDir()
 	other := filepath.Join(dir, "vm1-"+string(vmNumber(2))+"-20200101T000000.save")
 	if err := os.WriteFile(other, nil, 0o600); err != nil {
@@ -733,7 +729,7 @@ func TestNoSecretInLogs(t *testing.T) {
 		o.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	})
 	xml := strings.Replace(testXML(1), "</domain>", "<devices><graphics type='vnc' passwd='s3cret'/></devices></domain>", 1)
-	err := c.Start(short(t), vmNumber(1), []byte(xml), StartOptions{})
+	err := c.Start(shortContext(t), vmNumber(1), []byte(xml), StartOptions{})
 	release()
 	c.control.callGoroutines.Wait()
 	if s := log.String() + err.Error(); strings.Contains(s, "s3cret") || !strings.Contains(s, "late answer") {
@@ -747,7 +743,7 @@ func TestCloseEndsEverything(t *testing.T) {
 	f.hang(procCreate)
 	c := newClient(t, f)
 	_, _ = c.Inventory(t.Context())
-	_ = c.Start(short(t), vmNumber(2), []byte(testXML(2)), StartOptions{})
+	_ = c.Start(shortContext(t), vmNumber(2), []byte(testXML(2)), StartOptions{})
 	c.Close()
 	c.Close()
 	if _, err := c.Running(t.Context()); !errors.Is(err, haven.ErrUnavailable) {

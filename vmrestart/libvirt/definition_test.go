@@ -28,7 +28,7 @@ const bigXML = `<domain type='kvm'>
   </devices>
 </domain>`
 
-func TestParse(t *testing.T) {
+func TestParseReadsIdentitySizeAndDisks(t *testing.T) {
 	xml := []byte(strings.Replace(bigXML, "%DEVICES%", "", 1))
 	p, err := Parse(xml)
 	if err != nil {
@@ -43,7 +43,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-func TestFixed(t *testing.T) {
+func TestHostDevicesTieAVMToItsHost(t *testing.T) {
 	tests := []struct {
 		name, devices string
 		fixed         int
@@ -63,7 +63,7 @@ func TestFixed(t *testing.T) {
 	}
 }
 
-func TestParseRefuses(t *testing.T) {
+func TestParseRejectsInvalidDefinitions(t *testing.T) {
 	for name, xml := range map[string]string{
 		"empty":       "",
 		"other":       "<network/>",
@@ -95,9 +95,8 @@ func TestParseNeverPanics(t *testing.T) {
 	})
 }
 
-// The conversion agrees with counting in bytes, and never rounds down: a VM
-// must not be thought smaller than it is.
-func TestMebibytes(t *testing.T) {
+// The conversion never rounds down, because a VM must not seem smaller than it is.
+func TestMebibytesRoundsUp(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.Uint64Range(0, 1<<40).Draw(t, "KiB")
 		got, err := mebibytes(n, "KiB")
@@ -108,7 +107,7 @@ func TestMebibytes(t *testing.T) {
 }
 
 func TestNodeInfoCountsHugePagesApart(t *testing.T) {
-	f, c := offering(t)
+	f, c := fakeWithCapabilities(t)
 	c.opts.ProcRoot = writeTree(t, map[string]string{"stat": "cpu0 1\n", "meminfo": "MemTotal: 102400 kB\nHugePages_Total: 40\nHugetlb: 81920 kB\n"})
 	d := running(1)
 	d.xml = string(needXML("<memoryBacking><hugepages/></memoryBacking>", ""))
@@ -124,7 +123,7 @@ func TestNodeInfoCountsHugePagesApart(t *testing.T) {
 	}
 }
 
-func TestNodeInfo(t *testing.T) {
+func TestNodeInfoCountsVMsThatArePresent(t *testing.T) {
 	root := fakeProc(t)
 	for name, text := range map[string]string{
 		"meminfo": "MemTotal:       8388608 kB\nMemFree:  1 kB\n",

@@ -10,9 +10,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// P1, P5: without libvirtd a host speaks of its VMs only when nothing can wait there, and
-// all could be read.
-func TestDormant(t *testing.T) {
+// P1, P5: without libvirtd, a host lists its VMs only if no start can be queued and all its files are readable.
+func TestDormantHostListsVMsOnlyIfNoStartCanBeQueued(t *testing.T) {
 	store := func(dir string, id haven.VMID) error {
 		return os.WriteFile(filepath.Join(dir, "vm.xml"), []byte("<domain><uuid>"+id+"</uuid></domain>"), 0o600)
 	}

@@ -36,7 +36,7 @@ func facts(t *testing.T, metadata, cpu string) haven.VMFacts {
 	return f
 }
 
-func TestFactsNeeds(t *testing.T) {
+func TestFactsListTheNeedsOfADefinition(t *testing.T) {
 	for cpu, model := range map[string]string{
 		"": "",
 		"<cpu mode='host-passthrough' check='none'/>": "",
@@ -56,18 +56,18 @@ func TestFactsNeeds(t *testing.T) {
 	}
 }
 
-// A policy that is wrong counts for nothing, and the VM is protected all the same.
-func TestFactsPolicy(t *testing.T) {
+// An invalid policy is ignored, and the VM is still protected.
+func TestInvalidPolicyIsIgnoredAndReported(t *testing.T) {
 	const begin = "<metadata><haven:haven xmlns:haven='" + PolicyNamespace + "' priority='"
 	if f := facts(t, begin+"high'/></metadata>", ""); !f.HasPolicy || f.Policy.Priority != haven.PriorityHigh || f.PolicyError != "" {
-		t.Errorf("a good one: %+v", f)
+		t.Errorf("a valid policy: %+v", f)
 	}
 	f := facts(t, begin+strings.Repeat("ü", 1000)+"'/></metadata>", "")
 	if !reflect.DeepEqual(f.Policy, haven.Policy{}) || !strings.Contains(f.PolicyError, "/domain/metadata/haven/@priority") || len(f.PolicyError) > maxPolicyError+3 {
-		t.Errorf("a wrong one: %+v", f)
+		t.Errorf("an invalid policy: %+v", f)
 	}
 	if len(f.Needs.Disks) != 1 {
-		t.Errorf("a wrong policy hides the rest: %+v", f)
+		t.Errorf("an invalid policy hides the other facts: %+v", f)
 	}
 	if f := facts(t, "", ""); f.HasPolicy || f.PolicyError != "" {
 		t.Errorf("none: %+v", f)

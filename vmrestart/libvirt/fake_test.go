@@ -68,27 +68,27 @@ func (d *fakeDomain) id() int32 {
 	return -1
 }
 
-// fakeLibvirtd speaks libvirt's wire protocol over a socket, and can be told to
-// misbehave: hooks run before a procedure is answered and may block.
+// fakeLibvirtd speaks libvirt's wire protocol over a socket, and can inject faults. Hooks run before a procedure is
+// answered, and may block.
 type fakeLibvirtd struct {
 	t      *testing.T
 	socket string
 	ln     net.Listener
 
-	mu       sync.Mutex
-	domains  []*fakeDomain
-	errors   map[uint32]lv.Error // answers of procedures that fail
-	hooks    map[uint32]func()
-	raw      map[uint32][]byte                   // answers that are not well-formed
-	more     map[uint32]func(args []byte) []byte // procedures of single tests
-	conns    map[net.Conn]bool
-	opened   int
-	inFlight int
-	most     int // calls in flight at once, at most
-	noStats  bool
-	calls    map[uint32]int
-	flags    map[uint32]uint32 // last flags of undefine, shutdown and migrate
-	serving  sync.WaitGroup
+	mu          sync.Mutex
+	domains     []*fakeDomain
+	errors      map[uint32]lv.Error // answers of procedures that fail
+	hooks       map[uint32]func()
+	raw         map[uint32][]byte                   // answers that are not well-formed
+	more        map[uint32]func(args []byte) []byte // procedures that single tests add
+	conns       map[net.Conn]bool
+	opened      int
+	inFlight    int
+	maxInFlight int
+	noStats     bool
+	calls       map[uint32]int
+	flags       map[uint32]uint32 // last flags of undefine, shutdown and migrate
+	serving     sync.WaitGroup
 }
 
 func newFake(t *testing.T, domains ...*fakeDomain) *fakeLibvirtd {
@@ -194,7 +194,7 @@ func (f *fakeLibvirtd) serve(c net.Conn) {
 		f.mu.Lock()
 		f.calls[proc]++
 		f.inFlight++
-		f.most = max(f.most, f.inFlight)
+		f.maxInFlight = max(f.maxInFlight, f.inFlight)
 		hook := f.hooks[proc]
 		f.mu.Unlock()
 		if hook != nil {
@@ -335,7 +335,7 @@ func (f *fakeLibvirtd) domainCall(proc uint32, d *fakeDomain, rest []byte) (uint
 		return 0, nil
 	case procShutdown:
 		f.flags[proc] = binary.BigEndian.Uint32(rest)
-		return 0, nil // a guest that takes its time
+		return 0, nil // the guest ignores it
 	case procCreate:
 		if d.active {
 			return f.refuse(lv.ErrOperationInvalid, "Requested operation is not valid: domain is already running")
@@ -444,7 +444,7 @@ func uuidOf(id haven.VMID) (u [16]byte) {
 	return u
 }
 
-// vmNumber makes the n-th id of a test, and a definition for it.
+// vmNumber returns the n-th VM id of a test.
 func vmNumber(n int) haven.VMID {
 	return haven.VMID(fmt.Sprintf("%08d-2222-4333-8444-555555555555", n))
 }

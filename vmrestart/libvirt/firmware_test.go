@@ -6,7 +6,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
-func TestFirmwareDefaults(t *testing.T) {
+func TestFirmwarePathsFollowLibvirtsDefaults(t *testing.T) {
 	const (
 		uuid   = "5b1d0c1e-0000-4000-8000-000000000004"
 		nvram  = "/var/lib/libvirt/qemu/nvram/vm_VARS"

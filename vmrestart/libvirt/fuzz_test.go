@@ -7,9 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// FuzzDefinition: whatever a domain's definition holds, its readers agree whose it is,
-// and their errors are errors: a VM whose disks one reader finds is no stranger to the
-// next.
+// FuzzDefinition checks that all readers of a definition agree on the VM's id, on its disks, and on whether it is valid.
 func FuzzDefinition(f *testing.F) {
 	f.Add(golden(f, "policy-virt-install.xml"))
 	f.Add(golden(f, "policy-terraform.xml"))
@@ -34,14 +32,13 @@ func FuzzDefinition(f *testing.F) {
 		}
 		for _, w := range written {
 			if (w.Path == "") == (w.Blind == "") {
-				t.Fatalf("neither seen nor blind, or both: %+v", w)
+				t.Fatalf("want either a path or a reason why it cannot be observed: %+v", w)
 			}
 		}
 	})
 }
 
-// FuzzCapabilities: what libvirt tells of the host is read, or an error; a name is never
-// empty and never there twice.
+// FuzzCapabilities checks that capabilities are either parsed or rejected, and that no name is empty or repeated.
 func FuzzCapabilities(f *testing.F) {
 	f.Add(`<capabilities><guest><arch name='x86_64'><machine canonical='pc-i440fx-7.2'>pc</machine><machine/></arch></guest></capabilities>`)
 	f.Add(`<capabilities><guest><arch name='x86_64'><machine/></arch></guest></capabilities>`)

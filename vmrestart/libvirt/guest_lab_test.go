@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -28,9 +29,9 @@ func (n hostNet) DialContext(ctx context.Context, network, address string) (net.
 	return n.from.Dial(ctx, network, address)
 }
 
-// TestGuestAnswers asks real guests: what others wait for is seen when it is there
-// and not before, and a port also when no agent tells the guest's address.
-func TestGuestAnswers(t *testing.T) {
+// A real guest's agent and port are detected once they are up, and not before. A port is also found if no agent reports
+// the guest's address.
+func TestLabGuestReadinessIsDetected(t *testing.T) {
 	l, err := lab.New(t.Context(), lab.Config{Hosts: 1})
 	if err != nil {
 		t.Fatal(err)
@@ -59,35 +60,27 @@ func TestGuestAnswers(t *testing.T) {
 		return id
 	}
 	began := time.Now()
-	until := func(what string, try func() error) {
+	await := func(what string, try func() error) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-		defer cancel()
-		for err := try(); err != nil; err = try() {
-			select {
-			case <-ctx.Done():
-				t.Fatalf("never %s: %v", what, err)
-			case <-time.After(100 * time.Millisecond):
-			}
-		}
+		must.Retry(t, 2*time.Minute, 100*time.Millisecond, what, try)
 		t.Logf("%s after %s", what, time.Since(began).Round(time.Millisecond))
 	}
 	silent := start("silent", lab.Linux{Address: "10.80.0.11", AgentAfter: lab.Never, Port: port})
-	until("a port without an agent", func() error { return c.TryPort(t.Context(), silent, port) })
+	await("a port without an agent", func() error { return c.TryPort(t.Context(), silent, port) })
 	if err := c.AskAgent(t.Context(), silent); err == nil {
 		t.Error("a guest without an agent answers")
 	}
 	began = time.Now()
 	full := start("full", lab.Linux{Address: "10.80.0.12", Port: port, PortAfter: 3 * time.Second})
-	until("an agent", func() error { return c.AskAgent(t.Context(), full) })
-	until("a port beside an agent", func() error { return c.TryPort(t.Context(), full, port) })
+	await("an agent", func() error { return c.AskAgent(t.Context(), full) })
+	await("a port beside an agent", func() error { return c.TryPort(t.Context(), full, port) })
 	if err := c.TryPort(t.Context(), full, port+1); err == nil {
 		t.Error("a port that nobody listens on takes connections")
 	}
 	if _, err := h.Virsh(t.Context(), "shutdown", "full"); err != nil {
 		t.Fatal(err)
 	}
-	until("shut down by its agent", func() error {
+	await("shut down by its agent", func() error {
 		if state, err := h.Virsh(t.Context(), "domstate", "full"); err != nil || strings.TrimSpace(state) != "shut off" {
 			return fmt.Errorf("it is %s: %w", state, err)
 		}

@@ -23,9 +23,8 @@ const (
 	procAddresses = 353
 )
 
-// P8: a guest that hangs is asked one thing at a time, and another one can be asked
-// meanwhile.
-func TestAskAgent(t *testing.T) {
+// P8: a guest that hangs gets one query at a time, and another guest can be queried meanwhile.
+func TestHungGuestAgentGetsOneQueryAtATime(t *testing.T) {
 	f := newFake(t, running(1), running(2))
 	c := New(Options{Socket: f.socket, Host: "h1", Boot: "b1"})
 	t.Cleanup(c.Close)
@@ -35,7 +34,7 @@ func TestAskAgent(t *testing.T) {
 	}
 	f.fail(procGetTime, lv.ErrAgentCommandFailed, "unable to execute QEMU agent command 'guest-get-time': command is blocked")
 	if err := c.AskAgent(t.Context(), vmNumber(1)); err != nil {
-		t.Errorf("an agent that may not tell the time: %v", err)
+		t.Errorf("an agent that blocks guest-get-time: %v", err)
 	}
 	f.mu.Lock()
 	delete(f.errors, procGetTime)
@@ -46,11 +45,11 @@ func TestAskAgent(t *testing.T) {
 	}
 
 	entered, release := f.hang(procGetTime)
-	patience, leave := context.WithCancel(t.Context())
+	askCtx, giveUp := context.WithCancel(t.Context())
 	answer := make(chan error, 1)
-	go func() { answer <- c.AskAgent(patience, vmNumber(1)) }()
-	<-entered // Then libvirtd has the question, and nobody waits for it any more.
-	leave()
+	go func() { answer <- c.AskAgent(askCtx, vmNumber(1)) }()
+	<-entered // libvirtd has the query now, and its caller gives up.
+	giveUp()
 	if err := <-answer; err == nil {
 		t.Error("a guest that hangs answers")
 	}
@@ -69,7 +68,7 @@ func TestAskAgent(t *testing.T) {
 	}
 }
 
-// guestNet lets one address take connections, and keeps what was tried.
+// guestNet accepts connections to one address, and records the addresses that were tried.
 type guestNet struct {
 	netx.Real
 	open string
@@ -93,13 +92,13 @@ func (n *guestNet) DialContext(ctx context.Context, network, address string) (ne
 	return here, nil
 }
 
-// A port is tried at the addresses of leases first, then at those that the agent and
-// the ARP table tell; a guest cannot have the host knock at its own door.
-func TestTryPort(t *testing.T) {
+// A port is tried first at the addresses of DHCP leases, then at those from the agent and the ARP table. A guest cannot
+// make the host connect to its own loopback address.
+func TestTryPortTriesGuestAddressesInOrder(t *testing.T) {
 	vm := running(1)
 	vm.xml = strings.Replace(vm.xml, "</domain>", "<devices><interface type='bridge'><mac address='52:54:00:aa:00:01'/></interface></devices></domain>", 1)
 	f := newFake(t, vm)
-	told := map[uint32][]string{0: {"192.168.1.5"}, 1: {"127.0.0.1", "fe80::1", "192.168.1.6", "fd00::6"}}
+	reported := map[uint32][]string{0: {"192.168.1.5"}, 1: {"127.0.0.1", "fe80::1", "192.168.1.6", "fd00::6"}}
 	root := fakeProc(t, vmNumber(1))
 	if err := errors.Join(os.Mkdir(filepath.Join(root, "1/net"), 0o700), os.WriteFile(filepath.Join(root, "1/net/arp"), []byte(`IP address       HW type     Flags       HW address            Mask     Device
 192.168.1.8      0x1         0x2         52:54:00:AA:00:02     *        br0
@@ -110,8 +109,8 @@ func TestTryPort(t *testing.T) {
 	f.more = map[uint32]func([]byte) []byte{procAddresses: func(args []byte) []byte {
 		source := binary.BigEndian.Uint32(args[len(args)-8:])
 		b := put32(putString(put32(nil, 1), "vnet0"), 0)
-		b = put32(b, uint32(len(told[source])))
-		for _, addr := range told[source] {
+		b = put32(b, uint32(len(reported[source])))
+		for _, addr := range reported[source] {
 			b = put32(putString(put32(b, 0), addr), 24)
 		}
 		return b

@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-func TestGuestNetworks(t *testing.T) {
+func TestGuestNetworksAreListedOnceEach(t *testing.T) {
 	var d libvirtxml.Domain
 	if err := d.Unmarshal(`<domain><devices>
 		<interface type='bridge'><source bridge='br0'/><vlan trunk='yes'><tag id='20'/><tag id='30'/></vlan></interface>
@@ -25,7 +25,7 @@ func TestGuestNetworks(t *testing.T) {
 	}
 }
 
-func TestAttachment(t *testing.T) {
+func TestNetworkResolvesToDevicesAndVLAN(t *testing.T) {
 	const ovs = `<forward mode='bridge'/><bridge name='ovs0'/><virtualport type='openvswitch'/><vlan><tag id='5'/></vlan>
 		<portgroup name='a' default='yes'><vlan><tag id='6'/></vlan></portgroup><portgroup name='b'/>`
 	for _, tt := range []struct {

@@ -16,8 +16,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// known is all that libvirt tells of the snapshots or checkpoints of a VM.
-func (d *daemon) known(vm, kind string) string {
+// history returns all that libvirt reports about the snapshots or checkpoints of a VM.
+func (d *daemon) history(vm, kind string) string {
 	d.t.Helper()
 	var all []string
 	for name := range strings.SplitSeq(d.virsh(kind+"-list", vm, "--name"), "\n") {
@@ -26,8 +26,8 @@ func (d *daemon) known(vm, kind string) string {
 	return strings.Join(all, "\n")
 }
 
-// disks changes when a disk is written or removed.
-func (d *daemon) disks() string {
+// diskChecksums returns a text that changes when a disk is written or removed.
+func (d *daemon) diskChecksums() string {
 	d.t.Helper()
 	cmd := exec.Command("sh", "-ec", "stat -c '%n %z' vm*; cksum vm*")
 	cmd.Dir = d.dir
@@ -40,7 +40,7 @@ func (d *daemon) disks() string {
 
 // A VM with snapshots or checkpoints is restarted on another host, from the definition that
 // was read while it ran. Its old host sets it aside, and the new one restores the metadata.
-func TestLabSetAsideHistory(t *testing.T) {
+func TestLabSnapshotMetadataSurvivesAFailover(t *testing.T) {
 	for _, program := range []string{"qemu-system-x86_64", "virsh"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip(program + " is not installed")
@@ -72,12 +72,12 @@ func TestLabSetAsideHistory(t *testing.T) {
 			t.Fatal(err)
 		}
 		end()
-		old.seen(c1, id, "ended", func(i haven.VMInfo) bool { return !i.State.Present() })
-		before := old.disks() // No lock of a running VM guards them now.
+		old.awaitVM(c1, id, "ended", func(i haven.VMInfo) bool { return !i.State.Present() })
+		before := old.diskChecksums() // No lock of a running VM guards them now.
 		if err := c1.SetAside(ctx, id, dir); err != nil {
 			t.Fatalf("SetAside() = %v", err)
 		}
-		if left, after := old.virsh("list", "--all", "--name"), old.disks(); left != "" || after != before {
+		if left, after := old.virsh("list", "--all", "--name"), old.diskChecksums(); left != "" || after != before {
 			t.Fatalf("still defined: %q; the disks were\n%sand are\n%s", left, before, after)
 		}
 		start(c2, id, def)
@@ -92,7 +92,7 @@ func TestLabSetAsideHistory(t *testing.T) {
 	}
 	same := func(vm, kind, want string) {
 		t.Helper()
-		if got := now.known(vm, kind); got != want || !strings.Contains(got, "s3cret") {
+		if got := now.history(vm, kind); got != want || !strings.Contains(got, "s3cret") {
 			t.Errorf("%ss were\n%s\nand are\n%s", kind, want, got)
 		}
 	}
@@ -116,7 +116,7 @@ func TestLabSetAsideHistory(t *testing.T) {
 	old.virsh("blockjob", "vm1", "vda", "--pivot")
 	old.virsh("snapshot-delete", "vm1", "merged", "--metadata")
 	old.virsh("snapshot-delete", "vm1", "deleted")
-	want := old.known("vm1", "snapshot")
+	want := old.history("vm1", "snapshot")
 	restart(id, crash("vm1"))
 	if disks := now.virsh("domblklist", "vm1"); !strings.HasSuffix(disks, "vm1.z z") {
 		t.Errorf("it runs on %q, not on the overlay", disks)
@@ -134,7 +134,7 @@ func TestLabSetAsideHistory(t *testing.T) {
 		return id
 	}
 	id = checkpoints(2, "vm2")
-	want = old.known("vm2", "checkpoint")
+	want = old.history("vm2", "checkpoint")
 	restart(id, func() { old.virsh("destroy", "vm2", "--graceful") })
 	repair := func(id haven.VMID, wantBroken, wantValid int) {
 		t.Helper()
@@ -167,9 +167,9 @@ func TestLabSetAsideHistory(t *testing.T) {
 	repair(id, 0, 5)
 }
 
-// P9: libvirt moves no VM that has snapshots. That is definite, and says why.
-func TestMigrateWithSnapshots(t *testing.T) {
-	m := newMove(t)
+// P9: libvirt refuses to migrate a VM with snapshots. The failure is definite, and gives the reason.
+func TestMigrationWithSnapshotsIsRefused(t *testing.T) {
+	m := newMigration(t)
 	if _, err := call(t.Context(), m.c1.control, "take snapshot", func(_ context.Context, l *lv.Libvirt) (lv.DomainSnapshot, error) {
 		d, err := lookup(l, m.id)
 		if err != nil {
@@ -184,7 +184,7 @@ func TestMigrateWithSnapshots(t *testing.T) {
 	if !errors.Is(e.err, ErrFailed) || !strings.Contains(e.err.Error(), "with 1 snapshots") {
 		t.Errorf("Migrate() = %v", e.err)
 	}
-	m.becomes(m.c1, haven.VMRunning)
+	m.awaitState(m.c1, haven.VMRunning)
 	if vm := m.state(m.c2); vm.ID != "" {
 		t.Errorf("the target has %+v", vm)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-func TestMissingEntries(t *testing.T) {
+func TestOnlyMissingOrOlderHistoryEntriesAreRestored(t *testing.T) {
 	one := func(name string, created int, current bool) []vmrestart.HistoryEntry {
 		return []vmrestart.HistoryEntry{{Name: name, XML: fmt.Sprintf("<domainsnapshot><creationTime>%d</creationTime></domainsnapshot>", created), Current: current}}
 	}

@@ -26,8 +26,8 @@ func (f *fakeLibvirtd) snapshots(names ...string) {
 	}
 }
 
-// P7: however often it breaks off, and whatever libvirt has left then, the first copy stays whole.
-func TestSetAsideHistoryRepeats(t *testing.T) {
+// P7: the first copy stays complete, however often SetAside fails and whatever libvirt has left by then.
+func TestRepeatedSetAsideKeepsTheFirstCopy(t *testing.T) {
 	f, dir := newFake(t, shutOff(1)), t.TempDir()
 	c := newClient(t, f)
 	setAside := func(want error) []string {

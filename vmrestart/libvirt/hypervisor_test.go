@@ -14,7 +14,7 @@ import (
 )
 
 // P1: only a VM that is gone counts as failed.
-func TestOutcome(t *testing.T) {
+func TestStartCountsAsFailedOnlyIfTheVMIsGone(t *testing.T) {
 	const lock = `Failed to get "write" lock`
 	tests := []struct {
 		name    string
@@ -32,7 +32,7 @@ func TestOutcome(t *testing.T) {
 		{name: "finds no memory", domain: shutOff(1), fail: "cannot set up guest memory 'pc.ram': Cannot allocate memory", want: vmrestart.Full},
 		{name: "fails, process remains", domain: shutOff(1), fail: "no", process: true, want: vmrestart.Unclear},
 		{name: "is locked, process remains", domain: shutOff(1), fail: lock, process: true, want: vmrestart.Unclear},
-		{name: "is not heard of", domain: shutOff(1), hang: procCreate, want: vmrestart.Unclear},
+		{name: "gets no answer", domain: shutOff(1), hang: procCreate, want: vmrestart.Unclear},
 		{name: "is not begun", domain: shutOff(1), hang: procSaved, want: vmrestart.Failed},
 		{name: "no libvirtd", down: true, want: vmrestart.Failed},
 	}
@@ -58,7 +58,7 @@ func TestOutcome(t *testing.T) {
 			})
 			ctx := t.Context()
 			if tt.hang != 0 {
-				ctx = short(t)
+				ctx = shortContext(t)
 			}
 			got, err := Hypervisor{Client: c}.Start(ctx, vmNumber(1), []byte(testXML(1)))
 			if got != tt.want || (err == nil) != (tt.want == vmrestart.Started) {

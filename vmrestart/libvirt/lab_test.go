@@ -41,8 +41,7 @@ type daemon struct {
 	cmd    *exec.Cmd
 }
 
-// startDaemon starts a session libvirtd, which needs no root: everything of it
-// is below one directory.
+// startDaemon starts a session libvirtd, which needs no root. All its files are below one directory.
 func startDaemon(t *testing.T) *daemon {
 	t.Helper()
 	path, err := exec.LookPath("libvirtd")
@@ -115,7 +114,7 @@ func (d *daemon) signal(s syscall.Signal) {
 	}
 }
 
-// client makes a client that has had an answer.
+// client returns a client, once the daemon has answered it.
 func (d *daemon) client(uri string, change ...func(*Options)) *Client {
 	d.t.Helper()
 	o := Options{Socket: d.socket, URI: uri, Host: "h1", Boot: "b1", SaveDir: filepath.Join(d.dir, "config/libvirt/qemu/save"), ConfigDir: filepath.Join(d.dir, "config/libvirt/qemu"), StateDir: filepath.Join(d.dir, "run/libvirt/qemu/run")}
@@ -124,11 +123,11 @@ func (d *daemon) client(uri string, change ...func(*Options)) *Client {
 	}
 	c := New(o)
 	d.t.Cleanup(c.Close)
-	d.until(c, 20*time.Second)
+	d.awaitAnswer(c, 20*time.Second)
 	return c
 }
 
-func (d *daemon) until(c *Client, limit time.Duration) {
+func (d *daemon) awaitAnswer(c *Client, limit time.Duration) {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), limit)
 	defer cancel()
@@ -146,8 +145,7 @@ func (d *daemon) until(c *Client, limit time.Duration) {
 	}
 }
 
-// guest makes a disk with a boot sector that halts, and a definition of a VM
-// that boots it without any help of the CPU.
+// guest creates a disk whose boot sector halts, and returns the definition of a VM that boots it without KVM.
 func (d *daemon) guest(n int) (haven.VMID, []byte) {
 	d.t.Helper()
 	path := filepath.Join(d.dir, fmt.Sprintf("vm%d.img", n))
@@ -171,7 +169,7 @@ func (d *daemon) guest(n int) (haven.VMID, []byte) {
   <graphics type='vnc' port='-1' autoport='yes' passwd='s3cret'/></devices></domain>`, n, vmNumber(n), path))
 }
 
-func fds(t *testing.T) int {
+func openFiles(t *testing.T) int {
 	t.Helper()
 	e, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -180,9 +178,8 @@ func fds(t *testing.T) int {
 	return len(e)
 }
 
-// P8: a real libvirtd stopped for long, fifty questions with deadlines, and
-// then nothing is left over.
-func TestLabStoppedDaemon(t *testing.T) {
+// P8: a real libvirtd is stopped while fifty queries time out. No goroutine or file is left over.
+func TestLabStoppedDaemonLeaksNothing(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("test:///default")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -197,7 +194,7 @@ func TestLabStoppedDaemon(t *testing.T) {
 	if _, err := c.Gone(ctx, id); err != nil {
 		t.Fatal(err)
 	}
-	goroutines, files := runtime.NumGoroutine(), fds(t)
+	goroutines, files := runtime.NumGoroutine(), openFiles(t)
 	d.signal(syscall.SIGSTOP)
 	for i := range 50 {
 		short, cancel := context.WithTimeout(ctx, 40*time.Millisecond)
@@ -212,15 +209,15 @@ func TestLabStoppedDaemon(t *testing.T) {
 			t.Fatal("a stopped daemon did something")
 		}
 		cancel()
-		if g, f := runtime.NumGoroutine(), fds(t); g > goroutines+30 || f > files+8 {
+		if g, f := runtime.NumGoroutine(), openFiles(t); g > goroutines+30 || f > files+8 {
 			t.Fatalf("after %d rounds %d goroutines (%d before), %d files (%d before)", i+1, g, goroutines, f, files)
 		}
 	}
-	t.Logf("while stopped: %d goroutines (%d before), %d files (%d before)", runtime.NumGoroutine(), goroutines, fds(t), files)
+	t.Logf("while stopped: %d goroutines (%d before), %d files (%d before)", runtime.NumGoroutine(), goroutines, openFiles(t), files)
 	d.signal(syscall.SIGCONT)
 	began := time.Now()
-	d.until(c, 5*time.Second)
-	t.Logf("answers %v after it goes on", time.Since(began))
+	d.awaitAnswer(c, 5*time.Second)
+	t.Logf("answers %v after it continues", time.Since(began))
 	c.control.callGoroutines.Wait()
 	c.probe.callGoroutines.Wait()
 	if inv, err := c.Inventory(ctx); err != nil || !inv.Complete {
@@ -231,18 +228,18 @@ func TestLabStoppedDaemon(t *testing.T) {
 	c.Close()
 	// The library's goroutines end by themselves once their connection is closed.
 	for limit := time.Now().Add(5 * time.Second); ; time.Sleep(10 * time.Millisecond) {
-		g, f := runtime.NumGoroutine(), fds(t)
+		g, f := runtime.NumGoroutine(), openFiles(t)
 		if g <= goroutines && f <= files {
 			break
 		}
 		if time.Now().After(limit) {
-			t.Fatalf("after it all %d goroutines (%d before), %d files (%d before)", g, goroutines, f, files)
+			t.Fatalf("at the end %d goroutines (%d before), %d files (%d before)", g, goroutines, f, files)
 		}
 	}
 }
 
 // A daemon that is restarted is found again, by calls and by events.
-func TestLabRestartedDaemon(t *testing.T) {
+func TestLabClientReconnectsToARestartedDaemon(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("test:///default")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -254,7 +251,7 @@ func TestLabRestartedDaemon(t *testing.T) {
 	for range 3 {
 		d.kill()
 		d.run("libvirtd")
-		d.until(c, 10*time.Second)
+		d.awaitAnswer(c, 10*time.Second)
 		select {
 		case <-c.Hints():
 		case <-time.After(20 * time.Second):
@@ -263,8 +260,8 @@ func TestLabRestartedDaemon(t *testing.T) {
 	}
 }
 
-// The whole life of a real VM, and what is said about it at each turn.
-func TestLabRealVM(t *testing.T) {
+// A real VM is started, destroyed and started again, and the client reports each state.
+func TestLabEachLifecycleStepIsReported(t *testing.T) {
 	if _, err := exec.LookPath("qemu-system-x86_64"); err != nil {
 		t.Skip("qemu-system-x86_64 is not installed")
 	}
@@ -319,9 +316,9 @@ func TestLabRealVM(t *testing.T) {
 	}
 }
 
-// Two daemons, one disk: QEMU's own lock refuses the second copy, and the error
-// is known for what it is. A killed process is seen as such.
-func TestLabLockAndKill(t *testing.T) {
+// Two daemons share one disk. QEMU's lock refuses the second copy, and the error is recognised. A killed process is
+// reported as crashed.
+func TestLabStartFailuresAndKillsAreClassified(t *testing.T) {
 	if _, err := exec.LookPath("qemu-system-x86_64"); err != nil {
 		t.Skip("qemu-system-x86_64 is not installed")
 	}
@@ -336,8 +333,8 @@ func TestLabLockAndKill(t *testing.T) {
 	if err := c2.Start(ctx, id, xml, StartOptions{}); !errors.Is(err, ErrLocked) || errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("Start of a second copy = %v, want locked and definite", err)
 	}
-	// Both daemons share one process table: the second host says that the VM
-	// is not gone although its libvirt says shut off.
+	// Both daemons share one process table, so the VM is not gone for the second host, although its libvirt reports shut
+	// off.
 	if gone, err := c2.Gone(ctx, id); gone != haven.No || err != nil {
 		t.Errorf("Gone() = %v, %v beside a running process", gone, err)
 	}
@@ -394,8 +391,8 @@ func qemuPIDs(t *testing.T, id haven.VMID) (pids []int) {
 	return pids
 }
 
-// A VM that a shutdown saved boots, beside its saved memory.
-func TestLabSavedMemory(t *testing.T) {
+// A VM that a host shutdown saved is booted, and its saved memory is set aside.
+func TestLabSavedVMBootsAndKeepsItsImage(t *testing.T) {
 	if _, err := exec.LookPath("qemu-system-x86_64"); err != nil {
 		t.Skip("qemu-system-x86_64 is not installed")
 	}
@@ -431,7 +428,7 @@ func TestLabSavedMemory(t *testing.T) {
 
 // A stale VM on a returning host: its definition and its managed-save image go
 // aside, and can be brought back.
-func TestLabSetAside(t *testing.T) {
+func TestLabSetAsideVMCanBeStartedAgain(t *testing.T) {
 	if _, err := exec.LookPath("qemu-system-x86_64"); err != nil {
 		t.Skip("qemu-system-x86_64 is not installed")
 	}
@@ -495,8 +492,8 @@ func TestLabSetAside(t *testing.T) {
 	}
 }
 
-// TestLabCost prints what polling costs with many domains.
-func TestLabCost(t *testing.T) {
+// The test also logs what polling costs.
+func TestLabInventoryHandlesManyDomains(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("test:///default")
 	for n := 1; n <= 200; n++ {
@@ -523,7 +520,7 @@ func TestLabCost(t *testing.T) {
 }
 
 // A VM whose monitor does not answer does not hide the others, nor itself.
-func TestLabStoppedQEMU(t *testing.T) {
+func TestLabStoppedQEMUStaysInTheInventory(t *testing.T) {
 	if _, err := exec.LookPath("qemu-system-x86_64"); err != nil {
 		t.Skip("qemu-system-x86_64 is not installed")
 	}
@@ -550,9 +547,8 @@ func TestLabStoppedQEMU(t *testing.T) {
 	}
 }
 
-// P1: in a live migration both hosts say that they have the VM, and neither
-// calls it simply running until it is over.
-func TestLabMigration(t *testing.T) {
+// P1: during a live migration both hosts list the VM, and neither reports it as simply running.
+func TestLabBothHostsListAMigratingVM(t *testing.T) {
 	for _, program := range []string{"qemu-system-x86_64", "virsh"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("%s is not installed", program)
@@ -570,8 +566,7 @@ func TestLabMigration(t *testing.T) {
 		_ = c1.Destroy(context.WithoutCancel(ctx), id)
 		_ = c2.Destroy(context.WithoutCancel(ctx), id)
 	})
-	// From here on it is asked for its job only when libvirt writes its state anew: the
-	// migration is seen all the same.
+	// From here on its job is queried only when libvirt rewrites its state file. The migration is still detected.
 	if _, err := c1.Inventory(ctx); err != nil || len(c1.jobless) != 1 {
 		t.Fatalf("the domain is not known to have no job: %v, %v", c1.jobless, err)
 	}
@@ -585,11 +580,11 @@ func TestLabMigration(t *testing.T) {
 		}
 		done <- err
 	}()
-	see := func(c *Client) (haven.VMInfo, haven.Inventory) {
+	inspect := func(c *Client) (haven.VMInfo, haven.Inventory) {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		inv, err := c.Inventory(ctx)
-		for err == nil && !inv.Complete && ctx.Err() == nil { // A process begins or ends, and is nobody's for a moment.
+		for err == nil && !inv.Complete && ctx.Err() == nil { // A process that is starting or exiting is briefly unidentified.
 			inv, err = c.Inventory(ctx)
 		}
 		if err != nil || !inv.Complete {
@@ -598,9 +593,9 @@ func TestLabMigration(t *testing.T) {
 		vm, _ := inv.Find(id)
 		return vm, inv
 	}
-	until := func(c *Client, state haven.VMState, reason string) {
+	awaitState := func(c *Client, state haven.VMState, reason string) {
 		for limit := time.Now().Add(20 * time.Second); ; {
-			if vm, _ := see(c); vm.State == state && vm.Reason == reason {
+			if vm, _ := inspect(c); vm.State == state && vm.Reason == reason {
 				return
 			} else if time.Now().After(limit) {
 				t.Fatalf("got %s (%s), want %s (%s)", vm.State, vm.Reason, state, reason)
@@ -612,21 +607,21 @@ func TestLabMigration(t *testing.T) {
 			}
 		}
 	}
-	until(c2, haven.VMIncoming, "migration") // and no more "starting-up"
-	// The receiver is stopped, so that the migration stands still.
+	awaitState(c2, haven.VMIncoming, "migration") // no longer "starting-up"
+	// The receiver is stopped, so that the migration stalls.
 	for _, pid := range qemuPIDs(t, id) {
 		if pid != source {
 			_ = syscall.Kill(pid, syscall.SIGSTOP)
 			defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }()
 		}
 	}
-	until(c1, haven.VMMigrating, "booted")
+	awaitState(c1, haven.VMMigrating, "booted")
 	// A sender that hangs makes libvirtd hang on its job: then it is unknown,
 	// and costs one connection.
 	_ = syscall.Kill(source, syscall.SIGSTOP)
-	until(c1, haven.VMUnknown, "its job could not be read")
+	awaitState(c1, haven.VMUnknown, "its job could not be read")
 	for range 20 {
-		if vm, inv := see(c1); vm.State != haven.VMUnknown || inv.Has(id) != haven.Yes {
+		if vm, inv := inspect(c1); vm.State != haven.VMUnknown || inv.Has(id) != haven.Yes {
 			t.Errorf("beside a hanging sender: %+v", vm)
 		}
 	}
@@ -650,9 +645,9 @@ func TestLabMigration(t *testing.T) {
 	}
 }
 
-// P1, P5: a start that hangs inside a real libvirtd is unknown for as long as
-// it hangs, blinds nobody, and succeeds in the end without being asked again.
-func TestLabStartThatHangs(t *testing.T) {
+// P1, P5: a start that hangs inside a real libvirtd is unknown while it hangs, hides no VM, and succeeds in the end
+// without a second request.
+func TestLabHungStartStaysUnknown(t *testing.T) {
 	if _, err := exec.LookPath("qemu-system-x86_64"); err != nil {
 		t.Skip("qemu-system-x86_64 is not installed")
 	}
@@ -682,7 +677,7 @@ func TestLabStartThatHangs(t *testing.T) {
 		t.Fatalf("Start() = %v, want unknown", err)
 	}
 	seen := false
-	for i := range 25 { // More questions than libvirtd has workers.
+	for i := range 25 { // More queries than libvirtd has workers.
 		brief, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 		if err := c.Start(brief, id, xml, StartOptions{}); !errors.Is(err, ErrOutcomeUnknown) {
 			t.Errorf("Start() again = %v", err)
@@ -716,9 +711,9 @@ func TestLabStartThatHangs(t *testing.T) {
 	}
 }
 
-// What a real libvirtd with a real QEMU says that it has is what its own definitions
-// name; a guest without an agent is told at once, and holds nobody up.
-func TestLabOffers(t *testing.T) {
+// The capabilities of a real libvirtd and QEMU include what its own definitions name. A query to a guest without an
+// agent fails at once.
+func TestLabCapabilitiesMatchLibvirtsDefinitions(t *testing.T) {
 	if _, err := exec.LookPath("qemu-system-x86_64"); err != nil {
 		t.Skip("qemu-system-x86_64 is not installed")
 	}
@@ -728,9 +723,9 @@ func TestLabOffers(t *testing.T) {
 	for range 2 {
 		began := time.Now()
 		o, err := c.Offers(ctx)
-		t.Logf("offers took %v: %d machine types, CPU models %q, networks %q, %v", time.Since(began), len(o.MachineTypes), o.CPUModels, o.Networks, err)
+		t.Logf("the capabilities took %v: %d machine types, CPU models %q, networks %q, %v", time.Since(began), len(o.MachineTypes), o.CPUModels, o.Networks, err)
 		if !slices.Contains(o.MachineTypes, "pc") || !slices.Contains(o.MachineTypes, "q35") || o.Networks == nil {
-			t.Errorf("offers %+v", o)
+			t.Errorf("capabilities %+v", o)
 		}
 	}
 	id, xml := d.guest(1)

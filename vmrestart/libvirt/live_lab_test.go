@@ -83,9 +83,8 @@ func (d *daemon) storedXML(name string) string {
 	return d.virsh("dumpxml", name, "--inactive", "--migratable", "--security-info") + "\n"
 }
 
-// TestLabLiveDefinition: each live change shows in the next poll, without events, and the
-// resulting definition boots.
-func TestLabLiveDefinition(t *testing.T) {
+// Each live change shows in the next poll, without events, and the resulting definition boots.
+func TestLabDefinitionFollowsLiveChanges(t *testing.T) {
 	needPrograms(t, "qemu-img")
 	d := startDaemon(t)
 	h := d.hypervisor()
@@ -147,9 +146,8 @@ func TestLabLiveDefinition(t *testing.T) {
 	}
 }
 
-// TestLabLiveEvents: a device that is plugged or unplugged causes a hint, and a transient
-// VM's definition follows.
-func TestLabLiveEvents(t *testing.T) {
+// Attaching or detaching a device causes a hint, and a transient VM's definition follows.
+func TestLabHotplugCausesAHint(t *testing.T) {
 	needPrograms(t)
 	d := startDaemon(t)
 	h := d.hypervisor()

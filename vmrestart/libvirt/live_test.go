@@ -84,7 +84,7 @@ func liveCases() []liveCase {
 	}
 }
 
-func TestFollowLive(t *testing.T) {
+func TestLiveDevicesAreMergedIntoTheDefinition(t *testing.T) {
 	for _, c := range liveCases() {
 		t.Run(c.name, func(t *testing.T) {
 			want := domainXML(c.want)

@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-func TestManagerOf(t *testing.T) {
+func TestCloudManagersGuestsAreRecognised(t *testing.T) {
 	nova, err := os.ReadFile("testdata/nova.xml") // as Nova 26 defines a server
 	if err != nil {
 		t.Fatal(err)

@@ -21,7 +21,7 @@ import (
 	"github.com/haven-ha/haven/test/lab"
 )
 
-// The lab's helpers are this program; they must be told before any test runs.
+// The lab's helper processes are this program, so they must branch off before any test runs.
 var _ = func() bool { lab.RunChild(); return true }()
 
 // relay carries the bytes between a socket on one host and libvirtd's on another, as
@@ -31,11 +31,11 @@ type relay struct {
 	to   func() string
 	wait sync.WaitGroup
 
-	mu    sync.Mutex
-	conns []net.Conn
-	at    func(packetInfo) bool
-	there chan struct{}
-	goOn  chan bool // false breaks the connection
+	mu      sync.Mutex
+	conns   []net.Conn
+	stopsAt func(packetInfo) bool
+	reached chan struct{}
+	proceed chan bool // false breaks the connection
 }
 
 // packetInfo is what the header of an RPC packet says.
@@ -44,10 +44,10 @@ type packetInfo struct {
 	proc, kind uint32
 }
 
-// Places in the protocol of a tunnelled migration (remote_protocol.x): memory is on
-// its way, and the target's word that it has the VM.
-func memoryMoves(p packetInfo) bool { return !p.back && p.kind == 3 }
-func targetHasIt(p packetInfo) bool { return p.back && p.proc == 306 && p.kind == 1 }
+// These match packets of a tunnelled migration (remote_protocol.x): the memory stream, and the target's confirmation
+// that it has the VM.
+func memoryMoves(p packetInfo) bool    { return !p.back && p.kind == 3 }
+func targetConfirms(p packetInfo) bool { return p.back && p.proc == 306 && p.kind == 1 }
 
 func (r *relay) run() {
 	for {
@@ -88,28 +88,28 @@ func (r *relay) carry(from, to net.Conn, back bool) {
 
 func (r *relay) pass(p packetInfo) bool {
 	r.mu.Lock()
-	stop := r.at != nil && r.at(p)
+	stop := r.stopsAt != nil && r.stopsAt(p)
 	if stop {
-		r.at = nil
+		r.stopsAt = nil
 	}
 	r.mu.Unlock()
 	if !stop {
 		return true
 	}
-	r.there <- struct{}{}
-	return <-r.goOn
+	r.reached <- struct{}{}
+	return <-r.proceed
 }
 
-// stopAt holds the next packet of that kind until something is sent to goOn.
+// stopAt holds the next matching packet until something is sent to proceed.
 func (r *relay) stopAt(at func(packetInfo) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.at = at
+	r.stopsAt = at
 }
 
 func (r *relay) close() {
 	_ = r.ln.Close()
-	close(r.goOn)
+	close(r.proceed)
 	r.mu.Lock()
 	for _, c := range r.conns {
 		_ = c.Close()
@@ -118,8 +118,8 @@ func (r *relay) close() {
 	r.wait.Wait()
 }
 
-// move is a VM that runs on the first of two hosts, and a way for it to the second.
-type move struct {
+// migration is a VM that runs on the first of two hosts, and a relay to the second.
+type migration struct {
 	t        *testing.T
 	id       haven.VMID
 	guest    *lab.Guest
@@ -130,14 +130,14 @@ type move struct {
 
 const relaySocket = lab.HostRunDir + "/migrate/target.sock"
 
-// newMove makes the hosts and the VM. File locks do not hold between the hosts, as on
-// a shared block device: nothing but the order of things keeps a second copy off.
-func newMove(t *testing.T) *move {
+// newMigration creates the hosts and the VM. File locks do not work between the hosts, as on a shared block device, so
+// only the order of steps prevents a second writer.
+func newMigration(t *testing.T) *migration {
 	t.Helper()
-	return newMoveIn(t, lab.Config{Hosts: 2, NoLocks: true})
+	return newMigrationIn(t, lab.Config{Hosts: 2, NoLocks: true})
 }
 
-func newMoveIn(t *testing.T, config lab.Config) *move {
+func newMigrationIn(t *testing.T, config lab.Config) *migration {
 	t.Helper()
 	l, err := lab.New(t.Context(), config)
 	if err != nil {
@@ -152,24 +152,24 @@ func newMoveIn(t *testing.T, config lab.Config) *move {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &move{t: t, id: haven.VMID(g.UUID), guest: g, from: l.Host(1), to: l.Host(2)}
+	m := &migration{t: t, id: haven.VMID(g.UUID), guest: g, from: l.Host(1), to: l.Host(2)}
 	m.c1, m.c2 = m.client(m.from), m.client(m.to)
 	if err := m.c1.Start(t.Context(), m.id, []byte(g.XML), StartOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	m.writes()
+	m.awaitWrite()
 	m.connect()
 	return m
 }
 
-func (m *move) client(h *lab.Host) *Client {
+func (m *migration) client(h *lab.Host) *Client {
 	c := New(Options{Socket: h.LibvirtSocket(), Host: haven.HostID(h.Name), Boot: "b", ProcRoot: h.Path("/proc")})
 	m.t.Cleanup(c.Close)
 	return c
 }
 
-// connect offers the target's libvirtd on the source.
-func (m *move) connect() {
+// connect makes the target's libvirtd reachable on the source.
+func (m *migration) connect() {
 	m.t.Helper()
 	path := m.from.Path(relaySocket)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -179,45 +179,45 @@ func (m *move) connect() {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	m.relay = &relay{ln: ln, to: m.to.LibvirtSocket, there: make(chan struct{}), goOn: make(chan bool)}
+	m.relay = &relay{ln: ln, to: m.to.LibvirtSocket, reached: make(chan struct{}), proceed: make(chan bool)}
 	go m.relay.run()
 	m.t.Cleanup(m.relay.close)
 }
 
-// back turns the way round.
-func (m *move) back() {
+// reverse swaps source and target.
+func (m *migration) reverse() {
 	m.from, m.to, m.c1, m.c2 = m.to, m.from, m.c2, m.c1
 	m.connect()
 }
 
-type ending struct {
+type migrationResult struct {
 	resume bool
 	err    error
 }
 
 // begin starts the migration.
-func (m *move) begin(o MigrateOptions) <-chan ending {
+func (m *migration) begin(o MigrateOptions) <-chan migrationResult {
 	o.To = "qemu+unix:///system?socket=" + relaySocket
-	done := make(chan ending, 1)
+	done := make(chan migrationResult, 1)
 	go func() {
 		resume, err := m.c1.Migrate(m.t.Context(), m.id, o)
-		done <- ending{resume, err}
+		done <- migrationResult{resume, err}
 	}()
 	return done
 }
 
-// arrive waits for a packet that stopAt named.
-func (m *move) arrive(done <-chan ending) {
+// awaitPacket waits for a packet that stopAt named.
+func (m *migration) awaitPacket(done <-chan migrationResult) {
 	m.t.Helper()
 	select {
-	case <-m.relay.there:
+	case <-m.relay.reached:
 	case e := <-done:
 		m.t.Fatalf("the migration ended too early: %+v", e)
 	}
 }
 
-// state is what the inventory of one end says.
-func (m *move) state(c *Client) haven.VMInfo {
+// state returns the VM as one host's inventory lists it.
+func (m *migration) state(c *Client) haven.VMInfo {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), 20*time.Second)
 	defer cancel()
@@ -229,8 +229,8 @@ func (m *move) state(c *Client) haven.VMInfo {
 	return vm
 }
 
-// becomes waits for a state; a busy machine says unknown now and then.
-func (m *move) becomes(c *Client, want haven.VMState) {
+// awaitState waits for a state, because a busy machine sometimes reports unknown.
+func (m *migration) awaitState(c *Client, want haven.VMState) {
 	m.t.Helper()
 	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		if vm := m.state(c); vm.State == want {
@@ -241,8 +241,8 @@ func (m *move) becomes(c *Client, want haven.VMState) {
 	}
 }
 
-// writes waits until the guest has written once more.
-func (m *move) writes() {
+// awaitWrite waits until the guest has written once more.
+func (m *migration) awaitWrite() {
 	m.t.Helper()
 	ctx, cancel := context.WithTimeout(m.t.Context(), time.Minute)
 	defer cancel()
@@ -252,8 +252,8 @@ func (m *move) writes() {
 	}
 }
 
-// alone checks that the disk has had one writer at a time, and so many boots.
-func (m *move) alone(boots uint32) {
+// checkSingleWriter checks that the disk has had one writer at a time, and the given number of boots.
+func (m *migration) checkSingleWriter(boots uint32) {
 	m.t.Helper()
 	j, err := m.guest.Journal()
 	if err != nil || j.SecondWriters() != 0 || j.Boots != boots {
@@ -261,11 +261,10 @@ func (m *move) alone(boots uint32) {
 	}
 }
 
-// P1: there and back, in both ways to carry the memory, the VM runs once at any time
-// and its definition stays as it was.
-func TestMigrateThereAndBack(t *testing.T) {
-	m := newMove(t)
-	// The definition of the next boot is another one than that of this.
+// P1: the VM migrates there through a tunnel and back directly. It never runs twice, and its definition stays as it was.
+func TestMigrationRoundTripKeepsOneWriter(t *testing.T) {
+	m := newMigration(t)
+	// The definition for the next boot differs from the running one.
 	def, err := m.c1.Definition(t.Context(), m.id)
 	if err != nil {
 		t.Fatal(err)
@@ -278,7 +277,7 @@ func TestMigrateThereAndBack(t *testing.T) {
 	}
 	for i, o := range []MigrateOptions{{Tunnel: true}, {Data: "tcp://" + m.from.Address}} {
 		if i > 0 {
-			m.back()
+			m.reverse()
 		}
 		began := time.Now()
 		states, e := m.watch(m.begin(o))
@@ -286,25 +285,25 @@ func TestMigrateThereAndBack(t *testing.T) {
 			t.Fatalf("Migrate() = %+v", e)
 		}
 		arrived := time.Now()
-		m.becomes(m.c1, haven.VMShutOff)
-		m.becomes(m.c2, haven.VMPaused)
+		m.awaitState(m.c1, haven.VMShutOff)
+		m.awaitState(m.c2, haven.VMPaused)
 		if err := m.c2.Resume(t.Context(), m.id); err != nil {
 			t.Fatal(err)
 		}
 		t.Logf("%+v: took %v; source, target: %s", o, arrived.Sub(began), strings.Join(states, " → "))
-		m.writes()
-		m.becomes(m.c2, haven.VMRunning)
+		m.awaitWrite()
+		m.awaitState(m.c2, haven.VMRunning)
 		if got, err := m.c2.Definition(t.Context(), m.id); err != nil || string(got) != string(def) {
 			t.Errorf("the definition has changed:\n%s\n%s, %v", def, got, err)
 		}
-		m.alone(1)
+		m.checkSingleWriter(1)
 	}
 }
 
-// watch notes what both ends say until the migration has ended.
-func (m *move) watch(done <-chan ending) (states []string, e ending) {
+// watch records the states of both ends until the migration has ended.
+func (m *migration) watch(done <-chan migrationResult) (states []string, e migrationResult) {
 	for {
-		// A VM may go on between the two looks, but never back.
+		// A migration may advance between the two queries, but never go back.
 		source, target := m.state(m.c1), m.state(m.c2)
 		if target.State == haven.VMRunning {
 			m.t.Errorf("it runs at the target, and the source says %s", source.State)
@@ -321,47 +320,47 @@ func (m *move) watch(done <-chan ending) (states []string, e ending) {
 	}
 }
 
-// A migration that is called back ends, and the VM goes on where it was.
-func TestMigrateAborted(t *testing.T) {
-	m := newMove(t)
+// An aborted migration ends, and the VM keeps running at the source.
+func TestAbortedMigrationLeavesTheVMAtTheSource(t *testing.T) {
+	m := newMigration(t)
 	m.relay.stopAt(memoryMoves)
 	done := m.begin(MigrateOptions{Tunnel: true})
-	m.arrive(done)
-	m.becomes(m.c1, haven.VMMigrating)
-	m.becomes(m.c2, haven.VMIncoming)
+	m.awaitPacket(done)
+	m.awaitState(m.c1, haven.VMMigrating)
+	m.awaitState(m.c2, haven.VMIncoming)
 	if _, err := m.c1.MigrationProgress(t.Context(), m.id); err != nil {
 		t.Errorf("MigrationProgress() = %v", err)
 	}
 	if err := m.c1.AbortMigration(t.Context(), m.id); err != nil {
 		t.Fatal(err)
 	}
-	m.relay.goOn <- true
+	m.relay.proceed <- true
 	if e := <-done; !errors.Is(e.err, ErrAborted) {
 		t.Errorf("Migrate() = %+v, want aborted", e)
 	}
-	m.becomes(m.c1, haven.VMRunning)
+	m.awaitState(m.c1, haven.VMRunning)
 	if gone, err := m.c2.Gone(t.Context(), m.id); gone != haven.Yes {
 		t.Errorf("at the target Gone() = %v, %v", gone, err)
 	}
-	m.writes()
-	m.alone(1)
+	m.awaitWrite()
+	m.checkSingleWriter(1)
 }
 
-// P1: the target has the VM, and its word is lost. libvirt lets the VM go on at the
-// source; the copy at the target never runs, and its end leaves the VM its disk.
-func TestMigrateAnswerLost(t *testing.T) {
-	m := newMove(t)
-	m.relay.stopAt(targetHasIt)
+// P1: the target has the VM, but its confirmation is lost. libvirt resumes the VM at the source. The copy at the target
+// never runs, and discarding it does not change the disk's owner.
+func TestLostMigrationAnswerLeavesTheCopyPaused(t *testing.T) {
+	m := newMigration(t)
+	m.relay.stopAt(targetConfirms)
 	done := m.begin(MigrateOptions{Tunnel: true})
-	m.arrive(done)
-	m.becomes(m.c1, haven.VMMigrating)
-	m.becomes(m.c2, haven.VMPaused)
-	m.relay.goOn <- false
+	m.awaitPacket(done)
+	m.awaitState(m.c1, haven.VMMigrating)
+	m.awaitState(m.c2, haven.VMPaused)
+	m.relay.proceed <- false
 	if e := <-done; e.err == nil || errors.Is(e.err, ErrOutcomeUnknown) {
 		t.Errorf("Migrate() = %+v, want a definite failure", e)
 	}
-	m.becomes(m.c1, haven.VMRunning)
-	m.writes()
+	m.awaitState(m.c1, haven.VMRunning)
+	m.awaitWrite()
 	// A new attempt is refused while the copy is there, and works after it.
 	if e := <-m.begin(MigrateOptions{Tunnel: true}); e.err == nil || errors.Is(e.err, ErrOutcomeUnknown) {
 		t.Errorf("Migrate() beside a copy = %+v", e)
@@ -375,26 +374,26 @@ func TestMigrateAnswerLost(t *testing.T) {
 	if err := m.c2.Resume(t.Context(), m.id); err != nil {
 		t.Fatal(err)
 	}
-	m.writes()
-	m.alone(1)
+	m.awaitWrite()
+	m.checkSingleWriter(1)
 }
 
-// P1: the source's libvirtd dies before it has heard the target's word. Both ends have
-// the VM, paused, and either may be chosen.
-func TestMigrateLibvirtdKilled(t *testing.T) {
-	for name, at := range map[string]func(packetInfo) bool{"while memory moves": memoryMoves, "at the switch-over": targetHasIt} {
+// P1: the source's libvirtd dies before the target's confirmation arrives. Both ends have the VM paused, and either may
+// be resumed.
+func TestSourceCanResumeAfterItsLibvirtdIsKilled(t *testing.T) {
+	for name, at := range map[string]func(packetInfo) bool{"while memory moves": memoryMoves, "at the switch-over": targetConfirms} {
 		t.Run(name, func(t *testing.T) {
-			m := newMove(t)
+			m := newMigration(t)
 			m.relay.stopAt(at)
 			done := m.begin(MigrateOptions{Tunnel: true})
-			m.arrive(done)
+			m.awaitPacket(done)
 			if err := m.from.Kill(t.Context(), "libvirtd"); err != nil {
 				t.Fatal(err)
 			}
 			if e := <-done; !errors.Is(e.err, ErrOutcomeUnknown) {
 				t.Errorf("Migrate() = %+v, want unknown", e)
 			}
-			m.relay.goOn <- false
+			m.relay.proceed <- false
 			if err := m.from.WaitReady(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -406,53 +405,52 @@ func TestMigrateLibvirtdKilled(t *testing.T) {
 			if err := m.c1.Resume(t.Context(), m.id); err != nil {
 				t.Fatal(err)
 			}
-			m.writes()
-			m.becomes(m.c1, haven.VMRunning)
-			m.alone(1)
+			m.awaitWrite()
+			m.awaitState(m.c1, haven.VMRunning)
+			m.checkSingleWriter(1)
 		})
 	}
 }
 
-// The target loses its power while memory moves: the VM goes on at the source.
-func TestMigrateTargetDies(t *testing.T) {
-	m := newMove(t)
+// The target loses power during the memory transfer.
+func TestVMKeepsRunningIfTheTargetDies(t *testing.T) {
+	m := newMigration(t)
 	m.relay.stopAt(memoryMoves)
 	done := m.begin(MigrateOptions{Tunnel: true})
-	m.arrive(done)
+	m.awaitPacket(done)
 	if err := m.to.CutPower(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	m.relay.goOn <- true
+	m.relay.proceed <- true
 	if e := <-done; e.err == nil || errors.Is(e.err, ErrOutcomeUnknown) {
 		t.Errorf("Migrate() = %+v, want a definite failure", e)
 	} else {
 		t.Log(e.err)
 	}
-	m.becomes(m.c1, haven.VMRunning)
-	m.writes()
-	m.alone(1)
+	m.awaitState(m.c1, haven.VMRunning)
+	m.awaitWrite()
+	m.checkSingleWriter(1)
 }
 
-// P1: the source loses its power while memory moves. The target says that it has the
-// VM for as long as the way to the source is open; then it is gone there too, and may
-// be started.
-func TestMigrateSourceDies(t *testing.T) {
-	m := newMove(t)
+// P1: the source loses power during the memory transfer. The target lists the VM while its connection to the source is
+// open. Then the VM is gone there too, and may be started.
+func TestVMCanStartAtTheTargetIfTheSourceDies(t *testing.T) {
+	m := newMigration(t)
 	def, err := m.c1.Definition(t.Context(), m.id)
 	if err != nil {
 		t.Fatal(err)
 	}
 	m.relay.stopAt(memoryMoves)
 	done := m.begin(MigrateOptions{Tunnel: true})
-	m.arrive(done)
+	m.awaitPacket(done)
 	if err := m.from.CutPower(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if e := <-done; !errors.Is(e.err, ErrOutcomeUnknown) {
 		t.Errorf("Migrate() = %+v, want unknown", e)
 	}
-	m.becomes(m.c2, haven.VMIncoming)
-	m.relay.goOn <- false
+	m.awaitState(m.c2, haven.VMIncoming)
+	m.relay.proceed <- false
 	for gone := haven.No; gone != haven.Yes; time.Sleep(10 * time.Millisecond) {
 		if gone, err = m.c2.Gone(t.Context(), m.id); t.Context().Err() != nil {
 			t.Fatal(err)
@@ -461,6 +459,6 @@ func TestMigrateSourceDies(t *testing.T) {
 	if err := m.c2.Start(t.Context(), m.id, def, StartOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	m.writes()
-	m.alone(2)
+	m.awaitWrite()
+	m.checkSingleWriter(2)
 }

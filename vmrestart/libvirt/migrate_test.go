@@ -13,9 +13,8 @@ import (
 
 var tunnel = MigrateOptions{To: "qemu+unix:///system?socket=/run/x.sock", Tunnel: true}
 
-// P1: whatever is asked for, libvirt does not let the VM run at the target, and no
-// half of its memory is left behind.
-func TestMigrateFlags(t *testing.T) {
+// P1: whatever the options, libvirt does not resume the VM at the target, and post-copy never splits its memory.
+func TestMigrationAlwaysArrivesPaused(t *testing.T) {
 	never := lv.MigratePostcopy | lv.MigrateNonSharedDisk | lv.MigrateNonSharedInc | lv.MigrateOffline | lv.MigrateUnsafe
 	for _, tt := range []struct {
 		name    string
@@ -44,7 +43,7 @@ func TestMigrateFlags(t *testing.T) {
 }
 
 // A failure is definite only while the VM is as it was.
-func TestMigrateFails(t *testing.T) {
+func TestMigrationFailureIsDefiniteOnlyIfTheVMRuns(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		code lv.ErrorNumber
@@ -55,7 +54,7 @@ func TestMigrateFails(t *testing.T) {
 		{"aborted", lv.ErrOperationAborted, lv.DomainRunning, ErrAborted},
 		{"another job", lv.ErrOperationTimeout, lv.DomainRunning, ErrFailed},
 		{"the target lost it", lv.ErrNoDomain, lv.DomainRunning, ErrFailed},
-		{"stands still at the switch-over", lv.ErrInternalError, lv.DomainPaused, ErrOutcomeUnknown},
+		{"stays paused at the switch-over", lv.ErrInternalError, lv.DomainPaused, ErrOutcomeUnknown},
 		{"ended meanwhile", lv.ErrInternalError, lv.DomainShutoff, ErrOutcomeUnknown},
 	} {
 		d := running(1)
@@ -76,8 +75,8 @@ func TestMigrateFails(t *testing.T) {
 	}
 }
 
-// P1: a VM that has arrived is not said to have left while a process of it remains.
-func TestMigrateLeavesAProcess(t *testing.T) {
+// P1: a migrated VM is not reported as gone while its process remains at the source.
+func TestMigrationIsUnknownWhileAProcessRemains(t *testing.T) {
 	f := newFake(t, running(1))
 	c := newClient(t, f, func(o *Options) { o.ProcRoot = fakeProc(t, vmNumber(1)) })
 	if resume, err := c.Migrate(t.Context(), vmNumber(1), tunnel); resume || !errors.Is(err, ErrOutcomeUnknown) {
@@ -85,9 +84,8 @@ func TestMigrateLeavesAProcess(t *testing.T) {
 	}
 }
 
-// P1, P8: who leaves a migration calls it back, and hears how it ended. Until then
-// nothing is said to be certain about the VM.
-func TestMigrateIsCalledBack(t *testing.T) {
+// P1, P8: a caller that cancels a migration aborts it, and gets its outcome. Until then the VM's state is unknown.
+func TestCancelAbortsTheMigration(t *testing.T) {
 	d := running(1)
 	f := newFake(t, d)
 	c := newClient(t, f)
@@ -112,7 +110,7 @@ func TestMigrateIsCalledBack(t *testing.T) {
 		t.Errorf("before it has begun MigrationProgress() = %v", err)
 	}
 	cancel()
-	// It has no job yet, so that the first call back finds nothing to end.
+	// It has no job yet, so the first abort finds nothing to end.
 	for f.count(procJob) < 3 {
 		time.Sleep(time.Millisecond)
 	}
@@ -127,14 +125,14 @@ func TestMigrateIsCalledBack(t *testing.T) {
 	if err := <-done; !errors.Is(err, ErrAborted) || aborts != 0 {
 		t.Errorf("Migrate() = %v, and %d aborts without a job", err, aborts)
 	}
-	c.migrationControlConns.callGoroutines.Wait() // the answer to the call back may come after the end of the migration
+	c.migrationControlConns.callGoroutines.Wait() // the answer to the abort may come after the end of the migration
 	if p, err := c.MigrationProgress(t.Context(), vmNumber(1)); err != nil || p.Total != 2000 {
 		t.Errorf("MigrationProgress() = %+v, %v", p, err)
 	}
 }
 
-// A migration that waits for its turn is not begun after its caller has left.
-func TestMigrateInTurn(t *testing.T) {
+// A queued migration does not begin after its caller has given up.
+func TestQueuedMigrationIsDroppedOnCancel(t *testing.T) {
 	f := newFake(t, running(1), running(2), running(3))
 	c := newClient(t, f)
 	entered, release := f.hang(procMigrate)
@@ -146,8 +144,8 @@ func TestMigrateInTurn(t *testing.T) {
 		}()
 		<-entered
 	}
-	if _, err := c.Migrate(short(t), vmNumber(3), tunnel); !errors.Is(err, haven.ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
-		t.Errorf("Migrate() without a place = %v", err)
+	if _, err := c.Migrate(shortContext(t), vmNumber(3), tunnel); !errors.Is(err, haven.ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
+		t.Errorf("Migrate() without a free slot = %v", err)
 	}
 	release()
 	for range MostMigrations {
@@ -163,7 +161,7 @@ func TestMigrateInTurn(t *testing.T) {
 	}
 }
 
-func TestMigrateLosesLibvirtd(t *testing.T) {
+func TestMigrationIsUnknownIfLibvirtdDisconnects(t *testing.T) {
 	f := newFake(t, running(1))
 	c := newClient(t, f)
 	entered, release := f.hang(procMigrate)
@@ -180,9 +178,8 @@ func TestMigrateLosesLibvirtd(t *testing.T) {
 	}
 }
 
-// What is done with a copy at the target: it may be let run, or ended, but one that
-// runs is never ended.
-func TestResumeAndDiscard(t *testing.T) {
+// A paused copy at the target may be resumed or discarded, but a running one is never discarded.
+func TestPausedCopyCanBeResumedOrDiscarded(t *testing.T) {
 	paused := func(n int) *fakeDomain {
 		d := running(n)
 		d.state, d.reason = int32(lv.DomainPaused), int32(lv.DomainPausedUser)

@@ -169,13 +169,13 @@ func checkAgainstStart(t *testing.T, n Needs, xml []byte, needs []haven.Need, pr
 	}
 }
 
-func (l *needLab) agree(xml []byte, needs []haven.Need, problem string) {
+func (l *needLab) checkAgrees(xml []byte, needs []haven.Need, problem string) {
 	l.t.Helper()
 	checkAgainstStart(l.t, l.to, xml, needs, problem)
 }
 
-// refused asserts that the target refuses what libvirt would start with the wrong data.
-func (l *needLab) refused(needs []haven.Need, problem string) {
+// checkRefused asserts that the target refuses what libvirt would start with the wrong data.
+func (l *needLab) checkRefused(needs []haven.Need, problem string) {
 	l.t.Helper()
 	if got := unmetNeeds(l.t, l.to, needs, false); !strings.Contains(got, problem) {
 		l.t.Errorf("want problem %q, got %q", problem, got)
@@ -187,12 +187,12 @@ func (l *needLab) withAndWithout(xml []byte, path string) {
 	l.t.Helper()
 	needs := l.needs(xml)
 	restore := l.hide(path)
-	l.agree(xml, needs, path+" does not exist")
+	l.checkAgrees(xml, needs, path+" does not exist")
 	restore()
-	l.agree(xml, needs, "")
+	l.checkAgrees(xml, needs, "")
 }
 
-func TestLabNeeds(t *testing.T) {
+func TestLabNeedChecksAgreeWithStarts(t *testing.T) {
 	l := newNeedLab(t)
 	l.sub("disks", labDiskNeeds)
 	l.sub("volumes", labVolumeNeeds)
@@ -207,7 +207,7 @@ func labDiskNeeds(l *needLab) {
 		l.withAndWithout(needXML("", fileDisk(path, "raw", "")), path)
 	})
 	l.sub("old copy", func(l *needLab) {
-		l.refused(l.needs(needXML("", fileDisk(l.image(l.local, "old.img"), "raw", ""))), "local to the VM's host")
+		l.checkRefused(l.needs(needXML("", fileDisk(l.image(l.local, "old.img"), "raw", ""))), "local to the VM's host")
 	})
 	l.sub("backing chain", func(l *needLab) {
 		base, mid, top := l.image(l.shared, "base.img"), l.shared+"/mid.qcow2", l.shared+"/top.qcow2"
@@ -228,9 +228,9 @@ func labDiskNeeds(l *needLab) {
 		xml := needXML("", fileDisk(path, "raw", "startupPolicy='optional'"))
 		needs := l.needs(xml)
 		l.hide(path)
-		l.agree(xml, needs, "")
+		l.checkAgrees(xml, needs, "")
 		l.image(l.shared, "optional.img")
-		l.refused(needs, "is not the one")
+		l.checkRefused(needs, "is not the one")
 	})
 	l.sub("medium", func(l *needLab) {
 		path := l.image(l.shared, "seed.iso")
@@ -245,12 +245,12 @@ func labVolumeNeeds(l *needLab) {
 	l.home.virsh("vol-create-as", "shared", "v.img", "1M")
 	xml := needXML("", volumeDisk("shared", "v.img"))
 	needs := l.needs(xml)
-	l.agree(xml, needs, "storage pool shared is not defined")
+	l.checkAgrees(xml, needs, "storage pool shared is not defined")
 
 	l.target.virsh("pool-create-as", "shared", "dir", "--target", l.local)
-	l.agree(xml, needs, "v.img does not exist")
+	l.checkAgrees(xml, needs, "v.img does not exist")
 	l.image(l.local, "v.img")
-	l.refused(needs, "is local here")
+	l.checkRefused(needs, "is local here")
 	l.target.virsh("pool-destroy", "shared")
 
 	l.target.virsh("pool-define-as", "shared", "dir", "--target", dir)
@@ -264,7 +264,7 @@ func labVolumeNeeds(l *needLab) {
 		l.t.Errorf("stale list of volumes: %s", problems)
 	}
 	l.target.virsh("pool-refresh", "shared")
-	l.agree(xml, needs, "")
+	l.checkAgrees(xml, needs, "")
 
 	// These pools are only defined, never started.
 	for _, d := range []*daemon{l.home, l.target} {
@@ -274,7 +274,7 @@ func labVolumeNeeds(l *needLab) {
 	if problems := unmetNeeds(l.t, l.to, l.listed(needXML("", volumeDisk("nfs", "v.img"))), false); problems != "" {
 		l.t.Errorf("inactive pool with the same export: %s", problems)
 	}
-	l.refused(l.listed(needXML("", volumeDisk("other", "v.img"))), "storage pool other is not active")
+	l.checkRefused(l.listed(needXML("", volumeDisk("other", "v.img"))), "storage pool other is not active")
 }
 
 func labSecretNeeds(l *needLab) {
@@ -290,11 +290,11 @@ func labSecretNeeds(l *needLab) {
 		xml := needXML("", strings.Replace(fileDisk(path, "raw", ""), "</disk>",
 			"<encryption format='luks'><secret type='passphrase' "+reference+"/></encryption></disk>", 1))
 		needs := l.needs(xml)
-		l.agree(xml, needs, "is not defined")
+		l.checkAgrees(xml, needs, "is not defined")
 		l.define(l.target, "secret-define", secret)
-		l.agree(xml, needs, "has no value")
+		l.checkAgrees(xml, needs, "has no value")
 		l.target.virsh("secret-set-value", uuid, "--base64", "cGFzcw==")
-		l.agree(xml, needs, "")
+		l.checkAgrees(xml, needs, "")
 		l.target.virsh("secret-undefine", uuid)
 	}
 }
@@ -344,12 +344,12 @@ func labFileNeeds(l *needLab) {
 		needs := l.listed(xml)
 		for _, path := range []string{vars, code} {
 			restore := l.hide(path)
-			l.agree(xml, needs, path+" does not exist")
+			l.checkAgrees(xml, needs, path+" does not exist")
 			restore()
 		}
-		l.agree(xml, needs, "")
+		l.checkAgrees(xml, needs, "")
 		l.run("truncate", "-s", "2M", code)
-		l.refused(needs, "has 2097152 bytes, but the VM's has 1048576")
+		l.checkRefused(needs, "has 2097152 bytes, but the VM's has 1048576")
 	})
 }
 
@@ -381,14 +381,14 @@ func labHostNeeds(l *needLab) {
 		{"huge pages", needXML("<memoryBacking><hugepages><page size='16' unit='G'/></hugepages></memoryBacking>", ""), "no hugetlbfs"},
 		{"memfd", needXML("<memoryBacking><source type='memfd'/></memoryBacking>", ""), ""},
 	} {
-		l.sub(c.name, func(l *needLab) { l.agree(c.xml, l.listed(c.xml), c.problem) })
+		l.sub(c.name, func(l *needLab) { l.checkAgrees(c.xml, l.listed(c.xml), c.problem) })
 	}
 	l.sub("kvm", func(l *needLab) {
 		if strings.Contains(l.target.virsh("capabilities"), "domain type='kvm'") {
 			l.t.Skip("the daemon can use KVM")
 		}
 		xml := edit("type='qemu'", "type='kvm'")
-		l.agree(xml, l.listed(xml), "guests of type kvm")
+		l.checkAgrees(xml, l.listed(xml), "guests of type kvm")
 	})
 	l.sub("name", func(l *needLab) {
 		xml := needXML("", "")
@@ -398,18 +398,18 @@ func labHostNeeds(l *needLab) {
 			"domain other has the UUID": edit("<name>guest", "<name>other"),
 		} {
 			l.define(l.target, "define", string(other))
-			l.agree(xml, needs, problem)
+			l.checkAgrees(xml, needs, problem)
 			for name := range strings.FieldsSeq(l.target.virsh("list", "--all", "--name")) {
 				l.target.virsh("undefine", name)
 			}
 		}
 		l.define(l.target, "define", string(xml))
-		l.agree(xml, needs, "")
+		l.checkAgrees(xml, needs, "")
 	})
 }
 
-// TestLabNeedsOfVirtInstall: the guests that virt-install makes by default are not refused.
-func TestLabNeedsOfVirtInstall(t *testing.T) {
+// The guests that virt-install creates by default are not refused.
+func TestLabVirtInstallGuestsPassTheNeedChecks(t *testing.T) {
 	l := newNeedLab(t, "virt-install", "swtpm")
 	for _, firmware := range []string{"bios", "uefi"} {
 		l.sub(firmware, func(l *needLab) {
@@ -425,7 +425,7 @@ func TestLabNeedsOfVirtInstall(t *testing.T) {
 			l.define(l.home, "define", l.run(argv...))
 			xml := []byte(l.home.virsh("dumpxml", "--inactive", "--migratable", firmware))
 			needs := l.needs(xml)
-			l.agree(xml, needs, "")
+			l.checkAgrees(xml, needs, "")
 
 			facts, err := Facts(xml)
 			flash := slices.DeleteFunc(slices.Clone(needs), func(n haven.Need) bool { return n.Kind != NeedFirmware })

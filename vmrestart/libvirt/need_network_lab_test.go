@@ -12,8 +12,8 @@ import (
 	"github.com/haven-ha/haven/test/lab"
 )
 
-// TestLabNetworkNeeds uses a system libvirtd in a network namespace, which may create devices.
-func TestLabNetworkNeeds(t *testing.T) {
+// TestLabNetworkChecksAgreeWithStarts uses a system libvirtd in a network namespace, which may create devices.
+func TestLabNetworkChecksAgreeWithStarts(t *testing.T) {
 	l, err := lab.New(t.Context(), lab.Config{Hosts: 1})
 	if err != nil {
 		t.Fatal(err)

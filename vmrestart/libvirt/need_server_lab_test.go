@@ -41,9 +41,9 @@ func TestLabCheckOfLocalServerAgreesWithStart(t *testing.T) {
 	check := func(host string, stop func()) {
 		xml := needXML("", servedDisk("nbd", "disk", host))
 		needs := l.listed(xml)
-		l.agree(xml, needs, "")
+		l.checkAgrees(xml, needs, "")
 		stop()
-		l.agree(xml, needs, "nothing listens")
+		l.checkAgrees(xml, needs, "nothing listens")
 	}
 	tcp, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {

@@ -15,7 +15,7 @@ func servedDisk(protocol, name, hosts string) string {
 }
 
 func TestEndpointsOnTheOwnHostAreNeeds(t *testing.T) {
-	_, c := offering(t)
+	_, c := fakeWithCapabilities(t)
 	c.opts.ProcRoot = writeTree(t, map[string]string{"sys/kernel/hostname": "kvm-01\n"})
 	const local, own, remote = "<host name='localhost'/>", "<host name='kvm-01'/>", "<host name='nas.example'/>"
 	const reconnect = "<reconnect enabled='yes' timeout='1'/>"
@@ -56,7 +56,7 @@ func TestEndpointsOnTheOwnHostAreNeeds(t *testing.T) {
 }
 
 func TestOtherHostMustHaveTheAddressAndItsServer(t *testing.T) {
-	_, c := offering(t)
+	_, c := fakeWithCapabilities(t)
 	c.opts.ProcRoot = writeTree(t, map[string]string{"sys/kernel/hostname": "kvm-02\n", "net/tcp": "0: 00000000:2A39 00000000:0000 0A\n"})
 	n := Needs{Client: c}
 	for _, tt := range []struct {

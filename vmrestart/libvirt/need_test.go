@@ -106,9 +106,9 @@ func cdrom(path string) string {
 	return fmt.Sprintf("<disk type='file' device='cdrom'><driver name='qemu' type='raw'/><source file='%s'/><target dev='hdc' bus='ide'/></disk>", path)
 }
 
-func TestNeedsOfDefinition(t *testing.T) {
+func TestNeedsAreListedFromTheDefinition(t *testing.T) {
 	files := fileTable{"/srv/a": idOnNFS, "/srv/b": otherIDOnNFS, "/local": localID, "/private": fs.ErrPermission}
-	_, c := offering(t)
+	_, c := fakeWithCapabilities(t)
 	for name, tt := range map[string]struct {
 		xml  []byte
 		want []string
@@ -164,8 +164,8 @@ func TestNeedsOfDefinition(t *testing.T) {
 	}
 }
 
-func TestNeedsOfActiveVM(t *testing.T) {
-	f, c := offering(t)
+func TestNeedsOfAnActiveVMIncludeItsLiveFiles(t *testing.T) {
+	f, c := fakeWithCapabilities(t)
 	d := running(1)
 	d.xml = string(withOS(needXML("", strings.Replace(fileDisk("/srv/a", "qcow2", ""), "</disk>",
 		"<backingStore type='file'><source file='/base'/><backingStore/></backingStore></disk>", 1)),
@@ -180,7 +180,7 @@ func TestNeedsOfActiveVM(t *testing.T) {
 }
 
 func TestNeedsOfFailsWithoutAnswers(t *testing.T) {
-	f, c := offering(t)
+	f, c := fakeWithCapabilities(t)
 	xml := needXML("", fileDisk("/srv/a", "raw", ""))
 	n := Needs{Client: c, Files: fileTable{"/srv/a": context.DeadlineExceeded}}
 	if needs, err := n.Of(t.Context(), xml); !errors.Is(err, context.DeadlineExceeded) {
@@ -196,7 +196,7 @@ func TestNeedsOfFailsWithoutAnswers(t *testing.T) {
 	}
 }
 
-func TestCheckPaths(t *testing.T) {
+func TestPathCheckComparesFileIdentities(t *testing.T) {
 	n := Needs{
 		Files:       fileTable{"/nfs": idOnNFS, "/local": localID, "/private": fs.ErrPermission, "/hung": context.DeadlineExceeded, "/p.in": "none", "/p.out": "none"},
 		SharedPaths: []string{"/dev/vg0/"},
@@ -240,7 +240,7 @@ func TestCheckPaths(t *testing.T) {
 	}
 }
 
-func TestCheckPassesHungPaths(t *testing.T) {
+func TestHungPathsDoNotBlockOtherChecks(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	n := Needs{Files: fileTable{
@@ -255,7 +255,7 @@ func TestCheckPassesHungPaths(t *testing.T) {
 	wantCheck(t, results[len(needs)], haven.Yes, "")
 }
 
-func TestCheckWhenLibvirtFails(t *testing.T) {
+func TestLibvirtErrorsInACheckAreClassified(t *testing.T) {
 	need := []haven.Need{{Kind: NeedSecret, Name: string(vmNumber(1)), Value: "volume"}}
 	for _, tt := range []struct {
 		code    lv.ErrorNumber
@@ -268,7 +268,7 @@ func TestCheckWhenLibvirtFails(t *testing.T) {
 		{lv.ErrSystemError, "Failed to connect socket to '/run/libvirt/virtsecretd-sock'", haven.No, "virtsecretd.socket"},
 		{lv.ErrInternalError, "client socket is closed", haven.Unknown, "cannot check"},
 	} {
-		f, c := offering(t)
+		f, c := fakeWithCapabilities(t)
 		f.fail(procSecretByUUID, tt.code, tt.message)
 		wantCheck(t, Needs{Client: c}.Check(t.Context(), need, false)[0], tt.met, tt.text)
 	}
@@ -277,7 +277,7 @@ func TestCheckWhenLibvirtFails(t *testing.T) {
 // withPool makes a host whose libvirt has one storage pool, and no list of its volumes.
 func withPool(t *testing.T, kind, source string, active uint32, files fileTable) (*fakeLibvirtd, Needs) {
 	t.Helper()
-	f, c := offering(t)
+	f, c := fakeWithCapabilities(t)
 	f.more[procPoolByName] = func([]byte) []byte { return append(putString(nil, "p"), make([]byte, 16)...) }
 	f.more[procPoolIsActive] = func([]byte) []byte { return put32(nil, active) }
 	f.more[procPoolXML] = func([]byte) []byte {
@@ -289,7 +289,7 @@ func withPool(t *testing.T, kind, source string, active uint32, files fileTable)
 	return f, Needs{Client: c, Files: files}
 }
 
-func TestCheckVolumes(t *testing.T) {
+func TestVolumeCheckComparesPoolSources(t *testing.T) {
 	const nas, ceph = "<host name='nas'/><dir path='/vm'/>", "<name>vms</name><host name='a'/><host name='b'/>"
 	auth := "<auth type='ceph' username='u'><secret uuid='" + string(vmNumber(1)) + "'/></auth>"
 	for name, tt := range map[string]struct {
@@ -325,7 +325,7 @@ func TestCheckVolumes(t *testing.T) {
 	}
 }
 
-func TestCheckFileInInactivePool(t *testing.T) {
+func TestInactivePoolWithTheSameSourceMeetsTheNeed(t *testing.T) {
 	host := func(server string, active uint32, file any) Needs {
 		source := "<host name='" + server + "'/><dir path='/vm'/>"
 		_, n := withPool(t, "netfs", source, active, fileTable{"/p/v": file})
@@ -364,8 +364,8 @@ func TestCheckLeavesHungPoolAlone(t *testing.T) {
 	}
 }
 
-func TestCheckEmulator(t *testing.T) {
-	f, c := offering(t)
+func TestEmulatorCheckUsesCachedCapabilities(t *testing.T) {
+	f, c := fakeWithCapabilities(t)
 	f.more[procDomainCapabilities] = func([]byte) []byte {
 		return putString(nil, `<domainCapabilities><vcpu max='8'/><devices><tpm supported='no'/>
   <graphics supported='yes'><enum name='type'><value>vnc</value></enum></graphics></devices></domainCapabilities>`)
@@ -383,10 +383,10 @@ func TestCheckEmulator(t *testing.T) {
 	wantCheck(t, check("tpm-backend=emulator"), haven.No, "install swtpm")
 }
 
-func TestCheckBlockDriver(t *testing.T) {
+func TestMissingBlockDriverIsReported(t *testing.T) {
 	prefix := writeTree(t, map[string]string{"lib64/qemu-kvm/block-rbd.so": ""})
 	qemu := prefix + "/libexec/qemu-kvm"
-	_, c := offering(t)
+	_, c := fakeWithCapabilities(t)
 	n := Needs{Client: c, Files: fileTable{qemu: localID}}
 	xml := needXML("", "<emulator>"+qemu+"</emulator><disk type='network'><source protocol='rbd' name='a'/></disk><disk type='network'><source protocol='nbd'/></disk>")
 	if got := listNeeds(t, n, xml); !slices.Equal(got, []string{"block-driver rbd " + qemu}) {
@@ -397,7 +397,7 @@ func TestCheckBlockDriver(t *testing.T) {
 	wantCheck(t, results[1], haven.No, "qemu-block-extra")
 }
 
-func TestCheckHugePages(t *testing.T) {
+func TestHugePagesMustBeFreeAndMounted(t *testing.T) {
 	const small, large = "kernel/mm/hugepages/hugepages-2048kB/", "kernel/mm/hugepages/hugepages-1048576kB/"
 	root := writeTree(t, map[string]string{
 		"meminfo": "MemTotal: 1 kB\nHugepagesize:       2048 kB\n", "mounts": "hugetlbfs /dev/hugepages hugetlbfs rw,relatime,pagesize=2M 0 0\n",
@@ -415,7 +415,7 @@ func TestCheckHugePages(t *testing.T) {
 	wantCheck(t, check("1048576", "kib=1048576&source=memfd", false), haven.Yes, "")
 }
 
-func TestFactsFirmwareState(t *testing.T) {
+func TestUEFIAndEmulatedTPMHaveFirmwareState(t *testing.T) {
 	efi := func(elements string) []byte {
 		return []byte(strings.Replace(string(withOS(needXML("", ""), elements)), "<os>", "<os firmware='efi'>", 1))
 	}

@@ -95,7 +95,7 @@ func TestLabNextStepsWork(t *testing.T) {
 		if tt.virsh != "" {
 			d.virsh(tt.virsh, "vm1")
 		}
-		info := d.seen(h.Client, id, tt.reason, func(vm haven.VMInfo) bool { return vm.Reason == tt.reason && vm.FullDisk == tt.fullDisk })
+		info := d.awaitVM(h.Client, id, tt.reason, func(vm haven.VMInfo) bool { return vm.Reason == tt.reason && vm.FullDisk == tt.fullDisk })
 		d.setBootCode(image, nil)
 		if tt.fullDisk != "" {
 			if err := syscall.Mount("", storage, "", syscall.MS_REMOUNT, "size=1m"); err != nil {
@@ -107,7 +107,7 @@ func TestLabNextStepsWork(t *testing.T) {
 		for command := range strings.SplitSeq(plain.StateAdvice(info, "h1").Command, " && ") {
 			d.virsh(strings.Fields(asVirsh.Replace(command))...)
 		}
-		d.seen(h.Client, id, "after the step for "+tt.reason, func(vm haven.VMInfo) bool { return vm.State == haven.VMRunning && vm.FullDisk == "" })
+		d.awaitVM(h.Client, id, "after the step for "+tt.reason, func(vm haven.VMInfo) bool { return vm.State == haven.VMRunning && vm.FullDisk == "" })
 		d.virsh("destroy", "vm1")
 	}
 }

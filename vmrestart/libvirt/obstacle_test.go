@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestObstacles(t *testing.T) {
+func TestHostBoundDevicesAreObstacles(t *testing.T) {
 	const address = "<source><address domain='0x0000' bus='0x3b' slot='0x00' function='0x1'/></source>"
 	disk := func(source string) string { return "<disk " + source + "<target dev='vdz'/></disk>" }
 	tests := []struct {
@@ -58,7 +58,7 @@ func TestObstacles(t *testing.T) {
 	}
 }
 
-func TestObstacleBehindLibvirt(t *testing.T) {
+func TestDeviceOnQEMUsCommandLineIsAnObstacle(t *testing.T) {
 	xml := strings.Replace(strings.Replace(bigXML, "%DEVICES%", "", 1), "</domain>", "<qemu:commandline xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'><qemu:arg value='-device'/><qemu:arg value='vfio-pci,host=3b:00.0'/></qemu:commandline></domain>", 1)
 	p, err := Parse([]byte(xml))
 	if err != nil || len(p.Fixed) != 1 || p.Fixed[0].Device != "qemu:commandline vfio-pci" {

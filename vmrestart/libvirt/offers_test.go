@@ -17,23 +17,23 @@ const (
 	procDomainCapabilities = 342
 )
 
-// hostWords are what a libvirtd says of its host, shortened.
-const hostWords = `<capabilities><host/><guest><os_type>hvm</os_type><arch name='x86_64'><emulator>/usr/bin/qemu-system-x86_64</emulator>
+// capabilitiesXML is a shortened answer of a real libvirtd.
+const capabilitiesXML = `<capabilities><host/><guest><os_type>hvm</os_type><arch name='x86_64'><emulator>/usr/bin/qemu-system-x86_64</emulator>
   <machine maxCpus='255'>pc-i440fx-7.2</machine><machine canonical='pc-i440fx-7.2' maxCpus='255'>pc</machine>
   <machine canonical='pc-q35-7.2' maxCpus='288'>q35</machine><domain type='qemu'/>
   <domain type='kvm'><emulator>/usr/bin/kvm</emulator><machine>microvm</machine></domain></arch></guest></capabilities>`
 
-const guestWords = `<domainCapabilities><path>/usr/bin/kvm</path><domain>kvm</domain><arch>x86_64</arch><cpu><mode name='host-passthrough' supported='yes'/>
+const domainCapabilitiesXML = `<domainCapabilities><path>/usr/bin/kvm</path><domain>kvm</domain><arch>x86_64</arch><cpu><mode name='host-passthrough' supported='yes'/>
   <mode name='custom' supported='yes'><model usable='yes'>qemu64</model><model usable='no'>Skylake-Server</model><model usable='unknown'>Haswell</model></mode>
   </cpu></domainCapabilities>`
 
-// offering is a fake that has one active network, and a host with devices.
-func offering(t *testing.T) (*fakeLibvirtd, *Client) {
+// fakeWithCapabilities returns a fake with one active network, and a client on a host with network devices.
+func fakeWithCapabilities(t *testing.T) (*fakeLibvirtd, *Client) {
 	t.Helper()
 	f := newFake(t)
 	f.more = map[uint32]func([]byte) []byte{
-		procCapabilities:       func([]byte) []byte { return putString(nil, hostWords) },
-		procDomainCapabilities: func([]byte) []byte { return putString(nil, guestWords) },
+		procCapabilities:       func([]byte) []byte { return putString(nil, capabilitiesXML) },
+		procDomainCapabilities: func([]byte) []byte { return putString(nil, domainCapabilitiesXML) },
 		procNetworks: func(args []byte) []byte {
 			if args[7] != byte(lv.ConnectListNetworksActive|lv.ConnectListNetworksInactive) {
 				t.Errorf("networks are listed with flags %v", args[4:])
@@ -58,8 +58,8 @@ func offering(t *testing.T) (*fakeLibvirtd, *Client) {
 	return f, c
 }
 
-func TestOffers(t *testing.T) {
-	f, c := offering(t)
+func TestHostCapabilitiesAreListedAndCached(t *testing.T) {
+	f, c := fakeWithCapabilities(t)
 	for range 3 {
 		o, err := c.Offers(t.Context())
 		if err != nil {
@@ -95,8 +95,8 @@ func TestOffers(t *testing.T) {
 }
 
 // The flags of ovs0 and ovs-netdev are those of Open vSwitch 3.1 with datapath_type=netdev.
-func TestOffersListUserspaceOpenVSwitchBridges(t *testing.T) {
-	_, c := offering(t)
+func TestUserspaceOpenVSwitchBridgesAreListed(t *testing.T) {
+	_, c := fakeWithCapabilities(t)
 	for _, step := range []struct {
 		device, flags string
 		listed        bool
@@ -115,10 +115,9 @@ func TestOffersListUserspaceOpenVSwitchBridges(t *testing.T) {
 	}
 }
 
-// P5: what a libvirtd does not tell is not told, and is never none. One that has
-// no networks says so.
-func TestOffersUntold(t *testing.T) {
-	f, c := offering(t)
+// P5: what libvirtd does not report is unknown, not empty. A libvirtd without a network driver has no networks.
+func TestUnreportedCapabilitiesAreUnknown(t *testing.T) {
+	f, c := fakeWithCapabilities(t)
 	f.fail(procNetworks, lv.ErrSystemError, "Failed to connect socket to '/run/libvirt/virtnetworkd-sock'")
 	if o, err := c.Offers(t.Context()); err == nil || o.Networks != nil || o.MachineTypes == nil {
 		t.Errorf("without its network daemon: %+v, %v", o, err)
@@ -128,11 +127,11 @@ func TestOffersUntold(t *testing.T) {
 		t.Errorf("without a driver for networks: %+v, %v", o, err)
 	}
 
-	f, c = offering(t)
+	f, c = fakeWithCapabilities(t)
 	f.hang(procCapabilities)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if o, err := c.Offers(ctx); err == nil || o.MachineTypes != nil || o.CPUModels != nil || o.Networks == nil {
-		t.Errorf("while QEMU is tried: %+v, %v", o, err)
+		t.Errorf("while libvirt probes QEMU: %+v, %v", o, err)
 	}
 }

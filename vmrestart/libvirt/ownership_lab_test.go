@@ -13,25 +13,25 @@ import (
 	"github.com/haven-ha/haven/test/lab"
 )
 
-func (m *move) shell(h *lab.Host, script string) {
+func (m *migration) shell(h *lab.Host, script string) {
 	m.t.Helper()
 	_, err := h.Exec(m.t.Context(), "sh", "-ec", script)
 	must.NoError(m.t, err)
 }
 
 // keepsOwner fails the test if the guest's image changes its owner, even for a moment.
-func (m *move) keepsOwner(during func()) {
+func (m *migration) keepsOwner(during func()) {
 	m.t.Helper()
 	unchanged, err := m.guest.WatchOwner()
 	must.NoError(m.t, err)
 	during()
 	must.NoError(m.t, unchanged())
 	m.shell(m.from, "test $(stat -c %U:%a "+m.guest.DiskPath()+") = libvirt-qemu:600")
-	m.writes()
+	m.awaitWrite()
 }
 
 func TestStartOnLockedImageLeavesItsOwner(t *testing.T) {
-	m := newMoveIn(t, lab.Config{Hosts: 2})
+	m := newMigrationIn(t, lab.Config{Hosts: 2})
 	m.shell(m.to, "virsh pool-create-as shared dir --target /srv")
 	asVolume := strings.NewReplacer("type='file'", "type='volume'", "file='/srv/", "pool='shared' volume='").Replace(m.guest.XML)
 	for _, xml := range []string{m.guest.XML, asVolume} {
@@ -46,7 +46,7 @@ func TestStartOnLockedImageLeavesItsOwner(t *testing.T) {
 }
 
 func TestDestroyedTransientCopyLeavesDiskAndFirmwareState(t *testing.T) {
-	m := newMove(t)
+	m := newMigration(t)
 	xml := strings.NewReplacer(
 		"</os>", `<loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE_4M.fd</loader>
 			<nvram template='/usr/share/OVMF/OVMF_VARS_4M.fd'>/srv/vars.fd</nvram></os>`,

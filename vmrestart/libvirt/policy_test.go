@@ -27,7 +27,7 @@ func domainWith(attributes, children string) string {
 	return "<domain type='kvm'>\n<name>a</name>\n<metadata><haven xmlns='" + PolicyNamespace + "' " + attributes + ">" + children + "</haven></metadata>\n</domain>"
 }
 
-func TestPolicyGolden(t *testing.T) {
+func TestPolicyIsReadFromRealDefinitions(t *testing.T) {
 	once := 1
 	tests := []struct {
 		name, file string
@@ -64,7 +64,7 @@ func TestPolicyGolden(t *testing.T) {
 	}
 }
 
-func TestPolicyAbsent(t *testing.T) {
+func TestForeignMetadataIsNotAPolicy(t *testing.T) {
 	for name, xml := range map[string]string{
 		"no metadata":    "<domain/>",
 		"empty":          "<domain><metadata/></domain>",
@@ -84,7 +84,7 @@ func TestPolicyAbsent(t *testing.T) {
 }
 
 // An error names the place, and the line.
-func TestPolicyStrict(t *testing.T) {
+func TestPolicyErrorNamesPlaceAndLine(t *testing.T) {
 	const at = "read policy: /domain/metadata/haven"
 	tests := []struct{ name, xml, want string }{
 		{"attribute", domainWith("colour='red'", ""), at + "/@colour, line 3: unknown attribute"},
@@ -155,9 +155,8 @@ func FuzzPolicy(f *testing.F) {
 	})
 }
 
-// A definition that is damaged anywhere gives the same policy or an error, and a
-// stranger's element beside ours changes nothing.
-func TestPolicyBesideOthers(t *testing.T) {
+// Another program's element beside Haven's does not change the policy.
+func TestForeignElementsDoNotChangeThePolicy(t *testing.T) {
 	text := string(golden(t, "policy-virt-install.xml"))
 	want, _, err := Policy([]byte(text))
 	if err != nil {

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// TestLabPoll: whatever a user does to a real VM shows in the very next poll, without any
-// event. It holds what Poll assumes of libvirt's files against libvirt.
-func TestLabPoll(t *testing.T) {
+// Every change to a real VM shows in the very next poll, without any event. This checks Poll's assumptions about
+// libvirt's files.
+func TestLabNextPollShowsEveryChange(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("qemu:///session", func(o *Options) { o.DefinitionAge = time.Hour })
 	ctx := t.Context()
@@ -21,7 +21,7 @@ func TestLabPoll(t *testing.T) {
 	}
 	again := time.NewTicker(100 * time.Millisecond)
 	defer again.Stop()
-	for _, deed := range [][]string{
+	for _, command := range [][]string{
 		{"suspend", "vm1"},
 		{"resume", "vm1"},
 		{"autostart", "vm1"},
@@ -35,14 +35,14 @@ func TestLabPoll(t *testing.T) {
 	} {
 		for limit := time.Now().Add(time.Minute); c.polled.Load() == nil; <-again.C {
 			if inv, err := c.Poll(ctx); err != nil || time.Now().After(limit) {
-				t.Fatalf("before %s no inventory is kept: %+v, %v", deed, inv, err)
+				t.Fatalf("before %s no inventory is kept: %+v, %v", command, inv, err)
 			}
 		}
 		before, _ := c.polled.Load().inv.Find(id)
-		d.virsh(deed...)
+		d.virsh(command...)
 		inv, err := c.Poll(ctx)
 		if now, _ := inv.Find(id); err != nil || now == before {
-			t.Errorf("after %s: %+v, %v", deed, now, err)
+			t.Errorf("after %s: %+v, %v", command, now, err)
 		}
 	}
 }

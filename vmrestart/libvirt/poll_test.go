@@ -11,8 +11,8 @@ import (
 
 const procListActive = 37
 
-// TestPoll guards P1 and P5: an inventory is repeated only while nothing speaks against it.
-func TestPoll(t *testing.T) {
+// P1, P5: an inventory is reused only while nothing indicates a change.
+func TestPollReusesAnInventoryOnlyIfNothingChanged(t *testing.T) {
 	touch := func(t *testing.T, dir string, ago time.Duration) {
 		t.Helper()
 		if err := os.Chtimes(dir, time.Time{}, time.Now().Add(-ago)); err != nil {
@@ -41,7 +41,7 @@ func TestPoll(t *testing.T) {
 			}
 		}},
 		{"another domain is active", false, func(_ *testing.T, f *fakeLibvirtd, _ *Client) { f.activeIs(8) }},
-		{"libvirtd does not tell", false, func(_ *testing.T, f *fakeLibvirtd, _ *Client) { f.fail(procListActive, lv.ErrInternalError, "no") }},
+		{"libvirtd returns an error", false, func(_ *testing.T, f *fakeLibvirtd, _ *Client) { f.fail(procListActive, lv.ErrInternalError, "no") }},
 		{"an event", false, func(_ *testing.T, _ *fakeLibvirtd, c *Client) { c.signalChange() }},
 		{"a state is written", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) { touch(t, c.opts.StateDir, time.Minute) }},
 		{"a definition is written", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) { touch(t, c.opts.ConfigDir, time.Minute) }},

@@ -18,10 +18,11 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab/labfs"
 )
 
-// These say that this is a child of TestKilledWithWritesUnderWay: the VM's process, or the
+// These arguments make this program a child of TestKilledProcessWithPendingWritesIsPresent: the VM's process, or the
 // storage.
 const (
 	writer  = "write-and-wait"
@@ -53,7 +54,7 @@ type iocb struct {
 	_, _, _    uint64 // offset, reserved, flags and event queue
 }
 
-// writeAndWait hands a write to the kernel, as QEMU does with aio='native', and stays.
+// writeAndWait submits a write to the kernel, as QEMU does with aio='native', and then sleeps.
 func writeAndWait(path string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|syscall.O_DIRECT, 0)
 	if err != nil {
@@ -80,7 +81,7 @@ func writeAndWait(path string) error {
 
 // P1: a VM's process was killed while its storage hangs. It has no command line any
 // more, and its write may still reach the disk.
-func TestKilledWithWritesUnderWay(t *testing.T) {
+func TestKilledProcessWithPendingWritesIsPresent(t *testing.T) {
 	run := func(name string, args ...string) string {
 		t.Helper()
 		out, err := exec.Command(name, args...).CombinedOutput() //nolint:noctx // also what cleans up
@@ -105,17 +106,9 @@ func TestKilledWithWritesUnderWay(t *testing.T) {
 		_ = server.Process.Kill()
 		_ = server.Wait()
 	})
-	until := func(what string, ok func() bool) {
-		t.Helper()
-		for end := time.Now().Add(20 * time.Second); !ok(); time.Sleep(10 * time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("waited 20 s for %s", what)
-			}
-		}
-	}
 
 	set := func(m labfs.Mode) error { return labfs.Control(socket).Set(t.Context(), m) }
-	until("the storage", func() bool { return set(labfs.OK) == nil })
+	must.Eventually(t, 20*time.Second, "the storage answers", func() bool { return set(labfs.OK) == nil })
 	disk := run("losetup", "--find", "--show", "--direct-io=on", filepath.Join(mount, "disk"))
 	t.Cleanup(func() { run("losetup", "--detach", disk) })
 
@@ -147,7 +140,7 @@ func TestKilledWithWritesUnderWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := newScanner("/proc")
-	there := func() bool {
+	present := func() bool {
 		t.Helper()
 		ids, err := s.scan(t.Context())
 		if err != nil {
@@ -155,12 +148,12 @@ func TestKilledWithWritesUnderWay(t *testing.T) {
 		}
 		return slices.Contains(ids, id)
 	}
-	if !there() {
-		t.Fatal("the process is not found while it lives")
+	if !present() {
+		t.Fatal("the process is not found while it runs")
 	}
 	_ = cmd.Process.Kill()
 	line := filepath.Join("/proc", fmt.Sprint(cmd.Process.Pid), "cmdline")
-	until("the command line to vanish", func() bool {
+	must.Eventually(t, 20*time.Second, "the command line is empty", func() bool {
 		text, err := os.ReadFile(line)
 		if errors.Is(err, fs.ErrNotExist) {
 			t.Fatal("the process ended: it has no write under way")
@@ -168,7 +161,7 @@ func TestKilledWithWritesUnderWay(t *testing.T) {
 		return len(text) == 0
 	})
 	for range 10 {
-		if !there() {
+		if !present() {
 			t.Fatal("P1: a process with a write under way is taken for gone")
 		}
 		time.Sleep(20 * time.Millisecond)
@@ -177,7 +170,7 @@ func TestKilledWithWritesUnderWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait()
-	if there() {
+	if present() {
 		t.Error("it is still there after its end")
 	}
 }

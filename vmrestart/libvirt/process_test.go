@@ -17,9 +17,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// headless says that this is the child of TestHeadlessProcessIsFound. Such a
-// process keeps its main goroutine on its first thread, which can be told only
-// while variables are set: later the two have parted.
+// headless reports whether this is the child of TestHeadlessProcessIsFound. That process must lock its main goroutine to
+// the first thread, which works only during the initialisation of variables.
 var headless = func() bool {
 	if len(os.Args) < 2 || os.Args[1] != "headless" {
 		return false
@@ -28,9 +27,8 @@ var headless = func() bool {
 	return true
 }()
 
-// TestMain plays, when it is headless, a VM process whose first thread has gone
-// while another goes on: what remains of a killed QEMU with a write stuck in
-// the kernel.
+// TestMain simulates, in the headless child, a VM process whose first thread has exited while another still runs. A
+// killed QEMU with a write stuck in the kernel looks like that.
 func TestMain(m *testing.M) {
 	if headless {
 		go func() {
@@ -48,7 +46,7 @@ func scanned(root string) ([]haven.VMID, error) {
 	return newScanner(root).scan(context.Background())
 }
 
-func TestProcesses(t *testing.T) {
+func TestScanFindsVMsByTheirUUIDArgument(t *testing.T) {
 	a, b := vmNumber(1), vmNumber(2)
 	tests := []struct {
 		name    string
@@ -84,7 +82,7 @@ func TestProcesses(t *testing.T) {
 			t.Errorf("scan() = %v, %v", got, err)
 		}
 	})
-	// P5: with hidepid, who may not look into other users' processes does not see them.
+	// P5: hidepid hides other users' processes from an unprivileged reader.
 	t.Run("some are hidden", func(t *testing.T) {
 		root := fakeProc(t, a)
 		if err := os.RemoveAll(filepath.Join(root, "1")); err != nil {
@@ -106,9 +104,9 @@ func TestProcesses(t *testing.T) {
 	})
 }
 
-// P1: a killed VM process that gave up its memory may still have writes under way. Which
-// VM's it was is known from before; and who was not there before cannot tell.
-func TestEndingProcess(t *testing.T) {
+// P1: a killed VM process that has released its memory may still have writes in flight. A scanner that saw it earlier
+// knows its VM; a new scanner cannot know.
+func TestExitingProcessStillCountsAsPresent(t *testing.T) {
 	a := vmNumber(1)
 	end := func(t *testing.T, root, stat string) {
 		for _, d := range []string{"100", "100/task/100"} {
@@ -119,8 +117,8 @@ func TestEndingProcess(t *testing.T) {
 		}
 	}
 	for _, tt := range []struct {
-		name, stat    string
-		there, unsure bool // for who saw it before, and who did not
+		name, stat       string
+		present, unknown bool // for a scanner that saw it earlier, and for a new one
 	}{
 		{"waits for its writes", "100 (qemu-system-x86) D 1 100 100 0 -1 4196100 0 0", true, true},
 		{"frees its memory", "100 (qemu-kvm) R 1 100 100 0 -1 4196100 0 0", true, true},
@@ -135,13 +133,13 @@ func TestEndingProcess(t *testing.T) {
 				t.Fatalf("scan() = %v, %v", ids, err)
 			}
 			end(t, root, tt.stat)
-			for range 2 { // and it stays so
-				if ids, err := s.scan(t.Context()); err != nil || slices.Contains(ids, a) != tt.there {
-					t.Errorf("P1: scan() = %v, %v, want it there: %t", ids, err, tt.there)
+			for range 2 { // the result is stable
+				if ids, err := s.scan(t.Context()); err != nil || slices.Contains(ids, a) != tt.present {
+					t.Errorf("P1: scan() = %v, %v, want present: %t", ids, err, tt.present)
 				}
 			}
-			if ids, err := scanned(root); (err != nil) != tt.unsure || len(ids) != 0 {
-				t.Errorf("P5: who was not there before: %v, %v, want it unsure: %t", ids, err, tt.unsure)
+			if ids, err := scanned(root); (err != nil) != tt.unknown || len(ids) != 0 {
+				t.Errorf("P5: a new scanner: %v, %v, want an error: %t", ids, err, tt.unknown)
 			}
 		})
 	}

@@ -43,9 +43,9 @@ func startProxy(t *testing.T, behind *daemon) Hypervisor {
 	return Hypervisor{Client: p.client("qemu+unix:///session?socket=" + behind.socket)}
 }
 
-// TestLabDaemonBehindProxy: calls and events work again after the daemon behind the proxy
-// has restarted, although the proxy keeps Haven's connections open.
-func TestLabDaemonBehindProxy(t *testing.T) {
+// Calls and events work again after the daemon behind the proxy has restarted, although the proxy keeps Haven's
+// connections open.
+func TestLabClientReconnectsThroughAProxy(t *testing.T) {
 	needPrograms(t)
 	d := startDaemon(t)
 	direct := d.client("qemu:///session")
@@ -68,14 +68,14 @@ func TestLabDaemonBehindProxy(t *testing.T) {
 		t.Errorf("without the daemon Gone() = %v, %v", gone, err)
 	}
 	d.run("libvirtd")
-	d.until(direct, time.Minute)
+	d.awaitAnswer(direct, time.Minute)
 	began := time.Now()
 	_, _, err = plain.l.ConnectListAllDomains(1, lv.ConnectListDomainsActive)
 	if t.Logf("an old connection answers: %v", err); !lostDaemon(err) || plain.alive() {
 		t.Errorf("the old connection: %v, alive: %v", err, plain.alive())
 	}
 	awaitHint(t, h.Client) // The events are registered again.
-	d.seen(h.Client, id, "runs on", func(vm haven.VMInfo) bool { return vm.State == haven.VMRunning })
+	d.awaitVM(h.Client, id, "runs on", func(vm haven.VMInfo) bool { return vm.State == haven.VMRunning })
 	t.Logf("back after %v", time.Since(began))
 	select {
 	case <-h.Hints():
@@ -88,7 +88,7 @@ func TestLabDaemonBehindProxy(t *testing.T) {
 
 // P1: when the daemon behind the proxy dies during a start, the proxy's error is no proof
 // that the start failed.
-func TestLabStartLostBehindProxy(t *testing.T) {
+func TestLabStartLostBehindAProxyIsUnclear(t *testing.T) {
 	needPrograms(t)
 	d := startDaemon(t)
 	d.client("qemu:///session")

@@ -11,9 +11,9 @@ import (
 
 const procAgentCommand = 3 // of libvirt's program for QEMU
 
-// P4, P5: only an agent that is there and silent is silence. One whose end of the line
-// is closed was stopped, or its guest boots.
-func TestHeartbeat(t *testing.T) {
+// P4, P5: only a connected guest agent that does not answer is unhealthy. If its channel is closed, it was stopped or
+// its guest is booting.
+func TestOnlyAConnectedSilentGuestAgentIsUnhealthy(t *testing.T) {
 	channel := func(state string) string {
 		return "<domain type='qemu'><devices><channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0' state='" + state + "'/></channel></devices></domain>"
 	}
@@ -24,18 +24,18 @@ func TestHeartbeat(t *testing.T) {
 		want  haven.Tri
 	}{
 		{"answers", 0, "connected", haven.Yes},
-		{"may not tell", lv.ErrAgentCommandFailed, "connected", haven.Yes},
+		{"blocks the command", lv.ErrAgentCommandFailed, "connected", haven.Yes},
 		{"is silent", lv.ErrAgentUnresponsive, "connected", haven.No},
-		{"is not there", lv.ErrAgentUnresponsive, "disconnected", haven.Unknown},
+		{"is disconnected", lv.ErrAgentUnresponsive, "disconnected", haven.Unknown},
 		{"is busy with a job", lv.ErrOperationTimeout, "connected", haven.Unknown},
-		{"has no line", lv.ErrArgumentUnsupported, "connected", haven.Unknown},
+		{"has no channel", lv.ErrArgumentUnsupported, "connected", haven.Unknown},
 	} {
 		vm := running(1)
 		vm.xml = channel(tt.state)
 		f := newFake(t, vm)
 		f.more = map[uint32]func([]byte) []byte{procAgentCommand: func([]byte) []byte { return put32(nil, 0) }}
 		if tt.code != 0 {
-			f.fail(procAgentCommand, tt.code, "as the test says")
+			f.fail(procAgentCommand, tt.code, "injected error")
 		}
 		c := New(Options{Socket: f.socket, Host: "h1", Boot: "b1"})
 		if got, err := c.Heartbeat(t.Context(), vmNumber(1)); got != tt.want {
@@ -45,8 +45,8 @@ func TestHeartbeat(t *testing.T) {
 	}
 }
 
-// P5: numbers that are missing are not numbers that stand still.
-func TestActivity(t *testing.T) {
+// P5: missing counters do not count as unchanged counters.
+func TestMissingCountersAreNotInactivity(t *testing.T) {
 	type stat struct {
 		name  string
 		value uint64
@@ -54,7 +54,7 @@ func TestActivity(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		stats []stat
-		want  uint64 // 0: it cannot be told
+		want  uint64 // 0: unknown
 	}{
 		{"a disk and a network", []stat{{"net.0.rx.pkts", 100}, {"net.0.tx.pkts", 1}, {"block.0.rd.reqs", 10}, {"block.0.rd.bytes", 5000}, {"block.0.wr.reqs", 20}, {"block.1.fl.reqs", 400}}, 431},
 		{"a VM that is busy with a job", []stat{{"net.0.tx.pkts", 1}, {"block.0.capacity", 10}}, 0},

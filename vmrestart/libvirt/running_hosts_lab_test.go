@@ -15,7 +15,7 @@ import (
 )
 
 // Two hosts report the same UUID exactly when libvirt refuses the pair, also right after a restart of libvirt.
-func TestLabOffersShowEqualHostUUIDs(t *testing.T) {
+func TestLabCapabilitiesShowEqualHostUUIDs(t *testing.T) {
 	l := newNeedLab(t)
 	id, xml := l.home.guest(1)
 	if err := l.from.Client.Start(t.Context(), id, xml, StartOptions{}); err != nil {
@@ -25,7 +25,7 @@ func TestLabOffersShowEqualHostUUIDs(t *testing.T) {
 		_ = l.from.Client.Destroy(context.WithoutCancel(t.Context()), id)
 		_ = l.to.Client.Destroy(context.WithoutCancel(t.Context()), id)
 	})
-	offers := func(n Needs) haven.HostOffers {
+	capabilities := func(n Needs) haven.HostOffers {
 		t.Helper()
 		o, err := n.Client.Offers(t.Context())
 		if err != nil || o.HostUUIDSHA == "" {
@@ -46,8 +46,8 @@ func TestLabOffersShowEqualHostUUIDs(t *testing.T) {
 		l.target.kill()
 		l.target.write(daemonConf, conf)
 		l.target.run(l.target.cmd.Path)
-		l.target.until(l.to.Client, 20*time.Second)
-		return offers(l.to)
+		l.target.awaitAnswer(l.to.Client, 20*time.Second)
+		return capabilities(l.to)
 	}
 	migrate := func() string {
 		out, _ := exec.CommandContext(t.Context(), "virsh", "-c", "qemu+unix:///session?socket="+l.home.socket, "migrate", "--live", "--p2p", "--unsafe",
@@ -55,8 +55,8 @@ func TestLabOffersShowEqualHostUUIDs(t *testing.T) {
 		return strings.TrimSpace(string(out))
 	}
 
-	home := offers(l.from)
-	offers(l.to) // They are cached now.
+	home := capabilities(l.from)
+	capabilities(l.to) // They are cached now.
 	target := restartTarget(read(l.home, daemonConf))
 	if refusal := migrate(); target.HostUUIDSHA != home.HostUUIDSHA || !strings.Contains(refusal, "to the same host") {
 		t.Errorf("with one UUID, the hosts report %s and %s, and libvirt says %q", home.HostUUIDSHA, target.HostUUIDSHA, refusal)

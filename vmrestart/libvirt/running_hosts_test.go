@@ -9,7 +9,7 @@ import (
 )
 
 func TestFixedTSCFrequencyMustFitTheTarget(t *testing.T) {
-	f, c := offering(t)
+	f, c := fakeWithCapabilities(t)
 	d := running(1)
 	d.xml = string(needXML("<clock><timer name='rtc'/><timer name='tsc' frequency='2000000000'/></clock>", ""))
 	f.domains = append(f.domains, d)
@@ -25,9 +25,9 @@ func TestFixedTSCFrequencyMustFitTheTarget(t *testing.T) {
 		"frequency='3000000000' scaling='yes'": haven.Yes,
 		"frequency='3000000000'":               haven.Yes,
 	} {
-		f, target := offering(t)
+		f, target := fakeWithCapabilities(t)
 		f.more[procCapabilities] = func([]byte) []byte {
-			return putString(nil, strings.Replace(hostWords, "<host/>", "<host><cpu><counter name='tsc' "+counter+"/></cpu></host>", 1))
+			return putString(nil, strings.Replace(capabilitiesXML, "<host/>", "<host><cpu><counter name='tsc' "+counter+"/></cpu></host>", 1))
 		}
 		wantCheck(t, Needs{Client: target}.Check(t.Context(), needs, false)[0], want, "")
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestSplicer(t *testing.T) {
+func TestSplicerChangesOnlyTheEditedText(t *testing.T) {
 	const text = "<?xml version='1.0'?>\n<a x = \"1\" y='x=\"2\"/>'>\n  <!-- <b/> -->\n  <b/>\n  <q:c><![CDATA[<b/>]]></q:c>\n</a>\n"
 	for _, tt := range []struct {
 		edit     func(s *splicer)

@@ -16,7 +16,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// virsh is a user at the daemon's own host.
+// virsh runs virsh against the daemon, as a user on its host would.
 func (d *daemon) virsh(args ...string) string {
 	d.t.Helper()
 	if args[0] == "change-media" && slices.Contains(args, "--live") {
@@ -33,9 +33,9 @@ func (d *daemon) virsh(args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// seen waits until the inventory says that the VM is as wanted. What libvirtd notices
-// by itself, such as the end of a process, it notices a moment later.
-func (d *daemon) seen(c *Client, id haven.VMID, what string, want func(haven.VMInfo) bool) haven.VMInfo {
+// awaitVM waits until the inventory lists the VM as wanted. libvirtd notices some changes, such as the end of a process,
+// with a delay.
+func (d *daemon) awaitVM(c *Client, id haven.VMID, what string, want func(haven.VMInfo) bool) haven.VMInfo {
 	d.t.Helper()
 	for limit := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
 		inv, err := c.Inventory(d.t.Context())
@@ -49,15 +49,15 @@ func (d *daemon) seen(c *Client, id haven.VMID, what string, want func(haven.VMI
 	}
 }
 
-func (d *daemon) stands(c *Client, id haven.VMID, what string, want haven.Standing, reason string) {
+func (d *daemon) awaitStanding(c *Client, id haven.VMID, what string, want haven.Standing, reason string) {
 	d.t.Helper()
-	info := d.seen(c, id, what, func(i haven.VMInfo) bool { return i.Standing() == want })
+	info := d.awaitVM(c, id, what, func(i haven.VMInfo) bool { return i.Standing() == want })
 	if info.Reason != reason {
 		d.t.Errorf("%s: %s (%s), want the reason %s", what, info.State, info.Reason, reason)
 	}
 }
 
-// process is the VM's QEMU.
+// process returns the pid of the VM's QEMU.
 func (d *daemon) process(name string) int {
 	d.t.Helper()
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -76,8 +76,8 @@ func (d *daemon) process(name string) int {
 	return 0
 }
 
-// What users, guests and accidents do to a real VM, and what Haven takes it for.
-func TestLabStandings(t *testing.T) {
+// Users, guests and signals change the state of a real VM, and Haven classifies each state.
+func TestLabRealVMStatesAreClassified(t *testing.T) {
 	for _, program := range []string{"qemu-system-x86_64", "virsh"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip(program + " is not installed")
@@ -95,22 +95,22 @@ func TestLabStandings(t *testing.T) {
 		}
 	}
 	start()
-	d.stands(c, id, "started", haven.StandingRuns, "booted")
+	d.awaitStanding(c, id, "started", haven.StandingRuns, "booted")
 	d.virsh("suspend", "vm1")
-	d.stands(c, id, "suspended by its user", haven.StandingPaused, "user")
+	d.awaitStanding(c, id, "suspended by its user", haven.StandingPaused, "user")
 	d.virsh("resume", "vm1")
-	d.stands(c, id, "resumed", haven.StandingRuns, "unpaused")
+	d.awaitStanding(c, id, "resumed", haven.StandingRuns, "unpaused")
 	d.virsh("suspend", "vm1")
 	if err := c.Reset(ctx, id); err != nil {
 		t.Errorf("Reset() = %v", err)
 	}
-	d.stands(c, id, "reset while it was paused", haven.StandingRuns, "unpaused")
+	d.awaitStanding(c, id, "reset while it was paused", haven.StandingRuns, "unpaused")
 	d.virsh("managedsave", "vm1")
-	d.stands(c, id, "saved", haven.StandingStopped, "saved")
+	d.awaitStanding(c, id, "saved", haven.StandingStopped, "saved")
 	d.virsh("start", "vm1")
-	d.stands(c, id, "restored", haven.StandingRuns, "restored")
+	d.awaitStanding(c, id, "restored", haven.StandingRuns, "restored")
 	d.virsh("destroy", "vm1")
-	d.stands(c, id, "destroyed", haven.StandingStopped, "destroyed")
+	d.awaitStanding(c, id, "destroyed", haven.StandingStopped, "destroyed")
 	for _, tt := range []struct {
 		signal syscall.Signal
 		want   haven.Standing
@@ -125,11 +125,11 @@ func TestLabStandings(t *testing.T) {
 		if err := syscall.Kill(d.process("vm1"), tt.signal); err != nil {
 			t.Fatal(err)
 		}
-		d.stands(c, id, "after "+tt.signal.String(), tt.want, tt.reason)
+		d.awaitStanding(c, id, "after "+tt.signal.String(), tt.want, tt.reason)
 	}
 }
 
-// A definition that changes is seen at the next look, without any event.
+// A changed definition shows in the next inventory, without any event.
 func TestLabDefinitionIsFollowed(t *testing.T) {
 	for _, program := range []string{"qemu-system-x86_64", "virsh"} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -144,7 +144,7 @@ func TestLabDefinitionIsFollowed(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Destroy(context.WithoutCancel(ctx), id) })
-	look := func(what string, is func(haven.VMInfo) bool) haven.VMInfo {
+	inspect := func(what string, is func(haven.VMInfo) bool) haven.VMInfo {
 		t.Helper()
 		inv, err := c.Inventory(ctx)
 		info, _ := inv.Find(id)
@@ -153,34 +153,34 @@ func TestLabDefinitionIsFollowed(t *testing.T) {
 		}
 		return info
 	}
-	last := look("started", func(i haven.VMInfo) bool { return i.Persistent && i.DefinitionSHA != "" })
+	last := inspect("started", func(i haven.VMInfo) bool { return i.Persistent && i.DefinitionSHA != "" })
 	changed := func(i haven.VMInfo) bool { return i.DefinitionSHA != last.DefinitionSHA }
 
 	overlay := filepath.Join(d.dir, "overlay.qcow2")
 	d.virsh("snapshot-create-as", "vm1", "s1", "--disk-only", "--no-metadata", "--diskspec", "vda,file="+overlay)
-	last = look("external snapshot", changed)
+	last = inspect("external snapshot", changed)
 	if def, err := c.Definition(ctx, id); err != nil || !strings.Contains(string(def), overlay) {
 		t.Errorf("after the snapshot its next start uses\n%s, %v", def, err)
 	}
 	d.virsh("blockcommit", "vm1", "vda", "--active", "--pivot", "--wait")
-	last = look("committed back", changed)
+	last = inspect("committed back", changed)
 	d.virsh("setvcpus", "vm1", "1", "--config", "--maximum")
 	d.virsh("desc", "vm1", "--config", "a web server")
-	last = look("described", changed)
+	last = inspect("described", changed)
 
 	d.virsh("destroy", "vm1")
 	d.virsh("domrename", "vm1", "www")
-	last = look("renamed", func(i haven.VMInfo) bool { return i.Name == "www" && changed(i) })
+	last = inspect("renamed", func(i haven.VMInfo) bool { return i.Name == "www" && changed(i) })
 	d.virsh("start", "www")
 	d.virsh("undefine", "www")
-	look("undefined while it runs", func(i haven.VMInfo) bool { return i.State == haven.VMRunning && !i.Persistent })
+	inspect("undefined while it runs", func(i haven.VMInfo) bool { return i.State == haven.VMRunning && !i.Persistent })
 	d.virsh("destroy", "www")
-	look("ended", func(i haven.VMInfo) bool { return i.ID == "" })
+	inspect("ended", func(i haven.VMInfo) bool { return i.ID == "" })
 }
 
-// TestLabKeep: a VM that has no definition gets one while it runs, with its secrets. It is
-// what a live migration leaves that nobody asked to bring the definition (P7).
-func TestLabKeep(t *testing.T) {
+// A transient VM gets a definition, with its secrets, while it runs. A live migration without --persistent leaves such a
+// VM (P7).
+func TestLabKeepMakesATransientVMPersistent(t *testing.T) {
 	for _, program := range []string{"qemu-system-x86_64", "virsh"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip(program + " is not installed")

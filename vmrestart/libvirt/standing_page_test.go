@@ -36,22 +36,22 @@ var states = []struct {
 	{lv.DomainPmsuspended, "pmsuspended", int(lv.DomainPmsuspendedUnknown), []string{"unknown"}},
 }
 
-// P5: what libvirt may say one day, and nobody knows today, counts as there.
-func TestUnknownStates(t *testing.T) {
+// P5: a state that a future libvirt adds counts as present.
+func TestUnknownStatesCountAsPresent(t *testing.T) {
 	for _, s := range []int32{0, 8, 99, -1} {
 		if got, _ := stateOf(lv.DomainState(s), 0, true); got != haven.VMUnknown || !got.Present() {
 			t.Errorf("state %d is %s", s, got)
 		}
 	}
 	for _, reason := range []int32{-1, 15, 99} {
-		if state, word := stateOf(lv.DomainPaused, reason, true); (haven.VMInfo{State: state, Reason: word}).Standing() != haven.StandingPaused {
+		if state, reasonText := stateOf(lv.DomainPaused, reason, true); (haven.VMInfo{State: state, Reason: reasonText}).Standing() != haven.StandingPaused {
 			t.Errorf("a pause for reason %d is not left alone", reason)
 		}
 	}
 }
 
-// The table of states in docs/reference/vm-states.md is what the code makes of every pair.
-func TestStandingPage(t *testing.T) {
+// The table in docs/reference/vm-states.md must match the code for every state and reason.
+func TestDocumentedStateTableMatchesTheCode(t *testing.T) {
 	const page, begin, end = "../../docs/reference/vm-states.md", "<!-- begin standings -->\n", "<!-- end standings -->"
 	var rows strings.Builder
 	rows.WriteString("| libvirt state | libvirt reason | Shown as | Class |\n|---|---|---|---|\n")
@@ -63,21 +63,21 @@ func TestStandingPage(t *testing.T) {
 			t.Errorf("%s has reasons up to %d, the page %d of them", s.name, s.last, len(s.reasons))
 		}
 		var order []haven.Standing
-		by, says := map[haven.Standing][]string{}, map[haven.Standing]haven.VMState{}
+		by, shownAs := map[haven.Standing][]string{}, map[haven.Standing]haven.VMState{}
 		for i, reason := range s.reasons {
-			state, word := stateOf(s.state, int32(i), s.state != lv.DomainShutoff && s.state != lv.DomainCrashed)
-			standing := haven.VMInfo{State: state, Reason: word}.Standing()
+			state, reasonText := stateOf(s.state, int32(i), s.state != lv.DomainShutoff && s.state != lv.DomainCrashed)
+			standing := haven.VMInfo{State: state, Reason: reasonText}.Standing()
 			if by[standing] == nil {
 				order = append(order, standing)
 			}
-			by[standing], says[standing] = append(by[standing], reason), state
+			by[standing], shownAs[standing] = append(by[standing], reason), state
 		}
 		for _, standing := range order {
-			row(s.name, strings.Join(by[standing], ", "), says[standing], standing)
+			row(s.name, strings.Join(by[standing], ", "), shownAs[standing], standing)
 		}
 	}
-	state, word := stateOf(lv.DomainCrashed, 1, true)
-	row("crashed, still active", "any", state, haven.VMInfo{State: state, Reason: word}.Standing())
+	state, reasonText := stateOf(lv.DomainCrashed, 1, true)
+	row("crashed, still active", "any", state, haven.VMInfo{State: state, Reason: reasonText}.Standing())
 
 	data, err := os.ReadFile(page)
 	if err != nil {
@@ -110,8 +110,8 @@ func TestEveryStateHasANextStep(t *testing.T) {
 		"shutoff":         start, "shutoff/migrated": "haven vms", "crashed": start,
 	}
 	check := func(name string, s lv.DomainState, reason int, active bool, command string) {
-		state, word := stateOf(s, int32(reason), active)
-		got := plain.StateAdvice(haven.VMInfo{Name: "db", State: state, Reason: word}, "h1")
+		state, reasonText := stateOf(s, int32(reason), active)
+		got := plain.StateAdvice(haven.VMInfo{Name: "db", State: state, Reason: reasonText}, "h1")
 		if got.Command != command || (got.Text == "") != (command == "") {
 			t.Errorf("%s: got %q, want the command %q", name, got, command)
 		}

@@ -8,9 +8,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Stop asks, or ends at once; what is not active or not there is no error, and gets
-// no request.
-func TestStop(t *testing.T) {
+// Stop requests a shutdown, or destroys the VM. A VM that is inactive or undefined gets no request, and causes no error.
+func TestStopAffectsOnlyActiveVMs(t *testing.T) {
 	f := newFake(t, shutOff(1))
 	h := Hypervisor{Client: newClient(t, f)}
 	for _, graceful := range []bool{true, false} {
@@ -42,7 +41,7 @@ func TestStop(t *testing.T) {
 
 // P8: a libvirtd that hangs in a destroy costs the caller its deadline, and the VM
 // is not called gone.
-func TestStopThatHangs(t *testing.T) {
+func TestHungStopReturnsAnError(t *testing.T) {
 	f := newFake(t, shutOff(1))
 	h := Hypervisor{Client: newClient(t, f)}
 	if _, err := h.Start(t.Context(), vmNumber(1), []byte(testXML(1))); err != nil {

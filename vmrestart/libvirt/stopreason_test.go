@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-func TestStopReasonFromTheLog(t *testing.T) {
+func TestStopReasonIsReadFromTheLog(t *testing.T) {
 	const start, stop = "2026-01-02 03:04:05.678+0000: starting up libvirt version: 9.0.0\n", "2026-01-02 03:04:06.789+0000: shutting down, reason="
 	for name, tt := range map[string]struct{ log, rotated, want string }{
 		"shut down":           {start + stop + "shutdown\n", "", "shutdown"},

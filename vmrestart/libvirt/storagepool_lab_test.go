@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// TestLabPreparePools: a VM starts from a volume that was made through another host, and
-// from a pool that is not active. Pools that it does not use stay as they are.
-func TestLabPreparePools(t *testing.T) {
+// A VM starts from a volume that was created through another host, and from a pool that is not active. Pools that it
+// does not use stay as they are.
+func TestLabOnlyTheVMsPoolsArePrepared(t *testing.T) {
 	needPrograms(t)
 	d := startDaemon(t)
 	h := d.hypervisor()

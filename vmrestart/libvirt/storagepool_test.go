@@ -33,7 +33,7 @@ func onPool(name string) []byte {
 	return []byte(domainXML("<disk type='volume' device='disk'><source pool='" + name + "' volume='v'/></disk>"))
 }
 
-func TestPreparePoolsWithoutPools(t *testing.T) {
+func TestVMWithoutPoolsNeedsNoPreparation(t *testing.T) {
 	f, h := poolFake(t)
 	if err := h.PreparePools(t.Context(), []byte(domainXML(virtioDisk("vda", "/srv/a.img", "")))); err != nil || f.count(procOpen) != 0 {
 		t.Errorf("%v after %d connections", err, f.count(procOpen))
@@ -41,18 +41,18 @@ func TestPreparePoolsWithoutPools(t *testing.T) {
 }
 
 // P8: a pool that hangs keeps one worker of libvirtd, and holds up neither other pools nor starts.
-func TestHungPool(t *testing.T) {
+func TestHungPoolBlocksNothingElse(t *testing.T) {
 	f, h := poolFake(t)
 	entered, release := f.hang(procVolumeByName)
-	first, leave := context.WithCancel(t.Context())
-	go func() { <-entered; leave() }()
+	first, giveUp := context.WithCancel(t.Context())
+	go func() { <-entered; giveUp() }()
 	if err := h.PreparePools(first, onPool("hung")); !errors.Is(err, haven.ErrUnavailable) {
 		t.Fatal(err)
 	}
 	f.mu.Lock()
 	delete(f.hooks, procVolumeByName) // The call that has entered stays.
 	f.mu.Unlock()
-	if err := h.PreparePools(short(t), onPool("hung")); !errors.Is(err, haven.ErrUnavailable) {
+	if err := h.PreparePools(shortContext(t), onPool("hung")); !errors.Is(err, haven.ErrUnavailable) {
 		t.Errorf("while the first call is waited for: %v", err)
 	}
 	h.mu.Lock()
@@ -80,7 +80,7 @@ func TestHungPool(t *testing.T) {
 }
 
 // virtqemud keeps a client's connection to virtstoraged for as long as the client's own.
-func TestPreparePoolsAfterStorageDaemonRestart(t *testing.T) {
+func TestPreparePoolsSurvivesAStorageDaemonRestart(t *testing.T) {
 	f, h := poolFake(t)
 	if err := h.PreparePools(t.Context(), onPool("p")); err != nil {
 		t.Fatal(err)

@@ -11,8 +11,7 @@ import (
 	"testing"
 )
 
-// TestLabTPMMoves: the state of an emulated TPM goes along when its VM moves, live.
-func TestLabTPMMoves(t *testing.T) {
+func TestLabTPMStateMigratesWithItsVM(t *testing.T) {
 	for _, program := range []string{"qemu-system-x86_64", "virsh", "swtpm"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("%s is not installed", program)

@@ -12,9 +12,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// TestLabVolumes: disks that are named by pool and volume, as Terraform's provider writes
-// them, have paths that other hosts can be asked about.
-func TestLabVolumes(t *testing.T) {
+// Disks that are named by pool and volume, as Terraform's provider writes them, have paths that other hosts can check.
+func TestLabVolumeDisksResolveToPaths(t *testing.T) {
 	if _, err := exec.LookPath("virsh"); err != nil {
 		t.Skip("virsh is not installed")
 	}

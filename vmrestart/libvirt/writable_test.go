@@ -22,7 +22,7 @@ func (f tableOrDisk) Identify(ctx context.Context, path string) (string, error) 
 	return fileid.Of(path)
 }
 
-func TestWritableDisks(t *testing.T) {
+func TestWritableDisksConflictOnlyOnTheSameData(t *testing.T) {
 	dir := writeTree(t, map[string]string{"a": "", "b": ""})
 	if err := os.Symlink(dir+"/a", dir+"/link"); err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-func TestWriteTargets(t *testing.T) {
+func TestWriteTargetsListAllThatAVMCanWrite(t *testing.T) {
 	const (
 		plain  = `<disk type='file' device='disk'><source file='/srv/a.img'/></disk>`
 		volume = `<disk type='volume' device='disk'><source pool='p' volume='a.img'/></disk>`
@@ -73,7 +73,7 @@ func TestWriteTargets(t *testing.T) {
 	}
 }
 
-func TestInterfacesWithoutTap(t *testing.T) {
+func TestInterfacesWithoutATapAreDetected(t *testing.T) {
 	for device, want := range map[string]bool{
 		`<interface type='bridge'><source bridge='br0'/></interface>`:                                   false,
 		`<interface type='network'><source network='default'/></interface>`:                             false,

@@ -6,9 +6,8 @@ import (
 	"testing"
 )
 
-// TestWrittenBy guards P5: what a VM writes to is named in full, and what nobody
-// can see is named as that.
-func TestWrittenBy(t *testing.T) {
+// P5: every file that a VM writes to is listed, and so is every disk whose writes cannot be observed, with the reason.
+func TestWrittenByListsFilesAndUnobservableDisks(t *testing.T) {
 	const (
 		block  = "a block device has no modification time"
 		rbd    = "a rbd disk is not a file on its host"
@@ -48,6 +47,6 @@ func TestWrittenBy(t *testing.T) {
 		})
 	}
 	if _, _, err := WrittenBy([]byte("<domain>")); err == nil {
-		t.Error("half a definition was taken")
+		t.Error("a truncated definition was accepted")
 	}
 }

@@ -22,12 +22,12 @@ func BenchmarkPrediction(b *testing.B) {
 			Host: []haven.Need{{Kind: haven.NeedDisk, Name: "/srv/" + vm.Name}},
 		}
 	}
-	offers := haven.HostOffers{Networks: []string{"bridge:br0"}}
+	capabilities := haven.HostOffers{Networks: []string{"bridge:br0"}}
 	for i := range 40 {
-		offers.MachineTypes = append(offers.MachineTypes, fmt.Sprint("q35-", i))
+		capabilities.MachineTypes = append(capabilities.MachineTypes, fmt.Sprint("q35-", i))
 	}
 	for id, v := range c.in.Hosts {
-		v.Capabilities = offers
+		v.Capabilities = capabilities
 		c.in.Hosts[id] = v
 	}
 	var survey hostcheck.Survey
@@ -35,7 +35,7 @@ func BenchmarkPrediction(b *testing.B) {
 	for _, q := range survey.Due(noon(), c.s, at, func(haven.HostID) bool { return true }, nil) {
 		survey.Record(noon(), q, slices.Repeat([]haven.NeedCheck{{Met: haven.Yes}}, len(q.Needs)))
 	}
-	outlook := func() recovery.PlanningInput {
+	planningInput := func() recovery.PlanningInput {
 		at.Index++ // Nothing is reused after a change of the ledger.
 		o, assessed := recovery.NewPlanningInput(c.s, c.in, c.cfg), survey.Assess(c.s, at, c.in.Hosts)
 		hostcheck.Restrict(&o, c.s, assessed)
@@ -46,7 +46,7 @@ func BenchmarkPrediction(b *testing.B) {
 	}
 	b.Run("placements", func(b *testing.B) {
 		for b.Loop() {
-			if o := outlook(); len(failover.Stranded(o, o.Unplaced(), noLocks)) > 0 {
+			if o := planningInput(); len(failover.Stranded(o, o.Unplaced(), noLocks)) > 0 {
 				b.Fatal("VMs are left without a host")
 			}
 		}
@@ -60,7 +60,7 @@ func BenchmarkPrediction(b *testing.B) {
 	})
 	b.Run("plan", func(b *testing.B) {
 		for b.Loop() {
-			failover.PredictFailure(c.s, recovery.NewPredictor(c.s, c.in, c.cfg, c.f), outlook(), c.ids[5:6]).Plan(recovery.Hung)
+			failover.PredictFailure(c.s, recovery.NewPredictor(c.s, c.in, c.cfg, c.f), planningInput(), c.ids[5:6]).Plan(recovery.Hung)
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-func TestCapacitySays(t *testing.T) {
+func TestCapacitySentenceNamesTheFailingHosts(t *testing.T) {
 	host := func(id haven.HostID, free uint64) vmrestart.PlanHost {
 		return vmrestart.PlanHost{ID: id, FreeMiB: free}
 	}
@@ -19,11 +19,11 @@ func TestCapacitySays(t *testing.T) {
 	}
 	three := []vmrestart.PlanHost{host("a", 4096), host("b", 4096), host("c", 4096)}
 	tests := []struct {
-		name     string
-		outlook  recovery.PlanningInput
-		failures int
-		survived int
-		want     string
+		name          string
+		planningInput recovery.PlanningInput
+		failures      int
+		survived      int
+		want          string
 	}{
 		{"room", recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 4096)}}, 1, 1, "All VMs would find a host if any 1 host failed."},
 		{"room for two", recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 4096)}}, 2, 2, "All VMs would find a host if any 2 hosts at once failed."},
@@ -49,15 +49,15 @@ func TestCapacitySays(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if v := Capacity(tt.outlook, client.Capacity{}, tt.failures); v.Sentence != tt.want || v.Survived != tt.survived {
+			if v := Capacity(tt.planningInput, client.Capacity{}, tt.failures); v.Sentence != tt.want || v.Survived != tt.survived {
 				t.Errorf("%d: %s\nwant %d: %s", v.Survived, v.Sentence, tt.survived, tt.want)
 			}
 		})
 	}
 }
 
-// People hear of what lasts, once, and of its end only when they heard of it.
-func TestCapacityAlarm(t *testing.T) {
+// A lasting shortage is reported once. Its end is reported only if the shortage was.
+func TestCapacityAlarmReportsOnlyLastingChanges(t *testing.T) {
 	const y, n, u = haven.Yes, haven.No, haven.Unknown
 	tests := []struct {
 		name  string
@@ -67,9 +67,9 @@ func TestCapacityAlarm(t *testing.T) {
 		{"never lost", []haven.Tri{y, y, y, y, y}, "-----"},
 		{"lost and back", []haven.Tri{y, n, n, n, n, n, y, y, y, y, y}, "----l----b-"},
 		{"a restart", []haven.Tri{y, y, n, n, y, y, y, y}, "--------"},
-		{"to and fro while it is lost", []haven.Tri{n, n, n, n, y, n, y, n, n, n, n, n}, "---l--------"},
+		{"it flaps while it is lost", []haven.Tri{n, n, n, n, y, n, y, n, n, n, n, n}, "---l--------"},
 		{"a new master finds it lost", []haven.Tri{n, n, n, n, n}, "---l-"},
-		{"not known says nothing", []haven.Tri{n, n, n, n, u, u, u, u, u, n}, "---l------"},
+		{"unknown changes nothing", []haven.Tri{n, n, n, n, u, u, u, u, u, n}, "---l------"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

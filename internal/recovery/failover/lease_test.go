@@ -13,20 +13,20 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// leases puts all disks on NFS, and gives each host a storage lease.
-func leases(c *site) {
+// withLeases puts all disks on NFS, and gives each host a storage lease.
+func withLeases(c *site) {
 	c.cfg.Lease, c.cfg.ReleasesNFSLocks, c.f.LeaseTerm = true, true, 10*time.Second
 	for id, h := range c.s.Hosts {
 		h.Lease.Held = haven.Lease{Serial: 1, Term: c.f.LeaseTerm, Stores: []string{"1"}}
 		h.LockTests = ledger.LockTests{Boot: h.Boot, Owners: []string{string(id)}, Mounts: []ledger.NFSMount{{Point: "/srv", Server: "nas:2049", Owner: string(id)}}}
-		facts(string(id), func(h *recovery.HostFacts) { h.StoreIDs = map[string]string{"nfs1": "1"} })(c)
+		withHostFacts(string(id), func(h *recovery.HostFacts) { h.StoreIDs = map[string]string{"nfs1": "1"} })(c)
 	}
 	for _, vm := range c.s.VMs {
 		vm.Facts.Needs.Host = []haven.Need{{Kind: haven.NeedDisk, Name: "/srv/" + vm.Name, Value: "f1:nfs4:1:::"}}
 	}
 }
 
-// withoutLease takes the leases of the hosts whose one-letter names are given.
+// withoutLease removes the leases of the hosts whose one-letter names are given.
 func withoutLease(hosts, why string) change {
 	return func(c *site) {
 		for _, name := range hosts {
@@ -39,11 +39,11 @@ func withoutLease(hosts, why string) change {
 }
 
 func leaseStandby(hosts, why string) change {
-	return both(withoutLease(hosts, why), facts(hosts, func(h *recovery.HostFacts) { h.LeaseStandby = why }))
+	return allOf(withoutLease(hosts, why), withHostFacts(hosts, func(h *recovery.HostFacts) { h.LeaseStandby = why }))
 }
 
 func leaseAwaited(hosts string) change {
-	return both(withoutLease(hosts, "its NFS gate has not been checked yet"), facts(hosts, func(h *recovery.HostFacts) { h.LeaseAwaited = true }))
+	return allOf(withoutLease(hosts, "its NFS gate has not been checked yet"), withHostFacts(hosts, func(h *recovery.HostFacts) { h.LeaseAwaited = true }))
 }
 
 // storeOnlyOnB adds a store that no other host can read.
@@ -59,7 +59,7 @@ func levelsAndCauses(r client.Readiness) string {
 	return strings.Join(all, ", ")
 }
 
-func TestReadinessWithLeases(t *testing.T) {
+func TestReadinessCountsOnlyUsableLeases(t *testing.T) {
 	declaresOwnStore := func(c *site) { c.s.Hosts["b"].Lease.Held.Stores = []string{"1", "2"} }
 	localDisk := func(c *site) { c.s.VMs["b-1"].Facts.Needs.Host = nil }
 	arrivesByHand := func(c *site) { c.s.VMs["b-1"].Migrating = true }
@@ -71,48 +71,48 @@ func TestReadinessWithLeases(t *testing.T) {
 	for name, tt := range map[string]struct {
 		set                  change
 		hang, plug, problems string
-		says                 string
+		text                 string
 	}{
-		"BMCs":             {both(), "yyy", "yyy", "", ""},
+		"BMCs":             {allOf(), "yyy", "yyy", "", ""},
 		"no BMC":           {noBMC, "yyy", "yyy", "", ""},
-		"watchdog too":     {both(noBMC, watchdogs), "yyy", "yyy", "", ""},
+		"watchdog too":     {allOf(noBMC, watchdogs), "yyy", "yyy", "", ""},
 		"broken BMC":       {wrongPassword("b"), "yyy", "yyy", "warning fence-device-fails", "; recovery relies on the storage lease"},
-		"power-off limit":  {both(noBMC, atLimit), "nnn", "nnn", "blocking power-down-limit", ""},
-		"mass failure":     {both(noBMC, held(haven.HoldMassFailure)), "nnn", "nnn", "blocking safety-limit", ""},
-		"fencing off":      {both(noBMC, func(c *site) { c.cfg.Action = haven.ActionNone }), "nnn", "nnn", "blocking fencing-off", ""},
-		"undeclared store": {both(noBMC, storeOnlyOnB), "yyy", "yyy", "", ""},
+		"power-off limit":  {allOf(noBMC, atLimit), "nnn", "nnn", "blocking power-down-limit", ""},
+		"mass failure":     {allOf(noBMC, withSafetyLimit(haven.HoldMassFailure)), "nnn", "nnn", "blocking safety-limit", ""},
+		"fencing off":      {allOf(noBMC, func(c *site) { c.cfg.Action = haven.ActionNone }), "nnn", "nnn", "blocking fencing-off", ""},
+		"undeclared store": {allOf(noBMC, storeOnlyOnB), "yyy", "yyy", "", ""},
 		"unreadable store": {
-			both(storeOnlyOnB, declaresOwnStore), "yyy", "yny", "warning no-store, " + manual,
+			allOf(storeOnlyOnB, declaresOwnStore), "yyy", "yny", "warning no-store, " + manual,
 			"its storage lease would prove nothing, because no other host can use store own",
 		},
 		"local disk": {
-			both(noBMC, localDisk), "yny", "yny", noDevice + ", " + noLease + ", " + manual,
+			allOf(noBMC, localDisk), "yny", "yny", noDevice + ", " + noLease + ", " + manual,
 			"its storage lease would prove nothing, because its VM b-1 writes to /srv/b-1, which is not known to be on NFS",
 		},
-		"such a VM migrates by hand": {both(noBMC, localDisk, arrivesByHand), "nnn", "nnn", noDevice + ", " + noLease + ", " + manual, ""},
+		"such a VM migrates by hand": {allOf(noBMC, localDisk, arrivesByHand), "nnn", "nnn", noDevice + ", " + noLease + ", " + manual, ""},
 		"nobody ends the sessions": {
-			both(noBMC, onlyBReachesNAS), "yny", "yny", noDevice + ", " + noLease + ", " + manual, "no remaining host reaches its NFS server at nas:2049",
+			allOf(noBMC, onlyBReachesNAS), "yny", "yny", noDevice + ", " + noLease + ", " + manual, "no remaining host reaches its NFS server at nas:2049",
 		},
-		"disarmed":    {both(noBMC, disarm, leaseStandby("abc", "recovery is disarmed")), "nnn", "nnn", "blocking disarmed", ""},
-		"maintenance": {both(noBMC, maintenance, leaseStandby("b", "the host is in maintenance")), "yny", "yny", "blocking maintenance", ""},
+		"disarmed":    {allOf(noBMC, disarm, leaseStandby("abc", "recovery is disarmed")), "nnn", "nnn", "blocking disarmed", ""},
+		"maintenance": {allOf(noBMC, maintenance, leaseStandby("b", "the host is in maintenance")), "yny", "yny", "blocking maintenance", ""},
 		"no successor": {
 			leaseStandby("b", "no other host could take over"), "yyy", "yny", manual,
 			"The storage lease is on standby because no other host could take over, and begins again when that changes",
 		},
 		"no successor, no BMC": {
-			both(noBMC, leaseStandby("b", "no other host could take over")), "yny", "yny", noDevice + ", " + manual,
+			allOf(noBMC, leaseStandby("b", "no other host could take over")), "yny", "yny", noDevice + ", " + manual,
 			"its storage lease is on standby because no other host could take over",
 		},
 		"agent restarted":         {leaseAwaited("b"), "yyy", "yuy", "", ""},
-		"agent restarted, no BMC": {both(noBMC, leaseAwaited("b")), "yuy", "yuy", "pending starting", "no storage lease is declared yet"},
+		"agent restarted, no BMC": {allOf(noBMC, leaseAwaited("b")), "yuy", "yuy", "pending starting", "no storage lease is declared yet"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := assess(leases, tt.set)
-			if letters(r, hangs) != tt.hang || letters(r, losesPower) != tt.plug || levelsAndCauses(r) != tt.problems {
+			r := assess(withLeases, tt.set)
+			if outcomeLetters(r, hangs) != tt.hang || outcomeLetters(r, losesPower) != tt.plug || levelsAndCauses(r) != tt.problems {
 				t.Errorf("want %s, %s and %q, got %+v", tt.hang, tt.plug, tt.problems, r)
 			}
-			if !strings.Contains(fmt.Sprint(r.Problems), tt.says) {
-				t.Errorf("%v lacks %q", r.Problems, tt.says)
+			if !strings.Contains(fmt.Sprint(r.Problems), tt.text) {
+				t.Errorf("%v lacks %q", r.Problems, tt.text)
 			}
 		})
 	}
@@ -131,12 +131,12 @@ func TestMissingLeaseIsOneWarningThatNamesTheOtherCover(t *testing.T) {
 	}{
 		"its watchdog covers a pulled plug, in about 22 s":              {watchdogs, client.ReadinessReady},
 		"its watchdog covers a pulled plug, once its standby has ended": {watchdogStandby, client.ReadinessReady},
-		"storage fencing covers a pulled plug":                          {both(watchdogs, storageCut), client.ReadinessReady},
-		"its fence devices cover a pulled plug":                         {levels([]recovery.Device{works("psu")}), client.ReadinessReady},
-		"only its BMC covers it, so a pulled plug needs an operator":    {both(), client.ReadinessReady},
+		"storage fencing covers a pulled plug":                          {allOf(watchdogs, storageCut), client.ReadinessReady},
+		"its fence devices cover a pulled plug":                         {levels([]recovery.Device{workingDevice("psu")}), client.ReadinessReady},
+		"only its BMC covers it, so a pulled plug needs an operator":    {allOf(), client.ReadinessReady},
 		"nothing else covers it, so any failure needs an operator":      {noBMC, client.ReadinessNotReady},
 	} {
-		r := assess(leases, withoutLease("abc", "it is a virtual machine"), tt.set)
+		r := assess(withLeases, withoutLease("abc", "it is a virtual machine"), tt.set)
 		found := slices.DeleteFunc(slices.Clone(r.Problems), func(p client.ReadinessProblem) bool { return p.Cause != client.CauseNoLease })
 		want := "a, b, c: no storage lease, because it is a virtual machine; " + cover
 		if len(found) != 1 || found[0].Text() != want || found[0].Level != client.LevelWarning {
@@ -149,14 +149,14 @@ func TestMissingLeaseIsOneWarningThatNamesTheOtherCover(t *testing.T) {
 }
 
 func TestNoLeaseIsAwaitedWhileTheClusterAllowsNone(t *testing.T) {
-	r := assess(leases, leaseAwaited("abc"), withoutLease("abc", ""), func(c *site) { c.s.Level = ledger.LeaseLevel - 1 })
-	if letters(r, losesPower) != "nnn" || !strings.Contains(fmt.Sprint(r.Problems), "no storage lease, because not all hosts are upgraded yet") {
+	r := assess(withLeases, leaseAwaited("abc"), withoutLease("abc", ""), func(c *site) { c.s.Level = ledger.LeaseLevel - 1 })
+	if outcomeLetters(r, losesPower) != "nnn" || !strings.Contains(fmt.Sprint(r.Problems), "no storage lease, because not all hosts are upgraded yet") {
 		t.Errorf("got %+v", r)
 	}
 }
 
 func TestPlanByLeaseWaitsForNoLocks(t *testing.T) {
-	f := threeHosts(leases, noBMC).fail("b")
+	f := threeHosts(withLeases, noBMC).fail("b")
 	f.Locks = []client.LockWait{{Host: "b", VMs: []haven.VMID{"b-0", "b-1"}, End: client.LockEndLease, Wait: 90_000}}
 	for _, cause := range recovery.Causes() {
 		p := f.Plan(cause)
@@ -175,7 +175,7 @@ func TestPlanByLeaseWaitsForNoLocks(t *testing.T) {
 
 func TestLeaseLeavesThePlanWithABMCAsItIs(t *testing.T) {
 	for _, cause := range []recovery.Cause{recovery.Hung, recovery.PowerLost} {
-		with, without := threeHosts(leases).fail("b").Plan(cause), threeHosts().fail("b").Plan(cause)
+		with, without := threeHosts(withLeases).fail("b").Plan(cause), threeHosts().fail("b").Plan(cause)
 		if with.Proof != haven.ProofPowerOff || with.Proved != without.Proved {
 			t.Errorf("%s: %q after %d ms with a lease, and %d ms without", cause, with.Proof, with.Proved, without.Proved)
 		}

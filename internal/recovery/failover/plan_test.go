@@ -17,23 +17,23 @@ import (
 )
 
 func TestPlanNamesProofOrHold(t *testing.T) {
-	const off, dog, cut = string(haven.ProofPowerOff), string(haven.ProofWatchdog), string(haven.ProofStorageCut)
+	const off, watchdog, cut = string(haven.ProofPowerOff), string(haven.ProofWatchdog), string(haven.ProofStorageCut)
 	const blocked, outage = haven.HoldFenceBlocked, haven.HoldStorageOutage
 	always := func(s string) [3]string { return [3]string{s, s, s} }
 	for name, tt := range map[string]struct {
 		set  change
 		want [3]string // after a hang, a power loss and a loss of mains
 	}{
-		"BMC":                     {both(), [3]string{off, off, blocked}},
-		"outlet":                  {levels([]recovery.Device{works("psu")}), always(off)},
-		"watchdog":                {watchdogs, [3]string{off, off, dog}},
+		"BMC":                     {allOf(), [3]string{off, off, blocked}},
+		"outlet":                  {levels([]recovery.Device{workingDevice("psu")}), always(off)},
+		"watchdog":                {watchdogs, [3]string{off, off, watchdog}},
 		"storage cut":             {storageCut, [3]string{cut, off, cut}},
 		"no device":               {noBMC, always(haven.HoldNoDevice)},
-		"disarmed":                {both(watchdogs, disarm), always(haven.HoldDisarmed)},
-		"maintenance":             {both(watchdogs, maintenance), always(haven.HoldMaintenance)},
+		"disarmed":                {allOf(watchdogs, disarm), always(haven.HoldDisarmed)},
+		"maintenance":             {allOf(watchdogs, maintenance), always(haven.HoldMaintenance)},
 		"limit":                   {atLimit, [3]string{haven.HoldCap, off, haven.HoldCap}},
-		"stores down":             {both(watchdogs, storeLost("abc"), held(outage)), [3]string{outage, off, outage}},
-		"stores down and no GUID": {both(storeLost("abc"), facts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Identified = false })), always(outage)},
+		"stores down":             {allOf(watchdogs, storeLost("abc"), withSafetyLimit(outage)), [3]string{outage, off, outage}},
+		"stores down and no GUID": {allOf(storeLost("abc"), withHostFacts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Identified = false })), always(outage)},
 	} {
 		f := threeHosts(tt.set).fail("b")
 		for i, cause := range recovery.Causes() {
@@ -65,7 +65,7 @@ func TestHostsThatFailTogetherShareTheLimit(t *testing.T) {
 
 func TestUncheckedVMNamesAnUnreliableSurvivor(t *testing.T) {
 	for _, flaps := range []bool{false, true} {
-		f := threeHosts(facts("c", func(h *recovery.HostFacts) { h.Flaps = flaps })).fail("b")
+		f := threeHosts(withHostFacts("c", func(h *recovery.HostFacts) { h.Flaps = flaps })).fail("b")
 		f.Unchecked = func(haven.VMID) bool { return true }
 		vm := f.Plan(recovery.Hung).VMs[0]
 		if named := strings.Contains(vm.HeldWhy, "c: its heartbeats keep dropping out"); vm.Recovers != haven.Unknown || named != flaps {
@@ -160,15 +160,15 @@ func TestUncoveredVMHoldsItsAffinityGroup(t *testing.T) {
 
 // A BMC without a recorded GUID proves a power loss only together with a working store.
 func TestPowerLossIsOpenWhileTheStoreMayWork(t *testing.T) {
-	noGUID := facts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Identified = false })
+	noGUID := withHostFacts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Identified = false })
 	noPowerOff := func(c *site) { c.cfg.Action = haven.ActionNone }
 	for name, tt := range map[string]struct {
 		store change
 		want  haven.Tri
 	}{
-		"works":         {both(), haven.Yes},
-		"is not tested": {facts("ac", func(h *recovery.HostFacts) { h.Stores["nfs1"] = haven.Unknown }), haven.Unknown},
-		"drops out":     {both(storeLost("c"), facts("c", func(h *recovery.HostFacts) { h.StoreFlaps = true })), haven.Unknown},
+		"works":         {allOf(), haven.Yes},
+		"is not tested": {withHostFacts("ac", func(h *recovery.HostFacts) { h.Stores["nfs1"] = haven.Unknown }), haven.Unknown},
+		"drops out":     {allOf(storeLost("c"), withHostFacts("c", func(h *recovery.HostFacts) { h.StoreFlaps = true })), haven.Unknown},
 		"is down":       {storeLost("abc"), haven.No},
 	} {
 		if vm := threeHosts(noGUID, noPowerOff, tt.store).fail("b").Plan(recovery.PowerLost).VMs[0]; vm.Recovers != tt.want {
@@ -180,9 +180,9 @@ func TestPowerLossIsOpenWhileTheStoreMayWork(t *testing.T) {
 // The failed host's last heartbeat verifies the store for its only remaining reader, until that heartbeat is stale.
 func TestLoneReaderConfirmsOnlyAQuickPowerLoss(t *testing.T) {
 	answersIn := func(took time.Duration) change {
-		return facts("abc", func(h *recovery.HostFacts) { h.Levels[0][0].Took = took })
+		return withHostFacts("abc", func(h *recovery.HostFacts) { h.Levels[0][0].Took = took })
 	}
-	noGUID := facts("abc", func(h *recovery.HostFacts) { h.Levels[0][0].Identified = false })
+	noGUID := withHostFacts("abc", func(h *recovery.HostFacts) { h.Levels[0][0].Identified = false })
 	for name, tt := range map[string]struct {
 		set    change
 		failed haven.HostID
@@ -191,11 +191,11 @@ func TestLoneReaderConfirmsOnlyAQuickPowerLoss(t *testing.T) {
 		"the master reads the store":        {storeLost("c"), "b", haven.Yes},
 		"a follower reads the store":        {storeLost("a"), "b", haven.Yes},
 		"the master fails":                  {storeLost("c"), "a", haven.Unknown},
-		"the device may be too slow":        {both(storeLost("c"), answersIn(1300*time.Millisecond)), "b", haven.Unknown},
-		"the device is too slow":            {both(storeLost("c"), answersIn(2*time.Second)), "b", haven.No},
-		"the failed host's store drops out": {both(storeLost("bc"), facts("b", func(h *recovery.HostFacts) { h.StoreFlaps = true })), "b", haven.Unknown},
+		"the device may be too slow":        {allOf(storeLost("c"), answersIn(1300*time.Millisecond)), "b", haven.Unknown},
+		"the device is too slow":            {allOf(storeLost("c"), answersIn(2*time.Second)), "b", haven.No},
+		"the failed host's store drops out": {allOf(storeLost("bc"), withHostFacts("b", func(h *recovery.HostFacts) { h.StoreFlaps = true })), "b", haven.Unknown},
 		"the failed host has no store":      {storeLost("bc"), "b", haven.No},
-		"it has a different store":          {both(storeLost("c"), differentStoreOnB), "b", haven.No},
+		"it has a different store":          {allOf(storeLost("c"), differentStoreOnB), "b", haven.No},
 		"no survivor has a store":           {storeLost("ac"), "b", haven.No},
 	} {
 		after := threeHosts(noGUID, tt.set).fail(tt.failed).Predictions
@@ -208,7 +208,7 @@ func TestLoneReaderConfirmsOnlyAQuickPowerLoss(t *testing.T) {
 	}
 }
 
-func TestReleaseThatDependsOnTheNextMaster(t *testing.T) {
+func TestReleaseThatDependsOnTheNextMasterIsUnknown(t *testing.T) {
 	never := client.LockWait{Host: "a", Place: "/srv", End: client.LockEndNever, VMs: []haven.VMID{"a-0"}}
 	maybe := never
 	maybe.DependsOnMaster = true
@@ -217,10 +217,10 @@ func TestReleaseThatDependsOnTheNextMaster(t *testing.T) {
 		locks []client.LockWait
 		want  haven.Tri
 	}{
-		"some hosts can release":     {both(), []client.LockWait{maybe}, haven.Unknown},
-		"none can":                   {both(), []client.LockWait{never}, haven.No},
-		"a second disk stays locked": {both(), []client.LockWait{maybe, never}, haven.No},
-		"no release follows a cut":   {both(noBMC, storageCut), []client.LockWait{maybe}, haven.No},
+		"some hosts can release":     {allOf(), []client.LockWait{maybe}, haven.Unknown},
+		"none can":                   {allOf(), []client.LockWait{never}, haven.No},
+		"a second disk stays locked": {allOf(), []client.LockWait{maybe, never}, haven.No},
+		"no release follows a cut":   {allOf(noBMC, storageCut), []client.LockWait{maybe}, haven.No},
 	} {
 		c := threeHosts(tt.set)
 		f := c.fail("a")
@@ -229,7 +229,7 @@ func TestReleaseThatDependsOnTheNextMaster(t *testing.T) {
 			t.Errorf("%s: the plan has %+v, want %s", name, vm, tt.want)
 		}
 		stranded := failover.Stranded(recovery.NewPlanningInput(c.s, c.in, c.cfg), nil, func(haven.HostID) []client.LockWait { return tt.locks })
-		reported(func(f *failover.Facts) { f.Hosts[0].Stranded, f.Hosts[0].Locks = stranded["a"], tt.locks })(c)
+		withReport(func(f *failover.Facts) { f.Hosts[0].Stranded, f.Hosts[0].Locks = stranded["a"], tt.locks })(c)
 		if r := c.assess(); r.Hosts[0].Hang.Recovers != tt.want || r.State != client.ReadinessNotReady {
 			t.Errorf("%s: the readiness is %+v, want %s and a failed check", name, r, tt.want)
 		}
@@ -239,7 +239,7 @@ func TestReleaseThatDependsOnTheNextMaster(t *testing.T) {
 // Without a store, the last hypervisor distrusts its own view, but a witness believes its report.
 func TestPowerLossWithoutStoresNeedsTheWitnessAsMaster(t *testing.T) {
 	for master, want := range map[haven.HostID]haven.Tri{"a": haven.Unknown, "b": haven.No, "c": haven.Yes} {
-		c := threeHosts(storeLost("ab"), facts("c", func(h *recovery.HostFacts) { h.Stores = nil }))
+		c := threeHosts(storeLost("ab"), withHostFacts("c", func(h *recovery.HostFacts) { h.Stores = nil }))
 		c.s.Hosts["c"].Role, c.in.Self = haven.RoleWitness, master
 		after := c.fail("a").Predictions
 		if got := after[recovery.PowerLost]["a"].Off.Obstacles; got.Clear() != want {
@@ -252,7 +252,7 @@ func TestPowerLossWithoutStoresNeedsTheWitnessAsMaster(t *testing.T) {
 }
 
 func TestFlappingVoterCountsAmongThoseLeft(t *testing.T) {
-	c := threeHosts(facts("b", func(h *recovery.HostFacts) { h.Flaps = true }), facts("c", func(h *recovery.HostFacts) { h.Votes = false }))
+	c := threeHosts(withHostFacts("b", func(h *recovery.HostFacts) { h.Flaps = true }), withHostFacts("c", func(h *recovery.HostFacts) { h.Votes = false }))
 	if vm := c.fail("a").Plan(recovery.Hung).VMs[0]; vm.Recovers != haven.No || !strings.Contains(vm.HeldWhy, "1 of 3 voters") {
 		t.Errorf("got %+v, want no restart with 1 of 3 voters left", vm)
 	}

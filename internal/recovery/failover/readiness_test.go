@@ -17,8 +17,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// letters has one letter for each host: y, n or u.
-func letters(r client.Readiness, of func(client.HostReadiness) client.FailureOutcome) (all string) {
+// outcomeLetters returns one letter for each host: y, n or u.
+func outcomeLetters(r client.Readiness, of func(client.HostReadiness) client.FailureOutcome) (all string) {
 	for _, h := range r.Hosts {
 		all += of(h).Recovers.String()[:1]
 	}
@@ -28,8 +28,8 @@ func letters(r client.Readiness, of func(client.HostReadiness) client.FailureOut
 func hangs(h client.HostReadiness) client.FailureOutcome      { return h.Hang }
 func losesPower(h client.HostReadiness) client.FailureOutcome { return h.PowerLoss }
 
-func TestBlockingCauses(t *testing.T) {
-	flaps := facts("b", func(h *recovery.HostFacts) { h.Flaps = true })
+func TestEachBlockingCauseMakesTheClusterNotReady(t *testing.T) {
+	flaps := withHostFacts("b", func(h *recovery.HostFacts) { h.Flaps = true })
 	tests := []struct {
 		set     change
 		cause   client.Cause
@@ -37,22 +37,22 @@ func TestBlockingCauses(t *testing.T) {
 		summary string
 	}{
 		{wrongPassword("abc"), client.CauseFenceDevice, "nnn", "a, b, c: fence device bmc refuses the user name or password."},
-		{facts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Trusted, h.Levels[0][0].Why = false, "it lied" }), client.CauseFenceUntrusted, "yny", "b: fence device bmc is not trusted: it lied"},
-		{facts("b", func(h *recovery.HostFacts) { h.Levels = nil }), client.CauseNoFenceDevice, "yny", "b: no fence device"},
+		{withHostFacts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Trusted, h.Levels[0][0].Why = false, "it lied" }), client.CauseFenceUntrusted, "yny", "b: fence device bmc is not trusted: it lied"},
+		{withHostFacts("b", func(h *recovery.HostFacts) { h.Levels = nil }), client.CauseNoFenceDevice, "yny", "b: no fence device"},
 		{func(c *site) { c.cfg.Action = haven.ActionNone }, client.CauseFencingOff, "nnn", "c: fencing.action is none"},
 		{noBMC, client.CauseNoFenceDevice, "nnn", "c: no fence device is configured."},
 		{func(c *site) {
 			c.s.Hosts["b"].Power.Doubts = []ledger.DeviceDoubt{{Device: "bmc", Why: "another GUID"}}
 		}, client.CauseFenceUntrusted, "yny", "belong to another host"},
 		{atLimit, client.CausePowerDownLimit, "nnn", "power-off limit"},
-		{both(watchdogs, maintenance), client.CauseMaintenance, "yny", "b: in maintenance"},
-		{held("a-new-hold"), client.CauseSafetyLimit, "nnn", "a-new-hold"},
+		{allOf(watchdogs, maintenance), client.CauseMaintenance, "yny", "b: in maintenance"},
+		{withSafetyLimit("a-new-hold"), client.CauseSafetyLimit, "nnn", "a-new-hold"},
 		{onB(func(h *failover.Host) { h.ConfigDiffers = true }), client.CauseConfigDiffers, "nnn", "b: the configuration differs from that of the master, a"},
-		{reported(func(f *failover.Facts) { f.Unconfigured = []haven.HostID{"old"} }), client.CauseHostNotConfigured, "nnn", "old: in the ledger but not"},
+		{withReport(func(f *failover.Facts) { f.Unconfigured = []haven.HostID{"old"} }), client.CauseHostNotConfigured, "nnn", "old: in the ledger but not"},
 		{onB(func(h *failover.Host) { h.DataDisk = failover.DiskFull }), client.CauseDataDiskFull, "yyy", "b: the data disk is full"},
 		{onB(func(h *failover.Host) { h.CertificateEnds = noon() }), client.CauseCertificateExpired, "nnn", "b: the certificate expired on 2027-03-01"},
 		{onB(func(h *failover.Host) { h.Impostor = "it is a clone" }), client.CauseImpostor, "nnn", "b: another machine uses this name"},
-		{both(disarm, onB(func(h *failover.Host) { h.OtherMaster = "c" })), client.CauseSecondMaster, "nnn", "b: following a second master, c (and 1 more problem)"},
+		{allOf(disarm, onB(func(h *failover.Host) { h.OtherMaster = "c" })), client.CauseSecondMaster, "nnn", "b: following a second master, c (and 1 more problem)"},
 		{viewOfB(func(v *recovery.HostView) { v.Connected, v.Verdict = false, haven.VerdictUnreachable }), client.CauseHostSilent, "nyn", "b: not reporting"},
 		{viewOfB(func(v *recovery.HostView) { v.Leave = haven.LeaveShutdown }), client.CauseHostSilent, "yny", "b: it announced a shutdown"},
 		{viewOfB(func(v *recovery.HostView) { v.Inventory.Complete = false }), client.CauseLibvirtDown, "nyn", "b: libvirt cannot list the VMs"},
@@ -62,22 +62,22 @@ func TestBlockingCauses(t *testing.T) {
 		{onB(func(h *failover.Host) { h.LibvirtDormant = true }), client.CauseLibvirtDown, "yyy", "b: libvirt is not running"},
 		{storeLost("abc"), client.CauseNoStore, "nnn", "c: no heartbeat store is usable: nfs1: gone"},
 		{storeLost("b"), client.CauseNoStore, "nyn", "b: no heartbeat store is usable"},
-		{both(noStore, facts("b", func(h *recovery.HostFacts) { h.DisksUnseen = "a block device" })), client.CauseNoStore, "yny", "not possible: a block device"},
-		{both(noBMC, watchdogs, facts("b", func(h *recovery.HostFacts) { h.Stores["own"] = haven.Yes })), client.CauseNoFenceDevice, "yny", "(and 1 more problem)"},
+		{allOf(noStore, withHostFacts("b", func(h *recovery.HostFacts) { h.DisksUnseen = "a block device" })), client.CauseNoStore, "yny", "not possible: a block device"},
+		{allOf(noBMC, watchdogs, withHostFacts("b", func(h *recovery.HostFacts) { h.Stores["own"] = haven.Yes })), client.CauseNoFenceDevice, "yny", "(and 1 more problem)"},
 		{differentStoreOnB, client.CauseNoStore, "nyn", "would leave too few hosts on the heartbeat store"},
-		{both(noBMC, watchdogs, differentStoreOnB), client.CauseNoStore, "nnn", "(and 2 more problems)"},
-		{held(haven.HoldStorageOutage), client.CauseNoStore, "nnn", "shared storage is down"},
+		{allOf(noBMC, watchdogs, differentStoreOnB), client.CauseNoStore, "nnn", "(and 2 more problems)"},
+		{withSafetyLimit(haven.HoldStorageOutage), client.CauseNoStore, "nnn", "shared storage is down"},
 		{disarm, client.CauseDisarmed, "nnn", "recovery is disarmed."},
-		{held(haven.HoldMassFailure), client.CauseSafetyLimit, "nnn", "too many hosts failed at once (the detail)"},
-		{both(func(c *site) { c.f.FailuresLeft = 0 }, facts("b", func(h *recovery.HostFacts) { h.Troubled = true })), client.CauseSafetyLimit, "nyn", "a, c: one more failed host"},
+		{withSafetyLimit(haven.HoldMassFailure), client.CauseSafetyLimit, "nnn", "too many hosts failed at once (the detail)"},
+		{allOf(func(c *site) { c.f.FailuresLeft = 0 }, withHostFacts("b", func(h *recovery.HostFacts) { h.Troubled = true })), client.CauseSafetyLimit, "nyn", "a, c: one more failed host"},
 		{func(c *site) { c.f.Living = 5 }, client.CauseSafetyLimit, "nnn", "would reach only 2 of 5 hosts"},
-		{facts("b", func(h *recovery.HostFacts) { h.Votes = false }), client.CauseQuorum, "nyn", "a, c: its failure would end the quorum"},
-		{facts("b", func(h *recovery.HostFacts) { h.Behind = true }), client.CauseQuorum, "nyn", "not stored on b"},
-		{facts("bc", func(h *recovery.HostFacts) { h.Unreachable = []haven.HostID{"b", "c"} }), client.CauseQuorum, "nyy", "cannot reach each other"},
+		{withHostFacts("b", func(h *recovery.HostFacts) { h.Votes = false }), client.CauseQuorum, "nyn", "a, c: its failure would end the quorum"},
+		{withHostFacts("b", func(h *recovery.HostFacts) { h.Behind = true }), client.CauseQuorum, "nyn", "not stored on b"},
+		{withHostFacts("bc", func(h *recovery.HostFacts) { h.Unreachable = []haven.HostID{"b", "c"} }), client.CauseQuorum, "nyy", "cannot reach each other"},
 		{flaps, client.CauseUnreliable, "uyu", "at risk: b: its heartbeats keep dropping out"},
-		{both(flaps, facts("b", func(h *recovery.HostFacts) { h.Votes = false })), client.CauseUnreliable, "uyu", "so a failover may be late or fail"},
-		{both(storeLost("b"), facts("b", func(h *recovery.HostFacts) { h.StoreFlaps = true })), client.CauseUnreliable, "uyu", "b: its connection to a heartbeat store"},
-		{both(noBMC, storageCut, onB(func(h *failover.Host) {
+		{allOf(flaps, withHostFacts("b", func(h *recovery.HostFacts) { h.Votes = false })), client.CauseUnreliable, "uyu", "so a failover may be late or fail"},
+		{allOf(storeLost("b"), withHostFacts("b", func(h *recovery.HostFacts) { h.StoreFlaps = true })), client.CauseUnreliable, "uyu", "b: its connection to a heartbeat store"},
+		{allOf(noBMC, storageCut, onB(func(h *failover.Host) {
 			h.Locks = []client.LockWait{{Place: "/srv", VMs: []haven.VMID{"b-0"}, End: client.LockEndRelease, UnreleasedEnd: client.LockEndNever}}
 		})), client.CauseDisksStayLocked, "yny", "b: its locks would keep its VMs on /srv"},
 		{stranded(haven.HoldCapacity), client.CauseNoCapacity, "yny", "b: no other host has room for db"},
@@ -87,7 +87,7 @@ func TestBlockingCauses(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.summary, func(t *testing.T) {
 			r := assess(tt.set)
-			if r.State != client.ReadinessNotReady || r.Problems[0].Cause != tt.cause || !strings.Contains(r.Summary, tt.summary) || letters(r, hangs) != tt.hang {
+			if r.State != client.ReadinessNotReady || r.Problems[0].Cause != tt.cause || !strings.Contains(r.Summary, tt.summary) || outcomeLetters(r, hangs) != tt.hang {
 				t.Errorf("want %s and %s, got %+v", tt.cause, tt.hang, r)
 			}
 			if text := fmt.Sprint(r); strings.Contains(text, "{host}") {
@@ -104,8 +104,8 @@ func TestWorkingStoreIsNotCalledDown(t *testing.T) {
 	}
 }
 
-func TestLesserProblems(t *testing.T) {
-	outlet := works("psu")
+func TestEachProblemGetsItsLevel(t *testing.T) {
+	outlet := workingDevice("psu")
 	broken := recovery.Device{Name: "psu-2", Tested: true, Failure: fencing.FailureUnreachable}
 	const manual = "warning power-loss-needs-operator"
 	tests := []struct {
@@ -115,21 +115,21 @@ func TestLesserProblems(t *testing.T) {
 		hang, powerLoss string
 		problems        []string
 	}{
-		{"BMCs only", both(), client.ReadinessReady, "yyy", "nnn", []string{manual}},
+		{"BMCs only", allOf(), client.ReadinessReady, "yyy", "nnn", []string{manual}},
 		{"a dark host", onB(func(h *failover.Host) { h.Dark = true }), client.ReadinessReady, "yyy", "nnn", []string{manual, "warning host-silent"}},
 		{"watchdogs", watchdogs, client.ReadinessReady, "yyy", "yyy", nil},
-		{"a watchdog stands in for the BMC", both(watchdogs, wrongPassword("b")), client.ReadinessReady, "yyy", "yyy", []string{"warning fence-device-fails"}},
-		{"outlets", levels([]recovery.Device{works("bmc")}, []recovery.Device{outlet, outlet}), client.ReadinessReady, "yyy", "yyy", nil},
-		{"one of two outlets fails", levels([]recovery.Device{outlet, broken}, []recovery.Device{works("bmc")}), client.ReadinessReady, "yyy", "nnn", []string{"warning fence-device-fails", manual}},
+		{"a watchdog replaces the BMC", allOf(watchdogs, wrongPassword("b")), client.ReadinessReady, "yyy", "yyy", []string{"warning fence-device-fails"}},
+		{"outlets", levels([]recovery.Device{workingDevice("bmc")}, []recovery.Device{outlet, outlet}), client.ReadinessReady, "yyy", "yyy", nil},
+		{"one of two outlets fails", levels([]recovery.Device{outlet, broken}, []recovery.Device{workingDevice("bmc")}), client.ReadinessReady, "yyy", "nnn", []string{"warning fence-device-fails", manual}},
 		{"and there is no BMC", levels([]recovery.Device{outlet, broken}), client.ReadinessNotReady, "nnn", "nnn", []string{"blocking fence-device-fails", manual}},
-		{"an untested BMC", facts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Tested = false }), client.ReadinessUnknown, "yuy", "nnn", []string{"pending fence-device-untested", manual}},
-		{"a voter that is joining", facts("b", func(h *recovery.HostFacts) { h.Behind, h.Joining = true, true }), client.ReadinessUnknown, "uyu", "nnn", []string{"pending quorum-at-risk", manual}},
-		{"start-up", held(haven.HoldGrace), client.ReadinessUnknown, "uuu", "nnn", []string{"pending starting", manual}},
-		{"a new master", reported(func(f *failover.Facts) { f.Planned = false }), client.ReadinessUnknown, "uuu", "nnn", []string{"pending starting", manual}},
+		{"an untested BMC", withHostFacts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Tested = false }), client.ReadinessUnknown, "yuy", "nnn", []string{"pending fence-device-untested", manual}},
+		{"a voter that is joining", withHostFacts("b", func(h *recovery.HostFacts) { h.Behind, h.Joining = true, true }), client.ReadinessUnknown, "uyu", "nnn", []string{"pending quorum-at-risk", manual}},
+		{"start-up", withSafetyLimit(haven.HoldGrace), client.ReadinessUnknown, "uuu", "nnn", []string{"pending starting", manual}},
+		{"a new master", withReport(func(f *failover.Facts) { f.Planned = false }), client.ReadinessUnknown, "uuu", "nnn", []string{"pending starting", manual}},
 		{"no host yet", func(c *site) { clear(c.s.Hosts) }, client.ReadinessUnknown, "", "", []string{"pending starting"}},
-		{"empty in maintenance", both(maintenance, func(c *site) { clear(c.s.VMs) }), client.ReadinessReady, "yyy", "nyn", []string{manual}},
+		{"empty in maintenance", allOf(maintenance, func(c *site) { clear(c.s.VMs) }), client.ReadinessReady, "yyy", "nyn", []string{manual}},
 		{"a witness", func(c *site) { c.s.Hosts["b"].Role = haven.RoleWitness }, client.ReadinessReady, "yy", "nn", []string{manual}},
-		{"one of four hosts lost its store", both(func(c *site) { *c = *newSite(1, "a", "b", "c", "d") }, storeLost("b")), client.ReadinessReady, "yyyy", "nnnn", []string{"warning no-store", manual}},
+		{"one of four hosts lost its store", allOf(func(c *site) { *c = *newSite(1, "a", "b", "c", "d") }, storeLost("b")), client.ReadinessReady, "yyyy", "nnnn", []string{"warning no-store", manual}},
 		{"no store is configured", noStore, client.ReadinessReady, "yyy", "nnn", []string{"warning no-store", manual}},
 		{"little disk space", onB(func(h *failover.Host) { h.DataDisk = failover.DiskLow }), client.ReadinessReady, "yyy", "nnn", []string{"warning data-disk-low", manual}},
 		{"a new VM", onB(func(h *failover.Host) { h.Unchecked = 1 }), client.ReadinessReady, "yyy", "nnn", []string{manual, "warning vms-unchecked"}},
@@ -144,14 +144,14 @@ func TestLesserProblems(t *testing.T) {
 			for _, p := range r.Problems {
 				problems = append(problems, string(p.Level)+" "+string(p.Cause))
 			}
-			if r.State != tt.state || letters(r, hangs) != tt.hang || letters(r, losesPower) != tt.powerLoss || !slices.Equal(problems, tt.problems) {
+			if r.State != tt.state || outcomeLetters(r, hangs) != tt.hang || outcomeLetters(r, losesPower) != tt.powerLoss || !slices.Equal(problems, tt.problems) {
 				t.Errorf("got %+v", r)
 			}
 		})
 	}
 }
 
-func TestWithoutMaster(t *testing.T) {
+func TestReadinessWithoutAMasterUsesLocalFacts(t *testing.T) {
 	self := failover.Host{ID: "a", CertificateEnds: noon()}
 	if r := failover.WithoutMaster(noon().Add(-time.Hour), self); r.State != client.ReadinessUnknown || r.Problems[0].Cause != client.CauseNoMaster {
 		t.Errorf("got %+v", r)
@@ -161,8 +161,8 @@ func TestWithoutMaster(t *testing.T) {
 	}
 }
 
-// Stranded agrees with the capacity check, also about the VMs that it leaves out.
-func TestStranded(t *testing.T) {
+// That includes the VMs that the capacity check leaves out.
+func TestStrandedVMsAgreeWithTheCapacityCheck(t *testing.T) {
 	o := recovery.PlanningInput{
 		Hosts: []vmrestart.PlanHost{{ID: "a", FreeMiB: 1024, CPUs: 8}, {ID: "b", FreeMiB: 1024, CPUs: 8}},
 		VMs: []vmrestart.PlanVM{
@@ -183,12 +183,12 @@ func TestStranded(t *testing.T) {
 	}
 }
 
-func TestAlarm(t *testing.T) {
-	ready, starting, disarmed := assess(both()), assess(held(haven.HoldGrace)), assess(disarm)
+func TestReadinessAlarmReportsEachLastingProblemOnce(t *testing.T) {
+	ready, starting, disarmed := assess(allOf()), assess(withSafetyLimit(haven.HoldGrace)), assess(disarm)
 	worse := assess(disarm, atLimit)
 	const long, short = 10 * failover.AlarmDelay, failover.AlarmDelay / 2
 	var alarm failover.Alarm
-	now, about := noon(), map[string]bool{}
+	now, notified := noon(), map[string]bool{}
 	for i, step := range []struct {
 		answer client.Readiness
 		lasts  time.Duration
@@ -215,10 +215,10 @@ func TestAlarm(t *testing.T) {
 				continue
 			}
 			got += n.Kind
-			if about[n.Kind+n.DedupKey] || n.Alarm && !strings.Contains(n.Text, "recovery is disarmed. Fix: Run: haven arm.") {
+			if notified[n.Kind+n.DedupKey] || n.Alarm && !strings.Contains(n.Text, "recovery is disarmed. Fix: Run: haven arm.") {
 				t.Errorf("step %d: a repeat, or no fix: %+v", i, n)
 			}
-			about[n.Kind+n.DedupKey] = true
+			notified[n.Kind+n.DedupKey] = true
 		}
 		if got != step.want {
 			t.Errorf("step %d: notified %q, want %q", i, got, step.want)
@@ -228,26 +228,26 @@ func TestAlarm(t *testing.T) {
 
 func noLocks(haven.HostID) []client.LockWait { return nil }
 
-func TestStorageCut(t *testing.T) {
+func TestStorageCutRecoversOnlyCoveredVMs(t *testing.T) {
 	for _, tt := range []struct {
 		name            string
 		set             change
 		hang, powerLoss string
 		shown           client.Cause // empty for no problem at all
 	}{
-		{"with a BMC", both(), "yyy", "yyy", ""},
+		{"with a BMC", allOf(), "yyy", "yyy", ""},
 		{"alone", noBMC, "yyy", "yyy", ""},
 		{"the BMC fails", wrongPassword("abc"), "yyy", "yyy", client.CauseFenceDevice},
 		{"a VM is not covered", uncovered, "yyy", "yny", client.CauseNotCovered},
-		{"alone, and a VM is not covered", both(noBMC, uncovered), "yny", "yny", client.CauseNotCovered},
-		{"the device fails", facts("b", func(h *recovery.HostFacts) { h.Storage[0].Failure = fencing.FailureAuth }), "yyy", "yny", client.CauseFenceDevice},
-		{"alone and not tested yet", both(noBMC, facts("b", func(h *recovery.HostFacts) { h.Storage[0].Tested = false })), "yuy", "yuy", client.CauseFenceUntested},
-		{"below its ledger level", both(noBMC, func(c *site) { c.s.Level = ledger.CutLevel - 1 }), "nnn", "nnn", client.CauseStorageCutOff},
-		{"alone at the limit", both(noBMC, atLimit), "nnn", "nnn", client.CausePowerDownLimit},
+		{"alone, and a VM is not covered", allOf(noBMC, uncovered), "yny", "yny", client.CauseNotCovered},
+		{"the device fails", withHostFacts("b", func(h *recovery.HostFacts) { h.Storage[0].Failure = fencing.FailureAuth }), "yyy", "yny", client.CauseFenceDevice},
+		{"alone and not tested yet", allOf(noBMC, withHostFacts("b", func(h *recovery.HostFacts) { h.Storage[0].Tested = false })), "yuy", "yuy", client.CauseFenceUntested},
+		{"below its ledger level", allOf(noBMC, func(c *site) { c.s.Level = ledger.CutLevel - 1 }), "nnn", "nnn", client.CauseStorageCutOff},
+		{"alone at the limit", allOf(noBMC, atLimit), "nnn", "nnn", client.CausePowerDownLimit},
 	} {
 		r := assess(storageCut, tt.set)
 		shown := slices.ContainsFunc(r.Problems, func(p client.ReadinessProblem) bool { return p.Cause == tt.shown }) || tt.shown == "" && len(r.Problems) == 0
-		if hang, powerLoss := letters(r, hangs), letters(r, losesPower); hang != tt.hang || powerLoss != tt.powerLoss || !shown {
+		if hang, powerLoss := outcomeLetters(r, hangs), outcomeLetters(r, losesPower); hang != tt.hang || powerLoss != tt.powerLoss || !shown {
 			t.Errorf("%s: hang %s, power loss %s, problems %+v", tt.name, hang, powerLoss, r.Problems)
 		}
 	}
@@ -255,15 +255,15 @@ func TestStorageCut(t *testing.T) {
 
 func TestFlappingHostLeavesOtherAnswersAlone(t *testing.T) {
 	c := newSite(1, "a", "b", "c", "d", "e")
-	facts("e", func(h *recovery.HostFacts) { h.Flaps = true })(c)
+	withHostFacts("e", func(h *recovery.HostFacts) { h.Flaps = true })(c)
 	if r := c.assess(); r.State != client.ReadinessReady {
 		t.Errorf("no failover needs e, but got %+v", r)
 	}
-	facts("c", func(h *recovery.HostFacts) { h.Votes = false })(c)
-	if r := c.assess(); letters(r, hangs) != "nnyyy" {
+	withHostFacts("c", func(h *recovery.HostFacts) { h.Votes = false })(c)
+	if r := c.assess(); outcomeLetters(r, hangs) != "nnyyy" {
 		t.Errorf("e could not save the quorum, but got %+v", r)
 	}
-	if r := assess(disarm, facts("b", func(h *recovery.HostFacts) { h.Flaps = true })); letters(r, hangs) != "nnn" {
+	if r := assess(disarm, withHostFacts("b", func(h *recovery.HostFacts) { h.Flaps = true })); outcomeLetters(r, hangs) != "nnn" {
 		t.Errorf("recovery is disarmed, but got %+v", r)
 	}
 }

@@ -15,23 +15,23 @@ import (
 
 func TestSetupFaultsAreNamed(t *testing.T) {
 	dirs := func(use peer.DirUse, places ...string) change {
-		return reported(func(f *failover.Facts) {
+		return withReport(func(f *failover.Facts) {
 			for i, place := range places {
 				f.Hosts[i].Setup.SharedDirs = []peer.SharedDir{{Path: "/dir", Use: use, Mount: "/nas", Place: place}}
 			}
 		})
 	}
 	broken := func(pairs ...string) change {
-		return reported(func(f *failover.Facts) {
+		return withReport(func(f *failover.Facts) {
 			for _, pair := range pairs {
 				h := &f.Hosts[pair[0]-'a']
 				h.BrokenJumboPaths = append(h.BrokenJumboPaths, peer.JumboPath{Host: haven.HostID(pair[1:]), Address: netip.MustParseAddr("10.0.0.2"), MTU: 9000})
 			}
 		})
 	}
-	moved := both(
+	moved := allOf(
 		onB(func(h *failover.Host) { h.Setup = peer.Setup{MissingAddress: "10.0.0.2", NewAddress: "10.0.0.99"} }),
-		facts("b", func(h *recovery.HostFacts) { h.Behind, h.AddressMissing = true, true }))
+		withHostFacts("b", func(h *recovery.HostFacts) { h.Behind, h.AddressMissing = true, true }))
 	for _, tt := range []struct {
 		set       change
 		cause     client.Cause

@@ -15,7 +15,7 @@ import (
 
 func noon() time.Time { return time.Date(2027, 3, 1, 12, 0, 0, 0, time.UTC) }
 
-// site is all that a prediction is made from.
+// site has all inputs of a prediction.
 type site struct {
 	s      *ledger.State
 	in     recovery.Input
@@ -27,7 +27,7 @@ type site struct {
 
 type change = func(*site)
 
-func works(name string) recovery.Device {
+func workingDevice(name string) recovery.Device {
 	return recovery.Device{Name: name, BMC: name == "bmc", Tested: true, Trusted: true, Identified: true}
 }
 
@@ -59,7 +59,7 @@ func newSite(vms int, ids ...haven.HostID) *site {
 		}
 		c.s.Hosts[id], c.in.Hosts[id] = &ledger.Host{ID: id, Boot: "boot"}, view
 		c.cfg.Hosts[id] = recovery.HostConfig{HasFenceDevice: true}
-		c.f.Hosts[id] = recovery.HostFacts{Levels: [][]recovery.Device{{works("bmc")}}, Reached: true, Votes: true, Stores: map[string]haven.Tri{"nfs1": haven.Yes}}
+		c.f.Hosts[id] = recovery.HostFacts{Levels: [][]recovery.Device{{workingDevice("bmc")}}, Reached: true, Votes: true, Stores: map[string]haven.Tri{"nfs1": haven.Yes}}
 	}
 	return c
 }
@@ -67,7 +67,7 @@ func newSite(vms int, ids ...haven.HostID) *site {
 // threeHosts returns a, b and c with two VMs each.
 func threeHosts(changes ...change) *site {
 	c := newSite(2, "a", "b", "c")
-	both(changes...)(c)
+	allOf(changes...)(c)
 	return c
 }
 
@@ -91,7 +91,7 @@ func (c *site) fail(hosts ...haven.HostID) *failover.Failure {
 	return failover.PredictFailure(c.s, recovery.NewPredictor(c.s, c.in, c.cfg, c.f), recovery.NewPlanningInput(c.s, c.in, c.cfg), hosts)
 }
 
-func both(changes ...change) change {
+func allOf(changes ...change) change {
 	return func(c *site) {
 		for _, set := range changes {
 			set(c)
@@ -99,8 +99,8 @@ func both(changes ...change) change {
 	}
 }
 
-// facts changes the hosts whose one-letter names are given.
-func facts(hosts string, set func(*recovery.HostFacts)) change {
+// withHostFacts changes the hosts whose one-letter names are given.
+func withHostFacts(hosts string, set func(*recovery.HostFacts)) change {
 	return func(c *site) {
 		for _, name := range hosts {
 			h := c.f.Hosts[haven.HostID(name)]
@@ -118,15 +118,15 @@ func viewOfB(set func(*recovery.HostView)) change {
 	}
 }
 
-func reported(set func(*failover.Facts)) change {
+func withReport(set func(*failover.Facts)) change {
 	return func(c *site) { c.report = append(c.report, set) }
 }
 
 func onB(set func(*failover.Host)) change {
-	return reported(func(f *failover.Facts) { set(&f.Hosts[1]) })
+	return withReport(func(f *failover.Facts) { set(&f.Hosts[1]) })
 }
 
-func held(reason string) change {
+func withSafetyLimit(reason string) change {
 	return func(c *site) { c.in.SafetyLimits = []haven.Hold{{Reason: reason, Detail: "the detail"}} }
 }
 
@@ -135,11 +135,11 @@ func stranded(hold string) change {
 }
 
 func levels(l ...[]recovery.Device) change {
-	return facts("abc", func(h *recovery.HostFacts) { h.Levels = l })
+	return withHostFacts("abc", func(h *recovery.HostFacts) { h.Levels = l })
 }
 
 func wrongPassword(hosts string) change {
-	return facts(hosts, func(h *recovery.HostFacts) { h.Levels[0][0].Failure = fencing.FailureAuth })
+	return withHostFacts(hosts, func(h *recovery.HostFacts) { h.Levels[0][0].Failure = fencing.FailureAuth })
 }
 
 func storeLost(hosts string) change {
@@ -172,8 +172,8 @@ func atLimit(c *site) {
 
 // differentStoreOnB leaves c without an ID, like an older agent.
 func differentStoreOnB(c *site) {
-	facts("a", func(h *recovery.HostFacts) { h.StoreIDs = map[string]string{"nfs1": "1"} })(c)
-	facts("b", func(h *recovery.HostFacts) { h.StoreIDs = map[string]string{"nfs1": "2"} })(c)
+	withHostFacts("a", func(h *recovery.HostFacts) { h.StoreIDs = map[string]string{"nfs1": "1"} })(c)
+	withHostFacts("b", func(h *recovery.HostFacts) { h.StoreIDs = map[string]string{"nfs1": "2"} })(c)
 }
 
 func watchdogs(c *site) {
@@ -188,5 +188,5 @@ func storageCut(c *site) {
 		h.Storage = []recovery.StorageDevice{{Name: "nfs", Covers: haven.Coverage{Paths: []string{"/srv"}}}}
 		c.cfg.Hosts[id] = h
 	}
-	facts("abc", func(h *recovery.HostFacts) { h.Storage = []recovery.Device{works("nfs")} })(c)
+	withHostFacts("abc", func(h *recovery.HostFacts) { h.Storage = []recovery.Device{workingDevice("nfs")} })(c)
 }

@@ -28,12 +28,12 @@ func cluster(needs haven.VMNeeds, hosts ...haven.HostID) (*ledger.State, *ledger
 	return s, vm
 }
 
-func all(haven.HostID) bool { return true }
+func allHosts(haven.HostID) bool { return true }
 
 // answer has each host give one result for all that is due, and returns who was asked.
-func answer(sv *Survey, now time.Time, s *ledger.State, says map[haven.HostID]haven.Tri, urgent ...haven.HostID) (asked []haven.HostID) {
-	for _, q := range sv.Due(now, s, position(s), all, urgent) {
-		check := haven.NeedCheck{Met: says[q.Host]}
+func answer(sv *Survey, now time.Time, s *ledger.State, results map[haven.HostID]haven.Tri, urgent ...haven.HostID) (asked []haven.HostID) {
+	for _, q := range sv.Due(now, s, position(s), allHosts, urgent) {
+		check := haven.NeedCheck{Met: results[q.Host]}
 		if check.Met == haven.No {
 			check.Problem, check.Remedy = "it is missing", "add it"
 		}
@@ -43,7 +43,7 @@ func answer(sv *Survey, now time.Time, s *ledger.State, says map[haven.HostID]ha
 	return asked
 }
 
-// plan is what "haven plan --fail a" says of the VM. The planner prefers b to c.
+// plan returns the VM's placement in "haven plan --fail a". The planner prefers b to c.
 func plan(sv *Survey, s *ledger.State, views map[haven.HostID]recovery.HostView) (vmrestart.Placement, vmrestart.PlanVM) {
 	o := recovery.NewPlanningInput(s, recovery.Input{Hosts: views}, recovery.Config{})
 	o.Hosts = []vmrestart.PlanHost{{ID: "a"}, {ID: "b", FreeMiB: 2}, {ID: "c", FreeMiB: 1}}
@@ -97,13 +97,13 @@ func TestPlanNamesOnlyHostsThatMeetTheNeeds(t *testing.T) {
 	}
 }
 
-func TestProblemsThatNeedNoQuestion(t *testing.T) {
+func TestSomeProblemsAreFoundWithoutAskingHosts(t *testing.T) {
 	noBridge := map[haven.HostID]recovery.HostView{"b": {Capabilities: haven.HostOffers{Networks: []string{}}}, "c": {Capabilities: haven.HostOffers{Networks: []string{}}}}
 	tests := []struct {
 		name   string
 		change func(*ledger.VM)
 		state  client.FailoverState
-		remedy string
+		fix    string
 	}{
 		{"bridge", func(vm *ledger.VM) { vm.Facts.Needs.Networks = []string{"bridge:br7"} }, client.FailoverBlocked, "create the bridge br7"},
 		{"host device", func(vm *ledger.VM) { vm.Facts.Obstacles = []haven.Obstacle{{Why: "a GPU"}} }, client.FailoverBlocked, "haven vm set web allowed_hosts="},
@@ -118,7 +118,7 @@ func TestProblemsThatNeedNoQuestion(t *testing.T) {
 			s, vm := cluster(haven.VMNeeds{}, "a", "b", "c")
 			tt.change(vm)
 			var sv Survey
-			if a := sv.Assess(s, position(s), noBridge)["1"]; a.State != tt.state || !strings.Contains(fmt.Sprint(a.Problems), tt.remedy) {
+			if a := sv.Assess(s, position(s), noBridge)["1"]; a.State != tt.state || !strings.Contains(fmt.Sprint(a.Problems), tt.fix) {
 				t.Errorf("assessed as %+v", a)
 			}
 			if p, _ := plan(&sv, s, noBridge); p.Host != "" {
@@ -128,15 +128,15 @@ func TestProblemsThatNeedNoQuestion(t *testing.T) {
 	}
 }
 
-func TestWhenHostsAreAskedAgain(t *testing.T) {
+func TestHostsAreAskedAgainWhenAnswersExpire(t *testing.T) {
 	need := haven.Need{Kind: "secret", Name: "x"}
 	s, vm := cluster(haven.VMNeeds{Host: []haven.Need{need}}, "a", "b", "c")
 	var sv Survey
-	now, says := time.Unix(1, 0), map[haven.HostID]haven.Tri{"b": haven.Yes, "c": haven.No}
+	now, results := time.Unix(1, 0), map[haven.HostID]haven.Tri{"b": haven.Yes, "c": haven.No}
 	expect := func(what string, after time.Duration, want string, urgent ...haven.HostID) {
 		t.Helper()
 		now = now.Add(after)
-		if got := plain.Join(answer(&sv, now, s, says, urgent...)); got != want {
+		if got := plain.Join(answer(&sv, now, s, results, urgent...)); got != want {
 			t.Errorf("%s: asked %q, want %q", what, got, want)
 		}
 	}
@@ -174,7 +174,7 @@ func TestLargeClustersAreSampled(t *testing.T) {
 		s.VMs[vm.ID] = &vm
 	}
 	total := 0
-	for _, q := range new(Survey).Due(time.Unix(1, 0), s, position(s), all, nil) {
+	for _, q := range new(Survey).Due(time.Unix(1, 0), s, position(s), allHosts, nil) {
 		total += len(q.Needs)
 	}
 	if total > maxResults || total < minHosts*len(s.VMs) {

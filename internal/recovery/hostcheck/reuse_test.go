@@ -35,7 +35,7 @@ func TestIdleRoundsRecomputeNothing(t *testing.T) {
 	asked, assessments, lists := 0, map[*haven.HostID]bool{}, map[*storagewatch.Disk]bool{}
 	for now := start; now.Sub(start) < 2*metFor; now = now.Add(2 * time.Second) {
 		answerStorage(&sv, now, s, "/top/a", storagewatch.OK)
-		for _, q := range sv.Due(now, s, at, all, nil) {
+		for _, q := range sv.Due(now, s, at, allHosts, nil) {
 			asked += len(q.Needs)
 			sv.Record(now, q, slices.Repeat([]haven.NeedCheck{{Met: haven.Yes}}, len(q.Needs)))
 		}
@@ -92,7 +92,7 @@ func randomHistory(seed uint64, at func(*ledger.State) ledger.Position) (results
 		host, urgent := pick[haven.HostID](r, "a", "b"), pick(r, nil, nil, nil, nil, []haven.HostID{"a"}, []haven.HostID{"b"})
 		switch r.IntN(16) {
 		case 0, 1, 2, 3:
-			due := sv.Due(now, s, at(s), all, urgent)
+			due := sv.Due(now, s, at(s), allHosts, urgent)
 			results = append(results, due)
 			if len(due) > 0 {
 				needs = due

@@ -33,7 +33,7 @@ func answerStorage(sv *Survey, now time.Time, s *ledger.State, disk string, stat
 	}
 }
 
-func TestWhichStorageFaultsCount(t *testing.T) {
+func TestOnlyStorageFaultsThatAffectTheVMCount(t *testing.T) {
 	for _, tt := range []struct {
 		disk      string
 		state     storagewatch.State
@@ -60,13 +60,13 @@ func TestWhichStorageFaultsCount(t *testing.T) {
 			t.Errorf("%+v: assessed as %+v", tt, a)
 		}
 		s.Hosts["b"].Boot = "next"
-		if sv.Due(time.Unix(4, 0), s, position(s), all, nil); len(sv.StorageFaults("b")) > 0 {
+		if sv.Due(time.Unix(4, 0), s, position(s), allHosts, nil); len(sv.StorageFaults("b")) > 0 {
 			t.Errorf("%+v: the fault outlives a reboot", tt)
 		}
 	}
 }
 
-func TestPendingStorage(t *testing.T) {
+func TestPendingStorageCheckKeepsTheLastResult(t *testing.T) {
 	s, _ := cluster(overlayOnBase(), "a", "b")
 	var sv Survey
 	now := time.Unix(1, 0)
@@ -93,7 +93,7 @@ func TestUnknownIsOverdueAfterAMinute(t *testing.T) {
 	yes := map[haven.HostID]haven.Tri{"b": haven.Yes}
 	for name, round := range map[string]func(*Survey, time.Time, *ledger.State){
 		"unknown answers": func(sv *Survey, now time.Time, s *ledger.State) { answer(sv, now, s, nil) },
-		"a stale yes":     func(sv *Survey, now time.Time, s *ledger.State) { sv.Due(now, s, position(s), all, nil) },
+		"a stale yes":     func(sv *Survey, now time.Time, s *ledger.State) { sv.Due(now, s, position(s), allHosts, nil) },
 		"older agents": func(sv *Survey, now time.Time, s *ledger.State) {
 			s.VMs["1"].Facts.Needs = haven.VMNeeds{Disks: []string{"/top/a"}}
 			answer(sv, now, s, nil)

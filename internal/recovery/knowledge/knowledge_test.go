@@ -20,7 +20,7 @@ func hostWith(verdict haven.Verdict, heartbeats ...Heartbeat) *Host {
 }
 
 // P1, P5: only a list that is complete and known to be new enough rules a VM out.
-func TestHadVM(t *testing.T) {
+func TestOnlyACompleteRecentListRulesOutAVM(t *testing.T) {
 	web := []haven.VMID{"web"}
 	dated := func(boot haven.BootID, age time.Duration, vms []haven.VMID) Heartbeat {
 		return Heartbeat{Boot: boot, Complete: true, VMs: vms, Advancing: true, Listed: Span{ago(age), ago(age - 4)}, AppearedAt: ago(age - 4)}
@@ -73,9 +73,9 @@ func TestHadVM(t *testing.T) {
 	}
 }
 
-// P5: a host counts as inactive only if somebody has looked.
-func TestAliveAfter(t *testing.T) {
-	inVain := []haven.Evidence{
+// P5: a host counts as inactive only if another host has probed it.
+func TestHostIsInactiveOnlyAfterFailedProbes(t *testing.T) {
+	failedProbes := []haven.Evidence{
 		{Kind: haven.EvidenceProbeAgent, Observer: "b", Value: haven.No}, {Kind: haven.EvidenceProbeTCP, Observer: "b", Value: haven.No},
 	}
 	sees := func(kind haven.EvidenceKind, age time.Duration) func(*Host) {
@@ -87,7 +87,7 @@ func TestAliveAfter(t *testing.T) {
 		change      func(*Host)
 		host, agent haven.Tri
 	}{
-		"probed in vain":              {func(*Host) {}, haven.No, haven.No},
+		"probes fail":                 {func(*Host) {}, haven.No, haven.No},
 		"not probed":                  {func(h *Host) { h.Evidence = nil }, haven.Unknown, haven.Unknown},
 		"probed too long ago":         {func(h *Host) { h.Evidence[0].Age = time.Minute }, haven.Unknown, haven.Unknown},
 		"it reports":                  {func(h *Host) { h.Connected = true }, haven.Yes, haven.Yes},
@@ -100,7 +100,7 @@ func TestAliveAfter(t *testing.T) {
 		"its BMC reports on":          {sees(haven.EvidencePower, 0), haven.No, haven.No},
 	} {
 		h := hostWith(haven.VerdictSuspect)
-		h.Evidence = append(h.Evidence, inVain...)
+		h.Evidence = append(h.Evidence, failedProbes...)
 		c.change(h)
 		if host, agent := h.AliveAfter(ago(4)).Is, h.AgentAliveAfter(ago(4)).Is; host != c.host || agent != c.agent {
 			t.Errorf("%s: the host is alive: %v, its agent: %v; want %v and %v", name, host, agent, c.host, c.agent)
@@ -124,25 +124,25 @@ func TestHeartbeatOfANewBootCountsWithoutAList(t *testing.T) {
 	}
 }
 
-// TestSignOfLife guards P1 and P7: fresh evidence of liveness blocks an operator's confirmation.
+// TestOnlyFreshEvidenceShowsActivity guards P1 and P7: fresh evidence of liveness blocks an operator's confirmation.
 // Old, lagging or unrelated evidence does not, or confirming a hung host would need --force.
-func TestSignOfLife(t *testing.T) {
+func TestOnlyFreshEvidenceShowsActivity(t *testing.T) {
 	const fresh = 4 * time.Second
-	signOfLife := func(evidence []haven.Evidence) (haven.Evidence, bool) {
+	recentActivity := func(evidence []haven.Evidence) (haven.Evidence, bool) {
 		return (&Host{At: now, Liveness: fresh, Evidence: evidence}).RecentSignOfLife()
 	}
-	for kind, lively := range map[haven.EvidenceKind]bool{
+	for kind, showsActivity := range map[haven.EvidenceKind]bool{
 		haven.EvidenceProbeAgent: true, haven.EvidenceProbeHelper: true, haven.EvidenceProbeTCP: true,
 		haven.EvidenceAgentBeat: true, haven.EvidenceHelperBeat: true, haven.EvidenceDisk: true,
 		haven.EvidenceReport: false, haven.EvidenceGossip: false, haven.EvidencePower: false,
 		haven.EvidenceLeft: false, haven.EvidenceIsolated: false, haven.EvidenceObserver: false,
 	} {
 		others := []haven.Evidence{{Kind: kind, Value: haven.No}, {Kind: kind}, {Kind: kind, Value: haven.Yes, Age: fresh + 1}}
-		if e, lives := signOfLife(others); lives {
-			t.Errorf("%s is a sign of life", e)
+		if e, active := recentActivity(others); active {
+			t.Errorf("%s counts as activity", e)
 		}
-		if _, lives := signOfLife(append(others, haven.Evidence{Kind: kind, Value: haven.Yes, Age: fresh})); lives != lively {
-			t.Errorf("a fresh yes of %s is a sign of life: %t", kind, lives)
+		if _, active := recentActivity(append(others, haven.Evidence{Kind: kind, Value: haven.Yes, Age: fresh})); active != showsActivity {
+			t.Errorf("a fresh yes of %s counts as activity: %t", kind, active)
 		}
 	}
 }

@@ -16,9 +16,9 @@ const server = "10.0.1.5:2049"
 
 var builtIn = lockrelease.Settings{NFS: true}
 
-// newNFSBench has the hosts h1 and h2, each with a verified client behind two mounts.
-func newNFSBench(t *testing.T) *bench {
-	b := newBench(t)
+// newNFSFixture has the hosts h1 and h2, each with a verified client behind two mounts.
+func newNFSFixture(t *testing.T) *fixture {
+	b := newFixture(t)
 	b.apply(ledger.RegisterHost{Host: "h1", Role: haven.RoleHypervisor, Boot: "b1", State: "s", Incarnation: 1})
 	b.s.Level, b.m = ledger.LockTestsLevel, lockrelease.New(builtIn)
 	b.job.Step, b.job.Owner = server, "h2"
@@ -31,7 +31,7 @@ func newNFSBench(t *testing.T) *bench {
 	return b
 }
 
-func TestWhichClientsAreReleased(t *testing.T) {
+func TestOnlyVerifiedUnsharedClientsAreReleased(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change   func(own, other *ledger.LockTests)
 		why      string
@@ -51,7 +51,7 @@ func TestWhichClientsAreReleased(t *testing.T) {
 		"shared with a host that has just rebooted": {func(_, other *ledger.LockTests) { other.Boot, other.Owners[0] = "b0", "h2" }, "have the same", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newNFSBench(t)
+			b := newNFSFixture(t)
 			tt.change(&b.s.Hosts["h2"].LockTests, &b.s.Hosts["h1"].LockTests)
 			if o := builtIn.PredictNFS(b.s, "h2", "/a"); o.Verified != (tt.why == "") || !strings.Contains(o.Why, tt.why) {
 				t.Errorf("outlook %+v, want %q", o, tt.why)
@@ -65,8 +65,8 @@ func TestWhichClientsAreReleased(t *testing.T) {
 	}
 }
 
-func TestBuiltInReleaseEnds(t *testing.T) {
-	b := newNFSBench(t)
+func TestBuiltInReleaseEndsOnReconnectOrTimeout(t *testing.T) {
+	b := newNFSFixture(t)
 	b.prove(haven.ProofPowerOff)
 	b.expect(b.step(0), "start")
 	b.expect(b.step(0, b.result(lockrelease.ErrReconnected)), ":was abandoned")
@@ -79,15 +79,15 @@ func TestBuiltInReleaseEnds(t *testing.T) {
 }
 
 func TestNoBuiltInReleaseLongAfterAShutdown(t *testing.T) {
-	b := newNFSBench(t)
+	b := newNFSFixture(t)
 	b.apply(ledger.ProveOff{Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: "h2", Boot: "b1", By: "h1", At: b.now}})
 	b.expect(b.step(10 * time.Minute))
 	b.prove(haven.ProofPowerOff)
 	b.expect(b.step(0))
 }
 
-func TestWhichVMsAwaitARelease(t *testing.T) {
-	b := newNFSBench(t)
+func TestVMsAwaitOnlyReleasesThatMayCoverTheirDisks(t *testing.T) {
+	b := newNFSFixture(t)
 	b.prove(haven.ProofPowerOff)
 	settings := lockrelease.Settings{NFS: true, Steps: []config.LockRelease{{Name: "slow", Paths: []string{"/a", "/c"}}}}
 	b.m = lockrelease.New(settings)
@@ -111,8 +111,8 @@ func TestWhichVMsAwaitARelease(t *testing.T) {
 	expect(b.step(0, lockrelease.Result{Job: out.Start[1], Err: haven.ErrUnavailable}))
 }
 
-func TestStepOutlook(t *testing.T) {
-	b := newNFSBench(t)
+func TestStepPredictionFollowsTheHostsTests(t *testing.T) {
+	b := newNFSFixture(t)
 	settings := lockrelease.Settings{Steps: []config.LockRelease{{Name: "nfs1", TestCommand: []string{"/bin/true"}}, {Name: "old"}}}
 	if o := settings.PredictStep(b.s, "h2", "h1", "nfs1"); !o.Verified {
 		t.Errorf("passed everywhere: %+v", o)
@@ -137,7 +137,7 @@ func TestStepOutlook(t *testing.T) {
 
 // P11: the host may have booted since, and hang.
 func TestNewMasterDoesNotRepeatBuiltInRelease(t *testing.T) {
-	b := newNFSBench(t)
+	b := newNFSFixture(t)
 	b.prove(haven.ProofPowerOff)
 	b.expect(b.step(0), "start")
 	out := b.step(0, lockrelease.Result{Job: b.job, Output: `dropped client "h2"`})
@@ -146,8 +146,8 @@ func TestNewMasterDoesNotRepeatBuiltInRelease(t *testing.T) {
 	b.expect(b.step(0))
 }
 
-func TestReleaseIsRememberedWithoutItsLine(t *testing.T) {
-	b := newNFSBench(t)
+func TestReleaseIsRememberedWithoutItsLogEntry(t *testing.T) {
+	b := newNFSFixture(t)
 	b.s.Level = 5
 	b.prove(haven.ProofPowerOff)
 	b.expect(b.step(0), "start")

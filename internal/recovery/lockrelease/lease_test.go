@@ -11,9 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/lockrelease"
 )
 
-// newLeaseBench has a failed host h2 with a storage lease, and a release step beside the built-in release.
-func newLeaseBench(t *testing.T) *bench {
-	b := newNFSBench(t)
+// newLeaseFixture has a failed host h2 with a storage lease, and a release step beside the built-in release.
+func newLeaseFixture(t *testing.T) *fixture {
+	b := newNFSFixture(t)
 	b.s.Level, b.seen.Dead, b.seen.Failed = ledger.LeaseLevel, false, true
 	b.m = lockrelease.New(lockrelease.Settings{NFS: true, Steps: []config.LockRelease{{Name: "nfs1", Paths: []string{"/a"}}}})
 	b.apply(ledger.DeclareLease{Host: "h2", Boot: "b1", Lease: haven.Lease{Serial: 1, Term: 10 * time.Second, Stores: []string{"s1"}}})
@@ -21,12 +21,12 @@ func newLeaseBench(t *testing.T) *bench {
 	return b
 }
 
-func (b *bench) revoke() {
+func (b *fixture) revoke() {
 	b.apply(ledger.RevokeLease{ID: "i1", Serial: 1, Clients: lockrelease.Clients(b.s, "h2"), Entry: ledger.Entry{At: b.now, Term: haven.Term{Generation: 1}}})
 }
 
 func TestReleaseIsDueOnlyAfterTheRevocation(t *testing.T) {
-	b := newLeaseBench(t)
+	b := newLeaseFixture(t)
 	if due := lockrelease.DueIncidents(b.now, b.s); len(due) != 0 {
 		t.Errorf("%d incidents are due while the lease is held", len(due))
 	}
@@ -37,7 +37,7 @@ func TestReleaseIsDueOnlyAfterTheRevocation(t *testing.T) {
 }
 
 func TestRevokedLeasePermitsOnlyTheBuiltInRelease(t *testing.T) {
-	b := newLeaseBench(t)
+	b := newLeaseFixture(t)
 	b.expect(b.step(time.Minute))
 	b.revoke()
 	if got := b.step(0).Start; !slices.Equal(got, []lockrelease.Job{b.job}) {
@@ -51,15 +51,15 @@ func TestRevokedLeasePermitsOnlyTheBuiltInRelease(t *testing.T) {
 }
 
 func TestRevokedLeaseReleasesNothingWhileTheHostMayRun(t *testing.T) {
-	for name, change := range map[string]func(*bench){
-		"it is no longer failed": func(b *bench) { b.seen.Failed = false },
-		"it writes heartbeats":   func(b *bench) { b.seen.Heartbeat = true },
-		"it has booted again":    func(b *bench) { b.seen.Boots = []haven.BootID{"b2"} },
-		"recovery is disarmed":   func(b *bench) { b.apply(ledger.SetArmed{By: "op", Now: true}) },
-		"it is too late":         func(b *bench) { b.now = b.now.Add(lockrelease.BootWindow + time.Second) },
+	for name, change := range map[string]func(*fixture){
+		"it is no longer failed": func(b *fixture) { b.seen.Failed = false },
+		"it writes heartbeats":   func(b *fixture) { b.seen.Heartbeat = true },
+		"it has booted again":    func(b *fixture) { b.seen.Boots = []haven.BootID{"b2"} },
+		"recovery is disarmed":   func(b *fixture) { b.apply(ledger.SetArmed{By: "op", Now: true}) },
+		"it is too late":         func(b *fixture) { b.now = b.now.Add(lockrelease.BootWindow + time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newLeaseBench(t)
+			b := newLeaseFixture(t)
 			b.revoke()
 			change(b)
 			if got := b.step(0).Start; len(got) > 0 {
@@ -70,7 +70,7 @@ func TestRevokedLeaseReleasesNothingWhileTheHostMayRun(t *testing.T) {
 }
 
 func TestRepeatedRevocationRepeatsAnAbandonedRelease(t *testing.T) {
-	b := newLeaseBench(t)
+	b := newLeaseFixture(t)
 	b.revoke()
 	b.expect(b.step(0), "start")
 	b.expect(b.step(0, b.result(lockrelease.ErrAlive)), "alive:abandoned")
@@ -79,8 +79,8 @@ func TestRepeatedRevocationRepeatsAnAbandonedRelease(t *testing.T) {
 	b.expect(b.step(0), "start")
 }
 
-func TestFailedVerdictDoesNotStandInForAProof(t *testing.T) {
-	b := newLeaseBench(t)
+func TestFailedVerdictDoesNotReplaceAProof(t *testing.T) {
+	b := newLeaseFixture(t)
 	b.prove(haven.ProofPowerOff)
 	b.expect(b.step(0))
 }

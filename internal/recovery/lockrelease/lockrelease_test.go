@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/lockrelease"
 )
 
-// bench is a ledger with an open incident about host h2, and a machine with one step.
-type bench struct {
+// fixture is a ledger with an open incident about host h2, and a machine with one step.
+type fixture struct {
 	t    *testing.T
 	now  time.Time
 	s    *ledger.State
@@ -32,8 +32,8 @@ func withSteps(names ...string) *lockrelease.Machine {
 	return lockrelease.New(settings)
 }
 
-func newBench(t *testing.T) *bench {
-	b := &bench{
+func newFixture(t *testing.T) *fixture {
+	b := &fixture{
 		t: t, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC), s: ledger.New("test"), m: withSteps("nfs1"),
 		seen: lockrelease.Observation{Dead: true, Boots: []haven.BootID{"b1", ""}}, job: lockrelease.Job{Incident: "i1", Host: "h2", Step: "nfs1"},
 	}
@@ -44,18 +44,18 @@ func newBench(t *testing.T) *bench {
 	return b
 }
 
-func (b *bench) apply(c ledger.Command) {
+func (b *fixture) apply(c ledger.Command) {
 	b.t.Helper()
 	if err := b.s.Apply(c, ledger.Position{}); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-func (b *bench) boot(boot haven.BootID, n haven.Incarnation) {
+func (b *fixture) boot(boot haven.BootID, n haven.Incarnation) {
 	b.apply(ledger.RegisterHost{Host: "h2", Role: haven.RoleHypervisor, Boot: boot, State: "s", Incarnation: n})
 }
 
-func (b *bench) prove(kind haven.ProofKind) {
+func (b *fixture) prove(kind haven.ProofKind) {
 	if kind == haven.ProofKdump {
 		b.s.Level = ledger.KdumpLevel
 	}
@@ -64,13 +64,13 @@ func (b *bench) prove(kind haven.ProofKind) {
 	b.s.Incidents["i1"].VMs = []haven.VMID{"vm"}
 }
 
-func (b *bench) step(after time.Duration, results ...lockrelease.Result) lockrelease.Output {
+func (b *fixture) step(after time.Duration, results ...lockrelease.Result) lockrelease.Output {
 	b.now = b.now.Add(after)
 	return b.m.Step(b.now, b.s, lockrelease.Input{Hosts: map[haven.HostID]lockrelease.Observation{"h2": b.seen}, Results: results})
 }
 
 // expect compares an output with "start", "cancel" and "ALARM:part of a report".
-func (b *bench) expect(out lockrelease.Output, want ...string) {
+func (b *fixture) expect(out lockrelease.Output, want ...string) {
 	b.t.Helper()
 	got := slices.Concat(slices.Repeat([]string{"start"}, len(out.Start)), slices.Repeat([]string{"cancel"}, len(out.Cancel)))
 	for _, r := range out.Reports {
@@ -85,14 +85,14 @@ func (b *bench) expect(out lockrelease.Output, want ...string) {
 	}
 }
 
-func (b *bench) result(err error) lockrelease.Result {
+func (b *fixture) result(err error) lockrelease.Result {
 	return lockrelease.Result{Job: b.job, Output: "2 locks", Err: err}
 }
 
-func TestRunsOnceAfterTheProof(t *testing.T) {
+func TestReleaseRunsOnceAfterTheProof(t *testing.T) {
 	for _, kind := range []haven.ProofKind{haven.ProofPowerOff, haven.ProofWatchdog, haven.ProofKdump, haven.ProofOperator} {
 		t.Run(string(kind), func(t *testing.T) {
-			b := newBench(t)
+			b := newFixture(t)
 			b.expect(b.step(0)) // the detector says dead, but the ledger has no proof
 			b.apply(ledger.NoteIncident{ID: "i1", Step: haven.StepConfirmed})
 			b.expect(b.step(time.Hour))
@@ -110,36 +110,36 @@ func TestRunsOnceAfterTheProof(t *testing.T) {
 	}
 }
 
-func TestNeverForAHostThatMayRun(t *testing.T) {
+func TestNoReleaseForAHostThatMayRun(t *testing.T) {
 	for name, tt := range map[string]struct {
 		kind   haven.ProofKind
-		change func(*bench)
+		change func(*fixture)
 		want   []string
 	}{
-		"cut off from storage":  {haven.ProofDevice, func(*bench) {}, []string{"not-run:may still be running"}},
-		"unknown kind of proof": {"future", func(*bench) {}, []string{"not-run:may still be running"}},
-		"proved by a new boot":  {haven.ProofReboot, func(*bench) {}, []string{":booted again"}},
-		"registered again":      {haven.ProofPowerOff, func(b *bench) { b.boot("b2", 3) }, nil},
+		"cut off from storage":  {haven.ProofDevice, func(*fixture) {}, []string{"not-run:may still be running"}},
+		"unknown kind of proof": {"future", func(*fixture) {}, []string{"not-run:may still be running"}},
+		"proved by a new boot":  {haven.ProofReboot, func(*fixture) {}, []string{":booted again"}},
+		"registered again":      {haven.ProofPowerOff, func(b *fixture) { b.boot("b2", 3) }, nil},
 		"heartbeat of a new boot": {
-			haven.ProofPowerOff, func(b *bench) { b.seen.Boots = []haven.BootID{"b1", "b2"} }, []string{"not-run:booted again"},
+			haven.ProofPowerOff, func(b *fixture) { b.seen.Boots = []haven.BootID{"b1", "b2"} }, []string{"not-run:booted again"},
 		},
 		"reset long ago": {
-			haven.ProofWatchdog, func(b *bench) { b.now = b.now.Add(lockrelease.BootWindow + 1) }, []string{"not-run:may have booted"},
+			haven.ProofWatchdog, func(b *fixture) { b.now = b.now.Add(lockrelease.BootWindow + 1) }, []string{"not-run:may have booted"},
 		},
 		"crashed long ago": {
-			haven.ProofKdump, func(b *bench) { b.now = b.now.Add(lockrelease.BootWindow + 1) }, []string{"not-run:may have booted"},
+			haven.ProofKdump, func(b *fixture) { b.now = b.now.Add(lockrelease.BootWindow + 1) }, []string{"not-run:may have booted"},
 		},
 		"switched on": {
-			haven.ProofPowerOff, func(b *bench) {
+			haven.ProofPowerOff, func(b *fixture) {
 				b.s.Incidents["i1"].PowerOn = &ledger.PowerOn{BegunAt: b.now}
 			},
 			[]string{":may have booted"},
 		},
-		"restored ledger": {haven.ProofPowerOff, func(b *bench) { b.apply(ledger.Found{Cluster: "test", Generation: 2}) }, nil},
-		"witness":         {haven.ProofOperator, func(b *bench) { b.s.Hosts["h2"].Role = haven.RoleWitness }, nil},
+		"restored ledger": {haven.ProofPowerOff, func(b *fixture) { b.apply(ledger.Found{Cluster: "test", Generation: 2}) }, nil},
+		"witness":         {haven.ProofOperator, func(b *fixture) { b.s.Hosts["h2"].Role = haven.RoleWitness }, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t)
+			b := newFixture(t)
 			b.prove(tt.kind)
 			tt.change(b)
 			b.expect(b.step(0), tt.want...)
@@ -149,17 +149,17 @@ func TestNeverForAHostThatMayRun(t *testing.T) {
 	}
 }
 
-func TestRunsInSpiteOfHarmlessSigns(t *testing.T) {
-	for name, change := range map[string]func(*bench){
-		"last heartbeat not stale yet": func(b *bench) { b.seen.Heartbeat = true },
-		"heartbeat of an earlier boot": func(b *bench) { b.seen.Boots = []haven.BootID{"b0"} },
-		"disarm waits for the incident": func(b *bench) {
+func TestHarmlessEvidenceDoesNotBlockARelease(t *testing.T) {
+	for name, change := range map[string]func(*fixture){
+		"last heartbeat not stale yet": func(b *fixture) { b.seen.Heartbeat = true },
+		"heartbeat of an earlier boot": func(b *fixture) { b.seen.Boots = []haven.BootID{"b0"} },
+		"disarm waits for the incident": func(b *fixture) {
 			b.s.Disarm = &ledger.Disarm{Finishing: []haven.IncidentID{"i1"}}
 		},
-		"incident closed at once": func(b *bench) { b.apply(ledger.CloseIncident{ID: "i1", Entry: ledger.Entry{At: b.now}}) },
+		"incident closed at once": func(b *fixture) { b.apply(ledger.CloseIncident{ID: "i1", Entry: ledger.Entry{At: b.now}}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t)
+			b := newFixture(t)
 			b.prove(haven.ProofPowerOff)
 			change(b)
 			b.expect(b.step(time.Second), "start")
@@ -167,18 +167,18 @@ func TestRunsInSpiteOfHarmlessSigns(t *testing.T) {
 	}
 }
 
-func TestWaitsAndCancels(t *testing.T) {
-	for why, set := range map[string]func(*bench, bool){
-		"disarmed": func(b *bench, on bool) {
+func TestReleaseWaitsOrIsCancelledWhileBlocked(t *testing.T) {
+	for why, set := range map[string]func(*fixture, bool){
+		"disarmed": func(b *fixture, on bool) {
 			if b.s.Disarm = nil; on {
 				b.s.Disarm = &ledger.Disarm{Now: true}
 			}
 		},
-		"cannot confirm": func(b *bench, on bool) { b.seen.Dead = !on },
-		"still fresh":    func(b *bench, on bool) { b.seen.Heartbeat = on },
+		"cannot confirm": func(b *fixture, on bool) { b.seen.Dead = !on },
+		"still fresh":    func(b *fixture, on bool) { b.seen.Heartbeat = on },
 	} {
 		t.Run(why, func(t *testing.T) {
-			b := newBench(t)
+			b := newFixture(t)
 			b.prove(haven.ProofOperator)
 			set(b, true)
 			b.expect(b.step(0))
@@ -197,7 +197,7 @@ func TestWaitsAndCancels(t *testing.T) {
 }
 
 func TestNewBootCancelsTheRun(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.prove(haven.ProofPowerOff)
 	b.expect(b.step(0), "start")
 	b.boot("b2", 3)
@@ -210,7 +210,7 @@ func TestNewBootCancelsTheRun(t *testing.T) {
 }
 
 func TestRetriesAreBounded(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.prove(haven.ProofPowerOff)
 	failure := b.result(errors.New("connection refused"))
 	b.expect(b.step(0), "start")
@@ -226,7 +226,7 @@ func TestRetriesAreBounded(t *testing.T) {
 }
 
 func TestHostThatAnswersIsLeftAlone(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.prove(haven.ProofOperator)
 	b.expect(b.step(0), "start")
 	b.expect(b.step(0, b.result(fmt.Errorf("%w, at 10.0.0.2", lockrelease.ErrAlive))), "alive:10.0.0.2")
@@ -234,7 +234,7 @@ func TestHostThatAnswersIsLeftAlone(t *testing.T) {
 }
 
 func TestNewMasterRepeatsOpenIncidentsOnly(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.prove(haven.ProofPowerOff)
 	b.expect(b.step(0), "start")
 	b.m = withSteps("nfs1")
@@ -244,8 +244,8 @@ func TestNewMasterRepeatsOpenIncidentsOnly(t *testing.T) {
 	b.expect(b.step(time.Hour))
 }
 
-func TestRunningIsLimited(t *testing.T) {
-	b := newBench(t)
+func TestConcurrentReleasesAreLimited(t *testing.T) {
+	b := newFixture(t)
 	var steps []string
 	for i := range lockrelease.MaxRunning + 1 {
 		steps = append(steps, fmt.Sprint("nfs", i))

@@ -40,7 +40,7 @@ func apply(t *testing.T, s *ledger.State, commands []ledger.Command) {
 	}
 }
 
-func TestDate(t *testing.T) {
+func TestOutageStartIsDatedFromTheEvidence(t *testing.T) {
 	type seen = []lastalive.Stamp
 	const gone, reboot = ledger.FreedByGone, ledger.FreedByReboot
 	agentDown := []ledger.Decision{{At: at(110), Host: "a", Boot: "1", To: haven.VerdictAgentDown}}
@@ -155,7 +155,7 @@ func TestLowerBoundExcludesTimeInWhichTheVMRan(t *testing.T) {
 	}
 }
 
-func TestRecognise(t *testing.T) {
+func TestOnlyABlackoutIsAClusterOutage(t *testing.T) {
 	for name, tt := range map[string]struct {
 		rebooted, otherSeen int // the cluster starts at 100
 		shutdown            *ledger.Shutdown
@@ -208,7 +208,7 @@ func TestOnlyIncidentsWithConsequencesAreReported(t *testing.T) {
 	}
 }
 
-func TestPausedCopyOfAMigrationIsNoSignOfLife(t *testing.T) {
+func TestPausedCopyOfAMigrationDoesNotCountAsRunning(t *testing.T) {
 	var tracker lastalive.Tracker
 	inv := haven.Inventory{VMs: []haven.VMInfo{{ID: "v", State: haven.VMRunning}}}
 	for second := 100; second < 200; second++ {
@@ -269,7 +269,7 @@ func TestDelayedReportDoesNotDateAnOutage(t *testing.T) {
 
 // A host announced its shutdown at 100. The next master saw the VM at 103, and then stalled.
 // Later it found a newer heartbeat of unknown age.
-func TestShutdownThatWasNotWatchedToItsEnd(t *testing.T) {
+func TestPartlyObservedShutdownIsDatedOnlyByItsStamp(t *testing.T) {
 	for name, tt := range map[string]struct {
 		stamp       lastalive.Stamp
 		found, from int

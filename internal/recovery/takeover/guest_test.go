@@ -16,16 +16,16 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-func (b *bench) wantHold(reason, words string) {
+func (b *fixture) wantHold(reason, text string) {
 	b.t.Helper()
-	if hold := b.s.Incidents["i"].Hold; hold.Reason != reason || !strings.Contains(hold.Detail, words) {
-		b.t.Errorf("hold %+v, want %s with %q", hold, reason, words)
+	if hold := b.s.Incidents["i"].Hold; hold.Reason != reason || !strings.Contains(hold.Detail, text) {
+		b.t.Errorf("hold %+v, want %s with %q", hold, reason, text)
 	}
 }
 
-func (b *bench) alarms(words string) (n int) {
+func (b *fixture) alarms(text string) (n int) {
 	for _, notice := range b.notices {
-		if notice.Alarm && strings.Contains(notice.Text, words) {
+		if notice.Alarm && strings.Contains(notice.Text, text) {
 			n++
 		}
 	}
@@ -33,7 +33,7 @@ func (b *bench) alarms(words string) (n int) {
 }
 
 // reports registers a healthy host that runs these guests.
-func (b *bench) reports(id haven.HostID, boot haven.BootID, vms ...haven.VMID) {
+func (b *fixture) reports(id haven.HostID, boot haven.BootID, vms ...haven.VMID) {
 	if h := b.s.Hosts[id]; h == nil || h.Boot != boot {
 		register := ledger.RegisterHost{Host: id, Boot: boot, State: "s", Level: ledger.PlatformLevel}
 		if h != nil {
@@ -54,7 +54,7 @@ func TestChangedSettingsStopAnEvacuation(t *testing.T) {
 		ledger.GuestNotMoved: func(p *config.Platform) { p.ImageDisks = config.ImageDisksLeave },
 		ledger.GuestExcluded: func(p *config.Platform) { p.Guests = config.GuestsHAEnabled },
 	} {
-		b := newBench(t)
+		b := newFixture(t)
 		b.guests[0].ImageDisk, b.in.Config.Platform.ImageDisks = true, config.ImageDisksShared
 		b.progress, b.fixed = stranded, map[string]vmrestart.Progress{"g": {Phase: vmrestart.PhaseWorking}}
 		b.run(5 * time.Second)
@@ -67,7 +67,7 @@ func TestChangedSettingsStopAnEvacuation(t *testing.T) {
 }
 
 func TestWaitingGuestsYieldTheirSlots(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.progress, b.fixed, b.in.Config.Platform.Parallel = stranded, map[string]vmrestart.Progress{}, 1
 	for i := range 6 {
 		id := fmt.Sprint("migrating", i)
@@ -88,7 +88,7 @@ func TestWaitingGuestsYieldTheirSlots(t *testing.T) {
 func notSent(vmrestart.Call) error { return fmt.Errorf("HTTP 503: %w", vmrestart.ErrNotSent) }
 
 func TestUnsentCallsAreNoFailures(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.progress, b.fail = stranded, notSent
 	b.run(time.Hour)
 	b.wantHold(haven.HoldPlatform, "HTTP 503")
@@ -98,7 +98,7 @@ func TestUnsentCallsAreNoFailures(t *testing.T) {
 }
 
 func TestUnsentRestartsAreNotCounted(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.progress, b.fail = stranded, notSent
 	b.reports("a", "2", "g")
 	b.run(5 * time.Second)
@@ -110,8 +110,8 @@ func TestUnsentRestartsAreNotCounted(t *testing.T) {
 	}
 }
 
-func TestCallsWithoutTraceEnd(t *testing.T) {
-	b := newBench(t)
+func TestCallsWithoutEffectAreBounded(t *testing.T) {
+	b := newFixture(t)
 	b.progress, b.in.Config.Platform.Parallel = stranded, 1
 	b.guests = append(b.guests, vmrestart.Guest{ID: "other"})
 	b.fail = func(vmrestart.Call) error { return errors.New("HTTP 500") }
@@ -124,7 +124,7 @@ func TestCallsWithoutTraceEnd(t *testing.T) {
 func TestGuestThatItsOwnerStoppedStaysStopped(t *testing.T) {
 	for _, left := range []bool{false, true} {
 		for _, stopped := range []bool{false, true} {
-			b := newBench(t)
+			b := newFixture(t)
 			b.guests[0].ImageDisk = left
 			b.progress = func([]vmrestart.Step) vmrestart.Progress {
 				p := stranded(nil)
@@ -147,7 +147,7 @@ func TestGuestThatItsOwnerStoppedStaysStopped(t *testing.T) {
 func TestUnknownIsNotAbsent(t *testing.T) {
 	for name, view := range map[string]recovery.HostView{"no report": {Boot: "1"}, "no inventory": {Boot: "1", Connected: true}} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t)
+			b := newFixture(t)
 			b.progress, b.guests[0].Moving = stranded, true
 			b.reports("b", "1", "g")
 			b.run(10 * time.Second)
@@ -177,7 +177,7 @@ func TestEvacuationNeedsADefiniteAnswer(t *testing.T) {
 		"an incomplete heartbeat":       {dated: true, hold: "b has not confirmed"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t)
+			b := newFixture(t)
 			b.progress, b.guests[0].Moving = stranded, true
 			b.reports("b", "1", "g")
 			b.run(10 * time.Second)
@@ -200,8 +200,8 @@ func TestEvacuationNeedsADefiniteAnswer(t *testing.T) {
 	}
 }
 
-func TestWrongNameWithAGuestThatIsStarting(t *testing.T) {
-	b := newBench(t)
+func TestWrongPlatformNameHoldsTheTakeover(t *testing.T) {
+	b := newFixture(t)
 	b.progress, b.host = stranded, vmrestart.PlatformHost{DownStep: "reconnect"}
 	b.guests = append(b.guests, vmrestart.Guest{ID: "x", VM: "x"}, vmrestart.Guest{ID: "y", VM: "y"})
 	b.reports("b", "1", "x", "y")
@@ -212,7 +212,7 @@ func TestWrongNameWithAGuestThatIsStarting(t *testing.T) {
 }
 
 func TestGuestsGoOneByOneIfOneIsElsewhere(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.progress, b.host = stranded, vmrestart.PlatformHost{DownStep: "declare-degraded", RecoversAll: true}
 	b.guests = append(b.guests, vmrestart.Guest{ID: "x", VM: "x"})
 	b.reports("b", "1", "x")
@@ -222,7 +222,7 @@ func TestGuestsGoOneByOneIfOneIsElsewhere(t *testing.T) {
 }
 
 func TestGuestsThatCloudStackForgotAreReported(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.progress, b.guests, b.in.Config.Platform.Type = stranded, []vmrestart.Guest{{ID: "listed", VM: "listed"}}, haven.ManagerCloudStack
 	b.reports("a", "1", "g", "listed", "restarted")
 	b.reports("b", "1", "restarted")
@@ -234,7 +234,7 @@ func TestGuestsThatCloudStackForgotAreReported(t *testing.T) {
 }
 
 func TestPreparingStepClaimsNoMark(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.progress, b.host = stranded, vmrestart.PlatformHost{DownStep: "reconnect", Prepares: true}
 	b.run(5 * time.Second)
 	if b.want(ledger.GuestPending, 1); b.s.Hosts["a"].Platform.MarkedDownAs != "" {
@@ -243,7 +243,7 @@ func TestPreparingStepClaimsNoMark(t *testing.T) {
 }
 
 func TestMarkThatCannotBeClearedIsReported(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.progress, b.host = stranded, vmrestart.PlatformHost{DownStep: "force-down"}
 	b.run(5 * time.Second)
 	b.in.Config.Platform.Type = ""
@@ -254,7 +254,7 @@ func TestMarkThatCannotBeClearedIsReported(t *testing.T) {
 }
 
 func TestUnansweredRestartsDoNotEndAResume(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.progress, b.fail = stranded, func(vmrestart.Call) error { return errors.New("no reply") }
 	b.reports("a", "2")
 	b.s.Hosts["a"].Fenced = nil

@@ -10,7 +10,7 @@ import (
 )
 
 func TestStalledRecoveryRaisesAnAlarm(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.progress = stranded
 	b.run(5 * time.Second)
 	b.fixed = map[string]vmrestart.Progress{"g": {Phase: vmrestart.PhaseWorking, Stalled: true, Detail: "check the broker"}}
@@ -25,7 +25,7 @@ func TestStalledRecoveryRaisesAnAlarm(t *testing.T) {
 }
 
 func TestGuestThatCannotResumeRaisesAnAlarm(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.progress, b.fail, b.guests[0].ImageDisk = stranded, notSent, true
 	b.run(10 * time.Second)
 	b.reports("a", "2")

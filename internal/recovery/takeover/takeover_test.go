@@ -20,25 +20,25 @@ func settings() *config.Config {
 	return cfg
 }
 
-func TestPlan(t *testing.T) {
+func TestPlanSelectsGuestsBySettingsAndDisks(t *testing.T) {
 	for name, tc := range map[string]struct {
 		guest         vmrestart.Guest
 		guests, disks string
 		proof         haven.ProofKind
 		want          ledger.GuestResult
 	}{
-		"plain":                        {},
-		"a misspelt priority":          {guest: vmrestart.Guest{Priority: "of"}},
-		"priority off":                 {guest: vmrestart.Guest{Priority: " Off"}, want: ledger.GuestExcluded},
-		"HA disabled":                  {guest: vmrestart.Guest{HA: new(false)}, want: ledger.GuestExcluded},
-		"HA not enabled":               {guests: config.GuestsHAEnabled, want: ledger.GuestExcluded},
-		"HA enabled":                   {guest: vmrestart.Guest{HA: new(true)}, guests: config.GuestsHAEnabled},
-		"a router without HA":          {guest: vmrestart.Guest{System: true}, guests: config.GuestsHAEnabled},
-		"an image disk":                {guest: vmrestart.Guest{ImageDisk: true}, want: ledger.GuestNotMoved},
-		"a stopped one":                {guest: vmrestart.Guest{ImageDisk: true, Stopped: true}, want: ledger.GuestExcluded},
-		"a shared one":                 {guest: vmrestart.Guest{ImageDisk: true}, disks: config.ImageDisksShared, proof: haven.ProofDevice},
-		"a local one":                  {guest: vmrestart.Guest{ImageDisk: true}, disks: config.ImageDisksRebuild},
-		"a local one on a living host": {guest: vmrestart.Guest{ImageDisk: true}, disks: config.ImageDisksRebuild, proof: haven.ProofDevice, want: ledger.GuestNotMoved},
+		"plain":                         {},
+		"a misspelt priority":           {guest: vmrestart.Guest{Priority: "of"}},
+		"priority off":                  {guest: vmrestart.Guest{Priority: " Off"}, want: ledger.GuestExcluded},
+		"HA disabled":                   {guest: vmrestart.Guest{HA: new(false)}, want: ledger.GuestExcluded},
+		"HA not enabled":                {guests: config.GuestsHAEnabled, want: ledger.GuestExcluded},
+		"HA enabled":                    {guest: vmrestart.Guest{HA: new(true)}, guests: config.GuestsHAEnabled},
+		"a router without HA":           {guest: vmrestart.Guest{System: true}, guests: config.GuestsHAEnabled},
+		"an image disk":                 {guest: vmrestart.Guest{ImageDisk: true}, want: ledger.GuestNotMoved},
+		"a stopped one":                 {guest: vmrestart.Guest{ImageDisk: true, Stopped: true}, want: ledger.GuestExcluded},
+		"a shared one":                  {guest: vmrestart.Guest{ImageDisk: true}, disks: config.ImageDisksShared, proof: haven.ProofDevice},
+		"a local one":                   {guest: vmrestart.Guest{ImageDisk: true}, disks: config.ImageDisksRebuild},
+		"a local one on a running host": {guest: vmrestart.Guest{ImageDisk: true}, disks: config.ImageDisksRebuild, proof: haven.ProofDevice, want: ledger.GuestNotMoved},
 	} {
 		cfg := settings().Platform
 		cfg.Guests, cfg.ImageDisks = cmp.Or(tc.guests, cfg.Guests), cmp.Or(tc.disks, cfg.ImageDisks)
@@ -48,8 +48,8 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// bench runs a machine for the dead host a, by default with one guest, against scripted answers.
-type bench struct {
+// fixture runs a machine for the dead host a, by default with one guest, against scripted answers.
+type fixture struct {
 	t        *testing.T
 	s        *ledger.State
 	m        *Machine
@@ -65,9 +65,9 @@ type bench struct {
 	notices []recovery.Notice
 }
 
-func newBench(t *testing.T) *bench {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	b := &bench{t: t, s: ledger.New(""), m: New(), host: vmrestart.PlatformHost{Down: true}, in: Input{
+	b := &fixture{t: t, s: ledger.New(""), m: New(), host: vmrestart.PlatformHost{Down: true}, in: Input{
 		Now: time.Unix(1e9, 0), Term: haven.Term{Generation: 1, Term: 1}, Config: settings(), Hosts: map[haven.HostID]recovery.HostView{"a": {Boot: "1"}},
 	}}
 	b.guests, b.fail = []vmrestart.Guest{{ID: "g", VM: "g"}}, func(vmrestart.Call) error { return nil }
@@ -83,13 +83,13 @@ func newBench(t *testing.T) *bench {
 	return b
 }
 
-func (b *bench) commit(c ledger.Command) {
+func (b *fixture) commit(c ledger.Command) {
 	if err := b.s.Apply(c, ledger.Position{Term: 1}); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-func (b *bench) run(d time.Duration) {
+func (b *fixture) run(d time.Duration) {
 	for end := b.in.Now.Add(d); b.in.Now.Before(end); b.in.Now = b.in.Now.Add(time.Second) {
 		out := b.m.Step(b.s, b.in)
 		b.in.Results, b.notices = nil, append(b.notices, out.Notices...)
@@ -111,7 +111,7 @@ func (b *bench) run(d time.Duration) {
 	}
 }
 
-func (b *bench) want(result ledger.GuestResult, calls int) {
+func (b *fixture) want(result ledger.GuestResult, calls int) {
 	b.t.Helper()
 	g := b.s.Hosts["a"].Takeover().Guest("g")
 	if over := b.s.Incidents["i"].TakeoverOutcome != ""; g.Result != result || len(b.sent) != calls || over != (result != ledger.GuestPending) {
@@ -124,7 +124,7 @@ func stranded([]vmrestart.Step) vmrestart.Progress {
 }
 
 func TestAcceptedCallIsNeverRepeated(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.progress = stranded
 	b.run(stuckAfter + time.Minute)
 	b.want(ledger.GuestPending, 1)
@@ -135,8 +135,8 @@ func TestAcceptedCallIsNeverRepeated(t *testing.T) {
 	b.want(ledger.GuestAbandoned, 1)
 }
 
-func TestSeveralSteps(t *testing.T) {
-	b, steps := newBench(t), []vmrestart.Step{"reset-state", "evacuate", "stop"}
+func TestRecoveryStepsAreSentInOrder(t *testing.T) {
+	b, steps := newFixture(t), []vmrestart.Step{"reset-state", "evacuate", "stop"}
 	b.progress = func(sent []vmrestart.Step) vmrestart.Progress {
 		if len(sent) == len(steps) {
 			return vmrestart.Progress{Phase: vmrestart.PhaseDone, Host: "b", Stopped: true}
@@ -149,8 +149,8 @@ func TestSeveralSteps(t *testing.T) {
 	}
 }
 
-func TestStepsInCircles(t *testing.T) {
-	b := newBench(t)
+func TestRepeatingStepsEndInFailure(t *testing.T) {
+	b := newFixture(t)
 	b.progress = func(sent []vmrestart.Step) vmrestart.Progress {
 		return vmrestart.Progress{Phase: vmrestart.PhaseStranded, Next: vmrestart.Step(fmt.Sprint(len(sent) % 2))}
 	}
@@ -158,8 +158,8 @@ func TestStepsInCircles(t *testing.T) {
 	b.want(ledger.GuestFailed, maxAccepted)
 }
 
-func TestManagerIsUnconfigured(t *testing.T) {
-	b := newBench(t)
+func TestGuestIsAbandonedIfTheManagerIsUnconfigured(t *testing.T) {
+	b := newFixture(t)
 	b.progress = stranded
 	b.run(time.Minute)
 	b.in.Config.Platform.Type = ""
@@ -168,7 +168,7 @@ func TestManagerIsUnconfigured(t *testing.T) {
 }
 
 func TestMarkOfAnotherIsNotClaimed(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.progress, b.host = stranded, vmrestart.PlatformHost{Marked: true, DownStep: "force-down"}
 	b.run(5 * time.Second)
 	if b.want(ledger.GuestPending, 1); b.s.Hosts["a"].Platform.MarkedDownAs != "" {

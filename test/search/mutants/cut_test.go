@@ -6,7 +6,7 @@ func cutMutants() []mutant {
 	return []mutant{
 		{
 			name: "a cut frees a VM with a disk that nothing covers", promise: "P2", file: "internal/recovery/cut_coverage.go",
-			old: "if len(devices) == before {", new: "if len(devices) < before {", tests: "internal/recovery", only: "TestFenceable",
+			old: "if len(devices) == before {", new: "if len(devices) < before {", tests: "internal/recovery", only: "TestCutFencesAVMOnlyIfAllItsDisksAreCovered",
 		},
 		{
 			name: "an accepted cut counts without a reading", promise: "P2", file: "internal/agent/master/fence/storage.go",
@@ -54,7 +54,7 @@ func cutMutants() []mutant {
 		},
 		{
 			name: "a VM of a later boot counts as a stale copy", promise: "P1", file: "internal/recovery/cut_stale.go",
-			old: " && !ic.known(h).ListedInUnregisteredBoot(id)", new: "", tests: "internal/recovery", only: "TestStaleCopyIsOfOneBoot",
+			old: " && !ic.known(h).ListedInUnregisteredBoot(id)", new: "", tests: "internal/recovery", only: "TestStaleCopyBelongsToOneBoot",
 		},
 		{
 			name: "a readmitted host keeps its cached denial", promise: "P9", file: "internal/agent/master/fence/storage.go",

@@ -25,7 +25,7 @@ func guardMutants() []mutant {
 		},
 		{
 			name: "a claim does not reserve its disks", promise: "P1", file: "internal/recovery/writers_start.go",
-			old: "others = append(others, g.claimed.Conflicts(w)...)", new: "", tests: "internal/recovery", only: "TestCheckClaim",
+			old: "others = append(others, g.claimed.Conflicts(w)...)", new: "", tests: "internal/recovery", only: "TestClaimIsRefusedWhileTheVMOrItsDiskMayBeInUse",
 		},
 		{
 			name: "a claim does not reserve its memory", promise: "P1", file: "internal/recovery/admission.go",

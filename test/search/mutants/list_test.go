@@ -143,7 +143,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a resumed attempt is taken off the cap", promise: "P6", file: "internal/recovery/fence.go",
-			old: " && attempt.Term == fc.in.Term", new: "", tests: "internal/recovery", only: "TestNothingSentOnlyInOwnAttempt",
+			old: " && attempt.Term == fc.in.Term", new: "", tests: "internal/recovery", only: "TestNothingSentCountsOnlyInOwnAttempt",
 		},
 		{
 			name: "a host counts as silent while nobody judges it", promise: "P5", file: "internal/agent/master/fence/silence.go",

@@ -31,15 +31,15 @@ func lockReleaseMutants() []mutant {
 		},
 		{
 			name: "lock release: an identity of an earlier boot counts", promise: "P11", file: "internal/ledger/locktests.go",
-			old: " || h.LockTests.Boot != h.Boot", new: "", tests: decide, only: "TestWhichClientsAreReleased",
+			old: " || h.LockTests.Boot != h.Boot", new: "", tests: decide, only: "TestOnlyVerifiedUnsharedClientsAreReleased",
 		},
 		{
 			name: "lock release: it runs long after the proof", promise: "P11", file: decide + "/jobs.go",
-			old: " && !tooLate(now, s, in)", new: "", tests: decide, only: "TestBuiltInReleaseEnds",
+			old: " && !tooLate(now, s, in)", new: "", tests: decide, only: "TestBuiltInReleaseEndsOnReconnectOrTimeout",
 		},
 		{
 			name: "lock release: a storage cut counts as death", promise: "P11", file: decide + "/check.go",
-			old: "case haven.ProofPowerOff, ", new: "case haven.ProofDevice, haven.ProofPowerOff, ", tests: decide, only: "TestNeverForAHostThatMayRun",
+			old: "case haven.ProofPowerOff, ", new: "case haven.ProofDevice, haven.ProofPowerOff, ", tests: decide, only: "TestNoReleaseForAHostThatMayRun",
 		},
 		{
 			name: "lock release: one of two known identities is guessed", promise: "P11", file: check + "/identity.go",

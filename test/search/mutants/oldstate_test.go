@@ -44,7 +44,7 @@ func oldStateMutants() []mutant {
 		},
 		{
 			name: "persistent memory is no writable disk", promise: "P1", file: "vmrestart/libvirt/writable.go",
-			old: "m.Source != nil && !readOnly", new: "false && !readOnly", tests: "vmrestart/libvirt", only: "TestWritableDisks",
+			old: "m.Source != nil && !readOnly", new: "false && !readOnly", tests: "vmrestart/libvirt", only: "TestWritableDisksConflictOnlyOnTheSameData",
 		},
 		{
 			name: "a clone whose backing files are not reported passes for an unrelated VM", promise: "P10", file: "internal/recovery/writers_foreign.go",

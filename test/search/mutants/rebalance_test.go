@@ -13,7 +13,7 @@ func rebalanceMutants() []mutant {
 		},
 		{
 			name: "a new master trusts the old one's check of a move", promise: "P7", file: "internal/recovery/rebalance.go",
-			old: "r.ApprovedIn == in.Term && ", new: "", tests: "internal/recovery", only: "TestRebalanceRequest",
+			old: "r.ApprovedIn == in.Term && ", new: "", tests: "internal/recovery", only: "TestRebalanceMovesOnlyWithAValidApproval",
 		},
 	}
 }

@@ -5,7 +5,7 @@ func recordMutants() []mutant {
 	return []mutant{
 		{
 			name: "a lower bound passes for the true downtime", promise: "P9", file: "internal/recovery/outage/date.go",
-			old: "return down, false", new: "return down, true", tests: "internal/recovery/outage", only: "TestDate",
+			old: "return down, false", new: "return down, true", tests: "internal/recovery/outage", only: "TestOutageStartIsDatedFromTheEvidence",
 		},
 		{
 			name: "an incident is announced without being committed", promise: "P9", file: "internal/agent/core/notices/commit.go",

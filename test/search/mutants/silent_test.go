@@ -17,7 +17,7 @@ func silentMutants() []mutant {
 		},
 		{
 			name: "a VM passes a silent host whose heartbeat lists it", promise: "P1", file: "internal/recovery/inventory_presence.go",
-			old: `skippableAgentless: lists.agentless.whyMayHave(s, vm, h) == ""`, new: "skippableAgentless: true", tests: "internal/recovery", only: "TestSilentHost",
+			old: `skippableAgentless: lists.agentless.whyMayHave(s, vm, h) == ""`, new: "skippableAgentless: true", tests: "internal/recovery", only: "TestRestartInPlaceSkipsOnlyAGuardedSilentHost",
 		},
 		{
 			name: "a VM passes a silent host during the start-up grace", promise: "P1", file: "internal/recovery/inventory_agentless.go",
@@ -25,7 +25,7 @@ func silentMutants() []mutant {
 		},
 		{
 			name: "a VM beside a silent host is planned for another host", promise: "P1", file: "internal/recovery/restart.go",
-			old: `keepOnLastHost(&vms[i], q.vm, q.answers)`, new: "", tests: "internal/recovery", only: "TestSilentHost",
+			old: `keepOnLastHost(&vms[i], q.vm, q.answers)`, new: "", tests: "internal/recovery", only: "TestRestartInPlaceSkipsOnlyAGuardedSilentHost",
 		},
 		{
 			name: "a broken configuration turns the hook off", promise: "P1", file: "internal/daemon/hook/files.go",

@@ -14,7 +14,7 @@ func storageMutants() []mutant {
 		},
 		{
 			name: "a late answer hides a storage fault", promise: "P5", file: hostcheck + "/storage.go",
-			old: " || q.At.Before(a.storage.asked)", new: "", tests: hostcheck, only: "TestWhichStorageFaultsCount",
+			old: " || q.At.Before(a.storage.asked)", new: "", tests: hostcheck, only: "TestOnlyStorageFaultsThatAffectTheVMCount",
 		},
 	}
 }

@@ -57,7 +57,7 @@ func waitMutants() []mutant {
 		},
 		{
 			name: "any new boot confirms that a VM is absent", promise: "P1", file: "internal/recovery/inventory_boots.go",
-			old: "sc.in.Hosts[h.ID].Rebooted && ", new: "", tests: "internal/recovery", only: "TestListingBoot",
+			old: "sc.in.Hosts[h.ID].Rebooted && ", new: "", tests: "internal/recovery", only: "TestNewBootListsOnlyForItsOwnMachine",
 		},
 		{
 			name: "a watchdog proves a live host dead while the cluster starts", promise: "P2", file: "internal/recovery/incident_proof.go",

@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-func TestPlayWithStorageCut(t *testing.T) {
+func TestDrillWithStorageCutRestartsOnlyCoveredVMs(t *testing.T) {
 	var upgrade []ledger.Command
 	for _, id := range []haven.HostID{"a", "b", "c"} {
 		upgrade = append(upgrade, ledger.RegisterHost{Host: id, Boot: bootOf(id), State: haven.StateID("s-" + id), Incarnation: 1, Level: ledger.CutLevel})
@@ -26,7 +26,7 @@ func TestPlayWithStorageCut(t *testing.T) {
 		{"not covered", upgrade, "other", false, haven.HoldNotCovered},
 		{"below its ledger level", nil, "vms", false, ""},
 	} {
-		s := scene(t, tt.more...)
+		s := newScene(t, tt.more...)
 		s.Devices[0].Answers = false
 		s.Storage = []Device{{Device: "ceph", Answers: true, Trusted: true, Took: 300 * time.Millisecond}}
 		ceph := recovery.StorageDevice{Name: "ceph", Covers: haven.Coverage{RBDPools: []string{"vms"}}}

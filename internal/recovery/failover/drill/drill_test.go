@@ -22,7 +22,7 @@ const begin = 10 * time.Minute
 
 func bootOf(id haven.HostID) haven.BootID { return haven.BootID("boot-" + id) }
 
-// evidence is that of three healthy hosts, as a sees it.
+// evidence returns the evidence of three healthy hosts, as a sees it.
 func evidence(at time.Duration) detector.Input {
 	in := detector.Input{Self: detector.Self{Host: "a", Master: true}}
 	ids := []haven.HostID{"a", "b", "c"}
@@ -42,8 +42,8 @@ func evidence(at time.Duration) detector.Input {
 	return in
 }
 
-// scene is a cluster of three hosts, of which c runs a VM and has a good board.
-func scene(t testing.TB, more ...ledger.Command) Scene {
+// newScene returns a cluster of three hosts, of which c runs a VM and has a working BMC.
+func newScene(t testing.TB, more ...ledger.Command) Scene {
 	t.Helper()
 	return sceneWithNeeds(t, haven.VMNeeds{}, more...)
 }
@@ -87,14 +87,14 @@ func sceneWithNeeds(t testing.TB, needs haven.VMNeeds, more ...ledger.Command) S
 		}
 		return v
 	}
-	judge, err := detector.New(s.Detector)
+	machine, err := detector.New(s.Detector)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for d := time.Duration(0); d <= begin; d += 500 * time.Millisecond {
-		judge.Step(d, evidence(d))
+		machine.Step(d, evidence(d))
 	}
-	s.DetectorState = judge.Snapshot()
+	s.DetectorState = machine.Snapshot()
 
 	definition, err := new(ledger.Packer).Pack([]byte("<domain/>"))
 	if err != nil {
@@ -120,8 +120,8 @@ func sceneWithNeeds(t testing.TB, needs haven.VMNeeds, more ...ledger.Command) S
 		if err != nil {
 			t.Fatal(err)
 		}
-		if said, ok := store.Apply(uint64(i+1), 1, data).([]error); !ok || said[0] != nil {
-			t.Fatalf("%T: %v", c, said)
+		if results, ok := store.Apply(uint64(i+1), 1, data).([]error); !ok || results[0] != nil {
+			t.Fatalf("%T: %v", c, results)
 		}
 	}
 	if s.Ledger, err = store.Snapshot(); err != nil {
@@ -130,9 +130,9 @@ func sceneWithNeeds(t testing.TB, needs haven.VMNeeds, more ...ledger.Command) S
 	return s
 }
 
-// TestPlay guards that a drill shows what the detector and the recovery would do: the
-// ways to a proof, and each thing that is missing for one.
-func TestPlay(t *testing.T) {
+// A drill shows what the detector and the recovery would do: each way to a proof, and each thing that can be missing for
+// one.
+func TestDrillShowsTheProofOrTheHold(t *testing.T) {
 	tests := []struct {
 		name     string
 		cause    recovery.Cause
@@ -145,13 +145,13 @@ func TestPlay(t *testing.T) {
 		{name: "power lost", cause: recovery.PowerLost, runs: true, from: 3 * time.Second, to: 7 * time.Second},
 		{name: "hung", cause: recovery.Hung, runs: true, from: 14 * time.Second, to: 25 * time.Second},
 		{name: "hung, kdump", cause: recovery.Hung, change: func(s *Scene) { s.Recovery.DumpWait = 4 * time.Minute }, runs: true, from: 4 * time.Minute, to: 5 * time.Minute},
-		{name: "hung, slow board", cause: recovery.Hung, change: func(s *Scene) { s.Fence = 20 * time.Second }, runs: true, from: 30 * time.Second, to: 41 * time.Second},
-		{name: "power lost, board lost too", cause: recovery.PowerLost, change: func(s *Scene) { s.Devices[0].Answers = false }, held: haven.HoldFenceBlocked},
+		{name: "hung, slow BMC", cause: recovery.Hung, change: func(s *Scene) { s.Fence = 20 * time.Second }, runs: true, from: 30 * time.Second, to: 41 * time.Second},
+		{name: "power lost, BMC lost too", cause: recovery.PowerLost, change: func(s *Scene) { s.Devices[0].Answers = false }, held: haven.HoldFenceBlocked},
 		{
-			name: "power lost, board lost too, watchdog", cause: recovery.PowerLost, change: func(s *Scene) { s.Devices[0].Answers, s.WatchdogDeadline = false, 43*time.Second },
+			name: "power lost, BMC lost too, watchdog", cause: recovery.PowerLost, change: func(s *Scene) { s.Devices[0].Answers, s.WatchdogDeadline = false, 43*time.Second },
 			more: []ledger.Command{ledger.DeclareWatchdog{Host: "c", Boot: "boot-c", State: "s-c", Incarnation: 1, Number: 1, Watchdog: haven.Watchdog{Bound: 40 * time.Second, Stores: []string{"s"}}}}, runs: true, from: 43 * time.Second, to: 50 * time.Second,
 		},
-		{name: "hung, no proof by the board", cause: recovery.Hung, change: func(s *Scene) { s.Devices[0].Trusted = false }, held: haven.HoldFenceBlocked},
+		{name: "hung, no proof by the BMC", cause: recovery.Hung, change: func(s *Scene) { s.Devices[0].Trusted = false }, held: haven.HoldFenceBlocked},
 		{name: "disarmed", cause: recovery.Hung, more: []ledger.Command{ledger.SetArmed{By: "maria", Reason: "test", At: time.Now()}}, held: haven.HoldDisarmed},
 		{name: "no room", cause: recovery.PowerLost, change: func(s *Scene) {
 			for _, id := range []haven.HostID{"a", "b"} {
@@ -163,7 +163,7 @@ func TestPlay(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			s := scene(t, tt.more...)
+			s := newScene(t, tt.more...)
 			if tt.change != nil {
 				tt.change(&s)
 			}
@@ -188,8 +188,7 @@ func TestPlay(t *testing.T) {
 	}
 }
 
-// TestPlayWithLocks checks that a VM runs only when the dead host's locks have ended.
-func TestPlayWithLocks(t *testing.T) {
+func TestDrillWaitsForTheDeadHostsLocks(t *testing.T) {
 	const second = time.Second
 	tests := []struct {
 		name     string
@@ -206,7 +205,7 @@ func TestPlayWithLocks(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			s := scene(t)
+			s := newScene(t)
 			if tt.lock.Place = "/mnt/vms"; tt.lock.VMs == nil {
 				tt.lock.VMs = []haven.VMID{web}
 			}
@@ -236,11 +235,10 @@ func TestPlayWithLocks(t *testing.T) {
 	}
 }
 
-// TestPlayEnds: a play ends with its context, and has no result then.
-func TestPlayEnds(t *testing.T) {
+func TestCancelledDrillHasNoResult(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if r, err := Simulate(ctx, scene(t), recovery.Hung); err == nil {
+	if r, err := Simulate(ctx, newScene(t), recovery.Hung); err == nil {
 		t.Errorf("got %+v", r)
 	}
 }

@@ -41,7 +41,7 @@ func largeScene(t testing.TB, hosts int) Scene {
 		}
 		views[id] = v
 	}
-	s := scene(t, cmds...)
+	s := newScene(t, cmds...)
 	for id, v := range views {
 		v.Inventory.VMs = append(v.Inventory.VMs, s.View.Hosts[id].Inventory.VMs...)
 		s.View.Hosts[id] = v
@@ -50,7 +50,7 @@ func largeScene(t testing.TB, hosts int) Scene {
 	return s
 }
 
-func BenchmarkPlay(b *testing.B) {
+func BenchmarkDrill(b *testing.B) {
 	s := largeScene(b, 200)
 	for _, cause := range []recovery.Cause{recovery.Hung, recovery.PowerLost, recovery.MainsLost} {
 		b.Run(string(cause), func(b *testing.B) {

@@ -50,14 +50,14 @@ func TestDrillWithLeaseAgreesWithPrediction(t *testing.T) {
 		s := leaseScene(t, tt.commands...)
 		tt.change(&s)
 		for _, cause := range recovery.Causes() {
-			played, err := Simulate(t.Context(), s, cause)
+			simulated, err := Simulate(t.Context(), s, cause)
 			if err != nil {
 				t.Fatal(err)
 			}
-			said, runs := predict(t, s, cause), played.VMs[0].To != ""
-			sameProof := said.Proof == played.Proof && (said.After-played.Proved).Abs() <= 2*time.Second
-			if said.Obstacles.Clear() != haven.TriOf(runs) || (runs && !sameProof) {
-				t.Errorf("%s, %s: predicted %+v; played %s after %s, held by %q", name, cause, said, played.Proof, played.Proved, played.Held)
+			predicted, runs := predict(t, s, cause), simulated.VMs[0].To != ""
+			sameProof := predicted.Proof == simulated.Proof && (predicted.After-simulated.Proved).Abs() <= 2*time.Second
+			if predicted.Obstacles.Clear() != haven.TriOf(runs) || (runs && !sameProof) {
+				t.Errorf("%s, %s: predicted %+v; simulated %s after %s, held by %q", name, cause, predicted, simulated.Proof, simulated.Proved, simulated.Held)
 			}
 		}
 	}

@@ -39,15 +39,15 @@ func predict(t *testing.T, s Scene, cause recovery.Cause) (r recovery.Route) {
 	return r
 }
 
-// A play runs the real detector and recovery, so it checks the predictor's shortcuts.
-func TestPlayAgreesWithPrediction(t *testing.T) {
+// A drill runs the real detector and recovery, so it checks the predictor's shortcuts.
+func TestDrillAgreesWithPrediction(t *testing.T) {
 	armed := haven.Watchdog{Bound: 40 * time.Second, Stores: []string{"s"}}
-	dog := ledger.DeclareWatchdog{Host: "c", Boot: "boot-c", State: "s-c", Incarnation: 1, Number: 1, Watchdog: armed}
+	watchdog := ledger.DeclareWatchdog{Host: "c", Boot: "boot-c", State: "s-c", Incarnation: 1, Number: 1, Watchdog: armed}
 	for state, commands := range map[string][]ledger.Command{
 		"BMC only":    nil,
-		"watchdog":    {dog},
-		"disarmed":    {dog, ledger.SetArmed{By: "admin", At: time.Unix(1, 0)}},
-		"maintenance": {dog, ledger.SetMaintenance{Host: "c", On: true, By: "admin", At: time.Unix(1, 0)}},
+		"watchdog":    {watchdog},
+		"disarmed":    {watchdog, ledger.SetArmed{By: "admin", At: time.Unix(1, 0)}},
+		"maintenance": {watchdog, ledger.SetMaintenance{Host: "c", On: true, By: "admin", At: time.Unix(1, 0)}},
 	} {
 		for name, change := range map[string]func(*Scene){
 			"defaults":               func(*Scene) {},
@@ -57,19 +57,19 @@ func TestPlayAgreesWithPrediction(t *testing.T) {
 			"no store":               func(s *Scene) { s.Detector.Stores, s.DisksIdle = 0, 26*time.Second },
 			"no store, disks unseen": func(s *Scene) { s.Detector.Stores = 0 },
 		} {
-			s := scene(t, commands...)
+			s := newScene(t, commands...)
 			if s.Devices[0].BMC = true; len(commands) > 0 {
 				s.WatchdogDeadline = fencing.WatchdogWait(armed.Bound)
 			}
 			change(&s)
 			for _, cause := range recovery.Causes() {
-				played, err := Simulate(t.Context(), s, cause)
+				simulated, err := Simulate(t.Context(), s, cause)
 				if err != nil {
 					t.Fatal(err)
 				}
-				said, runs := predict(t, s, cause), len(played.VMs) == 1 && played.VMs[0].To != ""
-				if said.Obstacles.Clear() != haven.TriOf(runs) || runs && (said.Proof != played.Proof || (said.After-played.Proved).Abs() > 2*time.Second) {
-					t.Errorf("%s, %s, %s: predicted %+v; played %s after %s, held by %q", state, name, cause, said, played.Proof, played.Proved, played.Held)
+				predicted, runs := predict(t, s, cause), len(simulated.VMs) == 1 && simulated.VMs[0].To != ""
+				if predicted.Obstacles.Clear() != haven.TriOf(runs) || runs && (predicted.Proof != simulated.Proof || (predicted.After-simulated.Proved).Abs() > 2*time.Second) {
+					t.Errorf("%s, %s, %s: predicted %+v; simulated %s after %s, held by %q", state, name, cause, predicted, simulated.Proof, simulated.Proved, simulated.Held)
 				}
 			}
 		}
