@@ -149,6 +149,7 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	vm.movedTo(c.Host, c.At)
 	vm.endOutage(c.Host, c.At)
 	s.markLeftoverDefinition(vm, vm.Owner, c.Host)
+	s.markLeftoverOfArrival(vm, c.Host)
 	if c.OtherDisks {
 		vm.LeftoverDefinitionHosts = without(vm.LeftoverDefinitionHosts, vm.LastHost)
 	}
@@ -260,6 +261,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 		vm.ReturnTo = nil
 	}
 	s.markLeftoverDefinition(vm, vm.Owner, o.Target)
+	s.markLeftoverOfArrival(vm, o.Target)
 	vm.Phase, vm.Owner, vm.OwnerBoot, vm.Epoch = PhaseOrdered, o.Target, o.TargetBoot, o.Epoch
 	if vm.Migrating = false; !isRetryHold(vm.Hold) {
 		vm.Hold = haven.Hold{}

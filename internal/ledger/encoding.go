@@ -172,6 +172,8 @@ func decodeAboutVM(e envelope) (Command, error) {
 		return decodeBody[EndLease](e)
 	case "revoke-lease":
 		return decodeBody[RevokeLease](e)
+	case "note-arrival":
+		return decodeBody[NoteArrival](e)
 	case "note-disks":
 		return decodeBody[NoteDisks](e)
 	case "revise-vm":

@@ -37,6 +37,12 @@ func (o Outage) CausedByHost() bool {
 // InOutage reports whether a VM went down while it was meant to run, and has not run since.
 func (vm *VM) InOutage() bool { return len(vm.Outages) > 0 && vm.Outages[len(vm.Outages)-1].To == "" }
 
+// WentDownMigrating reports whether a VM has not run since it went down during a migration. It may then have run on
+// the target unseen, so its last host's definition cannot rule out a change of its disks (P10).
+func (vm *VM) WentDownMigrating() bool {
+	return vm.InOutage() && vm.Outages[len(vm.Outages)-1].Migrating
+}
+
 // beginOutage records that a VM which ran is about to be freed.
 func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
 	if s.Level < OutagesLevel || vm.Unprotected || vm.Phase != PhaseOwned {

@@ -13,6 +13,8 @@ type VMRevision struct {
 	Host haven.HostID `json:"host,omitempty"`
 	// Seen is the latest observation of the running VM.
 	Seen SeenDisks `json:"seen,omitzero"`
+	// Arrived is set if Seen is from the target of a migration, which has not become the VM's owner.
+	Arrived bool `json:"arrived,omitempty" level:"7"`
 	// Outdated is set if the definition's disks differ from those in Seen.
 	Outdated bool `json:"outdated,omitempty"`
 	// Superseded is a target's report of an image that is newer than a disk of the definition.
@@ -42,6 +44,14 @@ type NoteDisks struct {
 	Seen SeenDisks  `json:"seen"`
 }
 
+// NoteArrival records that a VM runs on the target of a migration. That host becomes its owner only when all others
+// have confirmed that they do not have it. The VM may switch disks and end before then (P10).
+type NoteArrival struct {
+	VM    haven.VMID  `json:"vm"`
+	Epoch haven.Epoch `json:"epoch"`
+	Seen  SeenDisks   `json:"seen"`
+}
+
 // ReviseVM replaces the definition of a waiting VM with a newer one.
 type ReviseVM struct {
 	VM    haven.VMID  `json:"vm"`
@@ -57,10 +67,12 @@ type ReviseVM struct {
 	HasNewerDisks bool `json:"later,omitempty"`
 }
 
-func (NoteDisks) kind() string { return "note-disks" }
-func (NoteDisks) since() int   { return RevisionLevel }
-func (ReviseVM) kind() string  { return "revise-vm" }
-func (ReviseVM) since() int    { return RevisionLevel }
+func (NoteDisks) kind() string   { return "note-disks" }
+func (NoteDisks) since() int     { return RevisionLevel }
+func (NoteArrival) kind() string { return "note-arrival" }
+func (NoteArrival) since() int   { return ArrivalLevel }
+func (ReviseVM) kind() string    { return "revise-vm" }
+func (ReviseVM) since() int      { return RevisionLevel }
 
 // DisksChanged reports whether an observation is newer than the ledger's, and shows other disks.
 // It may come from the target of an order whose result is not known.
@@ -91,6 +103,38 @@ func (c NoteDisks) apply(s *State, _ Position) error {
 	r := &vm.Revision
 	r.Seen, r.Outdated, r.OldAccepted = c.Seen, c.Seen.Sum != vm.Facts.Source.DiskSum, false
 	return nil
+}
+
+func (c NoteArrival) apply(s *State, _ Position) error {
+	if err := s.checkCurrentBoot(c.Seen.Host, c.Seen.Boot); err != nil {
+		return err
+	}
+	vm := s.VMs[c.VM]
+	switch {
+	case vm == nil:
+		return reject("VM %s is not protected", c.VM)
+	case vm.Epoch != c.Epoch || vm.Phase == PhaseOrdered:
+		return reject("VM %s is %s, epoch %d", c.VM, vm.Phase, vm.Epoch)
+	case vm.Facts.Source.DiskSum == 0 || c.Seen.Sum == 0:
+		return reject("the disks of VM %s are not known", c.VM)
+	case c.Seen.Boot == vm.OwnerBoot:
+		return reject("host %s already owns VM %s", c.Seen.Host, c.VM)
+	case c.Seen.Boot == vm.Revision.Seen.Boot: // NoteDisks records later changes.
+		return nil
+	}
+	s.markLeftoverOfArrival(vm, c.Seen.Host)
+	source := &vm.Facts.Source
+	source.SHA, source.StoredSHA, source.LiveOnly, source.AbandonedSum = "", "", nil, 0
+	vm.Revision = VMRevision{Host: c.Seen.Host, Seen: c.Seen, Arrived: true, Outdated: c.Seen.Sum != source.DiskSum}
+	return nil
+}
+
+// markLeftoverOfArrival records that a VM, which is now on another host, has left a definition on the host of a
+// NoteArrival.
+func (s *State) markLeftoverOfArrival(vm *VM, now haven.HostID) {
+	if vm.Revision.Arrived {
+		s.markLeftoverDefinition(vm, vm.Revision.Seen.Host, now)
+	}
 }
 
 func (c ReviseVM) apply(s *State, _ Position) error {

@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -14,14 +16,16 @@ func sourced(sum haven.DiskSum, uptime time.Duration) ProtectVM {
 }
 
 // withSource is a cluster in which a runs vm1, whose disks had the checksum 1 at uptime 10.
-func withSource() []Command {
+func withSource() []Command { return withSourceAt(RevisionLevel) }
+
+func withSourceAt(level int) []Command {
 	all := []Command{Found{Cluster: "c", Generation: 1, By: "op", At: stamp}}
 	for _, h := range []haven.HostID{"a", "b", "c"} {
 		r := register(h, haven.BootID(h+"1"), haven.StateID("s"+h), 1)
-		r.Level = RevisionLevel
+		r.Level = level
 		all = append(all, r)
 	}
-	return append(all, RaiseLevel{Level: RevisionLevel, At: stamp}, sourced(1, 10))
+	return append(all, RaiseLevel{Level: level, At: stamp}, sourced(1, 10))
 }
 
 func noteDisks(sum haven.DiskSum, uptime time.Duration) NoteDisks {
@@ -74,6 +78,59 @@ func TestOutdatedDefinitions(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) { tryOne(t, tt.before, tt.do, tt.rejected, func(*State) string { return "" }) })
 	}
+}
+
+func arrivalOnB(sum haven.DiskSum) NoteArrival {
+	return NoteArrival{VM: vm1, Epoch: 1, Seen: SeenDisks{Host: "b", Boot: "b1", Uptime: 5, Sum: sum}}
+}
+
+// diedAfterArrival is withSource after a migration to b, these commands and the death of a.
+func diedAfterArrival(cmds ...Command) []Command {
+	arrived := with(withSourceAt(ArrivalLevel), arrivalOnB(1))
+	return with(with(arrived, cmds...), opened("i1", "a", "a1"), note("i1", haven.StepConfirmed), proved("i1", "a", "a1"))
+}
+
+// TestDisksOnTheTargetOfAMigration guards P10 for a VM whose target never became its owner.
+func TestDisksOnTheTargetOfAMigration(t *testing.T) {
+	owned, start := withSourceAt(ArrivalLevel), order(vm1, 2, "c", "c1", not("b", "b1"), not("c", "c1"))
+	changedOnB := NoteDisks{VM: vm1, Seen: SeenDisks{Host: "b", Boot: "b1", Uptime: 6, Sum: 2}}
+	onOwner, oldEpoch := arrivalOnB(2), arrivalOnB(2)
+	onOwner.Seen.Host, onOwner.Seen.Boot, oldEpoch.Epoch = "a", "a1", 0
+	leftOnB := func(vm *VM) bool { return slices.Contains(vm.LeftoverDefinitionHosts, "b") }
+	for _, tt := range []struct {
+		name     string
+		before   []Command
+		do       Command
+		rejected string
+		holds    func(*VM) bool
+	}{
+		{"it arrives with other disks", owned, arrivalOnB(2), "", func(vm *VM) bool { return vm.Revision.BlocksStart() && vm.Owner == "a" }},
+		{"unchanged", diedAfterArrival(), start, "", leftOnB},
+		{"changed there", diedAfterArrival(changedOnB), start, "outdated", nil},
+		{"a repeated arrival undoes no change", diedAfterArrival(changedOnB, arrivalOnB(1)), start, "outdated", nil},
+		{"revised", with(diedAfterArrival(changedOnB), revise(2, "")), start, "", leftOnB},
+		{"the source's heartbeat no longer counts", diedAfterArrival(), noteDisks(2, 20), "not known to have changed", nil},
+		{"it returns to its owner", with(owned, arrivalOnB(2)), sourced(3, 30), "", func(vm *VM) bool { return !vm.Revision.Arrived && !vm.Revision.Outdated }},
+		{"on its owner", owned, onOwner, "already owns", nil},
+		{"in an earlier epoch", owned, oldEpoch, "epoch 1", nil},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			tryOne(t, tt.before, tt.do, tt.rejected, func(s *State) string {
+				if vm := s.VMs[vm1]; tt.holds != nil && !tt.holds(vm) {
+					return fmt.Sprintf("revision %+v, leftover definitions on %v", vm.Revision, vm.LeftoverDefinitionHosts)
+				}
+				return ""
+			})
+		})
+	}
+}
+
+// arrivalHistory is for the corpus: a VM ends on the target of a migration, and restarts on a third host.
+func arrivalHistory() (all []happened) {
+	for i, c := range with(diedAfterArrival(), order(vm1, 2, "c", "c1", not("b", "b1"), not("c", "c1")), report(vm1, 2, "c", "c1", haven.OrderStarted)) {
+		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
+	}
+	return all
 }
 
 // revisionHistory is for the corpus: a VM fails over with the disks that only a heartbeat showed, and

@@ -62,6 +62,11 @@ func FirmwareOrigin(e ledger.EarlierFirmware) string {
 // Migrating flag counts too.
 func (vl *vmLocator) arrivedLive(vm *ledger.VM, host haven.HostID) bool {
 	info, _ := vl.inventories.lastAnswer(host).Find(vm.ID)
+	return isMigratedCopy(vm, info)
+}
+
+// isMigratedCopy reports whether a copy of a VM came by a live migration, and was not booted where it is.
+func isMigratedCopy(vm *ledger.VM, info haven.VMInfo) bool {
 	switch {
 	case vm.Desired != ledger.DesiredRunning:
 		return false

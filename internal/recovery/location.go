@@ -79,6 +79,21 @@ func (vl *vmLocator) otherRunningHost(vm *ledger.VM) haven.HostID {
 	return ""
 }
 
+// migratedTo returns the host that runs a VM's only copy, if a migration has brought it there, or "".
+func (vl *vmLocator) migratedTo(vm *ledger.VM) haven.HostID {
+	at := vl.copies[vm.ID]
+	if len(at) != 1 || vl.in.Hosts[at[0]].Boot == vm.OwnerBoot {
+		return ""
+	}
+	info, _ := vl.reportedInventory(at[0]).Find(vm.ID)
+	mig := vm.OpenMigration()
+	migrated := isMigratedCopy(vm, info) || (mig != nil && mig.To == at[0])
+	if info.State != haven.VMRunning || !migrated {
+		return ""
+	}
+	return at[0]
+}
+
 // absentEverywhere reports whether every host confirms that it does not have a VM that its owner no longer
 // lists. A migration may have taken the definition along.
 func (vl *vmLocator) absentEverywhere(s *ledger.State, vm *ledger.VM) bool {
@@ -133,7 +148,7 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 			if vl.hasStaleCopy(vm) {
 				seen = "no host of the cluster has it now"
 			}
-			vl.giveUpOutside(vm, fmt.Sprintf("it was migrated away from %s, and %s; it may run outside", vm.Owner, seen))
+			vl.giveUpOutside(vm, whyMayRunOutside(vm, fmt.Sprintf("it was migrated away from %s, and %s", vm.Owner, seen)))
 			return
 		}
 		vl.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: vl.now, Detail: "lost in migration: no host has it"})
@@ -269,6 +284,16 @@ func (vl *vmLocator) giveUpIfOutside(s *ledger.State, vm *ledger.VM) bool {
 	if !died || !vm.Migrating || operatorRetried || vl.reachedCluster(s, vm) {
 		return false
 	}
-	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: fmt.Sprintf("it was being migrated away from %s when that host failed, and was seen on no other host of the cluster; it may run outside", vm.Owner), At: vl.now, Restored: true})
+	why := whyMayRunOutside(vm, fmt.Sprintf("it was being migrated away from %s when that host failed, and was seen on no other host of the cluster", vm.Owner))
+	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: why, At: vl.now, Restored: true})
 	return true
+}
+
+// whyMayRunOutside explains why a VM that left its owner is given up. left says how it did, unless the ledger knows
+// where it arrived.
+func whyMayRunOutside(vm *ledger.VM, left string) string {
+	if vm.Revision.Arrived {
+		left = fmt.Sprintf("it was migrated from %s to %s, and no host of the cluster runs it now", vm.Owner, vm.Revision.Seen.Host)
+	}
+	return left + "; it may run outside"
 }

@@ -70,7 +70,7 @@ func New(cfg Config) *Machine {
 	m.incidents = newIncidentHandler(sc, m.inventories, m.fencing, m.responses, m.shutdowns)
 	m.protection = newProtector(sc, m.inventories, m.locations, m.migrations)
 	m.monitor = newVMMonitor(sc, m.inventories, m.locations, m.responses, m.remediations, m.shutdowns)
-	m.revisions = newReviser(sc, m.inventories)
+	m.revisions = newReviser(sc, m.inventories, m.locations)
 	m.restarts = newRestarter(sc, m.inventories, m.revisions, m.locations, m.placement, m.migrations)
 	m.restarts.disks = &diskGuard{stepContext: sc, inventories: m.inventories, writers: m.writers}
 	return m
@@ -104,8 +104,8 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.incidents.advanceAllProved(s)
 	m.protection.dropManaged(s)
 	m.protection.step(s)
-	m.revisions.step(s)
 	m.locations.findCopies(s)
+	m.revisions.step(s)
 	m.writers.step(s)
 	m.claims.step(s)
 	for _, id := range m.vmIDs {

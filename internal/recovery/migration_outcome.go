@@ -210,7 +210,7 @@ func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.En
 		return // The VM went down with its host, and is recovered with the other VMs of that host.
 	}
 	if info.Standing() == haven.StandingMoved && !reachedCluster { // Somebody migrated it elsewhere by hand first.
-		mg.locations.giveUpOutside(vm, fmt.Sprintf("it was migrated away from %s, and was seen on no host of the cluster since; it may run outside", vm.Owner))
+		mg.locations.giveUpOutside(vm, whyMayRunOutside(vm, fmt.Sprintf("it was migrated away from %s, and was seen on no host of the cluster since", vm.Owner)))
 		return
 	}
 	free := ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.From, Boot: mig.FromBoot, At: mg.now, Detail: "lost in migration: no host has it"}

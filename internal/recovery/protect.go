@@ -127,6 +127,8 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 		return false
 	case !info.Persistent && vm.InAnyMigration(): // The migration may have made the VM transient on this host.
 		return false
+	case vm.Revision.Arrived && !canWrite(info): // The VM has run on another host since, so this copy is older.
+		return false
 	case lostLiveChanges(vm, info):
 		return false
 	case vm.Definition.SHA != info.DefinitionSHA, sourceChanged(s, vm, info): // The definition has changed.

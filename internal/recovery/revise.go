@@ -44,6 +44,7 @@ type HostBoot struct {
 type reviser struct {
 	*stepContext
 	inventories *inventoryCache
+	locations   *vmLocator
 
 	results  map[haven.VMID]revisionResult
 	changing map[haven.VMID]bool // VMs whose record the current step changes
@@ -68,8 +69,11 @@ const (
 	revisionsAtOnce = 8
 )
 
-func newReviser(sc *stepContext, inventories *inventoryCache) *reviser {
-	return &reviser{stepContext: sc, inventories: inventories, results: map[haven.VMID]revisionResult{}, changing: map[haven.VMID]bool{}}
+func newReviser(sc *stepContext, inventories *inventoryCache, locations *vmLocator) *reviser {
+	return &reviser{
+		stepContext: sc, inventories: inventories, locations: locations,
+		results: map[haven.VMID]revisionResult{}, changing: map[haven.VMID]bool{},
+	}
 }
 
 // step records changes of disks, and requests newer definitions of freed VMs. It runs before the restarts. It also
@@ -81,6 +85,7 @@ func (rv *reviser) step(s *ledger.State) {
 			continue
 		}
 		rv.noteDisks(vm)
+		rv.noteArrival(s, vm)
 		if vm.Phase == ledger.PhaseFreed && !rv.changing[id] {
 			rv.request(s, vm)
 		}
@@ -96,6 +101,26 @@ func (rv *reviser) noteDisks(vm *ledger.VM) {
 			rv.change(vm, ledger.NoteDisks{VM: vm.ID, Seen: seen})
 			return
 		}
+	}
+}
+
+// noteArrival records with which disks a VM runs on the target of a migration, while that host cannot become its
+// owner. From then on noteDisks follows the VM there.
+func (rv *reviser) noteArrival(s *ledger.State, vm *ledger.VM) {
+	host := rv.locations.migratedTo(vm)
+	if host == "" || s.Level < ledger.ArrivalLevel || vm.Phase == ledger.PhaseOrdered {
+		return
+	}
+	boot := s.Hosts[host].Boot
+	sums := rv.in.DiskSums[HostBoot{host, boot}]
+	seen := ledger.SeenDisks{Host: host, Boot: boot, Uptime: sums.Uptime, Sum: sums.VMs[vm.ID]}
+	aboutToMove := rv.in.Hosts[vm.Owner].Connected && vm.Hold.Reason == ""
+	switch {
+	case seen.Sum == 0, !s.IsLiveBoot(host, boot):
+	case boot == vm.OwnerBoot, boot == vm.Revision.Seen.Boot: // The ledger has it there already.
+	case aboutToMove && seen.Sum == vm.Revision.Seen.Sum: // An ordinary migration needs no entry.
+	default:
+		rv.change(vm, ledger.NoteArrival{VM: vm.ID, Epoch: vm.Epoch, Seen: seen})
 	}
 }
 

@@ -31,16 +31,20 @@ func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	}
 	home := cmp.Or(r.From, r.Host, last.Host)
 	last.Definition, last.Disks, last.Unused = vm.Definition, source.DiskSum, source.Unused
-	last.OwnDefinitionCounts, last.Abandoned = home == c.Host, source.AbandonedSum
+	// A migration without --persistent keeps the target's old definition, and only an owner's is examined for that.
+	unexamined := r.Arrived && home == r.Seen.Host
+	last.OwnDefinitionCounts, last.Abandoned = home == c.Host && !unexamined, source.AbandonedSum
 	if r.Outdated && !r.OldAccepted {
 		last.Disks = r.Seen.Sum
 	}
 	stored := storedOn(in.Hosts[home], vm.ID)
 	edited := source.StoredSHA != "" && stored.DefinitionSHA != source.StoredSHA
-	if stored.DiskSum != 0 && stored.DiskSum != source.AbandonedSum && (edited || vm.Desired == ledger.DesiredStopped) {
+	deliberate := edited || (vm.Desired == ledger.DesiredStopped && !unexamined)
+	if stored.DiskSum != 0 && stored.DiskSum != source.AbandonedSum && deliberate {
 		last.Disks = stored.DiskSum // The ledger is about to get that definition.
 	}
-	last.Confirmed = r.OldAccepted || (!ordered && (last.OwnDefinitionCounts || stored.DiskSum == last.Disks))
+	mayHaveRunUnseen := ordered || vm.WentDownMigrating()
+	last.Confirmed = r.OldAccepted || (!mayHaveRunUnseen && (last.OwnDefinitionCounts || stored.DiskSum == last.Disks))
 	last.SameDisks = last.Disks == source.DiskSum && sameDisks(c.Writes, vm.Facts.Needs.Writes)
 	return last
 }

@@ -31,6 +31,10 @@ func TestLastRunHasTheNewestKnownState(t *testing.T) {
 		"memory copied":           {"b", 1, func(vm *ledger.VM) { vm.Save.Epoch = 1 }, result{1, true, false}},
 		"saved on both hosts":     {"b", 1, func(vm *ledger.VM) { vm.Save.Epoch, vm.LeftoverDefinitionHosts = 1, []haven.HostID{"b"} }, result{1, true, true}},
 		"recorded before level 4": {"b", 1, func(vm *ledger.VM) { vm.Facts.Source.DiskSum = 0 }, result{0, false, true}},
+		"down in a migration":     {"a", 1, func(vm *ledger.VM) { vm.Outages = []ledger.Outage{{Migrating: true}} }, result{1, false, false}},
+		"an old definition on the target of a migration": {"a", 2, func(vm *ledger.VM) {
+			vm.Owner, vm.LastHost, vm.Revision = "b", "b", ledger.VMRevision{Host: "a", Seen: ledger.SeenDisks{Host: "a", Sum: 1}, Arrived: true}
+		}, result{1, false, false}},
 		"an order without a result": {"a", 1, func(vm *ledger.VM) {
 			vm.Phase, vm.Owner, vm.Order = ledger.PhaseFreed, "b", &ledger.OrderRecord{Order: haven.Order{Epoch: 1}}
 		}, result{1, false, true}},

@@ -54,7 +54,8 @@ func diskCheck(vm *ledger.VM, target haven.HostID) *peer.DiskCheck {
 	if source.DiskSum == 0 || vm.Revision.OldAccepted {
 		return nil
 	}
-	return &peer.DiskCheck{Unused: source.Unused, RanFromLocalDefinition: vm.Revision.Seen.Host == target && source.StoredSHA != "" && len(source.LiveOnly) == 0}
+	ranThereLast := vm.Revision.Seen.Host == target && !vm.WentDownMigrating()
+	return &peer.DiskCheck{Unused: source.Unused, RanFromLocalDefinition: ranThereLast && source.StoredSHA != "" && len(source.LiveOnly) == 0}
 }
 
 // ServeForeignImages tells a host which of the overlays that it has found are really other VMs' disks.

@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/hostinfo/usage"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // Timeout bounds one report. It equals the time after which a silent host is suspected, so a lost
@@ -253,10 +254,24 @@ func (rp *Reporter) ReportSoon() {
 }
 
 // ownDiskSums returns this host's disk checksums for a while after they changed. The master then knows of
-// the change even if the host dies before the definition is fetched (P10).
+// the change even if the host dies before the definition is fetched (P10). It also returns them while the
+// host has a VM that it does not own, because the master fetches a definition only from the owner.
 func (rp *Reporter) ownDiskSums() []peer.DiskSums {
-	if !rp.d.Inventory.DisksChangedWithin(10 * time.Second) {
+	sums := rp.d.Inventory.DiskSums(rp.d.Boottime())
+	if !rp.d.Inventory.DisksChangedWithin(10*time.Second) && !rp.anyOwnedElsewhere(sums.VMs) {
 		return nil
 	}
-	return []peer.DiskSums{{Host: rp.d.Host, Boot: rp.d.Boot, DiskSums: rp.d.Inventory.DiskSums(rp.d.Boottime())}}
+	return []peer.DiskSums{{Host: rp.d.Host, Boot: rp.d.Boot, DiskSums: sums}}
+}
+
+// anyOwnedElsewhere reports whether the ledger has one of these VMs on another host, or in another boot.
+func (rp *Reporter) anyOwnedElsewhere(active map[haven.VMID]haven.DiskSum) (found bool) {
+	rp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for id := range active {
+			if vm := s.VMs[id]; vm != nil && vm.OwnerBoot != rp.d.Boot {
+				found = true
+			}
+		}
+	})
+	return found
 }
