@@ -44,8 +44,8 @@ func (a *Agent) newDetect() *detect.Parts {
 	return detect.New(detect.Deps{
 		Boot: a.d.Boot, Config: a.cfg, Disks: a.d.Disks, Echo: a.d.Echo, Helper: a.d.Helper, Host: a.d.Host,
 		Hypervisor: a.d.Hypervisor != nil, Log: a.log, Metrics: a.d.Metrics, Net: a.net, Recordings: a.d.Recordings,
-		Version: a.d.Version,
-		Clock:   a.clock, Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.taskGoroutines,
+		Version: a.d.Version, Ceph: a.d.Ceph,
+		Clock: a.clock, Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.taskGoroutines,
 		Throttle:  a.logThrottle,
 		Consensus: a.consensus, Heartbeats: a.heartbeat, Hosts: a.members, Notices: a.notices, Power: a.power,
 		ViewWatchdog: func() *client.WatchdogView { return a.selffence.ViewWatchdog() },

@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -25,6 +26,7 @@ type fencer struct {
 	offSince       map[haven.HostID]time.Time // since when this master has known that the host is off
 	lastBlink      map[haven.IncidentID]time.Time
 	blinkReported  map[haven.IncidentID]bool
+	watchdogWaits  map[haven.IncidentID]time.Time // since when a watchdog's proof has waited for a power-off
 }
 
 func newFencer(sc *stepContext) *fencer {
@@ -38,6 +40,7 @@ func newFencer(sc *stepContext) *fencer {
 		offSince:       map[haven.HostID]time.Time{},
 		lastBlink:      map[haven.IncidentID]time.Time{},
 		blinkReported:  map[haven.IncidentID]bool{},
+		watchdogWaits:  map[haven.IncidentID]time.Time{},
 	}
 }
 
@@ -65,13 +68,7 @@ type backoff struct {
 
 // fence proposes a new attempt to power a failed host off. If something forbids that, it records the hold instead.
 func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
-	hold := fc.fenceHold(s, h, in, view)
-	if hold.Reason == "" {
-		hold = fc.dumpHold(h, in, view)
-	}
-	if hold.Reason == "" {
-		hold = fc.bmcHold(s, in, view)
-	}
+	hold := fc.powerOffHold(s, h, in, view)
 	if fc.leftToCut(s, h, in, view, hold) {
 		return
 	}
@@ -102,6 +99,17 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 	}, ManualRelease: fc.cfg.Hosts[h.ID].ManualRelease})
 	fc.notice(Notice{Kind: "fencing", Alarm: true, Host: h.ID, Incident: in.ID, DedupKey: fmt.Sprint(in.NextAttempt()), Text: plain.WithSubject(h.ID, "fencing started: "+view.Explanation)})
 	fc.wake(time.Millisecond)
+}
+
+// powerOffHold returns what forbids or postpones the power-off of a failed host.
+func (fc *fencer) powerOffHold(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
+	if hold := fc.fenceHold(s, h, in, view); hold.Reason != "" {
+		return hold
+	}
+	if hold := fc.dumpHold(h, in, view); hold.Reason != "" {
+		return hold
+	}
+	return fc.bmcHold(s, in, view)
 }
 
 // fenceHold returns what forbids a power command for this host now (P6).
@@ -286,6 +294,7 @@ func (fc *fencer) pruneAttempts(s *ledger.State) {
 			delete(fc.proofs, id)
 		}
 	}
+	maps.DeleteFunc(fc.watchdogWaits, func(id haven.IncidentID, _ time.Time) bool { return !needsProof(s.Incidents[id]) })
 	for id, end := range fc.attemptEnds {
 		in := s.Incidents[id]
 		if in == nil {

@@ -32,15 +32,17 @@ func (ih *incidentHandler) proveByPower(h *ledger.Host, in *ledger.Incident, vie
 
 // proveWithoutDevice records a proof that needs no fence device, and reports whether there is one.
 func (ih *incidentHandler) proveWithoutDevice(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) bool {
-	return ih.proveByWatchdog(h, in, view) || ih.proveByDump(s, h, in, view) || ih.proveByLease(s, h, in, view)
+	return ih.proveByWatchdog(s, h, in, view) || ih.proveByDump(s, h, in, view) || ih.proveByLease(s, h, in, view)
 }
 
-// proveByWatchdog records that the host's watchdog must have reset it, whatever its fence devices
-// report meanwhile: the first proof wins. The host must be silent on every path, because any
-// activity means that the countdown is wrong.
-func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, view HostView) bool {
+// proveByWatchdog records that the host's watchdog must have reset it, unless a power-off is about to give a
+// proof. The host must be silent on every path, because any activity means that the countdown is wrong.
+func (ih *incidentHandler) proveByWatchdog(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) bool {
 	expired := view.WatchdogProof != nil && view.WatchdogProof.Boot == h.Boot && view.WatchdogProof.Host == h.ID
 	if _, proved := ih.fencing.unrecordedProof(in.ID); proved || !expired || !ih.silentEverywhere(h) {
+		return false
+	}
+	if ih.fencing.powerOffGoesFirst(s, h, in, view) {
 		return false
 	}
 	if in.Step == haven.StepSuspected {

@@ -20,6 +20,7 @@ func converged(plan setup.Plan) func(*sim.Scenario) {
 	return func(s *sim.Scenario) {
 		installed(3, plan)(s)
 		s.Ceph = true
+		new(cephProgram).onEveryHost(s)
 	}
 }
 
@@ -41,8 +42,8 @@ func onCeph(t *testing.T, script func(cephSite)) {
 			t.Run(fmt.Sprintf("%s, watchdog %t", role, watchdog), func(t *testing.T) {
 				box := &mailbox{}
 				whenReady(t, func(s *sim.Scenario) {
-					converged(setup.Plan{Watchdog: watchdog})(s)
 					s.Wrap, s.Seed = box.wrap, seeds(1)[0]
+					converged(setup.Plan{Watchdog: watchdog})(s)
 				}, func(d *desk) {
 					if watchdog {
 						d.untilOnlyArmed(d.Hosts()...)
@@ -164,6 +165,47 @@ func TestCephHostFails(t *testing.T) {
 	}
 }
 
+// Ceph's default timers can stall the stores for 46 s. That is the host's own failure, and no outage to wait out.
+func TestLongestCephStallDelaysNoPowerOff(t *testing.T) {
+	whenReady(t, func(s *sim.Scenario) {
+		installed(3, setup.Plan{})(s)
+		new(cephProgram).onEveryHost(s)
+	}, func(d *desk) {
+		d.h.Freeze(true)
+		d.AllStores(sim.StoreHangs)
+		d.Sleep(50 * time.Second)
+		d.AllStores("")
+		d.Recovered(15*time.Second, d.h.N())
+	})
+}
+
+// A host whose port is late after a reboot of the switch gets its two minutes, although Ceph goes on without it.
+func TestCephHostWithLateSwitchPortIsSpared(t *testing.T) {
+	for name, cut := range map[string]func(*desk, *sim.Host, bool){
+		"one switch": (*desk).Silence,
+		"the others lose only Ceph's network": func(d *desk, h *sim.Host, on bool) {
+			d.Store(h, map[bool]sim.StoreFault{true: sim.StoreHangs}[on])
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			whenReady(t, converged(setup.Plan{}), func(d *desk) {
+				d.CompareWithPlainLibvirt()
+				d.Silence(d.h, true)
+				for _, h := range d.allBut(d.h) {
+					cut(d, h, true)
+				}
+				d.Sleep(45 * time.Second)
+				for _, h := range d.allBut(d.h) {
+					cut(d, h, false)
+				}
+				d.Calm(115 * time.Second)
+				d.Silence(d.h, false)
+				d.Calm(time.Minute)
+			})
+		})
+	}
+}
+
 // Each loss and return of a host stalls the storage of the others, which is no dropout of theirs.
 func TestCephStallsMakeNoHostUnstable(t *testing.T) {
 	whenReady(t, converged(setup.Plan{}), func(d *desk) {
@@ -254,8 +296,7 @@ func TestCephSiteSeeds(t *testing.T) {
 			whenReady(t, func(s *sim.Scenario) {
 				converged(plans[seed%3])(s)
 				s.Seed, s.Unsettled, s.Logs = seed, false, true
-				// A hung kernel with a chip that never fires is a documented limit, which a stall makes these sites reach.
-				s.BootTakes, s.Chips = bootTakes, slices.DeleteFunc(drawChips(seed), func(c sim.Chip) bool { return c == sim.NeverFires })
+				s.BootTakes, s.Chips = bootTakes, drawChips(seed)
 				checkStatus(t, s, seed%5 < 2)
 				checkMessages(t, s)
 			}, func(d *desk) {
@@ -279,8 +320,7 @@ func (s site) hostStaysDown() {
 	case 1:
 		h.PowerOff(true)
 	default:
-		s.Note(h, "its kernel hangs")
-		h.Freeze(true)
+		s.hang(h)
 	}
 	s.Sleep(s.between(time.Minute, 12*time.Minute))
 	h.Freeze(false)

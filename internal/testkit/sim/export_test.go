@@ -77,3 +77,9 @@ func (c *Cluster) LeavesWitnessAndHostWithoutStore(failed *Host) bool {
 	left := slices.DeleteFunc(slices.Clone(c.hosts), func(h *Host) bool { return h == failed || h.Witness })
 	return c.s.Witnesses > 0 && len(left) == 1 && !slices.ContainsFunc(c.beatStores(), func(s *store) bool { return s.works(left[0].ID) })
 }
+
+// Chip returns how the host's watchdog device behaves.
+func (h *Host) Chip() Chip { return h.watchdog.chip() }
+
+// Answers reports whether the host has a BMC, and that works.
+func (b *BMC) Answers() bool { return b.answers() }

@@ -91,13 +91,25 @@ func (s site) mainsFail(length time.Duration) {
 
 func (s site) kernelsPanic() { s.oneByOne(s.someHosts(), 30*time.Second, (*sim.Host).Panic) }
 
+// hang hangs a host's kernel. Only its chip or its BMC can then end that boot, and P2 assumes that one of them does
+// (see "A faulty watchdog" in docs/reference/limits.md). So a chip that never fires stays only where Haven can power
+// the host off: it has a BMC, and no earlier fault has brought a safety limit or a wait into force.
+func (s site) hang(h *sim.Host) {
+	canPowerOff := h.BMC.Answers() && s.Count(sim.Fault) == 0
+	if h.Chip() == sim.NeverFires && !canPowerOff {
+		h.ReplaceChip(sim.FiresLate)
+		s.Sleep(time.Second) // It counts from the next feed.
+	}
+	s.Note(h, "its kernel hangs")
+	h.Freeze(true)
+}
+
 // crashLoop has a host panic or hang soon after each of three boots, unless it stays off before that.
 func (s site) crashLoop() {
 	h, hangs := s.anyHost(), s.oneIn(2)
 	for range 3 {
 		if hangs {
-			s.Note(h, "its kernel hangs")
-			h.Freeze(true)
+			s.hang(h)
 		} else {
 			h.Panic()
 		}

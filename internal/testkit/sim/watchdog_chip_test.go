@@ -2,9 +2,11 @@ package sim_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -125,4 +127,42 @@ func TestMasterCountsAgainAfterAnotherMaster(t *testing.T) {
 		once(d.Cluster, 1, h.N())
 		d.Recovered(time.Minute, h.N())
 	})
+}
+
+// A stall of the storage delays the verdict on a hung host past its watchdog's deadline.
+func TestPowerOffGoesBeforeAnOverdueWatchdog(t *testing.T) {
+	for name, tt := range map[string]struct {
+		chip   sim.Chip
+		fail   func(*desk)
+		within time.Duration // from the end of the stall
+		proof  haven.ProofKind
+	}{
+		"its chip never fires": {sim.NeverFires, freezeHost, 12 * time.Second, haven.ProofPowerOff},
+		"its plug is pulled":   {sim.FiresOnTime, unplugHost, 10 * time.Second, haven.ProofWatchdog},
+		"its BMC ignores commands": {sim.FiresOnTime, func(d *desk) {
+			d.SlowBMC(d.h, 0, 0, 0, 100)
+			d.Silence(d.h, true)
+		}, 25 * time.Second, haven.ProofWatchdog},
+	} {
+		t.Run(name, func(t *testing.T) {
+			whenReady(t, func(s *sim.Scenario) {
+				withWatchdogs(3)(s)
+				s.Chips = []sim.Chip{tt.chip}
+			}, func(d *desk) {
+				d.untilOnlyArmed(d.Hosts()...)
+				tt.fail(d)
+				for _, h := range d.allBut(d.h) {
+					d.Store(h, sim.StoreHangs)
+				}
+				d.Sleep(35 * time.Second)
+				for _, h := range d.allBut(d.h) {
+					d.Store(h, "")
+				}
+				d.Recovered(tt.within, d.h.N())
+				if why := proofDetail(d.Cluster, d.h); !strings.HasPrefix(why, string(tt.proof)+": ") {
+					d.Broken("proved by %s, want %s", why, tt.proof)
+				}
+			})
+		})
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/agent/watch/detect/latehosts"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 )
 
 // markAwaited sets Awaited for each host that has not yet returned from an outage that also
@@ -19,6 +20,7 @@ func (lp *Loop) markAwaited(in *detector.Input, now time.Time) {
 	step.NoStore = len(own.Stores) > 0 && !slices.ContainsFunc(own.Stores, func(s detector.StoreView) bool {
 		return !s.Hung && s.OwnBack != haven.No
 	})
+	step.RunsCeph = step.NoStore && lp.d.Ceph.Latest().State != cephhost.NoDaemons
 	// A follower learns from gossip that it has lost the majority, and gossip is too slow to show a short
 	// outage. So losing both the stores and the master's answers also counts. In a two-host cluster a lost
 	// majority alone does not count, because a failure of the master causes that too, until the store votes

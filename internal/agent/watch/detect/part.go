@@ -23,6 +23,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/flight"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/obs"
@@ -33,7 +34,9 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Boot   haven.BootID
+	Boot haven.BootID
+	// may be nil
+	Ceph   *cephhost.Watcher
 	Config *config.Live
 	// nil if this host cannot read the disks of VMs
 	Disks Disks

@@ -16,6 +16,9 @@ const (
 	// minStoreLoss applies instead to an agent that keeps its majority. Clustered storage stalls for a
 	// while when one of its hosts hangs, and that host must be fenced at once.
 	minStoreLoss = 40 * time.Second
+	// minCephLoss replaces it where Ceph runs on the hosts. An OSD that has lost its monitor along with a host needs
+	// up to 40 s to find another, and only then can Ceph mark that host's OSDs down and peer.
+	minCephLoss = time.Minute
 	// noticeDelay is the longest time that an agent needs to notice that it has lost its network or storage. A
 	// host that had already been silent for longer than that failed for another reason.
 	noticeDelay = 30 * time.Second
@@ -32,6 +35,8 @@ type Input struct {
 	// NoMajority is set while this agent cannot reach a majority of the hosts, and NoStore while it can use none
 	// of its heartbeat stores.
 	NoMajority, NoStore bool
+	// RunsCeph is set if this host runs a Ceph monitor or OSD, so that the failure of another host can stall the stores.
+	RunsCeph bool
 	// Blind is set while this agent cannot evaluate other hosts. That time does not count towards Wait.
 	Blind bool
 	// Wait is how long hosts may take to return.
@@ -85,13 +90,20 @@ func (t *Tracker) Step(now time.Duration, in Input) {
 	if t.majority.becameOutage(now, in.NoMajority, minLoss) {
 		t.startWaiting(t.majority.since, in)
 	}
-	least := minStoreLoss
-	if t.majority.counted {
-		least = minLoss
-	}
-	if t.store.becameOutage(now, in.NoStore, least) {
+	if t.store.becameOutage(now, in.NoStore, t.leastStoreLoss(in)) {
 		t.startWaiting(t.store.since, in)
 	}
+}
+
+// leastStoreLoss returns how long a loss of the stores must last to count.
+func (t *Tracker) leastStoreLoss(in Input) time.Duration {
+	switch {
+	case t.majority.counted:
+		return minLoss
+	case in.RunsCeph:
+		return minCephLoss
+	}
+	return minStoreLoss
 }
 
 // startWaiting starts the wait for all hosts that were active when a loss began.
