@@ -59,7 +59,7 @@ func (a *Agent) newSelfFence() *selffence.Guard {
 		Metrics: a.d.Metrics, Reset: a.hyp.Reset, Watchdog: a.d.Watchdog, Gate: a.d.Gate,
 		Evidence: a.ev, Executor: a.executor, Peers: a.peers, Tasks: &a.taskGoroutines, Throttle: a.logThrottle,
 		Consensus: a.consensus, Heartbeats: a.heartbeat, Notices: a.notices,
-		ReportSoon: func() { a.report.ReportSoon() },
+		ReportSoon: func() { a.report.ReportSoon() }, NobodyCouldTakeOver: a.detect.Loop.NobodyCouldTakeOver,
 		// The master's list may lack a VM that has just arrived, and the start guard's one that was just protected.
 		Protected:      func() []haven.VMID { return append(a.vms.Definitions.ProtectedIDs(), a.guard.Protected()...) },
 		WhyNoLease:     a.whyNoLease,

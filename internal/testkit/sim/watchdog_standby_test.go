@@ -218,3 +218,58 @@ func TestPatientWatchdogOutlastsSwitchReboot(t *testing.T) {
 		})
 	}
 }
+
+// The last host has no master that could put it on standby.
+func TestLastHostStopsItsWatchdog(t *testing.T) {
+	for _, master := range []bool{false, true} {
+		t.Run(fmt.Sprint("it was the master: ", master), func(t *testing.T) {
+			whenReady(t, withWatchdogs(3), func(d *desk) {
+				d.untilOnlyArmed(d.Hosts()...)
+				d.CompareWithPlainLibvirt()
+				if master {
+					d.h = d.Master()
+				}
+				for _, h := range d.allBut(d.h) {
+					h.PowerOff(true)
+				}
+				d.Until("a stopped watchdog", 15*time.Second, func() bool { return !d.h.WatchdogRuns() })
+				d.outlastsSwitchOutage(time.Minute)
+				for _, h := range d.allBut(d.h) {
+					h.PowerOn()
+				}
+				d.untilOnlyArmed(d.Hosts()...)
+			})
+		})
+	}
+}
+
+// A host that is only cut off from the master still sees the others' heartbeats, and they may need its reset.
+func TestIsolatedHostKeepsItsWatchdog(t *testing.T) {
+	whenReady(t, withWatchdogs(3), func(d *desk) {
+		d.untilOnlyArmed(d.Hosts()...)
+		d.Isolate(d.h, true)
+		d.Sleep(time.Minute)
+		cutAllCables(d.Cluster, d.h, d.h.N())
+	})
+}
+
+// The others have only lost their store, so the host is wrong to think that it is the last. Its heartbeat has
+// withdrawn the deadline that the ledger still holds, so they must not count on a reset (P2).
+func TestMistakenLastHostGivesNoProof(t *testing.T) {
+	whenReady(t, withWatchdogs(3), func(d *desk) {
+		d.untilOnlyArmed(d.Hosts()...)
+		d.Isolate(d.h, true)
+		for _, h := range d.allBut(d.h) {
+			d.Store(h, sim.StoreHangs)
+		}
+		d.Until("a stopped watchdog", 20*time.Second, func() bool { return !d.h.WatchdogRuns() })
+		sim.Kill(d.h.BMC)
+		d.Silence(d.h, true)
+		for _, h := range d.allBut(d.h) {
+			d.Store(h, "")
+		}
+		d.Sleep(3 * time.Minute)
+		stillWaits(d.Cluster, d.h, "watchdog")
+		once(d.Cluster, 1, d.h.N())
+	})
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -40,6 +41,24 @@ func hasStopped(v *storagebeat.View, staleAfter time.Duration) bool {
 	default: // If no other host writes, as when the first hypervisor returns after an outage, only a long silence counts.
 		return !v.Lively && v.Age >= 3*staleAfter
 	}
+}
+
+// NobodyCouldTakeOver reports whether the stores show that all other hypervisors have stopped, so that none could
+// restart this host's VMs.
+func (lp *Loop) NobodyCouldTakeOver() bool {
+	hasGuests := false
+	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		h := s.Hosts[lp.d.Host]
+		hasGuests = h != nil && len(h.Guests) > 0
+	})
+	// A cloud manager may have hosts outside this cluster, and a bystander reads only some heartbeats.
+	if hasGuests || lp.d.Heartbeats.Bystander() {
+		return false
+	}
+	snaps, cfg := lp.d.Heartbeats.Snapshots(), lp.d.Config.Current()
+	return !slices.ContainsFunc(lp.d.Hosts.Hypervisors(), func(id haven.HostID) bool {
+		return id != lp.d.Host && !heartbeatsStopped(snaps, id, cfg)
+	})
 }
 
 // examineHeartbeats adds to a master's result what the heartbeats of troubled hosts show.

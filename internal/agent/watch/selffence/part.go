@@ -45,6 +45,8 @@ type Deps struct {
 	Heartbeats *heartbeat.Stores
 	Notices    *notices.Sender
 
+	// NobodyCouldTakeOver reports whether the stores show that all other hypervisors have stopped.
+	NobodyCouldTakeOver func() bool
 	// ReportSoon triggers an early report to the master. It is called only once all parts exist.
 	ReportSoon func()
 	// Protected returns the protected VMs that may run here. ShutDownOthers shuts all other VMs down, and returns

@@ -94,7 +94,7 @@ type Keeper struct {
 
 	mu      sync.Mutex
 	in      watchdog.Input
-	standby string // why the master wants the device stopped, or empty
+	standby string // why the device is to be stopped for now, or empty; each answer of a master replaces it
 	// mirror names what all stores lie on, if none of them can feed the watchdog.
 	mirror  string
 	ending  bool          // the agent is ending by itself

@@ -33,6 +33,7 @@ func (gd *Guard) superviseWatchdog(ctx context.Context) {
 			return
 		case <-tick.C:
 			k.noteMirrors(gd.d.Heartbeats.Snapshots())
+			gd.standByIfLastHost()
 			since := k.blockedFor()
 			if hangs++; since == 0 {
 				hangs = 0

@@ -1,6 +1,7 @@
 package selffence
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -24,7 +25,7 @@ func (k *Keeper) DisarmPermanently() {
 	}
 }
 
-// StandbyReason returns why the master wants a configured watchdog stopped, or "".
+// StandbyReason returns why a configured watchdog is to be stopped for now, or "".
 func (k *Keeper) StandbyReason() string {
 	if k == nil || k.terms.Load() == nil {
 		return ""
@@ -35,6 +36,20 @@ func (k *Keeper) StandbyReason() string {
 		return "its heartbeat stores are on " + k.mirror
 	}
 	return k.standby
+}
+
+// masterlessAfter is how long no master must have answered before a host decides on its own standby.
+const masterlessAfter = 10 * time.Second
+
+// standByIfLastHost stops the watchdog of a host that has outlived all others, and so has no master to ask for that
+// (P12). As in any standby, a heartbeat first withdraws the deadline, so a wrong decision cannot make a proof false.
+// The device is armed again when a master answers.
+func (gd *Guard) standByIfLastHost() {
+	k := gd.Watchdog
+	masterless := time.Since(gd.d.Evidence.LastAck().At) >= masterlessAfter
+	if masterless && k.Running() && gd.d.NobodyCouldTakeOver() {
+		k.update(func(*watchdog.Input) { k.standby = cmp.Or(k.standby, "no other host could take over") })
+	}
 }
 
 // noteMirrors stops a watchdog that no store can feed. One that an earlier version armed would otherwise reset the host
