@@ -25,7 +25,8 @@ func (h *Host) askAboutPlug(p Plan, c *newCluster, facts *doctor.Facts, r *Resul
 		return c, nil
 	}
 	// The lease is offered even if this host cannot have one, because other hosts may.
-	offer := PlugProofs{Lease: !p.LeaseDecided && !c.hasSetting(config.LeaseKey) && c.config.SupportsLease()}
+	leaseUndecided := !p.LeaseDecided && !c.hasSetting(config.LeaseKey)
+	offer := PlugProofs{Lease: leaseUndecided && c.config.SupportsLease() && !doctor.UsesOnlyBlockStorage(facts)}
 	auto := facts.Watchdog
 	auto.Configured = "auto"
 	if !p.WatchdogDecided && !c.hasSetting("fencing.watchdog") {

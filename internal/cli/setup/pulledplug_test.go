@@ -12,6 +12,11 @@ import (
 func TestInitOffersWhatIsPossibleAndUndecided(t *testing.T) {
 	t.Parallel()
 	const patient = doctor.PatientWatchdog
+	blockStore := func(s *doctor.Collected) { s.Facts[0].Stores = []doctor.Store{{Name: "san", Type: "block"}} }
+	blockStoreAndNFS := func(s *doctor.Collected) {
+		blockStore(s)
+		s.Facts[0].Disks = []doctor.DiskDir{{Mount: doctor.Mount{Point: "/mnt/nfs1", Type: "nfs4"}}}
+	}
 	for name, tt := range map[string]struct {
 		change func(*Plan)
 		found  func(*doctor.Collected)
@@ -25,6 +30,8 @@ func TestInitOffersWhatIsPossibleAndUndecided(t *testing.T) {
 		"--lease=false":       {func(p *Plan) { p.LeaseDecided = true }, nil, PlugProofs{Watchdog: patient}, false},
 		"--set":               {func(p *Plan) { p.Set = []string{"fencing.lease=false"} }, nil, PlugProofs{Watchdog: patient}, false},
 		"no release of locks": {func(p *Plan) { p.Set = []string{"restart.release_nfs_locks=false"} }, virtualHost, PlugProofs{}, false},
+		"a block store":       {func(*Plan) {}, blockStore, PlugProofs{Watchdog: patient}, false},
+		"that and VMs on NFS": {func(*Plan) {}, blockStoreAndNFS, PlugProofs{Lease: true, Watchdog: patient}, true},
 		"no store":            {func(p *Plan) { p.Store = "" }, nil, PlugProofs{}, false},
 		"no terminal":         {func(p *Plan) { p.AskAboutPlug = nil }, nil, PlugProofs{}, false},
 	} {

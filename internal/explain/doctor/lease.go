@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/storagebeat"
 )
 
 // What the storage lease does, as the predicate of a sentence, and what it costs.
@@ -30,6 +31,14 @@ func hasSessions(m Mount) bool {
 	_, version := option(m, "vers=4.1", "vers=4.2")
 	_, tcp := option(m, "proto=tcp", "proto=tcp6")
 	return isNFS(m) && version && tcp
+}
+
+// UsesOnlyBlockStorage reports whether a host has stores, all of them on block devices, and no VM on NFS. A storage
+// lease is of no use at such a site.
+func UsesOnlyBlockStorage(f *Facts) bool {
+	otherStore := slices.ContainsFunc(f.Stores, func(s Store) bool { return s.Type != storagebeat.TypeBlock })
+	vmOnNFS := slices.ContainsFunc(f.Disks, func(d DiskDir) bool { return isNFS(d.Mount) })
+	return len(f.Stores) > 0 && !otherStore && !vmOnNFS
 }
 
 // suitsLease reports whether a host is of the kind that a storage lease is made for. Only its agent knows whether

@@ -108,7 +108,7 @@ func (s *Collected) settingsInLedger() bool {
 
 // ProposePowerLossProof advises a host of a new cluster how to have its VMs restarted if it loses
 // power together with its BMC, best method first. It returns "" if there is nothing to add. No VM is
-// protected yet, so the advice is based on the mounts of the VMs' disks and of the stores.
+// protected yet, so the advice is based on the mounts of the VMs' disks and on the stores.
 func ProposePowerLossProof(f Facts) string {
 	s := &Collected{Facts: []Facts{f}}
 	var mounts []Mount
@@ -140,10 +140,24 @@ func ProposePowerLossProof(f Facts) string {
 	if len(nfs.names) > 0 {
 		ways = append(ways, storageProof(StorageNFS, nfs.names).advice(s.settingsInLedger()))
 	}
+	if pools := poolsOfMappedStores(f.Stores); len(pools) > 0 {
+		ways = append(ways, storageProof(StorageRBD, pools).advice(s.settingsInLedger()))
+	}
 	if f.Watchdog.Configured == "" {
 		ways = append(ways, watchdogAdvice(s, []haven.HostID{f.Host}))
 	}
 	return strings.Join(ways, " Otherwise: ")
+}
+
+// poolsOfMappedStores returns the Ceph pools of the stores on mapped images, which udev names /dev/rbd/POOL/IMAGE.
+func poolsOfMappedStores(stores []Store) (pools []string) {
+	for _, store := range stores {
+		image, mapped := strings.CutPrefix(store.Place, "/dev/rbd/")
+		if pool, _, _ := strings.Cut(image, "/"); mapped && !slices.Contains(pools, pool) {
+			pools = append(pools, pool)
+		}
+	}
+	return pools
 }
 
 func storageProof(kind StorageKind, names []string) proofMethod {
@@ -157,7 +171,7 @@ func storageProof(kind StorageKind, names []string) proofMethod {
 		p.page = "docs/recipes/ceph.md"
 		p.name = "Blocklist a failed host in Ceph" + soon
 		p.setting = device("ceph", "driver: ceph, ceph: {user: haven-fence}", "rbd_pools")
-		p.cost = "every host needs ceph-common and a key that can blocklist clients, and a cut stops all Ceph clients on the failed host"
+		p.cost = "every host needs ceph-common, a key that can blocklist clients and its other addresses in storage_addresses, and a cut stops all Ceph clients on the failed host"
 	case StorageNFS:
 		p.page = "docs/recipes/nfs.md"
 		p.name = "If the NFS server runs Linux, have it deny a failed host" + soon

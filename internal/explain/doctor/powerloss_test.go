@@ -160,6 +160,14 @@ func TestProposalForANewCluster(t *testing.T) {
 	}
 }
 
+func TestBlocklistIsProposedForAStoreInCeph(t *testing.T) {
+	f := Facts{Host: "h1", Config: Config{SettingsInLedger: true}, Stores: []Store{{Type: "block", Place: "/dev/rbd/vms/haven"}}}
+	best, _, _ := strings.Cut(ProposePowerLossProof(f), "Otherwise:")
+	if !strings.Contains(best, `rbd_pools: ["vms"]`) || !strings.Contains(best, "docs/recipes/ceph.md") {
+		t.Errorf("got %q", best)
+	}
+}
+
 func TestFastTimingIsAdvisedOnlyWithSeparateLinks(t *testing.T) {
 	shared, witness := Facts{VMs: &VMManager{}}, Facts{}
 	separate := Facts{VMs: &VMManager{}, Watchdog: Watchdog{SeparateLinks: true}}
