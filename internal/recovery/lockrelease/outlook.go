@@ -56,7 +56,7 @@ func (c Settings) PredictNFS(s *ledger.State, host haven.HostID, point string) P
 	case unsafe != "":
 		return Prediction{
 			Failed: true, UnsafeServer: true, Why: unsafe,
-			Advice: "This is normal for FreeBSD and TrueNAS CORE. To accept the wait, run 'haven config set restart.release_nfs_locks=false'; docs/recipes/nfs.md has the alternatives.",
+			Advice: "This is normal for FreeBSD and TrueNAS CORE. To accept the wait, run 'haven config set restart.release_nfs_locks=false fencing.lease=false'; docs/recipes/nfs.md has the alternatives.",
 		}
 	case m.Problem != "":
 		return Prediction{Failed: true, Why: m.Problem}
