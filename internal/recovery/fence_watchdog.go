@@ -17,7 +17,9 @@ const powerOffHeadStart = 15 * time.Second
 func (fc *fencer) powerOffGoesFirst(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) bool {
 	attempt, pending := in.PendingAttempt()
 	switch {
-	case view.Verdict != haven.VerdictFailed, !view.BMC.On, !view.DevicesAnswer:
+	case view.Verdict != haven.VerdictFailed, !view.DevicesAnswer:
+		return false
+	case !view.BMC.On && !pending: // During an attempt, "off" is about to be confirmed.
 		return false
 	case len(in.Attempts) > 1, len(in.Attempts) == 1 && !pending: // The device has had its try.
 		return false

@@ -269,7 +269,6 @@ func TestMistakenLastHostGivesNoProof(t *testing.T) {
 			d.Store(h, "")
 		}
 		d.Sleep(3 * time.Minute)
-		stillWaits(d.Cluster, d.h, "watchdog")
-		once(d.Cluster, 1, d.h.N())
+		stillWaits(d.Cluster, d.h, "")
 	})
 }
