@@ -1,11 +1,13 @@
 package rollout
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 )
 
@@ -24,6 +26,26 @@ func (r roll) onceCephAllows(since time.Time, next Decision) Decision {
 		return r.pause(fmt.Sprintf("timed out after %s: %s", plain.Duration(max(r.RunTimeout, stallTimeout)), why))
 	}
 	return Decision{Waiting: why, WaitsForCeph: true}
+}
+
+// longestCephStall is how long an incident may last that Ceph's default timers explain.
+const longestCephStall = 90 * time.Second
+
+// isCephStall reports whether an incident is only a short loss of storage at a site with Ceph on its hosts. Every
+// host has one when another stops an OSD together with the leading monitor, because that needs an election.
+func (r roll) isCephStall(in *ledger.Incident) bool {
+	onlyStorage := in.Verdict == haven.VerdictStorageLost && in.Proof == nil && len(in.Stopped) == 0
+	short := cmp.Or(in.ClosedAt, r.f.Now).Sub(in.OpenedAt) < longestCephStall
+	return onlyStorage && short && r.f.cephOnHosts()
+}
+
+func (f *Facts) cephOnHosts() bool {
+	for _, a := range f.Ceph {
+		if a.State != cephhost.NoDaemons {
+			return true
+		}
+	}
+	return false
 }
 
 // lastingCephObstacle returns why Ceph would not let a host stop however long a roll waited, or "".

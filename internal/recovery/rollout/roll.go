@@ -47,6 +47,9 @@ func StepRoll(s *ledger.State, f *Facts) Decision {
 	if why := r.interruption(r.Since); why != "" {
 		return r.pause(why)
 	}
+	if slices.ContainsFunc(s.OpenIncidents(), r.isCephStall) {
+		return Decision{Waiting: "waiting for Ceph to answer again"}
+	}
 	switch r.Step {
 	case ledger.RollPrepare:
 		return r.prepare()
@@ -94,8 +97,8 @@ func (r roll) interruption(since time.Time) string {
 }
 
 // incident describes an incident that is open or began after since, or returns "". It ignores incidents that the
-// roll itself may cause: those of the host that is being updated or rebooted, and of skipped hosts that are still
-// in maintenance.
+// roll itself may cause: those of the host that is being updated or rebooted, those of skipped hosts that are still
+// in maintenance, and short stalls of Ceph.
 func (r roll) incident(since time.Time) string {
 	atWork := slices.Contains([]ledger.RollStep{ledger.RollRun, ledger.RollReboot, ledger.RollReady}, r.Step)
 	var first *ledger.Incident
@@ -104,6 +107,7 @@ func (r roll) incident(since time.Time) string {
 		case in.Host == r.Host && atWork: // The host is being updated or rebooted.
 		case slices.Contains(r.Incomplete, in.Host) && r.OwnsMaintenanceOf(r.s.Hosts[in.Host]): // The host was skipped.
 		case !in.Open() && !in.OpenedAt.After(since): // The incident is old and closed.
+		case r.isCephStall(in):
 		case first == nil || in.ID < first.ID:
 			first = in
 		}

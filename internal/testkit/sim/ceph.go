@@ -39,6 +39,7 @@ type cephNode struct {
 	changed  time.Duration // when answers last changed
 	// upIn is the boot in which the monitors marked the OSD up, or "" if they have marked it down.
 	upIn      haven.BootID
+	stoppedIn haven.BootID  // the boot that stopped its OSD, so that the other OSDs were refused
 	detection time.Duration // how long the others need to have the silent OSD marked down
 }
 
@@ -143,6 +144,8 @@ func (s *ceph) observe(n *cephNode, h *Host, now time.Duration) {
 	}
 	n.answers, n.changed = answers, now
 	switch {
+	case !answers && n.upIn != "" && n.stoppedIn == n.upIn:
+		n.detection, s.electedAt = mapCommit, now+monLeaseTimeout+monElection
 	case !answers:
 		n.detection, s.electedAt = s.drawDetection(), now+monLeaseTimeout+monElection
 	case s.count(func(n *cephNode) bool { return n.answers }) < len(s.nodes):
@@ -197,11 +200,16 @@ func (s *ceph) mark(n *cephNode, upIn haven.BootID, now time.Duration) {
 }
 
 // stopCleanly has a host's OSD ask the monitors to mark it down (osd_fast_shutdown_notify_mon), so that
-// no grace applies.
+// no grace applies. If the leading monitor stops with it, the others must first elect a new one.
 func (s *ceph) stopCleanly(h *Host) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n, now := &s.nodes[h.n], s.c.Now(); n.serves() && s.hasQuorum(now) {
+	leader := slices.IndexFunc(s.nodes, func(n cephNode) bool { return n.answers })
+	switch n, now := &s.nodes[h.n], s.c.Now(); {
+	case !n.serves() || !s.hasQuorum(now):
+	case h.n == leader:
+		n.stoppedIn = n.boot
+	default:
 		s.mark(n, "", now+mapCommit)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/cli"
+	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -59,6 +60,34 @@ func TestRollWaitsForCeph(t *testing.T) {
 			return done
 		})
 		d.wantHome(0)
+	})
+}
+
+// The reboot of the leading monitor's host stalls the storage long enough for incidents of the other hosts.
+func TestRollOutlastsCephsElection(t *testing.T) {
+	whenReady(t, converged(setup.Plan{}), func(d *desk) {
+		d.expect(fullRoll+" --detach", 0)
+		d.poll("the end of the roll", 30*time.Minute, func() (done bool) {
+			d.Ledger(func(s *ledger.State) {
+				if done = s.Rollout.State == ledger.RollDone; s.Rollout.State == ledger.RollPaused {
+					d.Broken("the roll is paused: %s", s.Rollout.Why)
+				}
+			})
+			return done
+		})
+		d.wantHome(0)
+		d.expect("haven incidents", 0, "storage")
+	})
+}
+
+func TestLastingCephStallPausesRoll(t *testing.T) {
+	whenReady(t, converged(setup.Plan{}), func(d *desk) {
+		d.expect(fullRoll+" --detach", 0)
+		d.AllStores(sim.StoreHangs)
+		d.Sleep(time.Minute)
+		d.expect("haven roll status", 0, "running at", "waiting for Ceph to answer again")
+		d.Sleep(time.Minute)
+		d.expect("haven roll status", 0, "paused at", "has an incident")
 	})
 }
 
