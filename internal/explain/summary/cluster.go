@@ -155,9 +155,11 @@ type clusterTrouble struct {
 // storagePause is how long storage that runs on the hosts may need to go on without one. Ceph needs 20 to 50 s.
 const storagePause = time.Minute
 
-// storageMayResume reports whether the storage outage came with the failure of a host, and may still end by itself.
+func (f Facts) hostJustFailed() bool { return f.Now.Sub(f.HostFailedAt) < storagePause }
+
+// storageMayResume reports whether one host may have caused the storage outage, so that it may still end by itself.
 func (f Facts) storageMayResume() bool {
-	return f.Now.Sub(f.HostFailedAt) < storagePause && slices.ContainsFunc(f.Holds, func(h haven.Hold) bool {
+	return (f.hostJustFailed() || f.CephOnHosts) && slices.ContainsFunc(f.Holds, func(h haven.Hold) bool {
 		return h.Reason == haven.HoldStorageOutage && f.Now.Sub(h.Since) < storagePause
 	})
 }
@@ -167,8 +169,12 @@ func (f Facts) clusterHold(reason string) clusterTrouble {
 	switch reason {
 	case haven.HoldStorageOutage:
 		if f.storageMayResume() {
+			happened := "The heartbeat stores stopped answering%s, perhaps because one host has lost its storage network."
+			if f.hostJustFailed() {
+				happened = "The heartbeat stores stopped answering%s, at about the time that a host failed."
+			}
 			return clusterTrouble{
-				"Shared storage has paused", "The heartbeat stores stopped answering%s, at about the time that a host failed.",
+				"Shared storage has paused", happened,
 				"VMs with disks on that storage may hang or pause. " + unfenced,
 				waitFor("storage that runs on the hosts, such as Ceph, needs up to a minute to go on without one."),
 			}

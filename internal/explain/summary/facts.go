@@ -46,6 +46,8 @@ type Facts struct {
 	Failures func(haven.HostID) int
 	// HostFailedAt is when a host last fell silent or went down.
 	HostFailedAt time.Time
+	// CephOnHosts is set if a host runs Ceph's daemons, so that its loss of a link can stall the stores of all.
+	CephOnHosts bool
 	// Unmounted are the mount points that hosts need and lack. Without a master, only this host's are known.
 	Unmounted []Unmounted
 	// LocalHost is needed only without a master.

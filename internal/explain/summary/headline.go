@@ -41,6 +41,8 @@ func (f Facts) Headline(st client.Status) string {
 		return fmt.Sprintf("Recovery is disarmed by %s: nothing will be fenced or started.", st.DisarmedBy)
 	case len(live) > 0 && slices.ContainsFunc(f.Unmounted, f.pausesFailover):
 		return live[0].Title + "; failover is paused."
+	case len(st.Holds) > 0 && st.Holds[0].Reason == haven.HoldStorageOutage && f.storageMayResume():
+		return "Failover is paused until the shared storage answers again."
 	case len(st.Holds) > 0:
 		return fmt.Sprintf("Failover is paused: %s.", plain.HoldTitle(st.Holds[0].Reason))
 	case len(live) > 0 && live[0].Of == OfPlanned:

@@ -89,8 +89,12 @@ func TestCephDependsOnTheHosts(t *testing.T) {
 			d.wantStall(time.Second/2, peered)
 		},
 		"a clean stop needs no grace": func(d *desk) {
-			d.h.Halt()
+			d.Hosts()[1].Halt()
 			d.wantStall(time.Second, peered)
+		},
+		"that of the leading monitor needs an election": func(d *desk) {
+			d.Hosts()[0].Halt()
+			d.wantStall(15*time.Second, 15*time.Second+peered)
 		},
 		"a short loss of the network ends with it": func(d *desk) {
 			d.Store(d.h, sim.StoreHangs)
@@ -250,6 +254,8 @@ func TestCephHostLosesOneNetwork(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onCeph(t, func(s cephSite) {
 				network.cut(s.desk)
+				s.Calm(18 * time.Second)
+				s.expect("haven status", 0, "!Shared storage is down", "!paused: shared storage", "!repair the storage server")
 				s.Calm(5 * time.Minute)
 				s.expect("haven status", 0, network.status, "!storage is down")
 				s.HealAll()

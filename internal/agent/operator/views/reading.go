@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/heartbeat"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/explain/summary"
+	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/natural"
@@ -63,6 +64,7 @@ func (vw *Views) withBuilder(f func(*viewBuilder)) {
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		r.s, r.facts.Names, r.facts.Actions = s, s.VMName, vw.ActionsRequired(s)
 		r.facts.Work, r.facts.HostFailedAt = vw.plannedWork(s, r.facts.Now), lastHostFailure(s)
+		r.facts.CephOnHosts = len(r.facts.Holds) > 0 && vw.cephOnHosts(s)
 		f(r)
 	})
 }
@@ -85,6 +87,16 @@ func (r *viewBuilder) mismatchedStore(id haven.HostID) string {
 		}
 	}
 	return ""
+}
+
+// cephOnHosts reports whether a host's latest report says that it runs Ceph's daemons.
+func (vw *Views) cephOnHosts(s *ledger.State) bool {
+	for id := range s.Hosts {
+		if vw.d.Planner.CephOn(id).State != cephhost.NoDaemons {
+			return true
+		}
+	}
+	return false
 }
 
 // lastHostFailure returns when the latest incident began in which a host fell silent or went down.
