@@ -13,7 +13,7 @@ import (
 )
 
 // plainTests lists the directories whose tests use none of the private terms, with all below them.
-var plainTests = []string{"detector", "internal/recovery", "vmrestart/libvirt"}
+var plainTests = []string{"detector", "internal/agent", "internal/recovery", "vmrestart/libvirt"}
 
 // privateInTests lists the terms of the source's former vocabulary that have no ordinary use in a test.
 var privateInTests = regexp.MustCompile(`(?i)\b(` +
