@@ -76,7 +76,7 @@ UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants simmut
 SIM_TARGETS     := sim random fixedcases transcript predictions twohosts sites statuses sweeps simrace pairs steps configs minimise days
 LAB_TARGETS     := packages adapters libvirttest scenarios hostlab vmlab startraces chaos database kernels nfsfailover nfsfencing apparmor nfslocks nfsprotocol servers lease ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint idle phases outages hbal migrations
-PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
+PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest converged
 
 .PHONY: $(UNIT_TARGETS) $(SIM_TARGETS) $(LAB_TARGETS) $(MEASURE_TARGETS) $(PACKAGE_TARGETS)
 
@@ -89,7 +89,7 @@ $(PACKAGE_TARGETS): ; @test/real/packages/run.sh $@
 race clusters simrace: compiler
 adapters scenarios hostlab vmlab startraces: packages build
 libvirttest chaos database cephlab scsi openstack footprint idle phases outages migrations: packages
-packagehosts releasetest kernels nfsfencing servers lease: package
+packagehosts releasetest converged kernels nfsfencing servers lease: package
 packagetest installtest ansibletest: packagehosts
 
 # Other targets

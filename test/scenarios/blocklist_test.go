@@ -3,16 +3,11 @@
 package scenarios
 
 import (
-	"bufio"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -128,12 +123,11 @@ func (s cephSite) readmitted(h *lab.Host) {
 	s.ok(err)
 }
 
-// rbdGuest is a guest whose disk is an RBD image, which the test reads through qemu-io.
+// rbdGuest is a guest whose disk is an RBD image.
 type rbdGuest struct {
 	*lab.Guest
-	s   cephSite
-	in  io.Writer
-	out *bufio.Scanner
+	s    cephSite
+	disk *cephtest.Image
 }
 
 // rbdGuest starts a guest on a host, and waits until it writes and is protected.
@@ -151,43 +145,19 @@ func (s cephSite) rbdGuest(h *lab.Host, name string, imageOptions ...string) *rb
 	s.ok(err)
 	s.ok(guest.Start(ctx, h))
 
-	// A reader takes neither the image's lock nor a watch.
-	reader := exec.CommandContext(ctx, "nsenter", "--net="+s.lab.SeatNetns(), "qemu-io", "-r", "-t", "none", "-f", "raw", "rbd:vms/"+name+":rados_osd_op_timeout=60:conf="+s.ceph.Conf())
-	in, err := reader.StdinPipe()
+	disk, err := s.ceph.OpenImage(ctx, "vms/"+name)
 	s.ok(err)
-	out, err := reader.StdoutPipe()
-	s.ok(err)
-	s.ok(reader.Start())
-	s.t.Cleanup(func() { _ = reader.Wait() }) // The context has killed it.
-	g := &rbdGuest{guest, s, in, bufio.NewScanner(out)}
+	s.t.Cleanup(disk.Close)
+	g := &rbdGuest{guest, s, disk}
 	g.waitForWriter(0)
 	s.protected(h, guest)
 	return g
 }
 
-var dumpLine = regexp.MustCompile(`[0-9a-f]{8}:  ((?:[0-9a-f]{2} ){16})`)
-
-// ReadAt reads whole lines of qemu-io's dump, which have 16 bytes.
-func (g *rbdGuest) ReadAt(p []byte, offset int64) (int, error) {
-	if _, err := fmt.Fprintf(g.in, "read -v %d %d\n", offset, len(p)); err != nil {
-		return 0, err
-	}
-	for n := 0; n < len(p); {
-		if !g.out.Scan() || strings.Contains(g.out.Text(), "read failed") {
-			return n, fmt.Errorf("qemu-io cannot read %s: %s", g.Name, g.out.Text())
-		}
-		if m := dumpLine.FindStringSubmatch(g.out.Text()); m != nil {
-			b, _ := hex.DecodeString(strings.ReplaceAll(m[1], " ", ""))
-			n += copy(p[n:], b)
-		}
-	}
-	return len(p), nil
-}
-
 // header returns what the guest wrote last, which is zero before its first write.
 func (g *rbdGuest) header() guestos.Header {
 	g.s.t.Helper()
-	h, err := guestos.ReadHeader(g)
+	h, err := guestos.ReadHeader(g.disk)
 	if !errors.Is(err, guestos.ErrNeverWrote) {
 		g.s.ok(err)
 	}

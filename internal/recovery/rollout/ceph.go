@@ -32,7 +32,7 @@ func (r roll) onceCephAllows(since time.Time, next Decision) Decision {
 const longestCephStall = 90 * time.Second
 
 // isCephStall reports whether an incident is only a short loss of storage at a site with Ceph on its hosts. Every
-// host has one when another stops an OSD together with the leading monitor, because that needs an election.
+// host has one when another stops an OSD together with a monitor, because the monitors must first hold an election.
 func (r roll) isCephStall(in *ledger.Incident) bool {
 	onlyStorage := in.Verdict == haven.VerdictStorageLost && in.Proof == nil && len(in.Stopped) == 0
 	short := cmp.Or(in.ClosedAt, r.f.Now).Sub(in.OpenedAt) < longestCephStall

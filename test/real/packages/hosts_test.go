@@ -8,13 +8,11 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -155,7 +153,7 @@ func (s *site) serveCommand(listener *net.UnixListener) {
 	}
 	names := words[1:2]
 	if words[1] == "all" {
-		names = slices.Sorted(maps.Keys(s.hosts))
+		names = s.names()
 	}
 	var answer strings.Builder
 	for _, name := range names {

@@ -3,7 +3,6 @@
 package packages
 
 import (
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -234,7 +233,7 @@ const scp = `scp() {
 // TestInstallByFile does what the page says about a cluster that is configured by file.
 func TestInstallByFile(t *testing.T) {
 	s, desk := newSite(t, 3), t.TempDir()
-	names := slices.Sorted(maps.Keys(s.hosts))
+	names := s.names()
 	for name, m := range s.hosts {
 		mustRun(t, "ln", "-s", m.root, filepath.Join(desk, name))
 	}

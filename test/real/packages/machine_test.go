@@ -9,6 +9,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/haven-ha/haven/test/lab/labdog"
 )
 
 // What make packagetest gives.
@@ -36,7 +39,8 @@ type machine struct {
 	pid  int // of its systemd; 0 while it is off
 	host *exec.Cmd
 
-	chassis chassis
+	chassis  chassis
+	watchdog labdog.Control // empty if it has none
 }
 
 // newMachine lays an empty layer over the Debian. The process must have mounts of its
@@ -146,6 +150,13 @@ func (m *machine) write(path, text string) {
 // boot starts the machine's systemd and waits until it is up.
 func (m *machine) boot() {
 	m.t.Helper()
+	m.startSystemd()
+	m.comes("systemctl is-system-running --wait | grep -E 'running|degraded'")
+}
+
+// startSystemd begins a boot.
+func (m *machine) startSystemd() {
+	m.t.Helper()
 	host := exec.Command("./boot.sh", m.root)
 	host.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := host.Start(); err != nil {
@@ -164,7 +175,6 @@ func (m *machine) boot() {
 			m.t.Fatal("its systemd does not start")
 		}
 	}
-	m.comes("systemctl is-system-running --wait | grep -E 'running|degraded'")
 }
 
 // cleanCgroup removes what the machine's systemd made in its own.
@@ -206,18 +216,34 @@ func (m *machine) running() bool {
 // port names the machine's port on the site's bridge.
 func (m *machine) port() string { return fmt.Sprint("port", m.pid) }
 
+// storagePort names its port on the storage network, which only a site with Ceph has.
+func (m *machine) storagePort() string { return fmt.Sprint("san", m.pid) }
+
+// disconnect takes all of the machine's links down.
+func (m *machine) disconnect() error {
+	for _, port := range []string{m.port(), m.storagePort()} {
+		if _, err := net.InterfaceByName(port); err != nil {
+			continue
+		}
+		if out, err := exec.Command("ip", "link", "set", port, "down").CombinedOutput(); err != nil && m.running() {
+			return fmt.Errorf("disconnect it: %w: %s", err, out)
+		}
+	}
+	return nil
+}
+
 // cutPower kills all of the machine's processes, and returns when they are gone.
 func (m *machine) cutPower() error {
 	// Unacknowledged connections keep its network namespace alive, which would go on answering probes.
-	if out, err := exec.Command("ip", "link", "set", m.port(), "down").CombinedOutput(); err != nil && m.running() {
-		return fmt.Errorf("disconnect it: %w: %s", err, out)
+	if err := m.disconnect(); err != nil {
+		return err
 	}
 	if err := m.host.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
 	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		if !m.running() {
-			return nil
+			return m.stopWatchdog()
 		}
 	}
 	return errors.New("its processes do not end")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/fencing/redfish/redfishtest"
+	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -21,6 +22,7 @@ type chassis struct {
 	bmcReady  time.Time            // zero unless the BMC is booting
 	redfish   *redfishtest.Service // nil while the BMC speaks IPMI
 	noMount   bool                 // it boots without the shared storage
+	hung      bool
 }
 
 // switchPower ends a machine or its POST, or begins a POST. The caller sets the BMC's reading.
@@ -118,6 +120,7 @@ func (s *site) followShutdown(name string) {
 	m := s.hosts[name]
 	_ = m.host.Wait() // Its status is read below.
 	m.pid = 0
+	must.NoError(s.t, m.stopWatchdog())
 	switch m.host.ProcessState.Sys().(syscall.WaitStatus).Signal() {
 	case syscall.SIGHUP:
 		m.beginPOST()

@@ -3,8 +3,10 @@
 set -eu
 . test/common.sh
 
-# A small Debian system in which the packages are installed. A change to host.txt makes a new one.
-PACKAGE_ROOT=${PACKAGE_ROOT:-/var/cache/haven-lab/debian-hosts-$(grep -v '^#' test/real/packages/host.txt | sha256sum | cut -c1-12)}
+# A small Debian system in which the packages are installed. A change to its package lists makes a new one.
+MORE_PACKAGES=
+[ "${1:-}" != converged ] || MORE_PACKAGES=test/real/packages/host-ceph.txt
+PACKAGE_ROOT=${PACKAGE_ROOT:-/var/cache/haven-lab/debian-hosts-$(grep -hv '^#' test/real/packages/host.txt $MORE_PACKAGES | sha256sum | cut -c1-12)}
 
 # The tests get their own namespaces, so that their mounts and interfaces end with them.
 isolated_test() {
@@ -18,7 +20,7 @@ package_test() {
 
 prepare_root() {
 	.ci/install test/real/packages/packages.txt
-	[ -e "$PACKAGE_ROOT" ] || test/real/packages/root.sh "$PACKAGE_ROOT"
+	[ -e "$PACKAGE_ROOT" ] || test/real/packages/root.sh "$PACKAGE_ROOT" $MORE_PACKAGES
 }
 
 case ${1:-} in
@@ -28,9 +30,14 @@ packagehosts) # Prepares the Debian system, a second build of the packages and a
 	packaging/package.sh build/again
 	PACKAGE_VERSION=99.1 packaging/package.sh build/newer
 	;;
-packagetest) package_test -skip 'TestInstall|TestAnsible|TestRelease|TestRoll' ;; # Install, upgrade and remove.
+packagetest) package_test -skip 'TestInstall|TestAnsible|TestRelease|TestRoll|TestConverged' ;; # Install, upgrade and remove.
 installtest) package_test -run TestInstall && package_test -run TestRoll ;;       # Follow the tutorial on two and three hosts; patch them.
 ansibletest) package_test -run TestAnsible ;;                                     # Follow docs/recipes/ansible.md.
+converged) # Follow docs/recipes/ceph.md on three hosts that also run Ceph, and fail them. ONLY=REGEXP selects events.
+	.ci/install test/lab/packages-ceph.txt
+	prepare_root
+	isolated_test -timeout 60m -run '^TestConverged$' -events "${ONLY:-}" | .ci/require-pass TestConverged
+	;;
 hosts) # Three hosts to use by hand, or from SCRIPT. "go test" would not pass the terminal on.
 	is_root || fail "make hosts needs root"
 	[ -z "${SCRIPT:-}" ] || [ -f "$SCRIPT" ] || fail "SCRIPT=$SCRIPT: no such file"

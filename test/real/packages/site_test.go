@@ -3,8 +3,10 @@
 package packages
 
 import (
+	"errors"
 	"fmt"
 	"log"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -51,9 +53,20 @@ type site struct {
 	tutorialCommands []string
 	// power keeps a BMC from cutting the power of a host that runFirmware is booting.
 	power sync.Mutex
+	// converged sites have a storage network for Ceph instead of /mnt/nfs1.
+	converged bool
 }
 
 func newSite(t *testing.T, hosts int) *site {
+	t.Helper()
+	s := newEmptySite(t)
+	for n := 1; n <= hosts; n++ {
+		s.addHost(n)
+	}
+	return s
+}
+
+func newEmptySite(t *testing.T) *site {
 	t.Helper()
 	if *debian == "" {
 		t.Skip("make installtest runs this")
@@ -61,11 +74,11 @@ func newSite(t *testing.T, hosts int) *site {
 	s := &site{t: t, storage: t.TempDir(), hosts: map[string]*machine{}, bmcs: map[string]*ipmitest.BMC{}}
 	mustRun(t, "sh", "-ec", "ip link add lan address 02:00:00:00:00:01 type bridge; ip addr add 10.0.0.1/24 dev lan; ip link set lan up")
 	t.Cleanup(func() { mustRun(t, "ip", "link", "del", "lan") })
-	for n := 1; n <= hosts; n++ {
-		s.addHost(n)
-	}
 	return s
 }
+
+// names returns the hosts' names in order.
+func (s *site) names() []string { return slices.Sorted(maps.Keys(s.hosts)) }
 
 // addHost boots a machine and installs the packages.
 func (s *site) addHost(n int) {
@@ -81,7 +94,11 @@ func (s *site) addBareHost(n int) *machine {
 	t, name := s.t, fmt.Sprintf("kvm-%02d", n)
 	t.Helper()
 	m := newMachine(t, name)
-	s.mountStorage(m)
+	if s.converged {
+		m.addWatchdog()
+	} else {
+		s.mountStorage(m)
+	}
 	m.run("cat >>/etc/libvirt/qemu.conf <<'EOF'" + qemuExceptions + "EOF")
 	m.run(fmt.Sprintf("echo 10.0.0.1%d %s >>/etc/hosts", n, name)) // libvirt looks its name up during a migration.
 	// libvirt refuses to migrate between hosts with the same UUID.
@@ -146,15 +163,22 @@ func (s *site) mountStorage(m *machine) {
 // parkedStorage holds a machine's shared storage while /mnt/nfs1 is to be empty.
 const parkedStorage = "/media"
 
-// powerOn boots a machine and gives it its address.
+// powerOn boots a machine and gives it its addresses. It does not wait for a host with Ceph, whose
+// services need the network.
 func (s *site) powerOn(name string) {
 	s.t.Helper()
 	m, n := s.hosts[name], name[len(name)-1:]
+	m.chassis.hung = false
 	if m.chassis.noMount { // The machine keeps the mounts with which it boots.
 		mustRun(s.t, "mount", "--move", m.path("/mnt/nfs1"), m.path(parkedStorage))
 		defer mustRun(s.t, "mount", "--move", m.path(parkedStorage), m.path("/mnt/nfs1"))
 	}
-	m.boot()
+	if s.converged {
+		m.startSystemd()
+		m.connectStorage(n)
+	} else {
+		m.boot()
+	}
 	port := m.port()
 	mustRun(s.t, "ip", "link", "add", port, "master", "lan", "type", "veth", "peer", "name", "eth0", "address", "02:00:00:00:00:1"+n, "netns", fmt.Sprint(m.pid))
 	mustRun(s.t, "ip", "link", "set", port, "up")
@@ -165,15 +189,15 @@ func (s *site) powerOn(name string) {
 func (s *site) hang(name string) {
 	s.t.Helper()
 	m := s.hosts[name]
+	m.chassis.hung = true
 	groups, err := filepath.Glob(fmt.Sprintf("/sys/fs/cgroup/*/haven-packages-%d/cgroup.freeze", m.host.Process.Pid))
 	groups = append(groups, fmt.Sprintf("/sys/fs/cgroup/haven-packages-%d/cgroup.freeze", m.host.Process.Pid))
 	if err == nil {
-		err = os.WriteFile(groups[0], []byte("1"), 0o644)
+		err = errors.Join(m.disconnect(), os.WriteFile(groups[0], []byte("1"), 0o644))
 	}
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	mustRun(s.t, "ip", "link", "set", m.port(), "down")
 }
 
 // block is a fenced code block of a page.
@@ -232,7 +256,7 @@ func (s *site) follow(page, section string, answers ...string) (outputs []string
 func (s *site) typeOn(name, command string, answers ...string) string {
 	s.t.Helper()
 	m := s.hosts[name]
-	if strings.HasPrefix(command, "haven init") {
+	if strings.HasPrefix(command, "haven init") && !s.converged {
 		answers = append(slices.Clone(answers), "") // Enter accepts the storage lease.
 	}
 	m.write("/root/answers", strings.Join(append(answers, ""), "\n"))
