@@ -51,8 +51,8 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	default:
 		s.Title, s.Happened = fmt.Sprintf(t.title, in.Host), f.describeUnconfirmed(in, h, verdict)
 		a = f.adviceFor(h, verdict, in.Hold)
-		if verdict == haven.VerdictFailed && in.Hold.Reason == "" && recoveredByCut(in) {
-			a = advise(client.SeverityWarning, "Check the power and console of %s. Haven restores its storage access when it is back.", in.Host)
+		if verdict == haven.VerdictFailed && in.Hold.Reason == "" && in.PartialProof != nil {
+			a = cmp.Or(f.afterCut(in), a)
 		}
 		if in.Response != "" && verdictShowsLife(verdict) {
 			t.singular, t.plural = "is still there, and restarts elsewhere if its policy says so", "are still there, and restart elsewhere if their policies say so"
@@ -85,9 +85,16 @@ func (f Facts) awaitsOtherAction(in client.Incident) bool {
 	})
 }
 
-// recoveredByCut reports whether all of an incident's VMs have restarted after a storage cut.
-func recoveredByCut(in client.Incident) bool {
-	return in.PartialProof != nil && len(byFate(in)[fateRestarted]) == len(in.VMs)
+// afterCut returns the advice for a failed host whose VMs a storage cut has freed, unless some of them still wait.
+func (f Facts) afterCut(in client.Incident) advice {
+	groups := byFate(in)
+	switch starting := groups[fateStarting]; {
+	case len(starting)+len(groups[fateRestarted]) < len(in.VMs):
+		return advice{}
+	case len(starting) > 0:
+		return f.forVMHold(starting[0].Hold, in.Host, starting[0].Name)
+	}
+	return advise(client.SeverityWarning, "Check the power and console of %s. Haven restores its storage access when it is back.", in.Host)
 }
 
 // incidentAwaitsAction reports whether an incident, or a VM that it has freed, waits for an action.

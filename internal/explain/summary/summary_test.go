@@ -196,6 +196,10 @@ func TestNoRestartIsPromisedOnceACutHasRecoveredAllVMs(t *testing.T) {
 	if next := f.OfIncident(in).Next; !strings.Contains(next, "Check the power and console of h2") {
 		t.Errorf("with all VMs restarted: %s", next)
 	}
+	in.VMs = append(in.VMs, client.IncidentVM{Name: "mail", Phase: "ordered", Target: "h1", OrderedAt: at(12)})
+	if next := f.OfIncident(in).Next; !strings.Contains(next, "Haven is restarting the VMs") {
+		t.Errorf("with a VM that is starting: %s", next)
+	}
 	in.VMs = append(in.VMs, client.IncidentVM{Name: "db", AwaitsProof: true})
 	if next := f.OfIncident(in).Next; !strings.Contains(next, "then restarts its VMs") {
 		t.Errorf("with a VM that the cut does not cover: %s", next)
