@@ -111,7 +111,7 @@ func (s *spec) prepareHost(h HostInfo) error {
 		"hosts":                     names.String(),
 		"passwd":                    passwd,
 		"group":                     group,
-		"etc-libvirt/qemu.conf":     qemuConfForMachine(),
+		"etc-libvirt/qemu.conf":     qemuConf,
 		"etc-libvirt/libvirtd.conf": fmt.Sprintf(libvirtdConf, h.UUID),
 		"etc-libvirt/libvirt.conf":  "",
 		"etc-libvirt/network.conf":  "",
@@ -195,7 +195,7 @@ func (s *spec) setUpHost(h HostInfo) error {
 		func() error { return bind(s.mount(h.Name), HostStorePath) },
 		func() error { return s.bindSecondStore(h.Name) },
 		func() error { return s.bindDog(h.Name) },
-		func() error { return s.hideKVM(h.Name) },
+		hideKVM,
 		hideStorage,
 		drawBootID,
 	}

@@ -22,6 +22,7 @@ func TestQEMURunsAsOnAStockHost(t *testing.T) {
 		}
 	}
 	expect("ps -o user:20= $qemu", "libvirt-qemu")
+	expect("ls /dev | grep -cx kvm || true", "0")
 	expect("grep Seccomp: /proc/$qemu/status", "Seccomp:\t2")
 	expect("readlink /proc/1/ns/mnt /proc/$qemu/ns/mnt | uniq | wc -l", "2")
 	expect("stat -c '%U %a' "+g.DiskPath(), "libvirt-qemu 600")
