@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -39,8 +40,9 @@ type machine struct {
 	pid  int // of its systemd; 0 while it is off
 	host *exec.Cmd
 
-	chassis  chassis
-	watchdog labdog.Control // empty if it has none
+	chassis       chassis
+	watchdog      labdog.Control // empty if it has none
+	watchdogFired atomic.Bool
 }
 
 // newMachine lays an empty layer over the Debian. The process must have mounts of its

@@ -90,12 +90,13 @@ func (s *site) useRedfish(name string) error {
 	return err
 }
 
-// runFirmware follows each "reboot" and "poweroff", and completes the boots that are due.
+// runFirmware follows each "reboot", "poweroff" and reset by a watchdog, and completes the boots that are due.
 func (s *site) runFirmware() {
 	s.power.Lock()
 	defer s.power.Unlock()
 	due := func(at time.Time) bool { return !at.IsZero() && time.Until(at) <= 0 }
 	for name, m := range s.hosts {
+		s.followWatchdog(name)
 		if m.pid != 0 && !m.running() {
 			s.followShutdown(name)
 		}

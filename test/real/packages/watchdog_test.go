@@ -10,19 +10,18 @@ import (
 	"github.com/haven-ha/haven/test/lab/labdog"
 )
 
-// addWatchdog gives a machine the lab's watchdog as /dev/watchdog. If it expires, the test fails.
+// addWatchdog gives a machine the lab's watchdog as /dev/watchdog.
 func (m *machine) addWatchdog() {
 	t, at := m.t, m.path("/srv")
 	t.Helper()
 	m.write("/etc/tmpfiles.d/watchdog.conf", "L /dev/watchdog - - - - /srv/"+labdog.File+"\n")
 	m.watchdog = labdog.Control(filepath.Join(t.TempDir(), "control"))
-	name := m.run("cat /etc/hostname")
 	served := make(chan error, 1)
 	go func() {
 		served <- labdog.Serve(labdog.Options{
 			Mount: at, Control: string(m.watchdog), Identity: "labdog", Timeout: time.Minute,
 			Limits:  labdog.Limits{Min: time.Second, Max: 10 * time.Minute},
-			Expired: func() { t.Errorf("the watchdog of %s has expired", name) },
+			Expired: func() { m.watchdogFired.Store(true) },
 		})
 	}()
 	must.Retry(t, limit, 20*time.Millisecond, "the watchdog", func() error {
@@ -33,6 +32,19 @@ func (m *machine) addWatchdog() {
 		mustRun(t, "umount", "--force", "--lazy", at)
 		must.NoError(t, <-served)
 	})
+}
+
+// followWatchdog resets a machine whose watchdog has expired. That fails the test unless the machine hangs.
+func (s *site) followWatchdog(name string) {
+	m := s.hosts[name]
+	if !m.watchdogFired.Swap(false) || !m.running() {
+		return
+	}
+	if !m.chassis.hung {
+		s.t.Errorf("the watchdog of %s has expired", name)
+	}
+	must.NoError(s.t, m.cutPower())
+	m.beginPOST()
 }
 
 // stopWatchdog is called when a machine loses its power or reboots.
