@@ -134,7 +134,8 @@
 // A hold becomes an alarm after HoldAlarm (see [Hold.Alarm]), and [Output.Ended] reports why it
 // ended. A host that drops out FlapCount times within FlapWindow is in quarantine until it has been
 // continuously healthy for FlapCalm. It should get no VMs; the quarantine blocks nothing else.
-// A loss of storage is a dropout when it ends, unless it was part of a storage outage.
+// A loss of storage is a dropout when it ends, unless it was part of a storage outage, or began within
+// twice StaleAfter of the host's return to the network.
 //
 // # Profiles
 //

@@ -232,7 +232,8 @@ func (m *Machine) countRounds(s *hostView, newActivity bool) {
 func (m *Machine) commit(v *clusterView, h *Host, out *Output, j *Judgement) {
 	st := m.hosts[h.ID]
 	j.Changed = j.Verdict != st.verdict
-	droppedOut := st.dropsOut(j.Verdict, v.outage.Held())
+	justConnected := st.connectedSince.within(v.now, 2*m.cfg.StaleAfter)
+	droppedOut := st.dropsOut(j.Verdict, v.outage.Held(), justConnected)
 	if j.Changed {
 		st.verdict, st.since = j.Verdict, v.now
 	}
@@ -243,11 +244,13 @@ func (m *Machine) commit(v *clusterView, h *Host, out *Output, j *Judgement) {
 }
 
 // dropsOut reports whether a Step's verdict adds a dropout. A loss of storage counts only when it ends, because
-// it may turn out to be an outage for all hosts, which says nothing about this one.
-func (st *hostState) dropsOut(next haven.Verdict, storageOutage bool) bool {
+// it may turn out to be an outage for all hosts, which says nothing about this one. It does not count for a host that
+// has just connected, whose store may be mounted or mapped later than its agent starts.
+func (st *hostState) dropsOut(next haven.Verdict, storageOutage, justConnected bool) bool {
 	wasHealthy := st.verdict == haven.VerdictHealthy
 	if next == haven.VerdictStorageLost {
-		st.lostOwnStorage = (wasHealthy || st.lostOwnStorage) && !storageOutage
+		hadStorage := wasHealthy && !justConnected
+		st.lostOwnStorage = (hadStorage || st.lostOwnStorage) && !storageOutage
 		return false
 	}
 	lostOwnStorage := st.lostOwnStorage

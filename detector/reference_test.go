@@ -65,6 +65,7 @@ type stepResult struct {
 	idle        bool // its disks were found idle
 	suspect     bool
 	outage      bool // of the storage, for all hosts
+	justAlive   bool // on the network
 }
 
 // hostResult is the reference's result for one host.
@@ -590,7 +591,8 @@ func (d *reference) evaluate(k int, h *Host, due map[haven.HostID]bool) hostResu
 	_, outage := d.storage(r, due)
 	st.steps = append(st.steps, stepResult{
 		now: r.now, raw: out.verdict, newActivity: newActivity, boot: h.Boot, idle: disk == haven.No, suspect: st.suspect, outage: outage,
-		mayLatch: st.suspect && d.trust[k] && h.Configured && !h.Proved && agent != haven.Yes && helper != haven.Yes && disk != haven.Yes,
+		justAlive: alive && r.now-st.aliveAt < 2*c.StaleAfter,
+		mayLatch:  st.suspect && d.trust[k] && h.Configured && !h.Proved && agent != haven.Yes && helper != haven.Yes && disk != haven.Yes,
 	})
 	if out.verdict != haven.VerdictFailed && st.staysFailed() {
 		out.verdict, out.fresh = haven.VerdictFailed, false
@@ -638,7 +640,10 @@ func (st *hostRecord) dropsOutAt(i int) bool {
 	}
 	for back, m := range slices.Backward(st.steps[:i]) {
 		if m.reported != haven.VerdictStorageLost || m.outage {
-			return m.reported == haven.VerdictHealthy && (back < i-1 || isDropout(st.steps[i].reported))
+			if back < i-1 {
+				return m.reported == haven.VerdictHealthy && !st.steps[back+1].justAlive
+			}
+			return m.reported == haven.VerdictHealthy && isDropout(st.steps[i].reported)
 		}
 	}
 	return false

@@ -35,3 +35,29 @@ func TestReturnedHostThatReportsLostStorageDoesNotFlap(t *testing.T) {
 		t.Errorf("it lost its storage: %t, and was healthy again: %t; want only the first", lost, recovered)
 	}
 }
+
+// Each return counts as one dropout, although the host's store appears only after its agent has started.
+func TestLateStoreAfterAReturnIsNoSecondDropout(t *testing.T) {
+	w := testWorld(t, func(*world) {})
+	storeIsLate, lost := false, 0
+	w.editInput = func(in *Input) {
+		for i := range in.Hosts[2].Beats {
+			if storeIsLate {
+				in.Hosts[2].Beats[i].Moving, in.Hosts[2].Beats[i].ChangedAt = haven.No, time.Second
+			}
+		}
+	}
+	for range 2 {
+		w.host("c").group = 1
+		w.pass(10 * time.Second)
+		w.host("c").group, storeIsLate = 0, true
+		if w.pass(10 * time.Second); w.result("c").Verdict == haven.VerdictStorageLost {
+			lost++
+		}
+		storeIsLate = false
+		w.pass(10 * time.Second)
+	}
+	if j := w.result("c"); lost != 2 || j.Verdict != haven.VerdictHealthy || j.Flapping {
+		t.Errorf("it lacked its storage %d times, and is now %s, flapping: %t", lost, j.Verdict, j.Flapping)
+	}
+}
