@@ -43,7 +43,7 @@ func newConvergedSite(t *testing.T) *convergedSite {
 		m.comes("systemctl is-system-running --wait | grep -E 'running|degraded'")
 		m.run("dpkg -i /packages/*.deb")
 	}
-	t.Cleanup(s.showLogs)
+	defer s.showLogs()
 	s.ceph = s.installCeph()
 	for _, name := range s.names() {
 		s.startCephGuest(name)

@@ -20,10 +20,12 @@ import (
 var events = flag.String("events", "", "`regexp` that selects the events of TestConverged")
 
 // TestConverged plays one event after the other on three hosts that also run Ceph. After each,
-// Haven and Ceph must become healthy by themselves, and no VM may have run twice or lost a write.
+// Haven and Ceph must become healthy by themselves, no host may be called unstable, and no VM may
+// have run twice or lost a write.
 func TestConverged(t *testing.T) {
 	selected := must.Value(regexp.Compile(*events))(t)
 	s := newConvergedSite(t)
+	defer s.showLogs() // A cleanup would run after those of the hosts' later boots.
 	played := 0
 	play := func(name string, event func()) {
 		if !selected.MatchString(name) || t.Failed() {
@@ -37,19 +39,25 @@ func TestConverged(t *testing.T) {
 		s.log = nil
 		event()
 		s.awaitHealthy()
+		s.hosts["kvm-01"].run("haven status >/tmp/status; ! grep -i unstable /tmp/status")
 		s.checkJournals(before)
 		t.Logf("%s took %s", name, time.Since(begun).Round(time.Second))
 	}
-	play("lost storage network", s.loseStorageNetwork)
-	play("lost management network", s.loseManagementNetwork)
-	play("roll", s.rollWithSlowRecovery)
-	play("shutdown", s.shutDown)
-	play("blackout", s.blackout)
-	for _, fault := range []string{"unplug", "hang", "off"} {
+	failEach := func(fault string) {
 		for _, role := range []string{"follower", "master", "leading monitor"} {
 			play(fault+" "+role, func() { s.failHost(fault, s.hostWithRole(role)) })
 		}
 	}
+	// A host that drops out three times in ten minutes is rightly called unstable. The events
+	// between the failures restart every agent, which begins that count again.
+	failEach("off")
+	play("roll", s.rollWithSlowRecovery)
+	failEach("unplug")
+	play("shutdown", s.shutDown)
+	failEach("hang")
+	play("blackout", s.blackout)
+	play("lost storage network", s.loseStorageNetwork)
+	play("lost management network", s.loseManagementNetwork)
 	if played == 0 && !t.Failed() {
 		t.Errorf("no event matches %q", *events)
 	}
@@ -126,7 +134,7 @@ func (s *convergedSite) failHost(fault, victim string) {
 	if now := s.bootsAndPowerCommands(others...); now != untouched {
 		t.Errorf("another host was fenced or reset:\n%sbefore:\n%s", now, untouched)
 	}
-	s.neverSaid("(" + strings.Join(others, "|") + ") (is unstable|has failed)")
+	s.neverSaid("(" + strings.Join(others, "|") + ") has failed")
 }
 
 // awaitCephWrite returns the time at which Ceph has accepted the write of a new client.
@@ -175,7 +183,7 @@ func (s *convergedSite) loseLink(port func(*machine) string, network string) {
 	if now := s.bootsAndPowerCommands(s.names()...); now != untouched {
 		s.t.Errorf("a host was fenced or reset:\n%sbefore:\n%s", now, untouched)
 	}
-	s.neverSaid("(" + strings.Join(s.others(victim), "|") + ") (is unstable|has failed)")
+	s.neverSaid("(" + strings.Join(s.others(victim), "|") + ") has failed")
 }
 
 func (s *convergedSite) loseStorageNetwork() { s.loseLink((*machine).storagePort, "storage") }
