@@ -67,6 +67,8 @@ func (s *site) installCeph() *cephtest.Cluster {
 		m.write("/etc/ceph/ceph.conf", cephConf)
 		m.write("/usr/local/bin/rbd", string(mapper))
 		m.run("chmod 644 /etc/ceph/ceph.conf; chmod 755 /usr/local/bin/rbd")
+		// Ceph tells two runs of a daemon apart by their process IDs, which a container repeats at each boot.
+		m.run("echo CEPH_USE_RANDOM_NONCE=true >>/etc/default/ceph")
 	}
 	first.run(createCephKeys)
 	s.copyKeyrings()

@@ -120,6 +120,7 @@ func (s *site) runFirmware() {
 func (s *site) followShutdown(name string) {
 	m := s.hosts[name]
 	_ = m.host.Wait() // Its status is read below.
+	must.NoError(s.t, m.disconnect())
 	m.pid = 0
 	must.NoError(s.t, m.stopWatchdog())
 	switch m.host.ProcessState.Sys().(syscall.WaitStatus).Signal() {
