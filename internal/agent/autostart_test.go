@@ -19,7 +19,7 @@ import (
 
 const autostartVM haven.VMID = "00000000-0000-4000-8000-000000000001"
 
-// hungAutostart is a VM manager that hangs when asked to change an autostart flag.
+// hungAutostart is a libvirt that hangs when asked to change an autostart flag.
 type hungAutostart struct {
 	vms.Hypervisor
 	asked chan struct{}
@@ -32,7 +32,7 @@ func (h hungAutostart) SetAutostart(ctx context.Context, _ haven.VMID, _ bool) e
 	return ctx.Err()
 }
 
-// P8: a host whose VM manager hangs still reports, and is not suspected.
+// P8: a host whose libvirt hangs still reports, and is not suspected.
 func TestReportsContinueWhileTheVMManagerHangs(t *testing.T) {
 	d := newDepsWithHosts(t, 71, 1)
 	w := world.New(func(string) {})
@@ -56,13 +56,13 @@ func TestReportsContinueWhileTheVMManagerHangs(t *testing.T) {
 		seen[rep] = true
 		select {
 		case <-deadline:
-			t.Fatalf("%d reports while the VM manager hangs", len(seen))
+			t.Fatalf("%d reports while libvirt hangs", len(seen))
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
 }
 
-// refusingAutostart is a VM manager that refuses to change an autostart flag.
+// refusingAutostart is a libvirt that refuses to change an autostart flag.
 type refusingAutostart struct {
 	vms.Hypervisor
 	refused chan struct{}

@@ -15,7 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
-// hungCapabilities is a VM manager whose capability query hangs once hung is closed.
+// hungCapabilities is a libvirt whose capability query hangs once hung is closed.
 type hungCapabilities struct {
 	*world.Hypervisor
 	hung chan struct{}
@@ -31,7 +31,7 @@ func (h hungCapabilities) Offers(ctx context.Context) (haven.HostOffers, error) 
 	}
 }
 
-// P5: the capabilities of a hung VM manager are unknown, not missing.
+// P5: the capabilities of a hung libvirt are unknown, not missing.
 func TestCapabilitiesOfHungManagerAreUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		machine := world.New(nil).Add("kvm-01", 1)

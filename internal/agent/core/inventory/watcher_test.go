@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
-// Until its VM manager has answered once, a host accepts no VMs and says why. Reporting 0 MiB would send its
+// Until libvirt has answered once, a host accepts no VMs and says why. Reporting 0 MiB would send its
 // returning VMs to other hosts.
 func TestFreeMemoryIsUnknownBeforeFirstRefresh(t *testing.T) {
 	machine := world.New(func(string) {}).Add("kvm-01", 4096)
