@@ -44,7 +44,7 @@ func hasStopped(v *storagebeat.View, staleAfter time.Duration) bool {
 }
 
 // NobodyCouldTakeOver reports whether the stores show that all other hypervisors have stopped, so that none could
-// restart this host's VMs.
+// restart this host's VMs. A host without a heartbeat on them may be running on other storage.
 func (lp *Loop) NobodyCouldTakeOver() bool {
 	hasGuests := false
 	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -57,7 +57,8 @@ func (lp *Loop) NobodyCouldTakeOver() bool {
 	}
 	snaps, cfg := lp.d.Heartbeats.Snapshots(), lp.d.Config.Current()
 	return !slices.ContainsFunc(lp.d.Hosts.Hypervisors(), func(id haven.HostID) bool {
-		return id != lp.d.Host && !heartbeatsStopped(snaps, id, cfg)
+		hasWritten := slices.ContainsFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Host(id).Agent.Whole })
+		return id != lp.d.Host && (!hasWritten || !heartbeatsStopped(snaps, id, cfg))
 	})
 }
 

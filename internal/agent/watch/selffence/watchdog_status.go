@@ -13,6 +13,7 @@ import (
 
 // superviseWatchdog saves the record and reports problems.
 func (gd *Guard) superviseWatchdog(ctx context.Context) {
+	started := time.Now()
 	k := gd.Watchdog
 	var saved watchdog.Record
 	var version uint64
@@ -33,7 +34,7 @@ func (gd *Guard) superviseWatchdog(ctx context.Context) {
 			return
 		case <-tick.C:
 			k.noteMirrors(gd.d.Heartbeats.Snapshots())
-			gd.standByIfLastHost()
+			gd.standByIfLastHost(started)
 			since := k.blockedFor()
 			if hangs++; since == 0 {
 				hangs = 0

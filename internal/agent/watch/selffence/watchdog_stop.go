@@ -44,9 +44,9 @@ const masterlessAfter = 10 * time.Second
 // standByIfLastHost stops the watchdog of a host that has outlived all others, and so has no master to ask for that
 // (P12). As in any standby, a heartbeat first withdraws the deadline, so a wrong decision cannot make a proof false.
 // The device is armed again when a master answers.
-func (gd *Guard) standByIfLastHost() {
+func (gd *Guard) standByIfLastHost(started time.Time) {
 	k := gd.Watchdog
-	masterless := time.Since(gd.d.Evidence.LastAck().At) >= masterlessAfter
+	masterless := min(time.Since(started), time.Since(gd.d.Evidence.LastAck().At)) >= masterlessAfter
 	if masterless && k.Running() && gd.d.NobodyCouldTakeOver() {
 		k.update(func(*watchdog.Input) { k.standby = cmp.Or(k.standby, "no other host could take over") })
 	}
