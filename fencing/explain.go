@@ -3,6 +3,8 @@ package fencing
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"net/netip"
 	"strings"
 
 	"github.com/haven-ha/haven/internal/plain"
@@ -24,6 +26,20 @@ type KeyError struct {
 }
 
 func (e *KeyError) Error() string { return "its public key does not match the pin: it has " + e.Pin }
+
+// UnlistedAddressError is the error of a storage device on a host that reaches the storage from an address
+// which its settings do not list. A cut of that host would miss the address. It wraps [ErrUnfit].
+type UnlistedAddressError struct {
+	// Source is the host's address, and Server that of the storage.
+	Source, Server netip.Addr
+}
+
+func (e *UnlistedAddressError) Error() string {
+	return fmt.Sprintf("%v: this host reaches the storage at %s from %s, which a cut would miss; list each host's address on that network in its storage_addresses",
+		ErrUnfit, e.Server, e.Source)
+}
+
+func (e *UnlistedAddressError) Unwrap() error { return ErrUnfit }
 
 // PresentedPin returns the pin of the [KeyError] in err, or "" if there is none.
 func PresentedPin(err error) string {

@@ -191,8 +191,7 @@ func (d *Driver) checkSource(ctx context.Context, monitors []netip.AddrPort) err
 	for _, monitor := range monitors {
 		// Without a route there is no connection either, as with IPv6 on a host that has only IPv4.
 		if source, err := d.cfg.Source(ctx, monitor); err == nil && !slices.Contains(d.cfg.Own, source.Unmap().WithZone("")) {
-			return fmt.Errorf("%w: this host reaches the monitor %s from %s, which a blocklist entry for it would miss; list each host's address on that network in its storage_addresses",
-				fencing.ErrUnfit, monitor.Addr(), source)
+			return &fencing.UnlistedAddressError{Source: source.Unmap().WithZone(""), Server: monitor.Addr()}
 		}
 	}
 	return nil

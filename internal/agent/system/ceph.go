@@ -36,6 +36,7 @@ func (r Real) cephDevice(host haven.HostID, name string, d config.Device) (power
 	}
 	return power.Device{
 		Name: name, Key: string(host) + "/" + name, Address: "Ceph blocklist " + name + " of " + string(host), Driver: driver, Storage: true, Session: d.Timeout + 5*time.Second,
+		ChecksAddress: cfg.Source != nil,
 	}, nil
 }
 

@@ -2,6 +2,7 @@ package peer
 
 import (
 	"encoding/json"
+	"net/netip"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -109,6 +110,9 @@ type Report struct {
 	Setup Setup `json:"setup,omitzero"`
 	// Ceph says whether the Ceph daemons on the host may stop. It is zero if there are none, or the agent is too old to look.
 	Ceph cephhost.Answer `json:"ceph,omitzero"`
+	// UnlistedAddresses has, by storage fence device, an address from which the host reaches that storage and
+	// which its settings lack.
+	UnlistedAddresses map[string]netip.Addr `json:"unlisted_addresses,omitempty"`
 	// DataDisk is set while the host's data disk is nearly full or full.
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest checksum of the agent's own copy of the ledger.

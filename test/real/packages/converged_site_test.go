@@ -60,12 +60,23 @@ func newConvergedSite(t *testing.T) *convergedSite {
 	// On a physical host, init also arms the watchdog with the patient timing.
 	first.run("haven config set fencing.watchdog.device=/dev/watchdog fencing.watchdog.timeout=30s fencing.watchdog.silence=450s")
 	first.write("/ceph.yaml", blocks(t, cephPage, "Blocklist a failed host")[0].text)
+	s.mistypeStorageAddress(s.hostWithRole("follower"))
 	s.follow(cephPage, "Blocklist a failed host")
 	s.awaitHealthy()
 	if plan := s.follow(cephPage, "Check it")[2]; !regexp.MustCompile(`vm-03 .*kvm-0[12]`).MatchString(plan) {
 		t.Fatal("the plan for a pulled plug names no new host for vm-03")
 	}
 	return s
+}
+
+// mistypeStorageAddress applies the recipe's settings with a wrong address for a host that is not the master.
+// The device test must name the right address, and the plan must not count on the blocklist.
+func (s *convergedSite) mistypeStorageAddress(host string) {
+	s.t.Helper()
+	first, address := s.hosts["kvm-01"], storageAddress(host)
+	first.run("sed s/" + address + "/10.2.0.99/ /ceph.yaml >/mistyped.yaml; haven config apply --merge -f /mistyped.yaml")
+	s.awaitCommand("kvm-01", "! haven fence test --all >/tmp/test && grep '"+host+" reaches the storage from "+address+"' /tmp/test")
+	first.run("haven plan --fail " + host + " --cause mains-lost >/tmp/plan || true; cat /tmp/plan; grep Confirmed /tmp/plan | grep -v storage-cut")
 }
 
 // vmOf names the VM that runs on a host between the events.

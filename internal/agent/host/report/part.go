@@ -3,6 +3,7 @@ package report
 
 import (
 	"log/slog"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,6 +37,9 @@ import (
 type Deps struct {
 	// DiskFaults returns the disks of local VMs whose requests keep failing.
 	DiskFaults func() []haven.DiskFault
+
+	// UnlistedAddresses returns the addresses of this host that its storage fence devices would miss.
+	UnlistedAddresses func() map[string]netip.Addr
 
 	// Ceph may be nil.
 	Ceph *cephhost.Watcher

@@ -215,6 +215,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep.Unmounted, rep.StaleMounts = mounts.Unmounted, mounts.Stale
 	rep.LostPaths, rep.BrokenJumboPaths = rp.d.Paths.Lost(), rp.d.Paths.BrokenJumboPaths()
 	rep.Setup, rep.Ceph = rp.Setup(), rp.d.Ceph.Latest()
+	rep.UnlistedAddresses = rp.d.UnlistedAddresses()
 	rep.PreviousBoot = rp.previousBoot()
 	rep.DataDisk = rp.d.DataDisk.Problem()
 	switch {

@@ -1,6 +1,7 @@
 package fence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -147,7 +148,7 @@ func (fc *Fencer) Cut(ctx context.Context, m *consensus.Leadership, act recovery
 	}
 	d.Unconfirmed = d.Err != nil && !d.NothingSent
 	if d.Err == nil && !lapsed && !fc.d.Power.StorageTrusted(r.host, r.dev) {
-		d.Err = errNeverOn
+		d.Err = cmp.Or(fc.d.Power.CheckAddress(r.host, r.dev), errNeverOn)
 	}
 }
 

@@ -37,6 +37,8 @@ type Device struct {
 	Verifies bool
 	// Refreshes means that the host must run its driver's Refresh after the master has switched it on.
 	Refreshes bool
+	// ChecksAddress means that its test fails if the testing host reaches the storage from an unlisted address.
+	ChecksAddress bool
 	// Sessions closes the session that the driver keeps between calls; nil if it keeps none.
 	Sessions io.Closer
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -36,6 +37,8 @@ type deviceTest struct {
 	newPin  string
 	at      time.Time // when it ended
 	since   time.Time // when this result first occurred
+	// unlisted is the address from which this agent's host reaches the storage, if its settings lack it.
+	unlisted netip.Addr
 }
 
 // MaxDetail bounds the stored text of an error, in bytes.
@@ -56,6 +59,11 @@ func (d *deviceTests) note(r fencing.TestResult, now time.Time) (is, was deviceT
 	defer d.mu.Unlock()
 	if was, known = d.last[r.Key]; known && was.Failure == is.Failure {
 		is.since = was.since
+	}
+	if e, ok := errors.AsType[*fencing.UnlistedAddressError](r.Err); ok {
+		is.unlisted = e.Source
+	} else if r.Err != nil {
+		is.unlisted = was.unlisted // The test did not get as far as the address.
 	}
 	if d.last == nil {
 		d.last = map[string]deviceTest{}
@@ -78,8 +86,7 @@ func (d *deviceTests) Get(key string) (deviceTest, bool) {
 	return t, ok
 }
 
-// RunTests tests every device periodically while this agent is a voter, so that a new master already knows
-// which devices to trust.
+// RunTests tests devices periodically; see devicesToTest.
 func (pw *Devices) RunTests(ctx context.Context) { config.Follow(ctx, pw.testPolicy, pw.runTester) }
 
 func (pw *Devices) testPolicy() (fencing.TestPolicy, <-chan struct{}) {
@@ -99,18 +106,7 @@ func (pw *Devices) runTester(ctx context.Context, policy fencing.TestPolicy) {
 	slots := make(chan struct{}, refreshAtOnce)
 	t := &fencing.Tester{
 		Policy: policy, Random: rand.Float64, Log: pw.d.Log, Again: pw.Reloaded,
-		Devices: func() []fencing.Device {
-			if !pw.d.Consensus.Election.Votes() {
-				return nil
-			}
-			var all []fencing.Device
-			for _, host := range pw.d.Config.Current().HostIDs() {
-				for _, d := range pw.devicesOf(host) {
-					all = append(all, fencing.Device{Host: host, Key: d.Key, Driver: pw.testQueue.backgroundDriver(pw.Readings.Gate, d)})
-				}
-			}
-			return all
-		},
+		Devices: func() []fencing.Device { return pw.devicesToTest(pw.d.Consensus.Election.Votes()) },
 		Report: func(r fencing.TestResult) {
 			pw.recordTest(ctx, r)
 			if !errors.Is(r.Err, fencing.ErrUnreachable) {
@@ -126,6 +122,23 @@ func (pw *Devices) runTester(ctx context.Context, policy fencing.TestPolicy) {
 	if err := t.Run(ctx); err != nil && ctx.Err() == nil {
 		pw.d.Log.Error("fence device tests have stopped", "error", err)
 	}
+}
+
+// devicesToTest lists every device for a voter, so that a new master already knows which to trust. Another
+// agent tests only those of its own devices that check its address.
+func (pw *Devices) devicesToTest(voter bool) (all []fencing.Device) {
+	hosts := []haven.HostID{pw.d.Host}
+	if voter {
+		hosts = pw.d.Config.Current().HostIDs()
+	}
+	for _, host := range hosts {
+		for _, d := range pw.devicesOf(host) {
+			if voter || d.ChecksAddress {
+				all = append(all, fencing.Device{Host: host, Key: d.Key, Driver: pw.testQueue.backgroundDriver(pw.Readings.Gate, d)})
+			}
+		}
+	}
+	return all
 }
 
 // Retest triggers an early test of all fence devices, because a password may have changed.

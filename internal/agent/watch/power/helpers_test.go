@@ -5,6 +5,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -29,6 +30,6 @@ func newDevices(fences map[haven.HostID][][]Device) (*Devices, *recorder) {
 	r, log, node := &recorder{}, slog.New(slog.DiscardHandler), consensus.New(consensus.Deps{})
 	return New(Deps{
 		Config: config.NewLive(cfg), Fences: fences, Host: "kvm-01", Log: log, Throttle: obs.NewThrottle(),
-		Ledger: ledger.NewStore(), Consensus: node, Notices: notices.New(notices.Deps{Log: log, Notifier: r, Consensus: node}),
+		Evidence: evidence.NewStore(), Ledger: ledger.NewStore(), Consensus: node, Notices: notices.New(notices.Deps{Log: log, Notifier: r, Consensus: node}),
 	}), r
 }

@@ -37,16 +37,20 @@ func (pw *Devices) storageByKey(host haven.HostID, key string) (Device, bool) {
 
 // NoteStorage records a reading that a cut or a readmission has made.
 func (pw *Devices) NoteStorage(host haven.HostID, dev Device, r fencing.Reading) {
-	pw.tests.note(fencing.TestResult{Host: host, Key: dev.Key, Reading: r}, time.Now())
+	missed := pw.CheckAddress(host, dev)
+	pw.tests.note(fencing.TestResult{Host: host, Key: dev.Key, Reading: r, Weak: missed}, time.Now())
 	if r.State == haven.PowerOn {
-		pw.storageTrust.set(dev, pw.LedgerTrust(host), true)
+		pw.storageTrust.set(dev, pw.LedgerTrust(host), missed == nil)
 	}
 }
 
 // checkStorage evaluates the test of a storage device. It fails if a live host is cut off without
 // a record: somebody did that by hand, a command took effect very late, or the device is wrong.
 func (pw *Devices) checkStorage(dev Device, r *fencing.TestResult) {
-	switch {
+	switch missed := pw.CheckAddress(r.Host, dev); {
+	case missed != nil:
+		r.Weak = missed
+		pw.storageTrust.set(dev, pw.LedgerTrust(r.Host), false)
 	case errors.Is(r.Err, fencing.ErrNoState) && !pw.mayBeCut(r.Host):
 		pw.distrustIfAlive(r.Host, dev) // The host may reach the storage from another address.
 	case r.Err != nil:
@@ -80,6 +84,8 @@ func (pw *Devices) viewStorage(dev Device, known ledger.PowerTrust, now time.Tim
 	}
 	if w.Trusted = pw.storageTrust.get(dev, known); w.Trusted {
 		w.Why = "for the VMs that it covers"
+	} else if w.Power == haven.PowerOn && w.Failed != "" {
+		w.Why = "it fails its test"
 	}
 	w.Advice = storageAdvice(fencing.Failure(w.Failed))
 	return w
