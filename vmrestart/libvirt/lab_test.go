@@ -557,10 +557,15 @@ func TestLabBothHostsListAMigratingVM(t *testing.T) {
 	d1, d2 := startDaemon(t), startDaemon(t)
 	c1, c2 := d1.client("qemu:///session"), d2.client("qemu:///session")
 	ctx := t.Context()
-	id, xml := d1.guest(1)
+	// QEMU skips empty pages. With 32 MiB of other data at 1 MiB/s, the migration lasts until the limit is raised.
+	memory := d1.put("memory", strings.Repeat("x", 32<<20))
+	id, xml := d1.guestWith(1, "", "<memory unit='MiB'>16<", "<memory unit='MiB'>64<", "</domain>",
+		`<commandline xmlns='http://libvirt.org/schemas/domain/qemu/1.0'><arg value='-device'/>
+		<arg value='loader,force-raw=on,addr=0x1000000,file=`+memory+`'/></commandline></domain>`)
 	if err := c1.Start(ctx, id, xml, StartOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	d1.virsh("migrate-setspeed", "vm1", "1")
 	source := qemuPIDs(t, id)[0]
 	t.Cleanup(func() {
 		_ = c1.Destroy(context.WithoutCancel(ctx), id)
@@ -608,14 +613,13 @@ func TestLabBothHostsListAMigratingVM(t *testing.T) {
 		}
 	}
 	awaitState(c2, haven.VMIncoming, "migration") // no longer "starting-up"
-	// The receiver is stopped, so that the migration stalls.
-	for _, pid := range qemuPIDs(t, id) {
-		if pid != source {
-			_ = syscall.Kill(pid, syscall.SIGSTOP)
-			defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }()
+	awaitState(c1, haven.VMMigrating, "booted")
+	// libvirtd asks QEMU about a job only once the transfer has begun.
+	for limit := time.Now().Add(20 * time.Second); !strings.Contains(d1.virsh("domjobinfo", "vm1"), "Data processed"); {
+		if time.Now().After(limit) {
+			t.Fatal("the transfer does not begin")
 		}
 	}
-	awaitState(c1, haven.VMMigrating, "booted")
 	// A sender that hangs makes libvirtd hang on its job: then it is unknown,
 	// and costs one connection.
 	_ = syscall.Kill(source, syscall.SIGSTOP)
@@ -625,9 +629,8 @@ func TestLabBothHostsListAMigratingVM(t *testing.T) {
 			t.Errorf("beside a hanging sender: %+v", vm)
 		}
 	}
-	for _, pid := range qemuPIDs(t, id) {
-		_ = syscall.Kill(pid, syscall.SIGCONT)
-	}
+	_ = syscall.Kill(source, syscall.SIGCONT)
+	d1.virsh("migrate-setspeed", "vm1", "1000")
 	select {
 	case err := <-done:
 		if err != nil {
