@@ -14,7 +14,7 @@ func cutMutants() []mutant {
 		},
 		{
 			name: "a storage device that never said on is trusted", promise: "P2", file: "internal/agent/master/fence/storage.go",
-			old: "\t\td.Err = errNeverOn\n", new: "", tests: sim, only: scripts,
+			old: "\t\td.Err = cmp.Or(fc.d.Power.CheckAddress(r.host, r.dev), errNeverOn)\n", new: "\t\t_ = cmp.Or(errNeverOn)\n", tests: sim, only: scripts,
 		},
 		{
 			name: "an old answer that lists a stale copy is taken for the VM", promise: "P7", file: "internal/recovery/cut_stale.go",
