@@ -43,7 +43,11 @@ func TestOthersWork(t *testing.T) {
 		t.Errorf("Nova's definition on its target: %v", err)
 	}
 
-	// Only the writes of Nova's guest show that its host lives.
+	// Only the writes of Nova's guest show that its host lives. The master learns its disks a few seconds after its start.
+	s.eventually(30*time.Second, "the ledger to have the disks of Nova's guest", func() bool {
+		guests := s.ledgerBackup(master).Hosts[haven.HostID(home.Name)].Guests
+		return len(guests) == 1 && guests[0].SHA != ""
+	})
 	s.ok(home.Pause(t.Context(), "haven-helper"))
 	s.ok(home.Pause(t.Context(), "havend"))
 	s.ok(home.CutMgmt())
