@@ -91,6 +91,12 @@ func (c *Conversation) Step(now time.Time, in Input) (Message, bool) {
 	return m, true
 }
 
+// Watch is a step for a time in which no message may be sent. It notes since when each entry has lasted, so that
+// the usual delays do not begin only after that time.
+func (c *Conversation) Watch(now time.Time, st client.Status) {
+	c.observe(now, c.read(now, st), Input{Status: st})
+}
+
 // keepsEndsFor is how long the record of an end is kept. Its time makes the ID of the next message about that subject a new one.
 const keepsEndsFor = 8 * 24 * time.Hour
 

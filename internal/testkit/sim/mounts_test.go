@@ -68,6 +68,24 @@ func TestStatusNamesALateMountWithoutAStore(t *testing.T) {
 	}})
 }
 
+func TestFirstMessageOfALoneHostNamesItsMissingMount(t *testing.T) {
+	var box mailbox
+	run(t, sim.Scenario{Seed: 1, VMs: 3, NFS: true, Wrap: box.wrap, Script: func(c *sim.Cluster) {
+		untilHealthy(c)
+		for _, h := range c.Hosts() {
+			h.PowerOff(true)
+		}
+		c.DelayMounts(c.At(1), true)
+		c.At(1).PowerOn()
+		c.Sleep(5 * time.Minute)
+		box.mu.Lock()
+		defer box.mu.Unlock()
+		if len(box.events) != 1 || !strings.Contains(adviceIn(box.events[0]), "mount /shared") {
+			c.Broken("want one message that asks for the mount, got %+v", box.events)
+		}
+	}})
+}
+
 // expectUnmounted checks that the status leads with a missing mount, and that nothing gives other advice.
 func expectUnmounted(c *sim.Cluster, title, command string) {
 	st, err := c.Status(c.At(3))

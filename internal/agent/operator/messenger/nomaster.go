@@ -43,12 +43,16 @@ func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
 			if a != nil && ms.conclude(now, a, leader) {
 				a = nil
 			}
-		case now.After(quietUntil) && ms.d.Notices.HasBriefTarget() && ms.speaksForItsSide(started):
+		case ms.d.Notices.HasBriefTarget() && ms.speaksForItsSide(started):
 			if a == nil {
 				a = &absence{conversation: messages.New(nil)}
 			}
 			a.masterSince = time.Time{}
-			if st := ms.d.Views.FullStatus(); st.Stale {
+			switch st := ms.d.Views.FullStatus(); {
+			case !st.Stale:
+			case now.Before(quietUntil):
+				a.conversation.Watch(now, st)
+			default:
 				ms.step(now, a, st)
 			}
 		}
