@@ -269,6 +269,7 @@ func (s *hostView) latchFailed(j *Judgement, newActivity bool) {
 	if j.Verdict == haven.VerdictUnreachable {
 		st.wasUnreachable = true
 	}
+	j.MayWrite = s.mayStillWrite()
 }
 
 // onlyLacksEvidence reports whether this Step's verdict differs from failed only because evidence is missing.

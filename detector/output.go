@@ -79,6 +79,9 @@ type Judgement struct {
 	// MayOutlive is set if the ledger has a proof, but a heartbeat of that boot may be newer than the
 	// proof. One that was read late does not contradict the proof, but restarts must wait (P1).
 	MayOutlive bool `json:"may_outlive,omitzero"`
+	// MayWrite is set if the host had the verdict unreachable during this suspicion. It cannot become
+	// failed until its VMs' disks are seen to be idle, even if they show no more writes.
+	MayWrite bool `json:"may_write,omitzero"`
 	// Hold blocks this host's verdict, or the power command that would follow from it.
 	Hold Hold `json:"hold,omitzero"`
 	// Left is the reason that the agent announced when it stopped, until it returns.

@@ -58,6 +58,8 @@ type HostView struct {
 	// Off is set if the power readings confirm that the host is off (P2). After a clean shutdown, that alone does not
 	// make the verdict dead.
 	Off bool
+	// MayWrite is set if its VMs wrote to their disks after it had stopped responding, and have not been seen idle since.
+	MayWrite bool
 	// Connected is set if the agent reports to this master, with the boot and agent state registered in the ledger.
 	Connected bool
 	// Inventory is the VM list of the last report. It is only a hint, because the report may have been delayed.

@@ -288,7 +288,8 @@ func (f *failure) witnessMayBeElected() bool {
 	})
 }
 
-// DisksActive reports whether the host does not report, and the detector sees its VMs write.
+// DisksActive reports whether the host does not report, and the detector sees its VMs write or waits to see them stop.
 func (v HostView) DisksActive() bool {
-	return !v.Connected && slices.ContainsFunc(v.Evidence, func(e haven.Evidence) bool { return e.Kind == haven.EvidenceDisk && e.Value == haven.Yes })
+	writes := slices.ContainsFunc(v.Evidence, func(e haven.Evidence) bool { return e.Kind == haven.EvidenceDisk && e.Value == haven.Yes })
+	return !v.Connected && (writes || v.MayWrite)
 }

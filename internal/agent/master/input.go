@@ -82,7 +82,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidence.HostReport) recovery.HostView {
 	v := recovery.HostView{
 		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: rn.d.Detector.HoldOf(h.Hold), Leave: h.Left,
-		Off: h.PowerOff, Observed: knowledge.Observations{LateHeartbeat: h.MayOutlive},
+		Off: h.PowerOff, MayWrite: h.MayWrite, Observed: knowledge.Observations{LateHeartbeat: h.MayOutlive},
 	}
 	if !h.MayFence() {
 		v.NoFenceReason = "not powered off yet: " + h.NoFence

@@ -34,6 +34,12 @@ func (f Facts) currentVerdictText(id haven.HostID, v haven.Verdict) verdictText 
 		t.next = "Leave %s on, and mount the same storage on all hosts. To compare the IDs, run on each host:"
 		t.command = "haven store check " + plain.ShellQuote(f.mismatchedStore(id))
 	}
+	if v == haven.VerdictUnreachable && !slices.ContainsFunc(f.host(id).Evidence, showsWrites) {
+		t = verdictTextOf(haven.VerdictUnknown)
+		t.title, t.began = "%s is unreachable, and may still be running", "%[1]s stopped responding%[2]s"
+		t.means = "its VMs wrote to their disks after that, and Haven cannot see whether they have stopped"
+		t.next = "Do not treat %s as off. Check its console, its network and havend there. If it hangs, power it off."
+	}
 	if f.IsolatedMaster != "" && (v == haven.VerdictIsolated || v == haven.VerdictPartitioned) {
 		t.title, t.began = "%s and "+string(f.IsolatedMaster)+" cannot reach each other", "%[1]s lost contact with "+string(f.IsolatedMaster)+"%[2]s"
 		t.next, t.command = "Leave both on, and check the management network of %s and of "+string(f.IsolatedMaster)+": cable, switch port, bond and firewall.", ""
@@ -89,6 +95,8 @@ func (t verdictText) happened(id haven.HostID, ago string) string {
 	}
 	return text + "."
 }
+
+func showsWrites(e haven.Evidence) bool { return e.Kind == haven.EvidenceDisk && e.Value == haven.Yes }
 
 func gossips(e haven.Evidence) bool { return e.Kind == haven.EvidenceGossip && e.Value == haven.Yes }
 

@@ -97,3 +97,27 @@ func TestDiskActivity(t *testing.T) {
 		})
 	}
 }
+
+func withFilesAndBlockDevices(s *sim.Scenario) {
+	s.VMs, s.Datastores = 6, []sim.Datastore{{Store: 1}, {Block: true}}
+}
+
+// loseNetworkAndThenFiles leaves a host that was seen to write, and now writes only to block devices, which nobody can check.
+func loseNetworkAndThenFiles(c *sim.Cluster, h *sim.Host) {
+	c.Isolate(h, true)
+	c.Sleep(4 * time.Second)
+	c.BreakDatastore(h, 1, sim.StoreUnmounted)
+	verdict(c, h, 10*time.Second, haven.VerdictUnreachable)
+}
+
+func TestStatusAdmitsThatDisksCannotBeChecked(t *testing.T) {
+	atDesk(t, withFilesAndBlockDevices, func(d *desk) {
+		loseNetworkAndThenFiles(d.Cluster, d.h)
+		d.expect("haven status", 0, "its VMs still write to their disks")
+		d.h.Freeze(true)
+		d.Calm(2 * time.Minute)
+		d.expect("haven status", 0, "cannot see whether they have stopped", "If it hangs, power it off", "!still write|left running")
+		d.h.PowerOff(false)
+		d.Recovered(time.Minute, d.h.N())
+	})
+}

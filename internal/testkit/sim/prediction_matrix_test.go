@@ -155,6 +155,7 @@ func survivorSituations() (all []situation) {
 		}
 	}}, false, haven.Yes)
 	add(condition{name: "no store and block devices", setUp: func(s *sim.Scenario) { s.NoHeartbeats, s.Datastores = true, []sim.Datastore{{Block: true}} }}, false, haven.No)
+	add(condition{"its visible writes have ended", withFilesAndBlockDevices, loseNetworkAndThenFiles}, false, haven.No)
 	add(condition{
 		name: "no survivor has the bridge", setUp: func(s *sim.Scenario) { s.VMs = 6 },
 		fault: onOthers(func(c *sim.Cluster, h *sim.Host) { c.RemoveBridge(h, true) }),
@@ -204,6 +205,7 @@ func TestPredictionMatrix(t *testing.T) {
 		"only the master reaches the BMCs/hung": haven.No,
 		"a voter's Raft disk hangs/hung":        haven.No,
 		"it has a different store/hung":         haven.Yes,
+		"its visible writes have ended/hung":    haven.No,
 	}
 	all := survivorSituations()
 	for _, proof := range matrixProofs() {

@@ -57,6 +57,7 @@ func TestTwoHostPredictions(t *testing.T) {
 		208210063, // A master that had just booted waited for the boot of a host whose helper it had seen running.
 		270104030, // The plan counted an undefined VM that only the failing host kept in the ledger.
 		270104167, // The predictions sampled a store that tears only in the moments in which it worked.
+		271100013, // The predictions missed that the detector still waited for idle disks after the visible writes had ended.
 	}
 	playPredictions(t, seedsAnd(2, failedBefore...), nil, true)
 }
