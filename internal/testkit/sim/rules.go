@@ -97,11 +97,21 @@ func (k *checker) moveKeepsRules(by haven.HostID, cmd ledger.BeginMigration) {
 	}
 	a.Ledger().View(func(s *ledger.State, _ ledger.Position) {
 		for id, vm := range s.VMs {
-			if id != cmd.VM && mine.apart != "" && mine.apart == k.c.rules[id].apart && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && vm.Owner == to {
+			if id != cmd.VM && mine.apart != "" && mine.apart == k.c.rules[id].apart && vm.Owner == to && k.countsOnOwner(vm) {
 				k.broken("RULE", "%s moves to %s, where %s is, and both are kept apart", shortVM(cmd.VM), to, shortVM(id))
 			}
 		}
 	})
+}
+
+// countsOnOwner reports whether the group rules apply to a VM on the host that the ledger names. They do not if the VM
+// has in fact left that host, and stays on record there only until the other hosts have answered.
+func (k *checker) countsOnOwner(vm *ledger.VM) bool {
+	if vm.Phase == ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning {
+		return false
+	}
+	sought := vm.Phase == ledger.PhaseOwned && vm.Hold.Reason == haven.HoldMigrating && !vm.InAnyMigration()
+	return !sought || slices.Contains(k.c.World.RunsOn(vm.ID), vm.Owner)
 }
 
 // mustBeAwaited reports whether Haven is still to start a VM, so that those that start after it
@@ -138,7 +148,7 @@ func (k *checker) orderKeepsRules(by haven.HostID, cmd ledger.CommitOrder) {
 		}
 		for id, vm := range s.VMs {
 			theirs := k.c.rules[id]
-			if id == o.VM || vm.Phase == ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning {
+			if id == o.VM || !k.countsOnOwner(vm) {
 				continue
 			}
 			switch {
