@@ -109,31 +109,47 @@ func (f *failure) byReading() (all []Route) {
 		if f.cause != PowerLost || len(level) == 0 || slices.ContainsFunc(level, unread) {
 			continue
 		}
-		obstacles := slices.Concat(f.unobserved, f.deviceObstacles(level...))
-		if slices.ContainsFunc(level, func(dev Device) bool { return !dev.Identified }) {
-			obstacles = append(obstacles, f.noStore...) // Only a BMC with the host's GUID is believed without a store.
-		}
 		took := level[0].Took
 		read := max(d.SuspectAfter, f.election) + took + max(f.f.Probe, time.Duration(d.OffReadings-1)*(d.OffGap+took))
 		after := max(read, time.Duration(d.OffBeatAge*float64(d.BeatInterval)))
+		obstacles := slices.Concat(f.beforeReportIsStale(after, f.unobserved), f.deviceObstacles(level...))
+		if slices.ContainsFunc(level, func(dev Device) bool { return !dev.Identified }) {
+			obstacles = append(obstacles, f.noStore...) // Only a BMC with the host's GUID is believed without a store.
+		}
 		all = append(all, Route{Proof: haven.ProofPowerOff, After: after, Obstacles: f.beforeHeartbeatIsStale(after, obstacles)})
 	}
 	return all
 }
 
-// beforeHeartbeatIsStale returns the obstacles that apply to a proof that is complete at the given time after the
-// failure. Until the failed host's last heartbeat is stale, it still verifies the store for a lone reader. The reader
-// may have seen that heartbeat up to one interval before or after the failure.
-func (f *failure) beforeHeartbeatIsStale(after time.Duration, all Obstacles) Obstacles {
-	d := &f.f.Detector
-	loneReader := func(o Obstacle) bool { return o.Fault == FaultLoneReader || o.Fault == FaultWitnessMustLead }
-	if after > d.StaleAfter+d.BeatInterval { // The last heartbeat is certainly stale by then.
+// beforeReportIsStale returns the obstacles that apply to a proof that is complete at the given time after the
+// failure. Until the failed host's last report is stale, it shows a lone reader that the storage has failed for both,
+// so that the reader still passes its self-check.
+func (f *failure) beforeReportIsStale(after time.Duration, all Obstacles) Obstacles {
+	reportsOutage := f.m.in.Hosts[f.h.ID].Connected && f.facts.readsNoStore()
+	if !reportsOutage || !f.survives(f.m.in.Self) || f.survivorCounts().readers != 1 {
 		return all
 	}
+	return f.liftedUntilStale(after, all, func(o Obstacle) bool { return o.Hold.Reason == haven.HoldStorageOutage && !o.Pending })
+}
+
+// beforeHeartbeatIsStale is the same for the failed host's last heartbeat, which still verifies the store for a lone reader.
+func (f *failure) beforeHeartbeatIsStale(after time.Duration, all Obstacles) Obstacles {
+	loneReader := func(o Obstacle) bool { return o.Fault == FaultLoneReader || o.Fault == FaultWitnessMustLead }
 	if !slices.ContainsFunc(all, loneReader) || !f.lastHeartbeatVerifiesStore() {
 		return all
 	}
-	all = slices.DeleteFunc(all, loneReader)
+	return f.liftedUntilStale(after, all, loneReader)
+}
+
+// liftedUntilStale removes the obstacles that begin only when the failed host's last report or heartbeat is stale, if
+// the proof may come first. The master may have seen either up to one interval before or after the failure.
+func (f *failure) liftedUntilStale(after time.Duration, all Obstacles, lifted func(Obstacle) bool) Obstacles {
+	d := &f.f.Detector
+	certainlyStale := after > d.StaleAfter+d.BeatInterval
+	if certainlyStale || !slices.ContainsFunc(all, lifted) {
+		return all
+	}
+	all = slices.DeleteFunc(slices.Clone(all), lifted)
 	open := Obstacle{Host: f.h.ID, Hold: haven.Hold{Reason: haven.HoldStorageOutage}, Pending: true}
 	switch {
 	case f.facts.StoreFlaps:

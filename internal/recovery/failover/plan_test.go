@@ -236,9 +236,10 @@ func TestReleaseThatDependsOnTheNextMasterIsUnknown(t *testing.T) {
 	}
 }
 
-// Without a store, the last hypervisor distrusts its own view, but a witness believes its report.
-func TestPowerLossWithoutStoresNeedsTheWitnessAsMaster(t *testing.T) {
-	for master, want := range map[haven.HostID]haven.Tri{"a": haven.Unknown, "b": haven.No, "c": haven.Yes} {
+// Without a store, the last hypervisor distrusts its own view, but a witness believes its report. As the master,
+// that hypervisor also has the failed host's last report, for long enough to read the BMC.
+func TestPowerLossWithoutStoresDependsOnTheMaster(t *testing.T) {
+	for master, want := range map[haven.HostID]haven.Tri{"a": haven.Unknown, "b": haven.Yes, "c": haven.Yes} {
 		c := threeHosts(storeLost("ab"), withHostFacts("c", func(h *recovery.HostFacts) { h.Stores = nil }))
 		c.s.Hosts["c"].Role, c.in.Self = haven.RoleWitness, master
 		after := c.fail("a").Predictions

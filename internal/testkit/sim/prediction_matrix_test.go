@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -17,6 +18,9 @@ import (
 func (tr trial) whatIf() []promise {
 	var w client.WhatIf
 	err := tr.ask("/v1/hosts/"+string(tr.victim.ID)+"/what-if", &w)
+	if err != nil && strings.Contains(err.Error(), "already has an open incident") {
+		return nil // It predicts nothing for such a host.
+	}
 	said := map[haven.VMID]promise{}
 	for _, k := range w.Cases {
 		for _, vm := range k.VMs {
@@ -185,6 +189,11 @@ func survivorSituations() (all []situation) {
 	add(condition{"its watchdog relies on a different store", onlyWatchdog, differentStore}, true, haven.No)
 	add(condition{name: "the master has a different store", fault: func(c *sim.Cluster, _ *sim.Host) { differentStore(c, c.Master()) }}, false, haven.No)
 	add(condition{name: "a survivor has a different store", fault: func(c *sim.Cluster, h *sim.Host) { differentStore(c, otherThan(c, h)) }}, false, haven.No)
+	all = append(all, situation{conditions: []condition{{
+		name:  "the store of two hosts and a witness fails",
+		setUp: func(s *sim.Scenario) { s.Hosts, s.Witnesses, s.VMs, s.Datastores = 2, 1, 4, []sim.Datastore{{}} },
+		fault: func(c *sim.Cluster, _ *sim.Host) { c.AllStores(sim.StoreFails) },
+	}}, how: sim.PowerLoss, restarts: haven.Yes})
 	add(condition{name: "the NFS server runs FreeBSD", setUp: func(s *sim.Scenario) { s.NFS, s.FreeBSD, s.Leases = true, true, 2*time.Minute }}, false, haven.Yes)
 	nfs3 := func(s *sim.Scenario) { s.NFS, s.Leases, s.Config = true, sim.NoLease, sim.WithLockRelease }
 	add(condition{name: "lock_release works", setUp: nfs3}, false, haven.Yes)

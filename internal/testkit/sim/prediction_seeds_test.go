@@ -123,6 +123,7 @@ func TestPredictionSeeds(t *testing.T) {
 		208210134, // The master's outlets read off while its last heartbeat still verifies the store for one survivor.
 		208210166, // The same for a follower, while the master's storage hangs.
 		270104097, // A VM lost its place to another one between two attempts on locked disks.
+		271110008, // A power loss is confirmed while the host's last report still shows that the store is down for both.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }

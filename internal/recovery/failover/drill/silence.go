@@ -36,6 +36,9 @@ func (e *silence) at(after time.Duration) detector.Input {
 	in.Observers, in.Hosts = nil, make([]detector.Host, len(e.s.Evidence.Hosts))
 	for _, o := range e.s.Evidence.Observers {
 		if o.Host == e.s.Host {
+			if e.s.Election == 0 { // The master keeps the host's last report, which counts until it is stale.
+				in.Observers = append(in.Observers, o)
+			}
 			continue
 		}
 		o.At += after
