@@ -81,7 +81,7 @@ type Route struct {
 	After     time.Duration
 	Obstacles Obstacles
 	// LeavesLocks means that the VMs would have to wait for the host's storage locks to expire. Haven releases locks
-	// only for a host that is confirmed off.
+	// only for a host that is confirmed off, and only while the master passes its self-check.
 	LeavesLocks bool
 }
 

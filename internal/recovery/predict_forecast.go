@@ -31,6 +31,7 @@ const (
 
 // Forecast plans for the failure of these hosts at once. start is how long one start takes.
 func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[haven.VMID]Stage, start time.Duration) Forecast {
+	o.Hosts = p.candidatesAfter(o.Hosts, failed)
 	f := Forecast{Placed: vmrestart.PlanFailure(o.Hosts, o.VMs, o.Limits, failed)}
 	waves := make([]vmrestart.WaveVM, 0, len(p.s.VMs))
 	for _, id := range p.s.VMIDs() {
@@ -46,6 +47,24 @@ func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[
 	started := slices.DeleteFunc(slices.Clone(f.Placed), func(at vmrestart.Placement) bool { return stages[at.VM] == NeverFreed })
 	f.Runs = vmrestart.StartTimes(waves, started, vmrestart.StartPace{PerHost: o.Limits.StartsPerHost, Total: o.StartsTotal, Took: start})
 	return f
+}
+
+// candidatesAfter returns the planner's hosts as they would be after a failure. A host that has lost its stores gets no
+// VMs while a store works for another host. It gets them again once the last such host has failed; see Candidates.
+func (p *Predictor) candidatesAfter(hosts []vmrestart.PlanHost, failed []haven.HostID) []vmrestart.PlanHost {
+	for id, facts := range p.f.Hosts {
+		if len(facts.Stores) > 0 && !facts.readsNoStore() && !slices.Contains(failed, id) {
+			return hosts
+		}
+	}
+	hosts = slices.Clone(hosts)
+	for i, candidate := range hosts {
+		if view := p.m.in.Hosts[candidate.ID]; view.Verdict == haven.VerdictStorageLost {
+			view.Verdict, view.Quarantine = haven.VerdictUnknown, ""
+			hosts[i].Refuses = whyRefusesVMs(p.s, p.s.Hosts[candidate.ID], view)
+		}
+	}
+	return hosts
 }
 
 // wavePhase returns a VM's part in the start order after the failure of these hosts.

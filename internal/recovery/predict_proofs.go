@@ -116,17 +116,27 @@ func (f *failure) byReading() (all []Route) {
 		if slices.ContainsFunc(level, func(dev Device) bool { return !dev.Identified }) {
 			obstacles = append(obstacles, f.noStore...) // Only a BMC with the host's GUID is believed without a store.
 		}
-		all = append(all, Route{Proof: haven.ProofPowerOff, After: after, Obstacles: f.beforeHeartbeatIsStale(after, obstacles)})
+		all = append(all, Route{
+			Proof: haven.ProofPowerOff, After: after, Obstacles: f.beforeHeartbeatIsStale(after, obstacles), LeavesLocks: f.leavesMasterAloneWithoutStore(),
+		})
 	}
 	return all
 }
 
+// leavesMasterAloneWithoutStore reports whether the master would survive as the only host that reports on the stores,
+// and cannot use any. It then fails its self-check within seconds, and releases no locks.
+func (f *failure) leavesMasterAloneWithoutStore() bool {
+	master := f.m.in.Self
+	return f.survives(master) && f.f.Hosts[master].readsNoStore() && f.survivorCounts().readers == 1
+}
+
 // beforeReportIsStale returns the obstacles that apply to a proof that is complete at the given time after the
-// failure. Until the failed host's last report is stale, it shows a lone reader that the storage has failed for both,
-// so that the reader still passes its self-check.
+// failure. Until the failed host's last report is stale, it tells a master that is the last reader whether the stores
+// work, so that this master still passes its self-check.
 func (f *failure) beforeReportIsStale(after time.Duration, all Obstacles) Obstacles {
-	reportsOutage := f.m.in.Hosts[f.h.ID].Connected && f.facts.readsNoStore()
-	if !reportsOutage || !f.survives(f.m.in.Self) || f.survivorCounts().readers != 1 {
+	reportsOnStores := f.m.in.Hosts[f.h.ID].Connected && len(f.facts.Stores) > 0
+	needsOtherWriters := f.survivorCounts().writers > 2 // Even after a proof, the master could not evaluate those hosts.
+	if !reportsOnStores || !f.leavesMasterAloneWithoutStore() || needsOtherWriters {
 		return all
 	}
 	return f.liftedUntilStale(after, all, func(o Obstacle) bool { return o.Hold.Reason == haven.HoldStorageOutage && !o.Pending })

@@ -189,11 +189,19 @@ func survivorSituations() (all []situation) {
 	add(condition{"its watchdog relies on a different store", onlyWatchdog, differentStore}, true, haven.No)
 	add(condition{name: "the master has a different store", fault: func(c *sim.Cluster, _ *sim.Host) { differentStore(c, c.Master()) }}, false, haven.No)
 	add(condition{name: "a survivor has a different store", fault: func(c *sim.Cluster, h *sim.Host) { differentStore(c, otherThan(c, h)) }}, false, haven.No)
-	all = append(all, situation{conditions: []condition{{
-		name:  "the store of two hosts and a witness fails",
-		setUp: func(s *sim.Scenario) { s.Hosts, s.Witnesses, s.VMs, s.Datastores = 2, 1, 4, []sim.Datastore{{}} },
-		fault: func(c *sim.Cluster, _ *sim.Host) { c.AllStores(sim.StoreFails) },
-	}}, how: sim.PowerLoss, restarts: haven.Yes})
+	disksApart := condition{name: "disks apart", setUp: func(s *sim.Scenario) { s.Datastores = []sim.Datastore{{}} }}
+	withWitness := condition{name: "a witness", setUp: func(s *sim.Scenario) { s.Hosts, s.Witnesses, s.VMs = 2, 1, 4 }}
+	onNFS := condition{name: "NFS", setUp: func(s *sim.Scenario) { s.NFS, s.Leases = true, 90*time.Second }}
+	storeDown := condition{name: "the store fails", fault: func(c *sim.Cluster, _ *sim.Host) { c.AllStores(sim.StoreFails) }}
+	survivorsLoseStore := condition{name: "the survivors lose the store", fault: onOthers(func(c *sim.Cluster, h *sim.Host) { c.Store(h, sim.StoreFails) })}
+	for _, conditions := range [][]condition{
+		{disksApart, withWitness, storeDown},
+		{disksApart, withWitness, survivorsLoseStore},
+		{disksApart, withWitness, onNFS, survivorsLoseStore},
+		{disksApart, survivorsLoseStore},
+	} {
+		all = append(all, situation{conditions: conditions, how: sim.PowerLoss, restarts: haven.Yes})
+	}
 	add(condition{name: "the NFS server runs FreeBSD", setUp: func(s *sim.Scenario) { s.NFS, s.FreeBSD, s.Leases = true, true, 2*time.Minute }}, false, haven.Yes)
 	nfs3 := func(s *sim.Scenario) { s.NFS, s.Leases, s.Config = true, sim.NoLease, sim.WithLockRelease }
 	add(condition{name: "lock_release works", setUp: nfs3}, false, haven.Yes)

@@ -124,6 +124,7 @@ func TestPredictionSeeds(t *testing.T) {
 		208210166, // The same for a follower, while the master's storage hangs.
 		270104097, // A VM lost its place to another one between two attempts on locked disks.
 		271110008, // A power loss is confirmed while the host's last report still shows that the store is down for both.
+		271110056, // The same if only the master has lost the store. It then takes VMs again, but releases no locks.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }

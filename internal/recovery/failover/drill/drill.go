@@ -221,6 +221,11 @@ func (p *simulation) step(ctx context.Context, after time.Duration) error {
 	for i := range out.Hosts {
 		j := &out.Hosts[i]
 		if j.Host != p.s.Host {
+			// A master that fails its self-check no longer blames a survivor for its storage, and gives it VMs again.
+			if v := p.hosts[j.Host]; v.Verdict == haven.VerdictStorageLost && j.Verdict == haven.VerdictUnknown {
+				v.Verdict = j.Verdict
+				p.hosts[j.Host], in.Hosts[j.Host], news = v, v, true
+			}
 			continue
 		}
 		p.silence.answer(p.s.At+after, j)
