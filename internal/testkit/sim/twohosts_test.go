@@ -58,6 +58,7 @@ func TestTwoHostPredictions(t *testing.T) {
 		270104030, // The plan counted an undefined VM that only the failing host kept in the ledger.
 		270104167, // The predictions sampled a store that tears only in the moments in which it worked.
 		271100013, // The predictions missed that the detector still waited for idle disks after the visible writes had ended.
+		271130014, // An outage of the fence devices that the host had outlived delayed its power-off.
 	}
 	playPredictions(t, seedsAnd(2, failedBefore...), nil, true)
 }

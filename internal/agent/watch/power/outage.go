@@ -11,6 +11,9 @@ import (
 // for both to count as one outage.
 const suspectedWithin = 30 * time.Second
 
+// aliveAfter is how long after a device's outage its host must have been alive, for a later failure to be another event.
+const aliveAfter = 30 * time.Second
+
 // gap is a period in which a device was asked, and did not answer.
 type gap struct {
 	from, until time.Time
@@ -53,10 +56,12 @@ func (g *gaps) answered(at time.Time, took time.Duration) {
 	g.open = gap{usualLatency: took}
 }
 
-// fellSilent reports whether the device has had an outage together with a host that is suspected.
-func (g gaps) fellSilent(now, suspected time.Time) bool {
+// fellSilent reports whether the device has had an outage together with a host that is suspected. A host can
+// outlive the outage and stay suspected, as when its agent is down.
+func (g gaps) fellSilent(now, suspected, lastAlive time.Time) bool {
 	g.open.until = now
-	return g.open.coincidesWith(suspected) || g.last.coincidesWith(suspected)
+	outlived := lastAlive.After(g.last.until.Add(aliveAfter))
+	return g.open.coincidesWith(suspected) || (g.last.coincidesWith(suspected) && !outlived)
 }
 
 // Outage describes the power devices of a host that has been suspected since the given time. lost means
@@ -66,7 +71,7 @@ func (p *Readings) Outage(host haven.HostID, now, suspected time.Time) (lost, on
 	lost = len(devices) > 0
 	for _, d := range devices {
 		c := p.Contacts.get(d.Key)
-		lost = lost && c.gaps.fellSilent(now, suspected)
+		lost = lost && c.gaps.fellSilent(now, suspected, p.LastAlive(host))
 		on = on || (c.State == haven.PowerOn && c.At.After(suspected) && !c.overdue())
 	}
 	return lost, on

@@ -30,8 +30,21 @@ func TestOnlyAnOutageWithTheHostCounts(t *testing.T) {
 		if c.answered != never {
 			g.answered(at(c.answered), c.usual)
 		}
-		if got := g.fellSilent(at(60), suspected); got != c.want {
+		if got := g.fellSilent(at(60), suspected, suspected); got != c.want {
 			t.Errorf("%s: fell silent with its host: %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+func TestOutageThatTheHostOutlivedDoesNotCount(t *testing.T) {
+	suspected := time.Now()
+	back := suspected.Add(20 * time.Second)
+	var g gaps
+	g.asked(suspected)
+	g.answered(back, 0)
+	for aliveFor, want := range map[time.Duration]bool{2 * time.Second: true, time.Minute: false} {
+		if got := g.fellSilent(back.Add(2*time.Minute), suspected, back.Add(aliveFor)); got != want {
+			t.Errorf("the host was alive %s after its device was back: the outage counts: %t, want %t", aliveFor, got, want)
 		}
 	}
 }
