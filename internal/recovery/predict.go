@@ -37,6 +37,7 @@ const (
 	FaultLibvirt               // another host's libvirt does not list its VMs
 	FaultAgentStopped          // the host's agent was stopped, which explains any silence
 	FaultDisksActive           // its VMs were seen to write while it did not report, and could not be seen to stop
+	FaultDisksChanged          // a VM's disks changed while its host did not report, and may not be found
 	FaultLevel                 // the ledger's level does not allow a storage cut
 	FaultWatchdogStore         // no survivor reads a store that keeps the host's watchdog from firing
 	FaultJoining               // the quorum needs a voter that has just returned, and is catching up

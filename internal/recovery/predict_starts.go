@@ -101,11 +101,11 @@ func (f *failure) startObstacles(p *Prediction) (all Obstacles) {
 	return append(all, f.ofSurvivors(f.silent)...)
 }
 
-// askAboutEachVM adds to p the obstacles that apply only to individual VMs: an interrupted migration, or a silent
-// host that might have that VM.
+// askAboutEachVM adds to p the obstacles that apply only to individual VMs: an interrupted migration, a silent
+// host that might have that VM, or a change of its disks.
 func (f *failure) askAboutEachVM(p *Prediction) {
 	vms, someUnknown := f.vms[f.h.ID], len(f.m.hostIDs)+len(f.m.inventories.survey.hosts) > 0
-	if !someUnknown && !slices.ContainsFunc(vms, migrationInterrupted) {
+	if !someUnknown && !slices.ContainsFunc(vms, migrationInterrupted) && !slices.ContainsFunc(vms, f.disksUnreported) {
 		return
 	}
 	p.awaited = map[haven.VMID]Obstacles{}
@@ -113,14 +113,25 @@ func (f *failure) askAboutEachVM(p *Prediction) {
 	for _, vm := range vms {
 		switch {
 		case StaysOffAfterFailure(f.s, vm):
+			continue
 		case migrationInterrupted(vm):
 			p.awaited[vm.ID] = Obstacles{obstacle(f.h.ID, haven.HoldPaused, vm.Name)}
 		case someUnknown:
 			all, _ := f.awaitedBy(vm)
 			p.awaited[vm.ID] = f.ofSurvivors(all)
 		}
+		if f.disksUnreported(vm) {
+			open := Obstacle{Host: f.h.ID, Hold: haven.Hold{Reason: haven.HoldOutdated, Detail: vm.Name}, Fault: FaultDisksChanged, Pending: true}
+			p.awaited[vm.ID] = append(p.awaited[vm.ID], open)
+		}
 		p.Obstacles = append(p.Obstacles, p.awaited[vm.ID]...)
 	}
+}
+
+// disksUnreported reports whether only heartbeats have shown that a VM's disks changed. The new ones are searched for
+// after the failure, which may or may not find them.
+func (f *failure) disksUnreported(vm *ledger.VM) bool {
+	return vm.Revision.Outdated && !f.m.in.Hosts[vm.Owner].Connected
 }
 
 // migrationInterrupted reports whether a migration by hand has left a VM paused. If its host fails, it is

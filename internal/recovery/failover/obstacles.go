@@ -23,9 +23,9 @@ func describe(o recovery.Obstacle) finding {
 		if o.Pending && o.Hold.Reason == haven.HoldStorageOutage {
 			x.detail = "the other hosts have not read their heartbeats back from a store yet"
 		}
-	case recovery.FaultUnreliable: // Unlike a pending check, it does not end by itself.
+	case recovery.FaultUnreliable:
 		return blocking(client.CauseUnreliable, o.Host, o.Hold.Detail+", so a failover may be late or fail",
-			"Check the network and storage connections of {host} and of the master. For details: haven hosts {host}").asRisk()
+			"Check the network and storage connections of {host} and of the master. For details: haven hosts {host}").asOpenOutcome()
 	case recovery.FaultJoining:
 		x.detail, x.fix = "it is joining, and has not caught up with the ledger yet", ""
 	case recovery.FaultWitnessMustLead:
@@ -44,6 +44,10 @@ func describe(o recovery.Obstacle) finding {
 	case recovery.FaultDisksActive:
 		x = blocking(client.CauseHostSilent, o.Host, "its agent does not report, so its VMs' disks must be seen to be idle, which is not possible: "+o.Hold.Detail,
 			"Check the network of {host}, and there: systemctl status havend")
+	case recovery.FaultDisksChanged:
+		return blocking(client.CauseHostSilent, o.Host,
+			"the disks of "+o.Hold.Detail+" changed while the agent did not report, so it restarts only if Haven finds the new ones",
+			"Check the network of {host}, and there: systemctl status havend").asOpenOutcome()
 	case recovery.FaultLevel:
 		x = blocking(client.CauseStorageCutOff, o.Host, "fencing.storage is not used until all hosts support ledger level 3",
 			"Upgrade all hosts, and remove those that are gone")

@@ -24,6 +24,8 @@ type finding struct {
 	// risk marks a finding that fails the cluster's readiness check, but does not count in the predicted outcome of
 	// any single host's failure.
 	risk bool
+	// leavesOpen marks a risk that makes the outcome of its host's failure unknown.
+	leavesOpen bool
 	// agentStopped marks the finding about a stopped agent, and tooFewHosts a finding that may only be its
 	// consequence. oneProblemPerCause uses them to avoid reporting one fault twice.
 	agentStopped, tooFewHosts bool
@@ -47,6 +49,12 @@ func (f finding) withLevel(level client.ProblemLevel) finding {
 
 func (f finding) asRisk() finding {
 	f.risk = true
+	return f
+}
+
+// asOpenOutcome is for a doubt that, unlike a pending check, does not end by itself.
+func (f finding) asOpenOutcome() finding {
+	f.risk, f.leavesOpen = true, true
 	return f
 }
 
@@ -119,7 +127,7 @@ func WithoutMaster(now time.Time, self Host) client.Readiness {
 func outcome(groups ...[]finding) client.FailureOutcome {
 	causes := map[client.ProblemLevel][]client.Cause{}
 	for _, x := range slices.Concat(groups...) {
-		if x.cause == client.CauseUnreliable {
+		if x.leavesOpen {
 			x.level, x.risk = client.LevelPending, false
 		}
 		if !x.risk && !slices.Contains(causes[x.level], x.cause) {

@@ -187,3 +187,16 @@ func TestReportedCopyHoldsTheVM(t *testing.T) {
 		s.expect("cannot find the new ones")
 	})
 }
+
+func TestStatusIsUnsureOfDisksThatChangedUnreported(t *testing.T) {
+	atDesk(t, nil, func(d *desk) {
+		d.h.KillAgent()
+		d.Sleep(10 * time.Second)
+		d.ChangeDisk(d.h.N(), world.Snapshot)
+		d.Sleep(noticedWithin)
+		d.expect("haven status --verbose", 0, `the disks of vm\d changed while the agent did not report`)
+		if said := (trial{d.Cluster, d.h, sim.Hang}).status(); len(said) != 1 || !said[0].openDisks {
+			d.Broken("the status predicts %+v, want unknown because of the disks", said)
+		}
+	})
+}

@@ -178,6 +178,9 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 	election := tr.victim == c.Master()
 	witnessDecides := c.LeavesWitnessAndHostWithoutStore(tr.victim)
 	loneReader := c.LeavesNoStoreWithTwoHosts(tr.victim)
+	disksChanged := slices.ContainsFunc(c.Since(0, sim.User), func(e sim.Event) bool {
+		return e.Host == tr.victim.ID && strings.HasPrefix(e.Text, "changes the disk of")
+	})
 	o := tr.fail()
 	tr.checkNetworks(promises, o, results)
 	for _, p := range promises {
@@ -192,6 +195,8 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 			result = "left open by an unreliable connection"
 		case p.openRelease && election && c.ReleaseDiffersWithout(tr.victim):
 			result = "left open by a lock_release step that works on only some hosts"
+		case p.openDisks && disksChanged:
+			result = "left open by disks that changed unreported"
 		case p.needsWitness && election && tr.how == sim.PowerLoss && witnessDecides:
 			result = "left open, because a witness must win the election"
 		case p.needsQuickElection && election && tr.how == sim.PowerLoss && loneReader:

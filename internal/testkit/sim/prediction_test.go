@@ -39,6 +39,8 @@ type promise struct {
 	open bool
 	// openRelease is the same for one that blames a lock_release step.
 	openRelease bool
+	// openDisks is the same for one that blames disks which changed while the agent did not report.
+	openDisks bool
 	// needsWitness is set for an unknown answer that needs a witness to win the election.
 	needsWitness bool
 	// needsQuickElection is set for an unknown answer that needs a master before the victim's last heartbeat is stale.
@@ -100,6 +102,7 @@ func (tr trial) plan() []promise {
 		p := promise{recovers: vm.Recovers, why: fmt.Sprint(plan.Proof, " ", vm.HeldBy, " ", vm.HeldWhy, " ", vm.Hold, " ", vm.To, " ", vm.Why)}
 		p.open = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "may be late or fail")
 		p.openRelease = p.recovers == haven.Unknown && vm.HeldBy == haven.HoldLocked
+		p.openDisks = p.recovers == haven.Unknown && vm.HeldBy == haven.HoldOutdated
 		p.needsWitness = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "a witness becomes the master")
 		p.needsQuickElection = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "before its last heartbeat is stale")
 		p.reachable = vm.Recovers == haven.Yes && vm.NoNetwork == ""
@@ -138,6 +141,9 @@ func (tr trial) status() []promise {
 	}
 	p.open = p.recovers == haven.Unknown && !st.Healthy && slices.Contains(said.Causes, client.CauseUnreliable)
 	p.openRelease = p.recovers == haven.Unknown && !st.Healthy && slices.Contains(said.Causes, client.CauseLockRelease)
+	p.openDisks = p.recovers == haven.Unknown && !st.Healthy && slices.ContainsFunc(st.Readiness.Problems, func(problem client.ReadinessProblem) bool {
+		return strings.Contains(problem.Text(), "only if Haven finds the new ones")
+	})
 	if st.Healthy && host.Hang.Recovers == haven.No {
 		tr.c.Broken("the check passes, although it says of %+v", host)
 	}

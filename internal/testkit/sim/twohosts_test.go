@@ -59,6 +59,7 @@ func TestTwoHostPredictions(t *testing.T) {
 		270104167, // The predictions sampled a store that tears only in the moments in which it worked.
 		271100013, // The predictions missed that the detector still waited for idle disks after the visible writes had ended.
 		271130014, // An outage of the fence devices that the host had outlived delayed its power-off.
+		271140019, // The plan promised a VM whose disks had changed while its agent was down.
 	}
 	playPredictions(t, seedsAnd(2, failedBefore...), nil, true)
 }
