@@ -64,6 +64,8 @@ type HostFacts struct {
 	Joining bool
 	// AddressMissing is set if it reports that no interface has its address.
 	AddressMissing bool
+	// DataDiskFull is set if this voter cannot write to its data directory. Its agent then exits at the next election.
+	DataDiskFull bool
 	// Unreachable are the voters that this voter cannot call.
 	Unreachable []haven.HostID
 	// StoreVoteError is why this voter could not lead with a store's vote.

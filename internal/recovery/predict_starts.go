@@ -98,7 +98,23 @@ func (f *failure) startObstacles(p *Prediction) (all Obstacles) {
 	if f.h.WouldHoldForMaintenance(p.First.Proof) {
 		all = append(all, Obstacle{Host: f.h.ID, Hold: maintenanceHold(f.h)})
 	}
-	return append(all, f.ofSurvivors(f.silent)...)
+	return slices.Concat(all, f.ofSurvivors(f.silent), f.silencedByElection())
+}
+
+// silencedByElection returns an obstacle for each hypervisor that would stop listing its VMs if the master fails. A voter
+// that cannot store the new term exits, and its helper can answer for it only through a store.
+func (f *failure) silencedByElection() (all Obstacles) {
+	if f.survives(f.m.in.Self) {
+		return nil
+	}
+	for _, id := range f.f.Voters {
+		h, facts := f.s.Hosts[id], f.f.Hosts[id]
+		hasNoStore := len(facts.Stores) == 0 || facts.readsNoStore()
+		if facts.DataDiskFull && hasNoStore && f.survives(id) && h != nil && h.Role != haven.RoleWitness {
+			all = append(all, Obstacle{Host: id, Hold: haven.Hold{Reason: haven.HoldMaybeElsewhere}, Fault: FaultDataDiskFull})
+		}
+	}
+	return all
 }
 
 // askAboutEachVM adds to p the obstacles that apply only to individual VMs: an interrupted migration, a silent

@@ -48,6 +48,9 @@ func describe(o recovery.Obstacle) finding {
 		return blocking(client.CauseHostSilent, o.Host,
 			"the disks of "+o.Hold.Detail+" changed while the agent did not report, so it restarts only if Haven finds the new ones",
 			"Check the network of {host}, and there: systemctl status havend").asOpenOutcome()
+	case recovery.FaultDataDiskFull:
+		x = blocking(client.CauseDataDiskFull, o.Host, "its data disk is full, so its agent would exit if the master failed, and restarts would wait for it",
+			"Free space in data_dir on {host}")
 	case recovery.FaultLevel:
 		x = blocking(client.CauseStorageCutOff, o.Host, "fencing.storage is not used until all hosts support ledger level 3",
 			"Upgrade all hosts, and remove those that are gone")

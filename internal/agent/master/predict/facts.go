@@ -126,6 +126,7 @@ func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 			Votes: reached.Has(srv.Host) && !agentless, Unreachable: others[srv.Host].Unreachable, StoreVoteError: storeError,
 			Behind:         !srv.Self && max(srv.ContactMS, srv.BehindMS) > voterLag.Milliseconds(),
 			AddressMissing: pl.lacksAddress(srv.Host),
+			DataDiskFull:   pl.reportsFullDisk(srv.Host),
 			Joining:        pl.justReturned(srv.Host, j.Verdict, pl.d.Clock.At(time.Now())-j.Since),
 		}
 	}
@@ -136,6 +137,12 @@ func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 func (pl *Planner) lacksAddress(id haven.HostID) bool {
 	rep := pl.d.Evidence.ReportOf(id)
 	return rep != nil && time.Since(rep.At) <= pl.d.Hosts.ConnectedTimeout() && rep.Setup.MissingAddress != ""
+}
+
+// reportsFullDisk reports whether a host's current report says that it cannot write to its data directory.
+func (pl *Planner) reportsFullDisk(id haven.HostID) bool {
+	rep := pl.d.Evidence.ReportOf(id)
+	return rep != nil && time.Since(rep.At) <= pl.d.Hosts.ConnectedTimeout() && rep.DataDisk != nil && rep.DataDisk.Full
 }
 
 // justReturned reports whether a host that the master reaches came back a moment ago. age is that of its verdict.
