@@ -72,6 +72,8 @@ type HostFacts struct {
 	StoreVoteError string
 	// Stores says for each store whether the host reads its own heartbeat back.
 	Stores map[string]haven.Tri
+	// WritesArrive is set for the master if another voter sees its heartbeat advance.
+	WritesArrive bool
 	// StoreIDs has the IDs of those stores, where they are known.
 	StoreIDs map[string]string
 	// NoRecordOf are the hosts whose agent has no heartbeat record on any store that works for this voter.

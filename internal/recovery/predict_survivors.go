@@ -51,8 +51,9 @@ func (p *Predictor) count(c *survivors, id haven.HostID, n int) {
 	if hasStores {
 		c.writers += when(!h.ConfirmedOff() && h.Maintenance == nil && view.Leave == haven.LeaveNone)
 		c.unheard += when(!view.Connected && view.Verdict != haven.VerdictShutdown && reportsByHeartbeat(view.Verdict))
-		// This host reads no store, but its writes must be arriving. Otherwise its verdict would be storage-lost.
-		c.unheard += when(view.Connected && view.Verdict == haven.VerdictHealthy && facts.readsNoStore())
+		// The master's verdict on another host shows whether its writes arrive, but that on itself does not.
+		writesArrive := view.Verdict == haven.VerdictHealthy || facts.WritesArrive
+		c.unheard += when(view.Connected && writesArrive && facts.readsNoStore())
 	}
 	for name, works := range facts.Stores {
 		store := p.storeOf(facts, name)

@@ -34,6 +34,8 @@ type StandbyAnswer struct {
 	StoreVoteError string `json:"store_vote_error,omitempty"`
 	// NoRecordOf lists the hosts whose agent has no heartbeat record on any store that works for this voter.
 	NoRecordOf []haven.HostID `json:"no_record_of,omitempty"`
+	// MasterBeats is set if this voter sees the master's heartbeat advance, which a master with a slow store cannot.
+	MasterBeats bool `json:"master_beats,omitempty"`
 	// NextHops lists the next hops that the voter's kernel knows.
 	NextHops []NextHop `json:"next_hops,omitempty"`
 }

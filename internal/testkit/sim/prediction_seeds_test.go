@@ -126,6 +126,7 @@ func TestPredictionSeeds(t *testing.T) {
 		271110008, // A power loss is confirmed while the host's last report still shows that the store is down for both.
 		271110056, // The same if only the master has lost the store. It then takes VMs again, but releases no locks.
 		271140101, // Without a store, restarts wait for a voter whose agent exits at the election because its disk is full.
+		271140246, // The master's store times out, but its heartbeats arrive and verify the store for the other survivor.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }

@@ -2,6 +2,7 @@ package predict
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -52,6 +53,7 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		h.Stores, h.StoreIDs = pl.storesOf(id, now)
 		if h.NoRecordOf = others[id].NoRecordOf; id == pl.d.Host {
 			h.NoRecordOf = pl.hostsWithoutRecord()
+			h.WritesArrive = slices.ContainsFunc(slices.Collect(maps.Values(others)), func(a standby) bool { return a.MasterBeats })
 		}
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
 		h.MasterLinkDown = (!h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others)) ||
@@ -210,6 +212,18 @@ func (pl *Planner) hostsWithoutRecord() []haven.HostID {
 		return nil
 	}
 	return hosts
+}
+
+// seesHeartbeatOf reports whether this agent sees another agent's heartbeat advance on a store that works here.
+func (pl *Planner) seesHeartbeatOf(id haven.HostID) bool {
+	snaps, done := pl.d.Heartbeats.BorrowSnapshots()
+	defer done()
+	for _, snap := range snaps {
+		if snap.Health.OwnReadBack == haven.Yes && snap.Host(id).Agent.Moving == haven.Yes {
+			return true
+		}
+	}
+	return false
 }
 
 // devicesOf returns a host's fence devices, by fencing level, and its storage fence devices. Each has the
