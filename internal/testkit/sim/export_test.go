@@ -3,7 +3,9 @@ package sim
 import (
 	"math/rand/v2"
 	"slices"
+	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 )
 
@@ -83,3 +85,13 @@ func (h *Host) Chip() Chip { return h.watchdog.chip() }
 
 // Answers reports whether the host has a BMC, and that works.
 func (b *BMC) Answers() bool { return b.answers() }
+
+// WaitForHungGuests returns how long a VM's start waits in vain for those VMs before it whose guests hang after each boot.
+func (c *Cluster) WaitForHungGuests(id haven.VMID) (wait time.Duration) {
+	for first := c.rules[id].after; first > 0; first = c.rules[VMID(first)].after {
+		if c.World.Silenced(VMID(first)) {
+			wait += afterTimeout
+		}
+	}
+	return wait
+}

@@ -106,8 +106,8 @@ func (tr trial) plan() []promise {
 		p.needsWitness = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "a witness becomes the master")
 		p.needsQuickElection = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "before its last heartbeat is stale")
 		p.reachable = vm.Recovers == haven.Yes && vm.NoNetwork == ""
-		if vm.Runs != nil {
-			p.within = (plan.Proved + *vm.Runs).Duration()
+		if vm.Runs != nil { // No plan can know that a guest will hang again after its restart.
+			p.within = (plan.Proved + *vm.Runs).Duration() + tr.c.WaitForHungGuests(vm.VM)
 		}
 		said[vm.VM] = p
 	}

@@ -16,6 +16,13 @@ func (w *World) Silence(vms ...haven.VMID) {
 	w.silent = slices.Clone(vms)
 }
 
+// Silenced reports whether Silence has named a VM.
+func (w *World) Silenced(id haven.VMID) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Contains(w.silent, id)
+}
+
 // AskAgent asks a VM's guest agent.
 func (h *Hypervisor) AskAgent(ctx context.Context, id haven.VMID) error { return h.askGuest(ctx, id) }
 
