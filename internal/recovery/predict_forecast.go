@@ -16,6 +16,9 @@ type Forecast struct {
 	Placed []vmrestart.Placement
 	// Runs is the time from the proof that allows a VM's restart until the VM runs again.
 	Runs map[haven.VMID]time.Duration
+	// AwaitsProofFor has the VMs that the first proof frees, but that start after one which needs a later proof. The
+	// value is that other VM.
+	AwaitsProofFor map[haven.VMID]haven.VMID
 }
 
 // Stage says which proof lets a VM of a failed host restart: the first, a later one, or none.
@@ -40,8 +43,16 @@ func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[
 		w := vmrestart.WaveVM{ID: id, Name: vm.Name, Priority: policy.Priority, After: policy.StartAfter, Phase: p.wavePhase(vm, failed)}
 		waves = append(waves, w)
 	}
-	if rounds := startRounds(p.m.now, waves); len(stages)+len(rounds) > 0 {
-		o.placeInTurns(f.Placed, failed, func(id haven.VMID) int { return int(stages[id])*maxRounds + rounds[id] })
+	waits := startWaits(p.m.now, waves)
+	f.AwaitsProofFor = awaitedProofs(waits, stages)
+	if rounds := startRounds(waits); len(stages)+len(rounds) > 0 {
+		o.placeInTurns(f.Placed, failed, func(id haven.VMID) int {
+			stage := stages[id]
+			if f.AwaitsProofFor[id] != "" {
+				stage = FreedByLaterProof
+			}
+			return int(stage)*maxRounds + rounds[id]
+		})
 	}
 	p.holdSplitGroups(f.Placed, stages)
 	started := slices.DeleteFunc(slices.Clone(f.Placed), func(at vmrestart.Placement) bool { return stages[at.VM] == NeverFreed })
@@ -114,10 +125,11 @@ func (p *Predictor) holdSplitGroups(placed []vmrestart.Placement, stages map[hav
 // maxRounds bounds the plans for one stage. The rest of a longer start order is planned at once.
 const maxRounds = 8
 
-// startRounds returns, for each VM with start_after dependencies, the length of the longest chain of VMs that must
-// start before it. Such a VM is placed only when its wait ends, so VMs of earlier rounds get the free memory
-// first.
-func startRounds(now time.Time, vms []vmrestart.WaveVM) map[haven.VMID]int {
+// startWait says that a VM starts after another one that is down.
+type startWait struct{ vm, on haven.VMID }
+
+// startWaits returns the start_after dependencies on VMs that are down.
+func startWaits(now time.Time, vms []vmrestart.WaveVM) (waits []startWait) {
 	if !slices.ContainsFunc(vms, func(w vmrestart.WaveVM) bool { return w.Phase == vmrestart.WaveQueued && len(w.After) > 0 }) {
 		return nil
 	}
@@ -126,17 +138,43 @@ func startRounds(now time.Time, vms []vmrestart.WaveVM) map[haven.VMID]int {
 	for i, w := range vms {
 		vms[i].Queued, down[w.ID] = now, w.Phase == vmrestart.WaveQueued
 	}
-	rounds, turns := map[haven.VMID]int{}, vmrestart.Waves(now, vms)
-	for range maxRounds {
-		for _, turn := range turns {
-			for _, wait := range turn.Waits {
-				if down[wait.On] {
-					rounds[turn.VM] = min(maxRounds-1, max(rounds[turn.VM], rounds[wait.On]+1))
-				}
+	for _, turn := range vmrestart.Waves(now, vms) {
+		for _, wait := range turn.Waits {
+			if down[wait.On] {
+				waits = append(waits, startWait{turn.VM, wait.On})
 			}
 		}
 	}
+	return waits
+}
+
+// startRounds returns, for each VM that waits, the length of the longest chain of VMs that must start before it. Such a
+// VM is placed only when its wait ends, so VMs of earlier rounds get the free memory first.
+func startRounds(waits []startWait) map[haven.VMID]int {
+	rounds := map[haven.VMID]int{}
+	for range maxRounds {
+		for _, w := range waits {
+			rounds[w.vm] = min(maxRounds-1, max(rounds[w.vm], rounds[w.on]+1))
+		}
+	}
 	return rounds
+}
+
+// awaitedProofs computes Forecast.AwaitsProofFor.
+func awaitedProofs(waits []startWait, stages map[haven.VMID]Stage) map[haven.VMID]haven.VMID {
+	awaited := map[haven.VMID]haven.VMID{}
+	for range maxRounds {
+		for _, w := range waits {
+			switch {
+			case stages[w.vm] != FreedByFirstProof:
+			case stages[w.on] == FreedByLaterProof:
+				awaited[w.vm] = w.on
+			case awaited[w.on] != "":
+				awaited[w.vm] = awaited[w.on]
+			}
+		}
+	}
+	return awaited
 }
 
 // placeInTurns plans again, and overwrites placed with the result. It groups the VMs by turnOf and plans one group

@@ -149,7 +149,11 @@ func (f *Failure) addProofs(p *client.FailurePlan, cause recovery.Cause) {
 // addStart records in v when the VM would run again. A VM that would stay down is counted in p.Left instead.
 func (f *Failure) addStart(p *client.FailurePlan, v *client.PlannedVM, route recovery.Route) {
 	wait, never := lockWait(v.VM, locksAfter(route, f.Locks))
-	runs, timed := f.forecasts[recovery.Cause(p.Cause)].Runs[v.VM]
+	cause := recovery.Cause(p.Cause)
+	runs, timed := f.forecasts[cause].Runs[v.VM]
+	if first := f.vms[f.forecasts[cause].AwaitsProofFor[v.VM]]; first != nil {
+		route.After = max(route.After, f.Predictions[cause][first.Last].RouteOf(first.ID).After)
+	}
 	switch {
 	case v.Hold == haven.HoldActionNone:
 	case v.To == "":
