@@ -97,6 +97,16 @@ func TestPlanNamesOnlyHostsThatMeetTheNeeds(t *testing.T) {
 	}
 }
 
+func TestPlanMayReturnAnOrderedVMToItsLastHost(t *testing.T) {
+	s, vm := cluster(haven.VMNeeds{Host: []haven.Need{{Kind: haven.NeedDisk, Name: "/images/a"}}}, "a", "b")
+	vm.Phase, vm.Order, vm.LastHost = ledger.PhaseOrdered, &ledger.OrderRecord{}, "b"
+	var sv Survey
+	answer(&sv, time.Unix(1, 0), s, map[haven.HostID]haven.Tri{"a": haven.Yes})
+	if p, _ := plan(&sv, s, nil); p.Host != "b" {
+		t.Errorf("planned %+v, want the host that ran it last", p)
+	}
+}
+
 func TestSomeProblemsAreFoundWithoutAskingHosts(t *testing.T) {
 	noBridge := map[haven.HostID]recovery.HostView{"b": {Capabilities: haven.HostOffers{Networks: []string{}}}, "c": {Capabilities: haven.HostOffers{Networks: []string{}}}}
 	tests := []struct {
