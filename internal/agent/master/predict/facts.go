@@ -214,18 +214,6 @@ func (pl *Planner) hostsWithoutRecord() []haven.HostID {
 	return hosts
 }
 
-// seesHeartbeatOf reports whether this agent sees another agent's heartbeat advance on a store that works here.
-func (pl *Planner) seesHeartbeatOf(id haven.HostID) bool {
-	snaps, done := pl.d.Heartbeats.BorrowSnapshots()
-	defer done()
-	for _, snap := range snaps {
-		if snap.Health.OwnReadBack == haven.Yes && snap.Host(id).Agent.Moving == haven.Yes {
-			return true
-		}
-	}
-	return false
-}
-
 // devicesOf returns a host's fence devices, by fencing level, and its storage fence devices. Each has the
 // test result that applies to the hosts which would survive its failure; see survivorsTest.
 func (pl *Planner) devicesOf(m *master.Term, id haven.HostID, now time.Time, others map[haven.HostID]standby) (levels [][]recovery.Device, storage []recovery.Device) {

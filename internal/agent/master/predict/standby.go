@@ -169,7 +169,7 @@ func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.S
 	}
 	a.StoreVoteError = pl.d.Consensus.Election.Store().Error
 	a.NextHops, a.NoRecordOf = pl.nextHops(q.Fresh), pl.hostsWithoutRecord()
-	a.MasterBeats = pl.seesHeartbeatOf(from)
+	a.MasterBeats = pl.d.Detector.Known(from, nil).StoreWithHeartbeats() != ""
 	a.Devices = map[haven.HostID][]client.DeviceWord{}
 	for _, id := range q.Hosts {
 		a.Devices[id] = pl.d.Power.ViewDevices(id, pl.d.Power.LedgerTrust(id), time.Now())
