@@ -110,7 +110,8 @@ func (f *failure) silencedByElection() (all Obstacles) {
 	for _, id := range f.f.Voters {
 		h, facts := f.s.Hosts[id], f.f.Hosts[id]
 		hasNoStore := len(facts.Stores) == 0 || facts.readsNoStore()
-		if facts.DataDiskFull && hasNoStore && f.survives(id) && h != nil && h.Role != haven.RoleWitness {
+		isHypervisor := h != nil && h.Role != haven.RoleWitness
+		if isHypervisor && f.survives(id) && facts.DataDiskFull && hasNoStore {
 			all = append(all, Obstacle{Host: id, Hold: haven.Hold{Reason: haven.HoldMaybeElsewhere}, Fault: FaultDataDiskFull})
 		}
 	}

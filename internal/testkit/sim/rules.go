@@ -97,7 +97,8 @@ func (k *checker) moveKeepsRules(by haven.HostID, cmd ledger.BeginMigration) {
 	}
 	a.Ledger().View(func(s *ledger.State, _ ledger.Position) {
 		for id, vm := range s.VMs {
-			if id != cmd.VM && mine.apart != "" && mine.apart == k.c.rules[id].apart && vm.Owner == to && k.countsOnOwner(vm) {
+			keptApart := id != cmd.VM && mine.apart != "" && mine.apart == k.c.rules[id].apart
+			if keptApart && vm.Owner == to && k.countsOnOwner(vm) {
 				k.broken("RULE", "%s moves to %s, where %s is, and both are kept apart", shortVM(cmd.VM), to, shortVM(id))
 			}
 		}
