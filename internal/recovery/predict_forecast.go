@@ -64,7 +64,9 @@ func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[
 // VMs while a store works for another host. It gets them again once the last such host has failed; see Candidates.
 func (p *Predictor) candidatesAfter(hosts []vmrestart.PlanHost, failed []haven.HostID) []vmrestart.PlanHost {
 	for id, facts := range p.f.Hosts {
-		if len(facts.Stores) > 0 && !facts.readsNoStore() && !slices.Contains(failed, id) {
+		readsStore := len(facts.Stores) > 0 && !facts.readsNoStore() && !slices.Contains(failed, id)
+		mayReadStore := p.f.rejoins(id, p.m.in.Self, failed) // Only the next master will get its report.
+		if readsStore || mayReadStore {
 			return hosts
 		}
 	}

@@ -252,6 +252,19 @@ func TestPowerLossWithoutStoresDependsOnTheMaster(t *testing.T) {
 	}
 }
 
+// Only the master a misses the reports of c. If c reads the store, the next master keeps VMs away from b.
+func TestHostWithoutStoreGetsNoVMsIfAnotherHostRejoins(t *testing.T) {
+	for _, rejoins := range []bool{false, true} {
+		c := threeHosts(storeLost("b"), withHostFacts("c", func(h *recovery.HostFacts) { h.Stores, h.MasterLinkDown = nil, rejoins }))
+		c.in.Hosts["c"] = recovery.HostView{Verdict: haven.VerdictPartitioned}
+		planning := recovery.NewPlanningInput(c.s, c.in, c.cfg)
+		placed := recovery.NewPredictor(c.s, c.in, c.cfg, c.f).Forecast(planning, []haven.HostID{"a"}, nil, time.Second).Placed
+		if onB := placed[0].Host == "b"; onB == rejoins {
+			t.Errorf("host c rejoins: %t; got %+v", rejoins, placed[0])
+		}
+	}
+}
+
 func TestFlappingVoterCountsAmongThoseLeft(t *testing.T) {
 	c := threeHosts(withHostFacts("b", func(h *recovery.HostFacts) { h.Flaps = true }), withHostFacts("c", func(h *recovery.HostFacts) { h.Votes = false }))
 	if vm := c.fail("a").Plan(recovery.Hung).VMs[0]; vm.Recovers != haven.No || !strings.Contains(vm.HeldWhy, "1 of 3 voters") {
