@@ -39,7 +39,7 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 			case k == fateRestarted:
 				s.Happened += fmt.Sprintf(" %s was %s.", v.Name, VMState(*latest, w))
 			case k == fateOnHost:
-				t := verdictTextOf(currentVerdict(*latest, f.host(latest.Host)))
+				t := f.currentVerdictText(latest.Host, currentVerdict(*latest, f.host(latest.Host)))
 				state, _ := t.vmPredicates(f.conditionOf(v.Owner, v.Name))
 				s.Affected = fmt.Sprintf("%s %s.", v.Name, state)
 				a = adviceOf(about)
