@@ -123,28 +123,26 @@ func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 		if srv.Self {
 			storeError = status.Store.Error
 		}
+		rep := pl.currentReport(srv.Host, time.Now())
 		f.Voters = append(f.Voters, srv.Host)
 		f.Hosts[srv.Host] = recovery.HostFacts{
 			Votes: reached.Has(srv.Host) && !agentless, Unreachable: others[srv.Host].Unreachable, StoreVoteError: storeError,
 			Behind:         !srv.Self && max(srv.ContactMS, srv.BehindMS) > voterLag.Milliseconds(),
-			AddressMissing: pl.lacksAddress(srv.Host),
-			DataDiskFull:   pl.reportsFullDisk(srv.Host),
+			AddressMissing: rep != nil && rep.Setup.MissingAddress != "",
+			DataDiskFull:   rep != nil && rep.DataDisk != nil && rep.DataDisk.Full,
 			Joining:        pl.justReturned(srv.Host, j.Verdict, pl.d.Clock.At(time.Now())-j.Since),
 		}
 	}
 	return f
 }
 
-// lacksAddress reports whether a host's current report says that it has lost its first address.
-func (pl *Planner) lacksAddress(id haven.HostID) bool {
+// currentReport returns a host's latest report, or nil if it has none or that one is too old to count.
+func (pl *Planner) currentReport(id haven.HostID, now time.Time) *evidence.HostReport {
 	rep := pl.d.Evidence.ReportOf(id)
-	return rep != nil && time.Since(rep.At) <= pl.d.Hosts.ConnectedTimeout() && rep.Setup.MissingAddress != ""
-}
-
-// reportsFullDisk reports whether a host's current report says that it cannot write to its data directory.
-func (pl *Planner) reportsFullDisk(id haven.HostID) bool {
-	rep := pl.d.Evidence.ReportOf(id)
-	return rep != nil && time.Since(rep.At) <= pl.d.Hosts.ConnectedTimeout() && rep.DataDisk != nil && rep.DataDisk.Full
+	if rep == nil || now.Sub(rep.At) > pl.d.Hosts.ConnectedTimeout() {
+		return nil
+	}
+	return rep
 }
 
 // justReturned reports whether a host that the master reaches came back a moment ago. age is that of its verdict.
@@ -170,8 +168,8 @@ func (pl *Planner) QuorumWarning() string {
 }
 
 func (pl *Planner) storesOf(id haven.HostID, now time.Time) (stores map[string]haven.Tri, ids map[string]string) {
-	rep := pl.d.Evidence.ReportOf(id)
-	if rep == nil || now.Sub(rep.At) > pl.d.Hosts.ConnectedTimeout() {
+	rep := pl.currentReport(id, now)
+	if rep == nil {
 		return nil, nil
 	}
 	stores, ids = map[string]haven.Tri{}, map[string]string{}
