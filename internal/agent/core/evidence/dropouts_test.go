@@ -33,3 +33,16 @@ func TestEveryReportCountsForDropouts(t *testing.T) {
 		t.Error("the store still counts as unreliable long after its last failure")
 	}
 }
+
+func TestReportsAfterAGapBeginANewSeries(t *testing.T) {
+	store, now := NewStore(), time.Unix(1e9, 0)
+	for _, step := range []struct{ after, want time.Duration }{
+		{0, 0}, {time.Second, time.Second}, {reportGap, reportGap + time.Second}, {reportGap + time.Second, 0}, {time.Second, time.Second},
+	} {
+		now = now.Add(step.after)
+		store.AddReport(&peer.Report{Identity: peer.Identity{Host: "a"}}, now)
+		if got := now.Sub(store.ReportOf("a").Since); got != step.want {
+			t.Errorf("after a gap of %s, the host has reported for %s, want %s", step.after, got, step.want)
+		}
+	}
+}

@@ -15,6 +15,8 @@ import (
 type HostReport struct {
 	peer.Report
 	At time.Time
+	// Since is when this agent process began to report, or resumed after a gap of more than reportGap.
+	Since time.Time
 	// LastInventory is the latest inventory. Not every report repeats it.
 	LastInventory   haven.Inventory
 	inventorySHA    string
@@ -28,6 +30,9 @@ type HostReport struct {
 	LastListed []haven.VMInfo
 }
 
+// reportGap is the longest time between two reports of a host that has not been away.
+const reportGap = 5 * time.Second
+
 // AddReport stores a host's report. A report may omit an unchanged inventory or unchanged
 // capabilities, and carry only their fingerprints. The first result is true if the store has the
 // data for both fingerprints. The second is true if the report needs the master's attention, and
@@ -35,12 +40,15 @@ type HostReport struct {
 func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	h := &HostReport{Report: *r, At: at}
+	h := &HostReport{Report: *r, At: at, Since: at}
 	old := e.reports[r.Host]
 	if old != nil && old.Identity == r.Identity && r.Number < old.Number {
 		return old.inventorySHA == r.InventorySHA, false // see HasNewerReport
 	}
 	news = hasNews(old, r)
+	if old != nil && old.Identity == r.Identity && at.Sub(old.At) <= reportGap {
+		h.Since = old.Since
+	}
 	if old != nil && old.Boot == r.Boot && old.inventorySHA == r.InventorySHA {
 		h.LastInventory, h.inventorySHA, h.running = old.LastInventory, old.inventorySHA, old.running
 	}

@@ -151,6 +151,9 @@ func (pl *Planner) justReturned(host haven.HostID, v haven.Verdict, age time.Dur
 	if slices.Contains(agentRuns, v) {
 		return age < joinTakes
 	}
+	if rep := pl.currentReport(host, time.Now()); rep != nil && rep.At.Sub(rep.Since) > joinTakes {
+		return false // Its verdict has another reason than an absence, such as a shutdown that is stuck.
+	}
 	// For a moment after its return, a host still has the verdict of its absence. But one that has just left also
 	// counts as reached for a moment.
 	rep := pl.d.Evidence.ReportOf(host)
