@@ -48,6 +48,17 @@ func (f *failure) unreliableHostObstacle(hold string) (Obstacle, bool) {
 	return Obstacle{}, false
 }
 
+// unaskedVoter returns a surviving voter that the failing master cannot ask for its tests of fence devices, or "".
+// One voter that reaches a device is enough.
+func (f *failure) unaskedVoter() haven.HostID {
+	for _, id := range f.f.Voters {
+		if f.f.rejoins(id, f.m.in.Self, f.failed) {
+			return id
+		}
+	}
+	return ""
+}
+
 // couldEnd reports whether a hold could end in a moment in which all flapping hosts are healthy. h is one of them.
 func (f *failure) couldEnd(hold string, h HostFacts) bool {
 	switch hold {

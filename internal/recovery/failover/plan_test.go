@@ -265,6 +265,18 @@ func TestHostWithoutStoreGetsNoVMsIfAnotherHostRejoins(t *testing.T) {
 	}
 }
 
+func TestUnreachableDeviceIsUnknownIfAVoterCannotBeAsked(t *testing.T) {
+	for linkDown, want := range map[bool]haven.Tri{false: haven.No, true: haven.Unknown} {
+		c := threeHosts(
+			withHostFacts("a", func(h *recovery.HostFacts) { h.Levels[0][0].Failure = fencing.FailureUnreachable }),
+			withHostFacts("c", func(h *recovery.HostFacts) { h.MasterLinkDown = linkDown }),
+		)
+		if vm := c.fail("a").Plan(recovery.Hung).VMs[0]; vm.Recovers != want {
+			t.Errorf("the link to c is down: %t; got %+v, want %s", linkDown, vm, want)
+		}
+	}
+}
+
 func TestFlappingVoterCountsAmongThoseLeft(t *testing.T) {
 	c := threeHosts(withHostFacts("b", func(h *recovery.HostFacts) { h.Flaps = true }), withHostFacts("c", func(h *recovery.HostFacts) { h.Votes = false }))
 	if vm := c.fail("a").Plan(recovery.Hung).VMs[0]; vm.Recovers != haven.No || !strings.Contains(vm.HeldWhy, "1 of 3 voters") {

@@ -61,6 +61,7 @@ func TestTwoHostPredictions(t *testing.T) {
 		271130014, // An outage of the fence devices that the host had outlived delayed its power-off.
 		271140019, // The plan promised a VM whose disks had changed while its agent was down.
 		271140337, // A VM that the storage cut frees starts after one that needs the power-off, and so is placed after it.
+		271170389, // The master cannot reach its own BMC, and cannot ask the other host, which can.
 	}
 	playPredictions(t, seedsAnd(2, failedBefore...), nil, true)
 }
