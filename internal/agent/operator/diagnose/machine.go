@@ -122,6 +122,7 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 	self, _ := cfg.Host(host)
 	examineAddresses(&t.Config, self)
 	t.Watchdog.Configured = self.Fencing.Watchdog.Device
+	t.Watchdog.Present = m.withDevice(t.Watchdog.Present, t.Watchdog.Configured)
 	if _, err := (watchdog.Finder{AllowSoft: self.Fencing.Watchdog.AllowSoftdog, Sys: m.path("sys"), Dev: m.path("dev")}).Choose(); err != nil {
 		t.Watchdog.Unusable = err.Error()
 	}
@@ -305,6 +306,17 @@ func (m *Machine) watchdogs() (devices, users []string) {
 	}
 	slices.Sort(users)
 	return devices, slices.Compact(users)
+}
+
+// withDevice adds the configured watchdog to the devices if it exists under another name, such as a link that udev made.
+func (m *Machine) withDevice(devices []string, configured string) []string {
+	if !filepath.IsAbs(configured) || slices.Contains(devices, configured) {
+		return devices
+	}
+	if info, err := os.Stat(m.path(configured)); err != nil || info.IsDir() {
+		return devices
+	}
+	return append(devices, configured)
 }
 
 // synchronised reports whether the kernel considers the clock synchronised by a time daemon.

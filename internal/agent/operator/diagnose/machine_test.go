@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 )
 
@@ -91,6 +92,21 @@ func TestMachineFactsAreReadFromItsFiles(t *testing.T) {
 	}
 	if !slices.ContainsFunc(f.Config.Problems, func(p doctor.Problem) bool { return strings.Contains(p.At, "haven.yaml:3: nonsense") }) {
 		t.Errorf("problems %+v", f.Config.Problems)
+	}
+}
+
+func TestWatchdogIsFoundUnderAnotherName(t *testing.T) {
+	root := machineFiles(t)
+	if err := os.Symlink("watchdog0", filepath.Join(root, "dev/haven-wdt")); err != nil {
+		t.Fatal(err)
+	}
+	for device, want := range map[string]bool{"/dev/haven-wdt": true, "/dev/haven-wtd": false, "/dev": false, "auto": false, "": false} {
+		file := filepath.Join(root, "etc/haven/haven.yaml")
+		cfg := &config.Config{Hosts: map[haven.HostID]config.Host{"kvm-01": {Fencing: config.HostFencing{Watchdog: config.Watchdog{Device: device}}}}}
+		f, err := NewMachine(root).Examine(t.Context(), file, cfg, "kvm-01")
+		if err != nil || slices.Contains(f.Watchdog.Present, device) != want {
+			t.Errorf("device %q: got %+v and error %v, want it present: %t", device, f.Watchdog, err, want)
+		}
 	}
 }
 
