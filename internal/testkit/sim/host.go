@@ -321,7 +321,11 @@ func (h *Host) StartAgent() {
 	h.stopped = false
 	boot, booted := h.boot, time.Since(h.onAt) >= h.c.s.BootTakes
 	h.mu.Unlock()
-	if boot != "" && booted { // Else it starts at the end of the boot.
+	switch {
+	case boot == "" || !booted: // It starts at the end of the boot.
+	case h.stuck.Load() != nil: // The agent waits for its disk, but the caller must not.
+		h.c.wg.Go(func() { h.startAgent(boot) })
+	default:
 		h.startAgent(boot)
 	}
 }

@@ -128,6 +128,7 @@ func TestPredictionSeeds(t *testing.T) {
 		271140101, // Without a store, restarts wait for a voter whose agent exits at the election because its disk is full.
 		271140246, // The master's store times out, but its heartbeats arrive and verify the store for the other survivor.
 		271170117, // A voter with a full disk is stuck in its shutdown. It is behind, and not joining.
+		271170572, // An agent is started while its Raft disk hangs.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }
