@@ -20,6 +20,9 @@ type Input struct {
 	Hosts        map[haven.HostID]HostView
 	// Starting is set while hosts may still be booting after the start of the cluster.
 	Starting bool
+	// CommitsPending is set while a commit that timed out may still be applied. The ledger may then lack a start order
+	// or a migration, so no further VM is given to a host.
+	CommitsPending bool
 	// Unevaluated lists the cloud manager's hosts that are missing from Hosts because the detector has no result for
 	// them.
 	Unevaluated []haven.HostID

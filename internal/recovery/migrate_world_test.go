@@ -187,6 +187,11 @@ func plannedWorkCommands() map[string]scriptCommand {
 			}
 			return w.apply(ledger.AskMove{VM: id, Cancel: f[2] == "cancel", Request: ledger.MoveWish{To: to, By: "op", At: w.now}})
 		}},
+		// commit-pending on|off says whether a commit that timed out may still be applied.
+		"commit-pending": clusterCommand(func(w *world, f []string) error {
+			w.commitsPending = f[1] == "on"
+			return nil
+		}),
 		// moves HOST fail|lost|mute|work|DURATION sets the result of migrations from that host.
 		"moves": hostCommand(func(_ *world, h *host, f []string) {
 			h.onMove = f[2]

@@ -103,7 +103,8 @@ func (mg *migrator) beginAll(s *ledger.State) {
 	if failbacks >= mg.cfg.FailbackMax { // Do not plan further failbacks yet: the best target may change before their turn.
 		all = slices.DeleteFunc(all, func(l pendingMove) bool { return l.want.Cause == ledger.MoveFailback })
 	}
-	if len(all) == 0 || s.Disarm != nil || len(s.AwaitedHosts()) > 0 || mg.ordersNow() {
+	ledgerIsBehind := mg.ordersNow() || mg.in.CommitsPending
+	if len(all) == 0 || s.Disarm != nil || len(s.AwaitedHosts()) > 0 || ledgerIsBehind {
 		return
 	}
 	slices.SortStableFunc(all, func(a, b pendingMove) int {

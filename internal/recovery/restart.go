@@ -79,6 +79,9 @@ func (rs *restarter) step(s *ledger.State) {
 			queue = append(queue, queued{vm, turn, answers})
 		}
 	}
+	if rs.in.CommitsPending {
+		return
+	}
 	if len(locked) > 0 {
 		rs.placeTogether(s, locked)
 	}

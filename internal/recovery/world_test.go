@@ -24,23 +24,24 @@ import (
 type world struct {
 	missingDisks []string // on every host
 
-	backup       []byte // a copy of the ledger
-	tpms         map[haven.VMID]bool
-	needs        map[haven.VMID]haven.VMNeeds
-	now          time.Time
-	begin        time.Time
-	cfg          Config
-	state        *ledger.State
-	m            *Machine
-	self         haven.HostID
-	term         uint64
-	index        uint64
-	hosts        map[haven.HostID]*host
-	safetyLimits []haven.Hold
-	events       []event
-	done         []Done
-	inFlight     map[string]int // the running actions of all masters, by key
-	masterNumber int            // counts masters; the results of an earlier master's actions are dropped
+	backup         []byte // a copy of the ledger
+	tpms           map[haven.VMID]bool
+	needs          map[haven.VMID]haven.VMNeeds
+	now            time.Time
+	begin          time.Time
+	cfg            Config
+	state          *ledger.State
+	m              *Machine
+	self           haven.HostID
+	term           uint64
+	index          uint64
+	hosts          map[haven.HostID]*host
+	safetyLimits   []haven.Hold
+	commitsPending bool
+	events         []event
+	done           []Done
+	inFlight       map[string]int // the running actions of all masters, by key
+	masterNumber   int            // counts masters; the results of an earlier master's actions are dropped
 
 	wantedRunning   map[haven.VMID]bool // whether each VM's user wants it to run
 	names           map[haven.VMID]string
@@ -340,7 +341,7 @@ func (w *world) run(d time.Duration) {
 // proposed.
 func (w *world) step() (bool, time.Duration) {
 	in := Input{Now: w.now, Self: w.self, Term: haven.Term{Generation: w.state.Generation, Term: w.term}, SafetyLimits: w.safetyLimits, Hosts: map[haven.HostID]HostView{}, Done: w.done}
-	w.done = nil
+	w.done, in.CommitsPending = nil, w.commitsPending
 	for _, h := range w.sortedHosts() {
 		w.register(h)
 		v := w.editView(h.id, w.view(h))

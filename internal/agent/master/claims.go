@@ -72,6 +72,7 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 		return "", false, ctx.Err()
 	}
 	defer func() { <-sv.reconciler.passLock }()
+	unsettled := sv.d.Consensus.SettleCommits(ctx)
 	c, settings := q.Claim, sv.d.Config.Current().Restart
 	sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) {
 		unheard := slices.ContainsFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool { return !in.Hosts[id].Connected })
@@ -82,6 +83,8 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 		switch conflict := recovery.CheckClaim(s, in, cfg, c, q.MigratedAway); {
 		case conflict != nil && !q.Override: // Check this first: after a mere error, the host may allow the start.
 			refusal, inUse = conflict.Error(), errors.As(conflict, new(recovery.InUseError))
+		case unsettled != nil:
+			err = unsettled
 		case !s.IsLiveBoot(c.Host, c.Boot) || (unheard && in.Now.Sub(m.ReadyAt) < firstReportsWithin):
 			err = fmt.Errorf("the master is waiting for this or another host to register: %w", haven.ErrUnavailable)
 		case q.Override:

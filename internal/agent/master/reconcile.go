@@ -60,9 +60,15 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	if m == nil {
 		return 0, false
 	}
+	// If the wait fails, the pass still runs, so that alarms go out. It then gives no VM to a host.
+	if rn.d.Consensus.HasPendingCommits() && rn.d.Consensus.SettleCommits(ctx) == nil {
+		rn.lastDecisionIndex.Store(rn.d.Consensus.LedgerIndex()) // The detector must see those commits first.
+		return time.Millisecond, true
+	}
 	rn.followConfig(m)
 	var out recovery.Output
 	in, reports := rn.recoveryInput(m)
+	in.CommitsPending = rn.d.Consensus.HasPendingCommits()
 	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if s.Generation == 0 {
 			return

@@ -35,6 +35,7 @@ func TestTwoHostSeeds(t *testing.T) {
 		208210050, // P1: a false off counted because the store failed just before the host's next heartbeat.
 		208210087, // P9: a stop from before another master's term dated a later outage.
 		660009,    // P2: a false off counted because a stalled read made a new heartbeat look old.
+		271185047, // A migration was planned while the commit of a start order for the same host had timed out.
 	}
 	for _, seed := range seedsAnd(1, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -13,7 +13,7 @@ func recordMutants() []mutant {
 		},
 		{
 			name: "the alarm of a commit that is applied late is lost", promise: "P9", file: "internal/agent/core/consensus/commit.go",
-			old: "if !errors.Is(err, election.ErrAmbiguous)", new: "if errors.Is(err, election.ErrAmbiguous)",
+			old: "if errors.Is(err, election.ErrAmbiguous)", new: "if !errors.Is(err, election.ErrAmbiguous)",
 			tests: "internal/testkit/sim", only: "TestAlarmFollowsItsCommit",
 		},
 		{

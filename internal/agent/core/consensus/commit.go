@@ -64,7 +64,9 @@ func (nd *Node) CommitThen(ctx context.Context, cmds []ledger.Command, applied f
 		answer, err := nd.applyEntry(ctx, data)
 		cancel()
 		if err != nil {
-			if !errors.Is(err, election.ErrAmbiguous) {
+			if errors.Is(err, election.ErrAmbiguous) {
+				nd.pending.total.Add(1)
+			} else {
 				nd.awaited.remove(awaited)
 			}
 			return all, fmt.Errorf("commit %s: %w", ledger.Kind(cmds[0]), err)

@@ -80,6 +80,7 @@ type Node struct {
 	Gossip             *cluster.Cluster
 	Election           *election.Node
 	awaited            awaitedEntries
+	pending            pendingCommits
 	stored             storedLedger
 	reportedGeneration atomic.Uint64 // highest generation that a host has reported
 	otherMasters       atomic.Pointer[[]quorum.OtherMaster]
