@@ -78,7 +78,7 @@ func (a *Agent) newReport() *report.Reporter {
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host,
 		Hypervisor: a.hyp.Libvirt, Incarnation: a.d.Incarnation, Log: a.log, State: a.d.State, UUID: a.d.UUID,
 		Version: a.d.Version, DiskFaults: a.hyp.DiskHealth.Faults, Ceph: a.d.Ceph, UnlistedAddresses: a.power.UnlistedAddresses,
-		Evidence: a.ev, Executor: a.executor, Inventory: a.vmWatcher, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
+		Clock: a.clock, Evidence: a.ev, Executor: a.executor, Inventory: a.vmWatcher, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
 		Capabilities: a.inventory, Consensus: a.consensus, DataDisk: a.datadisk, Definitions: a.vms.Definitions,
 		Detector: a.detect.Loop, Health: a.vms.Health, Heartbeats: a.heartbeat, Hosts: a.members,
 		Revoked: a.revoked,

@@ -16,6 +16,8 @@ type Hello struct {
 	Master     haven.HostID `json:"master,omitempty"`
 	// At is the time by the agent's clock.
 	At time.Time `json:"at,omitzero"`
+	// Uptime is how long the agent has been running. It is 0 in the answer of an older version.
+	Uptime client.Millis `json:"uptime_ms,omitempty"`
 	// Raft is nil in the answer of an older version.
 	Raft *RaftRole `json:"raft,omitempty"`
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
@@ -82,6 +83,26 @@ func TestFirstMessageOfALoneHostNamesItsMissingMount(t *testing.T) {
 		defer box.mu.Unlock()
 		if len(box.events) != 1 || !strings.Contains(adviceIn(box.events[0]), "mount /shared") {
 			c.Broken("want one message that asks for the mount, got %+v", box.events)
+		}
+	}})
+}
+
+func TestHostThatBootsLaterDoesNotDelayTheMessage(t *testing.T) {
+	var box mailbox
+	run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, Wrap: box.wrap, Script: func(c *sim.Cluster) {
+		untilHealthy(c)
+		for _, h := range c.Hosts() {
+			h.PowerOff(true)
+		}
+		c.At(4).PowerOn()
+		c.Until("the first agent", 5*time.Minute, func() bool { return c.At(4).Agent() != nil })
+		c.Sleep(40 * time.Second)
+		c.At(2).PowerOn()
+		c.Sleep(time.Minute)
+		box.mu.Lock()
+		defer box.mu.Unlock()
+		if len(box.events) != 1 || box.events[0].Kind != notify.KindNoQuorum {
+			c.Broken("want one message about the quorum 100 s after the first agent started, got %+v", box.events)
 		}
 	}})
 }

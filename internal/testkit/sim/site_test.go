@@ -27,6 +27,7 @@ func TestSiteSeeds(t *testing.T) {
 		270104211, // P12: an operator confirmed a host off a second after Haven's own power-off.
 		270110380, // The operator ends a maintenance while the only host that could give a quorum is in its POST.
 		270110489, // P12: a cluster shutdown ended by itself, and a host that still booted was powered off.
+		271195022, // A host that booted later took over the messages, and waited 90 s again.
 		270110573, // P12: the same after a blackout during a roll, with a storage lease.
 		270120134, // The last message asked for a command that the status had dropped minutes ago.
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -37,6 +38,6 @@ func (rp *Reporter) ServeHello(context.Context, haven.HostID, peer.None) (peer.H
 	master, _ := rp.d.Consensus.Master()
 	return peer.Hello{
 		Identity: rp.Identity(), Cluster: rp.d.Config.Current().Cluster, Generation: rp.d.Ledger.Generation(), Term: rp.d.Executor.Highest(), Master: master, At: time.Now(),
-		Raft: rp.d.Consensus.RaftRole(),
+		Uptime: client.MillisOf(rp.d.Clock.At(time.Now())), Raft: rp.d.Consensus.RaftRole(),
 	}, nil
 }

@@ -58,6 +58,7 @@ type Deps struct {
 	UUID        string
 	Version     string
 
+	Clock     evidence.Clock
 	Evidence  *evidence.Store
 	Executor  *vmrestart.Executor
 	Inventory *inventory.Watcher

@@ -13,12 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-const (
-	// othersBootFor is how long an agent that has just started waits for the other hosts before it reports that it has no master.
-	othersBootFor = 90 * time.Second
-	// masterSpeaksWithin is how long a master that has returned needs to report what is still wrong.
-	masterSpeaksWithin = 35 * time.Second
-)
+// masterSpeaksWithin is how long a master that has returned needs to report what is still wrong.
+const masterSpeaksWithin = 35 * time.Second
 
 // absence is this agent's conversation about a time without a master.
 type absence struct {
@@ -31,26 +27,29 @@ type absence struct {
 
 // RunWithoutMaster reports this host's own status while it has no master, until ctx ends.
 func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
-	started := time.Now()
-	quietUntil := started.Add(othersBootFor)
+	wait := newBootWait(time.Now())
 	var a *absence
 	master.Repeat(ctx, interval, func() time.Duration {
-		now := time.Now()
 		leader, found := ms.d.Consensus.Master()
+		speaks := !found && ms.d.Notices.HasBriefTarget() && ms.speaksForItsSide(wait.started)
+		if speaks && wait.lasts(time.Now()) {
+			ms.askForStarts(ctx, wait)
+		}
+		now := time.Now()
 		switch {
 		case found:
-			quietUntil = time.Time{}
+			wait.hadMaster = true
 			if a != nil && ms.conclude(now, a, leader) {
 				a = nil
 			}
-		case ms.d.Notices.HasBriefTarget() && ms.speaksForItsSide(started):
+		case speaks:
 			if a == nil {
 				a = &absence{conversation: messages.New(nil)}
 			}
 			a.masterSince = time.Time{}
 			switch st := ms.d.Views.FullStatus(); {
 			case !st.Stale:
-			case now.Before(quietUntil):
+			case wait.lasts(now):
 				a.conversation.Watch(now, st)
 			default:
 				ms.step(now, a, st)

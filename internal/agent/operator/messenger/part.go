@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/agent/master/predict"
 	"github.com/haven-ha/haven/internal/agent/operator/views"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/messages"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -22,6 +23,7 @@ type Deps struct {
 
 	Evidence *evidence.Store
 	Ledger   *ledger.Store
+	Peers    *peer.Calls
 
 	Consensus *consensus.Node
 	Notices   *notices.Sender
