@@ -203,7 +203,7 @@ func (k *checker) commit(e Event) {
 		return
 	}
 	if proof, is := isLeaseProof(e); is {
-		k.leaseProof(proof)
+		k.leaseProof(e.Host, proof)
 	}
 	k.followProofs(e.Command)
 	switch cmd := e.Command.(type) {

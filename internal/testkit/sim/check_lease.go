@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"maps"
+
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 )
@@ -52,7 +54,7 @@ func (k *checker) revocation(cmd ledger.RevokeLease) {
 
 // leaseProof checks a proof by storage lease, which a boot may outlive behind its closed gate (P2). It must see the
 // proof before the holders change.
-func (k *checker) leaseProof(p haven.Proof) {
+func (k *checker) leaseProof(by haven.HostID, p haven.Proof) {
 	if !k.leases.revoked[p.Boot] {
 		k.broken("P2", "boot %s was proved cut off without a revocation", p.Boot)
 	}
@@ -62,6 +64,11 @@ func (k *checker) leaseProof(p haven.Proof) {
 	protected := map[haven.VMID]bool{}
 	for vm := range k.holders {
 		protected[vm] = true
+	}
+	if a := k.c.Host(by).Agent(); a != nil { // An unprotected VM has a holder too, while the ledger tracks it for a migration.
+		a.Ledger().View(func(s *ledger.State, _ ledger.Position) {
+			maps.DeleteFunc(protected, func(vm haven.VMID, _ bool) bool { return s.VMs[vm] != nil && s.VMs[vm].Unprotected })
+		})
 	}
 	k.leases.proved[p.Boot] = protected
 }
