@@ -308,12 +308,17 @@ func (m *Machine) watchdogs() (devices, users []string) {
 	return devices, slices.Compact(users)
 }
 
-// withDevice adds the configured watchdog to the devices if it exists under another name, such as a link that udev made.
+// withDevice adds the configured path to the devices if it leads to a watchdog, as a link that udev made does.
+// It goes by the kernel's names for watchdogs, because to open one would arm it.
 func (m *Machine) withDevice(devices []string, configured string) []string {
 	if !filepath.IsAbs(configured) || slices.Contains(devices, configured) {
 		return devices
 	}
-	if info, err := os.Stat(m.path(configured)); err != nil || info.IsDir() {
+	target, err := filepath.EvalSymlinks(m.path(configured))
+	if err != nil || strings.TrimRight(filepath.Base(target), "0123456789") != "watchdog" {
+		return devices
+	}
+	if info, err := os.Stat(target); err != nil || info.IsDir() {
 		return devices
 	}
 	return append(devices, configured)

@@ -100,7 +100,15 @@ func TestWatchdogIsFoundUnderAnotherName(t *testing.T) {
 	if err := os.Symlink("watchdog0", filepath.Join(root, "dev/haven-wdt")); err != nil {
 		t.Fatal(err)
 	}
-	for device, want := range map[string]bool{"/dev/haven-wdt": true, "/dev/haven-wtd": false, "/dev": false, "auto": false, "": false} {
+	if err := os.WriteFile(filepath.Join(root, "dev/null"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Mkdir(filepath.Join(root, "etc/watchdog"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	for device, want := range map[string]bool{
+		"/dev/haven-wdt": true, "/dev/haven-wtd": false, "/dev/null": false, "/etc/watchdog": false, "auto": false, "": false,
+	} {
 		file := filepath.Join(root, "etc/haven/haven.yaml")
 		cfg := &config.Config{Hosts: map[haven.HostID]config.Host{"kvm-01": {Fencing: config.HostFencing{Watchdog: config.Watchdog{Device: device}}}}}
 		f, err := NewMachine(root).Examine(t.Context(), file, cfg, "kvm-01")
