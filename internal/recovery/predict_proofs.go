@@ -59,7 +59,7 @@ func (f *failure) deviceObstacles(devices ...Device) (all Obstacles) {
 		case lost != "":
 			o = f.routerObstacle(lost, haven.HoldFenceBlocked)
 		case d.Failure == fencing.FailureUnreachable && f.unaskedVoter() != "":
-			o = obstacle(f.unaskedVoter(), haven.HoldFenceBlocked, "the master can neither ask it nor reach fence device "+d.Name)
+			o = obstacle(f.unaskedVoter(), haven.HoldFenceBlocked, "it does not report to the master, and the master cannot reach fence device "+d.Name)
 			o.Fault, o.Pending = FaultUnreliable, true
 		case d.Failure != fencing.FailureNone || !d.Tested || !d.Trusted:
 			o.Fault, o.Device, o.Pending = FaultDevice, d, !d.Tested && d.Failure == fencing.FailureNone
