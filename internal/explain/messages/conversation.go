@@ -51,6 +51,20 @@ type Conversation struct {
 type observation struct {
 	state
 	since, needsSince time.Time
+	// former is the state before this one, which began at formerSince.
+	former      state
+	formerSince time.Time
+}
+
+// enter notes a change of state. A state that was interrupted only for a moment, as by another attempt at a start,
+// goes on. Otherwise repeated interruptions could put off its message for ever.
+func (o *observation) enter(now time.Time, next state) {
+	since := now
+	if next == o.former && !o.formerSince.IsZero() && now.Sub(o.since) <= settles {
+		since = o.formerSince
+	}
+	o.former, o.formerSince = o.state, o.since
+	o.state, o.since = next, since
 }
 
 type failureState struct {
@@ -111,7 +125,7 @@ func (c *Conversation) observe(now time.Time, r *reading, in Input) {
 			o.needsSince = now
 		}
 		if !known || o.state != e.state {
-			o.state, o.since = e.state, now
+			o.enter(now, e.state)
 		}
 		seen[e.Subject] = o
 	}

@@ -84,6 +84,22 @@ func TestCountdownIsNoOtherAdvice(t *testing.T) {
 	s.expect(2*time.Minute, "warning action-required")
 }
 
+func TestBriefInterruptionDoesNotPutOffOtherAdvice(t *testing.T) {
+	for interruption, delay := range map[time.Duration]time.Duration{time.Second: 9 * time.Second, 5 * time.Second: time.Minute} {
+		s := newSite(t)
+		s.show(ofHost("a", client.SeverityCritical, "Run:", "haven arm"))
+		s.expect(time.Minute, "critical incident-opened")
+		failed := ofHost("a", client.SeverityWarning, "To try at once, run:", "haven vm retry db")
+		s.show(failed)
+		s.expect(50 * time.Second)
+		s.show(ofHost("a", client.SeverityWorking, "Nothing.", ""))
+		s.expect(interruption)
+		s.show(failed)
+		s.expect(delay)
+		s.expect(time.Second, "warning action-required")
+	}
+}
+
 func TestNewMasterContinuesTheConversation(t *testing.T) {
 	s := newSite(t)
 	waits := ofHost("a", client.SeverityCritical, "Run:", "haven fence confirm a")
