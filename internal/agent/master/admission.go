@@ -29,6 +29,9 @@ func (sv *Server) AdmitStart(ctx context.Context, id haven.VMID, name string, co
 		return ctx.Err()
 	}
 	defer func() { <-sv.claiming }()
+	if err := sv.d.Consensus.SettleCommits(ctx); err != nil {
+		return err
+	}
 	shortage := sv.findShortage(ctx, m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) recovery.Admission {
 		return recovery.PrepareAdmissionOfStopped(s, in, cfg, id)
 	})

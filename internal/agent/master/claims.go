@@ -58,10 +58,17 @@ func acquire(ctx context.Context, lock chan struct{}) bool {
 // the earlier claims. The reconcile loop is paused during the conflict check and the commit, but not during the
 // slower capacity check.
 func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refusal string, inUse bool, err error) {
+	if sv.d.Consensus.HasPendingCommits() { // A refusal must not wait for them: without an answer, the host may allow the start.
+		sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) { refusal, inUse = conflictOf(s, in, cfg, q) })
+		if refusal != "" {
+			return refusal, inUse, nil
+		}
+	}
 	if !acquire(ctx, sv.claiming) {
 		return "", false, ctx.Err()
 	}
 	defer func() { <-sv.claiming }()
+	_ = sv.d.Consensus.SettleCommits(ctx) // If this fails, the claim is not confirmed below.
 	var shortage recovery.Shortage
 	if !q.Claim.Firmware { // With Firmware set, the host only confirms a restore for a claim that was already admitted.
 		shortage = sv.findShortage(ctx, m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) recovery.Admission {
@@ -72,19 +79,13 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 		return "", false, ctx.Err()
 	}
 	defer func() { <-sv.reconciler.passLock }()
-	unsettled := sv.d.Consensus.SettleCommits(ctx)
 	c, settings := q.Claim, sv.d.Config.Current().Restart
 	sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) {
 		unheard := slices.ContainsFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool { return !in.Hosts[id].Connected })
 		vm := s.VMs[c.VM]
-		if q.DisksUnidentified && vm != nil {
-			c.Writes = vm.Facts.Needs.Writes
-		}
-		switch conflict := recovery.CheckClaim(s, in, cfg, c, q.MigratedAway); {
-		case conflict != nil && !q.Override: // Check this first: after a mere error, the host may allow the start.
-			refusal, inUse = conflict.Error(), errors.As(conflict, new(recovery.InUseError))
-		case unsettled != nil:
-			err = unsettled
+		c = withKnownDisks(s, q)
+		switch refusal, inUse = conflictOf(s, in, cfg, q); {
+		case refusal != "": // Check this first: after a mere error, the host may allow the start.
 		case !s.IsLiveBoot(c.Host, c.Boot) || (unheard && in.Now.Sub(m.ReadyAt) < firstReportsWithin):
 			err = fmt.Errorf("the master is waiting for this or another host to register: %w", haven.ErrUnavailable)
 		case q.Override:
@@ -92,6 +93,8 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 			refusal = fmt.Sprintf("only %s has its current UEFI variables and TPM state. Start it there, or run: haven vms %s", vm.LastHost, plain.ShellQuote(vm.Name))
 		case shortage.Why != "" && settings.Admission == config.GuardEnforce:
 			refusal = shortage.Why + ". " + capacityAdvice
+		case sv.d.Consensus.HasPendingCommits():
+			err = fmt.Errorf("the master is waiting for an earlier commit: %w", haven.ErrUnavailable)
 		}
 	})
 	if err != nil || refusal != "" {
@@ -110,6 +113,24 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 		sv.warnOfShortage(c.VM, c.Name, shortage)
 	}
 	return "", false, err
+}
+
+// withKnownDisks returns the claim, with the disks from the ledger if the host could not identify them.
+func withKnownDisks(s *ledger.State, q peer.ClaimRequest) ledger.Claim {
+	c := q.Claim
+	if vm := s.VMs[c.VM]; q.DisksUnidentified && vm != nil {
+		c.Writes = vm.Facts.Needs.Writes
+	}
+	return c
+}
+
+// conflictOf returns why a claim conflicts with the ledger, or "" if it does not or an operator has allowed the start.
+func conflictOf(s *ledger.State, in recovery.Input, cfg recovery.Config, q peer.ClaimRequest) (refusal string, inUse bool) {
+	conflict := recovery.CheckClaim(s, in, cfg, withKnownDisks(s, q), q.MigratedAway)
+	if conflict == nil || q.Override {
+		return "", false
+	}
+	return conflict.Error(), errors.As(conflict, new(recovery.InUseError))
 }
 
 // withRecoveryInput calls read with what the recovery machine would see now.

@@ -60,11 +60,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	if m == nil {
 		return 0, false
 	}
-	// If the wait fails, the pass still runs, so that alarms go out. It then gives no VM to a host.
-	if rn.d.Consensus.HasPendingCommits() && rn.d.Consensus.SettleCommits(ctx) == nil {
-		rn.lastDecisionIndex.Store(rn.d.Consensus.LedgerIndex()) // The detector must see those commits first.
-		return time.Millisecond, true
-	}
+	_ = rn.d.Consensus.SettleCommits(ctx) // If this fails, the pass still fences and sends alarms, but gives no VM to a host.
 	rn.followConfig(m)
 	var out recovery.Output
 	in, reports := rn.recoveryInput(m)

@@ -138,3 +138,33 @@ func TestKnownConflictIsRefusedByANewMaster(t *testing.T) {
 		}
 	}, Unsettled: true})
 }
+
+// P1: the refusal of a second copy does not wait for the commit of an earlier start, which has timed out.
+func TestKnownConflictIsRefusedWhileACommitIsPending(t *testing.T) {
+	t.Parallel()
+	warn := replaced("restart: {", "restart: {start_guard: warn, ")
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Guard: true, Config: warn, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		untilHealthy(c)
+		master, follower := c.Master(), c.Follower()
+		slowDisks := func(d time.Duration) {
+			for _, h := range c.Hosts() {
+				if h != master {
+					h.SlowDisk(d)
+				}
+			}
+		}
+		c.UserStop(master.N())
+		c.Sleep(10 * time.Second)
+		slowDisks(6 * time.Second)
+		first := make(chan error, 1)
+		c.After(0, func() { first <- c.GuardedStart(master, master.N()) })
+		c.Sleep(3500 * time.Millisecond)
+		if err := c.GuardedStart(master, follower.N()); err == nil || !strings.Contains(err.Error(), string(follower.ID)) {
+			c.Broken("the start by hand gave %v, want a refusal that names %s", err, follower.ID)
+		}
+		slowDisks(0)
+		if err := <-first; err != nil {
+			c.Broken("a guard that only warns refused the stopped VM: %v", err)
+		}
+	}})
+}

@@ -41,6 +41,7 @@ type Host struct {
 	UUID    string // the system UUID; empty for none
 
 	saveDelay atomic.Int64 // see DelaySettings
+	logDelay  atomic.Int64 // of each write to the Raft log
 
 	c        *Cluster
 	n        int
@@ -299,6 +300,9 @@ func (h *Host) HangDisk(hung bool) {
 	}
 }
 
+// SlowDisk makes each write to the Raft log take d.
+func (h *Host) SlowDisk(d time.Duration) { h.logDelay.Store(int64(d)) }
+
 // FillDisk fills the system disk, or frees it. While it is full, all writes fail and no agent starts.
 func (h *Host) FillDisk(full bool) { h.full.Store(full) }
 
@@ -475,6 +479,12 @@ func (h *Host) uptimeClock() func() time.Duration {
 
 // diskWaits injects disk faults. It is called before each storage operation of Raft.
 func (h *Host) diskWaits(l *processRun, op election.Op) error {
+	if d := time.Duration(h.logDelay.Load()); d > 0 && op == election.OpWriteLog {
+		select {
+		case <-time.After(d):
+		case <-l.gone:
+		}
+	}
 	for {
 		ch := h.stuck.Load()
 		switch {

@@ -2,6 +2,7 @@ package sim_test
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -86,4 +87,25 @@ func interruptCommit(t *testing.T, command, alarm string, lands bool) {
 		}
 	}
 	run(t, s)
+}
+
+// Slow disks make the commits of hosts' reports time out again and again. A failover must not wait for the end of that.
+func TestFailoverWhileReportsTimeOut(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, Watchdogs: true, Script: func(c *sim.Cluster) {
+		untilHealthy(c)
+		others := slices.DeleteFunc(slices.Clone(c.Hosts()), func(h *sim.Host) bool { return h == c.Master() })
+		victim, restarted := others[0], others[1]
+		for _, h := range others {
+			h.SlowDisk(1100 * time.Millisecond)
+		}
+		restarted.KillAgent() // Its next agent declares its watchdog again.
+		restarted.StartAgent()
+		c.Sleep(20 * time.Second)
+		victim.PowerOff(false)
+		c.Recovered(2*time.Minute, victim.N())
+		for _, h := range others {
+			h.SlowDisk(0)
+		}
+	}})
 }

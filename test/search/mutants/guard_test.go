@@ -33,7 +33,7 @@ func guardMutants() []mutant {
 		},
 		{
 			name: "a start passes in spite of a known conflict while a host is unheard", promise: "P1", file: "internal/agent/master/claims.go",
-			old: "case conflict != nil && !q.Override:", new: "case conflict != nil && !q.Override && !unheard:",
+			old: `case refusal != "": // Check`, new: `case refusal != "" && !unheard: // Check`,
 			tests: "internal/agent", only: "TestMasterAdmitsOrRefusesVMStarts",
 		},
 		{

@@ -65,7 +65,7 @@ func (nd *Node) CommitThen(ctx context.Context, cmds []ledger.Command, applied f
 		cancel()
 		if err != nil {
 			if errors.Is(err, election.ErrAmbiguous) {
-				nd.pending.total.Add(1)
+				nd.pending.add(cmds[:n])
 			} else {
 				nd.awaited.remove(awaited)
 			}
