@@ -38,13 +38,13 @@ func (w *bootWait) lasts(now time.Time) bool {
 
 // askForStarts asks each reachable voter once when its agent started. An older agent does not say.
 func (ms *Messenger) askForStarts(ctx context.Context, w *bootWait) {
-	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
-	defer cancel()
 	for _, id := range ms.d.Planner.ReachableVoters() {
 		if id == ms.d.Host || w.answered[id] {
 			continue
 		}
-		hello, err := ms.d.Peers.Hello.Call(ctx, id, peer.None{})
+		call, cancel := context.WithTimeout(ctx, helloTimeout)
+		hello, err := ms.d.Peers.Hello.Call(call, id, peer.None{})
+		cancel()
 		if err != nil {
 			continue // It is asked again with the next reading of the status.
 		}
