@@ -47,26 +47,6 @@ type Conversation struct {
 	lastSeverity notify.Severity
 }
 
-// observation says since when an entry has been in its state, and since when it has needed anything.
-type observation struct {
-	state
-	since, needsSince time.Time
-	// former is the state before this one, which began at formerSince.
-	former      state
-	formerSince time.Time
-}
-
-// enter notes a change of state. A state that was interrupted only for a moment, as by another attempt at a start,
-// goes on. Otherwise repeated interruptions could put off its message for ever.
-func (o *observation) enter(now time.Time, next state) {
-	since := now
-	if next == o.former && !o.formerSince.IsZero() && now.Sub(o.since) <= settles {
-		since = o.formerSince
-	}
-	o.former, o.formerSince = o.state, o.since
-	o.state, o.since = next, since
-}
-
 type failureState struct {
 	since    time.Time
 	reported bool
@@ -120,14 +100,7 @@ func (c *Conversation) observe(now time.Time, r *reading, in Input) {
 		if e.explained {
 			continue
 		}
-		o, known := c.seen[e.Subject]
-		if !known || (o.need == needsNothing) != (e.need == needsNothing) {
-			o.needsSince = now
-		}
-		if !known || o.state != e.state {
-			o.enter(now, e.state)
-		}
-		seen[e.Subject] = o
+		seen[e.Subject] = c.seen[e.Subject].update(now, e.state)
 	}
 	goneAt := map[client.Subject]time.Time{}
 	for subject, told := range c.told {

@@ -36,6 +36,8 @@ const (
 const (
 	// gap is the time after a message in which further changes are collected. It does not delay a more severe message.
 	gap = 5 * time.Second
+	// briefInterruption is how long an entry may need less, without its delay beginning again.
+	briefInterruption = 10 * time.Second
 	// joinsWithin is how much earlier than due a change is reported, if another one causes a message.
 	joinsWithin = 10 * time.Second
 	// waitsForOthers is how long the report of a finished failover waits for others that are in progress.
