@@ -57,6 +57,7 @@ type baselineVM struct {
 // baselineHost is the recent past of a host.
 type baselineHost struct {
 	outage  period // it lacked a quorum or the storage
+	paused  period // its Ceph daemons worked, but Ceph stalled because of another host
 	silent  period // it lacked both, or had no kernel
 	useless period // its reset could have helped nobody
 	noBMC   period // its BMC could not be reached
@@ -185,6 +186,9 @@ func (b *baseline) checkPowerOff(e Event, h *Host) {
 	if lostWithHost && isBack && e.At-bmc.until < followsBMCWithin {
 		b.c.check.violate("P12", "%s is powered off %s after an outage that its BMC suffered too", h.ID, e.At-bmc.until)
 	}
+	if paused := b.hosts[h.n].paused; paused.until >= silent.from && e.At-paused.until < returnsWithin {
+		b.c.check.violate("P12", "%s is powered off %s after a stall of Ceph that another host caused", h.ID, e.At-paused.until)
+	}
 	if by := b.c.Host(e.By); by != nil {
 		if shared := b.hosts[by.n].outage; shared.until >= silent.from && e.At-shared.until < returnsWithin {
 			b.c.check.violate("P12", "%s is powered off %s after an outage that %s suffered too", h.ID, e.At-shared.until, by.ID)
@@ -214,6 +218,7 @@ func (b *baseline) sample(site siteState) {
 		electable := len(site.hosts) == 2 && h.agent && !site.hosts[1-i].heartbeats
 		lostStorage := !h.heartbeats && !h.cephPauses // A pause follows from another host's silence, and cannot explain it.
 		b.hosts[i].outage.observe(now, !h.quorum && !electable || lostStorage)
+		b.hosts[i].paused.observe(now, h.cephPauses && h.cephServes)
 		b.hosts[i].silent.observe(now, h.boot == "" || !h.quorum && !h.heartbeats)
 		b.hosts[i].useless.observe(now, !site.canTakeOver(i))
 		b.hosts[i].noBMC.observe(now, !h.bmc)

@@ -23,6 +23,7 @@ type siteHost struct {
 	quorum      bool // it reaches a majority of the voters
 	heartbeats  bool // the store takes its writes in time
 	cephPauses  bool // only the loss or return of another host keeps the store from that
+	cephServes  bool // its monitor and its OSD work
 	disks       bool // a VM could boot from its storage
 	maintenance bool // an operator has asked for it
 	planned     bool // it is in maintenance, also for a roll or a cluster shutdown
@@ -54,7 +55,8 @@ func (c *Cluster) siteState() siteState {
 			boot: h.Boot(), agent: h.Up() && !h.frozen() && !h.full.Load() && h.stuck.Load() == nil,
 			power: h.HasPower(), bmc: h.BMC.answers(),
 			helper: h.helperUp() && !h.frozen(), gateClosed: h.GateClosed(), revoked: c.check.isRevoked(h.Boot()),
-			heartbeats: mounted && delay <= slowestHeartbeats, disks: mounted && delay <= slowestDisks, cephPauses: c.s.Ceph && c.ceph.pauses(h),
+			heartbeats: mounted && delay <= slowestHeartbeats, disks: mounted && delay <= slowestDisks,
+			cephPauses: c.s.Ceph && c.ceph.pauses(h), cephServes: c.s.Ceph && c.ceph.serves(h),
 		})
 	}
 	for i, h := range c.hosts {

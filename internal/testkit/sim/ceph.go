@@ -86,6 +86,13 @@ func (s *ceph) pauses(h *Host) bool {
 	return s.stalled && s.count((*cephNode).serves) >= cephMajority && !s.c.stores[0].isCutOff(h.ID)
 }
 
+// serves reports whether a host's daemons work.
+func (s *ceph) serves(h *Host) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.nodes[h.n].serves() && s.nodes[h.n].boot == h.Boot() && !h.frozen()
+}
+
 func (s *ceph) between(least, most time.Duration) time.Duration {
 	return least + time.Duration(s.r.Int64N(int64(most-least)))
 }
