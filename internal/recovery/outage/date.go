@@ -34,7 +34,7 @@ func CorrectStartTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) 
 		for _, o := range vm.Outages {
 			if open(o) {
 				from, dated := start(s, seen, vm.ID, o)
-				dated = dated && !o.Migrating
+				dated = dated && !listedWithoutRunning(o)
 				from = earlier(later(earliest, earlier(from, o.Noticed)), o.Until)
 				if dated || o.From.Sub(from).Abs() > time.Second {
 					cmds = append(cmds, ledger.UpdateOutage{VM: vm.ID, Noticed: o.Noticed, From: from, Dated: dated, Due: o.Due})
@@ -44,6 +44,12 @@ func CorrectStartTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) 
 		}
 	}
 	return cmds
+}
+
+// listedWithoutRunning reports whether a VM's last listing may show a process in which the guest did not run: one that
+// was paused for a migration, or that of a start which then failed.
+func listedWithoutRunning(o ledger.Outage) bool {
+	return o.Migrating || o.Cause == ledger.FreedByFailure
 }
 
 // CorrectEndTimes returns the commands that move the end of outages back to the first report that the VM runs again.

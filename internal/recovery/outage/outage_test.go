@@ -62,6 +62,7 @@ func TestOutageStartIsDatedFromTheEvidence(t *testing.T) {
 		"its heartbeats stopped first":    {cause: reboot, seen: seen{listing("1", 590, "v")}, from: 600},
 		"a reboot without the agent":      {cause: reboot, seen: seen{listing("1", 100, "v"), listing("2", 105)}, decisions: agentDown, from: 100, dated: true},
 		"during a migration":              {cause: reboot, stamp: listing("1", 100, "v"), migrating: true, from: 100},
+		"listed for a start that failed":  {cause: ledger.FreedByFailure, seen: seen{listing("1", 597, "v"), listing("1", 599)}, from: 597},
 		"an old list after a hang":        {cause: ledger.FreedByFence, seen: seen{listing("1", 601, "v")}, from: 600},
 		"started there again after a cut": {cause: ledger.FreedByFence, stamp: listing("1", 601, "v"), from: 600},
 		"a blackout":                      {cause: reboot, stamp: listing("1", 100, "v"), from: 100, dated: true},

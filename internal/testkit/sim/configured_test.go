@@ -38,9 +38,12 @@ func TestConfiguredSeeds(t *testing.T) {
 		t.Skip("scripts play these configurations under the race detector")
 	}
 	failedBefore := map[string][]uint64{
-		"storage lost": {20814545},  // A second cut in one incident.
-		"reboot":       {20814443},  // A host is fenced while two others are shut down.
-		"leases":       {271205008}, // A host loses power while its only VM, an unprotected one, migrates.
+		"storage lost": {20814545}, // A second cut in one incident.
+		"reboot":       {20814443}, // A host is fenced while two others are shut down.
+		"leases": {
+			271205008, // A host loses power while its only VM, an unprotected one, migrates.
+			271225012, // P9: a heartbeat listed a VM for a start that was then refused, and dated its outage.
+		},
 		"no store, and fenced all the same": {
 			208215011, // A delegate sends a cut before its own ledger has it.
 		},
