@@ -39,7 +39,10 @@ func TestConfiguredSeeds(t *testing.T) {
 	}
 	failedBefore := map[string][]uint64{
 		"storage lost": {20814545}, // A second cut in one incident.
-		"reboot":       {20814443}, // A host is fenced while two others are shut down.
+		"reboot": {
+			20814443,  // A host is fenced while two others are shut down.
+			271245005, // An operator's power-on reaches a master that has just stepped down.
+		},
 		"leases": {
 			271205008, // A host loses power while its only VM, an unprotected one, migrates.
 			271225012, // P9: a heartbeat listed a VM for a start that was then refused, and dated its outage.

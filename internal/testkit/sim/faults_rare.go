@@ -221,6 +221,10 @@ func powerAction(c *Cluster, r *rand.Rand) func() {
 	c.recordFault(true, h, "is to be powered off for an operator")
 	_ = c.Operate(client.FencePath(h.ID, haven.ActionOff), client.Act{By: "sim", Reason: "it smokes", Force: true})
 	return c.undoOnce(func() {
+		if m := c.Master(); m != nil { // It may have stepped down by the time that the request arrives.
+			c.check.operatorAsks(askedOn{m.ID, h.ID})
+			defer c.check.operatorAsks(askedOn{})
+		}
 		_ = c.Operate(client.FencePath(h.ID, haven.ActionOn), client.Act{By: "sim", Reason: "it was dust"})
 	})
 }
