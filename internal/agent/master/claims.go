@@ -58,11 +58,12 @@ func acquire(ctx context.Context, lock chan struct{}) bool {
 // the earlier claims. The reconcile loop is paused during the conflict check and the commit, but not during the
 // slower capacity check.
 func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refusal string, inUse bool, err error) {
-	if sv.d.Consensus.HasPendingCommits() { // A refusal must not wait for them: without an answer, the host may allow the start.
-		sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) { refusal, inUse = conflictOf(s, in, cfg, q) })
-		if refusal != "" {
-			return refusal, inUse, nil
-		}
+	// A refusal must not wait for slow commits: without an answer in time, the host may allow the start.
+	sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) {
+		refusal, inUse = conflictOf(s, in, cfg, q)
+	})
+	if refusal != "" {
+		return refusal, inUse, nil
 	}
 	if !acquire(ctx, sv.claiming) {
 		return "", false, ctx.Err()

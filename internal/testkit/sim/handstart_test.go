@@ -139,9 +139,16 @@ func TestKnownConflictIsRefusedByANewMaster(t *testing.T) {
 	}, Unsettled: true})
 }
 
-// P1: the refusal of a second copy does not wait for the commit of an earlier start, which has timed out.
+// P1: the refusal of a second copy does not wait for the commit of an earlier start, whether that still
+// runs or has timed out.
 func TestKnownConflictIsRefusedWhileACommitIsPending(t *testing.T) {
-	t.Parallel()
+	for _, after := range []time.Duration{time.Second, 3500 * time.Millisecond} {
+		t.Run(after.String(), func(t *testing.T) { startSecondCopyAfterASlowStart(t, after) })
+	}
+}
+
+func startSecondCopyAfterASlowStart(t *testing.T, after time.Duration) {
+	t.Helper()
 	warn := replaced("restart: {", "restart: {start_guard: warn, ")
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Guard: true, Config: warn, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		untilHealthy(c)
@@ -158,7 +165,7 @@ func TestKnownConflictIsRefusedWhileACommitIsPending(t *testing.T) {
 		slowDisks(6 * time.Second)
 		first := make(chan error, 1)
 		c.After(0, func() { first <- c.GuardedStart(master, master.N()) })
-		c.Sleep(3500 * time.Millisecond)
+		c.Sleep(after)
 		if err := c.GuardedStart(master, follower.N()); err == nil || !strings.Contains(err.Error(), string(follower.ID)) {
 			c.Broken("the start by hand gave %v, want a refusal that names %s", err, follower.ID)
 		}

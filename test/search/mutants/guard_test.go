@@ -33,7 +33,8 @@ func guardMutants() []mutant {
 		},
 		{
 			name: "a start passes in spite of a known conflict while a host is unheard", promise: "P1", file: "internal/agent/master/claims.go",
-			old: `case refusal != "": // Check`, new: `case refusal != "" && !unheard: // Check`,
+			old:   "if conflict == nil || q.Override {",
+			new:   "if conflict == nil || q.Override || slices.ContainsFunc(s.HostIDs(), func(id haven.HostID) bool { return !in.Hosts[id].Connected }) {",
 			tests: "internal/agent", only: "TestMasterAdmitsOrRefusesVMStarts",
 		},
 		{
