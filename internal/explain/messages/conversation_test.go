@@ -85,7 +85,7 @@ func TestCountdownIsNoOtherAdvice(t *testing.T) {
 }
 
 func TestBriefInterruptionDoesNotPutOffOtherAdvice(t *testing.T) {
-	for interruption, delay := range map[time.Duration]time.Duration{5 * time.Second: 5 * time.Second, 15 * time.Second: time.Minute} {
+	for interruption, delay := range map[time.Duration]time.Duration{5 * time.Second: 10 * time.Second, 15 * time.Second: time.Minute} {
 		s := newSite(t)
 		s.show(ofHost("a", client.SeverityCritical, "Run:", "haven arm"))
 		s.expect(time.Minute, "critical incident-opened")
@@ -97,6 +97,16 @@ func TestBriefInterruptionDoesNotPutOffOtherAdvice(t *testing.T) {
 		s.show(failed)
 		s.expect(delay)
 		s.expect(time.Second, "warning action-required")
+	}
+}
+
+func TestTwoShortProblemsAreNoLastingOne(t *testing.T) {
+	s := newSite(t)
+	for range 2 {
+		s.show(ofHost("a", client.SeverityWarning, "Check its cable.", ""))
+		s.expect(2 * time.Second)
+		s.show(ofHost("a", client.SeverityWorking, "Nothing.", ""))
+		s.expect(9 * time.Second)
 	}
 }
 

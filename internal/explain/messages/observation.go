@@ -15,8 +15,8 @@ type observation struct {
 }
 
 // update notes the state that an entry has now. A need that was interrupted only briefly, as by another attempt at a
-// start, goes on: otherwise repeated attempts could put off its message for ever. A lesser need always begins anew,
-// so that an entry that alternates between two states is not reported at each change.
+// start, keeps the time that it has lasted: otherwise repeated attempts could put off its message for ever. A lesser
+// need always begins anew, so that an entry that alternates between two states is not reported at each change.
 func (o observation) update(now time.Time, s state) observation {
 	next := phase{state: s, since: now, needsSince: now}
 	switch {
@@ -24,7 +24,8 @@ func (o observation) update(now time.Time, s state) observation {
 	case s == o.state:
 		return o
 	case s == o.former.state && s.need > o.need && now.Sub(o.since) <= briefInterruption:
-		next = o.former
+		pause := now.Sub(o.since)
+		next.since, next.needsSince = o.former.since.Add(pause), o.former.needsSince.Add(pause)
 	case (s.need == needsNothing) == (o.need == needsNothing):
 		next.needsSince = o.needsSince
 	}
