@@ -274,7 +274,7 @@ func Restrict(o *recovery.PlanningInput, s *ledger.State, all map[haven.VMID]Ass
 		}
 		if len(vm.Facts.Needs.Host) > 0 || a.State == client.FailoverUnchecked || vm.Hold.Reason == haven.HoldOutdated {
 			want.Checked = slices.Clip(a.checked)
-			if vm.Phase == ledger.PhaseOrdered { // The host that ran it last is not asked, and may get it back.
+			if vm.Phase == ledger.PhaseOrdered && !failedOnLastHost(vm) { // That host is not asked, and may get it back.
 				want.Checked = append(want.Checked, lastHostOf(vm))
 			}
 		}

@@ -105,6 +105,11 @@ func TestPlanMayReturnAnOrderedVMToItsLastHost(t *testing.T) {
 	if p, _ := plan(&sv, s, nil); p.Host != "b" {
 		t.Errorf("planned %+v, want the host that ran it last", p)
 	}
+	vm.Attempts = []ledger.Attempt{{Host: "b", Status: haven.OrderFailed}}
+	answer(&sv, time.Unix(2, 0), s, map[haven.HostID]haven.Tri{"a": haven.Yes, "b": haven.No})
+	if p, _ := plan(&sv, s, nil); p.Host != "" {
+		t.Errorf("planned %+v, although the start has failed there and the disk is missing", p)
+	}
 }
 
 func TestSomeProblemsAreFoundWithoutAskingHosts(t *testing.T) {

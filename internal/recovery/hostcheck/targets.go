@@ -50,11 +50,16 @@ func (t targets) of(vm *ledger.VM) []haven.HostID {
 // so that the VM can start as soon as that host has what it lacked.
 func (t targets) toAsk(vm *ledger.VM) []haven.HostID {
 	hosts, own := t.of(vm), lastHostOf(vm)
-	failedThere := func(a ledger.Attempt) bool { return a.Host == own && a.CountsAgainstLimit() && !a.StoppedUnexpectedly }
-	if vm.Phase != ledger.PhaseOwned && slices.ContainsFunc(vm.Attempts, failedThere) && slices.Contains(t.all, own) {
+	if vm.Phase != ledger.PhaseOwned && failedOnLastHost(vm) && slices.Contains(t.all, own) {
 		hosts = append(hosts, own)
 	}
 	return hosts
+}
+
+func failedOnLastHost(vm *ledger.VM) bool {
+	return slices.ContainsFunc(vm.Attempts, func(a ledger.Attempt) bool {
+		return a.Host == lastHostOf(vm) && a.CountsAgainstLimit() && !a.StoppedUnexpectedly
+	})
 }
 
 // lastHostOf is the host that has the VM's local files.
