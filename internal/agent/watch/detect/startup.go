@@ -18,6 +18,11 @@ type startupGrace struct {
 	seen  map[haven.HostID]bool // hosts that have been up since the cluster started
 	// booted has the hosts that have written a heartbeat since then, even if only their helper runs.
 	booted map[haven.HostID]bool
+	// complete is set once the cluster's start waits for no host any more.
+	complete bool
+	// inMaintenance has the hosts that were in maintenance during the start, and have not been up since. The start does
+	// not wait for them, but each keeps its own time to boot, because its maintenance may end first.
+	inMaintenance map[haven.HostID]bool
 	// bootTimeRemaining is how much longer the other hosts may need to boot. Unlike the grace period, this timer restarts
 	// whenever the quorum returns after a loss of power.
 	bootTimeRemaining time.Duration
@@ -30,16 +35,22 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 		startup.Merge(now, peer.Startup{})
 	}
 	state, known := startup.State(now)
-	began := lp.d.Clock.At(now) - state.Age.Duration()
+	began, recent := lp.d.Clock.At(now)-state.Age.Duration(), lp.d.Clock.At(now)-cfg.SuspectAfter
 	for i := range in.Hosts {
-		if h := &in.Hosts[i]; wroteHeartbeatSince(h, began) {
+		h := &in.Hosts[i]
+		if wroteHeartbeatSince(h, began) {
 			g.booted[h.ID] = true
+		}
+		if !known || g.booted[h.ID] || isUp(h, began, recent) {
+			delete(g.inMaintenance, h.ID)
+		} else if h.Maintenance && !state.Complete {
+			g.inMaintenance[h.ID] = true
 		}
 	}
 	if !known || state.Complete {
 		clear(g.seen)
 		clear(g.booted)
-	} else if len(in.Hosts) == len(lp.d.Hosts.All()) && g.allBooted(in, s, began, lp.d.Clock.At(now)-cfg.SuspectAfter) {
+	} else if len(in.Hosts) == len(lp.d.Hosts.All()) && g.allBooted(in, s, began, recent) {
 		startup.MarkComplete()
 	}
 	if age := state.Age.Duration(); known && !g.over {
@@ -49,8 +60,9 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 		g.over = age >= cfg.StartUpGrace || (state.Complete && age >= cfg.Silence)
 	}
 	in.Self.Started, in.Self.Running = g.began, g.over
-	g.bootTimeRemaining = 0
-	if age := state.Age.Duration(); known && !state.Complete && powerWasLost(s, now.Add(-age)) && !lp.d.Heartbeats.OnlyThisHostRebooted() {
+	g.bootTimeRemaining, g.complete = 0, state.Complete
+	mayStillBoot := known && (!state.Complete || len(g.inMaintenance) > 0)
+	if age := state.Age.Duration(); mayStillBoot && powerWasLost(s, now.Add(-age)) && !lp.d.Heartbeats.OnlyThisHostRebooted() {
 		g.bootTimeRemaining = max(0, haven.MaxBootDuration-age)
 	}
 }
@@ -75,8 +87,9 @@ func powerWasLost(s *ledger.State, returned time.Time) bool {
 // power never returns, cutting it off from storage is the only way to recover its VMs, so that is not
 // delayed.
 func (lp *Loop) bootWait(host haven.HostID, now time.Time) time.Duration {
-	left := lp.grace.bootTimeRemaining
-	if left == 0 || lp.grace.seen[host] || lp.grace.booted[host] {
+	g, left := &lp.grace, lp.grace.bootTimeRemaining
+	hasBooted := g.seen[host] || g.booted[host] || (g.complete && !g.inMaintenance[host])
+	if left == 0 || hasBooted {
 		return 0
 	}
 	returned := now.Add(left - haven.MaxBootDuration)
