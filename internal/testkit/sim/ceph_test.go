@@ -296,7 +296,10 @@ func TestCephStartsAfterHaven(t *testing.T) {
 // TestCephSiteSeeds is TestSiteSeeds for three hosts that are their own storage.
 func TestCephSiteSeeds(t *testing.T) {
 	plans := []setup.Plan{{}, {Watchdog: true}, {Watchdog: true, PatientWatchdog: true}}
-	for _, seed := range seeds(3) {
+	failedBefore := []uint64{
+		271265031, // The status blamed a BMC for a reading that had failed after its last test.
+	}
+	for _, seed := range seedsAnd(3, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bootTakes := []time.Duration{4 * time.Second, 45 * time.Second}[seed/3%2]
 			whenReady(t, func(s *sim.Scenario) {

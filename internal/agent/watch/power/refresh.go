@@ -27,7 +27,7 @@ func (pw *Devices) Refresh(ctx context.Context, hosts []haven.HostID) {
 	pw.refreshIf(ctx, hosts, func(deviceTest) bool { return true })
 }
 
-// RefreshUnreachable is Refresh for the devices that did not answer their last test.
+// RefreshUnreachable is Refresh for the devices that did not answer their last test, or a later request.
 func (pw *Devices) RefreshUnreachable(ctx context.Context, hosts []haven.HostID) {
 	pw.refreshIf(ctx, hosts, func(last deviceTest) bool { return last.Failure == fencing.FailureUnreachable })
 }
@@ -41,8 +41,12 @@ func (pw *Devices) refreshIf(ctx context.Context, hosts []haven.HostID, wanted f
 	for _, id := range hosts {
 		for _, dev := range pw.devicesOf(id) {
 			last, tested := pw.tests.Get(dev.Key)
+			contact := pw.Readings.Contacts.get(dev.Key)
+			if last.Failure == fencing.FailureNone && contact.err != nil && contact.At.After(last.at) { // The status shows that failure.
+				last.Failure = fencing.FailureOf(contact.err)
+			}
 			slow := last.Failure == fencing.FailureNone && last.Reading.Finish.Sub(last.Reading.Start) >= slowAnswerThreshold
-			if tested && wanted(last) && !slow && !IsAccountRefused(last.Failure) && time.Since(latest(last.at, pw.Readings.Contacts.get(dev.Key).At)) >= freshFor {
+			if tested && wanted(last) && !slow && !IsAccountRefused(last.Failure) && time.Since(latest(last.at, contact.At)) >= freshFor {
 				all = append(all, due{dev, last})
 			}
 		}
