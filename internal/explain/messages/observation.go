@@ -16,7 +16,7 @@ type observation struct {
 
 // update notes the state that an entry has now. A need that was interrupted only briefly, as by another attempt at a
 // start, keeps the time that it has lasted: otherwise repeated attempts could put off its message for ever. A lesser
-// need always begins anew, so that an entry that alternates between two states is not reported at each change.
+// need always starts over, so that an entry that alternates between two states is not reported at each change.
 func (o observation) update(now time.Time, s state) observation {
 	next := phase{state: s, since: now, needsSince: now}
 	switch {

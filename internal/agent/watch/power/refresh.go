@@ -46,7 +46,8 @@ func (pw *Devices) refreshIf(ctx context.Context, hosts []haven.HostID, wanted f
 				last.Failure = fencing.FailureOf(contact.err)
 			}
 			slow := last.Failure == fencing.FailureNone && last.Reading.Finish.Sub(last.Reading.Start) >= slowAnswerThreshold
-			if tested && wanted(last) && !slow && !IsAccountRefused(last.Failure) && time.Since(latest(last.at, contact.At)) >= freshFor {
+			mayRepeat := tested && !slow && !IsAccountRefused(last.Failure)
+			if mayRepeat && wanted(last) && time.Since(latest(last.at, contact.At)) >= freshFor {
 				all = append(all, due{dev, last})
 			}
 		}
