@@ -31,6 +31,7 @@ func TestSiteSeeds(t *testing.T) {
 		270110573, // P12: the same after a blackout during a roll, with a storage lease.
 		270120134, // The last message asked for a command that the status had dropped minutes ago.
 		271255011, // P12: an operator ended a maintenance after a power cut, and the host was powered off in its POST.
+		271285059, // A cluster shutdown came before the message that there was a master again.
 		271215006, // Each "haven vm retry" began the delay of the message about the failed start again.
 	}
 	playSites(t, seedsAnd(3, failedBefore...), true, func(s site) {

@@ -14,7 +14,7 @@ import (
 )
 
 // masterSpeaksWithin is how long a master that has returned needs to report what is still wrong.
-const masterSpeaksWithin = 35 * time.Second
+const masterSpeaksWithin = 45 * time.Second
 
 // absence is this agent's conversation about a time without a master.
 type absence struct {
@@ -62,12 +62,14 @@ func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
 // speaksForItsSide reports whether this agent is the one that reports for the hosts that it reaches. Nobody does
 // while the cluster shuts down, because the quorum is then meant to end. started is when this agent started.
 func (ms *Messenger) speaksForItsSide(started time.Time) bool {
-	shutsDown := false
-	ms.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		shutsDown = s.Shutdown.Active() && s.Shutdown.At.After(started)
-	})
 	voters := ms.d.Planner.ReachableVoters()
-	return !shutsDown && (len(voters) == 0 || voters[0] == ms.d.Host)
+	return !ms.shutdownBeganAfter(started) && (len(voters) == 0 || voters[0] == ms.d.Host)
+}
+
+// shutdownBeganAfter reports whether a cluster shutdown is in progress that began after t.
+func (ms *Messenger) shutdownBeganAfter(t time.Time) (began bool) {
+	ms.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { began = s.Shutdown.Active() && s.Shutdown.At.After(t) })
+	return began
 }
 
 // maxRemembered is how many of its latest messages an agent can withdraw.
@@ -98,8 +100,11 @@ func (ms *Messenger) conclude(now time.Time, a *absence, leader haven.HostID) (d
 	if !a.received || slices.ContainsFunc(ms.records(), func(r messages.Record) bool { return r.At.After(a.lastSentAt) }) {
 		return true
 	}
-	if now.Sub(a.masterSince) < masterSpeaksWithin {
+	over := client.Status{Sentence: fmt.Sprintf("%s has a master again, which is %s.", ms.d.Host, leader)}
+	// A cluster shutdown ends the wait, because only this agent remembers the conversation.
+	if now.Sub(a.masterSince) < masterSpeaksWithin && !ms.shutdownBeganAfter(a.lastSentAt) {
+		a.conversation.Watch(now, over)
 		return false
 	}
-	return ms.step(now, a, client.Status{Sentence: fmt.Sprintf("%s has a master again, which is %s.", ms.d.Host, leader)})
+	return ms.step(now, a, over)
 }
