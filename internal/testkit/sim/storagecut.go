@@ -229,8 +229,12 @@ func (k *checker) cutSent(e Event) {
 			}
 		}
 	}
-	// The master's ledger counts, because a delegate's copy may lag behind.
-	inForce, staleCopies := k.c.Host(k.decider(e).host).cutOnRecord(e.Host)
+	// The master's ledger counts, because a delegate's copy may lag behind. If the master has just died, only that copy is left.
+	keeper := k.c.Host(k.decider(e).host)
+	if keeper.Agent() == nil {
+		keeper = k.c.Host(e.By)
+	}
+	inForce, staleCopies := keeper.cutOnRecord(e.Host)
 	switch {
 	case !inForce:
 		k.broken("P7", "%s cut %s off, and its ledger does not say so", e.By, e.Host)
