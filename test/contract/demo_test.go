@@ -58,7 +58,9 @@ func interruptDemo(t *testing.T, args string) {
 		t.Error(err)
 	}
 	_ = cmd.Wait() // make ends itself with the same signal.
-	if line != "ready\n" || strings.Contains(complaints.String(), "***") {
+	// make reports a failed recipe as "*** [Makefile:53: demo] Error 1". Its "*** wait: No child processes" is a race
+	// in GNU make, which may collect a child that ends at once just before it handles the signal.
+	if line != "ready\n" || strings.Contains(complaints.String(), "*** [") {
 		t.Errorf("the demo printed %q, and make %q", line, complaints.String())
 	}
 }
