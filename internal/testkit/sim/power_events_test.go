@@ -220,6 +220,23 @@ func TestHostsThatFailedWithTheQuorumGetTimeToBoot(t *testing.T) {
 	}
 }
 
+// The host hangs in its POST, which Haven cannot tell from a slow boot.
+func TestHostWhoseMaintenanceEndsAfterAPowerCutIsFencedAfterItsTimeToBoot(t *testing.T) {
+	onServers(t, 3, sim.Hardware{POST: time.Minute}, func(d *desk) {
+		d.expect("haven maintenance on {host}", cli.ExitOK)
+		d.h.SetHardware(sim.Hardware{POST: time.Hour})
+		d.cycleMains(d.Hosts()...)
+		d.Sleep(5 * time.Minute)
+		d.expect("haven maintenance off {host}", cli.ExitOK)
+		d.Sleep(10 * time.Minute)
+		d.expectPowerCommands(0, 0)
+		if left := timerLeft(d.Cluster, recovery.TimerBoot); left > 90*time.Second {
+			d.Broken("the host still has %s to boot, 15 minutes after the power returned", left)
+		}
+		d.Recovered(2*time.Minute, d.h.N())
+	})
+}
+
 // With a long heartbeat.stale_after, a heartbeat from before the loss of power is not yet stale when the quorum returns.
 func TestHeartbeatFromBeforeTheOutageEndsNoBootWait(t *testing.T) {
 	onServers(t, 3, sim.Hardware{BMCBoot: 10 * time.Second, POST: 20 * time.Second}, func(d *desk) {
