@@ -41,11 +41,11 @@ func (pw *Devices) refreshIf(ctx context.Context, hosts []haven.HostID, wanted f
 	for _, id := range hosts {
 		for _, dev := range pw.devicesOf(id) {
 			last, tested := pw.tests.Get(dev.Key)
+			slow := last.Failure == fencing.FailureNone && last.Reading.Finish.Sub(last.Reading.Start) >= slowAnswerThreshold
 			contact := pw.Readings.Contacts.get(dev.Key)
 			if last.Failure == fencing.FailureNone && contact.err != nil && contact.At.After(last.at) { // The status shows that failure.
 				last.Failure = fencing.FailureOf(contact.err)
 			}
-			slow := last.Failure == fencing.FailureNone && last.Reading.Finish.Sub(last.Reading.Start) >= slowAnswerThreshold
 			mayRepeat := tested && !slow && !IsAccountRefused(last.Failure)
 			if mayRepeat && wanted(last) && time.Since(latest(last.at, contact.At)) >= freshFor {
 				all = append(all, due{dev, last})
