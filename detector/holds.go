@@ -315,7 +315,7 @@ func (m *Machine) quarantine(st *hostState, out *Output, j *Judgement, droppedOu
 	if !st.healthySince.ok || now < until {
 		is := fmt.Sprintf("unstable (%s in %s)", plain.Count(st.recentDropouts(now, cfg.FlapWindow), "dropout"), plain.Duration(cfg.FlapWindow))
 		h = newHold(haven.HoldFlapping, is, fmt.Sprintf("the limit is %d", cfg.FlapCount-1), "it has been "+stable).withDetail(": the last choice for VMs until " + stable)
-		j.Flapping, j.QuarantineUntil = true, until
+		j.Flapping, j.QuarantineUntil, j.FlappedFor = true, until, st.latestDropoutSeries()
 	}
 	m.trackHold(out, j.Host, &st.quarantine, &h, func() string { return "it has been " + stable })
 	j.Quarantine = h
@@ -329,6 +329,22 @@ func (st *hostState) recentDropouts(now, window time.Duration) (n int) {
 		}
 	}
 	return n
+}
+
+// dropoutSeriesGap is the longest time between two dropouts of one series.
+const dropoutSeriesGap = time.Minute
+
+// latestDropoutSeries returns the time from the first to the last recorded dropout of the latest series.
+func (st *hostState) latestDropoutSeries() (length time.Duration) {
+	oldest := max(0, st.dropoutCount-maxFlapCount)
+	for n := st.dropoutCount - 1; n > oldest; n-- {
+		gap := st.dropouts[n%maxFlapCount] - st.dropouts[(n-1)%maxFlapCount]
+		if gap > dropoutSeriesGap {
+			break
+		}
+		length += gap
+	}
+	return length
 }
 
 // forget drops the hosts that are no longer in the input, and ends their holds.

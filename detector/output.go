@@ -99,6 +99,9 @@ type Judgement struct {
 	// host stays healthy.
 	Quarantine      Hold          `json:"quarantine,omitzero"`
 	QuarantineUntil time.Duration `json:"quarantine_until,omitzero"`
+	// FlappedFor is how long the latest series of dropouts of a flapping host went on. Those of one series
+	// are at most a minute apart.
+	FlappedFor time.Duration `json:"flapped_for,omitzero"`
 
 	// WantProbes requests these probes from WantNeighbours neighbours. WantPower requests a new BMC
 	// reading. A request appears in one Step only, and again when it is next due.

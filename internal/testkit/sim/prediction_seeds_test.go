@@ -129,6 +129,7 @@ func TestPredictionSeeds(t *testing.T) {
 		271140246, // The master's store times out, but its heartbeats arrive and verify the store for the other survivor.
 		271170117, // A voter with a full disk is stuck in its shutdown. It is behind, and not joining.
 		271170572, // An agent is started while its Raft disk hangs.
+		271305023, // A host that loses packets has no dropout for 39 s before the question.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }

@@ -58,7 +58,7 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
 		h.MasterLinkDown = (!h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others)) ||
 			(f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id]))
-		h.Flaps = result.Flapping && pl.d.Clock.At(now)-result.Since < evidence.DropoutWindow
+		h.Flaps = result.Flapping && pl.d.Clock.At(now)-result.Since < steadyAfter(result.FlappedFor)
 		h.StoreFlaps = pl.markUnreliableStores(id, h.Stores)
 		if h.StoreFlaps && h.Stores[f.VotingStore] == haven.No {
 			h.StoreVoteError = cmp.Or(h.StoreVoteError, "it keeps dropping out")
@@ -72,6 +72,13 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		pl.addLeaseFacts(m, s, in, &f)
 		use(s, recovery.NewPredictor(s, in, rc, f))
 	})
+}
+
+// steadyAfter returns how long a host must go without a dropout before predictions rely on it again. Random packet
+// loss has long quiet spells, so the time grows with how long the dropouts went on.
+func steadyAfter(flappedFor time.Duration) time.Duration {
+	const longest = 90 * time.Second
+	return min(max(2*flappedFor, evidence.DropoutWindow), longest)
 }
 
 // onlyMasterMisses reports whether only the link between a host and the master seems broken: the host has
