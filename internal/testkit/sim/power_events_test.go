@@ -226,7 +226,12 @@ func TestHostWhoseMaintenanceEndsAfterAPowerCutIsFencedAfterItsTimeToBoot(t *tes
 		d.expect("haven maintenance on {host}", cli.ExitOK)
 		d.h.SetHardware(sim.Hardware{POST: time.Hour})
 		d.cycleMains(d.Hosts()...)
-		d.Sleep(5 * time.Minute)
+		d.Sleep(3 * time.Minute)
+		for _, h := range d.allBut(d.h) { // The master then has not seen the cluster's start itself.
+			h.KillAgent()
+			h.StartAgent()
+			d.Sleep(time.Minute)
+		}
 		d.expect("haven maintenance off {host}", cli.ExitOK)
 		d.Sleep(10 * time.Minute)
 		d.expectPowerCommands(0, 0)

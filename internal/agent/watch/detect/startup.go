@@ -20,8 +20,8 @@ type startupGrace struct {
 	booted map[haven.HostID]bool
 	// complete is set once the cluster's start waits for no host any more.
 	complete bool
-	// inMaintenance has the hosts that were in maintenance during the start, and have not been up since. The start does
-	// not wait for them, but each keeps its own time to boot, because its maintenance may end first.
+	// inMaintenance has the hosts that were in maintenance while they were down, and have not been up since. The start
+	// does not wait for them, but each keeps its own time to boot, because its maintenance may end first.
 	inMaintenance map[haven.HostID]bool
 	// bootTimeRemaining is how much longer the other hosts may need to boot. Unlike the grace period, this timer restarts
 	// whenever the quorum returns after a loss of power.
@@ -43,7 +43,7 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 		}
 		if !known || g.booted[h.ID] || isUp(h, began, recent) {
 			delete(g.inMaintenance, h.ID)
-		} else if h.Maintenance && !state.Complete {
+		} else if h.Maintenance {
 			g.inMaintenance[h.ID] = true
 		}
 	}
