@@ -146,10 +146,10 @@ func (h *Hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmre
 		return vmrestart.Failed, errors.Join(err, fmt.Errorf("definition is not that of %s", id))
 	}
 	h.m.w.mu.Lock()
-	takes := h.m.startTakes
+	takes, earlierStarts := h.m.startTakes, h.m.w.starts[id]
 	h.m.w.mu.Unlock()
 	ended := make(chan error, 1)
-	go func() { ended <- h.start(v, takes) }()
+	go func() { ended <- h.start(v, takes, earlierStarts) }()
 	select {
 	case err := <-ended:
 		switch {
@@ -167,12 +167,16 @@ func (h *Hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmre
 }
 
 // start does what the VM manager does by itself once it was asked.
-func (h *Hypervisor) start(v *vm, takes time.Duration) error {
+func (h *Hypervisor) start(v *vm, takes time.Duration, earlierStarts int) error {
 	<-time.After(takes)
 	if err := h.enter(context.Background()); err != nil {
 		return err
 	}
 	defer h.m.w.mu.Unlock()
+	// libvirt handles the requests for one domain in turn. This one came next after a user's start, and found the VM active.
+	if last := h.m.w.lastRun[v.info.ID]; last.Machine == h.m.id && last.How == ByUser && h.m.w.starts[v.info.ID] > earlierStarts {
+		return nil
+	}
 	if h.m.hookTakes > 0 && !h.m.runSlowHook() {
 		return errPowerless
 	}
