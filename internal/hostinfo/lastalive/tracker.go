@@ -52,6 +52,7 @@ type boot struct {
 	wrote       time.Time                // when a disk of its VMs was last found changed
 	undated     time.Time                // when a heartbeat of unknown age was last found
 	running     map[haven.VMID]time.Time // since when the reports have shown each VM as running
+	pauses      initialPauses
 }
 
 // Tracker remembers when this agent last saw each boot and VM. All times are by its clock. The zero value is
@@ -139,6 +140,10 @@ func (t *Tracker) ObserveStarts(host haven.HostID, id haven.BootID, inv *haven.I
 		}
 	}
 	b.running = running
+	if at.Sub(b.lists[Report].at) > Interval { // A VM may have got a new process during the silence.
+		clear(b.pauses.ran)
+	}
+	b.pauses.observe(inv, at)
 }
 
 // ObserveWrite records that a disk of a boot's VMs was found changed.

@@ -34,7 +34,7 @@ func CorrectStartTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) 
 		for _, o := range vm.Outages {
 			if open(o) {
 				from, dated := start(s, seen, vm.ID, o)
-				dated = dated && !listedWithoutRunning(o)
+				dated = dated && !listedWithoutRunning(o) && !seen.HadNotRunYet(o.Host, o.Boot, vm.ID, from)
 				from = earlier(later(earliest, earlier(from, o.Noticed)), o.Until)
 				if dated || o.From.Sub(from).Abs() > time.Second {
 					cmds = append(cmds, ledger.UpdateOutage{VM: vm.ID, Noticed: o.Noticed, From: from, Dated: dated, Due: o.Due})

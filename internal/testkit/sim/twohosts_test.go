@@ -36,6 +36,8 @@ func TestTwoHostSeeds(t *testing.T) {
 		208210087, // P9: a stop from before another master's term dated a later outage.
 		660009,    // P2: a false off counted because a stalled read made a new heartbeat look old.
 		271185047, // A migration was planned while the commit of a start order for the same host had timed out.
+		271315054, // A user starts, snapshots and stops a VM just after its start order reached libvirt.
+		271315055, // P9: a VM crashed while it was still paused after a migration, and its outage counted from the crash.
 	}
 	for _, seed := range seedsAnd(1, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
