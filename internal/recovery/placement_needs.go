@@ -157,7 +157,7 @@ func (pl *placer) allowLackingHostsAsLastChoice(vm *ledger.VM, want *vmrestart.P
 			check := pl.in.Hosts[id].UnmetNeeds[vm.Facts.Needs.Host[i]]
 			want.Lacks[id] = check.String()
 			if !check.Unmounted && !check.TooShort {
-				want.Lacks[id] += fmt.Sprintf(", or if you restored it since: haven vm retry %s --accept-changed-disks", plain.ShellQuote(vm.Name))
+				want.Lacks[id] += fmt.Sprintf(", or if the right disk is at that path now: haven vm retry %s --accept-changed-disks", plain.ShellQuote(vm.Name))
 			}
 			continue
 		}

@@ -80,7 +80,7 @@ func TestUnmetNeedsDecideThePlace(t *testing.T) {
 			if tt.at != "" {
 				return
 			}
-			if want := "b: it is missing (fix: add it), or if you restored it since: haven vm retry web --accept-changed-disks; c: same as b"; !strings.HasSuffix(vm.Hold.Detail, want) {
+			if want := "b: it is missing (fix: add it), or if the right disk is at that path now: haven vm retry web --accept-changed-disks; c: same as b"; !strings.HasSuffix(vm.Hold.Detail, want) {
 				t.Errorf("held %+v, want %q", vm.Hold, want)
 			}
 			w.mustApply(t, ledger.RetryVM{VM: vm.ID, Epoch: vm.Epoch, By: "op", At: w.now})
