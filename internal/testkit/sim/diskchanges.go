@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -123,6 +124,26 @@ func (c *Cluster) repairDefinitions() {
 		} else if vm.Hold.Reason == haven.HoldOrderUnknown {
 			h.Machine.UserStartDefined(vm.ID)
 		}
+	}
+}
+
+// acceptUnidentifiedDisks is an operator who follows the advice for a VM whose last host could not identify a new disk.
+// Only that host may start the VM without the operator's word, and an affinity group rules it out.
+func (c *Cluster) acceptUnidentifiedDisks() {
+	var held []haven.VMID
+	c.Ledger(func(s *ledger.State) {
+		for _, id := range s.VMIDs() {
+			vm := s.VMs[id]
+			unidentified := strings.Contains(vm.Hold.Detail, "may not be the one that the VM uses")
+			cannotReturn := strings.Contains(vm.Hold.Detail, string(vm.LastHost)+": does not run the other VMs of affinity group")
+			if unidentified && cannotReturn && !vm.ChangedDisksAccepted {
+				held = append(held, id)
+			}
+		}
+	})
+	for _, id := range held {
+		c.trace.add(Event{At: c.Now(), What: User, VM: id, Text: "an operator accepts the disks of " + shortVM(id)})
+		_ = c.Operate(client.PathVM(string(id))+"/retry", client.Act{AcceptChangedDisks: true})
 	}
 }
 

@@ -106,6 +106,7 @@ func (c *Cluster) repairAsOperator() {
 	c.rebootForUnknownOrders()
 	c.retryUnclaimed()
 	c.repairDefinitions()
+	c.acceptUnidentifiedDisks()
 	c.resumeStranded()
 	c.destroyLeftCopies()
 	for _, id := range worked {
