@@ -46,6 +46,7 @@ func TestConfiguredSeeds(t *testing.T) {
 		"leases": {
 			271205008, // A host loses power while its only VM, an unprotected one, migrates.
 			271225012, // P9: a heartbeat listed a VM for a start that was then refused, and dated its outage.
+			271325000, // P9: a heartbeat whose write had hung for 9 s dated an outage.
 		},
 		"no store, and fenced all the same": {
 			208215011, // A delegate sends a cut before its own ledger has it.
