@@ -133,6 +133,10 @@ func TestStepPredictionFollowsTheHostsTests(t *testing.T) {
 	if o := settings.PredictStep(b.s, "h1", "h1", "nfs1"); !o.MayWork || o.DependsOnMaster {
 		t.Errorf("failed only on the master, which is the host that fails: %+v", o)
 	}
+	b.s.Hosts["h3"].Incident, b.s.Incidents["i3"] = "i3", &ledger.Incident{Verdict: haven.VerdictIsolated}
+	if o := settings.PredictStep(b.s, "h2", "h2", "nfs1"); !o.Failed || o.MayWork || o.DependsOnMaster {
+		t.Errorf("passed only on an isolated host: %+v", o)
+	}
 }
 
 // P11: the host may have booted since, and hang.

@@ -69,6 +69,15 @@ func (c Settings) PredictNFS(s *ledger.State, host haven.HostID, point string) P
 	return Prediction{Verified: true}
 }
 
+// cannotBeElected reports whether a host is off, or its agent is known to be out of the majority's reach.
+func cannotBeElected(s *ledger.State, h *ledger.Host) bool {
+	outOfReach := []haven.Verdict{
+		haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictAgentDown, haven.VerdictUnreachable, haven.VerdictFailed,
+	}
+	in := s.Incidents[h.Incident]
+	return h.ConfirmedOff() || (in != nil && slices.Contains(outOfReach, in.Verdict))
+}
+
 // PredictStep says whether a lock_release step would end a host's locks. A failed test on any host in service
 // counts, because that host may be the master by then.
 func (c Settings) PredictStep(s *ledger.State, host, master haven.HostID, step string) Prediction {
@@ -78,7 +87,7 @@ func (c Settings) PredictStep(s *ledger.State, host, master haven.HostID, step s
 	// The step runs on the master or, if that is the failed host, on whichever survivor is elected.
 	runners := []haven.HostID{master}
 	if master == host {
-		runners = slices.DeleteFunc(slices.Clone(s.HostIDs()), func(id haven.HostID) bool { return id == host || s.Hosts[id].ConfirmedOff() })
+		runners = slices.DeleteFunc(slices.Clone(s.HostIDs()), func(id haven.HostID) bool { return id == host || cannotBeElected(s, s.Hosts[id]) })
 	}
 	some := slices.ContainsFunc(runners, passedOn)
 	all := some && !slices.ContainsFunc(runners, func(id haven.HostID) bool { return !passedOn(id) })
