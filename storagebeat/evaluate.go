@@ -84,7 +84,7 @@ func (t *Tracker) fillView(now time.Time, unreadable string, k key, v *View) {
 	}
 	v.Seen, v.Beat, v.Undated, v.Late, v.Took = tr.seen, tr.beat, tr.ageUnknown, tr.readDelay, tr.readDuration
 	if tr.seen {
-		v.Age = now.Sub(tr.changedAt)
+		v.Age, v.Gap = now.Sub(tr.changedAt), tr.gap
 	}
 	if tr.previousBoot != nil {
 		v.previousBoot, v.previousBootAge = tr.previousBoot, now.Sub(tr.previousBoot.firstReadAt)

@@ -60,6 +60,9 @@ type View struct {
 	Late time.Duration `json:"late_ns,omitempty"`
 	// Took is the duration of the read that first showed Beat. Beat was written before that read ended.
 	Took time.Duration `json:"-"`
+	// Gap is the time between the reads that first showed the previous heartbeat and Beat. The write of Beat
+	// may have hung for that long, in which case its contents are that much older than Age.
+	Gap time.Duration `json:"-"`
 	// Why explains Moving, for display.
 	Why string `json:"why"`
 	// Age is the time since the start of the read that first returned Beat.

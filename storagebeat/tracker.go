@@ -82,6 +82,7 @@ type heartbeatState struct {
 	ageUnknown          bool          // see View.Undated
 	readDelay           time.Duration // see View.Late
 	readDuration        time.Duration // see View.Took
+	gap                 time.Duration // see View.Gap
 	silentSince         time.Time     // start of the period that View.Silent measures
 	problem             error         // why the last good reading showed no valid record; nil when it did
 	pastProcessRuns     []processRun  // process runs that ended
@@ -247,7 +248,9 @@ func (t *Tracker) applyRecords(r Reading) map[key]bool {
 			tr.problem = err
 			continue
 		}
+		previous := tr.changedAt
 		if tr.applyRecord(b, r.Start) {
+			tr.gap = r.Start.Sub(previous)
 			changed[k], tr.ageUnknown = true, tr.lastReadAt.IsZero() || r.Start.Sub(tr.lastReadAt) > t.cfg.StaleAfter
 			tr.staleAtTimingChange = false
 			tr.readDelay, tr.readDuration = t.cfg.lateBy(tr.lastReadAt, r.Start), r.End.Sub(r.Start)

@@ -486,6 +486,17 @@ func TestUndated(t *testing.T) {
 	}
 }
 
+func TestGapIsTheTimeSinceThePreviousHeartbeat(t *testing.T) {
+	s := newShelf(t)
+	s.rounds(2, "a", "b", "c")
+	steady := s.of("b").Gap
+	s.rounds(8, "a", "c")
+	s.rounds(1, "a", "b", "c")
+	if got := s.of("b").Gap; steady <= 0 || got != 9*steady {
+		t.Errorf("gap of %s after eight missed heartbeats, and of %s without", got, steady)
+	}
+}
+
 // The watchdog's countdown starts at the end of the read that first showed a record (P2).
 func TestTookIsThatOfTheFirstRead(t *testing.T) {
 	s := newShelf(t)

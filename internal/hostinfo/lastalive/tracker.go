@@ -30,7 +30,7 @@ const (
 	keepFor    = time.Hour
 )
 
-// backlogTime is how long delayed lists may go on arriving after a silence has ended.
+// backlogTime is how long delayed reports may go on arriving after a silence has ended.
 const backlogTime = time.Second
 
 // Period is the time in which a VM stopped. LastSeen is when it was last listed, and FirstMissing when it was first
@@ -100,9 +100,9 @@ func (t *Tracker) Observe(host haven.HostID, from Source, s Stamp) {
 		if !l.resumed.After(l.at) {
 			l.resumed = s.At
 		}
-		// A list is dated by its arrival. The first ones after a silence may be from when that began, so they have no
-		// known time: a report may have been retransmitted since, and the write of a heartbeat may have hung.
-		if s.At.Sub(l.resumed) < backlogTime {
+		// A report is dated by its arrival. The first ones after a silence may have been sent when that began, and
+		// retransmitted since, so their lists have no known time.
+		if from == Report && s.At.Sub(l.resumed) < backlogTime {
 			return
 		}
 		// A VM that had stopped before the silence may have run again in it.

@@ -57,13 +57,12 @@ func TestOutageStartIsDatedFromTheEvidence(t *testing.T) {
 	}{
 		"nothing is known":                {cause: reboot, from: 600},
 		"a crash that is noticed late":    {cause: gone, seen: append(seen{listing("1", 100, "v")}, withoutVMs(101, 599)...), from: 100, dated: true},
-		"a crash while nobody looked":     {cause: gone, seen: append(seen{listing("1", 100, "v")}, withoutVMs(399, 599)...), from: 400},
+		"a crash while nobody looked":     {cause: gone, seen: append(seen{listing("1", 100, "v")}, withoutVMs(400, 599)...), from: 400},
 		"an observer that lost track":     {cause: reboot, seen: seen{listing("1", 100, "v")}, from: 600},
 		"its heartbeats stopped first":    {cause: reboot, seen: seen{listing("1", 590, "v")}, from: 600},
 		"a reboot without the agent":      {cause: reboot, seen: seen{listing("1", 100, "v"), listing("2", 105)}, decisions: agentDown, from: 100, dated: true},
 		"during a migration":              {cause: reboot, stamp: listing("1", 100, "v"), migrating: true, from: 100},
 		"listed for a start that failed":  {cause: ledger.FreedByFailure, seen: seen{listing("1", 597, "v"), listing("1", 599)}, from: 597},
-		"a heartbeat whose write hung":    {cause: reboot, seen: seen{listing("1", 588, "v"), listing("1", 597, "v")}, from: 600},
 		"an old list after a hang":        {cause: ledger.FreedByFence, seen: seen{listing("1", 601, "v")}, from: 600},
 		"started there again after a cut": {cause: ledger.FreedByFence, stamp: listing("1", 601, "v"), from: 600},
 		"a blackout":                      {cause: reboot, stamp: listing("1", 100, "v"), from: 100, dated: true},
@@ -137,8 +136,8 @@ func TestLowerBoundExcludesTimeInWhichTheVMRan(t *testing.T) {
 		migrating bool
 		from      int
 	}{
-		"during a migration":  {seen: []lastalive.Stamp{listing("1", 100, "v"), listing("1", 159, "v"), listing("1", 160, "v")}, migrating: true, from: 160},
-		"while nobody looked": {seen: []lastalive.Stamp{listing("1", 130, "v"), listing("1", 159), listing("1", 160)}, from: 160},
+		"during a migration":  {seen: []lastalive.Stamp{listing("1", 100, "v"), listing("1", 160, "v")}, migrating: true, from: 160},
+		"while nobody looked": {seen: []lastalive.Stamp{listing("1", 130, "v"), listing("1", 160)}, from: 160},
 		"never seen":          {migrating: true, from: 100},
 		"never seen, and gone by the host's last stamp": {stamp: listing("1", 160), from: 165},
 	} {

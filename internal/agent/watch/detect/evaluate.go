@@ -157,7 +157,10 @@ func (lp *Loop) trackHeartbeats(now time.Time, snaps []storagebeat.Snapshot) {
 		case v.Undated:
 			lp.d.Evidence.LastAlive.ObserveUndated(host, b.Boot, now.Add(-v.Age))
 		case v.Moving == haven.Yes:
-			lp.d.Evidence.LastAlive.Observe(host, from, lastalive.Stamp{Boot: b.Boot, At: now.Add(-v.Age - v.Late), VMs: b.VMs, Complete: b.Complete})
+			// The first heartbeat on a store after a silence is a sign of life, but its list of VMs has no known time.
+			mayHaveHung := v.Gap > max(lastalive.Interval, 2*b.Interval+time.Second)
+			stamp := lastalive.Stamp{Boot: b.Boot, At: now.Add(-v.Age - v.Late), VMs: b.VMs, Complete: b.Complete && !mayHaveHung}
+			lp.d.Evidence.LastAlive.Observe(host, from, stamp)
 		}
 	}
 	for _, snap := range snaps {
