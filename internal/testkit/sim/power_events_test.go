@@ -242,6 +242,20 @@ func TestHostWhoseMaintenanceEndsAfterAPowerCutIsFencedAfterItsTimeToBoot(t *tes
 	})
 }
 
+func TestHostThatHasBootedSinceAPowerCutGetsNoSecondTimeToBoot(t *testing.T) {
+	onServers(t, 3, sim.Hardware{POST: time.Minute}, func(d *desk) {
+		d.cycleMains(d.Hosts()...)
+		d.Recovered(3*time.Minute, 1, 2, 3)
+		d.Sleep(2 * time.Minute)
+		h := d.allBut(d.Master())[0]
+		d.expect("haven maintenance on "+string(h.ID), cli.ExitOK)
+		h.Freeze(true)
+		d.Sleep(30 * time.Second)
+		d.expect("haven maintenance off "+string(h.ID), cli.ExitOK)
+		d.Until("the power-off", 30*time.Second, func() bool { return d.Count(sim.BMCOff) > 0 })
+	})
+}
+
 // With a long heartbeat.stale_after, a heartbeat from before the loss of power is not yet stale when the quorum returns.
 func TestHeartbeatFromBeforeTheOutageEndsNoBootWait(t *testing.T) {
 	onServers(t, 3, sim.Hardware{BMCBoot: 10 * time.Second, POST: 20 * time.Second}, func(d *desk) {

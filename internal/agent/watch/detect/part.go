@@ -165,6 +165,7 @@ func New(d Deps) *Parts {
 	p.Loop.wakeups, p.Loop.evaluations = make(chan struct{}, 1), make(chan struct{}, 1)
 	p.Loop.lastActive = map[haven.HostID]time.Duration{}
 	p.Loop.grace.seen, p.Loop.grace.booted = map[haven.HostID]bool{}, map[haven.HostID]bool{}
+	p.Loop.grace.lastUp = map[haven.HostID]time.Duration{}
 	p.Loop.grace.inMaintenance = map[haven.HostID]bool{}
 	p.Loop.snapshotRequests = make(chan chan Snapshot)
 	// The VM list in a heartbeat may be two seconds old from an agent, and two intervals from a helper.

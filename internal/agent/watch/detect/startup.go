@@ -20,7 +20,9 @@ type startupGrace struct {
 	booted map[haven.HostID]bool
 	// complete is set once the cluster's start waits for no host any more.
 	complete bool
-	// inMaintenance has the hosts that were in maintenance while they were down, and have not been up since. The start
+	// lastUp is when each host was last seen up, on the detector's clock.
+	lastUp map[haven.HostID]time.Duration
+	// inMaintenance has the hosts that were in maintenance, and have not been up since the cluster started. The start
 	// does not wait for them, but each keeps its own time to boot, because its maintenance may end first.
 	inMaintenance map[haven.HostID]bool
 	// bootTimeRemaining is how much longer the other hosts may need to boot. Unlike the grace period, this timer restarts
@@ -41,7 +43,10 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 		if wroteHeartbeatSince(h, began) {
 			g.booted[h.ID] = true
 		}
-		if !known || g.booted[h.ID] || isUp(h, began, recent) {
+		if known && (g.booted[h.ID] || isUp(h, began, recent)) {
+			g.lastUp[h.ID] = lp.d.Clock.At(now)
+		}
+		if at, wasUp := g.lastUp[h.ID]; !known || (wasUp && at >= began) {
 			delete(g.inMaintenance, h.ID)
 		} else if h.Maintenance {
 			g.inMaintenance[h.ID] = true
