@@ -69,13 +69,12 @@ func (c Settings) PredictNFS(s *ledger.State, host haven.HostID, point string) P
 	return Prediction{Verified: true}
 }
 
-// cannotBeElected reports whether a host is off, or its agent is known to be out of the majority's reach.
+// cannotBeElected reports whether a host is off, or its agent is known to reach no other. One of two hosts can
+// still be elected then, with the store's vote.
 func cannotBeElected(s *ledger.State, h *ledger.Host) bool {
-	outOfReach := []haven.Verdict{
-		haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictAgentDown, haven.VerdictUnreachable, haven.VerdictFailed,
-	}
+	outOfReach := []haven.Verdict{haven.VerdictIsolated, haven.VerdictAgentDown, haven.VerdictUnreachable, haven.VerdictFailed}
 	in := s.Incidents[h.Incident]
-	return h.ConfirmedOff() || (in != nil && slices.Contains(outOfReach, in.Verdict))
+	return h.ConfirmedOff() || (len(s.Hosts) > 2 && in != nil && slices.Contains(outOfReach, in.Verdict))
 }
 
 // PredictStep says whether a lock_release step would end a host's locks. A failed test on any host in service
