@@ -42,7 +42,7 @@ func (t *Tracker) HadNotRunYet(host haven.HostID, id haven.BootID, vm haven.VMID
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	b := t.find(host, id)
-	if b == nil {
+	if b == nil || at.Sub(b.lists[Report].at) > Interval { // The reports went to another master by then.
 		return false
 	}
 	p, known := b.pauses.latest[vm]
