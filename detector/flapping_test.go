@@ -13,7 +13,7 @@ func TestLatestDropoutSeries(t *testing.T) {
 	}{
 		"one dropout":                  {nil, 0},
 		"three in quick succession":    {[]time.Duration{11 * time.Second, 13 * time.Second}, 24 * time.Second},
-		"a new series after a pause":   {[]time.Duration{time.Second, 61 * time.Second, 5 * time.Second}, 5 * time.Second},
+		"a new series after a pause":   {[]time.Duration{time.Second, 121 * time.Second, 5 * time.Second}, 5 * time.Second},
 		"crashes minutes apart":        {[]time.Duration{3 * time.Minute, 3 * time.Minute}, 0},
 		"more than the detector keeps": {slices.Repeat([]time.Duration{time.Second}, 40), (maxFlapCount - 1) * time.Second},
 	} {

@@ -332,7 +332,7 @@ func (st *hostState) recentDropouts(now, window time.Duration) (n int) {
 }
 
 // dropoutSeriesGap is the longest time between two dropouts of one series.
-const dropoutSeriesGap = time.Minute
+const dropoutSeriesGap = 2 * time.Minute
 
 // latestDropoutSeries returns the time from the first to the last recorded dropout of the latest series.
 func (st *hostState) latestDropoutSeries() (length time.Duration) {

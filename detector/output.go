@@ -100,7 +100,7 @@ type Judgement struct {
 	Quarantine      Hold          `json:"quarantine,omitzero"`
 	QuarantineUntil time.Duration `json:"quarantine_until,omitzero"`
 	// FlappedFor is how long the latest series of dropouts of a flapping host went on. Those of one series
-	// are at most a minute apart.
+	// are at most two minutes apart.
 	FlappedFor time.Duration `json:"flapped_for,omitzero"`
 
 	// WantProbes requests these probes from WantNeighbours neighbours. WantPower requests a new BMC
