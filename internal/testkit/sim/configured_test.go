@@ -48,7 +48,10 @@ func TestConfiguredSeeds(t *testing.T) {
 			271225012, // P9: a heartbeat listed a VM for a start that was then refused, and dated its outage.
 			271325000, // P9: a heartbeat whose write had hung for 9 s dated an outage.
 		},
-		"leases alone": {271345001}, // P9: the same on two stores, whose hung writes landed 2 s apart.
+		"leases alone": {
+			271345001, // P9: the same on two stores, whose hung writes landed 2 s apart.
+			271355003, // A host boots without either network, and its old session is ended just as they return.
+		},
 		"no store, and fenced all the same": {
 			208215011, // A delegate sends a cut before its own ledger has it.
 		},

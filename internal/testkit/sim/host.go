@@ -226,7 +226,16 @@ func (h *Host) startKernel() {
 }
 
 // mountWhenRunning mounts the VMs' storage. A machine that froze during its boot does so once it goes on.
+// One that does not reach the NFS server tries again every second.
 func (h *Host) mountWhenRunning(boot haven.BootID) {
+	if h.c.s.NFS && !h.Witness && !h.onStorageNetwork() {
+		h.c.After(time.Second, func() {
+			if h.bootIs(boot) {
+				h.mountWhenRunning(boot)
+			}
+		})
+		return
+	}
 	thawed := h.thawed.Load()
 	if thawed == nil {
 		h.c.nfs.mount(h)

@@ -102,6 +102,11 @@ func (s *nfsServer) dropped(owner string, verifier uint64) {
 
 func (h *Host) storageAddress() netip.Addr { return netip.AddrFrom4(address(storageNetwork, h.n)) }
 
+// onStorageNetwork reports whether the host's packets reach the NFS server, and other hosts' storage addresses.
+func (h *Host) onStorageNetwork() bool {
+	return h.c.datastoreAt(Pool).access.pathFault(h.ID).takesWrites()
+}
+
 // storagePort is the storage network as one process reaches it.
 type storagePort struct {
 	s *nfsServer
@@ -130,7 +135,7 @@ func (p storagePort) dial(ctx context.Context, _ netip.AddrPort) (net.Conn, erro
 func (p storagePort) Ping(ctx context.Context, addr netip.Addr) (haven.Tri, string) {
 	for _, h := range p.s.c.hosts {
 		runs := h.Boot() != "" && !h.frozen()
-		if h.storageAddress() == addr && runs && p.s.c.datastoreAt(Pool).access.pathFault(h.ID).takesWrites() {
+		if h.storageAddress() == addr && runs && h.onStorageNetwork() {
 			return haven.Yes, ""
 		}
 	}
