@@ -138,6 +138,7 @@ func (t *Tracker) health(now time.Time, unreadable string, hosts []HostView) Hea
 	h := Health{ID: t.store, OwnReadBack: t.ownReadBack, Problem: t.ownReadBackProblem, Alone: t.hasAtMostOnePeer()}
 	if t.hasReading {
 		h.ReadAge, h.ReadLatency = now.Sub(t.lastReadStart), t.lastReadEnd.Sub(t.lastReadStart)
+		h.WatchedFor = max(0, t.lastReadStart.Sub(t.firstReadEnd))
 	}
 	switch {
 	case unreadable == "":

@@ -114,6 +114,7 @@ type Tracker struct {
 	hasOwnerlessRecord bool
 
 	hasReading                 bool      // there was a good reading
+	firstReadEnd               time.Time // of the first good one of this store
 	lastReadStart, lastReadEnd time.Time // of the last good one
 	readsAreRegular            bool      // it began within maxGap of the one before
 	err                        error     // of the last reading
@@ -193,6 +194,9 @@ func (t *Tracker) Step(r Reading) {
 		clear(t.tracks)
 		t.names = nil
 		t.rebuildLatestChanges()
+	}
+	if !t.hasReading {
+		t.firstReadEnd = r.End
 	}
 	t.setHostsRead(r.Hosts)
 	follows := t.hasReading && t.err == nil && r.Start.Sub(t.lastReadStart) <= t.cfg.maxGap()

@@ -511,3 +511,16 @@ func TestTookIsThatOfTheFirstRead(t *testing.T) {
 		t.Errorf("age %s, took %s; the read ended %s ago", v.Age, v.Took, s.now.Sub(slow.End))
 	}
 }
+
+func TestWatchOfAReplacedStoreBeginsAgain(t *testing.T) {
+	s := newShelf(t)
+	s.rounds(6, testHosts...)
+	if got := s.tr.Snapshot(s.now).Health.WatchedFor; got < 5*time.Second {
+		t.Errorf("after six reads the store was watched for %s, want at least 5s", got)
+	}
+	s.id = testStore(2)
+	s.rounds(2, testHosts...)
+	if got := s.tr.Snapshot(s.now).Health.WatchedFor; got != time.Second {
+		t.Errorf("after two reads the new store was watched for %s, want 1s", got)
+	}
+}

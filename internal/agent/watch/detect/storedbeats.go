@@ -21,7 +21,9 @@ func heartbeatsStopped(snaps []storagebeat.Snapshot, host haven.HostID, cfg *con
 			return false
 		}
 		works := health.Readable == haven.Yes && health.OwnReadBack == haven.Yes && !cfg.StoreIsNew(snaps[i].Store)
-		if works && hasStopped(&h.Agent, staleAfter) && hasStopped(&h.Helper, staleAfter) {
+		// A store that has just replaced another one lacks the records even of hosts that write.
+		mayNotHaveWrittenYet := h.Agent.Missing && health.WatchedFor < staleAfter
+		if works && !mayNotHaveWrittenYet && hasStopped(&h.Agent, staleAfter) && hasStopped(&h.Helper, staleAfter) {
 			stopped = true
 		}
 	}

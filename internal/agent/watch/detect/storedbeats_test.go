@@ -14,7 +14,8 @@ func TestHeartbeatsCountAsStoppedOnlyOnAWorkingStore(t *testing.T) {
 	const stale = 4 * time.Second
 	cfg := config.Default(config.ProfileNormal)
 	cfg.Heartbeat.StaleAfter = stale
-	works := storagebeat.Health{Readable: haven.Yes, OwnReadBack: haven.Yes}
+	works := storagebeat.Health{Readable: haven.Yes, OwnReadBack: haven.Yes, WatchedFor: time.Hour}
+	justFound := storagebeat.Health{Readable: haven.Yes, OwnReadBack: haven.Yes, WatchedFor: time.Second}
 	store := func(health storagebeat.Health, agent storagebeat.View) storagebeat.Snapshot {
 		agent.Seen = true
 		return storagebeat.Snapshot{Health: health, Hosts: []storagebeat.HostView{{Host: "d", Agent: agent, Helper: storagebeat.View{Missing: true}}}}
@@ -31,8 +32,10 @@ func TestHeartbeatsCountAsStoppedOnlyOnAWorkingStore(t *testing.T) {
 		"only just read":              {stores{store(works, storagebeat.View{Whole: true, Lively: true})}, false},
 		"no other writer":             {stores{store(works, storagebeat.View{Whole: true, Age: stale})}, false},
 		"no other writer for long":    {stores{store(works, storagebeat.View{Whole: true, Age: 3 * stale})}, true},
+		"no record":                   {stores{store(works, storagebeat.View{Missing: true})}, true},
+		"no record on a new store":    {stores{store(justFound, storagebeat.View{Missing: true})}, false},
 		"torn":                        {stores{store(works, storagebeat.View{Age: time.Hour})}, false},
-		"own heartbeat not read back": {stores{store(storagebeat.Health{Readable: haven.Yes}, stopped)}, false},
+		"own heartbeat not read back": {stores{store(storagebeat.Health{Readable: haven.Yes, WatchedFor: time.Hour}, stopped)}, false},
 		"unreadable":                  {stores{unreadable}, false},
 		"one of two unreadable":       {stores{unreadable, store(works, stopped)}, true},
 		"moves on another store":      {stores{store(works, stopped), store(works, storagebeat.View{Whole: true, Moving: haven.Yes})}, false},
