@@ -141,7 +141,7 @@ func (s *store) wake(f StoreFault) {
 		if w.behindGate && w.host.nfsStalled() {
 			return false
 		}
-		if s.c.s.Ceph && s.ungatedFault(w.host.ID) == StoreHangs {
+		if s.ungatedFault(w.host.ID) == StoreHangs {
 			return false
 		}
 		w.land()
