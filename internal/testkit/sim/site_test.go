@@ -32,6 +32,7 @@ func TestSiteSeeds(t *testing.T) {
 		270120134, // The last message asked for a command that the status had dropped minutes ago.
 		271255011, // P12: an operator ended a maintenance after a power cut, and the host was powered off in its POST.
 		271285059, // A cluster shutdown came before the message that there was a master again.
+		271365165, // The only host that ran hung, so that nobody could power it off.
 		271215006, // Each "haven vm retry" began the delay of the message about the failed start again.
 	}
 	playSites(t, seedsAnd(3, failedBefore...), true, func(s site) {
@@ -114,14 +115,17 @@ func (s site) sitAtMaster() {
 	}
 }
 
-// switchOnForAQuorum switches all hosts on by hand if their restore policies have left most of them off, so that
-// there can be no master.
+// switchOnForAQuorum switches hosts on by hand, and resets those that hang, if most of them are down, so that there
+// can be no master.
 func (s site) switchOnForAQuorum() {
-	off := slices.DeleteFunc(slices.Clone(s.Hosts()), func(h *sim.Host) bool { return h.Boot() != "" || h.Booting() })
-	if s.Master() != nil || len(off) <= len(s.Hosts())/2 {
+	down := slices.DeleteFunc(slices.Clone(s.Hosts()), func(h *sim.Host) bool { return (h.Boot() != "" && !h.Frozen()) || h.Booting() })
+	if s.Master() != nil || len(down) <= len(s.Hosts())/2 {
 		return
 	}
-	for _, h := range off {
+	for _, h := range down {
+		if h.Frozen() {
+			h.PowerOff(false)
+		}
 		h.PowerOn()
 	}
 	s.awaitStarts()
