@@ -151,13 +151,31 @@ type Prediction struct {
 
 // RouteOf returns the route of one VM, with all its obstacles.
 func (p *Prediction) RouteOf(vm haven.VMID) Route {
+	r := p.proofOf(vm)
+	r.Obstacles = slices.Concat(r.Obstacles, p.StartObstacles, p.awaited[vm])
+	return r
+}
+
+// DelayOf returns what would keep a VM from restarting after the first proof.
+func (p *Prediction) DelayOf(vm haven.VMID) Delay {
+	d := Delay{Held: p.StartObstacles.Clear() == haven.No || p.awaited[vm].Clear() == haven.No}
+	switch r := p.proofOf(vm); {
+	case r.Obstacles.Clear() == haven.No:
+		d.Stage = NeverFreed
+	case r.Proof != p.First.Proof:
+		d.Stage = FreedByLaterProof
+	}
+	return d
+}
+
+// proofOf returns the route that would free a VM, without the obstacles to its start.
+func (p *Prediction) proofOf(vm haven.VMID) Route {
 	r := p.Off
 	if cut, ok := p.cut[vm]; ok {
 		if r = bestRoute(r, cut); r.Obstacles.Clear() == haven.No && p.First.Obstacles.Clear() != haven.No {
 			r = cut // The cut would be made, and leave this VM behind.
 		}
 	}
-	r.Obstacles = slices.Concat(r.Obstacles, p.StartObstacles, p.awaited[vm])
 	return r
 }
 

@@ -16,12 +16,12 @@ type Forecast struct {
 	Placed []vmrestart.Placement
 	// Runs is the time from the proof that allows a VM's restart until the VM runs again.
 	Runs map[haven.VMID]time.Duration
-	// AwaitsProofFor has the VMs that the first proof frees, but that start after one which needs a later proof. The
-	// value is that other VM.
+	// AwaitsProofFor has the VMs that the first proof frees, but that wait for one which needs a later proof, because
+	// of the start order or a strict affinity group. The value is that other VM.
 	AwaitsProofFor map[haven.VMID]haven.VMID
 }
 
-// Stage says which proof lets a VM of a failed host restart: the first, a later one, or none.
+// Stage says which proof frees a VM from its failed host: the first, a later one, or none.
 // The VMs of one host can differ, because a storage cut may cover only some of them.
 type Stage int
 
@@ -32,8 +32,18 @@ const (
 	NeverFreed
 )
 
+// Delay says what keeps a VM of a failed host from restarting after the first proof. The zero value means nothing does.
+type Delay struct {
+	Stage Stage
+	// Held means that a hold keeps the VM down even if a proof frees it.
+	Held bool
+}
+
+// StaysDown reports whether the VM would not be restarted.
+func (d Delay) StaysDown() bool { return d.Held || d.Stage == NeverFreed }
+
 // Forecast plans for the failure of these hosts at once. start is how long one start takes.
-func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[haven.VMID]Stage, start time.Duration) Forecast {
+func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, delays map[haven.VMID]Delay, start time.Duration) Forecast {
 	o.Hosts = p.candidatesAfter(o.Hosts, failed)
 	f := Forecast{Placed: vmrestart.PlanFailure(o.Hosts, o.VMs, o.Limits, failed)}
 	waves := make([]vmrestart.WaveVM, 0, len(p.s.VMs))
@@ -44,18 +54,27 @@ func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[
 		waves = append(waves, w)
 	}
 	waits := startWaits(p.m.now, waves)
-	f.AwaitsProofFor = awaitedProofs(waits, stages)
-	if rounds := startRounds(waits); len(stages)+len(rounds) > 0 {
+	tiedBy := p.membersFreedLater(f.Placed, delays)
+	stranded := func(id haven.VMID) bool { return delays[tiedBy[id]].Stage == NeverFreed }
+	f.AwaitsProofFor = awaitedProofs(waits, tiedBy, delays)
+	if rounds := startRounds(waits); len(delays)+len(rounds) > 0 {
 		o.placeInTurns(f.Placed, failed, func(id haven.VMID) int {
-			stage := stages[id]
-			if f.AwaitsProofFor[id] != "" {
+			stage := delays[id].Stage
+			switch {
+			case delays[id].StaysDown(), stranded(id): // It must not take room from the VMs that restart.
+				stage = NeverFreed
+			case f.AwaitsProofFor[id] != "":
 				stage = FreedByLaterProof
 			}
 			return int(stage)*maxRounds + rounds[id]
 		})
 	}
-	p.holdSplitGroups(f.Placed, stages)
-	started := slices.DeleteFunc(slices.Clone(f.Placed), func(at vmrestart.Placement) bool { return stages[at.VM] == NeverFreed })
+	for i, at := range f.Placed {
+		if stranded(at.VM) {
+			f.Placed[i] = vmrestart.Placement{VM: at.VM, Hold: haven.HoldNoHost, Why: "another VM of its affinity group would stay on the failed host"}
+		}
+	}
+	started := slices.DeleteFunc(slices.Clone(f.Placed), func(at vmrestart.Placement) bool { return delays[at.VM].StaysDown() })
 	f.Runs = vmrestart.StartTimes(waves, started, vmrestart.StartPace{PerHost: o.Limits.StartsPerHost, Total: o.StartsTotal, Took: start})
 	return f
 }
@@ -99,29 +118,34 @@ func (p *Predictor) wavePhase(vm *ledger.VM, failed []haven.HostID) vmrestart.Wa
 	}
 }
 
-// holdSplitGroups cancels the placement of each VM whose strict affinity group has a member that no
-// proof would let restart.
-func (p *Predictor) holdSplitGroups(placed []vmrestart.Placement, stages map[haven.VMID]Stage) {
-	stays := map[vmrestart.PlanGroup]bool{}
-	for id, stage := range stages {
-		if vm := p.s.VMs[id]; vm != nil && stage == NeverFreed {
-			for _, g := range keptTogether(p.s, vm) {
-				stays[g] = true
+// membersFreedLater returns the VMs that are freed before another member of their strict affinity groups. The value is
+// the member that is freed last. A VM ties its groups to the failed host until it is freed, and no longer, even if a
+// hold then keeps it down; see hostAllocations.
+func (p *Predictor) membersFreedLater(down []vmrestart.Placement, delays map[haven.VMID]Delay) map[haven.VMID]haven.VMID {
+	if len(delays) == 0 {
+		return nil
+	}
+	groups, last := map[haven.VMID][]vmrestart.PlanGroup{}, map[vmrestart.PlanGroup]haven.VMID{}
+	for _, at := range down {
+		if vm := p.s.VMs[at.VM]; vm != nil {
+			groups[at.VM] = keptTogether(p.s, vm)
+		}
+		for _, g := range groups[at.VM] {
+			if delays[at.VM].Stage > delays[last[g]].Stage {
+				last[g] = at.VM
 			}
 		}
 	}
-	if len(stays) == 0 {
-		return
-	}
-	for i, at := range placed {
-		vm := p.s.VMs[at.VM]
-		if vm == nil || stages[at.VM] == NeverFreed {
-			continue
-		}
-		if slices.ContainsFunc(keptTogether(p.s, vm), func(g vmrestart.PlanGroup) bool { return stays[g] }) {
-			placed[i] = vmrestart.Placement{VM: at.VM, Hold: haven.HoldNoHost, Why: "another VM of its affinity group would stay on the failed host"}
+	tiedBy := map[haven.VMID]haven.VMID{}
+	for id := range groups {
+		latest := delays[id].Stage
+		for _, g := range groups[id] {
+			if stage := delays[last[g]].Stage; stage > latest {
+				tiedBy[id], latest = last[g], stage
+			}
 		}
 	}
+	return tiedBy
 }
 
 // maxRounds bounds the plans for one stage. The rest of a longer start order is planned at once.
@@ -162,14 +186,19 @@ func startRounds(waits []startWait) map[haven.VMID]int {
 	return rounds
 }
 
-// awaitedProofs computes Forecast.AwaitsProofFor.
-func awaitedProofs(waits []startWait, stages map[haven.VMID]Stage) map[haven.VMID]haven.VMID {
+// awaitedProofs computes Forecast.AwaitsProofFor. tiedBy is the result of membersFreedLater.
+func awaitedProofs(waits []startWait, tiedBy map[haven.VMID]haven.VMID, delays map[haven.VMID]Delay) map[haven.VMID]haven.VMID {
 	awaited := map[haven.VMID]haven.VMID{}
+	for id, member := range tiedBy {
+		if delays[member].Stage == FreedByLaterProof {
+			awaited[id] = member
+		}
+	}
 	for range maxRounds {
 		for _, w := range waits {
 			switch {
-			case stages[w.vm] != FreedByFirstProof:
-			case stages[w.on] == FreedByLaterProof:
+			case delays[w.vm].Stage != FreedByFirstProof:
+			case delays[w.on].Stage == FreedByLaterProof:
 				awaited[w.vm] = w.on
 			case awaited[w.on] != "":
 				awaited[w.vm] = awaited[w.on]

@@ -58,27 +58,25 @@ func PredictFailure(s *ledger.State, p *recovery.Predictor, o recovery.PlanningI
 	usual := p.Forecast(o, hosts, nil, f.start)
 	for _, cause := range recovery.Causes() {
 		f.forecasts[cause] = usual
-		if stages := f.stages(cause); len(stages) > 0 && len(stages) < len(f.vms) {
-			f.forecasts[cause] = p.Forecast(o, hosts, stages, f.start)
+		if delays, someRestart := f.delays(cause); len(delays) > 0 && someRestart {
+			f.forecasts[cause] = p.Forecast(o, hosts, delays, f.start)
 		}
 	}
 	return f
 }
 
-// stages returns the VMs that could not restart after the first proof about their host, such as a storage cut that
-// does not cover their disks. The value says whether a later proof would let the VM restart.
-func (f *Failure) stages(cause recovery.Cause) map[haven.VMID]recovery.Stage {
-	stages := map[haven.VMID]recovery.Stage{}
+// delays returns the VMs that could not restart after the first proof about their host, such as a storage cut that
+// does not cover their disks. It also reports whether any VM could restart at all.
+func (f *Failure) delays(cause recovery.Cause) (delays map[haven.VMID]recovery.Delay, someRestart bool) {
+	delays = map[haven.VMID]recovery.Delay{}
 	for id, vm := range f.vms {
-		p := f.Predictions[cause][vm.Last]
-		switch route := p.RouteOf(id); {
-		case route.Obstacles.Clear() == haven.No:
-			stages[id] = recovery.NeverFreed
-		case route.Proof != p.First.Proof:
-			stages[id] = recovery.FreedByLaterProof
+		d := f.Predictions[cause][vm.Last].DelayOf(id)
+		if d != (recovery.Delay{}) {
+			delays[id] = d
 		}
+		someRestart = someRestart || !d.StaysDown()
 	}
-	return stages
+	return delays, someRestart
 }
 
 // Plan returns the plan for one cause. VMs that a hold would keep down still show their targets.

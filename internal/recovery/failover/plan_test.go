@@ -146,14 +146,64 @@ func TestVMThatStartsFirstTakesTheLastRoom(t *testing.T) {
 	}
 }
 
-func TestUncoveredVMHoldsItsAffinityGroup(t *testing.T) {
-	c := threeHosts(storageCut, uncovered)
+func keepTogether(c *site) {
 	for _, id := range []haven.VMID{"b-0", "b-1"} {
 		c.s.VMs[id].Facts.Policy.Groups = []haven.Group{{Name: "g", Rule: haven.KeepTogether, Strength: haven.GroupStrict}}
 	}
-	for _, vm := range c.fail("b").Plan(recovery.MainsLost).VMs {
-		if vm.Recovers != haven.No {
-			t.Errorf("%+v", vm)
+}
+
+func leftPaused(id haven.VMID) change {
+	return func(c *site) {
+		vm := c.s.VMs[id]
+		vm.Epoch, vm.Migrating, vm.Hold = 1, true, haven.Hold{Reason: haven.HoldPaused}
+	}
+}
+
+func TestUncoveredVMHoldsItsAffinityGroup(t *testing.T) {
+	for _, also := range []change{allOf(), leftPaused("b-1")} {
+		for _, vm := range threeHosts(storageCut, uncovered, keepTogether, also).fail("b").Plan(recovery.MainsLost).VMs {
+			if vm.Recovers != haven.No {
+				t.Errorf("%+v", vm)
+			}
+		}
+	}
+}
+
+func TestFreedVMDoesNotHoldItsAffinityGroup(t *testing.T) {
+	p := threeHosts(keepTogether, leftPaused("b-1")).fail("b").Plan(recovery.PowerLost)
+	if p.VMs[0].Recovers != haven.Yes || p.VMs[1].Recovers != haven.No || p.VMs[1].HeldBy != haven.HoldPaused {
+		t.Errorf("got %+v", p.VMs)
+	}
+}
+
+func TestAffinityGroupWaitsForItsLastProof(t *testing.T) {
+	for _, also := range []change{allOf(), leftPaused("b-1")} {
+		p := threeHosts(storageCut, uncovered, watchdogs, keepTogether, also).fail("b").Plan(recovery.MainsLost)
+		vm := p.VMs[0]
+		if vm.Recovers != haven.Yes || (p.Proved+*vm.Runs).Duration() < fencing.WatchdogWait(20*time.Second) {
+			t.Errorf("got %+v", p)
+		}
+	}
+}
+
+func TestVMsThatStayDownTakeNoRoom(t *testing.T) {
+	for name, tt := range map[string]struct {
+		set      change
+		restarts haven.VMID
+	}{
+		"tied to an uncovered VM": {keepTogether, "b-2"},
+		"left paused":             {allOf(watchdogs, leftPaused("b-0"), leftPaused("b-2")), "b-1"},
+	} {
+		c := newSite(3, "a", "b", "c")
+		allOf(storageCut, uncovered, tt.set)(c)
+		for _, id := range []haven.VMID{"b-0", "b-1", "b-2"} { // Host a has room for one of them.
+			c.s.VMs[id].MemoryMiB, c.s.VMs[id].Facts.Policy.AllowedHosts = 4096, []haven.HostID{"a", "b"}
+		}
+		c.s.VMs[tt.restarts].MemoryMiB = 3072 // The planner takes larger VMs first.
+		for _, vm := range c.fail("b").Plan(recovery.MainsLost).VMs {
+			if vm.Recovers != haven.TriOf(vm.VM == tt.restarts) {
+				t.Errorf("%s: %+v", name, vm)
+			}
 		}
 	}
 }

@@ -131,6 +131,7 @@ func TestPredictionSeeds(t *testing.T) {
 		271170572, // An agent is started while its Raft disk hangs.
 		271305023, // A host that loses packets has no dropout for 39 s before the question.
 		271335098, // The last test of a lock_release step passed only on a host that is isolated, and cannot be elected.
+		271365142, // A VM that a migration left paused is freed, and so does not keep its affinity group down.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }
