@@ -214,7 +214,7 @@ func (m *Machine) prune(s *ledger.State) {
 		m.monitor.pruneListing(id)
 		m.remediations.pruneRemediation(id)
 	}
-	m.restarts.pruneOrders()
+	m.restarts.pruneOrders(s)
 	m.incidents.pruneIncidents(s)
 	m.fencing.pruneAttempts(s)
 	m.fencing.prunePowerOns(s)

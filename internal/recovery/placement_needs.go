@@ -11,12 +11,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-const (
-	// relistNeedsAfter is the pause before a host that could not list a VM's needs is asked again.
-	relistNeedsAfter = 10 * time.Second
-	// startReportWait is how long the master waits for a target's own report of a start.
-	startReportWait = 90 * time.Second
-)
+// relistNeedsAfter is the pause before a host that could not list a VM's needs is asked again.
+const relistNeedsAfter = 10 * time.Second
 
 // UnlistedDisks returns the disks of a VM whose needs (what it requires of a host) are not in the ledger. A host
 // can only check that these paths are readable, not that they are the same files.

@@ -271,3 +271,22 @@ func TestCheckStartAgreesWithTheRestart(t *testing.T) {
 		}
 	}
 }
+
+// The target's report of a start has the notes on an adapted definition. A target with a full disk cannot send it.
+func TestReportOfAStartIsAwaitedBrieflyOnceTheVMRuns(t *testing.T) {
+	for _, startTakes := range []time.Duration{10 * time.Second, 2 * time.Minute} {
+		w, vm := needsWorld(t, haven.VMNeeds{Host: []haven.Need{{Kind: haven.NeedDisk, Name: "/srv/web"}}})
+		target := w.hosts["b"]
+		target.startTakes = time.Hour // The order stays accepted.
+		w.kill("a")
+		w.run(startTakes)
+		delete(target.starting, vm.ID)
+		w.start(target, vm.ID)
+		if w.run(2 * time.Second); vm.Phase != ledger.PhaseOrdered {
+			t.Errorf("start of %s: the VM is %s, although the report may still come", startTakes, vm.Phase)
+		}
+		if w.run(2 * time.Second); hostOf(vm) != "b" {
+			t.Errorf("start of %s: the VM is still %s after it has run for 4 s", startTakes, vm.Phase)
+		}
+	}
+}

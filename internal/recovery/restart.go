@@ -28,6 +28,7 @@ type restarter struct {
 	disks       *diskGuard
 
 	lastSent     map[haven.OrderID]time.Time
+	seenRunning  map[haven.VMID]runningSince
 	failedStarts map[haven.VMID]vmrestart.Placement // of the current step; see planFailedStarts
 }
 
@@ -43,6 +44,7 @@ func newRestarter(
 		placement:   placement,
 		migrations:  migrations,
 		lastSent:    map[haven.OrderID]time.Time{},
+		seenRunning: map[haven.VMID]runningSince{},
 	}
 }
 

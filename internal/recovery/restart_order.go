@@ -12,8 +12,13 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// sendEvery is the interval at which a pending order is sent again. The answer carries its status.
-const sendEvery = time.Second
+const (
+	// sendEvery is the interval at which a pending order is sent again. The answer carries its status.
+	sendEvery = time.Second
+	// startReportWait is how long the master waits for a target's own report of a start once the VM runs. It is
+	// short, because the VM counts as down meanwhile, and a next master would not know since when it has run.
+	startReportWait = 3 * time.Second
+)
 
 // order commits the order that gives a VM to a host.
 func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement, answers presence) {
@@ -138,10 +143,34 @@ func (rs *restarter) awaitsNotes(vm *ledger.VM, target HostView) bool {
 	working := slices.ContainsFunc(target.Orders, func(r haven.OrderReport) bool {
 		return r.Order == vm.Order.ID && r.Status == haven.OrderAccepted
 	})
-	return working && len(vm.Facts.Needs.Host) > 0 && rs.now.Sub(rs.inventories.phaseSince(vm.ID)) < startReportWait
+	if !working || len(vm.Facts.Needs.Host) == 0 {
+		return false
+	}
+	if info, _ := target.Inventory.Find(vm.ID); info.State != haven.VMRunning {
+		return true
+	}
+	seen := rs.seenRunning[vm.ID]
+	if seen.order != vm.Order.ID {
+		seen = runningSince{vm.Order.ID, rs.now}
+		rs.seenRunning[vm.ID] = seen
+	}
+	left := startReportWait - rs.now.Sub(seen.at)
+	if left > 0 {
+		rs.wake(left)
+	}
+	return left > 0
 }
 
-func (rs *restarter) pruneOrders() {
+// runningSince is when the target of an order first listed the VM as running.
+type runningSince struct {
+	order haven.OrderID
+	at    time.Time
+}
+
+func (rs *restarter) pruneOrders(s *ledger.State) {
+	maps.DeleteFunc(rs.seenRunning, func(id haven.VMID, _ runningSince) bool {
+		return s.VMs[id] == nil || s.VMs[id].Phase != ledger.PhaseOrdered
+	})
 	maps.DeleteFunc(rs.lastSent, func(_ haven.OrderID, at time.Time) bool { return rs.now.Sub(at) >= sendEvery })
 }
 
