@@ -34,7 +34,7 @@ func CorrectStartTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) 
 		for _, o := range vm.Outages {
 			if open(o) {
 				from, dated := start(s, seen, vm.ID, o)
-				dated = dated && !listedWithoutRunning(o) && !seen.HadNotRunYet(o.Host, o.Boot, vm.ID, from)
+				dated = dated && !listedWithoutRunning(vm, o, from) && !seen.HadNotRunYet(o.Host, o.Boot, vm.ID, from)
 				from = earlier(later(earliest, earlier(from, o.Noticed)), o.Until)
 				if dated || o.From.Sub(from).Abs() > time.Second {
 					cmds = append(cmds, ledger.UpdateOutage{VM: vm.ID, Noticed: o.Noticed, From: from, Dated: dated, Due: o.Due})
@@ -48,8 +48,16 @@ func CorrectStartTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) 
 
 // listedWithoutRunning reports whether a VM's last listing may show a process in which the guest did not run: one that
 // was paused for a migration, or that of a start which then failed.
-func listedWithoutRunning(o ledger.Outage) bool {
-	return o.Migrating || o.Cause == ledger.FreedByFailure
+func listedWithoutRunning(vm *ledger.VM, o ledger.Outage, listed time.Time) bool {
+	switch {
+	case o.Migrating, o.Cause == ledger.FreedByFailure:
+		return true
+	case vm.Migration == nil:
+		return false
+	}
+	// A migration can end between the listing and the record of the outage. The ledger keeps only the latest
+	// migration, so one that began after the listing may have replaced it.
+	return vm.OpenMigration() != nil || !vm.Migration.EndedAt.Before(listed)
 }
 
 // CorrectEndTimes returns the commands that move the end of outages back to the first report that the VM runs again.

@@ -293,3 +293,25 @@ func TestPartlyObservedShutdownIsDatedOnlyByItsStamp(t *testing.T) {
 		}
 	}
 }
+
+// Heartbeats list a VM until 100, also if a migration has left it paused. Its host's reboot is noticed at 200.
+func TestListingBeforeTheEndOfAMigrationDoesNotDateAnOutage(t *testing.T) {
+	for name, tt := range map[string]struct {
+		latest ledger.Migration
+		dated  bool
+	}{
+		"it ended before the listing":     {ledger.Migration{Result: ledger.MoveFailed, BegunAt: at(80), EndedAt: at(90)}, true},
+		"it ended when the host was off":  {ledger.Migration{Result: ledger.MoveLost, BegunAt: at(80), EndedAt: at(102)}, false},
+		"a later one replaced its record": {ledger.Migration{Result: ledger.MoveDone, BegunAt: at(210), EndedAt: at(215)}, false},
+		"a later one is under way":        {ledger.Migration{BegunAt: at(210)}, false},
+	} {
+		s, tracker := withOutage(ledger.Outage{From: at(98), Noticed: at(200), Cause: ledger.FreedByReboot})
+		s.Decisions = []ledger.Decision{{At: at(98), Host: "a", Boot: "1", To: haven.VerdictShutdown}}
+		s.VMs["v"].Migration = &tt.latest
+		tracker.Observe("a", lastalive.AgentHeartbeat, listing("1", 100, "v"))
+		apply(t, s, CorrectStartTimes(s, tracker, at(220)))
+		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(100)) || o.Dated != tt.dated || len(CorrectStartTimes(s, tracker, at(221))) > 0 {
+			t.Errorf("%s: %+v, want it from %s, dated %t, and no further change", name, o, at(100), tt.dated)
+		}
+	}
+}
