@@ -29,7 +29,7 @@ func (rs *restarter) withKeptPlaces(s *ledger.State, hosts []vmrestart.PlanHost,
 	ordered := rs.orderedInThisStep()
 	for _, id := range rs.vmIDs {
 		vm := s.VMs[id]
-		if _, isPlanned := planned[id]; isPlanned || !rs.keepsPlace(vm) {
+		if _, isPlanned := planned[id]; isPlanned || !rs.keepsPlace(vm) || rs.startedByHand(s, vm) {
 			continue
 		}
 		target, starts := ordered[id]
@@ -41,6 +41,15 @@ func (rs *restarter) withKeptPlaces(s *ledger.State, hosts []vmrestart.PlanHost,
 		}
 	}
 	return hosts
+}
+
+// startedByHand reports whether a waiting VM has a claim, or was found running in this step. It then counts on that
+// host instead.
+func (rs *restarter) startedByHand(s *ledger.State, vm *ledger.VM) bool {
+	return s.ClaimOn(vm.ID).Host != "" || slices.ContainsFunc(rs.out.Commands, func(c ledger.Command) bool {
+		found, _ := foundRunning(s, c)
+		return found == vm
+	})
 }
 
 func (rs *restarter) keepPlace(s *ledger.State, h *vmrestart.PlanHost, vm *ledger.VM, starts bool) {
