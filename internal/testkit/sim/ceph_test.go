@@ -298,6 +298,7 @@ func TestCephSiteSeeds(t *testing.T) {
 	plans := []setup.Plan{{}, {Watchdog: true}, {Watchdog: true, PatientWatchdog: true}}
 	failedBefore := []uint64{
 		271265031, // The status blamed a BMC for a reading that had failed after its last test.
+		271385019, // The report that announced a shutdown had no list of VMs, and the status blamed libvirt.
 	}
 	for _, seed := range seedsAnd(3, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

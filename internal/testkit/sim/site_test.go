@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -240,5 +241,20 @@ func TestVMsStartFromBusyNAS(t *testing.T) {
 		d.cycleMains(d.Hosts()...)
 		d.DelayStores(time.Second)
 		d.Recovered(sim.StartsWithin, 1, 2, 3)
+	})
+}
+
+// The extra report that announces a shutdown must not replace the host's list of VMs with none.
+func TestVMsStayKnownAfterAnAnnouncement(t *testing.T) {
+	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
+		d.After(0, d.h.ShutDown)
+		for range 50 {
+			d.Sleep(10 * time.Millisecond)
+			if _, status := d.haven("haven status", false); strings.Contains(status, "unknown state") {
+				d.Broken("a VM is in an unknown state:\n%s", status)
+				break
+			}
+		}
+		d.Until("the end of the shutdown", time.Minute, func() bool { return !d.h.HasPower() })
 	})
 }

@@ -121,17 +121,11 @@ func (r *reportLoop) send(ctx context.Context, master haven.HostID) (peer.Ack, e
 	r.began = r.rp.d.Boottime()
 	rep := r.rp.makeReport()
 	r.sentWatchdog = rep.Watchdog
-	inv, sha, _, _ := r.rp.d.Inventory.Get()
-	rep.InventorySHA = sha
-	// Read after the inventory, so that a VM which is missing there is already known as stopped.
-	rep.StoppedByResponse = r.rp.d.Executor.Released()
-	if r.sentTo != master || r.sentSHA != sha {
-		rep.Inventory = &inv
+	if r.sentTo == master && r.sentSHA == rep.InventorySHA {
+		rep.Inventory = nil
 	}
-	offers, name := r.rp.d.Capabilities.Cache.Get()
-	rep.CapabilitiesSHA = name
-	if r.sentTo != master || r.sentCapabilities != name {
-		rep.SentCapabilities = &offers
+	if r.sentTo == master && r.sentCapabilities == rep.CapabilitiesSHA {
+		rep.SentCapabilities = nil
 	}
 	rep.ProtectedSHA = r.protected.SHA
 	used := r.rp.d.Inventory.Usage()
@@ -145,7 +139,7 @@ func (r *reportLoop) send(ctx context.Context, master haven.HostID) (peer.Ack, e
 		}
 		return peer.Ack{}, err
 	}
-	r.sentTo, r.sentSHA, r.sentCapabilities, r.sentUsage = master, sha, name, used
+	r.sentTo, r.sentSHA, r.sentCapabilities, r.sentUsage = master, rep.InventorySHA, rep.CapabilitiesSHA, used
 	if ack.ProtectedSHA != "" && ack.ProtectedSHA == r.protected.SHA {
 		ack.Protected = r.protected.VMs
 	}
@@ -183,6 +177,7 @@ func (rp *Reporter) deliver(ctx context.Context, master haven.HostID, rep *peer.
 	return ack, err
 }
 
+// makeReport returns a report with the inventory and the capabilities, which replaces all that the master has.
 func (rp *Reporter) makeReport() *peer.Report {
 	orders, _ := rp.d.Orders.Reports()
 	load, loadWhy := rp.d.Inventory.CurrentLoad()
@@ -206,6 +201,10 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep.HungGuests = rp.d.Health.Guests.Hung(time.Now(), rp.d.Inventory.RunningSince)
 	rep.DiskFaults = rp.d.DiskFaults()
 	rp.assignNumber(rep)
+	// Read after the inventory, so that a VM which is missing there is already known as stopped.
+	rep.StoppedByResponse = rp.d.Executor.Released()
+	offers, offersSHA := rp.d.Capabilities.Cache.Get()
+	rep.SentCapabilities, rep.CapabilitiesSHA = &offers, offersSHA
 	rep.PoweringOff = rp.PoweringOff()
 	if !rp.Registered() {
 		rep.MigratedAway, _ = rp.d.Inventory.MigratedAway()
@@ -233,11 +232,13 @@ func (rp *Reporter) makeReport() *peer.Report {
 	return rep
 }
 
-// assignNumber gives a report its sequence number. The watchdog declaration and the leave reason are read
-// under the same lock, so the report with the higher number has the newer values.
+// assignNumber gives a report its sequence number. The inventory, the watchdog declaration and the leave reason are
+// read under the same lock, so the report with the higher number has the newer values.
 func (rp *Reporter) assignNumber(rep *peer.Report) {
 	rp.mu.Lock()
 	defer rp.mu.Unlock()
+	inv, sha, _, _ := rp.d.Inventory.Get()
+	rep.Inventory, rep.InventorySHA = &inv, sha
 	rp.lastReportNumber++
 	rep.Number, rep.Watchdog, rep.Leaving = rp.lastReportNumber, rp.d.SelfFence.Watchdog.ReportDeclaration(), rp.leaveReason
 	if !rep.Watchdog.Equal(rp.watchdog) {
