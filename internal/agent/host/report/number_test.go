@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/agent/core/inventory"
 	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/api/peer"
 )
@@ -13,7 +14,7 @@ import (
 // Each report carries the number of the first report that had the current watchdog declaration.
 func TestReportNumbersTheStartOfItsWatchdogDeclaration(t *testing.T) {
 	k := &selffence.Keeper{}
-	rp := New(Deps{SelfFence: &selffence.Guard{Watchdog: k}})
+	rp := New(Deps{SelfFence: &selffence.Guard{Watchdog: k}, Inventory: inventory.NewWatcher(nil, "kvm-1", "boot-1")})
 	armed := haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}
 	for i, tc := range []struct {
 		declared haven.Watchdog
