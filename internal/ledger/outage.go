@@ -40,7 +40,15 @@ func (vm *VM) InOutage() bool { return len(vm.Outages) > 0 && vm.Outages[len(vm.
 // WentDownMigrating reports whether a VM has not run since it went down during a migration. It may then have run on
 // the target unseen, so its last host's definition cannot rule out a change of its disks (P10).
 func (vm *VM) WentDownMigrating() bool {
-	return vm.InOutage() && vm.Outages[len(vm.Outages)-1].Migrating
+	if !vm.InOutage() {
+		return false
+	}
+	n := len(vm.Outages)
+	o, m := vm.Outages[n-1], vm.Migration
+	// A migration that has lost its VM ends before the outage is recorded.
+	lost := m != nil && m.Result == MoveLost && m.FromBoot == o.Boot
+	restartedSince := lost && n > 1 && !vm.Outages[n-2].Until.Before(m.EndedAt)
+	return o.Migrating || (lost && !restartedSince)
 }
 
 // beginOutage records that a VM which ran is about to be freed.

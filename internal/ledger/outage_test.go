@@ -74,3 +74,26 @@ func TestOutagesAreBounded(t *testing.T) {
 		t.Errorf("%d outages, the last %+v", len(vm.Outages), last)
 	}
 }
+
+func TestVMThatAMigrationLostWentDownMigrating(t *testing.T) {
+	ended := time.Unix(1000, 0)
+	open := Outage{Boot: "boot-1"}
+	overAt := func(at time.Time) Outage { return Outage{Boot: "boot-1", To: "a", Until: at} }
+	for name, tc := range map[string]struct {
+		result  MoveResult
+		outages []Outage
+		want    bool
+	}{
+		"lost":                       {MoveLost, []Outage{open}, true},
+		"lost after an older outage": {MoveLost, []Outage{overAt(ended.Add(-time.Hour)), open}, true},
+		"restarted":                  {MoveLost, []Outage{overAt(ended.Add(time.Second))}, false},
+		"restarted, and down again":  {MoveLost, []Outage{overAt(ended.Add(time.Second)), open}, false},
+		"down in a later boot":       {MoveLost, []Outage{{Boot: "boot-2"}}, false},
+		"stayed on its host":         {MoveFailed, []Outage{open}, false},
+	} {
+		vm := VM{Outages: tc.outages, Migration: &Migration{FromBoot: "boot-1", Result: tc.result, EndedAt: ended}}
+		if got := vm.WentDownMigrating(); got != tc.want {
+			t.Errorf("%s: got %t, want %t", name, got, tc.want)
+		}
+	}
+}
