@@ -116,8 +116,8 @@ type Health struct {
 	Alone bool `json:"alone,omitempty"`
 	// Mirror is that of the last good read; see Contents.
 	Mirror string `json:"mirror,omitempty"`
-	// WatchedFor is the time from the first good read of the store with this ID to the last one. If another store
-	// appears at the same path, it begins again at 0.
+	// WatchedFor is the time from the first good read of the store with this ID to the last one. It begins again
+	// at 0 if another store appears at the same path, and after a gap in the reads of more than TrackerConfig.StaleAfter.
 	WatchedFor time.Duration `json:"-"`
 
 	ReadAge      time.Duration `json:"read_age_ns"`      // since the start of the last good read, suspension included; 0 when none

@@ -114,7 +114,7 @@ type Tracker struct {
 	hasOwnerlessRecord bool
 
 	hasReading                 bool      // there was a good reading
-	firstReadEnd               time.Time // of the first good one of this store
+	firstReadEnd               time.Time // of the first good one that Health.WatchedFor counts
 	lastReadStart, lastReadEnd time.Time // of the last good one
 	readsAreRegular            bool      // it began within maxGap of the one before
 	err                        error     // of the last reading
@@ -195,7 +195,7 @@ func (t *Tracker) Step(r Reading) {
 		t.names = nil
 		t.rebuildLatestChanges()
 	}
-	if !t.hasReading {
+	if !t.hasReading || r.Start.Sub(t.lastReadEnd) > t.cfg.StaleAfter {
 		t.firstReadEnd = r.End
 	}
 	t.setHostsRead(r.Hosts)

@@ -523,4 +523,9 @@ func TestWatchOfAReplacedStoreBeginsAgain(t *testing.T) {
 	if got := s.tr.Snapshot(s.now).Health.WatchedFor; got != time.Second {
 		t.Errorf("after two reads the new store was watched for %s, want 1s", got)
 	}
+	s.fail(time.Minute)
+	s.round(testHosts...)
+	if got := s.tr.Snapshot(s.now).Health.WatchedFor; got != 0 {
+		t.Errorf("after a minute without a read the store was watched for %s, want 0s", got)
+	}
 }
