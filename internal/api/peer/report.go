@@ -39,7 +39,10 @@ type Report struct {
 	// that digest.
 	InventorySHA string           `json:"inventory_sha"`
 	Inventory    *haven.Inventory `json:"inventory,omitempty"`
-	Load         haven.HostLoad   `json:"load"`
+	// RunningFor is how long the VMs in Orders have been running. It is sent with Inventory, so that a new master can
+	// date the end of their outages.
+	RunningFor map[haven.VMID]client.Millis `json:"running_ms,omitempty"`
+	Load       haven.HostLoad               `json:"load"`
 	// Usage is sent once for each measurement.
 	Usage *usage.Report `json:"usage,omitempty"`
 	// CapabilitiesSHA is the digest of the host's capabilities, or empty while they are unknown. SentCapabilities is

@@ -146,6 +146,15 @@ func (t *Tracker) ObserveStarts(host haven.HostID, id haven.BootID, inv *haven.I
 	b.pauses.observe(inv, at)
 }
 
+// BackdateStart records that a VM which the last inventory showed as running has run since the given time.
+func (t *Tracker) BackdateStart(host haven.HostID, id haven.BootID, vm haven.VMID, since time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if b := t.find(host, id); b != nil && since.Before(b.running[vm]) {
+		b.running[vm] = since
+	}
+}
+
 // ObserveWrite records that a disk of a boot's VMs was found changed.
 func (t *Tracker) ObserveWrite(host haven.HostID, id haven.BootID, at time.Time) {
 	t.mu.Lock()
@@ -210,7 +219,8 @@ func (t *Tracker) BootEndPeriod(host haven.HostID, id haven.BootID) (p Period, s
 	return p, b.stamp
 }
 
-// RunningSince returns since when the reports of a boot have shown a VM as running, or zero if the last one does not.
+// RunningSince returns since when a VM has run according to the reports of a boot, or zero if the last one does not
+// show it as running.
 func (t *Tracker) RunningSince(host haven.HostID, id haven.BootID, vm haven.VMID) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -60,7 +60,7 @@ func listedWithoutRunning(vm *ledger.VM, o ledger.Outage, listed time.Time) bool
 	return vm.OpenMigration() != nil || !vm.Migration.EndedAt.Before(listed)
 }
 
-// CorrectEndTimes returns the commands that move the end of outages back to the first report that the VM runs again.
+// CorrectEndTimes returns the commands that move the end of outages back to when the new host saw the VM run.
 // The ledger ends an outage when it records the start, which is late if the master could not commit for a while.
 func CorrectEndTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledger.Command) {
 	recent := func(o ledger.Outage) bool { return o.Boot != "" && now.Sub(o.Until) < reviseFor }

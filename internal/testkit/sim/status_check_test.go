@@ -374,6 +374,7 @@ func TestStatusSeeds(t *testing.T) {
 		208210015, // A former master refused the advised power-on, because it still tried to fence that host.
 		270130018, // It advised 'haven vm start' for a VM that was paused by its storage.
 		271365004, // P9: a target with a full disk could not report a start, and the running VM counted as down.
+		271395030, // P9: the master's disk hung during a start, and the next master ended the outage 9 s late.
 		270104023, // Without a quorum, it advised power commands for a witness without a fence device.
 	}
 	for _, seed := range seedsAnd(0, failedBefore...) {

@@ -55,6 +55,9 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	if r.Inventory != nil {
 		h.LastInventory, h.inventorySHA, h.running = *r.Inventory, r.InventorySHA, lastalive.Running(r.Inventory)
 		e.LastAlive.ObserveStarts(r.Host, r.Boot, r.Inventory, at)
+		for vm, age := range r.RunningFor {
+			e.LastAlive.BackdateStart(r.Host, r.Boot, vm, at.Add(-age.Duration()))
+		}
 	}
 	if h.LastInventory.Complete {
 		h.LastListed = h.LastInventory.VMs
@@ -68,7 +71,7 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	if r.SentCapabilities != nil {
 		h.Capabilities, h.capabilitiesSHA = *r.SentCapabilities, r.CapabilitiesSHA
 	}
-	h.Inventory, h.SentCapabilities = nil, nil
+	h.Inventory, h.RunningFor, h.SentCapabilities = nil, nil, nil
 	h.usageAt = at
 	if r.Usage == nil && old != nil && old.Boot == r.Boot && at.Sub(old.usageAt) < 3*usage.Interval {
 		h.Usage, h.usageAt = old.Usage, old.usageAt

@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
 )
 
 // A host's capabilities come with one report and are remembered. The master asks for them when the digest is
@@ -31,5 +32,18 @@ func TestCapabilitiesAreSentOnce(t *testing.T) {
 	}
 	if known, got := add(peer.Report{CapabilitiesSHA: "y"}); known || got != nil {
 		t.Errorf("after a change that was not sent: %t, %v", known, got)
+	}
+}
+
+func TestNewMasterLearnsSinceWhenAVMRuns(t *testing.T) {
+	e, now := NewStore(), time.Now()
+	inv := &haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: "web", State: haven.VMRunning}, {ID: "db", State: haven.VMShutOff}}}
+	ages := map[haven.VMID]client.Millis{"web": 9000, "db": 9000}
+	e.AddReport(&peer.Report{Identity: peer.Identity{Host: "kvm-02", Boot: "b1"}, Inventory: inv, RunningFor: ages}, now)
+	if got := now.Sub(e.LastAlive.RunningSince("kvm-02", "b1", "web")); got != 9*time.Second {
+		t.Errorf("web has run for %s, want 9s", got)
+	}
+	if got := e.LastAlive.RunningSince("kvm-02", "b1", "db"); !got.IsZero() {
+		t.Errorf("db is shut off, and counts as running since %s", got)
 	}
 }

@@ -146,7 +146,7 @@ func (w *Watcher) Set(inv haven.Inventory, begun time.Time) {
 		if sums := inv.DiskSums(); inv.Complete && !maps.Equal(sums, w.sums) {
 			w.sums, w.sumsChangedAt = sums, begun
 		}
-		w.trackRunning(inv, begun)
+		w.trackRunning(inv, time.Now()) // A read can begin long before the start that it waits for.
 		w.migratedAway = w.migratedAway.After(w.latest, inv)
 		w.latest, w.sha = inv, evidence.Fingerprint(inv)
 		close(w.changed)

@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/hostinfo/usage"
 	"github.com/haven-ha/haven/internal/ledger"
 )
@@ -122,7 +123,7 @@ func (r *reportLoop) send(ctx context.Context, master haven.HostID) (peer.Ack, e
 	rep := r.rp.makeReport()
 	r.sentWatchdog = rep.Watchdog
 	if r.sentTo == master && r.sentSHA == rep.InventorySHA {
-		rep.Inventory = nil
+		rep.Inventory, rep.RunningFor = nil, nil
 	}
 	if r.sentTo == master && r.sentCapabilities == rep.CapabilitiesSHA {
 		rep.SentCapabilities = nil
@@ -203,6 +204,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rp.assignNumber(rep)
 	// Read after the inventory, so that a VM which is missing there is already known as stopped.
 	rep.StoppedByResponse = rp.d.Executor.Released()
+	rep.RunningFor = rp.runningFor(orders)
 	offers, offersSHA := rp.d.Capabilities.Cache.Get()
 	rep.SentCapabilities, rep.CapabilitiesSHA = &offers, offersSHA
 	rep.PoweringOff = rp.PoweringOff()
@@ -230,6 +232,17 @@ func (rp *Reporter) makeReport() *peer.Report {
 		rep.WhyRefusesOrders = loadWhy
 	}
 	return rep
+}
+
+// runningFor returns how long those VMs have been running that were started by the given orders.
+func (rp *Reporter) runningFor(orders []haven.OrderReport) map[haven.VMID]client.Millis {
+	ages := map[haven.VMID]client.Millis{}
+	for _, o := range orders {
+		if since := rp.d.Inventory.RunningSince(o.VM); !since.IsZero() {
+			ages[o.VM] = client.MillisOf(time.Since(since))
+		}
+	}
+	return ages
 }
 
 // assignNumber gives a report its sequence number. The inventory, the watchdog declaration and the leave reason are
