@@ -132,6 +132,7 @@ func TestPredictionSeeds(t *testing.T) {
 		271305023, // A host that loses packets has no dropout for 39 s before the question.
 		271335098, // The last test of a lock_release step passed only on a host that is isolated, and cannot be elected.
 		271365142, // A VM that a migration left paused is freed, and so does not keep its affinity group down.
+		271405112, // The only host that reached the BMCs had announced a shutdown, and was not asked to relay.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }

@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -256,5 +258,20 @@ func TestVMsStayKnownAfterAnAnnouncement(t *testing.T) {
 			}
 		}
 		d.Until("the end of the shutdown", time.Minute, func() bool { return !d.h.HasPower() })
+	})
+}
+
+func TestHostInShutdownRelaysAPowerOff(t *testing.T) {
+	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
+		master := d.Master()
+		others := d.allBut(master)
+		d.CutFromBMCs(master, true)
+		d.Sleep(5 * time.Minute) // A BMC that falls silent together with its host would delay the power-off.
+		if err := others[0].Agent().Announce(context.Background(), haven.LeaveShutdown); err != nil {
+			d.Broken("announce the shutdown: %v", err)
+		}
+		d.Sleep(5 * time.Second)
+		others[1].Freeze(true)
+		d.Recovered(time.Minute, others[1].N())
 	})
 }

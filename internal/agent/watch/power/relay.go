@@ -266,15 +266,14 @@ func (pw *Devices) Delegate(subject haven.HostID, w Route) haven.HostID {
 }
 
 func (pw *Devices) delegateAmong(subject haven.HostID, w Route, may func(haven.HostID) bool) haven.HostID {
-	live := pw.d.Consensus.LiveHosts()
+	live, lately := pw.d.Consensus.LiveHosts(), time.Now().Add(-pw.d.Hosts.ConnectedTimeout())
 	if pw.d.Consensus.IsMaster() {
-		live = pw.d.Evidence.Connected(time.Now().Add(-pw.d.Hosts.ConnectedTimeout()))
+		live = pw.d.Evidence.Connected(lately)
 	}
-	var able []haven.HostID
-	for _, id := range live {
-		if id != subject && id != pw.d.Host && !pw.d.Suspects(id) && may(id) {
-			able = append(able, id)
-		}
+	barred := func(id haven.HostID) bool { return id == subject || id == pw.d.Host || !may(id) }
+	able := slices.DeleteFunc(slices.Clone(live), func(id haven.HostID) bool { return barred(id) || pw.d.Suspects(id) })
+	if len(able) == 0 { // A shutdown can take minutes, or stall. Until it ends, the agent can relay.
+		able = slices.DeleteFunc(pw.d.Evidence.Reporting(lately), func(id haven.HostID) bool { return barred(id) || !pw.announcedShutdown(id) })
 	}
 	slices.Sort(able)
 	switch {
@@ -284,6 +283,12 @@ func (pw *Devices) delegateAmong(subject haven.HostID, w Route, may func(haven.H
 		return w.lastDelegate
 	}
 	return able[w.FailedRelays%len(able)]
+}
+
+// announcedShutdown reports whether a host's last report to this master announced a shutdown.
+func (pw *Devices) announcedShutdown(host haven.HostID) bool {
+	r := pw.d.Evidence.ReportOf(host)
+	return r != nil && r.Leaving == haven.LeaveShutdown
 }
 
 // CallDelegate sends one request to a delegate. If the delegate cannot be reached, the outcome is unknown, as it is
