@@ -120,7 +120,7 @@ func TestAnnounce(t *testing.T) {
 	})
 }
 
-// TestAnnounceKeepsNews: what is told at the same time is not taken back by it.
+// Announce must not undo a concurrent SetMeta.
 func TestAnnounceKeepsNews(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, l *lab) {
 		l.startAll()
@@ -140,6 +140,7 @@ func TestAnnounceKeepsNews(t *testing.T) {
 							t.Error(err)
 						}
 					}
+					runtime.Gosched() // On one processor, each round below would wait for a time slice.
 				}
 			})
 		}
@@ -152,7 +153,7 @@ func TestAnnounceKeepsNews(t *testing.T) {
 			got := a.meta.APIPort
 			a.mu.Unlock()
 			if got != port {
-				t.Errorf("port %d was told, and is %d again", port, got)
+				t.Errorf("the port was set to %d, and is %d again", port, got)
 				break
 			}
 		}
