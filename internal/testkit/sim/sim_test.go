@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
@@ -15,7 +14,7 @@ func TestMain(m *testing.M) {
 	if flag.Parse(); *flagTranscript != "" {
 		os.Exit(printTranscript(m))
 	}
-	os.Exit(race.Bubbles(m))
+	os.Exit(m.Run())
 }
 
 // run plays a scenario, with its transcript when asked for.

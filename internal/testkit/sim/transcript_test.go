@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/seeded"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
@@ -30,7 +29,7 @@ func printTranscript(m *testing.M) int {
 	if err := flag.Set("test.run", "^"+strings.ReplaceAll(regexp.QuoteMeta(*flagTranscript), "/", "$/^")+"$"); err != nil {
 		panic(err)
 	}
-	code := race.Bubbles(m)
+	code := m.Run()
 	if !transcriptPrinted.Load() {
 		fmt.Fprintf(os.Stderr, "no transcript: no test named %q plays seed %d; docs/dev/seeds.md lists the tests\n", *flagTranscript, *flagSeed)
 		return 2
