@@ -33,7 +33,7 @@ func CorrectStartTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) 
 		var earliest time.Time
 		for _, o := range vm.Outages {
 			if open(o) {
-				from, dated := start(s, seen, vm.ID, o)
+				from, dated := start(s, seen, vm.ID, o, earliest)
 				dated = dated && !listedWithoutRunning(vm, o, from) && !seen.HadNotRunYet(o.Host, o.Boot, vm.ID, from)
 				from = earlier(later(earliest, earlier(from, o.Noticed)), o.Until)
 				if dated || o.From.Sub(from).Abs() > time.Second {
@@ -80,7 +80,8 @@ func CorrectEndTimes(s *ledger.State, seen *lastalive.Tracker, now time.Time) (c
 
 // start returns when a VM's outage began. If dated is true, from is the VM's last sign of life. Otherwise the
 // beginning is unknown, and from is the earliest time at which the VM is known to have been down.
-func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Outage) (from time.Time, dated bool) {
+// The VM's previous outage ended at earliest.
+func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Outage, earliest time.Time) (from time.Time, dated bool) {
 	boot, _ := seen.BootEndPeriod(o.Host, o.Boot)
 	failed, down := o.Noticed, earlier(o.From, boot.FirstMissing)
 	var stamp lastalive.Stamp
@@ -93,6 +94,9 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 		failed = earlier(earlier(s.SilentSince(o, upTo), boot.FirstMissing), stamp.At)
 		failed = earlier(failed, idleSince(s, seen, o))
 		failed = later(failed, earlier(boot.LastSeen, o.Noticed))
+		if countsFromAnnouncement(s, o, earliest) {
+			down = earlier(o.Noticed, boot.FirstMissing)
+		}
 	}
 	p := seen.VMStopPeriod(o.Host, o.Boot, vm, failed.Add(-maxGap))
 	switch missed := missedShutdown(s, seen, o); {
@@ -108,12 +112,20 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 		down = p.FirstMissing
 	case !p.FirstMissing.IsZero():
 		down = earlier(down, p.FirstMissing)
-	case stamp.Boot != "" && !shutdownAnnouncedAt(s, o).Before(down): // It may have run on after the announcement.
-		down = stamp.At.Add(lastalive.Interval)
 	case stamp.Boot != "":
 		down = earlier(down, stamp.At.Add(lastalive.Interval))
 	}
 	return down, false
+}
+
+// countsFromAnnouncement reports whether an outage begins no later than the announcement of its host's shutdown, or
+// than a restart of the VM during that shutdown. Neither shows that the VM was down: it may have run on for minutes.
+func countsFromAnnouncement(s *ledger.State, o ledger.Outage, restarted time.Time) bool {
+	announced := shutdownAnnouncedAt(s, o)
+	if announced.IsZero() || announced.After(o.Noticed) {
+		return false
+	}
+	return !o.From.After(later(announced, restarted))
 }
 
 // missedShutdown handles a host that announced its shutdown, if this agent did not see the shutdown end. It

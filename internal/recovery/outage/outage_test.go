@@ -138,7 +138,7 @@ func TestLowerBoundExcludesTimeInWhichTheVMRan(t *testing.T) {
 	}{
 		"during a migration":  {seen: []lastalive.Stamp{listing("1", 100, "v"), listing("1", 160, "v")}, migrating: true, from: 160},
 		"while nobody looked": {seen: []lastalive.Stamp{listing("1", 130, "v"), listing("1", 160)}, from: 160},
-		"never seen":          {migrating: true, from: 100},
+		"never seen":          {migrating: true, from: 200},
 		"never seen, and gone by the host's last stamp": {stamp: listing("1", 160), from: 165},
 	} {
 		s, tracker := withOutage(ledger.Outage{From: at(100), Noticed: at(200), Cause: ledger.FreedByReboot, Migrating: tt.migrating})
@@ -152,6 +152,36 @@ func TestLowerBoundExcludesTimeInWhichTheVMRan(t *testing.T) {
 		apply(t, s, CorrectStartTimes(s, tracker, at(201)))
 		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated || len(CorrectStartTimes(s, tracker, at(202))) > 0 {
 			t.Errorf("%s: %+v, want a lower bound from %s, and no further change", name, o, at(tt.from))
+		}
+	}
+}
+
+// A host announced its shutdown at 100, and its VM was freed at 200. The master did not see the VM stop.
+func TestAnnouncedShutdownDoesNotShowThatAVMWasDown(t *testing.T) {
+	type seen = []lastalive.Stamp
+	for name, tt := range map[string]struct {
+		seen                      seen
+		announced, recorded, from int
+		restarted                 int // when the VM's previous outage ended
+	}{
+		"heartbeats without a full list":   {seen: seen{{Boot: "1", At: at(198)}}, announced: 100, recorded: 100, from: 200},
+		"listed only before":               {seen: seen{listing("1", 90, "v"), listing("1", 160)}, announced: 100, recorded: 100, from: 160},
+		"the next boot was seen":           {seen: seen{{Boot: "1", At: at(150)}, listing("2", 180)}, announced: 100, recorded: 100, from: 180},
+		"an older incident":                {announced: 100, recorded: 50, from: 200},
+		"restarted during the shutdown":    {announced: 100, restarted: 102, recorded: 102, from: 200},
+		"another master has corrected it":  {announced: 100, recorded: 160, from: 160},
+		"announced after the VM was freed": {announced: 201, recorded: 100, from: 100},
+	} {
+		s, tracker := withOutage(ledger.Outage{From: at(tt.recorded), Noticed: at(200), Cause: ledger.FreedByProof})
+		s.Decisions = []ledger.Decision{{At: at(tt.announced), Host: "a", Boot: "1", To: haven.VerdictShutdown}}
+		vm := s.VMs["v"]
+		vm.Outages = []ledger.Outage{{Until: at(tt.restarted), To: "a", Dated: true}, vm.Outages[0]}
+		for _, l := range tt.seen {
+			tracker.Observe("a", lastalive.HelperHeartbeat, l)
+		}
+		apply(t, s, CorrectStartTimes(s, tracker, at(201)))
+		if o := s.VMs["v"].Outages[1]; !o.From.Equal(at(tt.from)) || o.Dated || len(CorrectStartTimes(s, tracker, at(202))) > 0 {
+			t.Errorf("%s: from %s, dated %t; want a lower bound from %s, and no further change", name, o.From, o.Dated, at(tt.from))
 		}
 	}
 }
