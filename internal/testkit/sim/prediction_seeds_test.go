@@ -133,6 +133,7 @@ func TestPredictionSeeds(t *testing.T) {
 		271335098, // The last test of a lock_release step passed only on a host that is isolated, and cannot be elected.
 		271365142, // A VM that a migration left paused is freed, and so does not keep its affinity group down.
 		271405112, // The only host that reached the BMCs had announced a shutdown, and was not asked to relay.
+		271415028, // A witness becomes the master during packet loss, and has not counted three dropouts yet.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }

@@ -58,7 +58,8 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
 		h.MasterLinkDown = (!h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others)) ||
 			(f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id]))
-		h.Flaps = result.Flapping && pl.d.Clock.At(now)-result.Since < steadyAfter(result.FlappedFor)
+		unsteady := result.Flapping && pl.d.Clock.At(now)-result.Since < steadyAfter(result.FlappedFor)
+		h.Flaps = unsteady || pl.dropsOutUnderNewMaster(m, id, now)
 		h.StoreFlaps = pl.markUnreliableStores(id, h.Stores)
 		if h.StoreFlaps && h.Stores[f.VotingStore] == haven.No {
 			h.StoreVoteError = cmp.Or(h.StoreVoteError, "it keeps dropping out")
@@ -79,6 +80,17 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 func steadyAfter(flappedFor time.Duration) time.Duration {
 	const longest = 90 * time.Second
 	return min(max(2*flappedFor, evidence.DropoutWindow), longest)
+}
+
+// dropsOutUnderNewMaster reports whether a healthy host has stopped reporting to a master that has only just begun.
+// Such a master may not have counted the host's dropouts before, so it cannot tell that the reports will stay away.
+func (pl *Planner) dropsOutUnderNewMaster(m *master.Term, id haven.HostID, now time.Time) bool {
+	if now.Sub(m.ReadyAt) >= evidence.DropoutWindow {
+		return false
+	}
+	in, report := m.LastInput(), pl.d.Evidence.ReportOf(id)
+	stoppedReporting := report != nil && in.Now.Sub(report.At) > pl.d.Hosts.ConnectedTimeout()
+	return stoppedReporting && in.Hosts[id].Verdict == haven.VerdictHealthy
 }
 
 // onlyMasterMisses reports whether only the link between a host and the master seems broken: the host has
