@@ -59,8 +59,9 @@ type checker struct {
 
 // masterSample records when a host was seen to be master, and in which Raft term.
 type masterSample struct {
-	at   time.Duration
-	term uint64
+	at     time.Duration
+	term   uint64
+	ledger *ledger.Store // that agent's copy, which stays readable after the agent has died
 }
 
 // powerDown records a power-off command sent to one boot of a host.
@@ -299,7 +300,7 @@ func (k *checker) startAsked(e Event) {
 	for _, m := range k.c.hosts {
 		r, led := k.led[m.ID]
 		if term, leads := m.leads(); leads {
-			r, led = masterSample{now, term.Term}, true
+			r, led = masterSample{at: now, term: term.Term}, true
 		}
 		l := k.link(e.Host, m.ID)
 		met, talked := l.near, l.met

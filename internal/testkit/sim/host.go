@@ -516,6 +516,14 @@ func (h *Host) diskWaits(l *processRun, op election.Op) error {
 	}
 }
 
+// ledgerCopy returns the running agent's copy of the ledger, or nil.
+func (h *Host) ledgerCopy() *ledger.Store {
+	if a := h.Agent(); a != nil {
+		return a.Ledger()
+	}
+	return nil
+}
+
 // leads returns the agent's term, and whether the agent is master and ready.
 func (h *Host) leads() (haven.Term, bool) {
 	if a := h.Agent(); a != nil {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // link is the sampled connectivity from one host to another.
@@ -53,6 +54,7 @@ type hostSample struct {
 	talks                        []bool // whether it reaches each host
 	term                         haven.Term
 	leads, backed                bool // backed means that it is master and reaches most voters
+	ledger                       *ledger.Store
 }
 
 func (h *Host) sample() hostSample {
@@ -63,6 +65,7 @@ func (h *Host) sample() hostSample {
 	for i, other := range h.c.hosts {
 		s.talks[i] = h.c.net.Talks(h.Addr, other.Addr)
 	}
+	s.ledger = h.ledgerCopy()
 	if term, leads := h.leads(); leads && !s.frozen {
 		s.term, s.leads, s.backed = term, true, h.reachesMostVoters(s.talks)
 	}
@@ -87,7 +90,7 @@ func (k *checker) sample() {
 		s := &all[i]
 		talking := k.sampleLinks(i, all, lossy, now)
 		if s.leads {
-			k.led[h.ID] = masterSample{now, s.term.Term}
+			k.led[h.ID] = masterSample{now, s.term.Term, s.ledger}
 		}
 		if s.backed {
 			k.backed[h.ID] = now

@@ -206,10 +206,10 @@ func (d poolDriver) Refresh(context.Context) error {
 	return nil
 }
 
-// cutOnRecord returns what an agent's copy of the ledger has about a host's cut.
-func (h *Host) cutOnRecord(target haven.HostID) (inForce, staleCopies bool) {
-	if a := h.Agent(); a != nil {
-		a.Ledger().View(func(s *ledger.State, _ ledger.Position) {
+// cutOnRecord returns what a copy of the ledger has about a host's cut. The copy may be nil.
+func cutOnRecord(store *ledger.Store, target haven.HostID) (inForce, staleCopies bool) {
+	if store != nil {
+		store.View(func(s *ledger.State, _ ledger.Position) {
 			if t := s.Hosts[target]; t != nil {
 				inForce, staleCopies = t.Cut != nil && !t.Cut.Readmitting, len(t.StaleCopies) > 0
 			}
@@ -224,17 +224,12 @@ func (k *checker) cutSent(e Event) {
 		if m := k.c.Master(); m != nil {
 			a := m.Agent()
 			restored := a != nil && a.Ledger().Generation() > 1 // Its own cut may not be on record.
-			if cutOff, _ := m.cutOnRecord(m.ID); cutOff || restored {
+			if cutOff, _ := cutOnRecord(m.ledgerCopy(), m.ID); cutOff || restored {
 				e.By = m.ID // It sends its commands through a delegate.
 			}
 		}
 	}
-	// The master's ledger counts, because a delegate's copy may lag behind. If the master has just died, only that copy is left.
-	keeper := k.c.Host(k.decider(e).host)
-	if keeper.Agent() == nil {
-		keeper = k.c.Host(e.By)
-	}
-	inForce, staleCopies := keeper.cutOnRecord(e.Host)
+	inForce, staleCopies := cutOnRecord(k.decidersLedger(e), e.Host)
 	switch {
 	case !inForce:
 		k.broken("P7", "%s cut %s off, and its ledger does not say so", e.By, e.Host)
@@ -247,6 +242,18 @@ func (k *checker) cutSent(e Event) {
 	default:
 		k.powerDown(e)
 	}
+}
+
+// decidersLedger returns the ledger of the master that permitted a cut, even if that master has just died.
+// A delegate's copy may lag behind, and is empty until the delegate has joined the ledger.
+func (k *checker) decidersLedger(e Event) *ledger.Store {
+	h := k.c.Host(k.decider(e).host)
+	if _, leads := h.leads(); !leads {
+		if m, ok := k.justDeposed(e.By); ok {
+			return k.led[m.host].ledger
+		}
+	}
+	return h.ledgerCopy()
 }
 
 // checkFenced compares a proof that VMs cannot write with the truth (P2).
