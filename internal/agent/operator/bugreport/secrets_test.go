@@ -221,14 +221,16 @@ func TestReportContainsNoSecrets(t *testing.T) {
 func TestSizeLimitKeepsTheNewest(t *testing.T) {
 	var noise strings.Builder
 	for range 1000 {
-		fmt.Fprintln(&noise, rand.Text())
+		fmt.Fprintln(&noise, "level=INFO", rand.Text()) // Without repeated text, gzip may not compress at all.
 	}
+	recording := compress(t, noise.String())
 	dir := t.TempDir()
 	for i := range 4 {
-		writeFile(t, dir, fmt.Sprint(i, ".jsonl.gz"), compress(t, noise.String()))
+		writeFile(t, dir, fmt.Sprint(i, ".jsonl.gz"), recording)
 	}
 	writeFile(t, dir, "damaged.jsonl.gz", "text")
-	b := &bundle{limit: 32 << 10, scrubber: redact.NewScrubber()}
+	// There is room for one recording and a part of the log.
+	b := &bundle{limit: len(recording) * 19 / 10, scrubber: redact.NewScrubber()}
 	b.addLog("journal.log", noise.String()+"newest\n")
 	b.addRecordings(t.Context(), flight.Dir(dir))
 	files := unpack(t, b)
