@@ -40,7 +40,7 @@ test: ## run the unit, property, CLI and compatibility tests
 lint: bin/golangci-lint ## lint the Go code
 	PATH="$(dir $(GO)):$$PATH" GOGC=200 CGO_ENABLED=0 bin/golangci-lint run ./...
 
-jslint: internal/tools/js/node_modules/.package-lock.json ## lint and type-check the JavaScript; needs Node.js and npm
+jslint: internal/tools/js/node_modules/.package-lock.json ## lint and type-check the JavaScript; needs Node.js 26 and npm
 	@internal/tools/js/check.sh
 
 fmt: bin/golangci-lint ## format the Go code
@@ -172,8 +172,8 @@ bin/govulncheck: internal/tools/govulncheck/go.mod internal/tools/govulncheck/go
 	@touch $@
 
 internal/tools/js/node_modules/.package-lock.json: internal/tools/js/package.json internal/tools/js/package-lock.json
-	@command -v npm >/dev/null || { echo "the JavaScript checks need Node.js and npm: apt-get install nodejs npm" >&2; exit 1; }
-	cd internal/tools/js && npm ci --include=dev --no-audit --no-fund
+	@command -v npm >/dev/null || { echo "the JavaScript checks need Node.js 26 and npm: see https://nodejs.org/en/download" >&2; exit 1; }
+	cd internal/tools/js && npm ci --engine-strict --include=dev --no-audit --no-fund
 	@touch $@
 
 # Debian's package is unpacked, not installed, so that no daemon starts.

@@ -62,7 +62,7 @@ async function send(draft, options) {
   } catch (error) {
     await read(configPath(draft.host));
     draft.refusal = explain(draft, /** @type {Error} */ (error)) + " Your edits are kept.";
-    throw new Error(draft.refusal);
+    throw new Error(draft.refusal, { cause: error });
   } finally {
     redraw();
   }
