@@ -190,7 +190,7 @@ sweeps) # Every variant of the scripts with Go's own scheduling.
 	GOGC=300 CGO_ENABLED=0 "$GO" test -count=1 -vet=off -timeout 90m -skip '^TestPredictionMatrix$' "$sim"
 	;;
 simrace) # A sample of each test with the race detector. ONLY=REGEXP selects tests.
-	# Under the detector a process must use one core (see race_packages in unit.sh), so each test is a job of its own.
+	# Each test is a job of its own, which uses one core.
 	export SIM_BINARY="$PWD/build/simrace.test"
 	CGO_ENABLED=1 "$GO" test -vet=off -race -c -o "$SIM_BINARY" "$sim"
 	tests=$("$SIM_BINARY" -test.list "${ONLY:-.}" | grep '^Test') || fail "no test of the simulator matches ONLY=${ONLY:-}"

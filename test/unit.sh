@@ -42,17 +42,6 @@ unit_packages() {
 	fi
 }
 
-# race_packages PACKAGES runs their tests with the race detector. Those that use virtual time get
-# one processor: in Go 1.26 all timers of a synctest bubble share one context of the detector
-# without a lock, so it can crash when two goroutines read timers at once (go.dev/issue/78156).
-race_packages() {
-	imports=$("$GO" list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' $1)
-	virtual=$(echo "$imports" | awk '/testing\/synctest/ { print $1 }')
-	others=$(echo "$imports" | awk '!/testing\/synctest/ { print $1 }')
-	[ -z "$virtual" ] || race_test -cpu 1 $virtual
-	[ -z "$others" ] || race_test $others
-}
-
 case ${1:-} in
 test) # Many tests mostly wait, so more of them run at once than there are cores.
 	cached=$(except ./... "$UNCACHED $SEPARATE ./test/cli")
@@ -74,8 +63,8 @@ race) # The packages that start goroutines, with the race detector.
 	unit=$(unit_packages)
 	unit=$(except "$unit" "$PURE")
 	realtime=$(except "$REALTIME" "./test/cli ./internal/testkit/demo")
-	race_packages "$unit"
-	race_packages "$realtime"
+	race_test $unit
+	race_test $realtime
 	race_test -run '^TestPowerCut$' ./internal/testkit/minicluster
 	;;
 long) # The tests of "make test" at full length, with many more random cases.

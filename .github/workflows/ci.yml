@@ -38,7 +38,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # The lab creates namespaces, mounts and cgroups, and needs orphans to be reaped.
       options: --privileged --init
     steps:
@@ -47,6 +47,10 @@ jobs:
           fetch-depth: 0 # The upgrade test builds earlier versions.
           persist-credentials: false
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - if: matrix.name == 'lint'
+        uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: .ci/run ${{ matrix.name }}
       - name: Build the release
         if: github.ref_type == 'tag' && matrix.name == 'package'

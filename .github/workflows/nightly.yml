@@ -40,7 +40,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # The lab creates namespaces, mounts and cgroups, and needs orphans to be reaped.
       options: --privileged --init
     steps:
@@ -62,7 +62,7 @@ jobs:
   govulncheck:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
-    container: golang:1.26-bookworm # Releases are built with this image's standard library.
+    container: golang:1.27-bookworm # Releases are built with this image's standard library.
     steps:
       - uses: actions/checkout@v5
         with:

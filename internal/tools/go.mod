@@ -1,6 +1,6 @@
 module github.com/haven-ha/haven/internal/tools
 
-go 1.26.0
+go 1.27.0
 
 // Some npm packages contain Go files.
 ignore ./js/node_modules

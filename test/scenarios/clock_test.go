@@ -156,7 +156,7 @@ func clockPrograms(t *testing.T) string {
 	ok(err)
 	const reading = "func Now() Time {\n\tsec, nsec, mono := runtimeNow()\n"
 	if strings.Count(string(source), reading) != 1 {
-		t.Fatalf("%s does not read the clock as it did in Go 1.26", std)
+		t.Fatalf("%s does not read the clock as it did in Go 1.27", std)
 	}
 	moved := strings.Replace(string(source), reading, reading+"\tsec += wallAhead()\n", 1)
 	now, wall, overlay := filepath.Join(dir, "time.go"), filepath.Join(dir, "wall.go"), filepath.Join(dir, "overlay.json")

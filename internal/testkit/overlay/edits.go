@@ -3,7 +3,7 @@ package main
 import "embed"
 
 // supported is the Go release for which the edits are written.
-const supported = "go1.26"
+const supported = "go1.27"
 
 // added holds new files for the standard library, under their paths there plus ".txt".
 //
@@ -18,11 +18,15 @@ type edit struct {
 
 func replace(file, old, with string) edit { return edit{file: file, old: old, new: with} }
 
+func replaceAll(file, old, with string) edit {
+	return edit{file: file, old: old, new: with, many: true}
+}
+
 func after(file, anchor, text string) edit { return replace(file, anchor, anchor+text) }
 
 func edits() []edit {
 	const maps = "internal/runtime/maps/"
-	all := []edit{
+	return []edit{
 		// Goroutines take turns. A coroutine inherits the turn.
 		after("runtime/proc.go", "func runqput(pp *p, gp *g, next bool) {", " if seededEnqueue(gp) { return }"),
 		after("runtime/proc.go", "pp.timers.check(0, nil)", "; seededPassTurn(pp)"),
@@ -45,13 +49,15 @@ func edits() []edit {
 
 		// So does the order of a map.
 		after("runtime/rand.go", "func maps_rand() uint64 {", " return seededMapRand()"),
-		after("runtime/alg.go", "func alginit() {", " seededHashKeys(); return"),
+		after(maps+"runtime_alg.go", "func AlgInit() {", " seededHashKeys(); return"),
+		replaceAll(maps+"map.go", "typ.Hasher(", "seededHash(typ, "),
+		replaceAll(maps+"table.go", "typ.Hasher(", "seededHash(typ, "),
+		replaceAll(maps+"runtime.go", "typ.Hasher(", "seededHash(typ, "),
+		replaceAll(maps+"runtime_fast32.go", "memHash32Fallback(", "seededHash32(typ, "),
+		replaceAll(maps+"runtime_fast64.go", "memHash64Fallback(", "seededHash64(typ, "),
+		replaceAll(maps+"runtime_faststr.go", ", m.seed,", ", 0,"),
 		// All pointers have the same hash, so they must fit into one table.
 		replace(maps+"table.go", "maxTableCapacity = 1024", "maxTableCapacity = 8192"),
 		after(maps+"table.go", "localDepth++", "; seededCheckSplit(localDepth)"),
 	}
-	for _, name := range []string{"map", "table", "runtime", "runtime_fast32", "runtime_fast64", "runtime_faststr"} {
-		all = append(all, edit{file: maps + name + ".go", old: "typ.Hasher(", new: "seededHash(typ, ", many: true})
-	}
-	return all
 }
