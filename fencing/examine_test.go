@@ -59,8 +59,7 @@ func TestExaminationsAreRare(t *testing.T) {
 			d.mu.Lock()
 			d.says, d.looks, d.exams = says, 0, 0
 			d.mu.Unlock()
-			time.Sleep(d2)
-			synctest.Wait()
+			synctest.Sleep(d2)
 			mu.Lock()
 			defer mu.Unlock()
 			if last.Err != nil || last.Reading.State != haven.PowerOn {

@@ -408,14 +408,14 @@ func parseMailboxName(name string) (haven.HostID, bool) {
 }
 
 func parseBeatName(name string) (haven.HostID, Writer, bool) {
-	i := strings.LastIndexByte(name, '.')
-	if i < 0 {
+	host, writer, found := strings.CutLast(name, ".")
+	if !found {
 		return "", 0, false
 	}
-	h, err := haven.ParseHostID(name[:i])
+	h, err := haven.ParseHostID(host)
 	if err != nil {
 		return "", 0, false
 	}
-	w, err := ParseWriter(name[i+1:])
+	w, err := ParseWriter(writer)
 	return h, w, err == nil
 }

@@ -129,12 +129,12 @@ const maxName = 200
 
 // parseForwardedCaller parses the name and role of the original caller of a forwarded request.
 func parseForwardedCaller(header string) (name string, role pki.Role, err error) {
-	at := strings.LastIndexByte(header, ';')
-	if at <= 0 || at > maxName {
+	name, roleName, found := strings.CutLast(header, ";")
+	if !found || name == "" || len(name) > maxName {
 		return "", "", fmt.Errorf("the header %s must be name;role", client.HeaderOnBehalf)
 	}
-	role, err = pki.ParseRole(header[at+1:])
-	return header[:at], role, err
+	role, err = pki.ParseRole(roleName)
+	return name, role, err
 }
 
 // parseForwardedOrigin parses the original caller's authentication method and address. They are only for the

@@ -106,8 +106,7 @@ func TestHungTargetDoesNotBlockOthers(t *testing.T) {
 		if got := good.ids(); len(got) != DefaultLimits().PerMinute || !strings.HasPrefix(got[len(got)-1], "summary/kvm-01/") {
 			t.Errorf("got %v", got)
 		}
-		time.Sleep(yieldAfter + sendTimeout + time.Second)
-		synctest.Wait()
+		synctest.Sleep(yieldAfter + sendTimeout + time.Second)
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if m.failed["dead"] == 0 || m.sent["good"] == 0 || m.waiting["dead"] == 0 || m.dropped["dead"] == 0 {
@@ -126,14 +125,12 @@ func TestEventsAreDeliveredAfterAnOutage(t *testing.T) {
 		n.Notify(Event{Kind: "vm-ordered", VM: "v1", Incident: "i1"})
 		time.Sleep(time.Minute)
 		n.Notify(Event{Kind: "host-proved-dead", Host: "kvm-03", Incident: "i1"})
-		time.Sleep(9 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(9 * time.Minute)
 		if tries < 4 || tries > 11 { // The critical event begins with short pauses again.
 			t.Errorf("%d tries in ten minutes", tries)
 		}
 		s.set(nil)
-		time.Sleep(6 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(6 * time.Minute)
 		if got := s.ids(); len(got) != 2 || got[0] != "host-proved-dead/i1/kvm-03" {
 			t.Errorf("got %v", got)
 		}

@@ -40,8 +40,8 @@ func (m manual) verbs(v cli.Verb) map[string]string {
 		p.verbatim(v.Example)
 	}
 	p.heading("See also")
-	if i := strings.LastIndex(v.Path, " "); i > 0 {
-		p.WriteString(refer(fileName(v.Path[:i]), "1") + "\n")
+	if parent, _, found := strings.CutLast(v.Path, " "); found {
+		p.WriteString(refer(fileName(parent), "1") + "\n")
 	} else {
 		p.WriteString(refer("haven.yaml", "5") + ",\n" + refer("havend", "8") + "\n")
 		p.WriteString(".PP\nThe manual starts at\n" + italic("/usr/share/doc/haven-cli/README.md") + ".\n")

@@ -148,10 +148,7 @@ func (n *neighbours) check(ctx context.Context, hostPort string) (up bool, why, 
 // parseAddr reads HOST:PORT with a literal address. A client may write
 // an IPv6 address without brackets. Names are not looked up.
 func parseAddr(s string) (netip.AddrPort, error) {
-	host, port := s, ""
-	if i := strings.LastIndexByte(s, ':'); i >= 0 {
-		host, port = s[:i], s[i+1:]
-	}
+	host, port, _ := strings.CutLast(s, ":")
 	host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
 	addr, err := netip.ParseAddrPort(net.JoinHostPort(host, port))
 	if err != nil || addr.Addr().Zone() != "" {

@@ -67,8 +67,8 @@ func splitSource(m mountinfo.Mount) (server, export string) {
 			return server, export
 		}
 	case "fuse.glusterfs":
-		if i := strings.LastIndex(m.Source, ":"); i >= 0 { // The slash before the volume is optional.
-			return m.Source[:i], m.Source[i+1:]
+		if server, volume, found := strings.CutLast(m.Source, ":"); found { // The slash before the volume is optional.
+			return server, volume
 		}
 	}
 	if server, export, found := strings.Cut(m.Source, ":/"); found {

@@ -22,8 +22,7 @@ func bench(t *testing.T, test func(t *testing.T, d *dog, fired *atomic.Int32)) {
 
 // after lets time pass and says how often the device had fired by then.
 func after(d time.Duration, fired *atomic.Int32) int {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	return int(fired.Load())
 }
 

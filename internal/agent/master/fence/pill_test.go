@@ -94,8 +94,7 @@ func testNewMasterInheritsPills(t *testing.T) {
 	defer func() { cancel(); <-ended }()
 	next := &consensus.Leadership{Term: haven.Term{Generation: 1, Term: 2}}
 	master.consensus.Leadership.Store(next)
-	time.Sleep(withdrawEvery)
-	synctest.Wait()
+	synctest.Sleep(withdrawEvery)
 	if all := master.fence.pills.list(); len(all) != 1 {
 		t.Fatalf("tracked pills: %+v, want the inherited one", all)
 	}
