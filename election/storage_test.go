@@ -323,7 +323,7 @@ func TestHello(t *testing.T) {
 			}()
 			l := layer()
 			l.trackConn(left)
-			in := &inbound{ownedConn: ownedConn{Conn: left, layer: l}, peer: tc.peer}
+			in := &inbound{Conn: left, layer: l, peer: tc.peer}
 			buf := make([]byte, 4)
 			_, err := io.ReadFull(in, buf)
 			if ok := err == nil && string(buf) == "raft"; ok != tc.ok {

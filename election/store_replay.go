@@ -54,7 +54,7 @@ func (n *Node) adoptJournal(ctx context.Context, term uint64, journal storevote.
 	if n.Leader().Server != "" {
 		return nil
 	}
-	q := raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: n.raftConf.ProtocolVersion}, Term: max(term, n.raft.CurrentTerm())}
+	q := raft.AppendEntriesRequest{ProtocolVersion: n.raftConf.ProtocolVersion, Term: max(term, n.raft.CurrentTerm())}
 	if err := n.trans.deliver(ctx, q); err != nil || n.raft.State() != raft.Follower {
 		return err
 	}

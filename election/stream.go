@@ -106,7 +106,7 @@ func (l *streamLayer) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	in := &inbound{ownedConn: ownedConn{Conn: conn, layer: l}, peer: host}
+	in := &inbound{Conn: conn, layer: l, peer: host}
 	if !l.trackConn(conn) {
 		_ = conn.Close()
 		return nil, net.ErrClosed

@@ -14,10 +14,10 @@ import (
 // balanceOf returns idle hosts a, b, … of one size with 10 CPUs, and on them VMs a1, a2, … of the given sizes.
 func balanceOf(size uint64, hosts ...[]uint64) (c Balance) {
 	for h, vms := range hosts {
-		host := BalanceHost{PlanHost: PlanHost{ID: haven.HostID(rune('a' + h)), FreeMiB: size, CPUs: 10, Running: len(vms)}, Measured: true, SpareMiB: 1000}
+		host := BalanceHost{ID: haven.HostID(rune('a' + h)), FreeMiB: size, CPUs: 10, Running: len(vms), Measured: true, SpareMiB: 1000}
 		for i, mib := range vms {
 			host.FreeMiB -= mib
-			c.VMs = append(c.VMs, BalanceVM{PlanVM: PlanVM{ID: haven.VMID(fmt.Sprint(host.ID, i+1)), Last: host.ID, MemoryMiB: mib}})
+			c.VMs = append(c.VMs, BalanceVM{ID: haven.VMID(fmt.Sprint(host.ID, i+1)), Last: host.ID, MemoryMiB: mib})
 		}
 		c.Hosts = append(c.Hosts, host)
 	}
@@ -63,7 +63,7 @@ func TestRebalance(t *testing.T) {
 		{"failover before a preferred rule", fragmented, inGroup(PlanGroup{Name: "g", Apart: true}, 1, 2), "b1>c (if a failed, a1 would find no host) [VMs of anti-affinity group g share c]"},
 		{"a strict rule is kept", fragmented, inGroup(PlanGroup{Apart: true, Strict: true}, 1, 2), "[if a failed"},
 		{"a tied VM does not hide the others", fragmented, func(c *Balance) {
-			c.VMs = append(c.VMs, BalanceVM{PlanVM: PlanVM{ID: "gpu", Last: "a", Allowed: []haven.HostID{"a"}, AllowedWhy: "a device"}})
+			c.VMs = append(c.VMs, BalanceVM{ID: "gpu", Last: "a", Allowed: []haven.HostID{"a"}, AllowedWhy: "a device"})
 		}, "b1>c (if a failed, a1 would find no host) [if a failed, gpu would find no host]"},
 		{"too full", func() Balance { return balanceOf(16, []uint64{10}, []uint64{10}) }, same, "[if a failed, a1 would find no host: the other hosts have too little"},
 		{"apart", roomy, inGroup(PlanGroup{Name: "g", Apart: true, Strict: true}, 1, 2), "a2>b (VMs of anti-affinity group g share a) []"},
@@ -120,9 +120,9 @@ func TestRebalanceCheckMoveToBusyHost(t *testing.T) {
 func thousandHosts(free uint64) (c Balance) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for h := range 1000 {
-		host := BalanceHost{PlanHost: PlanHost{ID: haven.HostID(fmt.Sprint("h", h)), FreeMiB: 1 + r.Uint64N(free), CPUs: 10}, Measured: true, SpareMiB: 100}
+		host := BalanceHost{ID: haven.HostID(fmt.Sprint("h", h)), FreeMiB: 1 + r.Uint64N(free), CPUs: 10, Measured: true, SpareMiB: 100}
 		for i := range 10 {
-			vm := BalanceVM{PlanVM: PlanVM{ID: haven.VMID(fmt.Sprint(host.ID, "-", i)), Last: host.ID, MemoryMiB: 2 + r.Uint64N(15)}, MilliCPU: 300}
+			vm := BalanceVM{ID: haven.VMID(fmt.Sprint(host.ID, "-", i)), Last: host.ID, MemoryMiB: 2 + r.Uint64N(15), MilliCPU: 300}
 			switch {
 			case h%100 == 0 && i == 0:
 				vm.MemoryMiB = 64

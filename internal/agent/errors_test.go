@@ -209,7 +209,7 @@ func echoingMail(t *testing.T, e *echo) func(context.Context, string) []error {
 			Self: "kvm-01", From: "a@example.org", To: []string{"b@example.org"}, Log: slog.New(slog.DiscardHandler),
 		})
 		if err == nil {
-			err = s.Send(ctx, notify.Message{Event: notify.Event{ID: "x", Kind: notify.KindTest, Severity: notify.Info, Text: "x"}})
+			err = s.Send(ctx, notify.Message{ID: "x", Kind: notify.KindTest, Severity: notify.Info, Text: "x"})
 		}
 		return []error{err}
 	}
@@ -259,7 +259,7 @@ func echoingHook(t *testing.T, e *echo) func(context.Context, string) []error {
 		}
 		for _, u := range where {
 			h := webhook.New(webhook.Config{Net: netx.Real{}, URL: staticSecret(u), Secret: staticSecret(secret)})
-			errs = append(errs, h.Send(ctx, notify.Message{Event: notify.Event{ID: "x", Kind: notify.KindTest}}))
+			errs = append(errs, h.Send(ctx, notify.Message{ID: "x", Kind: notify.KindTest}))
 		}
 		return errs
 	}
@@ -290,7 +290,7 @@ func echoingManager(t *testing.T, e *echo) func(context.Context, string) []error
 			})
 			if err == nil {
 				ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
-				err = s.Send(ctx, notify.Message{Event: notify.Event{ID: "x", Kind: notify.KindTest}})
+				err = s.Send(ctx, notify.Message{ID: "x", Kind: notify.KindTest})
 				cancel()
 			}
 			errs = append(errs, err)

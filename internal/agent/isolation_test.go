@@ -67,7 +67,7 @@ func TestAgentReportsIsolationUntilGatewayAnswers(t *testing.T) {
 	// One host of three may be the only survivor, so it reports the lost quorum. One of five does not.
 	for hosts, want := range map[int]bool{3: true, 5: false} {
 		w := &detect.SelfWatch{Check: a.detect.SelfCheck, ClusterExists: true}
-		v := detect.SelfView{Output: isolation.Output{State: isolation.Partitioned}, Reached: 1, Hosts: hosts}
+		v := detect.SelfView{State: isolation.Partitioned, Reached: 1, Hosts: hosts}
 		now := time.Now()
 		w.CheckQuorum(now, &v, detect.Reach{})
 		w.CheckQuorum(now.Add(detect.QuorumLossDelay), &v, detect.Reach{})

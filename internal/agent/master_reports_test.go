@@ -203,7 +203,7 @@ func TestRejectedHostDoesNotFillTheLog(t *testing.T) {
 	start := time.Now()
 	for range 20 {
 		// Another boot would not reach the ledger once the agent itself has registered.
-		ack, err := a.master.Server.ServeReport(t.Context(), "kvm-01", peer.Report{Identity: peer.Identity{Host: "kvm-01", Boot: a.d.Boot}})
+		ack, err := a.master.Server.ServeReport(t.Context(), "kvm-01", peer.Report{Host: "kvm-01", Boot: a.d.Boot})
 		if err != nil {
 			t.Fatal(err)
 		}

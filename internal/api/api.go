@@ -297,14 +297,14 @@ func (s *server) write(w http.ResponseWriter, r *http.Request, status int, kind 
 const problemType = "application/problem+json"
 
 func problem(status int, title, detail string) error {
-	return &client.Error{Problem: client.Problem{Title: title, Status: status, Detail: detail}}
+	return &client.Error{Title: title, Status: status, Detail: detail}
 }
 
 // ErrorOf converts err to the error that a client receives.
 func ErrorOf(err error) *client.Error {
 	var e *client.Error
 	if !errors.As(err, &e) {
-		e = &client.Error{Problem: client.Problem{Title: strings.ToLower(http.StatusText(statusOf(err))), Status: statusOf(err), Detail: err.Error()}}
+		e = &client.Error{Title: strings.ToLower(http.StatusText(statusOf(err))), Status: statusOf(err), Detail: err.Error()}
 	}
 	if e.Status == 0 {
 		e.Status = http.StatusInternalServerError

@@ -9,10 +9,10 @@ import (
 
 // BadRequest returns an error that is answered with status 400.
 func BadRequest(err error) error {
-	return &client.Error{Problem: client.Problem{Title: "bad request", Status: http.StatusBadRequest, Detail: err.Error()}}
+	return &client.Error{Title: "bad request", Status: http.StatusBadRequest, Detail: err.Error()}
 }
 
 // Refused returns an error that is answered with status 409: the request is valid, but cannot be carried out now.
 func Refused(format string, args ...any) error {
-	return &client.Error{Problem: client.Problem{Title: "refused", Status: http.StatusConflict, Detail: fmt.Sprintf(format, args...)}}
+	return &client.Error{Title: "refused", Status: http.StatusConflict, Detail: fmt.Sprintf(format, args...)}
 }

@@ -42,7 +42,7 @@ func LocalContext(ctx context.Context, _ net.Conn) context.Context {
 func (s *server) identify(r *http.Request) (who caller, via Via, err error) {
 	switch {
 	case r.Context().Value(localKey{}) != nil:
-		return caller{Identity: pki.Identity{Cluster: s.cluster, Role: pki.RoleAdmin, Name: "root"}}, ViaLocal, nil
+		return caller{Cluster: s.cluster, Role: pki.RoleAdmin, Name: "root"}, ViaLocal, nil
 	case r.TLS == nil:
 		return caller{}, "", unauthenticated("no certificate")
 	case len(r.TLS.PeerCertificates) == 0:

@@ -26,7 +26,7 @@ func TestBMCKeyNeedsAnExplicitAnswer(t *testing.T) {
 		"no terminal":                    "run: haven init --store '/mnt/my nfs' --bmc-pin " + pin,
 	} {
 		var out strings.Builder
-		a := &app{Env: Env{Args: []string{"init", "--store", "/mnt/my nfs"}, Terminal: &typist{answers: strings.Split(answers, ",")}, Stderr: &out}}
+		a := &app{Args: []string{"init", "--store", "/mnt/my nfs"}, Terminal: &typist{answers: strings.Split(answers, ",")}, Stderr: &out}
 		err := (&questions{ctx: t.Context(), a: a, interactive: answers != "no terminal"}).acceptBMCKey(client.BMCKey{Pin: pin})
 		if !strings.Contains(fmt.Sprint(err), want) || !strings.Contains(out.String(), pin) {
 			t.Errorf("%q: %v after\n%s", answers, err, &out)

@@ -26,7 +26,7 @@ func TestASecretIsEnteredTwice(t *testing.T) {
 		entries []string
 		want    string
 	}{{[]string{"one", "one"}, "one"}, {[]string{"one", "two"}, ""}, {[]string{""}, ""}} {
-		a := &app{Env: Env{Terminal: &typed{entries: c.entries}}}
+		a := &app{Terminal: &typed{entries: c.entries}}
 		if got, err := a.secretFrom(t.Context(), "bmc", ""); got.Reveal() != c.want || (err == nil) != (c.want != "") {
 			t.Errorf("%q gives %q, %v", c.entries, got.Reveal(), err)
 		}
@@ -34,7 +34,7 @@ func TestASecretIsEnteredTwice(t *testing.T) {
 }
 
 func TestApplyAsksOnlyForNewSecrets(t *testing.T) {
-	a := &app{Env: Env{Terminal: &typed{entries: []string{"typed", "typed"}}}}
+	a := &app{Terminal: &typed{entries: []string{"typed", "typed"}}}
 	d := &draft{
 		base:    client.Settings{Secrets: []client.StoredSecret{{Name: "stored"}}},
 		next:    config.Settings{},

@@ -13,7 +13,7 @@ import (
 
 func TestGuestsOfACloudManager(t *testing.T) {
 	var out bytes.Buffer
-	a := &app{Env: Env{Stdout: &out, Getenv: func(string) string { return "" }, Now: time.Now}}
+	a := &app{Stdout: &out, Getenv: func(string) string { return "" }, Now: time.Now}
 	web := client.VM{Name: "web", Domain: "instance-00000001", Owner: "kvm-1", State: haven.VMRunning, RecoveredBy: haven.ManagerNova}
 	a.showVMs([]client.VM{web})
 	a.showVM(web)

@@ -28,7 +28,7 @@ func TestInitAsksOneQuestionAboutAPulledPlug(t *testing.T) {
 		{proofs{Watchdog: fast}, "", proofs{Watchdog: patient}, 2},
 	} {
 		var out strings.Builder
-		a := &app{Env: Env{Terminal: &typist{answers: strings.Split(tt.answers, ",")}, Stderr: &out}}
+		a := &app{Terminal: &typist{answers: strings.Split(tt.answers, ",")}, Stderr: &out}
 		got, err := (&questions{ctx: t.Context(), a: a}).askAboutPlug(tt.offer)
 		if err != nil || got != tt.want || strings.Count(out.String(), "Cost:") != tt.costs {
 			t.Errorf("%q to %+v: %+v, %v after\n%s", tt.answers, tt.offer, got, err, &out)
@@ -39,7 +39,7 @@ func TestInitAsksOneQuestionAboutAPulledPlug(t *testing.T) {
 func TestInitWithALeaseAsksForNoBMC(t *testing.T) {
 	var out strings.Builder
 	r := setup.Result{Host: "kvm-01", Action: haven.ActionReboot, Lease: true, Stores: []string{"/mnt/nfs1"}}
-	(&app{Env: Env{Stdout: &out}}).showInit(r)
+	(&app{Stdout: &out}).showInit(r)
 	text := strings.Join(strings.Fields(out.String()), " ")
 	if !strings.Contains(text, "Fencing by storage lease") || strings.Contains(text, "bmcs.md") || r.HostsNeeded() != 3 {
 		t.Errorf("needs %d hosts, and says\n%s", r.HostsNeeded(), &out)

@@ -50,7 +50,7 @@ func TestInitAsksForWhatIsMissing(t *testing.T) {
 		"empty answer": {answers: []string{"", "", ""}, want: "--cluster is required"},
 	} {
 		person := &typist{answers: c.answers}
-		a := &app{Env: Env{Terminal: person}}
+		a := &app{Terminal: person}
 		in := &initFlags{setupFlags: &setupFlags{a: a}, plan: c.given, passwordFile: c.file}
 		in.plan.Address = netip.MustParseAddr("10.0.0.1")
 		err := in.askForMissingValues(&questions{ctx: t.Context(), a: a, interactive: c.answers != nil})
@@ -88,7 +88,7 @@ func TestInitAndJoinUsage(t *testing.T) {
 func TestAdvisedCommandIsNotWrapped(t *testing.T) {
 	const command = "haven config set 'fencing={watchdog: {device: auto, keep_open: true, timeout: 8s, silence: 3s}}'"
 	var out bytes.Buffer
-	(&app{Env: Env{Stdout: &out}}).advice("→ ", "Run: "+command+". Cost: a reset.")
+	(&app{Stdout: &out}).advice("→ ", "Run: "+command+". Cost: a reset.")
 	if want := "→ Run:\n    " + command + "\n  Cost: a reset.\n"; out.String() != want {
 		t.Errorf("got:\n%s", &out)
 	}

@@ -9,7 +9,7 @@ import (
 
 func TestWatchdogFlagTakesBooleansAndTimings(t *testing.T) {
 	for suffix, want := range map[string]string{"": "true", "=true": "true", "=fast": "true", "=false": "false", "=patient": "patient", "=slow": "use patient, fast"} {
-		cmd := (&app{Env: Env{Getenv: func(string) string { return "" }}}).initCluster()
+		cmd := (&app{Getenv: func(string) string { return "" }}).initCluster()
 		flags := cmd.Flags()
 		err := explainFlag(cmd, flags.Parse([]string{"--watchdog" + suffix}))
 		got := flags.Lookup("watchdog").Value.String()
@@ -31,7 +31,7 @@ func TestSetupSaysWhetherTheWatchdogIsArmed(t *testing.T) {
 		"Watchdog off, because it is a VM":                                           {WhyOff: "it is a VM"},
 	} {
 		var out strings.Builder
-		(&app{Env: Env{Stdout: &out}}).showSetup("", setup.Result{Host: "kvm-01", Watchdog: w})
+		(&app{Stdout: &out}).showSetup("", setup.Result{Host: "kvm-01", Watchdog: w})
 		if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
 			t.Errorf("want %q in\n%s", want, &out)
 		}

@@ -29,7 +29,7 @@ type Flag struct {
 
 // Manual returns the description of the root command and all its subcommands.
 func Manual() Verb {
-	a := &app{Env: Env{Getenv: func(string) string { return "" }, Now: time.Now}}
+	a := &app{Getenv: func(string) string { return "" }, Now: time.Now}
 	root := a.tree()
 	root.InitDefaultCompletionCmd()
 	v := commandDocOf(root)

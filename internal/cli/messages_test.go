@@ -31,7 +31,7 @@ func TestBeforeInitTheAdviceIsInit(t *testing.T) {
 func TestInstallationShowsProblemsFromTheThirdHost(t *testing.T) {
 	for hosts := 1; hosts <= 3; hosts++ {
 		var out strings.Builder
-		a := &app{Env: Env{Stdout: &out}}
+		a := &app{Stdout: &out}
 		r := setup.Result{Status: &client.Status{Hosts: hosts, Armed: true, Readiness: &client.Readiness{
 			Problems: []client.ReadinessProblem{{Cause: client.CauseQuorum, Level: client.LevelBlocking}},
 		}}}

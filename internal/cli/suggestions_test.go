@@ -29,7 +29,7 @@ func TestNoSuggestionIsMoreDestructiveThanTheInput(t *testing.T) {
 }
 
 func TestHelpLeadsWithTenCommands(t *testing.T) {
-	root := (&app{Env: Env{Getenv: func(string) string { return "" }}}).tree()
+	root := (&app{Getenv: func(string) string { return "" }}).tree()
 	daily := regexp.MustCompile(`(?m)^  haven (.*?)  `).FindAllStringSubmatch(strings.Split(root.Long, "\n\n")[1], -1)
 	if len(daily) != 10 {
 		t.Errorf("the help begins with %d commands, want 10", len(daily))

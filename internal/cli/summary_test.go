@@ -13,7 +13,7 @@ import (
 // printed returns what f prints on a terminal.
 func printed(f func(a *app)) string {
 	var out bytes.Buffer
-	f(&app{Env: Env{Stdout: &out, Getenv: func(string) string { return "" }, Now: time.Now, Width: lineWidth}})
+	f(&app{Stdout: &out, Getenv: func(string) string { return "" }, Now: time.Now, Width: lineWidth})
 	return out.String()
 }
 

@@ -13,9 +13,9 @@ import (
 )
 
 func testTree() *cobra.Command {
-	a := &app{Env: Env{
+	a := &app{
 		Stdin: strings.NewReader(""), Stdout: &bytes.Buffer{}, Stderr: &bytes.Buffer{}, Getenv: func(string) string { return "" }, Now: time.Now,
-	}}
+	}
 	root := a.tree()
 	root.InitDefaultHelpCmd()
 	return root

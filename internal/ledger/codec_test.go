@@ -133,7 +133,7 @@ func everyCommand() []Command {
 		EndCut{Host: "a", N: 1, By: "op", Entry: full},
 		ChangeSettings{
 			Base: Stamp{1, 2}, KeepStamp: Stamp{2, 3}, Kind: RevisionRecover, By: "op", Reason: "why", At: stamp, Packed: []byte("gz"),
-			SettingsEdit: SettingsEdit{Values: []NewValue{{"a", "1"}}, Secrets: []NewSecret{{"bmc", []byte("sealed")}}},
+			Values: []NewValue{{"a", "1"}}, Secrets: []NewSecret{{"bmc", []byte("sealed")}},
 		},
 		TrustStorage{Host: "a", Device: "ceph", Fingerprint: "f"},
 		ListGuests{ID: "i1", Manager: haven.ManagerNova, Name: "c1", Guests: []ManagedGuest{{ID: "g1", Name: "web", Groups: []string{"x"}}}, Down: true, Entry: full},

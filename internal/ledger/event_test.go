@@ -59,9 +59,9 @@ func TestTell(t *testing.T) {
 		{"maintenance of another kind", worked, SetMaintenance{Host: "a", On: true, VMs: MaintenanceMigrate, By: "bob", At: later}, []Event{
 			{Kind: "maintenance", At: later, Host: "a", Text: "bob put a into maintenance"},
 		}},
-		{"refused", three(), RecordAct{Act: Act{
+		{"refused", three(), RecordAct{
 			By: "maria", At: stamp, What: "POST /v1/vms/" + string(vm1) + "/start", Reason: "5m0s", Outcome: OutcomeRefused, Detail: "web is running",
-		}}, []Event{{Kind: "operator-acted", At: stamp, VMName: "web", Text: "maria tried to start web (reason: 5m0s): web is running"}}},
+		}, []Event{{Kind: "operator-acted", At: stamp, VMName: "web", Text: "maria tried to start web (reason: 5m0s): web is running"}}},
 		{"two verdicts", three(), RecordDecisions{Decisions: []Decision{{At: stamp, Host: "a", To: haven.VerdictSuspect, Why: "silent"}, {At: later, Host: "b", To: haven.VerdictHealthy}}}, []Event{
 			{Kind: "verdict-changed", At: stamp, Host: "a", Text: "a is not responding: silent"}, {Kind: "verdict-changed", At: later, Host: "b", Text: "b is healthy"},
 		}},

@@ -169,7 +169,7 @@ func (c BeginRoll) apply(s *State, _ Position) error {
 	case s.HasPlannedWork():
 		return s.CheckNoPlannedWork()
 	}
-	s.Rollout = &Rollout{RollSpec: c.RollSpec, RollProgress: RollProgress{State: RollRunning, Host: c.Hosts[0], Step: RollPrepare, Since: c.At, HoldsLevel: true}}
+	s.Rollout = &Rollout{RollSpec: c.RollSpec, State: RollRunning, Host: c.Hosts[0], Step: RollPrepare, Since: c.At, HoldsLevel: true}
 	return nil
 }
 

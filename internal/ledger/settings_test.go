@@ -79,7 +79,7 @@ func TestSettingsChangeByCompareAndSet(t *testing.T) {
 func TestSettingsShareTheFateOfTheirEntry(t *testing.T) {
 	st := settingsStore(t)
 	disarm, unknown := SetArmed{By: "op", At: stamp}, ReleaseHost{Host: "nobody", By: "op"}
-	audit := RecordAct{Act: Act{By: "op", What: "POST /v1/config", At: stamp}}
+	audit := RecordAct{By: "op", What: "POST /v1/config", At: stamp}
 	if errs := applyEntry(t, st, audit, disarm, changeSettings(Stamp{1, 7}, "a", "9")); errs[0] != nil || errs[1] == nil || st.state.Disarm != nil {
 		t.Errorf("a command was applied beside a stale change: %v", errs)
 	}

@@ -275,8 +275,7 @@ func (q *Queue) expire(now time.Time) {
 func (q *Queue) summary(now time.Time, batch []*entry) Message {
 	q.batches++
 	worst := batch[0]
-	m := Message{Count: 0}
-	m.Event = Event{
+	m := Message{
 		ID:   NewID(KindSummary, string(worst.By), now.UTC().Format("20060102T150405Z"), fmt.Sprint(q.batches)),
 		Kind: KindSummary, Severity: worst.Severity, Cluster: worst.Cluster, By: worst.By, Time: now,
 	}

@@ -61,7 +61,7 @@ func (m *Machine) knownToHave(s *ledger.State, h *ledger.Host, id haven.VMID) bo
 		return false
 	}
 	k := m.known(h)
-	writes := m.writers.writes(s, &diskid.Writer{DiskWriter: haven.DiskWriter{VM: id}, Host: h.ID})
+	writes := m.writers.writes(s, &diskid.Writer{VM: id, Host: h.ID})
 	switch {
 	case k.Connected:
 		info, listed := k.Inventory.Find(id)

@@ -110,7 +110,7 @@ func (fp *failbackPlanner) request(s *ledger.State, vm *ledger.VM) (moveRequest,
 	}
 	reason := fmt.Sprintf("failback: a host failure displaced it from %s at %s UTC, and the target has been healthy for %s",
 		vm.DisplacedFrom.Host, vm.DisplacedFrom.At.UTC().Format(time.DateTime), plain.Duration(fp.cfg.FailbackDelay))
-	return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveFailback, Since: vm.DisplacedFrom.At, Reason: reason}, among: hosts}, true
+	return moveRequest{Cause: ledger.MoveFailback, Since: vm.DisplacedFrom.At, Reason: reason, among: hosts}, true
 }
 
 // dueHosts returns the hosts to which a VM could fail back now, apart from placement.

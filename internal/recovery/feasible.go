@@ -61,7 +61,7 @@ func CheckMove(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven.Ho
 	if vm.InAnyMigration() {
 		return nil // The VM is already migrating, so the source of its next migration is not known yet.
 	}
-	want := moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: in.Now}, to: to}
+	want := moveRequest{Cause: ledger.MoveOperator, Since: in.Now, to: to}
 	if why := dryRun(s, in, cfg).migrations.obstacles(s, []pendingMove{{vm, want}})[0]; why != "" {
 		return mustWait{errors.New(why)}
 	}

@@ -237,7 +237,7 @@ func TestLeaseProofStopsOnlyWritersOnNFS(t *testing.T) {
 	writers.in = sc.input()
 	sc.record().Proof = &haven.Proof{Kind: haven.ProofLease, Boot: sc.a.boot}
 	for id, want := range map[string]haven.Tri{nfsFile: haven.No, diskid.Remote("rbd:vms/db"): haven.Unknown} {
-		w := &diskid.Writer{Host: "a", DiskWriter: haven.DiskWriter{VM: vmID("other"), Disk: haven.WritableDisk{ID: id}}}
+		w := &diskid.Writer{Host: "a", VM: vmID("other"), Disk: haven.WritableDisk{ID: id}}
 		if got := writers.writes(sc.state, w); got != want {
 			t.Errorf("writes to %s: %v, want %v", id, got, want)
 		}

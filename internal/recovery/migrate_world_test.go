@@ -30,7 +30,7 @@ func (w *world) move(a Move, end func(Done)) {
 		return
 	}
 	if at == nil || at.N != a.N || at.incarnation != int(h.inc) {
-		at = &hostMigration{MigrationReport: haven.MigrationReport{VM: a.VM, N: a.N, State: haven.MigrationRunning}, incarnation: int(h.inc)}
+		at = &hostMigration{VM: a.VM, N: a.N, State: haven.MigrationRunning, incarnation: int(h.inc)}
 		h.moves[a.VM] = at
 		why := w.whyNotBegin(a, h, to)
 		if why != "" {

@@ -24,15 +24,15 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 	case s.Shutdown.Active():
 		return moveRequest{}, false
 	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.Hosts[h.ID].OnShutdown == ShutdownMigrate && !vm.Unprotected:
-		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}}, true
+		return moveRequest{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}, true
 	case requested && !cutOff:
-		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: vm.MoveRequest.At, By: vm.MoveRequest.By, Reason: vm.MoveRequest.Reason}, to: vm.MoveRequest.To}, true
+		return moveRequest{Cause: ledger.MoveOperator, Since: vm.MoveRequest.At, By: vm.MoveRequest.By, Reason: vm.MoveRequest.Reason, to: vm.MoveRequest.To}, true
 	case empties:
-		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}}, true
+		return moveRequest{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}, true
 	case cutOff:
 		return reconnect, true
 	case vm.ReturnTo != nil && mg.takesBack(s, vm.ReturnTo.Host):
-		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveBack, Since: vm.ReturnTo.At}, to: vm.ReturnTo.Host}, true
+		return moveRequest{Cause: ledger.MoveBack, Since: vm.ReturnTo.At, to: vm.ReturnTo.Host}, true
 	}
 	if want, ok := mg.rebalanceRequest(s, vm); ok {
 		return want, true

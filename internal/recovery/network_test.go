@@ -11,7 +11,7 @@ import (
 )
 
 func carrier(c guestnet.Carrier) guestnet.Observation {
-	return guestnet.Observation{Link: guestnet.Link{Carrier: c}}
+	return guestnet.Observation{Carrier: c}
 }
 
 func TestLostNetworkMovesAVMOnlyIfThatHelps(t *testing.T) {

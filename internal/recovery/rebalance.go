@@ -58,7 +58,7 @@ func (mg *migrator) rebalanceRequest(s *ledger.State, vm *ledger.VM) (moveReques
 	if !isNext || !approved(r, mg.in) || CheckRebalanceAllowed(s) != nil {
 		return moveRequest{}, false
 	}
-	return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveRebalance, Since: r.At, By: r.By, Reason: "rebalance: " + next.Why}, to: next.To}, true
+	return moveRequest{Cause: ledger.MoveRebalance, Since: r.At, By: r.By, Reason: "rebalance: " + next.Why, to: next.To}, true
 }
 
 // RebalanceClock holds the timers for rebalancing. Each new master starts with the zero value.

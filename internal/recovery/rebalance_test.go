@@ -76,7 +76,7 @@ func TestRebalanceMovesOnlyWithAValidApproval(t *testing.T) {
 		"cancelled":    func(p *quietPair) { p.s.Rebalance.StopReason = "cancelled" },
 		"an incident":  func(p *quietPair) { p.s.Incidents["i"] = &ledger.Incident{} },
 		"a roll": func(p *quietPair) {
-			p.s.Rollout = &ledger.Rollout{RollProgress: ledger.RollProgress{State: ledger.RollPaused}}
+			p.s.Rollout = &ledger.Rollout{State: ledger.RollPaused}
 		},
 	})
 }

@@ -144,7 +144,7 @@ func TestHostThatAnOperatorPoweredOffStaysOff(t *testing.T) {
 		w.cfg.Action = haven.ActionReboot
 		w.m = New(w.cfg)
 		if operator {
-			if err := w.apply(ledger.RecordAct{Act: ledger.Act{Action: haven.ActionOff, Host: "a", By: "maria", Reason: "it burns", At: w.now}}); err != nil {
+			if err := w.apply(ledger.RecordAct{Action: haven.ActionOff, Host: "a", By: "maria", Reason: "it burns", At: w.now}); err != nil {
 				t.Fatal(err)
 			}
 		}

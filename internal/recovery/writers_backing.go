@@ -26,7 +26,7 @@ func (wt *writerTracker) checkNoClones(s *ledger.State, vm *ledger.VM) error {
 		}
 	}
 	for _, disk := range vm.Facts.Needs.Writes {
-		w := &diskid.Writer{DiskWriter: haven.DiskWriter{VM: vm.ID, Disk: disk}, Host: vm.LastHost}
+		w := &diskid.Writer{VM: vm.ID, Disk: disk, Host: vm.LastHost}
 		users, silent := usersOf(&reported, w), usersOf(&recorded, w)
 		clones := slices.DeleteFunc(users, func(o *diskid.Writer) bool { return wt.writes(s, o) == haven.No })
 		if clones = append(clones, silent...); len(clones) > 0 {

@@ -36,7 +36,7 @@ func ForeignImages(s *ledger.State, in Input, id haven.VMID, host haven.HostID, 
 	}
 	type users struct{ reported, recorded []*diskid.Writer }
 	usersOfDisk := func(disk haven.WritableDisk, identifiedBy haven.HostID) users {
-		w := &diskid.Writer{DiskWriter: haven.DiskWriter{VM: id, Disk: disk}, Host: identifiedBy}
+		w := &diskid.Writer{VM: id, Disk: disk, Host: identifiedBy}
 		return users{usersOf(&reported, w), usersOf(&recorded, w)}
 	}
 	based := map[haven.VMID]bool{}

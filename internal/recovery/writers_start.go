@@ -76,7 +76,7 @@ func appendWriters(list []haven.DiskWriter, id haven.VMID, disks []haven.Writabl
 func (g *diskGuard) conflict(s *ledger.State, vm *ledger.VM) haven.Hold {
 	for _, disk := range vm.Facts.Needs.Writes {
 		g.update(s)
-		w := &diskid.Writer{DiskWriter: haven.DiskWriter{VM: vm.ID, Disk: disk}, Host: cmp.Or(vm.LastHost, vm.Owner)}
+		w := &diskid.Writer{VM: vm.ID, Disk: disk, Host: cmp.Or(vm.LastHost, vm.Owner)}
 		others, recorded := append(g.writers.reported.Conflicts(w), g.answered.Conflicts(w)...), g.recorded.Conflicts(w)
 		if vm.ChangedDisksAccepted || g.in.Hosts[w.Host].Connected { // Such a start uses whichever file is at the path, so compare paths too.
 			others = slices.Concat(others, g.writers.reported.AtPath(w), g.answered.AtPath(w))

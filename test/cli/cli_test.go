@@ -216,7 +216,7 @@ func canned(dir, posted string) []api.Route {
 			return map[string]string{"status": "done"}, nil
 		}
 		if err != nil {
-			return nil, &client.Error{Problem: client.Problem{Title: "not found", Status: http.StatusNotFound, Detail: path}}
+			return nil, &client.Error{Title: "not found", Status: http.StatusNotFound, Detail: path}
 		}
 		return json.RawMessage(data), nil
 	}

@@ -49,7 +49,7 @@ func TestMaintenance(t *testing.T) {
 	scratch := guests[3]
 	_, err := host.Virsh(t.Context(), "autostart", scratch.Name)
 	s.ok(err)
-	s.ok(s.api.Post(t.Context(), haven.HostID(s.master().Name), "/v1/vms/"+scratch.Name+"/policy", client.VMAct{Act: client.Act{By: "op"}, Protect: "no"}, nil))
+	s.ok(s.api.Post(t.Context(), haven.HostID(s.master().Name), "/v1/vms/"+scratch.Name+"/policy", client.VMAct{By: "op", Protect: "no"}, nil))
 	s.vm(time.Minute, scratch, "not protected", func(v client.VM) bool { return !v.Protected })
 	s.act("/v1/hosts/"+host.Name+"/maintenance", client.Act{VMs: "migrate", Reason: "new fans"})
 	begun := time.Now()

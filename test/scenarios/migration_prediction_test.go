@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fs"
-	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
@@ -48,8 +47,10 @@ type migrationTrial struct {
 // TestMigrationPredictions compares Haven's answer for each kind of VM with what happens. Haven must
 // migrate what it promises, and virsh must fail with what Haven refuses.
 func TestMigrationPredictions(t *testing.T) {
-	m := migrationTrial{fuseDir: mountAsCephFUSE(t), guests: map[string]*lab.Guest{}}
-	m.site = newSite(t, options{level: "info"})
+	m := migrationTrial{
+		fuseDir: mountAsCephFUSE(t), guests: map[string]*lab.Guest{},
+		site: newSite(t, options{level: "info"}),
+	}
 	m.from, m.to = m.lab.Host(1), m.lab.Host(2)
 	for _, h := range m.lab.Hosts() {
 		m.ok(os.WriteFile(h.Path(ownEmulator), []byte(usualQEMU), 0o755))
@@ -93,7 +94,7 @@ func mountAsCephFUSE(t *testing.T) string {
 	s.ok(err)
 	dir, err := os.MkdirTemp("", "haven-fuse-")
 	s.ok(err)
-	server, err := fs.Mount(dir, root, &fs.Options{MountOptions: fuse.MountOptions{Name: "ceph-fuse", DirectMountStrict: true, AllowOther: true}})
+	server, err := fs.Mount(dir, root, &fs.Options{Name: "ceph-fuse", DirectMountStrict: true, AllowOther: true})
 	s.ok(err)
 	t.Cleanup(func() {
 		s.ok(server.Unmount())

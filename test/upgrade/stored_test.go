@@ -120,7 +120,7 @@ func opensCluster(t *testing.T, old, now string, level int) {
 func (c *cluster) revokeLeaver() {
 	c.t.Helper()
 	must.NoError(c.t, c.leaver.Get(c.t.Context(), c.master().name, "/v1/status", new(client.Status)))
-	must.NoError(c.t, c.post(client.PathRevokeCertificate, client.RevokeCertificateAct{Act: client.Act{Reason: "test"}, Name: leaverName}))
+	must.NoError(c.t, c.post(client.PathRevokeCertificate, client.RevokeCertificateAct{Reason: "test", Name: leaverName}))
 }
 
 // refusesLeaver checks that no host accepts the revoked certificate.

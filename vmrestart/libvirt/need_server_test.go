@@ -48,7 +48,7 @@ func TestEndpointsOnTheOwnHostAreNeeds(t *testing.T) {
 	if err := pool.Unmarshal("<pool type='netfs'><source>" + own + "<format type='nfs'/></source></pool>"); err != nil {
 		t.Fatal(err)
 	}
-	l := needList{Needs: Needs{Client: c}}
+	l := needList{Client: c}
 	l.poolServers(&pool)
 	if err := l.addHostLocalAddresses(); err != nil || !slices.Equal(l.all, []haven.Need{{Kind: NeedAddress, Name: "kvm-01", Value: "tcp/2049"}}) {
 		t.Errorf("a pool that the host serves needs %v, %v", l.all, err)

@@ -40,12 +40,11 @@ func Persistent(xml []byte) ([]byte, error) {
 
 // splitDefinition returns the definition that a start boots, and the one that it stores.
 func splitDefinition(xml string) (boot, persistent string, err error) {
-	at := strings.LastIndex(xml, persistentPrefix)
-	if at < 0 || !strings.HasSuffix(xml, persistentSuffix) {
+	boot, encoded, found := strings.CutLast(xml, persistentPrefix)
+	if !found || !strings.HasSuffix(xml, persistentSuffix) {
 		return xml, xml, nil
 	}
-	boot = xml[:at]
-	stored, err := base64.StdEncoding.DecodeString(strings.TrimSuffix(xml[at+len(persistentPrefix):], persistentSuffix))
+	stored, err := base64.StdEncoding.DecodeString(strings.TrimSuffix(encoded, persistentSuffix))
 	if err == nil {
 		persistent, err = withCurrentImages(string(stored), boot)
 	}

@@ -25,7 +25,7 @@ func (c *Client) snapshot(ctx context.Context, id, from string) (s snapshot, err
 	if rest.Status(err) == http.StatusNotFound {
 		// A proxy without a back end may answer 404 too, so see that Nova is there.
 		_, err = c.services(ctx, from)
-		return snapshot{server: server{State: "deleted"}}, err
+		return snapshot{State: "deleted"}, err
 	}
 	if err != nil {
 		return s, err

@@ -41,7 +41,7 @@ func TestManuallyStartedVMIsSeenBeforeAStart(t *testing.T) {
 		server := New(Deps{Evidence: ev, Hosts: hosts}).Server
 
 		ev.AddReport(&peer.Report{
-			Identity:  peer.Identity{Host: "kvm-02", Boot: tt.boot, State: "s2", Incarnation: 1},
+			Host: "kvm-02", Boot: tt.boot, State: "s2", Incarnation: 1,
 			Inventory: &haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: vm1, State: tt.state}}},
 		}, time.Now())
 		if got := server.seenRunning(s, vm1, tt.except); got != tt.want {

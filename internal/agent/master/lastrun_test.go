@@ -36,7 +36,7 @@ func TestLastRunHasTheNewestKnownState(t *testing.T) {
 			vm.Owner, vm.LastHost, vm.Revision = "b", "b", ledger.VMRevision{Host: "a", Seen: ledger.SeenDisks{Host: "a", Sum: 1}, Arrived: true}
 		}, result{1, false, false}},
 		"an order without a result": {"a", 1, func(vm *ledger.VM) {
-			vm.Phase, vm.Owner, vm.Order = ledger.PhaseFreed, "b", &ledger.OrderRecord{Order: haven.Order{Epoch: 1}}
+			vm.Phase, vm.Owner, vm.Order = ledger.PhaseFreed, "b", &ledger.OrderRecord{Epoch: 1}
 		}, result{1, false, true}},
 	} {
 		vm := &ledger.VM{ID: "db", Epoch: 1, Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped, Owner: "a", LastHost: "a"}

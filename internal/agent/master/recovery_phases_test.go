@@ -14,7 +14,7 @@ import (
 func TestRecoveryPhasesHaveNoGaps(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(1000+s), 0) }
 	order := func(incident haven.IncidentID, status haven.OrderStatus) *ledger.OrderRecord {
-		return &ledger.OrderRecord{Order: haven.Order{Incident: incident}, Status: status, CommittedAt: at(10), ReportedAt: at(15)}
+		return &ledger.OrderRecord{Incident: incident, Status: status, CommittedAt: at(10), ReportedAt: at(15)}
 	}
 	s := ledger.New("prod-a")
 	s.VMs["a"] = &ledger.VM{Order: order("i1", haven.OrderStarted)}

@@ -9,7 +9,7 @@ import (
 
 func TestHostCannotReportForAnother(t *testing.T) {
 	server := New(Deps{Metrics: prom.NewMetrics()}).Server
-	_, err := server.ServeReport(t.Context(), "kvm-02", peer.Report{Identity: peer.Identity{Host: "kvm-03"}})
+	_, err := server.ServeReport(t.Context(), "kvm-02", peer.Report{Host: "kvm-03"})
 	if err == nil {
 		t.Fatal("kvm-02 reported about kvm-03")
 	}

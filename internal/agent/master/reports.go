@@ -24,10 +24,10 @@ import (
 func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report peer.Report) (peer.Ack, error) {
 	r := &report
 	if r.Host != from {
-		return peer.Ack{}, &client.Error{Problem: client.Problem{
+		return peer.Ack{}, &client.Error{
 			Title: "not allowed", Status: http.StatusForbidden,
 			Detail: fmt.Sprintf("a report about %s by %s", r.Host, from),
-		}}
+		}
 	}
 	cfg := sv.d.Config.Current()
 	// A removed host still has its certificate, and a new host may have its name.

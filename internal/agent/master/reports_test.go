@@ -21,7 +21,7 @@ func TestWatchdogDeclarationOfAnotherTermIsRefused(t *testing.T) {
 	loop := detect.New(detect.Deps{Config: config.NewLive(config.Default(config.ProfileNormal))}).Loop
 	server := New(Deps{Consensus: node, Detector: loop, Evidence: evidence.NewStore()}).Server
 	r := &peer.Report{
-		Identity: peer.Identity{Host: "kvm-01", Boot: "b1"}, Number: 20, WatchdogSince: 20,
+		Host: "kvm-01", Boot: "b1", Number: 20, WatchdogSince: 20,
 		Watchdog: haven.Watchdog{Bound: time.Minute, Stores: []string{"s1"}},
 	}
 	if err := server.declareWatchdog(t.Context(), new(consensus.Leadership), r); !errors.Is(err, haven.ErrNotMaster) {

@@ -37,7 +37,7 @@ func TestLiveHostCannotBeConfirmedOff(t *testing.T) {
 		for _, reports := range []bool{false, true} {
 			cm := newCommands(&config.Config{})
 			if reports {
-				cm.d.Evidence.AddReport(&peer.Report{Identity: peer.Identity{Host: "kvm-02"}}, time.Now())
+				cm.d.Evidence.AddReport(&peer.Report{Host: "kvm-02"}, time.Now())
 			}
 			cm.d.Detector.Result.Store(&detect.Result{
 				Output: detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: verdict}}},

@@ -70,7 +70,7 @@ func (ap *API) streamEvents(ctx context.Context, c *api.Call, send func([]byte) 
 	}
 	err = ap.d.Consensus.Events.Stream(ctx, c.By, from, !q.Follow, send)
 	if errors.Is(err, events.ErrTooMany) {
-		return &client.Error{Problem: client.Problem{Title: "too many listeners", Status: http.StatusServiceUnavailable, Detail: err.Error()}}
+		return &client.Error{Title: "too many listeners", Status: http.StatusServiceUnavailable, Detail: err.Error()}
 	}
 	return err
 }

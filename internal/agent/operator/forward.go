@@ -119,9 +119,9 @@ func callerIdentity(c *api.Call) client.ForwardedCaller {
 func (au *Audit) forward(ctx context.Context, c *api.Call, q any) (any, error) {
 	master, ok := au.d.Consensus.Master()
 	if !ok || c.From != "" || master == au.d.Host {
-		return nil, &client.Error{Problem: client.Problem{
+		return nil, &client.Error{
 			Title: haven.ErrNotMaster.Error(), Status: http.StatusMisdirectedRequest, Master: master,
-		}}
+		}
 	}
 	auditOf(ctx).forwarded = true
 	var answer json.RawMessage

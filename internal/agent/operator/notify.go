@@ -61,7 +61,7 @@ func (cm *Commands) testNotify(ctx context.Context, c *api.Call) (any, error) {
 		return nil, err
 	}
 	refuse := func(err error) error {
-		return &client.Error{Problem: client.Problem{Title: "no notification target", Status: http.StatusNotFound, Detail: err.Error()}}
+		return &client.Error{Title: "no notification target", Status: http.StatusNotFound, Detail: err.Error()}
 	}
 	if cm.d.Notifier == nil {
 		return nil, refuse(fmt.Errorf("%w is configured; see docs/guide/monitoring.md", notify.ErrNoTarget))

@@ -53,10 +53,10 @@ func (cm *Commands) servePowerOnFollower(ctx context.Context, c *api.Call, q cli
 	case answer.Action == haven.ActionOn:
 		return cm.powerOnWithoutQuorum(ctx, c, answer, q)
 	}
-	return nil, &client.Error{Problem: client.Problem{
+	return nil, &client.Error{
 		Title: haven.ErrNotMaster.Error(), Status: http.StatusMisdirectedRequest,
 		Detail: "without a quorum only 'haven fence status', 'test' and 'on' work; see 'haven status'",
-	}}
+	}
 }
 
 // masterKnown reports whether there is a master to forward a request to.

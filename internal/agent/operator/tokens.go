@@ -122,7 +122,7 @@ func (cm *Commands) ServeLookUpToken(_ context.Context, _ haven.HostID, q peer.T
 	}
 	t, ok := cm.findLocalToken(q.Hash)
 	if !ok {
-		return client.Token{}, &client.Error{Problem: client.Problem{Title: "no such token", Status: http.StatusNotFound}}
+		return client.Token{}, &client.Error{Title: "no such token", Status: http.StatusNotFound}
 	}
 	return t, nil
 }

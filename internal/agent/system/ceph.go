@@ -46,7 +46,7 @@ func (r Real) cephWatcher() *cephhost.Watcher {
 	if err != nil {
 		return nil
 	}
-	return &cephhost.Watcher{Host: cephhost.Host{Sockets: os.DirFS("/run/ceph"), Program: program}}
+	return &cephhost.Watcher{Sockets: os.DirFS("/run/ceph"), Program: program}
 }
 
 func cephAddresses(h config.Host) []netip.Addr {

@@ -46,7 +46,7 @@ func items(r *reading, n news) (all []item) {
 	for _, id := range slices.Sorted(maps.Keys(n.failures)) {
 		s := n.failures[id]
 		same := func(e entry) bool { return e.Subject == s.Subject && e.Incident == s.Incident }
-		it := item{entry: entry{Summary: s}, failure: id}
+		it := item{Summary: s, failure: id}
 		if i := slices.IndexFunc(r.entries, same); i >= 0 {
 			it.entry, it.live = r.entries[i], true
 			all = slices.DeleteFunc(all, func(other item) bool { return other.failure == "" && same(other.entry) })

@@ -47,7 +47,7 @@ type entry struct {
 var countdown = regexp.MustCompile(`\d+(\.\d+)? ?(ms|s|min|h|d)\b|\d\d:\d\d:\d\d`)
 
 func newEntry(s client.Summary, stopsFailover bool) entry {
-	e := entry{Summary: s, state: state{down: s.VMsDown}, stopsFailover: stopsFailover}
+	e := entry{Summary: s, down: s.VMsDown, stopsFailover: stopsFailover}
 	switch {
 	case s.Subject.Topic == client.TopicDisarmed: // The command was announced.
 	case s.Severity == client.SeverityCritical:

@@ -47,7 +47,7 @@ func Decode(id string, at time.Time) (Record, bool) {
 	severity, known := notify.ParseSeverity(v.Get("severity"))
 	return Record{
 		At: at, subject: client.Topic(v.Get("topic")).Of(v.Get("name")), over: v.Get("over") == "true",
-		state:    state{need: need(level), down: v.Get("down") == "true", advice: v.Get("advice")},
+		need: need(level), down: v.Get("down") == "true", advice: v.Get("advice"),
 		severity: severity, title: v.Get("title"), conversation: v.Get("conversation"),
 	}, err == nil && known
 }

@@ -64,7 +64,7 @@ type chart struct {
 }
 
 func (c *chart) lane(kind, label string) *lane {
-	return &lane{Lane: client.Lane{Kind: kind, Label: label}, from: c.from, to: c.to}
+	return &lane{Kind: kind, Label: label, from: c.from, to: c.to}
 }
 
 // Chart lays out an incident's time line. The ledger keeps evidence only with some entries, so a

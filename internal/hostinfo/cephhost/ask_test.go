@@ -33,7 +33,7 @@ func TestOnlyHostsWithDaemonsAsk(t *testing.T) {
 		for name := range strings.FieldsSeq(c.sockets) {
 			sockets[name] = &fstest.MapFile{}
 		}
-		w := Watcher{Host: Host{Sockets: sockets, Program: &ran}}
+		w := Watcher{Sockets: sockets, Program: &ran}
 		if before := w.Latest(); (before.State == Unknown) != (c.want != nil) {
 			t.Errorf("%q: before the first answer, got %+v", c.sockets, before)
 		}

@@ -109,7 +109,7 @@ func (m *Monitor) diskOf(e haven.DiskErrors) *disk {
 	i, found := slices.BinarySearchFunc(m.disks, e, func(d *disk, e haven.DiskErrors) int {
 		return cmp.Or(cmp.Compare(d.Fault.VM, e.VM), cmp.Compare(d.Alias, e.Alias))
 	})
-	fresh := &disk{History: History{Fault: haven.DiskFault{VM: e.VM}, Run: e.Run, Alias: e.Alias}}
+	fresh := &disk{Fault: haven.DiskFault{VM: e.VM}, Run: e.Run, Alias: e.Alias}
 	switch {
 	case !found:
 		m.disks = slices.Insert(m.disks, i, fresh)

@@ -19,7 +19,7 @@ func round(seconds int64, hosts string) Round {
 	r := Round{Now: time.Unix(seconds, 0), Networks: []haven.GuestNetwork{br0}, Answers: map[haven.HostID][]Observation{}}
 	r.Users = map[haven.GuestNetwork]map[haven.HostID]bool{br0: {"0": true}}
 	for i, word := range strings.Fields(hosts) {
-		o := Observation{Link: Link{Carrier: Carrier(word), Physical: word == "up" || word == "down"}}
+		o := Observation{Carrier: Carrier(word), Physical: word == "up" || word == "down"}
 		if has := func(flags string) bool { return strings.ContainsAny(word, flags) }; has("+") {
 			o.Carrier, o.Probe = CarrierUp, &Probe{Listened: !has("n"), Sent: !has("ln"), Sending: !has("l"), OwnStamp: Stamp{uint64(i), 100}, GatewayAnswers: has("g"), Failed: has("f")}
 			if has("u") {

@@ -58,7 +58,7 @@ func (r *Reader) Read(ctx context.Context, device string, vlan uint16) Result {
 }
 
 func result(c guestnet.Carrier, detail string) Result {
-	return Result{Link: guestnet.Link{Carrier: c, Detail: detail}}
+	return Result{Carrier: c, Detail: detail}
 }
 
 func (r *Reader) hasAttribute(device, file string) bool {
@@ -163,7 +163,7 @@ func combineLinks(name string, links []Result) Result {
 		}
 		if len(details) > 0 {
 			slices.Sort(details)
-			return Result{Link: guestnet.Link{Carrier: carrier, Detail: plain.JoinAtMost(details, 4), Physical: physical}, Devices: devices}
+			return Result{Carrier: carrier, Detail: plain.JoinAtMost(details, 4), Physical: physical, Devices: devices}
 		}
 	}
 	return result(guestnet.NoUplink, name+" has no uplink")

@@ -41,10 +41,11 @@ import (
 const password = "mail-secret-4c"
 
 func blocked() notify.Message {
-	return notify.Message{Count: 3, Number: 1, Dropped: 2, Event: notify.Event{
+	return notify.Message{
+		Count: 3, Number: 1, Dropped: 2,
 		ID: "fence-blocked/i1/kvm-03", Kind: "fence-blocked", Severity: notify.Critical, Cluster: "prod-a", By: "kvm-01", Host: "kvm-03", Incident: "i1",
 		Time: time.Date(2026, 11, 22, 5, 0, 0, 0, time.UTC), Title: "Fencing of kvm-03 failed", Text: "no device proved it off: über", Do: "haven fence confirm kvm-03", Reminder: true,
-	}}
+	}
 }
 
 // authority makes a certificate for 127.0.0.1 and mail.test, and a pool with it.
@@ -417,10 +418,11 @@ func TestInjectionIsImpossible(t *testing.T) {
 			return rapid.SampledFrom([]string{"", "a\r\nBcc: x@evil.test\r\n\r\nbody", "\n.\nQUIT\n", "\r\n.\r\nMAIL FROM:<x>", "x\x00\x01\u2028y", "ü€𝄞", "=?utf-8?q?x?="}).Draw(t, label) +
 				rapid.String().Draw(t, label+"'")
 		}
-		m := notify.Message{Count: 2, Event: notify.Event{
-			ID: evil("id"), Kind: evil("kind"), Severity: notify.Critical, Cluster: evil("cluster"), By: haven.HostID(evil("by")), Host: haven.HostID(evil("host")),
+		m := notify.Message{
+			Count: 2,
+			ID:    evil("id"), Kind: evil("kind"), Severity: notify.Critical, Cluster: evil("cluster"), By: haven.HostID(evil("by")), Host: haven.HostID(evil("host")),
 			VM: haven.VMID(evil("vm")), Incident: haven.IncidentID(evil("incident")), Title: evil("title"), VMName: evil("name"), Text: evil("text"), Do: evil("do"), Time: time.Unix(1795323600, 0),
-		}}
+		}
 		s, err := New(Config{Addr: "127.0.0.1:25", Mode: StartTLS, Self: "a", From: "haven@example.org", To: []string{"ops@example.org", "b@example.org"}})
 		if err != nil {
 			t.Fatal(err)

@@ -45,7 +45,7 @@ func TestSubjectsAreSentences(t *testing.T) {
 }
 
 func TestTemplatesGetAllAdvice(t *testing.T) {
-	m := notify.Message{Event: notify.Event{Do: "Run: haven arm", Also: []string{"h3 is off. Run: haven fence on h3"}}}
+	m := notify.Message{Do: "Run: haven arm", Also: []string{"h3 is off. Run: haven fence on h3"}}
 	if got := Fields(m)["Do"]; got != "Run: haven arm\n  Also: h3 is off. Run: haven fence on h3" {
 		t.Errorf("%q", got)
 	}

@@ -30,11 +30,12 @@ const (
 func secret(s string) func() (string, error) { return func() (string, error) { return s, nil } }
 
 func blocked() notify.Message {
-	return notify.Message{Count: 3, Dropped: 2, Event: notify.Event{
+	return notify.Message{
+		Count: 3, Dropped: 2,
 		ID: "fence-blocked/1122-045800-kvm-03/kvm-03", Kind: "fence-blocked", Severity: notify.Critical, Cluster: "prod-a", By: "kvm-01",
 		Host: "kvm-03", VM: "5f1b7d5e-0000-4000-8000-000000000001", Incident: "1122-045800-kvm-03", Time: time.Date(2026, 11, 22, 4, 58, 0, 0, time.UTC),
 		Text: "no device proved the host off: über", Do: "haven fence confirm kvm-03",
-	}}
+	}
 }
 
 // tool finds a program of Debian's packages snmp, snmptrapd and smitools.

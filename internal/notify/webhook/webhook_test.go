@@ -25,10 +25,11 @@ const secretText = "hook-secret-7f"
 var now = time.Date(2026, 11, 22, 5, 0, 0, 0, time.UTC)
 
 func blocked() notify.Message {
-	return notify.Message{Count: 3, Number: 1, Event: notify.Event{
+	return notify.Message{
+		Count: 3, Number: 1,
 		ID: "fence-blocked/i1/kvm-03", Kind: "fence-blocked", Severity: notify.Critical, Cluster: "prod-a", By: "kvm-01", Host: "kvm-03", Incident: "i1",
 		Time: now, Text: "no device proved \"kvm-03\" off", Do: "haven fence confirm kvm-03", Reminder: true,
-	}}
+	}
 }
 
 func to(url string) *Sender {

@@ -115,7 +115,7 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 	if !answered {
 		next.present = last.present
 		for _, disk := range q.Disks {
-			next.faults[disk.Path] = recovery.StorageFault{NeedCheck: haven.NeedCheck{Problem: "the storage test gets no answer", Remedy: unanswered().Remedy}}
+			next.faults[disk.Path] = recovery.StorageFault{Problem: "the storage test gets no answer", Remedy: unanswered().Remedy}
 		}
 	}
 	for _, r := range results {

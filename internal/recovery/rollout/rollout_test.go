@@ -52,9 +52,9 @@ func (s site) control(do Control) {
 // rollingAt returns a site whose roll of a has reached a step.
 func rollingAt(t *testing.T, step ledger.RollStep) site {
 	s := newSite(t)
-	s.apply(ledger.BeginRoll{RollSpec: ledger.RollSpec{
+	s.apply(ledger.BeginRoll{
 		ID: "r", By: "op", At: s.f.Now, Hosts: []haven.HostID{"a"}, Run: []string{"/patch"}, Reboot: true, RunTimeout: time.Hour, BootTimeout: time.Hour,
-	}})
+	})
 	for s.Rollout.Step != step {
 		s.apply(roll{s.Rollout, s.State, s.f, s.Hosts["a"]}.nextStep().Command)
 	}

@@ -130,7 +130,7 @@ func StartsBy(s *ledger.State, now time.Time, masterFor time.Duration) time.Time
 	if s.Shutdown.Phase != ledger.ShutdownStarting {
 		return time.Time{}
 	}
-	f := Facts{Input: recovery.Input{Now: now}, MasterFor: masterFor}
+	f := Facts{Now: now, MasterFor: masterFor}
 	return now.Add(startWaitLeft(s, &f))
 }
 

@@ -65,16 +65,14 @@ func (*ingressQdisc) clear(device int) error {
 
 func classifier(device, programFD int) *netlink.BpfFilter {
 	return &netlink.BpfFilter{
-		FilterAttrs: netlink.FilterAttrs{
-			LinkIndex: device, Parent: netlink.HANDLE_MIN_INGRESS, Priority: filterPriority, Handle: filterHandle, Protocol: unix.ETH_P_ALL,
-		},
+		LinkIndex: device, Parent: netlink.HANDLE_MIN_INGRESS, Priority: filterPriority, Handle: filterHandle, Protocol: unix.ETH_P_ALL,
 		Fd: programFD, Name: objectName, DirectAction: true,
 	}
 }
 
 // addClassifier attaches p. It replaces the program of an earlier process in one step.
 func addClassifier(device int, p *program) error {
-	qdisc := &netlink.Ingress{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: device, Parent: netlink.HANDLE_INGRESS, Handle: netlink.MakeHandle(0xffff, 0)}}
+	qdisc := &netlink.Ingress{LinkIndex: device, Parent: netlink.HANDLE_INGRESS, Handle: netlink.MakeHandle(0xffff, 0)}
 	if err := netlink.QdiscAdd(qdisc); err != nil && !errors.Is(err, unix.EEXIST) {
 		return err
 	}
@@ -83,7 +81,7 @@ func addClassifier(device int, p *program) error {
 
 // findClassifier returns Haven's classifier on a device, or nil.
 func findClassifier(device int) (*netlink.BpfFilter, error) {
-	filters, err := netlink.FilterList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: device}}, netlink.HANDLE_MIN_INGRESS)
+	filters, err := netlink.FilterList(&netlink.Device{Index: device}, netlink.HANDLE_MIN_INGRESS)
 	for _, f := range filters {
 		if filter, ok := f.(*netlink.BpfFilter); ok && filter.Name == objectName {
 			return filter, nil

@@ -19,7 +19,7 @@ type sandbox struct{ cgroup, pin string }
 func inSandbox(t *testing.T, test func(s sandbox)) {
 	t.Helper()
 	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
-		must.NoError(t, netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1}}))
+		must.NoError(t, netlink.LinkSetUp(&netlink.Device{Index: 1}))
 		test(sandbox{cgroup: s.Cgroup, pin: s.Pin})
 	})
 }

@@ -29,7 +29,7 @@ func newGuest(t *testing.T, name string) guest {
 	if _, err := os.Stat("/dev/net/tun"); err != nil {
 		t.Skip(err)
 	}
-	tap := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: name}, Mode: netlink.TUNTAP_MODE_TAP, Flags: netlink.TUNTAP_NO_PI, Queues: 1, NonPersist: true}
+	tap := &netlink.Tuntap{Name: name, Mode: netlink.TUNTAP_MODE_TAP, Flags: netlink.TUNTAP_NO_PI, Queues: 1, NonPersist: true}
 	must.NoError(t, netlink.LinkAdd(tap))
 	must.NoError(t, netlink.LinkSetUp(tap))
 	// A socket for one protocol gets a frame only after the filters.

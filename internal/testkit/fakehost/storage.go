@@ -57,7 +57,7 @@ func NFSIdentity(file string) string {
 // Locate treats each directory as a mount.
 func (Share) Locate(_ context.Context, disks []storagewatch.Disk) (places []storagewatch.Location, _ error) {
 	for _, disk := range disks {
-		places = append(places, storagewatch.Location{Path: disk.Path, Storage: storagewatch.Storage{Name: path.Dir(disk.Path), Mount: "1"}})
+		places = append(places, storagewatch.Location{Path: disk.Path, Name: path.Dir(disk.Path), Mount: "1"})
 	}
 	return places, nil
 }

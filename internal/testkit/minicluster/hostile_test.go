@@ -147,7 +147,7 @@ var attacks = []struct {
 		return wrong(status, 0)
 	}},
 	{"another host's certificate", "right", func(p hostilePeer) string {
-		status, _ := p.post(p.asHost(p.other.ID), peer.PathReport, peer.Report{Identity: peer.Identity{Host: p.target.ID}})
+		status, _ := p.post(p.asHost(p.other.ID), peer.PathReport, peer.Report{Host: p.target.ID})
 		return wrong(status, http.StatusForbidden)
 	}},
 	{"an operator's certificate for Raft", "handshake", func(p hostilePeer) string {

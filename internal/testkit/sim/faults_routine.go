@@ -109,7 +109,7 @@ func confirmAction(c *Cluster, r *rand.Rand) func() {
 
 func priorityAction(c *Cluster, r *rand.Rand) func() {
 	set := haven.Policy{Priority: haven.Priorities()[r.IntN(5)]} // not off
-	_ = c.Operate(fmt.Sprintf("/v1/vms/%s/policy", VMID(c.vms.any(r))), client.VMAct{Act: client.Act{By: "sim"}, Set: set})
+	_ = c.Operate(fmt.Sprintf("/v1/vms/%s/policy", VMID(c.vms.any(r))), client.VMAct{By: "sim", Set: set})
 	return nil
 }
 
@@ -141,7 +141,7 @@ func unprotectedAction(c *Cluster, r *rand.Rand) func() {
 		h.Machine.Autostart(VMID(n), true)
 		c.Sleep(time.Second)
 	}
-	_ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/policy", n), client.VMAct{Act: client.Act{By: "sim"}, Protect: "no"})
+	_ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/policy", n), client.VMAct{By: "sim", Protect: "no"})
 	return func() {
 		_ = c.Operate(fmt.Sprintf("/v1/vms/vm%d/migrate", n), client.Act{By: "sim", WhenPossible: true})
 	}

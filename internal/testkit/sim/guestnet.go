@@ -92,12 +92,12 @@ func (p guestPort) Read(ctx context.Context, networks []haven.GuestNetwork) []up
 		return all
 	}
 	for i, n := range networks {
-		all[i] = uplink.Result{Link: guestnet.Link{Carrier: guestnet.CarrierUp, Detail: "eth1 has a carrier", Physical: true}, Devices: []string{guestBridge}, VLAN: n.VLAN}
+		all[i] = uplink.Result{Carrier: guestnet.CarrierUp, Detail: "eth1 has a carrier", Physical: true, Devices: []string{guestBridge}, VLAN: n.VLAN}
 		if p.l.h.UplinkFault() == NoCarrier {
 			all[i].Carrier, all[i].Detail = guestnet.CarrierDown, "eth1 has no carrier"
 		}
 		if p.l.h.c.s.IsolatedBridge {
-			all[i] = uplink.Result{Link: guestnet.Link{Carrier: guestnet.NoUplink}}
+			all[i] = uplink.Result{Carrier: guestnet.NoUplink}
 		}
 	}
 	return all

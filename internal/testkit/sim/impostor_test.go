@@ -45,16 +45,16 @@ func TestImpostor(t *testing.T) {
 		sim.Impostor
 		before, later func(*sim.Cluster, *sim.Host)
 	}{
-		{name: "same address", Impostor: sim.Impostor{UUID: otherUUID}},
-		{name: "another address", Impostor: sim.Impostor{UUID: otherUUID, Addr: elsewhere}},
-		{name: "no UUID", Impostor: sim.Impostor{Addr: elsewhere}},
-		{name: "clone of a hung member", Impostor: sim.Impostor{UUID: otherUUID, Clone: true}, before: hang},
-		{name: "clone without UUID, and the member hangs later", Impostor: sim.Impostor{Clone: true}, later: hang},
+		{name: "same address", UUID: otherUUID},
+		{name: "another address", UUID: otherUUID, Addr: elsewhere},
+		{name: "no UUID", Addr: elsewhere},
+		{name: "clone of a hung member", UUID: otherUUID, Clone: true, before: hang},
+		{name: "clone without UUID, and the member hangs later", Clone: true, later: hang},
 		{
-			name: "clone without UUID of an isolated member", Impostor: sim.Impostor{Clone: true, Addr: elsewhere},
+			name: "clone without UUID of an isolated member", Clone: true, Addr: elsewhere,
 			before: func(c *sim.Cluster, h *sim.Host) { c.Isolate(h, true); c.Sleep(10 * time.Second) },
 		},
-		{name: "helper beside a hung member", Impostor: sim.Impostor{UUID: otherUUID, HelperOnly: true}, before: hang},
+		{name: "helper beside a hung member", UUID: otherUUID, HelperOnly: true, before: hang},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()

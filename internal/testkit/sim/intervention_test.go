@@ -244,7 +244,7 @@ func TestOperatorIsCalledForAVM(t *testing.T) {
 }
 
 func setPolicy(c *sim.Cluster, vm int, p haven.Policy) {
-	if err := c.Operate(fmt.Sprintf("/v1/vms/vm%d/policy", vm), client.VMAct{Act: client.Act{By: "op"}, Set: p}); err != nil {
+	if err := c.Operate(fmt.Sprintf("/v1/vms/vm%d/policy", vm), client.VMAct{By: "op", Set: p}); err != nil {
 		c.Broken("policy of vm%d: %v", vm, err)
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/netx/nfs4"
 )
 
 // NoLease is the value of Scenario.Leases that keeps a dead host's locks until they are released, as NFSv3 does.
@@ -61,7 +60,7 @@ func (l *processRun) attachMounts(d *agent.Deps) {
 		root["proc/self/mountinfo"], root["proc/self/mountstats"] = &fstest.MapFile{Data: info}, &fstest.MapFile{Data: stats}
 	}
 	d.Machine = diagnose.MountsOnly(root)
-	d.NFS = &lockcheck.NFS{Caller: nfs4.Caller{Dial: port.dial}, Root: root, Holding: d.Machine.LockedMounts}
+	d.NFS = &lockcheck.NFS{Dial: port.dial, Root: root, Holding: d.Machine.LockedMounts}
 	d.LockRelease = l.releaseStep
 }
 

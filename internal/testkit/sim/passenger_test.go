@@ -71,7 +71,7 @@ func makeRider(c *sim.Cluster, h *sim.Host) {
 	h.Machine.Autostart(sim.VMID(rider), true)
 	h.Machine.MoveTakes(10 * time.Second)
 	c.Sleep(5 * time.Second)
-	if err := c.Operate("/v1/vms/vm4/policy", client.VMAct{Act: client.Act{By: "op"}, Protect: "no"}); err != nil {
+	if err := c.Operate("/v1/vms/vm4/policy", client.VMAct{By: "op", Protect: "no"}); err != nil {
 		c.Broken("unprotect: %v", err)
 	}
 	handedBack(c, h)

@@ -38,7 +38,7 @@ func (p *cephProgram) onEveryHost(s *sim.Scenario) {
 		if wrap != nil {
 			wrap(h, deps)
 		}
-		deps.Ceph = &cephhost.Watcher{Host: cephhost.Host{Program: p, Sockets: fstest.MapFS{"ceph-mon.a.asok": {}, "ceph-osd.0.asok": {}}}}
+		deps.Ceph = &cephhost.Watcher{Program: p, Sockets: fstest.MapFS{"ceph-mon.a.asok": {}, "ceph-osd.0.asok": {}}}
 	}
 }
 

@@ -108,7 +108,7 @@ func (c *Cluster) EditSettings(length time.Duration) (confirmed int) {
 		var act any
 		switch r.IntN(5) {
 		case 0:
-			path, act = client.PathConfigRollback, client.RollbackAct{Act: client.Act{Force: true}, To: 1 + r.Uint64N(uint64(confirmed)+1)}
+			path, act = client.PathConfigRollback, client.RollbackAct{Force: true, To: 1 + r.Uint64N(uint64(confirmed)+1)}
 		case 1:
 			act = client.SettingsAct{Set: map[string]string{"fencing.devices.bmc.password_file": "secret:bmc"}, Secrets: map[string]string{"bmc": "password-" + n}}
 		case 2:

@@ -9,7 +9,7 @@ import (
 // Locate returns each disk's datastore, or the disk itself if it is a block device.
 func (f files) Locate(_ context.Context, disks []storagewatch.Disk) (places []storagewatch.Location, _ error) {
 	for _, disk := range disks {
-		place := storagewatch.Location{Path: disk.Path, Storage: storagewatch.Storage{Name: disk.Path}}
+		place := storagewatch.Location{Path: disk.Path, Name: disk.Path}
 		if d := f.l.h.c.datastoreAt(disk.Path); !d.Block && !d.mounted(f.l.h) {
 			place.Storage = storagewatch.Storage{Name: "/", Mount: "0"}
 		} else if !d.Block {

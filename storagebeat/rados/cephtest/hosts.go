@@ -40,7 +40,7 @@ func StartHosts(ctx context.Context, n int) (_ *HostCluster, hosts []Host, err e
 	if err != nil {
 		return nil, nil, err
 	}
-	c := &HostCluster{Cluster: Cluster{Dir: dir, cfg: Config{Address: "127.0.0.1"}}}
+	c := &HostCluster{Dir: dir, cfg: Config{Address: "127.0.0.1"}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())

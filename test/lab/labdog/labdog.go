@@ -40,9 +40,9 @@ type Options struct {
 func Serve(o Options) error {
 	d := newDog(o.Limits, o.Timeout, o.Expired)
 	root := &root{device: &device{dog: d, identity: o.Identity}}
-	server, err := fs.Mount(o.Mount, root, &fs.Options{MountOptions: fuse.MountOptions{
+	server, err := fs.Mount(o.Mount, root, &fs.Options{
 		FsName: "labdog", Name: "labdog", DirectMountStrict: true, AllowOther: true,
-	}})
+	})
 	if err != nil {
 		return fmt.Errorf("mount %s: %w", o.Mount, err)
 	}

@@ -76,11 +76,10 @@ func Serve(o Options) error {
 	options := &fs.Options{
 		AttrTimeout:  &o.AttrCache,
 		EntryTimeout: &o.AttrCache,
-		MountOptions: fuse.MountOptions{
-			FsName: "labfs:" + o.Export, // Gluster shows SERVER:VOLUME.
-			Name:   subtype, DirectMountStrict: true, AllowOther: true,
-			MaxWrite: 1 << 20, EnableLocks: o.Locks,
-		},
+		FsName:       "labfs:" + o.Export, // Gluster shows SERVER:VOLUME.
+		Name:         subtype,
+
+		DirectMountStrict: true, AllowOther: true, MaxWrite: 1 << 20, EnableLocks: o.Locks,
 	}
 	raw := &gated{RawFileSystem: lagging(fs.NewNodeFS(root, options), o.AttrLag), gate: g}
 	server, err := fuse.NewServer(raw, o.Mount, &options.MountOptions)

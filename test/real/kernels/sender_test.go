@@ -62,7 +62,7 @@ func assembleSender(t *testing.T, file string) {
 func (s *site) newSender(prefix, dir string) *sender {
 	s.guests++
 	name := fmt.Sprint(prefix, s.guests)
-	return &sender{guest: guest{c: s.cluster, name: name, disk: dir + "/" + name}, mac: fmt.Sprintf("52:54:00:01:00:%02x", s.guests), wire: s.wire}
+	return &sender{c: s.cluster, name: name, disk: dir + "/" + name, mac: fmt.Sprintf("52:54:00:01:00:%02x", s.guests), wire: s.wire}
 }
 
 func readLocalImage(file string) func(*testing.T) []byte {

@@ -120,10 +120,10 @@ func number[T ~string](name T) int {
 func (c cluster) haven() (moves []move) {
 	var b vmrestart.Balance
 	for h, free := range c.free() {
-		b.Hosts = append(b.Hosts, vmrestart.BalanceHost{PlanHost: vmrestart.PlanHost{ID: haven.HostID(strconv.Itoa(h)), FreeMiB: uint64(free) << 10}})
+		b.Hosts = append(b.Hosts, vmrestart.BalanceHost{ID: haven.HostID(strconv.Itoa(h)), FreeMiB: uint64(free) << 10})
 	}
 	for v, h := range c.at {
-		b.VMs = append(b.VMs, vmrestart.BalanceVM{PlanVM: vmrestart.PlanVM{ID: haven.VMID(strconv.Itoa(v)), MemoryMiB: uint64(c.vms[v]) << 10, Last: b.Hosts[h].ID}})
+		b.VMs = append(b.VMs, vmrestart.BalanceVM{ID: haven.VMID(strconv.Itoa(v)), MemoryMiB: uint64(c.vms[v]) << 10, Last: b.Hosts[h].ID})
 	}
 	for _, m := range vmrestart.Rebalance(b).Moves {
 		moves = append(moves, move{number(m.VM), number(m.To)})

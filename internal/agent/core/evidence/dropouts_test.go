@@ -11,7 +11,7 @@ import (
 func TestEveryReportCountsForDropouts(t *testing.T) {
 	store, now := NewStore(), time.Unix(1e9, 0)
 	report := func(after time.Duration, works haven.Tri) bool {
-		r := &peer.Report{Identity: peer.Identity{Host: "a"}}
+		r := &peer.Report{Host: "a"}
 		r.Observer.Stores = []peer.StoreView{{Store: "nfs", OwnReadBack: works}}
 		now = now.Add(after)
 		store.AddReport(r, now)
@@ -40,7 +40,7 @@ func TestReportsAfterAGapBeginANewSeries(t *testing.T) {
 		{0, 0}, {time.Second, time.Second}, {reportGap, reportGap + time.Second}, {reportGap + time.Second, 0}, {time.Second, time.Second},
 	} {
 		now = now.Add(step.after)
-		store.AddReport(&peer.Report{Identity: peer.Identity{Host: "a"}}, now)
+		store.AddReport(&peer.Report{Host: "a"}, now)
 		if got := now.Sub(store.ReportOf("a").Since); got != step.want {
 			t.Errorf("after a gap of %s, the host has reported for %s, want %s", step.after, got, step.want)
 		}

@@ -13,7 +13,7 @@ func TestOnlyChangedReportWakesTheMaster(t *testing.T) {
 	ev := NewStore()
 	report := func(change func(*peer.Report)) bool {
 		r := peer.Report{
-			Identity: peer.Identity{Host: "kvm-02", Boot: "b"}, InventorySHA: "x",
+			Host: "kvm-02", Boot: "b", InventorySHA: "x",
 			Orders: []haven.OrderReport{{Order: "o", Status: haven.OrderStarted}},
 		}
 		change(&r)

@@ -39,7 +39,7 @@ func TestNewMasterLearnsSinceWhenAVMRuns(t *testing.T) {
 	e, now := NewStore(), time.Now()
 	inv := &haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: "web", State: haven.VMRunning}, {ID: "db", State: haven.VMShutOff}}}
 	ages := map[haven.VMID]client.Millis{"web": 9000, "db": 9000}
-	e.AddReport(&peer.Report{Identity: peer.Identity{Host: "kvm-02", Boot: "b1"}, Inventory: inv, RunningFor: ages}, now)
+	e.AddReport(&peer.Report{Host: "kvm-02", Boot: "b1", Inventory: inv, RunningFor: ages}, now)
 	if got := now.Sub(e.LastAlive.RunningSince("kvm-02", "b1", "web")); got != 9*time.Second {
 		t.Errorf("web has run for %s, want 9s", got)
 	}

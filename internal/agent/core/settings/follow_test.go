@@ -4,12 +4,11 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/internal/api/peer"
-	"github.com/haven-ha/haven/internal/ledger"
 )
 
 func TestHostNeverGoesBackToOlderSettings(t *testing.T) {
 	id := func(generation, version uint64, digest string) peer.SettingsID {
-		return peer.SettingsID{Stamp: ledger.Stamp{Generation: generation, Version: version}, Digest: digest}
+		return peer.SettingsID{Generation: generation, Version: version, Digest: digest}
 	}
 	var st Store
 	st.running.Store(&document{id: id(2, 5, "own")})

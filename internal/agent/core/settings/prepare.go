@@ -146,9 +146,9 @@ func (q Request) authorize(changes []client.SettingChange) error {
 	if len(guarded) == 0 {
 		return nil
 	}
-	return &client.Error{Problem: client.Problem{
+	return &client.Error{
 		Title: "not allowed", Status: http.StatusForbidden, Detail: fmt.Sprintf("changing %s needs the admin role", plain.JoinAtMost(guarded, maxNamed)),
-	}}
+	}
 }
 
 func (st *Store) guard(ctx context.Context, p *Proposal) error {

@@ -68,7 +68,7 @@ func TestRollbackKeepsTheHostList(t *testing.T) {
 	source := &ledger.Settings{Version: 2, Values: now, History: []ledger.Revision{{Version: 1}, {Version: 2, From: 1, Changes: []ledger.SettingChange{
 		{Key: "hosts.a.zone", New: "east"}, {Key: "hosts.c.address", New: "10.0.0.3"}, {Key: "hosts.c.zone", New: "west"}, {Key: "hosts.gone.address", Old: "10.0.0.9"},
 	}}}}
-	p := &Proposal{Request: Request{rollback: 1}, Old: cfg, base: &document{source: source}}
+	p := &Proposal{rollback: 1, Old: cfg, base: &document{source: source}}
 	got, err := p.rolledBack()
 	if want := []config.Change{{Key: "hosts.a.zone", Old: "east"}}; err != nil || !slices.Equal(now.Diff(got), want) || len(p.Warnings) != 1 {
 		t.Errorf("the rollback changes %v, with warnings %q: %v", now.Diff(got), p.Warnings, err)

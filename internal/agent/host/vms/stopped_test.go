@@ -39,9 +39,9 @@ func TestFailedMoveLeavesNoDefinition(t *testing.T) {
 			machine.KeepDefinition(vm1, tt.stuck)
 			st := newParts(Deps{Hypervisor: machine.Hypervisor(), Histories: restoreResult{err: tt.restore}}).Stopped
 			err := st.define(t.Context(), peer.ReceiveRequest{
-				StoppedRequest: peer.StoppedRequest{VM: vm1},
-				XML:            world.XML(vm1, "vm1", 512),
-				History:        vmrestart.History{Snapshots: []vmrestart.HistoryEntry{{Name: "daily"}}},
+				VM:      vm1,
+				XML:     world.XML(vm1, "vm1", 512),
+				History: vmrestart.History{Snapshots: []vmrestart.HistoryEntry{{Name: "daily"}}},
 			})
 			if !errors.Is(err, tt.restore) || err != nil && strings.Contains(err.Error(), "definition stays") != tt.stuck {
 				t.Errorf("got the error %v", err)
@@ -57,7 +57,7 @@ func TestFailedMoveLeavesNoDefinition(t *testing.T) {
 func TestMoveOntoAKeptDefinitionSaysWhy(t *testing.T) {
 	cause := errors.New("/etc/libvirt/qemu is on shared storage")
 	st := newParts(Deps{Hypervisor: setAsideResult{err: &libvirt.Error{Op: "set VM aside", Kind: libvirt.ErrKept, Err: cause}}}).Stopped
-	err := st.define(t.Context(), peer.ReceiveRequest{StoppedRequest: peer.StoppedRequest{VM: vm1}, XML: world.XML(vm1, "vm1", 512)})
+	err := st.define(t.Context(), peer.ReceiveRequest{VM: vm1, XML: world.XML(vm1, "vm1", 512)})
 	if !errors.Is(err, cause) || !strings.Contains(err.Error(), "cannot be replaced safely: "+cause.Error()+". Repeat the move") {
 		t.Errorf("got the error %v", err)
 	}

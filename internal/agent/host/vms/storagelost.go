@@ -46,7 +46,7 @@ func (rs *Responses) ServeStop(ctx context.Context, from haven.HostID, q peer.St
 // mayStop checks the master's request against this host's own view.
 func (rs *Responses) mayStop(from haven.HostID, q peer.StopRequest) error {
 	no := func(format string, args ...any) error {
-		return &client.Error{Problem: client.Problem{Title: "refused", Status: http.StatusConflict, Detail: fmt.Sprintf(format, args...)}}
+		return &client.Error{Title: "refused", Status: http.StatusConflict, Detail: fmt.Sprintf(format, args...)}
 	}
 	switch master, known := rs.d.Consensus.Master(); {
 	case rs.d.Hypervisor == nil:

@@ -15,8 +15,10 @@ func TestLockReleaseSeesReportedHeartbeats(t *testing.T) {
 	for _, leaving := range []haven.LeaveReason{haven.LeaveNone, haven.LeaveShutdown} {
 		m, now := newFenceFixture(t).master, time.Now()
 		m.fence.d.Heartbeats = heartbeat.New(heartbeat.Deps{})
-		report := peer.Report{Leaving: leaving, Heartbeats: []peer.HeartbeatView{{Host: "a", Boot: "a2", Moving: haven.Yes}}}
-		report.Host = "b"
+		report := peer.Report{
+			Leaving: leaving, Heartbeats: []peer.HeartbeatView{{Host: "a", Boot: "a2", Moving: haven.Yes}},
+			Host: "b",
+		}
 		m.ev.AddReport(&report, now)
 		if seen := m.fence.observeDead(now, "a", "a1"); !seen.Heartbeat || !slices.Contains(seen.Boots, "a2") {
 			t.Errorf("reporter leaving %v: the heartbeat is missing from %+v", leaving, seen)

@@ -182,7 +182,7 @@ func TestPillIsNotConfirmedForHostThatIsBack(t *testing.T) {
 	if ans, err := ask(20*time.Second + selffence.PillConfirmDelay); err != nil || !ans.Valid {
 		t.Errorf("a host that does not report: %+v, %v", ans, err)
 	}
-	master.ev.AddReport(&peer.Report{Identity: peer.Identity{Host: "a", Boot: "a1"}}, now.Add(20*time.Second+selffence.PillConfirmDelay))
+	master.ev.AddReport(&peer.Report{Host: "a", Boot: "a1"}, now.Add(20*time.Second+selffence.PillConfirmDelay))
 	if ans, err := ask(20*time.Second + selffence.PillConfirmDelay); err != nil || ans.Valid || ans.Why == "" {
 		t.Errorf("a host that reports: %+v, %v", ans, err)
 	}

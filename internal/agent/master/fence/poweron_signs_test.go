@@ -6,7 +6,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
-	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery/knowledge"
 	"github.com/haven-ha/haven/storagebeat"
@@ -16,7 +15,7 @@ func TestOnlyTheLastAgentOfABootAnnouncesAPowerOff(t *testing.T) {
 	heartbeat := func(boot haven.BootID, n haven.Incarnation, off bool) storagebeat.View {
 		return storagebeat.View{Beat: storagebeat.Beat{Writer: storagebeat.WriterAgent, Boot: boot, Incarnation: n, PoweringOff: off}}
 	}
-	report := &evidence.HostReport{Report: peer.Report{Identity: peer.Identity{Boot: "a2", Incarnation: 5}, PoweringOff: true}}
+	report := &evidence.HostReport{Boot: "a2", Incarnation: 5, PoweringOff: true}
 	for name, tt := range map[string]struct {
 		report     *evidence.HostReport
 		heartbeats []storagebeat.View

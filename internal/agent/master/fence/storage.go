@@ -195,7 +195,7 @@ func (fc *Fencer) StopStale(ctx context.Context, m *consensus.Leadership, act re
 		})
 	})
 	defer back()
-	q := peer.StopStaleRequest{ReadmitRequest: peer.ReadmitRequest{Boot: act.Boot, Term: m.Term, Permit: name}}
+	q := peer.StopStaleRequest{Boot: act.Boot, Term: m.Term, Permit: name}
 	for _, c := range act.Copies {
 		q.VMs = append(q.VMs, c.VM)
 	}
@@ -270,7 +270,7 @@ func (r storageRun) unfenceOnHost(ctx context.Context, m *consensus.Leadership, 
 	ask, cancel := context.WithTimeout(ctx, r.dev.SessionLimit()+peer.Timeout)
 	defer cancel()
 	_, err := r.fc.d.Peers.Unfence.Call(ask, act.Host, peer.UnfenceRequest{
-		ReadmitRequest: peer.ReadmitRequest{Boot: act.Boot, Term: m.Term, Permit: name}, Device: r.dev.Name,
+		Boot: act.Boot, Term: m.Term, Permit: name, Device: r.dev.Name,
 	})
 	return err
 }

@@ -114,7 +114,7 @@ func (p *Manager) Drill(ctx context.Context, host haven.HostID) (asked []client.
 	if name == "" {
 		return nil, nil
 	}
-	result := p.read(ctx, takeover.Read{Key: takeover.Key{Host: host}, Name: name, OfHost: true, OfGuests: true})
+	result := p.read(ctx, takeover.Read{Host: host, Name: name, OfHost: true, OfGuests: true})
 	probe := client.DrillProbe{
 		What: "platform", Of: cfg.Platform.Type.Title(), OK: result.Err == nil, Took: client.MillisOf(time.Since(began)),
 		Answer: fmt.Sprintf("Lists %s on %s", plain.Count(len(result.Guests), "guest"), name),

@@ -6,7 +6,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 )
 
@@ -31,7 +30,7 @@ func TestDeviceTestOfSurvivingHostsCounts(t *testing.T) {
 	} {
 		others := map[haven.HostID]standby{}
 		for id, w := range map[haven.HostID]client.DeviceWord{"b": tt.b, "c": tt.c} {
-			others[id] = standby{at: now, StandbyAnswer: peer.StandbyAnswer{Devices: map[haven.HostID][]client.DeviceWord{"a": {w}}}}
+			others[id] = standby{at: now, Devices: map[haven.HostID][]client.DeviceWord{"a": {w}}}
 		}
 		if got, _, found := survivorsTest(now, "a", tt.own, others); !found || got.Failed != string(tt.want) {
 			t.Errorf("%s: got %q, want %q", name, got.Failed, tt.want)

@@ -243,7 +243,7 @@ func TestSizeLimitKeepsTheNewest(t *testing.T) {
 }
 
 func TestOldAgentDiffersFromASilentOne(t *testing.T) {
-	old := fmt.Errorf("POST: %w", &client.Error{Problem: client.Problem{Status: http.StatusNotFound}})
+	old := fmt.Errorf("POST: %w", &client.Error{Status: http.StatusNotFound})
 	if a, b := whyMissing(old), whyMissing(io.EOF); !strings.Contains(a, "too old") || !strings.Contains(b, "did not answer") {
 		t.Errorf("%q and %q", a, b)
 	}

@@ -58,7 +58,7 @@ func (m *Machine) lockPlaces(ctx context.Context, cfg *config.Config, vms []lock
 	var places []LockPlace
 	for _, vm := range vms {
 		if manager == doctor.Sanlock {
-			places = addLocker(places, LockPlace{LockPlace: doctor.LockPlace{Mount: doctor.Mount{Point: doctor.Sanlock, Type: doctor.Sanlock}}}, vm)
+			places = addLocker(places, LockPlace{Mount: doctor.Mount{Point: doctor.Sanlock, Type: doctor.Sanlock}}, vm)
 		}
 		for _, path := range vm.Paths {
 			var p LockPlace

@@ -34,7 +34,7 @@ func (a *applicant) joined() bool { return !a.invited.Joined.IsZero() }
 
 // refuseToken returns a 401, so that the API logs it, counts it and slows the sender down.
 func refuseToken(reason error, format string, args ...any) error {
-	return &client.Error{Problem: client.Problem{Title: reason.Error(), Status: http.StatusUnauthorized, Detail: fmt.Sprintf(format, args...)}}
+	return &client.Error{Title: reason.Error(), Status: http.StatusUnauthorized, Detail: fmt.Sprintf(format, args...)}
 }
 
 // authenticate finds the invitation of a request's secret, and checks that the request may use it.

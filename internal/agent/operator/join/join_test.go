@@ -153,7 +153,7 @@ func TestInvitationsAreChecked(t *testing.T) {
 			t.Errorf("%d refused invitations were recorded", n)
 		}
 		must.NoError(s.t, s.admin(s.hosts[1], client.PathInvitations, client.InviteAct{Host: "h3", BMC: "none"}, nil))
-		s.join(s.hosts[2], s.invite(s.hosts[2], client.InviteAct{Act: client.Act{Force: true}}))
+		s.join(s.hosts[2], s.invite(s.hosts[2], client.InviteAct{Force: true}))
 	})
 }
 

@@ -29,7 +29,7 @@ func TestOnlyMembersWithValidCertificatesAreRenewed(t *testing.T) {
 	sv.d.Consensus.SetLeading(&consensus.Leadership{})
 	for i, c := range []ledger.Command{
 		ledger.RaiseLevel{Level: ledger.JoinLevel},
-		ledger.ChangeSettings{Kind: ledger.RevisionInit, By: "op", SettingsEdit: ledger.SettingsEdit{Values: []ledger.NewValue{{Key: "hosts.member.address", Value: "10.0.0.2"}}}},
+		ledger.ChangeSettings{Kind: ledger.RevisionInit, By: "op", Values: []ledger.NewValue{{Key: "hosts.member.address", Value: "10.0.0.2"}}},
 	} {
 		entry, err := ledger.Encode(c)
 		must.NoError(t, err)

@@ -107,7 +107,7 @@ func TestRevocationEndsStreamsLoginsAndTokens(t *testing.T) {
 		other := s.listen(s.userWithCertificate("ann"))
 
 		var r client.Done
-		must.NoError(s.t, s.admin(h2, client.PathRevokeCertificate, client.RevokeCertificateAct{Name: "bob", Act: client.Act{Tokens: true}}, &r))
+		must.NoError(s.t, s.admin(h2, client.PathRevokeCertificate, client.RevokeCertificateAct{Name: "bob", Tokens: true}, &r))
 		s.wantDescendants(r.Revoked.Ended, "script")
 		if len(r.Revoked.Pending) > 0 {
 			s.t.Errorf("not confirmed by %v", r.Revoked.Pending)

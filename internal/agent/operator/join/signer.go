@@ -39,10 +39,10 @@ func (sv *Server) storedSigner() (stored *ledger.Signer) {
 func (sv *Server) signer() (*pki.Signer, error) {
 	stored := sv.storedSigner()
 	if stored == nil {
-		return nil, &client.Error{Problem: client.Problem{
+		return nil, &client.Error{
 			Title: "this cluster has no signer", Status: http.StatusNotFound,
 			Detail: "host certificates do not renew themselves; 'haven pki signer create' and 'install' add one",
-		}}
+		}
 	}
 	key, err := config.OpenSecret(sv.gossipKeys(), signerSecret, stored.Sealed)
 	if err != nil {
@@ -67,7 +67,7 @@ func (sv *Server) sealSigner(signer *pki.Signer, by string, at time.Time) (ledge
 		return ledger.SetSigner{}, err
 	}
 	sealed, err := config.SealSecret(sv.gossipKeys(), signerSecret, config.NewSecret(string(key)))
-	return ledger.SetSigner{Signer: ledger.Signer{Chain: string(signer.Chain()), Sealed: sealed, By: by, At: at}}, err
+	return ledger.SetSigner{Chain: string(signer.Chain()), Sealed: sealed, By: by, At: at}, err
 }
 
 // SealedUnder reports whether this host is the master and decrypts the signer's key with the gossip key

@@ -129,7 +129,7 @@ func TestSettingsKeepOtherDevicesAndAreSafeToRepeat(t *testing.T) {
 }
 
 func TestOlderAndSilentHostsAreNamed(t *testing.T) {
-	noRoute := &client.Error{Problem: client.Problem{Status: http.StatusNotFound}}
+	noRoute := &client.Error{Status: http.StatusNotFound}
 	err := eachHost([]haven.HostID{"a", "b", "c", "d"}, func(i int, _ haven.HostID) error {
 		return callError([]error{nil, noRoute, noRoute, context.DeadlineExceeded}[i])
 	})

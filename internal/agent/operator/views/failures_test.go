@@ -14,7 +14,7 @@ func TestCrashIsReportedWithItsOwnCause(t *testing.T) {
 		{At: first, StoppedUnexpectedly: true, Detail: "stopped unexpectedly: a signal from earlyoom"},
 		{At: first.Add(time.Second), StoppedUnexpectedly: true, Detail: "stopped unexpectedly: panicked"},
 	}}
-	got := howStopped(outage.Affected{VM: vm, Outage: ledger.Outage{Noticed: first, Cause: ledger.FreedByGone}})
+	got := howStopped(outage.Affected{VM: vm, Noticed: first, Cause: ledger.FreedByGone})
 	if got != "stopped unexpectedly: a signal from earlyoom" {
 		t.Error(got)
 	}

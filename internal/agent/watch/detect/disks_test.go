@@ -258,7 +258,7 @@ func TestDiskListCoversEveryVMTheHostMayRun(t *testing.T) {
 	add(6, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, "")
 	add(7, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, "/pool/7")
 	report := func(host haven.HostID, vms ...haven.VMInfo) {
-		a.d.Evidence.AddReport(&peer.Report{Identity: peer.Identity{Host: host, Boot: "boot"}, Inventory: &haven.Inventory{VMs: vms, Complete: true}, InventorySHA: "sha"}, time.Now())
+		a.d.Evidence.AddReport(&peer.Report{Host: host, Boot: "boot", Inventory: &haven.Inventory{VMs: vms, Complete: true}, InventorySHA: "sha"}, time.Now())
 	}
 	report("kvm-02", haven.VMInfo{ID: id(1), State: haven.VMRunning}, haven.VMInfo{ID: id(2), State: haven.VMShutOff}, haven.VMInfo{ID: id(8), State: haven.VMRunning})
 	report("kvm-03", haven.VMInfo{ID: id(7), State: haven.VMRunning})

@@ -37,7 +37,7 @@ func TestLocalErrorIsNotSilenceOfTheTarget(t *testing.T) {
 		{"no buffers left here", dial(syscall.ENOBUFS), haven.Unknown},
 		{"no memory left here", dial(syscall.ENOMEM), haven.Unknown},
 		{"somebody answers without TLS", tls.RecordHeaderError{Msg: "x"}, haven.Unknown},
-		{"an error by HTTP", &client.Error{Problem: client.Problem{Title: "x", Status: 503}}, haven.Yes},
+		{"an error by HTTP", &client.Error{Title: "x", Status: 503}, haven.Yes},
 		{"another host's certificate", &tls.CertificateVerificationError{Err: errors.New("x")}, haven.Unknown},
 		{"a TLS alert", &net.OpError{Op: "remote error", Err: errors.New("tls: expired certificate")}, haven.Yes},
 	}

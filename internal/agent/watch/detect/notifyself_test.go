@@ -46,7 +46,7 @@ func TestAgentNotifiesOfItsOwnState(t *testing.T) {
 		{"quorum again", isolation.Connected, time.Minute, false, []string{notify.KindQuorum}},
 	} {
 		now := start.Add(time.Duration(i) * time.Hour)
-		v := &SelfView{Output: isolation.Output{State: tt.state, Since: now.Add(-tt.since), Why: "no answer"}}
+		v := &SelfView{State: tt.state, Since: now.Add(-tt.since), Why: "no answer"}
 		if tt.noQuorum {
 			v.NoQuorumSince, v.votes = start, "1 of 3 voters"
 		}
@@ -91,7 +91,7 @@ func TestOwnNotificationsSayWhatTheLeaseDoesToTheVMs(t *testing.T) {
 			Config: config.NewLive(config.Default(config.ProfileNormal)), Host: "kvm-01", Log: log, Throttle: obs.NewThrottle(),
 			Notices: notices.New(notices.Deps{Log: log, Notifier: n}), ViewLease: func() *client.LeaseView { return tt.lease },
 		})
-		a.SelfCheck.notifySelf(now, &SelfView{Output: isolation.Output{State: tt.state, Since: now.Add(-time.Minute), Why: "no answer"}}, &SelfView{})
+		a.SelfCheck.notifySelf(now, &SelfView{State: tt.state, Since: now.Add(-time.Minute), Why: "no answer"}, &SelfView{})
 		if len(n.events) != 1 || n.events[0].Text != tt.want {
 			t.Errorf("got %+v, want %q", n.events, tt.want)
 		}

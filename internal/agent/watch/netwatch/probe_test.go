@@ -19,7 +19,7 @@ func TestOnlyAuthenticFramesOnTheVLANCount(t *testing.T) {
 	step := func(after time.Duration, complete bool, vlan uint16, payload []byte) *guestnet.Probe {
 		now = now.Add(after)
 		w.tick(now, map[string]*device{"eth1": {complete: complete, frames: map[uint16][]ether.Frame{vlan: {{Type: ether.TypeProbe, Payload: payload}}}}})
-		path := uplink.Result{Link: guestnet.Link{Carrier: guestnet.CarrierUp}, Devices: []string{"eth1"}, VLAN: 20}
+		path := uplink.Result{Carrier: guestnet.CarrierUp, Devices: []string{"eth1"}, VLAN: 20}
 		return w.observe(now, []guestnet.Question{{Network: br0}}, []uplink.Result{path})[0].Probe
 	}
 	stamp := guestnet.Stamp{Run: 7, Count: 9}

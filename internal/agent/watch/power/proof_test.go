@@ -259,7 +259,7 @@ func TestStorageFenceStateIsNotAPowerReading(t *testing.T) {
 	if ok, why := p.Trusted("ks", fencing.Reading{Start: time.Now()}, ""); !ok {
 		t.Errorf("it is not trusted: %s", why)
 	}
-	if off := (power.Reading{Reading: fencing.Reading{State: haven.PowerOff}, Device: "kb", Session: 1}); !p.MaybeOffTogether(nil, off) {
+	if off := (power.Reading{State: haven.PowerOff, Device: "kb", Session: 1}); !p.MaybeOffTogether(nil, off) {
 		t.Error("an off reading of the BMC waits for a reading of the storage device")
 	}
 }

@@ -89,7 +89,7 @@ func TestDelegateDoesNotWaitForItsOwnRelayedCall(t *testing.T) {
 
 func TestKeepAlivesFollowTheRoute(t *testing.T) {
 	pw, _ := newDevices(nil)
-	d := &heldDevice{Device: Device{Key: "ka"}, holder: &slowDriver{slowLogin: true}}
+	d := &heldDevice{Key: "ka", holder: &slowDriver{slowLogin: true}}
 	pw.Relays.recordAttempt("ka", "b", true)
 	for _, slow := range []bool{true, false} {
 		pw.Relays.recordSlow("ka", slow)

@@ -66,8 +66,10 @@ func TestDeviceThatWouldMissItsHostIsNotTrusted(t *testing.T) {
 			pw := newCephDevices(netip.MustParseAddr(listed))
 			dev := pw.Storage("kvm-02")[0]
 			read(pw, dev)
-			report := peer.Report{UnlistedAddresses: map[string]netip.Addr{"ceph": source}}
-			report.Host = "kvm-02"
+			report := peer.Report{
+				UnlistedAddresses: map[string]netip.Addr{"ceph": source},
+				Host:              "kvm-02",
+			}
 			pw.d.Evidence.AddReport(&report, time.Now())
 			read(pw, dev)
 

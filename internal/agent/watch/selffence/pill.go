@@ -179,7 +179,7 @@ func (w *pillWatch) requestConfirmation(ctx context.Context, p storagebeat.Pill)
 		}
 		select {
 		case gd.pills.answers <- pill.Answer{
-			Name: pill.Name{Incident: p.Incident, Attempt: p.Attempt, Term: p.Term}, Valid: ans.Valid, Why: ans.Why,
+			Incident: p.Incident, Attempt: p.Attempt, Term: p.Term, Valid: ans.Valid, Why: ans.Why,
 		}:
 		default: // The loop is stalled; it will ask again.
 		}

@@ -54,7 +54,7 @@ func TestReportsWhenNoReachableHostIsAVoter(t *testing.T) {
 
 func TestJoinsOnlyReadyMasterOfNewestLedger(t *testing.T) {
 	hello := func(generation uint64, role *peer.RaftRole) peer.Hello {
-		return peer.Hello{Identity: peer.Identity{Host: "m"}, Master: "m", Generation: generation, Raft: role}
+		return peer.Hello{Host: "m", Master: "m", Generation: generation, Raft: role}
 	}
 	old := quorum.OwnLedger{Generation: 1, Newest: 2, BoundToHistory: true, HasLeader: true}
 	recovered := quorum.OwnLedger{Generation: 2, Newest: 2, History: "x", BoundToHistory: true, HasLeader: true}
@@ -83,7 +83,7 @@ func TestJoinsOnlyReadyMasterOfNewestLedger(t *testing.T) {
 func TestWaitingHostDoesNotSwitchBetweenEqualMasters(t *testing.T) {
 	master := func(host haven.HostID, generation uint64) peer.Hello {
 		return peer.Hello{
-			Identity: peer.Identity{Host: host}, Generation: generation,
+			Host: host, Generation: generation,
 			Raft: &peer.RaftRole{History: string(host), Leader: true, Ready: true},
 		}
 	}

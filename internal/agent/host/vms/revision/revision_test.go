@@ -36,7 +36,7 @@ func newPool(t *testing.T, images ...string) (*pool, Host) {
 	if _, err := exec.LookPath("qemu-img"); err != nil {
 		t.Skip("needs qemu-img")
 	}
-	p := &pool{Hypervisor: libvirt.Hypervisor{AsideDir: t.TempDir()}, t: t, dir: t.TempDir(), clock: time.Now()}
+	p := &pool{AsideDir: t.TempDir(), t: t, dir: t.TempDir(), clock: time.Now()}
 	p.write(images...)
 	noDisks := func(context.Context, []byte) ([]haven.WritableDisk, error) { return nil, nil }
 	return p, Host{ID: "h1", Hypervisor: p, Images: p, Needs: p, WritableDisks: noDisks, Uptime: func() time.Duration { return time.Hour }, Log: slog.New(slog.DiscardHandler)}
