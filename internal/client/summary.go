@@ -33,6 +33,8 @@ type Summary struct {
 	VMsDown bool `json:"-"`
 	// MayBoot is set if the advice applies only once the host has had the time to boot.
 	MayBoot bool `json:"-"`
+	// InFailover is set from the proof that the host is off until its incident is closed, which may follow a power-on.
+	InFailover bool `json:"-"`
 }
 
 // Subject is what a Summary is about. It stays the same while the words and the advice change.

@@ -147,7 +147,7 @@ func (c *Conversation) news(now time.Time, r *reading, in Input) (n news, waitin
 		}
 	}
 	delay := settles
-	if slices.ContainsFunc(r.entries, func(e entry) bool { return e.need == needsPatience }) {
+	if slices.ContainsFunc(r.entries, entry.isFailoverInProgress) {
 		delay = waitsForOthers
 	}
 	n.failures = map[string]client.Summary{}

@@ -241,6 +241,18 @@ func TestFinishedFailoverIsReportedOnce(t *testing.T) {
 	}
 }
 
+func TestFinishedFailoverWaitsForAnotherHostsPowerOn(t *testing.T) {
+	s := newSite(t)
+	other := ofHost("b", client.SeverityWorking, "Nothing yet.", "")
+	other.InFailover = true
+	s.show(other)
+	s.in.Failures = map[string]client.Summary{"i-a": ofHost("a", client.SeverityOK, "Nothing.", "")}
+	s.expect(10 * time.Second)
+	s.show()
+	s.in.Failures["i-b"] = ofHost("b", client.SeverityOK, "Nothing.", "")
+	s.expect(time.Hour, "warning incident-opened")
+}
+
 func TestOtherAlarmsAreNoRecords(t *testing.T) {
 	for _, id := range []string{"", "vm-move-waits/a", "status?", "status?need=x&severity=info", "status?%zz"} {
 		if r, ok := Decode(id, time.Time{}); ok {

@@ -71,6 +71,11 @@ func hash(text string) string {
 	return fmt.Sprintf("%08x", h.Sum32())
 }
 
+// isFailoverInProgress reports whether Haven is about to finish a failover by itself.
+func (e entry) isFailoverInProgress() bool {
+	return e.need == needsPatience || (e.need == needsNothing && e.InFailover)
+}
+
 // severity is Critical if a VM is down or a person must act.
 func (e entry) severity() notify.Severity {
 	switch {

@@ -42,6 +42,7 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	case in.Proof != nil:
 		s.Title, s.Happened = f.describeConfirmedOff(in)
 		s.Happened += whyStillOff(in, h)
+		s.InFailover = in.Step != haven.StepClosed
 		a = f.afterProof(in, h)
 	case in.Step == haven.StepClosed:
 		s.Title, s.Happened, a = f.describeClosedWithoutProof(in)
