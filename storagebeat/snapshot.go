@@ -61,7 +61,8 @@ type View struct {
 	// Took is the duration of the read that first showed Beat. Beat was written before that read ended.
 	Took time.Duration `json:"-"`
 	// Gap is the time between the reads that first showed the previous heartbeat and Beat. The write of Beat
-	// may have hung for that long, in which case its contents are that much older than Age.
+	// may have hung for that long, in which case its contents are that much older than Age. After
+	// an undated heartbeat, the true gap is unknown, and Gap is the maximum time.Duration.
 	Gap time.Duration `json:"-"`
 	// Why explains Moving, for display.
 	Why string `json:"why"`

@@ -253,6 +253,9 @@ func (t *Tracker) applyRecords(r Reading) map[key]bool {
 			continue
 		}
 		previous := tr.changedAt
+		if tr.ageUnknown {
+			previous = time.Time{} // That heartbeat may be of any age.
+		}
 		if tr.applyRecord(b, r.Start) {
 			tr.gap = r.Start.Sub(previous)
 			changed[k], tr.ageUnknown = true, tr.lastReadAt.IsZero() || r.Start.Sub(tr.lastReadAt) > t.cfg.StaleAfter

@@ -489,6 +489,10 @@ func TestUndated(t *testing.T) {
 func TestGapIsTheTimeSinceThePreviousHeartbeat(t *testing.T) {
 	s := newShelf(t)
 	s.rounds(2, "a", "b", "c")
+	if got := s.of("b").Gap; got < time.Hour {
+		t.Errorf("gap of %s after the first heartbeat read, whose age is unknown", got)
+	}
+	s.rounds(1, "a", "b", "c")
 	steady := s.of("b").Gap
 	s.rounds(8, "a", "c")
 	s.rounds(1, "a", "b", "c")
