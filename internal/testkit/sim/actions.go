@@ -119,7 +119,12 @@ func (c *Cluster) stopVM(h *Host, n int) {
 	boot, starts := h.Boot(), c.vms.started(n, 0)
 	h.Machine.UserStop(VMID(n), false)
 	c.After(recordedWithin, func() {
-		if !c.healthyFor(recordedWithin) || !c.calmFor(recordedWithin) || !h.bootIs(boot) || c.vms.started(n, 0) > starts || len(c.World.RunsOn(VMID(n))) > 0 {
+		switch {
+		case !c.healthyFor(recordedWithin), !c.calmFor(recordedWithin), !h.bootIs(boot):
+			return
+		case c.vms.started(n, 0) > starts, len(c.World.RunsOn(VMID(n))) > 0:
+			return
+		case h.announcesShutdown(): // The stop looks exactly like one by libvirt-guests, so the VM must return.
 			return
 		}
 		c.Ledger(func(s *ledger.State) {

@@ -156,6 +156,12 @@ func (h *Host) prepareShutdown() error {
 	return err
 }
 
+// announcesShutdown reports whether the host's agent runs and has announced a shutdown.
+func (h *Host) announcesShutdown() bool {
+	a := h.Agent()
+	return a != nil && a.Leaving() == haven.LeaveShutdown
+}
+
 func (h *Host) powerLost(why string) {
 	h.mu.Lock()
 	if h.boot == "" && !h.chassis.inPOST {

@@ -39,6 +39,7 @@ func TestTwoHostSeeds(t *testing.T) {
 		271315054, // A user starts, snapshots and stops a VM just after its start order reached libvirt.
 		271315055, // P9: a VM crashed while it was still paused after a migration, and its outage counted from the crash.
 		271415039, // P9: a new master saw no full list of VMs during a shutdown, and counted from its announcement.
+		271600054, // A user stops a VM while its host is shutting down.
 	}
 	for _, seed := range seedsAnd(1, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
