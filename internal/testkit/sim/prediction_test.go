@@ -150,13 +150,13 @@ func (tr trial) status() []promise {
 	return []promise{p}
 }
 
-// migratedUnconfirmed returns the VMs that have left the victim, but that Haven must still count there.
-// The status is about a whole host, so its "no" may be about one of them.
+// migratedUnconfirmed returns the VMs that a migration has moved or copied to another host, but that Haven must
+// still count on the victim. The status is about a whole host, so its "no" may be about one of them.
 func (tr trial) migratedUnconfirmed() (vms []haven.VMID) {
-	present := tr.victim.Machine.Present()
+	onlyOnVictim := protectedOn(tr.c, tr.victim)
 	tr.c.Ledger(func(s *ledger.State) {
 		for _, id := range s.VMIDs() {
-			if vm := s.VMs[id]; vm.Owner == tr.victim.ID && vm.Hold.Reason == haven.HoldMigrating && !slices.Contains(present, id) {
+			if vm := s.VMs[id]; vm.Owner == tr.victim.ID && vm.Hold.Reason == haven.HoldMigrating && !slices.Contains(onlyOnVictim, id) {
 				vms = append(vms, id)
 			}
 		}
@@ -187,7 +187,7 @@ type outcome struct {
 // fail fails the victim, and waits until Haven has restarted all its VMs, or as long as -watch says.
 func (tr trial) fail() outcome {
 	c, o := tr.c, outcome{restarted: map[haven.VMID]time.Duration{}}
-	vms, failed := protectedOn(c, tr.victim), c.Now()
+	vms, failed := slices.Concat(protectedOn(c, tr.victim), tr.migratedUnconfirmed()), c.Now()
 	c.Fail(tr.victim, tr.how)
 	for len(o.restarted) < len(vms) && c.Now() < failed+*flagWatch {
 		c.Sleep(5 * time.Second)
