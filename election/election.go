@@ -212,8 +212,7 @@ func (n *Node) start(fsm FSM, stream Stream) error {
 		Timeout:         n.cfg.RPCTimeout,
 		Logger:          n.raftConf.Logger,
 	}), n.contacts)
-	n.raft, err = raft.NewRaft(n.raftConf, &fsmAdapter{fsm, n.conf}, n.stores.log, n.stores.stable, n.stores.snaps, n.trans)
-	if err != nil {
+	if err := n.startRaft(fsm); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	hist.started(n.boundToHistory)
@@ -231,6 +230,24 @@ func (n *Node) start(fsm FSM, stream Stream) error {
 	n.wg.Go(func() { n.selfCheck(ctx) })
 	n.wg.Go(func() { n.hastenElections(ctx) })
 	return nil
+}
+
+// startRaft creates the Raft server. raft.NewRaft panics with an error if it cannot write the term or read a log
+// entry. It has started no goroutine by then, so that error is returned like any other.
+func (n *Node) startRaft(fsm FSM) (err error) {
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case runtime.Error:
+			panic(p)
+		case error:
+			err = p
+		default:
+			panic(p)
+		}
+	}()
+	n.raft, err = raft.NewRaft(n.raftConf, &fsmAdapter{fsm, n.conf}, n.stores.log, n.stores.stable, n.stores.snaps, n.trans)
+	return err
 }
 
 // mayVote reports whether this server answers requests for its vote. Without a log

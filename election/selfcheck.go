@@ -115,7 +115,7 @@ func (s watchedStable) SetUint64(key []byte, value uint64) error {
 }
 
 // errTermUnsaved marks a failed write of the term, on which Raft would panic.
-var errTermUnsaved = errors.New("cannot save the new term")
+var errTermUnsaved = errors.New("cannot save the term")
 
 // selfCheck makes the leader commit a barrier at every second CheckEvery, which writes to
 // the disks of all voters. Heartbeats bypass the log, so without this check a leader

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -221,6 +223,50 @@ func TestDirStorage(t *testing.T) {
 		t.Fatalf("a failed opening keeps the lock: %v", err)
 	}
 	_ = db.Close()
+}
+
+// Whichever operation on the disk fails first, Open returns that error, and a later Open works.
+func TestOpenReturnsDiskErrors(t *testing.T) {
+	cfg := Config{Cluster: "test", Host: "kvm-01", Address: "10.0.0.1:7947", Log: testLog()}
+	open := func(s Storage) error {
+		n, err := Open(cfg, &listFSM{}, deafStream{make(chan struct{})}, s)
+		if err != nil {
+			return err
+		}
+		return n.Close()
+	}
+	disk := DirStorage(t.TempDir())
+	if err := open(disk); err != nil {
+		t.Fatal(err)
+	}
+	s, err := disk.open(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	entries := []*raft.Log{{Index: 1, Term: 2, Type: raft.LogNoop}, {Index: 2, Term: 2, Type: raft.LogNoop}}
+	if err := errors.Join(s.stable.SetUint64(keyCurrentTerm, 2), s.log.StoreLogs(entries), s.close()); err != nil {
+		t.Fatal(err)
+	}
+	for _, failing := range []Op{OpWriteState, OpReadLog} {
+		for working := int64(0); ; working++ {
+			var calls atomic.Int64
+			err := open(WithFaults(disk, func(op Op) error {
+				if op == failing && calls.Add(1) > working {
+					return syscall.EIO
+				}
+				return nil
+			}))
+			if working > 0 && calls.Load() <= working {
+				break // Open needs no more of these operations.
+			}
+			if err == nil || !strings.Contains(err.Error(), syscall.EIO.Error()) {
+				t.Fatalf("%s fails after %d calls, and Open returns %v", failing, working, err)
+			}
+		}
+	}
+	if err := open(disk); err != nil {
+		t.Errorf("on a disk that works again: %v", err)
+	}
 }
 
 // deafStream is a Stream without peers.

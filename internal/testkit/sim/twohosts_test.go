@@ -40,6 +40,7 @@ func TestTwoHostSeeds(t *testing.T) {
 		271315055, // P9: a VM crashed while it was still paused after a migration, and its outage counted from the crash.
 		271415039, // P9: a new master saw no full list of VMs during a shutdown, and counted from its announcement.
 		271600054, // A user stops a VM while its host is shutting down.
+		271600111, // The disk fills up while an agent starts, and Raft panicked when it wrote its term.
 	}
 	for _, seed := range seedsAnd(1, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
