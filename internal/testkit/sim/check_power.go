@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // hasMajority reports whether a master reaches enough hosts to send a power-off. Most voters are
@@ -30,7 +31,17 @@ func (k *checker) reachesMost(a *Host) bool {
 
 // powerDown checks a power-off command at the moment when the BMC receives it.
 func (k *checker) powerDown(e Event) {
-	now, by := k.c.Now(), k.decider(e)
+	k.checkFencing(e, k.decider(e.By, func(m authority) bool {
+		if _, leads := k.c.Host(m.host).leads(); !leads { // Its attempt may have ended with its term.
+			return k.fencing[e.Host] != "" || k.isAsked(m, e.Host)
+		}
+		return k.c.Host(m.host).fencing(e.Host) || k.isAsked(m, e.Host)
+	}))
+}
+
+// checkFencing checks a power-off or a storage cut for which by is responsible.
+func (k *checker) checkFencing(e Event, by authority) {
+	now := k.c.Now()
 	e.By = by.host
 	asked := k.isAsked(by, e.Host)
 	forced := asked && k.asked[e.Host].force
@@ -86,32 +97,34 @@ func (k *checker) powerUp(e Event) {
 // authority is the host that is responsible for a power command, with the Raft term in which it is
 // the master. The term is 0 if it is not the master.
 type authority struct {
-	host haven.HostID
-	term uint64
+	host   haven.HostID
+	term   uint64
+	ledger *ledger.Store // its copy, or nil if its agent was not running
 }
 
 func (h *Host) authority() authority {
+	a := authority{host: h.ID, ledger: h.ledgerCopy()}
 	if term, leads := h.leads(); leads {
-		return authority{h.ID, term.Term}
+		a.term = term.Term
 	}
-	return authority{host: h.ID}
+	return a
 }
 
-// decider returns who is responsible for a power command. An agent may send one for a master that cannot
-// reach the BMC; then that master's paths and term count. A command that no ledger asks for stays with its sender.
-func (k *checker) decider(e Event) authority {
-	by := k.c.Host(e.By).authority()
+// decider returns who is responsible for a command to a fence device. An agent may send one for a master that
+// wants it; then that master's paths, term and ledger count. A command that no master wants stays with its sender.
+func (k *checker) decider(sender haven.HostID, wants func(authority) bool) authority {
+	by := k.c.Host(sender).authority()
 	if by.term != 0 {
 		return by
 	}
 	var newest haven.Term
 	for _, h := range k.c.hosts {
 		term, leads := h.leads()
-		if leads && (h.fencing(e.Host) || k.isAsked(h.authority(), e.Host)) && newest.Older(term) {
+		if leads && wants(h.authority()) && newest.Older(term) {
 			by, newest = h.authority(), term
 		}
 	}
-	if m, ok := k.justDeposed(e.By); ok && by.term == 0 && (k.fencing[e.Host] != "" || k.isAsked(m, e.Host)) {
+	if m, ok := k.justDeposed(sender); ok && by.term == 0 && wants(m) {
 		return m
 	}
 	return by
@@ -122,7 +135,7 @@ func (k *checker) decider(e Event) authority {
 func (k *checker) justDeposed(delegate haven.HostID) (authority, bool) {
 	for _, h := range k.c.hosts {
 		if r, led := k.led[h.ID]; led && h.ID != delegate && k.c.Now()-r.at <= permitAge && h.authority().term == 0 {
-			return authority{h.ID, r.term}, true
+			return authority{h.ID, r.term, r.ledger}, true
 		}
 	}
 	return authority{}, false

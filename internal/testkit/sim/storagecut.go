@@ -220,40 +220,18 @@ func cutOnRecord(store *ledger.Store, target haven.HostID) (inForce, staleCopies
 
 // cutSent checks a cut like a power-off. One that keeps stale copies cut off needs only a master.
 func (k *checker) cutSent(e Event) {
-	if _, leads := k.c.Host(e.By).leads(); !leads {
-		if m := k.c.Master(); m != nil {
-			a := m.Agent()
-			restored := a != nil && a.Ledger().Generation() > 1 // Its own cut may not be on record.
-			if cutOff, _ := cutOnRecord(m.ledgerCopy(), m.ID); cutOff || restored {
-				e.By = m.ID // It sends its commands through a delegate.
-			}
-		}
-	}
-	inForce, staleCopies := cutOnRecord(k.decidersLedger(e), e.Host)
-	switch {
+	by := k.decider(e.By, func(m authority) bool {
+		inForce, _ := cutOnRecord(m.ledger, e.Host)
+		return inForce
+	})
+	switch inForce, staleCopies := cutOnRecord(by.ledger, e.Host); {
 	case !inForce:
-		k.broken("P7", "%s cut %s off, and its ledger does not say so", e.By, e.Host)
+		k.broken("P7", "%s cut %s off, and its ledger does not say so", by.host, e.Host)
 	case staleCopies:
-		by := k.c.Host(e.By).authority()
-		if m, ok := k.justDeposed(e.By); ok && by.term == 0 {
-			by = m
-		}
 		k.superseded(e.Host, by)
 	default:
-		k.powerDown(e)
+		k.checkFencing(e, by)
 	}
-}
-
-// decidersLedger returns the ledger of the master that permitted a cut, even if that master has just died.
-// A delegate's copy may lag behind, and is empty until the delegate has joined the ledger.
-func (k *checker) decidersLedger(e Event) *ledger.Store {
-	h := k.c.Host(k.decider(e).host)
-	if _, leads := h.leads(); !leads {
-		if m, ok := k.justDeposed(e.By); ok {
-			return k.led[m.host].ledger
-		}
-	}
-	return h.ledgerCopy()
 }
 
 // checkFenced compares a proof that VMs cannot write with the truth (P2).
