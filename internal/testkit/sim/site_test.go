@@ -36,6 +36,7 @@ func TestSiteSeeds(t *testing.T) {
 		271255011, // P12: an operator ended a maintenance after a power cut, and the host was powered off in its POST.
 		271285059, // A cluster shutdown came before the message that there was a master again.
 		271365165, // The only host that ran hung, so that nobody could power it off.
+		271620018, // A BMC's test timed out just after the network had returned, and its retest came 30 s later.
 		271215006, // Each "haven vm retry" began the delay of the message about the failed start again.
 	}
 	playSites(t, seedsAnd(3, failedBefore...), true, func(s site) {

@@ -19,6 +19,8 @@ const (
 	maxFullRefreshHosts = 32
 	// surveyFreshFor is the least time between two such checks.
 	surveyFreshFor = 10 * time.Second
+	// retestPollInterval is how often an agent looks for fence devices whose retest is due.
+	retestPollInterval = 2 * time.Second
 )
 
 // Refresh repeats the checks that the prediction rests on. If another refresh is running, it waits
@@ -71,12 +73,12 @@ func (pl *Planner) startingVMs() (starting bool) {
 // report a repaired device as faulty until its next regular test. The master retests the devices of all
 // hosts. The other voters retest the master's, because they would have to fence it.
 func (pl *Planner) RunDeviceRetests(ctx context.Context) {
-	master.Repeat(ctx, 10*time.Second, func() time.Duration {
+	master.Repeat(ctx, retestPollInterval, func() time.Duration {
 		if leader, known := pl.d.Consensus.Master(); pl.d.Consensus.IsMaster() {
 			pl.d.Power.RefreshUnreachable(ctx, pl.d.Hosts.All())
 		} else if known && pl.d.Consensus.Election.Votes() {
 			pl.d.Power.RefreshUnreachable(ctx, []haven.HostID{leader})
 		}
-		return pl.d.Config.Current().Fencing.CheckInterval / 3
+		return 0
 	})
 }

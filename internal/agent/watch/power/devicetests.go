@@ -37,6 +37,8 @@ type deviceTest struct {
 	newPin  string
 	at      time.Time // when it ended
 	since   time.Time // when this result first occurred
+	// refreshedAt is when the latest refresh began, even if it had no result. It is zero after any other test.
+	refreshedAt time.Time
 	// unlisted is the address from which this agent's host reaches the storage, if its settings lack it.
 	unlisted netip.Addr
 }
@@ -70,6 +72,16 @@ func (d *deviceTests) note(r fencing.TestResult, now time.Time) (is, was deviceT
 	}
 	d.last[r.Key] = is
 	return is, was, known
+}
+
+// noteRefresh records when a refresh of a device's test began.
+func (d *deviceTests) noteRefresh(key string, begun time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if t, ok := d.last[key]; ok {
+		t.refreshedAt = begun
+		d.last[key] = t
+	}
 }
 
 func (d *deviceTests) forget(key string) {

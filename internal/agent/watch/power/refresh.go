@@ -28,8 +28,12 @@ func (pw *Devices) Refresh(ctx context.Context, hosts []haven.HostID) {
 }
 
 // RefreshUnreachable is Refresh for the devices that did not answer their last test, or a later request.
+// However often it is called, it tests a device at most three times between two regular tests.
 func (pw *Devices) RefreshUnreachable(ctx context.Context, hosts []haven.HostID) {
-	pw.refreshIf(ctx, hosts, func(last deviceTest) bool { return last.Failure == fencing.FailureUnreachable })
+	pause := max(freshFor, pw.d.Config.Current().Fencing.CheckInterval/3)
+	pw.refreshIf(ctx, hosts, func(last deviceTest) bool {
+		return last.Failure == fencing.FailureUnreachable && time.Since(last.refreshedAt) >= pause
+	})
 }
 
 func (pw *Devices) refreshIf(ctx context.Context, hosts []haven.HostID, wanted func(deviceTest) bool) {
@@ -77,6 +81,7 @@ func (pw *Devices) refresh(caller context.Context, dev Device, last deviceTest) 
 	begun := time.Now()
 	var w client.DeviceWord
 	pw.readDevice(ctx, last.host, dev, &w)
+	pw.tests.noteRefresh(dev.Key, begun)
 	// readDevice does not record a test that was cut short. But this device used to answer promptly, so such a
 	// long silence is recorded as a failure.
 	if w.Failed != "" && time.Since(begun) >= answerTimeout {
