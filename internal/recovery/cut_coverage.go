@@ -18,6 +18,8 @@ type StorageDevice struct {
 	Covers haven.Coverage
 	// Timeout is how long one of its commands may take.
 	Timeout time.Duration
+	// OnAtBoot is set if only the host itself can restore its access, and does so when it boots.
+	OnAtBoot bool
 }
 
 func (c *Config) storageNames(host haven.HostID) (names []string) {

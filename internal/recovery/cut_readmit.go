@@ -35,6 +35,8 @@ const readmitDeadAfter = 10 * time.Second
 type readmission struct {
 	retry    backoff
 	verified time.Time // when the latest action that succeeded began
+	// awaitsHost is set if that action was for a host that is off, and must be repeated when the host is back.
+	awaitsHost bool
 }
 
 // readmit restores the storage access of a host that has no stale copies left (see StopStale). It does not
@@ -55,8 +57,13 @@ func (ct *cutter) readmit(s *ledger.State, h *ledger.Host, p *cutProgress) {
 	}
 	// Access is restored at once, and verified again when no earlier command can take effect any more.
 	r, quiet := &p.readmission, later(p.offPendingUntil, p.onPendingUntil)
+	if r.awaitsHost && !h.ConfirmedOff() {
+		*r = readmission{}
+	}
+	settled := !r.verified.IsZero() && !r.verified.Before(quiet)
 	switch {
-	case !r.verified.IsZero() && !r.verified.Before(quiet):
+	case settled && r.awaitsHost:
+	case settled:
 		what := "verified through " + strings.Join(h.Cut.Names(), ", ")
 		ct.propose(ledger.EndCut{Host: h.ID, N: h.Cut.N, Entry: ct.entry(nil, "readmitted: %s", what)})
 		ct.notice(Notice{Kind: "host-readmitted", Host: h.ID, Incident: h.Cut.Incident, DedupKey: fmt.Sprint(h.Cut.N), Text: string(h.ID) + "'s storage access is restored, " + what})
@@ -65,6 +72,13 @@ func (ct *cutter) readmit(s *ledger.State, h *ledger.Host, p *cutProgress) {
 	default:
 		ct.begin(Readmit{Host: h.ID, Boot: h.Boot, N: h.Cut.N, Devices: h.Cut.Names(), Dead: h.ConfirmedOff()})
 	}
+}
+
+// cutMayFollowBoot reports whether an off command may take effect after a host that is confirmed off has booted
+// again. That would undo the on command which the host runs at boot.
+func (ct *cutter) cutMayFollowBoot(h *ledger.Host, p *cutProgress) bool {
+	onAtBoot := slices.ContainsFunc(ct.cfg.Hosts[h.ID].Storage, func(d StorageDevice) bool { return d.OnAtBoot })
+	return onAtBoot && p.offPendingUntil.After(ct.fencing.offSince[h.ID])
 }
 
 func (ct *cutter) cutInFlight(h *ledger.Host) bool {
@@ -158,7 +172,7 @@ func (ct *cutter) readmitDone(s *ledger.State, act Readmit, d Done) {
 	switch {
 	case h.Cut == nil || h.Cut.N != act.N:
 	case d.Err == nil:
-		*r = readmission{verified: d.Begun}
+		*r = readmission{verified: d.Begun, awaitsHost: act.Dead && ct.cutMayFollowBoot(h, p)}
 		if h.Cut.Problem != "" {
 			ct.propose(ledger.NoteCut{Host: h.ID, N: act.N})
 		}

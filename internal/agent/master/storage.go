@@ -40,7 +40,9 @@ func (c *writesCache) of(vm *ledger.VM) libvirt.Writes {
 // storageDevices describes the fencing.storage of a host for the recovery machine.
 func (rn *Reconciler) storageDevices(id haven.HostID) (all []recovery.StorageDevice) {
 	for _, dev := range rn.d.Power.Storage(id) {
-		all = append(all, recovery.StorageDevice{Name: dev.Name, Target: dev.Target(), Covers: dev.Covers(), Timeout: dev.SessionLimit()})
+		all = append(all, recovery.StorageDevice{
+			Name: dev.Name, Target: dev.Target(), Covers: dev.Covers(), Timeout: dev.SessionLimit(), OnAtBoot: dev.OnAtBoot,
+		})
 	}
 	return all
 }

@@ -240,6 +240,22 @@ func TestStorageCut(t *testing.T) {
 			c.Until("the late cut", time.Minute, func() bool { return h.Machine.IsCutOff(sim.Pool) })
 			readmitted(c, h, 20*time.Second)
 		}},
+		{"a cut that may land after the next boot is lifted when the host is back", nil, func(c *sim.Cluster) {
+			h := notMaster(c, 2)
+			c.BreakCuts(sim.CutLate)
+			h.PowerOff(true)
+			c.Until("a cut", time.Minute, func() bool { return c.Count(sim.CutSent) > 0 })
+			c.ConfirmDead(h)
+			c.BreakCuts("")
+			c.Sleep(time.Minute)
+			if h.Machine.IsCutOff(sim.Pool) {
+				c.Broken("it would boot without the pool")
+			}
+			h.PowerOn()
+			c.Until("its own on command", time.Minute, func() bool { return !h.Machine.IsCutOff(sim.LUN) })
+			h.SetAccess(sim.LUN, false)
+			readmitted(c, h, time.Minute)
+		}},
 		{"a late on does not undo the next cut", nil, func(c *sim.Cluster) {
 			h := notMaster(c, 2)
 			c.BreakCuts(sim.CutForgets)
