@@ -3,10 +3,8 @@ package ipmi_test
 import (
 	"encoding/binary"
 	"math/rand/v2"
-	"net/netip"
 	"testing"
 
-	"github.com/bougou/go-ipmi/pkg/client"
 	"github.com/bougou/go-ipmi/pkg/protocol"
 	"github.com/bougou/go-ipmi/pkg/types"
 
@@ -72,38 +70,5 @@ func TestForgedReplies(t *testing.T) {
 		for range 5 {
 			wantPower(t, d, haven.PowerOn)
 		}
-	}
-}
-
-// The reason why the driver has a session of its own: the library's client
-// takes an unauthenticated datagram for an answer. If this test fails after
-// an upgrade, the library has learnt to check, and session.go can shrink.
-func TestLibraryClientBelievesForgedReplies(t *testing.T) {
-	b := startBMC(t, nil)
-	addr := netip.MustParseAddrPort(b.Addr())
-	c, err := client.NewClient(addr.Addr().String(), int(addr.Port()), "haven", secret)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.WithCipherSuiteID(types.CipherSuiteID17).WithMaxPrivilegeLevel(types.PrivilegeLevelOperator)
-	if err := c.Connect(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = c.Close(t.Context()) }()
-	b.SetFaults(func(f *ipmitest.Faults) {
-		f.Rewrite = func(p []byte) [][]byte {
-			var out [][]byte
-			for _, msg := range statusOff(1, 2, 3, 4, 5, 6, 7, 8) {
-				out = append(out, protocol.BuildRMCPPlusPacket(0, 0, 0, 1, msg))
-			}
-			return append(out, p)
-		}
-	})
-	res, err := c.GetChassisStatus(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if res.PowerIsOn {
-		t.Error("the library's client told the forged answer from the true one")
 	}
 }

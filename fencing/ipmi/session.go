@@ -87,9 +87,9 @@ func (c credentials) privilege() types.PrivilegeLevel {
 }
 
 // session is one RMCP+ session on its own socket, used by one goroutine at a time.
-// It uses go-ipmi's codecs and key derivation, but not its client, which does not
-// authenticate replies: one forged datagram could report a running host as off, or
-// cause a panic in one of the library's goroutines. See TestForgedReplies.
+// It uses go-ipmi's codecs and key derivation, but not its client, which does not check the
+// session sequence numbers of replies: one replayed datagram could report a running host
+// as off. See docs/dev/decisions/0003-own-ipmi-session.md.
 type session struct {
 	conn    net.Conn
 	timeout time.Duration // of one exchange
