@@ -34,6 +34,8 @@ type vmLocator struct {
 	ranOn map[haven.VMID]haven.HostID
 	// departedAt is when the heartbeats of a VM's silent owner last listed it as leaving.
 	departedAt map[haven.VMID]time.Time
+	// sentOnEpoch is the epoch in which the target of one of Haven's migrations was seen migrating the VM further.
+	sentOnEpoch map[haven.VMID]haven.Epoch
 }
 
 func newVMLocator(sc *stepContext, inventories *inventoryCache) *vmLocator {
@@ -48,6 +50,7 @@ func newVMLocator(sc *stepContext, inventories *inventoryCache) *vmLocator {
 		staleEpoch:        map[haven.VMID]haven.Epoch{},
 		ranOn:             map[haven.VMID]haven.HostID{},
 		departedAt:        map[haven.VMID]time.Time{},
+		sentOnEpoch:       map[haven.VMID]haven.Epoch{},
 	}
 }
 
@@ -60,6 +63,7 @@ func (vl *vmLocator) pruneLocation(id haven.VMID) {
 	delete(vl.visitEnded, id)
 	delete(vl.staleEpoch, id)
 	delete(vl.ranOn, id)
+	delete(vl.sentOnEpoch, id)
 }
 
 // otherRunningHost returns a host other than the owner that reports the VM as running.
@@ -183,6 +187,7 @@ func (vl *vmLocator) trackStay(vm *ledger.VM, migrating bool) {
 	case !migrating:
 		delete(vl.likelyTarget, vm.ID)
 		delete(vl.visitEnded, vm.ID)
+		delete(vl.sentOnEpoch, vm.ID) // The target had only the definition that an earlier migration left.
 	case at == "" || vl.reportedInventory(at).Has(vm.ID) != haven.No:
 		delete(vl.visitEnded, vm.ID)
 	case vl.visitEnded[vm.ID].IsZero():
@@ -277,14 +282,21 @@ func (vl *vmLocator) giveUpOutside(vm *ledger.VM, why string) {
 }
 
 // giveUpIfOutside gives up a VM whose host died while somebody was migrating it by hand, if no host of
-// the cluster was the target. It may have arrived outside the cluster (P1).
+// the cluster was the target. It may have arrived outside the cluster (P1). So may one that was sent on.
 func (vl *vmLocator) giveUpIfOutside(s *ledger.State, vm *ledger.VM) bool {
 	died := vm.Freed.By == ledger.FreedByProof || vm.Freed.By == ledger.FreedByReboot
 	operatorRetried := vm.AttemptsResetEpoch >= vm.Epoch
-	if !died || !vm.Migrating || operatorRetried || vl.reachedCluster(s, vm) {
+	var why string
+	switch {
+	case !died, operatorRetried:
+		return false
+	case vl.sentOnByTarget(vm):
+		why = whySentOn(vm)
+	case vm.Migrating && !vl.reachedCluster(s, vm):
+		why = whyMayRunOutside(vm, fmt.Sprintf("it was being migrated away from %s when that host failed, and was seen on no other host of the cluster", vm.Owner))
+	default:
 		return false
 	}
-	why := whyMayRunOutside(vm, fmt.Sprintf("it was being migrated away from %s when that host failed, and was seen on no other host of the cluster", vm.Owner))
 	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: why, At: vl.now, Restored: true})
 	return true
 }

@@ -62,7 +62,7 @@ func (f migrationFacts) classify() migrationOutcome {
 		return outcomeStaleCopy
 	case f.from.runs() && f.to.runs():
 		return outcomeRunsTwice
-	case f.to.runs() && f.from.has == haven.No, f.endedOnTarget():
+	case f.to.runs() && f.from.has == haven.No, f.to.migratesAway() && f.from.has == haven.No, f.endedOnTarget():
 		return outcomeMoved
 	case f.sourceWaits() && f.thirdHost.listed:
 		return outcomeCopyOnThirdHost
@@ -153,6 +153,11 @@ func (e migrationEnd) runs() bool {
 		return e.info.Standing() != haven.StandingMoving
 	}
 	return e.info.State == haven.VMRunning
+}
+
+// migratesAway reports whether the VM is there, and is being migrated to another host.
+func (e migrationEnd) migratesAway() bool {
+	return e.has == haven.Yes && e.info.State == haven.VMMigrating
 }
 
 // hasPausedCopy reports whether the target has a migrated copy that it does not run. A VM that a disk

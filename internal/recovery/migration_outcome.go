@@ -20,7 +20,7 @@ func (mg *migrator) checkTarget(s *ledger.State, vm *ledger.VM) bool {
 	since := later(mg.inventories.phaseSince(vm.ID), mg.progressOf(vm).finishDoneAt)
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, since)
 	switch {
-	case to.runs() && (!to.hasPausedCopy() || mg.progressOf(vm).ran):
+	case to.runs() && (!to.hasPausedCopy() || mg.progressOf(vm).ran), to.migratesAway():
 		mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, At: mg.now})
 		mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, DedupKey: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s arrived on %s before its host failed", vm.Name, mig.To)})
 		mg.wake(time.Millisecond)
@@ -175,7 +175,7 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 		mg.moveFailed(vm, ended)
 	case outcomeLost:
 		ended.Result, ended.Detail = ledger.MoveLost, cmp.Or(seen.detail, "it is on neither host")
-		mg.lostInTransit(s, vm, ended, facts.from.info, facts.reachedCluster)
+		mg.lostInTransit(s, vm, ended, facts)
 	case outcomeSourceInDoubt:
 		hold("its migration has ended, and left it on %s: %s; it may have run on %s since. Destroy it and start it again, or resume it if you know that it did not",
 			mig.From, facts.from, mig.To)
@@ -199,8 +199,8 @@ func (mg *migrator) recordMove(vm *ledger.VM, facts migrationFacts) {
 
 // lostInTransit handles a VM that neither end of its migration has: one end died with it, or its
 // guest shut down. The source may no longer have its definition.
-func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.EndMigration, info haven.VMInfo, reachedCluster bool) {
-	mig := vm.OpenMigration()
+func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.EndMigration, facts migrationFacts) {
+	mig, info := vm.OpenMigration(), facts.from.info
 	if hung := cmp.Or(mg.in.Hosts[mig.From].HungStore, mg.in.Hosts[mig.To].HungStore); hung != "" {
 		mg.holdVM(vm, pendingWriteHold(hung))
 		return
@@ -209,7 +209,11 @@ func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.En
 	if !s.IsLiveBoot(mig.From, mig.FromBoot) {
 		return // The VM went down with its host, and is recovered with the other VMs of that host.
 	}
-	if info.Standing() == haven.StandingMoved && !reachedCluster { // Somebody migrated it elsewhere by hand first.
+	if facts.leftSource() && mg.locations.sentOnByTarget(vm) {
+		mg.locations.giveUpOutside(vm, whySentOn(vm))
+		return
+	}
+	if info.Standing() == haven.StandingMoved && !facts.reachedCluster { // Somebody migrated it elsewhere by hand first.
 		mg.locations.giveUpOutside(vm, whyMayRunOutside(vm, fmt.Sprintf("it was migrated away from %s, and was seen on no host of the cluster since", vm.Owner)))
 		return
 	}
@@ -230,4 +234,13 @@ func (mg *migrator) lostWithSource(s *ledger.State, vm *ledger.VM) {
 	mig := vm.OpenMigration()
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, mg.inventories.phaseSince(vm.ID))
 	mg.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: mg.now, Detail: "its host failed; it is not protected, so it is not restarted"})
+}
+
+// endIfAbandoned ends the migration of a VM that was given up because it may run outside the cluster, once an
+// operator has ended its protection.
+func (mg *migrator) endIfAbandoned(s *ledger.State, vm *ledger.VM) {
+	abandoned := vm.OpenMigration() != nil && vm.MayRunUnseen() && s.NeverOrdered(vm)
+	if abandoned && !mg.checkTarget(s, vm) {
+		mg.lostWithSource(s, vm)
+	}
 }

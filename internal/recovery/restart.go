@@ -273,6 +273,7 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	if !rs.due(s, vm, turn) {
 		rs.inventories.stopWaiting(vm.ID)
 		rs.locations.followManualStart(s, vm)
+		rs.migrations.endIfAbandoned(s, vm)
 		return presence{}, false
 	}
 	answers := rs.inventories.presenceOfFreed(s, vm)
