@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -170,7 +171,11 @@ func (d cutDriver) Set(ctx context.Context, action haven.FenceAction, permit fen
 		c.check.violate("P2", "%s ran the on command of %s for %s, which registers its own key", d.l.h.ID, d.dir, d.h.ID)
 	}
 	what := map[bool]What{false: CutSent, true: ReadmitSent}[on]
-	if err := d.l.send(Event{What: what, Host: d.h.ID, By: d.l.h.ID, Boot: d.h.Boot(), Text: fmt.Sprintf("%s for %s", action, d.dir)}); err != nil {
+	sent := Event{
+		What: what, Host: d.h.ID, By: d.l.h.ID, Boot: d.h.Boot(), Relayed: ctx.Value(http.ServerContextKey) != nil,
+		Text: fmt.Sprintf("%s for %s", action, d.dir),
+	}
+	if err := d.l.send(sent); err != nil {
 		return err
 	}
 	if sender := d.l.h; !on && d.atBoot && sender.Machine.IsCutOff(d.dir) {
@@ -222,7 +227,7 @@ func cutOnRecord(store *ledger.Store, target haven.HostID) (inForce, staleCopies
 func (k *checker) cutSent(e Event) {
 	by := k.decider(e.By, func(m authority) bool {
 		inForce, _ := cutOnRecord(m.ledger, e.Host)
-		return inForce
+		return e.Relayed && inForce
 	})
 	switch inForce, staleCopies := cutOnRecord(by.ledger, e.Host); {
 	case !inForce:

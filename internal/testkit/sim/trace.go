@@ -54,6 +54,7 @@ type Event struct {
 	Index   uint64         // for Commit: the log index
 	Command ledger.Command // for Commit
 	Refused error          // for Commit: why the ledger rejected the command
+	Relayed bool           // for CutSent: the acting host was serving another agent's request
 	Text    string
 }
 
