@@ -210,6 +210,8 @@ func CutHold(h *ledger.Host) haven.Hold {
 		hold.Since = c.At
 		for _, d := range c.Devices {
 			switch {
+			case c.Readmitting && h.ConfirmedOff():
+				parts = append(parts, "its access through "+d.Name+" is restored by the time that it is back")
 			case c.Readmitting:
 				parts = append(parts, "its access through "+d.Name+" is being restored")
 			case d.Verified:
