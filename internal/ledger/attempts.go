@@ -223,7 +223,7 @@ func (vm *VM) MayRunUnseen() bool { return vm.GaveUp != nil && vm.GaveUp.Restore
 // MayRunOutsideCluster says whether a VM waits for an operator because it may run outside the
 // cluster.
 func (vm *VM) MayRunOutsideCluster() bool {
-	return vm.MayRunUnseen() && vm.Phase == PhaseFreed && vm.OpenMigration() == nil
+	return vm.MayRunUnseen() && vm.Phase == PhaseFreed
 }
 
 // CanProtectAgain says whether the confirmation of the host that runs a VM is enough to protect it again

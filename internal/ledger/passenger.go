@@ -34,8 +34,11 @@ func (vm *VM) RunsOrStarts() bool { return vm.Phase != PhaseFreed && vm.Desired 
 // of a migration has it. It is not needed for an unprotected VM whose host died during a migration by
 // hand.
 func (vm *VM) MigrationUnresolved() bool {
-	if vm.Unprotected && vm.Phase == PhaseFreed {
-		return vm.OpenMigration() != nil
+	switch {
+	case vm.OpenMigration() != nil:
+		return true
+	case vm.Unprotected && vm.Phase == PhaseFreed:
+		return false
 	}
 	return vm.InAnyMigration() && !vm.MayRunOutsideCluster()
 }

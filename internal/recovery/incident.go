@@ -251,7 +251,7 @@ func (ih *incidentHandler) advanceProved(s *ledger.State, in *ledger.Incident) {
 			running++
 		case vm.Incident != in.ID || vm.Desired != ledger.DesiredRunning: // It belongs to another incident, or should not run.
 		case vm.Phase == ledger.PhaseFreed && s.PolicyOf(vm).Priority == haven.PriorityOff: // Its policy forbids a restart.
-		case vm.Migrating && vm.MayRunOutsideCluster(): // It may run outside the cluster. The VM's own hold reports that, and may last long.
+		case vm.InAnyMigration() && vm.MayRunOutsideCluster(): // It may run outside the cluster. The VM's own hold reports that, and may last long.
 		case vm.Phase == ledger.PhaseFreed:
 			if waiting++; vm.Hold.Reason == haven.HoldLocked {
 				locked++

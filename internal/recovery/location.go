@@ -201,7 +201,7 @@ func (vl *vmLocator) trackStay(vm *ledger.VM, migrating bool) {
 // by this master or in the last heartbeat of a host that died. A VM is visible on its target for as
 // long as its memory takes to copy, so one that was never seen has left the cluster.
 func (vl *vmLocator) reachedCluster(s *ledger.State, vm *ledger.VM) bool {
-	if vl.likelyTarget[vm.ID] != "" {
+	if at := vl.likelyTarget[vm.ID]; at != "" && at != vm.Owner { // It may date from the VM's arrival on its owner.
 		return true
 	}
 	// A master that has just been elected did not see where the VM was before.

@@ -16,15 +16,18 @@ func (vl *vmLocator) trackSentOn(vm *ledger.VM, host haven.HostID, info haven.VM
 	case mig == nil || mig.To != host:
 	case info.State == haven.VMMigrating, info.Standing() == haven.StandingMoved:
 		vl.sentOnEpoch[vm.ID] = vm.Epoch
-	case info.State.Present() && info.State != haven.VMUnknown: // It has stayed, or is only arriving now.
+	case info.State != "" && info.State != haven.VMUnknown: // It has stayed, has ended there, or is only arriving now.
 		delete(vl.sentOnEpoch, vm.ID)
 	}
 }
 
-// sentOnByTarget reports whether a VM was sent on, and was not seen on a host of the cluster since.
+// sentOnByTarget reports whether a VM was sent on, and was not seen on another host of the cluster since.
 func (vl *vmLocator) sentOnByTarget(vm *ledger.VM) bool {
-	epoch, sent := vl.sentOnEpoch[vm.ID]
-	return sent && epoch == vm.Epoch && vm.Migration != nil && vl.likelyTarget[vm.ID] == ""
+	if epoch, sent := vl.sentOnEpoch[vm.ID]; !sent || epoch != vm.Epoch || vm.Migration == nil {
+		return false
+	}
+	seenOn := vl.likelyTarget[vm.ID]
+	return seenOn == "" || seenOn == vm.Migration.To
 }
 
 func whySentOn(vm *ledger.VM) string {

@@ -19,6 +19,7 @@ func (mg *migrator) checkTarget(s *ledger.State, vm *ledger.VM) bool {
 	}
 	since := later(mg.inventories.phaseSince(vm.ID), mg.progressOf(vm).finishDoneAt)
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, since)
+	mg.locations.trackSentOn(vm, mig.To, to.info) // The answer may be newer than the target's last report.
 	switch {
 	case to.runs() && (!to.hasPausedCopy() || mg.progressOf(vm).ran), to.migratesAway():
 		mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, At: mg.now})

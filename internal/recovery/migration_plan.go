@@ -85,6 +85,9 @@ func (mg *migrator) beginAll(s *ledger.State) {
 	var all []pendingMove
 	for _, id := range mg.vmIDs {
 		vm := s.VMs[id]
+		if vm.OpenMigration() != nil && vm.MayRunOutsideCluster() {
+			continue // Its migration stays open until an operator acts, but transfers nothing.
+		}
 		if mig := vm.OpenMigration(); mig != nil {
 			inFlight[mig.From]++
 			inFlight[mig.To]++
