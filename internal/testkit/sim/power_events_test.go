@@ -247,7 +247,8 @@ func TestHostThatHasBootedSinceAPowerCutGetsNoSecondTimeToBoot(t *testing.T) {
 		d.cycleMains(d.Hosts()...)
 		d.Recovered(3*time.Minute, 1, 2, 3)
 		d.Sleep(2 * time.Minute)
-		h := d.allBut(d.Master())[0]
+		d.at = d.Master() // The operator must not work on the host that hangs.
+		h := d.allBut(d.at)[0]
 		d.expect("haven maintenance on "+string(h.ID), cli.ExitOK)
 		h.Freeze(true)
 		d.Sleep(30 * time.Second)
