@@ -33,6 +33,30 @@ func TestAnyThreeOfFiveElectAMasterAfterAnOutage(t *testing.T) {
 	}})
 }
 
+// A cluster shutdown puts every host into maintenance. That must not shorten the time for which two failed
+// hosts keep their votes, because they may be among the first to return.
+func TestClusterShutdownTakesNoVotes(t *testing.T) {
+	race.Skip(t)
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		first, _ := fiveVoters(c)
+		for _, h := range first {
+			h.PowerOff(true)
+		}
+		c.Sleep(10 * time.Second)
+		if err := c.Operate(client.PathShutdown, client.Act{Reason: "battery low"}); err != nil {
+			c.Broken("shutdown: %v", err)
+		}
+		c.Until("all hosts to power off", 15*time.Minute, func() bool {
+			return !slices.ContainsFunc(c.Hosts(), func(h *sim.Host) bool { return h.Boot() != "" })
+		})
+		for _, h := range c.Hosts()[:3] {
+			h.PowerOn()
+		}
+		c.Until("a master among three of five hosts", time.Minute, func() bool { return c.Master() != nil })
+	}})
+}
+
 // A host that was away when it lost its vote still has the old voters in its log. It reaches a majority of
 // those, but not of the present ones.
 func TestFormerVoterNamesTheVotersThatAreNeeded(t *testing.T) {

@@ -37,15 +37,18 @@ func (nd *Node) places() map[haven.HostID]election.Place {
 	return all
 }
 
-// plannedOff reports whether a host has announced a shutdown, or is in maintenance.
-func (nd *Node) plannedOff(id haven.HostID) (planned bool) {
+// plannedOff reports whether a host has announced a shutdown, or is in maintenance. A cluster shutdown does
+// not count. It is an outage of the whole site, after which any majority of the hosts may be the first to return.
+func (nd *Node) plannedOff(id haven.HostID) bool {
+	var planned, clusterShutdown bool
 	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		clusterShutdown = s.Shutdown.Active()
 		if h := s.Hosts[id]; h != nil {
 			shutDown := h.ShutdownProof != nil && h.ShutdownProof.Boot == h.Boot
 			planned = shutDown || h.Maintenance != nil
 		}
 	})
-	return planned || nd.Gossip.Member(id).Leave == haven.LeaveShutdown
+	return !clusterShutdown && (planned || nd.Gossip.Member(id).Leave == haven.LeaveShutdown)
 }
 
 // raftServers returns the Raft servers of the configured hosts, according to gossip.
