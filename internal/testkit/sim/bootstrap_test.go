@@ -83,3 +83,25 @@ func TestWipedLogsCreateNoSecondLedger(t *testing.T) {
 		run(t, sim.Scenario{Seed: 1, VMs: 3, NoHeartbeats: noStore, PoolApart: true, Script: script})
 	}
 }
+
+// P7: the witness has the only copy of the ledger, and is away. It writes no heartbeats, so the stores do
+// not show that copy.
+func TestAbsentWitnessPreventsASecondLedger(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, Hosts: 2, Witnesses: 1, VMs: 2, Script: func(c *sim.Cluster) {
+		c.Until("three voters", 2*time.Minute, func() bool { return len(c.Voters()) == 3 })
+		c.Sleep(5 * time.Second)
+		for _, h := range c.Hosts() {
+			h.KillAgent()
+		}
+		for _, h := range c.Hosts()[:2] {
+			h.LoseLog()
+			h.StartAgent()
+		}
+		c.Sleep(time.Minute)
+		if m := c.Master(); m != nil {
+			c.Broken("%s is the master of an empty ledger", m.ID)
+		}
+		c.RecoverQuorum(c.At(3))
+	}})
+}

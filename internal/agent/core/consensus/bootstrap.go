@@ -3,13 +3,11 @@ package consensus
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/storagebeat"
 )
 
 // RunBootstrap takes part in bootstrapping the cluster until a ledger exists.
@@ -28,22 +26,21 @@ func (nd *Node) mustRememberMaster() bool {
 //
 // All hosts must agree if the settings are in the ledger. Such a cluster began with one host and grew by
 // joins, so most of its hosts may have no copy of the ledger. They could otherwise create a second cluster
-// while the voters are unreachable. All hosts must also agree if a ledger is known to have existed, unless
-// this host can read every store, where the heartbeats would show a surviving ledger.
+// while the voters are unreachable. All hosts must also agree if a ledger is known to have existed, because
+// an absent host may still have it. The heartbeats cannot rule that out: a witness writes none, and a store
+// may have been recreated.
 func (nd *Node) bootstrapHosts() (hosts []haven.HostID, expect int) {
 	hosts, cfg := nd.d.Hosts.All(), nd.d.Config.Current()
-	// Every non-voter calls this once a second, and NewestGeneration copies the member list, so it comes last.
-	if cfg.Managed() || (!nd.readsAllStores() && nd.NewestGeneration() > 0) {
+	if cfg.Managed() || nd.ledgerExisted() {
 		return hosts, len(hosts)
 	}
 	return hosts, cfg.BootstrapExpect
 }
 
-// readsAllStores reports whether this host has stores, and can read each.
-func (nd *Node) readsAllStores() bool {
-	snaps, done := nd.d.BorrowSnapshots()
-	defer done()
-	return len(snaps) > 0 && !slices.ContainsFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Health.Readable != haven.Yes })
+// ledgerExisted reports whether this host remembers a master's term, or has heard of one.
+func (nd *Node) ledgerExisted() bool {
+	// Every non-voter calls this once a second, and NewestGeneration copies the member list, so it comes last.
+	return nd.d.Executor.Highest().Generation > 0 || nd.NewestGeneration() > 0
 }
 
 // LiveHosts returns this host and the others that gossip considers alive.
