@@ -180,6 +180,9 @@ const (
 	// ArrivalLevel is the level from which the ledger records a VM's disks on a host that is not yet its owner.
 	ArrivalLevel = 7
 
+	// givenUpMigrationLevel is the level from which the migration of a VM that may run outside the cluster can end.
+	givenUpMigrationLevel = 7
+
 	// LeaseLevel is the level from which hosts declare storage leases. From this level on, every agent knows the
 	// setting fencing.lease.
 	LeaseLevel = 7

@@ -220,7 +220,7 @@ func (c EndMigration) apply(s *State, _ Position) error {
 		return reject("migration %d of VM %s is over: %s", c.N, c.VM, vm.Migration.Result)
 	case c.Result != MoveFailed && c.Result != MoveCancelled && c.Result != MoveLost:
 		return reject("%q is not how a migration ends with this command", c.Result)
-	case vm.Phase != PhaseOwned && !s.NeverOrdered(vm):
+	case vm.Phase != PhaseOwned && !s.ExpectsNoOrder(vm):
 		return reject("VM %s is %s: its migration ends with who gets it", c.VM, vm.Phase)
 	}
 	if err := s.checkAbsentFromTarget(vm, c.Absent); err != nil {
@@ -230,6 +230,12 @@ func (c EndMigration) apply(s *State, _ Position) error {
 	s.endRebalanceMove(vm, "", c.Detail, c.At)
 	vm.endMove(c.Result, c.Detail, c.At)
 	return nil
+}
+
+// ExpectsNoOrder reports whether a freed VM is unprotected, or waits for an operator because it may run outside
+// the cluster. No start order will end its migration, so the target's confirmation may.
+func (s *State) ExpectsNoOrder(vm *VM) bool {
+	return s.NeverOrdered(vm) || (s.Level >= givenUpMigrationLevel && vm.MayRunOutsideCluster())
 }
 
 // checkAbsentFromTarget checks that the target of an open migration has confirmed in its inventory that it does

@@ -77,6 +77,27 @@ func TestMigrations(t *testing.T) {
 	}
 }
 
+// The source of a migration has died, and the target does not have the VM.
+func TestMigrationOfAVMThatMayRunOutsideEnds(t *testing.T) {
+	sourceDied := func(level int) []Command {
+		return with(withSourceAt(level), moving("a", "a1", "b", "b1", 1),
+			opened("i1", "a", "a1"), note("i1", haven.StepConfirmed), proved("i1", "a", "a1"))
+	}
+	givenUp := GiveUpVM{VM: vm1, Epoch: 1, Why: "it may run outside", At: stamp, Restored: true}
+	lost := EndMigration{VM: vm1, N: 1, Result: MoveLost, Absent: []Absence{not("b", "b1")}, At: stamp}
+
+	tryOne(t, with(sourceDied(givenUpMigrationLevel), givenUp), lost, "", func(s *State) string {
+		if vm := s.VMs[vm1]; vm.OpenMigration() != nil || !vm.MayRunOutsideCluster() {
+			return "the migration is still open, or the VM no longer waits for an operator"
+		}
+		return ""
+	})
+	tryOne(t, sourceDied(givenUpMigrationLevel), lost, "ends with who gets it", nil)
+	tryOne(t, with(sourceDied(givenUpMigrationLevel-1), givenUp), lost, "ends with who gets it", nil)
+	lost.Absent = nil
+	tryOne(t, with(sourceDied(givenUpMigrationLevel), givenUp), lost, "has not said itself", nil)
+}
+
 // What a migration was for decides what follows: attempts are counted for each
 // errand, and a VM that made room for planned work knows where it came from.
 func TestErrands(t *testing.T) {

@@ -281,8 +281,8 @@ func (vl *vmLocator) giveUpOutside(vm *ledger.VM, why string) {
 	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: why, At: vl.now, Restored: true})
 }
 
-// giveUpIfOutside gives up a VM whose host died while somebody was migrating it by hand, if no host of
-// the cluster was the target. It may have arrived outside the cluster (P1). So may one that was sent on.
+// giveUpIfOutside gives up a VM whose host has died, if a migration by hand may have taken it out of the
+// cluster (P1). That migration began on the dead host, or on the target of one of Haven's own migrations.
 func (vl *vmLocator) giveUpIfOutside(s *ledger.State, vm *ledger.VM) bool {
 	died := vm.Freed.By == ledger.FreedByProof || vm.Freed.By == ledger.FreedByReboot
 	operatorRetried := vm.AttemptsResetEpoch >= vm.Epoch

@@ -234,13 +234,17 @@ func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.En
 func (mg *migrator) lostWithSource(s *ledger.State, vm *ledger.VM) {
 	mig := vm.OpenMigration()
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, mg.inventories.phaseSince(vm.ID))
-	mg.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: mg.now, Detail: "its host failed; it is not protected, so it is not restarted"})
+	detail := "its host failed; it is not protected, so it is not restarted"
+	if !s.NeverOrdered(vm) {
+		detail = "its host failed, and it may run outside the cluster"
+	}
+	mg.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: mg.now, Detail: detail})
 }
 
-// endIfAbandoned ends the migration of a VM that was given up because it may run outside the cluster, once an
-// operator has ended its protection.
+// endIfAbandoned ends the migration of a VM that was given up because it may run outside the cluster. An open
+// migration would hold up a roll, a rebalance and the removal of its target.
 func (mg *migrator) endIfAbandoned(s *ledger.State, vm *ledger.VM) {
-	abandoned := vm.OpenMigration() != nil && vm.MayRunUnseen() && s.NeverOrdered(vm)
+	abandoned := vm.OpenMigration() != nil && vm.MayRunUnseen() && s.ExpectsNoOrder(vm)
 	if abandoned && !mg.checkTarget(s, vm) {
 		mg.lostWithSource(s, vm)
 	}
