@@ -211,7 +211,7 @@ func CutHold(h *ledger.Host) haven.Hold {
 		for _, d := range c.Devices {
 			switch {
 			case c.Readmitting && h.ConfirmedOff():
-				parts = append(parts, "its access through "+d.Name+" is restored by the time that it is back")
+				parts = append(parts, "its access through "+d.Name+" will be restored when it boots, at the latest")
 			case c.Readmitting:
 				parts = append(parts, "its access through "+d.Name+" is being restored")
 			case d.Verified:

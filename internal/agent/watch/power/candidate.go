@@ -29,7 +29,8 @@ func (pw *Devices) CheckCuts(next *config.Config) (err error) {
 			}
 			for _, name := range cut.Names() {
 				if breaksCut(was, now, name) {
-					err = fmt.Errorf("%[1]s is cut off through device %[2]s, so only its login and timeouts can change; first run: haven fence readmit %[1]s", id, name)
+					err = fmt.Errorf("%[1]s is cut off through device %[2]s, so only the device's login and timeouts can change. "+
+						"Wait until Haven has readmitted %[1]s, or restore its access by hand and run: haven fence readmit %[1]s --force", id, name)
 				}
 			}
 		}
