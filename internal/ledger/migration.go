@@ -39,7 +39,7 @@ const (
 	MoveDone      MoveResult = "moved"
 	MoveFailed    MoveResult = "failed"    // the VM is where it was
 	MoveCancelled MoveResult = "cancelled" // likewise
-	MoveLost      MoveResult = "lost"      // the source or the target died, and the VM with it
+	MoveLost      MoveResult = "lost"      // neither host has the VM: it died with one of them, or may run outside the cluster
 	MoveWaits     MoveResult = "waits"     // not started, because no host can take the VM
 )
 

@@ -211,7 +211,7 @@ func CutHold(h *ledger.Host) haven.Hold {
 		for _, d := range c.Devices {
 			switch {
 			case c.Readmitting && h.ConfirmedOff():
-				parts = append(parts, "its access through "+d.Name+" will be restored when it boots, at the latest")
+				parts = append(parts, "its access through "+d.Name+" will be restored no later than its next boot")
 			case c.Readmitting:
 				parts = append(parts, "its access through "+d.Name+" is being restored")
 			case d.Verified:

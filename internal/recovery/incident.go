@@ -236,6 +236,11 @@ func (ih *incidentHandler) closeIfHealthy(h *ledger.Host, in *ledger.Incident) {
 	ih.notice(Notice{Kind: "incident-closed", Host: h.ID, Incident: in.ID, Text: plain.WithSubject(h.ID, outcome)})
 }
 
+// wasMigrating reports whether a VM is in a migration, or its last one ended with the VM on neither host.
+func wasMigrating(vm *ledger.VM) bool {
+	return vm.InAnyMigration() || (vm.Migration != nil && vm.Migration.Result == ledger.MoveLost)
+}
+
 // advanceProved follows the VMs of a proved incident until each runs again, and then closes it.
 func (ih *incidentHandler) advanceProved(s *ledger.State, in *ledger.Incident) {
 	if attempt, pending := in.PendingAttempt(); pending {
@@ -251,7 +256,7 @@ func (ih *incidentHandler) advanceProved(s *ledger.State, in *ledger.Incident) {
 			running++
 		case vm.Incident != in.ID || vm.Desired != ledger.DesiredRunning: // It belongs to another incident, or should not run.
 		case vm.Phase == ledger.PhaseFreed && s.PolicyOf(vm).Priority == haven.PriorityOff: // Its policy forbids a restart.
-		case vm.InAnyMigration() && vm.MayRunOutsideCluster(): // It may run outside the cluster. The VM's own hold reports that, and may last long.
+		case wasMigrating(vm) && vm.MayRunOutsideCluster(): // It may run outside the cluster. The VM's own hold reports that, and may last long.
 		case vm.Phase == ledger.PhaseFreed:
 			if waiting++; vm.Hold.Reason == haven.HoldLocked {
 				locked++

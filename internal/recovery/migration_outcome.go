@@ -236,7 +236,7 @@ func (mg *migrator) lostWithSource(s *ledger.State, vm *ledger.VM) {
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, mg.inventories.phaseSince(vm.ID))
 	detail := "its host failed; it is not protected, so it is not restarted"
 	if !s.NeverOrdered(vm) {
-		detail = "its host failed, and it may run outside the cluster"
+		detail = "its host failed, and the VM has left the target; it may run outside the cluster"
 	}
 	mg.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: mg.now, Detail: detail})
 }
