@@ -13,7 +13,7 @@ func (c *Config) keys() []field {
 	return []field{
 		requiredKey(clusterName("cluster", &c.Cluster, "Name of the cluster. Gossip messages and heartbeats carry it, so clusters that share a network or a store do not mix. Do not change it on a running cluster.")),
 		file("data_dir", &c.DataDir, "Directory for the agent's persistent state, on a local disk. A host that loses it must register again before it gets VMs."),
-		integer("bootstrap_expect", &c.BootstrapExpect, 1, maxHosts, "Number of hosts that must see each other before a new cluster is created. It must be more than half of the configured hosts, including witnesses; the default is the smallest such number. It has no effect once the cluster exists."),
+		integer("bootstrap_expect", &c.BootstrapExpect, 1, maxHosts, "Number of hosts that must see each other before a new cluster is created. It must be more than half of the configured hosts, including witnesses; the default is the smallest such number. It has no effect once the cluster exists, and a cluster that has lost its ledger needs all its hosts."),
 		texts("allowed_programs", &c.AllowedPrograms, maxAllowedPrograms, "Programs that the cluster's settings may make this host run as root. A path alone allows any arguments; a whole command line allows only that. A fence agent's option that runs a program or writes a file is listed as NAME=VALUE. Command lines that this file names in other keys are always allowed. See docs/reference/settings.md."),
 		addresses("peers", &c.Peers, maxPeers, "Addresses of other hosts, from which this host fetches the cluster's settings if its data directory has no copy."),
 		section("log", "The agent's log, written to standard error.", c.Log.keys()),

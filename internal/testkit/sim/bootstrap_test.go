@@ -105,3 +105,25 @@ func TestAbsentWitnessPreventsASecondLedger(t *testing.T) {
 		c.RecoverQuorum(c.At(3))
 	}})
 }
+
+// P7: the host that would create the cluster has lost its data directory, and only its peer remembers that a
+// ledger existed. The host that has the ledger is away.
+func TestProposerWithoutDataCreatesNoSecondLedger(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, VMs: 3, NoHeartbeats: true, Script: func(c *sim.Cluster) {
+		c.Until("three voters", 2*time.Minute, func() bool { return len(c.Voters()) == 3 })
+		c.Sleep(5 * time.Second)
+		for _, h := range c.Hosts() {
+			h.KillAgent()
+		}
+		c.At(1).LoseData()
+		c.At(2).LoseLog()
+		c.At(1).StartAgent()
+		c.At(2).StartAgent()
+		c.Sleep(3 * time.Minute)
+		if m := c.Master(); m != nil {
+			c.Broken("%s is the master of an empty ledger", m.ID)
+		}
+		c.RecoverQuorum(c.At(3))
+	}})
+}

@@ -34,7 +34,11 @@ func machineMutants() []mutant {
 		},
 		{
 			name: "a majority with wiped logs creates an empty ledger", promise: "P7", file: "internal/agent/core/consensus/bootstrap.go",
-			old: "nd.NewestGeneration() > 0", new: "false", tests: sim, only: "TestWipedLogsCreateNoSecondLedger",
+			old: "nd.d.Executor.Highest().Generation > 0 || nd.NewestGeneration() > 0", new: "false", tests: sim, only: "TestWipedLogsCreateNoSecondLedger",
+		},
+		{
+			name: "a host that remembers a ledger votes for an empty one", promise: "P7", file: "internal/agent/core/consensus/bootstrap.go",
+			old: "host != \"\" {", new: "false {", tests: sim, only: "TestProposerWithoutDataCreatesNoSecondLedger",
 		},
 	}
 }

@@ -75,7 +75,24 @@ func (nd *Node) ServePromise(ctx context.Context, from haven.HostID, q election.
 	if err := nd.d.CheckStoresSearched(); err != nil {
 		return election.PromiseReply{Reason: err.Error()}, nil
 	}
+	if host := nd.absentHostThatMayHaveLedger(); host != "" {
+		return election.PromiseReply{Ledger: true, Reason: fmt.Sprintf("it knew an earlier ledger, and host %s, which may still have it, is not up", host)}, nil
+	}
 	return nd.Election.Promises().Request(ctx, from, nd.d.Config.Current().HostIDs(), q)
+}
+
+// absentHostThatMayHaveLedger returns a host that is not up, if this host knows that a ledger existed. A proposer
+// that has lost its data directory does not know that, and would settle for a majority.
+func (nd *Node) absentHostThatMayHaveLedger() haven.HostID {
+	if nd.d.Config.Current().Managed() || !nd.ledgerExisted() {
+		return ""
+	}
+	for _, id := range nd.d.Hosts.All() {
+		if id != nd.d.Host && !nd.Gossip.Member(id).Trusted() {
+			return id
+		}
+	}
+	return ""
 }
 
 // ServeWithdrawn reports whether this host has withdrawn a bootstrap proposal.
