@@ -24,6 +24,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master/platform"
 	"github.com/haven-ha/haven/internal/agent/operator/bugreport"
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
+	"github.com/haven-ha/haven/internal/agent/operator/messenger"
 	"github.com/haven-ha/haven/internal/agent/operator/nfssetup"
 	"github.com/haven-ha/haven/internal/agent/operator/rolling"
 	"github.com/haven-ha/haven/internal/agent/watch/detect"
@@ -77,6 +78,8 @@ type Deps struct {
 	Departures inventory.DepartureStore
 	// LastAlive stores when this host last ran.
 	LastAlive report.StampStore
+	// Told has the places in which the agent saves what it told people without a master.
+	Told []messenger.ToldStore
 	// PendingActsFile keeps audit entries until there is a master; empty keeps them in memory.
 	PendingActsFile string
 	// SessionsFile keeps the dashboard's logins; empty keeps them in memory.

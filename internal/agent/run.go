@@ -48,6 +48,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("inventory", infallible(a.vmWatcher.Run))
 	part("notifications", infallible(func(ctx context.Context) { a.notices.Run(ctx, a.cfg) }))
 	part("messages", infallible(a.messenger.RunWithoutMaster))
+	part("sent messages", infallible(a.messenger.RunSave))
 	part("disk activity", infallible(a.detect.DiskProbe.RunReads))
 	part("data disk", infallible(a.datadisk.Run))
 	part("settings", infallible(a.settings.Run))

@@ -21,6 +21,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/agent/host/vms/revision"
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
+	"github.com/haven-ha/haven/internal/agent/operator/messenger"
 	"github.com/haven-ha/haven/internal/agent/operator/nfssetup"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/handover"
@@ -114,6 +115,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	if err = openDataDir(cfg.DataDir, &d, &closers); err != nil {
 		return d, nil, err
 	}
+	d.Told = toldFiles(cfg)
 	if err = OpenSettings(&d, cfg.DataDir, r.ConfigOptions...); err != nil {
 		return d, nil, err
 	}
@@ -218,6 +220,15 @@ func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 	d.RevokedFile = filepath.Join(dir, "revoked.json")
 	d.Recordings = flight.Dir(filepath.Join(dir, flightName))
 	return nil
+}
+
+// toldFiles returns the files for the messages that were sent without a master. The one beside the socket can be
+// written when the data disk is full, and the one in the data directory survives a reboot.
+func toldFiles(cfg *config.Config) (files []messenger.ToldStore) {
+	if cfg.API.Socket != "" {
+		files = append(files, messenger.ToldFile(filepath.Join(filepath.Dir(cfg.API.Socket), messenger.ToldFileName)))
+	}
+	return append(files, messenger.ToldFile(filepath.Join(cfg.DataDir, messenger.ToldFileName)))
 }
 
 // openHypervisor opens what only a hypervisor has.

@@ -61,6 +61,13 @@ func New(records []Record) *Conversation {
 	return c
 }
 
+// Told returns what people were last told about each subject, oldest first, as New takes it.
+func (c *Conversation) Told() []Record {
+	return slices.SortedFunc(maps.Values(c.told), func(a, b Record) int {
+		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Encode(), b.Encode()))
+	})
+}
+
 // Step returns the message that is due, if any.
 func (c *Conversation) Step(now time.Time, in Input) (Message, bool) {
 	r := c.read(now, in.Status)

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/agent/host/vms/transfer"
+	"github.com/haven-ha/haven/internal/agent/operator/messenger"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
@@ -274,6 +275,7 @@ type disk struct {
 	departed    haven.Departures
 	diskErrors  savedDiskErrors
 	stamp       lastalive.Stamp
+	told        messenger.Told
 }
 
 // room returns ENOSPC if the machine's disk is full.

@@ -207,3 +207,38 @@ func TestMessagesOfSiteEvents(t *testing.T) {
 		t.Run(name, func(t *testing.T) { withMessages(t, 5, nil, script) })
 	}
 }
+
+// No ledger records the message about a lost quorum. Its end is reported once, also if its sender has restarted.
+func TestEndOfLostQuorumIsReportedAfterARestart(t *testing.T) {
+	for name, tt := range map[string]struct{ fullDisk, reboots bool }{
+		"the agent restarts, and could not write to its disk": {fullDisk: true},
+		"the host reboots": {reboots: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMessages(t, 3, func(s *sim.Scenario) { s.VMs = 1 }, func(r reader) {
+				sender := r.At(3)
+				for _, h := range r.allBut(sender) {
+					h.KillAgent()
+				}
+				sender.FillDisk(tt.fullDisk)
+				r.Sleep(2 * time.Minute)
+				r.box.take()
+				sender.KillAgent()
+				sender.FillDisk(false)
+				if tt.reboots {
+					sender.PowerOff(false)
+					sender.PowerOn()
+					r.Until("its boot", 2*serverPOST, func() bool { return sender.Boot() != "" })
+				}
+				for _, h := range r.Hosts() {
+					h.StartAgent()
+				}
+				r.Sleep(4 * time.Minute)
+				r.reads(`^INFO .* Resolved: Quorum is lost .* has a master again`)
+				restartAgent(r.Cluster, sender)
+				r.Sleep(2 * time.Minute)
+				r.reads()
+			})
+		})
+	}
+}

@@ -38,6 +38,7 @@ func TestSiteSeeds(t *testing.T) {
 		271365165, // The only host that ran hung, so that nobody could power it off.
 		271620018, // A BMC's test timed out just after the network had returned, and its retest came 30 s later.
 		271660007, // P12: two hosts that were in their POST lost their votes during a cluster shutdown.
+		271700038, // The agent that had reported the lost quorum ended on a full disk, and nobody reported the end.
 		271215006, // Each "haven vm retry" began the delay of the message about the failed start again.
 	}
 	playSites(t, seedsAnd(3, failedBefore...), true, func(s site) {

@@ -105,11 +105,7 @@ func (t *term) report(now time.Time, toReport map[string][]ledger.Command) {
 		m.Event.VMName = t.d.Notices.VMName(m.Event.VM)
 		t.d.Notices.Notify(m.Event)
 	}
-	var told ledger.RecordSent
-	for _, r := range m.Records {
-		told.Alarms = append(told.Alarms, ledger.SentAlarm{ID: r.Encode(), At: r.At})
-	}
-	d := delivery{id: m.Event.ID, record: []ledger.Command{told}}
+	d := delivery{id: m.Event.ID, record: []ledger.Command{ledger.RecordSent{Alarms: encodeRecords(m.Records)}}}
 	for _, id := range m.Failures {
 		d.record = append(d.record, toReport[id]...)
 	}

@@ -23,12 +23,15 @@ type absence struct {
 	received     bool     // whether somebody may have received one
 	lastSentAt   time.Time
 	masterSince  time.Time
+	unsaved      string // the ID of the latest message, until the conversation is saved with it
 }
 
 // RunWithoutMaster reports this host's own status while it has no master, until ctx ends.
 func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
 	wait := newBootWait(time.Now())
 	var a *absence
+	// An earlier run's conversation is only ended, never continued: a master may have told people more since.
+	earlier := ms.loadAbsence()
 	master.Repeat(ctx, interval, func() time.Duration {
 		leader, found := ms.d.Consensus.Master()
 		speaks := !found && ms.d.Notices.HasBriefTarget() && ms.speaksForItsSide(wait.started)
@@ -39,7 +42,14 @@ func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
 		switch {
 		case found:
 			wait.hadMaster = true
+			if a == nil {
+				a, earlier = earlier, nil
+			}
 			if a != nil && ms.conclude(now, a, leader) {
+				if a.received {
+					ms.saveLater(nil)
+					earlier = nil
+				}
 				a = nil
 			}
 		case speaks:
@@ -54,6 +64,10 @@ func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
 			default:
 				ms.step(now, a, st)
 			}
+		}
+		if a != nil && a.unsaved != "" && !ms.d.Notices.Waiting(a.unsaved) {
+			ms.saveLater(a.conversation.Told())
+			a.unsaved = ""
 		}
 		return pauseFactor * time.Since(now)
 	})
@@ -84,6 +98,7 @@ func (ms *Messenger) step(now time.Time, a *absence, st client.Status) (sent boo
 	m.Event.ID += now.UTC().Format("/20060102T150405Z")
 	ms.d.Notices.Notify(m.Event)
 	a.sent, a.lastSentAt = append(a.sent[max(0, len(a.sent)-maxRemembered+1):], m.Event.ID), now
+	a.unsaved = m.Event.ID
 	return true
 }
 
@@ -101,7 +116,7 @@ func (ms *Messenger) conclude(now time.Time, a *absence, leader haven.HostID) (d
 		return true
 	}
 	over := client.Status{Sentence: fmt.Sprintf("%s has a master again, which is %s.", ms.d.Host, leader)}
-	// A cluster shutdown ends the wait, because only this agent remembers the conversation.
+	// A cluster shutdown ends the wait, because this host may then be off for long.
 	if now.Sub(a.masterSince) < masterSpeaksWithin && !ms.shutdownBeganAfter(a.lastSentAt) {
 		a.conversation.Watch(now, over)
 		return false

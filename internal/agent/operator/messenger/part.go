@@ -2,6 +2,7 @@
 package messenger
 
 import (
+	"log/slog"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -20,6 +21,8 @@ import (
 type Deps struct {
 	Config *config.Live
 	Host   haven.HostID
+	Log    *slog.Logger
+	Told   []ToldStore
 
 	Evidence *evidence.Store
 	Ledger   *ledger.Store
@@ -33,11 +36,12 @@ type Deps struct {
 
 // Messenger watches the status for changes.
 type Messenger struct {
-	d *Deps
+	d      *Deps
+	toSave chan Told
 }
 
 // New returns the part without starting it. It does no I/O.
-func New(d Deps) *Messenger { return &Messenger{d: &d} }
+func New(d Deps) *Messenger { return &Messenger{d: &d, toSave: make(chan Told, 1)} }
 
 const (
 	// interval is the longest pause between two readings of the status, unless a reading is slow.
@@ -48,12 +52,23 @@ const (
 
 // records returns what the ledger says that people were told, oldest first.
 func (ms *Messenger) records() (all []messages.Record) {
-	ms.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, a := range s.SentAlarms {
-			if r, ok := messages.Decode(a.ID, a.At); ok {
-				all = append(all, r)
-			}
-		}
-	})
+	ms.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { all = decodeRecords(s.SentAlarms) })
 	return all
+}
+
+// decodeRecords returns the records among the alarms, in the same order.
+func decodeRecords(alarms []ledger.SentAlarm) (records []messages.Record) {
+	for _, a := range alarms {
+		if r, ok := messages.Decode(a.ID, a.At); ok {
+			records = append(records, r)
+		}
+	}
+	return records
+}
+
+func encodeRecords(records []messages.Record) (alarms []ledger.SentAlarm) {
+	for _, r := range records {
+		alarms = append(alarms, ledger.SentAlarm{ID: r.Encode(), At: r.At})
+	}
+	return alarms
 }
