@@ -106,24 +106,26 @@ func TestAbsentWitnessPreventsASecondLedger(t *testing.T) {
 	}})
 }
 
-// P7: the host that would create the cluster has lost its data directory, and only its peer remembers that a
-// ledger existed. The host that has the ledger is away.
-func TestProposerWithoutDataCreatesNoSecondLedger(t *testing.T) {
+// P7: the host that has the ledger is away. Of the other two, one has lost its data directory, and only the other
+// remembers that a ledger existed. The first host is the one that would create the cluster.
+func TestOneHostsMemoryPreventsASecondLedger(t *testing.T) {
 	t.Parallel()
-	run(t, sim.Scenario{Seed: 1, VMs: 3, NoHeartbeats: true, Script: func(c *sim.Cluster) {
-		c.Until("three voters", 2*time.Minute, func() bool { return len(c.Voters()) == 3 })
-		c.Sleep(5 * time.Second)
-		for _, h := range c.Hosts() {
-			h.KillAgent()
-		}
-		c.At(1).LoseData()
-		c.At(2).LoseLog()
-		c.At(1).StartAgent()
-		c.At(2).StartAgent()
-		c.Sleep(3 * time.Minute)
-		if m := c.Master(); m != nil {
-			c.Broken("%s is the master of an empty ledger", m.ID)
-		}
-		c.RecoverQuorum(c.At(3))
-	}})
+	for _, hosts := range []struct{ forgets, remembers int }{{1, 2}, {2, 1}} {
+		run(t, sim.Scenario{Seed: 1, VMs: 3, NoHeartbeats: true, Script: func(c *sim.Cluster) {
+			c.Until("three voters", 2*time.Minute, func() bool { return len(c.Voters()) == 3 })
+			c.Sleep(5 * time.Second)
+			for _, h := range c.Hosts() {
+				h.KillAgent()
+			}
+			c.At(hosts.forgets).LoseData()
+			c.At(hosts.remembers).LoseLog()
+			c.At(1).StartAgent()
+			c.At(2).StartAgent()
+			c.Sleep(3 * time.Minute)
+			if m := c.Master(); m != nil {
+				c.Broken("%s is the master of an empty ledger", m.ID)
+			}
+			c.RecoverQuorum(c.At(3))
+		}})
+	}
 }

@@ -38,7 +38,7 @@ func machineMutants() []mutant {
 		},
 		{
 			name: "a host that remembers a ledger votes for an empty one", promise: "P7", file: "internal/agent/core/consensus/bootstrap.go",
-			old: "host != \"\" {", new: "false {", tests: sim, only: "TestProposerWithoutDataCreatesNoSecondLedger",
+			old: "host != \"\" {", new: "false {", tests: sim, only: "TestOneHostsMemoryPreventsASecondLedger",
 		},
 	}
 }

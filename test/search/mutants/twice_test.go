@@ -29,8 +29,8 @@ func twiceMutants() []mutant {
 			old: "w.migratedAway = saved", new: "_ = saved", tests: sim, only: "TestTakenOutsideBeforeOutage",
 		},
 		{
-			name: "a store that cannot be read shows that the ledger is gone", promise: "P7", file: "internal/agent/core/consensus/bootstrap.go",
-			old: "s.Health.Readable != haven.Yes", new: "false", tests: sim, only: "TestWipedLogsCreateNoSecondLedger",
+			name: "a proposer that remembers a ledger settles for a majority", promise: "P7", file: "internal/agent/core/consensus/bootstrap.go",
+			old: "cfg.Managed() || nd.ledgerExisted()", new: "cfg.Managed()", tests: sim, only: "TestOneHostsMemoryPreventsASecondLedger",
 		},
 		{
 			name: "a BMC stays trusted after an off between two answers of its host", promise: "P2", file: "fencing/trust.go",
