@@ -78,8 +78,8 @@ type Deps struct {
 	Departures inventory.DepartureStore
 	// LastAlive stores when this host last ran.
 	LastAlive report.StampStore
-	// Told has the places in which the agent saves what it told people without a master.
-	Told []messenger.ToldStore
+	// SentMessages has the places in which the agent saves the messages that it sent without a master.
+	SentMessages []messenger.SentStore
 	// PendingActsFile keeps audit entries until there is a master; empty keeps them in memory.
 	PendingActsFile string
 	// SessionsFile keeps the dashboard's logins; empty keeps them in memory.

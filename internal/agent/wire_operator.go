@@ -80,7 +80,8 @@ func (a *Agent) newTelemetry() *telemetry.Metrics {
 
 func (a *Agent) newMessenger() *messenger.Messenger {
 	return messenger.New(messenger.Deps{
-		Config: a.cfg, Host: a.d.Host, Log: a.log, Told: a.d.Told, Evidence: a.ev, Ledger: a.ledger, Peers: a.peers,
+		Config: a.cfg, Host: a.d.Host, State: a.d.State, Log: a.log, SentMessages: a.d.SentMessages,
+		Evidence: a.ev, Ledger: a.ledger, Peers: a.peers,
 		Consensus: a.consensus, Notices: a.notices, Planner: a.planner, Views: a.views,
 	})
 }

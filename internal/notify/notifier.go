@@ -153,6 +153,15 @@ func (n *Notifier) Waiting(id string) bool {
 	})
 }
 
+// Received reports whether some target of brief messages has received an event.
+func (n *Notifier) Received(id string) bool {
+	return slices.ContainsFunc(*n.targets.Load(), func(t *target) bool {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		return t.Brief && t.queue.Received(id)
+	})
+}
+
 // Withdraw removes an event that is no longer true from all queues. It reports whether some target may have received it.
 func (n *Notifier) Withdraw(id string) (received bool) {
 	for _, t := range *n.targets.Load() {

@@ -358,10 +358,13 @@ func (q *Queue) Withdraw(id string) (received bool) {
 	if w := q.find(id); w != nil {
 		q.remove(w)
 	}
-	if m := q.history[id]; m != nil && !m.sent.IsZero() {
-		return true
-	}
-	return slices.ContainsFunc(q.inFlight, func(w *entry) bool { return w.ID == id })
+	return q.Received(id) || slices.ContainsFunc(q.inFlight, func(w *entry) bool { return w.ID == id })
+}
+
+// Received reports whether the target has received an event.
+func (q *Queue) Received(id string) bool {
+	m := q.history[id]
+	return m != nil && !m.sent.IsZero()
 }
 
 // Len returns the number of queued events.

@@ -115,7 +115,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	if err = openDataDir(cfg.DataDir, &d, &closers); err != nil {
 		return d, nil, err
 	}
-	d.Told = toldFiles(cfg)
+	d.SentMessages = sentFiles(cfg)
 	if err = OpenSettings(&d, cfg.DataDir, r.ConfigOptions...); err != nil {
 		return d, nil, err
 	}
@@ -222,13 +222,13 @@ func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 	return nil
 }
 
-// toldFiles returns the files for the messages that were sent without a master. The one beside the socket can be
+// sentFiles returns the files for the messages that were sent without a master. The one beside the socket can be
 // written when the data disk is full, and the one in the data directory survives a reboot.
-func toldFiles(cfg *config.Config) (files []messenger.ToldStore) {
+func sentFiles(cfg *config.Config) (files []messenger.SentStore) {
 	if cfg.API.Socket != "" {
-		files = append(files, messenger.ToldFile(filepath.Join(filepath.Dir(cfg.API.Socket), messenger.ToldFileName)))
+		files = append(files, messenger.SentFile(filepath.Join(filepath.Dir(cfg.API.Socket), messenger.SentFileName)))
 	}
-	return append(files, messenger.ToldFile(filepath.Join(cfg.DataDir, messenger.ToldFileName)))
+	return append(files, messenger.SentFile(filepath.Join(cfg.DataDir, messenger.SentFileName)))
 }
 
 // openHypervisor opens what only a hypervisor has.

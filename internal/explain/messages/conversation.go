@@ -61,8 +61,8 @@ func New(records []Record) *Conversation {
 	return c
 }
 
-// Told returns what people were last told about each subject, oldest first, as New takes it.
-func (c *Conversation) Told() []Record {
+// Records returns the latest record of each subject, oldest first, as New takes them.
+func (c *Conversation) Records() []Record {
 	return slices.SortedFunc(maps.Values(c.told), func(a, b Record) int {
 		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Encode(), b.Encode()))
 	})

@@ -275,7 +275,7 @@ type disk struct {
 	departed    haven.Departures
 	diskErrors  savedDiskErrors
 	stamp       lastalive.Stamp
-	told        messenger.Told
+	sent        messenger.SentMessages
 }
 
 // room returns ENOSPC if the machine's disk is full.

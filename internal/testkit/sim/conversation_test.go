@@ -210,8 +210,9 @@ func TestMessagesOfSiteEvents(t *testing.T) {
 
 // No ledger records the message about a lost quorum. Its end is reported once, also if its sender has restarted.
 func TestEndOfLostQuorumIsReportedAfterARestart(t *testing.T) {
-	for name, tt := range map[string]struct{ fullDisk, reboots bool }{
+	for name, tt := range map[string]struct{ fullDisk, reboots, chatDown bool }{
 		"the agent restarts, and could not write to its disk": {fullDisk: true},
+		"the agent restarts again while the end is queued":    {chatDown: true},
 		"the host reboots": {reboots: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -230,8 +231,14 @@ func TestEndOfLostQuorumIsReportedAfterARestart(t *testing.T) {
 					sender.PowerOn()
 					r.Until("its boot", 2*serverPOST, func() bool { return sender.Boot() != "" })
 				}
+				r.box.down.Store(tt.chatDown)
 				for _, h := range r.Hosts() {
 					h.StartAgent()
+				}
+				if tt.chatDown {
+					r.Sleep(2 * time.Minute)
+					restartAgent(r.Cluster, sender)
+					r.box.down.Store(false)
 				}
 				r.Sleep(4 * time.Minute)
 				r.reads(`^INFO .* Resolved: Quorum is lost .* has a master again`)

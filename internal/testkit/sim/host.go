@@ -65,7 +65,7 @@ type Host struct {
 	noRelease     atomic.Bool // see BreakLockRelease
 	uplink        guestUplink
 	records       atomic.Uint64 // read from stores
-	toldInBoot    atomic.Pointer[toldInBoot]
+	sentInBoot    atomic.Pointer[sentInBoot]
 
 	mu      sync.Mutex
 	boot    haven.BootID // empty without power
@@ -448,7 +448,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		},
 		Asked: func(entry []byte) func(consensus.Outcome) { return c.historyOf(h).asked(l, entry) },
 	}
-	d.Services, d.Told = services{l}, toldStores(l)
+	d.Services, d.SentMessages = services{l}, sentStores(l)
 	d.LastAlive = stamps{l}
 	d.Platform = c.cloud.opener(l)
 	d.Disks = vmDisks{c.pool, l}

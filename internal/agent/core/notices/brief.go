@@ -105,6 +105,12 @@ func (ns *Sender) Waiting(id string) bool {
 	return ok && n.Waiting(id)
 }
 
+// Received reports whether some target of brief messages has received an event.
+func (ns *Sender) Received(id string) bool {
+	n, ok := ns.d.Notifier.(interface{ Received(id string) bool })
+	return ok && n.Received(id)
+}
+
 // Withdraw removes an event that is no longer true from the queues. It reports whether somebody may have received it.
 func (ns *Sender) Withdraw(id string) (received bool) {
 	n, ok := ns.d.Notifier.(interface{ Withdraw(id string) bool })

@@ -1,6 +1,7 @@
 package messenger
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -26,12 +27,20 @@ type absence struct {
 	unsaved      string // the ID of the latest message, until the conversation is saved with it
 }
 
+// absences are the conversations that this agent has to end.
+type absences struct {
+	current *absence
+	// earlier is the one that an earlier run of the agent left open. It is ended but never continued, because
+	// other hosts may have sent messages since.
+	earlier *absence
+	// ended has been concluded, but its last message may still be queued.
+	ended *absence
+}
+
 // RunWithoutMaster reports this host's own status while it has no master, until ctx ends.
 func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
 	wait := newBootWait(time.Now())
-	var a *absence
-	// An earlier run's conversation is only ended, never continued: a master may have told people more since.
-	earlier := ms.loadAbsence()
+	open := absences{earlier: ms.loadAbsence()}
 	master.Repeat(ctx, interval, func() time.Duration {
 		leader, found := ms.d.Consensus.Master()
 		speaks := !found && ms.d.Notices.HasBriefTarget() && ms.speaksForItsSide(wait.started)
@@ -42,21 +51,11 @@ func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
 		switch {
 		case found:
 			wait.hadMaster = true
-			if a == nil {
-				a, earlier = earlier, nil
-			}
-			if a != nil && ms.conclude(now, a, leader) {
-				if a.received {
-					ms.saveLater(nil)
-					earlier = nil
-				}
-				a = nil
+			if a := cmp.Or(open.current, open.earlier); a != nil && ms.conclude(now, a, leader) {
+				open.end(a)
 			}
 		case speaks:
-			if a == nil {
-				a = &absence{conversation: messages.New(nil)}
-			}
-			a.masterSince = time.Time{}
+			a := open.resume()
 			switch st := ms.d.Views.FullStatus(); {
 			case !st.Stale:
 			case wait.lasts(now):
@@ -65,12 +64,42 @@ func (ms *Messenger) RunWithoutMaster(ctx context.Context) {
 				ms.step(now, a, st)
 			}
 		}
-		if a != nil && a.unsaved != "" && !ms.d.Notices.Waiting(a.unsaved) {
-			ms.saveLater(a.conversation.Told())
-			a.unsaved = ""
-		}
+		ms.saveDelivered(&open)
 		return pauseFactor * time.Since(now)
 	})
+}
+
+// resume returns the conversation for a time without a master, and restarts every wait for a master's message.
+func (open *absences) resume() *absence {
+	if open.current == nil {
+		open.current = &absence{conversation: messages.New(nil)}
+	}
+	open.current.masterSince = time.Time{}
+	if open.earlier != nil {
+		open.earlier.masterSince = time.Time{}
+	}
+	return open.current
+}
+
+// end drops a concluded conversation. If people received any of it, it has replaced the earlier one.
+func (open *absences) end(a *absence) {
+	open.current = nil
+	if a.received {
+		open.earlier, open.ended = nil, a
+	}
+}
+
+// saveDelivered saves a conversation once somebody has received its latest message, and deletes it once its end
+// has been delivered or given up.
+func (ms *Messenger) saveDelivered(open *absences) {
+	if a := open.ended; a != nil && (ms.d.Notices.Received(a.unsaved) || !ms.d.Notices.Waiting(a.unsaved)) {
+		ms.saveLater(nil)
+		open.ended = nil
+	}
+	if a := open.current; a != nil && a.unsaved != "" && ms.d.Notices.Received(a.unsaved) {
+		ms.saveLater(a.conversation.Records())
+		a.unsaved, a.received, open.ended = "", true, nil
+	}
 }
 
 // speaksForItsSide reports whether this agent is the one that reports for the hosts that it reaches. Nobody does

@@ -19,10 +19,11 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Config *config.Live
-	Host   haven.HostID
-	Log    *slog.Logger
-	Told   []ToldStore
+	Config       *config.Live
+	Host         haven.HostID
+	State        haven.StateID
+	Log          *slog.Logger
+	SentMessages []SentStore
 
 	Evidence *evidence.Store
 	Ledger   *ledger.Store
@@ -37,11 +38,11 @@ type Deps struct {
 // Messenger watches the status for changes.
 type Messenger struct {
 	d      *Deps
-	toSave chan Told
+	toSave chan SentMessages
 }
 
 // New returns the part without starting it. It does no I/O.
-func New(d Deps) *Messenger { return &Messenger{d: &d, toSave: make(chan Told, 1)} }
+func New(d Deps) *Messenger { return &Messenger{d: &d, toSave: make(chan SentMessages, 1)} }
 
 const (
 	// interval is the longest pause between two readings of the status, unless a reading is slow.
