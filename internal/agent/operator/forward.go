@@ -72,6 +72,10 @@ func (ap *API) readViews(read func(*api.Call, *views.Views) (any, error)) func(c
 
 // noLedgerError returns the error for a read that neither a master nor a local copy can answer.
 func (au *Audit) noLedgerError() error {
+	return au.noLedgerErrorAdvising("For the next step, run 'haven status'")
+}
+
+func (au *Audit) noLedgerErrorAdvising(advice string) error {
 	why := ""
 	for _, p := range au.d.Planner.MasterProblems() {
 		why += ". " + p.Text()
@@ -79,7 +83,7 @@ func (au *Audit) noLedgerError() error {
 	if self := au.d.SelfCheck.ViewSelf(); why == "" && self.Reached < self.Hosts {
 		why = fmt.Sprintf(". It reaches %d of %d hosts: %s", self.Reached, self.Hosts, self.Why)
 	}
-	return fmt.Errorf("no master can be reached, and %s cannot answer without one%s. For the next step, run 'haven status': %w", au.d.Host, why, haven.ErrUnavailable)
+	return fmt.Errorf("no master can be reached, and %s cannot answer without one%s. %s: %w", au.d.Host, why, advice, haven.ErrUnavailable)
 }
 
 // Length limits of an operator's name and reason, which are stored in the ledger.

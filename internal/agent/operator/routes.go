@@ -79,9 +79,12 @@ func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
 	if err != nil && member {
 		return ap.d.Views.Status(), nil
 	}
+	if err != nil {
+		return nil, ap.audit.noLedgerErrorAdvising("Start havend on the other hosts, or ask one of them for the status")
+	}
 	forwarded, ok := answer.(json.RawMessage)
 	if !ok {
-		return answer, err
+		return answer, nil
 	}
 	var st client.Status
 	if err := json.Unmarshal(forwarded, &st); err != nil {

@@ -125,6 +125,9 @@ func TestOneHostsMemoryPreventsASecondLedger(t *testing.T) {
 			if m := c.Master(); m != nil {
 				c.Broken("%s is the master of an empty ledger", m.ID)
 			}
+			if _, err := c.Status(c.At(hosts.forgets)); err == nil || !strings.Contains(err.Error(), "Start havend on the other hosts") {
+				c.Broken("the status of a host that knows no cluster does not say what to do: %v", err)
+			}
 			c.RecoverQuorum(c.At(3))
 		}})
 	}
