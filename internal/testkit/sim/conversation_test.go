@@ -213,6 +213,7 @@ func TestEndOfLostQuorumIsReportedAfterARestart(t *testing.T) {
 	for name, tt := range map[string]struct{ fullDisk, reboots, chatDown bool }{
 		"the agent restarts, and could not write to its disk": {fullDisk: true},
 		"the agent restarts again while the end is queued":    {chatDown: true},
+		"the host reboots once its disk has room again":       {fullDisk: true, reboots: true},
 		"the host reboots": {reboots: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -226,6 +227,10 @@ func TestEndOfLostQuorumIsReportedAfterARestart(t *testing.T) {
 				r.box.take()
 				sender.KillAgent()
 				sender.FillDisk(false)
+				if tt.reboots && tt.fullDisk {
+					sender.StartAgent()
+					r.Sleep(5 * time.Second)
+				}
 				if tt.reboots {
 					sender.PowerOff(false)
 					sender.PowerOn()

@@ -2,6 +2,7 @@ package messenger
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -64,6 +65,7 @@ func (ms *Messenger) loadAbsence() *absence {
 	if len(records) == 0 {
 		return nil
 	}
+	ms.saveLater(records) // The earlier run may have been unable to write one of the copies.
 	return &absence{conversation: messages.New(records), received: true, lastSentAt: records[len(records)-1].At}
 }
 
@@ -76,19 +78,33 @@ func (ms *Messenger) saveLater(records []messages.Record) {
 	ms.toSave <- SentMessages{State: ms.d.State, SavedAt: time.Now(), Records: encodeRecords(records)}
 }
 
+// saveRetryEvery is how often a copy that could not be saved is tried again, as on a full disk.
+const saveRetryEvery = time.Second
+
 // RunSave saves the messages that were sent without a master, until ctx ends. It has a goroutine of its own, so
 // that a hung disk delays no message (P8).
 func (ms *Messenger) RunSave(ctx context.Context) {
+	var sent SentMessages
+	var outdated []SentStore
 	for {
+		var retry <-chan time.Time
+		if len(outdated) > 0 {
+			retry = time.After(saveRetryEvery)
+		}
+		firstTry := false
 		select {
 		case <-ctx.Done():
 			return
-		case sent := <-ms.toSave:
-			for _, store := range ms.d.SentMessages {
-				if err := store.Save(sent); err != nil {
-					ms.d.Log.Warn("cannot save a copy of the messages that were sent without a master", "error", err)
-				}
-			}
+		case sent = <-ms.toSave:
+			outdated, firstTry = slices.Clone(ms.d.SentMessages), true
+		case <-retry:
 		}
+		outdated = slices.DeleteFunc(outdated, func(store SentStore) bool {
+			err := store.Save(sent)
+			if err != nil && firstTry {
+				ms.d.Log.Warn("cannot save a copy of the messages that were sent without a master; trying again", "error", err)
+			}
+			return err == nil
+		})
 	}
 }

@@ -4,7 +4,10 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/haven-ha/haven/internal/ledger"
@@ -41,4 +44,35 @@ func TestTheNewestReadableCopyIsLoaded(t *testing.T) {
 			t.Errorf("%s: got %+v, want an open conversation: %t", name, a, tt.wantOpen)
 		}
 	}
+}
+
+// fullDisk is a SentStore that fails until it has room.
+type fullDisk struct {
+	hasRoom, saved atomic.Bool
+}
+
+func (d *fullDisk) Load() (SentMessages, error) { return SentMessages{}, nil }
+
+func (d *fullDisk) Save(SentMessages) error {
+	if !d.hasRoom.Load() {
+		return syscall.ENOSPC
+	}
+	d.saved.Store(true)
+	return nil
+}
+
+func TestACopyIsSavedOnceItsDiskHasRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := &fullDisk{}
+		ms := New(Deps{SentMessages: []SentStore{disk}, Log: slog.New(slog.DiscardHandler)})
+		go ms.RunSave(t.Context())
+		ms.saveLater(nil)
+		synctest.Wait()
+		disk.hasRoom.Store(true)
+		time.Sleep(saveRetryEvery)
+		synctest.Wait()
+		if !disk.saved.Load() {
+			t.Error("the save was not tried again")
+		}
+	})
 }
