@@ -2,6 +2,7 @@ package sim_test
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -42,6 +43,16 @@ func withMessages(t *testing.T, hosts int, change func(*sim.Scenario), script fu
 		box.take()
 		script(reader{d, box})
 	})
+}
+
+// firstMessage returns the oldest message that reads has not checked yet, or "".
+func (r reader) firstMessage() string {
+	r.box.mu.Lock()
+	defer r.box.mu.Unlock()
+	if len(r.box.events) == 0 {
+		return ""
+	}
+	return showMessage(r.box.events[0])
 }
 
 // reads checks that the messages since the last call match the patterns, one each.
@@ -148,7 +159,11 @@ func TestMessagesOfSiteEvents(t *testing.T) {
 				r.Sleep(time.Second)
 			}
 			r.Sleep(serverPOST + 3*time.Minute)
-			r.reads(`^CRITICAL`, `^INFO .* so Haven fenced it.* so Haven fenced it`, allIsWell)
+			severity := `^INFO`
+			if strings.Contains(r.firstMessage(), "does not respond") {
+				severity = `^(INFO|WARNING)` // That host was only suspected then, and the first report of a failure is a warning.
+			}
+			r.reads(`^CRITICAL`, severity+` .* so Haven fenced it.* so Haven fenced it`, allIsWell)
 		},
 		"the storage is away": func(r reader) {
 			r.AllStores(sim.StoreHangs)
