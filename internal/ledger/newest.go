@@ -4,4 +4,4 @@ package ledger
 
 // Newest is the newest level of the ledger that this program understands; see
 // RaiseLevel.
-const Newest = 7
+const Newest = 8
