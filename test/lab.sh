@@ -114,10 +114,12 @@ ceph) # Stores and the blocklist, on a one-node Ceph; then "cephlab", unless CEP
 	fi
 	;;
 cephlab) ceph_lab ;; # Agents with a store or VM disks in Ceph.
-scsi) # SCSI-3 reservations with the real fence agents, in a VM with the Linux SCSI target.
+scsi) # SCSI-3 reservations with the real fence agents, in a VM with the Linux SCSI target; then OCFS2 and GFS2.
 	.ci/install test/real/scsi/packages.txt
 	CGO_ENABLED=0 "$GO" test -tags scsi -c -o build/scsi.test ./test/real/scsi
 	test/real/scsi/run.sh "$GUEST" build/scsi.test -test.v
+	CGO_ENABLED=0 "$GO" test -tags scsi -c -o build/volumes.test ./test/real/volumes
+	test/real/volumes/run.sh build/volumes.test -test.v
 	;;
 openstack) # The Nova client and whole failovers, against a real OpenStack in a Debian 13 root.
 	.ci/install test/real/openstack/packages.txt

@@ -22,7 +22,7 @@ func (al *alerter) vmIntervention(s *ledger.State, vm *ledger.VM, silent haven.H
 	iv, ok := Intervention{}, false
 	switch {
 	case vm.Hold.Writer != "":
-		iv, ok = writerIntervention(vm.Hold), true
+		iv, ok = writerIntervention(vm.Hold, al.ambiguousHold(s, vm, vm.Hold)), true
 	case vm.Hold.Reason == haven.HoldRunsTwice:
 		iv, ok = Intervention{Host: vm.Owner, Why: "It runs on two hosts at once, which destroys its disks."}, true
 	case vm.Phase == ledger.PhaseFreed:

@@ -9,8 +9,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/plain/holds"
 	"github.com/haven-ha/haven/internal/sys/diskid"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 )
@@ -143,7 +141,7 @@ func (wt *writerTracker) alarm(s *ledger.State, c diskConflict) conflictAlarm {
 		return a
 	}
 	hold := wt.holdFor(s, c)
-	iv := writerIntervention(hold)
+	iv := writerIntervention(hold, c.ambiguous())
 	wt.notice(Notice{
 		Kind: "runs-twice", Alarm: true, VM: c.first.VM, Host: c.first.Host, DedupKey: string(c.second.VM),
 		Text: hold.Detail, Advice: iv.Advice.String(),
@@ -154,7 +152,7 @@ func (wt *writerTracker) alarm(s *ledger.State, c diskConflict) conflictAlarm {
 // reportUnrecorded adds a conflict to Output.Unrecorded if the ledger cannot record it as a hold on either VM, for
 // example because neither is protected.
 func (wt *writerTracker) reportUnrecorded(s *ledger.State, c diskConflict, since time.Time) {
-	iv := writerIntervention(wt.holdFor(s, c))
+	iv := writerIntervention(wt.holdFor(s, c), c.ambiguous())
 	iv.Reason, iv.Since = haven.HoldRunsTwice, since
 	for _, w := range []*diskid.Writer{c.first, c.second} {
 		if vm := s.VMs[w.VM]; vm != nil && !vm.Unprotected && s.Level >= ledger.WritersLevel {
@@ -232,16 +230,4 @@ func (wt *writerTracker) awaitsReport(s *ledger.State, vm *ledger.VM) bool {
 	}
 	wt.unlisted[vm.ID] = cmp.Or(wt.unlisted[vm.ID], wt.now)
 	return wt.now.Sub(wt.unlisted[vm.ID]) < relistWithin
-}
-
-// writerIntervention returns the advice for a hold that names a second writer.
-func writerIntervention(hold haven.Hold) Intervention {
-	iv := Intervention{Host: hold.WriterHost, Advice: holds.StopWriter().For(hold.WriterHost, plain.ShellQuote(string(hold.Writer)))}
-	if hold.Reason == haven.HoldDiskInUse {
-		iv.Down, iv.Why = true, "It is not started because "+hold.Detail+"."
-		iv.Advice.Text = fmt.Sprintf("It starts by itself once the other VM stops or detaches the disk. If that VM is the wrong one, run on %s", iv.Host)
-		return iv
-	}
-	iv.Why = "Data is at risk because " + hold.Detail + "."
-	return iv
 }

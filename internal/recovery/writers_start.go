@@ -131,7 +131,10 @@ func checkDisksFree(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error 
 	if hold.Reason == "" {
 		return m.writers.checkNoClones(s, vm)
 	}
-	return fmt.Errorf("%s; stop that VM first, or detach the disk from it. If it is the wrong one, run on %s: %s", hold.Detail, hold.WriterHost, writerIntervention(hold).Advice.Command)
+	if m.writers.ambiguousHold(s, vm, hold) {
+		return fmt.Errorf("%s. %s", hold.Detail, writerIntervention(hold, true).Advice)
+	}
+	return fmt.Errorf("%s; stop that VM first, or detach the disk from it. If it is the wrong one, run on %s: %s", hold.Detail, hold.WriterHost, writerIntervention(hold, false).Advice.Command)
 }
 
 // lacksWrites reports whether a VM's owner reports writable disks and the ledger has none, as after

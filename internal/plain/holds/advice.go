@@ -108,6 +108,15 @@ func StopWriter() Advice {
 	return Advice{"Stop the wrong VM now. Then undefine it, keeping the disk, and check the file systems. To stop the second one, run on {host}", destroyCopy}
 }
 
+// CompareDisks is for a second VM on {host} that may only seem to write to a disk.
+func CompareDisks() Advice {
+	return Advice{
+		"These may be two different files, because their storage identifies them only by an inode number. " +
+			"Compare the disks of both VMs before you stop either. To list those of the second one, run on {host}",
+		"virsh domblklist {vm}",
+	}
+}
+
 // ChangeAddress is the way to give a host another first address.
 func ChangeAddress(address string) Advice {
 	return Advice{"To change its address to " + address + ", run on a host whose agent works", "haven host set-address {host} " + address}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
@@ -42,6 +43,15 @@ func Same(a, b string, oneHost bool) bool {
 		return (a == b && strings.HasPrefix(a, localFormat)) || fileid.SameOnHost(a, b)
 	}
 	return fileid.Same(a, b)
+}
+
+// SameDisk is [Same] for disks whose paths are known. The path stands in for the volume of an identity that has none.
+func SameDisk(a, b haven.WritableDisk, oneHost bool) bool {
+	volumeUnknown := fileid.LacksVolume(a.ID) || fileid.LacksVolume(b.ID)
+	if volumeUnknown && a.Name != b.Name {
+		return false
+	}
+	return Same(a.ID, b.ID, oneHost)
 }
 
 // shared reports whether a disk is on storage that several hosts can reach.

@@ -93,7 +93,7 @@ func (x *Index[S]) Has(source S, w *Writer) bool { return slices.Contains(x.sour
 // Conflicts returns the other VMs that write to w's disk, unless both declare it shareable.
 func (x *Index[S]) Conflicts(w *Writer) []*Writer {
 	return x.find(w, keys(w.Disk.ID), func(o *Writer) bool {
-		return Same(w.Disk.ID, o.Disk.ID, w.Host == o.Host) || (w.Host == o.Host && w.Disk == o.Disk)
+		return SameDisk(w.Disk, o.Disk, w.Host == o.Host) || (w.Host == o.Host && w.Disk == o.Disk)
 	})
 }
 

@@ -22,7 +22,7 @@ type file struct {
 	inode      string
 	birth      string
 	generation string // digest of the inode's generation number, on local and NFS mounts
-	handle     string // digest of the NFS file handle
+	handle     string // digest of the NFS file handle, or of the UUID of an OCFS2 or GFS2 volume
 }
 
 func (f file) String() string {
@@ -37,9 +37,10 @@ func parseFile(id string) (file, bool) {
 	return file{fs: p[1], inode: p[2], birth: p[3], generation: p[4], handle: p[5]}, true
 }
 
+func differ(a, b string) bool { return a != "" && b != "" && a != b }
+func agree(a, b string) bool  { return a != "" && a == b }
+
 func (f file) same(g file) bool {
-	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
-	agree := func(a, b string) bool { return a != "" && a == b }
 	switch {
 	case f.fs == local && g.fs == local, f.inode != g.inode, differ(f.birth, g.birth):
 		return false
@@ -51,6 +52,12 @@ func (f file) same(g file) bool {
 		return !differ(f.generation, g.generation) && (agree(f.birth, g.birth) || agree(f.generation, g.generation))
 	}
 	return !differ(f.generation, g.generation)
+}
+
+// confirms reports whether more than a small inode number says that two identities are of one file.
+func (f file) confirms(g file) bool {
+	randomInodes := f.fs == "fuse.glusterfs" && g.fs == f.fs // They are made from each file's UUID.
+	return randomInodes || agree(f.birth, g.birth) || agree(f.generation, g.generation) || agree(f.handle, g.handle)
 }
 
 func fileOf(path string, st *unix.Statx_t) (file, error) {
@@ -65,6 +72,10 @@ func fileOf(path string, st *unix.Statx_t) (file, error) {
 	if st.Mask&unix.STATX_BTIME != 0 && st.Btime.Sec > 0 {
 		// In microseconds, because SMB rounds.
 		f.birth = strconv.FormatInt(st.Btime.Sec*1e6+int64(st.Btime.Nsec)/1e3, 36)
+	}
+	if onVolume(f.fs) {
+		f.handle, err = volumeOf(f.fs, path, st)
+		return f, err
 	}
 	nfs := f.fs == "nfs" || f.fs == "nfs4"
 	if !nfs && f.fs != local {

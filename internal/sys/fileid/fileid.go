@@ -57,6 +57,14 @@ func Same(a, b string) bool {
 	return okA && okB && da.same(db)
 }
 
+// Ambiguous reports whether two identities are the [Same] only by an inode number, which files on two file systems
+// can have in common.
+func Ambiguous(a, b string) bool {
+	fa, okA := parseFile(a)
+	fb, okB := parseFile(b)
+	return okA && okB && fa.same(fb) && !fa.confirms(fb)
+}
+
 // Shared reports whether other hosts can have the same file or device: it is on a
 // network or cluster file system, or a block device with a worldwide identifier. Only
 // [Same] tells whether a given host has it. A file that this host exports by NFS is not

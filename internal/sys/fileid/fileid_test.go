@@ -56,6 +56,8 @@ func TestSameFile(t *testing.T) {
 		{"cloned hosts", "local:7:b:g:", "local:7:b:g:", false},
 		{"GlusterFS", "fuse.glusterfs:7:::", "fuse.glusterfs:7:::", true},
 		{"another file", "ocfs2:7:::", "ocfs2:8:::", false},
+		{"two OCFS2 volumes", "ocfs2:7:::a", "ocfs2:7:::b", false},
+		{"one identity lacks its volume", "ocfs2:7:::", "ocfs2:7:::a", true},
 		{"CephFS by kernel and by FUSE", "ceph:7:b::", "fuse.ceph-fuse:7:::", true},
 		{"another CephFS", "ceph:7:b::", "ceph:7:c::", false},
 	} {
