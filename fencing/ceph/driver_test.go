@@ -125,10 +125,12 @@ func TestForgottenStorageAddresses(t *testing.T) {
 }
 
 func TestNoKeyInErrors(t *testing.T) {
-	const key = "AQBvaBFZAAAAABAA9VHgwCg3rWn8fMaX8KL01A=="
-	for _, stderr := range []string{"cannot parse " + key, "Error EINVAL: type=key val=!" + key[3:], "line 3: Key = " + key[5:] + "\n"} {
-		if err := failure(stderr, errors.New("exit status 1")); strings.Contains(err.Error(), key[16:28]) {
-			t.Error(err)
+	const aes, aes256k = "AQBvaBFZAAAAABAA9VHgwCg3rWn8fMaX8KL01A==", "AgBvaBFZAAAAACAAAAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
+	for _, key := range []string{aes, aes256k} {
+		for _, stderr := range []string{"cannot parse " + key, "Error EINVAL: type=key val=!" + key[3:], "line 3: Key = " + key[5:] + "\n"} {
+			if err := failure(stderr, errors.New("exit status 1")); strings.Contains(err.Error(), key[16:28]) {
+				t.Error(err)
+			}
 		}
 	}
 }

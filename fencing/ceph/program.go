@@ -40,7 +40,7 @@ var (
 	// errorLine matches the program's own error messages, and not the library's log.
 	errorLine = regexp.MustCompile(`(?m)^(Error |\[errno |Invalid command|no valid command|timed out).*$`)
 	// keyText matches a cephx key or a part of one. Ceph quotes a line that it cannot parse.
-	keyText = regexp.MustCompile(`(?i:\b(key|val)\s*=\s*)\S+|AQ[A-Za-z0-9+/]{16,}=*`)
+	keyText = regexp.MustCompile(`(?i:\b(key|val)\s*=\s*)\S+|A[Qg][A-Za-z0-9+/]{16,}=*`)
 )
 
 // failure returns the error for a run, or nil if it succeeded.

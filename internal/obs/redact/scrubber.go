@@ -41,7 +41,8 @@ func shapes() []string {
 		`(B(?:earer|asic) )[\w+/=.~-]{8,}`, // an Authorization header
 		`(://[^\s/:@]*:)[^\s/@]+@`,         // a password in a URL
 		`(cookie name=[^>\n]*>)[^<\n]+`,    // a network disk's cookie in domain XML
-		`()AQ[A-Za-z0-9+/]{36}==`,          // a Ceph key
+		`()AQ[A-Za-z0-9+/]{36}==`,          // a Ceph key of the type aes
+		`()Ag[A-Za-z0-9+/]{57}=`,           // and of the type aes256k
 		`()H4sI[\w+/=-]+`,                  // gzip in base64, as the ledger stores definitions
 		`()1f8b08[0-9a-f]{60,}`,            // gzip in hexadecimal digits
 		// QEMU's errors quote arguments of -object secret, -fw_cfg and -smbios, which may hold a guest's secrets.

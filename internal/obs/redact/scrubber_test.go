@@ -16,6 +16,9 @@ func TestScrubberHandlesOverlapsAndKeepsOrdinaryText(t *testing.T) {
 		"-fw_cfg name=a,string=b c: bad name\nd":     "-fw_cfg name=a,string=[redacted]\nd",
 		"password=two words":                         "password=[redacted]",
 		`<graphics passwd='a b' port='1'/>`:          `<graphics passwd=[redacted] port='1'/>`,
+
+		"cannot parse AQBvaBFZAAAAABAA9VHgwCg3rWn8fMaX8KL01A==":                     "cannot parse [redacted]",
+		"cannot parse AgBvaBFZAAAAACAAAAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=": "cannot parse [redacted]",
 	} {
 		if got := s.Text(text); got != want {
 			t.Errorf("%q becomes %q, want %q", text, got, want)
