@@ -75,11 +75,14 @@ fencing:
       password_file: /etc/haven/bmc.password
 
   # Restart VMs on NFS 4.1 or 4.2 when a host and its BMC lose power together. It
-  # needs three machines. Read docs/reference/storage-lease.md first.
-  # lease: false
-  # The hosts' watchdogs, which cover that case on any storage. A host
-  # that loses every path is then RESET. Read docs/reference/watchdog.md first.
-  # watchdog: {device: "", timeout: 10s, silence: 10s, keep_open: false}   # auto, or a path
+  # needs three machines. See docs/reference/storage-lease.md.
+  lease: true
+  # The hosts' watchdogs cover that case on any storage, after 9 to 10 minutes. A host
+  # is RESET if it stalls for 30 s, or loses every path for 8 minutes. check_on_join
+  # leaves out hosts that are virtual machines. See docs/reference/watchdog.md.
+  watchdog: {device: auto, keep_open: true, timeout: 30s, silence: 450s, check_on_join: true}
+  # "haven status --check" fails if neither works, unless this is set to operator.
+  # pulled_plug: restart
   # Leave a crashed host on until it has written its dump. Read docs/reference/kdump.md first.
   # kdump: {enabled: false, wait: 1m, max: 15m, trust_network: false}
 
@@ -90,6 +93,7 @@ response:
 
 restart:
   protect: all                        # every persistent VM that runs
+  # start_guard: enforce              # refuse a start by hand that no master has allowed
   # max_starts_in_flight: 4           # per host
   # max_starts_total: 64              # in the whole cluster
   # memory_reserve_mib: 512           # per host, for the host itself

@@ -9,7 +9,7 @@ import (
 
 // Readiness says whether VMs would be restarted if a host failed now.
 type Readiness struct {
-	// State is the readiness for a host that hangs. If a total power loss would need an operator, that is only a warning.
+	// State is the readiness for any failure of one host, except for a pulled plug that the operator has accepted.
 	State ReadinessState `json:"state"`
 	// Summary is the answer in one sentence, with the most serious problem.
 	Summary string `json:"summary"`
@@ -20,6 +20,7 @@ type Readiness struct {
 }
 
 // ReadyOnlyForHangs reports whether the cluster is ready, but a total power loss of some host would need a person.
+// The operator has then accepted that, or an upgrade is under way.
 func (r Readiness) ReadyOnlyForHangs() bool {
 	return r.State == ReadinessReady && slices.ContainsFunc(r.Hosts, func(h HostReadiness) bool { return h.PowerLoss.Recovers == haven.No })
 }
@@ -78,11 +79,21 @@ type ProblemLevel string
 const (
 	LevelBlocking ProblemLevel = "blocking" // it prevents a recovery
 	LevelPending  ProblemLevel = "pending"  // a check has no result yet
-	LevelWarning  ProblemLevel = "warning"  // the VMs of a hung host are restarted all the same
+	LevelWarning  ProblemLevel = "warning"  // VMs are restarted all the same, or the operator has accepted it
 )
 
 // Cause is a stable code for a kind of problem. New ones may be added.
 type Cause string
+
+// NeverStopsRoll reports whether a cause is a lasting weakness of the site, which a roll or an upgrade does not make
+// worse. It fails the check, but a roll only lists it as a risk. During the upgrade to ledger level 8 it is a warning.
+func (c Cause) NeverStopsRoll() bool {
+	return slices.Contains([]Cause{
+		CausePowerLoss,
+		CauseStartGuard,
+		CausePlatformCapacity,
+	}, c)
+}
 
 // Causes that concern every host.
 const (

@@ -157,6 +157,8 @@ type Fencing struct {
 	Storage []string `json:",omitempty"`
 	// Lease turns on the storage lease.
 	Lease bool `json:",omitempty"`
+	// PulledPlug changes only the readiness check, and never a recovery.
+	PulledPlug PlugPolicy `json:",omitzero"`
 }
 
 // FenceReleaseMode selects whether a fenced host that has returned gets VMs again automatically, or only after

@@ -24,6 +24,7 @@ func (c *Config) hostKeys(n string) ([]field, func()) {
 		},
 		Response: HostResponse{Isolation: c.Response.Isolation.Action, StorageLost: c.Response.StorageLost.Action, Shutdown: c.Response.Shutdown.Action},
 	}
+	ownWatchdog := false
 	fields := []field{
 		requiredKey(address("address", &h.Address, "The host's address on the management network. When it changes, the host's agent restarts by itself.")),
 		addresses("other_addresses", &h.OtherAddresses, MaxOtherAddresses, "The host's addresses on other networks, such as the storage network, in order of preference. Agents use them while its first address does not answer. See docs/reference/network-paths.md."),
@@ -42,13 +43,16 @@ func (c *Config) hostKeys(n string) ([]field, func()) {
 			levels("levels", &h.Fencing.Levels, "Overrides fencing.levels."),
 			storageKey(&h.Fencing.Storage, "Overrides fencing.storage."),
 			poisonPill(&h.Fencing.PoisonPill, "Overrides fencing.poison_pill."),
-			section("watchdog", "Overrides for this host's watchdog. Keys that are not set come from fencing.watchdog.", h.Fencing.Watchdog.keys()),
+			section("watchdog", "Overrides for this host's watchdog. Keys that are not set come from fencing.watchdog.", h.Fencing.Watchdog.hostKeys(&ownWatchdog)),
 			deviceTable(h.Fencing.Devices, c.Fencing.Devices, "This host's fence devices. Keys that are not set come from the cluster's device of the same name."),
 		}),
 		section("response", "Overrides for this host. Keys that are not set come from the cluster's response section, not from the defaults shown here.", h.Response.keys()),
 	}
 	return fields, func() {
 		h.Fencing.Levels = lowerLevels(h.Fencing.Levels)
+		if ownWatchdog {
+			h.Fencing.Watchdog.CheckOnJoin = false
+		}
 		if h.Role == haven.RoleWitness {
 			h.Fencing = HostFencing{Action: haven.ActionNone, Release: ReleaseAuto}
 			h.Response = HostResponse{Isolation: IsolationLeave, StorageLost: StorageLostReport, Shutdown: ShutdownFreeze}

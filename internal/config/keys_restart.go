@@ -10,7 +10,7 @@ const (
 	GuardEnforce GuardMode = "enforce"
 )
 
-func (m GuardMode) unlessDefault() GuardMode {
+func (m GuardMode) unlessWarn() GuardMode {
 	if m == GuardWarn {
 		return ""
 	}
@@ -28,19 +28,19 @@ func (r *Restart) keys() []field {
 		integer("vcpu_ratio", &r.VCPURatio, 0, 256, "Maximum number of vCPUs per hardware thread of a host. A VM that would exceed it waits for another host. 0 means no limit."),
 		integer("host_failures", &r.HostFailures, 0, 4, "Number of simultaneous host failures to keep spare capacity for. The master checks this continuously and sends a notification if VMs would not fit; see also admission. 0 turns the check off."),
 		enum("admission", &r.Admission, []GuardMode{GuardWarn, GuardEnforce}, nil, "What happens to a start, by hand or with \"haven vm start\", that would leave too little room for host_failures. warn: it is reported. enforce: it is refused. Failovers and migrations are never refused. Starts by hand are checked only with start_guard."),
-		enum("start_guard", &r.StartGuard, []GuardMode{GuardOff, GuardWarn, GuardEnforce}, nil, "Whether libvirt asks Haven before it starts a VM. warn and enforce refuse a VM that runs elsewhere or whose disk is in use. If the agent or the master does not answer, warn reports the start of a protected VM, and enforce refuses it. \"haven init\" sets enforce. See docs/reference/start-guard.md."),
+		enum("start_guard", &r.StartGuard, []GuardMode{GuardOff, GuardWarn, GuardEnforce}, nil, "Whether libvirt asks Haven before it starts a VM. warn and enforce refuse a VM that runs elsewhere or whose disk is in use. If the agent or the master does not answer, warn reports the start of a protected VM, and enforce refuses it. See docs/reference/start-guard.md."),
 		boolean("wait_for_dark_hosts", &r.WaitForDarkHosts, "Whether every start waits for a host that shows no sign of life and is not confirmed off. false: only the VMs that this host may have wait. true also covers a VM that was started by hand on a host that Haven cannot see, but one host without power then blocks all restarts."),
 		boolean("release_nfs_locks", &r.ReleaseNFSLocks, "Whether Haven ends a dead host's locks on NFS 4.1 and 4.2 servers. This needs no set-up on the server. If false, its VMs wait for the server's lease, usually 90 s, or for a lock_release step. fencing.lease needs it. See docs/recipes/nfs.md."),
 		paths("shared_paths", &r.SharedPaths, maxSharedPaths, "Disks, or directories of disks, that you declare to hold the same data on every host. Before it starts a VM, Haven checks only that a block device there is not too short. List disks that appear only when a libvirt hook activates them, such as /dev/vg0 for shared LVM. A replica, as with DRBD, can be stale, and Haven cannot tell. A stale replica or a local directory in this list lets VMs start from outdated copies, and a live migration to a replica corrupts the disk."),
 	}
 }
 
-// fingerprinted leaves out the defaults of newer keys, so that older versions compute the same
-// fingerprint for the same file.
+// fingerprinted leaves out the values of newer keys that select what older versions did, so that those compute the
+// same fingerprint for the same behaviour.
 func (r *Restart) fingerprinted() any {
 	return struct {
 		*Restart
 		KeepNFSLocks          bool      `json:",omitempty"`
 		StartGuard, Admission GuardMode `json:",omitempty"`
-	}{r, !r.ReleaseNFSLocks, r.StartGuard.unlessDefault(), r.Admission.unlessDefault()}
+	}{r, !r.ReleaseNFSLocks, r.StartGuard.unlessWarn(), r.Admission.unlessWarn()}
 }

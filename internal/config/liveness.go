@@ -63,7 +63,7 @@ func keyClasses() []keyClass {
 		{class: classLive, keys: prefixedKeys("detection", `profile report_interval suspect_after silence rounds round_interval probe_timeout probe_count
 			off_readings off_reading_gap start_up_grace isolation_addresses mass_failure_share mass_failure_calm
 			flap_count flap_window flap_calm disk_idle disk_repeats`)},
-		{class: classLive, keys: prefixedKeys("fencing", "action release limit levels storage check_interval verify_timeout poison_pill lease devices watchdog kdump")},
+		{class: classLive, keys: prefixedKeys("fencing", "action release limit levels storage check_interval verify_timeout poison_pill lease pulled_plug devices watchdog kdump")},
 		{class: classLive, keys: prefixedKeys("restart", `protect max_starts_in_flight max_starts_total memory_reserve_mib memory_overhead_mib memory_percent
 			vcpu_ratio host_failures admission start_guard wait_for_dark_hosts release_nfs_locks shared_paths`)},
 		{class: classLive, keys: prefixedKeys("migration", "max_per_host max_total network bandwidth timeout failback failback_after_failure failback_delay failback_max rebalance")},

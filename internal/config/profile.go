@@ -38,6 +38,7 @@ func Default(p Profile) *Config {
 		Fencing: Fencing{
 			Action:        haven.ActionOff,
 			Release:       ReleaseAuto,
+			PulledPlug:    PlugRestart,
 			Limit:         Limit{Count: 3, Window: time.Hour, PerHost: HostLimit{Window: time.Hour}},
 			CheckInterval: time.Minute,
 			VerifyTimeout: time.Minute,
@@ -45,7 +46,7 @@ func Default(p Profile) *Config {
 			Watchdog:      defaultWatchdog(),
 			Kdump:         defaultKdump(),
 		},
-		Restart: Restart{Protect: "all", MaxStartsInFlight: 4, ReleaseNFSLocks: true, MaxStartsTotal: 64, MemoryReserveMiB: 512, MemoryOverheadMiB: 64, MemoryPercent: 100, HostFailures: 1, StartGuard: GuardWarn, Admission: GuardWarn},
+		Restart: Restart{Protect: "all", MaxStartsInFlight: 4, ReleaseNFSLocks: true, MaxStartsTotal: 64, MemoryReserveMiB: 512, MemoryOverheadMiB: 64, MemoryPercent: 100, HostFailures: 1, StartGuard: GuardEnforce, Admission: GuardWarn},
 
 		Migration: Migration{PerHost: 2, Total: 8, Timeout: time.Hour, FailbackDelay: defaultFailbackDelay, FailbackMax: defaultFailbackMax, Rebalance: RebalanceSuggest},
 

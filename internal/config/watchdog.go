@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"go.yaml.in/yaml/v4"
@@ -18,7 +19,8 @@ type Watchdog struct {
 	AllowSoftdog bool
 	// KeepOpen has systemd keep the device open while the agent is down.
 	KeepOpen bool `json:",omitempty"`
-	// CheckOnJoin turns the watchdog off for a joining host that is a VM or has no usable device.
+	// CheckOnJoin turns the watchdog off for a joining host that is a VM or has no usable device. An agent on a VM
+	// obeys it too, because the hosts of a file-based cluster never join. It is false for a host with its own Device.
 	CheckOnJoin bool `json:",omitempty"`
 }
 
@@ -32,9 +34,21 @@ func (w *Watchdog) keys() []field {
 		duration("timeout", &w.Timeout, 2*time.Second, time.Minute, "The device's timeout, in whole seconds. The agent feeds it at least four times per timeout."),
 		duration("silence", &w.Silence, 2*time.Second, 10*time.Minute, "How long the agent keeps feeding the device after its last acknowledged report or written heartbeat. The host is reset within silence + 3 × timeout, or silence + 2 × timeout with keep_open; Intel's chip counts the timeout twice. At least 2 × (raft.heartbeat_timeout + raft.election_timeout) + 4 × detection.report_interval, so that a change of master resets no host, and at least 3 × heartbeat.interval + 2 × heartbeat.io_timeout. With keep_open, the timeout less 2s counts towards both, and the minimum is 3 × heartbeat.interval."),
 		boolean("keep_open", &w.KeepOpen, "Rely on haven-watchdog.service to keep the device open, so that the agent's exit does not feed it. Recovery is then one timeout faster. A host on which that fails keeps the longer deadline and reports it."),
-		boolean("check_on_join", &w.CheckOnJoin, "Have 'haven join' switch the watchdog off for a host that is a virtual machine or has no usable device, unless that host was invited with a device setting of its own. 'haven init' sets it when you accept its proposal."),
+		boolean("check_on_join", &w.CheckOnJoin, "Have 'haven join' switch the watchdog off for a host that is a virtual machine or has no usable device, unless that host was invited with a device setting of its own. A virtual machine without such a setting then never arms its watchdog, also in a file-based cluster. 'haven init' sets it together with the watchdog that it proposes."),
 		boolean("allow_softdog", &w.AllowSoftdog, "Also accept the Linux software watchdog. It is unsafe: it does not reset a kernel that hangs completely, but the cluster assumes that it did."),
 	}
+}
+
+// hostKeys is like keys, for a host's overrides. ownDevice is set if they have a device.
+func (w *Watchdog) hostKeys(ownDevice *bool) []field {
+	keys := w.keys()
+	device := &keys[slices.IndexFunc(keys, func(f field) bool { return f.name == "device" })]
+	setDevice := device.set
+	device.set = func(d *decoder, path string, n *yaml.Node) {
+		*ownDevice = true
+		setDevice(d, path, n)
+	}
+	return keys
 }
 
 // watchdogDevice declares a key for a device path, "auto", or "" for none.
@@ -59,8 +73,15 @@ func watchdogDevice(key string, dst *string, doc string) field {
 // WatchdogIsOptional reports whether the watchdog may be turned off for a joining host; see CheckOnJoin.
 func (c *Config) WatchdogIsOptional(id haven.HostID) bool {
 	w := c.Hosts[id].Fencing.Watchdog
-	_, own := c.Settings()[HostKey(id, "fencing.watchdog.device")]
-	return w.Device != "" && w.CheckOnJoin && !own
+	return w.Device != "" && w.CheckOnJoin
+}
+
+// DeviceOn returns the device that a host is to use, given whether it is a virtual machine.
+func (w Watchdog) DeviceOn(virtual bool) string {
+	if virtual && w.CheckOnJoin {
+		return ""
+	}
+	return w.Device
 }
 
 // watchdogs checks that watchdogs can be relied on.

@@ -33,12 +33,13 @@ func (c Change) MayWeakenProtection() bool {
 func protectiveValues() map[string][]string {
 	return map[string][]string{
 		LeaseKey:                       {"true"},
+		PulledPlugKey:                  {"", "restart"},
 		"fencing.poison_pill":          {"true"},
 		"fencing.kdump.enabled":        {"true"},
 		"fencing.action":               {"", "off", "reboot"},
 		"restart.protect":              {"", "all"},
 		"restart.release_nfs_locks":    {"", "true"},
-		"restart.start_guard":          {"enforce"},
+		"restart.start_guard":          {"", "enforce"},
 		"restart.admission":            {"enforce"},
 		"response.isolation.action":    {"shutdown", "power-off"},
 		"response.storage_lost.action": {"restart-elsewhere"},

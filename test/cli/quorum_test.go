@@ -24,6 +24,7 @@ libvirt: {socket: DIR/no-libvirt}
 helper: {cert_file: DIR/SELF.pem, key_file: DIR/SELF.key, username: haven, password_file: DIR/password}
 fencing:
   levels: [[pdu]]
+  pulled_plug: operator
   devices:
     pdu: {driver: command, command: {program: DIR/outlet, arguments: ["{action}", "{host}"], exit_on: 10, exit_off: 11}}
 hosts:

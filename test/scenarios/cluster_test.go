@@ -101,6 +101,9 @@ type options struct {
 	level     string                    // of the log; empty is debug
 	own       func(lab.HostInfo) string // more keys of each host
 	twoStores bool
+	// guarded leaves restart.start_guard at its default, for a test that installs libvirt's hook. Otherwise it is
+	// warn, unless more sets it.
+	guarded bool
 	// lockLease is how long a dead host's image locks stay, as on NFS.
 	lockLease time.Duration
 	noLocks   bool // each host has its own locks, as on NFS with nolock
@@ -122,6 +125,17 @@ type options struct {
 	programs string
 	// env is the environment of a host's programs.
 	env func(lab.HostInfo) ([]string, error)
+}
+
+// withoutEnforcedGuard adds the setting for hosts without libvirt's hook to some sections, unless they decide that.
+func withoutEnforcedGuard(sections string) string {
+	switch {
+	case strings.Contains(sections, "start_guard:"):
+		return sections
+	case strings.Contains(sections, "restart: {"):
+		return strings.Replace(sections, "restart: {", "restart: {start_guard: warn, ", 1)
+	}
+	return sections + "\nrestart: {start_guard: warn}"
 }
 
 // newSite builds a lab with a cluster of Haven on it and waits until it is whole.
@@ -205,6 +219,9 @@ func (s *site) writeConfigs(infos []lab.HostInfo, o options, gossip string) erro
 	if o.moreFor != nil {
 		o.more += "\n" + o.moreFor(infos)
 	}
+	if !o.guarded {
+		o.more = withoutEnforcedGuard(o.more)
+	}
 	var y strings.Builder
 	fmt.Fprintf(&y, `
 cluster: lab
@@ -216,6 +233,7 @@ heartbeat: {stores: [%s]}
 detection: {%s}
 fencing:
   action: %s
+  pulled_plug: operator
   levels: %s
   devices: {%s}
 %s

@@ -55,7 +55,7 @@ func (s *site) reloadHooks() {
 
 func newGuardedSite(t *testing.T, restart string) *site {
 	t.Helper()
-	s := newSite(t, options{noLocks: true, more: restart, level: "info"})
+	s := newSite(t, options{noLocks: true, guarded: true, more: restart, level: "info"})
 	s.whole()
 	s.installHooks()
 	s.reloadHooks()

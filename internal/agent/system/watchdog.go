@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"strings"
 	"sync"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
 	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/feeding"
@@ -35,7 +37,7 @@ func (r Real) openWatchdog(boot haven.BootID) (*selffence.Watchdog, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find out when this process started: %w", err)
 	}
-	devices := &watchdogDevices{log: r.Log}
+	devices := &watchdogDevices{log: r.Log, virtual: diagnose.MountsOnly(os.DirFS("/")).IsVirtual()}
 	return &selffence.Watchdog{
 		Terms: devices.termsOf(host.Fencing.Watchdog, left), TermsOf: devices.termsOf, Open: devices.open,
 		Holder: &watchdogHolder{client: fdhold.WatchdogSocket},
@@ -62,7 +64,8 @@ func (r Real) prepareForWatchdog(ctx context.Context) error {
 
 // watchdogDevices chooses and opens devices as the latest settings say.
 type watchdogDevices struct {
-	log *slog.Logger
+	log     *slog.Logger
+	virtual bool // this host is a virtual machine
 
 	mu       sync.Mutex
 	finder   watchdog.Finder
@@ -71,6 +74,7 @@ type watchdogDevices struct {
 
 func (d *watchdogDevices) termsOf(w config.Watchdog, now watchdog.Record) *watchdog.Terms {
 	finder := watchdog.Finder{AllowSoft: w.AllowSoftdog}
+	w.Device = w.DeviceOn(d.virtual)
 	var noDevice error
 	if now.Armed = now.Armed && now.Device != watchdog.Auto; w.Device == watchdog.Auto {
 		w.Device, noDevice = chooseWatchdog(finder, now, d.log)

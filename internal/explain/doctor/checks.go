@@ -157,6 +157,10 @@ func checkAgreement(b *reportBuilder, s *Collected) {
 	if managed {
 		clear(parts) // The settings come from the ledger, so the files need not match.
 	}
+	upgrading := slices.ContainsFunc(s.Facts, func(f Facts) bool { return f.Version != s.Facts[0].Version })
+	if upgrading {
+		clear(parts) // Keys and defaults change between versions, so the same file can have two fingerprints.
+	}
 	for _, part := range slices.Sorted(maps.Keys(parts)) {
 		differs = reportMismatch(b, s, func(f *Facts) string { return f.Config.SectionFingerprints[part] },
 			"the section "+part+" of its configuration differs from that of the other hosts",
@@ -166,7 +170,7 @@ func checkAgreement(b *reportBuilder, s *Collected) {
 	differs = reportMismatch(b, s, func(f *Facts) string { return f.GossipKey }, "its gossip key differs from that of the other hosts",
 		"Hosts that do not have that key cannot read its gossip.",
 		"Compare 'haven keys show' on the hosts. This is expected during a key rotation.") || differs
-	if !differs && len(s.Facts) > 1 {
+	if !differs && !upgrading && len(s.Facts) > 1 {
 		b.ok("", "the hosts' configurations agree")
 	}
 }

@@ -29,6 +29,10 @@ type Facts struct {
 	Starting bool
 	// ShutDown is set while a cluster shutdown keeps the VMs down.
 	ShutDown bool
+	// Upgrading is set while the ledger is below PulledPlugLevel.
+	Upgrading bool
+	// PlugAccepted is set if fencing.pulled_plug is operator.
+	PlugAccepted bool
 	// SettingsInFiles is set if the settings are in each host's haven.yaml, where no command changes them.
 	SettingsInFiles bool
 	// Stores is how many heartbeat stores are configured.

@@ -90,6 +90,9 @@ func Assess(f Facts) client.Readiness {
 		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "no hypervisor is in service yet"})
 	}
 	for i, x := range all {
+		if f.Upgrading && x.cause.NeverStopsRoll() { // The operator waits for the check after each host.
+			all[i].level = client.LevelWarning
+		}
 		if f.SettingsInFiles && x.fixInFiles != "" {
 			all[i].fix = x.fixInFiles
 		}

@@ -103,6 +103,9 @@ func (f *Facts) notReady(accepted []string) string {
 		if p.Cause.AboutCeph() { // See onceCephAllows.
 			continue
 		}
+		if p.Cause.NeverStopsRoll() {
+			continue
+		}
 		if p.Level != client.LevelWarning && !slices.Contains(accepted, problemKey(p)) {
 			return "failover is not ready: " + p.Text()
 		}
@@ -110,13 +113,28 @@ func (f *Facts) notReady(accepted []string) string {
 	return ""
 }
 
+// toleratedRisks describes the problems of a host, or of the whole cluster, that fail the check and do not stop a roll.
+func (f *Facts) toleratedRisks(host haven.HostID) (risks []string) {
+	for _, p := range f.Problems {
+		concernsHost := len(p.Hosts) == 0 || slices.Contains(p.Hosts, host)
+		if concernsHost && p.Level == client.LevelBlocking && p.Cause.NeverStopsRoll() {
+			risks = append(risks, p.Detail)
+		}
+	}
+	return risks
+}
+
 // newFault returns a problem with a host's own services or devices that was not accepted when the roll began, or
 // "".
-func (f *Facts) newFault(host haven.HostID, accepted []string) string {
+func (f *Facts) newFault(s *ledger.State, host haven.HostID, accepted []string) string {
 	own := []client.Cause{
-		client.CauseNoStore, client.CauseStoreUnusable, client.CauseStorageUnusable, client.CauseHelperDown, client.CauseStartGuard,
+		client.CauseNoStore, client.CauseStoreUnusable, client.CauseStorageUnusable, client.CauseHelperDown,
 		client.CauseLibvirtDown, client.CauseDataDiskFull, client.CauseConfigDiffers, client.CauseFenceDevice, client.CauseNetworkDown,
 		client.CauseConfigBroken,
+	}
+	// During the upgrade that enforces the guard by default, an old fault of the hook only seems to be new.
+	if s.Level >= ledger.PulledPlugLevel {
+		own = append(own, client.CauseStartGuard)
 	}
 	for _, p := range f.Problems {
 		if slices.Contains(own, p.Cause) && slices.Contains(p.Hosts, host) && !slices.Contains(accepted, string(p.Cause)) {

@@ -102,7 +102,7 @@ func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (
 		}
 		plan.Moves = append(plan.Moves, v)
 	}
-	plan.Risks = migrationRisks(f, host, moves)
+	plan.Risks = append(migrationRisks(f, host, moves), f.toleratedRisks(host)...)
 	if a := f.Ceph[host]; a.State == cephhost.Recovering {
 		plan.Risks = append(plan.Risks, "the roll waits, because "+a.Why)
 	}

@@ -251,7 +251,7 @@ func (r roll) reboot() Decision {
 }
 
 func (r roll) ready() Decision {
-	why := cmp.Or(r.f.notWorking(r.h), r.f.Hosts[r.Host].Quarantine, r.f.newFault(r.Host, r.Accepted))
+	why := cmp.Or(r.f.notWorking(r.h), r.f.Hosts[r.Host].Quarantine, r.f.newFault(r.s, r.Host, r.Accepted))
 	for _, in := range r.s.OpenIncidents() {
 		if in.Host == r.Host {
 			why = cmp.Or(why, fmt.Sprintf("incident %s is still open", in.ID))

@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -236,5 +237,33 @@ func TestStartWaitBeginsWithTheFirstHostThatIsBack(t *testing.T) {
 		if got := StartsBy(s.State, now, time.Hour).Sub(now); got != want {
 			t.Errorf("back for %s: the VMs wait %s, want %s", back, got, want)
 		}
+	}
+}
+
+func TestLastingWeaknessStopsNoRoll(t *testing.T) {
+	for _, cause := range []client.Cause{client.CausePowerLoss, client.CauseStartGuard, client.CausePlatformCapacity} {
+		problems := []client.ReadinessProblem{{Cause: cause, Level: client.LevelBlocking, Hosts: []haven.HostID{"a"}, Detail: "a weakness"}}
+		for _, step := range []ledger.RollStep{ledger.RollPrepare, ledger.RollReady, ledger.RollReturn} {
+			s := rollingAt(t, step)
+			s.f.Problems = problems
+			if d := StepRoll(s.State, s.f); d.Command == nil || d.Waiting != "" {
+				t.Errorf("%s at %s: %+v", cause, step, d)
+			}
+		}
+		s := newSite(t)
+		s.f.Problems = problems
+		refused := Problems(s.State, s.f, ledger.RollSpec{Hosts: []haven.HostID{"a"}})
+		if plan, _ := PlanHost(s.State, s.f, "a", nil); len(refused) > 0 || !slices.Contains(plan.Risks, "a weakness") {
+			t.Errorf("%s: a new roll is refused for %q, and has the risks %q", cause, refused, plan.Risks)
+		}
+	}
+}
+
+func TestHookThatAPatchBrokeKeepsTheHostOutOfService(t *testing.T) {
+	s := rollingAt(t, ledger.RollReady)
+	s.Level = ledger.PulledPlugLevel
+	s.f.Problems = []client.ReadinessProblem{{Cause: client.CauseStartGuard, Level: client.LevelBlocking, Hosts: []haven.HostID{"a"}, Detail: "no hook"}}
+	if d := StepRoll(s.State, s.f); !strings.Contains(d.Waiting, "no hook") {
+		t.Errorf("got %+v", d)
 	}
 }

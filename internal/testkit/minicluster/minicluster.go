@@ -211,6 +211,7 @@ fencing:
   action: off
   check_interval: 10s
   levels: [[bmc]]
+  pulled_plug: operator
   devices: {bmc: {driver: ipmi, port: %[5]d, username: haven, password_file: %[1]s/bmc.password}}
 restart: {memory_reserve_mib: 256}
 hosts:

@@ -200,8 +200,8 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	if s.Config != nil {
 		yaml = s.Config(yaml)
 	}
-	if s.Guard && !strings.Contains(yaml, "start_guard:") {
-		yaml = strings.Replace(yaml, "restart: {", "restart: {start_guard: enforce, ", 1)
+	if !s.Guard && !strings.Contains(yaml, "start_guard:") { // libvirt does not ask, so no host may count as enforcing.
+		yaml = strings.Replace(yaml, "restart: {", "restart: {start_guard: warn, ", 1)
 	}
 	c.config, err = config.Parse("sim.yaml", []byte(yaml))
 	c.must(err)
@@ -302,6 +302,7 @@ fencing:
   action: off
   levels: [[bmc]]
   check_interval: 20s
+  pulled_plug: operator
   devices: {bmc: {driver: ipmi, username: haven, password_file: /sim/password}}
 restart: {memory_reserve_mib: 256}
 hosts:

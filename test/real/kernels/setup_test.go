@@ -23,6 +23,7 @@ api: {ca_file: /etc/haven/ca.pem, cert_file: /etc/haven/host.pem, key_file: /etc
 helper: {cert_file: /etc/haven/host.pem, key_file: /etc/haven/host.key, username: haven, password_file: /etc/haven/helper.password}
 fencing:
   action: "off"
+  pulled_plug: operator
   levels: [[bmc]]
   devices: {bmc: {driver: ipmi, username: haven, password_file: /etc/haven/bmc.password}}
 hosts:
@@ -41,14 +42,15 @@ heartbeat:
 `
 
 const leaseConfig = slowTimers + `  stores: [{name: v4, type: dir, path: /mnt/v4/.haven}, {name: v3, type: dir, path: /mnt/v3/.haven}]
-restart: {release_nfs_locks: false}
+restart: {release_nfs_locks: false, start_guard: warn}
 `
 
-const builtInConfig = slowTimers + `  stores: [{name: v4, type: dir, path: /mnt/v4/.haven}]
+// guardConfig has the built-in release, and the default start guard, which needs libvirt's hook.
+const guardConfig = slowTimers + `  stores: [{name: v4, type: dir, path: /mnt/v4/.haven}]
 `
 
-// guardConfig has the built-in release, and the start guard as "haven init" sets it.
-const guardConfig = builtInConfig + `restart: {start_guard: enforce}
+// builtInConfig is the same for hosts without the hook.
+const builtInConfig = guardConfig + `restart: {start_guard: warn}
 `
 
 // The release step is set up as docs/reference/nfs-ssh.md describes.

@@ -194,6 +194,8 @@ func keyLevel(key string) int {
 	switch {
 	case key == config.LeaseKey:
 		return ledger.LeaseLevel
+	case key == config.PulledPlugKey:
+		return ledger.PulledPlugLevel
 	case config.IsProxyKey(key):
 		return ledger.WebhookProxyLevel
 	}

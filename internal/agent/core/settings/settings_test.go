@@ -86,6 +86,8 @@ func TestNewKeysNeedTheirLedgerLevel(t *testing.T) {
 		{client.SettingChange{Key: "fencing.lease", Old: "true"}, ledger.LeaseLevel - 1, false},
 		{client.SettingChange{Key: "fencing.action", New: "off"}, ledger.LeaseLevel - 1, false},
 		{client.SettingChange{Key: "fencing.lease", New: "true"}, ledger.LeaseLevel, false},
+		{client.SettingChange{Key: "fencing.pulled_plug", New: "operator"}, ledger.PulledPlugLevel - 1, true},
+		{client.SettingChange{Key: "fencing.pulled_plug", New: "operator"}, ledger.PulledPlugLevel, false},
 		{client.SettingChange{Key: "notify.webhook.1.proxy_file", New: "secret:proxy"}, 6, true},
 		{client.SettingChange{Key: "notify.webhook.1.proxy_file", New: "secret:proxy"}, 7, false},
 		{client.SettingChange{Key: "notify.webhook.1.url_file", New: "secret:url"}, 6, false},

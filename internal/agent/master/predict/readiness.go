@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/hostinfo/cephhost"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -125,6 +126,7 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 		Now: time.Now(), Master: pl.d.Host, Stores: len(cfg.Heartbeat.Stores), FenceWithoutStore: cfg.FenceWithoutStore,
 		Starting: slices.ContainsFunc(in.SafetyLimits, func(h haven.Hold) bool { return h.Reason == haven.HoldGrace }),
 	}
+	f.PlugAccepted = cfg.Fencing.PulledPlug == config.PlugOperator
 	pl.predict(m, func(s *ledger.State, p *recovery.Predictor) {
 		for _, id := range pl.d.Hosts.All() {
 			h := failover.Predicted(p, id)
@@ -137,6 +139,7 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 			f.Hosts = append(f.Hosts, h)
 		}
 		f.ShutDown, f.SettingsInFiles = s.Shutdown.Active(), s.Settings == nil
+		f.Upgrading = s.Level < ledger.PulledPlugLevel
 		policy := &recovery.Config{NetworkLost: cfg.Response.NetworkLost.Action}
 		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, policy), Separable: recovery.SeparableNeighbours(s, in, policy)}
 		f.Unconfigured = slices.DeleteFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
