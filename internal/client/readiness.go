@@ -25,6 +25,11 @@ func (r Readiness) ReadyOnlyForHangs() bool {
 	return r.State == ReadinessReady && slices.ContainsFunc(r.Hosts, func(h HostReadiness) bool { return h.PowerLoss.Recovers == haven.No })
 }
 
+// FailsForPulledPlug reports whether a total power loss of some host would need a person, and that is not accepted.
+func (r Readiness) FailsForPulledPlug() bool {
+	return slices.ContainsFunc(r.Problems, func(p ReadinessProblem) bool { return p.Cause == CausePowerLoss && p.Level == LevelBlocking })
+}
+
 // ReadinessState is the answer for the whole cluster.
 type ReadinessState string
 

@@ -45,8 +45,8 @@ func (h host) usage(resource string) (allocated, total float64) {
 	return h.CPUAllocatedValue, total
 }
 
-// checkCapacity warns of each host whose VMs would not all start in its cluster. It compares sums,
-// and another cluster may take VMs on zone-wide storage, so no finding is blocking.
+// checkCapacity reports each host whose VMs would not all start in its cluster. Another cluster may take VMs on
+// zone-wide storage, but Haven cannot count on that.
 func (c *Client) checkCapacity(ctx context.Context, all []host, names []string) (problems []vmrestart.PlatformProblem, err error) {
 	read := map[[2]string]string{}
 	setting := func(name string, in scope) string {
@@ -63,7 +63,7 @@ func (c *Client) checkCapacity(ctx context.Context, all []host, names []string) 
 		}
 		for _, resource := range []string{"memory", "CPU"} {
 			if text, fix := shortage(all, h, resource, setting); text != "" {
-				problems = append(problems, vmrestart.PlatformProblem{Kind: "capacity", Host: name, Text: text, Fix: fix})
+				problems = append(problems, vmrestart.PlatformProblem{Kind: "capacity", Host: name, Text: text, Fix: fix, Blocking: true})
 				break
 			}
 		}

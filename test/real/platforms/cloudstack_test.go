@@ -132,12 +132,12 @@ func TestCloudStackCheck(t *testing.T) {
 		"Host HA":        {func(c *csSite) { c.Host("c2").HostHA, c.Host("c3").HostHA = true, true }, "competing-ha", "Host HA is enabled for c2", true},
 		"role":           {func(c *csSite) { c.Denied = []string{"declareHostAsDegraded"} }, "role", "cannot use declareHostAsDegraded", true},
 		"narrow role":    {func(c *csSite) { c.Denied = []string{"listConfigurations", "listInternalLoadBalancerVMs"} }, "role", "listInternalLoadBalancerVMs", false},
-		"threshold":      {tight, "capacity", "90% of its memory allocated, and refuses starts above 85%", false},
-		"CPU threshold":  {set(fake.MemoryThreshold, "0.95"), "capacity", "90% of its CPU", false},
+		"threshold":      {tight, "capacity", "90% of its memory allocated, and refuses starts above 85%", true},
+		"CPU threshold":  {set(fake.MemoryThreshold, "0.95"), "capacity", "90% of its CPU", true},
 		"thresholds off": {prepare: set("cluster.threshold.enabled", "false")},
 		"force.ha":       {prepare: set("force.ha", "true")},
-		"ha.tag":         {func(c *csSite) { c.Host("c2").Slots, c.Host("c3").HATag = 8, true }, "capacity", "ha.tag reserves", false},
-		"full":           {func(c *csSite) { c.Host("c2").Slots, c.Host("c3").ResourceState = 8, "Disabled" }, "capacity", "too little memory", false},
+		"ha.tag":         {func(c *csSite) { c.Host("c2").Slots, c.Host("c3").HATag = 8, true }, "capacity", "ha.tag reserves", true},
+		"full":           {func(c *csSite) { c.Host("c2").Slots, c.Host("c3").ResourceState = 8, "Disabled" }, "capacity", "too little memory", true},
 	} {
 		virtual(t, name, func(t *testing.T) {
 			site, s := newCloudStack(t, 1)
