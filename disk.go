@@ -18,6 +18,50 @@ type DiskSums struct {
 	// other heartbeats and against [DefinitionSource.Uptime].
 	Uptime time.Duration    `json:"uptime_ns"`
 	VMs    map[VMID]DiskSum `json:"vms"`
+	// Copying lists the VMs that have a block copy running.
+	Copying []VMID `json:"copying,omitempty"`
+	// Firmware is read separately, and has its own uptime. Only heartbeats have it.
+	Firmware FirmwareSums `json:"firmware,omitzero"`
+}
+
+// Merge returns the newest readings of two sets of checksums from one boot.
+func (s DiskSums) Merge(other DiskSums) DiskSums {
+	firmware := s.Firmware
+	if other.Firmware.Uptime > firmware.Uptime {
+		firmware = other.Firmware
+	}
+	if other.Uptime > s.Uptime {
+		s = other
+	}
+	s.Firmware = firmware
+	return s
+}
+
+// FirmwareSum is a checksum of a VM's UEFI variables and TPM state, as far as they are on its host's own disks.
+// Zero means unknown, or that there are none.
+type FirmwareSum uint32
+
+// FirmwareSums has the firmware checksums of a host's active VMs, as they were at an uptime of that host.
+type FirmwareSums struct {
+	Uptime time.Duration        `json:"uptime_ns"`
+	VMs    map[VMID]FirmwareSum `json:"vms"`
+}
+
+// FirmwareReading is the checksum of one VM's firmware state, and when its host read it.
+type FirmwareReading struct {
+	Boot   BootID        `json:"boot"`
+	Uptime time.Duration `json:"uptime_ns"`
+	Sum    FirmwareSum   `json:"sum,omitempty"`
+}
+
+// CopyingVMs returns the VMs that have a block copy running.
+func (inv Inventory) CopyingVMs() (ids []VMID) {
+	for i := range inv.VMs {
+		if vm := &inv.VMs[i]; vm.Copying {
+			ids = append(ids, vm.ID)
+		}
+	}
+	return ids
 }
 
 // DiskSums returns the checksums of the active VMs that Haven may protect, or nil if there are none.

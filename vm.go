@@ -81,7 +81,9 @@ type VMInfo struct {
 	DefinitionSHA string `json:"definition_sha,omitempty"`
 	// DiskSum is the checksum of that definition's disks.
 	DiskSum DiskSum `json:"disk_sum,omitempty"`
-	// SourceSHA changes with an active VM's persistent definition and backing chains, which can happen
+	// Copying is set while a block copy of one of its disks runs. The VM may switch to the copy at any moment.
+	Copying bool `json:"copying,omitempty"`
+	// SourceSHA changes with an active VM's persistent definition, backing chains and block copies, which can happen
 	// while DefinitionSHA stays the same. It is empty for an inactive VM.
 	SourceSHA string `json:"source_sha,omitempty"`
 	// HasPolicy is set if the definition has a haven element, even an invalid one.

@@ -106,7 +106,7 @@ type Beat struct {
 	Departed haven.Departures `json:"departed,omitzero"`
 	// MayDepart is set if a VM in VMs may be migrating away although Departed does not list it.
 	MayDepart bool `json:"may_depart,omitempty"`
-	// Disks has the disk checksums of VMs, as far as they fit. Its map is shared and must not be changed.
+	// Disks has the disk and firmware checksums of VMs, as far as they fit. Its maps are shared and must not be changed.
 	Disks haven.DiskSums `json:"disks,omitzero"`
 }
 

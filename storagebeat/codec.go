@@ -326,10 +326,12 @@ func unpack(r []byte, earlier *Beat) (Beat, error) {
 	ids, sums := r[offVMs:offVMs+16*count], []byte(nil)
 	if flags&flagDiskSums != 0 {
 		ids, sums = splitDiskSums(ids)
-		b.Disks.Uptime = time.Duration(binary.LittleEndian.Uint64(r[offTail:]))
 	}
 	b.VMs = unpackVMs(ids, earlier.VMs)
-	b.Disks.VMs = unpackDiskSums(sums, b.VMs, earlier.Disks.VMs)
+	if flags&flagDiskSums != 0 {
+		b.Disks = unpackDiskSums(sums, b.VMs, &earlier.Disks)
+		b.Disks.Uptime = time.Duration(binary.LittleEndian.Uint64(r[offTail:]))
+	}
 	return b, nil
 }
 

@@ -2,6 +2,7 @@ package storagebeat
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -49,5 +50,37 @@ func TestVMWithTheMarkerOfDiskSums(t *testing.T) {
 	b.VMs, b.Disks = []haven.VMID{id}, haven.DiskSums{Uptime: time.Hour, VMs: map[haven.VMID]haven.DiskSum{id: 7}}
 	if got, err := Decode(mustEncode(t, b)); err != nil || !slices.Equal(got.VMs, b.VMs) {
 		t.Errorf("read %v, %v", got.VMs, err)
+	}
+}
+
+func TestFirmwareSumsAndBlockCopiesInARecord(t *testing.T) {
+	for vms, fit := range map[int]int{1: 1, 100: 100, 136: 136, 160: 42} {
+		b := fullBeat()
+		b.VMs, b.Complete = nil, true
+		b.Disks = haven.DiskSums{Uptime: time.Hour, VMs: map[haven.VMID]haven.DiskSum{}}
+		b.Disks.Firmware = haven.FirmwareSums{Uptime: time.Minute, VMs: map[haven.VMID]haven.FirmwareSum{}}
+		for i := range vms {
+			id := haven.VMID(fmt.Sprintf("%08x-0000-4000-8000-000000000000", i))
+			b.VMs = append(b.VMs, id)
+			b.Disks.VMs[id] = haven.DiskSum(i + 1)
+			b.Disks.Firmware.VMs[id] = haven.FirmwareSum(i + 1000)
+		}
+		b.Disks.Copying = slices.Compact([]haven.VMID{b.VMs[0], b.VMs[vms-1]})
+		got, err := Decode(mustEncode(t, b))
+		if err != nil || !slices.Equal(got.VMs, b.VMs) || !maps.Equal(got.Disks.VMs, b.Disks.VMs) {
+			t.Fatalf("%d VMs: read %d with %d disk checksums: %v", vms, len(got.VMs), len(got.Disks.VMs), err)
+		}
+		if !slices.Equal(got.Disks.Copying, b.Disks.Copying) {
+			t.Errorf("%d VMs: %v have a block copy, want %v", vms, got.Disks.Copying, b.Disks.Copying)
+		}
+		firmware := got.Disks.Firmware
+		if firmware.Uptime != time.Minute || len(firmware.VMs) != fit {
+			t.Errorf("%d VMs: %d firmware checksums from %s, want %d", vms, len(firmware.VMs), firmware.Uptime, fit)
+		}
+		for id, sum := range firmware.VMs {
+			if sum != b.Disks.Firmware.VMs[id] {
+				t.Errorf("%d VMs: %s has the firmware checksum %d, want %d", vms, id, sum, b.Disks.Firmware.VMs[id])
+			}
+		}
 	}
 }

@@ -78,9 +78,8 @@ func newestDiskSums(own []peer.DiskSums, reports map[haven.HostID]*evidence.Host
 	newest := map[recovery.HostBoot]haven.DiskSums{}
 	add := func(all []peer.DiskSums) {
 		for _, sums := range all {
-			if key := (recovery.HostBoot{Host: sums.Host, Boot: sums.Boot}); sums.Uptime > newest[key].Uptime {
-				newest[key] = sums.DiskSums
-			}
+			key := recovery.HostBoot{Host: sums.Host, Boot: sums.Boot}
+			newest[key] = newest[key].Merge(sums.DiskSums)
 		}
 	}
 	add(own)

@@ -23,8 +23,8 @@ func DiskSums(snaps []storagebeat.Snapshot, host haven.HostID) (all []peer.DiskS
 			case b.Disks.Uptime == 0:
 			case at < 0:
 				all = append(all, peer.DiskSums{Host: host, Boot: b.Boot, DiskSums: b.Disks})
-			case b.Disks.Uptime > all[at].Uptime:
-				all[at].DiskSums = b.Disks
+			default:
+				all[at].DiskSums = all[at].Merge(b.Disks)
 			}
 		}
 	}
