@@ -90,12 +90,23 @@ type DefinitionSource struct {
 	StoredSHA string `json:"stored_sha,omitempty"`
 	// LiveOnly lists the drives in which the VM had other images than its persistent definition.
 	LiveOnly []StoredDrive `json:"live_only,omitempty"`
-	// AbandonedSum is the checksum of the persistent definition's disks, if the VM had left them by a
-	// snapshot or a block commit before it migrated to that host.
+	// AbandonedSum is the checksum of the persistent definition's disks, if the VM has switched from one of them
+	// to another image.
 	AbandonedSum DiskSum `json:"abandoned_sum,omitempty" level:"5"`
 	// Unused lists images that looked newer than the VM's disks although it did not write to them,
 	// such as an overlay that was merged and not deleted.
 	Unused []ImageVersion `json:"unused,omitempty"`
+	// Copies lists the block copies that were running.
+	Copies []BlockCopy `json:"copies,omitempty" level:"8"`
+}
+
+// BlockCopy is a running block job that can switch a drive to another image, and leaves no trace in the old one.
+type BlockCopy struct {
+	From StoredDrive `json:"from"`
+	// To is the path of the new image. It is empty for a network disk, whose address may hold a secret.
+	To string `json:"to,omitempty"`
+	// Format is set if To is a file.
+	Format string `json:"format,omitempty"`
 }
 
 // StoredDrive is what a persistent definition has in one drive.

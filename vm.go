@@ -189,6 +189,10 @@ type VMStanding struct {
 	// FirmwareDigest identifies the copy in the ledger; it is empty without a current one.
 	Firmware       bool   `json:"firmware,omitempty"`
 	FirmwareDigest string `json:"firmware_digest,omitempty"`
+	// DateFirmware asks the host to add a FirmwareReading to each copy. FirmwareUndated is set if the copy in the
+	// ledger has none, so that the host must send it again.
+	DateFirmware    bool `json:"date_firmware,omitempty"`
+	FirmwareUndated bool `json:"firmware_undated,omitempty"`
 	// RestoreFirmware asks the host to fetch a state that an operator restored, and to write it.
 	RestoreFirmware bool `json:"restore_firmware,omitempty"`
 }

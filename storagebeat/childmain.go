@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 	"github.com/haven-ha/haven/internal/sys/imagechain"
+	"github.com/haven-ha/haven/internal/sys/imagelock"
 )
 
 // Probe is the result of reading the first block of a file or device.
@@ -118,6 +119,8 @@ func (c *childServer) serve(req request) response {
 		err = blockio.ProbeStorage(req.Path, req.Write)
 	case req.Op == opImages:
 		resp.Images, err = imagechain.Read(req.Path, req.Format)
+	case req.Op == opUsage:
+		resp.Usage, err = imagelock.UsageOf(req.Path)
 	case err == nil:
 		ctx, cancel := context.WithTimeout(context.Background(), req.Within)
 		defer cancel()

@@ -35,6 +35,7 @@ const (
 
 	opIdentify op = "identify"
 	opImages   op = "images"
+	opUsage    op = "usage"
 	opReach    op = "reach"
 	opDelete   op = "delete"
 
@@ -75,6 +76,7 @@ type response struct {
 	Attr     *FileAttr    `json:"attr,omitempty"`
 	FileID   string       `json:"file_id,omitempty"`
 	Images   ImageChain   `json:"images,omitzero"`
+	Usage    ImageUsage   `json:"usage,omitzero"`
 
 	records []byte
 }

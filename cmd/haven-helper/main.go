@@ -160,6 +160,7 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 	defer endFeeding()
 	go reloadOnSignal(parts, reloads, web, password, certs, log) // It is not waited for: the file system may hang.
 	go followCache(parts, live, web, beats, log)                 // Likewise.
+	go beats.TrackFirmware(parts, virt)                          // Likewise.
 	ended := make(chan error, 1)
 	running.Go(func() {
 		ended <- web.Run(parts, func(addr string) {

@@ -23,13 +23,15 @@ func (a *Agent) buildHeartbeat() storagebeat.Beat {
 	if releasing && a.heartbeat.HungStore() != "" {
 		complete = false // While storage hangs, a VM that was already stopped may still have a write in flight (P1).
 	}
+	disks := a.vmWatcher.DiskSums(a.d.Boottime())
+	disks.Firmware = a.vms.Orders.FirmwareSums()
 	master, _ := a.consensus.Master()
 	return storagebeat.Beat{
 		Term: a.consensus.Term(), Master: master, KnowsLedger: a.ledger.Generation() > 0 || a.consensus.Election.HasLedger(),
 		Isolated: a.detect.SelfCheck.Isolated(), Releasing: releasing, Resetting: a.selffence.Resetting(),
 		Left: a.report.Leaving(), PoweringOff: a.report.PoweringOff(), VMs: vms, Complete: complete,
 		Watchdog: a.selffence.Watchdog.HeartbeatDeadline(), Departed: departed, MayDepart: missed,
-		Disks:   a.vmWatcher.DiskSums(a.d.Boottime()),
+		Disks:   disks,
 		Machine: storagebeat.MachineOf(a.d.UUID, a.d.State),
 	}
 }

@@ -51,6 +51,7 @@ func (a *Agent) serveMastersCalls() {
 	p.Inventory.Serve = a.vms.Orders.ServeInventory
 	p.Definition.Serve = a.vms.Orders.ServeDefinition
 	p.Revise.Serve = a.vms.Orders.ServeRevise
+	p.ImageLocks.Serve = a.vms.Orders.ServeImageLocks
 	p.Order.Serve = a.vms.Orders.ServeOrder
 	p.DisableAutostart.Serve = a.vms.Definitions.ServeDisableAutostart
 	p.Migrate.Serve = a.vms.Migrations.ServeMigrate

@@ -42,6 +42,7 @@ var allowedRoles = map[string]string{
 	"POST /v1/agent/probe":                  "host",
 	"POST /v1/agent/disks":                  "host",
 	"POST /v1/agent/examine":                "host",
+	"POST /v1/agent/image-locks":            "host",
 	"POST /v1/agent/revise":                 "host",
 	"POST /v1/agent/locks/release":          "host",
 	"GET /v1/agent/locks/tests":             "host",

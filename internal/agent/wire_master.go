@@ -46,6 +46,9 @@ func (a *Agent) newFence() *fence.Fencer {
 		Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.taskGoroutines,
 		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members,
 		Notices: a.notices, Power: a.power, Prober: a.detect.Prober, SelfFence: a.selffence,
+		BeforeRelease: func(ctx context.Context, term *consensus.Leadership, incident haven.IncidentID) error {
+			return a.master.Actions.BeforeLockRelease(ctx, term, incident)
+		},
 	})
 }
 

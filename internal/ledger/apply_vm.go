@@ -260,6 +260,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	if vm.ReturnTo != nil && vm.ReturnTo.Host == o.Target {
 		vm.ReturnTo = nil
 	}
+	s.fillLastHost(vm)
 	s.markLeftoverDefinition(vm, vm.Owner, o.Target)
 	s.markLeftoverOfArrival(vm, o.Target)
 	vm.Phase, vm.Owner, vm.OwnerBoot, vm.Epoch = PhaseOrdered, o.Target, o.TargetBoot, o.Epoch

@@ -161,7 +161,7 @@ func (c RetryVM) apply(s *State, _ Position) error {
 	vm.resetAttempts()
 	vm.FirmwareLossAccepted = vm.FirmwareLossAccepted || c.AcceptFirmwareLoss
 	vm.ChangedDisksAccepted = vm.ChangedDisksAccepted || c.AcceptChangedDisks
-	if vm.Facts.Source.DiskSum != 0 {
+	if vm.Facts.Source.DiskSum != 0 || s.Level >= EvidenceLevel {
 		vm.Revision.OldAccepted, vm.Revision.From = vm.Revision.OldAccepted || c.AcceptOldDisks, c.DefinitionFrom
 	}
 	if in := s.Incidents[vm.Incident]; in != nil && in.Open() {

@@ -68,6 +68,7 @@ func everyCommand() []Command {
 		ClearStale{VM: vm1, Host: "a", Epoch: 3},
 		noteDisks(2, 20),
 		arrivalOnB(2),
+		NoteUnlocked{VM: vm1, Boot: "a1", Images: []string{"/srv/a"}},
 		revise(2, "b"),
 		SetGuests{Host: "a", Boot: "a1", Guests: []Guest{{VM: vm1, SHA: "sha", Disks: []GuestDisk{{Path: "/srv/a", Layer: true, Blind: "why"}}}}},
 		SetLockTests{Host: "b", Tests: LockTests{Boot: "b1", Owners: []string{"b"}, Mounts: []NFSMount{{Point: "/srv", Server: "10.0.0.9:2049", Address: "10.0.0.2", Minor: 2, Owner: "b", Problem: "no answer"}}, Steps: []StepTest{{Name: "nfs1", Passed: true}}}},

@@ -175,7 +175,7 @@ func writeCorpus(t *testing.T) {
 		missing[Kind(c)] = true
 	}
 	files := 0
-	scripted := [][]happened{revisionHistory(), scriptedHistory(), powerEventsHistory(), leaseHistory(), arrivalHistory()}
+	scripted := [][]happened{revisionHistory(), scriptedHistory(), powerEventsHistory(), leaseHistory(), arrivalHistory(), evidenceHistory()}
 	for seed := -len(scripted); seed < 3000 && (seed < 0 || len(missing) > 0); seed++ {
 		var history []happened
 		if seed < 0 {

@@ -174,6 +174,8 @@ func decodeAboutVM(e envelope) (Command, error) {
 		return decodeBody[RevokeLease](e)
 	case "note-arrival":
 		return decodeBody[NoteArrival](e)
+	case NoteUnlocked{}.kind():
+		return decodeBody[NoteUnlocked](e)
 	case "note-disks":
 		return decodeBody[NoteDisks](e)
 	case "revise-vm":

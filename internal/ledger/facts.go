@@ -32,6 +32,9 @@ func CheckFacts(f haven.VMFacts) error {
 	for _, image := range f.Source.Unused {
 		n += len(image.Path) + 42
 	}
+	for _, c := range f.Source.Copies {
+		n += len(c.From.Target) + len(c.From.Image) + len(c.To) + len(c.Format) + 56
+	}
 	for _, o := range f.Obstacles {
 		n += len(o.Reason) + len(o.Device) + len(o.Why) + 40
 	}

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -26,13 +27,15 @@ type FirmwareCopy struct {
 	KeyID   string    `json:"key_id,omitempty"`
 	Data    []byte    `json:"data,omitempty"`
 	At      time.Time `json:"at,omitzero"` // when Data was stored
+	// Read says when the VM's host had Data, by that host's uptime. It is zero for a copy from before EvidenceLevel.
+	Read haven.FirmwareReading `json:"read,omitzero" level:"8"`
 }
 
 // Current reports whether there is a copy and no newer state is known.
 func (f FirmwareCopy) Current() bool { return f.Digest != "" }
 
 func (f FirmwareCopy) tooLarge() bool {
-	return len(f.Data) > MaxPackedBytes || len(f.Problem) > MaxFirmwareProblem || max(len(f.Digest), len(f.KeyID)) > maxFirmwareName
+	return len(f.Data) > MaxPackedBytes || len(f.Problem) > MaxFirmwareProblem || max(len(f.Digest), len(f.KeyID), len(f.Read.Boot)) > maxFirmwareName
 }
 
 // SaveFirmware stores the firmware state that a VM has on the host where it ran last. With
@@ -67,6 +70,7 @@ func (c SaveFirmware) apply(s *State, _ Position) error {
 	case next.tooLarge():
 		return reject("firmware state of VM %s is too large", c.VM)
 	case next.Current() && next.Digest == vm.Firmware.Digest:
+		vm.Firmware.Read = cmp.Or(vm.Firmware.Read, next.Read)
 		return nil
 	case c.Replaces != vm.Firmware.Digest:
 		return reject("firmware state of VM %s has changed meanwhile", c.VM)
@@ -123,4 +127,19 @@ func (vm *VM) Obstacles() []haven.Obstacle {
 // state, and no operator has accepted that.
 func (vm *VM) LacksFirmware() bool {
 	return vm.Facts.Needs.FirmwareState && !vm.Firmware.Current() && !vm.FirmwareLossAccepted
+}
+
+// FirmwareChanged reports whether a reading on a VM's last host shows a newer state than the ledger's copy.
+func (s *State) FirmwareChanged(vm *VM, seen haven.FirmwareReading) bool {
+	copied, host := vm.Firmware.Read, s.Hosts[vm.LastHost]
+	switch {
+	case !vm.Facts.Needs.FirmwareState, !vm.Firmware.Current(), vm.RestoresFirmware():
+		return false
+	case seen.Sum == 0, copied.Sum == 0, seen.Sum == copied.Sum:
+		return false
+	case seen.Boot == copied.Boot:
+		return seen.Uptime > copied.Uptime
+	}
+	copiedInLaterBoot := host != nil && host.Boot == copied.Boot
+	return !copiedInLaterBoot
 }

@@ -1,10 +1,15 @@
 package ledger
 
 import (
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 )
+
+// EvidenceLevel is the level from which the ledger records running block copies, images that a dead host had not
+// locked, and when firmware state was read. From this level on, every start is checked, however old the VM's record is.
+const EvidenceLevel = 8
 
 // VMRevision is what is known about changes to a VM since its definition was recorded.
 type VMRevision struct {
@@ -17,6 +22,8 @@ type VMRevision struct {
 	Arrived bool `json:"arrived,omitempty" level:"7"`
 	// Outdated is set if the definition's disks differ from those in Seen.
 	Outdated bool `json:"outdated,omitempty"`
+	// Unlocked lists the images for which Seen.Host had no write lock when it died, although it had other locks.
+	Unlocked []string `json:"unlocked,omitempty" level:"8"`
 	// Superseded is a target's report of an image that is newer than a disk of the definition.
 	Superseded string `json:"superseded,omitempty"`
 	// From is an operator's request to replace the definition with that host's.
@@ -31,6 +38,8 @@ type SeenDisks struct {
 	Boot   haven.BootID  `json:"boot"`
 	Uptime time.Duration `json:"uptime_ns,omitempty"`
 	Sum    haven.DiskSum `json:"sum,omitempty"`
+	// Copying is set if a block copy was running.
+	Copying bool `json:"copying,omitempty" level:"8"`
 }
 
 // BlocksStart reports whether the definition must not be started as it is.
@@ -38,7 +47,8 @@ func (r *VMRevision) BlocksStart() bool {
 	return r.From != "" || ((r.Outdated || r.Superseded != "") && !r.OldAccepted)
 }
 
-// NoteDisks records that a heartbeat shows a VM with other disks than it was last seen with.
+// NoteDisks records that a heartbeat shows a VM with other disks than it was last seen with, or that a block copy has
+// begun or ended.
 type NoteDisks struct {
 	VM   haven.VMID `json:"vm"`
 	Seen SeenDisks  `json:"seen"`
@@ -50,6 +60,13 @@ type NoteArrival struct {
 	VM    haven.VMID  `json:"vm"`
 	Epoch haven.Epoch `json:"epoch"`
 	Seen  SeenDisks   `json:"seen"`
+}
+
+// NoteUnlocked sets [VMRevision.Unlocked]. The ledger must keep that fact, because the locks are about to end.
+type NoteUnlocked struct {
+	VM     haven.VMID   `json:"vm"`
+	Boot   haven.BootID `json:"boot"`
+	Images []string     `json:"images"`
 }
 
 // ReviseVM replaces the definition of a waiting VM with a newer one.
@@ -74,6 +91,9 @@ func (NoteArrival) since() int   { return ArrivalLevel }
 func (ReviseVM) kind() string    { return "revise-vm" }
 func (ReviseVM) since() int      { return RevisionLevel }
 
+func (NoteUnlocked) kind() string { return "note-unlocked" }
+func (NoteUnlocked) since() int   { return EvidenceLevel }
+
 // DisksChanged reports whether an observation is newer than the ledger's, and shows other disks.
 // It may come from the target of an order whose result is not known.
 func (vm *VM) DisksChanged(seen SeenDisks) bool {
@@ -87,6 +107,28 @@ func (vm *VM) DisksChanged(seen SeenDisks) bool {
 	return ordered && seen.Host == vm.Owner && seen.Boot == vm.OwnerBoot && seen.Sum != vm.Facts.Source.DiskSum
 }
 
+// CopyingChanged reports whether an observation is newer than the ledger's, and shows that a block copy has begun or
+// ended.
+func (vm *VM) CopyingChanged(seen SeenDisks) bool {
+	last := vm.Revision.Seen
+	newer := seen.Host == last.Host && seen.Boot == last.Boot && seen.Uptime > last.Uptime
+	return newer && seen.Sum != 0 && seen.Copying != last.Copying
+}
+
+func (c NoteUnlocked) apply(s *State, _ Position) error {
+	vm := s.VMs[c.VM]
+	if vm == nil || vm.Revision.Seen.Boot != c.Boot {
+		return reject("VM %s did not run last in boot %s", c.VM, c.Boot)
+	}
+	for _, image := range c.Images {
+		if !slices.ContainsFunc(vm.Facts.Needs.Writes, func(d haven.WritableDisk) bool { return d.Name == image }) {
+			return reject("VM %s is not recorded with the disk %s", c.VM, image)
+		}
+	}
+	vm.Revision.Unlocked = c.Images
+	return nil
+}
+
 func (c NoteDisks) apply(s *State, _ Position) error {
 	vm := s.VMs[c.VM]
 	switch {
@@ -94,7 +136,7 @@ func (c NoteDisks) apply(s *State, _ Position) error {
 		return reject("VM %s is not protected", c.VM)
 	case vm.Revision.Seen == c.Seen:
 		return nil
-	case !vm.DisksChanged(c.Seen):
+	case !vm.DisksChanged(c.Seen) && !vm.CopyingChanged(c.Seen):
 		return reject("the disks of VM %s are not known to have changed on host %s", c.VM, c.Seen.Host)
 	}
 	if vm.Revision.Seen.Boot != c.Seen.Boot {
@@ -125,6 +167,7 @@ func (c NoteArrival) apply(s *State, _ Position) error {
 	s.markLeftoverOfArrival(vm, c.Seen.Host)
 	source := &vm.Facts.Source
 	source.SHA, source.StoredSHA, source.LiveOnly, source.AbandonedSum = "", "", nil, 0
+	source.Copies = nil
 	vm.Revision = VMRevision{Host: c.Seen.Host, Seen: c.Seen, Arrived: true, Outdated: c.Seen.Sum != source.DiskSum}
 	return nil
 }
@@ -151,6 +194,7 @@ func (c ReviseVM) apply(s *State, _ Position) error {
 	}
 	if c.From != "" {
 		r.Host = c.From
+		r.Seen.Copying = false // The operator has chosen between the image and its copy.
 	}
 	r.Outdated, r.From = r.Outdated && c.From == "" && !c.HasNewerDisks && c.Facts.Source.DiskSum != r.Seen.Sum, ""
 	if c.Definition.SHA != vm.Definition.SHA && !vm.MayRunUnseen() && !vm.Migrating {
@@ -181,7 +225,7 @@ func (s *State) recordDefinitionFetched(vm *VM) {
 	}
 	seen := vm.Revision.Seen
 	if seen.Boot != vm.OwnerBoot || seen.Uptime <= source.Uptime {
-		seen = SeenDisks{Host: vm.Owner, Boot: vm.OwnerBoot, Uptime: source.Uptime, Sum: source.DiskSum}
+		seen = SeenDisks{Host: vm.Owner, Boot: vm.OwnerBoot, Uptime: source.Uptime, Sum: source.DiskSum, Copying: len(source.Copies) > 0}
 	}
 	vm.Revision = VMRevision{Host: vm.Owner, Seen: seen, Outdated: seen.Sum != source.DiskSum}
 }
@@ -196,6 +240,7 @@ func (s *State) resetRevisionOnArrival(vm *VM, storedSHA string) {
 	}
 	source.SHA, source.StoredSHA, source.LiveOnly = "", storedSHA, nil
 	source.AbandonedSum = 0
+	source.Copies, r.Seen.Copying = nil, false // A block job ends with its QEMU.
 	outdated := r.Outdated && !r.OldAccepted
 	if r.Seen.Boot != vm.OwnerBoot {
 		r.Seen.Host, r.Seen.Boot, r.Seen.Uptime = vm.Owner, vm.OwnerBoot, 0
@@ -211,4 +256,18 @@ func (c ReviseVM) events(s *State) []Event {
 		return nil
 	}
 	return singleEvent(Event{Kind: "vm-redefined", VM: c.VM, Text: c.Name + " has changed since its definition was recorded, so Haven will start it from the newer one"})
+}
+
+// fillLastHost gives a waiting VM a LastHost if its record is older than that field, because an order is about to
+// change its Owner.
+func (s *State) fillLastHost(vm *VM) {
+	if s.Level < EvidenceLevel || vm.LastHost != "" {
+		return
+	}
+	startFailed := vm.Freed.By == FreedByRefusal || vm.Freed.By == FreedByFailure
+	if !startFailed {
+		vm.LastHost = vm.Owner
+	} else if in := s.Incidents[vm.Incident]; in != nil {
+		vm.LastHost = in.Host
+	}
 }

@@ -151,16 +151,10 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 // lostLiveChanges reports whether the definition that a host has for an inactive VM is worse than the ledger's,
 // and must not replace it. That is so if the VM should be running: when it ended, libvirt dropped its live-only
 // changes, such as a switch to a new disk, which the restart needs. It is also so for a stopped VM whose
-// persistent definition lists disks that the VM had stopped using, for example after a snapshot.
+// persistent definition lists disks that the VM had stopped using, for example after a replacement with --live.
 func lostLiveChanges(vm *ledger.VM, info haven.VMInfo) bool {
 	abandoned := info.DiskSum != 0 && info.DiskSum == vm.Facts.Source.AbandonedSum && !vm.Unprotected
 	return (vm.Desired == ledger.DesiredRunning || abandoned) && !info.State.Present()
-}
-
-// foundOnArrival reports whether the owner's persistent definition already listed the disks with this checksum
-// when the VM arrived on that host. If not, a user has since chosen those disks for the next boot.
-func foundOnArrival(vm *ledger.VM, sum haven.DiskSum) bool {
-	return vm != nil && (vm.Facts.Source.StoredSHA == "" || vm.Facts.Source.AbandonedSum == sum)
 }
 
 // ownershipKnownAfter is how long a newly registered agent needs to learn which VMs it owns. Protection must not
@@ -313,7 +307,7 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 	case vm != nil:
 		trackOnly = trackOnly && vm.Unprotected
 	}
-	if !foundOnArrival(s.VMs[act.VM], d.Facts.Source.AbandonedSum) {
+	if !leftWhileRunning(s.VMs[act.VM], d.Facts.Source) {
 		d.Facts.Source.AbandonedSum = 0
 	}
 	pr.protectVM(s, act.Record(d, trackOnly))

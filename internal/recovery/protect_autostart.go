@@ -62,6 +62,7 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 		if replicates {
 			digest = vm.Firmware.Digest
 		}
+		dated := replicates && s.Level >= ledger.EvidenceLevel
 		to.Protected = slices.Grow(to.Protected, len(inv.VMs)-i)
 		to.Protected = append(to.Protected, haven.VMStanding{
 			VM: vm.ID, Here: here, Autostart: vm.Autostart,
@@ -69,6 +70,7 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 			Define:   here && activeTransient && definedElsewhere(s, vm, latest),
 			Stays:    s.Disarm != nil || vm.Unprotected || slices.ContainsFunc(vm.Facts.Obstacles, func(o haven.Obstacle) bool { return !o.Travels() }),
 			Firmware: replicates, FirmwareDigest: digest, RestoreFirmware: vm.AwaitsFirmwareOn(host),
+			DateFirmware: dated, FirmwareUndated: dated && vm.Firmware.Read.Boot == "",
 		})
 		if isStale(s, vm, host) && inv.Has(vm.ID) == haven.No {
 			// Set this definition aside only if the owner has a persistent one. Otherwise it may be the last copy (P5).

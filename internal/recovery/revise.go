@@ -81,12 +81,17 @@ func newReviser(sc *stepContext, inventories *inventoryCache, locations *vmLocat
 func (rv *reviser) step(s *ledger.State) {
 	for _, id := range rv.vmIDs {
 		vm := s.VMs[id]
-		if vm.Facts.Source.DiskSum == 0 || vm.Unprotected {
+		if vm.Unprotected {
 			continue
 		}
-		rv.noteDisks(vm)
-		rv.noteArrival(s, vm)
-		if vm.Phase == ledger.PhaseFreed && !rv.changing[id] {
+		disksKnown := vm.Facts.Source.DiskSum != 0
+		if disksKnown {
+			rv.noteDisks(s, vm)
+			rv.noteFirmware(s, vm)
+			rv.noteArrival(s, vm)
+		}
+		mayBeRevised := disksKnown || vm.Revision.From != ""
+		if mayBeRevised && vm.Phase == ledger.PhaseFreed && !rv.changing[id] {
 			rv.request(s, vm)
 		}
 	}
@@ -94,13 +99,32 @@ func (rv *reviser) step(s *ledger.State) {
 
 // noteDisks records a change of a VM's disks that a heartbeat shows. The ledger must keep that fact, because the
 // host overwrites the heartbeat in its next boot.
-func (rv *reviser) noteDisks(vm *ledger.VM) {
+func (rv *reviser) noteDisks(s *ledger.State, vm *ledger.VM) {
 	for _, on := range [...]HostBoot{{vm.Owner, vm.OwnerBoot}, {vm.Revision.Seen.Host, vm.Revision.Seen.Boot}} {
-		sums := rv.in.DiskSums[on]
-		if seen := (ledger.SeenDisks{Host: on.Host, Boot: on.Boot, Uptime: sums.Uptime, Sum: sums.VMs[vm.ID]}); vm.DisksChanged(seen) {
+		if seen := rv.seenDisks(s, vm, on); vm.DisksChanged(seen) || vm.CopyingChanged(seen) {
 			rv.change(vm, ledger.NoteDisks{VM: vm.ID, Seen: seen})
 			return
 		}
+	}
+}
+
+// seenDisks returns what the newest checksums of a boot say about a VM's disks.
+func (rv *reviser) seenDisks(s *ledger.State, vm *ledger.VM, on HostBoot) ledger.SeenDisks {
+	sums := rv.in.DiskSums[on]
+	return ledger.SeenDisks{
+		Host: on.Host, Boot: on.Boot, Uptime: sums.Uptime, Sum: sums.VMs[vm.ID],
+		Copying: s.Level >= ledger.EvidenceLevel && slices.Contains(sums.Copying, vm.ID),
+	}
+}
+
+// noteFirmware marks the copy of a VM's firmware state as outdated if a heartbeat shows a newer state. The VM then
+// starts only on its last host, until that host has sent a new copy.
+func (rv *reviser) noteFirmware(s *ledger.State, vm *ledger.VM) {
+	on := HostBoot{vm.LastHost, vm.Revision.Seen.Boot}
+	sums := rv.in.DiskSums[on].Firmware
+	if s.FirmwareChanged(vm, haven.FirmwareReading{Boot: on.Boot, Uptime: sums.Uptime, Sum: sums.VMs[vm.ID]}) {
+		outdated := ledger.FirmwareCopy{Problem: "the guest changed them while that host could not report"}
+		rv.change(vm, ledger.SaveFirmware{VM: vm.ID, Host: on.Host, Replaces: vm.Firmware.Digest, Copy: outdated})
 	}
 }
 
@@ -112,8 +136,7 @@ func (rv *reviser) noteArrival(s *ledger.State, vm *ledger.VM) {
 		return
 	}
 	boot := s.Hosts[host].Boot
-	sums := rv.in.DiskSums[HostBoot{host, boot}]
-	seen := ledger.SeenDisks{Host: host, Boot: boot, Uptime: sums.Uptime, Sum: sums.VMs[vm.ID]}
+	seen := rv.seenDisks(s, vm, HostBoot{host, boot})
 	aboutToMove := rv.in.Hosts[vm.Owner].Connected && vm.Hold.Reason == ""
 	switch {
 	case seen.Sum == 0, !s.IsLiveBoot(host, boot):
@@ -237,8 +260,11 @@ func (rv *reviser) reviseDone(s *ledger.State, act Revise, d Done) {
 // definitionUpToDate reports whether a freed VM's definition is up to date, so that the VM may start. If not, it puts a hold
 // on the VM, unless it is only waiting for a host's answer.
 func (rv *reviser) definitionUpToDate(vm *ledger.VM) bool {
-	if vm.Facts.Source.DiskSum == 0 || rv.changing[vm.ID] {
-		return !rv.changing[vm.ID]
+	if rv.changing[vm.ID] {
+		return false
+	}
+	if vm.Facts.Source.DiskSum == 0 && !vm.Revision.BlocksStart() { // An old record has nothing to compare.
+		return true
 	}
 	r, name := &vm.Revision, vmArgument(vm.Name)
 	q, awaited := rv.buildRequest(vm)
@@ -272,7 +298,30 @@ func (rv *reviser) definitionUpToDate(vm *ledger.VM) bool {
 // sourceChanged reports whether the owner's report shows a change that the definition's digest misses.
 func sourceChanged(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	otherSource := info.SourceSHA != "" && info.SourceSHA != vm.Facts.Source.SHA
-	return s.Level >= ledger.RevisionLevel && (otherSource || vm.Revision.Outdated)
+	copyEnded := vm.Revision.Seen.Copying && !info.Copying
+	otherCopies := s.Level >= ledger.EvidenceLevel && info.Copying != (len(vm.Facts.Source.Copies) > 0)
+	return s.Level >= ledger.RevisionLevel && (otherSource || copyEnded || otherCopies || vm.Revision.Outdated)
+}
+
+// leftWhileRunning reports whether a VM has left the disks of its persistent definition, which a freshly fetched
+// source shows to differ from those in use. If not, a user has chosen them for the next boot. vm is nil if the VM
+// is not in the ledger.
+func leftWhileRunning(vm *ledger.VM, fresh haven.DefinitionSource) bool {
+	if vm == nil {
+		return false
+	}
+	switch was := vm.Facts.Source; {
+	case was.StoredSHA == "": // The VM found that definition when it arrived on its host.
+		return true
+	case was.AbandonedSum == fresh.AbandonedSum: // It is known already.
+		return true
+	case was.AbandonedSum != 0 && slices.Equal(was.LiveOnly, fresh.LiveOnly): // Only other drives have changed.
+		return true
+	case was.DiskSum == fresh.AbandonedSum: // The VM ran with those disks until now.
+		return true
+	default: // The running VM has changed, and the persistent definition has not.
+		return was.DiskSum != fresh.DiskSum && was.StoredSHA == fresh.StoredSHA
+	}
 }
 
 // shouldRecordSource reports whether to commit an unchanged definition because its source has changed. It returns false if

@@ -45,15 +45,46 @@ func Drives(xml []byte) ([]Drive, error) {
 	for _, disk := range s.root.child("devices").all("disk") {
 		d := Drive{Target: targetOf(disk), Writable: keepsWrites(disk)}
 		for n := disk; n == disk || imageOf(n) != ""; n = n.child("backingStore") {
-			source := n.child("source")
-			d.Layers = append(d.Layers, Layer{
-				Name: imageOf(n), Path: cmp.Or(source.attr("file"), source.attr("dev")),
-				Volume: Volume{source.attr("pool"), source.attr("volume")}, Format: cmp.Or(formatOf(n), "raw"),
-			})
+			d.Layers = append(d.Layers, readLayer(n))
 		}
 		drives = append(drives, d)
 	}
 	return drives, nil
+}
+
+// readLayer describes the image of a disk, backingStore or mirror element.
+func readLayer(n *xmlNode) Layer {
+	source := n.child("source")
+	return Layer{
+		Name: imageOf(n), Path: cmp.Or(source.attr("file"), source.attr("dev")),
+		Volume: Volume{source.attr("pool"), source.attr("volume")}, Format: cmp.Or(formatOf(n), "raw"),
+	}
+}
+
+// Mirror is a running block job that ends with the switch of a drive to another image.
+type Mirror struct {
+	Target string // as in Drive
+	To     Layer
+}
+
+// mirrors lists the block copies in a live definition. It adds the block commits into anything but a file, because
+// only a file shows by its modification time that it was written to.
+func mirrors(live string) (all []Mirror, err error) {
+	if !strings.Contains(live, "<mirror") {
+		return nil, nil
+	}
+	s, err := newSplicer(live)
+	if err != nil {
+		return nil, err
+	}
+	for _, disk := range s.root.child("devices").all("disk") {
+		mirror := disk.child("mirror")
+		commitsToFile := mirror.attr("job") == "active-commit" && mirror.attr("type") == "file"
+		if mirror != nil && keepsWrites(disk) && !commitsToFile {
+			all = append(all, Mirror{Target: targetOf(disk), To: readLayer(mirror)})
+		}
+	}
+	return all, nil
 }
 
 // OptionalMedia reports, by the name of its need, whether libvirt starts a VM without a CD or floppy

@@ -32,8 +32,9 @@ type cachedDefinition struct {
 	vcpus     int
 	macs      string
 	hasPolicy bool // it has a haven element
-	// disks, source and persistent are as in haven.VMInfo.
+	// disks, copying, source and persistent are as in haven.VMInfo.
 	disks      haven.DiskSum
+	copying    bool
 	source     string
 	persistent bool
 	// manager is its cloud manager if the domain is transient.
@@ -276,6 +277,7 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 			}
 		}
 		def.source, def.persistent = source.SHA, vm.Persistent
+		def.copying = len(source.Mirrors) > 0
 		def.changeCount, def.readAt, def.fileModified, def.domainID, def.state = from, time.Now(), stored, d.ID, state
 		c.mu.Lock()
 		c.defs[d.UUID] = def
@@ -283,7 +285,7 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 	}
 	vm.DefinitionSHA, vm.MemoryMiB, vm.VCPUs, vm.HasPolicy = def.sha, def.memory, def.vcpus, def.hasPolicy
 	vm.DiskSum, vm.SourceSHA, vm.MACs = def.disks, def.source, def.macs
-	vm.HugePagesMiB = def.hugePages
+	vm.HugePagesMiB, vm.Copying = def.hugePages, def.copying
 	if def.manager != haven.ManagerCloudStack || !vm.Persistent {
 		vm.Manager = def.manager
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 
 	lv "github.com/digitalocean/go-libvirt"
 
@@ -21,6 +20,8 @@ type Source struct {
 	SHA string
 	// BackupFiles are the scratch and target files of a running backup job.
 	BackupFiles []string
+	// Mirrors are its running block copies.
+	Mirrors []Mirror
 }
 
 // Source reads a VM's definitions. They hold its console passwords, if it has any.
@@ -55,16 +56,18 @@ func (c *Client) readSource(l *lv.Libvirt, d lv.Domain, persistent bool) (s Sour
 	if err != nil {
 		return s, err
 	}
-	full := live
-	if strings.Contains(live, "type='qcow2'") { // The migratable form lacks backing files that libvirt found in headers.
-		if full, err = l.DomainGetXMLDesc(d, 0); err != nil {
-			return s, err
-		}
+	// The migratable form lacks block jobs, and the backing files that libvirt found in headers.
+	full, err := l.DomainGetXMLDesc(d, 0)
+	if err != nil {
+		return s, err
 	}
 	var chains []Drive
 	merged, err := mergeLiveDevices(stored, live)
 	if err == nil {
 		chains, err = Drives([]byte(full))
+	}
+	if err == nil {
+		s.Mirrors, err = mirrors(full)
 	}
 	if err != nil {
 		return s, &Error{Op: "compare the live and the stored definition of " + d.Name, Kind: ErrFailed, Err: err}
@@ -79,7 +82,11 @@ func (c *Client) readSource(l *lv.Libvirt, d lv.Domain, persistent bool) (s Sour
 			s.XML = WithPersistent(s.XML, []byte(stored))
 		}
 	}
-	s.SHA = DefinitionSHA(fmt.Appendf(nil, "%s%v%v", s.Stored, chains, s.BackupFiles))[:16]
+	described := fmt.Appendf(nil, "%s%v%v", s.Stored, chains, s.BackupFiles)
+	for _, m := range s.Mirrors {
+		described = fmt.Append(described, m)
+	}
+	s.SHA = DefinitionSHA(described)[:16]
 	return s, nil
 }
 

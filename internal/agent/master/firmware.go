@@ -28,7 +28,7 @@ func (ac *Actions) saveFirmware(ctx context.Context, from haven.HostID, u peer.F
 	unchanged, newTPM := ac.compareFirmware(u)
 	errs, err := ac.d.Consensus.Commit(ctx, ledger.SaveFirmware{
 		VM: u.VM, Host: from, Replaces: u.Replaces, Unchanged: unchanged, NewTPM: newTPM,
-		Copy: ledger.FirmwareCopy{Digest: u.Digest, Problem: u.Problem, KeyID: u.KeyID, Data: u.Data, At: time.Now()},
+		Copy: ledger.FirmwareCopy{Digest: u.Digest, Problem: u.Problem, KeyID: u.KeyID, Data: u.Data, At: time.Now(), Read: u.Read},
 	})
 	if err != nil {
 		return err

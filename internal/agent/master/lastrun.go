@@ -31,6 +31,7 @@ func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	}
 	home := cmp.Or(r.From, r.Host, last.Host)
 	last.Definition, last.Disks, last.Unused = vm.Definition, source.DiskSum, source.Unused
+	last.Signs = switchSigns(vm)
 	// A migration without --persistent keeps the target's old definition, and only an owner's is examined for that.
 	unexamined := r.Arrived && home == r.Seen.Host
 	last.OwnDefinitionCounts, last.Abandoned = home == c.Host && !unexamined, source.AbandonedSum

@@ -9,12 +9,13 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
 const (
-	// collectTimeout bounds one request for the firmware state that a VM left on its last host.
+	// collectTimeout bounds one request for the firmware state or the definition that a VM left on its last host.
 	collectTimeout = 1500 * time.Millisecond
-	// collectFor is how long an order waits for that state before the ledger's copy is used.
+	// collectFor is how long an order waits for the answer before it goes by the ledger alone.
 	collectFor = 10 * time.Second
 )
 
@@ -48,14 +49,43 @@ func (ac *Actions) sendOrder(ctx context.Context, m *Term, act recovery.SendOrde
 			return haven.OrderReport{}, err
 		}
 	}
+	q := peer.OrderRequest{Order: order.Order, XML: xml, Start: startDetails(ac.d.Ledger.Level(), &vm, act.Host, xml)}
+	if err := ac.gatherDiskEvidence(ctx, m, &vm, order, q.Start); err != nil {
+		return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
+	}
 	if err := ac.d.Consensus.VerifyLeadership(ctx, m.Leadership); err != nil {
 		return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
 	}
-	q := peer.OrderRequest{Order: order.Order, XML: xml, Start: startDetails(&vm, act.Host)}
 	if q.Start != nil {
 		ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { q.Start.Replaces = knownDefinition(s.Level, &vm, act.Host) })
 	}
 	return ac.d.Peers.Order.Call(ctx, act.Host, q)
+}
+
+// gatherDiskEvidence brings an order's signs of a switch to other images up to date. details may be nil.
+func (ac *Actions) gatherDiskEvidence(ctx context.Context, m *Term, vm *ledger.VM, order ledger.OrderRecord, details *peer.StartDetails) (err error) {
+	var locks peer.ImageLocks
+	if dead, ok := recovery.FreedByDeathOf(vm); ok { // Also if this VM needs no check: its start would take new locks.
+		locks, err = ac.leftoverLocks(ctx, m, dead)
+	} else {
+		locks = m.lockTests.finished(recovery.HostBoot{Host: vm.Revision.Seen.Host, Boot: vm.Revision.Seen.Boot})
+	}
+	if err != nil || details == nil || details.CheckDisks == nil {
+		return err
+	}
+	check := details.CheckDisks
+	check.Signs = withLocks(check.Signs, vm, locks)
+	if check.Signs.IsZero() {
+		return nil
+	}
+	confirmed, err := ac.lastHostConfirms(ctx, m, vm)
+	if confirmed {
+		check.Signs = peer.SwitchSigns{}
+	}
+	if time.Since(order.CommittedAt).Abs() >= collectFor { // The signs stay, so the target refuses.
+		return nil
+	}
+	return err
 }
 
 // collectFirmware brings the ledger's copy up to date from the VM's last host, if that answers.
@@ -82,15 +112,19 @@ func (ac *Actions) collectFirmware(ctx context.Context, m *Term, vm *ledger.VM, 
 	return ac.saveFirmware(ctx, vm.LastHost, u)
 }
 
-// startDetails returns what the target must check and restore before it starts a VM. It returns nil if the VM's
-// record predates ledger level 3, because older agents refuse an order with fields that they do not know.
-func startDetails(vm *ledger.VM, target haven.HostID) *peer.StartDetails {
-	if vm.LastHost == "" {
+// startDetails returns what the target must check and restore before it starts a VM with the definition xml. It
+// returns nil for a record from before ledger level 3, until the ledger can tell where such a VM ran last.
+func startDetails(level int, vm *ledger.VM, target haven.HostID, xml []byte) *peer.StartDetails {
+	if vm.LastHost == "" && level < ledger.EvidenceLevel {
 		return nil
 	}
 	needs := vm.Facts.Needs
+	if vm.RequirementsEpoch == 0 && !needs.FirmwareState { // The record may be older than that field.
+		parsed, err := libvirt.Parse(xml)
+		needs.FirmwareState = err == nil && parsed.Needs.FirmwareState
+	}
 	return &peer.StartDetails{
-		Needs: needs.Host, NeedsListed: needs.Listed, RanHereLast: vm.LastHost == target, AcceptDisks: vm.ChangedDisksAccepted, CheckDisks: diskCheck(vm, target),
+		Needs: needs.Host, NeedsListed: needs.Listed, RanHereLast: vm.LastHost == target, AcceptDisks: vm.ChangedDisksAccepted, CheckDisks: diskCheck(level, vm, target),
 		HasFirmware: needs.FirmwareState, Firmware: vm.Firmware.Data, Outdated: !vm.Firmware.Current(), AcceptLoss: vm.FirmwareLossAccepted,
 		Restored: vm.RestoresFirmware(),
 	}

@@ -122,7 +122,7 @@ func (op *vmOperation) buildReceiveRequest(ctx context.Context) (q peer.ReceiveR
 	case now.LacksFirmware():
 		return q, op.refuse("%s. Start it first with 'haven vm start %s'", recovery.FirmwareProblem(now).Problem, plain.ShellQuote(op.Name))
 	}
-	q.Name, q.Details = op.record.Name, *startDetails(op.record, "")
+	q.Name, q.Details = op.record.Name, *startDetails(op.sv.d.Ledger.Level(), op.record, "", q.XML)
 	if op.info.Persistent {
 		q.Details.CheckDisks = nil // Its host has just confirmed the disks.
 	} else { // Without a definition in libvirt, a CD image cannot be ejected, so it must not block the move.

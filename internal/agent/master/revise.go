@@ -3,6 +3,7 @@ package master
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
@@ -47,15 +48,60 @@ func knownDefinition(level int, vm *ledger.VM, target haven.HostID) string {
 }
 
 // diskCheck returns the details with which the target of a start order looks for disk images that are
-// newer than the recorded definition. It returns nil, which skips that check, if no checksum of the disks
-// is recorded or an operator has accepted the old disks.
-func diskCheck(vm *ledger.VM, target haven.HostID) *peer.DiskCheck {
+// newer than the recorded definition. It returns nil, which skips that check, if an operator has accepted the
+// old disks. It also does for an old record while the ledger cannot hold such a VM.
+func diskCheck(level int, vm *ledger.VM, target haven.HostID) *peer.DiskCheck {
 	source := vm.Facts.Source
-	if source.DiskSum == 0 || vm.Revision.OldAccepted {
+	if vm.Revision.OldAccepted || (source.DiskSum == 0 && level < ledger.EvidenceLevel) {
 		return nil
 	}
 	ranThereLast := vm.Revision.Seen.Host == target && !vm.WentDownMigrating()
-	return &peer.DiskCheck{Unused: source.Unused, RanFromLocalDefinition: ranThereLast && source.StoredSHA != "" && len(source.LiveOnly) == 0}
+	return &peer.DiskCheck{
+		Unused: source.Unused, Signs: switchSigns(vm),
+		RanFromLocalDefinition: ranThereLast && source.StoredSHA != "" && len(source.LiveOnly) == 0,
+	}
+}
+
+// switchSigns returns the signs in the ledger that a VM has switched to other images.
+func switchSigns(vm *ledger.VM) peer.SwitchSigns {
+	r := vm.Revision
+	return peer.SwitchSigns{Host: r.Seen.Host, Copying: r.Seen.Copying, Copies: vm.Facts.Source.Copies, Unlocked: r.Unlocked}
+}
+
+// withLocks returns the signs for a VM after a test of the locks that its dead host has left.
+func withLocks(signs peer.SwitchSigns, vm *ledger.VM, locks peer.ImageLocks) peer.SwitchSigns {
+	writes := vm.Facts.Needs.Writes
+	allLocked := len(writes) > 0
+	for _, disk := range writes {
+		allLocked = allLocked && slices.Contains(locks.Locked, disk.Name)
+		if slices.Contains(locks.Unlocked, disk.Name) {
+			signs.Unlocked = append(slices.Clip(signs.Unlocked), disk.Name)
+		}
+	}
+	if allLocked { // No block copy has pivoted.
+		signs.Copying, signs.Copies = false, nil
+	}
+	return signs
+}
+
+// lastHostConfirms reports whether the host that ran a VM last still has it defined with the recorded disks. libvirt
+// would have changed that definition at a snapshot, or at the pivot of a block copy.
+func (ac *Actions) lastHostConfirms(ctx context.Context, m *Term, vm *ledger.VM) (bool, error) {
+	host := vm.Revision.Seen.Host
+	if in := m.LastInput(); in == nil || !in.Hosts[host].Connected {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
+	defer cancel()
+	inv, err := ac.Inventory(ctx, host)
+	if err != nil {
+		return false, fmt.Errorf("ask %s for the VM's disks: %w", host, err)
+	}
+	if inv.Has(vm.ID) == haven.Unknown {
+		return false, fmt.Errorf("libvirt on %s does not report the VM", host)
+	}
+	info, _ := inv.Find(vm.ID)
+	return info.Persistent && info.DiskSum == vm.Facts.Source.DiskSum, nil
 }
 
 // ServeForeignImages tells a host which of the overlays that it has found are really other VMs' disks.

@@ -33,6 +33,8 @@ type Term struct {
 	assessments atomic.Pointer[Assessments]
 	// migrationChecks say where running VMs can migrate.
 	migrationChecks migrationChecks
+	// lockTests say which locks dead hosts have left on their VMs' images.
+	lockTests lockTests
 	// networks says where the guests' networks work.
 	networks atomic.Pointer[guestnet.State]
 	// leaseObstacles is the latest result of recovery.LeaseObstacles. It is nil before the first, and while

@@ -50,7 +50,7 @@ func (cm *Commands) checkDefinitionFrom(ctx context.Context, vm client.VM, host 
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if s.Hosts[host] == nil {
 			err = api.Refused("there is no host %q; 'haven hosts' lists them", host)
-		} else if v := s.VMs[vm.VM]; v == nil || v.Facts.Source.DiskSum == 0 {
+		} else if v := s.VMs[vm.VM]; v == nil || (v.Facts.Source.DiskSum == 0 && s.Level < ledger.EvidenceLevel) {
 			err = api.Refused("%s has not run since all hosts were upgraded, so its definition cannot be replaced; start it with virsh on %s", vm.Name, host)
 		}
 	})

@@ -78,6 +78,7 @@ type Calls struct {
 	Inventory        *Endpoint[uint64, haven.Inventory]
 	Definition       *Endpoint[haven.VMID, DefinitionAnswer]
 	Revise           *Endpoint[ReviseRequest, ReviseAnswer]
+	ImageLocks       *Endpoint[ImageLocksRequest, ImageLocks]
 	Order            *Endpoint[OrderRequest, haven.OrderReport]
 	DisableAutostart *Endpoint[DisableAutostartRequest, DisableAutostartAnswer]
 	Migrate          *Endpoint[MigrateRequest, haven.MigrationReport]
@@ -173,6 +174,7 @@ func (c *Calls) addMastersCalls() {
 	c.Inventory = add[uint64, haven.Inventory](c, "GET "+PathInventory, 0, MaxInventoryBytes, decodeGeneration)
 	c.Definition = add[haven.VMID, DefinitionAnswer](c, "GET "+PathDefinition, 0, MaxOrderBytes, decodeVM)
 	c.Revise = add[ReviseRequest, ReviseAnswer](c, "POST "+PathRevise, MaxOrderBytes, MaxOrderBytes, strict)
+	c.ImageLocks = add[ImageLocksRequest, ImageLocks](c, "POST "+PathImageLocks, MaxExamineBytes, large, strict)
 	c.Order = add[OrderRequest, haven.OrderReport](c, "POST "+PathOrders, MaxOrderBytes, small, strict)
 	c.DisableAutostart = add[DisableAutostartRequest, DisableAutostartAnswer](c, "POST "+PathDisableAutostart, small, large, strict)
 	c.Migrate = add[MigrateRequest, haven.MigrationReport](c, "POST "+PathMigrate, small, large, strict)

@@ -57,6 +57,8 @@ type LastRun struct {
 	// Abandoned and Unused are as in [haven.DefinitionSource].
 	Abandoned haven.DiskSum        `json:"abandoned,omitempty"`
 	Unused    []haven.ImageVersion `json:"unused,omitempty"`
+	// Signs count unless Confirmed is set.
+	Signs SwitchSigns `json:"signs,omitzero"`
 }
 
 // GuardReport has the state of a host's start guard, and the checksum of its list of protected VMs.

@@ -51,6 +51,39 @@ type DiskCheck struct {
 	Unused []haven.ImageVersion `json:"unused,omitempty"`
 	// RanFromLocalDefinition is set if the VM last ran on the target, from its persistent definition.
 	RanFromLocalDefinition bool `json:"stored,omitempty"`
+	// Signs are those that the target cannot find on the storage.
+	Signs SwitchSigns `json:"signs,omitzero" level:"8"`
+}
+
+// SwitchSigns suggest that a VM switched to other images just before it went down, when its host could not report that.
+type SwitchSigns struct {
+	// Host is where the VM ran.
+	Host haven.HostID `json:"host,omitempty"`
+	// Copying is set if a block copy was running. Copies has the details, if they are recorded.
+	Copying bool              `json:"copying,omitempty"`
+	Copies  []haven.BlockCopy `json:"copies,omitempty"`
+	// Unlocked is as in ledger.VMRevision.
+	Unlocked []string `json:"unlocked,omitempty"`
+}
+
+// IsZero reports whether there are no signs.
+func (s SwitchSigns) IsZero() bool { return !s.Copying && len(s.Copies)+len(s.Unlocked) == 0 }
+
+// PathImageLocks is the route for an ImageLocksRequest.
+const PathImageLocks = "/v1/agent/image-locks"
+
+// ImageLocksRequest asks a host which images a dead host has left locked.
+type ImageLocksRequest struct {
+	Term   haven.Term `json:"term"`
+	Images []string   `json:"images"`
+}
+
+// ImageLocks sorts the images of an ImageLocksRequest. Nothing is known of one that is in neither list.
+type ImageLocks struct {
+	// Locked have QEMU's write lock.
+	Locked []string `json:"locked,omitempty"`
+	// Unlocked lack it, although their storage keeps locks.
+	Unlocked []string `json:"unlocked,omitempty"`
 }
 
 // PathForeignImages is the route for an ImageQuery.

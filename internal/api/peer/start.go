@@ -55,6 +55,8 @@ type FirmwareUpdate struct {
 	KeyID    string `json:"key_id,omitempty"`
 	Data     []byte `json:"data,omitempty"`
 	Problem  string `json:"problem,omitempty"`
+	// Read is as in ledger.FirmwareCopy.
+	Read haven.FirmwareReading `json:"read,omitzero" level:"8"`
 }
 
 // FirmwareRequest asks the host that ran a VM last for the state that the VM left there.

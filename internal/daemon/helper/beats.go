@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/lease"
 	"github.com/haven-ha/haven/internal/daemon/storeset"
+	"github.com/haven-ha/haven/internal/hostinfo/firmwaresum"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -48,6 +49,7 @@ type Heartbeats struct {
 	agentSettledMark atomic.Value // the string last passed to AgentSettled
 	leaving          atomic.Bool
 	last             atomic.Pointer[observation]
+	firmware         firmwaresum.Tracker
 }
 
 // observation is the result of one inventory poll, with the time at which the poll began.
@@ -167,7 +169,7 @@ func (b *Heartbeats) poll(ctx context.Context) {
 		s.vms, s.complete = presentVMs(inv)
 		s.departed = last.departed.After(last.inv, inv)
 		if inv.Complete {
-			s.disks = haven.DiskSums{Uptime: uptime, VMs: inv.DiskSums()}
+			s.disks = haven.DiskSums{Uptime: uptime, VMs: inv.DiskSums(), Copying: inv.CopyingVMs()}
 		}
 	}
 	s.inv, s.complete = inv, s.complete && err == nil
@@ -206,6 +208,7 @@ func (b *Heartbeats) content() storagebeat.Beat {
 		beat.Departed, beat.MayDepart = s.departed, s.departed.Misses(s.inv)
 		if time.Since(s.at) <= 2*b.interval() {
 			beat.VMs, beat.Complete, beat.Disks = s.vms, s.complete, s.disks
+			beat.Disks.Firmware = b.firmware.Sums()
 		}
 	}
 	if b.leaving.Load() {

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/sys/diskid"
 	"github.com/haven-ha/haven/internal/sys/imagechain"
+	"github.com/haven-ha/haven/internal/sys/imagelock"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -103,6 +104,14 @@ func (a adapter) ReadImageChain(ctx context.Context, path, _ string) (imagechain
 		return imagechain.Chain{}, err
 	}
 	return a.machine.ImageChain(path)
+}
+
+// ReadImageUsage tests the locks of an image.
+func (a adapter) ReadImageUsage(ctx context.Context, path string) (imagelock.Usage, error) {
+	if _, err := a.storage.Identify(ctx, path); err != nil {
+		return imagelock.Usage{}, err
+	}
+	return a.machine.ImageUsage(path)
 }
 
 // PreparePools does nothing: simulated hosts have no storage pools.

@@ -37,7 +37,7 @@ func (m *Machine) AbandonLocks() {
 	defer m.w.mu.Unlock()
 	for id, v := range m.vms {
 		if m.on && v.info.State.Present() && !v.overtaken {
-			m.w.locked[id] = staleLock{m, time.Now().Add(m.w.lease)}
+			m.w.locked[id] = staleLock{m, time.Now().Add(m.w.lease), v.disks}
 		}
 	}
 }

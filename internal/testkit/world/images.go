@@ -10,9 +10,11 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/imagechain"
+	"github.com/haven-ha/haven/internal/sys/imagelock"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
@@ -25,6 +27,7 @@ const (
 	Commit        DiskChange = "commit"                   // to the backing file; the overlay is deleted
 	CommitAndKeep DiskChange = "commit, keep the overlay" // likewise, but it stays
 	Copy          DiskChange = "copy"                     // to a new image; the old one stays, and shows nothing of that
+	BeginCopy     DiskChange = "begin a copy"             // to no other image yet; the next Copy pivots to its target
 )
 
 // OutdatedStart is the event of a VM that starts from another image than it wrote to last, or
@@ -54,7 +57,14 @@ func (m *Machine) ChangeDisk(id haven.VMID, how DiskChange) (done bool) {
 		}
 		w, from := m.w, v.disks[0]
 		old, to := w.images[from], fmt.Sprintf("%s.%d", strings.TrimSuffix(from, path.Ext(from)), w.writes+1)
+		if v.copyTo != "" && how != Copy { // A disk has one block job at a time.
+			return
+		}
 		switch how {
+		case BeginCopy:
+			w.writes++
+			v.copyTo, done = to, true
+			return
 		case Snapshot:
 			w.images[to] = image{backing: from}
 		case Commit, CommitAndKeep:
@@ -64,6 +74,7 @@ func (m *Machine) ChangeDisk(id haven.VMID, how DiskChange) (done bool) {
 			old.deleted = how == Commit
 			w.images[from] = old
 		case Copy:
+			to, v.copyTo = cmp.Or(v.copyTo, to), ""
 		}
 		w.write(id, to)
 		v.setXML(w.withNewestDisk(id, v.xml))
@@ -136,8 +147,12 @@ func (v *vm) source() libvirt.Source {
 	if v.info.Persistent {
 		s.Stored, s.SHA = v.xml, v.info.DefinitionSHA[:16]
 	}
+	if v.copyTo != "" {
+		s.SHA += " copying"
+		s.Mirrors = []libvirt.Mirror{{Target: "vda", To: libvirt.FileLayer(v.copyTo, "raw")}}
+	}
 	if !v.info.State.Present() {
-		s.SHA = ""
+		s.SHA, s.Mirrors = "", nil
 	}
 	return s
 }
@@ -203,4 +218,35 @@ func (m *Machine) ImageChain(disk string) (imagechain.Chain, error) {
 	}
 	slices.SortStableFunc(c.Overlays, func(a, b imagechain.Image) int { return cmp.Compare(b.Modified, a.Modified) })
 	return c, nil
+}
+
+// ImageUsage returns QEMU's locks on an image, as in [imagelock.UsageOf]. Each directory is a mount. A world without
+// leases has no locks.
+func (m *Machine) ImageUsage(disk string) (imagelock.Usage, error) {
+	w := m.w
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.images[disk].deleted {
+		return imagelock.Usage{}, fmt.Errorf("open %s: %w", disk, fs.ErrNotExist)
+	}
+	var written []string
+	for _, l := range w.locked {
+		if time.Now().Before(l.until) {
+			written = append(written, l.disks...)
+		}
+	}
+	for _, user := range w.machines {
+		for _, v := range user.vms {
+			if w.lease > 0 && user.on && executes(v.info) && user.writes(v) {
+				written = append(written, v.disks...)
+			}
+		}
+	}
+	u := imagelock.Usage{Mount: path.Dir(disk), Written: slices.Contains(written, disk)}
+	for _, layer := range written {
+		for ; layer != ""; layer = w.images[layer].backing {
+			u.Read = u.Read || layer == disk
+		}
+	}
+	return u, nil
 }

@@ -52,7 +52,8 @@ func (m *Machine) Lists(id haven.VMID) bool {
 // listed returns a VM as the VM manager reports it. The caller holds the world's lock.
 func (m *Machine) listed(v *vm) haven.VMInfo {
 	info := v.info
-	info.SourceSHA = v.source().SHA
+	source := v.source()
+	info.SourceSHA, info.Copying = source.SHA, len(source.Mirrors) > 0
 	if as := m.mistaken[info.ID]; as != "" && info.State == haven.VMRunning {
 		info.State, info.Reason = as, "unknown"
 	}

@@ -141,6 +141,7 @@ type vm struct {
 	info      haven.VMInfo
 	xml       []byte
 	disks     []string
+	copyTo    string // the target of the block copy that was begun in this run, until its pivot
 	guestDisk guestDisk
 	activity  uint64 // see Hypervisor.Activity
 	overtaken bool   // the VM has run elsewhere since this copy was started
@@ -208,7 +209,7 @@ func (m *Machine) PowerOff() {
 	}
 	for id, v := range m.vms {
 		if v.info.State.Present() && m.w.lease > 0 {
-			m.w.locked[id] = staleLock{m, time.Now().Add(m.w.lease)}
+			m.w.locked[id] = staleLock{m, time.Now().Add(m.w.lease), v.disks}
 		}
 		if !v.info.Persistent {
 			delete(m.vms, id)
@@ -250,6 +251,7 @@ func (w *World) Leases(d time.Duration) {
 type staleLock struct {
 	holder *Machine
 	until  time.Time
+	disks  []string
 }
 
 // ReleaseLocks ends the locks that a machine left behind when it lost its power.
@@ -293,7 +295,7 @@ func (m *Machine) Autostart(id haven.VMID, on bool) {
 func (m *Machine) run(v *vm, how How) {
 	m.checkMemory(v, how)
 	m.runs++
-	v.guestDisk = guestDisk{run: m.runs}
+	v.guestDisk, v.copyTo = guestDisk{run: m.runs}, ""
 	v.info.State, v.info.Reason, v.info.ManagedSave, v.overtaken = haven.VMRunning, "booted", false, false
 	delete(m.w.locked, v.info.ID) // A VM that runs has taken over the locks on its disks.
 	m.w.starts[v.info.ID]++

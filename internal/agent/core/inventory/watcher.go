@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,6 +54,7 @@ type Watcher struct {
 	runningSince      map[haven.VMID]time.Time // when each VM was first seen running
 	migratedAway      haven.Departures
 	sums              map[haven.VMID]haven.DiskSum // of the latest complete inventory
+	copying           []haven.VMID                 // likewise
 	sumsAt            time.Time                    // when its read started
 	sumsChangedAt     time.Time                    // when they last changed
 }
@@ -143,14 +145,22 @@ func (w *Watcher) Set(inv haven.Inventory, begun time.Time) {
 		w.sumsAt = begun
 	}
 	if !inv.Equal(w.latest) {
-		if sums := inv.DiskSums(); inv.Complete && !maps.Equal(sums, w.sums) {
-			w.sums, w.sumsChangedAt = sums, begun
-		}
+		w.trackDisks(inv, begun)
 		w.trackRunning(inv, time.Now()) // A read can begin long before the start that it waits for.
 		w.migratedAway = w.migratedAway.After(w.latest, inv)
 		w.latest, w.sha = inv, evidence.Fingerprint(inv)
 		close(w.changed)
 		w.changed = make(chan struct{})
+	}
+}
+
+// trackDisks keeps the disk checksums and block copies of the latest complete inventory.
+func (w *Watcher) trackDisks(inv haven.Inventory, begun time.Time) {
+	sums, copying := inv.DiskSums(), inv.CopyingVMs()
+	unchanged := maps.Equal(sums, w.sums) && slices.Equal(copying, w.copying)
+	if inv.Complete && !unchanged {
+		w.sums, w.copying = sums, copying
+		w.sumsChangedAt = begun
 	}
 }
 
@@ -240,7 +250,7 @@ func (w *Watcher) DiskSums(uptime time.Duration) haven.DiskSums {
 	if w.sumsAt.IsZero() {
 		return haven.DiskSums{}
 	}
-	return haven.DiskSums{Uptime: uptime - time.Since(w.sumsAt), VMs: w.sums}
+	return haven.DiskSums{Uptime: uptime - time.Since(w.sumsAt), VMs: w.sums, Copying: w.copying}
 }
 
 // DisksChangedWithin reports whether the disk checksums have changed that recently.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -11,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
 	"github.com/haven-ha/haven/internal/agent/host/vms/firmwaresync"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/hostinfo/firmwaresum"
 )
 
 // Firmware reads and writes the UEFI variables and TPM state of this host's VMs.
@@ -31,14 +34,10 @@ func (od *Orders) FirmwareKeys() (keys firmware.Keys) {
 
 // RunFirmwareReplication keeps the ledger's copies of this host's VMs current.
 func (od *Orders) RunFirmwareReplication(ctx context.Context) {
-	r := firmwaresync.Replicator{Store: od.d.Firmware, Send: od.sendFirmware, Log: od.d.Log}
-	r.Locate = func(ctx context.Context, id haven.VMID) (firmware.Location, error) {
-		xml, err := od.d.Hypervisor.Definition(ctx, id)
-		if err != nil {
-			return firmware.Location{}, err
-		}
-		return od.d.Firmware.Locate(ctx, xml)
-	}
+	var tracking sync.WaitGroup // It must not wait for a master that does not answer.
+	defer tracking.Wait()
+	tracking.Go(func() { od.trackFirmwareSums(ctx) })
+	r := firmwaresync.Replicator{Store: od.d.Firmware, Locate: od.locateFirmware, Send: od.sendFirmware, Reading: od.firmwareReading, Log: od.d.Log}
 	tick := time.NewTicker(firmwaresync.Interval)
 	defer tick.Stop()
 	for {
@@ -50,6 +49,38 @@ func (od *Orders) RunFirmwareReplication(ctx context.Context) {
 			od.restoreFirmware(ctx)
 		}
 	}
+}
+
+func (od *Orders) locateFirmware(ctx context.Context, id haven.VMID) (firmware.Location, error) {
+	xml, err := od.d.Hypervisor.Definition(ctx, id)
+	if err != nil {
+		return firmware.Location{}, err
+	}
+	return od.d.Firmware.Locate(ctx, xml)
+}
+
+// firmwareReading dates a state that was just captured.
+func (od *Orders) firmwareReading(state firmware.State) haven.FirmwareReading {
+	return haven.FirmwareReading{Boot: od.d.Boot, Uptime: od.d.Boottime(), Sum: state.Sum()}
+}
+
+// FirmwareSums returns the checksums of the replicated firmware states, for the heartbeat.
+func (od *Orders) FirmwareSums() haven.FirmwareSums { return od.firmwareSums.Sums() }
+
+func (od *Orders) trackFirmwareSums(ctx context.Context) {
+	inventory := func() haven.Inventory {
+		inv, _, _, _ := od.d.Inventory.Get()
+		return inv
+	}
+	locate := func(ctx context.Context, id haven.VMID) (nvram, tpm string, err error) {
+		wanted := od.definitions.protectedVMs()
+		if wanted == nil || !slices.ContainsFunc(*wanted, func(w haven.VMStanding) bool { return w.Firmware && w.VM == id }) {
+			return "", "", haven.ErrNotFound
+		}
+		l, err := od.locateFirmware(ctx, id)
+		return l.NVRAM, l.TPMDir, err
+	}
+	od.firmwareSums.Run(ctx, firmwaresum.Host{Inventory: inventory, Locate: locate, Uptime: od.d.Boottime})
 }
 
 // replicatedVMs lists the VMs whose firmware state the master last asked this host for.
@@ -64,7 +95,7 @@ func (od *Orders) replicatedVMs() (vms []firmwaresync.VM) {
 			continue
 		}
 		if info, ok := inv.Find(w.VM); ok {
-			vms = append(vms, firmwaresync.VM{VMInfo: info, Digest: w.FirmwareDigest})
+			vms = append(vms, firmwaresync.VM{VMInfo: info, Digest: w.FirmwareDigest, Date: w.DateFirmware, Undated: w.FirmwareUndated})
 		}
 	}
 	return vms
@@ -90,7 +121,9 @@ func (od *Orders) ServeReadFirmware(ctx context.Context, from haven.HostID, q pe
 	if err != nil {
 		return peer.FirmwareUpdate{VM: q.VM, Problem: err.Error()}, ctx.Err()
 	}
-	return firmwaresync.Seal(q.VM, state, od.FirmwareKeys())
+	u, err := firmwaresync.Seal(q.VM, state, od.FirmwareKeys())
+	u.Read = od.firmwareReading(state)
+	return u, err
 }
 
 func (od *Orders) captureFirmware(ctx context.Context, xml []byte) (firmware.State, error) {

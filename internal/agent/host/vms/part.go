@@ -20,6 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/heartbeat"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/hostinfo/firmwaresum"
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx/pace"
@@ -89,6 +90,7 @@ type Orders struct {
 
 	activeStarts sync.Map // definitions by VM ID; see CallsLibvirtFor
 	tested       atomic.Pointer[testedDisks]
+	firmwareSums firmwaresum.Tracker
 }
 
 // Definitions keeps libvirt's definitions and autostart flags in line with the ledger.

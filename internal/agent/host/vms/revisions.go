@@ -18,6 +18,7 @@ type Revisions interface {
 	SaveStored(ctx context.Context, id haven.VMID) error
 	CheckDisks(ctx context.Context, o haven.Order, xml []byte, check peer.DiskCheck, lookUp peer.ImageLookup) error
 	CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string, lookUp peer.ImageLookup) error
+	TestLocks(ctx context.Context, images []string) peer.ImageLocks
 }
 
 // CheckHandStart returns an error if a user is starting a VM from an outdated definition. start is the shell
@@ -66,6 +67,20 @@ func (od *Orders) ServeRevise(ctx context.Context, from haven.HostID, q peer.Rev
 	defer cancel()
 	defer od.d.DiskProbe.Reads.MarkUsed()
 	return od.d.Revisions.Revise(ctx, q)
+}
+
+// ServeImageLocks tests the locks that a dead host has left on its VMs' images. Only the master may ask, because it
+// alone knows that the host is dead.
+func (od *Orders) ServeImageLocks(ctx context.Context, from haven.HostID, q peer.ImageLocksRequest) (peer.ImageLocks, error) {
+	master, _ := od.d.Consensus.Master()
+	if err := consensus.CheckMaster(from, master, q.Term, od.d.Executor.Highest()); err != nil {
+		return peer.ImageLocks{}, fmt.Errorf("test image locks: %w", err)
+	}
+	if od.d.Hypervisor == nil {
+		return peer.ImageLocks{}, fmt.Errorf("test image locks: this host runs no VMs: %w", haven.ErrNotFound)
+	}
+	defer od.d.DiskProbe.Reads.MarkUsed()
+	return od.d.Revisions.TestLocks(ctx, q.Images), nil
 }
 
 // checkedStart is a start that first looks for newer images than the VM's disks.

@@ -181,6 +181,9 @@ func (fc *Fencer) observeDead(now time.Time, host haven.HostID, boot haven.BootI
 // release runs one step once. The checks that take time come first, so that the
 // ledger and the heartbeats are checked last, right before the command starts.
 func (r *lockReleaser) release(ctx context.Context, job lockrelease.Job) (string, error) {
+	if err := r.fc.d.BeforeRelease(ctx, r.term, job.Incident); err != nil {
+		return "", fmt.Errorf("test the image locks: %w", err)
+	}
 	if job.Owner != "" {
 		return r.releaseNFS(ctx, job)
 	}

@@ -3,6 +3,7 @@
 package fence
 
 import (
+	"context"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -51,6 +52,10 @@ type Deps struct {
 	Power      *power.Devices
 	Prober     *detect.Prober
 	SelfFence  *selffence.Guard
+
+	// BeforeRelease is called before each release of the locks of an incident's host. It comes from a part that is
+	// built later.
+	BeforeRelease func(context.Context, *consensus.Leadership, haven.IncidentID) error
 }
 
 // Fencer fences hosts for the master, with fence devices and poison pills, and then releases

@@ -17,6 +17,7 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/hostinfo/firmwaresum"
 )
 
 var (
@@ -116,6 +117,17 @@ func (s State) SameContent(t State) bool {
 		return slices.DeleteFunc(slices.Clone(s.parts()), func(p part) bool { return p.Shared })
 	}
 	return slices.EqualFunc(copied(s), copied(t), func(p, q part) bool { return p.Kind == q.Kind && bytes.Equal(p.content, q.content) })
+}
+
+// Sum returns the checksum that heartbeats show for this state.
+func (s State) Sum() haven.FirmwareSum {
+	var contents [][]byte
+	for _, p := range s.parts() {
+		if !p.Shared {
+			contents = append(contents, p.content)
+		}
+	}
+	return firmwaresum.Of(contents...)
 }
 
 // Needs returns a NeedDisk for each part that is on shared storage.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/haven-ha/haven/internal/hostinfo/firmwaresum"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
@@ -84,9 +85,8 @@ func (s *Store) Present(ctx context.Context, l Location) bool {
 	return true
 }
 
-// permanentFiles are the names under which swtpm keeps a TPM 2.0 and a TPM 1.2. Its other
-// files hold the state of a running or suspended VM, which a boot must not use.
-func permanentFiles() []string { return []string{"tpm2-00.permall", "tpm-00.permall"} }
+// permanentFiles are the files in swtpm's directory that are copied.
+func permanentFiles() []string { return firmwaresum.TPMFiles() }
 
 // resolve follows the symbolic links of a local path, as far as it exists, and refuses a
 // place where firmware state does not belong.

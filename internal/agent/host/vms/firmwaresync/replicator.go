@@ -40,7 +40,12 @@ type VM struct {
 	haven.VMInfo
 	// Digest is that of the ledger's copy; empty without a current one.
 	Digest string
+	// Date and Undated are as DateFirmware and FirmwareUndated in haven.VMStanding.
+	Date, Undated bool
 }
+
+// hasCopy reports whether the ledger needs no update for the state with this digest.
+func (vm VM) hasCopy(digest string) bool { return digest == vm.Digest && !vm.Undated }
 
 // Replicator keeps the ledger's copies current. It is for one goroutine.
 type Replicator struct {
@@ -49,7 +54,9 @@ type Replicator struct {
 	Locate func(ctx context.Context, id haven.VMID) (firmware.Location, error)
 	// Send has the master commit an update.
 	Send func(ctx context.Context, u peer.FirmwareUpdate) error
-	Log  *slog.Logger
+	// Reading dates a state that was just captured.
+	Reading func(firmware.State) haven.FirmwareReading
+	Log     *slog.Logger
 
 	vms map[haven.VMID]*vmState
 }
@@ -135,7 +142,7 @@ func (r *Replicator) update(ctx context.Context, now time.Time, vm VM, t *vmStat
 	}
 	stamp := r.Store.Stamp(t.location)
 	unchanged := t.digest != "" && stamp == t.stamp && t.keyID == keys.PrimaryID()
-	if unchanged && (t.digest == vm.Digest || t.justSent(now, vm.Digest, t.digest)) {
+	if unchanged && (vm.hasCopy(t.digest) || t.justSent(now, vm.Digest, t.digest)) {
 		return nil, nil
 	}
 	state, err := r.Store.Capture(ctx, t.location)
@@ -146,8 +153,12 @@ func (r *Replicator) update(ctx context.Context, now time.Time, vm VM, t *vmStat
 	if err != nil {
 		return nil, err
 	}
-	if t.stamp, t.digest, t.keyID = stamp, u.Digest, u.KeyID; u.Digest == vm.Digest {
+	t.stamp, t.digest, t.keyID = stamp, u.Digest, u.KeyID
+	if vm.hasCopy(u.Digest) {
 		return nil, nil
+	}
+	if vm.Date {
+		u.Read = r.Reading(state)
 	}
 	u.Replaces = vm.Digest
 	return &u, nil

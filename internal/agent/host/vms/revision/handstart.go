@@ -45,7 +45,7 @@ func (h Host) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun,
 	newer, _ := withImages(known, found) // Without a result, the advice names no file.
 	switch {
 	case diskSum(newer) == own:
-		return nil
+		return h.checkHandStartSigns(ctx, newer, last)
 	case len(found) > 0 && !last.Confirmed:
 		return fmt.Errorf("its definition here may be outdated: %s. %s. If the VM had switched to %s, %s",
 			found[0], overrideAdvice, found[0].Path, h.redefineAdvice(newer, start))
@@ -95,18 +95,25 @@ func writtenImage(drives []libvirt.Drive, target string) string {
 	return "a network disk"
 }
 
-// abandonedSum detects a persistent definition that names images which the running VM has left through a snapshot
-// or a block commit. It returns the checksum of that definition's disks in this case, and otherwise 0.
-func abandonedSum(stored []byte, running []libvirt.Drive) haven.DiskSum {
-	drives, _ := libvirt.Drives(stored) // A transient VM has none.
-	basedOn := func(a, b libvirt.Drive) bool {
-		return slices.ContainsFunc(a.Layers[1:], func(l libvirt.Layer) bool { return l.Name == b.Layers[0].Name })
+// abandonedSum returns the checksum of a persistent definition's disks if the running VM has another image in place
+// of one of them, and otherwise 0. Disks that were only attached or only detached do not count. stored is nil for a
+// transient VM.
+func abandonedSum(stored, running []byte) haven.DiskSum {
+	current, err := libvirt.Persistent(running)
+	if stored == nil || err != nil || diskSum(current) == diskSum(stored) {
+		return 0
 	}
-	for _, d := range drives {
-		related := func(r libvirt.Drive) bool { return r.Writable && (basedOn(r, d) || basedOn(d, r)) }
-		if d.Writable && slices.ContainsFunc(running, related) {
-			return libvirt.DiskSum(drives)
-		}
+	return diskSum(stored)
+}
+
+// checkHandStartSigns returns an error if a user is starting a VM from an image that it may have left.
+func (h Host) checkHandStartSigns(ctx context.Context, xml []byte, last peer.LastRun) error {
+	if last.Confirmed {
+		return nil
 	}
-	return 0
+	why, err := h.suspectedSwitch(ctx, xml, last.Signs)
+	if why == "" {
+		return err
+	}
+	return fmt.Errorf("its definition here may be outdated: %s. Bring %s back, which knows the right image. %s", why, last.Signs.Host, overrideAdvice)
 }

@@ -65,12 +65,21 @@ func TestHandStartNeedsTheNewestDisks(t *testing.T) {
 	}
 }
 
-func TestOnlyRelatedImagesCountAsAbandoned(t *testing.T) {
+func TestOnlyReplacedImagesCountAsAbandoned(t *testing.T) {
 	p := &pool{t: t, dir: "/srv"}
-	running := []libvirt.Drive{{Writable: true, Layers: []libvirt.Layer{libvirt.FileLayer("/srv/a.1", "qcow2"), libvirt.FileLayer("/srv/a.img", "raw")}}}
-	for stored, want := range map[string]bool{"a.img": true, "a.1": false, "b.img": false} {
-		if got := abandonedSum(p.xml(1, stored), running) == p.sum(stored); got != want {
-			t.Errorf("%s is abandoned: %t", stored, got)
+	for name, tt := range map[string]struct {
+		stored, running string
+		abandoned       bool
+	}{
+		"the same disks":  {"a.img", "a.img", false},
+		"a snapshot":      {"a.img", "a.1", true},
+		"a replaced disk": {"a.img b.img", "a.img c.img", true},
+		"an attached one": {"a.img", "a.img b.img", false},
+		"a detached one":  {"a.img b.img", "a.img", false},
+	} {
+		stored := p.xml(1, tt.stored)
+		if got := abandonedSum(stored, libvirt.WithPersistent(p.xml(1, tt.running), stored)); (got == p.sum(tt.stored)) != tt.abandoned {
+			t.Errorf("%s: the abandoned disks have the checksum %d", name, got)
 		}
 	}
 }

@@ -48,6 +48,10 @@ func (h Host) Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnsw
 		_, err = h.Hypervisor.SaveDefinition(q.XML)
 	}
 	if a.NewerThanWanted = later; err == nil && !later && q.WantDiskSum != 0 && a.Facts.Source.DiskSum != q.WantDiskSum {
+		// The definition is only proposed: the copy may have been to a local disk, and this host may have another file there.
+		if pivoted := withCopies(xml, base.Copies); diskSum(pivoted) == q.WantDiskSum {
+			xml = pivoted
+		}
 		a.SavedPath, err = h.Hypervisor.SaveDefinition(xml)
 	}
 	return a, err

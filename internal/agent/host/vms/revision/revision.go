@@ -14,6 +14,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/imagechain"
+	"github.com/haven-ha/haven/internal/sys/imagelock"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
@@ -29,6 +30,7 @@ type Hypervisor interface {
 // Images examines disk images without blocking past its context.
 type Images interface {
 	ReadImageChain(ctx context.Context, path, format string) (imagechain.Chain, error)
+	ReadImageUsage(ctx context.Context, path string) (imagelock.Usage, error)
 }
 
 // Needs lists what a definition requires of a host.
@@ -56,8 +58,8 @@ const (
 )
 
 // Describe returns the facts that the ledger stores with a definition in order to detect later that it is outdated:
-// its checksums, its differences from the persistent definition, and the newer images that the VM does not use.
-// It fails if the VM has changed since xml was read from this host.
+// its checksums, its differences from the persistent definition, its block copies, and the newer images that the VM
+// does not use. It fails if the VM has changed since xml was read from this host.
 func (h Host) Describe(ctx context.Context, info haven.VMInfo, xml []byte) (s haven.DefinitionSource, err error) {
 	drives, err := libvirt.Drives(xml)
 	if err != nil {
@@ -82,7 +84,8 @@ func (h Host) Describe(ctx context.Context, info haven.VMInfo, xml []byte) (s ha
 		s.Unused = append(s.Unused, haven.ImageVersion{Path: file})
 	}
 	s.DiskSum, s.SHA, s.Uptime = libvirt.DiskSum(drives), source.SHA, h.Uptime()
-	s.AbandonedSum = abandonedSum(source.Stored, drives)
+	s.AbandonedSum = abandonedSum(source.Stored, xml)
+	s.Copies = blockCopies(source.Mirrors, drives)
 	return s, compareStored(&s, source.Stored, drives)
 }
 
@@ -137,15 +140,21 @@ func driveOf(drives []libvirt.Drive, target string) haven.StoredDrive {
 // chainOf returns the backing files and overlays of an image. The result is empty unless the image is a file or
 // a block device.
 func (h Host) chainOf(ctx context.Context, l libvirt.Layer) (imagechain.Chain, error) {
-	if l.Volume.Name != "" {
-		paths, err := h.Hypervisor.VolumePaths(ctx, []libvirt.Volume{l.Volume})
-		if len(paths) == 0 {
-			return imagechain.Chain{}, err
-		}
-		l.Path = paths[0]
+	path, err := h.pathOf(ctx, l)
+	if path == "" {
+		return imagechain.Chain{}, err
 	}
-	if l.Path == "" {
-		return imagechain.Chain{}, nil
+	return h.Images.ReadImageChain(ctx, path, l.Format)
+}
+
+// pathOf returns the path of an image, or "" if it has none.
+func (h Host) pathOf(ctx context.Context, l libvirt.Layer) (string, error) {
+	if l.Volume.Name == "" {
+		return l.Path, nil
 	}
-	return h.Images.ReadImageChain(ctx, l.Path, l.Format)
+	paths, err := h.Hypervisor.VolumePaths(ctx, []libvirt.Volume{l.Volume})
+	if len(paths) == 0 {
+		return "", err
+	}
+	return paths[0], nil
 }

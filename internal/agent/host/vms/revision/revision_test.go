@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/sys/imagechain"
+	"github.com/haven-ha/haven/internal/sys/imagelock"
 	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -46,6 +47,10 @@ func (p *pool) Source(context.Context, haven.VMID) (libvirt.Source, error) { ret
 
 func (p *pool) ReadImageChain(_ context.Context, path, format string) (imagechain.Chain, error) {
 	return imagechain.Read(path, format)
+}
+
+func (p *pool) ReadImageUsage(_ context.Context, path string) (imagelock.Usage, error) {
+	return imagelock.UsageOf(path)
 }
 
 func (p *pool) Of(_ context.Context, xml []byte) (needs []haven.Need, err error) {

@@ -97,8 +97,8 @@ func (h Host) unexplainedImages(ctx context.Context, xml []byte, unused []haven.
 	return h.withoutOtherVMsDisks(ctx, xml, found, lookUp)
 }
 
-// CheckDisks returns an error that wraps [vmrestart.ErrSuperseded] if the storage suggests that the VM
-// has switched to other images than its definition names.
+// CheckDisks returns an error that wraps [vmrestart.ErrSuperseded] if the storage or the master's signs suggest that
+// the VM has switched to other images than its definition names.
 func (h Host) CheckDisks(ctx context.Context, o haven.Order, xml []byte, check peer.DiskCheck, lookUp peer.ImageLookup) error {
 	found, err := h.unexplainedImages(ctx, xml, check.Unused, lookUp)
 	if err != nil {
@@ -110,7 +110,7 @@ func (h Host) CheckDisks(ctx context.Context, o haven.Order, xml []byte, check p
 		found = slices.DeleteFunc(found, func(n newerImage) bool { return n.backing })
 	}
 	if len(found) == 0 {
-		return nil
+		return h.checkSigns(ctx, o, xml, check.Signs)
 	}
 	name := plain.ShellQuote(o.Name)
 	use := fmt.Sprintf("define it with that image on %s", h.ID)

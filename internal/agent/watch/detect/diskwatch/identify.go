@@ -39,6 +39,15 @@ func (r *Reader) ReadImageChain(ctx context.Context, path, format string) (chain
 	return chain, err
 }
 
+// ReadImageUsage tests the locks of a disk image; see imagelock.UsageOf. Its errors are like those of Identify.
+func (r *Reader) ReadImageUsage(ctx context.Context, path string) (usage storagebeat.ImageUsage, err error) {
+	err = r.runQueued(ctx, path, func(ctx context.Context, child *storagebeat.Child) error {
+		usage, err = child.ReadImageUsage(ctx, path)
+		return err
+	})
+	return usage, err
+}
+
 // runQueued runs an operation in the child process (lane) that serves the directory of path.
 //
 // Concurrent callers wait for their turn until ctx ends. When an operation times out, the callers queued

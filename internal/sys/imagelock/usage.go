@@ -1,0 +1,80 @@
+package imagelock
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"runtime"
+
+	"golang.org/x/sys/unix"
+)
+
+// readingByte is locked by every QEMU that has the image open.
+const readingByte = 100
+
+// Usage is what QEMU's locks say about an image.
+type Usage struct {
+	// Mount is equal for images on one mount. It is empty for anything but a file: the locks of a block device are
+	// visible only on their own host.
+	Mount string `json:"mount,omitempty"`
+	// Written is set if a QEMU may write to the image, and Read if one has it open.
+	Written bool `json:"written,omitempty"`
+	Read    bool `json:"read,omitempty"`
+}
+
+// UsageOf tests the locks of an image, and takes none. It blocks while the storage hangs.
+//
+// Call it only for the images of a host that is confirmed off. A Linux NFS server keeps the locks of a client that
+// it has not heard from, until another client tests one of them. That client then loses all its locks.
+func UsageOf(path string) (Usage, error) {
+	var st unix.Statx_t
+	if err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BASIC_STATS|unix.STATX_MNT_ID, &st); err != nil {
+		return Usage{}, fmt.Errorf("stat %s: %w", path, err)
+	}
+	if st.Mode&unix.S_IFMT != unix.S_IFREG {
+		return Usage{}, nil
+	}
+	u, err := testUsage(path)
+	if errors.Is(err, fs.ErrPermission) { // as with root_squash
+		u, err = testUsageAs(path, int(st.Uid), int(st.Gid))
+	}
+	if err != nil {
+		return Usage{}, fmt.Errorf("test the locks of %s: %w", path, err)
+	}
+	u.Mount = fmt.Sprintf("%d:%d/%d", st.Dev_major, st.Dev_minor, st.Mnt_id) // Kernels before 5.8 report the ID 0.
+	return u, nil
+}
+
+func testUsage(path string) (u Usage, err error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return u, err
+	}
+	defer func() { _ = file.Close() }() // Nothing was written.
+	held := func(offset int64) (bool, error) {
+		lock := unix.Flock_t{Type: unix.F_WRLCK, Start: offset, Len: 1}
+		err := unix.FcntlFlock(file.Fd(), unix.F_OFD_GETLK, &lock)
+		return lock.Type != unix.F_UNLCK, err
+	}
+	// In this order, locks that end between the two tests do not look like those of a backing file.
+	if u.Written, err = held(writingByte); err != nil {
+		return u, err
+	}
+	u.Read, err = held(readingByte)
+	return u, err
+}
+
+// testUsageAs is testUsage with the file permissions of another user.
+func testUsageAs(path string, uid, gid int) (u Usage, err error) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		runtime.LockOSThread() // The thread stays locked, so no other goroutine gets its permissions.
+		if err = errors.Join(unix.Setfsgid(gid), unix.Setfsuid(uid)); err == nil {
+			u, err = testUsage(path)
+		}
+	}()
+	<-done
+	return u, err
+}
