@@ -29,7 +29,9 @@ the services. Then add each further host with 'haven host add'.
 
 On a terminal, init asks for what is missing. For a pulled plug it proposes the
 storage lease, and the patient watchdog on a physical machine that has one.
-With --no-input it asks nothing, and both stay off without their flags.
+If you decline, it sets fencing.pulled_plug=operator. Without a terminal, or with
+--no-input, it asks nothing and turns on what it would propose, unless you give
+--lease=false or --watchdog=false.
 
 If the BMC does not answer IPMI, init tries Redfish, and asks you to accept the
 BMC's key. The BMC account is the default for all hosts.
@@ -41,7 +43,7 @@ stopped, and says whether it changed anything. It refuses values that differ
 from the cluster's; 'haven config set' changes those. 'haven reset' undoes it.`,
 		Example: `  haven init
   haven init --cluster prod --store /mnt/nfs1
-  haven init --cluster prod --store /mnt/nfs1 --bmc none --lease -o json
+  haven init --cluster prod --store /mnt/nfs1 --bmc none -o json
   haven init --bmc 10.1.0.11 --bmc-user haven --bmc-password-file bmc.password`,
 	}
 	in := &initFlags{setupFlags: a.setupFlags(cmd)}
@@ -55,8 +57,8 @@ from the cluster's; 'haven config set' changes those. 'haven reset' undoes it.`,
 	f.StringVar(&p.BMCPin, "bmc-pin", "", bmcPinUsage)
 	f.StringVar(&p.Action, "fence-action", "", "`action` for a failed host: reboot (default), off, blink or none")
 	oneOf(cmd, "fence-action", "off", "reboot", "blink", "none")
-	f.BoolVar(&p.Lease, "lease", false, "turn on the storage lease, which restarts VMs on NFS 4.1 or 4.2 half a minute after a pulled plug, and needs no BMC")
-	watchdog := f.VarPF(watchdogFlag{p}, "watchdog", "", "arm each host's watchdog, which can reset a running host; --watchdog=patient outlasts a switch reboot, but recovers in 9 to 10 minutes instead of half a minute")
+	f.BoolVar(&p.Lease, "lease", false, "turn on the storage lease, which restarts VMs on NFS 4.1 or 4.2 half a minute after a pulled plug, and needs no BMC (default: on, unless all storage is on block devices)")
+	watchdog := f.VarPF(watchdogFlag{p}, "watchdog", "", "arm each host's watchdog, which can reset a running host; --watchdog=patient outlasts a switch reboot, but recovers in 9 to 10 minutes instead of half a minute (default: patient, on physical hosts)")
 	watchdog.NoOptDefVal = "true"
 	f.StringArrayVar(&p.Set, "set", nil, "another setting, as `KEY=VALUE`; may be repeated")
 	f.BoolVar(&in.noInput, "no-input", false, "ask nothing, even on a terminal")
@@ -101,9 +103,10 @@ func (in *initFlags) fillPlan(cmd *cobra.Command) (h *setup.Host, err error) {
 			return nil, err
 		}
 		p.AcceptKey = q.acceptBMCKey
+		p.LeaseDecided = cmd.Flags().Changed("lease")
+		p.WatchdogDecided = cmd.Flags().Changed("watchdog")
 		if q.interactive {
 			p.AskAboutPlug = q.askAboutPlug
-			p.LeaseDecided, p.WatchdogDecided = cmd.Flags().Changed("lease"), cmd.Flags().Changed("watchdog")
 		}
 	}
 	for _, value := range []*string{&p.Store, &p.BMC} {

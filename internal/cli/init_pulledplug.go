@@ -8,8 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/explain/doctor"
 )
 
-// askAboutPlug asks which of the offered proofs to turn on. Enter takes all of them, and the watchdog with the
-// patient timing, because Haven cannot see whether separate links lead to separate switches.
+// askAboutPlug asks which of the offered proofs to turn on.
 func (q *questions) askAboutPlug(offer setup.PlugProofs) (setup.PlugProofs, error) {
 	q.explainPlug(offer)
 	prompt, usage := "Turn on the storage lease and the patient watchdog? [Yes/no/fast] ", "answer yes, no or fast, or use --lease and --watchdog"
@@ -28,10 +27,7 @@ func (q *questions) askAboutPlug(offer setup.PlugProofs) (setup.PlugProofs, erro
 		case "n", "no":
 			return setup.PlugProofs{}, nil
 		case "", "y", "yes", "p", string(doctor.PatientWatchdog):
-			if offer.Watchdog != "" {
-				offer.Watchdog = doctor.PatientWatchdog
-			}
-			return offer, nil
+			return offer.Default(), nil
 		case "f", string(doctor.FastWatchdog):
 			if offer.Watchdog != "" {
 				offer.Watchdog = doctor.FastWatchdog

@@ -63,7 +63,7 @@ func (a *app) showWatchdog(r setup.Result) {
 		a.printField("Watchdog", fmt.Sprintf("enabled, and armed whenever another host could take the VMs: this host is then RESET if it stalls for %s, or loses the master and every store for %s",
 			seconds(w.TimeoutSeconds), seconds(w.SilenceSeconds+w.TimeoutSeconds)))
 	case w.LeftOut:
-		a.printField("Watchdog", fmt.Sprintf("left out%s. If this host loses all power, its VMs may wait for an operator. To include it: haven config unset fencing.watchdog.device --host %s", because, r.Host))
+		a.printField("Watchdog", fmt.Sprintf("left out%s. If this host loses all power, its VMs may wait for an operator. To include it: haven config set fencing.watchdog.device=auto --host %s", because, r.Host))
 	case because != "":
 		a.printField("Watchdog", "off"+because)
 	}

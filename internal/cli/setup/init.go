@@ -48,7 +48,7 @@ type Plan struct {
 	PatientWatchdog bool
 	// Set holds more settings, as KEY=VALUE.
 	Set []string
-	// AskAboutPlug, if set, is asked which of the offered proofs for a pulled plug to turn on.
+	// AskAboutPlug, if set, is asked which of the offered proofs for a pulled plug to turn on. Otherwise all are.
 	AskAboutPlug func(offer PlugProofs) (PlugProofs, error)
 
 	// leastSilence is what the cluster's other timings require of the fast watchdog.
@@ -312,6 +312,7 @@ func (p Plan) Settings(id haven.HostID) (config.Settings, error) {
 		{"fencing.action", string(haven.ActionReboot)},
 		{"response.shutdown.restart_after", "10m"},
 		{"response.shutdown.fence", "true"},
+		// This is the default, which 'haven config show' would not list.
 		{"restart.start_guard", string(config.GuardEnforce)},
 	}
 	if p.BMC != "" {

@@ -21,6 +21,7 @@ import (
 func TestInit(t *testing.T) {
 	t.Parallel()
 	m, p := newMachine(t, "kvm-01.example.com"), newPlan(t)
+	p.WatchdogDecided = true
 	r, err := m.Init(t.Context(), p)
 	must.NoError(t, err)
 	if !r.Changed || r.Host != "kvm-01" || r.Action != haven.ActionReboot || r.BMC != p.BMC || r.Status == nil || len(m.units()) != 2 {

@@ -18,10 +18,19 @@ type PlugProofs struct {
 	LeastSilence time.Duration
 }
 
+// Default returns the answer to an offer that Enter and a script give: all proofs, and the watchdog with the patient
+// timing, because Haven cannot see whether separate links lead to separate switches.
+func (offer PlugProofs) Default() PlugProofs {
+	if offer.Watchdog != "" {
+		offer.Watchdog = doctor.PatientWatchdog
+	}
+	return offer
+}
+
 // askAboutPlug returns the cluster with the proofs that the operator accepts. It offers none that the command
-// line has decided, and asks nothing if none is left.
+// line has decided, and asks nothing if none is left. If nobody can be asked, it takes the default answer.
 func (h *Host) askAboutPlug(p Plan, c *newCluster, facts *doctor.Facts, r *Result) (*newCluster, error) {
-	if p.AskAboutPlug == nil || len(c.config.Heartbeat.Stores) == 0 {
+	if len(c.config.Heartbeat.Stores) == 0 {
 		return c, nil
 	}
 	// The lease is offered even if this host cannot have one, because other hosts may.
@@ -37,9 +46,15 @@ func (h *Host) askAboutPlug(p Plan, c *newCluster, facts *doctor.Facts, r *Resul
 	if offer == (PlugProofs{}) {
 		return c, nil
 	}
-	accepted, err := p.AskAboutPlug(offer)
-	if err != nil || accepted == (PlugProofs{}) {
-		return c, err
+	accepted := offer.Default()
+	if p.AskAboutPlug != nil {
+		var err error
+		if accepted, err = p.AskAboutPlug(offer); err != nil {
+			return c, err
+		}
+	}
+	if accepted == (PlugProofs{}) && !c.hasProofWithoutBMC() && !c.hasSetting(config.PulledPlugKey) {
+		p.Set = append(slices.Clone(p.Set), config.PulledPlugKey+"="+string(config.PlugOperator))
 	}
 	if accepted.Lease {
 		p.Lease, facts.Config.Lease = true, doctor.LeaseSetting{On: true}
@@ -50,6 +65,12 @@ func (h *Host) askAboutPlug(p Plan, c *newCluster, facts *doctor.Facts, r *Resul
 		facts.Watchdog = auto
 	}
 	return h.buildCluster(p)
+}
+
+// hasProofWithoutBMC reports whether the command line has turned on the storage lease or the watchdog. An operator who
+// then declines the other still expects a restart.
+func (c *newCluster) hasProofWithoutBMC() bool {
+	return c.config.Fencing.Lease || c.config.Hosts[c.id].Fencing.Watchdog.Device != ""
 }
 
 // hasSetting reports whether a key or a key below it is set, for the cluster or for its first host.

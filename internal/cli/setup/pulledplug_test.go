@@ -1,10 +1,13 @@
 package setup
 
 import (
+	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/testkit/must"
 )
@@ -33,7 +36,6 @@ func TestInitOffersWhatIsPossibleAndUndecided(t *testing.T) {
 		"a block store":       {func(*Plan) {}, blockStore, PlugProofs{Watchdog: patient}, false},
 		"that and VMs on NFS": {func(*Plan) {}, blockStoreAndNFS, PlugProofs{Lease: true, Watchdog: patient}, true},
 		"no store":            {func(p *Plan) { p.Store = "" }, nil, PlugProofs{}, false},
-		"no terminal":         {func(p *Plan) { p.AskAboutPlug = nil }, nil, PlugProofs{}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -53,6 +55,59 @@ func TestInitOffersWhatIsPossibleAndUndecided(t *testing.T) {
 	}
 }
 
+func TestScriptAndSampleFileGetWhatEnterGets(t *testing.T) {
+	t.Parallel()
+	protection := func(c *config.Config) string {
+		f := c.Fencing
+		return fmt.Sprintf("%+v", []any{f.Action, f.Lease, f.Watchdog, f.PulledPlug, c.Response, c.Restart})
+	}
+	initialise := func(ask func(PlugProofs) (PlugProofs, error)) *config.Config {
+		m, p := newMachine(t, "kvm-01"), newPlan(t)
+		p.AskAboutPlug = ask
+		must.Value(m.Init(t.Context(), p))(t)
+		return m.load()
+	}
+	enter := initialise(func(offer PlugProofs) (PlugProofs, error) { return offer.Default(), nil })
+	if f := enter.Fencing; !f.Lease || f.Watchdog.Device != "auto" || f.PulledPlug != config.PlugRestart {
+		t.Fatalf("Enter gives %s", protection(enter))
+	}
+	_, page, _ := strings.Cut(string(must.Value(os.ReadFile("../../../docs/reference/install.md"))(t)), "```yaml haven.yaml\n")
+	page, _, _ = strings.Cut(page, "```")
+	for name, c := range map[string]*config.Config{
+		"a script":        initialise(nil),
+		"the sample file": must.Value(config.Load("../../../packaging/haven.yaml"))(t),
+		"install.md":      must.Value(config.Parse("haven.yaml", []byte(page)))(t),
+	} {
+		if got, want := protection(c), protection(enter); got != want {
+			t.Errorf("%s gives\n%s, and Enter\n%s", name, got, want)
+		}
+	}
+}
+
+func TestOnlyDecliningEveryProofAcceptsAPulledPlug(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		change func(*Plan)
+		want   config.PlugPolicy
+	}{
+		"no":                  {func(*Plan) {}, config.PlugOperator},
+		"no after --lease":    {func(p *Plan) { p.Lease, p.LeaseDecided = true, true }, config.PlugRestart},
+		"no after --set":      {func(p *Plan) { p.Set = []string{"fencing.pulled_plug=restart"} }, config.PlugRestart},
+		"flags, and no offer": {func(p *Plan) { p.LeaseDecided, p.WatchdogDecided = true, true }, config.PlugRestart},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m, p := newMachine(t, "kvm-01"), newPlan(t)
+			p.AskAboutPlug = func(PlugProofs) (PlugProofs, error) { return PlugProofs{}, nil }
+			tt.change(&p)
+			must.Value(m.Init(t.Context(), p))(t)
+			if f := m.load().Fencing; f.PulledPlug != tt.want || f.Watchdog.Device != "" {
+				t.Errorf("got %+v, want %s", f, tt.want)
+			}
+		})
+	}
+}
+
 func TestInitWarnsThatAVirtualHostGetsNoLease(t *testing.T) {
 	t.Parallel()
 	m, p := newMachine(t, "kvm-01"), newPlan(t)
@@ -67,6 +122,7 @@ func TestInitWarnsThatAVirtualHostGetsNoLease(t *testing.T) {
 func TestRepeatedInitDoesNotTurnTheLeaseOn(t *testing.T) {
 	t.Parallel()
 	m, p := newMachine(t, "kvm-01"), newPlan(t)
+	p.LeaseDecided = true
 	_, err := m.Init(t.Context(), p)
 	must.NoError(t, err)
 	p.Lease = true

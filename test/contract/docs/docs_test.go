@@ -228,7 +228,7 @@ func TestInstallConfiguration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(c.Hosts) != 3 || len(c.Warnings) != 1 || c.Fencing.Action != haven.ActionNone {
+	if len(c.Hosts) != 3 || len(c.Warnings) != 0 || c.Fencing.Action != haven.ActionReboot {
 		t.Errorf("%d hosts, action %s, warnings %v", len(c.Hosts), c.Fencing.Action, c.Warnings)
 	}
 }

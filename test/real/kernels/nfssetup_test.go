@@ -58,7 +58,7 @@ func newFencingSite(t *testing.T) *fencingSite {
 	runOnAll(t, s.hosts, `umount /mnt/v4; mkdir /mnt/nosquash; echo '10.79.0.5:/srv/nosquash /mnt/nosquash nfs vers=4.2 0 0' >/etc/fstab
 		mount -a; dpkg -i /lab/*.deb; virsh domcapabilities >/dev/null`)
 	s.first.run(t, "install -m 600 /lab/etc/bmc.password /root/")
-	s.initOn(t, s.first, "--store /mnt/nosquash --bmc-user haven --bmc-password-file /root/bmc.password --bmc "+s.first.bmcAddress(), packagedTimers)
+	s.initOn(t, s.first, "--store /mnt/nosquash --lease=false --watchdog=false --bmc-user haven --bmc-password-file /root/bmc.password --bmc "+s.first.bmcAddress(), packagedTimers)
 	return s
 }
 

@@ -57,7 +57,7 @@ func newRack(t *testing.T) *rack {
 	t.Log("kernel", r.victim.run(t, "uname -v"))
 	// libvirt's first probe of KVM is slow, so it comes before Haven runs.
 	runOnAll(t, r.hosts, "mountpoint /mnt/v4; dpkg -i /lab/*.deb; virsh domcapabilities --virttype kvm >/dev/null")
-	r.initOn(t, r.survivor, "--store /mnt/v4 --bmc none", rackTimers)
+	r.initOn(t, r.survivor, "--store /mnt/v4 --bmc none --lease=false --watchdog=false", rackTimers)
 	r.victim.run(t, "systemctl start %s", r.victim.board.driverUnit())
 	r.survivor.addHost(t, r.victim, "--bmc none --set fencing.watchdog.device=auto")
 	return r

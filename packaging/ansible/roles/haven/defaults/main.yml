@@ -11,7 +11,7 @@ haven_bmc_password: ""
 # The cluster.
 haven_hosts: "{{ groups['haven'] | default([]) }}"
 haven_fence_action: ""
-haven_lease: false
+haven_lease: ""
 haven_init_args: []
 
 # Each host.

@@ -19,7 +19,7 @@
           {{ ['haven', 'init', '--no-input', '-o', 'json', '--cluster', haven_cluster | string, '--name', haven_name,
               '--store', haven_store, '--bmc', haven_bmc]
              + (['--fence-action', haven_action] if haven_action else [])
-             + (['--lease'] if haven_lease | bool else [])
+             + ([] if haven_lease == '' else ['--lease'] if haven_lease | bool else ['--lease=false'])
              + (['--set', 'hosts."' ~ haven_name | lower ~ '".zone=' ~ haven_zone] if haven_zone else [])
              + haven_address_args + haven_account_args + haven_init_args }}
       register: haven_init

@@ -20,7 +20,7 @@
         text: Set haven_bmc_password to the password on the BMCs.
       - broken: "{{ haven_action not in ['', 'off', 'reboot', 'blink', 'none'] }}"
         text: Set haven_fence_action to off, reboot, blink or none.
-      - broken: "{{ haven_lease | string | lower not in ['true', 'false', 'yes', 'no'] }}"
+      - broken: "{{ haven_lease | string | lower not in ['', 'true', 'false', 'yes', 'no'] }}"
         text: Set haven_lease to true or false.
       - broken: "{{ haven_hosts is string or inventory_hostname not in haven_hosts }}"
         text: Put this host into the group haven, or set haven_hosts to a list of all hosts of its cluster.
