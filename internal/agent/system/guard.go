@@ -73,11 +73,18 @@ type hookTest struct {
 	result   error
 	modified time.Time // of the hook that was tested
 	until    time.Time
+	watch    *hookWatch // nil before the first run
 }
 
 func (t *hookTest) run(ctx context.Context, fresh bool) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.watch == nil {
+		t.watch = newHookWatch()
+	}
+	if t.watch.surroundingsChanged() {
+		t.until = time.Time{}
+	}
 	file, err := os.Stat(hook.Path)
 	switch {
 	case t.listenErr != nil:
@@ -86,6 +93,9 @@ func (t *hookTest) run(ctx context.Context, fresh bool) error {
 		t.until = time.Time{}
 		return fmt.Errorf("%s is missing or not executable", hook.Path)
 	case !fresh && file.ModTime().Equal(t.modified) && time.Now().Before(t.until):
+		if t.result == nil && t.watch.beganToFail(ctx, time.Now()) {
+			t.until = time.Time{} // The next call tests it, because this one may have used up its time.
+		}
 		return t.result
 	}
 	reached, err := t.virt.TestHook(ctx)
