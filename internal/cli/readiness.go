@@ -36,6 +36,8 @@ func recoveryText(st client.Status) string {
 	}
 	const named = 5
 	switch {
+	case len(hosts) == 0 && r.FailsForPulledPlug():
+		return "NOT READY for a host that loses all power"
 	case len(hosts) == 0 && len(r.Hosts) > 0:
 		return "armed, but a problem needs an operator"
 	case len(hosts) == len(r.Hosts):

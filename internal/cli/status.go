@@ -23,7 +23,7 @@ This works on any host, also when there is no master.`,
 		Example: "  haven status\n  haven status --watch\n  haven status --check || echo \"exit code $?: 5 is not healthy\"",
 	}
 	to := a.addTargetFlags(cmd)
-	check := cmd.Flags().Bool("check", false, "exit with 5 if unhealthy, or a hung host would not fail over")
+	check := cmd.Flags().Bool("check", false, "exit with 5 if unhealthy, or a failed host's VMs would not restart")
 	watch := cmd.Flags().Bool("watch", false, "keep updating the status until interrupted")
 	verbose := cmd.Flags().BoolP("verbose", "v", false, "list all readiness problems, also during an incident")
 	cmd.MarkFlagsMutuallyExclusive("check", "watch")

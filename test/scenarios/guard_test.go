@@ -197,6 +197,15 @@ func TestStartGuard(t *testing.T) {
 	s.reloadHooks()
 	warned(false)
 
+	t.Log("the hook stops working after its test has passed")
+	s.hookRuns(home, "/nonexistent/havend")
+	warned(true)
+	if out, code := s.haven(master, "status", "--check"); code != 5 {
+		t.Errorf("the check exits with %d: %s", code, out)
+	}
+	s.hookRuns(home, binaries+"/havend")
+	warned(false)
+
 	t.Log("a second copy, and a second VM on the disk")
 	s.virshWith(master, "define", db.XML)
 	s.refused(master, "running or starting on "+home.Name, "create", "/run/vm.xml")

@@ -21,6 +21,8 @@ import (
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/daemon/stores"
+	"github.com/haven-ha/haven/internal/explain/summary"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
@@ -405,7 +407,7 @@ func (c *cluster) settle(level int) {
 		if err != nil {
 			return err
 		}
-		if !st.Healthy || st.VMsUp != c.vms {
+		if !isWell(st, level) || st.VMsUp != c.vms {
 			return fmt.Errorf("%s %d of %d VMs run", st.Sentence, st.VMsUp, c.vms)
 		}
 		var hosts []client.Host
@@ -420,6 +422,22 @@ func (c *cluster) settle(level int) {
 		return nil
 	})
 	c.awaitOneLedger(level)
+}
+
+// isWell reports whether the check passes, as it must throughout an upgrade. Afterwards it must fail, and only because
+// these hosts have no proof for a pulled plug and no hook.
+func isWell(st client.Status, level int) bool {
+	if level < ledger.PulledPlugLevel {
+		return st.Healthy
+	}
+	if st.Healthy || st.Readiness == nil || !st.Readiness.FailsForPulledPlug() {
+		return false
+	}
+	otherProblem := slices.ContainsFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool {
+		return p.Level != client.LevelWarning && p.Cause != client.CausePowerLoss && p.Cause != client.CauseStartGuard
+	})
+	st.Readiness = nil
+	return !otherProblem && summary.Healthy(st)
 }
 
 // settleUnready waits until all hosts and VMs are up. Of two hosts without the store vote, only one has a ledger.

@@ -52,12 +52,20 @@ const STATE_TONES = { ready: "good", "not-ready": "bad", unknown: "none" };
  */
 const hangOnly = (readiness) => readiness.state === "ready" && (readiness.hosts || []).some((h) => h.power_loss.recovers === "no");
 
+/** @returns {string} the tone for VMs that would need an operator after a pulled plug: "bad" if that fails the check */
+function pulledPlugTone() {
+  /** @type {{readiness?: Readiness} | undefined} */
+  const status = value("/v1/status");
+  const fails = status?.readiness?.problems?.some((p) => p.cause === "power-loss-needs-operator" && p.level === "blocking");
+  return fails ? "bad" : "warn";
+}
+
 /**
  * @param {{hang: Outcome["recovers"], power_loss: Outcome["recovers"], text: string}} answer
  * @returns {HTMLElement} whether one VM would be restarted
  */
 export function vmReadiness(answer) {
-  const tones = { yes: answer.power_loss === "no" ? "warn" : "good", no: "bad", unknown: "none" };
+  const tones = { yes: answer.power_loss === "no" ? pulledPlugTone() : "good", no: "bad", unknown: "none" };
   return el("span", { class: "word wraps " + tones[answer.hang] }, answer.text);
 }
 
@@ -108,7 +116,7 @@ function hostsSection(hosts) {
   return hosts.length > 0 && section("If a host failed now",
     table("What would happen to each host's VMs", ["Host", "#Protected VMs", "If it hangs", "If it and its BMC lose power"], [...hosts].sort((a, b) => safe(a) - safe(b)).map((h) => ({
       key: h.host,
-      cells: [link("hosts/" + h.host, h.host), h.vms, outcomeWord(h.hang, "bad"), outcomeWord(h.power_loss, "warn")],
+      cells: [link("hosts/" + h.host, h.host), h.vms, outcomeWord(h.hang, "bad"), outcomeWord(h.power_loss, pulledPlugTone())],
     })), { noun: "host", pageSize: 10 }));
 }
 

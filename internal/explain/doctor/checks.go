@@ -31,7 +31,7 @@ func checks() []check {
 		{"stores", forEachHost(checkStores)},
 		{"disks", combine(forEachHost(checkDisks), checkSELinux, checkFragileMounts)},
 		{"locks", checkLocks},
-		{"libvirt", combine(forEachHost(checkVMManager), forEachHost(checkGuard), forEachHost(checkTunnel))},
+		{"libvirt", combine(forEachHost(checkVMManager), checkGuards, forEachHost(checkTunnel))},
 		{"boot", forEachHost(checkBoot)},
 		{"fencing", combine(checkFencing, forEachHost(checkFenceAction), forEachHost(checkKdump), forEachHost(checkCephConf))},
 		{"watchdog", forEachHost(checkWatchdog)},

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -229,6 +230,7 @@ func checkPowerLoss(b *reportBuilder, s *Collected) {
 	for i := range s.Facts {
 		f, outcome := &s.Facts[i], predicted[s.Facts[i].Host]
 		if f.VMs == nil || len(f.VMs.Writes) == 0 {
+			adviseEmptyHost(b, s, f)
 			continue
 		}
 		uncovered := slices.DeleteFunc(slices.Clone(f.VMs.Writes), func(p WritePlace) bool { return p.Covered })
@@ -256,11 +258,11 @@ func checkPowerLoss(b *reportBuilder, s *Collected) {
 		case lacksProof:
 			expose(waiting)
 		default:
-			b.note(Warn, only, "VMs would wait for an operator if their host lost power together with its BMC", "The master predicts this from the state of the cluster.",
-				"For the cause, run: haven plan --fail "+string(f.Host)+" --cause mains-lost")
+			b.note(s.weightOf(client.CausePowerLoss, f.Host), only, "VMs would wait for an operator if their host lost power together with its BMC",
+				"The master predicts this from the state of the cluster.", "For the cause, run: haven plan --fail "+string(f.Host)+" --cause mains-lost")
 		}
 	}
-	warnWaiting(b, waitingForLease, leaseProof().advice(s.settingsInLedger()))
+	reportWaiting(b, s, waitingForLease, leaseProof().advice(s.settingsInLedger()))
 	adviseLease(b, s, onlyWatchdog)
 	for _, kind := range []StorageKind{StorageRBD, StorageNFS, StorageDevice, StorageOther} {
 		adviseWaiting(b, s, kind, waiting[kind])
@@ -283,14 +285,25 @@ func adviseWaiting(b *reportBuilder, s *Collected, kind StorageKind, e uncovered
 	if kind != StorageOther {
 		do = storageProof(kind, e.names).advice(s.settingsInLedger()) + " Otherwise: " + do
 	}
-	warnWaiting(b, e, do)
+	reportWaiting(b, s, e, do)
 }
 
-// warnWaiting warns about VMs that would wait for an operator, if there are any.
-func warnWaiting(b *reportBuilder, e uncoveredStorage, do string) {
+// adviseEmptyHost advises a host without protected VMs, if a pulled plug there fails the readiness check.
+func adviseEmptyHost(b *reportBuilder, s *Collected, f *Facts) {
+	if s.weightOf(client.CausePowerLoss, f.Host) != Fail {
+		return
+	}
+	do := "For why its storage lease or watchdog does not cover it, run: haven hosts " + string(f.Host)
+	b.fail(f.Host, "VMs that start there would wait for an operator if it lost power together with its BMC", whyPlugNeedsProof, cmp.Or(ProposePowerLossProof(*f), do))
+}
+
+const whyPlugNeedsProof = "A failed power supply, a tripped breaker or a pulled plug also takes the BMC, so nothing can confirm that the host is off."
+
+// reportWaiting reports VMs that would wait for an operator, if there are any.
+func reportWaiting(b *reportBuilder, s *Collected, e uncoveredStorage, do string) {
 	if len(e.hosts) == 0 {
 		return
 	}
-	b.note(Warn, e.hosts, "VMs on "+plain.JoinAtMost(e.names, 3)+" would wait for an operator if their host lost power together with its BMC",
-		"A failed power supply, a tripped breaker or a pulled plug also takes the BMC, so nothing can confirm that the host is off.", do)
+	found := "VMs on " + plain.JoinAtMost(e.names, 3) + " would wait for an operator if their host lost power together with its BMC"
+	b.note(s.weightOf(client.CausePowerLoss, e.hosts...), e.hosts, found, whyPlugNeedsProof, do)
 }

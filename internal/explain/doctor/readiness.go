@@ -2,9 +2,12 @@ package doctor
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
 // checkReadiness repeats the master's answer, so that doctor never passes while
@@ -32,6 +35,11 @@ func checkReadiness(b *reportBuilder, s *Collected) {
 			b.note(Fail, p.Hosts, p.Detail, "VMs with disks on Ceph may hang after a host failure.", p.Fix+".")
 		case p.Cause.AboutCeph():
 			b.note(Warn, p.Hosts, p.Detail, "A roll does not stop the host until Ceph allows it.", p.Fix+".")
+		case p.Cause == client.CauseStartGuard && p.Level == client.LevelBlocking:
+			b.note(Fail, p.Hosts, p.Detail, unguardedStarts, p.Fix+".")
+		case p.Cause == client.CausePowerLoss && p.Level == client.LevelBlocking:
+			b.note(Fail, p.Hosts, "failover would not work: "+p.Detail, "VMs would stay down after a pulled plug.",
+				"Follow the advice of the check power-loss. "+holds.AcceptPulledPlug(!s.settingsInLedger())+".")
 		case p.Level == client.LevelBlocking:
 			b.note(Fail, p.Hosts, "failover would not work: "+p.Detail, "VMs would stay down after a host failure.", cmp.Or(p.Fix, "See 'haven status'")+".")
 		case p.Level == client.LevelWarning && strings.HasPrefix(string(p.Cause), "platform-"):
@@ -41,4 +49,18 @@ func checkReadiness(b *reportBuilder, s *Collected) {
 	if r.State == client.ReadinessReady {
 		b.ok("", "the protected VMs of any host that hangs would be restarted")
 	}
+}
+
+// weightOf returns Fail if a cause fails the readiness check on any of the hosts, and otherwise Warn.
+func (s *Collected) weightOf(cause client.Cause, hosts ...haven.HostID) Weight {
+	if s.Cluster.Readiness == nil {
+		return Warn
+	}
+	for _, p := range s.Cluster.Readiness.Problems {
+		named := slices.ContainsFunc(hosts, func(id haven.HostID) bool { return slices.Contains(p.Hosts, id) })
+		if named && p.Cause == cause && p.Level == client.LevelBlocking {
+			return Fail
+		}
+	}
+	return Warn
 }

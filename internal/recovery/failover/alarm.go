@@ -69,6 +69,9 @@ func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery
 		n.Title, n.Advice = "VM storage has failed", "Repair the storage now. For details, run: haven status"
 		parts[0] = "VMs cannot use their disks."
 	}
+	if len(problems) == 1 && problems[0].Cause == client.CauseStartGuard {
+		n.Title, parts[0] = "The start guard does not work", "A start by hand could run a VM twice."
+	}
 	for i, p := range problems {
 		if !slices.Contains(a.notified, p.Cause) {
 			a.notified = append(a.notified, p.Cause)

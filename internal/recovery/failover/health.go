@@ -33,8 +33,12 @@ type Health struct {
 	BadFile string
 }
 
+const fixGuard = "If the hook is missing on {host}, reinstall the package haven. Otherwise reload libvirtd or virtqemud there. " +
+	"For other causes, see \"Check the hook\" in docs/reference/start-guard.md"
+
 // healthFindings lists faults of the hosts that do not change the predicted outcome of a host's failure. Most are
-// warnings. A VM whose storage does not work fails the readiness check, although a failover might even cure that.
+// warnings. A VM whose storage does not work fails the readiness check, although a failover might even cure that. So
+// does a start guard that does not work, because a VM could then run twice.
 func healthFindings(f Facts) (all []finding) {
 	for _, h := range f.Hosts {
 		warn := func(cause client.Cause, detail, fix string) {
@@ -68,7 +72,7 @@ func healthFindings(f Facts) (all []finding) {
 				"Mount the same storage on all hosts. For the ID, on {host}: haven store check "+plain.ShellQuote(name))
 		}
 		if why := h.Health.Unguarded; why != "" {
-			warn(client.CauseStartGuard, "starts by hand are not checked: "+why, "For the fix, run: haven doctor")
+			all = append(all, blocking(client.CauseStartGuard, h.ID, "starts by hand are not checked: "+why, fixGuard).asRisk())
 		}
 		for _, name := range h.LostAutostarts {
 			warn(client.CauseAutostartLost, name+" is not protected and no longer starts with its host, which went down before Haven had restored its autostart",

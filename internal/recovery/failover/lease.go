@@ -12,7 +12,7 @@ import (
 const fixLease = "For the remedy, see \"Why a host has no lease\" in docs/reference/storage-lease.md"
 
 // leaseFindings says why a host has no storage lease, and what covers it instead. That is a warning: if the host
-// needs the lease, its prediction has a blocking finding too.
+// needs the lease, another finding fails the check.
 func leaseFindings(h *Host) []finding {
 	if h.MissingLease == nil {
 		return nil

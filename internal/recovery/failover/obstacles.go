@@ -133,8 +133,7 @@ func failureText(f fencing.Failure) string {
 }
 
 // predictedFindings returns what would keep a host's VMs down after a hang, and after a loss of mains power. The
-// warnings include faults in one way of confirming the host off while another way still works, and the case that a
-// loss of mains power would need an operator.
+// warnings include faults in one way of confirming the host off while another way still works.
 func predictedFindings(h *Host) (hang, mains, warnings []finding) {
 	for _, o := range h.Hang.Obstacles {
 		x := describe(o)
@@ -168,10 +167,14 @@ func predictedFindings(h *Host) (hang, mains, warnings []finding) {
 		warnings = append(warnings, x.withLevel(client.LevelWarning))
 	}
 	if h.MainsLoss.NeedsBMC {
-		x := describe(recovery.Obstacle{
-			Host: h.ID, Hold: haven.Hold{Reason: haven.HoldFenceBlocked}, WatchdogStandby: h.MainsLoss.WatchdogStandby, LeaseStandby: h.MainsLoss.LeaseStandby,
-		})
-		mains, warnings = append(mains, x), append(warnings, x.withLevel(client.LevelWarning))
+		mains = append(mains, noProofWithoutBMC(h))
 	}
-	return hang, mains, append(warnings, leaseFindings(h)...)
+	return hang, mains, warnings
+}
+
+// noProofWithoutBMC returns the finding for a host that only its BMC could confirm off.
+func noProofWithoutBMC(h *Host) finding {
+	return describe(recovery.Obstacle{
+		Host: h.ID, Hold: haven.Hold{Reason: haven.HoldFenceBlocked}, WatchdogStandby: h.MainsLoss.WatchdogStandby, LeaseStandby: h.MainsLoss.LeaseStandby,
+	})
 }

@@ -58,6 +58,31 @@ func (f finding) asOpenOutcome() finding {
 	return f
 }
 
+// outcomeLevel returns the level with which a finding counts in the predicted outcome of a failure.
+func (f finding) outcomeLevel() client.ProblemLevel {
+	switch {
+	case f.leavesOpen:
+		return client.LevelPending
+	case f.risk:
+		return client.LevelWarning
+	}
+	return f.level
+}
+
+// rank orders findings by level. A lasting weakness of the site comes after other blocking ones, so that it does not
+// hide a new fault in the summary.
+func (f finding) rank() int {
+	switch {
+	case f.level == client.LevelWarning:
+		return 3
+	case f.level == client.LevelPending:
+		return 2
+	case f.cause.NeverStopsRoll():
+		return 1
+	}
+	return 0
+}
+
 // Assess returns the cluster's readiness for a failover.
 func Assess(f Facts) client.Readiness {
 	if f.ShutDown {
@@ -74,10 +99,10 @@ func Assess(f Facts) client.Readiness {
 		}
 		own := append(hostFindings(h), platformFindings(f, h.ID)...)
 		hang, mains, warnings := predictedFindings(&h)
-		r.Hosts = append(r.Hosts, client.HostReadiness{
-			Host: h.ID, VMs: h.VMs, Hang: outcome(shared, hang, own), PowerLoss: outcome(shared, mains, own),
-		})
-		for _, x := range slices.Concat(hang, own, warnings) {
+		row := client.HostReadiness{Host: h.ID, VMs: h.VMs, Hang: outcome(shared, hang, own), PowerLoss: outcome(shared, mains, own)}
+		r.Hosts = append(r.Hosts, row)
+		plug := plugFindings(f, &h, mains, row.Hang.Recovers, row.PowerLoss.Recovers)
+		for _, x := range slices.Concat(hang, own, warnings, plug, leaseFindings(&h)) {
 			if x.host == h.ID {
 				effects = append(effects, x)
 			} else {
@@ -130,11 +155,8 @@ func WithoutMaster(now time.Time, self Host) client.Readiness {
 func outcome(groups ...[]finding) client.FailureOutcome {
 	causes := map[client.ProblemLevel][]client.Cause{}
 	for _, x := range slices.Concat(groups...) {
-		if x.leavesOpen {
-			x.level, x.risk = client.LevelPending, false
-		}
-		if !x.risk && !slices.Contains(causes[x.level], x.cause) {
-			causes[x.level] = append(causes[x.level], x.cause)
+		if level := x.outcomeLevel(); !slices.Contains(causes[level], x.cause) {
+			causes[level] = append(causes[level], x.cause)
 		}
 	}
 	switch {
@@ -149,8 +171,7 @@ func outcome(groups ...[]finding) client.FailureOutcome {
 // merge makes one problem of findings that differ only in their host, and sorts by level.
 func merge(all []finding) []client.ReadinessProblem {
 	var problems []client.ReadinessProblem
-	order := []client.ProblemLevel{client.LevelBlocking, client.LevelPending, client.LevelWarning}
-	slices.SortStableFunc(all, func(x, y finding) int { return slices.Index(order, x.level) - slices.Index(order, y.level) })
+	slices.SortStableFunc(all, func(x, y finding) int { return x.rank() - y.rank() })
 	index, listed := map[finding]int{}, map[finding]bool{}
 	for _, x := range all {
 		if listed[x.withLevel("")] { // Only its most serious level is shown.

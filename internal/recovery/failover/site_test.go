@@ -31,7 +31,8 @@ func workingDevice(name string) recovery.Device {
 	return recovery.Device{Name: name, BMC: name == "bmc", Tested: true, Trusted: true, Identified: true}
 }
 
-// newSite returns healthy hosts, each with a BMC and VMs. The first three vote, and the first is the master.
+// newSite returns healthy hosts, each with a BMC and VMs. The first three vote, and the first is the master. The
+// operator has accepted a pulled plug.
 func newSite(vms int, ids ...haven.HostID) *site {
 	c := &site{
 		ids: ids,
@@ -73,7 +74,7 @@ func threeHosts(changes ...change) *site {
 
 func (c *site) assess() client.Readiness {
 	p := recovery.NewPredictor(c.s, c.in, c.cfg, c.f)
-	f := failover.Facts{Now: noon(), Master: c.in.Self, Stores: c.f.Detector.Stores, Planned: true}
+	f := failover.Facts{Now: noon(), Master: c.in.Self, Stores: c.f.Detector.Stores, Planned: true, PlugAccepted: true}
 	for _, id := range c.ids {
 		h := failover.Predicted(p, id)
 		h.StoreWorks, h.StoreWhy = c.f.Hosts[id].Stores["nfs1"], "nfs1: gone"

@@ -22,12 +22,12 @@ func DescribeVMs(f Facts, vms []client.VM) {
 		case h == nil || !h.InService || v.Phase == "freed":
 			v.Readiness = &client.VMReadiness{Text: "not known while it is down"}
 		default:
-			v.Readiness = vmReadiness(shared, *h, v)
+			v.Readiness = vmReadiness(shared, *h, v, f.PlugAccepted || f.Upgrading)
 		}
 	}
 }
 
-func vmReadiness(shared []finding, h Host, v *client.VM) *client.VMReadiness {
+func vmReadiness(shared []finding, h Host, v *client.VM, plugOnlyWarns bool) *client.VMReadiness {
 	other := func(vm VM) bool { return vm.Name != v.Name }
 	h.Stranded = slices.DeleteFunc(slices.Clone(h.Stranded), other)
 	h.Health.Overdue = slices.DeleteFunc(slices.Clone(h.Health.Overdue), other)
@@ -51,8 +51,10 @@ func vmReadiness(shared []finding, h Host, v *client.VM) *client.VMReadiness {
 		r.Text = "not ready: " + merge(append(hang, own...))[0].Text()
 	case r.Hang == haven.Unknown:
 		r.Text = "not known: " + merge(append(hang, own...))[0].Text()
-	case r.PowerLoss == haven.No:
+	case r.PowerLoss == haven.No && plugOnlyWarns:
 		r.Text = "ready, but a host that loses all power needs an operator"
+	case r.PowerLoss == haven.No:
+		r.Text = "not ready: if its host loses all power, it needs an operator"
 	}
 	return r
 }

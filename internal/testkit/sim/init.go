@@ -16,6 +16,9 @@ func (c *Cluster) initSettings(own config.Settings) config.Settings {
 	}
 	settings, err := plan.Settings(c.hosts[0].ID)
 	c.must(err)
+	if !plan.Lease && !plan.Watchdog { // The operator has answered "no".
+		settings[config.PulledPlugKey] = string(config.PlugOperator)
+	}
 	for key, value := range own {
 		if c.s.NoBMCs && strings.Contains(key, "fencing.devices.") {
 			continue

@@ -81,7 +81,7 @@ func TestStatusOfSiteWithOnlyLeases(t *testing.T) {
 }
 
 func TestStatusSaysOnceWhyTwoHostsHaveNoLease(t *testing.T) {
-	whenReady(t, installed(2, setup.Plan{Lease: true}), func(d *desk) {
+	whenReady(t, installed(2, setup.Plan{Lease: true, Set: []string{"fencing.pulled_plug=operator"}}), func(d *desk) {
 		d.expect("haven status --check", cli.ExitOK, `\S+, \S+: no storage lease, because fewer than three machines vote; only its BMC covers it`, `Add a third host or a witness`)
 	})
 }

@@ -11,7 +11,7 @@ await() {
 	}
 }
 
-kvm-01 haven init --cluster prod --store /mnt/nfs1 --bmc 10.1.0.11 --bmc-user haven --bmc-password-file /root/bmc.password
+kvm-01 haven init --cluster prod --store /mnt/nfs1 --bmc 10.1.0.11 --bmc-user haven --bmc-password-file /root/bmc.password --set fencing.pulled_plug=operator
 for n in 2 3; do
 	"kvm-0$n" "$(kvm-01 haven host add "kvm-0$n" --bmc "10.1.0.1$n" | grep -o 'haven join havenjoin.*')"
 done

@@ -258,6 +258,8 @@ func (s *site) typeOn(name, command string, answers ...string) string {
 	m := s.hosts[name]
 	if strings.HasPrefix(command, "haven init") && !s.converged {
 		answers = append(slices.Clone(answers), "") // Enter accepts the storage lease.
+		// These hosts have no watchdog, and may be unable to hold a lease.
+		command = strings.Replace(command, "haven init", "haven init --set fencing.pulled_plug=operator", 1)
 	}
 	m.write("/root/answers", strings.Join(append(answers, ""), "\n"))
 	quoted := strings.NewReplacer("TOKEN", s.token, "'", `'\''`).Replace(command)

@@ -22,7 +22,7 @@ func (mt *Metrics) measureReadiness(m *prom.Metrics) {
 			emit(prom.Bool(rolling))
 		}
 	})
-	gauge("failover_ready", "1 if the protected VMs of any host that hangs would be restarted, 0 if not or not known. On the master only.", nil,
+	gauge("failover_ready", "1 if the protected VMs of any host that fails would be restarted, 0 if not or not known. A pulled plug does not count if fencing.pulled_plug is operator. On the master only.", nil,
 		func(r client.Readiness, emit func(float64, ...string)) {
 			emit(prom.Bool(r.State == client.ReadinessReady))
 		})
