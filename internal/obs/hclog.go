@@ -19,16 +19,19 @@ type hcLogger struct {
 	name    string
 	implied []any
 	repeats *repeatFilter
+	// campaign, like repeats, is shared with all derived loggers.
+	campaign *campaign
 }
 
 var _ hclog.Logger = (*hcLogger)(nil)
 
 // HCLog returns an hclog.Logger, as Raft wants one, that writes to log.
 // Warnings and errors that repeat within a minute become debug records; the
-// first one after the minute carries the count in "repeated". Levels are those
-// of log's handler: SetLevel does nothing.
+// first one after the minute carries the count in "repeated". A lost election is
+// logged once, however often it is tried again. Levels are those of log's handler:
+// SetLevel does nothing.
 func HCLog(log *slog.Logger) hclog.Logger {
-	return &hcLogger{base: log, log: log, repeats: newRepeatFilter()}
+	return &hcLogger{base: log, log: log, repeats: newRepeatFilter(), campaign: &campaign{}}
 }
 
 func (l *hcLogger) Log(level hclog.Level, msg string, args ...any) {
@@ -42,17 +45,20 @@ func (l *hcLogger) Error(msg string, args ...any) { l.emit(slog.LevelError, msg,
 
 func (l *hcLogger) emit(level slog.Level, msg string, args []any) {
 	ctx := context.Background()
-	if !l.log.Enabled(ctx, level) {
+	if level < slog.LevelInfo && !l.log.Enabled(ctx, level) { // The campaign must see the others at any log level.
 		return
 	}
 	attrs := hcAttrs(args)
 	var repeated int
-	if level >= slog.LevelWarn {
+	switch {
+	case l.campaign.repeats(msg, hcKey(msg, attrs)):
+		level, msg = raftMessage(slog.LevelDebug, msg, attrs)
+	case level >= slog.LevelWarn:
 		level, msg = raftMessage(level, msg, attrs)
 		level, repeated = l.repeats.admit(time.Now(), level, hcKey(msg, attrs))
-		if !l.log.Enabled(ctx, level) {
-			return
-		}
+	}
+	if !l.log.Enabled(ctx, level) {
+		return
 	}
 	if repeated > 0 {
 		attrs = append(attrs, slog.Int("repeated", repeated))
@@ -185,7 +191,7 @@ func (l *hcLogger) derive(name string, implied []any) *hcLogger {
 	for _, a := range hcAttrs(implied) {
 		out = out.With(a)
 	}
-	return &hcLogger{base: l.base, log: out, name: name, implied: implied, repeats: l.repeats}
+	return &hcLogger{base: l.base, log: out, name: name, implied: implied, repeats: l.repeats, campaign: l.campaign}
 }
 
 // SetLevel does nothing: the level belongs to the slog handler.

@@ -136,6 +136,27 @@ func TestHCLog(t *testing.T) {
 	}
 }
 
+func TestLostElectionIsLoggedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		out, buf := textLog(slog.LevelInfo)
+		raft := HCLog(out).Named("raft")
+		for outage := 1; outage <= 2; outage++ {
+			for attempt := range 100 {
+				raft.Info("entering candidate state", "node", "a", "term", attempt)
+				raft.Error("failed to make requestVote RPC", "target", "b", "error", io.EOF)
+				raft.Error("failed to make requestVote RPC", "target", "c", "error", io.EOF)
+				raft.Info("pre-vote campaign failed, waiting for election timeout", "term", attempt)
+				time.Sleep(5 * time.Second)
+				raft.Warn("Election timeout reached, restarting election")
+			}
+			raft.Info("entering follower state")
+			if lines := strings.Count(buf.String(), "\n"); lines != 6*outage {
+				t.Fatalf("%d lines after %d outages:\n%s", lines, outage, buf)
+			}
+		}
+	})
+}
+
 // Raft prints whole requests when it gets one that it did not expect. They hold
 // VM definitions, and those hold passwords.
 func TestHCLogHidesCommands(t *testing.T) {
