@@ -80,7 +80,7 @@ func newSite(t *testing.T) *site {
 func (s *site) writeShare(t *testing.T) {
 	share := s.dir + "/share"
 	local(t, s.dir, "install", "-d", share, "export")
-	local(t, ".", "cp", "-r", "boot.sh", "../../../build/newer", share)
+	local(t, ".", "cp", "-r", "boot.sh", "leasestate.sh", "../../../build/newer", share)
 	copyPackages(t, share)
 	assembleSender(t, share+"/sender.bin")
 	must.NoError(t, os.WriteFile(share+"/guest-bridge", nil, 0o644))
@@ -210,7 +210,7 @@ func (s *site) askSurvivor() *cluster {
 	return &cluster{etc: s.etc, token: s.token, hosts: []*machine{s.survivor}}
 }
 
-// showJournals logs the agents' last messages if the test has failed.
+// showJournals logs the state of the leases and the agents' last messages if the test has failed.
 func (s *site) showJournals(t *testing.T) {
 	if !t.Failed() {
 		return
@@ -218,7 +218,7 @@ func (s *site) showJournals(t *testing.T) {
 	for _, h := range s.hosts {
 		if h.isOn() {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // t.Context has ended by now.
-			out, _, _ := h.exec(ctx, "journalctl -u havend -u haven-helper -o cat -n 80")
+			out, _, _ := h.exec(ctx, "bash /lab/leasestate.sh; journalctl -u havend -u haven-helper -o cat -n 80")
 			cancel()
 			t.Logf("log of %s:\n%s", h.name, out)
 		}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -30,6 +31,7 @@ func TestStorageLease(t *testing.T) {
 		{"DeadAgentAndNASReboot", "6.1", true, s.killAgentAndRebootNAS},
 		{"KilledQEMU", "6.1", false, s.killDuringCut},
 		{"SwitchReboot", "6.12", false, s.rebootSwitch},
+		{"BusyHost", "6.12", false, s.starve},
 		{"DeadAgentAndNASReboot", "6.12", false, s.killAgentAndRebootNAS},
 		{"Upgrade", "6.12", true, s.upgrade},
 		{"FirewallFlush", "6.12", true, s.flushDuringCut},
@@ -79,6 +81,30 @@ func (s *site) rebootSwitch(t *testing.T) {
 	s.setSwitch(t, "up", "mgmt", "storage")
 	s.awaitResumption(t, boot)
 	s.checkNotProved(t, s.survivor, survivorBoot)
+}
+
+// starve takes the victim's CPU away for less than the lease's term. The lease must still be in force at the switch
+// reboot that follows at once.
+func (s *site) starve(t *testing.T) {
+	const states = "journalctl -b -u havend -o cat | grep 'storage lease'"
+	before := s.victim.run(t, states)
+	s.victim.stall(t, 6*time.Second)
+	s.awaitWrites(t)
+	s.rebootSwitch(t)
+	untilCut, _, _ := strings.Cut(strings.TrimPrefix(s.victim.run(t, states), before), "expired")
+	if strings.Contains(untilCut, "none") {
+		t.Errorf("%s has given its lease up:%s", s.victim.name, untilCut)
+	}
+}
+
+// stall stops a machine's CPU for a while. Its clock goes on.
+func (m *machine) stall(t *testing.T, length time.Duration) {
+	t.Helper()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	must.NoError(t, m.qemu.Process.Signal(syscall.SIGSTOP))
+	time.Sleep(length)
+	must.NoError(t, m.qemu.Process.Signal(syscall.SIGCONT))
 }
 
 // openGate returns only the storage after an outage, so that the VMs wait for a master until root opens the gate.
@@ -288,14 +314,15 @@ func (s *site) setSwitch(t *testing.T, state string, networks ...string) time.Ti
 // awaitClosedGate waits until the guests' frames have stopped. It looks often, because a case may have to act within the margin.
 func (s *site) awaitClosedGate(t *testing.T, cut time.Time) {
 	t.Helper()
-	const silence = time.Second
+	// No deadline is that far away, and the watchdog would reset the host before the test's usual patience ends.
+	const silence, limit = time.Second, time.Minute
 	for range time.Tick(silence / 10) {
 		sends := func(vm *sender) bool { return time.Since(vm.lastFrame(t).at) < silence }
 		if !slices.ContainsFunc(s.vms, sends) {
 			break
 		}
-		if time.Since(cut) > patience {
-			t.Fatalf("the guests still send frames %s after the cut", patience)
+		if time.Since(cut) > limit {
+			t.Fatalf("the guests still send frames %s after the cut", limit)
 		}
 	}
 	t.Logf("last frame %.1f s after the cut", s.vms[0].lastFrame(t).at.Sub(cut).Seconds())
