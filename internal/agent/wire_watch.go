@@ -62,9 +62,15 @@ func (a *Agent) newSelfFence() *selffence.Guard {
 		ReportSoon: func() { a.report.ReportSoon() }, NobodyCouldTakeOver: a.detect.Loop.NobodyCouldTakeOver,
 		// The master's list may lack a VM that has just arrived, and the start guard's one that was just protected.
 		Protected:      func() []haven.VMID { return append(a.vms.Definitions.ProtectedIDs(), a.guard.Protected()...) },
+		Running:        a.runningVMs,
 		WhyNoLease:     a.whyNoLease,
 		ShutDownOthers: func(ctx context.Context, protected []haven.VMID) { a.vms.Definitions.ShutDownOthers(ctx, protected) },
 	})
+}
+
+func (a *Agent) runningVMs() []haven.VMID {
+	running, _ := a.vmWatcher.Running() // Even an old list shows which VMs have started.
+	return running
 }
 
 // whyNoLease returns what this host's network or NFS mounts have against a storage lease, or "". The master knows

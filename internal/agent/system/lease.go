@@ -8,9 +8,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
+	"sync/atomic"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/daemon/lease"
 	"github.com/haven-ha/haven/internal/daemon/service"
@@ -24,6 +25,13 @@ type kernelGate struct {
 	taps    *tapFinder
 	// lockProgram keeps the agent in memory. Paging must not delay the extension of a lease.
 	lockProgram func()
+	checked     atomic.Pointer[gateCheck] // nil before the first check
+}
+
+// gateCheck is what the latest call of Enforce has accounted for.
+type gateCheck struct {
+	machine string // see leaseMachine.fingerprint
+	taps    tapCoverage
 }
 
 // openGate returns this host's NFS gate. It attaches nothing.
@@ -36,7 +44,7 @@ func (r Real) openGate() selffence.Gate {
 	return &kernelGate{
 		filters:     hostFilters(root),
 		machine:     newLeaseMachine(root, dataDir),
-		taps:        newTapFinder("/proc"),
+		taps:        newTapFinder(root, "/proc"),
 		lockProgram: sync.OnceFunc(func() { service.LockProgram(r.Log) }),
 	}
 }
@@ -52,7 +60,8 @@ func (g *kernelGate) Find() (*lease.State, error) {
 	return lease.StateIn(page), err
 }
 
-func (g *kernelGate) Enforce(ctx context.Context, protected []haven.VMID) (*lease.State, error) {
+func (g *kernelGate) Enforce(ctx context.Context, vms selffence.GatedVMs) (*lease.State, error) {
+	machine := g.machine.fingerprint()
 	ports, err := g.machine.check()
 	if err != nil {
 		return nil, err
@@ -62,12 +71,32 @@ func (g *kernelGate) Enforce(ctx context.Context, protected []haven.VMID) (*leas
 		return nil, fmt.Errorf("its kernel does not accept the NFS gate: %w", err)
 	}
 	g.lockProgram()
+	state := lease.StateIn(page)
 	// One VM that cannot be filtered is no reason to leave the others unfiltered.
-	taps, unfilterable := g.taps.find(ctx, protected)
+	taps, unfilterable := g.taps.find(ctx, vms)
+	// An expired lease cannot be withdrawn, and an earlier agent's filters must stay. A tap is then filtered if in doubt.
+	// Otherwise it is left alone, because libvirt may still be setting its bandwidth.
+	inherited := state.InForce() && g.taps.completedAt.IsZero()
+	if inherited || state.Closed(service.Boottime()) {
+		taps = slices.Concat(taps, g.taps.unscannedTaps())
+		slices.Sort(taps)
+	}
 	if err = g.filters.FilterTaps(ctx, taps); err != nil {
 		err = fmt.Errorf("it cannot filter the frames of a protected VM: %w", err)
 	}
-	return lease.StateIn(page), cmp.Or(unfilterable, err)
+	g.checked.Store(&gateCheck{machine: machine, taps: g.taps.coverage(vms.Protected)})
+	return state, cmp.Or(unfilterable, err)
+}
+
+func (g *kernelGate) Missed(vms selffence.GatedVMs) error {
+	last := g.checked.Load()
+	switch {
+	case last == nil:
+		return errors.New("its filters are not attached")
+	case g.machine.fingerprint() != last.machine:
+		return errors.New("its NFS mounts or its clock source have changed")
+	}
+	return last.taps.missed(vms)
 }
 
 func (g *kernelGate) Remove() error { return removeFilters(g.filters) }

@@ -16,6 +16,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/mountinfo"
 )
 
+const clockSourceFile = "sys/devices/system/clocksource/clocksource0/current_clocksource"
+
 // leaseMachine checks whether this machine can have a storage lease. It reads only /proc and /sys.
 type leaseMachine struct {
 	root    fs.FS
@@ -51,9 +53,17 @@ func (m *leaseMachine) check() ([]uint16, error) {
 	return m.nfsPorts(nfs)
 }
 
+// fingerprint changes when the clock source does, or an NFS file system is mounted. It takes no lock that a slow check
+// may be waiting for, and is safe for concurrent use.
+func (m *leaseMachine) fingerprint() string {
+	clock, _ := fs.ReadFile(m.root, clockSourceFile)           // An error changes the result too.
+	volumes, _ := fs.ReadFile(m.root, "proc/fs/nfsfs/volumes") // It exists once the NFS module is loaded.
+	return string(clock) + string(volumes)
+}
+
 // checkClock runs at every check, because the kernel replaces a TSC that turns out to be unstable.
 func (m *leaseMachine) checkClock() error {
-	text, err := fs.ReadFile(m.root, "sys/devices/system/clocksource/clocksource0/current_clocksource")
+	text, err := fs.ReadFile(m.root, clockSourceFile)
 	if err != nil {
 		return fmt.Errorf("its clock source cannot be read: %w", err)
 	}

@@ -8,8 +8,6 @@ import (
 )
 
 const (
-	clockSourceFile = "sys/devices/system/clocksource/clocksource0/current_clocksource"
-
 	rootMountLine   = "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n"
 	cgroupMountLine = "30 22 0:26 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n"
 	bpfMountLine    = "31 22 0:27 / /sys/fs/bpf rw - bpf bpf rw,mode=700\n"

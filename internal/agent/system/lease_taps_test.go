@@ -1,19 +1,23 @@
 package system
 
 import (
+	"context"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
+	"testing/fstest"
 	"testing/synctest"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 	"github.com/haven-ha/haven/internal/testkit/must"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
 const (
@@ -26,18 +30,34 @@ type processTable struct {
 	t       *testing.T
 	finder  *tapFinder
 	devices map[string]int
+	sys     fstest.MapFS
+	running []haven.VMID // according to the agent
 }
 
 func newProcessTable(t *testing.T) *processTable {
 	t.Helper()
-	p := &processTable{t: t, finder: newTapFinder(t.TempDir()), devices: map[string]int{"lo": 1, "vnet0": 10, "vnet1": 11, "vnet2": 12}}
-	p.finder.devices = func() (map[string]int, error) { return maps.Clone(p.devices), nil }
+	p := &processTable{t: t, devices: map[string]int{"lo": 1}, sys: fstest.MapFS{}}
+	p.finder = newTapFinder(p.sys, t.TempDir())
+	p.finder.scanner.devices = func() (map[string]int, error) { return maps.Clone(p.devices), nil }
+	for i := range 3 {
+		p.addTap("vnet"+strconv.Itoa(i), 10+i)
+	}
 	p.write("1/cmdline", "init\x00")
 	return p
 }
 
+func (p *processTable) addTap(name string, index int) {
+	p.devices[name] = index
+	p.sys[netDevicesDir+"/"+name+"/ifindex"] = &fstest.MapFile{Data: []byte(strconv.Itoa(index) + "\n")}
+	p.sys[netDevicesDir+"/"+name+"/tun_flags"] = &fstest.MapFile{Data: []byte("0x5002\n")}
+}
+
+func (p *processTable) gated(protected []haven.VMID) selffence.GatedVMs {
+	return selffence.GatedVMs{Protected: protected, Running: p.running}
+}
+
 func (p *processTable) path(name string) string {
-	path := filepath.Join(p.finder.proc, name)
+	path := filepath.Join(p.finder.scanner.proc, name)
 	must.NoError(p.t, os.MkdirAll(filepath.Dir(path), 0o700))
 	return path
 }
@@ -61,12 +81,17 @@ func (p *processTable) start(pid string, vm haven.VMID, files ...string) {
 
 func (p *processTable) expect(protected []haven.VMID, want []int, problem string) {
 	p.t.Helper()
-	taps, err := p.finder.find(p.t.Context(), protected)
+	taps, err := p.finder.find(p.t.Context(), p.gated(protected))
 	if !slices.Equal(taps, want) {
 		p.t.Errorf("the taps are %v, want %v", taps, want)
 	}
+	wantProblem(p.t, err, problem)
+}
+
+func wantProblem(t *testing.T, err error, problem string) {
+	t.Helper()
 	if (err == nil) != (problem == "") || (err != nil && !strings.Contains(err.Error(), problem)) {
-		p.t.Errorf("got %v, want %q", err, problem)
+		t.Errorf("got %v, want %q", err, problem)
 	}
 }
 
@@ -102,7 +127,7 @@ func TestTapIsFoundAsSoonAsQEMUHasIt(t *testing.T) {
 		p, protected := newProcessTable(t), []haven.VMID{firstGuest, secondGuest}
 		p.expect(protected, nil, "")
 		time.Sleep(time.Hour)
-		p.devices["vnet3"] = 13
+		p.addTap("vnet3", 13)
 		p.expect(protected, nil, "")
 		time.Sleep(time.Second)
 		p.start("100", firstGuest, "vnet3")
@@ -118,19 +143,132 @@ func TestTapIsFoundAsSoonAsQEMUHasIt(t *testing.T) {
 	})
 }
 
-func TestHungProcessCostsTheLeaseOnlyAfterAChange(t *testing.T) {
-	t.Parallel()
-	p, protected := newProcessTable(t), []haven.VMID{firstGuest}
+// slowDown makes each scan take this long.
+func (p *processTable) slowDown(delay time.Duration) {
+	p.finder.scanner.processes = func(ctx context.Context) (map[int]haven.VMID, error) {
+		sleep.For(ctx, delay)
+		return libvirt.NewProcessFinder(p.finder.scanner.proc).Find(ctx)
+	}
+}
+
+// checkFor checks every second, as the agent does. No check may fail, or take longer than its wait for a scan.
+func (p *processTable) checkFor(d time.Duration, protected []haven.VMID) {
+	p.t.Helper()
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
+		began := time.Now()
+		_, err := p.finder.find(p.t.Context(), p.gated(protected))
+		if took := time.Since(began); err != nil || took > tapScanWait {
+			p.t.Fatalf("a check took %s, and returned %v", took, err)
+		}
+	}
+}
+
+// settled returns a host on which the first guest has run for a while.
+func settled(t *testing.T, protected []haven.VMID) *processTable {
+	t.Helper()
+	p := newProcessTable(t)
 	p.start("100", firstGuest, "vnet0")
-	p.expect(protected, []int{10}, "")
+	p.running = []haven.VMID{firstGuest}
+	p.checkFor(tapSettleTime+time.Second, protected)
+	return p
+}
 
-	hung := p.path("300/cmdline") // To open a FIFO blocks until it has a writer.
-	must.NoError(t, syscall.Mkfifo(hung, 0o600))
-	p.expect(protected, []int{10}, "")
-	p.devices["vnet3"] = 13
-	p.expect(protected, []int{10}, "processes of its VMs cannot be listed")
+func TestSlowScansFindAnArrivingVM(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		protected := []haven.VMID{firstGuest, secondGuest}
+		p := settled(t, protected)
+		p.slowDown(4 * time.Second)
+		p.addTap("vnet3", 13)
+		p.checkFor(15*time.Second, protected)
+		p.start("200", secondGuest, "vnet3")
+		p.running = protected
+		p.checkFor(10*time.Second, protected)
+		p.expect(protected, []int{10, 13}, "")
+	})
+}
 
-	must.NoError(t, os.WriteFile(hung, []byte("cp\x00"), 0o600))
-	must.NoError(t, os.Remove(hung))
-	p.expect(protected, []int{10}, "")
+func TestHungScanCostsTheLeaseOnlyIfItMayHaveMissedSomething(t *testing.T) {
+	const lost = "processes of its VMs cannot be listed"
+	protected := []haven.VMID{firstGuest, secondGuest}
+	for name, tt := range map[string]struct {
+		change  func(*processTable)
+		problem string
+	}{
+		"nothing changes":          {func(*processTable) {}, ""},
+		"a tap vanishes":           {func(p *processTable) { delete(p.devices, "vnet2") }, ""},
+		"another device appears":   {func(p *processTable) { p.devices["veth0"] = 13 }, ""},
+		"an unprotected VM starts": {func(p *processTable) { p.running = []haven.VMID{firstGuest, "other"} }, ""},
+		"a protected VM starts":    {func(p *processTable) { p.running = protected }, lost},
+		"a tap appears":            {func(p *processTable) { p.addTap("vnet3", 13) }, lost},
+		"a tap is made again":      {func(p *processTable) { p.addTap("vnet2", 13) }, lost},
+		"a macvtap appears": {func(p *processTable) {
+			p.devices["macvtap0"] = 13
+			p.sys[netDevicesDir+"/macvtap0/macvtap/tap13"] = &fstest.MapFile{}
+		}, lost},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := settled(t, protected)
+				p.slowDown(time.Hour)
+				p.checkFor(time.Minute, protected)
+				tt.change(p)
+				p.checkFor(tapScanPatience, protected)
+				time.Sleep(time.Second)
+				p.expect(protected, []int{10}, tt.problem)
+			})
+		})
+	}
+}
+
+func TestScanBeforeQEMUHasItsTapDoesNotAccountForIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		protected := []haven.VMID{firstGuest, secondGuest}
+		p := settled(t, protected)
+		p.addTap("vnet3", 13)
+		p.expect(protected, []int{10}, "")
+		p.slowDown(time.Hour)
+		p.start("200", secondGuest, "vnet3")
+		p.expect(protected, []int{10}, "")
+		if taps := p.finder.unscannedTaps(); !slices.Equal(taps, []int{13}) {
+			t.Errorf("the taps in doubt are %v", taps)
+		}
+		time.Sleep(tapScanPatience)
+		p.expect(protected, []int{10}, "processes of its VMs cannot be listed")
+	})
+}
+
+func TestNoLeaseBeforeTheFirstCompleteScan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newProcessTable(t)
+		p.slowDown(2 * tapScanWait)
+		p.expect(nil, nil, "takes too long")
+		time.Sleep(2 * tapScanWait)
+		p.expect(nil, nil, "")
+	})
+}
+
+func TestCheckThatIsOverdueKnowsWhatItMayHaveMissed(t *testing.T) {
+	first, both := []haven.VMID{firstGuest}, []haven.VMID{firstGuest, secondGuest}
+	for name, tt := range map[string]struct {
+		before, after []haven.VMID // protected
+		change        func(*processTable)
+		missed        string
+	}{
+		"nothing changes":           {first, first, func(*processTable) {}, ""},
+		"a VM elsewhere":            {first, both, func(*processTable) {}, ""},
+		"an unprotected VM starts":  {first, first, func(p *processTable) { p.running = both }, ""},
+		"a protected VM starts":     {both, both, func(p *processTable) { p.running = both }, string(secondGuest)},
+		"a running VM is protected": {nil, first, func(*processTable) {}, string(firstGuest)},
+		"a tap appears":             {first, first, func(p *processTable) { p.addTap("vnet3", 13) }, "vnet3"},
+		"a tap is made again":       {first, first, func(p *processTable) { p.addTap("vnet0", 13) }, "vnet0"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := settled(t, tt.before)
+				coverage := p.finder.coverage(tt.before)
+				tt.change(p)
+				wantProblem(t, coverage.missed(p.gated(tt.after)), tt.missed)
+			})
+		})
+	}
 }

@@ -1,19 +1,24 @@
 package system
 
 import (
+	"context"
 	"errors"
 	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+	"testing/fstest"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/daemon/handover"
 	"github.com/haven-ha/haven/internal/daemon/lease"
 	"github.com/haven-ha/haven/internal/daemon/service"
@@ -27,7 +32,20 @@ import (
 func sandboxGate(t *testing.T, s bpfsandbox.Sandbox, machine fs.FS) *kernelGate {
 	t.Helper()
 	return &kernelGate{
-		filters: nfsgate.New(s.Cgroup, s.Pin), machine: newLeaseMachine(machine, "/var/lib/haven"), taps: newTapFinder(newProcessTable(t).finder.proc), lockProgram: func() {},
+		filters: nfsgate.New(s.Cgroup, s.Pin), machine: newLeaseMachine(machine, "/var/lib/haven"),
+		taps: newTapFinder(machine, newProcessTable(t).finder.scanner.proc), lockProgram: func() {},
+	}
+}
+
+// enforce calls Enforce until it has the result of its scan, however busy this machine is.
+func enforce(t *testing.T, gate *kernelGate, protected ...haven.VMID) (*lease.State, error) {
+	t.Helper()
+	for {
+		state, err := gate.Enforce(t.Context(), selffence.GatedVMs{Protected: protected})
+		if !errors.Is(err, errSlowScan) {
+			return state, err
+		}
+		gate.taps.apply(<-gate.taps.result)
 	}
 }
 
@@ -62,11 +80,64 @@ func TestGateFindsTheTapOfARealProcess(t *testing.T) {
 	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
 		const vm haven.VMID = "7a9c1e52-0d3b-4f68-9b21-6e5a4c8d0f17"
 		gate := sandboxGate(t, s, physicalMachine(nil))
-		tap := startWithTap(t, vm, gate.taps.proc)
-		_, err := gate.Enforce(t.Context(), []haven.VMID{vm})
+		tap := startWithTap(t, vm, gate.taps.scanner.proc)
+		_, err := enforce(t, gate, vm)
 		must.NoError(t, err)
-		if taps := gate.taps.taps; len(taps) != 1 || taps[0] != gate.taps.indexes[tap] {
-			t.Errorf("the taps are %v, want %s of %v", taps, tap, gate.taps.indexes)
+		if !hasFilter(t, tap) {
+			t.Errorf("%s has no filter", tap)
+		}
+	})
+}
+
+// hasFilter asks the kernel whether a tap has a filter. It skips the test before Linux 6.6.
+func hasFilter(t *testing.T, tap string) bool {
+	t.Helper()
+	device, err := net.InterfaceByName(tap)
+	must.NoError(t, err)
+	query := struct { // union bpf_attr for BPF_PROG_QUERY
+		device, hook uint32
+		_            [2]uint64
+		programs     uint32
+		_            [9]uint32
+	}{device: uint32(device.Index), hook: unix.BPF_TCX_INGRESS}
+	switch _, _, errno := unix.Syscall(unix.SYS_BPF, unix.BPF_PROG_QUERY, uintptr(unsafe.Pointer(&query)), unsafe.Sizeof(query)); errno {
+	case 0:
+	case unix.EINVAL:
+		t.Skip("this kernel has no tcx")
+	default:
+		t.Fatal(errno)
+	}
+	return query.programs > 0
+}
+
+func TestTapInDoubtIsFilteredOnceTheLeaseHasExpired(t *testing.T) {
+	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
+		machine := physicalMachine(nil)
+		gate := sandboxGate(t, s, machine)
+		state, err := enforce(t, gate)
+		must.NoError(t, err)
+		gate.taps.scanner.processes = func(context.Context) (map[int]haven.VMID, error) { return nil, errors.New("a process hangs") }
+		tap := startWithTap(t, firstGuest, gate.taps.scanner.proc)
+		machine[netDevicesDir+"/"+tap+"/tun_flags"] = &fstest.MapFile{Data: []byte("0x1002\n")}
+		for _, term := range []time.Duration{time.Hour, 0} {
+			state.Begin(service.Boottime(), haven.Lease{Serial: 1, Term: term})
+			_, _ = gate.Enforce(t.Context(), selffence.GatedVMs{}) // On a busy machine, its patience may have ended.
+			if expired := term == 0; hasFilter(t, tap) != expired {
+				t.Errorf("with a term of %s, the tap has a filter: %t", term, !expired)
+			}
+		}
+	})
+}
+
+func TestSlowCheckMissesANewMountOrClockSource(t *testing.T) {
+	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
+		for file, text := range map[string]string{clockSourceFile: "hpet\n", "proc/fs/nfsfs/volumes": "v4 0a000009  801 0:51 1:0 no\n"} {
+			machine := physicalMachine(map[string]string{netDevicesDir + "/lo/ifindex": "1\n"})
+			gate := sandboxGate(t, s, machine)
+			_, err := enforce(t, gate)
+			must.NoError(t, errors.Join(err, gate.Missed(selffence.GatedVMs{})))
+			machine[file] = &fstest.MapFile{Data: []byte(text)}
+			wantProblem(t, gate.Missed(selffence.GatedVMs{}), "have changed")
 		}
 	})
 }
@@ -74,7 +145,7 @@ func TestGateFindsTheTapOfARealProcess(t *testing.T) {
 func TestUnfitMachineGetsNoFilter(t *testing.T) {
 	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
 		gate := sandboxGate(t, s, physicalMachine(map[string]string{clockSourceFile: "kvm-clock\n"}))
-		if _, err := gate.Enforce(t.Context(), nil); err == nil {
+		if _, err := enforce(t, gate); err == nil {
 			t.Error("the machine was accepted")
 		}
 		if state, err := gate.Find(); state != nil || err != nil {
@@ -85,7 +156,7 @@ func TestUnfitMachineGetsNoFilter(t *testing.T) {
 
 func TestAgentRemovesTheGateOnlyAfterTheLeaseHasEnded(t *testing.T) {
 	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
-		state, err := sandboxGate(t, s, physicalMachine(nil)).Enforce(t.Context(), nil)
+		state, err := enforce(t, sandboxGate(t, s, physicalMachine(nil)))
 		must.NoError(t, err)
 		state.Begin(service.Boottime(), haven.Lease{Serial: 7, Term: time.Hour})
 
@@ -106,7 +177,7 @@ func TestAgentRemovesTheGateOnlyAfterTheLeaseHasEnded(t *testing.T) {
 
 func TestOperatorOpensOnlyAClosedGateWithoutAMaster(t *testing.T) {
 	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
-		state, err := sandboxGate(t, s, physicalMachine(nil)).Enforce(t.Context(), nil)
+		state, err := enforce(t, sandboxGate(t, s, physicalMachine(nil)))
 		must.NoError(t, err)
 		operate := func(action handover.GateAction) (handover.GateStatus, error) {
 			return operateGate(nfsgate.New(s.Cgroup, s.Pin), action)
@@ -143,7 +214,7 @@ func TestOperatorOpensOnlyAClosedGateWithoutAMaster(t *testing.T) {
 
 func TestPackageRemovesAnUnusedGate(t *testing.T) {
 	bpfsandbox.Run(t, func(s bpfsandbox.Sandbox) {
-		_, err := sandboxGate(t, s, physicalMachine(nil)).Enforce(t.Context(), nil)
+		_, err := enforce(t, sandboxGate(t, s, physicalMachine(nil)))
 		must.NoError(t, err)
 		for range 2 { // The second time, there is none.
 			_, err = operateGate(nfsgate.New(s.Cgroup, s.Pin), handover.GateRemove)

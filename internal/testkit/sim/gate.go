@@ -2,6 +2,8 @@ package sim
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -9,6 +11,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/daemon/lease"
 )
 
@@ -165,7 +168,7 @@ func (p gateHandle) state() *lease.State {
 
 func (p gateHandle) Find() (*lease.State, error) { return p.state(), nil }
 
-func (p gateHandle) Enforce(ctx context.Context, protected []haven.VMID) (*lease.State, error) {
+func (p gateHandle) Enforce(ctx context.Context, vms selffence.GatedVMs) (*lease.State, error) {
 	if err := p.l.gate(ctx); err != nil {
 		return nil, err
 	}
@@ -176,11 +179,30 @@ func (p gateHandle) Enforce(ctx context.Context, protected []haven.VMID) (*lease
 		h.nfsGate.Store(g)
 		h.c.wg.Go(g.run)
 	}
-	tapped := slices.DeleteFunc(h.Machine.Present(), func(vm haven.VMID) bool { return !slices.Contains(protected, vm) })
+	tapped := p.protectedHere(vms)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.filtered = tapped
 	return &g.state, nil
+}
+
+func (p gateHandle) protectedHere(vms selffence.GatedVMs) []haven.VMID {
+	return slices.DeleteFunc(p.l.h.Machine.Present(), func(vm haven.VMID) bool { return !slices.Contains(vms.Protected, vm) })
+}
+
+func (p gateHandle) Missed(vms selffence.GatedVMs) error {
+	g, here := p.l.h.nfsGate.Load(), p.protectedHere(vms)
+	if g == nil {
+		return errors.New("its filters are not attached")
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, vm := range here {
+		if !slices.Contains(g.filtered, vm) {
+			return fmt.Errorf("the protected VM %s may have no filter", vm)
+		}
+	}
+	return nil
 }
 
 func (p gateHandle) Remove() error {

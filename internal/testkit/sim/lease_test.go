@@ -12,10 +12,12 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/daemon/lease"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
@@ -542,6 +544,48 @@ func TestLeaseIsWithdrawn(t *testing.T) {
 			pullPlug(false)(d)
 		}},
 	})
+}
+
+// slowGate is a gate whose checks take 20 s while slow is set.
+type slowGate struct {
+	selffence.Gate
+	slow *atomic.Bool
+}
+
+func (g slowGate) Enforce(ctx context.Context, vms selffence.GatedVMs) (*lease.State, error) {
+	if g.slow.Load() {
+		sleep.For(ctx, 20*time.Second)
+	}
+	return g.Gate.Enforce(ctx, vms)
+}
+
+func TestBusyHostKeepsItsLease(t *testing.T) {
+	var slow atomic.Bool
+	busy := func(s *sim.Scenario) {
+		onlyLeases(s)
+		wrap := s.Wrap
+		s.Wrap = func(h *sim.Host, deps *agent.Deps) {
+			if wrap != nil {
+				wrap(h, deps)
+			}
+			deps.Gate = slowGate{deps.Gate, &slow}
+		}
+	}
+	playLeaseCases(t, []leaseCase{{name: "slow checks and a stall", setUp: busy, script: func(d *desk) {
+		slow.Store(true)
+		d.Sleep(time.Minute)
+		d.h.Freeze(true)
+		d.Sleep(6 * time.Second)
+		d.h.Freeze(false)
+		d.Sleep(20 * time.Second)
+		if ended := commitsOf[ledger.EndLease](d); len(ended) > 0 {
+			d.Broken("%d leases have ended", len(ended))
+		}
+		d.Silence(d.h, true)
+		d.untilRunsElsewhere(leaseProofWithin + restartAfterProof)
+		d.wantLeaseProof()
+		slow.Store(false)
+	}}})
 }
 
 func TestTwoHostsGetNoLease(t *testing.T) {

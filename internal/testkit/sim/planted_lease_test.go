@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/daemon/lease"
@@ -62,18 +61,18 @@ func TestPlantedLeaseDefects(t *testing.T) {
 // changedGate is a gate with another Enforce.
 type changedGate struct {
 	selffence.Gate
-	enforce func(context.Context, []haven.VMID) (*lease.State, error)
+	enforce func(context.Context, selffence.GatedVMs) (*lease.State, error)
 }
 
-func (g changedGate) Enforce(ctx context.Context, protected []haven.VMID) (*lease.State, error) {
-	return g.enforce(ctx, protected)
+func (g changedGate) Enforce(ctx context.Context, vms selffence.GatedVMs) (*lease.State, error) {
+	return g.enforce(ctx, vms)
 }
 
 // leakyGate lifts a deadline that has passed.
 func leakyGate(d *agent.Deps, _ *atomic.Bool) {
 	gate, now := d.Gate, d.Boottime
-	d.Gate = changedGate{gate, func(ctx context.Context, protected []haven.VMID) (*lease.State, error) {
-		s, err := gate.Enforce(ctx, protected)
+	d.Gate = changedGate{gate, func(ctx context.Context, vms selffence.GatedVMs) (*lease.State, error) {
+		s, err := gate.Enforce(ctx, vms)
 		if s != nil && s.Closed(now()) {
 			s.RecordEnd(s.Serial())
 		}
@@ -83,7 +82,9 @@ func leakyGate(d *agent.Deps, _ *atomic.Bool) {
 
 func unfilteredTaps(d *agent.Deps, _ *atomic.Bool) {
 	gate := d.Gate
-	d.Gate = changedGate{gate, func(ctx context.Context, _ []haven.VMID) (*lease.State, error) { return gate.Enforce(ctx, nil) }}
+	d.Gate = changedGate{gate, func(ctx context.Context, _ selffence.GatedVMs) (*lease.State, error) {
+		return gate.Enforce(ctx, selffence.GatedVMs{})
+	}}
 }
 
 // otherServer sends the agent's calls to a server that knows no client.

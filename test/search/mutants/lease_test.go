@@ -39,7 +39,8 @@ func leaseHostMutants() []mutant {
 		}),
 		inLeaseFile("internal/agent/watch/selffence/leasekeeper/keeper.go", "internal/agent/watch/selffence/leasekeeper", "", []mutant{
 			{name: "a lease begins before the ledger has ended the last", promise: "P2", old: "case in.Answer.Held.Exists(), in.Answer.Ended < s.Serial():", new: "case in.Answer.Held.Exists():"},
-			{name: "a lease begins without a helper", promise: "P12", old: "case s.HelperAt() == 0 || now-s.HelperAt() > helperPatience:", new: "case false:"},
+			{name: "a lease begins without a helper", promise: "P12", old: "case helperAway:", new: "case false:"},
+			{name: "a stall of the host counts against its helper", promise: "P12", old: "k.helperAt), longestStepGap)", new: "k.helperAt), time.Hour)"},
 			{name: "a lease begins on an old answer", promise: "P12", old: "in.Answer.MayBegin && now-in.AnsweredAt <= answerValidFor", new: "in.Answer.MayBegin"},
 			{name: "a lease stays during a standby", promise: "P12", old: "cmp.Or(in.Obstacle, in.Answer.WhyNot)", new: "cmp.Or(in.Obstacle)"},
 			{name: "an expired lease is never ended", promise: "P12", old: "case s.Holds() && !s.Closed(now):", new: "case s.Holds():"},
@@ -49,7 +50,8 @@ func leaseHostMutants() []mutant {
 			{name: "a superseded master extends the lease", promise: "P2", old: "current && verified >= 0", new: "verified >= 0"},
 			{name: "the age of the master's verification is ignored", promise: "P2", old: "s.RecordAnswer(now, sent-verified)", new: "s.RecordAnswer(now, sent)"},
 			{name: "a lease stays although its filters fail", promise: "P2", old: `case l.gateProblem != "":`, new: "case false:"},
-			{name: "a lease stays while the check of its filters hangs", promise: "P2", old: "case now-l.gateCheckedAt > gateCheckValidFor:", new: "case false:"},
+			{name: "a lease stays while the check of its filters hangs", promise: "P2", old: "case now-l.gateCheckedAt > gateCheckHangsAfter:", new: "case false:"},
+			{name: "a lease stays although a slow check has missed a tap", promise: "P1", old: "case now-l.gateCheckedAt > gateCheckSlowAfter:", new: "case false:"},
 			{name: "a stopping agent leaves its lease in force", promise: "P12", old: "case l.leaving || l.ending:", new: "case l.ending:"},
 			{name: "a lease stays although a server has no store", promise: "P12", old: "problem := l.d.WhyNoLease()", new: `problem := ""`},
 			{name: "a revoked host does not reset itself", promise: "P12", old: "\t\t\tl.resetHost(ctx)\n", new: ""},
@@ -62,6 +64,9 @@ func leaseHostMutants() []mutant {
 			{name: "a VM has a lease", promise: "P2", old: "if m.virtual() {", new: "if false {"},
 			{name: "any clock source will do", promise: "P2", old: `source != "tsc" && source != "arch_sys_counter"`, new: `source == ""`},
 			{name: "a host with pNFS has a lease", promise: "P2", old: `if ok && !strings.HasPrefix(layout, "not configured") {`, new: `if ok && layout == "" {`},
+		}),
+		inLeaseFile("internal/agent/system/lease_taps.go", "internal/agent/system", "Scan", []mutant{
+			{name: "a scan before QEMU has its tap settles that tap", promise: "P1", old: "complete && scan.began.Sub(since) >= tapSettleTime", new: "complete"},
 		}),
 		inLeaseFile("internal/sys/nfsgate/programs.go", "internal/sys/nfsgate", "", []mutant{
 			{name: "the gate passes NFS after the deadline", promise: "P2", old: "obeyDeadline(deadline, cgroupPass, cgroupCongested)", new: "obeyDeadline(deadline, cgroupPass, cgroupPass)"},

@@ -34,8 +34,8 @@ func (c *Checker) WhyNoLease() string {
 	return "its NFS mounts have not been checked yet"
 }
 
-// checkLayout updates the result of WhyNoLease if that is due. While the storage hangs, the last result stays, unless
-// the disks have changed.
+// checkLayout updates the result of WhyNoLease if that is due. While the storage hangs or the host is busy, the last
+// result stays, unless there is a new disk.
 func (c *Checker) checkLayout(ctx context.Context, t *layoutCheck, mounts []doctor.Mount) {
 	cfg := c.d.Config.Current()
 	if !cfg.Fencing.Lease || c.d.NFS == nil {
@@ -48,17 +48,23 @@ func (c *Checker) checkLayout(ctx context.Context, t *layoutCheck, mounts []doct
 			stores = append(stores, s.Path)
 		}
 	}
+	isNew := func(disk string) bool { return !slices.Contains(t.disks, disk) }
+	unchecked := false
 	t.due.runIfDue(func() (repeatSoon bool) {
 		links, err := c.d.NFS.followLinks(ctx, slices.Concat(disks, stores))
 		switch {
 		case err == nil:
 			t.disks, t.done = disks, true
 			c.whyNoLease.Store(new(whyLayoutForbidsLease(mounts, disks, stores, links)))
-		case !t.done || !slices.Equal(disks, t.disks):
+		case !t.done || slices.ContainsFunc(disks, isNew):
+			unchecked = true
 			c.whyNoLease.Store(new("the paths of its disks and stores cannot be checked; check its storage"))
 		}
 		return err != nil
 	}, mounts, disks, stores)
+	if unchecked { // The host has no lease until the next attempt succeeds.
+		t.due.next = time.Now().Add(linksTimeout)
+	}
 }
 
 // disksOnNFS returns the images on NFS that this host's active VMs use, also the unprotected ones.

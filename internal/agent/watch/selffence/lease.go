@@ -17,9 +17,12 @@ import (
 )
 
 const (
-	// gateCheckInterval is how often the kernel's filters are checked, and gateCheckValidFor how long a check counts.
+	// gateCheckInterval is how often the kernel's filters are checked.
 	gateCheckInterval = time.Second
-	gateCheckValidFor = 5 * time.Second
+	// A check that is older than gateCheckSlowAfter counts only while nothing new needs a filter. One that is older than
+	// gateCheckHangsAfter does not count, because only a check notices that another program has removed a filter.
+	gateCheckSlowAfter  = 5 * time.Second
+	gateCheckHangsAfter = time.Minute
 	// withdrawalPoll is how often a stopping agent looks whether the gate is open. The helper may open it too.
 	withdrawalPoll = 50 * time.Millisecond
 )
@@ -85,10 +88,25 @@ func (l *Lease) obstacle(now time.Duration) string {
 		return "its agent is stopping"
 	case l.gateProblem != "":
 		return l.gateProblem
-	case now-l.gateCheckedAt > gateCheckValidFor:
+	case now-l.gateCheckedAt > gateCheckHangsAfter:
 		return "the check of its NFS gate hangs"
+	case now-l.gateCheckedAt > gateCheckSlowAfter:
+		return l.missedBySlowCheck()
 	}
 	return ""
+}
+
+// missedBySlowCheck returns what an overdue check may have missed, or "". The filters need no process, so a host that
+// is only busy keeps its lease.
+func (l *Lease) missedBySlowCheck() string {
+	if err := l.d.Gate.Missed(l.gatedVMs()); err != nil {
+		return "the check of its NFS gate is slow, and " + plain.Error(err)
+	}
+	return l.d.WhyNoLease()
+}
+
+func (l *Lease) gatedVMs() GatedVMs {
+	return GatedVMs{Protected: l.d.Protected(), Running: l.d.Running()}
 }
 
 // Report returns what the next report says about the lease.
@@ -201,7 +219,7 @@ func (l *Lease) checkGate(ctx context.Context) {
 		return
 	}
 	began := l.d.Boottime()
-	state, err := l.d.Gate.Enforce(ctx, l.d.Protected())
+	state, err := l.d.Gate.Enforce(ctx, l.gatedVMs())
 	if state != nil {
 		l.state.Store(state)
 	}

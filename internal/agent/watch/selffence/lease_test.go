@@ -21,13 +21,16 @@ import (
 type fakeGate struct {
 	state   *lease.State
 	problem error
+	missed  error
 }
 
 func (g *fakeGate) Find() (*lease.State, error) { return g.state, nil }
 
-func (g *fakeGate) Enforce(context.Context, []haven.VMID) (*lease.State, error) {
+func (g *fakeGate) Enforce(context.Context, GatedVMs) (*lease.State, error) {
 	return g.state, g.problem
 }
+
+func (g *fakeGate) Missed(GatedVMs) error { return g.missed }
 
 func (g *fakeGate) Remove() error {
 	g.state = nil
@@ -52,6 +55,7 @@ func newLeasedHost(t *testing.T) *leasedHost {
 		Boottime: func() time.Duration { return h.now }, Config: config.NewLive(h.cfg), Gate: h.gate,
 		Log: slog.New(slog.DiscardHandler), Throttle: obs.NewThrottle(), ReportSoon: func() {},
 		Protected: func() []haven.VMID { return []haven.VMID{"db"} }, WhyNoLease: func() string { return h.whyNoLease },
+		Running: func() []haven.VMID { return []haven.VMID{"db"} },
 	})
 	h.state.RecordHelper(h.now)
 	h.Lease.checkGate(t.Context())
@@ -107,6 +111,24 @@ func TestHostResetsOnlyIfNoMasterWillOpenItsGate(t *testing.T) {
 	}
 }
 
+// runWithoutCheck lets time pass in which the helper runs and the store works, but no check of the gate ends.
+func (h *leasedHost) runWithoutCheck(d time.Duration) {
+	for range d / time.Second {
+		h.now += time.Second
+		h.state.RecordHelper(h.now)
+		h.state.RecordAnswer(h.now, h.now)
+		h.Lease.RecordHeartbeat("nas", h.Lease.NextHeartbeat(h.now))
+	}
+}
+
+func TestSlowCheckThatHasMissedNothingKeepsTheLease(t *testing.T) {
+	h := newLeasedHost(t)
+	h.runWithoutCheck(gateCheckHangsAfter)
+	if report := h.Lease.Report(); report.Declare.Serial != 1 || report.WhyNot != "" {
+		t.Errorf("report %+v", report)
+	}
+}
+
 func TestHostWithdrawsItsLease(t *testing.T) {
 	for why, change := range map[string]func(*leasedHost){
 		"its agent is stopping": func(h *leasedHost) { h.Disarm(true) },
@@ -114,9 +136,14 @@ func TestHostWithdrawsItsLease(t *testing.T) {
 			h.whyNoLease = "its server has no store"
 			h.Lease.checkGate(t.Context())
 		},
-		"hangs": func(h *leasedHost) {
-			h.now += gateCheckValidFor + 1
-			h.state.RecordHelper(h.now)
+		"hangs": func(h *leasedHost) { h.runWithoutCheck(gateCheckHangsAfter + time.Second) },
+		"is slow, and the tap vnet1": func(h *leasedHost) {
+			h.gate.missed = errors.New("the tap vnet1 may have no filter")
+			h.runWithoutCheck(gateCheckSlowAfter + time.Second)
+		},
+		"a link leads": func(h *leasedHost) {
+			h.whyNoLease = "a link leads to another mount"
+			h.runWithoutCheck(gateCheckSlowAfter + time.Second)
 		},
 		"its clock source": func(h *leasedHost) {
 			h.gate.problem = errors.New("its clock source is hpet")

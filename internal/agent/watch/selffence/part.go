@@ -53,6 +53,8 @@ type Deps struct {
 	// when they are off or its context ends. Both come from parts that are built later.
 	Protected      func() []haven.VMID
 	ShutDownOthers func(ctx context.Context, protected []haven.VMID)
+	// Running returns the VMs that run here, as far as the agent knows.
+	Running func() []haven.VMID
 	// WhyNoLease returns why this host's network or NFS mounts rule out a storage lease, or "".
 	WhyNoLease func() string
 }

@@ -17,6 +17,8 @@ const (
 	answerValidFor = 2 * time.Second
 	// helperPatience is how long the helper may be away, as for a restart.
 	helperPatience = 5 * time.Second
+	// longestStepGap is the time between two steps beyond which the agent has stalled.
+	longestStepGap = 2 * time.Second
 )
 
 // Keeper decides when a lease begins and ends. The zero value is ready. It is not safe for
@@ -24,6 +26,11 @@ const (
 type Keeper struct {
 	current haven.Lease // the latest that this process began
 	begunAt time.Duration
+
+	steppedAt time.Duration
+	// helperAt is the helper's latest sign of life, and helperMissed how long the agent has run since then. A host that
+	// is short of CPU stalls both, which says nothing against the helper.
+	helperAt, helperMissed time.Duration
 }
 
 // Input is what a step knows besides the shared state.
@@ -50,7 +57,7 @@ func (k *Keeper) Step(now time.Duration, s *lease.State, in Input) peer.LeaseRep
 		return out
 	}
 	stores := recentStores(now, in)
-	out.WhyNot = whyNot(now, s, in, stores)
+	out.WhyNot = whyNot(s, in, stores, k.helperAway(now, s))
 	switch {
 	case s.Holds() && (out.WhyNot != "" || k.isOutdated(s, in, stores)):
 		s.Withdraw(s.Serial())
@@ -76,15 +83,29 @@ func recentStores(now time.Duration, in Input) []string {
 	return stores[:min(len(stores), lease.MaxStores)]
 }
 
+// helperAway reports whether the helper has given no sign of life for too long.
+func (k *Keeper) helperAway(now time.Duration, s *lease.State) bool {
+	if at := s.HelperAt(); at != k.helperAt {
+		k.helperAt = at
+		k.helperMissed = 0
+	}
+	k.helperMissed += min(now-max(k.steppedAt, k.helperAt), longestStepGap)
+	k.steppedAt = now
+	if !s.InForce() { // A new lease can wait for the helper.
+		return k.helperAt == 0 || now-k.helperAt > helperPatience
+	}
+	return k.helperMissed > helperPatience
+}
+
 // whyNot returns what forbids a lease, or "". A lease outlasts the loss of its stores, because a master's answers
 // extend it too.
-func whyNot(now time.Duration, s *lease.State, in Input, stores []string) string {
+func whyNot(s *lease.State, in Input, stores []string, helperAway bool) string {
 	switch why := cmp.Or(in.Obstacle, in.Answer.WhyNot); {
 	case why != "":
 		return why
 	case in.Term == 0:
 		return "fencing.lease is off"
-	case s.HelperAt() == 0 || now-s.HelperAt() > helperPatience: // Nothing could open the gate after a failure of the agent.
+	case helperAway: // Nothing could open the gate after a failure of the agent.
 		return "its helper does not run, or cannot use the lease; check haven-helper.service there"
 	case len(stores) == 0 && !s.InForce():
 		return "it cannot write to a store"

@@ -111,6 +111,26 @@ func TestObstacleEndsTheLeaseUntilItIsGone(t *testing.T) {
 	}
 }
 
+func TestLeaseOutlastsAStallOfTheWholeHost(t *testing.T) {
+	h := newHostWithLease(t)
+	h.now += 6 * second
+	h.helperDown = true // The agent is the first to run again.
+	h.run(second)
+	h.helperDown = false
+	h.run(time.Minute)
+	h.wantLease(t, 1)
+}
+
+func TestStallsDoNotHideADeadHelper(t *testing.T) {
+	h := newHostWithLease(t)
+	h.helperDown = true
+	for range 3 {
+		h.now += 6 * second
+		h.run(second)
+	}
+	h.wantLease(t, 0)
+}
+
 func TestLeaseOutlastsARebootOfTheStore(t *testing.T) {
 	h := newHostWithLease(t)
 	h.storeDown = true
