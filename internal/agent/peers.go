@@ -39,6 +39,7 @@ func (a *Agent) servePeers() {
 	p.SaveHistory.Serve = a.master.Actions.ServeSaveHistory
 	p.LockInputs.Serve = a.lockcheck.ServeInputs
 	p.SaveLockTests.Serve = a.lockcheck.ServeSave
+	p.SaveNFSLookups.Serve = a.lockcheck.ServeLookups
 	p.Audit.Serve = a.operator.Audit.ServeAudit
 	p.LookUpToken.Serve = a.operator.Commands.ServeLookUpToken
 

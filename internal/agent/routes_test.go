@@ -47,6 +47,7 @@ var allowedRoles = map[string]string{
 	"POST /v1/agent/locks/release":          "host",
 	"GET /v1/agent/locks/tests":             "host",
 	"POST /v1/agent/locks/tests":            "host",
+	"POST /v1/agent/locks/lookups":          "host",
 	"GET /v1/agent/locks":                   "host",
 	"POST /v1/agent/locks/hold":             "host",
 	"POST /v1/agent/locks/try":              "host",

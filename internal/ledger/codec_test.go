@@ -73,6 +73,7 @@ func everyCommand() []Command {
 		SetGuests{Host: "a", Boot: "a1", Guests: []Guest{{VM: vm1, SHA: "sha", Disks: []GuestDisk{{Path: "/srv/a", Layer: true, Blind: "why"}}}}},
 		SetLockTests{Host: "b", Tests: LockTests{Boot: "b1", Owners: []string{"b"}, Mounts: []NFSMount{{Point: "/srv", Server: "10.0.0.9:2049", Address: "10.0.0.2", Minor: 2, Owner: "b", Problem: "no answer"}}, Steps: []StepTest{{Name: "nfs1", Passed: true}}}},
 		declareLease(1), endLease(1), revokeLease(1),
+		lookupOfA("b", "a1", true),
 		ForgetVM{VM: vm1, Epoch: 3},
 		SetWish{VM: vm1, Protect: ProtectYes, Set: haven.Policy{Priority: haven.PriorityHigh, AllowedHosts: []haven.HostID{}}, Clear: []string{"groups"}, By: "op", At: stamp},
 		UnprotectVM{VM: vm1, Epoch: 3, Host: "a", Boot: "a1"},

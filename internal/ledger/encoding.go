@@ -166,6 +166,8 @@ func decodeAboutVM(e envelope) (Command, error) {
 		return decodeBody[ClearStale](e)
 	case "set-lock-tests":
 		return decodeBody[SetLockTests](e)
+	case "record-nfs-lookups":
+		return decodeBody[RecordNFSLookups](e)
 	case "declare-lease":
 		return decodeBody[DeclareLease](e)
 	case "end-lease":

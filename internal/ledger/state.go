@@ -155,6 +155,8 @@ type Host struct {
 	// LockTests say how its storage locks can be released. LockTestsIndex is the log index of their last change.
 	LockTests      LockTests `json:"lock_tests,omitzero" level:"4"`
 	LockTestsIndex uint64    `json:"lock_tests_index,omitempty" level:"4"`
+	// NFSLookups say which voters have found its NFS clients. A change of them counts for LockTestsIndex too.
+	NFSLookups []NFSLookup `json:"nfs_lookups,omitempty" level:"8"`
 	// PeakMiB is the most memory that its running VMs had together when one of them was stopped.
 	PeakMiB uint64 `json:"peak_mib,omitempty" level:"6"`
 	// Guard is what it last reported of its start guard.

@@ -111,8 +111,8 @@ func RouterToVoter(inv haven.Inventory, hops ...NextHops) string {
 func whyNoSender(s *ledger.State, h *ledger.Host, voters []haven.HostID, survey lockrelease.Survey) string {
 	unreleasable := survey.WhyNotReleasable(h)
 	for _, m := range h.CurrentLockTests().Mounts {
-		sends := func(id haven.HostID) bool { return id != h.ID && lockrelease.Reaches(s.Hosts[id], m.Server) }
-		if unreleasable[m.Point] == "" && !slices.ContainsFunc(voters, sends) {
+		senders := lockrelease.Senders(s, voters, h, ledger.ReleasedClient{Server: m.Server, Owner: m.Owner})
+		if unreleasable[m.Point] == "" && len(senders) == 0 {
 			return "no other voter reaches its NFS server at " + m.Server
 		}
 	}

@@ -45,6 +45,12 @@ func newLeaseWorld(t *testing.T) *leaseWorld {
 			Boot: h.boot, Owners: []string{owner}, Mounts: []ledger.NFSMount{{Point: "/srv", Server: nasServer, Owner: owner}},
 		}})
 	}
+	for _, voter := range w.sortedHosts() {
+		for _, h := range w.sortedHosts() {
+			found := ledger.NFSLookupResult{Host: h.id, Boot: h.boot, Server: nasServer, Owner: string(h.id), Found: true}
+			sc.commitAll(ledger.RecordNFSLookups{By: voter.id, Results: []ledger.NFSLookupResult{found}})
+		}
+	}
 	sc.a, w.needs = w.hosts["a"], map[haven.VMID]haven.VMNeeds{}
 	sc.addVMOn("db", sc.a, "/srv/db.img", nfsFile)
 	w.newMaster()

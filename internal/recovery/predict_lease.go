@@ -127,7 +127,7 @@ func (f *failure) whyLeaseWouldFallShort() string {
 func (f *failure) whySessionsWouldStay() string {
 	canSend := func(id haven.HostID) bool { return f.survives(id) && (f.m.in.Hosts[id].Connected || !f.staysAway(id)) }
 	for _, c := range lockrelease.Clients(f.s, f.h.ID) {
-		if !slices.ContainsFunc(lockrelease.Senders(f.s, f.h.ID, c.Server), canSend) {
+		if !slices.ContainsFunc(lockrelease.Senders(f.s, f.f.Voters, f.h, c), canSend) {
 			return "no remaining host reaches its NFS server at " + c.Server
 		}
 	}

@@ -70,6 +70,7 @@ type Calls struct {
 	LookUpToken        *Endpoint[TokenLookup, client.Token]
 	LockInputs         *Endpoint[None, LockInputs]
 	SaveLockTests      *Endpoint[ledger.LockTests, None]
+	SaveNFSLookups     *Endpoint[NFSLookups, None]
 	ForeignImages      *Endpoint[ImageQuery, ForeignImages]
 	Claim              *Endpoint[ClaimRequest, ClaimAnswer]
 	Guard              *Endpoint[GuardReport, GuardList]
@@ -156,6 +157,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.LookUpToken = add[TokenLookup, client.Token](c, "POST "+PathTokenLookup, small, large, strict)
 	c.LockInputs = add[None, LockInputs](c, "GET "+PathLockTests, 0, large, noRequest)
 	c.SaveLockTests = add[ledger.LockTests, None](c, "POST "+PathLockTests, MaxOrderBytes, small, lenient)
+	c.SaveNFSLookups = add[NFSLookups, None](c, "POST "+PathNFSLookups, MaxOrderBytes, small, lenient)
 	c.Claim = add[ClaimRequest, ClaimAnswer](c, "POST "+PathClaim, MaxOrderBytes, large, strict)
 	c.ForeignImages = add[ImageQuery, ForeignImages](c, "POST "+PathForeignImages, MaxOrderBytes, large, lenient)
 	c.Guard = add[GuardReport, GuardList](c, "POST "+PathGuard, small, large, lenient)

@@ -26,6 +26,7 @@ const (
 	PathFirmware           = "/v1/agent/firmware"         // store a VM's firmware state
 	PathTokenLookup        = "/v1/master/token"           // look up a token by its hash
 	PathLockTests          = "/v1/agent/locks/tests"      // record how this host's locks can be released
+	PathNFSLookups         = "/v1/agent/locks/lookups"    // record which NFS clients of other hosts this voter finds
 	PathRecord             = "/v1/master/record"          // write an audit entry
 )
 

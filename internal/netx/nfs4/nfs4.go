@@ -29,7 +29,8 @@ const (
 )
 
 var (
-	// ErrUnknownClient means that the server has no client with the owner, and so no locks of it.
+	// ErrUnknownClient means that the server which answered has no client with the owner. Another server behind the
+	// same address may have it.
 	ErrUnknownClient = errors.New("the server does not know this client")
 	// ErrStale means that a ticket is no longer valid, and that nothing was released.
 	ErrStale = errors.New("the prepared release is no longer valid")
@@ -57,7 +58,7 @@ type Caller struct {
 }
 
 // Prepare registers an unconfirmed successor of the client. It returns ErrUnknownClient
-// if there is nothing to release.
+// if the server that answers has nothing to release.
 //
 // That normally releases nothing yet, but do not call it for a running host. NFS-Ganesha
 // drops the client at once if it has other credentials, and Verify does not show that.

@@ -19,6 +19,7 @@ func withLeases(c *site) {
 	for id, h := range c.s.Hosts {
 		h.Lease.Held = haven.Lease{Serial: 1, Term: c.f.LeaseTerm, Stores: []string{"1"}}
 		h.LockTests = ledger.LockTests{Boot: h.Boot, Owners: []string{string(id)}, Mounts: []ledger.NFSMount{{Point: "/srv", Server: "nas:2049", Owner: string(id)}}}
+		h.NFSLookups = []ledger.NFSLookup{{Boot: h.Boot, Server: "nas:2049", Owner: string(id), Found: c.f.Voters}}
 		withHostFacts(string(id), func(h *recovery.HostFacts) { h.StoreIDs = map[string]string{"nfs1": "1"} })(c)
 	}
 	for _, vm := range c.s.VMs {

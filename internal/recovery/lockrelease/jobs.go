@@ -31,8 +31,8 @@ type Job struct {
 	Owner string
 }
 
-// client returns the NFS client of a built-in release, and the zero value for a configured step.
-func (j Job) client() ledger.ReleasedClient {
+// Client returns the NFS client of a built-in release, and the zero value for a configured step.
+func (j Job) Client() ledger.ReleasedClient {
 	if j.Owner == "" {
 		return ledger.ReleasedClient{}
 	}
@@ -118,7 +118,7 @@ func awaits(disk string, all []coverage, tried map[Job]bool) bool {
 // Releasable returns the NFS mounts on which the built-in release may drop a host's locks. The host's NFS client
 // identity must have been verified in its registered boot, and no other host may use the same identity (P11). A
 // test that failed after that does not matter, because a host often loses its storage before it dies. Mounts from
-// servers that failed the safety test are left out.
+// servers that failed the safety test are left out, and so are those whose client no voter has found.
 func Releasable(s *ledger.State, host haven.HostID) []ledger.NFSMount {
 	obstacles := SurveyOf(s).WhyNotReleasable(s.Hosts[host])
 	return slices.DeleteFunc(slices.Clone(s.Hosts[host].CurrentLockTests().Mounts), func(m ledger.NFSMount) bool { return obstacles[m.Point] != "" })
@@ -132,20 +132,4 @@ func Clients(s *ledger.State, host haven.HostID) (clients []ledger.ReleasedClien
 		}
 	}
 	return clients
-}
-
-// Senders returns the hosts, other than the failed one, whose latest test of an NFS server passed.
-func Senders(s *ledger.State, failed haven.HostID, server string) (ids []haven.HostID) {
-	for _, id := range s.HostIDs() {
-		if id != failed && Reaches(s.Hosts[id], server) {
-			ids = append(ids, id)
-		}
-	}
-	return ids
-}
-
-// Reaches reports whether a host's latest test of an NFS server passed. h may be nil.
-func Reaches(h *ledger.Host, server string) bool {
-	passed := func(m ledger.NFSMount) bool { return m.Server == server && m.Problem == "" }
-	return h != nil && !h.ConfirmedOff() && slices.ContainsFunc(h.CurrentLockTests().Mounts, passed)
 }

@@ -53,7 +53,7 @@ func TestOnlyVerifiedUnsharedClientsAreReleased(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newNFSFixture(t)
 			tt.change(&b.s.Hosts["h2"].LockTests, &b.s.Hosts["h1"].LockTests)
-			if o := builtIn.PredictNFS(b.s, "h2", "/a"); o.Verified != (tt.why == "") || !strings.Contains(o.Why, tt.why) {
+			if o := builtIn.PredictNFS(b.s, b.s.HostIDs(), "h2", "/a"); o.Verified != (tt.why == "") || !strings.Contains(o.Why, tt.why) {
 				t.Errorf("outlook %+v, want %q", o, tt.why)
 			}
 			b.expect(b.step(0))
@@ -163,4 +163,63 @@ func TestReleaseIsRememberedWithoutItsLogEntry(t *testing.T) {
 	}
 	b.m = lockrelease.New(builtIn)
 	b.expect(b.step(0))
+}
+
+// withLookups raises the fixture's level, adds the host h3, and records which voters have found the client of h2.
+func withLookups(t *testing.T, answers map[haven.HostID]bool) *fixture {
+	b := newNFSFixture(t)
+	b.apply(ledger.RegisterHost{Host: "h3", Role: haven.RoleHypervisor, Boot: "b1", State: "s3", Incarnation: 1, Level: ledger.Newest})
+	b.apply(ledger.SetLockTests{Host: "h3", Tests: ledger.LockTests{Boot: "b1", Mounts: []ledger.NFSMount{{Point: "/a", Server: server, Owner: "h3"}}}})
+	b.s.Level = ledger.NFSLookupLevel
+	for by, found := range answers {
+		b.apply(ledger.RecordNFSLookups{By: by, Results: []ledger.NFSLookupResult{{Host: "h2", Boot: "b1", Server: server, Owner: "h2", Found: found}}})
+	}
+	return b
+}
+
+func TestOnlyAVoterThatHasFoundTheClientSendsItsRelease(t *testing.T) {
+	type answers = map[haven.HostID]bool
+	for name, tt := range map[string]struct {
+		answers answers
+		senders []haven.HostID
+		why     string
+	}{
+		"one server":        {answers{"h1": true, "h3": true}, []haven.HostID{"h1", "h3"}, ""},
+		"shared with h3":    {answers{"h1": false, "h3": true}, []haven.HostID{"h3"}, ""},
+		"h3 has not asked":  {answers{"h1": false}, nil, "not been tested"},
+		"alone at a server": {answers{"h1": false, "h3": false}, nil, "no other voter finds its NFS client"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := withLookups(t, tt.answers)
+			if got := lockrelease.Senders(b.s, b.s.HostIDs(), b.s.Hosts["h2"], b.job.Client()); !slices.Equal(got, tt.senders) {
+				t.Errorf("the senders are %v, want %v", got, tt.senders)
+			}
+			if o := builtIn.PredictNFS(b.s, b.s.HostIDs(), "h2", "/a"); o.Verified != (tt.why == "") || !strings.Contains(o.Why, tt.why) {
+				t.Errorf("outlook %+v, want %q", o, tt.why)
+			}
+			b.prove(haven.ProofPowerOff)
+			if started := b.step(0).Start; len(started) != min(1, len(tt.senders)) {
+				t.Errorf("started %v", started)
+			}
+		})
+	}
+}
+
+func TestUnknownClientIsEvidenceOnlyAtTheOnlyServer(t *testing.T) {
+	for name, tt := range map[string]struct {
+		h3Finds, knowsSender bool
+		level                int
+		why                  string
+	}{
+		"one server":                 {true, true, ledger.NFSLookupLevel, ""},
+		"a server without clients":   {true, false, ledger.NFSLookupLevel, "own client"},
+		"a voter misses the client":  {false, true, ledger.NFSLookupLevel, "several servers"},
+		"no voter has looked for it": {true, true, ledger.LeaseLevel, "upgraded"},
+	} {
+		b := withLookups(t, map[haven.HostID]bool{"h1": true, "h3": tt.h3Finds})
+		b.s.Level = tt.level
+		if why := lockrelease.WhyUnknownIsNoEvidence(b.s, b.s.Hosts["h2"], server, tt.knowsSender); (why == "") != (tt.why == "") || !strings.Contains(why, tt.why) {
+			t.Errorf("%s: got %q, want %q", name, why, tt.why)
+		}
+	}
 }

@@ -156,7 +156,7 @@ func missedWindow(now time.Time, s *ledger.State, job Job) bool {
 // releasedBefore reports whether an incident records the success of a built-in release. A repeat could
 // only drop the locks of a later boot.
 func releasedBefore(in *ledger.Incident, job Job) bool {
-	return job.Owner != "" && (slices.Contains(in.ReleasedNFSClients, job.client()) || releasedBelowLevel5(in, job))
+	return job.Owner != "" && (slices.Contains(in.ReleasedNFSClients, job.Client()) || releasedBelowLevel5(in, job))
 }
 
 // releasedBelowLevel5 looks for the line that is the only record of a release below ledger level 5.
@@ -209,7 +209,7 @@ func (m *Machine) finish(now time.Time, r Result, out *Output) {
 	case r.Err == nil:
 		p.finished = true
 		text := plain.Detailed("lock release "+r.Step+" succeeded", r.Output)
-		out.Reports = append(out.Reports, Report{Job: r.Job, Text: text, Released: r.client()})
+		out.Reports = append(out.Reports, Report{Job: r.Job, Text: text, Released: r.Client()})
 	case errors.Is(r.Err, ErrAlive):
 		p.finished = true
 		out.report(r.Job, "alive", "lock release %s was abandoned: %v", r.Step, r.Err)

@@ -33,7 +33,7 @@ func untested(s *ledger.State) Prediction {
 }
 
 // PredictNFS says whether the built-in release would end a host's locks on one of its NFS mounts.
-func (c Settings) PredictNFS(s *ledger.State, host haven.HostID, point string) Prediction {
+func (c Settings) PredictNFS(s *ledger.State, voters []haven.HostID, host haven.HostID, point string) Prediction {
 	if !c.NFS {
 		if len(s.UnsafeServers("")) > 0 { // Give no advice to enable the release, because it does not work with such a server.
 			return Prediction{UnsafeServer: true, Why: "restart.release_nfs_locks is off"}
@@ -60,13 +60,31 @@ func (c Settings) PredictNFS(s *ledger.State, host haven.HostID, point string) P
 		}
 	case m.Problem != "":
 		return Prediction{Failed: true, Why: m.Problem}
-	case len(Senders(s, host, m.Server)) == 0:
+	}
+	return predictSender(s, voters, s.Hosts[host], m)
+}
+
+// predictSender says whether a voter could send the release for a mount of h that has passed its tests.
+func predictSender(s *ledger.State, voters []haven.HostID, h *ledger.Host, m ledger.NFSMount) Prediction {
+	otherReaches := func(id haven.HostID) bool { return id != h.ID && Reaches(s.Hosts[id], m.Server) }
+	notAskedYet := func(id haven.HostID) bool {
+		return otherReaches(id) && !slices.Contains(h.NFSLookup(m.Server, m.Owner).Missed, id)
+	}
+	switch {
+	case len(Senders(s, voters, h, ledger.ReleasedClient{Server: m.Server, Owner: m.Owner})) > 0:
+		return Prediction{Verified: true}
+	case !slices.ContainsFunc(voters, otherReaches):
 		return Prediction{
 			Failed: true, Why: "no other host has passed the test with the server at " + m.Server,
 			Advice: "If this lasts, mount the storage from the same server address on all hosts.",
 		}
+	case slices.ContainsFunc(voters, notAskedYet):
+		return untested(s)
 	}
-	return Prediction{Verified: true}
+	return Prediction{
+		Failed: true, Why: notFoundAt(m.Server),
+		Advice: "Mount the storage on all hosts from an address that leads to one NFS server, not from a load balancer.",
+	}
 }
 
 // cannotBeElected reports whether a host is off, or its agent is known to reach no other. One of two hosts can
@@ -92,9 +110,8 @@ func (c Settings) PredictStep(s *ledger.State, host, master haven.HostID, step s
 	all := some && !slices.ContainsFunc(runners, func(id haven.HostID) bool { return !passedOn(id) })
 	for _, id := range s.HostIDs() {
 		h := s.Hosts[id]
-		inService := !h.ConfirmedOff() && h.Maintenance == nil && h.Incident == ""
 		for _, t := range h.CurrentLockTests().Steps {
-			if inService && t.Name == step && t.Problem != "" {
+			if InService(h) && t.Name == step && t.Problem != "" {
 				return Prediction{
 					Failed: true, MayWork: all, DependsOnMaster: some && !all, Why: fmt.Sprintf("its test failed on %s: %s", id, t.Problem),
 					Advice: "Repair the step (docs/recipes/nfs.md). Haven repeats the test within a minute.",

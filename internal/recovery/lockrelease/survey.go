@@ -13,11 +13,13 @@ type Survey struct {
 	// users has the hosts that may use each NFS client identity. Results from earlier boots count, because a rebooted
 	// host mounts its storage before it reports new results.
 	users map[string][]haven.HostID
+	// hasLookups is set if the ledger records which voters have found a client.
+	hasLookups bool
 }
 
 // SurveyOf surveys the lock tests in a ledger.
 func SurveyOf(s *ledger.State) Survey {
-	sv := Survey{unsafe: s.UnsafeServers(""), users: map[string][]haven.HostID{}}
+	sv := Survey{unsafe: s.UnsafeServers(""), users: map[string][]haven.HostID{}, hasLookups: s.Level >= ledger.NFSLookupLevel}
 	for id, h := range s.Hosts {
 		for _, owner := range h.LockTests.Owners {
 			sv.users[owner] = append(sv.users[owner], id)
@@ -37,6 +39,8 @@ func (sv Survey) WhyNotReleasable(h *ledger.Host) map[string]string {
 			obstacles[m.Point] = cmp.Or(m.Problem, "the server has not confirmed its NFS client identity")
 		case other != "":
 			obstacles[m.Point] = string(other) + " has the same NFS client identity"
+		case sv.hasLookups && whyNotFound(h, m) != "":
+			obstacles[m.Point] = whyNotFound(h, m)
 		}
 	}
 	return obstacles

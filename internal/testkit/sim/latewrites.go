@@ -59,7 +59,7 @@ func (s *nfsServer) hasSession(boot haven.BootID) bool {
 	mounts := s.mounts
 	s.mu.Unlock()
 	for verifier, m := range mounts {
-		if m.boot == boot && s.Holds(s.owner(m.host), uint64(verifier)) {
+		if m.boot == boot && m.daemon.Holds(s.owner(m.host), uint64(verifier)) {
 			return true
 		}
 	}

@@ -25,32 +25,50 @@ const storageNetwork = 9
 
 // nfsServer serves the VMs' disks, and checks that no running host loses its locks (P11).
 type nfsServer struct {
-	*nfs4fake.Server
 	c       *Cluster
 	refuses atomic.Bool // see BreakNFSCalls
 
-	mu     sync.Mutex
-	mounts []nfsMount // by verifier
-	late   []lateWrite
+	mu      sync.Mutex
+	daemons map[int]*nfs4fake.Server // see Scenario.NFSDaemon
+	mounts  []nfsMount               // by verifier
+	late    []lateWrite
 }
 
 type nfsMount struct {
-	host *Host
-	boot haven.BootID
+	host   *Host
+	boot   haven.BootID
+	daemon *nfs4fake.Server
 }
 
 func newNFSServer(c *Cluster) *nfsServer {
-	s := &nfsServer{Server: nfs4fake.New(), c: c}
-	if c.s.FreeBSD {
-		s.Server = nfs4fake.NewFreeBSD()
+	return &nfsServer{c: c, daemons: map[int]*nfs4fake.Server{}}
+}
+
+// daemonFor returns the daemon that a new connection of a host reaches.
+func (s *nfsServer) daemonFor(h *Host) *nfs4fake.Server {
+	n := 0
+	if s.c.s.NFSDaemon != nil {
+		n = s.c.s.NFSDaemon(h)
 	}
-	s.OnDrop = s.dropped
-	return s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.daemons[n] == nil {
+		s.daemons[n] = nfs4fake.New()
+		if s.c.s.FreeBSD {
+			s.daemons[n] = nfs4fake.NewFreeBSD()
+		}
+		s.daemons[n].OnDrop = s.dropped
+	}
+	return s.daemons[n]
 }
 
 // RestartNFS makes the NFS server forget all clients. The running hosts reconnect, as soon as their NFS gates let them.
 func (c *Cluster) RestartNFS() {
-	c.nfs.Restart()
+	c.nfs.mu.Lock()
+	for _, daemon := range c.nfs.daemons {
+		daemon.Restart()
+	}
+	c.nfs.mu.Unlock()
 	for _, h := range c.hosts {
 		c.nfs.mount(h)
 	}
@@ -80,11 +98,12 @@ func (s *nfsServer) mount(h *Host) {
 	if h.GateClosed() {
 		return
 	}
+	daemon := s.daemonFor(h)
 	s.mu.Lock()
 	verifier := uint64(len(s.mounts))
-	s.mounts = append(s.mounts, nfsMount{h, boot})
+	s.mounts = append(s.mounts, nfsMount{h, boot, daemon})
 	s.mu.Unlock()
-	s.Mount(s.owner(h), verifier)
+	daemon.Mount(s.owner(h), verifier)
 	s.c.World.ReleaseLocks(h.ID)
 }
 
@@ -127,7 +146,8 @@ func (p storagePort) dial(ctx context.Context, _ netip.AddrPort) (net.Conn, erro
 		return nil, syscall.ECONNREFUSED
 	}
 	near, far := net.Pipe()
-	c.wg.Go(func() { p.s.Serve(far) })
+	daemon := p.s.daemonFor(h)
+	c.wg.Go(func() { daemon.Serve(far) })
 	return near, nil
 }
 

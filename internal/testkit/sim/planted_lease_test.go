@@ -87,15 +87,18 @@ func unfilteredTaps(d *agent.Deps, _ *atomic.Bool) {
 	}}
 }
 
-// otherServer sends the agent's calls to a server that knows no client.
+// otherServer sends the agent's calls to a server that has clients of the same names, and none of their sessions.
 func otherServer(d *agent.Deps, begun *atomic.Bool) {
-	dial := d.NFS.Dial
+	dial, other := d.NFS.Dial, nfs4fake.New()
+	for host := range d.Config.Hosts {
+		other.Mount("Linux NFSv4.2 "+string(host), 1)
+	}
 	d.NFS.Dial = func(ctx context.Context, server netip.AddrPort) (net.Conn, error) {
 		if !begun.Load() {
 			return dial(ctx, server)
 		}
 		near, far := net.Pipe()
-		go nfs4fake.New().Serve(far) // It ends with the connection.
+		go other.Serve(far) // It ends with the connection.
 		return near, nil
 	}
 }

@@ -69,6 +69,9 @@ type Scenario struct {
 	// gives the name by which it knows a host.
 	NFS      bool
 	HostName func(*Host) string
+	// NFSDaemon, if set, puts several daemons behind the server's address. It returns the number of the daemon that a
+	// host's next connection reaches. They share the files and the locks, but no clients.
+	NFSDaemon func(*Host) int
 	// StorageLeases gives the hypervisors NFS gates, and turns fencing.lease on. It implies NFS, with locks that last
 	// 90 s unless Leases is set.
 	StorageLeases bool

@@ -30,6 +30,14 @@ func lockReleaseMutants() []mutant {
 			old: `case other != "":`, new: "case false:", tests: sim, only: spares,
 		},
 		{
+			name: "lock release: a client that no voter has found is released", promise: "P11", file: decide + "/survey.go",
+			old: "case sv.hasLookups && ", new: "case false && ", tests: decide, only: "TestOnlyAVoterThatHasFound",
+		},
+		{
+			name: "lock release: an unknown client counts as an ended session", promise: "P2", file: send,
+			old: "if err == nil && answer.Ticket == nil {", new: "if false {", tests: sim, only: "TestUnknownClientAtAnotherDaemonIsNoProof",
+		},
+		{
 			name: "lock release: an identity of an earlier boot counts", promise: "P11", file: "internal/ledger/locktests.go",
 			old: " || h.LockTests.Boot != h.Boot", new: "", tests: decide, only: "TestOnlyVerifiedUnsharedClientsAreReleased",
 		},

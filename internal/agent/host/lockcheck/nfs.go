@@ -185,8 +185,7 @@ func (t *nfsTests) callServers(ctx context.Context, n *NFS) {
 				id.update(ctx, n.Caller)
 				if id.serverUnsafe() {
 					mu.Lock()
-					t.unsafe.unsaved = append(t.unsafe.unsaved, ledger.UnsafeServer{Server: server.String(), Why: problemText(id.failure)})
-					_ = t.unsafe.sync(n.UnsafeFile) // The next test tries again, and calls no server until this works.
+					t.markUnsafe(n, ledger.UnsafeServer{Server: server.String(), Why: problemText(id.failure)})
 					delete(t.identities, id.clientKey)
 					mu.Unlock()
 					return
@@ -195,6 +194,12 @@ func (t *nfsTests) callServers(ctx context.Context, n *NFS) {
 		})
 	}
 	calls.Wait()
+}
+
+// markUnsafe saves a server that has answered unexpectedly.
+func (t *nfsTests) markUnsafe(n *NFS, server ledger.UnsafeServer) {
+	t.unsafe.unsaved = append(t.unsafe.unsaved, server)
+	_ = t.unsafe.sync(n.UnsafeFile) // The next test tries again, and calls no server until this works.
 }
 
 // identify returns the identities that a mount may have. Earlier ones of this boot are among them,

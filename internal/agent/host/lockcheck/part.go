@@ -131,6 +131,7 @@ type loopState struct {
 	nfs     nfsTests
 	steps   schedule
 	layout  layoutCheck
+	lookups lookups
 	results ledger.LockTests
 }
 
@@ -155,6 +156,7 @@ func (c *Checker) update(ctx context.Context, t *loopState) {
 	}
 	c.updateNFS(ctx, &t.nfs, mounts, t.in, &t.results)
 	record() // before the steps, which can be slow
+	c.updateLookups(ctx, t)
 	cfg := c.d.Config.Current()
 	t.steps.delay = time.Duration(t.in.Slot) * stepSpacing
 	t.steps.runIfDue(func() (failed bool) {
@@ -188,11 +190,15 @@ func (c *Checker) ServeSave(ctx context.Context, from haven.HostID, results ledg
 	if known {
 		return peer.None{}, nil
 	}
-	errs, err := c.d.Consensus.Commit(ctx, ledger.SetLockTests{Host: from, Tests: results})
+	return peer.None{}, c.commit(ctx, ledger.SetLockTests{Host: from, Tests: results})
+}
+
+func (c *Checker) commit(ctx context.Context, command ledger.Command) error {
+	errs, err := c.d.Consensus.Commit(ctx, command)
 	if err == nil && errs[0] != nil {
-		err = api.Refused("%s", errs[0])
+		return api.Refused("%s", errs[0])
 	}
-	return peer.None{}, err
+	return err
 }
 
 // problemText returns an error's text as the ledger will return it, so that equal results compare equal.

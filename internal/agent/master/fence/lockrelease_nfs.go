@@ -1,6 +1,7 @@
 package fence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,10 +41,14 @@ func (r *lockReleaser) releaseNFS(ctx context.Context, job lockrelease.Job) (str
 	var (
 		sender haven.HostID
 		answer peer.NFSReleaseAnswer
-		err    error
+		err    = errors.New("no voter has found the host's NFS client at that server")
 	)
 	for _, sender = range r.fc.senders(job) {
-		if answer, err = r.fc.sendRelease(ctx, sender, q); err == nil || errors.Is(err, lockrelease.ErrAlive) {
+		answer, err = r.fc.sendRelease(ctx, sender, q)
+		if err == nil && answer.Ticket == nil {
+			err = r.fc.checkClientIsGone(job, sender, answer)
+		}
+		if err == nil || errors.Is(err, lockrelease.ErrAlive) {
 			break
 		}
 	}
@@ -63,29 +68,50 @@ func (r *lockReleaser) releaseNFS(ctx context.Context, job lockrelease.Job) (str
 	return fmt.Sprintf("the NFS server dropped the locks of client %q at the request of %s", job.Owner, sender), nil
 }
 
-// senders returns the hosts through which to reach the server, in the order in which to try them. The
+// checkClientIsGone is for a sender whose server does not know the client. It returns an error if a proof would rest
+// on that answer, and the client's sessions may go on at another server (P2).
+func (fc *Fencer) checkClientIsGone(job lockrelease.Job, sender haven.HostID, answer peer.NFSReleaseAnswer) error {
+	var why string
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[job.Host]; h == nil || !h.ProvedDead() {
+			why = lockrelease.WhyUnknownIsNoEvidence(s, h, job.Step, answer.KnowsSender)
+		}
+	})
+	if why == "" {
+		return nil
+	}
+	return fmt.Errorf("on %s: the server does not know the client %q, but its sessions may go on elsewhere: %s", sender, job.Owner, why)
+}
+
+// senders returns the voters through which to reach the server, in the order in which to try them. The
 // master may be a witness without a route to the storage.
 func (fc *Fencer) senders(job lockrelease.Job) []haven.HostID {
-	var tested []haven.HostID
-	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { tested = lockrelease.Senders(s, job.Host, job.Step) })
-	reporting := fc.d.Evidence.Reporting(time.Now().Add(-fc.d.Hosts.ConnectedTimeout()))
-	var others, unheard []haven.HostID // Hosts that have not reported are tried too, because a new master has no reports yet.
-	voters := fc.d.Consensus.Voters()  // Only voters have the ledger, which a sender needs to check the request.
-	for _, id := range tested {
-		switch {
-		case id == fc.d.Host, !slices.Contains(voters, id):
-		case slices.Contains(reporting, id):
-			others = append(others, id)
-		default:
-			unheard = append(unheard, id)
+	voters := fc.d.Consensus.Voters() // Only voters have the ledger, which a sender needs to check the request.
+	var tested, untested []haven.HostID
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		h := s.Hosts[job.Host]
+		tested = lockrelease.Senders(s, voters, h, job.Client())
+		for _, id := range voters { // The server may have returned since their last test.
+			if lockrelease.HasFound(s, id, h, job.Client()) && !slices.Contains(tested, id) {
+				untested = append(untested, id)
+			}
 		}
+	})
+	reporting := fc.d.Evidence.Reporting(time.Now().Add(-fc.d.Hosts.ConnectedTimeout()))
+	rank := func(id haven.HostID) int {
+		switch {
+		case id == fc.d.Host:
+			return 0
+		case slices.Contains(reporting, id):
+			return 1
+		}
+		return 2 // It is tried too, because a new master has no reports yet.
 	}
-	others = append(others, unheard...)
-	others = others[:min(len(others), maxSenders-1)]
-	if slices.Contains(tested, fc.d.Host) {
-		return slices.Insert(others, 0, fc.d.Host)
-	}
-	return append(others, fc.d.Host)
+	byRank := func(a, b haven.HostID) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b)) }
+	slices.SortFunc(tested, byRank)
+	slices.SortFunc(untested, byRank)
+	all := slices.Concat(tested, untested)
+	return all[:min(len(all), maxSenders)]
 }
 
 func (fc *Fencer) sendRelease(ctx context.Context, sender haven.HostID, q peer.NFSRelease) (peer.NFSReleaseAnswer, error) {
@@ -106,16 +132,21 @@ func (fc *Fencer) sendRelease(ctx context.Context, sender haven.HostID, q peer.N
 }
 
 // ServeReleaseNFS carries out one phase of a release for the master: prepare if the request has no ticket, and
-// otherwise confirm. It refuses unless this host's own copy of the ledger lists the NFS client for the dead host.
+// otherwise confirm. It refuses unless this host's own copy of the ledger lists the NFS client for the dead host,
+// and shows that this host has found it.
 func (fc *Fencer) ServeReleaseNFS(ctx context.Context, from haven.HostID, q peer.NFSRelease) (a peer.NFSReleaseAnswer, err error) {
 	var mount ledger.NFSMount
-	dead := false
+	var proved, dead, found bool
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		h := s.Hosts[q.Host]
 		for _, m := range lockrelease.Releasable(s, q.Host) {
 			if m.Server == q.Server && m.Owner == q.Owner {
-				mount, dead = m, s.Hosts[q.Host].ProvedDead() || s.Hosts[q.Host].Lease.Revoked()
+				mount = m
+				proved = h.ProvedDead()
+				dead = proved || h.Lease.Revoked()
 			}
 		}
+		found = lockrelease.HasFound(s, fc.d.Host, h, ledger.ReleasedClient{Server: q.Server, Owner: q.Owner})
 	})
 	server, err := netip.ParseAddrPort(mount.Server)
 	switch master, _ := fc.d.Consensus.Master(); {
@@ -125,6 +156,8 @@ func (fc *Fencer) ServeReleaseNFS(ctx context.Context, from haven.HostID, q peer
 		return a, api.Refused("%s has no verified NFS client at %s", q.Host, q.Server)
 	case q.Host == fc.d.Host || (q.Ticket != nil && !dead): // During prepare, this copy of the ledger may not show the host as dead yet.
 		return a, api.Refused("%s is not confirmed off", q.Host)
+	case !found:
+		return a, api.Refused("%s has not found the NFS client of %s at %s", fc.d.Host, q.Host, q.Server)
 	}
 	client := nfs4.Client{Server: server, Minor: mount.Minor, Owner: mount.Owner}
 	if q.Ticket == nil {
@@ -135,7 +168,13 @@ func (fc *Fencer) ServeReleaseNFS(ctx context.Context, from haven.HostID, q peer
 		defer cancel()
 		err = fc.d.NFS.Confirm(ctx, client, *q.Ticket)
 	}
-	if err != nil && !errors.Is(err, nfs4.ErrUnknownClient) {
+	if errors.Is(err, nfs4.ErrUnknownClient) {
+		err = nil
+		if !proved {
+			a.KnowsSender, err = fc.knowsOnlySender(ctx, client)
+		}
+	}
+	if err != nil {
 		expired := q.Ticket != nil && time.Since(q.Ticket.Issued) >= nfs4.TicketLifetime // If so, the master may retry with a new ticket.
 		a = peer.NFSReleaseAnswer{Stale: errors.Is(err, nfs4.ErrStale) && !expired, Failure: err.Error()}
 	}
@@ -158,4 +197,27 @@ func (fc *Fencer) prepareRelease(ctx context.Context, host haven.HostID, client 
 	}
 	ticket.Issued = probed
 	return peer.NFSReleaseAnswer{Ticket: &ticket}, nil
+}
+
+// knowsOnlySender reports whether, on one connection, a server knows this host's own client and not the given one.
+// A load balancer can lead a new connection to another server than the one that has the hosts' mounts.
+func (fc *Fencer) knowsOnlySender(ctx context.Context, client nfs4.Client) (bool, error) {
+	var own string
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, m := range s.Hosts[fc.d.Host].CurrentLockTests().Mounts {
+			if m.Server == client.Server.String() {
+				own = cmp.Or(own, m.Owner)
+			}
+		}
+	})
+	if own == "" {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, nfsTimeout)
+	defer cancel()
+	known, err := fc.d.NFS.Verify(ctx, client.Server, client.Minor, client.Owner, own)
+	if slices.Contains(known, client.Owner) {
+		return false, errors.New("the server knows the client on one connection, and not on another")
+	}
+	return slices.Contains(known, own), err
 }

@@ -105,9 +105,10 @@ func drillLocks(waits []client.LockWait) (locks []drill.Lock) {
 func (pl *Planner) AddLockReleasePredictions(host haven.HostID, places []doctor.LockPlace) {
 	settings := lockrelease.SettingsOf(pl.d.Config.Current())
 	master, _ := pl.d.Consensus.Master()
+	voters := pl.d.Consensus.Voters()
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for i, p := range places {
-			places[i].BuiltIn = doctor.ReleasePrediction(settings.PredictNFS(s, host, p.Mount.Point))
+			places[i].BuiltIn = doctor.ReleasePrediction(settings.PredictNFS(s, voters, host, p.Mount.Point))
 			if p.ReleaseStepName != "" {
 				places[i].Step = doctor.ReleasePrediction(settings.PredictStep(s, host, master, p.ReleaseStepName))
 			}
