@@ -10,6 +10,9 @@
  * host may withdraw at any time. Each lease declares one store. The master reads its two records
  * separately, as it would read two stores.
  *
+ * The agent's check of its filters is no step. It can only cause a withdrawal, which is never forced either,
+ * so the result holds however slow that check is. The model assumes that the filters are attached.
+ *
  * A message about a serial number stays true, so it needs no variable: it may arrive again at any later time.
  */
 #ifndef TICKS

@@ -56,6 +56,13 @@ bool open = true, revoked, proved;
 #define MAY_END_SESSION(s) (!s.writing)
 #endif
 
+/* A load balancer can lead the sender to another daemon, which does not know the client and ends nothing. */
+#ifdef MISTAKE_ANY_UNKNOWN_CLIENT_COUNTS
+#define TRUSTS_OTHER_DAEMON true
+#else
+#define TRUSTS_OTHER_DAEMON false
+#endif
+
 #define STEPS(s) \
 	/* The host. */ \
 	:: d_step { open && s.known != 0 -> s.queued = s.queued | BIT(s.known) } \
@@ -66,8 +73,9 @@ bool open = true, revoked, proved;
 	:: d_step { ACCEPTS_WRITE(s) -> s.writing = true } \
 	:: d_step { s.writing -> assert(!proved); s.writing = false } \
 	:: d_step { MAY_END_SESSION(s) -> s.session = 0 } \
-	/* The master. A release also succeeds if the server has no session. */ \
+	/* The master. A release also succeeds if the daemon that had the client has no session. */ \
 	:: d_step { MAY_RELEASE && MAY_END_SESSION(s) -> s.session = 0; s.released = true } \
+	:: d_step { MAY_RELEASE && TRUSTS_OTHER_DAEMON -> s.released = true } \
 	:: d_step { s.released -> s.recorded = true }
 
 active proctype Cluster() {
