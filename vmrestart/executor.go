@@ -322,7 +322,7 @@ func (e *Executor) Found(inv haven.Inventory) {
 	}
 	e.mu.Unlock()
 	for _, r := range found {
-		e.saveStatus(r, haven.OrderStarted, "it runs")
+		e.saveFound(r)
 	}
 }
 

@@ -900,3 +900,25 @@ func TestNewExecutorNeedsItsJournal(t *testing.T) {
 		t.Error("an executor was made without its memory")
 	}
 }
+
+// adaptedStart adapts the VM, and gets no answer from the VM manager.
+type adaptedStart struct{ Starter }
+
+func (adaptedStart) Start(context.Context) (Outcome, []string, error) {
+	return Unclear, []string{"started with an empty drive"}, errors.New("hung")
+}
+
+func TestLateStartKeepsItsNotes(t *testing.T) {
+	bubble(t, func(t *testing.T, m *machine) {
+		a, o := m.boot(t, "b1", "s1"), orderOf(vmA, 2)
+		defer a.end()
+		if _, err := a.AcceptWith(o, xmlA, adaptedStart{a.PlainStarter(o, xmlA)}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		a.Found(haven.Inventory{VMs: []haven.VMInfo{{ID: vmA, State: haven.VMRunning}}})
+		if got := a.status(vmA); got.Status != haven.OrderStarted || !got.Adapted || got.Detail != "started with an empty drive" {
+			t.Errorf("got %+v", got)
+		}
+	})
+}

@@ -37,6 +37,8 @@ type OrderRecord struct {
 	// Adapted is as in haven.OrderReport.
 	Adapted bool `json:"adapted,omitempty"`
 	Locked  bool `json:"locked,omitempty"`
+	// Notes says how a start whose outcome is not known yet has adapted the VM.
+	Notes string `json:"notes,omitempty"`
 	// Superseded is as in haven.OrderReport.
 	Superseded bool `json:"superseded,omitempty"`
 	// Tried is written before the hypervisor is called, so that after a crash the agent knows that the VM

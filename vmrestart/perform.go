@@ -111,6 +111,12 @@ func (e *Executor) saveStatus(r OrderRecord, status haven.OrderStatus, detail st
 	return err == nil
 }
 
+// saveFound records that the VM of an order runs, although no start has reported that.
+func (e *Executor) saveFound(r OrderRecord) {
+	r.Adapted = r.Notes != ""
+	e.saveStatus(r, haven.OrderStarted, cmp.Or(r.Notes, "it runs"))
+}
+
 // perform carries out an order as far as is possible now.
 func (e *Executor) perform(ctx context.Context, w dueOrder) {
 	r := w.rec
@@ -179,7 +185,7 @@ func (e *Executor) skipStart(ctx context.Context, r OrderRecord) bool {
 	case haven.Yes:
 		info, _ := inv.Find(r.Order.VM)
 		if info.State == haven.VMRunning || (r.Tried && wasStarted(info)) {
-			e.saveStatus(r, haven.OrderStarted, "it runs")
+			e.saveFound(r)
 		} else {
 			e.saveStatus(r, haven.OrderUnknown, strings.TrimSpace(fmt.Sprintf("it is active, but not running: %s %s", info.State, info.Reason)))
 		}
@@ -246,6 +252,7 @@ func (e *Executor) start(ctx context.Context, r OrderRecord, s Starter, earlier 
 		}
 		e.saveStatus(r, haven.OrderUnknown, fmt.Sprintf("start failed (%v), and the VM is not confirmed stopped", err))
 	case Unclear:
+		r.Notes = cmp.Or(strings.Join(notes, "; "), r.Notes) // A repeated call may only find that the first has not ended.
 		e.saveStatus(r, haven.OrderUnknown, fmt.Sprintf("no response to the start: %v", err))
 	}
 	log.Warn("outcome of start is not known yet", "error", err)

@@ -104,7 +104,8 @@ func TestAdaptedStartFollowsOnlyADefiniteFailure(t *testing.T) {
 			tt.arrange(f, d)
 			h := Hypervisor{Client: newClient(t, f)}
 			got, notes, err := h.StartAdapted(t.Context(), vmNumber(1), xml, Adaptation{})
-			if got != tt.want || f.count(procCreateXML) != tt.copies || (len(notes) == 1) != (got == vmrestart.Started) ||
+			mayRunAdapted := got != vmrestart.Failed && tt.copies > 0
+			if got != tt.want || f.count(procCreateXML) != tt.copies || (len(notes) == 1) != mayRunAdapted ||
 				errors.Is(err, ErrOutcomeUnknown) != (got == vmrestart.Unclear) {
 				t.Errorf("%v, %q, %v after %d copies", got, notes, err, f.count(procCreateXML))
 			}

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 
 	lv "github.com/digitalocean/go-libvirt"
@@ -168,11 +169,16 @@ func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o Sta
 		c.unmarkStarting(id)
 		return nil, err
 	}
-	var notes []string // The callback writes it on another goroutine, so it is read only after a success.
+	// The callback runs on another goroutine, and may outlast this call. The VM may then still start with these notes.
+	var notes atomic.Pointer[[]string]
+	notes.Store(new([]string))
 	sent, err := c.modifyingCall(ctx, op+" "+string(id), func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
 		mine := false // Once send has succeeded, this goroutine must release the claim.
-		var err error
-		notes, err = c.start(ctx, l, p, string(xml), o, a, func() bool { mine = send(); return mine })
+		err := c.start(ctx, l, p, string(xml), o, a, func(changes []string) bool {
+			notes.Store(&changes)
+			mine = mine || send()
+			return mine
+		})
 		if mine {
 			c.keepFailure(id, classifyChangeError(op, true, err))
 			c.unmarkStarting(id)
@@ -185,22 +191,23 @@ func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o Sta
 	if !errors.Is(err, errTimeout) {
 		_ = c.takeFailure(id) // This call reports it.
 	}
-	if err != nil {
-		return nil, classifyChangeError(op, sent, err)
+	err = classifyChangeError(op, sent, err)
+	if err != nil && !errors.Is(err, ErrOutcomeUnknown) {
+		return nil, err
 	}
-	return notes, nil
+	return *notes.Load(), err
 }
 
 // startAttempts limits how often one start tries to boot an adapted definition. libvirt reports only one conflict
 // with the host at a time, such as a port that is in use, and a VM may have several.
 const startAttempts = 5
 
-// start defines and boots the VM on the connection l. It calls send just before the first boot request, to mark
-// that request as sent; see modifyingCall. If libvirt does not answer after that point, the VM may or may not be running.
-func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string, o StartOptions, a *Adaptation, send func() bool) ([]string, error) {
+// start defines and boots the VM on the connection l. It calls send with the notes just before each boot request,
+// to mark it as sent; see modifyingCall. If libvirt does not answer after that point, the VM may or may not be running.
+func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string, o StartOptions, a *Adaptation, send func(notes []string) bool) error {
 	xml, persistent, err := splitDefinition(xml)
 	if err != nil {
-		return nil, &Error{Op: "start VM", Kind: ErrUnsuitable, Err: err}
+		return &Error{Op: "start VM", Kind: ErrUnsuitable, Err: err}
 	}
 	var remarks []string
 	d, err := ensureDefined(ctx, l, p.ID, persistent, o)
@@ -212,17 +219,17 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 		d, err = ensureDefined(ctx, l, p.ID, xml, o)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := c.startNetworksOf(l, xml); err != nil {
-		return nil, err
+		return err
 	}
 	if err := c.refuseLocked(ctx, l, xml); err != nil {
-		return nil, err
+		return err
 	}
 	saved, err := c.backUpSavedImageIfAny(ctx, l, d, p, o.AsideDir)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	boot := func(definition string) error {
 		if definition == persistent {
@@ -231,15 +238,15 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 		return bootCopy(l, d, persistent, definition, saved)
 	}
 	if a == nil {
-		if !send() {
-			return nil, haven.ErrUnavailable
+		if !send(remarks) {
+			return haven.ErrUnavailable
 		}
-		return remarks, boot(xml)
+		return boot(xml)
 	}
 	// Adapt the definition as libvirt has stored it, so that the copy has the addresses that libvirt generated.
 	if xml == persistent {
 		if xml, err = l.DomainGetXMLDesc(d, definitionFlags); err != nil {
-			return nil, err
+			return err
 		}
 		persistent = xml
 	}
@@ -247,23 +254,23 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 	defer host.releaseResources()
 	adapted, notes, err := adapt(xml, *a, host)
 	if err != nil {
-		return nil, &Error{Op: "start VM", Kind: ErrUnsuitable, Err: err}
-	}
-	if !send() {
-		return nil, haven.ErrUnavailable
+		return &Error{Op: "start VM", Kind: ErrUnsuitable, Err: err}
 	}
 	for attempt := 1; ; attempt++ {
+		if !send(slices.Concat(remarks, notes)) {
+			return haven.ErrUnavailable
+		}
 		err = boot(adapted)
 		// Only a definite failure is followed by another attempt (P1).
 		var failure *Error
 		failedDefinitely := errors.As(err, &failure) && !errors.Is(err, ErrOutcomeUnknown) && !errors.Is(err, ErrAlreadyRunning)
 		lastAttempt := attempt == startAttempts || ctx.Err() != nil
 		if !failedDefinitely || lastAttempt || !host.noteStartError(err) {
-			return append(remarks, notes...), err
+			return err
 		}
 		tried := adapted
 		if adapted, notes, err = adapt(xml, *a, host); err != nil || adapted == tried {
-			return nil, failure
+			return failure
 		}
 	}
 }
