@@ -216,3 +216,18 @@ type DiskFault struct {
 	// made its file system read-only.
 	Idle bool `json:"idle,omitempty"`
 }
+
+// VMDisks are the images of a protected VM that no other VM may write to. Each host keeps them for all VMs, so
+// that it can check a start without the master.
+type VMDisks struct {
+	Name string `json:"name"`
+	// Host is the host that identified the images. It is empty if all of them are on shared storage.
+	Host    HostID         `json:"host,omitempty"`
+	Writes  []WritableDisk `json:"writes,omitempty"`
+	Backing []WritableDisk `json:"backing,omitempty"`
+}
+
+// Equal reports whether two lists have the same content, in the same order.
+func (d VMDisks) Equal(o VMDisks) bool {
+	return d.Name == o.Name && d.Host == o.Host && slices.Equal(d.Writes, o.Writes) && slices.Equal(d.Backing, o.Backing)
+}

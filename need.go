@@ -42,6 +42,8 @@ type VMNeeds struct {
 	FirmwareState bool `json:"firmware_state,omitempty" level:"3"`
 	// Writes are the disks that no other VM may be writing to when it starts.
 	Writes []WritableDisk `json:"writes,omitempty" level:"4"`
+	// Backing are the images below its disks, to which no other VM may write.
+	Backing []WritableDisk `json:"backing,omitempty" level:"8"`
 	// Connected lists what its network interfaces are connected to; see GuestNetworks.
 	Connected []GuestNetwork `json:"connected,omitempty" level:"4"`
 }

@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -31,11 +33,13 @@ func runHook(operation, path string, stdin io.Reader, stderr io.Writer) int {
 	}
 	h := hook.System(path, hook.FindDataDir(path))
 	h.HasLeftoverDefinition = func(id haven.VMID) bool { return system.BootGateBlocks(h.DataDir, id) }
-	if err := h.Run(context.Background(), operation, xml); err != nil {
-		fmt.Fprintln(stderr, err)
-		return hook.ExitRefused
+	h.LibvirtPID, _ = strconv.Atoi(os.Getenv("HAVEN_LIBVIRT_PID")) // An older script does not set it.
+	err = h.Run(context.Background(), operation, xml)
+	if err == nil || errors.Is(err, hook.ErrUnchecked) {
+		return exitCode(err, stderr)
 	}
-	return exitOK
+	fmt.Fprintln(stderr, err)
+	return hook.ExitRefused
 }
 
 // allowStart overrides the start guard for the next start of a VM.

@@ -28,6 +28,7 @@ func (a *Agent) servePeers() {
 	p.ConfirmOrder.Serve = a.master.Server.ServeConfirmOrder
 	p.Claim.Serve = a.master.Server.ServeClaim
 	p.ForeignImages.Serve = a.master.Server.ServeForeignImages
+	p.CheckMemory.Serve = a.master.Server.ServeCheckMemory
 	p.Guard.Serve = a.master.Server.ServeGuard
 	p.ConfirmMigration.Serve = a.master.Server.ServeConfirmMigration
 	p.ConfirmRemediation.Serve = a.master.Server.ServeConfirmRemediation

@@ -108,6 +108,7 @@ var allowedRoles = map[string]string{
 	"POST /v1/master/treat":                 "host",
 	"POST /v1/master/foreign-images":        "host",
 	"POST /v1/master/claim":                 "host",
+	"POST /v1/master/memory":                "host",
 	"POST /v1/master/guard":                 "host",
 	"POST /v1/agent/take-over":              "host",
 	"GET /v1/incidents/{id}":                "host viewer operator admin local",

@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"time"
+
 	"github.com/haven-ha/haven"
 )
 
@@ -21,6 +23,8 @@ type Claim struct {
 	Firmware bool `json:"firmware,omitempty"`
 	// Index is that of the log entry. It distinguishes the claims of one VM.
 	Index uint64 `json:"index,omitempty"`
+	// At is the master's time of the claim.
+	At time.Time `json:"at,omitzero" level:"8"`
 }
 
 // ClaimStart records a claim. It replaces an earlier one of the same host.
@@ -32,6 +36,9 @@ type ClaimStart struct {
 type EndClaim struct {
 	VM    haven.VMID `json:"vm"`
 	Index uint64     `json:"index"`
+	// Ran is set if the guest has run, or may have. Saved is set if that run has already ended with a save.
+	Ran   bool `json:"ran,omitempty" level:"8"`
+	Saved bool `json:"saved,omitempty" level:"8"`
 }
 
 // Guard is the state of a host's start guard in one boot.
@@ -124,6 +131,7 @@ func (c ClaimStart) apply(s *State, at Position) error {
 
 func (c EndClaim) apply(s *State, _ Position) error {
 	if s.Claims[c.VM].Index == c.Index {
+		s.recordHandStart(c)
 		delete(s.Claims, c.VM)
 	}
 	if len(s.Claims) == 0 {

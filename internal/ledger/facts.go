@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/haven-ha/haven"
 )
@@ -23,7 +24,7 @@ func CheckFacts(f haven.VMFacts) error {
 	for _, network := range f.Needs.Connected {
 		n += len(network.Kind) + len(network.Name) + len(network.PortGroup) + 32
 	}
-	for _, disk := range f.Needs.Writes {
+	for _, disk := range slices.Concat(f.Needs.Writes, f.Needs.Backing) {
 		n += len(disk.Name) + len(disk.ID) + 32
 	}
 	for _, d := range f.Source.LiveOnly {

@@ -284,6 +284,8 @@ type VM struct {
 	ChangedDisksAccepted bool `json:"changed_disks_accepted,omitempty" level:"3"`
 	// Save is its latest stop with saved memory; see [VM.Saved].
 	Save Save `json:"save,omitzero" level:"4"`
+	// HandStart is its latest start by hand.
+	HandStart HandStart `json:"hand_start,omitzero" level:"8"`
 	// Stop is an operator's latest request to shut it down; see [VM.StopRequested].
 	Stop StopRequest `json:"stop,omitzero" level:"5"`
 	// RelocatedIn is the epoch that began with its latest move while stopped.

@@ -8,8 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Save records that a VM was stopped by saving its memory, as a cold backup does. No decision
-// depends on it.
+// Save records that a VM was stopped by saving its memory, as a cold backup does.
 type Save struct {
 	Epoch haven.Epoch `json:"epoch"`
 	// HostLost is when its host went down meanwhile, and with it whatever was to resume the VM.

@@ -39,8 +39,12 @@ func (ct *claimTracker) step(s *ledger.State) {
 		if _, known := ct.seen[id]; !known {
 			ct.seen[id] = seenClaim{c.Index, ct.now}
 		}
-		if s.ClaimOn(id).Host == "" || ct.ended(s, c) {
-			ct.propose(ledger.EndClaim{VM: id, Index: c.Index})
+		switch {
+		case s.ClaimOn(id).Host == "": // Its host has failed, perhaps after the guest began to run.
+			ct.propose(ledger.EndClaim{VM: id, Index: c.Index, Ran: true})
+		case ct.ended(s, c):
+			info, _ := ct.inventory(c).Find(id)
+			ct.propose(ledger.EndClaim{VM: id, Index: c.Index, Ran: ranAfterStart(info), Saved: info.Reason == "saved"})
 		}
 	}
 }
@@ -69,10 +73,22 @@ func (ct *claimTracker) ended(s *ledger.State, c ledger.Claim) bool {
 	if has != haven.Yes || ct.reportedInventory(c.Host).Has(c.VM) != haven.Yes {
 		return has == haven.No
 	}
+	if info, _ := ct.inventory(c).Find(c.VM); info.Reason == "starting-up" { // The start can still fail.
+		return false
+	}
 	if vm := s.VMs[c.VM]; vm != nil {
 		return mayRun(s, vm) && vm.Owner == c.Host
 	}
 	return ct.now.Sub(ct.seen[c.VM].since) > protectWithin
+}
+
+// ranAfterStart reports whether a VM's state after a start shows that its guest has run. A start that fails or is
+// refused leaves the reason "failed".
+func ranAfterStart(info haven.VMInfo) bool {
+	if info.State == haven.VMShutOff {
+		return info.Reason != "failed" && info.Reason != ""
+	}
+	return info.State != ""
 }
 
 // adoptIfStarted checks whether a stopped VM was started by hand on a host other than its owner, and now runs

@@ -21,11 +21,8 @@ type InUseError struct{ error }
 // so two hosts that start a VM at once would wait for each other's inventory.
 func CheckClaim(s *ledger.State, in Input, cfg Config, c ledger.Claim, departed bool) error {
 	m := dryRun(s, in, cfg)
-	if other := m.otherHost(s, c); other != "" {
-		if !in.Hosts[other].Connected {
-			return InUseError{fmt.Errorf("it may be running on %[1]s, which does not respond. To see what Haven waits for, run: haven hosts %[1]s", other)}
-		}
-		return InUseError{fmt.Errorf("it is running or starting on %s. Shut it down there first, or run: haven vm migrate %s %s", other, vmArgument(c.Name), c.Host)}
+	if err := m.checkNotElsewhere(s, c); err != nil {
+		return err
 	}
 	if vm := s.VMs[c.VM]; vm != nil {
 		if err := m.checkLocated(s, vm, c.Host, departed); err != nil {
@@ -39,6 +36,18 @@ func CheckClaim(s *ledger.State, in Input, cfg Config, c ledger.Claim, departed 
 		return InUseError{fmt.Errorf("%s. Stop that VM first, or mark the disk as shareable in both VMs", hold.Detail)}
 	}
 	return m.writers.checkNoClones(s, writer)
+}
+
+// checkNotElsewhere returns an InUseError if a host other than the claimant has the VM.
+func (m *Machine) checkNotElsewhere(s *ledger.State, c ledger.Claim) error {
+	other := m.otherHost(s, c)
+	switch {
+	case other == "":
+		return nil
+	case !m.in.Hosts[other].Connected:
+		return InUseError{fmt.Errorf("it may be running on %[1]s, which does not respond. To see what Haven waits for, run: haven hosts %[1]s", other)}
+	}
+	return InUseError{fmt.Errorf("it is running or starting on %s. Shut it down there first, or run: haven vm migrate %s %s", other, vmArgument(c.Name), c.Host)}
 }
 
 // otherHost returns a host other than the claimant that has a VM according to the ledger, a report

@@ -294,6 +294,7 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 	}
 	if vm := s.VMs[act.VM]; vm != nil {
 		d.Facts.Needs = withKnownIdentities(vm.Facts.Needs, d.Facts.Needs, d.MissingDisks)
+		d.Facts.Needs.Backing = withKnownBacking(vm, d)
 		pr.confirmDevices(s, vm, d.Facts.Needs)
 	}
 	enters, trackOnly := pr.shouldRecord(s, act.Host, d.Info)

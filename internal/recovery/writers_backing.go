@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -21,17 +22,20 @@ func (wt *writerTracker) checkNoClones(s *ledger.State, vm *ledger.VM) error {
 	}
 	var recorded diskid.Index[haven.VMID]
 	for _, id := range wt.vmIDs {
-		if other := s.VMs[id]; wt.unreported(s, other) {
-			recorded.Set(id, other.LastHost, readOnlyDisks(other), wt.now)
+		other := s.VMs[id]
+		files := diskid.WritersOf(id, BackingFiles(other))
+		if wt.unreported(s, other) {
+			files = append(files, readOnlyDisks(other)...)
 		}
+		recorded.Set(id, other.LastHost, files, wt.now)
 	}
 	for _, disk := range vm.Facts.Needs.Writes {
 		w := &diskid.Writer{VM: vm.ID, Disk: disk, Host: vm.LastHost}
-		users, silent := usersOf(&reported, w), usersOf(&recorded, w)
+		users, inLedger := usersOf(&reported, w), usersOf(&recorded, w)
 		clones := slices.DeleteFunc(users, func(o *diskid.Writer) bool { return wt.writes(s, o) == haven.No })
-		if clones = append(clones, silent...); len(clones) > 0 {
+		if clones = append(clones, inLedger...); len(clones) > 0 {
 			return fmt.Errorf("its disk %s is a backing file of %s, and writing to it would damage that VM. "+
-				"Give this VM a copy of the image, or first make the other one independent with 'virsh blockpull'", disk.Name, wt.describe(s, clones[0]))
+				"Give this VM a copy of the image, or first make the other one independent with 'virsh blockpull' while it runs", disk.Name, wt.describe(s, clones[0]))
 		}
 	}
 	return nil
@@ -67,9 +71,9 @@ func (wt *writerTracker) reportLags(vm *ledger.VM) bool {
 	})
 }
 
-// readOnlyDisks returns the images that a VM needs and does not write to. The ledger does not distinguish backing
-// files from read-only disks, which may be shared on purpose. The images are therefore marked Shareable, so that
-// they do not conflict with a writer that declares its disk shareable too.
+// readOnlyDisks returns the images that a VM needs and does not write to. They include read-only
+// disks, which may be shared on purpose. The images are therefore marked Shareable, so that they do not conflict
+// with a writer that declares its disk shareable too.
 func readOnlyDisks(vm *ledger.VM) (all []haven.DiskWriter) {
 	for _, need := range vm.Facts.Needs.Host {
 		written := slices.ContainsFunc(vm.Facts.Needs.Writes, func(w haven.WritableDisk) bool { return w.Name == need.Name })
@@ -79,4 +83,45 @@ func readOnlyDisks(vm *ledger.VM) (all []haven.DiskWriter) {
 		}
 	}
 	return all
+}
+
+// BackingFiles returns the images below a VM's disks, as the ledger has them. A record from below level 8 does not
+// list them. They are then the images that the VM needs and that are not themselves its disks.
+func BackingFiles(vm *ledger.VM) []haven.WritableDisk {
+	if len(vm.Facts.Needs.Backing) > 0 {
+		return slices.Clone(vm.Facts.Needs.Backing)
+	}
+	var files []haven.WritableDisk
+	for _, image := range readOnlyDisks(vm) {
+		attached := slices.ContainsFunc(vm.Facts.Needs.Disks, func(disk string) bool { return path.Clean(disk) == path.Clean(image.Disk.Name) })
+		if !attached {
+			files = append(files, haven.WritableDisk{Name: image.Disk.Name, ID: image.Disk.ID})
+		}
+	}
+	return files
+}
+
+// withKnownBacking returns the backing files to record with a fetched definition. libvirt knows them only while
+// the VM is active, and root may be unable to read them from the images. So those in the ledger stay while
+// the VM still has one of the disks that it had.
+func withKnownBacking(vm *ledger.VM, d Done) []haven.WritableDisk {
+	fresh := d.Facts.Needs
+	complete := d.Info.State.Present() && fresh.Listed
+	keptDisk := slices.ContainsFunc(vm.Facts.Needs.Writes, func(old haven.WritableDisk) bool {
+		return hasImage(fresh.Writes, old) || hasImage(fresh.Backing, old)
+	})
+	if complete || (fresh.Listed && !keptDisk) {
+		return fresh.Backing
+	}
+	all := slices.Clone(fresh.Backing)
+	for _, file := range BackingFiles(vm) {
+		if !hasImage(fresh.Backing, file) && !hasImage(fresh.Writes, file) {
+			all = append(all, file)
+		}
+	}
+	return all
+}
+
+func hasImage(list []haven.WritableDisk, image haven.WritableDisk) bool {
+	return slices.ContainsFunc(list, func(other haven.WritableDisk) bool { return other.Name == image.Name })
 }

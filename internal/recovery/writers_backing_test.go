@@ -10,26 +10,31 @@ import (
 	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
-func TestTemplateOfAnActiveCloneIsRefused(t *testing.T) {
+func TestTemplateOfACloneIsRefused(t *testing.T) {
 	base := haven.WritableDisk{Name: "/srv/base.img", ID: "f1:nfs4:8::i:j"}
 	const refused = "is a backing file of web on a"
 	for name, tt := range map[string]struct {
-		reported, silent, stopped, lags, byPath bool
-		want                                    string
+		reported, silent, stopped, lags, byPath, attached bool
+		want                                              string
 	}{
-		"in a report":          {reported: true, want: refused},
-		"reported by its path": {reported: true, byPath: true, want: refused},
-		"recorded by its path": {silent: true, byPath: true, want: refused},
-		"only in the ledger":   {silent: true, want: refused},
-		"the report lags":      {lags: true, want: refused},
-		"a read-only disk":     {want: "<nil>"},
-		"the clone is stopped": {silent: true, stopped: true, want: "<nil>"},
+		"in a report":           {reported: true, want: refused},
+		"reported by its path":  {reported: true, byPath: true, want: refused},
+		"recorded by its path":  {silent: true, byPath: true, want: refused},
+		"only in the ledger":    {silent: true, want: refused},
+		"the report lags":       {lags: true, want: refused},
+		"a read-only disk":      {attached: true, want: "<nil>"},
+		"the clone is stopped":  {stopped: true, want: refused},
+		"its reader is stopped": {stopped: true, attached: true, want: "<nil>"},
+		"its reader is silent":  {silent: true, attached: true, want: refused},
 	} {
 		w := newWriterWorld(t, diskOnNFS)
 		if tt.stopped {
 			w.stopWeb()
 		}
 		w.web.Facts.Needs.Host = []haven.Need{{Kind: haven.NeedDisk, Name: base.Name, Value: base.ID + "?pool=p"}}
+		if tt.attached {
+			w.web.Facts.Needs.Disks = []string{base.Name}
+		}
 		in := w.input()
 		view := in.Hosts["a"]
 		view.Connected, view.Inventory.Writers = !tt.silent, nil
@@ -37,6 +42,7 @@ func TestTemplateOfAnActiveCloneIsRefused(t *testing.T) {
 			view.Inventory.Writers = []haven.DiskWriter{{VM: w.web.ID, Disk: w.web.Facts.Needs.Writes[0]}}
 		}
 		if tt.reported {
+			w.web.Facts.Needs.Host[0].Kind = haven.NeedMedium // Only the report has it as a backing file.
 			view.Inventory.BackingFiles = []haven.DiskWriter{{VM: w.web.ID, Disk: base}}
 		}
 		if tt.byPath {
@@ -51,6 +57,29 @@ func TestTemplateOfAnActiveCloneIsRefused(t *testing.T) {
 			if err := CheckClaim(w.state, in, w.cfg, w.claimOf("template", "c", disk), false); !strings.Contains(fmt.Sprint(err), tt.want) {
 				t.Errorf("%s, %s: %v, want %s", name, disk.ID, err, tt.want)
 			}
+		}
+	}
+}
+
+// P10: libvirt does not list the backing files of a VM that is shut off.
+func TestBackingFilesOutlastAnEditOfAStoppedClone(t *testing.T) {
+	base := haven.WritableDisk{Name: "/srv/base.img", ID: "f1:nfs4:8::i:j"}
+	copied := haven.WritableDisk{Name: "/srv/copy.img", ID: "f1:nfs4:9::k:l"}
+	clone := &ledger.VM{}
+	clone.Facts.Needs = haven.VMNeeds{Writes: []haven.WritableDisk{diskOnNFS}, Backing: []haven.WritableDisk{base}}
+	for name, tt := range map[string]struct {
+		state haven.VMState
+		disk  haven.WritableDisk
+		kept  bool
+	}{
+		"edited":             {haven.VMShutOff, diskOnNFS, true},
+		"given another disk": {haven.VMShutOff, copied, false},
+		"after a block pull": {haven.VMRunning, diskOnNFS, false},
+	} {
+		d := Done{Info: haven.VMInfo{State: tt.state}}
+		d.Facts.Needs = haven.VMNeeds{Listed: true, Writes: []haven.WritableDisk{tt.disk}}
+		if got := withKnownBacking(clone, d); hasImage(got, base) != tt.kept {
+			t.Errorf("%s: the backing files are %v", name, got)
 		}
 	}
 }

@@ -84,6 +84,7 @@ func (g *diskGuard) conflict(s *ledger.State, vm *ledger.VM) haven.Hold {
 		}
 		others = slices.DeleteFunc(others, func(o *diskid.Writer) bool { return g.writers.writes(s, o) == haven.No })
 		others = append(others, g.claimed.Conflicts(w)...)
+		others = append(others, g.claimed.AtPath(w)...) // Slow storage may have left one of the two starts with only paths.
 		for _, o := range recorded {
 			others = append(others, &diskid.Writer{DiskWriter: o.DiskWriter, Host: s.VMs[o.VM].Owner})
 		}

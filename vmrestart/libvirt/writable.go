@@ -25,21 +25,12 @@ func (n Needs) WritableDisks(ctx context.Context, xml []byte) ([]haven.WritableD
 	return writableDisks(xml, func(s *libvirtxml.DomainDiskSource) ([]haven.WritableDisk, error) { return n.identifyImage(ctx, s) })
 }
 
-// WritableFilesByPath lists the image files to which a VM writes, for when the storage does not answer.
-// It does no I/O, and assumes that each path names the same file on every host.
-func WritableFilesByPath(xml []byte) ([]haven.WritableDisk, error) {
-	return writableDisks(xml, func(s *libvirtxml.DomainDiskSource) ([]haven.WritableDisk, error) {
-		return fileByPath(s), nil
-	})
-}
-
 // fileByPath identifies an image file by its path. It returns nil for other images.
 func fileByPath(s *libvirtxml.DomainDiskSource) []haven.WritableDisk {
 	if s.File == nil || s.File.FDGroup != "" || s.Slices != nil {
 		return nil
 	}
-	name := path.Clean(absolutePath(s.File.File))
-	return []haven.WritableDisk{{Name: name, ID: diskid.Remote(name)}}
+	return diskAtPath(s.File.File)
 }
 
 func writableDisks(xml []byte, identify func(*libvirtxml.DomainDiskSource) ([]haven.WritableDisk, error)) ([]haven.WritableDisk, error) {

@@ -30,7 +30,7 @@ func (sv *Server) ServeClaim(ctx context.Context, from haven.HostID, q peer.Clai
 	if in := m.LastInput(); q.MaybeIncoming && in != nil && recovery.Departing(*in, q.Claim.VM, from) {
 		return peer.ClaimAnswer{}, nil
 	}
-	q.Claim.Host = from
+	q.Claim.Host, q.Claim.At = from, time.Now()
 	refusal, inUse, err := sv.claim(ctx, m, q)
 	if err != nil || refusal != "" || q.Claim.Firmware {
 		return peer.ClaimAnswer{Refusal: refusal, InUse: inUse}, err
@@ -41,6 +41,21 @@ func (sv *Server) ServeClaim(ctx context.Context, from haven.HostID, q peer.Clai
 	}
 	answer := peer.ClaimAnswer{Firmware: firmware}
 	sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, _ recovery.Config) { answer.LastRun = lastRun(s, in, q.Claim) })
+	return answer, nil
+}
+
+// ServeCheckMemory answers whether a VM may resume saved memory. It records nothing: a claim follows.
+func (sv *Server) ServeCheckMemory(_ context.Context, from haven.HostID, q peer.MemoryRequest) (answer peer.ClaimAnswer, _ error) {
+	m := sv.reconciler.CurrentTerm()
+	if m == nil {
+		return answer, haven.ErrNotMaster
+	}
+	memory := recovery.SavedMemory{VM: q.VM, Host: from, SavedAt: q.SavedAt, Managed: q.Managed}
+	sv.withRecoveryInput(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) {
+		if err := recovery.CheckSavedMemory(s, in, cfg, memory); err != nil {
+			answer = peer.ClaimAnswer{Refusal: err.Error(), InUse: errors.As(err, new(recovery.InUseError))}
+		}
+	})
 	return answer, nil
 }
 
@@ -116,11 +131,11 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 	return "", false, err
 }
 
-// withKnownDisks returns the claim, with the disks from the ledger if the host could not identify them.
+// withKnownDisks returns the claim, with the disks from the ledger added if the host could not identify them.
 func withKnownDisks(s *ledger.State, q peer.ClaimRequest) ledger.Claim {
 	c := q.Claim
 	if vm := s.VMs[c.VM]; q.DisksUnidentified && vm != nil {
-		c.Writes = vm.Facts.Needs.Writes
+		c.Writes = slices.Concat(vm.Facts.Needs.Writes, c.Writes)
 	}
 	return c
 }

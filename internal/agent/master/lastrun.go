@@ -26,6 +26,10 @@ func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	// have copied the latest image to that host.
 	copied := vm.Saved() && !s.IsLeftoverDefinition(vm, c.Host)
 	last.MemoryOutdated = (last.Host != c.Host && !copied) || (ordered && vm.Owner != c.Host)
+	unrecorded := vm.UnrecordedHost()
+	if unrecorded != "" && unrecorded != c.Host {
+		last.MemoryOutdated = true
+	}
 	if source.DiskSum == 0 {
 		return last
 	}
@@ -44,7 +48,7 @@ func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	if stored.DiskSum != 0 && stored.DiskSum != source.AbandonedSum && deliberate {
 		last.Disks = stored.DiskSum // The ledger is about to get that definition.
 	}
-	mayHaveRunUnseen := ordered || vm.WentDownMigrating()
+	mayHaveRunUnseen := ordered || unrecorded != "" || vm.WentDownMigrating()
 	last.Confirmed = r.OldAccepted || (!mayHaveRunUnseen && (last.OwnDefinitionCounts || stored.DiskSum == last.Disks))
 	last.SameDisks = last.Disks == source.DiskSum && sameDisks(c.Writes, vm.Facts.Needs.Writes)
 	return last

@@ -35,6 +35,7 @@ func TestLastRunHasTheNewestKnownState(t *testing.T) {
 		"an old definition on the target of a migration": {"a", 2, func(vm *ledger.VM) {
 			vm.Owner, vm.LastHost, vm.Revision = "b", "b", ledger.VMRevision{Host: "a", Seen: ledger.SeenDisks{Host: "a", Sum: 1}, Arrived: true}
 		}, result{1, false, false}},
+		"a short run elsewhere": {"a", 1, func(vm *ledger.VM) { vm.HandStart = ledger.HandStart{Host: "b", Epoch: 1} }, result{1, false, true}},
 		"an order without a result": {"a", 1, func(vm *ledger.VM) {
 			vm.Phase, vm.Owner, vm.Order = ledger.PhaseFreed, "b", &ledger.OrderRecord{Epoch: 1}
 		}, result{1, false, true}},

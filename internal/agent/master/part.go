@@ -86,7 +86,8 @@ type Reconciler struct {
 	phases            *prom.Histogram
 	writes            writesCache
 	readinessChecks   atomic.Pointer[map[haven.HostID][]recovery.Condition]
-	guardChecksum     atomic.Value  // the latest guardSum
+	guardChecksum     atomic.Value // the latest checksum of guardLists
+	guardLists        guardLists
 	passLock          chan struct{} // held during a reconcile pass, and during a restore of the ledger
 	term              *Term         // guarded by passLock
 	ownTerms          ownTerms      // likewise
@@ -104,11 +105,10 @@ type Server struct {
 	d          *Deps
 	reconciler *Reconciler
 
-	checksums  checksums
-	guardLists guardLists
-	claiming   chan struct{} // held while a claim or an operator's start is decided
-	planning   sync.Mutex    // held while its admission check runs, which may take longer
-	operating  sync.Map      // the IDs of the VMs with a VMRequest in progress
+	checksums checksums
+	claiming  chan struct{} // held while a claim or an operator's start is decided
+	planning  sync.Mutex    // held while its admission check runs, which may take longer
+	operating sync.Map      // the IDs of the VMs with a VMRequest in progress
 }
 
 // Surveyor asks hosts whether they meet the needs of VMs.

@@ -65,7 +65,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	var out recovery.Output
 	in, reports := rn.recoveryInput(m)
 	in.CommitsPending = rn.d.Consensus.HasPendingCommits()
-	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+	rn.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
 		if s.Generation == 0 {
 			return
 		}
@@ -73,7 +73,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		out = m.machine.Step(s, in)
 		awaited := recovery.AwaitedConditions(s)
 		rn.readinessChecks.Store(&awaited)
-		rn.guardChecksum.Store(guardSum(s))
+		rn.guardChecksum.Store(rn.guardLists.checksum(s, at))
 		m.input.Store(&in)
 		rn.surveyNetworksIfNewTerm(m)
 		m.unrecorded.Store(new(out.Unrecorded))

@@ -83,7 +83,9 @@ func RestoreAutostart(ctx context.Context, cfg *config.Config, out io.Writer) (e
 	if err := hook.DirIn(cfg.DataDir).Save(hook.GuardState{Mode: config.GuardOff}); err != nil {
 		return fmt.Errorf("turn the start guard off: %w", err)
 	}
-	_ = hook.System(cfg.File(), cfg.DataDir).SaveCopy(hook.GuardState{Mode: config.GuardOff}) // A read-only directory has no copy.
+	files := hook.System(cfg.File(), cfg.DataDir)
+	_ = files.SaveCopy(hook.GuardState{Mode: config.GuardOff}) // A read-only directory has neither the copy nor the list.
+	_ = files.SaveScriptList(hook.GuardState{Mode: config.GuardOff})
 	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Net: netx.Real{}})
 	defer virt.Close()
 	return restoreAllAutostart(ctx, vms.AutostartFile(filepath.Join(cfg.DataDir, vms.AutostartFileName)), boot, virt.SetAutostart, out)

@@ -12,13 +12,12 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/host/startguard"
 	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
-	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
 // openGuard sets up the start guard, which libvirt's hook asks over a socket before a protected VM starts.
-// d.Hypervisor.Firmware must be set. The agent starts even if the socket cannot be opened.
+// d.Hypervisor.Firmware and d.Hypervisor.Starts must be set. The agent starts even if the socket cannot be opened.
 func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() error) {
 	files, store := hook.System(r.Config.File(), r.Config.DataDir), d.Hypervisor.Firmware
 	socket := hook.SocketOf(r.Config)
@@ -29,12 +28,16 @@ func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() e
 	saved, _ := files.Load() // If the saved list of protected VMs is lost, the master sends it again.
 	var warnOnce sync.Once
 	test := &hookTest{virt: virt, listenErr: deaf}
+	list := &scriptList{files: files, log: r.Log}
+	d.Hypervisor.Starts = startsWithPass{d.Hypervisor.Starts, files, r.Log}
 	d.Hypervisor.Guard = &startguard.Host{
-		Saved: saved, Listener: listener, Drain: files.DrainRecords, Test: test.run, HasSavedMemory: virt.HasSavedMemory,
+		Saved: saved, Listener: listener, Drain: files.DrainRecords, HasSavedMemory: virt.HasSavedMemory,
+		Test: func(ctx context.Context, fresh bool) error {
+			list.saveIfMissing()
+			return test.run(ctx, fresh)
+		},
 		Save: func(s hook.GuardState) error {
-			if s.Socket = socket; deaf != nil {
-				s.Mode = config.GuardOff // A hook that cannot reach the agent would refuse even Haven's own starts.
-			}
+			s.Socket = socket
 			last, _ := files.Load() // If a file is unreadable for now, the clock still gives a higher serial than the file has.
 			s.Serial = max(last.Serial+1, time.Now().UnixMilli())
 			if err := files.SaveCopy(s); err != nil {
@@ -42,6 +45,7 @@ func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() e
 					r.Log.Warn("cannot save a copy of the list of protected VMs; losing the data directory would turn the start guard off", "error", err)
 				})
 			}
+			list.save(s)
 			return hook.DirIn(files.DataDir).Save(s)
 		},
 		PlaceFirmware: func(ctx context.Context, xml []byte, state firmware.State) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/handover"
+	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/internal/daemon/service"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/plain"
@@ -47,7 +48,10 @@ func ReleaseVMs(ctx context.Context, which handover.AutostartScope, configPath s
 	if err != nil {
 		return err
 	}
-	return releaseVMs(ctx, which, all, boot, virt.SetAutostart, out)
+	if err := releaseVMs(ctx, which, all, boot, virt.SetAutostart, out); err != nil || which == handover.AutostartCheckOnly {
+		return err
+	}
+	return hook.System(configPath, dataDir).SaveScriptList(hook.GuardState{Mode: config.GuardOff})
 }
 
 // releaseVMs restores the autostart of the VMs that this host owns. For the other VMs it switches

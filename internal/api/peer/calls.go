@@ -73,6 +73,7 @@ type Calls struct {
 	SaveNFSLookups     *Endpoint[NFSLookups, None]
 	ForeignImages      *Endpoint[ImageQuery, ForeignImages]
 	Claim              *Endpoint[ClaimRequest, ClaimAnswer]
+	CheckMemory        *Endpoint[MemoryRequest, ClaimAnswer]
 	Guard              *Endpoint[GuardReport, GuardList]
 
 	// The master to a host. A migration's source also calls FinishMigration.
@@ -160,6 +161,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.SaveNFSLookups = add[NFSLookups, None](c, "POST "+PathNFSLookups, MaxOrderBytes, small, lenient)
 	c.Claim = add[ClaimRequest, ClaimAnswer](c, "POST "+PathClaim, MaxOrderBytes, large, strict)
 	c.ForeignImages = add[ImageQuery, ForeignImages](c, "POST "+PathForeignImages, MaxOrderBytes, large, lenient)
+	c.CheckMemory = add[MemoryRequest, ClaimAnswer](c, "POST "+PathMemory, small, small, strict)
 	c.Guard = add[GuardReport, GuardList](c, "POST "+PathGuard, small, large, lenient)
 
 	c.addMastersCalls()

@@ -1,7 +1,9 @@
 package peer
 
 import (
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -10,8 +12,9 @@ import (
 // Routes of the start guard: the libvirt hook through which a host asks the master before a VM is started by
 // hand, as with "virsh start". Such a request is a claim, and the asking host is the claimant.
 const (
-	PathClaim = "/v1/master/claim"
-	PathGuard = "/v1/master/guard"
+	PathClaim  = "/v1/master/claim"
+	PathGuard  = "/v1/master/guard"
+	PathMemory = "/v1/master/memory"
 )
 
 // ClaimRequest asks whether a VM may be started by hand on the calling host.
@@ -61,6 +64,16 @@ type LastRun struct {
 	Signs SwitchSigns `json:"signs,omitzero"`
 }
 
+// MemoryRequest asks whether a VM may resume saved memory on the calling host. The answer is a ClaimAnswer that
+// has at most a refusal.
+type MemoryRequest struct {
+	VM haven.VMID `json:"vm"`
+	// SavedAt is the modification time of the file, or zero if it is unknown.
+	SavedAt time.Time `json:"saved_at,omitzero"`
+	// Managed is set if the host has a managed-save image of the VM.
+	Managed bool `json:"managed,omitempty"`
+}
+
 // GuardReport has the state of a host's start guard, and the checksum of its list of protected VMs.
 type GuardReport struct {
 	Guard ledger.Guard `json:"guard"`
@@ -73,9 +86,11 @@ type GuardReport struct {
 type GuardList struct {
 	Sum string       `json:"sum"`
 	VMs []haven.VMID `json:"vms,omitempty"`
-	// Partial means that VMs has only those to add to the caller's list, and Removed those to take from it.
+	// Partial means that VMs has only those that are new or have other disks, and Removed those to take from it.
 	Partial bool         `json:"partial,omitempty"`
 	Removed []haven.VMID `json:"removed,omitempty"`
+	// Disks has the images of the VMs in VMs. An older master sends none.
+	Disks map[haven.VMID]haven.VMDisks `json:"disks,omitempty"`
 }
 
 // Update returns the list that replaces the caller's old one, which it leaves unchanged.
@@ -90,4 +105,17 @@ func (l GuardList) Update(old []haven.VMID) []haven.VMID {
 	all := slices.DeleteFunc(slices.Concat(old, l.VMs), func(id haven.VMID) bool { return removed[id] })
 	slices.Sort(all)
 	return slices.Compact(all)
+}
+
+// UpdateDisks is like Update for the VMs' images. The result is never nil.
+func (l GuardList) UpdateDisks(old map[haven.VMID]haven.VMDisks) map[haven.VMID]haven.VMDisks {
+	all := map[haven.VMID]haven.VMDisks{}
+	if l.Partial {
+		maps.Copy(all, old)
+	}
+	for _, id := range slices.Concat(l.VMs, l.Removed) {
+		delete(all, id)
+	}
+	maps.Copy(all, l.Disks)
+	return all
 }

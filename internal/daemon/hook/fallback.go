@@ -51,11 +51,11 @@ func (h Hook) AllowNextStart(r Record) error {
 	if _, err := h.Load(); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("the start guard is not set up in %s; if the agent uses another configuration file, name it with --config", dir)
 	}
-	err := dir.allow(r)
-	if err != nil && Dir(h.RunDir).allow(r) == nil {
-		return nil
+	if err := dir.allow(r); err != nil && Dir(h.RunDir).allow(r) != nil {
+		return err
 	}
-	return err
+	_ = h.writePass(overridePass, r.VM) // Only a broken hook needs it, and that hook then says so.
+	return nil
 }
 
 // DrainRecords passes each pending audit record to keep, and deletes those for which keep returns nil.

@@ -26,6 +26,10 @@ type GuardState struct {
 	// Protected has the protected VMs of the whole cluster, and Sum is the master's checksum of them.
 	Protected []haven.VMID `json:"protected"`
 	Sum       string       `json:"sum"`
+	// Disks has the images of the protected VMs, and Host is this host. An older agent saves neither, and Disks
+	// is then nil.
+	Disks map[haven.VMID]haven.VMDisks `json:"disks,omitzero"`
+	Host  haven.HostID                 `json:"host,omitempty"`
 	// Serial grows with each save, and shows whether the state or its copy is newer.
 	Serial int64 `json:"serial,omitempty"`
 }
@@ -115,11 +119,16 @@ func (d Dir) allow(r Record) error {
 	return d.write(overridePrefix+string(r.VM), r)
 }
 
+// hasOverride reports whether a VM has a valid override.
+func (d Dir) hasOverride(id haven.VMID) bool {
+	var r Record
+	return d.read(overridePrefix+string(id), &r) == nil && time.Since(r.At).Abs() < OverrideLifetime
+}
+
 // takeOverride uses up a VM's override, and reports whether it was valid.
 func (d Dir) takeOverride(id haven.VMID) bool {
-	var r Record
-	name := overridePrefix + string(id)
-	return d.read(name, &r) == nil && os.Remove(d.path(name)) == nil && time.Since(r.At).Abs() < OverrideLifetime
+	valid := d.hasOverride(id)
+	return os.Remove(d.path(overridePrefix+string(id))) == nil && valid
 }
 
 // DrainRecords passes each pending audit record to keep, and deletes those for which keep returns nil.

@@ -3,10 +3,8 @@ package hook
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -25,6 +23,7 @@ const (
 
 func withoutAgent(t *testing.T, mode config.GuardMode) (Hook, Dir) {
 	h := Hook{DataDir: t.TempDir(), ConfigFile: filepath.Join(t.TempDir(), "haven.yaml"), RunDir: t.TempDir(), DefinitionsDir: t.TempDir()}
+	h.PassDir = t.TempDir()
 	must.NoError(t, DirIn(h.DataDir).Save(GuardState{Socket: filepath.Join(h.RunDir, "none"), Mode: mode, Protected: []haven.VMID{db}}))
 	return h, DirIn(h.DataDir)
 }
@@ -41,7 +40,6 @@ func TestWithoutAnAnswer(t *testing.T) {
 		"off":         {config.GuardOff, dbXML, false, false},
 		"unprotected": {config.GuardEnforce, strings.Replace(dbXML, "1111", "9999", 1), false, false},
 		"managed":     {config.GuardEnforce, nova, false, false},
-		"no XML":      {config.GuardEnforce, "", false, false},
 	} {
 		h, dir := withoutAgent(t, tt.mode)
 		err, recorded := h.Run(t.Context(), "prepare", []byte(tt.xml)), false
@@ -82,26 +80,6 @@ func TestExemptions(t *testing.T) {
 	}
 	if audited != "ann bob ann bob " {
 		t.Errorf("offered to the audit log: %s", audited)
-	}
-}
-
-// libvirt kills a running VM if the script fails at reconnect, and takes its output for a definition.
-func TestScriptFailsOnlyForARefusal(t *testing.T) {
-	script, err := os.ReadFile("../../../packaging/libvirt-hook")
-	must.NoError(t, err)
-	refuse := fmt.Sprint("echo text; exit ", ExitRefused)
-	for _, program := range []string{"", "exit 2", "kill -9 $$", refuse} {
-		dir := t.TempDir()
-		must.NoError(t, os.WriteFile(dir+"/libvirt-hook.conf", []byte("HAVEND="+dir+"/havend"), 0o600))
-		if program != "" {
-			must.NoError(t, os.WriteFile(dir+"/havend", []byte("#!/bin/sh\n"+program), 0o700))
-		}
-		for op := range strings.FieldsSeq("prepare start started stopped release migrate restore reconnect attach") {
-			out, err := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(string(script), "/etc/haven", dir), "hook", "db", op, "begin", "-").Output()
-			if len(out) > 0 || (err != nil) != (program == refuse && op == "prepare") {
-				t.Errorf("%s with %q: %q, %v", op, program, out, err)
-			}
-		}
 	}
 }
 
@@ -201,4 +179,37 @@ func TestNewerOfStateAndCopyIsUsed(t *testing.T) {
 			t.Errorf("serial %d: got %+v, %v; want the %s", serial, got, err, want)
 		}
 	}
+}
+
+func TestUnreadableDefinitionIsLeftToTheScript(t *testing.T) {
+	h, _ := withoutAgent(t, config.GuardEnforce)
+	if err := h.Run(t.Context(), "prepare", nil); !errors.Is(err, ErrUnchecked) {
+		t.Errorf("got %v, want %v", err, ErrUnchecked)
+	}
+}
+
+func TestOrderedStartNeedsNoAnswer(t *testing.T) {
+	h, _ := withoutAgent(t, config.GuardEnforce)
+	h.Script = h.RunDir // It only has to exist.
+	must.NoError(t, h.AllowOrderedStart(db))
+	must.NoError(t, h.Run(t.Context(), "prepare", []byte(dbXML)))
+	must.NoError(t, h.EndOrderedStart(db))
+	wantRefusal(t, h, "it is protected")
+}
+
+// P1: a start after a migration that failed at its beginning is not taken for that migration.
+func TestOldAnnouncementDoesNotReplaceAnAnswer(t *testing.T) {
+	h, _ := withoutAgent(t, config.GuardEnforce)
+	must.NoError(t, h.Run(t.Context(), "migrate", []byte(dbXML)))
+	earlier := time.Now().Add(-2 * certainMigrationWindow)
+	must.NoError(t, os.Chtimes(filepath.Join(h.RunDir, db), earlier, earlier))
+	wantRefusal(t, h, "it is protected")
+}
+
+func TestStateWithoutDisksOpens(t *testing.T) {
+	h, dir := withoutAgent(t, config.GuardEnforce)
+	older := `{"socket":"` + h.RunDir + `/none","mode":"enforce","protected":["` + db + `"],"sum":"1.7.a","serial":5}`
+	must.NoError(t, os.WriteFile(dir.path(savedName), []byte(older), 0o600))
+	wantRefusal(t, h, "it is protected")
+	must.NoError(t, h.Run(t.Context(), "prepare", []byte(rescueXML(fileDisk("/srv/db.img")))))
 }

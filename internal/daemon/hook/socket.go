@@ -35,6 +35,11 @@ type StartRequest struct {
 	Override bool `json:"override,omitempty"`
 	// MayBeIncomingMigration is set if libvirt announced a migration of the VM, but so long ago that it may have failed.
 	MayBeIncomingMigration bool `json:"maybe_incoming,omitempty"`
+	// Restore asks only whether the VM may resume saved memory. A request for the start itself follows. An older
+	// agent takes both for a start.
+	Restore bool `json:"restore,omitempty"`
+	// MemorySavedAt is when that memory was saved, or zero if it is unknown.
+	MemorySavedAt time.Time `json:"memory_saved_at,omitzero"`
 }
 
 // DataLossError refuses a start that is known to destroy data. The hook offers no override for it.

@@ -22,6 +22,12 @@ type Hook struct {
 	RunDir string
 	// DefinitionsDir is where libvirt stores persistent definitions.
 	DefinitionsDir string
+	// Script is where packaging/libvirt-hook is installed. ScriptList and PassDir are its own files.
+	Script     string
+	ScriptList string
+	PassDir    string
+	// LibvirtPID is the process that has called the hook, or 0. Only Run needs it.
+	LibvirtPID int
 	// HasLeftoverDefinition reports whether this host, after its removal, has the definition of a VM that stayed
 	// in the cluster. Only Run needs it.
 	HasLeftoverDefinition func(haven.VMID) bool
@@ -29,7 +35,10 @@ type Hook struct {
 
 // System returns the hook of a real host.
 func System(configFile, dataDir string) Hook {
-	return Hook{DataDir: dataDir, ConfigFile: configFile, RunDir: "/run/haven-hook", DefinitionsDir: "/etc/libvirt/qemu"}
+	return Hook{
+		DataDir: dataDir, ConfigFile: configFile, RunDir: "/run/haven-hook", DefinitionsDir: "/etc/libvirt/qemu",
+		Script: Path, ScriptList: "/etc/libvirt/hooks/haven-protected", PassDir: "/run/libvirt/haven",
+	}
 }
 
 // Run is [Run] with the files and the socket of this machine.
@@ -52,10 +61,11 @@ func (realHost) Dial(ctx context.Context, socket string) (net.Conn, error) {
 	return netx.Real{}.DialContext(ctx, "unix", socket)
 }
 
-func (h realHost) Announce(id haven.VMID) {
-	if os.MkdirAll(h.RunDir, 0o700) == nil {
-		_ = os.WriteFile(filepath.Join(h.RunDir, string(id)), nil, 0o600) // A host whose /run is full starts no QEMU anyway.
+func (h realHost) Announce(id haven.VMID) error {
+	if err := os.MkdirAll(h.RunDir, 0o700); err != nil {
+		return err
 	}
+	return os.WriteFile(filepath.Join(h.RunDir, string(id)), nil, 0o600)
 }
 
 // TakeAnnouncement ignores the announcement of an offline migration, which starts nothing and ends by storing
@@ -70,6 +80,10 @@ func (h realHost) TakeAnnouncement(s StartRequest) (age time.Duration, ok bool) 
 	def, err := os.Stat(filepath.Join(h.DefinitionsDir, s.Name+".xml"))
 	offline := err == nil && !def.ModTime().Before(mark.ModTime()) && !def.ModTime().After(time.Now())
 	return time.Since(mark.ModTime()).Abs(), !offline
+}
+
+func (h realHost) HasOverride(id haven.VMID) bool {
+	return DirIn(h.DataDir).hasOverride(id) || Dir(h.RunDir).hasOverride(id)
 }
 
 func (h realHost) TakeOverride(id haven.VMID) bool {

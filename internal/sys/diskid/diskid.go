@@ -54,8 +54,8 @@ func SameDisk(a, b haven.WritableDisk, oneHost bool) bool {
 	return Same(a.ID, b.ID, oneHost)
 }
 
-// shared reports whether a disk is on storage that several hosts can reach.
-func shared(id string) bool { return strings.HasPrefix(id, remoteFormat) || fileid.Shared(id) }
+// Shared reports whether a disk is on storage that several hosts can reach.
+func Shared(id string) bool { return strings.HasPrefix(id, remoteFormat) || fileid.Shared(id) }
 
 // keys returns the keys under which an identity is indexed. Identities of the same disk share at least one key.
 func keys(id string) []string {

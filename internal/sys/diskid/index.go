@@ -34,7 +34,7 @@ type bucket struct {
 }
 
 func (w *Writer) buckets() (all []bucket) {
-	local := !shared(w.Disk.ID)
+	local := !Shared(w.Disk.ID)
 	for _, key := range append(keys(w.Disk.ID), w.Disk.Name) {
 		if all = append(all, bucket{key: key, local: local}); local {
 			all = append(all, bucket{key, true, w.Host})
@@ -104,12 +104,12 @@ func (x *Index[S]) AtPath(w *Writer) []*Writer {
 		return nil
 	}
 	device := strings.HasPrefix(w.Disk.Name, "/dev/") // Each host names its devices by itself.
-	return x.find(w, []string{w.Disk.Name}, func(o *Writer) bool { return w.Host == o.Host || (!device && shared(w.Disk.ID) && shared(o.Disk.ID)) })
+	return x.find(w, []string{w.Disk.Name}, func(o *Writer) bool { return w.Host == o.Host || (!device && Shared(w.Disk.ID) && Shared(o.Disk.ID)) })
 }
 
 func (x *Index[S]) find(w *Writer, keys []string, same func(*Writer) bool) (found []*Writer) {
 	host := w.Host
-	if shared(w.Disk.ID) {
+	if Shared(w.Disk.ID) {
 		host = "" // Any host may be the file server, to which the file is local.
 	}
 	for _, key := range keys {
@@ -120,4 +120,13 @@ func (x *Index[S]) find(w *Writer, keys []string, same func(*Writer) bool) (foun
 		}
 	}
 	return found
+}
+
+// WritersOf lists the disks of one VM for [Index.Set].
+func WritersOf(id haven.VMID, disks []haven.WritableDisk) []haven.DiskWriter {
+	list := make([]haven.DiskWriter, len(disks))
+	for i, disk := range disks {
+		list[i] = haven.DiskWriter{VM: id, Disk: disk}
+	}
+	return list
 }

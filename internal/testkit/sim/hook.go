@@ -69,9 +69,20 @@ func (k hookHost) HasLeftover(id haven.VMID) bool {
 
 // The simulated libvirt runs no hook for a migration, and no simulated user overrides the guard.
 
-func (hookHost) Announce(haven.VMID)                                      {}
+func (hookHost) Announce(haven.VMID) error                                { return nil }
 func (hookHost) TakeAnnouncement(hook.StartRequest) (time.Duration, bool) { return 0, false }
 func (hookHost) TakeOverride(haven.VMID) bool                             { return false }
+func (hookHost) HasOverride(haven.VMID) bool                              { return false }
+
+// A simulated hook is never denied the agent's socket, and simulated saved memory is in no file.
+
+func (hookHost) IsOrdered(haven.VMID) bool                           { return false }
+func (hookHost) MemorySavedAt(context.Context, haven.VMID) time.Time { return time.Time{} }
+
+// Identify leaves the disks known by their paths, which name the same file on every simulated machine.
+func (hookHost) Identify(_ context.Context, disks []haven.WritableDisk) []haven.WritableDisk {
+	return disks
+}
 
 // The hook needs these only if the saved state is damaged, which it never is on a simulated disk.
 

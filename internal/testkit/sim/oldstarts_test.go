@@ -80,6 +80,13 @@ func TestStartsFromOldStateAreRefused(t *testing.T) {
 			s.wantStart(s.StartDefined(s.home, n), "--force-boot")
 			s.wantStart(s.GuardedStart(s.home, n), startAllowed)
 		},
+		"template of a clone that is shut off": func(s diskSite, _ int) {
+			base := s.home.Machine.BackingFiles(s.vm)[0]
+			s.shutDownVM()
+			s.wantStart(s.AskToStartTemplate(s.Master(), base), "is a backing file of")
+			s.home.KillAgent()
+			s.wantStart(s.AskToStartTemplate(s.home, base), "is a backing file of the protected VM")
+		},
 		"template": func(s diskSite, _ int) {
 			base := s.home.Machine.BackingFiles(s.vm)[0]
 			s.wantStart(s.AskToStartTemplate(s.Master(), base), "is a backing file of")

@@ -59,7 +59,7 @@ func guardMutants() []mutant {
 		},
 		{
 			name: "a start passes without a claim when no agent answers", promise: "P1", file: "internal/daemon/hook/hook.go",
-			old: "case saved.RefusesUncheckedStart(s.VM) &&", new: "case false &&", tests: "internal/daemon/hook", only: "TestWithoutAnAnswer",
+			old: "case saved.Mode == config.GuardEnforce:", new: "case false:", tests: "internal/daemon/hook", only: "TestWithoutAnAnswer",
 		},
 	}
 }

@@ -4,7 +4,7 @@ package mutants
 func oldStateMutants() []mutant {
 	const sim, refused = "internal/testkit/sim", "^TestStartsFromOldStateAreRefused$"
 	const revision, newest = "internal/agent/host/vms/revision", "TestHandStartNeedsTheNewestDisks"
-	const recovery, template = "internal/recovery", "TestTemplateOfAnActiveCloneIsRefused"
+	const recovery, template = "internal/recovery", "TestTemplateOfACloneIsRefused"
 	return []mutant{
 		{
 			name: "a start by hand takes any host's definition for an edit", promise: "P10", file: revision + "/handstart.go",
@@ -41,6 +41,14 @@ func oldStateMutants() []mutant {
 		{
 			name: "a template starts under a clone whose host is silent", promise: "P10", file: recovery + "/writers_backing.go",
 			old: "wt.unreported(s, other) {", new: "false {", tests: recovery, only: template,
+		},
+		{
+			name: "a template starts under a clone that is shut off", promise: "P10", file: recovery + "/writers_backing.go",
+			old: "diskid.WritersOf(id, BackingFiles(other))", new: "diskid.WritersOf(id, nil)", tests: recovery, only: template,
+		},
+		{
+			name: "a restore ignores the age of its file", promise: "P10", file: recovery + "/claims_memory.go",
+			old: "memory.SavedAt.Before(began)", new: "false", tests: recovery, only: "TestOnlyTheLatestSavedMemoryIsResumed",
 		},
 		{
 			name: "persistent memory is no writable disk", promise: "P1", file: "vmrestart/libvirt/writable.go",

@@ -43,7 +43,11 @@ func (g *Guard) Check(ctx context.Context, s hook.StartRequest) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	err := g.decide(ctx, s)
+	decide := g.decide
+	if s.Restore {
+		decide = g.checkMemory
+	}
+	err := decide(ctx, s)
 	if s.Override {
 		if err != nil {
 			g.d.Log.Warn("a VM starts with an override in spite of a problem", "vm", s.Name, "uuid", s.VM, "problem", err)
@@ -60,16 +64,19 @@ func (g *Guard) Check(ctx context.Context, s hook.StartRequest) error {
 // decide sends the master a claim, which is a request for permission to start the VM here. If the master agrees,
 // decide checks the definition against the VM's last run, and restores the VM's firmware state.
 //
-// If no master answers, only a protected VM is refused, and only in enforce mode. Even that VM may start if an
-// operator has allowed it (s.Override), or if it may be arriving by live migration (s.MaybeIncoming).
+// If no master answers, a VM is refused only if it is protected or has an image of a protected VM, and only in
+// enforce mode. Even that VM may start if an operator has allowed it (s.Override).
 func (g *Guard) decide(ctx context.Context, s hook.StartRequest) error {
-	protected := slices.Contains(g.saved.Load().Protected, s.VM)
-	required := protected && g.mode() == config.GuardEnforce && !s.MayBeIncomingMigration && !s.Override
-	q := g.buildClaim(ctx, s)
+	q, saved := g.buildClaim(ctx, s), g.saved.Load()
+	risk := "it is protected"
+	if !slices.Contains(saved.Protected, s.VM) {
+		risk = saved.DiskConflict(s.VM, q.Claim.Writes)
+	}
+	required := risk != "" && g.mode() == config.GuardEnforce && !s.Override
 	answer, err := g.sendClaim(ctx, q, func(err error) bool {
-		// For a protected VM, retry even if the guard only warns, because a master may be elected shortly.
+		// Retry even if the guard only warns, because a master may be elected shortly.
 		// ErrNotFound comes from a master of an older version, which will never answer this call.
-		return required || (protected && !s.MayBeIncomingMigration && !errors.Is(err, haven.ErrNotFound))
+		return required || (risk != "" && !s.MayBeIncomingMigration && !errors.Is(err, haven.ErrNotFound))
 	})
 	switch {
 	case answer.Refusal != "":
@@ -82,12 +89,16 @@ func (g *Guard) decide(ctx context.Context, s hook.StartRequest) error {
 	}
 	g.d.Log.Warn("cannot check a start with the master", "vm", s.Name, "error", err)
 	if required {
-		return errors.New("it is protected, and no master has confirmed that it runs nowhere else. Try again, or run: haven status")
+		return errNoMaster(risk)
 	}
-	if protected && !s.Override {
+	if risk != "" && !s.Override {
 		g.notify(hook.Record{VM: s.VM, Reason: "no master answered", At: time.Now()})
 	}
 	return nil
+}
+
+func errNoMaster(risk string) error {
+	return fmt.Errorf("%s, and no master has confirmed that this start is safe. Try again, or run: haven status", risk)
 }
 
 // refusalOf converts the master's refusal into an error. Starting a VM that is in use elsewhere, or whose disks
@@ -107,7 +118,7 @@ func (g *Guard) buildClaim(ctx context.Context, s hook.StartRequest) peer.ClaimR
 	writes, err := g.d.Orders.WritableDisksOf(ctx, s.XML)
 	if err != nil {
 		g.d.Log.Warn("cannot identify the disks of a VM that is starting; check its storage", "vm", s.Name, "error", err)
-		writes, _ = libvirt.WritableFilesByPath(s.XML) // A bad definition has just been logged.
+		writes, _ = libvirt.WritableDisksByName(s.XML) // A bad definition has just been logged.
 	}
 	inv, _, _, _ := g.d.Inventory.Get()
 	last, _ := inv.Find(s.VM)

@@ -3,8 +3,10 @@ package startguard
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
 type orders struct{ Orders }
@@ -73,6 +76,7 @@ func TestStartCheckFollowsModeAndMasterAnswers(t *testing.T) {
 		"firmware, conflict": {enforce, hook.StartRequest{VM: "db"}, "fn", true, false},
 		"older master":       {warn, hook.StartRequest{VM: "db"}, "en", false, true},
 		"unprotected":        {enforce, hook.StartRequest{VM: "other"}, "h", false, false},
+		"maybe a migration":  {enforce, hook.StartRequest{VM: "db", MayBeIncomingMigration: true}, "u", true, false},
 		"Haven's own":        {enforce, hook.StartRequest{VM: "ordered"}, "", false, false},
 		"ordered, old disk":  {enforce, hook.StartRequest{VM: "ordered", XML: otherDisk}, "n", true, false},
 		"ordered, but saved": {enforce, hook.StartRequest{VM: "ordered", Name: "saved"}, "n", true, false},
@@ -174,5 +178,80 @@ func TestOldMemoryIsDestructiveWithAnOldDefinition(t *testing.T) {
 		if err == nil || errors.As(err, new(hook.DataLossError)) != old {
 			t.Errorf("old memory %t: got %#v", old, err)
 		}
+	}
+}
+
+// P1: the agent runs, and reaches no master.
+func TestDiskOfAProtectedVMNeedsAMaster(t *testing.T) {
+	for path, want := range map[string]string{"/srv/db.img": "belongs to the protected VM db", "/srv/other.img": "<nil>"} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newGuard(config.GuardEnforce)
+			g.d.Orders = slowStorage{}
+			g.d.Master = func() (haven.HostID, bool) { return "", false }
+			disk := haven.WritableDisk{Name: "/srv/db.img", ID: diskid.Remote("/srv/db.img")}
+			g.saved.Load().Disks = map[haven.VMID]haven.VMDisks{"db": {Name: "db", Writes: []haven.WritableDisk{disk}}}
+			xml := "<domain><devices><disk type='file'><source file='" + path + "'/></disk></devices></domain>"
+			if err := g.Check(t.Context(), hook.StartRequest{VM: "rescue", XML: []byte(xml)}); !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("%s: got %v, want %s", path, err, want)
+			}
+		})
+	}
+}
+
+// An older agent has saved the current checksum, and no disks.
+func TestListWithoutDisksIsFetchedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, saved := newGuard(config.GuardEnforce), hook.GuardState{}
+		g.saved.Load().Sum = "1"
+		g.d.Hook.Save = func(s hook.GuardState) error { saved = s; return nil }
+		g.d.Hook.Test = func(context.Context, bool) error { return nil }
+		g.d.Peers.Guard.Serve = func(_ context.Context, _ haven.HostID, q peer.GuardReport) (peer.GuardList, error) {
+			if q.Sum == "1" {
+				return peer.GuardList{Sum: "1"}, nil
+			}
+			return peer.GuardList{Sum: "1", VMs: []haven.VMID{"db"}, Disks: map[haven.VMID]haven.VMDisks{"db": {Name: "db"}}}, nil
+		}
+		g.SetMasterChecksum("1")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if g.Run(ctx); saved.Disks["db"].Name != "db" || saved.Host != "a" {
+			t.Errorf("saved %+v", saved)
+		}
+	})
+}
+
+func TestRestoreFollowsTheMastersAnswers(t *testing.T) {
+	for name, tt := range map[string]struct {
+		mode config.GuardMode
+		// answers: y allows, n refuses, u is unavailable, e is an older master's error. The last one repeats.
+		answers string
+		refused bool
+	}{
+		"current":            {config.GuardEnforce, "y", false},
+		"just saved":         {config.GuardEnforce, "nnnnnnnny", false},
+		"old":                {config.GuardWarn, "nu", true},
+		"no master":          {config.GuardEnforce, "u", true},
+		"no master, warning": {config.GuardWarn, "u", false},
+		"older master":       {config.GuardEnforce, "e", false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g, calls := newGuard(tt.mode), 0
+			g.d.Hook.HasSavedMemory = func(string) bool { return false }
+			g.d.Peers.CheckMemory.Serve = func(context.Context, haven.HostID, peer.MemoryRequest) (a peer.ClaimAnswer, err error) {
+				calls++
+				switch tt.answers[min(calls, len(tt.answers))-1] {
+				case 'n':
+					a.Refusal = "no"
+				case 'u':
+					err = haven.ErrUnavailable
+				case 'e':
+					err = haven.ErrNotFound
+				}
+				return a, err
+			}
+			if err := g.Check(t.Context(), hook.StartRequest{VM: "db", Restore: true}); (err != nil) != tt.refused {
+				t.Errorf("%s: got %v", name, err)
+			}
+		})
 	}
 }

@@ -48,7 +48,7 @@ func (g *Guard) runMode(ctx context.Context, mode config.GuardMode) {
 	defer tick.Stop()
 	var reported ledger.Guard
 	saved := *g.saved.Load()
-	saved.Mode = mode
+	saved.Mode, saved.Host = mode, g.d.Host
 	unsaved := g.d.Hook.Save(saved)
 	for ctx.Err() == nil {
 		g.publishHookRecords(ctx)
@@ -58,12 +58,13 @@ func (g *Guard) runMode(ctx context.Context, mode config.GuardMode) {
 		}
 		state.Enforced = mode == config.GuardEnforce && state.Problem == "" && saved.Sum != ""
 		wake, pause := g.wake, tick.C
-		if sum := g.masterChecksum.Load(); sum != nil && (state != reported || sum != saved.Sum) {
-			list, err := g.report(ctx, peer.GuardReport{Guard: state, Sum: saved.Sum, TakesPartial: true})
+		if sum := g.masterChecksum.Load(); sum != nil && (state != reported || sum != completeSum(saved)) {
+			list, err := g.report(ctx, peer.GuardReport{Guard: state, Sum: completeSum(saved), TakesPartial: true})
 			if reported = state; err != nil {
 				reported, pause = ledger.Guard{}, time.After(time.Second)
-			} else if list.Sum != saved.Sum {
+			} else if list.Sum != completeSum(saved) {
 				saved.Protected, saved.Sum = list.Update(saved.Protected), list.Sum
+				saved.Disks = list.UpdateDisks(saved.Disks)
 				g.saved.Store(new(saved))
 				unsaved = g.d.Hook.Save(saved)
 				wake, pause = nil, time.After(time.Duration(len(saved.Protected))*pausePerVM)
@@ -78,6 +79,14 @@ func (g *Guard) runMode(ctx context.Context, mode config.GuardMode) {
 			unsaved = g.d.Hook.Save(saved)
 		}
 	}
+}
+
+// completeSum returns the checksum of a saved list, or "" if an older agent has saved it without the disks.
+func completeSum(saved hook.GuardState) string {
+	if saved.Disks == nil {
+		return ""
+	}
+	return saved.Sum
 }
 
 func (g *Guard) report(ctx context.Context, q peer.GuardReport) (peer.GuardList, error) {

@@ -110,6 +110,21 @@ func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, ne
 		}
 	}
 	needs.Host, needs.Listed = list, true
+	if files := od.backingFilesOf(ctx, vm, xml); len(files) <= maxBackingFiles {
+		needs.Backing = files
+	}
+}
+
+// maxBackingFiles keeps a VM's facts within the ledger's limit. The master finds more among the VM's needs.
+const maxBackingFiles = 64
+
+// backingFilesOf returns the images below a VM's disks, as far as they can be found.
+func (od *Orders) backingFilesOf(ctx context.Context, vm haven.VMInfo, xml []byte) []haven.WritableDisk {
+	if !vm.State.Present() {
+		return od.d.Revisions.BackingFiles(ctx, xml)
+	}
+	files, _ := od.BackingFiles(ctx, vm.ID) // It logs an error.
+	return files
 }
 
 // missingDisks returns the unidentified disks whose paths do not exist here. The other unidentified disks do exist,

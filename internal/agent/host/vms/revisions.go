@@ -15,6 +15,7 @@ import (
 type Revisions interface {
 	Describe(ctx context.Context, info haven.VMInfo, xml []byte) (haven.DefinitionSource, error)
 	Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnswer, error)
+	BackingFiles(ctx context.Context, xml []byte) []haven.WritableDisk
 	SaveStored(ctx context.Context, id haven.VMID) error
 	CheckDisks(ctx context.Context, o haven.Order, xml []byte, check peer.DiskCheck, lookUp peer.ImageLookup) error
 	CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string, lookUp peer.ImageLookup) error

@@ -32,7 +32,7 @@ func TestHeaderInAnotherGuestsDiskHoldsNoStart(t *testing.T) {
 	const guest = "ann's.img"
 	p, h := newPool(t, "a.img", "header>a.img")
 	h.WritableDisks = func(_ context.Context, xml []byte) ([]haven.WritableDisk, error) {
-		return libvirt.WritableFilesByPath(xml)
+		return libvirt.WritableDisksByName(xml)
 	}
 	must.NoError(p.t, os.Rename(filepath.Join(p.dir, "header"), filepath.Join(p.dir, guest)))
 	must.NoError(p.t, os.Truncate(filepath.Join(p.dir, guest), 1<<20))

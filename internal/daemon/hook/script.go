@@ -1,0 +1,101 @@
+package hook
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
+	"github.com/haven-ha/haven/internal/sys/diskid"
+)
+
+// If havend fails, hangs or is denied its files, packaging/libvirt-hook decides by itself. It refuses a
+// definition that contains a line of its list, unless there is a pass for the VM. This file writes both.
+
+// Prefixes of the passes. The VM's UUID follows.
+const (
+	orderedPass  = "ordered-"
+	overridePass = "override-"
+)
+
+// SaveScriptList replaces the script's list. There is none unless the guard is enforced and the script is installed.
+func (h Hook) SaveScriptList(s GuardState) error {
+	_, err := os.Stat(h.Script)
+	if err == nil && s.Mode == config.GuardEnforce {
+		return atomicfile.Write(h.ScriptList, []byte(strings.Join(s.scriptLines(), "")))
+	}
+	if !h.HasScriptList() {
+		return nil
+	}
+	return os.Remove(h.ScriptList)
+}
+
+// HasScriptList reports whether the script's list exists.
+func (h Hook) HasScriptList() bool {
+	_, err := os.Stat(h.ScriptList)
+	return err == nil
+}
+
+// scriptLines returns the text by which libvirt's XML names each protected VM and each of its disks.
+func (s GuardState) scriptLines() []string {
+	escape := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "'", "&apos;", `"`, "&quot;").Replace
+	lines := map[string]bool{}
+	for _, id := range s.Protected {
+		lines[fmt.Sprintf("<uuid>%s</uuid>\n", id)] = true
+	}
+	for _, vm := range s.Disks {
+		for _, disk := range slices.Concat(vm.Writes, vm.Backing) {
+			reachable := vm.Host == s.Host || diskid.Shared(disk.ID)
+			if !reachable || disk.Shareable || strings.Contains(disk.Name, "\n") {
+				continue
+			}
+			if path.IsAbs(disk.Name) {
+				lines[fmt.Sprintf("='%s'\n", escape(disk.Name))] = true
+			} else if protocol, name, _ := strings.Cut(disk.Name, ":"); name != "" {
+				lines[fmt.Sprintf("protocol='%s' name='%s'\n", protocol, escape(name))] = true
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(lines))
+}
+
+// AllowOrderedStart lets a start by the agent pass although the hook cannot reach the agent. The pass ends with
+// EndOrderedStart, or after OverrideLifetime.
+func (h Hook) AllowOrderedStart(id haven.VMID) error { return h.writePass(orderedPass, id) }
+
+// EndOrderedStart removes the pass of AllowOrderedStart.
+func (h Hook) EndOrderedStart(id haven.VMID) error {
+	if err := os.Remove(h.passPath(orderedPass, id)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func (h Hook) passPath(prefix string, id haven.VMID) string {
+	return filepath.Join(h.PassDir, prefix+string(id))
+}
+
+// writePass does nothing on a host without the script.
+func (h Hook) writePass(prefix string, id haven.VMID) error {
+	if _, err := os.Stat(h.Script); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := os.MkdirAll(h.PassDir, 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(h.passPath(prefix, id), nil, 0o600)
+}
+
+func (h realHost) IsOrdered(id haven.VMID) bool {
+	pass, err := os.Stat(h.passPath(orderedPass, id))
+	return err == nil && time.Since(pass.ModTime()).Abs() < OverrideLifetime
+}

@@ -1,0 +1,83 @@
+//go:build lab
+
+package scenarios
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/daemon/hook"
+	"github.com/haven-ha/haven/test/lab"
+)
+
+// TestStartGuardProtectsDisks: no start by hand damages a disk, also without an agent or without havend (P1, P10).
+func TestStartGuardProtectsDisks(t *testing.T) {
+	t.Parallel()
+	s, ctx := newGuardedSite(t, enforced), t.Context()
+	home, master := s.slave(), s.master()
+	db := s.guests(home, "db")[0]
+	stopped := func(v client.VM) bool { return v.Desired == "stopped" }
+
+	t.Log("old saved memory")
+	const first, second = lab.HostStorePath + "/first.save", lab.HostStorePath + "/second.save"
+	s.virsh(home, "save", "db", first)
+	s.virsh(home, "start", "db")
+	s.virsh(home, "destroy", "db")
+	if refusal := s.refused(home, "damage", "restore", first); !strings.Contains(refusal, "--allow-start") {
+		t.Errorf("no override is offered: %s", refusal)
+	}
+	s.virsh(home, "start", "db")
+	s.virsh(home, "save", "db", second)
+	s.refused(home, "was started again", "restore", first)
+	s.virsh(home, "restore", second)
+	s.virsh(home, "managedsave", "db")
+	s.virsh(home, "start", "db")
+	s.runsAt(db, home)
+
+	t.Log("the template of a clone that is shut off")
+	const base, overlay = lab.HostStorePath + "/base.qcow2", lab.HostStorePath + "/clone.qcow2"
+	_, err := home.Exec(ctx, "sh", "-c", `qemu-img create -f qcow2 "$0" 1M && qemu-img create -f qcow2 -F qcow2 -b "$0" "$1"`, base, overlay)
+	s.ok(err)
+	disk := func(path string) string {
+		return "<disk type='file'><driver type='qcow2'/><source file='" + path + "'/><target dev='vdz' bus='virtio'/></disk>"
+	}
+	clone := s.guest(home, lab.GuestConfig{Name: "clone", Devices: disk(overlay)})
+	s.protected(home, clone)
+	s.virsh(home, "destroy", "clone")
+	s.vm(time.Minute, clone, "to be stopped", stopped)
+	template, err := s.lab.NewGuest(lab.GuestConfig{Name: "template", Devices: disk(base)})
+	s.ok(err)
+	s.ok(template.Define(ctx, master))
+	s.refused(master, "is a backing file of clone", "start", "template")
+	s.prints(master, "is a backing file of clone", "vm", "start", "template")
+
+	t.Log("a new VM with the disk of db, on a host whose agent is stopped")
+	other := s.hostsBut(home)[0]
+	if other == master {
+		other = s.hostsBut(home)[1]
+	}
+	s.eventually(time.Minute, "the saved list", func() bool {
+		list, _ := hook.DirIn(other.DataDir).Load()
+		return len(list.Disks[haven.VMID(clone.UUID)].Backing) > 0
+	})
+	s.ok(other.Hold(ctx, "havend"))
+	s.virshWith(other, "define", strings.NewReplacer(db.UUID, "00000000-0000-4000-8000-000000000001", "<name>db", "<name>twin").Replace(db.XML))
+	s.refused(other, "belongs to the protected VM db", "start", "twin")
+	s.ok(other.Start(ctx, "havend"))
+	s.whole()
+
+	t.Log("without havend, the script refuses starts by hand, and Haven still migrates and restarts")
+	s.hookRuns(other, "/bin/false")
+	s.refused(other, "the hook cannot check", "start", "twin")
+	s.virshWith(other, "define", db.XML)
+	s.refused(other, "the hook cannot check", "start", "db")
+	s.havenOK(master, "vm", "migrate", "db", other.Name, "--wait")
+	s.runsAt(db, other)
+	before := s.nonce(db)
+	s.crashQEMU(other, db)
+	s.eventually(time.Minute, "db to boot again", func() bool { return s.nonce(db) != before })
+	s.runsAt(db, other)
+}
