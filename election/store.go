@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election/internal/storevote"
 )
 
@@ -39,10 +40,22 @@ type Store struct {
 	Place string
 	// Rank orders the stores. The vote goes to the lowest that works, and among equals to the first.
 	Rank int
+	// ServedBy returns the host that serves the store, or "". Such a store fails with that host, so it gets no vote.
+	// One that has the vote keeps it until another can take it, because it still covers the loss of the other host.
+	// It may be nil, and must not block.
+	ServedBy func() haven.HostID
 	// Open does no I/O.
 	Open func() (StoreDevice, error)
 	// Shared reports whether the other host is seen to write to it now. Only then does it get a vote. It must not block.
 	Shared func() bool
+}
+
+// server returns the host that serves the store, or "".
+func (s Store) server() haven.HostID {
+	if s.ServedBy == nil {
+		return ""
+	}
+	return s.ServedBy()
 }
 
 // In the Raft configuration, a store's ID is this prefix and a random text. Its address is the IDs of

@@ -85,9 +85,10 @@ func (c *storeChoice) candidates(now time.Time, stores []Store, present string, 
 	var good, lastResort []Store
 	for _, s := range stores {
 		h := c.past[s.Name]
-		worked, better := now.Sub(h.sharedSince), at >= 0 && s.Rank < stores[at].Rank
+		worked := now.Sub(h.sharedSince)
+		better := at >= 0 && (s.Rank < stores[at].Rank || stores[at].server() != "")
 		switch {
-		case s.Name == present || !c.shared(s.Name):
+		case s.Name == present || !c.shared(s.Name) || s.server() != "":
 		case state != voteMissing && worked < successorWorksFor:
 		case state == voteWorks && (!better || worked < betterStoreWorksFor):
 		case now.Sub(h.failed) >= avoidStoreFor:
@@ -119,6 +120,9 @@ func (v *storeVoter) health(c VoterConfig, wanted bool, choice *storeChoice) Sto
 	var err error
 	if !votes && len(stores) > 0 && len(candidates) == 0 {
 		err = fmt.Errorf("store %s becomes the third voter only when the other host writes its heartbeat there", stores[0].Name)
+		if host := stores[0].server(); host != "" {
+			err = fmt.Errorf("store %s cannot be the third voter, because %s serves it", stores[0].Name, host)
+		}
 	}
 	for _, s := range candidates {
 		if choice.spare.ID != "" || !c.Settled {

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/haven-ha/haven"
 )
 
 func TestStoreCandidates(t *testing.T) {
@@ -34,6 +36,21 @@ func TestStoreCandidates(t *testing.T) {
 		if got.String() != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, got.String(), tt.want)
 		}
+	}
+}
+
+func TestStoreThatAHostServesGetsNoVote(t *testing.T) {
+	now := time.Now()
+	steady := storeHistory{sharedSince: now.Add(-time.Hour)}
+	choice := storeChoice{past: map[string]storeHistory{"export": steady, "nas": steady}}
+	stores := []Store{{Name: "export", ServedBy: func() haven.HostID { return "kvm-01" }}, {Name: "nas", Rank: 2}}
+	for present, state := range map[string]voteState{"": voteMissing, "export": voteWorks} {
+		if got := choice.candidates(now, stores, present, state); len(got) != 1 || got[0].Name != "nas" {
+			t.Errorf("with the vote on %q, the candidates are %+v", present, got)
+		}
+	}
+	if got := choice.candidates(now, stores, "nas", voteFails); len(got) > 0 {
+		t.Errorf("the vote would move to %+v", got)
 	}
 }
 

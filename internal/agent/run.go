@@ -131,7 +131,7 @@ func (a *Agent) runMembershipParts(part func(name string, run func(context.Conte
 		part("MTU tests", infallible(a.paths.RunMTUTests))
 	}
 	if a.d.Machine != nil {
-		part("set-up", infallible(func(ctx context.Context) { a.report.WatchSetup(ctx, a.d.Machine.Setup) }))
+		part("set-up", infallible(func(ctx context.Context) { a.report.WatchSetup(ctx, a.d.Machine.Setup, a.vmStorage) }))
 	}
 	if a.d.Ceph != nil {
 		part("Ceph", infallible(a.d.Ceph.Run))
@@ -139,6 +139,14 @@ func (a *Agent) runMembershipParts(part func(name string, run func(context.Conte
 	part("transition", a.transition.Run)
 	part("membership questions", infallible(a.membership.ServeMembershipQueries))
 	part("membership", a.membership.WatchMembership)
+}
+
+// vmStorage returns the mount points and block devices that hold disks of VMs. A witness has none.
+func (a *Agent) vmStorage() []string {
+	if a.hyp.Storage == nil {
+		return nil
+	}
+	return a.hyp.Storage.InUse()
 }
 
 // runVMParts starts the loops that only a hypervisor has.

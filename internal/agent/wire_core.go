@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
@@ -47,6 +48,9 @@ func (a *Agent) newConsensus() *consensus.Node {
 		CheckStoresSearched:  func() error { return a.heartbeat.CheckSearched() },
 		Snapshots:            func() []storagebeat.Snapshot { return a.heartbeat.Snapshots() },
 		WakeDetector:         func() { a.detect.Loop.Wake() },
+		ServedStorage: func() map[haven.HostID]haven.ServedStorage {
+			return a.ev.ServedStorage(a.members.Hypervisors(), time.Now())
+		},
 	})
 }
 

@@ -97,6 +97,7 @@ func (c Cause) NeverStopsRoll() bool {
 		CausePowerLoss,
 		CauseStartGuard,
 		CausePlatformCapacity,
+		CauseStorageServer,
 	}, c)
 }
 
@@ -130,6 +131,7 @@ const (
 const (
 	CauseVMStorage       Cause = "vm-storage-fails"
 	CauseStorageUnusable Cause = "storage-unusable"
+	CauseStorageServer   Cause = "host-serves-storage"
 	CauseStoreMirrored   Cause = "store-mirrored"
 	CauseStoreUnusable   Cause = "store-unusable"
 	CauseHelperDown      Cause = "helper-down"

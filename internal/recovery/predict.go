@@ -47,6 +47,7 @@ const (
 	FaultWitnessMustLead       // the last hypervisor has no store, so only a witness as master would trust its view
 	FaultProofMayBeLate        // a lone reader confirms a power loss only until the host's last heartbeat is stale
 	FaultRouter                // the survivors would lose a next hop, which is a VM on the failed host
+	FaultServer                // the survivors would lose storage that the failed host serves
 	FaultLeaseStore            // no survivor reads a store that extends the host's storage lease
 	FaultLeaseFallsShort       // the host's storage lease would not stop all its VMs, or its sessions could not be ended
 	FaultLeaseAwaited          // the host may be about to declare a storage lease
@@ -293,6 +294,7 @@ func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostI
 	if out.StartObstacles.Clear() != haven.No {
 		f.askAboutEachVM(&out)
 	}
+	f.addLostDisks(&out)
 	return out
 }
 

@@ -29,6 +29,8 @@ type Facts struct {
 	Voters []haven.HostID
 	// NextHops has the network next hops of each voter that has reported any.
 	NextHops map[haven.HostID]NextHops
+	// Served has the storage that hypervisors serve to other hosts.
+	Served map[haven.HostID]haven.ServedStorage
 	// VotingStore names the store that votes besides two Voters, if any.
 	VotingStore string
 	Detector    detector.Config

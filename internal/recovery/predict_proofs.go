@@ -57,7 +57,7 @@ func (f *failure) deviceObstacles(devices ...Device) (all Obstacles) {
 		switch lost := f.cutOffBy(Destination{Host: f.h.ID, Device: d.Name}); {
 		case f.unpowered(d):
 		case lost != "":
-			o = f.routerObstacle(lost, haven.HoldFenceBlocked)
+			o = f.lostWithObstacle(lost, haven.HoldFenceBlocked)
 		case d.Failure == fencing.FailureUnreachable && f.unaskedVoter() != "":
 			o = obstacle(f.unaskedVoter(), haven.HoldFenceBlocked, "it does not report to the master, and the master cannot reach fence device "+d.Name)
 			o.Fault, o.Pending = FaultUnreliable, true
@@ -200,7 +200,7 @@ func (f *failure) withUnreadStores(all Obstacles, fault Fault, declared func(sto
 			o.Fault, o.Pending = fault, left.untried[key] > 0
 			all = f.markUncertain(append(all, o))
 		} else if lost := f.cutOffBy(Destination{Store: store}); lost != "" {
-			all = append(all, f.routerObstacle(lost, haven.HoldFenceBlocked))
+			all = append(all, f.lostWithObstacle(lost, haven.HoldFenceBlocked))
 		}
 	}
 	return all

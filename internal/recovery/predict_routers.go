@@ -87,15 +87,22 @@ func (p *Predictor) Routers(host haven.HostID) string {
 	return strings.Join(clauses, "; ")
 }
 
-func (f *failure) routerObstacle(host haven.HostID, reason string) Obstacle {
+// lostWithObstacle returns the obstacle for a destination that lostWith has found to be lost with a host.
+func (f *failure) lostWithObstacle(host haven.HostID, reason string) Obstacle {
+	if f.Routers(host) == "" {
+		return f.serverObstacle(host, reason)
+	}
 	o := obstacle(host, reason, f.Routers(host))
 	o.Fault = FaultRouter
 	return o
 }
 
-// lostWith checks whether all of a voter's next hops to a destination are VMs on failed hosts. If so, it returns
-// one of those hosts. It returns "" if a route remains.
+// lostWith checks whether a failed host serves a destination, or all of a voter's next hops to it are VMs on failed
+// hosts. If so, it returns one of those hosts. It returns "" if a route remains.
 func (f *failure) lostWith(voter haven.HostID, to Destination) (host haven.HostID) {
+	if server := f.failedServerOf(to.Store); server != "" {
+		return server
+	}
 	for _, mac := range f.f.NextHops[voter][to] {
 		if host = f.routers[mac].host; host == "" || f.survives(host) {
 			return ""
@@ -107,6 +114,9 @@ func (f *failure) lostWith(voter haven.HostID, to Destination) (host haven.HostI
 // cutOffBy is like lostWith, for all surviving voters that have a route to the destination. It returns "" if any
 // of them keeps its route, because that voter can relay for the others.
 func (f *failure) cutOffBy(to Destination) (host haven.HostID) {
+	if server := f.failedServerOf(to.Store); server != "" {
+		return server
+	}
 	for _, voter := range f.f.Voters {
 		if !f.survives(voter) || len(f.f.NextHops[voter][to]) == 0 {
 			continue
@@ -118,16 +128,16 @@ func (f *failure) cutOffBy(to Destination) (host haven.HostID) {
 	return host
 }
 
-// detectWithoutRouters adds the loss of the quorum or of all stores, if only a lost next hop causes it.
+// detectWithoutRouters adds the loss of the quorum or of all stores, if only a lost next hop or server causes it.
 func (f *failure) detectWithoutRouters(left survivors) {
-	if len(f.routers) == 0 {
+	if len(f.routers) == 0 && len(f.f.Served) == 0 {
 		return
 	}
 	if host := f.quorumLostWith(); host != "" && len(f.unobserved) == 0 {
-		f.unobserved = Obstacles{f.routerObstacle(host, haven.HoldNoQuorum)}
+		f.unobserved = Obstacles{f.lostWithObstacle(host, haven.HoldNoQuorum)}
 	}
 	if host := f.storesLostWith(left); host != "" && len(f.noStore) == 0 {
-		f.noStore = Obstacles{f.routerObstacle(host, haven.HoldStorageOutage)}
+		f.noStore = Obstacles{f.lostWithObstacle(host, haven.HoldStorageOutage)}
 		f.unconfirmed = append(f.unconfirmed, f.noStore...)
 	}
 }

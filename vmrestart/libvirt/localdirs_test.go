@@ -59,3 +59,19 @@ func TestSetAsideDeletesNothingOnSharedStorage(t *testing.T) {
 		}
 	}
 }
+
+func TestDefinitionInAnExportedDirectoryIsKept(t *testing.T) {
+	f, root := newFake(t, shutOff(1)), t.TempDir()
+	table := filepath.Join(root, "self/root/var/lib/nfs/etab")
+	err := errors.Join(os.MkdirAll(filepath.Dir(table), 0o700), os.WriteFile(table, []byte(root+"/export\t10.0.0.0/24(rw,sync)\n"), 0o600),
+		os.WriteFile(filepath.Join(root, "self/mountinfo"), []byte("1 0 8:1 / / rw - ext4 /dev/sda1 rw\n"), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := New(Options{Socket: f.socket, ProcRoot: root, ConfigDir: filepath.Join(root, "export/qemu"), SaveDir: filepath.Join(root, "save")})
+	t.Cleanup(c.Close)
+	err = c.SetAside(t.Context(), vmNumber(1), filepath.Join(root, "aside"))
+	if !errors.Is(err, ErrKept) || !strings.Contains(err.Error(), "which this host exports") || f.count(procUndefine) != 0 {
+		t.Errorf("SetAside() = %v, after %d calls to undefine", err, f.count(procUndefine))
+	}
+}

@@ -6,7 +6,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Setup lists the faults in a host's set-up that only the host itself can see.
+// Setup has the facts about a host's set-up that only the host itself can see.
 type Setup struct {
 	// SharedDirs are directories that must be local, and are on shared storage.
 	SharedDirs []SharedDir `json:"shared_dirs,omitempty"`
@@ -14,9 +14,21 @@ type Setup struct {
 	// host has in the same network instead, if there is exactly one.
 	MissingAddress string `json:"missing_address,omitempty"`
 	NewAddress     string `json:"new_address,omitempty"`
+	// Addresses are a hypervisor's own addresses, without those that may move to another host.
+	Addresses []netip.Addr `json:"addresses,omitempty"`
+	// RemoteStorage has the stores, and the storage of VMs, that it gets from a server with a known address.
+	RemoteStorage []RemoteStorage `json:"remote_storage,omitempty"`
 }
 
-// SharedDir is a directory on a network or cluster file system.
+// RemoteStorage is a heartbeat store, or else a mount point or block device that holds disks of VMs.
+type RemoteStorage struct {
+	Store string `json:"store,omitempty"`
+	Path  string `json:"path,omitempty"`
+	// Servers are the addresses of its server, of which one must answer.
+	Servers []netip.Addr `json:"servers"`
+}
+
+// SharedDir is a directory on a network or cluster file system, or below one that the host exports.
 type SharedDir struct {
 	Path  string `json:"path"`
 	Use   DirUse `json:"use"`

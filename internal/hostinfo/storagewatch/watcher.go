@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -24,6 +25,8 @@ const (
 	slowProbes = 2
 	// forgetAfter is how long the latest result of a storage is kept.
 	forgetAfter = 5 * time.Minute
+	// inUseFor is how long a storage counts as in use after its latest probe.
+	inUseFor = time.Minute
 	// maxProbes limits the concurrent probes of mounts, and separately those of devices. Each may
 	// leave a process blocked in the kernel.
 	maxProbes = 8
@@ -157,6 +160,20 @@ func (w *Watcher) Check(ctx context.Context, disks []Disk) ([]Result, error) {
 		}
 	}
 	return results, w.ctx.Err() // A probe that was cut short says nothing about its storage.
+}
+
+// InUse returns the names of the mounts and devices on which recent probes looked for disks that exist, sorted.
+func (w *Watcher) InUse() (names []string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for storage, p := range w.probes {
+		recent := p.ended.IsZero() || time.Since(p.ended) < inUseFor
+		if recent && !errors.Is(p.err, fs.ErrNotExist) {
+			names = append(names, storage.Name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // group returns a blank result for each storage, and the disks to probe it with, writable ones first.

@@ -91,6 +91,8 @@ type Host struct {
 	DifferentStores []string
 	// Routers names its VMs that are the next hop to a fence device, a store or a voter.
 	Routers string
+	// Served is the storage that other hosts get from it.
+	Served haven.ServedStorage
 	// Impostor is why another machine that runs under its name is refused.
 	Impostor string
 	// OtherMaster is the master that it follows, if that is not this one.
@@ -119,6 +121,7 @@ func Predicted(p *recovery.Predictor, id haven.HostID) Host {
 	h := Host{ID: id, InService: p.InService(id), Dark: p.Dark(id), VMs: p.VMs(id), DifferentStores: p.DifferentStores(id)}
 	h.Overcommitted, h.AgentStopped = p.Overcommitted(id), p.AgentStopped(id)
 	h.Routers = p.Routers(id)
+	h.Served = p.Served(id)
 	if missing, found := p.MissingLease(id); found {
 		h.MissingLease = &missing
 	}

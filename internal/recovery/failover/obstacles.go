@@ -36,6 +36,8 @@ func describe(o recovery.Obstacle) finding {
 		x = deviceFinding(o.Host, o.Device)
 	case recovery.FaultRouter:
 		x = routerFinding(o.Host, o.Hold.Detail)
+	case recovery.FaultServer:
+		x = serverFinding(o.Host, o.Hold.Detail)
 	case recovery.FaultLibvirt:
 		x = blocking(client.CauseLibvirtDown, o.Host, "libvirt cannot list the VMs, so restarts would wait: "+o.Hold.Detail, fixLibvirt)
 	case recovery.FaultAgentStopped:
@@ -99,6 +101,11 @@ func holdFinding(host haven.HostID, hold haven.Hold) finding {
 func routerFinding(host haven.HostID, routers string) finding {
 	return blocking(client.CauseRouterVM, host, routers+", and would go down with it",
 		"Give each host an address in that network, or move that VM's job to a machine outside the cluster")
+}
+
+func serverFinding(host haven.HostID, serves string) finding {
+	return blocking(client.CauseStorageServer, host, serves+", which would lose that storage if it went down",
+		"Move that storage to a server outside the cluster (docs/recipes/nfs.md)")
 }
 
 func deviceFinding(host haven.HostID, d recovery.Device) finding {

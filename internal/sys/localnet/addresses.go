@@ -41,7 +41,7 @@ func ReadHost(proc string) (Host, error) {
 // the name also leads to another host, or to an address that may move to one.
 func (h Host) Resolve(name string) []netip.Addr {
 	addresses := h.lookUp(strings.ToLower(strings.Trim(name, "[].")))
-	fixed := h.fixedAddresses()
+	fixed := h.FixedAddresses()
 	if slices.ContainsFunc(addresses, func(a netip.Addr) bool { return !a.IsLoopback() && !slices.Contains(fixed, a) }) {
 		return nil
 	}
@@ -70,14 +70,14 @@ func (h Host) lookUp(name string) (addresses []netip.Addr) {
 		}
 	}
 	if len(addresses) == 0 && (name == h.name || strings.HasPrefix(name, h.name+".") || strings.HasPrefix(h.name, name+".")) {
-		return h.fixedAddresses()
+		return h.FixedAddresses()
 	}
 	return addresses
 }
 
-// fixedAddresses leaves out addresses that were added to the subnet of another one, as keepalived and
-// Pacemaker add a floating address. The kernel lists the primary address first only for IPv4.
-func (h Host) fixedAddresses() (fixed []netip.Addr) {
+// FixedAddresses returns this host's addresses, except those that were added to the subnet of another one, as
+// keepalived and Pacemaker add a floating address. The kernel lists the primary address first only for IPv4.
+func (h Host) FixedAddresses() (fixed []netip.Addr) {
 	for i, p := range h.prefixes {
 		others := slices.Concat(h.prefixes[:i], h.prefixes[i+1:])
 		covers := func(o netip.Prefix) bool { return o.Addr() != p.Addr() && o.Contains(p.Addr()) }

@@ -69,6 +69,8 @@ type Deps struct {
 	Snapshots func() []storagebeat.Snapshot
 	// WakeDetector triggers a detection pass.
 	WakeDetector func()
+	// ServedStorage returns the storage that each hypervisor serves to other hosts.
+	ServedStorage func() map[haven.HostID]haven.ServedStorage
 }
 
 // Node is this host's place in the cluster: gossip membership, Raft, and commits to the

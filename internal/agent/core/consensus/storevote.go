@@ -2,9 +2,11 @@ package consensus
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -23,16 +25,33 @@ func (nd *Node) voteStores() (all []election.Store) {
 	}
 	cfg := nd.d.Config.Current()
 	for _, s := range cfg.VoteStores() {
-		all = append(all, election.Store{Name: s.Name, Place: s.Location(), Rank: cfg.VoteRank(s), Shared: func() bool { return nd.sharesStore(s.Name) }, Open: func() (election.StoreDevice, error) {
-			dev, err := nd.d.OpenStore(s)
-			voter, ok := dev.(election.StoreDevice)
-			if err == nil && !ok {
-				err = errors.ErrUnsupported
-			}
-			return voter, err
-		}})
+		all = append(all, election.Store{
+			Name: s.Name, Place: s.Location(), Rank: cfg.VoteRank(s),
+			Shared:   func() bool { return nd.sharesStore(s.Name) },
+			ServedBy: func() haven.HostID { return nd.serverOf(s.Name) },
+			Open:     func() (election.StoreDevice, error) { return nd.openVote(s) },
+		})
 	}
 	return all
+}
+
+func (nd *Node) openVote(s config.Store) (election.StoreDevice, error) {
+	dev, err := nd.d.OpenStore(s)
+	voter, ok := dev.(election.StoreDevice)
+	if err == nil && !ok {
+		err = errors.ErrUnsupported
+	}
+	return voter, err
+}
+
+// serverOf returns the hypervisor that serves a store, or "". Only a master has the reports that show it.
+func (nd *Node) serverOf(store string) haven.HostID {
+	for host, served := range nd.d.ServedStorage() {
+		if slices.Contains(served.Stores, store) {
+			return host
+		}
+	}
+	return ""
 }
 
 // sharesStore reports whether another agent's heartbeat advances on a store.

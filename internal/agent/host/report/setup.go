@@ -13,14 +13,14 @@ import (
 const setupInterval = 10 * time.Second
 
 // WatchSetup keeps the result of Setup up to date until ctx ends.
-func (rp *Reporter) WatchSetup(ctx context.Context, examine func(*config.Config, haven.HostID) peer.Setup) {
+func (rp *Reporter) WatchSetup(ctx context.Context, examine func(*config.Config, haven.HostID, []string) peer.Setup, vmStorage func() []string) {
 	for again := true; again; again = sleep.For(ctx, setupInterval) {
-		found := examine(rp.d.Config.Current(), rp.d.Host)
+		found := examine(rp.d.Config.Current(), rp.d.Host, vmStorage())
 		rp.setup.Store(&found)
 	}
 }
 
-// Setup returns the faults in this host's set-up. The caller must not modify them.
+// Setup returns the facts about this host's set-up. The caller must not modify them.
 func (rp *Reporter) Setup() peer.Setup {
 	if found := rp.setup.Load(); found != nil {
 		return *found

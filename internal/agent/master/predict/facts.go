@@ -45,6 +45,7 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 	f.Detector, f.Living, f.FailuresLeft = detectorcfg.Of(cfg), living, j.Output.Allowed-j.Output.Bad
 	f.Election, f.DiskIdle, f.Probe = pl.electionTime(), cfg.Detection.DiskIdle, min(detect.ProbeAfterOff, cfg.Detection.ProbeTimeout)
 	f.NextHops = pl.votersHops(others)
+	f.Served = pl.ServedStorage()
 	unseen := pl.whyDisksUnobservable(m, others)
 	for _, id := range pl.d.Hosts.All() {
 		h := f.Hosts[id]
@@ -73,6 +74,11 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		pl.addLeaseFacts(m, s, in, &f)
 		use(s, recovery.NewPredictor(s, in, rc, f))
 	})
+}
+
+// ServedStorage returns the storage that each hypervisor serves to other hosts, if any.
+func (pl *Planner) ServedStorage() map[haven.HostID]haven.ServedStorage {
+	return pl.d.Evidence.ServedStorage(pl.d.Hosts.Hypervisors(), time.Now())
 }
 
 // steadyAfter returns how long a host must go without a dropout before predictions rely on it again. Random packet

@@ -4,11 +4,12 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/explain/doctor"
+	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
 // maxLinkDepth bounds the stack of VLANs, bridges and bonds above a physical port.
@@ -40,23 +41,16 @@ func storeServers(cfg *config.Config, mounts string) (servers []netip.Addr) {
 	return servers
 }
 
-// StoreServers returns the addresses from which a store is mounted, as far as the mount table has them.
+// StoreServers returns the addresses of a store's server, as far as the kernel shows them.
 func (m *Machine) StoreServers(s config.Store) []netip.Addr {
 	return serversOf(s, m.readText("proc/self/mountinfo"))
 }
 
-func serversOf(s config.Store, mounts string) (servers []netip.Addr) {
-	mount := MountOfStore(doctor.Store{Type: s.Type, Place: s.Location()}, mounts)
-	if mount == nil {
+func serversOf(s config.Store, mounts string) []netip.Addr {
+	if !filepath.IsAbs(s.Path) { // A store in a Ceph pool has no path.
 		return nil
 	}
-	for _, option := range mount.Options {
-		text, isServer := strings.CutPrefix(option, "addr=")
-		if addr, err := netip.ParseAddr(text); isServer && err == nil {
-			servers = append(servers, addr)
-		}
-	}
-	return servers
+	return fileid.ParseMounts(mounts).Servers(s.Path)
 }
 
 // separateLinks reports whether one of the servers is known to be reached through other physical ports

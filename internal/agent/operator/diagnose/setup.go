@@ -3,7 +3,9 @@ package diagnose
 import (
 	"errors"
 	"io/fs"
+	"net/netip"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -12,16 +14,24 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/sys/fileid"
+	"github.com/haven-ha/haven/internal/sys/localnet"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// Setup returns the faults in this host's set-up, for its reports. It touches no storage that can hang.
-func (m *Machine) Setup(cfg *config.Config, host haven.HostID) (s peer.Setup) {
+// Limits of the lists in peer.Setup, which every report has.
+const maxOwnAddresses, maxRemoteStorage = 32, 32
+
+// Setup returns the facts about this host's set-up, for its reports. vmStorage are the mount points and block devices
+// that hold disks of VMs. It touches no storage that can hang.
+func (m *Machine) Setup(cfg *config.Config, host haven.HostID, vmStorage []string) (s peer.Setup) {
 	mounts := fileid.ParseMounts(m.readText("proc/self/mountinfo"))
+	exports := m.readText(strings.TrimPrefix(fileid.ExportTable, "/"))
 	mustBeLocal := func(use peer.DirUse, dirs ...string) {
 		for _, dir := range dirs {
 			if place, shared := mounts.SharedPlace(dir); shared {
 				s.SharedDirs = append(s.SharedDirs, peer.SharedDir{Path: dir, Use: use, Mount: place.Point, Place: place.Key})
+			} else if export, found := mounts.ExportOf(dir, exports); found {
+				s.SharedDirs = append(s.SharedDirs, peer.SharedDir{Path: dir, Use: use, Mount: export})
 			}
 		}
 	}
@@ -30,7 +40,9 @@ func (m *Machine) Setup(cfg *config.Config, host haven.HostID) (s peer.Setup) {
 		definitions, state := libvirt.Options{}.LocalDirs()
 		mustBeLocal(peer.DirDefinitions, definitions)
 		mustBeLocal(peer.DirLibvirtState, state...)
+		s.Addresses = m.ownAddresses(cfg.Hosts[host])
 	}
+	s.RemoteStorage = remoteStorage(mounts, cfg.Heartbeat.Stores, vmStorage)
 	if m.mounts != nil { // The interfaces of this machine are not those of a simulated host.
 		return s
 	}
@@ -40,6 +52,41 @@ func (m *Machine) Setup(cfg *config.Config, host haven.HostID) (s peer.Setup) {
 		s.NewAddress = addresses.CandidateAddresses[0]
 	}
 	return s
+}
+
+// ownAddresses returns the addresses at which other hosts could use this one as a server.
+func (m *Machine) ownAddresses(host config.Host) []netip.Addr {
+	all := slices.Concat(host.Addresses(), host.StorageAddresses)
+	if m.mounts != nil { // The interfaces of this machine are not those of a simulated host.
+		return all
+	}
+	local, _ := localnet.ReadHost(m.path("proc")) // After an error it has no addresses, and the configured ones remain.
+	for _, addr := range local.FixedAddresses() {
+		if addr.IsGlobalUnicast() && !slices.Contains(all, addr) {
+			all = append(all, addr)
+		}
+	}
+	return all[:min(len(all), maxOwnAddresses)]
+}
+
+// remoteStorage returns the stores and the storage of VMs whose servers are known.
+func remoteStorage(mounts fileid.Mounts, stores []config.Store, vmStorage []string) (all []peer.RemoteStorage) {
+	add := func(remote peer.RemoteStorage, path string) {
+		if !filepath.IsAbs(path) || len(all) == maxRemoteStorage {
+			return
+		}
+		remote.Servers = mounts.Servers(path)
+		if len(remote.Servers) > 0 {
+			all = append(all, remote)
+		}
+	}
+	for _, store := range stores {
+		add(peer.RemoteStorage{Store: store.Name}, store.Path)
+	}
+	for _, path := range vmStorage {
+		add(peer.RemoteStorage{Path: path}, path)
+	}
+	return all
 }
 
 // disabledUnits returns the services that this host needs, and that systemd does not start at boot.
