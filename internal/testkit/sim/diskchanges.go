@@ -19,6 +19,7 @@ const (
 	diskChangeEvery = 8 * time.Second
 	// copyKnownAfter is how long a host must be able to report a block copy until Haven has to know it.
 	copyKnownAfter = 6 * time.Second
+	slowCopyTakes  = 10 * time.Second
 )
 
 // changeDisks switches VMs to other images at random moments, whatever state their hosts are in.
@@ -29,7 +30,12 @@ func (c *Cluster) changeDisks(until time.Duration) {
 	next = func() {
 		c.After(time.Duration(r.ExpFloat64()*float64(diskChangeEvery)), func() {
 			if c.Now() < until && !c.ended.Load() {
-				c.ChangeDisk(c.vms.any(r), changes[r.IntN(len(changes))])
+				n, how := c.vms.any(r), changes[r.IntN(len(changes))]
+				if how == world.Copy && n%2 == 0 {
+					c.copySlowly(n, until)
+				} else {
+					c.ChangeDisk(n, how)
+				}
 				next()
 			}
 		})
@@ -37,14 +43,27 @@ func (c *Cluster) changeDisks(until time.Duration) {
 	next()
 }
 
+// copySlowly begins a block copy, and pivots it later unless that is after until.
+func (c *Cluster) copySlowly(n int, until time.Duration) {
+	if !c.ChangeDisk(n, world.BeginCopy) {
+		return
+	}
+	c.After(slowCopyTakes, func() {
+		if c.Now() < until && !c.ended.Load() {
+			c.ChangeDisk(n, world.Copy)
+		}
+	})
+}
+
 // ChangeDisk switches the n-th VM to another image, and reports whether it could.
 func (c *Cluster) ChangeDisk(n int, how world.DiskChange) bool {
 	h := c.home(n)
+	pivots := h != nil && h.Machine.Copying(VMID(n))
 	if h == nil || !c.pool.writable(h.ID, DatastoreDir(c.DatastoreOf(n))) || !h.Machine.ChangeDisk(VMID(n), how) {
 		return false
 	}
 	c.emit(Event{What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("changes the disk of vm%d: %s", n, how)})
-	if how == world.Copy {
+	if how == world.BeginCopy || (how == world.Copy && !pivots) {
 		c.check.mu.Lock()
 		c.check.copied[VMID(n)] = true
 		c.check.unheard[VMID(n)]++
@@ -54,8 +73,8 @@ func (c *Cluster) ChangeDisk(n int, how world.DiskChange) bool {
 	return true
 }
 
-// followCopy waits until Haven must know of a block copy. Unlike the other changes it leaves no sign on
-// the storage, so P10 has a window for it; see docs/reference/changed-disks.md.
+// followCopy waits until Haven must know that a block copy has begun. Unlike the other changes it leaves no sign in
+// the images, so P10 has a window for it. The pivot opens no new window; see docs/reference/changed-disks.md.
 func (c *Cluster) followCopy(n int, heardFor time.Duration) {
 	const every = 250 * time.Millisecond
 	if heardFor += every; !c.reportsDisks(n) {
@@ -115,7 +134,12 @@ func (c *Cluster) repairDefinitions() {
 		xml, h := c.World.WithNewestDisk(vm.ID, recorded), c.Host(vm.Owner)
 		drives, err := libvirt.Drives(xml)
 		c.must(err)
-		if h == nil || libvirt.DiskSum(drives) == vm.Facts.Source.DiskSum && !vm.Revision.Outdated || len(c.World.RunsOn(vm.ID)) > 0 || !h.Machine.UserDefine(xml) {
+		recordIsRight := libvirt.DiskSum(drives) == vm.Facts.Source.DiskSum && !vm.Revision.Outdated
+		if recordIsRight && suspectsSwitch(&vm) {
+			c.trace.add(Event{At: c.Now(), What: User, VM: vm.ID, Text: "an operator confirms the recorded disks of " + vm.Name})
+			_ = c.Operate(client.PathVM(string(vm.ID))+"/retry", client.Act{AcceptOldDisks: true})
+		}
+		if h == nil || recordIsRight || len(c.World.RunsOn(vm.ID)) > 0 || !h.Machine.UserDefine(xml) {
 			continue
 		}
 		c.trace.add(Event{At: c.Now(), What: User, Host: h.ID, VM: vm.ID, Text: "an operator corrects the definition of " + vm.Name})
@@ -125,6 +149,12 @@ func (c *Cluster) repairDefinitions() {
 			h.Machine.UserStartDefined(vm.ID)
 		}
 	}
+}
+
+// suspectsSwitch reports whether a VM is held for a block copy that was running, or for an image without its lock.
+func suspectsSwitch(vm *ledger.VM) bool {
+	signs := vm.Revision.Seen.Copying || len(vm.Facts.Source.Copies)+len(vm.Revision.Unlocked) > 0
+	return signs && vm.Hold.Reason == haven.HoldOutdated
 }
 
 // acceptUnidentifiedDisks is an operator who follows the advice for a VM whose last host could not identify a new disk.

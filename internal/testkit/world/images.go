@@ -85,6 +85,14 @@ func (m *Machine) ChangeDisk(id haven.VMID, how DiskChange) (done bool) {
 	return done
 }
 
+// Copying reports whether a VM has a block copy running on the machine.
+func (m *Machine) Copying(id haven.VMID) bool {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	v := m.vms[id]
+	return v != nil && len(v.source().Mirrors) > 0
+}
+
 // ForgeHeader has a guest write a qcow2 header to its raw disk, with a neighbour's newest image as the
 // backing file.
 func (w *World) ForgeHeader(disk string, neighbour haven.VMID) {

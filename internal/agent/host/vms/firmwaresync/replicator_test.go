@@ -118,3 +118,19 @@ func TestArrivingVMIsNotReadBeforeItRuns(t *testing.T) {
 	f.vm.State = haven.VMRunning
 	f.expect("running", 1, 1)
 }
+
+func TestCopyFromBeforeTheUpgradeIsDatedOnce(t *testing.T) {
+	f := newFixture(t)
+	f.replicator.Reading = func(s firmware.State) haven.FirmwareReading { return haven.FirmwareReading{Boot: "b", Sum: s.Sum()} }
+	f.expect("at first", 1, 1)
+	if f.last().Read.Boot != "" {
+		t.Errorf("an older master would refuse %+v", f.last().Read)
+	}
+	f.vm.Date, f.vm.Undated = true, true
+	f.expect("after the upgrade", 3, 1)
+	if f.last().Read.Sum == 0 {
+		t.Error("the copy has no checksum")
+	}
+	f.vm.Undated = false
+	f.expect("afterwards", 60, 0)
+}
