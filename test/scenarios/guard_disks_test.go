@@ -32,6 +32,7 @@ func TestStartGuardProtectsDisks(t *testing.T) {
 	s.virsh(home, "start", "db")
 	s.virsh(home, "save", "db", second)
 	s.refused(home, "was started again", "restore", first)
+	s.refused(home, "was started again", "restore", "--bypass-cache", first)
 	s.virsh(home, "restore", second)
 	s.virsh(home, "managedsave", "db")
 	s.virsh(home, "start", "db")

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -31,12 +32,9 @@ func (h realHost) MemorySavedAt(ctx context.Context, id haven.VMID) time.Time {
 	}
 }
 
-// findSavedMemory returns the modification time of a VM's saved memory that a process has open, or the zero time.
+// findSavedMemory returns the modification time of a VM's saved memory that libvirt has open, or the zero time.
 func findSavedMemory(pid int, id haven.VMID) time.Time {
-	dir := filepath.Join("/proc", strconv.Itoa(pid), "fd")
-	entries, _ := os.ReadDir(dir) // After an error, the time is unknown.
-	for _, entry := range entries {
-		path := filepath.Join(dir, entry.Name())
+	for _, path := range openFiles(pid) {
 		info, err := os.Stat(path)
 		// Files in /proc, whose reads can block, have no size.
 		if err == nil && info.Mode().IsRegular() && info.Size() > savedMemoryHead && isSavedMemory(path, id) {
@@ -44,6 +42,22 @@ func findSavedMemory(pid int, id haven.VMID) time.Time {
 		}
 	}
 	return time.Time{}
+}
+
+// openFiles returns the descriptors of a process and of its children. With --bypass-cache, a child reads the file.
+// What cannot be listed is left out.
+func openFiles(pid int) (paths []string) {
+	processes := []string{strconv.Itoa(pid)}
+	lists, _ := filepath.Glob(filepath.Join("/proc", processes[0], "task/*/children"))
+	for _, list := range lists {
+		children, _ := os.ReadFile(list)
+		processes = append(processes, strings.Fields(string(children))...)
+	}
+	for _, process := range processes {
+		descriptors, _ := filepath.Glob(filepath.Join("/proc", process, "fd/*"))
+		paths = append(paths, descriptors...)
+	}
+	return paths
 }
 
 func isSavedMemory(path string, id haven.VMID) bool {
