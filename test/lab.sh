@@ -34,7 +34,7 @@ ceph_lab() {
 # All scenarios together take more than an hour, so the nightly run has these in a part of their own.
 VM_SCENARIOS='VM|Guest|Definition|Firmware|Start|Migration|Maintenance|Backup'
 START_RACES='^TestStart(Races|GuardTime)'
-APPARMOR_TESTS='^Test(MigrationAndFailoverUnderAppArmor|DestroyedCopyLeavesAccess)$'
+APPARMOR_TESTS='^Test(MigrationAndFailoverUnderAppArmor|DestroyedCopyLeavesAccess|RunningVMKeepsItsOwner)$'
 SEPARATE_KERNEL_TESTS="$APPARMOR_TESTS|^Test(BuiltIn|Protocol|Servers|StorageLease)\$"
 
 # exactly NAME... prints a regular expression that matches only these names.

@@ -20,6 +20,7 @@ func realParts(cfg *config.Config, name, bootID string, log *slog.Logger) (syste
 		Config: cfg, Host: host, BootIDFile: bootID, Version: buildversion.Of(version), Log: log.With("self", host),
 		StoreChild: []string{"/proc/self/exe", storeChild}, LockChild: []string{"/proc/self/exe", lockChild},
 		Images:        imagelock.NewChildren("/proc/self/exe", imageChild),
+		ImageChild:    []string{"/proc/self/exe", imageChild},
 		FenceLauncher: []string{"/proc/self/exe", fenceLauncher}, ConfigOptions: service.ConfigOptions(),
 	}, err
 }

@@ -31,15 +31,19 @@ func runHook(operation, path string, stdin io.Reader, stderr io.Writer) int {
 	if err != nil {
 		return exitCode(err, stderr)
 	}
-	h := hook.System(path, hook.FindDataDir(path))
-	h.HasLeftoverDefinition = func(id haven.VMID) bool { return system.BootGateBlocks(h.DataDir, id) }
-	h.LibvirtPID, _ = strconv.Atoi(os.Getenv("HAVEN_LIBVIRT_PID")) // An older script does not set it.
-	err = h.Run(context.Background(), operation, xml)
+	err = withImageGuard(operation, path, xml, func() error { return runStartGuard(operation, path, xml) })
 	if err == nil || errors.Is(err, hook.ErrUnchecked) {
 		return exitCode(err, stderr)
 	}
 	fmt.Fprintln(stderr, err)
 	return hook.ExitRefused
+}
+
+func runStartGuard(operation, path string, xml []byte) error {
+	h := hook.System(path, hook.FindDataDir(path))
+	h.HasLeftoverDefinition = func(id haven.VMID) bool { return system.BootGateBlocks(h.DataDir, id) }
+	h.LibvirtPID, _ = strconv.Atoi(os.Getenv("HAVEN_LIBVIRT_PID")) // An older script does not set it.
+	return h.Run(context.Background(), operation, xml)
 }
 
 // allowStart overrides the start guard for the next start of a VM.

@@ -79,6 +79,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if len(args) > 0 && args[0] == imageChild {
 		return exitCode(imagelock.Files{}.ChildMain(context.Background(), args[1:], os.Stdin, stdout), stderr)
 	}
+	if len(args) == 2 && args[0] == imageKeeper {
+		return runImageKeeper(args[1], os.Stdin, stdout)
+	}
 	if len(args) == 3 && args[0] == libvirtHook {
 		return runHook(args[1], args[2], os.Stdin, stderr)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/paths"
 	"github.com/haven-ha/haven/internal/agent/core/revoked"
 	"github.com/haven-ha/haven/internal/agent/core/settings"
+	"github.com/haven-ha/haven/internal/agent/host/imageowner"
 	"github.com/haven-ha/haven/internal/agent/host/keyring"
 	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/host/readmit"
@@ -122,7 +123,9 @@ type shared struct {
 	vmWatcher     *inventory.Watcher
 	writableDisks *inventory.Writers // tracks the disks that this host's VMs write to; nil on a witness
 	backingFiles  *inventory.Writers // tracks the backing files of those disks; nil on a witness
-	executor      *vmrestart.Executor
+
+	imageOwners *imageowner.Watcher // nil on a witness and on a simulated host
+	executor    *vmrestart.Executor
 
 	net       *multipath.Stack // for all traffic between agents
 	mux       *tlsmux.Mux

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/agent/core/inventory"
 	"github.com/haven-ha/haven/internal/agent/core/notices"
+	"github.com/haven-ha/haven/internal/agent/host/imageowner"
 	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/host/report"
 	"github.com/haven-ha/haven/internal/agent/host/startguard"
@@ -189,6 +190,8 @@ type Hypervisor struct {
 	Unmounted func(ctx context.Context, path string) string
 	// DiskHealth finds the VMs whose disk requests keep failing. The agent runs it.
 	DiskHealth *diskhealth.Monitor
+	// ImageOwners reads and restores the owners of images; nil on a simulated host.
+	ImageOwners *imageowner.Machine `dep:"optional"`
 	// Usage reads the CPU and memory counters of the host and its VMs.
 	Usage func(context.Context) (usage.Counters, error)
 	// GuestNetworks reads and probes the guests' networks.

@@ -113,6 +113,7 @@ func (a *Agent) assemble() {
 		a.writableDisks = a.vmWatcher.TrackWriters(a.vms.Orders.WritableDisks)
 		a.backingFiles = a.vmWatcher.TrackBackingFiles(a.vms.Orders.BackingFiles)
 	}
+	a.imageOwners = a.newImageOwners()
 	a.guard = a.newStartGuard()
 	a.readmit = a.newReadmit()
 	a.keyring = a.newKeyring()

@@ -167,6 +167,10 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 	part("storage tests", infallible(a.hyp.Storage.Run))
 	part("mount points", infallible(func(ctx context.Context) { a.report.WatchMounts(ctx, a.hyp.Unmounted, a.hyp.Storage) }))
 	part("disk health checks", infallible(a.hyp.DiskHealth.Run))
+	if a.imageOwners != nil {
+		part("image owners", infallible(a.imageOwners.RunOwners))
+		part("export tests", infallible(a.imageOwners.RunExports))
+	}
 	part("guests", infallible(a.vms.Health.RunConditions))
 	part("guest health checks", infallible(a.vms.Health.RunGuestChecks))
 	part("load measurement", infallible(func(ctx context.Context) { a.vmWatcher.MeasureUsage(ctx, a.hyp.Usage, a.log) }))

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/host/imageowner"
 	"github.com/haven-ha/haven/internal/agent/host/keyring"
 	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/host/readmit"
@@ -73,6 +74,15 @@ func (a *Agent) newLockCheck() *lockcheck.Checker {
 	})
 }
 
+func (a *Agent) newImageOwners() *imageowner.Watcher {
+	if a.hyp.ImageOwners == nil {
+		return nil
+	}
+	return imageowner.New(imageowner.Deps{
+		Host: a.d.Host, Log: a.log, Machine: a.hyp.ImageOwners, ViewLedger: a.ledger.View, Publish: a.notices.Publish,
+	})
+}
+
 func (a *Agent) newReport() *report.Reporter {
 	return report.New(report.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host,
@@ -81,7 +91,7 @@ func (a *Agent) newReport() *report.Reporter {
 		Clock: a.clock, Evidence: a.ev, Executor: a.executor, Inventory: a.vmWatcher, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
 		Capabilities: a.inventory, Consensus: a.consensus, DataDisk: a.datadisk, Definitions: a.vms.Definitions,
 		Detector: a.detect.Loop, Health: a.vms.Health, Heartbeats: a.heartbeat, Hosts: a.members,
-		Revoked: a.revoked,
-		Guard:   a.guard, Paths: a.paths, Orders: a.vms.Orders, SelfFence: a.selffence, Transition: a.transition, Settings: a.settings,
+		Revoked: a.revoked, UnsquashedMounts: a.imageOwners.Unsquashed,
+		Guard: a.guard, Paths: a.paths, Orders: a.vms.Orders, SelfFence: a.selffence, Transition: a.transition, Settings: a.settings,
 	})
 }

@@ -94,6 +94,7 @@ type Cause string
 // worse. It fails the check, but a roll only lists it as a risk. During the upgrade to ledger level 8 it is a warning.
 func (c Cause) NeverStopsRoll() bool {
 	return slices.Contains([]Cause{
+		CauseRootNotSquashed,
 		CausePowerLoss,
 		CauseStartGuard,
 		CausePlatformCapacity,
@@ -123,6 +124,7 @@ const (
 	CauseDataDiskLow        Cause = "data-disk-low"
 	CauseSharedDirectory    Cause = "directory-not-local"
 	CauseAddressMissing     Cause = "address-missing"
+	CauseRootNotSquashed    Cause = "root-not-squashed"
 	CauseMTU                Cause = "mtu-mismatch"
 	CauseNoStore            Cause = "no-store"
 )

@@ -92,6 +92,8 @@ const (
 	KindAutostartLost = "vm-autostart-lost"
 	// KindNeedsFullBackup says that a VM lost its backup checkpoints.
 	KindNeedsFullBackup = "vm-needs-full-backup"
+	// KindImageTaken says that a file of a running VM was given to root.
+	KindImageTaken = "vm-image-taken"
 
 	KindWatchdogTrouble    = "watchdog-trouble"
 	KindWatchdogWorks      = "watchdog-works"
@@ -206,6 +208,10 @@ func vmKinds() []Kind {
 		},
 		{"vm-disk-errors", ClassVM, Critical, true, "Disk requests of VMs on {host} are failing", seeStatus},
 		{"vm-disk-errors-over", ClassVM, Info, false, "The disk errors of VMs on {host} have ended", "Check the file systems of those guests."},
+		{
+			KindImageTaken, ClassVM, Critical, false, "An image was taken from {subject}",
+			"Check the guest's log for I/O errors. If it has any, reboot it and check its file systems.",
+		},
 		{"vm-network-lost", ClassVM, Critical, true, "VMs on {host} are cut off from their network", checkUplink},
 		{"host-network-lost", ClassVM, Warning, true, "A guest network is down on {host}", checkUplink},
 		{"host-network-back", ClassVM, Info, false, "The guest networks of {host} work again", ""},

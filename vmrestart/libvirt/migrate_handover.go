@@ -131,7 +131,7 @@ func (c *Client) describeDeparture(dep *departure, id haven.VMID) error {
 	if err := def.Unmarshal(xml); err != nil {
 		return err
 	}
-	if dep.files, err = c.relabelledFiles(l, &def); err != nil {
+	if dep.files, err = c.opts.relabelledFiles(&def, volumePaths(l)); err != nil {
 		return err
 	}
 	if err := dep.openLog(&c.opts, d); err != nil {

@@ -35,7 +35,7 @@ func (c *Client) refuseLocked(ctx context.Context, l *lv.Libvirt, xml string) er
 	if err := def.Unmarshal(xml); err != nil {
 		return err
 	}
-	paths, err := exclusiveImages(l, &def)
+	paths, err := exclusiveImages(&def, volumePaths(l))
 	if err != nil || len(paths) == 0 {
 		return err
 	}
@@ -90,7 +90,7 @@ func (c *Client) destroyKeepingFiles(ctx context.Context, l *lv.Libvirt, d lv.Do
 	if err := def.Unmarshal(xml); err != nil {
 		return err
 	}
-	paths, err := c.relabelledFiles(l, &def)
+	paths, err := c.opts.relabelledFiles(&def, volumePaths(l))
 	if err != nil {
 		return err
 	}
@@ -141,21 +141,40 @@ func (c *Client) destroyKeepingTPM(l *lv.Libvirt, d lv.Domain, def *libvirtxml.D
 
 // relabelledFiles lists the files that QEMU keeps open, and that libvirt gives to root when the
 // domain stops. It does not do so with backing files, read-only or shareable disks, or TPM state.
-func (c *Client) relabelledFiles(l *lv.Libvirt, def *libvirtxml.Domain) ([]string, error) {
-	paths, err := exclusiveImages(l, def)
-	if nvram, _ := c.opts.nvramPath(def); nvram != "" { // With an error, it is not in a file.
+func (o Options) relabelledFiles(def *libvirtxml.Domain, pathOf volumeFinder) ([]string, error) {
+	paths, err := exclusiveImages(def, pathOf)
+	if nvram, _ := o.nvramPath(def); nvram != "" { // With an error, it is not in a file.
 		paths = append(paths, nvram)
 	}
+	return append(paths, memoryFiles(def)...), err
+}
+
+// memoryFiles lists the files of a domain's NVDIMM and virtio-pmem devices.
+func memoryFiles(def *libvirtxml.Domain) (paths []string) {
 	for _, m := range cmp.Or(def.Devices, &libvirtxml.DomainDeviceList{}).Memorydevs {
 		if m.Source != nil && m.Source.Path != "" {
 			paths = append(paths, m.Source.Path)
 		}
 	}
-	return paths, err
+	return paths
+}
+
+// volumeFinder returns the path of a pool's volume, or "" if it has none.
+type volumeFinder func(Volume) (string, error)
+
+// volumePaths returns a volumeFinder that asks libvirt.
+func volumePaths(l *lv.Libvirt) volumeFinder {
+	return func(v Volume) (string, error) {
+		path, err := volumePath(l, v)
+		if err != nil && fromLibvirt(err) {
+			return "", nil
+		}
+		return path, err
+	}
 }
 
 // exclusiveImages lists the image files that a domain writes to and shares with no other writer.
-func exclusiveImages(l *lv.Libvirt, def *libvirtxml.Domain) ([]string, error) {
+func exclusiveImages(def *libvirtxml.Domain, pathOf volumeFinder) ([]string, error) {
 	var sources []*libvirtxml.DomainDiskSource
 	for _, d := range cmp.Or(def.Devices, &libvirtxml.DomainDeviceList{}).Disks {
 		if d.Source == nil || d.ReadOnly != nil || d.Shareable != nil || d.Transient != nil || d.Device == "cdrom" {
@@ -175,8 +194,8 @@ func exclusiveImages(l *lv.Libvirt, def *libvirtxml.Domain) ([]string, error) {
 		case s.File != nil && s.File.FDGroup == "":
 			paths = append(paths, s.File.File)
 		case s.Volume != nil:
-			path, err := volumePath(l, Volume{s.Volume.Pool, s.Volume.Volume})
-			if err != nil && !fromLibvirt(err) {
+			path, err := pathOf(Volume{s.Volume.Pool, s.Volume.Volume})
+			if err != nil {
 				return nil, err
 			}
 			paths = append(paths, path)

@@ -59,6 +59,8 @@ type Real struct {
 	LockChild []string
 	// Images tests and takes locks on VM images, in child processes.
 	Images libvirt.ImageLocks
+	// ImageChild is a command that runs imagelock.Files.ChildMain.
+	ImageChild []string
 	// FenceLauncher starts the programs of fence devices; see command.Launch.
 	FenceLauncher []string
 	Version       string
@@ -242,6 +244,7 @@ func (r Real) openHypervisor(d *agent.Deps, disks realDisks, closers *[]func() e
 	d.Hypervisor = h
 	h.Libvirt, h.Stopper, h.Guests, h.Remediator = hyp, hyp, hyp, hyp
 	h.DiskHealth = diskhealth.Open(virt, diskhealth.In(cfg.DataDir), d.Boot, r.Log)
+	h.ImageOwners = r.openImageOwners(closers)
 	h.Usage = usageReader(virt)
 	h.Dormant = virt.Dormant
 	dir := cfg.DataDir

@@ -10,6 +10,8 @@ import (
 type Setup struct {
 	// SharedDirs are directories that must be local, and are on shared storage.
 	SharedDirs []SharedDir `json:"shared_dirs,omitempty"`
+	// UnsquashedMounts are the NFS mounts on which libvirt can give a running VM's image to root.
+	UnsquashedMounts []string `json:"unsquashed_mounts,omitempty"`
 	// MissingAddress is the host's first address, if no interface has it. NewAddress is the one address that the
 	// host has in the same network instead, if there is exactly one.
 	MissingAddress string `json:"missing_address,omitempty"`

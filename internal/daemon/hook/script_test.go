@@ -25,7 +25,7 @@ func installScript(t *testing.T, program string) Hook {
 	system := System("", "")
 	changes := []string{"/etc/haven", dir, system.ScriptList, h.ScriptList, system.PassDir, h.PassDir}
 	if program == hangs {
-		changes = append(changes, "KILL 20", "KILL 0.05")
+		changes = append(changes, `KILL "$limit"`, "KILL 0.05")
 	}
 	script := must.Value(os.ReadFile("../../../packaging/libvirt-hook"))(t)
 	must.NoError(t, os.WriteFile(h.Script, []byte(strings.NewReplacer(changes...).Replace(string(script))), 0o600))

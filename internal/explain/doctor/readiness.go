@@ -29,6 +29,8 @@ func checkReadiness(b *reportBuilder, s *Collected) {
 			b.note(Warn, p.Hosts, p.Detail, "Each host has its own network of that name.", p.Fix+".")
 		case p.Cause == client.CauseSharedDirectory && p.Level == client.LevelWarning:
 			b.note(Warn, p.Hosts, p.Detail, "Other hosts could change its files, and it hangs when the storage does.", p.Fix+".")
+		case p.Cause == client.CauseRootNotSquashed:
+			b.note(Fail, p.Hosts, p.Detail, "The VM then gets I/O errors.", p.Fix+".")
 		case p.Cause == client.CauseStoreMirrored:
 			b.note(Warn, p.Hosts, p.Detail, "After a split, each host sees only its own heartbeats there.", p.Fix+".")
 		case p.Cause == client.CauseCephNeedsHost:

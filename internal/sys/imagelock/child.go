@@ -23,15 +23,21 @@ const (
 const (
 	opInUse      = "in-use"
 	opKeepOwners = "keep-owners"
+	opUnsquashed = "unsquashed" // The host's name comes before the paths.
+	opWatch      = "watch"      // The paths come as input.
 )
 
 // answer is a line of a child's output.
-type answer struct{ Path, Error string }
+type answer struct {
+	Path, Error   string
+	NothingAtRisk bool // Error is ErrNothingAtRisk
+	Taken         []Taken
+}
 
 // ChildMain runs one operation for [Children]. It keeps owners until its input ends.
 func (f Files) ChildMain(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	reply := func(path string, err error) error {
-		a := answer{Path: path}
+		a := answer{Path: path, NothingAtRisk: errors.Is(err, ErrNothingAtRisk)}
 		if err != nil {
 			a.Error = err.Error()
 		}
@@ -40,6 +46,10 @@ func (f Files) ChildMain(ctx context.Context, args []string, in io.Reader, out i
 	switch {
 	case len(args) > 0 && args[0] == opInUse:
 		return reply(f.InUse(ctx, args[1:]))
+	case len(args) > 1 && args[0] == opUnsquashed:
+		return reply(f.Unsquashed(ctx, args[1], args[2:]))
+	case len(args) > 0 && args[0] == opWatch:
+		return serveWatch(in, out)
 	case len(args) > 0 && args[0] == opKeepOwners:
 		release, err := f.KeepOwners(ctx, args[1:])
 		if err != nil {
@@ -94,7 +104,7 @@ func (c *Children) KeepOwners(ctx context.Context, paths []string) (release func
 
 type child struct {
 	process *os.Process
-	input   io.Closer
+	input   io.WriteCloser
 	answers chan answer
 }
 
@@ -115,7 +125,7 @@ func (c *Children) start(op string, paths []string) (*child, error) {
 		<-c.slots
 		return nil, fmt.Errorf("start a child process: %w", err)
 	}
-	p := &child{process: cmd.Process, input: input, answers: make(chan answer, 2)} // No operation has more answers.
+	p := &child{process: cmd.Process, input: input, answers: make(chan answer, 2)} // No more answers can be unread.
 	go func() {                                                                    // It ends with the process.
 		p.readAnswers(output)
 		_ = cmd.Wait() // Failures are in the answers.
@@ -127,7 +137,7 @@ func (c *Children) start(op string, paths []string) (*child, error) {
 func (p *child) readAnswers(output io.Reader) {
 	defer close(p.answers)
 	decoder := json.NewDecoder(output)
-	for range cap(p.answers) {
+	for {
 		var a answer
 		if decoder.Decode(&a) != nil {
 			return
@@ -136,20 +146,28 @@ func (p *child) readAnswers(output io.Reader) {
 	}
 }
 
+// await returns the path in the child's next answer.
 func (p *child) await(ctx context.Context) (string, error) {
+	a, err := p.next(ctx)
+	return a.Path, err
+}
+
+func (p *child) next(ctx context.Context) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	select {
 	case <-ctx.Done():
-		return "", errors.New("the storage does not answer")
+		return answer{}, errors.New("the storage does not answer")
 	case a, ok := <-p.answers:
-		if !ok {
-			return "", errors.New("the child process ended without an answer")
+		switch {
+		case !ok:
+			return answer{}, errors.New("the child process ended without an answer")
+		case a.NothingAtRisk:
+			return answer{}, ErrNothingAtRisk
+		case a.Error != "":
+			return answer{}, errors.New(a.Error)
 		}
-		if a.Error != "" {
-			return "", errors.New(a.Error)
-		}
-		return a.Path, nil
+		return a, nil
 	}
 }
 

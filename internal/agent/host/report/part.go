@@ -41,6 +41,9 @@ type Deps struct {
 	// UnlistedAddresses returns the addresses of this host that its storage fence devices would miss.
 	UnlistedAddresses func() map[string]netip.Addr
 
+	// UnsquashedMounts returns the NFS mounts on which libvirt can take an image from a VM.
+	UnsquashedMounts func() []string
+
 	// Ceph may be nil.
 	Ceph *cephhost.Watcher
 

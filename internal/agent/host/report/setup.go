@@ -16,6 +16,7 @@ const setupInterval = 10 * time.Second
 func (rp *Reporter) WatchSetup(ctx context.Context, examine func(*config.Config, haven.HostID, []string) peer.Setup, vmStorage func() []string) {
 	for again := true; again; again = sleep.For(ctx, setupInterval) {
 		found := examine(rp.d.Config.Current(), rp.d.Host, vmStorage())
+		found.UnsquashedMounts = rp.d.UnsquashedMounts()
 		rp.setup.Store(&found)
 	}
 }

@@ -1,0 +1,113 @@
+package imageowner
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/sys/fileid"
+	"github.com/haven-ha/haven/internal/sys/imagelock"
+	"github.com/haven-ha/haven/internal/sys/sleep"
+)
+
+const (
+	exportsInterval = 10 * time.Second
+	// An export that squashes root is tested again after retestSafe, and any other after retestUnsafe.
+	retestSafe   = time.Hour
+	retestUnsafe = time.Minute
+	// imagesPerTest bounds the images among which a test looks for one that depends on its owner.
+	imagesPerTest = 32
+)
+
+// exportTest is the last result for a mount, and the time of the next test.
+type exportTest struct {
+	unsquashed bool
+	due        time.Time
+}
+
+// RunExports keeps the result of Unsquashed up to date until ctx ends.
+func (w *Watcher) RunExports(ctx context.Context) {
+	for sleep.For(ctx, exportsInterval) {
+		w.testExports(ctx, time.Now())
+	}
+}
+
+// Unsquashed returns the NFS mounts on which this host's libvirt can take an image from a protected VM. No hook runs
+// for "virsh attach-disk", so only the server or libvirt's configuration can prevent that. The caller must not modify
+// the result. A nil Watcher has none.
+func (w *Watcher) Unsquashed() []string {
+	if w == nil {
+		return nil
+	}
+	if points := w.unsquashed.Load(); points != nil {
+		return *points
+	}
+	return nil
+}
+
+func (w *Watcher) testExports(ctx context.Context, now time.Time) {
+	var images map[string][]string
+	if w.d.Machine.ChangesOwners() {
+		images = w.imagesOnNFS()
+	}
+	tests := map[string]exportTest{}
+	var unsquashed []string
+	for _, point := range slices.Sorted(maps.Keys(images)) {
+		test := w.exports[point]
+		if !now.Before(test.due) {
+			test = w.testExport(ctx, now, test, images[point])
+		}
+		tests[point] = test
+		if test.unsquashed {
+			unsquashed = append(unsquashed, point)
+		}
+	}
+	w.exports = tests
+	w.unsquashed.Store(&unsquashed)
+}
+
+func (w *Watcher) testExport(ctx context.Context, now time.Time, last exportTest, images []string) exportTest {
+	atRisk, err := w.d.Machine.Unsquashed(ctx, string(w.d.Host), images)
+	switch {
+	case errors.Is(err, imagelock.ErrNothingAtRisk): // QEMU runs as root, or the VMs are still starting.
+		return exportTest{due: now.Add(retestUnsafe)}
+	case err != nil:
+		w.d.Log.Debug("cannot test an export for root_squash", "image", images[0], "error", err)
+		return exportTest{unsquashed: last.unsquashed, due: now.Add(retestUnsafe)}
+	case atRisk != "":
+		return exportTest{unsquashed: true, due: now.Add(retestUnsafe)}
+	}
+	return exportTest{due: now.Add(retestSafe)}
+}
+
+// imagesOnNFS returns images of the cluster's running protected VMs, by their mount point on this host. Other file
+// systems check the owner only when a file is opened.
+func (w *Watcher) imagesOnNFS() map[string][]string {
+	var all []string
+	w.d.ViewLedger(func(s *ledger.State, _ ledger.Position) {
+		for _, vm := range s.VMs {
+			if vm.Unprotected || !vm.RunsOrStarts() {
+				continue
+			}
+			for _, disk := range vm.Facts.Needs.Writes {
+				if fileid.OnNFS(disk.ID) && !disk.Shareable {
+					all = append(all, disk.Name)
+				}
+			}
+		}
+	})
+	if len(all) == 0 {
+		return nil
+	}
+	mounts, _ := w.d.Machine.Mounts() // Without them, nothing is known to be shared.
+	images := map[string][]string{}
+	for _, image := range all {
+		if place, shared := mounts.SharedPlace(image); shared && len(images[place.Point]) < imagesPerTest {
+			images[place.Point] = append(images[place.Point], image)
+		}
+	}
+	return images
+}
