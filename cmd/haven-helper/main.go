@@ -175,7 +175,7 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 		log.Info("stopping")
 		service.Notify(log, service.Stopping)
 		disarmOrphan(backup, beats, cfg.DataDir, endFeeding, log)
-		beats.MarkStopping()
+		beats.MarkStopping(parts)
 		stop()
 		return <-ended
 	}

@@ -28,17 +28,23 @@ func (a *app) clusterShutdown() *cobra.Command {
 		Long: `Shut the protected VMs down in the reverse of their start order, and power off
 all hosts but witnesses. Nothing is migrated or fenced. Needs the admin role.
 
+On a terminal, it names the guests that still run, and waits for them. With
+--guest-timeout, guests are forced off after that time, also in a shutdown that
+is already waiting. Without a terminal, as under a UPS monitor, the timeout is
+3 minutes unless you give another.
+
 When the hosts are on again, the VMs start by themselves. The command returns
 when the hosts begin to power off, and may be repeated on any host.`,
-		Example: "  haven cluster shutdown --dry-run\n  haven cluster shutdown --yes --reason \"UPS battery low\"",
+		Example: "  haven cluster shutdown --dry-run\n  haven cluster shutdown --yes --guest-timeout 3m --reason \"UPS battery low\"",
 	}
 	f := a.addActionFlags(cmd, "the reason, for the audit log")
-	guests := cmd.Flags().Duration("guest-timeout", client.DefaultGuestTimeout, "force off the VMs that still run after this `time`")
+	guests := cmd.Flags().Duration("guest-timeout", 0, "force off the VMs that still run after this `time` (default: never on a terminal, otherwise 3m)")
 	wait := cmd.Flags().Duration("start-wait", client.DefaultStartWait, "when power returns, wait this `time` for missing hosts")
 	dryRun := cmd.Flags().Bool("dry-run", false, "show the order, and change nothing")
 	yes := cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation on a terminal")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if *guests <= 0 || *wait <= 0 {
+		hasTimeout := cmd.Flags().Changed("guest-timeout")
+		if (hasTimeout && *guests < time.Millisecond) || *wait <= 0 {
 			return usagef("--guest-timeout and --start-wait must be positive")
 		}
 		if a.Terminal != nil && !*yes && !*dryRun {
@@ -48,6 +54,7 @@ when the hosts begin to power off, and may be repeated on any host.`,
 		}
 		return a.shutCluster(cmd.Context(), f.target, client.ShutdownRequest{
 			Act: f.withOperator(client.Act{}), GuestTimeout: client.MillisOf(*guests), StartWait: client.MillisOf(*wait), DryRun: *dryRun,
+			WaitForGuests: a.Terminal != nil && !hasTimeout && !*dryRun,
 		})
 	}
 	return cmd
@@ -73,6 +80,9 @@ func (a *app) shutCluster(ctx context.Context, to *target, q client.ShutdownRequ
 			a.printHanging(fmt.Sprintf("%d. ", i+1), "Stop "+plain.Join(names))
 		}
 		a.printHanging(fmt.Sprintf("%d. ", len(v.Order)+1), "Power off "+plain.Join(v.Hosts))
+	}
+	if v.WaitsForGuests {
+		a.progress("No guest is forced off. To end the wait, press Ctrl-C, and run 'haven cluster shutdown --guest-timeout 1s' or 'haven cluster start'.")
 	}
 	v, err = followWork(ctx, to, client.PathShutdown, v, maxShutdownSilence, func(v client.Shutdown) (string, bool) {
 		return v.Summary, v.State == string(ledger.ShutdownStopping)

@@ -25,7 +25,8 @@ func (a *app) maintenanceOn() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "on HOST", Short: "Put a host into maintenance, and optionally empty it", Args: cobra.ExactArgs(1),
 		Long: `Put a host into maintenance. It gets no VMs, is not fenced, and does not count
-towards the mass-failure limit.
+towards the mass-failure limit. With --migrate, it is still fenced if it fails
+before its last protected VM has left, and its VMs then restart elsewhere.
 
 --migrate live-migrates its VMs to other hosts. --shutdown shuts them down, and
 they start there again after the maintenance. --leave, the default, keeps them
@@ -40,9 +41,9 @@ in progress.
 also refused if a protected VM cannot migrate now, unless --when-possible is
 given: then the others move, and that one follows once it can.
 
-If the host is powered off in maintenance, its VMs are held until 'haven
-maintenance off HOST' or 'haven fence confirm HOST'. If it boots again in
-maintenance, they start on other hosts.`,
+Without --migrate, the VMs of a host that is powered off in maintenance are held
+until 'haven maintenance off HOST' or 'haven fence confirm HOST'. If it boots
+again in maintenance, they start on other hosts.`,
 		Example: "  haven maintenance on kvm-03 --migrate --wait --reason \"new fans\"\n  haven maintenance on kvm-03 --reason \"flaky disk\"",
 	}
 	f := a.actWithReasonPrompt(cmd, "Reason for the maintenance", false)
@@ -75,7 +76,11 @@ maintenance, they start on other hosts.`,
 			act.VMs, then = "shutdown", "Its VMs will be shut down, and start there again after the maintenance."
 		}
 		if err := f.submit(cmd.Context(), path, f.withOperator(act), func(done client.Done) {
-			a.printWrapped("", fmt.Sprintf("%s is in maintenance: it gets no new VMs and is not fenced. %s", args[0], then))
+			fencing := " and is not fenced"
+			if *migrate {
+				fencing = ", and is not fenced once its protected VMs have left"
+			}
+			a.printWrapped("", fmt.Sprintf("%s is in maintenance: it gets no new VMs%s. %s", args[0], fencing, then))
 			for _, text := range done.Notes {
 				a.printWrapped("", "Warning: "+text)
 			}
@@ -101,7 +106,12 @@ lost power in the meantime, its VMs start elsewhere.`,
 		if err != nil {
 			return err
 		}
-		return f.postAction(cmd.Context(), path, client.Act{}, fmt.Sprintf("%s has left maintenance mode.", args[0]))
+		return f.submit(cmd.Context(), path, f.withOperator(client.Act{}), func(done client.Done) {
+			a.printWrapped("", fmt.Sprintf("%s has left maintenance mode.", args[0]))
+			for _, text := range done.Notes {
+				a.printWrapped("", text)
+			}
+		})
 	}
 	return cmd
 }

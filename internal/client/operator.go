@@ -35,6 +35,8 @@ type Maintenance struct {
 	Keeps bool `json:"keeps,omitempty"`
 	// VMs is the action for the host's VMs: migrate, shutdown, or empty to leave them.
 	VMs string `json:"vms,omitempty"`
+	// Protected is set while protected VMs are still to migrate away. Until then the host is fenced if it fails.
+	Protected bool `json:"protected,omitempty"`
 	// Left lists the VMs that are still on the host.
 	Left []LeftVM `json:"left,omitempty"`
 	// Empty is set if no VM is on the host and the host confirms that, so it can safely be rebooted or powered off,

@@ -96,6 +96,8 @@ type ShutdownRequest struct {
 	GuestTimeout Millis `json:"guest_timeout_ms,omitempty"`
 	StartWait    Millis `json:"start_wait_ms,omitempty"`
 	DryRun       bool   `json:"dry_run,omitempty"`
+	// WaitForGuests forces no guest off, however long it takes. A later request without it sets a timeout.
+	WaitForGuests bool `json:"wait_for_guests,omitempty"`
 }
 
 // Shutdown is the latest cluster shutdown, or the plan for one.
@@ -106,6 +108,8 @@ type Shutdown struct {
 	By      string    `json:"by,omitempty"`
 	Reason  string    `json:"reason,omitempty"`
 	At      time.Time `json:"at,omitzero"`
+	// WaitsForGuests is set while the guests shut down without a timeout.
+	WaitsForGuests bool `json:"waits_for_guests,omitempty"`
 	// Hosts are those that are powered off.
 	Hosts []haven.HostID `json:"hosts,omitempty"`
 	// Order and Warnings are only in the answer to a request. Order has the names of the VMs, in the groups that stop together.

@@ -10,6 +10,7 @@ package ledger
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 )
@@ -183,6 +184,7 @@ func (s *State) freeOwned(host haven.HostID, boot haven.BootID, why Freed, incid
 			continue
 		}
 		s.beginOutage(vm, why, incident)
+		s.noteEndOfRun(vm)
 		vm.free(why)
 		if vm.Unprotected {
 			continue // The VM is tracked but not protected, so the incident does not wait for its restart.
@@ -200,6 +202,7 @@ func (vm *VM) free(why Freed) {
 	vm.Phase = PhaseFreed
 	vm.Freed = &why
 	vm.Hold = haven.Hold{}
+	vm.ShutdownAskedUntil = time.Time{}
 	if vm.QueuedAt.IsZero() {
 		vm.QueuedAt = why.At
 	}

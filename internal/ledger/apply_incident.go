@@ -144,7 +144,7 @@ func (c BeginFence) apply(s *State, at Position) error {
 	switch {
 	case s.Disarm != nil:
 		return reject("recovery is disarmed by %s", s.Disarm.By)
-	case h != nil && h.Maintenance != nil:
+	case h != nil && s.OutOfService(h):
 		return reject("host %s is in maintenance by %s", in.Host, h.Maintenance.By)
 	case c.Attempt.Term != haven.Term{Generation: s.Generation, Term: at.Term}:
 		return reject("fence of term %s in a log entry of term %d.%d", c.Attempt.Term, s.Generation, at.Term)
@@ -243,7 +243,7 @@ func (c ProveDead) apply(s *State, _ Position) error {
 		p.Evidence = p.Evidence[:MaxEvidence]
 	}
 	h.Proof, in.Proof = &p, &p
-	h.updateHeldBoot(in, p)
+	s.updateHeldBoot(h, in, p)
 	in.ManualRelease = in.ManualRelease || c.ManualRelease
 	h.markFenced(in, p)
 	if p.Kind == haven.ProofOperator {

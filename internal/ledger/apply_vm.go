@@ -89,6 +89,7 @@ func (c ObserveVM) apply(s *State, _ Position) error {
 	if vm.Desired == DesiredRunning && c.Desired == DesiredStopped {
 		s.notePeak(vm.Owner)
 		s.keepFirmware(vm, vm.Firmware, FirmwareStopped)
+		vm.ShutdownAskedUntil = time.Time{}
 	}
 	vm.Desired, vm.Migrating = c.Desired, c.Migrating
 	if c.Saved && s.Level >= stoppedLevel && !vm.Saved() {
@@ -193,6 +194,11 @@ func (c FreeVM) apply(s *State, _ Position) error {
 		r := &vm.Remediations[len(vm.Remediations)-1]
 		r.EndedAt, r.Detail = c.At, c.Detail
 	case FreedByShutdown:
+	case FreedByHostShutdown:
+		if s.Level < LastHeartbeatLevel {
+			return reject("VM %s is not freed by %q with this command", c.VM, by)
+		}
+		s.noteEndOfRun(vm)
 	case FreedByHeartbeat, FreedByStop:
 		vm.Incident = s.Hosts[c.Host].Incident
 	case FreedByProof, FreedByFence, FreedByReboot, FreedByOperator, FreedByRefusal, FreedByFailure:
@@ -263,6 +269,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	s.fillLastHost(vm)
 	s.markLeftoverDefinition(vm, vm.Owner, o.Target)
 	s.markLeftoverOfArrival(vm, o.Target)
+	vm.noteStartOn(o.Target, o.Epoch)
 	vm.Phase, vm.Owner, vm.OwnerBoot, vm.Epoch = PhaseOrdered, o.Target, o.TargetBoot, o.Epoch
 	if vm.Migrating = false; !isRetryHold(vm.Hold) {
 		vm.Hold = haven.Hold{}

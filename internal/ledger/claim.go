@@ -124,6 +124,9 @@ func (c ClaimStart) apply(s *State, at Position) error {
 	if s.Claims == nil {
 		s.Claims = map[haven.VMID]Claim{}
 	}
+	if vm := s.VMs[claim.VM]; vm != nil {
+		vm.noteStartOn(claim.Host, vm.Epoch)
+	}
 	claim.Index = at.Index
 	s.Claims[claim.VM] = claim
 	return nil

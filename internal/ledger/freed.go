@@ -6,6 +6,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
+// LastHeartbeatLevel is the level from which a VM can be FreedByHostShutdown.
+const LastHeartbeatLevel = 8
+
 // FreedBy is the reason why a VM lost its owner and may be started again.
 type FreedBy string
 
@@ -20,6 +23,9 @@ const (
 	FreedByRemediation FreedBy = "stopped-in-trouble"
 	// FreedByShutdown is for planned work on its host: its guest was asked to shut down.
 	FreedByShutdown FreedBy = "shut-down-for-planned-work"
+	// FreedByHostShutdown is for a VM that ended with its host's shutdown, as the last heartbeat of the host's helper
+	// shows. The host is not confirmed off.
+	FreedByHostShutdown FreedBy = "ended-with-host-shutdown"
 	// FreedByOperator is for a VM that was stopped, and that an operator starts.
 	FreedByOperator FreedBy = "wanted-by-an-operator"
 	FreedByRefusal  FreedBy = "order-refused"

@@ -147,7 +147,7 @@ func (c RevokeLease) apply(s *State, at Position) error {
 		return nil
 	case s.Disarm != nil:
 		return reject("recovery is disarmed by %s", s.Disarm.By)
-	case h.Maintenance != nil:
+	case s.OutOfService(h):
 		return reject("host %s is in maintenance by %s", h.ID, h.Maintenance.By)
 	case c.Entry.Term != haven.Term{Generation: s.Generation, Term: at.Term}:
 		return reject("revocation of term %s in a log entry of term %d.%d", c.Entry.Term, s.Generation, at.Term)

@@ -73,21 +73,21 @@ func (s *State) HeldForMaintenance(vm *VM) bool {
 }
 
 // WouldHoldForMaintenance reports whether the host's VMs would be HeldForMaintenance after a proof that no power-off preceded.
-func (h *Host) WouldHoldForMaintenance(kind haven.ProofKind) bool {
+func (s *State) WouldHoldForMaintenance(h *Host, kind haven.ProofKind) bool {
 	proved := *h
-	proved.updateHeldBoot(&Incident{}, haven.Proof{Kind: kind, Boot: h.Boot})
-	s := State{Hosts: map[haven.HostID]*Host{h.ID: &proved}}
-	return s.HeldForMaintenance(&VM{Phase: PhaseFreed, Freed: &Freed{Host: h.ID, Boot: h.Boot, By: FreedByProof}})
+	s.updateHeldBoot(&proved, &Incident{}, haven.Proof{Kind: kind, Boot: h.Boot})
+	after := State{Hosts: map[haven.HostID]*Host{h.ID: &proved}}
+	return after.HeldForMaintenance(&VM{Phase: PhaseFreed, Freed: &Freed{Host: h.ID, Boot: h.Boot, By: FreedByProof}})
 }
 
-// updateHeldBoot updates Maintenance.HeldBoot when a host in maintenance is confirmed off.
-func (h *Host) updateHeldBoot(in *Incident, p haven.Proof) {
+// updateHeldBoot updates Maintenance.HeldBoot when a host in maintenance is confirmed off, before its VMs are freed.
+func (s *State) updateHeldBoot(h *Host, in *Incident, p haven.Proof) {
 	if h.Maintenance == nil {
 		return
 	}
 	m := *h.Maintenance
 	m.HeldBoot = ""
-	if p.Kind != haven.ProofOperator && len(in.Attempts) == 0 {
+	if p.Kind != haven.ProofOperator && len(in.Attempts) == 0 && !s.Draining(h) {
 		m.HeldBoot = p.Boot
 	}
 	h.Maintenance = &m
@@ -102,7 +102,8 @@ func (h *Host) clearHeldBoot() {
 	}
 }
 
-// SetMaintenance begins or ends a host's maintenance. A host in maintenance gets no VMs and no power commands.
+// SetMaintenance begins or ends a host's maintenance. A host in maintenance gets no VMs, and no power commands
+// unless it is [State.Draining].
 type SetMaintenance struct {
 	Host haven.HostID `json:"host"`
 	On   bool         `json:"on"`
@@ -200,12 +201,14 @@ func (c SetMaintenance) apply(s *State, _ Position) error {
 		return reject("host %s is being removed: run 'haven host remove %[1]s --cancel' to keep it", c.Host)
 	case !c.On:
 		if h.Maintenance != nil {
+			s.noteLateShutdowns(h, c.At)
 			h.Maintenance = nil
 			s.retryWaitingVMs(c.Host)
 		}
 	case h.Maintenance == nil:
 		h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, IncludesUnprotected: passengers}
 	case c.replaces(h.Maintenance):
+		s.noteLateShutdowns(h, c.At)
 		h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, IncludesUnprotected: passengers, HeldBoot: h.Maintenance.HeldBoot}
 	}
 	return nil

@@ -31,7 +31,7 @@ type Outage struct {
 
 // CausedByHost reports whether the VM went down because its host did.
 func (o Outage) CausedByHost() bool {
-	return o.Cause == FreedByProof || o.Cause == FreedByReboot || o.Cause == FreedByFence
+	return o.Cause == FreedByProof || o.Cause == FreedByReboot || o.Cause == FreedByFence || o.Cause == FreedByHostShutdown
 }
 
 // InOutage reports whether a VM went down while it was meant to run, and has not run since.

@@ -82,7 +82,7 @@ func (c BeginRemedy) apply(s *State, at Position) error {
 	switch {
 	case s.Disarm != nil:
 		return reject("recovery is disarmed by %s", s.Disarm.By)
-	case s.Hosts[r.Host].Maintenance != nil:
+	case s.OutOfService(s.Hosts[r.Host]):
 		return reject("host %s is in maintenance by %s", r.Host, s.Hosts[r.Host].Maintenance.By)
 	case vm.Desired != DesiredRunning:
 		return reject("VM %s was stopped by its user", c.VM)

@@ -236,6 +236,7 @@ func (s *State) endPlannedMaintenance(h *Host, at time.Time) {
 				vm.QueuedAt = at // The timeouts of start_after count from here.
 			}
 		}
+		s.noteLateShutdowns(h, at)
 		h.Maintenance = nil
 		s.retryWaitingVMs(h.ID)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // ShutdownPhase is how far a cluster shutdown has got.
@@ -17,6 +18,9 @@ const (
 	ShutdownStarting    ShutdownPhase = "starting"     // the VMs wait for the hosts to return
 	ShutdownOver        ShutdownPhase = "over"
 )
+
+// WaitForGuestsLevel is the level from which a cluster shutdown can wait for its guests without a timeout.
+const WaitForGuestsLevel = 8
 
 // forShutdown is the Maintenance.PlannedWorkID of a cluster shutdown.
 const forShutdown = "shutdown"
@@ -31,6 +35,9 @@ type BeginShutdown struct {
 	// hosts when power has returned.
 	GuestTimeout time.Duration `json:"guest_timeout"`
 	StartWait    time.Duration `json:"start_wait"`
+	// WaitForGuests says that no guest is forced off. GuestTimeout then only paces the order of the guests, and
+	// bounds the wait for hosts that are booting. A later request without it ends that wait after its own timeout.
+	WaitForGuests bool `json:"wait_for_guests,omitempty" level:"8"`
 }
 
 // Shutdown is the record of the latest 'haven cluster shutdown'.
@@ -64,6 +71,11 @@ func (d *Shutdown) GoingDown() bool {
 	return d != nil && (d.Phase == ShutdownStopping || d.Phase == ShutdownPoweringOff)
 }
 
+// AwaitsGuests reports whether the VMs are stopping, and may take any time for that. It may be nil.
+func (d *Shutdown) AwaitsGuests() bool {
+	return d != nil && d.Phase == ShutdownStopping && d.WaitForGuests
+}
+
 // PowersOff reports whether a host is to power off now. The shutdown may be nil.
 func (d *Shutdown) PowersOff(h *Host) bool {
 	return d != nil && d.Phase == ShutdownPoweringOff && h.Boot != "" && d.Boots[h.ID] == h.Boot
@@ -93,10 +105,22 @@ func (c BeginShutdown) repeats(d *Shutdown) bool {
 	return d != nil && (d.At.Equal(c.At) || d.GoingDown())
 }
 
+// setsDeadline reports whether the request gives a timeout to a shutdown that waits for its guests. A UPS whose
+// battery runs low must not wait for them.
+func (c BeginShutdown) setsDeadline(d *Shutdown) bool {
+	return d.AwaitsGuests() && !c.WaitForGuests
+}
+
 func (c BeginShutdown) apply(s *State, _ Position) error {
 	switch {
 	case c.By == "":
 		return reject("no operator is named")
+	case c.setsDeadline(s.Shutdown):
+		d := *s.Shutdown
+		d.WaitForGuests = false
+		d.GuestTimeout = max(0, c.At.Sub(d.At)) + c.GuestTimeout
+		s.Shutdown = &d
+		return nil
 	case c.repeats(s.Shutdown):
 		return nil
 	}
@@ -130,6 +154,9 @@ func (c AdvanceShutdown) apply(s *State, _ Position) error {
 // endShutdown lets the VMs start. A host that was in maintenance before stays in it.
 func (s *State) endShutdown(at time.Time) {
 	if d := s.Shutdown; d.Active() {
+		for _, h := range s.Hosts {
+			s.noteLateShutdowns(h, at)
+		}
 		s.Shutdown = &Shutdown{BeginShutdown: d.BeginShutdown, Boots: d.Boots, Phase: ShutdownOver, Since: at}
 		for _, vm := range s.VMs {
 			if vm.Phase == PhaseFreed {
@@ -145,6 +172,9 @@ func (s *State) endShutdown(at time.Time) {
 }
 
 func (c BeginShutdown) events(s *State) []Event {
+	if c.setsDeadline(s.Shutdown) {
+		return operatorEvent(c.At, "", "", c.Reason, "%s gave the guests %s more to shut down", c.By, plain.Duration(c.GuestTimeout))
+	}
 	if c.repeats(s.Shutdown) {
 		return nil
 	}

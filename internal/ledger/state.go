@@ -288,6 +288,12 @@ type VM struct {
 	HandStart HandStart `json:"hand_start,omitzero" level:"8"`
 	// Stop is an operator's latest request to shut it down; see [VM.StopRequested].
 	Stop StopRequest `json:"stop,omitzero" level:"5"`
+	// ShutdownAskedUntil is when planned work ended that had asked its guest to shut down. It is zero unless the VM
+	// has kept running since; see [VM.MayShutDownLate].
+	ShutdownAskedUntil time.Time `json:"shutdown_asked_until,omitzero" level:"8"`
+	// LastHostOnlyEpoch is the epoch up to which no host but LastHost can have started it since it went down
+	// there; see [VM.MemoryCurrentOn].
+	LastHostOnlyEpoch haven.Epoch `json:"last_host_only_epoch,omitempty" level:"8"`
 	// RelocatedIn is the epoch that began with its latest move while stopped.
 	RelocatedIn haven.Epoch `json:"relocated_in,omitempty" level:"5"`
 	// SnapshotMetadata is the copy of its snapshot and checkpoint metadata.

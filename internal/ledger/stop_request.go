@@ -65,6 +65,7 @@ func (c StopVM) apply(s *State, _ Position) error {
 	case vm.Phase == PhaseOwned:
 		s.notePeak(vm.Owner)
 		vm.Stop = StopRequest{Epoch: vm.Epoch, At: c.At}
+		vm.ShutdownAskedUntil = time.Time{}
 		return nil
 	case !s.StartCancellable(vm):
 		return reject("%s is being started; try again when it runs", c.VM)

@@ -32,7 +32,7 @@ const failbackCooldown = 24 * time.Hour
 // displacedByFailure reports whether a VM waits for a start because its host failed, and not because
 // of planned work, an operator or a fault of its own.
 func displacedByFailure(vm *ledger.VM) bool {
-	by := []ledger.FreedBy{ledger.FreedByProof, ledger.FreedByReboot, ledger.FreedByHeartbeat, ledger.FreedByFence}
+	by := []ledger.FreedBy{ledger.FreedByProof, ledger.FreedByReboot, ledger.FreedByHeartbeat, ledger.FreedByFence, ledger.FreedByHostShutdown}
 	return vm.Incident != "" || (vm.Freed != nil && slices.Contains(by, vm.Freed.By))
 }
 

@@ -131,7 +131,7 @@ func (fc *fencer) policyHold(s *ledger.State, h *ledger.Host, view HostView) hav
 	if s.Disarm != nil {
 		return disarmedHold(s)
 	}
-	if h.Maintenance != nil {
+	if s.OutOfService(h) {
 		return maintenanceHold(h)
 	}
 	if len(fc.in.SafetyLimits) > 0 {

@@ -52,10 +52,10 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 		// No operator is needed: cutting the host off from its storage will let its VMs restart.
 	case al.leaseSuffices(s, h, in, view):
 		iv.Down = true
-		iv.Reason, cause = al.limitObstacle(h, in) // Otherwise the host's storage lease will give a proof.
+		iv.Reason, cause = al.limitObstacle(s, h, in) // Otherwise the host's storage lease will give a proof.
 	default:
 		iv.Down = true
-		if iv.Reason, cause = al.fenceObstacle(h, in, view, iv.Since); cause != "" {
+		if iv.Reason, cause = al.fenceObstacle(s, h, in, view, iv.Since); cause != "" {
 			cause = al.andLease(cause, s, h, in, view)
 		}
 	}
@@ -98,9 +98,9 @@ func keepsHold(s *ledger.State, in *ledger.Incident, view HostView) bool {
 
 // fenceObstacle returns the hold reason and the cause that keep a failed host from being
 // fenced, or nothing while fencing can be expected to succeed.
-func (al *alerter) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostView, since time.Time) (reason, cause string) {
+func (al *alerter) fenceObstacle(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView, since time.Time) (reason, cause string) {
 	if _, pending := in.PendingAttempt(); !pending {
-		reason, cause = al.limitObstacle(h, in)
+		reason, cause = al.limitObstacle(s, h, in)
 		byOperator := reason == haven.HoldMaintenance || reason == haven.HoldActionNone
 		switch {
 		case byOperator:
@@ -125,9 +125,9 @@ func (al *alerter) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostV
 
 // limitObstacle returns the hold reason and the cause that forbid fencing a host in any way, if only an operator
 // can end them soon.
-func (al *alerter) limitObstacle(h *ledger.Host, in *ledger.Incident) (reason, cause string) {
+func (al *alerter) limitObstacle(s *ledger.State, h *ledger.Host, in *ledger.Incident) (reason, cause string) {
 	switch action := al.cfg.action(h.ID); {
-	case h.Maintenance != nil:
+	case s.OutOfService(h):
 		return haven.HoldMaintenance, "a host in maintenance is not fenced"
 	case action != haven.ActionOff && action != haven.ActionReboot:
 		return haven.HoldActionNone, fmt.Sprintf("its fencing.action is %s", action)

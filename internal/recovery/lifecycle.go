@@ -116,7 +116,7 @@ func receivedInThisBoot(vm *ledger.VM) bool {
 }
 
 // StartsInPlace reports whether a VM must be started directly through libvirt on its own host, instead of by an
-// order. Orders exist only for VMs that Haven restarts after a failure, and they discard a managed-save image. vm
+// order. Orders exist only for VMs that Haven restarts after a failure, and they discard what a user has saved. vm
 // is nil if the VM is not in the ledger.
 func StartsInPlace(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	if vm == nil || vm.Unprotected {

@@ -149,6 +149,8 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 		mon.holdVM(vm, unconfirmedStopHold("its host's storage is lost"))
 	case vanishedWithCluster:
 		mon.shutdowns.free(vm, "it stopped during the cluster shutdown")
+	case vanishedAfterPlannedWork:
+		mon.shutdowns.free(vm, "its guest finished shutting down after the planned work had ended")
 	case vanishedStoppedByHaven:
 		mon.freeStoppedByHaven(vm)
 	case vanishedInStart:
@@ -162,21 +164,23 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 type vanishedCase int
 
 const (
-	vanishedCrashed        vanishedCase = iota
-	vanishedMoved                       // It may be on another host.
-	vanishedStopped                     // Its user or an operator stopped it.
-	vanishedWithHost                    // Its host is shutting down, and takes its VMs along.
-	vanishedUnlisted                    // Its definition is gone too.
-	vanishedOnHungStorage               // Its last writes may still arrive, whatever the verdict is (P1).
-	vanishedOnLostStorage               // Its host stopped it, and the answer to that stop is awaited.
-	vanishedWithCluster                 // It stopped during a cluster shutdown.
-	vanishedStoppedByHaven              // Its host stopped it, as configured.
-	vanishedInStart                     // A start that Haven did not order failed.
+	vanishedCrashed          vanishedCase = iota
+	vanishedMoved                         // It may be on another host.
+	vanishedStopped                       // Its user or an operator stopped it.
+	vanishedWithHost                      // Its host is shutting down, and takes its VMs along.
+	vanishedUnlisted                      // Its definition is gone too.
+	vanishedOnHungStorage                 // Its last writes may still arrive, whatever the verdict is (P1).
+	vanishedOnLostStorage                 // Its host stopped it, and the answer to that stop is awaited.
+	vanishedWithCluster                   // It stopped during a cluster shutdown.
+	vanishedAfterPlannedWork              // Its guest finished a shutdown that planned work had asked for.
+	vanishedStoppedByHaven                // Its host stopped it, as configured.
+	vanishedInStart                       // A start that Haven did not order failed.
 )
 
 // classifyVanished names the case of a VM that its owner has confirmed to be inactive.
 func (mon *vmMonitor) classifyVanished(s *ledger.State, vm *ledger.VM, view HostView, info haven.VMInfo, listed bool) vanishedCase {
 	stopped := info.Standing() == haven.StandingStopped
+	shutDownLate := stopped && info.Reason == "shutdown" && vm.MayShutDownLate(mon.now)
 	switch {
 	case vm.Migrating && !stopped, info.Standing() == haven.StandingMoved, mon.locations.otherRunningHost(vm) != "", mon.locations.hasStaleCopy(vm):
 		return vanishedMoved
@@ -186,7 +190,7 @@ func (mon *vmMonitor) classifyVanished(s *ledger.State, vm *ledger.VM, view Host
 		return vanishedWithHost
 	case !listed:
 		return vanishedUnlisted
-	case stopped && !mon.responses.wasStoppedByHaven(s, vm, view):
+	case stopped && !shutDownLate && !mon.responses.wasStoppedByHaven(s, vm, view):
 		return vanishedStopped
 	case view.HungStore != "":
 		return vanishedOnHungStorage
@@ -194,6 +198,8 @@ func (mon *vmMonitor) classifyVanished(s *ledger.State, vm *ledger.VM, view Host
 		return vanishedOnLostStorage
 	case stopped && stopsWithCluster(s, vm):
 		return vanishedWithCluster
+	case shutDownLate:
+		return vanishedAfterPlannedWork
 	case stopped:
 		return vanishedStoppedByHaven
 	case info.Reason == "failed": // libvirt's reason for a start that did not succeed

@@ -26,7 +26,7 @@ func (f *failure) commandObstacles(check func(*ledger.State, *ledger.Host, *ledg
 	}
 	added := 0
 	for i, id := range slices.Concat(f.failed, f.flapping()) {
-		if h := s.Hosts[id]; h != nil && h.Maintenance == nil && !f.f.Hosts[id].Troubled {
+		if h := s.Hosts[id]; h != nil && !s.OutOfService(h) && !f.f.Hosts[id].Troubled {
 			added++
 		}
 		if i < slices.Index(f.failed, f.h.ID) { // Those hosts are fenced first, and count against the limit.
@@ -39,7 +39,7 @@ func (f *failure) commandObstacles(check func(*ledger.State, *ledger.Host, *ledg
 	if hold.Reason != "" {
 		all = append(all, Obstacle{Host: f.h.ID, Hold: hold, LeaseStandby: f.facts.LeaseStandby})
 	}
-	if added > f.f.FailuresLeft && f.h.Maintenance == nil {
+	if added > f.f.FailuresLeft && !s.OutOfService(f.h) {
 		all = append(all, obstacle(f.h.ID, haven.HoldMassFailure, ""))
 	}
 	return f.markUncertain(all)

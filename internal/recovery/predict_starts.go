@@ -95,7 +95,7 @@ func (f *failure) startObstacles(p *Prediction) (all Obstacles) {
 	if f.restored.Reason != "" && awaitsHost {
 		all = append(all, Obstacle{Hold: f.restored})
 	}
-	if f.h.WouldHoldForMaintenance(p.First.Proof) {
+	if f.s.WouldHoldForMaintenance(f.h, p.First.Proof) {
 		all = append(all, Obstacle{Host: f.h.ID, Hold: maintenanceHold(f.h)})
 	}
 	return slices.Concat(all, f.ofSurvivors(f.silent), f.silencedByElection())

@@ -49,7 +49,7 @@ func (p *Predictor) count(c *survivors, id haven.HostID, n int) {
 	c.readers += when(len(facts.Stores) > 0)
 	hasStores := h != nil && (h.Role != haven.RoleWitness || len(facts.Stores) > 0) // A witness needs none.
 	if hasStores {
-		c.writers += when(!h.ConfirmedOff() && h.Maintenance == nil && view.Leave == haven.LeaveNone)
+		c.writers += when(!h.ConfirmedOff() && !p.s.OutOfService(h) && view.Leave == haven.LeaveNone)
 		c.unheard += when(!view.Connected && view.Verdict != haven.VerdictShutdown && reportsByHeartbeat(view.Verdict))
 		// The master's verdict on another host shows whether its writes arrive, but that on itself does not.
 		writesArrive := view.Verdict == haven.VerdictHealthy || facts.WritesArrive

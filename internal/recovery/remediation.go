@@ -135,7 +135,7 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 		rm.wake(left)
 		return
 	}
-	if s.Disarm != nil || s.Hosts[vm.Owner].Maintenance != nil || rm.locations.otherRunningHost(vm) != "" {
+	if s.Disarm != nil || s.OutOfService(s.Hosts[vm.Owner]) || rm.locations.otherRunningHost(vm) != "" {
 		return
 	}
 	if do == ledger.RemediationResume && !rm.readsDisks(vm) {

@@ -202,7 +202,7 @@ func (rp *responder) responseHold(s *ledger.State, h *ledger.Host, view HostView
 	switch {
 	case s.Disarm != nil:
 		return disarmedHold(s)
-	case h.Maintenance != nil:
+	case s.OutOfService(h):
 		return maintenanceHold(h)
 	case len(rp.in.SafetyLimits) > 0:
 		return rp.in.SafetyLimits[0]

@@ -202,6 +202,7 @@ func (rs *restarter) planVMForStart(s *ledger.State, vm *ledger.VM) vmrestart.Pl
 	rs.placement.avoidFaultyStorage(vm, &want)
 	rs.placement.avoidLostNetworks(s, vm, &want)
 	rs.avoidStrandingGroup(s, vm, &want)
+	rs.keepWithSavedMemory(s, vm, &want)
 	return want
 }
 
@@ -242,7 +243,7 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 		rs.holdVM(vm, hold)
 		return false
 	}
-	if rs.waitsForLastHost(s, vm) {
+	if rs.waitsToResume(s, vm) || rs.waitsForLastHost(s, vm) {
 		return false
 	}
 	next := nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, rs.now)

@@ -84,14 +84,18 @@ func MayStillRun(s *ledger.State, in Input, vm *ledger.VM) bool {
 
 // stopsGuests reports whether a cluster shutdown still stops VMs, which it does until a minute after GuestTimeout.
 // After that, power may have returned, so the VMs of a host that missed the shutdown are left running.
+// One that waits for its guests has no such limit, because it forces none off.
 func (sh *shutdownHandler) stopsGuests(d *ledger.Shutdown) bool {
+	if d.AwaitsGuests() {
+		return true
+	}
 	return d.Phase == ledger.ShutdownStopping && sh.now.Sub(d.At).Abs() < d.GuestTimeout+time.Minute
 }
 
 // guestsOverdue reports whether the GuestTimeout of a cluster shutdown has passed.
 func (sh *shutdownHandler) guestsOverdue(s *ledger.State) bool {
 	d := s.Shutdown
-	return d.Active() && sh.now.Sub(d.At) >= d.GuestTimeout
+	return d.Active() && !d.WaitForGuests && sh.now.Sub(d.At) >= d.GuestTimeout
 }
 
 // stopsWithCluster reports whether a VM's stop counts as part of a cluster shutdown, whoever asked

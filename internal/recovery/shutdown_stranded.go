@@ -7,6 +7,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/holds"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // A stranded VM went down with a host that shut down cleanly, and still belongs to that host. It gets the hold
@@ -44,12 +46,12 @@ func (sh *shutdownHandler) failsOver(s *ledger.State, h *ledger.Host) bool {
 func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
 	h, held := s.Hosts[vm.Owner], vm.Hold.Reason == haven.HoldHostShutDown
 	switch {
-	case h.Maintenance != nil && !sh.leftBehind(s, vm), held && StaysOffAfterFailure(s, vm):
+	case s.OutOfService(h) && !sh.leftBehind(s, vm), held && StaysOffAfterFailure(s, vm):
 		if held { // It is down on purpose. The delay begins again when the maintenance ends.
 			sh.holdVM(vm, haven.Hold{})
 		}
 		return
-	case !sh.stranded(s, vm):
+	case !sh.stranded(s, vm), sh.freeIfEnded(s, vm):
 		return
 	case !held && sh.leftBehind(s, vm) && sh.cfg.Hosts[h.ID].HasFenceDevice:
 		// The BMC should soon confirm that the host is off, and the VM then restarts. A hold would raise a needless alarm.
@@ -59,6 +61,9 @@ func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
 		}
 	}
 	end, runs := shutdownDeadline(s, vm, sh.cfg.RestartAfterShutdown)
+	if runs && !h.ConfirmedOff() {
+		sh.inventories.handOver(s) // A witness cannot read whether the host has stopped its guests.
+	}
 	if runs && end.After(sh.now) && !h.Unregistered(sh.known(h).ListingBoot()) {
 		sh.addTimer(Timer{Kind: TimerShutdown, Host: h.ID}, end.Sub(sh.now))
 	}
@@ -85,15 +90,19 @@ func shutdownDeadline(s *ledger.State, vm *ledger.VM, delay time.Duration) (time
 		return time.Time{}, false
 	}
 	h := s.Hosts[vm.Owner]
-	return vm.Hold.Since.Add(delay), h != nil && h.Boot == vm.OwnerBoot && h.Maintenance == nil
+	return vm.Hold.Since.Add(delay), h != nil && h.Boot == vm.OwnerBoot && !s.OutOfService(h)
 }
 
 // OverdueShutdowns returns the hosts that announced a shutdown, are not confirmed off, and have kept a
-// VM waiting for longer than delay.
-func OverdueShutdowns(s *ledger.State, now time.Time, delay time.Duration) map[haven.HostID]bool {
+// VM waiting for longer than delay that only a proof can free.
+func OverdueShutdowns(s *ledger.State, now time.Time, delay time.Duration, known func(*ledger.Host) *knowledge.Host) map[haven.HostID]bool {
 	overdue := map[haven.HostID]bool{}
 	for _, vm := range s.VMs {
-		if end, runs := shutdownDeadline(s, vm, delay); runs && now.After(end) && !s.Hosts[vm.Owner].ConfirmedOff() {
+		end, runs := shutdownDeadline(s, vm, delay)
+		if !runs || !now.After(end) {
+			continue
+		}
+		if h := s.Hosts[vm.Owner]; !h.ConfirmedOff() && !needsNoProof(s, vm, known(h)) {
 			overdue[vm.Owner] = true
 		}
 	}
@@ -113,15 +122,21 @@ func (al *alerter) strandedIntervention(s *ledger.State, vm *ledger.VM) Interven
 		iv.Why += " Recovery is disarmed, so nothing starts before 'haven arm'."
 	case h.Unregistered(al.known(h).ListingBoot()):
 		iv.Why = fmt.Sprintf("%s has rebooted, but its agent does not report. Haven gives it a minute, and then starts its VMs on other hosts.", h.ID)
-	case al.cfg.RestartAfterShutdown <= 0 || h.Maintenance != nil:
+	case al.cfg.RestartAfterShutdown <= 0 || s.OutOfService(h):
 	case h.ConfirmedOff():
 		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven starts its VMs on other hosts.", at)
+	case needsNoProof(s, vm, al.known(h)):
+		iv.Why += fmt.Sprintf(" It has stopped its guests, so it keeps its power. Unless it is back by %s UTC, Haven starts its VMs on other hosts.", at)
+		if sign := whyMayRunAgain(al.known(h)); sign != "" && al.now.Sub(vm.Hold.Since) > al.cfg.RestartAfterShutdown {
+			iv.Why = fmt.Sprintf("%s stopped its guests and shut down, but %s. Its VMs may have been started there again.", h.ID, sign)
+			iv.Advice = holds.RepairRunningHost().For(h.ID, "")
+		}
 	case al.cfg.Hosts[h.ID].FenceAfterShutdown:
 		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven fences it if its helper has stopped, and starts its VMs on other hosts once it is confirmed off.", at)
 	case al.cfg.Hosts[h.ID].HasFenceDevice:
 		iv.Why += fmt.Sprintf(" From %s UTC on, Haven starts its VMs on other hosts if its BMC reports that it is off.", at)
 	default:
-		iv.Why += " It has no BMC to prove that it is off, so response.shutdown.restart_after does not apply."
+		iv.Why += " It has no BMC to prove that it is off, and no heartbeat shows that it stopped its guests, so response.shutdown.restart_after does not apply."
 	}
 	return iv
 }

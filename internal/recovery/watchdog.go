@@ -41,7 +41,7 @@ func (r *WatchdogRule) standby(h *ledger.Host, armed bool) string {
 		return "recovery is disarmed"
 	case s.Shutdown != nil && s.Shutdown.Phase == ledger.ShutdownStopping:
 		return "the cluster is shutting down"
-	case h.Maintenance != nil && !drainedByRoll(s, h): // Its VMs would wait for an operator.
+	case s.OutOfService(h) && !drainedByRoll(s, h): // Its VMs would wait for an operator.
 		return "the host is in maintenance"
 	case !r.hasSuccessor(h, armed):
 		return "no other host could take over"

@@ -17,6 +17,8 @@ type Adaptation struct {
 	EmptyDrives []string
 	// Replaces is as [StartOptions.Replaces].
 	Replaces string
+	// Resume is as [StartOptions.Resume].
+	Resume bool
 }
 
 // adaptHost checks and reserves the host resources that a starting VM needs.

@@ -28,10 +28,10 @@ func (h Hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmres
 // or NUMA pinning), it runs an adapted copy for this boot and returns one note for each change.
 //
 // It reports a failure only if no start was attempted, or the VM is confirmed gone afterwards. A VM
-// that already runs counts as started. A managed-save image is set aside instead of resumed, because
-// the VM may have run elsewhere since it was saved.
+// that already runs counts as started. Unless a.Resume is set, a managed-save image is set aside,
+// because the VM may have run elsewhere since it was saved.
 func (h Hypervisor) StartAdapted(ctx context.Context, id haven.VMID, xml []byte, a Adaptation) (outcome vmrestart.Outcome, notes []string, err error) {
-	notes, err = h.startWith(ctx, id, xml, StartOptions{AsideDir: h.AsideDir, Replaces: a.Replaces}, &a)
+	notes, err = h.startWith(ctx, id, xml, StartOptions{AsideDir: h.AsideDir, Replaces: a.Replaces, Resume: a.Resume}, &a)
 	outcome, err = h.outcome(ctx, id, err)
 	return outcome, notes, err
 }

@@ -25,6 +25,9 @@ type StartOptions struct {
 	// Replaces is the [DefinitionSHA] of the only definition of the VM that the start may replace. If the host has
 	// another one, it is kept and the start fails. If Replaces is empty, any definition is replaced.
 	Replaces string
+	// Resume says that the VM has run on no other host since its last run here. If that run ended with a managed
+	// save, the image is resumed. The VM boots if libvirt cannot resume it.
+	Resume bool
 }
 
 // Define stores a definition, in place of the one with the same UUID. It does
@@ -227,6 +230,15 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 	if err := c.refuseLocked(ctx, l, xml); err != nil {
 		return err
 	}
+	if o.Resume && c.endedWithSave(l, d) {
+		if !send(remarks) {
+			return haven.ErrUnavailable
+		}
+		if err = bootStored(l, d, false); !cannotResume(err) {
+			return err
+		}
+		remarks = append(remarks, fmt.Sprintf("it was booted, because its saved memory could not be resumed: %v", err))
+	}
 	saved, err := c.backUpSavedImageIfAny(ctx, l, d, p, o.AsideDir)
 	if err != nil {
 		return err
@@ -262,17 +274,37 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 		}
 		err = boot(adapted)
 		// Only a definite failure is followed by another attempt (P1).
-		var failure *Error
-		failedDefinitely := errors.As(err, &failure) && !errors.Is(err, ErrOutcomeUnknown) && !errors.Is(err, ErrAlreadyRunning)
 		lastAttempt := attempt == startAttempts || ctx.Err() != nil
-		if !failedDefinitely || lastAttempt || !host.noteStartError(err) {
+		if !failedDefinitely(err) || lastAttempt || !host.noteStartError(err) {
 			return err
 		}
-		tried := adapted
+		tried, failure := adapted, err
 		if adapted, notes, err = adapt(xml, *a, host); err != nil || adapted == tried {
 			return failure
 		}
 	}
+}
+
+// failedDefinitely reports whether libvirt's attempt to start a VM has ended, and the VM does not run.
+func failedDefinitely(err error) bool {
+	_, classified := errors.AsType[*Error](err)
+	return classified && !errors.Is(err, ErrOutcomeUnknown) && !errors.Is(err, ErrAlreadyRunning)
+}
+
+// cannotResume reports whether a resume has failed for a reason that waiting does not remove.
+func cannotResume(err error) bool {
+	return failedDefinitely(err) && !errors.Is(err, ErrLocked) && !errors.Is(err, ErrNoMemory)
+}
+
+// endedWithSave reports whether a VM has a managed-save image, and its last run on this host ended with a save. An image
+// alone may be from an earlier run: "virsh create" and an incoming migration leave it in place.
+func (c *Client) endedWithSave(l *lv.Libvirt, d lv.Domain) bool {
+	saved, err := l.DomainHasManagedSaveImage(d, 0)
+	if err != nil || saved == 0 {
+		return false
+	}
+	reason, _ := c.lastRun(d.Name)
+	return reason == "saved"
 }
 
 // backUpSavedImageIfAny reports whether the domain has a managed-save image. If so, it backs the image up in dir.

@@ -72,6 +72,7 @@ const ACTIONS = {
       says: [
         `Until maintenance ends, ${host} gets no new VMs and Haven does not fence it.`,
         "If it is powered off meanwhile, VMs that are still on it stay down. They are not restarted on other hosts.",
+        "The exception is a migration: until the last protected VM has left, a failure is handled as usual.",
       ],
       fields: [{
         name: "vms", label: `What should happen to its ${itsVMs(hostOf(host))}?`, value: "migrate",

@@ -126,6 +126,6 @@ func startDetails(level int, vm *ledger.VM, target haven.HostID, xml []byte) *pe
 	return &peer.StartDetails{
 		Needs: needs.Host, NeedsListed: needs.Listed, RanHereLast: vm.LastHost == target, AcceptDisks: vm.ChangedDisksAccepted, CheckDisks: diskCheck(level, vm, target),
 		HasFirmware: needs.FirmwareState, Firmware: vm.Firmware.Data, Outdated: !vm.Firmware.Current(), AcceptLoss: vm.FirmwareLossAccepted,
-		Restored: vm.RestoresFirmware(),
+		Restored: vm.RestoresFirmware(), Resume: recovery.MayResume(vm, target),
 	}
 }

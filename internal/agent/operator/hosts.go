@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (cm *Commands) arm(armed bool) func(context.Context, *api.Call, client.Act) error {
@@ -43,6 +45,23 @@ func (cm *Commands) beginMaintenance(ctx context.Context, c *api.Call, q client.
 		done.Notes = []string{fmt.Sprintf("Do not reboot or power off %s yet: %s. To see when that changes, run 'haven status'.", host, why)}
 	}
 	return done, cm.maintenance(true)(ctx, c, q)
+}
+
+// endMaintenance ends a host's maintenance, and says what becomes of the guests that have not finished shutting down.
+func (cm *Commands) endMaintenance(ctx context.Context, c *api.Call, q client.Act) (done client.Done, err error) {
+	var names []string
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, vm := range s.StillShuttingDown(haven.HostID(c.Path("host"))) {
+			names = append(names, vm.Name)
+		}
+	})
+	if len(names) > 0 {
+		slices.Sort(names)
+		done.Notes = []string{fmt.Sprintf("Still running, although asked to shut down: %s. Haven starts a guest again if it powers off within %s; "+
+			"after that, it stays off. To shut one down and keep it off, use 'haven vm shutdown'.",
+			plain.JoinAtMost(names, 10), plain.Duration(ledger.LateShutdownWindow))}
+	}
+	return done, cm.maintenance(false)(ctx, c, q)
 }
 
 func (cm *Commands) namedHost(c *api.Call) (haven.HostID, error) {

@@ -44,6 +44,9 @@ type StartDetails struct {
 	// Replaces is the digest of the target's persistent definition as the master knows it, if changes to that
 	// definition count. The start fails if a user has edited it since, so that the master can adopt the edit.
 	Replaces string `json:"replaces,omitempty" level:"6"`
+	// Resume is set if no other host can have run the VM since it went down on the target. If that run ended with a
+	// managed save, the target resumes it.
+	Resume bool `json:"resume,omitempty" level:"8"`
 }
 
 // FirmwareUpdate is a VM's encrypted firmware state, or the reason why it cannot be read.

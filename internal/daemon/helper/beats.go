@@ -45,6 +45,8 @@ type Heartbeats struct {
 	log    *slog.Logger
 	// polled is signalled after each new inventory.
 	polled chan struct{}
+	// polling keeps an older inventory from replacing a newer one.
+	polling sync.Mutex
 
 	agentSettledMark atomic.Value // the string last passed to AgentSettled
 	leaving          atomic.Bool
@@ -135,8 +137,12 @@ func (b *Heartbeats) endTransitionIfSafe() {
 	}
 }
 
-// MarkStopping marks the remaining heartbeats as those of a helper that is stopping on purpose.
-func (b *Heartbeats) MarkStopping() { b.leaving.Store(true) }
+// MarkStopping marks the remaining heartbeats as those of a helper that is stopping on purpose. It lists the VMs once
+// more: in a shutdown, the last guest ends just before the helper, and a host that still lists it may be fenced.
+func (b *Heartbeats) MarkStopping(ctx context.Context) {
+	b.poll(ctx)
+	b.leaving.Store(true)
+}
 
 // watch polls the VM inventory at each interval. Heartbeat writers use the latest result, and never
 // wait for a poll.
@@ -157,6 +163,8 @@ func (b *Heartbeats) watch(ctx context.Context, interval time.Duration) {
 }
 
 func (b *Heartbeats) poll(ctx context.Context) {
+	b.polling.Lock()
+	defer b.polling.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, max(b.interval(), time.Second))
 	defer cancel()
 	last, uptime := cmp.Or(b.last.Load(), &observation{}), b.uptime()

@@ -192,6 +192,8 @@ func (f Facts) describeConfirmedOff(in client.Incident) (title, happened string)
 		return title + " and was cut off", began + "; its storage lease expired, and Haven ended its NFS sessions."
 	case p.Kind == haven.ProofKdump:
 		return fmt.Sprintf("%s crashed", id), fmt.Sprintf("%s crashed%s, and its crash kernel reported a dump.", id, ago)
+	case leftAfterStoppingGuests(in):
+		return fmt.Sprintf("%s was shut down", id), began + ", and stopped its guests. It did not return in time, and was not fenced."
 	case p.Kind == haven.ProofReboot && in.BMCLost:
 		return fmt.Sprintf("%s rebooted", id), fmt.Sprintf("%s and its BMC stopped responding%s, as in a loss of power, and the host came back from a reboot.", id, ago)
 	case p.Kind == haven.ProofReboot:
@@ -210,6 +212,11 @@ func (f Facts) describeConfirmedOff(in client.Incident) (title, happened string)
 		return fmt.Sprintf("%s was shut down", id), began + ", and its BMC confirmed that it was off."
 	}
 	return fmt.Sprintf("%s lost power", id), fmt.Sprintf("%s lost power or was switched off%s; its BMC confirmed that it was off.", id, ago)
+}
+
+// leftAfterStoppingGuests reports whether an incident is made up for VMs that restart on their host's last heartbeat.
+func leftAfterStoppingGuests(in client.Incident) bool {
+	return in.ID == "" && in.Verdict == haven.VerdictShutdown
 }
 
 // afterProof returns the advice for an incident that has its proof.
@@ -234,6 +241,8 @@ func (f Facts) afterProof(in client.Incident, h client.Host) advice {
 		return advise(client.SeverityWarning, "To see why not every VM was restarted, run:").withCommand("haven explain %s --verbose", in.ID)
 	case returns:
 		return cycle
+	case leftAfterStoppingGuests(in) && !h.Connected:
+		return advise(client.SeverityWarning, "Unless %s is updating its firmware, look at its console. It rejoins by itself when it boots.", in.Host)
 	case stillDown(in, h) && in.PoweredOffBy != "" && f.readsOff(in.Host):
 		return advise(client.SeverityWarning, "To power it on and let it rejoin, run:").withCommand("haven fence on %s", in.Host)
 	case stillDown(in, h):

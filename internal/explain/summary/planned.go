@@ -118,10 +118,13 @@ func (f Facts) stoppedOn(hosts ...haven.HostID) string {
 }
 
 func (f Facts) ofMaintenance(h client.Host) client.Summary {
-	m := h.Maintenance
+	m, fencing := h.Maintenance, " and is not fenced"
+	if m.Protected {
+		fencing = ". It can be fenced until its protected VMs have left"
+	}
 	s := client.Summary{
 		Of: OfPlanned, Host: h.Host, Title: fmt.Sprintf("%s is in maintenance", h.Host), Affected: f.stoppedOn(h.Host),
-		Happened: fmt.Sprintf("%s put %s into maintenance%s%s, so it gets no VMs and is not fenced.", m.By, h.Host, f.ago(m.At), inBrackets(m.Reason)),
+		Happened: fmt.Sprintf("%s put %s into maintenance%s%s, so it gets no VMs%s.", m.By, h.Host, f.ago(m.At), inBrackets(m.Reason), fencing),
 		Subject:  client.TopicMaintenance.Of(string(h.Host)),
 	}
 	if h.VMs > 0 && h.Connected {
@@ -159,6 +162,10 @@ func (f Facts) ofShutdown() client.Summary {
 	}
 	if d.StartsBy.IsZero() {
 		s.Happened += " " + d.Summary
+		if d.WaitsForGuests && f.Now.Sub(d.At) > client.DefaultGuestTimeout {
+			return advise(client.SeverityWarning, "Look at the guests that still run: the hosts stay on until they have stopped. "+
+				"'haven cluster start' calls the shutdown off. To force them off, run:").withCommand("haven cluster shutdown --guest-timeout 1s").applyTo(s)
+		}
 		return advise(client.SeverityWorking, "Nothing: the hosts power off by themselves, and the VMs start when they are on again.").applyTo(s)
 	}
 	s.Title = "The cluster is starting after its shutdown"

@@ -20,6 +20,8 @@ type Heartbeat struct {
 	// Listed is when VMs was true. Its earliest time is known only while the writer advances, from the third record
 	// that the reader has seen.
 	Listed Span
+	// Uptime is the host's uptime before the writer's latest complete list, or 0. It orders the lists of one boot.
+	Uptime time.Duration
 	// AppearedAt is when the reader saw the record replace another. It is zero for a record that was there at the
 	// first read, or after a gap in the reads.
 	AppearedAt time.Time

@@ -24,6 +24,9 @@ func (h *Host) HadVM(boot haven.BootID, vm haven.VMID, t time.Time) Answer {
 	if b := h.final(boot); b != nil && !slices.Contains(b.VMs, vm) && !h.ListedInUnregisteredBoot(vm) {
 		return Answer{haven.No, ByFinalHeartbeat}
 	}
+	if h.staysEmpty(boot) {
+		return Answer{haven.No, ByHeartbeat}
+	}
 	for id := range h.LastListed() {
 		if id == vm {
 			return Answer{haven.Unknown, Listed}

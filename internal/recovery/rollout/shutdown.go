@@ -68,7 +68,7 @@ func StepShutdown(s *ledger.State, f *Facts) Decision {
 }
 
 // stop advances to the power-off once all VMs have stopped and no host is still booting. It does not wait beyond
-// due, because the cluster may be running on a UPS battery.
+// due, because the cluster may be running on a UPS battery, unless the operator asked to wait for the guests.
 func stop(s *ledger.State, f *Facts, due time.Time) Decision {
 	var running []string
 	for _, vm := range s.VMs {
@@ -76,7 +76,7 @@ func stop(s *ledger.State, f *Facts, due time.Time) Decision {
 			running = append(running, vm.Name)
 		}
 	}
-	if len(running) > 0 && f.Now.Before(due) {
+	if len(running) > 0 && (f.Now.Before(due) || s.Shutdown.WaitForGuests) {
 		return Decision{Waiting: "waiting for " + someNames(running) + " to stop"}
 	}
 	if hosts := booting(s, f); len(hosts) > 0 && f.Now.Before(due) {

@@ -58,7 +58,7 @@ func ViewShutdown(d *ledger.Shutdown, waiting string) client.Shutdown {
 	}[d.Phase]
 	return client.Shutdown{
 		State: string(d.Phase), Summary: plain.Sentence(plain.Detailed(text, waiting)),
-		By: d.By, Reason: d.Reason, At: d.At, Hosts: slices.Sorted(maps.Keys(d.Boots)),
+		By: d.By, Reason: d.Reason, At: d.At, Hosts: slices.Sorted(maps.Keys(d.Boots)), WaitsForGuests: d.AwaitsGuests(),
 	}
 }
 

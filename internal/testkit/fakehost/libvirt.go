@@ -94,6 +94,9 @@ func (a adapter) StartAdapted(ctx context.Context, id haven.VMID, xml []byte, ho
 	if err != nil {
 		return vmrestart.Failed, nil, err
 	}
+	if how.Resume {
+		ctx = world.AllowResume(ctx)
+	}
 	outcome, err := a.Start(ctx, id, xml)
 	return outcome, nil, err
 }

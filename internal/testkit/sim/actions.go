@@ -273,7 +273,9 @@ func shutdownAction(c *Cluster, r *rand.Rand) func() {
 	c.cleanShutdowns.Add(1)
 	c.wg.Go(func() {
 		defer c.cleanShutdowns.Done()
-		if err := h.prepareShutdown(); err != nil {
+		if guests := GuestAction(h.n % 3); guests != LeaveGuests { // The hosts differ in their libvirt-guests.
+			h.StopServices(guests)
+		} else if err := h.prepareShutdown(); err != nil {
 			c.trace.add(Event{At: c.Now(), What: User, Host: h.ID, Text: "goodbye: " + err.Error()})
 		}
 		if h.bootIs(boot) {

@@ -35,6 +35,7 @@ type checker struct {
 	uptime        uptime
 	post          postRule
 	leases        leaseRule
+	emptied       emptiedRule
 	downs         []powerDown
 	about         map[haven.IncidentID]haven.HostID
 	fencing       map[haven.HostID]haven.IncidentID // the open incident in which it is fenced
@@ -108,7 +109,7 @@ func newChecker(c *Cluster) *checker {
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
 		quorate: map[haven.HostID]time.Duration{}, backed: map[haven.HostID]time.Duration{}, led: map[haven.HostID]masterSample{},
 		beating: map[haven.HostID]time.Duration{}, failingSince: map[haven.HostID]time.Duration{}, shutDown: map[haven.HostID]haven.BootID{},
-		fencing: map[haven.HostID]haven.IncidentID{}, leases: newLeaseRule(),
+		fencing: map[haven.HostID]haven.IncidentID{}, leases: newLeaseRule(), emptied: newEmptiedRule(),
 		storesDownSince: -1, about: map[haven.IncidentID]haven.HostID{}, ons: map[haven.HostID]bool{}, asked: map[haven.HostID]askedOff{},
 	}
 }
@@ -163,6 +164,7 @@ func (k *checker) see(e Event) []string {
 	defer k.mu.Unlock()
 	before := len(k.bad)
 	k.followDark(e)
+	k.followEmptied(e)
 	k.uptime.follow(e)
 	switch e.What {
 	case What(world.PowerOn):

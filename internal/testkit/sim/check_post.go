@@ -149,11 +149,25 @@ func (k *checker) whyNeedsNoFence(id haven.HostID, master *Host, now time.Durati
 		case h == nil:
 		case h.ProvedDead() && known(h.Proof.At): // This includes the POST after Haven's own power-on.
 			why = "its last boot is confirmed off"
-		case h.Maintenance != nil && known(h.Maintenance.At):
+		case h.Maintenance != nil && known(h.Maintenance.At) && !beingEmptied(s, h):
 			why = "it is in maintenance"
 		}
 	})
 	return why
+}
+
+// beingEmptied reports whether a host's maintenance has yet to migrate a protected VM away. One that a proof has just
+// freed counts too, because the power-off may have been sent before.
+func beingEmptied(s *ledger.State, h *ledger.Host) bool {
+	if h.Maintenance.VMs != ledger.MaintenanceMigrate {
+		return false
+	}
+	for _, vm := range s.VMs {
+		if vm.Owner == h.ID && vm.OwnerBoot == h.Boot && vm.Desired == ledger.DesiredRunning && !vm.Unprotected {
+			return true
+		}
+	}
+	return h.ProvedDead()
 }
 
 // waitAfterOutage returns how long after the cluster's latest outage a host must not be powered off.

@@ -58,6 +58,7 @@ func (k *checker) checkFencing(e Event, by authority) {
 	}
 	k.configured(e)
 	k.checkNotInPOST(e, now)
+	k.checkNotEmptied(e, by)
 	k.checkSafetyLimits(e, now)
 }
 

@@ -39,13 +39,13 @@ func (c *Cluster) helperYAML() string {
 // startHelper starts the helper if it does not run.
 func (h *Host) startHelper(boot haven.BootID) {
 	h.mu.Lock()
-	if h.Witness || h.boot != boot || h.helper != nil || h.badConfig.Load() {
+	if h.Witness || h.boot != boot || h.helper != nil || h.stopping == boot || h.badConfig.Load() {
 		h.mu.Unlock()
 		return
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	l := &processRun{h: h, boot: boot, gone: make(chan struct{}), began: time.Now()}
-	p := &process{processRun: l, net: h.net.Process(), stop: stop, config: config.NewLive(h.c.configOf(h.disk.settings))}
+	p := &process{processRun: l, net: h.net.Process(), stop: stop, ended: make(chan struct{}), config: config.NewLive(h.c.configOf(h.disk.settings))}
 	h.helper = p
 	h.mu.Unlock()
 	h.runHelper(ctx, p)
@@ -110,7 +110,10 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 		p.disarm = func() { _, _ = backup.Disarm(ctx, h.watchdog.disarmer(l, beats, endFeeding)) } // The device shows the result.
 		h.mu.Unlock()
 	}
-	c.wg.Go(func() { beats.Run(ctx) })
+	c.wg.Go(func() {
+		defer close(p.ended)
+		beats.Run(ctx)
+	})
 	c.wg.Go(func() {
 		if err := web.Run(ctx, nil); err != nil && !l.dead() && h.bootIs(l.boot) {
 			c.fail("helper of %s: %v", h.ID, err)

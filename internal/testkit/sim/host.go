@@ -67,17 +67,18 @@ type Host struct {
 	records       atomic.Uint64 // read from stores
 	sentInBoot    atomic.Pointer[sentInBoot]
 
-	mu      sync.Mutex
-	boot    haven.BootID // empty without power
-	chassis chassis
-	disk    disk
-	agent   *process
-	helper  *process
-	libHung bool
-	stopped bool // the agent stays down until StartAgent
-	keptOff bool // a fault keeps its power off
-	onAt    time.Time
-	offAt   time.Time
+	mu       sync.Mutex
+	boot     haven.BootID // empty without power
+	chassis  chassis
+	disk     disk
+	agent    *process
+	helper   *process
+	libHung  bool
+	stopped  bool         // the agent stays down until StartAgent
+	stopping haven.BootID // a boot whose shutdown has stopped the agent, so that no service starts in it again
+	keptOff  bool         // a fault keeps its power off
+	onAt     time.Time
+	offAt    time.Time
 }
 
 // Boot returns the ID of the current boot, or "" if no kernel runs.
@@ -365,7 +366,7 @@ func (h *Host) startAgent(boot haven.BootID) {
 
 func (h *Host) runAgent(boot haven.BootID) {
 	h.mu.Lock()
-	if h.boot != boot || h.agent != nil || h.stopped || h.badConfig.Load() {
+	if h.boot != boot || h.agent != nil || h.stopped || h.stopping == boot || h.badConfig.Load() {
 		h.mu.Unlock()
 		return
 	}

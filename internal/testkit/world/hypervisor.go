@@ -149,7 +149,7 @@ func (h *Hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmre
 	takes, earlierStarts := h.m.startTakes, h.m.w.starts[id]
 	h.m.w.mu.Unlock()
 	ended := make(chan error, 1)
-	go func() { ended <- h.start(v, takes, earlierStarts) }()
+	go func() { ended <- h.start(v, takes, earlierStarts, ctx.Value(resumeKey{}) != nil) }()
 	select {
 	case err := <-ended:
 		switch {
@@ -167,7 +167,7 @@ func (h *Hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmre
 }
 
 // start does what the VM manager does by itself once it was asked.
-func (h *Hypervisor) start(v *vm, takes time.Duration, earlierStarts int) error {
+func (h *Hypervisor) start(v *vm, takes time.Duration, earlierStarts int, mayResume bool) error {
 	<-time.After(takes)
 	if err := h.enter(context.Background()); err != nil {
 		return err
@@ -191,6 +191,9 @@ func (h *Hypervisor) start(v *vm, takes time.Duration, earlierStarts int) error 
 			return nil
 		}
 		v.info.Autostart = old.info.Autostart
+		if mayResume && old.info.ManagedSave && old.info.Reason == "saved" {
+			v.info.ManagedSave, v.savedInRun = true, old.savedInRun
+		}
 	}
 	h.m.define(v)
 	h.m.run(v, ByOrder)

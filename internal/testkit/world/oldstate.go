@@ -1,6 +1,7 @@
 package world
 
 import (
+	"context"
 	"slices"
 
 	"github.com/haven-ha/haven"
@@ -15,9 +16,27 @@ func (w *World) LastRun(id haven.VMID) (haven.HostID, How) {
 
 // checkMemory records it when a VM resumes memory that was saved before its last run. The world is locked.
 func (m *Machine) checkMemory(v *vm, how How) {
+	v.resumed = v.info.ManagedSave
 	if v.info.ManagedSave && v.savedInRun != m.w.starts[v.info.ID] {
 		m.tell(OutdatedStart, v, how, "%s resumes saved memory on %s, but has run since", v.info.Name, m.id)
 	}
+}
+
+// resumeKey marks the context of a start that may resume saved memory.
+type resumeKey struct{}
+
+// AllowResume returns a context in which [Hypervisor.Start] resumes a VM whose last run on the machine ended with a
+// managed save.
+func AllowResume(ctx context.Context) context.Context {
+	return context.WithValue(ctx, resumeKey{}, true)
+}
+
+// Resumed reports whether a VM runs on the machine, and began this run from saved memory.
+func (m *Machine) Resumed(id haven.VMID) bool {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	v := m.vms[id]
+	return v != nil && v.info.State == haven.VMRunning && v.resumed
 }
 
 // HasSavedMemory reports whether a VM has a managed-save image on the machine.

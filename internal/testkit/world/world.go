@@ -148,6 +148,8 @@ type vm struct {
 	stranded  bool   // left paused by a migration that has ended
 	// savedInRun is how often the VM had been started when its memory was saved.
 	savedInRun int
+	// resumed is set if its latest run began from saved memory.
+	resumed bool
 }
 
 // define puts a VM on a machine. The world is locked.
@@ -214,6 +216,9 @@ func (m *Machine) PowerOff() {
 		if !v.info.Persistent {
 			delete(m.vms, id)
 			continue
+		}
+		if v.info.State == haven.VMShutOff && v.info.Reason == "saved" {
+			continue // The VM's log keeps that reason.
 		}
 		v.info.State, v.info.Reason = haven.VMShutOff, "unknown"
 	}

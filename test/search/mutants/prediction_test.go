@@ -14,7 +14,7 @@ func predictionMutants() []mutant {
 		},
 		{
 			name: "the prediction ignores that maintenance keeps VMs", promise: "P9", file: rule + "starts.go",
-			old: "f.h.WouldHoldForMaintenance(p.First.Proof)", new: "false && f.h.WouldHoldForMaintenance(p.First.Proof)", tests: tests,
+			old: "f.s.WouldHoldForMaintenance(f.h, p.First.Proof)", new: "false && f.s.WouldHoldForMaintenance(f.h, p.First.Proof)", tests: tests,
 		},
 	}
 }

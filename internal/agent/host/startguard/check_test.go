@@ -24,6 +24,8 @@ import (
 type orders struct{ Orders }
 
 func (orders) CallsLibvirtFor(id haven.VMID) ([]byte, bool) { return nil, id == "ordered" }
+
+func (orders) MayResume(haven.VMID) bool { return false }
 func (orders) WritableDisksOf(context.Context, []byte) ([]haven.WritableDisk, error) {
 	return nil, nil
 }

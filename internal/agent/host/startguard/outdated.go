@@ -19,7 +19,8 @@ func (g *Guard) isOrderedStart(s hook.StartRequest) bool {
 	}
 	want, _ := libvirt.Drives(xml) // Both have been parsed before.
 	have, _ := libvirt.Drives(s.XML)
-	return libvirt.DiskSum(have) == libvirt.DiskSum(want) && !g.d.Hook.HasSavedMemory(s.Name)
+	memoryFits := g.d.Orders.MayResume(s.VM) || !g.d.Hook.HasSavedMemory(s.Name)
+	return libvirt.DiskSum(have) == libvirt.DiskSum(want) && memoryFits
 }
 
 // checkNotOutdated returns an error if a VM would start from an outdated definition or resume an outdated

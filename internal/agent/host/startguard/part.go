@@ -40,6 +40,7 @@ type Host struct {
 // Orders is the part of the agent that starts VMs.
 type Orders interface {
 	CallsLibvirtFor(haven.VMID) (xml []byte, ok bool)
+	MayResume(haven.VMID) bool
 	WritableDisksOf(ctx context.Context, xml []byte) ([]haven.WritableDisk, error)
 	CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string) error
 	FirmwareKeys() firmware.Keys

@@ -43,7 +43,8 @@ func (od *Orders) acceptOrder(q peer.OrderRequest) (haven.OrderReport, error) {
 	if q.Start != nil && q.Start.RanHereLast {
 		starter = lastHostStart{starter}
 	}
-	return od.d.Executor.AcceptWith(q.Order, q.XML, orderedStart{starter, q.Order.VM, q.XML, od})
+	resumes := q.Start != nil && q.Start.Resume
+	return od.d.Executor.AcceptWith(q.Order, q.XML, orderedStart{starter, q.Order.VM, q.XML, resumes, od})
 }
 
 // lastHostStart is a start on the host where the VM last ran. It extends the timeouts of the storage checks, because
@@ -57,13 +58,14 @@ func (s lastHostStart) Prepare(ctx context.Context) error {
 // orderedStart lets the start guard recognise a start that the master has ordered and confirmed.
 type orderedStart struct {
 	vmrestart.Starter
-	vm     haven.VMID
-	xml    []byte
-	orders *Orders
+	vm      haven.VMID
+	xml     []byte
+	resumes bool
+	orders  *Orders
 }
 
 func (s orderedStart) Start(ctx context.Context) (vmrestart.Outcome, []string, error) {
-	s.orders.activeStarts.Store(s.vm, s.xml)
+	s.orders.activeStarts.Store(s.vm, s)
 	defer s.orders.activeStarts.Delete(s.vm)
 	return s.Starter.Start(ctx)
 }
@@ -71,8 +73,15 @@ func (s orderedStart) Start(ctx context.Context) (vmrestart.Outcome, []string, e
 // CallsLibvirtFor reports whether this agent is starting a VM at this moment, and from which definition.
 func (od *Orders) CallsLibvirtFor(id haven.VMID) (xml []byte, ok bool) {
 	value, _ := od.activeStarts.Load(id)
-	xml, ok = value.([]byte)
-	return xml, ok
+	start, ok := value.(orderedStart)
+	return start.xml, ok
+}
+
+// MayResume reports whether this agent is starting a VM at this moment, by an order that allows it to resume saved memory.
+func (od *Orders) MayResume(id haven.VMID) bool {
+	value, _ := od.activeStarts.Load(id)
+	start, _ := value.(orderedStart)
+	return start.resumes
 }
 
 // ConfirmOrder asks the current master whether an order is still valid, right before the VM starts.

@@ -88,7 +88,7 @@ type Orders struct {
 	d           *Deps
 	definitions *Definitions
 
-	activeStarts sync.Map // definitions by VM ID; see CallsLibvirtFor
+	activeStarts sync.Map // orderedStart by VM ID; see CallsLibvirtFor
 	tested       atomic.Pointer[testedDisks]
 	firmwareSums firmwaresum.Tracker
 }

@@ -123,7 +123,7 @@ func WhyKeepVMsRunning(s *ledger.State, host haven.HostID) string {
 	if s.Disarm != nil {
 		return "recovery was disarmed by " + s.Disarm.By
 	}
-	if h := s.Hosts[host]; h != nil && h.Maintenance != nil {
+	if h := s.Hosts[host]; h != nil && s.OutOfService(h) {
 		return "the host was put into maintenance by " + h.Maintenance.By
 	}
 	return ""

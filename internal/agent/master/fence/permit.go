@@ -109,7 +109,7 @@ func (fc *Fencer) checkAttempt(act recovery.Fence) error {
 		}
 		attempt, pending := in.PendingAttempt()
 		h := s.Hosts[act.Host]
-		stands = pending && attempt.N == act.N && h != nil && h.Boot == act.Boot && h.Maintenance == nil
+		stands = pending && attempt.N == act.N && h != nil && h.Boot == act.Boot && !s.OutOfService(h)
 	})
 	if !stands {
 		return errors.New("the fencing attempt is no longer current")

@@ -192,7 +192,7 @@ func (fc *Fencer) whyUnwanted(act recovery.Fence) (why string) {
 			why = "the host has rebooted"
 		case s.BlockedByDisarm(act.Incident):
 			why = "recovery was disarmed"
-		case h.Maintenance != nil:
+		case s.OutOfService(h):
 			why = "the host is in maintenance"
 		case !slices.ContainsFunc(in.Attempts, func(f ledger.FenceAttempt) bool { return f.N == act.N }):
 			why = "the fencing attempt is not in the ledger"

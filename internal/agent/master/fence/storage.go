@@ -179,7 +179,7 @@ func (fc *Fencer) mayCut(ctx context.Context, m *consensus.Leadership, act recov
 		}
 		record := h.Cut.Device(act.Device)
 		keepUp = record != nil && record.EverVerified && len(h.StaleCopies) > 0 && !dev.OnAtBoot
-		return keepUp || (s.Disarm == nil && h.Maintenance == nil && fc.actionAllows(act.Host) == nil)
+		return keepUp || (s.Disarm == nil && !s.OutOfService(h) && fc.actionAllows(act.Host) == nil)
 	})
 	if err != nil || keepUp {
 		return err

@@ -63,6 +63,8 @@ func outageView(s *ledger.State, o ledger.Outage, now time.Time) client.Outage {
 	switch v.Cause = "host-failed"; o.Cause {
 	case ledger.FreedByReboot:
 		v.Cause, what = "host-rebooted", "%s rebooted"
+	case ledger.FreedByHostShutdown:
+		v.Cause, what = "host-rebooted", "%s was shut down"
 	case ledger.FreedByGone:
 		v.Cause, what = "vm-stopped", "Stopped unexpectedly on %s"
 	case ledger.FreedByFailure:

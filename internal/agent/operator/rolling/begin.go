@@ -156,7 +156,10 @@ func (dr *Driver) serveShutdown(ctx context.Context, c *api.Call) (any, error) {
 		if q.DryRun {
 			dr.d.Audit.Skip(ctx)
 		}
-		cmd := ledger.BeginShutdown{By: q.By, Reason: q.Reason, At: c.At}
+		if err := checkWaitForGuests(&q, dr.d.Ledger.Level()); err != nil {
+			return nil, err
+		}
+		cmd := ledger.BeginShutdown{By: q.By, Reason: q.Reason, At: c.At, WaitForGuests: q.WaitForGuests}
 		if cmd.GuestTimeout, err = validTimeout("guest timeout", q.GuestTimeout, time.Second, client.DefaultGuestTimeout); err != nil {
 			return nil, err
 		}
@@ -180,4 +183,17 @@ func (dr *Driver) serveShutdown(ctx context.Context, c *api.Call) (any, error) {
 		}
 		return v, nil
 	})
+}
+
+// checkWaitForGuests refuses a request to wait for the guests that cannot be honoured.
+func checkWaitForGuests(q *client.ShutdownRequest, level int) error {
+	switch {
+	case !q.WaitForGuests:
+		return nil
+	case q.GuestTimeout != 0:
+		return api.BadRequest(errors.New("a shutdown that waits for its guests takes no guest timeout"))
+	case level < ledger.WaitForGuestsLevel:
+		return api.Refused("until all hosts are upgraded, a shutdown forces off the guests that take too long; choose that time with --guest-timeout")
+	}
+	return nil
 }

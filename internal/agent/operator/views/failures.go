@@ -36,10 +36,14 @@ func (r *viewBuilder) failureSummary(f outage.Failure) client.Summary {
 	return r.facts.OfRestart(withOutage(incidentVM(a.VM), a.Outage), a.Host, howStopped(a))
 }
 
-// rebootIncident makes up an incident, without an ID, for the VMs of a host that rebooted before one could be opened.
+// rebootIncident makes up an incident, without an ID, for the VMs of a host that rebooted before one could be opened,
+// or that stopped its guests for a long reboot.
 func rebootIncident(down ...outage.Affected) client.Incident {
 	first := down[0]
 	in := client.Incident{Host: first.Host, Boot: first.Boot, Step: haven.StepClosed, OpenedAt: first.From, Proof: &haven.Proof{Kind: haven.ProofReboot}}
+	if first.Cause == ledger.FreedByHostShutdown {
+		in.Verdict = haven.VerdictShutdown
+	}
 	for _, a := range down {
 		in.VMs = append(in.VMs, withOutage(incidentVM(a.VM), a.Outage))
 	}

@@ -259,7 +259,7 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 	if m == nil {
 		return nil
 	}
-	v := &client.Maintenance{By: m.By, At: m.At, Reason: m.Reason, Keeps: m.HeldBoot != "", VMs: string(m.VMs)}
+	v := &client.Maintenance{By: m.By, At: m.At, Reason: m.Reason, Keeps: m.HeldBoot != "", VMs: string(m.VMs), Protected: s.Draining(h)}
 	for id, vm := range s.VMs {
 		here := vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.OwnerBoot == h.Boot &&
 			!h.ProvedDead()

@@ -85,7 +85,7 @@ func (r *viewBuilder) lastHostFailure(vm *ledger.VM) *client.Incident {
 				return new(r.bareIncident(in))
 			}
 			return nil
-		case o.Cause == ledger.FreedByReboot:
+		case o.Cause == ledger.FreedByReboot, o.Cause == ledger.FreedByHostShutdown:
 			return new(rebootIncident(outage.Affected{VM: vm, Outage: o}))
 		}
 	}

@@ -88,6 +88,8 @@ func whyDown(f *ledger.Freed) string {
 		return fmt.Sprintf("%s went down", f.Host)
 	case ledger.FreedByReboot:
 		return fmt.Sprintf("%s rebooted", f.Host)
+	case ledger.FreedByHostShutdown:
+		return fmt.Sprintf("%s was shut down", f.Host)
 	case ledger.FreedByFence:
 		return fmt.Sprintf("%s was cut off from its storage", f.Host)
 	case ledger.FreedByHeartbeat, ledger.FreedByStop:

@@ -208,7 +208,7 @@ func (lp *Loop) detectorHost(h *detector.Host, s *ledger.State, id haven.HostID,
 	var trust ledger.PowerTrust
 	if reg := s.Hosts[id]; reg != nil {
 		h.Boot, h.Proved, trust = reg.Boot, reg.ProvedDead(), reg.Power
-		h.Maintenance = reg.Maintenance != nil
+		h.Maintenance = s.OutOfService(reg)
 	}
 	h.Report, h.Probes = lp.hostReport(id, at), lp.d.Evidence.ProbesOf(id)
 	h.Gossip = gossipOf(lp.d.Consensus.Gossip.Member(id), at)

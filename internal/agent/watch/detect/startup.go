@@ -114,16 +114,16 @@ func (g *startupGrace) allBooted(in *detector.Input, s *ledger.State, began, rec
 			g.seen[h.ID] = true
 		}
 		// Only the master knows that its ledger is up to date.
-		exempt := in.Self.Master && (h.Boot == "" || staysInMaintenance(s.Hosts[h.ID]) || s.Hosts[h.ID].ConfirmedOff())
+		exempt := in.Self.Master && (h.Boot == "" || staysInMaintenance(s, s.Hosts[h.ID]) || s.Hosts[h.ID].ConfirmedOff())
 		all = all && (g.seen[h.ID] || exempt || h.Role == haven.RoleWitness)
 	}
 	return all
 }
 
 // staysInMaintenance reports whether only an operator can end a host's maintenance. That of a roll or a cluster
-// shutdown may end while the host still boots.
-func staysInMaintenance(h *ledger.Host) bool {
-	return h != nil && h.Maintenance != nil && h.Maintenance.PlannedWorkID == ""
+// shutdown may end while the host still boots. A host that is being emptied can be fenced, so it does not count.
+func staysInMaintenance(s *ledger.State, h *ledger.Host) bool {
+	return h != nil && s.OutOfService(h) && h.Maintenance.PlannedWorkID == ""
 }
 
 // isUp reports whether a host's agent runs. Gossip alone does not show that: an agent that was cut off

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/knowledge"
 )
 
 // markOverdue marks the hosts that are to be fenced because they did not return from a shutdown.
@@ -18,7 +19,8 @@ func (lp *Loop) markOverdue(in *detector.Input, s *ledger.State, now time.Time) 
 	if !cfg.Response.Shutdown.Fence || last == nil || len(last.troubled) == 0 {
 		return
 	}
-	for id := range recovery.OverdueShutdowns(s, now, cfg.Response.Shutdown.RestartAfter) {
+	known := func(h *ledger.Host) *knowledge.Host { return last.Known(h.ID, h, lp.LivenessInterval()) }
+	for id := range recovery.OverdueShutdowns(s, now, cfg.Response.Shutdown.RestartAfter, known) {
 		if i, ok := slices.BinarySearchFunc(in.Hosts, id, byID); ok {
 			in.Hosts[i].ShutdownOverdue = FencesAfterShutdown(cfg, id)
 		}

@@ -67,7 +67,7 @@ func heartbeatOf(now time.Time, key recordKey, v *storagebeat.View) knowledge.He
 	b := knowledge.Heartbeat{
 		Store: key.Store, Boot: v.Beat.Boot, ByAgent: byAgent,
 		VMs: v.Beat.VMs, Complete: v.Beat.Complete, Truncated: !v.Beat.Complete && len(v.Beat.VMs) >= storagebeat.MaxVMs,
-		Listed: knowledge.Span{Latest: firstRead.Add(v.Took)}, Advancing: v.Moving == haven.Yes,
+		Listed: knowledge.Span{Latest: firstRead.Add(v.Took)}, Uptime: v.Beat.Disks.Uptime, Advancing: v.Moving == haven.Yes,
 		MayDepart: v.Beat.MayDepart, StoppingForIsolation: byAgent && v.Beat.Releasing,
 		Final: byAgent && v.Whole && v.Left == haven.LeaveShutdown,
 	}

@@ -61,7 +61,7 @@ type Host struct {
 
 // Starter returns the Starter for one order. The keys open its copy of firmware state.
 func (h Host) Starter(o haven.Order, xml []byte, details peer.StartDetails, keys firmware.Keys) vmrestart.Starter {
-	return &start{Host: h, order: o, xml: xml, details: details, keys: keys, adapt: libvirt.Adaptation{Replaces: details.Replaces}}
+	return &start{Host: h, order: o, xml: xml, details: details, keys: keys, adapt: libvirt.Adaptation{Replaces: details.Replaces, Resume: details.Resume}}
 }
 
 type start struct {
