@@ -73,7 +73,7 @@ func TestInitRefusesOtherValues(t *testing.T) {
 		"does not have /mnt/other/.haven":  func(p *Plan) { p.Store = "/mnt/other" },
 		"is 10.1.0.11, not 10.1.0.99":      func(p *Plan) { p.BMC = "10.1.0.99" },
 		"the BMC password differs":         func(p *Plan) { p.BMCPassword = config.NewSecret("other") },
-		"fencing.watchdog.device is unset": func(p *Plan) { p.Watchdog = true },
+		"watchdog.timeout is 30s, not 8s":  func(p *Plan) { p.Watchdog = true },
 		"'haven config set'":               func(p *Plan) { p.Set = []string{"restart.protect=opt-in"} },
 	} {
 		p := first

@@ -45,7 +45,7 @@ func TestJoinLeavesOutUnsuitableHosts(t *testing.T) {
 		"virtual":               {[][2]string{proposed}, virtualHost, true},
 		"no device":             {[][2]string{proposed}, func(s *doctor.Collected) { s.Facts[0].Watchdog.Unusable = "none" }, true},
 		"invited with a device": {[][2]string{proposed, {"hosts.kvm-02.fencing.watchdog.device", "auto"}}, virtualHost, false},
-		"existing cluster":      {[][2]string{{"fencing.watchdog.device", "auto"}}, virtualHost, false},
+		"existing cluster":      {[][2]string{{"fencing.watchdog", "{device: auto, check_on_join: false}"}}, virtualHost, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -23,6 +23,7 @@ func TestDoctorFailsLikeTheCheckAndNamesTheFix(t *testing.T) {
 		s := healthy()
 		loaded, empty := &s.Facts[0], &s.Facts[1]
 		loaded.VMs.Writes, empty.VMs.Writes = []WritePlace{{Kind: StorageNFS, Name: "/srv"}}, nil
+		loaded.Watchdog.Configured, empty.Watchdog.Configured = "", ""
 		loaded.Guard = Guard{Tested: true, Problem: "no hook"}
 		waits := client.FailureOutcome{Recovers: haven.No, Causes: []client.Cause{client.CausePowerLoss}}
 		s.Cluster.Readiness = &client.Readiness{
