@@ -101,7 +101,7 @@ func Encode(b Beat) ([]byte, error) {
 	r := make([]byte, RecordSize)
 	ids, all := packVMs(b.VMs)
 	b.Complete = b.Complete && all
-	ids, uptime := withDiskSums(ids, b.Disks)
+	ids, uptime := withDiskSums(ids, b.Disks, b.Sequence)
 	b.Disks.Uptime = uptime
 	binary.LittleEndian.PutUint64(r[offTail:], uint64(uptime))
 	if err := encodeHead(r, &b, len(ids)); err != nil {

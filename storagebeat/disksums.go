@@ -24,7 +24,7 @@ import (
 //	161 to 163  VMs with a running block copy   96 bits
 //
 // A reader that knows only the first range ignores the others, because no VM has such a position. VM ids come first:
-// entries that do not fit are left out. A record has such entries only with flagDiskSums.
+// checksums that do not all fit take turns in consecutive records. A record has such entries only with flagDiskSums.
 const (
 	sumsMarker   = "\xff\xd1\x5c"
 	offEntryData = 4
@@ -50,15 +50,40 @@ func entryNumber(entry []byte) int { return int(entry[len(sumsMarker)]) }
 func compareEntries(a, b [16]byte) int { return bytes.Compare(a[:], b[:]) }
 
 // withDiskSums adds the checksums to a sorted list of VM ids, and returns the uptime for the record.
-func withDiskSums(ids [][16]byte, sums haven.DiskSums) ([][16]byte, time.Duration) {
+func withDiskSums(ids [][16]byte, sums haven.DiskSums, sequence uint64) ([][16]byte, time.Duration) {
 	if sums.Uptime <= 0 || slices.ContainsFunc(ids, isSumsEntry) {
 		return ids, 0
 	}
-	entries := slices.Concat(packCopying(ids, sums.Copying), packSums(ids, sums.VMs, firstDiskEntry), packFirmware(ids, sums.Firmware))
-	entries = entries[:min(len(entries), MaxVMs-len(ids))]
+	entries := chooseEntries(ids, sums, sequence)
 	slices.SortFunc(entries, compareEntries)
 	at, _ := slices.BinarySearchFunc(ids, newEntry(0), compareEntries)
 	return slices.Insert(ids, at, entries...), sums.Uptime
+}
+
+// chooseEntries returns the entries that fit into the record with this sequence number. Firmware checksums are the
+// first to take turns, because they matter only while a host cannot report for a while.
+func chooseEntries(ids [][16]byte, sums haven.DiskSums, sequence uint64) [][16]byte {
+	room := MaxVMs - len(ids)
+	disks := packSums(ids, sums.VMs, firstDiskEntry)
+	inTurns := packSums(ids, sums.Firmware.VMs, firstFirmwareEntry)
+	always := packCopying(ids, sums.Copying)
+	if len(inTurns) > 0 {
+		uptime := newEntry(firmwareUptimeEntry)
+		binary.LittleEndian.PutUint64(uptime[offEntryData:], uint64(sums.Firmware.Uptime))
+		always = append(always, uptime)
+	}
+	if len(always)+len(disks) < room {
+		always = append(always, disks...)
+	} else {
+		inTurns = append(disks, inTurns...)
+	}
+	entries := always[:min(len(always), room)]
+	taken := min(len(inTurns), room-len(entries))
+	for i := range taken {
+		next := sequence*uint64(taken) + uint64(i)
+		entries = append(entries, inTurns[next%uint64(len(inTurns))])
+	}
+	return entries
 }
 
 // packSums returns the entries of one range of checksums, without those that would be empty.
@@ -73,17 +98,6 @@ func packSums[Sum ~uint32](ids [][16]byte, sums map[haven.VMID]Sum, firstEntry i
 		}
 	}
 	return entries
-}
-
-// packFirmware puts the uptime first, so that it is the last to be left out.
-func packFirmware(ids [][16]byte, sums haven.FirmwareSums) [][16]byte {
-	entries := packSums(ids, sums.VMs, firstFirmwareEntry)
-	if len(entries) == 0 {
-		return nil
-	}
-	uptime := newEntry(firmwareUptimeEntry)
-	binary.LittleEndian.PutUint64(uptime[offEntryData:], uint64(sums.Uptime))
-	return slices.Insert(entries, 0, uptime)
 }
 
 func packCopying(ids [][16]byte, copying []haven.VMID) (entries [][16]byte) {

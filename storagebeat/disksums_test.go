@@ -13,6 +13,7 @@ import (
 func TestDiskSumsInARecord(t *testing.T) {
 	for vms, fit := range map[int]int{1: 1, 4: 4, 173: 173, 200: 93, MaxVMs: 0} {
 		b := fullBeat()
+		b.Sequence = 67 // With 200 VMs, it is the first checksums' turn.
 		b.VMs, b.Complete, b.Disks = nil, true, haven.DiskSums{Uptime: time.Hour, VMs: map[haven.VMID]haven.DiskSum{}}
 		for i := range vms {
 			id := haven.VMID(fmt.Sprintf("%08x-0000-4000-8000-000000000000", i))
@@ -53,8 +54,8 @@ func TestVMWithTheMarkerOfDiskSums(t *testing.T) {
 	}
 }
 
-func TestFirmwareSumsAndBlockCopiesInARecord(t *testing.T) {
-	for vms, fit := range map[int]int{1: 1, 100: 100, 136: 136, 160: 42} {
+func TestChecksumsThatDoNotFitTakeTurns(t *testing.T) {
+	for vms, records := range map[int]int{1: 1, 136: 1, 160: 4, 200: 5, 220: 19} {
 		b := fullBeat()
 		b.VMs, b.Complete = nil, true
 		b.Disks = haven.DiskSums{Uptime: time.Hour, VMs: map[haven.VMID]haven.DiskSum{}}
@@ -66,21 +67,21 @@ func TestFirmwareSumsAndBlockCopiesInARecord(t *testing.T) {
 			b.Disks.Firmware.VMs[id] = haven.FirmwareSum(i + 1000)
 		}
 		b.Disks.Copying = slices.Compact([]haven.VMID{b.VMs[0], b.VMs[vms-1]})
-		got, err := Decode(mustEncode(t, b))
-		if err != nil || !slices.Equal(got.VMs, b.VMs) || !maps.Equal(got.Disks.VMs, b.Disks.VMs) {
-			t.Fatalf("%d VMs: read %d with %d disk checksums: %v", vms, len(got.VMs), len(got.Disks.VMs), err)
-		}
-		if !slices.Equal(got.Disks.Copying, b.Disks.Copying) {
-			t.Errorf("%d VMs: %v have a block copy, want %v", vms, got.Disks.Copying, b.Disks.Copying)
-		}
-		firmware := got.Disks.Firmware
-		if firmware.Uptime != time.Minute || len(firmware.VMs) != fit {
-			t.Errorf("%d VMs: %d firmware checksums from %s, want %d", vms, len(firmware.VMs), firmware.Uptime, fit)
-		}
-		for id, sum := range firmware.VMs {
-			if sum != b.Disks.Firmware.VMs[id] {
-				t.Errorf("%d VMs: %s has the firmware checksum %d, want %d", vms, id, sum, b.Disks.Firmware.VMs[id])
+		disks, firmware := map[haven.VMID]haven.DiskSum{}, map[haven.VMID]haven.FirmwareSum{}
+		for range records {
+			b.Sequence++
+			got, err := Decode(mustEncode(t, b))
+			if err != nil || !slices.Equal(got.VMs, b.VMs) {
+				t.Fatalf("%d VMs: read %d: %v", vms, len(got.VMs), err)
 			}
+			if !slices.Equal(got.Disks.Copying, b.Disks.Copying) || got.Disks.Firmware.Uptime != time.Minute {
+				t.Errorf("%d VMs: %v have a block copy, and the firmware was read at %s", vms, got.Disks.Copying, got.Disks.Firmware.Uptime)
+			}
+			maps.Copy(disks, got.Disks.VMs)
+			maps.Copy(firmware, got.Disks.Firmware.VMs)
+		}
+		if !maps.Equal(disks, b.Disks.VMs) || !maps.Equal(firmware, b.Disks.Firmware.VMs) {
+			t.Errorf("%d VMs: %d records have %d disk and %d firmware checksums, or wrong ones", vms, records, len(disks), len(firmware))
 		}
 	}
 }
