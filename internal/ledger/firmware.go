@@ -129,9 +129,9 @@ func (vm *VM) LacksFirmware() bool {
 	return vm.Facts.Needs.FirmwareState && !vm.Firmware.Current() && !vm.FirmwareLossAccepted
 }
 
-// FirmwareChanged reports whether a reading on a VM's last host shows a newer state than the ledger's copy.
+// FirmwareChanged reports whether a reading on the host where a VM was last seen shows a newer state than the ledger's copy.
 func (s *State) FirmwareChanged(vm *VM, seen haven.FirmwareReading) bool {
-	copied, host := vm.Firmware.Read, s.Hosts[vm.LastHost]
+	copied, host := vm.Firmware.Read, s.Hosts[vm.Revision.Seen.Host]
 	switch {
 	case !vm.Facts.Needs.FirmwareState, !vm.Firmware.Current(), vm.RestoresFirmware():
 		return false

@@ -120,11 +120,14 @@ func (rv *reviser) seenDisks(s *ledger.State, vm *ledger.VM, on HostBoot) ledger
 // noteFirmware marks the copy of a VM's firmware state as outdated if a heartbeat shows a newer state. The VM then
 // starts only on its last host, until that host has sent a new copy.
 func (rv *reviser) noteFirmware(s *ledger.State, vm *ledger.VM) {
-	on := HostBoot{vm.LastHost, vm.Revision.Seen.Boot}
+	on := HostBoot{vm.Revision.Seen.Host, vm.Revision.Seen.Boot}
+	if on.Host != vm.LastHost && rv.in.Hosts[vm.LastHost].Connected { // That host would send its own state again.
+		return
+	}
 	sums := rv.in.DiskSums[on].Firmware
 	if s.FirmwareChanged(vm, haven.FirmwareReading{Boot: on.Boot, Uptime: sums.Uptime, Sum: sums.VMs[vm.ID]}) {
-		outdated := ledger.FirmwareCopy{Problem: "the guest changed them while that host could not report"}
-		rv.change(vm, ledger.SaveFirmware{VM: vm.ID, Host: on.Host, Replaces: vm.Firmware.Digest, Copy: outdated})
+		outdated := ledger.FirmwareCopy{Problem: fmt.Sprintf("the guest changed them while %s could not report", on.Host)}
+		rv.change(vm, ledger.SaveFirmware{VM: vm.ID, Host: vm.LastHost, Replaces: vm.Firmware.Digest, Copy: outdated})
 	}
 }
 
