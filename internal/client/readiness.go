@@ -191,6 +191,7 @@ const (
 	CauseNoSuitableHost  Cause = "no-suitable-host"
 	CauseDisksStayLocked Cause = "disks-stay-locked"
 	CauseInterrupted     Cause = "migration-interrupted"
+	CauseBlockCopy       Cause = "block-copy-running"
 	CauseVMsUnchecked    Cause = "vms-unchecked"
 	CauseLockRelease     Cause = "lock-release"
 	CauseNoLease         Cause = "no-storage-lease"

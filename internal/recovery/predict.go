@@ -38,6 +38,7 @@ const (
 	FaultAgentStopped          // the host's agent was stopped, which explains any silence
 	FaultDisksActive           // its VMs were seen to write while it did not report, and could not be seen to stop
 	FaultDisksChanged          // a VM's disks changed while its host did not report, and may not be found
+	FaultBlockCopy             // a VM has a block copy running, and waits unless its locks show which image is current
 	FaultDataDiskFull          // a voter's agent would exit at the election, and no heartbeat would list its VMs
 	FaultLevel                 // the ledger's level does not allow a storage cut
 	FaultWatchdogStore         // no survivor reads a store that keeps the host's watchdog from firing

@@ -122,7 +122,7 @@ func (f *failure) silencedByElection() (all Obstacles) {
 // host that might have that VM, or a change of its disks.
 func (f *failure) askAboutEachVM(p *Prediction) {
 	vms, someUnknown := f.vms[f.h.ID], len(f.m.hostIDs)+len(f.m.inventories.survey.hosts) > 0
-	if !someUnknown && !slices.ContainsFunc(vms, migrationInterrupted) && !slices.ContainsFunc(vms, f.disksUnreported) {
+	if !someUnknown && !slices.ContainsFunc(vms, migrationInterrupted) && !slices.ContainsFunc(vms, f.disksUnsure) {
 		return
 	}
 	p.awaited = map[haven.VMID]Obstacles{}
@@ -137,16 +137,24 @@ func (f *failure) askAboutEachVM(p *Prediction) {
 			all, _ := f.awaitedBy(vm)
 			p.awaited[vm.ID] = f.ofSurvivors(all)
 		}
-		if f.disksUnreported(vm) {
-			open := Obstacle{Host: f.h.ID, Hold: haven.Hold{Reason: haven.HoldOutdated, Detail: vm.Name}, Fault: FaultDisksChanged, Pending: true}
+		if f.disksUnsure(vm) {
+			fault := FaultBlockCopy
+			if f.disksUnreported(vm) {
+				fault = FaultDisksChanged
+			}
+			open := Obstacle{Host: f.h.ID, Hold: haven.Hold{Reason: haven.HoldOutdated, Detail: vm.Name}, Fault: fault, Pending: true}
 			p.awaited[vm.ID] = append(p.awaited[vm.ID], open)
 		}
 		p.Obstacles = append(p.Obstacles, p.awaited[vm.ID]...)
 	}
 }
 
-// disksUnreported reports whether only heartbeats have shown that a VM's disks changed. The new ones are searched for
-// after the failure, which may or may not find them.
+// disksUnsure reports whether a VM's current disks would have to be found after the failure, which may not succeed.
+func (f *failure) disksUnsure(vm *ledger.VM) bool {
+	return f.disksUnreported(vm) || vm.Revision.Seen.Copying
+}
+
+// disksUnreported reports whether only heartbeats have shown that a VM's disks changed.
 func (f *failure) disksUnreported(vm *ledger.VM) bool {
 	return vm.Revision.Outdated && !f.m.in.Hosts[vm.Owner].Connected
 }

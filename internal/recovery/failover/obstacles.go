@@ -50,6 +50,10 @@ func describe(o recovery.Obstacle) finding {
 		return blocking(client.CauseHostSilent, o.Host,
 			"the disks of "+o.Hold.Detail+" changed while the agent did not report, so it restarts only if Haven finds the new ones",
 			"Check the network of {host}, and there: systemctl status havend").asOpenOutcome()
+	case recovery.FaultBlockCopy:
+		return blocking(client.CauseBlockCopy, o.Host,
+			o.Hold.Detail+" has a block copy running, so it restarts only if Haven can tell which image is current",
+			"Pivot or abort the copy on {host} with 'virsh blockjob'").asOpenOutcome()
 	case recovery.FaultDataDiskFull:
 		x = blocking(client.CauseDataDiskFull, o.Host, "its data disk is full, so its agent would exit if the master failed, and restarts would wait for it",
 			"Free space in data_dir on {host}")

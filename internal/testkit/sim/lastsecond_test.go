@@ -166,3 +166,14 @@ func TestUnreportedFirmwareChange(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusIsUnsureDuringABlockCopy(t *testing.T) {
+	atDesk(t, nil, func(d *desk) {
+		d.ChangeDisk(d.h.N(), world.BeginCopy)
+		d.Sleep(noticedWithin)
+		d.expect("haven status --verbose", 0, `vm\d has a block copy running`)
+		d.ChangeDisk(d.h.N(), world.Copy)
+		d.Sleep(noticedWithin)
+		d.expect("haven status --check", 0)
+	})
+}

@@ -39,7 +39,7 @@ type promise struct {
 	open bool
 	// openRelease is the same for one that blames a lock_release step.
 	openRelease bool
-	// openDisks is the same for one that blames disks which changed while the agent did not report.
+	// openDisks is the same for one that blames disks which changed while the agent did not report, or a block copy.
 	openDisks bool
 	// needsWitness is set for an unknown answer that needs a witness to win the election.
 	needsWitness bool
@@ -142,7 +142,7 @@ func (tr trial) status() []promise {
 	p.open = p.recovers == haven.Unknown && !st.Healthy && slices.Contains(said.Causes, client.CauseUnreliable)
 	p.openRelease = p.recovers == haven.Unknown && !st.Healthy && slices.Contains(said.Causes, client.CauseLockRelease)
 	p.openDisks = p.recovers == haven.Unknown && !st.Healthy && slices.ContainsFunc(st.Readiness.Problems, func(problem client.ReadinessProblem) bool {
-		return strings.Contains(problem.Text(), "only if Haven finds the new ones")
+		return problem.Cause == client.CauseBlockCopy || strings.Contains(problem.Text(), "only if Haven finds the new ones")
 	})
 	if st.Healthy && host.Hang.Recovers == haven.No {
 		tr.c.Broken("the check passes, although it says of %+v", host)
