@@ -63,7 +63,7 @@ func (t Timer) ExpiryText() string {
 	case TimerFenceRetry:
 		return fmt.Sprintf("Haven tries again to fence %s", t.Host)
 	case TimerShutdown:
-		return fmt.Sprintf("Haven stops waiting for %s to return, and restarts its VMs once it is confirmed off", t.Host)
+		return fmt.Sprintf("Haven stops waiting for %s to return, and restarts its VMs once they are known to have stopped", t.Host)
 	case TimerAgentStart:
 		return fmt.Sprintf("Haven restarts the VMs of %s on other hosts: it has rebooted, but its agent does not report", t.Host)
 	case TimerHelperList:

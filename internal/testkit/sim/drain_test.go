@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -18,8 +17,8 @@ func (d *desk) beginSlowDrain() {
 	}
 	d.expect("haven maintenance on {host} --migrate", 0, "not fenced once its protected VMs have left")
 	d.Sleep(30 * time.Second)
-	if at := d.World.RunsOn(d.vm()); !slices.Equal(at, []haven.HostID{d.h.ID}) {
-		d.Broken("the VM already runs on %v", at)
+	if at := d.World.RunsOn(d.vm()); !slices.Contains(at, d.h.ID) {
+		d.Broken("the VM has already migrated to %v", at)
 	}
 }
 
@@ -59,7 +58,8 @@ func TestHostIsProtectedWhileItIsEmptied(t *testing.T) {
 				}
 				d.expect("haven status", 0, "can be fenced until its protected VMs have left", "!would not be restarted")
 				tt.fail(d.h)
-				d.untilRunsElsewhere(tt.within)
+				d.Recovered(tt.within, d.h.N())
+				d.wantCount(sim.StartCall, 1)
 				d.wantOffInMaintenance()
 			})
 		})

@@ -48,17 +48,20 @@ func TestHostThatStoppedItsGuestsKeepsItsPower(t *testing.T) {
 		"a new master":     {hosts: 5, begin: func(d *desk) { d.After(restartAfter-5*time.Second, d.restartMaster) }},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name != "three hosts" {
+				t.Skip("it is left to the long tests")
+			}
 			withShortRestartAfter(t, tt.hosts, func(d *desk) {
 				if tt.begin != nil {
 					tt.begin(d)
 				}
-				d.rebootWithPOST(3*restartAfter, tt.guests)
+				d.rebootWithPOST(2*restartAfter, tt.guests)
 				d.Calm(restartAfter - 30*time.Second)
 				d.expect("haven status", 0, "keeps its power")
 				d.untilRunsElsewhere(time.Minute)
 				d.Sleep(10 * time.Second)
 				d.expect("haven status", 0, "!came back", "!confirmed off")
-				d.expect("haven vms {vm}", 0, "was shut down")
+				d.expect("haven explain {vm}", 0, "stopped its guests", "!came back")
 				d.untilRejoined(d.h)
 				d.Calm(time.Minute)
 				d.wantCount(sim.BMCOff, 0)
@@ -92,10 +95,10 @@ func TestHostThatHangsAfterStoppingItsGuestsKeepsItsPower(t *testing.T) {
 
 func TestHostIsFencedWithoutAnEmptyLastHeartbeat(t *testing.T) {
 	for name, shutDown := range map[string]func(*desk){
-		"it lists the VM": func(d *desk) { d.h.StopServices(sim.LeaveGuests) },
+		"it lists the VM": func(d *desk) { d.rebootWithPOST(time.Hour, sim.LeaveGuests) },
 		"it is incomplete": func(d *desk) {
 			d.After(time.Second, func() { d.h.HangLibvirt(true) })
-			d.h.StopServices(sim.ShutDownGuests)
+			d.rebootWithPOST(time.Hour, sim.ShutDownGuests)
 		},
 		"it is from before the VM started": func(d *desk) {
 			d.expect("haven vm shutdown {vm} --wait", 0)
@@ -104,7 +107,7 @@ func TestHostIsFencedWithoutAnEmptyLastHeartbeat(t *testing.T) {
 			d.expect("haven vm start {vm} --wait", 0)
 			d.Sleep(10 * time.Second)
 			d.wantOnlyOn(d.h)
-			d.h.StopServices(sim.LeaveGuests)
+			d.rebootWithPOST(time.Hour, sim.LeaveGuests)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
