@@ -123,7 +123,7 @@ func TestDefinitionIsReadWhenStateFileChanges(t *testing.T) {
 		if err := os.Chtimes(path, at, at); err != nil {
 			t.Fatal(err)
 		}
-		if changed, idle := reads(), reads(); changed != 2 || idle != 0 {
+		if changed, idle := reads(), reads(); changed != 3 || idle != 0 { // the stored, the migratable and the full form
 			t.Errorf("%d reads after a change, %d without", changed, idle)
 		}
 	}
