@@ -45,6 +45,8 @@ func ranUntilDeath(vm *ledger.VM, in Input, dead HostBoot) bool {
 		return false
 	case vm.Phase == ledger.PhaseOwned: // A revoked storage lease releases the locks before its proof.
 		return vm.OwnerBoot == dead.Boot
+	case !vm.InOutage() || !vm.Outages[len(vm.Outages)-1].CausedByHost(): // It had crashed, and was being restarted there.
+		return false
 	case vm.Phase == ledger.PhaseOrdered && vm.Order.Term != in.Term:
 		return false
 	}

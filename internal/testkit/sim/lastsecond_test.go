@@ -177,3 +177,16 @@ func TestStatusIsUnsureDuringABlockCopy(t *testing.T) {
 		d.expect("haven status --check", 0)
 	})
 }
+
+// A VM that was being restarted in place had no QEMU, so its missing lock shows nothing.
+func TestHostDiesWhileItRestartsAKilledQEMU(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 3, VMs: 6, NFS: true, Leases: 90 * time.Second, Script: func(c *sim.Cluster) {
+		s := onOverlay(c)
+		s.Sleep(time.Minute)
+		s.home.Machine.SlowHook(time.Minute)
+		s.Crash(s.home.N())
+		s.Sleep(10 * time.Second)
+		s.home.PowerOff(false)
+		s.expect("")
+	}})
+}
