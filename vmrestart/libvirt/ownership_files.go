@@ -59,13 +59,22 @@ func (o Options) filesOf(def *libvirtxml.Domain) (VMFiles, error) {
 	if !mayIgnoreLocks {
 		files.Exclusive, err = exclusiveImages(def, o.volumeFile)
 	}
-	keepsState := func(tpm libvirtxml.DomainTPM) bool {
-		return tpm.Backend != nil && tpm.Backend.Emulator != nil && tpm.Backend.Emulator.PersistentState == "yes"
-	}
-	if def.Devices != nil && !slices.ContainsFunc(def.Devices.TPMs, keepsState) {
-		files.TPM = o.tpmPath(def)
-	}
+	files.TPM = o.deletedTPMState(def)
 	return files, err
+}
+
+// deletedTPMState returns the file or directory that libvirt deletes together with a domain, or "".
+func (o Options) deletedTPMState(def *libvirtxml.Domain) string {
+	for _, tpm := range cmp.Or(def.Devices, &libvirtxml.DomainDeviceList{}).TPMs {
+		switch {
+		case tpm.Backend == nil, tpm.Backend.Emulator == nil, tpm.Backend.Emulator.PersistentState == "yes":
+		case tpm.Backend.Emulator.Source != nil:
+			return o.tpmPath(def)
+		default: // libvirt's own layout has a directory for each VM, and one for each version of TPM in that.
+			return filepath.Dir(o.tpmPath(def))
+		}
+	}
+	return ""
 }
 
 // volumeFile returns the path of a volume in an active pool of files, or "". It reads the pool's state file.

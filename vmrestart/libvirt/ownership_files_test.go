@@ -49,7 +49,7 @@ func TestActiveVMsAndTheirFilesAreReadFromStateFiles(t *testing.T) {
 	if want := []string{"/nfs/db.img", "/pool/data.img", "/nfs/vars.fd", "/nfs/pmem"}; !slices.Equal(vms[0].Owned, want) {
 		t.Errorf("the owned files are %q, want %q", vms[0].Owned, want)
 	}
-	if want := "/var/lib/libvirt/swtpm/11111111-2222-4333-8444-555555555555/tpm2"; vms[0].TPM != want {
+	if want := "/var/lib/libvirt/swtpm/11111111-2222-4333-8444-555555555555"; vms[0].TPM != want {
 		t.Errorf("the TPM state is %q, want %q", vms[0].TPM, want)
 	}
 	must.NoError(t, os.Rename(root+"/run/qemu/early.xml", root+"/run/qemu/db.xml"))

@@ -116,9 +116,9 @@ func (g Guard) protect(ctx context.Context, j job, record *os.File) (undo []func
 	return undo, failures
 }
 
-// keepTPMState makes libvirt's deletion fail. libvirt takes no lock for it, and ignores the failure.
+// keepTPMState hides the state from libvirt, which takes no lock before it deletes that.
 func keepTPMState(path string, record *os.File) (release func() error, err error) {
-	err = imagelock.MountReadOnly(path)
+	err = imagelock.Hide(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
@@ -127,7 +127,7 @@ func keepTPMState(path string, record *os.File) (release func() error, err error
 	}
 	_, err = record.WriteString(path)
 	return func() error {
-		return errors.Join(record.Truncate(0), imagelock.Unmount(path))
+		return errors.Join(record.Truncate(0), imagelock.Unhide(path))
 	}, err
 }
 
@@ -159,7 +159,7 @@ func (d Dir) endKeeper(id haven.VMID) {
 	mounted, _ := io.ReadAll(file)
 	_ = os.Remove(file.Name())
 	if len(mounted) > 0 {
-		_ = imagelock.Unmount(string(mounted)) // If it stays, libvirt reports that it cannot write there.
+		_ = imagelock.Unhide(string(mounted)) // If it stays, libvirt reports that it cannot use the path.
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -104,8 +105,17 @@ func (w *Watcher) imagesOnNFS() map[string][]string {
 	}
 	mounts, _ := w.d.Machine.Mounts() // Without them, nothing is known to be shared.
 	images := map[string][]string{}
+	perDir := map[string]int{} // Thousands of images in one directory need not all be looked up.
 	for _, image := range all {
-		if place, shared := mounts.SharedPlace(image); shared && len(images[place.Point]) < imagesPerTest {
+		if perDir[filepath.Dir(image)] >= imagesPerTest {
+			continue
+		}
+		place, shared := mounts.SharedPlace(image)
+		if !shared {
+			continue
+		}
+		perDir[filepath.Dir(image)]++
+		if len(images[place.Point]) < imagesPerTest {
 			images[place.Point] = append(images[place.Point], image)
 		}
 	}
