@@ -316,8 +316,8 @@ func (a *app) maintenanceText(m client.Maintenance) string {
 		text += "; it is off, and its VMs wait for 'haven maintenance off' or 'haven fence confirm'"
 	}
 	switch {
-	case m.Empty && m.Ceph != "":
-		text += "; no VM is on it, but do not reboot it or power it off yet: " + m.Ceph
+	case m.Empty && m.WhyNeeded() != "":
+		text += "; no VM is on it, but do not reboot it or power it off yet: " + m.WhyNeeded()
 	case m.Empty:
 		text += "; no VM is on it: it can be rebooted or powered off"
 	case m.VMs != "" && len(m.Left) > 0:

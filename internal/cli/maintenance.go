@@ -136,8 +136,8 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossib
 			return fmt.Errorf("%s left maintenance mode before it was empty", host)
 		}
 		m := hosts[i].Maintenance
-		if m.Empty && m.Ceph != "" {
-			a.progress(fmt.Sprintf("%s is empty, but do not reboot it or power it off yet: %s.", host, m.Ceph))
+		if m.Empty && m.WhyNeeded() != "" {
+			a.progress(fmt.Sprintf("%s is empty, but do not reboot it or power it off yet: %s.", host, m.WhyNeeded()))
 			return nil
 		}
 		if m.Empty {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -40,11 +41,16 @@ type Maintenance struct {
 	// Left lists the VMs that are still on the host.
 	Left []LeftVM `json:"left,omitempty"`
 	// Empty is set if no VM is on the host and the host confirms that, so it can safely be rebooted or powered off,
-	// unless Ceph is set.
+	// unless WhyNeeded gives a reason.
 	Empty bool `json:"empty,omitempty"`
 	// Ceph is why the Ceph daemons on the host should not stop now.
 	Ceph string `json:"ceph,omitempty"`
+	// Serves says which storage the other hosts get from this one.
+	Serves string `json:"serves,omitempty"`
 }
+
+// WhyNeeded returns why the host should stay up even when it is empty, or "".
+func (m Maintenance) WhyNeeded() string { return cmp.Or(m.Serves, m.Ceph) }
 
 // LeftVM is a VM on a host in maintenance.
 type LeftVM struct {

@@ -41,6 +41,7 @@ export function remarks(host) {
     host.maintenance && `In maintenance since ${when(host.maintenance.at)}, by ${host.maintenance.by}${host.maintenance.reason ? ": " + host.maintenance.reason : ""}` +
       (host.maintenance.empty ? ". No VMs are left on it." : ""),
     host.maintenance?.ceph && `Do not reboot it or power it off yet: ${host.maintenance.ceph}.`,
+    host.maintenance?.serves && `Do not reboot it or power it off yet: ${host.maintenance.serves}.`,
     host.hold && !host.summary && `On hold (${host.hold.reason}): ${host.hold.detail}`,
     host.quarantine && (host.quarantine_text || `Gets no VMs: ${host.quarantine}`),
     host.wrong_device && `Haven will not fence it: ${host.wrong_device_text || host.wrong_device}`,

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 func (cm *Commands) arm(armed bool) func(context.Context, *api.Call, client.Act) error {
@@ -38,10 +39,11 @@ func (cm *Commands) maintenance(on bool) func(context.Context, *api.Call, client
 	}
 }
 
-// beginMaintenance starts a host's maintenance, and warns if its Ceph daemons may not stop.
+// beginMaintenance starts a host's maintenance, and warns if the other hosts need it for their storage.
 func (cm *Commands) beginMaintenance(ctx context.Context, c *api.Call, q client.Act) (done client.Done, err error) {
 	host := haven.HostID(c.Path("host"))
-	if why := cm.d.Planner.CephOn(host).Obstacle(); why != "" {
+	serves := recovery.Serves(cm.d.Planner.ServedStorage()[host])
+	if why := cmp.Or(serves, cm.d.Planner.CephOn(host).Obstacle()); why != "" {
 		done.Notes = []string{fmt.Sprintf("Do not reboot or power off %s yet: %s. To see when that changes, run 'haven status'.", host, why)}
 	}
 	return done, cm.maintenance(true)(ctx, c, q)

@@ -284,6 +284,7 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 		}
 	}
 	v.Ceph = rep.Ceph.After(time.Since(rep.At)).Obstacle()
+	v.Serves = recovery.Serves(vw.d.Planner.ServedStorage()[h.ID])
 	// The host's inventory must be empty too: it may run a VM that the ledger places elsewhere.
 	v.Empty = len(v.Left) == 0 && rep.LastInventory.Complete &&
 		!slices.ContainsFunc(rep.LastInventory.VMs, func(i haven.VMInfo) bool { return i.State.Present() })
