@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"strconv"
 	"time"
 )
 
@@ -166,12 +167,40 @@ func (l Lease) Equal(o Lease) bool {
 // Departures lists the VMs that recently migrated away from a host or are doing so, newest first. A
 // host that is cut off reports them in its heartbeats, because they may be running outside the cluster
 // when it fails (P1). To save space, each entry is the CRC-32 of a VM's ID; 0 marks a free entry.
+//
+// The list also has an entry for each arrival by one of Haven's migrations. An arrival removes the VM's earlier
+// departure, so it dates the next one without any clock.
 type Departures [8]uint32
 
 func departureOf(id VMID) uint32 { return max(1, crc32.ChecksumIEEE([]byte(id))) }
 
 // Has reports whether the VM is listed. The rate of false positives is about one in 500 million.
 func (d Departures) Has(id VMID) bool { return d[0] != 0 && slices.Contains(d[:], departureOf(id)) }
+
+// arrivalKey stands in the list for the arrival of a VM by the migration with this number in the ledger.
+func arrivalKey(id VMID, migration int) VMID { return id + VMID("/"+strconv.Itoa(migration)) }
+
+// WithArrival returns d after a VM has arrived by one of Haven's migrations.
+func (d Departures) WithArrival(id VMID, migration int) Departures {
+	key := arrivalKey(id, migration)
+	return d.Without(id, key).with(key)
+}
+
+// HasArrival reports whether the VM arrived by this migration. If it is listed too, it has left again since.
+func (d Departures) HasArrival(id VMID, migration int) bool { return d.Has(arrivalKey(id, migration)) }
+
+// LeftBefore reports whether the VM's departure is known to be older than this migration.
+func (d Departures) LeftBefore(id VMID, migration int) bool {
+	arrivalMayBeEvicted := d[len(d)-1] == departureOf(id)
+	return d.Has(id) && !d.HasArrival(id, migration) && !arrivalMayBeEvicted
+}
+
+// with returns d with a new first entry. The oldest entry of a full list is evicted.
+func (d Departures) with(id VMID) Departures {
+	copy(d[1:], d[:])
+	d[0] = departureOf(id)
+	return d
+}
 
 // Without returns d with the given VMs removed.
 func (d Departures) Without(ids ...VMID) Departures {
@@ -197,8 +226,7 @@ func (d Departures) After(before, now Inventory) Departures {
 		case leaves || left:
 			// A VM that left at an unknown time must not evict a recent departure.
 			if !d.Has(vm.ID) && (leaves || d[len(d)-1] == 0 || before.Has(vm.ID) == Yes) {
-				copy(d[1:], d[:])
-				d[0] = departureOf(vm.ID)
+				d = d.with(vm.ID)
 			}
 		case standing != StandingUnknown && standing != StandingFailed:
 			d = d.Without(vm.ID)

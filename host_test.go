@@ -38,6 +38,30 @@ func TestDepartures(t *testing.T) {
 	}
 }
 
+func TestArrivalDatesADeparture(t *testing.T) {
+	leaving := func(d haven.Departures, id haven.VMID) haven.Departures {
+		return d.After(haven.Inventory{}, haven.Inventory{VMs: []haven.VMInfo{{ID: id, State: haven.VMMigrating}}})
+	}
+	d := leaving(haven.Departures{}, "web")
+	if !d.LeftBefore("web", 2) || d.LeftBefore("db", 2) {
+		t.Errorf("only web left before migration 2: %v", d)
+	}
+	d = d.WithArrival("web", 2)
+	if d.Has("web") || !d.HasArrival("web", 2) || d.HasArrival("web", 3) {
+		t.Errorf("web is back by migration 2: %v", d)
+	}
+	d = leaving(d, "web")
+	if !d.Has("web") || !d.LeftBefore("web", 3) {
+		t.Errorf("web left before migration 3: %v", d)
+	}
+	for i := range len(d) + 1 {
+		if d.LeftBefore("web", 2) {
+			t.Errorf("after %d other departures, web seems to have left before its arrival: %v", i, d)
+		}
+		d = leaving(d, haven.VMID(fmt.Sprint(i)))
+	}
+}
+
 func TestLatestDepartureStays(t *testing.T) {
 	inventory := func(state haven.VMState) haven.Inventory {
 		inv := haven.Inventory{VMs: []haven.VMInfo{{ID: "web", State: state, Reason: "migrated"}}}

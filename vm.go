@@ -126,6 +126,9 @@ type Inventory struct {
 	BackingFiles []DiskWriter `json:"backing_files,omitempty"`
 	// BackingUnknown lists, sorted, the active VMs whose backing files have not all been identified yet.
 	BackingUnknown []VMID `json:"backing_unknown,omitempty"`
+	// Departed lists the VMs that migrated away, also in earlier boots. It follows from the changes of VMs, so
+	// Equal ignores it.
+	Departed Departures `json:"departed,omitzero"`
 }
 
 // Find returns the VM manager's entry for id.

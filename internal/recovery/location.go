@@ -290,7 +290,7 @@ func (vl *vmLocator) giveUpIfOutside(s *ledger.State, vm *ledger.VM) bool {
 	switch {
 	case !died, operatorRetried:
 		return false
-	case vl.sentOnByTarget(vm):
+	case vl.sentOnByTarget(s, vm):
 		why = whySentOn(vm)
 	case vm.Migrating && !vl.reachedCluster(s, vm):
 		why = whyMayRunOutside(vm, fmt.Sprintf("it was being migrated away from %s when that host failed, and was seen on no other host of the cluster", vm.Owner))

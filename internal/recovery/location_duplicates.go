@@ -20,7 +20,7 @@ func (vl *vmLocator) findCopies(s *ledger.State) {
 		for _, info := range vl.known(s.Hosts[host]).ReportedVMs() {
 			if vm := s.VMs[info.ID]; vm != nil && vm.Owner != host {
 				vl.trackVisit(host, info)
-				vl.trackSentOn(vm, host, info)
+				vl.trackSentOn(vm, host, info, vl.reportedInventory(host).Departed)
 			}
 			if canWrite(info) {
 				vl.copies[info.ID] = append(vl.copies[info.ID], host)

@@ -34,6 +34,7 @@ type migrationFacts struct {
 
 	handedOver     bool // the source's agent reported that the target has the whole VM
 	ranOnTarget    bool // see migrationProgress.ran
+	sentOn         bool // the target lists the VM's arrival, and a later departure
 	reachedCluster bool // the VM was handed over, or was seen on another host of the cluster
 	targetSameBoot bool // the target's boot has not ended since the migration began
 	// mayRetryResume is set if libvirt could not resume the source, and retryResumeFor has not passed.
@@ -142,6 +143,8 @@ type migrationEnd struct {
 	has    haven.Tri
 	info   haven.VMInfo
 	absent []ledger.Absence // its confirmation, if it does not have the VM
+
+	departed haven.Departures
 }
 
 // runs reports whether the VM is there and not about to leave.

@@ -19,7 +19,7 @@ func (mg *migrator) checkTarget(s *ledger.State, vm *ledger.VM) bool {
 	}
 	since := later(mg.inventories.phaseSince(vm.ID), mg.progressOf(vm).finishDoneAt)
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, since)
-	mg.locations.trackSentOn(vm, mig.To, to.info) // The answer may be newer than the target's last report.
+	mg.locations.trackSentOn(vm, mig.To, to.info, to.departed) // The answer may be newer than the target's last report.
 	switch {
 	case to.runs() && (!to.hasPausedCopy() || mg.progressOf(vm).ran), to.migratesAway():
 		mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, At: mg.now})
@@ -48,7 +48,7 @@ func (mg *migrator) queryEnd(s *ledger.State, vm haven.VMID, host haven.HostID, 
 	if !ok || inv.Boot != boot {
 		return migrationEnd{}
 	}
-	e := migrationEnd{has: inv.Has(vm)}
+	e := migrationEnd{has: inv.Has(vm), departed: inv.Departed}
 	e.info, _ = inv.Find(vm)
 	e.known = e.has != haven.Unknown
 	if e.has == haven.No {
@@ -122,12 +122,14 @@ func (mg *migrator) gatherFacts(s *ledger.State, vm *ledger.VM, seen *migrationP
 	if to.hasPausedCopy() {
 		seen.notResumedAt = mg.now
 	}
+	sentOn := mg.locations.targetListsSentOn(s, vm)
 	return migrationFacts{
 		from:           from,
 		to:             to,
 		thirdHost:      mg.inventories.findOtherCopy(s, vm, mig.From, mig.To),
 		handedOver:     seen.arrived,
-		ranOnTarget:    seen.ran,
+		ranOnTarget:    seen.ran || sentOn,
+		sentOn:         sentOn,
 		reachedCluster: seen.arrived || mg.locations.reachedCluster(s, vm),
 		targetSameBoot: s.IsLiveBoot(mig.To, mig.ToBoot),
 		mayRetryResume: from.resumeFailed() && mg.now.Sub(later(mig.BegunAt, seen.notResumedAt)) < retryResumeFor,
@@ -210,7 +212,7 @@ func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.En
 	if !s.IsLiveBoot(mig.From, mig.FromBoot) {
 		return // The VM went down with its host, and is recovered with the other VMs of that host.
 	}
-	if facts.leftSource() && mg.locations.sentOnByTarget(vm) {
+	if (facts.leftSource() || facts.sentOn) && mg.locations.sentOnByTarget(s, vm) {
 		mg.locations.giveUpOutside(vm, whySentOn(vm))
 		return
 	}

@@ -162,3 +162,21 @@ func (h *Host) MayHaveSentAway(vm haven.VMID, t time.Time) bool {
 	t = later(t, h.Observed.ReportAt)
 	return slices.ContainsFunc(h.Observed.Departures, func(d Departure) bool { return d.VMs.Has(vm) && d.Read.After(t) })
 }
+
+// SentOn reports whether the host's last report or heartbeats show that a VM arrived by a migration, and has migrated
+// away since. The helper's heartbeats list no arrivals, so the two entries may come from different lists.
+func (h *Host) SentOn(vm haven.VMID, migration int) bool {
+	reported := h.Inventory.Departed
+	arrived, left := reported.HasArrival(vm, migration), false
+	if arrived && reported.Has(vm) {
+		return true
+	}
+	if h.Connected {
+		return false // Its reports are newer than its heartbeats.
+	}
+	for _, d := range h.Observed.Departures {
+		arrived = arrived || d.VMs.HasArrival(vm, migration)
+		left = left || d.VMs.Has(vm)
+	}
+	return arrived && left
+}

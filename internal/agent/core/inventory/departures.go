@@ -3,6 +3,7 @@ package inventory
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -68,4 +69,37 @@ func (w *Watcher) restoreMigratedReason(vms []haven.VMInfo) []haven.VMInfo {
 		}
 	}
 	return vms
+}
+
+// expectedArrival is one of Haven's migrations to this host, whose VM has not been seen here yet.
+type expectedArrival struct {
+	migration int
+	until     time.Time
+}
+
+// ExpectArrival announces that a migration may bring a VM here within the given time.
+func (w *Watcher) ExpectArrival(id haven.VMID, migration int, within time.Duration) {
+	now := time.Now()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.DeleteFunc(w.expected, func(_ haven.VMID, e expectedArrival) bool { return now.After(e.until) })
+	w.expected[id] = expectedArrival{migration: migration, until: now.Add(within)}
+}
+
+// recordArrivals adds the expected VMs that have arrived to the list of departures. The caller holds w.mu.
+func (w *Watcher) recordArrivals(inv haven.Inventory) {
+	for _, id := range slices.Sorted(maps.Keys(w.expected)) {
+		if info, listed := inv.Find(id); listed && hasArrived(info) {
+			w.migratedAway = w.migratedAway.WithArrival(id, w.expected[id].migration)
+			delete(w.expected, id)
+		}
+	}
+}
+
+// hasArrived reports whether a VM is active here, and is not waiting for the end of an incoming migration.
+func hasArrived(info haven.VMInfo) bool {
+	if info.State == haven.VMMigrating { // It is leaving again already.
+		return true
+	}
+	return info.State.Present() && info.State != haven.VMUnknown && info.Standing() != haven.StandingMoving
 }

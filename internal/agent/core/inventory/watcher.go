@@ -53,6 +53,7 @@ type Watcher struct {
 	changed           chan struct{}
 	runningSince      map[haven.VMID]time.Time // when each VM was first seen running
 	migratedAway      haven.Departures
+	expected          map[haven.VMID]expectedArrival
 	sums              map[haven.VMID]haven.DiskSum // of the latest complete inventory
 	copying           []haven.VMID                 // likewise
 	sumsAt            time.Time                    // when its read started
@@ -62,7 +63,10 @@ type Watcher struct {
 // NewWatcher returns a watcher whose inventory is incomplete until the first read. On a witness hyp is
 // nil.
 func NewWatcher(hyp Source, host haven.HostID, boot haven.BootID) *Watcher {
-	w := &Watcher{hyp: hyp, host: host, boot: boot, changed: make(chan struct{}), runningSince: map[haven.VMID]time.Time{}}
+	w := &Watcher{
+		hyp: hyp, host: host, boot: boot, changed: make(chan struct{}),
+		runningSince: map[haven.VMID]time.Time{}, expected: map[haven.VMID]expectedArrival{},
+	}
 	w.Set(haven.Inventory{Host: host, Boot: boot, Why: "not read yet"}, time.Time{})
 	return w
 }
@@ -119,6 +123,7 @@ func (w *Watcher) read(ctx context.Context, list func(context.Context) (haven.In
 	if err == nil || !errors.Is(ctx.Err(), context.Canceled) {
 		w.Set(inv, begun)
 	}
+	inv.Departed, _ = w.MigratedAway()
 	return inv
 }
 
@@ -147,7 +152,9 @@ func (w *Watcher) Set(inv haven.Inventory, begun time.Time) {
 	if !inv.Equal(w.latest) {
 		w.trackDisks(inv, begun)
 		w.trackRunning(inv, time.Now()) // A read can begin long before the start that it waits for.
+		w.recordArrivals(inv)
 		w.migratedAway = w.migratedAway.After(w.latest, inv)
+		inv.Departed = w.migratedAway
 		w.latest, w.sha = inv, evidence.Fingerprint(inv)
 		close(w.changed)
 		w.changed = make(chan struct{})

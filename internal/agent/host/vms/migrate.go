@@ -329,6 +329,7 @@ func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostI
 		mg.d.Log.Warn("destroying a copy left over from a migration", "vm", q.VM, "name", mg.d.Inventory.Name(q.VM), "migration", q.N)
 		return true, mg.d.Migrator.Discard(ctx, q.VM)
 	}
+	mg.d.Inventory.ExpectArrival(q.VM, q.N, FinishTimeout) // This agent may have restarted since the migration began.
 	return true, mg.d.Migrator.Resume(ctx, q.VM)
 }
 

@@ -205,6 +205,7 @@ func (mg *Migrations) receive(ctx context.Context, conn net.Conn, from haven.Hos
 	}
 	defer func() { _ = manager.Close() }()
 	mg.arrivals.note(h.VM, h.N, from)
+	mg.d.Inventory.ExpectArrival(h.VM, h.N, mg.d.Config.Current().Migration.Timeout)
 	if err := answerHello(conn, ""); err != nil {
 		return err
 	}
