@@ -2,7 +2,6 @@ package election
 
 import (
 	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"sync"
@@ -11,7 +10,7 @@ import (
 )
 
 // history identifies the lineage of a server's log. Its name is empty until an operator
-// recovers the cluster from one survivor. The survivor then generates a random name, which
+// recovers the cluster from one survivor. The survivor then generates a unique name, which
 // every server that receives its log adopts. Logs of different histories must never be
 // mixed, because the same index would hold different entries and Raft would not notice.
 type history struct {
@@ -39,10 +38,12 @@ func openHistory(s raft.StableStore) (*history, error) {
 	return &history{stable: s, name: string(name), awaited: len(awaited) > 0}, nil
 }
 
-func newHistory() string {
+// newHistory names the history that continues a survivor's log. The names sort like the logs that they continue, by
+// term and then by index, so that of two recoveries everybody can tell which began with the newer log.
+func newHistory(from Survivor) string {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // It never fails; it crashes the program instead.
-	return hex.EncodeToString(b[:])
+	return fmt.Sprintf("%016x-%016x-%x", from.Term, from.Index, b)
 }
 
 func (h *history) get() string {

@@ -127,7 +127,7 @@ func (r Recovery) write(s *stores, was Survivor, next uint64, state []byte) erro
 	if err := s.stable.Set(keyServerID, []byte(id)); err != nil {
 		return fmt.Errorf("save server id: %w", err)
 	}
-	if err := s.stable.Set(keyHistory, []byte(newHistory())); err != nil {
+	if err := s.stable.Set(keyHistory, []byte(newHistory(was))); err != nil {
 		return fmt.Errorf("save history: %w", err)
 	}
 	_, trans := raft.NewInmemTransport("") // only used to encode addresses

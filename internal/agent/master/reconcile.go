@@ -60,6 +60,12 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	if m == nil {
 		return 0, false
 	}
+	if other, found := rn.d.Consensus.OutrankedMaster(); found {
+		if err := rn.replaceOtherLedger(ctx, m, other); err != nil {
+			rn.d.Log.Warn("could not begin a new generation to replace a second master's ledger; trying again", "master", other, "error", err)
+		}
+		return detect.IdleInterval, true
+	}
 	_ = rn.d.Consensus.SettleCommits(ctx) // If this fails, the pass still fences and sends alarms, but gives no VM to a host.
 	rn.followConfig(m)
 	var out recovery.Output

@@ -31,6 +31,14 @@ type RaftRole struct {
 	Ready  bool `json:"ready,omitempty"`
 	// Voters is the newest list that the agent knows. It is empty in the answer of an older version.
 	Voters VoterList `json:"voters,omitzero"`
+	// Progress is set by the leader of a recovered log.
+	Progress LedgerProgress `json:"progress,omitzero"`
+}
+
+// LedgerProgress is what a ledger has recorded since its generation began.
+type LedgerProgress struct {
+	PlacedVMs       int `json:"placed_vms,omitempty"` // VMs that were started or have changed their host
+	RegisteredHosts int `json:"registered_hosts,omitempty"`
 }
 
 // VoterList has the voters according to a Raft log, and the term and index of that log's last entry.

@@ -29,6 +29,13 @@ func (c *Cluster) RecoverQuorumBeside(m *Host, majority []*Host) {
 	c.RecoverQuorum(m)
 }
 
+// RecoverQuorumOnBoth recovers the quorum on two hosts. The second is checked against its own ledger until it sets
+// that aside.
+func (c *Cluster) RecoverQuorumOnBoth(kept, replaced *Host) {
+	c.RecoverQuorumBeside(kept, []*Host{replaced})
+	c.RecoverQuorum(replaced)
+}
+
 // forked reports whether the host is still on the ledger of the old majority.
 func (c *Cluster) forked(h *Host) bool {
 	f := c.fork.Load()

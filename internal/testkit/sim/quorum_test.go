@@ -215,6 +215,49 @@ func TestTwoMastersAreReported(t *testing.T) {
 	}})
 }
 
+// The quorum is recovered on both sides of a split. When they meet, the side with fewer hosts gives way. An operator
+// had told the other side that those hosts are gone, which must not let it start their VMs afterwards.
+func TestOneOfTwoRecoveredMastersGivesWay(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
+		fiveVoters(c)
+		larger, alone, away := c.Hosts()[:2], c.Hosts()[2:3], c.Hosts()[3:]
+		for _, h := range away {
+			h.KillAgent()
+		}
+		c.Partition(larger, true)
+		c.Sleep(20 * time.Second)
+		c.RecoverQuorumOnBoth(larger[0], alone[0])
+		c.Until("two masters", time.Minute, func() bool {
+			return larger[1].LogsAside() == 1 && leadsGeneration(larger[0], 2) && leadsGeneration(alone[0], 2)
+		})
+		c.Sleep(20 * time.Second)
+		if err := c.SendRequest(larger[0], "/v1/hosts/"+string(alone[0].ID)+"/release", client.Act{By: "ann", Reason: "it is gone"}, nil); err != nil {
+			c.Broken("release: %v", err)
+		}
+		starts := c.Count(sim.StartCall)
+		c.Partition(larger, false)
+		c.Until("one master to give way", 30*time.Second, func() bool { return alone[0].LogsAside() == 1 })
+		for _, h := range away {
+			h.StartAgent()
+		}
+		oneCluster(c, 3)
+		wantAside(c, 0, larger[0])
+		wantAside(c, 1, c.Hosts()[1:]...)
+		if n := c.Count(sim.StartCall) - starts; n > 0 {
+			c.Broken("%d VMs were started, although all were running", n)
+		}
+	}})
+}
+
+func leadsGeneration(h *sim.Host, generation uint64) bool {
+	a := h.Agent()
+	if a == nil {
+		return false
+	}
+	term, leads := a.MasterTerm()
+	return leads && term.Generation == generation
+}
+
 // A host that misses the restore of a backup has an older generation of the same log.
 func TestRestoreSetsNothingAside(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Script: func(c *sim.Cluster) {

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent/core/consensus/quorum"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // ErrRejoin is returned by Agent.Run after the agent has set its obsolete Raft log aside. The caller
@@ -38,7 +39,43 @@ func (o *ObsoleteLedgerError) Error() string {
 // RaftRole returns this agent's Raft state for a peer.Hello.
 func (nd *Node) RaftRole() *peer.RaftRole {
 	history, _ := nd.Election.History()
-	return &peer.RaftRole{History: history, Leader: nd.Election.Leader().Self, Ready: nd.IsMaster(), Voters: nd.newestVoterList()}
+	return &peer.RaftRole{
+		History: history, Leader: nd.Election.Leader().Self, Ready: nd.IsMaster(), Voters: nd.newestVoterList(), Progress: nd.ledgerProgress(),
+	}
+}
+
+// ledgerProgress is zero unless this agent leads a log that was recovered.
+func (nd *Node) ledgerProgress() (p peer.LedgerProgress) {
+	if history, _ := nd.Election.History(); history == "" || !nd.Election.Leader().Self {
+		return p
+	}
+	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, vm := range s.VMs {
+			if vm.Epoch > ledger.FirstEpoch(s.Generation) {
+				p.PlacedVMs++
+			}
+		}
+		for _, h := range s.Hosts {
+			if h.Generation == s.Generation {
+				p.RegisteredHosts++
+			}
+		}
+	})
+	return p
+}
+
+// OutrankedMaster returns a master of this ledger's generation that has to give way to this agent.
+func (nd *Node) OutrankedMaster() (master haven.HostID, found bool) {
+	others := nd.otherMasters.Load()
+	if others == nil {
+		return "", false
+	}
+	for _, other := range *others {
+		if other.Outranked && other.Generation == nd.d.Ledger.Generation() {
+			return other.Master, true
+		}
+	}
+	return "", false
 }
 
 // WatchMasters looks for masters of other ledgers. It returns an *ObsoleteLedgerError when this
@@ -85,7 +122,7 @@ func (nd *Node) findOtherMasters(ctx context.Context) (others []quorum.OtherMast
 	}
 	own := quorum.OwnLedger{
 		Generation: nd.d.Ledger.Generation(), Newest: nd.NewestGeneration(),
-		History: history, BoundToHistory: true, HasLeader: leader != "",
+		History: history, BoundToHistory: true, HasLeader: leader != "", Progress: nd.ledgerProgress(),
 	}
 	if h, found := own.MasterToJoin(answers); found {
 		return nil, &ObsoleteLedgerError{h}
@@ -93,7 +130,8 @@ func (nd *Node) findOtherMasters(ctx context.Context) (others []quorum.OtherMast
 	for _, h := range answers {
 		if own.IsOtherMaster(h) {
 			hosts := slices.Compact(slices.Sorted(slices.Values(append(followers[h.Host], h.Host))))
-			others = append(others, quorum.OtherMaster{Master: h.Host, Generation: h.Generation, Hosts: hosts})
+			outranked := leader == nd.d.Host && own.Outranks(h)
+			others = append(others, quorum.OtherMaster{Master: h.Host, Generation: h.Generation, Hosts: hosts, Outranked: outranked})
 		}
 	}
 	return others, nil

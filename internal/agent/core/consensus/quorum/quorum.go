@@ -95,6 +95,7 @@ type OwnLedger struct {
 	History        string
 	BoundToHistory bool // the agent has a Raft log, or waits to receive the log that History identifies
 	HasLeader      bool
+	Progress       peer.LedgerProgress // only on the leader
 }
 
 // IsOtherMaster reports whether the sender of h is the master of a different ledger than this agent's.
@@ -110,6 +111,23 @@ func (o OwnLedger) IsOtherMaster(h peer.Hello) bool {
 // itself.
 func (o OwnLedger) MustJoin(h peer.Hello) bool {
 	return o.IsOtherMaster(h) && h.Raft != nil && h.Raft.Ready && h.Generation > o.Generation && h.Generation >= o.Newest
+}
+
+// Outranks reports whether this ledger is to replace that of the sender of h, after the quorum was recovered on both
+// sides. Both masters compare the same values. The ledger that knows of more starts and moves is kept, then the
+// one with more hosts, and then the one that was recovered from the newer log.
+//
+// The other side does not simply join. This ledger's proofs may be wrong about those hosts, and they may have seen a
+// higher term or the same order IDs. So this master begins a new generation, and MustJoin then applies (P1).
+func (o OwnLedger) Outranks(h peer.Hello) bool {
+	if !o.IsOtherMaster(h) || h.Raft == nil || h.Generation != o.Generation {
+		return false
+	}
+	return cmp.Or(
+		cmp.Compare(o.Progress.PlacedVMs, h.Raft.Progress.PlacedVMs),
+		cmp.Compare(o.Progress.RegisteredHosts, h.Raft.Progress.RegisteredHosts),
+		cmp.Compare(o.History, h.Raft.History),
+	) > 0
 }
 
 // MasterToJoin returns the master that this agent must join, if any. An agent that is still waiting for its ledger stays
@@ -137,6 +155,7 @@ type OtherMaster struct {
 	Master     haven.HostID
 	Generation uint64
 	Hosts      []haven.HostID // the hosts that follow Master, including Master itself
+	Outranked  bool           // see OwnLedger.Outranks
 }
 
 // Problem describes the second master for operators. generation is that of this agent's own ledger.
@@ -151,8 +170,7 @@ func (m OtherMaster) Problem(generation uint64) client.ReadinessProblem {
 	case m.Generation > generation:
 		p.Fix = fmt.Sprintf("The ledger here is obsolete. Its hosts rejoin by themselves once they reach %s. %s", m.Master, byHand)
 	default:
-		p.Fix = "The quorum was recovered twice. On the master whose ledger you want to keep, run 'haven backup /root/haven.backup', " +
-			"then 'haven restore /root/haven.backup'. The other hosts then rejoin it"
+		p.Fix = "The quorum was recovered twice. One master gives way as soon as the two reach each other, and its hosts rejoin by themselves. " + byHand
 	}
 	return p
 }

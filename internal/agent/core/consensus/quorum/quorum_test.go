@@ -80,6 +80,28 @@ func TestJoinsOnlyReadyMasterOfNewestLedger(t *testing.T) {
 	}
 }
 
+func TestExactlyOneOfTwoRecoveredLedgersOutranksTheOther(t *testing.T) {
+	side := func(history string, generation uint64, placed, registered int) quorum.OwnLedger {
+		progress := peer.LedgerProgress{PlacedVMs: placed, RegisteredHosts: registered}
+		return quorum.OwnLedger{Generation: generation, History: history, BoundToHistory: true, HasLeader: true, Progress: progress}
+	}
+	helloOf := func(o quorum.OwnLedger) peer.Hello {
+		return peer.Hello{Generation: o.Generation, Raft: &peer.RaftRole{History: o.History, Leader: true, Ready: true, Progress: o.Progress}}
+	}
+	for name, tt := range map[string]struct{ kept, replaced quorum.OwnLedger }{
+		"it has started a VM": {side("a", 2, 1, 1), side("b", 2, 0, 3)},
+		"it has more hosts":   {side("a", 2, 1, 2), side("b", 2, 1, 1)},
+		"its log was newer":   {side("b", 2, 0, 1), side("a", 2, 0, 1)},
+	} {
+		if !tt.kept.Outranks(helloOf(tt.replaced)) || tt.replaced.Outranks(helloOf(tt.kept)) {
+			t.Errorf("%s: the two masters do not agree that this ledger is kept", name)
+		}
+	}
+	if side("b", 2, 9, 9).Outranks(helloOf(side("a", 3, 0, 1))) {
+		t.Error("an obsolete ledger outranks a newer generation")
+	}
+}
+
 func TestWaitingHostDoesNotSwitchBetweenEqualMasters(t *testing.T) {
 	master := func(host haven.HostID, generation uint64) peer.Hello {
 		return peer.Hello{
