@@ -28,8 +28,10 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 	if err := cm.gatherLivenessEvidence(ctx, id, q); err != nil {
 		return err
 	}
-	if !q.Force {
-		cm.awaitOwnPowerOff(ctx, id)
+	meant := cm.d.Consensus.BootOf(id)
+	cm.awaitOwnPowerOff(ctx, id)
+	if cm.d.Consensus.BootOf(id) != meant {
+		return api.Refused("%s has just booted, so it needs no confirmation; see 'haven status'", id)
 	}
 	j, _ := cm.d.Detector.Latest().Host(id)
 	var incident haven.IncidentID
