@@ -21,6 +21,7 @@ func (a *Agent) runMasterTasks(ctx context.Context) {
 		a.master.Surveyor.RunNetworks,
 		a.master.Surveyor.RunStorage,
 		a.master.Reconciler.Boots.Run,
+		a.master.Reconciler.RunGuestLists,
 		a.master.Reconciler.RunLeaseChecks,
 		a.planner.RunCapacity,
 		a.planner.RunReadiness,

@@ -4,17 +4,34 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/watch/detect/diskwatch"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
+// guestListInterval is how often the master looks for a new input. It is short, because a master that has no report
+// from a host knows that host's guests only from the ledger.
+const guestListInterval = 250 * time.Millisecond
+
+// RunGuestLists is the task that keeps the ledger's lists of guests current.
+func (rn *Reconciler) RunGuestLists(ctx context.Context, m *Term) {
+	var recorded *recovery.Input
+	Repeat(ctx, guestListInterval, func() time.Duration {
+		if in := m.LastInput(); in != recorded {
+			recorded = in
+			rn.recordGuests(ctx, in)
+		}
+		return 0
+	})
+}
+
 // recordGuests updates the ledger's list, for each host, of the active VMs that belong to a cloud manager and
-// of the disks that they write to. It runs on the master.
-func (rn *Reconciler) recordGuests(ctx context.Context, m *Term) {
-	in := m.LastInput()
-	if in == nil || rn.d.Ledger.Level() < ledger.GuestsLevel {
+// of the disks that they write to.
+func (rn *Reconciler) recordGuests(ctx context.Context, in *recovery.Input) {
+	if rn.d.Ledger.Level() < ledger.GuestsLevel {
 		return
 	}
 	for host, view := range in.Hosts {

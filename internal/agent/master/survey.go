@@ -32,7 +32,6 @@ const (
 func (sv *Surveyor) RunNeeds(ctx context.Context, m *Term) {
 	Repeat(ctx, surveyInterval, func() time.Duration {
 		sv.Round(ctx, m, nil)
-		sv.reconciler.recordGuests(ctx, m)
 		return surveyPerVM * time.Duration(len(m.Assessed()))
 	})
 }

@@ -96,6 +96,22 @@ func firstEvacuation(c *sim.Cluster, fate sim.Transit, then func()) {
 	}})
 }
 
+// A master that has no report from a host finds the writes of its guests only through the ledger.
+func TestLedgerHasAGuestSoonAfterItsStart(t *testing.T) {
+	run(t, cloudScenario("", func(c *sim.Cluster, h *sim.Host) {
+		for n := 1; n <= 5; n++ {
+			boot(c, h, fmt.Sprint("guest", n))
+			c.Until("the guest's disks in the ledger", time.Second, func() (recorded bool) {
+				c.Ledger(func(s *ledger.State) {
+					guests := s.Hosts[h.ID].Guests
+					recorded = len(guests) == n && !slices.ContainsFunc(guests, func(g ledger.Guest) bool { return g.SHA == "" })
+				})
+				return recorded
+			})
+		}
+	}))
+}
+
 func TestCloudRecoversGuests(t *testing.T) {
 	s := cloudScenario(", parallel: 1", func(c *sim.Cluster, victim *sim.Host) {
 		var servers []*sim.Server
