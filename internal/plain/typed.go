@@ -20,7 +20,7 @@ var verdicts = map[haven.Verdict]string{
 	haven.VerdictIsolated:    "cut off from the network",
 	haven.VerdictPartitioned: "behind a network partition",
 	haven.VerdictAgentDown:   "up without its agent",
-	haven.VerdictUnreachable: "unreachable but still active",
+	haven.VerdictUnreachable: "unreachable, and may still be running",
 	haven.VerdictFailed:      "presumed down",
 	haven.VerdictDead:        "down", // It may be on again.
 }
