@@ -177,12 +177,12 @@ func (c *Conversation) dueAt(e entry, in Input) (time.Time, bool) {
 		return time.Time{}, false
 	case !known:
 		at := o.needsSince.Add(firstDelay(e, c.knowOfVMsDown()))
-		if settled := o.since.Add(settles); !e.down && settled.After(at) {
+		if settled := o.newsSince(state{}).Add(settles); !e.down && settled.After(at) {
 			return settled, true
 		}
 		return at, true
 	case c.differs(e, told.state, in.Status):
-		return o.since.Add(changeDelay(e, told.state)), true
+		return o.newsSince(told.state).Add(changeDelay(e, told.state)), true
 	}
 	return told.At.Add(in.RemindEvery), in.RemindEvery > 0 && (e.down || e.need == needsAction)
 }

@@ -125,6 +125,33 @@ func TestAlternatingEntryIsReportedOnce(t *testing.T) {
 	}
 }
 
+func TestAlternatingAdviceIsReportedOnce(t *testing.T) {
+	for name, before := range map[string][]client.Summary{
+		"nothing was sent":       nil,
+		"a lesser need was sent": {ofHost("a", client.SeverityWarning, "Check its cable.", "")},
+		"other advice was sent":  {ofHost("a", client.SeverityCritical, "Run:", "haven arm")},
+	} {
+		s := newSite(t)
+		sent := func(steps int, show func(step int)) (n int) {
+			for step := range steps {
+				show(step)
+				if m, due := s.c.Step(s.now, s.in); due && m.Event.Kind != "" {
+					n++
+				}
+				s.now = s.now.Add(time.Second)
+			}
+			return n
+		}
+		sent(60, func(int) { s.show(before...) })
+		alternate := func(step int) {
+			s.show(ofHost("a", client.SeverityCritical, "Run:", fmt.Sprint("haven vm retry db", step%2)))
+		}
+		if first, later := sent(60, alternate), sent(600, alternate); first != 1 || later != 0 {
+			t.Errorf("%s: %d messages in the first minute and %d later, want only one", name, first, later)
+		}
+	}
+}
+
 func TestNewMasterContinuesTheConversation(t *testing.T) {
 	s := newSite(t)
 	waits := ofHost("a", client.SeverityCritical, "Run:", "haven fence confirm a")

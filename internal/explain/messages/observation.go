@@ -12,6 +12,10 @@ type phase struct {
 type observation struct {
 	phase
 	former phase
+	// sameNeedSince is since when only the advice has changed. alternates is set if the latest change went back to the
+	// advice before it.
+	sameNeedSince time.Time
+	alternates    bool
 }
 
 // update notes the state that an entry has now. A need that was interrupted only briefly, as by another attempt at a
@@ -29,5 +33,19 @@ func (o observation) update(now time.Time, s state) observation {
 	case (s.need == needsNothing) == (o.need == needsNothing):
 		next.needsSince = o.needsSince
 	}
-	return observation{phase: next, former: o.phase}
+	updated := observation{phase: next, former: o.phase, sameNeedSince: next.since}
+	if !o.since.IsZero() && s.need == o.need && s.down == o.down {
+		updated.sameNeedSince, updated.alternates = o.sameNeedSince, s == o.former.state
+	}
+	return updated
+}
+
+// newsSince returns since when the entry counts as being in its state. Changes of advice put that off only for a while,
+// if people know neither of the need nor of any of the advice. told is zero if they know nothing.
+func (o observation) newsSince(told state) time.Time {
+	untold := told.need != o.need || (o.alternates && o.former.advice != told.advice)
+	if latest := o.sameNeedSince.Add(adviceSettlesWithin); untold && latest.Before(o.since) {
+		return latest
+	}
+	return o.since
 }

@@ -38,6 +38,8 @@ const (
 	gap = 5 * time.Second
 	// briefInterruption is how long an entry may need less, without its delay beginning again.
 	briefInterruption = 10 * time.Second
+	// adviceSettlesWithin is how long advice that keeps changing may put off a message.
+	adviceSettlesWithin = 20 * time.Second
 	// joinsWithin is how much earlier than due a change is reported, if another one causes a message.
 	joinsWithin = 10 * time.Second
 	// waitsForOthers is how long the report of a finished failover waits for others that are in progress.
