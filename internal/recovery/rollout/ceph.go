@@ -28,6 +28,16 @@ func (r roll) onceCephAllows(since time.Time, next Decision) Decision {
 	return Decision{Waiting: why, WaitsForCeph: true}
 }
 
+// runOnceCephAllows asks Ceph before it starts the operator's program, which may restart Ceph's daemons. The answer
+// at the end of the drain is not enough, because the roll may have been paused since.
+func (r roll) runOnceCephAllows() Decision {
+	d := r.job(r.Run)
+	if d.Action != RunJob || r.f.JobBegun {
+		return d
+	}
+	return r.onceCephAllows(r.Since, d)
+}
+
 // longestCephStall is how long an incident may last that Ceph's default timers explain.
 const longestCephStall = 90 * time.Second
 

@@ -11,7 +11,7 @@ import (
 )
 
 func TestHostStopsOnlyAfterFreshAnswerOfCeph(t *testing.T) {
-	for _, step := range []ledger.RollStep{ledger.RollPrepare, ledger.RollDrain, ledger.RollReboot} {
+	for _, step := range []ledger.RollStep{ledger.RollPrepare, ledger.RollDrain, ledger.RollRun, ledger.RollReboot} {
 		for _, c := range []struct {
 			answer cephhost.Answer
 			waits  bool
@@ -48,6 +48,15 @@ func TestWaitForCephLeavesTimeToReboot(t *testing.T) {
 	s.f.Now = s.f.Now.Add(time.Hour)
 	s.f.WaitedForCeph = s.f.Now.Add(-time.Second)
 	if d := StepRoll(s.State, s.f); d.Action != Reboot {
+		t.Errorf("got %+v", d)
+	}
+}
+
+// The program itself may restart Ceph's daemons.
+func TestBegunProgramIsFollowedWhileCephRefuses(t *testing.T) {
+	s := rollingAt(t, ledger.RollRun)
+	s.f.JobBegun, s.f.Ceph = true, map[haven.HostID]cephhost.Answer{"a": {State: cephhost.Recovering}}
+	if d := StepRoll(s.State, s.f); d.Action != RunJob {
 		t.Errorf("got %+v", d)
 	}
 }

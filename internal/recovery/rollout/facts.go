@@ -34,6 +34,8 @@ type Facts struct {
 	WaitedForCeph time.Time
 	// Job is the host's latest answer about the current step's program.
 	Job peer.JobAnswer
+	// JobBegun is set once the host has answered about that program, since the step began or was resumed.
+	JobBegun bool
 	// Failure is why the current step's last action failed, or "".
 	Failure string
 }

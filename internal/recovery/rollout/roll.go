@@ -56,7 +56,7 @@ func StepRoll(s *ledger.State, f *Facts) Decision {
 	case ledger.RollDrain:
 		return r.onceEmpty(func() Decision { return r.onceCephAllows(r.lastMove(), r.nextStep()) })
 	case ledger.RollRun:
-		return r.onceEmpty(func() Decision { return r.job(r.Run) })
+		return r.onceEmpty(r.runOnceCephAllows)
 	case ledger.RollReboot:
 		return r.reboot()
 	case ledger.RollReady:

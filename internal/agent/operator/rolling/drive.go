@@ -32,6 +32,7 @@ type outcome struct {
 	stepID     string // see currentStepID
 	waitReason string
 	job        peer.JobAnswer
+	jobBegun   bool // see rollout.Facts
 	failure    string
 	// waitedForCeph is when the step last waited for Ceph.
 	waitedForCeph time.Time
@@ -83,6 +84,7 @@ func (dr *Driver) step(ctx context.Context, m *master.Term) {
 	err := dr.withFacts(func(s *ledger.State, f *rollout.Facts) error {
 		last = dr.outcomeOf(s)
 		f.Problems, f.Job, f.Failure, f.WaitedForCeph = problems, last.job, last.failure, last.waitedForCeph
+		f.JobBegun = last.jobBegun
 		if s.Shutdown.Active() {
 			d = rollout.StepShutdown(s, f)
 		} else {
@@ -102,6 +104,9 @@ func (dr *Driver) step(ctx context.Context, m *master.Term) {
 		last.waitedForCeph = time.Now()
 	}
 	last.job, last.failure = dr.performAction(ctx, m, d, last.stepID)
+	if d.Action == rollout.RunJob && last.failure == "" {
+		last.jobBegun = true
+	}
 	dr.lastOutcome.Store(&last)
 }
 
