@@ -17,6 +17,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/enroll"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/pki"
@@ -335,5 +336,28 @@ func TestJoinWithAnOfflineCA(t *testing.T) {
 	in.Certificate = []byte("signed")
 	if _, err = m.Join(t.Context(), in); err != nil || string(c.key) != files["etc/join.key"] {
 		t.Errorf("the request's key did not join: %v", err)
+	}
+}
+
+func TestThirdHostWaitsUntilTheStoreNoLongerVotes(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t, "kvm-03")
+	m.running[agentUnit], m.running[helperUnit] = true, true
+	servers := []client.RaftServer{{Host: "kvm-01", Voter: true}}
+	views := []client.Raft{{}, {Servers: servers, Store: &client.StoreVote{Store: "nfs1"}}, {Servers: servers}}
+	m.Get = func(ctx context.Context, path string, out any) error {
+		switch out := out.(type) {
+		case *client.Raft:
+			*out, views = views[0], views[1:]
+		case *client.Status:
+			*out = client.Status{Master: "kvm-01", Hosts: 3, HostsUp: 3}
+		default:
+			return m.get(ctx, path, out)
+		}
+		return nil
+	}
+	must.NoError(t, m.startAndAwaitHealthy(t.Context(), &Result{Host: "kvm-03", Role: haven.RoleHypervisor, Changed: true}))
+	if len(views) > 0 {
+		t.Errorf("the join ended before the view %+v", views[0])
 	}
 }

@@ -63,9 +63,26 @@ func (h *Host) startAndAwaitHealthy(ctx context.Context, r *Result) error {
 		if r.Status = &st; r.Changed && readinessIsSettling(st, r.HostsNeeded()) {
 			return errors.New("readiness is not known yet")
 		}
+		if r.Changed && h.storeStillVotes(ctx, st) {
+			return errors.New("the new host has no vote yet")
+		}
 		return nil
 	})
 	return nil
+}
+
+// storeStillVotes reports whether a third host is up, and has not yet taken the vote over from the store. Until it has,
+// the quorum depends on that store, which stalls after a host's failure if Ceph runs on the hosts.
+func (h *Host) storeStillVotes(ctx context.Context, st client.Status) bool {
+	if st.Hosts != 3 || st.HostsUp != 3 {
+		return false
+	}
+	var raft client.Raft
+	if err := h.Get(ctx, client.PathRaft, &raft); err != nil {
+		return true
+	}
+	hasLog := len(raft.Servers) > 0
+	return !hasLog || (raft.Store != nil && raft.Store.Store != "")
 }
 
 // HostsNeeded returns how many hosts a failover needs. A store can be the third voter of two hypervisors,
