@@ -231,7 +231,7 @@ func TestOneOfTwoRecoveredMastersGivesWay(t *testing.T) {
 			return larger[1].LogsAside() == 1 && leadsGeneration(larger[0], 2) && leadsGeneration(alone[0], 2)
 		})
 		c.Sleep(20 * time.Second)
-		if err := c.SendRequest(larger[0], "/v1/hosts/"+string(alone[0].ID)+"/release", client.Act{By: "ann", Reason: "it is gone"}, nil); err != nil {
+		if err := c.SendRequest(larger[0], "/v1/hosts/"+string(alone[0].ID)+"/release", client.Act{By: "ann", Reason: "it is gone", Force: true}, nil); err != nil {
 			c.Broken("release: %v", err)
 		}
 		starts := c.Count(sim.StartCall)
