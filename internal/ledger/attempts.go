@@ -247,9 +247,18 @@ func (s *State) retryWaitingVMs(host haven.HostID) {
 			continue
 		}
 		vm.Attempts = slices.DeleteFunc(slices.Clone(vm.Attempts), func(a Attempt) bool { return a.Host == host })
-		// A VM that was migrating when its host died may have left the cluster; see GaveUp.Restored.
-		if !vm.MayRunUnseen() && (!vm.Migrating || vm.GaveUp != nil) {
+		if !vm.MayRunUnseen() && (!s.mayHaveMigratedOut(vm) || vm.GaveUp != nil) {
 			vm.resetAttempts()
 		}
 	}
+}
+
+// sentOnLevel is the level from which only an operator retries a VM whose host died during one of Haven's migrations.
+const sentOnLevel = 8
+
+// mayHaveMigratedOut reports whether a waiting VM was migrating when its host died. It may have left the cluster,
+// also by way of the migration's target; see GaveUp.Restored. A reset of its attempts would pass for an operator's
+// retry, and so allow a second copy (P1).
+func (s *State) mayHaveMigratedOut(vm *VM) bool {
+	return vm.Migrating || (s.Level >= sentOnLevel && vm.MigrationWithoutArrival() != nil)
 }

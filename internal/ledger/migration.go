@@ -88,6 +88,15 @@ func (vm *VM) OpenMigration() *Migration {
 	return nil
 }
 
+// MigrationWithoutArrival returns a VM's migration away from its owner's boot, if that is under way or has ended with
+// the VM on neither host. Otherwise it returns nil.
+func (vm *VM) MigrationWithoutArrival() *Migration {
+	if m := vm.Migration; m != nil && m.FromBoot == vm.OwnerBoot && (m.Result == "" || m.Result == MoveLost) {
+		return m
+	}
+	return nil
+}
+
 // InAnyMigration reports whether a VM is migrating, whether Haven or a user started that.
 func (vm *VM) InAnyMigration() bool { return vm.Migrating || vm.OpenMigration() != nil }
 

@@ -197,7 +197,7 @@ func (c ReviseVM) apply(s *State, _ Position) error {
 		r.Seen.Copying = false // The operator has chosen between the image and its copy.
 	}
 	r.Outdated, r.From = r.Outdated && c.From == "" && !c.HasNewerDisks && c.Facts.Source.DiskSum != r.Seen.Sum, ""
-	if c.Definition.SHA != vm.Definition.SHA && !vm.MayRunUnseen() && !vm.Migrating {
+	if c.Definition.SHA != vm.Definition.SHA && !vm.MayRunUnseen() && !s.mayHaveMigratedOut(vm) {
 		vm.resetAttempts() // The failures were with the old definition.
 	}
 	vm.Name, vm.MemoryMiB, vm.VCPUs, vm.Definition, vm.Facts = c.Name, c.MemoryMiB, c.VCPUs, c.Definition, c.Facts

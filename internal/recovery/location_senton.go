@@ -38,11 +38,8 @@ func (vl *vmLocator) sentOnByTarget(s *ledger.State, vm *ledger.VM) bool {
 // targetListsSentOn reports whether the target of a VM's unfinished migration lists a departure after its arrival.
 // The list outlasts a change of master, and the target's reboot or death.
 func (vl *vmLocator) targetListsSentOn(s *ledger.State, vm *ledger.VM) bool {
-	mig := vm.Migration
-	if mig == nil || mig.FromBoot != vm.OwnerBoot || s.Hosts[mig.To] == nil {
-		return false
-	}
-	if mig.Result != "" && mig.Result != ledger.MoveLost {
+	mig := vm.MigrationWithoutArrival()
+	if mig == nil || s.Hosts[mig.To] == nil {
 		return false
 	}
 	answer := vl.inventories.lastAnswer(mig.To).Departed // It may be newer than the last report.

@@ -62,7 +62,7 @@ func TestVMSentOnWithoutATraceIsHeld(t *testing.T) {
 				afterwards(target)
 				c.Isolate(target, false)
 				master.StartAgent()
-				c.Until("the hold", 5*time.Minute, func() bool {
+				c.Until("the hold", 2*time.Minute, func() bool {
 					return strings.Contains(recordOf(c, vm).Hold.Detail, "it was migrated to "+string(target.ID)+" and away from there")
 				})
 			}})
