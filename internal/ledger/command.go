@@ -203,6 +203,8 @@ type NoteIncident struct {
 	// BMCLost sets Incident.BMCLost. The first BMCBack sets Incident.BMCBackAt to the entry's time.
 	BMCLost bool `json:"bmc_lost,omitempty" level:"6"`
 	BMCBack bool `json:"bmc_back,omitempty" level:"6"`
+	// BMCOutageOver clears Incident.BMCLost.
+	BMCOutageOver bool `json:"bmc_outage_over,omitempty" level:"8"`
 	// StaysOff, if set, replaces Incident.StaysOff.
 	StaysOff string `json:"stays_off,omitempty" level:"6"`
 }

@@ -297,7 +297,7 @@ func powerEventsHistory() (all []happened) {
 	// The BMC of a falls silent with it and returns. The host is found off, so it is not powered on.
 	fence("i1", "a", "a1")
 	add(NoteIncident{ID: "i1", BMCLost: true}, NoteIncident{ID: "i1", BMCBack: true, Entry: line("its BMC is back")},
-		NoteIncident{ID: "i1", BMCBack: true, Entry: Entry{At: stamp.Add(time.Minute)}},
+		NoteIncident{ID: "i1", BMCBack: true, Entry: Entry{At: stamp.Add(time.Minute)}}, NoteIncident{ID: "i1", BMCOutageOver: true},
 		ended("i1", false), proved("i1", "a", "a1"), powerOn("i1"))
 
 	// The power-on of b removes the reason to stay off, and a later reason is ignored.

@@ -77,12 +77,15 @@ func (s *State) hitByLateOff(in *Incident) bool {
 	return false
 }
 
-// notePower applies the fields of a note that came with PowerEventsLevel.
+// BMCOutageEndLevel is the level from which an incident forgets a BMC's outage that its host has outlived.
+const BMCOutageEndLevel = 8
+
+// notePower applies the fields of a note that are about the host's power.
 func (i *Incident) notePower(c NoteIncident) {
 	if a := i.attempt(c.SendingAttempt); a != nil {
 		a.Unsent = false
 	}
-	i.BMCLost = i.BMCLost || c.BMCLost
+	i.BMCLost = (i.BMCLost || c.BMCLost) && !c.BMCOutageOver
 	if c.BMCBack && i.BMCBackAt.IsZero() {
 		i.BMCBackAt = c.Entry.At
 	}

@@ -36,7 +36,11 @@ func BMCWaitLeft(now time.Time, s *ledger.State, in *ledger.Incident, seen BMCSt
 // recordBMCOutage keeps the loss and the first return of a failed host's BMC in the ledger, so that a
 // new master neither skips the wait nor repeats it.
 func (fc *fencer) recordBMCOutage(s *ledger.State, in *ledger.Incident, view HostView) {
-	if s.Level < ledger.PowerEventsLevel || !hasFailed(s, in, view) {
+	if s.Level < ledger.PowerEventsLevel {
+		return
+	}
+	if !hasFailed(s, in, view) {
+		fc.forgetOutlivedBMCOutage(s, in, view)
 		return
 	}
 	if view.BMC.Lost && !in.BMCLost {
@@ -44,6 +48,16 @@ func (fc *fencer) recordBMCOutage(s *ledger.State, in *ledger.Incident, view Hos
 	}
 	if in.BMCBackAt.IsZero() && BMCWaitLeft(fc.now, s, in, view.BMC) > 0 {
 		fc.propose(ledger.NoteIncident{ID: in.ID, BMCBack: true, Entry: fc.entry(nil, `its BMC responds again, and reports "on"`)})
+	}
+}
+
+// forgetOutlivedBMCOutage removes a BMC's outage from the incident of a host that is alive, as one without its agent
+// is. A later failure is another event, and its power-off need not wait.
+func (fc *fencer) forgetOutlivedBMCOutage(s *ledger.State, in *ledger.Incident, view HostView) {
+	waitIsOwed := in.BMCLost && in.BMCBackAt.IsZero()
+	outlived := !inconclusive(view.Verdict) && view.Verdict != haven.VerdictDead && !view.BMC.Lost
+	if waitIsOwed && outlived && s.Level >= ledger.BMCOutageEndLevel {
+		fc.propose(ledger.NoteIncident{ID: in.ID, BMCOutageOver: true})
 	}
 }
 

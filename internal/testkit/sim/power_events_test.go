@@ -90,15 +90,19 @@ func TestHostRejoinsAfterPanic(t *testing.T) {
 
 // P12: the operator follows advice that is a few seconds old.
 func TestConfirmationDuringAPowerOffDoesNotKeepTheHostOff(t *testing.T) {
-	onServers(t, 3, sim.Hardware{POST: time.Minute}, func(d *desk) {
-		d.h.Panic()
-		d.Until("the power-off", 12*time.Second, func() bool { return d.Count(sim.BMCOff) > 0 })
-		if err := d.Operate("/v1/hosts/"+string(d.h.ID)+"/confirm-dead", client.Act{By: "maria"}); err != nil {
-			d.Broken("the confirmation was refused: %v", err)
-		}
-		d.untilRejoined(d.h)
-		d.expectPowerCommands(1, 1)
-	})
+	for _, force := range []bool{false, true} {
+		t.Run(fmt.Sprint("force: ", force), func(t *testing.T) {
+			onServers(t, 3, sim.Hardware{POST: time.Minute}, func(d *desk) {
+				d.h.Panic()
+				d.Until("the power-off", 12*time.Second, func() bool { return d.Count(sim.BMCOff) > 0 })
+				if err := d.Operate("/v1/hosts/"+string(d.h.ID)+"/confirm-dead", client.Act{By: "maria", Force: force}); err != nil {
+					d.Broken("the confirmation was refused: %v", err)
+				}
+				d.untilRejoined(d.h)
+				d.expectPowerCommands(1, 1)
+			})
+		})
+	}
 }
 
 // The master loses its quorum just as it decides on a power-on. The entry commits only when the host itself
@@ -187,6 +191,22 @@ func TestWaitAfterTheBMCsReturn(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A host returns from an outage without its agent, so its incident stays open. Half an hour later it hangs.
+func TestOutlivedBMCOutageDelaysNoPowerOff(t *testing.T) {
+	onServers(t, 3, slowServer(), func(d *desk) {
+		d.Silence(d.h, true)
+		d.BMCPort(d.h, true)
+		incidentIs(d.Cluster, d.h, "the BMC's outage", func(in *ledger.Incident) bool { return in.BMCLost })
+		d.h.KillAgent()
+		d.Silence(d.h, false)
+		d.Calm(30 * time.Second)
+		d.BMCPort(d.h, false)
+		d.Calm(30 * time.Minute)
+		d.h.Freeze(true)
+		d.Recovered(45*time.Second, d.h.N())
+	})
 }
 
 // expectTimeToBoot cuts the power of the other two hosts for a moment. One of them has a POST of six minutes, and
