@@ -253,9 +253,6 @@ func (s *State) retryWaitingVMs(host haven.HostID) {
 	}
 }
 
-// sentOnLevel is the level from which only an operator retries a VM whose host died during one of Haven's migrations.
-const sentOnLevel = 8
-
 // mayHaveMigratedOut reports whether a waiting VM was migrating when its host died. It may have left the cluster,
 // also by way of the migration's target; see GaveUp.Restored. A reset of its attempts would pass for an operator's
 // retry, and so allow a second copy (P1).

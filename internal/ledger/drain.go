@@ -1,8 +1,5 @@
 package ledger
 
-// DrainLevel is the level from which a host stays protected while its maintenance migrates its VMs away.
-const DrainLevel = 8
-
 // Draining reports whether a host's maintenance still has a protected VM to migrate away. If such a host fails, it
 // is fenced and its VMs restart, as without the maintenance. It is not powered on again.
 func (s *State) Draining(h *Host) bool {

@@ -6,9 +6,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// LastHeartbeatLevel is the level from which a VM can be FreedByHostShutdown.
-const LastHeartbeatLevel = 8
-
 // FreedBy is the reason why a VM lost its owner and may be started again.
 type FreedBy string
 

@@ -6,10 +6,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// lateShutdownLevel is the level from which the ledger records the guests that were still shutting down when
-// planned work ended.
-const lateShutdownLevel = 8
-
 // LateShutdownWindow is how long after planned work a guest may take to finish the shutdown that the work asked for.
 // A guest that installs updates needs many minutes. One that still runs after this time has ignored the request.
 const LateShutdownWindow = time.Hour

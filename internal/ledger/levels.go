@@ -190,3 +190,39 @@ const (
 	// WebhookProxyLevel is the level from which every agent knows the setting proxy_file of a webhook.
 	WebhookProxyLevel = 7
 )
+
+// Level 8.
+const (
+	// BMCOutageEndLevel is the level from which an incident forgets a BMC's outage that its host has outlived.
+	BMCOutageEndLevel = 8
+
+	// DrainLevel is the level from which a host stays protected while its maintenance migrates its VMs away.
+	DrainLevel = 8
+
+	// EvidenceLevel is the level from which the ledger records running block copies, images that a dead host had not
+	// locked, and when firmware state was read. From this level on, every start is checked, however old the VM's record is.
+	EvidenceLevel = 8
+
+	// LastHeartbeatLevel is the level from which a VM can be FreedByHostShutdown.
+	LastHeartbeatLevel = 8
+
+	// lateShutdownLevel is the level from which the ledger records the guests that were still shutting down when
+	// planned work ended.
+	lateShutdownLevel = 8
+
+	// NFSLookupLevel is the level from which the ledger records which voters have found a host's NFS client.
+	NFSLookupLevel = 8
+
+	// PulledPlugLevel is the level from which every agent knows the setting fencing.pulled_plug. Below it an upgrade is
+	// under way, and an operator cannot accept a pulled plug yet.
+	PulledPlugLevel = 8
+
+	// savedMemoryLevel is the level from which a start order may resume saved memory.
+	savedMemoryLevel = 8
+
+	// sentOnLevel is the level from which only an operator retries a VM whose host died during one of Haven's migrations.
+	sentOnLevel = 8
+
+	// WaitForGuestsLevel is the level from which a cluster shutdown can wait for its guests without a timeout.
+	WaitForGuestsLevel = 8
+)

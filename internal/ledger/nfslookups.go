@@ -6,9 +6,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// NFSLookupLevel is the level from which the ledger records which voters have found a host's NFS client.
-const NFSLookupLevel = 8
-
 // NFSLookup has the voters that have asked an NFS server about one of a host's clients. Several servers can share an
 // address, and a voter can release a client only at the server that has it (P11).
 type NFSLookup struct {

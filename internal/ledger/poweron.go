@@ -77,9 +77,6 @@ func (s *State) hitByLateOff(in *Incident) bool {
 	return false
 }
 
-// BMCOutageEndLevel is the level from which an incident forgets a BMC's outage that its host has outlived.
-const BMCOutageEndLevel = 8
-
 // notePower applies the fields of a note that are about the host's power.
 func (i *Incident) notePower(c NoteIncident) {
 	if a := i.attempt(c.SendingAttempt); a != nil {

@@ -7,10 +7,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// EvidenceLevel is the level from which the ledger records running block copies, images that a dead host had not
-// locked, and when firmware state was read. From this level on, every start is checked, however old the VM's record is.
-const EvidenceLevel = 8
-
 // VMRevision is what is known about changes to a VM since its definition was recorded.
 type VMRevision struct {
 	// Host is the host whose persistent definition replaces the ledger's if it changes: the VM's last

@@ -2,9 +2,6 @@ package ledger
 
 import "github.com/haven-ha/haven"
 
-// savedMemoryLevel is the level from which a start order may resume saved memory.
-const savedMemoryLevel = 8
-
 // MemoryCurrentOn reports whether memory that a host saved at the end of a VM's last run there still fits the VM's
 // disks (P10). That is so only on its last host, and only until another host may have started the VM.
 func (vm *VM) MemoryCurrentOn(host haven.HostID) bool {

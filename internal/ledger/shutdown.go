@@ -19,9 +19,6 @@ const (
 	ShutdownOver        ShutdownPhase = "over"
 )
 
-// WaitForGuestsLevel is the level from which a cluster shutdown can wait for its guests without a timeout.
-const WaitForGuestsLevel = 8
-
 // forShutdown is the Maintenance.PlannedWorkID of a cluster shutdown.
 const forShutdown = "shutdown"
 
