@@ -45,8 +45,8 @@ type Heartbeats struct {
 	log    *slog.Logger
 	// polled is signalled after each new inventory.
 	polled chan struct{}
-	// polling keeps an older inventory from replacing a newer one.
-	polling sync.Mutex
+	// polling admits one poll at a time, so that an older inventory cannot replace a newer one.
+	polling chan struct{}
 
 	agentSettledMark atomic.Value // the string last passed to AgentSettled
 	leaving          atomic.Bool
@@ -69,6 +69,7 @@ type observation struct {
 // be confused with those of an earlier run.
 func NewHeartbeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inventories, uptime func() time.Duration, open storeset.Opener, log *slog.Logger) (*Heartbeats, error) {
 	b := &Heartbeats{host: host, boot: boot, open: open, config: live, vms: vms, uptime: uptime, log: log, polled: make(chan struct{}, 1)}
+	b.polling = make(chan struct{}, 1)
 	state := haven.StateID(rand.Text())
 	stores, err := open.All(live.Current())
 	if err != nil {
@@ -163,8 +164,12 @@ func (b *Heartbeats) watch(ctx context.Context, interval time.Duration) {
 }
 
 func (b *Heartbeats) poll(ctx context.Context) {
-	b.polling.Lock()
-	defer b.polling.Unlock()
+	select {
+	case b.polling <- struct{}{}:
+		defer func() { <-b.polling }()
+	case <-ctx.Done():
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, max(b.interval(), time.Second))
 	defer cancel()
 	last, uptime := cmp.Or(b.last.Load(), &observation{}), b.uptime()
