@@ -25,7 +25,7 @@ func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	// If the VM never left a definition on the starting host, a managed-save image there is no leftover: a user may
 	// have copied the latest image to that host.
 	copied := vm.Saved() && !s.IsLeftoverDefinition(vm, c.Host)
-	last.MemoryOutdated = (last.Host != c.Host && !copied) || (ordered && vm.Owner != c.Host)
+	last.MemoryOutdated = (last.Host != c.Host && !copied) || (ordered && !vm.MemoryCurrentOn(c.Host))
 	unrecorded := vm.UnrecordedHost()
 	if unrecorded != "" && unrecorded != c.Host {
 		last.MemoryOutdated = true

@@ -36,6 +36,12 @@ func TestLastRunHasTheNewestKnownState(t *testing.T) {
 			vm.Owner, vm.LastHost, vm.Revision = "b", "b", ledger.VMRevision{Host: "a", Seen: ledger.SeenDisks{Host: "a", Sum: 1}, Arrived: true}
 		}, result{1, false, false}},
 		"a short run elsewhere": {"a", 1, func(vm *ledger.VM) { vm.HandStart = ledger.HandStart{Host: "b", Epoch: 1} }, result{1, false, true}},
+		"an order to its last host after one without a result": {"a", 1, func(vm *ledger.VM) {
+			vm.Phase, vm.Order = ledger.PhaseFreed, &ledger.OrderRecord{Epoch: 1}
+		}, result{1, false, true}},
+		"orders only to its last host": {"a", 1, func(vm *ledger.VM) {
+			vm.Phase, vm.Order, vm.LastHostOnlyEpoch = ledger.PhaseFreed, &ledger.OrderRecord{Epoch: 1}, 1
+		}, result{1, false, false}},
 		"an order without a result": {"a", 1, func(vm *ledger.VM) {
 			vm.Phase, vm.Owner, vm.Order = ledger.PhaseFreed, "b", &ledger.OrderRecord{Epoch: 1}
 		}, result{1, false, true}},

@@ -51,7 +51,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a disarmed cluster fences", promise: "P6", file: "internal/recovery/fence.go",
-			old: "\tif s.Disarm != nil {\n\t\treturn disarmedHold(s)\n\t}\n\tif h.Maintenance != nil {", new: "\tif h.Maintenance != nil {", tests: "internal/recovery internal/testkit/sim",
+			old: "\tif s.Disarm != nil {\n\t\treturn disarmedHold(s)\n\t}\n\tif s.OutOfService(h) {", new: "\tif s.OutOfService(h) {", tests: "internal/recovery internal/testkit/sim",
 		},
 		{
 			name: "the delay after a shutdown replaces the proof", promise: "P2", file: "internal/recovery/incident_proof.go",
@@ -326,7 +326,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a VM that its user stopped is started again", promise: "P4", file: "internal/recovery/monitor.go",
-			old: "case stopped && !mon.responses.wasStoppedByHaven(s, vm, view):", new: "case false:", tests: "internal/recovery",
+			old: "case stopped && !shutDownLate && !mon.responses.wasStoppedByHaven(s, vm, view):", new: "case false:", tests: "internal/recovery",
 		},
 		{
 			name: "a host runs a fence program that its own file does not allow", promise: "rules", file: "internal/config/allowed.go",

@@ -40,8 +40,16 @@ func waitMutants() []mutant {
 			old: "< retryResumeFor", new: "< 100*retryResumeFor", tests: "internal/recovery", only: "TestScenarios",
 		},
 		{
+			name: "a helper's list from before the VM started frees it", promise: "P1", file: "internal/recovery/knowledge/lastheartbeat.go",
+			old: "helperListed > agentListed", new: "helperListed > 0", tests: "internal/testkit/sim", only: "TestHostIsFencedWithoutAnEmptyLastHeartbeat",
+		},
+		{
+			name: "memory is resumed after an order to another host", promise: "P10", file: "internal/ledger/savedmemory.go",
+			old: "vm.LastHostOnlyEpoch == vm.Epoch && ", new: "", tests: "internal/testkit/sim", only: "TestMemoryIsNotResumedAfterAnUnreportedStart",
+		},
+		{
 			name: "a shutdown is fenced before its delay is over", promise: "P4", file: "internal/recovery/shutdown_stranded.go",
-			old: "runs && now.After(end)", new: "runs && !end.IsZero()", tests: "internal/testkit/sim", only: "TestShutdownThatDoesNotEnd",
+			old: "!runs || !now.After(end)", new: "!runs || end.IsZero()", tests: "internal/testkit/sim", only: "TestShutdownThatDoesNotEnd",
 		},
 		{
 			name: "writes of a silent host are forgotten", promise: "P4", file: "internal/agent/watch/detect/diskwatch/tracker.go",
