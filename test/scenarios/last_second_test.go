@@ -3,6 +3,7 @@
 package scenarios
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -70,4 +71,31 @@ func TestVMStartsWithTheDiskThatReplacedAnother(t *testing.T) {
 	if xml := s.virsh(owner, "dumpxml", "--inactive", "db"); strings.Contains(xml, "/srv/old.img") {
 		t.Errorf("the next start would use the old disk: %s", xml)
 	}
+}
+
+// TestFirmwareChangesWhileTheAgentIsDown: the helper's heartbeat shows the change, so that VM waits for its host.
+func TestFirmwareChangesWhileTheAgentIsDown(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, options{})
+	master, home := s.master(), s.slave()
+	const tpm = "<tpm model='tpm-tis'><backend type='emulator' version='2.0'/></tpm>"
+	changed := s.guest(home, lab.GuestConfig{Name: "changed", MemoryMiB: 128, Devices: tpm})
+	same := s.guest(home, lab.GuestConfig{Name: "same", MemoryMiB: 128, Devices: tpm})
+	s.protected(home, changed, same)
+	s.replicated(home, changed, false, true)
+	s.replicated(home, same, false, true)
+
+	s.stopProgram(home, "havend")
+	state := func(g *lab.Guest) string { return firmwareOn(home, g).TPMDir + "/tpm2-00.permall" }
+	other, err := os.ReadFile(state(same)) // The guest has no TPM driver, so the test writes a valid state for it.
+	s.ok(err)
+	s.ok(os.WriteFile(state(changed), other, 0o600))
+	s.recorded(master, changed, "an outdated copy", (*ledger.VM).LacksFirmware)
+	s.ok(home.CutPower(t.Context()))
+
+	s.runsFrom(same, 2, "/srv/same.img", home)
+	s.vm(time.Minute, changed, "to wait", func(v client.VM) bool { return strings.Contains(v.Hold.Detail, "--accept-firmware-loss") }, home)
+	s.ok(home.PowerOn(t.Context()))
+	s.ok(home.WaitReady(t.Context()))
+	s.runsFrom(changed, 2, "/srv/changed.img")
 }
