@@ -196,6 +196,9 @@ type Boot struct {
 
 // Watchdog is the host's watchdog.
 type Watchdog struct {
+	// LeftOut is set if the cluster has a watchdog, and a setting of this host switches it off.
+	LeftOut bool `json:"left_out,omitempty"`
+
 	// Configured is the device that the agent is to use; empty for none.
 	Configured string `json:"configured,omitempty"`
 	// Present lists the watchdog devices that the host has.

@@ -35,6 +35,7 @@ func TestPowerLossAdvice(t *testing.T) {
 		"other storage":     {[]WritePlace{{Kind: StorageOther, Name: "/gluster"}}, free, Warn, []string{"/gluster", "device: auto", "Cost:"}, "storage: ["},
 		"no watchdog":       {[]WritePlace{nfs}, Watchdog{}, Warn, []string{"First load the driver of a hardware watchdog on kvm-01, kvm-02, kvm-03, with 'systemctl enable --now haven-watchdog-driver@"}, "First stop"},
 		"virtual hosts":     {[]WritePlace{nfs}, Watchdog{Virtual: true}, Warn, []string{"haven fence confirm", "unsafe on a virtual machine"}, "device: auto"},
+		"left out":          {[]WritePlace{nfs}, Watchdog{LeftOut: true}, Warn, []string{"switched off for kvm-01", "First load", "Remove fencing.watchdog.device"}, "device: auto"},
 		"only softdog":      {[]WritePlace{nfs}, Watchdog{Present: free.Present, Unusable: "software"}, Warn, []string{"First load"}, "First stop"},
 		"watchdog in use":   {[]WritePlace{nfs}, Watchdog{Present: free.Present, Users: []string{"sbd"}}, Warn, []string{"First stop"}, "First load"},
 		"watchdog is armed": {[]WritePlace{rbd}, Watchdog{Configured: "auto"}, OK, []string{"restart without", "faster", "driver: ceph"}, "wait"},

@@ -91,13 +91,16 @@ const confirmByHand = "Check that the host is off, and confirm it with 'haven fe
 // watchdogAdvice offers both timings, the advised one first, and says what these hosts lack for them. It offers
 // none if all of them are virtual machines.
 func watchdogAdvice(s *Collected, hosts []haven.HostID) string {
-	var virtual, noDevice, inUse []haven.HostID
+	var virtual, noDevice, inUse, leftOut []haven.HostID
 	var least time.Duration
 	hasStore := false
 	for i := range s.Facts {
 		f := &s.Facts[i]
 		hasStore = hasStore || len(f.Stores) > 0
 		least = max(least, f.Config.LeastSilence)
+		if f.Watchdog.LeftOut && !f.Watchdog.Virtual && slices.Contains(hosts, f.Host) {
+			leftOut = append(leftOut, f.Host)
+		}
 		switch w := f.Watchdog; {
 		case !slices.Contains(hosts, f.Host):
 		case w.Virtual:
@@ -110,6 +113,9 @@ func watchdogAdvice(s *Collected, hosts []haven.HostID) string {
 	}
 	if len(virtual) > 0 && len(virtual) == len(hosts) {
 		return confirmByHand
+	}
+	if len(leftOut) > 0 { // The cluster has its timing already, and setting that again would not reach these hosts.
+		return includeInWatchdog(leftOut, noDevice, s.settingsInLedger())
 	}
 	advised := AdvisedTiming(s.Facts...)
 	p, other := watchdogProof(advised, least), watchdogProof(advised.Other(), least)
@@ -128,4 +134,16 @@ func watchdogAdvice(s *Collected, hosts []haven.HostID) string {
 		advice += " It also needs a store ('haven store add')."
 	}
 	return advice
+}
+
+// includeInWatchdog advises hosts that were left out of the cluster's watchdog, as when they joined without a driver.
+func includeInWatchdog(leftOut, noDevice []haven.HostID, managed bool) string {
+	advice := "The cluster's watchdog is switched off for " + plain.JoinAtMost(leftOut, 5) + ". "
+	if len(noDevice) > 0 {
+		advice += "First load the driver of a hardware watchdog on " + plain.JoinAtMost(noDevice, 5) + ", with " + loadDriver + ". "
+	}
+	if !managed {
+		return advice + "Remove fencing.watchdog.device from each such host's entry in haven.yaml on every host. See docs/reference/watchdog.md."
+	}
+	return advice + "For each such host, run: haven config unset fencing.watchdog.device --host " + string(leftOut[0]) + ". See docs/reference/watchdog.md."
 }

@@ -65,7 +65,8 @@ func TestMissingHookFailsTheCheck(t *testing.T) {
 	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
 		d.noHook.Store(true)
 		restartAgent(d.Cluster, d.h)
-		d.expect("haven status --check", cli.ExitUnhealthy, "PROBLEM {host}: starts by hand are not checked", "could run a VM twice")
+		d.expect("haven status --check", cli.ExitUnhealthy, "PROBLEM {host}: starts by hand are not checked")
+		d.expect("haven status -o json", cli.ExitOK, "The start guard does not work", "could run a VM twice")
 		d.noHook.Store(false)
 		restartAgent(d.Cluster, d.h)
 		d.expect("haven status --check", cli.ExitOK)

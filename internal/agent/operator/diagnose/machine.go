@@ -122,6 +122,7 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 	self, _ := cfg.Host(host)
 	examineAddresses(&t.Config, self)
 	t.Watchdog.Configured = self.Fencing.Watchdog.DeviceOn(t.Watchdog.Virtual)
+	t.Watchdog.LeftOut = cfg.Fencing.Watchdog.Device != "" && self.Fencing.Watchdog.Device == ""
 	t.Watchdog.Present = m.withDevice(t.Watchdog.Present, t.Watchdog.Configured)
 	if _, err := (watchdog.Finder{AllowSoft: self.Fencing.Watchdog.AllowSoftdog, Sys: m.path("sys"), Dev: m.path("dev")}).Choose(); err != nil {
 		t.Watchdog.Unusable = err.Error()
