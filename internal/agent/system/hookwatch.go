@@ -3,6 +3,7 @@ package system
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"strings"
@@ -24,9 +25,9 @@ type hookWatch struct {
 	// enforcing is the file with SELinux's mode.
 	enforcing string
 
-	surroundings string // at the last look; empty before the first
-	nextRun      time.Time
-	runFailed    bool
+	seen      map[string]string // the last state of each of those files; nil before the first look
+	nextRun   time.Time
+	runFailed bool
 }
 
 func newHookWatch() *hookWatch {
@@ -37,18 +38,21 @@ func newHookWatch() *hookWatch {
 	}
 }
 
-// surroundingsChanged reports whether anything that the hook depends on has changed since the last call.
+// surroundingsChanged reports whether anything that the hook depends on has changed since the last call. A file that
+// is gone does not count, because a stopped libvirt cannot be tested.
 func (w *hookWatch) surroundingsChanged() bool {
-	var now strings.Builder
+	now := map[string]string{}
+	maps.Copy(now, w.seen)
 	for _, name := range w.files {
 		if file, err := os.Stat(name); err == nil {
-			fmt.Fprintln(&now, name, file.ModTime().UnixNano())
+			now[name] = file.ModTime().String()
 		}
 	}
-	mode, _ := os.ReadFile(w.enforcing) // It is missing without SELinux.
-	fmt.Fprintf(&now, "mode %s", mode)
-	changed := w.surroundings != "" && w.surroundings != now.String()
-	w.surroundings = now.String()
+	if mode, err := os.ReadFile(w.enforcing); err == nil {
+		now[w.enforcing] = string(mode)
+	}
+	changed := w.seen != nil && !maps.Equal(w.seen, now)
+	w.seen = now
 	return changed
 }
 

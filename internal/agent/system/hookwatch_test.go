@@ -50,4 +50,8 @@ func TestRestartOfLibvirtOrANewSELinuxModeAsksForATest(t *testing.T) {
 			t.Errorf("after a change of %s: %v, then %v", file, first, second)
 		}
 	}
+	must.NoError(t, os.Remove(pid))
+	if w.surroundingsChanged() {
+		t.Error("a test is asked for while libvirt is stopped")
+	}
 }
