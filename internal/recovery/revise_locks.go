@@ -24,7 +24,7 @@ func ExpectedLocks(s *ledger.State, in Input, dead HostBoot) map[haven.VMID][]st
 	}
 	images := map[haven.VMID][]string{}
 	for id, vm := range s.VMs {
-		if !ranUntilDeath(vm, in, dead) || elsewhere[id] || s.ClaimOn(id).Host != "" || endedBeforeDeath(vm, in, dead) {
+		if !ranUntilDeath(vm, in, dead) || elsewhere[id] || s.ClaimOn(id).Host != "" || endedBeforeDeath(s, vm, in, dead) {
 			continue
 		}
 		for _, disk := range vm.Facts.Needs.Writes {
@@ -62,12 +62,16 @@ func FreedByDeathOf(vm *ledger.VM) (HostBoot, bool) {
 	return HostBoot{vm.Freed.Host, vm.Freed.Boot}, true
 }
 
-// endedBeforeDeath reports whether the last heartbeat or report of a boot shows that a VM's QEMU had ended.
-func endedBeforeDeath(vm *ledger.VM, in Input, dead HostBoot) bool {
+// endedBeforeDeath reports whether a VM's QEMU may have ended before its host did, by the last heartbeat or report.
+func endedBeforeDeath(s *ledger.State, vm *ledger.VM, in Input, dead HostBoot) bool {
 	view := in.Hosts[dead.Host]
-	known := view.Known(nil, in.Now, 0)
+	host := s.Hosts[dead.Host]
+	if host == nil || host.Boot != dead.Boot { // Nothing is known of that boot any more.
+		return true
+	}
+	known := view.Known(host, in.Now, 0)
 	if view.Inventory.Boot == dead.Boot && view.Inventory.Has(vm.ID) == haven.No {
-		return known.HadVM(dead.Boot, vm.ID, view.Observed.ReportAt).Is != haven.Yes
+		return known.HadVMSinceReport(vm.ID).Is != haven.Yes
 	}
 	return known.HadVM(dead.Boot, vm.ID, time.Time{}).Is == haven.No
 }

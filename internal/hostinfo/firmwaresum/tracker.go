@@ -75,7 +75,8 @@ func (t *Tracker) round(ctx context.Context, h Host) {
 	t.followInventory(ctx, h)
 	reading := haven.FirmwareSums{Uptime: h.Uptime()}
 	for id, vm := range t.vms {
-		if vm.refresh(); vm.sum == 0 {
+		vm.refresh()
+		if vm.sum == 0 {
 			continue
 		}
 		if reading.VMs == nil {

@@ -95,7 +95,7 @@ func (od *Orders) replicatedVMs() (vms []firmwaresync.VM) {
 			continue
 		}
 		if info, ok := inv.Find(w.VM); ok {
-			vms = append(vms, firmwaresync.VM{VMInfo: info, Digest: w.FirmwareDigest, Date: w.DateFirmware, Undated: w.FirmwareUndated})
+			vms = append(vms, firmwaresync.VM{VMInfo: info, Digest: w.FirmwareDigest, Date: w.DateFirmware, LacksDate: w.FirmwareUndated})
 		}
 	}
 	return vms

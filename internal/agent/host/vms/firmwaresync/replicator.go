@@ -40,12 +40,12 @@ type VM struct {
 	haven.VMInfo
 	// Digest is that of the ledger's copy; empty without a current one.
 	Digest string
-	// Date and Undated are as DateFirmware and FirmwareUndated in haven.VMStanding.
-	Date, Undated bool
+	// Date and LacksDate are as DateFirmware and FirmwareUndated in haven.VMStanding.
+	Date, LacksDate bool
 }
 
 // hasCopy reports whether the ledger needs no update for the state with this digest.
-func (vm VM) hasCopy(digest string) bool { return digest == vm.Digest && !vm.Undated }
+func (vm VM) hasCopy(digest string) bool { return digest == vm.Digest && !vm.LacksDate }
 
 // Replicator keeps the ledger's copies current. It is for one goroutine.
 type Replicator struct {

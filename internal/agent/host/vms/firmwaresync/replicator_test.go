@@ -126,11 +126,11 @@ func TestCopyFromBeforeTheUpgradeIsDatedOnce(t *testing.T) {
 	if f.last().Read.Boot != "" {
 		t.Errorf("an older master would refuse %+v", f.last().Read)
 	}
-	f.vm.Date, f.vm.Undated = true, true
+	f.vm.Date, f.vm.LacksDate = true, true
 	f.expect("after the upgrade", 3, 1)
 	if f.last().Read.Sum == 0 {
 		t.Error("the copy has no checksum")
 	}
-	f.vm.Undated = false
+	f.vm.LacksDate = false
 	f.expect("afterwards", 60, 0)
 }
