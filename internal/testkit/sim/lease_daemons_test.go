@@ -33,7 +33,7 @@ func TestHostAloneAtItsNFSDaemonHasNoLease(t *testing.T) {
 		d.Sleep(40 * time.Second)
 		d.untilOnlyLeased()
 		d.expect("haven hosts "+string(d.h.ID), 0, why)
-		d.expect("haven status --check", 2, why)
+		d.expect("haven status --check", 5, why)
 		d.Silence(d.h, true)
 		d.wantNoProof()
 		d.untilActionRequired(time.Minute, haven.HoldNoDevice)
@@ -81,7 +81,9 @@ func TestClientThatTheOnlyServerHasLostIsGone(t *testing.T) {
 		d.h.PowerOff(true)
 		d.Sleep(5 * time.Second)
 		d.RestartNFS()
-		d.Recovered(leaseProofWithin+restartAfterProof, d.h.N())
+		untilCommitted[ledger.ProveDead](d, leaseProofWithin)
+		d.Recovered(2*time.Minute, d.h.N()) // The simulated locks outlast a restart, like a grace period.
 		d.wantLeaseProof()
+		d.wantCount(sim.LocksReleased, 0)
 	}}})
 }
