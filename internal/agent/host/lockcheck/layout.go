@@ -34,20 +34,24 @@ func (c *Checker) WhyNoLease() string {
 	return "its NFS mounts have not been checked yet"
 }
 
-// checkLayout updates the result of WhyNoLease if that is due. While the storage hangs or the host is busy, the last
-// result stays, unless there is a new disk.
+// checkLayout updates the result of WhyNoLease if that is due.
 func (c *Checker) checkLayout(ctx context.Context, t *layoutCheck, mounts []doctor.Mount) {
 	cfg := c.d.Config.Current()
 	if !cfg.Fencing.Lease || c.d.NFS == nil {
 		return
 	}
-	disks := c.disksOnNFS()
 	var stores []string
 	for _, s := range cfg.Heartbeat.Stores {
 		if s.Path != "" {
 			stores = append(stores, s.Path)
 		}
 	}
+	c.checkPaths(ctx, t, mounts, c.disksOnNFS(), stores)
+}
+
+// checkPaths is checkLayout for the given paths. While the storage hangs or the host is busy, the last result stays,
+// unless there is a new disk.
+func (c *Checker) checkPaths(ctx context.Context, t *layoutCheck, mounts []doctor.Mount, disks, stores []string) {
 	isNew := func(disk string) bool { return !slices.Contains(t.disks, disk) }
 	unchecked := false
 	t.due.runIfDue(func() (repeatSoon bool) {

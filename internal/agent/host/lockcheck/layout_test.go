@@ -1,8 +1,11 @@
 package lockcheck
 
 import (
+	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/haven-ha/haven/internal/explain/doctor"
 )
@@ -30,4 +33,32 @@ func TestLayoutsThatForbidALease(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.why)
 		}
 	}
+}
+
+func TestSlowCheckOfPathsCostsTheLeaseOnlyForANewDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var (
+			state   layoutCheck
+			failure error
+		)
+		c := New(Deps{NFS: &NFS{FollowLinks: func(context.Context, []string) (map[string]string, error) { return nil, failure }}})
+		mounts := []doctor.Mount{{Point: "/srv", Options: []string{"addr=10.0.0.5"}}}
+		for _, step := range []struct {
+			name, disks string
+			failure     error
+			leased      bool
+		}{
+			{"the first check", "/srv/a /srv/b", nil, true},
+			{"a VM has left", "/srv/a", context.DeadlineExceeded, true},
+			{"a VM has arrived", "/srv/a /srv/c", context.DeadlineExceeded, false},
+			{"the check works again", "/srv/a /srv/c", nil, true},
+		} {
+			failure = step.failure
+			c.checkPaths(t.Context(), &state, mounts, strings.Fields(step.disks), []string{"/srv/.haven"})
+			if why := c.WhyNoLease(); (why == "") != step.leased {
+				t.Errorf("%s: got %q", step.name, why)
+			}
+			time.Sleep(linksTimeout)
+		}
+	})
 }
