@@ -80,12 +80,15 @@ func TestStartsFromOldStateAreRefused(t *testing.T) {
 			s.wantStart(s.StartDefined(s.home, n), "--force-boot")
 			s.wantStart(s.GuardedStart(s.home, n), startAllowed)
 		},
-		"template of a clone that is shut off": func(s diskSite, _ int) {
+		"template of a clone that is shut off": func(s diskSite, n int) {
 			base := s.home.Machine.BackingFiles(s.vm)[0]
 			s.shutDownVM()
 			s.wantStart(s.AskToStartTemplate(s.Master(), base), "is a backing file of")
 			s.home.KillAgent()
 			s.wantStart(s.AskToStartTemplate(s.home, base), "is a backing file of the protected VM")
+			s.home.StartAgent()
+			s.Sleep(10 * time.Second)
+			s.wantStart(s.StartDefined(s.home, n), startAllowed)
 		},
 		"template": func(s diskSite, _ int) {
 			base := s.home.Machine.BackingFiles(s.vm)[0]
