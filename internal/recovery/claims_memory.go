@@ -49,7 +49,7 @@ func CheckSavedMemory(s *ledger.State, in Input, cfg Config, memory SavedMemory)
 	case in.Hosts[memory.Host].Inventory.Has(vm.ID) == haven.Yes:
 		return InUseError{errors.New("it is already running on this host")}
 	case s.ClaimOn(vm.ID).Host != "":
-		return errors.New("Haven does not know yet whether its last start succeeded. Try again") //nolint:staticcheck // Haven is a name.
+		return errors.New("it is not known yet whether its last start succeeded. Try again")
 	case !endedWithSave(vm, in):
 		return fmt.Errorf("its last run did not end with a save, so this memory is older than its disks, and resuming it would damage them. To boot it instead, run: %s", boot)
 	}
