@@ -60,6 +60,7 @@ type cluster struct {
 	leaver   *client.Client // an operator whose certificate a test may revoke
 	vms      int
 	action   haven.FenceAction // fencing.action
+	lease    bool              // fencing.lease; these hosts have no NFS, so none begins a lease
 }
 
 type machine struct {
@@ -107,9 +108,7 @@ func newCluster(t *testing.T, hosts int, program string, action haven.FenceActio
 		must.NoError(c.t, err)
 		c.machines = append(c.machines, m)
 	}
-	for _, m := range c.machines {
-		c.write(string(m.name)+"/haven.yaml", []byte(c.yaml(m)))
-	}
+	c.writeSettings()
 	must.NoError(c.t, os.MkdirAll(filepath.Join(dir, "store"), 0o750))
 	_, err = c.store(program, storagebeat.ChildConfig{Path: filepath.Join(dir, "store")}).Init(t.Context(), storagebeat.InitOptions{Cluster: "upgrade"})
 	must.NoError(c.t, err)
@@ -137,6 +136,12 @@ func (m *machine) boardAddr() netip.Addr {
 	return netip.AddrFrom4(a)
 }
 
+func (c *cluster) writeSettings() {
+	for _, m := range c.machines {
+		c.write(string(m.name)+"/haven.yaml", []byte(c.yaml(m)))
+	}
+}
+
 func (c *cluster) yaml(m *machine) string {
 	y := strings.NewReplacer("DIR", c.dir, "HOST", string(m.name), "ACTION", string(c.action)).Replace(`
 cluster: upgrade
@@ -156,6 +161,9 @@ fencing:
 restart: {memory_reserve_mib: 256}
 hosts:
 `)
+	if c.lease {
+		y = strings.Replace(y, "fencing:\n", "fencing:\n  lease: true\n", 1)
+	}
 	for _, o := range c.machines {
 		y += fmt.Sprintf("  %s: {address: %s, fencing: {devices: {bmc: {address: %s}}}}\n", o.name, o.addr, o.boardAddr())
 	}

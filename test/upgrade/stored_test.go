@@ -53,6 +53,8 @@ func opensCluster(t *testing.T, old, now string, level int) {
 		action = haven.ActionReboot
 	}
 	c := newCluster(t, 3, old, action)
+	c.lease = level >= ledger.LeaseLevel
+	c.writeSettings()
 	for i, m := range c.machines {
 		m.start(old)
 		c.runVM(i+1, m)

@@ -15,10 +15,8 @@ func TestPlantedChanges(t *testing.T) {
 		t.Skip("it needs the git history; make upgradetest runs it")
 	}
 	changes := []struct{ file, old, new, lost string }{
-		{"election/bootstrap.go", "PlanBootstrap(", "planBootstrap(", "go func election.PlanBootstrap "},
-		{"fencing/tester.go", "type Examiner interface {", "type Examiner interface {\nIdentity(context.Context) (GUID, error)", "go type fencing.Examiner interface{"},
-		{"election/promises.go", "type PromiseReply struct {", "type PromiseReply struct {\nAdded []int", "go type election.PromiseReply is comparable"},
-		{"election/election.go", "Promises() *Promises {", "Promises(...int) *Promises {", "go method *election.Node.Promises "},
+		{"test/lab/boot.go", "SetBoot(b Boot) error {", "SetBoot(b Boot, _ ...int) error {", "go method *test/lab.Host.SetBoot "},
+		{"test/lab/boot.go", `= "always-off"`, `= "off"`, "go const test/lab.RestoreOff = "},
 		{"election/promises.go", `json:"granted"`, `json:"ok"`, "json election.PromiseReply granted"},
 		{"internal/cli/members.go", `Use: "members"`, `Use: "peers"`, "command haven members"},
 		{"internal/cli/cli.go", `"output", "o"`, `"output", "O"`, "flag haven -o is --output"},

@@ -11,14 +11,17 @@ import (
 	"testing"
 )
 
-// addSource adds what the Go source defines: exported names, JSON fields, routes and flags.
+// addSource adds what the Go source defines: the API of the lab, stored values, JSON fields, routes and flags.
 func addSource(t *testing.T, s surface, dir string) {
 	t.Helper()
 	for _, p := range slices.Concat(load(t, dir), load(t, dir, "lab", "ceph")) {
 		internal, test := strings.HasPrefix(p.dir, "internal/"), strings.HasPrefix(p.dir, "test/")
 		program := p.types.Name() == "main"
-		if !internal && !program && (!test || p.dir == "test/lab") {
+		if p.dir == "test/lab" {
 			addExported(s, p.types)
+		}
+		if !internal && !program && (!test || p.dir == "test/lab") {
+			addValues(s, p.types)
 		}
 		if strings.HasPrefix(p.dir, "cmd/") || p.dir == "test/lab/cmd/lab" {
 			addFlags(s, p)
@@ -40,15 +43,22 @@ func addExported(s surface, p *types.Package) {
 		switch o := object.(type) {
 		case *types.Const:
 			s.add("go const %s %s", name, typeText(o.Type()))
-			if o.Val().Kind() == constant.String { // These are stored, or sent to other hosts.
-				s.add("go const %s = %s", name, o.Val().ExactString())
-			}
 		case *types.Var:
 			s.add("go var %s %s", name, typeText(o.Type()))
 		case *types.Func:
 			s.add("go func %s %s", name, typeText(o.Type()))
 		case *types.TypeName:
 			addType(s, name, o.Type())
+		}
+	}
+}
+
+// addValues adds the exported string constants, because they are stored, or sent to other hosts.
+func addValues(s surface, p *types.Package) {
+	for _, name := range p.Scope().Names() {
+		c, isConstant := p.Scope().Lookup(name).(*types.Const)
+		if isConstant && c.Exported() && c.Val().Kind() == constant.String {
+			s.add("go const %s.%s = %s", qualifier(p), name, c.Val().ExactString())
 		}
 	}
 }
