@@ -5,6 +5,7 @@
 # tcx_programs INDEX counts the programs on a device's tcx ingress, which Debian 12's bpftool does not know.
 # The numbers are those of the system call bpf, BPF_PROG_QUERY and BPF_TCX_INGRESS.
 tcx_programs() {
+	# shellcheck disable=SC2016 # The variables are Perl's.
 	perl -e '$query = pack("LLx56", $ARGV[0], 46); print syscall(321, 16, $query, 64) < 0 ? "no" : unpack("x24L", $query)' "$1"
 }
 

@@ -86,6 +86,9 @@ func otherClients(s *ledger.State, self haven.HostID, own []ledger.NFSMount) (al
 			servers[m.Server] = server
 		}
 	}
+	if len(servers) == 0 {
+		return nil
+	}
 	listed := map[otherClient]bool{}
 	for _, id := range s.HostIDs() {
 		h := s.Hosts[id]
@@ -122,7 +125,8 @@ func (l lookups) only(clients []recordedClient) lookups {
 // asks about those that it has found before.
 func (l lookups) ask(ctx context.Context, caller nfs4.Caller, clients []recordedClient, refresh bool) ledger.UnsafeServer {
 	due := slices.DeleteFunc(slices.Clone(clients), func(c recordedClient) bool {
-		settled := c.found && !(refresh && c.inService)
+		needsRefresh := refresh && c.inService
+		settled := c.found && !needsRefresh
 		return settled || time.Now().Before(l[c.otherClient].next)
 	})
 	due = due[:min(len(due), maxLookups)]
