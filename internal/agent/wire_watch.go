@@ -65,6 +65,8 @@ func (a *Agent) newSelfFence() *selffence.Guard {
 		Running:        a.runningVMs,
 		WhyNoLease:     a.whyNoLease,
 		ShutDownOthers: func(ctx context.Context, protected []haven.VMID) { a.vms.Definitions.ShutDownOthers(ctx, protected) },
+
+		WhyMountsForbidLease: func() string { return a.lockcheck.WhyNoLease() },
 	})
 }
 

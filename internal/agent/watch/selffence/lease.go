@@ -102,7 +102,7 @@ func (l *Lease) missedBySlowCheck() string {
 	if err := l.d.Gate.Missed(l.gatedVMs()); err != nil {
 		return "the check of its NFS gate is slow, and " + plain.Error(err)
 	}
-	return l.d.WhyNoLease()
+	return l.d.WhyMountsForbidLease()
 }
 
 func (l *Lease) gatedVMs() GatedVMs {

@@ -55,7 +55,7 @@ func newLeasedHost(t *testing.T) *leasedHost {
 		Boottime: func() time.Duration { return h.now }, Config: config.NewLive(h.cfg), Gate: h.gate,
 		Log: slog.New(slog.DiscardHandler), Throttle: obs.NewThrottle(), ReportSoon: func() {},
 		Protected: func() []haven.VMID { return []haven.VMID{"db"} }, WhyNoLease: func() string { return h.whyNoLease },
-		Running: func() []haven.VMID { return []haven.VMID{"db"} },
+		Running: func() []haven.VMID { return []haven.VMID{"db"} }, WhyMountsForbidLease: func() string { return h.whyNoLease },
 	})
 	h.state.RecordHelper(h.now)
 	h.Lease.checkGate(t.Context())

@@ -57,6 +57,8 @@ type Deps struct {
 	Running func() []haven.VMID
 	// WhyNoLease returns why this host's network or NFS mounts rule out a storage lease, or "".
 	WhyNoLease func() string
+	// WhyMountsForbidLease is the part of WhyNoLease that is about the mounts. Unlike the rest, it never blocks.
+	WhyMountsForbidLease func() string
 }
 
 // Guard makes this host reset itself: it keeps the watchdog and obeys poison pills.
