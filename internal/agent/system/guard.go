@@ -106,7 +106,10 @@ func (t *hookTest) run(ctx context.Context, fresh bool) error {
 	t.result, t.modified, t.until = err, file.ModTime(), time.Now().Add(retestFailed)
 	if reached {
 		t.until = time.Now().Add(retestPassed)
-	} else if err == nil {
+		return t.result
+	}
+	t.watch.runFailed = false // The fault is real, so it is news again if it returns after a repair.
+	if err == nil {
 		t.result = errors.New("libvirt does not call the hook, or the hook does not reach the agent")
 	} else if errors.Is(err, haven.ErrUnavailable) {
 		t.until = time.Time{}
