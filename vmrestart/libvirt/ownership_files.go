@@ -188,6 +188,8 @@ type ActiveVM struct {
 	VMFiles
 	// PID, UID and GID are those of QEMU.
 	PID, UID, GID int
+	// AsRoot is set if QEMU is known to run as root.
+	AsRoot bool
 	// Relabelled is false if the definition tells libvirt to leave the owner of any file alone.
 	Relabelled bool
 }
@@ -246,6 +248,7 @@ func (a *ActiveVMs) read(name string) ActiveVM {
 	for _, label := range status.Domain.SecLabel {
 		if label.Model == "dac" {
 			_, err := fmt.Sscanf(label.Label, "%d:%d", &vm.UID, &vm.GID) // A user's own label may have names.
+			vm.AsRoot = err == nil && vm.UID == 0
 			vm.Relabelled = err == nil && label.Relabel != "no" && !hasExemptDisk(&status.Domain)
 		}
 	}

@@ -47,6 +47,9 @@ func (w *Watcher) sharedFiles(vms []libvirt.ActiveVM) (files []imagelock.Watched
 	mounts, _ := w.d.Machine.Mounts() // Without them, nothing is known to be shared.
 	changesOwners := w.d.Machine.ChangesOwners()
 	for _, vm := range vms {
+		if vm.AsRoot { // Its files are meant to belong to root.
+			continue
+		}
 		for _, path := range vm.Owned {
 			place, shared := mounts.SharedPlace(path)
 			if !shared {
