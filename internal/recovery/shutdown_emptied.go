@@ -13,6 +13,9 @@ import (
 // firmware. Its helper's last heartbeat is its report that the VMs are gone (P1). That is no proof about the host, so
 // its locks are not released, and it may return in any boot.
 
+// writesCountFor bounds how long a write to a VM's disks holds its restart, if the observer has fallen silent since.
+const writesCountFor = 2 * time.Minute
+
 // needsNoProof reports whether a stranded VM can restart elsewhere while its host keeps its power. A migration ends
 // only with its source's report or a proof.
 func needsNoProof(s *ledger.State, vm *ledger.VM, owner *knowledge.Host) bool {
@@ -25,7 +28,7 @@ func needsNoProof(s *ledger.State, vm *ledger.VM, owner *knowledge.Host) bool {
 // whyMayRunAgain returns a sign that somebody has started VMs on a host that stopped its guests, or "". The host may
 // have booted again without its agent and its helper, so that no heartbeat shows it.
 func whyMayRunAgain(k *knowledge.Host) string {
-	if _, written := k.SignOfLife(time.Time{}, haven.EvidenceDisk); written {
+	if _, written := k.SignOfLife(k.At.Add(-writesCountFor), haven.EvidenceDisk); written {
 		return "the disks of its VMs still change"
 	}
 	helperRuns := k.ListingBoot() == k.Ledger.Boot

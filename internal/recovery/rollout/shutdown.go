@@ -70,19 +70,27 @@ func StepShutdown(s *ledger.State, f *Facts) Decision {
 // stop advances to the power-off once all VMs have stopped and no host is still booting. It does not wait beyond
 // due, because the cluster may be running on a UPS battery, unless the operator asked to wait for the guests.
 func stop(s *ledger.State, f *Facts, due time.Time) Decision {
-	var running []string
-	for _, vm := range s.VMs {
-		if recovery.MayStillRun(s, f.Input, vm) {
-			running = append(running, vm.Name)
-		}
-	}
-	if len(running) > 0 && (f.Now.Before(due) || s.Shutdown.WaitForGuests) {
-		return Decision{Waiting: "waiting for " + someNames(running) + " to stop"}
+	if waiting := WaitingForGuests(s, f.Input); waiting != "" && (f.Now.Before(due) || s.Shutdown.WaitForGuests) {
+		return Decision{Waiting: waiting}
 	}
 	if hosts := booting(s, f); len(hosts) > 0 && f.Now.Before(due) {
 		return Decision{Waiting: "waiting for " + someNames(hosts) + ", which may be booting"}
 	}
 	return advance(s.Shutdown, f, ledger.ShutdownPoweringOff)
+}
+
+// WaitingForGuests names the VMs that a cluster shutdown has yet to stop, or returns "".
+func WaitingForGuests(s *ledger.State, in recovery.Input) string {
+	var running []string
+	for _, vm := range s.VMs {
+		if recovery.MayStillRun(s, in, vm) {
+			running = append(running, vm.Name)
+		}
+	}
+	if len(running) == 0 {
+		return ""
+	}
+	return "waiting for " + someNames(running) + " to stop"
 }
 
 // start ends the shutdown once all hosts are back, or the wait for them is over. Waiting lets each VM start on the

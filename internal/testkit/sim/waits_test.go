@@ -267,12 +267,13 @@ func TestShutdownThatDoesNotEnd(t *testing.T) {
 		recovers bool
 		offs     int
 	}{
-		"stays off":          {func(_ *sim.Cluster, h *sim.Host) { h.ShutDown() }, "true", true, 0},
-		"the kernel hangs":   {hang, "true", true, 1},
-		"the kernel answers": {func(c *sim.Cluster, h *sim.Host) { h.StallShutdown(false); c.Crash(h.N()) }, "true", true, 1},
-		"the helper runs":    {func(c *sim.Cluster, h *sim.Host) { h.StallShutdown(true); c.Crash(h.N()) }, "true", false, 0},
-		"its VM writes":      {func(_ *sim.Cluster, h *sim.Host) { h.StallShutdown(false) }, "true", false, 0},
-		"an older cluster":   {hang, "false", false, 0},
+		"stays off":               {func(_ *sim.Cluster, h *sim.Host) { h.ShutDown() }, "true", true, 0},
+		"the kernel hangs":        {hang, "true", true, 1},
+		"the kernel answers":      {func(c *sim.Cluster, h *sim.Host) { h.StallShutdown(false); c.Crash(h.N()) }, "true", true, 1},
+		"the helper lists no VM":  {func(c *sim.Cluster, h *sim.Host) { h.StallShutdown(true); c.Crash(h.N()) }, "true", true, 0},
+		"the helper lists its VM": {func(c *sim.Cluster, h *sim.Host) { h.StallShutdown(true); c.BlindDisks(true) }, "true", false, 0},
+		"its VM writes":           {func(_ *sim.Cluster, h *sim.Host) { h.StallShutdown(false) }, "true", false, 0},
+		"an older cluster":        {hang, "false", false, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withDefaults(t, sim.Scenario{Config: configured("{shutdown: {restart_after: 1m, fence: " + tt.fence + "}}")}, func(c *sim.Cluster) {

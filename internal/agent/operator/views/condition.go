@@ -151,6 +151,9 @@ func (vw *Views) plannedWork(s *ledger.State, now time.Time) (w summary.Work) {
 		w.Shutdown = &summary.Shutdown{Shutdown: rollout.ViewShutdown(s.Shutdown, ""), StartsBy: rollout.StartsBy(s, now, now.Sub(m.Since))}
 		if in := m.LastInput(); in != nil {
 			w.Shutdown.NotReady = rollout.NotReady(s, *in)
+			if s.Shutdown.AwaitsGuests() {
+				w.Shutdown.Shutdown = rollout.ViewShutdown(s.Shutdown, rollout.WaitingForGuests(s, *in))
+			}
 		}
 	case s.Rollout.Active():
 		w.Roll = new(rollout.ViewRoll(s, s.Rollout, ""))

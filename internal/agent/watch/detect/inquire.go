@@ -25,7 +25,7 @@ func (pr *Prober) requestEvidence(ctx context.Context, now time.Time, hosts []de
 				limit = min(limit, ProbeAfterOff)
 			}
 			pr.probeWithNeighbours(ctx, pr.d.Tasks, h.Host, h.WantProbes, h.WantNeighbours, limit)
-			if h.Suspected {
+			if h.Suspected || pr.mayRunUnseen(h) {
 				probed = append(probed, h.Host)
 			}
 		}
@@ -34,6 +34,15 @@ func (pr *Prober) requestEvidence(ctx context.Context, now time.Time, hosts []de
 		}
 	}
 	pr.diskProbe.startDiskChecks(ctx, probed)
+}
+
+// mayRunUnseen reports whether a host has shut down, writes no heartbeats and may have power. Its VMs can restart
+// elsewhere without a proof, and only their disks would show that somebody has started them there again (P1).
+func (pr *Prober) mayRunUnseen(h *detector.Judgement) bool {
+	if h.Verdict != haven.VerdictShutdown || h.PowerOff {
+		return false
+	}
+	return pr.diskProbe.loop.Known(h.Host, nil).HeartbeatsStopped()
 }
 
 // inquiriesPerSecond is how many new suspects a master starts to investigate per second: about one
