@@ -108,7 +108,7 @@ func routerFinding(host haven.HostID, routers string) finding {
 }
 
 func serverFinding(host haven.HostID, serves string) finding {
-	return blocking(client.CauseStorageServer, host, serves+", which would lose that storage if it went down",
+	return blocking(client.CauseStorageServer, host, serves+", so that storage goes down with it",
 		"Move that storage to a server outside the cluster (docs/recipes/nfs.md)")
 }
 

@@ -29,6 +29,8 @@ type Scenario struct {
 	Stores int
 	// NoHeartbeats disables storage heartbeats, so that the stores hold only the VMs' disks.
 	NoHeartbeats bool
+	// NoStoreVote says that no store may become the third voter of two hosts, so the set-up does not wait for that.
+	NoStoreVote bool
 	// Supplies is the number of PDU outlets of each host. If there are any, they are the first fencing level,
 	// and the BMC is the second.
 	Supplies int

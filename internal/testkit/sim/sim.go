@@ -408,7 +408,7 @@ func (c *Cluster) ready() {
 	if c.s.Supplies > 0 {
 		c.Sleep(30 * time.Second) // Wait until every outlet has been read as on.
 	}
-	if len(c.Members()) == 2 && len(hosts) == 2 && !c.s.NoHeartbeats {
+	if len(c.Members()) == 2 && len(hosts) == 2 && !c.s.NoHeartbeats && !c.s.NoStoreVote {
 		c.Until("the store's vote", time.Minute, c.StoreVotes)
 	}
 	c.Sleep(Grace)

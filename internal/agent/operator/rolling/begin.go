@@ -132,8 +132,10 @@ func (dr *Driver) planRoll(ctx context.Context, q *client.RollRequest, spec *led
 			continue
 		}
 		err = dr.withFacts(func(s *ledger.State, f *rollout.Facts) error { // The ledger is locked per host, so that commits can proceed.
-			host, problems := rollout.PlanHost(s, f, row.Host, spec.Stop)
-			row.Moves, row.Risks, plan.Problems = host.Moves, host.Risks, append(plan.Problems, problems...)
+			f.Problems = problems
+			host, obstacles := rollout.PlanHost(s, f, row.Host, spec.Stop)
+			row.Moves, row.Risks = host.Moves, host.Risks
+			plan.Problems = append(plan.Problems, obstacles...)
 			return nil
 		})
 	}
