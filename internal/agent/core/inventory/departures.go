@@ -96,10 +96,8 @@ func (w *Watcher) recordArrivals(inv haven.Inventory) {
 	}
 }
 
-// hasArrived reports whether a VM is active here, and is not waiting for the end of an incoming migration.
+// hasArrived reports whether a VM has a process here. An incoming migration counts already, because the agent may
+// not be running when that ends. If it fails, no departure follows the arrival.
 func hasArrived(info haven.VMInfo) bool {
-	if info.State == haven.VMMigrating { // It is leaving again already.
-		return true
-	}
-	return info.State.Present() && info.State != haven.VMUnknown && info.Standing() != haven.StandingMoving
+	return info.State.Present() && info.State != haven.VMUnknown
 }
