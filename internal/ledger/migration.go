@@ -89,9 +89,15 @@ func (vm *VM) OpenMigration() *Migration {
 }
 
 // MigrationWithoutArrival returns a VM's migration away from its owner's boot, if that is under way or has ended with
-// the VM on neither host. Otherwise it returns nil.
+// the VM on neither host. It returns nil otherwise, and once the VM has been started again.
 func (vm *VM) MigrationWithoutArrival() *Migration {
-	if m := vm.Migration; m != nil && m.FromBoot == vm.OwnerBoot && (m.Result == "" || m.Result == MoveLost) {
+	m := vm.Migration
+	switch {
+	case m == nil || m.FromBoot != vm.OwnerBoot:
+		return nil
+	case m.Result == "":
+		return m
+	case m.Result == MoveLost && vm.LastBegan().Before(m.EndedAt):
 		return m
 	}
 	return nil

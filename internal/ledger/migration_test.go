@@ -291,3 +291,14 @@ func (w *outside) migration() Command {
 		Request: Errand{Cause: MoveMaintenance, Since: stamp}, ReturnsToSource: w.chance(50, "returns"), BegunAt: w.now(),
 	}}
 }
+
+func TestLostMigrationEndsWithTheNextStart(t *testing.T) {
+	vm := VM{OwnerBoot: "a1", Migration: &Migration{FromBoot: "a1", Result: MoveLost, EndedAt: stamp}}
+	if vm.MigrationWithoutArrival() == nil {
+		t.Error("the lost migration does not count before a start")
+	}
+	vm.HandStart.At = stamp.AddDate(0, 0, 1)
+	if vm.MigrationWithoutArrival() != nil {
+		t.Error("the lost migration still counts after the VM was started in the same boot")
+	}
+}
