@@ -3,7 +3,6 @@ package recovery
 import (
 	"path"
 	"slices"
-	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -70,10 +69,7 @@ func endedBeforeDeath(s *ledger.State, vm *ledger.VM, in Input, dead HostBoot) b
 		return true
 	}
 	known := view.Known(host, in.Now, 0)
-	if view.Inventory.Boot == dead.Boot && view.Inventory.Has(vm.ID) == haven.No {
-		return known.HadVMSinceReport(vm.ID).Is != haven.Yes
-	}
-	return known.HadVM(dead.Boot, vm.ID, time.Time{}).Is == haven.No
+	return known.HadVMAtEnd(dead.Boot, vm.ID) == haven.No
 }
 
 // LockTester returns a hypervisor that can test the locks of a dead host, or "". It prefers the given host, and one

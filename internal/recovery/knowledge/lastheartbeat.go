@@ -1,6 +1,7 @@
 package knowledge
 
 import (
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -37,4 +38,24 @@ func (h *Host) StoppedGuests(boot haven.BootID) bool {
 // just now that the host has written nothing else.
 func (h *Host) staysEmpty(boot haven.BootID) bool {
 	return h.Verdict == haven.VerdictShutdown && h.HeartbeatsStopped() && h.StoppedGuests(boot)
+}
+
+// HadVMAtEnd reports whether the last complete list of a boot has a VM, be that a heartbeat or a report. It is for a
+// boot that has died, and says nothing about the time after that list.
+func (h *Host) HadVMAtEnd(boot haven.BootID, vm haven.VMID) haven.Tri {
+	var last *Heartbeat
+	for i := range h.Observed.Heartbeats {
+		b := &h.Observed.Heartbeats[i]
+		if b.Boot == boot && b.Complete && (last == nil || b.Uptime > last.Uptime) {
+			last = b
+		}
+	}
+	reported := h.Inventory.Boot == boot && h.Inventory.Complete
+	switch {
+	case last != nil && (!reported || last.Listed.Latest.After(h.Observed.ReportAt)):
+		return haven.TriOf(slices.Contains(last.VMs, vm))
+	case reported:
+		return h.Inventory.Has(vm)
+	}
+	return haven.Unknown
 }

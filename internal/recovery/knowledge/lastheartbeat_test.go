@@ -2,6 +2,7 @@ package knowledge
 
 import (
 	"testing"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -42,5 +43,30 @@ func TestStoppedGuestsNeedsTheHelpersNewestEmptyList(t *testing.T) {
 				t.Error("it counts although no working store shows it")
 			}
 		})
+	}
+}
+
+func TestHadVMAtEndReadsTheLastList(t *testing.T) {
+	reportAt := time.Unix(100, 0)
+	heartbeat := func(uptime, afterReport time.Duration, vms ...haven.VMID) Heartbeat {
+		return Heartbeat{Boot: "boot", Complete: true, Uptime: uptime, VMs: vms, Listed: Span{Latest: reportAt.Add(afterReport)}}
+	}
+	with := haven.Inventory{Boot: "boot", Complete: true, VMs: []haven.VMInfo{{ID: "db", State: haven.VMRunning}}}
+	without := haven.Inventory{Boot: "boot", Complete: true}
+	for name, tt := range map[string]struct {
+		report     haven.Inventory
+		heartbeats []Heartbeat
+		want       haven.Tri
+	}{
+		"it ended after the last report":   {with, []Heartbeat{heartbeat(10, time.Second, "db"), heartbeat(20, time.Minute)}, haven.No},
+		"it began after the last report":   {without, []Heartbeat{heartbeat(20, time.Minute, "db")}, haven.Yes},
+		"the store was lost before it ran": {with, []Heartbeat{heartbeat(10, -time.Minute)}, haven.Yes},
+		"there is only a report":           {without, nil, haven.No},
+		"there is no list":                 {haven.Inventory{}, nil, haven.Unknown},
+	} {
+		h := Host{Inventory: tt.report, Observed: Observations{Heartbeats: tt.heartbeats, ReportAt: reportAt}}
+		if got := h.HadVMAtEnd("boot", "db"); got != tt.want {
+			t.Errorf("%s: got %v", name, got)
+		}
 	}
 }
