@@ -32,6 +32,10 @@ func TestStartGuardProtectsDisks(t *testing.T) {
 	s.virsh(home, "start", "db")
 	s.virsh(home, "save", "db", second)
 	s.refused(home, "was started again", "restore", first)
+	// With --bypass-cache, a child of libvirt copies the file into a pipe of 1 MiB. Unlike a real guest's memory, that
+	// of the lab's guest would fit, and nobody would have the file open any more.
+	_, err := home.Exec(ctx, "sh", "-c", `touch -r "$0" /run/saved && truncate -s +8M "$0" && touch -r /run/saved "$0"`, first)
+	s.ok(err)
 	s.refused(home, "was started again", "restore", "--bypass-cache", first)
 	s.virsh(home, "restore", second)
 	s.virsh(home, "managedsave", "db")
@@ -40,7 +44,7 @@ func TestStartGuardProtectsDisks(t *testing.T) {
 
 	t.Log("the template of a clone that is shut off")
 	const base, overlay = lab.HostStorePath + "/base.qcow2", lab.HostStorePath + "/clone.qcow2"
-	_, err := home.Exec(ctx, "sh", "-c", `qemu-img create -f qcow2 "$0" 1M && qemu-img create -f qcow2 -F qcow2 -b "$0" "$1"`, base, overlay)
+	_, err = home.Exec(ctx, "sh", "-c", `qemu-img create -f qcow2 "$0" 1M && qemu-img create -f qcow2 -F qcow2 -b "$0" "$1"`, base, overlay)
 	s.ok(err)
 	disk := func(path string) string {
 		return "<disk type='file'><driver type='qcow2'/><source file='" + path + "'/><target dev='vdz' bus='virtio'/></disk>"

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,12 +17,13 @@ import (
 )
 
 // openSavedMemory keeps a file open, as libvirt does while it calls the hook.
-func openSavedMemory(t *testing.T, magic, xml string, at time.Time) {
+func openSavedMemory(t *testing.T, magic, xml string, at time.Time) *os.File {
 	path := filepath.Join(t.TempDir(), "memory")
 	must.NoError(t, os.WriteFile(path, []byte(magic+strings.Repeat("\x00", 76)+xml+strings.Repeat("\x00", savedMemoryHead)), 0o600))
 	must.NoError(t, os.Chtimes(path, at, at))
 	f := must.Value(os.Open(path))(t)
 	t.Cleanup(func() { _ = f.Close() })
+	return f
 }
 
 func TestRestoreIsCheckedWithTheTimeOfItsFile(t *testing.T) {
@@ -55,4 +57,18 @@ func TestRestoreIsCheckedWithTheTimeOfItsFile(t *testing.T) {
 	restore("<nil>")
 	must.NoError(t, h.Run(t.Context(), "prepare", []byte(dbXML)))
 	restore("too old")
+}
+
+// With --bypass-cache, libvirt hands the file to a child, and closes it.
+func TestSavedMemoryIsFoundInAChildOfLibvirt(t *testing.T) {
+	savedAt := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	f := openSavedMemory(t, savedMemoryMagic, dbXML, savedAt)
+	child := exec.CommandContext(t.Context(), "sleep", "600")
+	child.Stdin = f
+	must.NoError(t, child.Start())
+	t.Cleanup(func() { _ = child.Wait() }) // The end of the test kills it.
+	must.NoError(t, f.Close())
+	if got := findSavedMemory(os.Getpid(), db); !got.Equal(savedAt) {
+		t.Errorf("got %s, want %s", got, savedAt)
+	}
 }
