@@ -175,13 +175,41 @@ func readOwner(path string) (ownerID, error) {
 
 // giveBack changes the owner of a file that belongs to root, unless QEMU has closed it. libvirt rightly gives a file
 // to root after QEMU has ended or the disk was detached, so this must be tested after the owner was read.
+//
+// Whoever can write to the image's directory can put a symbolic link in its place. So the file is looked up once,
+// and is changed only if it is a regular file on the watched mount.
 func giveBack(file Watched, to ownerID) (given bool, err error) {
-	path, err := filepath.EvalSymlinks(file.Path)
-	if err != nil || !hasOpen(file.PID, path) {
+	fd, err := unix.Open(file.Path, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
 		return false, nil
 	}
-	err = os.Chown(path, to.uid, to.gid)
-	return err == nil, err
+	defer func() { _ = unix.Close(fd) }() // Nothing was written through it.
+	path, err := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", fd))
+	if err != nil || !isRootsFileOn(fd, file.Mount) || !hasOpen(file.PID, path) {
+		return false, nil
+	}
+	if err := unix.Fchownat(fd, "", to.uid, to.gid, unix.AT_EMPTY_PATH); err != nil {
+		return false, &fs.PathError{Op: "chown", Path: path, Err: err}
+	}
+	if isRootsFileOn(fd, file.Mount) { // SMB without Unix extensions accepts a new owner, and ignores it.
+		return false, &fs.PathError{Op: "chown", Path: path, Err: fs.ErrPermission}
+	}
+	return true, nil
+}
+
+// isRootsFileOn reports whether fd is a regular file of root's, on the file system that is mounted at a point.
+func isRootsFileOn(fd int, point string) bool {
+	var file, mount unix.Statx_t
+	if unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC, unix.STATX_TYPE|unix.STATX_UID|unix.STATX_GID, &file) != nil {
+		return false
+	}
+	if unix.Statx(unix.AT_FDCWD, point, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, &mount) != nil {
+		return false
+	}
+	isRegular := file.Mode&unix.S_IFMT == unix.S_IFREG
+	isRoots := file.Uid == 0 && file.Gid == 0
+	isOnMount := file.Dev_major == mount.Dev_major && file.Dev_minor == mount.Dev_minor
+	return isRegular && isRoots && isOnMount
 }
 
 // hasOpen reads only links in /proc, and so touches none of the process's files.

@@ -30,7 +30,7 @@ func TestWatchGivesBackOnlyOpenFilesThatWereTaken(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			img, _ := sharedImage(t)
-			file := Watched{Path: img.Name(), PID: os.Getpid()}
+			file := Watched{Path: img.Name(), Mount: filepath.Dir(img.Name()), PID: os.Getpid()}
 			if tt.labelled {
 				file.UID = qemuUser
 				file.GID = qemuUser
@@ -55,12 +55,25 @@ func TestWatchGivesBackOnlyOpenFilesThatWereTaken(t *testing.T) {
 	}
 }
 
+func TestWatchFollowsNoLinkOutOfItsMount(t *testing.T) {
+	needRoot(t)
+	local, _ := sharedImage(t)
+	must.NoError(t, local.Chown(0, 0))
+	link := filepath.Join(t.TempDir(), "db.img")
+	must.NoError(t, os.Symlink(local.Name(), link))
+	const otherFileSystem = "/proc"
+	m := mountWatch{}.check("", []Watched{{Path: link, Mount: otherFileSystem, PID: os.Getpid(), UID: qemuUser, GID: qemuUser}})
+	if got, err := readOwner(local.Name()); err != nil || got != (ownerID{}) || len(m.taken) > 0 {
+		t.Errorf("the owner is %v (%v), and the result %+v", got, err, m.taken)
+	}
+}
+
 func TestWatchKeepsOneChildWhileItHasFiles(t *testing.T) {
 	needRoot(t)
 	img, children := sharedImage(t)
 	watch := children.NewWatch()
 	defer watch.Close()
-	files := []Watched{{Path: img.Name(), PID: os.Getpid(), UID: qemuUser, GID: qemuUser}}
+	files := []Watched{{Path: img.Name(), Mount: filepath.Dir(img.Name()), PID: os.Getpid(), UID: qemuUser, GID: qemuUser}}
 	for range 3 {
 		must.NoError(t, img.Chown(0, 0))
 		var taken []Taken
