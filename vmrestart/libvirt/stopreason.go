@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/haven-ha/haven"
@@ -53,11 +54,7 @@ func (c *Client) stopReasonFromLog(vm *haven.VMInfo) {
 
 // lastRun returns the logged reason for the end of a VM's last run, and the end of that run's log.
 func (c *Client) lastRun(name string) (reason string, log []byte) {
-	for _, suffix := range []string{".log", ".log.0", ".log.1"} { // virtlogd and logrotate make the latter.
-		if log = readTail(filepath.Join(c.opts.LogDir, name+suffix)); len(log) > 0 {
-			break
-		}
-	}
+	log = c.endOfLog(name)
 	start := 0
 	for _, at := range lifecycleLine.FindAllSubmatchIndex(log, -1) {
 		if at[2] < 0 { // "starting up"
@@ -67,6 +64,26 @@ func (c *Client) lastRun(name string) (reason string, log []byte) {
 		}
 	}
 	return reason, log[start:]
+}
+
+func (c *Client) endOfLog(name string) (log []byte) {
+	for _, suffix := range []string{".log", ".log.0", ".log.1"} { // virtlogd and logrotate make the latter.
+		if log = readTail(filepath.Join(c.opts.LogDir, name+suffix)); len(log) > 0 {
+			break
+		}
+	}
+	return log
+}
+
+// lastRunWasSaved reports whether a VM's log ends with a save. A start that failed before QEMU was launched, as when
+// the start guard refuses libvirt-guests after a boot, logs only its end, and does not count.
+func lastRunWasSaved(log []byte) bool {
+	for _, line := range slices.Backward(lifecycleLine.FindAllSubmatch(log, -1)) {
+		if reason := string(line[1]); reason != "failed" {
+			return reason == "saved"
+		}
+	}
+	return false
 }
 
 // foreignSignal describes the signal that ended QEMU. It returns nothing if the sender may be
