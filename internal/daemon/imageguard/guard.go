@@ -44,7 +44,7 @@ type Guard struct {
 // Announce handles "migrate": the next start of the VM is the target of a migration.
 func (g Guard) Announce(xml []byte) {
 	if files, err := g.Libvirt.FilesOf(xml); err == nil {
-		_ = g.Dir.mark(files.VM, incomingSuffix) // The start guard has failed too if /run is full.
+		_ = g.Dir.mark(files.VM, incomingSuffix) // Prepare notices if no mark can be made.
 	}
 }
 
@@ -56,9 +56,9 @@ func (g Guard) Prepare(xml []byte) (checkLocks func(context.Context) error) {
 		return func(context.Context) error { return nil }
 	}
 	g.Dir.endKeeper(files.VM)
-	incoming := os.Remove(g.Dir.path(files.VM, incomingSuffix)) == nil
+	mayBeIncoming := g.Dir.takeIncoming(files.VM)
 	return func(ctx context.Context) error {
-		if incoming { // The source holds the locks.
+		if mayBeIncoming { // The source holds the locks.
 			return nil
 		}
 		return g.refuseLocked(ctx, files)
@@ -188,6 +188,16 @@ func (d Dir) mark(id haven.VMID, suffix string) error {
 		return err
 	}
 	return os.WriteFile(d.path(id, suffix), nil, 0o600)
+}
+
+// takeIncoming removes a VM's mark from Announce, and reports whether there was one. It also returns true if no
+// mark can be made, as under a security policy, because that would otherwise refuse every migration.
+func (d Dir) takeIncoming(id haven.VMID) bool {
+	path := d.path(id, incomingSuffix)
+	if os.Remove(path) == nil {
+		return true
+	}
+	return d.mark(id, incomingSuffix) != nil || os.Remove(path) != nil
 }
 
 func (d Dir) isContested(id haven.VMID) bool {

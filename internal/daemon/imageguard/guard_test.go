@@ -45,3 +45,12 @@ func TestContestedMarksAreReplaced(t *testing.T) {
 		t.Error("want only b marked")
 	}
 }
+
+func TestStartMayBeAMigrationIfNoMarkCanBeMade(t *testing.T) {
+	if Dir(t.TempDir()).takeIncoming("db") {
+		t.Error("a start without a mark passes for a migration")
+	}
+	if !Dir("/dev/null/marks").takeIncoming("db") {
+		t.Error("a start is taken for no migration, although its mark could not have been made")
+	}
+}
