@@ -114,6 +114,8 @@ type Deps struct {
 	Helper detect.HelperProbe `dep:"optional"`
 	// Machine inspects this host's files and kernel for the doctor; nil on a simulated host.
 	Machine *diagnose.Machine `dep:"optional"`
+	// ImageOwners reads and restores the owners of images; nil on a witness and on a simulated host.
+	ImageOwners *imageowner.Machine `dep:"optional"`
 	// Echo pings addresses on this host's network.
 	Echo detect.Echo `dep:"optional"`
 	// NextHops returns the MAC addresses to which this host sends its packets for addresses.
@@ -190,8 +192,6 @@ type Hypervisor struct {
 	Unmounted func(ctx context.Context, path string) string
 	// DiskHealth finds the VMs whose disk requests keep failing. The agent runs it.
 	DiskHealth *diskhealth.Monitor
-	// ImageOwners reads and restores the owners of images; nil on a simulated host.
-	ImageOwners *imageowner.Machine `dep:"optional"`
 	// Usage reads the CPU and memory counters of the host and its VMs.
 	Usage func(context.Context) (usage.Counters, error)
 	// GuestNetworks reads and probes the guests' networks.

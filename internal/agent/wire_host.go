@@ -75,11 +75,11 @@ func (a *Agent) newLockCheck() *lockcheck.Checker {
 }
 
 func (a *Agent) newImageOwners() *imageowner.Watcher {
-	if a.hyp.ImageOwners == nil {
+	if a.d.ImageOwners == nil {
 		return nil
 	}
 	return imageowner.New(imageowner.Deps{
-		Host: a.d.Host, Log: a.log, Machine: a.hyp.ImageOwners, ViewLedger: a.ledger.View, Publish: a.notices.Publish,
+		Host: a.d.Host, Log: a.log, Machine: a.d.ImageOwners, ViewLedger: a.ledger.View, Publish: a.notices.Publish,
 	})
 }
 

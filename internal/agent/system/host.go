@@ -244,7 +244,7 @@ func (r Real) openHypervisor(d *agent.Deps, disks realDisks, closers *[]func() e
 	d.Hypervisor = h
 	h.Libvirt, h.Stopper, h.Guests, h.Remediator = hyp, hyp, hyp, hyp
 	h.DiskHealth = diskhealth.Open(virt, diskhealth.In(cfg.DataDir), d.Boot, r.Log)
-	h.ImageOwners = r.openImageOwners(closers)
+	d.ImageOwners = r.openImageOwners(closers)
 	h.Usage = usageReader(virt)
 	h.Dormant = virt.Dormant
 	dir := cfg.DataDir
