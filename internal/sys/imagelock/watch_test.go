@@ -3,6 +3,7 @@ package imagelock
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -14,6 +15,16 @@ func needRoot(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("changing owners needs root")
 	}
+}
+
+// processWith starts a process that has some files open until the test ends, and returns its ID.
+func processWith(t *testing.T, open []*os.File) int {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "sleep", "infinity")
+	cmd.ExtraFiles = open
+	must.NoError(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() })
+	return cmd.Process.Pid
 }
 
 func TestWatchGivesBackOnlyOpenFilesThatWereTaken(t *testing.T) {
@@ -30,7 +41,11 @@ func TestWatchGivesBackOnlyOpenFilesThatWereTaken(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			img, _ := sharedImage(t)
-			file := Watched{Path: img.Name(), Mount: filepath.Dir(img.Name()), PID: os.Getpid()}
+			open := []*os.File{img.File}
+			if tt.closed {
+				open = nil
+			}
+			file := Watched{Path: img.Name(), Mount: filepath.Dir(img.Name()), PID: processWith(t, open)}
 			if tt.labelled {
 				file.UID = qemuUser
 				file.GID = qemuUser
@@ -40,9 +55,6 @@ func TestWatchGivesBackOnlyOpenFilesThatWereTaken(t *testing.T) {
 				m = m.check("", []Watched{file})
 			}
 			must.NoError(t, img.Chown(tt.changedTo, tt.changedTo))
-			if tt.closed {
-				must.NoError(t, img.Close())
-			}
 			m = m.check("", []Watched{file})
 			got, err := readOwner(file.Path)
 			if err != nil || got != (ownerID{tt.want, tt.want}) || (len(m.taken) == 1) != (tt.want == qemuUser) {
