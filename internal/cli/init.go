@@ -29,9 +29,9 @@ the services. Then add each further host with 'haven host add'.
 
 On a terminal, init asks for what is missing. For a pulled plug it proposes the
 storage lease, and the patient watchdog on a physical machine that has one.
-If you decline, it sets fencing.pulled_plug=operator. Without a terminal, or with
---no-input, it asks nothing and turns on what it would propose, unless you give
---lease=false or --watchdog=false.
+If you decline, it sets fencing.pulled_plug=operator. Without a terminal, or
+with --no-input, it asks nothing and turns on what it would propose, unless
+you give --lease=false or --watchdog=false.
 
 If the BMC does not answer IPMI, init tries Redfish, and asks you to accept the
 BMC's key. The BMC account is the default for all hosts.
