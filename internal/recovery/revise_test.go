@@ -8,7 +8,7 @@ import (
 )
 
 // In each case the VM runs with the disks 2, and its persistent definition has others.
-func TestLiveReplacementIsToldFromAPendingEdit(t *testing.T) {
+func TestPendingEditIsNoLiveReplacement(t *testing.T) {
 	type source = haven.DefinitionSource
 	vdb := []haven.StoredDrive{{Target: "vdb", Image: "old"}}
 	fresh := source{DiskSum: 2, StoredSHA: "stored", AbandonedSum: 1, LiveOnly: vdb}
