@@ -1,16 +1,14 @@
-# Two hosts recover the quorum, each for itself. Neither gives way until an operator chooses.
+# Two hosts recover the quorum, each for itself. When they meet, one begins generation 3, and the other gives way.
 start h1 h2 h3
 agree 1 h1 h2 h3
 crash h1 h2 h3
 recover h1
 recover h2
 start h1 h2
-await 'following a second master, h2.*haven restore.*exit [1-9]' ask h1 status --check
-await 'following a second master, h1.*haven restore.*exit [1-9]' ask h2 status --check
+await '"generation":3 ' ledger h1
+await '"generation":3 ' ledger h2
 
-shows 'exit 0' ask h2 raft snapshot save backup
-shows 'exit 0' ask h2 raft snapshot restore backup --reason 'keep this one' --yes
 start h3
 agree 3 h1 h2 h3
-[ -s h1/data/raft.replaced-*/log.db ] || fail "h1 has not kept its ledger"
-[ ! -e h2/data/raft.replaced-* ] || fail "h2 has set its ledger aside"
+set -- h[12]/data/raft.replaced-*/log.db
+[ $# = 1 ] && [ -s "$1" ] || fail "exactly one of h1 and h2 must have set its ledger aside and kept it: $*"
