@@ -18,7 +18,7 @@ func standingCheckMutants() []mutant {
 		},
 		{
 			name: "the hook ignores the agent's refusal", promise: "P1", file: "internal/daemon/hook/hook.go",
-			old: "\t\treturn a\n", new: "\t\ta.Refusal = \"\"\n\t\treturn a\n", tests: simulator, only: "TestStartOfAVMInUseIsDestructive",
+			old: "case err == nil:\n", new: "case err == nil:\n\t\ta.Refusal = \"\"\n", tests: simulator, only: "TestStartOfAVMInUseIsDestructive",
 		},
 	}
 }
