@@ -20,9 +20,9 @@ func TestWhatAKeeperProtects(t *testing.T) {
 		"ordinary stop":            {stop{Ending: ran, changesOwners: true}, nil, files.Owned},
 		"known second copy":        {stop{Ending: ran, changesOwners: true, contested: true}, files.Owned, nil},
 		"dynamic_ownership is off": {stop{Ending: ran, contested: true}, nil, nil},
-		"migration":                {stop{Ending: libvirt.Ending{Launched: true, Migration: true}, changesOwners: true}, files.Memory, nil},
+		"migration":                {stop{Launched: true, Migration: true, changesOwners: true}, files.Memory, nil},
 		"refused start":            {stop{changesOwners: true}, nil, nil},
-		"refused transient VM":     {stop{Ending: libvirt.Ending{Transient: true}, changesOwners: true}, []string{"tpm"}, nil},
+		"refused transient VM":     {stop{Transient: true, changesOwners: true}, []string{"tpm"}, nil},
 		"transient VM":             {stop{Ending: transient}, nil, []string{"tpm"}},
 		"protected transient VM":   {stop{Ending: transient, protected: true}, []string{"tpm"}, nil},
 	} {

@@ -28,8 +28,9 @@ printf '%s\n' "$@" >"$tree/arguments"
 n=10
 for module in virtio_ring virtio virtio_pci_legacy_dev virtio_pci_modern_dev virtio_pci virtio_blk crc32c_generic libcrc32c \
 	configfs quota_tree jbd2 ocfs2_nodemanager ocfs2_stackglue ocfs2 dlm gfs2; do
+	n=$((n + 1))
 	file=$(unpacked "$module.ko*")
-	[ -z "$file" ] || xz -dcf "$file" >"$tree/modules/$((n += 1))-$module.ko" # Otherwise it is built in.
+	[ -z "$file" ] || xz -dcf "$file" >"$tree/modules/$n-$module.ko" # Otherwise it is built in.
 done
 (cd "$tree" && find . | bin/busybox cpio -o -H newc) >"$work/initrd" 2>/dev/null
 
