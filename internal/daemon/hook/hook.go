@@ -81,7 +81,7 @@ func Run(ctx context.Context, h Host, operation string, xml []byte) error {
 	case "migrate":
 		err = h.Announce(s.VM)
 	case "restore":
-		a, err = checkRestore(ctx, h, s)
+		a = checkRestore(ctx, h, s)
 	case "prepare":
 		a, err = check(ctx, h, s)
 	}
@@ -101,18 +101,18 @@ func Run(ctx context.Context, h Host, operation string, xml []byte) error {
 
 // checkRestore decides whether a protected VM may resume saved memory. libvirt goes on to "prepare", where the
 // start itself is checked and an override is used up.
-func checkRestore(ctx context.Context, h Host, s StartRequest) (answer, error) {
+func checkRestore(ctx context.Context, h Host, s StartRequest) answer {
 	saved, err := h.Load()
 	guarded := err == nil && saved.Mode != config.GuardOff && slices.Contains(saved.Protected, s.VM)
 	if !guarded || h.HasOverride(s.VM) || h.Removed() {
-		return answer{}, nil
+		return answer{}
 	}
 	s.Restore, s.MemorySavedAt = true, h.MemorySavedAt(ctx, s.VM)
 	a, err := askAgent(ctx, h, saved.Socket, s)
 	if err != nil && saved.Mode == config.GuardEnforce && !h.IsOrdered(s.VM) {
-		return refuseWithoutAgent("it is protected", err), nil
+		return refuseWithoutAgent("it is protected", err)
 	}
-	return a, nil
+	return a
 }
 
 // check decides whether a VM may start. It asks the agent, and falls back on the guard's saved state.
