@@ -20,7 +20,8 @@ func threeAtLevel(level int, more ...Command) []Command {
 	return with([]Command{
 		Found{Cluster: "c", Generation: 1, By: "op", At: stamp},
 		registerNewest("a", "a1", 1), registerNewest("b", "b1", 1), registerNewest("c", "c1", 1),
-		RaiseLevel{Level: level, At: stamp}, protect(vm1, "a", "a1"),
+		RaiseLevel{Level: level, At: stamp},
+		protect(vm1, "a", "a1"),
 	}, more...)
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
 // OfVM summarises a VM. latest is the newest incident that affected it, if any.
@@ -153,7 +154,7 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 	}
 	if a.Reason == haven.HoldHostShutDown {
 		s.Of, s.Title, s.Subject = "host", fmt.Sprintf("%s was shut down", a.Host), client.TopicHost.Of(string(a.Host))
-		if showsLife(f.host(a.Host)) {
+		if showsLife(f.host(a.Host)) && a.Step == holds.StepConfirmOff {
 			s.Happened = fmt.Sprintf("%s announced a shutdown. It is up, but its agent does not report.", a.Host)
 		}
 	}
