@@ -48,7 +48,11 @@ func (c *cluster) adopt(program string, level int) {
 	}
 	for _, m := range c.machines {
 		m.stop()
-		c.write(string(m.name)+"/haven.yaml", []byte(localKeys(c.yaml(m))))
+		local := localKeys(c.yaml(m))
+		if c.lease {
+			local += "helper: {password_file: " + filepath.Join(c.dir, "helper.password") + "}\n"
+		}
+		c.write(string(m.name)+"/haven.yaml", []byte(local))
 	}
 	for _, m := range c.machines {
 		m.start(program)

@@ -92,6 +92,7 @@ func newCluster(t *testing.T, hosts int, program string, action haven.FenceActio
 	c.write("ca.pem", ca.Pair().Cert)
 	c.write("gossip.key", []byte(base64.StdEncoding.EncodeToString(make([]byte, 32))))
 	c.write("bmc.password", []byte("knock-knock-bmc"))
+	c.write("helper.password", []byte("knock-knock-helper"))
 	for i := range hosts {
 		m := &machine{
 			c: c, name: haven.HostID(fmt.Sprintf("h%d", i+1)), boots: 1,
@@ -163,6 +164,7 @@ hosts:
 `)
 	if c.lease {
 		y = strings.Replace(y, "fencing:\n", "fencing:\n  lease: true\n", 1)
+		y = strings.Replace(y, "plain: true", "plain: true, username: haven, password_file: "+filepath.Join(c.dir, "helper.password"), 1)
 	}
 	for _, o := range c.machines {
 		y += fmt.Sprintf("  %s: {address: %s, fencing: {devices: {bmc: {address: %s}}}}\n", o.name, o.addr, o.boardAddr())
