@@ -103,6 +103,23 @@ func (vm *VM) DisksChanged(seen SeenDisks) bool {
 	return ordered && seen.Host == vm.Owner && seen.Boot == vm.OwnerBoot && seen.Sum != vm.Facts.Source.DiskSum
 }
 
+// HasAbandoned reports whether a VM had stopped using the disks of the persistent definition that its host reports.
+// If only a heartbeat has shown a change, and the definition was not edited since, it counts as a replacement: a
+// checksum cannot tell that from a disk that was only attached or detached.
+func (vm *VM) HasAbandoned(stored haven.VMInfo) bool {
+	r, source := vm.Revision, vm.Facts.Source
+	switch {
+	case stored.DiskSum == 0:
+		return false
+	case !r.Outdated || r.OldAccepted:
+		return stored.DiskSum == source.AbandonedSum
+	case stored.DiskSum == r.Seen.Sum: // The change was persistent.
+		return false
+	}
+	unedited := source.StoredSHA != "" && stored.DefinitionSHA == source.StoredSHA
+	return unedited || stored.DiskSum == source.DiskSum || stored.DiskSum == source.AbandonedSum
+}
+
 // CopyingChanged reports whether an observation is newer than the ledger's, and shows that a block copy has begun or
 // ended.
 func (vm *VM) CopyingChanged(seen SeenDisks) bool {

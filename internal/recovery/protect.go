@@ -153,7 +153,7 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 // changes, such as a switch to a new disk, which the restart needs. It is also so for a stopped VM whose
 // persistent definition lists disks that the VM had stopped using, for example after a replacement with --live.
 func lostLiveChanges(vm *ledger.VM, info haven.VMInfo) bool {
-	abandoned := info.DiskSum != 0 && info.DiskSum == vm.Facts.Source.AbandonedSum && !vm.Unprotected
+	abandoned := vm.HasAbandoned(info) && !vm.Unprotected
 	return (vm.Desired == ledger.DesiredRunning || abandoned) && !info.State.Present()
 }
 

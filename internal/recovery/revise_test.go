@@ -30,3 +30,26 @@ func TestPendingEditIsNoLiveReplacement(t *testing.T) {
 		}
 	}
 }
+
+// The ledger has a stopped VM with the disks 1. A heartbeat had shown it with the disks 2.
+func TestUnreportedLiveChangeOutlastsAShutdown(t *testing.T) {
+	for name, tt := range map[string]struct {
+		stored   haven.VMInfo
+		accepted bool
+		lost     bool
+	}{
+		"a change with --live":        {haven.VMInfo{DiskSum: 1, DefinitionSHA: "other"}, false, true},
+		"after an earlier hot-plug":   {haven.VMInfo{DiskSum: 4, DefinitionSHA: "stored"}, false, true},
+		"a persistent change":         {haven.VMInfo{DiskSum: 2, DefinitionSHA: "other"}, false, false},
+		"an edit of the disks since":  {haven.VMInfo{DiskSum: 3, DefinitionSHA: "other"}, false, false},
+		"the old disks were accepted": {haven.VMInfo{DiskSum: 1, DefinitionSHA: "stored"}, true, false},
+	} {
+		vm := &ledger.VM{Desired: ledger.DesiredStopped}
+		vm.Facts.Source = haven.DefinitionSource{DiskSum: 1, StoredSHA: "stored"}
+		vm.Revision = ledger.VMRevision{Seen: ledger.SeenDisks{Sum: 2}, Outdated: true, OldAccepted: tt.accepted}
+		tt.stored.State = haven.VMShutOff
+		if got := lostLiveChanges(vm, tt.stored); got != tt.lost {
+			t.Errorf("%s: the host's definition is ignored: %t", name, got)
+		}
+	}
+}

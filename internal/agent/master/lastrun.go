@@ -41,11 +41,16 @@ func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	last.OwnDefinitionCounts, last.Abandoned = home == c.Host && !unexamined, source.AbandonedSum
 	if r.Outdated && !r.OldAccepted {
 		last.Disks = r.Seen.Sum
+		last.Abandoned = cmp.Or(source.AbandonedSum, source.DiskSum)
 	}
 	stored := storedOn(in.Hosts[home], vm.ID)
+	abandoned := vm.HasAbandoned(stored)
+	if abandoned {
+		last.Abandoned = stored.DiskSum
+	}
 	edited := source.StoredSHA != "" && stored.DefinitionSHA != source.StoredSHA
 	deliberate := edited || (vm.Desired == ledger.DesiredStopped && !unexamined)
-	if stored.DiskSum != 0 && stored.DiskSum != source.AbandonedSum && deliberate {
+	if stored.DiskSum != 0 && !abandoned && deliberate {
 		last.Disks = stored.DiskSum // The ledger is about to get that definition.
 	}
 	mayHaveRunUnseen := ordered || unrecorded != "" || vm.WentDownMigrating()

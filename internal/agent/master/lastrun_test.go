@@ -27,6 +27,8 @@ func TestLastRunHasTheNewestKnownState(t *testing.T) {
 		"just edited":             {"b", 2, nothing, result{2, true, true}},
 		"abandoned disks":         {"b", 2, func(vm *ledger.VM) { vm.Facts.Source.AbandonedSum = 2 }, result{1, false, true}},
 		"a change in a heartbeat": {"b", 0, func(vm *ledger.VM) { vm.Revision.Outdated, vm.Revision.Seen.Sum = true, 3 }, result{3, false, true}},
+		"a change with --live":    {"a", 1, func(vm *ledger.VM) { vm.Revision.Outdated, vm.Revision.Seen.Sum = true, 3 }, result{3, true, false}},
+		"an edit after that":      {"a", 2, func(vm *ledger.VM) { vm.Revision.Outdated, vm.Revision.Seen.Sum = true, 3 }, result{2, true, false}},
 		"old disks accepted":      {"b", 0, func(vm *ledger.VM) { vm.Revision.Outdated, vm.Revision.OldAccepted = true, true }, result{1, true, true}},
 		"memory copied":           {"b", 1, func(vm *ledger.VM) { vm.Save.Epoch = 1 }, result{1, true, false}},
 		"saved on both hosts":     {"b", 1, func(vm *ledger.VM) { vm.Save.Epoch, vm.LeftoverDefinitionHosts = 1, []haven.HostID{"b"} }, result{1, true, true}},

@@ -32,7 +32,7 @@ func (h Host) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun,
 			return fmt.Errorf("its definition here is outdated, and Haven cannot read the current one: %w. Start it on %s", err, last.Host)
 		}
 		if known = h.rebuildToMatchSum(ctx, recorded, last.Disks); diskSum(known) != last.Disks {
-			return fmt.Errorf("its disks have changed on %s, and its definition here has other ones. Start it there, or copy its definition from there. %s", last.Host, overrideAdvice)
+			return unknownDisksError(last)
 		}
 	}
 	found, err := h.unexplainedImages(ctx, known, last.Unused, lookUp)
@@ -52,6 +52,16 @@ func (h Host) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun,
 	}
 	return fmt.Errorf("its definition here is outdated: %s. %s. To start it with its current disks, %s",
 		difference(xml, known, last.Host), overrideAdvice, h.redefineAdvice(known, start))
+}
+
+// unknownDisksError refuses the start of a VM whose last disks are known only by their checksum.
+func unknownDisksError(last peer.LastRun) error {
+	if last.OwnDefinitionCounts {
+		return fmt.Errorf("it last ran with other disks than its definition has, as after a change with --live. "+
+			"Correct them with 'virsh edit'. %s", overrideAdvice)
+	}
+	return fmt.Errorf("its disks have changed on %s, and its definition here has other ones. "+
+		"Start it there, or copy its definition from there. %s", last.Host, overrideAdvice)
 }
 
 // redefineAdvice saves a definition, and returns the advice to start the VM from it.

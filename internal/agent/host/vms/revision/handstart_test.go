@@ -83,3 +83,15 @@ func TestOnlyReplacedImagesCountAsAbandoned(t *testing.T) {
 		}
 	}
 }
+
+func TestHandStartAfterAnUnreportedLiveChange(t *testing.T) {
+	p, h := newPool(t, "a.img", "b.img")
+	recorded, err := new(ledger.Packer).Pack(p.xml(1, "a.img"))
+	must.NoError(t, err)
+	last := peer.LastRun{Definition: recorded, Disks: p.sum("b.img"), Abandoned: p.sum("a.img"), Confirmed: true, OwnDefinitionCounts: true}
+	err = h.CheckHandStart(t.Context(), p.xml(2, "a.img"), last, "virsh start db", foreignImages())
+	if err == nil || !strings.Contains(err.Error(), "virsh edit") {
+		t.Errorf("the start from the old disk: %v", err)
+	}
+	must.NoError(t, h.CheckHandStart(t.Context(), p.xml(2, "b.img"), last, "virsh start db", foreignImages()))
+}
