@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/sys/diskid"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
 // lastRun describes where a VM last ran, and with which disks. A host on which a user is starting the VM uses this to
@@ -29,6 +30,9 @@ func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	unrecorded := vm.UnrecordedHost()
 	if unrecorded != "" && unrecorded != c.Host {
 		last.MemoryOutdated = true
+	}
+	if source.DiskSum == 0 {
+		source.DiskSum = diskSumOf(vm.Definition)
 	}
 	if source.DiskSum == 0 {
 		return last
@@ -57,6 +61,19 @@ func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	last.Confirmed = r.OldAccepted || (!mayHaveRunUnseen && (last.OwnDefinitionCounts || stored.DiskSum == last.Disks))
 	last.SameDisks = last.Disks == source.DiskSum && sameDisks(c.Writes, vm.Facts.Needs.Writes)
 	return last
+}
+
+// diskSumOf returns the checksum of the disks of a definition that was recorded without one, or 0 if it cannot be read.
+func diskSumOf(d ledger.Definition) haven.DiskSum {
+	xml, err := d.Unpack()
+	if err != nil {
+		return 0
+	}
+	drives, err := libvirt.Drives(xml)
+	if err != nil {
+		return 0
+	}
+	return libvirt.DiskSum(drives)
 }
 
 // storedOn returns a host's current report of a VM that is defined there and inactive, or nothing.

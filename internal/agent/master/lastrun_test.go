@@ -6,6 +6,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/testkit/must"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
 // A VM with the disks 1 was stopped on host a.
@@ -32,7 +34,7 @@ func TestLastRunHasTheNewestKnownState(t *testing.T) {
 		"old disks accepted":      {"b", 0, func(vm *ledger.VM) { vm.Revision.Outdated, vm.Revision.OldAccepted = true, true }, result{1, true, true}},
 		"memory copied":           {"b", 1, func(vm *ledger.VM) { vm.Save.Epoch = 1 }, result{1, true, false}},
 		"saved on both hosts":     {"b", 1, func(vm *ledger.VM) { vm.Save.Epoch, vm.LeftoverDefinitionHosts = 1, []haven.HostID{"b"} }, result{1, true, true}},
-		"recorded before level 4": {"b", 1, func(vm *ledger.VM) { vm.Facts.Source.DiskSum = 0 }, result{0, false, true}},
+		"no readable definition":  {"b", 1, func(vm *ledger.VM) { vm.Facts.Source.DiskSum = 0 }, result{0, false, true}},
 		"down in a migration":     {"a", 1, func(vm *ledger.VM) { vm.Outages = []ledger.Outage{{Migrating: true}} }, result{1, false, false}},
 		"an old definition on the target of a migration": {"a", 2, func(vm *ledger.VM) {
 			vm.Owner, vm.LastHost, vm.Revision = "b", "b", ledger.VMRevision{Host: "a", Seen: ledger.SeenDisks{Host: "a", Sum: 1}, Arrived: true}
@@ -57,6 +59,23 @@ func TestLastRunHasTheNewestKnownState(t *testing.T) {
 		last := lastRun(s, in, ledger.Claim{VM: "db", Host: tt.claimant})
 		if got := (result{last.Disks, last.Confirmed, last.MemoryOutdated}); got != tt.want {
 			t.Errorf("%s: %+v, want %+v", name, got, tt.want)
+		}
+	}
+}
+
+func TestLastRunOfARecordWithoutAChecksum(t *testing.T) {
+	xml := []byte(`<domain type='kvm'><name>db</name><devices><disk type='file' device='disk'>` +
+		`<driver name='qemu' type='raw'/><source file='/srv/db.img'/><target dev='vda'/></disk></devices></domain>`)
+	recorded, err := new(ledger.Packer).Pack(xml)
+	must.NoError(t, err)
+	drives, err := libvirt.Drives(xml)
+	must.NoError(t, err)
+	vm := &ledger.VM{ID: "db", Epoch: 1, Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped, Owner: "a", Definition: recorded}
+	s := &ledger.State{Level: ledger.Newest, VMs: map[haven.VMID]*ledger.VM{"db": vm}}
+	for host, atHome := range map[haven.HostID]bool{"a": true, "b": false} {
+		last := lastRun(s, recovery.Input{}, ledger.Claim{VM: "db", Host: host})
+		if last.Disks == 0 || last.Disks != libvirt.DiskSum(drives) || last.OwnDefinitionCounts != atHome {
+			t.Errorf("on %s: the disks are %d, and its own definition counts: %t", host, last.Disks, last.OwnDefinitionCounts)
 		}
 	}
 }
