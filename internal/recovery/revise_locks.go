@@ -72,18 +72,27 @@ func endedBeforeDeath(s *ledger.State, vm *ledger.VM, in Input, dead HostBoot) b
 	return known.HadVMAtEnd(dead.Boot, vm.ID) == haven.No
 }
 
-// LockTester returns a hypervisor that can test the locks of a dead host, or "". It prefers the given host, and one
-// whose storage works.
-func LockTester(s *ledger.State, in Input, dead, preferred haven.HostID) (tester haven.HostID) {
-	for _, id := range append([]haven.HostID{preferred}, s.HostIDs()...) {
+// LockTester is a hypervisor that can test the locks of a dead host.
+type LockTester struct {
+	Host haven.HostID
+	// StorageTrouble is set if it reports storage that hangs or fails.
+	StorageTrouble bool
+}
+
+// LockTesters returns the hypervisors that can test the locks of a dead host. Those whose storage works come first,
+// beginning with the preferred one.
+func LockTesters(s *ledger.State, in Input, dead, preferred haven.HostID) []LockTester {
+	others := slices.DeleteFunc(slices.Clone(s.HostIDs()), func(id haven.HostID) bool { return id == preferred })
+	var working, troubled []LockTester
+	for _, id := range append([]haven.HostID{preferred}, others...) {
 		view, h := in.Hosts[id], s.Hosts[id]
 		switch {
 		case id == dead, h == nil, h.Role == haven.RoleWitness, !view.Connected:
 		case view.HungStore == "" && len(view.StorageFaults) == 0:
-			return id
-		case tester == "":
-			tester = id
+			working = append(working, LockTester{Host: id})
+		default:
+			troubled = append(troubled, LockTester{Host: id, StorageTrouble: true})
 		}
 	}
-	return tester
+	return append(working, troubled...)
 }

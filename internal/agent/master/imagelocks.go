@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/sys/patience"
 )
 
 // imageLocksTimeout bounds the request for a dead host's locks. Its VMs and the release of the locks wait for it.
@@ -93,19 +94,20 @@ func (ac *Actions) leftoverLocks(ctx context.Context, m *Term, dead recovery.Hos
 	}
 }
 
-// testLocks has a hypervisor test a dead host's locks, and commits the images that lack one. A test that fails finds
-// nothing, as on storage that keeps no locks.
+// testLocks has a hypervisor test a dead host's locks, and commits the images that lack one. A test that fails twice
+// finds nothing, as on storage that keeps no locks.
 func (ac *Actions) testLocks(ctx context.Context, m *Term, dead recovery.HostBoot) peer.ImageLocks {
 	var expected map[haven.VMID][]string
-	var tester haven.HostID
+	var testers []recovery.LockTester
 	in, reports := ac.reconciler.CurrentInput(m)
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if s.Level >= ledger.EvidenceLevel {
 			ac.reconciler.FillLedgerViews(s, &in, reports)
-			expected, tester = recovery.ExpectedLocks(s, in, dead), recovery.LockTester(s, in, dead.Host, ac.d.Host)
+			expected = recovery.ExpectedLocks(s, in, dead)
+			testers = recovery.LockTesters(s, in, dead.Host, ac.d.Host)
 		}
 	})
-	if len(expected) == 0 || tester == "" {
+	if len(expected) == 0 || len(testers) == 0 {
 		return peer.ImageLocks{}
 	}
 	vms := slices.Sorted(maps.Keys(expected))
@@ -113,13 +115,10 @@ func (ac *Actions) testLocks(ctx context.Context, m *Term, dead recovery.HostBoo
 	for _, id := range vms {
 		q.Images = append(q.Images, expected[id]...)
 	}
-	ask, cancel := context.WithTimeout(ctx, imageLocksTimeout)
-	defer cancel()
-	found, err := ac.d.Peers.ImageLocks.Call(ask, tester, q)
-	if err != nil {
-		ac.d.Log.Warn("cannot test the image locks of a dead host", "host", dead.Host, "tester", tester, "error", err)
-		return peer.ImageLocks{}
-	}
+	found := askLockTesters(testers, func(tester haven.HostID, patient bool) peer.ImageLocks {
+		q.Patient = patient
+		return ac.askForLocks(ctx, tester, dead.Host, q)
+	})
 	var notes []ledger.Command
 	for _, id := range vms {
 		unlocked := slices.DeleteFunc(expected[id], func(image string) bool { return !slices.Contains(found.Unlocked, image) })
@@ -130,10 +129,42 @@ func (ac *Actions) testLocks(ctx context.Context, m *Term, dead recovery.HostBoo
 	if len(notes) == 0 {
 		return found
 	}
-	ctx, cancel = context.WithTimeout(ctx, consensus.ApplyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)
 	defer cancel()
 	if err := ac.d.Consensus.Propose(ctx, notes...); err != nil { // This term's orders still get the result.
 		ac.d.Log.Warn("cannot record the images that a dead host had not locked", "host", dead.Host, "error", err)
+	}
+	return found
+}
+
+// askLockTesters returns what the first tester finds, or the first two if the first cannot test all images. A timeout
+// on storage that works is no reason to ask again: the file server is then waiting for the dead host to return a
+// delegation, and does not answer before the locks are gone.
+func askLockTesters(testers []recovery.LockTester, ask func(tester haven.HostID, patient bool) peer.ImageLocks) peer.ImageLocks {
+	first := testers[0]
+	found := ask(first.Host, false)
+	storageIsSlow := found.TimedOut && first.StorageTrouble
+	if !found.Failed && !storageIsSlow {
+		return found
+	}
+	second := testers[min(1, len(testers)-1)]
+	again := ask(second.Host, second.StorageTrouble)
+	again.Locked = append(again.Locked, found.Locked...)
+	again.Unlocked = append(again.Unlocked, found.Unlocked...)
+	return again
+}
+
+// askForLocks has one host test the locks of a dead one.
+func (ac *Actions) askForLocks(ctx context.Context, tester, dead haven.HostID, q peer.ImageLocksRequest) peer.ImageLocks {
+	if q.Patient {
+		ctx = patience.Extend(ctx)
+	}
+	ctx, cancel := patience.WithTimeout(ctx, imageLocksTimeout)
+	defer cancel()
+	found, err := ac.d.Peers.ImageLocks.Call(ctx, tester, q)
+	if err != nil {
+		ac.d.Log.Warn("cannot test the image locks of a dead host", "host", dead, "tester", tester, "error", err)
+		return peer.ImageLocks{Failed: true}
 	}
 	return found
 }

@@ -76,6 +76,8 @@ const PathImageLocks = "/v1/agent/image-locks"
 type ImageLocksRequest struct {
 	Term   haven.Term `json:"term"`
 	Images []string   `json:"images"`
+	// Patient asks for the longer timeouts of package patience.
+	Patient bool `json:"patient,omitempty"`
 }
 
 // ImageLocks sorts the images of an ImageLocksRequest. Nothing is known of one that is in neither list.
@@ -84,6 +86,10 @@ type ImageLocks struct {
 	Locked []string `json:"locked,omitempty"`
 	// Unlocked lack it, although their storage keeps locks.
 	Unlocked []string `json:"unlocked,omitempty"`
+	// TimedOut is set if the test of an image did not finish. Failed is set if one ended with an error that another
+	// host may not get.
+	TimedOut bool `json:"timed_out,omitempty"`
+	Failed   bool `json:"failed,omitempty"`
 }
 
 // PathForeignImages is the route for an ImageQuery.

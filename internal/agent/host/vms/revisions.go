@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/sys/patience"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -79,6 +80,9 @@ func (od *Orders) ServeImageLocks(ctx context.Context, from haven.HostID, q peer
 	}
 	if od.d.Hypervisor == nil {
 		return peer.ImageLocks{}, fmt.Errorf("test image locks: this host runs no VMs: %w", haven.ErrNotFound)
+	}
+	if q.Patient {
+		ctx = patience.Extend(ctx)
 	}
 	defer od.d.DiskProbe.Reads.MarkUsed()
 	return od.d.Revisions.TestLocks(ctx, q.Images), nil

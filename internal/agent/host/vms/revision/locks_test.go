@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -79,6 +80,29 @@ func TestLocksThatExpireDuringTheTestShowNothing(t *testing.T) {
 	h := Host{Images: &expiringLocks{}}
 	if found := h.TestLocks(t.Context(), []string{"/srv/a", "/srv/b"}); len(found.Unlocked) > 0 {
 		t.Errorf("found %+v", found)
+	}
+}
+
+// untestable is storage on which each test of locks ends with an error.
+type untestable struct {
+	Images
+	err error
+}
+
+func (u untestable) ReadImageUsage(context.Context, string) (imagelock.Usage, error) {
+	return imagelock.Usage{}, u.err
+}
+
+func TestLockTestSaysWhyItIsIncomplete(t *testing.T) {
+	for err, want := range map[error]peer.ImageLocks{
+		os.ErrPermission:         {},
+		os.ErrNotExist:           {Failed: true},
+		context.DeadlineExceeded: {TimedOut: true},
+	} {
+		h := Host{Images: untestable{err: err}, Log: slog.New(slog.DiscardHandler)}
+		if found := h.TestLocks(t.Context(), []string{"/srv/a"}); found.Failed != want.Failed || found.TimedOut != want.TimedOut {
+			t.Errorf("%v: found %+v", err, found)
+		}
 	}
 }
 
