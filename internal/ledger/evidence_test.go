@@ -74,7 +74,7 @@ func TestOnlyANewerReadingOutdatesTheFirmwareCopy(t *testing.T) {
 		"a copy from the next boot": {"a1", haven.FirmwareReading{Boot: "a0", Uptime: 30, Sum: 8}, false},
 	} {
 		s := build(t, with(withSourceAt(EvidenceLevel), copyingVM(), datedSave("", "d1", tt.copiedIn, 20, 7))...)
-		if got := s.FirmwareChanged(s.VMs[vm1], tt.seen); got != tt.changed {
+		if got := s.FirmwareChanged(s.VMs[vm1], "a", tt.seen); got != tt.changed {
 			t.Errorf("%s: changed is %t", name, got)
 		}
 	}

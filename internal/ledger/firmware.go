@@ -129,9 +129,9 @@ func (vm *VM) LacksFirmware() bool {
 	return vm.Facts.Needs.FirmwareState && !vm.Firmware.Current() && !vm.FirmwareLossAccepted
 }
 
-// FirmwareChanged reports whether a reading on the host where a VM was last seen shows a newer state than the ledger's copy.
-func (s *State) FirmwareChanged(vm *VM, seen haven.FirmwareReading) bool {
-	copied, host := vm.Firmware.Read, s.Hosts[vm.Revision.Seen.Host]
+// FirmwareChanged reports whether a reading on a host that runs a VM shows a newer state than the ledger's copy.
+func (s *State) FirmwareChanged(vm *VM, on haven.HostID, seen haven.FirmwareReading) bool {
+	copied, host := vm.Firmware.Read, s.Hosts[on]
 	switch {
 	case !vm.Facts.Needs.FirmwareState, !vm.Firmware.Current(), vm.RestoresFirmware():
 		return false

@@ -120,15 +120,28 @@ func (rv *reviser) seenDisks(s *ledger.State, vm *ledger.VM, on HostBoot) ledger
 // noteFirmware marks the copy of a VM's firmware state as outdated if a heartbeat shows a newer state. The VM then
 // starts only on its last host, until that host has sent a new copy.
 func (rv *reviser) noteFirmware(s *ledger.State, vm *ledger.VM) {
-	on := HostBoot{vm.Revision.Seen.Host, vm.Revision.Seen.Boot}
-	if on.Host != vm.LastHost && rv.in.Hosts[vm.LastHost].Connected { // That host would send its own state again.
-		return
-	}
-	sums := rv.in.DiskSums[on].Firmware
-	if s.FirmwareChanged(vm, haven.FirmwareReading{Boot: on.Boot, Uptime: sums.Uptime, Sum: sums.VMs[vm.ID]}) {
-		outdated := ledger.FirmwareCopy{Problem: fmt.Sprintf("the guest changed them while %s could not report", on.Host)}
+	if host, changed := unreportedFirmware(s, &rv.in, vm); changed {
+		outdated := ledger.FirmwareCopy{Problem: fmt.Sprintf("the guest changed them while %s could not report", host)}
 		rv.change(vm, ledger.SaveFirmware{VM: vm.ID, Host: vm.LastHost, Replaces: vm.Firmware.Digest, Copy: outdated})
 	}
+}
+
+// unreportedFirmware returns the host whose heartbeats show newer firmware state of a VM than the ledger's copy.
+func unreportedFirmware(s *ledger.State, in *Input, vm *ledger.VM) (haven.HostID, bool) {
+	runsIn := []HostBoot{{vm.Revision.Seen.Host, vm.Revision.Seen.Boot}}
+	if vm.Phase == ledger.PhaseOrdered && !in.Hosts[vm.Owner].Connected { // It may have started without a report.
+		runsIn = append(runsIn, HostBoot{vm.Owner, vm.OwnerBoot})
+	}
+	for _, on := range runsIn {
+		if on.Host != vm.LastHost && in.Hosts[vm.LastHost].Connected { // That host would send its own state again.
+			continue
+		}
+		sums := in.DiskSums[on].Firmware
+		if s.FirmwareChanged(vm, on.Host, haven.FirmwareReading{Boot: on.Boot, Uptime: sums.Uptime, Sum: sums.VMs[vm.ID]}) {
+			return on.Host, true
+		}
+	}
+	return "", false
 }
 
 // noteArrival records with which disks a VM runs on the target of a migration, while that host cannot become its
