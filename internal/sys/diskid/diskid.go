@@ -46,9 +46,11 @@ func Same(a, b string, oneHost bool) bool {
 }
 
 // SameDisk is [Same] for disks whose paths are known. The path stands in for the volume of an identity that has none.
+// It also decides between equal inode numbers on servers with different names.
 func SameDisk(a, b haven.WritableDisk, oneHost bool) bool {
 	volumeUnknown := fileid.LacksVolume(a.ID) || fileid.LacksVolume(b.ID)
-	if volumeUnknown && a.Name != b.Name {
+	pathDecides := volumeUnknown || fileid.SourcesDiffer(a.ID, b.ID)
+	if pathDecides && a.Name != b.Name {
 		return false
 	}
 	return Same(a.ID, b.ID, oneHost)

@@ -14,6 +14,8 @@ func TestConflicts(t *testing.T) {
 	}{
 		"file on NFS":                {"f1:nfs4:7::g:h", "f1:nfs4:7::g:h", true, true},
 		"same inode, other export":   {"f1:nfs4:7::g:h", "f1:nfs4:7::i:j", false, false},
+		"two paths on one MooseFS":   {"f1:fuse.mfs:7::@m:", "f1:fuse.mfs:7::@m:", true, true},
+		"same inode, other MooseFS":  {"f1:fuse.mfs:7::@m:", "f1:fuse.mfs:7::@n:", false, false},
 		"file server and client":     {"f1:local:7:b:g:", "f1:nfs4:7::g:h", true, true},
 		"local file":                 {"f1:local:7:b:g:", "f1:local:7:b:g:", true, false},
 		"only an inode in common":    {"f1:local:7:::", "f1:local:7:::", false, false},

@@ -23,10 +23,19 @@ type file struct {
 	birth      string
 	generation string // digest of the inode's generation number, on local and NFS mounts
 	handle     string // digest of the NFS file handle, or of the UUID of an OCFS2 or GFS2 volume
+	// source is a digest of the name under which the host has mounted a file system that gives only inode numbers.
+	// Such a file has no generation, so the source is written in that field, after sourceMark.
+	source string
 }
 
+const sourceMark = "@"
+
 func (f file) String() string {
-	return strings.Join([]string{fileFormat, f.fs, f.inode, f.birth, f.generation, f.handle}, ":")
+	generation := f.generation
+	if f.source != "" {
+		generation = sourceMark + f.source
+	}
+	return strings.Join([]string{fileFormat, f.fs, f.inode, f.birth, generation, f.handle}, ":")
 }
 
 func parseFile(id string) (file, bool) {
@@ -34,7 +43,8 @@ func parseFile(id string) (file, bool) {
 	if len(p) != 6 || p[0] != fileFormat || p[1] == "" || p[2] == "" {
 		return file{}, false
 	}
-	return file{fs: p[1], inode: p[2], birth: p[3], generation: p[4], handle: p[5]}, true
+	generation, source, _ := strings.Cut(p[4], sourceMark)
+	return file{fs: p[1], inode: p[2], birth: p[3], generation: generation, handle: p[5], source: source}, true
 }
 
 func differ(a, b string) bool { return a != "" && b != "" && a != b }
@@ -66,8 +76,9 @@ func fileOf(path string, st *unix.Statx_t) (file, error) {
 		return file{}, err
 	}
 	f := file{fs: local, inode: strconv.FormatUint(st.Ino, 36)}
-	if fs := mounts.typeOf(st); sharedType(fs) {
-		f.fs = fs
+	if mount := mounts.mountOf(st); sharedType(mount.Type) {
+		f.fs = mount.Type
+		f.source = sourceOf(mount)
 	}
 	if st.Mask&unix.STATX_BTIME != 0 && st.Btime.Sec > 0 {
 		// In microseconds, because SMB rounds.

@@ -24,7 +24,7 @@ func Mirror(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return sysfs("/sys").mirror(st.Dev_major, st.Dev_minor, sharedType(mounts.typeOf(&st))), nil
+	return sysfs("/sys").mirror(st.Dev_major, st.Dev_minor, sharedType(mounts.mountOf(&st).Type)), nil
 }
 
 // mirror looks for a mirror in the stack of a device. An MD mirror counts only if other hosts assemble it too.

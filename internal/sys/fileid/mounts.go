@@ -30,16 +30,16 @@ func ParseMounts(text string) Mounts {
 	return mountinfo.Parse(text)
 }
 
-// typeOf returns the type of a file's file system, or "". Kernels before 5.8 report no
+// mountOf returns the mount that holds a file, or the zero value. Kernels before 5.8 report no
 // mount ID.
-func (ms Mounts) typeOf(st *unix.Statx_t) string {
+func (ms Mounts) mountOf(st *unix.Statx_t) mountinfo.Mount {
 	id, device := strconv.FormatUint(st.Mnt_id, 10), fmt.Sprintf("%d:%d", st.Dev_major, st.Dev_minor)
 	for _, m := range ms {
 		if (st.Mask&unix.STATX_MNT_ID != 0 && m.ID == id) || m.Device == device {
-			return m.Type
+			return m
 		}
 	}
-	return ""
+	return mountinfo.Mount{}
 }
 
 // Remote reports whether an absolute path leads into a file system that can hang with a
