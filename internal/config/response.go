@@ -66,6 +66,7 @@ func defaultResponse() (r Response) {
 	r.Isolation.Action, r.Isolation.Delay, r.Isolation.ShutdownTimeout = IsolationLeave, 30*time.Second, 2*time.Minute
 	r.StorageLost.Action, r.StorageLost.Delay = StorageLostReport, time.Minute
 	r.Shutdown.Action, r.Shutdown.Timeout = ShutdownFreeze, 5*time.Minute
+	r.Shutdown.RestartAfter = 10 * time.Minute
 	r.NetworkLost = NetworkLost{Action: haven.NetworkLostReport, Delay: defaultNetworkLostDelay}
 	r.GuestHung.Silence = time.Minute // as vSphere HA's medium sensitivity
 	return r
@@ -91,7 +92,7 @@ func (r *Response) keys() []field {
 		section("shutdown", "Response to a clean shutdown or reboot of a host, such as systemctl reboot.", []field{
 			shutdownAction("action", &r.Shutdown.Action, "freeze: the VMs go down with the host and start there when it is back. failover: the VMs are shut down and started elsewhere. migrate: the VMs are live-migrated, and those that cannot be are failed over. The host's shutdown waits for this."),
 			duration("timeout", &r.Shutdown.Timeout, 10*time.Second, time.Hour, "How long the host's shutdown waits for VMs to leave. A guest that is still running after half of this time is destroyed."),
-			duration("restart_after", &r.Shutdown.RestartAfter, 0, 7*24*time.Hour, "How long VMs that went down with their host wait for its return before they start on other hosts. The last heartbeat of the host's helper must list no VM, or its BMC must have confirmed it off, unless fence is set. 0s means that they wait until the host returns or an operator confirms that it is off. haven init sets 10m."),
+			duration("restart_after", &r.Shutdown.RestartAfter, 0, 7*24*time.Hour, "How long VMs that went down with their host wait for its return before they start on other hosts. The last heartbeat of the host's helper must list no VM, or its BMC must have confirmed it off, unless fence is set. 0s means that they wait until the host returns or an operator confirms that it is off."),
 			boolean("fence", &r.Shutdown.Fence, "Whether a host that is neither back nor confirmed off after restart_after is fenced, as when it hangs while shutting down. A host that has stopped its guests, whose helper runs, or whose VMs are seen to write, is left alone. haven init sets true."),
 		}),
 		section("guest_hung", "Detection of hung guests. It applies only to VMs whose heartbeat policy is reset or restart.", []field{

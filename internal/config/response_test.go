@@ -52,3 +52,20 @@ heartbeat: {stores: [{name: s, type: dir, path: /mnt/s/.haven}]}
 		t.Errorf("delays %s and %s", d, c.Response.StorageLost.Delay)
 	}
 }
+
+// Without a setting, the VMs of a host that shut down do not wait for ever. Only an operator allows fencing it (P4).
+func TestVMsOfAShutDownHostRestartByDefault(t *testing.T) {
+	for more, want := range map[string]time.Duration{
+		"": 10 * time.Minute,
+		"response: {shutdown: {action: migrate}}\n":   10 * time.Minute,
+		"response: {shutdown: {restart_after: 0s}}\n": 0,
+	} {
+		c, err := Parse("haven.yaml", []byte(small+more))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Response.Shutdown; got.RestartAfter != want || got.Fence {
+			t.Errorf("%q: got %+v, want a restart after %s and no fencing", more, got, want)
+		}
+	}
+}

@@ -308,11 +308,11 @@ func (p Plan) Settings(id haven.HostID) (config.Settings, error) {
 	pairs := [][2]string{
 		{"cluster", p.Cluster},
 		{"helper.username", "haven"},
-		// These are not the keys' defaults, so that an upgrade does not change an existing cluster.
+		// These are not the keys' defaults, so that an upgrade sends no new power commands in an existing cluster.
 		{"fencing.action", string(haven.ActionReboot)},
-		{"response.shutdown.restart_after", "10m"},
 		{"response.shutdown.fence", "true"},
-		// This is the default, which 'haven config show' would not list.
+		// These are the defaults, which 'haven config show' would not list.
+		{"response.shutdown.restart_after", "10m"},
 		{"restart.start_guard", string(config.GuardEnforce)},
 	}
 	if p.BMC != "" {
