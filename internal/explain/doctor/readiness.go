@@ -33,7 +33,7 @@ func checkReadiness(b *reportBuilder, s *Collected) {
 			b.note(Fail, p.Hosts, p.Detail, "The VM then gets I/O errors.", p.Fix+".")
 		case p.Cause == client.CauseStoreMirrored:
 			b.note(Warn, p.Hosts, p.Detail, "After a split, each host sees only its own heartbeats there.", p.Fix+".")
-		case p.Cause == client.CauseCephNeedsHost:
+		case p.Cause.AboutCeph() && p.Level == client.LevelBlocking:
 			b.note(Fail, p.Hosts, p.Detail, "VMs with disks on Ceph may hang after a host failure.", p.Fix+".")
 		case p.Cause.AboutCeph():
 			b.note(Warn, p.Hosts, p.Detail, "A roll does not stop the host until Ceph allows it.", p.Fix+".")

@@ -20,7 +20,7 @@ func ofProblem(p client.ReadinessProblem, happened string) client.Summary {
 	case p.Cause == client.CauseVMStorage:
 		s.Severity, s.Title, s.Happened = client.SeverityCritical, "VM storage has failed", "On "+p.Text()+"."
 		s.Affected = "Guests may hang or see I/O errors. Haven stops no VM because of this."
-	case p.Cause == client.CauseCephNeedsHost:
+	case p.Cause.AboutCeph():
 		s.Title, s.Affected = "Failover is at risk", "VMs with disks on Ceph may hang if such a host fails."
 	case p.Cause == client.CauseStorageServer:
 		s.Title, s.Affected = "Storage depends on one hypervisor", "No VM is down because of this, but VMs may stall or stay down if that host fails or reboots."

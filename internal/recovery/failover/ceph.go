@@ -20,7 +20,11 @@ func cephFindings(f Facts) (all []finding) {
 		case cephhost.Recovering:
 			x.cause, x.fix = client.CauseCephRecovering, "Wait. To follow it: ceph status"
 		case cephhost.NoAccess:
-			x.level = client.LevelWarning // This lasts, and says nothing about Ceph itself.
+			// This lasts, and the host may have the only monitor or the only copy of some data.
+			x.level = client.LevelBlocking
+			if f.Upgrading { // The operator waits for the check after each host.
+				x.level = client.LevelWarning
+			}
 			x.fix = "Give {host} the ceph program, ceph.conf and the keyring that this creates: " + cephhost.CreateUser
 		default:
 			x.fix = "On {host}: ceph --id " + cephhost.User + " status"
