@@ -16,9 +16,8 @@ import (
 
 const (
 	exportsInterval = 10 * time.Second
-	// An export that squashes root is tested again after retestSafe, and any other after retestUnsafe.
-	retestSafe   = time.Hour
-	retestUnsafe = time.Minute
+	// retestAfter is the time between two tests of an export. The server does not announce a change of its options.
+	retestAfter = time.Minute
 	// imagesPerTest bounds the images among which a test looks for one that depends on its owner.
 	imagesPerTest = 32
 )
@@ -72,16 +71,16 @@ func (w *Watcher) testExports(ctx context.Context, now time.Time) {
 
 func (w *Watcher) testExport(ctx context.Context, now time.Time, last exportTest, images []string) exportTest {
 	atRisk, err := w.d.Machine.Unsquashed(ctx, string(w.d.Host), images)
+	test := exportTest{due: now.Add(retestAfter)}
 	switch {
 	case errors.Is(err, imagelock.ErrNothingAtRisk): // QEMU runs as root, or the VMs are still starting.
-		return exportTest{due: now.Add(retestUnsafe)}
 	case err != nil:
 		w.d.Log.Debug("cannot test an export for root_squash", "image", images[0], "error", err)
-		return exportTest{unsquashed: last.unsquashed, due: now.Add(retestUnsafe)}
-	case atRisk != "":
-		return exportTest{unsquashed: true, due: now.Add(retestUnsafe)}
+		test.unsquashed = last.unsquashed
+	default:
+		test.unsquashed = atRisk != ""
 	}
-	return exportTest{due: now.Add(retestSafe)}
+	return test
 }
 
 // imagesOnNFS returns images of the cluster's running protected VMs, by their mount point on this host. Other file

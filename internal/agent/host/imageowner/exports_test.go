@@ -51,12 +51,12 @@ func TestOnlyNFSExportsAreTestedAndAResultOutlastsAnOutage(t *testing.T) {
 	after(exportsInterval, false, "/nfs")
 	atRisk = ""
 	failure = errors.New("the storage does not answer")
-	after(retestUnsafe, true, "/nfs")
+	after(retestAfter, true, "/nfs")
 	failure = nil
-	after(retestUnsafe, true)
+	after(retestAfter, true)
 	atRisk = "/nfs/db.img"
-	after(retestUnsafe, false)
-	after(retestSafe, true, "/nfs")
+	after(exportsInterval, false)
+	after(time.Minute, true, "/nfs")
 	changesOwners = false
 	after(exportsInterval, false)
 }
