@@ -6,8 +6,11 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -20,10 +23,10 @@ const runHookEvery = time.Minute
 // test logs errors and calls the operator's other hooks. So it cannot decide: it only asks for that test.
 type hookWatch struct {
 	script string
-	// files change with the hook's settings, or when libvirt restarts and so takes up a new security policy.
+	// files change with the hook's settings or its security label, or when libvirt restarts.
 	files []string
-	// enforcing is the file with SELinux's mode.
-	enforcing string
+	// policies are patterns for the kernel's files whose content changes with libvirt's security policy.
+	policies []string
 
 	seen      map[string]string // the last state of each of those files; nil before the first look
 	nextRun   time.Time
@@ -31,10 +34,16 @@ type hookWatch struct {
 }
 
 func newHookWatch() *hookWatch {
+	// AppArmor's own revision is of no use, because it changes with the start of each VM.
+	const profiles = "/sys/kernel/security/apparmor/policy/profiles/"
 	return &hookWatch{
-		script:    hook.Path,
-		files:     []string{"/etc/haven/libvirt-hook.conf", "/run/libvirtd.pid", "/run/virtqemud.pid"},
-		enforcing: "/sys/fs/selinux/enforce",
+		script: hook.Path,
+		files:  []string{hook.Path, "/etc/haven/libvirt-hook.conf", "/run/libvirtd.pid", "/run/virtqemud.pid"},
+		policies: []string{
+			"/sys/fs/selinux/status", // It has the mode, and counts the changes of the policy and its booleans.
+			profiles + "*libvirtd.*/mode", profiles + "*libvirtd.*/sha*",
+			profiles + "*virtqemud.*/mode", profiles + "*virtqemud.*/sha*",
+		},
 	}
 }
 
@@ -44,12 +53,18 @@ func (w *hookWatch) surroundingsChanged() bool {
 	now := map[string]string{}
 	maps.Copy(now, w.seen)
 	for _, name := range w.files {
-		if file, err := os.Stat(name); err == nil {
-			now[name] = file.ModTime().String()
+		var st unix.Stat_t
+		if unix.Stat(name, &st) == nil {
+			now[name] = fmt.Sprint(st.Ctim) // A new label changes only this time.
 		}
 	}
-	if mode, err := os.ReadFile(w.enforcing); err == nil {
-		now[w.enforcing] = string(mode)
+	for _, pattern := range w.policies {
+		names, _ := filepath.Glob(pattern) // The patterns are valid.
+		for _, name := range names {
+			if content, err := os.ReadFile(name); err == nil {
+				now[name] = string(content)
+			}
+		}
 	}
 	changed := w.seen != nil && !maps.Equal(w.seen, now)
 	w.seen = now

@@ -37,18 +37,22 @@ func TestHookThatStopsAnsweringIsNoticedOnce(t *testing.T) {
 	}
 }
 
-func TestRestartOfLibvirtOrANewSELinuxModeAsksForATest(t *testing.T) {
+func TestRestartOfLibvirtOrANewPolicyAsksForATest(t *testing.T) {
 	dir := t.TempDir()
-	pid, mode := filepath.Join(dir, "libvirtd.pid"), filepath.Join(dir, "enforce")
-	w := hookWatch{files: []string{pid}, enforcing: mode}
+	pid, digest := filepath.Join(dir, "libvirtd.pid"), filepath.Join(dir, "sha256")
+	w := hookWatch{files: []string{pid}, policies: []string{filepath.Join(dir, "sha*")}}
 	if w.surroundingsChanged() {
 		t.Error("the first look finds a change")
 	}
-	for _, file := range []string{pid, mode} {
+	for _, file := range []string{pid, digest} {
 		must.NoError(t, os.WriteFile(file, []byte("1"), 0o600))
 		if first, second := w.surroundingsChanged(), w.surroundingsChanged(); !first || second {
 			t.Errorf("after a change of %s: %v, then %v", file, first, second)
 		}
+	}
+	must.NoError(t, os.WriteFile(digest, []byte("2"), 0o600))
+	if !w.surroundingsChanged() {
+		t.Error("a profile that was replaced asks for no test")
 	}
 	must.NoError(t, os.Remove(pid))
 	if w.surroundingsChanged() {
