@@ -28,7 +28,7 @@ func (o Options) checkpointDir() string { return filepath.Join(filepath.Dir(o.Sa
 func (c *Client) refuseSharedFiles(name string, drop lv.DomainUndefineFlagsValues) error {
 	table, _ := os.ReadFile(filepath.Join(c.opts.ProcRoot, "self/mountinfo")) // Without it, nothing is known to be shared.
 	mounts := fileid.ParseMounts(string(table))
-	exports, _ := os.ReadFile(filepath.Join(c.opts.ProcRoot, "self/root", fileid.ExportTable)) // Only an NFS server has it.
+	exports := mounts.Exports(os.DirFS(filepath.Join(c.opts.ProcRoot, "self/root")))
 	for _, dir := range []struct {
 		path    string
 		hasFile func() bool
@@ -41,7 +41,7 @@ func (c *Client) refuseSharedFiles(name string, drop lv.DomainUndefineFlagsValue
 		if place, shared := mounts.SharedPlace(dir.path); shared && dir.hasFile() {
 			return fmt.Errorf("%s is on shared storage (%s), where another host may use the same files; move it to a local disk", dir.path, place.Point)
 		}
-		if export, found := mounts.ExportOf(dir.path, string(exports)); found && dir.hasFile() {
+		if export, found := mounts.ExportOf(dir.path, exports); found && dir.hasFile() {
 			return fmt.Errorf("%s is in %s, which this host exports, so another host may use the same files; move it out of that export", dir.path, export)
 		}
 	}

@@ -68,7 +68,7 @@ func TestExportOf(t *testing.T) {
 		{"/haven-test/srv\t*(rw,sync,crossmnt)\n", "/haven-test/srv/own/qemu", "/haven-test/srv"},
 		{"", "/haven-test/srv", ""},
 	} {
-		if got, found := ParseMounts(servedMounts).ExportOf(tt.name, tt.table); got != tt.want || found != (tt.want != "") {
+		if got, found := ParseMounts(servedMounts).ExportOf(tt.name, kernelExports(tt.table)); got != tt.want || found != (tt.want != "") {
 			t.Errorf("%+v: got %q, %v", tt, got, found)
 		}
 	}

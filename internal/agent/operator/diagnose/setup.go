@@ -25,7 +25,7 @@ const maxOwnAddresses, maxRemoteStorage = 32, 32
 // that hold disks of VMs. It touches no storage that can hang.
 func (m *Machine) Setup(cfg *config.Config, host haven.HostID, vmStorage []string) (s peer.Setup) {
 	mounts := fileid.ParseMounts(m.readText("proc/self/mountinfo"))
-	exports := m.readText(strings.TrimPrefix(fileid.ExportTable, "/"))
+	exports := mounts.Exports(m.systemFiles())
 	mustBeLocal := func(use peer.DirUse, dirs ...string) {
 		for _, dir := range dirs {
 			if place, shared := mounts.SharedPlace(dir); shared {
@@ -52,6 +52,14 @@ func (m *Machine) Setup(cfg *config.Config, host haven.HostID, vmStorage []strin
 		s.NewAddress = addresses.CandidateAddresses[0]
 	}
 	return s
+}
+
+// systemFiles returns this host's root directory.
+func (m *Machine) systemFiles() fs.FS {
+	if m.mounts != nil {
+		return m.mounts
+	}
+	return os.DirFS(m.path("."))
 }
 
 // ownAddresses returns the addresses at which other hosts could use this one as a server.
