@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// Servers returns the addresses of the NFS or SMB server, or of the iSCSI portals, that provide a file or a block
-// device. The storage works while any one of them answers. The result is nil for other storage, and if any path to
-// the storage is unknown. Like Remote, it never touches a file system that can hang.
+// Servers returns the addresses of the NFS or SMB server, or of the iSCSI or NVMe-oF portals, that provide a file or
+// a block device. The storage works while any one of them answers. The result is nil for other storage, and if any
+// path to the storage is unknown. Like Remote, it never touches a file system that can hang.
 func (ms Mounts) Servers(name string) []netip.Addr {
 	resolved, holder := ms.holder(name)
 	for _, option := range holder.Options {
@@ -28,7 +28,7 @@ func (ms Mounts) Servers(name string) []netip.Addr {
 	return nil
 }
 
-// portals returns the iSCSI portals of all disks below a device, or nil if one of those disks has none.
+// portals returns the portals of all disks below a device, or nil if one of those disks has none.
 func (sys sysfs) portals(link string, depth int) (all []netip.Addr) {
 	dir, err := filepath.EvalSymlinks(link)
 	if err != nil || depth > maxLayers {
@@ -38,6 +38,9 @@ func (sys sysfs) portals(link string, depth int) (all []netip.Addr) {
 		return sys.portals(filepath.Dir(dir), depth+1)
 	}
 	members, _ := os.ReadDir(filepath.Join(dir, "slaves")) // A disk has none.
+	if len(members) == 0 && strings.HasPrefix(filepath.Base(dir), "nvme") {
+		return portalsOfNamespace(dir)
+	}
 	if len(members) == 0 {
 		return sys.portalOfDisk(dir)
 	}
@@ -66,4 +69,24 @@ func (sys sysfs) portalOfDisk(dir string) []netip.Addr {
 		}
 	}
 	return nil
+}
+
+// portalsOfNamespace reads the addresses of an NVMe namespace's controllers. The kernel keeps the namespace below its
+// controller, as in nvme0/nvme0n1. With native multipath it is below its subsystem, which links to all controllers.
+func portalsOfNamespace(dir string) (all []netip.Addr) {
+	parent := filepath.Dir(dir)
+	files := []string{filepath.Join(parent, "address")}
+	if strings.HasPrefix(filepath.Base(parent), "nvme-subsys") {
+		files, _ = filepath.Glob(filepath.Join(parent, "nvme*", "address")) // The pattern is valid.
+	}
+	for _, file := range files {
+		target, _, _ := strings.Cut(attribute(filepath.Split(file)), ",") // traddr=10.0.0.1,trsvcid=4420
+		addr, err := netip.ParseAddr(strings.TrimPrefix(target, "traddr="))
+		if err != nil { // It is on PCIe or Fibre Channel.
+			return nil
+		}
+		all = append(all, addr)
+	}
+	slices.SortFunc(all, netip.Addr.Compare)
+	return slices.Compact(all)
 }

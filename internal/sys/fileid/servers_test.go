@@ -42,6 +42,10 @@ func TestPortalsAreFoundBelowOtherLayers(t *testing.T) {
 		write("class/iscsi_connection/connection2:0/persistent_address", "10.0.2.1"),
 		link("dm-0/slaves/sdb", sdb), link("dm-0/slaves/sdc", sdc), link("dm-1/slaves/dm-0", "dm-0"),
 		link("dm-2/slaves/sdb", sdb), link("dm-2/slaves/sda", "host0/block/sda"), write(sdb+"/sdb1/partition", "1"),
+		write("ctl/nvme0/address", "traddr=10.0.3.1,trsvcid=4420,src_addr=10.0.3.2"), write("ctl/nvme0/nvme0n1/size", "8"),
+		write("ctl/nvme1/address", "traddr=fd00::1,trsvcid=4420"), write("nvme-subsys1/nvme1n1/size", "8"),
+		link("nvme-subsys1/nvme0", "ctl/nvme0"), link("nvme-subsys1/nvme1", "ctl/nvme1"),
+		write("pci/nvme2/address", "0000:01:00.0"), write("pci/nvme2/nvme2n1/size", "8"),
 	); err != nil {
 		t.Fatal(err)
 	}
@@ -51,6 +55,10 @@ func TestPortalsAreFoundBelowOtherLayers(t *testing.T) {
 		"dm-1":            "[10.0.1.1 10.0.2.1]",
 		"dm-2":            "[]",
 		"host0/block/sda": "[]",
+
+		"ctl/nvme0/nvme0n1":    "[10.0.3.1]",
+		"nvme-subsys1/nvme1n1": "[10.0.3.1 fd00::1]",
+		"pci/nvme2/nvme2n1":    "[]",
 	} {
 		if got := fmt.Sprint(sysfs(root).portals(at(device), 0)); got != want {
 			t.Errorf("%s: got %s, want %s", device, got, want)
