@@ -9,7 +9,8 @@ import (
 type ServedStorage struct {
 	// Stores are the names of heartbeat stores.
 	Stores []string
-	// Paths are the mount points and block devices that hold disks of VMs, as the other hosts name them.
+	// Paths are the mount points and block devices that hold disks of VMs, as the other hosts name them, and the names
+	// of network disks.
 	Paths []string
 }
 

@@ -10,6 +10,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
+	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
 )
 
@@ -131,7 +133,7 @@ func (a *Agent) runMembershipParts(part func(name string, run func(context.Conte
 		part("MTU tests", infallible(a.paths.RunMTUTests))
 	}
 	if a.d.Machine != nil {
-		part("set-up", infallible(func(ctx context.Context) { a.report.WatchSetup(ctx, a.d.Machine.Setup, a.vmStorage) }))
+		part("set-up", infallible(a.watchSetup))
 	}
 	if a.d.Ceph != nil {
 		part("Ceph", infallible(a.d.Ceph.Run))
@@ -139,6 +141,14 @@ func (a *Agent) runMembershipParts(part func(name string, run func(context.Conte
 	part("transition", a.transition.Run)
 	part("membership questions", infallible(a.membership.ServeMembershipQueries))
 	part("membership", a.membership.WatchMembership)
+}
+
+// watchSetup keeps the facts about this host's set-up up to date for its reports.
+func (a *Agent) watchSetup(ctx context.Context) {
+	served := diagnose.ServedDisks{ViewLedger: a.ledger.View}
+	a.report.WatchSetup(ctx, func(cfg *config.Config, host haven.HostID) peer.Setup {
+		return a.d.Machine.Setup(cfg, host, a.vmStorage(), served.Of(host))
+	})
 }
 
 // vmStorage returns the mount points and block devices that hold disks of VMs. A witness has none.

@@ -72,5 +72,6 @@ func (f *failure) addLostDisks(p *Prediction) {
 // leads there, so the readiness check does not rely on it.
 func hasDiskOn(vm *ledger.VM, served haven.ServedStorage) (found bool) {
 	EachDisk(vm, func(disk string, _ bool) { found = found || served.Holds(disk) })
-	return found
+	isServed := func(disk haven.WritableDisk) bool { return served.Holds(disk.Name) } // A network disk has no path.
+	return found || slices.ContainsFunc(vm.Facts.Needs.Writes, isServed)
 }

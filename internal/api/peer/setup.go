@@ -22,7 +22,8 @@ type Setup struct {
 	RemoteStorage []RemoteStorage `json:"remote_storage,omitempty"`
 }
 
-// RemoteStorage is a heartbeat store, or else a mount point or block device that holds disks of VMs.
+// RemoteStorage is a heartbeat store, or else a mount point or block device that holds disks of VMs, or the name of
+// a network disk.
 type RemoteStorage struct {
 	Store string `json:"store,omitempty"`
 	Path  string `json:"path,omitempty"`

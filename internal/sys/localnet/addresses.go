@@ -40,7 +40,7 @@ func ReadHost(proc string) (Host, error) {
 // Resolve returns the addresses of this host for which a name or address stands. It returns none if
 // the name also leads to another host, or to an address that may move to one.
 func (h Host) Resolve(name string) []netip.Addr {
-	addresses := h.lookUp(strings.ToLower(strings.Trim(name, "[].")))
+	addresses := h.LookUp(name)
 	fixed := h.FixedAddresses()
 	if slices.ContainsFunc(addresses, func(a netip.Addr) bool { return !a.IsLoopback() && !slices.Contains(fixed, a) }) {
 		return nil
@@ -51,7 +51,9 @@ func (h Host) Resolve(name string) []netip.Addr {
 // Loopback reports whether a name or address leads every host to itself.
 func Loopback(name string) bool { return len(Host{}.Resolve(name)) > 0 }
 
-func (h Host) lookUp(name string) (addresses []netip.Addr) {
+// LookUp returns the addresses for which a name or address stands, as far as this host knows without a name server.
+func (h Host) LookUp(name string) (addresses []netip.Addr) {
+	name = strings.ToLower(strings.Trim(name, "[]."))
 	addr, err := netip.ParseAddr(name)
 	switch {
 	case name == "":

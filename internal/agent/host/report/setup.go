@@ -13,9 +13,9 @@ import (
 const setupInterval = 10 * time.Second
 
 // WatchSetup keeps the result of Setup up to date until ctx ends.
-func (rp *Reporter) WatchSetup(ctx context.Context, examine func(*config.Config, haven.HostID, []string) peer.Setup, vmStorage func() []string) {
+func (rp *Reporter) WatchSetup(ctx context.Context, examine func(*config.Config, haven.HostID) peer.Setup) {
 	for again := true; again; again = sleep.For(ctx, setupInterval) {
-		found := examine(rp.d.Config.Current(), rp.d.Host, vmStorage())
+		found := examine(rp.d.Config.Current(), rp.d.Host)
 		found.UnsquashedMounts = rp.d.UnsquashedMounts()
 		rp.setup.Store(&found)
 	}

@@ -22,8 +22,9 @@ import (
 const maxOwnAddresses, maxRemoteStorage = 32, 32
 
 // Setup returns the facts about this host's set-up, for its reports. vmStorage are the mount points and block devices
-// that hold disks of VMs. It touches no storage that can hang.
-func (m *Machine) Setup(cfg *config.Config, host haven.HostID, vmStorage []string) (s peer.Setup) {
+// that hold disks of VMs, and served are the disks that QEMU opens on a server. It touches no storage that can hang.
+func (m *Machine) Setup(cfg *config.Config, host haven.HostID, vmStorage []string, served []libvirt.ServedDisk) (s peer.Setup) {
+	local := m.localNetwork()
 	mounts := fileid.ParseMounts(m.readText("proc/self/mountinfo"))
 	exports := mounts.Exports(m.systemFiles())
 	mustBeLocal := func(use peer.DirUse, dirs ...string) {
@@ -40,9 +41,10 @@ func (m *Machine) Setup(cfg *config.Config, host haven.HostID, vmStorage []strin
 		definitions, state := libvirt.Options{}.LocalDirs()
 		mustBeLocal(peer.DirDefinitions, definitions)
 		mustBeLocal(peer.DirLibvirtState, state...)
-		s.Addresses = m.ownAddresses(cfg.Hosts[host])
+		s.Addresses = ownAddresses(cfg.Hosts[host], local)
 	}
 	s.RemoteStorage = remoteStorage(mounts, cfg.Heartbeat.Stores, vmStorage)
+	s.RemoteStorage = append(s.RemoteStorage, servedStorage(cfg, local, served)...)
 	if m.mounts != nil { // The interfaces of this machine are not those of a simulated host.
 		return s
 	}
@@ -62,13 +64,17 @@ func (m *Machine) systemFiles() fs.FS {
 	return os.DirFS(m.path("."))
 }
 
-// ownAddresses returns the addresses at which other hosts could use this one as a server.
-func (m *Machine) ownAddresses(host config.Host) []netip.Addr {
-	all := slices.Concat(host.Addresses(), host.StorageAddresses)
-	if m.mounts != nil { // The interfaces of this machine are not those of a simulated host.
-		return all
+// localNetwork returns this host's names and addresses. After an error there are none, and the configured ones remain.
+func (m *Machine) localNetwork() (local localnet.Host) {
+	if m.mounts == nil { // The interfaces of this machine are not those of a simulated host.
+		local, _ = localnet.ReadHost(m.path("proc"))
 	}
-	local, _ := localnet.ReadHost(m.path("proc")) // After an error it has no addresses, and the configured ones remain.
+	return local
+}
+
+// ownAddresses returns the addresses at which other hosts could use this one as a server.
+func ownAddresses(host config.Host, local localnet.Host) []netip.Addr {
+	all := slices.Concat(host.Addresses(), host.StorageAddresses)
 	for _, addr := range local.FixedAddresses() {
 		if addr.IsGlobalUnicast() && !slices.Contains(all, addr) {
 			all = append(all, addr)

@@ -1,0 +1,57 @@
+package diagnose
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+	"testing/fstest"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/sys/localnet"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
+)
+
+func TestSetupNamesTheServersOfNetworkDisks(t *testing.T) {
+	s := &ledger.State{VMs: map[haven.VMID]*ledger.VM{}}
+	add := func(owner haven.HostID, protocol, name, server string) *ledger.VM {
+		definition, err := new(ledger.Packer).Pack(fmt.Appendf(nil, `<domain><devices><disk type='network' device='disk'>
+			<source protocol='%s' name='%s'><host name='%s'/></source></disk></devices></domain>`, protocol, name, server))
+		if err != nil {
+			t.Fatal(err)
+		}
+		vm := &ledger.VM{Owner: owner, Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, Definition: definition}
+		vm.Facts.Needs.Writes = []haven.WritableDisk{{Name: protocol + ":" + name}}
+		s.VMs[haven.VMID(name)] = vm
+		return vm
+	}
+	add("h2", "nbd", "db", "10.0.1.1")
+	add("h2", "iscsi", "iqn.t/1", "H1.example")
+	add("h2", "nbd", "unknown-server", "nas.example")
+	add("h2", "rbd", "pool/any-monitor-will-do", "10.0.0.1")
+	add("h3", "nbd", "of-another-host", "10.0.0.1")
+	add("h2", "nbd", "unprotected", "10.0.0.1").Unprotected = true
+
+	cfg := config.Default(config.ProfileNormal)
+	cfg.Hosts = map[haven.HostID]config.Host{"h1": {Address: netip.MustParseAddr("10.0.0.1")}}
+	disks := ServedDisks{ViewLedger: func(view func(*ledger.State, ledger.Position)) { view(s, ledger.Position{}) }}
+	for _, source := range []string{"the definitions", "the cache"} {
+		setup := MountsOnly(fstest.MapFS{}).Setup(cfg, "h2", nil, disks.Of("h2"))
+		if got, want := fmt.Sprint(setup.RemoteStorage), "[{ iscsi:iqn.t/1 [10.0.0.1]} { nbd:db [10.0.1.1]}]"; got != want {
+			t.Errorf("from %s: got %s, want %s", source, got, want)
+		}
+	}
+}
+
+func TestManyDisksOfOneServerHideNoOtherServer(t *testing.T) {
+	var disks []libvirt.ServedDisk
+	for i := range 2 * maxRemoteStorage {
+		disks = append(disks, libvirt.ServedDisk{Name: fmt.Sprint("nbd:", i), Servers: []string{"10.0.0.9"}})
+	}
+	disks = append(disks, libvirt.ServedDisk{Name: "nbd:last", Servers: []string{"10.0.0.1"}})
+	got := servedStorage(config.Default(config.ProfileNormal), localnet.Host{}, disks)
+	if len(got) != maxRemoteStorage || got[1].Path != "nbd:last" {
+		t.Errorf("got %v", got)
+	}
+}
