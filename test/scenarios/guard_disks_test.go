@@ -3,6 +3,9 @@
 package scenarios
 
 import (
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -36,7 +39,17 @@ func TestStartGuardProtectsDisks(t *testing.T) {
 	// of the lab's guest would fit, and nobody would have the file open any more.
 	_, err := home.Exec(ctx, "sh", "-c", `touch -r "$0" /run/saved && truncate -s +8M "$0" && touch -r /run/saved "$0"`, first)
 	s.ok(err)
-	s.refused(home, "was started again", "restore", "--bypass-cache", first)
+	refusals := func() int {
+		log, err := os.ReadFile(filepath.Join(home.LogDir, "havend.log"))
+		s.ok(err)
+		return len(regexp.MustCompile("refused a start by hand.*was started again").FindAll(log, -1))
+	}
+	earlier := refusals()
+	// After the refusal, that child dies of SIGPIPE, and libvirt returns this error in place of the hook's.
+	if _, err := home.Virsh(ctx, "restore", "--bypass-cache", first); err == nil {
+		t.Fatal("old memory was restored with --bypass-cache")
+	}
+	s.eventually(time.Minute, "the refusal in the agent's log", func() bool { return refusals() == earlier+1 })
 	s.virsh(home, "restore", second)
 	s.virsh(home, "managedsave", "db")
 	s.virsh(home, "start", "db")
