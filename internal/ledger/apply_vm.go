@@ -93,7 +93,7 @@ func (c ObserveVM) apply(s *State, _ Position) error {
 	}
 	vm.Desired, vm.Migrating = c.Desired, c.Migrating
 	if c.Saved && s.Level >= stoppedLevel && !vm.Saved() {
-		vm.Save = Save{Epoch: vm.Epoch}
+		vm.Save = Save{Epoch: vm.Epoch, At: c.SavedAt}
 	}
 	return nil
 }

@@ -110,8 +110,9 @@ type ObserveVM struct {
 	Boot      haven.BootID `json:"boot"`
 	Desired   Desired      `json:"desired"`
 	Migrating bool         `json:"migrating"`
-	// Saved is set if the VM was stopped by saving its memory.
-	Saved bool `json:"saved,omitempty" level:"4"`
+	// Saved is set if the VM was stopped by saving its memory. SavedAt is when the master learned of that.
+	Saved   bool      `json:"saved,omitempty" level:"4"`
+	SavedAt time.Time `json:"saved_at,omitzero" level:"8"`
 }
 
 // MoveVM records that a VM has left its owner and runs on another host, after a live migration or a

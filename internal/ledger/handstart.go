@@ -29,7 +29,7 @@ func (s *State) recordHandStart(c EndClaim) {
 	}
 	vm.Save = Save{}
 	if c.Saved {
-		vm.Save.Epoch = vm.Epoch
+		vm.Save = Save{Epoch: vm.Epoch, At: claim.At} // The run was too short for any report.
 	}
 }
 

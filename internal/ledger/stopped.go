@@ -11,6 +11,8 @@ import (
 // Save records that a VM was stopped by saving its memory, as a cold backup does.
 type Save struct {
 	Epoch haven.Epoch `json:"epoch"`
+	// At is a master's time at about the end of the save, or zero if it is not recorded.
+	At time.Time `json:"at,omitzero" level:"8"`
 	// HostLost is when its host went down meanwhile, and with it whatever was to resume the VM.
 	HostLost time.Time        `json:"host_lost,omitzero"`
 	Incident haven.IncidentID `json:"incident,omitempty"`

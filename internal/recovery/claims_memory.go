@@ -20,12 +20,13 @@ type SavedMemory struct {
 	Managed bool
 }
 
-// CheckSavedMemory returns an error if a protected VM would resume memory that is older than its disks (P10).
-// The VM's last run must have ended with a save, and the file must be newer than the beginning of that run. Neither
-// test is enough alone: a VM can be saved twice, and a copy of an old file has a new time.
-//
-// The file's time comes from the storage's clock. Comparing it with the beginning of the run, and not with its end,
-// tolerates a clock that is behind by as much as the run has lasted.
+// saveTolerance is how far the time of a file may be from that of the save which the ledger has. The first comes from
+// the storage's clock, and the second from a master's.
+const saveTolerance = 5 * time.Minute
+
+// CheckSavedMemory returns an error unless the memory that a protected VM would resume is as new as its disks (P10).
+// The VM's last run must have ended with a save. A VM can be saved twice, so the file must also be newer than the
+// beginning of that run. A copy of an old file can have any later time, so the time must also be that of the save.
 func CheckSavedMemory(s *ledger.State, in Input, cfg Config, memory SavedMemory) error {
 	vm := s.VMs[memory.VM]
 	if vm == nil || vm.Unprotected {
@@ -38,8 +39,11 @@ func CheckSavedMemory(s *ledger.State, in Input, cfg Config, memory SavedMemory)
 	if memory.Managed {
 		boot += " --force-boot"
 	}
-	if began := vm.LastBegan(); !memory.SavedAt.IsZero() && memory.SavedAt.Before(began) {
-		const layout = "2006-01-02 15:04:05 UTC"
+	if memory.SavedAt.IsZero() {
+		return errors.New("the hook could not read the file with its saved memory, so that may be older than its disks. Check the file's storage, and try again")
+	}
+	const layout = "2006-01-02 15:04:05 UTC"
+	if began := vm.LastBegan(); memory.SavedAt.Before(began) {
 		return fmt.Errorf("this memory was saved at %s, but the VM was started again at %s, so resuming it would damage its disks. To boot it instead, run: %s",
 			memory.SavedAt.UTC().Format(layout), began.UTC().Format(layout), boot)
 	}
@@ -52,14 +56,23 @@ func CheckSavedMemory(s *ledger.State, in Input, cfg Config, memory SavedMemory)
 		return errors.New("it is not known yet whether its last start succeeded. Try again")
 	case !endedWithSave(vm, in):
 		return fmt.Errorf("its last run did not end with a save, so this memory is older than its disks, and resuming it would damage them. To boot it instead, run: %s", boot)
+	case savedInLedger(vm) && !vm.Save.At.IsZero() && memory.SavedAt.Sub(vm.Save.At).Abs() > saveTolerance:
+		return fmt.Errorf("it was last saved at %s, but this file is from %s, so it may be a copy of older memory, which would damage its disks. "+
+			"Restore the original file, or a copy made with 'cp -p', and check the storage's clock. To boot it instead, run: %s",
+			vm.Save.At.UTC().Format(layout), memory.SavedAt.UTC().Format(layout), boot)
 	}
 	return nil
 }
 
+// savedInLedger reports whether vm.Save is the end of the VM's last run.
+func savedInLedger(vm *ledger.VM) bool {
+	movedSinceSave := vm.IsStopped() && vm.Relocated() && vm.Save.Epoch+1 == vm.Epoch && vm.HandStart.Epoch != vm.Epoch
+	return vm.Saved() || movedSinceSave
+}
+
 // endedWithSave reports whether the ledger, or the host of a VM's last run, shows that this run ended with a save.
 func endedWithSave(vm *ledger.VM, in Input) bool {
-	movedSinceSave := vm.IsStopped() && vm.Relocated() && vm.Save.Epoch+1 == vm.Epoch && vm.HandStart.Epoch != vm.Epoch
-	if vm.Saved() || movedSinceSave {
+	if savedInLedger(vm) {
 		return true
 	}
 	view := in.Hosts[cmp.Or(vm.UnrecordedHost(), vm.Owner)]

@@ -28,16 +28,17 @@ func (w *writerWorld) startWebByHand(host haven.HostID, state haven.VMState, rea
 // P10: web was saved on a, and that file is restored there after something else has happened.
 func TestOnlyTheLatestSavedMemoryIsResumed(t *testing.T) {
 	const allowed, older, notSaved = "<nil>", "was started again at", "did not end with a save"
+	const copied = "may be a copy of older memory"
 	boot := func(w *writerWorld) { w.startWebByHand("a", haven.VMRunning, "booted") }
 	for name, tt := range map[string]struct {
 		then func(*writerWorld)
-		// The results for the file itself, and for a copy of it or a file whose time is unknown.
-		file, undated string
+		// The results for the file itself, and for a copy that was made of it an hour later.
+		file, laterCopy string
 	}{
-		"nothing":                  {func(*writerWorld) {}, allowed, allowed},
-		"a failed start":           {func(w *writerWorld) { w.startWebByHand("a", haven.VMShutOff, "failed") }, allowed, allowed},
+		"nothing":                  {func(*writerWorld) {}, allowed, copied},
+		"a failed start":           {func(w *writerWorld) { w.startWebByHand("a", haven.VMShutOff, "failed") }, allowed, copied},
 		"a run":                    {func(w *writerWorld) { boot(w); w.stopWeb() }, older, notSaved},
-		"a second save":            {func(w *writerWorld) { boot(w); w.saveWeb() }, older, allowed},
+		"a second save":            {func(w *writerWorld) { boot(w); w.saveWeb() }, older, copied},
 		"an unreported run":        {func(w *writerWorld) { w.startWebByHand("a", haven.VMShutOff, "destroyed") }, older, notSaved},
 		"an unreported run on c":   {func(w *writerWorld) { w.startWebByHand("c", haven.VMShutOff, "destroyed") }, older, notSaved},
 		"a start on c, still open": {func(w *writerWorld) { w.beginStart("c") }, "starting on c", "starting on c"},
@@ -49,12 +50,37 @@ func TestOnlyTheLatestSavedMemoryIsResumed(t *testing.T) {
 			savedAt := w.now
 			w.saveWeb()
 			tt.then(w)
-			for at, want := range map[time.Time]string{savedAt: tt.file, {}: tt.undated} {
+			for at, want := range map[time.Time]string{savedAt: tt.file, savedAt.Add(time.Hour): tt.laterCopy} {
 				err := CheckSavedMemory(w.state, w.input(), w.cfg, SavedMemory{VM: w.web.ID, Host: "a", SavedAt: at})
 				if !strings.Contains(fmt.Sprint(err), want) {
 					t.Errorf("saved at %s: got %v, want %s", at, err, want)
 				}
 			}
 		})
+	}
+}
+
+// P10: only the time of the last save shows that a file has the current memory.
+func TestMemoryWithoutTheTimeOfItsSaveIsRefused(t *testing.T) {
+	w := newWriterWorld(t, diskOnNFS)
+	w.mustApply(t, ledger.RaiseLevel{Level: ledger.Newest, At: w.now})
+	w.startWebByHand("a", haven.VMRunning, "booted")
+	duringRun := w.now
+	w.run(saveTolerance + time.Minute)
+	w.saveWeb()
+	for name, tt := range map[string]struct {
+		memory SavedMemory
+		want   string
+	}{
+		"the last save":           {SavedMemory{SavedAt: w.now}, "<nil>"},
+		"a clock that is ahead":   {SavedMemory{SavedAt: w.now.Add(time.Minute)}, "<nil>"},
+		"copied during the run":   {SavedMemory{SavedAt: duringRun}, "may be a copy"},
+		"unreadable":              {SavedMemory{}, "could not read"},
+		"unreadable managed save": {SavedMemory{Managed: true}, "could not read"},
+	} {
+		tt.memory.VM, tt.memory.Host = w.web.ID, "a"
+		if err := CheckSavedMemory(w.state, w.input(), w.cfg, tt.memory); !strings.Contains(fmt.Sprint(err), tt.want) {
+			t.Errorf("%s: got %v, want %s", name, err, tt.want)
+		}
 	}
 }

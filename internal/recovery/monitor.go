@@ -237,7 +237,11 @@ func (mon *vmMonitor) freeStoppedByHaven(vm *ledger.VM) {
 
 // recordStop records that a VM was stopped on purpose.
 func (mon *vmMonitor) recordStop(vm *ledger.VM, info haven.VMInfo) {
-	mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredStopped, Saved: info.Reason == "saved" || info.ManagedSave})
+	stop := ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredStopped}
+	if info.Reason == "saved" || info.ManagedSave {
+		stop.Saved, stop.SavedAt = true, mon.now
+	}
+	mon.propose(stop)
 	mon.notice(Notice{Kind: "vm-stopped", Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its user (" + info.Reason + ")"})
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
-// storageTimeout is how long the hook waits for storage.
-const storageTimeout = time.Second
+// storageTimeout is how long the hook waits for storage. Together with Timeout, it is well within the script's limit.
+const storageTimeout = 5 * time.Second
 
 // DiskConflict says which image of another, protected VM a start would write to, or returns "". It is for when no
 // master answers, so it cannot know whether that VM runs.

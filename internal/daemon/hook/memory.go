@@ -3,12 +3,18 @@ package hook
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
 )
@@ -37,7 +43,7 @@ func findSavedMemory(pid int, id haven.VMID) time.Time {
 	for _, path := range openFiles(pid) {
 		info, err := os.Stat(path)
 		// Files in /proc, whose reads can block, have no size.
-		if err == nil && info.Mode().IsRegular() && info.Size() > savedMemoryHead && isSavedMemory(path, id) {
+		if err == nil && info.Mode().IsRegular() && info.Size() > savedMemoryHead && isSavedMemory(path, info, id) {
 			return info.ModTime()
 		}
 	}
@@ -60,15 +66,41 @@ func openFiles(pid int) (paths []string) {
 	return paths
 }
 
-func isSavedMemory(path string, id haven.VMID) bool {
+// isSavedMemory reads a file as its owner if root may not, as on an NFS export with root_squash.
+func isSavedMemory(path string, info fs.FileInfo, id haven.VMID) bool {
+	head, err := readHead(path)
+	if owner, ok := info.Sys().(*syscall.Stat_t); ok && errors.Is(err, fs.ErrPermission) {
+		head, err = readHeadAs(path, int(owner.Uid), int(owner.Gid))
+	}
+	return err == nil && bytes.HasPrefix(head, []byte(savedMemoryMagic)) && bytes.Contains(head, []byte("<uuid>"+id+"</uuid>"))
+}
+
+func readHead(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return false
+		return nil, err
 	}
 	defer func() { _ = f.Close() }()
 	head := make([]byte, savedMemoryHead)
-	if _, err := io.ReadFull(f, head); err != nil {
-		return false
+	_, err = io.ReadFull(f, head)
+	return head, err
+}
+
+// readHeadAs is readHead with the file permissions of another user. That user may not follow libvirt's descriptors,
+// so it follows one of this process.
+func readHeadAs(path string, uid, gid int) (head []byte, err error) {
+	fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
 	}
-	return bytes.HasPrefix(head, []byte(savedMemoryMagic)) && bytes.Contains(head, []byte("<uuid>"+id+"</uuid>"))
+	defer func() { _ = unix.Close(fd) }()
+	err = <-inBackground(func() error {
+		runtime.LockOSThread() // The thread stays locked, so no other goroutine gets its permissions.
+		err := errors.Join(unix.Setfsgid(gid), unix.Setfsuid(uid))
+		if err == nil {
+			head, err = readHead("/proc/self/fd/" + strconv.Itoa(fd))
+		}
+		return err
+	})
+	return head, err
 }

@@ -72,3 +72,16 @@ func TestSavedMemoryIsFoundInAChildOfLibvirt(t *testing.T) {
 		t.Errorf("got %s, want %s", got, savedAt)
 	}
 }
+
+func TestSavedMemoryIsReadAsItsOwner(t *testing.T) {
+	f := openSavedMemory(t, savedMemoryMagic, dbXML, time.Now())
+	const nobody = 65534
+	uid, gid := os.Getuid(), os.Getgid()
+	if f.Chown(nobody, nobody) == nil { // Only root can give the file away.
+		uid, gid = nobody, nobody
+	}
+	head, err := readHeadAs(fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), f.Fd()), uid, gid)
+	if err != nil || !strings.Contains(string(head), dbXML) {
+		t.Errorf("got %.100q, %v", head, err)
+	}
+}
