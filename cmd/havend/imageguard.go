@@ -22,9 +22,10 @@ const imageKeeper = "image-keeper"
 
 func newImageGuard(path string) imageguard.Guard {
 	return imageguard.Guard{
-		Dir:    imageguard.RunDir,
-		Locks:  imagelock.NewChildren("/proc/self/exe", imageChild),
-		Keeper: []string{"/proc/self/exe", imageKeeper, path},
+		Dir:               imageguard.RunDir,
+		Locks:             imagelock.NewChildren("/proc/self/exe", imageChild),
+		Keeper:            []string{"/proc/self/exe", imageKeeper, path},
+		AnnouncedByScript: hook.System(path, "").HasMigrationPass,
 		Protected: func(id haven.VMID) bool {
 			saved, _ := hook.System(path, hook.FindDataDir(path)).Load() // Without it, no VM is known to be protected.
 			return slices.Contains(saved.Protected, id)

@@ -25,6 +25,8 @@ import (
 const (
 	orderedPass  = "ordered-"
 	overridePass = "override-"
+	// The script writes this one itself, if havend fails at "migrate". It removes it after "prepare".
+	migrationPass = "migration-"
 )
 
 // SaveScriptList replaces the script's list. There is none unless the guard is enforced and the script is installed.
@@ -98,4 +100,10 @@ func (h Hook) writePass(prefix string, id haven.VMID) error {
 func (h realHost) IsOrdered(id haven.VMID) bool {
 	pass, err := os.Stat(h.passPath(orderedPass, id))
 	return err == nil && time.Since(pass.ModTime()).Abs() < OverrideLifetime
+}
+
+// HasMigrationPass reports whether the script has announced a migration of a VM in havend's place.
+func (h Hook) HasMigrationPass(id haven.VMID) bool {
+	_, err := os.Stat(h.passPath(migrationPass, id))
+	return err == nil
 }

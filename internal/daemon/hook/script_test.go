@@ -108,10 +108,24 @@ func TestScriptAloneGuardsVMsAndDisks(t *testing.T) {
 	starts("a migration", dbXML, true)
 	starts("after the migration", dbXML, false)
 
+	scriptAllows(t, h, "migrate", dbXML)
+	justBefore := time.Now().Add(-10 * time.Second)
+	must.NoError(t, os.Chtimes(h.passPath(migrationPass, db), justBefore, justBefore))
+	starts("after a migration that failed", dbXML, false)
+
 	must.NoError(t, h.AllowNextStart(Record{VM: db, By: "ann", At: time.Now()}))
 	starts("an override", dbXML, true)
 	starts("a used override", dbXML, false)
 
 	must.NoError(t, h.SaveScriptList(GuardState{Mode: config.GuardEnforce}))
 	starts("nothing is protected", dbXML, true)
+}
+
+// P12: havend has failed at "migrate", and works again at "prepare".
+func TestHavendTakesTheScriptsAnnouncement(t *testing.T) {
+	h := installScript(t, "exit 1")
+	scriptAllows(t, h, "migrate", dbXML)
+	if _, announced := (realHost{h}).TakeAnnouncement(StartRequest{VM: db, Name: "db"}); !announced || !h.HasMigrationPass(db) {
+		t.Error("the migration is taken for a start by hand")
+	}
 }

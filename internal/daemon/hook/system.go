@@ -73,6 +73,9 @@ func (h realHost) Announce(id haven.VMID) error {
 func (h realHost) TakeAnnouncement(s StartRequest) (age time.Duration, ok bool) {
 	path := filepath.Join(h.RunDir, string(s.VM))
 	mark, err := os.Stat(path)
+	if pass, noPass := os.Stat(h.passPath(migrationPass, s.VM)); noPass == nil && (err != nil || pass.ModTime().After(mark.ModTime())) {
+		mark, err = pass, nil
+	}
 	if err != nil {
 		return 0, false
 	}

@@ -39,6 +39,8 @@ type Guard struct {
 	Keeper []string
 	// Protected reports whether Haven protects a VM.
 	Protected func(haven.VMID) bool
+	// AnnouncedByScript reports whether the hook's script has recorded a "migrate" at which havend failed. It may be nil.
+	AnnouncedByScript func(haven.VMID) bool
 }
 
 // Announce handles "migrate": the next start of the VM is the target of a migration.
@@ -56,13 +58,18 @@ func (g Guard) Prepare(xml []byte) (checkLocks func(context.Context) error) {
 		return func(context.Context) error { return nil }
 	}
 	g.Dir.endKeeper(files.VM)
-	mayBeIncoming := g.Dir.takeIncoming(files.VM)
+	mayBeIncoming := g.mayBeIncoming(files.VM)
 	return func(ctx context.Context) error {
 		if mayBeIncoming { // The source holds the locks.
 			return nil
 		}
 		return g.refuseLocked(ctx, files)
 	}
+}
+
+// mayBeIncoming uses up the announcement of a migration, and reports whether there was one.
+func (g Guard) mayBeIncoming(id haven.VMID) bool {
+	return g.Dir.takeIncoming(id) || (g.AnnouncedByScript != nil && g.AnnouncedByScript(id))
 }
 
 // refuseLocked refuses a start that QEMU would refuse, before libvirt has labelled any file. If the locks cannot be

@@ -54,3 +54,10 @@ func TestStartMayBeAMigrationIfNoMarkCanBeMade(t *testing.T) {
 		t.Error("a start is taken for no migration, although its mark could not have been made")
 	}
 }
+
+func TestMigrationThatOnlyTheScriptSawIsIncoming(t *testing.T) {
+	g := Guard{Dir: Dir(t.TempDir()), AnnouncedByScript: func(id haven.VMID) bool { return id == "db" }}
+	if !g.mayBeIncoming("db") || g.mayBeIncoming("web") {
+		t.Error("want only db taken for a migration")
+	}
+}
