@@ -15,9 +15,17 @@ import (
 
 func (h Hook) copyDir() Dir { return Dir(config.GuardCopyPath(h.ConfigFile)) }
 
-// Load returns what the agent saved last, from the copy if necessary. The error is fs.ErrNotExist only
-// if neither exists.
+// Load returns what the agent saved last, from the copy or the script's list if necessary. The error is
+// fs.ErrNotExist only if none of them exists.
 func (h Hook) Load() (GuardState, error) {
+	saved, err := h.loadStateOrCopy()
+	if errors.Is(err, fs.ErrNotExist) && h.HasScriptList() {
+		return h.loadScriptList()
+	}
+	return saved, err
+}
+
+func (h Hook) loadStateOrCopy() (GuardState, error) {
 	saved, err := DirIn(h.DataDir).Load()
 	if errors.Is(err, fs.ErrPermission) || h.ConfigFile == "" {
 		return saved, err

@@ -47,6 +47,21 @@ func (h Hook) HasScriptList() bool {
 	return err == nil
 }
 
+// loadScriptList returns a state with the protected VMs of the script's list. The list does not say whose its disks are.
+func (h Hook) loadScriptList() (GuardState, error) {
+	list, err := os.ReadFile(h.ScriptList)
+	if err != nil {
+		return GuardState{}, err
+	}
+	s := GuardState{Socket: realHost{h}.ConfiguredSocket(), Mode: config.GuardEnforce}
+	for line := range strings.Lines(string(list)) {
+		if id, ok := strings.CutPrefix(line, "<uuid>"); ok {
+			s.Protected = append(s.Protected, haven.VMID(strings.TrimSuffix(id, "</uuid>\n")))
+		}
+	}
+	return s, nil
+}
+
 // scriptLines returns the text by which libvirt's XML names each protected VM and each of its disks.
 func (s GuardState) scriptLines() []string {
 	escape := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "'", "&apos;", `"`, "&quot;").Replace

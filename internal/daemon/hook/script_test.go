@@ -129,3 +129,16 @@ func TestHavendTakesTheScriptsAnnouncement(t *testing.T) {
 		t.Error("the migration is taken for a start by hand")
 	}
 }
+
+// P1, P12: the host has lost its data directory and the copy beside its configuration.
+func TestScriptListReplacesBothLostCopies(t *testing.T) {
+	h := installScript(t, "")
+	local := "cluster: prod\ngossip: {key_file: /k}\napi: {ca_file: /a, cert_file: /c, key_file: /k, socket: " + h.RunDir + "/api}\n"
+	must.NoError(t, os.WriteFile(h.ConfigFile, []byte(local), 0o600))
+	must.NoError(t, h.SaveScriptList(enforcedState()))
+	must.NoError(t, os.RemoveAll(h.DataDir))
+	wantRefusal(t, h, "it is protected")
+	must.NoError(t, h.Run(t.Context(), "prepare", []byte(rescueXML(""))))
+	must.NoError(t, h.AllowNextStart(Record{VM: db, By: "ann", At: time.Now()}))
+	must.NoError(t, h.Run(t.Context(), "prepare", []byte(dbXML)))
+}
