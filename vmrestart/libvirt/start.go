@@ -303,7 +303,7 @@ func (c *Client) endedWithSave(l *lv.Libvirt, d lv.Domain) bool {
 	if err != nil || saved == 0 {
 		return false
 	}
-	return lastRunWasSaved(c.endOfLog(d.Name))
+	return lastRunWasSaved(c.endOfLog(d.Name, savedLogTail))
 }
 
 // backUpSavedImageIfAny reports whether the domain has a managed-save image. If so, it backs the image up in dir.

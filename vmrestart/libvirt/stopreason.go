@@ -21,6 +21,9 @@ var lifecycleLine = regexp.MustCompile(`(?m)^[0-9-]+ [0-9:.+]+: (?:starting up|s
 // logTail is how much of the end of a log is searched. QEMU writes little after it was told to stop.
 const logTail = 2048
 
+// savedLogTail is how much is searched for a save. Each failed resume since has logged QEMU's whole command line.
+const savedLogTail = 1 << 20
+
 // signalLine matches what QEMU logs when a signal ends it: the signal, and the sender's pid and program.
 var signalLine = regexp.MustCompile(`(?m): terminating on signal (\d+)(?: from pid (\d+) \((.*)\))?$`)
 
@@ -54,7 +57,7 @@ func (c *Client) stopReasonFromLog(vm *haven.VMInfo) {
 
 // lastRun returns the logged reason for the end of a VM's last run, and the end of that run's log.
 func (c *Client) lastRun(name string) (reason string, log []byte) {
-	log = c.endOfLog(name)
+	log = c.endOfLog(name, logTail)
 	start := 0
 	for _, at := range lifecycleLine.FindAllSubmatchIndex(log, -1) {
 		if at[2] < 0 { // "starting up"
@@ -66,22 +69,32 @@ func (c *Client) lastRun(name string) (reason string, log []byte) {
 	return reason, log[start:]
 }
 
-func (c *Client) endOfLog(name string) (log []byte) {
+func (c *Client) endOfLog(name string, length int64) (log []byte) {
 	for _, suffix := range []string{".log", ".log.0", ".log.1"} { // virtlogd and logrotate make the latter.
-		if log = readTail(filepath.Join(c.opts.LogDir, name+suffix)); len(log) > 0 {
+		if log = readTail(filepath.Join(c.opts.LogDir, name+suffix), length); len(log) > 0 {
 			break
 		}
 	}
 	return log
 }
 
-// lastRunWasSaved reports whether a VM's log ends with a save. A start that failed before QEMU was launched, as when
-// the start guard refuses libvirt-guests after a boot, logs only its end, and does not count.
+// lastRunWasSaved reports whether a VM's log ends with a save. Two kinds of failed start do not count. One that failed
+// before QEMU was launched, as when the start guard refuses libvirt-guests after a boot, logs only its end. In a failed
+// resume, as for lack of memory or on an image's lock, QEMU was waiting for the memory and never ran the guest.
 func lastRunWasSaved(log []byte) bool {
-	for _, line := range slices.Backward(lifecycleLine.FindAllSubmatch(log, -1)) {
-		if reason := string(line[1]); reason != "failed" {
+	failedAt := -1 // where the following line begins, if it logs a failure
+	for _, at := range slices.Backward(lifecycleLine.FindAllSubmatchIndex(log, -1)) {
+		if at[2] < 0 { // "starting up"
+			if failedAt < 0 || !bytes.Contains(log[at[1]:failedAt], []byte("\n-incoming ")) {
+				return false
+			}
+			failedAt = -1
+			continue
+		}
+		if reason := string(log[at[2]:at[3]]); reason != "failed" {
 			return reason == "saved"
 		}
+		failedAt = at[0]
 	}
 	return false
 }
@@ -113,7 +126,7 @@ func (c *Client) foreignSignal(log []byte, libvirtRestarted bool) string {
 }
 
 // readTail returns the end of a file, or nothing if it cannot be read.
-func readTail(path string) []byte {
+func readTail(path string, length int64) []byte {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil
@@ -123,7 +136,7 @@ func readTail(path string) []byte {
 	if err != nil {
 		return nil
 	}
-	tail := make([]byte, logTail)
-	n, _ := f.ReadAt(tail, max(0, size-logTail))
+	tail := make([]byte, min(size, length))
+	n, _ := f.ReadAt(tail, max(0, size-length))
 	return tail[:n]
 }

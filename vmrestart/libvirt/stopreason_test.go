@@ -77,11 +77,16 @@ func TestOnlyAForeignSignalIsACrash(t *testing.T) {
 func TestRefusedStartDoesNotHideASave(t *testing.T) {
 	const at = "2027-01-09 02:00:00.000+0000: "
 	const started, saved, failed = at + "starting up libvirt\n", at + "shutting down, reason=saved\n", at + "shutting down, reason=failed\n"
+	const resuming = started + "-no-shutdown \\\n-incoming defer \\\n-msg timestamp=on\n"
 	for log, want := range map[string]bool{
-		started + saved:                   true,
-		started + saved + failed + failed: true,
-		saved + started + failed:          false,
-		failed:                            false,
+		saved + resuming + failed + resuming + failed: true,
+		saved + resuming:                     false,
+		saved + resuming + resuming + failed: false,
+		started + resuming + failed:          false,
+		started + saved:                      true,
+		started + saved + failed + failed:    true,
+		saved + started + failed:             false,
+		failed:                               false,
 	} {
 		if got := lastRunWasSaved([]byte(log)); got != want {
 			t.Errorf("got %t for %q", got, log)
