@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
 // Writer is a VM that writes to a disk.
@@ -35,10 +36,24 @@ type bucket struct {
 
 func (w *Writer) buckets() (all []bucket) {
 	local := !Shared(w.Disk.ID)
-	for _, key := range append(keys(w.Disk.ID), w.Disk.Name) {
+	indexed := append(keys(w.Disk.ID), w.Disk.Name)
+	if disks, part := fileid.DiskKeys(w.Disk.ID); part {
+		indexed = append(indexed, partKeys(disks)...)
+	}
+	for _, key := range indexed {
 		if all = append(all, bucket{key: key, local: local}); local {
 			all = append(all, bucket{key, true, w.Host})
 		}
+	}
+	return all
+}
+
+// partKeys returns the keys under which the parts of some disks are indexed. Only a writer of a whole disk looks them
+// up, so the many volumes of one disk are not compared with each other.
+func partKeys(disks []string) []string {
+	all := make([]string, len(disks))
+	for i, disk := range disks {
+		all[i] = "part of " + disk
 	}
 	return all
 }
@@ -90,11 +105,17 @@ func (x *Index[S]) Prune(gone func(S) bool) {
 // Has reports whether a source still lists a writer that Set returned.
 func (x *Index[S]) Has(source S, w *Writer) bool { return slices.Contains(x.sources[source], w) }
 
-// Conflicts returns the other VMs that write to w's disk, unless both declare it shareable.
+// Conflicts returns the other VMs that write to w's disk, unless both declare it shareable. A whole block device
+// also conflicts with its partitions and volumes.
 func (x *Index[S]) Conflicts(w *Writer) []*Writer {
-	return x.find(w, keys(w.Disk.ID), func(o *Writer) bool {
+	found := x.find(w, keys(w.Disk.ID), func(o *Writer) bool {
 		return SameDisk(w.Disk, o.Disk, w.Host == o.Host) || (w.Host == o.Host && w.Disk == o.Disk)
 	})
+	overlapping, part := fileid.DiskKeys(w.Disk.ID)
+	if !part {
+		overlapping = partKeys(overlapping)
+	}
+	return append(found, x.find(w, overlapping, func(*Writer) bool { return true })...)
 }
 
 // AtPath is like Conflicts for whatever is at the path of w's disk now, on its host or on shared

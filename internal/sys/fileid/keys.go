@@ -19,3 +19,17 @@ func SameOnHost(a, b string) bool {
 	f, ok := parseFile(a)
 	return (ok && a == b && f.birth+f.generation != "") || Same(a, b)
 }
+
+// DiskKeys returns the [Keys] of the whole disks that a block device is on, and whether the device is only a part
+// of them, such as a partition or a logical volume. A file has none.
+func DiskKeys(id string) (keys []string, part bool) {
+	d, ok := parseDevice(id)
+	if !ok {
+		return nil, false
+	}
+	whole := digest("")
+	for _, disk := range d.disks {
+		keys = append(keys, whole+":"+disk)
+	}
+	return keys, d.volume != whole
+}
