@@ -41,7 +41,7 @@ func handStartHistory() (all []happened) {
 	clone := protect(vm1, "a", "a1")
 	clone.Facts.Needs.Backing = []haven.WritableDisk{{Name: "/base", ID: "base"}}
 	commands := with(withSourceAt(8), clone,
-		ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredStopped},
+		ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredStopped, Saved: true, SavedAt: stamp},
 		ClaimStart{Claim{VM: vm1, Host: "b", Boot: "b1", At: stamp}})
 	commands = append(commands, EndClaim{VM: vm1, Index: uint64(len(commands)), Ran: true, Saved: true})
 	for i, c := range commands {
