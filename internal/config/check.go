@@ -304,10 +304,10 @@ func (k *checker) checkHostCount() {
 	if n > maxHosts {
 		k.reject(fmt.Sprintf("there are %d hosts; at most %d are possible", n, maxHosts), "split them into two clusters", "hosts")
 	}
-	if b := k.c.BootstrapExpect; b < majority || b > n {
+	if b := k.c.HostsToBootstrap(); b < majority || b > n {
 		k.reject(
 			fmt.Sprintf("%d does not fit %d configured hosts: it must be %d to %d, because with fewer, two halves could each create a cluster, and with more, none is ever created", b, n, majority, n),
-			fmt.Sprintf("remove it to get %d", majority), "bootstrap_expect", "hosts")
+			fmt.Sprintf("remove it to get %d", n), "bootstrap_expect", "hosts")
 	}
 	if len(k.c.Hypervisors()) == 0 {
 		k.reject("there is no hypervisor", "give at least one host the role hypervisor", "hosts")

@@ -16,7 +16,7 @@ import (
 type Config struct {
 	Cluster         string
 	DataDir         string
-	BootstrapExpect int
+	BootstrapExpect int // 0 if it is not set; see HostsToBootstrap
 	Log             Log
 	Gossip          Gossip
 	API             API
@@ -352,3 +352,12 @@ func (c *Config) Hypervisors() []haven.HostID {
 
 // Majority returns the smallest majority of the configured hosts, including witnesses.
 func (c *Config) Majority() int { return len(c.Hosts)/2 + 1 }
+
+// HostsToBootstrap returns how many hosts must agree to create the cluster. By default all must, because an absent
+// host may have a ledger of which the others have lost every trace.
+func (c *Config) HostsToBootstrap() int {
+	if c.BootstrapExpect == 0 {
+		return len(c.Hosts)
+	}
+	return c.BootstrapExpect
+}

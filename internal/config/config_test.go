@@ -56,8 +56,8 @@ func TestPackagedSampleLoadsWithoutWarnings(t *testing.T) {
 	if got := c.HostIDs(); !reflect.DeepEqual(got, []haven.HostID{"kvm-01", "kvm-02", "vote-1"}) {
 		t.Errorf("hosts %v", got)
 	}
-	if c.Majority() != 2 || c.BootstrapExpect != 2 {
-		t.Errorf("majority %d, bootstrap_expect %d, want 2 and 2", c.Majority(), c.BootstrapExpect)
+	if c.Majority() != 2 || c.HostsToBootstrap() != 3 {
+		t.Errorf("majority %d, hosts to bootstrap %d, want 2 and 3", c.Majority(), c.HostsToBootstrap())
 	}
 	if h, ok := c.Host("vote-1"); !ok || h.Role != haven.RoleWitness || h.Fencing.Action != haven.ActionNone || len(h.Fencing.Levels) != 0 {
 		t.Errorf("witness: %+v", h)
@@ -457,8 +457,8 @@ func TestBootstrapMajority(t *testing.T) {
 			if (err == nil) != possible {
 				t.Fatalf("%d hosts, bootstrap_expect %d: %v", n, expect, err)
 			}
-			if err == nil && expect == 0 && (2*c.BootstrapExpect <= n || c.BootstrapExpect > n) {
-				t.Fatalf("%d hosts: default %d is no majority", n, c.BootstrapExpect)
+			if err == nil && expect == 0 && c.HostsToBootstrap() != n {
+				t.Fatalf("%d hosts: by default %d create a cluster", n, c.HostsToBootstrap())
 			}
 		}
 	}

@@ -41,8 +41,8 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		n := len(c.Hosts)
-		if 2*c.BootstrapExpect <= n || c.BootstrapExpect > n || n == 0 {
-			t.Errorf("P3: bootstrap_expect %d of %d hosts", c.BootstrapExpect, n)
+		if expect := c.HostsToBootstrap(); 2*expect <= n || expect > n || n == 0 {
+			t.Errorf("P3: bootstrap_expect %d of %d hosts", expect, n)
 		}
 		if b := c.Heartbeat; b.StaleAfter < 2*b.Interval+b.IOTimeout || c.Detection.Silence < b.StaleAfter {
 			t.Errorf("P2: %+v, silence %s", b, c.Detection.Silence)

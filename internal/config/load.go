@@ -167,9 +167,6 @@ func parse(src *source, root *yaml.Node, o options) (*Config, error) {
 	c := defaultsFor(root)
 	d := c.decoder(src)
 	d.section("", root, d.root)
-	if c.BootstrapExpect == 0 {
-		c.BootstrapExpect = c.Majority()
-	}
 	return c.validate(d.problems)
 }
 

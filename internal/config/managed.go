@@ -87,7 +87,9 @@ func (c *Config) WithSettings(s Settings, version uint64) (*Config, error) {
 	d.skip, d.namedSecrets, d.problems = IsLocal, true, keys.problems
 	d.section("", root, d.root)
 	// bootstrap_expect matters only before the cluster exists, so it must not block changes of the host list.
-	next.BootstrapExpect = max(min(next.BootstrapExpect, len(next.Hosts)), next.Majority())
+	if next.BootstrapExpect != 0 {
+		next.BootstrapExpect = max(min(next.BootstrapExpect, len(next.Hosts)), next.Majority())
+	}
 	return next.validate(d.problems)
 }
 

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -15,9 +16,10 @@ func (c *Config) SectionFingerprints() map[string]string {
 	gossip.KeyFile = ""
 	api.CAFile, api.CertFile, api.KeyFile, api.Socket = "", "", "", ""
 	helper.CertFile, helper.KeyFile, helper.PasswordFile = "", "", ""
+	expect := cmp.Or(c.BootstrapExpect, c.Majority()) // The fingerprint of an unset key must not change in an upgrade.
 	all := map[string]string{}
 	for name, part := range map[string]any{
-		"cluster": []any{c.Cluster, c.BootstrapExpect, c.FenceWithoutStore}, "gossip": gossip, "api": api, "raft": c.Raft, "helper": helper,
+		"cluster": []any{c.Cluster, expect, c.FenceWithoutStore}, "gossip": gossip, "api": api, "raft": c.Raft, "helper": helper,
 		"heartbeat": c.Heartbeat, "detection": c.Detection, "fencing": c.Fencing, "restart": c.Restart.fingerprinted(), "migration": c.Migration.fingerprinted(),
 		"response": c.Response, "holds": c.Holds, "notify": c.Notify, "hosts": c.Hosts, "lock_release": c.LockRelease,
 		"platform": c.Platform,

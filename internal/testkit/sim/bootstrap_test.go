@@ -132,3 +132,26 @@ func TestOneHostsMemoryPreventsASecondLedger(t *testing.T) {
 		}})
 	}
 }
+
+// P1, P7: most hosts lose their whole data directories while the host with the ledger is away, and there is no store.
+// Nothing shows them that a ledger exists.
+func TestHostsWithoutAnyTraceCreateNoSecondLedger(t *testing.T) {
+	t.Parallel()
+	byDefault := func(yaml string) string { return strings.Replace(yaml, "bootstrap_expect: 2\n", "", 1) }
+	run(t, sim.Scenario{Seed: 1, VMs: 3, NoHeartbeats: true, Config: byDefault, Script: func(c *sim.Cluster) {
+		c.Until("three voters", 2*time.Minute, func() bool { return len(c.Voters()) == 3 })
+		c.Sleep(5 * time.Second)
+		for _, h := range c.Hosts() {
+			h.KillAgent()
+		}
+		for _, h := range c.Hosts()[:2] {
+			h.LoseData()
+			h.StartAgent()
+		}
+		c.Sleep(3 * time.Minute)
+		if m := c.Master(); m != nil {
+			c.Broken("%s is the master of an empty ledger", m.ID)
+		}
+		c.RecoverQuorum(c.At(3))
+	}})
+}

@@ -128,7 +128,7 @@ func voters(t *testing.T, c *config.Config) int {
 	t.Helper()
 	held := election.Promise{Proposer: "h00/0123456789abcdef", Round: 1}
 	v := election.BootstrapView{
-		Self: held.Proposer, Address: "10.0.0.1:1", Members: c.HostIDs(), Expect: c.BootstrapExpect, Live: c.HostIDs(), Held: held,
+		Self: held.Proposer, Address: "10.0.0.1:1", Members: c.HostIDs(), Expect: c.HostsToBootstrap(), Live: c.HostIDs(), Held: held,
 		Replies: map[haven.HostID]election.PromiseReply{},
 	}
 	for _, id := range c.HostIDs()[1:] {

@@ -34,7 +34,7 @@ func (nd *Node) bootstrapHosts() (hosts []haven.HostID, expect int) {
 	if cfg.Managed() || nd.ledgerExisted() {
 		return hosts, len(hosts)
 	}
-	return hosts, cfg.BootstrapExpect
+	return hosts, cfg.HostsToBootstrap()
 }
 
 // ledgerExisted reports whether this host remembers a master's term, or has heard of one.
