@@ -191,9 +191,13 @@ func (d Departures) HasArrival(id VMID, migration int) bool { return d.Has(arriv
 
 // LeftBefore reports whether the VM's departure is known to be older than this migration.
 func (d Departures) LeftBefore(id VMID, migration int) bool {
-	arrivalMayBeEvicted := d[len(d)-1] == departureOf(id)
+	arrivalMayBeEvicted := d.MayHaveEvictedBefore(id)
 	return d.Has(id) && !d.HasArrival(id, migration) && !arrivalMayBeEvicted
 }
+
+// MayHaveEvictedBefore reports whether the list is full and the VM is its oldest entry. Whatever happened just before
+// that departure is then no longer listed.
+func (d Departures) MayHaveEvictedBefore(id VMID) bool { return d[len(d)-1] == departureOf(id) }
 
 // with returns d with a new first entry. The oldest entry of a full list is evicted.
 func (d Departures) with(id VMID) Departures {

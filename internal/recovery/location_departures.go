@@ -13,11 +13,21 @@ import (
 // for a restart, so a VM that may have migrated out of the cluster must be marked by then (P1).
 func (vl *vmLocator) noteDepartures(s *ledger.State) {
 	for _, id := range vl.hostIDs {
-		if !vl.known(s.Hosts[id]).HasDepartures() {
+		k := vl.known(s.Hosts[id])
+		if !k.HasDepartures() {
 			continue
 		}
-		for _, vm := range vmsOn(s, s.Hosts[id]) {
-			if s.IsLiveBoot(id, vm.OwnerBoot) && vm.OpenMigration() == nil && vl.heartbeatShowsDeparture(s, vm) {
+		vms := vmsOn(s, s.Hosts[id])
+		// If even the oldest departure is news, earlier ones may have been evicted before any master read them.
+		overflowed := slices.ContainsFunc(vms, func(vm *ledger.VM) bool {
+			return k.MayHaveEvictedBefore(vm.ID) && !vm.InAnyMigration() && vl.heartbeatShowsDeparture(s, vm)
+		})
+		for _, vm := range vms {
+			if !s.IsLiveBoot(id, vm.OwnerBoot) || vm.OpenMigration() != nil {
+				continue
+			}
+			mayBeEvicted := overflowed && k.MayHaveLost(vm.OwnerBoot, vm.ID)
+			if mayBeEvicted || vl.heartbeatShowsDeparture(s, vm) {
 				vl.departedAt[vm.ID] = vl.now
 				vl.observeMigrating(vm, true)
 			}

@@ -73,14 +73,21 @@ func unrecordedDepartures(s *ledger.State, h *ledger.Host, snaps []storagebeat.S
 }
 
 // recordDepartures returns the commands that mark the departed VMs as migrating, if the ledger has
-// them running on the host.
+// them running on the host. If even the oldest entry of a full list is news, earlier departures may have been
+// evicted, so it marks all VMs of the host (P1).
 func recordDepartures(s *ledger.State, h *ledger.Host, departed haven.Departures) (cmds []ledger.Command) {
 	if departed == (haven.Departures{}) {
 		return nil
 	}
+	var running []haven.VMID
 	for _, id := range s.VMIDs() {
-		vm := s.VMs[id]
-		if vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired != ledger.DesiredStopped && !vm.InAnyMigration() && departed.Has(id) {
+		if vm := s.VMs[id]; vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired != ledger.DesiredStopped && !vm.InAnyMigration() {
+			running = append(running, id)
+		}
+	}
+	overflowed := slices.ContainsFunc(running, departed.MayHaveEvictedBefore)
+	for _, id := range running {
+		if vm := s.VMs[id]; overflowed || departed.Has(id) {
 			cmds = append(cmds, ledger.ObserveVM{VM: id, Epoch: vm.Epoch, Host: h.ID, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})
 		}
 	}

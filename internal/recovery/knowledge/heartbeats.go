@@ -163,6 +163,18 @@ func (h *Host) MayHaveSentAway(vm haven.VMID, t time.Time) bool {
 	return slices.ContainsFunc(h.Observed.Departures, func(d Departure) bool { return d.VMs.Has(vm) && d.Read.After(t) })
 }
 
+// MayHaveEvictedBefore reports whether a VM is the oldest entry of a heartbeat's full list of departures.
+func (h *Host) MayHaveEvictedBefore(vm haven.VMID) bool {
+	return slices.ContainsFunc(h.Observed.Departures, func(d Departure) bool { return d.VMs.MayHaveEvictedBefore(vm) })
+}
+
+// MayHaveLost reports whether one of a boot's last heartbeats lacks a VM, or cannot rule out that it is leaving.
+func (h *Host) MayHaveLost(boot haven.BootID, vm haven.VMID) bool {
+	return slices.ContainsFunc(h.Observed.Heartbeats, func(b Heartbeat) bool {
+		return b.Boot == boot && (b.MayDepart || !slices.Contains(b.VMs, vm))
+	})
+}
+
 // SentOn reports whether the host's last report or heartbeats show that a VM arrived by a migration, and has migrated
 // away since. The helper's heartbeats list no arrivals, so the two entries may come from different lists.
 func (h *Host) SentOn(vm haven.VMID, migration int) bool {

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
@@ -104,4 +105,32 @@ func TestTakenOutsideWithoutAnAgent(t *testing.T) {
 		}
 		c.Recovered(time.Minute, h.N()+3)
 	}})
+}
+
+// P1: while there is no master, more VMs leave the cluster than the list of departures can name.
+func TestMoreTakenOutsideThanAreListed(t *testing.T) {
+	t.Parallel()
+	const taken = len(haven.Departures{}) + 1
+	for name, reboots := range map[string]bool{"its host dies": false, "its host reboots": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			run(t, sim.Scenario{Seed: 1, VMs: 3 * taken, Script: func(c *sim.Cluster) {
+				h, master := c.Follower(), c.Master()
+				c.Isolate(h, true)
+				c.Isolate(master, true)
+				c.Sleep(10 * time.Second)
+				for i := range taken {
+					c.TakeOutside(h, h.N()+3*i, false)
+				}
+				h.PowerOff(false)
+				if reboots {
+					h.PowerOn()
+				}
+				c.Sleep(15 * time.Second)
+				c.Isolate(h, false)
+				c.Isolate(master, false)
+				c.Sleep(3 * time.Minute) // The simulator fails if one of them is started.
+			}})
+		})
+	}
 }
