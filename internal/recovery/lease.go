@@ -34,6 +34,9 @@ type LeaseView struct {
 	AnswersAt string
 	// WhyNot is why the host has no lease, according to its last report.
 	WhyNot string
+	// Unfiltered are VMs that the master's list did not name as protected when the host last acknowledged it. It is
+	// set only while the host does not report.
+	Unfiltered []haven.VMID
 }
 
 // counts reports whether the countdown is about the lease that the ledger has.

@@ -139,7 +139,17 @@ func (sc *stepContext) whyLeaseFallsShort(s *ledger.State, h *ledger.Host) strin
 	if i := slices.IndexFunc(vms, func(vm *ledger.VM) bool { return sc.mayHaveOtherDisks(h, vm) }); i >= 0 {
 		return fmt.Sprintf("its VM %s has changed, and its present disks are not recorded", vms[i].Name)
 	}
+	if i := slices.IndexFunc(vms, sc.in.Hosts[h.ID].mayNotFilter); i >= 0 {
+		return fmt.Sprintf("it may not have learned that its VM %s is protected, and would then still pass that VM's network traffic", vms[i].Name)
+	}
 	return ""
+}
+
+// mayNotFilter reports whether the host may have missed that a VM became protected. It knows of a VM that came by an
+// order or a migration from the start guard's list.
+func (v HostView) mayNotFilter(vm *ledger.VM) bool {
+	ordered := slices.ContainsFunc(v.Orders, func(o haven.OrderReport) bool { return o.VM == vm.ID })
+	return slices.Contains(v.Lease.Unfiltered, vm.ID) && !ordered && vm.Migration == nil
 }
 
 // mayHaveOtherDisks reports whether a host's last report or heartbeat shows a VM that differs from the ledger's

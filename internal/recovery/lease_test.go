@@ -176,6 +176,10 @@ func TestExpiredLeaseIsNotRevoked(t *testing.T) {
 			name: "if a disk has just moved to other storage", reason: haven.HoldNoDevice, why: "db writes to /srv/db.img, which is not known to be on NFS",
 			change: func(sc *leaseWorld) { sc.db().Facts.Needs.Host[0].Value = "f1:ceph:1:::" },
 		},
+		{
+			name: "if a VM has just become protected", reason: haven.HoldNoDevice, why: "may not have learned that its VM db is protected",
+			change: func(sc *leaseWorld) { sc.lease.Unfiltered = []haven.VMID{sc.db().ID} },
+		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			sc := newLeaseWorld(t)

@@ -126,6 +126,9 @@ func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, repor
 		}
 		v.Observed.RejectedVMs = rn.d.Evidence.RejectedVMs(id, in.Now.Add(-rn.d.Hosts.ConnectedTimeout()))
 		v.Connected = rep != nil && in.Now.Sub(rep.At) <= rn.d.Hosts.ConnectedTimeout() && s.IsRegisteredAs(id, rep.Boot, rep.State)
+		if !v.Connected && rep != nil && h != nil && h.Lease.Held.Exists() && rep.Boot == h.Boot {
+			v.Lease.Unfiltered = rep.TakenForUnprotected()
+		}
 		in.Hosts[id] = v
 	}
 }

@@ -25,6 +25,7 @@ type HostReport struct {
 	capabilitiesSHA string
 	usageAt         time.Time             // when Usage arrived
 	dropouts        map[string]dropoutRun // by store
+	acknowledged    *ProtectedList        // the latest list that this boot is known to have received, or nil
 
 	// LastListed are the VMs of the latest complete inventory in this boot. They are only for display.
 	LastListed []haven.VMInfo
@@ -71,6 +72,11 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	if r.SentCapabilities != nil {
 		h.Capabilities, h.capabilitiesSHA = *r.SentCapabilities, r.CapabilitiesSHA
 	}
+	if sent, ok := e.protected[r.Host]; ok && sent.SHA == r.ProtectedSHA {
+		h.acknowledged = new(sent)
+	} else if old != nil && old.Boot == r.Boot {
+		h.acknowledged = old.acknowledged
+	}
 	h.Inventory, h.RunningFor, h.SentCapabilities = nil, nil, nil
 	h.usageAt = at
 	if r.Usage == nil && old != nil && old.Boot == r.Boot && at.Sub(old.usageAt) < 3*usage.Interval {
@@ -80,6 +86,17 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	e.reports[r.Host] = h
 	known = h.inventorySHA == r.InventorySHA && h.capabilitiesSHA == r.CapabilitiesSHA
 	return known, news || !known
+}
+
+// TakenForUnprotected returns the host's running VMs that are missing from the latest list of protected VMs which it
+// has acknowledged. It returns none if it has not acknowledged a list to this master.
+func (h *HostReport) TakenForUnprotected() []haven.VMID {
+	if h.acknowledged == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(h.running), func(id haven.VMID) bool {
+		return slices.ContainsFunc(h.acknowledged.VMs, func(vm haven.VMStanding) bool { return vm.VM == id })
+	})
 }
 
 // hasNews reports whether a report tells the master more than the host's previous one, which may be nil.

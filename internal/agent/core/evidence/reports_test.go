@@ -47,3 +47,26 @@ func TestNewMasterLearnsSinceWhenAVMRuns(t *testing.T) {
 		t.Errorf("db is shut off, and counts as running since %s", got)
 	}
 }
+
+func TestHostTakesAVMForUnprotectedUntilItAcknowledgesTheList(t *testing.T) {
+	e := NewStore()
+	inv := &haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: "db", State: haven.VMRunning}, {ID: "web", State: haven.VMRunning}}}
+	report := func(acknowledged string) []haven.VMID {
+		e.AddReport(&peer.Report{Host: "kvm-02", Boot: "b1", Inventory: inv, ProtectedSHA: acknowledged}, time.Now())
+		return e.ReportOf("kvm-02").TakenForUnprotected()
+	}
+	if got := report("from another master"); len(got) != 0 {
+		t.Errorf("before this master has sent a list: %v", got)
+	}
+	onlyDB := e.ProtectedFingerprint("kvm-02", []haven.VMStanding{{VM: "db"}})
+	if got := report(onlyDB); len(got) != 1 || got[0] != "web" {
+		t.Errorf("while web is unprotected: %v", got)
+	}
+	both := e.ProtectedFingerprint("kvm-02", []haven.VMStanding{{VM: "db"}, {VM: "web"}})
+	if got := report(onlyDB); len(got) != 1 || got[0] != "web" {
+		t.Errorf("after the new list was lost: %v", got)
+	}
+	if got := report(both); len(got) != 0 {
+		t.Errorf("after the new list has arrived: %v", got)
+	}
+}
