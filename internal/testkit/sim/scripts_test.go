@@ -831,7 +831,7 @@ func TestScripts(t *testing.T) {
 				}
 			})
 		}}},
-		{"planned work on one host, and the master's dies", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
+		{"planned work on one host, and the master's dies", sim.Scenario{Hosts: 5, VMs: 5, Config: configured("{shutdown: {restart_after: 0s}}"), Script: func(c *sim.Cluster) {
 			h, m := c.Follower(), c.Master()
 			h.ShutDown()
 			c.Calm(time.Minute)

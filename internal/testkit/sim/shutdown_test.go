@@ -142,6 +142,17 @@ func TestRestartAfterShutdown(t *testing.T) {
 	}
 }
 
+func TestVMsOfAShutDownHostRestartWithoutASetting(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
+		h := c.Follower()
+		h.ShutDown()
+		c.Calm(10*time.Minute - 5*time.Second)
+		c.Recovered(30*time.Second, h.N())
+		commands(c, 0)
+	}})
+}
+
 // With three hypervisors, two in trouble reach the mass-failure limit (P6). One that was shut down
 // is not in trouble, but one that lost its power is. The witnesses keep the quorum.
 func TestMassFailureIgnoresAShutDownHost(t *testing.T) {
