@@ -34,7 +34,6 @@ func TestStartGuardProtectsDisks(t *testing.T) {
 	}
 	s.virsh(home, "start", "db")
 	s.virsh(home, "save", "db", second)
-	s.refused(home, "was started again", "restore", first)
 	// With --bypass-cache, a child of libvirt copies the file into a pipe of 1 MiB. Unlike a real guest's memory, that
 	// of the lab's guest would fit, and nobody would have the file open any more.
 	_, err := home.Exec(ctx, "sh", "-c", `touch -r "$0" /run/saved && truncate -s +8M "$0" && touch -r /run/saved "$0"`, first)
@@ -50,6 +49,7 @@ func TestStartGuardProtectsDisks(t *testing.T) {
 		t.Fatal("old memory was restored with --bypass-cache")
 	}
 	s.eventually(time.Minute, "the refusal in the agent's log", func() bool { return refusals() == earlier+1 })
+	s.refused(home, "was started again", "restore", first) // Only now, because the log leaves out a repeated line.
 	s.virsh(home, "restore", second)
 	s.virsh(home, "managedsave", "db")
 	s.virsh(home, "start", "db")
