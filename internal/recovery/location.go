@@ -284,11 +284,12 @@ func (vl *vmLocator) giveUpOutside(vm *ledger.VM, why string) {
 // giveUpIfOutside gives up a VM whose host has died, if a migration by hand may have taken it out of the
 // cluster (P1). That migration began on the dead host, or on the target of one of Haven's own migrations.
 func (vl *vmLocator) giveUpIfOutside(s *ledger.State, vm *ledger.VM) bool {
-	died := vm.Freed.By == ledger.FreedByProof || vm.Freed.By == ledger.FreedByReboot
+	by := vm.Freed.By
+	unreported := by == ledger.FreedByProof || by == ledger.FreedByReboot || by == ledger.FreedByHostShutdown
 	operatorRetried := vm.AttemptsResetEpoch >= vm.Epoch
 	var why string
 	switch {
-	case !died, operatorRetried:
+	case !unreported, operatorRetried:
 		return false
 	case vl.sentOnByTarget(s, vm):
 		why = whySentOn(vm)

@@ -16,10 +16,10 @@ import (
 // writesCountFor bounds how long a write to a VM's disks holds its restart, if the observer has fallen silent since.
 const writesCountFor = 2 * time.Minute
 
-// needsNoProof reports whether a stranded VM can restart elsewhere while its host keeps its power. A migration ends
-// only with its source's report or a proof.
+// needsNoProof reports whether a stranded VM can restart elsewhere while its host keeps its power. One of Haven's
+// own migrations ends only with its source's report or a proof.
 func needsNoProof(s *ledger.State, vm *ledger.VM, owner *knowledge.Host) bool {
-	if s.Level < ledger.LastHeartbeatLevel || vm.Phase != ledger.PhaseOwned || vm.InAnyMigration() {
+	if s.Level < ledger.LastHeartbeatLevel || vm.Phase != ledger.PhaseOwned || vm.OpenMigration() != nil {
 		return false
 	}
 	return owner.StoppedGuests(vm.OwnerBoot)
@@ -48,7 +48,7 @@ func (sh *shutdownHandler) freeIfEnded(s *ledger.State, vm *ledger.VM) bool {
 		return false
 	case !sh.restartsElsewhere(s, vm) || !needsNoProof(s, vm, k):
 		return false
-	case k.MayHaveSentAway(vm.ID, sh.inventories.phaseSince(vm.ID)): // The ledger is about to record a migration.
+	case !vm.Migrating && k.MayHaveSentAway(vm.ID, sh.inventories.phaseSince(vm.ID)): // The ledger is about to record a migration.
 		return false
 	case k.HadVMSinceReport(vm.ID).Is != haven.No || whyMayRunAgain(k) != "":
 		return false

@@ -9,7 +9,7 @@ import (
 // emptiedRule is the state of the checks about a host that stops its guests in a shutdown. Its VMs may restart without
 // a proof, but only those that really ended (P1), and Haven must leave its power alone (P12).
 type emptiedRule struct {
-	// unended has the runs of VMs that no stop has ended. A loss of power does not count: no heartbeat can show it.
+	// unended has the runs of VMs that no stop or migration has ended. A loss of power does not count: no heartbeat can show it.
 	unended map[vmInBoot]bool
 	// boots has the latest boot of each host, if its helper's last heartbeat is on every store and lists no VM.
 	boots map[haven.HostID]haven.BootID
@@ -38,7 +38,7 @@ func (k *checker) followEmptied(e Event) {
 	switch world.Kind(e.What) {
 	case world.VMRuns:
 		r.unended[vmInBoot{e.VM, e.Boot}] = true
-	case world.VMEnds:
+	case world.VMEnds, world.VMLeaves:
 		delete(r.unended, vmInBoot{e.VM, e.Boot})
 	case world.PowerOn:
 		delete(r.boots, e.Host)
@@ -50,8 +50,8 @@ func (k *checker) followEmptied(e Event) {
 	}
 }
 
-// checkNotEmptied checks a power-off that Haven has decided on by itself. A migration that the shutdown interrupted
-// still needs a proof.
+// checkNotEmptied checks a power-off that Haven has decided on by itself. One of Haven's own migrations that the
+// shutdown interrupted still needs a proof.
 func (k *checker) checkNotEmptied(e Event, by authority) {
 	boot := k.emptied.boots[e.Host]
 	if boot == "" || boot != k.joined[e.Host] || by.ledger == nil {
@@ -60,7 +60,7 @@ func (k *checker) checkNotEmptied(e Event, by authority) {
 	migrating := false
 	by.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range s.VMs {
-			migrating = migrating || vm.Owner == e.Host && (vm.Migrating || vm.OpenMigration() != nil)
+			migrating = migrating || vm.Owner == e.Host && vm.OpenMigration() != nil
 		}
 	})
 	if !migrating {

@@ -93,6 +93,38 @@ func TestHostThatHangsAfterStoppingItsGuestsKeepsItsPower(t *testing.T) {
 	})
 }
 
+// A user migrates the VM by hand, and the source's agent stops before it can report the outcome.
+func TestHostThatShutsDownDuringAMigrationKeepsItsPower(t *testing.T) {
+	for name, tt := range map[string]struct {
+		transfer time.Duration
+		starts   int
+	}{
+		"the VM arrives":         {5 * time.Second, 0},
+		"the guest is shut down": {time.Minute, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withShortRestartAfter(t, 3, func(d *desk) {
+				d.After(0, func() {
+					_ = d.World.Migrate(d.vm(), d.h.Machine, d.at.Machine, tt.transfer, 100*time.Millisecond) // It may fail.
+				})
+				d.Sleep(4 * time.Second)
+				d.rebootWithPOST(time.Hour, sim.ShutDownGuests)
+				d.Sleep(restartAfter + 2*time.Minute)
+				d.wantCount(sim.BMCOff, 0)
+				d.wantCount(sim.StartCall, tt.starts)
+				if freed := commitsOf[ledger.FreeVM](d); len(freed) == 0 {
+					d.Broken("the last heartbeat did not free the VM")
+				}
+				d.Ledger(func(s *ledger.State) {
+					if vm := s.VMs[d.vm()]; vm.Owner == d.h.ID || vm.Phase != ledger.PhaseOwned {
+						d.Broken("the VM is %s by %s", vm.Phase, vm.Owner)
+					}
+				})
+			})
+		})
+	}
+}
+
 func TestHostIsFencedWithoutAnEmptyLastHeartbeat(t *testing.T) {
 	for name, shutDown := range map[string]func(*desk){
 		"it lists the VM": func(d *desk) { d.rebootWithPOST(time.Hour, sim.LeaveGuests) },
