@@ -23,7 +23,7 @@ func TestMasterAdmitsOrRefusesVMStarts(t *testing.T) {
 	a := run(t, d)
 	must.Eventually(t, time.Minute, "the master to accept claims", func() bool {
 		m := a.master.Reconciler.CurrentTerm()
-		return m != nil && a.ledger.Level() >= ledger.ClaimLevel && time.Since(m.ReadyAt) > time.Second // It has waited for first reports.
+		return m != nil && time.Since(m.ReadyAt) > time.Second // It has waited for first reports.
 	})
 	commit := func(commands ...ledger.Command) {
 		t.Helper()

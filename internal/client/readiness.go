@@ -169,7 +169,6 @@ const (
 	CausePlatformCapacity   Cause = "platform-capacity"
 	CausePlatformImageDisks Cause = "platform-image-disks"
 	CausePlatformMarked     Cause = "platform-marked-down"
-	CausePlatformUpgrade    Cause = "platform-awaits-upgrade"
 )
 
 // Causes that concern the failure of one host.
@@ -184,7 +183,6 @@ const (
 	CauseFenceUntested   Cause = "fence-device-untested"
 	CausePowerDownLimit  Cause = "power-down-limit"
 	CauseNotCovered      Cause = "not-covered-by-storage-cut"
-	CauseStorageCutOff   Cause = "storage-cut-awaits-upgrade"
 	CauseNoCapacity      Cause = "no-capacity"
 	CauseAutostartLost   Cause = "autostart-lost"
 	CauseOvercommitted   Cause = "memory-overcommitted"

@@ -79,11 +79,6 @@ type Webhook struct {
 	ProxyFile   string `json:",omitempty"` // empty for a direct connection
 }
 
-// IsProxyKey reports whether a canonical key of Settings is a webhook's proxy.
-func IsProxyKey(key string) bool {
-	return Within(key, "notify.webhook") && strings.HasSuffix(key, ".proxy_file")
-}
-
 // IsChat reports whether the webhook's messages are for people, and not for a program.
 func (w *Webhook) IsChat() bool { return w.Format != "" && w.Format != "json" }
 

@@ -90,8 +90,8 @@ func TestMailBodyFile(t *testing.T) {
 
 func TestWebhookProxyIsASecretThatOnlyAnAdminSets(t *testing.T) {
 	const key = "notify.webhook.0.proxy_file"
-	if !IsProxyKey(key) || !NeedsSecret(key) || !NeedsAdmin(key) {
-		t.Errorf("%s: proxy %v, secret %v, admin %v", key, IsProxyKey(key), NeedsSecret(key), NeedsAdmin(key))
+	if !NeedsSecret(key) || !NeedsAdmin(key) {
+		t.Errorf("%s: secret %v, admin %v", key, NeedsSecret(key), NeedsAdmin(key))
 	}
 	inClear := strings.Replace(small+targets, "secret_file: /etc/haven/chat.key", `proxy_file: "http://haven:hunter2@proxy:3128"`, 1)
 	if _, err := Parse("haven.yaml", []byte(inClear)); err == nil || strings.Contains(err.Error(), "hunter2") {

@@ -144,7 +144,7 @@ func (s *State) carryOverStoppedVMs(host haven.HostID, boot haven.BootID) {
 func (s *State) endBoot(h *Host, c RegisterHost) {
 	h.PastBoots = keepLast(append(h.PastBoots, h.Boot), MaxPastBoots)
 	h.StaleCopies, h.Lease = nil, HostLease{}
-	if s.Level >= FailuresLevel {
+	if s.Level >= failuresLevel {
 		h.RebootedAt = c.At
 	}
 	proved := h.ProvedDead()

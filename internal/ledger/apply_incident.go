@@ -33,7 +33,7 @@ func (c OpenIncident) apply(s *State, _ Position) error {
 	in := &Incident{
 		ID: c.ID, Host: c.Host, Boot: c.Boot, Step: haven.StepSuspected, Verdict: c.Verdict, OpenedAt: c.Entry.At, SuspectedAt: c.SuspectedAt,
 	}
-	if s.Level >= FailuresLevel {
+	if s.Level >= failuresLevel {
 		in.Due = DueBoth
 	}
 	s.Incidents[c.ID] = in
@@ -228,8 +228,8 @@ func (c ProveDead) apply(s *State, _ Position) error {
 		return reject("proof is about boot %s of %s, incident about boot %s of %s", p.Boot, p.Host, in.Boot, in.Host)
 	case p.Kind == "" || p.By == "":
 		return reject("a proof without kind or author")
-	case p.Kind == haven.ProofKdump && s.Level < KdumpLevel:
-		return reject("a proof by crash dump needs ledger level %d", KdumpLevel)
+	case p.Kind == haven.ProofKdump && s.Level < kdumpLevel:
+		return reject("a proof by crash dump needs ledger level %d", kdumpLevel)
 	case p.Kind == haven.ProofWatchdog && !h.Watchdog.Armed() && !h.ProvedDead():
 		return reject("host %s has declared no armed watchdog in boot %s", in.Host, in.Boot)
 	case h.ProvedDead():

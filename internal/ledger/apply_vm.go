@@ -222,7 +222,7 @@ func (c HoldVM) apply(s *State, _ Position) error {
 		return reject("VM %s is not at epoch %d", c.VM, c.Epoch)
 	}
 	vm.Hold = c.Hold
-	if s.Level >= FailuresLevel && vm.Phase == PhaseOrdered && c.Hold.Reason == haven.HoldRunsTwice {
+	if s.Level >= failuresLevel && vm.Phase == PhaseOrdered && c.Hold.Reason == haven.HoldRunsTwice {
 		vm.endOutage(vm.Owner, c.Hold.Since) // Its start is recorded only when the other copy is gone.
 	}
 	return nil
@@ -256,7 +256,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	if err := s.checkAbsentFromTarget(vm, c.Absent); err != nil {
 		return err
 	}
-	if c.Displaced && s.Level >= FailbackLevel {
+	if c.Displaced && s.Level >= failbackLevel {
 		vm.displace(c.At)
 	}
 	s.auditFailback(vm, OutcomeFailed, "its host failed during the migration")

@@ -77,7 +77,7 @@ type RetryVM struct {
 	DefinitionFrom haven.HostID `json:"definition_from,omitempty" level:"4"`
 }
 
-// StartVM is an operator's request to start a VM that its user stopped. Below LifecycleLevel, its last
+// StartVM is an operator's request to start a VM that its user stopped. Below lifecycleLevel, its last
 // host must be gone.
 type StartVM struct {
 	VM    haven.VMID  `json:"vm"`
@@ -183,7 +183,7 @@ func (c StartVM) apply(s *State, _ Position) error {
 		return nil
 	case vm.Phase != PhaseOwned || vm.Desired == DesiredRunning:
 		return rejectReworded(oldNotStopped, "%s is already running, or about to be started", vm.Name)
-	case s.IsLiveBoot(vm.Owner, vm.OwnerBoot) && s.Level < LifecycleLevel:
+	case s.IsLiveBoot(vm.Owner, vm.OwnerBoot) && s.Level < lifecycleLevel:
 		return rejectReworded(oldStartThere, "host %s, where VM %s was stopped, is not confirmed off. Start the VM there with 'virsh start'", vm.Owner, vm.Name)
 	}
 	if err := vm.checkNotMigrating(); err != nil {

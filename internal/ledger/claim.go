@@ -60,9 +60,9 @@ func (ClaimStart) kind() string  { return "claim-start" }
 func (EndClaim) kind() string    { return "end-claim" }
 func (ReportGuard) kind() string { return "report-guard" }
 
-func (ClaimStart) since() int  { return ClaimLevel }
-func (EndClaim) since() int    { return ClaimLevel }
-func (ReportGuard) since() int { return ClaimLevel }
+func (ClaimStart) since() int  { return claimLevel }
+func (EndClaim) since() int    { return claimLevel }
+func (ReportGuard) since() int { return claimLevel }
 
 func decodeAboutClaim(e envelope) (Command, error) {
 	switch e.Kind {

@@ -57,7 +57,7 @@ func TestCorpus(t *testing.T) {
 // TestCorpus would not notice a change in what that field does.
 func TestCorpusUsesNewFields(t *testing.T) {
 	race.Skip(t)
-	for level := PowerEventsLevel; level <= Newest; level++ { // The histories of earlier levels lack some.
+	for level := powerEventsLevel; level <= Newest; level++ { // The histories of earlier levels lack some.
 		used := map[string]bool{}
 		files, err := filepath.Glob(filepath.Join("testdata", "corpus", fmt.Sprintf("level-%d-*.jsonl.gz", level)))
 		if err != nil {
@@ -243,7 +243,7 @@ func scriptedHistory() (all []happened) {
 		BeginRoll{RollSpec{ID: "r", By: "op", At: stamp, Hosts: []haven.HostID{"b"}}},
 		AdvanceRoll{"r", RollProgress{Revision: 1, State: RollRunning, Host: "b", Step: RollDrain, Since: stamp}},
 		BeginShutdown{By: "op", At: stamp},
-		RaiseLevel{Level: JoinShutdownLevel, At: stamp},
+		RaiseLevel{Level: joinShutdownLevel, At: stamp},
 		JoinShutdown{Begun: stamp, Host: "b", Boot: "b1"},
 		AdvanceRoll{"r", RollProgress{Revision: 3, State: RollCancelled, Host: "b", Step: RollDrain, Since: stamp}},
 		AdvanceShutdown{Begun: stamp, From: ShutdownStopping, To: ShutdownOver, At: stamp},
@@ -251,7 +251,7 @@ func scriptedHistory() (all []happened) {
 	)...) {
 		all = append(all, happened{c, Position{Index: uint64(len(all) + 1), Term: pos.Term}})
 	}
-	for _, c := range with(operatedHistory(), RaiseLevel{Level: TrustRequestLevel, At: stamp},
+	for _, c := range with(operatedHistory(), RaiseLevel{Level: trustRequestLevel, At: stamp},
 		RequestTrust{Host: "x", Request: TrustRequest{By: "op", GUID: "g"}, Reason: "why", At: stamp}) {
 		all = append(all, happened{c, Position{Index: uint64(len(all) + 1), Term: pos.Term}})
 	}

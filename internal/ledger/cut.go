@@ -99,13 +99,13 @@ type EndCut struct {
 }
 
 func (BeginCut) kind() string     { return "begin-cut" }
-func (BeginCut) since() int       { return CutLevel }
+func (BeginCut) since() int       { return cutLevel }
 func (NoteCut) kind() string      { return "note-cut" }
-func (NoteCut) since() int        { return CutLevel }
+func (NoteCut) since() int        { return cutLevel }
 func (BeginReadmit) kind() string { return "begin-readmit" }
-func (BeginReadmit) since() int   { return CutLevel }
+func (BeginReadmit) since() int   { return cutLevel }
 func (EndCut) kind() string       { return "end-cut" }
-func (EndCut) since() int         { return CutLevel }
+func (EndCut) since() int         { return cutLevel }
 
 // nextCut replaces a host's cut. It keeps the previous cut's devices, which may still block the host.
 // unknownPast means that the host may be cut off already, by a cut that is not on record.

@@ -17,16 +17,16 @@ func beginCut(n int) BeginCut {
 	return BeginCut{ID: "i1", N: n, Devices: []string{"ceph"}, Entry: line("cut")}
 }
 
-// failing is a cluster at CutLevel in which a, with vm1 and vm2, has failed.
+// failing is a cluster at cutLevel in which a, with vm1 and vm2, has failed.
 func failing() []Command {
 	all := with(three(), protect(vm2, "a", "a1"))
 	for i, c := range all {
 		if r, ok := c.(RegisterHost); ok {
-			r.Level = CutLevel
+			r.Level = cutLevel
 			all[i] = r
 		}
 	}
-	return with(all, RaiseLevel{Level: CutLevel}, opened("i1", "a", "a1"), note("i1", haven.StepConfirmed))
+	return with(all, RaiseLevel{Level: cutLevel}, opened("i1", "a", "a1"), note("i1", haven.StepConfirmed))
 }
 
 func cutVerified() []Command {
@@ -38,7 +38,7 @@ func cutFreed() []Command { return with(cutVerified(), freeFenced("i1", "a", "a1
 
 func rebootOfA() RegisterHost {
 	r := register("a", "a2", "sa", 2)
-	r.Level = CutLevel
+	r.Level = cutLevel
 	return r
 }
 

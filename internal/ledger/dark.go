@@ -31,7 +31,7 @@ func (s *State) WhyMustConfirm(vm *VM, h *Host) string {
 		return "it is one end of an open migration of the VM"
 	case s.ClaimOn(vm.ID).Host == h.ID:
 		return "the VM was being started there by hand"
-	case s.Level < DarkLevel:
+	case s.Level < darkLevel:
 		return "not all hosts are upgraded yet"
 	}
 	return ""
@@ -42,7 +42,7 @@ func (s *State) WhyMustConfirm(vm *VM, h *Host) string {
 // that was migrating to an unknown target is therefore excluded. If the source and the target are
 // known, [State.WhyMustConfirm] requires their confirmations.
 func (s *State) MaySkipAgentlessHost(vm *VM, target haven.HostID, h *Host) bool {
-	return s.Level >= SilentLevel && target == vm.LastHost && h.EnforcesStartGuard() && !vm.MigratesByHand()
+	return s.Level >= silentLevel && target == vm.LastHost && h.EnforcesStartGuard() && !vm.MigratesByHand()
 }
 
 // MigratesByHand reports whether a VM was last seen in a migration whose target the ledger does

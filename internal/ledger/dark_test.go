@@ -30,20 +30,20 @@ func TestOrderWithDarkHost(t *testing.T) {
 		order   CommitOrder
 		refusal string
 	}{
-		{"never had the VM", dead(), DarkLevel, without(toB, "c", "c1"), ""},
+		{"never had the VM", dead(), darkLevel, without(toB, "c", "c1"), ""},
 		{
 			"had the VM, and confirmed that it left", with(three(), MoveVM{VM: vm1, Epoch: 1, Host: "b", Boot: "b1", Absent: []Absence{not("a", "a1"), not("c", "c1")}}, gone("b", "b1", 2)),
-			DarkLevel, without(order(vm1, 3, "b", "b1", not("b", "b1"), not("c", "c1")), "a", "a1"), "",
+			darkLevel, without(order(vm1, 3, "b", "b1", not("b", "b1"), not("c", "c1")), "a", "a1"), "",
 		},
-		{"had the VM in an earlier boot", with(three(), register("a", "a2", "sa", 2)), DarkLevel, without(order(vm1, 2, "b", "b1", not("b", "b1"), not("c", "c1")), "a", "a2"), ""},
-		{"below the level", dead(), DarkLevel - 1, without(toB, "c", "c1"), "upgraded"},
-		{"in another boot", dead(), DarkLevel, without(toB, "c", "c0"), "registered with boot"},
-		{"is the target", dead(), DarkLevel, without(order(vm1, 2, "b", "b1", not("c", "c1")), "b", "b1"), "listed as dark"},
-		{"is the last owner", with(three(), gone("a", "a1", 1)), DarkLevel, without(order(vm1, 2, "b", "b1", not("b", "b1"), not("c", "c1")), "a", "a1"), "last owner"},
-		{"is a migration's target", with(with(three(), moving("a", "a1", "c", "c1", 1)), aDies...), DarkLevel, without(toB, "c", "c1"), "open migration"},
+		{"had the VM in an earlier boot", with(three(), register("a", "a2", "sa", 2)), darkLevel, without(order(vm1, 2, "b", "b1", not("b", "b1"), not("c", "c1")), "a", "a2"), ""},
+		{"below the level", dead(), darkLevel - 1, without(toB, "c", "c1"), "upgraded"},
+		{"in another boot", dead(), darkLevel, without(toB, "c", "c0"), "registered with boot"},
+		{"is the target", dead(), darkLevel, without(order(vm1, 2, "b", "b1", not("c", "c1")), "b", "b1"), "listed as dark"},
+		{"is the last owner", with(three(), gone("a", "a1", 1)), darkLevel, without(order(vm1, 2, "b", "b1", not("b", "b1"), not("c", "c1")), "a", "a1"), "last owner"},
+		{"is a migration's target", with(with(three(), moving("a", "a1", "c", "c1", 1)), aDies...), darkLevel, without(toB, "c", "c1"), "open migration"},
 		{
 			"may be a manual migration's target", with(with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredRunning, Migrating: true}), aDies...),
-			DarkLevel, without(toB, "c", "c1"), "by hand",
+			darkLevel, without(toB, "c", "c1"), "by hand",
 		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -122,7 +122,7 @@ func (d darkTwin) checkAlive(rt *rapid.T, before *State, c CommitOrder, at Posit
 	for _, guard := range []Guard{enforced, {Boot: p.boot}, {Boot: "earlier", Enforced: true}} {
 		for _, last := range []haven.HostID{o.Target, "other"} {
 			trial := copyOf(before)
-			trial.Level, trial.Hosts[p.host].Guard, trial.VMs[o.VM].LastHost = SilentLevel, guard, last
+			trial.Level, trial.Hosts[p.host].Guard, trial.VMs[o.VM].LastHost = silentLevel, guard, last
 			want := d.mayLeaveOut(o, p) && guard == enforced && last == o.Target
 			if err := trial.Apply(c, at); (err == nil) != want {
 				rt.Fatalf("order %s may pass %v with %+v after a run on %s: %t; the ledger says: %v", o.ID, p, guard, last, want, err)
@@ -145,7 +145,7 @@ func TestDarkTwin(t *testing.T) {
 			if c, ok := h.c.(CommitOrder); ok {
 				for _, id := range before.HostsThatMayHaveVMs() {
 					trial, p, o := copyOf(before), place{id, before.Hosts[id].Boot}, c
-					trial.Level = DarkLevel
+					trial.Level = darkLevel
 					o.Absent = slices.DeleteFunc(slices.Clone(c.Absent), func(a Absence) bool { return a.Host == id })
 					o.Dark = []DarkHost{{Host: id, Boot: p.boot}}
 					want := twin.mayLeaveOut(c.Order, p)

@@ -104,10 +104,10 @@ func TestNoChangeIsNotTold(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := build(t, tt.before[0])
-			s.Level = OffBootsLevel
+			s.Level = offBootsLevel
 			for _, c := range tt.before[1:] {
 				if r, ok := c.(RegisterHost); ok {
-					r.Level = OffBootsLevel
+					r.Level = offBootsLevel
 					c = r
 				}
 				mustApply(t, s, c)

@@ -42,11 +42,11 @@ func (s *State) auditFailback(vm *VM, outcome Outcome, detail string) {
 // checkPolicyFields rejects the names that are no policy fields at the ledger's level. The text goes
 // into the audit log, so it must be what an older agent writes.
 func (s *State) checkPolicyFields(names []string) error {
-	if s.Level >= NetworkLevel {
+	if s.Level >= networkLevel {
 		return nil
 	}
 	known := slices.DeleteFunc(haven.PolicyFields(), func(name string) bool {
-		return name == networkLostField || (name == failbackField && s.Level < FailbackLevel)
+		return name == networkLostField || (name == failbackField && s.Level < failbackLevel)
 	})
 	for _, name := range names {
 		if !slices.Contains(known, name) {
@@ -58,11 +58,11 @@ func (s *State) checkPolicyFields(names []string) error {
 
 // CheckLevel returns an error if a part of the request would be left out at the ledger's level.
 func (c SetWish) CheckLevel(s *State) error {
-	if s.Level < NetworkLevel && (c.Set.NetworkLost != "" || slices.Contains(c.Clear, networkLostField)) {
-		return fmt.Errorf("the policy field network_lost needs ledger level %d, and %d is in force: upgrade all hosts first", NetworkLevel, s.Level)
+	if s.Level < networkLevel && (c.Set.NetworkLost != "" || slices.Contains(c.Clear, networkLostField)) {
+		return fmt.Errorf("the policy field network_lost needs ledger level %d, and %d is in force: upgrade all hosts first", networkLevel, s.Level)
 	}
-	if s.Level < FailbackLevel && (c.Set.Failback != "" || slices.Contains(c.Clear, failbackField)) {
-		return fmt.Errorf("the policy field failback needs ledger level %d, and %d is in force: upgrade all hosts first", FailbackLevel, s.Level)
+	if s.Level < failbackLevel && (c.Set.Failback != "" || slices.Contains(c.Clear, failbackField)) {
+		return fmt.Errorf("the policy field failback needs ledger level %d, and %d is in force: upgrade all hosts first", failbackLevel, s.Level)
 	}
 	return nil
 }

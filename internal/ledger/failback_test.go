@@ -20,7 +20,7 @@ func TestFailbackPolicyWaitsForItsLevel(t *testing.T) {
 			t.Errorf("clearing %s: %v", name, err)
 		}
 	}
-	s.Level = FailbackLevel
+	s.Level = failbackLevel
 	for _, c := range []SetWish{set, {VM: vm1, Clear: []string{"failback"}, By: "op"}} {
 		if err := c.CheckLevel(s); err != nil {
 			t.Error(err)

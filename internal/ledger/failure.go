@@ -79,9 +79,9 @@ type RecordSent struct {
 func (UpdateOutage) kind() string        { return "update-outage" }
 func (RecordClusterOutage) kind() string { return "record-cluster-outage" }
 func (RecordSent) kind() string          { return "record-sent" }
-func (UpdateOutage) since() int          { return FailuresLevel }
-func (RecordClusterOutage) since() int   { return FailuresLevel }
-func (RecordSent) since() int            { return FailuresLevel }
+func (UpdateOutage) since() int          { return failuresLevel }
+func (RecordClusterOutage) since() int   { return failuresLevel }
+func (RecordSent) since() int            { return failuresLevel }
 
 func (c UpdateOutage) apply(s *State, _ Position) error {
 	vm := s.VMs[c.VM]

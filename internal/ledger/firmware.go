@@ -54,7 +54,7 @@ type SaveFirmware struct {
 }
 
 func (SaveFirmware) kind() string { return "save-firmware" }
-func (SaveFirmware) since() int   { return FirmwareLevel }
+func (SaveFirmware) since() int   { return firmwareLevel }
 
 func (c SaveFirmware) apply(s *State, _ Position) error {
 	vm, next := s.VMs[c.VM], c.Copy
@@ -98,7 +98,7 @@ func (s *State) firmwareBytes() (n int) {
 // setLastHost records that a VM runs on a host, whose local files are now the VM's newest.
 func (s *State) setLastHost(vm *VM, host haven.HostID) {
 	vm.SnapshotMetadata.movedTo(host)
-	if s.Level >= FirmwareLevel {
+	if s.Level >= firmwareLevel {
 		vm.LastHost, vm.FirmwareLossAccepted, vm.ChangedDisksAccepted = host, false, false
 	}
 }

@@ -162,7 +162,7 @@ func (s *State) setFirmware(vm *VM, current FirmwareCopy, h FirmwareHistory) boo
 // historyAfter returns a VM's history as it is once a save has replaced the current copy.
 func (s *State) historyAfter(vm *VM, c SaveFirmware) FirmwareHistory {
 	switch h := vm.FirmwareHistory; {
-	case s.Level < FirmwareHistoryLevel || c.Unchanged:
+	case s.Level < firmwareHistoryLevel || c.Unchanged:
 		return h
 	case h.Pin != "":
 		return h.withCopy(vm.Firmware, h.Pin, h.PinHost)
@@ -175,14 +175,14 @@ func (s *State) historyAfter(vm *VM, c SaveFirmware) FirmwareHistory {
 
 // keepFirmware adds a routine state to a VM's history, if there is room.
 func (s *State) keepFirmware(vm *VM, f FirmwareCopy, cause FirmwareCause) {
-	if s.Level >= FirmwareHistoryLevel && len(f.Data) > 0 {
+	if s.Level >= firmwareHistoryLevel && len(f.Data) > 0 {
 		s.setFirmware(vm, vm.Firmware, vm.FirmwareHistory.withCopy(f, cause, vm.LastHost))
 	}
 }
 
 // dropFirmware handles a definition that has neither UEFI variables nor a TPM.
 func (s *State) dropFirmware(vm *VM) {
-	if s.Level >= FirmwareHistoryLevel {
+	if s.Level >= firmwareHistoryLevel {
 		vm.FirmwareHistory = vm.FirmwareHistory.withCopy(vm.Firmware, FirmwareRemoved, vm.LastHost)
 		vm.FirmwareHistory.Restore = PendingRestore{}
 	}
@@ -194,7 +194,7 @@ func (s *State) firmwareAtManualStart(vm *VM, host haven.HostID) {
 	h := &vm.FirmwareHistory
 	if c := s.ClaimOn(vm.ID); c.Host == host && c.Firmware {
 		s.firmwareAtOrderedStart(vm, host)
-	} else if s.Level >= FirmwareHistoryLevel && len(vm.Firmware.Data) > 0 && (host != vm.LastHost || vm.RestoresFirmware()) {
+	} else if s.Level >= firmwareHistoryLevel && len(vm.Firmware.Data) > 0 && (host != vm.LastHost || vm.RestoresFirmware()) {
 		h.Pin, h.PinHost, h.Restore = FirmwareManualStart, host, PendingRestore{}
 	}
 }
@@ -203,7 +203,7 @@ func (s *State) firmwareAtManualStart(vm *VM, host haven.HostID) {
 func (s *State) firmwareAtOrderedStart(vm *VM, host haven.HostID) {
 	h := &vm.FirmwareHistory
 	h.Restore = PendingRestore{}
-	if s.Level >= FirmwareHistoryLevel && vm.FirmwareLossAccepted {
+	if s.Level >= firmwareHistoryLevel && vm.FirmwareLossAccepted {
 		h.Pin, h.PinHost = FirmwareLossAccepted, host
 	} else if host != vm.LastHost {
 		h.Pin, h.PinHost = "", ""

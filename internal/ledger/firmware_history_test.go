@@ -63,7 +63,7 @@ func (l firmwareLife) restore(state string) RestoreFirmware {
 
 // blanked is a life in which the VM was started by hand on b, and stopped again.
 func blanked(t *testing.T) firmwareLife {
-	l := newFirmwareLife(t, FirmwareHistoryLevel)
+	l := newFirmwareLife(t, firmwareHistoryLevel)
 	l.moves(false)
 	l.saves("blank")
 	l.becomes(DesiredStopped)
@@ -91,7 +91,7 @@ func TestReplacedFirmwareSurvives(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := newFirmwareLife(t, FirmwareHistoryLevel)
+			l := newFirmwareLife(t, firmwareHistoryLevel)
 			replace(l)
 			for i := range 40 {
 				l.saves(fmt.Sprint("blank", i))
@@ -126,7 +126,7 @@ func TestFirstUnresolvedFirmwareOutlastsAFullHistory(t *testing.T) {
 }
 
 func TestLevel3KeepsNoFirmwareHistory(t *testing.T) {
-	l := newFirmwareLife(t, FirmwareLevel)
+	l := newFirmwareLife(t, firmwareLevel)
 	l.becomes(DesiredStopped)
 	l.moves(false)
 	if l.saves("blank"); strings.Contains(text(t, l.s), "firmware_history") {
@@ -220,7 +220,7 @@ func firmwareRestoreHistory() []Command {
 	return []Command{
 		RegisterHost{Host: "a", Role: haven.RoleHypervisor, Boot: "a2", State: "new", Incarnation: 9, Level: Newest},
 		RegisterHost{Host: "b", Role: haven.RoleHypervisor, Boot: "b1", State: "sb", Incarnation: 9, Level: Newest},
-		RaiseLevel{Level: FirmwareHistoryLevel, At: stamp},
+		RaiseLevel{Level: firmwareHistoryLevel, At: stamp},
 		p, first, second,
 		ObserveVM{VM: vm2, Epoch: 1, Host: "a", Boot: "a2", Desired: DesiredStopped},
 		ResealFirmware{VM: vm2, Checksum: first.Copy.Checksum(), Copy: save("a", "", "d3").Copy},

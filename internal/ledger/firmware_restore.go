@@ -63,10 +63,10 @@ func (ReportFirmwareRestore) kind() string { return "report-firmware-restore" }
 func (DiscardFirmware) kind() string       { return "discard-firmware" }
 func (ResealFirmware) kind() string        { return "reseal-firmware" }
 
-func (RestoreFirmware) since() int       { return FirmwareHistoryLevel }
-func (ReportFirmwareRestore) since() int { return FirmwareHistoryLevel }
-func (DiscardFirmware) since() int       { return FirmwareHistoryLevel }
-func (ResealFirmware) since() int        { return FirmwareHistoryLevel }
+func (RestoreFirmware) since() int       { return firmwareHistoryLevel }
+func (ReportFirmwareRestore) since() int { return firmwareHistoryLevel }
+func (DiscardFirmware) since() int       { return firmwareHistoryLevel }
+func (ResealFirmware) since() int        { return firmwareHistoryLevel }
 
 func (c RestoreFirmware) apply(s *State, _ Position) error {
 	vm := s.VMs[c.VM]

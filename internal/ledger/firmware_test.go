@@ -13,13 +13,13 @@ func withFirmware() []Command {
 	all := []Command{Found{Cluster: "c", Generation: 1, By: "op", At: stamp}}
 	for _, h := range []haven.HostID{"a", "b", "c"} {
 		r := register(h, haven.BootID(h+"1"), haven.StateID("s"+h), 1)
-		r.Level = FirmwareLevel
+		r.Level = firmwareLevel
 		all = append(all, r)
 	}
 	p := protect(vm1, "a", "a1")
 	p.Facts.Needs = haven.VMNeeds{Listed: true, FirmwareState: true, Host: []haven.Need{{Kind: haven.NeedDisk, Name: "/srv/a", Value: "id"}}}
 	p.Facts.Obstacles = []haven.Obstacle{{Reason: haven.ObstacleTPMState, Device: haven.EmulatedTPM}}
-	return append(all, RaiseLevel{Level: FirmwareLevel, At: stamp}, p)
+	return append(all, RaiseLevel{Level: firmwareLevel, At: stamp}, p)
 }
 
 func save(host haven.HostID, replaces, digest string) SaveFirmware {

@@ -42,7 +42,7 @@ type SetGuests struct {
 }
 
 func (SetGuests) kind() string { return "set-guests" }
-func (SetGuests) since() int   { return GuestsLevel }
+func (SetGuests) since() int   { return guestsLevel }
 
 func (c SetGuests) apply(s *State, _ Position) error {
 	if err := s.checkCurrentBoot(c.Host, c.Boot); err != nil {

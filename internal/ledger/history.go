@@ -52,7 +52,7 @@ type SaveHistory struct {
 }
 
 func (SaveHistory) kind() string { return "save-history" }
-func (SaveHistory) since() int   { return HistoryLevel }
+func (SaveHistory) since() int   { return historyLevel }
 
 func (c SaveHistory) apply(s *State, _ Position) error {
 	vm := s.VMs[c.VM]

@@ -25,7 +25,7 @@ func TestSaveHistory(t *testing.T) {
 		}
 	}
 	step("below its level", saveHistory("a", 1, "one"), false, "", "")
-	s.Level = HistoryLevel
+	s.Level = historyLevel
 	step("first copy", saveHistory("a", 1, "one"), true, "one", "a")
 	step("sent twice", saveHistory("a", 1, "one"), true, "one", "a")
 	step("newer copy", saveHistory("a", 2, "two"), true, "two", "a")

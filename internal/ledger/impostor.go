@@ -25,7 +25,7 @@ type RefuseBoot struct {
 }
 
 func (RefuseBoot) kind() string { return "refuse-boot" }
-func (RefuseBoot) since() int   { return ImpostorLevel }
+func (RefuseBoot) since() int   { return impostorLevel }
 
 func (c RefuseBoot) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
@@ -69,7 +69,7 @@ func (s *State) WouldEndLiveBoot(h *Host, boot haven.BootID) bool {
 // A witness runs no VMs and is never confirmed off, so any machine may replace it.
 func (s *State) fromAnotherMachine(h *Host, c RegisterHost) bool {
 	switch {
-	case s.Level < ImpostorLevel || !s.WouldEndLiveBoot(h, c.Boot) || h.Role == haven.RoleWitness:
+	case s.Level < impostorLevel || !s.WouldEndLiveBoot(h, c.Boot) || h.Role == haven.RoleWitness:
 		return false
 	case h.HasImpostor(Impostor{Boot: c.Boot, Concurrent: true}):
 		return true

@@ -11,7 +11,7 @@ import (
 func TestBootOfAnotherMachine(t *testing.T) {
 	boot := func(id haven.BootID, state haven.StateID, inc haven.Incarnation, uuid string) RegisterHost {
 		c := register("a", id, state, inc)
-		c.UUID, c.Level = uuid, ImpostorLevel
+		c.UUID, c.Level = uuid, impostorLevel
 		return c
 	}
 	refused := func(concurrent bool) []Command {
@@ -33,7 +33,7 @@ func TestBootOfAnotherMachine(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := build(t, three()...)
-			s.Level = ImpostorLevel
+			s.Level = impostorLevel
 			for _, c := range tt.before[len(three()):] {
 				if err := s.Apply(c, pos); err != nil {
 					t.Fatal(err)

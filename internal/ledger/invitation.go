@@ -69,10 +69,10 @@ func (RevokeInvitation) kind() string { return "revoke-invitation" }
 func (UseInvitation) kind() string    { return "use-invitation" }
 func (WithdrawJoin) kind() string     { return "withdraw-join" }
 
-func (InviteHost) since() int       { return JoinLevel }
-func (RevokeInvitation) since() int { return JoinLevel }
-func (UseInvitation) since() int    { return JoinLevel }
-func (WithdrawJoin) since() int     { return JoinLevel }
+func (InviteHost) since() int       { return joinLevel }
+func (RevokeInvitation) since() int { return joinLevel }
+func (UseInvitation) since() int    { return joinLevel }
+func (WithdrawJoin) since() int     { return joinLevel }
 
 func (i Invitation) size() (n int) {
 	for _, v := range i.Values {

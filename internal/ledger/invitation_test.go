@@ -22,7 +22,7 @@ func use(host haven.HostID, n int, key string) UseInvitation {
 func joinable(t *testing.T) *State {
 	t.Helper()
 	s := New("")
-	s.Level = JoinLevel
+	s.Level = joinLevel
 	mustApply(t, s, Found{Cluster: "prod", Generation: 1, By: "op", At: stamp})
 	return s
 }

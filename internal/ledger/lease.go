@@ -53,7 +53,7 @@ type DeclareLease struct {
 }
 
 func (DeclareLease) kind() string { return "declare-lease" }
-func (DeclareLease) since() int   { return LeaseLevel }
+func (DeclareLease) since() int   { return leaseLevel }
 
 // Check returns why the command would be rejected, or nil.
 func (c DeclareLease) Check(s *State) error {
@@ -92,7 +92,7 @@ type EndLease struct {
 }
 
 func (EndLease) kind() string { return "end-lease" }
-func (EndLease) since() int   { return LeaseLevel }
+func (EndLease) since() int   { return leaseLevel }
 
 // Check returns why the command would be rejected, or nil.
 func (c EndLease) Check(s *State) error {
@@ -128,7 +128,7 @@ type RevokeLease struct {
 }
 
 func (RevokeLease) kind() string { return "revoke-lease" }
-func (RevokeLease) since() int   { return LeaseLevel }
+func (RevokeLease) since() int   { return leaseLevel }
 
 func (c RevokeLease) apply(s *State, at Position) error {
 	in, err := s.findOpenIncident(c.ID)

@@ -50,13 +50,35 @@ func (c RaiseLevel) apply(s *State, _ Position) error {
 			return reject("host %s understands the ledger up to level %d, not %d", id, h.Level, c.Level)
 		}
 	}
-	if s.Level < StaleLevel && c.Level >= StaleLevel && len(s.VMs) > 0 {
+	s.raiseTo(c.Level)
+	return nil
+}
+
+// raiseTo raises the level without asking whether the hosts support it.
+func (s *State) raiseTo(level int) {
+	if s.Level < staleLevel && level >= staleLevel && len(s.VMs) > 0 {
 		for _, h := range s.Hosts {
 			h.MayHaveUnlistedDefinitions = h.Role != haven.RoleWitness
 		}
 	}
-	s.Level = c.Level
-	return nil
+	s.Level = max(s.Level, level)
+}
+
+// SnapshotAtMinLevel returns a snapshot that differs from the store only in that it is raised to MinLevel. It is
+// for a ledger in which RaiseLevel would be rejected, because a host last registered with an older version.
+//
+// No command can do this: the former version would stop at a new one, and rejects the one that it knows.
+func (st *Store) SnapshotAtMinLevel() ([]byte, error) {
+	data, err := st.Snapshot()
+	if err != nil {
+		return nil, err
+	}
+	s, at, err := readSnapshot(data)
+	if err != nil {
+		return nil, fmt.Errorf("read ledger snapshot: %w", err)
+	}
+	s.raiseTo(MinLevel)
+	return writeSnapshot(s, at)
 }
 
 // CommonLevel returns the newest level that this version and all registered hosts support. A dead host

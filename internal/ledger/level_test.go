@@ -117,6 +117,33 @@ func TestCommonLevel(t *testing.T) {
 	}
 }
 
+// A dead host with an old version blocks RaiseLevel, but not the snapshot, which must change nothing else.
+func TestSnapshotAtMinLevelChangesOnlyTheLevel(t *testing.T) {
+	old := &Store{state: build(t, dead()...), at: Position{Index: 40, Term: 7}}
+	if err := copyOf(old.state).Apply(RaiseLevel{Level: MinLevel}, pos); !errors.Is(err, ErrRejected) {
+		t.Fatalf("raising the level beside old hosts: %v", err)
+	}
+	data, err := old.SnapshotAtMinLevel()
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, at, err := ReadSnapshot(data)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := copyOf(old.state)
+	want.Level = MinLevel
+	for _, h := range want.Hosts {
+		h.MayHaveUnlistedDefinitions = true // The first level did not record where VMs left their definitions.
+	}
+	if text(t, got) != text(t, want) || at != old.at || old.Level() != firstLevel {
+		t.Errorf("at %v, with the store at level %d:\n%s\nwant:\n%s", at, old.Level(), text(t, got), text(t, want))
+	}
+	if !got.IsLeftoverDefinition(got.VMs[vm1], "b") {
+		t.Error("a definition that an old version left on another host no longer counts as left over")
+	}
+}
+
 // An agent that is too old for what is in the log stops there: it applies nothing
 // after it, and leaves no snapshot that a newer agent would trust.
 func TestAnOldAgentStops(t *testing.T) {

@@ -16,7 +16,7 @@ func operatedHistory() []Command {
 	return []Command{
 		RegisterHost{Host: "x", Boot: "x1", State: "sx", Incarnation: 1, Level: Newest},
 		RegisterHost{Host: "y", Boot: "y1", State: "sy", Incarnation: 1, Level: Newest},
-		RaiseLevel{Level: LifecycleLevel, At: stamp},
+		RaiseLevel{Level: lifecycleLevel, At: stamp},
 		record,
 		StopVM{VM: operatedVM, Epoch: 1, By: "op", At: stamp},
 		WithdrawStop{VM: operatedVM, At: stamp},

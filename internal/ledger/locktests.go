@@ -114,7 +114,7 @@ type SetLockTests struct {
 }
 
 func (SetLockTests) kind() string { return "set-lock-tests" }
-func (SetLockTests) since() int   { return LockTestsLevel }
+func (SetLockTests) since() int   { return lockTestsLevel }
 
 func (c SetLockTests) apply(s *State, at Position) error {
 	if err := s.checkCurrentBoot(c.Host, c.Tests.Boot); err != nil {

@@ -16,7 +16,7 @@ const (
 	MoveMaintenance MoveCause = "maintenance" // its host is in maintenance
 	MoveShutdown    MoveCause = "shutdown"    // its host shuts down
 	MoveBack        MoveCause = "failback"    // the host that it left for planned work is back
-	// MoveFailback returns a VM that a failure displaced. It is used from FailbackLevel on.
+	// MoveFailback returns a VM that a failure displaced. It is used from failbackLevel on.
 	MoveFailback MoveCause = "failback-after-failure"
 )
 

@@ -13,7 +13,7 @@ import (
 const maxAncestors = 16
 
 // Origin lists the credentials that led to a bearer token or join token. It is zero for one that was
-// created on the local socket, or below RevocationLevel.
+// created on the local socket, or below revocationLevel.
 type Origin struct {
 	// Certificate created the first of Tokens or, without any, the token itself.
 	Certificate pki.CertificateID `json:"certificate,omitzero"`

@@ -53,11 +53,11 @@ func (vm *VM) WentDownMigrating() bool {
 
 // beginOutage records that a VM which ran is about to be freed.
 func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
-	if s.Level < OutagesLevel || vm.Unprotected || vm.Phase != PhaseOwned {
+	if s.Level < outagesLevel || vm.Unprotected || vm.Phase != PhaseOwned {
 		return
 	}
 	o := Outage{From: why.At, Cause: why.By, Host: why.Host, Incident: incident}
-	if s.Level >= FailuresLevel {
+	if s.Level >= failuresLevel {
 		o.Boot, o.Noticed, o.Due, o.Migrating = why.Boot, why.At, dueFor(why.By), vm.InAnyMigration()
 	}
 	if o.CausedByHost() {
@@ -123,7 +123,7 @@ func (s *State) silenceStart(decisions []Decision, why Freed, in *Incident) time
 		if in == nil && d.To == haven.VerdictShutdown {
 			since = d.At
 		}
-		recovered := s.Level >= FailuresLevel && d.To == haven.VerdictHealthy && last.Sub(since) > decisionLag
+		recovered := s.Level >= failuresLevel && d.To == haven.VerdictHealthy && last.Sub(since) > decisionLag
 		if recovered || (slices.Contains(alive, d.To) && last.After(since)) {
 			since = last
 		}

@@ -27,7 +27,7 @@ func TestOutageBeginsWhenTheHostFallsSilent(t *testing.T) {
 		{"the VM crashed", FreedByGone, "", nil, 30},
 	} {
 		s := New("lab")
-		s.Level, s.Decisions, s.Incidents["i"] = OutagesLevel, tt.decisions, &Incident{SuspectedAt: at(10), OpenedAt: at(11)}
+		s.Level, s.Decisions, s.Incidents["i"] = outagesLevel, tt.decisions, &Incident{SuspectedAt: at(10), OpenedAt: at(11)}
 		vm := &VM{Phase: PhaseOwned}
 		s.beginOutage(vm, Freed{By: tt.by, Host: "a", Boot: "b", At: at(30)}, tt.incident)
 		if len(vm.Outages) != 1 || !vm.Outages[0].From.Equal(at(tt.want)) {
@@ -61,9 +61,9 @@ func TestOutagesAreBounded(t *testing.T) {
 	s, vm, now := New("lab"), &VM{Phase: PhaseOwned}, time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	s.beginOutage(vm, Freed{By: FreedByGone, Host: "a", At: now}, "")
 	if len(vm.Outages) != 0 {
-		t.Fatalf("below level %d: %+v", OutagesLevel, vm.Outages)
+		t.Fatalf("below level %d: %+v", outagesLevel, vm.Outages)
 	}
-	s.Level = OutagesLevel
+	s.Level = outagesLevel
 	for range MaxOutages + 3 {
 		now = now.Add(time.Hour)
 		s.beginOutage(vm, Freed{By: FreedByGone, Host: "a", At: now}, "")

@@ -53,9 +53,9 @@ func (BeginPlatformCall) kind() string { return "begin-platform-call" }
 func (EndPlatformCall) kind() string   { return "end-platform-call" }
 func (ClearMark) kind() string         { return "clear-mark" }
 
-func (BeginPlatformCall) since() int { return PlatformLevel }
-func (EndPlatformCall) since() int   { return PlatformLevel }
-func (ClearMark) since() int         { return PlatformLevel }
+func (BeginPlatformCall) since() int { return platformLevel }
+func (EndPlatformCall) since() int   { return platformLevel }
+func (ClearMark) since() int         { return platformLevel }
 
 // FindCall returns a call by its number, or nil, and the guest that it is to recover, if any.
 func (p *Platform) FindCall(n uint64) (*PlatformCall, *ManagedGuest) {

@@ -41,9 +41,9 @@ func (ListGuests) kind() string  { return "list-guests" }
 func (SettleGuest) kind() string { return "settle-guest" }
 func (EndTakeover) kind() string { return "end-takeover" }
 
-func (ListGuests) since() int  { return PlatformLevel }
-func (SettleGuest) since() int { return PlatformLevel }
-func (EndTakeover) since() int { return PlatformLevel }
+func (ListGuests) since() int  { return platformLevel }
+func (SettleGuest) since() int { return platformLevel }
+func (EndTakeover) since() int { return platformLevel }
 
 // decodeAboutPlatform decodes the commands about cloud managers.
 func decodeAboutPlatform(e envelope) (Command, error) {

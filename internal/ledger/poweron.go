@@ -55,7 +55,7 @@ func (s *State) PoweredOffByHaven(in *Incident) bool {
 		return a.Sent() && (!a.StillOn || in.Proof.At.Sub(a.EndedAt) < OffTakesEffect)
 	}
 	sent, kind := slices.ContainsFunc(in.Attempts, mayHaveWorked), in.Proof.Kind
-	if s.Level < PowerEventsLevel {
+	if s.Level < powerEventsLevel {
 		return sent && kind == haven.ProofPowerOff
 	}
 	if kind == haven.ProofWatchdog || kind == haven.ProofKdump || kind == haven.ProofLease { // These can overtake a slow BMC.
@@ -108,11 +108,11 @@ func (c BeginOn) apply(s *State, at Position) error {
 		return rejectReworded(oldRebootedOrNotDead, "host %s has rebooted since boot %s, or is not confirmed off", in.Host, in.Boot)
 	case h.Maintenance != nil:
 		return reject("host %s is in maintenance by %s", in.Host, h.Maintenance.By)
-	case s.Level >= PowerEventsLevel && !s.PoweredOffByHaven(in):
+	case s.Level >= powerEventsLevel && !s.PoweredOffByHaven(in):
 		return reject("Haven did not power off host %s in incident %s", in.Host, c.ID)
-	case s.Level < PowerEventsLevel && (in.Proof == nil || in.Proof.Kind != haven.ProofPowerOff):
+	case s.Level < powerEventsLevel && (in.Proof == nil || in.Proof.Kind != haven.ProofPowerOff):
 		return reject("no device proved host %s off", in.Host) // a host that is only cut off from its storage may still be running (P1)
-	case s.Level < PowerEventsLevel && len(in.Attempts) == 0:
+	case s.Level < powerEventsLevel && len(in.Attempts) == 0:
 		return reject("host %s was not powered off by an attempt of incident %s", in.Host, c.ID)
 	case pending:
 		return rejectReworded(oldStillFencing, "a fence attempt of incident %s is still in progress", c.ID)

@@ -90,9 +90,9 @@ type StopRebalance struct {
 func (BeginRebalance) kind() string   { return "begin-rebalance" }
 func (ApproveRebalance) kind() string { return "approve-rebalance" }
 func (StopRebalance) kind() string    { return "stop-rebalance" }
-func (BeginRebalance) since() int     { return RebalanceLevel }
-func (ApproveRebalance) since() int   { return RebalanceLevel }
-func (StopRebalance) since() int      { return RebalanceLevel }
+func (BeginRebalance) since() int     { return rebalanceLevel }
+func (ApproveRebalance) since() int   { return rebalanceLevel }
+func (StopRebalance) since() int      { return rebalanceLevel }
 
 func (c BeginRebalance) apply(s *State, _ Position) error {
 	switch r := s.Rebalance; {

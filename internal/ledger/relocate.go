@@ -22,7 +22,7 @@ type RelocateVM struct {
 }
 
 func (RelocateVM) kind() string { return "relocate-vm" }
-func (RelocateVM) since() int   { return LifecycleLevel }
+func (RelocateVM) since() int   { return lifecycleLevel }
 
 // IsStopped reports whether a VM is off because its user wants that. vm may be nil.
 func (vm *VM) IsStopped() bool {

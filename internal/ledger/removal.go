@@ -33,7 +33,7 @@ type SetRemoval struct {
 }
 
 func (SetRemoval) kind() string { return "set-removal" }
-func (SetRemoval) since() int   { return RemovalLevel }
+func (SetRemoval) since() int   { return removalLevel }
 
 func (c SetRemoval) apply(s *State, at Position) error {
 	h := s.Hosts[c.Host]

@@ -20,7 +20,7 @@ func unlisted(host haven.HostID, boot haven.BootID) RemoveHost {
 func atRemovalLevel(t *testing.T, cmds ...Command) *State {
 	t.Helper()
 	s := build(t, three()...)
-	s.Level = RemovalLevel
+	s.Level = removalLevel
 	for _, c := range cmds {
 		mustApply(t, s, c)
 	}

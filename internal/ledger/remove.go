@@ -39,7 +39,7 @@ func (RemoveHost) kind() string { return "remove-host" }
 
 func (c RemoveHost) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
-	listed := c.LeavesSettings && s.Level >= RemovalLevel
+	listed := c.LeavesSettings && s.Level >= removalLevel
 	alive := listed && s.Drained(h) && !h.ConfirmedOff()
 	switch {
 	case h == nil && (listed || s.isRemovedBoot(c.Host, c.Boot)):

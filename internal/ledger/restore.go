@@ -40,7 +40,7 @@ type Renewal struct {
 // Therefore no VM starts in the new generation until every possible host has reported, is confirmed
 // off again, or was released by an operator. Earlier orders, proofs, fence attempts and incidents end.
 // The current ledger's records of hosts and VMs are kept, and a VM that only the snapshot has is
-// started only at an operator's request.
+// started only at an operator's request. The result is at MinLevel or higher.
 func Renew(snapshot []byte, r Renewal) ([]byte, *State, error) {
 	s, at, err := ReadSnapshot(snapshot)
 	if err != nil {
@@ -49,6 +49,7 @@ func Renew(snapshot []byte, r Renewal) ([]byte, *State, error) {
 	if err := s.Renew(r); err != nil {
 		return nil, nil, err
 	}
+	s.raiseTo(MinLevel)
 	if err := s.check(); err != nil {
 		return nil, nil, fmt.Errorf("renew ledger: %w", err)
 	}
@@ -94,14 +95,17 @@ func (s *State) Renew(r Renewal) error {
 }
 
 // mergeLevel keeps the level from falling, because the records taken from the current ledger p may
-// need it. It rejects a backup that is too new for a registered host, whose agent would exit.
+// need it. It rejects a backup that would raise the level beyond a registered host, whose agent would exit.
 func (s *State) mergeLevel(p *State) error {
+	if s.Level <= p.Level {
+		s.Level = p.Level
+		return nil
+	}
 	for _, id := range p.HostIDs() {
 		if h := p.Hosts[id]; h.Boot != "" && h.Level < s.Level {
 			return fmt.Errorf("renew ledger: it is at level %d, and host %s understands it up to level %d: upgrade that first", s.Level, id, h.Level)
 		}
 	}
-	s.Level = max(s.Level, p.Level)
 	return nil
 }
 

@@ -142,14 +142,16 @@ func TestRenewUnclaimed(t *testing.T) {
 }
 
 // TestRenewKeepsTheLevel: a restored ledger has no level that a host of today does not
-// understand, and none below the one that was in force.
+// understand, and none below the one that was in force, or below MinLevel.
 func TestRenewKeepsTheLevel(t *testing.T) {
 	for _, tt := range []struct {
 		name                string
 		copy, present, host int
 		want                int // 0 when it is refused
 	}{
-		{"as it was", 1, 1, 1, 1},
+		{"as it was", Newest, Newest, Newest, Newest},
+		{"an old copy in an old ledger", 1, 1, 1, MinLevel},
+		{"a dead host has an old version", MinLevel, MinLevel, 1, MinLevel},
 		{"an old copy", 0, 1, 1, 0},
 		{"a copy from before the level was raised", Newest, Newest + 1, Newest + 1, Newest + 1},
 		{"a copy of a newer program", Newest + 1, Newest, Newest, 0},

@@ -81,11 +81,11 @@ type ReviseVM struct {
 }
 
 func (NoteDisks) kind() string   { return "note-disks" }
-func (NoteDisks) since() int     { return RevisionLevel }
+func (NoteDisks) since() int     { return revisionLevel }
 func (NoteArrival) kind() string { return "note-arrival" }
-func (NoteArrival) since() int   { return ArrivalLevel }
+func (NoteArrival) since() int   { return arrivalLevel }
 func (ReviseVM) kind() string    { return "revise-vm" }
-func (ReviseVM) since() int      { return RevisionLevel }
+func (ReviseVM) since() int      { return revisionLevel }
 
 func (NoteUnlocked) kind() string { return "note-unlocked" }
 func (NoteUnlocked) since() int   { return EvidenceLevel }
@@ -232,7 +232,7 @@ func checkDefinition(id haven.VMID, d Definition, f haven.VMFacts) error {
 // Revision.Seen if they come from a heartbeat that is newer than the definition.
 func (s *State) recordDefinitionFetched(vm *VM) {
 	source := vm.Facts.Source
-	if s.Level < RevisionLevel || source.DiskSum == 0 {
+	if s.Level < revisionLevel || source.DiskSum == 0 {
 		vm.Revision = VMRevision{}
 		return
 	}
@@ -247,7 +247,7 @@ func (s *State) recordDefinitionFetched(vm *VM) {
 // digest, if that is known. The master then fetches the definition again.
 func (s *State) resetRevisionOnArrival(vm *VM, storedSHA string) {
 	r, source := vm.Revision, &vm.Facts.Source
-	if s.Level < RevisionLevel || source.DiskSum == 0 {
+	if s.Level < revisionLevel || source.DiskSum == 0 {
 		vm.Revision = VMRevision{}
 		return
 	}

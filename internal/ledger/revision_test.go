@@ -16,7 +16,7 @@ func sourced(sum haven.DiskSum, uptime time.Duration) ProtectVM {
 }
 
 // withSource is a cluster in which a runs vm1, whose disks had the checksum 1 at uptime 10.
-func withSource() []Command { return withSourceAt(RevisionLevel) }
+func withSource() []Command { return withSourceAt(revisionLevel) }
 
 func withSourceAt(level int) []Command {
 	all := []Command{Found{Cluster: "c", Generation: 1, By: "op", At: stamp}}
@@ -86,13 +86,13 @@ func arrivalOnB(sum haven.DiskSum) NoteArrival {
 
 // diedAfterArrival is withSource after a migration to b, these commands and the death of a.
 func diedAfterArrival(cmds ...Command) []Command {
-	arrived := with(withSourceAt(ArrivalLevel), arrivalOnB(1))
+	arrived := with(withSourceAt(arrivalLevel), arrivalOnB(1))
 	return with(with(arrived, cmds...), opened("i1", "a", "a1"), note("i1", haven.StepConfirmed), proved("i1", "a", "a1"))
 }
 
 // TestDisksOnTheTargetOfAMigration guards P10 for a VM whose target never became its owner.
 func TestDisksOnTheTargetOfAMigration(t *testing.T) {
-	owned, start := withSourceAt(ArrivalLevel), order(vm1, 2, "c", "c1", not("b", "b1"), not("c", "c1"))
+	owned, start := withSourceAt(arrivalLevel), order(vm1, 2, "c", "c1", not("b", "b1"), not("c", "c1"))
 	changedOnB := NoteDisks{VM: vm1, Seen: SeenDisks{Host: "b", Boot: "b1", Uptime: 6, Sum: 2}}
 	onOwner, oldEpoch := arrivalOnB(2), arrivalOnB(2)
 	onOwner.Seen.Host, onOwner.Seen.Boot, oldEpoch.Epoch = "a", "a1", 0

@@ -13,7 +13,7 @@ type RevokeCertificates struct {
 }
 
 func (RevokeCertificates) kind() string { return "revoke-certificates" }
-func (RevokeCertificates) since() int   { return RevocationLevel }
+func (RevokeCertificates) since() int   { return revocationLevel }
 
 func (c RevokeCertificates) apply(s *State, _ Position) error {
 	if slices.ContainsFunc(c.List, func(r pki.Revocation) bool { return !r.Valid() }) {

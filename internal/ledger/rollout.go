@@ -128,8 +128,8 @@ type AdvanceRoll struct {
 
 func (BeginRoll) kind() string   { return "begin-roll" }
 func (AdvanceRoll) kind() string { return "advance-roll" }
-func (BeginRoll) since() int     { return RolloutLevel }
-func (AdvanceRoll) since() int   { return RolloutLevel }
+func (BeginRoll) since() int     { return rolloutLevel }
+func (AdvanceRoll) since() int   { return rolloutLevel }
 
 func decodeAboutRoll(e envelope) (Command, error) {
 	switch e.Kind {

@@ -47,7 +47,7 @@ type NewSecret struct {
 }
 
 func (ChangeSettings) kind() string { return "change-settings" }
-func (ChangeSettings) since() int   { return SettingsLevel }
+func (ChangeSettings) since() int   { return settingsLevel }
 
 // maxPlainEdit is the size above which an edit is compressed.
 const maxPlainEdit = 32 << 10

@@ -23,7 +23,7 @@ func changeSettings(base Stamp, pairs ...string) ChangeSettings {
 func settingsStore(t *testing.T) *Store {
 	t.Helper()
 	st := NewStore()
-	for _, c := range []Command{Found{Cluster: "c", Generation: 1, By: "op"}, RaiseLevel{Level: SettingsLevel}, changeSettings(Stamp{}, "a", "1", "b", "2")} {
+	for _, c := range []Command{Found{Cluster: "c", Generation: 1, By: "op"}, RaiseLevel{Level: settingsLevel}, changeSettings(Stamp{}, "a", "1", "b", "2")} {
 		if err := applyEntry(t, st, c)[0]; err != nil {
 			t.Fatal(err)
 		}

@@ -57,8 +57,8 @@ type AdvanceShutdown struct {
 
 func (BeginShutdown) kind() string   { return "begin-shutdown" }
 func (AdvanceShutdown) kind() string { return "advance-shutdown" }
-func (BeginShutdown) since() int     { return RolloutLevel }
-func (AdvanceShutdown) since() int   { return RolloutLevel }
+func (BeginShutdown) since() int     { return rolloutLevel }
+func (AdvanceShutdown) since() int   { return rolloutLevel }
 
 // Active reports whether a shutdown keeps the VMs down. It may be nil.
 func (d *Shutdown) Active() bool { return d != nil && d.Phase != ShutdownOver }

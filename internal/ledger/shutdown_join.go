@@ -15,7 +15,7 @@ type JoinShutdown struct {
 }
 
 func (JoinShutdown) kind() string { return "join-shutdown" }
-func (JoinShutdown) since() int   { return JoinShutdownLevel }
+func (JoinShutdown) since() int   { return joinShutdownLevel }
 
 func (c JoinShutdown) apply(s *State, _ Position) error {
 	if !s.Shutdown.GoingDown() || !s.Shutdown.At.Equal(c.Begun) {

@@ -28,7 +28,7 @@ func (c ProveOff) apply(s *State, _ Position) error {
 	switch {
 	case h == nil:
 		return notRegistered(p.Host)
-	case c.Unregistered && s.Level >= OffBootsLevel:
+	case c.Unregistered && s.Level >= offBootsLevel:
 		return h.endUnregistered(p)
 	case h.Boot != p.Boot:
 		return reject("host %s is registered with boot %s, not %s", p.Host, h.Boot, p.Boot)

@@ -18,7 +18,7 @@ type Signer struct {
 type SetSigner struct{ Signer }
 
 func (SetSigner) kind() string { return "set-signer" }
-func (SetSigner) since() int   { return JoinLevel }
+func (SetSigner) since() int   { return joinLevel }
 
 func (c SetSigner) apply(s *State, _ Position) error {
 	switch {

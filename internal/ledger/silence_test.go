@@ -11,7 +11,7 @@ import (
 func TestSilenceBeginsAfterARecovery(t *testing.T) {
 	at := func(second int64) time.Time { return time.Unix(second, 0) }
 	s := ledger.New("lab")
-	s.Level, s.Incidents["i"] = ledger.FailuresLevel, &ledger.Incident{OpenedAt: at(10)}
+	s.Level, s.Incidents["i"] = ledger.MinLevel, &ledger.Incident{OpenedAt: at(10)}
 	for i, to := range []haven.Verdict{haven.VerdictStorageLost, haven.VerdictHealthy, haven.VerdictSuspect} {
 		s.Decisions = append(s.Decisions, ledger.Decision{Host: "a", At: at(int64(10 + 10*i)), To: to})
 	}

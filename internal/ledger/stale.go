@@ -16,7 +16,7 @@ type ClearStale struct {
 }
 
 func (ClearStale) kind() string { return "clear-stale" }
-func (ClearStale) since() int   { return StaleLevel }
+func (ClearStale) since() int   { return staleLevel }
 
 func (c ClearStale) apply(s *State, _ Position) error {
 	if h := s.Hosts[c.Host]; h != nil && c.VM == "" {
@@ -33,7 +33,7 @@ func (c ClearStale) apply(s *State, _ Position) error {
 
 // markLeftoverDefinition records that a VM may have left a definition on one host, and now belongs on another.
 func (s *State) markLeftoverDefinition(vm *VM, left, now haven.HostID) {
-	if s.Level >= StaleLevel {
+	if s.Level >= staleLevel {
 		vm.LeftoverDefinitionHosts = without(keepLast(append(without(vm.LeftoverDefinitionHosts, left), left), MaxHosts), now)
 	}
 }
@@ -46,8 +46,8 @@ func without(hosts []haven.HostID, id haven.HostID) []haven.HostID {
 }
 
 // IsLeftoverDefinition reports whether the VM's definition on a host other than its owner is stale, rather
-// than an operator's. Where the ledger has no record, as below StaleLevel, it returns true.
+// than an operator's. Where the ledger has no record, as below staleLevel, it returns true.
 func (s *State) IsLeftoverDefinition(vm *VM, host haven.HostID) bool {
 	h := s.Hosts[host]
-	return s.Level < StaleLevel || (h != nil && h.MayHaveUnlistedDefinitions) || slices.Contains(vm.LeftoverDefinitionHosts, host)
+	return s.Level < staleLevel || (h != nil && h.MayHaveUnlistedDefinitions) || slices.Contains(vm.LeftoverDefinitionHosts, host)
 }

@@ -37,9 +37,9 @@ type ClearStaleCopies struct {
 }
 
 func (FreeFenced) kind() string       { return "free-fenced" }
-func (FreeFenced) since() int         { return CutLevel }
+func (FreeFenced) since() int         { return cutLevel }
 func (ClearStaleCopies) kind() string { return "clear-stale-copies" }
-func (ClearStaleCopies) since() int   { return CutLevel }
+func (ClearStaleCopies) since() int   { return cutLevel }
 
 // HasStaleCopy reports whether the host may still run a copy of a VM that cannot write. The
 // receiver may be nil.

@@ -36,8 +36,8 @@ type WithdrawStop struct {
 func (StopVM) kind() string       { return "stop-vm" }
 func (WithdrawStop) kind() string { return "withdraw-stop" }
 
-func (StopVM) since() int       { return LifecycleLevel }
-func (WithdrawStop) since() int { return LifecycleLevel }
+func (StopVM) since() int       { return lifecycleLevel }
+func (WithdrawStop) since() int { return lifecycleLevel }
 
 func decodeAboutLifecycle(e envelope) (Command, error) {
 	switch e.Kind {

@@ -16,7 +16,7 @@ type TrustStorage struct {
 }
 
 func (TrustStorage) kind() string { return "trust-storage" }
-func (TrustStorage) since() int   { return CutLevel }
+func (TrustStorage) since() int   { return cutLevel }
 
 func (c TrustStorage) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]

@@ -25,7 +25,7 @@ type RequestTrust struct {
 }
 
 func (RequestTrust) kind() string { return "request-trust" }
-func (RequestTrust) since() int   { return TrustRequestLevel }
+func (RequestTrust) since() int   { return trustRequestLevel }
 
 func (c RequestTrust) apply(s *State, _ Position) error {
 	switch h := s.Hosts[c.Host]; {

@@ -18,7 +18,7 @@ func TestNewFindingCancelsRequestedTrust(t *testing.T) {
 		"another GUID":                  {doubt("h", "why"), false},
 		"a false off":                   {LearnPower{Host: "a", Distrust: "it reported off"}, false},
 	} {
-		s := &State{Level: TrustRequestLevel, Hosts: map[haven.HostID]*Host{"a": {}}}
+		s := &State{Level: trustRequestLevel, Hosts: map[haven.HostID]*Host{"a": {}}}
 		for _, c := range []Command{doubt("g", "why"), RequestTrust{Host: "a", Request: TrustRequest{By: "op"}, At: stamp}, tt.then} {
 			if err := c.apply(s, pos); err != nil {
 				t.Fatal(err)

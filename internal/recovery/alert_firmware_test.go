@@ -14,7 +14,6 @@ func TestOnlyAStartByHandRaisesTheFirmwareAlarm(t *testing.T) {
 		alarms        int
 	}{{"shutdown", "booted", 1}, {"destroyed", "unpaused", 1}, {"migrated", "migrated", 0}} {
 		w, vm := needsWorld(t, haven.VMNeeds{FirmwareState: true})
-		w.mustApply(t, ledger.RaiseLevel{Level: ledger.FirmwareHistoryLevel, At: w.now})
 		save := func(host haven.HostID, state string) {
 			w.mustApply(t, ledger.SaveFirmware{VM: vm.ID, Host: host, Replaces: vm.Firmware.Digest, Copy: ledger.FirmwareCopy{Digest: state, Data: []byte(state)}})
 		}

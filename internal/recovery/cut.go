@@ -119,7 +119,7 @@ func (ct *cutter) step(s *ledger.State, h *ledger.Host) {
 			return
 		}
 		ct.holdUncovered(s, h)
-	case mayCut && s.Level >= ledger.CutLevel && len(ct.cfg.Hosts[h.ID].Storage) > 0:
+	case mayCut && len(ct.cfg.Hosts[h.ID].Storage) > 0:
 		ct.beginCut(h, in, p, view)
 		return
 	}

@@ -123,7 +123,7 @@ func cutMayWork(h *ledger.Host, device string) bool {
 
 // cutSuffices reports whether a storage cut has freed all VMs of a host, or can be expected to.
 func (sc *stepContext) cutSuffices(s *ledger.State, h *ledger.Host) bool {
-	if s.Level < ledger.CutLevel || len(sc.cfg.Hosts[h.ID].Storage) == 0 || sc.hasGuests(h) {
+	if len(sc.cfg.Hosts[h.ID].Storage) == 0 || sc.hasGuests(h) {
 		return false
 	}
 	return !slices.ContainsFunc(protectedOn(s, h), func(vm *ledger.VM) bool {

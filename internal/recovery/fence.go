@@ -95,7 +95,7 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 		fc.fenceBackoff[in.ID] = r
 	}
 	fc.propose(ledger.BeginFence{ID: in.ID, Attempt: ledger.FenceAttempt{
-		N: in.NextAttempt(), Action: haven.ActionOff, Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now, Unsent: s.Level >= ledger.PowerEventsLevel,
+		N: in.NextAttempt(), Action: haven.ActionOff, Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now, Unsent: true,
 	}, ManualRelease: fc.cfg.Hosts[h.ID].ManualRelease})
 	fc.notice(Notice{Kind: "fencing", Alarm: true, Host: h.ID, Incident: in.ID, DedupKey: fmt.Sprint(in.NextAttempt()), Text: plain.WithSubject(h.ID, "fencing started: "+view.Explanation)})
 	fc.wake(time.Millisecond)
@@ -223,7 +223,7 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 	if in.Proof != nil || fc.keepProof(s, act, d) {
 		return
 	}
-	if BMCWaitLeft(fc.now, s, in, fc.in.Hosts[in.Host].BMC) > 0 {
+	if BMCWaitLeft(fc.now, in, fc.in.Hosts[in.Host].BMC) > 0 {
 		return // The attempt did not fail: it was withdrawn because the BMC has just come back; see bmcWait.
 	}
 	r := fc.fenceBackoff[in.ID]

@@ -21,10 +21,9 @@ type BMCState struct {
 }
 
 // BMCWaitLeft returns how much longer the power commands of an incident must wait, or 0.
-func BMCWaitLeft(now time.Time, s *ledger.State, in *ledger.Incident, seen BMCState) time.Duration {
+func BMCWaitLeft(now time.Time, in *ledger.Incident, seen BMCState) time.Duration {
 	wasLost := in.BMCLost || seen.Lost
 	switch since := now.Sub(in.BMCBackAt); {
-	case s.Level < ledger.PowerEventsLevel:
 	case in.BMCBackAt.IsZero() && wasLost && seen.On:
 		return bmcWait // The BMC has just come back, and the ledger does not have that time yet.
 	case since.Abs() < bmcWait: // An earlier master's clock may have been ahead.
@@ -36,9 +35,6 @@ func BMCWaitLeft(now time.Time, s *ledger.State, in *ledger.Incident, seen BMCSt
 // recordBMCOutage keeps the loss and the first return of a failed host's BMC in the ledger, so that a
 // new master neither skips the wait nor repeats it.
 func (fc *fencer) recordBMCOutage(s *ledger.State, in *ledger.Incident, view HostView) {
-	if s.Level < ledger.PowerEventsLevel {
-		return
-	}
 	if !hasFailed(s, in, view) {
 		fc.forgetOutlivedBMCOutage(s, in, view)
 		return
@@ -46,7 +42,7 @@ func (fc *fencer) recordBMCOutage(s *ledger.State, in *ledger.Incident, view Hos
 	if view.BMC.Lost && !in.BMCLost {
 		fc.propose(ledger.NoteIncident{ID: in.ID, BMCLost: true, Entry: fc.entry(nil, "its BMC stopped responding too")})
 	}
-	if in.BMCBackAt.IsZero() && BMCWaitLeft(fc.now, s, in, view.BMC) > 0 {
+	if in.BMCBackAt.IsZero() && BMCWaitLeft(fc.now, in, view.BMC) > 0 {
 		fc.propose(ledger.NoteIncident{ID: in.ID, BMCBack: true, Entry: fc.entry(nil, `its BMC responds again, and reports "on"`)})
 	}
 }
@@ -63,7 +59,7 @@ func (fc *fencer) forgetOutlivedBMCOutage(s *ledger.State, in *ledger.Incident, 
 
 // bmcHold returns a hold that postpones the power-off while the host may be about to come back, as its BMC has.
 func (fc *fencer) bmcHold(s *ledger.State, in *ledger.Incident, view HostView) haven.Hold {
-	left := BMCWaitLeft(fc.now, s, in, view.BMC)
+	left := BMCWaitLeft(fc.now, in, view.BMC)
 	if left <= 0 {
 		return haven.Hold{}
 	}

@@ -68,7 +68,7 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 		return false
 	}
 	if why != "" {
-		if s.Level >= ledger.PowerEventsLevel && in.StaysOff == "" {
+		if in.StaysOff == "" {
 			fc.propose(ledger.NoteIncident{ID: in.ID, StaysOff: why, Entry: fc.entry(nil, "it stays off: %s", why)})
 		}
 		if waiting+ordered == 0 && !booted { // A host that has booted may be about to rejoin.

@@ -18,7 +18,7 @@ type fencedHost struct {
 
 func newFencedHost() fencedHost {
 	f := fencedHost{s: ledger.New("test")}
-	f.s.Level = ledger.PowerEventsLevel
+	f.s.Level = ledger.MinLevel
 	f.in = f.addIncident("a2", 0)
 	f.h = &ledger.Host{ID: "a", Boot: "a2", Proof: f.in.Proof}
 	f.s.Hosts["a"] = f.h

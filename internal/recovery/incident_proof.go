@@ -106,7 +106,7 @@ func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
 	if !h.ConfirmedOff() || !ih.in.Hosts[h.ID].Off || len(ih.inventories.startedByHand(s, h)) == 0 {
 		return
 	}
-	for _, boot := range OpenBoots(s, ih.known(h)) {
+	for _, boot := range OpenBoots(ih.known(h)) {
 		ih.propose(ledger.ProveOff{Unregistered: true, Proof: haven.Proof{
 			Kind: haven.ProofPowerOff, Host: h.ID, Boot: boot, By: string(ih.in.Self), At: ih.now, Detail: "it ran VMs without its agent, and is now off",
 		}})

@@ -10,7 +10,7 @@ import (
 // awaitsTakeover reports whether a cloud manager (OpenStack or CloudStack) has yet to finish recovering its guests
 // from the host of an incident; see package takeover. Incident.TakeoverOutcome is empty until it holds that outcome.
 func (sc *stepContext) awaitsTakeover(s *ledger.State, in *ledger.Incident) bool {
-	if in.TakeoverOutcome != "" || s.Level < ledger.PlatformLevel {
+	if in.TakeoverOutcome != "" {
 		return false
 	}
 	managed := sc.in.Hosts[in.Host].Managed || slices.Contains(sc.in.Unevaluated, in.Host)

@@ -9,7 +9,6 @@ import (
 
 func TestTakeoverIsAwaitedWithoutAView(t *testing.T) {
 	s := ledger.New("")
-	s.Level = ledger.PlatformLevel
 	sc := &stepContext{in: Input{Unevaluated: []haven.HostID{"a"}}}
 	for host, want := range map[haven.HostID]bool{"a": true, "plain": false} {
 		if got := sc.awaitsTakeover(s, &ledger.Incident{Host: host}); got != want {

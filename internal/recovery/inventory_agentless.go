@@ -22,7 +22,7 @@ func (ic *inventoryCache) examineAgentless(s *ledger.State, k *knowledge.Host) *
 	if inGrace || k.AgentAliveAfter(ic.now.Add(-ic.cfg.DarkAfter)).Is != haven.No {
 		return nil
 	}
-	lists, _ := examineLists(s, &ic.cfg, k)
+	lists, _ := examineLists(&ic.cfg, k)
 	return lists
 }
 

@@ -65,17 +65,16 @@ func (sc *stepContext) listingBoot(s *ledger.State, vm *ledger.VM, h *ledger.Hos
 // master's memory and from heartbeats that may have stopped under an earlier master.
 func (ic *inventoryCache) startedByHand(s *ledger.State, h *ledger.Host) []haven.VMID {
 	vms, k := ic.helperLists[h.ID].vms, ic.known(h)
-	for _, boot := range OpenBoots(s, k) {
+	for _, boot := range OpenBoots(k) {
 		vms = slices.Concat(vms, k.ListedIn(boot))
 	}
 	return vms
 }
 
 // OpenBoots returns, sorted, a host's boots that wrote heartbeats, never registered and are not
-// confirmed off. It returns nil unless the host's registered boot has ended and the ledger's
-// level can record a proof for such boots.
-func OpenBoots(s *ledger.State, k *knowledge.Host) []haven.BootID {
-	if s.Level < ledger.OffBootsLevel || !k.Ledger.ConfirmedOff() {
+// confirmed off. It returns nil unless the host's registered boot has ended.
+func OpenBoots(k *knowledge.Host) []haven.BootID {
+	if !k.Ledger.ConfirmedOff() {
 		return nil
 	}
 	return slices.DeleteFunc(k.UnregisteredBoots(), func(boot haven.BootID) bool { return slices.Contains(k.Ledger.OffBoots, boot) })

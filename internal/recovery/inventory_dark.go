@@ -25,7 +25,6 @@ type darkHost struct {
 // Reasons why every start waits for a host that is inactive.
 const (
 	waitStrict     = "restart.wait_for_dark_hosts is set"
-	waitLevel      = "not all hosts are upgraded yet"
 	waitStores     = "no store shows that its heartbeats have stopped"
 	waitGuard      = "the cluster has no store, and that host did not enforce restart.start_guard"
 	waitIncomplete = "its last list of VMs is incomplete"
@@ -37,20 +36,18 @@ func examineDark(s *ledger.State, cfg *Config, k *knowledge.Host) (d *darkHost, 
 	if !k.Inactive() {
 		return nil, ""
 	}
-	return examineLists(s, cfg, k)
+	return examineLists(cfg, k)
 }
 
 // examineLists checks the conditions for a dark host other than its inactivity. If one is not met,
 // it returns nil and the reason.
-func examineLists(s *ledger.State, cfg *Config, k *knowledge.Host) (d *darkHost, why string) {
+func examineLists(cfg *Config, k *knowledge.Host) (d *darkHost, why string) {
 	complete := k.LastListsComplete()
 	switch {
 	case cfg.DarkAfter <= 0 || k.Boot != k.Ledger.Boot:
 		return nil, ""
 	case cfg.WaitForDark:
 		return nil, waitStrict
-	case s.Level < ledger.DarkLevel:
-		return nil, waitLevel
 	case hidesStarts(cfg, k.Ledger):
 		return nil, waitGuard
 	case cfg.HasStores && !k.HeartbeatsStopped():
@@ -119,7 +116,7 @@ const darkPatience = 3
 // that long without a hold.
 func (ic *inventoryCache) turningDark(s *ledger.State, id haven.HostID) bool {
 	k := ic.known(s.Hosts[id])
-	if ic.cfg.WaitForDark || s.Level < ledger.DarkLevel {
+	if ic.cfg.WaitForDark {
 		return false // No host counts as dark.
 	}
 	undecided := k.Verdict == haven.VerdictSuspect || k.Verdict == haven.VerdictUnknown

@@ -13,7 +13,7 @@ import (
 
 // darkWorld has the VM web on a, and a host d that has lost power with its BMC. change edits the
 // master's view of d, which is that of a new master with a store.
-func darkWorld(t *testing.T, level int, cfg func(*Config), change func(w *world, v *HostView)) *world {
+func darkWorld(t *testing.T, cfg func(*Config), change func(w *world, v *HostView)) *world {
 	t.Helper()
 	w := newWorld()
 	w.cfg.DarkAfter, w.cfg.HasStores = 4*time.Second, true
@@ -24,7 +24,6 @@ func darkWorld(t *testing.T, level int, cfg func(*Config), change func(w *world,
 	for _, id := range []haven.HostID{"a", "b", "d"} {
 		w.addHost(id, haven.RoleHypervisor)
 	}
-	w.mustApply(t, ledger.RaiseLevel{Level: level, At: w.now})
 	w.addVM("web", w.hosts["a"], 1024)
 	w.run(time.Second)
 	d, lost := w.hosts["d"], w.now
@@ -112,9 +111,8 @@ func TestFailoverSkipsOnlyAHostThatIsFullyDark(t *testing.T) {
 		{"truncated heartbeat and a report as new", nil, both(also(knowledge.Heartbeat{Truncated: true}, 0, false), reports(haven.Inventory{Complete: true}, time.Second)), starts},
 		{"truncated heartbeat and an older report", nil, both(also(knowledge.Heartbeat{Truncated: true}, 0, false), reports(haven.Inventory{Complete: true}, -time.Minute)), waitIncomplete},
 	} {
-		t.Run(tc.name, func(t *testing.T) { checkDarkFailover(t, darkWorld(t, ledger.DarkLevel, tc.cfg, tc.change), tc.hold) })
+		t.Run(tc.name, func(t *testing.T) { checkDarkFailover(t, darkWorld(t, tc.cfg, tc.change), tc.hold) })
 	}
-	t.Run("below the level", func(t *testing.T) { checkDarkFailover(t, darkWorld(t, ledger.DarkLevel-1, nil, nil), waitLevel) })
 }
 
 func checkDarkFailover(t *testing.T, w *world, hold string) {
@@ -134,7 +132,7 @@ func checkDarkFailover(t *testing.T, w *world, hold string) {
 
 // An operator's start of a stopped VM, whose host is proved dead, does not wait for a dark host.
 func TestOperatorStartDoesNotWaitForADarkHost(t *testing.T) {
-	w := darkWorld(t, ledger.DarkLevel, nil, nil)
+	w := darkWorld(t, nil, nil)
 	a, web := w.hosts["a"], vmID("web")
 	w.off(a)
 	a.verdict = haven.VerdictDead
@@ -148,7 +146,7 @@ func TestOperatorStartDoesNotWaitForADarkHost(t *testing.T) {
 // arrived on the dark host (P1).
 func TestManualMigrationMayHaveReachedADarkHost(t *testing.T) {
 	for _, arrives := range []bool{true, false} {
-		w := darkWorld(t, ledger.DarkLevel, nil, nil)
+		w := darkWorld(t, nil, nil)
 		a, web := w.hosts["a"], vmID("web")
 		info := a.vms[web]
 		if arrives {

@@ -34,13 +34,12 @@ func TestRestartInPlaceSkipsOnlyAGuardedSilentHost(t *testing.T) {
 		{"heartbeat moves for another host", nil, sees(haven.EvidenceHelperBeat), false},
 		{"strict", func(c *Config) { c.WaitForDark = true }, nil, false},
 		{"no guard", nil, func(w *world, _ *HostView) { w.state.Hosts["d"].Guard.Enforced = false }, false},
-		{"below the level", nil, func(w *world, _ *HostView) { w.state.Level = ledger.SilentLevel - 1 }, false},
 		{"unreadable store", nil, func(_ *world, v *HostView) { v.Observed.HeartbeatsStopped = false }, false},
 		{"heartbeat lists it", nil, func(_ *world, v *HostView) { v.Observed.Heartbeats[0].VMs = []haven.VMID{web} }, false},
 		{"incomplete heartbeat", nil, func(_ *world, v *HostView) { v.Observed.Heartbeats[0].Complete = false }, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			w := darkWorld(t, ledger.SilentLevel, tc.cfg, func(w *world, v *HostView) {
+			w := darkWorld(t, tc.cfg, func(w *world, v *HostView) {
 				alive(w, v)
 				if tc.change != nil {
 					tc.change(w, v)
@@ -58,6 +57,6 @@ func TestRestartInPlaceSkipsOnlyAGuardedSilentHost(t *testing.T) {
 		})
 	}
 	t.Run("failover", func(t *testing.T) {
-		checkDarkFailover(t, darkWorld(t, ledger.SilentLevel, nil, alive), "waiting for d to confirm")
+		checkDarkFailover(t, darkWorld(t, nil, alive), "waiting for d to confirm")
 	})
 }

@@ -26,7 +26,7 @@ func hostN(n int) haven.HostID { return haven.HostID(fmt.Sprintf("kvm-%04d", n))
 func newLargeCluster(tb testing.TB, hosts, vms int) *largeCluster {
 	l := &largeCluster{store: ledger.NewStore(), now: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)}
 	l.in = Input{Now: l.now, Self: hostN(0), Term: haven.Term{Generation: 1, Term: 1}, Hosts: map[haven.HostID]HostView{}}
-	l.apply(tb, ledger.Found{Cluster: "c", Generation: 1, By: "op", At: l.now})
+	l.apply(tb, ledger.Found{Cluster: "c", Generation: 1, By: "op", At: l.now}, ledger.RaiseLevel{Level: ledger.MinLevel})
 	for n := range hosts {
 		l.boot(tb, n, 1)
 		view := l.in.Hosts[hostN(n)]

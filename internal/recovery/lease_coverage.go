@@ -68,10 +68,7 @@ const TooFewVotersForLease = "fewer than three machines vote"
 
 // whyNoLeases returns why no host of the cluster may hold a lease, or "".
 func whyNoLeases(s *ledger.State, in Input, f LeaseFacts) string {
-	switch {
-	case s.Level < ledger.LeaseLevel:
-		return "not all hosts are upgraded yet"
-	case len(f.Voters) < minLeaseVoters:
+	if len(f.Voters) < minLeaseVoters {
 		return TooFewVotersForLease
 	}
 	hops := slices.Collect(maps.Values(f.NextHops))

@@ -285,7 +285,6 @@ func TestLeaseObstaclesNameTheirCause(t *testing.T) {
 		change    func(*leaseWorld, *LeaseFacts)
 	}{
 		{"nothing", "", func(*leaseWorld, *LeaseFacts) {}},
-		{"older hosts", "not all hosts are upgraded", func(sc *leaseWorld, _ *LeaseFacts) { sc.state.Level = ledger.LeaseLevel - 1 }},
 		{"two voters", "fewer than three", func(_ *leaseWorld, f *LeaseFacts) { f.Voters = f.Voters[:2] }},
 		{"a router between voters", "through the VM db", router(Destination{Host: "c"})},
 		{"a router to a BMC", "", router(Destination{Host: "c", Device: "bmc"})},

@@ -128,7 +128,7 @@ func StartsInPlace(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 
 // CheckStartInPlace returns why libvirt on the claim's host should not be asked to start a VM.
 func CheckStartInPlace(s *ledger.State, in Input, cfg Config, c ledger.Claim) error {
-	if err := checkLifecycle(s); err != nil {
+	if err := movesAllowed(s); err != nil {
 		return err
 	}
 	if err := CheckReachable(s, in, c.Host); err != nil {
@@ -147,18 +147,6 @@ func CheckStartInPlace(s *ledger.State, in Input, cfg Config, c ledger.Claim) er
 		return err
 	}
 	return checkDefinedOnce(s, in, c.VM)
-}
-
-// checkLifecycle returns an error if no stopped VM may be started or moved now, anywhere in the cluster.
-func checkLifecycle(s *ledger.State) error {
-	if s.Level < ledger.LifecycleLevel {
-		return errOldLevel(s)
-	}
-	return movesAllowed(s)
-}
-
-func errOldLevel(s *ledger.State) error {
-	return fmt.Errorf("this needs ledger level %d, but the cluster is at level %d; upgrade all hosts first, or use virsh on the VM's host", ledger.LifecycleLevel, s.Level)
 }
 
 // checkInventories returns an error for a VM that the ledger lacks while some host's VMs are unknown.
@@ -212,8 +200,6 @@ func checkRunsNowhere(s *ledger.State, in Input, cfg Config, vm *ledger.VM) erro
 func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info haven.VMInfo, force bool) error {
 	vm, standing := s.VMs[info.ID], info.Standing()
 	switch {
-	case s.Level < ledger.LifecycleLevel:
-		return errOldLevel(s)
 	case standing == haven.StandingMoving || (vm != nil && vm.InAnyMigration()):
 		return errors.New("it is migrating; try again when that has ended")
 	case vm != nil && !vm.Unprotected && !info.Persistent:
@@ -310,7 +296,7 @@ func PlaceStopped(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven
 
 // checkMovable returns why a stopped VM can move to no host at all.
 func checkMovable(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
-	if err := checkLifecycle(s); err != nil {
+	if err := movesAllowed(s); err != nil {
 		return err
 	}
 	info, _ := in.Hosts[vm.Owner].Inventory.Find(vm.ID)

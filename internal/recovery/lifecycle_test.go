@@ -11,7 +11,7 @@ import (
 )
 
 func TestProtectedTransientVMIsNotShutDown(t *testing.T) {
-	s := &ledger.State{Level: ledger.LifecycleLevel, VMs: map[haven.VMID]*ledger.VM{"id": {ID: "id"}}}
+	s := &ledger.State{VMs: map[haven.VMID]*ledger.VM{"id": {ID: "id"}}}
 	for _, force := range []bool{false, true} {
 		err := CheckStop(s, Input{}, Config{}, "a", haven.VMInfo{ID: "id", Name: "web", State: haven.VMRunning}, force)
 		if err == nil || !strings.Contains(err.Error(), "virsh define") {

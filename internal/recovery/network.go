@@ -56,8 +56,8 @@ func NetworkProblems(state guestnet.State, down []haven.GuestNetwork, host haven
 
 // networksUnread reports whether a VM's record comes from an older version, which did not record the networks to
 // which the VM is connected. Its definition must then be read again.
-func networksUnread(s *ledger.State, vm *ledger.VM) bool {
-	return s.Level >= ledger.NetworkLevel && len(vm.Facts.Needs.Connected) == 0 && len(vm.Facts.Needs.GuestNetworks()) > 0
+func networksUnread(vm *ledger.VM) bool {
+	return len(vm.Facts.Needs.Connected) == 0 && len(vm.Facts.Needs.GuestNetworks()) > 0
 }
 
 // networkMove returns the migration that is due for a VM that is cut off, or why there is none.
@@ -72,8 +72,6 @@ func networkMove(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, lost []
 		return want, "most hosts have lost that network"
 	case networkPolicy(s, vm, cfg) != haven.NetworkLostMigrate:
 		return want, "its network_lost policy is report"
-	case s.Level < ledger.NetworkLevel:
-		return want, "not all hosts are upgraded"
 	case s.Shutdown.Active():
 		return want, "the cluster is shutting down or starting"
 	case s.Disarm != nil:

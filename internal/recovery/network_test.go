@@ -32,7 +32,7 @@ func TestLostNetworkMovesAVMOnlyIfThatHelps(t *testing.T) {
 		vm := &ledger.VM{ID: "web", Owner: "a", Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, MoveRequest: tt.move}
 		vm.Facts.Needs.Connected = networks
 		s := &ledger.State{
-			Level: ledger.NetworkLevel, Shutdown: tt.shutdown,
+			Level: ledger.MinLevel, Shutdown: tt.shutdown,
 			Hosts: map[haven.HostID]*ledger.Host{"a": {ID: "a"}, "b": {ID: "b"}}, VMs: map[haven.VMID]*ledger.VM{vm.ID: vm},
 		}
 		in, cfg := Input{Hosts: map[haven.HostID]HostView{"a": {Connected: true}}}, Config{NetworkLost: haven.NetworkLostMigrate}

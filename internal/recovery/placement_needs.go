@@ -25,34 +25,29 @@ func UnlistedDisks(vm *ledger.VM) []string {
 
 // needsOutdated reports whether the owner should list a VM's needs again. A file may be replaced while its VM is
 // down, so a list is valid only for one epoch, that is, until the VM is next assigned to a host.
-func needsOutdated(s *ledger.State, vm *ledger.VM) bool {
-	switch {
-	case s.Level < ledger.FirmwareLevel: // The ledger cannot store the list yet.
-		return false
-	case vm.RequirementsEpoch == 0: // The needs were never listed.
+func needsOutdated(vm *ledger.VM) bool {
+	if vm.RequirementsEpoch == 0 { // The needs were never listed.
 		return true
 	}
 	return vm.RequirementsEpoch != vm.Epoch && len(vm.Facts.Needs.Host) > 0
 }
 
 // shouldRecordNeeds reports whether a freshly fetched list of needs should be committed.
-func shouldRecordNeeds(s *ledger.State, vm *ledger.VM, d Done) bool {
+func shouldRecordNeeds(vm *ledger.VM, d Done) bool {
 	fresh := d.Facts.Needs
 	switch {
-	case s.Level < ledger.FirmwareLevel:
-		return false
 	case !fresh.Listed: // Firmware state is replicated even without a list.
 		return vm.RequirementsEpoch == 0 && fresh.FirmwareState != vm.Facts.Needs.FirmwareState
 	case !mayListNeeds(vm, d.Info):
 		return false
-	case needsOutdated(s, vm): // Any fresh list is better than an outdated one.
+	case needsOutdated(vm): // Any fresh list is better than an outdated one.
 		return true
 	case losesIdentity(vm.Facts.Needs.Host, fresh.Host):
 		return false
-	case !slices.Equal(fresh.Host, vm.Facts.Needs.Host), writesChanged(s, vm, fresh):
+	case !slices.Equal(fresh.Host, vm.Facts.Needs.Host), !slices.Equal(fresh.Writes, vm.Facts.Needs.Writes):
 		return true
 	default: // The list may add the networks that an older version left out.
-		return networksUnread(s, vm) && len(fresh.Connected) > 0
+		return networksUnread(vm) && len(fresh.Connected) > 0
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// needsWorld has three hosts at level 3, of which a runs web with the given needs. The planner
+// needsWorld has three hosts, of which a runs web with the given needs. The planner
 // prefers b to c.
 func needsWorld(t *testing.T, needs haven.VMNeeds) (*world, *ledger.VM) {
 	t.Helper()
@@ -19,7 +19,6 @@ func needsWorld(t *testing.T, needs haven.VMNeeds) (*world, *ledger.VM) {
 		w.addHost(id, haven.RoleHypervisor)
 	}
 	w.hosts["b"].freeMiB = 9000
-	w.mustApply(t, ledger.RaiseLevel{Level: ledger.FirmwareLevel, At: w.now})
 	needs.Listed = true
 	w.needs = map[haven.VMID]haven.VMNeeds{vmID("web"): needs}
 	w.addVM("web", w.hosts["a"], 1024)

@@ -40,7 +40,6 @@ const (
 	FaultDisksChanged          // a VM's disks changed while its host did not report, and may not be found
 	FaultBlockCopy             // a VM has a block copy running, and waits unless its locks show which image is current
 	FaultDataDiskFull          // a voter's agent would exit at the election, and no heartbeat would list its VMs
-	FaultLevel                 // the ledger's level does not allow a storage cut
 	FaultWatchdogStore         // no survivor reads a store that keeps the host's watchdog from firing
 	FaultJoining               // the quorum needs a voter that has just returned, and is catching up
 	FaultUnreliable            // a survivor's connection leaves the outcome open

@@ -210,9 +210,6 @@ func (f *failure) withUnreadStores(all Obstacles, fault Fault, declared func(sto
 // all VMs restart.
 func (f *failure) byCut(p *Prediction) Route {
 	id, permitted := f.h.ID, f.commandObstacles(f.m.fencing.cutHold)
-	if f.s.Level < ledger.CutLevel {
-		permitted = Obstacles{{Host: id, Hold: haven.Hold{Reason: haven.HoldNotCovered}, Fault: FaultLevel}}
-	}
 	through := func(names []string, uncovered string) Route {
 		devices := slices.DeleteFunc(slices.Clone(f.facts.Storage), func(d Device) bool { return len(names) > 0 && !slices.Contains(names, d.Name) })
 		r := Route{Proof: haven.ProofStorageCut, After: f.confirmedAfter + commandTook(devices), Obstacles: slices.Concat(permitted, f.deviceObstacles(devices...))}

@@ -141,10 +141,10 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 		return true
 	case !mayListNeeds(vm, info): // The remaining reasons ask only for a new list of needs.
 		return false
-	case needsOutdated(s, vm), pr.someHostLacksNeeds(vm), pr.devicesChanged(vm):
+	case needsOutdated(vm), pr.someHostLacksNeeds(vm), pr.devicesChanged(vm):
 		return true
 	default: // An older version may have left these out of the list.
-		return networksUnread(s, vm) || lacksWrites(s, vm, pr.reportedInventory(host))
+		return networksUnread(vm) || lacksWrites(vm, pr.reportedInventory(host))
 	}
 }
 
@@ -247,7 +247,7 @@ func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo
 		again = readAgain
 	}
 	tried := act.Key() + info.DefinitionSHA
-	if vm != nil && needsOutdated(s, vm) {
+	if vm != nil && needsOutdated(vm) {
 		tried, again = fmt.Sprintf("%s/%d", tried, vm.Epoch), min(again, relistNeedsAfter)
 	}
 	if vm != nil && sourceChanged(s, vm, info) {
@@ -321,7 +321,7 @@ func (pr *protector) changesRecord(s *ledger.State, vm *ledger.VM, d Done) bool 
 		return true
 	case vm.Facts.Version < d.Facts.Version: // A newer version has read more of the same definition.
 		return true
-	case shouldRecordNeeds(s, vm, d), shouldRecordSource(s, vm, d):
+	case shouldRecordNeeds(vm, d), shouldRecordSource(s, vm, d):
 		return true
 	}
 	return pr.awaitsProtection(s, vm, d.Info)

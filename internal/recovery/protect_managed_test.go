@@ -76,20 +76,3 @@ func TestOnlyDefinitionsLeftBehindAreSetAside(t *testing.T) {
 		t.Errorf("an operator's new definition is set aside where the old one was: stale on %v", vm.LeftoverDefinitionHosts)
 	}
 }
-
-func TestDefinitionsLeftBeforeLevel3AreStillStale(t *testing.T) {
-	w := newWorld()
-	for _, id := range []haven.HostID{"a", "b", "c"} {
-		w.addHost(id, haven.RoleHypervisor)
-	}
-	id := w.addVM("web", w.hosts["a"], 512)
-	w.run(time.Second)
-	w.kill("a")
-	w.mustApply(t, ledger.RaiseLevel{Level: ledger.StaleLevel, At: w.now})
-	w.run(time.Second)
-	for host, want := range map[haven.HostID]bool{"a": true, "b": false, "c": false} {
-		if got := w.state.IsLeftoverDefinition(w.state.VMs[id], host); got != want {
-			t.Errorf("a definition on %s would be stale: %t", host, got)
-		}
-	}
-}

@@ -87,7 +87,7 @@ func (c *RebalanceClock) AutoDue(s *ledger.State, in Input, cfg Config) bool {
 	if r := s.Rebalance; r != nil && r.StopReason != "" && in.Now.Sub(r.EndedAt) < stoppedPause {
 		return false
 	}
-	return s.Level >= ledger.RebalanceLevel && in.Now.Sub(c.quietSince) >= cfg.FailbackDelay+failbackLead
+	return in.Now.Sub(c.quietSince) >= cfg.FailbackDelay+failbackLead
 }
 
 // Step returns whether a run's next move needs a check now, or why the run must stop. obstacle is the result of

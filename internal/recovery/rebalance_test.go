@@ -93,7 +93,6 @@ func TestAutomaticRebalanceWaitsForAQuietCluster(t *testing.T) {
 		"a host has gone":     func(p *quietPair) { delete(p.in.Hosts, "b") },
 		"a migration":         func(p *quietPair) { p.vm.Migrating = true },
 		"disarmed":            func(p *quietPair) { p.s.Disarm = &ledger.Disarm{} },
-		"older agents":        func(p *quietPair) { p.s.Level = ledger.RebalanceLevel - 1 },
 		"a cancelled run": func(p *quietPair) {
 			p.s.Rebalance = &ledger.Rebalance{StopReason: "cancelled", EndedAt: p.in.Now.Add(-stoppedPause / 2)}
 		},

@@ -17,7 +17,6 @@ func TestVMStartedByHandGivesUpItsKeptPlace(t *testing.T) {
 	}{
 		"it waits": {func(*world) {}, 1},
 		"its start is claimed": {func(w *world) {
-			w.mustApply(t, ledger.RaiseLevel{Level: ledger.WritersLevel, At: w.now})
 			w.mustApply(t, ledger.ClaimStart{Claim: ledger.Claim{VM: db, Name: "db", Host: "c", Boot: w.state.Hosts["c"].Boot}})
 		}, 0},
 		"it was just found running": {func(w *world) { w.m.out.Commands = []ledger.Command{ledger.MoveVM{VM: db, Host: "c"}} }, 0},

@@ -148,7 +148,7 @@ func unreportedFirmware(s *ledger.State, in *Input, vm *ledger.VM) (haven.HostID
 // owner. From then on noteDisks follows the VM there.
 func (rv *reviser) noteArrival(s *ledger.State, vm *ledger.VM) {
 	host := rv.locations.migratedTo(vm)
-	if host == "" || s.Level < ledger.ArrivalLevel || vm.Phase == ledger.PhaseOrdered {
+	if host == "" || vm.Phase == ledger.PhaseOrdered {
 		return
 	}
 	boot := s.Hosts[host].Boot
@@ -316,7 +316,7 @@ func sourceChanged(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	otherSource := info.SourceSHA != "" && info.SourceSHA != vm.Facts.Source.SHA
 	copyEnded := vm.Revision.Seen.Copying && !info.Copying
 	otherCopies := s.Level >= ledger.EvidenceLevel && info.Copying != (len(vm.Facts.Source.Copies) > 0)
-	return s.Level >= ledger.RevisionLevel && (otherSource || copyEnded || otherCopies || vm.Revision.Outdated)
+	return otherSource || copyEnded || otherCopies || vm.Revision.Outdated
 }
 
 // leftWhileRunning reports whether a VM has left the disks of its persistent definition, which a freshly fetched

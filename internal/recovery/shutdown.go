@@ -145,7 +145,7 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 // because another copy or another VM writes to its disks (P1).
 func (sh *shutdownHandler) mayResume(s *ledger.State, vm *ledger.VM) bool {
 	info, _ := sh.in.Hosts[vm.Owner].Inventory.Find(vm.ID)
-	if s.Level < ledger.ResumeLevel || info.Standing() != haven.StandingPaused {
+	if info.Standing() != haven.StandingPaused {
 		return false
 	}
 	return sh.inventories.findOtherCopy(s, vm, vm.Owner).host == "" && vm.Hold.Reason != haven.HoldRunsTwice

@@ -23,23 +23,21 @@ func TestPausedGuestIsResumedOnlyIfSafe(t *testing.T) {
 	for name, c := range map[string]struct {
 		owner, other HostView
 		hold         string
-		level        int
 		want         bool
 	}{
-		"paused by its user":            {owner: paused, other: empty, level: ledger.ResumeLevel, want: true},
-		"older agents":                  {owner: paused, other: empty, level: ledger.ResumeLevel - 1},
-		"paused by a migration":         {owner: has(haven.VMPaused, "migration"), other: empty, level: ledger.ResumeLevel},
-		"runs elsewhere":                {owner: paused, other: has(haven.VMRunning, ""), level: ledger.ResumeLevel},
-		"runs on an isolated host":      {owner: paused, other: silent(at(now), web), level: ledger.ResumeLevel},
-		"not on an isolated host":       {owner: paused, other: silent(at(now)), level: ledger.ResumeLevel, want: true},
-		"an undated heartbeat lists it": {owner: paused, other: silent(undated, web), level: ledger.ResumeLevel},
-		"an undated heartbeat omits it": {owner: paused, other: silent(undated), level: ledger.ResumeLevel},
-		"an old heartbeat omits it":     {owner: paused, other: silent(at(now.Add(-time.Minute))), level: ledger.ResumeLevel},
-		"a host has left no list":       {owner: paused, level: ledger.ResumeLevel},
-		"shares its disk":               {owner: paused, other: empty, hold: haven.HoldRunsTwice, level: ledger.ResumeLevel},
+		"paused by its user":            {owner: paused, other: empty, want: true},
+		"paused by a migration":         {owner: has(haven.VMPaused, "migration"), other: empty},
+		"runs elsewhere":                {owner: paused, other: has(haven.VMRunning, "")},
+		"runs on an isolated host":      {owner: paused, other: silent(at(now), web)},
+		"not on an isolated host":       {owner: paused, other: silent(at(now)), want: true},
+		"an undated heartbeat lists it": {owner: paused, other: silent(undated, web)},
+		"an undated heartbeat omits it": {owner: paused, other: silent(undated)},
+		"an old heartbeat omits it":     {owner: paused, other: silent(at(now.Add(-time.Minute)))},
+		"a host has left no list":       {owner: paused},
+		"shares its disk":               {owner: paused, other: empty, hold: haven.HoldRunsTwice},
 	} {
 		s := ledger.New("c")
-		s.Level, s.Hosts["a"], s.Hosts["b"] = c.level, &ledger.Host{ID: "a", Boot: "1"}, &ledger.Host{ID: "b", Boot: "1"}
+		s.Hosts["a"], s.Hosts["b"] = &ledger.Host{ID: "a", Boot: "1"}, &ledger.Host{ID: "b", Boot: "1"}
 		in := Input{Now: now, Hosts: map[haven.HostID]HostView{"a": c.owner, "b": c.other}}
 		vm := &ledger.VM{ID: web, Owner: "a", Hold: haven.Hold{Reason: c.hold}}
 		if got := dryRun(s, in, Config{AbsenceAge: time.Second}).shutdowns.mayResume(s, vm); got != c.want {

@@ -153,6 +153,7 @@ func newWorld() *world {
 	if err := w.apply(ledger.Found{Cluster: "c", Generation: 1, By: "op", At: w.now}); err != nil {
 		panic(err)
 	}
+	w.state.Level = ledger.MinLevel
 	w.m = New(w.cfg)
 	return w
 }
@@ -726,6 +727,9 @@ func (w *world) fenceHost(a Fence, masterNumber int, end func(Done)) {
 		if h.on && (masterNumber != w.masterNumber || !pending || attempt.N != a.N || !in.Open() || w.state.Hosts[a.Host].Boot != a.Boot || w.state.BlockedByDisarm(in.ID) || h.verdict != haven.VerdictFailed && h.verdict != haven.VerdictDead) {
 			end(Done{Err: errors.New("not permitted: it came back, or the ledger does not ask for it any more"), Detail: "not permitted"})
 			return
+		}
+		if pending && attempt.N == a.N && attempt.Unsent {
+			_ = w.apply(ledger.NoteIncident{ID: a.Incident, SendingAttempt: a.N})
 		}
 		if !proves {
 			end(Done{Err: errors.New(detail)})

@@ -155,7 +155,7 @@ func (wt *writerTracker) reportUnrecorded(s *ledger.State, c diskConflict, since
 	iv := writerIntervention(wt.holdFor(s, c), c.ambiguous())
 	iv.Reason, iv.Since = haven.HoldRunsTwice, since
 	for _, w := range []*diskid.Writer{c.first, c.second} {
-		if vm := s.VMs[w.VM]; vm != nil && !vm.Unprotected && s.Level >= ledger.WritersLevel {
+		if vm := s.VMs[w.VM]; vm != nil && !vm.Unprotected {
 			return
 		}
 		info, _ := wt.reportedInventory(w.Host).Find(w.VM)
@@ -184,7 +184,7 @@ func (wt *writerTracker) describe(s *ledger.State, w *diskid.Writer) string {
 // returns true if it set, kept or cleared the hold. Haven stops neither VM: it cannot know which is the right one.
 func (wt *writerTracker) sharesDisk(s *ledger.State, vm *ledger.VM) bool {
 	held := vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer != ""
-	if (!held && len(wt.conflicts[vm.ID]) == 0) || s.Level < ledger.WritersLevel {
+	if !held && len(wt.conflicts[vm.ID]) == 0 {
 		return false
 	}
 	if vm.Phase == ledger.PhaseOwned && wt.reportedInventory(vm.Owner).Has(vm.ID) != haven.No {

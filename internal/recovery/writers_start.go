@@ -140,12 +140,7 @@ func checkDisksFree(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error 
 
 // lacksWrites reports whether a VM's owner reports writable disks and the ledger has none, as after
 // an upgrade.
-func lacksWrites(s *ledger.State, vm *ledger.VM, inv haven.Inventory) bool {
-	return s.Level >= ledger.WritersLevel && len(vm.Facts.Needs.Writes) == 0 &&
+func lacksWrites(vm *ledger.VM, inv haven.Inventory) bool {
+	return len(vm.Facts.Needs.Writes) == 0 &&
 		slices.ContainsFunc(inv.Writers, func(w haven.DiskWriter) bool { return w.VM == vm.ID })
-}
-
-// writesChanged reports whether fresh needs have other writable disks than the ledger.
-func writesChanged(s *ledger.State, vm *ledger.VM, fresh haven.VMNeeds) bool {
-	return s.Level >= ledger.WritersLevel && !slices.Equal(fresh.Writes, vm.Facts.Needs.Writes)
 }

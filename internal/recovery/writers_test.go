@@ -41,7 +41,6 @@ func newWriterWorld(t *testing.T, disk haven.WritableDisk) *writerWorld {
 	w := &writerWorld{t: t, last: map[haven.HostID]haven.Inventory{}}
 	w.world, w.web = needsWorld(t, haven.VMNeeds{})
 	w.needs[w.web.ID] = haven.VMNeeds{Listed: true, Writes: []haven.WritableDisk{disk}}
-	w.mustApply(t, ledger.RaiseLevel{Level: ledger.WritersLevel, At: w.now})
 	w.log = func(format string, args ...any) {
 		w.alarms += strings.Count(fmt.Sprintf(format, args...), "alarm runs-twice")
 	}

@@ -19,7 +19,6 @@ import (
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 	"github.com/haven-ha/haven/internal/testkit/world"
@@ -29,8 +28,8 @@ import (
 // is protected ("cluster start"), or cuts kvm-03's power and waits until the VM
 // runs elsewhere ("cluster cut"). The local socket leads to the agents' API.
 // "cluster unplug" cuts the power of kvm-03 and its BMC, and waits for the call for an operator.
-// "cluster recovered" waits until the incident is closed, and "cluster settings" until the ledger can
-// hold settings. "cluster password NEW" changes the password on all BMCs. With "cluster start secrets"
+// "cluster recovered" waits until the incident is closed.
+// "cluster password NEW" changes the password on all BMCs. With "cluster start secrets"
 // the agents log in to them as the configuration says, and a further "manual" adds the manual's local keys.
 // "cluster ca DIR" saves the files of its CA. "cluster restored" waits until all hosts report after a restore.
 func wholeCluster(ts *testscript.TestScript, _ bool, args []string) {
@@ -61,8 +60,6 @@ func wholeCluster(ts *testscript.TestScript, _ bool, args []string) {
 			var st client.Status
 			return json.Unmarshal(data, &st) == nil && !st.Stale && st.Term.Generation > 1 && st.HostsUp == 3
 		}))
-	case "settings":
-		ts.Check(ts.Value(clusterKey{}).(*slot).running.untilAdoptable())
 	case "password":
 		for _, h := range ts.Value(clusterKey{}).(*slot).running.Hosts() {
 			ts.Check(h.BMC.SetPassword("haven", args[1]))
@@ -214,12 +211,4 @@ func (r *running) door(ts *testscript.TestScript) error {
 		}
 	})
 	return nil
-}
-
-// untilAdoptable waits until the ledger has reached the level that settings need.
-func (r *running) untilAdoptable() error {
-	return r.until("/v1/status", func(data []byte) bool {
-		var st client.Status
-		return json.Unmarshal(data, &st) == nil && st.Level >= ledger.SettingsLevel
-	})
 }

@@ -116,9 +116,7 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 	if err != nil || refusal != "" {
 		return refusal, inUse, err
 	}
-	if sv.d.Ledger.Level() < ledger.ClaimLevel {
-		err = sv.d.Consensus.VerifyLeadership(ctx, m.Leadership)
-	} else if err = sv.commit(ctx, ledger.ClaimStart{Claim: c}); errors.Is(err, ledger.ErrRejected) {
+	if err = sv.commit(ctx, ledger.ClaimStart{Claim: c}); errors.Is(err, ledger.ErrRejected) {
 		if q.Override { // The ledger records no second holder, but the VM starts and needs its firmware state.
 			return "", false, nil
 		}

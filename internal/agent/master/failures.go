@@ -10,9 +10,6 @@ import (
 
 // recordFailures returns the commands that update the ledger's record of outages, and of the alarms that were sent.
 func (rn *Reconciler) recordFailures() (cmds []ledger.Command) {
-	if rn.d.Ledger.Level() < ledger.FailuresLevel {
-		return nil
-	}
 	now, seen := time.Now(), &rn.d.Evidence.LastAlive
 	startup, _ := rn.d.Evidence.Startup.State(now)
 	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

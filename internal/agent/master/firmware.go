@@ -61,17 +61,15 @@ func (ac *Actions) compareFirmware(u peer.FirmwareUpdate) (unchanged, newTPM boo
 // A host does that by itself only for the current state of its VMs, and only while it is up.
 func (ac *Actions) ResealFirmware(ctx context.Context, keyID string) error {
 	var old []ledger.VM // one for each copy
-	hasHistory := false
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		hasHistory = s.Level >= ledger.FirmwareHistoryLevel
 		for _, vm := range s.VMs {
 			copies := []ledger.FirmwareCopy{vm.Firmware}
 			for _, e := range vm.FirmwareHistory.States {
 				copies = append(copies, e.Copy)
 			}
 			for _, f := range copies {
-				if f.KeyID == keyID && (hasHistory || f.Current()) {
-					old = append(old, ledger.VM{ID: vm.ID, Name: vm.Name, LastHost: vm.LastHost, Firmware: f})
+				if f.KeyID == keyID {
+					old = append(old, ledger.VM{ID: vm.ID, Name: vm.Name, Firmware: f})
 				}
 			}
 		}
@@ -89,11 +87,7 @@ func (ac *Actions) ResealFirmware(ctx context.Context, keyID string) error {
 			return fmt.Errorf("encrypt the firmware state of %s with the new key: %w", vm.Name, err)
 		}
 		next := ledger.FirmwareCopy{Digest: sealed.Digest, KeyID: sealed.KeyID, Data: sealed.Data, At: vm.Firmware.At}
-		if hasHistory {
-			commands = append(commands, ledger.ResealFirmware{VM: vm.ID, Checksum: vm.Firmware.Checksum(), Copy: next})
-		} else { // It is rejected only if a host has just sent newer state, which has the new key.
-			commands = append(commands, ledger.SaveFirmware{VM: vm.ID, Host: vm.LastHost, Replaces: vm.Firmware.Digest, Copy: next})
-		}
+		commands = append(commands, ledger.ResealFirmware{VM: vm.ID, Checksum: vm.Firmware.Checksum(), Copy: next})
 	}
 	return ac.d.Consensus.Propose(ctx, commands...)
 }

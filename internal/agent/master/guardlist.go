@@ -31,7 +31,7 @@ func (sv *Server) ServeGuard(ctx context.Context, from haven.HostID, q peer.Guar
 	}
 	changed := false
 	sv.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
-		changed = s.Level >= ledger.ClaimLevel && (s.Hosts[from] == nil || s.Hosts[from].Guard != q.Guard)
+		changed = s.Hosts[from] == nil || s.Hosts[from].Guard != q.Guard
 		list = sv.reconciler.guardLists.answer(s, at, q)
 	})
 	if changed {

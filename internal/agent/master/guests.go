@@ -31,9 +31,6 @@ func (rn *Reconciler) RunGuestLists(ctx context.Context, m *Term) {
 // recordGuests updates the ledger's list, for each host, of the active VMs that belong to a cloud manager and
 // of the disks that they write to.
 func (rn *Reconciler) recordGuests(ctx context.Context, in *recovery.Input) {
-	if rn.d.Ledger.Level() < ledger.GuestsLevel {
-		return
-	}
 	for host, view := range in.Hosts {
 		if !view.Connected || !view.Inventory.Complete {
 			continue

@@ -16,14 +16,14 @@ import (
 )
 
 // ServeFetchHistory returns the copy of a VM's snapshot and checkpoint metadata to its host, or to
-// the target of its migration. Below ledger.HistoryLevel it answers "not found", like an older master.
+// the target of its migration.
 func (ac *Actions) ServeFetchHistory(_ context.Context, from haven.HostID, q peer.HistoryRequest) (ans peer.HistoryAnswer, err error) {
 	if ac.d.Consensus.Leading() == nil {
 		return ans, haven.ErrNotMaster
 	}
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		switch vm := s.VMs[q.VM]; {
-		case vm == nil || s.Level < ledger.HistoryLevel:
+		case vm == nil:
 			err = fmt.Errorf("snapshot metadata of VM %s: %w", q.VM, haven.ErrNotFound)
 		case vm.Owner != from && (vm.OpenMigration() == nil || vm.OpenMigration().To != from):
 			err = api.Refused("%s is on %s, not on %s", vm.Name, vm.Owner, from)

@@ -47,7 +47,7 @@ func (sv *Server) recordLease(ctx context.Context, r *peer.Report) error {
 		end := ledger.EndLease{Host: r.Host, Boot: r.Boot, Serial: r.Lease.End}
 		declare := ledger.DeclareLease{Host: r.Host, Boot: r.Boot, Lease: r.Lease.Declare}
 		switch h := s.Hosts[r.Host]; {
-		case h == nil || s.Level < ledger.LeaseLevel:
+		case h == nil:
 		case end.Serial > h.Lease.Ended && end.Check(s) == nil:
 			command = end
 		case declare.Lease.Exists() && !h.Lease.Held.Exists() && declare.Check(s) == nil:

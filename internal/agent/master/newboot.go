@@ -107,7 +107,7 @@ func (bc *BootCheck) check(ctx context.Context, claim bootClaim) (c openClaim) {
 	bc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[claim.host]; s.WouldEndLiveBoot(h, claim.boot) {
 			c, news = bc.update(h, claim, oldBoot{active: bc.registeredBootActive(h, snaps), departures: unrecordedDepartures(s, h, snaps)})
-			record = c.refused != "" && s.Level >= ledger.ImpostorLevel && !h.HasImpostor(ledger.Impostor{Boot: c.boot, Concurrent: c.concurrent})
+			record = c.refused != "" && !h.HasImpostor(ledger.Impostor{Boot: c.boot, Concurrent: c.concurrent})
 		}
 	})
 	done()

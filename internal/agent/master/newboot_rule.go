@@ -48,7 +48,7 @@ func evaluateBoot(h *ledger.Host, c bootClaim, old oldBoot, waiting, quiet time.
 	switch {
 	case hasVMs && same == haven.No && h.UUID != "" && c.machine.UUID != 0:
 		return bootResult{refused: "its system UUID is not the registered one, " + h.UUID}
-	case hasVMs && (same == haven.No || (same == haven.Unknown && h.Level >= ledger.ImpostorLevel)):
+	case hasVMs && same != haven.Yes:
 		return bootResult{refused: "it has a different data directory, and no system UUID shows that it is the same machine"}
 	case old.overlap >= concurrentAfter*quiet, hasVMs && h.HasImpostor(ledger.Impostor{Boot: c.boot, Concurrent: true}):
 		return bootResult{refused: "it was running at the same time as the registered machine", concurrent: true}

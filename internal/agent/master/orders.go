@@ -57,7 +57,7 @@ func (ac *Actions) sendOrder(ctx context.Context, m *Term, act recovery.SendOrde
 		return haven.OrderReport{}, fmt.Errorf("send order %s: %w", act.Order, err)
 	}
 	if q.Start != nil {
-		ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { q.Start.Replaces = knownDefinition(s.Level, &vm, act.Host) })
+		q.Start.Replaces = knownDefinition(&vm, act.Host)
 	}
 	return ac.d.Peers.Order.Call(ctx, act.Host, q)
 }

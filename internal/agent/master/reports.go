@@ -94,7 +94,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 			if h.Boot == r.Boot {
 				rule.State = s
 				ack.Watchdog, ack.WatchdogStandby = h.Watchdog, rule.Standby(h)
-				ack.HelperMayFeed = s.Level >= ledger.PowerEventsLevel
+				ack.HelperMayFeed = true
 				ack.Lease = leaseRecord(s, r.Identity)
 				sv.permitLease(&ack.Lease, &rule, h)
 			}
@@ -147,7 +147,7 @@ func recordIsCurrent(s *ledger.State, id peer.Identity) bool {
 	case id.UUID != "" && h.UUID != id.UUID: // A report without a UUID does not contradict the recorded one.
 		return false
 	default:
-		return h.Version == id.Version && h.Level == max(id.Level, 1)
+		return h.Version == id.Version && h.Level == id.Level
 	}
 }
 

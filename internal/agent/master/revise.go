@@ -40,8 +40,8 @@ func (ac *Actions) revise(ctx context.Context, m *Term, act recovery.Revise, d *
 
 // knownDefinition returns the digest of the persistent definition that the target of a start order is known to have.
 // It returns "" if the start may replace any definition, because the master would not adopt an edit on that host.
-func knownDefinition(level int, vm *ledger.VM, target haven.HostID) string {
-	if level < ledger.LateEditLevel || vm.Revision.Host != target || vm.Revision.OldAccepted {
+func knownDefinition(vm *ledger.VM, target haven.HostID) string {
+	if vm.Revision.Host != target || vm.Revision.OldAccepted {
 		return ""
 	}
 	return vm.Facts.Source.StoredSHA

@@ -80,6 +80,10 @@ func (rn *Reconciler) updateTerm(ctx context.Context) *Term {
 		if rn.d.Consensus.Superseded(ctx) {
 			return nil
 		}
+		if err := rn.d.Consensus.RaiseToMinLevel(ctx); err != nil {
+			rn.d.Log.Warn("could not raise the ledger level; upgrade Haven on all hosts", "error", err)
+			return nil
+		}
 		m.ready, m.ReadyAt = true, time.Now()
 		m.Term.Generation = rn.d.Ledger.Generation()
 		rn.ownTerms.setSoleMasterSince(m.Leadership, rn.d.Consensus.Election.TermBefore)

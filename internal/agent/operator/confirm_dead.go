@@ -110,7 +110,7 @@ func powerOffUnconfirmed(s *ledger.State, h *ledger.Host) bool {
 		return false
 	}
 	attempt, pending := s.Incidents[h.Incident].PendingAttempt()
-	return pending && s.Level >= ledger.PowerEventsLevel && attempt.Sent() // Lower levels do not record the sending.
+	return pending && attempt.Sent()
 }
 
 // checkOff returns an error while the machine that is registered as host id shows signs of life. If a
@@ -131,7 +131,7 @@ func (cm *Commands) checkOff(id haven.HostID) error {
 func (cm *Commands) confirmUnregisteredBootsOff(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
-			for _, boot := range recovery.OpenBoots(s, cm.d.Detector.Known(id, h)) {
+			for _, boot := range recovery.OpenBoots(cm.d.Detector.Known(id, h)) {
 				cmds = append(cmds, ledger.ProveOff{
 					Unregistered: true, Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: at, Detail: q.Reason},
 				})

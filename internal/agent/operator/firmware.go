@@ -43,9 +43,6 @@ func (cm *Commands) findFirmware(name string, n int) (vm client.VM, earlier ledg
 	if vm, err = cm.d.Views.FindVM(name); err != nil {
 		return vm, earlier, err
 	}
-	if cm.d.Ledger.Level() < ledger.FirmwareHistoryLevel {
-		return vm, earlier, api.Refused("earlier UEFI and TPM states are not kept yet; first upgrade Haven on all hosts")
-	}
 	found := false
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if known := s.VMs[vm.VM]; known != nil {

@@ -120,9 +120,6 @@ func (cm *Commands) trustPower(ctx context.Context, c *api.Call, q client.Act) (
 		return done, cm.audit.commitAudited(ctx, ledger.LearnPower{Host: id, By: q.By, Reason: q.Reason, At: c.At, NewClearCount: clears})
 	}
 	when := fmt.Sprintf(`once %s reports and the BMC reads "on". If you have checked that the host is off, and its VMs must restart now, run: haven fence confirm %[1]s`, id)
-	if cm.d.Ledger.Level() < ledger.TrustRequestLevel {
-		return done, api.Refused("the BMC of %s cannot be trusted yet, because %v. Repeat this command %s", id, unverified, when)
-	}
 	done.Notes = []string{fmt.Sprintf("Nothing changes for %s yet, because %v. The trust takes effect %s", id, unverified, when)}
 	return done, cm.audit.commitAudited(ctx, ledger.RequestTrust{Host: id, Request: cm.d.Power.TrustRequest(id, q.By), Reason: q.Reason, At: c.At})
 }

@@ -33,8 +33,6 @@ func readmission(s *ledger.State, id haven.HostID, devices []string, q client.Ac
 	switch h := s.Hosts[id]; {
 	case h == nil:
 		return nil, api.Refused("host %s has never joined the cluster", id)
-	case s.Level < ledger.CutLevel:
-		return nil, api.Refused("fencing.storage needs ledger level %d: upgrade all hosts first", ledger.CutLevel)
 	case h.Cut != nil && q.Force:
 		return ledger.EndCut{Host: id, N: h.Cut.N, By: q.By, Entry: entry}, nil
 	case h.Cut != nil:

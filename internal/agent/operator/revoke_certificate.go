@@ -74,8 +74,6 @@ func (cm *Commands) revocationFor(q client.RevokeCertificateAct) (r pki.Revocati
 // checkRevocation refuses a revocation that would lock out a member or the caller, or cannot be stored.
 func (cm *Commands) checkRevocation(ctx context.Context, c *api.Call, r pki.Revocation, certificate pki.CertificateID) error {
 	switch {
-	case cm.d.Ledger.Level() < ledger.RevocationLevel:
-		return api.Refused("older agents would still accept the certificate. Finish the upgrade of all hosts first; 'haven status' shows what it waits for")
 	case r.Covers(c.Credential.Certificate):
 		return api.Refused("you are using this certificate; run the command as root on a host, or with another certificate or a token")
 	case !cm.d.Revoked.All().HasRoom(r):

@@ -150,8 +150,8 @@ func TestMissingLeaseIsOneWarningThatNamesTheOtherCover(t *testing.T) {
 }
 
 func TestNoLeaseIsAwaitedWhileTheClusterAllowsNone(t *testing.T) {
-	r := assess(withLeases, leaseAwaited("abc"), withoutLease("abc", ""), func(c *site) { c.s.Level = ledger.LeaseLevel - 1 })
-	if outcomeLetters(r, losesPower) != "nnn" || !strings.Contains(fmt.Sprint(r.Problems), "no storage lease, because not all hosts are upgraded yet") {
+	r := assess(withLeases, leaseAwaited("abc"), withoutLease("abc", ""), func(c *site) { c.f.Voters = c.f.Voters[:2] })
+	if outcomeLetters(r, losesPower) != "nnn" || !strings.Contains(fmt.Sprint(r.Problems), "no storage lease, because "+recovery.TooFewVotersForLease) {
 		t.Errorf("got %+v", r)
 	}
 }

@@ -57,9 +57,6 @@ func describe(o recovery.Obstacle) finding {
 	case recovery.FaultDataDiskFull:
 		x = blocking(client.CauseDataDiskFull, o.Host, "its data disk is full, so its agent would exit if the master failed, and restarts would wait for it",
 			"Free space in data_dir on {host}")
-	case recovery.FaultLevel:
-		x = blocking(client.CauseStorageCutOff, o.Host, "fencing.storage is not used until all hosts support ledger level 3",
-			"Upgrade all hosts, and remove those that are gone")
 	case recovery.FaultLoneReader:
 		x = blocking(client.CauseNoStore, o.Host, "its failure would leave too few hosts on the heartbeat store to confirm the failure",
 			"Bring back the other hosts, or their access to the store. To see which they are: haven hosts")

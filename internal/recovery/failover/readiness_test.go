@@ -242,7 +242,6 @@ func TestStorageCutRecoversOnlyCoveredVMs(t *testing.T) {
 		{"alone, and a VM is not covered", allOf(noBMC, uncovered), "yny", "yny", client.CauseNotCovered},
 		{"the device fails", withHostFacts("b", func(h *recovery.HostFacts) { h.Storage[0].Failure = fencing.FailureAuth }), "yyy", "yny", client.CauseFenceDevice},
 		{"alone and not tested yet", allOf(noBMC, withHostFacts("b", func(h *recovery.HostFacts) { h.Storage[0].Tested = false })), "yuy", "yuy", client.CauseFenceUntested},
-		{"below its ledger level", allOf(noBMC, func(c *site) { c.s.Level = ledger.CutLevel - 1 }), "nnn", "nnn", client.CauseStorageCutOff},
 		{"alone at the limit", allOf(noBMC, atLimit), "nnn", "nnn", client.CausePowerDownLimit},
 	} {
 		r := assess(storageCut, tt.set)

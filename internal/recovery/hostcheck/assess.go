@@ -141,7 +141,7 @@ func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host h
 		fails(storage, late)
 	}
 	unusable := StorageProblem{Host: host, NeedCheck: storage}
-	if s.Level >= ledger.FirmwareLevel && vm.RequirementsEpoch == 0 {
+	if vm.RequirementsEpoch == 0 {
 		fails(haven.NeedCheck{}, sv.overdue(sv.unlisted[vm.ID]))
 	}
 	answers := sv.answersOf(s, host)

@@ -18,7 +18,7 @@ import (
 // cluster has the given hosts, of which the first runs the VM "1".
 func cluster(needs haven.VMNeeds, hosts ...haven.HostID) (*ledger.State, *ledger.VM) {
 	s := ledger.New("c")
-	s.Level = ledger.FirmwareLevel
+	s.Level = ledger.MinLevel
 	for _, id := range hosts {
 		s.Hosts[id] = &ledger.Host{ID: id, Boot: "boot", Role: haven.RoleHypervisor}
 	}

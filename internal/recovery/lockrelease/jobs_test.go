@@ -19,8 +19,8 @@ var builtIn = lockrelease.Settings{NFS: true}
 // newNFSFixture has the hosts h1 and h2, each with a verified client behind two mounts.
 func newNFSFixture(t *testing.T) *fixture {
 	b := newFixture(t)
-	b.apply(ledger.RegisterHost{Host: "h1", Role: haven.RoleHypervisor, Boot: "b1", State: "s", Incarnation: 1})
-	b.s.Level, b.m = ledger.LockTestsLevel, lockrelease.New(builtIn)
+	b.apply(ledger.RegisterHost{Host: "h1", Role: haven.RoleHypervisor, Boot: "b1", State: "s", Incarnation: 1, Level: ledger.Newest})
+	b.m = lockrelease.New(builtIn)
 	b.job.Step, b.job.Owner = server, "h2"
 	for _, name := range []string{"h1", "h2"} {
 		b.apply(ledger.SetLockTests{Host: haven.HostID(name), Tests: ledger.LockTests{
@@ -152,7 +152,6 @@ func TestNewMasterDoesNotRepeatBuiltInRelease(t *testing.T) {
 
 func TestReleaseIsRememberedWithoutItsLogEntry(t *testing.T) {
 	b := newNFSFixture(t)
-	b.s.Level = 5
 	b.prove(haven.ProofPowerOff)
 	b.expect(b.step(0), "start")
 	note := ledger.NoteIncident{ID: b.job.Incident, ReleasedNFSClient: b.step(0, b.result(nil)).Reports[0].Released}
@@ -214,7 +213,7 @@ func TestUnknownClientIsEvidenceOnlyAtTheOnlyServer(t *testing.T) {
 		"one server":                 {true, true, ledger.NFSLookupLevel, ""},
 		"a server without clients":   {true, false, ledger.NFSLookupLevel, "own client"},
 		"a voter misses the client":  {false, true, ledger.NFSLookupLevel, "several servers"},
-		"no voter has looked for it": {true, true, ledger.LeaseLevel, "upgraded"},
+		"no voter has looked for it": {true, true, ledger.NFSLookupLevel - 1, "upgraded"},
 	} {
 		b := withLookups(t, map[haven.HostID]bool{"h1": true, "h3": tt.h3Finds})
 		b.s.Level = tt.level

@@ -14,7 +14,7 @@ import (
 // newLeaseFixture has a failed host h2 with a storage lease, and a release step beside the built-in release.
 func newLeaseFixture(t *testing.T) *fixture {
 	b := newNFSFixture(t)
-	b.s.Level, b.seen.Dead, b.seen.Failed = ledger.LeaseLevel, false, true
+	b.seen.Dead, b.seen.Failed = false, true
 	b.m = lockrelease.New(lockrelease.Settings{NFS: true, Steps: []config.LockRelease{{Name: "nfs1", Paths: []string{"/a"}}}})
 	b.apply(ledger.DeclareLease{Host: "h2", Boot: "b1", Lease: haven.Lease{Serial: 1, Term: 10 * time.Second, Stores: []string{"s1"}}})
 	b.apply(ledger.NoteIncident{ID: "i1", Step: haven.StepConfirmed})

@@ -156,12 +156,11 @@ func missedWindow(now time.Time, s *ledger.State, job Job) bool {
 // releasedBefore reports whether an incident records the success of a built-in release. A repeat could
 // only drop the locks of a later boot.
 func releasedBefore(in *ledger.Incident, job Job) bool {
-	return job.Owner != "" && (slices.Contains(in.ReleasedNFSClients, job.Client()) || releasedBelowLevel5(in, job))
+	return job.Owner != "" && (slices.Contains(in.ReleasedNFSClients, job.Client()) || releaseInTimeline(in, job))
 }
 
-// releasedBelowLevel5 looks for the line that is the only record of a release below ledger level 5.
-// Masters must keep this wording while they support such a level.
-func releasedBelowLevel5(in *ledger.Incident, job Job) bool {
+// releaseInTimeline looks for the line that is the only record of a release in an incident that an old version stored.
+func releaseInTimeline(in *ledger.Incident, job Job) bool {
 	return slices.ContainsFunc(in.Timeline, func(e ledger.Entry) bool {
 		return strings.HasPrefix(e.What, "lock release "+job.Step+" succeeded") && strings.Contains(e.What, strconv.Quote(job.Owner))
 	})

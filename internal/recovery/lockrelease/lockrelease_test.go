@@ -38,6 +38,7 @@ func newFixture(t *testing.T) *fixture {
 		seen: lockrelease.Observation{Dead: true, Boots: []haven.BootID{"b1", ""}}, job: lockrelease.Job{Incident: "i1", Host: "h2", Step: "nfs1"},
 	}
 	b.apply(ledger.Found{Cluster: "test", Generation: 1})
+	b.apply(ledger.RaiseLevel{Level: ledger.MinLevel})
 	b.boot("b0", 1)
 	b.boot("b1", 2)
 	b.apply(ledger.OpenIncident{ID: "i1", Host: "h2", Boot: "b1"})
@@ -52,13 +53,10 @@ func (b *fixture) apply(c ledger.Command) {
 }
 
 func (b *fixture) boot(boot haven.BootID, n haven.Incarnation) {
-	b.apply(ledger.RegisterHost{Host: "h2", Role: haven.RoleHypervisor, Boot: boot, State: "s", Incarnation: n})
+	b.apply(ledger.RegisterHost{Host: "h2", Role: haven.RoleHypervisor, Boot: boot, State: "s", Incarnation: n, Level: ledger.Newest})
 }
 
 func (b *fixture) prove(kind haven.ProofKind) {
-	if kind == haven.ProofKdump {
-		b.s.Level = ledger.KdumpLevel
-	}
 	b.s.Hosts["h2"].Watchdog = haven.Watchdog{Bound: 20 * time.Second}
 	b.apply(ledger.ProveDead{ID: "i1", Proof: haven.Proof{Kind: kind, Host: "h2", Boot: "b1", By: "h1", At: b.now}})
 	b.s.Incidents["i1"].VMs = []haven.VMID{"vm"}

@@ -25,10 +25,7 @@ type Prediction struct {
 	Why, Advice string
 }
 
-func untested(s *ledger.State) Prediction {
-	if s.Level < ledger.LockTestsLevel {
-		return Prediction{Why: "some hosts run an older version", Advice: "Finish the upgrade."}
-	}
+func untested() Prediction {
 	return Prediction{Why: "it has not been tested yet", Advice: "Ask again in a few seconds."}
 }
 
@@ -43,7 +40,7 @@ func (c Settings) PredictNFS(s *ledger.State, voters []haven.HostID, host haven.
 	mounts := s.Hosts[host].CurrentLockTests().Mounts
 	i := slices.IndexFunc(mounts, func(m ledger.NFSMount) bool { return m.Point == point })
 	if i < 0 {
-		return untested(s)
+		return untested()
 	}
 	m := mounts[i]
 	unsafe := ledger.WhyUnsafe(s.UnsafeServers(""), m.Server)
@@ -79,7 +76,7 @@ func predictSender(s *ledger.State, voters []haven.HostID, h *ledger.Host, m led
 			Advice: "If this lasts, mount the storage from the same server address on all hosts.",
 		}
 	case slices.ContainsFunc(voters, notAskedYet):
-		return untested(s)
+		return untested()
 	}
 	return Prediction{
 		Failed: true, Why: notFoundAt(m.Server),
@@ -120,12 +117,10 @@ func (c Settings) PredictStep(s *ledger.State, host, master haven.HostID, step s
 		}
 	}
 	switch {
-	case s.Level < ledger.LockTestsLevel: // Older agents would refuse a test_command.
-		return untested(s)
 	case slices.ContainsFunc(c.Steps, func(r config.LockRelease) bool { return r.Name == step && len(r.TestCommand) == 0 }):
 		return Prediction{Why: "it has no test_command", Advice: "Add a test_command to the step (docs/recipes/nfs.md)."}
 	case !passedOn(host):
-		return untested(s)
+		return untested()
 	}
 	return Prediction{Verified: true}
 }

@@ -26,7 +26,7 @@ func withoutVMs(from, to int) (all []lastalive.Stamp) {
 // withOutage returns a ledger in which VM "v" has an outage on host "a" in boot "1", and an empty tracker.
 func withOutage(o ledger.Outage) (*ledger.State, *lastalive.Tracker) {
 	s := ledger.New("lab")
-	s.Level, o.Host, o.Boot = ledger.FailuresLevel, "a", "1"
+	s.Level, o.Host, o.Boot = ledger.MinLevel, "a", "1"
 	s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{o}}
 	return s, new(lastalive.Tracker)
 }
@@ -226,7 +226,7 @@ func TestOnlyIncidentsWithConsequencesAreReported(t *testing.T) {
 		"cut off, and came back": {in: ledger.Incident{PartialProof: &haven.Proof{}}},
 	} {
 		s, in := ledger.New("lab"), tt.in
-		s.Level = ledger.FailuresLevel
+		s.Level = ledger.MinLevel
 		in.ID, in.Host, in.Due, in.Step, in.ClosedAt = "i", "a", ledger.DueBoth, haven.StepClosed, at(5)
 		s.Incidents["i"], s.Hosts["a"] = &in, &ledger.Host{Maintenance: tt.maintenance}
 		got := Unreported(s)

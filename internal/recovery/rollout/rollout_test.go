@@ -21,7 +21,7 @@ type site struct {
 
 func newSite(t *testing.T) site {
 	s := site{t, ledger.New("c"), &Facts{MasterFor: time.Hour}}
-	s.Level = ledger.RolloutLevel
+	s.Level = ledger.MinLevel
 	s.f.Input = recovery.Input{Now: time.Unix(1e9, 0), Self: "c", Hosts: map[haven.HostID]recovery.HostView{}}
 	s.f.Quorum = recovery.Facts{Voters: []haven.HostID{"a", "b", "c"}, Hosts: map[haven.HostID]recovery.HostFacts{}}
 	for _, id := range s.f.Quorum.Voters {
@@ -197,10 +197,8 @@ func TestNewBootJoinsShutdownUnlessPowerHasReturned(t *testing.T) {
 		"the others are gone":     {func(s site) { s.f.Hosts = map[haven.HostID]recovery.HostView{"c": s.f.Hosts["c"]} }, false},
 		"much later":              {func(s site) { s.f.Now = s.f.Now.Add(time.Hour) }, false},
 		"a witness":               {func(s site) { s.Hosts["c"].Role = haven.RoleWitness }, false},
-		"below the level":         {func(s site) { s.Level-- }, false},
 	} {
 		s := newSite(t)
-		s.Level = ledger.JoinShutdownLevel
 		s.apply(ledger.BeginShutdown{By: "op", At: s.f.Now})
 		s.Hosts["c"].Boot = "2"
 		c.change(s)
@@ -213,7 +211,6 @@ func TestNewBootJoinsShutdownUnlessPowerHasReturned(t *testing.T) {
 
 func TestShutdownWaitsForBootingHostOnlyUntilTimeout(t *testing.T) {
 	s := newSite(t)
-	s.Level = ledger.JoinShutdownLevel
 	s.apply(ledger.BeginShutdown{By: "op", At: s.f.Now, GuestTimeout: time.Minute})
 	for _, power := range []haven.Tri{haven.No, haven.Unknown, haven.Yes} {
 		s.f.Hosts["a"] = recovery.HostView{Evidence: []haven.Evidence{{Kind: haven.EvidencePower, Value: power}}}

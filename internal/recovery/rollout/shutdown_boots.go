@@ -23,7 +23,7 @@ func hostBootedDuringShutdown(s *ledger.State, f *Facts) (found *ledger.Host) {
 			found = h
 		}
 	}
-	if !stillUp || s.Level < ledger.JoinShutdownLevel {
+	if !stillUp {
 		return nil
 	}
 	return found
@@ -32,9 +32,6 @@ func hostBootedDuringShutdown(s *ledger.State, f *Facts) (found *ledger.Host) {
 // booting returns the hypervisors that have power, but whose agent is not running or is about to stop. The
 // shutdown waits for them: once the other hosts are off, no master could tell them to power off too.
 func booting(s *ledger.State, f *Facts) (hosts []haven.HostID) {
-	if s.Level < ledger.JoinShutdownLevel {
-		return nil
-	}
 	booted := []haven.Verdict{haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictStopped, haven.VerdictUnreachable}
 	for id, h := range s.Hosts {
 		switch v := f.Hosts[id]; {

@@ -35,7 +35,7 @@ func (b *fixture) alarms(text string) (n int) {
 // reports registers a healthy host that runs these guests.
 func (b *fixture) reports(id haven.HostID, boot haven.BootID, vms ...haven.VMID) {
 	if h := b.s.Hosts[id]; h == nil || h.Boot != boot {
-		register := ledger.RegisterHost{Host: id, Boot: boot, State: "s", Level: ledger.PlatformLevel}
+		register := ledger.RegisterHost{Host: id, Boot: boot, State: "s", Level: ledger.Newest}
 		if h != nil {
 			register.Incarnation = h.Incarnation + 1
 		}

@@ -114,9 +114,6 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	if m.began.IsZero() {
 		m.began = in.Now
 	}
-	if s.Level < ledger.PlatformLevel {
-		return m.out
-	}
 	for _, r := range in.Results {
 		m.takeResult(r)
 	}

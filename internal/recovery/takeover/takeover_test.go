@@ -73,8 +73,8 @@ func newFixture(t *testing.T) *fixture {
 	b.guests, b.fail = []vmrestart.Guest{{ID: "g", VM: "g"}}, func(vmrestart.Call) error { return nil }
 	for _, c := range []ledger.Command{
 		ledger.Found{Cluster: "c", Generation: 1},
-		ledger.RegisterHost{Host: "a", Boot: "1", State: "s", Level: ledger.PlatformLevel},
-		ledger.RaiseLevel{Level: ledger.PlatformLevel},
+		ledger.RegisterHost{Host: "a", Boot: "1", State: "s", Level: ledger.Newest},
+		ledger.RaiseLevel{Level: ledger.MinLevel},
 		ledger.OpenIncident{ID: "i", Host: "a", Boot: "1"},
 		ledger.ProveDead{ID: "i", Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: "a", Boot: "1", By: "b"}},
 	} {

@@ -19,7 +19,6 @@ import (
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/ledger/backup"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 )
@@ -52,7 +51,6 @@ func TestStoredSecrets(t *testing.T) {
 		return change(client.PathConfig, client.SettingsAct{Secrets: map[string]string{"bmc.password": value}})
 	}
 	boardsAnswer(t, c)
-	until(t, c, "/v1/status", "level 3", func(client.Status) bool { return masterOf(t, c).Ledger().Level() >= ledger.SettingsLevel })
 	if err := errors.Join(change(client.PathConfigAdopt, client.AdoptAct{}), os.Remove(filepath.Join(dir, "bmc.password"))); err != nil {
 		t.Fatal(err)
 	}

@@ -116,7 +116,7 @@ func leaseMasterMutants() []mutant {
 			{name: "stalled VMs raise no alarm", promise: "P9", old: `return "neither its agent nor its helper answers"`, new: `return ""`},
 		}),
 		inLeaseFile("internal/recovery/lease_coverage.go", "internal/recovery", "Lease|Revocation", []mutant{
-			{name: "two hosts have leases", promise: "P12", old: "case len(f.Voters) < minLeaseVoters:", new: "case false:"},
+			{name: "two hosts have leases", promise: "P12", old: "if len(f.Voters) < minLeaseVoters {", new: "if false {"},
 			{name: "a VM between voters is ignored", promise: "P12", old: `router != "" {`, new: "false {"},
 			{name: "a disk that is not on NFS counts as covered", promise: "P1", old: "if !isOnNFS(vm, target.Path) {", new: "if false {"},
 			{name: "a mount without a release counts as covered", promise: "P2", old: `if why := mounts[point]; why != "" {`, new: "if why := mounts[point]; false {"},

@@ -100,13 +100,15 @@ func (nd *Node) ServeWithdrawn(_ context.Context, _ haven.HostID, p election.Pro
 	return nd.Election.Promises().Withdrawn(p), nil
 }
 
-// InitLedger writes the cluster name and generation into a new ledger. If an older ledger was lost, agents
+// InitLedger writes the cluster name, generation and level into a new ledger. If an older ledger was lost, agents
 // still remember its terms and obey only a higher generation.
 func (nd *Node) InitLedger(ctx context.Context) error {
 	if nd.d.Ledger.Generation() > 0 {
 		return nil
 	}
-	return nd.Propose(ctx, ledger.Found{Cluster: nd.d.Config.Current().Cluster, Generation: nd.NewestGeneration() + 1, By: string(nd.d.Host), At: time.Now()})
+	level := nd.initialLevel(ctx)
+	found := ledger.Found{Cluster: nd.d.Config.Current().Cluster, Generation: nd.NewestGeneration() + 1, By: string(nd.d.Host), At: time.Now()}
+	return nd.Propose(ctx, found, ledger.RaiseLevel{Level: level, At: found.At})
 }
 
 // LedgerSeen describes any sign that another host has a ledger, or returns an empty string.

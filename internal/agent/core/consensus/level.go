@@ -1,12 +1,57 @@
 package consensus
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 )
+
+// initialLevel returns the level of a new ledger: the newest one that all running agents support. If one of them does
+// not answer, it may run the former version, and RaiseLevel decides later.
+func (nd *Node) initialLevel(ctx context.Context) int {
+	others := slices.DeleteFunc(nd.LiveHosts(), func(id haven.HostID) bool { return id == nd.d.Host })
+	hellos := nd.askForHellos(ctx, others)
+	if len(hellos) < len(others) {
+		return ledger.MinLevel
+	}
+	level := ledger.Newest
+	for _, h := range hellos {
+		level = min(level, h.Level)
+	}
+	return max(level, ledger.MinLevel)
+}
+
+// RaiseToMinLevel raises an old ledger to the level that a master needs. It waits for no host: an agent that is too
+// old for that level stops. The caller must lead, and must have applied the whole log and committed nothing since.
+func (nd *Node) RaiseToMinLevel(ctx context.Context) error {
+	var level, common int
+	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		level = s.Level
+		common = s.CommonLevel()
+	})
+	if level >= ledger.MinLevel {
+		return nil
+	}
+	nd.d.Log.Warn("raising the ledger level before acting as the master; agents that do not support it stop until they are upgraded",
+		"level", ledger.MinLevel, "was", level)
+	if common >= ledger.MinLevel {
+		results, err := nd.Commit(ctx, ledger.RaiseLevel{Level: ledger.MinLevel, At: time.Now()})
+		if err != nil {
+			return err
+		}
+		return results[0]
+	}
+	state, err := nd.d.Ledger.SnapshotAtMinLevel()
+	if err != nil {
+		return err
+	}
+	return nd.Election.RestoreState(ctx, 0, state, string(nd.d.Host))
+}
 
 // RaiseLevel returns the command that raises the ledger level (the version of the ledger's format) once
 // every host supports a higher one. It returns nil while a live host has not registered yet, because that

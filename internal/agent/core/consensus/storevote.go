@@ -79,12 +79,12 @@ func (nd *Node) voteKeys() (keys [][]byte) {
 	return keys
 }
 
-// storeMayVote reports whether two hypervisors stay in the cluster, and their agents support the vote.
+// storeMayVote reports whether two hypervisors have registered, and stay in the cluster.
 func (nd *Node) storeMayVote() bool {
 	able, leaving := 0, nd.hostBeingRemoved()
 	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range nd.d.Hosts.Hypervisors() {
-			if id != leaving && s.Level >= ledger.StoreVoteLevel && s.Hosts[id] != nil {
+			if id != leaving && s.Hosts[id] != nil {
 				able++
 			}
 		}

@@ -57,7 +57,7 @@ func (ns *Sender) prepare(n recovery.Notice) prepared {
 	p := prepared{event: ns.noticeEvent(n), alarm: n.Alarm}
 	ns.view(func(s *ledger.State) {
 		repeats := time.Since(s.AlarmSentAt(p.event.ID)) < time.Duration(ns.remindEvery.Load())
-		toldOtherwise := s.Level >= ledger.FailuresLevel && (isInStatus(n) || repeats)
+		toldOtherwise := isInStatus(n) || repeats
 		if toldOtherwise || p.event.Hold == haven.HoldGrace || isRoutineResult(n) {
 			p.event.Audience = notify.OnlyDetailed
 		}

@@ -40,8 +40,6 @@ func (m *Monitor) Guard(ctx context.Context, p *settings.Proposal) error {
 	switch {
 	case len(moved) > 1:
 		return api.Refused("the first addresses of %s cannot change together, because their agents restart: change one at a time with 'haven host set-address'", plain.JoinAtMost(moved, maxNamed))
-	case len(moved) == 1 && m.d.Ledger.Level() < ledger.ReaddressLevel:
-		return api.Refused("the address of %s cannot change while some agents are of an older version: upgrade all hosts first", moved[0])
 	case len(moved) == 1 && escapesStorageFence(p.Old.Hosts[moved[0]], p.New.Hosts[moved[0]]):
 		return api.Refused("%s may still reach its storage from %s, which a storage cut would then miss: first add that address to hosts.%[1]s.storage_addresses",
 			moved[0], p.Old.Hosts[moved[0]].Address)

@@ -162,7 +162,7 @@ func (l *List) ServeCertificate(context.Context, haven.HostID, peer.None) (pki.C
 func (l *List) RunRecord(ctx context.Context) {
 	for sleep.For(ctx, retryEvery) {
 		all := l.All()
-		if slices.Equal(all, l.inLedger()) || l.d.Ledger.Level() < ledger.RevocationLevel {
+		if slices.Equal(all, l.inLedger()) {
 			continue
 		}
 		if err := l.d.Consensus.Propose(ctx, ledger.RevokeCertificates{List: all}); err != nil && ctx.Err() == nil {

@@ -37,9 +37,6 @@ func (st *Store) adopt(ctx context.Context, q Request) (client.SettingsResult, e
 		return client.SettingsResult{Version: base.Version, Changes: []client.SettingChange{}, Warnings: []string{"the settings are in the ledger already"}}, nil
 	}
 	cfg := st.d.Config.Current()
-	if err := st.checkLevel(cfg); err != nil {
-		return client.SettingsResult{}, err
-	}
 	files := readSecretFiles(cfg.Settings())
 	if found := st.compareFiles(ctx, cfg, files); len(found) > 0 {
 		return client.SettingsResult{}, api.Refused("every host must answer, and have the same settings and secret files as the master, %s. %s", st.d.Host, found)
@@ -64,26 +61,6 @@ func (p *Proposal) warnOfAdoption() {
 	if len(p.New.AllowedByFileOnly()) > 0 {
 		p.Warnings = append(p.Warnings, p.New.FileTrimmingAdvice())
 	}
-}
-
-// checkLevel refuses while the ledger cannot hold settings, and names the hosts that hold it back.
-func (st *Store) checkLevel(cfg *config.Config) error {
-	if st.d.Ledger.Level() >= ledger.SettingsLevel {
-		return nil
-	}
-	var old []haven.HostID
-	st.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, id := range s.HostIDs() {
-			if s.Hosts[id].Level < ledger.SettingsLevel {
-				old = append(old, id)
-			}
-		}
-		old = append(old, slices.DeleteFunc(cfg.HostIDs(), func(id haven.HostID) bool { return s.Hosts[id] != nil })...)
-	})
-	if len(old) == 0 {
-		return fmt.Errorf("the ledger is about to reach level %d, which settings need: %w", ledger.SettingsLevel, haven.ErrUnavailable)
-	}
-	return api.Refused("settings need ledger level %d: first upgrade Haven and start the agent on %s", ledger.SettingsLevel, plain.JoinAtMost(old, maxNamed))
 }
 
 // secretFiles holds the content of secret files by path. One that cannot be read has the zero value.

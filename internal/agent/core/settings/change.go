@@ -97,9 +97,6 @@ func (st *Store) baseForChange(ctx context.Context) (*document, error) {
 	if st.d.Consensus.Leading() == nil {
 		return nil, haven.ErrNotMaster
 	}
-	if _, lacks := st.newerThanLedger(); lacks && st.d.Ledger.Level() < ledger.SettingsLevel {
-		return nil, fmt.Errorf("the ledger takes the settings once every running host has registered: %w", haven.ErrUnavailable)
-	}
 	if err := st.commitNewer(ctx); err != nil {
 		return nil, fmt.Errorf("%w: %w", err, haven.ErrUnavailable)
 	}

@@ -191,13 +191,8 @@ func checkKeyLevels(changes []client.SettingChange, level int) error {
 
 // keyLevel returns the ledger level from which every agent knows a key, or 0 if all agents do.
 func keyLevel(key string) int {
-	switch {
-	case key == config.LeaseKey:
-		return ledger.LeaseLevel
-	case key == config.PulledPlugKey:
+	if key == config.PulledPlugKey {
 		return ledger.PulledPlugLevel
-	case config.IsProxyKey(key):
-		return ledger.WebhookProxyLevel
 	}
 	return 0
 }

@@ -13,7 +13,7 @@ import (
 // committed versions, so that happens in two cases: 'haven init' wrote the first version, or a
 // quorum recovery continued from a log that lacked the latest changes.
 func (st *Store) recoverNewer(ctx context.Context) error {
-	if _, ok := st.newerThanLedger(); !ok || st.d.Ledger.Level() < ledger.SettingsLevel {
+	if _, ok := st.newerThanLedger(); !ok {
 		return nil
 	}
 	release, err := acquire(ctx, st.changeLock)

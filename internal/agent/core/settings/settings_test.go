@@ -81,16 +81,10 @@ func TestNewKeysNeedTheirLedgerLevel(t *testing.T) {
 		level   int
 		refused bool
 	}{
-		{client.SettingChange{Key: "fencing.lease", New: "true"}, ledger.LeaseLevel - 1, true},
-		{client.SettingChange{Key: "fencing.lease", New: "false"}, ledger.LeaseLevel - 1, true},
-		{client.SettingChange{Key: "fencing.lease", Old: "true"}, ledger.LeaseLevel - 1, false},
-		{client.SettingChange{Key: "fencing.action", New: "off"}, ledger.LeaseLevel - 1, false},
-		{client.SettingChange{Key: "fencing.lease", New: "true"}, ledger.LeaseLevel, false},
 		{client.SettingChange{Key: "fencing.pulled_plug", New: "operator"}, ledger.PulledPlugLevel - 1, true},
 		{client.SettingChange{Key: "fencing.pulled_plug", New: "operator"}, ledger.PulledPlugLevel, false},
-		{client.SettingChange{Key: "notify.webhook.1.proxy_file", New: "secret:proxy"}, 6, true},
-		{client.SettingChange{Key: "notify.webhook.1.proxy_file", New: "secret:proxy"}, 7, false},
-		{client.SettingChange{Key: "notify.webhook.1.url_file", New: "secret:url"}, 6, false},
+		{client.SettingChange{Key: "fencing.pulled_plug", Old: "operator"}, ledger.PulledPlugLevel - 1, false},
+		{client.SettingChange{Key: "fencing.lease", New: "true"}, ledger.MinLevel, false},
 	} {
 		if err := checkKeyLevels([]client.SettingChange{tt.change}, tt.level); (err != nil) != tt.refused {
 			t.Errorf("%+v at level %d: %v", tt.change, tt.level, err)

@@ -54,7 +54,7 @@ func (x *diskIndex) disksToTest(s *ledger.State, at ledger.Position, host haven.
 // ledger could not record that host's results.
 func (c *Checker) fromLedger(host haven.HostID, withDisks bool) (in peer.LockInputs) {
 	c.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
-		if h := s.Hosts[host]; s.Level >= ledger.LockTestsLevel && h != nil && !h.ConfirmedOff() {
+		if h := s.Hosts[host]; h != nil && !h.ConfirmedOff() {
 			in = peer.LockInputs{Boot: h.Boot, Slot: int(h.Slot), Recorded: h.LockTests, Level: s.Level}
 			if withDisks {
 				in.Unsafe = s.UnsafeServers(host)

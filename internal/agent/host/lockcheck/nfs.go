@@ -87,12 +87,10 @@ func (c *Checker) updateNFS(ctx context.Context, t *nfsTests, mounts []doctor.Mo
 			t.verify.next = time.Time{}
 		}
 	}
-	results.Unsafe, results.OtherDirs = nil, nil
-	if c.d.Config.Current().Fencing.Lease && in.Level >= ledger.LeaseLevel && len(results.Mounts) < maxMounts {
+	results.Unsafe = t.unsafe.all()
+	results.OtherDirs = nil
+	if c.d.Config.Current().Fencing.Lease && len(results.Mounts) < maxMounts {
 		results.OtherDirs = t.otherDirs
-	}
-	if in.Level >= ledger.UnsafeServersLevel {
-		results.Unsafe = t.unsafe.all()
 	}
 }
 

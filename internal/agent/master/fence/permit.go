@@ -76,7 +76,7 @@ func (fc *Fencer) mayPowerOff(ctx context.Context, m *consensus.Leadership, act 
 		if in := s.Incidents[act.Incident]; in != nil {
 			now := time.Now()
 			attempt, _ = in.PendingAttempt()
-			wait = recovery.BMCWaitLeft(now, s, in, fc.BMCState(now, in))
+			wait = recovery.BMCWaitLeft(now, in, fc.BMCState(now, in))
 		}
 	})
 	if wait > 0 {

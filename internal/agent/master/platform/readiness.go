@@ -37,9 +37,6 @@ func (p *Manager) Problems() (all []client.ReadinessProblem) {
 	switch {
 	case cfg.Platform.Type == "":
 		return nil
-	case p.d.Ledger.Level() < ledger.PlatformLevel:
-		return append(all, problem(client.CausePlatformUpgrade, client.LevelBlocking, "", title+" is not used until all hosts support ledger level 3",
-			"Upgrade all hosts, and remove those that are gone"))
 	case s == nil:
 		return append(all, problem(client.CauseStarting, client.LevelPending, "", title+" has not been checked yet", ""))
 	case errors.Is(s.err, vmrestart.ErrLoginRefused):

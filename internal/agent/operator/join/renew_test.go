@@ -28,7 +28,7 @@ func TestOnlyMembersWithValidCertificatesAreRenewed(t *testing.T) {
 	sv := New(Deps{Credentials: creds, Ledger: ledger.NewStore(), Consensus: consensus.New(consensus.Deps{})})
 	sv.d.Consensus.SetLeading(&consensus.Leadership{})
 	for i, c := range []ledger.Command{
-		ledger.RaiseLevel{Level: ledger.JoinLevel},
+		ledger.RaiseLevel{Level: ledger.MinLevel},
 		ledger.ChangeSettings{Kind: ledger.RevisionInit, By: "op", Values: []ledger.NewValue{{Key: "hosts.member.address", Value: "10.0.0.2"}}},
 	} {
 		entry, err := ledger.Encode(c)

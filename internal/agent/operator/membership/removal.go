@@ -190,10 +190,8 @@ func (k *Keeper) removeFromSettings(ctx context.Context, host haven.HostID, by, 
 	if err != nil {
 		return fmt.Errorf("take host %s out of the settings: %w", host, err)
 	}
-	if k.d.Ledger.Level() >= ledger.RevocationLevel {
-		r := pki.Revocation{Name: string(host), HostOnly: true, At: time.Now(), Until: k.d.Credentials.CANotAfter()}
-		with = append(with, ledger.RevokeCertificates{List: pki.Revocations{r}})
-	}
+	r := pki.Revocation{Name: string(host), HostOnly: true, At: time.Now(), Until: k.d.Credentials.CANotAfter()}
+	with = append(with, ledger.RevokeCertificates{List: pki.Revocations{r}})
 	used := rest.SecretNames()
 	if reason == "" {
 		reason = "remove host " + string(host)

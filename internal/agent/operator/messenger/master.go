@@ -66,7 +66,7 @@ func (ms *Messenger) RunAsMaster(ctx context.Context, m *master.Term) {
 // round sends what is due. It returns the commands that can be committed at once.
 func (t *term) round(now time.Time) (cmds []ledger.Command) {
 	startup, _ := t.d.Evidence.Startup.State(now)
-	if t.d.Ledger.Level() < ledger.FailuresLevel || startup.Age.Duration() < startsFor {
+	if startup.Age.Duration() < startsFor {
 		return nil
 	}
 	cmds = t.announceOutages()

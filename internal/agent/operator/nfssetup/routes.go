@@ -13,7 +13,6 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/sshcall"
 	"github.com/haven-ha/haven/internal/plain"
@@ -83,11 +82,8 @@ func (su *Setup) prepare(ctx context.Context, act client.NFSAct) (q request, err
 			return q, api.BadRequest(fmt.Errorf("the NFS server's %w", err))
 		}
 	}
-	switch {
-	case !su.d.Settings.Managed():
+	if !su.d.Settings.Managed() {
 		return q, refuse(errors.New("this cluster keeps its settings in each host's haven.yaml, so it cannot store a key; run 'haven config adopt' first"))
-	case su.d.Ledger.Level() < ledger.NFSSetupLevel:
-		return q, refuse(fmt.Errorf("this needs ledger level %d; finish the upgrade first, as 'haven status' describes", ledger.NFSSetupLevel))
 	}
 	q = request{NFSAct: act, change: su.newChange(act.By, act.Reason)}
 	q.change.DryRun = act.DryRun

@@ -31,9 +31,6 @@ func downtimeOf(s *ledger.State, only haven.VMID, now time.Time) client.Downtime
 			"\"At least\" means that it may have stopped earlier. "+
 			"Not included: the guest's boot time, pauses and resets in place, stops by a user, unprotected VMs, a cloud manager's guests, "+
 			"and VMs on a host that is not confirmed off yet.", ledger.MaxOutages)}
-	if s.Level < ledger.OutagesLevel {
-		d.Note = "Outages are recorded once all hosts are upgraded."
-	}
 	for id, vm := range s.VMs {
 		if len(vm.Outages) == 0 || (only != "" && id != only) {
 			continue

@@ -73,8 +73,6 @@ func (b *Balancer) serveStart(ctx context.Context, c *api.Call) (any, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case b.d.Ledger.Level() < ledger.RebalanceLevel:
-		return nil, api.Refused("not all hosts support rebalancing: upgrade them first. Nothing was changed")
 	case p == nil:
 		return nil, api.Refused("a rebalance is already running. To see it, run: haven rebalance")
 	case p.blocked != nil:

@@ -90,9 +90,6 @@ func (dr *Driver) serveOrForward(ctx context.Context, c *api.Call, request any, 
 		}
 		return answer, err
 	}
-	if level := dr.d.Ledger.Level(); level < ledger.RolloutLevel {
-		return nil, api.Refused("this needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", ledger.RolloutLevel, level)
-	}
 	return serve()
 }
 

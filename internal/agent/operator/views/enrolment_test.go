@@ -11,7 +11,7 @@ import (
 
 // An unprotected VM that starts late in a maintenance gets as much time to be tracked as the others had.
 func TestLateUnprotectedVMIsAwaited(t *testing.T) {
-	views, s := New(Deps{Actions: master.New(master.Deps{}).Actions}), &ledger.State{Level: 2}
+	views, s := New(Deps{Actions: master.New(master.Deps{}).Actions}), &ledger.State{Level: ledger.MinLevel}
 	maintenance := &ledger.Maintenance{At: time.Now().Add(-time.Hour), VMs: ledger.MaintenanceMigrate, IncludesUnprotected: true}
 	info := haven.VMInfo{ID: "00000000-0000-4000-8000-000000000001", State: haven.VMRunning, Persistent: true}
 	if left := views.untrackedVM(s, maintenance, info); left.Unprotected {

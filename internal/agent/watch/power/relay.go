@@ -13,7 +13,6 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // A master may be unable to reach the BMCs: it may be a witness in another building, or its link to their
@@ -163,12 +162,7 @@ func (r Relayed) Set(ctx context.Context, action haven.FenceAction, permit fenci
 		return r.Dev.Driver.Set(fencing.ExpectDevice(ctx, guid), action, r.withSenderCheck(r.Devices.d.Host, action, permit))
 	}, func(ctx context.Context, delegate haven.HostID) error {
 		r.readUnverified(ctx, delegate, action)
-		q := peer.PowerRequest{Action: action}
-		r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-			if s.Level >= ledger.ImpostorLevel {
-				q.GUID = string(guid)
-			}
-		})
+		q := peer.PowerRequest{Action: action, GUID: string(guid)}
 		return r.SendThroughDelegate(ctx, delegate, q, r.withSenderCheck(delegate, action, permit))
 	})
 }

@@ -74,7 +74,7 @@ func (pw *Devices) distrustIfAlive(host haven.HostID, dev Device) {
 // up to date.
 func (pw *Devices) StorageTrustCommands(s *ledger.State, host haven.HostID) (cmds []ledger.Command) {
 	h := s.Hosts[host]
-	if h == nil || s.Level < ledger.CutLevel || len(pw.Storage(host))+len(h.Power.Storage) == 0 {
+	if h == nil || len(pw.Storage(host))+len(h.Power.Storage) == 0 {
 		return nil
 	}
 	want := map[string]string{}

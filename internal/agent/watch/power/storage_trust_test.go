@@ -15,19 +15,17 @@ func TestStorageTrustFollowsReadingsAndSettings(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name     string
-		level    int
 		recorded map[string]string
 		found    []bool
 		trusted  bool
 		want     []ledger.Command
 	}{
-		{"first on", 3, nil, []bool{true}, true, trust("san", "new")},
-		{"below level 3", 2, nil, []bool{true}, true, nil},
-		{"on again", 3, map[string]string{"san": "new"}, []bool{true}, true, nil},
-		{"a fresh agent", 3, map[string]string{"san": "new"}, nil, true, nil},
-		{"off for a live host", 3, map[string]string{"san": "new"}, []bool{true, false}, false, trust("san", "")},
-		{"changed settings", 3, map[string]string{"san": "old"}, nil, false, trust("san", "")},
-		{"a removed device", 3, map[string]string{"gone": "old"}, nil, false, trust("gone", "")},
+		{"first on", nil, []bool{true}, true, trust("san", "new")},
+		{"on again", map[string]string{"san": "new"}, []bool{true}, true, nil},
+		{"a fresh agent", map[string]string{"san": "new"}, nil, true, nil},
+		{"off for a live host", map[string]string{"san": "new"}, []bool{true, false}, false, trust("san", "")},
+		{"changed settings", map[string]string{"san": "old"}, nil, false, trust("san", "")},
+		{"a removed device", map[string]string{"gone": "old"}, nil, false, trust("gone", "")},
 	} {
 		pw := &Devices{}
 		pw.set.Store(&deviceSet{hosts: map[haven.HostID]hostSet{"a": {relayed: HostDevices{Storage: []Device{dev}}}}})
@@ -35,7 +33,7 @@ func TestStorageTrustFollowsReadingsAndSettings(t *testing.T) {
 		for _, on := range tt.found {
 			pw.storageTrust.set(dev, h.Power, on)
 		}
-		got := pw.StorageTrustCommands(&ledger.State{Level: tt.level, Hosts: map[haven.HostID]*ledger.Host{"a": h}}, "a")
+		got := pw.StorageTrustCommands(&ledger.State{Hosts: map[haven.HostID]*ledger.Host{"a": h}}, "a")
 		if trusted := pw.storageTrust.get(dev, h.Power); trusted != tt.trusted || !slices.Equal(got, tt.want) {
 			t.Errorf("%s: trusted %t, commands %+v", tt.name, trusted, got)
 		}

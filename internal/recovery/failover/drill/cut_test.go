@@ -10,23 +10,16 @@ import (
 )
 
 func TestDrillWithStorageCutRestartsOnlyCoveredVMs(t *testing.T) {
-	var upgrade []ledger.Command
-	for _, id := range []haven.HostID{"a", "b", "c"} {
-		upgrade = append(upgrade, ledger.RegisterHost{Host: id, Boot: bootOf(id), State: haven.StateID("s-" + id), Incarnation: 1, Level: ledger.CutLevel})
-	}
-	upgrade = append(upgrade, ledger.RaiseLevel{Level: ledger.CutLevel})
 	for _, tt := range []struct {
 		name string
-		more []ledger.Command
 		pool string
 		runs bool
 		held string
 	}{
-		{"covered", upgrade, "vms", true, ""},
-		{"not covered", upgrade, "other", false, haven.HoldNotCovered},
-		{"below its ledger level", nil, "vms", false, ""},
+		{"covered", "vms", true, ""},
+		{"not covered", "other", false, haven.HoldNotCovered},
 	} {
-		s := newScene(t, tt.more...)
+		s := newScene(t)
 		s.Devices[0].Answers = false
 		s.Storage = []Device{{Device: "ceph", Answers: true, Trusted: true, Took: 300 * time.Millisecond}}
 		ceph := recovery.StorageDevice{Name: "ceph", Covers: haven.Coverage{RBDPools: []string{"vms"}}}

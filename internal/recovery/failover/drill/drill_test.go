@@ -100,10 +100,10 @@ func sceneWithNeeds(t testing.TB, needs haven.VMNeeds, more ...ledger.Command) S
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmds := []ledger.Command{ledger.Found{Cluster: "lab", Generation: 1, By: "a", At: start.Add(-time.Hour)}}
+	cmds := []ledger.Command{ledger.Found{Cluster: "lab", Generation: 1, By: "a", At: start.Add(-time.Hour)}, ledger.RaiseLevel{Level: ledger.MinLevel}}
 	info := haven.VMInfo{ID: web, Name: "web", State: haven.VMRunning, Persistent: true, MemoryMiB: 512, VCPUs: 1, DefinitionSHA: definition.SHA}
 	for _, id := range []haven.HostID{"a", "b", "c"} {
-		cmds = append(cmds, ledger.RegisterHost{Host: id, Boot: bootOf(id), State: haven.StateID("s-" + id), Incarnation: 1, At: start.Add(-time.Hour)})
+		cmds = append(cmds, ledger.RegisterHost{Host: id, Boot: bootOf(id), State: haven.StateID("s-" + id), Incarnation: 1, Level: ledger.Newest, At: start.Add(-time.Hour)})
 		v := recovery.HostView{
 			Boot: bootOf(id), Verdict: haven.VerdictHealthy, Connected: true, Inventory: haven.Inventory{Host: id, Boot: bootOf(id), Complete: true},
 			Load: haven.HostLoad{MemoryMiB: 8192, MemoryFreeMiB: 8192, CPUs: 8},

@@ -13,15 +13,13 @@ import (
 // leaseScene is a scene in which c holds a storage lease, and its VM is on NFS.
 func leaseScene(t *testing.T, more ...ledger.Command) Scene {
 	t.Helper()
-	var commands, tests []ledger.Command
+	var commands []ledger.Command
 	for _, id := range []haven.HostID{"a", "b", "c"} {
-		commands = append(commands, ledger.RegisterHost{Host: id, Boot: bootOf(id), State: haven.StateID("s-" + id), Incarnation: 1, Level: ledger.LeaseLevel})
-		tests = append(tests, ledger.SetLockTests{Host: id, Tests: ledger.LockTests{
+		commands = append(commands, ledger.SetLockTests{Host: id, Tests: ledger.LockTests{
 			Boot: bootOf(id), Owners: []string{string(id)}, Mounts: []ledger.NFSMount{{Point: "/srv", Server: "nas:2049", Owner: string(id)}},
 		}})
 	}
 	lease := haven.Lease{Serial: 1, Term: 10 * time.Second, Stores: []string{"s"}}
-	commands = append(append(commands, ledger.RaiseLevel{Level: ledger.LeaseLevel}), tests...)
 	commands = append(commands, ledger.DeclareLease{Host: "c", Boot: "boot-c", Lease: lease})
 	onNFS := haven.VMNeeds{Listed: true, Host: []haven.Need{{Kind: haven.NeedDisk, Name: "/srv/web", Value: "f1:nfs4:1:::"}}}
 	s := sceneWithNeeds(t, onNFS, append(commands, more...)...)

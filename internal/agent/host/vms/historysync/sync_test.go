@@ -46,7 +46,7 @@ type host struct {
 // replicated returns a host whose VM has the sample history, also in the ledger.
 func replicated(t *testing.T) *host {
 	h := &host{t: t, state: ledger.New("c"), now: time.Now(), local: sample()}
-	h.state.Generation, h.state.Level = 1, ledger.HistoryLevel
+	h.state.Generation, h.state.Level = 1, ledger.MinLevel
 	h.state.VMs[vmID] = &ledger.VM{ID: vmID, LastHost: "a"}
 	h.startAgent("a", "boot1")
 	h.wantSynced(sample())
