@@ -15,20 +15,6 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/must"
 )
 
-// waitsForUpgrade runs the last host with a version that has no replicated settings, and stops it
-// again. Meanwhile adoption must be refused.
-func (c *cluster) waitsForUpgrade(last *machine, old string, level int) {
-	c.t.Helper()
-	last.start(old)
-	c.settle(level)
-	if c.master() == last {
-		must.NoError(c.t, c.post(client.PathTransfer, client.Act{To: c.machines[0].name}))
-		c.settle(level)
-	}
-	c.refusesAdoption("first upgrade Haven and start the agent on " + string(last.name))
-	last.stop()
-}
-
 // adopt moves the settings into the ledger. It then cuts the files down to local keys, deletes the
 // password file and restarts the agents.
 func (c *cluster) adopt(program string, level int) {

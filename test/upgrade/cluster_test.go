@@ -264,6 +264,14 @@ func (m *machine) ends() string {
 	return m.lastWords(5)
 }
 
+// endsAsTooOld checks that the agent ends by itself, and says why.
+func (m *machine) endsAsTooOld() {
+	m.c.t.Helper()
+	if said := m.ends(); !strings.Contains(said, "install the version that the other hosts have") {
+		m.c.t.Errorf("the old agent does not say what is wrong: %s", said)
+	}
+}
+
 // restart is an upgrade, or a way back.
 func (m *machine) restart(program string) {
 	m.c.t.Helper()
@@ -309,10 +317,16 @@ func (c *cluster) fail(m *machine, keepsPower bool) {
 	if len(lost) == 0 {
 		c.t.Fatalf("no VM runs on %s: nothing would be tested", m.name)
 	}
-	begun := time.Now()
+	c.crash(m, keepsPower)
+	c.awaitFailover(m, lost)
+}
+
+// crash ends a machine's boot, with its agent and its VMs.
+func (c *cluster) crash(m *machine, keepsPower bool) {
+	c.t.Helper()
 	m.off = true
 	for _, o := range c.machines {
-		if o != m {
+		if o != m && o.process != nil {
 			o.ask("cut " + m.addr.String())
 		}
 	}
@@ -322,6 +336,12 @@ func (c *cluster) fail(m *machine, keepsPower bool) {
 	}
 	m.boots++
 	must.NoError(c.t, os.RemoveAll(filepath.Join(c.dir, string(m.name), "vms")))
+}
+
+// awaitFailover waits until the VMs that a machine has lost run elsewhere.
+func (c *cluster) awaitFailover(m *machine, lost []string) {
+	c.t.Helper()
+	begun := time.Now()
 	must.Retry(c.t, patience, retryEvery, "the VMs of "+string(m.name)+" run elsewhere", func() error {
 		on := c.running()
 		for _, vm := range lost {
@@ -479,12 +499,15 @@ func (c *cluster) awaitStoreVote() {
 	}
 }
 
-// awaitOneLedger waits until all agents have the same ledger, at a level, and checks that every VM runs.
+// awaitOneLedger waits until all hosts that are on have the same ledger, at a level, and checks that every VM runs.
 func (c *cluster) awaitOneLedger(level int) {
 	c.t.Helper()
 	must.Retry(c.t, patience, retryEvery, fmt.Sprintf("all have one ledger at level %d", level), func() error {
 		var first string
 		for _, m := range c.machines {
+			if m.off {
+				continue
+			}
 			// Index, level, fingerprint.
 			says := m.ask("ledger")
 			if first == "" {
@@ -492,12 +515,12 @@ func (c *cluster) awaitOneLedger(level int) {
 			}
 			a, b := strings.Fields(first), strings.Fields(says)
 			switch {
+			case b[1] != fmt.Sprint(level):
+				return fmt.Errorf("%s is at level %s", m.name, b[1])
 			case a[0] != b[0]:
 				return fmt.Errorf("%s is at entry %s, another at %s", m.name, b[0], a[0])
 			case a[2] != b[2]:
 				c.t.Fatalf("after entry %s, %s has another ledger than %s", a[0], m.name, c.machines[0].name)
-			case b[1] != fmt.Sprint(level):
-				return fmt.Errorf("%s is at level %s", m.name, b[1])
 			}
 		}
 		return nil

@@ -22,38 +22,49 @@ import (
 	"github.com/haven-ha/haven/storagebeat/block"
 )
 
-// sameDetectorLevel is the ledger level of the first version whose detector decides as this one does.
-const sameDetectorLevel = 3
+// Each earlier version is known by its ledger level. These are the first versions that have a feature.
+const (
+	sameDetectorLevel = 3 // its detector decides as this one does
+	firmwareLevel     = 3
+	settingsLevel     = 3
+	startGuardLevel   = 4
+	storeVoteLevel    = 4
+	revocationLevel   = 5
+	powerOnLevel      = 6
+	leaseLevel        = 7
+)
 
 // TestStoredDataOpens runs a cluster of each earlier version through a failover, and opens what it
-// stored with this version. The upgraded cluster must have its settings, policies, tokens,
-// revocations and power-ons, accept the old backup, and fail a host over.
+// stored with this version, by the path for that version. The upgraded cluster must have its settings,
+// policies, tokens, revocations and power-ons, accept the old backup, and fail a host over.
 func TestStoredDataOpens(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make upgradetest runs it")
 	}
 	now := build(t, root, "new", "")
+	former := build(t, checkOut(t, commits(t, "former")[0]), "old", "")
 	for _, commit := range commits(t, "older", "former") {
 		source := checkOut(t, commit)
 		old := build(t, source, "old", "") // before any cluster runs, which the compiler would starve
 		t.Run(commit[:7], func(t *testing.T) {
 			level := len(schemas(t, source))
-			if level >= ledger.FirmwareLevel {
+			if level >= firmwareLevel {
 				opensFirmwareState(t, source)
 			}
 			t.Parallel()
-			opensCluster(t, old, now, level)
+			opensCluster(t, programs{old: old, former: former, now: now}, level)
 		})
 	}
 }
 
-func opensCluster(t *testing.T, old, now string, level int) {
+func opensCluster(t *testing.T, p programs, level int) {
+	old, now := p.old, p.now
 	action := haven.ActionOff
-	if level >= ledger.PowerEventsLevel {
+	if level >= powerOnLevel {
 		action = haven.ActionReboot
 	}
 	c := newCluster(t, 3, old, action)
-	c.lease = level >= ledger.LeaseLevel
+	c.lease = level >= leaseLevel
 	c.writeSettings()
 	for i, m := range c.machines {
 		m.start(old)
@@ -69,44 +80,38 @@ func opensCluster(t *testing.T, old, now string, level int) {
 	member.powerOn(old)
 	c.runVM(4, member)
 	c.settle(level)
-	if level >= ledger.PowerEventsLevel {
+	if level >= powerOnLevel {
 		c.hangsTwice(member, old, level)
 	}
 	powerEvents := c.powerEvents()
-	if level >= ledger.SettingsLevel {
+	if level >= settingsLevel {
 		c.adopt(old, level)
 	}
-	if level >= ledger.RevocationLevel {
+	if level >= revocationLevel {
 		c.revokeLeaver()
 	}
 	var backup client.Backup
 	must.NoError(c.t, c.api.Get(t.Context(), c.master().name, client.PathBackup, &backup))
 	before := c.logIndex()
 
-	for _, m := range c.machines {
-		m.stop()
-	}
+	path := upgradePathFrom(level)
+	lost := path.stop(c)
 	c.opensStores(old)
-	if level >= ledger.ClaimLevel {
+	if level >= startGuardLevel {
 		c.opensGuardState()
 	}
 	c.replaysRecordings(level >= sameDetectorLevel)
-	c.machines[0].start(now)
-	c.machines[1].start(now)
-	if level == ledger.SettingsLevel-1 {
-		c.waitsForUpgrade(c.machines[2], old, level)
-	}
-	c.machines[2].start(now)
+	path.upgrade(c, p, lost)
 	c.settle(ledger.Newest)
 	if after := c.logIndex(); after <= before {
 		t.Fatalf("the log was at entry %d and is at %d: it was not continued", before, after)
 	}
-	if level < ledger.SettingsLevel {
+	if level < settingsLevel {
 		c.adopt(now, ledger.Newest)
 	}
 	c.hasEverything(file)
 	c.hasPowerEvents(powerEvents)
-	if level >= ledger.RevocationLevel {
+	if level >= revocationLevel {
 		c.refusesLeaver()
 	}
 

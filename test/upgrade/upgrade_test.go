@@ -69,27 +69,37 @@ func TestRollingUpgrade(t *testing.T) {
 	t.Log("an agent that is too old ends, and harms nothing")
 	master.stop()
 	master.start(old)
-	if said := master.ends(); !strings.Contains(said, "install the version that the other hosts have") {
-		t.Errorf("the old agent does not say what is wrong: %s", said)
-	}
+	master.endsAsTooOld()
 	master.start(now)
 	c.settle(newLevel)
 }
 
-// TestUpgradeOfTwoHosts upgrades two hosts without a witness, in both orders. The store must then vote,
-// so that the cluster survives the loss of its master. The former version leaves a vote on the store,
-// and the version with ledger level 3 has none.
+// TestNewClusterOfTwoVersions begins a ledger while a host runs the former version, which must be able to follow it.
+func TestNewClusterOfTwoVersions(t *testing.T) {
+	old, now, oldLevel, _ := buildBoth(t)
+	c := newCluster(t, 3, old, haven.ActionOff)
+	for i, program := range []string{now, old, old} {
+		c.machines[i].start(program)
+		c.runVM(i+1, c.machines[i])
+	}
+	c.settle(oldLevel)
+}
+
+// TestUpgradeOfTwoHosts upgrades two hosts without a witness: from the former version in both orders, and from older
+// ones with both agents stopped. The store must then vote, so that the cluster survives the loss of its master.
 func TestUpgradeOfTwoHosts(t *testing.T) {
 	old, now, _, newLevel := buildBoth(t)
-	withoutVote := build(t, checkOut(t, commits(t, "older")[2]), "old", "")
+	older := commits(t, "older")
+	withoutVote := build(t, checkOut(t, older[storeVoteLevel-2]), "old", "")
+	withVote := build(t, checkOut(t, older[storeVoteLevel-1]), "old", "")
 	for name, tt := range map[string]struct {
 		from        string
 		masterFirst bool
 	}{
-		"master first":                 {old, true},
-		"master last":                  {old, false},
-		"without a vote, master first": {withoutVote, true},
-		"without a vote, master last":  {withoutVote, false},
+		"master first":             {old, true},
+		"master last":              {old, false},
+		"stopped, without a vote":  {from: withoutVote},
+		"stopped, with an old one": {from: withVote},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -98,7 +108,7 @@ func TestUpgradeOfTwoHosts(t *testing.T) {
 				m.start(tt.from)
 				c.runVM(i+1, m)
 			}
-			if tt.from == old {
+			if tt.from != withoutVote {
 				c.awaitStoreVote()
 			}
 			c.settleUnready()
@@ -106,9 +116,14 @@ func TestUpgradeOfTwoHosts(t *testing.T) {
 			if (first == c.master()) != tt.masterFirst {
 				first, last = last, first
 			}
-			first.restart(now)
-			c.settleUnready()
-			last.restart(now)
+			if tt.from == old {
+				first.restart(now)
+				c.settleUnready()
+				last.restart(now)
+			} else {
+				c.stopAll()
+				c.startAll(now)
+			}
 			c.awaitStoreVote()
 			c.settle(newLevel)
 
