@@ -19,6 +19,9 @@ const (
 	root   = "../../.."
 	module = "github.com/haven-ha/haven"
 	golden = "testdata/former.txt"
+
+	// jsonPrefix begins the line of a JSON object, which has the object's area and its fields.
+	jsonPrefix = "json "
 )
 
 var update = flag.Bool("update", false, "rewrite "+golden+" from the commit in test/upgrade/former")
@@ -48,28 +51,25 @@ func lost(t *testing.T, s surface) []string {
 	if want := header(t); lines[0] != want || len(lines) == 1 {
 		t.Fatalf("%s does not describe the commit in test/upgrade/former; run: go test ./test/contract/compat -update", golden)
 	}
-	moved := moves(t)
-	return slices.DeleteFunc(lines[1:], func(line string) bool { return s[line] || s[moved.Replace(line)] })
+	return slices.DeleteFunc(lines[1:], s.has)
 }
 
-// moves rewrites the former names of internal types to today's.
-func moves(t *testing.T) *strings.Replacer {
-	t.Helper()
-	var pairs []string
-	for line := range strings.Lines(read(t, ".", "testdata/moved.txt")) {
-		if strings.HasPrefix(line, "#") {
+// has reports whether s has a line. A JSON object may have gained fields.
+func (s surface) has(line string) bool {
+	if s[line] || !strings.HasPrefix(line, jsonPrefix) {
+		return s[line]
+	}
+	fields := strings.Fields(line)
+	for other := range s {
+		if !strings.HasPrefix(other, jsonPrefix) {
 			continue
 		}
-		pair := strings.Fields(line)
-		if len(pair) != 2 || !strings.HasPrefix(pair[0], "internal/") {
-			t.Fatalf("testdata/moved.txt: want an internal name and its new name, got %q", line)
+		present := strings.Fields(other)
+		if !slices.ContainsFunc(fields, func(field string) bool { return !slices.Contains(present, field) }) {
+			return true
 		}
-		if !strings.HasSuffix(pair[0], ".") {
-			pair[0], pair[1] = pair[0]+" ", pair[1]+" "
-		}
-		pairs = append(pairs, pair...)
 	}
-	return strings.NewReplacer(pairs...)
+	return false
 }
 
 func TestNothingIsLost(t *testing.T) {

@@ -17,7 +17,7 @@ func TestPlantedChanges(t *testing.T) {
 	changes := []struct{ file, old, new, lost string }{
 		{"test/lab/boot.go", "SetBoot(b Boot) error {", "SetBoot(b Boot, _ ...int) error {", "go method *test/lab.Host.SetBoot "},
 		{"test/lab/boot.go", `= "always-off"`, `= "off"`, "go const test/lab.RestoreOff = "},
-		{"election/promises.go", `json:"granted"`, `json:"ok"`, "json election.PromiseReply granted"},
+		{"election/promises.go", `json:"granted"`, `json:"ok"`, "json election: address granted "},
 		{"internal/cli/members.go", `Use: "members"`, `Use: "peers"`, "command haven members"},
 		{"internal/cli/cli.go", `"output", "o"`, `"output", "O"`, "flag haven -o is --output"},
 		{"cmd/havend/main.go", `Bool("give-back"`, `Bool("return"`, "flag cmd/havend --give-back bool"},

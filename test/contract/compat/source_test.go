@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/constant"
 	"go/types"
+	"maps"
 	"reflect"
 	"regexp"
 	"slices"
@@ -12,16 +13,21 @@ import (
 )
 
 // addSource adds what the Go source defines: the API of the lab, stored values, JSON fields, routes and flags.
+// Only the lab's lines have Go names, because all others may change.
 func addSource(t *testing.T, s surface, dir string) {
 	t.Helper()
+	constants := map[string]storedValue{}
 	for _, p := range slices.Concat(load(t, dir), load(t, dir, "lab", "ceph")) {
 		internal, test := strings.HasPrefix(p.dir, "internal/"), strings.HasPrefix(p.dir, "test/")
 		program := p.types.Name() == "main"
 		if p.dir == "test/lab" {
 			addExported(s, p.types)
+			for name, value := range stringConstants(p.types) {
+				s.add("go const %s = %s", name, value.text)
+			}
 		}
-		if !internal && !program && (!test || p.dir == "test/lab") {
-			addValues(s, p.types)
+		if !internal && !program && !test {
+			maps.Copy(constants, stringConstants(p.types))
 		}
 		if strings.HasPrefix(p.dir, "cmd/") || p.dir == "test/lab/cmd/lab" {
 			addFlags(s, p)
@@ -31,6 +37,7 @@ func addSource(t *testing.T, s surface, dir string) {
 			addRoutes(s, p)
 		}
 	}
+	addValues(s, constants)
 }
 
 func addExported(s surface, p *types.Package) {
@@ -53,13 +60,28 @@ func addExported(s surface, p *types.Package) {
 	}
 }
 
-// addValues adds the exported string constants, because they are stored, or sent to other hosts.
-func addValues(s surface, p *types.Package) {
+// storedValue is the quoted text of a string constant, and the area that declares it.
+type storedValue struct{ area, text string }
+
+// stringConstants returns the exported string constants of a package, by their qualified names.
+func stringConstants(p *types.Package) map[string]storedValue {
+	constants := map[string]storedValue{}
 	for _, name := range p.Scope().Names() {
 		c, isConstant := p.Scope().Lookup(name).(*types.Const)
 		if isConstant && c.Exported() && c.Val().Kind() == constant.String {
-			s.add("go const %s.%s = %s", qualifier(p), name, c.Val().ExactString())
+			constants[qualifier(p)+"."+name] = storedValue{areaOf(p), c.Val().ExactString()}
 		}
+	}
+	return constants
+}
+
+// addValues adds the values of constants, because they are stored, or sent to other hosts. Equal values are
+// numbered, so that none of them can be lost unnoticed.
+func addValues(s surface, constants map[string]storedValue) {
+	count := map[storedValue]int{}
+	for _, value := range constants {
+		count[value]++
+		s.add("value %s %s %d", value.area, value.text, count[value])
 	}
 }
 
@@ -102,6 +124,16 @@ func qualifier(p *types.Package) string {
 	return strings.TrimPrefix(p.Path(), module+"/")
 }
 
+// areaOf returns the top-level folder of a package, or its folder in internal. Code may move freely within it.
+func areaOf(p *types.Package) string {
+	rest, internal := strings.CutPrefix(qualifier(p), "internal/")
+	folder, _, _ := strings.Cut(rest, "/")
+	if internal {
+		return "internal/" + folder
+	}
+	return folder
+}
+
 // typeText prints a type. A function is printed without its parameters' names, which may change.
 func typeText(t types.Type) string {
 	f, ok := t.(*types.Signature)
@@ -135,26 +167,31 @@ func typeText(t types.Type) string {
 func addJSON(s surface, p *source) {
 	for _, name := range p.types.Scope().Names() {
 		o, isType := p.types.Scope().Lookup(name).(*types.TypeName)
-		if isType && (o.Exported() || p.dir == "internal/cli") {
-			addJSONFields(s, qualifier(p.types)+"."+name, o.Type())
+		if !isType || (!o.Exported() && p.dir != "internal/cli") {
+			continue
+		}
+		if fields := jsonFields(o.Type()); len(fields) > 0 {
+			slices.Sort(fields)
+			s.add("%s%s: %s", jsonPrefix, areaOf(p.types), strings.Join(slices.Compact(fields), " "))
 		}
 	}
 }
 
-func addJSONFields(s surface, owner string, t types.Type) {
+func jsonFields(t types.Type) (names []string) {
 	fields, ok := t.Underlying().(*types.Struct)
 	if !ok {
-		return
+		return nil
 	}
 	for i := range fields.NumFields() {
 		name, _, _ := strings.Cut(reflect.StructTag(fields.Tag(i)).Get("json"), ",")
 		switch f := fields.Field(i); {
 		case name == "" && f.Embedded():
-			addJSONFields(s, owner, f.Type())
+			names = append(names, jsonFields(f.Type())...)
 		case name != "" && name != "-":
-			s.add("json %s %s", owner, name)
+			names = append(names, name)
 		}
 	}
+	return names
 }
 
 var routePattern = regexp.MustCompile(`^(GET|POST|PUT|DELETE) /\S*$`)
