@@ -37,6 +37,10 @@ const (
 	firstCopyingEntry   = 161
 )
 
+// MaxVMsWithSums is the most VMs that leave room in a record for checksums. Those need an entry for their uptime,
+// and one in which they take turns.
+const MaxVMsWithSums = MaxVMs - 2
+
 func isSumsEntry(entry [16]byte) bool { return string(entry[:len(sumsMarker)]) == sumsMarker }
 
 func newEntry(number int) (entry [16]byte) {

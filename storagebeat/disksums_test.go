@@ -55,7 +55,7 @@ func TestVMWithTheMarkerOfDiskSums(t *testing.T) {
 }
 
 func TestChecksumsThatDoNotFitTakeTurns(t *testing.T) {
-	for vms, records := range map[int]int{1: 1, 136: 1, 160: 4, 200: 5, 220: 19} {
+	for vms, records := range map[int]int{1: 1, 136: 1, 160: 4, 200: 5, 220: 19, MaxVMsWithSums: 154} {
 		b := fullBeat()
 		b.VMs, b.Complete = nil, true
 		b.Disks = haven.DiskSums{Uptime: time.Hour, VMs: map[haven.VMID]haven.DiskSum{}}
@@ -66,7 +66,9 @@ func TestChecksumsThatDoNotFitTakeTurns(t *testing.T) {
 			b.Disks.VMs[id] = haven.DiskSum(i + 1)
 			b.Disks.Firmware.VMs[id] = haven.FirmwareSum(i + 1000)
 		}
-		b.Disks.Copying = slices.Compact([]haven.VMID{b.VMs[0], b.VMs[vms-1]})
+		if vms < MaxVMsWithSums { // Block copies would take the last entry.
+			b.Disks.Copying = slices.Compact([]haven.VMID{b.VMs[0], b.VMs[vms-1]})
+		}
 		disks, firmware := map[haven.VMID]haven.DiskSum{}, map[haven.VMID]haven.FirmwareSum{}
 		for range records {
 			b.Sequence++

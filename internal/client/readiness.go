@@ -190,6 +190,7 @@ const (
 	CauseDisksStayLocked Cause = "disks-stay-locked"
 	CauseInterrupted     Cause = "migration-interrupted"
 	CauseBlockCopy       Cause = "block-copy-running"
+	CauseHeartbeatFull   Cause = "heartbeat-full"
 	CauseVMsUnchecked    Cause = "vms-unchecked"
 	CauseLockRelease     Cause = "lock-release"
 	CauseNoLease         Cause = "no-storage-lease"

@@ -311,6 +311,17 @@ func (rv *reviser) definitionUpToDate(vm *ledger.VM) bool {
 	return false
 }
 
+// ActiveVMs returns the number of active VMs in a host's last report, protected or not.
+func (p *Predictor) ActiveVMs(host haven.HostID) (n int) {
+	vms := p.m.in.Hosts[host].Inventory.VMs
+	for i := range vms {
+		if vms[i].State.Present() {
+			n++
+		}
+	}
+	return n
+}
+
 // sourceChanged reports whether the owner's report shows a change that the definition's digest misses.
 func sourceChanged(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	otherSource := info.SourceSHA != "" && info.SourceSHA != vm.Facts.Source.SHA

@@ -110,6 +110,8 @@ type Host struct {
 	LostAutostarts []string
 	// Overcommitted means that its VMs have more memory than restart.memory_percent allows.
 	Overcommitted bool
+	// ActiveVMs counts the VMs that its heartbeats must list, protected or not.
+	ActiveVMs int
 	// Unchecked counts its VMs whose needs were not checked on other hosts yet.
 	Unchecked int
 	// Locks says how long its storage locks would outlive it.
@@ -120,6 +122,7 @@ type Host struct {
 func Predicted(p *recovery.Predictor, id haven.HostID) Host {
 	h := Host{ID: id, InService: p.InService(id), Dark: p.Dark(id), VMs: p.VMs(id), DifferentStores: p.DifferentStores(id)}
 	h.Overcommitted, h.AgentStopped = p.Overcommitted(id), p.AgentStopped(id)
+	h.ActiveVMs = p.ActiveVMs(id)
 	h.Routers = p.Routers(id)
 	h.Served = p.Served(id)
 	if missing, found := p.MissingLease(id); found {

@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/storagebeat"
 )
 
 // fixStorageFirst replaces the advice to keep a VM on its host, which would end its failover beyond the repair.
@@ -53,6 +55,14 @@ func hostFindings(h Host) (all []finding) {
 			cause: client.CauseOvercommitted, level: client.LevelWarning, host: h.ID,
 			detail: "the VMs there have more memory than restart.memory_percent allows, so no other host's VM can restart there",
 			fix:    "If you overcommit memory on purpose, with balloons or KSM, raise restart.memory_percent",
+		})
+	}
+	if h.ActiveVMs > storagebeat.MaxVMsWithSums && len(h.Stores) > 0 {
+		all = append(all, finding{
+			cause: client.CauseHeartbeatFull, level: client.LevelWarning, host: h.ID,
+			detail: "its heartbeats have no room for the checksums of " + plain.Count(h.ActiveVMs, "VM") +
+				", so Haven can miss changes of disks and firmware state while its agent does not report",
+			fix: fmt.Sprintf("Migrate VMs away until {host} runs at most %d", storagebeat.MaxVMsWithSums),
 		})
 	}
 	for _, w := range h.Locks {
