@@ -88,12 +88,12 @@ const (
 	ProofWatchdog ProofKind = "watchdog"  // the host's armed watchdog must have fired
 	ProofDevice   ProofKind = "device"    // an external fence device verified it by its own status
 	ProofOperator ProofKind = "operator"  // a named operator confirmed it
-	ProofKdump    ProofKind = "kdump"     // the host runs its crash kernel; needs ledger level 3
+	ProofKdump    ProofKind = "kdump"     // the host runs its crash kernel
 	ProofReboot   ProofKind = "reboot"    // a newer boot of the host registered: the old one is over
 )
 
 // ProofLease is the kind of proof that a host's storage lease has expired, and that its NFS sessions have ended.
-// The host may still run, but cannot write in this boot. It needs ledger level 7.
+// The host may still run, but cannot write in this boot.
 const ProofLease ProofKind = "lease"
 
 // ProofStorageCut is the kind of proof that a host is cut off from all writable disks of some VMs.

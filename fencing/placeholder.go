@@ -6,7 +6,7 @@ import (
 )
 
 // Clean returns the GUID, or an empty one if it is a placeholder that identifies no system. Use it for GUIDs
-// that did not come from NewGUID: an older agent may have stored or relayed a placeholder.
+// that did not come from NewGUID: an old version may have stored a placeholder.
 func (g GUID) Clean() GUID {
 	if slices.ContainsFunc(g.byteOrders(), isPlaceholder) {
 		return ""

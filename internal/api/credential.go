@@ -22,7 +22,7 @@ func (c Credential) Header() string {
 	return string(data)
 }
 
-// parseForwardedCredential parses the value of client.HeaderOnBehalfWith. An older agent does not send it.
+// parseForwardedCredential parses the value of client.HeaderOnBehalfWith.
 func parseForwardedCredential(header string) Credential {
 	var c Credential
 	if json.Unmarshal([]byte(header), &c) != nil {

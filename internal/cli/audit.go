@@ -2,13 +2,11 @@ package cli
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
 func (a *app) audit() *cobra.Command {
@@ -35,10 +33,6 @@ func (a *app) showAudit(all []client.Audit) {
 	const indent = "                     "
 	a.printf("%-*sACTION\n", len(indent), "WHEN (UTC)")
 	for _, e := range all {
-		if e.Sentence == "" { // from an older agent
-			e.DetailText = e.Detail
-			e.Sentence = audit.Sentence(audit.Entry{By: e.By, What: strings.TrimSpace(e.What + " " + e.With), Host: string(e.Host), Outcome: e.Outcome, Force: e.Force})
-		}
 		a.printHanging(e.At.UTC().Format(time.DateTime)+"  ", e.Sentence)
 		for _, line := range []string{auditResult(e), labelled("Reason", e.Reason), origin(e)} {
 			if line != "" {

@@ -2,13 +2,11 @@ package cli
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net/url"
 
 	"github.com/spf13/cobra"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/pki"
 )
@@ -54,9 +52,6 @@ Through an SSH tunnel or a proxy, replace the address in the link.`,
 
 func (s *session) loginLink(q client.LinkRequest) (client.LoginLink, error) {
 	doc, err := s.post(client.PathLoginLink, q)
-	if errors.Is(err, haven.ErrNotFound) {
-		err = rewordedError{"this agent is too old for login links; upgrade it, or log in with a token (see 'haven token create --help')", err}
-	}
 	if err != nil {
 		return client.LoginLink{}, err
 	}

@@ -46,7 +46,7 @@ func watchdogRemedy(h client.Host) string {
 	case !h.Connected:
 		return "Its agent does not report to the master. Repeat this command when it does."
 	case h.WatchdogStandby == "":
-		return "Its agent or the master may be of an older version. Upgrade them, or set fencing.watchdog.device to \"\"."
+		return "The master has not asked it to yet. Repeat this command, or set fencing.watchdog.device to \"\"."
 	}
 	return "For the cause, run 'haven status' there."
 }

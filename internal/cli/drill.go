@@ -65,9 +65,6 @@ func (a *app) showDrill(d client.Drill) {
 }
 
 func (a *app) showDrillScenario(d client.Drill, w client.DrillWalk) {
-	if w.Summary == "" { // from an older agent
-		summary.DescribeWalk(&d, &w)
-	}
 	a.printWrapped("", w.Summary)
 	if d.Election > 0 && len(w.Held) == 0 {
 		adds := "no time"
@@ -101,9 +98,8 @@ func (a *app) showDrillScenario(d client.Drill, w client.DrillWalk) {
 	a.showDrillSteps(w.Steps[end:])
 }
 
-// closesIncident also accepts the wording of older agents, which lacks the word "incident".
 func closesIncident(s client.DrillStep) bool {
-	return strings.HasPrefix(strings.TrimPrefix(s.What, "incident "), "closed")
+	return strings.HasPrefix(s.What, "incident closed")
 }
 
 func (a *app) showDrillSteps(steps []client.DrillStep) {

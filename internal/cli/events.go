@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -91,8 +90,7 @@ func (a *app) showEvent(e client.Event) error {
 	case e.Kind == client.EventGap:
 		a.warnf("some events were missed: the agent no longer has them")
 	default:
-		text := cmp.Or(e.Message, e.Text) // An older agent sends no message.
-		a.printHanging(fmt.Sprintf("%s  %-16s ", e.At.UTC().Format("01-02 15:04:05"), e.Kind), text)
+		a.printHanging(fmt.Sprintf("%s  %-16s ", e.At.UTC().Format("01-02 15:04:05"), e.Kind), e.Message)
 	}
 	return nil
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/suggest"
 )
@@ -121,9 +120,6 @@ func (e explainer) show(s client.Summary, details func()) {
 
 func (e explainer) incident() error {
 	return explainAs(e, "/v1/incidents/"+url.PathEscape(e.name), func(in client.Incident) error {
-		if in.Summary.Title == "" { // from an older agent
-			in.Summary = summary.Facts{Now: e.a.Now(), Actions: in.ActionRequired}.OfIncident(in)
-		}
 		e.show(in.Summary, func() { e.a.showIncident(in) })
 		return nil
 	})
@@ -141,7 +137,7 @@ func (e explainer) host() error {
 		}
 		for _, h := range hosts {
 			if string(h.Host) == e.name {
-				e.show(e.a.hostSummary(h), func() {
+				e.show(h.Summary, func() {
 					names := vmNames(func() []client.VM { return listOf[client.VM](e.s, "/v1/vms") })
 					e.a.showHost(h, names)
 					e.a.showDecisions(decisions, names)
@@ -155,9 +151,6 @@ func (e explainer) host() error {
 
 func (e explainer) vm() error {
 	return explainAs(e, "/v1/vms/"+url.PathEscape(e.name), func(v client.VMDetail) error {
-		if v.Summary.Title == "" { // from an older agent
-			v.Summary = summary.Facts{Now: e.a.Now()}.OfVM(v.VM, nil)
-		}
 		e.show(v.Summary, func() {
 			e.a.showSummary(v.Summary, 0)
 			e.a.printf("\n")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/plain"
 )
 
@@ -17,9 +18,12 @@ func TestGuestsOfACloudManager(t *testing.T) {
 	web := client.VM{Name: "web", Domain: "instance-00000001", Owner: "kvm-1", State: haven.VMRunning, RecoveredBy: haven.ManagerNova}
 	a.showVMs([]client.VM{web})
 	a.showVM(web)
-	a.showDrillScenario(client.Drill{Host: "kvm-1"}, client.DrillWalk{Cause: "power-lost", VMs: []client.DrillVM{
+	drill := client.Drill{Host: "kvm-1"}
+	walk := client.DrillWalk{Cause: "power-lost", VMs: []client.DrillVM{
 		{Name: "web", RecoveredBy: haven.ManagerNova}, {Name: "scratch", Hold: "excluded: its priority is off"},
-	}})
+	}}
+	summary.DescribeWalk(&drill, &walk)
+	a.showDrillScenario(drill, walk)
 	text := strings.Join(strings.Fields(out.String()), " ")
 	for _, want := range []string{
 		"web running kvm-1 by nova", "instance-00000001", "OpenStack Nova would recover 1 guest in its own time; 1 unprotected VM would stay down",

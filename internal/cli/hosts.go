@@ -10,7 +10,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/plain"
 )
@@ -210,16 +209,8 @@ func (a *app) holdText(h haven.Hold, text string) string {
 	return fmt.Sprintf("%s (%s, for %s)", text, h.Reason, shortDuration(a.Now().Sub(h.Since)))
 }
 
-// hostSummary returns the agent's summary of a host, or makes one for an older agent.
-func (a *app) hostSummary(h client.Host) client.Summary {
-	if h.Summary.Title != "" {
-		return h.Summary
-	}
-	return summary.Facts{Now: a.Now(), Actions: h.ActionRequired, Host: func(haven.HostID) client.Host { return h }}.OfHost(h, nil)
-}
-
 func (a *app) showHost(h client.Host, names plain.Names) {
-	s := a.hostSummary(h)
+	s := h.Summary
 	a.showSummary(s, 0)
 	a.printf("\n")
 	a.showActionsRequired(otherActions(h.ActionRequired, s))

@@ -54,13 +54,8 @@ func (a *app) showPlan(p client.FailurePlan) {
 	switch {
 	case p.Problem != nil:
 		a.printField("Fix", p.Problem.Fix)
-	case p.Cause == "": // The master is an older version.
-		a.printField("Confirmed", fmt.Sprintf("off about %s after a power loss, or %s after a hang", formatEstimate(p.OffProved), formatEstimate(p.Fenced)))
 	case p.Proof != "":
 		a.printField("Confirmed", fmt.Sprintf("about %s after the failure (proof: %s)", formatEstimate(p.Proved), p.Proof))
-	}
-	if len(p.Unproved) > 0 && p.Cause == "" {
-		a.printField("Warning", plain.Join(p.Unproved)+": no fence device can confirm a power-off; you would have to use 'haven fence confirm'")
 	}
 	a.printField("One start", fmt.Sprintf("about %s (%s)", formatEstimate(p.Start), took))
 	a.showLocks(p.Locks)

@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// recoveryText says whether recovery would work. An older master says only whether it is armed.
+// recoveryText says whether recovery would work.
 func recoveryText(st client.Status) string {
 	r := st.Readiness
 	switch {

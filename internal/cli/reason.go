@@ -45,7 +45,7 @@ func (a *app) completeAuditFlags(c *cobra.Command) error {
 	return refusePlaceholder("by", by.Value.String())
 }
 
-// refusePlaceholder rejects a placeholder that was copied from a usage line or from an older agent's advice.
+// refusePlaceholder rejects a placeholder that was copied from a usage line.
 func refusePlaceholder(flag, value string) error {
 	if slices.Contains([]string{"why", "how you know", "what you found", "what you checked", "name", "your name", "text", "...", "…"},
 		strings.ToLower(strings.Trim(value, " <>"))) || value == "REASON" {

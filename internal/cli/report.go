@@ -103,8 +103,6 @@ func (r *bugReport) collect(ctx context.Context, to *target, names []string) err
 	defer s.close()
 	doc, err := s.get(client.PathBugReport)
 	switch {
-	case errors.Is(err, haven.ErrNotFound):
-		return errors.New("this agent is too old to make a report; run this command on a host that has been upgraded")
 	case err != nil && s.localAgentIsDown(err) && len(names) == 0:
 		return r.collectWithoutAgent(ctx, to.a, err)
 	case err != nil:

@@ -252,7 +252,7 @@ func disarmedText(st client.Status) string {
 	return text + ": nothing is fenced or started ('haven arm')"
 }
 
-// holdsInStatus returns the holds in a status. An older agent reports only the cluster-wide ones.
+// holdsInStatus returns the holds in a status. Without a quorum, it may have only the cluster-wide ones.
 func holdsInStatus(st client.Status) []client.Held {
 	if len(st.Held) > 0 {
 		return st.Held
@@ -279,7 +279,7 @@ func (a *app) heldItemText(h client.Held, summarised bool) string {
 		what = strings.Join(h.VMs, ", ") + ": "
 	}
 	switch reason := h.Hold.Reason; {
-	case reason == haven.HoldMaintenance && h.Of == "host": // An older master has no summary for it.
+	case reason == haven.HoldMaintenance && h.Of == "host": // No summary covers it.
 	case summarised && h.Of == "vm":
 		return what + a.holdText(h.Hold, plain.VMHoldTitle(reason))
 	case summarised && reason != haven.HoldFlapping:

@@ -204,7 +204,7 @@ func withoutStore(s config.Settings, index int, force bool) (config.Settings, er
 	if err != nil || force {
 		return next, err
 	}
-	// The master checks this too, unless it is an older version.
+	// The master checks this too.
 	if err := s.CheckStoresKept(next); err != nil {
 		return nil, exitError{ExitRefused, err}
 	}

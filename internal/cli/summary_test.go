@@ -46,7 +46,7 @@ func TestStoredTextIsShown(t *testing.T) {
 			a.showPower(client.FenceAnswer{Host: "h2", Action: "off", Status: "done", Detail: `the BMC reports "off"`})
 		},
 		"Slowest Starting the VMs (9s)": func(a *app) {
-			closed := client.DrillStep{Took: 9000, What: "closed: all 1 VMs run again"}
+			closed := client.DrillStep{Took: 9000, What: "incident closed: all 1 VMs run again"}
 			a.showDrillScenario(client.Drill{}, client.DrillWalk{Slowest: closed.What, Steps: []client.DrillStep{closed}, VMs: []client.DrillVM{{To: "h1"}}})
 		},
 		"waits on h2 (operator): next attempt in 10m0s": func(a *app) {

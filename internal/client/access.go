@@ -100,7 +100,7 @@ type Audit struct {
 	// Outcome is done, refused, failed, or begun if the result is unknown. Detail explains it.
 	Outcome string `json:"outcome,omitempty"`
 	Detail  string `json:"detail,omitempty"`
-	// Sentence says who did what, and DetailText repeats Detail. An older agent omits both.
+	// Sentence says who did what, and DetailText repeats Detail.
 	Sentence   string `json:"sentence,omitempty"`
 	DetailText string `json:"detail_text,omitempty"`
 }

@@ -39,7 +39,7 @@ type DrillWalk struct {
 	// ElectionAdds is the part of Total that the election adds. Detection continues during the election.
 	ElectionAdds Millis `json:"election_adds_ms,omitempty"`
 	// Title names the cause, Summary says how it would end, and Fix what an operator would have to do.
-	// HeldText is Held in plain words. An older agent omits them.
+	// HeldText is Held in plain words.
 	Title    string   `json:"title,omitempty"`
 	Summary  string   `json:"summary,omitempty"`
 	Fix      string   `json:"fix,omitempty"`

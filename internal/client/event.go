@@ -22,7 +22,7 @@ type Event struct {
 	VM       haven.VMID       `json:"vm,omitempty"`
 	Incident haven.IncidentID `json:"incident,omitempty"`
 	Text     string           `json:"text"`
-	// Message is Text in plain English, with the name of the host or VM. Older agents leave it out.
+	// Message is Text in plain English, with the name of the host or VM.
 	Message string `json:"message,omitempty"`
 	VMName  string `json:"vm_name,omitempty"`
 }

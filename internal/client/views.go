@@ -298,7 +298,7 @@ type Status struct {
 	Sentence string       `json:"sentence"`
 	Healthy  bool         `json:"healthy"`
 	Holds    []haven.Hold `json:"holds,omitempty"`
-	// Readiness says whether a failover would work; nil from an older agent.
+	// Readiness says whether a failover would work.
 	Readiness *Readiness `json:"readiness,omitempty"`
 	// Held lists all holds: those on the cluster, on incidents, on hosts and on VMs.
 	Held      []Held `json:"held,omitempty"`

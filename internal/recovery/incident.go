@@ -226,7 +226,7 @@ func (ih *incidentHandler) closeIfHealthy(h *ledger.Host, in *ledger.Incident) {
 		ih.wake(left)
 		return
 	}
-	outcome := "host is healthy again" // Agents of ledger level 3 look for this prefix.
+	outcome := "host is healthy again"
 	if in.PartialProof != nil {
 		outcome = fmt.Sprintf("host is healthy again and has no stale copies; %s had been fenced on it", plain.Count(len(in.VMs), "VM"))
 	} else if len(in.Attempts) > 0 {

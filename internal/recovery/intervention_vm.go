@@ -128,7 +128,7 @@ func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Interventi
 	untreated := remediationFor(s, vm, vm.Hold.Reason) == ""
 	lasts := al.now.Sub(vm.Hold.Since) >= holdPatience
 	switch vm.Hold.Reason {
-	case haven.HoldHostShutDown, haven.HoldMaybeElsewhere: // Masters of older versions use HoldMaybeElsewhere for this case.
+	case haven.HoldHostShutDown, haven.HoldMaybeElsewhere: // Old versions stored HoldMaybeElsewhere for this case.
 		return al.strandedIntervention(s, vm), !al.in.Hosts[vm.Owner].Connected
 	case haven.HoldIOError:
 		iv.Why = "It is paused after a disk I/O error."

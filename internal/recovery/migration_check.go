@@ -164,7 +164,7 @@ func (mg *migrator) lastChoices(l pendingMove) map[haven.HostID]int {
 			ranks[f.To] = rankTried + i
 		}
 	}
-	// check.Failures may lack the ledger's last failure if the source runs an older version or has restarted.
+	// check.Failures may lack the ledger's last failure if the source has restarted.
 	if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Request.Same(l.want.Errand) {
 		ranks[last.To] = rankTried + len(check.Failures)
 	}

@@ -86,7 +86,7 @@ func (mg *migrator) beginAll(s *ledger.State) {
 	for _, id := range mg.vmIDs {
 		vm := s.VMs[id]
 		if vm.OpenMigration() != nil && vm.MayRunOutsideCluster() {
-			continue // Its migration transfers nothing. Below level 7, it stays open until an operator acts.
+			continue // Its migration transfers nothing.
 		}
 		if mig := vm.OpenMigration(); mig != nil {
 			inFlight[mig.From]++

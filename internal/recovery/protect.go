@@ -234,7 +234,7 @@ const (
 	fetchesPerHost = 4
 	fetchesTotal   = 256
 	// fetchAgain is the delay before a failed fetch is repeated. readAgain applies to a definition that the ledger
-	// already has, because an older agent may return the same incomplete facts.
+	// already has, because an agent of the former version may return the same incomplete facts.
 	fetchAgain = 5 * time.Second
 	readAgain  = 50 * time.Second
 )

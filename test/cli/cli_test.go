@@ -67,7 +67,7 @@ func TestScripts(t *testing.T) {
 		Dir: "testdata", RequireExplicitExec: true, RequireUniqueNames: true,
 		UpdateScripts: os.Getenv("UPDATE_SCRIPTS") != "",
 		Setup: func(env *testscript.Env) error {
-			env.Setenv("NOW", "2026-11-22T05:00:00Z")
+			env.Setenv("NOW", scriptTime.Format(time.RFC3339))
 			env.Setenv("HAVEN_CONFIG", filepath.Join(env.WorkDir, "haven.yaml"))
 			env.Setenv("HAVEN_SOCKET", filepath.Join(env.WorkDir, "s"))
 			env.Values[clusterKey{}] = &slot{}
@@ -218,7 +218,7 @@ func canned(dir, posted string) []api.Route {
 		if err != nil {
 			return nil, &client.Error{Title: "not found", Status: http.StatusNotFound, Detail: path}
 		}
-		return json.RawMessage(data), nil
+		return described(path, data)
 	}
 	var routes []api.Route
 	for _, path := range []string{"members", "raft", "status", "hosts", "hosts/{host}", "vms", "vms/{vm}", "incidents", "incidents/{id}", "capacity", "plan", "hosts/{host}/decisions", "hosts/{host}/removal", "fence/log", "keys", "raft/snapshot", "tokens", "audit", "doctor", "drill"} {

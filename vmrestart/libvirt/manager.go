@@ -49,7 +49,7 @@ func ManagerOf(definition []byte, persistent bool) haven.Manager {
 }
 
 // refuseManaged returns an error for a stored definition that belongs to a cloud manager.
-// An older master may still ask for such a VM to be started or set aside.
+// The ledger may still have such a VM from an old version.
 func refuseManaged(op string, definition []byte) error {
 	if m := ManagerOf(definition, true); m != "" {
 		return &Error{Op: op, Kind: ErrUnsuitable, Err: fmt.Errorf("it belongs to %s", m.Title())}

@@ -11,7 +11,7 @@ import { when } from "./words.js";
  * @property {string} at
  * @property {string} by
  * @property {string} what
- * @property {string} [sentence] missing from an older master
+ * @property {string} sentence
  * @property {string} [with]
  * @property {string} [via]
  * @property {string} [from]
@@ -25,9 +25,6 @@ import { when } from "./words.js";
 
 const PATH = "/v1/audit";
 
-/** @type {(entry: Entry) => string} */
-const sentenceOf = (entry) => entry.sentence || `${entry.by}: ${entry.what} ${entry.with || ""}${entry.force ? " (forced)" : ""}`;
-
 /** @type {(entry: Entry) => string} How the user logged in, from where, and at which agent. */
 const origin = ({ via, from, agent }) => [via === "local" ? "local socket" : via, from && `from ${from}`, agent && `on ${agent}`].filter(Boolean).join(" ");
 
@@ -40,12 +37,12 @@ export const audit = {
     if (!entries) return loading(PATH);
     return list("Audit log, newest first", entries, (entry) => entry.at + entry.by + entry.what, [
       { head: "When", cell: (entry) => name(when(entry.at)), sort: (entry) => Date.parse(entry.at) },
-      { head: "Action", cell: (entry) => [sentenceOf(entry), entry.reason && el("div", { class: "dim long" }, "Reason: ", el("q", null, entry.reason))], sort: sentenceOf },
+      { head: "Action", cell: (entry) => [entry.sentence, entry.reason && el("div", { class: "dim long" }, "Reason: ", el("q", null, entry.reason))], sort: (entry) => entry.sentence },
       { head: "Result", cell: (entry) => entry.outcome && [stateWord(entry.outcome), el("div", { class: "hint" }, entry.detail_text || entry.detail)], sort: (entry) => entry.outcome },
       { head: "Access", cell: (entry) => el("span", { class: "hint" }, origin(entry)), sort: origin },
     ], {
       address: true, noun: "action", example: "user, host, VM …", empty: "No operator has changed anything yet.",
-      search: (entry) => [sentenceOf(entry), entry.reason, entry.outcome, entry.detail_text || entry.detail, origin(entry)],
+      search: (entry) => [entry.sentence, entry.reason, entry.outcome, entry.detail_text || entry.detail, origin(entry)],
     });
   },
 };

@@ -34,13 +34,8 @@ import { stepButton } from "./required.js";
 /** @type {Object<string, string>} */
 export const SEVERITY_TONES = { ok: "good", working: "busy", warning: "warn", critical: "bad" };
 
-/**
- * @param {Status} status
- * @returns {Summary[]} the master's summaries, or what an older master has in their place
- */
-export const summariesOf = (status) => status.summaries || (status.action_required || []).map((a) => ({
-  severity: "critical", title: "Action required", happened: a.summary, next: a.advice + ":", command: a.command, step: a.step, host: a.host,
-}));
+/** @type {(status: Status) => Summary[]} */
+export const summariesOf = (status) => status.summaries || [];
 
 /** @type {(status: Status) => Summary | undefined} the problem that the top of the page is about */
 export const firstProblem = (status) => (status.healthy ? undefined : summariesOf(status).find((summary) => summary.severity !== "ok"));

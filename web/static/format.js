@@ -67,7 +67,6 @@ export function loading(path) {
  */
 export function fromMaster(path, render) {
   const error = failure(path);
-  if (error?.status === 404) return el("p", { class: "note warn" }, "This view appears once the master is upgraded.");
   if (!value(path)) return loading(path);
   return [error && el("p", { class: "note warn", "data-key": "old" }, `This is the last known state: ${error.message}`), render(value(path))];
 }

@@ -10,7 +10,7 @@ import { timeline } from "./timeline.js";
 import { plural, when } from "./words.js";
 
 /**
- * Fields that end in _text are ready to show. An older master does not send them.
+ * Fields that end in _text are ready to show.
  * @typedef {object} Incident
  * @property {string} id
  * @property {string} host
@@ -19,7 +19,7 @@ import { plural, when } from "./words.js";
  * @property {string} [suspected_at]
  * @property {string} opened_at
  * @property {string} [closed_at]
- * @property {import("./summary.js").Summary} [summary]
+ * @property {import("./summary.js").Summary} summary
  * @property {import("./timeline.js").Chart} [chart]
  * @property {import("./required.js").ActionRequired[]} [action_required]
  * @property {Hold} [hold]
@@ -71,32 +71,15 @@ const startOf = (incident) => Date.parse(incident.suspected_at || incident.opene
 /** @type {(incident: Incident) => number | undefined} */
 const lengthOf = (incident) => (incident.closed_at ? Date.parse(incident.closed_at) - startOf(incident) : undefined);
 
-/**
- * @param {Incident} incident
- * @returns {import("./summary.js").Summary} the master's, or one from the fields that an older master sends
- */
-function summaryOf(incident) {
-  if (incident.summary) return incident.summary;
-  const [required] = incident.action_required || [];
-  return {
-    severity: required ? "critical" : incident.closed_at ? "ok" : incident.hold ? "warning" : "working",
-    title: `${incident.host}: ${label(incident.verdict)}`,
-    happened: `${incident.host}: ${incident.outcome || incident.hold?.detail || label(incident.verdict)}`,
-    affected: required?.summary || (incident.vms || []).map((vm) => vm.name).join(", ") || "None so far.",
-    next: required ? required.advice + ":" : "For details, run:",
-    command: required?.command || `haven explain ${incident.id}`,
-  };
-}
-
 /** @type {(incident: Incident) => HTMLElement} */
-const statusWord = (incident) => word(severityOf(summaryOf(incident)).text, severityOf(summaryOf(incident)).tone);
+const statusWord = (incident) => word(severityOf(incident.summary).text, severityOf(incident.summary).tone);
 
 /**
  * @param {Incident} incident
  * @returns {HTMLElement}
  */
 function card(incident) {
-  const summary = summaryOf(incident);
+  const summary = incident.summary;
   const length = lengthOf(incident);
   return el("article", { class: `incident ${incident.closed_at ? "closed" : "open"} ${severityOf(summary).tone}`, "data-key": incident.id, "aria-label": `Incident of ${incident.host || "the whole cluster"}` },
     el("p", { class: "head" }, statusWord(incident), incident.host ? link("hosts/" + incident.host, incident.host) : link("hosts", "All hosts"),
@@ -107,7 +90,7 @@ function card(incident) {
 export const incidents = {
   title: "Incidents",
   /** @type {(id: string) => string} */
-  nameOf: (id) => (value(detailPath(id)) ? summaryOf(value(detailPath(id))).title : "Incident"),
+  nameOf: (id) => (value(detailPath(id)) ? value(detailPath(id)).summary.title : "Incident"),
   /** @type {(id: string) => string[]} */
   needs: (id) => [id ? detailPath(id) : LIST],
   /** @type {(id: string) => unknown} */
@@ -121,14 +104,14 @@ function all() {
   if (!known) return loading(LIST);
   if (known.length === 0) return el("p", null, "No incidents so far. Haven opens one when a host stops responding, and records what it does about it.");
   return list("Incidents, newest first", known, (incident) => incident.id, [
-    { head: "Incident", cell: (incident) => link("incidents/" + incident.id, summaryOf(incident).title) },
-    { head: "Status", cell: statusWord, sort: (incident) => severityOf(summaryOf(incident)).rank },
+    { head: "Incident", cell: (incident) => link("incidents/" + incident.id, incident.summary.title) },
+    { head: "Status", cell: statusWord, sort: (incident) => severityOf(incident.summary).rank },
     { head: "Started", cell: (incident) => name(when(startOf(incident))), sort: startOf },
     { head: "Lasted", cell: (incident) => (incident.closed_at ? duration(lengthOf(incident) || 0) : "still open"), sort: (incident) => lengthOf(incident) ?? Number.MAX_VALUE, number: true },
-    { head: "Affected VMs", cell: (incident) => summaryOf(incident).affected },
+    { head: "Affected VMs", cell: (incident) => incident.summary.affected },
   ], {
     address: true, noun: "incident", example: "host, VM, status …",
-    search: (incident) => [incident.id, incident.host, summaryOf(incident).title, severityOf(summaryOf(incident)).text, ...(incident.vms || []).map((vm) => vm.name)],
+    search: (incident) => [incident.id, incident.host, incident.summary.title, severityOf(incident.summary).text, ...(incident.vms || []).map((vm) => vm.name)],
   });
 }
 

@@ -58,7 +58,7 @@ function stage(status, query) {
 function noMap() {
   const error = failure(MAP);
   if (!error) return el("p", { class: "dim" }, "Loading …");
-  return el("p", { class: "note warn" }, error.status === 404 ? ["The map appears once the master is upgraded. ", link("hosts", "Show the list of hosts")] : `The map cannot be shown: ${error.message}`);
+  return el("p", { class: "note warn" }, `The map cannot be shown: ${error.message}`);
 }
 
 function tiles(s) {

@@ -75,7 +75,7 @@ export function vmReadiness(answer) {
  */
 export function recoveryState(status) {
   if (!status.armed) return ["disarmed", "warn"];
-  if (!status.readiness) return ["armed", "good"]; // from an older master
+  if (!status.readiness) return ["armed", "good"];
   if (hangOnly(status.readiness)) return ["ready, except for a pulled plug", "warn"];
   if (status.readiness.state === "ready") return ["ready", "good"];
   return status.readiness.state === "not-ready" ? ["not ready", "bad"] : ["unknown", "none"];

@@ -2,7 +2,6 @@ package master
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -92,10 +91,7 @@ func askAll[T any](ctx context.Context, hosts []haven.HostID, limit time.Duratio
 func (rn *Reconciler) askSource(ctx context.Context, m *Term, host haven.HostID, vms []haven.VMInfo) (all []hostcheck.Departure) {
 	for _, vm := range vms {
 		answer, err := rn.d.Peers.MigrationNeeds.Call(ctx, host, peer.MigrationNeedsRequest{VM: vm.ID, Term: m.Term})
-		switch {
-		case errors.Is(err, haven.ErrNotFound):
-			answer.CanLeave.Problem = "its host runs an older version of Haven"
-		case err != nil || ctx.Err() != nil:
+		if err != nil || ctx.Err() != nil {
 			rn.d.Log.Debug("host did not check a migration", "host", host, "vm", vm.Name, "error", err)
 			return all
 		}

@@ -113,7 +113,7 @@ func (ac *Actions) collectFirmware(ctx context.Context, m *Term, vm *ledger.VM, 
 }
 
 // startDetails returns what the target must check and restore before it starts a VM with the definition xml. It
-// returns nil for a record from before ledger level 3, until the ledger can tell where such a VM ran last.
+// returns nil for an old record without a last host, until the ledger can tell where such a VM ran last.
 func startDetails(level int, vm *ledger.VM, target haven.HostID, xml []byte) *peer.StartDetails {
 	if vm.LastHost == "" && level < ledger.EvidenceLevel {
 		return nil

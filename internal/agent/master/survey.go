@@ -100,7 +100,7 @@ func (sv *Surveyor) askNeeds(ctx context.Context, m *Term, q hostcheck.Question)
 	return answer.Checks, err
 }
 
-// askReadable checks disks with the Examine call, which older agents support too.
+// askReadable checks disks with the Examine call, for VMs whose needs are not listed.
 func (sv *Surveyor) askReadable(ctx context.Context, m *Term, q hostcheck.Question) ([]haven.NeedCheck, error) {
 	act := recovery.CheckDisks{Host: q.Host}
 	for _, need := range q.Needs {

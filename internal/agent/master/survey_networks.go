@@ -99,7 +99,7 @@ func (sv *Surveyor) askAboutNetworks(ctx context.Context, m *Term) guestnet.Stat
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		answer, err := sv.d.Peers.GuestNetworks.Call(ctx, host, peer.NetworksRequest{Questions: last.Questions(r.Networks, host), Term: m.Term})
-		if err != nil { // An older agent lacks the route. Its networks are unknown.
+		if err != nil { // Its networks are unknown.
 			sv.d.Log.Debug("host did not report the guests' networks", "host", host, "error", err)
 			answer.Observations = nil
 		}

@@ -2,7 +2,6 @@ package master
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -83,7 +82,7 @@ func (sv *Surveyor) askStorage(ctx context.Context, m *Term, q hostcheck.Storage
 	if err == nil && !answer.Repeated {
 		answer, err = sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{Disks: disks, Term: m.Term})
 	}
-	if err != nil && !errors.Is(err, haven.ErrNotFound) { // An older agent lacks this call, and is assessed by askReadable alone.
+	if err != nil {
 		sv.d.Log.Debug("host did not test its storage", "host", q.Host, "error", err)
 		return peer.StorageAnswer{}, err
 	}

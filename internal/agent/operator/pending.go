@@ -59,7 +59,7 @@ func (au *Audit) RecordPending(ctx context.Context) {
 }
 
 // sendPendingEntry asks the master to record one audit entry. An entry with an Action also goes into the history
-// of power commands, which is refused if the host never registered or the master runs an older version.
+// of power commands, which is refused if the host never registered.
 // The entry is then sent again without its Action.
 func (au *Audit) sendPendingEntry(ctx context.Context, act ledger.Act) error {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)

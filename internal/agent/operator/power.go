@@ -156,7 +156,7 @@ func (cm *Commands) awaitCommand(
 }
 
 // reasonOf returns the reason to store in the ledger. The identify light's duration is put into the
-// text because an older agent exits on an entry with an unknown field.
+// text because an audit entry has no field for it.
 func reasonOf(q client.Act) string {
 	lightText := ""
 	switch {

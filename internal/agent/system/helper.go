@@ -143,7 +143,7 @@ func askHelper(ctx context.Context, c *http.Client, cfg *config.Config, password
 	if about.status == http.StatusUnauthorized || about.status == http.StatusTooManyRequests {
 		return haven.Yes, detect.HelperWrongPassword
 	}
-	if about.status != http.StatusOK { // A helper of an older version, perhaps.
+	if about.status != http.StatusOK {
 		return haven.Yes, fmt.Sprintf("it answers; the state of %s is unknown", helper.AgentUnit)
 	}
 	var u helper.Unit

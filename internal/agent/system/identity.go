@@ -19,7 +19,7 @@ import (
 type identityFile struct {
 	State       haven.StateID     `json:"state"`
 	Incarnation haven.Incarnation `json:"incarnation"`
-	// Host is the host whose agent started last. An older agent leaves it out.
+	// Host is the host whose agent started last. A file of an old version lacks it.
 	Host haven.HostID `json:"host,omitempty"`
 }
 

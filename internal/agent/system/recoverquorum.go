@@ -135,10 +135,9 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 	q.printLine("Done. Now:\n"+
 		"  1. Here: systemctl start havend.\n"+
 		"  2. The other hosts, and lost ones that return, set their old ledgers aside and rejoin. 'haven raft' shows them.\n"+
-		"     On a host with an older version of Haven: systemctl stop havend, rename %s, and start it.\n"+
 		"  3. No VM is started until these hosts are accounted for ('haven status' lists them): %s.\n"+
 		"     Bring them back, or use 'haven fence confirm' for those that are off and 'haven host release' for those that are gone for good.",
-		filepath.Join(q.Config.DataDir, "raft"), plain.Join(renewed.AwaitedHosts()))
+		plain.Join(renewed.AwaitedHosts()))
 	return nil
 }
 

@@ -71,9 +71,6 @@ func (c *Client) verify(ctx context.Context) error {
 	defer cancel()
 	var answer Authorities
 	err := c.do(ctx, nil, http.MethodGet, PathCA, nil, &answer, maxCABytes)
-	if errors.Is(err, haven.ErrNotFound) {
-		return errors.New("this server does not accept joining hosts; upgrade its agent")
-	}
 	if err != nil {
 		return err
 	}

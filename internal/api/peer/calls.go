@@ -212,7 +212,7 @@ func (c *Calls) addMastersCalls() {
 // Routes returns the HTTP routes through which other agents reach the Serve functions.
 func (c *Calls) Routes() []api.Route { return slices.Clone(c.routes) }
 
-// decodeGeneration reads the generation of the master's ledger. An older agent sends none.
+// decodeGeneration reads the generation of the master's ledger.
 func decodeGeneration(c *api.Call, generation *uint64) error {
 	*generation, _ = strconv.ParseUint(c.Query("generation"), 10, 64)
 	return nil

@@ -5,7 +5,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// The routes of the checks before a migration. An older agent answers 404.
+// The routes of the checks before a migration.
 const (
 	PathMigrationNeeds   = "/v1/agent/migration-needs"   // what would a migration of this VM need?
 	PathPrepareMigration = "/v1/agent/prepare-migration" // get ready to receive this VM

@@ -16,10 +16,9 @@ type Hello struct {
 	Master     haven.HostID `json:"master,omitempty"`
 	// At is the time by the agent's clock.
 	At time.Time `json:"at,omitzero"`
-	// Uptime is how long the agent has been running. It is 0 in the answer of an older version.
+	// Uptime is how long the agent has been running.
 	Uptime client.Millis `json:"uptime_ms,omitempty"`
-	// Raft is nil in the answer of an older version.
-	Raft *RaftRole `json:"raft,omitempty"`
+	Raft   *RaftRole     `json:"raft,omitempty"`
 }
 
 // RaftRole identifies an agent's Raft log and its role in it.
@@ -29,7 +28,7 @@ type RaftRole struct {
 	// Leader means that the agent is the Raft leader; Ready that it also acts as the master.
 	Leader bool `json:"leader,omitempty"`
 	Ready  bool `json:"ready,omitempty"`
-	// Voters is the newest list that the agent knows. It is empty in the answer of an older version.
+	// Voters is the newest list that the agent knows.
 	Voters VoterList `json:"voters,omitzero"`
 	// Progress is set by the leader of a recovered log.
 	Progress LedgerProgress `json:"progress,omitzero"`

@@ -135,7 +135,7 @@ type Unmounted struct {
 	Disks bool `json:"disks,omitempty"`
 }
 
-// Startup is what an agent knows about the start of the cluster. An older agent omits it.
+// Startup is what an agent knows about the start of the cluster.
 type Startup struct {
 	// Age is how long the cluster has had a master, apart from elections.
 	Age client.Millis `json:"age_ms,omitempty"`
@@ -176,7 +176,7 @@ type ObserverView struct {
 // own heartbeat back, and whether the heartbeats of other hosts change.
 type StoreView struct {
 	Store        string    `json:"store"`
-	ID           string    `json:"id,omitempty"` // empty if it is unknown, or from an older agent
+	ID           string    `json:"id,omitempty"` // empty if it is unknown
 	OwnReadBack  haven.Tri `json:"own_back"`
 	OthersMoving haven.Tri `json:"others"`
 	Hung         bool      `json:"hung,omitempty"`
@@ -207,16 +207,16 @@ type HeartbeatView struct {
 	Still       bool              `json:"still,omitempty"`   // overdue, and this reader never saw it change
 	Undated     bool              `json:"undated,omitempty"` // see storagebeat.View
 	Late        client.Millis     `json:"late_ms,omitempty"` // likewise
-	Took        client.Millis     `json:"took_ms,omitempty"` // likewise; 0 from an older agent
+	Took        client.Millis     `json:"took_ms,omitempty"` // likewise
 	ReadAge     client.Millis     `json:"read_age_ms"`
-	ReadTook    client.Millis     `json:"read_took_ms,omitempty"` // of the last read; 0 from an older agent
+	ReadTook    client.Millis     `json:"read_took_ms,omitempty"` // of the last read
 	ChangedAge  client.Millis     `json:"changed_age_ms"`
 	Boot        haven.BootID      `json:"boot,omitempty"`
 	Interval    client.Millis     `json:"interval_ms,omitempty"`
 	Isolated    haven.Tri         `json:"isolated"`
 	SeesOthers  haven.Tri         `json:"sees_others"`
 	LeaveReason haven.LeaveReason `json:"left,omitempty"`
-	// State, Incarnation and Sequence, with Boot, identify the record. An older agent omits them.
+	// State, Incarnation and Sequence, with Boot, identify the record.
 	State       haven.StateID     `json:"state,omitempty"`
 	Incarnation haven.Incarnation `json:"incarnation,omitempty"`
 	Sequence    uint64            `json:"sequence,omitempty"`
@@ -273,11 +273,10 @@ type Ack struct {
 	// Watchdog is the ledger's record of the agent's watchdog for this boot.
 	Watchdog haven.Watchdog `json:"watchdog,omitzero"`
 	// WatchdogStandby, if not empty, asks the agent to stop its watchdog, and explains why a reset would
-	// not help. Otherwise the agent arms it. An older agent stays armed, which the ledger continues to
-	// show.
+	// not help. Otherwise the agent arms it.
 	WatchdogStandby string `json:"watchdog_standby,omitempty"`
-	// HelperMayFeed allows the helper's heartbeats to keep the watchdog fed. It is set once the ledger's
-	// level excludes older masters that ignore those heartbeats.
+	// HelperMayFeed allows the helper's heartbeats to keep the watchdog fed. The former version
+	// waits for it, so every master sets it.
 	HelperMayFeed bool `json:"helper_counts,omitempty"`
 	// Lease is about the storage lease of the agent's boot. It is set also if the agent is not registered.
 	Lease LeaseAnswer `json:"lease,omitzero"`

@@ -16,8 +16,7 @@ type NeedsAnswer struct {
 	Checks []haven.NeedCheck `json:"checks"`
 }
 
-// StartDetails holds what the target of a start order needs besides the VM's definition. It is sent from
-// ledger level 3 on.
+// StartDetails holds what the target of a start order needs besides the VM's definition.
 type StartDetails struct {
 	// Needs are checked before the start. NeedsListed is false when the VM's host could not list them.
 	Needs       []haven.Need `json:"needs,omitempty"`
@@ -39,7 +38,7 @@ type StartDetails struct {
 	// than on its last host, provided that those files are on shared storage.
 	AcceptDisks bool `json:"accept_disks,omitempty"`
 	// CheckDisks asks the target to look for images that supersede the VM's disks, such as snapshot overlays. It
-	// is set from ledger level 4 on, unless an operator has allowed a start from outdated disks.
+	// is set unless an operator has allowed a start from outdated disks.
 	CheckDisks *DiskCheck `json:"check_disks,omitempty" level:"4"`
 	// Replaces is the digest of the target's persistent definition as the master knows it, if changes to that
 	// definition count. The start fails if a user has edited it since, so that the master can adopt the edit.

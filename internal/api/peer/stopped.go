@@ -5,7 +5,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// The calls about a stopped VM, from ledger level 5 on.
+// The calls about a stopped VM.
 const (
 	PathStartDefined   = "/v1/agent/stopped/start"   // have libvirt start it as it is defined
 	PathStoppedHistory = "/v1/agent/stopped/history" // read its snapshot and checkpoint metadata

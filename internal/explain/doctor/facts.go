@@ -57,7 +57,7 @@ type Config struct {
 	Hosts               []Member          `json:"hosts,omitempty"`
 	FenceAction         FenceAction       `json:"fence_action,omitzero"`
 	Lease               LeaseSetting      `json:"lease,omitzero"`
-	// Notifies is whether a notification target is set; unknown from an older agent.
+	// Notifies is whether a notification target is set.
 	Notifies haven.Tri `json:"notifies,omitzero"`
 	// MissingAddress is the host's configured address when no interface of the host has it.
 	MissingAddress string `json:"foreign,omitempty"`

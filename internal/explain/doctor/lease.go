@@ -15,7 +15,7 @@ const (
 	LeaseCost    = "a host that alone loses the master and every store for 15 s has its VMs restarted elsewhere, and resets when it returns"
 )
 
-// LeaseSetting is what the settings say about the storage lease. It is zero from an older agent.
+// LeaseSetting is what the settings say about the storage lease.
 type LeaseSetting struct {
 	On bool `json:"on,omitempty"`
 	// Undecided means that fencing.lease is not set, and that the other settings would allow it.

@@ -229,7 +229,7 @@ func obstacleRemedy(o haven.Obstacle, vm *ledger.VM) string {
 	accept := fmt.Sprintf(", or accept that it runs only on its host: haven vm set %s allowed_hosts=%s", plain.ShellQuote(vm.Name), vm.Owner)
 	switch {
 	case o.Travels():
-		return "upgrade Haven on every host, so that TPM state is replicated"
+		return "start the VM on its host, so that Haven replicates its TPM state"
 	case o.Reason == haven.ObstacleLocalDisk:
 		return "move the disk to shared storage" + accept
 	}

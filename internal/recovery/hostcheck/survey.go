@@ -16,8 +16,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// NeedReadable stands in for a disk of a VM whose needs are not listed, as in a cluster that
-// still has older agents. It is met by any readable file at that path.
+// NeedReadable stands in for a disk of a VM whose needs are not listed, as in a record that
+// an old version stored. It is met by any readable file at that path.
 const NeedReadable haven.NeedKind = "readable"
 
 // How long a result is used before the host is asked again.

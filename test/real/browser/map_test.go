@@ -29,7 +29,6 @@ func TestMap(t *testing.T) {
 		{"motion", (*suite).mapMotion},
 		{"states", (*suite).mapStates},
 		{"hostile names", (*suite).mapNames},
-		{"older master", (*suite).mapOfOlderMaster},
 		{"no master", (*suite).mapWithoutMaster},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(s, t) })
@@ -241,20 +240,6 @@ func (s *suite) mapNames(t *testing.T) {
 	p.fits()
 	p.size(390, 844)
 	p.fits()
-}
-
-// mapOfOlderMaster: during an upgrade the master may have neither a map nor summaries.
-func (s *suite) mapOfOlderMaster(t *testing.T) {
-	p, api := s.openMock(t, healthyMap(1, 2, 1))
-	api.set(client.PathMap, nil)
-	api.set("/v1/hosts", []client.Host{{Host: "kvm-002", Verdict: haven.VerdictFailed, Explanation: "no heartbeat", Power: client.PathView{State: "unknown"}}})
-	api.set("/v1/status", client.Status{Armed: true, ActionRequired: []client.ActionRequired{
-		{Host: "kvm-002", Summary: "1 VM is down.", Advice: "If it is off, run", Command: "haven fence confirm kvm-002", Step: "confirm-off", VMs: []client.NamedVM{}},
-	}})
-	p.until("the next step is there all the same", says("#next", "If it is off, choose: Confirm that it is off … or run haven fence confirm kvm-002")+" && "+has(1, `#next [data-do="confirm-dead"]`))
-	p.until("the missing map is explained", says("#view", "once the master is upgraded"))
-	p.view("#/hosts", "Hosts")
-	p.until("the list of hosts works", says("tbody", "failed")+" && "+says(`[data-label="BMC"]`, "unknown"))
 }
 
 // mapWithoutMaster: the page states nothing that it does not know, and outlives a mistyped address.

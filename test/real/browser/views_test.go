@@ -33,7 +33,7 @@ func TestViews(t *testing.T) {
 		{"long incident", (*suite).longIncident},
 		{"machine room", (*suite).machineRoom},
 		{"unchecked token", (*suite).uncheckedToken},
-		{"older master", (*suite).incidentOfOlderMaster},
+		{"steps", (*suite).incidentSteps},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(s, t) })
 	}
@@ -194,11 +194,12 @@ func (s *suite) longIncident(t *testing.T) {
 	p.look("long incident")
 }
 
-// incidentOfOlderMaster has no summary and no chart, and still shows the step and the log.
-func (s *suite) incidentOfOlderMaster(t *testing.T) {
+// incidentSteps shows the step and the log of an incident that has no chart.
+func (s *suite) incidentSteps(t *testing.T) {
 	p, api := s.openMock(t, healthyMap(1, 3, 1))
 	api.set("/v1/incidents/i1", client.Incident{
 		ID: "i1", Host: "kvm-002", Verdict: haven.VerdictFailed, OpenedAt: time.Now(),
+		Summary:        client.Summary{Severity: client.SeverityCritical, Title: "kvm-002: failed", Next: "If it is off, run:", Command: "haven fence confirm kvm-002"},
 		Timeline:       []client.TimelineEntry{{At: time.Now(), Step: haven.StepConfirmed, What: "as it was stored"}},
 		ActionRequired: []client.ActionRequired{{Host: "kvm-002", Summary: "1 VM is down.", Advice: "If it is off, run", Command: "haven fence confirm kvm-002", Step: "confirm-off"}},
 	})

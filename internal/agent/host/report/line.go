@@ -3,17 +3,14 @@ package report
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
-	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/netx/line"
-	"github.com/haven-ha/haven/internal/netx/tlsmux"
 )
 
 // Reports travel over a line, which is a persistent connection to the master (see package line). Each request is
@@ -31,12 +28,9 @@ type masterLine struct {
 	rp   *Reporter
 	to   haven.HostID
 	line *line.Line // nil when to is empty
-	// unsupported is set if the master's version does not support lines. It is atomic because the dialer sets it,
-	// possibly after the report that started the dial has timed out.
-	unsupported atomic.Bool
 }
 
-// Report implements sendReport. For a master of the former version it falls back to an API request.
+// Report implements sendReport.
 func (l *masterLine) Report(ctx context.Context, master haven.HostID, r peer.Report) (peer.Ack, error) {
 	if master == l.rp.d.Host {
 		return l.rp.d.Peers.Report.Call(ctx, master, r)
@@ -44,14 +38,8 @@ func (l *masterLine) Report(ctx context.Context, master haven.HostID, r peer.Rep
 	if l.to != master {
 		l.Close()
 		l.to, l.line = master, line.New(l.dialer(master), peer.MaxReportBytes)
-		l.unsupported.Store(false)
 	}
-	if !l.unsupported.Load() {
-		if ack, err := l.ask(ctx, &r); err == nil || !l.unsupported.Load() {
-			return ack, err
-		}
-	}
-	return l.rp.d.Peers.Report.Call(ctx, master, r)
+	return l.ask(ctx, &r)
 }
 
 func (l *masterLine) dialer(master haven.HostID) func(context.Context) (net.Conn, error) {
@@ -60,11 +48,7 @@ func (l *masterLine) dialer(master haven.HostID) func(context.Context) (net.Conn
 		if !ok {
 			return nil, fmt.Errorf("address of host %s: %w", master, haven.ErrNotFound)
 		}
-		conn, err := l.rp.d.Mux.Reports().Dial(ctx, master, addr)
-		if errors.Is(err, tlsmux.ErrUnsupportedProtocol) {
-			l.unsupported.Store(true)
-		}
-		return conn, err
+		return l.rp.d.Mux.Reports().Dial(ctx, master, addr)
 	}
 }
 

@@ -73,11 +73,9 @@ func (g *Guard) decide(ctx context.Context, s hook.StartRequest) error {
 		risk = saved.DiskConflict(s.VM, q.Claim.Writes)
 	}
 	required := risk != "" && g.mode() == config.GuardEnforce && !s.Override
-	answer, err := g.sendClaim(ctx, q, func(err error) bool {
-		// Retry even if the guard only warns, because a master may be elected shortly.
-		// ErrNotFound comes from a master of an older version, which will never answer this call.
-		return required || (risk != "" && !s.MayBeIncomingMigration && !errors.Is(err, haven.ErrNotFound))
-	})
+	// Retry even if the guard only warns, because a master may be elected shortly.
+	retry := required || (risk != "" && !s.MayBeIncomingMigration)
+	answer, err := g.sendClaim(ctx, q, retry)
 	switch {
 	case answer.Refusal != "":
 		return refusalOf(answer)
@@ -131,7 +129,7 @@ func (g *Guard) buildClaim(ctx context.Context, s hook.StartRequest) peer.ClaimR
 
 // sendClaim sends a claim to the master. It repeats a refused claim for up to settleWithin, and a failed call for as
 // long as retry returns true. It returns the master's last answer and the error of the last call.
-func (g *Guard) sendClaim(ctx context.Context, q peer.ClaimRequest, retry func(error) bool) (last peer.ClaimAnswer, err error) {
+func (g *Guard) sendClaim(ctx context.Context, q peer.ClaimRequest, retry bool) (last peer.ClaimAnswer, err error) {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
 	for began := time.Now(); ; {
@@ -142,7 +140,7 @@ func (g *Guard) sendClaim(ctx context.Context, q peer.ClaimRequest, retry func(e
 				last = answer
 			}
 		}
-		if (err == nil && (last.Refusal == "" || time.Since(began) >= retryRefusalFor)) || (err != nil && !retry(err)) {
+		if (err == nil && (last.Refusal == "" || time.Since(began) >= retryRefusalFor)) || (err != nil && !retry) {
 			return last, err
 		}
 		select {
@@ -175,7 +173,7 @@ func (g *Guard) placeFirmware(ctx context.Context, s hook.StartRequest, q peer.C
 	q.Claim.Firmware = true
 	// Tell the master that the firmware state was restored. Otherwise the ledger assumes that the VM started with
 	// other state, as after a start that the guard did not check, and preserves its own copy.
-	if answer, _ := g.sendClaim(ctx, q, func(error) bool { return false }); answer.Refusal != "" {
+	if answer, _ := g.sendClaim(ctx, q, false); answer.Refusal != "" {
 		return refusalOf(answer) // The master has learned of a conflict meanwhile.
 	}
 	return nil

@@ -62,8 +62,8 @@ func TestStartCheckFollowsModeAndMasterAnswers(t *testing.T) {
 	for name, tt := range map[string]struct {
 		mode  config.GuardMode
 		start hook.StartRequest
-		// answers are the master's replies: y allows, n refuses, f sends firmware state, u is unavailable, e is an older
-		// master's error, h hangs. The last one repeats.
+		// answers are the master's replies: y allows, n refuses, f sends firmware state, u is unavailable, e is another
+		// error, h hangs. The last one repeats.
 		answers         string
 		refused, warned bool
 	}{
@@ -76,7 +76,6 @@ func TestStartCheckFollowsModeAndMasterAnswers(t *testing.T) {
 		"no master":          {warn, hook.StartRequest{VM: "db"}, "u", false, true},
 		"firmware":           {enforce, hook.StartRequest{VM: "db"}, "fu", false, false},
 		"firmware, conflict": {enforce, hook.StartRequest{VM: "db"}, "fn", true, false},
-		"older master":       {warn, hook.StartRequest{VM: "db"}, "en", false, true},
 		"unprotected":        {enforce, hook.StartRequest{VM: "other"}, "h", false, false},
 		"maybe a migration":  {enforce, hook.StartRequest{VM: "db", MayBeIncomingMigration: true}, "u", true, false},
 		"Haven's own":        {enforce, hook.StartRequest{VM: "ordered"}, "", false, false},

@@ -138,7 +138,7 @@ func (df *Definitions) ProtectedHere() func(haven.VMID) bool {
 }
 
 // refuseManaged returns an error if a VM on this host belongs to a cloud manager, such as OpenStack. The host
-// checks this itself, because a master of an older version does not recognise such VMs.
+// checks this itself, because the ledger may still have such a VM from an old version.
 func (df *Definitions) refuseManaged(id haven.VMID) error {
 	inv, _, _, _ := df.d.Inventory.Get()
 	if info, _ := inv.Find(id); info.Manager != "" {

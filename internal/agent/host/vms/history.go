@@ -119,7 +119,7 @@ func (mg *Migrations) awaitJob(ctx context.Context, l *migration) error {
 	if waited == nil {
 		return nil
 	}
-	// Do not migrate a VM that was paused during the wait: a master of an older version would resume it on the target.
+	// Do not migrate a VM that was paused during the wait: only a running VM was chosen for the migration.
 	if info, _ := mg.d.Inventory.Refresh(ctx).Find(l.request.VM); info.State != haven.VMRunning {
 		return fmt.Errorf("%w, and is no longer running", waited)
 	}

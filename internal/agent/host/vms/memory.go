@@ -15,8 +15,7 @@ import (
 // first byte arrives, the target's agent connects to its QEMU and answers with an empty line. Until that answer,
 // the source can still fall back to sending the memory through the connection to libvirt.
 
-// memoryAccepted is the answer to a hello that names a socket. An older agent ignores the name,
-// and answers with an empty line.
+// memoryAccepted is the answer to a hello that names a socket.
 const memoryAccepted = "memory"
 
 // SendMemory carries a QEMU's migration stream to the target's agent, and closes both connections.

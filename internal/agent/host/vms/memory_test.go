@@ -9,8 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/vms/transfer"
 )
 
-// An older agent would pass the memory to its libvirtd.
-func TestOlderAgentGetsNoMemory(t *testing.T) {
+func TestMemoryIsSentOnlyIfAccepted(t *testing.T) {
 	for answer, want := range map[string]error{"": transfer.ErrRefused, "no room": transfer.ErrRefused, memoryAccepted: nil} {
 		ours, theirs := net.Pipe()
 		go func() {

@@ -34,7 +34,7 @@ func (od *Orders) ServeOrder(_ context.Context, from haven.HostID, q peer.OrderR
 
 func (od *Orders) acceptOrder(q peer.OrderRequest) (haven.OrderReport, error) {
 	starter := od.d.Executor.PlainStarter(q.Order, q.XML)
-	if q.Start != nil { // An older master sends no details.
+	if q.Start != nil { // Below EvidenceLevel, the order for a VM with an old record has no details.
 		starter = od.d.Starts.Starter(q.Order, q.XML, *q.Start, od.FirmwareKeys())
 	}
 	if q.Start != nil && q.Start.CheckDisks != nil {

@@ -100,9 +100,6 @@ func (co *Collector) auditHostPart(ctx context.Context) error {
 }
 
 func whyMissing(err error) string {
-	if errors.Is(err, haven.ErrNotFound) {
-		return "its agent is too old to make a report"
-	}
 	for errors.Unwrap(err) != nil {
 		err = errors.Unwrap(err)
 	}

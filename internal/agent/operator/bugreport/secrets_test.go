@@ -14,7 +14,6 @@ import (
 	"html"
 	"io"
 	"log/slog"
-	"net/http"
 	"net/url"
 	"os"
 	"path"
@@ -26,7 +25,6 @@ import (
 
 	"github.com/haven-ha/haven/internal/agent/watch/kdump"
 	"github.com/haven-ha/haven/internal/api/enroll"
-	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/flight"
 	"github.com/haven-ha/haven/internal/obs/redact"
@@ -239,12 +237,5 @@ func TestSizeLimitKeepsTheNewest(t *testing.T) {
 	}
 	if !regexp.MustCompile("older lines.*damaged.*3 recordings: the size limit").MatchString(fmt.Sprint(b.omitted)) {
 		t.Errorf("omitted: %q", b.omitted)
-	}
-}
-
-func TestOldAgentDiffersFromASilentOne(t *testing.T) {
-	old := fmt.Errorf("POST: %w", &client.Error{Status: http.StatusNotFound})
-	if a, b := whyMissing(old), whyMissing(io.EOF); !strings.Contains(a, "too old") || !strings.Contains(b, "did not answer") {
-		t.Errorf("%q and %q", a, b)
 	}
 }

@@ -36,7 +36,7 @@ func (w *bootWait) lasts(now time.Time) bool {
 	return !w.hadMaster && (now.Sub(w.started) < electionWithin || now.Sub(w.first) < othersBootFor)
 }
 
-// askForStarts asks each reachable voter once when its agent started. An older agent does not say.
+// askForStarts asks each reachable voter once when its agent started.
 func (ms *Messenger) askForStarts(ctx context.Context, w *bootWait) {
 	for _, id := range ms.d.Planner.ReachableVoters() {
 		if id == ms.d.Host || w.answered[id] {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -55,15 +54,13 @@ func callError(err error) error {
 		return nil
 	case !answered:
 		return errors.New("the agent does not answer; start it, and try again")
-	case answer.Status == http.StatusNotFound:
-		return errors.New("this version of Haven cannot use the cluster's SSH key; finish the upgrade first")
 	default:
 		return errors.New(cmp.Or(answer.Detail, answer.Title))
 	}
 }
 
 // survey asks hosts for their NFS mounts. A witness's mounts are ignored; it is asked only to verify that
-// its version supports NFS fencing.
+// its agent runs.
 func (su *Setup) survey(ctx context.Context, cfg *config.Config, hosts []haven.HostID) (survey, error) {
 	disks := map[haven.HostID][]string{}
 	su.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

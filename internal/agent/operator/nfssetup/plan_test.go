@@ -128,12 +128,12 @@ func TestSettingsKeepOtherDevicesAndAreSafeToRepeat(t *testing.T) {
 	}
 }
 
-func TestOlderAndSilentHostsAreNamed(t *testing.T) {
-	noRoute := &client.Error{Status: http.StatusNotFound}
+func TestRefusingAndSilentHostsAreNamed(t *testing.T) {
+	refusal := &client.Error{Status: http.StatusConflict, Detail: "it has no key"}
 	err := eachHost([]haven.HostID{"a", "b", "c", "d"}, func(i int, _ haven.HostID) error {
-		return callError([]error{nil, noRoute, noRoute, context.DeadlineExceeded}[i])
+		return callError([]error{nil, refusal, refusal, context.DeadlineExceeded}[i])
 	})
-	for _, want := range []string{"b, c: this version", "finish the upgrade", "d: the agent does not answer"} {
+	for _, want := range []string{"b, c: it has no key", "d: the agent does not answer"} {
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}

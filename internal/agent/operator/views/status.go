@@ -3,7 +3,6 @@ package views
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -143,7 +142,6 @@ func addWatchdogProblem(st *client.Status) {
 
 // WithLocalState adds this host's own state to the master's status.
 func (vw *Views) WithLocalState(st client.Status) client.Status {
-	st.Sentence = strings.NewReplacer("This host, ", "The master, ", "this host, ", "the master, ").Replace(st.Sentence) // An older master calls itself "this host".
 	st.Self, st.Version, st.Local = vw.d.Host, vw.d.Version, vw.d.SelfCheck.ViewSelf()
 	st.OtherDashboards = vw.otherDashboards()
 	addWatchdogProblem(&st)

@@ -82,7 +82,7 @@ func (pw *Devices) prepare(was *deviceSet, cfg *config.Config, host haven.HostID
 		return dev
 	})
 	h.relayed = h.direct.mapped(func(dev Device, storage bool) Device {
-		// A delegate of an older version would report too early that a power-off has completed.
+		// A delegate refuses a power-off that must run to its end.
 		if storage || dev.Completion == 0 {
 			dev.Driver = Relayed{pw, host, dev}
 		}

@@ -51,7 +51,7 @@ func (pw *Devices) IdentityDoubts(s *ledger.State) map[haven.HostID][]ledger.Dev
 	return out
 }
 
-// aboutPlaceholder reports whether an older master doubted a device because it took a placeholder for its GUID.
+// aboutPlaceholder reports whether a stored doubt arose because an old version took a placeholder for a GUID.
 func aboutPlaceholder(d ledger.DeviceDoubt) bool {
 	return d.GUID != "" && fencing.GUID(d.GUID).Clean() == ""
 }

@@ -100,17 +100,14 @@ type OwnLedger struct {
 
 // IsOtherMaster reports whether the sender of h is the master of a different ledger than this agent's.
 func (o OwnLedger) IsOtherMaster(h peer.Hello) bool {
-	if h.Raft == nil { // an older version
-		return o.HasLeader && h.Master == h.Host && o.Generation > 0 && h.Generation > 0 && h.Generation != o.Generation
-	}
-	return o.BoundToHistory && h.Raft.Leader && h.Raft.History != o.History
+	return o.BoundToHistory && h.Raft != nil && h.Raft.Leader && h.Raft.History != o.History
 }
 
 // MustJoin reports whether this agent must discard its log and join the sender of h. Only a working master of the
 // newest generation is joined. A higher generation in the same history is a restored backup, which Raft replicates
 // itself.
 func (o OwnLedger) MustJoin(h peer.Hello) bool {
-	return o.IsOtherMaster(h) && h.Raft != nil && h.Raft.Ready && h.Generation > o.Generation && h.Generation >= o.Newest
+	return o.IsOtherMaster(h) && h.Raft.Ready && h.Generation > o.Generation && h.Generation >= o.Newest
 }
 
 // Outranks reports whether this ledger is to replace that of the sender of h, after the quorum was recovered on both
@@ -120,7 +117,7 @@ func (o OwnLedger) MustJoin(h peer.Hello) bool {
 // The other side does not simply join. This ledger's proofs may be wrong about those hosts, and they may have seen a
 // higher term or the same order IDs. So this master begins a new generation, and MustJoin then applies (P1).
 func (o OwnLedger) Outranks(h peer.Hello) bool {
-	if !o.IsOtherMaster(h) || h.Raft == nil || h.Generation != o.Generation {
+	if !o.IsOtherMaster(h) || h.Generation != o.Generation {
 		return false
 	}
 	return cmp.Or(
@@ -163,14 +160,14 @@ func (m OtherMaster) Problem(generation uint64) client.ReadinessProblem {
 	p := client.ReadinessProblem{
 		Cause: client.CauseSecondMaster, Level: client.LevelBlocking, Hosts: m.Hosts, Detail: "following a second master, " + string(m.Master),
 	}
-	const byHand = "If this lasts, check the network between the hosts. On such a host with an older Haven: stop havend, rename raft in its data_dir, and start it"
+	const ifItLasts = "If this lasts, check the network between the hosts"
 	switch {
 	case m.Generation < generation:
-		p.Fix = "Their ledger is obsolete. They rejoin by themselves once they reach the master. " + byHand
+		p.Fix = "Their ledger is obsolete. They rejoin by themselves once they reach the master. " + ifItLasts
 	case m.Generation > generation:
-		p.Fix = fmt.Sprintf("The ledger here is obsolete. Its hosts rejoin by themselves once they reach %s. %s", m.Master, byHand)
+		p.Fix = fmt.Sprintf("The ledger here is obsolete. Its hosts rejoin by themselves once they reach %s. %s", m.Master, ifItLasts)
 	default:
-		p.Fix = "The quorum was recovered twice. One master gives way as soon as the two reach each other, and its hosts rejoin by themselves. " + byHand
+		p.Fix = "The quorum was recovered twice. One master gives way as soon as the two reach each other, and its hosts rejoin by themselves. " + ifItLasts
 	}
 	return p
 }

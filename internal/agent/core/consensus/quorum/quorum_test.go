@@ -63,16 +63,14 @@ func TestJoinsOnlyReadyMasterOfNewestLedger(t *testing.T) {
 		hello       peer.Hello
 		other, join bool
 	}{
-		"recovered elsewhere":        {old, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), true, true},
-		"not ready yet":              {old, hello(2, &peer.RaftRole{History: "x", Leader: true}), true, false},
-		"a follower":                 {old, hello(2, &peer.RaftRole{History: "x"}), false, false},
-		"restored backup":            {old, hello(2, &peer.RaftRole{Leader: true, Ready: true}), false, false},
-		"the obsolete master":        {recovered, hello(1, &peer.RaftRole{Leader: true, Ready: true}), true, false},
-		"recovered twice":            {recovered, hello(2, &peer.RaftRole{History: "y", Leader: true, Ready: true}), true, false},
-		"a newer one is known":       {quorum.OwnLedger{Generation: 1, Newest: 3, BoundToHistory: true}, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), true, false},
-		"no log here":                {quorum.OwnLedger{}, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), false, false},
-		"older version":              {old, hello(2, nil), true, false},
-		"older version, same ledger": {old, hello(1, nil), false, false},
+		"recovered elsewhere":  {old, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), true, true},
+		"not ready yet":        {old, hello(2, &peer.RaftRole{History: "x", Leader: true}), true, false},
+		"a follower":           {old, hello(2, &peer.RaftRole{History: "x"}), false, false},
+		"restored backup":      {old, hello(2, &peer.RaftRole{Leader: true, Ready: true}), false, false},
+		"the obsolete master":  {recovered, hello(1, &peer.RaftRole{Leader: true, Ready: true}), true, false},
+		"recovered twice":      {recovered, hello(2, &peer.RaftRole{History: "y", Leader: true, Ready: true}), true, false},
+		"a newer one is known": {quorum.OwnLedger{Generation: 1, Newest: 3, BoundToHistory: true}, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), true, false},
+		"no log here":          {quorum.OwnLedger{}, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), false, false},
 	} {
 		if other, join := tt.own.IsOtherMaster(tt.hello), tt.own.MustJoin(tt.hello); other != tt.other || join != tt.join {
 			t.Errorf("%s: other master %v, join %v; want %v, %v", name, other, join, tt.other, tt.join)

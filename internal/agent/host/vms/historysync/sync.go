@@ -44,7 +44,7 @@ func (s *Syncer) sync(ctx context.Context, t *vmState, handOver bool) (local vmr
 	if err != nil {
 		return local, err
 	}
-	if ans.LastHost == "" { // The VM's record has not been refreshed since an upgrade from ledger level 2.
+	if ans.LastHost == "" { // An old version stored the VM's record, and it has not been refreshed yet.
 		return local, errNoCopies
 	}
 	if ans.LastHost != s.Host {

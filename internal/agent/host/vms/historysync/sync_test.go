@@ -182,7 +182,7 @@ func TestSnapshotsStayWithoutACopy(t *testing.T) {
 	}
 	h.fetchErr = haven.ErrNotFound
 	if _, err := h.Migrate(t.Context(), vmID, migrate); err != nil || !migrated || !h.local.Equal(sample()) {
-		t.Errorf("with an older master: %v, migrated %v, libvirt has %v", err, migrated, h.local)
+		t.Errorf("with a VM that the ledger lacks: %v, migrated %v, libvirt has %v", err, migrated, h.local)
 	}
 }
 
