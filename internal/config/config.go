@@ -153,7 +153,7 @@ type Fencing struct {
 	Watchdog      Watchdog          // default, which each host can override
 	Kdump         Kdump             `json:",omitzero"`
 	// Storage names the devices that cut a failed host off from its storage. While it is empty,
-	// the section's fingerprint is the one that older agents compute.
+	// the section's fingerprint is the one that the former version computes.
 	Storage []string `json:",omitempty"`
 	// Lease turns on the storage lease.
 	Lease bool `json:",omitempty"`
@@ -200,12 +200,12 @@ type Device struct {
 	NFS          NFS     `json:",omitzero"` // for driver nfs
 	Ceph         Ceph    `json:",omitzero"` // for driver ceph
 	// Hostname is a DNS name in place of Address, with driver command only. While it is
-	// empty, the section's fingerprint is the one that older agents compute.
+	// empty, the section's fingerprint is the one that the former version computes.
 	Hostname string `json:",omitempty"`
 	// Covers is the storage that a device in fencing.storage cuts off.
 	Covers haven.Coverage `json:",omitzero"`
 	// Privilege and Workaround are for driver ipmi. They are empty by default, so that the fingerprint
-	// matches that of older agents.
+	// matches the former version's, and the one that the ledger has stored.
 	Privilege, Workaround string `json:",omitempty"`
 
 	form addressForm
@@ -272,7 +272,7 @@ type Restart struct {
 	// HostFailures is the number of simultaneous host failures to keep spare capacity for. 0 turns the check off.
 	HostFailures int
 	// SharedPaths are files and directories that the operator declares to be the same on all
-	// hosts. While it is empty, the section's fingerprint is the one that older agents compute.
+	// hosts. While it is empty, the section's fingerprint is the one that the former version computes.
 	SharedPaths []string `json:",omitempty"`
 	// WaitForDarkHosts makes every start wait for hosts that show no sign of life.
 	WaitForDarkHosts bool `json:",omitempty"`
@@ -298,7 +298,7 @@ type Host struct {
 	// Response has only the passive actions for a witness.
 	Response HostResponse
 	// StorageAddresses is empty unless configured; use StorageAddrs. While it is empty, the
-	// section's fingerprint is the one that older agents compute.
+	// section's fingerprint is the one that the former version computes.
 	StorageAddresses []netip.Addr `json:",omitempty"`
 	// OtherAddresses are further paths to the host, in order of preference; see Addresses.
 	OtherAddresses []netip.Addr `json:",omitempty"`

@@ -22,7 +22,7 @@ const (
 	maxGateways             = 16
 )
 
-// IsZero keeps the defaults out of the fingerprint, so that it equals an older version's.
+// IsZero keeps the defaults out of the fingerprint, so that it equals the former version's.
 func (n NetworkLost) IsZero() bool {
 	return n.Action == haven.NetworkLostReport && n.Delay == defaultNetworkLostDelay && !n.Probe && len(n.Gateways) == 0
 }

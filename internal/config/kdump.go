@@ -13,7 +13,7 @@ type Kdump struct {
 	TrustNetwork bool
 }
 
-// IsZero keeps the section out of the fingerprint while it is off, as older agents lack it.
+// IsZero keeps the section out of the fingerprint while it is off, as the former version does.
 func (k Kdump) IsZero() bool { return !k.Enabled }
 
 func defaultKdump() Kdump { return Kdump{Port: 7410, Wait: time.Minute, Max: 15 * time.Minute} }

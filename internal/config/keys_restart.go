@@ -35,8 +35,7 @@ func (r *Restart) keys() []field {
 	}
 }
 
-// fingerprinted leaves out the values of newer keys that select what older versions did, so that those compute the
-// same fingerprint for the same behaviour.
+// fingerprinted leaves out the same values as the former version, which compares fingerprints during an upgrade.
 func (r *Restart) fingerprinted() any {
 	return struct {
 		*Restart

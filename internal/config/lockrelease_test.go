@@ -62,7 +62,7 @@ func TestLockReleaseRefused(t *testing.T) {
 	}
 }
 
-// Hosts of both versions compare fingerprints during an upgrade. The values are those of 487c03d.
+// Hosts of both versions compare fingerprints during an upgrade. The values are those of the former version.
 func TestLockReleaseFingerprints(t *testing.T) {
 	unused, err := parseWith(t, "", "")
 	if err != nil {

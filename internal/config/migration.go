@@ -27,8 +27,7 @@ const (
 	defaultFailbackMax   = 1
 )
 
-// fingerprinted leaves out the defaults of keys that older versions lack, so that the same file has
-// the same fingerprint during an upgrade.
+// fingerprinted leaves out the same defaults as the former version, which compares fingerprints during an upgrade.
 func (m *Migration) fingerprinted() Migration {
 	out := *m
 	if out.Rebalance == RebalanceSuggest {

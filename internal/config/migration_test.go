@@ -14,7 +14,7 @@ func TestFailbackDefaultsKeepTheFingerprint(t *testing.T) {
 	older := hex.EncodeToString(sum[:8])
 	c := config.Default(config.ProfileNormal)
 	if got := c.SectionFingerprints()["migration"]; got != older {
-		t.Errorf("the fingerprint of the defaults is %s, an older agent's is %s", got, older)
+		t.Errorf("the fingerprint of the defaults is %s, the former version's is %s", got, older)
 	}
 	c.Migration.FailbackMax++
 	if c.SectionFingerprints()["migration"] == older {

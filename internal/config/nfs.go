@@ -21,7 +21,7 @@ type NFS struct {
 	Timeout time.Duration // 0 for the default; see RunTimeout
 
 	// The remaining fields configure the built-in SSH client. They are omitted when unset, so that
-	// the device's fingerprint matches the one that older agents compute.
+	// the device's fingerprint matches the one that the ledger has stored.
 	Address netip.Addr `json:",omitzero"`
 	Port    int        `json:",omitzero"` // 0 for the default; see Server
 	HostKey string     `json:",omitzero"`

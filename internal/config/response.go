@@ -41,7 +41,7 @@ type Response struct {
 	Shutdown struct {
 		Action  ShutdownAction
 		Timeout time.Duration
-		// Left out of the fingerprint while unset, so that it equals an older version's.
+		// Left out of the fingerprint while unset, so that it equals the former version's.
 		RestartAfter time.Duration `json:",omitzero"`
 		Fence        bool          `json:",omitzero"`
 	}

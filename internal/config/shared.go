@@ -25,7 +25,7 @@ func (c *Config) SectionFingerprints() map[string]string {
 		"platform": c.Platform,
 	} {
 		if name == "platform" && c.Platform.Type == "" {
-			continue // Older agents lack the section.
+			continue // The former version leaves it out too.
 		}
 		data, err := json.Marshal(part)
 		if err != nil {

@@ -47,7 +47,7 @@ func (pr *protector) lacksDefinition(h *ledger.Host, vm *ledger.VM) bool {
 }
 
 // clearUnswept clears a host's Unswept flag once the host has no definition of a VM that should run on another host. The
-// flag stands for leftover definitions from before ledger level 3, which were not recorded for each VM.
+// flag stands for leftover definitions that old versions did not record for each VM.
 func (pr *protector) clearUnswept(s *ledger.State, h *ledger.Host) {
 	view := pr.in.Hosts[h.ID]
 	if !h.MayHaveUnlistedDefinitions || !view.Connected || !view.Inventory.Complete {

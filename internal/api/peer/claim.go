@@ -36,7 +36,7 @@ type ClaimAnswer struct {
 	InUse bool `json:"in_use,omitempty"`
 	// Firmware is the encrypted state that the host must restore first.
 	Firmware []byte `json:"firmware,omitempty"`
-	// LastRun is nil for an unprotected VM, and from an older master.
+	// LastRun is nil for an unprotected VM, and from the former version.
 	LastRun *LastRun `json:"last,omitempty"`
 }
 
@@ -89,7 +89,7 @@ type GuardList struct {
 	// Partial means that VMs has only those that are new or have other disks, and Removed those to take from it.
 	Partial bool         `json:"partial,omitempty"`
 	Removed []haven.VMID `json:"removed,omitempty"`
-	// Disks has the images of the VMs in VMs. An older master sends none.
+	// Disks has the images of the VMs in VMs. The former version sends none.
 	Disks map[haven.VMID]haven.VMDisks `json:"disks,omitempty"`
 }
 

@@ -48,7 +48,7 @@ type ShutDownRequest struct {
 	Force bool         `json:"force,omitempty"` // the grace period has expired
 	Term  haven.Term   `json:"term"`
 	// Resume allows the host to resume a guest that its user paused.
-	Resume bool `json:"resume,omitempty" level:"5"`
+	Resume bool `json:"resume,omitempty"`
 	// StayOff says that an operator asks, so that the stop counts as one by the VM's user.
-	StayOff bool `json:"stay_off,omitempty" level:"5"`
+	StayOff bool `json:"stay_off,omitempty"`
 }

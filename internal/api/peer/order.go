@@ -8,7 +8,7 @@ import (
 type OrderRequest struct {
 	Order haven.Order   `json:"order"`
 	XML   []byte        `json:"xml"`
-	Start *StartDetails `json:"start,omitempty" level:"3"`
+	Start *StartDetails `json:"start,omitempty"`
 }
 
 // ConfirmRequest asks the master whether an order is still valid.

@@ -16,7 +16,7 @@ type PowerRequest struct {
 	Action   haven.FenceAction `json:"action,omitempty"`  // off, on or blink
 	Light    *int              `json:"light_s,omitempty"` // how long to blink, in seconds; 0 turns the light off
 	// GUID is that of the device for which the action is meant, or empty for any.
-	GUID string `json:"guid,omitempty" level:"4"`
+	GUID string `json:"guid,omitempty"`
 	// Permit is checked at PathPermit just before a command is sent.
 	Permit string        `json:"permit,omitempty"`
 	Limit  client.Millis `json:"limit_ms"`

@@ -31,7 +31,7 @@ type StartDetails struct {
 	Outdated bool `json:"outdated,omitempty"`
 	// Restored is set when an operator has restored Firmware from an earlier copy. It then replaces the target's
 	// local files even if RanHereLast is set.
-	Restored bool `json:"restored,omitempty" level:"4"`
+	Restored bool `json:"restored,omitempty"`
 	// AcceptLoss is an operator's permission to start the VM with outdated or blank firmware state.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 	// AcceptDisks is an operator's permission to start the VM although its disk paths lead to different files
@@ -39,10 +39,10 @@ type StartDetails struct {
 	AcceptDisks bool `json:"accept_disks,omitempty"`
 	// CheckDisks asks the target to look for images that supersede the VM's disks, such as snapshot overlays. It
 	// is set unless an operator has allowed a start from outdated disks.
-	CheckDisks *DiskCheck `json:"check_disks,omitempty" level:"4"`
+	CheckDisks *DiskCheck `json:"check_disks,omitempty"`
 	// Replaces is the digest of the target's persistent definition as the master knows it, if changes to that
 	// definition count. The start fails if a user has edited it since, so that the master can adopt the edit.
-	Replaces string `json:"replaces,omitempty" level:"6"`
+	Replaces string `json:"replaces,omitempty"`
 	// Resume is set if no other host can have run the VM since it went down on the target. If that run ended with a
 	// managed save, the target resumes it.
 	Resume bool `json:"resume,omitempty" level:"8"`

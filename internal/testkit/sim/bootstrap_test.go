@@ -11,6 +11,22 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
+func TestNewLedgerBeginsAtTheNewestLevel(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, VMs: 1, Script: func(c *sim.Cluster) {
+		for _, e := range c.Since(0, sim.Commit) {
+			if _, founds := e.Command.(ledger.Found); founds {
+				continue
+			}
+			if raise, ok := e.Command.(ledger.RaiseLevel); !ok || raise.Level != ledger.Newest {
+				c.Broken("the first command of the new ledger is %T%+[1]v", e.Command)
+			}
+			return
+		}
+		c.Broken("nothing was committed")
+	}})
+}
+
 // Of eleven hosts, six have no ledger, and they are a majority. If they boot first after a power
 // failure and no store shows the ledger, they must not create an empty one that replaces it (P7).
 // They tell the operator to power the voters on.

@@ -23,7 +23,7 @@ func (g *Guard) checkMemory(ctx context.Context, s hook.StartRequest) error {
 		}
 		answer, err := g.d.Peers.CheckMemory.Call(ctx, master, q)
 		switch {
-		case errors.Is(err, haven.ErrNotFound): // An older master checks only the start.
+		case errors.Is(err, haven.ErrNotFound): // A master of the former version checks only the start.
 			return nil
 		case err != nil:
 		case answer.Refusal == "":

@@ -81,7 +81,7 @@ func (g *Guard) runMode(ctx context.Context, mode config.GuardMode) {
 	}
 }
 
-// completeSum returns the checksum of a saved list, or "" if an older agent has saved it without the disks.
+// completeSum returns the checksum of a saved list, or "" if the former version has saved it without the disks.
 func completeSum(saved hook.GuardState) string {
 	if saved.Disks == nil {
 		return ""
