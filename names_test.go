@@ -2,6 +2,7 @@ package haven
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -10,10 +11,11 @@ import (
 // TestNamesAreChecked holds the checks of names against the patterns that say what they mean.
 func TestNamesAreChecked(t *testing.T) {
 	host := regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?$`)
-	vm := regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$`)
+	vm := regexp.MustCompile(`(?i)^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$`)
 	texts := rapid.OneOf(
 		rapid.StringMatching(`[a-z0-9.-]{0,66}`), rapid.StringMatching(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`),
-		rapid.StringMatching(`[0-9a-g-]{36}`), rapid.String(),
+		rapid.StringMatching(`[0-9a-g-]{36}`), rapid.String(), rapid.StringMatching(`[0-9a-f]{32}`),
+		rapid.StringMatching(`(\{|urn:uuid:)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\}?`),
 	)
 	rapid.Check(t, func(t *rapid.T) {
 		s := texts.Draw(t, "text")
@@ -24,7 +26,11 @@ func TestNamesAreChecked(t *testing.T) {
 		if got, want := isHostID(s), host.MatchString(s); got != want {
 			t.Fatalf("%q is a host's name: %t, want %t", s, got, want)
 		}
-		if got, want := isVMID(s), vm.MatchString(s); got != want {
+		id, err := ParseVMID(s)
+		if err == nil && string(id) != strings.ToLower(s) {
+			t.Fatalf("%q became %q", s, id)
+		}
+		if got, want := err == nil, vm.MatchString(s); got != want {
 			t.Fatalf("%q is a VM's id: %t, want %t", s, got, want)
 		}
 	})

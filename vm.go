@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"uuid"
 )
 
 // VMID is a VM's libvirt UUID in canonical lower-case form.
@@ -11,32 +12,11 @@ type VMID string
 
 // ParseVMID accepts a UUID with hyphens, in either case.
 func ParseVMID(s string) (VMID, error) {
-	l := strings.ToLower(s)
-	if !isVMID(l) {
+	const length = 36 // uuid.Parse accepts forms of other lengths too.
+	if _, err := uuid.Parse(s); err != nil || len(s) != length {
 		return "", fmt.Errorf("VM id %q: want a UUID such as 11111111-2222-4333-8444-555555555555", s)
 	}
-	return VMID(l), nil
-}
-
-// isVMID avoids a regular expression, because it runs for every VM in every heartbeat that is read.
-func isVMID(s string) bool {
-	if len(s) != 36 {
-		return false
-	}
-	for i := range len(s) {
-		c := s[i]
-		switch i {
-		case 8, 13, 18, 23:
-			if c != '-' {
-				return false
-			}
-		default:
-			if hex := (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f'); !hex {
-				return false
-			}
-		}
-	}
-	return true
+	return VMID(strings.ToLower(s)), nil
 }
 
 // Epoch counts the changes of a VM's owner. Every start has a new epoch.

@@ -27,6 +27,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"uuid"
 
 	"github.com/haven-ha/haven"
 )
@@ -164,8 +165,8 @@ func NewGUID(b [16]byte) GUID { return GUID(hex.EncodeToString(b[:])).Clean() }
 // MatchesUUID compares the GUID with a host's DMI product UUID. Firmware uses one of three byte orders, so
 // all are tried: as is, reversed (IPMI), and with the first three fields reversed (SMBIOS). It returns
 // Unknown if either is missing or malformed. No is weak evidence: on many machines the two never agree.
-func (g GUID) MatchesUUID(uuid string) haven.Tri {
-	want, is := uuidBytes(uuid)
+func (g GUID) MatchesUUID(text string) haven.Tri {
+	want, is := uuidBytes(text)
 	orders := g.byteOrders()
 	if !is || orders == nil {
 		return haven.Unknown
@@ -173,13 +174,13 @@ func (g GUID) MatchesUUID(uuid string) haven.Tri {
 	return haven.TriOf(slices.Contains(orders, want))
 }
 
-// uuidBytes parses a UUID. It returns false if that is malformed or a placeholder.
-func uuidBytes(uuid string) ([16]byte, bool) {
-	b, err := hex.DecodeString(strings.ReplaceAll(strings.ToLower(uuid), "-", ""))
-	if err != nil || len(b) != 16 || NewGUID([16]byte(b)) == "" {
+// uuidBytes parses a UUID, with hyphens anywhere. It returns false if that is malformed or a placeholder.
+func uuidBytes(text string) ([16]byte, bool) {
+	u, err := uuid.Parse(strings.ReplaceAll(text, "-", ""))
+	if err != nil || NewGUID(u) == "" {
 		return [16]byte{}, false
 	}
-	return [16]byte(b), true
+	return u, true
 }
 
 // byteOrders returns the GUID in each known byte order, or nil if it is malformed.

@@ -2,10 +2,10 @@ package fencing
 
 import (
 	"cmp"
-	"encoding/hex"
 	"fmt"
 	"slices"
 	"strings"
+	"uuid"
 
 	"github.com/haven-ha/haven"
 )
@@ -13,12 +13,11 @@ import (
 // CleanUUID normalises a system UUID to 36 lower-case characters. It returns "" for a malformed one and
 // for placeholders: all zeros, all ones, and the examples that vendors forgot to replace.
 func CleanUUID(text string) string {
-	digits := strings.ReplaceAll(strings.ToLower(strings.TrimSpace(text)), "-", "")
-	b, err := hex.DecodeString(digits)
-	if err != nil || len(b) != 16 || NewGUID([16]byte(b)) == "" {
+	u, ok := uuidBytes(strings.TrimSpace(text))
+	if !ok {
 		return ""
 	}
-	return strings.Join([]string{digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]}, "-")
+	return uuid.UUID(u).String()
 }
 
 // Mistake explains why a device seems to belong to another host.
@@ -50,8 +49,8 @@ func Identify(stations []Station) map[string]Mistake {
 	// machines no GUID matches its host's UUID.
 	byUUID, byGUID := map[[16]byte][]Station{}, map[GUID][]Station{}
 	for _, s := range stations {
-		if uuid, is := uuidBytes(s.UUID); is {
-			byUUID[uuid] = append(byUUID[uuid], s)
+		if u, is := uuidBytes(s.UUID); is {
+			byUUID[u] = append(byUUID[u], s)
 		}
 		byGUID[s.GUID] = append(byGUID[s.GUID], s)
 	}

@@ -1,9 +1,9 @@
 package storagebeat
 
 import (
-	"encoding/hex"
 	"fmt"
 	"time"
+	"uuid"
 
 	haven "github.com/haven-ha/haven"
 )
@@ -130,35 +130,18 @@ type RawBeat struct {
 	Err  error  // the error from reading this record
 }
 
-// uuidParts describes the five groups of a UUID: the start and end of each in the 16 bytes,
-// and its offset in the text form.
-func uuidParts() [5][3]int {
-	return [5][3]int{{0, 4, 0}, {4, 6, 9}, {6, 8, 14}, {8, 10, 19}, {10, 16, 24}}
-}
+func formatUUID(b [16]byte) string { return uuid.UUID(b).String() }
 
-func formatUUID(b [16]byte) string {
-	text := uuidText(b)
-	return string(text[:])
-}
-
-func uuidText(b [16]byte) [36]byte {
-	text := [36]byte{8: '-', 13: '-', 18: '-', 23: '-'}
-	for _, p := range uuidParts() {
-		hex.Encode(text[p[2]:], b[p[0]:p[1]])
-	}
-	return text
+// isTextOf reports whether text is the canonical lower-case form of a UUID. It does not allocate, because
+// it runs for every VM in every heartbeat.
+func isTextOf(u uuid.UUID, text string) bool {
+	var buf [36]byte
+	canonical, _ := u.AppendText(buf[:0]) // It never fails.
+	return string(canonical) == text
 }
 
 // parseUUID takes the canonical lower-case form only.
-func parseUUID(s string) (u [16]byte, ok bool) {
-	if id, err := haven.ParseVMID(s); err != nil || string(id) != s {
-		return u, false
-	}
-	text := [36]byte([]byte(s))
-	for _, p := range uuidParts() {
-		if _, err := hex.Decode(u[p[0]:p[1]], text[p[2]:p[2]+2*(p[1]-p[0])]); err != nil {
-			return u, false
-		}
-	}
-	return u, true
+func parseUUID(s string) ([16]byte, bool) {
+	u, err := uuid.Parse(s)
+	return u, err == nil && isTextOf(u, s)
 }

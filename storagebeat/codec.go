@@ -339,8 +339,7 @@ func unpack(r []byte, earlier *Beat) (Beat, error) {
 func unpackVMs(list []byte, earlier []haven.VMID) []haven.VMID {
 	same := len(list) == 16*len(earlier)
 	for i := 0; same && i < len(earlier); i++ {
-		text := uuidText([16]byte(list[16*i:]))
-		same = string(text[:]) == string(earlier[i])
+		same = isTextOf([16]byte(list[16*i:]), string(earlier[i]))
 	}
 	if same {
 		return earlier

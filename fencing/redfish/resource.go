@@ -1,13 +1,13 @@
 package redfish
 
 import (
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
 	"path"
 	"strings"
+	"uuid"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
@@ -184,13 +184,13 @@ func (c collection) only() (string, error) {
 	return p, nil
 }
 
-// parseUUID parses a hexadecimal UUID. It returns the empty GUID for invalid input.
+// parseUUID parses a UUID, with hyphens anywhere. It returns the empty GUID for invalid input.
 func parseUUID(s string) fencing.GUID {
-	b, err := hex.DecodeString(strings.ReplaceAll(s, "-", ""))
-	if err != nil || len(b) != 16 {
+	u, err := uuid.Parse(strings.ReplaceAll(s, "-", ""))
+	if err != nil {
 		return ""
 	}
-	return fencing.NewGUID([16]byte(b))
+	return fencing.NewGUID(u)
 }
 
 // localPath returns the path of a link, which must be below the Redfish root. A host

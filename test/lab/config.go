@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"strings"
 	"time"
+	"uuid"
 )
 
 // BMCKind chooses the BMC's firmware.
@@ -327,9 +328,4 @@ func randomHex(octets int) string {
 	return hex.EncodeToString(b)
 }
 
-func newUUID() string {
-	var b [16]byte
-	_, _ = io.ReadFull(rand.Reader, b[:]) // crypto/rand never fails
-	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
-}
+func newUUID() string { return uuid.NewV4().String() }
