@@ -12,7 +12,7 @@ require (
 	github.com/DataDog/datadog-agent/pkg/template v0.87.0 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/boltdb/bolt v1.3.1 // indirect
-	github.com/bougou/go-ipmi v0.9.3 // indirect
+	github.com/bougou/go-ipmi v0.10.1 // indirect
 	github.com/ceph/go-ceph v0.43.0 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/cilium/ebpf v0.22.0 // indirect
