@@ -129,11 +129,17 @@ func (a *app) secretFrom(ctx context.Context, what, file string) (config.Secret,
 	case "-":
 		const most = 8192 // More than a secret may have, so that the cluster refuses what is cut.
 		data, err := io.ReadAll(io.LimitReader(a.Stdin, most))
-		text := strings.TrimRight(string(fileform.Text(data)), "\r\n")
-		if err == nil && text == "" {
-			err = errors.New("standard input is empty; expected the secret there")
+		if err != nil {
+			return config.Secret{}, err
 		}
-		return config.NewSecret(text), err
+		if data, err = fileform.Text(data); err != nil {
+			return config.Secret{}, fmt.Errorf("standard input is %w", err)
+		}
+		text := strings.TrimRight(string(data), "\r\n")
+		if text == "" {
+			return config.Secret{}, errors.New("standard input is empty; expected the secret there")
+		}
+		return config.NewSecret(text), nil
 	}
 	value, warning, err := config.LoadSecret(file)
 	if errors.Is(err, fs.ErrNotExist) { // Its name may be the secret.

@@ -151,7 +151,10 @@ func (t *target) credentials(ca []byte, hasCert bool) (creds *pki.Credentials, t
 		if err != nil {
 			return nil, "", fmt.Errorf("cannot read --token: %w", err)
 		}
-		if token = strings.TrimSpace(string(fileform.Text(data))); token == "" || strings.ContainsFunc(token, unicode.IsSpace) {
+		if data, err = fileform.Text(data); err != nil {
+			return nil, "", fmt.Errorf("--token: %s is %w", t.token, err)
+		}
+		if token = strings.TrimSpace(string(data)); token == "" || strings.ContainsFunc(token, unicode.IsSpace) {
 			return nil, "", fmt.Errorf("--token: %s must contain exactly one token", t.token)
 		}
 		cluster := ""

@@ -256,6 +256,9 @@ func closestSpelling(written string, candidates []string) string {
 // ignores empty documents, such as the one after a trailing "---".
 func parseYAML(src *source) (*yaml.Node, *Problem) {
 	fail := func(p Problem) (*yaml.Node, *Problem) { return nil, &p }
+	if src.notText {
+		return fail(src.problem(pos{}, "", "is not text, because it has NUL bytes", "save the file as UTF-8, or as UTF-16 with a byte order mark"))
+	}
 	text := strings.Join(src.lines, "\n")
 	// A comment may be in another encoding; a value may not.
 	documents := yaml.NewDecoder(strings.NewReader(strings.ToValidUTF8(text, "\ufffd")))

@@ -68,7 +68,7 @@ func TestEquivalentSpellingsParseAlike(t *testing.T) {
 		"BOM and CRLF":        "\ufeff" + form(t, "\n", "\r\n"),
 		"CR":                  form(t, "\n", "\r"),
 		"UTF-16LE":            inUTF16("\ufeff"+plainForm, binary.LittleEndian),
-		"UTF-16BE, no BOM":    inUTF16(plainForm, binary.BigEndian),
+		"UTF-16BE and CRLF":   inUTF16("\ufeff"+form(t, "\n", "\r\n"), binary.BigEndian),
 		"Latin-1 comment":     "# M\xfcnchen\n" + plainForm,
 		"document markers":    "---\n# managed\n---\n" + plainForm + "...\n---\n",
 		"YAML 1.2":            "%YAML 1.2\n---\n" + plainForm,
@@ -136,6 +136,7 @@ func TestFormsThatAreRefused(t *testing.T) {
 		{"log: &a {level: *a}\n", 1, "refers to the value that contains it"},
 		{"x-a: &a b\nlog: {<<: *a}\n", 2, "only a section can be merged"},
 		{"log: " + strings.Repeat("[", 70) + strings.Repeat("]", 70), 1, "64 levels"},
+		{inUTF16("password: hunter2\n", binary.BigEndian), 1, "is not text"},
 		{bomb, 6, "more than 4 MiB"},
 	} {
 		t.Run(tt.want, func(t *testing.T) {
@@ -190,6 +191,8 @@ func TestPasswordForms(t *testing.T) {
 	for _, tt := range []struct{ file, secret, says string }{
 		{"\ufeffs3cret\r\n", "s3cret", ""},
 		{inUTF16("\ufeffs3cret\r\n", binary.LittleEndian), "s3cret", ""},
+		{inUTF16("s3cret\r\n", binary.LittleEndian), "", "UTF-16 with a byte order mark"},
+		{"s3cr\xe9t\n", "s3cr\xe9t", "not UTF-8"},
 		{"\ns3cret\r\n  \r\n", "s3cret", ""},
 		{"s3cret \n", "s3cret ", "trailing space"},
 		{" s3cret", " s3cret", "leading space"},
@@ -207,5 +210,15 @@ func TestPasswordForms(t *testing.T) {
 		if s.Reveal() != tt.secret || !strings.Contains(says, tt.says) || tt.says == "" && says != "" || strings.Contains(says, "s3cret") {
 			t.Errorf("%q: got %q, %q", tt.file, s.Reveal(), says)
 		}
+	}
+}
+
+func TestDataDirOfAFileThatIsNotTextIsUnknown(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "haven.yaml")
+	if err := os.WriteFile(path, []byte(inUTF16("data_dir: /srv/haven\n", binary.LittleEndian)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if dir, err := DataDir(path); err == nil || !strings.Contains(err.Error(), "is not text") {
+		t.Errorf("DataDir() = %q, %v", dir, err)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 // maxFile bounds a file's size in bytes. 1000 hosts with all their keys need half of it.
@@ -118,13 +120,16 @@ func readFile(path string) ([]byte, error) {
 }
 
 // DataDir returns the data directory that a configuration file sets, even if the file is otherwise
-// invalid. It returns the default if the file or the key is missing.
+// invalid. It returns the default if the file or the key is missing, and an error if the file is not text.
 func DataDir(path string) (string, error) {
 	data, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", fmt.Errorf("cannot read the configuration: %w", err)
 	}
 	src := newSource(path, data)
+	if src.notText { // It may name another directory than the default.
+		return "", fmt.Errorf("cannot read the configuration: %s is %w", path, fileform.ErrNotText)
+	}
 	if root, problem := parseYAML(src); problem == nil {
 		if dir, ok := (&decoder{src: src}).scalar("", cmp.Or(child(root, "data_dir"), &yaml.Node{})); ok {
 			return dir, nil

@@ -338,7 +338,9 @@ func LoadMailBody(path string) (string, error) {
 	if len(data) > maxBodyFile {
 		return "", fmt.Errorf("%s is larger than 64 KiB", path)
 	}
-	data = fileform.Text(data)
+	if data, err = fileform.Text(data); err != nil {
+		return "", fmt.Errorf("%s is %w", path, err)
+	}
 	if err := CheckMailTemplate(string(data)); err != nil {
 		return "", fmt.Errorf("%s: %w", path, err)
 	}

@@ -119,6 +119,7 @@ func writeProblems(w io.Writer, word string, ps []Problem) {
 type source struct {
 	name      string
 	lines     []string
+	notText   bool // the file is not text, and lines is one empty line
 	positions map[string]pos
 
 	options options
@@ -131,8 +132,9 @@ type source struct {
 type pos struct{ line, column int }
 
 func newSource(name string, data []byte) *source {
-	text := string(fileform.YAML(data))
-	return &source{name: name, lines: strings.Split(text, "\n"), positions: map[string]pos{}, excerpts: map[int]string{}}
+	text, err := fileform.YAML(data)
+	lines := strings.Split(string(text), "\n")
+	return &source{name: name, lines: lines, notText: err != nil, positions: map[string]pos{}, excerpts: map[int]string{}}
 }
 
 // withoutPositions returns a copy of s without the recorded key positions.

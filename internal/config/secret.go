@@ -103,7 +103,7 @@ func LoadSecrets(path string) (ss []Secret, warning string, err error) {
 	if err != nil {
 		return nil, "", err
 	}
-	for line := range strings.Lines(text) {
+	for line := range strings.Lines(withoutBlankLines(text)) {
 		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
 			ss = append(ss, NewSecret(line))
 		}
@@ -150,11 +150,11 @@ func readSecret(path string) (text, warning string, err error) {
 	case len(data) > maxSecret:
 		return "", "", fmt.Errorf("%w: %s is larger than %d bytes", ErrSecret, path, maxSecret)
 	}
-	switch data = fileform.Text(data); {
-	case bytes.HasPrefix(data, []byte("$ANSIBLE_VAULT;")):
+	if data, err = fileform.Text(data); err != nil {
+		return "", "", fmt.Errorf("%w: %s is %w", ErrSecret, path, err)
+	}
+	if bytes.HasPrefix(data, []byte("$ANSIBLE_VAULT;")) {
 		return "", "", fmt.Errorf("%w: %s is encrypted with Ansible Vault; let Ansible decrypt it when it copies the file", ErrSecret, path)
-	case bytes.IndexByte(data, 0) >= 0:
-		return "", "", fmt.Errorf("%w: %s is not text", ErrSecret, path)
 	}
 	text = strings.TrimSuffix(strings.TrimSuffix(string(data), "\n"), "\r")
 	return text, looseMode(path, mode), nil

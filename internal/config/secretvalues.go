@@ -74,7 +74,8 @@ func fileText(path string) string {
 		return ""
 	}
 	data, _ := LoadPlatformFile(path, false)
-	return string(fileform.Text(data))
+	text, _ := fileform.Text(data) // Haven takes no secret from a file that is not text.
+	return string(text)
 }
 
 // minSecretPart is the length from which a part of a secret, such as a URL's path, is a secret too.

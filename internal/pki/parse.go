@@ -58,6 +58,9 @@ func keyBlock(data []byte) *pem.Block {
 
 // parseKey reads a private key in PKCS #8, PKCS #1 or SEC 1 form, whatever its label says.
 func parseKey(data []byte) (crypto.Signer, error) {
+	if _, err := fileform.Text(data); err != nil && len(fileform.Blocks(data)) == 0 {
+		return nil, fmt.Errorf("no private key found: the key file is not DER, and %w", err)
+	}
 	return parseKeyBlock(keyBlock(data))
 }
 

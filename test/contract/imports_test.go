@@ -69,6 +69,7 @@ var owners = map[string][]string{
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog", "test/scenarios"},
 	"golang.org/x/crypto/ssh":                       {"internal/netx/sshcall", "internal/testkit/minicluster"}, // the client, and a simulated server
 	"golang.org/x/term":                             {"internal/cli", "cmd/havend"},
+	"golang.org/x/text":                             {"internal/sys/fileform"},
 	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
 	"golang.org/x/sys/unix":                         {"internal/netx/ether", "internal/netx/pace", "internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/sys/imagelock", "internal/sys/localnet", "internal/sys/nfsgate", "internal/daemon/hook", "internal/daemon/lease", "internal/agent/host/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/operator/diagnose", "internal/agent/host/keyring", "internal/daemon/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.

@@ -31,7 +31,13 @@ type account struct {
 }
 
 func readAccount(cfg Config) (account, error) {
-	cfg.Clouds, cfg.Secure = fileform.YAML(cfg.Clouds), fileform.YAML(cfg.Secure)
+	var err error
+	if cfg.Clouds, err = fileform.YAML(cfg.Clouds); err != nil {
+		return account{}, fmt.Errorf("clouds.yaml is %w", err)
+	}
+	if cfg.Secure, err = fileform.YAML(cfg.Secure); err != nil {
+		return account{}, fmt.Errorf("secure.yaml is %w", err)
+	}
 	entries, err := readEntries("clouds.yaml", cfg.Clouds)
 	if err != nil {
 		return account{}, err

@@ -120,6 +120,8 @@ func ReadToken(arg, file string, stdin io.Reader) (Token, error) {
 	if err != nil {
 		return Token{}, fmt.Errorf("read join token: %w", err)
 	}
-	data = fileform.Text(data)
+	if data, err = fileform.Text(data); err != nil {
+		return Token{}, fmt.Errorf("read join token: the input is %w", err)
+	}
 	return ParseToken(string(data[max(0, bytes.Index(data, []byte(tokenPrefix))):]))
 }

@@ -11,14 +11,19 @@ import (
 	"strings"
 )
 
+const byteOrderMark = "\ufeff"
+
 // Blocks returns the PEM blocks of a file, and ignores the text around them. A DER file,
 // binary or in base64, becomes the blocks that it would have in PEM.
 func Blocks(data []byte) []*pem.Block {
 	if blocks := fromDER(data); blocks != nil {
 		return blocks
 	}
+	if text, err := Text(data); err == nil { // Otherwise what is around the blocks may be binary.
+		data = text
+	}
 	// Joining files with cat leaves byte order marks in the middle, and may leave no line break.
-	text := strings.NewReplacer(byteOrderMark, "\n", "\r\n", "\n", "----------BEGIN", "-----\n-----BEGIN").Replace(string(Text(data)))
+	text := strings.NewReplacer(byteOrderMark, "\n", "\r\n", "\n", "\r", "\n", "----------BEGIN", "-----\n-----BEGIN").Replace(string(data))
 	if blocks := decodePEM(text); blocks != nil {
 		return blocks
 	}
@@ -108,6 +113,9 @@ func Certificates(data []byte) (certs [][]byte, err error) {
 		return nil, fmt.Errorf("no certificate found: the file holds a block of type %.40q", blocks[0].Type)
 	case bytes.Contains(data, []byte("-----BEGIN")):
 		return nil, errors.New("no certificate found: the PEM block is damaged or cut off")
+	}
+	if _, err := Text(data); err != nil {
+		return nil, fmt.Errorf("no certificate found: the file is not DER, and %w", err)
 	}
 	return nil, errors.New("no certificate (PEM or DER) found")
 }

@@ -4,55 +4,22 @@ package fileform
 
 import (
 	"bytes"
-	"encoding/binary"
-	"unicode/utf16"
-	"unicode/utf8"
+	"errors"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-const byteOrderMark = "\ufeff"
+// ErrNotText is returned for a file with NUL bytes, such as a binary file, UTF-32, or UTF-16
+// without a byte order mark.
+var ErrNotText = errors.New("not text, because it has NUL bytes; save it as UTF-8, or as UTF-16 with a byte order mark")
 
-// Text returns data as UTF-8 without a byte order mark. It converts UTF-16 and UTF-32,
-// and the line ends of a file that has carriage returns only. Anything else is unchanged.
-func Text(data []byte) []byte {
-	data = bytes.TrimPrefix(toUTF8(data), []byte(byteOrderMark))
-	if !bytes.Contains(data, []byte("\n")) {
-		data = bytes.ReplaceAll(data, []byte("\r"), []byte("\n"))
+// Text returns data without its byte order mark, and as UTF-8 if that mark says UTF-16. Line ends
+// and bytes that are not valid UTF-8 stay as they are, because a password may contain such bytes.
+func Text(data []byte) ([]byte, error) {
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
+	if err != nil || bytes.IndexByte(text, 0) >= 0 {
+		return nil, ErrNotText
 	}
-	return data
-}
-
-func toUTF8(data []byte) []byte {
-	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		if len(data) >= 4 && len(data)%4 == 0 && order.Uint32(data) == 0xfeff {
-			var text []byte
-			for i := 0; i < len(data); i += 4 {
-				text = utf8.AppendRune(text, rune(order.Uint32(data[i:])))
-			}
-			return text
-		}
-		if isUTF16(data, order) {
-			units := make([]uint16, len(data)/2)
-			for i := range units {
-				units[i] = order.Uint16(data[2*i:])
-			}
-			return []byte(string(utf16.Decode(units)))
-		}
-	}
-	return data
-}
-
-// isUTF16 recognises a byte order mark, or four ASCII characters at the start.
-func isUTF16(data []byte, order binary.ByteOrder) bool {
-	if len(data) < 2 || len(data)%2 != 0 {
-		return false
-	}
-	if order.Uint16(data) == 0xfeff {
-		return true
-	}
-	for i := 0; i < 8; i += 2 {
-		if i >= len(data) || order.Uint16(data[i:]) == 0 || order.Uint16(data[i:]) >= utf8.RuneSelf {
-			return false
-		}
-	}
-	return true
+	return text, nil
 }

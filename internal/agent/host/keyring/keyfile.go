@@ -44,8 +44,12 @@ func (f keyFile) Load() ([]markedKey, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load gossip keys: %w", err)
 	}
+	text, err := fileform.Text(data)
+	if err != nil {
+		return nil, fmt.Errorf("load gossip keys: %s is %w", f, err)
+	}
 	marks, mark := map[string]client.KeyMark{}, client.KeyMark("")
-	for line := range strings.Lines(string(fileform.Text(data))) {
+	for line := range strings.FieldsFuncSeq(string(text), func(r rune) bool { return r == '\n' || r == '\r' }) {
 		line = strings.TrimSpace(line)
 		if m, ok := strings.CutPrefix(line, markPrefix); ok {
 			mark = client.KeyMark(m)
