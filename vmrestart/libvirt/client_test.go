@@ -35,33 +35,6 @@ func newClient(t *testing.T, f *fakeLibvirtd, change ...func(*Options)) *Client 
 	return c
 }
 
-// fakeProc makes a process table with an init, and a VM process for each id.
-func fakeProc(t *testing.T, ids ...haven.VMID) string {
-	t.Helper()
-	root := t.TempDir()
-	addProcess(t, root, 1, "/sbin/init\x00")
-	for i, id := range ids {
-		addProcess(t, root, 100+i, "/usr/bin/qemu-system-x86_64\x00-name\x00x\x00-uuid\x00"+string(id)+"\x00-m\x0016\x00")
-	}
-	return root
-}
-
-func addProcess(t *testing.T, root string, pid int, cmdline string) {
-	t.Helper()
-	dir := filepath.Join(root, fmt.Sprint(pid))
-	if err := os.MkdirAll(filepath.Join(dir, "task", fmt.Sprint(pid)), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	for _, d := range []string{dir, filepath.Join(dir, "task", fmt.Sprint(pid))} {
-		// Without a command line it is a kernel thread.
-		stat := fmt.Sprintf("%d (some (thing)) I 2 0 0 0 -1 %d 0 0", pid, kernelThread)
-		err := errors.Join(os.WriteFile(filepath.Join(d, "cmdline"), []byte(cmdline), 0o644), os.WriteFile(filepath.Join(d, "stat"), []byte(stat), 0o644))
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
 // shortContext returns a context that ends soon, for calls that are meant to hang.
 func shortContext(t *testing.T) context.Context {
 	t.Helper()

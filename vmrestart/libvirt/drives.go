@@ -105,8 +105,6 @@ func OptionalMedia(xml []byte) map[string]bool {
 	return optional
 }
 
-func targetOf(disk *xmlNode) string { return disk.child("target").attr("dev") }
-
 // DiskSum returns the checksum of the images that the drives write to. Ledgers and heartbeats store
 // it, so it must not change between versions.
 func DiskSum(drives []Drive) haven.DiskSum {

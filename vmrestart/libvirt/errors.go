@@ -190,3 +190,9 @@ func answered(err error) bool {
 	var le lv.Error
 	return errors.As(err, &le) || errors.Is(err, lv.ErrUnsupported)
 }
+
+// driverMissing reports whether libvirt lacks a driver, or cannot connect to its daemon.
+func driverMissing(err error) bool {
+	return errors.Is(err, lv.ErrUnsupported) || isLibvirtError(err, lv.ErrNoSupport, lv.ErrNoConnect) ||
+		(isLibvirtError(err, lv.ErrSystemError) && strings.Contains(err.Error(), "d-sock"))
+}

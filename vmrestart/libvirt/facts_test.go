@@ -73,3 +73,29 @@ func TestInvalidPolicyIsIgnoredAndReported(t *testing.T) {
 		t.Errorf("none: %+v", f)
 	}
 }
+
+func TestUEFIAndEmulatedTPMHaveFirmwareState(t *testing.T) {
+	efi := func(elements string) []byte {
+		return []byte(strings.Replace(string(withOS(needXML("", ""), elements)), "<os>", "<os firmware='efi'>", 1))
+	}
+	const flash = "<loader readonly='yes' type='pflash'>/code</loader>"
+	for name, tt := range map[string]struct {
+		xml  []byte
+		want bool
+	}{
+		"BIOS":               {needXML("", ""), false},
+		"selected firmware":  {efi(""), true},
+		"secure boot":        {efi("<loader secure='yes'/>"), true},
+		"stateless":          {efi("<loader stateless='yes'/>"), false},
+		"loader only":        {withOS(needXML("", ""), flash), true},
+		"nvram file":         {withOS(needXML("", ""), flash+"<nvram>/vars</nvram>"), true},
+		"nvram on a network": {withOS(needXML("", ""), flash+"<nvram type='network'><source protocol='iscsi' name='n'/></nvram>"), false},
+		"ROM":                {withOS(needXML("", ""), "<loader type='rom'>/bios</loader>"), false},
+		"emulated TPM":       {needXML("", "<tpm><backend type='emulator'/></tpm>"), true},
+		"the host's TPM":     {needXML("", "<tpm><backend type='passthrough'/></tpm>"), false},
+	} {
+		if facts, err := Facts(tt.xml); err != nil || facts.Needs.FirmwareState != tt.want {
+			t.Errorf("%s: got %v, %v", name, facts.Needs.FirmwareState, err)
+		}
+	}
+}

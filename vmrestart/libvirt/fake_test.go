@@ -2,20 +2,16 @@ package libvirt
 
 import (
 	"encoding/binary"
-	"encoding/hex"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 
 	lv "github.com/digitalocean/go-libvirt"
-
-	"github.com/haven-ha/haven"
 )
 
 // Procedures of the remote protocol that the fake knows (remote_protocol.x).
@@ -436,22 +432,6 @@ func (f *fakeLibvirtd) refuse(code lv.ErrorNumber, message string) (uint32, []by
 	b := put32(put32(put32(nil, uint32(code)), 10), 1)
 	b = put32(putString(b, message), 2)
 	return 1, append(b, make([]byte, 28)...)
-}
-
-func uuidOf(id haven.VMID) (u [16]byte) {
-	b, _ := hex.DecodeString(strings.ReplaceAll(string(id), "-", ""))
-	copy(u[:], b)
-	return u
-}
-
-// vmNumber returns the n-th VM id of a test.
-func vmNumber(n int) haven.VMID {
-	return haven.VMID(fmt.Sprintf("%08d-2222-4333-8444-555555555555", n))
-}
-
-func testXML(n int) string {
-	return fmt.Sprintf(`<domain type='qemu'><name>vm%d</name><uuid>%s</uuid><memory unit='KiB'>%d</memory><vcpu>2</vcpu><os><type>hvm</type></os></domain>`,
-		n, vmNumber(n), 65536+1)
 }
 
 // shutOff makes a persistent domain that is not running.

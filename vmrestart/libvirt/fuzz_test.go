@@ -2,9 +2,8 @@ package libvirt
 
 import (
 	"reflect"
+	"strings"
 	"testing"
-
-	"github.com/haven-ha/haven"
 )
 
 // FuzzDefinition checks that all readers of a definition agree on the VM's id, on its disks, and on whether it is valid.
@@ -60,17 +59,41 @@ func FuzzCapabilities(f *testing.F) {
 	})
 }
 
-// FuzzCommandLine: a process is a VM's only when its command line names that VM.
-func FuzzCommandLine(f *testing.F) {
-	f.Add([]byte("/usr/bin/qemu-system-x86_64\x00-name\x00guest=a\x00-uuid\x0000000000-0000-4000-8000-000000000001\x00"))
-	f.Add([]byte("-uuid\x00-uuid\x00"))
-	f.Fuzz(func(t *testing.T, line []byte) {
-		id := uuidArgument(line)
-		if id == "" {
+// FuzzSplice: whatever is merged or adapted, the result is well-formed, everything outside
+// the edited elements is still there, and without a note nothing has changed.
+func FuzzSplice(f *testing.F) {
+	for _, c := range liveCases() {
+		f.Add(domainXML(c.stored), domainXML(c.live))
+	}
+	for _, c := range adaptCases() {
+		f.Add(domainXML(c.xml), domainXML(""))
+	}
+	f.Fuzz(func(t *testing.T, stored, live string) {
+		before, err := newSplicer(stored)
+		if err != nil {
 			return
 		}
-		if again, err := haven.ParseVMID(string(id)); err != nil || again != id {
-			t.Fatalf("%q is no VM: %v", id, err)
+		check := func(what, result string) {
+			if _, err := newSplicer(result); err != nil && !strings.Contains(err.Error(), "too deeply") {
+				t.Fatalf("%s: %v\n%s", what, err, result)
+			}
+			for _, n := range before.root.children {
+				edited := strings.Contains(" devices memory currentMemory metadata vcpu cputune numatune ", " "+n.name+" ")
+				if !edited && !strings.Contains(result, before.element(n)) {
+					t.Fatalf("%s lost <%s>:\n%s", what, n.name, result)
+				}
+			}
 		}
+		if merged, err := mergeLiveDevices(stored, live); err == nil {
+			check("followLive", merged)
+		}
+		if merged, err := mergeLiveDevices(stored, stored+"\n"); err != nil || merged != stored {
+			t.Fatalf("without a difference: %v\n%s", err, merged)
+		}
+		adapted, notes, err := adapt(stored, Adaptation{EmptyDrives: missingImages()}, crowdedHost{})
+		if err != nil || (len(notes) == 0) != (adapted == stored) {
+			t.Fatalf("adapt: %v, %q\n%s", err, notes, adapted)
+		}
+		check("adapt", adapted)
 	})
 }

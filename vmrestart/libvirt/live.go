@@ -90,10 +90,6 @@ func (m *liveMerge) differsForThisBoot(disk, live *xmlNode) bool {
 	return policy == "optional" || slices.Contains(emptiedDrives(m.live.root), disk.child("target").attr("dev"))
 }
 
-func removableDrive(disk *xmlNode) bool {
-	return disk.attr("device") == "cdrom" || disk.attr("device") == "floppy"
-}
-
 // keepsWrites reports whether a disk has an image that keeps what the guest writes.
 func keepsWrites(disk *xmlNode) bool {
 	return imageOf(disk) != "" && !removableDrive(disk) && len(disk.all("readonly", "transient")) == 0

@@ -4,7 +4,6 @@ package libvirt
 
 import (
 	"context"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -23,30 +22,6 @@ func needPrograms(t *testing.T, programs ...string) {
 			t.Skipf("%s is not installed", p)
 		}
 	}
-}
-
-// blank makes a file of zeros that the daemon may use, and returns its path.
-func (d *daemon) blank(name string) string {
-	d.t.Helper()
-	return d.put(name, string(make([]byte, 1<<20)))
-}
-
-func (d *daemon) put(name, text string) string {
-	d.t.Helper()
-	d.write(name, text)
-	path := filepath.Join(d.dir, name)
-	if err := os.Chmod(path, 0o666); err != nil {
-		d.t.Fatal(err)
-	}
-	return path
-}
-
-// guestWith is guest with other devices in place of the console, and with pairs of old and
-// new text replaced.
-func (d *daemon) guestWith(n int, devices string, replace ...string) (haven.VMID, []byte) {
-	id, xml := d.guest(n)
-	replace = append(replace, "<graphics type='vnc' port='-1' autoport='yes' passwd='s3cret'/>", devices)
-	return id, []byte(strings.NewReplacer(replace...).Replace(string(xml)))
 }
 
 // hypervisor returns a client that reads nothing again merely because it is old.
@@ -77,10 +52,6 @@ func polledDefinition(t *testing.T, h Hypervisor, id haven.VMID) string {
 		t.Fatalf("the inventory has %+v for this definition: %s, %v", vm, xml, err)
 	}
 	return string(xml)
-}
-
-func (d *daemon) storedXML(name string) string {
-	return d.virsh("dumpxml", name, "--inactive", "--migratable", "--security-info") + "\n"
 }
 
 // Each live change shows in the next poll, without events, and the resulting definition boots.

@@ -3,7 +3,6 @@ package libvirt
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -143,30 +142,6 @@ func (l *needList) add(kind haven.NeedKind, name, value string) {
 	}
 }
 
-// activeDefinition returns the live definition of a VM, or nil if the VM is not active here.
-func (c *Client) activeDefinition(ctx context.Context, id haven.VMID) (*libvirtxml.Domain, error) {
-	const op = "read live definition"
-	text, err := call(ctx, c.slowCalls, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
-		d, err := lookup(l, id)
-		if err != nil || d.ID < 0 {
-			return "", err
-		}
-		return l.DomainGetXMLDesc(d, 0)
-	})
-	if lv.IsNotFound(err) || (err == nil && text == "") {
-		return nil, nil
-	} else if err != nil {
-		return nil, wrapCallError(op, err)
-	}
-	var d libvirtxml.Domain
-	if err := d.Unmarshal(text); err != nil {
-		return nil, fmt.Errorf("parse live definition: %w", err)
-	}
-	d.Devices = cmp.Or(d.Devices, &libvirtxml.DomainDeviceList{})
-	d.OS = cmp.Or(d.OS, &libvirtxml.DomainOS{})
-	return &d, nil
-}
-
 // Check returns this host's result for each need, in the same order. It changes nothing,
 // and returns when ctx ends: what it could not find out by then is Unknown.
 //
@@ -271,12 +246,6 @@ func needLookupFailed(what, driver string, err error) haven.NeedCheck {
 	}
 	return needUnmet(fmt.Sprintf("%s is not available: libvirt has no %s driver", what, driver),
 		fmt.Sprintf("install libvirt's %s driver; with modular daemons: systemctl enable --now virt%sd.socket", driver, driver))
-}
-
-// driverMissing reports whether libvirt lacks a driver, or cannot connect to its daemon.
-func driverMissing(err error) bool {
-	return errors.Is(err, lv.ErrUnsupported) || isLibvirtError(err, lv.ErrNoSupport, lv.ErrNoConnect) ||
-		(isLibvirtError(err, lv.ErrSystemError) && strings.Contains(err.Error(), "d-sock"))
 }
 
 // needQuery encodes a need's value. It leaves out empty fields, and keeps paths readable.

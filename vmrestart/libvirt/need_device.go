@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strconv"
 
 	"github.com/haven-ha/haven"
@@ -87,13 +85,4 @@ func (n Needs) whyReplica(ctx context.Context, path, id string, want url.Values,
 		return "is another device than on the VM's host"
 	}
 	return ""
-}
-
-// blockDevicesSHA returns a checksum of the names and sizes of this host's block devices, or "" if they cannot be read.
-func (c *Client) blockDevicesSHA() string {
-	table, err := os.ReadFile(filepath.Join(c.opts.ProcRoot, "partitions"))
-	if err != nil {
-		return ""
-	}
-	return DefinitionSHA(table)[:16]
 }

@@ -2,6 +2,7 @@ package libvirt
 
 import (
 	"context"
+	"path/filepath"
 	"slices"
 
 	lv "github.com/digitalocean/go-libvirt"
@@ -217,4 +218,45 @@ func (l *needList) directories(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// backingPaths returns the backing files of a file or volume, nearest first. It ends with
+// the first one that is in no pool, that libvirt cannot describe, or that is raw: a pool guesses formats,
+// and believes a header that a guest has written.
+func backingPaths(l *lv.Libvirt, s *libvirtxml.DomainDiskSource) ([]string, error) {
+	var chain []string
+	var path string
+	var err error
+	if s.Volume != nil {
+		path, err = volumePath(l, Volume{s.Volume.Pool, s.Volume.Volume})
+	} else {
+		path = s.File.File
+	}
+	for raw := false; !raw && err == nil && len(chain) < maxBackingDepth; {
+		if path, raw, err = backingPath(l, path); !filepath.IsAbs(path) || slices.Contains(chain, path) {
+			break
+		}
+		chain = append(chain, path)
+	}
+	if fromLibvirt(err) {
+		return chain, nil
+	}
+	return chain, err
+}
+
+// backingPath returns the backing file of an image, and whether the image declares it raw.
+func backingPath(l *lv.Libvirt, path string) (backing string, raw bool, err error) {
+	vol, err := l.StorageVolLookupByPath(path)
+	if err != nil {
+		return "", false, err
+	}
+	text, err := l.StorageVolGetXMLDesc(vol, 0)
+	if err != nil {
+		return "", false, err
+	}
+	var v libvirtxml.StorageVolume
+	if err := v.Unmarshal(text); err != nil || v.BackingStore == nil {
+		return "", false, err
+	}
+	return v.BackingStore.Path, v.BackingStore.Format != nil && v.BackingStore.Format.Type == "raw", nil
 }

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	lv "github.com/digitalocean/go-libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/haven-ha/haven"
@@ -20,9 +19,6 @@ import (
 // recheckAge is how old cached capabilities may be when they fail a need, so that a check
 // soon sees what an operator has installed.
 const recheckAge = 10 * time.Second
-
-// emulator selects a QEMU and how it runs. libvirt chooses what is empty.
-type emulator struct{ path, arch, machine, virt string }
 
 func emulatorOf(d *libvirtxml.Domain) emulator {
 	e := emulator{path: d.Devices.Emulator, virt: d.Type}
@@ -42,13 +38,6 @@ func parseEmulatorNeed(need haven.Need) (e emulator, want url.Values, ok bool) {
 	q, nameErr := url.ParseQuery(need.Name)
 	want, valueErr := url.ParseQuery(need.Value)
 	return emulator{q.Get("path"), q.Get("arch"), q.Get("machine"), q.Get("type")}, want, nameErr == nil && valueErr == nil
-}
-
-func optString(s string) lv.OptString {
-	if s == "" {
-		return nil
-	}
-	return lv.OptString{s}
 }
 
 // emulator lists the QEMU that the VM needs, with everything that QEMU must support.
@@ -72,47 +61,6 @@ func (l *needList) emulator(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// emulatorRefused reports whether libvirt answered that it has no such emulator.
-func emulatorRefused(err error) bool {
-	return isLibvirtError(err, lv.ErrInvalidArg, lv.ErrSystemError, lv.ErrInternalError, lv.ErrConfigUnsupported) &&
-		!driverMissing(err) && !strings.Contains(err.Error(), "socket is closed")
-}
-
-// emulatorSupport returns what an emulator supports, from the cache if that is younger than
-// maxAge. The cache is dropped with the host's capabilities.
-func (c *Client) emulatorSupport(ctx context.Context, e emulator, maxAge time.Duration) (emulatorSupport, error) {
-	host, err := c.capabilities(ctx)
-	if err != nil {
-		return emulatorSupport{}, err
-	}
-	c.mu.Lock()
-	known, ok := host.emulators[e]
-	c.mu.Unlock()
-	if ok && time.Since(known.read) < maxAge {
-		return known, nil
-	}
-	known, err = call(ctx, c.slowCalls, "read domain capabilities", func(_ context.Context, l *lv.Libvirt) (emulatorSupport, error) {
-		text, err := l.ConnectGetDomainCapabilities(optString(e.path), optString(e.arch), optString(e.machine), optString(e.virt), 0)
-		if emulatorRefused(err) && e.machine != "" {
-			// If only the machine type is missing, HostOffers reports that, and nothing more is known.
-			_, err = l.ConnectGetDomainCapabilities(optString(e.path), optString(e.arch), nil, optString(e.virt), 0)
-			return emulatorSupport{}, err
-		}
-		if err != nil {
-			return emulatorSupport{}, err
-		}
-		return parseSupport(text)
-	})
-	if err != nil {
-		return emulatorSupport{}, err
-	}
-	known.read = time.Now()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	host.emulators[e] = known
-	return known, nil
 }
 
 func (n Needs) checkEmulator(ctx context.Context, need haven.Need) haven.NeedCheck {

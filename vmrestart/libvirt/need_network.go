@@ -85,25 +85,6 @@ func (c *Client) checkNetwork(ctx context.Context, need haven.Need) haven.NeedCh
 	return needMet()
 }
 
-// forwardDevices returns the host's devices to which a network attaches guests, and which
-// libvirt does not create. Such a network can be active without them.
-func forwardDevices(n *libvirtxml.Network) []string {
-	if n.Forward == nil || !slices.Contains([]string{"bridge", "private", "vepa", "passthrough"}, n.Forward.Mode) {
-		return nil
-	}
-	if n.Bridge != nil && n.Bridge.Name != "" {
-		if n.VirtualPort != nil { // An Open vSwitch bridge need not be a device of the kernel.
-			return nil
-		}
-		return []string{n.Bridge.Name}
-	}
-	var devices []string
-	for _, i := range n.Forward.Interfaces {
-		devices = append(devices, i.Dev)
-	}
-	return devices
-}
-
 // checkFilter checks a network filter and every filter that it refers to.
 func (c *Client) checkFilter(ctx context.Context, need haven.Need) haven.NeedCheck {
 	missing, err := call(ctx, c.slowCalls, "read network filter", func(_ context.Context, l *lv.Libvirt) (string, error) {

@@ -74,14 +74,6 @@ func (l *needList) addIdenticalFile(ctx context.Context, kind haven.NeedKind, pa
 	return err
 }
 
-// absolutePath resolves a path as libvirt does, whose working directory is the root.
-func absolutePath(path string) string {
-	if filepath.IsAbs(path) {
-		return path
-	}
-	return "/" + path
-}
-
 // checkPathIdentity checks that this host has the same file as the VM's host. The need's Name is the
 // path, and its Value the identity from package fileid. For a block device, or a disk in the
 // directory of a netfs pool, "?" and a description of that follow. home is true on the VM's own host.

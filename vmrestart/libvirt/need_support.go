@@ -2,32 +2,12 @@ package libvirt
 
 import (
 	"cmp"
-	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
-	"time"
 
 	"libvirt.org/go/libvirtxml"
 )
-
-// emulatorSupport lists the features that a QEMU supports, according to libvirt's domain
-// capabilities. values maps a category, such as "video", to its supported values. A category
-// that this libvirt does not report is absent, and then rules out no VM.
-type emulatorSupport struct {
-	values map[string][]string
-	vcpus  uint
-	read   time.Time
-}
-
-func (s emulatorSupport) lacks(key, value string) bool {
-	if key == "vcpus" {
-		n, _ := strconv.ParseUint(value, 10, 32)
-		return s.vcpus > 0 && uint(n) > s.vcpus
-	}
-	have, reported := s.values[key]
-	return reported && !slices.Contains(have, value)
-}
 
 // supportName returns a format that names a value of a key in messages, or "" for an unknown key.
 func supportName(key string) string {
@@ -52,79 +32,6 @@ func supportRemedy(key string) string {
 		return "enable it in the host's firmware and kernel (virt-host-validate qemu)"
 	}
 	return "install the QEMU packages and kernel that the VM's host has, or remove it from the VM (virsh edit VM)"
-}
-
-func parseSupport(text string) (emulatorSupport, error) {
-	var caps libvirtxml.DomainCaps
-	if err := caps.Unmarshal(text); err != nil {
-		return emulatorSupport{}, fmt.Errorf("parse domain capabilities: %w", err)
-	}
-	s := emulatorSupport{values: map[string][]string{}}
-	if caps.VCPU != nil {
-		s.vcpus = caps.VCPU.Max
-	}
-	if o := caps.OS; o != nil {
-		s.enum("firmware", o.Supported, o.Enums, "firmware")
-		if o.Loader != nil {
-			s.enum("secure-boot", o.Loader.Supported, o.Loader.Enums, "secure")
-		}
-	}
-	if m := caps.MemoryBacking; m != nil {
-		s.enum("memory", m.Supported, m.Enums, "sourceType")
-	}
-	d := cmp.Or(caps.Devices, &libvirtxml.DomainCapsDevices{})
-	for _, e := range []struct {
-		key    string
-		device *libvirtxml.DomainCapsDevice
-		enum   string
-	}{
-		{"bus", d.Disk, "bus"},
-		{"graphics", d.Graphics, "type"},
-		{"video", d.Video, "modelType"},
-		{"rng", d.RNG, "backendModel"},
-		{"fs", d.FileSystem, "driverType"},
-		{"tpm", d.TPM, "model"},
-		{"tpm-backend", d.TPM, "backendModel"},
-		{"tpm-version", d.TPM, "backendVersion"},
-		{"redirdev", d.Redirdev, "bus"},
-		{"channel", d.Channel, "type"},
-		{"net", d.Interface, "backendType"},
-		{"panic", d.Panic, "model"},
-	} {
-		if e.device != nil {
-			s.enum(e.key, e.device.Supported, e.device.Enums, e.enum)
-		}
-	}
-	s.features(cmp.Or(caps.Features, &libvirtxml.DomainCapsFeatures{}))
-	return s, nil
-}
-
-func (s emulatorSupport) features(f *libvirtxml.DomainCapsFeatures) {
-	if f.GIC != nil {
-		s.enum("gic", f.GIC.Supported, f.GIC.Enums, "version")
-	}
-	if f.HyperV != nil && f.HyperV.Supported == "yes" { // "no" also means that libvirt could not probe.
-		s.enum("hyperv", "yes", f.HyperV.Enums, "features")
-	}
-	if f.LaunchSecurity != nil {
-		s.enum("launch", f.LaunchSecurity.Supported, f.LaunchSecurity.Enums, "sectype")
-		return
-	}
-	s.values["launch"] = nil // Before libvirt 10.5 there are these two.
-	if f.SEV != nil && f.SEV.Supported == "yes" {
-		s.values["launch"] = append(s.values["launch"], "sev")
-	}
-	if f.S390PV != nil && f.S390PV.Supported == "yes" {
-		s.values["launch"] = append(s.values["launch"], "s390-pv")
-	}
-}
-
-func (s emulatorSupport) enum(key, supported string, enums []libvirtxml.DomainCapsEnum, name string) {
-	if supported == "no" {
-		s.values[key] = nil
-	} else if i := slices.IndexFunc(enums, func(e libvirtxml.DomainCapsEnum) bool { return e.Name == name }); i >= 0 {
-		s.values[key] = enums[i].Values
-	}
 }
 
 // supportList collects what a definition uses.

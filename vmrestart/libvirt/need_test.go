@@ -2,16 +2,16 @@ package libvirt
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	lv "github.com/digitalocean/go-libvirt"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/haven-ha/haven"
 )
@@ -46,18 +46,6 @@ func (f fileTable) Identify(ctx context.Context, path string) (string, error) {
 	return "", fs.ErrNotExist
 }
 
-func writeTree(t *testing.T, files map[string]string) string {
-	t.Helper()
-	root := t.TempDir()
-	for name, text := range files {
-		path := filepath.Join(root, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return root
-}
-
 // wantCheck asserts a result, and a part of its problem or remedy.
 func wantCheck(t *testing.T, got haven.NeedCheck, met haven.Tri, text string) {
 	t.Helper()
@@ -81,29 +69,6 @@ func listNeeds(t *testing.T, n Needs, xml []byte) []string {
 		}
 	}
 	return lines
-}
-
-// needXML is a small VM with more top-level elements and devices.
-func needXML(top, devices string) []byte {
-	return fmt.Appendf(nil, `<domain type='qemu'><name>guest</name><uuid>%s</uuid><memory unit='MiB'>16</memory>
-  <os><type arch='x86_64' machine='pc'>hvm</type></os><features><acpi/></features>%s
-  <devices>%s<controller type='usb' model='none'/><memballoon model='none'/></devices></domain>`, vmNumber(1), top, devices)
-}
-
-func withOS(xml []byte, elements string) []byte {
-	return []byte(strings.Replace(string(xml), "</os>", elements+"</os>", 1))
-}
-
-func fileDisk(path, format, attributes string) string {
-	return fmt.Sprintf("<disk type='file'><driver name='qemu' type='%s'/><source file='%s' %s/><target dev='vda' bus='virtio'/></disk>", format, path, attributes)
-}
-
-func volumeDisk(pool, name string) string {
-	return fmt.Sprintf("<disk type='volume'><driver name='qemu' type='raw'/><source pool='%s' volume='%s'/><target dev='vda' bus='virtio'/></disk>", pool, name)
-}
-
-func cdrom(path string) string {
-	return fmt.Sprintf("<disk type='file' device='cdrom'><driver name='qemu' type='raw'/><source file='%s'/><target dev='hdc' bus='ide'/></disk>", path)
 }
 
 func TestNeedsAreListedFromTheDefinition(t *testing.T) {
@@ -415,28 +380,28 @@ func TestHugePagesMustBeFreeAndMounted(t *testing.T) {
 	wantCheck(t, check("1048576", "kib=1048576&source=memfd", false), haven.Yes, "")
 }
 
-func TestUEFIAndEmulatedTPMHaveFirmwareState(t *testing.T) {
-	efi := func(elements string) []byte {
-		return []byte(strings.Replace(string(withOS(needXML("", ""), elements)), "<os>", "<os firmware='efi'>", 1))
+// A pool takes a raw image for qcow2 if its guest has written such a header.
+func TestPooledChainEndsAtARawImage(t *testing.T) {
+	const procVolumeByPath, procVolumeXML = 97, 99
+	backing := map[string]string{
+		"/top":   "<path>/mid</path><format type='qcow2'/>",
+		"/mid":   "<path>/guest</path><format type='raw'/>",
+		"/guest": "<path>/neighbour</path><format type='raw'/>",
 	}
-	const flash = "<loader readonly='yes' type='pflash'>/code</loader>"
-	for name, tt := range map[string]struct {
-		xml  []byte
-		want bool
-	}{
-		"BIOS":               {needXML("", ""), false},
-		"selected firmware":  {efi(""), true},
-		"secure boot":        {efi("<loader secure='yes'/>"), true},
-		"stateless":          {efi("<loader stateless='yes'/>"), false},
-		"loader only":        {withOS(needXML("", ""), flash), true},
-		"nvram file":         {withOS(needXML("", ""), flash+"<nvram>/vars</nvram>"), true},
-		"nvram on a network": {withOS(needXML("", ""), flash+"<nvram type='network'><source protocol='iscsi' name='n'/></nvram>"), false},
-		"ROM":                {withOS(needXML("", ""), "<loader type='rom'>/bios</loader>"), false},
-		"emulated TPM":       {needXML("", "<tpm><backend type='emulator'/></tpm>"), true},
-		"the host's TPM":     {needXML("", "<tpm><backend type='passthrough'/></tpm>"), false},
-	} {
-		if facts, err := Facts(tt.xml); err != nil || facts.Needs.FirmwareState != tt.want {
-			t.Errorf("%s: got %v, %v", name, facts.Needs.FirmwareState, err)
-		}
+	firstString := func(args []byte) string { return string(args[4 : 4+binary.BigEndian.Uint32(args)]) }
+	f := newFake(t)
+	f.more = map[uint32]func([]byte) []byte{
+		procVolumeByPath: func(args []byte) []byte { return slices.Repeat(putString(nil, firstString(args)), 3) }, // pool, name, key
+		procVolumeXML: func(args []byte) []byte {
+			return putString(nil, "<volume><backingStore>"+backing[firstString(args)]+"</backingStore></volume>")
+		},
+	}
+	c := New(Options{Socket: f.socket, Host: "h1", Boot: "b1"})
+	t.Cleanup(c.Close)
+	got, err := askStorage(t.Context(), c, "read backing chain", func(l *lv.Libvirt) ([]string, error) {
+		return backingPaths(l, &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: "/top"}})
+	})
+	if err != nil || !slices.Equal(got, []string{"/mid", "/guest"}) {
+		t.Errorf("%v, %v", got, err)
 	}
 }

@@ -216,3 +216,9 @@ func (n Needs) checkVolume(ctx context.Context, need haven.Need, home bool) have
 	}
 	return result
 }
+
+// volumeAbsent reports whether libvirt answered that it has no such volume or pool, that
+// the pool is not active, or that it has no storage driver.
+func volumeAbsent(err error) bool {
+	return isLibvirtError(err, lv.ErrNoStoragePool, lv.ErrNoStorageVol, lv.ErrOperationInvalid) || driverMissing(err)
+}

@@ -219,3 +219,40 @@ func hostBridges(dir string) ([]string, error) {
 	}
 	return all, nil
 }
+
+// blockDevicesSHA returns a checksum of the names and sizes of this host's block devices, or "" if they cannot be read.
+func (c *Client) blockDevicesSHA() string {
+	table, err := os.ReadFile(filepath.Join(c.opts.ProcRoot, "partitions"))
+	if err != nil {
+		return ""
+	}
+	return DefinitionSHA(table)[:16]
+}
+
+// hostTraits is what libvirt's capabilities say about the machine itself.
+type hostTraits struct {
+	uuidSHA string
+	tsc     libvirtxml.CapsHostCPUCounter // zero if libvirt could not probe it
+}
+
+// parseHostTraits reads capabilities that machineTypes has accepted.
+func parseHostTraits(text string) (t hostTraits) {
+	var caps libvirtxml.Caps
+	_ = caps.Unmarshal(text)
+	if caps.Host.UUID != "" { // Only root may read the machine's UUID, so it is not passed on.
+		t.uuidSHA = DefinitionSHA([]byte(caps.Host.UUID))[:16]
+	}
+	if cpu := caps.Host.CPU; cpu != nil && cpu.Counter != nil && cpu.Counter.Name == "tsc" {
+		t.tsc = *cpu.Counter
+	}
+	return t
+}
+
+// driverStarted returns when libvirt's QEMU driver last started and read its configuration, or zero if that is unknown.
+func (c *Client) driverStarted() time.Time {
+	info, err := os.Stat(filepath.Join(c.opts.StateDir, "driver.pid"))
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
+}

@@ -182,3 +182,18 @@ func TestHeadlessProcessIsFound(t *testing.T) {
 		t.Errorf("after its end scan() = %v, %v", ids, err)
 	}
 }
+
+// FuzzCommandLine: a process is a VM's only when its command line names that VM.
+func FuzzCommandLine(f *testing.F) {
+	f.Add([]byte("/usr/bin/qemu-system-x86_64\x00-name\x00guest=a\x00-uuid\x0000000000-0000-4000-8000-000000000001\x00"))
+	f.Add([]byte("-uuid\x00-uuid\x00"))
+	f.Fuzz(func(t *testing.T, line []byte) {
+		id := uuidArgument(line)
+		if id == "" {
+			return
+		}
+		if again, err := haven.ParseVMID(string(id)); err != nil || again != id {
+			t.Fatalf("%q is no VM: %v", id, err)
+		}
+	})
+}

@@ -3,12 +3,7 @@ package libvirt
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strconv"
-	"time"
-
-	"libvirt.org/go/libvirtxml"
 
 	"github.com/haven-ha/haven"
 )
@@ -17,34 +12,6 @@ import (
 
 // needTSCFrequency is the fixed frequency of a running guest's time stamp counter. Name is in Hz.
 const needTSCFrequency haven.NeedKind = "tsc-frequency"
-
-// hostTraits is what libvirt's capabilities say about the machine itself.
-type hostTraits struct {
-	uuidSHA string
-	tsc     libvirtxml.CapsHostCPUCounter // zero if libvirt could not probe it
-}
-
-// parseHostTraits reads capabilities that machineTypes has accepted.
-func parseHostTraits(text string) (t hostTraits) {
-	var caps libvirtxml.Caps
-	_ = caps.Unmarshal(text)
-	if caps.Host.UUID != "" { // Only root may read the machine's UUID, so it is not passed on.
-		t.uuidSHA = DefinitionSHA([]byte(caps.Host.UUID))[:16]
-	}
-	if cpu := caps.Host.CPU; cpu != nil && cpu.Counter != nil && cpu.Counter.Name == "tsc" {
-		t.tsc = *cpu.Counter
-	}
-	return t
-}
-
-// driverStarted returns when libvirt's QEMU driver last started and read its configuration, or zero if that is unknown.
-func (c *Client) driverStarted() time.Time {
-	info, err := os.Stat(filepath.Join(c.opts.StateDir, "driver.pid"))
-	if err != nil {
-		return time.Time{}
-	}
-	return info.ModTime()
-}
 
 // tscNeeds returns the need of a domain whose definition fixes the frequency of its time stamp counter.
 func tscNeeds(domain *xmlNode) []haven.Need {

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	lv "github.com/digitalocean/go-libvirt"
-
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/plain"
 )
@@ -76,30 +74,6 @@ func (n Needs) OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, err
 	}
 	all := slices.Concat(start, media, resources.needs, cpu, tscNeeds(s.root))
 	return haven.VMNeeds{MachineType: p.Needs.MachineType, Networks: p.Needs.Networks, Host: all}, nil
-}
-
-// migratableDefinition returns the definition that a migration sends to its target.
-func (c *Client) migratableDefinition(ctx context.Context, id haven.VMID) (string, error) {
-	const op = "read live definition"
-	xml, err := call(ctx, c.slowCalls, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
-		d, err := lookup(l, id)
-		if err != nil {
-			return "", err
-		}
-		return l.DomainGetXMLDesc(d, lv.DomainXMLMigratable)
-	})
-	return xml, wrapCallError(op, err)
-}
-
-// localImage names a disk's source by its path or as "POOL/VOLUME". It returns "" for any other source.
-func localImage(source *xmlNode) string {
-	if pool := source.attr("pool"); pool != "" {
-		return pool + "/" + source.attr("volume")
-	}
-	if path := source.attr("file") + source.attr("dev"); path != "" {
-		return absolutePath(path)
-	}
-	return ""
 }
 
 // insertedMediumNeeds returns the need for the image in a drive, unless libvirt would eject it on a target that

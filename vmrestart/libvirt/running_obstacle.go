@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	lv "github.com/digitalocean/go-libvirt"
 
@@ -39,65 +38,6 @@ func (n Needs) CanLeave(ctx context.Context, id haven.VMID) (haven.NeedCheck, er
 		return haven.NeedCheck{}, err
 	}
 	return n.explainTrial(ctx, s.root, trial), nil
-}
-
-// migrationPrecheck is the result of a migration's first phase.
-type migrationPrecheck struct {
-	// conclusive is false if a snapshot or job kept libvirt from making its other checks.
-	conclusive bool
-	refusal    error
-	version    uint64 // of libvirt
-}
-
-// precheckMigration runs the first phase of a migration, in which libvirt makes its checks and asks QEMU for
-// its blockers. Without change protection that phase starts no migration job, and needs no end.
-// Only one runs at a time, so that hung QEMUs leave a connection for aborting migrations.
-func (c *Client) precheckMigration(ctx context.Context, id haven.VMID) (migrationPrecheck, error) {
-	const op = "check migration"
-	select {
-	case c.precheckLock <- struct{}{}:
-	case <-ctx.Done():
-		return migrationPrecheck{}, wrapCallError(op, ctx.Err())
-	}
-	trial, err := callThen(ctx, c.migrationControlConns, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (trial migrationPrecheck, err error) {
-		d, err := lookup(l, id)
-		if err != nil {
-			return trial, err
-		}
-		if trial.version, err = l.ConnectGetLibVersion(); err != nil {
-			return trial, err
-		}
-		if busy, err := blocksMigrationChecks(l, d); busy || err != nil {
-			return trial, err
-		}
-		_, _, trial.refusal = l.DomainMigrateBegin3Params(d, nil, uint32(lv.MigrateLive|lv.MigratePeer2peer|lv.MigrateTunnelled))
-		if trial.refusal == nil {
-			trial.conclusive = true
-			return trial, nil
-		}
-		if !isLibvirtError(trial.refusal, lv.ErrOperationInvalid, lv.ErrOperationUnsupported, lv.ErrNoSupport, lv.ErrMigrateUnsafe) {
-			return trial, trial.refusal
-		}
-		busy, err := blocksMigrationChecks(l, d) // A job may have begun meanwhile.
-		trial.conclusive = !busy
-		return trial, err
-	}, func() { <-c.precheckLock })
-	return trial, wrapCallError(op, err)
-}
-
-// blocksMigrationChecks reports whether libvirt would wait for a VM's monitor, or stop at its snapshots or a job.
-func blocksMigrationChecks(l *lv.Libvirt, d lv.Domain) (bool, error) {
-	state, _, millis, err := l.DomainGetControlInfo(d, 0)
-	control := lv.DomainControlState(state)
-	brief := control == lv.DomainControlOccupied && time.Duration(millis)*time.Millisecond < time.Second
-	if err != nil || (control != lv.DomainControlOk && !brief) {
-		return true, err
-	}
-	if snapshots, err := l.DomainSnapshotNum(d, 0); snapshots > 0 || err != nil {
-		return true, err
-	}
-	job, err := blockJob(l, d)
-	return job != "", err
 }
 
 // explainTrial finds the cause of a refusal in the definition, to name a remedy. After an inconclusive

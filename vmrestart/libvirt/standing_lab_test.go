@@ -16,23 +16,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// virsh runs virsh against the daemon, as a user on its host would.
-func (d *daemon) virsh(args ...string) string {
-	d.t.Helper()
-	if args[0] == "change-media" && slices.Contains(args, "--live") {
-		// The firmware of a booting guest resets the drive, which closes the tray that libvirt has just opened.
-		d.virsh("suspend", args[1])
-		defer d.virsh("resume", args[1])
-	}
-	cmd := exec.Command("virsh", append([]string{"-q", "-c", "qemu+unix:///session?socket=" + d.socket}, args...)...)
-	cmd.Env = append(os.Environ(), "LC_ALL=C")
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		d.t.Fatalf("virsh %s: %v\n%s", strings.Join(args, " "), err, out)
-	}
-	return strings.TrimSpace(string(out))
-}
-
 // awaitVM waits until the inventory lists the VM as wanted. libvirtd notices some changes, such as the end of a process,
 // with a delay.
 func (d *daemon) awaitVM(c *Client, id haven.VMID, what string, want func(haven.VMInfo) bool) haven.VMInfo {
