@@ -49,7 +49,7 @@ const adaptedNamespace = "https://github.com/haven-ha/haven/xmlns/adapted/1"
 
 // adapter makes the copy of a definition that runs on one host.
 type adapter struct {
-	*splicer
+	*Splicer
 	host  adaptHost
 	notes []string
 }
@@ -57,21 +57,21 @@ type adapter struct {
 // adapt returns a definition that can start on the host, and one note for each change.
 // Without notes the definition is unchanged.
 func adapt(xml string, a Adaptation, host adaptHost) (adapted string, notes []string, err error) {
-	s, err := newSplicer(xml)
+	s, err := NewSplicer(xml)
 	if err != nil {
 		return "", nil, err
 	}
-	ad := adapter{splicer: s, host: host}
-	devices := s.root.child("devices")
+	ad := adapter{Splicer: s, host: host}
+	devices := s.Root.Child("devices")
 	ad.drives(devices, a.EmptyDrives)
-	for _, g := range devices.all("graphics") {
+	for _, g := range devices.All("graphics") {
 		ad.graphics(g)
 	}
 	ad.characterDevices(devices)
 	ad.taps(devices)
-	ad.vsock(devices.child("vsock").child("cid"))
+	ad.vsock(devices.Child("vsock").Child("cid"))
 	ad.pinning()
-	return s.result(), ad.notes, nil
+	return s.Result(), ad.notes, nil
 }
 
 func (ad *adapter) note(format string, args ...any) {
@@ -80,18 +80,18 @@ func (ad *adapter) note(format string, args ...any) {
 	}
 }
 
-func (ad *adapter) drives(devices *xmlNode, missing []string) {
+func (ad *adapter) drives(devices *Node, missing []string) {
 	if len(missing) == 0 {
 		return
 	}
 	var emptied []string
-	for _, disk := range devices.all("disk") {
-		if !removableDrive(disk) {
+	for _, disk := range devices.All("disk") {
+		if !RemovableDrive(disk) {
 			continue
 		}
-		source := disk.child("source")
-		image := cmp.Or(source.attr("file"), source.attr("dev"))
-		if pool, volume := source.attr("pool"), source.attr("volume"); pool != "" {
+		source := disk.Child("source")
+		image := cmp.Or(source.Attr("file"), source.Attr("dev"))
+		if pool, volume := source.Attr("pool"), source.Attr("volume"); pool != "" {
 			if image = pool + "/" + volume; !slices.Contains(missing, image) {
 				image = ad.host.volumePath(pool, volume)
 			}
@@ -99,27 +99,27 @@ func (ad *adapter) drives(devices *xmlNode, missing []string) {
 		if image == "" || !slices.Contains(missing, image) {
 			continue
 		}
-		drive := disk.child("target").attr("dev")
-		ad.setAttr(disk, "type", "file")
-		ad.remove(disk.all("auth", "source", "backingStore", "encryption")...)
+		drive := disk.Child("target").Attr("dev")
+		ad.SetAttr(disk, "type", "file")
+		ad.Remove(disk.All("auth", "source", "backingStore", "encryption")...)
 		ad.note("started with an empty drive %s: %s is not on this host", drive, image)
-		emptied = append(emptied, "<empty drive='"+escapeXML(drive)+"'/>")
+		emptied = append(emptied, "<empty drive='"+Escape(drive)+"'/>")
 	}
 	if len(emptied) == 0 {
 		return
 	}
 	mark := "<adapted xmlns='" + adaptedNamespace + "'>" + strings.Join(emptied, "") + "</adapted>"
-	if metadata := ad.root.child("metadata"); metadata != nil {
-		ad.remove(adaptedMark(ad.root))
-		ad.appendTo(metadata, mark)
+	if metadata := ad.Root.Child("metadata"); metadata != nil {
+		ad.Remove(adaptedMark(ad.Root))
+		ad.AppendTo(metadata, mark)
 	} else {
-		ad.insertBefore(devices, "<metadata>"+mark+"</metadata>")
+		ad.InsertBefore(devices, "<metadata>"+mark+"</metadata>")
 	}
 }
 
-func adaptedMark(domain *xmlNode) *xmlNode {
-	for _, n := range domain.child("metadata").all("adapted") {
-		if n.attr("xmlns") == adaptedNamespace {
+func adaptedMark(domain *Node) *Node {
+	for _, n := range domain.Child("metadata").All("adapted") {
+		if n.Attr("xmlns") == adaptedNamespace {
 			return n
 		}
 	}
@@ -127,61 +127,61 @@ func adaptedMark(domain *xmlNode) *xmlNode {
 }
 
 // emptiedDrives lists the drives that Haven emptied when it started the domain.
-func emptiedDrives(domain *xmlNode) []string {
+func emptiedDrives(domain *Node) []string {
 	var drives []string
-	for _, n := range adaptedMark(domain).all("empty") {
-		drives = append(drives, n.attr("drive"))
+	for _, n := range adaptedMark(domain).All("empty") {
+		drives = append(drives, n.Attr("drive"))
 	}
 	return drives
 }
 
-func (ad *adapter) graphics(g *xmlNode) {
-	kind := strings.ToUpper(g.attr("type"))
+func (ad *adapter) graphics(g *Node) {
+	kind := strings.ToUpper(g.Attr("type"))
 	if kind != "VNC" && kind != "SPICE" {
 		return
 	}
-	listen := g.child("listen")
-	if t := listen.attr("type"); t == "socket" || t == "none" || g.attr("socket") != "" {
+	listen := g.Child("listen")
+	if t := listen.Attr("type"); t == "socket" || t == "none" || g.Attr("socket") != "" {
 		return
 	}
-	address := cmp.Or(listen.attr("address"), g.attr("listen"), loopback)
-	if listen.attr("type") != "network" && !ad.host.hasAddress(address) {
+	address := cmp.Or(listen.Attr("address"), g.Attr("listen"), loopback)
+	if listen.Attr("type") != "network" && !ad.host.hasAddress(address) {
 		ad.note("started with the %s console on %s: %s is not an address of this host", kind, loopback, address)
 		address = loopback
-		ad.setAttr(g, "listen", loopback)
-		ad.setAttr(listen, "address", loopback)
+		ad.SetAttr(g, "listen", loopback)
+		ad.SetAttr(listen, "address", loopback)
 	}
 	for _, p := range [][2]string{{"port", "port"}, {"tlsPort", "TLS port"}, {"websocket", "WebSocket port"}} {
-		port, _ := strconv.Atoi(g.attr(p[0]))
-		automatic := g.attr("autoport") == "yes" && p[0] != "websocket"
+		port, _ := strconv.Atoi(g.Attr(p[0]))
+		automatic := g.Attr("autoport") == "yes" && p[0] != "websocket"
 		if port <= 0 || automatic || ad.host.takePort(address, port) {
 			continue
 		}
 		// With -1 libvirt chooses this port only. For SPICE, autoport could open a plain
 		// port beside a TLS port.
-		ad.setAttr(g, p[0], "-1")
+		ad.SetAttr(g, p[0], "-1")
 		if kind == "VNC" && p[0] == "port" {
-			ad.setAttr(g, "autoport", "yes")
+			ad.SetAttr(g, "autoport", "yes")
 		}
 		ad.note("started with an automatic %s %s (see virsh domdisplay): port %d is in use on this host", kind, p[1], port)
 	}
 }
 
-func (ad *adapter) characterDevices(devices *xmlNode) {
+func (ad *adapter) characterDevices(devices *Node) {
 	// libvirt lists the first serial port a second time, as a console.
 	chosen := map[[2]string][2]string{}
-	for _, n := range devices.all("serial", "parallel", "console", "channel", "redirdev", "smartcard", "rng") {
-		backend := cmp.Or(n.child("backend"), n)
-		source := backend.child("source")
-		if backend.attr("type") != "tcp" || source.attr("mode") != "bind" {
+	for _, n := range devices.All("serial", "parallel", "console", "channel", "redirdev", "smartcard", "rng") {
+		backend := cmp.Or(n.Child("backend"), n)
+		source := backend.Child("source")
+		if backend.Attr("type") != "tcp" || source.Attr("mode") != "bind" {
 			continue
 		}
-		want := [2]string{source.attr("host"), source.attr("service")}
+		want := [2]string{source.Attr("host"), source.Attr("service")}
 		if _, ok := chosen[want]; !ok {
-			chosen[want] = ad.endpoint(n.name, want[0], want[1])
+			chosen[want] = ad.endpoint(n.Name, want[0], want[1])
 		}
-		ad.setAttr(source, "host", chosen[want][0])
-		ad.setAttr(source, "service", chosen[want][1])
+		ad.SetAttr(source, "host", chosen[want][0])
+		ad.SetAttr(source, "service", chosen[want][1])
 	}
 }
 
@@ -200,27 +200,27 @@ func (ad *adapter) endpoint(kind, address, service string) [2]string {
 	return [2]string{address, service}
 }
 
-func (ad *adapter) taps(devices *xmlNode) {
-	for _, n := range devices.all("interface") {
-		target := n.child("target")
-		name := target.attr("dev")
+func (ad *adapter) taps(devices *Node) {
+	for _, n := range devices.All("interface") {
+		target := n.Child("target")
+		name := target.Attr("dev")
 		// With managed='no' the device is meant to exist already.
-		created := slices.Contains([]string{"network", "bridge", "ethernet", "direct"}, n.attr("type")) && target.attr("managed") != "no"
+		created := slices.Contains([]string{"network", "bridge", "ethernet", "direct"}, n.Attr("type")) && target.Attr("managed") != "no"
 		if name == "" || !created || ad.host.takeTap(name) {
 			continue
 		}
-		ad.remove(target)
-		ad.note("started with an automatic device name for interface %s (see virsh domiflist): %s is in use on this host", n.child("mac").attr("address"), name)
+		ad.Remove(target)
+		ad.note("started with an automatic device name for interface %s (see virsh domiflist): %s is in use on this host", n.Child("mac").Attr("address"), name)
 	}
 }
 
-func (ad *adapter) vsock(cid *xmlNode) {
-	address := cid.attr("address")
-	if address == "" || cid.attr("auto") == "yes" || ad.host.takeCID(address) {
+func (ad *adapter) vsock(cid *Node) {
+	address := cid.Attr("address")
+	if address == "" || cid.Attr("auto") == "yes" || ad.host.takeCID(address) {
 		return
 	}
-	ad.setAttr(cid, "auto", "yes")
-	ad.removeAttr(cid, "address")
+	ad.SetAttr(cid, "auto", "yes")
+	ad.RemoveAttr(cid, "address")
 	ad.note("started with an automatic vsock CID: CID %s is in use on this host", address)
 }
 
@@ -228,27 +228,27 @@ func (ad *adapter) vsock(cid *xmlNode) {
 func (ad *adapter) pinning() {
 	const cpus, nodes = "started without pinning to CPUs %s: this host does not have all of them",
 		"started without binding memory to NUMA nodes %s: this host does not have all of them"
-	vcpu := ad.root.child("vcpu")
-	if set := vcpu.attr("cpuset"); set != "" && !ad.host.hasCPUs(set) {
-		ad.removeAttr(vcpu, "cpuset")
+	vcpu := ad.Root.Child("vcpu")
+	if set := vcpu.Attr("cpuset"); set != "" && !ad.host.hasCPUs(set) {
+		ad.RemoveAttr(vcpu, "cpuset")
 		ad.note(cpus, set)
 	}
-	for _, pin := range ad.root.child("cputune").all("vcpupin", "emulatorpin", "iothreadpin") {
-		if set := pin.attr("cpuset"); !ad.host.hasCPUs(set) {
-			ad.remove(pin)
+	for _, pin := range ad.Root.Child("cputune").All("vcpupin", "emulatorpin", "iothreadpin") {
+		if set := pin.Attr("cpuset"); !ad.host.hasCPUs(set) {
+			ad.Remove(pin)
 			ad.note(cpus, set)
 		}
 	}
-	for _, bind := range ad.root.child("numatune").all("memory", "memnode") {
-		if set := bind.attr("nodeset"); set != "" && !ad.host.hasNodes(set) {
-			ad.remove(bind)
+	for _, bind := range ad.Root.Child("numatune").All("memory", "memnode") {
+		if set := bind.Attr("nodeset"); set != "" && !ad.host.hasNodes(set) {
+			ad.Remove(bind)
 			ad.note(nodes, set)
 		}
 	}
-	for _, module := range ad.root.child("devices").all("memory") {
-		mask := module.child("source").child("nodemask")
-		if set := ad.content(mask); set != "" && !ad.host.hasNodes(set) {
-			ad.remove(mask)
+	for _, module := range ad.Root.Child("devices").All("memory") {
+		mask := module.Child("source").Child("nodemask")
+		if set := ad.Content(mask); set != "" && !ad.host.hasNodes(set) {
+			ad.Remove(mask)
 			ad.note(nodes, set)
 		}
 	}

@@ -50,9 +50,9 @@ func TestLabVMStartsWithAnAdaptedDefinition(t *testing.T) {
 	for i := range taken {
 		taken[i], _ = loopbackPort(t)
 	}
-	d.virsh("pool-create-as", "images", "dir", "--target", d.dir)
-	seed := filepath.Join(d.dir, "seed.iso")
-	id, xml := d.guestWith(1, fmt.Sprintf(`
+	d.Virsh("pool-create-as", "images", "dir", "--target", d.Dir)
+	seed := filepath.Join(d.Dir, "seed.iso")
+	id, xml := d.GuestWith(1, fmt.Sprintf(`
 		<disk type='file' device='cdrom'><source file='%s'/><target dev='hdc' bus='ide'/></disk>
 		<disk type='volume' device='cdrom'><source pool='images' volume='tools.iso'/><target dev='hdd' bus='ide'/></disk>
 		<disk type='volume' device='floppy'><source pool='gone' volume='a.img'/><target dev='fda'/></disk>
@@ -63,24 +63,24 @@ func TestLabVMStartsWithAnAdaptedDefinition(t *testing.T) {
 	if err := h.Define(t.Context(), xml); err != nil {
 		t.Fatal(err)
 	}
-	stored := d.storedXML("vm1")
-	notes := mustStart(t, h, id, []byte(stored), seed, filepath.Join(d.dir, "tools.iso"), "gone/a.img")
+	stored := d.StoredXML("vm1")
+	notes := mustStart(t, h, id, []byte(stored), seed, filepath.Join(d.Dir, "tools.iso"), "gone/a.img")
 	t.Log(notes)
 	wantNotes(t, notes, "started with an empty drive hdc: "+seed+" is not on this host", "drive hdd", "drive fda", "VNC console on 127.0.0.1",
 		"VNC port", "VNC WebSocket port", "SPICE port", "serial device on 127.0.0.1", "serial device on port", "CPUs 1000", "CPUs 1001", "nodes 63")
-	if live := d.virsh("dumpxml", "vm1"); strings.Contains(live, "192.0.2.1") || strings.Contains(live, "0.0.0.0") {
+	if live := d.Virsh("dumpxml", "vm1"); strings.Contains(live, "192.0.2.1") || strings.Contains(live, "0.0.0.0") {
 		t.Errorf("it listens elsewhere than on loopback:\n%s", live)
 	}
 	// Another client, as after a restart of the agent.
 	if got := polledDefinition(t, d.hypervisor(), id); got != stored {
 		t.Errorf("while the copy runs the definition is:\n%s\nwant:\n%s", got, stored)
 	}
-	d.virsh("change-media", "vm1", "hdc", d.blank("new.iso"), "--insert", "--live")
+	d.Virsh("change-media", "vm1", "hdc", d.Blank("new.iso"), "--insert", "--live")
 	if got := polledDefinition(t, h, id); !strings.Contains(got, "new.iso") {
 		t.Errorf("a medium in the emptied drive is not followed:\n%s", got)
 	}
-	d.virsh("destroy", "vm1")
-	if got := d.storedXML("vm1"); got != stored {
+	d.Virsh("destroy", "vm1")
+	if got := d.StoredXML("vm1"); got != stored {
 		t.Errorf("after the copy has ended the definition is:\n%s\nwant:\n%s", got, stored)
 	}
 }
@@ -100,7 +100,7 @@ func TestLabVMsWithTheSameFixedPortsAllStart(t *testing.T) {
 	var starts sync.WaitGroup
 	var notes [2][]string
 	for i := range notes {
-		id, xml := d.guestWith(i+1, devices("127.0.0.1"))
+		id, xml := d.GuestWith(i+1, devices("127.0.0.1"))
 		t.Cleanup(func() { _ = h.Destroy(context.WithoutCancel(t.Context()), id) })
 		starts.Go(func() {
 			outcome, got, err := h.StartAdapted(t.Context(), id, xml, Adaptation{})
@@ -111,7 +111,7 @@ func TestLabVMsWithTheSameFixedPortsAllStart(t *testing.T) {
 	}
 	starts.Wait()
 	wantNotes(t, strings.Join(append(notes[0], notes[1]...), "\n"), "VNC port", "serial device on port")
-	id, xml := d.guestWith(3, devices("127.0.0.2"))
+	id, xml := d.GuestWith(3, devices("127.0.0.2"))
 	wantNotes(t, mustStart(t, h, id, xml), "VNC port")
 }
 
@@ -124,16 +124,16 @@ func TestLabAdaptedStartKeepsFirmwareState(t *testing.T) {
 	}
 	d := startDaemon(t)
 	h := d.hypervisor()
-	iso := d.blank("seed.iso")
-	id, xml := d.guestWith(1, `<tpm model='tpm-tis'><backend type='emulator' version='2.0'/></tpm>
+	iso := d.Blank("seed.iso")
+	id, xml := d.GuestWith(1, `<tpm model='tpm-tis'><backend type='emulator' version='2.0'/></tpm>
 		<disk type='file' device='cdrom'><source file='`+iso+`'/><target dev='hdc' bus='ide'/></disk>`, "<os>", "<os firmware='efi'>")
 	mustStart(t, h, id, xml)
 	xml = []byte(polledDefinition(t, h, id))
-	d.virsh("managedsave", "vm1")
+	d.Virsh("managedsave", "vm1")
 	// Open files keep their inodes from being used again.
 	var state []*os.File
 	for _, pattern := range []string{"nvram/vm1_VARS.fd", "swtpm/*/tpm2"} {
-		found, _ := filepath.Glob(filepath.Join(d.dir, "config/libvirt/qemu", pattern))
+		found, _ := filepath.Glob(filepath.Join(d.Dir, "config/libvirt/qemu", pattern))
 		if len(found) != 1 {
 			t.Fatalf("%s: %v", pattern, found)
 		}
@@ -145,16 +145,16 @@ func TestLabAdaptedStartKeepsFirmwareState(t *testing.T) {
 		state = append(state, f)
 	}
 	wantNotes(t, mustStart(t, h, id, xml, iso), "drive hdc")
-	if got := d.virsh("domstate", "vm1", "--reason"); got != "running (booted)" {
+	if got := d.Virsh("domstate", "vm1", "--reason"); got != "running (booted)" {
 		t.Errorf("it is %s", got)
 	}
-	d.virsh("destroy", "vm1")
+	d.Virsh("destroy", "vm1")
 	vm := d.awaitVM(h.Client, id, "listed", func(haven.VMInfo) bool { return true })
 	if kept, _ := filepath.Glob(filepath.Join(h.AsideDir, "*.save")); vm.ManagedSave || !vm.Persistent || len(kept) != 1 {
 		t.Errorf("%+v; saved images kept: %v", vm, kept)
 	}
 
-	if err := os.Remove(filepath.Join(d.dir, "vm1.img")); err != nil {
+	if err := os.Remove(filepath.Join(d.Dir, "vm1.img")); err != nil {
 		t.Fatal(err)
 	}
 	if outcome, notes, err := h.StartAdapted(t.Context(), id, xml, Adaptation{EmptyDrives: []string{iso}}); outcome != vmrestart.Failed || notes != nil {
@@ -166,9 +166,9 @@ func TestLabAdaptedStartKeepsFirmwareState(t *testing.T) {
 			t.Errorf("%s was removed or replaced: %v", f.Name(), err)
 		}
 	}
-	d.guest(1)
+	d.Guest(1)
 	wantNotes(t, mustStart(t, h, id, xml))
-	if disks := d.virsh("domblklist", "vm1"); !strings.Contains(disks, iso) {
+	if disks := d.Virsh("domblklist", "vm1"); !strings.Contains(disks, iso) {
 		t.Errorf("the next plain start has these disks:\n%s", disks)
 	}
 }
@@ -180,14 +180,14 @@ func TestLabVMsWithTheSameTapNameBothStart(t *testing.T) {
 		t.Skip("tap devices need root and /dev/net/tun")
 	}
 	d := startDaemon(t)
-	d.kill()
-	d.socket = filepath.Join(d.dir, "libvirt-sock")
-	d.write("system.conf", fmt.Sprintf("auth_unix_rw = \"none\"\nunix_sock_dir = %q\n", d.dir))
-	d.write("qemu.conf", qemuConf)
-	if err := os.Chmod(d.dir, 0o711); err != nil { // QEMU's user must reach the images.
+	d.Kill()
+	d.Socket = filepath.Join(d.Dir, "libvirt-sock")
+	d.Write("system.conf", fmt.Sprintf("auth_unix_rw = \"none\"\nunix_sock_dir = %q\n", d.Dir))
+	d.Write("qemu.conf", QEMUConf)
+	if err := os.Chmod(d.Dir, 0o711); err != nil { // QEMU's user must reach the images.
 		t.Fatal(err)
 	}
-	d.cmd = exec.Command("sh", "-ec", `mount --make-rprivate /
+	d.Cmd = exec.Command("sh", "-ec", `mount --make-rprivate /
 		for dir in /run /etc/libvirt /var/lib /var/log /var/cache; do mount -t tmpfs none $dir; done
 		umount --lazy /sys # With it go the cgroups of the machine.
 		mount -t sysfs none /sys
@@ -197,15 +197,15 @@ func TestLabVMsWithTheSameTapNameBothStart(t *testing.T) {
 		mount --bind group /etc/group
 		cp qemu.conf /etc/libvirt/
 		exec libvirtd --config "$PWD/system.conf" >log 2>&1`)
-	d.cmd.Dir, d.cmd.SysProcAttr = d.dir, &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
-	if err := d.cmd.Start(); err != nil {
+	d.Cmd.Dir, d.Cmd.SysProcAttr = d.Dir, &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
+	if err := d.Cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	h := Hypervisor{Client: d.client("qemu:///system", func(o *Options) { o.SysRoot = fmt.Sprintf("/proc/%d/root/sys", d.cmd.Process.Pid) })}
+	h := Hypervisor{Client: d.client("qemu:///system", func(o *Options) { o.SysRoot = fmt.Sprintf("/proc/%d/root/sys", d.Cmd.Process.Pid) })}
 	const nic = "<interface type='ethernet'><target dev='web0'/><model type='e1000'/></interface>"
-	id, xml := d.guestWith(1, nic)
+	id, xml := d.GuestWith(1, nic)
 	wantNotes(t, mustStart(t, h, id, xml))
-	id, xml = d.guestWith(2, nic)
+	id, xml = d.GuestWith(2, nic)
 	wantNotes(t, mustStart(t, h, id, xml), "web0 is in use")
 	if got := polledDefinition(t, h, id); strings.Count(got, "<interface") != 1 || !strings.Contains(got, "web0") {
 		t.Errorf("its definition:\n%s", got)

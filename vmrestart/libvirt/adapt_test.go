@@ -83,31 +83,31 @@ func TestAdaptedStartFollowsOnlyADefiniteFailure(t *testing.T) {
 		procCreateXML = 10
 		cidTaken      = "failed to set guest cid: Address already in use"
 	)
-	xml := []byte(strings.Replace(testXML(1), "</domain>", "<devices><vsock><cid auto='no' address='3'/></vsock></devices></domain>", 1))
+	xml := []byte(strings.Replace(NumberedXML(1), "</domain>", "<devices><vsock><cid auto='no' address='3'/></vsock></devices></domain>", 1))
 	for _, tt := range []struct {
 		name    string
-		arrange func(*fakeLibvirtd, *fakeDomain)
+		arrange func(*Fake, *Domain)
 		want    vmrestart.Outcome
 		copies  int
 	}{
-		{"CID taken", func(*fakeLibvirtd, *fakeDomain) {}, vmrestart.Started, 1},
-		{"other cause", func(f *fakeLibvirtd, _ *fakeDomain) { f.fail(procCreate, lv.ErrInternalError, "no") }, vmrestart.Failed, 0},
-		{"copy fails too", func(f *fakeLibvirtd, _ *fakeDomain) { f.fail(procCreateXML, lv.ErrSystemError, cidTaken) }, vmrestart.Failed, 1},
-		{"state disagrees", func(_ *fakeLibvirtd, d *fakeDomain) { d.state = int32(lv.DomainPaused) }, vmrestart.Unclear, 0},
-		{"answer lost", func(f *fakeLibvirtd, _ *fakeDomain) { f.hooks[procCreateXML] = f.cut }, vmrestart.Unclear, 1},
+		{"CID taken", func(*Fake, *Domain) {}, vmrestart.Started, 1},
+		{"other cause", func(f *Fake, _ *Domain) { f.Fail(ProcCreate, lv.ErrInternalError, "no") }, vmrestart.Failed, 0},
+		{"copy fails too", func(f *Fake, _ *Domain) { f.Fail(procCreateXML, lv.ErrSystemError, cidTaken) }, vmrestart.Failed, 1},
+		{"state disagrees", func(_ *Fake, d *Domain) { d.State = int32(lv.DomainPaused) }, vmrestart.Unclear, 0},
+		{"answer lost", func(f *Fake, _ *Domain) { f.Hooks[procCreateXML] = f.Cut }, vmrestart.Unclear, 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			d := shutOff(1)
-			f := newFake(t, d)
-			f.fail(procCreate, lv.ErrSystemError, cidTaken)
-			f.more = map[uint32]func([]byte) []byte{procCreateXML: func([]byte) []byte { return putDomain(nil, d) }}
+			d := ShutOff(1)
+			f := NewFake(t, d)
+			f.Fail(ProcCreate, lv.ErrSystemError, cidTaken)
+			f.More = map[uint32]func([]byte) []byte{procCreateXML: func([]byte) []byte { return PutDomain(nil, d) }}
 			tt.arrange(f, d)
 			h := Hypervisor{Client: newClient(t, f)}
-			got, notes, err := h.StartAdapted(t.Context(), vmNumber(1), xml, Adaptation{})
+			got, notes, err := h.StartAdapted(t.Context(), VMNumber(1), xml, Adaptation{})
 			mayRunAdapted := got != vmrestart.Failed && tt.copies > 0
-			if got != tt.want || f.count(procCreateXML) != tt.copies || (len(notes) == 1) != mayRunAdapted ||
+			if got != tt.want || f.Count(procCreateXML) != tt.copies || (len(notes) == 1) != mayRunAdapted ||
 				errors.Is(err, ErrOutcomeUnknown) != (got == vmrestart.Unclear) {
-				t.Errorf("%v, %q, %v after %d copies", got, notes, err, f.count(procCreateXML))
+				t.Errorf("%v, %q, %v after %d copies", got, notes, err, f.Count(procCreateXML))
 			}
 			if len(h.reservedResources) != 0 {
 				t.Errorf("still claimed: %v", h.reservedResources)
@@ -117,8 +117,8 @@ func TestAdaptedStartFollowsOnlyADefiniteFailure(t *testing.T) {
 }
 
 func TestStartKeepsAnEditedDefinition(t *testing.T) {
-	ordered := []byte(strings.Replace(testXML(1), "</domain>", "<title>ordered</title></domain>", 1))
-	stored := shutOff(1).xml
+	ordered := []byte(strings.Replace(NumberedXML(1), "</domain>", "<title>ordered</title></domain>", 1))
+	stored := ShutOff(1).XML
 	for _, tt := range []struct {
 		name, replaces string
 		xml            []byte
@@ -131,11 +131,11 @@ func TestStartKeepsAnEditedDefinition(t *testing.T) {
 		{"an earlier attempt has stored the ordered one", "older", []byte(stored), vmrestart.Started, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFake(t, shutOff(1))
+			f := NewFake(t, ShutOff(1))
 			h := Hypervisor{Client: newClient(t, f)}
-			got, _, err := h.StartAdapted(t.Context(), vmNumber(1), tt.xml, Adaptation{Replaces: tt.replaces})
-			if got != tt.want || f.count(procDefine) != tt.defines {
-				t.Errorf("%v (%v) after %d definitions, want %v after %d", got, err, f.count(procDefine), tt.want, tt.defines)
+			got, _, err := h.StartAdapted(t.Context(), VMNumber(1), tt.xml, Adaptation{Replaces: tt.replaces})
+			if got != tt.want || f.Count(ProcDefine) != tt.defines {
+				t.Errorf("%v (%v) after %d definitions, want %v after %d", got, err, f.Count(ProcDefine), tt.want, tt.defines)
 			}
 		})
 	}

@@ -29,7 +29,7 @@ import (
 func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error {
 	const op = "set VM aside"
 	sent, err := c.modifyingCall(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if lv.IsNotFound(err) {
 			return nil
 		}
@@ -96,7 +96,7 @@ func undefine(l *lv.Libvirt, d lv.Domain, xml []byte, drop lv.DomainUndefineFlag
 	switch {
 	case err == nil, lv.IsNotFound(err):
 		return nil
-	case !fromLibvirt(err):
+	case !FromLibvirt(err):
 		return err
 	}
 	return leaveDefined(l, d, err)

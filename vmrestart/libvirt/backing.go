@@ -11,7 +11,7 @@ import (
 // that libvirt found in image headers. It fails when libvirt or the storage does not answer, and then
 // also returns the files that it knows of, identified by their paths if necessary.
 func (n Needs) BackingFiles(ctx context.Context, id haven.VMID) ([]haven.WritableDisk, error) {
-	live, err := n.Client.activeDefinition(ctx, id)
+	live, err := n.Client.ActiveDefinition(ctx, id)
 	if live == nil {
 		return nil, err
 	}

@@ -20,25 +20,25 @@ func TestLabHeldBackVMsDoNotAutostart(t *testing.T) {
 	c := d.client("qemu:///session")
 	files := BootFiles{Autostart: filepath.Join(c.opts.ConfigDir, "autostart")}
 	for n := 1; n <= 3; n++ {
-		id, xml := d.guest(n)
+		id, xml := d.Guest(n)
 		if err := errors.Join(c.Define(t.Context(), xml), c.SetAutostart(t.Context(), id, true)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := c.SetAutostart(t.Context(), vmNumber(1), false); err != nil {
+	if err := c.SetAutostart(t.Context(), VMNumber(1), false); err != nil {
 		t.Fatal(err)
 	}
 	links, err := files.Autostarted()
-	if err != nil || len(links) != 2 || len(links[vmNumber(2)]) != 1 || len(links[vmNumber(3)]) != 1 {
+	if err != nil || len(links) != 2 || len(links[VMNumber(2)]) != 1 || len(links[VMNumber(3)]) != 1 {
 		t.Fatalf("%v, %v", links, err)
 	}
-	d.kill()
-	if err := files.HoldBack(links[vmNumber(2)]); err != nil {
+	d.Kill()
+	if err := files.HoldBack(links[VMNumber(2)]); err != nil {
 		t.Fatal(err)
 	}
 	// libvirt autostarts VMs once per boot, and records that in a file which a reboot removes.
 	removed := 0
-	if err := filepath.WalkDir(filepath.Join(d.dir, "run"), func(p string, e fs.DirEntry, err error) error {
+	if err := filepath.WalkDir(filepath.Join(d.Dir, "run"), func(p string, e fs.DirEntry, err error) error {
 		if err == nil && e.Name() == "autostarted" {
 			removed++
 			return os.Remove(p)
@@ -47,23 +47,23 @@ func TestLabHeldBackVMsDoNotAutostart(t *testing.T) {
 	}); err != nil || removed == 0 {
 		t.Fatalf("%d markers of an earlier autostart, %v", removed, err)
 	}
-	d.run(d.cmd.Path)
-	d.awaitAnswer(c, 20*time.Second)
+	d.Run(d.Cmd.Path)
+	d.AwaitAnswer(c, 20*time.Second)
 	for end := time.Now().Add(20 * time.Second); ; time.Sleep(50 * time.Millisecond) {
 		inv, err := c.Inventory(t.Context())
 		if err != nil || time.Now().After(end) {
 			t.Fatalf("%+v, %v", inv, err)
 		}
 		// The third VM shows that this daemon has run its autostart.
-		if info, _ := inv.Find(vmNumber(3)); info.State != haven.VMRunning {
+		if info, _ := inv.Find(VMNumber(3)); info.State != haven.VMRunning {
 			continue
 		}
-		for _, id := range []haven.VMID{vmNumber(1), vmNumber(2)} {
+		for _, id := range []haven.VMID{VMNumber(1), VMNumber(2)} {
 			if info, listed := inv.Find(id); !listed || info.State != haven.VMShutOff || info.Autostart {
 				t.Errorf("held back, and %+v", info)
 			}
 		}
 		break
 	}
-	_ = c.Destroy(t.Context(), vmNumber(3))
+	_ = c.Destroy(t.Context(), VMNumber(3))
 }

@@ -11,18 +11,18 @@ import (
 
 // After a shutdown, libvirt-guests starts the VMs that remain on its list.
 func TestHeldVMsAreRemovedFromTheLibvirtGuestsList(t *testing.T) {
-	one, two, other := string(vmNumber(1)), string(vmNumber(2)), string(vmNumber(3))
+	one, two, other := string(VMNumber(1)), string(VMNumber(2)), string(VMNumber(3))
 	for _, tt := range []struct {
 		name, list, left string
 		taken            []haven.VMID
 	}{
 		{"none of ours", "default " + other + "\n", "default " + other + "\n", nil},
-		{"some", "default " + one + " " + other + " " + two + "\nxen:///system " + other + "\n", "default " + other + "\nxen:///system " + other + "\n", []haven.VMID{vmNumber(1), vmNumber(2)}},
-		{"all", "default " + one + "\n", "", []haven.VMID{vmNumber(1)}},
+		{"some", "default " + one + " " + other + " " + two + "\nxen:///system " + other + "\n", "default " + other + "\nxen:///system " + other + "\n", []haven.VMID{VMNumber(1), VMNumber(2)}},
+		{"all", "default " + one + "\n", "", []haven.VMID{VMNumber(1)}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := BootFiles{Guests: filepath.Join(t.TempDir(), "libvirt-guests")}
-			held := func(id haven.VMID) bool { return id == vmNumber(1) || id == vmNumber(2) }
+			held := func(id haven.VMID) bool { return id == VMNumber(1) || id == VMNumber(2) }
 			if taken, err := f.TakeOffGuests(held); err != nil || taken != nil {
 				t.Errorf("without a list: %v, %v", taken, err)
 			}

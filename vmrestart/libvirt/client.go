@@ -123,7 +123,7 @@ type Client struct {
 	base   context.Context
 	cancel context.CancelFunc
 	hints  chan struct{}
-	procs  *scanner
+	procs  *Scanner
 	size   atomic.Pointer[hostSize]
 	polled atomic.Pointer[cachedInventory] // nil: the next Poll reads everything
 	// socketAcceptedAt is when the socket last accepted a connection from Dormant.
@@ -142,7 +142,7 @@ type Client struct {
 	migrationConns, migrationControlConns *pool
 	// storage is for starts and refreshes of storage pools, which may hang.
 	storage *pool
-	// precheckLock is held while a call of precheckMigration is in libvirtd.
+	// precheckLock is held while a call of PrecheckMigration is in libvirtd.
 	precheckLock chan struct{}
 
 	mu                     sync.Mutex
@@ -170,7 +170,7 @@ func New(o Options) *Client {
 		hints:              make(chan struct{}, 1),
 		failedNetworks:     map[string]networkFailure{},
 		precheckLock:       make(chan struct{}, 1),
-		procs:              newScanner(o.ProcRoot),
+		procs:              NewScanner(o.ProcRoot),
 		starting:           map[haven.VMID]struct{}{},
 		unreportedFailures: map[haven.VMID]startFailure{},
 		pendingVMCalls:     map[haven.VMID]struct{}{},
@@ -192,6 +192,9 @@ func New(o Options) *Client {
 	c.storage = newPool(base, "storage", &c.opts, storageCalls, storageHold)
 	return c
 }
+
+// Options returns the client's options, with the defaults filled in.
+func (c *Client) Options() Options { return c.opts }
 
 // closeLimit bounds Close. A call that takes longer is stuck in the client library.
 const closeLimit = 5 * time.Second
@@ -277,7 +280,7 @@ func registerEvents(l *lv.Libvirt) error {
 		lv.DomainEventIDDiskChange, lv.DomainEventIDTrayChange, lv.DomainEventIDIoErrorReason, lv.DomainEventIDReboot,
 	} {
 		// If libvirt refuses one of these, the others still work, and its state files show changed devices.
-		if _, err := l.ConnectDomainEventCallbackRegisterAny(int32(id), nil); err != nil && !fromLibvirt(err) {
+		if _, err := l.ConnectDomainEventCallbackRegisterAny(int32(id), nil); err != nil && !FromLibvirt(err) {
 			return err
 		}
 	}

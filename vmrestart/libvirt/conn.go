@@ -189,7 +189,7 @@ func (o *Options) connect(ctx context.Context, limit time.Duration, onEvent even
 	if err == nil {
 		// A proxy keeps this connection open when the daemon behind it ends, and reports
 		// that only on request. Not every libvirt knows the request.
-		if closeErr := l.ConnectRegisterCloseCallback(); !fromLibvirt(closeErr) {
+		if closeErr := l.ConnectRegisterCloseCallback(); !FromLibvirt(closeErr) {
 			err = closeErr
 		}
 	}

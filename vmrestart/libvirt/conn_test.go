@@ -7,12 +7,12 @@ import (
 
 func TestCloseIsAnnouncedToLibvirtd(t *testing.T) {
 	const procConnectClose = 2
-	f := newFake(t, running(1))
+	f := NewFake(t, Running(1))
 	c := newClient(t, f)
-	if _, err := c.Definition(t.Context(), vmNumber(1)); err != nil {
+	if _, err := c.Definition(t.Context(), VMNumber(1)); err != nil {
 		t.Fatal(err)
 	}
-	announced, release := f.hang(procConnectClose)
+	announced, release := f.Hang(procConnectClose)
 	defer release()
 	c.Close() // It returns although libvirtd does not answer.
 	select {

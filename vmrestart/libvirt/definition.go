@@ -81,7 +81,7 @@ func Parse(xml []byte) (Parsed, error) {
 	if d.Devices != nil {
 		p.devices(d.Devices)
 	}
-	for _, kib := range hugePagesOf(&d) {
+	for _, kib := range HugePagesOf(&d) {
 		p.hugePagesKiB += kib
 	}
 	p.commandLine(d.QEMUCommandline)

@@ -78,10 +78,10 @@ func (c *Client) TakeDiskErrors() (errs []haven.DiskErrors, reset []haven.VMID) 
 	c.diskErrors.mu.Unlock()
 	for uuid, vm := range vms {
 		if vm.reset {
-			reset = append(reset, vmID(uuid))
+			reset = append(reset, VMIDOf(uuid))
 		}
 		for alias, count := range vm.byAlias {
-			errs = append(errs, haven.DiskErrors{VM: vmID(uuid), Run: vm.domainID, Alias: alias, Count: count})
+			errs = append(errs, haven.DiskErrors{VM: VMIDOf(uuid), Run: vm.domainID, Alias: alias, Count: count})
 		}
 	}
 	return errs, reset

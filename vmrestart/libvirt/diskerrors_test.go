@@ -15,19 +15,19 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-func ioErrorEvent(d *fakeDomain, alias string, action lv.DomainEventIOErrorAction) []byte {
+func ioErrorEvent(d *Domain, alias string, action lv.DomainEventIOErrorAction) []byte {
 	return ioErrorEventFor(d, alias, action, "")
 }
 
-func ioErrorEventFor(d *fakeDomain, alias string, action lv.DomainEventIOErrorAction, reason string) []byte {
-	body := putString(putDomain(put32(nil, 1), d), "/srv/a.img")
-	return putString(put32(putString(body, alias), uint32(action)), reason)
+func ioErrorEventFor(d *Domain, alias string, action lv.DomainEventIOErrorAction, reason string) []byte {
+	body := PutString(PutDomain(Put32(nil, 1), d), "/srv/a.img")
+	return PutString(Put32(PutString(body, alias), uint32(action)), reason)
 }
 
 func TestInventoryNamesAFullDiskOnlyForThatPause(t *testing.T) {
-	paused, resumed := running(1), running(2)
-	paused.state, paused.reason = int32(lv.DomainPaused), int32(lv.DomainPausedIoerror)
-	c := newClient(t, newFake(t, paused, resumed))
+	paused, resumed := Running(1), Running(2)
+	paused.State, paused.Reason = int32(lv.DomainPaused), int32(lv.DomainPausedIoerror)
+	c := newClient(t, NewFake(t, paused, resumed))
 	pause := func(reason string) func() {
 		return func() {
 			c.handleEvent(procIOErrorEv, ioErrorEventFor(paused, "a", lv.DomainEventIoErrorPause, reason))
@@ -44,7 +44,7 @@ func TestInventoryNamesAFullDiskOnlyForThatPause(t *testing.T) {
 		{"then another error", pause(""), ""},
 		{"no space again", pause("enospc"), "/srv/a.img"},
 		{"events were missed", c.diskErrors.forgetPauses, ""},
-		{"in an earlier run", func() { c.diskErrors.notePause(paused.uuid, fullDisk{1, "/srv/a.img"}, true) }, ""},
+		{"in an earlier run", func() { c.diskErrors.notePause(paused.UUID, fullDisk{1, "/srv/a.img"}, true) }, ""},
 	} {
 		step.do()
 		inv, err := c.Inventory(t.Context())
@@ -56,9 +56,9 @@ func TestInventoryNamesAFullDiskOnlyForThatPause(t *testing.T) {
 
 func TestFloodOfIOErrorsIsOnlyCounted(t *testing.T) {
 	const flood = 20_000
-	c := newClient(t, newFake(t))
-	head := put32(put32(put32(put32(nil, 0), remoteProgram), 1), procIOErrorEv)
-	event := packet([headerLen]byte(append(head, make([]byte, 12)...)), typeMessage, 0, ioErrorEvent(running(1), "ua-db", lv.DomainEventIoErrorReport))
+	c := newClient(t, NewFake(t))
+	head := Put32(Put32(Put32(Put32(nil, 0), remoteProgram), 1), procIOErrorEv)
+	event := Packet([headerLen]byte(append(head, make([]byte, 12)...)), typeMessage, 0, ioErrorEvent(Running(1), "ua-db", lv.DomainEventIoErrorReport))
 	ours, theirs := net.Pipe()
 	defer ours.Close()
 	go func() {
@@ -71,7 +71,7 @@ func TestFloodOfIOErrorsIsOnlyCounted(t *testing.T) {
 	if len(c.Hints()) != 0 {
 		t.Error("an I/O error caused a new inventory")
 	}
-	want := []haven.DiskErrors{{VM: vmNumber(1), Run: 7, Alias: "ua-db", Count: flood}}
+	want := []haven.DiskErrors{{VM: VMNumber(1), Run: 7, Alias: "ua-db", Count: flood}}
 	if got, _ := c.TakeDiskErrors(); !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -81,10 +81,10 @@ func TestFloodOfIOErrorsIsOnlyCounted(t *testing.T) {
 }
 
 func TestPausesAndTruncatedEventsAreNotDiskErrors(t *testing.T) {
-	c := newClient(t, newFake(t))
-	c.handleEvent(procIOErrorEv, ioErrorEvent(running(1), "a", lv.DomainEventIoErrorPause))
+	c := newClient(t, NewFake(t))
+	c.handleEvent(procIOErrorEv, ioErrorEvent(Running(1), "a", lv.DomainEventIoErrorPause))
 	c.handleEvent(procIOErrorEv, slices.Repeat([]byte{0xff}, 64))
-	whole := ioErrorEvent(running(1), "a", lv.DomainEventIoErrorReport)
+	whole := ioErrorEvent(Running(1), "a", lv.DomainEventIoErrorReport)
 	for n := range whole {
 		c.handleEvent(procIOErrorEv, whole[:n])
 	}
@@ -94,21 +94,21 @@ func TestPausesAndTruncatedEventsAreNotDiskErrors(t *testing.T) {
 }
 
 func TestResetDropsOnlyEarlierDiskErrors(t *testing.T) {
-	c, d := newClient(t, newFake(t)), running(1)
+	c, d := newClient(t, NewFake(t)), Running(1)
 	c.handleEvent(procIOErrorEv, ioErrorEvent(d, "before", lv.DomainEventIoErrorReport))
-	c.handleEvent(procRebootEv, putDomain(put32(nil, 1), d))
+	c.handleEvent(procRebootEv, PutDomain(Put32(nil, 1), d))
 	c.handleEvent(procIOErrorEv, ioErrorEvent(d, "after", lv.DomainEventIoErrorNone))
 	errs, reset := c.TakeDiskErrors()
-	if len(errs) != 1 || errs[0].Alias != "after" || !slices.Equal(reset, []haven.VMID{vmNumber(1)}) {
+	if len(errs) != 1 || errs[0].Alias != "after" || !slices.Equal(reset, []haven.VMID{VMNumber(1)}) {
 		t.Errorf("errors %+v, resets %v", errs, reset)
 	}
 }
 
 func TestUntakenDiskErrorsAreBounded(t *testing.T) {
-	c := newClient(t, newFake(t))
+	c := newClient(t, NewFake(t))
 	for n := range 2 * maxErrorVMs {
-		c.handleEvent(procIOErrorEv, ioErrorEvent(running(0), fmt.Sprint(n), lv.DomainEventIoErrorReport))
-		c.handleEvent(procIOErrorEv, ioErrorEvent(running(n), "0", lv.DomainEventIoErrorReport))
+		c.handleEvent(procIOErrorEv, ioErrorEvent(Running(0), fmt.Sprint(n), lv.DomainEventIoErrorReport))
+		c.handleEvent(procIOErrorEv, ioErrorEvent(Running(n), "0", lv.DomainEventIoErrorReport))
 	}
 	if got, _ := c.TakeDiskErrors(); len(got) != maxErrorDisks+maxErrorVMs-1 {
 		t.Errorf("%d disks were kept", len(got))
@@ -116,19 +116,19 @@ func TestUntakenDiskErrorsAreBounded(t *testing.T) {
 }
 
 func TestAttachedDisksLeaveOutCDROMsAndStoppedVMs(t *testing.T) {
-	d := running(1)
-	d.xml = `<domain><devices>
+	d := Running(1)
+	d.XML = `<domain><devices>
 		<disk type='block' device='disk'><source dev='/dev/vg/a'/><target dev='vda'/><alias name='ua-a'/></disk>
 		<disk type='network' device='disk'><source protocol='rbd' name='p/b'/><target dev='vdb'/><alias name='virtio-disk1'/></disk>
 		<disk type='file' device='cdrom'><source file='/c.iso'/><target dev='sda'/><alias name='sata0-0-0'/></disk>
 	</devices></domain>`
-	c := newClient(t, newFake(t, d, shutOff(2)))
+	c := newClient(t, NewFake(t, d, ShutOff(2)))
 	for n, want := range map[int]haven.AttachedDisks{
 		1: {Run: 7, ByAlias: map[string]haven.AttachedDisk{"ua-a": {Target: "vda", Path: "/dev/vg/a"}, "virtio-disk1": {Target: "vdb"}}},
 		2: {},
 		3: {},
 	} {
-		if got, err := c.AttachedDisks(t.Context(), vmNumber(n)); err != nil || got.Run != want.Run || !maps.Equal(got.ByAlias, want.ByAlias) {
+		if got, err := c.AttachedDisks(t.Context(), VMNumber(n)); err != nil || got.Run != want.Run || !maps.Equal(got.ByAlias, want.ByAlias) {
 			t.Errorf("VM %d: %+v, %v", n, got, err)
 		}
 	}
@@ -136,43 +136,43 @@ func TestAttachedDisksLeaveOutCDROMsAndStoppedVMs(t *testing.T) {
 
 func TestHungDiskQueryOccupiesOneWorker(t *testing.T) {
 	const procBlockStats, procControlInfo = 64, 229
-	hung := running(1)
-	f := newFake(t, hung, running(2))
+	hung := Running(1)
+	f := NewFake(t, hung, Running(2))
 	var occupied atomic.Bool
-	f.mu.Lock()
-	f.more = map[uint32]func([]byte) []byte{
+	f.Mu.Lock()
+	f.More = map[uint32]func([]byte) []byte{
 		procBlockStats: func([]byte) (reply []byte) {
 			for _, n := range []uint32{3, 1536, 4, 2048, 0} {
-				reply = put32(put32(reply, 0), n)
+				reply = Put32(Put32(reply, 0), n)
 			}
 			return reply
 		},
 		procControlInfo: func(args []byte) []byte {
 			state := lv.DomainControlOk
-			if d, _ := f.getDomain(args); d == hung && occupied.Load() {
+			if d, _ := f.GetDomain(args); d == hung && occupied.Load() {
 				state = lv.DomainControlOccupied
 			}
-			return append(put32(nil, uint32(state)), make([]byte, 12)...)
+			return append(Put32(nil, uint32(state)), make([]byte, 12)...)
 		},
 	}
-	f.mu.Unlock()
+	f.Mu.Unlock()
 	c := newClient(t, f)
-	entered, release := f.hang(procBlockStats)
+	entered, release := f.Hang(procBlockStats)
 	ctx, giveUp := context.WithCancel(t.Context())
 	go func() {
 		<-entered
 		occupied.Store(true)
 		giveUp()
 	}()
-	if _, err := c.DiskRequests(ctx, vmNumber(1), "vda"); err == nil {
+	if _, err := c.DiskRequests(ctx, VMNumber(1), "vda"); err == nil {
 		t.Fatal("a hung QEMU answered")
 	}
-	if _, err := c.DiskRequests(t.Context(), vmNumber(2), "vda"); !errors.Is(err, haven.ErrUnavailable) || f.count(procBlockStats) != 1 {
-		t.Errorf("%d queries were sent: %v", f.count(procBlockStats), err)
+	if _, err := c.DiskRequests(t.Context(), VMNumber(2), "vda"); !errors.Is(err, haven.ErrUnavailable) || f.Count(procBlockStats) != 1 {
+		t.Errorf("%d queries were sent: %v", f.Count(procBlockStats), err)
 	}
 	release()
 	occupied.Store(false)
-	if got, err := c.DiskRequests(t.Context(), vmNumber(2), "vda"); err != nil || got != (haven.DiskRequests{Reads: 3, Writes: 4}) {
+	if got, err := c.DiskRequests(t.Context(), VMNumber(2), "vda"); err != nil || got != (haven.DiskRequests{Reads: 3, Writes: 4}) {
 		t.Errorf("afterwards: %+v, %v", got, err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 func (c *Client) AttachedDisks(ctx context.Context, id haven.VMID) (haven.AttachedDisks, error) {
 	const op = "list attached disks"
 	disks, err := call(ctx, c.slowCalls, op+" of "+string(id), func(_ context.Context, l *lv.Libvirt) (none haven.AttachedDisks, _ error) {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if lv.IsNotFound(err) {
 			return none, nil
 		}
@@ -28,19 +28,19 @@ func (c *Client) AttachedDisks(ctx context.Context, id haven.VMID) (haven.Attach
 		byAlias, err := disksByAlias(xml)
 		return haven.AttachedDisks{Run: int(d.ID), ByAlias: byAlias}, err
 	})
-	return disks, wrapCallError(op, err)
+	return disks, WrapCallError(op, err)
 }
 
 func disksByAlias(xml string) (map[string]haven.AttachedDisk, error) {
-	s, err := newSplicer(xml)
+	s, err := NewSplicer(xml)
 	if err != nil {
 		return nil, err
 	}
 	disks := map[string]haven.AttachedDisk{}
-	for _, disk := range s.root.child("devices").all("disk") {
-		if !removableDrive(disk) {
-			source := disk.child("source")
-			disks[disk.child("alias").attr("name")] = haven.AttachedDisk{Target: targetOf(disk), Path: cmp.Or(source.attr("file"), source.attr("dev"))}
+	for _, disk := range s.Root.Child("devices").All("disk") {
+		if !RemovableDrive(disk) {
+			source := disk.Child("source")
+			disks[disk.Child("alias").Attr("name")] = haven.AttachedDisk{Target: TargetOf(disk), Path: cmp.Or(source.Attr("file"), source.Attr("dev"))}
 		}
 	}
 	return disks, nil
@@ -56,11 +56,11 @@ func (c *Client) DiskRequests(ctx context.Context, id haven.VMID, target string)
 	counts, err := call(ctx, c.slowCalls, op+" of "+string(id), func(ctx context.Context, l *lv.Libvirt) (none haven.DiskRequests, _ error) {
 		if earlier := c.pendingStatsDomain.Load(); earlier != nil {
 			// libvirt answers with an error if that VM has stopped.
-			if busy, err := monitorBusy(l, *earlier); busy || (err != nil && !fromLibvirt(err)) {
+			if busy, err := monitorBusy(l, *earlier); busy || (err != nil && !FromLibvirt(err)) {
 				return none, fmt.Errorf("%s has not answered an earlier query: %w", earlier.Name, haven.ErrUnavailable)
 			}
 		}
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if err != nil {
 			return none, err
 		}
@@ -73,12 +73,12 @@ func (c *Client) DiskRequests(ctx context.Context, id haven.VMID, target string)
 		}
 		c.pendingStatsDomain.Store(&d)
 		reads, _, writes, _, _, err := l.DomainBlockStats(d, target)
-		if err == nil || fromLibvirt(err) {
+		if err == nil || FromLibvirt(err) {
 			c.pendingStatsDomain.CompareAndSwap(&d, nil)
 		}
 		return haven.DiskRequests{Reads: reads, Writes: writes}, err
 	})
-	return counts, wrapCallError(op, err)
+	return counts, WrapCallError(op, err)
 }
 
 // monitorBusy reports whether a call to the domain's QEMU would have to wait. It does not call QEMU.

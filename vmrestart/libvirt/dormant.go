@@ -39,7 +39,7 @@ func (c *Client) Dormant(ctx context.Context) ([]haven.VMID, error) {
 			return nil, err
 		}
 	}
-	processes, err := c.procs.scan(ctx)
+	processes, err := c.procs.Scan(ctx)
 	if err != nil {
 		return nil, err
 	}

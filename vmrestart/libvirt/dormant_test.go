@@ -26,7 +26,7 @@ func TestDormantHostListsVMsOnlyIfNoStartCanBeQueued(t *testing.T) {
 		}
 		return nil
 	}
-	all := []haven.VMID{vmNumber(1), vmNumber(2), vmNumber(3)}
+	all := []haven.VMID{VMNumber(1), VMNumber(2), VMNumber(3)}
 	for _, tt := range []struct {
 		name string
 		do   func(Options) error
@@ -41,7 +41,7 @@ func TestDormantHostListsVMsOnlyIfNoStartCanBeQueued(t *testing.T) {
 		{"no processes", func(o Options) error { return os.RemoveAll(o.ProcRoot) }, nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			o := Options{Socket: filepath.Join(t.TempDir(), "s"), ProcRoot: fakeProc(t, all[0]), ConfigDir: t.TempDir(), StateDir: t.TempDir()}
+			o := Options{Socket: filepath.Join(t.TempDir(), "s"), ProcRoot: FakeProc(t, all[0]), ConfigDir: t.TempDir(), StateDir: t.TempDir()}
 			for _, err := range []error{store(o.ConfigDir, all[1]), store(o.StateDir, all[2]), tt.do(o)} {
 				if err != nil {
 					t.Fatal(err)

@@ -37,14 +37,14 @@ func FileLayer(path, format string) Layer {
 
 // Drives lists the drives of a definition.
 func Drives(xml []byte) ([]Drive, error) {
-	s, err := newSplicer(string(xml))
+	s, err := NewSplicer(string(xml))
 	if err != nil {
 		return nil, err
 	}
 	var drives []Drive
-	for _, disk := range s.root.child("devices").all("disk") {
-		d := Drive{Target: targetOf(disk), Writable: keepsWrites(disk)}
-		for n := disk; n == disk || imageOf(n) != ""; n = n.child("backingStore") {
+	for _, disk := range s.Root.Child("devices").All("disk") {
+		d := Drive{Target: TargetOf(disk), Writable: keepsWrites(disk)}
+		for n := disk; n == disk || imageOf(n) != ""; n = n.Child("backingStore") {
 			d.Layers = append(d.Layers, readLayer(n))
 		}
 		drives = append(drives, d)
@@ -53,11 +53,11 @@ func Drives(xml []byte) ([]Drive, error) {
 }
 
 // readLayer describes the image of a disk, backingStore or mirror element.
-func readLayer(n *xmlNode) Layer {
-	source := n.child("source")
+func readLayer(n *Node) Layer {
+	source := n.Child("source")
 	return Layer{
-		Name: imageOf(n), Path: cmp.Or(source.attr("file"), source.attr("dev")),
-		Volume: Volume{source.attr("pool"), source.attr("volume")}, Format: cmp.Or(formatOf(n), "raw"),
+		Name: imageOf(n), Path: cmp.Or(source.Attr("file"), source.Attr("dev")),
+		Volume: Volume{source.Attr("pool"), source.Attr("volume")}, Format: cmp.Or(formatOf(n), "raw"),
 	}
 }
 
@@ -73,15 +73,15 @@ func mirrors(live string) (all []Mirror, err error) {
 	if !strings.Contains(live, "<mirror") {
 		return nil, nil
 	}
-	s, err := newSplicer(live)
+	s, err := NewSplicer(live)
 	if err != nil {
 		return nil, err
 	}
-	for _, disk := range s.root.child("devices").all("disk") {
-		mirror := disk.child("mirror")
-		commitsToFile := mirror.attr("job") == "active-commit" && mirror.attr("type") == "file"
+	for _, disk := range s.Root.Child("devices").All("disk") {
+		mirror := disk.Child("mirror")
+		commitsToFile := mirror.Attr("job") == "active-commit" && mirror.Attr("type") == "file"
 		if mirror != nil && keepsWrites(disk) && !commitsToFile {
-			all = append(all, Mirror{Target: targetOf(disk), To: readLayer(mirror)})
+			all = append(all, Mirror{Target: TargetOf(disk), To: readLayer(mirror)})
 		}
 	}
 	return all, nil
@@ -90,16 +90,16 @@ func mirrors(live string) (all []Mirror, err error) {
 // OptionalMedia reports, by the name of its need, whether libvirt starts a VM without a CD or floppy
 // image. It is empty for a definition that cannot be read.
 func OptionalMedia(xml []byte) map[string]bool {
-	s, err := newSplicer(string(xml))
+	s, err := NewSplicer(string(xml))
 	if err != nil {
 		return nil
 	}
 	optional := map[string]bool{}
-	for _, disk := range s.root.child("devices").all("disk") {
-		source := disk.child("source")
-		if image := localImage(source); image != "" && removableDrive(disk) {
+	for _, disk := range s.Root.Child("devices").All("disk") {
+		source := disk.Child("source")
+		if image := LocalImage(source); image != "" && RemovableDrive(disk) {
 			soFar, seen := optional[image]
-			optional[image] = (soFar || !seen) && source.attr("startupPolicy") == "optional"
+			optional[image] = (soFar || !seen) && source.Attr("startupPolicy") == "optional"
 		}
 	}
 	return optional
@@ -126,48 +126,48 @@ func WithDrivesOf(xml, other []byte, targets []string) ([]byte, error) {
 	if err != nil || m.storedDevices == nil {
 		return xml, err
 	}
-	attached := m.mergeLiveDisks(func(disk *xmlNode) bool { return slices.Contains(targets, targetOf(disk)) })
+	attached := m.mergeLiveDisks(func(disk *Node) bool { return slices.Contains(targets, TargetOf(disk)) })
 	m.add(attached)
-	return []byte(m.stored.result()), nil
+	return []byte(m.stored.Result()), nil
 }
 
 // WithTopLayer returns a definition in which a drive writes to another image: one of its own lower
 // layers, or a file. libvirt reads the backing files of the latter from its header.
 func WithTopLayer(xml []byte, target string, top Layer) ([]byte, error) {
-	s, err := newSplicer(string(xml))
+	s, err := NewSplicer(string(xml))
 	if err != nil {
 		return nil, err
 	}
-	disks := s.root.child("devices").all("disk")
-	i := slices.IndexFunc(disks, func(disk *xmlNode) bool { return targetOf(disk) == target })
-	if i < 0 || disks[i].child("source") == nil {
+	disks := s.Root.Child("devices").All("disk")
+	i := slices.IndexFunc(disks, func(disk *Node) bool { return TargetOf(disk) == target })
+	if i < 0 || disks[i].Child("source") == nil {
 		return nil, fmt.Errorf("the definition has no image in drive %s", target)
 	}
 	disk := disks[i]
 	layer := disk
 	for layer != nil && imageOf(layer) != top.Name {
-		layer = layer.child("backingStore")
+		layer = layer.Child("backingStore")
 	}
-	kind, parts := "file", []string{"<source file='" + escapeXML(top.Path) + "'/>"}
+	kind, parts := "file", []string{"<source file='" + Escape(top.Path) + "'/>"}
 	switch {
 	case layer == disk:
 		return xml, nil
 	case layer != nil:
-		kind, parts = layer.attr("type"), nil
-		for _, part := range layer.all("source", "backingStore") {
-			parts = append(parts, s.element(part))
+		kind, parts = layer.Attr("type"), nil
+		for _, part := range layer.All("source", "backingStore") {
+			parts = append(parts, s.Element(part))
 		}
-	case len(disk.all("encryption"))+len(disk.child("source").all("encryption")) > 0:
+	case len(disk.All("encryption"))+len(disk.Child("source").All("encryption")) > 0:
 		return nil, fmt.Errorf("drive %s is encrypted, and the secret of %s is not known", target, top.Path)
 	}
-	if disk.child("driver") == nil {
-		parts = append(parts, "<driver name='qemu' type='"+escapeXML(top.Format)+"'/>")
+	if disk.Child("driver") == nil {
+		parts = append(parts, "<driver name='qemu' type='"+Escape(top.Format)+"'/>")
 	}
-	s.setAttr(disk, "type", kind)
-	s.setAttr(disk.child("driver"), "type", top.Format)
+	s.SetAttr(disk, "type", kind)
+	s.SetAttr(disk.Child("driver"), "type", top.Format)
 	for _, part := range parts {
-		s.insertBefore(disk.child("source"), part)
+		s.InsertBefore(disk.Child("source"), part)
 	}
-	s.remove(disk.all("source", "backingStore")...)
-	return []byte(s.result()), nil
+	s.Remove(disk.All("source", "backingStore")...)
+	return []byte(s.Result()), nil
 }

@@ -13,28 +13,29 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
-// emulator selects a QEMU and how it runs. libvirt chooses what is empty.
-type emulator struct{ path, arch, machine, virt string }
+// Emulator selects a QEMU and how it runs. libvirt chooses what is empty.
+type Emulator struct{ Path, Arch, Machine, Virt string }
 
-func optString(s string) lv.OptString {
+// OptString returns an optional argument of a call, which is absent if s is empty.
+func OptString(s string) lv.OptString {
 	if s == "" {
 		return nil
 	}
 	return lv.OptString{s}
 }
 
-// emulatorRefused reports whether libvirt answered that it has no such emulator.
-func emulatorRefused(err error) bool {
-	return isLibvirtError(err, lv.ErrInvalidArg, lv.ErrSystemError, lv.ErrInternalError, lv.ErrConfigUnsupported) &&
-		!driverMissing(err) && !strings.Contains(err.Error(), "socket is closed")
+// EmulatorRefused reports whether libvirt answered that it has no such emulator.
+func EmulatorRefused(err error) bool {
+	return HasErrorCode(err, lv.ErrInvalidArg, lv.ErrSystemError, lv.ErrInternalError, lv.ErrConfigUnsupported) &&
+		!DriverMissing(err) && !strings.Contains(err.Error(), "socket is closed")
 }
 
-// emulatorSupport returns what an emulator supports, from the cache if that is younger than
+// EmulatorSupport returns what an emulator supports, from the cache if that is younger than
 // maxAge. The cache is dropped with the host's capabilities.
-func (c *Client) emulatorSupport(ctx context.Context, e emulator, maxAge time.Duration) (emulatorSupport, error) {
+func (c *Client) EmulatorSupport(ctx context.Context, e Emulator, maxAge time.Duration) (EmulatorSupport, error) {
 	host, err := c.capabilities(ctx)
 	if err != nil {
-		return emulatorSupport{}, err
+		return EmulatorSupport{}, err
 	}
 	c.mu.Lock()
 	known, ok := host.emulators[e]
@@ -42,20 +43,20 @@ func (c *Client) emulatorSupport(ctx context.Context, e emulator, maxAge time.Du
 	if ok && time.Since(known.read) < maxAge {
 		return known, nil
 	}
-	known, err = call(ctx, c.slowCalls, "read domain capabilities", func(_ context.Context, l *lv.Libvirt) (emulatorSupport, error) {
-		text, err := l.ConnectGetDomainCapabilities(optString(e.path), optString(e.arch), optString(e.machine), optString(e.virt), 0)
-		if emulatorRefused(err) && e.machine != "" {
+	known, err = call(ctx, c.slowCalls, "read domain capabilities", func(_ context.Context, l *lv.Libvirt) (EmulatorSupport, error) {
+		text, err := l.ConnectGetDomainCapabilities(OptString(e.Path), OptString(e.Arch), OptString(e.Machine), OptString(e.Virt), 0)
+		if EmulatorRefused(err) && e.Machine != "" {
 			// If only the machine type is missing, HostOffers reports that, and nothing more is known.
-			_, err = l.ConnectGetDomainCapabilities(optString(e.path), optString(e.arch), nil, optString(e.virt), 0)
-			return emulatorSupport{}, err
+			_, err = l.ConnectGetDomainCapabilities(OptString(e.Path), OptString(e.Arch), nil, OptString(e.Virt), 0)
+			return EmulatorSupport{}, err
 		}
 		if err != nil {
-			return emulatorSupport{}, err
+			return EmulatorSupport{}, err
 		}
 		return parseSupport(text)
 	})
 	if err != nil {
-		return emulatorSupport{}, err
+		return EmulatorSupport{}, err
 	}
 	known.read = time.Now()
 	c.mu.Lock()
@@ -64,16 +65,18 @@ func (c *Client) emulatorSupport(ctx context.Context, e emulator, maxAge time.Du
 	return known, nil
 }
 
-// emulatorSupport lists the features that a QEMU supports, according to libvirt's domain
+// EmulatorSupport lists the features that a QEMU supports, according to libvirt's domain
 // capabilities. values maps a category, such as "video", to its supported values. A category
 // that this libvirt does not report is absent, and then rules out no VM.
-type emulatorSupport struct {
+type EmulatorSupport struct {
 	values map[string][]string
 	vcpus  uint
 	read   time.Time
 }
 
-func (s emulatorSupport) lacks(key, value string) bool {
+// Lacks reports whether libvirt is known not to support a value of a category. For the category
+// "vcpus", the value is a count.
+func (s EmulatorSupport) Lacks(key, value string) bool {
 	if key == "vcpus" {
 		n, _ := strconv.ParseUint(value, 10, 32)
 		return s.vcpus > 0 && uint(n) > s.vcpus
@@ -82,12 +85,12 @@ func (s emulatorSupport) lacks(key, value string) bool {
 	return reported && !slices.Contains(have, value)
 }
 
-func parseSupport(text string) (emulatorSupport, error) {
+func parseSupport(text string) (EmulatorSupport, error) {
 	var caps libvirtxml.DomainCaps
 	if err := caps.Unmarshal(text); err != nil {
-		return emulatorSupport{}, fmt.Errorf("parse domain capabilities: %w", err)
+		return EmulatorSupport{}, fmt.Errorf("parse domain capabilities: %w", err)
 	}
-	s := emulatorSupport{values: map[string][]string{}}
+	s := EmulatorSupport{values: map[string][]string{}}
 	if caps.VCPU != nil {
 		s.vcpus = caps.VCPU.Max
 	}
@@ -127,7 +130,7 @@ func parseSupport(text string) (emulatorSupport, error) {
 	return s, nil
 }
 
-func (s emulatorSupport) features(f *libvirtxml.DomainCapsFeatures) {
+func (s EmulatorSupport) features(f *libvirtxml.DomainCapsFeatures) {
 	if f.GIC != nil {
 		s.enum("gic", f.GIC.Supported, f.GIC.Enums, "version")
 	}
@@ -147,7 +150,7 @@ func (s emulatorSupport) features(f *libvirtxml.DomainCapsFeatures) {
 	}
 }
 
-func (s emulatorSupport) enum(key, supported string, enums []libvirtxml.DomainCapsEnum, name string) {
+func (s EmulatorSupport) enum(key, supported string, enums []libvirtxml.DomainCapsEnum, name string) {
 	if supported == "no" {
 		s.values[key] = nil
 	} else if i := slices.IndexFunc(enums, func(e libvirtxml.DomainCapsEnum) bool { return e.Name == name }); i >= 0 {

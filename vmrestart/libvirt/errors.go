@@ -144,31 +144,31 @@ func classifyText(le lv.Error) error {
 	return ErrFailed
 }
 
-// wrapCallError wraps the error of a call that is read-only or was never sent. An error that does not come
+// WrapCallError wraps the error of a call that is read-only or was never sent. An error that does not come
 // from libvirt means that libvirt is unavailable.
-func wrapCallError(op string, err error) error {
+func WrapCallError(op string, err error) error {
 	var done *Error
 	switch {
 	case err == nil:
 		return nil
 	case errors.As(err, &done):
 		return err
-	case fromLibvirt(err):
+	case FromLibvirt(err):
 		return &Error{Op: op, Kind: classify(err), Err: err}
 	}
 	return &Error{Op: op, Kind: haven.ErrUnavailable, Err: err}
 }
 
-// fromLibvirt reports whether the error is the result of the request, and not a lost
+// FromLibvirt reports whether the error is the result of the request, and not a lost
 // connection, be it Haven's own or one between libvirt's daemons.
-func fromLibvirt(err error) bool { return answered(err) && !lostDaemon(err) }
+func FromLibvirt(err error) bool { return answered(err) && !lostDaemon(err) }
 
 // lostDaemon reports whether the daemon that Haven talks to has lost the one behind it, as
 // virtproxyd loses virtqemud, or virtqemud loses virtstoraged. It does not connect again
 // for this client, and the request may or may not have been carried out.
 func lostDaemon(err error) bool {
 	var le lv.Error
-	if !errors.As(err, &le) || !isLibvirtError(le, lv.ErrInternalError, lv.ErrSystemError, lv.ErrRPC) {
+	if !errors.As(err, &le) || !HasErrorCode(le, lv.ErrInternalError, lv.ErrSystemError, lv.ErrRPC) {
 		return false
 	}
 	// Only at the beginning: further on, a message may quote QEMU or a hook.
@@ -180,7 +180,8 @@ func lostDaemon(err error) bool {
 	}, func(s string) bool { return strings.HasPrefix(text, s) })
 }
 
-func isLibvirtError(err error, codes ...lv.ErrorNumber) bool {
+// HasErrorCode reports whether err is an error of libvirt with one of the codes.
+func HasErrorCode(err error, codes ...lv.ErrorNumber) bool {
 	var le lv.Error
 	return errors.As(err, &le) && slices.Contains(codes, lv.ErrorNumber(le.Code))
 }
@@ -191,8 +192,8 @@ func answered(err error) bool {
 	return errors.As(err, &le) || errors.Is(err, lv.ErrUnsupported)
 }
 
-// driverMissing reports whether libvirt lacks a driver, or cannot connect to its daemon.
-func driverMissing(err error) bool {
-	return errors.Is(err, lv.ErrUnsupported) || isLibvirtError(err, lv.ErrNoSupport, lv.ErrNoConnect) ||
-		(isLibvirtError(err, lv.ErrSystemError) && strings.Contains(err.Error(), "d-sock"))
+// DriverMissing reports whether libvirt lacks a driver, or cannot connect to its daemon.
+func DriverMissing(err error) bool {
+	return errors.Is(err, lv.ErrUnsupported) || HasErrorCode(err, lv.ErrNoSupport, lv.ErrNoConnect) ||
+		(HasErrorCode(err, lv.ErrSystemError) && strings.Contains(err.Error(), "d-sock"))
 }

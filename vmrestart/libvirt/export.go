@@ -17,21 +17,21 @@ func Export(record []byte) ([]byte, error) {
 	if stored, err := Drives([]byte(persistent)); err == nil && DiskSum(stored) == DiskSum(current) {
 		xml = persistent
 	}
-	s, err := newSplicer(xml)
+	s, err := NewSplicer(xml)
 	if err != nil {
 		return nil, err
 	}
-	removeSecrets(s, s.root.child("devices"))
-	return []byte(s.result()), nil
+	removeSecrets(s, s.Root.Child("devices"))
+	return []byte(s.Result()), nil
 }
 
-func removeSecrets(s *splicer, parent *xmlNode) {
-	for _, n := range parent.elements() {
+func removeSecrets(s *Splicer, parent *Node) {
+	for _, n := range parent.Elements() {
 		switch {
-		case n.name == "cookies":
-			s.edits = append(s.edits, textEdit{n.start, n.end, "<!-- Haven left out this disk's cookies. -->"})
-		case n.name == "graphics" && n.attr("passwd") != "":
-			s.edits = append(s.edits, textEdit{n.start, n.end, consoleClosed + closedConsole(s, n)})
+		case n.Name == "cookies":
+			s.Replace(n, "<!-- Haven left out this disk's cookies. -->")
+		case n.Name == "graphics" && n.Attr("passwd") != "":
+			s.Replace(n, consoleClosed+closedConsole(s, n))
 		default:
 			removeSecrets(s, n)
 		}
@@ -39,13 +39,13 @@ func removeSecrets(s *splicer, parent *xmlNode) {
 }
 
 // closedConsole returns a console that is reachable only through libvirt, or "" if its type has no such mode.
-func closedConsole(s *splicer, g *xmlNode) string {
-	kind, gl := g.attr("type"), ""
+func closedConsole(s *Splicer, g *Node) string {
+	kind, gl := g.Attr("type"), ""
 	if kind != "vnc" && kind != "spice" {
 		return ""
 	}
-	if n := g.child("gl"); n != nil { // A video device with 3D needs it.
-		gl = s.element(n)
+	if n := g.Child("gl"); n != nil { // A video device with 3D needs it.
+		gl = s.Element(n)
 	}
 	return "<graphics type='" + kind + "'><listen type='none'/>" + gl + "</graphics>"
 }

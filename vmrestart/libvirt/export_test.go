@@ -8,6 +8,6 @@ type FileTable = fileTable
 // NewTestClient returns a client of a fake daemon that has no VMs.
 func NewTestClient(t *testing.T) *Client {
 	t.Helper()
-	_, c := fakeWithCapabilities(t)
+	_, c := fakeHost(t)
 	return c
 }

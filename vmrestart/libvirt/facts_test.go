@@ -76,23 +76,23 @@ func TestInvalidPolicyIsIgnoredAndReported(t *testing.T) {
 
 func TestUEFIAndEmulatedTPMHaveFirmwareState(t *testing.T) {
 	efi := func(elements string) []byte {
-		return []byte(strings.Replace(string(withOS(needXML("", ""), elements)), "<os>", "<os firmware='efi'>", 1))
+		return []byte(strings.Replace(string(WithOS(DomainXML("", ""), elements)), "<os>", "<os firmware='efi'>", 1))
 	}
 	const flash = "<loader readonly='yes' type='pflash'>/code</loader>"
 	for name, tt := range map[string]struct {
 		xml  []byte
 		want bool
 	}{
-		"BIOS":               {needXML("", ""), false},
+		"BIOS":               {DomainXML("", ""), false},
 		"selected firmware":  {efi(""), true},
 		"secure boot":        {efi("<loader secure='yes'/>"), true},
 		"stateless":          {efi("<loader stateless='yes'/>"), false},
-		"loader only":        {withOS(needXML("", ""), flash), true},
-		"nvram file":         {withOS(needXML("", ""), flash+"<nvram>/vars</nvram>"), true},
-		"nvram on a network": {withOS(needXML("", ""), flash+"<nvram type='network'><source protocol='iscsi' name='n'/></nvram>"), false},
-		"ROM":                {withOS(needXML("", ""), "<loader type='rom'>/bios</loader>"), false},
-		"emulated TPM":       {needXML("", "<tpm><backend type='emulator'/></tpm>"), true},
-		"the host's TPM":     {needXML("", "<tpm><backend type='passthrough'/></tpm>"), false},
+		"loader only":        {WithOS(DomainXML("", ""), flash), true},
+		"nvram file":         {WithOS(DomainXML("", ""), flash+"<nvram>/vars</nvram>"), true},
+		"nvram on a network": {WithOS(DomainXML("", ""), flash+"<nvram type='network'><source protocol='iscsi' name='n'/></nvram>"), false},
+		"ROM":                {WithOS(DomainXML("", ""), "<loader type='rom'>/bios</loader>"), false},
+		"emulated TPM":       {DomainXML("", "<tpm><backend type='emulator'/></tpm>"), true},
+		"the host's TPM":     {DomainXML("", "<tpm><backend type='passthrough'/></tpm>"), false},
 	} {
 		if facts, err := Facts(tt.xml); err != nil || facts.Needs.FirmwareState != tt.want {
 			t.Errorf("%s: got %v, %v", name, facts.Needs.FirmwareState, err)

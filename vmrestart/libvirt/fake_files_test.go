@@ -10,18 +10,19 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// fakeProc makes a process table with an init, and a VM process for each id.
-func fakeProc(t *testing.T, ids ...haven.VMID) string {
+// FakeProc makes a process table with init and a QEMU for each VM, from PID 100 on. It returns its root.
+func FakeProc(t *testing.T, ids ...haven.VMID) string {
 	t.Helper()
 	root := t.TempDir()
-	addProcess(t, root, 1, "/sbin/init\x00")
+	AddProcess(t, root, 1, "/sbin/init\x00")
 	for i, id := range ids {
-		addProcess(t, root, 100+i, "/usr/bin/qemu-system-x86_64\x00-name\x00x\x00-uuid\x00"+string(id)+"\x00-m\x0016\x00")
+		AddProcess(t, root, 100+i, "/usr/bin/qemu-system-x86_64\x00-name\x00x\x00-uuid\x00"+string(id)+"\x00-m\x0016\x00")
 	}
 	return root
 }
 
-func addProcess(t *testing.T, root string, pid int, cmdline string) {
+// AddProcess adds a process to the table at root.
+func AddProcess(t *testing.T, root string, pid int, cmdline string) {
 	t.Helper()
 	dir := filepath.Join(root, fmt.Sprint(pid))
 	if err := os.MkdirAll(filepath.Join(dir, "task", fmt.Sprint(pid)), 0o755); err != nil {
@@ -37,7 +38,8 @@ func addProcess(t *testing.T, root string, pid int, cmdline string) {
 	}
 }
 
-func writeTree(t *testing.T, files map[string]string) string {
+// WriteTree writes files below a new directory, and returns that directory.
+func WriteTree(t *testing.T, files map[string]string) string {
 	t.Helper()
 	root := t.TempDir()
 	for name, text := range files {

@@ -22,7 +22,7 @@ func (c *Client) FirmwarePaths(ctx context.Context, xml []byte) (nvram, tpmDir s
 	}
 	op := "find firmware state of " + p.Name
 	text, err := call(ctx, c.slowCalls, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
-		d, err := lookup(l, p.ID)
+		d, err := LookupDomain(l, p.ID)
 		live := ""
 		if err == nil && d.ID > 0 {
 			live, err = l.DomainGetXMLDesc(d, 0)
@@ -33,7 +33,7 @@ func (c *Client) FirmwarePaths(ctx context.Context, xml []byte) (nvram, tpmDir s
 		return live, err
 	})
 	if err != nil {
-		return "", "", wrapCallError(op, err)
+		return "", "", WrapCallError(op, err)
 	}
 	if nvram, tpmDir, err = c.FirmwarePathsIn([]byte(text)); err != nil {
 		return "", "", fmt.Errorf("%s: %w", op, err)

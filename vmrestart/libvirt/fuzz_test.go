@@ -69,18 +69,18 @@ func FuzzSplice(f *testing.F) {
 		f.Add(domainXML(c.xml), domainXML(""))
 	}
 	f.Fuzz(func(t *testing.T, stored, live string) {
-		before, err := newSplicer(stored)
+		before, err := NewSplicer(stored)
 		if err != nil {
 			return
 		}
 		check := func(what, result string) {
-			if _, err := newSplicer(result); err != nil && !strings.Contains(err.Error(), "too deeply") {
+			if _, err := NewSplicer(result); err != nil && !strings.Contains(err.Error(), "too deeply") {
 				t.Fatalf("%s: %v\n%s", what, err, result)
 			}
-			for _, n := range before.root.children {
-				edited := strings.Contains(" devices memory currentMemory metadata vcpu cputune numatune ", " "+n.name+" ")
-				if !edited && !strings.Contains(result, before.element(n)) {
-					t.Fatalf("%s lost <%s>:\n%s", what, n.name, result)
+			for _, n := range before.Root.Children {
+				edited := strings.Contains(" devices memory currentMemory metadata vcpu cputune numatune ", " "+n.Name+" ")
+				if !edited && !strings.Contains(result, before.Element(n)) {
+					t.Fatalf("%s lost <%s>:\n%s", what, n.Name, result)
 				}
 			}
 		}

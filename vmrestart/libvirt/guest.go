@@ -152,12 +152,12 @@ func askGuest[T any](ctx context.Context, c *Client, id haven.VMID, op string, a
 	})
 	answer, err := callThen(ctx, c.guestAgentConns, op+" of "+string(id), func(_ context.Context, l *lv.Libvirt) (T, error) {
 		defer over()
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if err != nil {
 			var none T
 			return none, err
 		}
 		return ask(l, d)
 	}, over)
-	return answer, wrapCallError(op, err)
+	return answer, WrapCallError(op, err)
 }

@@ -25,45 +25,45 @@ const (
 
 // P8: a guest that hangs gets one query at a time, and another guest can be queried meanwhile.
 func TestHungGuestAgentGetsOneQueryAtATime(t *testing.T) {
-	f := newFake(t, running(1), running(2))
-	c := New(Options{Socket: f.socket, Host: "h1", Boot: "b1"})
+	f := NewFake(t, Running(1), Running(2))
+	c := New(Options{Socket: f.Socket, Host: "h1", Boot: "b1"})
 	t.Cleanup(c.Close)
-	f.fail(procGetTime, lv.ErrAgentUnresponsive, "Guest agent is not responding: QEMU guest agent is not connected")
-	if err := c.AskAgent(t.Context(), vmNumber(1)); err == nil {
+	f.Fail(procGetTime, lv.ErrAgentUnresponsive, "Guest agent is not responding: QEMU guest agent is not connected")
+	if err := c.AskAgent(t.Context(), VMNumber(1)); err == nil {
 		t.Error("an agent that is not there answers")
 	}
-	f.fail(procGetTime, lv.ErrAgentCommandFailed, "unable to execute QEMU agent command 'guest-get-time': command is blocked")
-	if err := c.AskAgent(t.Context(), vmNumber(1)); err != nil {
+	f.Fail(procGetTime, lv.ErrAgentCommandFailed, "unable to execute QEMU agent command 'guest-get-time': command is blocked")
+	if err := c.AskAgent(t.Context(), VMNumber(1)); err != nil {
 		t.Errorf("an agent that blocks guest-get-time: %v", err)
 	}
-	f.mu.Lock()
-	delete(f.errors, procGetTime)
-	f.more = map[uint32]func([]byte) []byte{procGetTime: func([]byte) []byte { return make([]byte, 12) }}
-	f.mu.Unlock()
-	if err := c.AskAgent(t.Context(), vmNumber(1)); err != nil {
+	f.Mu.Lock()
+	delete(f.Errors, procGetTime)
+	f.More = map[uint32]func([]byte) []byte{procGetTime: func([]byte) []byte { return make([]byte, 12) }}
+	f.Mu.Unlock()
+	if err := c.AskAgent(t.Context(), VMNumber(1)); err != nil {
 		t.Error(err)
 	}
 
-	entered, release := f.hang(procGetTime)
+	entered, release := f.Hang(procGetTime)
 	askCtx, giveUp := context.WithCancel(t.Context())
 	answer := make(chan error, 1)
-	go func() { answer <- c.AskAgent(askCtx, vmNumber(1)) }()
+	go func() { answer <- c.AskAgent(askCtx, VMNumber(1)) }()
 	<-entered // libvirtd has the query now, and its caller gives up.
 	giveUp()
 	if err := <-answer; err == nil {
 		t.Error("a guest that hangs answers")
 	}
-	asked := f.count(procGetTime)
+	asked := f.Count(procGetTime)
 	for range 5 {
-		if err := c.AskAgent(t.Context(), vmNumber(1)); !errors.Is(err, haven.ErrUnavailable) {
+		if err := c.AskAgent(t.Context(), VMNumber(1)); !errors.Is(err, haven.ErrUnavailable) {
 			t.Errorf("asked again: %v", err)
 		}
 	}
-	if n := f.count(procGetTime); n != asked {
+	if n := f.Count(procGetTime); n != asked {
 		t.Errorf("a guest that hangs was asked %d times more", n-asked)
 	}
 	release()
-	if err := c.AskAgent(t.Context(), vmNumber(2)); err != nil {
+	if err := c.AskAgent(t.Context(), VMNumber(2)); err != nil {
 		t.Errorf("another guest: %v", err)
 	}
 }
@@ -95,23 +95,23 @@ func (n *guestNet) DialContext(ctx context.Context, network, address string) (ne
 // A port is tried first at the addresses of DHCP leases, then at those from the agent and the ARP table. A guest cannot
 // make the host connect to its own loopback address.
 func TestTryPortTriesGuestAddressesInOrder(t *testing.T) {
-	vm := running(1)
-	vm.xml = strings.Replace(vm.xml, "</domain>", "<devices><interface type='bridge'><mac address='52:54:00:aa:00:01'/></interface></devices></domain>", 1)
-	f := newFake(t, vm)
+	vm := Running(1)
+	vm.XML = strings.Replace(vm.XML, "</domain>", "<devices><interface type='bridge'><mac address='52:54:00:aa:00:01'/></interface></devices></domain>", 1)
+	f := NewFake(t, vm)
 	reported := map[uint32][]string{0: {"192.168.1.5"}, 1: {"127.0.0.1", "fe80::1", "192.168.1.6", "fd00::6"}}
-	root := fakeProc(t, vmNumber(1))
+	root := FakeProc(t, VMNumber(1))
 	if err := errors.Join(os.Mkdir(filepath.Join(root, "1/net"), 0o700), os.WriteFile(filepath.Join(root, "1/net/arp"), []byte(`IP address       HW type     Flags       HW address            Mask     Device
 192.168.1.8      0x1         0x2         52:54:00:AA:00:02     *        br0
 192.168.1.7      0x1         0x2         52:54:00:AA:00:01     *        br0
 `), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	f.more = map[uint32]func([]byte) []byte{procAddresses: func(args []byte) []byte {
+	f.More = map[uint32]func([]byte) []byte{procAddresses: func(args []byte) []byte {
 		source := binary.BigEndian.Uint32(args[len(args)-8:])
-		b := put32(putString(put32(nil, 1), "vnet0"), 0)
-		b = put32(b, uint32(len(reported[source])))
+		b := Put32(PutString(Put32(nil, 1), "vnet0"), 0)
+		b = Put32(b, uint32(len(reported[source])))
 		for _, addr := range reported[source] {
-			b = put32(putString(put32(b, 0), addr), 24)
+			b = Put32(PutString(Put32(b, 0), addr), 24)
 		}
 		return b
 	}}
@@ -125,8 +125,8 @@ func TestTryPortTriesGuestAddressesInOrder(t *testing.T) {
 		{"", []string{"192.168.1.5:80", "192.168.1.6:80", "[fd00::6]:80", "192.168.1.7:80"}},
 	} {
 		n := &guestNet{open: tt.open}
-		c := New(Options{Socket: f.socket, Host: "h1", Boot: "b1", Net: n, ProcRoot: root})
-		if err := c.TryPort(t.Context(), vmNumber(1), 80); (err == nil) != (tt.open != "") || !slices.Equal(n.tried, tt.tried) {
+		c := New(Options{Socket: f.Socket, Host: "h1", Boot: "b1", Net: n, ProcRoot: root})
+		if err := c.TryPort(t.Context(), VMNumber(1), 80); (err == nil) != (tt.open != "") || !slices.Equal(n.tried, tt.tried) {
 			t.Errorf("open %q: %v after %q", tt.open, err, n.tried)
 		}
 		c.Close()

@@ -58,8 +58,8 @@ func (c *Client) Attachment(ctx context.Context, n haven.GuestNetwork) (Attachme
 	if n.Kind != haven.NetworkLibvirt {
 		return Attachment{Devices: []string{n.Name}, VLAN: n.VLAN}, nil
 	}
-	network, err := c.readNetwork(ctx, n.Name)
-	if isLibvirtError(err, lv.ErrNoNetwork) {
+	network, err := c.ReadNetwork(ctx, n.Name)
+	if HasErrorCode(err, lv.ErrNoNetwork) {
 		err = haven.ErrNotFound
 	}
 	if err != nil {
@@ -68,7 +68,8 @@ func (c *Client) Attachment(ctx context.Context, n haven.GuestNetwork) (Attachme
 	return attachmentOf(&network, n), nil
 }
 
-func (c *Client) readNetwork(ctx context.Context, name string) (network libvirtxml.Network, _ error) {
+// ReadNetwork returns the definition of a libvirt network.
+func (c *Client) ReadNetwork(ctx context.Context, name string) (network libvirtxml.Network, _ error) {
 	text, err := call(ctx, c.slowCalls, "read network", func(_ context.Context, l *lv.Libvirt) (string, error) {
 		n, err := l.NetworkLookupByName(name)
 		if err != nil {
@@ -84,7 +85,7 @@ func (c *Client) readNetwork(ctx context.Context, name string) (network libvirtx
 
 // attachmentOf takes the VLAN as libvirt does: from the interface, else its portgroup, else the network.
 func attachmentOf(network *libvirtxml.Network, n haven.GuestNetwork) Attachment {
-	a, vlan := Attachment{Devices: forwardDevices(network), VLAN: n.VLAN}, network.VLAN
+	a, vlan := Attachment{Devices: ForwardDevices(network), VLAN: n.VLAN}, network.VLAN
 	if f := network.Forward; f != nil && len(f.PFs) > 0 {
 		a.Devices = []string{f.PFs[0].Dev}
 	} else if f != nil && f.Mode == "bridge" && network.Bridge != nil && network.Bridge.Name != "" {
@@ -101,9 +102,9 @@ func attachmentOf(network *libvirtxml.Network, n haven.GuestNetwork) Attachment 
 	return a
 }
 
-// forwardDevices returns the host's devices to which a network attaches guests, and which
+// ForwardDevices returns the host's devices to which a network attaches guests, and which
 // libvirt does not create. Such a network can be active without them.
-func forwardDevices(n *libvirtxml.Network) []string {
+func ForwardDevices(n *libvirtxml.Network) []string {
 	if n.Forward == nil || !slices.Contains([]string{"bridge", "private", "vepa", "passthrough"}, n.Forward.Mode) {
 		return nil
 	}

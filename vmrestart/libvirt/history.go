@@ -84,13 +84,13 @@ func (c *Client) backUpEntries(d lv.Domain, dir, kind string, entries []vmrestar
 		return fmt.Errorf("keep %s: %w", kind, err)
 	}
 	// The name depends on the content, so a repeat reuses the directory and replaces no other.
-	path := filepath.Join(dir, fmt.Sprintf("%s-%s-%s.%s", fileName(d.Name), vmID(d.UUID), h.sum(), kind))
+	path := filepath.Join(dir, fmt.Sprintf("%s-%s-%s.%s", fileName(d.Name), VMIDOf(d.UUID), h.sum(), kind))
 	fresh, err := h.keep(path)
 	if err != nil {
 		return fmt.Errorf("keep %s: %w", kind, err)
 	}
 	if fresh {
-		c.opts.Log.Info("saved the metadata of a VM", "vm", d.Name, "uuid", vmID(d.UUID), "of", kind, "kept_in", path)
+		c.opts.Log.Info("saved the metadata of a VM", "vm", d.Name, "uuid", VMIDOf(d.UUID), "of", kind, "kept_in", path)
 	}
 	return nil
 }

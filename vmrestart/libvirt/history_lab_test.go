@@ -18,22 +18,22 @@ import (
 
 // history returns all that libvirt reports about the snapshots or checkpoints of a VM.
 func (d *daemon) history(vm, kind string) string {
-	d.t.Helper()
+	d.T.Helper()
 	var all []string
-	for name := range strings.SplitSeq(d.virsh(kind+"-list", vm, "--name"), "\n") {
-		all = append(all, d.virsh(kind+"-info", vm, name), d.virsh(kind+"-dumpxml", vm, name, "--security-info"))
+	for name := range strings.SplitSeq(d.Virsh(kind+"-list", vm, "--name"), "\n") {
+		all = append(all, d.Virsh(kind+"-info", vm, name), d.Virsh(kind+"-dumpxml", vm, name, "--security-info"))
 	}
 	return strings.Join(all, "\n")
 }
 
 // diskChecksums returns a text that changes when a disk is written or removed.
 func (d *daemon) diskChecksums() string {
-	d.t.Helper()
+	d.T.Helper()
 	cmd := exec.Command("sh", "-ec", "stat -c '%n %z' vm*; cksum vm*")
-	cmd.Dir = d.dir
+	cmd.Dir = d.Dir
 	out, err := cmd.Output()
 	if err != nil {
-		d.t.Fatal(err)
+		d.T.Fatal(err)
 	}
 	return string(out)
 }
@@ -77,7 +77,7 @@ func TestLabSnapshotMetadataSurvivesAFailover(t *testing.T) {
 		if err := c1.SetAside(ctx, id, dir); err != nil {
 			t.Fatalf("SetAside() = %v", err)
 		}
-		if left, after := old.virsh("list", "--all", "--name"), old.diskChecksums(); left != "" || after != before {
+		if left, after := old.Virsh("list", "--all", "--name"), old.diskChecksums(); left != "" || after != before {
 			t.Fatalf("still defined: %q; the disks were\n%sand are\n%s", left, before, after)
 		}
 		start(c2, id, def)
@@ -98,44 +98,44 @@ func TestLabSnapshotMetadataSurvivesAFailover(t *testing.T) {
 	}
 
 	// Children sort before their parents by name, and the current one is not the last.
-	id, xml := old.guest(1)
+	id, xml := old.Guest(1)
 	start(c1, id, xml)
 	// Only an external snapshot can have a space in its name in libvirt 11.
-	old.virsh("snapshot-create-as", "vm1", "z z", "--disk-only")
-	old.virsh("snapshot-create-as", "vm1", "monday")
-	old.virsh("snapshot-create-as", "vm1", "a.current-b")
-	old.virsh("snapshot-current", "vm1", "monday")
+	old.Virsh("snapshot-create-as", "vm1", "z z", "--disk-only")
+	old.Virsh("snapshot-create-as", "vm1", "monday")
+	old.Virsh("snapshot-create-as", "vm1", "a.current-b")
+	old.Virsh("snapshot-current", "vm1", "monday")
 	// Two snapshots end after the metadata was copied.
-	old.virsh("snapshot-create-as", "vm1", "deleted")
-	old.virsh("snapshot-create-as", "vm1", "merged", "--disk-only")
+	old.Virsh("snapshot-create-as", "vm1", "deleted")
+	old.Virsh("snapshot-create-as", "vm1", "merged", "--disk-only")
 	read(id)
-	old.virsh("blockcommit", "vm1", "vda", "--shallow", "--active", "--wait")
+	old.Virsh("blockcommit", "vm1", "vda", "--shallow", "--active", "--wait")
 	if job, err := c1.Job(ctx, id); job != "block commit job on vda" || err != nil {
 		t.Errorf("Job() = %q, %v", job, err)
 	}
-	old.virsh("blockjob", "vm1", "vda", "--pivot")
-	old.virsh("snapshot-delete", "vm1", "merged", "--metadata")
-	old.virsh("snapshot-delete", "vm1", "deleted")
+	old.Virsh("blockjob", "vm1", "vda", "--pivot")
+	old.Virsh("snapshot-delete", "vm1", "merged", "--metadata")
+	old.Virsh("snapshot-delete", "vm1", "deleted")
 	want := old.history("vm1", "snapshot")
 	restart(id, crash("vm1"))
-	if disks := now.virsh("domblklist", "vm1"); !strings.HasSuffix(disks, "vm1.z z") {
+	if disks := now.Virsh("domblklist", "vm1"); !strings.HasSuffix(disks, "vm1.z z") {
 		t.Errorf("it runs on %q, not on the overlay", disks)
 	}
 	same("vm1", "snapshot", want)
-	now.virsh("snapshot-revert", "vm1", "a.current-b")
+	now.Virsh("snapshot-revert", "vm1", "a.current-b")
 
 	checkpoints := func(n int, vm string) haven.VMID {
-		id, xml := old.guest(n)
+		id, xml := old.Guest(n)
 		start(c1, id, xml)
-		old.virsh("snapshot-create-as", vm, "qcow2", "--disk-only", "--no-metadata") // A raw disk holds none.
-		old.virsh("checkpoint-create-as", vm, "z")
-		old.virsh("checkpoint-create-as", vm, "a")
+		old.Virsh("snapshot-create-as", vm, "qcow2", "--disk-only", "--no-metadata") // A raw disk holds none.
+		old.Virsh("checkpoint-create-as", vm, "z")
+		old.Virsh("checkpoint-create-as", vm, "a")
 		read(id)
 		return id
 	}
 	id = checkpoints(2, "vm2")
 	want = old.history("vm2", "checkpoint")
-	restart(id, func() { old.virsh("destroy", "vm2", "--graceful") })
+	restart(id, func() { old.Virsh("destroy", "vm2", "--graceful") })
 	repair := func(id haven.VMID, wantBroken, wantValid int) {
 		t.Helper()
 		if broken, valid, err := h2.RepairCheckpoints(ctx, id); broken != wantBroken || valid != wantValid || err != nil {
@@ -144,25 +144,25 @@ func TestLabSnapshotMetadataSurvivesAFailover(t *testing.T) {
 	}
 	repair(id, 0, 2)
 	same("vm2", "checkpoint", want)
-	if info := now.virsh("dominfo", "vm2"); strings.Contains(info, "monitor") {
+	if info := now.Virsh("dominfo", "vm2"); strings.Contains(info, "monitor") {
 		t.Errorf("a VM with valid checkpoints is tainted:\n%s", info)
 	}
 
 	// A crash leaves bitmaps in a backing file, inconsistent ones with and without a checkpoint,
 	// and a checkpoint without a bitmap.
 	id = checkpoints(3, "vm3")
-	old.virsh("snapshot-create-as", "vm3", "top", "--disk-only", "--no-metadata")
-	old.virsh("checkpoint-create-as", "vm3", "orphan")
-	old.virsh("checkpoint-delete", "vm3", "orphan", "--metadata")
-	old.virsh("destroy", "vm3", "--graceful")
-	old.virsh("start", "vm3")
-	old.virsh("checkpoint-create-as", "vm3", "unwritten")
+	old.Virsh("snapshot-create-as", "vm3", "top", "--disk-only", "--no-metadata")
+	old.Virsh("checkpoint-create-as", "vm3", "orphan")
+	old.Virsh("checkpoint-delete", "vm3", "orphan", "--metadata")
+	old.Virsh("destroy", "vm3", "--graceful")
+	old.Virsh("start", "vm3")
+	old.Virsh("checkpoint-create-as", "vm3", "unwritten")
 	read(id)
 	restart(id, crash("vm3"))
-	now.virsh("checkpoint-create-as", "vm3", "new")
+	now.Virsh("checkpoint-create-as", "vm3", "new")
 	repair(id, 3, 1)
 	for _, name := range []string{"z", "a", "orphan", "unwritten"} {
-		now.virsh("checkpoint-create-as", "vm3", name)
+		now.Virsh("checkpoint-create-as", "vm3", name)
 	}
 	repair(id, 0, 5)
 }
@@ -171,7 +171,7 @@ func TestLabSnapshotMetadataSurvivesAFailover(t *testing.T) {
 func TestMigrationWithSnapshotsIsRefused(t *testing.T) {
 	m := newMigration(t)
 	if _, err := call(t.Context(), m.c1.control, "take snapshot", func(_ context.Context, l *lv.Libvirt) (lv.DomainSnapshot, error) {
-		d, err := lookup(l, m.id)
+		d, err := LookupDomain(l, m.id)
 		if err != nil {
 			return lv.DomainSnapshot{}, err
 		}

@@ -119,7 +119,7 @@ func (h Hypervisor) redefine(ctx context.Context, d lv.Domain, kind string, entr
 			return err
 		}
 		err := define(e)
-		if isLibvirtError(err, lv.ErrInvalidArg, lv.ErrXMLError, lv.ErrXMLDetail, lv.ErrConfigUnsupported, lv.ErrOperationUnsupported) {
+		if HasErrorCode(err, lv.ErrInvalidArg, lv.ErrXMLError, lv.ErrXMLDetail, lv.ErrConfigUnsupported, lv.ErrOperationUnsupported) {
 			h.opts.Log.Warn("libvirt refuses metadata from the VM's previous host", "vm", d.Name, "of", kind, "name", e.Name, "kept_in", h.AsideDir, "error", err)
 			refused = append(refused, e)
 		} else if err != nil {

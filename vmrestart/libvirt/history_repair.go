@@ -36,7 +36,7 @@ func (h Hypervisor) RepairCheckpoints(ctx context.Context, id haven.VMID) (broke
 				return counts{}, err
 			}
 			_, err := l.DomainCheckpointCreateXML(d, e.XML, uint32(lv.DomainCheckpointCreateRedefine|lv.DomainCheckpointCreateRedefineValidate))
-			if isLibvirtError(err, lv.ErrCheckpointInconsistent) {
+			if HasErrorCode(err, lv.ErrCheckpointInconsistent) {
 				lost = append(lost, e)
 			} else if err != nil {
 				return counts{}, fmt.Errorf("validate checkpoint %q: %w", e.Name, err)
@@ -104,7 +104,7 @@ func deleteCheckpoint(l *lv.Libvirt, d lv.Domain, e vmrestart.HistoryEntry, imag
 	}
 	checkpoint := lv.DomainCheckpoint{Name: e.Name, Dom: d}
 	now, err := l.DomainCheckpointGetXMLDesc(checkpoint, uint32(lv.DomainCheckpointXMLNoDomain))
-	if err != nil && !isLibvirtError(err, lv.ErrNoDomainCheckpoint) {
+	if err != nil && !HasErrorCode(err, lv.ErrNoDomainCheckpoint) {
 		return err
 	}
 	if parseEntry(vmrestart.HistoryEntry{XML: now}).Created != old.Created {

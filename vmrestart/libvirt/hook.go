@@ -41,7 +41,7 @@ func (c *Client) TestHook(ctx context.Context) (bool, error) {
 		}
 		return false, err
 	})
-	return reached, wrapCallError(op, err)
+	return reached, WrapCallError(op, err)
 }
 
 // FirmwarePathsIn is FirmwarePaths without a call to libvirt, for a domain that is about to start.

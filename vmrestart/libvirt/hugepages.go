@@ -10,9 +10,9 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
-// hugePagesOf maps each huge page size that a VM uses, 0 for the host's default, to the memory that it takes in
+// HugePagesOf maps each huge page size that a VM uses, 0 for the host's default, to the memory that it takes in
 // such pages. Both are in KiB.
-func hugePagesOf(d *libvirtxml.Domain) map[uint64]uint64 {
+func HugePagesOf(d *libvirtxml.Domain) map[uint64]uint64 {
 	if d.MemoryBacking == nil || d.MemoryBacking.MemoryHugePages == nil {
 		return nil
 	}

@@ -18,49 +18,49 @@ func TestStartCountsAsFailedOnlyIfTheVMIsGone(t *testing.T) {
 	const lock = `Failed to get "write" lock`
 	tests := []struct {
 		name    string
-		domain  *fakeDomain
+		domain  *Domain
 		fail    string
 		process bool
 		hang    uint32
 		down    bool
 		want    vmrestart.Outcome
 	}{
-		{name: "starts", domain: shutOff(1), want: vmrestart.Started},
-		{name: "runs already", domain: running(1), want: vmrestart.Started},
-		{name: "fails", domain: shutOff(1), fail: "no", want: vmrestart.Failed},
-		{name: "is locked", domain: shutOff(1), fail: lock, want: vmrestart.Locked},
-		{name: "finds no memory", domain: shutOff(1), fail: "cannot set up guest memory 'pc.ram': Cannot allocate memory", want: vmrestart.Full},
-		{name: "fails, process remains", domain: shutOff(1), fail: "no", process: true, want: vmrestart.Unclear},
-		{name: "is locked, process remains", domain: shutOff(1), fail: lock, process: true, want: vmrestart.Unclear},
-		{name: "gets no answer", domain: shutOff(1), hang: procCreate, want: vmrestart.Unclear},
-		{name: "is not begun", domain: shutOff(1), hang: procSaved, want: vmrestart.Failed},
+		{name: "starts", domain: ShutOff(1), want: vmrestart.Started},
+		{name: "runs already", domain: Running(1), want: vmrestart.Started},
+		{name: "fails", domain: ShutOff(1), fail: "no", want: vmrestart.Failed},
+		{name: "is locked", domain: ShutOff(1), fail: lock, want: vmrestart.Locked},
+		{name: "finds no memory", domain: ShutOff(1), fail: "cannot set up guest memory 'pc.ram': Cannot allocate memory", want: vmrestart.Full},
+		{name: "fails, process remains", domain: ShutOff(1), fail: "no", process: true, want: vmrestart.Unclear},
+		{name: "is locked, process remains", domain: ShutOff(1), fail: lock, process: true, want: vmrestart.Unclear},
+		{name: "gets no answer", domain: ShutOff(1), hang: ProcCreate, want: vmrestart.Unclear},
+		{name: "is not begun", domain: ShutOff(1), hang: ProcSaved, want: vmrestart.Failed},
 		{name: "no libvirtd", down: true, want: vmrestart.Failed},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFake(t)
+			f := NewFake(t)
 			if tt.domain != nil {
-				f.domains = []*fakeDomain{tt.domain}
+				f.Domains = []*Domain{tt.domain}
 			}
 			if tt.fail != "" {
-				f.fail(procCreate, lv.ErrInternalError, tt.fail)
+				f.Fail(ProcCreate, lv.ErrInternalError, tt.fail)
 			}
 			if tt.hang != 0 {
-				f.hang(tt.hang)
+				f.Hang(tt.hang)
 			}
 			if tt.down {
-				f.stop()
+				f.Stop()
 			}
 			c := newClient(t, f, func(o *Options) {
 				if tt.process {
-					o.ProcRoot = fakeProc(t, vmNumber(1))
+					o.ProcRoot = FakeProc(t, VMNumber(1))
 				}
 			})
 			ctx := t.Context()
 			if tt.hang != 0 {
 				ctx = shortContext(t)
 			}
-			got, err := Hypervisor{Client: c}.Start(ctx, vmNumber(1), []byte(testXML(1)))
+			got, err := Hypervisor{Client: c}.Start(ctx, VMNumber(1), []byte(NumberedXML(1)))
 			if got != tt.want || (err == nil) != (tt.want == vmrestart.Started) {
 				t.Errorf("Start() = %v, %v, want %v", got, err, tt.want)
 			}
@@ -87,19 +87,19 @@ func TestFailureAfterTheTimeoutIsReported(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFake(t, shutOff(1))
+			f := NewFake(t, ShutOff(1))
 			if tt.fail != "" {
-				f.fail(procCreate, cmp.Or(tt.code, lv.ErrHookScriptFailed), tt.fail)
+				f.Fail(ProcCreate, cmp.Or(tt.code, lv.ErrHookScriptFailed), tt.fail)
 			}
-			entered, release := f.hang(procCreate)
+			entered, release := f.Hang(ProcCreate)
 			h := Hypervisor{Client: newClient(t, f, func(o *Options) {
 				if tt.process {
-					o.ProcRoot = fakeProc(t, vmNumber(1))
+					o.ProcRoot = FakeProc(t, VMNumber(1))
 				}
 			})}
 			ctx, giveUp := context.WithCancel(t.Context())
 			go func() { <-entered; giveUp() }()
-			if got, err := h.Start(ctx, vmNumber(1), []byte(testXML(1))); got != vmrestart.Unclear {
+			if got, err := h.Start(ctx, VMNumber(1), []byte(NumberedXML(1))); got != vmrestart.Unclear {
 				t.Fatalf("the first Start() = %v, %v, want an unclear outcome", got, err)
 			}
 			release()
@@ -109,11 +109,11 @@ func TestFailureAfterTheTimeoutIsReported(t *testing.T) {
 				h.unreportedFailures[id] = failure
 			}
 
-			got, err := h.Start(t.Context(), vmNumber(1), []byte(testXML(1)))
+			got, err := h.Start(t.Context(), VMNumber(1), []byte(NumberedXML(1)))
 			if got != tt.want || tt.fail != "" && !strings.Contains(fmt.Sprint(err), tt.fail) {
 				t.Errorf("the second Start() = %v, %v, want %v", got, err, tt.want)
 			}
-			if n := f.count(procCreate); n != tt.creates {
+			if n := f.Count(ProcCreate); n != tt.creates {
 				t.Errorf("libvirt was asked to start the VM %d times, want %d", n, tt.creates)
 			}
 		})
@@ -121,12 +121,12 @@ func TestFailureAfterTheTimeoutIsReported(t *testing.T) {
 }
 
 func TestFailureIsReportedOnce(t *testing.T) {
-	f := newFake(t, shutOff(1))
-	f.fail(procCreate, lv.ErrInternalError, "no")
+	f := NewFake(t, ShutOff(1))
+	f.Fail(ProcCreate, lv.ErrInternalError, "no")
 	h := Hypervisor{Client: newClient(t, f)}
 	for want := 1; want <= 3; want++ {
-		got, err := h.Start(t.Context(), vmNumber(1), []byte(testXML(1)))
-		if n := f.count(procCreate); got != vmrestart.Failed || n != want {
+		got, err := h.Start(t.Context(), VMNumber(1), []byte(NumberedXML(1)))
+		if n := f.Count(ProcCreate); got != vmrestart.Failed || n != want {
 			t.Errorf("Start() = %v, %v after %d requests, want a failure after %d", got, err, n, want)
 		}
 	}

@@ -63,10 +63,10 @@ func (c *Client) readInventory(ctx context.Context) (haven.Inventory, error) {
 	// The table of processes is read last: a domain that is shut off at this
 	// moment may still have a process, never the other way round.
 	vms, domErr := call(ctx, c.inventory, "inventory", c.domains)
-	ids, procErr := c.procs.scan(c.scanContext(ctx))
+	ids, procErr := c.procs.Scan(c.scanContext(ctx))
 	inv.VMs, inv.Processes = vms, ids
 	if domErr != nil {
-		domErr = wrapCallError("read domains", domErr)
+		domErr = WrapCallError("read domains", domErr)
 	}
 	err := errors.Join(domErr, procErr)
 	inv.Complete = err == nil
@@ -102,7 +102,7 @@ func (c *Client) Running(ctx context.Context) ([]string, error) {
 		slices.Sort(names)
 		return names, err
 	})
-	return names, wrapCallError("list running domains", err)
+	return names, WrapCallError("list running domains", err)
 }
 
 // domains reads all domains with a few bulk requests. It makes one more for each active domain that
@@ -128,7 +128,7 @@ func (c *Client) domains(ctx context.Context, l *lv.Libvirt) ([]haven.VMInfo, er
 			return nil, fmt.Errorf("%w: gave up after %d of %d domains", haven.ErrUnavailable, len(vms), len(all))
 		}
 		vm := haven.VMInfo{
-			ID: vmID(d.UUID), Name: d.Name,
+			ID: VMIDOf(d.UUID), Name: d.Name,
 			Persistent: sets[0][d.UUID], Autostart: sets[1][d.UUID], ManagedSave: sets[2][d.UUID],
 		}
 		found, err := describeState(l, d, stats, &vm)
@@ -214,7 +214,7 @@ func describeState(l *lv.Libvirt, d lv.Domain, known map[lv.UUID]stateReason, vm
 		switch {
 		case lv.IsNotFound(err):
 			return false, nil
-		case err != nil && !fromLibvirt(err):
+		case err != nil && !FromLibvirt(err):
 			return false, fmt.Errorf("read state of %s: %w", d.Name, err)
 		case err != nil:
 			vm.State, vm.Reason = haven.VMUnknown, err.Error()
@@ -264,7 +264,7 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 	outdated := hadEvent || redefined || liveStateChanged
 	if !ok || outdated || time.Since(def.readAt) > age {
 		source, err := c.readSource(l, d, vm.Persistent)
-		if err != nil && !fromLibvirt(err) && !errors.Is(err, ErrFailed) {
+		if err != nil && !FromLibvirt(err) && !errors.Is(err, ErrFailed) {
 			return fmt.Errorf("read definition of %s: %w", d.Name, err)
 		}
 		if err != nil {
@@ -347,14 +347,14 @@ func DefinitionSHA(xml []byte) string {
 // and with its hot-plugged devices. It holds the VM's console passwords, if it has any.
 func (c *Client) Definition(ctx context.Context, id haven.VMID) ([]byte, error) {
 	source, err := call(ctx, c.probe, "read definition of "+string(id), func(_ context.Context, l *lv.Libvirt) (Source, error) {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if err != nil {
 			return Source{}, err
 		}
 		return c.readSource(l, d, false)
 	})
 	if err != nil {
-		return nil, wrapCallError("read definition", err)
+		return nil, WrapCallError("read definition", err)
 	}
 	return source.XML, nil
 }
@@ -371,7 +371,7 @@ func (c *Client) Gone(ctx context.Context, id haven.VMID) (haven.Tri, error) {
 		return haven.Unknown, &Error{Op: op, Kind: ErrOutcomeUnknown, Err: errors.New("a start or migration of it has not ended")}
 	}
 	state, domErr := call(ctx, c.probe, "read state of "+string(id), func(_ context.Context, l *lv.Libvirt) (haven.VMState, error) {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if lv.IsNotFound(err) {
 			return haven.VMShutOff, nil
 		}
@@ -388,7 +388,7 @@ func (c *Client) Gone(ctx context.Context, id haven.VMID) (haven.Tri, error) {
 		state, _ := stateOf(lv.DomainState(s), r, d.ID != -1)
 		return state, nil
 	})
-	ids, procErr := c.procs.scan(c.scanContext(ctx))
+	ids, procErr := c.procs.Scan(c.scanContext(ctx))
 	if domErr != nil {
 		state = haven.VMUnknown
 	}
@@ -404,7 +404,8 @@ func (c *Client) Gone(ctx context.Context, id haven.VMID) (haven.Tri, error) {
 	return haven.Yes, nil
 }
 
-func lookup(l *lv.Libvirt, id haven.VMID) (lv.Domain, error) {
+// LookupDomain finds a VM's domain.
+func LookupDomain(l *lv.Libvirt, id haven.VMID) (lv.Domain, error) {
 	var u lv.UUID
 	b, err := hex.DecodeString(strings.ReplaceAll(string(id), "-", ""))
 	if err != nil || len(b) != len(u) {
@@ -414,7 +415,8 @@ func lookup(l *lv.Libvirt, id haven.VMID) (lv.Domain, error) {
 	return l.DomainLookupByUUID(u)
 }
 
-func vmID(u lv.UUID) haven.VMID {
+// VMIDOf returns the text form of a UUID.
+func VMIDOf(u lv.UUID) haven.VMID {
 	h := hex.EncodeToString(u[:])
 	return haven.VMID(h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:])
 }

@@ -87,7 +87,7 @@ func jobOperation(l *lv.Libvirt, d lv.Domain) (lv.DomainJobOperation, error) {
 	switch {
 	case errors.As(err, &le) && lv.ErrorNumber(le.Code) == lv.ErrOperationUnsupported:
 		return lv.DomainJobOperationStrMigrationIn, nil // libvirt has migration statistics only on the source.
-	case err != nil && fromLibvirt(err):
+	case err != nil && FromLibvirt(err):
 		return unknownJob, nil // The domain may have stopped since its state was read.
 	case err != nil:
 		return 0, err

@@ -23,16 +23,24 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
+// daemon is a real libvirtd.
+type daemon struct{ *Daemon }
+
+func startDaemon(t *testing.T) *daemon {
+	t.Helper()
+	return &daemon{StartDaemon(t)}
+}
+
 // client returns a client, once the daemon has answered it.
 func (d *daemon) client(uri string, change ...func(*Options)) *Client {
-	d.t.Helper()
-	o := Options{Socket: d.socket, URI: uri, Host: "h1", Boot: "b1", SaveDir: filepath.Join(d.dir, "config/libvirt/qemu/save"), ConfigDir: filepath.Join(d.dir, "config/libvirt/qemu"), StateDir: filepath.Join(d.dir, "run/libvirt/qemu/run")}
+	d.T.Helper()
+	o := Options{Socket: d.Socket, URI: uri, Host: "h1", Boot: "b1", SaveDir: filepath.Join(d.Dir, "config/libvirt/qemu/save"), ConfigDir: filepath.Join(d.Dir, "config/libvirt/qemu"), StateDir: filepath.Join(d.Dir, "run/libvirt/qemu/run")}
 	for _, c := range change {
 		c(&o)
 	}
 	c := New(o)
-	d.t.Cleanup(c.Close)
-	d.awaitAnswer(c, 20*time.Second)
+	d.T.Cleanup(c.Close)
+	d.AwaitAnswer(c, 20*time.Second)
 	return c
 }
 
@@ -62,7 +70,7 @@ func TestLabStoppedDaemonLeaksNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	goroutines, files := runtime.NumGoroutine(), openFiles(t)
-	d.signal(syscall.SIGSTOP)
+	d.Signal(syscall.SIGSTOP)
 	for i := range 50 {
 		short, cancel := context.WithTimeout(ctx, 40*time.Millisecond)
 		inv, err := c.Inventory(short)
@@ -81,9 +89,9 @@ func TestLabStoppedDaemonLeaksNothing(t *testing.T) {
 		}
 	}
 	t.Logf("while stopped: %d goroutines (%d before), %d files (%d before)", runtime.NumGoroutine(), goroutines, openFiles(t), files)
-	d.signal(syscall.SIGCONT)
+	d.Signal(syscall.SIGCONT)
 	began := time.Now()
-	d.awaitAnswer(c, 5*time.Second)
+	d.AwaitAnswer(c, 5*time.Second)
 	t.Logf("answers %v after it continues", time.Since(began))
 	c.control.callGoroutines.Wait()
 	c.probe.callGoroutines.Wait()
@@ -116,9 +124,9 @@ func TestLabClientReconnectsToARestartedDaemon(t *testing.T) {
 	run.Go(func() { c.Run(ctx) })
 	<-c.Hints()
 	for range 3 {
-		d.kill()
-		d.run("libvirtd")
-		d.awaitAnswer(c, 10*time.Second)
+		d.Kill()
+		d.Run("libvirtd")
+		d.AwaitAnswer(c, 10*time.Second)
 		select {
 		case <-c.Hints():
 		case <-time.After(20 * time.Second):
@@ -135,7 +143,7 @@ func TestLabEachLifecycleStepIsReported(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("qemu:///session")
 	ctx := t.Context()
-	id, xml := d.guest(1)
+	id, xml := d.Guest(1)
 	t.Cleanup(func() { _ = c.Destroy(context.WithoutCancel(ctx), id) })
 	if gone, err := c.Gone(ctx, id); gone != haven.Yes {
 		t.Fatalf("before it exists Gone() = %v, %v", gone, err)
@@ -192,7 +200,7 @@ func TestLabStartFailuresAndKillsAreClassified(t *testing.T) {
 	d1, d2 := startDaemon(t), startDaemon(t)
 	c1, c2 := d1.client("qemu:///session"), d2.client("qemu:///session")
 	ctx := t.Context()
-	id, xml := d1.guest(1)
+	id, xml := d1.Guest(1)
 	t.Cleanup(func() { _ = c1.Destroy(context.WithoutCancel(ctx), id) })
 	if err := c1.Start(ctx, id, xml, StartOptions{}); err != nil {
 		t.Fatal(err)
@@ -206,18 +214,18 @@ func TestLabStartFailuresAndKillsAreClassified(t *testing.T) {
 		t.Errorf("Gone() = %v, %v beside a running process", gone, err)
 	}
 	missing := strings.Replace(string(xml), "vm1.img", "nothing.img", 1)
-	missing = strings.Replace(missing, string(id), string(vmNumber(2)), 1)
+	missing = strings.Replace(missing, string(id), string(VMNumber(2)), 1)
 	missing = strings.Replace(missing, "<name>vm1", "<name>vm2", 1)
-	if err := c1.Start(ctx, vmNumber(2), []byte(missing), StartOptions{}); !errors.Is(err, ErrNoDisk) {
+	if err := c1.Start(ctx, VMNumber(2), []byte(missing), StartOptions{}); !errors.Is(err, ErrNoDisk) {
 		t.Errorf("Start without a disk = %v", err)
 	}
-	taken := strings.Replace(string(xml), string(id), string(vmNumber(3)), 1)
-	if err := c1.Start(ctx, vmNumber(3), []byte(taken), StartOptions{}); !errors.Is(err, ErrConflict) {
+	taken := strings.Replace(string(xml), string(id), string(VMNumber(3)), 1)
+	if err := c1.Start(ctx, VMNumber(3), []byte(taken), StartOptions{}); !errors.Is(err, ErrConflict) {
 		t.Errorf("Start under a taken name = %v", err)
 	}
-	netless := strings.Replace(strings.Replace(string(xml), string(id), string(vmNumber(4)), 1), "<name>vm1", "<name>vm4", 1)
+	netless := strings.Replace(strings.Replace(string(xml), string(id), string(VMNumber(4)), 1), "<name>vm1", "<name>vm4", 1)
 	netless = strings.Replace(netless, "<controller", "<interface type='bridge'><source bridge='nobridge0'/></interface><controller", 1)
-	err := c1.Start(ctx, vmNumber(4), []byte(netless), StartOptions{})
+	err := c1.Start(ctx, VMNumber(4), []byte(netless), StartOptions{})
 	t.Logf("start without a bridge: %v", err)
 	if err == nil || errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("Start without a bridge = %v, want a definite failure", err)
@@ -245,7 +253,7 @@ func qemuPIDs(t *testing.T, id haven.VMID) (pids []int) {
 	t.Helper()
 	dirs, _ := filepath.Glob("/proc/[0-9]*")
 	for _, dir := range dirs {
-		if got, err := vmOf(dir, make([]byte, cmdlineBufferSize)); err == nil && got == id {
+		if got, err := VMOf(dir, make([]byte, CmdlineBufferSize)); err == nil && got == id {
 			var pid int
 			if _, err := fmt.Sscan(filepath.Base(dir), &pid); err == nil {
 				pids = append(pids, pid)
@@ -267,13 +275,13 @@ func TestLabSavedVMBootsAndKeepsItsImage(t *testing.T) {
 	c := d.client("qemu:///session")
 	h := Hypervisor{Client: c, AsideDir: t.TempDir()}
 	ctx := t.Context()
-	id, xml := d.guest(1)
+	id, xml := d.Guest(1)
 	if err := c.Start(ctx, id, xml, StartOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Destroy(context.WithoutCancel(ctx), id) })
 	if _, err := call(ctx, c.control, "managed save", func(_ context.Context, l *lv.Libvirt) (struct{}, error) {
-		dom, err := lookup(l, id)
+		dom, err := LookupDomain(l, id)
 		if err != nil {
 			return struct{}{}, err
 		}
@@ -302,7 +310,7 @@ func TestLabSetAsideVMCanBeStartedAgain(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("qemu:///session")
 	ctx := t.Context()
-	id, xml := d.guest(1)
+	id, xml := d.Guest(1)
 	if err := c.Start(ctx, id, xml, StartOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -311,7 +319,7 @@ func TestLabSetAsideVMCanBeStartedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := call(ctx, c.control, "managed save", func(_ context.Context, l *lv.Libvirt) (struct{}, error) {
-		dom, err := lookup(l, id)
+		dom, err := LookupDomain(l, id)
 		if err != nil {
 			return struct{}{}, err
 		}
@@ -334,7 +342,7 @@ func TestLabSetAsideVMCanBeStartedAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := filepath.Join(d.dir, "aside")
+	dir := filepath.Join(d.Dir, "aside")
 	if err := c.SetAside(ctx, id, dir); err != nil {
 		t.Fatalf("SetAside() = %v", err)
 	}
@@ -364,7 +372,7 @@ func TestLabInventoryHandlesManyDomains(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("test:///default")
 	for n := 1; n <= 200; n++ {
-		xml := strings.Replace(testXML(n), "type='qemu'", "type='test'", 1)
+		xml := strings.Replace(NumberedXML(n), "type='qemu'", "type='test'", 1)
 		if err := c.Define(t.Context(), []byte(xml)); err != nil {
 			t.Fatal(err)
 		}
@@ -380,7 +388,7 @@ func TestLabInventoryHandlesManyDomains(t *testing.T) {
 	measure("with definitions")
 	measure("without")
 	began := time.Now()
-	if _, err := c.procs.scan(t.Context()); err != nil {
+	if _, err := c.procs.Scan(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("process table: %v", time.Since(began))
@@ -394,7 +402,7 @@ func TestLabStoppedQEMUStaysInTheInventory(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("qemu:///session")
 	ctx := t.Context()
-	id, xml := d.guest(1)
+	id, xml := d.Guest(1)
 	if err := c.Start(ctx, id, xml, StartOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -425,14 +433,14 @@ func TestLabBothHostsListAMigratingVM(t *testing.T) {
 	c1, c2 := d1.client("qemu:///session"), d2.client("qemu:///session")
 	ctx := t.Context()
 	// QEMU skips empty pages. With 32 MiB of other data at 1 MiB/s, the migration lasts until the limit is raised.
-	memory := d1.put("memory", strings.Repeat("x", 32<<20))
-	id, xml := d1.guestWith(1, "", "<memory unit='MiB'>16<", "<memory unit='MiB'>64<", "</domain>",
+	memory := d1.Put("memory", strings.Repeat("x", 32<<20))
+	id, xml := d1.GuestWith(1, "", "<memory unit='MiB'>16<", "<memory unit='MiB'>64<", "</domain>",
 		`<commandline xmlns='http://libvirt.org/schemas/domain/qemu/1.0'><arg value='-device'/>
 		<arg value='loader,force-raw=on,addr=0x1000000,file=`+memory+`'/></commandline></domain>`)
 	if err := c1.Start(ctx, id, xml, StartOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	d1.virsh("migrate-setspeed", "vm1", "1")
+	d1.Virsh("migrate-setspeed", "vm1", "1")
 	source := qemuPIDs(t, id)[0]
 	t.Cleanup(func() {
 		_ = c1.Destroy(context.WithoutCancel(ctx), id)
@@ -442,8 +450,8 @@ func TestLabBothHostsListAMigratingVM(t *testing.T) {
 	if _, err := c1.Inventory(ctx); err != nil || len(c1.jobless) != 1 {
 		t.Fatalf("the domain is not known to have no job: %v, %v", c1.jobless, err)
 	}
-	virsh := exec.Command("virsh", "-c", "qemu+unix:///session?socket="+d1.socket, "migrate", "--live", "--p2p", "--unsafe", "--persistent", "vm1",
-		"qemu+unix:///session?socket="+d2.socket, "unix://"+d2.dir+"/migrate")
+	virsh := exec.Command("virsh", "-c", "qemu+unix:///session?socket="+d1.Socket, "migrate", "--live", "--p2p", "--unsafe", "--persistent", "vm1",
+		"qemu+unix:///session?socket="+d2.Socket, "unix://"+d2.Dir+"/migrate")
 	done := make(chan error, 1)
 	go func() {
 		b, err := virsh.CombinedOutput()
@@ -482,7 +490,7 @@ func TestLabBothHostsListAMigratingVM(t *testing.T) {
 	awaitState(c2, haven.VMIncoming, "migration") // no longer "starting-up"
 	awaitState(c1, haven.VMMigrating, "booted")
 	// libvirtd asks QEMU about a job only once the transfer has begun.
-	for limit := time.Now().Add(20 * time.Second); !strings.Contains(d1.virsh("domjobinfo", "vm1"), "Data processed"); {
+	for limit := time.Now().Add(20 * time.Second); !strings.Contains(d1.Virsh("domjobinfo", "vm1"), "Data processed"); {
 		if time.Now().After(limit) {
 			t.Fatal("the transfer does not begin")
 		}
@@ -497,7 +505,7 @@ func TestLabBothHostsListAMigratingVM(t *testing.T) {
 		}
 	}
 	_ = syscall.Kill(source, syscall.SIGCONT)
-	d1.virsh("migrate-setspeed", "vm1", "1000")
+	d1.Virsh("migrate-setspeed", "vm1", "1000")
 	select {
 	case err := <-done:
 		if err != nil {
@@ -524,18 +532,18 @@ func TestLabHungStartStaysUnknown(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("qemu:///session")
 	ctx := t.Context()
-	other, otherXML := d.guest(2)
+	other, otherXML := d.Guest(2)
 	if err := c.Start(ctx, other, otherXML, StartOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Destroy(context.WithoutCancel(ctx), other) })
 	// An emulator that gets no further than its start, as on hung storage.
-	gate, emulator := filepath.Join(d.dir, "gate"), filepath.Join(d.dir, "emulator")
+	gate, emulator := filepath.Join(d.Dir, "gate"), filepath.Join(d.Dir, "emulator")
 	script := "#!/bin/sh\ncase \"$*\" in *guest=vm1*) while [ ! -e " + gate + " ]; do sleep 0.1; done;; esac\nexec /usr/bin/qemu-system-x86_64 \"$@\"\n"
 	if err := os.WriteFile(emulator, []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	id, xml := d.guest(1)
+	id, xml := d.Guest(1)
 	xml = []byte(strings.Replace(string(xml), "/usr/bin/qemu-system-x86_64", emulator, 1))
 	t.Cleanup(func() { _ = c.Destroy(context.WithoutCancel(ctx), id) })
 	if err := c.Define(ctx, xml); err != nil { // This tries the emulator, which takes a while.
@@ -598,7 +606,7 @@ func TestLabCapabilitiesMatchLibvirtsDefinitions(t *testing.T) {
 			t.Errorf("capabilities %+v", o)
 		}
 	}
-	id, xml := d.guest(1)
+	id, xml := d.Guest(1)
 	t.Cleanup(func() { _ = c.Destroy(context.WithoutCancel(ctx), id) })
 	if err := c.Start(ctx, id, xml, StartOptions{}); err != nil {
 		t.Fatal(err)

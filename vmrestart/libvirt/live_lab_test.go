@@ -26,7 +26,7 @@ func needPrograms(t *testing.T, programs ...string) {
 
 // hypervisor returns a client that reads nothing again merely because it is old.
 func (d *daemon) hypervisor() Hypervisor {
-	return Hypervisor{Client: d.client("qemu:///session", func(o *Options) { o.DefinitionAge = time.Hour }), AsideDir: filepath.Join(d.dir, "aside")}
+	return Hypervisor{Client: d.client("qemu:///session", func(o *Options) { o.DefinitionAge = time.Hour }), AsideDir: filepath.Join(d.Dir, "aside")}
 }
 
 // mustStart starts a VM until the end of the test, and returns the notes as one text.
@@ -59,38 +59,38 @@ func TestLabDefinitionFollowsLiveChanges(t *testing.T) {
 	needPrograms(t, "qemu-img")
 	d := startDaemon(t)
 	h := d.hypervisor()
-	id, xml := d.guestWith(1, `<disk type='file' device='cdrom'><source file='`+d.blank("first.iso")+`'/><target dev='hdc' bus='ide'/></disk>
-		<disk type='file' device='cdrom'><source file='`+d.dir+`/none.iso' startupPolicy='optional'/><target dev='hdd' bus='ide'/></disk>
+	id, xml := d.GuestWith(1, `<disk type='file' device='cdrom'><source file='`+d.Blank("first.iso")+`'/><target dev='hdc' bus='ide'/></disk>
+		<disk type='file' device='cdrom'><source file='`+d.Dir+`/none.iso' startupPolicy='optional'/><target dev='hdd' bus='ide'/></disk>
 		<interface type='user'><model type='virtio'/></interface><serial type='pty'/><rng model='virtio'><backend model='builtin'/></rng>
 		<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel><graphics type='vnc' autoport='yes'/>`,
 		"<memory unit='MiB'>16</memory>",
 		"<maxMemory slots='2' unit='MiB'>1024</maxMemory><memory unit='MiB'>128</memory><cpu><numa><cell id='0' cpus='0' memory='128' unit='MiB'/></numa></cpu>")
 	mustStart(t, h, id, xml)
-	if got, want := polledDefinition(t, h, id), d.storedXML("vm1"); got != want {
+	if got, want := polledDefinition(t, h, id), d.StoredXML("vm1"); got != want {
 		t.Fatalf("without a live change:\n%s\nwant:\n%s", got, want)
 	}
-	nic := d.put("nic.xml", "<interface type='user'><mac address='52:54:00:00:00:02'/><model type='virtio'/></interface>")
-	dimm := d.put("dimm.xml", "<memory model='dimm'><target><size unit='MiB'>128</size><node>0</node></target></memory>")
+	nic := d.Put("nic.xml", "<interface type='user'><mac address='52:54:00:00:00:02'/><model type='virtio'/></interface>")
+	dimm := d.Put("dimm.xml", "<memory model='dimm'><target><size unit='MiB'>128</size><node>0</node></target></memory>")
 	var last string
 	for _, step := range []struct {
 		virsh      []string
 		has, lacks string // both empty: nothing changes
 	}{
-		{[]string{"attach-disk", "vm1", d.blank("hot.img"), "sda", "--live"}, "hot.img", ""},
+		{[]string{"attach-disk", "vm1", d.Blank("hot.img"), "sda", "--live"}, "hot.img", ""},
 		{[]string{"attach-device", "vm1", nic, "--live"}, "52:54:00:00:00:02", ""},
 		{[]string{"attach-device", "vm1", dimm, "--live"}, "<currentMemory unit='KiB'>262144<", ""},
-		{[]string{"change-media", "vm1", "hdc", d.blank("second.iso"), "--update", "--live"}, "second.iso", "first.iso"},
+		{[]string{"change-media", "vm1", "hdc", d.Blank("second.iso"), "--update", "--live"}, "second.iso", "first.iso"},
 		{[]string{"change-media", "vm1", "hdc", "--eject", "--live"}, "", "second.iso"},
 		{[]string{"desc", "vm1", "--config", "pending edit"}, "pending edit", ""},
-		{[]string{"attach-disk", "vm1", d.blank("later.img"), "vdz", "--config"}, "", ""},
+		{[]string{"attach-disk", "vm1", d.Blank("later.img"), "vdz", "--config"}, "", ""},
 		{[]string{"undefine", "vm1"}, "", ""},
-		{[]string{"blockcopy", "vm1", "vda", d.dir + "/copy.img", "--wait"}, "", ""},
+		{[]string{"blockcopy", "vm1", "vda", d.Dir + "/copy.img", "--wait"}, "", ""},
 		{[]string{"blockjob", "vm1", "vda", "--pivot"}, "copy.img", "vm1.img"},
 		{[]string{"snapshot-create-as", "vm1", "top", "--disk-only", "--no-metadata", "--diskspec", "sda,snapshot=no"}, "copy.top", ""},
 		{[]string{"blockcommit", "vm1", "vda", "--active", "--wait"}, "", ""},
 		{[]string{"blockjob", "vm1", "vda", "--pivot"}, "copy.img", "copy.top"},
 	} {
-		d.virsh(step.virsh...)
+		d.Virsh(step.virsh...)
 		got, _, err := splitDefinition(polledDefinition(t, h, id))
 		switch {
 		case err != nil:
@@ -107,12 +107,12 @@ func TestLabDefinitionFollowsLiveChanges(t *testing.T) {
 		}
 		last = got
 	}
-	d.virsh("destroy", "vm1")
+	d.Virsh("destroy", "vm1")
 	mustStart(t, h, id, []byte(last))
-	if disks := d.virsh("domblklist", "vm1"); !strings.Contains(disks, "copy.img") || !strings.Contains(disks, "hot.img") {
+	if disks := d.Virsh("domblklist", "vm1"); !strings.Contains(disks, "copy.img") || !strings.Contains(disks, "hot.img") {
 		t.Errorf("after the restart its disks are:\n%s", disks)
 	}
-	if got, want := polledDefinition(t, h, id), d.storedXML("vm1"); got != want {
+	if got, want := polledDefinition(t, h, id), d.StoredXML("vm1"); got != want {
 		t.Errorf("after the restart:\n%s\nwant:\n%s", got, want)
 	}
 }
@@ -122,11 +122,11 @@ func TestLabHotplugCausesAHint(t *testing.T) {
 	needPrograms(t)
 	d := startDaemon(t)
 	h := d.hypervisor()
-	id, xml := d.guestWith(1, `<controller type='scsi' model='virtio-scsi'/>
-		<disk type='file'><source file='`+d.blank("cold.img")+`'/><target dev='sda' bus='scsi'/></disk>`)
-	d.virsh("create", d.put("vm1.xml", string(xml)))
+	id, xml := d.GuestWith(1, `<controller type='scsi' model='virtio-scsi'/>
+		<disk type='file'><source file='`+d.Blank("cold.img")+`'/><target dev='sda' bus='scsi'/></disk>`)
+	d.Virsh("create", d.Put("vm1.xml", string(xml)))
 	t.Cleanup(func() { _ = h.Destroy(context.WithoutCancel(t.Context()), id) })
-	if got, want := polledDefinition(t, h, id), d.storedXML("vm1"); got != want {
+	if got, want := polledDefinition(t, h, id), d.StoredXML("vm1"); got != want {
 		t.Fatalf("without a live change:\n%s\nwant:\n%s", got, want)
 	}
 	runEvents(t, h.Client)
@@ -135,10 +135,10 @@ func TestLabHotplugCausesAHint(t *testing.T) {
 		image string
 		has   bool
 	}{
-		{[]string{"attach-disk", "vm1", d.blank("hot.img"), "sdb", "--live"}, "hot.img", true},
+		{[]string{"attach-disk", "vm1", d.Blank("hot.img"), "sdb", "--live"}, "hot.img", true},
 		{[]string{"detach-disk", "vm1", "sda", "--live"}, "cold.img", false},
 	} {
-		d.virsh(step.virsh...)
+		d.Virsh(step.virsh...)
 		began := time.Now()
 		awaitHint(t, h.Client)
 		if got := polledDefinition(t, h, id); strings.Contains(got, step.image) != step.has {

@@ -105,15 +105,15 @@ func TestLiveDevicesAreMergedIntoTheDefinition(t *testing.T) {
 // An active domain's definition is read again when libvirt rewrites its state file, and
 // not otherwise.
 func TestDefinitionIsReadWhenStateFileChanges(t *testing.T) {
-	f := newFake(t, running(1))
+	f := NewFake(t, Running(1))
 	dir := t.TempDir()
 	c := newClient(t, f, func(o *Options) { o.StateDir, o.DefinitionAge = dir, time.Hour })
 	reads := func() int {
-		before := f.count(procXML)
+		before := f.Count(ProcXML)
 		if _, err := c.Inventory(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		return f.count(procXML) - before
+		return f.Count(ProcXML) - before
 	}
 	for i := range 2 {
 		path, at := filepath.Join(dir, "vm1.xml"), time.Unix(int64(i+1), 0)

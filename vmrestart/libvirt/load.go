@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -125,12 +124,5 @@ func countCPUs(path string) (int, error) {
 
 // VMProcesses returns the VM of each process that the latest inventory found, by process ID.
 func (c *Client) VMProcesses(ctx context.Context) (map[int]haven.VMID, error) {
-	var found map[int]haven.VMID
-	if _, err := c.procs.runExclusive(ctx, func() ([]haven.VMID, error) {
-		found = maps.Clone(c.procs.last.vms)
-		return nil, nil
-	}); err != nil {
-		return nil, err
-	}
-	return found, nil
+	return c.procs.Last(ctx)
 }

@@ -118,7 +118,7 @@ func (c *Client) confirmGoneAfterMigration(ctx context.Context, id haven.VMID) e
 // migrate makes the blocking libvirt call, unless send returns false. ran reports whether the VM was
 // running before.
 func migrate(l *lv.Libvirt, id haven.VMID, o MigrateOptions, send func() bool) (ran bool, err error) {
-	d, err := lookup(l, id)
+	d, err := LookupDomain(l, id)
 	if err != nil {
 		return false, err
 	}
@@ -241,7 +241,7 @@ func callOncePerVM[T any](ctx context.Context, c *Client, op string, id haven.VM
 		return none, &Error{Op: op, Kind: haven.ErrUnavailable, Err: errors.New("an earlier query about it has not been answered")}
 	}
 	v, err := callThen(ctx, c.migrationControlConns, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (T, error) {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if err != nil {
 			return none, err
 		}
@@ -251,7 +251,7 @@ func callOncePerVM[T any](ctx context.Context, c *Client, op string, id haven.VM
 		defer c.mu.Unlock()
 		delete(c.pendingVMCalls, id)
 	})
-	return v, wrapCallError(op, err)
+	return v, WrapCallError(op, err)
 }
 
 // Resume resumes a paused VM, and succeeds if it already runs. A VM that migrated here may be resumed
@@ -304,7 +304,7 @@ func (c *Client) Discard(ctx context.Context, id haven.VMID) error {
 // onPaused calls do if the VM is paused. In any other state it returns the result of otherwise.
 func (c *Client) onPaused(ctx context.Context, op string, id haven.VMID, otherwise func(lv.DomainState) error, do func(*lv.Libvirt, lv.Domain) error) error {
 	sent, err := c.modifyingCall(ctx, op+" "+string(id), func(_ context.Context, l *lv.Libvirt, send func() bool) error {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if err != nil {
 			return err
 		}

@@ -37,7 +37,7 @@ const (
 func (c *Client) MigrateAndHandOver(ctx context.Context, id haven.VMID, o MigrateOptions, connected <-chan struct{}, handOver func(resume bool)) error {
 	dep, err := c.watchDeparture(ctx, id)
 	if err != nil {
-		return wrapCallError("migrate VM", err)
+		return WrapCallError("migrate VM", err)
 	}
 	defer dep.close()
 	notify := sync.OnceFunc(func() { handOver(!dep.pause.byUser()) })
@@ -116,7 +116,7 @@ func (c *Client) watchDeparture(ctx context.Context, id haven.VMID) (*departure,
 
 func (c *Client) describeDeparture(dep *departure, id haven.VMID) error {
 	l := dep.events.l
-	d, err := lookup(l, id)
+	d, err := LookupDomain(l, id)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (dep *departure) openLog(o *Options, d lv.Domain) error {
 		return err
 	}
 	dep.process = filepath.Join(o.ProcRoot, strings.TrimSpace(string(pid)))
-	if id, err := vmOf(dep.process, make([]byte, cmdlineBufferSize)); id != vmID(d.UUID) {
+	if id, err := VMOf(dep.process, make([]byte, CmdlineBufferSize)); id != VMIDOf(d.UUID) {
 		return errors.Join(errors.New(dep.process+" is not its QEMU"), err)
 	}
 	log, err := os.Open(filepath.Join(o.LogDir, d.Name+".log"))
@@ -186,8 +186,9 @@ func (dep *departure) await(ctx context.Context, connected <-chan struct{}) bool
 	// libvirt is now certain to kill QEMU, even after a restart.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), goneLimit)
 	defer cancel()
-	buf := make([]byte, cmdlineBufferSize)
-	for !dep.exited(buf) {
+	buf := make([]byte, CmdlineBufferSize)
+	// Once QEMU has exited, no write is in flight, because it flushes its disks to complete a migration.
+	for !Exited(dep.process, buf) {
 		if !sleep.For(ctx, time.Millisecond) {
 			return false
 		}
@@ -203,12 +204,4 @@ func (dep *departure) confirmed() bool {
 	more, _ := io.ReadAll(io.LimitReader(dep.log, int64(maxDepartureLog-len(dep.logged))))
 	dep.logged = append(dep.logged, more...)
 	return len(more) > 0 && migratedLine.Match(dep.logged) && bytes.Count(dep.logged, []byte(": initiating migration\n")) == 1
-}
-
-// exited reports whether no thread of QEMU can execute any more. The kernel may take seconds longer
-// to free its memory. No write is in flight, because QEMU flushes its disks to complete a migration.
-func (dep *departure) exited(buf []byte) bool {
-	id, err := vmOf(dep.process, buf)
-	_, ending := errors.AsType[*endingError](err)
-	return id == "" && (err == nil || ending || vanished(err))
 }

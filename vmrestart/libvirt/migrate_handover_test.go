@@ -32,8 +32,8 @@ func TestDepartureNeedsLogAndExit(t *testing.T) {
 		{"another migration followed", began + began + migrated, true, true, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			dir, d := t.TempDir(), lv.Domain{Name: "vm", UUID: running(1).uuid}
-			o := Options{StateDir: dir, LogDir: dir, ProcRoot: fakeProc(t, vmNumber(1))}
+			dir, d := t.TempDir(), lv.Domain{Name: "vm", UUID: Running(1).UUID}
+			o := Options{StateDir: dir, LogDir: dir, ProcRoot: FakeProc(t, VMNumber(1))}
 			write := func(name, text string) error { return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600) }
 			var dep departure
 			err := errors.Join(write("vm.pid", "100"), write("vm.log", began+migrated), dep.openLog(&o, d), write("vm.log", began+migrated+tt.log))
@@ -58,7 +58,7 @@ func TestDepartureNeedsLogAndExit(t *testing.T) {
 }
 
 func TestUsersPauseDiffersFromSwitchOver(t *testing.T) {
-	head := func() []byte { return putDomain(put32(nil, 1), running(1)) }
+	head := func() []byte { return PutDomain(Put32(nil, 1), Running(1)) }
 	lifecycle := map[rune][2]uint32{
 		's': {uint32(lv.DomainEventSuspended), uint32(lv.DomainEventSuspendedMigrated)},
 		'w': {uint32(lv.DomainEventSuspended), uint32(lv.DomainEventSuspendedWatchdog)},
@@ -69,9 +69,9 @@ func TestUsersPauseDiffersFromSwitchOver(t *testing.T) {
 		var w pauseWatch
 		for _, letter := range events {
 			if e, ok := lifecycle[letter]; ok {
-				w.record(procLifecycleEv, put32(put32(head(), e[0]), e[1]))
+				w.record(procLifecycleEv, Put32(Put32(head(), e[0]), e[1]))
 			} else {
-				w.record(procIterationEv, put32(head(), 1))
+				w.record(procIterationEv, Put32(head(), 1))
 			}
 		}
 		if got := w.byUser(); got != want {

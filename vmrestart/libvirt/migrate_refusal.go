@@ -22,7 +22,7 @@ func WillRepeat(err error) (repeats, anyTarget bool) {
 		return false, false
 	case errors.Is(err, ErrUnsafe), has("cannot migrate domain: ", "non-migratable device", "virtiofs device is not supported"):
 		return true, true
-	case errors.Is(err, ErrUnsuitable), errors.Is(err, ErrConflict), isLibvirtError(cause, lv.ErrHookScriptFailed, lv.ErrXMLError):
+	case errors.Is(err, ErrUnsuitable), errors.Is(err, ErrConflict), HasErrorCode(cause, lv.ErrHookScriptFailed, lv.ErrXMLError):
 		return true, false
 	case errors.Is(err, ErrNoDisk):
 		return has("Permission denied"), false

@@ -20,7 +20,7 @@ func TestOnlyKnownRefusalsRepeat(t *testing.T) {
 		{lv.ErrOperationInvalid, "domain has active block job", false, false},
 		{lv.ErrOperationFailed, "Lost connection to destination host", false, false},
 	} {
-		repeats, anyTarget := WillRepeat(wrapCallError("migrate VM", lv.Error{Code: uint32(tt.code), Message: tt.message}))
+		repeats, anyTarget := WillRepeat(WrapCallError("migrate VM", lv.Error{Code: uint32(tt.code), Message: tt.message}))
 		if repeats != tt.repeats || anyTarget != tt.anyTarget {
 			t.Errorf("%s: %t, %t", tt.message, repeats, anyTarget)
 		}

@@ -16,9 +16,9 @@ import (
 func (c *Client) MigrationSocketName(ctx context.Context, id haven.VMID) (string, error) {
 	const op = "look up VM"
 	d, err := call(ctx, c.migrationControlConns, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (lv.Domain, error) {
-		return lookup(l, id)
+		return LookupDomain(l, id)
 	})
-	return "m.tunnelmigrate.dest." + d.Name, wrapCallError(op, err)
+	return "m.tunnelmigrate.dest." + d.Name, WrapCallError(op, err)
 }
 
 // QEMUUser returns the user that QEMU runs as, unless a VM's definition names another.
@@ -28,7 +28,7 @@ func (c *Client) QEMUUser(ctx context.Context) (uid int, err error) {
 		return l.ConnectGetCapabilities()
 	})
 	if err != nil {
-		return 0, wrapCallError(op, err)
+		return 0, WrapCallError(op, err)
 	}
 	var caps libvirtxml.Caps
 	if err := caps.Unmarshal(text); err != nil {

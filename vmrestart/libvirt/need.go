@@ -80,7 +80,7 @@ type Needs struct {
 	// Unmounted, if set, returns the mount point above a path on which nothing is mounted, or "".
 	Unmounted func(ctx context.Context, path string) string
 
-	// inUse has the images to which a guest that is to migrate writes, named as by localImage.
+	// inUse has the images to which a guest that is to migrate writes, named as by LocalImage.
 	inUse map[string]bool
 	// readDevice replaces fileid.ReadBlockDevice in tests.
 	readDevice func(path string) fileid.BlockDevice
@@ -101,7 +101,7 @@ func (n Needs) Of(ctx context.Context, xml []byte) ([]haven.Need, error) {
 	}
 	l.def.Devices = cmp.Or(l.def.Devices, &libvirtxml.DomainDeviceList{})
 	l.def.OS = cmp.Or(l.def.OS, &libvirtxml.DomainOS{})
-	if l.live, err = n.Client.activeDefinition(ctx, p.ID); err != nil {
+	if l.live, err = n.Client.ActiveDefinition(ctx, p.ID); err != nil {
 		return nil, fmt.Errorf("list the needs of VM %s: %w", p.Name, err)
 	}
 	l.add(NeedName, p.Name, string(p.ID))
@@ -171,44 +171,44 @@ func (n Needs) check(ctx context.Context, need haven.Need, home bool) haven.Need
 	case NeedVolume:
 		return n.checkVolume(ctx, need, home)
 	case NeedSecret:
-		return n.Client.checkSecret(ctx, need)
+		return n.checkSecret(ctx, need)
 	case NeedFile:
 		if need.Value == useSocket && !home {
 			return n.checkSocket(ctx, need)
 		}
 		return n.checkFile(ctx, need)
 	case NeedAddress:
-		return n.Client.checkAddress(need, home)
+		return n.checkAddress(need, home)
 	case NeedLocalExport:
 		return checkLocalExport(need, home)
 	case NeedFirmware:
 		return n.checkFirmware(ctx, need)
 	case NeedFilter:
-		return n.Client.checkFilter(ctx, need)
+		return n.checkFilter(ctx, need)
 	case NeedNetwork:
-		return n.Client.checkNetwork(ctx, need)
+		return n.checkNetwork(ctx, need)
 	case NeedInterface:
-		return n.Client.checkInterface(need)
+		return n.checkInterface(need)
 	case NeedEmulator:
 		return n.checkEmulator(ctx, need)
 	case NeedCPU:
-		return n.Client.checkCPU(ctx, need)
+		return n.checkCPU(ctx, need)
 	case NeedBlockDriver:
 		return n.checkBlockDriver(ctx, need)
 	case NeedSecurityDriver:
-		return n.Client.checkSecurityDriver(ctx, need)
+		return n.checkSecurityDriver(ctx, need)
 	case NeedHugePages:
-		return n.Client.checkHugePages(need, home)
+		return n.checkHugePages(need, home)
 	case NeedName:
-		return n.Client.checkName(ctx, need)
+		return n.checkName(ctx, need)
 	case haven.NeedGuestCPU, haven.NeedWayBack:
-		return n.Client.checkGuestCPU(ctx, need)
+		return n.checkGuestCPU(ctx, need)
 	case needTSCFrequency:
-		return n.Client.checkTSC(ctx, need)
+		return n.checkTSC(ctx, need)
 	case needInserted:
 		return n.checkInserted(ctx, need)
-	case needListenAddress, needFreePort, needFreeTap, needHostCPUs, needHostNodes:
-		return n.Client.checkResource(need)
+	case NeedListenAddress, NeedFreePort, NeedFreeTap, NeedHostCPUs, NeedHostNodes:
+		return n.checkResource(need)
 	default:
 		return unknownNeedFormat(need)
 	}
@@ -241,7 +241,7 @@ func libvirtUnanswered(what string, err error) haven.NeedCheck {
 // needLookupFailed is the result when a secondary driver of libvirt, such as "secret", was
 // asked about what and returned an error other than "not found".
 func needLookupFailed(what, driver string, err error) haven.NeedCheck {
-	if !driverMissing(err) {
+	if !DriverMissing(err) {
 		return libvirtUnanswered(what, err)
 	}
 	return needUnmet(fmt.Sprintf("%s is not available: libvirt has no %s driver", what, driver),
@@ -252,26 +252,26 @@ func needLookupFailed(what, driver string, err error) haven.NeedCheck {
 func needQuery(q url.Values) string {
 	clean := url.Values{}
 	for key, values := range q {
-		clean[key] = sortedUnique(slices.Clone(values))
+		clean[key] = sortedNames(slices.Clone(values))
 	}
 	return strings.NewReplacer("%2F", "/", "%3A", ":").Replace(clean.Encode())
 }
 
 // checkName looks for a domain that would make libvirt refuse the VM's definition.
-func (c *Client) checkName(ctx context.Context, need haven.Need) haven.NeedCheck {
-	result, err := call(ctx, c.slowCalls, "look up name", func(_ context.Context, l *lv.Libvirt) (haven.NeedCheck, error) {
+func (n Needs) checkName(ctx context.Context, need haven.Need) haven.NeedCheck {
+	result, err := Query(ctx, n.Client, "look up name", func(_ context.Context, l *lv.Libvirt) (haven.NeedCheck, error) {
 		d, err := l.DomainLookupByName(need.Name)
 		switch {
-		case err == nil && string(vmID(d.UUID)) == need.Value:
+		case err == nil && string(VMIDOf(d.UUID)) == need.Value:
 			return needMet(), nil
 		case err == nil:
-			return needUnmet(fmt.Sprintf("another domain (UUID %s) has the name %s", vmID(d.UUID), need.Name),
-				fmt.Sprintf("rename or undefine the other domain: virsh domrename %s NEW-NAME", vmID(d.UUID))), nil
+			return needUnmet(fmt.Sprintf("another domain (UUID %s) has the name %s", VMIDOf(d.UUID), need.Name),
+				fmt.Sprintf("rename or undefine the other domain: virsh domrename %s NEW-NAME", VMIDOf(d.UUID))), nil
 		case !lv.IsNotFound(err):
 			return haven.NeedCheck{}, err
 		}
 		// The VM may have been defined between the two calls.
-		if d, err = lookup(l, haven.VMID(need.Value)); lv.IsNotFound(err) || (err == nil && d.Name == need.Name) {
+		if d, err = LookupDomain(l, haven.VMID(need.Value)); lv.IsNotFound(err) || (err == nil && d.Name == need.Name) {
 			return needMet(), nil
 		}
 		return needUnmet(fmt.Sprintf("domain %s has the UUID of %s", d.Name, need.Name),
@@ -281,4 +281,10 @@ func (c *Client) checkName(ctx context.Context, need haven.Need) haven.NeedCheck
 		return libvirtUnanswered("the name "+need.Name, err)
 	}
 	return result
+}
+
+// sortedNames sorts a list in place, and removes duplicates and the empty name.
+func sortedNames(names []string) []string {
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
 }

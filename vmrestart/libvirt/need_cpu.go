@@ -17,12 +17,12 @@ import (
 // host-model or host-passthrough bring are not needed: a restarted guest gets the new host's.
 func (l *needList) cpu(ctx context.Context) error {
 	c, e := l.def.CPU, emulatorOf(l.def)
-	if c == nil || (e.arch != "x86_64" && e.arch != "i686") {
+	if c == nil || (e.Arch != "x86_64" && e.Arch != "i686") {
 		return nil
 	}
 	custom := c.Mode == "" || c.Mode == "custom"
 	check := c.Check
-	if check == "" && (c.Mode == "host-model" || (custom && e.virt == "kvm")) {
+	if check == "" && (c.Mode == "host-model" || (custom && e.Virt == "kvm")) {
 		check = "partial"
 	}
 	if check == "" || check == "none" {
@@ -42,9 +42,9 @@ func (l *needList) cpu(ctx context.Context) error {
 	want.Set("check", check)
 	if l.live != nil || want.Has("model") {
 		// libvirt's comparison is stricter than its start. Drop what it fails on this host too.
-		missing, err := l.Client.missingCPU(ctx, e, want)
-		if err != nil && !emulatorRefused(err) {
-			return wrapCallError("compare CPU", err)
+		missing, err := l.missingCPU(ctx, e, want)
+		if err != nil && !EmulatorRefused(err) {
+			return WrapCallError("compare CPU", err)
 		}
 		if slices.Contains(missing, want.Get("model")) {
 			want.Del("model")
@@ -55,17 +55,17 @@ func (l *needList) cpu(ctx context.Context) error {
 		}
 	}
 	if want.Has("model") || len(want["require"]) > 0 {
-		l.add(NeedCPU, e.name(), needQuery(want))
+		l.add(NeedCPU, emulatorName(e), needQuery(want))
 	}
 	return nil
 }
 
-func (c *Client) checkCPU(ctx context.Context, need haven.Need) haven.NeedCheck {
+func (n Needs) checkCPU(ctx context.Context, need haven.Need) haven.NeedCheck {
 	e, want, ok := parseEmulatorNeed(need)
 	if !ok {
 		return unknownNeedFormat(need)
 	}
-	missing, err := c.missingCPU(ctx, e, want)
+	missing, err := n.missingCPU(ctx, e, want)
 	switch {
 	case err != nil:
 		return emulatorFailed(e, err)
@@ -77,10 +77,10 @@ func (c *Client) checkCPU(ctx context.Context, need haven.Need) haven.NeedCheck 
 }
 
 // missingCPU returns the model and the required features that this host cannot provide.
-func (c *Client) missingCPU(ctx context.Context, e emulator, want url.Values) ([]string, error) {
-	return call(ctx, c.slowCalls, "compare CPU", func(ctx context.Context, l *lv.Libvirt) ([]string, error) {
+func (n Needs) missingCPU(ctx context.Context, e Emulator, want url.Values) ([]string, error) {
+	return Query(ctx, n.Client, "compare CPU", func(ctx context.Context, l *lv.Libvirt) ([]string, error) {
 		// A partial check under KVM also accepts features that only the physical CPU has.
-		physical := e.virt == "kvm" && want.Get("check") == "partial"
+		physical := e.Virt == "kvm" && want.Get("check") == "partial"
 		var missing []string
 		if model := want.Get("model"); model != "" {
 			if ok, err := providesCPU(l, e, physical, model, nil, want["disable"]); err != nil {
@@ -112,7 +112,7 @@ func (c *Client) missingCPU(ctx context.Context, e emulator, want url.Values) ([
 	})
 }
 
-func providesCPU(l *lv.Libvirt, e emulator, physical bool, model string, require, disable []string) (bool, error) {
+func providesCPU(l *lv.Libvirt, e Emulator, physical bool, model string, require, disable []string) (bool, error) {
 	cpu := libvirtxml.DomainCPU{Mode: "custom", Match: "exact", Model: &libvirtxml.DomainCPUModel{Value: model}}
 	for _, f := range require {
 		cpu.Features = append(cpu.Features, libvirtxml.DomainCPUFeature{Policy: "require", Name: f})
@@ -124,11 +124,11 @@ func providesCPU(l *lv.Libvirt, e emulator, physical bool, model string, require
 	if err != nil {
 		return false, err
 	}
-	result, err := l.ConnectCompareHypervisorCPU(optString(e.path), optString(e.arch), nil, optString(e.virt), text, 0)
+	result, err := l.ConnectCompareHypervisorCPU(OptString(e.Path), OptString(e.Arch), nil, OptString(e.Virt), text, 0)
 	if err == nil && result <= int32(lv.CPUCompareIncompatible) && physical {
 		result, err = l.ConnectCompareCPU(text, 0)
 	}
-	if fromLibvirt(err) && strings.Contains(err.Error(), "nknown CPU") { // model or feature
+	if FromLibvirt(err) && strings.Contains(err.Error(), "nknown CPU") { // model or feature
 		return false, nil
 	}
 	return result > int32(lv.CPUCompareIncompatible), err

@@ -28,7 +28,7 @@ func (n Needs) blockDevice(path string) fileid.BlockDevice {
 }
 
 // describeDevice adds to a need's query what this host knows about the block device at path, which has the
-// identity id. It adds nothing for a file. source names the image as localImage does.
+// identity id. It adds nothing for a file. source names the image as LocalImage does.
 func (l *needList) describeDevice(query url.Values, source, path, id string) {
 	if id == "" || fileid.FileSystem(id) != "" {
 		return

@@ -23,7 +23,7 @@ type device struct {
 
 func sized(id string, bytes uint64) device { return device{id, fileid.BlockDevice{Bytes: bytes}} }
 
-func withDevice(t *testing.T, d device, shared ...string) (*fakeLibvirtd, Needs) {
+func withDevice(t *testing.T, d device, shared ...string) (*Fake, Needs) {
 	t.Helper()
 	files := fileTable{}
 	if d.id != "" {
@@ -47,10 +47,10 @@ func onlyDataNeed(t *testing.T, needs []haven.Need, err error) []haven.Need {
 }
 
 func TestShorterDeviceDoesNotMeetTheNeed(t *testing.T) {
-	for name, disk := range map[string]string{"path": blockDisk(""), "volume": volumeDisk("p", "v"), "optional": fileDisk("/p/v", "raw", "startupPolicy='optional'")} {
+	for name, disk := range map[string]string{"path": blockDisk(""), "volume": VolumeDisk("p", "v"), "optional": FileDisk("/p/v", "raw", "startupPolicy='optional'")} {
 		t.Run(name, func(t *testing.T) {
 			_, home := withDevice(t, sized(lunID, 2048))
-			needs, err := home.Of(t.Context(), needXML("", disk))
+			needs, err := home.Of(t.Context(), DomainXML("", disk))
 			if needs = onlyDataNeed(t, needs, err); !needs[0].BlockDevice() {
 				t.Errorf("%v would not be listed again when the device grows", needs[0])
 			}
@@ -81,7 +81,7 @@ func TestRunningGuestDoesNotMigrateToAReplica(t *testing.T) {
 		text         string
 	}{
 		"ZFS volumes":              {blockDisk(""), zvol, zvol, haven.No, "is local to the VM's host"},
-		"in a storage pool":        {volumeDisk("p", "v"), zvol, zvol, haven.No, "is local to the VM's host"},
+		"in a storage pool":        {VolumeDisk("p", "v"), zvol, zvol, haven.No, "is local to the VM's host"},
 		"a hook provides the copy": {blockDisk(""), zvol, device{}, haven.No, "lacks its latest writes"},
 		"a local copy of a LUN":    {blockDisk(""), sized(lunID, 1024), zvol, haven.No, "is local here"},
 		"a LUN of a second array":  {blockDisk(""), sized(lunID, 1024), sized(otherLUNID, 1024), haven.No, "is another device"},
@@ -93,14 +93,14 @@ func TestRunningGuestDoesNotMigrateToAReplica(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f, home := withDevice(t, tt.home, "/p")
 			_, target := withDevice(t, tt.target, "/p")
-			d := running(1)
-			d.xml = string(needXML("", tt.disk))
-			f.domains = append(f.domains, d)
-			live, err := home.OfRunning(t.Context(), vmNumber(1))
+			d := Running(1)
+			d.XML = string(DomainXML("", tt.disk))
+			f.Domains = append(f.Domains, d)
+			live, err := home.OfRunning(t.Context(), VMNumber(1))
 			wantCheck(t, target.Check(t.Context(), onlyDataNeed(t, live.Host, err), false)[0], tt.met, tt.text)
 
 			// The operator has accepted the copy for a restart.
-			start, err := home.Of(t.Context(), []byte(d.xml))
+			start, err := home.Of(t.Context(), []byte(d.XML))
 			wantCheck(t, target.Check(t.Context(), onlyDataNeed(t, start, err), false)[0], haven.Yes, "")
 		})
 	}

@@ -64,7 +64,7 @@ func (l *needList) layer(ctx context.Context, kind haven.NeedKind, s *libvirtxml
 	case s.File != nil && s.File.FDGroup == "":
 		return l.addIdenticalFile(ctx, kind, s.File.File)
 	case s.Volume != nil:
-		return l.addVolume(ctx, kind, Volume{s.Volume.Pool, s.Volume.Volume})
+		return l.addVolume(ctx, kind, Volume{Pool: s.Volume.Pool, Name: s.Volume.Volume})
 	case s.Block != nil:
 		return l.addIdenticalFile(ctx, kind, s.Block.Dev)
 	case s.Dir != nil:
@@ -179,9 +179,9 @@ func (l *needList) pooledChain(ctx context.Context, s *libvirtxml.DomainDiskSour
 		return nil, nil
 	}
 	const op = "read backing chain"
-	paths, err := askStorage(ctx, l.Client, op, func(c *lv.Libvirt) ([]string, error) { return backingPaths(c, s) })
+	paths, err := QueryStorage(ctx, l.Client, op, func(c *lv.Libvirt) ([]string, error) { return backingPaths(c, s) })
 	if err != nil {
-		return nil, wrapCallError(op, err)
+		return nil, WrapCallError(op, err)
 	}
 	var layers []*libvirtxml.DomainDiskSource
 	for _, path := range paths {
@@ -228,7 +228,7 @@ func backingPaths(l *lv.Libvirt, s *libvirtxml.DomainDiskSource) ([]string, erro
 	var path string
 	var err error
 	if s.Volume != nil {
-		path, err = volumePath(l, Volume{s.Volume.Pool, s.Volume.Volume})
+		path, err = VolumePath(l, Volume{Pool: s.Volume.Pool, Name: s.Volume.Volume})
 	} else {
 		path = s.File.File
 	}
@@ -238,7 +238,7 @@ func backingPaths(l *lv.Libvirt, s *libvirtxml.DomainDiskSource) ([]string, erro
 		}
 		chain = append(chain, path)
 	}
-	if fromLibvirt(err) {
+	if FromLibvirt(err) {
 		return chain, nil
 	}
 	return chain, err

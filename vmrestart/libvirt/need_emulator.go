@@ -20,41 +20,42 @@ import (
 // soon sees what an operator has installed.
 const recheckAge = 10 * time.Second
 
-func emulatorOf(d *libvirtxml.Domain) emulator {
-	e := emulator{path: d.Devices.Emulator, virt: d.Type}
+func emulatorOf(d *libvirtxml.Domain) Emulator {
+	e := Emulator{Path: d.Devices.Emulator, Virt: d.Type}
 	if t := d.OS.Type; t != nil {
-		e.arch, e.machine = t.Arch, t.Machine
+		e.Arch, e.Machine = t.Arch, t.Machine
 	}
 	return e
 }
 
-// name is the emulator as the Name of a need.
-func (e emulator) name() string {
-	return needQuery(url.Values{"path": {e.path}, "arch": {e.arch}, "machine": {e.machine}, "type": {e.virt}})
+// emulatorName returns the emulator as the Name of a need.
+func emulatorName(e Emulator) string {
+	return needQuery(url.Values{"path": {e.Path}, "arch": {e.Arch}, "machine": {e.Machine}, "type": {e.Virt}})
 }
 
 // parseEmulatorNeed reads the Name and Value of a NeedEmulator or NeedCPU.
-func parseEmulatorNeed(need haven.Need) (e emulator, want url.Values, ok bool) {
+func parseEmulatorNeed(need haven.Need) (e Emulator, want url.Values, ok bool) {
 	q, nameErr := url.ParseQuery(need.Name)
 	want, valueErr := url.ParseQuery(need.Value)
-	return emulator{q.Get("path"), q.Get("arch"), q.Get("machine"), q.Get("type")}, want, nameErr == nil && valueErr == nil
+	e = Emulator{Path: q.Get("path"), Arch: q.Get("arch"), Machine: q.Get("machine"), Virt: q.Get("type")}
+	return e, want, nameErr == nil && valueErr == nil
 }
 
-// emulator lists the QEMU that the VM needs, with everything that QEMU must support.
+// Emulator lists the QEMU that the VM needs, with everything that QEMU must support.
 func (l *needList) emulator(ctx context.Context) error {
 	e, want := emulatorOf(l.def), wantedSupport(l.def)
 	if l.live != nil {
 		// Capabilities omit some things that work. What the VM runs with although its
 		// own host does not report it proves nothing about other hosts.
-		own, err := l.Client.emulatorSupport(ctx, e, capabilitiesAge)
-		if err != nil && !emulatorRefused(err) {
-			return wrapCallError("read domain capabilities", err)
+		own, err := l.Client.EmulatorSupport(ctx, e, CapabilitiesAge)
+		if err != nil && !EmulatorRefused(err) {
+			return WrapCallError("read domain capabilities", err)
 		}
 		for key, values := range want {
-			want[key] = slices.DeleteFunc(values, func(v string) bool { return own.lacks(key, v) })
+			want[key] = slices.DeleteFunc(values, func(v string) bool { return own.Lacks(key, v) })
 		}
 	}
-	l.add(NeedEmulator, e.name(), needQuery(want))
+	l.add(NeedEmulator, emulatorName(e), needQuery(want))
 	for _, s := range l.def.SecLabel {
 		if s.Model != "none" {
 			l.add(NeedSecurityDriver, s.Model, "")
@@ -73,23 +74,23 @@ func (n Needs) checkEmulator(ctx context.Context, need haven.Need) haven.NeedChe
 			return unknownNeedFormat(need)
 		}
 	}
-	if e.path != "" {
-		if _, err := n.locate(ctx, absolutePath(e.path)); pathAbsent(err) {
-			return needUnmet("emulator "+e.path+" does not exist", "install the QEMU package that the VM's host has, or link its QEMU to this path")
+	if e.Path != "" {
+		if _, err := n.locate(ctx, AbsolutePath(e.Path)); pathAbsent(err) {
+			return needUnmet("emulator "+e.Path+" does not exist", "install the QEMU package that the VM's host has, or link its QEMU to this path")
 		} else if err != nil && !permanentPathError(err) {
-			return storageUnanswered("emulator "+e.path, err)
+			return storageUnanswered("emulator "+e.Path, err)
 		}
 	}
 	var missing, remedies []string
-	for _, maxAge := range []time.Duration{capabilitiesAge, recheckAge} {
-		have, err := n.Client.emulatorSupport(ctx, e, maxAge)
+	for _, maxAge := range []time.Duration{CapabilitiesAge, recheckAge} {
+		have, err := n.Client.EmulatorSupport(ctx, e, maxAge)
 		if err != nil {
 			return emulatorFailed(e, err)
 		}
 		missing, remedies = nil, nil
 		for _, key := range slices.Sorted(maps.Keys(want)) {
 			for _, v := range want[key] {
-				if have.lacks(key, v) {
+				if have.Lacks(key, v) {
 					missing, remedies = append(missing, fmt.Sprintf(supportName(key), v)), append(remedies, supportRemedy(key))
 				}
 			}
@@ -98,30 +99,30 @@ func (n Needs) checkEmulator(ctx context.Context, need haven.Need) haven.NeedChe
 			return needMet()
 		}
 	}
-	return needUnmet("libvirt and QEMU do not support "+strings.Join(missing, ", "), strings.Join(sortedUnique(remedies), "; "))
+	return needUnmet("libvirt and QEMU do not support "+strings.Join(missing, ", "), strings.Join(sortedNames(remedies), "; "))
 }
 
-func emulatorFailed(e emulator, err error) haven.NeedCheck {
-	if !emulatorRefused(err) {
+func emulatorFailed(e Emulator, err error) haven.NeedCheck {
+	if !EmulatorRefused(err) {
 		return libvirtUnanswered("the capabilities of QEMU", err)
 	}
 	remedy := "install the QEMU package that the VM's host has"
-	if e.virt == "kvm" {
+	if e.Virt == "kvm" {
 		remedy = "check that /dev/kvm is usable (virt-host-validate qemu), and " + remedy
 	}
-	return needUnmet(fmt.Sprintf("cannot run %s guests of type %s: %v", cmp.Or(e.arch, "native"), e.virt, err), remedy)
+	return needUnmet(fmt.Sprintf("cannot run %s guests of type %s: %v", cmp.Or(e.Arch, "native"), e.Virt, err), remedy)
 }
 
-func (c *Client) checkSecurityDriver(ctx context.Context, need haven.Need) haven.NeedCheck {
+func (n Needs) checkSecurityDriver(ctx context.Context, need haven.Need) haven.NeedCheck {
 	what := "security driver " + need.Name
-	host, err := c.capabilities(ctx)
-	if err == nil && !slices.Contains(host.security, need.Name) {
-		host, err = c.capabilitiesSince(ctx, recheckAge)
+	enabled, err := n.Client.SecurityDrivers(ctx, CapabilitiesAge)
+	if err == nil && !slices.Contains(enabled, need.Name) {
+		enabled, err = n.Client.SecurityDrivers(ctx, recheckAge)
 	}
 	if err != nil {
 		return libvirtUnanswered(what, err)
 	}
-	if !slices.Contains(host.security, need.Name) {
+	if !slices.Contains(enabled, need.Name) {
 		return needUnmet(what+" is not enabled in libvirt", "enable it (security_driver in qemu.conf), or remove the VM's seclabel: virsh edit VM")
 	}
 	return needMet()

@@ -33,14 +33,14 @@ var libvirtOwned = regexp.MustCompile(`/qemu/(lib/)?(channel/|domain-[0-9-])`)
 
 func (l *needList) addFile(use, path string) {
 	if path = strings.TrimSpace(path); path != "" {
-		l.add(NeedFile, absolutePath(path), use)
+		l.add(NeedFile, AbsolutePath(path), use)
 	}
 }
 
 // addParentDirectory records the directory of a file or socket that the start creates.
 func (l *needList) addParentDirectory(path string) {
 	if path != "" && !libvirtOwned.MatchString(path) {
-		l.addFile(useDirectory, filepath.Dir(absolutePath(path)))
+		l.addFile(useDirectory, filepath.Dir(AbsolutePath(path)))
 	}
 }
 

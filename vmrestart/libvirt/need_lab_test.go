@@ -47,7 +47,7 @@ func newNeedLab(t *testing.T, programs ...string) *needLab {
 		}
 	}
 	l := &needLab{t: t, home: startDaemon(t), target: startDaemon(t)}
-	l.shared, l.local = filepath.Join(l.home.dir, "shared"), filepath.Join(l.home.dir, "local")
+	l.shared, l.local = filepath.Join(l.home.Dir, "shared"), filepath.Join(l.home.Dir, "local")
 	l.run("mkdir", l.shared, l.local)
 	l.from = Needs{Client: l.home.client("qemu:///session"), Files: exportedDir(l.shared)}
 	l.to = Needs{Client: l.target.client("qemu:///session"), Files: exportedDir(l.shared)}
@@ -57,8 +57,9 @@ func newNeedLab(t *testing.T, programs ...string) *needLab {
 // sub runs a subtest on the same hosts.
 func (l *needLab) sub(name string, test func(l *needLab)) {
 	l.t.Run(name, func(t *testing.T) {
-		s, home, target := *l, *l.home, *l.target
-		s.t, home.t, target.t, s.home, s.target = t, t, t, &home, &target
+		s := *l
+		s.t = t
+		s.home, s.target = &daemon{l.home.In(t)}, &daemon{l.target.In(t)}
 		test(&s)
 	})
 }
@@ -67,9 +68,9 @@ func (l *needLab) sub(name string, test func(l *needLab)) {
 func (l *needLab) run(argv ...string) string {
 	l.t.Helper()
 	cmd := exec.CommandContext(l.t.Context(), argv[0], argv[1:]...)
-	cmd.Dir, cmd.Env = l.home.dir, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + l.home.dir, "LC_ALL=C"}
+	cmd.Dir, cmd.Env = l.home.Dir, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + l.home.Dir, "LC_ALL=C"}
 	if os.Geteuid() == 0 {
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: Nobody, Gid: Nobody}}
 	}
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -97,8 +98,8 @@ func (l *needLab) hide(path string) (restore func()) {
 // define gives a host a libvirt object, such as a "secret".
 func (l *needLab) define(d *daemon, command, xml string) {
 	l.t.Helper()
-	d.write("object.xml", xml)
-	d.virsh(command, filepath.Join(d.dir, "object.xml"))
+	d.Write("object.xml", xml)
+	d.Virsh(command, filepath.Join(d.Dir, "object.xml"))
 }
 
 // needs starts the VM at home, lists its needs there, and stops it.
@@ -204,28 +205,28 @@ func TestLabNeedChecksAgreeWithStarts(t *testing.T) {
 func labDiskNeeds(l *needLab) {
 	l.sub("shared", func(l *needLab) {
 		path := l.image(l.shared, "plain.img")
-		l.withAndWithout(needXML("", fileDisk(path, "raw", "")), path)
+		l.withAndWithout(DomainXML("", FileDisk(path, "raw", "")), path)
 	})
 	l.sub("old copy", func(l *needLab) {
-		l.checkRefused(l.needs(needXML("", fileDisk(l.image(l.local, "old.img"), "raw", ""))), "local to the VM's host")
+		l.checkRefused(l.needs(DomainXML("", FileDisk(l.image(l.local, "old.img"), "raw", ""))), "local to the VM's host")
 	})
 	l.sub("backing chain", func(l *needLab) {
 		base, mid, top := l.image(l.shared, "base.img"), l.shared+"/mid.qcow2", l.shared+"/top.qcow2"
 		l.run("qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", "base.img", mid)
 		l.run("qemu-img", "create", "-f", "qcow2", "-F", "qcow2", "-b", mid, top)
-		xml := needXML("", fileDisk(top, "qcow2", ""))
+		xml := DomainXML("", FileDisk(top, "qcow2", ""))
 		l.withAndWithout(xml, base)
 
 		running := l.needs(xml)
-		l.home.virsh("pool-create-as", "chain", "dir", "--target", l.shared)
-		defer l.home.virsh("pool-destroy", "chain")
+		l.home.Virsh("pool-create-as", "chain", "dir", "--target", l.shared)
+		defer l.home.Virsh("pool-destroy", "chain")
 		if stopped := l.listed(xml); !slices.Equal(stopped, running) {
 			l.t.Errorf("a pool knows the chain of the stopped VM:\n got %v\nwant %v", stopped, running)
 		}
 	})
 	l.sub("optional", func(l *needLab) {
 		path := l.image(l.shared, "optional.img")
-		xml := needXML("", fileDisk(path, "raw", "startupPolicy='optional'"))
+		xml := DomainXML("", FileDisk(path, "raw", "startupPolicy='optional'"))
 		needs := l.needs(xml)
 		l.hide(path)
 		l.checkAgrees(xml, needs, "")
@@ -234,47 +235,47 @@ func labDiskNeeds(l *needLab) {
 	})
 	l.sub("medium", func(l *needLab) {
 		path := l.image(l.shared, "seed.iso")
-		l.withAndWithout(needXML("", cdrom(path)), path)
+		l.withAndWithout(DomainXML("", CDROM(path)), path)
 	})
 }
 
 func labVolumeNeeds(l *needLab) {
 	dir := filepath.Join(l.shared, "pool")
 	l.run("mkdir", dir)
-	l.home.virsh("pool-create-as", "shared", "dir", "--target", dir)
-	l.home.virsh("vol-create-as", "shared", "v.img", "1M")
-	xml := needXML("", volumeDisk("shared", "v.img"))
+	l.home.Virsh("pool-create-as", "shared", "dir", "--target", dir)
+	l.home.Virsh("vol-create-as", "shared", "v.img", "1M")
+	xml := DomainXML("", VolumeDisk("shared", "v.img"))
 	needs := l.needs(xml)
 	l.checkAgrees(xml, needs, "storage pool shared is not defined")
 
-	l.target.virsh("pool-create-as", "shared", "dir", "--target", l.local)
+	l.target.Virsh("pool-create-as", "shared", "dir", "--target", l.local)
 	l.checkAgrees(xml, needs, "v.img does not exist")
 	l.image(l.local, "v.img")
 	l.checkRefused(needs, "is local here")
-	l.target.virsh("pool-destroy", "shared")
+	l.target.Virsh("pool-destroy", "shared")
 
-	l.target.virsh("pool-define-as", "shared", "dir", "--target", dir)
+	l.target.Virsh("pool-define-as", "shared", "dir", "--target", dir)
 	if problems := unmetNeeds(l.t, l.to, needs, false); problems != "" {
 		l.t.Errorf("inactive pool: %s", problems)
 	}
 	restore := l.hide(dir + "/v.img")
-	l.target.virsh("pool-start", "shared")
+	l.target.Virsh("pool-start", "shared")
 	restore()
 	if problems := unmetNeeds(l.t, l.to, needs, false); problems != "" {
 		l.t.Errorf("stale list of volumes: %s", problems)
 	}
-	l.target.virsh("pool-refresh", "shared")
+	l.target.Virsh("pool-refresh", "shared")
 	l.checkAgrees(xml, needs, "")
 
 	// These pools are only defined, never started.
 	for _, d := range []*daemon{l.home, l.target} {
-		d.virsh("pool-define-as", "nfs", "netfs", "--source-host", "nas.invalid", "--source-path", "/vm", "--target", d.dir+"/nfs")
-		d.virsh("pool-define-as", "other", "netfs", "--source-host", "nas.invalid", "--source-path", d.dir, "--target", d.dir+"/other")
+		d.Virsh("pool-define-as", "nfs", "netfs", "--source-host", "nas.invalid", "--source-path", "/vm", "--target", d.Dir+"/nfs")
+		d.Virsh("pool-define-as", "other", "netfs", "--source-host", "nas.invalid", "--source-path", d.Dir, "--target", d.Dir+"/other")
 	}
-	if problems := unmetNeeds(l.t, l.to, l.listed(needXML("", volumeDisk("nfs", "v.img"))), false); problems != "" {
+	if problems := unmetNeeds(l.t, l.to, l.listed(DomainXML("", VolumeDisk("nfs", "v.img"))), false); problems != "" {
 		l.t.Errorf("inactive pool with the same export: %s", problems)
 	}
-	l.checkRefused(l.listed(needXML("", volumeDisk("other", "v.img"))), "storage pool other is not active")
+	l.checkRefused(l.listed(DomainXML("", VolumeDisk("other", "v.img"))), "storage pool other is not active")
 }
 
 func labSecretNeeds(l *needLab) {
@@ -285,17 +286,17 @@ func labSecretNeeds(l *needLab) {
 	l.run("sh", "-c", `printf pass | cryptsetup luksFormat -q --type luks1 --pbkdf-force-iterations 1000 "$0" -`, path)
 	secret := "<secret private='yes'><uuid>" + uuid + "</uuid><usage type='volume'><volume>data</volume></usage></secret>"
 	l.define(l.home, "secret-define", secret)
-	l.home.virsh("secret-set-value", uuid, "--base64", "cGFzcw==")
+	l.home.Virsh("secret-set-value", uuid, "--base64", "cGFzcw==")
 	for _, reference := range []string{"uuid='" + uuid + "'", "usage='data'"} {
-		xml := needXML("", strings.Replace(fileDisk(path, "raw", ""), "</disk>",
+		xml := DomainXML("", strings.Replace(FileDisk(path, "raw", ""), "</disk>",
 			"<encryption format='luks'><secret type='passphrase' "+reference+"/></encryption></disk>", 1))
 		needs := l.needs(xml)
 		l.checkAgrees(xml, needs, "is not defined")
 		l.define(l.target, "secret-define", secret)
 		l.checkAgrees(xml, needs, "has no value")
-		l.target.virsh("secret-set-value", uuid, "--base64", "cGFzcw==")
+		l.target.Virsh("secret-set-value", uuid, "--base64", "cGFzcw==")
 		l.checkAgrees(xml, needs, "")
-		l.target.virsh("secret-undefine", uuid)
+		l.target.Virsh("secret-undefine", uuid)
 	}
 }
 
@@ -327,7 +328,7 @@ func labFileNeeds(l *needLab) {
 		{"fw_cfg", blob, "<sysinfo type='fwcfg'><entry name='opt/x/y' file='%s'/></sysinfo>", ""},
 	} {
 		l.sub(c.name, func(l *needLab) {
-			l.withAndWithout(needXML(strings.ReplaceAll(c.top, "%s", c.path), strings.ReplaceAll(c.devices, "%s", c.path)), c.path)
+			l.withAndWithout(DomainXML(strings.ReplaceAll(c.top, "%s", c.path), strings.ReplaceAll(c.devices, "%s", c.path)), c.path)
 		})
 	}
 	l.sub("kernel", func(l *needLab) {
@@ -336,11 +337,11 @@ func labFileNeeds(l *needLab) {
 		if err := os.WriteFile(kernel, image, 0o600); err != nil {
 			l.t.Fatal(err)
 		}
-		l.withAndWithout(withOS(needXML("", ""), "<kernel>"+kernel+"</kernel>"), kernel)
+		l.withAndWithout(WithOS(DomainXML("", ""), "<kernel>"+kernel+"</kernel>"), kernel)
 	})
 	l.sub("firmware", func(l *needLab) {
 		code, vars := l.image(l.local, "code.fd"), l.image(l.local, "vars.fd")
-		xml := withOS(needXML("", ""), "<loader readonly='yes' type='pflash'>"+code+"</loader><nvram template='"+vars+"'/>")
+		xml := WithOS(DomainXML("", ""), "<loader readonly='yes' type='pflash'>"+code+"</loader><nvram template='"+vars+"'/>")
 		needs := l.listed(xml)
 		for _, path := range []string{vars, code} {
 			restore := l.hide(path)
@@ -355,9 +356,9 @@ func labFileNeeds(l *needLab) {
 
 func labHostNeeds(l *needLab) {
 	cpu := func(check, feature string) []byte {
-		return needXML("<cpu mode='custom' check='"+check+"'><model>qemu64</model><feature policy='require' name='"+feature+"'/></cpu>", "")
+		return DomainXML("<cpu mode='custom' check='"+check+"'><model>qemu64</model><feature policy='require' name='"+feature+"'/></cpu>", "")
 	}
-	edit := func(old, text string) []byte { return []byte(strings.Replace(string(needXML("", "")), old, text, 1)) }
+	edit := func(old, text string) []byte { return []byte(strings.Replace(string(DomainXML("", "")), old, text, 1)) }
 	for _, c := range []struct {
 		name    string
 		xml     []byte
@@ -368,39 +369,39 @@ func labHostNeeds(l *needLab) {
 		{"missing cpu feature, partial check", cpu("partial", "avx512f"), "does not provide avx512f"},
 		{"unchecked cpu feature", cpu("none", "avx512f"), ""},
 		{"unknown cpu feature", cpu("full", "future"), "does not provide future"},
-		{"changed model", needXML("<cpu check='partial'><model>qemu64</model><feature policy='disable' name='svm'/></cpu>", ""), ""},
-		{"vcpus", needXML("<vcpu>4</vcpu>", ""), ""},
-		{"too many vcpus", needXML("<vcpu current='1'>300</vcpu>", ""), "300 vCPUs"},
+		{"changed model", DomainXML("<cpu check='partial'><model>qemu64</model><feature policy='disable' name='svm'/></cpu>", ""), ""},
+		{"vcpus", DomainXML("<vcpu>4</vcpu>", ""), ""},
+		{"too many vcpus", DomainXML("<vcpu current='1'>300</vcpu>", ""), "300 vCPUs"},
 		{"architecture", edit("arch='x86_64' machine='pc'", "arch='xtensa'"), "cannot run xtensa guests"},
-		{"video", needXML("", "<video><model type='vga'/></video>"), ""},
-		{"missing video", needXML("", "<video><model type='vbox'/></video>"), "video model vbox"},
-		{"missing bus", needXML("", strings.Replace(fileDisk(l.image(l.shared, "xen.img"), "raw", ""), "virtio", "xen", 1)), "disk bus xen"},
-		{"launch security", needXML("<launchSecurity type='sev'><policy>0x1</policy></launchSecurity>", ""), "launch security sev"},
-		{"security driver", needXML("<seclabel type='dynamic' model='selinux'/>", ""), "security driver selinux"},
-		{"no security driver", needXML("<seclabel type='none' model='none'/>", ""), ""},
-		{"huge pages", needXML("<memoryBacking><hugepages><page size='16' unit='G'/></hugepages></memoryBacking>", ""), "no hugetlbfs"},
-		{"memfd", needXML("<memoryBacking><source type='memfd'/></memoryBacking>", ""), ""},
+		{"video", DomainXML("", "<video><model type='vga'/></video>"), ""},
+		{"missing video", DomainXML("", "<video><model type='vbox'/></video>"), "video model vbox"},
+		{"missing bus", DomainXML("", strings.Replace(FileDisk(l.image(l.shared, "xen.img"), "raw", ""), "virtio", "xen", 1)), "disk bus xen"},
+		{"launch security", DomainXML("<launchSecurity type='sev'><policy>0x1</policy></launchSecurity>", ""), "launch security sev"},
+		{"security driver", DomainXML("<seclabel type='dynamic' model='selinux'/>", ""), "security driver selinux"},
+		{"no security driver", DomainXML("<seclabel type='none' model='none'/>", ""), ""},
+		{"huge pages", DomainXML("<memoryBacking><hugepages><page size='16' unit='G'/></hugepages></memoryBacking>", ""), "no hugetlbfs"},
+		{"memfd", DomainXML("<memoryBacking><source type='memfd'/></memoryBacking>", ""), ""},
 	} {
 		l.sub(c.name, func(l *needLab) { l.checkAgrees(c.xml, l.listed(c.xml), c.problem) })
 	}
 	l.sub("kvm", func(l *needLab) {
-		if strings.Contains(l.target.virsh("capabilities"), "domain type='kvm'") {
+		if strings.Contains(l.target.Virsh("capabilities"), "domain type='kvm'") {
 			l.t.Skip("the daemon can use KVM")
 		}
 		xml := edit("type='qemu'", "type='kvm'")
 		l.checkAgrees(xml, l.listed(xml), "guests of type kvm")
 	})
 	l.sub("name", func(l *needLab) {
-		xml := needXML("", "")
+		xml := DomainXML("", "")
 		needs := l.listed(xml)
 		for problem, other := range map[string][]byte{
-			"has the name guest":        edit(string(vmNumber(1)), string(vmNumber(2))),
+			"has the name guest":        edit(string(VMNumber(1)), string(VMNumber(2))),
 			"domain other has the UUID": edit("<name>guest", "<name>other"),
 		} {
 			l.define(l.target, "define", string(other))
 			l.checkAgrees(xml, needs, problem)
-			for name := range strings.FieldsSeq(l.target.virsh("list", "--all", "--name")) {
-				l.target.virsh("undefine", name)
+			for name := range strings.FieldsSeq(l.target.Virsh("list", "--all", "--name")) {
+				l.target.Virsh("undefine", name)
 			}
 		}
 		l.define(l.target, "define", string(xml))
@@ -416,14 +417,14 @@ func TestLabVirtInstallGuestsPassTheNeedChecks(t *testing.T) {
 			disk := filepath.Join(l.shared, firmware+".qcow2")
 			l.run("qemu-img", "create", "-f", "qcow2", disk, "16M")
 			argv := []string{
-				"virt-install", "--connect", "qemu+unix:///session?socket=" + l.home.socket, "--print-xml", "--import",
+				"virt-install", "--connect", "qemu+unix:///session?socket=" + l.home.Socket, "--print-xml", "--import",
 				"--name", firmware, "--memory", "128", "--osinfo", "debian11", "--disk", disk, "--network", "user", "--graphics", "spice,listen=none",
 			}
 			if firmware == "uefi" {
 				argv = append(argv, "--boot", "uefi")
 			}
 			l.define(l.home, "define", l.run(argv...))
-			xml := []byte(l.home.virsh("dumpxml", "--inactive", "--migratable", firmware))
+			xml := []byte(l.home.Virsh("dumpxml", "--inactive", "--migratable", firmware))
 			needs := l.needs(xml)
 			l.checkAgrees(xml, needs, "")
 

@@ -17,7 +17,7 @@ import (
 // addHugePages adds one need (a requirement on the host) for each huge page size that the VM
 // uses, with the amount of memory that it takes in pages of that size.
 func (l *needList) addHugePages() {
-	for size, kib := range hugePagesOf(l.def) {
+	for size, kib := range HugePagesOf(l.def) {
 		want := url.Values{"kib": {strconv.FormatUint(kib, 10)}}
 		if s := l.def.MemoryBacking.MemorySource; s != nil && s.Type == "memfd" {
 			want.Set("source", "memfd")
@@ -51,14 +51,14 @@ func hugePageSizes(procRoot string) (standard uint64, mounted []uint64, err erro
 // checkHugePages checks that this host has enough free huge pages for a NeedHugePages. home is
 // true on the VM's own host. A need that cannot be parsed is assumed to come from a newer
 // version of Haven, and its result is Unknown.
-func (c *Client) checkHugePages(need haven.Need, home bool) haven.NeedCheck {
+func (n Needs) checkHugePages(need haven.Need, home bool) haven.NeedCheck {
 	want, _ := url.ParseQuery(need.Value)
 	size, sizeErr := strconv.ParseUint(need.Name, 10, 64)
 	kib, err := strconv.ParseUint(want.Get("kib"), 10, 64)
 	if sizeErr != nil || err != nil {
 		return unknownNeedFormat(need)
 	}
-	standard, mounted, err := hugePageSizes(c.opts.ProcRoot)
+	standard, mounted, err := hugePageSizes(n.Client.Options().ProcRoot)
 	if err != nil {
 		return haven.NeedCheck{Met: haven.Unknown, Problem: "cannot check huge pages: " + err.Error(), Remedy: "let the agent read /proc"}
 	}
@@ -74,9 +74,9 @@ func (c *Client) checkHugePages(need haven.Need, home bool) haven.NeedCheck {
 			fmt.Sprintf("mount one (mount -t hugetlbfs -o pagesize=%dK none DIRECTORY) and restart libvirt", size))
 	}
 	count := func(name string) int64 {
-		text, _ := os.ReadFile(filepath.Join(c.opts.SysRoot, fmt.Sprintf("kernel/mm/hugepages/hugepages-%dkB", size), name)) // No file, no pages.
-		n, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 48)
-		return n
+		text, _ := os.ReadFile(filepath.Join(n.Client.Options().SysRoot, fmt.Sprintf("kernel/mm/hugepages/hugepages-%dkB", size), name)) // No file, no pages.
+		pages, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 48)
+		return pages
 	}
 	free := count("free_hugepages") - count("resv_hugepages")
 	if home { // On the VM's own host, the pages in use may be the VM's.

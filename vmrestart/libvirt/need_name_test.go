@@ -10,13 +10,13 @@ import (
 
 func TestVMDefinedDuringTheNameCheckIsNoConflict(t *testing.T) {
 	const procLookupByName = 23
-	vm := shutOff(1)
-	f := newFake(t, vm)
-	f.fail(procLookupByName, lv.ErrNoDomain, "Domain not found")
-	c := New(Options{Socket: f.socket, Host: "h1", Boot: "b1"})
+	vm := ShutOff(1)
+	f := NewFake(t, vm)
+	f.Fail(procLookupByName, lv.ErrNoDomain, "Domain not found")
+	c := New(Options{Socket: f.Socket, Host: "h1", Boot: "b1"})
 	t.Cleanup(c.Close)
-	for name, want := range map[string]haven.Tri{vm.name: haven.Yes, "renamed": haven.No} {
-		if got := c.checkName(t.Context(), haven.Need{Kind: NeedName, Name: name, Value: string(vmNumber(1))}); got.Met != want {
+	for name, want := range map[string]haven.Tri{vm.Name: haven.Yes, "renamed": haven.No} {
+		if got := (Needs{Client: c}).checkName(t.Context(), haven.Need{Kind: NeedName, Name: name, Value: string(VMNumber(1))}); got.Met != want {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}

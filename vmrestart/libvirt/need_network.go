@@ -53,13 +53,13 @@ func (l *needList) interfaces() {
 	}
 }
 
-func (c *Client) hasInterface(name string) bool {
-	_, err := os.Stat(filepath.Join(c.opts.SysRoot, "class/net", name))
+func (n Needs) hasInterface(name string) bool {
+	_, err := os.Stat(filepath.Join(n.Client.Options().SysRoot, "class/net", name))
 	return err == nil
 }
 
-func (c *Client) checkInterface(need haven.Need) haven.NeedCheck {
-	if c.hasInterface(need.Name) {
+func (n Needs) checkInterface(need haven.Need) haven.NeedCheck {
+	if n.hasInterface(need.Name) {
 		return needMet()
 	}
 	return needUnmet("network device "+need.Name+" does not exist",
@@ -68,17 +68,17 @@ func (c *Client) checkInterface(need haven.Need) haven.NeedCheck {
 
 // checkNetwork checks the contents of a libvirt network. That the network is missing is no
 // finding here, unless a portgroup is needed: HostOffers.Networks reports it.
-func (c *Client) checkNetwork(ctx context.Context, need haven.Need) haven.NeedCheck {
+func (n Needs) checkNetwork(ctx context.Context, need haven.Need) haven.NeedCheck {
 	what := "libvirt network " + need.Name
-	network, err := c.readNetwork(ctx, need.Name)
-	if err != nil && !isLibvirtError(err, lv.ErrNoNetwork) && !driverMissing(err) {
+	network, err := n.Client.ReadNetwork(ctx, need.Name)
+	if err != nil && !HasErrorCode(err, lv.ErrNoNetwork) && !DriverMissing(err) {
 		return libvirtUnanswered(what, err)
 	}
 	if need.Value != "" && !slices.ContainsFunc(network.PortGroups, func(g libvirtxml.NetworkPortGroup) bool { return g.Name == need.Value }) {
 		return needUnmet(what+" has no portgroup "+need.Value,
 			fmt.Sprintf("add it as on the VM's host: virsh net-update %s add portgroup FILE --live --config", plain.ShellQuote(need.Name)))
 	}
-	if devices := forwardDevices(&network); len(devices) > 0 && !slices.ContainsFunc(devices, c.hasInterface) {
+	if devices := ForwardDevices(&network); len(devices) > 0 && !slices.ContainsFunc(devices, n.hasInterface) {
 		return needUnmet(fmt.Sprintf("%s uses the device %s, which does not exist", what, devices[0]),
 			"create the device, or correct the network: virsh net-edit "+plain.ShellQuote(need.Name))
 	}
@@ -86,8 +86,8 @@ func (c *Client) checkNetwork(ctx context.Context, need haven.Need) haven.NeedCh
 }
 
 // checkFilter checks a network filter and every filter that it refers to.
-func (c *Client) checkFilter(ctx context.Context, need haven.Need) haven.NeedCheck {
-	missing, err := call(ctx, c.slowCalls, "read network filter", func(_ context.Context, l *lv.Libvirt) (string, error) {
+func (n Needs) checkFilter(ctx context.Context, need haven.Need) haven.NeedCheck {
+	missing, err := Query(ctx, n.Client, "read network filter", func(_ context.Context, l *lv.Libvirt) (string, error) {
 		queue := []string{need.Name}
 		for i := 0; i < min(len(queue), maxFilters); i++ {
 			refs, err := filterReferences(l, queue[i])
@@ -103,7 +103,7 @@ func (c *Client) checkFilter(ctx context.Context, need haven.Need) haven.NeedChe
 		return "", nil
 	})
 	switch {
-	case isLibvirtError(err, lv.ErrNoNwfilter):
+	case HasErrorCode(err, lv.ErrNoNwfilter):
 		return needUnmet("network filter "+missing+" is not defined",
 			fmt.Sprintf("copy it from the VM's host: virsh nwfilter-dumpxml %s there, virsh nwfilter-define here", plain.ShellQuote(missing)))
 	case err != nil:

@@ -43,7 +43,7 @@ func TestLabNetworkChecksAgreeWithStarts(t *testing.T) {
 	// check compares the check with a start, or without start only checks.
 	check := func(nic, problem string, start bool) {
 		t.Helper()
-		xml := needXML("", nic)
+		xml := DomainXML("", nic)
 		needs, err := n.Of(t.Context(), xml)
 		if err != nil {
 			t.Fatal(err)

@@ -51,7 +51,7 @@ func (l *needList) addIdenticalFile(ctx context.Context, kind haven.NeedKind, pa
 	if path == "" {
 		return nil
 	}
-	path = absolutePath(path)
+	path = AbsolutePath(path)
 	if kind == haven.NeedMedium {
 		// An ISO on a share that hangs must not cost the VM its other needs. Without an
 		// identity the drive starts empty elsewhere.
@@ -63,7 +63,7 @@ func (l *needList) addIdenticalFile(ctx context.Context, kind haven.NeedKind, pa
 	}
 	id, err := l.identity(ctx, path)
 	query := url.Values{}
-	if v, pool := l.Client.mountingPool(path); pool != nil && kind == haven.NeedDisk {
+	if v, pool := l.mountingPool(path); pool != nil && kind == haven.NeedDisk {
 		query = pool
 		l.poolServers(&v.pool)
 	}

@@ -62,7 +62,7 @@ func secretUsageType(name string) lv.SecretUsageType {
 
 // checkSecret checks that this host's libvirt has a secret, with the right usage type and
 // a value. It never reads the value.
-func (c *Client) checkSecret(ctx context.Context, need haven.Need) haven.NeedCheck {
+func (n Needs) checkSecret(ctx context.Context, need haven.Need) haven.NeedCheck {
 	what := "libvirt secret " + need.Name
 	usageType, usage, byUsage := strings.Cut(need.Name, ":")
 	var uuid lv.UUID
@@ -74,21 +74,21 @@ func (c *Client) checkSecret(ctx context.Context, need haven.Need) haven.NeedChe
 		return needUnmet(what+" does not have a valid UUID", "correct the definition: virsh edit VM")
 	}
 	const define = "copy it from the VM's host: virsh secret-dumpxml there; virsh secret-define and virsh secret-set-value here"
-	s, err := call(ctx, c.slowCalls, "look up secret", func(_ context.Context, l *lv.Libvirt) (lv.Secret, error) {
+	s, err := Query(ctx, n.Client, "look up secret", func(_ context.Context, l *lv.Libvirt) (lv.Secret, error) {
 		if byUsage {
 			return l.SecretLookupByUsage(int32(secretUsageType(usageType)), usage)
 		}
 		return l.SecretLookupByUUID(uuid)
 	})
 	switch got := lv.SecretUsageType(s.UsageType); {
-	case isLibvirtError(err, lv.ErrNoSecret):
+	case HasErrorCode(err, lv.ErrNoSecret):
 		return needUnmet(what+" is not defined", define)
 	case err != nil:
 		return needLookupFailed(what, "secret", err)
 	case got != lv.SecretUsageTypeNone && got != secretUsageType(usageType):
 		return needUnmet(fmt.Sprintf("%s does not have the usage type %s", what, usageType), define)
-	case secretEmpty(filepath.Join(filepath.Dir(filepath.Clean(c.opts.ConfigDir)), "secrets"), string(vmID(s.UUID))):
-		return needUnmet(what+" has no value", fmt.Sprintf("set it: virsh secret-set-value %s --interactive", vmID(s.UUID)))
+	case secretEmpty(filepath.Join(filepath.Dir(filepath.Clean(n.Client.Options().ConfigDir)), "secrets"), string(VMIDOf(s.UUID))):
+		return needUnmet(what+" has no value", fmt.Sprintf("set it: virsh secret-set-value %s --interactive", VMIDOf(s.UUID)))
 	}
 	return needMet()
 }

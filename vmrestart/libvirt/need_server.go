@@ -129,7 +129,7 @@ func (l *needList) addHostLocalAddresses() error {
 	if len(l.endpoints) == 0 {
 		return nil
 	}
-	host, err := localnet.ReadHost(l.Client.opts.ProcRoot)
+	host, err := localnet.ReadHost(l.Client.Options().ProcRoot)
 	if err != nil {
 		return err
 	}
@@ -150,14 +150,14 @@ func (l *needList) addHostLocalAddresses() error {
 // checkAddress checks that the address of a NeedAddress leads to this host, and that a server
 // listens on its port, if it has one. It always passes on the VM's own host (home), where a
 // server may stop listening once the VM has connected.
-func (c *Client) checkAddress(need haven.Need, home bool) haven.NeedCheck {
+func (n Needs) checkAddress(need haven.Need, home bool) haven.NeedCheck {
 	if home {
 		return needMet()
 	}
 	unknown := func(err error) haven.NeedCheck {
 		return haven.NeedCheck{Problem: fmt.Sprintf("cannot check the address %s: %v", need.Name, err), Remedy: "check that 'ip address' and 'ss -ltun' work"}
 	}
-	host, err := localnet.ReadHost(c.opts.ProcRoot)
+	host, err := localnet.ReadHost(n.Client.Options().ProcRoot)
 	if err != nil {
 		return unknown(err)
 	}
@@ -172,7 +172,7 @@ func (c *Client) checkAddress(need haven.Need, home bool) haven.NeedCheck {
 	case transport != "tcp" && transport != "udp":
 		return unknownNeedFormat(need)
 	}
-	switch listens, err := localnet.Listens(c.opts.ProcRoot, transport, addresses, strings.Split(ports, ",")); {
+	switch listens, err := localnet.Listens(n.Client.Options().ProcRoot, transport, addresses, strings.Split(ports, ",")); {
 	case err != nil:
 		return unknown(err)
 	case !listens:

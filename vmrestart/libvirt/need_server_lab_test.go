@@ -39,7 +39,7 @@ func (l *needLab) serveOnce(listener fileListener) (stop func()) {
 func TestLabCheckOfLocalServerAgreesWithStart(t *testing.T) {
 	l := newNeedLab(t, "qemu-nbd")
 	check := func(host string, stop func()) {
-		xml := needXML("", servedDisk("nbd", "disk", host))
+		xml := DomainXML("", servedDisk("nbd", "disk", host))
 		needs := l.listed(xml)
 		l.checkAgrees(xml, needs, "")
 		stop()

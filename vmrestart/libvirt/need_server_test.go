@@ -15,8 +15,8 @@ func servedDisk(protocol, name, hosts string) string {
 }
 
 func TestEndpointsOnTheOwnHostAreNeeds(t *testing.T) {
-	_, c := fakeWithCapabilities(t)
-	c.opts.ProcRoot = writeTree(t, map[string]string{"sys/kernel/hostname": "kvm-01\n"})
+	proc := WriteTree(t, map[string]string{"sys/kernel/hostname": "kvm-01\n"})
+	_, c := fakeHost(t, func(o *Options) { o.ProcRoot = proc })
 	const local, own, remote = "<host name='localhost'/>", "<host name='kvm-01'/>", "<host name='nas.example'/>"
 	const reconnect = "<reconnect enabled='yes' timeout='1'/>"
 	for _, tt := range []struct{ device, want string }{
@@ -39,7 +39,7 @@ func TestEndpointsOnTheOwnHostAreNeeds(t *testing.T) {
 		{"<interface type='server'><source address='kvm-01' port='77'/></interface>", "address kvm-01"},
 		{"<interface type='udp'><source address='127.0.0.1' port='77'><local address='kvm-01' port='78'/></source></interface>", "address 127.0.0.1 udp/77; address kvm-01"},
 	} {
-		if got := strings.Join(listNeeds(t, Needs{Client: c, Files: fileTable{}}, needXML("", tt.device)), "; "); got != tt.want {
+		if got := strings.Join(listNeeds(t, Needs{Client: c, Files: fileTable{}}, DomainXML("", tt.device)), "; "); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.device, got, tt.want)
 		}
 	}
@@ -56,8 +56,8 @@ func TestEndpointsOnTheOwnHostAreNeeds(t *testing.T) {
 }
 
 func TestOtherHostMustHaveTheAddressAndItsServer(t *testing.T) {
-	_, c := fakeWithCapabilities(t)
-	c.opts.ProcRoot = writeTree(t, map[string]string{"sys/kernel/hostname": "kvm-02\n", "net/tcp": "0: 00000000:2A39 00000000:0000 0A\n"})
+	proc := WriteTree(t, map[string]string{"sys/kernel/hostname": "kvm-02\n", "net/tcp": "0: 00000000:2A39 00000000:0000 0A\n"})
+	_, c := fakeHost(t, func(o *Options) { o.ProcRoot = proc })
 	n := Needs{Client: c}
 	for _, tt := range []struct {
 		kind        haven.NeedKind

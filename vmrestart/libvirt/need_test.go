@@ -28,7 +28,6 @@ const (
 	procPoolByName   = 84
 	procPoolXML      = 88
 	procSecretByUUID = 141
-	procPoolIsActive = 154
 )
 
 // fileTable maps paths to an identity, an error, or a function that answers. Other paths do not exist.
@@ -44,6 +43,19 @@ func (f fileTable) Identify(ctx context.Context, path string) (string, error) {
 		return v(ctx)
 	}
 	return "", fs.ErrNotExist
+}
+
+// fakeHost returns a fake libvirtd with capabilities, and its client.
+func fakeHost(t *testing.T, changes ...func(*Options)) (*Fake, *Client) {
+	t.Helper()
+	f, sys := NewFakeWithCapabilities(t)
+	o := Options{Socket: f.Socket, Host: "h1", Boot: "b1", SysRoot: sys}
+	for _, change := range changes {
+		change(&o)
+	}
+	c := New(o)
+	t.Cleanup(c.Close)
+	return f, c
 }
 
 // wantCheck asserts a result, and a part of its problem or remedy.
@@ -73,29 +85,29 @@ func listNeeds(t *testing.T, n Needs, xml []byte) []string {
 
 func TestNeedsAreListedFromTheDefinition(t *testing.T) {
 	files := fileTable{"/srv/a": idOnNFS, "/srv/b": otherIDOnNFS, "/local": localID, "/private": fs.ErrPermission}
-	_, c := fakeWithCapabilities(t)
+	_, c := fakeHost(t)
 	for name, tt := range map[string]struct {
 		xml  []byte
 		want []string
 	}{
-		"nothing": {needXML("", "<disk type='file' device='cdrom'><target dev='hdc'/></disk><serial type='pty'/>"), nil},
+		"nothing": {DomainXML("", "<disk type='file' device='cdrom'><target dev='hdc'/></disk><serial type='pty'/>"), nil},
 		"sorted, once each": {
-			needXML("", cdrom("/local")+fileDisk("/srv/b", "raw", "")+fileDisk("/srv/a", "raw", "")+fileDisk("/srv/b", "raw", "")),
+			DomainXML("", CDROM("/local")+FileDisk("/srv/b", "raw", "")+FileDisk("/srv/a", "raw", "")+FileDisk("/srv/b", "raw", "")),
 			[]string{"disk /srv/a " + idOnNFS, "disk /srv/b " + otherIDOnNFS, "medium /local " + localID},
 		},
-		"no identity": {needXML("", fileDisk("/gone", "raw", "startupPolicy='optional'")+fileDisk("/private", "raw", "")), []string{"disk /private", "optional-disk /gone"}},
+		"no identity": {DomainXML("", FileDisk("/gone", "raw", "startupPolicy='optional'")+FileDisk("/private", "raw", "")), []string{"disk /private", "optional-disk /gone"}},
 		"layers": {
-			needXML("", `<disk type='file'><source file='/srv/a'><dataStore type='block'><source dev='/local'/></dataStore></source>
+			DomainXML("", `<disk type='file'><source file='/srv/a'><dataStore type='block'><source dev='/local'/></dataStore></source>
   <backingStore type='network'><source protocol='rbd' name='p/i'><config file='/etc/c.conf'/><auth username='u'><secret type='ceph' usage='u'/></auth></source>
   <backingStore type='file'><source file='/srv/b'><encryption format='luks'><secret type='passphrase' uuid='AB'/></encryption></source><backingStore/></backingStore></backingStore></disk>`),
 			[]string{"disk /local " + localID, "disk /srv/a " + idOnNFS, "disk /srv/b " + otherIDOnNFS, "file /etc/c.conf file", "secret ab volume", "secret ceph:u"},
 		},
 		"boot files": {
-			withOS(needXML("", ""), "<kernel>/k</kernel><initrd>/i</initrd><dtb>/d</dtb><acpi><table type='slic'>/s</table></acpi><loader type='rom'>/r</loader>"),
+			WithOS(DomainXML("", ""), "<kernel>/k</kernel><initrd>/i</initrd><dtb>/d</dtb><acpi><table type='slic'>/s</table></acpi><loader type='rom'>/r</loader>"),
 			[]string{"file /d boot file", "file /i boot file", "file /k boot file", "file /r boot file", "file /s boot file"},
 		},
 		"devices": {
-			needXML("", `<filesystem type='mount'><driver type='virtiofs'/><binary path='/opt/fsd'/><source dir='/srv/a'/></filesystem>
+			DomainXML("", `<filesystem type='mount'><driver type='virtiofs'/><binary path='/opt/fsd'/><source dir='/srv/a'/></filesystem>
   <tpm><backend type='emulator'><encryption secret='cd'/></backend></tpm><vsock model='virtio'/>
   <channel type='unix'><source mode='bind' path='/var/lib/libvirt/qemu/channel/target/domain-3-guest/agent'/></channel>
   <serial type='unix'><source mode='connect' path='/run/later'><reconnect enabled='yes' timeout='1'/></source></serial>
@@ -103,21 +115,21 @@ func TestNeedsAreListedFromTheDefinition(t *testing.T) {
 			[]string{"directory /srv/a " + idOnNFS, "file /dev/vhost-vsock device", "file /opt/fsd program", "file /run/vnc directory", "secret cd vtpm"},
 		},
 		"interfaces": {
-			needXML("", `<interface type='network'><source network='lan' portgroup='red'/><target dev='tap7'/><filterref filter='clean'/></interface>
+			DomainXML("", `<interface type='network'><source network='lan' portgroup='red'/><target dev='tap7'/><filterref filter='clean'/></interface>
   <interface type='direct'><source dev='eth1'/></interface><interface type='ethernet'><target dev='tap8' managed='no'/></interface>
   <interface type='vhostuser'><source type='unix' path='/run/ovs/a' mode='client'/></interface>
   <interface type='vhostuser'><source type='unix' path='/run/qemu/b' mode='server'/></interface>`),
 			[]string{"file /run/ovs/a socket", "file /run/qemu directory", "interface eth1", "interface tap8", "network lan red", "nwfilter clean"},
 		},
-		"huge pages": {needXML("<memoryBacking><hugepages/></memoryBacking>", ""), []string{"hugepages 0 kib=16384"}},
+		"huge pages": {DomainXML("<memoryBacking><hugepages/></memoryBacking>", ""), []string{"hugepages 0 kib=16384"}},
 		"huge pages by node": {
-			needXML(`<memoryBacking><hugepages><page size='2' unit='M'/><page size='1' unit='G' nodeset='0-2,^1'/></hugepages></memoryBacking>
+			DomainXML(`<memoryBacking><hugepages><page size='2' unit='M'/><page size='1' unit='G' nodeset='0-2,^1'/></hugepages></memoryBacking>
   <cpu><numa><cell id='0' memory='1' unit='GiB'/><cell id='1' memory='4096'/><cell id='2' memory='1' unit='GiB'/></numa></cpu>`, ""),
 			[]string{"hugepages 1048576 kib=2097152", "hugepages 2048 kib=4096"},
 		},
-		"the host's CPU": {needXML("<cpu mode='host-passthrough'><feature policy='require' name='vmx'/></cpu>", ""), nil},
+		"the host's CPU": {DomainXML("<cpu mode='host-passthrough'><feature policy='require' name='vmx'/></cpu>", ""), nil},
 		"a CPU feature": {
-			needXML("<cpu mode='host-model'><feature name='vmx'/><feature policy='disable' name='hle'/></cpu>", ""),
+			DomainXML("<cpu mode='host-model'><feature name='vmx'/><feature policy='disable' name='hle'/></cpu>", ""),
 			[]string{"cpu arch=x86_64&machine=pc&type=qemu check=partial&require=vmx"},
 		},
 	} {
@@ -130,14 +142,14 @@ func TestNeedsAreListedFromTheDefinition(t *testing.T) {
 }
 
 func TestNeedsOfAnActiveVMIncludeItsLiveFiles(t *testing.T) {
-	f, c := fakeWithCapabilities(t)
-	d := running(1)
-	d.xml = string(withOS(needXML("", strings.Replace(fileDisk("/srv/a", "qcow2", ""), "</disk>",
+	f, c := fakeHost(t)
+	d := Running(1)
+	d.XML = string(WithOS(DomainXML("", strings.Replace(FileDisk("/srv/a", "qcow2", ""), "</disk>",
 		"<backingStore type='file'><source file='/base'/><backingStore/></backingStore></disk>", 1)),
 		"<loader readonly='yes' type='pflash'>/code</loader><nvram template='/vars'>/state</nvram>"))
-	f.domains = append(f.domains, d)
+	f.Domains = append(f.Domains, d)
 	n := Needs{Client: c, Files: fileTable{"/srv/a": idOnNFS, "/base": localID, "/code": idOnNFS, "/vars": idOnNFS}}
-	xml := strings.Replace(string(needXML("", fileDisk("/srv/a", "qcow2", ""))), "<os>", "<os firmware='efi'>", 1)
+	xml := strings.Replace(string(DomainXML("", FileDisk("/srv/a", "qcow2", ""))), "<os>", "<os firmware='efi'>", 1)
 	want := []string{"disk /base " + localID, "disk /srv/a " + idOnNFS, "firmware /code", "firmware /vars"}
 	if got := listNeeds(t, n, []byte(xml)); !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
@@ -145,8 +157,8 @@ func TestNeedsOfAnActiveVMIncludeItsLiveFiles(t *testing.T) {
 }
 
 func TestNeedsOfFailsWithoutAnswers(t *testing.T) {
-	f, c := fakeWithCapabilities(t)
-	xml := needXML("", fileDisk("/srv/a", "raw", ""))
+	f, c := fakeHost(t)
+	xml := DomainXML("", FileDisk("/srv/a", "raw", ""))
 	n := Needs{Client: c, Files: fileTable{"/srv/a": context.DeadlineExceeded}}
 	if needs, err := n.Of(t.Context(), xml); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("hung storage: %v, %v", needs, err)
@@ -155,7 +167,7 @@ func TestNeedsOfFailsWithoutAnswers(t *testing.T) {
 	if got := listNeeds(t, n, xml); !slices.Equal(got, []string{"disk /srv/a"}) {
 		t.Errorf("below a shared path: %q", got)
 	}
-	f.stop()
+	f.Stop()
 	if needs, err := n.Of(t.Context(), xml); !errors.Is(err, haven.ErrUnavailable) {
 		t.Errorf("without libvirt: %v, %v", needs, err)
 	}
@@ -221,7 +233,7 @@ func TestHungPathsDoNotBlockOtherChecks(t *testing.T) {
 }
 
 func TestLibvirtErrorsInACheckAreClassified(t *testing.T) {
-	need := []haven.Need{{Kind: NeedSecret, Name: string(vmNumber(1)), Value: "volume"}}
+	need := []haven.Need{{Kind: NeedSecret, Name: string(VMNumber(1)), Value: "volume"}}
 	for _, tt := range []struct {
 		code    lv.ErrorNumber
 		message string
@@ -233,30 +245,30 @@ func TestLibvirtErrorsInACheckAreClassified(t *testing.T) {
 		{lv.ErrSystemError, "Failed to connect socket to '/run/libvirt/virtsecretd-sock'", haven.No, "virtsecretd.socket"},
 		{lv.ErrInternalError, "client socket is closed", haven.Unknown, "cannot check"},
 	} {
-		f, c := fakeWithCapabilities(t)
-		f.fail(procSecretByUUID, tt.code, tt.message)
+		f, c := fakeHost(t)
+		f.Fail(procSecretByUUID, tt.code, tt.message)
 		wantCheck(t, Needs{Client: c}.Check(t.Context(), need, false)[0], tt.met, tt.text)
 	}
 }
 
 // withPool makes a host whose libvirt has one storage pool, and no list of its volumes.
-func withPool(t *testing.T, kind, source string, active uint32, files fileTable) (*fakeLibvirtd, Needs) {
+func withPool(t *testing.T, kind, source string, active uint32, files fileTable, changes ...func(*Options)) (*Fake, Needs) {
 	t.Helper()
-	f, c := fakeWithCapabilities(t)
-	f.more[procPoolByName] = func([]byte) []byte { return append(putString(nil, "p"), make([]byte, 16)...) }
-	f.more[procPoolIsActive] = func([]byte) []byte { return put32(nil, active) }
-	f.more[procPoolXML] = func([]byte) []byte {
-		return putString(nil, "<pool type='"+kind+"'><name>p</name><source>"+source+"</source><target><path>/p</path></target></pool>")
+	f, c := fakeHost(t, changes...)
+	f.More[procPoolByName] = func([]byte) []byte { return append(PutString(nil, "p"), make([]byte, 16)...) }
+	f.More[ProcPoolIsActive] = func([]byte) []byte { return Put32(nil, active) }
+	f.More[procPoolXML] = func([]byte) []byte {
+		return PutString(nil, "<pool type='"+kind+"'><name>p</name><source>"+source+"</source><target><path>/p</path></target></pool>")
 	}
 	const procVolumeByName = 95
-	f.fail(procVolumeByName, lv.ErrNoStorageVol, "no such volume")
-	f.fail(procSecretByUUID, lv.ErrNoSecret, "no such secret")
+	f.Fail(procVolumeByName, lv.ErrNoStorageVol, "no such volume")
+	f.Fail(procSecretByUUID, lv.ErrNoSecret, "no such secret")
 	return f, Needs{Client: c, Files: files}
 }
 
 func TestVolumeCheckComparesPoolSources(t *testing.T) {
 	const nas, ceph = "<host name='nas'/><dir path='/vm'/>", "<name>vms</name><host name='a'/><host name='b'/>"
-	auth := "<auth type='ceph' username='u'><secret uuid='" + string(vmNumber(1)) + "'/></auth>"
+	auth := "<auth type='ceph' username='u'><secret uuid='" + string(VMNumber(1)) + "'/></auth>"
 	for name, tt := range map[string]struct {
 		kind, home, target string
 		active             uint32
@@ -279,7 +291,7 @@ func TestVolumeCheckComparesPoolSources(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, home := withPool(t, tt.kind, tt.home, 1, fileTable{"/p/v": idOnNFS})
 			_, target := withPool(t, tt.kind, tt.target, tt.active, fileTable{"/p/v": tt.file})
-			needs, err := home.Of(t.Context(), needXML("", volumeDisk("p", "v")))
+			needs, err := home.Of(t.Context(), DomainXML("", VolumeDisk("p", "v")))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -293,13 +305,13 @@ func TestVolumeCheckComparesPoolSources(t *testing.T) {
 func TestInactivePoolWithTheSameSourceMeetsTheNeed(t *testing.T) {
 	host := func(server string, active uint32, file any) Needs {
 		source := "<host name='" + server + "'/><dir path='/vm'/>"
-		_, n := withPool(t, "netfs", source, active, fileTable{"/p/v": file})
-		n.Client.opts.ConfigDir = writeTree(t, map[string]string{
+		etc := WriteTree(t, map[string]string{
 			"storage/p.xml": "<pool type='netfs'><name>p</name><source>" + source + "</source><target><path>/p</path></target></pool>",
-		}) + "/qemu"
+		})
+		_, n := withPool(t, "netfs", source, active, fileTable{"/p/v": file}, func(o *Options) { o.ConfigDir = etc + "/qemu" })
 		return n
 	}
-	needs, err := host("nas", 1, idOnNFS).Of(t.Context(), needXML("", fileDisk("/p/v", "raw", "")))
+	needs, err := host("nas", 1, idOnNFS).Of(t.Context(), DomainXML("", FileDisk("/p/v", "raw", "")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -314,34 +326,34 @@ func TestInactivePoolWithTheSameSourceMeetsTheNeed(t *testing.T) {
 // A hung pool costs libvirtd one worker, and does not hold up other checks (P8).
 func TestCheckLeavesHungPoolAlone(t *testing.T) {
 	f, n := withPool(t, "dir", "", 1, nil)
-	f.fail(procLookupByName, lv.ErrNoDomain, "no such domain")
-	entered, _ := f.hang(procPoolByName)
+	f.Fail(procLookupByName, lv.ErrNoDomain, "no such domain")
+	entered, _ := f.Hang(procPoolByName)
 	volume := haven.Need{Kind: NeedVolume, Name: "p/v"}
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { <-entered; cancel() }()
 	wantCheck(t, n.Check(ctx, []haven.Need{volume}, false)[0], haven.Unknown, "storage pool p")
 
-	results := n.Check(t.Context(), []haven.Need{volume, {Kind: NeedName, Name: "guest", Value: string(vmNumber(1))}}, false)
+	results := n.Check(t.Context(), []haven.Need{volume, {Kind: NeedName, Name: "guest", Value: string(VMNumber(1))}}, false)
 	wantCheck(t, results[0], haven.Unknown, "earlier query")
 	wantCheck(t, results[1], haven.Yes, "")
-	if calls := f.count(procPoolByName); calls != 1 {
+	if calls := f.Count(procPoolByName); calls != 1 {
 		t.Errorf("the hung pool got %d calls", calls)
 	}
 }
 
 func TestEmulatorCheckUsesCachedCapabilities(t *testing.T) {
-	f, c := fakeWithCapabilities(t)
-	f.more[procDomainCapabilities] = func([]byte) []byte {
-		return putString(nil, `<domainCapabilities><vcpu max='8'/><devices><tpm supported='no'/>
+	f, c := fakeHost(t)
+	f.More[ProcDomainCapabilities] = func([]byte) []byte {
+		return PutString(nil, `<domainCapabilities><vcpu max='8'/><devices><tpm supported='no'/>
   <graphics supported='yes'><enum name='type'><value>vnc</value></enum></graphics></devices></domainCapabilities>`)
 	}
 	check := func(value string) haven.NeedCheck {
 		return Needs{Client: c}.Check(t.Context(), []haven.Need{{Kind: NeedEmulator, Name: "type=kvm", Value: value}}, false)[0]
 	}
 	wantCheck(t, check("graphics=vnc&vcpus=8&video=unreported"), haven.Yes, "")
-	calls := f.count(procDomainCapabilities)
+	calls := f.Count(ProcDomainCapabilities)
 	wantCheck(t, check("graphics=vnc"), haven.Yes, "")
-	if more := f.count(procDomainCapabilities) - calls; more != 0 {
+	if more := f.Count(ProcDomainCapabilities) - calls; more != 0 {
 		t.Errorf("%d more calls despite the cache", more)
 	}
 	wantCheck(t, check("graphics=spice&vcpus=9"), haven.No, "spice graphics, 9 vCPUs")
@@ -349,11 +361,11 @@ func TestEmulatorCheckUsesCachedCapabilities(t *testing.T) {
 }
 
 func TestMissingBlockDriverIsReported(t *testing.T) {
-	prefix := writeTree(t, map[string]string{"lib64/qemu-kvm/block-rbd.so": ""})
+	prefix := WriteTree(t, map[string]string{"lib64/qemu-kvm/block-rbd.so": ""})
 	qemu := prefix + "/libexec/qemu-kvm"
-	_, c := fakeWithCapabilities(t)
+	_, c := fakeHost(t)
 	n := Needs{Client: c, Files: fileTable{qemu: localID}}
-	xml := needXML("", "<emulator>"+qemu+"</emulator><disk type='network'><source protocol='rbd' name='a'/></disk><disk type='network'><source protocol='nbd'/></disk>")
+	xml := DomainXML("", "<emulator>"+qemu+"</emulator><disk type='network'><source protocol='rbd' name='a'/></disk><disk type='network'><source protocol='nbd'/></disk>")
 	if got := listNeeds(t, n, xml); !slices.Equal(got, []string{"block-driver rbd " + qemu}) {
 		t.Errorf("got %q", got)
 	}
@@ -364,7 +376,7 @@ func TestMissingBlockDriverIsReported(t *testing.T) {
 
 func TestHugePagesMustBeFreeAndMounted(t *testing.T) {
 	const small, large = "kernel/mm/hugepages/hugepages-2048kB/", "kernel/mm/hugepages/hugepages-1048576kB/"
-	root := writeTree(t, map[string]string{
+	root := WriteTree(t, map[string]string{
 		"meminfo": "MemTotal: 1 kB\nHugepagesize:       2048 kB\n", "mounts": "hugetlbfs /dev/hugepages hugetlbfs rw,relatime,pagesize=2M 0 0\n",
 		small + "nr_hugepages": "20\n", small + "free_hugepages": "10\n", small + "resv_hugepages": "2\n", large + "free_hugepages": "1\n",
 	})
@@ -389,16 +401,16 @@ func TestPooledChainEndsAtARawImage(t *testing.T) {
 		"/guest": "<path>/neighbour</path><format type='raw'/>",
 	}
 	firstString := func(args []byte) string { return string(args[4 : 4+binary.BigEndian.Uint32(args)]) }
-	f := newFake(t)
-	f.more = map[uint32]func([]byte) []byte{
-		procVolumeByPath: func(args []byte) []byte { return slices.Repeat(putString(nil, firstString(args)), 3) }, // pool, name, key
+	f := NewFake(t)
+	f.More = map[uint32]func([]byte) []byte{
+		procVolumeByPath: func(args []byte) []byte { return slices.Repeat(PutString(nil, firstString(args)), 3) }, // pool, name, key
 		procVolumeXML: func(args []byte) []byte {
-			return putString(nil, "<volume><backingStore>"+backing[firstString(args)]+"</backingStore></volume>")
+			return PutString(nil, "<volume><backingStore>"+backing[firstString(args)]+"</backingStore></volume>")
 		},
 	}
-	c := New(Options{Socket: f.socket, Host: "h1", Boot: "b1"})
+	c := New(Options{Socket: f.Socket, Host: "h1", Boot: "b1"})
 	t.Cleanup(c.Close)
-	got, err := askStorage(t.Context(), c, "read backing chain", func(l *lv.Libvirt) ([]string, error) {
+	got, err := QueryStorage(t.Context(), c, "read backing chain", func(l *lv.Libvirt) ([]string, error) {
 		return backingPaths(l, &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: "/top"}})
 	})
 	if err != nil || !slices.Equal(got, []string{"/mid", "/guest"}) {

@@ -27,8 +27,8 @@ type poolVolume struct {
 
 // describeVolume looks up a volume's pool. Where the pool's type fixes the volume's path,
 // it does not consult the pool's list of volumes, which may be stale.
-func (c *Client) describeVolume(ctx context.Context, v Volume) (poolVolume, error) {
-	return askStorage(ctx, c, "describe volume", func(l *lv.Libvirt) (poolVolume, error) {
+func (n Needs) describeVolume(ctx context.Context, v Volume) (poolVolume, error) {
+	return QueryStorage(ctx, n.Client, "describe volume", func(l *lv.Libvirt) (poolVolume, error) {
 		var out poolVolume
 		pool, err := l.StoragePoolLookupByName(v.Pool)
 		if err != nil {
@@ -48,7 +48,7 @@ func (c *Client) describeVolume(ctx context.Context, v Volume) (poolVolume, erro
 		out.active = active != 0
 		if t := out.pool.Target; t != nil && slices.Contains([]string{"dir", "fs", "netfs", "logical", "vstorage"}, out.pool.Type) {
 			out.path = filepath.Join(t.Path, v.Name)
-		} else if path, err := volumePath(l, v); err != nil && !volumeAbsent(err) {
+		} else if path, err := VolumePath(l, v); err != nil && !volumeAbsent(err) {
 			return out, err
 		} else if filepath.IsAbs(path) {
 			out.path = path
@@ -60,17 +60,17 @@ func (c *Client) describeVolume(ctx context.Context, v Volume) (poolVolume, erro
 // mountingPool returns the network file system pool whose directory holds a path, and a
 // description of it for a need. It reads libvirt's files, so it does not know whether the
 // pool is active. The description is empty when there is no such pool.
-func (c *Client) mountingPool(path string) (v poolVolume, description url.Values) {
-	for _, p := range slices.Backward(c.poolDirs()) { // inner directories first
-		if !strings.HasPrefix(filepath.Clean(path), p.dir+"/") {
+func (n Needs) mountingPool(path string) (v poolVolume, description url.Values) {
+	for _, p := range slices.Backward(n.Client.PoolDirs()) { // inner directories first
+		if !strings.HasPrefix(filepath.Clean(path), p.Dir+"/") {
 			continue
 		}
-		text, err := os.ReadFile(filepath.Join(filepath.Dir(c.opts.ConfigDir), "storage", p.name+".xml"))
+		text, err := os.ReadFile(filepath.Join(filepath.Dir(n.Client.Options().ConfigDir), "storage", p.Name+".xml"))
 		if v = (poolVolume{}); err != nil || v.pool.Unmarshal(string(text)) != nil || v.pool.Type != "netfs" {
 			continue
 		}
 		if source, servers := v.source(); source != "" {
-			return v, url.Values{"source": {source}, "server": servers, "dir": {p.dir}}
+			return v, url.Values{"source": {source}, "server": servers, "dir": {p.Dir}}
 		}
 	}
 	return poolVolume{}, nil
@@ -81,14 +81,14 @@ func (c *Client) mountingPool(path string) (v poolVolume, description url.Values
 // the VM would start from it if the mount failed.
 func (n Needs) awaitsPool(ctx context.Context, path, description string) bool {
 	want, _ := url.ParseQuery(description) // What is unreadable matches no pool.
-	v, have := n.Client.mountingPool(path)
+	v, have := n.mountingPool(path)
 	if !v.sameSource(want) || have.Get("dir") != want.Get("dir") {
 		return false
 	}
 	if _, err := n.Files.Identify(ctx, path); !pathAbsent(err) {
 		return false
 	}
-	v, err := n.Client.describeVolume(ctx, Volume{v.pool.Name, filepath.Base(path)})
+	v, err := n.describeVolume(ctx, Volume{Pool: v.pool.Name, Name: filepath.Base(path)})
 	return err == nil && !v.active
 }
 
@@ -129,9 +129,9 @@ func (v poolVolume) sameSource(want url.Values) bool {
 }
 
 func (l *needList) addVolume(ctx context.Context, kind haven.NeedKind, v Volume) error {
-	found, err := l.Client.describeVolume(ctx, v)
+	found, err := l.describeVolume(ctx, v)
 	if err != nil && !volumeAbsent(err) {
-		return wrapCallError("describe volume "+v.Name, err)
+		return WrapCallError("describe volume "+v.Name, err)
 	}
 	source, servers := found.source()
 	value := url.Values{"source": {source}, "server": servers}
@@ -174,18 +174,18 @@ func (n Needs) checkVolume(ctx context.Context, need haven.Need, home bool) have
 	}
 	what, optional := "storage pool "+pool, want.Has("optional")
 	define := fmt.Sprintf("define it as on the VM's host: virsh pool-dumpxml %s there, virsh pool-define here", plain.ShellQuote(pool))
-	v, err := n.Client.describeVolume(ctx, Volume{pool, name})
+	v, err := n.describeVolume(ctx, Volume{Pool: pool, Name: name})
 	switch {
 	case optional && volumeAbsent(err):
 		return needMet()
-	case isLibvirtError(err, lv.ErrNoStoragePool):
+	case HasErrorCode(err, lv.ErrNoStoragePool):
 		return needUnmet(what+" is not defined", define)
 	case err != nil:
 		return needLookupFailed(what, "storage", err)
 	}
 	if s := v.pool.Source; s != nil && s.Auth != nil && s.Auth.Secret != nil {
 		usage := strings.Replace(s.Auth.Type, "chap", "iscsi", 1)
-		if result := n.Client.checkSecret(ctx, secretNeed(usage, s.Auth.Secret.UUID, s.Auth.Secret.Usage)); result.Met != haven.Yes {
+		if result := n.checkSecret(ctx, secretNeed(usage, s.Auth.Secret.UUID, s.Auth.Secret.Usage)); result.Met != haven.Yes {
 			return result
 		}
 	}
@@ -220,5 +220,5 @@ func (n Needs) checkVolume(ctx context.Context, need haven.Need, home bool) have
 // volumeAbsent reports whether libvirt answered that it has no such volume or pool, that
 // the pool is not active, or that it has no storage driver.
 func volumeAbsent(err error) bool {
-	return isLibvirtError(err, lv.ErrNoStoragePool, lv.ErrNoStorageVol, lv.ErrOperationInvalid) || driverMissing(err)
+	return HasErrorCode(err, lv.ErrNoStoragePool, lv.ErrNoStorageVol, lv.ErrOperationInvalid) || DriverMissing(err)
 }

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	lv "github.com/digitalocean/go-libvirt"
-
-	"github.com/haven-ha/haven"
 )
 
 // networkRetry is the time between attempts to start a network that has failed to start.
@@ -22,7 +20,7 @@ type networkFailure struct {
 // usableNetworks lists the libvirt networks that are active, or that startNetworks is expected to start.
 func (c *Client) usableNetworks(l *lv.Libvirt) ([]string, error) {
 	nets, _, err := l.ConnectListAllNetworks(1, lv.ConnectListNetworksActive|lv.ConnectListNetworksInactive)
-	if isLibvirtError(err, lv.ErrNoSupport) {
+	if HasErrorCode(err, lv.ErrNoSupport) {
 		return nil, nil // This libvirtd has no network driver, and so no networks.
 	}
 	all := make([]string, 0, len(nets))
@@ -81,27 +79,21 @@ func isActive(l *lv.Libvirt, n lv.Network) bool {
 // startNetworksOf starts the inactive libvirt networks that a definition uses. A network without autostart is
 // inactive after each boot of its host.
 func (c *Client) startNetworksOf(l *lv.Libvirt, xml string) error {
-	s, err := newSplicer(xml)
+	s, err := NewSplicer(xml)
 	if err != nil {
 		return nil //nolint:nilerr // libvirt decides whether it can use the definition.
 	}
 	var names []string
-	for _, nic := range s.root.child("devices").all("interface") {
-		if nic.attr("type") == "network" {
-			names = append(names, nic.child("source").attr("network"))
+	for _, nic := range s.Root.Child("devices").All("interface") {
+		if nic.Attr("type") == "network" {
+			names = append(names, nic.Child("source").Attr("network"))
 		}
 	}
 	return c.startNetworks(l, names)
 }
 
-// prepareNetworks starts the inactive libvirt networks in a list of needs.
-func (c *Client) prepareNetworks(ctx context.Context, needs []haven.Need) error {
-	var names []string
-	for _, need := range needs {
-		if need.Kind == NeedNetwork {
-			names = append(names, need.Name)
-		}
-	}
+// PrepareNetworks starts those of the libvirt networks that are inactive.
+func (c *Client) PrepareNetworks(ctx context.Context, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
@@ -130,7 +122,7 @@ func (c *Client) startNetwork(l *lv.Libvirt, n lv.Network) error {
 	switch err := l.NetworkCreate(n); {
 	case err == nil:
 		c.opts.Log.Info("started an inactive libvirt network that a VM needs", "network", n.Name)
-	case !fromLibvirt(err):
+	case !FromLibvirt(err):
 		return err
 	case !isActive(l, n): // Otherwise the start of another VM was quicker.
 		c.recordNetworkFailure(l, n)

@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	lv "github.com/digitalocean/go-libvirt"
-
-	"github.com/haven-ha/haven"
 )
 
 // The procedures for networks (remote_protocol.x).
@@ -19,37 +17,37 @@ const (
 )
 
 func TestFailedNetworkIsOfferedOnlyOnceItStarts(t *testing.T) {
-	f := newFake(t)
+	f := NewFake(t)
 	c := newClient(t, f)
 	change := func(edit func()) {
-		f.mu.Lock()
-		defer f.mu.Unlock()
+		f.Mu.Lock()
+		defer f.Mu.Unlock()
 		edit()
 	}
 	active, xml := uint32(0), "<network/>"
-	putNetwork := func(b []byte) []byte { return append(putString(b, "nat"), make([]byte, 16)...) }
+	putNetwork := func(b []byte) []byte { return append(PutString(b, "nat"), make([]byte, 16)...) }
 	change(func() {
-		f.more = map[uint32]func([]byte) []byte{
-			procNetworks:        func([]byte) []byte { return put32(putNetwork(put32(nil, 1)), 1) },
+		f.More = map[uint32]func([]byte) []byte{
+			ProcNetworks:        func([]byte) []byte { return Put32(putNetwork(Put32(nil, 1)), 1) },
 			procNetworkLookup:   func([]byte) []byte { return putNetwork(nil) },
-			procNetworkIsActive: func([]byte) []byte { return put32(nil, active) },
-			procNetworkXML:      func([]byte) []byte { return putString(nil, xml) },
+			procNetworkIsActive: func([]byte) []byte { return Put32(nil, active) },
+			procNetworkXML:      func([]byte) []byte { return PutString(nil, xml) },
 			procNetworkCreate:   func([]byte) []byte { active = 1; return nil },
 		}
 	})
 	expect := func(when string, offered bool, starts int) {
 		t.Helper()
 		names, err := call(t.Context(), c.slowCalls, "list", func(_ context.Context, l *lv.Libvirt) ([]string, error) { return c.usableNetworks(l) })
-		if got := f.count(procNetworkCreate); err != nil || (len(names) == 1) != offered || got != starts {
+		if got := f.Count(procNetworkCreate); err != nil || (len(names) == 1) != offered || got != starts {
 			t.Fatalf("%s: offers %v after %d starts, %v", when, names, got, err)
 		}
 	}
 	failStart := func() {
 		t.Helper()
 		change(func() {
-			active, f.errors[procNetworkCreate] = 0, lv.Error{Code: uint32(lv.ErrInternalError), Message: "no dnsmasq"}
+			active, f.Errors[procNetworkCreate] = 0, lv.Error{Code: uint32(lv.ErrInternalError), Message: "no dnsmasq"}
 		})
-		if err := c.prepareNetworks(t.Context(), []haven.Need{{Kind: NeedNetwork, Name: "nat"}}); !errors.Is(err, ErrNoNetwork) {
+		if err := c.PrepareNetworks(t.Context(), []string{"nat"}); !errors.Is(err, ErrNoNetwork) {
 			t.Fatalf("the start returned %v", err)
 		}
 	}
@@ -69,7 +67,7 @@ func TestFailedNetworkIsOfferedOnlyOnceItStarts(t *testing.T) {
 	expect("just after the retry", false, 2)
 	change(func() { xml = "<network><dns enable='no'/></network>" })
 	expect("redefined, and still broken", false, 3)
-	change(func() { delete(f.errors, procNetworkCreate) })
+	change(func() { delete(f.Errors, procNetworkCreate) })
 	age()
 	expect("repaired", true, 4)
 

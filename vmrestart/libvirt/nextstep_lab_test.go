@@ -28,21 +28,21 @@ var (
 
 // setBootCode replaces the code of a guest, and leaves the rest of its image a hole.
 func (d *daemon) setBootCode(image string, code []byte) {
-	d.t.Helper()
+	d.T.Helper()
 	sector := make([]byte, 512)
 	copy(sector, slices.Concat(code, idles))
 	sector[510], sector[511] = 0x55, 0xaa
 	f, err := os.OpenFile(image, os.O_WRONLY|os.O_CREATE, 0o666)
 	if err != nil {
-		d.t.Fatal(err)
+		d.T.Fatal(err)
 	}
 	defer f.Close()
 	if _, err := f.Write(sector); err != nil {
-		d.t.Fatal(err)
+		d.T.Fatal(err)
 	}
 	for _, err := range []error{f.Truncate(1 << 20), f.Chmod(0o666)} {
 		if err != nil {
-			d.t.Fatal(err)
+			d.T.Fatal(err)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func TestLabNextStepsWork(t *testing.T) {
 		t.Skip("only root can mount a file system that fills up")
 	}
 	d := startDaemon(t)
-	storage := filepath.Join(d.dir, "storage")
+	storage := filepath.Join(d.Dir, "storage")
 	if err := os.Mkdir(storage, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +73,7 @@ func TestLabNextStepsWork(t *testing.T) {
 	defer cancel()
 	events.Go(func() { h.Run(ctx) })
 	<-h.Hints()
-	id, xml := d.guestWith(1, "<panic model='isa'/><watchdog model='ib700' action='pause'/>", filepath.Join(d.dir, "vm1.img"), image,
+	id, xml := d.GuestWith(1, "<panic model='isa'/><watchdog model='ib700' action='pause'/>", filepath.Join(d.Dir, "vm1.img"), image,
 		"<devices>", "<on_crash>preserve</on_crash><pm><suspend-to-mem enabled='yes'/></pm><devices>")
 
 	for _, tt := range []struct {
@@ -93,7 +93,7 @@ func TestLabNextStepsWork(t *testing.T) {
 		d.setBootCode(image, tt.code)
 		mustStart(t, h, id, xml)
 		if tt.virsh != "" {
-			d.virsh(tt.virsh, "vm1")
+			d.Virsh(tt.virsh, "vm1")
 		}
 		info := d.awaitVM(h.Client, id, tt.reason, func(vm haven.VMInfo) bool { return vm.Reason == tt.reason && vm.FullDisk == tt.fullDisk })
 		d.setBootCode(image, nil)
@@ -105,9 +105,9 @@ func TestLabNextStepsWork(t *testing.T) {
 		// Haven's commands end in these calls to libvirt.
 		asVirsh := strings.NewReplacer("haven vm shutdown --force", "destroy", "haven vm start", "start", "virsh ", "")
 		for command := range strings.SplitSeq(plain.StateAdvice(info, "h1").Command, " && ") {
-			d.virsh(strings.Fields(asVirsh.Replace(command))...)
+			d.Virsh(strings.Fields(asVirsh.Replace(command))...)
 		}
 		d.awaitVM(h.Client, id, "after the step for "+tt.reason, func(vm haven.VMInfo) bool { return vm.State == haven.VMRunning && vm.FullDisk == "" })
-		d.virsh("destroy", "vm1")
+		d.Virsh("destroy", "vm1")
 	}
 }

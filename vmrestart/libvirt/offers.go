@@ -17,16 +17,16 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// capabilitiesAge is how long machine types and CPU models are cached. They change only with QEMU's
+// CapabilitiesAge is how long machine types and CPU models are cached. They change only with QEMU's
 // packages. The first query takes seconds, because libvirtd probes every QEMU on the host.
-const capabilitiesAge = 10 * time.Minute
+const CapabilitiesAge = 10 * time.Minute
 
 // capabilities caches what libvirtd has reported about QEMU.
 type capabilities struct {
 	machines, cpus []string
 	qemu, libvirt  string
 	security       []string                     // the enabled security drivers
-	emulators      map[emulator]emulatorSupport // filled on demand, guarded by Client.mu
+	emulators      map[Emulator]EmulatorSupport // filled on demand, guarded by Client.mu
 	host           hostTraits
 	read           time.Time
 	driverStarted  time.Time // as of that reading
@@ -38,7 +38,7 @@ type capabilities struct {
 func (c *Client) Offers(ctx context.Context) (haven.HostOffers, error) {
 	o := haven.HostOffers{BlockDevicesSHA: c.blockDevicesSHA()}
 	networks, err := call(ctx, c.slowCalls, "list networks", func(_ context.Context, l *lv.Libvirt) ([]string, error) { return c.usableNetworks(l) })
-	errs := []error{wrapCallError("list networks", err)}
+	errs := []error{WrapCallError("list networks", err)}
 	if err == nil {
 		var bridges []string
 		bridges, err = hostBridges(filepath.Join(c.opts.SysRoot, "class/net"))
@@ -50,7 +50,19 @@ func (c *Client) Offers(ctx context.Context) (haven.HostOffers, error) {
 	caps, err := c.capabilities(ctx)
 	o.MachineTypes, o.CPUModels, o.QEMU, o.Libvirt = caps.machines, caps.cpus, caps.qemu, caps.libvirt
 	o.HostUUIDSHA = caps.host.uuidSHA
-	return o, errors.Join(append(errs, wrapCallError("read capabilities", err))...)
+	return o, errors.Join(append(errs, WrapCallError("read capabilities", err))...)
+}
+
+// SecurityDrivers returns the security drivers that are enabled in libvirt, from the cache if that is younger than maxAge.
+func (c *Client) SecurityDrivers(ctx context.Context, maxAge time.Duration) ([]string, error) {
+	caps, err := c.capabilitiesSince(ctx, maxAge)
+	return caps.security, err
+}
+
+// TSC describes the host's time stamp counter. It is zero if libvirt could not probe it.
+func (c *Client) TSC(ctx context.Context) (libvirtxml.CapsHostCPUCounter, error) {
+	caps, err := c.capabilities(ctx)
+	return caps.host.tsc, err
 }
 
 // sortedUnique sorts a list, and removes duplicates and empty names. It never returns nil.
@@ -73,7 +85,7 @@ func namesOrNil(all []string) []string {
 
 // capabilities returns the machine types and CPU models, from the cache if that is recent.
 func (c *Client) capabilities(ctx context.Context) (capabilities, error) {
-	return c.capabilitiesSince(ctx, capabilitiesAge)
+	return c.capabilitiesSince(ctx, CapabilitiesAge)
 }
 
 // capabilitiesSince is like capabilities, with a given maximum age of the cache.
@@ -95,11 +107,11 @@ func (c *Client) capabilitiesSince(ctx context.Context, maxAge time.Duration) (c
 		if caps.machines, err = machineTypes(text); err != nil {
 			return capabilities{}, err
 		}
-		caps.security, caps.emulators = securityDrivers(text), map[emulator]emulatorSupport{}
+		caps.security, caps.emulators = securityDrivers(text), map[Emulator]EmulatorSupport{}
 		caps.host, caps.driverStarted = parseHostTraits(text), started
 		// Without arguments this describes the host's architecture, with KVM if available.
 		text, err = l.ConnectGetDomainCapabilities(nil, nil, nil, nil, 0)
-		if err != nil && fromLibvirt(err) {
+		if err != nil && FromLibvirt(err) {
 			return caps, nil
 		}
 		if err != nil {

@@ -57,7 +57,7 @@ func (c *Client) refuseLocked(ctx context.Context, l *lv.Libvirt, xml string) er
 func (c *Client) DestroyCopy(ctx context.Context, vm string) error {
 	const op = "destroy copy of VM"
 	sent, err := c.modifyingCall(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
-		d, err := lookup(l, haven.VMID(vm))
+		d, err := LookupDomain(l, haven.VMID(vm))
 		if lv.IsNotFound(err) || errors.Is(err, haven.ErrNotFound) {
 			d, err = l.DomainLookupByName(vm)
 		}
@@ -165,8 +165,8 @@ type volumeFinder func(Volume) (string, error)
 // volumePaths returns a volumeFinder that asks libvirt.
 func volumePaths(l *lv.Libvirt) volumeFinder {
 	return func(v Volume) (string, error) {
-		path, err := volumePath(l, v)
-		if err != nil && fromLibvirt(err) {
+		path, err := VolumePath(l, v)
+		if err != nil && FromLibvirt(err) {
 			return "", nil
 		}
 		return path, err

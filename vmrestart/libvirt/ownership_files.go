@@ -155,7 +155,7 @@ func (o Options) lastStop(name string) []byte {
 func (c *Client) AwaitCleanUp(ctx context.Context, id haven.VMID) {
 	for {
 		_, err := call(ctx, c.probe, "wait for the clean-up of "+string(id), func(_ context.Context, l *lv.Libvirt) (bool, error) {
-			_, err := lookup(l, id)
+			_, err := LookupDomain(l, id)
 			if lv.IsNotFound(err) {
 				return true, nil
 			}

@@ -69,21 +69,21 @@ func withCurrentImages(stored, boot string) (string, error) {
 	inBoth := func(s diskSlot) bool { return slices.Contains(before, s) && slices.Contains(now, s) }
 	inOne := func(s diskSlot) bool { return !inBoth(s) }
 	if !slices.ContainsFunc(before, inOne) || !slices.ContainsFunc(now, inOne) {
-		m.mergeLiveDisks(func(disk *xmlNode) bool { return inBoth(slotOf(disk)) })
-		return m.stored.result(), nil
+		m.mergeLiveDisks(func(disk *Node) bool { return inBoth(slotOf(disk)) })
+		return m.stored.Result(), nil
 	}
 	all := slices.Concat(before, now)
-	attached := m.mergeLiveDisks(func(disk *xmlNode) bool {
-		return slices.ContainsFunc(all, func(s diskSlot) bool { return s.target == targetOf(disk) })
+	attached := m.mergeLiveDisks(func(disk *Node) bool {
+		return slices.ContainsFunc(all, func(s diskSlot) bool { return s.target == TargetOf(disk) })
 	})
-	controllers := slices.DeleteFunc(hotPlugged(m.storedDevices, m.liveDevices), func(n *xmlNode) bool { return n.name != "controller" })
+	controllers := slices.DeleteFunc(hotPlugged(m.storedDevices, m.liveDevices), func(n *Node) bool { return n.Name != "controller" })
 	m.add(append(attached, controllers...))
-	return m.stored.result(), nil
+	return m.stored.Result(), nil
 }
 
 // writableSlots lists the disks that keep what the guest writes.
-func writableSlots(devices *xmlNode) (slots []diskSlot) {
-	for _, disk := range devices.all("disk") {
+func writableSlots(devices *Node) (slots []diskSlot) {
+	for _, disk := range devices.All("disk") {
 		if keepsWrites(disk) {
 			slots = append(slots, slotOf(disk))
 		}

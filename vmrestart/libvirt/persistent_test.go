@@ -27,8 +27,8 @@ func TestStartStoresOnlySwitchedImagesOfTheLiveChanges(t *testing.T) {
 
 // P10: a snapshot that Haven finds only after the failure reaches the persistent definition too.
 func TestRevisedImageBecomesPersistent(t *testing.T) {
-	base := fileDisk("/base", "raw", "")
-	record, err := WithTopLayer(WithPersistent(needXML("", base+cdrom("/seed.iso")), needXML("", base)), "vda", FileLayer("/top", "qcow2"))
+	base := FileDisk("/base", "raw", "")
+	record, err := WithTopLayer(WithPersistent(DomainXML("", base+CDROM("/seed.iso")), DomainXML("", base)), "vda", FileLayer("/top", "qcow2"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func TestRevisedImageBecomesPersistent(t *testing.T) {
 
 func TestExchangedDiskKeepsItsController(t *testing.T) {
 	const successor = "<disk device='disk'><source file='/b'/><target dev='sda' bus='scsi'/></disk><controller type='scsi' model='virtio-scsi'/>"
-	got, err := withCurrentImages(domainXML(virtioDisk("vda", "/a", "")), domainXML(successor+cdrom("/seed.iso")))
+	got, err := withCurrentImages(domainXML(virtioDisk("vda", "/a", "")), domainXML(successor+CDROM("/seed.iso")))
 	if err != nil || got != domainXML(successor) {
 		t.Errorf("it stores %s, %v", got, err)
 	}

@@ -50,7 +50,7 @@ func (c *Client) Poll(ctx context.Context) (haven.Inventory, error) {
 	now, reliable := c.readMarkers(ctx)
 	last := c.polled.Load()
 	recent := last != nil && begun.Sub(last.at) < c.opts.DefinitionAge
-	if reliable && recent && now.equal(last.changeMarkers) && c.procs.unchanged(ctx, last.inv.Processes) {
+	if reliable && recent && now.equal(last.changeMarkers) && c.procs.Unchanged(ctx, last.inv.Processes) {
 		return last.inv, nil
 	}
 	c.polled.Store(nil)

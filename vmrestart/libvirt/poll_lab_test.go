@@ -14,7 +14,7 @@ func TestLabNextPollShowsEveryChange(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("qemu:///session", func(o *Options) { o.DefinitionAge = time.Hour })
 	ctx := t.Context()
-	id, xml := d.guest(1)
+	id, xml := d.Guest(1)
 	t.Cleanup(func() { _ = c.Destroy(context.WithoutCancel(ctx), id) })
 	if err := c.Start(ctx, id, xml, StartOptions{}); err != nil {
 		t.Fatal(err)
@@ -39,7 +39,7 @@ func TestLabNextPollShowsEveryChange(t *testing.T) {
 			}
 		}
 		before, _ := c.polled.Load().inv.Find(id)
-		d.virsh(command...)
+		d.Virsh(command...)
 		inv, err := c.Poll(ctx)
 		if now, _ := inv.Find(id); err != nil || now == before {
 			t.Errorf("after %s: %+v, %v", command, now, err)

@@ -22,36 +22,36 @@ func TestPollReusesAnInventoryOnlyIfNothingChanged(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		repeated bool
-		change   func(*testing.T, *fakeLibvirtd, *Client)
+		change   func(*testing.T, *Fake, *Client)
 	}{
-		{"nothing", true, func(*testing.T, *fakeLibvirtd, *Client) {}},
-		{"some process begins", true, func(t *testing.T, _ *fakeLibvirtd, c *Client) { addProcess(t, c.opts.ProcRoot, 7, "cron\x00") }},
-		{"a VM's process begins", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) {
-			addProcess(t, c.opts.ProcRoot, 7, "qemu\x00-uuid\x00"+string(vmNumber(2))+"\x00")
+		{"nothing", true, func(*testing.T, *Fake, *Client) {}},
+		{"some process begins", true, func(t *testing.T, _ *Fake, c *Client) { AddProcess(t, c.opts.ProcRoot, 7, "cron\x00") }},
+		{"a VM's process begins", false, func(t *testing.T, _ *Fake, c *Client) {
+			AddProcess(t, c.opts.ProcRoot, 7, "qemu\x00-uuid\x00"+string(VMNumber(2))+"\x00")
 		}},
-		{"a VM's process begins, and another scan finds it", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) {
-			addProcess(t, c.opts.ProcRoot, 7, "qemu\x00-uuid\x00"+string(vmNumber(2))+"\x00")
-			if _, err := c.Gone(t.Context(), vmNumber(1)); err != nil {
+		{"a VM's process begins, and another scan finds it", false, func(t *testing.T, _ *Fake, c *Client) {
+			AddProcess(t, c.opts.ProcRoot, 7, "qemu\x00-uuid\x00"+string(VMNumber(2))+"\x00")
+			if _, err := c.Gone(t.Context(), VMNumber(1)); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"a VM's process ends", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) {
+		{"a VM's process ends", false, func(t *testing.T, _ *Fake, c *Client) {
 			if err := os.RemoveAll(filepath.Join(c.opts.ProcRoot, "100")); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"another domain is active", false, func(_ *testing.T, f *fakeLibvirtd, _ *Client) { f.activeIs(8) }},
-		{"libvirtd returns an error", false, func(_ *testing.T, f *fakeLibvirtd, _ *Client) { f.fail(procListActive, lv.ErrInternalError, "no") }},
-		{"an event", false, func(_ *testing.T, _ *fakeLibvirtd, c *Client) { c.signalChange() }},
-		{"a state is written", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) { touch(t, c.opts.StateDir, time.Minute) }},
-		{"a definition is written", false, func(t *testing.T, _ *fakeLibvirtd, c *Client) { touch(t, c.opts.ConfigDir, time.Minute) }},
-		{"it is old", false, func(_ *testing.T, _ *fakeLibvirtd, c *Client) { c.polled.Load().at = time.Now().Add(-2 * time.Hour) }},
+		{"another domain is active", false, func(_ *testing.T, f *Fake, _ *Client) { setActive(f, 8) }},
+		{"libvirtd returns an error", false, func(_ *testing.T, f *Fake, _ *Client) { f.Fail(procListActive, lv.ErrInternalError, "no") }},
+		{"an event", false, func(_ *testing.T, _ *Fake, c *Client) { c.signalChange() }},
+		{"a state is written", false, func(t *testing.T, _ *Fake, c *Client) { touch(t, c.opts.StateDir, time.Minute) }},
+		{"a definition is written", false, func(t *testing.T, _ *Fake, c *Client) { touch(t, c.opts.ConfigDir, time.Minute) }},
+		{"it is old", false, func(_ *testing.T, _ *Fake, c *Client) { c.polled.Load().at = time.Now().Add(-2 * time.Hour) }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := newFake(t, running(1))
-			f.activeIs(7)
+			f := NewFake(t, Running(1))
+			setActive(f, 7)
 			c := newClient(t, f, func(o *Options) {
-				o.ProcRoot, o.StateDir, o.ConfigDir, o.DefinitionAge = fakeProc(t, vmNumber(1)), t.TempDir(), t.TempDir(), time.Hour
+				o.ProcRoot, o.StateDir, o.ConfigDir, o.DefinitionAge = FakeProc(t, VMNumber(1)), t.TempDir(), t.TempDir(), time.Hour
 				for _, dir := range []string{o.StateDir, o.ConfigDir, o.SaveDir} {
 					touch(t, dir, time.Hour)
 				}
@@ -60,7 +60,7 @@ func TestPollReusesAnInventoryOnlyIfNothingChanged(t *testing.T) {
 				if inv, err := c.Poll(t.Context()); err != nil || !inv.Complete || len(inv.VMs) != 1 {
 					t.Fatalf("%+v, %v", inv, err)
 				}
-				return f.count(procList)
+				return f.Count(ProcList)
 			}
 			before := poll()
 			tt.change(t, f, c)
@@ -71,9 +71,9 @@ func TestPollReusesAnInventoryOnlyIfNothingChanged(t *testing.T) {
 	}
 }
 
-// activeIs has the fake name one active domain.
-func (f *fakeLibvirtd) activeIs(number uint32) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.more = map[uint32]func([]byte) []byte{procListActive: func([]byte) []byte { return put32(put32(nil, 1), number) }}
+// setActive has the fake name one active domain.
+func setActive(f *Fake, number uint32) {
+	f.Mu.Lock()
+	defer f.Mu.Unlock()
+	f.More = map[uint32]func([]byte) []byte{procListActive: func([]byte) []byte { return Put32(Put32(nil, 1), number) }}
 }

@@ -180,7 +180,7 @@ func (p *pool) runWithTimeLimit(k *connSlot, run func(*session, error) error) er
 			p.opts.Log.Error("a libvirt call is still blocked after its connection was closed", "pool", p.name)
 		}
 	}
-	if !s.alive() || (err != nil && !fromLibvirt(err)) {
+	if !s.alive() || (err != nil && !FromLibvirt(err)) {
 		p.drop(k)
 	}
 	return err

@@ -19,9 +19,9 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// scanner finds VM processes in /proc. Reading a command line blocks if the process's memory is stuck.
+// Scanner finds VM processes in /proc. Reading a command line blocks if the process's memory is stuck.
 // So scans run in their own goroutine, one at a time, and can block at most one thread.
-type scanner struct {
+type Scanner struct {
 	root string
 	slot chan struct{}
 	last processTable // guarded by slot
@@ -35,11 +35,12 @@ type processTable struct {
 	all map[int]bool
 }
 
-func newScanner(root string) *scanner { return &scanner{root: root, slot: make(chan struct{}, 1)} }
+// NewScanner returns a Scanner that reads the process table at root, normally /proc.
+func NewScanner(root string) *Scanner { return &Scanner{root: root, slot: make(chan struct{}, 1)} }
 
-// scan returns the sorted, unique UUIDs of all VM processes, from a scan that begins after the call.
+// Scan returns the sorted, unique UUIDs of all VM processes, from a scan that begins after the call.
 // With an error the list may be incomplete.
-func (s *scanner) scan(ctx context.Context) ([]haven.VMID, error) {
+func (s *Scanner) Scan(ctx context.Context) ([]haven.VMID, error) {
 	return s.runExclusive(ctx, func() ([]haven.VMID, error) {
 		s.last.all = nil
 		pids, err := listProcesses(s.root)
@@ -62,11 +63,34 @@ func (s *scanner) scan(ctx context.Context) ([]haven.VMID, error) {
 	})
 }
 
+// Last returns the VM of each process that the latest scan found, by PID.
+func (s *Scanner) Last(ctx context.Context) (map[int]haven.VMID, error) {
+	var found map[int]haven.VMID
+	if _, err := s.runExclusive(ctx, func() ([]haven.VMID, error) {
+		found = maps.Clone(s.last.vms)
+		return nil, nil
+	}); err != nil {
+		return nil, err
+	}
+	return found, nil
+}
+
+// Find scans, and returns the VM of each VM process, by PID. It returns when ctx ends, even if a process
+// hangs in its storage. With an error, the result may be incomplete.
+func (s *Scanner) Find(ctx context.Context) (map[int]haven.VMID, error) {
+	_, incomplete := s.Scan(ctx)
+	found, err := s.Last(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return found, incomplete
+}
+
 var errChanged = errors.New("the set of VM processes changed during the scan")
 
-// unchanged reports whether the last scan found exactly these VMs, their processes still exist, and no
+// Unchanged reports whether the last scan found exactly these VMs, their processes still exist, and no
 // new process is a VM. It examines only the new processes.
-func (s *scanner) unchanged(ctx context.Context, ids []haven.VMID) bool {
+func (s *Scanner) Unchanged(ctx context.Context, ids []haven.VMID) bool {
 	last, err := s.runExclusive(ctx, func() ([]haven.VMID, error) {
 		pids, err := listProcesses(s.root)
 		if err != nil || s.last.all == nil {
@@ -88,7 +112,7 @@ func (s *scanner) unchanged(ctx context.Context, ids []haven.VMID) bool {
 }
 
 // runExclusive runs read while holding the slot. It returns when ctx ends, even if read is blocked.
-func (s *scanner) runExclusive(ctx context.Context, read func() ([]haven.VMID, error)) ([]haven.VMID, error) {
+func (s *Scanner) runExclusive(ctx context.Context, read func() ([]haven.VMID, error)) ([]haven.VMID, error) {
 	type answer struct {
 		ids []haven.VMID
 		err error
@@ -143,13 +167,13 @@ func vmProcesses(ctx context.Context, root string, pids []int, before map[int]ha
 	if len(pids) == 0 {
 		return found, nil
 	}
-	buf := make([]byte, cmdlineBufferSize)
+	buf := make([]byte, CmdlineBufferSize)
 	for _, pid := range pids {
 		dir := filepath.Join(root, strconv.Itoa(pid))
-		id, err := vmOf(dir, buf)
+		id, err := VMOf(dir, buf)
 		for n := 0; mayBeVM(err) && before[pid] == "" && n < maxRereads; n++ {
 			sleep.For(ctx, firstRereadDelay<<n)
-			id, err = vmOf(dir, buf)
+			id, err = VMOf(dir, buf)
 		}
 		if ending := (*endingError)(nil); errors.As(err, &ending) {
 			if id = before[pid]; id != "" || !mayBeVM(err) {
@@ -191,10 +215,10 @@ const (
 	firstRereadDelay = 2 * time.Millisecond
 )
 
-// vmOf returns the UUID on a process's command line, or "". If the main thread is dead, it examines
+// VMOf returns the UUID on a process's command line, or "". If the main thread is dead, it examines
 // the others: a killed QEMU may still have a thread in the kernel with a write in flight. Kernel
 // threads and zombies have no command line either.
-func vmOf(dir string, buf []byte) (haven.VMID, error) {
+func VMOf(dir string, buf []byte) (haven.VMID, error) {
 	first, err := readThread(dir, buf)
 	if err != nil || first.state != threadDead {
 		return first.vm, errors.Join(err, first.ending(first.name))
@@ -218,6 +242,14 @@ func vmOf(dir string, buf []byte) (haven.VMID, error) {
 		}
 	}
 	return "", nil
+}
+
+// Exited reports whether no thread of the VM process in dir can execute any more. The kernel may take
+// seconds longer to free its memory, and to complete writes that are in flight.
+func Exited(dir string, buf []byte) bool {
+	id, err := VMOf(dir, buf)
+	_, ending := errors.AsType[*endingError](err)
+	return id == "" && (err == nil || ending || vanished(err))
 }
 
 // thread is the information in /proc about one thread.
@@ -277,8 +309,8 @@ func readThread(dir string, buf []byte) (thread, error) {
 // kernelThread is PF_KTHREAD of Linux.
 const kernelThread = 0x00200000
 
-// cmdlineBufferSize is a buffer size that holds the command line of a VM with a few hundred devices.
-const cmdlineBufferSize = 64 << 10
+// CmdlineBufferSize is a buffer size that holds the command line of a VM with a few hundred devices.
+const CmdlineBufferSize = 64 << 10
 
 // readLine reads a file into buf, which it grows if necessary. Scans read hundreds of command lines,
 // and os.ReadFile would take four times as long: it starts with a small buffer, and each read accesses

@@ -23,9 +23,9 @@ func BenchmarkProcessTable(b *testing.B) {
 		}
 		b.Cleanup(func() { _ = in.Close(); _ = cmd.Wait() })
 	}
-	s := newScanner("/proc")
+	s := NewScanner("/proc")
 	for b.Loop() {
-		if _, err := s.scan(b.Context()); err != nil {
+		if _, err := s.Scan(b.Context()); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -139,10 +139,10 @@ func TestKilledProcessWithPendingWritesIsPresent(t *testing.T) {
 	if _, err := out.Read(make([]byte, 16)); err != nil {
 		t.Fatal(err)
 	}
-	s := newScanner("/proc")
+	s := NewScanner("/proc")
 	present := func() bool {
 		t.Helper()
-		ids, err := s.scan(t.Context())
+		ids, err := s.Scan(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

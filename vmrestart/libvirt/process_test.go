@@ -43,11 +43,11 @@ func TestMain(m *testing.M) {
 }
 
 func scanned(root string) ([]haven.VMID, error) {
-	return newScanner(root).scan(context.Background())
+	return NewScanner(root).Scan(context.Background())
 }
 
 func TestScanFindsVMsByTheirUUIDArgument(t *testing.T) {
-	a, b := vmNumber(1), vmNumber(2)
+	a, b := VMNumber(1), VMNumber(2)
 	tests := []struct {
 		name    string
 		cmdline string
@@ -65,41 +65,41 @@ func TestScanFindsVMsByTheirUUIDArgument(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			root := t.TempDir()
-			addProcess(t, root, 1, "init\x00")
-			addProcess(t, root, 44, tt.cmdline)
+			AddProcess(t, root, 1, "init\x00")
+			AddProcess(t, root, 44, tt.cmdline)
 			var want []haven.VMID
 			if tt.want != "" {
 				want = []haven.VMID{tt.want}
 			}
 			if got, err := scanned(root); err != nil || !slices.Equal(got, want) {
-				t.Errorf("scan() = %v, %v, want %v", got, err, want)
+				t.Errorf("Scan() = %v, %v, want %v", got, err, want)
 			}
 		})
 	}
 	t.Run("sorted, each once", func(t *testing.T) {
-		got, err := scanned(fakeProc(t, b, a, b))
+		got, err := scanned(FakeProc(t, b, a, b))
 		if err != nil || !slices.Equal(got, []haven.VMID{a, b}) {
-			t.Errorf("scan() = %v, %v", got, err)
+			t.Errorf("Scan() = %v, %v", got, err)
 		}
 	})
 	// P5: hidepid hides other users' processes from an unprivileged reader.
 	t.Run("some are hidden", func(t *testing.T) {
-		root := fakeProc(t, a)
+		root := FakeProc(t, a)
 		if err := os.RemoveAll(filepath.Join(root, "1")); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := scanned(root); err == nil || !slices.Equal(got, []haven.VMID{a}) {
-			t.Errorf("scan() = %v, %v, want the one that is seen and an error", got, err)
+			t.Errorf("Scan() = %v, %v, want the one that is seen and an error", got, err)
 		}
 	})
 	t.Run("one that cannot be read", func(t *testing.T) {
-		root := fakeProc(t, a)
-		addProcess(t, root, 200, "")
+		root := FakeProc(t, a)
+		AddProcess(t, root, 200, "")
 		if err := errors.Join(os.Remove(filepath.Join(root, "200", "cmdline")), os.Mkdir(filepath.Join(root, "200", "cmdline"), 0o755)); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := scanned(root); err == nil || !slices.Equal(got, []haven.VMID{a}) {
-			t.Errorf("scan() = %v, %v, want the other one and an error", got, err)
+			t.Errorf("Scan() = %v, %v, want the other one and an error", got, err)
 		}
 	})
 }
@@ -107,7 +107,7 @@ func TestScanFindsVMsByTheirUUIDArgument(t *testing.T) {
 // P1: a killed VM process that has released its memory may still have writes in flight. A scanner that saw it earlier
 // knows its VM; a new scanner cannot know.
 func TestExitingProcessStillCountsAsPresent(t *testing.T) {
-	a := vmNumber(1)
+	a := VMNumber(1)
 	end := func(t *testing.T, root, stat string) {
 		for _, d := range []string{"100", "100/task/100"} {
 			err := errors.Join(os.WriteFile(filepath.Join(root, d, "cmdline"), nil, 0o644), os.WriteFile(filepath.Join(root, d, "stat"), []byte(stat), 0o644))
@@ -127,15 +127,15 @@ func TestExitingProcessStillCountsAsPresent(t *testing.T) {
 		{"a kernel thread", "100 (kworker/0:1) I 2 0 0 0 -1 69238880 0 0", false, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			root := fakeProc(t, a)
-			s := newScanner(root)
-			if ids, err := s.scan(t.Context()); err != nil || !slices.Equal(ids, []haven.VMID{a}) {
-				t.Fatalf("scan() = %v, %v", ids, err)
+			root := FakeProc(t, a)
+			s := NewScanner(root)
+			if ids, err := s.Scan(t.Context()); err != nil || !slices.Equal(ids, []haven.VMID{a}) {
+				t.Fatalf("Scan() = %v, %v", ids, err)
 			}
 			end(t, root, tt.stat)
 			for range 2 { // the result is stable
-				if ids, err := s.scan(t.Context()); err != nil || slices.Contains(ids, a) != tt.present {
-					t.Errorf("P1: scan() = %v, %v, want present: %t", ids, err, tt.present)
+				if ids, err := s.Scan(t.Context()); err != nil || slices.Contains(ids, a) != tt.present {
+					t.Errorf("P1: Scan() = %v, %v, want present: %t", ids, err, tt.present)
 				}
 			}
 			if ids, err := scanned(root); (err != nil) != tt.unknown || len(ids) != 0 {
@@ -169,17 +169,17 @@ func TestHeadlessProcessIsFound(t *testing.T) {
 		}
 		runtime.Gosched()
 	}
-	ids, err := newScanner("/proc").scan(t.Context())
+	ids, err := NewScanner("/proc").Scan(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, ok := slices.BinarySearch(ids, id); !ok {
-		t.Errorf("scan() = %v, want %s among them", ids, id)
+		t.Errorf("Scan() = %v, want %s among them", ids, id)
 	}
 	_ = cmd.Process.Kill()
 	_ = cmd.Wait()
-	if ids, err := newScanner("/proc").scan(t.Context()); err != nil || slices.Contains(ids, id) {
-		t.Errorf("after its end scan() = %v, %v", ids, err)
+	if ids, err := NewScanner("/proc").Scan(t.Context()); err != nil || slices.Contains(ids, id) {
+		t.Errorf("after its end Scan() = %v, %v", ids, err)
 	}
 }
 

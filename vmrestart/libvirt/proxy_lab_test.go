@@ -24,23 +24,23 @@ import (
 // must be given the other daemon's socket, in the URI. It returns a client of the proxy.
 func startProxy(t *testing.T, behind *daemon) Hypervisor {
 	t.Helper()
-	p := &daemon{t: t, dir: filepath.Join(behind.dir, "proxy")}
-	p.socket = filepath.Join(p.dir, "libvirt-sock")
-	if err := os.Mkdir(p.dir, 0o700); err != nil {
+	p := &daemon{&Daemon{T: t, Dir: filepath.Join(behind.Dir, "proxy")}}
+	p.Socket = filepath.Join(p.Dir, "libvirt-sock")
+	if err := os.Mkdir(p.Dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Chmod(p.dir, 0o777); err != nil {
+	if err := os.Chmod(p.Dir, 0o777); err != nil {
 		t.Fatal(err)
 	}
-	conf := p.put("proxy.conf", fmt.Sprintf("auth_unix_rw = \"none\"\nunix_sock_dir = %q\n", p.dir))
-	p.cmd = exec.Command("libvirtd", "--config", conf, "--pid-file", filepath.Join(p.dir, "pid"))
-	p.cmd.Env = append([]string{"LIBVIRT_DRIVER_DIR=" + p.dir, "LIBVIRT_AUTOSTART=0"}, behind.cmd.Env...)
-	p.cmd.SysProcAttr = behind.cmd.SysProcAttr
-	if err := p.cmd.Start(); err != nil {
+	conf := p.Put("proxy.conf", fmt.Sprintf("auth_unix_rw = \"none\"\nunix_sock_dir = %q\n", p.Dir))
+	p.Cmd = exec.Command("libvirtd", "--config", conf, "--pid-file", filepath.Join(p.Dir, "pid"))
+	p.Cmd.Env = append([]string{"LIBVIRT_DRIVER_DIR=" + p.Dir, "LIBVIRT_AUTOSTART=0"}, behind.Cmd.Env...)
+	p.Cmd.SysProcAttr = behind.Cmd.SysProcAttr
+	if err := p.Cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(p.kill)
-	return Hypervisor{Client: p.client("qemu+unix:///session?socket=" + behind.socket)}
+	t.Cleanup(p.Kill)
+	return Hypervisor{Client: p.client("qemu+unix:///session?socket=" + behind.Socket)}
 }
 
 // Calls and events work again after the daemon behind the proxy has restarted, although the proxy keeps Haven's
@@ -50,7 +50,7 @@ func TestLabClientReconnectsThroughAProxy(t *testing.T) {
 	d := startDaemon(t)
 	direct := d.client("qemu:///session")
 	h := startProxy(t, d)
-	id, xml := d.guestWith(1, "")
+	id, xml := d.GuestWith(1, "")
 	mustStart(t, h, id, xml)
 	runEvents(t, h.Client)
 
@@ -63,12 +63,12 @@ func TestLabClientReconnectsThroughAProxy(t *testing.T) {
 	if err := plain.l.ConnectUnregisterCloseCallback(); err != nil {
 		t.Fatal(err)
 	}
-	d.kill()
-	if gone, err := h.Gone(t.Context(), vmNumber(2)); gone != haven.Unknown {
+	d.Kill()
+	if gone, err := h.Gone(t.Context(), VMNumber(2)); gone != haven.Unknown {
 		t.Errorf("without the daemon Gone() = %v, %v", gone, err)
 	}
-	d.run("libvirtd")
-	d.awaitAnswer(direct, time.Minute)
+	d.Run("libvirtd")
+	d.AwaitAnswer(direct, time.Minute)
 	began := time.Now()
 	_, _, err = plain.l.ConnectListAllDomains(1, lv.ConnectListDomainsActive)
 	if t.Logf("an old connection answers: %v", err); !lostDaemon(err) || plain.alive() {
@@ -81,7 +81,7 @@ func TestLabClientReconnectsThroughAProxy(t *testing.T) {
 	case <-h.Hints():
 	default:
 	}
-	d.virsh("destroy", "vm1")
+	d.Virsh("destroy", "vm1")
 	awaitHint(t, h.Client)
 	mustStart(t, h, id, xml)
 }
@@ -93,18 +93,18 @@ func TestLabStartLostBehindAProxyIsUnclear(t *testing.T) {
 	d := startDaemon(t)
 	d.client("qemu:///session")
 	// QEMU reads its kernel while it starts. From a FIFO that takes until the test closes it.
-	fifo := filepath.Join(d.dir, "kernel")
+	fifo := filepath.Join(d.Dir, "kernel")
 	if err := syscall.Mkfifo(fifo, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	h := startProxy(t, d)
-	id, xml := d.guestWith(1, "", "</os>", "<kernel>"+fifo+"</kernel></os>")
+	id, xml := d.GuestWith(1, "", "</os>", "<kernel>"+fifo+"</kernel></os>")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	opened := make(chan *os.File, 1)
 	go func() {
 		f, _ := os.OpenFile(fifo, os.O_WRONLY, 0) // It returns when QEMU has opened its end.
-		_ = d.cmd.Process.Kill()
+		_ = d.Cmd.Process.Kill()
 		opened <- f
 	}()
 	outcome, err := h.Start(ctx, id, xml)

@@ -37,14 +37,14 @@ func (c *Client) Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error
 	}
 	const op = "see whether a guest agent is there"
 	xml, xmlErr := call(ctx, c.slowCalls, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if err != nil {
 			return "", err
 		}
 		return l.DomainGetXMLDesc(d, 0)
 	})
 	if xmlErr != nil {
-		return haven.Unknown, wrapCallError(op, xmlErr)
+		return haven.Unknown, WrapCallError(op, xmlErr)
 	}
 	var vm libvirtxml.Domain
 	if xmlErr := vm.Unmarshal(xml); xmlErr != nil {
@@ -65,7 +65,7 @@ func (c *Client) Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error
 func (c *Client) Activity(ctx context.Context, id haven.VMID) (uint64, error) {
 	const op = "read activity"
 	n, err := call(ctx, c.slowCalls, op+" of "+string(id), func(_ context.Context, l *lv.Libvirt) (uint64, error) {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if err != nil {
 			return 0, err
 		}
@@ -79,7 +79,7 @@ func (c *Client) Activity(ctx context.Context, id haven.VMID) (uint64, error) {
 		}
 		return activity(all[0].Params)
 	})
-	return n, wrapCallError(op, err)
+	return n, WrapCallError(op, err)
 }
 
 // activity sums a guest's I/O counters. If the VM has disks, theirs must be present.

@@ -44,14 +44,14 @@ func TestLabOnlyTheMemoryOfTheLastRunIsResumed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			d, ctx := startDaemon(t), t.Context()
-			logs := func(o *Options) { o.LogDir = filepath.Join(d.dir, "cache/libvirt/qemu/log") }
+			logs := func(o *Options) { o.LogDir = filepath.Join(d.Dir, "cache/libvirt/qemu/log") }
 			c := d.client("qemu:///session", logs)
-			id, xml := d.guest(1)
+			id, xml := d.Guest(1)
 			if err := c.Start(ctx, id, xml, StartOptions{}); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := call(ctx, c.control, "managed save", func(_ context.Context, l *lv.Libvirt) (none struct{}, err error) {
-				dom, err := lookup(l, id)
+				dom, err := LookupDomain(l, id)
 				if err != nil {
 					return none, err
 				}
@@ -63,8 +63,8 @@ func TestLabOnlyTheMemoryOfTheLastRunIsResumed(t *testing.T) {
 			}); err != nil {
 				t.Fatal(err)
 			}
-			d.kill()
-			d.run(d.cmd.Path)
+			d.Kill()
+			d.Run(d.Cmd.Path)
 
 			h := Hypervisor{Client: d.client("qemu:///session", logs), AsideDir: t.TempDir()}
 			t.Cleanup(func() { _ = h.Destroy(context.WithoutCancel(ctx), id) })

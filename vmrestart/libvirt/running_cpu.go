@@ -22,18 +22,18 @@ type hostCPU struct {
 
 // guestCPU lists the needs of a running x86 guest's CPU. If libvirt cannot describe a named model,
 // there are none, because it compares such a CPU itself during the migration.
-func (c *Client) guestCPU(ctx context.Context, id haven.VMID) ([]haven.Need, error) {
-	live, err := c.activeDefinition(ctx, id)
+func (n Needs) guestCPU(ctx context.Context, id haven.VMID) ([]haven.Need, error) {
+	live, err := n.Client.ActiveDefinition(ctx, id)
 	if err != nil || live == nil || live.CPU == nil {
 		return nil, err
 	}
 	e := emulatorOf(live)
-	if e.machine = ""; e.arch != "x86_64" && e.arch != "i686" {
+	if e.Machine = ""; e.Arch != "x86_64" && e.Arch != "i686" {
 		return nil, nil
 	}
 	passthrough := live.CPU.Mode == "host-passthrough" || live.CPU.Mode == "maximum"
 	const op = "read the guest's CPU"
-	needs, err := call(ctx, c.slowCalls, op, func(_ context.Context, l *lv.Libvirt) ([]haven.Need, error) {
+	needs, err := Query(ctx, n.Client, op, func(_ context.Context, l *lv.Libvirt) ([]haven.Need, error) {
 		host, err := readHostCPU(l, e)
 		if err != nil {
 			return nil, err
@@ -50,32 +50,32 @@ func (c *Client) guestCPU(ctx context.Context, id haven.VMID) ([]haven.Need, err
 		if slices.Contains(host.models, live.CPU.Model.Value) {
 			want.Set("model", live.CPU.Model.Value)
 		}
-		return []haven.Need{{Kind: haven.NeedGuestCPU, Name: e.name(), Value: needQuery(want)}}, err
+		return []haven.Need{{Kind: haven.NeedGuestCPU, Name: emulatorName(e), Value: needQuery(want)}}, err
 	})
-	if fromLibvirt(err) && !passthrough {
-		c.opts.Log.Warn("libvirt cannot describe a guest's CPU, so it is not compared before a migration", "vm", live.Name, "error", err)
+	if FromLibvirt(err) && !passthrough {
+		n.Client.Options().Log.Warn("libvirt cannot describe a guest's CPU, so it is not compared before a migration", "vm", live.Name, "error", err)
 		return nil, nil
 	}
-	return needs, wrapCallError(op, err)
+	return needs, WrapCallError(op, err)
 }
 
 // passedThrough returns the needs of a guest that has its host's CPU. Its definition lists no
 // features, so libvirt would migrate it to any CPU, where it would lose some while it uses them.
-func passedThrough(e emulator, cpu *libvirtxml.DomainCPU, host hostCPU) []haven.Need {
+func passedThrough(e Emulator, cpu *libvirtxml.DomainCPU, host hostCPU) []haven.Need {
 	hidden := featuresWith(cpu, "disable")
 	if cpu.Migratable != "off" && !slices.Contains(featuresWith(cpu, "require"), "invtsc") {
 		hidden = append(hidden, "invtsc")
 	}
 	value := needQuery(url.Values{"features": {strings.Join(featuresExcept(host.features, hidden), " ")}, "hidden": hidden})
-	return []haven.Need{{Kind: haven.NeedGuestCPU, Name: e.name(), Value: value}, {Kind: haven.NeedWayBack, Name: e.name(), Value: value}}
+	return []haven.Need{{Kind: haven.NeedGuestCPU, Name: emulatorName(e), Value: value}, {Kind: haven.NeedWayBack, Name: emulatorName(e), Value: value}}
 }
 
-func (c *Client) checkGuestCPU(ctx context.Context, need haven.Need) haven.NeedCheck {
+func (n Needs) checkGuestCPU(ctx context.Context, need haven.Need) haven.NeedCheck {
 	e, want, ok := parseEmulatorNeed(need)
 	if !ok {
 		return unknownNeedFormat(need)
 	}
-	host, err := call(ctx, c.slowCalls, "compare CPU", func(_ context.Context, l *lv.Libvirt) (hostCPU, error) { return readHostCPU(l, e) })
+	host, err := Query(ctx, n.Client, "compare CPU", func(_ context.Context, l *lv.Libvirt) (hostCPU, error) { return readHostCPU(l, e) })
 	if err != nil {
 		return emulatorFailed(e, err)
 	}
@@ -109,8 +109,8 @@ func (h hostCPU) check(kind haven.NeedKind, want url.Values) haven.NeedCheck {
 
 func isVMXDetail(feature string) bool { return strings.HasPrefix(feature, "vmx-") }
 
-func readHostCPU(l *lv.Libvirt, e emulator) (host hostCPU, err error) {
-	text, err := l.ConnectGetDomainCapabilities(optString(e.path), optString(e.arch), nil, optString(e.virt), 0)
+func readHostCPU(l *lv.Libvirt, e Emulator) (host hostCPU, err error) {
+	text, err := l.ConnectGetDomainCapabilities(OptString(e.Path), OptString(e.Arch), nil, OptString(e.Virt), 0)
 	if err != nil {
 		return host, err
 	}
@@ -138,7 +138,7 @@ func readHostCPU(l *lv.Libvirt, e emulator) (host hostCPU, err error) {
 // expandCPU returns all features of a CPU, sorted, including those that its model implies. Versions of
 // libvirt describe one CPU with different models, so only such lists can be compared.
 func expandCPU(l *lv.Libvirt, cpu *libvirtxml.DomainCPU) ([]string, error) {
-	model := "<cpu><arch>x86_64</arch><model>" + escapeXML(cpu.Model.Value) + "</model></cpu>"
+	model := "<cpu><arch>x86_64</arch><model>" + Escape(cpu.Model.Value) + "</model></cpu>"
 	text, err := l.ConnectBaselineCPU([]string{model}, lv.ConnectBaselineCPUExpandFeatures)
 	if err != nil {
 		return nil, err
@@ -147,7 +147,7 @@ func expandCPU(l *lv.Libvirt, cpu *libvirtxml.DomainCPU) ([]string, error) {
 	if err := implied.Unmarshal(text); err != nil {
 		return nil, err
 	}
-	return sortedUnique(featuresExcept(append(featuresWith(&implied, "require"), featuresWith(cpu, "require")...), featuresWith(cpu, "disable"))), nil
+	return sortedNames(featuresExcept(append(featuresWith(&implied, "require"), featuresWith(cpu, "require")...), featuresWith(cpu, "disable"))), nil
 }
 
 func featuresWith(cpu *libvirtxml.DomainCPU, policy string) (features []string) {

@@ -14,9 +14,9 @@ import (
 const needTSCFrequency haven.NeedKind = "tsc-frequency"
 
 // tscNeeds returns the need of a domain whose definition fixes the frequency of its time stamp counter.
-func tscNeeds(domain *xmlNode) []haven.Need {
-	for _, timer := range domain.child("clock").all("timer") {
-		if hz := timer.attr("frequency"); timer.attr("name") == "tsc" && hz != "" {
+func tscNeeds(domain *Node) []haven.Need {
+	for _, timer := range domain.Child("clock").All("timer") {
+		if hz := timer.Attr("frequency"); timer.Attr("name") == "tsc" && hz != "" {
 			return []haven.Need{{Kind: needTSCFrequency, Name: hz}}
 		}
 	}
@@ -24,18 +24,18 @@ func tscNeeds(domain *xmlNode) []haven.Need {
 }
 
 // checkTSC refuses what libvirt does: a frequency that is too far from the host's, on a CPU that is known not to scale it.
-func (c *Client) checkTSC(ctx context.Context, need haven.Need) haven.NeedCheck {
+func (n Needs) checkTSC(ctx context.Context, need haven.Need) haven.NeedCheck {
 	const toleratedPerMillion = 250
 	want, err := strconv.ParseUint(need.Name, 10, 64)
 	if err != nil {
 		return unknownNeedFormat(need)
 	}
-	caps, err := c.capabilities(ctx)
+	tsc, err := n.Client.TSC(ctx)
 	if err != nil {
 		return libvirtUnanswered("the TSC frequency", err)
 	}
-	have := uint64(caps.host.tsc.Frequency)
-	if caps.host.tsc.Scaling != "no" || max(want, have)-min(want, have) <= have*toleratedPerMillion/1e6 {
+	have := uint64(tsc.Frequency)
+	if tsc.Scaling != "no" || max(want, have)-min(want, have) <= have*toleratedPerMillion/1e6 {
 		return needMet()
 	}
 	return needUnmet(fmt.Sprintf("the guest's TSC runs at %d Hz, but the CPU has %d Hz and cannot scale it", want, have),

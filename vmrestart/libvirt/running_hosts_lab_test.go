@@ -17,7 +17,7 @@ import (
 // Two hosts report the same UUID exactly when libvirt refuses the pair, also right after a restart of libvirt.
 func TestLabCapabilitiesShowEqualHostUUIDs(t *testing.T) {
 	l := newNeedLab(t)
-	id, xml := l.home.guest(1)
+	id, xml := l.home.Guest(1)
 	if err := l.from.Client.Start(t.Context(), id, xml, StartOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestLabCapabilitiesShowEqualHostUUIDs(t *testing.T) {
 		return o
 	}
 	read := func(d *daemon, name string) string {
-		text, err := os.ReadFile(filepath.Join(d.dir, name))
+		text, err := os.ReadFile(filepath.Join(d.Dir, name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,15 +43,15 @@ func TestLabCapabilitiesShowEqualHostUUIDs(t *testing.T) {
 	const daemonConf = "config/libvirt/libvirtd.conf"
 	own := read(l.target, daemonConf)
 	restartTarget := func(conf string) haven.HostOffers {
-		l.target.kill()
-		l.target.write(daemonConf, conf)
-		l.target.run(l.target.cmd.Path)
-		l.target.awaitAnswer(l.to.Client, 20*time.Second)
+		l.target.Kill()
+		l.target.Write(daemonConf, conf)
+		l.target.Run(l.target.Cmd.Path)
+		l.target.AwaitAnswer(l.to.Client, 20*time.Second)
 		return capabilities(l.to)
 	}
 	migrate := func() string {
-		out, _ := exec.CommandContext(t.Context(), "virsh", "-c", "qemu+unix:///session?socket="+l.home.socket, "migrate", "--live", "--p2p", "--unsafe",
-			"--tunnelled", "vm1", "qemu+unix:///session?socket="+l.target.socket).CombinedOutput()
+		out, _ := exec.CommandContext(t.Context(), "virsh", "-c", "qemu+unix:///session?socket="+l.home.Socket, "migrate", "--live", "--p2p", "--unsafe",
+			"--tunnelled", "vm1", "qemu+unix:///session?socket="+l.target.Socket).CombinedOutput()
 		return strings.TrimSpace(string(out))
 	}
 

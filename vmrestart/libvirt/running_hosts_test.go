@@ -9,11 +9,11 @@ import (
 )
 
 func TestFixedTSCFrequencyMustFitTheTarget(t *testing.T) {
-	f, c := fakeWithCapabilities(t)
-	d := running(1)
-	d.xml = string(needXML("<clock><timer name='rtc'/><timer name='tsc' frequency='2000000000'/></clock>", ""))
-	f.domains = append(f.domains, d)
-	live, err := Needs{Client: c}.OfRunning(t.Context(), vmNumber(1))
+	f, c := fakeHost(t)
+	d := Running(1)
+	d.XML = string(DomainXML("<clock><timer name='rtc'/><timer name='tsc' frequency='2000000000'/></clock>", ""))
+	f.Domains = append(f.Domains, d)
+	live, err := Needs{Client: c}.OfRunning(t.Context(), VMNumber(1))
 	needs := slices.DeleteFunc(live.Host, func(n haven.Need) bool { return n.Kind != needTSCFrequency })
 	if err != nil || len(needs) != 1 {
 		t.Fatalf("the needs are %v: %v", needs, err)
@@ -25,9 +25,9 @@ func TestFixedTSCFrequencyMustFitTheTarget(t *testing.T) {
 		"frequency='3000000000' scaling='yes'": haven.Yes,
 		"frequency='3000000000'":               haven.Yes,
 	} {
-		f, target := fakeWithCapabilities(t)
-		f.more[procCapabilities] = func([]byte) []byte {
-			return putString(nil, strings.Replace(capabilitiesXML, "<host/>", "<host><cpu><counter name='tsc' "+counter+"/></cpu></host>", 1))
+		f, target := fakeHost(t)
+		f.More[ProcCapabilities] = func([]byte) []byte {
+			return PutString(nil, strings.Replace(CapabilitiesXML, "<host/>", "<host><cpu><counter name='tsc' "+counter+"/></cpu></host>", 1))
 		}
 		wantCheck(t, Needs{Client: target}.Check(t.Context(), needs, false)[0], want, "")
 	}

@@ -13,27 +13,15 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// The kinds of need that only a live migration has. Agents exchange them, so their names and values
-// keep their meaning.
-const (
-	// needInserted is the image in a CD or floppy drive, named by path or as "POOL/VOLUME". Value is a query.
-	needInserted haven.NeedKind = "inserted-medium"
-	// needListenAddress is an address on which QEMU listens.
-	needListenAddress haven.NeedKind = "listen-address"
-	// needFreePort is a TCP port on which QEMU listens. Value is the address.
-	needFreePort haven.NeedKind = "free-port"
-	// needFreeTap is the name of a network device that libvirt creates.
-	needFreeTap haven.NeedKind = "free-tap"
-	// needHostCPUs and needHostNodes are the sets of CPUs and NUMA nodes to which the VM is pinned.
-	needHostCPUs  haven.NeedKind = "host-cpus"
-	needHostNodes haven.NeedKind = "host-nodes"
-)
+// needInserted is the image in a CD or floppy drive, named by path or as "POOL/VOLUME". Value is a query.
+// Only a live migration has this kind of need. Agents exchange it, so its name and value keep their meaning.
+const needInserted haven.NeedKind = "inserted-medium"
 
 // OfRunning lists what the target of a live migration must provide, in the fields MachineType, Networks
 // and Host. That is more than a start needs, because nothing of a running VM can be adapted. It must
 // run on the VM's host, and does not use QEMU's monitor.
 func (n Needs) OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, error) {
-	xml, err := n.Client.migratableDefinition(ctx, id)
+	xml, err := n.Client.MigratableDefinition(ctx, id)
 	if err != nil {
 		return haven.VMNeeds{}, err
 	}
@@ -41,48 +29,48 @@ func (n Needs) OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, err
 	if err != nil {
 		return haven.VMNeeds{}, err
 	}
-	cpu, err := n.Client.guestCPU(ctx, id)
+	cpu, err := n.guestCPU(ctx, id)
 	if err != nil {
 		return haven.VMNeeds{}, err
 	}
-	var resources resourceRecorder
-	if _, _, err := adapt(xml, Adaptation{}, &resources); err != nil {
-		return haven.VMNeeds{}, err
-	}
-	s, err := newSplicer(xml)
+	resources, err := ResourceNeeds(xml)
 	if err != nil {
 		return haven.VMNeeds{}, err
 	}
-	s.remove(s.root.child("cpu").all("feature")...) // guestCPU has listed them.
+	s, err := NewSplicer(xml)
+	if err != nil {
+		return haven.VMNeeds{}, err
+	}
+	s.Remove(s.Root.Child("cpu").All("feature")...) // guestCPU has listed them.
 	var media []haven.Need
 	n.inUse = map[string]bool{}
-	for _, disk := range s.root.child("devices").all("disk") {
-		source := disk.child("source")
-		if disk.child("readonly") == nil {
-			n.inUse[localImage(source)] = true
+	for _, disk := range s.Root.Child("devices").All("disk") {
+		source := disk.Child("source")
+		if disk.Child("readonly") == nil {
+			n.inUse[LocalImage(source)] = true
 		}
-		if image := localImage(source); removableDrive(disk) && image != "" {
+		if image := LocalImage(source); RemovableDrive(disk) && image != "" {
 			media = append(media, n.insertedMediumNeeds(ctx, p.Name, disk, image)...)
-			s.remove(disk)
-		} else if source.attr("startupPolicy") != "" {
-			s.removeAttr(source, "startupPolicy") // A disk that the guest has is not optional.
+			s.Remove(disk)
+		} else if source.Attr("startupPolicy") != "" {
+			s.RemoveAttr(source, "startupPolicy") // A disk that the guest has is not optional.
 		}
 	}
-	start, err := n.Of(ctx, []byte(s.result()))
+	start, err := n.Of(ctx, []byte(s.Result()))
 	if err != nil {
 		return haven.VMNeeds{Host: cpu}, err
 	}
-	all := slices.Concat(start, media, resources.needs, cpu, tscNeeds(s.root))
+	all := slices.Concat(start, media, resources, cpu, tscNeeds(s.Root))
 	return haven.VMNeeds{MachineType: p.Needs.MachineType, Networks: p.Needs.Networks, Host: all}, nil
 }
 
 // insertedMediumNeeds returns the need for the image in a drive, unless libvirt would eject it on a target that
 // lacks it. A copy will do, because sites keep the same ISO on every host.
-func (n Needs) insertedMediumNeeds(ctx context.Context, vm string, drive *xmlNode, image string) []haven.Need {
-	if policy := drive.child("source").attr("startupPolicy"); policy == "optional" || policy == "requisite" {
+func (n Needs) insertedMediumNeeds(ctx context.Context, vm string, drive *Node, image string) []haven.Need {
+	if policy := drive.Child("source").Attr("startupPolicy"); policy == "optional" || policy == "requisite" {
 		return nil
 	}
-	want := url.Values{"vm": {vm}, "drive": {targetOf(drive)}}
+	want := url.Values{"vm": {vm}, "drive": {TargetOf(drive)}}
 	if filepath.IsAbs(image) {
 		ctx, cancel := context.WithTimeout(ctx, mediumIdentifyTimeout)
 		defer cancel()
@@ -106,7 +94,7 @@ func (n Needs) checkInserted(ctx context.Context, need haven.Need) haven.NeedChe
 		}
 		return result
 	}
-	if _, pool := n.Client.mountingPool(need.Name); n.declaredShared(need.Name) || (pool != nil && n.awaitsPool(ctx, need.Name, needQuery(pool))) {
+	if _, pool := n.mountingPool(need.Name); n.declaredShared(need.Name) || (pool != nil && n.awaitsPool(ctx, need.Name, needQuery(pool))) {
 		return needMet()
 	}
 	switch size, err := n.sizeOf(ctx, need.Name); {
@@ -123,19 +111,20 @@ func (n Needs) checkInserted(ctx context.Context, need haven.Need) haven.NeedChe
 // Prepare starts and refreshes the storage pools that a list of needs uses, as [Hypervisor.PreparePools]
 // does for a definition, and starts its libvirt networks. An error does not mean that the needs are unmet.
 func (n Needs) Prepare(ctx context.Context, needs []haven.Need) error {
-	var files []string
-	var volumes []*poolUse
+	var networks, files []string
+	var volumes []Volume
 	for _, need := range needs {
 		switch {
+		case need.Kind == NeedNetwork:
+			networks = append(networks, need.Name)
 		case !need.HoldsData() && need.Kind != needInserted:
 		case filepath.IsAbs(need.Name):
 			files = append(files, need.Name)
 		default:
 			if pool, volume, ok := strings.Cut(need.Name, "/"); ok {
-				volumes = append(volumes, &poolUse{name: pool, volumes: []string{volume}, needed: true})
+				volumes = append(volumes, Volume{Pool: pool, Name: volume})
 			}
 		}
 	}
-	pools := append(usedPools(nil, n.Client.poolDirs(), files...), volumes...)
-	return errors.Join(n.Client.prepareNetworks(ctx, needs), n.Client.preparePools(ctx, pools))
+	return errors.Join(n.Client.PrepareNetworks(ctx, networks), n.Client.PrepareStorage(ctx, files, volumes))
 }

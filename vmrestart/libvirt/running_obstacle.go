@@ -18,7 +18,7 @@ import (
 // CanLeave checks whether a running VM can migrate away from this host at all. It neither changes
 // nor taints the VM. Snapshots and jobs are no obstacles: the caller detaches or awaits them.
 func (n Needs) CanLeave(ctx context.Context, id haven.VMID) (haven.NeedCheck, error) {
-	xml, err := n.Client.migratableDefinition(ctx, id)
+	xml, err := n.Client.MigratableDefinition(ctx, id)
 	if err != nil {
 		return haven.NeedCheck{}, err
 	}
@@ -29,63 +29,63 @@ func (n Needs) CanLeave(ctx context.Context, id haven.VMID) (haven.NeedCheck, er
 	if i := slices.IndexFunc(p.Fixed, func(o haven.Obstacle) bool { return !o.Travels() }); i >= 0 {
 		return needUnmet(p.Fixed[i].Device+": "+p.Fixed[i].Why, "detach the device, or shut the VM down instead"), nil
 	}
-	s, err := newSplicer(xml)
+	s, err := NewSplicer(xml)
 	if err != nil {
 		return haven.NeedCheck{}, err
 	}
-	trial, err := n.Client.precheckMigration(ctx, id)
+	trial, err := n.Client.PrecheckMigration(ctx, id)
 	if err != nil {
 		return haven.NeedCheck{}, err
 	}
-	return n.explainTrial(ctx, s.root, trial), nil
+	return n.explainTrial(ctx, s.Root, trial), nil
 }
 
 // explainTrial finds the cause of a refusal in the definition, to name a remedy. After an inconclusive
 // trial it reports only what libvirt is certain to refuse.
-func (n Needs) explainTrial(ctx context.Context, domain *xmlNode, trial migrationPrecheck) haven.NeedCheck {
-	if trial.conclusive && trial.refusal == nil {
+func (n Needs) explainTrial(ctx context.Context, domain *Node, trial MigrationPrecheck) haven.NeedCheck {
+	if trial.Conclusive && trial.Refusal == nil {
 		return needMet()
 	}
-	unsafe := isLibvirtError(trial.refusal, lv.ErrMigrateUnsafe)
-	if found := unmigratableDevice(domain, trial.version); found.Met == haven.No {
+	unsafe := HasErrorCode(trial.Refusal, lv.ErrMigrateUnsafe)
+	if found := unmigratableDevice(domain, trial.Version); found.Met == haven.No {
 		return found
 	}
-	if unsafe || (!trial.conclusive && !n.Client.declaresSharedFilesystems()) {
+	if unsafe || (!trial.Conclusive && !n.declaresSharedFilesystems()) {
 		if found := n.unsharedDisk(ctx, domain); found.Met == haven.No {
 			return found
 		}
 	}
 	switch {
-	case !trial.conclusive:
+	case !trial.Conclusive:
 		return needMet()
 	case unsafe:
-		return needUnmet("libvirt refuses it: "+trial.refusal.Error(), "move its disks to shared storage; "+declareShared)
+		return needUnmet("libvirt refuses it: "+trial.Refusal.Error(), "move its disks to shared storage; "+declareShared)
 	}
-	return needUnmet("libvirt refuses it: "+trial.refusal.Error(), "remove what libvirt names, or shut the VM down instead")
+	return needUnmet("libvirt refuses it: "+trial.Refusal.Error(), "remove what libvirt names, or shut the VM down instead")
 }
 
 // unmigratableDevice applies the checks of libvirt that depend only on the definition.
-func unmigratableDevice(domain *xmlNode, version uint64) haven.NeedCheck {
+func unmigratableDevice(domain *Node, version uint64) haven.NeedCheck {
 	const libvirt10 = 10_000_000 // Later versions depend on what virtiofsd supports.
-	devices := domain.child("devices")
-	for _, fs := range devices.all("filesystem") {
-		if fs.child("driver").attr("type") == "virtiofs" && version < libvirt10 {
-			return needUnmet("this version of libvirt cannot migrate the virtiofs share "+fs.child("target").attr("dir"),
+	devices := domain.Child("devices")
+	for _, fs := range devices.All("filesystem") {
+		if fs.Child("driver").Attr("type") == "virtiofs" && version < libvirt10 {
+			return needUnmet("this version of libvirt cannot migrate the virtiofs share "+fs.Child("target").Attr("dir"),
 				"unmount and detach the share ('virsh detach-device'), or upgrade libvirt, QEMU and virtiofsd")
 		}
 	}
-	for _, disk := range devices.all("disk") {
-		if disk.child("transient") != nil {
-			return needUnmet("disk "+targetOf(disk)+" is transient", "remove its transient element"+editAndRestartAdvice)
+	for _, disk := range devices.All("disk") {
+		if disk.Child("transient") != nil {
+			return needUnmet("disk "+TargetOf(disk)+" is transient", "remove its transient element"+editAndRestartAdvice)
 		}
 	}
-	for _, shmem := range devices.all("shmem") {
-		if shmem.attr("role") != "master" {
-			return needUnmet("the shared memory "+shmem.attr("name")+" stays on its host", "remove it, or set role='master'"+editAndRestartAdvice)
+	for _, shmem := range devices.All("shmem") {
+		if shmem.Attr("role") != "master" {
+			return needUnmet("the shared memory "+shmem.Attr("name")+" stays on its host", "remove it, or set role='master'"+editAndRestartAdvice)
 		}
 	}
-	invariant := slices.ContainsFunc(domain.child("cpu").all("feature"), func(f *xmlNode) bool { return f.attr("name") == "invtsc" && f.attr("policy") == "require" })
-	fixed := slices.ContainsFunc(domain.child("clock").all("timer"), func(t *xmlNode) bool { return t.attr("name") == "tsc" && t.attr("frequency") != "" })
+	invariant := slices.ContainsFunc(domain.Child("cpu").All("feature"), func(f *Node) bool { return f.Attr("name") == "invtsc" && f.Attr("policy") == "require" })
+	fixed := slices.ContainsFunc(domain.Child("clock").All("timer"), func(t *Node) bool { return t.Attr("name") == "tsc" && t.Attr("frequency") != "" })
 	if invariant && !fixed {
 		return needUnmet("its CPU has the feature invtsc without a fixed frequency", "remove the feature, or set the frequency of the tsc timer"+editAndRestartAdvice)
 	}
@@ -95,13 +95,13 @@ func unmigratableDevice(domain *xmlNode, version uint64) haven.NeedCheck {
 const declareShared = "if they are shared, list their directory under shared_filesystems in each host's qemu.conf (libvirt 11 has it, 9 does not)"
 
 // unsharedDisk finds a writable image on a file system that libvirt does not count as shared.
-func (n Needs) unsharedDisk(ctx context.Context, domain *xmlNode) haven.NeedCheck {
-	for _, disk := range domain.child("devices").all("disk") {
-		path := disk.child("source").attr("file")
-		if path == "" || disk.child("readonly") != nil {
+func (n Needs) unsharedDisk(ctx context.Context, domain *Node) haven.NeedCheck {
+	for _, disk := range domain.Child("devices").All("disk") {
+		path := disk.Child("source").Attr("file")
+		if path == "" || disk.Child("readonly") != nil {
 			continue
 		}
-		id, err := n.Files.Identify(ctx, absolutePath(path))
+		id, err := n.Files.Identify(ctx, AbsolutePath(path))
 		switch fs := fileid.FileSystem(id); {
 		case err != nil, fs == "", fs == "fuse.glusterfs", fs == "fuse.quobyte":
 		case !fileid.Shared(id) && !n.declaredShared(path):
@@ -117,7 +117,7 @@ func (n Needs) unsharedDisk(ctx context.Context, domain *xmlNode) haven.NeedChec
 var sharedFilesystems = regexp.MustCompile(`(?m)^\s*shared_filesystems\s*=`)
 
 // declaresSharedFilesystems reports whether qemu.conf may override what libvirt counts as shared.
-func (c *Client) declaresSharedFilesystems() bool {
-	text, err := os.ReadFile(c.opts.ConfigDir + ".conf")
+func (n Needs) declaresSharedFilesystems() bool {
+	text, err := os.ReadFile(n.Client.Options().ConfigDir + ".conf")
 	return (err != nil && !errors.Is(err, os.ErrNotExist)) || sharedFilesystems.Match(text)
 }

@@ -20,7 +20,7 @@ func TestPassthroughGuestNeedsItsHostsFeatures(t *testing.T) {
 		"older":                   {[]string{"aes"}, [2]haven.Tri{haven.No, haven.Yes}},
 		"newer":                   {[]string{"aes", "avx2", "avx512f"}, [2]haven.Tri{haven.Yes, haven.No}},
 	} {
-		for i, need := range passedThrough(emulator{virt: "kvm"}, cpu, source) {
+		for i, need := range passedThrough(Emulator{Virt: "kvm"}, cpu, source) {
 			_, want, _ := parseEmulatorNeed(need)
 			if got := (hostCPU{features: tt.target}).check(need.Kind, want); got.Met != tt.thereAndBack[i] {
 				t.Errorf("%s: %s: %+v", name, need.Kind, got)
@@ -32,23 +32,25 @@ func TestPassthroughGuestNeedsItsHostsFeatures(t *testing.T) {
 func TestDefinitionDecidesWhenLibvirtCannot(t *testing.T) {
 	const share = "<filesystem><driver type='virtiofs'/><target dir='data'/></filesystem>"
 	const invtsc = "<cpu><feature policy='require' name='invtsc'/></cpu>"
-	n := Needs{Client: &Client{opts: Options{ConfigDir: t.TempDir()}}}
+	c := New(Options{ConfigDir: t.TempDir()})
+	t.Cleanup(c.Close)
+	n := Needs{Client: c}
 	for _, tt := range []struct {
 		top, devices string
-		trial        migrationPrecheck
+		trial        MigrationPrecheck
 		met          haven.Tri
 	}{
-		{"", share, migrationPrecheck{version: 9_000_000}, haven.No},
-		{"", share, migrationPrecheck{version: 9_000_000, conclusive: true}, haven.Yes},
-		{"", share, migrationPrecheck{version: 11_003_000}, haven.Yes},
-		{invtsc, "", migrationPrecheck{}, haven.No},
-		{invtsc + "<clock><timer name='tsc' frequency='1000'/></clock>", "", migrationPrecheck{}, haven.Yes},
+		{"", share, MigrationPrecheck{Version: 9_000_000}, haven.No},
+		{"", share, MigrationPrecheck{Version: 9_000_000, Conclusive: true}, haven.Yes},
+		{"", share, MigrationPrecheck{Version: 11_003_000}, haven.Yes},
+		{invtsc, "", MigrationPrecheck{}, haven.No},
+		{invtsc + "<clock><timer name='tsc' frequency='1000'/></clock>", "", MigrationPrecheck{}, haven.Yes},
 	} {
-		s, err := newSplicer(string(needXML(tt.top, tt.devices)))
+		s, err := NewSplicer(string(DomainXML(tt.top, tt.devices)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := n.explainTrial(t.Context(), s.root, tt.trial); got.Met != tt.met {
+		if got := n.explainTrial(t.Context(), s.Root, tt.trial); got.Met != tt.met {
 			t.Errorf("%+v: %+v", tt, got)
 		}
 	}

@@ -27,7 +27,7 @@ type Source struct {
 // Source reads a VM's definitions. They hold its console passwords, if it has any.
 func (c *Client) Source(ctx context.Context, id haven.VMID) (Source, error) {
 	source, err := call(ctx, c.probe, "read definition of "+string(id), func(_ context.Context, l *lv.Libvirt) (Source, error) {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if err != nil {
 			return Source{}, err
 		}
@@ -37,7 +37,7 @@ func (c *Client) Source(ctx context.Context, id haven.VMID) (Source, error) {
 		}
 		return c.readSource(l, d, persistent != 0)
 	})
-	return source, wrapCallError("read definition", err)
+	return source, WrapCallError("read definition", err)
 }
 
 // readSource reads the definition with which a domain is to be restarted.
@@ -97,13 +97,13 @@ func (c *Client) backupFiles(name string) (files []string) {
 	if !bytes.Contains(text, []byte("<domainbackup")) {
 		return nil
 	}
-	status, err := newSplicer(string(text))
+	status, err := NewSplicer(string(text))
 	if err != nil {
 		return nil
 	}
-	for _, disk := range status.root.child("backups").child("domainbackup").child("disks").all("disk") {
-		for _, file := range disk.all("scratch", "target") {
-			files = append(files, file.attr("file"))
+	for _, disk := range status.Root.Child("backups").Child("domainbackup").Child("disks").All("disk") {
+		for _, file := range disk.All("scratch", "target") {
+			files = append(files, file.Attr("file"))
 		}
 	}
 	return files

@@ -11,45 +11,46 @@ import (
 	"strings"
 )
 
-// xmlNode is an element and its place in the text it was read from. The methods that only
+// Node is an element and its place in the text it was read from. The methods that only
 // read accept a nil node, so that lookups can be chained.
-type xmlNode struct {
-	name     string // with its prefix, if it has one
+type Node struct {
+	Name     string // with its prefix, if it has one
 	attrs    []xml.Attr
-	children []*xmlNode
+	Children []*Node
 	// The start tag is text[start:inner], and the end tag text[innerEnd:end]. An element
 	// written as <a/> has inner == end.
 	start, inner, innerEnd, end int
 }
 
-// child returns the first child of that name, or nil.
-func (n *xmlNode) child(name string) *xmlNode {
-	if all := n.all(name); len(all) > 0 {
+// Child returns the first child of that name, or nil.
+func (n *Node) Child(name string) *Node {
+	if all := n.All(name); len(all) > 0 {
 		return all[0]
 	}
 	return nil
 }
 
-// all returns the children that have one of the names, in document order.
-func (n *xmlNode) all(names ...string) []*xmlNode {
-	var found []*xmlNode
-	for _, c := range n.elements() {
-		if slices.Contains(names, c.name) {
+// All returns the children that have one of the names, in document order.
+func (n *Node) All(names ...string) []*Node {
+	var found []*Node
+	for _, c := range n.Elements() {
+		if slices.Contains(names, c.Name) {
 			found = append(found, c)
 		}
 	}
 	return found
 }
 
-func (n *xmlNode) elements() []*xmlNode {
+// Elements returns all children.
+func (n *Node) Elements() []*Node {
 	if n == nil {
 		return nil
 	}
-	return n.children
+	return n.Children
 }
 
-// attr returns the value of an attribute, or "".
-func (n *xmlNode) attr(name string) string {
+// Attr returns the value of an attribute, or "".
+func (n *Node) Attr(name string) string {
 	if n == nil {
 		return ""
 	}
@@ -61,9 +62,9 @@ func (n *xmlNode) attr(name string) string {
 	return ""
 }
 
-// signature is equal for elements with the same name and the same attributes, in any
+// Signature is equal for elements with the same name and the same attributes, in any
 // order. The attributes named in except do not count.
-func (n *xmlNode) signature(except ...string) string {
+func (n *Node) Signature(except ...string) string {
 	if n == nil {
 		return ""
 	}
@@ -74,7 +75,7 @@ func (n *xmlNode) signature(except ...string) string {
 		}
 	}
 	slices.Sort(parts)
-	return "<" + n.name + " " + strings.Join(parts, " ") + ">"
+	return "<" + n.Name + " " + strings.Join(parts, " ") + ">"
 }
 
 func qualified(n xml.Name) string {
@@ -84,11 +85,11 @@ func qualified(n xml.Name) string {
 	return n.Space + ":" + n.Local
 }
 
-// splicer edits XML by replacing parts of its text. Every byte that no edit covers stays
+// Splicer edits XML by replacing parts of its text. Every byte that no edit covers stays
 // as it is, including elements that Haven does not know.
-type splicer struct {
+type Splicer struct {
 	text  string
-	root  *xmlNode
+	Root  *Node
 	edits []textEdit
 }
 
@@ -100,10 +101,11 @@ type textEdit struct {
 // maxNesting bounds the depth of elements. libvirt's parser has the same limit.
 const maxNesting = 256
 
-func newSplicer(text string) (*splicer, error) {
+// NewSplicer parses a document with one root element.
+func NewSplicer(text string) (*Splicer, error) {
 	dec := xml.NewDecoder(strings.NewReader(text))
-	top := &xmlNode{}
-	open := []*xmlNode{top}
+	top := &Node{}
+	open := []*Node{top}
 	for {
 		from := int(dec.InputOffset())
 		token, err := dec.RawToken()
@@ -116,32 +118,32 @@ func newSplicer(text string) (*splicer, error) {
 		parent, to := open[len(open)-1], int(dec.InputOffset())
 		switch t := token.(type) {
 		case xml.StartElement:
-			n := &xmlNode{name: qualified(t.Name), attrs: t.Attr, start: from, inner: to}
-			parent.children = append(parent.children, n)
+			n := &Node{Name: qualified(t.Name), attrs: t.Attr, start: from, inner: to}
+			parent.Children = append(parent.Children, n)
 			if open = append(open, n); len(open) > maxNesting {
 				return nil, errors.New("parse XML: elements are nested too deeply")
 			}
 		case xml.EndElement:
-			if parent == top || parent.name != qualified(t.Name) {
+			if parent == top || parent.Name != qualified(t.Name) {
 				return nil, fmt.Errorf("parse XML: unexpected </%s>", qualified(t.Name))
 			}
 			parent.innerEnd, parent.end, open = from, to, open[:len(open)-1]
 		}
 	}
-	if len(open) != 1 || len(top.children) != 1 {
+	if len(open) != 1 || len(top.Children) != 1 {
 		return nil, errors.New("parse XML: want exactly one complete root element")
 	}
-	return &splicer{text: text, root: top.children[0]}, nil
+	return &Splicer{text: text, Root: top.Children[0]}, nil
 }
 
-// result returns the text with all edits.
-func (s *splicer) result() string { return s.render(0, len(s.text)) }
+// Result returns the text with all edits.
+func (s *Splicer) Result() string { return s.render(0, len(s.text)) }
 
-// element returns the text of one element with the edits made inside it.
-func (s *splicer) element(n *xmlNode) string { return s.render(n.start, n.end) }
+// Element returns the text of one element with the edits made inside it.
+func (s *Splicer) Element(n *Node) string { return s.render(n.start, n.end) }
 
-// content returns the original text between an element's tags, trimmed.
-func (s *splicer) content(n *xmlNode) string {
+// Content returns the original text between an element's tags, trimmed.
+func (s *Splicer) Content(n *Node) string {
 	if n == nil {
 		return ""
 	}
@@ -150,7 +152,7 @@ func (s *splicer) content(n *xmlNode) string {
 
 // render applies the edits within a range. Of two edits that overlap, only the one that starts first
 // applies, or the shorter one if they start at the same place.
-func (s *splicer) render(from, to int) string {
+func (s *Splicer) render(from, to int) string {
 	slices.SortStableFunc(s.edits, func(a, b textEdit) int {
 		return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.to, b.to))
 	})
@@ -168,13 +170,13 @@ func (s *splicer) render(from, to int) string {
 }
 
 // indent returns the white space in front of an element.
-func (s *splicer) indent(n *xmlNode) string {
+func (s *Splicer) indent(n *Node) string {
 	before := s.text[:n.start]
 	return before[len(strings.TrimRight(before, " \t\r\n")):]
 }
 
-// remove deletes elements with their lines. It skips nil nodes.
-func (s *splicer) remove(nodes ...*xmlNode) {
+// Remove deletes elements with their lines. It skips nil nodes.
+func (s *Splicer) Remove(nodes ...*Node) {
 	for _, n := range nodes {
 		if n != nil {
 			s.edits = append(s.edits, textEdit{n.start - len(s.indent(n)), n.end, ""})
@@ -182,34 +184,39 @@ func (s *splicer) remove(nodes ...*xmlNode) {
 	}
 }
 
-// insertBefore adds an element in front of another one, with the same indentation.
-func (s *splicer) insertBefore(n *xmlNode, text string) {
+// Replace puts text in the place of an element.
+func (s *Splicer) Replace(n *Node, text string) {
+	s.edits = append(s.edits, textEdit{n.start, n.end, text})
+}
+
+// InsertBefore adds an element in front of another one, with the same indentation.
+func (s *Splicer) InsertBefore(n *Node, text string) {
 	at := n.start - len(s.indent(n))
 	s.edits = append(s.edits, textEdit{at, at, s.indent(n) + text})
 }
 
-// insertAfter adds an element behind another one, with the same indentation.
-func (s *splicer) insertAfter(n *xmlNode, text string) {
+// InsertAfter adds an element behind another one, with the same indentation.
+func (s *Splicer) InsertAfter(n *Node, text string) {
 	s.edits = append(s.edits, textEdit{n.end, n.end, s.indent(n) + text})
 }
 
-// appendTo adds elements as the last children of n. Call it once for each element.
-func (s *splicer) appendTo(n *xmlNode, texts ...string) {
+// AppendTo adds elements as the last children of n. Call it once for each element.
+func (s *Splicer) AppendTo(n *Node, texts ...string) {
 	switch {
 	case len(texts) == 0:
-	case len(n.children) > 0:
+	case len(n.Children) > 0:
 		for _, text := range texts {
-			s.insertAfter(n.children[len(n.children)-1], text)
+			s.InsertAfter(n.Children[len(n.Children)-1], text)
 		}
 	default:
-		s.setContent(n, s.content(n)+strings.Join(texts, ""))
+		s.SetContent(n, s.Content(n)+strings.Join(texts, ""))
 	}
 }
 
-// setContent replaces what is between an element's tags.
-func (s *splicer) setContent(n *xmlNode, text string) {
+// SetContent replaces what is between an element's tags.
+func (s *Splicer) SetContent(n *Node, text string) {
 	if n.inner == n.end {
-		s.edits = append(s.edits, textEdit{n.end - len("/>"), n.end, ">" + text + "</" + n.name + ">"})
+		s.edits = append(s.edits, textEdit{n.end - len("/>"), n.end, ">" + text + "</" + n.Name + ">"})
 		return
 	}
 	s.edits = append(s.edits, textEdit{n.inner, n.innerEnd, text})
@@ -219,8 +226,8 @@ var attrPattern = regexp.MustCompile(`\s*([^\s='"]+)\s*=\s*('[^']*'|"[^"]*")`)
 
 // attrRange finds an attribute with the space before it. For a missing attribute it
 // returns the empty range at which one can be added.
-func (s *splicer) attrRange(n *xmlNode, name string) (from, to int) {
-	base := n.start + len("<") + len(n.name)
+func (s *Splicer) attrRange(n *Node, name string) (from, to int) {
+	base := n.start + len("<") + len(n.Name)
 	end := base
 	for _, m := range attrPattern.FindAllStringSubmatchIndex(s.text[base:n.inner], -1) {
 		if s.text[base+m[2]:base+m[3]] == name {
@@ -231,16 +238,17 @@ func (s *splicer) attrRange(n *xmlNode, name string) (from, to int) {
 	return end, end
 }
 
-// setAttr sets or adds an attribute. Call it once for each attribute.
-func (s *splicer) setAttr(n *xmlNode, name, value string) {
-	if n == nil || n.attr(name) == value {
+// SetAttr sets or adds an attribute. Call it once for each attribute.
+func (s *Splicer) SetAttr(n *Node, name, value string) {
+	if n == nil || n.Attr(name) == value {
 		return
 	}
 	from, to := s.attrRange(n, name)
-	s.edits = append(s.edits, textEdit{from, to, " " + name + "='" + escapeXML(value) + "'"})
+	s.edits = append(s.edits, textEdit{from, to, " " + name + "='" + Escape(value) + "'"})
 }
 
-func (s *splicer) removeAttr(n *xmlNode, name string) {
+// RemoveAttr deletes an attribute, if the element has it.
+func (s *Splicer) RemoveAttr(n *Node, name string) {
 	if n == nil {
 		return
 	}
@@ -249,7 +257,8 @@ func (s *splicer) removeAttr(n *xmlNode, name string) {
 	}
 }
 
-func escapeXML(s string) string {
+// Escape returns a text as it is written in XML.
+func Escape(s string) string {
 	var out strings.Builder
 	_ = xml.EscapeText(&out, []byte(s)) // A Builder does not fail.
 	return out.String()

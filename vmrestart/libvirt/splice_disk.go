@@ -2,25 +2,27 @@ package libvirt
 
 import "path/filepath"
 
-func targetOf(disk *xmlNode) string { return disk.child("target").attr("dev") }
+// TargetOf returns a disk's name in the guest, such as vda.
+func TargetOf(disk *Node) string { return disk.Child("target").Attr("dev") }
 
-func removableDrive(disk *xmlNode) bool {
-	return disk.attr("device") == "cdrom" || disk.attr("device") == "floppy"
+// RemovableDrive reports whether a disk element is a CD or floppy drive.
+func RemovableDrive(disk *Node) bool {
+	return disk.Attr("device") == "cdrom" || disk.Attr("device") == "floppy"
 }
 
-// localImage names a disk's source by its path or as "POOL/VOLUME". It returns "" for any other source.
-func localImage(source *xmlNode) string {
-	if pool := source.attr("pool"); pool != "" {
-		return pool + "/" + source.attr("volume")
+// LocalImage names a disk's source by its path or as "POOL/VOLUME". It returns "" for any other source.
+func LocalImage(source *Node) string {
+	if pool := source.Attr("pool"); pool != "" {
+		return pool + "/" + source.Attr("volume")
 	}
-	if path := source.attr("file") + source.attr("dev"); path != "" {
-		return absolutePath(path)
+	if path := source.Attr("file") + source.Attr("dev"); path != "" {
+		return AbsolutePath(path)
 	}
 	return ""
 }
 
-// absolutePath resolves a path as libvirt does, whose working directory is the root.
-func absolutePath(path string) string {
+// AbsolutePath resolves a path as libvirt does, whose working directory is the root.
+func AbsolutePath(path string) string {
 	if filepath.IsAbs(path) {
 		return path
 	}

@@ -19,35 +19,35 @@ import (
 // awaitVM waits until the inventory lists the VM as wanted. libvirtd notices some changes, such as the end of a process,
 // with a delay.
 func (d *daemon) awaitVM(c *Client, id haven.VMID, what string, want func(haven.VMInfo) bool) haven.VMInfo {
-	d.t.Helper()
+	d.T.Helper()
 	for limit := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
-		inv, err := c.Inventory(d.t.Context())
+		inv, err := c.Inventory(d.T.Context())
 		info, _ := inv.Find(id)
 		if err == nil && want(info) {
 			return info
 		}
 		if time.Now().After(limit) {
-			d.t.Fatalf("%s: %+v, %v", what, info, err)
+			d.T.Fatalf("%s: %+v, %v", what, info, err)
 		}
 	}
 }
 
 func (d *daemon) awaitStanding(c *Client, id haven.VMID, what string, want haven.Standing, reason string) {
-	d.t.Helper()
+	d.T.Helper()
 	info := d.awaitVM(c, id, what, func(i haven.VMInfo) bool { return i.Standing() == want })
 	if info.Reason != reason {
-		d.t.Errorf("%s: %s (%s), want the reason %s", what, info.State, info.Reason, reason)
+		d.T.Errorf("%s: %s (%s), want the reason %s", what, info.State, info.Reason, reason)
 	}
 }
 
 // process returns the pid of the VM's QEMU.
 func (d *daemon) process(name string) int {
-	d.t.Helper()
+	d.T.Helper()
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, f := range files {
 		line, _ := os.ReadFile(f)
 		args := strings.Split(string(line), "\x00")
-		if slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "guest="+name+",") }) && strings.Contains(string(line), d.dir) {
+		if slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(a, "guest="+name+",") }) && strings.Contains(string(line), d.Dir) {
 			var pid int
 			for _, r := range filepath.Base(filepath.Dir(f)) {
 				pid = 10*pid + int(r-'0')
@@ -55,7 +55,7 @@ func (d *daemon) process(name string) int {
 			return pid
 		}
 	}
-	d.t.Fatalf("no process of %s", name)
+	d.T.Fatalf("no process of %s", name)
 	return 0
 }
 
@@ -67,9 +67,9 @@ func TestLabRealVMStatesAreClassified(t *testing.T) {
 		}
 	}
 	d := startDaemon(t)
-	c := d.client("qemu:///session", func(o *Options) { o.LogDir = filepath.Join(d.dir, "cache/libvirt/qemu/log") })
+	c := d.client("qemu:///session", func(o *Options) { o.LogDir = filepath.Join(d.Dir, "cache/libvirt/qemu/log") })
 	ctx := t.Context()
-	id, xml := d.guest(1)
+	id, xml := d.Guest(1)
 	t.Cleanup(func() { _ = c.Destroy(context.WithoutCancel(ctx), id) })
 	start := func() {
 		t.Helper()
@@ -79,20 +79,20 @@ func TestLabRealVMStatesAreClassified(t *testing.T) {
 	}
 	start()
 	d.awaitStanding(c, id, "started", haven.StandingRuns, "booted")
-	d.virsh("suspend", "vm1")
+	d.Virsh("suspend", "vm1")
 	d.awaitStanding(c, id, "suspended by its user", haven.StandingPaused, "user")
-	d.virsh("resume", "vm1")
+	d.Virsh("resume", "vm1")
 	d.awaitStanding(c, id, "resumed", haven.StandingRuns, "unpaused")
-	d.virsh("suspend", "vm1")
+	d.Virsh("suspend", "vm1")
 	if err := c.Reset(ctx, id); err != nil {
 		t.Errorf("Reset() = %v", err)
 	}
 	d.awaitStanding(c, id, "reset while it was paused", haven.StandingRuns, "unpaused")
-	d.virsh("managedsave", "vm1")
+	d.Virsh("managedsave", "vm1")
 	d.awaitStanding(c, id, "saved", haven.StandingStopped, "saved")
-	d.virsh("start", "vm1")
+	d.Virsh("start", "vm1")
 	d.awaitStanding(c, id, "restored", haven.StandingRuns, "restored")
-	d.virsh("destroy", "vm1")
+	d.Virsh("destroy", "vm1")
 	d.awaitStanding(c, id, "destroyed", haven.StandingStopped, "destroyed")
 	for _, tt := range []struct {
 		signal syscall.Signal
@@ -122,7 +122,7 @@ func TestLabDefinitionIsFollowed(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("qemu:///session", func(o *Options) { o.DefinitionAge = time.Hour })
 	ctx := t.Context()
-	id, xml := d.guest(1)
+	id, xml := d.Guest(1)
 	if err := c.Start(ctx, id, xml, StartOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -139,25 +139,25 @@ func TestLabDefinitionIsFollowed(t *testing.T) {
 	last := inspect("started", func(i haven.VMInfo) bool { return i.Persistent && i.DefinitionSHA != "" })
 	changed := func(i haven.VMInfo) bool { return i.DefinitionSHA != last.DefinitionSHA }
 
-	overlay := filepath.Join(d.dir, "overlay.qcow2")
-	d.virsh("snapshot-create-as", "vm1", "s1", "--disk-only", "--no-metadata", "--diskspec", "vda,file="+overlay)
+	overlay := filepath.Join(d.Dir, "overlay.qcow2")
+	d.Virsh("snapshot-create-as", "vm1", "s1", "--disk-only", "--no-metadata", "--diskspec", "vda,file="+overlay)
 	last = inspect("external snapshot", changed)
 	if def, err := c.Definition(ctx, id); err != nil || !strings.Contains(string(def), overlay) {
 		t.Errorf("after the snapshot its next start uses\n%s, %v", def, err)
 	}
-	d.virsh("blockcommit", "vm1", "vda", "--active", "--pivot", "--wait")
+	d.Virsh("blockcommit", "vm1", "vda", "--active", "--pivot", "--wait")
 	last = inspect("committed back", changed)
-	d.virsh("setvcpus", "vm1", "1", "--config", "--maximum")
-	d.virsh("desc", "vm1", "--config", "a web server")
+	d.Virsh("setvcpus", "vm1", "1", "--config", "--maximum")
+	d.Virsh("desc", "vm1", "--config", "a web server")
 	last = inspect("described", changed)
 
-	d.virsh("destroy", "vm1")
-	d.virsh("domrename", "vm1", "www")
+	d.Virsh("destroy", "vm1")
+	d.Virsh("domrename", "vm1", "www")
 	last = inspect("renamed", func(i haven.VMInfo) bool { return i.Name == "www" && changed(i) })
-	d.virsh("start", "www")
-	d.virsh("undefine", "www")
+	d.Virsh("start", "www")
+	d.Virsh("undefine", "www")
 	inspect("undefined while it runs", func(i haven.VMInfo) bool { return i.State == haven.VMRunning && !i.Persistent })
-	d.virsh("destroy", "www")
+	d.Virsh("destroy", "www")
 	inspect("ended", func(i haven.VMInfo) bool { return i.ID == "" })
 }
 
@@ -171,9 +171,9 @@ func TestLabKeepMakesATransientVMPersistent(t *testing.T) {
 	}
 	d := startDaemon(t)
 	c := d.client("qemu:///session")
-	id, xml := d.guest(1)
-	d.write("vm1.xml", string(xml))
-	d.virsh("create", filepath.Join(d.dir, "vm1.xml"))
+	id, xml := d.Guest(1)
+	d.Write("vm1.xml", string(xml))
+	d.Virsh("create", filepath.Join(d.Dir, "vm1.xml"))
 	find := func() haven.VMInfo {
 		inv, err := c.Inventory(t.Context())
 		if err != nil {
@@ -193,7 +193,7 @@ func TestLabKeepMakesATransientVMPersistent(t *testing.T) {
 	if vm := find(); vm.State != haven.VMRunning || !vm.Persistent {
 		t.Fatalf("after Keep it is %+v", vm)
 	}
-	d.virsh("destroy", "vm1")
+	d.Virsh("destroy", "vm1")
 	kept, err := c.Definition(t.Context(), id)
 	if err != nil || !strings.Contains(string(kept), "s3cret") {
 		t.Fatalf("what is left of it: %v\n%s", err, kept)
@@ -201,8 +201,8 @@ func TestLabKeepMakesATransientVMPersistent(t *testing.T) {
 	if err := c.Start(t.Context(), id, kept, StartOptions{}); err != nil {
 		t.Errorf("it does not start from that: %v", err)
 	}
-	d.virsh("destroy", "vm1")
-	if err := c.Keep(t.Context(), vmNumber(9)); err == nil {
+	d.Virsh("destroy", "vm1")
+	if err := c.Keep(t.Context(), VMNumber(9)); err == nil {
 		t.Error("a VM that is not there was kept")
 	}
 }

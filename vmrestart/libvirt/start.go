@@ -52,7 +52,7 @@ func (c *Client) Define(ctx context.Context, xml []byte) error {
 func (c *Client) Keep(ctx context.Context, id haven.VMID) error {
 	const op = "define active VM"
 	sent, err := c.modifyingCall(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if err != nil {
 			return err
 		}
@@ -79,7 +79,7 @@ func (c *Client) SetAutostart(ctx context.Context, id haven.VMID, on bool) error
 		op, flag = "enable autostart", 1
 	}
 	sent, err := c.modifyingCall(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if err != nil || !send() {
 			return err
 		}
@@ -100,7 +100,7 @@ func (c *Client) SetAutostart(ctx context.Context, id haven.VMID, on bool) error
 func (c *Client) Destroy(ctx context.Context, id haven.VMID) error {
 	const op = "destroy VM"
 	sent, err := c.modifyingCall(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if err != nil || !send() {
 			return err
 		}
@@ -129,7 +129,7 @@ func (c *Client) Start(ctx context.Context, id haven.VMID, xml []byte, o StartOp
 func (c *Client) StartDefined(ctx context.Context, id haven.VMID) error {
 	const op = "start VM"
 	sent, err := c.modifyingCall(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
-		d, err := lookup(l, id)
+		d, err := LookupDomain(l, id)
 		if err != nil {
 			return err
 		}
@@ -214,7 +214,7 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 	}
 	var remarks []string
 	d, err := ensureDefined(ctx, l, p.ID, persistent, o)
-	if persistent != xml && fromLibvirt(err) {
+	if persistent != xml && FromLibvirt(err) {
 		// libvirt has refused the persistent definition, perhaps for a device that the running VM did not have. That must
 		// not keep the VM down, so the live definition is stored instead.
 		remarks = []string{fmt.Sprintf("its live changes are now persistent, because libvirt refused its persistent definition: %v", err)}
@@ -389,7 +389,7 @@ func (c *Client) backUpSavedImage(ctx context.Context, p Parsed, dir string) err
 // ensureDefined makes sure that the host has this definition, and that the VM is not
 // active. It saves the definition that it replaces in o.AsideDir.
 func ensureDefined(ctx context.Context, l *lv.Libvirt, id haven.VMID, xml string, o StartOptions) (lv.Domain, error) {
-	d, err := lookup(l, id)
+	d, err := LookupDomain(l, id)
 	if err != nil && !lv.IsNotFound(err) {
 		return d, err
 	}
@@ -460,8 +460,8 @@ func (c *Client) modifyingCall(ctx context.Context, op string, fn func(ctx conte
 // ErrOutcomeUnknown.
 func classifyChangeError(op string, sent bool, err error) error {
 	var done *Error
-	if err == nil || errors.As(err, &done) || fromLibvirt(err) || !sent {
-		return wrapCallError(op, err)
+	if err == nil || errors.As(err, &done) || FromLibvirt(err) || !sent {
+		return WrapCallError(op, err)
 	}
 	return &Error{Op: op, Kind: ErrOutcomeUnknown, Err: err}
 }

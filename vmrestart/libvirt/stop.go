@@ -41,7 +41,7 @@ func (h Hypervisor) Stop(ctx context.Context, id haven.VMID, graceful bool) erro
 
 // activeDomain looks up a domain. It returns nil if the domain is inactive or does not exist.
 func activeDomain(l *lv.Libvirt, id haven.VMID) (*lv.Domain, error) {
-	d, err := lookup(l, id)
+	d, err := LookupDomain(l, id)
 	if lv.IsNotFound(err) {
 		return nil, nil
 	}

@@ -52,11 +52,20 @@ type poolCall struct {
 // It waits 20 seconds at most for a pool, and not at all for one that is known to hang.
 // An error does not mean that the VM cannot start: the check of its disks decides that.
 func (h Hypervisor) PreparePools(ctx context.Context, xml []byte, files ...string) error {
-	s, err := newSplicer(string(xml))
+	s, err := NewSplicer(string(xml))
 	if err != nil {
 		return &Error{Op: "prepare storage pools", Kind: ErrUnsuitable, Err: err}
 	}
-	return h.preparePools(ctx, usedPools(s.root, h.poolDirs(), files...))
+	return h.preparePools(ctx, usedPools(s.Root, h.PoolDirs(), files...))
+}
+
+// PrepareStorage is like [Hypervisor.PreparePools], for the pools that hold the given files and volumes.
+func (c *Client) PrepareStorage(ctx context.Context, files []string, volumes []Volume) error {
+	uses := usedPools(nil, c.PoolDirs(), files...)
+	for _, v := range volumes {
+		uses = append(uses, &poolUse{name: v.Pool, volumes: []string{v.Name}, needed: true})
+	}
+	return c.preparePools(ctx, uses)
 }
 
 func (c *Client) preparePools(ctx context.Context, uses []*poolUse) error {
@@ -66,30 +75,30 @@ func (c *Client) preparePools(ctx context.Context, uses []*poolUse) error {
 		if lostDaemon(err) { // The storage daemon restarted. The next connection reaches the new one.
 			err = c.preparePool(ctx, use)
 		}
-		errs = append(errs, wrapCallError("prepare storage pool "+use.name, err))
+		errs = append(errs, WrapCallError("prepare storage pool "+use.name, err))
 	}
 	return errors.Join(errs...)
 }
 
-// poolDir is a defined storage pool and its target directory.
-type poolDir struct{ name, dir string }
+// PoolDir is a defined storage pool and its target directory.
+type PoolDir struct{ Name, Dir string }
 
-// poolDirs reads the defined pools from libvirt's files, outer directories first. A list
+// PoolDirs reads the defined pools from libvirt's files, outer directories first. A list
 // from libvirt would wait for every pool, including one that hangs.
-func (c *Client) poolDirs() []poolDir {
+func (c *Client) PoolDirs() []PoolDir {
 	dir := filepath.Join(filepath.Dir(c.opts.ConfigDir), "storage")
 	entries, _ := os.ReadDir(dir) // It is missing until a pool is defined.
-	var pools []poolDir
+	var pools []PoolDir
 	for _, e := range entries {
 		if filepath.Ext(e.Name()) != ".xml" {
 			continue
 		}
 		xml, _ := os.ReadFile(filepath.Join(dir, e.Name())) // libvirt skips an unreadable one too.
 		if name, target := poolTarget(string(xml)); target != "" {
-			pools = append(pools, poolDir{name, target})
+			pools = append(pools, PoolDir{name, target})
 		}
 	}
-	slices.SortFunc(pools, func(a, b poolDir) int { return cmp.Compare(a.dir, b.dir) })
+	slices.SortFunc(pools, func(a, b PoolDir) int { return cmp.Compare(a.Dir, b.Dir) })
 	return pools
 }
 
@@ -103,7 +112,7 @@ func poolTarget(xml string) (name, dir string) {
 }
 
 // usedPools lists the pools of a domain's disks and their backing images.
-func usedPools(domain *xmlNode, pools []poolDir, files ...string) []*poolUse {
+func usedPools(domain *Node, pools []PoolDir, files ...string) []*poolUse {
 	var uses []*poolUse
 	use := func(name string, needed bool) *poolUse {
 		i := slices.IndexFunc(uses, func(u *poolUse) bool { return u.name == name })
@@ -115,20 +124,20 @@ func usedPools(domain *xmlNode, pools []poolDir, files ...string) []*poolUse {
 	}
 	useFile := func(file string, needed bool) {
 		for _, p := range pools {
-			if strings.HasPrefix(filepath.Clean(file), strings.TrimSuffix(p.dir, "/")+"/") {
-				use(p.name, needed)
+			if strings.HasPrefix(filepath.Clean(file), strings.TrimSuffix(p.Dir, "/")+"/") {
+				use(p.Name, needed)
 			}
 		}
 	}
 	for _, file := range files {
 		useFile(file, true)
 	}
-	for _, disk := range domain.child("devices").all("disk") {
-		needed := !removableDrive(disk) && disk.child("source").attr("startupPolicy") != "optional"
-		for layer := disk; layer != nil; layer = layer.child("backingStore") {
-			source := layer.child("source")
-			useFile(source.attr("file"), needed)
-			if name, volume := source.attr("pool"), source.attr("volume"); name != "" {
+	for _, disk := range domain.Child("devices").All("disk") {
+		needed := !RemovableDrive(disk) && disk.Child("source").Attr("startupPolicy") != "optional"
+		for layer := disk; layer != nil; layer = layer.Child("backingStore") {
+			source := layer.Child("source")
+			useFile(source.Attr("file"), needed)
+			if name, volume := source.Attr("pool"), source.Attr("volume"); name != "" {
 				u := use(name, needed)
 				if u.volumes = append(u.volumes, volume); needed {
 					u.required = append(u.required, volume)
@@ -193,7 +202,7 @@ func (c *Client) lockStoragePool(ctx context.Context, name string) (end func(), 
 
 func readyPool(l *lv.Libvirt, use *poolUse) error {
 	p, err := l.StoragePoolLookupByName(use.name)
-	if isLibvirtError(err, lv.ErrNoStoragePool) && !use.needed {
+	if HasErrorCode(err, lv.ErrNoStoragePool) && !use.needed {
 		return nil
 	}
 	if err != nil {
@@ -214,14 +223,14 @@ func readyPool(l *lv.Libvirt, use *poolUse) error {
 	}
 	for _, volume := range use.volumes {
 		_, err := l.StorageVolLookupByName(p, volume)
-		if isLibvirtError(err, lv.ErrNoStorageVol) && !fresh {
+		if HasErrorCode(err, lv.ErrNoStorageVol) && !fresh {
 			if err := l.StoragePoolRefresh(p, 0); err != nil {
 				return err
 			}
 			fresh = true
 			_, err = l.StorageVolLookupByName(p, volume)
 		}
-		if err != nil && (!isLibvirtError(err, lv.ErrNoStorageVol) || slices.Contains(use.required, volume)) {
+		if err != nil && (!HasErrorCode(err, lv.ErrNoStorageVol) || slices.Contains(use.required, volume)) {
 			return err
 		}
 	}

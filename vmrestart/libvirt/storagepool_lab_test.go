@@ -18,17 +18,17 @@ func TestLabOnlyTheVMsPoolsArePrepared(t *testing.T) {
 	d := startDaemon(t)
 	h := d.hypervisor()
 	for _, name := range []string{"shared", "idle", "files", "file"} {
-		if err := os.Mkdir(filepath.Join(d.dir, name), 0o755); err != nil {
+		if err := os.Mkdir(filepath.Join(d.Dir, name), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		d.virsh("pool-define-as", name, "dir", "--target", filepath.Join(d.dir, name))
+		d.Virsh("pool-define-as", name, "dir", "--target", filepath.Join(d.Dir, name))
 	}
-	d.virsh("pool-start", "shared")
-	d.blank("shared/late.img")
-	d.blank("idle/b.img")
-	id, xml := d.guestWith(1, `<disk type='volume'><source pool='shared' volume='late.img'/><target dev='vdb'/></disk>
+	d.Virsh("pool-start", "shared")
+	d.Blank("shared/late.img")
+	d.Blank("idle/b.img")
+	id, xml := d.GuestWith(1, `<disk type='volume'><source pool='shared' volume='late.img'/><target dev='vdb'/></disk>
 		<disk type='volume'><source pool='idle' volume='b.img'/><target dev='vdc'/></disk>
-		<disk type='file'><source file='`+d.blank("files/c.img")+`'/><target dev='vdd'/></disk>
+		<disk type='file'><source file='`+d.Blank("files/c.img")+`'/><target dev='vdd'/></disk>
 		<disk type='volume' device='cdrom'><source pool='gone' volume='a.iso'/><target dev='hdc'/></disk>`)
 	if _, _, err := h.StartAdapted(t.Context(), id, xml, Adaptation{EmptyDrives: []string{"gone/a.iso"}}); !errors.Is(err, ErrNoDisk) {
 		t.Fatalf("before the pools are prepared: %v", err)
@@ -40,7 +40,7 @@ func TestLabOnlyTheVMsPoolsArePrepared(t *testing.T) {
 		}
 		t.Logf("%s: %v", what, time.Since(began))
 	}
-	if inactive := d.virsh("pool-list", "--inactive", "--name"); inactive != "file" {
+	if inactive := d.Virsh("pool-list", "--inactive", "--name"); inactive != "file" {
 		t.Errorf("inactive pools: %q", inactive)
 	}
 	mustStart(t, h, id, xml, "gone/a.iso")

@@ -19,12 +19,12 @@ const (
 )
 
 // poolFake has every pool, active and with every volume.
-func poolFake(t *testing.T) (*fakeLibvirtd, Hypervisor) {
-	f := newFake(t)
-	f.more = map[uint32]func([]byte) []byte{
+func poolFake(t *testing.T) (*Fake, Hypervisor) {
+	f := NewFake(t)
+	f.More = map[uint32]func([]byte) []byte{
 		procPoolLookup:   func(name []byte) []byte { return append(name, make([]byte, 16)...) },
-		procPoolIsActive: func([]byte) []byte { return put32(nil, 1) },
-		procVolumeByName: func([]byte) []byte { return putString(putString(putString(nil, "p"), "v"), "key") },
+		ProcPoolIsActive: func([]byte) []byte { return Put32(nil, 1) },
+		procVolumeByName: func([]byte) []byte { return PutString(PutString(PutString(nil, "p"), "v"), "key") },
 	}
 	return f, Hypervisor{Client: newClient(t, f, func(o *Options) { o.ConfigDir = t.TempDir() })}
 }
@@ -35,23 +35,23 @@ func onPool(name string) []byte {
 
 func TestVMWithoutPoolsNeedsNoPreparation(t *testing.T) {
 	f, h := poolFake(t)
-	if err := h.PreparePools(t.Context(), []byte(domainXML(virtioDisk("vda", "/srv/a.img", "")))); err != nil || f.count(procOpen) != 0 {
-		t.Errorf("%v after %d connections", err, f.count(procOpen))
+	if err := h.PreparePools(t.Context(), []byte(domainXML(virtioDisk("vda", "/srv/a.img", "")))); err != nil || f.Count(ProcOpen) != 0 {
+		t.Errorf("%v after %d connections", err, f.Count(ProcOpen))
 	}
 }
 
 // P8: a pool that hangs keeps one worker of libvirtd, and holds up neither other pools nor starts.
 func TestHungPoolBlocksNothingElse(t *testing.T) {
 	f, h := poolFake(t)
-	entered, release := f.hang(procVolumeByName)
+	entered, release := f.Hang(procVolumeByName)
 	first, giveUp := context.WithCancel(t.Context())
 	go func() { <-entered; giveUp() }()
 	if err := h.PreparePools(first, onPool("hung")); !errors.Is(err, haven.ErrUnavailable) {
 		t.Fatal(err)
 	}
-	f.mu.Lock()
-	delete(f.hooks, procVolumeByName) // The call that has entered stays.
-	f.mu.Unlock()
+	f.Mu.Lock()
+	delete(f.Hooks, procVolumeByName) // The call that has entered stays.
+	f.Mu.Unlock()
 	if err := h.PreparePools(shortContext(t), onPool("hung")); !errors.Is(err, haven.ErrUnavailable) {
 		t.Errorf("while the first call is waited for: %v", err)
 	}
@@ -63,13 +63,13 @@ func TestHungPoolBlocksNothingElse(t *testing.T) {
 	if err := h.PreparePools(t.Context(), onPool("hung")); err == nil || !strings.Contains(err.Error(), "has not answered about storage pool hung") {
 		t.Errorf("when it is overdue: %v", err)
 	}
-	if n := f.count(procPoolLookup); n != 1 {
+	if n := f.Count(procPoolLookup); n != 1 {
 		t.Errorf("the pool was asked for %d times", n)
 	}
 	if err := h.PreparePools(t.Context(), onPool("other")); err != nil {
 		t.Errorf("another pool: %v", err)
 	}
-	if got, err := h.Start(t.Context(), vmNumber(1), []byte(testXML(1))); got != vmrestart.Started {
+	if got, err := h.Start(t.Context(), VMNumber(1), []byte(NumberedXML(1))); got != vmrestart.Started {
 		t.Errorf("a start: %v, %v", got, err)
 	}
 	release()
@@ -85,10 +85,10 @@ func TestPreparePoolsSurvivesAStorageDaemonRestart(t *testing.T) {
 	if err := h.PreparePools(t.Context(), onPool("p")); err != nil {
 		t.Fatal(err)
 	}
-	f.fail(procPoolLookup, lv.ErrInternalError, "internal error: client socket is closed")
-	f.mu.Lock()
-	f.hooks[procOpen] = func() { f.mu.Lock(); defer f.mu.Unlock(); clear(f.errors) }
-	f.mu.Unlock()
+	f.Fail(procPoolLookup, lv.ErrInternalError, "internal error: client socket is closed")
+	f.Mu.Lock()
+	f.Hooks[ProcOpen] = func() { f.Mu.Lock(); defer f.Mu.Unlock(); clear(f.Errors) }
+	f.Mu.Unlock()
 	if err := h.PreparePools(t.Context(), onPool("p")); err != nil {
 		t.Error(err)
 	}

@@ -25,11 +25,11 @@ func (c *Client) VolumePaths(ctx context.Context, volumes []Volume) ([]string, e
 	const op = "find volumes"
 	ctx, cancel := context.WithTimeout(ctx, volumePathTimeout)
 	defer cancel()
-	paths, err := askStorage(ctx, c, op, func(l *lv.Libvirt) ([]string, error) {
+	paths, err := QueryStorage(ctx, c, op, func(l *lv.Libvirt) ([]string, error) {
 		var all []string
 		for _, v := range volumes {
-			path, err := volumePath(l, v)
-			if err != nil && !fromLibvirt(err) {
+			path, err := VolumePath(l, v)
+			if err != nil && !FromLibvirt(err) {
 				return nil, err
 			}
 			if filepath.IsAbs(path) {
@@ -39,15 +39,15 @@ func (c *Client) VolumePaths(ctx context.Context, volumes []Volume) ([]string, e
 		return all, nil
 	})
 	if err != nil {
-		return nil, wrapCallError(op, err)
+		return nil, WrapCallError(op, err)
 	}
 	return paths, nil
 }
 
-// askStorage runs a query of libvirt's storage driver. After a query that is still
+// QueryStorage runs a query of libvirt's storage driver. After a query that is still
 // unanswered when its caller leaves, further ones fail at once: until the answer
 // arrives, or for storageQueryBackoff.
-func askStorage[T any](ctx context.Context, c *Client, op string, fn func(*lv.Libvirt) (T, error)) (T, error) {
+func QueryStorage[T any](ctx context.Context, c *Client, op string, fn func(*lv.Libvirt) (T, error)) (T, error) {
 	var none T
 	c.mu.Lock()
 	early := time.Now().Before(c.storageQueriesResumeAt)
@@ -69,7 +69,7 @@ func askStorage[T any](ctx context.Context, c *Client, op string, fn func(*lv.Li
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		// After ReadHold the client has closed the connection, and libvirt's worker still hangs.
-		if waiting = false; blocked && (err == nil || fromLibvirt(err) || time.Since(begun) < c.opts.ReadHold/2) {
+		if waiting = false; blocked && (err == nil || FromLibvirt(err) || time.Since(begun) < c.opts.ReadHold/2) {
 			c.storageQueriesResumeAt = time.Time{}
 		}
 		return value, err
@@ -82,7 +82,8 @@ func askStorage[T any](ctx context.Context, c *Client, op string, fn func(*lv.Li
 	return value, err
 }
 
-func volumePath(l *lv.Libvirt, v Volume) (string, error) {
+// VolumePath asks libvirt for the path of a volume.
+func VolumePath(l *lv.Libvirt, v Volume) (string, error) {
 	pool, err := l.StoragePoolLookupByName(v.Pool)
 	if err != nil {
 		return "", err

@@ -19,9 +19,9 @@ func TestLabVolumeDisksResolveToPaths(t *testing.T) {
 	}
 	d := startDaemon(t)
 	h := Hypervisor{Client: d.client("qemu:///session")}
-	_, xml := d.guest(1)
-	image := filepath.Join(d.dir, "vm1.img")
-	d.virsh("pool-create-as", "images", "dir", "--target", d.dir)
+	_, xml := d.Guest(1)
+	image := filepath.Join(d.Dir, "vm1.img")
+	d.Virsh("pool-create-as", "images", "dir", "--target", d.Dir)
 	volume := func(name string) []byte {
 		text := strings.Replace(string(xml), "<disk type='file'", "<disk type='volume'", 1)
 		return []byte(strings.Replace(text, "<source file='"+image+"'/>", "<source pool='images' volume='"+name+"'/>", 1))
@@ -32,7 +32,7 @@ func TestLabVolumeDisksResolveToPaths(t *testing.T) {
 			t.Errorf("%s: %+v, %v", name, facts, err)
 		}
 	}
-	d.kill()
+	d.Kill()
 	if facts, err := h.Facts(t.Context(), volume("vm1.img")); err != nil || facts.Version >= haven.FactsVersion {
 		t.Errorf("without an answer it must be asked again: %+v, %v", facts, err)
 	}

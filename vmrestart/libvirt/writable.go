@@ -90,9 +90,9 @@ func (n Needs) identifyImage(ctx context.Context, s *libvirtxml.DomainDiskSource
 	switch {
 	case s.Slices != nil: // Other VMs may use other parts of the image.
 	case s.File != nil && s.File.FDGroup == "", s.Block != nil:
-		return n.identifyPath(ctx, absolutePath(layerName(s)))
+		return n.identifyPath(ctx, AbsolutePath(layerName(s)))
 	case s.Volume != nil:
-		return n.identifyVolume(ctx, Volume{s.Volume.Pool, s.Volume.Volume})
+		return n.identifyVolume(ctx, Volume{Pool: s.Volume.Pool, Name: s.Volume.Volume})
 	case s.Network != nil && s.Network.Snapshot == nil:
 		return []haven.WritableDisk{networkDisk(s.Network)}, nil
 	}
@@ -123,7 +123,7 @@ func (n Needs) fallbackIdentity(name string) string {
 		if info, err := os.Stat(name); err == nil {
 			// The kernel reuses a device's number, but within one boot not its node's inode.
 			if st, ok := info.Sys().(*syscall.Stat_t); ok {
-				return diskid.Local(fmt.Sprintf("%s:%d:%d", n.Client.opts.Boot, st.Rdev, st.Ino))
+				return diskid.Local(fmt.Sprintf("%s:%d:%d", n.Client.Options().Boot, st.Rdev, st.Ino))
 			}
 		}
 	}
@@ -131,7 +131,7 @@ func (n Needs) fallbackIdentity(name string) string {
 }
 
 func (n Needs) identifyVolume(ctx context.Context, v Volume) ([]haven.WritableDisk, error) {
-	found, err := n.Client.describeVolume(ctx, v)
+	found, err := n.describeVolume(ctx, v)
 	if err != nil && !volumeAbsent(err) {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func writableDisksByName(definition []byte, pools string) ([]haven.WritableDisk,
 		case s.Block != nil:
 			return diskAtPath(s.Block.Dev), nil
 		case s.Volume != nil:
-			return volumeByName(Volume{s.Volume.Pool, s.Volume.Volume}, pools), nil
+			return volumeByName(Volume{Pool: s.Volume.Pool, Name: s.Volume.Volume}, pools), nil
 		case s.Network != nil && s.Network.Snapshot == nil:
 			return []haven.WritableDisk{networkDisk(s.Network)}, nil
 		}
@@ -38,7 +38,7 @@ func writableDisksByName(definition []byte, pools string) ([]haven.WritableDisk,
 }
 
 func diskAtPath(name string) []haven.WritableDisk {
-	name = path.Clean(absolutePath(name))
+	name = path.Clean(AbsolutePath(name))
 	return []haven.WritableDisk{{Name: name, ID: diskid.Remote(name)}}
 }
 

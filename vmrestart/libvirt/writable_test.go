@@ -23,7 +23,7 @@ func (f tableOrDisk) Identify(ctx context.Context, path string) (string, error) 
 }
 
 func TestWritableDisksConflictOnlyOnTheSameData(t *testing.T) {
-	dir := writeTree(t, map[string]string{"a": "", "b": ""})
+	dir := WriteTree(t, map[string]string{"a": "", "b": ""})
 	if err := os.Symlink(dir+"/a", dir+"/link"); err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func TestWritableDisksConflictOnlyOnTheSameData(t *testing.T) {
 		"symbolic link":        {a: file(dir+"/a", ""), b: file(dir+"/link", ""), conflict: oneHost},
 		"common backing file":  {a: file(dir+"/a", base), b: file(dir+"/b", base), conflict: never},
 		"read-only":            {a: file("/p/v", ""), b: file("/p/v", "<readonly/>"), conflict: never},
-		"CD":                   {a: cdrom("/p/v"), b: cdrom("/p/v"), conflict: never},
+		"CD":                   {a: CDROM("/p/v"), b: CDROM("/p/v"), conflict: never},
 		"transient disks":      {a: file("/p/v", "<transient/>"), b: file("/p/v", "<transient/>"), conflict: never},
 		"shareable":            {a: file("/p/v", "<shareable/>"), b: file("/p/v", "<shareable/>"), conflict: never},
 		"shareable for one":    {a: file("/p/v", "<shareable/>"), b: file("/p/v", ""), conflict: anyHost},
@@ -67,14 +67,14 @@ func TestWritableDisksConflictOnlyOnTheSameData(t *testing.T) {
 		"local device":         {a: block("/dev/null"), b: block("/dev/null"), conflict: oneHost},
 		"two local devices":    {a: block("/dev/null"), b: block("/dev/zero"), conflict: never},
 		"restart.shared_paths": {a: block("/dev/drbd9"), b: block("/dev/drbd9"), conflict: anyHost},
-		"volume":               {a: volumeDisk("p", "v"), b: file("/mnt/v", ""), conflict: anyHost},
+		"volume":               {a: VolumeDisk("p", "v"), b: file("/mnt/v", ""), conflict: anyHost},
 		"RBD":                  {a: network("rbd", "vms/v", one+two), b: network("rbd", "vms/v", two), conflict: anyHost},
 		"RBD by ceph.conf":     {a: network("rbd", "vms/v", one), b: network("rbd", "vms/v", ""), conflict: anyHost},
 		"other Ceph cluster":   {a: network("rbd", "vms/v", one), b: network("rbd", "vms/v", two), conflict: never},
-		"RBD volume":           {volumeDisk("p", "v"), network("rbd", "vms/v", one), anyHost, "rbd", "<name>vms</name>" + one},
+		"RBD volume":           {VolumeDisk("p", "v"), network("rbd", "vms/v", one), anyHost, "rbd", "<name>vms</name>" + one},
 		"other iSCSI portal":   {a: network("iscsi", "iqn.x", one), b: network("iscsi", "iqn.x/0", two), conflict: anyHost},
 		"other iSCSI unit":     {a: network("iscsi", "iqn.x/1", one), b: network("iscsi", "iqn.x/2", one), conflict: never},
-		"iSCSI volume":         {volumeDisk("p", "unit:0:0:1"), network("iscsi", "iqn.x/1", one), anyHost, "iscsi-direct", "<device path='iqn.x'/>" + one},
+		"iSCSI volume":         {VolumeDisk("p", "unit:0:0:1"), network("iscsi", "iqn.x/1", one), anyHost, "iscsi-direct", "<device path='iqn.x'/>" + one},
 		"iSCSI hostdev":        {a: "<hostdev mode='subsystem' type='scsi'>" + source("iscsi", "iqn.x/1", one) + "</hostdev>", b: network("iscsi", "iqn.x/1", one), conflict: anyHost},
 		"NBD on loopback":      {a: network("nbd", "v", "<host name='::1'/>"), b: network("nbd", "v", "<host name='::1'/>"), conflict: oneHost},
 		"other NBD port":       {a: network("nbd", "v", one), b: network("nbd", "v", "<host name='one' port='1'/>"), conflict: never},
@@ -83,7 +83,7 @@ func TestWritableDisksConflictOnlyOnTheSameData(t *testing.T) {
 			_, n := withPool(t, cmp.Or(tt.pool, "dir"), tt.source, 1, files)
 			n.Files, n.SharedPaths = tableOrDisk{files}, []string{"/dev/drbd9"}
 			writers := func(vm haven.VMID, device string) (all []haven.DiskWriter) {
-				disks, err := n.WritableDisks(t.Context(), needXML("", device))
+				disks, err := n.WritableDisks(t.Context(), DomainXML("", device))
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -116,7 +116,7 @@ func (w *Writes) source(s *libvirtxml.DomainDiskSource) {
 	case s.File != nil && s.File.FDGroup == "", s.Block != nil, s.Dir != nil:
 		w.addPath(layerName(s))
 	case s.Volume != nil:
-		w.volumes = append(w.volumes, Volume{s.Volume.Pool, s.Volume.Volume})
+		w.volumes = append(w.volumes, Volume{Pool: s.Volume.Pool, Name: s.Volume.Volume})
 	case s.Network != nil && s.Network.Protocol == "rbd" && strings.Index(s.Network.Name, "/") > 0:
 		pool, _, _ := strings.Cut(s.Network.Name, "/")
 		w.targets = append(w.targets, haven.WriteTarget{RBDPool: pool})

@@ -58,7 +58,7 @@ type tapFinder struct {
 func newTapFinder(root fs.FS, proc string) *tapFinder {
 	return &tapFinder{
 		root:    root,
-		scanner: tapScanner{proc: proc, processes: libvirt.NewProcessFinder(proc).Find, devices: networkDevices},
+		scanner: tapScanner{proc: proc, processes: libvirt.NewScanner(proc).Find, devices: networkDevices},
 		vms:     map[haven.VMID]vmTaps{},
 		newTaps: map[int]time.Time{},
 		newVMs:  map[haven.VMID]time.Time{},

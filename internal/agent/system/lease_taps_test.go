@@ -147,7 +147,7 @@ func TestTapIsFoundAsSoonAsQEMUHasIt(t *testing.T) {
 func (p *processTable) slowDown(delay time.Duration) {
 	p.finder.scanner.processes = func(ctx context.Context) (map[int]haven.VMID, error) {
 		sleep.For(ctx, delay)
-		return libvirt.NewProcessFinder(p.finder.scanner.proc).Find(ctx)
+		return libvirt.NewScanner(p.finder.scanner.proc).Find(ctx)
 	}
 }
 
