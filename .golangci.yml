@@ -145,7 +145,7 @@ linters:
       - path: ^internal/netx/
         linters: [forbidigo]
         text: net\.
-      - path: ^fencing/(ipmi/ipmitest|redfish/redfishtest)/
+      - path: ^(fencing/(ipmi/ipmitest|redfish/redfishtest)|vmrestart/libvirt/libvirttest)/
         linters: [forbidigo]
       - path: _test\.go$
         linters: [unparam]

@@ -63,7 +63,7 @@ adapters) # The lab's own tests, and each adapter against the real program.
 	LAB_TESTS=${LAB_TESTS-$(tagged '.*\<lab\>' | sed '\,^\./test/,d')}
 	lab_test -timeout 45m ./test/lab/... $LAB_TESTS
 	;;
-libvirttest) lab_test -timeout 20m ./vmrestart/libvirt ;; # Only the libvirt adapter.
+libvirttest) lab_test -timeout 20m ./vmrestart/libvirt/... ;; # Only the libvirt adapter.
 scenarios) lab_test -timeout 2h ./test/scenarios ;;
 hostlab) # The scenarios about hosts, networks and storage, except those of "labcore".
 	others=$(host_scenarios | other_shards)

@@ -53,8 +53,8 @@ var owners = map[string][]string{
 	"github.com/hashicorp/go-metrics":               {"internal/obs/prom"},
 	"github.com/prometheus/client_golang":           {"internal/obs/prom"},
 	"github.com/DataDog/datadog-agent/pkg/template": {"internal/config", "internal/notify/email"}, // checks mails; writes them
-	"github.com/digitalocean/go-libvirt":            {"vmrestart/libvirt"},
-	"libvirt.org/go/libvirtxml":                     {"vmrestart/libvirt"},
+	"github.com/digitalocean/go-libvirt":            {"vmrestart/libvirt", "vmrestart/libvirt/vmneeds", "vmrestart/libvirt/libvirttest"},
+	"libvirt.org/go/libvirtxml":                     {"vmrestart/libvirt", "vmrestart/libvirt/vmneeds", "vmrestart/libvirt/libvirttest"},
 	"github.com/gophercloud/gophercloud/v2":         {"vmrestart/nova"},
 	"gopkg.in/yaml.v2":                              {"vmrestart/nova"},                                          // gophercloud's parser
 	"github.com/bougou/go-ipmi":                     {"fencing/ipmi", "fencing/ipmi/ipmitest", "test/lab/gobmc"}, // the driver, and simulated BMCs
@@ -88,6 +88,7 @@ var notInBinaries = []string{
 	// Not "testing" itself: raft links it, for helpers of its own.
 	"pgregory.net/rapid", "github.com/anishathalye/porcupine", "github.com/rogpeppe/go-internal/testscript", "github.com/hanwen/go-fuse",
 	module + "/test", module + "/internal/testkit", module + "/fencing/ipmi/ipmitest", module + "/fencing/redfish/redfishtest", module + "/storagebeat/storetest",
+	module + "/vmrestart/libvirt/libvirttest",
 	"github.com/bougou/go-ipmi/pkg/server", "github.com/bougou/go-ipmi/pkg/hal",
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
 )
 
 // Adaptation lists the changes that the caller of StartAdapted asks for. To adapt a definition
@@ -49,7 +51,7 @@ const adaptedNamespace = "https://github.com/haven-ha/haven/xmlns/adapted/1"
 
 // adapter makes the copy of a definition that runs on one host.
 type adapter struct {
-	*Splicer
+	*domxml.Splicer
 	host  adaptHost
 	notes []string
 }
@@ -57,7 +59,7 @@ type adapter struct {
 // adapt returns a definition that can start on the host, and one note for each change.
 // Without notes the definition is unchanged.
 func adapt(xml string, a Adaptation, host adaptHost) (adapted string, notes []string, err error) {
-	s, err := NewSplicer(xml)
+	s, err := domxml.NewSplicer(xml)
 	if err != nil {
 		return "", nil, err
 	}
@@ -80,13 +82,13 @@ func (ad *adapter) note(format string, args ...any) {
 	}
 }
 
-func (ad *adapter) drives(devices *Node, missing []string) {
+func (ad *adapter) drives(devices *domxml.Node, missing []string) {
 	if len(missing) == 0 {
 		return
 	}
 	var emptied []string
 	for _, disk := range devices.All("disk") {
-		if !RemovableDrive(disk) {
+		if !domxml.RemovableDrive(disk) {
 			continue
 		}
 		source := disk.Child("source")
@@ -103,7 +105,7 @@ func (ad *adapter) drives(devices *Node, missing []string) {
 		ad.SetAttr(disk, "type", "file")
 		ad.Remove(disk.All("auth", "source", "backingStore", "encryption")...)
 		ad.note("started with an empty drive %s: %s is not on this host", drive, image)
-		emptied = append(emptied, "<empty drive='"+Escape(drive)+"'/>")
+		emptied = append(emptied, "<empty drive='"+domxml.Escape(drive)+"'/>")
 	}
 	if len(emptied) == 0 {
 		return
@@ -117,7 +119,7 @@ func (ad *adapter) drives(devices *Node, missing []string) {
 	}
 }
 
-func adaptedMark(domain *Node) *Node {
+func adaptedMark(domain *domxml.Node) *domxml.Node {
 	for _, n := range domain.Child("metadata").All("adapted") {
 		if n.Attr("xmlns") == adaptedNamespace {
 			return n
@@ -127,7 +129,7 @@ func adaptedMark(domain *Node) *Node {
 }
 
 // emptiedDrives lists the drives that Haven emptied when it started the domain.
-func emptiedDrives(domain *Node) []string {
+func emptiedDrives(domain *domxml.Node) []string {
 	var drives []string
 	for _, n := range adaptedMark(domain).All("empty") {
 		drives = append(drives, n.Attr("drive"))
@@ -135,7 +137,7 @@ func emptiedDrives(domain *Node) []string {
 	return drives
 }
 
-func (ad *adapter) graphics(g *Node) {
+func (ad *adapter) graphics(g *domxml.Node) {
 	kind := strings.ToUpper(g.Attr("type"))
 	if kind != "VNC" && kind != "SPICE" {
 		return
@@ -167,7 +169,7 @@ func (ad *adapter) graphics(g *Node) {
 	}
 }
 
-func (ad *adapter) characterDevices(devices *Node) {
+func (ad *adapter) characterDevices(devices *domxml.Node) {
 	// libvirt lists the first serial port a second time, as a console.
 	chosen := map[[2]string][2]string{}
 	for _, n := range devices.All("serial", "parallel", "console", "channel", "redirdev", "smartcard", "rng") {
@@ -200,7 +202,7 @@ func (ad *adapter) endpoint(kind, address, service string) [2]string {
 	return [2]string{address, service}
 }
 
-func (ad *adapter) taps(devices *Node) {
+func (ad *adapter) taps(devices *domxml.Node) {
 	for _, n := range devices.All("interface") {
 		target := n.Child("target")
 		name := target.Attr("dev")
@@ -214,7 +216,7 @@ func (ad *adapter) taps(devices *Node) {
 	}
 }
 
-func (ad *adapter) vsock(cid *Node) {
+func (ad *adapter) vsock(cid *domxml.Node) {
 	address := cid.Attr("address")
 	if address == "" || cid.Attr("auto") == "yes" || ad.host.takeCID(address) {
 		return

@@ -16,6 +16,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/vmrestart"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // loopbackPort listens on a port until the end of the test, or until it is closed.
@@ -183,7 +184,7 @@ func TestLabVMsWithTheSameTapNameBothStart(t *testing.T) {
 	d.Kill()
 	d.Socket = filepath.Join(d.Dir, "libvirt-sock")
 	d.Write("system.conf", fmt.Sprintf("auth_unix_rw = \"none\"\nunix_sock_dir = %q\n", d.Dir))
-	d.Write("qemu.conf", QEMUConf)
+	d.Write("qemu.conf", libvirttest.QEMUConf)
 	if err := os.Chmod(d.Dir, 0o711); err != nil { // QEMU's user must reach the images.
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	lv "github.com/digitalocean/go-libvirt"
 
 	"github.com/haven-ha/haven/vmrestart"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // crowdedHost has four CPUs and one NUMA node, and lacks the address 192.0.2.1. Port 5901, the tap device web0 and CID 3
@@ -83,27 +84,29 @@ func TestAdaptedStartFollowsOnlyADefiniteFailure(t *testing.T) {
 		procCreateXML = 10
 		cidTaken      = "failed to set guest cid: Address already in use"
 	)
-	xml := []byte(strings.Replace(NumberedXML(1), "</domain>", "<devices><vsock><cid auto='no' address='3'/></vsock></devices></domain>", 1))
+	xml := []byte(strings.Replace(libvirttest.NumberedXML(1), "</domain>", "<devices><vsock><cid auto='no' address='3'/></vsock></devices></domain>", 1))
 	for _, tt := range []struct {
 		name    string
-		arrange func(*Fake, *Domain)
+		arrange func(*libvirttest.Fake, *libvirttest.Domain)
 		want    vmrestart.Outcome
 		copies  int
 	}{
-		{"CID taken", func(*Fake, *Domain) {}, vmrestart.Started, 1},
-		{"other cause", func(f *Fake, _ *Domain) { f.Fail(ProcCreate, lv.ErrInternalError, "no") }, vmrestart.Failed, 0},
-		{"copy fails too", func(f *Fake, _ *Domain) { f.Fail(procCreateXML, lv.ErrSystemError, cidTaken) }, vmrestart.Failed, 1},
-		{"state disagrees", func(_ *Fake, d *Domain) { d.State = int32(lv.DomainPaused) }, vmrestart.Unclear, 0},
-		{"answer lost", func(f *Fake, _ *Domain) { f.Hooks[procCreateXML] = f.Cut }, vmrestart.Unclear, 1},
+		{"CID taken", func(*libvirttest.Fake, *libvirttest.Domain) {}, vmrestart.Started, 1},
+		{"other cause", func(f *libvirttest.Fake, _ *libvirttest.Domain) {
+			f.Fail(libvirttest.ProcCreate, lv.ErrInternalError, "no")
+		}, vmrestart.Failed, 0},
+		{"copy fails too", func(f *libvirttest.Fake, _ *libvirttest.Domain) { f.Fail(procCreateXML, lv.ErrSystemError, cidTaken) }, vmrestart.Failed, 1},
+		{"state disagrees", func(_ *libvirttest.Fake, d *libvirttest.Domain) { d.State = int32(lv.DomainPaused) }, vmrestart.Unclear, 0},
+		{"answer lost", func(f *libvirttest.Fake, _ *libvirttest.Domain) { f.Hooks[procCreateXML] = f.Cut }, vmrestart.Unclear, 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			d := ShutOff(1)
-			f := NewFake(t, d)
-			f.Fail(ProcCreate, lv.ErrSystemError, cidTaken)
-			f.More = map[uint32]func([]byte) []byte{procCreateXML: func([]byte) []byte { return PutDomain(nil, d) }}
+			d := libvirttest.ShutOff(1)
+			f := libvirttest.NewFake(t, d)
+			f.Fail(libvirttest.ProcCreate, lv.ErrSystemError, cidTaken)
+			f.More = map[uint32]func([]byte) []byte{procCreateXML: func([]byte) []byte { return libvirttest.PutDomain(nil, d) }}
 			tt.arrange(f, d)
 			h := Hypervisor{Client: newClient(t, f)}
-			got, notes, err := h.StartAdapted(t.Context(), VMNumber(1), xml, Adaptation{})
+			got, notes, err := h.StartAdapted(t.Context(), libvirttest.VMNumber(1), xml, Adaptation{})
 			mayRunAdapted := got != vmrestart.Failed && tt.copies > 0
 			if got != tt.want || f.Count(procCreateXML) != tt.copies || (len(notes) == 1) != mayRunAdapted ||
 				errors.Is(err, ErrOutcomeUnknown) != (got == vmrestart.Unclear) {
@@ -117,8 +120,8 @@ func TestAdaptedStartFollowsOnlyADefiniteFailure(t *testing.T) {
 }
 
 func TestStartKeepsAnEditedDefinition(t *testing.T) {
-	ordered := []byte(strings.Replace(NumberedXML(1), "</domain>", "<title>ordered</title></domain>", 1))
-	stored := ShutOff(1).XML
+	ordered := []byte(strings.Replace(libvirttest.NumberedXML(1), "</domain>", "<title>ordered</title></domain>", 1))
+	stored := libvirttest.ShutOff(1).XML
 	for _, tt := range []struct {
 		name, replaces string
 		xml            []byte
@@ -131,11 +134,11 @@ func TestStartKeepsAnEditedDefinition(t *testing.T) {
 		{"an earlier attempt has stored the ordered one", "older", []byte(stored), vmrestart.Started, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := NewFake(t, ShutOff(1))
+			f := libvirttest.NewFake(t, libvirttest.ShutOff(1))
 			h := Hypervisor{Client: newClient(t, f)}
-			got, _, err := h.StartAdapted(t.Context(), VMNumber(1), tt.xml, Adaptation{Replaces: tt.replaces})
-			if got != tt.want || f.Count(ProcDefine) != tt.defines {
-				t.Errorf("%v (%v) after %d definitions, want %v after %d", got, err, f.Count(ProcDefine), tt.want, tt.defines)
+			got, _, err := h.StartAdapted(t.Context(), libvirttest.VMNumber(1), tt.xml, Adaptation{Replaces: tt.replaces})
+			if got != tt.want || f.Count(libvirttest.ProcDefine) != tt.defines {
+				t.Errorf("%v (%v) after %d definitions, want %v after %d", got, err, f.Count(libvirttest.ProcDefine), tt.want, tt.defines)
 			}
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // P1: after a boot, a real libvirtd autostarts all VMs except those that were held back. Its files show whether
@@ -25,15 +26,15 @@ func TestLabHeldBackVMsDoNotAutostart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := c.SetAutostart(t.Context(), VMNumber(1), false); err != nil {
+	if err := c.SetAutostart(t.Context(), libvirttest.VMNumber(1), false); err != nil {
 		t.Fatal(err)
 	}
 	links, err := files.Autostarted()
-	if err != nil || len(links) != 2 || len(links[VMNumber(2)]) != 1 || len(links[VMNumber(3)]) != 1 {
+	if err != nil || len(links) != 2 || len(links[libvirttest.VMNumber(2)]) != 1 || len(links[libvirttest.VMNumber(3)]) != 1 {
 		t.Fatalf("%v, %v", links, err)
 	}
 	d.Kill()
-	if err := files.HoldBack(links[VMNumber(2)]); err != nil {
+	if err := files.HoldBack(links[libvirttest.VMNumber(2)]); err != nil {
 		t.Fatal(err)
 	}
 	// libvirt autostarts VMs once per boot, and records that in a file which a reboot removes.
@@ -55,15 +56,15 @@ func TestLabHeldBackVMsDoNotAutostart(t *testing.T) {
 			t.Fatalf("%+v, %v", inv, err)
 		}
 		// The third VM shows that this daemon has run its autostart.
-		if info, _ := inv.Find(VMNumber(3)); info.State != haven.VMRunning {
+		if info, _ := inv.Find(libvirttest.VMNumber(3)); info.State != haven.VMRunning {
 			continue
 		}
-		for _, id := range []haven.VMID{VMNumber(1), VMNumber(2)} {
+		for _, id := range []haven.VMID{libvirttest.VMNumber(1), libvirttest.VMNumber(2)} {
 			if info, listed := inv.Find(id); !listed || info.State != haven.VMShutOff || info.Autostart {
 				t.Errorf("held back, and %+v", info)
 			}
 		}
 		break
 	}
-	_ = c.Destroy(t.Context(), VMNumber(3))
+	_ = c.Destroy(t.Context(), libvirttest.VMNumber(3))
 }

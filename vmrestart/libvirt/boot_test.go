@@ -7,22 +7,23 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // After a shutdown, libvirt-guests starts the VMs that remain on its list.
 func TestHeldVMsAreRemovedFromTheLibvirtGuestsList(t *testing.T) {
-	one, two, other := string(VMNumber(1)), string(VMNumber(2)), string(VMNumber(3))
+	one, two, other := string(libvirttest.VMNumber(1)), string(libvirttest.VMNumber(2)), string(libvirttest.VMNumber(3))
 	for _, tt := range []struct {
 		name, list, left string
 		taken            []haven.VMID
 	}{
 		{"none of ours", "default " + other + "\n", "default " + other + "\n", nil},
-		{"some", "default " + one + " " + other + " " + two + "\nxen:///system " + other + "\n", "default " + other + "\nxen:///system " + other + "\n", []haven.VMID{VMNumber(1), VMNumber(2)}},
-		{"all", "default " + one + "\n", "", []haven.VMID{VMNumber(1)}},
+		{"some", "default " + one + " " + other + " " + two + "\nxen:///system " + other + "\n", "default " + other + "\nxen:///system " + other + "\n", []haven.VMID{libvirttest.VMNumber(1), libvirttest.VMNumber(2)}},
+		{"all", "default " + one + "\n", "", []haven.VMID{libvirttest.VMNumber(1)}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := BootFiles{Guests: filepath.Join(t.TempDir(), "libvirt-guests")}
-			held := func(id haven.VMID) bool { return id == VMNumber(1) || id == VMNumber(2) }
+			held := func(id haven.VMID) bool { return id == libvirttest.VMNumber(1) || id == libvirttest.VMNumber(2) }
 			if taken, err := f.TakeOffGuests(held); err != nil || taken != nil {
 				t.Errorf("without a list: %v, %v", taken, err)
 			}

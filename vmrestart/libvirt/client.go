@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/sys/imagelock"
+	"github.com/haven-ha/haven/vmrestart/libvirt/qemuproc"
 )
 
 // Options configure a [Client].
@@ -123,7 +124,7 @@ type Client struct {
 	base   context.Context
 	cancel context.CancelFunc
 	hints  chan struct{}
-	procs  *Scanner
+	procs  *qemuproc.Scanner
 	size   atomic.Pointer[hostSize]
 	polled atomic.Pointer[cachedInventory] // nil: the next Poll reads everything
 	// socketAcceptedAt is when the socket last accepted a connection from Dormant.
@@ -170,7 +171,7 @@ func New(o Options) *Client {
 		hints:              make(chan struct{}, 1),
 		failedNetworks:     map[string]networkFailure{},
 		precheckLock:       make(chan struct{}, 1),
-		procs:              NewScanner(o.ProcRoot),
+		procs:              qemuproc.NewScanner(o.ProcRoot),
 		starting:           map[haven.VMID]struct{}{},
 		unreportedFailures: map[haven.VMID]startFailure{},
 		pendingVMCalls:     map[haven.VMID]struct{}{},

@@ -3,13 +3,15 @@ package libvirt
 import (
 	"testing"
 	"time"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 func TestCloseIsAnnouncedToLibvirtd(t *testing.T) {
 	const procConnectClose = 2
-	f := NewFake(t, Running(1))
+	f := libvirttest.NewFake(t, libvirttest.Running(1))
 	c := newClient(t, f)
-	if _, err := c.Definition(t.Context(), VMNumber(1)); err != nil {
+	if _, err := c.Definition(t.Context(), libvirttest.VMNumber(1)); err != nil {
 		t.Fatal(err)
 	}
 	announced, release := f.Hang(procConnectClose)

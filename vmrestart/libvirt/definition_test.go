@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 const bigXML = `<domain type='kvm'>
@@ -68,9 +69,9 @@ func TestParseRejectsInvalidDefinitions(t *testing.T) {
 		"empty":       "",
 		"other":       "<network/>",
 		"no uuid":     "<domain type='kvm'><name>a</name></domain>",
-		"no name":     "<domain type='kvm'><uuid>" + string(VMNumber(1)) + "</uuid></domain>",
-		"odd unit":    "<domain type='kvm'><name>a</name><uuid>" + string(VMNumber(1)) + "</uuid><memory unit='ells'>1</memory></domain>",
-		"vast memory": "<domain type='kvm'><name>a</name><uuid>" + string(VMNumber(1)) + "</uuid><memory unit='TiB'>99999999999</memory></domain>",
+		"no name":     "<domain type='kvm'><uuid>" + string(libvirttest.VMNumber(1)) + "</uuid></domain>",
+		"odd unit":    "<domain type='kvm'><name>a</name><uuid>" + string(libvirttest.VMNumber(1)) + "</uuid><memory unit='ells'>1</memory></domain>",
+		"vast memory": "<domain type='kvm'><name>a</name><uuid>" + string(libvirttest.VMNumber(1)) + "</uuid><memory unit='TiB'>99999999999</memory></domain>",
 		"too long":    "<domain>" + strings.Repeat(" ", maxDefinition) + "</domain>",
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -108,15 +109,15 @@ func TestMebibytesRoundsUp(t *testing.T) {
 
 func TestNodeInfoCountsHugePagesApart(t *testing.T) {
 	f, c := fakeWithCapabilities(t)
-	c.opts.ProcRoot = WriteTree(t, map[string]string{"stat": "cpu0 1\n", "meminfo": "MemTotal: 102400 kB\nHugePages_Total: 40\nHugetlb: 81920 kB\n"})
-	d := Running(1)
-	d.XML = string(DomainXML("<memoryBacking><hugepages/></memoryBacking>", ""))
+	c.opts.ProcRoot = libvirttest.WriteTree(t, map[string]string{"stat": "cpu0 1\n", "meminfo": "MemTotal: 102400 kB\nHugePages_Total: 40\nHugetlb: 81920 kB\n"})
+	d := libvirttest.Running(1)
+	d.XML = string(libvirttest.DomainXML("<memoryBacking><hugepages/></memoryBacking>", ""))
 	f.Domains = append(f.Domains, d)
 	inv, err := c.Inventory(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	inv.VMs = append(inv.VMs, haven.VMInfo{ID: VMNumber(2), State: haven.VMRunning, MemoryMiB: 4})
+	inv.VMs = append(inv.VMs, haven.VMInfo{ID: libvirttest.VMNumber(2), State: haven.VMRunning, MemoryMiB: 4})
 	want := haven.HostLoad{MemoryMiB: 100, MemoryFreeMiB: 100 - 16 - 4, HugePagesMiB: 80, HugePagesFreeMiB: 80 - 16, CPUs: 1, VCPUsRunning: 1}
 	if load, err := c.NodeInfo(inv); err != nil || load != want {
 		t.Errorf("got %+v, %v, want %+v", load, err, want)
@@ -124,7 +125,7 @@ func TestNodeInfoCountsHugePagesApart(t *testing.T) {
 }
 
 func TestNodeInfoCountsVMsThatArePresent(t *testing.T) {
-	root := FakeProc(t)
+	root := libvirttest.FakeProc(t)
 	for name, text := range map[string]string{
 		"meminfo": "MemTotal:       8388608 kB\nMemFree:  1 kB\n",
 		"stat":    "cpu  1 2 3\ncpu0 1\ncpu1 1\ncpu11 1\nintr 5\n",
@@ -135,11 +136,11 @@ func TestNodeInfoCountsVMsThatArePresent(t *testing.T) {
 	}
 	c := New(Options{ProcRoot: root})
 	defer c.Close()
-	inv := haven.Inventory{Complete: true, Processes: []haven.VMID{VMNumber(4)}, VMs: []haven.VMInfo{
-		{ID: VMNumber(1), State: haven.VMRunning, MemoryMiB: 1024, VCPUs: 2},
-		{ID: VMNumber(2), State: haven.VMShutOff, MemoryMiB: 4096, VCPUs: 8},
-		{ID: VMNumber(3), State: haven.VMIncoming, MemoryMiB: 512, VCPUs: 1},
-		{ID: VMNumber(4), State: haven.VMShutOff, MemoryMiB: 256, VCPUs: 1}, // its process remains
+	inv := haven.Inventory{Complete: true, Processes: []haven.VMID{libvirttest.VMNumber(4)}, VMs: []haven.VMInfo{
+		{ID: libvirttest.VMNumber(1), State: haven.VMRunning, MemoryMiB: 1024, VCPUs: 2},
+		{ID: libvirttest.VMNumber(2), State: haven.VMShutOff, MemoryMiB: 4096, VCPUs: 8},
+		{ID: libvirttest.VMNumber(3), State: haven.VMIncoming, MemoryMiB: 512, VCPUs: 1},
+		{ID: libvirttest.VMNumber(4), State: haven.VMShutOff, MemoryMiB: 256, VCPUs: 1}, // its process remains
 	}}
 	load, err := c.NodeInfo(inv)
 	want := haven.HostLoad{MemoryMiB: 8192, MemoryFreeMiB: 8192 - 1024 - 512 - 256, CPUs: 3, VCPUsRunning: 4}

@@ -13,21 +13,22 @@ import (
 	lv "github.com/digitalocean/go-libvirt"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
-func ioErrorEvent(d *Domain, alias string, action lv.DomainEventIOErrorAction) []byte {
+func ioErrorEvent(d *libvirttest.Domain, alias string, action lv.DomainEventIOErrorAction) []byte {
 	return ioErrorEventFor(d, alias, action, "")
 }
 
-func ioErrorEventFor(d *Domain, alias string, action lv.DomainEventIOErrorAction, reason string) []byte {
-	body := PutString(PutDomain(Put32(nil, 1), d), "/srv/a.img")
-	return PutString(Put32(PutString(body, alias), uint32(action)), reason)
+func ioErrorEventFor(d *libvirttest.Domain, alias string, action lv.DomainEventIOErrorAction, reason string) []byte {
+	body := libvirttest.PutString(libvirttest.PutDomain(libvirttest.Put32(nil, 1), d), "/srv/a.img")
+	return libvirttest.PutString(libvirttest.Put32(libvirttest.PutString(body, alias), uint32(action)), reason)
 }
 
 func TestInventoryNamesAFullDiskOnlyForThatPause(t *testing.T) {
-	paused, resumed := Running(1), Running(2)
+	paused, resumed := libvirttest.Running(1), libvirttest.Running(2)
 	paused.State, paused.Reason = int32(lv.DomainPaused), int32(lv.DomainPausedIoerror)
-	c := newClient(t, NewFake(t, paused, resumed))
+	c := newClient(t, libvirttest.NewFake(t, paused, resumed))
 	pause := func(reason string) func() {
 		return func() {
 			c.handleEvent(procIOErrorEv, ioErrorEventFor(paused, "a", lv.DomainEventIoErrorPause, reason))
@@ -56,9 +57,9 @@ func TestInventoryNamesAFullDiskOnlyForThatPause(t *testing.T) {
 
 func TestFloodOfIOErrorsIsOnlyCounted(t *testing.T) {
 	const flood = 20_000
-	c := newClient(t, NewFake(t))
-	head := Put32(Put32(Put32(Put32(nil, 0), remoteProgram), 1), procIOErrorEv)
-	event := Packet([headerLen]byte(append(head, make([]byte, 12)...)), typeMessage, 0, ioErrorEvent(Running(1), "ua-db", lv.DomainEventIoErrorReport))
+	c := newClient(t, libvirttest.NewFake(t))
+	head := libvirttest.Put32(libvirttest.Put32(libvirttest.Put32(libvirttest.Put32(nil, 0), remoteProgram), 1), procIOErrorEv)
+	event := libvirttest.Packet([headerLen]byte(append(head, make([]byte, 12)...)), typeMessage, 0, ioErrorEvent(libvirttest.Running(1), "ua-db", lv.DomainEventIoErrorReport))
 	ours, theirs := net.Pipe()
 	defer ours.Close()
 	go func() {
@@ -71,7 +72,7 @@ func TestFloodOfIOErrorsIsOnlyCounted(t *testing.T) {
 	if len(c.Hints()) != 0 {
 		t.Error("an I/O error caused a new inventory")
 	}
-	want := []haven.DiskErrors{{VM: VMNumber(1), Run: 7, Alias: "ua-db", Count: flood}}
+	want := []haven.DiskErrors{{VM: libvirttest.VMNumber(1), Run: 7, Alias: "ua-db", Count: flood}}
 	if got, _ := c.TakeDiskErrors(); !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -81,10 +82,10 @@ func TestFloodOfIOErrorsIsOnlyCounted(t *testing.T) {
 }
 
 func TestPausesAndTruncatedEventsAreNotDiskErrors(t *testing.T) {
-	c := newClient(t, NewFake(t))
-	c.handleEvent(procIOErrorEv, ioErrorEvent(Running(1), "a", lv.DomainEventIoErrorPause))
+	c := newClient(t, libvirttest.NewFake(t))
+	c.handleEvent(procIOErrorEv, ioErrorEvent(libvirttest.Running(1), "a", lv.DomainEventIoErrorPause))
 	c.handleEvent(procIOErrorEv, slices.Repeat([]byte{0xff}, 64))
-	whole := ioErrorEvent(Running(1), "a", lv.DomainEventIoErrorReport)
+	whole := ioErrorEvent(libvirttest.Running(1), "a", lv.DomainEventIoErrorReport)
 	for n := range whole {
 		c.handleEvent(procIOErrorEv, whole[:n])
 	}
@@ -94,21 +95,21 @@ func TestPausesAndTruncatedEventsAreNotDiskErrors(t *testing.T) {
 }
 
 func TestResetDropsOnlyEarlierDiskErrors(t *testing.T) {
-	c, d := newClient(t, NewFake(t)), Running(1)
+	c, d := newClient(t, libvirttest.NewFake(t)), libvirttest.Running(1)
 	c.handleEvent(procIOErrorEv, ioErrorEvent(d, "before", lv.DomainEventIoErrorReport))
-	c.handleEvent(procRebootEv, PutDomain(Put32(nil, 1), d))
+	c.handleEvent(procRebootEv, libvirttest.PutDomain(libvirttest.Put32(nil, 1), d))
 	c.handleEvent(procIOErrorEv, ioErrorEvent(d, "after", lv.DomainEventIoErrorNone))
 	errs, reset := c.TakeDiskErrors()
-	if len(errs) != 1 || errs[0].Alias != "after" || !slices.Equal(reset, []haven.VMID{VMNumber(1)}) {
+	if len(errs) != 1 || errs[0].Alias != "after" || !slices.Equal(reset, []haven.VMID{libvirttest.VMNumber(1)}) {
 		t.Errorf("errors %+v, resets %v", errs, reset)
 	}
 }
 
 func TestUntakenDiskErrorsAreBounded(t *testing.T) {
-	c := newClient(t, NewFake(t))
+	c := newClient(t, libvirttest.NewFake(t))
 	for n := range 2 * maxErrorVMs {
-		c.handleEvent(procIOErrorEv, ioErrorEvent(Running(0), fmt.Sprint(n), lv.DomainEventIoErrorReport))
-		c.handleEvent(procIOErrorEv, ioErrorEvent(Running(n), "0", lv.DomainEventIoErrorReport))
+		c.handleEvent(procIOErrorEv, ioErrorEvent(libvirttest.Running(0), fmt.Sprint(n), lv.DomainEventIoErrorReport))
+		c.handleEvent(procIOErrorEv, ioErrorEvent(libvirttest.Running(n), "0", lv.DomainEventIoErrorReport))
 	}
 	if got, _ := c.TakeDiskErrors(); len(got) != maxErrorDisks+maxErrorVMs-1 {
 		t.Errorf("%d disks were kept", len(got))
@@ -116,19 +117,19 @@ func TestUntakenDiskErrorsAreBounded(t *testing.T) {
 }
 
 func TestAttachedDisksLeaveOutCDROMsAndStoppedVMs(t *testing.T) {
-	d := Running(1)
+	d := libvirttest.Running(1)
 	d.XML = `<domain><devices>
 		<disk type='block' device='disk'><source dev='/dev/vg/a'/><target dev='vda'/><alias name='ua-a'/></disk>
 		<disk type='network' device='disk'><source protocol='rbd' name='p/b'/><target dev='vdb'/><alias name='virtio-disk1'/></disk>
 		<disk type='file' device='cdrom'><source file='/c.iso'/><target dev='sda'/><alias name='sata0-0-0'/></disk>
 	</devices></domain>`
-	c := newClient(t, NewFake(t, d, ShutOff(2)))
+	c := newClient(t, libvirttest.NewFake(t, d, libvirttest.ShutOff(2)))
 	for n, want := range map[int]haven.AttachedDisks{
 		1: {Run: 7, ByAlias: map[string]haven.AttachedDisk{"ua-a": {Target: "vda", Path: "/dev/vg/a"}, "virtio-disk1": {Target: "vdb"}}},
 		2: {},
 		3: {},
 	} {
-		if got, err := c.AttachedDisks(t.Context(), VMNumber(n)); err != nil || got.Run != want.Run || !maps.Equal(got.ByAlias, want.ByAlias) {
+		if got, err := c.AttachedDisks(t.Context(), libvirttest.VMNumber(n)); err != nil || got.Run != want.Run || !maps.Equal(got.ByAlias, want.ByAlias) {
 			t.Errorf("VM %d: %+v, %v", n, got, err)
 		}
 	}
@@ -136,14 +137,14 @@ func TestAttachedDisksLeaveOutCDROMsAndStoppedVMs(t *testing.T) {
 
 func TestHungDiskQueryOccupiesOneWorker(t *testing.T) {
 	const procBlockStats, procControlInfo = 64, 229
-	hung := Running(1)
-	f := NewFake(t, hung, Running(2))
+	hung := libvirttest.Running(1)
+	f := libvirttest.NewFake(t, hung, libvirttest.Running(2))
 	var occupied atomic.Bool
 	f.Mu.Lock()
 	f.More = map[uint32]func([]byte) []byte{
 		procBlockStats: func([]byte) (reply []byte) {
 			for _, n := range []uint32{3, 1536, 4, 2048, 0} {
-				reply = Put32(Put32(reply, 0), n)
+				reply = libvirttest.Put32(libvirttest.Put32(reply, 0), n)
 			}
 			return reply
 		},
@@ -152,7 +153,7 @@ func TestHungDiskQueryOccupiesOneWorker(t *testing.T) {
 			if d, _ := f.GetDomain(args); d == hung && occupied.Load() {
 				state = lv.DomainControlOccupied
 			}
-			return append(Put32(nil, uint32(state)), make([]byte, 12)...)
+			return append(libvirttest.Put32(nil, uint32(state)), make([]byte, 12)...)
 		},
 	}
 	f.Mu.Unlock()
@@ -164,15 +165,15 @@ func TestHungDiskQueryOccupiesOneWorker(t *testing.T) {
 		occupied.Store(true)
 		giveUp()
 	}()
-	if _, err := c.DiskRequests(ctx, VMNumber(1), "vda"); err == nil {
+	if _, err := c.DiskRequests(ctx, libvirttest.VMNumber(1), "vda"); err == nil {
 		t.Fatal("a hung QEMU answered")
 	}
-	if _, err := c.DiskRequests(t.Context(), VMNumber(2), "vda"); !errors.Is(err, haven.ErrUnavailable) || f.Count(procBlockStats) != 1 {
+	if _, err := c.DiskRequests(t.Context(), libvirttest.VMNumber(2), "vda"); !errors.Is(err, haven.ErrUnavailable) || f.Count(procBlockStats) != 1 {
 		t.Errorf("%d queries were sent: %v", f.Count(procBlockStats), err)
 	}
 	release()
 	occupied.Store(false)
-	if got, err := c.DiskRequests(t.Context(), VMNumber(2), "vda"); err != nil || got != (haven.DiskRequests{Reads: 3, Writes: 4}) {
+	if got, err := c.DiskRequests(t.Context(), libvirttest.VMNumber(2), "vda"); err != nil || got != (haven.DiskRequests{Reads: 3, Writes: 4}) {
 		t.Errorf("afterwards: %+v, %v", got, err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	lv "github.com/digitalocean/go-libvirt"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
 )
 
 // AttachedDisks lists the disks that a VM runs with. The result is zero if the VM is not active here.
@@ -32,15 +33,15 @@ func (c *Client) AttachedDisks(ctx context.Context, id haven.VMID) (haven.Attach
 }
 
 func disksByAlias(xml string) (map[string]haven.AttachedDisk, error) {
-	s, err := NewSplicer(xml)
+	s, err := domxml.NewSplicer(xml)
 	if err != nil {
 		return nil, err
 	}
 	disks := map[string]haven.AttachedDisk{}
 	for _, disk := range s.Root.Child("devices").All("disk") {
-		if !RemovableDrive(disk) {
+		if !domxml.RemovableDrive(disk) {
 			source := disk.Child("source")
-			disks[disk.Child("alias").Attr("name")] = haven.AttachedDisk{Target: TargetOf(disk), Path: cmp.Or(source.Attr("file"), source.Attr("dev"))}
+			disks[disk.Child("alias").Attr("name")] = haven.AttachedDisk{Target: domxml.TargetOf(disk), Path: cmp.Or(source.Attr("file"), source.Attr("dev"))}
 		}
 	}
 	return disks, nil

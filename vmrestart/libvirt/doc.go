@@ -1,5 +1,6 @@
 // Package libvirt is Haven's client for one host's libvirtd. It lists VMs, reads their
-// definitions, and starts, stops and migrates them. It makes no recovery decisions.
+// definitions, and starts, stops and migrates them. It makes no recovery decisions. Package vmneeds
+// uses it to check what a VM requires of a host, and package qemuproc finds the VMs' processes for it.
 //
 // libvirtd can hang for minutes, because it is stopped, its storage is dead, or a stuck job locks
 // a domain. Each blocked call occupies one of its 20 workers. The design follows from that:

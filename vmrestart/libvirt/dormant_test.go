@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // P1, P5: without libvirtd, a host lists its VMs only if no start can be queued and all its files are readable.
@@ -26,7 +27,7 @@ func TestDormantHostListsVMsOnlyIfNoStartCanBeQueued(t *testing.T) {
 		}
 		return nil
 	}
-	all := []haven.VMID{VMNumber(1), VMNumber(2), VMNumber(3)}
+	all := []haven.VMID{libvirttest.VMNumber(1), libvirttest.VMNumber(2), libvirttest.VMNumber(3)}
 	for _, tt := range []struct {
 		name string
 		do   func(Options) error
@@ -41,7 +42,7 @@ func TestDormantHostListsVMsOnlyIfNoStartCanBeQueued(t *testing.T) {
 		{"no processes", func(o Options) error { return os.RemoveAll(o.ProcRoot) }, nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			o := Options{Socket: filepath.Join(t.TempDir(), "s"), ProcRoot: FakeProc(t, all[0]), ConfigDir: t.TempDir(), StateDir: t.TempDir()}
+			o := Options{Socket: filepath.Join(t.TempDir(), "s"), ProcRoot: libvirttest.FakeProc(t, all[0]), ConfigDir: t.TempDir(), StateDir: t.TempDir()}
 			for _, err := range []error{store(o.ConfigDir, all[1]), store(o.StateDir, all[2]), tt.do(o)} {
 				if err != nil {
 					t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
 )
 
 // Drive is a disk element of a definition.
@@ -37,13 +38,13 @@ func FileLayer(path, format string) Layer {
 
 // Drives lists the drives of a definition.
 func Drives(xml []byte) ([]Drive, error) {
-	s, err := NewSplicer(string(xml))
+	s, err := domxml.NewSplicer(string(xml))
 	if err != nil {
 		return nil, err
 	}
 	var drives []Drive
 	for _, disk := range s.Root.Child("devices").All("disk") {
-		d := Drive{Target: TargetOf(disk), Writable: keepsWrites(disk)}
+		d := Drive{Target: domxml.TargetOf(disk), Writable: keepsWrites(disk)}
 		for n := disk; n == disk || imageOf(n) != ""; n = n.Child("backingStore") {
 			d.Layers = append(d.Layers, readLayer(n))
 		}
@@ -53,7 +54,7 @@ func Drives(xml []byte) ([]Drive, error) {
 }
 
 // readLayer describes the image of a disk, backingStore or mirror element.
-func readLayer(n *Node) Layer {
+func readLayer(n *domxml.Node) Layer {
 	source := n.Child("source")
 	return Layer{
 		Name: imageOf(n), Path: cmp.Or(source.Attr("file"), source.Attr("dev")),
@@ -73,7 +74,7 @@ func mirrors(live string) (all []Mirror, err error) {
 	if !strings.Contains(live, "<mirror") {
 		return nil, nil
 	}
-	s, err := NewSplicer(live)
+	s, err := domxml.NewSplicer(live)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +82,7 @@ func mirrors(live string) (all []Mirror, err error) {
 		mirror := disk.Child("mirror")
 		commitsToFile := mirror.Attr("job") == "active-commit" && mirror.Attr("type") == "file"
 		if mirror != nil && keepsWrites(disk) && !commitsToFile {
-			all = append(all, Mirror{Target: TargetOf(disk), To: readLayer(mirror)})
+			all = append(all, Mirror{Target: domxml.TargetOf(disk), To: readLayer(mirror)})
 		}
 	}
 	return all, nil
@@ -90,14 +91,14 @@ func mirrors(live string) (all []Mirror, err error) {
 // OptionalMedia reports, by the name of its need, whether libvirt starts a VM without a CD or floppy
 // image. It is empty for a definition that cannot be read.
 func OptionalMedia(xml []byte) map[string]bool {
-	s, err := NewSplicer(string(xml))
+	s, err := domxml.NewSplicer(string(xml))
 	if err != nil {
 		return nil
 	}
 	optional := map[string]bool{}
 	for _, disk := range s.Root.Child("devices").All("disk") {
 		source := disk.Child("source")
-		if image := LocalImage(source); image != "" && RemovableDrive(disk) {
+		if image := domxml.LocalImage(source); image != "" && domxml.RemovableDrive(disk) {
 			soFar, seen := optional[image]
 			optional[image] = (soFar || !seen) && source.Attr("startupPolicy") == "optional"
 		}
@@ -126,7 +127,7 @@ func WithDrivesOf(xml, other []byte, targets []string) ([]byte, error) {
 	if err != nil || m.storedDevices == nil {
 		return xml, err
 	}
-	attached := m.mergeLiveDisks(func(disk *Node) bool { return slices.Contains(targets, TargetOf(disk)) })
+	attached := m.mergeLiveDisks(func(disk *domxml.Node) bool { return slices.Contains(targets, domxml.TargetOf(disk)) })
 	m.add(attached)
 	return []byte(m.stored.Result()), nil
 }
@@ -134,12 +135,12 @@ func WithDrivesOf(xml, other []byte, targets []string) ([]byte, error) {
 // WithTopLayer returns a definition in which a drive writes to another image: one of its own lower
 // layers, or a file. libvirt reads the backing files of the latter from its header.
 func WithTopLayer(xml []byte, target string, top Layer) ([]byte, error) {
-	s, err := NewSplicer(string(xml))
+	s, err := domxml.NewSplicer(string(xml))
 	if err != nil {
 		return nil, err
 	}
 	disks := s.Root.Child("devices").All("disk")
-	i := slices.IndexFunc(disks, func(disk *Node) bool { return TargetOf(disk) == target })
+	i := slices.IndexFunc(disks, func(disk *domxml.Node) bool { return domxml.TargetOf(disk) == target })
 	if i < 0 || disks[i].Child("source") == nil {
 		return nil, fmt.Errorf("the definition has no image in drive %s", target)
 	}
@@ -148,7 +149,7 @@ func WithTopLayer(xml []byte, target string, top Layer) ([]byte, error) {
 	for layer != nil && imageOf(layer) != top.Name {
 		layer = layer.Child("backingStore")
 	}
-	kind, parts := "file", []string{"<source file='" + Escape(top.Path) + "'/>"}
+	kind, parts := "file", []string{"<source file='" + domxml.Escape(top.Path) + "'/>"}
 	switch {
 	case layer == disk:
 		return xml, nil
@@ -161,7 +162,7 @@ func WithTopLayer(xml []byte, target string, top Layer) ([]byte, error) {
 		return nil, fmt.Errorf("drive %s is encrypted, and the secret of %s is not known", target, top.Path)
 	}
 	if disk.Child("driver") == nil {
-		parts = append(parts, "<driver name='qemu' type='"+Escape(top.Format)+"'/>")
+		parts = append(parts, "<driver name='qemu' type='"+domxml.Escape(top.Format)+"'/>")
 	}
 	s.SetAttr(disk, "type", kind)
 	s.SetAttr(disk.Child("driver"), "type", top.Format)

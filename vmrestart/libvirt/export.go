@@ -1,5 +1,7 @@
 package libvirt
 
+import "github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
+
 // consoleClosed is the comment with which Export marks a console that had a password.
 const consoleClosed = "<!-- Haven left out a console password, and closed that console's port. -->"
 
@@ -17,7 +19,7 @@ func Export(record []byte) ([]byte, error) {
 	if stored, err := Drives([]byte(persistent)); err == nil && DiskSum(stored) == DiskSum(current) {
 		xml = persistent
 	}
-	s, err := NewSplicer(xml)
+	s, err := domxml.NewSplicer(xml)
 	if err != nil {
 		return nil, err
 	}
@@ -25,7 +27,7 @@ func Export(record []byte) ([]byte, error) {
 	return []byte(s.Result()), nil
 }
 
-func removeSecrets(s *Splicer, parent *Node) {
+func removeSecrets(s *domxml.Splicer, parent *domxml.Node) {
 	for _, n := range parent.Elements() {
 		switch {
 		case n.Name == "cookies":
@@ -39,7 +41,7 @@ func removeSecrets(s *Splicer, parent *Node) {
 }
 
 // closedConsole returns a console that is reachable only through libvirt, or "" if its type has no such mode.
-func closedConsole(s *Splicer, g *Node) string {
+func closedConsole(s *domxml.Splicer, g *domxml.Node) string {
 	kind, gl := g.Attr("type"), ""
 	if kind != "vnc" && kind != "spice" {
 		return ""

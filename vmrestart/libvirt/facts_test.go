@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 const factsXML = `<domain type='kvm'>
@@ -76,23 +77,23 @@ func TestInvalidPolicyIsIgnoredAndReported(t *testing.T) {
 
 func TestUEFIAndEmulatedTPMHaveFirmwareState(t *testing.T) {
 	efi := func(elements string) []byte {
-		return []byte(strings.Replace(string(WithOS(DomainXML("", ""), elements)), "<os>", "<os firmware='efi'>", 1))
+		return []byte(strings.Replace(string(libvirttest.WithOS(libvirttest.DomainXML("", ""), elements)), "<os>", "<os firmware='efi'>", 1))
 	}
 	const flash = "<loader readonly='yes' type='pflash'>/code</loader>"
 	for name, tt := range map[string]struct {
 		xml  []byte
 		want bool
 	}{
-		"BIOS":               {DomainXML("", ""), false},
+		"BIOS":               {libvirttest.DomainXML("", ""), false},
 		"selected firmware":  {efi(""), true},
 		"secure boot":        {efi("<loader secure='yes'/>"), true},
 		"stateless":          {efi("<loader stateless='yes'/>"), false},
-		"loader only":        {WithOS(DomainXML("", ""), flash), true},
-		"nvram file":         {WithOS(DomainXML("", ""), flash+"<nvram>/vars</nvram>"), true},
-		"nvram on a network": {WithOS(DomainXML("", ""), flash+"<nvram type='network'><source protocol='iscsi' name='n'/></nvram>"), false},
-		"ROM":                {WithOS(DomainXML("", ""), "<loader type='rom'>/bios</loader>"), false},
-		"emulated TPM":       {DomainXML("", "<tpm><backend type='emulator'/></tpm>"), true},
-		"the host's TPM":     {DomainXML("", "<tpm><backend type='passthrough'/></tpm>"), false},
+		"loader only":        {libvirttest.WithOS(libvirttest.DomainXML("", ""), flash), true},
+		"nvram file":         {libvirttest.WithOS(libvirttest.DomainXML("", ""), flash+"<nvram>/vars</nvram>"), true},
+		"nvram on a network": {libvirttest.WithOS(libvirttest.DomainXML("", ""), flash+"<nvram type='network'><source protocol='iscsi' name='n'/></nvram>"), false},
+		"ROM":                {libvirttest.WithOS(libvirttest.DomainXML("", ""), "<loader type='rom'>/bios</loader>"), false},
+		"emulated TPM":       {libvirttest.DomainXML("", "<tpm><backend type='emulator'/></tpm>"), true},
+		"the host's TPM":     {libvirttest.DomainXML("", "<tpm><backend type='passthrough'/></tpm>"), false},
 	} {
 		if facts, err := Facts(tt.xml); err != nil || facts.Needs.FirmwareState != tt.want {
 			t.Errorf("%s: got %v, %v", name, facts.Needs.FirmwareState, err)

@@ -4,6 +4,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
 )
 
 // FuzzDefinition checks that all readers of a definition agree on the VM's id, on its disks, and on whether it is valid.
@@ -69,12 +71,12 @@ func FuzzSplice(f *testing.F) {
 		f.Add(domainXML(c.xml), domainXML(""))
 	}
 	f.Fuzz(func(t *testing.T, stored, live string) {
-		before, err := NewSplicer(stored)
+		before, err := domxml.NewSplicer(stored)
 		if err != nil {
 			return
 		}
 		check := func(what, result string) {
-			if _, err := NewSplicer(result); err != nil && !strings.Contains(err.Error(), "too deeply") {
+			if _, err := domxml.NewSplicer(result); err != nil && !strings.Contains(err.Error(), "too deeply") {
 				t.Fatalf("%s: %v\n%s", what, err, result)
 			}
 			for _, n := range before.Root.Children {

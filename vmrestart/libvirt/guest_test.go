@@ -16,6 +16,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 const (
@@ -25,29 +26,29 @@ const (
 
 // P8: a guest that hangs gets one query at a time, and another guest can be queried meanwhile.
 func TestHungGuestAgentGetsOneQueryAtATime(t *testing.T) {
-	f := NewFake(t, Running(1), Running(2))
+	f := libvirttest.NewFake(t, libvirttest.Running(1), libvirttest.Running(2))
 	c := New(Options{Socket: f.Socket, Host: "h1", Boot: "b1"})
 	t.Cleanup(c.Close)
 	f.Fail(procGetTime, lv.ErrAgentUnresponsive, "Guest agent is not responding: QEMU guest agent is not connected")
-	if err := c.AskAgent(t.Context(), VMNumber(1)); err == nil {
+	if err := c.AskAgent(t.Context(), libvirttest.VMNumber(1)); err == nil {
 		t.Error("an agent that is not there answers")
 	}
 	f.Fail(procGetTime, lv.ErrAgentCommandFailed, "unable to execute QEMU agent command 'guest-get-time': command is blocked")
-	if err := c.AskAgent(t.Context(), VMNumber(1)); err != nil {
+	if err := c.AskAgent(t.Context(), libvirttest.VMNumber(1)); err != nil {
 		t.Errorf("an agent that blocks guest-get-time: %v", err)
 	}
 	f.Mu.Lock()
 	delete(f.Errors, procGetTime)
 	f.More = map[uint32]func([]byte) []byte{procGetTime: func([]byte) []byte { return make([]byte, 12) }}
 	f.Mu.Unlock()
-	if err := c.AskAgent(t.Context(), VMNumber(1)); err != nil {
+	if err := c.AskAgent(t.Context(), libvirttest.VMNumber(1)); err != nil {
 		t.Error(err)
 	}
 
 	entered, release := f.Hang(procGetTime)
 	askCtx, giveUp := context.WithCancel(t.Context())
 	answer := make(chan error, 1)
-	go func() { answer <- c.AskAgent(askCtx, VMNumber(1)) }()
+	go func() { answer <- c.AskAgent(askCtx, libvirttest.VMNumber(1)) }()
 	<-entered // libvirtd has the query now, and its caller gives up.
 	giveUp()
 	if err := <-answer; err == nil {
@@ -55,7 +56,7 @@ func TestHungGuestAgentGetsOneQueryAtATime(t *testing.T) {
 	}
 	asked := f.Count(procGetTime)
 	for range 5 {
-		if err := c.AskAgent(t.Context(), VMNumber(1)); !errors.Is(err, haven.ErrUnavailable) {
+		if err := c.AskAgent(t.Context(), libvirttest.VMNumber(1)); !errors.Is(err, haven.ErrUnavailable) {
 			t.Errorf("asked again: %v", err)
 		}
 	}
@@ -63,7 +64,7 @@ func TestHungGuestAgentGetsOneQueryAtATime(t *testing.T) {
 		t.Errorf("a guest that hangs was asked %d times more", n-asked)
 	}
 	release()
-	if err := c.AskAgent(t.Context(), VMNumber(2)); err != nil {
+	if err := c.AskAgent(t.Context(), libvirttest.VMNumber(2)); err != nil {
 		t.Errorf("another guest: %v", err)
 	}
 }
@@ -95,11 +96,11 @@ func (n *guestNet) DialContext(ctx context.Context, network, address string) (ne
 // A port is tried first at the addresses of DHCP leases, then at those from the agent and the ARP table. A guest cannot
 // make the host connect to its own loopback address.
 func TestTryPortTriesGuestAddressesInOrder(t *testing.T) {
-	vm := Running(1)
+	vm := libvirttest.Running(1)
 	vm.XML = strings.Replace(vm.XML, "</domain>", "<devices><interface type='bridge'><mac address='52:54:00:aa:00:01'/></interface></devices></domain>", 1)
-	f := NewFake(t, vm)
+	f := libvirttest.NewFake(t, vm)
 	reported := map[uint32][]string{0: {"192.168.1.5"}, 1: {"127.0.0.1", "fe80::1", "192.168.1.6", "fd00::6"}}
-	root := FakeProc(t, VMNumber(1))
+	root := libvirttest.FakeProc(t, libvirttest.VMNumber(1))
 	if err := errors.Join(os.Mkdir(filepath.Join(root, "1/net"), 0o700), os.WriteFile(filepath.Join(root, "1/net/arp"), []byte(`IP address       HW type     Flags       HW address            Mask     Device
 192.168.1.8      0x1         0x2         52:54:00:AA:00:02     *        br0
 192.168.1.7      0x1         0x2         52:54:00:AA:00:01     *        br0
@@ -108,10 +109,10 @@ func TestTryPortTriesGuestAddressesInOrder(t *testing.T) {
 	}
 	f.More = map[uint32]func([]byte) []byte{procAddresses: func(args []byte) []byte {
 		source := binary.BigEndian.Uint32(args[len(args)-8:])
-		b := Put32(PutString(Put32(nil, 1), "vnet0"), 0)
-		b = Put32(b, uint32(len(reported[source])))
+		b := libvirttest.Put32(libvirttest.PutString(libvirttest.Put32(nil, 1), "vnet0"), 0)
+		b = libvirttest.Put32(b, uint32(len(reported[source])))
 		for _, addr := range reported[source] {
-			b = Put32(PutString(Put32(b, 0), addr), 24)
+			b = libvirttest.Put32(libvirttest.PutString(libvirttest.Put32(b, 0), addr), 24)
 		}
 		return b
 	}}
@@ -126,7 +127,7 @@ func TestTryPortTriesGuestAddressesInOrder(t *testing.T) {
 	} {
 		n := &guestNet{open: tt.open}
 		c := New(Options{Socket: f.Socket, Host: "h1", Boot: "b1", Net: n, ProcRoot: root})
-		if err := c.TryPort(t.Context(), VMNumber(1), 80); (err == nil) != (tt.open != "") || !slices.Equal(n.tried, tt.tried) {
+		if err := c.TryPort(t.Context(), libvirttest.VMNumber(1), 80); (err == nil) != (tt.open != "") || !slices.Equal(n.tried, tt.tried) {
 			t.Errorf("open %q: %v after %q", tt.open, err, n.tried)
 		}
 		c.Close()

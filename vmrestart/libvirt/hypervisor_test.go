@@ -11,6 +11,7 @@ import (
 	lv "github.com/digitalocean/go-libvirt"
 
 	"github.com/haven-ha/haven/vmrestart"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // P1: only a VM that is gone counts as failed.
@@ -18,32 +19,32 @@ func TestStartCountsAsFailedOnlyIfTheVMIsGone(t *testing.T) {
 	const lock = `Failed to get "write" lock`
 	tests := []struct {
 		name    string
-		domain  *Domain
+		domain  *libvirttest.Domain
 		fail    string
 		process bool
 		hang    uint32
 		down    bool
 		want    vmrestart.Outcome
 	}{
-		{name: "starts", domain: ShutOff(1), want: vmrestart.Started},
-		{name: "runs already", domain: Running(1), want: vmrestart.Started},
-		{name: "fails", domain: ShutOff(1), fail: "no", want: vmrestart.Failed},
-		{name: "is locked", domain: ShutOff(1), fail: lock, want: vmrestart.Locked},
-		{name: "finds no memory", domain: ShutOff(1), fail: "cannot set up guest memory 'pc.ram': Cannot allocate memory", want: vmrestart.Full},
-		{name: "fails, process remains", domain: ShutOff(1), fail: "no", process: true, want: vmrestart.Unclear},
-		{name: "is locked, process remains", domain: ShutOff(1), fail: lock, process: true, want: vmrestart.Unclear},
-		{name: "gets no answer", domain: ShutOff(1), hang: ProcCreate, want: vmrestart.Unclear},
-		{name: "is not begun", domain: ShutOff(1), hang: ProcSaved, want: vmrestart.Failed},
+		{name: "starts", domain: libvirttest.ShutOff(1), want: vmrestart.Started},
+		{name: "runs already", domain: libvirttest.Running(1), want: vmrestart.Started},
+		{name: "fails", domain: libvirttest.ShutOff(1), fail: "no", want: vmrestart.Failed},
+		{name: "is locked", domain: libvirttest.ShutOff(1), fail: lock, want: vmrestart.Locked},
+		{name: "finds no memory", domain: libvirttest.ShutOff(1), fail: "cannot set up guest memory 'pc.ram': Cannot allocate memory", want: vmrestart.Full},
+		{name: "fails, process remains", domain: libvirttest.ShutOff(1), fail: "no", process: true, want: vmrestart.Unclear},
+		{name: "is locked, process remains", domain: libvirttest.ShutOff(1), fail: lock, process: true, want: vmrestart.Unclear},
+		{name: "gets no answer", domain: libvirttest.ShutOff(1), hang: libvirttest.ProcCreate, want: vmrestart.Unclear},
+		{name: "is not begun", domain: libvirttest.ShutOff(1), hang: libvirttest.ProcSaved, want: vmrestart.Failed},
 		{name: "no libvirtd", down: true, want: vmrestart.Failed},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			f := NewFake(t)
+			f := libvirttest.NewFake(t)
 			if tt.domain != nil {
-				f.Domains = []*Domain{tt.domain}
+				f.Domains = []*libvirttest.Domain{tt.domain}
 			}
 			if tt.fail != "" {
-				f.Fail(ProcCreate, lv.ErrInternalError, tt.fail)
+				f.Fail(libvirttest.ProcCreate, lv.ErrInternalError, tt.fail)
 			}
 			if tt.hang != 0 {
 				f.Hang(tt.hang)
@@ -53,14 +54,14 @@ func TestStartCountsAsFailedOnlyIfTheVMIsGone(t *testing.T) {
 			}
 			c := newClient(t, f, func(o *Options) {
 				if tt.process {
-					o.ProcRoot = FakeProc(t, VMNumber(1))
+					o.ProcRoot = libvirttest.FakeProc(t, libvirttest.VMNumber(1))
 				}
 			})
 			ctx := t.Context()
 			if tt.hang != 0 {
 				ctx = shortContext(t)
 			}
-			got, err := Hypervisor{Client: c}.Start(ctx, VMNumber(1), []byte(NumberedXML(1)))
+			got, err := Hypervisor{Client: c}.Start(ctx, libvirttest.VMNumber(1), []byte(libvirttest.NumberedXML(1)))
 			if got != tt.want || (err == nil) != (tt.want == vmrestart.Started) {
 				t.Errorf("Start() = %v, %v, want %v", got, err, tt.want)
 			}
@@ -87,19 +88,19 @@ func TestFailureAfterTheTimeoutIsReported(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			f := NewFake(t, ShutOff(1))
+			f := libvirttest.NewFake(t, libvirttest.ShutOff(1))
 			if tt.fail != "" {
-				f.Fail(ProcCreate, cmp.Or(tt.code, lv.ErrHookScriptFailed), tt.fail)
+				f.Fail(libvirttest.ProcCreate, cmp.Or(tt.code, lv.ErrHookScriptFailed), tt.fail)
 			}
-			entered, release := f.Hang(ProcCreate)
+			entered, release := f.Hang(libvirttest.ProcCreate)
 			h := Hypervisor{Client: newClient(t, f, func(o *Options) {
 				if tt.process {
-					o.ProcRoot = FakeProc(t, VMNumber(1))
+					o.ProcRoot = libvirttest.FakeProc(t, libvirttest.VMNumber(1))
 				}
 			})}
 			ctx, giveUp := context.WithCancel(t.Context())
 			go func() { <-entered; giveUp() }()
-			if got, err := h.Start(ctx, VMNumber(1), []byte(NumberedXML(1))); got != vmrestart.Unclear {
+			if got, err := h.Start(ctx, libvirttest.VMNumber(1), []byte(libvirttest.NumberedXML(1))); got != vmrestart.Unclear {
 				t.Fatalf("the first Start() = %v, %v, want an unclear outcome", got, err)
 			}
 			release()
@@ -109,11 +110,11 @@ func TestFailureAfterTheTimeoutIsReported(t *testing.T) {
 				h.unreportedFailures[id] = failure
 			}
 
-			got, err := h.Start(t.Context(), VMNumber(1), []byte(NumberedXML(1)))
+			got, err := h.Start(t.Context(), libvirttest.VMNumber(1), []byte(libvirttest.NumberedXML(1)))
 			if got != tt.want || tt.fail != "" && !strings.Contains(fmt.Sprint(err), tt.fail) {
 				t.Errorf("the second Start() = %v, %v, want %v", got, err, tt.want)
 			}
-			if n := f.Count(ProcCreate); n != tt.creates {
+			if n := f.Count(libvirttest.ProcCreate); n != tt.creates {
 				t.Errorf("libvirt was asked to start the VM %d times, want %d", n, tt.creates)
 			}
 		})
@@ -121,12 +122,12 @@ func TestFailureAfterTheTimeoutIsReported(t *testing.T) {
 }
 
 func TestFailureIsReportedOnce(t *testing.T) {
-	f := NewFake(t, ShutOff(1))
-	f.Fail(ProcCreate, lv.ErrInternalError, "no")
+	f := libvirttest.NewFake(t, libvirttest.ShutOff(1))
+	f.Fail(libvirttest.ProcCreate, lv.ErrInternalError, "no")
 	h := Hypervisor{Client: newClient(t, f)}
 	for want := 1; want <= 3; want++ {
-		got, err := h.Start(t.Context(), VMNumber(1), []byte(NumberedXML(1)))
-		if n := f.Count(ProcCreate); got != vmrestart.Failed || n != want {
+		got, err := h.Start(t.Context(), libvirttest.VMNumber(1), []byte(libvirttest.NumberedXML(1)))
+		if n := f.Count(libvirttest.ProcCreate); got != vmrestart.Failed || n != want {
 			t.Errorf("Start() = %v, %v after %d requests, want a failure after %d", got, err, n, want)
 		}
 	}

@@ -21,14 +21,16 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/vmrestart"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
+	"github.com/haven-ha/haven/vmrestart/libvirt/qemuproc"
 )
 
 // daemon is a real libvirtd.
-type daemon struct{ *Daemon }
+type daemon struct{ *libvirttest.Daemon }
 
 func startDaemon(t *testing.T) *daemon {
 	t.Helper()
-	return &daemon{StartDaemon(t)}
+	return &daemon{libvirttest.StartDaemon(t)}
 }
 
 // client returns a client, once the daemon has answered it.
@@ -214,18 +216,18 @@ func TestLabStartFailuresAndKillsAreClassified(t *testing.T) {
 		t.Errorf("Gone() = %v, %v beside a running process", gone, err)
 	}
 	missing := strings.Replace(string(xml), "vm1.img", "nothing.img", 1)
-	missing = strings.Replace(missing, string(id), string(VMNumber(2)), 1)
+	missing = strings.Replace(missing, string(id), string(libvirttest.VMNumber(2)), 1)
 	missing = strings.Replace(missing, "<name>vm1", "<name>vm2", 1)
-	if err := c1.Start(ctx, VMNumber(2), []byte(missing), StartOptions{}); !errors.Is(err, ErrNoDisk) {
+	if err := c1.Start(ctx, libvirttest.VMNumber(2), []byte(missing), StartOptions{}); !errors.Is(err, ErrNoDisk) {
 		t.Errorf("Start without a disk = %v", err)
 	}
-	taken := strings.Replace(string(xml), string(id), string(VMNumber(3)), 1)
-	if err := c1.Start(ctx, VMNumber(3), []byte(taken), StartOptions{}); !errors.Is(err, ErrConflict) {
+	taken := strings.Replace(string(xml), string(id), string(libvirttest.VMNumber(3)), 1)
+	if err := c1.Start(ctx, libvirttest.VMNumber(3), []byte(taken), StartOptions{}); !errors.Is(err, ErrConflict) {
 		t.Errorf("Start under a taken name = %v", err)
 	}
-	netless := strings.Replace(strings.Replace(string(xml), string(id), string(VMNumber(4)), 1), "<name>vm1", "<name>vm4", 1)
+	netless := strings.Replace(strings.Replace(string(xml), string(id), string(libvirttest.VMNumber(4)), 1), "<name>vm1", "<name>vm4", 1)
 	netless = strings.Replace(netless, "<controller", "<interface type='bridge'><source bridge='nobridge0'/></interface><controller", 1)
-	err := c1.Start(ctx, VMNumber(4), []byte(netless), StartOptions{})
+	err := c1.Start(ctx, libvirttest.VMNumber(4), []byte(netless), StartOptions{})
 	t.Logf("start without a bridge: %v", err)
 	if err == nil || errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("Start without a bridge = %v, want a definite failure", err)
@@ -253,7 +255,7 @@ func qemuPIDs(t *testing.T, id haven.VMID) (pids []int) {
 	t.Helper()
 	dirs, _ := filepath.Glob("/proc/[0-9]*")
 	for _, dir := range dirs {
-		if got, err := VMOf(dir, make([]byte, CmdlineBufferSize)); err == nil && got == id {
+		if got, err := qemuproc.VMOf(dir, make([]byte, qemuproc.CmdlineBufferSize)); err == nil && got == id {
 			var pid int
 			if _, err := fmt.Sscan(filepath.Base(dir), &pid); err == nil {
 				pids = append(pids, pid)
@@ -372,7 +374,7 @@ func TestLabInventoryHandlesManyDomains(t *testing.T) {
 	d := startDaemon(t)
 	c := d.client("test:///default")
 	for n := 1; n <= 200; n++ {
-		xml := strings.Replace(NumberedXML(n), "type='qemu'", "type='test'", 1)
+		xml := strings.Replace(libvirttest.NumberedXML(n), "type='qemu'", "type='test'", 1)
 		if err := c.Define(t.Context(), []byte(xml)); err != nil {
 			t.Fatal(err)
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
 )
 
 // liveFlags ask for what an active domain runs with. In the migratable form libvirt leaves
@@ -27,23 +29,23 @@ func mergeLiveDevices(stored, live string) (string, error) {
 	if m.storedDevices == nil || m.liveDevices == nil {
 		return stored, nil
 	}
-	attached := m.mergeLiveDisks(func(*Node) bool { return true })
+	attached := m.mergeLiveDisks(func(*domxml.Node) bool { return true })
 	m.add(append(attached, m.fittingMemory(hotPlugged(m.storedDevices, m.liveDevices))...))
 	return m.stored.Result(), nil
 }
 
 // liveMerge holds the two definitions of an active domain while they are merged.
 type liveMerge struct {
-	stored, live               *Splicer
-	storedDevices, liveDevices *Node   // their devices elements
-	detached                   []*Node // disks removed from the stored definition
+	stored, live               *domxml.Splicer
+	storedDevices, liveDevices *domxml.Node   // their devices elements
+	detached                   []*domxml.Node // disks removed from the stored definition
 }
 
 func newLiveMerge(stored, live string) (m liveMerge, err error) {
-	if m.stored, err = NewSplicer(stored); err != nil {
+	if m.stored, err = domxml.NewSplicer(stored); err != nil {
 		return m, err
 	}
-	if m.live, err = NewSplicer(live); err != nil {
+	if m.live, err = domxml.NewSplicer(live); err != nil {
 		return m, err
 	}
 	m.storedDevices, m.liveDevices = m.stored.Root.Child("devices"), m.live.Root.Child("devices")
@@ -53,17 +55,17 @@ func newLiveMerge(stored, live string) (m liveMerge, err error) {
 // diskSlot identifies a drive as the guest sees it.
 type diskSlot struct{ device, bus, target string }
 
-func slotOf(disk *Node) diskSlot {
-	return diskSlot{disk.Attr("device"), disk.Child("target").Attr("bus"), TargetOf(disk)}
+func slotOf(disk *domxml.Node) diskSlot {
+	return diskSlot{disk.Attr("device"), disk.Child("target").Attr("bus"), domxml.TargetOf(disk)}
 }
 
 // mergeLiveDisks updates and removes the selected stored disks. It returns the selected live disks that
 // the stored definition lacks.
-func (m *liveMerge) mergeLiveDisks(selected func(disk *Node) bool) []*Node {
-	skip := func(disk *Node) bool { return !selected(disk) }
+func (m *liveMerge) mergeLiveDisks(selected func(disk *domxml.Node) bool) []*domxml.Node {
+	skip := func(disk *domxml.Node) bool { return !selected(disk) }
 	attached := slices.DeleteFunc(m.liveDevices.All("disk"), skip)
 	for _, disk := range slices.DeleteFunc(m.storedDevices.All("disk"), skip) {
-		i := slices.IndexFunc(attached, func(live *Node) bool { return slotOf(live) == slotOf(disk) })
+		i := slices.IndexFunc(attached, func(live *domxml.Node) bool { return slotOf(live) == slotOf(disk) })
 		if i < 0 {
 			m.stored.Remove(disk)
 			m.detached = append(m.detached, disk)
@@ -79,11 +81,11 @@ func (m *liveMerge) mergeLiveDisks(selected func(disk *Node) bool) []*Node {
 
 // differsForThisBoot recognises differences that a start made, not a user: the overlay of
 // a transient disk, and a drive that is empty because its image was missing.
-func (m *liveMerge) differsForThisBoot(disk, live *Node) bool {
+func (m *liveMerge) differsForThisBoot(disk, live *domxml.Node) bool {
 	if disk.Child("transient") != nil && live.Child("transient") != nil {
 		return true
 	}
-	if !RemovableDrive(disk) || imageOf(live) != "" {
+	if !domxml.RemovableDrive(disk) || imageOf(live) != "" {
 		return false
 	}
 	policy := disk.Child("source").Attr("startupPolicy")
@@ -91,12 +93,12 @@ func (m *liveMerge) differsForThisBoot(disk, live *Node) bool {
 }
 
 // keepsWrites reports whether a disk has an image that keeps what the guest writes.
-func keepsWrites(disk *Node) bool {
-	return imageOf(disk) != "" && !RemovableDrive(disk) && len(disk.All("readonly", "transient")) == 0
+func keepsWrites(disk *domxml.Node) bool {
+	return imageOf(disk) != "" && !domxml.RemovableDrive(disk) && len(disk.All("readonly", "transient")) == 0
 }
 
 // imageOf identifies the image of a disk or backingStore element; "" means none.
-func imageOf(layer *Node) string {
+func imageOf(layer *domxml.Node) string {
 	source := layer.Child("source")
 	var parts []string
 	for _, name := range []string{"file", "dev", "dir", "pool", "volume", "protocol", "name", "query", "path", "namespace"} {
@@ -110,7 +112,7 @@ func imageOf(layer *Node) string {
 	return strings.Join(parts, " ")
 }
 
-func formatOf(layer *Node) string {
+func formatOf(layer *domxml.Node) string {
 	if layer.Name == "disk" {
 		return layer.Child("driver").Attr("type")
 	}
@@ -120,7 +122,7 @@ func formatOf(layer *Node) string {
 // sameChain reports whether a stored disk opens the images that the live one has open.
 // Where a definition does not list backing images, libvirt reads them from the image
 // headers, so only the layers that both list are compared.
-func sameChain(stored, live *Node) bool {
+func sameChain(stored, live *domxml.Node) bool {
 	for ; stored != nil && live != nil; stored, live = stored.Child("backingStore"), live.Child("backingStore") {
 		image := imageOf(stored)
 		if image != imageOf(live) {
@@ -134,7 +136,7 @@ func sameChain(stored, live *Node) bool {
 }
 
 // replaceMedium gives a stored disk the images of the live one, and keeps its other settings.
-func (m *liveMerge) replaceMedium(disk, live *Node) {
+func (m *liveMerge) replaceMedium(disk, live *domxml.Node) {
 	target := disk.Child("target")
 	if target == nil {
 		return
@@ -156,7 +158,7 @@ func (m *liveMerge) replaceMedium(disk, live *Node) {
 }
 
 // stripRuntime removes from a live device what describes only the running process.
-func (m *liveMerge) stripRuntime(n *Node) {
+func (m *liveMerge) stripRuntime(n *domxml.Node) {
 	for _, c := range n.Children {
 		switch {
 		case c.Name == "mirror", c.Name == "privateData", c.Name == "alias" && !strings.HasPrefix(c.Attr("name"), "ua-"):
@@ -174,7 +176,7 @@ func (m *liveMerge) stripRuntime(n *Node) {
 // deviceIdentity tells devices of one kind apart. It reports false for disks, and for
 // devices that cannot be hot-plugged: if only the live definition has one of those, a
 // pending edit removed it.
-func deviceIdentity(n *Node) (string, bool) {
+func deviceIdentity(n *domxml.Node) (string, bool) {
 	target := n.Child("target")
 	switch n.Name {
 	case "interface":
@@ -213,7 +215,7 @@ func deviceIdentity(n *Node) (string, bool) {
 }
 
 // guestAddress is equal for two devices that cannot both have their address.
-func guestAddress(device *Node) string {
+func guestAddress(device *domxml.Node) string {
 	address := device.Child("address")
 	if address.Attr("type") == "drive" {
 		bus := "scsi" // of a hostdev
@@ -228,17 +230,17 @@ func guestAddress(device *Node) string {
 // hotPlugged returns the live devices, other than disks, without a counterpart in the
 // stored definition. A stored device of the same kind at the same address is a
 // counterpart too: it is a pending edit of the live one.
-func hotPlugged(have, running *Node) []*Node {
-	identity := func(n *Node) string { id, _ := deviceIdentity(n); return id }
-	sameIdentity := func(a, b *Node) bool { return identity(a) == identity(b) }
-	sameAddress := func(a, b *Node) bool { return a.Child("address") != nil && guestAddress(a) == guestAddress(b) }
-	both := func(a, b *Node) bool { return sameIdentity(a, b) && sameAddress(a, b) }
+func hotPlugged(have, running *domxml.Node) []*domxml.Node {
+	identity := func(n *domxml.Node) string { id, _ := deviceIdentity(n); return id }
+	sameIdentity := func(a, b *domxml.Node) bool { return identity(a) == identity(b) }
+	sameAddress := func(a, b *domxml.Node) bool { return a.Child("address") != nil && guestAddress(a) == guestAddress(b) }
+	both := func(a, b *domxml.Node) bool { return sameIdentity(a, b) && sameAddress(a, b) }
 
 	stored := slices.Clone(have.Children)
-	live := slices.DeleteFunc(slices.Clone(running.Children), func(n *Node) bool { _, ok := deviceIdentity(n); return !ok })
-	for _, same := range []func(a, b *Node) bool{both, sameIdentity, sameAddress} {
-		live = slices.DeleteFunc(live, func(n *Node) bool {
-			i := slices.IndexFunc(stored, func(o *Node) bool { return o.Name == n.Name && same(n, o) })
+	live := slices.DeleteFunc(slices.Clone(running.Children), func(n *domxml.Node) bool { _, ok := deviceIdentity(n); return !ok })
+	for _, same := range []func(a, b *domxml.Node) bool{both, sameIdentity, sameAddress} {
+		live = slices.DeleteFunc(live, func(n *domxml.Node) bool {
+			i := slices.IndexFunc(stored, func(o *domxml.Node) bool { return o.Name == n.Name && same(n, o) })
 			if i >= 0 {
 				stored = slices.Delete(stored, i, i+1)
 			}
@@ -250,14 +252,14 @@ func hotPlugged(have, running *Node) []*Node {
 
 // fittingMemory adds the size of hot-plugged memory modules to the VM's memory. It returns
 // the devices without the modules for which a pending edit left no room.
-func (m *liveMerge) fittingMemory(devices []*Node) []*Node {
+func (m *liveMerge) fittingMemory(devices []*domxml.Node) []*domxml.Node {
 	root := m.stored.Root
 	total, _ := kibibytes(m.stored, root.Child("memory"))
 	limit, _ := kibibytes(m.stored, root.Child("maxMemory"))
 	slots, _ := strconv.Atoi(root.Child("maxMemory").Attr("slots"))
-	slots -= len(slices.DeleteFunc(m.storedDevices.All("memory"), func(n *Node) bool { return !needsSlot(n) }))
+	slots -= len(slices.DeleteFunc(m.storedDevices.All("memory"), func(n *domxml.Node) bool { return !needsSlot(n) }))
 	var added uint64
-	devices = slices.DeleteFunc(devices, func(n *Node) bool {
+	devices = slices.DeleteFunc(devices, func(n *domxml.Node) bool {
 		if n.Name != "memory" {
 			return false
 		}
@@ -278,10 +280,10 @@ func (m *liveMerge) fittingMemory(devices []*Node) []*Node {
 	return devices
 }
 
-func needsSlot(memory *Node) bool { return strings.HasSuffix(memory.Attr("model"), "dimm") }
+func needsSlot(memory *domxml.Node) bool { return strings.HasSuffix(memory.Attr("model"), "dimm") }
 
 // kibibytes reads a size in the unit in which libvirt writes all sizes of memory.
-func kibibytes(s *Splicer, n *Node) (uint64, bool) {
+func kibibytes(s *domxml.Splicer, n *domxml.Node) (uint64, bool) {
 	size, err := strconv.ParseUint(s.Content(n), 10, 56)
 	if err != nil || n.Attr("unit") != "KiB" {
 		return 0, false
@@ -291,16 +293,16 @@ func kibibytes(s *Splicer, n *Node) (uint64, bool) {
 
 // add copies live devices into the stored definition. An address, boot order or alias that
 // a pending edit gave to another device is left out, or libvirt would refuse the result.
-func (m *liveMerge) add(devices []*Node) {
-	kept := slices.DeleteFunc(slices.Clone(m.storedDevices.Children), func(n *Node) bool { return slices.Contains(m.detached, n) })
+func (m *liveMerge) add(devices []*domxml.Node) {
+	kept := slices.DeleteFunc(slices.Clone(m.storedDevices.Children), func(n *domxml.Node) bool { return slices.Contains(m.detached, n) })
 	var last []string
 	for _, n := range devices {
 		m.stripRuntime(n)
-		if slices.ContainsFunc(kept, func(o *Node) bool { return guestAddress(o) == guestAddress(n) }) {
+		if slices.ContainsFunc(kept, func(o *domxml.Node) bool { return guestAddress(o) == guestAddress(n) }) {
 			m.live.Remove(n.Child("address"))
 		}
 		for _, name := range []string{"boot", "alias"} {
-			if slices.ContainsFunc(kept, func(o *Node) bool {
+			if slices.ContainsFunc(kept, func(o *domxml.Node) bool {
 				return o.Child(name).Signature("loadparm") == n.Child(name).Signature("loadparm")
 			}) {
 				m.live.Remove(n.Child(name))

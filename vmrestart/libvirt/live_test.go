@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // domainXML makes a definition of "general elements|devices", or of devices alone.
@@ -105,15 +107,15 @@ func TestLiveDevicesAreMergedIntoTheDefinition(t *testing.T) {
 // An active domain's definition is read again when libvirt rewrites its state file, and
 // not otherwise.
 func TestDefinitionIsReadWhenStateFileChanges(t *testing.T) {
-	f := NewFake(t, Running(1))
+	f := libvirttest.NewFake(t, libvirttest.Running(1))
 	dir := t.TempDir()
 	c := newClient(t, f, func(o *Options) { o.StateDir, o.DefinitionAge = dir, time.Hour })
 	reads := func() int {
-		before := f.Count(ProcXML)
+		before := f.Count(libvirttest.ProcXML)
 		if _, err := c.Inventory(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		return f.Count(ProcXML) - before
+		return f.Count(libvirttest.ProcXML) - before
 	}
 	for i := range 2 {
 		path, at := filepath.Join(dir, "vm1.xml"), time.Unix(int64(i+1), 0)

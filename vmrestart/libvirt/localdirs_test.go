@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 func TestSetAsideDeletesNothingOnSharedStorage(t *testing.T) {
@@ -20,7 +22,7 @@ func TestSetAsideDeletesNothingOnSharedStorage(t *testing.T) {
 		{dir: "save", snapshot: true},
 		{dir: "nvram", snapshot: true, saved: true},
 	} {
-		f, root := NewFake(t, ShutOff(1)), t.TempDir()
+		f, root := libvirttest.NewFake(t, libvirttest.ShutOff(1)), t.TempDir()
 		f.Domains[0].Autostart = true
 		at := func(name string) string { return filepath.Join(root, name) }
 		mounts := "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 0:40 / " + at("nas") + " rw - nfs4 nas:/export rw\n"
@@ -38,7 +40,7 @@ func TestSetAsideDeletesNothingOnSharedStorage(t *testing.T) {
 		}
 		c := New(Options{Socket: f.Socket, ProcRoot: root, ConfigDir: at("definitions"), SaveDir: at("save")})
 		t.Cleanup(c.Close)
-		err = c.SetAside(t.Context(), VMNumber(1), at("aside"))
+		err = c.SetAside(t.Context(), libvirttest.VMNumber(1), at("aside"))
 		if !tt.kept {
 			if err != nil || len(f.Domains) != 0 {
 				t.Errorf("%+v: SetAside() = %v, and %d definitions are left", tt, err, len(f.Domains))
@@ -48,8 +50,8 @@ func TestSetAsideDeletesNothingOnSharedStorage(t *testing.T) {
 		if !errors.Is(err, ErrKept) || !strings.Contains(err.Error(), at(tt.dir)+" is on shared storage") {
 			t.Fatalf("%+v: SetAside() = %v", tt, err)
 		}
-		if f.Count(ProcUndefine) != 0 || f.Domains[0].Autostart {
-			t.Errorf("%+v: undefined %d times, autostart %v", tt, f.Count(ProcUndefine), f.Domains[0].Autostart)
+		if f.Count(libvirttest.ProcUndefine) != 0 || f.Domains[0].Autostart {
+			t.Errorf("%+v: undefined %d times, autostart %v", tt, f.Count(libvirttest.ProcUndefine), f.Domains[0].Autostart)
 		}
 		if _, err := os.Stat(at("aside")); err == nil && !tt.snapshot {
 			t.Errorf("%+v: a backup was written before the refusal", tt)
@@ -61,7 +63,7 @@ func TestSetAsideDeletesNothingOnSharedStorage(t *testing.T) {
 }
 
 func TestDefinitionInAnExportedDirectoryIsKept(t *testing.T) {
-	f, root := NewFake(t, ShutOff(1)), t.TempDir()
+	f, root := libvirttest.NewFake(t, libvirttest.ShutOff(1)), t.TempDir()
 	table := filepath.Join(root, "self/root/var/lib/nfs/etab")
 	err := errors.Join(os.MkdirAll(filepath.Dir(table), 0o700), os.WriteFile(table, []byte(root+"/export\t10.0.0.0/24(rw,sync)\n"), 0o600),
 		os.WriteFile(filepath.Join(root, "self/mountinfo"), []byte("1 0 8:1 / / rw - ext4 /dev/sda1 rw\n"), 0o600))
@@ -70,8 +72,8 @@ func TestDefinitionInAnExportedDirectoryIsKept(t *testing.T) {
 	}
 	c := New(Options{Socket: f.Socket, ProcRoot: root, ConfigDir: filepath.Join(root, "export/qemu"), SaveDir: filepath.Join(root, "save")})
 	t.Cleanup(c.Close)
-	err = c.SetAside(t.Context(), VMNumber(1), filepath.Join(root, "aside"))
-	if !errors.Is(err, ErrKept) || !strings.Contains(err.Error(), "which this host exports") || f.Count(ProcUndefine) != 0 {
-		t.Errorf("SetAside() = %v, after %d calls to undefine", err, f.Count(ProcUndefine))
+	err = c.SetAside(t.Context(), libvirttest.VMNumber(1), filepath.Join(root, "aside"))
+	if !errors.Is(err, ErrKept) || !strings.Contains(err.Error(), "which this host exports") || f.Count(libvirttest.ProcUndefine) != 0 {
+		t.Errorf("SetAside() = %v, after %d calls to undefine", err, f.Count(libvirttest.ProcUndefine))
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/sleep"
+	"github.com/haven-ha/haven/vmrestart/libvirt/qemuproc"
 )
 
 const (
@@ -147,7 +148,7 @@ func (dep *departure) openLog(o *Options, d lv.Domain) error {
 		return err
 	}
 	dep.process = filepath.Join(o.ProcRoot, strings.TrimSpace(string(pid)))
-	if id, err := VMOf(dep.process, make([]byte, CmdlineBufferSize)); id != VMIDOf(d.UUID) {
+	if id, err := qemuproc.VMOf(dep.process, make([]byte, qemuproc.CmdlineBufferSize)); id != VMIDOf(d.UUID) {
 		return errors.Join(errors.New(dep.process+" is not its QEMU"), err)
 	}
 	log, err := os.Open(filepath.Join(o.LogDir, d.Name+".log"))
@@ -186,9 +187,9 @@ func (dep *departure) await(ctx context.Context, connected <-chan struct{}) bool
 	// libvirt is now certain to kill QEMU, even after a restart.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), goneLimit)
 	defer cancel()
-	buf := make([]byte, CmdlineBufferSize)
+	buf := make([]byte, qemuproc.CmdlineBufferSize)
 	// Once QEMU has exited, no write is in flight, because it flushes its disks to complete a migration.
-	for !Exited(dep.process, buf) {
+	for !qemuproc.Exited(dep.process, buf) {
 		if !sleep.For(ctx, time.Millisecond) {
 			return false
 		}

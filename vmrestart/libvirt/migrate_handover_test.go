@@ -10,6 +10,8 @@ import (
 	"time"
 
 	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // P1: the target may resume only when this migration has succeeded and the source's QEMU has ended.
@@ -32,8 +34,8 @@ func TestDepartureNeedsLogAndExit(t *testing.T) {
 		{"another migration followed", began + began + migrated, true, true, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			dir, d := t.TempDir(), lv.Domain{Name: "vm", UUID: Running(1).UUID}
-			o := Options{StateDir: dir, LogDir: dir, ProcRoot: FakeProc(t, VMNumber(1))}
+			dir, d := t.TempDir(), lv.Domain{Name: "vm", UUID: libvirttest.Running(1).UUID}
+			o := Options{StateDir: dir, LogDir: dir, ProcRoot: libvirttest.FakeProc(t, libvirttest.VMNumber(1))}
 			write := func(name, text string) error { return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600) }
 			var dep departure
 			err := errors.Join(write("vm.pid", "100"), write("vm.log", began+migrated), dep.openLog(&o, d), write("vm.log", began+migrated+tt.log))
@@ -58,7 +60,7 @@ func TestDepartureNeedsLogAndExit(t *testing.T) {
 }
 
 func TestUsersPauseDiffersFromSwitchOver(t *testing.T) {
-	head := func() []byte { return PutDomain(Put32(nil, 1), Running(1)) }
+	head := func() []byte { return libvirttest.PutDomain(libvirttest.Put32(nil, 1), libvirttest.Running(1)) }
 	lifecycle := map[rune][2]uint32{
 		's': {uint32(lv.DomainEventSuspended), uint32(lv.DomainEventSuspendedMigrated)},
 		'w': {uint32(lv.DomainEventSuspended), uint32(lv.DomainEventSuspendedWatchdog)},
@@ -69,9 +71,9 @@ func TestUsersPauseDiffersFromSwitchOver(t *testing.T) {
 		var w pauseWatch
 		for _, letter := range events {
 			if e, ok := lifecycle[letter]; ok {
-				w.record(procLifecycleEv, Put32(Put32(head(), e[0]), e[1]))
+				w.record(procLifecycleEv, libvirttest.Put32(libvirttest.Put32(head(), e[0]), e[1]))
 			} else {
-				w.record(procIterationEv, Put32(head(), 1))
+				w.record(procIterationEv, libvirttest.Put32(head(), 1))
 			}
 		}
 		if got := w.byUser(); got != want {

@@ -9,6 +9,7 @@ import (
 	lv "github.com/digitalocean/go-libvirt"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 var tunnel = MigrateOptions{To: "qemu+unix:///system?socket=/run/x.sock", Tunnel: true}
@@ -25,16 +26,16 @@ func TestMigrationAlwaysArrivesPaused(t *testing.T) {
 		{"direct", MigrateOptions{To: "qemu+tls://h2/system", Data: "tcp://10.0.0.2"}, 0},
 	} {
 		for _, paused := range []bool{false, true} {
-			d := Running(1)
+			d := libvirttest.Running(1)
 			if paused {
 				d.State, d.Reason = int32(lv.DomainPaused), int32(lv.DomainPausedUser)
 			}
-			f := NewFake(t, d)
-			resume, err := newClient(t, f).Migrate(t.Context(), VMNumber(1), tt.options)
+			f := libvirttest.NewFake(t, d)
+			resume, err := newClient(t, f).Migrate(t.Context(), libvirttest.VMNumber(1), tt.options)
 			if err != nil || resume == paused {
 				t.Errorf("%s, paused %v: Migrate() = %v, %v", tt.name, paused, resume, err)
 			}
-			got := lv.DomainMigrateFlags(f.Flags[ProcMigrate])
+			got := lv.DomainMigrateFlags(f.Flags[libvirttest.ProcMigrate])
 			if got&lv.MigratePaused == 0 || got&never != 0 || got&lv.MigrateTunnelled != tt.more {
 				t.Errorf("%s: flags %b", tt.name, got)
 			}
@@ -57,68 +58,68 @@ func TestMigrationFailureIsDefiniteOnlyIfTheVMRuns(t *testing.T) {
 		{"stays paused at the switch-over", lv.ErrInternalError, lv.DomainPaused, ErrOutcomeUnknown},
 		{"ended meanwhile", lv.ErrInternalError, lv.DomainShutoff, ErrOutcomeUnknown},
 	} {
-		d := Running(1)
-		f := NewFake(t, d)
-		f.Fail(ProcMigrate, tt.code, "it failed")
-		f.Hooks[ProcMigrate] = func() {
+		d := libvirttest.Running(1)
+		f := libvirttest.NewFake(t, d)
+		f.Fail(libvirttest.ProcMigrate, tt.code, "it failed")
+		f.Hooks[libvirttest.ProcMigrate] = func() {
 			f.Mu.Lock()
 			defer f.Mu.Unlock()
 			d.State = int32(tt.left)
 		}
-		if resume, err := newClient(t, f).Migrate(t.Context(), VMNumber(1), tunnel); resume || !errors.Is(err, tt.want) {
+		if resume, err := newClient(t, f).Migrate(t.Context(), libvirttest.VMNumber(1), tunnel); resume || !errors.Is(err, tt.want) {
 			t.Errorf("%s: Migrate() = %v, %v, want %v", tt.name, resume, err, tt.want)
 		}
 	}
-	f := NewFake(t)
-	if _, err := newClient(t, f).Migrate(t.Context(), VMNumber(1), tunnel); !errors.Is(err, haven.ErrNotFound) {
+	f := libvirttest.NewFake(t)
+	if _, err := newClient(t, f).Migrate(t.Context(), libvirttest.VMNumber(1), tunnel); !errors.Is(err, haven.ErrNotFound) {
 		t.Errorf("without the VM Migrate() = %v", err)
 	}
 }
 
 // P1: a migrated VM is not reported as gone while its process remains at the source.
 func TestMigrationIsUnknownWhileAProcessRemains(t *testing.T) {
-	f := NewFake(t, Running(1))
-	c := newClient(t, f, func(o *Options) { o.ProcRoot = FakeProc(t, VMNumber(1)) })
-	if resume, err := c.Migrate(t.Context(), VMNumber(1), tunnel); resume || !errors.Is(err, ErrOutcomeUnknown) {
+	f := libvirttest.NewFake(t, libvirttest.Running(1))
+	c := newClient(t, f, func(o *Options) { o.ProcRoot = libvirttest.FakeProc(t, libvirttest.VMNumber(1)) })
+	if resume, err := c.Migrate(t.Context(), libvirttest.VMNumber(1), tunnel); resume || !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("Migrate() = %v, %v, want unknown", resume, err)
 	}
 }
 
 // P1, P8: a caller that cancels a migration aborts it, and gets its outcome. Until then the VM's state is unknown.
 func TestCancelAbortsTheMigration(t *testing.T) {
-	d := Running(1)
-	f := NewFake(t, d)
+	d := libvirttest.Running(1)
+	f := libvirttest.NewFake(t, d)
 	c := newClient(t, f)
-	entered, release := f.Hang(ProcMigrate)
+	entered, release := f.Hang(libvirttest.ProcMigrate)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		_, err := c.Migrate(ctx, VMNumber(1), tunnel)
+		_, err := c.Migrate(ctx, libvirttest.VMNumber(1), tunnel)
 		done <- err
 	}()
 	<-entered
-	if _, err := c.Migrate(t.Context(), VMNumber(1), tunnel); !errors.Is(err, ErrOutcomeUnknown) {
+	if _, err := c.Migrate(t.Context(), libvirttest.VMNumber(1), tunnel); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("a second Migrate() = %v", err)
 	}
-	if err := c.Start(t.Context(), VMNumber(1), []byte(NumberedXML(1)), StartOptions{}); !errors.Is(err, ErrOutcomeUnknown) {
+	if err := c.Start(t.Context(), libvirttest.VMNumber(1), []byte(libvirttest.NumberedXML(1)), StartOptions{}); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("Start() meanwhile = %v", err)
 	}
-	if gone, _ := c.Gone(t.Context(), VMNumber(1)); gone != haven.Unknown {
+	if gone, _ := c.Gone(t.Context(), libvirttest.VMNumber(1)); gone != haven.Unknown {
 		t.Errorf("Gone() meanwhile = %v", gone)
 	}
-	if _, err := c.MigrationProgress(t.Context(), VMNumber(1)); !errors.Is(err, haven.ErrNotFound) {
+	if _, err := c.MigrationProgress(t.Context(), libvirttest.VMNumber(1)); !errors.Is(err, haven.ErrNotFound) {
 		t.Errorf("before it has begun MigrationProgress() = %v", err)
 	}
 	cancel()
 	// It has no job yet, so the first abort finds nothing to end.
-	for f.Count(ProcJob) < 3 {
+	for f.Count(libvirttest.ProcJob) < 3 {
 		time.Sleep(time.Millisecond)
 	}
 	f.Mu.Lock()
-	aborts := f.Calls[ProcAbort]
+	aborts := f.Calls[libvirttest.ProcAbort]
 	d.Job = int32(lv.DomainJobOperationStrMigrationOut)
-	f.Hooks[ProcAbort] = func() {
-		f.Fail(ProcMigrate, lv.ErrOperationAborted, "operation aborted: migration out job: canceled by client")
+	f.Hooks[libvirttest.ProcAbort] = func() {
+		f.Fail(libvirttest.ProcMigrate, lv.ErrOperationAborted, "operation aborted: migration out job: canceled by client")
 		release()
 	}
 	f.Mu.Unlock()
@@ -126,25 +127,25 @@ func TestCancelAbortsTheMigration(t *testing.T) {
 		t.Errorf("Migrate() = %v, and %d aborts without a job", err, aborts)
 	}
 	c.migrationControlConns.callGoroutines.Wait() // the answer to the abort may come after the end of the migration
-	if p, err := c.MigrationProgress(t.Context(), VMNumber(1)); err != nil || p.Total != 2000 {
+	if p, err := c.MigrationProgress(t.Context(), libvirttest.VMNumber(1)); err != nil || p.Total != 2000 {
 		t.Errorf("MigrationProgress() = %+v, %v", p, err)
 	}
 }
 
 // A queued migration does not begin after its caller has given up.
 func TestQueuedMigrationIsDroppedOnCancel(t *testing.T) {
-	f := NewFake(t, Running(1), Running(2), Running(3))
+	f := libvirttest.NewFake(t, libvirttest.Running(1), libvirttest.Running(2), libvirttest.Running(3))
 	c := newClient(t, f)
-	entered, release := f.Hang(ProcMigrate)
+	entered, release := f.Hang(libvirttest.ProcMigrate)
 	done := make(chan error, MostMigrations)
 	for n := 1; n <= MostMigrations; n++ {
 		go func() {
-			_, err := c.Migrate(t.Context(), VMNumber(n), tunnel)
+			_, err := c.Migrate(t.Context(), libvirttest.VMNumber(n), tunnel)
 			done <- err
 		}()
 		<-entered
 	}
-	if _, err := c.Migrate(shortContext(t), VMNumber(3), tunnel); !errors.Is(err, haven.ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
+	if _, err := c.Migrate(shortContext(t), libvirttest.VMNumber(3), tunnel); !errors.Is(err, haven.ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("Migrate() without a free slot = %v", err)
 	}
 	release()
@@ -153,22 +154,22 @@ func TestQueuedMigrationIsDroppedOnCancel(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if n := f.Count(ProcMigrate); n != MostMigrations {
+	if n := f.Count(libvirttest.ProcMigrate); n != MostMigrations {
 		t.Errorf("%d migrations were begun, want %d", n, MostMigrations)
 	}
-	if gone, err := c.Gone(t.Context(), VMNumber(3)); gone != haven.No {
+	if gone, err := c.Gone(t.Context(), libvirttest.VMNumber(3)); gone != haven.No {
 		t.Errorf("Gone() = %v, %v of a VM that was not touched", gone, err)
 	}
 }
 
 func TestMigrationIsUnknownIfLibvirtdDisconnects(t *testing.T) {
-	f := NewFake(t, Running(1))
+	f := libvirttest.NewFake(t, libvirttest.Running(1))
 	c := newClient(t, f)
-	entered, release := f.Hang(ProcMigrate)
+	entered, release := f.Hang(libvirttest.ProcMigrate)
 	defer release()
 	done := make(chan error, 1)
 	go func() {
-		_, err := c.Migrate(t.Context(), VMNumber(1), tunnel)
+		_, err := c.Migrate(t.Context(), libvirttest.VMNumber(1), tunnel)
 		done <- err
 	}()
 	<-entered
@@ -180,32 +181,32 @@ func TestMigrationIsUnknownIfLibvirtdDisconnects(t *testing.T) {
 
 // A paused copy at the target may be resumed or discarded, but a running one is never discarded.
 func TestPausedCopyCanBeResumedOrDiscarded(t *testing.T) {
-	paused := func(n int) *Domain {
-		d := Running(n)
+	paused := func(n int) *libvirttest.Domain {
+		d := libvirttest.Running(n)
 		d.State, d.Reason = int32(lv.DomainPaused), int32(lv.DomainPausedUser)
 		return d
 	}
-	f := NewFake(t, paused(1), paused(2), ShutOff(3))
+	f := libvirttest.NewFake(t, paused(1), paused(2), libvirttest.ShutOff(3))
 	c := newClient(t, f)
 	ctx := t.Context()
 	for range 2 { // The second time it runs already.
-		if err := c.Resume(ctx, VMNumber(1)); err != nil {
+		if err := c.Resume(ctx, libvirttest.VMNumber(1)); err != nil {
 			t.Errorf("Resume() = %v", err)
 		}
-		if err := c.Discard(ctx, VMNumber(2)); err != nil {
+		if err := c.Discard(ctx, libvirttest.VMNumber(2)); err != nil {
 			t.Errorf("Discard() = %v", err)
 		}
 	}
-	if err := c.Discard(ctx, VMNumber(1)); !errors.Is(err, ErrAlreadyRunning) {
+	if err := c.Discard(ctx, libvirttest.VMNumber(1)); !errors.Is(err, ErrAlreadyRunning) {
 		t.Errorf("Discard() of a running VM = %v", err)
 	}
-	if err := c.Discard(ctx, VMNumber(9)); err != nil {
+	if err := c.Discard(ctx, libvirttest.VMNumber(9)); err != nil {
 		t.Errorf("Discard() of nothing = %v", err)
 	}
-	if err := c.Resume(ctx, VMNumber(3)); !errors.Is(err, ErrFailed) {
+	if err := c.Resume(ctx, libvirttest.VMNumber(3)); !errors.Is(err, ErrFailed) {
 		t.Errorf("Resume() of a VM that is shut off = %v", err)
 	}
-	if f.Count(ProcResume) != 1 || f.Count(ProcDestroy) != 1 {
-		t.Errorf("%d resumes, %d destroys", f.Count(ProcResume), f.Count(ProcDestroy))
+	if f.Count(libvirttest.ProcResume) != 1 || f.Count(libvirttest.ProcDestroy) != 1 {
+		t.Errorf("%d resumes, %d destroys", f.Count(libvirttest.ProcResume), f.Count(libvirttest.ProcDestroy))
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
 )
 
 // networkRetry is the time between attempts to start a network that has failed to start.
@@ -79,7 +81,7 @@ func isActive(l *lv.Libvirt, n lv.Network) bool {
 // startNetworksOf starts the inactive libvirt networks that a definition uses. A network without autostart is
 // inactive after each boot of its host.
 func (c *Client) startNetworksOf(l *lv.Libvirt, xml string) error {
-	s, err := NewSplicer(xml)
+	s, err := domxml.NewSplicer(xml)
 	if err != nil {
 		return nil //nolint:nilerr // libvirt decides whether it can use the definition.
 	}

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // The procedures for networks (remote_protocol.x).
@@ -17,7 +19,7 @@ const (
 )
 
 func TestFailedNetworkIsOfferedOnlyOnceItStarts(t *testing.T) {
-	f := NewFake(t)
+	f := libvirttest.NewFake(t)
 	c := newClient(t, f)
 	change := func(edit func()) {
 		f.Mu.Lock()
@@ -25,14 +27,14 @@ func TestFailedNetworkIsOfferedOnlyOnceItStarts(t *testing.T) {
 		edit()
 	}
 	active, xml := uint32(0), "<network/>"
-	putNetwork := func(b []byte) []byte { return append(PutString(b, "nat"), make([]byte, 16)...) }
+	putNetwork := func(b []byte) []byte { return append(libvirttest.PutString(b, "nat"), make([]byte, 16)...) }
 	change(func() {
 		f.More = map[uint32]func([]byte) []byte{
-			ProcNetworks:        func([]byte) []byte { return Put32(putNetwork(Put32(nil, 1)), 1) },
-			procNetworkLookup:   func([]byte) []byte { return putNetwork(nil) },
-			procNetworkIsActive: func([]byte) []byte { return Put32(nil, active) },
-			procNetworkXML:      func([]byte) []byte { return PutString(nil, xml) },
-			procNetworkCreate:   func([]byte) []byte { active = 1; return nil },
+			libvirttest.ProcNetworks: func([]byte) []byte { return libvirttest.Put32(putNetwork(libvirttest.Put32(nil, 1)), 1) },
+			procNetworkLookup:        func([]byte) []byte { return putNetwork(nil) },
+			procNetworkIsActive:      func([]byte) []byte { return libvirttest.Put32(nil, active) },
+			procNetworkXML:           func([]byte) []byte { return libvirttest.PutString(nil, xml) },
+			procNetworkCreate:        func([]byte) []byte { active = 1; return nil },
 		}
 	})
 	expect := func(when string, offered bool, starts int) {

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // fakeWithCapabilities returns a fake with one active network, and a client on a host with network devices.
-func fakeWithCapabilities(t *testing.T) (*Fake, *Client) {
+func fakeWithCapabilities(t *testing.T) (*libvirttest.Fake, *Client) {
 	t.Helper()
-	f, sys := NewFakeWithCapabilities(t)
+	f, sys := libvirttest.NewFakeWithCapabilities(t)
 	c := New(Options{Socket: f.Socket, Host: "h1", Boot: "b1", SysRoot: sys})
 	t.Cleanup(c.Close)
 	return f, c
@@ -40,7 +42,7 @@ func TestHostCapabilitiesAreListedAndCached(t *testing.T) {
 			t.Errorf("QEMU %q and libvirt %q, want 7.2.0", o.QEMU, o.Libvirt)
 		}
 	}
-	if n := f.Count(ProcCapabilities); n != 1 {
+	if n := f.Count(libvirttest.ProcCapabilities); n != 1 {
 		t.Errorf("QEMU's capabilities were asked for %d times in a moment", n)
 	}
 	// Bridges of Open vSwitch are virtual devices without another end.
@@ -80,17 +82,17 @@ func TestUserspaceOpenVSwitchBridgesAreListed(t *testing.T) {
 // P5: what libvirtd does not report is unknown, not empty. A libvirtd without a network driver has no networks.
 func TestUnreportedCapabilitiesAreUnknown(t *testing.T) {
 	f, c := fakeWithCapabilities(t)
-	f.Fail(ProcNetworks, lv.ErrSystemError, "Failed to connect socket to '/run/libvirt/virtnetworkd-sock'")
+	f.Fail(libvirttest.ProcNetworks, lv.ErrSystemError, "Failed to connect socket to '/run/libvirt/virtnetworkd-sock'")
 	if o, err := c.Offers(t.Context()); err == nil || o.Networks != nil || o.MachineTypes == nil {
 		t.Errorf("without its network daemon: %+v, %v", o, err)
 	}
-	f.Fail(ProcNetworks, lv.ErrNoSupport, "this function is not supported by the connection driver")
+	f.Fail(libvirttest.ProcNetworks, lv.ErrNoSupport, "this function is not supported by the connection driver")
 	if o, err := c.Offers(t.Context()); err != nil || !slices.Equal(o.Networks, []string{"bridge:br0"}) {
 		t.Errorf("without a driver for networks: %+v, %v", o, err)
 	}
 
 	f, c = fakeWithCapabilities(t)
-	f.Hang(ProcCapabilities)
+	f.Hang(libvirttest.ProcCapabilities)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if o, err := c.Offers(ctx); err == nil || o.MachineTypes != nil || o.CPUModels != nil || o.Networks == nil {

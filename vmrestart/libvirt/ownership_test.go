@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // imageHook calls a function instead of locking anything.
@@ -22,7 +24,7 @@ func (h imageHook) KeepOwners(_ context.Context, paths []string) (func() error, 
 func withImages(h imageHook) func(*Options) { return func(o *Options) { o.Images = h } }
 
 func TestStartGoesOnIfItsExclusiveImagesCannotBeTested(t *testing.T) {
-	xml := strings.Replace(NumberedXML(1), "</domain>", `<devices>
+	xml := strings.Replace(libvirttest.NumberedXML(1), "</domain>", `<devices>
 		<disk type='file'><source file='/own'/><backingStore type='file'><source file='/base'/></backingStore><target dev='vda'/></disk>
 		<disk type='file'><source file='/shareable'/><shareable/><target dev='vdb'/></disk>
 		<disk type='file'><source file='/read-only'/><readonly/><target dev='vdc'/></disk>
@@ -30,11 +32,11 @@ func TestStartGoesOnIfItsExclusiveImagesCannotBeTested(t *testing.T) {
 		<disk type='file' device='cdrom'><source file='/iso'/><target dev='sda'/></disk>
 	</devices></domain>`, 1)
 	var tested []string
-	c := newClient(t, NewFake(t), withImages(func(paths []string) error {
+	c := newClient(t, libvirttest.NewFake(t), withImages(func(paths []string) error {
 		tested = paths
 		return errors.New("the storage does not answer")
 	}))
-	if err := c.Start(t.Context(), VMNumber(1), []byte(xml), StartOptions{}); err != nil || !slices.Equal(tested, []string{"/own"}) {
+	if err := c.Start(t.Context(), libvirttest.VMNumber(1), []byte(xml), StartOptions{}); err != nil || !slices.Equal(tested, []string{"/own"}) {
 		t.Errorf("Start() = %v after a test of %q, want success after a test of /own", err, tested)
 	}
 }
@@ -46,15 +48,15 @@ func TestDiscardLeavesACopyThatItCannotSafelyDestroy(t *testing.T) {
 		want         error
 	}{
 		{"no lock", func(*Client) error { return errors.New("the storage does not answer") }, ErrFailed},
-		{"resumed", func(c *Client) error { return c.Resume(t.Context(), VMNumber(1)) }, ErrAlreadyRunning},
+		{"resumed", func(c *Client) error { return c.Resume(t.Context(), libvirttest.VMNumber(1)) }, ErrAlreadyRunning},
 	} {
-		d := Running(1)
+		d := libvirttest.Running(1)
 		d.State, d.Reason = int32(lv.DomainPaused), int32(lv.DomainPausedUser)
-		f := NewFake(t, d)
+		f := libvirttest.NewFake(t, d)
 		other := newClient(t, f)
 		c := newClient(t, f, withImages(func([]string) error { return tt.whileLocking(other) }))
-		if err := c.Discard(t.Context(), VMNumber(1)); !errors.Is(err, tt.want) || f.Count(ProcDestroy) != 0 {
-			t.Errorf("%s: Discard() = %v after %d destroys, want %v after none", tt.name, err, f.Count(ProcDestroy), tt.want)
+		if err := c.Discard(t.Context(), libvirttest.VMNumber(1)); !errors.Is(err, tt.want) || f.Count(libvirttest.ProcDestroy) != 0 {
+			t.Errorf("%s: Discard() = %v after %d destroys, want %v after none", tt.name, err, f.Count(libvirttest.ProcDestroy), tt.want)
 		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
 )
 
 // A running VM can differ from its persistent definition, for example by a hot-plugged disk.
@@ -69,20 +71,20 @@ func withCurrentImages(stored, boot string) (string, error) {
 	inBoth := func(s diskSlot) bool { return slices.Contains(before, s) && slices.Contains(now, s) }
 	inOne := func(s diskSlot) bool { return !inBoth(s) }
 	if !slices.ContainsFunc(before, inOne) || !slices.ContainsFunc(now, inOne) {
-		m.mergeLiveDisks(func(disk *Node) bool { return inBoth(slotOf(disk)) })
+		m.mergeLiveDisks(func(disk *domxml.Node) bool { return inBoth(slotOf(disk)) })
 		return m.stored.Result(), nil
 	}
 	all := slices.Concat(before, now)
-	attached := m.mergeLiveDisks(func(disk *Node) bool {
-		return slices.ContainsFunc(all, func(s diskSlot) bool { return s.target == TargetOf(disk) })
+	attached := m.mergeLiveDisks(func(disk *domxml.Node) bool {
+		return slices.ContainsFunc(all, func(s diskSlot) bool { return s.target == domxml.TargetOf(disk) })
 	})
-	controllers := slices.DeleteFunc(hotPlugged(m.storedDevices, m.liveDevices), func(n *Node) bool { return n.Name != "controller" })
+	controllers := slices.DeleteFunc(hotPlugged(m.storedDevices, m.liveDevices), func(n *domxml.Node) bool { return n.Name != "controller" })
 	m.add(append(attached, controllers...))
 	return m.stored.Result(), nil
 }
 
 // writableSlots lists the disks that keep what the guest writes.
-func writableSlots(devices *Node) (slots []diskSlot) {
+func writableSlots(devices *domxml.Node) (slots []diskSlot) {
 	for _, disk := range devices.All("disk") {
 		if keepsWrites(disk) {
 			slots = append(slots, slotOf(disk))

@@ -1,6 +1,10 @@
 package libvirt
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
+)
 
 func TestStartStoresOnlySwitchedImagesOfTheLiveChanges(t *testing.T) {
 	switched := map[string]bool{"committed layer": true, "pulled layer": true, "pivot keeps settings": true, "only disk exchanged": true}
@@ -27,8 +31,8 @@ func TestStartStoresOnlySwitchedImagesOfTheLiveChanges(t *testing.T) {
 
 // P10: a snapshot that Haven finds only after the failure reaches the persistent definition too.
 func TestRevisedImageBecomesPersistent(t *testing.T) {
-	base := FileDisk("/base", "raw", "")
-	record, err := WithTopLayer(WithPersistent(DomainXML("", base+CDROM("/seed.iso")), DomainXML("", base)), "vda", FileLayer("/top", "qcow2"))
+	base := libvirttest.FileDisk("/base", "raw", "")
+	record, err := WithTopLayer(WithPersistent(libvirttest.DomainXML("", base+libvirttest.CDROM("/seed.iso")), libvirttest.DomainXML("", base)), "vda", FileLayer("/top", "qcow2"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +47,7 @@ func TestRevisedImageBecomesPersistent(t *testing.T) {
 
 func TestExchangedDiskKeepsItsController(t *testing.T) {
 	const successor = "<disk device='disk'><source file='/b'/><target dev='sda' bus='scsi'/></disk><controller type='scsi' model='virtio-scsi'/>"
-	got, err := withCurrentImages(domainXML(virtioDisk("vda", "/a", "")), domainXML(successor+CDROM("/seed.iso")))
+	got, err := withCurrentImages(domainXML(virtioDisk("vda", "/a", "")), domainXML(successor+libvirttest.CDROM("/seed.iso")))
 	if err != nil || got != domainXML(successor) {
 		t.Errorf("it stores %s, %v", got, err)
 	}

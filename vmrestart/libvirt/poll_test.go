@@ -7,6 +7,8 @@ import (
 	"time"
 
 	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 const procListActive = 37
@@ -22,36 +24,40 @@ func TestPollReusesAnInventoryOnlyIfNothingChanged(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		repeated bool
-		change   func(*testing.T, *Fake, *Client)
+		change   func(*testing.T, *libvirttest.Fake, *Client)
 	}{
-		{"nothing", true, func(*testing.T, *Fake, *Client) {}},
-		{"some process begins", true, func(t *testing.T, _ *Fake, c *Client) { AddProcess(t, c.opts.ProcRoot, 7, "cron\x00") }},
-		{"a VM's process begins", false, func(t *testing.T, _ *Fake, c *Client) {
-			AddProcess(t, c.opts.ProcRoot, 7, "qemu\x00-uuid\x00"+string(VMNumber(2))+"\x00")
+		{"nothing", true, func(*testing.T, *libvirttest.Fake, *Client) {}},
+		{"some process begins", true, func(t *testing.T, _ *libvirttest.Fake, c *Client) {
+			libvirttest.AddProcess(t, c.opts.ProcRoot, 7, "cron\x00")
 		}},
-		{"a VM's process begins, and another scan finds it", false, func(t *testing.T, _ *Fake, c *Client) {
-			AddProcess(t, c.opts.ProcRoot, 7, "qemu\x00-uuid\x00"+string(VMNumber(2))+"\x00")
-			if _, err := c.Gone(t.Context(), VMNumber(1)); err != nil {
+		{"a VM's process begins", false, func(t *testing.T, _ *libvirttest.Fake, c *Client) {
+			libvirttest.AddProcess(t, c.opts.ProcRoot, 7, "qemu\x00-uuid\x00"+string(libvirttest.VMNumber(2))+"\x00")
+		}},
+		{"a VM's process begins, and another scan finds it", false, func(t *testing.T, _ *libvirttest.Fake, c *Client) {
+			libvirttest.AddProcess(t, c.opts.ProcRoot, 7, "qemu\x00-uuid\x00"+string(libvirttest.VMNumber(2))+"\x00")
+			if _, err := c.Gone(t.Context(), libvirttest.VMNumber(1)); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"a VM's process ends", false, func(t *testing.T, _ *Fake, c *Client) {
+		{"a VM's process ends", false, func(t *testing.T, _ *libvirttest.Fake, c *Client) {
 			if err := os.RemoveAll(filepath.Join(c.opts.ProcRoot, "100")); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"another domain is active", false, func(_ *testing.T, f *Fake, _ *Client) { setActive(f, 8) }},
-		{"libvirtd returns an error", false, func(_ *testing.T, f *Fake, _ *Client) { f.Fail(procListActive, lv.ErrInternalError, "no") }},
-		{"an event", false, func(_ *testing.T, _ *Fake, c *Client) { c.signalChange() }},
-		{"a state is written", false, func(t *testing.T, _ *Fake, c *Client) { touch(t, c.opts.StateDir, time.Minute) }},
-		{"a definition is written", false, func(t *testing.T, _ *Fake, c *Client) { touch(t, c.opts.ConfigDir, time.Minute) }},
-		{"it is old", false, func(_ *testing.T, _ *Fake, c *Client) { c.polled.Load().at = time.Now().Add(-2 * time.Hour) }},
+		{"another domain is active", false, func(_ *testing.T, f *libvirttest.Fake, _ *Client) { setActive(f, 8) }},
+		{"libvirtd returns an error", false, func(_ *testing.T, f *libvirttest.Fake, _ *Client) { f.Fail(procListActive, lv.ErrInternalError, "no") }},
+		{"an event", false, func(_ *testing.T, _ *libvirttest.Fake, c *Client) { c.signalChange() }},
+		{"a state is written", false, func(t *testing.T, _ *libvirttest.Fake, c *Client) { touch(t, c.opts.StateDir, time.Minute) }},
+		{"a definition is written", false, func(t *testing.T, _ *libvirttest.Fake, c *Client) { touch(t, c.opts.ConfigDir, time.Minute) }},
+		{"it is old", false, func(_ *testing.T, _ *libvirttest.Fake, c *Client) {
+			c.polled.Load().at = time.Now().Add(-2 * time.Hour)
+		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f := NewFake(t, Running(1))
+			f := libvirttest.NewFake(t, libvirttest.Running(1))
 			setActive(f, 7)
 			c := newClient(t, f, func(o *Options) {
-				o.ProcRoot, o.StateDir, o.ConfigDir, o.DefinitionAge = FakeProc(t, VMNumber(1)), t.TempDir(), t.TempDir(), time.Hour
+				o.ProcRoot, o.StateDir, o.ConfigDir, o.DefinitionAge = libvirttest.FakeProc(t, libvirttest.VMNumber(1)), t.TempDir(), t.TempDir(), time.Hour
 				for _, dir := range []string{o.StateDir, o.ConfigDir, o.SaveDir} {
 					touch(t, dir, time.Hour)
 				}
@@ -60,7 +66,7 @@ func TestPollReusesAnInventoryOnlyIfNothingChanged(t *testing.T) {
 				if inv, err := c.Poll(t.Context()); err != nil || !inv.Complete || len(inv.VMs) != 1 {
 					t.Fatalf("%+v, %v", inv, err)
 				}
-				return f.Count(ProcList)
+				return f.Count(libvirttest.ProcList)
 			}
 			before := poll()
 			tt.change(t, f, c)
@@ -72,8 +78,8 @@ func TestPollReusesAnInventoryOnlyIfNothingChanged(t *testing.T) {
 }
 
 // setActive has the fake name one active domain.
-func setActive(f *Fake, number uint32) {
+func setActive(f *libvirttest.Fake, number uint32) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	f.More = map[uint32]func([]byte) []byte{procListActive: func([]byte) []byte { return Put32(Put32(nil, 1), number) }}
+	f.More = map[uint32]func([]byte) []byte{procListActive: func([]byte) []byte { return libvirttest.Put32(libvirttest.Put32(nil, 1), number) }}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/vmrestart"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // startProxy puts a stand-in for virtproxyd, which Debian 12 does not ship, in front of a
@@ -24,7 +25,7 @@ import (
 // must be given the other daemon's socket, in the URI. It returns a client of the proxy.
 func startProxy(t *testing.T, behind *daemon) Hypervisor {
 	t.Helper()
-	p := &daemon{&Daemon{T: t, Dir: filepath.Join(behind.Dir, "proxy")}}
+	p := &daemon{&libvirttest.Daemon{T: t, Dir: filepath.Join(behind.Dir, "proxy")}}
 	p.Socket = filepath.Join(p.Dir, "libvirt-sock")
 	if err := os.Mkdir(p.Dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -64,7 +65,7 @@ func TestLabClientReconnectsThroughAProxy(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.Kill()
-	if gone, err := h.Gone(t.Context(), VMNumber(2)); gone != haven.Unknown {
+	if gone, err := h.Gone(t.Context(), libvirttest.VMNumber(2)); gone != haven.Unknown {
 		t.Errorf("without the daemon Gone() = %v, %v", gone, err)
 	}
 	d.Run("libvirtd")

@@ -7,6 +7,7 @@ import (
 	lv "github.com/digitalocean/go-libvirt"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 const procAgentCommand = 3 // of libvirt's program for QEMU
@@ -30,15 +31,15 @@ func TestOnlyAConnectedSilentGuestAgentIsUnhealthy(t *testing.T) {
 		{"is busy with a job", lv.ErrOperationTimeout, "connected", haven.Unknown},
 		{"has no channel", lv.ErrArgumentUnsupported, "connected", haven.Unknown},
 	} {
-		vm := Running(1)
+		vm := libvirttest.Running(1)
 		vm.XML = channel(tt.state)
-		f := NewFake(t, vm)
-		f.More = map[uint32]func([]byte) []byte{procAgentCommand: func([]byte) []byte { return Put32(nil, 0) }}
+		f := libvirttest.NewFake(t, vm)
+		f.More = map[uint32]func([]byte) []byte{procAgentCommand: func([]byte) []byte { return libvirttest.Put32(nil, 0) }}
 		if tt.code != 0 {
 			f.Fail(procAgentCommand, tt.code, "injected error")
 		}
 		c := New(Options{Socket: f.Socket, Host: "h1", Boot: "b1"})
-		if got, err := c.Heartbeat(t.Context(), VMNumber(1)); got != tt.want {
+		if got, err := c.Heartbeat(t.Context(), libvirttest.VMNumber(1)); got != tt.want {
 			t.Errorf("an agent that %s: %v, %v, want %v", tt.name, got, err, tt.want)
 		}
 		c.Close()
@@ -60,17 +61,17 @@ func TestMissingCountersAreNotInactivity(t *testing.T) {
 		{"a VM that is busy with a job", []stat{{"net.0.tx.pkts", 1}, {"block.0.capacity", 10}}, 0},
 		{"nothing", nil, 0},
 	} {
-		f := NewFake(t, Running(1))
-		f.More = map[uint32]func([]byte) []byte{ProcStats: func([]byte) []byte {
-			b := Put32(PutDomain(Put32(nil, 1), f.Domains[0]), uint32(len(tt.stats)+1))
-			b = Put32(Put32(PutString(b, "block.count"), 2), 2)
+		f := libvirttest.NewFake(t, libvirttest.Running(1))
+		f.More = map[uint32]func([]byte) []byte{libvirttest.ProcStats: func([]byte) []byte {
+			b := libvirttest.Put32(libvirttest.PutDomain(libvirttest.Put32(nil, 1), f.Domains[0]), uint32(len(tt.stats)+1))
+			b = libvirttest.Put32(libvirttest.Put32(libvirttest.PutString(b, "block.count"), 2), 2)
 			for _, s := range tt.stats {
-				b = binary.BigEndian.AppendUint64(Put32(PutString(b, s.name), 4), s.value)
+				b = binary.BigEndian.AppendUint64(libvirttest.Put32(libvirttest.PutString(b, s.name), 4), s.value)
 			}
 			return b
 		}}
 		c := New(Options{Socket: f.Socket, Host: "h1", Boot: "b1"})
-		if got, err := c.Activity(t.Context(), VMNumber(1)); got != tt.want || (err == nil) != (tt.want > 0) {
+		if got, err := c.Activity(t.Context(), libvirttest.VMNumber(1)); got != tt.want || (err == nil) != (tt.want > 0) {
 			t.Errorf("%s: %d, %v, want %d", tt.name, got, err, tt.want)
 		}
 		c.Close()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // recordedDials opens no socket. It returns one error for every dial.
@@ -53,8 +54,8 @@ func TestVirtqemudIsPreferred(t *testing.T) {
 
 // P1: a request may wait at virtqemud although nobody listens on the proxy's socket.
 func TestNotDormantWhileVirtqemudListens(t *testing.T) {
-	dir := filepath.Dir(NewFake(t).Socket)
-	c := New(Options{Socket: filepath.Join(dir, "libvirt-sock"), ProcRoot: FakeProc(t), ConfigDir: t.TempDir(), StateDir: t.TempDir()})
+	dir := filepath.Dir(libvirttest.NewFake(t).Socket)
+	c := New(Options{Socket: filepath.Join(dir, "libvirt-sock"), ProcRoot: libvirttest.FakeProc(t), ConfigDir: t.TempDir(), StateDir: t.TempDir()})
 	defer c.Close()
 	if _, err := c.Dormant(t.Context()); err != nil {
 		t.Fatal(err)
@@ -71,17 +72,17 @@ func TestNotDormantWhileVirtqemudListens(t *testing.T) {
 
 // P5: a proxy's error about the daemon behind it is no answer about a VM.
 func TestLostDaemonIsNoAnswer(t *testing.T) {
-	f := NewFake(t, Running(1))
+	f := libvirttest.NewFake(t, libvirttest.Running(1))
 	c := newClient(t, f)
-	f.Fail(ProcXML, lv.ErrInternalError, "internal error: client socket is closed")
-	f.Fail(ProcDestroy, lv.ErrSystemError, "End of file while reading data: Input/output error")
+	f.Fail(libvirttest.ProcXML, lv.ErrInternalError, "internal error: client socket is closed")
+	f.Fail(libvirttest.ProcDestroy, lv.ErrSystemError, "End of file while reading data: Input/output error")
 	if inv, _ := c.Inventory(t.Context()); inv.Complete {
 		t.Errorf("Inventory() = %+v", inv)
 	}
-	if _, err := c.Definition(t.Context(), VMNumber(1)); !errors.Is(err, haven.ErrUnavailable) {
+	if _, err := c.Definition(t.Context(), libvirttest.VMNumber(1)); !errors.Is(err, haven.ErrUnavailable) {
 		t.Errorf("Definition() = %v", err)
 	}
-	if err := c.Destroy(t.Context(), VMNumber(1)); !errors.Is(err, ErrOutcomeUnknown) {
+	if err := c.Destroy(t.Context(), libvirttest.VMNumber(1)); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("Destroy() = %v", err)
 	}
 	if quoted := (lv.Error{Code: uint32(lv.ErrInternalError), Message: "internal error: qemu unexpectedly closed the monitor: Cannot write data"}); lostDaemon(quoted) {

@@ -10,6 +10,7 @@ import (
 	lv "github.com/digitalocean/go-libvirt"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
 )
 
 // Source is a VM's definition, and what it was made from.
@@ -97,7 +98,7 @@ func (c *Client) backupFiles(name string) (files []string) {
 	if !bytes.Contains(text, []byte("<domainbackup")) {
 		return nil
 	}
-	status, err := NewSplicer(string(text))
+	status, err := domxml.NewSplicer(string(text))
 	if err != nil {
 		return nil
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 // awaitVM waits until the inventory lists the VM as wanted. libvirtd notices some changes, such as the end of a process,
@@ -202,7 +203,7 @@ func TestLabKeepMakesATransientVMPersistent(t *testing.T) {
 		t.Errorf("it does not start from that: %v", err)
 	}
 	d.Virsh("destroy", "vm1")
-	if err := c.Keep(t.Context(), VMNumber(9)); err == nil {
+	if err := c.Keep(t.Context(), libvirttest.VMNumber(9)); err == nil {
 		t.Error("a VM that is not there was kept")
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/vmrestart/libvirt/internal/domxml"
 )
 
 const (
@@ -52,7 +53,7 @@ type poolCall struct {
 // It waits 20 seconds at most for a pool, and not at all for one that is known to hang.
 // An error does not mean that the VM cannot start: the check of its disks decides that.
 func (h Hypervisor) PreparePools(ctx context.Context, xml []byte, files ...string) error {
-	s, err := NewSplicer(string(xml))
+	s, err := domxml.NewSplicer(string(xml))
 	if err != nil {
 		return &Error{Op: "prepare storage pools", Kind: ErrUnsuitable, Err: err}
 	}
@@ -112,7 +113,7 @@ func poolTarget(xml string) (name, dir string) {
 }
 
 // usedPools lists the pools of a domain's disks and their backing images.
-func usedPools(domain *Node, pools []PoolDir, files ...string) []*poolUse {
+func usedPools(domain *domxml.Node, pools []PoolDir, files ...string) []*poolUse {
 	var uses []*poolUse
 	use := func(name string, needed bool) *poolUse {
 		i := slices.IndexFunc(uses, func(u *poolUse) bool { return u.name == name })
@@ -133,7 +134,7 @@ func usedPools(domain *Node, pools []PoolDir, files ...string) []*poolUse {
 		useFile(file, true)
 	}
 	for _, disk := range domain.Child("devices").All("disk") {
-		needed := !RemovableDrive(disk) && disk.Child("source").Attr("startupPolicy") != "optional"
+		needed := !domxml.RemovableDrive(disk) && disk.Child("source").Attr("startupPolicy") != "optional"
 		for layer := disk; layer != nil; layer = layer.Child("backingStore") {
 			source := layer.Child("source")
 			useFile(source.Attr("file"), needed)

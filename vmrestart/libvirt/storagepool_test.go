@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/vmrestart"
+	"github.com/haven-ha/haven/vmrestart/libvirt/libvirttest"
 )
 
 const (
@@ -19,12 +20,14 @@ const (
 )
 
 // poolFake has every pool, active and with every volume.
-func poolFake(t *testing.T) (*Fake, Hypervisor) {
-	f := NewFake(t)
+func poolFake(t *testing.T) (*libvirttest.Fake, Hypervisor) {
+	f := libvirttest.NewFake(t)
 	f.More = map[uint32]func([]byte) []byte{
-		procPoolLookup:   func(name []byte) []byte { return append(name, make([]byte, 16)...) },
-		ProcPoolIsActive: func([]byte) []byte { return Put32(nil, 1) },
-		procVolumeByName: func([]byte) []byte { return PutString(PutString(PutString(nil, "p"), "v"), "key") },
+		procPoolLookup:               func(name []byte) []byte { return append(name, make([]byte, 16)...) },
+		libvirttest.ProcPoolIsActive: func([]byte) []byte { return libvirttest.Put32(nil, 1) },
+		procVolumeByName: func([]byte) []byte {
+			return libvirttest.PutString(libvirttest.PutString(libvirttest.PutString(nil, "p"), "v"), "key")
+		},
 	}
 	return f, Hypervisor{Client: newClient(t, f, func(o *Options) { o.ConfigDir = t.TempDir() })}
 }
@@ -35,8 +38,8 @@ func onPool(name string) []byte {
 
 func TestVMWithoutPoolsNeedsNoPreparation(t *testing.T) {
 	f, h := poolFake(t)
-	if err := h.PreparePools(t.Context(), []byte(domainXML(virtioDisk("vda", "/srv/a.img", "")))); err != nil || f.Count(ProcOpen) != 0 {
-		t.Errorf("%v after %d connections", err, f.Count(ProcOpen))
+	if err := h.PreparePools(t.Context(), []byte(domainXML(virtioDisk("vda", "/srv/a.img", "")))); err != nil || f.Count(libvirttest.ProcOpen) != 0 {
+		t.Errorf("%v after %d connections", err, f.Count(libvirttest.ProcOpen))
 	}
 }
 
@@ -69,7 +72,7 @@ func TestHungPoolBlocksNothingElse(t *testing.T) {
 	if err := h.PreparePools(t.Context(), onPool("other")); err != nil {
 		t.Errorf("another pool: %v", err)
 	}
-	if got, err := h.Start(t.Context(), VMNumber(1), []byte(NumberedXML(1))); got != vmrestart.Started {
+	if got, err := h.Start(t.Context(), libvirttest.VMNumber(1), []byte(libvirttest.NumberedXML(1))); got != vmrestart.Started {
 		t.Errorf("a start: %v, %v", got, err)
 	}
 	release()
@@ -87,7 +90,7 @@ func TestPreparePoolsSurvivesAStorageDaemonRestart(t *testing.T) {
 	}
 	f.Fail(procPoolLookup, lv.ErrInternalError, "internal error: client socket is closed")
 	f.Mu.Lock()
-	f.Hooks[ProcOpen] = func() { f.Mu.Lock(); defer f.Mu.Unlock(); clear(f.Errors) }
+	f.Hooks[libvirttest.ProcOpen] = func() { f.Mu.Lock(); defer f.Mu.Unlock(); clear(f.Errors) }
 	f.Mu.Unlock()
 	if err := h.PreparePools(t.Context(), onPool("p")); err != nil {
 		t.Error(err)

@@ -6,14 +6,14 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
-	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 // writesCache caches the storage that each VM definition writes to, by the definition's digest. It saves
 // parsing the XML for the readiness check, which visits every VM every few seconds.
 type writesCache struct {
 	mu     sync.Mutex
-	parsed map[string]libvirt.Writes
+	parsed map[string]vmneeds.Writes
 }
 
 func (c *writesCache) targets(vm *ledger.VM) []haven.WriteTarget {
@@ -22,16 +22,16 @@ func (c *writesCache) targets(vm *ledger.VM) []haven.WriteTarget {
 
 func (c *writesCache) lacksTap(vm *ledger.VM) bool { return c.of(vm).HasInterfaceWithoutTap() }
 
-func (c *writesCache) of(vm *ledger.VM) libvirt.Writes {
+func (c *writesCache) of(vm *ledger.VM) vmneeds.Writes {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w, known := c.parsed[vm.Definition.SHA]
 	if !known {
 		xml, _ := vm.Definition.Unpack() // A damaged definition also fails to parse.
 		if c.parsed == nil || len(c.parsed) >= ledger.MaxVMs {
-			c.parsed = map[string]libvirt.Writes{}
+			c.parsed = map[string]vmneeds.Writes{}
 		}
-		w = libvirt.ParseWrites(xml)
+		w = vmneeds.ParseWrites(xml)
 		c.parsed[vm.Definition.SHA] = w
 	}
 	return w

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/mountpoint"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 // realFirmware asks libvirt where a VM's firmware state is: its UEFI variables and TPM files.
@@ -31,7 +32,7 @@ func (f realFirmware) Locate(ctx context.Context, xml []byte) (firmware.Location
 func (r Real) openVMParts(d *agent.Deps, hyp libvirt.Hypervisor, files firmware.Identifier) {
 	store := &firmware.Store{Files: files}
 	d.Hypervisor.Unmounted = mountpoint.NewFinder("/").Unmounted
-	needs := libvirt.Needs{Client: hyp.Client, Files: files, Unmounted: d.Hypervisor.Unmounted}
+	needs := vmneeds.Needs{Client: hyp.Client, Files: files, Unmounted: d.Hypervisor.Unmounted}
 	h := liveHost{d.Live, needs, vmstart.Host{Hypervisor: hyp, Firmware: store, Files: files, Prober: d.Hypervisor.Probe, Log: r.Log}}
 	d.Hypervisor.Needs, d.Hypervisor.Firmware, d.Hypervisor.Starts = h, realFirmware{store, hyp.Client}, h
 	d.Hypervisor.WritableDisks, d.Hypervisor.BackingFiles = h.writableDisks, h.backingFiles
@@ -42,11 +43,11 @@ func (r Real) openVMParts(d *agent.Deps, hyp libvirt.Hypervisor, files firmware.
 // setting takes effect without a restart.
 type liveHost struct {
 	config *config.Live
-	needs  libvirt.Needs
+	needs  vmneeds.Needs
 	host   vmstart.Host
 }
 
-func (h liveHost) currentNeeds() libvirt.Needs {
+func (h liveHost) currentNeeds() vmneeds.Needs {
 	h.needs.SharedPaths = h.config.Current().Restart.SharedPaths
 	return h.needs
 }

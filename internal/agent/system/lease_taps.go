@@ -18,7 +18,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/watch/selffence"
-	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/qemuproc"
 )
 
 // A scan reads every process and every descriptor of the VMs, which is too costly for every second.
@@ -58,7 +58,7 @@ type tapFinder struct {
 func newTapFinder(root fs.FS, proc string) *tapFinder {
 	return &tapFinder{
 		root:    root,
-		scanner: tapScanner{proc: proc, processes: libvirt.NewScanner(proc).Find, devices: networkDevices},
+		scanner: tapScanner{proc: proc, processes: qemuproc.NewScanner(proc).Find, devices: networkDevices},
 		vms:     map[haven.VMID]vmTaps{},
 		newTaps: map[int]time.Time{},
 		newVMs:  map[haven.VMID]time.Time{},

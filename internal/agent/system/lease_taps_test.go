@@ -17,7 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/sys/sleep"
 	"github.com/haven-ha/haven/internal/testkit/must"
-	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/qemuproc"
 )
 
 const (
@@ -147,7 +147,7 @@ func TestTapIsFoundAsSoonAsQEMUHasIt(t *testing.T) {
 func (p *processTable) slowDown(delay time.Duration) {
 	p.finder.scanner.processes = func(ctx context.Context) (map[int]haven.VMID, error) {
 		sleep.For(ctx, delay)
-		return libvirt.NewScanner(p.finder.scanner.proc).Find(ctx)
+		return qemuproc.NewScanner(p.finder.scanner.proc).Find(ctx)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 // Path is where libvirt finds the hook.
@@ -157,7 +158,7 @@ func check(ctx context.Context, h Host, s StartRequest) (answer, error) {
 func checkWithoutAgent(ctx context.Context, h Host, saved GuardState, s StartRequest, noAnswer error) answer {
 	risk := "it is protected"
 	if !slices.Contains(saved.Protected, s.VM) {
-		writes, _ := libvirt.WritableDisksByName(s.XML) // The definition has been parsed before.
+		writes, _ := vmneeds.WritableDisksByName(s.XML) // The definition has been parsed before.
 		risk = saved.DiskConflict(s.VM, h.Identify(ctx, writes))
 	}
 	switch {

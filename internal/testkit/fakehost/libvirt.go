@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 // Libvirt is a world.Hypervisor, or a wrapper that adds faults to one.
@@ -62,13 +63,13 @@ func (a adapter) Check(ctx context.Context, needs []haven.Need, home bool) []hav
 }
 
 func (a adapter) check(ctx context.Context, need haven.Need, home bool) haven.NeedCheck {
-	if need.Kind != libvirt.NeedName && need.Kind != libvirt.NeedFilter {
-		return libvirt.Needs{Files: a.storage, Unmounted: a.storage.Unmounted}.Check(ctx, []haven.Need{need}, home)[0]
+	if need.Kind != vmneeds.NeedName && need.Kind != vmneeds.NeedFilter {
+		return vmneeds.Needs{Files: a.storage, Unmounted: a.storage.Unmounted}.Check(ctx, []haven.Need{need}, home)[0]
 	}
 	if _, err := a.Offers(ctx); err != nil {
 		return haven.NeedCheck{Problem: fmt.Sprintf("cannot check the %s %s: %v", need.Kind, need.Name, err), Remedy: "check that libvirt answers: virsh version"}
 	}
-	if need.Kind == libvirt.NeedFilter {
+	if need.Kind == vmneeds.NeedFilter {
 		if err := a.machine.FindFilter(need.Name); err != nil {
 			return haven.NeedCheck{Met: haven.No, Problem: err.Error(), Remedy: "define it: virsh nwfilter-define"}
 		}

@@ -12,12 +12,12 @@ import (
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
-	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 // Storage holds the disks of VMs, as one host reaches them.
 type Storage interface {
-	libvirt.Files
+	vmneeds.Files
 	vmrestart.Prober
 	storagewatch.Host
 	// Unmounted returns the mount point above a path on which nothing is mounted, or "".

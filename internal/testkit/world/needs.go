@@ -11,10 +11,11 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/diskid"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
-// Needs lists what the VMs of this world require of a host, as libvirt.Needs does on NFS.
-type Needs struct{ Files libvirt.Files }
+// Needs lists what the VMs of this world require of a host, as vmneeds.Needs does on NFS.
+type Needs struct{ Files vmneeds.Files }
 
 // Of lists the images, the name and the network filters of a definition.
 func (n Needs) Of(ctx context.Context, xml []byte) (all []haven.Need, _ error) {
@@ -42,9 +43,9 @@ func (n Needs) Of(ctx context.Context, xml []byte) (all []haven.Need, _ error) {
 			all = append(all, haven.Need{Kind: kind, Name: layer.Path, Value: id})
 		}
 	}
-	all = append(all, haven.Need{Kind: libvirt.NeedName, Name: p.Name, Value: string(p.ID)})
+	all = append(all, haven.Need{Kind: vmneeds.NeedName, Name: p.Name, Value: string(p.ID)})
 	for _, filter := range Filters(xml) {
-		all = append(all, haven.Need{Kind: libvirt.NeedFilter, Name: filter})
+		all = append(all, haven.Need{Kind: vmneeds.NeedFilter, Name: filter})
 	}
 	return all, nil
 }

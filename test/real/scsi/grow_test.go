@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileid"
 	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 type realFiles struct{}
@@ -62,7 +63,7 @@ func TestGrownLUNNeedsARescan(t *testing.T) {
 	paths := newLUN(t, number, 2)
 	home, other := paths[0], newMultipath(t, "c3", paths[1])
 	virt := startLibvirt(t)
-	needs := libvirt.Needs{Client: virt, Files: realFiles{}}
+	needs := vmneeds.Needs{Client: virt, Files: realFiles{}}
 
 	// Both hosts have the disk at one path, as with udev's links.
 	disk := "/dev/grown-lun"

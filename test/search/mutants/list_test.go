@@ -230,7 +230,7 @@ func mutants() []mutant {
 			old: "case absenceChecksumOf(rest) == roll:", new: "case len(rest) == roll.Hosts:", tests: "internal/ledger",
 		},
 		{
-			name: "a poll does not look at new processes", promise: "P1", file: "vmrestart/libvirt/process.go",
+			name: "a poll does not look at new processes", promise: "P1", file: "vmrestart/libvirt/qemuproc/process.go",
 			old: "len(begun) > 0 ||", new: "len(begun) < 0 ||", tests: "vmrestart/libvirt",
 		},
 		{
@@ -305,8 +305,8 @@ func mutants() []mutant {
 			old: "if ierr == nil && inv.Has(r.Order.VM) == haven.No && !unasked {", new: "if ierr == nil && inv.Host != \"?\" && !unasked {", tests: "vmrestart",
 		},
 		{
-			name: "a killed VM is gone while its last write is under way", promise: "P1", file: "vmrestart/libvirt/process.go",
-			old: "\tdefault:\n\t\tt.state = threadEnds\n", new: "", tests: "vmrestart/libvirt",
+			name: "a killed VM is gone while its last write is under way", promise: "P1", file: "vmrestart/libvirt/qemuproc/process.go",
+			old: "\tdefault:\n\t\tt.state = threadEnds\n", new: "", tests: "vmrestart/libvirt/qemuproc",
 		},
 		{
 			name: "a beat stands still that nobody has read again", promise: "P2", file: "detector/dating.go",

@@ -51,8 +51,8 @@ func oldStateMutants() []mutant {
 			old: "memory.SavedAt.Before(began)", new: "false", tests: recovery, only: "TestOnlyTheLatestSavedMemoryIsResumed",
 		},
 		{
-			name: "persistent memory is no writable disk", promise: "P1", file: "vmrestart/libvirt/writable.go",
-			old: "m.Source != nil && !readOnly", new: "false && !readOnly", tests: "vmrestart/libvirt", only: "TestWritableDisksConflictOnlyOnTheSameData",
+			name: "persistent memory is no writable disk", promise: "P1", file: "vmrestart/libvirt/vmneeds/writable.go",
+			old: "m.Source != nil && !readOnly", new: "false && !readOnly", tests: "vmrestart/libvirt/vmneeds", only: "TestWritableDisksConflictOnlyOnTheSameData",
 		},
 		{
 			name: "a clone whose backing files are not reported passes for an unrelated VM", promise: "P10", file: "internal/recovery/writers_foreign.go",

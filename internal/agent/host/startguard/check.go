@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 const (
@@ -116,7 +117,7 @@ func (g *Guard) buildClaim(ctx context.Context, s hook.StartRequest) peer.ClaimR
 	writes, err := g.d.Orders.WritableDisksOf(ctx, s.XML)
 	if err != nil {
 		g.d.Log.Warn("cannot identify the disks of a VM that is starting; check its storage", "vm", s.Name, "error", err)
-		writes, _ = libvirt.WritableDisksByName(s.XML) // A bad definition has just been logged.
+		writes, _ = vmneeds.WritableDisksByName(s.XML) // A bad definition has just been logged.
 	}
 	inv, _, _, _ := g.d.Inventory.Get()
 	last, _ := inv.Find(s.VM)

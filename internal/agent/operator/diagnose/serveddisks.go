@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sys/localnet"
-	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 // ServedDisks finds the disks that QEMU opens on NBD and iSCSI servers. The kernel knows nothing of those, so only
@@ -20,33 +20,33 @@ import (
 type ServedDisks struct {
 	ViewLedger func(func(*ledger.State, ledger.Position))
 
-	parsed map[string][]libvirt.ServedDisk // by the digest of the definition
+	parsed map[string][]vmneeds.ServedDisk // by the digest of the definition
 }
 
 // Of returns the served disks of the protected VMs that run on a host, sorted by name.
-func (d *ServedDisks) Of(host haven.HostID) (all []libvirt.ServedDisk) {
+func (d *ServedDisks) Of(host haven.HostID) (all []vmneeds.ServedDisk) {
 	var definitions []ledger.Definition
 	d.ViewLedger(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range s.VMs {
 			protectedHere := vm.Owner == host && !vm.Unprotected && vm.RunsOrStarts()
-			if protectedHere && slices.ContainsFunc(vm.Facts.Needs.Writes, libvirt.IsServedDisk) {
+			if protectedHere && slices.ContainsFunc(vm.Facts.Needs.Writes, vmneeds.IsServedDisk) {
 				definitions = append(definitions, vm.Definition)
 			}
 		}
 	})
-	parsed := map[string][]libvirt.ServedDisk{}
+	parsed := map[string][]vmneeds.ServedDisk{}
 	for _, definition := range definitions {
 		disks, known := d.parsed[definition.SHA]
 		if !known {
 			// A definition that cannot be read cannot be started either, which the check of its needs reports.
 			xml, _ := definition.Unpack()
-			disks, _ = libvirt.ServedDisks(xml)
+			disks, _ = vmneeds.ServedDisks(xml)
 		}
 		parsed[definition.SHA] = disks
 		all = append(all, disks...)
 	}
 	d.parsed = parsed
-	slices.SortFunc(all, func(a, b libvirt.ServedDisk) int {
+	slices.SortFunc(all, func(a, b vmneeds.ServedDisk) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), slices.Compare(a.Servers, b.Servers))
 	})
 	return all
@@ -54,7 +54,7 @@ func (d *ServedDisks) Of(host haven.HostID) (all []libvirt.ServedDisk) {
 
 // servedStorage returns the disks whose servers have known addresses. The first disk of each server comes first, so
 // that the limit of the list hides no server.
-func servedStorage(cfg *config.Config, local localnet.Host, disks []libvirt.ServedDisk) []peer.RemoteStorage {
+func servedStorage(cfg *config.Config, local localnet.Host, disks []vmneeds.ServedDisk) []peer.RemoteStorage {
 	var first, further []peer.RemoteStorage
 	seen := map[string]bool{}
 	for _, disk := range disks {

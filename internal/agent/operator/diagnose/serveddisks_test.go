@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sys/localnet"
-	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 func TestSetupNamesTheServersOfNetworkDisks(t *testing.T) {
@@ -45,11 +45,11 @@ func TestSetupNamesTheServersOfNetworkDisks(t *testing.T) {
 }
 
 func TestManyDisksOfOneServerHideNoOtherServer(t *testing.T) {
-	var disks []libvirt.ServedDisk
+	var disks []vmneeds.ServedDisk
 	for i := range 2 * maxRemoteStorage {
-		disks = append(disks, libvirt.ServedDisk{Name: fmt.Sprint("nbd:", i), Servers: []string{"10.0.0.9"}})
+		disks = append(disks, vmneeds.ServedDisk{Name: fmt.Sprint("nbd:", i), Servers: []string{"10.0.0.9"}})
 	}
-	disks = append(disks, libvirt.ServedDisk{Name: "nbd:last", Servers: []string{"10.0.0.1"}})
+	disks = append(disks, vmneeds.ServedDisk{Name: "nbd:last", Servers: []string{"10.0.0.1"}})
 	got := servedStorage(config.Default(config.ProfileNormal), localnet.Host{}, disks)
 	if len(got) != maxRemoteStorage || got[1].Path != "nbd:last" {
 		t.Errorf("got %v", got)

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileid"
 	"github.com/haven-ha/haven/internal/sys/localnet"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 // Limits of the lists in peer.Setup, which every report has.
@@ -23,7 +24,7 @@ const maxOwnAddresses, maxRemoteStorage = 32, 32
 
 // Setup returns the facts about this host's set-up, for its reports. vmStorage are the mount points and block devices
 // that hold disks of VMs, and served are the disks that QEMU opens on a server. It touches no storage that can hang.
-func (m *Machine) Setup(cfg *config.Config, host haven.HostID, vmStorage []string, served []libvirt.ServedDisk) (s peer.Setup) {
+func (m *Machine) Setup(cfg *config.Config, host haven.HostID, vmStorage []string, served []vmneeds.ServedDisk) (s peer.Setup) {
 	local := m.localNetwork()
 	mounts := fileid.ParseMounts(m.readText("proc/self/mountinfo"))
 	exports := mounts.Exports(m.systemFiles())

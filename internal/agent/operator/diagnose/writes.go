@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 // writePlaces returns the storage that this host's protected VMs write to.
@@ -24,7 +24,7 @@ func (dr *Doctor) writePlaces(ctx context.Context, mountinfo string) (places []d
 		if err != nil {
 			continue
 		}
-		for _, t := range libvirt.ParseWrites(xml).Targets(dr.needsOf(ctx, vm.ID, xml)) {
+		for _, t := range vmneeds.ParseWrites(xml).Targets(dr.needsOf(ctx, vm.ID, xml)) {
 			places = doctor.AddWritePlace(places, t, fencingBlocksWrites(self.Fencing, t), mountinfo)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 // BackingFiles identifies the files that the images of an inactive VM name in their headers. libvirt reads those
@@ -24,7 +25,7 @@ func (h Host) BackingFiles(ctx context.Context, xml []byte) []haven.WritableDisk
 	definition := []byte("<domain><devices>" + disks.String() + "</devices></domain>")
 	files, err := h.WritableDisks(ctx, definition)
 	if err != nil {
-		files, _ = libvirt.WritableDisksByName(definition)
+		files, _ = vmneeds.WritableDisksByName(definition)
 	}
 	return files
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/testkit/must"
 	"github.com/haven-ha/haven/vmrestart"
-	"github.com/haven-ha/haven/vmrestart/libvirt"
+	"github.com/haven-ha/haven/vmrestart/libvirt/vmneeds"
 )
 
 // foreignImages is a master that knows these files as other VMs' disks.
@@ -32,7 +32,7 @@ func TestHeaderInAnotherGuestsDiskHoldsNoStart(t *testing.T) {
 	const guest = "ann's.img"
 	p, h := newPool(t, "a.img", "header>a.img")
 	h.WritableDisks = func(_ context.Context, xml []byte) ([]haven.WritableDisk, error) {
-		return libvirt.WritableDisksByName(xml)
+		return vmneeds.WritableDisksByName(xml)
 	}
 	must.NoError(p.t, os.Rename(filepath.Join(p.dir, "header"), filepath.Join(p.dir, guest)))
 	must.NoError(p.t, os.Truncate(filepath.Join(p.dir, guest), 1<<20))
