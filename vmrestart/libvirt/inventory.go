@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"uuid"
 
 	lv "github.com/digitalocean/go-libvirt"
 
@@ -406,17 +407,12 @@ func (c *Client) Gone(ctx context.Context, id haven.VMID) (haven.Tri, error) {
 
 // LookupDomain finds a VM's domain.
 func LookupDomain(l *lv.Libvirt, id haven.VMID) (lv.Domain, error) {
-	var u lv.UUID
-	b, err := hex.DecodeString(strings.ReplaceAll(string(id), "-", ""))
-	if err != nil || len(b) != len(u) {
+	u, err := uuid.Parse(strings.ReplaceAll(string(id), "-", ""))
+	if err != nil {
 		return lv.Domain{}, &Error{Op: "look up VM", Kind: haven.ErrNotFound, Err: fmt.Errorf("id %q is not a UUID", id)}
 	}
-	copy(u[:], b)
-	return l.DomainLookupByUUID(u)
+	return l.DomainLookupByUUID(lv.UUID(u))
 }
 
 // VMIDOf returns the text form of a UUID.
-func VMIDOf(u lv.UUID) haven.VMID {
-	h := hex.EncodeToString(u[:])
-	return haven.VMID(h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:])
-}
+func VMIDOf(u lv.UUID) haven.VMID { return haven.VMID(uuid.UUID(u).String()) }

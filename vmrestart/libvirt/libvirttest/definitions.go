@@ -1,19 +1,15 @@
 package libvirttest
 
 import (
-	"encoding/hex"
 	"fmt"
 	"strings"
+	"uuid"
 
 	"github.com/haven-ha/haven"
 )
 
 // UUIDOf returns the bytes of a VM's UUID.
-func UUIDOf(id haven.VMID) (u [16]byte) {
-	b, _ := hex.DecodeString(strings.ReplaceAll(string(id), "-", ""))
-	copy(u[:], b)
-	return u
-}
+func UUIDOf(id haven.VMID) [16]byte { return uuid.MustParse(string(id)) }
 
 // VMNumber returns the n-th VM id of a test.
 func VMNumber(n int) haven.VMID {

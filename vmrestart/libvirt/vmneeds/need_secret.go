@@ -2,11 +2,11 @@ package vmneeds
 
 import (
 	"context"
-	"encoding/hex"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"uuid"
 
 	lv "github.com/digitalocean/go-libvirt"
 	"libvirt.org/go/libvirtxml"
@@ -16,9 +16,9 @@ import (
 )
 
 // secretNeed describes a secret of a usage type that a definition names by UUID or by usage.
-func secretNeed(usageType, uuid, usage string) haven.Need {
-	if uuid != "" {
-		return haven.Need{Kind: NeedSecret, Name: strings.ToLower(uuid), Value: usageType}
+func secretNeed(usageType, id, usage string) haven.Need {
+	if id != "" {
+		return haven.Need{Kind: NeedSecret, Name: strings.ToLower(id), Value: usageType}
 	}
 	return haven.Need{Kind: NeedSecret, Name: usageType + ":" + usage}
 }
@@ -66,11 +66,11 @@ func secretUsageType(name string) lv.SecretUsageType {
 func (n Needs) checkSecret(ctx context.Context, need haven.Need) haven.NeedCheck {
 	what := "libvirt secret " + need.Name
 	usageType, usage, byUsage := strings.Cut(need.Name, ":")
-	var uuid lv.UUID
+	var id uuid.UUID
 	if byUsage {
 		what = fmt.Sprintf("the libvirt secret for %s %s", usageType, usage)
-	} else if b, err := hex.DecodeString(strings.ReplaceAll(need.Name, "-", "")); err == nil && len(b) == len(uuid) {
-		usageType, uuid = need.Value, lv.UUID(b)
+	} else if parsed, err := uuid.Parse(strings.ReplaceAll(need.Name, "-", "")); err == nil { // libvirt allows hyphens anywhere.
+		usageType, id = need.Value, parsed
 	} else {
 		return needUnmet(what+" does not have a valid UUID", "correct the definition: virsh edit VM")
 	}
@@ -79,7 +79,7 @@ func (n Needs) checkSecret(ctx context.Context, need haven.Need) haven.NeedCheck
 		if byUsage {
 			return l.SecretLookupByUsage(int32(secretUsageType(usageType)), usage)
 		}
-		return l.SecretLookupByUUID(uuid)
+		return l.SecretLookupByUUID(lv.UUID(id))
 	})
 	switch got := lv.SecretUsageType(s.UsageType); {
 	case libvirt.HasErrorCode(err, lv.ErrNoSecret):
@@ -96,11 +96,11 @@ func (n Needs) checkSecret(ctx context.Context, need haven.Need) haven.NeedCheck
 
 // secretEmpty reports whether libvirt has stored a secret's definition in dir, but no value
 // beside it. The API cannot tell without returning the value. An ephemeral secret has no files.
-func secretEmpty(dir, uuid string) bool {
+func secretEmpty(dir, id string) bool {
 	entries, _ := os.ReadDir(dir) // Without the directory nothing is known.
 	defined := false
 	for _, e := range entries {
-		if ext, ok := strings.CutPrefix(e.Name(), uuid+"."); ok {
+		if ext, ok := strings.CutPrefix(e.Name(), id+"."); ok {
 			if ext != "xml" {
 				return false
 			}
