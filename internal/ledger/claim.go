@@ -64,18 +64,6 @@ func (ClaimStart) since() int  { return claimLevel }
 func (EndClaim) since() int    { return claimLevel }
 func (ReportGuard) since() int { return claimLevel }
 
-func decodeAboutClaim(e envelope) (Command, error) {
-	switch e.Kind {
-	case ClaimStart{}.kind():
-		return decodeBody[ClaimStart](e)
-	case EndClaim{}.kind():
-		return decodeBody[EndClaim](e)
-	case ReportGuard{}.kind():
-		return decodeBody[ReportGuard](e)
-	}
-	return decodeAboutLifecycle(e)
-}
-
 // EnforcesStartGuard reports whether a host, in its registered boot, starts no protected VM without the master.
 func (h *Host) EnforcesStartGuard() bool { return h.Guard.Boot == h.Boot && h.Guard.Enforced }
 

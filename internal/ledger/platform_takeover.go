@@ -45,25 +45,6 @@ func (ListGuests) since() int  { return platformLevel }
 func (SettleGuest) since() int { return platformLevel }
 func (EndTakeover) since() int { return platformLevel }
 
-// decodeAboutPlatform decodes the commands about cloud managers.
-func decodeAboutPlatform(e envelope) (Command, error) {
-	switch e.Kind {
-	case "list-guests":
-		return decodeBody[ListGuests](e)
-	case "settle-guest":
-		return decodeBody[SettleGuest](e)
-	case "end-takeover":
-		return decodeBody[EndTakeover](e)
-	case "begin-platform-call":
-		return decodeBody[BeginPlatformCall](e)
-	case "end-platform-call":
-		return decodeBody[EndPlatformCall](e)
-	case "clear-mark":
-		return decodeBody[ClearMark](e)
-	}
-	return decodeAboutJoining(e)
-}
-
 func (c ListGuests) apply(s *State, _ Position) error {
 	in, err := s.findOpenIncident(c.ID)
 	if err != nil {

@@ -131,22 +131,6 @@ func (AdvanceRoll) kind() string { return "advance-roll" }
 func (BeginRoll) since() int     { return rolloutLevel }
 func (AdvanceRoll) since() int   { return rolloutLevel }
 
-func decodeAboutRoll(e envelope) (Command, error) {
-	switch e.Kind {
-	case BeginRoll{}.kind():
-		return decodeBody[BeginRoll](e)
-	case AdvanceRoll{}.kind():
-		return decodeBody[AdvanceRoll](e)
-	case BeginShutdown{}.kind():
-		return decodeBody[BeginShutdown](e)
-	case AdvanceShutdown{}.kind():
-		return decodeBody[AdvanceShutdown](e)
-	case JoinShutdown{}.kind():
-		return decodeBody[JoinShutdown](e)
-	}
-	return decodeAboutCut(e)
-}
-
 // CheckNoPlannedWork returns a rejection while a roll or a cluster shutdown is in progress.
 func (s *State) CheckNoPlannedWork() error {
 	if s.Shutdown.Active() {

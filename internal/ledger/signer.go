@@ -45,22 +45,3 @@ func (s *State) mergeSigner(p *State) {
 		s.Signer = p.Signer
 	}
 }
-
-// decodeAboutJoining decodes the commands about invitations and certificates.
-func decodeAboutJoining(e envelope) (Command, error) {
-	switch e.Kind {
-	case "invite-host":
-		return decodeBody[InviteHost](e)
-	case "revoke-invitation":
-		return decodeBody[RevokeInvitation](e)
-	case "use-invitation":
-		return decodeBody[UseInvitation](e)
-	case "withdraw-join":
-		return decodeBody[WithdrawJoin](e)
-	case "revoke-certificates":
-		return decodeBody[RevokeCertificates](e)
-	case "set-signer":
-		return decodeBody[SetSigner](e)
-	}
-	return decodeAboutVM(e)
-}

@@ -39,18 +39,6 @@ func (WithdrawStop) kind() string { return "withdraw-stop" }
 func (StopVM) since() int       { return lifecycleLevel }
 func (WithdrawStop) since() int { return lifecycleLevel }
 
-func decodeAboutLifecycle(e envelope) (Command, error) {
-	switch e.Kind {
-	case StopVM{}.kind():
-		return decodeBody[StopVM](e)
-	case WithdrawStop{}.kind():
-		return decodeBody[WithdrawStop](e)
-	case RelocateVM{}.kind():
-		return decodeBody[RelocateVM](e)
-	}
-	return decodeAboutRoll(e)
-}
-
 func (c StopVM) apply(s *State, _ Position) error {
 	vm := s.VMs[c.VM]
 	switch {
