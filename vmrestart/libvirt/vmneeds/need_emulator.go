@@ -43,7 +43,7 @@ func parseEmulatorNeed(need haven.Need) (e libvirt.Emulator, want url.Values, ok
 	return e, want, nameErr == nil && valueErr == nil
 }
 
-// Emulator lists the QEMU that the VM needs, with everything that QEMU must support.
+// emulator lists the QEMU that the VM needs, with everything that QEMU must support.
 func (l *needList) emulator(ctx context.Context) error {
 	e, want := emulatorOf(l.def), wantedSupport(l.def)
 	if l.live != nil {
