@@ -56,7 +56,7 @@ func (ct *claimTracker) inventory(c ledger.Claim) haven.Inventory {
 	}
 	since := ct.seen[c.VM].since
 	answered, _ := ct.inventories.lastAnswer(c.Host).Find(c.VM)
-	if reported, _ := ct.reportedInventory(c.Host).Find(c.VM); reported.State != answered.State {
+	if reported, _ := ct.currentInventory(c.Host).Find(c.VM); reported.State != answered.State {
 		since = later(since, ct.now.Add(-queryEvery)) // The answer may be outdated.
 		ct.wake(queryEvery)
 	}
@@ -70,7 +70,7 @@ func (ct *claimTracker) inventory(c ledger.Claim) haven.Inventory {
 // that without the claim.
 func (ct *claimTracker) ended(s *ledger.State, c ledger.Claim) bool {
 	has := ct.inventory(c).Has(c.VM)
-	if has != haven.Yes || ct.reportedInventory(c.Host).Has(c.VM) != haven.Yes {
+	if has != haven.Yes || ct.currentInventory(c.Host).Has(c.VM) != haven.Yes {
 		return has == haven.No
 	}
 	if info, _ := ct.inventory(c).Find(c.VM); info.Reason == "starting-up" { // The start can still fail.

@@ -73,8 +73,8 @@ func (m *Machine) knownToHave(s *ledger.State, h *ledger.Host, id haven.VMID) bo
 	writes := m.writers.writes(s, &diskid.Writer{VM: id, Host: h.ID})
 	switch {
 	case k.Connected:
-		info, listed := k.Inventory.Find(id)
-		reported := (listed && info.State.Present()) || k.Inventory.Has(id) == haven.Yes
+		info, listed := k.CurrentInventory().Find(id)
+		reported := (listed && info.State.Present()) || k.CurrentInventory().Has(id) == haven.Yes
 		return reported && writes == haven.Yes
 	case writes == haven.Yes:
 		return true
@@ -113,7 +113,7 @@ func (m *Machine) checkLocated(s *ledger.State, vm *ledger.VM, host haven.HostID
 // Departing reports whether a host other than target reports that it is migrating a VM away.
 func Departing(in Input, id haven.VMID, target haven.HostID) bool {
 	for host, view := range in.Hosts {
-		if info, _ := view.Inventory.Find(id); host != target && view.Connected && info.State == haven.VMMigrating {
+		if info, _ := view.CurrentInventory().Find(id); host != target && info.State == haven.VMMigrating {
 			return true
 		}
 	}

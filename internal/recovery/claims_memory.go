@@ -50,7 +50,7 @@ func CheckSavedMemory(s *ledger.State, in Input, cfg Config, memory SavedMemory)
 	switch {
 	case memory.Managed: // The answer to the claim says whether the image is from the last run.
 		return nil
-	case in.Hosts[memory.Host].Inventory.Has(vm.ID) == haven.Yes:
+	case in.Hosts[memory.Host].LastInventory().Has(vm.ID) == haven.Yes:
 		return InUseError{errors.New("it is already running on this host")}
 	case s.ClaimOn(vm.ID).Host != "":
 		return errors.New("it is not known yet whether its last start succeeded. Try again")
@@ -76,6 +76,6 @@ func endedWithSave(vm *ledger.VM, in Input) bool {
 		return true
 	}
 	view := in.Hosts[cmp.Or(vm.UnrecordedHost(), vm.Owner)]
-	info, _ := view.Inventory.Find(vm.ID)
-	return view.Connected && info.State == haven.VMShutOff && info.Reason == "saved"
+	info, _ := view.CurrentInventory().Find(vm.ID)
+	return info.State == haven.VMShutOff && info.Reason == "saved"
 }

@@ -16,9 +16,9 @@ func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.
 	ic, unsure := m.inventories, vm.Phase == ledger.PhaseFreed || m.endUnseen(vm)
 	for id, view := range m.in.Hosts {
 		if view.Connected {
-			info, _ := view.Inventory.Find(vm.ID)
+			info, _ := view.CurrentInventory().Find(vm.ID)
 			unsure = unsure || info.Standing() == haven.StandingMoved
-			ic.replies[id] = inventoryReply{inv: view.Inventory, queriedAt: m.now}
+			ic.replies[id] = inventoryReply{inv: view.CurrentInventory(), queriedAt: m.now}
 		}
 	}
 	if !unsure {
@@ -26,7 +26,7 @@ func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.
 	}
 	ic.atOwner[vm.ID] = m.cfg.lately(m.now) // Only heartbeats newer than this time count as answers.
 	answers := ic.presenceOf(s, vm)
-	if own, _ := m.in.Hosts[claimant].Inventory.Find(vm.ID); own.Standing() != haven.StandingMoved {
+	if own, _ := m.lastInventory(claimant).Find(vm.ID); own.Standing() != haven.StandingMoved {
 		answers = ic.skipAgentlessHosts(s, vm, answers, claimant)
 	}
 	for _, id := range slices.Concat(answers.unanswered, answers.pending) {
@@ -45,7 +45,7 @@ func (m *Machine) endUnseen(vm *ledger.VM) bool {
 		return false
 	}
 	view := m.in.Hosts[vm.Owner]
-	info, _ := view.Inventory.Find(vm.ID)
+	info, _ := view.CurrentInventory().Find(vm.ID)
 	seen := info.Standing() == haven.StandingRuns || info.Standing() == haven.StandingStopped
-	return !view.Connected || !seen
+	return !seen
 }

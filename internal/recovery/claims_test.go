@@ -105,7 +105,7 @@ func TestOlderInventoryEndsNoClaim(t *testing.T) {
 	w := newWriterWorld(t, diskOnNFS)
 	w.stopWeb()
 	in := w.input()
-	in.Done = []Done{{Action: ListVMs{"c"}, Begun: w.now.Add(-time.Millisecond), Inventory: new(in.Hosts["c"].Inventory)}}
+	in.Done = []Done{{Action: ListVMs{"c"}, Begun: w.now.Add(-time.Millisecond), Inventory: new(in.Hosts["c"].RawInventory)}}
 	w.beginStart("c")
 	if slices.ContainsFunc(w.m.Step(w.state, in).Commands, func(c ledger.Command) bool { _, ends := c.(ledger.EndClaim); return ends }) {
 		t.Error("the claim ended")

@@ -83,10 +83,10 @@ func (sc *stepContext) fenceable(vm *ledger.VM, off func(device string) bool) (d
 		return nil, why
 	}
 	view := sc.in.Hosts[vm.Owner]
-	info, listed := view.Inventory.Find(vm.ID)
+	info, listed := view.LastInventory().Find(vm.ID)
 	otherDefinition := info.DefinitionSHA != "" && info.DefinitionSHA != vm.Definition.SHA
 	switch {
-	case view.Connected && view.Inventory.Has(vm.ID) == haven.No:
+	case view.CurrentInventory().Has(vm.ID) == haven.No:
 		return nil, "it has ended on its host"
 	case listed && info.State.Present() && otherDefinition:
 		return nil, "its definition changed, and its present disks are not recorded yet"

@@ -43,7 +43,7 @@ func TestCutFencesAVMOnlyIfAllItsDisksAreCovered(t *testing.T) {
 				return all
 			},
 		})
-		sc.in.Hosts = map[haven.HostID]HostView{"a": {Inventory: haven.Inventory{VMs: []haven.VMInfo{tt.reported}}}}
+		sc.in.Hosts = map[haven.HostID]HostView{"a": {RawInventory: haven.Inventory{VMs: []haven.VMInfo{tt.reported}}}}
 		vm := &ledger.VM{ID: "v", Owner: "a", Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, Definition: ledger.Definition{SHA: "known"}}
 		if tt.phase != "" {
 			vm.Phase = tt.phase

@@ -104,12 +104,10 @@ func (ct *cutter) mayReadmit(h *ledger.Host) bool {
 
 // foreignVM describes a VM that a host runs although it belongs to another host, or returns "".
 func (ct *cutter) foreignVM(s *ledger.State, h *ledger.Host) string {
-	if view := ct.in.Hosts[h.ID]; view.Connected {
-		for _, info := range view.Inventory.VMs {
-			vm := s.VMs[info.ID]
-			if vm != nil && canWrite(info) && belongsElsewhere(vm, h.ID) {
-				return fmt.Sprintf("it runs %s, which belongs to %s; %s", vm.Name, vm.Owner, removeCopyAdvice(h, vm))
-			}
+	for _, info := range ct.currentInventory(h.ID).VMs {
+		vm := s.VMs[info.ID]
+		if vm != nil && canWrite(info) && belongsElsewhere(vm, h.ID) {
+			return fmt.Sprintf("it runs %s, which belongs to %s; %s", vm.Name, vm.Owner, removeCopyAdvice(h, vm))
 		}
 	}
 	return ""
@@ -127,7 +125,7 @@ func (ct *cutter) forgottenCopy(s *ledger.State, h *ledger.Host) string {
 		return ""
 	}
 	const restored = "the ledger was restored, and "
-	inv := ct.in.Hosts[h.ID].Inventory
+	inv := ct.in.Hosts[h.ID].CurrentInventory()
 	if awaited := s.AwaitedHosts(); len(awaited) > 0 {
 		return restored + "no report has come yet from " + listSomeHosts(awaited)
 	}

@@ -49,7 +49,7 @@ func (ct *cutter) maskStaleCopies(s *ledger.State) {
 		if !own {
 			ct.in.Hosts, own = maps.Clone(ct.in.Hosts), true
 		}
-		inv := &view.Inventory
+		inv := &view.RawInventory
 		view.staleReported = slices.ContainsFunc(h.StaleCopies, func(c ledger.FencedVM) bool { return inv.Has(c.VM) == haven.Yes })
 		inv.Processes = slices.DeleteFunc(slices.Clone(inv.Processes), h.HasStaleCopy)
 		inv.VMs = slices.Clone(inv.VMs)

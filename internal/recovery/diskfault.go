@@ -42,7 +42,7 @@ func failingOn(s *ledger.State, host haven.HostID, view *HostView) (all []Failin
 	for _, fault := range view.DiskFaults {
 		vm := s.VMs[fault.VM]
 		staleCopy := vm != nil && (vm.Owner != host || vm.Phase != ledger.PhaseOwned)
-		if staleCopy || view.Inventory.Has(fault.VM) == haven.No {
+		if staleCopy || view.CurrentInventory().Has(fault.VM) == haven.No {
 			continue
 		}
 		if len(all) > 0 && all[len(all)-1].VM == fault.VM {
@@ -53,7 +53,7 @@ func failingOn(s *ledger.State, host haven.HostID, view *HostView) (all []Failin
 			}
 			continue
 		}
-		info, _ := view.Inventory.Find(fault.VM)
+		info, _ := view.CurrentInventory().Find(fault.VM)
 		name := cmp.Or(info.Name, s.VMName(fault.VM), string(fault.VM))
 		all = append(all, FailingVM{VM: fault.VM, Name: name, Host: host, Problem: diskProblem(fault), Since: fault.Since})
 	}

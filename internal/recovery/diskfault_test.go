@@ -11,9 +11,9 @@ import (
 )
 
 func hostWithDiskFaults(faults ...haven.DiskFault) HostView {
-	view := HostView{Connected: true, DiskFaults: faults, Inventory: haven.Inventory{Complete: true}}
+	view := HostView{Connected: true, DiskFaults: faults, RawInventory: haven.Inventory{Complete: true}}
 	for _, name := range []string{"db", "stale", "web"} {
-		view.Inventory.VMs = append(view.Inventory.VMs, haven.VMInfo{ID: haven.VMID(name), Name: name, State: haven.VMRunning})
+		view.RawInventory.VMs = append(view.RawInventory.VMs, haven.VMInfo{ID: haven.VMID(name), Name: name, State: haven.VMRunning})
 	}
 	return view
 }

@@ -23,7 +23,7 @@ type DrainMove struct {
 // The VMs in stop are not moved.
 func PlanDrain(s *ledger.State, in Input, cfg Config, host haven.HostID, stop []haven.VMID) (moves []DrainMove) {
 	var pending []pendingMove
-	inv := in.Hosts[host].Inventory
+	inv := in.Hosts[host].LastInventory()
 	for _, info := range inv.VMs {
 		vm, why := s.VMs[info.ID], ""
 		if vm == nil {

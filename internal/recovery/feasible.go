@@ -148,7 +148,7 @@ func movesAllowed(s *ledger.State) error {
 func (mg *migrator) obstacles(s *ledger.State, all []pendingMove) []string {
 	why := make([]string, len(all))
 	for i, p := range mg.planMoves(s, all, nil) {
-		info, _ := mg.in.Hosts[all[i].vm.Owner].Inventory.Find(all[i].vm.ID)
+		info, _ := mg.in.Hosts[all[i].vm.Owner].CurrentInventory().Find(all[i].vm.ID)
 		switch {
 		case p.Host == "" && p.Hold != "":
 			why[i] = p.Why

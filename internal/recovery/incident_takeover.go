@@ -34,5 +34,5 @@ func withGuests(in *ledger.Incident, outcome string) string {
 func (sc *stepContext) hasGuests(h *ledger.Host) bool {
 	view := sc.in.Hosts[h.ID]
 	activeGuest := func(info haven.VMInfo) bool { return info.Manager != "" && info.State.Present() }
-	return view.Managed && (len(h.Guests) > 0 || slices.ContainsFunc(view.Inventory.VMs, activeGuest))
+	return view.Managed && (len(h.Guests) > 0 || slices.ContainsFunc(view.LastInventory().VMs, activeGuest))
 }

@@ -43,39 +43,74 @@ type Input struct {
 	MigrationChecks map[haven.VMID]MigrationCheck
 }
 
-// HostView is the master's current knowledge of one host.
+// HostView is the master's knowledge of one host at the time Input.Now. Its fields are grouped by when they are valid.
+// The zero value is a host about which nothing is known.
+//
+// Invariants:
+//   - If Connected is set, the fields of the last report are from the boot that the ledger has.
+//   - If Connected is not set, CurrentInventory is empty and incomplete, so it never rules out a VM.
+//   - WatchdogProof is nil, or is about Boot.
+//   - NameContested and Rebooted are never both set.
 type HostView struct {
-	// Boot is the boot that the verdict is about. The verdict is ignored unless the ledger has this boot.
-	Boot         haven.BootID
-	Verdict      haven.Verdict
-	Explanation  string
-	Evidence     []haven.Evidence
-	SuspectedFor time.Duration
-	Hold         haven.Hold // the detector's hold for this host only
+	// These are always valid.
+
+	// Connected is set if the agent reports to this master now, with the boot and agent state that the ledger has.
+	// It says nothing about the verdict: a connected host can have lost its storage, and a healthy one may not have
+	// reported to a new master yet.
+	Connected bool
+	// Managed is set if a cloud manager recovers its own guests from the host; see package takeover.
+	Managed bool
 	// InTwoHostCluster is set in a cluster of two hosts with a store as the third voter. No host other than the master can then
 	// probe this host (P3).
 	InTwoHostCluster bool
+	// Leave is why the host said that it leaves, in its last report or else in gossip or a heartbeat. It stays
+	// valid when the host falls silent.
+	Leave haven.LeaveReason
+	// Observed has its heartbeats and the time of its last report. Read it only through Known, which dates them.
+	Observed knowledge.Observations
+
+	// These are from the latest result of the detector, and are valid with or without Connected. They describe Boot,
+	// which lags behind the ledger for a moment after a new boot has registered.
+
+	// Boot is the boot that the verdict is about. The verdict is ignored unless the ledger has this boot.
+	Boot        haven.BootID
+	Verdict     haven.Verdict
+	Explanation string
+	Evidence    []haven.Evidence
+	Hold        haven.Hold // the detector's hold for this host only
 	// NoFenceReason is why the detector forbids a power-off now, regardless of the verdict. It is empty if one is allowed.
 	NoFenceReason string
-	Leave         haven.LeaveReason
 	// Off is set if the power readings confirm that the host is off (P2). After a clean shutdown, that alone does not
 	// make the verdict dead.
 	Off bool
 	// MayWrite is set if its VMs wrote to their disks after it had stopped responding, and have not been seen idle since.
 	MayWrite bool
-	// Connected is set if the agent reports to this master, with the boot and agent state registered in the ledger.
-	Connected bool
-	// Inventory is the VM list of the last report. It is only a hint, because the report may have been delayed.
-	Inventory haven.Inventory
-	Load      haven.HostLoad
+	// Quarantine is why the host is the last choice for VMs although it is healthy, or empty.
+	Quarantine string
+	// ShutdownOverdue is set if the host did not return from a shutdown in time; see OverdueShutdowns.
+	ShutdownOverdue bool
+
+	// These are valid only while the detector suspects the host, and are zero otherwise.
+
+	// SuspectedFor is how long the detector has suspected the host.
+	SuspectedFor time.Duration
+	// Dump is what its crash kernel has reported.
+	Dump Dump
+	// DevicesAnswer is set if the fence devices of one level have answered since the host was
+	// first suspected, and have not failed since.
+	DevicesAnswer bool
+
+	// These are from the last report, and describe the present only while Connected is set. Otherwise they keep their
+	// last values, which may be from a boot that has ended. They are zero until the host has reported to this master.
+
+	// RawInventory and RawOrders are read only through the methods below, which choose current or last.
+	RawInventory haven.Inventory
+	RawOrders    []haven.OrderReport
+	Load         haven.HostLoad
 	// Usage is its measured load, or nil. It is never modified.
 	Usage *usage.Report
 	// Capabilities holds the host's capabilities: CPU models, machine types and networks.
 	Capabilities haven.HostOffers
-	// UnmetNeeds holds the needs of VMs that the host was found not to meet. It is never modified.
-	UnmetNeeds map[haven.Need]haven.NeedCheck
-	// StorageFaults holds the disks whose storage is not known to work there. It is never modified.
-	StorageFaults StorageFaults
 	// Ready records since when the host's VMs have met the conditions that other VMs wait for. A missing condition is
 	// unmet or unknown.
 	Ready map[haven.VMID]map[haven.Readiness]time.Time
@@ -86,15 +121,25 @@ type HostView struct {
 	DiskFaults []haven.DiskFault
 	// RefusalReason is why the agent accepts no start orders now, or empty.
 	RefusalReason string
-	Orders        []haven.OrderReport
 	// StoppedByHaven are the VMs that Haven, and not their users, has stopped or is stopping on this host, for
 	// example as the response to isolation or for planned work.
 	StoppedByHaven []haven.VMID
 	// HungStore names a store on which the host's I/O hangs. While it is set, a VM whose process has exited may still have
 	// writes in flight.
-	HungStore string
-	// Quarantine is why the host is the last choice for VMs although it is healthy, or empty.
-	Quarantine string
+	HungStore     string
+	staleReported bool // its report lists a stale copy as present; see maskStaleCopies
+
+	// These are from the master's periodic checks of the host, and are not refreshed without Connected. A missing
+	// entry does not show that the check has passed.
+
+	// UnmetNeeds holds the needs of VMs that the host was found not to meet. It is never modified.
+	UnmetNeeds map[haven.Need]haven.NeedCheck
+	// StorageFaults holds the disks whose storage is not known to work there. It is never modified.
+	StorageFaults StorageFaults
+
+	// These are from the master's countdowns, and are valid with or without Connected. They are zero until the detector
+	// has run in this term. WatchdogStandby, Lease.WhyNot and Lease.Unfiltered also use the last report.
+
 	// Watchdog describes the countdown to the host's watchdog deadline. WatchdogProof is the proof of the reset, once the
 	// deadline has passed. Both are unset if there is no countdown.
 	Watchdog      string
@@ -108,11 +153,9 @@ type HostView struct {
 	WatchdogStandby string
 	// Lease is what the master sees of its storage lease.
 	Lease LeaseView
-	// Dump is what its crash kernel has reported.
-	Dump Dump
-	// DevicesAnswer is set if the fence devices of one level have answered since the host was
-	// first suspected, and have not failed since.
-	DevicesAnswer bool
+
+	// These compare fence devices and heartbeats with the ledger, and are valid with or without Connected.
+
 	// BMC is set for a host with an open incident.
 	BMC BMCState
 	// NameContested is set if the host's heartbeats may come from another machine that uses its name.
@@ -120,24 +163,40 @@ type HostView struct {
 	// Rebooted is set if its heartbeats come from a new boot that is accepted as this host's, but whose agent has not
 	// registered.
 	Rebooted bool
-	// ShutdownOverdue is set if the host did not return from a shutdown in time; see OverdueShutdowns.
-	ShutdownOverdue bool
-	// Managed is set if a cloud manager recovers its own guests from the host; see package takeover.
-	Managed bool
-	// Observed has its heartbeats and the time of its last report. Read it only through Known.
-	Observed knowledge.Observations
-
-	staleReported bool // its report lists a stale copy as present; see maskStaleCopies
 }
+
+// CurrentInventory returns the inventory that the host reports now. If it is not connected, that is an empty and
+// incomplete one, whose answer for every VM is unknown. A report can be delayed, so a restart needs the reply to a
+// query; see inventoryCache.
+func (v HostView) CurrentInventory() haven.Inventory {
+	if !v.Connected {
+		return haven.Inventory{}
+	}
+	return v.RawInventory
+}
+
+// LastInventory returns the inventory of the last report, however old. It may be from a boot that has ended.
+func (v HostView) LastInventory() haven.Inventory { return v.RawInventory }
+
+// CurrentOrders returns the status of the host's start orders, or nil if it is not connected.
+func (v HostView) CurrentOrders() []haven.OrderReport {
+	if !v.Connected {
+		return nil
+	}
+	return v.RawOrders
+}
+
+// LastOrders returns the status of the start orders in the last report, however old.
+func (v HostView) LastOrders() []haven.OrderReport { return v.RawOrders }
 
 // Known returns what is known about the host at the time now. h is its record in the ledger, and liveness is
 // Config.DarkAfter.
-func (v *HostView) Known(h *ledger.Host, now time.Time, liveness time.Duration) *knowledge.Host {
+func (v HostView) Known(h *ledger.Host, now time.Time, liveness time.Duration) *knowledge.Host {
 	k := &knowledge.Host{
 		Ledger: h, At: now, Liveness: liveness,
 		Boot: v.Boot, Verdict: v.Verdict, Hold: v.Hold, Evidence: v.Evidence,
 		ShutdownOverdue: v.ShutdownOverdue, InTwoHostCluster: v.InTwoHostCluster,
-		Connected: v.Connected, Inventory: v.Inventory, Orders: v.Orders, Observed: v.Observed,
+		Connected: v.Connected, RawInventory: v.RawInventory, RawOrders: v.RawOrders, Observed: v.Observed,
 	}
 	if h != nil {
 		k.ID = h.ID

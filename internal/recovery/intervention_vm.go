@@ -132,14 +132,14 @@ func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Interventi
 		return al.strandedIntervention(s, vm), !al.in.Hosts[vm.Owner].Connected
 	case haven.HoldIOError:
 		iv.Why = "It is paused after a disk I/O error."
-		if info, _ := al.in.Hosts[vm.Owner].Inventory.Find(vm.ID); info.FullDisk != "" {
+		if info, _ := al.in.Hosts[vm.Owner].LastInventory().Find(vm.ID); info.FullDisk != "" {
 			iv.Why, iv.Advice = fmt.Sprintf("It is paused because the storage of %s is full.", info.FullDisk), plain.StateAdvice(info, vm.Owner)
 		}
 		return iv, untreated
 	case haven.HoldGuestHung:
 		iv.Advice = plain.HoldAdvice(haven.HoldGuestHung, vm.Owner, vm.Name)
 		iv.Why = "Its guest hangs."
-		if info, _ := al.in.Hosts[vm.Owner].Inventory.Find(vm.ID); info.State == haven.VMPaused {
+		if info, _ := al.in.Hosts[vm.Owner].LastInventory().Find(vm.ID); info.State == haven.VMPaused {
 			iv.Advice.Command += " && virsh resume " + vmArgument(vm.Name)
 		}
 		return iv, untreated
@@ -182,7 +182,7 @@ func (al *alerter) firstSilent(s *ledger.State, hosts []haven.HostID, failed map
 		case silent != "": // The first silent host is kept, unless a failed one follows.
 		case !evaluated: // The input has nothing about this host.
 		case h.Role == haven.RoleWitness || h.ConfirmedOff(): // It runs no VMs.
-		case !view.Connected || !view.Inventory.Complete:
+		case !view.CurrentInventory().Complete:
 			silent = id
 		}
 	}

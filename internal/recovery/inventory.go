@@ -88,7 +88,7 @@ func (ic *inventoryCache) markAtOwner(id haven.VMID) {
 func (ic *inventoryCache) excludeDormant() {
 	own := false
 	for id, a := range ic.replies {
-		if !a.inv.Dormant || ic.in.Hosts[id].Inventory.Complete {
+		if !a.inv.Dormant || ic.in.Hosts[id].LastInventory().Complete {
 			continue
 		}
 		if !own {

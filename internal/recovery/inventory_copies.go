@@ -65,7 +65,7 @@ func (ic *inventoryCache) hasCopy(s *ledger.State, vm *ledger.VM, h *ledger.Host
 		return knowledge.Answer{Is: haven.No}
 	case s.ClaimOn(vm.ID).Host == h.ID:
 		return knowledge.Answer{Why: knowledge.Listed}
-	case k.Connected && !k.Inventory.Complete && k.Inventory.Has(vm.ID) == haven.Unknown:
+	case k.Connected && !k.CurrentInventory().Complete && k.CurrentInventory().Has(vm.ID) == haven.Unknown:
 		// Only the reply to a query shows whether libvirt is stopped, and which VMs have files there.
 		ic.query(h.ID, time.Time{})
 		reply := ic.replies[h.ID]
@@ -88,7 +88,7 @@ func (ic *inventoryCache) hasCopy(s *ledger.State, vm *ledger.VM, h *ledger.Host
 // host has no VM but those that it last listed.
 func HasCopy(s *ledger.State, cfg *Config, k *knowledge.Host, boot haven.BootID, vm *ledger.VM) knowledge.Answer {
 	if k.Connected {
-		return knowledge.InInventory(k.Inventory, vm.ID)
+		return knowledge.InInventory(k.CurrentInventory(), vm.ID)
 	}
 	had := k.HadVM(boot, vm.ID, cfg.lately(k.At))
 	if had.Is != haven.Unknown || had.Suggested() {

@@ -59,7 +59,7 @@ func TestReadmissionNeedsADefiniteAnswer(t *testing.T) {
 		s.Hosts["b"] = &ledger.Host{ID: "b", Boot: "1", Generation: s.Generation}
 		s.VMs["web"] = &ledger.VM{ID: "web", Name: "web", Owner: "a", OwnerBoot: "1", Phase: ledger.PhaseOwned}
 		in := Input{Now: now, Hosts: map[haven.HostID]HostView{
-			"a": {Boot: "1", Connected: true, Inventory: haven.Inventory{Complete: true, Processes: web}},
+			"a": {Boot: "1", Connected: true, RawInventory: haven.Inventory{Complete: true, Processes: web}},
 			"b": {Boot: "1", Observed: observed(knowledge.Heartbeat{Boot: "1", Complete: true, Listed: c.listed, VMs: c.vms})},
 		}}
 		why := dryRun(s, in, Config{AbsenceAge: time.Second}).cuts.forgottenCopy(s, s.Hosts["a"])

@@ -70,7 +70,7 @@ func TestFailoverSkipsOnlyAHostThatIsFullyDark(t *testing.T) {
 		}
 	}
 	reports := func(inv haven.Inventory, after time.Duration) change {
-		return func(w *world, v *HostView) { v.Inventory, v.Observed.ReportAt = inv, w.begin.Add(after) }
+		return func(w *world, v *HostView) { v.RawInventory, v.Observed.ReportAt = inv, w.begin.Add(after) }
 	}
 	both := func(a, b change) change { return func(w *world, v *HostView) { a(w, v); b(w, v) } }
 	noStore := func(c *Config) { c.HasStores = false }

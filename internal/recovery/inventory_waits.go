@@ -51,8 +51,8 @@ func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, unanswered 
 		if info, ok := ic.replies[host].inv.Find(id); ok && info.State == haven.VMUnknown && info.Reason != "" {
 			return fmt.Sprintf("; %s: %s", host, info.Reason)
 		}
-		if view := ic.in.Hosts[host]; view.Connected && !view.Inventory.Complete && view.Inventory.Why != "" {
-			return fmt.Sprintf("; %s cannot list its VMs (%s): start or restart libvirtd there, or power the host off", host, view.Inventory.Why)
+		if inv := ic.currentInventory(host); !inv.Complete && inv.Why != "" {
+			return fmt.Sprintf("; %s cannot list its VMs (%s): start or restart libvirtd there, or power the host off", host, inv.Why)
 		}
 	}
 	if len(unanswered) == 1 && ic.in.Hosts[unanswered[0]].Connected {

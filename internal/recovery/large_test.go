@@ -38,7 +38,7 @@ func newLargeCluster(tb testing.TB, hosts, vms int) *largeCluster {
 				tb.Fatal(err)
 			}
 			info := haven.VMInfo{ID: vmID(name), Name: name, State: haven.VMRunning, Persistent: true, MemoryMiB: 4096, DefinitionSHA: def.SHA}
-			view.Inventory.VMs = append(view.Inventory.VMs, info)
+			view.RawInventory.VMs = append(view.RawInventory.VMs, info)
 			protect = append(protect, ledger.ProtectVM{VM: info.ID, Name: name, Host: hostN(n), Boot: view.Boot, MemoryMiB: 4096, VCPUs: 2, Definition: def, Facts: haven.VMFacts{Version: haven.FactsVersion, Needs: haven.VMNeeds{Listed: true}}})
 		}
 		l.in.Hosts[hostN(n)] = view
@@ -53,7 +53,7 @@ func newLargeCluster(tb testing.TB, hosts, vms int) *largeCluster {
 func (l *largeCluster) boot(tb testing.TB, n, boot int) {
 	id := hostN(n)
 	view := HostView{Verdict: haven.VerdictHealthy, Boot: haven.BootID(fmt.Sprintf("%s/%d", id, boot)), Connected: true}
-	view.Inventory = haven.Inventory{Host: id, Boot: view.Boot, Complete: true}
+	view.RawInventory = haven.Inventory{Host: id, Boot: view.Boot, Complete: true}
 	view.Load = haven.HostLoad{MemoryMiB: 256 << 10, MemoryFreeMiB: 128 << 10}
 	l.apply(tb, ledger.RegisterHost{Host: id, Role: haven.RoleHypervisor, Boot: view.Boot, State: haven.StateID("s-" + id), Incarnation: haven.Incarnation(boot), Level: ledger.Newest, At: l.now})
 	l.in.Hosts[id] = view
@@ -83,7 +83,7 @@ func (l *largeCluster) step(m *Machine) (out Output) {
 func (l *largeCluster) answer(out Output) {
 	for _, a := range out.Actions {
 		if ask, ok := a.(ListVMs); ok {
-			inv := l.in.Hosts[ask.Host].Inventory
+			inv := l.in.Hosts[ask.Host].RawInventory
 			l.in.Done = append(l.in.Done, Done{Action: a, Begun: l.in.Now, Inventory: &inv})
 		}
 	}
@@ -177,7 +177,7 @@ func TestFetchesAreBounded(t *testing.T) {
 	l := newLargeCluster(t, hosts, 0)
 	for id, view := range l.in.Hosts {
 		for k := range fetchesPerHost {
-			view.Inventory.VMs = append(view.Inventory.VMs, haven.VMInfo{ID: vmID(fmt.Sprint(id, "/", k)), State: haven.VMRunning, Persistent: true, DefinitionSHA: "sha"})
+			view.RawInventory.VMs = append(view.RawInventory.VMs, haven.VMInfo{ID: vmID(fmt.Sprint(id, "/", k)), State: haven.VMRunning, Persistent: true, DefinitionSHA: "sha"})
 		}
 		l.in.Hosts[id] = view
 	}

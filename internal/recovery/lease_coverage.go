@@ -73,7 +73,7 @@ func whyNoLeases(s *ledger.State, in Input, f LeaseFacts) string {
 	}
 	hops := slices.Collect(maps.Values(f.NextHops))
 	for _, id := range s.HostIDs() {
-		if router := RouterToVoter(in.Hosts[id].Inventory, hops...); router != "" {
+		if router := RouterToVoter(in.Hosts[id].LastInventory(), hops...); router != "" {
 			return WhyRouterForbidsLease(router)
 		}
 	}
@@ -145,14 +145,14 @@ func (sc *stepContext) whyLeaseFallsShort(s *ledger.State, h *ledger.Host) strin
 // mayNotFilter reports whether the host may have missed that a VM became protected. It knows of a VM that came by an
 // order or a migration from the start guard's list.
 func (v HostView) mayNotFilter(vm *ledger.VM) bool {
-	ordered := slices.ContainsFunc(v.Orders, func(o haven.OrderReport) bool { return o.VM == vm.ID })
+	ordered := slices.ContainsFunc(v.LastOrders(), func(o haven.OrderReport) bool { return o.VM == vm.ID })
 	return slices.Contains(v.Lease.Unfiltered, vm.ID) && !ordered && vm.Migration == nil
 }
 
 // mayHaveOtherDisks reports whether a host's last report or heartbeat shows a VM that differs from the ledger's
 // definition.
 func (sc *stepContext) mayHaveOtherDisks(h *ledger.Host, vm *ledger.VM) bool {
-	info, listed := sc.in.Hosts[h.ID].Inventory.Find(vm.ID)
+	info, listed := sc.in.Hosts[h.ID].LastInventory().Find(vm.ID)
 	otherDefinition := info.DefinitionSHA != "" && info.DefinitionSHA != vm.Definition.SHA
 	if listed && info.State.Present() && otherDefinition {
 		return true
@@ -168,7 +168,7 @@ func (sc *stepContext) whyNotCovered(h *ledger.Host, vms []*ledger.VM, survey lo
 	switch {
 	case !sc.cfg.ReleasesNFSLocks:
 		return "restart.release_nfs_locks is off"
-	case view.Managed || len(h.Guests) > 0 || slices.ContainsFunc(view.Inventory.VMs, managed):
+	case view.Managed || len(h.Guests) > 0 || slices.ContainsFunc(view.LastInventory().VMs, managed):
 		return "a cloud manager runs guests on it"
 	}
 	slices.SortFunc(vms, func(a, b *ledger.VM) int { return strings.Compare(a.Name, b.Name) })

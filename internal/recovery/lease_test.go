@@ -222,7 +222,7 @@ func TestVMThatMayHaveArrivedBlocksTheRevocation(t *testing.T) {
 
 func TestLeaseDoesNotCoverAVMThatHasChanged(t *testing.T) {
 	for name, change := range map[string]func(*leaseWorld, *Input){
-		"in the last report": func(_ *leaseWorld, in *Input) { in.Hosts["a"].Inventory.VMs[0].DefinitionSHA = "other" },
+		"in the last report": func(_ *leaseWorld, in *Input) { in.Hosts["a"].RawInventory.VMs[0].DefinitionSHA = "other" },
 		"in the ledger":      func(sc *leaseWorld, _ *Input) { sc.db().Revision.Outdated = true },
 		"in a heartbeat": func(sc *leaseWorld, in *Input) {
 			sc.db().Facts.Source.DiskSum, sc.db().Revision.Seen = 1, ledger.SeenDisks{Host: "a", Boot: sc.a.boot, Sum: 1}

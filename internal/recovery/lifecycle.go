@@ -29,7 +29,7 @@ func stopExpired(vm *ledger.VM, in Input) bool {
 	}
 	view := in.Hosts[vm.Owner]
 	if view.Connected {
-		return view.Inventory.Has(vm.ID) != haven.No
+		return view.CurrentInventory().Has(vm.ID) != haven.No
 	}
 	mayBeOff := []haven.Verdict{"", haven.VerdictUnknown, haven.VerdictSuspect, haven.VerdictFailed, haven.VerdictDead, haven.VerdictShutdown}
 	return !slices.Contains(mayBeOff, view.Verdict) && view.Known(nil, in.Now, 0).HadVM(vm.OwnerBoot, vm.ID, vm.Stop.At).Is != haven.No
@@ -153,7 +153,7 @@ func CheckStartInPlace(s *ledger.State, in Input, cfg Config, c ledger.Claim) er
 // Only the inventories show where such a VM runs (P1).
 func checkInventories(s *ledger.State, in Input, id haven.VMID) error {
 	unknown := slices.DeleteFunc(s.HostsThatMayHaveVMs(), func(host haven.HostID) bool {
-		return in.Hosts[host].Connected && in.Hosts[host].Inventory.Complete
+		return in.Hosts[host].CurrentInventory().Complete
 	})
 	if s.VMs[id] != nil || len(unknown) == 0 {
 		return nil
@@ -167,7 +167,7 @@ func checkDefinedOnce(s *ledger.State, in Input, id haven.VMID) error {
 		return err
 	}
 	hosts := slices.DeleteFunc(s.HostIDs(), func(host haven.HostID) bool {
-		_, listed := in.Hosts[host].Inventory.Find(id)
+		_, listed := in.Hosts[host].LastInventory().Find(id)
 		return !listed
 	})
 	if s.VMs[id] != nil || len(hosts) < 2 {
@@ -212,7 +212,7 @@ func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info ha
 	m := dryRun(s, in, cfg)
 	m.writers.step(s)
 	writer := &ledger.VM{ID: info.ID, LastHost: host}
-	for _, w := range in.Hosts[host].Inventory.Writers {
+	for _, w := range in.Hosts[host].LastInventory().Writers {
 		if w.VM == info.ID {
 			writer.Facts.Needs.Writes = append(writer.Facts.Needs.Writes, w.Disk)
 		}
@@ -299,7 +299,7 @@ func checkMovable(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	if err := movesAllowed(s); err != nil {
 		return err
 	}
-	info, _ := in.Hosts[vm.Owner].Inventory.Find(vm.ID)
+	info, _ := in.Hosts[vm.Owner].LastInventory().Find(vm.ID)
 	switch {
 	case !vm.IsStopped():
 		return errors.New("it is no longer stopped")

@@ -72,11 +72,10 @@ func (vl *vmLocator) otherRunningHost(vm *ledger.VM) haven.HostID {
 		return "" // vl.copies has every running VM that is not migrating.
 	}
 	for _, host := range vl.hostIDs {
-		view := vl.in.Hosts[host]
 		if host == vm.Owner && vm.Phase != ledger.PhaseFreed {
 			continue
 		}
-		if info, ok := view.Inventory.Find(vm.ID); ok && view.Connected && info.State == haven.VMRunning {
+		if info, _ := vl.currentInventory(host).Find(vm.ID); info.State == haven.VMRunning {
 			return host
 		}
 	}
@@ -89,7 +88,7 @@ func (vl *vmLocator) migratedTo(vm *ledger.VM) haven.HostID {
 	if len(at) != 1 || vl.in.Hosts[at[0]].Boot == vm.OwnerBoot {
 		return ""
 	}
-	info, _ := vl.reportedInventory(at[0]).Find(vm.ID)
+	info, _ := vl.lastInventory(at[0]).Find(vm.ID)
 	mig := vm.OpenMigration()
 	migrated := isMigratedCopy(vm, info) || (mig != nil && mig.To == at[0])
 	if info.State != haven.VMRunning || !migrated {
@@ -119,8 +118,7 @@ func leftItsOwner(in *Input, vm *ledger.VM) bool {
 	if vm.Hold.Reason != haven.HoldMigrating || vm.Phase != ledger.PhaseOwned || vm.InAnyMigration() {
 		return false
 	}
-	view := in.Hosts[vm.Owner]
-	return view.Connected && view.Inventory.Has(vm.ID) == haven.No
+	return in.Hosts[vm.Owner].CurrentInventory().Has(vm.ID) == haven.No
 }
 
 // followMove records the host that runs a VM now as its owner, once every other host confirms that it does not
@@ -188,7 +186,7 @@ func (vl *vmLocator) trackStay(vm *ledger.VM, migrating bool) {
 		delete(vl.likelyTarget, vm.ID)
 		delete(vl.visitEnded, vm.ID)
 		delete(vl.sentOnEpoch, vm.ID) // The target had only the definition that an earlier migration left.
-	case at == "" || vl.reportedInventory(at).Has(vm.ID) != haven.No:
+	case at == "" || vl.lastInventory(at).Has(vm.ID) != haven.No:
 		delete(vl.visitEnded, vm.ID)
 	case vl.visitEnded[vm.ID].IsZero():
 		vl.visitEnded[vm.ID] = vl.now
@@ -265,7 +263,7 @@ func (vl *vmLocator) followManualStart(s *ledger.State, vm *ledger.VM) {
 	if len(at) != 1 {
 		return
 	}
-	if info, _ := vl.in.Hosts[at[0]].Inventory.Find(vm.ID); info.State != haven.VMRunning {
+	if info, _ := vl.in.Hosts[at[0]].LastInventory().Find(vm.ID); info.State != haven.VMRunning {
 		return // a copy that a migration left, for example
 	}
 	answers := vl.inventories.skipAgentlessHosts(s, vm, vl.inventories.presenceOf(s, vm), at[0])

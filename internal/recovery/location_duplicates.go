@@ -20,7 +20,7 @@ func (vl *vmLocator) findCopies(s *ledger.State) {
 		for _, info := range vl.known(s.Hosts[host]).ReportedVMs() {
 			if vm := s.VMs[info.ID]; vm != nil && vm.Owner != host {
 				vl.trackVisit(host, info)
-				vl.trackSentOn(vm, host, info, vl.reportedInventory(host).Departed)
+				vl.trackSentOn(vm, host, info, vl.lastInventory(host).Departed)
 			}
 			if canWrite(info) {
 				vl.copies[info.ID] = append(vl.copies[info.ID], host)
@@ -75,8 +75,8 @@ func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 		// The hold for running twice may have replaced the hold for a stale copy on the owner. Put the stale copy's hold
 		// back in the step that ends this one. Otherwise a master elected in between would not know of the stale copy
 		// (P7).
-		switch own, _ := vl.reportedInventory(vm.Owner).Find(vm.ID); {
-		case s.IsLiveBoot(vm.Owner, vm.OwnerBoot) && stateUnknown(vl.reportedInventory(vm.Owner), vm.ID):
+		switch own, _ := vl.lastInventory(vm.Owner).Find(vm.ID); {
+		case s.IsLiveBoot(vm.Owner, vm.OwnerBoot) && stateUnknown(vl.lastInventory(vm.Owner), vm.ID):
 			twice = true
 		case own.Standing() == haven.StandingMoving && own.State != haven.VMMigrating:
 			vl.staleEpoch[vm.ID], vl.pausedSince[vm.ID] = vm.Epoch, vl.now.Add(-vl.cfg.UnknownAfter)
@@ -115,7 +115,7 @@ func (vl *vmLocator) reportUnprotectedDuplicates(s *ledger.State) {
 // nameOf returns the name under which one of the hosts lists a VM.
 func (vl *vmLocator) nameOf(id haven.VMID, at []haven.HostID) string {
 	for _, host := range at {
-		if info, ok := vl.in.Hosts[host].Inventory.Find(id); ok && info.Name != "" {
+		if info, ok := vl.in.Hosts[host].LastInventory().Find(id); ok && info.Name != "" {
 			return info.Name
 		}
 	}

@@ -61,7 +61,7 @@ func (vl *vmLocator) trackRunElsewhere(vm *ledger.VM) {
 		return
 	}
 	at := vl.otherRunningHost(vm)
-	if info, _ := vl.reportedInventory(at).Find(vm.ID); at == "" || strings.HasPrefix(info.Reason, "postcopy") {
+	if info, _ := vl.currentInventory(at).Find(vm.ID); at == "" || strings.HasPrefix(info.Reason, "postcopy") {
 		return // In post-copy it runs there and needs the memory that its owner has.
 	}
 	if !vl.seenAsStale(vm) || vl.ranOn[vm.ID] != "" {
@@ -90,7 +90,7 @@ func (vl *vmLocator) seenAsStale(vm *ledger.VM) bool {
 // migratingFromOtherHost reports whether a host other than the owner is migrating a VM.
 func (vl *vmLocator) migratingFromOtherHost(vm *ledger.VM) bool {
 	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
-		info, _ := vl.reportedInventory(id).Find(vm.ID)
+		info, _ := vl.lastInventory(id).Find(vm.ID)
 		return id != vm.Owner && info.State == haven.VMMigrating
 	})
 }

@@ -163,7 +163,7 @@ func (mg *migrator) finishDone(s *ledger.State, act FinishMigration, d Done) {
 func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
 	mig, seen := vm.OpenMigration(), mg.progressOf(vm)
 	every := moveEvery
-	if info, _ := mg.reportedInventory(mig.To).Find(vm.ID); info.State == haven.VMRunning || info.State == haven.VMMigrating {
+	if info, _ := mg.lastInventory(mig.To).Find(vm.ID); info.State == haven.VMRunning || info.State == haven.VMMigrating {
 		every, seen.ran = queryEvery, true // The VM has arrived, and the source is about to report that.
 	} else if stopped := info.Standing(); stopped == haven.StandingIOError || stopped == haven.StandingHung {
 		seen.ran = true
@@ -177,7 +177,7 @@ func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
 		}
 	}
 	mg.wake(every)
-	if mg.in.Hosts[mig.From].Inventory.Has(vm.ID) == haven.Yes {
+	if mg.in.Hosts[mig.From].LastInventory().Has(vm.ID) == haven.Yes {
 		mg.inventories.markAtOwner(vm.ID)
 	}
 	if seen.overAt.IsZero() {

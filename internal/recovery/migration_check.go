@@ -58,7 +58,7 @@ func (in Input) MigrationCheckOf(vm haven.VMID, host haven.HostID) MigrationChec
 	if !found || c.From != host || in.Now.Sub(c.At) >= MigrationCheckLasts {
 		return MigrationCheck{}
 	}
-	if info, _ := in.Hosts[host].Inventory.Find(vm); info.DefinitionSHA != c.DefinitionSHA {
+	if info, _ := in.Hosts[host].LastInventory().Find(vm); info.DefinitionSHA != c.DefinitionSHA {
 		return MigrationCheck{}
 	}
 	return c

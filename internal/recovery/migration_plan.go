@@ -163,7 +163,7 @@ func (mg *migrator) beginsNow(id haven.VMID) bool {
 // mayMove reports whether a VM that is to migrate can begin now.
 func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want moveRequest) bool {
 	view := mg.in.Hosts[vm.Owner]
-	info, listed := view.Inventory.Find(vm.ID)
+	info, listed := view.CurrentInventory().Find(vm.ID)
 	switch {
 	case !vm.Runs() || vm.Migrating || mg.locations.isDuplicate(vm.ID):
 		return false
@@ -191,7 +191,7 @@ func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want moveRequest) bo
 
 // whyBusy returns why a VM must not migrate at this moment, whoever requested it.
 func (mg *migrator) whyBusy(vm *ledger.VM) (kind, why string) {
-	info, _ := mg.in.Hosts[vm.Owner].Inventory.Find(vm.ID)
+	info, _ := mg.in.Hosts[vm.Owner].LastInventory().Find(vm.ID)
 	if !vm.Runs() || vm.Migrating {
 		return "", ""
 	}
@@ -233,7 +233,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, inFlight map[h
 			hosts[i].FreeMiB, hosts[i].HugePagesMiB = free.FreeMiB, free.HugePagesMiB // VMs that are down come first
 		}
 		hosts[i].Starting, hosts[i].Slow = inFlight[hosts[i].ID], !unstable
-		if hosts[i].Refuses == "" && !mg.in.Hosts[hosts[i].ID].Inventory.Complete {
+		if hosts[i].Refuses == "" && !mg.in.Hosts[hosts[i].ID].CurrentInventory().Complete {
 			// After a boot the agent is up before libvirt, and a single failure would end an operator's request.
 			hosts[i].Refuses = "libvirt does not answer completely there"
 		}

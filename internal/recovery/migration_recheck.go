@@ -35,7 +35,7 @@ func (mg *migrator) checkDone(s *ledger.State, act CheckMigration) {
 }
 
 func (mg *migrator) reportedDefinition(vm *ledger.VM) string {
-	info, _ := mg.in.Hosts[vm.Owner].Inventory.Find(vm.ID)
+	info, _ := mg.in.Hosts[vm.Owner].LastInventory().Find(vm.ID)
 	return info.DefinitionSHA
 }
 

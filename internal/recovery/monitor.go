@@ -58,11 +58,12 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 	if mon.locations.heartbeatShowsDeparture(s, vm) {
 		return // The heartbeat that shows the departure is newer than the last report.
 	}
-	if vm.Migrating && stateUnknown(view.Inventory, vm.ID) {
+	inv := view.CurrentInventory()
+	if vm.Migrating && stateUnknown(inv, vm.ID) {
 		mon.locations.trackRunElsewhere(vm)
 	}
-	info, listed := view.Inventory.Find(vm.ID)
-	present := view.Inventory.Has(vm.ID)
+	info, listed := inv.Find(vm.ID)
+	present := inv.Has(vm.ID)
 	if present == haven.Yes {
 		mon.inventories.markAtOwner(vm.ID)
 	}
@@ -100,7 +101,7 @@ func endsWithStop(h haven.Hold) bool {
 // the last copy.
 func (mon *vmMonitor) checkUndefined(s *ledger.State, vm *ledger.VM) {
 	hadItInThisBoot := mon.listedInBoot[vm.ID] == vm.OwnerBoot || receivedInThisBoot(vm)
-	if !hadItInThisBoot || definedElsewhere(s, vm, mon.reportedInventory) {
+	if !hadItInThisBoot || definedElsewhere(s, vm, mon.lastInventory) {
 		return
 	}
 	inv, ok := mon.inventories.query(vm.Owner, mon.inventories.phaseSince(vm.ID))
@@ -215,7 +216,7 @@ func (mon *vmMonitor) checkUnlisted(s *ledger.State, vm *ledger.VM) {
 	case !mon.locations.absentEverywhere(s, vm):
 	case mon.unseenSinceRestore(s, vm):
 		mon.locations.giveUpOutside(vm, "after the restore of the ledger no host has it, or knows it")
-	case mon.definedInEpoch[vm.ID] != vm.Epoch && definedElsewhere(s, vm, mon.reportedInventory):
+	case mon.definedInEpoch[vm.ID] != vm.Epoch && definedElsewhere(s, vm, mon.lastInventory):
 		// It arrived without its definition a moment ago, so nobody undefined it.
 		mon.freeGone(vm, "it ended on a host that had no definition of it yet", false)
 	default:

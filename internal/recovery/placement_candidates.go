@@ -108,7 +108,7 @@ func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*ho
 		}
 		t := at(c.Host)
 		t.assignedMiB += c.MemoryMiB
-		if in.Hosts[c.Host].Inventory.Has(id) != haven.Yes {
+		if in.Hosts[c.Host].LastInventory().Has(id) != haven.Yes {
 			t.unreportedMiB += c.MemoryMiB + cfg.OverheadMiB
 			t.vcpus += c.VCPUs
 		}
@@ -121,7 +121,7 @@ func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*ho
 			t := at(mig.To)
 			t.noteArrival(vm, mig.To)
 			t.assignedMiB += vm.MemoryMiB
-			if in.Hosts[mig.To].Inventory.Has(vm.ID) == haven.No {
+			if in.Hosts[mig.To].LastInventory().Has(vm.ID) == haven.No {
 				t.unreportedMiB += vm.MemoryMiB + cfg.OverheadMiB
 				t.unreportedHugeMiB += hugePagesMiB(vm)
 				t.vcpus += vm.VCPUs
@@ -144,7 +144,7 @@ func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*ho
 			age := in.Now.Sub(vm.Order.CommittedAt) // another master's clock may be ahead
 			t.slow = t.slow || age < 0 || age > startPatience
 		}
-		if vm.Phase == ledger.PhaseOrdered || in.Hosts[vm.Owner].Inventory.Has(vm.ID) == haven.No {
+		if vm.Phase == ledger.PhaseOrdered || in.Hosts[vm.Owner].LastInventory().Has(vm.ID) == haven.No {
 			t.unreportedMiB += vm.MemoryMiB + cfg.OverheadMiB
 			t.unreportedHugeMiB += hugePagesMiB(vm)
 			t.vcpus += vm.VCPUs
@@ -176,7 +176,7 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 		quarantined := view.Quarantine != ""
 		view.Quarantine = "" // A quarantine only makes the host the last choice, so whyRefusesVMs must not see it.
 		running := 0
-		for _, info := range view.Inventory.VMs {
+		for _, info := range view.LastInventory().VMs {
 			if info.State.Present() {
 				running++
 			}
@@ -203,8 +203,8 @@ func unallocatedMiB(view HostView, percent uint64) uint64 {
 		return view.Load.MemoryFreeMiB
 	}
 	free := view.Load.MemoryMiB * percent / 100
-	for _, info := range view.Inventory.VMs {
-		if view.Inventory.Has(info.ID) != haven.No {
+	for _, info := range view.LastInventory().VMs {
+		if view.LastInventory().Has(info.ID) != haven.No {
 			free -= min(free, info.MemoryMiB)
 		}
 	}

@@ -28,7 +28,7 @@ func keepsMemoryReserved(s *ledger.State, in *Input, vm *ledger.VM) bool {
 	}
 	policy, view := s.PolicyOf(vm), in.Hosts[vm.LastHost]
 	allowed := len(policy.AllowedHosts) == 0 || slices.Contains(policy.AllowedHosts, vm.LastHost)
-	return allowed && policy.Priority != haven.PriorityOff && view.Connected && view.Inventory.Has(vm.ID) != haven.Yes
+	return allowed && policy.Priority != haven.PriorityOff && view.Connected && view.CurrentInventory().Has(vm.ID) != haven.Yes
 }
 
 // noteArrival records when Haven put a VM on the host. A restart on the host where it failed is no arrival.
@@ -132,10 +132,10 @@ func withStartRequest(s *ledger.State, vm *ledger.VM) *ledger.State {
 func (p *Predictor) Overcommitted(host haven.HostID) bool {
 	view := p.m.in.Hosts[host]
 	var mib uint64
-	for _, info := range view.Inventory.VMs {
+	for _, info := range view.CurrentInventory().VMs {
 		if info.State.Present() && info.Manager == "" {
 			mib += info.MemoryMiB
 		}
 	}
-	return view.Connected && view.Load.MemoryMiB > 0 && mib > view.Load.MemoryMiB*cmp.Or(p.m.cfg.MemoryPercent, 100)/100
+	return view.Load.MemoryMiB > 0 && mib > view.Load.MemoryMiB*cmp.Or(p.m.cfg.MemoryPercent, 100)/100
 }

@@ -58,7 +58,7 @@ func (p *Predictor) findRouters() {
 		if p.s.Hosts[id].ConfirmedOff() {
 			continue
 		}
-		for _, vm := range p.m.in.Hosts[id].Inventory.VMs {
+		for _, vm := range p.m.in.Hosts[id].LastInventory().VMs {
 			for mac := range strings.FieldsSeq(vm.MACs) {
 				if len(behind[mac]) > 0 && vm.State.Present() {
 					p.routers[mac] = router{vm.Name, id, behind[mac]}

@@ -22,15 +22,15 @@ func (p *Predictor) askAboutAnyVM() {
 	}
 	for _, id := range p.s.HostsThatMayHaveVMs() {
 		view, seen := p.m.in.Hosts[id]
-		listsAllVMs := view.Connected && view.Inventory.Complete
-		if !p.witnessHandsOverFor(id) && seen && !listsAllVMs {
+		inv := view.CurrentInventory()
+		if !p.witnessHandsOverFor(id) && seen && !inv.Complete {
 			ic.survey.hosts = append(ic.survey.hosts, id)
 		}
-		if inv := p.f.Hosts[id].Dormant; inv != nil {
-			view.Inventory = *inv
+		if dormant := p.f.Hosts[id].Dormant; dormant != nil {
+			inv = *dormant
 		}
 		if view.Connected {
-			ic.replies[id] = inventoryReply{inv: view.Inventory, queriedAt: p.m.now}
+			ic.replies[id] = inventoryReply{inv: inv, queriedAt: p.m.now}
 		}
 	}
 	p.silent, p.dark = p.awaitedBy(&ledger.VM{})
@@ -55,7 +55,7 @@ func (p *Predictor) awaitedBy(vm *ledger.VM) (all Obstacles, dark []ledger.DarkH
 	for i, id := range slices.Concat(answers.unanswered, answers.pending) {
 		o := obstacle(id, haven.HoldMaybeElsewhere, "")
 		if view := p.m.in.Hosts[id]; view.Connected {
-			o.Fault, o.Hold.Detail = FaultLibvirt, view.Inventory.Why
+			o.Fault, o.Hold.Detail = FaultLibvirt, view.CurrentInventory().Why
 		}
 		o.Pending = i >= len(answers.unanswered)
 		all = append(all, o)

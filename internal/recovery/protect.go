@@ -98,11 +98,7 @@ func (pr *protector) step(s *ledger.State) {
 			pr.nextFetchHost = host
 			return
 		}
-		view := pr.in.Hosts[host]
-		if !view.Connected {
-			continue
-		}
-		for _, info := range view.Inventory.VMs {
+		for _, info := range pr.currentInventory(host).VMs {
 			hasSlot := total < fetchesTotal && fetching[host] < fetchesPerHost
 			if hasSlot && pr.wantsFetch(s, host, info) && pr.fetch(s, host, info) {
 				fetching[host]++
@@ -144,7 +140,7 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 	case needsOutdated(vm), pr.someHostLacksNeeds(vm), pr.devicesChanged(vm):
 		return true
 	default: // An older version may have left these out of the list.
-		return networksUnread(vm) || lacksWrites(vm, pr.reportedInventory(host))
+		return networksUnread(vm) || lacksWrites(vm, pr.currentInventory(host))
 	}
 }
 
@@ -196,7 +192,7 @@ func changingHost(vm *ledger.VM) bool {
 // allowsUnprotect reports whether a host's report allows a VM's record to be removed, for the reason why.
 func (pr *protector) allowsUnprotect(vm *ledger.VM, host haven.HostID, why Unprotected) bool {
 	view := pr.in.Hosts[host]
-	info, listed := view.Inventory.Find(vm.ID)
+	info, listed := view.CurrentInventory().Find(vm.ID)
 	sameDefinition := listed && info.DefinitionSHA == vm.Definition.SHA
 	switch {
 	case !view.Connected:
@@ -220,7 +216,7 @@ func (pr *protector) allowsUnprotect(vm *ledger.VM, host haven.HostID, why Unpro
 // listedAnywhere reports whether any host's last report lists a VM.
 func (pr *protector) listedAnywhere(vm *ledger.VM) bool {
 	return slices.ContainsFunc(pr.hostIDs, func(id haven.HostID) bool {
-		_, listed := pr.reportedInventory(id).Find(vm.ID)
+		_, listed := pr.lastInventory(id).Find(vm.ID)
 		return listed
 	})
 }

@@ -19,7 +19,7 @@ func (pr *protector) dropManaged(s *ledger.State) {
 		}
 	}
 	for _, host := range pr.hostIDs {
-		for _, info := range pr.in.Hosts[host].Inventory.VMs {
+		for _, info := range pr.in.Hosts[host].LastInventory().VMs {
 			if info.Manager != "" {
 				drop(s.VMs[info.ID], info.Manager)
 			}

@@ -102,7 +102,7 @@ func (pr *protector) whyRecordStays(s *ledger.State, vm *ledger.VM) string {
 	case planned && vm.ReturnTo != nil:
 		return "to go back to " + string(vm.ReturnTo.Host)
 	case vm.Runs() && vm.Migration != nil && vm.Migration.From != vm.Owner:
-		if _, listed := pr.in.Hosts[vm.Migration.From].Inventory.Find(vm.ID); listed {
+		if _, listed := pr.in.Hosts[vm.Migration.From].LastInventory().Find(vm.ID); listed {
 			return fmt.Sprintf("for %s to set its old definition aside; see the log there", vm.Migration.From)
 		}
 	}
@@ -157,12 +157,13 @@ func (pr *protector) ownerKnownToAll(s *ledger.State, vm *ledger.VM) bool {
 	}
 	return !slices.ContainsFunc(s.HostsThatMayHaveVMs(), func(id haven.HostID) bool {
 		view := pr.in.Hosts[id]
-		if !view.Connected || !view.Inventory.Complete {
+		inv := view.CurrentInventory()
+		if !inv.Complete {
 			return id == vm.Owner || view.Verdict != haven.VerdictShutdown
 		}
-		_, listed := view.Inventory.Find(vm.ID)
+		_, listed := inv.Find(vm.ID)
 		stale := listed && leftDefinitionOn(s, vm, id)
-		return id != vm.Owner && (stale || view.Inventory.Has(vm.ID) != haven.No)
+		return id != vm.Owner && (stale || inv.Has(vm.ID) != haven.No)
 	})
 }
 

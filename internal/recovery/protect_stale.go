@@ -42,18 +42,18 @@ func (pr *protector) clearStale(s *ledger.State, vm *ledger.VM) {
 // reached its current owner may not yet show a definition that a failed start left.
 func (pr *protector) lacksDefinition(h *ledger.Host, vm *ledger.VM) bool {
 	k := pr.known(h)
-	_, listed := k.Inventory.Find(vm.ID)
-	return k.Connected && k.Inventory.Complete && !listed && k.ReportedAfter(pr.inventories.phaseSince(vm.ID))
+	_, listed := k.CurrentInventory().Find(vm.ID)
+	return k.CurrentInventory().Complete && !listed && k.ReportedAfter(pr.inventories.phaseSince(vm.ID))
 }
 
 // clearUnswept clears a host's Unswept flag once the host has no definition of a VM that should run on another host. The
 // flag stands for leftover definitions that old versions did not record for each VM.
 func (pr *protector) clearUnswept(s *ledger.State, h *ledger.Host) {
 	view := pr.in.Hosts[h.ID]
-	if !h.MayHaveUnlistedDefinitions || !view.Connected || !view.Inventory.Complete {
+	if !h.MayHaveUnlistedDefinitions || !view.Connected || !view.CurrentInventory().Complete {
 		return
 	}
-	if !slices.ContainsFunc(view.Inventory.VMs, func(info haven.VMInfo) bool {
+	if !slices.ContainsFunc(view.CurrentInventory().VMs, func(info haven.VMInfo) bool {
 		vm := s.VMs[info.ID]
 		return vm != nil && vm.Owner != h.ID && vm.Desired == ledger.DesiredRunning
 	}) {

@@ -53,7 +53,7 @@ func (o PlanningInput) Balance(s *ledger.State, in Input, cfg Config, failures i
 
 // mayRebalance reports whether a VM can migrate, and nothing else has plans for it.
 func mayRebalance(s *ledger.State, in Input, cfg Config, vm *ledger.VM) bool {
-	info, _ := in.Hosts[vm.Owner].Inventory.Find(vm.ID)
+	info, _ := in.Hosts[vm.Owner].LastInventory().Find(vm.ID)
 	_, remediating := vm.CurrentRemediation()
 	switch {
 	case vm.Phase != ledger.PhaseOwned || info.State != haven.VMRunning: // Only a running VM can migrate live.
@@ -88,9 +88,9 @@ func RebalanceFailed(s *ledger.State, vm *ledger.VM, now time.Time) bool {
 func balanceHost(plan vmrestart.PlanHost, view HostView, cfg Config) vmrestart.BalanceHost {
 	h := vmrestart.BalanceHost{PlanHost: plan}
 	h.LoadPercent = 0
-	h.LastResort = h.LastResort || !view.Inventory.Complete
+	h.LastResort = h.LastResort || !view.LastInventory().Complete
 	u, used, measured, present := view.Usage, cfg.ReserveMiB, 0, 0
-	for _, info := range view.Inventory.VMs {
+	for _, info := range view.LastInventory().VMs {
 		if !info.State.Present() {
 			continue
 		}

@@ -28,7 +28,7 @@ func newQuietPair() *quietPair {
 	for id, vms := range map[haven.HostID][]haven.VMInfo{"a": {{ID: "vm", State: haven.VMRunning, MemoryMiB: 100}}, "b": nil} {
 		p.s.Hosts[id] = &ledger.Host{ID: id, Boot: "boot", Generation: p.s.Generation}
 		p.in.Hosts[id] = HostView{
-			Verdict: haven.VerdictHealthy, Connected: true, Inventory: haven.Inventory{Complete: true, VMs: vms},
+			Verdict: haven.VerdictHealthy, Connected: true, RawInventory: haven.Inventory{Complete: true, VMs: vms},
 			Load: haven.HostLoad{MemoryMiB: 1000, MemoryFreeMiB: 900, CPUs: 1},
 		}
 	}
@@ -59,7 +59,7 @@ func TestRebalanceSkipsVMsThatShouldNotMove(t *testing.T) {
 		"a pending return":       func(p *quietPair) { p.vm.ReturnTo = &ledger.Departure{Host: "b"} },
 		"lost its network there": func(p *quietPair) { p.vm.LostNetwork = &ledger.Departure{Host: "b", At: p.in.Now} },
 		"an operator's request":  func(p *quietPair) { p.vm.MoveRequest = &ledger.MoveWish{} },
-		"paused":                 func(p *quietPair) { p.in.Hosts["a"].Inventory.VMs[0].State = haven.VMPaused },
+		"paused":                 func(p *quietPair) { p.in.Hosts["a"].RawInventory.VMs[0].State = haven.VMPaused },
 		"target in maintenance":  func(p *quietPair) { p.s.Hosts["b"].Maintenance = &ledger.Maintenance{} },
 	})
 }

@@ -45,12 +45,12 @@ func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 		return
 	}
 	view := rs.in.Hosts[o.Target]
-	for _, r := range view.Orders {
-		if r.Order == o.ID && view.Connected && rs.report(s, vm, r) {
+	for _, r := range view.CurrentOrders() {
+		if r.Order == o.ID && rs.report(s, vm, r) {
 			return
 		}
 	}
-	if view.Connected && view.Inventory.Has(vm.ID) == haven.Yes && !rs.awaitsNotes(vm, view) {
+	if view.CurrentInventory().Has(vm.ID) == haven.Yes && !rs.awaitsNotes(vm, view) {
 		rs.foundRunning(s, vm)
 	}
 	late := rs.now.Sub(rs.inventories.phaseSince(vm.ID)) > rs.cfg.UnknownAfter
@@ -140,13 +140,13 @@ func (rs *restarter) report(s *ledger.State, vm *ledger.VM, r haven.OrderReport)
 // awaitsNotes reports whether to wait for the target's report of a start, although its inventory already shows the
 // VM. Only that report has the notes on how the VM's definition was adapted to the new host.
 func (rs *restarter) awaitsNotes(vm *ledger.VM, target HostView) bool {
-	working := slices.ContainsFunc(target.Orders, func(r haven.OrderReport) bool {
+	working := slices.ContainsFunc(target.CurrentOrders(), func(r haven.OrderReport) bool {
 		return r.Order == vm.Order.ID && r.Status == haven.OrderAccepted
 	})
 	if !working || len(vm.Facts.Needs.Host) == 0 {
 		return false
 	}
-	if info, _ := target.Inventory.Find(vm.ID); info.State != haven.VMRunning {
+	if info, _ := target.CurrentInventory().Find(vm.ID); info.State != haven.VMRunning {
 		return true
 	}
 	seen := rs.seenRunning[vm.ID]

@@ -29,7 +29,7 @@ func (rs *restarter) hasSavedMemory(s *ledger.State, vm *ledger.VM) bool {
 	if !view.Connected || !MayResume(vm, vm.LastHost) {
 		return false
 	}
-	inv := view.Inventory
+	inv := view.CurrentInventory()
 	if answer := rs.inventories.lastAnswer(vm.LastHost); !inv.Complete && answer.Boot == view.Boot {
 		inv = answer
 	}

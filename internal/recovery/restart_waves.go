@@ -82,7 +82,7 @@ func (rs *restarter) isRunning(s *ledger.State, vm *ledger.VM) bool {
 		}
 		return false
 	}
-	if info, listed := view.Inventory.Find(vm.ID); listed && info.State.Present() {
+	if info, listed := view.CurrentInventory().Find(vm.ID); listed && info.State.Present() {
 		return info.State == haven.VMRunning || info.State == haven.VMMigrating
 	}
 	// The report may predate the VM's start. But if the VM was seen there since it started, it has stopped.

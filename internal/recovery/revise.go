@@ -190,7 +190,7 @@ func (rv *reviser) storedSHA(vm *ledger.VM, host haven.HostID) string {
 	if !view.Connected {
 		return ""
 	}
-	inv := view.Inventory
+	inv := view.CurrentInventory()
 	// Prefer the fresh inventory that was queried for this VM's start, because a periodic report may have been
 	// delayed.
 	if a := rv.inventories.replies[host]; a.queriedAt.After(rv.inventories.phaseSince(vm.ID)) && rv.now.Sub(a.queriedAt) <= rv.cfg.AbsenceAge {
@@ -313,7 +313,7 @@ func (rv *reviser) definitionUpToDate(vm *ledger.VM) bool {
 
 // ActiveVMs returns the number of active VMs in a host's last report, protected or not.
 func (p *Predictor) ActiveVMs(host haven.HostID) (n int) {
-	vms := p.m.in.Hosts[host].Inventory.VMs
+	vms := p.m.in.Hosts[host].LastInventory().VMs
 	for i := range vms {
 		if vms[i].State.Present() {
 			n++

@@ -17,8 +17,8 @@ import (
 func ExpectedLocks(s *ledger.State, in Input, dead HostBoot) map[haven.VMID][]string {
 	elsewhere := map[haven.VMID]bool{}
 	for id, view := range in.Hosts {
-		for vm := range knowledge.Named(view.Inventory) {
-			elsewhere[vm] = elsewhere[vm] || (id != dead.Host && view.Connected)
+		for vm := range knowledge.Named(view.CurrentInventory()) {
+			elsewhere[vm] = elsewhere[vm] || id != dead.Host
 		}
 	}
 	images := map[haven.VMID][]string{}

@@ -122,7 +122,7 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 			continue
 		}
 		every := stopEvery
-		if sh.in.Hosts[vm.Owner].Inventory.Has(id) == haven.No {
+		if sh.in.Hosts[vm.Owner].CurrentInventory().Has(id) == haven.No {
 			every = queryEvery // The VM has stopped already, and only the agent's confirmation is missing.
 		}
 		if left := every - sh.now.Sub(asked.last); !asked.last.IsZero() && left > 0 {
@@ -144,7 +144,7 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 // mayResume reports whether a VM is paused and can safely run again. An operator may have paused it
 // because another copy or another VM writes to its disks (P1).
 func (sh *shutdownHandler) mayResume(s *ledger.State, vm *ledger.VM) bool {
-	info, _ := sh.in.Hosts[vm.Owner].Inventory.Find(vm.ID)
+	info, _ := sh.in.Hosts[vm.Owner].CurrentInventory().Find(vm.ID)
 	if info.Standing() != haven.StandingPaused {
 		return false
 	}
@@ -168,7 +168,7 @@ func (sh *shutdownHandler) anyHostDrains(s *ledger.State) bool {
 func (sh *shutdownHandler) dependencies(s *ledger.State) map[haven.VMID]bool {
 	going := map[haven.HostID][]vmrestart.WaveVM{}
 	for id, vm := range s.VMs {
-		if yes, _ := sh.mustShutDown(s, vm); yes && sh.in.Hosts[vm.Owner].Inventory.Has(id) != haven.No {
+		if yes, _ := sh.mustShutDown(s, vm); yes && sh.in.Hosts[vm.Owner].LastInventory().Has(id) != haven.No {
 			going[vm.Owner] = append(going[vm.Owner], vmrestart.WaveVM{ID: id, Name: vm.Name, After: s.PolicyOf(vm).StartAfter, Phase: vmrestart.WaveQueued})
 		}
 	}

@@ -13,7 +13,7 @@ import (
 func TestPausedGuestIsResumedOnlyIfSafe(t *testing.T) {
 	web := vmID("web")
 	has := func(state haven.VMState, reason string) HostView {
-		return HostView{Connected: true, Inventory: haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: web, State: state, Reason: reason}}}}
+		return HostView{Connected: true, RawInventory: haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: web, State: state, Reason: reason}}}}
 	}
 	paused, empty, now := has(haven.VMPaused, "user"), has(haven.VMShutOff, ""), time.Unix(1e9, 0)
 	silent := func(listed knowledge.Span, vms ...haven.VMID) HostView {

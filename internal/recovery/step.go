@@ -82,9 +82,14 @@ func (sc *stepContext) known(h *ledger.Host) *knowledge.Host {
 	return k
 }
 
-// reportedInventory returns the inventory in a host's last report.
-func (sc *stepContext) reportedInventory(host haven.HostID) haven.Inventory {
-	return sc.in.Hosts[host].Inventory
+// currentInventory returns the inventory that a host reports now; see HostView.CurrentInventory.
+func (sc *stepContext) currentInventory(host haven.HostID) haven.Inventory {
+	return sc.in.Hosts[host].CurrentInventory()
+}
+
+// lastInventory returns the inventory in a host's last report, however old.
+func (sc *stepContext) lastInventory(host haven.HostID) haven.Inventory {
+	return sc.in.Hosts[host].LastInventory()
 }
 
 // holdIncident records why an incident cannot advance, once for each reason.

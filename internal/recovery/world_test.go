@@ -444,12 +444,12 @@ func (w *world) view(h *host) (v HostView) {
 	if !v.Connected {
 		return v
 	}
-	v.Inventory, v.RefusalReason, v.Quarantine = w.inventory(h), h.refuses, h.quarantine
+	v.RawInventory, v.RefusalReason, v.Quarantine = w.inventory(h), h.refuses, h.quarantine
 	v.StoppedByHaven, v.HungStore = slices.Sorted(maps.Keys(h.released)), h.hungStore
 	v.HungGuests = slices.Sorted(maps.Keys(h.hungGuests))
 	defer func() {
 		if h.frozenReport != nil {
-			v.Inventory, v.Load = h.frozenReport.Inventory, h.frozenReport.Load
+			v.RawInventory, v.Load = h.frozenReport.RawInventory, h.frozenReport.Load
 		}
 	}()
 	used := uint64(0)
@@ -461,7 +461,7 @@ func (w *world) view(h *host) (v HostView) {
 	v.Load = haven.HostLoad{MemoryMiB: h.freeMiB, MemoryFreeMiB: h.freeMiB - min(used, h.freeMiB), BusyPercent: h.busy}
 	for _, id := range slices.Sorted(maps.Keys(h.orders)) {
 		if o := h.orders[id]; o.order.TargetBoot == h.boot && o.order.TargetState == h.state && h.onOrder != "lose" {
-			v.Orders = append(v.Orders, w.reportOf(h, o))
+			v.RawOrders = append(v.RawOrders, w.reportOf(h, o))
 		}
 	}
 	return v

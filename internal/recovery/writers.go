@@ -42,7 +42,7 @@ func (c diskConflict) key() [2]haven.VMID {
 func (wt *writerTracker) step(s *ledger.State) {
 	wt.reported.Prune(func(id haven.HostID) bool { return s.Hosts[id] == nil })
 	for _, id := range wt.hostIDs {
-		wt.contested = append(wt.contested, wt.reported.Set(id, id, wt.reportedInventory(id).Writers, wt.now)...)
+		wt.contested = append(wt.contested, wt.reported.Set(id, id, wt.lastInventory(id).Writers, wt.now)...)
 	}
 	wt.conflicts = map[haven.VMID][]diskConflict{}
 	alarms := map[[2]haven.VMID]conflictAlarm{}
@@ -107,7 +107,7 @@ func (wt *writerTracker) writes(s *ledger.State, w *diskid.Writer) haven.Tri {
 	switch {
 	case slices.ContainsFunc(k.RejectedVMs(), func(info haven.VMInfo) bool { return info.ID == w.VM && canWrite(info) }):
 		return haven.Yes
-	case k.Inventory.Boot != h.Boot:
+	case k.LastInventory().Boot != h.Boot:
 		return haven.No
 	case h.ProvedDead() && h.Proof.Kind == haven.ProofLease && !fileid.OnNFS(w.Disk.ID): // The lease stops only NFS.
 		return haven.Unknown
@@ -158,7 +158,7 @@ func (wt *writerTracker) reportUnrecorded(s *ledger.State, c diskConflict, since
 		if vm := s.VMs[w.VM]; vm != nil && !vm.Unprotected {
 			return
 		}
-		info, _ := wt.reportedInventory(w.Host).Find(w.VM)
+		info, _ := wt.lastInventory(w.Host).Find(w.VM)
 		iv.VMs = append(iv.VMs, &ledger.VM{ID: w.VM, Name: cmp.Or(info.Name, string(w.VM))})
 	}
 	wt.out.Unrecorded = append(wt.out.Unrecorded, iv)
@@ -173,7 +173,7 @@ func (wt *writerTracker) holdFor(s *ledger.State, c diskConflict) haven.Hold {
 
 // describe names a writer with its UUID, because both VMs often have the same name.
 func (wt *writerTracker) describe(s *ledger.State, w *diskid.Writer) string {
-	info, _ := wt.reportedInventory(w.Host).Find(w.VM)
+	info, _ := wt.lastInventory(w.Host).Find(w.VM)
 	if vm := s.VMs[w.VM]; vm != nil {
 		info.Name = vm.Name
 	}
@@ -187,7 +187,7 @@ func (wt *writerTracker) sharesDisk(s *ledger.State, vm *ledger.VM) bool {
 	if !held && len(wt.conflicts[vm.ID]) == 0 {
 		return false
 	}
-	if vm.Phase == ledger.PhaseOwned && wt.reportedInventory(vm.Owner).Has(vm.ID) != haven.No {
+	if vm.Phase == ledger.PhaseOwned && wt.lastInventory(vm.Owner).Has(vm.ID) != haven.No {
 		for _, c := range wt.conflicts[vm.ID] {
 			if !wt.alarms[c.key()].raised {
 				continue
@@ -217,11 +217,11 @@ const relistWithin = 5 * time.Second
 // awaitsReport reports whether the conflict of a held VM may only be missing from the reports,
 // because the master or an agent has just started.
 func (wt *writerTracker) awaitsReport(s *ledger.State, vm *ledger.VM) bool {
-	if wt.reportedInventory(vm.Hold.WriterHost).Has(vm.Hold.Writer) == haven.No {
+	if wt.lastInventory(vm.Hold.WriterHost).Has(vm.Hold.Writer) == haven.No {
 		return false
 	}
 	unheard := func(id haven.HostID) bool {
-		return s.Hosts[id] != nil && !s.Hosts[id].ConfirmedOff() && wt.reportedInventory(id).Boot == ""
+		return s.Hosts[id] != nil && !s.Hosts[id].ConfirmedOff() && wt.lastInventory(id).Boot == ""
 	}
 	for _, other := range s.VMs {
 		if other.Hold.Writer == vm.Hold.Writer && (unheard(other.Owner) || unheard(other.Hold.WriterHost)) {

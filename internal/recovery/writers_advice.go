@@ -67,7 +67,7 @@ func (sc *stepContext) disksOf(s *ledger.State, id haven.VMID, host haven.HostID
 	if vm := s.VMs[id]; vm != nil {
 		disks = append(disks, vm.Facts.Needs.Writes...)
 	}
-	for _, w := range sc.reportedInventory(host).Writers {
+	for _, w := range sc.lastInventory(host).Writers {
 		if w.VM == id {
 			disks = append(disks, w.Disk)
 		}

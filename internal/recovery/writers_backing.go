@@ -18,7 +18,7 @@ import (
 func (wt *writerTracker) checkNoClones(s *ledger.State, vm *ledger.VM) error {
 	var reported diskid.Index[haven.HostID]
 	for _, id := range wt.hostIDs {
-		reported.Set(id, id, wt.reportedInventory(id).BackingFiles, wt.now)
+		reported.Set(id, id, wt.lastInventory(id).BackingFiles, wt.now)
 	}
 	var recorded diskid.Index[haven.VMID]
 	for _, id := range wt.vmIDs {
@@ -65,7 +65,7 @@ func (wt *writerTracker) unreported(s *ledger.State, vm *ledger.VM) bool {
 // reportLags reports whether the owner's report lacks a recorded disk of a VM. After a storage error,
 // a host reports the VM's previous images until its next attempt to identify them.
 func (wt *writerTracker) reportLags(vm *ledger.VM) bool {
-	reported := wt.reportedInventory(vm.Owner).Writers
+	reported := wt.lastInventory(vm.Owner).Writers
 	return slices.ContainsFunc(vm.Facts.Needs.Writes, func(disk haven.WritableDisk) bool {
 		return !slices.ContainsFunc(reported, func(w haven.DiskWriter) bool { return w.VM == vm.ID && w.Disk.Name == disk.Name })
 	})

@@ -37,18 +37,18 @@ func TestTemplateOfACloneIsRefused(t *testing.T) {
 		}
 		in := w.input()
 		view := in.Hosts["a"]
-		view.Connected, view.Inventory.Writers = !tt.silent, nil
+		view.Connected, view.RawInventory.Writers = !tt.silent, nil
 		if !tt.lags {
-			view.Inventory.Writers = []haven.DiskWriter{{VM: w.web.ID, Disk: w.web.Facts.Needs.Writes[0]}}
+			view.RawInventory.Writers = []haven.DiskWriter{{VM: w.web.ID, Disk: w.web.Facts.Needs.Writes[0]}}
 		}
 		if tt.reported {
 			w.web.Facts.Needs.Host[0].Kind = haven.NeedMedium // Only the report has it as a backing file.
-			view.Inventory.BackingFiles = []haven.DiskWriter{{VM: w.web.ID, Disk: base}}
+			view.RawInventory.BackingFiles = []haven.DiskWriter{{VM: w.web.ID, Disk: base}}
 		}
 		if tt.byPath {
 			w.web.Facts.Needs.Host[0].Value = ""
-			for i := range view.Inventory.BackingFiles {
-				view.Inventory.BackingFiles[i].Disk.ID = diskid.Remote(base.Name)
+			for i := range view.RawInventory.BackingFiles {
+				view.RawInventory.BackingFiles[i].Disk.ID = diskid.Remote(base.Name)
 			}
 		}
 		in.Hosts["a"] = view
@@ -106,8 +106,8 @@ func TestOnlyDisksOfUnrelatedVMsAreForeign(t *testing.T) {
 	} {
 		w := newWriterWorld(t, diskOnNFS)
 		in := w.input()
-		in.Hosts["a"] = HostView{Inventory: haven.Inventory{Writers: []haven.DiskWriter{{VM: w.web.ID, Disk: image}}}} // Its own use does not count.
-		in.Hosts["b"] = HostView{Inventory: tt.report}
+		in.Hosts["a"] = HostView{RawInventory: haven.Inventory{Writers: []haven.DiskWriter{{VM: w.web.ID, Disk: image}}}} // Its own use does not count.
+		in.Hosts["b"] = HostView{RawInventory: tt.report}
 		if tt.recorded {
 			w.state.VMs["guest"] = &ledger.VM{ID: "guest", LastHost: "b", Facts: haven.VMFacts{Needs: haven.VMNeeds{Writes: []haven.WritableDisk{image}}}}
 		}

@@ -24,7 +24,7 @@ func ForeignImages(s *ledger.State, in Input, id haven.VMID, host haven.HostID, 
 	}
 	var reported diskid.Index[haven.HostID]
 	for h, view := range in.Hosts { // The last report of a dead host counts too.
-		reported.Set(h, h, slices.Concat(view.Inventory.Writers, view.Inventory.BackingFiles), in.Now)
+		reported.Set(h, h, slices.Concat(view.LastInventory().Writers, view.LastInventory().BackingFiles), in.Now)
 	}
 	var recorded diskid.Index[haven.VMID]
 	for _, other := range s.VMs {
@@ -64,7 +64,7 @@ func ForeignImages(s *ledger.State, in Input, id haven.VMID, host haven.HostID, 
 func withUnknownBacking(s *ledger.State, in Input, reported, recorded []*diskid.Writer) *diskid.Writer {
 	known := map[haven.VMID]bool{}
 	for _, o := range reported {
-		known[o.VM] = known[o.VM] || !slices.Contains(in.Hosts[o.Host].Inventory.BackingUnknown, o.VM)
+		known[o.VM] = known[o.VM] || !slices.Contains(in.Hosts[o.Host].LastInventory().BackingUnknown, o.VM)
 	}
 	for _, o := range recorded { // The list of a VM's needs has all its images.
 		known[o.VM] = known[o.VM] || len(s.VMs[o.VM].Facts.Needs.Host) > 0
@@ -79,7 +79,7 @@ func withUnknownBacking(s *ledger.State, in Input, reported, recorded []*diskid.
 
 // errUnknownBacking explains that an image of another VM may be an overlay of a disk of vm.
 func errUnknownBacking(s *ledger.State, in Input, vm *ledger.VM, image string, user *diskid.Writer) error {
-	info, _ := in.Hosts[user.Host].Inventory.Find(user.VM)
+	info, _ := in.Hosts[user.Host].LastInventory().Find(user.VM)
 	if other := s.VMs[user.VM]; other != nil {
 		info.Name = other.Name
 	}

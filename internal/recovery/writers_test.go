@@ -46,9 +46,9 @@ func newWriterWorld(t *testing.T, disk haven.WritableDisk) *writerWorld {
 	}
 	w.editView = func(id haven.HostID, v HostView) HostView {
 		if v.Connected {
-			w.last[id] = v.Inventory
+			w.last[id] = v.RawInventory
 		}
-		v.Inventory = w.last[id]
+		v.RawInventory = w.last[id]
 		return v
 	}
 	w.run(time.Minute)
@@ -177,7 +177,7 @@ func TestNoStartWhileDiskInUse(t *testing.T) {
 		"after an alarm": {diskOnNFS, func(w *writerWorld) { w.run(5 * time.Second); crash(w) }},
 		"replaced image": {haven.WritableDisk{Name: diskOnNFS.Name, ID: "f1:nfs4:8::i:j"}, crash},
 		"not reported yet": {diskOnNFS, func(w *writerWorld) {
-			w.hosts["c"].frozenReport = &HostView{Inventory: w.last["c"]}
+			w.hosts["c"].frozenReport = &HostView{RawInventory: w.last["c"]}
 			crash(w)
 		}},
 	} {
@@ -247,7 +247,7 @@ func BenchmarkWriters(b *testing.B) {
 	for id, view := range l.in.Hosts {
 		for k := range 25 {
 			name := fmt.Sprintf("%s-%d", id, k)
-			view.Inventory.Writers = append(view.Inventory.Writers,
+			view.RawInventory.Writers = append(view.RawInventory.Writers,
 				haven.DiskWriter{VM: vmID(name), Disk: haven.WritableDisk{Name: "/srv/" + name, ID: "f1:nfs4:" + name + ":::"}},
 				haven.DiskWriter{VM: vmID(name), Disk: haven.WritableDisk{Name: fmt.Sprint("/var/", k), ID: fmt.Sprintf("f1:local:%d:b::", k)}})
 		}

@@ -13,7 +13,8 @@ import (
 )
 
 // rawFields lists the fields that hold raw observations of a host, and the files or folders of internal/ that may
-// use them. All other code asks knowledge.Host; see docs/dev/decisions/0043-one-value-for-each-host.md.
+// use them. All other code asks knowledge.Host, or takes the current inventory; see
+// docs/dev/decisions/0043-one-value-for-each-host.md.
 var rawFields = []struct {
 	names   []string
 	allowed []string
@@ -38,6 +39,43 @@ var rawFields = []struct {
 			"agent/master/newboot_evidence.go", "agent/master/fence/lockrelease.go",
 			// A cloud manager's guest has another field with such a name.
 			"recovery/takeover",
+		},
+	},
+	{
+		names: []string{"RawInventory", "RawOrders"},
+		allowed: []string{
+			"recovery/knowledge", "recovery/input.go", "agent/master/input.go",
+			// These edit a view: they simulate starts, mask stale copies, and add the reply of a host without libvirt.
+			"recovery/failover/drill/drill.go", "recovery/cut_stale.go", "agent/master/predict/dormant.go",
+		},
+	},
+	{
+		// A host's last inventory and orders, however old. Code that has no reason to be listed here uses CurrentInventory.
+		names: []string{"LastInventory", "LastInventoryOf", "lastInventory", "LastOrders"},
+		allowed: []string{
+			// These store it, or pass it on.
+			"agent/core/evidence", "agent/master/input.go", "recovery/step.go",
+			// These have just received the report, or have selected recent ones.
+			"agent/master/reports.go", "agent/master/confirm.go", "agent/operator/membership/removal.go",
+			// These ask what a host had when it failed or fell silent.
+			"agent/watch/detect/disklist.go", "recovery/cut_coverage.go", "recovery/failover/drill/drill.go",
+			"recovery/incident_takeover.go", "recovery/lease_coverage.go", "recovery/predict_routers.go",
+			"recovery/revise.go", "recovery/takeover/unlisted.go",
+			// A silent host may still have its VMs, and use their disks and their memory.
+			"recovery/claims_memory.go", "recovery/claims_silent.go", "recovery/drain.go", "recovery/location.go",
+			"recovery/location_duplicates.go", "recovery/location_stale_copy.go", "recovery/migration.go",
+			"recovery/placement_candidates.go", "recovery/rebalance_input.go", "recovery/rollout/plan.go",
+			"recovery/rollout/roll.go", "recovery/shutdown.go", "recovery/writers.go", "recovery/writers_advice.go",
+			"recovery/writers_backing.go", "recovery/writers_foreign.go",
+			// Definitions and saved memory stay on a host while it is away.
+			"agent/host/vms/definitions.go", "agent/operator/membership/routes.go", "recovery/lifecycle.go",
+			"recovery/migration_check.go", "recovery/migration_recheck.go", "recovery/monitor.go", "recovery/protect.go",
+			"recovery/protect_managed.go", "recovery/protect_passengers.go",
+			// These only choose what to display, or the reason for a wait or a refusal.
+			"agent/master/lifecycle.go", "agent/master/predict/health.go", "agent/operator/enrolment.go",
+			"agent/operator/overview/map.go", "agent/operator/views/condition.go", "agent/operator/views/reading.go",
+			"agent/operator/views/vms.go", "recovery/intervention_vm.go", "recovery/inventory.go",
+			"recovery/migration_plan.go",
 		},
 	},
 }
@@ -78,7 +116,7 @@ func TestOnlyBuildersReadRawObservations(t *testing.T) {
 			return nil
 		}
 		if found := rawFieldsIn(t, name, nil); len(found) > 0 {
-			t.Errorf("internal/%s reads the raw fields %v; ask knowledge.Host instead", name, found)
+			t.Errorf("internal/%s reads the raw fields %v; ask knowledge.Host, or use CurrentInventory", name, found)
 		}
 		return nil
 	})
@@ -91,5 +129,13 @@ func TestNewReaderOfRawObservationsIsFound(t *testing.T) {
 	const source = "package p\nvar _ = len(view.Observed.Heartbeats) == 0 || v.Undated"
 	if found := rawFieldsIn(t, "recovery/restart.go", source); !slices.Equal(found, []string{"Observed", "Undated"}) {
 		t.Errorf("found %v, want both fields", found)
+	}
+}
+
+func TestNewReaderOfOldInventoryIsFound(t *testing.T) {
+	const source = "package p\nvar _ = []any{v.CurrentInventory(), v.RawInventory, v.LastInventory(), sc.lastInventory(id)}"
+	want := []string{"RawInventory", "LastInventory", "lastInventory"}
+	if found := rawFieldsIn(t, "recovery/restart.go", source); !slices.Equal(found, want) {
+		t.Errorf("found %v, want %v", found, want)
 	}
 }

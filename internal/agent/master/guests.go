@@ -32,7 +32,8 @@ func (rn *Reconciler) RunGuestLists(ctx context.Context, m *Term) {
 // of the disks that they write to.
 func (rn *Reconciler) recordGuests(ctx context.Context, in *recovery.Input) {
 	for host, view := range in.Hosts {
-		if !view.Connected || !view.Inventory.Complete {
+		inv := view.CurrentInventory()
+		if !inv.Complete {
 			continue
 		}
 		var known []ledger.Guest
@@ -41,11 +42,11 @@ func (rn *Reconciler) recordGuests(ctx context.Context, in *recovery.Input) {
 				known = h.Guests
 			}
 		})
-		guests := rn.listGuests(ctx, view.Inventory, known)
+		guests := rn.listGuests(ctx, inv, known)
 		if slices.EqualFunc(guests, known, func(g, k ledger.Guest) bool { return g.VM == k.VM && g.SHA == k.SHA }) {
 			continue
 		}
-		if err := rn.d.Consensus.Propose(ctx, ledger.SetGuests{Host: host, Boot: view.Inventory.Boot, Guests: guests}); err != nil {
+		if err := rn.d.Consensus.Propose(ctx, ledger.SetGuests{Host: host, Boot: inv.Boot, Guests: guests}); err != nil {
 			return // the next round tries again
 		}
 	}

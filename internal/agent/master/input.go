@@ -95,7 +95,7 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 	}
 	if rep != nil {
 		v.Observed.ReportAt, v.Capabilities, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readySince(rep), rep.HungGuests
-		v.Inventory, v.Load, v.RefusalReason, v.Orders, v.StoppedByHaven = rep.LastInventory, rep.Load, rep.WhyRefusesOrders, rep.Orders, rep.StoppedByResponse
+		v.RawInventory, v.Load, v.RefusalReason, v.RawOrders, v.StoppedByHaven = rep.LastInventory, rep.Load, rep.WhyRefusesOrders, rep.Orders, rep.StoppedByResponse
 		v.Usage, v.DiskFaults, v.WatchdogStandby = rep.Usage, rep.DiskFaults, rep.WatchdogStandby
 		v.Lease.WhyNot = rep.Lease.WhyNot
 		for _, store := range rep.Observer.Stores {

@@ -78,8 +78,8 @@ func diskSumOf(d ledger.Definition) haven.DiskSum {
 
 // storedOn returns a host's current report of a VM that is defined there and inactive, or nothing.
 func storedOn(host recovery.HostView, id haven.VMID) haven.VMInfo {
-	info, _ := host.Inventory.Find(id)
-	if !host.Connected || !info.Persistent || host.Inventory.Has(id) != haven.No {
+	info, _ := host.CurrentInventory().Find(id)
+	if !info.Persistent || host.CurrentInventory().Has(id) != haven.No {
 		return haven.VMInfo{}
 	}
 	return info

@@ -55,7 +55,7 @@ func TestLastRunHasTheNewestKnownState(t *testing.T) {
 		tt.change(vm)
 		s := &ledger.State{Level: ledger.Newest, VMs: map[haven.VMID]*ledger.VM{"db": vm}}
 		inv := haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: "db", State: haven.VMShutOff, Persistent: true, DiskSum: tt.reported}}}
-		in := recovery.Input{Hosts: map[haven.HostID]recovery.HostView{"a": {Connected: tt.reported != 0, Inventory: inv}}}
+		in := recovery.Input{Hosts: map[haven.HostID]recovery.HostView{"a": {Connected: tt.reported != 0, RawInventory: inv}}}
 		last := lastRun(s, in, ledger.Claim{VM: "db", Host: tt.claimant})
 		if got := (result{last.Disks, last.Confirmed, last.MemoryOutdated}); got != tt.want {
 			t.Errorf("%s: %+v, want %+v", name, got, tt.want)

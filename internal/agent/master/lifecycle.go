@@ -244,7 +244,7 @@ func (op *vmOperation) startInPlace(ctx context.Context) error {
 	claim := ledger.Claim{VM: op.VM, Name: op.Name, Host: op.Host, Boot: d.Boot, Writes: d.Facts.Needs.Writes}
 	unlisted := false // Only the inventories show the state of a VM without a record.
 	err = op.check(func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
-		unlisted = op.record == nil && !in.Hosts[op.Host].Inventory.Complete
+		unlisted = op.record == nil && !in.Hosts[op.Host].LastInventory().Complete
 		return recovery.CheckStartInPlace(s, in, cfg, claim)
 	})
 	if err != nil && unlisted {

@@ -50,7 +50,7 @@ func (rn *Reconciler) CheckMigrations(ctx context.Context, maxAge time.Duration,
 		rn.FillLedgerViews(s, &in, reports)
 		hosts = slices.DeleteFunc(s.HostIDs(), func(id haven.HostID) bool { return s.Hosts[id].Role == haven.RoleWitness || !in.Hosts[id].Connected })
 		for _, host := range hosts {
-			for _, vm := range in.Hosts[host].Inventory.VMs {
+			for _, vm := range in.Hosts[host].CurrentInventory().VMs {
 				if vm.State == haven.VMRunning && vm.Manager == "" && selected(s, host, vm.ID) && in.Now.Sub(in.MigrationCheckOf(vm.ID, host).At) >= maxAge {
 					due[host] = append(due[host], vm)
 				}

@@ -87,7 +87,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	}
 	rule := sv.watchdogRule(m)
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		to := recovery.Instruct(s, r.Host, rep.LastInventory, sv.d.Evidence.InventoryOf)
+		to := recovery.Instruct(s, r.Host, rep.LastInventory, sv.d.Evidence.LastInventoryOf)
 		ack.Protected, ack.SetAside = to.Protected, to.SetAside
 		if h := s.Hosts[r.Host]; h != nil {
 			ack.Slot, ack.Drained, ack.PowersOff = h.Slot, s.Drained(h), s.Shutdown.PowersOff(h)

@@ -20,7 +20,7 @@ func (cm *Commands) trackUnprotectedVM(ctx context.Context, vm client.VM, q clie
 	if m == nil {
 		return nil, haven.ErrNotMaster
 	}
-	info, listed := cm.d.Evidence.InventoryOf(vm.Owner).Find(vm.VM)
+	info, listed := cm.d.Evidence.LastInventoryOf(vm.Owner).Find(vm.VM)
 	why := "it is not on any reachable host"
 	if listed && (vm.State == haven.VMUnknown || vm.Reason == client.ReasonHeartbeat) {
 		why = string(vm.Owner) + " does not report its state"

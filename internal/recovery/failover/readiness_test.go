@@ -55,9 +55,9 @@ func TestEachBlockingCauseMakesTheClusterNotReady(t *testing.T) {
 		{allOf(disarm, onB(func(h *failover.Host) { h.OtherMaster = "c" })), client.CauseSecondMaster, "nnn", "b: following a second master, c (and 1 more problem)"},
 		{viewOfB(func(v *recovery.HostView) { v.Connected, v.Verdict = false, haven.VerdictUnreachable }), client.CauseHostSilent, "nyn", "b: not reporting"},
 		{viewOfB(func(v *recovery.HostView) { v.Leave = haven.LeaveShutdown }), client.CauseHostSilent, "yny", "b: it announced a shutdown"},
-		{viewOfB(func(v *recovery.HostView) { v.Inventory.Complete = false }), client.CauseLibvirtDown, "nyn", "b: libvirt cannot list the VMs"},
+		{viewOfB(func(v *recovery.HostView) { v.RawInventory.Complete = false }), client.CauseLibvirtDown, "nyn", "b: libvirt cannot list the VMs"},
 		{viewOfB(func(v *recovery.HostView) {
-			v.Inventory.Complete, v.Inventory.Dormant, v.Inventory.Known = false, true, []haven.VMID{"c-0"}
+			v.RawInventory.Complete, v.RawInventory.Dormant, v.RawInventory.Known = false, true, []haven.VMID{"c-0"}
 		}), client.CauseLibvirtDown, "yyn", "b: libvirt cannot list"},
 		{onB(func(h *failover.Host) { h.LibvirtDormant = true }), client.CauseLibvirtDown, "yyy", "b: libvirt is not running"},
 		{storeLost("abc"), client.CauseNoStore, "nnn", "c: no heartbeat store is usable: nfs1: gone"},

@@ -50,13 +50,13 @@ func newSite(vms int, ids ...haven.HostID) *site {
 	}
 	for _, id := range ids {
 		view := recovery.HostView{
-			Boot: "boot", Verdict: haven.VerdictHealthy, Connected: true, Inventory: haven.Inventory{Host: id, Boot: "boot", Complete: true},
+			Boot: "boot", Verdict: haven.VerdictHealthy, Connected: true, RawInventory: haven.Inventory{Host: id, Boot: "boot", Complete: true},
 			Load: haven.HostLoad{MemoryMiB: 16384, MemoryFreeMiB: 6144, CPUs: 32},
 		}
 		for n := range vms {
 			name := fmt.Sprint(id, "-", n)
 			vm := &ledger.VM{ID: haven.VMID(name), Name: name, Owner: id, OwnerBoot: "boot", Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning, MemoryMiB: 512}
-			c.s.VMs[vm.ID], view.Inventory.VMs = vm, append(view.Inventory.VMs, haven.VMInfo{ID: vm.ID, State: haven.VMRunning, MemoryMiB: 512})
+			c.s.VMs[vm.ID], view.RawInventory.VMs = vm, append(view.RawInventory.VMs, haven.VMInfo{ID: vm.ID, State: haven.VMRunning, MemoryMiB: 512})
 		}
 		c.s.Hosts[id], c.in.Hosts[id] = &ledger.Host{ID: id, Boot: "boot"}, view
 		c.cfg.Hosts[id] = recovery.HostConfig{HasFenceDevice: true}

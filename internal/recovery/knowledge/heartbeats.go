@@ -178,7 +178,7 @@ func (h *Host) MayHaveLost(boot haven.BootID, vm haven.VMID) bool {
 // SentOn reports whether the host's last report or heartbeats show that a VM arrived by a migration, and has migrated
 // away since. The helper's heartbeats list no arrivals, so the two entries may come from different lists.
 func (h *Host) SentOn(vm haven.VMID, migration int) bool {
-	reported := h.Inventory.Departed
+	reported := h.RawInventory.Departed
 	arrived, left := reported.HasArrival(vm, migration), false
 	if arrived && reported.Has(vm) {
 		return true

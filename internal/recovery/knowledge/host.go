@@ -32,9 +32,9 @@ type Host struct {
 
 	// Connected is set if the agent reports now, in the boot that the ledger has.
 	Connected bool
-	// Inventory and Orders are from the last report, however old.
-	Inventory haven.Inventory
-	Orders    []haven.OrderReport
+	// RawInventory and RawOrders are from the last report, however old. Only the code that builds a Host may touch them.
+	RawInventory haven.Inventory
+	RawOrders    []haven.OrderReport
 
 	Observed Observations
 }
@@ -103,11 +103,23 @@ func (h *Host) ReportedAfter(t time.Time) bool { return h.Observed.ReportAt.Afte
 // HasReported reports whether any report of the host has arrived.
 func (h *Host) HasReported() bool { return !h.Observed.ReportAt.IsZero() }
 
+// CurrentInventory returns the inventory that the host reports now. If it is not connected, that is an empty and
+// incomplete one, whose answer for every VM is unknown.
+func (h *Host) CurrentInventory() haven.Inventory {
+	if !h.Connected {
+		return haven.Inventory{}
+	}
+	return h.RawInventory
+}
+
+// LastInventory returns the inventory of the last report, however old. It may be from a boot that has ended.
+func (h *Host) LastInventory() haven.Inventory { return h.RawInventory }
+
 // ReportedVMs returns the VMs that an agent reports under the host's name now. That includes reports that the
 // ledger rejects, because a host that is confirmed off but alive still has its VMs.
 func (h *Host) ReportedVMs() []haven.VMInfo {
 	if h.Connected {
-		return h.Inventory.VMs
+		return h.RawInventory.VMs
 	}
 	return h.Observed.RejectedVMs
 }

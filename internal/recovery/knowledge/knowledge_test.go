@@ -33,10 +33,10 @@ func TestOnlyACompleteRecentListRulesOutAVM(t *testing.T) {
 	finalWithWeb := final
 	finalWithWeb.VMs = web
 	reported := hostWith(haven.VerdictSuspect)
-	reported.Inventory.Processes = web
+	reported.RawInventory.Processes = web
 	reportedAt := func(age time.Duration) *Host {
 		h := hostWith(haven.VerdictSuspect, dated("now", 5, nil))
-		h.Inventory.Processes, h.Observed.ReportAt = web, ago(age)
+		h.RawInventory.Processes, h.Observed.ReportAt = web, ago(age)
 		return h
 	}
 

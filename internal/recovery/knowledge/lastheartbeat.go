@@ -50,12 +50,12 @@ func (h *Host) HadVMAtEnd(boot haven.BootID, vm haven.VMID) haven.Tri {
 			last = b
 		}
 	}
-	reported := h.Inventory.Boot == boot && h.Inventory.Complete
+	reported := h.RawInventory.Boot == boot && h.RawInventory.Complete
 	switch {
 	case last != nil && (!reported || last.Listed.Latest.After(h.Observed.ReportAt)):
 		return haven.TriOf(slices.Contains(last.VMs, vm))
 	case reported:
-		return h.Inventory.Has(vm)
+		return h.RawInventory.Has(vm)
 	}
 	return haven.Unknown
 }

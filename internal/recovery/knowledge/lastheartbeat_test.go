@@ -64,7 +64,7 @@ func TestHadVMAtEndReadsTheLastList(t *testing.T) {
 		"there is only a report":           {without, nil, haven.No},
 		"there is no list":                 {haven.Inventory{}, nil, haven.Unknown},
 	} {
-		h := Host{Inventory: tt.report, Observed: Observations{Heartbeats: tt.heartbeats, ReportAt: reportAt}}
+		h := Host{RawInventory: tt.report, Observed: Observations{Heartbeats: tt.heartbeats, ReportAt: reportAt}}
 		if got := h.HadVMAtEnd("boot", "db"); got != tt.want {
 			t.Errorf("%s: got %v", name, got)
 		}

@@ -15,7 +15,7 @@ func (h *Host) HadVM(boot haven.BootID, vm haven.VMID, t time.Time) Answer {
 		switch {
 		case slices.Contains(b.VMs, vm):
 			return Answer{haven.Yes, ByHeartbeat}
-		case h.Inventory.Has(vm) == haven.Yes && h.ReportedAfter(b.Listed.Earliest): // It may have arrived since.
+		case h.RawInventory.Has(vm) == haven.Yes && h.ReportedAfter(b.Listed.Earliest): // It may have arrived since.
 			return Answer{haven.Unknown, Listed}
 		}
 		return Answer{haven.No, ByHeartbeat}
@@ -64,12 +64,12 @@ func (h *Host) KeptVM(boot haven.BootID, vm haven.VMID, t time.Time) bool {
 // appear more than once. A VM that is missing may be on the host nonetheless; see LastListsComplete.
 func (h *Host) LastListed() iter.Seq[haven.VMID] {
 	return func(yield func(haven.VMID) bool) {
-		for id := range Named(h.Inventory) {
+		for id := range Named(h.RawInventory) {
 			if !yield(id) {
 				return
 			}
 		}
-		for _, o := range h.Orders {
+		for _, o := range h.RawOrders {
 			if !o.Status.Final() && !yield(o.VM) {
 				return
 			}
@@ -123,7 +123,7 @@ func (h *Host) LastListsComplete() haven.Tri {
 	switch {
 	case !found && !h.HasReported():
 		return haven.Unknown
-	case h.Inventory.Complete && latest.Before(h.Observed.ReportAt.Add(h.Liveness)): // The report is as new as any heartbeat.
+	case h.RawInventory.Complete && latest.Before(h.Observed.ReportAt.Add(h.Liveness)): // The report is as new as any heartbeat.
 		return haven.Yes
 	}
 	return haven.TriOf(complete && !truncated)

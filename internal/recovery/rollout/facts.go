@@ -90,7 +90,7 @@ func (f *Facts) notWorking(h *ledger.Host) string {
 		return "it is " + plain.Verdict(v.Verdict)
 	case h.Role == haven.RoleWitness:
 		return ""
-	case !v.Inventory.Complete:
+	case !v.CurrentInventory().Complete:
 		return "libvirt does not list its VMs"
 	case v.HungStore != "":
 		return fmt.Sprintf("store %s does not respond there", v.HungStore)

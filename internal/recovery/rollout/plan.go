@@ -28,7 +28,7 @@ func Order(s *ledger.State, f *Facts, hosts []haven.HostID) ([]haven.HostID, err
 			return nil, fmt.Errorf("there is no host %q; see 'haven hosts'", id)
 		}
 		load[id] = 0
-		for _, info := range f.Hosts[id].Inventory.VMs {
+		for _, info := range f.Hosts[id].LastInventory().VMs {
 			if info.State.Present() {
 				load[id] += info.MemoryMiB
 			}
@@ -47,7 +47,7 @@ func FindVMs(f *Facts, names []string) (ids []haven.VMID, err error) {
 	for _, name := range names {
 		found := map[haven.VMID]bool{}
 		for _, v := range f.Hosts {
-			for _, info := range v.Inventory.VMs {
+			for _, info := range v.LastInventory().VMs {
 				if info.Name == name || strings.EqualFold(string(info.ID), name) {
 					found[info.ID] = true
 				}
@@ -160,7 +160,7 @@ func PlanShutdown(s *ledger.State, f *Facts) client.Shutdown {
 		v.Order = append(v.Order, names)
 	}
 	for _, id := range v.Hosts {
-		for _, info := range f.Hosts[id].Inventory.VMs {
+		for _, info := range f.Hosts[id].LastInventory().VMs {
 			if vm := s.VMs[info.ID]; info.State.Present() && (vm == nil || vm.Unprotected) {
 				others = append(others, info.Name)
 			}

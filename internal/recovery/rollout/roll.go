@@ -158,7 +158,7 @@ func (r roll) onceEmpty(then func() Decision) Decision {
 	}); waits {
 		return d
 	}
-	inv := r.f.Hosts[r.Host].Inventory
+	inv := r.f.Hosts[r.Host].LastInventory()
 	for _, info := range inv.VMs {
 		if info.State.Present() {
 			return r.wait(r.lastMove(), stallTimeout, plain.Detailed(info.Name+" is still on it", recovery.WhyNotTrackable(r.s, info)))

@@ -26,7 +26,7 @@ func newSite(t *testing.T) site {
 	s.f.Quorum = recovery.Facts{Voters: []haven.HostID{"a", "b", "c"}, Hosts: map[haven.HostID]recovery.HostFacts{}}
 	for _, id := range s.f.Quorum.Voters {
 		s.Hosts[id] = &ledger.Host{ID: id, Boot: "1", Level: s.Level}
-		s.f.Hosts[id] = recovery.HostView{Connected: true, Verdict: haven.VerdictHealthy, Inventory: haven.Inventory{Complete: true}}
+		s.f.Hosts[id] = recovery.HostView{Connected: true, Verdict: haven.VerdictHealthy, RawInventory: haven.Inventory{Complete: true}}
 		s.f.Quorum.Hosts[id] = recovery.HostFacts{Votes: true}
 	}
 	return s
@@ -66,7 +66,7 @@ func TestRollWaitsAndPauses(t *testing.T) {
 	noVote := func(s site) { delete(s.f.Quorum.Hosts, "b") }
 	guest := func(s site) {
 		v := s.f.Hosts["a"]
-		v.Inventory.VMs = []haven.VMInfo{{ID: "1", Name: "scratch", State: haven.VMRunning}}
+		v.RawInventory.VMs = []haven.VMInfo{{ID: "1", Name: "scratch", State: haven.VMRunning}}
 		s.f.Hosts["a"] = v
 	}
 	badBMC := func(s site) {

@@ -46,7 +46,7 @@ func (b *fixture) reports(id haven.HostID, boot haven.BootID, vms ...haven.VMID)
 		inv.VMs = append(inv.VMs, haven.VMInfo{ID: vm, Name: "domain-" + string(vm), State: haven.VMRunning, Manager: b.in.Config.Platform.Type})
 	}
 	b.in.Config.Hosts[id] = config.Host{ID: id, Role: haven.RoleHypervisor}
-	b.in.Hosts[id] = recovery.HostView{Boot: boot, Verdict: haven.VerdictHealthy, Connected: true, Observed: knowledge.Observations{ReportAt: b.in.Now}, Inventory: inv}
+	b.in.Hosts[id] = recovery.HostView{Boot: boot, Verdict: haven.VerdictHealthy, Connected: true, Observed: knowledge.Observations{ReportAt: b.in.Now}, RawInventory: inv}
 }
 
 func TestChangedSettingsStopAnEvacuation(t *testing.T) {
@@ -102,7 +102,7 @@ func TestUnsentRestartsAreNotCounted(t *testing.T) {
 	b.progress, b.fail = stranded, notSent
 	b.reports("a", "2", "g")
 	b.run(5 * time.Second)
-	b.in.Hosts["a"].Inventory.VMs[0].State, b.in.Hosts["a"].Inventory.VMs[0].Reason = haven.VMShutOff, "crashed"
+	b.in.Hosts["a"].RawInventory.VMs[0].State, b.in.Hosts["a"].RawInventory.VMs[0].Reason = haven.VMShutOff, "crashed"
 	b.s.Hosts["a"].Platform, b.s.Hosts["a"].Fenced, b.notices = nil, nil, nil
 	b.run(10 * time.Minute)
 	if kept := len(b.s.Hosts["a"].Platform.Restarts); len(b.sent) < 2*maxRestarts || kept != 1 || b.alarms("crashed") != 1 {

@@ -27,7 +27,8 @@ const (
 // make a second copy.
 func (m *Machine) restartGuests(s *ledger.State, h *ledger.Host) {
 	view := m.in.Hosts[h.ID]
-	listsGuests := view.Connected && view.Inventory.Complete && view.Inventory.Boot == h.Boot
+	inv := view.CurrentInventory()
+	listsGuests := inv.Complete && inv.Boot == h.Boot
 	if m.in.Config.PlatformName(h.ID) == "" || h.ConfirmedOff() || !listsGuests {
 		return
 	}
@@ -39,12 +40,12 @@ func (m *Machine) restartGuests(s *ledger.State, h *ledger.Host) {
 		if g := &t.Guests[i]; g.Result.AwaitsHost() {
 			key := Key{Host: h.ID, VM: g.VM}
 			resuming[g.VM] = true
-			m.resume(guest{ManagedGuest: g, host: h, takeover: t, key: key, tr: m.track(key)}, view.Inventory, allowed && room > 0)
+			m.resume(guest{ManagedGuest: g, host: h, takeover: t, key: key, tr: m.track(key)}, inv, allowed && room > 0)
 			room--
 		}
 	}
 	ran := map[haven.VMID]bool{}
-	for _, info := range view.Inventory.VMs {
+	for _, info := range inv.VMs {
 		switch {
 		case info.Manager != m.cfg().Type || resuming[info.ID]:
 		case info.State == haven.VMRunning:
@@ -53,7 +54,7 @@ func (m *Machine) restartGuests(s *ledger.State, h *ledger.Host) {
 			ran[info.ID] = m.running[h.ID][info.ID] && allowed
 			tr := m.track(Key{Host: h.ID, VM: info.ID})
 			_, due := m.restartsOf(h, info.ID)
-			wanted := due && !tr.ignored && view.Inventory.Has(info.ID) == haven.No
+			wanted := due && !tr.ignored && inv.Has(info.ID) == haven.No
 			if wanted && allowed && room > 0 {
 				m.restartCrashed(h, info.ID, ran[info.ID])
 				room--

@@ -16,7 +16,7 @@ func (m *Machine) lastReported(h *ledger.Host, in *ledger.Incident) map[haven.VM
 	if m.cfg().Type != haven.ManagerCloudStack {
 		return nil
 	}
-	domains, inv := map[haven.VMID]string{}, m.in.Hosts[h.ID].Inventory
+	domains, inv := map[haven.VMID]string{}, m.in.Hosts[h.ID].LastInventory()
 	for _, g := range h.Guests {
 		domains[g.VM] = ""
 	}

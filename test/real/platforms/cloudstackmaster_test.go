@@ -78,10 +78,10 @@ func (m *csMaster) report() {
 			if !view.Connected {
 				continue
 			}
-			view.Observed.ReportAt, view.Inventory = time.Now(), haven.Inventory{Boot: view.Boot, Complete: true}
+			view.Observed.ReportAt, view.RawInventory = time.Now(), haven.Inventory{Boot: view.Boot, Complete: true}
 			for _, v := range m.VMs() {
 				if h := m.Host(string(id)); v.RunsOn == h || v.Incoming == h {
-					view.Inventory.VMs = append(view.Inventory.VMs, haven.VMInfo{ID: haven.VMID(v.ID), State: haven.VMRunning, Manager: haven.ManagerCloudStack})
+					view.RawInventory.VMs = append(view.RawInventory.VMs, haven.VMInfo{ID: haven.VMID(v.ID), State: haven.VMRunning, Manager: haven.ManagerCloudStack})
 				}
 			}
 			m.in.Hosts[id] = view

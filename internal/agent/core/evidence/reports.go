@@ -17,7 +17,7 @@ type HostReport struct {
 	At time.Time
 	// Since is when this agent process began to report, or resumed after a gap of more than reportGap.
 	Since time.Time
-	// LastInventory is the latest inventory. Not every report repeats it.
+	// LastInventory is the latest inventory, however old; see CurrentInventory. Not every report repeats it.
 	LastInventory   haven.Inventory
 	inventorySHA    string
 	running         []haven.VMID     // of LastInventory
@@ -29,6 +29,15 @@ type HostReport struct {
 
 	// LastListed are the VMs of the latest complete inventory in this boot. They are only for display.
 	LastListed []haven.VMInfo
+}
+
+// CurrentInventory returns the host's inventory if the report is at most maxAge old. Otherwise, and without a report,
+// it returns an empty and incomplete one, whose answer for every VM is unknown.
+func (h *HostReport) CurrentInventory(maxAge time.Duration) haven.Inventory {
+	if h == nil || time.Since(h.At) > maxAge {
+		return haven.Inventory{}
+	}
+	return h.LastInventory
 }
 
 // reportGap is the longest time between two reports of a host that has not been away.
@@ -138,8 +147,8 @@ func (e *Store) ReportOf(host haven.HostID) *HostReport {
 	return e.reports[host]
 }
 
-// InventoryOf returns the inventory that a host reported last, or the zero value.
-func (e *Store) InventoryOf(host haven.HostID) haven.Inventory {
+// LastInventoryOf returns the inventory that a host reported last, however long ago, or the zero value.
+func (e *Store) LastInventoryOf(host haven.HostID) haven.Inventory {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if h := e.reports[host]; h != nil {

@@ -70,3 +70,19 @@ func TestHostTakesAVMForUnprotectedUntilItAcknowledgesTheList(t *testing.T) {
 		t.Errorf("after the new list has arrived: %v", got)
 	}
 }
+
+func TestOldReportHasNoCurrentInventory(t *testing.T) {
+	complete := haven.Inventory{Complete: true}
+	for name, tt := range map[string]struct {
+		report *HostReport
+		want   haven.Tri
+	}{
+		"recent": {&HostReport{At: time.Now(), LastInventory: complete}, haven.No},
+		"old":    {&HostReport{At: time.Now().Add(-2 * time.Hour), LastInventory: complete}, haven.Unknown},
+		"no":     {nil, haven.Unknown},
+	} {
+		if got := tt.report.CurrentInventory(time.Hour).Has("web"); got != tt.want {
+			t.Errorf("%s report: the answer for a VM that it does not list is %v, want %v", name, got, tt.want)
+		}
+	}
+}

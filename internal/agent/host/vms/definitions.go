@@ -164,7 +164,7 @@ func (df *Definitions) withoutManaged(protected []haven.VMStanding) []haven.VMSt
 func (df *Definitions) statuses(inv haven.Inventory) map[haven.VMID]haven.VMStanding {
 	all := map[haven.VMID]haven.VMStanding{}
 	df.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, vm := range recovery.Instruct(s, df.d.Host, inv, df.d.Evidence.InventoryOf).Protected {
+		for _, vm := range recovery.Instruct(s, df.d.Host, inv, df.d.Evidence.LastInventoryOf).Protected {
 			all[vm.VM] = vm
 		}
 	})

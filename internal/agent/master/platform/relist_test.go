@@ -32,7 +32,7 @@ func TestNewGuestIsListedOnceMore(t *testing.T) {
 		p := New(Deps{Config: config.NewLive(cfg)})
 		p.opened.Store(&openedClient{cfg: cfg.Platform, client: manager})
 		inventory := haven.Inventory{VMs: []haven.VMInfo{{ID: "web", Manager: haven.ManagerNova, State: haven.VMRunning}}}
-		views := map[haven.HostID]recovery.HostView{"h1": {Connected: true, Inventory: inventory}}
+		views := map[haven.HostID]recovery.HostView{"h1": {Connected: true, RawInventory: inventory}}
 		var all map[haven.HostID]listing
 		for range 4 {
 			var err error

@@ -148,7 +148,7 @@ func (p *Manager) list(
 	}
 	maps.DeleteFunc(all, func(id haven.HostID, l listing) bool { return l.name != cfg.PlatformName(id) })
 	for _, id := range cfg.HostIDs() {
-		l := listing{name: cfg.PlatformName(id), at: time.Now(), domains: domainsOf(views[id].Inventory, cfg.Platform.Type)}
+		l := listing{name: cfg.PlatformName(id), at: time.Now(), domains: domainsOf(views[id].CurrentInventory(), cfg.Platform.Type)}
 		if !views[id].Connected {
 			l.domains = nil
 		}

@@ -29,7 +29,7 @@ func (pl *Planner) fetchDormantInventories(ctx context.Context, m *master.Term) 
 	var wg sync.WaitGroup
 	asked, views := 0, m.LastInput().Hosts
 	for _, id := range pl.d.Hosts.Hypervisors() {
-		if !views[id].Connected || views[id].Inventory.Complete || asked == peer.MaxStandbyHosts {
+		if !views[id].Connected || views[id].CurrentInventory().Complete || asked == peer.MaxStandbyHosts {
 			pl.dormant.Delete(id)
 			continue
 		}
@@ -48,7 +48,7 @@ func (pl *Planner) fetchDormantInventories(ctx context.Context, m *master.Term) 
 
 // dormantInventory returns the answer of a host whose libvirt is stopped, or nil.
 func (pl *Planner) dormantInventory(m *master.Term, id haven.HostID) *haven.Inventory {
-	if view := m.LastInput().Hosts[id]; !view.Connected || view.Inventory.Complete {
+	if view := m.LastInput().Hosts[id]; !view.Connected || view.CurrentInventory().Complete {
 		return nil
 	}
 	return pl.lastDormantReply(id).inventory
@@ -64,8 +64,8 @@ func (pl *Planner) lastDormantReply(id haven.HostID) dormantReply {
 func (pl *Planner) AddDormantInventories(views map[haven.HostID]recovery.HostView) {
 	for id, view := range views {
 		reply := pl.lastDormantReply(id)
-		if time.Since(reply.askedAt) < dormantValidFor && !view.Inventory.Complete && reply.inventory.Boot == view.Inventory.Boot {
-			view.Inventory.Dormant, view.Inventory.Known = true, reply.inventory.Known
+		if time.Since(reply.askedAt) < dormantValidFor && !view.RawInventory.Complete && reply.inventory.Boot == view.RawInventory.Boot {
+			view.RawInventory.Dormant, view.RawInventory.Known = true, reply.inventory.Known
 			views[id] = view
 		}
 	}

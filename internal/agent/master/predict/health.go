@@ -84,7 +84,7 @@ func markFailingStorage(stranded map[haven.HostID][]failover.VM, assessed map[ha
 			continue
 		}
 		owner := in.Hosts[a.Owner]
-		info, _ := owner.Inventory.Find(id)
+		info, _ := owner.LastInventory().Find(id)
 		requestsFail := slices.ContainsFunc(owner.DiskFaults, func(f haven.DiskFault) bool { return f.VM == id })
 		if a.StorageFails() || requestsFail || info.Standing() == haven.StandingIOError {
 			failing[a.Name] = true

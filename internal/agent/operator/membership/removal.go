@@ -140,7 +140,7 @@ func (k *Keeper) nextStep() (next step) {
 		if h := s.HostBeingRemoved(); h != nil {
 			next = plan(s, h, facts{
 				report: k.freshReport(h.ID), isMaster: h.ID == k.d.Host, inRaft: k.d.Consensus.Election.HasServer(h.ID), voters: voters,
-				inventory: k.d.Evidence.InventoryOf,
+				inventory: k.d.Evidence.LastInventoryOf,
 			})
 		}
 	})

@@ -71,7 +71,7 @@ func (k *Keeper) leftBehindNote(id haven.HostID) string {
 		hosts := s.HostIDs()
 		for _, vm := range rep.LastListed {
 			hasCopy := func(other haven.HostID) bool {
-				_, listed := k.d.Evidence.InventoryOf(other).Find(vm.ID)
+				_, listed := k.d.Evidence.LastInventoryOf(other).Find(vm.ID)
 				return listed && other != id
 			}
 			if s.VMs[vm.ID] == nil && vm.Manager == "" && !vm.State.Present() && !slices.ContainsFunc(hosts, hasCopy) {

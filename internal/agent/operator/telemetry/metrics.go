@@ -283,10 +283,7 @@ func (mt *Metrics) countVMs() map[string]int {
 	})
 	for _, host := range mt.d.Hosts.All() {
 		rep := mt.d.Evidence.ReportOf(host)
-		if rep == nil || time.Since(rep.At) > mt.d.Hosts.ConnectedTimeout() {
-			continue
-		}
-		for _, info := range rep.LastInventory.VMs {
+		for _, info := range rep.CurrentInventory(mt.d.Hosts.ConnectedTimeout()).VMs {
 			if !inLedger[info.ID] && info.State.Present() {
 				count[vmUnprotected]++
 			}

@@ -278,7 +278,8 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 		v.Empty = len(v.Left) == 0 && (h.ConfirmedOff() || rep.Leaving == haven.LeaveShutdown)
 		return v
 	}
-	for _, info := range rep.LastInventory.VMs {
+	inv := rep.CurrentInventory(vw.d.Hosts.ConnectedTimeout())
+	for _, info := range inv.VMs {
 		if s.VMs[info.ID] == nil && info.State.Present() {
 			v.Left = append(v.Left, vw.untrackedVM(s, m, info))
 		}
@@ -286,8 +287,8 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 	v.Ceph = rep.Ceph.After(time.Since(rep.At)).Obstacle()
 	v.Serves = recovery.Serves(vw.d.Planner.ServedStorage()[h.ID])
 	// The host's inventory must be empty too: it may run a VM that the ledger places elsewhere.
-	v.Empty = len(v.Left) == 0 && rep.LastInventory.Complete &&
-		!slices.ContainsFunc(rep.LastInventory.VMs, func(i haven.VMInfo) bool { return i.State.Present() })
+	v.Empty = len(v.Left) == 0 && inv.Complete &&
+		!slices.ContainsFunc(inv.VMs, func(i haven.VMInfo) bool { return i.State.Present() })
 	return v
 }
 

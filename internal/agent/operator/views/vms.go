@@ -210,15 +210,16 @@ func copyRank(v client.VM, lastListed []haven.VMInfo) int {
 func (vw *Views) ReportedState(vm *ledger.VM) haven.VMInfo {
 	unknown := haven.VMInfo{State: haven.VMUnknown}
 	rep := vw.d.Evidence.ReportOf(vm.Owner)
-	if rep == nil || rep.Boot != vm.OwnerBoot || time.Since(rep.At) > vw.d.Hosts.ConnectedTimeout() {
+	if rep == nil || rep.Boot != vm.OwnerBoot {
 		return unknown
 	}
-	switch info, listed := rep.LastInventory.Find(vm.ID); {
-	case (!listed || info.State == haven.VMShutOff) && slices.Contains(rep.LastInventory.Processes, vm.ID):
+	inv := rep.CurrentInventory(vw.d.Hosts.ConnectedTimeout())
+	switch info, listed := inv.Find(vm.ID); {
+	case (!listed || info.State == haven.VMShutOff) && slices.Contains(inv.Processes, vm.ID):
 		return unknown // libvirt has lost track of its QEMU process.
 	case listed:
 		return info
-	case rep.LastInventory.Complete:
+	case inv.Complete:
 		return haven.VMInfo{State: haven.VMShutOff}
 	}
 	return unknown

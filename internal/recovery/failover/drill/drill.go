@@ -234,7 +234,7 @@ func (p *simulation) step(ctx context.Context, after time.Duration) error {
 		last, v := p.s.View.Hosts[j.Host], p.s.HostView(now, *j)
 		p.countDown(after, now, &v, last.Boot)
 		p.countDownLease(after, &v)
-		v.Boot, v.Inventory, v.Load, v.Capabilities = last.Boot, last.Inventory, last.Load, last.Capabilities
+		v.Boot, v.RawInventory, v.Load, v.Capabilities = last.Boot, last.RawInventory, last.Load, last.Capabilities
 		v.Observed.Heartbeats = last.Observed.Heartbeats
 		in.Hosts[j.Host], p.lastHold = v, cmp.Or(append([]haven.Hold{v.Hold}, in.SafetyLimits...)...)
 	}
@@ -374,7 +374,7 @@ func (p *simulation) act(ctx context.Context, after time.Duration, act recovery.
 		}
 	case recovery.ListVMs:
 		if v, survives := p.hosts[act.Host]; survives && v.Connected {
-			inv := v.Inventory
+			inv := v.CurrentInventory()
 			d.Inventory = &inv
 		} else {
 			d.Err = haven.ErrUnavailable
@@ -419,9 +419,9 @@ func (p *simulation) send(after time.Duration, act recovery.SendOrder, d *recove
 			p.refused = ends + stepInterval
 		} else {
 			report.Status, p.runs[act.VM] = haven.OrderStarted, ends
-			v.Inventory.VMs = append(slices.DeleteFunc(slices.Clone(v.Inventory.VMs), func(i haven.VMInfo) bool { return i.ID == info.ID }), info)
+			v.RawInventory.VMs = append(slices.DeleteFunc(slices.Clone(v.RawInventory.VMs), func(i haven.VMInfo) bool { return i.ID == info.ID }), info)
 		}
-		v.Orders = append(slices.DeleteFunc(slices.Clone(v.Orders), func(r haven.OrderReport) bool { return r.VM == report.VM }), report)
+		v.RawOrders = append(slices.DeleteFunc(slices.Clone(v.RawOrders), func(r haven.OrderReport) bool { return r.VM == report.VM }), report)
 		p.hosts[act.Host] = v
 	})
 	return false
@@ -481,7 +481,7 @@ func (p *simulation) result() (r Result) {
 		r.HostOff = in.Proof != nil
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
-			wasOnFailedHost := p.s.View.Hosts[p.s.Host].Inventory.Has(id) == haven.Yes || slices.Contains(in.VMs, id)
+			wasOnFailedHost := p.s.View.Hosts[p.s.Host].LastInventory().Has(id) == haven.Yes || slices.Contains(in.VMs, id)
 			if vm.Unprotected || !wasOnFailedHost {
 				continue
 			}

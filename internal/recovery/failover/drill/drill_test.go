@@ -105,11 +105,11 @@ func sceneWithNeeds(t testing.TB, needs haven.VMNeeds, more ...ledger.Command) S
 	for _, id := range []haven.HostID{"a", "b", "c"} {
 		cmds = append(cmds, ledger.RegisterHost{Host: id, Boot: bootOf(id), State: haven.StateID("s-" + id), Incarnation: 1, Level: ledger.Newest, At: start.Add(-time.Hour)})
 		v := recovery.HostView{
-			Boot: bootOf(id), Verdict: haven.VerdictHealthy, Connected: true, Inventory: haven.Inventory{Host: id, Boot: bootOf(id), Complete: true},
+			Boot: bootOf(id), Verdict: haven.VerdictHealthy, Connected: true, RawInventory: haven.Inventory{Host: id, Boot: bootOf(id), Complete: true},
 			Load: haven.HostLoad{MemoryMiB: 8192, MemoryFreeMiB: 8192, CPUs: 8},
 		}
 		if id == "c" {
-			v.Inventory.VMs = []haven.VMInfo{info}
+			v.RawInventory.VMs = []haven.VMInfo{info}
 		}
 		s.View.Hosts[id] = v
 	}

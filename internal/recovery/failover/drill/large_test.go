@@ -26,13 +26,13 @@ func largeScene(t testing.TB, hosts int) Scene {
 			cmds = append(cmds, ledger.RegisterHost{Host: id, Boot: bootOf(id), State: haven.StateID("s-" + id), Incarnation: 1, At: time.Unix(1, 0)})
 		}
 		v := recovery.HostView{
-			Boot: bootOf(id), Verdict: haven.VerdictHealthy, Connected: true, Inventory: haven.Inventory{Host: id, Boot: bootOf(id), Complete: true},
+			Boot: bootOf(id), Verdict: haven.VerdictHealthy, Connected: true, RawInventory: haven.Inventory{Host: id, Boot: bootOf(id), Complete: true},
 			Load: haven.HostLoad{MemoryMiB: 16384, MemoryFreeMiB: 6144, CPUs: 32},
 		}
 		for n := range 20 {
 			vm := haven.VMID(fmt.Sprintf("00000000-0000-4000-9000-%06d%06d", h, n))
 			name := fmt.Sprint(id, "-", n)
-			v.Inventory.VMs = append(v.Inventory.VMs, haven.VMInfo{
+			v.RawInventory.VMs = append(v.RawInventory.VMs, haven.VMInfo{
 				ID: vm, Name: name, State: haven.VMRunning, Persistent: true, MemoryMiB: 512, VCPUs: 1, DefinitionSHA: definition.SHA,
 			})
 			cmds = append(cmds, ledger.ProtectVM{
@@ -43,7 +43,7 @@ func largeScene(t testing.TB, hosts int) Scene {
 	}
 	s := newScene(t, cmds...)
 	for id, v := range views {
-		v.Inventory.VMs = append(v.Inventory.VMs, s.View.Hosts[id].Inventory.VMs...)
+		v.RawInventory.VMs = append(v.RawInventory.VMs, s.View.Hosts[id].RawInventory.VMs...)
 		s.View.Hosts[id] = v
 	}
 	s.Devices[0].BMC = true
