@@ -27,13 +27,15 @@ func parseBandwidth(text string) (float64, bool) {
 	}
 	v, err := strconv.ParseFloat(m[1], 64)
 	prefix, unit := strings.ToLower(m[2]), m[3]
+	allLowerCase := unit == "b" && m[2] == prefix
+	meansBytes := unit == "B" || (allLowerCase && strings.HasSuffix(prefix, "i")) // "mib" is MiB
 	switch {
 	case unit == "":
 		prefix = "mi"
-	case unit == "b" && m[2] == prefix && strings.HasSuffix(prefix, "i"): // MiB in lower case
-	case unit == "b" && m[2] == prefix && !strings.EqualFold(m[4], "ps"): // "mb/s" may mean bits or bytes
+	case meansBytes:
+	case allLowerCase && !strings.EqualFold(m[4], "ps"): // "mb/s" may mean bits or bytes
 		return 0, false
-	case unit != "B":
+	default:
 		v /= 8
 	}
 	v *= map[string]float64{"": 1, "k": 1e3, "m": 1e6, "g": 1e9, "ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30}[prefix]

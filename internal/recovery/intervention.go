@@ -58,26 +58,37 @@ func (al *alerter) interventions(s *ledger.State) []Intervention {
 	groups := map[[3]string]int{}
 	silent := al.silentHost(s, failed)
 	for _, vm := range waiting {
-		i, known := failed[vm.Owner]
-		if vm.Phase == ledger.PhaseFreed {
-			// A VM that waits for a failed host to confirm that it does not run the VM is listed under that host.
-			i, known = failed[silent]
-			known = known && vm.Hold.Reason == haven.HoldMaybeElsewhere
+		if i, found := failedHostGroup(vm, failed, silent); found {
+			all[i].VMs = append(all[i].VMs, vm)
+			continue
 		}
-		if !known {
-			iv, ok := al.vmIntervention(s, vm, silent)
-			if !ok {
-				continue
-			}
-			key := [3]string{iv.Reason, string(iv.Host), iv.Advice.Command}
-			if i, known = groups[key]; !known {
-				i, groups[key] = len(all), len(all)
-				all = append(all, iv)
-			}
+		iv, ok := al.vmIntervention(s, vm, silent)
+		if !ok {
+			continue
 		}
-		all[i].VMs = append(all[i].VMs, vm)
+		key := [3]string{iv.Reason, string(iv.Host), iv.Advice.Command}
+		if _, found := groups[key]; !found {
+			groups[key] = len(all)
+			all = append(all, iv)
+		}
+		group := &all[groups[key]]
+		group.VMs = append(group.VMs, vm)
 	}
 	return slices.DeleteFunc(all, func(iv Intervention) bool { return len(iv.VMs) == 0 })
+}
+
+// failedHostGroup returns the entry in failed of the host that a VM waits for. That is its owner or, for a freed VM,
+// the silent host that has to confirm that it does not run the VM.
+func failedHostGroup(vm *ledger.VM, failed map[haven.HostID]int, silent haven.HostID) (index int, found bool) {
+	host := vm.Owner
+	if vm.Phase == ledger.PhaseFreed {
+		if vm.Hold.Reason != haven.HoldMaybeElsewhere {
+			return 0, false
+		}
+		host = silent
+	}
+	index, found = failed[host]
+	return index, found
 }
 
 // namedVMs is how many VMs a summary names.

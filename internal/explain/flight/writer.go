@@ -119,7 +119,10 @@ func (f *openFile) write(w *writer, j job) {
 	var err error
 	if f.bad {
 		err = errors.New("the file cannot be repaired")
-	} else if _, err = f.file.Write(data); err == nil {
+	} else {
+		_, err = f.file.Write(data)
+	}
+	if err == nil {
 		f.size += int64(len(data))
 		f.lost = Lost{}
 		return

@@ -31,7 +31,9 @@ func (c *Conversation) read(now time.Time, st client.Status) *reading {
 			continue
 		}
 		if s.MayBoot && s.Command == "" {
-			if bootsSince[s.Subject] = cmp.Or(c.bootsSince[s.Subject], now); now.Sub(bootsSince[s.Subject]) < haven.MaxBootDuration {
+			since := cmp.Or(c.bootsSince[s.Subject], now)
+			bootsSince[s.Subject] = since
+			if now.Sub(since) < haven.MaxBootDuration {
 				s.Severity = client.SeverityWorking
 			}
 		}
@@ -52,7 +54,7 @@ func (c *Conversation) read(now time.Time, st client.Status) *reading {
 // addRisks adds what would hinder the next failover. A risk that appears together with a failure is taken for its
 // consequence while that lasts. One that appears later is news, because a failure can last for weeks.
 func (c *Conversation) addRisks(now time.Time, r *reading) {
-	var severe, recent bool
+	var failureOngoing, failureIsFresh bool
 	for _, e := range r.entries {
 		if e.Of == summary.OfPlanned || e.Subject.Topic == client.TopicDisarmed {
 			continue
@@ -61,14 +63,15 @@ func (c *Conversation) addRisks(now time.Time, r *reading) {
 		if o, known := c.seen[e.Subject]; known && o.state == e.state {
 			age = now.Sub(o.since)
 		}
-		severe = severe || working || e.down || e.need == needsAction
-		recent = recent || age < consequencesWithin || (working && age <= haven.MaxBootDuration)
+		failureOngoing = failureOngoing || working || e.down || e.need == needsAction
+		failureIsFresh = failureIsFresh || age < consequencesWithin || (working && age <= haven.MaxBootDuration)
 	}
-	r.risksKnown = !severe || (!recent && r.st.Readiness.State == client.ReadinessReady)
+	readyAgain := !failureIsFresh && r.st.Readiness.State == client.ReadinessReady
+	r.risksKnown = !failureOngoing || readyAgain
 	consequences := map[client.Subject]bool{}
 	for _, risk := range summary.Risks(r.st) {
 		e := r.add(newEntry(risk.Summary, risk.Blocks))
-		consequences[e.Subject] = (severe || risk.MayFollow) && (recent || c.consequences[e.Subject])
+		consequences[e.Subject] = (failureOngoing || risk.MayFollow) && (failureIsFresh || c.consequences[e.Subject])
 		e.explained = risk.Explained || consequences[e.Subject]
 	}
 	c.consequences = consequences

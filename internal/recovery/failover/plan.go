@@ -159,7 +159,9 @@ func (f *Failure) addStart(p *client.FailurePlan, v *client.PlannedVM, route rec
 			p.MissingMiB += v.MemoryMiB + f.vms[v.VM].OverheadMiB
 		}
 	case never != "":
-		v.To, v.Hold, v.Why = "", haven.HoldLocked, fmt.Sprintf("%s could take it, but %s", v.To, never)
+		v.Hold = haven.HoldLocked
+		v.Why = fmt.Sprintf("%s could take it, but %s", v.To, never)
+		v.To = ""
 		p.Left++
 		p.Locked++
 	case timed:
