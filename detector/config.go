@@ -99,9 +99,12 @@ func Normal() Config {
 func Fast() Config {
 	c := Normal()
 	c.SuspectAfter = 600 * time.Millisecond
-	c.Silence, c.Round = 2500*time.Millisecond, 500*time.Millisecond
-	c.BeatInterval, c.StaleAfter = 500*time.Millisecond, 2*time.Second
-	c.PowerEvery, c.ProbeFresh = time.Second, time.Second
+	c.Silence = 2500 * time.Millisecond
+	c.Round = 500 * time.Millisecond
+	c.BeatInterval = 500 * time.Millisecond
+	c.StaleAfter = 2 * time.Second
+	c.PowerEvery = time.Second
+	c.ProbeFresh = time.Second
 	c.WaitForGossip = false
 	c.StartupGrace = time.Minute
 	return c
@@ -111,11 +114,18 @@ func Fast() Config {
 func Calm() Config {
 	c := Normal()
 	c.SuspectAfter = 3 * time.Second
-	c.Silence, c.Rounds, c.Round = 20*time.Second, 5, 2*time.Second
-	c.BeatInterval, c.StaleAfter = 2*time.Second, 10*time.Second
-	c.PowerEvery, c.ProbeFresh = 5*time.Second, 4*time.Second
-	c.GossipLag, c.OffFresh, c.OffGap = 30*time.Second, 20*time.Second, time.Second
-	c.StartupGrace, c.MassFailureCalm = 5*time.Minute, 30*time.Second
+	c.Silence = 20 * time.Second
+	c.Rounds = 5
+	c.Round = 2 * time.Second
+	c.BeatInterval = 2 * time.Second
+	c.StaleAfter = 10 * time.Second
+	c.PowerEvery = 5 * time.Second
+	c.ProbeFresh = 4 * time.Second
+	c.GossipLag = 30 * time.Second
+	c.OffFresh = 20 * time.Second
+	c.OffGap = time.Second
+	c.StartupGrace = 5 * time.Minute
+	c.MassFailureCalm = 30 * time.Second
 	return c
 }
 

@@ -24,7 +24,9 @@ func (s *hostView) listsEvidence(j *Judgement) bool {
 
 // evidence lists what is known of the host, path by path (P9).
 func (s *hostView) evidence() []haven.Evidence {
-	now, self, h := s.now, s.in.Self.Host, s.h
+	now := s.now
+	self := s.in.Self.Host
+	h := s.h
 	list := make([]haven.Evidence, 0, 3+min(len(h.Probes), probesListed)+len(h.Beats)*3/2+len(h.Disks)+min(len(h.Power), powerListed))
 	add := func(e haven.Evidence, at time.Duration) {
 		e.Subject, e.Age = h.ID, max(0, now-at)
@@ -90,18 +92,24 @@ func (d *Disk) detail() string {
 func (s *hostView) appendHeartbeat(list []haven.Evidence, b *Beat) []haven.Evidence {
 	e := haven.Evidence{Subject: s.h.ID, Observer: b.Reader, Store: b.Store, Kind: b.Writer.kind(), Value: b.Moving, Age: max(0, s.now-s.latestWrite(b))}
 	if b.Absent {
-		e.Value, e.Age, e.Detail = haven.Unknown, max(0, s.now-b.ReadAt), "never written"
+		e.Value = haven.Unknown
+		e.Age = max(0, s.now-b.ReadAt)
+		e.Detail = "never written"
 	}
 	list = append(list, e)
 	if b.Absent || b.Writer != WriterAgent {
 		return list
 	}
 	if b.Isolated != haven.Unknown && b.Moving == haven.Yes {
-		e.Kind, e.Value, e.Detail = haven.EvidenceIsolated, b.Isolated, ""
+		e.Kind = haven.EvidenceIsolated
+		e.Value = b.Isolated
+		e.Detail = ""
 		list = append(list, e)
 	}
 	if b.Left != haven.LeaveNone {
-		e.Kind, e.Value, e.Detail = haven.EvidenceLeft, haven.Yes, leaveDetail(b.Left)
+		e.Kind = haven.EvidenceLeft
+		e.Value = haven.Yes
+		e.Detail = leaveDetail(b.Left)
 		list = append(list, e)
 	}
 	return list

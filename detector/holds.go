@@ -315,7 +315,9 @@ func (m *Machine) quarantine(st *hostState, out *Output, j *Judgement, droppedOu
 	if !st.healthySince.ok || now < until {
 		is := fmt.Sprintf("unstable (%s in %s)", plain.Count(st.recentDropouts(now, cfg.FlapWindow), "dropout"), plain.Duration(cfg.FlapWindow))
 		h = newHold(haven.HoldFlapping, is, fmt.Sprintf("the limit is %d", cfg.FlapCount-1), "it has been "+stable).withDetail(": the last choice for VMs until " + stable)
-		j.Flapping, j.QuarantineUntil, j.FlappedFor = true, until, st.latestDropoutSeries()
+		j.Flapping = true
+		j.QuarantineUntil = until
+		j.FlappedFor = st.latestDropoutSeries()
 	}
 	m.trackHold(out, j.Host, &st.quarantine, &h, func() string { return "it has been " + stable })
 	j.Quarantine = h

@@ -207,7 +207,9 @@ func (m *Machine) updateSuspicion(s *hostView) {
 }
 
 func (st *hostState) restartRounds(now time.Duration) {
-	st.rounds, st.roundStart, st.countStart = 0, now, now
+	st.rounds = 0
+	st.roundStart = now
+	st.countStart = now
 }
 
 // countRounds completes at most one probe round. A round counts once it has lasted Config.Round without a

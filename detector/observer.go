@@ -97,7 +97,8 @@ func (v *clusterView) selfCheck() (outage, observerHold Hold) {
 	case v.cfg.Stores == 0:
 		return Hold{}, Hold{}
 	}
-	dead, readers, newStoreWorks := 0, 0, false
+	newStoreWorks := false
+	var dead, readers int
 	for _, o := range v.m.reliable {
 		newStoreWorks = newStoreWorks || o.NewStoreWorks
 		if len(o.Stores) == 0 {

@@ -404,7 +404,9 @@ func (s *hostView) isolationFlags() (isolated, seesOthers haven.Tri) {
 	for i := range s.h.Beats {
 		b := &s.h.Beats[i]
 		if b.Writer == WriterAgent && b.advances() && b.ChangedAt > newest {
-			newest, isolated, seesOthers = b.ChangedAt, b.Isolated, b.SeesOthers
+			newest = b.ChangedAt
+			isolated = b.Isolated
+			seesOthers = b.SeesOthers
 		}
 	}
 	return isolated, seesOthers

@@ -62,8 +62,11 @@ func (p *powerResult) consider(s *hostView, r offSeries) {
 	if p.proved || (missing != "" && !better) {
 		return
 	}
-	p.first, p.count, p.complete = r.first, r.count, r.count >= s.cfg.OffReadings
-	p.missing, p.proved = missing, missing == ""
+	p.first = r.first
+	p.count = r.count
+	p.complete = r.count >= s.cfg.OffReadings
+	p.missing = missing
+	p.proved = missing == ""
 }
 
 // validOff reports whether r is a fresh, trusted "off" that began after since.

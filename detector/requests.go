@@ -12,7 +12,9 @@ func (s *hostView) requestEvidence(j *Judgement) {
 	h, st := s.h, s.st
 	if !s.needsEvidence() {
 		// The timers are cleared so that the next requests, such as those of a new master, are made at once.
-		st.probed, st.powerRead, st.probedAlone = moment{}, moment{}, false
+		st.probed = moment{}
+		st.powerRead = moment{}
+		st.probedAlone = false
 		return
 	}
 	every, slowly := s.cfg.Round, j.MayBeat

@@ -99,7 +99,9 @@ func Restore(cfg Config, s Snapshot) (*Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.now, m.trusted, m.trustedSince = s.Now, s.Trusted, s.TrustedSince
+	m.now = s.Now
+	m.trusted = s.Trusted
+	m.trustedSince = s.TrustedSince
 	m.holds = slices.Clone(s.Holds)
 	m.mass = massFailure{tripped: s.Mass.Closed, blocked: s.Mass.Shown, withinLimit: momentOf(s.Mass.Calm)}
 	maps.Copy(m.storeSince, s.StoreSince)

@@ -103,7 +103,10 @@ func inputWithStarts(s *ledger.State, in Input, cfg Config) pendingInput {
 		if known != nil {
 			vm = *known
 		}
-		vm.Name, vm.Owner, vm.MemoryMiB, vm.VCPUs = c.Name, c.Host, c.MemoryMiB, c.VCPUs
+		vm.Name = c.Name
+		vm.Owner = c.Host
+		vm.MemoryMiB = c.MemoryMiB
+		vm.VCPUs = c.VCPUs
 		o.VMs = append(o.VMs, PlanVMFor(s, &vm, cfg))
 	}
 	return o
@@ -114,7 +117,9 @@ func inputWithStarts(s *ledger.State, in Input, cfg Config) pendingInput {
 // to its previous host takes no further capacity, because that host has reserved it already.
 func (p pendingInput) withWaitingPlaced() PlanningInput {
 	o, limits := p.PlanningInput, p.Limits
-	o.Hosts, o.VMs, limits.StartsPerHost = slices.Clone(o.Hosts), slices.Clip(o.VMs), math.MaxInt
+	o.Hosts = slices.Clone(o.Hosts)
+	o.VMs = slices.Clip(o.VMs)
+	limits.StartsPerHost = math.MaxInt
 	for i, at := range vmrestart.Plan(p.waiting, p.Hosts, limits) {
 		if at.Host == "" {
 			continue

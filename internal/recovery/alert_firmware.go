@@ -25,7 +25,8 @@ func (al *alerter) watchFirmware(s *ledger.State) {
 				continue
 			}
 			key := firmwareKey{id, e.N}
-			if al.replacedFirmware[key] = true; !before[key] {
+			al.replacedFirmware[key] = true
+			if !before[key] {
 				what, do := FirmwareWarning(vm, e)
 				al.notice(Notice{Kind: "vm-firmware-replaced", Alarm: true, Host: e.Host, VM: id, DedupKey: strconv.Itoa(e.N), Text: what, Advice: do})
 			}

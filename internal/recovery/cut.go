@@ -77,13 +77,16 @@ func (ct *cutter) progress(h *ledger.Host) *cutProgress {
 		p = &cutProgress{devices: map[string]*deviceProgress{}}
 		ct.hosts[h.ID] = p
 		if h.Cut != nil && ct.now.Equal(ct.firstStep) {
-			if p.offPendingUntil = ct.now.Add(2 * ct.cfg.cutTimeout(h.ID)); h.Cut.Readmitting {
+			p.offPendingUntil = ct.now.Add(2 * ct.cfg.cutTimeout(h.ID))
+			if h.Cut.Readmitting {
 				p.onPendingUntil = p.offPendingUntil
 			}
 		}
 	}
 	if p.n != h.Cuts {
-		p.n, p.devices, p.readmission = h.Cuts, map[string]*deviceProgress{}, readmission{}
+		p.n = h.Cuts
+		p.devices = map[string]*deviceProgress{}
+		p.readmission = readmission{}
 	}
 	for name, d := range p.devices {
 		if d.target != ct.cfg.storageTarget(h.ID, name) {
@@ -285,7 +288,8 @@ func (ct *cutter) cutDone(s *ledger.State, act Cut, d Done) {
 	if d.NothingSent && !was.Verified && ct.in.Hosts[h.ID].Verdict != haven.VerdictFailed {
 		return // The command was withdrawn, and did not fail.
 	}
-	if note.Problem = plain.Error(d.Err); was.Verified || was.Problem != note.Problem {
+	note.Problem = plain.Error(d.Err)
+	if was.Verified || was.Problem != note.Problem {
 		note.Entry = ct.entry(nil, "storage fencing through %s is not verified: %s", act.Device, note.Problem)
 		ct.propose(note)
 		ct.notice(Notice{Kind: "storage-cut-failed", Alarm: true, Host: h.ID, Incident: act.Incident, DedupKey: act.Device, Text: plain.WithSubject(h.ID, note.Entry.What)})

@@ -91,7 +91,8 @@ func (sc *stepContext) fenceable(vm *ledger.VM, off func(device string) bool) (d
 	case listed && info.State.Present() && otherDefinition:
 		return nil, "its definition changed, and its present disks are not recorded yet"
 	}
-	if devices, why = sc.cfg.devicesCovering(vm); why != "" {
+	devices, why = sc.cfg.devicesCovering(vm)
+	if why != "" {
 		return nil, why
 	}
 	if i := slices.IndexFunc(devices, func(name string) bool { return !off(name) }); i >= 0 {

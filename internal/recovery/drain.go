@@ -94,7 +94,9 @@ func (o PlanningInput) Drained(host haven.HostID, moves []DrainMove, overheadMiB
 	hosts, to := map[haven.HostID]*vmrestart.PlanHost{}, map[haven.VMID]haven.HostID{}
 	for i := range o.Hosts {
 		h := &o.Hosts[i]
-		if hosts[h.ID], h.Groups = h, map[vmrestart.PlanGroup]int{}; h.ID == host {
+		hosts[h.ID] = h
+		h.Groups = map[vmrestart.PlanGroup]int{}
+		if h.ID == host {
 			h.Refuses = "it is in maintenance"
 		}
 	}

@@ -104,8 +104,9 @@ func (fp *failbackPlanner) request(s *ledger.State, vm *ledger.VM) (moveRequest,
 	if !fp.allIncidentsClosed {
 		return moveRequest{}, false
 	}
-	hosts := fp.dueHosts(s, vm)
-	if hosts = fp.keepingGroups(s, vm, hosts); len(hosts) == 0 {
+	due := fp.dueHosts(s, vm)
+	hosts := fp.keepingGroups(s, vm, due)
+	if len(hosts) == 0 {
 		return moveRequest{}, false
 	}
 	reason := fmt.Sprintf("failback: a host failure displaced it from %s at %s UTC, and the target has been healthy for %s",

@@ -26,7 +26,11 @@ func (mustWait) Is(target error) bool { return target == ErrMustWait }
 // actions that it produces are discarded.
 func dryRun(s *ledger.State, in Input, cfg Config) *Machine {
 	m := New(cfg)
-	m.in, m.now, m.hostIDs, m.vmIDs, m.hostsWithFaults = in, in.Now, s.HostIDs(), s.VMIDs(), hostsLacking(in)
+	m.in = in
+	m.now = in.Now
+	m.hostIDs = s.HostIDs()
+	m.vmIDs = s.VMIDs()
+	m.hostsWithFaults = hostsLacking(in)
 	return m
 }
 

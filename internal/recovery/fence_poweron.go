@@ -124,7 +124,8 @@ func (fc *fencer) powerOnDone(s *ledger.State, act PowerOn, d Done) {
 	r := fc.powerOnBackoff[in.ID]
 	r.n, r.why = r.n+1, plain.Error(d.Err)
 	pause := fencePause(r.n)
-	if r.after = fc.now.Add(pause); r.n == 1 {
+	r.after = fc.now.Add(pause)
+	if r.n == 1 {
 		fc.notice(Notice{Kind: "power-on-failed", Alarm: true, Host: in.Host, Incident: in.ID, Text: fmt.Sprintf("%s could not be powered on: %s; next attempt in %s", in.Host, r.why, plain.Duration(pause))})
 	}
 	fc.powerOnBackoff[in.ID] = r

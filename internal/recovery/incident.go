@@ -247,7 +247,7 @@ func (ih *incidentHandler) advanceProved(s *ledger.State, in *ledger.Incident) {
 		ih.fencing.endAfterProof(in, attempt.N)
 		return
 	}
-	waiting, ordered, running, locked := 0, 0, 0, 0
+	var waiting, ordered, running, locked int
 	for _, id := range in.VMs {
 		vm := s.VMs[id]
 		switch {
@@ -258,7 +258,8 @@ func (ih *incidentHandler) advanceProved(s *ledger.State, in *ledger.Incident) {
 		case vm.Phase == ledger.PhaseFreed && s.PolicyOf(vm).Priority == haven.PriorityOff: // Its policy forbids a restart.
 		case wasMigrating(vm) && vm.MayRunOutsideCluster(): // It may run outside the cluster. The VM's own hold reports that, and may last long.
 		case vm.Phase == ledger.PhaseFreed:
-			if waiting++; vm.Hold.Reason == haven.HoldLocked {
+			waiting++
+			if vm.Hold.Reason == haven.HoldLocked {
 				locked++
 			}
 		default:

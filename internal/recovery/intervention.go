@@ -148,7 +148,9 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 		repeatDue := al.cfg.HoldAlarmEvery > 0 && al.now.Sub(a.sent) >= al.cfg.HoldAlarmEvery
 		if settled && (a.sent.IsZero() || repeatDue) {
 			a.sent = al.now
-			n.Title, n.Text, n.Advice = "Action required: "+iv.title(), iv.Summary(), iv.Advice.String()
+			n.Title = "Action required: " + iv.title()
+			n.Text = iv.Summary()
+			n.Advice = iv.Advice.String()
 			al.notice(n)
 		}
 		al.announced[key] = a

@@ -32,7 +32,9 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 		iv.Since = in.OpenedAt
 	}
 	if sign := al.stalledByLease(h, in, view); sign != "" {
-		iv.Reason, iv.Down, iv.Advice = haven.HoldLeaseExpired, true, plain.HoldAdvice(haven.HoldLeaseExpired, h.ID, "")
+		iv.Reason = haven.HoldLeaseExpired
+		iv.Down = true
+		iv.Advice = plain.HoldAdvice(haven.HoldLeaseExpired, h.ID, "")
 		iv.Why = fmt.Sprintf("%s runs, but %s. Its storage lease has expired, so its VMs are stalled.", h.ID, sign)
 		return iv, true
 	}
@@ -43,7 +45,9 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 		iv.Reason, cause = haven.HoldNeedsOperator, "without a store or disk activity, a failure cannot be told from a network outage"
 	case !hasFailed(s, in, view):
 	case s.BlockedByDisarm(in.ID):
-		iv.Reason, iv.Down, iv.Why = haven.HoldDisarmed, true, fmt.Sprintf("%s has failed, and %s disarmed recovery.", h.ID, s.Disarm.By)
+		iv.Reason = haven.HoldDisarmed
+		iv.Down = true
+		iv.Why = fmt.Sprintf("%s has failed, and %s disarmed recovery.", h.ID, s.Disarm.By)
 		iv.Advice = plain.HoldAdvice(iv.Reason, h.ID, "")
 		return iv, true
 	case view.WatchdogArmed(h) && (!view.WatchdogStuck || al.now.Sub(iv.Since) < h.Watchdog.Bound):
@@ -55,7 +59,8 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 		iv.Reason, cause = al.limitObstacle(s, h, in) // Otherwise the host's storage lease will give a proof.
 	default:
 		iv.Down = true
-		if iv.Reason, cause = al.fenceObstacle(s, h, in, view, iv.Since); cause != "" {
+		iv.Reason, cause = al.fenceObstacle(s, h, in, view, iv.Since)
+		if cause != "" {
 			cause = al.andLease(cause, s, h, in, view)
 		}
 	}

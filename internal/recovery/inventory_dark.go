@@ -143,7 +143,8 @@ func (ic *inventoryCache) whyAwaited(s *ledger.State, vm *ledger.VM, unanswered 
 	for _, id := range unanswered {
 		r := ic.dark(s, id)
 		if r.host != nil {
-			if r.why = r.host.whyMayHave(s, vm, s.Hosts[id]); r.why == "" && vm.MigratesByHand() {
+			r.why = r.host.whyMayHave(s, vm, s.Hosts[id])
+			if r.why == "" && vm.MigratesByHand() {
 				r.why = "the VM was being migrated by hand, to an unknown host"
 			}
 		}

@@ -176,7 +176,8 @@ func (ic *inventoryCache) answerOf(s *ledger.State, vm *ledger.VM, host haven.Ho
 		answer = hostAnswer{has: haven.No, via: "fenced"}
 	case ic.in.Hosts[host].Connected:
 		var inv haven.Inventory
-		if inv, answer.answered = ic.query(host, since); answer.answered && inv.Boot == h.Boot {
+		inv, answer.answered = ic.query(host, since)
+		if answer.answered && inv.Boot == h.Boot {
 			answer.via, answer.has = inventoryHas(inv, vm)
 			answer.vmSpecific = answer.has == haven.Unknown && (inv.Complete || inv.Dormant)
 		}

@@ -285,7 +285,10 @@ func PlaceStopped(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven
 	maps.Copy(want.Lacks, refused)
 	p := vmrestart.Plan([]vmrestart.PlanVM{want}, hosts, cfg.Limits)[0]
 	if p.Host == "" {
-		want.MemoryMiB, want.OverheadMiB, want.VCPUs, want.Groups = 0, 0, 0, nil
+		want.MemoryMiB = 0
+		want.OverheadMiB = 0
+		want.VCPUs = 0
+		want.Groups = nil
 		p = vmrestart.Plan([]vmrestart.PlanVM{want}, hosts, cfg.Limits)[0]
 	}
 	if p.Host == "" {

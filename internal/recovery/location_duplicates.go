@@ -15,7 +15,9 @@ type copies map[haven.VMID][]haven.HostID
 // findCopies records which hosts have a writable copy of each VM. It includes reports that the
 // ledger rejects: a host that is confirmed off but alive still has its VMs.
 func (vl *vmLocator) findCopies(s *ledger.State) {
-	vl.copies, vl.anyMigrating, vl.duplicates = make(copies, len(vl.copies)), false, map[haven.VMID]bool{}
+	vl.copies = make(copies, len(vl.copies))
+	vl.anyMigrating = false
+	vl.duplicates = map[haven.VMID]bool{}
 	for _, host := range vl.hostIDs {
 		for _, info := range vl.known(s.Hosts[host]).ReportedVMs() {
 			if vm := s.VMs[info.ID]; vm != nil && vm.Owner != host {

@@ -82,7 +82,9 @@ func (m *Machine) SetConfig(cfg Config) { m.cfg = cfg }
 // Step runs one round of decisions. It only reads the state. The caller commits the commands, starts the actions,
 // and calls Step again when something has changed.
 func (m *Machine) Step(s *ledger.State, in Input) Output {
-	m.now, m.in, m.out = in.Now, in, Output{Wake: time.Second}
+	m.now = in.Now
+	m.in = in
+	m.out = Output{Wake: time.Second}
 	clear(m.awaited)
 	clear(m.knownHosts)
 	if m.firstStep.IsZero() {

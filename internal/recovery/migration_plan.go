@@ -256,13 +256,15 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, inFlight map[h
 			vms[i].Priority, fixed[i] = haven.PriorityOff, p
 			continue
 		}
-		if vms[i].AllowedWhy = ""; l.want.Cause == ledger.MoveFailback {
+		vms[i].AllowedWhy = ""
+		if l.want.Cause == ledger.MoveFailback {
 			vms[i].AllowedWhy = "it is not a failback target"
 		}
 		if l.want.Cause == ledger.MoveNetwork {
 			vms[i].AllowedWhy = "it is not an allowed host on which the VM's networks are steady"
 		}
-		if vms[i].Allowed = targets; vms[i].Priority == haven.PriorityOff {
+		vms[i].Allowed = targets
+		if vms[i].Priority == haven.PriorityOff {
 			vms[i].Priority = haven.PriorityLowest // Priority off forbids restarts, not migrations.
 		}
 	}

@@ -39,7 +39,8 @@ func rankByNetworks(ranks map[haven.HostID]int, state guestnet.State, networks [
 		return ranks
 	}
 	for host, rank := range ranks {
-		if all[host] += rank; rank > ledger.MaxAttempts { // The host lacks something that the VM needs, so it must stay the worst choice.
+		all[host] += rank
+		if rank > ledger.MaxAttempts { // The host lacks something that the VM needs, so it must stay the worst choice.
 			all[host] += offlineRank * len(networks)
 		}
 	}
@@ -109,7 +110,9 @@ func (o *PlanningInput) addNetworks(s *ledger.State, state guestnet.State, cfg *
 			vm.Failed, o.Offline[vm.ID] = same.Failed, o.Offline[same.ID]
 			continue
 		}
-		first[key], vm.Failed, o.Offline[vm.ID] = vm, rankByNetworks(nil, state, networks), map[haven.HostID]string{}
+		first[key] = vm
+		vm.Failed = rankByNetworks(nil, state, networks)
+		o.Offline[vm.ID] = map[haven.HostID]string{}
 		for host := range vm.Failed {
 			if down := state.Down(networks, host); len(down) > 0 {
 				o.Offline[vm.ID][host] = NetworkProblems(state, down, host)

@@ -40,7 +40,8 @@ func indexPlanningInput(o PlanningInput) planningIndex {
 	}
 	for i := range o.Hosts {
 		h := &o.Hosts[i]
-		if x.hosts[h.ID] = h; h.Refuses == "" {
+		x.hosts[h.ID] = h
+		if h.Refuses == "" {
 			x.roomy = append(x.roomy, h.ID)
 		}
 	}
@@ -62,7 +63,9 @@ func indexPlanningInput(o PlanningInput) planningIndex {
 // and other hosts could change that.
 func (x planningIndex) unplaced(failed haven.HostID) []vmrestart.Placement {
 	vms := make([]vmrestart.PlanVM, 0, len(x.on[failed]))
-	targets, added, restricted := map[haven.HostID]bool{}, map[haven.VMID]bool{}, true
+	targets := map[haven.HostID]bool{}
+	added := map[haven.VMID]bool{}
+	restricted := true
 	var previous []haven.HostID
 	for _, vm := range x.on[failed] {
 		vms = append(vms, *vm)
@@ -82,7 +85,9 @@ func (x planningIndex) unplaced(failed haven.HostID) []vmrestart.Placement {
 		for _, g := range vm.Groups { // The planner must see where the other members run.
 			for _, m := range x.members[g] {
 				if m.Last != failed && !added[m.ID] {
-					vms, added[m.ID], targets[m.Last] = append(vms, *m), true, true
+					vms = append(vms, *m)
+					added[m.ID] = true
+					targets[m.Last] = true
 				}
 			}
 		}

@@ -173,7 +173,8 @@ func (pl *placer) uncheckedDisks(host haven.HostID, sample bool) (disks []string
 		if known && pl.now.Sub(result.at) < lasts {
 			continue
 		}
-		if disks = append(disks, d.path); len(disks) == MaxDisksPerCheck {
+		disks = append(disks, d.path)
+		if len(disks) == MaxDisksPerCheck {
 			break
 		}
 	}

@@ -122,7 +122,9 @@ func (c roomClaim) granted(fits, withinPeak bool) bool {
 // withStartRequest returns a copy of the state in which a stopped VM waits to be started.
 func withStartRequest(s *ledger.State, vm *ledger.VM) *ledger.State {
 	trial, waiting := *s, *vm
-	waiting.Phase, waiting.Desired, waiting.GaveUp = ledger.PhaseFreed, ledger.DesiredRunning, nil
+	waiting.Phase = ledger.PhaseFreed
+	waiting.Desired = ledger.DesiredRunning
+	waiting.GaveUp = nil
 	trial.VMs = maps.Clone(s.VMs)
 	trial.VMs[vm.ID] = &waiting
 	return &trial

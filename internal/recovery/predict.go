@@ -173,7 +173,8 @@ func (p *Prediction) DelayOf(vm haven.VMID) Delay {
 func (p *Prediction) proofOf(vm haven.VMID) Route {
 	r := p.Off
 	if cut, ok := p.cut[vm]; ok {
-		if r = bestRoute(r, cut); r.Obstacles.Clear() == haven.No && p.First.Obstacles.Clear() != haven.No {
+		r = bestRoute(r, cut)
+		if r.Obstacles.Clear() == haven.No && p.First.Obstacles.Clear() != haven.No {
 			r = cut // The cut would be made, and leave this VM behind.
 		}
 	}

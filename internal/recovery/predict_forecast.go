@@ -228,7 +228,9 @@ func (o PlanningInput) placeInTurns(placed []vmrestart.Placement, failed []haven
 			if i := slices.IndexFunc(hosts, func(h vmrestart.PlanHost) bool { return h.ID == answers[vm.ID].Host }); i >= 0 {
 				h := &hosts[i]
 				h.TakeMemory(&vm)
-				h.VCPUs, h.Running, vm.Last = h.VCPUs+vm.VCPUs, h.Running+1, h.ID
+				h.VCPUs += vm.VCPUs
+				h.Running++
+				vm.Last = h.ID
 				running = append(running, vm)
 			}
 		}

@@ -55,7 +55,9 @@ func (p *Predictor) awaitsLease(host haven.HostID) bool {
 // MissingLease returns why a host has no storage lease. It returns false if the host needs none, holds one, is on
 // standby or may be about to declare one.
 func (p *Predictor) MissingLease(host haven.HostID) (MissingLease, bool) {
-	h, view, facts := p.s.Hosts[host], p.m.in.Hosts[host], p.f.Hosts[host]
+	h := p.s.Hosts[host]
+	view := p.m.in.Hosts[host]
+	facts := p.f.Hosts[host]
 	switch {
 	case !p.m.cfg.Lease, !p.InService(host):
 		return MissingLease{}, false

@@ -62,7 +62,9 @@ func (f *failure) deviceObstacles(devices ...Device) (all Obstacles) {
 			o = obstacle(f.unaskedVoter(), haven.HoldFenceBlocked, "it does not report to the master, and the master cannot reach fence device "+d.Name)
 			o.Fault, o.Pending = FaultUnreliable, true
 		case d.Failure != fencing.FailureNone || !d.Tested || !d.Trusted:
-			o.Fault, o.Device, o.Pending = FaultDevice, d, !d.Tested && d.Failure == fencing.FailureNone
+			o.Fault = FaultDevice
+			o.Device = d
+			o.Pending = !d.Tested && d.Failure == fencing.FailureNone
 		default:
 			continue
 		}

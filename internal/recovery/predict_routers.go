@@ -104,7 +104,8 @@ func (f *failure) lostWith(voter haven.HostID, to Destination) (host haven.HostI
 		return server
 	}
 	for _, mac := range f.f.NextHops[voter][to] {
-		if host = f.routers[mac].host; host == "" || f.survives(host) {
+		host = f.routers[mac].host
+		if host == "" || f.survives(host) {
 			return ""
 		}
 	}
@@ -121,7 +122,8 @@ func (f *failure) cutOffBy(to Destination) (host haven.HostID) {
 		if !f.survives(voter) || len(f.f.NextHops[voter][to]) == 0 {
 			continue
 		}
-		if host = f.lostWith(voter, to); host == "" {
+		host = f.lostWith(voter, to)
+		if host == "" {
 			break
 		}
 	}

@@ -18,7 +18,8 @@ func usualStoreIDs(hosts map[haven.HostID]HostFacts) map[string]string {
 	for _, host := range slices.Sorted(maps.Keys(hosts)) {
 		for name, id := range hosts[host].StoreIDs {
 			key := storeKey{name, id}
-			if counts[key]++; counts[key] > counts[storeKey{name, usual[name]}] {
+			counts[key]++
+			if counts[key] > counts[storeKey{name, usual[name]}] {
 				usual[name] = id
 			}
 		}

@@ -42,7 +42,9 @@ func (p *Predictor) count(c *survivors, id haven.HostID, n int) {
 		}
 		return 0
 	}
-	h, facts, view := p.s.Hosts[id], p.f.Hosts[id], p.m.in.Hosts[id]
+	h := p.s.Hosts[id]
+	facts := p.f.Hosts[id]
+	view := p.m.in.Hosts[id]
 	c.reached += when(facts.Reached)
 	c.connected += when(view.Connected)
 	c.agents += when(view.Connected || view.Verdict == haven.VerdictHealthy || view.Verdict == haven.VerdictStorageLost)
@@ -199,7 +201,9 @@ func (f *Facts) awaitedJoiners(master haven.HostID, lost []haven.HostID) (all Ob
 // detect predicts whether the survivors would have a master, and whether and when its detector
 // would declare the host failed.
 func (f *failure) detect() {
-	id, d, left := f.h.ID, &f.f.Detector, f.survivorCounts()
+	id := f.h.ID
+	d := &f.f.Detector
+	left := f.survivorCounts()
 	if !f.survives(f.m.in.Self) {
 		f.election = f.f.Election
 	}

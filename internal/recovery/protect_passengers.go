@@ -84,7 +84,8 @@ func (pr *protector) remindAutostart(s *ledger.State, vm *ledger.VM, due time.Ti
 	if due.IsZero() {
 		due = pr.now.Add(remindAutostartAfter)
 	}
-	if pr.nextReminder[vm.ID] = due; pr.now.Before(due) {
+	pr.nextReminder[vm.ID] = due
+	if pr.now.Before(due) {
 		return
 	}
 	pr.nextReminder[vm.ID] = pr.now.Add(remindAutostartEvery)
@@ -180,7 +181,8 @@ func (pr *protector) untrackIfIdle(s *ledger.State, vm *ledger.VM, since time.Ti
 	if since.IsZero() {
 		since = pr.now
 	}
-	if pr.idleSince[vm.ID] = since; pr.now.Sub(since) >= keepTrackedFor {
+	pr.idleSince[vm.ID] = since
+	if pr.now.Sub(since) >= keepTrackedFor {
 		pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: s.Hosts[vm.Owner].Boot})
 	}
 }

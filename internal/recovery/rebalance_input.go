@@ -89,13 +89,16 @@ func balanceHost(plan vmrestart.PlanHost, view HostView, cfg Config) vmrestart.B
 	h := vmrestart.BalanceHost{PlanHost: plan}
 	h.LoadPercent = 0
 	h.LastResort = h.LastResort || !view.LastInventory().Complete
-	u, used, measured, present := view.Usage, cfg.ReserveMiB, 0, 0
+	u := view.Usage
+	used := cfg.ReserveMiB
+	var measured, present int
 	for _, info := range view.LastInventory().VMs {
 		if !info.State.Present() {
 			continue
 		}
 		used += info.MemoryMiB + cfg.OverheadMiB
-		if present++; u == nil {
+		present++
+		if u == nil {
 			continue
 		}
 		if milli, ok := u.VMs[info.ID]; ok {
@@ -111,12 +114,14 @@ func balanceHost(plan vmrestart.PlanHost, view HostView, cfg Config) vmrestart.B
 	// Pressure with plenty of unused memory comes from a cgroup's limit, which no migration relieves.
 	spare := int64(u.AvailableMiB) - int64(view.Load.MemoryMiB*availablePercent/100)
 	h.MemoryPressure = u.MemoryPressure && spare < 0
-	if h.Measured = measured == present && measured == len(u.VMs); !h.Measured {
+	h.Measured = measured == present && measured == len(u.VMs)
+	if !h.Measured {
 		return h // A VM has arrived or left since the load was measured.
 	}
 	// Add up the load of the VMs that are on the host now. The host's own mean would include VMs that have left.
 	h.MilliCPU, h.SpareMiB = h.MilliCPU+u.Other, spare
-	if h.CPUPressure = u.Full && min(h.MilliCPU, u.Mean, u.Latest) > h.CPUs*10*vmrestart.OverloadedPercent; !h.CPUPressure {
+	h.CPUPressure = u.Full && min(h.MilliCPU, u.Mean, u.Latest) > h.CPUs*10*vmrestart.OverloadedPercent
+	if !h.CPUPressure {
 		h.MilliCPU = max(h.MilliCPU, u.Latest)
 	}
 	return h

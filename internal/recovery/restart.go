@@ -235,7 +235,8 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 		// that.
 		hold = maintenanceHold(s.Hosts[vm.Freed.Host])
 	default:
-		if hold = rs.contradictionHold(s, vm); hold.Reason == "" {
+		hold = rs.contradictionHold(s, vm)
+		if hold.Reason == "" {
 			hold = rs.inventories.lapsedCutHold(s, vm)
 		}
 	}

@@ -57,7 +57,7 @@ type nextTry struct {
 // nextTryOf decides, from the ledger alone, when and where a freed VM is started again. restarts is the number of
 // restarts per hour that are allowed on the same host.
 func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
-	failed, ended, refused := 0, 0, 0
+	var failed, ended, refused int
 	var last ledger.Attempt
 	for _, a := range vm.Attempts {
 		if a.Epoch <= vm.AttemptsResetEpoch {
@@ -73,7 +73,8 @@ func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
 		if !a.CountsAgainstLimit() || expired {
 			continue
 		}
-		if failed++; a.StoppedUnexpectedly {
+		failed++
+		if a.StoppedUnexpectedly {
 			ended++
 		}
 	}

@@ -243,7 +243,8 @@ func (rv *reviser) nextHypervisor(s *ledger.State, after haven.HostID) haven.Hos
 // resultOf returns the latest result for q's VM, if that request equalled q apart from the host that was asked.
 func (rv *reviser) resultOf(q Revise) (revisionResult, bool) {
 	last := rv.results[q.VM]
-	if q.Host = last.asked.Host; last.asked != q {
+	q.Host = last.asked.Host
+	if last.asked != q {
 		return revisionResult{}, false
 	}
 	return last, true

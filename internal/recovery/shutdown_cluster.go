@@ -55,7 +55,9 @@ func (sh *shutdownHandler) notDue(s *ledger.State) map[haven.VMID]bool {
 	if !d.Active() || d.Phase != ledger.ShutdownStopping {
 		return nil
 	}
-	groups, waiting, busy := StopOrder(s, sh.now), map[haven.VMID]bool{}, false
+	groups := StopOrder(s, sh.now)
+	waiting := map[haven.VMID]bool{}
+	busy := false
 	for i, group := range groups {
 		waits := busy && sh.now.Sub(d.At) < d.GuestTimeout/2*time.Duration(i)/time.Duration(len(groups)-1)
 		if !waits {

@@ -33,7 +33,8 @@ func (wt *writerTracker) checkNoClones(s *ledger.State, vm *ledger.VM) error {
 		w := &diskid.Writer{VM: vm.ID, Disk: disk, Host: vm.LastHost}
 		users, inLedger := usersOf(&reported, w), usersOf(&recorded, w)
 		clones := slices.DeleteFunc(users, func(o *diskid.Writer) bool { return wt.writes(s, o) == haven.No })
-		if clones = append(clones, inLedger...); len(clones) > 0 {
+		clones = append(clones, inLedger...)
+		if len(clones) > 0 {
 			return fmt.Errorf("its disk %s is a backing file of %s, and writing to it would damage that VM. "+
 				"Give this VM a copy of the image, or first make the other one independent with 'virsh blockpull' while it runs", disk.Name, wt.describe(s, clones[0]))
 		}

@@ -49,11 +49,14 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	for _, h := range j.Output.Hosts {
 		reports[h.Host] = rn.d.Evidence.ReportOf(h.Host)
 		v := rn.HostView(in.Now, h, reports[h.Host])
-		v.Boot, v.Observed.VerdictOutdated = j.Boots[h.Host], in.Now.Sub(j.At) > detect.MaxResultAge
+		v.Boot = j.Boots[h.Host]
+		v.Observed.VerdictOutdated = in.Now.Sub(j.At) > detect.MaxResultAge
 		j.AddHeartbeats(&v.Observed, h.Host)
-		v.UnmetNeeds, v.Managed = m.survey.Unmet(h.Host), rn.d.Config.Current().PlatformName(h.Host) != ""
+		v.UnmetNeeds = m.survey.Unmet(h.Host)
+		v.Managed = rn.d.Config.Current().PlatformName(h.Host) != ""
 		v.StorageFaults = m.survey.StorageFaults(h.Host)
-		v.ShutdownOverdue, v.InTwoHostCluster = slices.Contains(j.OverdueShutdowns, h.Host), j.Pair
+		v.ShutdownOverdue = slices.Contains(j.OverdueShutdowns, h.Host)
+		v.InTwoHostCluster = j.Pair
 		if j.Leadership == m.Leadership {
 			rn.addWatchdog(&v, h.Host, in.Now, j.Watchdogs[h.Host])
 			rn.addLease(&v, h.Host, j.Leases[h.Host])
@@ -94,9 +97,18 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 		v.SuspectedFor = rn.d.Clock.At(now) - h.SuspectedSince
 	}
 	if rep != nil {
-		v.Observed.ReportAt, v.Capabilities, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readySince(rep), rep.HungGuests
-		v.RawInventory, v.Load, v.RefusalReason, v.RawOrders, v.StoppedByHaven = rep.LastInventory, rep.Load, rep.WhyRefusesOrders, rep.Orders, rep.StoppedByResponse
-		v.Usage, v.DiskFaults, v.WatchdogStandby = rep.Usage, rep.DiskFaults, rep.WatchdogStandby
+		v.Observed.ReportAt = rep.At
+		v.Capabilities = rep.Capabilities
+		v.Ready = readySince(rep)
+		v.HungGuests = rep.HungGuests
+		v.RawInventory = rep.LastInventory
+		v.Load = rep.Load
+		v.RefusalReason = rep.WhyRefusesOrders
+		v.RawOrders = rep.Orders
+		v.StoppedByHaven = rep.StoppedByResponse
+		v.Usage = rep.Usage
+		v.DiskFaults = rep.DiskFaults
+		v.WatchdogStandby = rep.WatchdogStandby
 		v.Lease.WhyNot = rep.Lease.WhyNot
 		for _, store := range rep.Observer.Stores {
 			if store.Hung || store.OwnReadBack == haven.Unknown { // An agent that was just started does not know yet (P1).

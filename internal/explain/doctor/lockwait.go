@@ -60,10 +60,14 @@ func (p LockPlace) Wait(host haven.HostID) client.LockWait {
 	case end == client.LockEndNone:
 	case isNFS(p.Mount) && p.BuiltIn.Verified:
 		cause = "Haven releases them through NFS, which is verified; if that fails, they stay " + duration(end, wait)
-		end, wait, advice = client.LockEndRelease, nfsReleaseTime, ""
+		end = client.LockEndRelease
+		wait = nfsReleaseTime
+		advice = ""
 	case p.Step.Verified && !p.BuiltIn.Shared:
 		cause = fmt.Sprintf("%s drops them and passed its test; if it fails, they stay %s", step, duration(end, wait))
-		end, wait, advice = client.LockEndRelease, releaseTime, ""
+		end = client.LockEndRelease
+		wait = releaseTime
+		advice = ""
 	case p.ReleaseStepName != "" && !p.BuiltIn.Shared:
 		cause += fmt.Sprintf("; Haven does not count on %s, because %s", step, p.Step.reason())
 		advice, problem = cmp.Or(p.Step.Advice, "Start havend."), p.Step.Failed

@@ -55,7 +55,8 @@ func LeaseOf(mountstats, point string) (lease client.Millis) {
 		// device SOURCE mounted on POINT with fstype TYPE, then indented lines
 		switch f := strings.Fields(line); {
 		case len(f) > 4 && f[2] == "mounted" && f[3] == "on":
-			if inside = mountinfo.Unescape(f[4]) == point; inside {
+			inside = mountinfo.Unescape(f[4]) == point
+			if inside {
 				lease = 0 // A later mount hides an earlier one.
 			}
 		case inside && len(f) > 1 && f[0] == "nfsv4:":

@@ -46,7 +46,9 @@ func AddWritePlace(places []WritePlace, t haven.WriteTarget, covered bool, mount
 	case strings.HasPrefix(t.Path, "/dev/"):
 		p.Kind = StorageDevice
 	case mounted && isNFS(mount):
-		p.Kind, p.Name, p.Sessions = StorageNFS, mount.Point, hasSessions(mount)
+		p.Kind = StorageNFS
+		p.Name = mount.Point
+		p.Sessions = hasSessions(mount)
 	case mounted && !mount.Local():
 		p.Name = mount.Point
 	}

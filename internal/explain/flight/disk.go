@@ -97,7 +97,8 @@ func (d Dir) ReadAt(name string, p []byte, off int64) (n int, size int64, err er
 	if err != nil {
 		return 0, 0, err
 	}
-	if n, err = f.ReadAt(p, off); errors.Is(err, io.EOF) {
+	n, err = f.ReadAt(p, off)
+	if errors.Is(err, io.EOF) {
 		err = nil
 	}
 	return n, info.Size(), err

@@ -400,7 +400,8 @@ func (p *plan) apply(old *node, r *diffReader) (cur node, err error) {
 		if err != nil {
 			return cur, err
 		}
-		if i += gap; i >= len(cur.vals) {
+		i += gap
+		if i >= len(cur.vals) {
 			return cur, errOrder
 		}
 		d, err := r.next()
@@ -410,7 +411,8 @@ func (p *plan) apply(old *node, r *diffReader) (cur node, err error) {
 		cur.vals[i] += d
 	}
 	for i := range p.Lists {
-		if cur.lists[i], err = p.Lists[i].Elem.applyList(old.list(i), r); err != nil {
+		cur.lists[i], err = p.Lists[i].Elem.applyList(old.list(i), r)
+		if err != nil {
 			return cur, err
 		}
 	}
@@ -447,10 +449,12 @@ func (p *plan) applyList(old []node, r *diffReader) ([]node, error) {
 		if err != nil {
 			return nil, err
 		}
-		if k += gap; k >= n {
+		k += gap
+		if k >= n {
 			return nil, errOrder
 		}
-		if cur[k], err = p.apply(at(old, k), r); err != nil {
+		cur[k], err = p.apply(at(old, k), r)
+		if err != nil {
 			return nil, err
 		}
 	}

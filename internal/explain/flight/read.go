@@ -185,13 +185,20 @@ func (r *Reader) Next() (Event, error) {
 	switch {
 	case e.Block != nil:
 		ev.Block = &Start{e.Block.First, e.Block.State, *cmp.Or(e.Block.Judge, &r.Header.Judge)}
-		r.next, r.wall, r.begun, r.inBlock = e.Block.First, e.Block.Wall, false, true
-		r.prev, r.table, r.text, r.decisions = nil, nil, 0, map[string]mark{}
+		r.next = e.Block.First
+		r.wall = e.Block.Wall
+		r.begun = false
+		r.inBlock = true
+		r.prev = nil
+		r.table = nil
+		r.text = 0
+		r.decisions = map[string]mark{}
 	case e.Gap != nil, e.Lost != nil, e.End != nil:
 	case !r.inBlock:
 		return Event{}, r.fault(errors.New("a step before the first block"))
 	default:
-		if ev.Step, err = r.step(&e.stepLine); err != nil {
+		ev.Step, err = r.step(&e.stepLine)
+		if err != nil {
 			return Event{}, r.fault(err)
 		}
 	}

@@ -282,7 +282,8 @@ func (r *Recorder) recordIncident(s Subject, b *block) {
 		run = nil
 	}
 	if run == nil {
-		if run = r.begin(s, b); run == nil {
+		run = r.begin(s, b)
+		if run == nil {
 			return
 		}
 	}
@@ -364,7 +365,9 @@ func (r *Recorder) write(run *recording, p packed) bool {
 		return false
 	}
 	run.bytes += int64(len(data))
-	run.started, run.skippedIdleBlock, run.next = true, false, p.first+uint64(p.steps)
+	run.started = true
+	run.skippedIdleBlock = false
+	run.next = p.first + uint64(p.steps)
 	return true
 }
 

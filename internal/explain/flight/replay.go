@@ -132,7 +132,12 @@ func normalizeSnapshot(s detector.Snapshot) detector.Snapshot {
 		return s
 	}
 	s = m.Snapshot()
-	dropText := func(h *detector.Hold) { h.Detail, h.Is, h.May, h.Release = "", "", "", "" }
+	dropText := func(h *detector.Hold) {
+		h.Detail = ""
+		h.Is = ""
+		h.May = ""
+		h.Release = ""
+	}
 	for i := range s.Holds {
 		dropText(&s.Holds[i])
 	}

@@ -87,7 +87,9 @@ func (t *Tape) Before(m *detector.Machine) {
 		t.emit(t.cur)
 	}
 	t.cur = &block{first: t.steps, state: m.Snapshot(), config: m.Config(), open: map[haven.IncidentID]Subject{}}
-	t.old, t.table, t.decisions = node{}, map[string]int64{}, nil
+	t.old = node{}
+	t.table = map[string]int64{}
+	t.decisions = nil
 }
 
 // After records a step's input and output, and the open incidents. It keeps no reference to in or out.

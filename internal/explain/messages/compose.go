@@ -223,7 +223,9 @@ func reportEnds(r *reading, ended []Record) (e notify.Event) {
 	var sentences, titles []string
 	if s, found := r.resolved(lead.subject); found {
 		sentences = append(sentences, s.Happened, s.Affected)
-		e.Host, e.Incident, e.Do = s.Host, s.Incident, do(s)
+		e.Host = s.Host
+		e.Incident = s.Incident
+		e.Do = do(s)
 	}
 	for _, told := range ended[1:] {
 		if told.title != lead.title && !slices.Contains(titles, told.title) {

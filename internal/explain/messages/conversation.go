@@ -122,7 +122,9 @@ func (c *Conversation) observe(now time.Time, r *reading, in Input) {
 	for id := range in.Failures {
 		failures[id] = cmp.Or(c.failures[id], failureState{since: now})
 	}
-	c.seen, c.goneAt, c.failures = seen, goneAt, failures
+	c.seen = seen
+	c.goneAt = goneAt
+	c.failures = failures
 }
 
 // open returns what people were told about a subject, unless they were told that it is over.
@@ -150,7 +152,9 @@ func (c *Conversation) news(now time.Time, r *reading, in Input) (n news, waitin
 		case now.Add(joinsWithin).Before(at):
 			waiting = waiting || (e.need != needsNothing && c.differs(e, told.state, in.Status))
 		default:
-			n.entries, n.isDue, waiting = append(n.entries, e), n.isDue || !now.Before(at), true
+			n.entries = append(n.entries, e)
+			n.isDue = n.isDue || !now.Before(at)
+			waiting = true
 		}
 	}
 	delay := settles
@@ -160,7 +164,9 @@ func (c *Conversation) news(now time.Time, r *reading, in Input) (n news, waitin
 	n.failures = map[string]client.Summary{}
 	for id, s := range in.Failures {
 		if f := c.failures[id]; !f.reported && !in.Learning {
-			n.failures[id], n.isDue, waiting = s, n.isDue || now.Sub(f.since) >= delay, true
+			n.failures[id] = s
+			n.isDue = n.isDue || now.Sub(f.since) >= delay
+			waiting = true
 		}
 	}
 	return n, waiting

@@ -21,7 +21,11 @@ type advice struct {
 }
 
 func (a advice) applyTo(s client.Summary) client.Summary {
-	s.Severity, s.Next, s.Command, s.Step, s.MayBoot = a.severity, a.next, a.command, a.step, a.mayBoot
+	s.Severity = a.severity
+	s.Next = a.next
+	s.Command = a.command
+	s.Step = a.step
+	s.MayBoot = a.mayBoot
 	return s
 }
 
@@ -35,7 +39,8 @@ func advise(severity client.Severity, format string, args ...any) advice {
 
 func (a advice) withCommand(format string, args ...any) advice {
 	a.command = fmt.Sprintf(format, args...)
-	if a.step = (holds.Advice{Command: a.command}).Step(); a.step == holds.StepInspect {
+	a.step = holds.Advice{Command: a.command}.Step()
+	if a.step == holds.StepInspect {
 		a.step = ""
 	}
 	return a

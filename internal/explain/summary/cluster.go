@@ -138,7 +138,8 @@ func ofReadiness(st client.Status) []client.Summary {
 	p, happened := r.Problems[0], r.Summary
 	if slices.ContainsFunc(others, func(s client.Summary) bool { return s.Of == OfPlanned }) {
 		var found bool
-		if p, found = AbsenceIn(st).Unexplained(r); !found {
+		p, found = AbsenceIn(st).Unexplained(r)
+		if !found {
 			return nil
 		}
 		happened = problemSentence(p)

@@ -160,11 +160,15 @@ func (f Facts) describeAffectedVMs(in client.Incident, t verdictText) string {
 func (f Facts) predicate(in client.Incident, k fate, vms []client.IncidentVM) (one, many string) {
 	var hosts []haven.HostID
 	var longest time.Duration
-	why, timed, atLeast := "", false, false
+	why := ""
+	timed := false
+	atLeast := false
 	for _, v := range vms {
 		hosts = append(hosts, cmp.Or(v.Target, v.Owner))
 		if !v.ReportedAt.IsZero() {
-			longest, timed, atLeast = max(longest, downFor(in, v)), true, atLeast || v.AtLeast
+			longest = max(longest, downFor(in, v))
+			timed = true
+			atLeast = atLeast || v.AtLeast
 		}
 		if why == "" && v.Hold.Reason != "" {
 			why = ": " + plain.VMHoldTitle(v.Hold.Reason)

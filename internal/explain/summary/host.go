@@ -52,27 +52,38 @@ func verdictTextOf(v haven.Verdict) verdictText {
 	t := verdictText{singular: runs, plural: run, hostRuns: verdictShowsLife(v) || v == haven.VerdictStopped}
 	switch v {
 	case haven.VerdictAgentDown:
-		t.title, t.began, t.means = "The agent on %s is down", "The agent on %[1]s stopped responding%[2]s", "the host itself is up"
+		t.title = "The agent on %s is down"
+		t.began = "The agent on %[1]s stopped responding%[2]s"
+		t.means = "the host itself is up"
 		t.next, t.command = "Leave %s on. Read 'journalctl -u havend' there, then start the agent there:", startAgent
 	case haven.VerdictStopped:
 		t.title, t.began = "The agent on %s is stopped", "The agent on %[1]s was stopped%[2]s"
 		t.next, t.command = "When the work on %s is done, start the agent there:", startAgent
 	case haven.VerdictIsolated:
-		t.title, t.began, t.means = "%s is cut off from the network", "%[1]s lost its network%[2]s", "it is still up and writes its storage heartbeat"
+		t.title = "%s is cut off from the network"
+		t.began = "%[1]s lost its network%[2]s"
+		t.means = "it is still up and writes its storage heartbeat"
 		t.next = "Leave %s on, and repair its management network: cable, switch port or bond."
 	case haven.VerdictPartitioned:
 		t.title, t.began = "%s is cut off from the master", "%[1]s lost contact with the master%[2]s"
 		t.means = "it is still up and writes its storage heartbeat"
 		t.next, t.command = "Leave %s on, and repair the network or firewall between the hosts. To test the ports, run:", "haven doctor"
 	case haven.VerdictStorageLost:
-		t.title, t.began, t.means = "%s lost its storage", "%[1]s stopped writing its storage heartbeat%[2]s", "it still answers on the network"
+		t.title = "%s lost its storage"
+		t.began = "%[1]s stopped writing its storage heartbeat%[2]s"
+		t.means = "it still answers on the network"
 		t.singular, t.plural = "is still there, and may hang on disk I/O", "are still there, and may hang on disk I/O"
 		t.next, t.command = "Leave %s on, and repair its mounts or storage network. To test them, run there:", "haven doctor"
 	case haven.VerdictUnreachable:
-		t.title, t.began, t.means = "%s is unreachable, but not down", "%[1]s stopped responding%[2]s", "its VMs still write to their disks"
+		t.title = "%s is unreachable, but not down"
+		t.began = "%[1]s stopped responding%[2]s"
+		t.means = "its VMs still write to their disks"
 		t.next = "Do not treat %s as off. Check its console, its network and havend there."
 	case haven.VerdictShutdown:
-		t.title, t.began, t.singular, t.plural = "%s was shut down", "%[1]s announced a shutdown%[2]s", "is still assigned to it", "are still assigned to it"
+		t.title = "%s was shut down"
+		t.began = "%[1]s announced a shutdown%[2]s"
+		t.singular = "is still assigned to it"
+		t.plural = "are still assigned to it"
 		t.next = "Boot %s when it is ready; it rejoins by itself."
 	case haven.VerdictFailed, haven.VerdictDead:
 		t.title, t.began = "%s has failed", "%[1]s stopped responding%[2]s"
@@ -144,9 +155,13 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 		ago = f.ago(f.Now.Add(-h.VerdictAge.Duration()))
 	}
 	if h.Verdict == haven.VerdictHealthy {
-		t.singular, t.plural, t.hostRuns = "is on it", "are on it", false
+		t.singular = "is on it"
+		t.plural = "are on it"
+		t.hostRuns = false
 	} else if h.Proof != nil {
-		t.singular, t.plural, t.hostRuns = "went down with it", "went down with it", false
+		t.singular = "went down with it"
+		t.plural = "went down with it"
+		t.hostRuns = false
 	}
 	if names, _ := f.vmsOn(h.Host); len(names) > 0 {
 		s.Affected = f.describeVMsOnHost(h.Host, names, t) + "."

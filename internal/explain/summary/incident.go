@@ -176,7 +176,9 @@ func fencingObstacle(reason string, h client.Host) string {
 
 // describeConfirmedOff describes what happened to a host that is confirmed off.
 func (f Facts) describeConfirmedOff(in client.Incident) (title, happened string) {
-	id, p, ago := in.Host, in.Proof, f.ago(failedAt(in))
+	id := in.Host
+	p := in.Proof
+	ago := f.ago(failedAt(in))
 	began := fmt.Sprintf("%s stopped responding%s", id, ago)
 	if verdictShowsLife(in.Verdict) || in.Verdict == haven.VerdictShutdown || in.Verdict == haven.VerdictStopped {
 		began = fmt.Sprintf(verdictTextOf(in.Verdict).began, id, ago)

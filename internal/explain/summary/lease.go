@@ -69,7 +69,9 @@ func (f Facts) stalledByLease(in client.Incident) bool {
 
 // withStalledVMs returns the texts for a host whose NFS gate is closed.
 func (t verdictText) withStalledVMs() verdictText {
-	t.singular, t.plural, t.hostRuns = "is stalled there", "are stalled there", false
+	t.singular = "is stalled there"
+	t.plural = "are stalled there"
+	t.hostRuns = false
 	return t
 }
 

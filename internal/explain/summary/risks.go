@@ -18,7 +18,9 @@ func ofProblem(p client.ReadinessProblem, happened string) client.Summary {
 	}
 	switch {
 	case p.Cause == client.CauseVMStorage:
-		s.Severity, s.Title, s.Happened = client.SeverityCritical, "VM storage has failed", "On "+p.Text()+"."
+		s.Severity = client.SeverityCritical
+		s.Title = "VM storage has failed"
+		s.Happened = "On " + p.Text() + "."
 		s.Affected = "Guests may hang or see I/O errors. Haven stops no VM because of this."
 	case p.Cause.AboutCeph():
 		s.Title, s.Affected = "Failover is at risk", "VMs with disks on Ceph may hang if such a host fails."

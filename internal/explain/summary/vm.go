@@ -54,10 +54,14 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 	}
 	if f.hasClusterHold(haven.HoldStorageOutage) && v.State.Present() {
 		t := f.clusterHold(haven.HoldStorageOutage)
-		s.Title, s.Happened, a = t.title, fmt.Sprintf(t.happened, ""), t.advice
+		s.Title = t.title
+		s.Happened = fmt.Sprintf(t.happened, "")
+		a = t.advice
 		if u, found := f.unmountedStore(v.Owner); found { // A repair of the server is not enough.
 			mount := f.ofMount(u)
-			s.Title, s.Happened, a = mount.Title, mount.Happened, adviceOf(mount)
+			s.Title = mount.Title
+			s.Happened = mount.Happened
+			a = adviceOf(mount)
 		}
 		s.Affected = fmt.Sprintf("%s is still on %s, and may hang or pause if its disks are on that storage.", v.Name, v.Owner)
 	}
@@ -153,7 +157,9 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 		s.Title = names[0] + " " + one
 	}
 	if a.Reason == haven.HoldHostShutDown {
-		s.Of, s.Title, s.Subject = "host", fmt.Sprintf("%s was shut down", a.Host), client.TopicHost.Of(string(a.Host))
+		s.Of = "host"
+		s.Title = fmt.Sprintf("%s was shut down", a.Host)
+		s.Subject = client.TopicHost.Of(string(a.Host))
 		if showsLife(f.host(a.Host)) && a.Step == holds.StepConfirmOff {
 			s.Happened = fmt.Sprintf("%s announced a shutdown. It is up, but its agent does not report.", a.Host)
 		}

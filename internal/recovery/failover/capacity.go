@@ -26,18 +26,22 @@ const (
 func Capacity(o recovery.PlanningInput, checked client.Capacity, failures int) client.Capacity {
 	s := o.Survives(failures)
 	v := client.Capacity{Failures: failures, Survives: s.Holds(), Cases: s.Cases, Tried: s.Tried, Lost: s.Lost, Waits: o.WaitingVMs, Tied: o.CountSingleHostVMs()}
-	if v.Survived = failures; v.Survives != haven.Yes {
+	v.Survived = failures
+	if v.Survives != haven.Yes {
 		for v.Survived--; v.Survived > 0 && o.Survives(v.Survived).Holds() != haven.Yes; {
 			v.Survived--
 		}
 	}
-	v.Problems, v.Stuck, v.Unchecked = checked.Problems, checked.Stuck, checked.Unchecked
+	v.Problems = checked.Problems
+	v.Stuck = checked.Stuck
+	v.Unchecked = checked.Unchecked
 	if v.Unchecked > 0 && v.Survives == haven.Yes {
 		v.Survives = haven.Unknown
 	}
 	vms, pinned := map[haven.VMID]*vmrestart.PlanVM{}, 0
 	for i := range o.VMs {
-		if vms[o.VMs[i].ID] = &o.VMs[i]; recovery.Pinned(o.VMs[i]) {
+		vms[o.VMs[i].ID] = &o.VMs[i]
+		if recovery.Pinned(o.VMs[i]) {
 			pinned++
 		}
 	}

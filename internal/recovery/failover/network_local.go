@@ -19,7 +19,8 @@ func separableFinding(n recovery.LocalNetwork) finding {
 	group := sharedGroup(n)
 	var names, commands []string
 	for _, vm := range n.VMs {
-		if names = append(names, vm.Name); !slices.Contains(vm.Groups, group) {
+		names = append(names, vm.Name)
+		if !slices.Contains(vm.Groups, group) {
 			commands = append(commands, joinGroupCommand(vm, group))
 		}
 	}

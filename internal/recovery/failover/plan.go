@@ -96,14 +96,17 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 			v.Priority, v.Why = priority, StaysOffAsAsked(v.Name)
 		}
 		f.addStart(&p, &v, route)
-		if v.NoNetwork = f.offline[v.VM][v.To]; v.NoNetwork != "" {
+		v.NoNetwork = f.offline[v.VM][v.To]
+		if v.NoNetwork != "" {
 			v.Notes = append(slices.Clip(v.Notes), fmt.Sprintf("it would be cut off: on %s, %s", v.To, v.NoNetwork))
 		}
 		open := f.Predictions[cause][vm.Last].UncertainTarget
 		mayRestartElsewhere := v.Hold != haven.HoldActionNone && !recovery.Pinned(*vm)
 		switch o := route.Obstacles.First(); {
 		case route.Obstacles.Clear() == haven.No:
-			v.Recovers, v.HeldBy, v.HeldWhy = haven.No, o.Hold.Reason, obstacleText(o, vm.Last)
+			v.Recovers = haven.No
+			v.HeldBy = o.Hold.Reason
+			v.HeldWhy = obstacleText(o, vm.Last)
 			first, held = cmp.Or(first, o), held+1
 		case f.Unchecked(vm.ID) && len(open) > 0: // Over an unreliable connection, the VM's check may never finish.
 			v.HeldBy, v.HeldWhy = haven.HoldNoHost, obstacleText(open.First(), vm.Last)
@@ -155,7 +158,8 @@ func (f *Failure) addStart(p *client.FailurePlan, v *client.PlannedVM, route rec
 	switch {
 	case v.Hold == haven.HoldActionNone:
 	case v.To == "":
-		if p.Left++; v.Hold == haven.HoldCapacity {
+		p.Left++
+		if v.Hold == haven.HoldCapacity {
 			p.MissingMiB += v.MemoryMiB + f.vms[v.VM].OverheadMiB
 		}
 	case never != "":

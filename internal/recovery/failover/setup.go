@@ -82,7 +82,8 @@ func mtuFinding(f Facts) (finding, bool) {
 	for i := range f.Hosts {
 		h := &f.Hosts[i]
 		for _, p := range h.BrokenJumboPaths {
-			if paths++; paths == 1 {
+			paths++
+			if paths == 1 {
 				from, first = h.ID, p
 			}
 			ends[h.ID]++

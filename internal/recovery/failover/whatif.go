@@ -58,7 +58,9 @@ func (w whatIf) caseOf(cause recovery.Cause) (client.WhatIfCase, summary.Tally) 
 		return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM))
 	})
 	tally := summary.TallyVMs(c.VMs, w.forecast.Locks)
-	c.Outcome, c.Summary, c.Total = tally.Outcome(), plain.Sentence(tally.Clause()), tally.LastRestartAfter
+	c.Outcome = tally.Outcome()
+	c.Summary = plain.Sentence(tally.Clause())
+	c.Total = tally.LastRestartAfter
 	if i := slices.IndexFunc(c.VMs, func(vm client.WhatIfVM) bool { return vm.Hold != "" && !vm.Unprotected }); i >= 0 {
 		c.Fix = summary.Fix(c.VMs[i].Hold, w.host, c.VMs[i].Name)
 	}
@@ -85,7 +87,10 @@ func (w whatIf) vmOutcome(vm *client.VM, plan client.FailurePlan) client.WhatIfV
 	guest := slices.DeleteFunc(slices.Concat(host.Off.Obstacles, host.StartObstacles), func(o recovery.Obstacle) bool { return o.Hold.Reason == haven.HoldMaybeElsewhere })
 	switch {
 	case p.To != "" && p.Recovers != haven.No:
-		v.To, v.Runs, v.Notes, v.Unprotected = p.To, plan.Proved+*cmp.Or(p.Runs, &plan.All), p.Notes, false
+		v.To = p.To
+		v.Runs = plan.Proved + *cmp.Or(p.Runs, &plan.All)
+		v.Notes = p.Notes
+		v.Unprotected = false
 		if p.HeldWhy != "" {
 			v.Notes = append(slices.Clip(v.Notes), "this is not certain yet: "+p.HeldWhy)
 		}

@@ -100,11 +100,13 @@ func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID,
 	for _, c := range own {
 		a.note(vm, "", c, false)
 	}
-	unknown, late, lackingDisk := 0, 0, map[string]int{}
+	lackingDisk := map[string]int{}
+	var unknown, late int
 	for _, host := range targets {
 		met, overdue, absent := sv.assessOn(&a, s, vm, host, views[host].offers)
 		for _, disk := range absent {
-			if lackingDisk[disk]++; lackingDisk[disk] == len(targets) {
+			lackingDisk[disk]++
+			if lackingDisk[disk] == len(targets) {
 				a.LocalDisk = disk
 			}
 		}
@@ -112,7 +114,8 @@ func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID,
 		case haven.Yes:
 			a.checked = append(a.checked, host)
 		case haven.Unknown:
-			if unknown++; overdue {
+			unknown++
+			if overdue {
 				late++
 			}
 		case haven.No:
@@ -129,7 +132,8 @@ func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host h
 	met = haven.Yes
 	fails := func(c haven.NeedCheck, late bool) {
 		a.note(vm, host, c, false)
-		if overdue = overdue || late; met != haven.No {
+		overdue = overdue || late
+		if met != haven.No {
 			met = c.Met
 		}
 	}

@@ -142,7 +142,8 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 		a.recheckDisks()
 		sv.nextDue = time.Time{}
 	}
-	if a.storage = next; maps.Equal(last.faults, next.faults) {
+	a.storage = next
+	if maps.Equal(last.faults, next.faults) {
 		return false
 	}
 	sv.assessed = assessed{}

@@ -99,7 +99,9 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, at ledger.Position, reacha
 		return nil
 	}
 	sv.round++
-	sv.scanned, sv.nextDue, sv.assessed = at, now.Add(metFor), assessed{}
+	sv.scanned = at
+	sv.nextDue = now.Add(metFor)
+	sv.assessed = assessed{}
 	targets := newTargets(s)
 	sv.syncHosts(s, targets.all)
 	due := map[haven.HostID][]haven.Need{}
@@ -180,7 +182,8 @@ func lifetime(c haven.NeedCheck, patience int) time.Duration {
 func (sv *Survey) syncHosts(s *ledger.State, hosts []haven.HostID) {
 	next := make(map[haven.HostID]*answers, len(hosts))
 	for _, id := range hosts {
-		if next[id] = sv.hosts[id]; next[id] == nil || next[id].boot != s.Hosts[id].Boot {
+		next[id] = sv.hosts[id]
+		if next[id] == nil || next[id].boot != s.Hosts[id].Boot {
 			next[id] = &answers{boot: s.Hosts[id].Boot, results: map[haven.Need]result{}}
 		}
 	}
@@ -207,10 +210,13 @@ func (sv *Survey) Record(now time.Time, q Question, checks []haven.NeedCheck) {
 		if !wanted {
 			continue
 		}
-		if r.at, r.check = now, (haven.NeedCheck{}); i < len(checks) {
+		r.at = now
+		r.check = haven.NeedCheck{}
+		if i < len(checks) {
 			r.check = checks[i]
 		}
-		if r.awaitedSince = cmp.Or(r.awaitedSince, now); r.check.Met != haven.Unknown {
+		r.awaitedSince = cmp.Or(r.awaitedSince, now)
+		if r.check.Met != haven.Unknown {
 			r.awaitedSince = time.Time{}
 		}
 		a.results[need] = r
@@ -263,7 +269,8 @@ func (sv *Survey) check(a *answers, need haven.Need) (c haven.NeedCheck, overdue
 		return c, false
 	}
 	r := a.results[need]
-	if overdue = r.check.Met != haven.No && sv.overdue(r.awaitedSince); overdue && r.check.Problem == "" {
+	overdue = r.check.Met != haven.No && sv.overdue(r.awaitedSince)
+	if overdue && r.check.Problem == "" {
 		return unanswered(), true
 	}
 	return r.check, overdue

@@ -90,7 +90,8 @@ func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (
 		v := client.RollMove{VM: m.VM.ID, Name: m.VM.Name, To: m.To}
 		switch why := obstacle(m); {
 		case why != "":
-			if v.Note = "cannot migrate"; m.Stoppable {
+			v.Note = "cannot migrate"
+			if m.Stoppable {
 				why += "; to shut it down instead, add --stop " + plain.ShellQuote(m.VM.Name)
 			}
 			problems = append(problems, why)
@@ -152,7 +153,8 @@ func PlanShutdown(s *ledger.State, f *Facts) client.Shutdown {
 	for _, group := range recovery.StopOrder(s, f.Now) {
 		var names []string
 		for _, vm := range group {
-			if names = append(names, vm.Name); s.PolicyOf(vm).Priority == haven.PriorityOff {
+			names = append(names, vm.Name)
+			if s.PolicyOf(vm).Priority == haven.PriorityOff {
 				stayOff = append(stayOff, vm.Name)
 			}
 		}

@@ -320,7 +320,10 @@ func (r roll) pause(why string) Decision {
 // next returns the next revision of the progress, at the same step.
 func (r roll) next(state ledger.RollState) ledger.RollProgress {
 	p := r.RollProgress
-	p.Revision, p.State, p.Since, p.Why = p.Revision+1, state, r.f.Now, ""
+	p.Revision++
+	p.State = state
+	p.Since = r.f.Now
+	p.Why = ""
 	if state == ledger.RollDone || state == ledger.RollCancelled {
 		p.HoldsLevel = levelCouldRise(r.s)
 	}
@@ -341,7 +344,9 @@ func levelCouldRise(s *ledger.State) bool {
 // begin returns the progress at the start of a step.
 func (r roll) begin(step ledger.RollStep) ledger.RollProgress {
 	p := r.next(ledger.RollRunning)
-	p.Step, p.Boot, p.JobFailed = step, r.h.Boot, false
+	p.Step = step
+	p.Boot = r.h.Boot
+	p.JobFailed = false
 	if step == ledger.RollRun || step == ledger.RollCheck {
 		p.Job++
 	}
@@ -372,7 +377,9 @@ func (r roll) nextHost() Decision {
 		p = r.next(ledger.RollRunning)
 		p.Host, p.Step = left[max(0, slices.IndexFunc(left, func(id haven.HostID) bool { return id != r.f.Self }))], ledger.RollPrepare
 	}
-	p.Boot, p.JobFailed, p.Skipped = "", false, false
+	p.Boot = ""
+	p.JobFailed = false
+	p.Skipped = false
 	return r.commit(p)
 }
 

@@ -20,7 +20,8 @@ func ViewRoll(s *ledger.State, r *ledger.Rollout, waiting string) client.Roll {
 		Host: r.Host, Step: string(r.Step), Since: r.Since, Detail: r.Why, Confirm: r.HoldsLevel && !r.Active() && levelCouldRise(s),
 	}
 	count := fmt.Sprintf("%d of %s", len(r.Finished)-len(r.Incomplete), plain.Count(len(r.Hosts), "host"))
-	if v.Summary = fmt.Sprintf("The roll is %s: %s completed.", r.State, count); r.Active() {
+	v.Summary = fmt.Sprintf("The roll is %s: %s completed.", r.State, count)
+	if r.Active() {
 		v.Summary = fmt.Sprintf("A roll is %s at %s, step %s: %s completed.", r.State, r.Host, r.Step, count)
 	}
 	if r.State == ledger.RollRunning {

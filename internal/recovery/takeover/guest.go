@@ -331,9 +331,13 @@ func (m *Machine) announce(host haven.HostID, id haven.IncidentID, g *ledger.Man
 	switch result {
 	case ledger.GuestRecovered, ledger.GuestResumed:
 	case ledger.GuestNotMoved, ledger.GuestFailed:
-		n.Kind, n.Alarm, n.Advice = "vm-failed", true, "It is started again when its host is back. To move it, use "+m.cfg().Type.Title()
+		n.Kind = "vm-failed"
+		n.Alarm = true
+		n.Advice = "It is started again when its host is back. To move it, use " + m.cfg().Type.Title()
 	case ledger.GuestAbandoned:
-		n.Kind, n.Alarm, n.Advice = "vm-failed", true, "Haven does nothing more for it. Check its state in the cloud manager"
+		n.Kind = "vm-failed"
+		n.Alarm = true
+		n.Advice = "Haven does nothing more for it. Check its state in the cloud manager"
 	case ledger.GuestPending, ledger.GuestDeleted, ledger.GuestExcluded:
 		return
 	}

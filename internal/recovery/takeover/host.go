@@ -93,7 +93,9 @@ func Outcome(t *ledger.Takeover) string {
 // because a manager may forget where a guest was as soon as it stops that guest.
 func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident) {
 	key := Key{Host: h.ID}
-	tr, name, listed := m.track(key), m.in.Config.PlatformName(h.ID), s.TakingOver(in)
+	tr := m.track(key)
+	name := m.in.Config.PlatformName(h.ID)
+	listed := s.TakingOver(in)
 	var last ledger.PlatformCall
 	if listed {
 		name, last = h.Takeover().Name, h.Platform.Call
@@ -211,7 +213,8 @@ func (m *Machine) recordGuests(s *ledger.State, h *ledger.Host, in *ledger.Incid
 		c.Guests, added = added[:guestsAtOnce], added[guestsAtOnce:]
 		m.propose(c)
 	}
-	if c.Guests, c.Down = added, down; down {
+	c.Guests, c.Down = added, down
+	if down {
 		c.Entry = m.entry("%s has marked %s down", c.Manager.Title(), name)
 	}
 	m.propose(c)

@@ -109,8 +109,11 @@ func New() *Machine {
 
 // Step runs one round of decisions. It only reads the state.
 func (m *Machine) Step(s *ledger.State, in Input) Output {
-	m.in, m.out, m.waits = in, Output{Wake: time.Second}, map[haven.IncidentID]haven.Hold{}
-	m.state, m.knownHosts = s, map[haven.HostID]*knowledge.Host{}
+	m.in = in
+	m.out = Output{Wake: time.Second}
+	m.waits = map[haven.IncidentID]haven.Hold{}
+	m.state = s
+	m.knownHosts = map[haven.HostID]*knowledge.Host{}
 	if m.began.IsZero() {
 		m.began = in.Now
 	}

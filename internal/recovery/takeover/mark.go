@@ -30,14 +30,18 @@ func (m *Machine) clearMark(s *ledger.State, h *ledger.Host) {
 		m.handOverMark(h)
 		return
 	}
-	key, name, last := Key{Host: h.ID}, h.Platform.MarkedDownAs, h.Platform.Call
+	key := Key{Host: h.ID}
+	name := h.Platform.MarkedDownAs
+	last := h.Platform.Call
 	tr := m.track(key)
 	m.seeHostCall(tr, last)
 	if WhyMarkStays(s, h, m.in.Hosts[h.ID]) != "" || !m.reached(tr.callsExpireAt) {
 		return
 	}
 	if tr.back.boot != h.Boot {
-		tr.back, tr.jobFailure, tr.deferredAt = hostReturn{boot: h.Boot, since: m.in.Now}, "", time.Time{}
+		tr.back = hostReturn{boot: h.Boot, since: m.in.Now}
+		tr.jobFailure = ""
+		tr.deferredAt = time.Time{}
 	}
 	if tr.answer == nil {
 		m.read(tr, Read{Key: key, Name: name, OfHost: true, Job: jobOf(last)})

@@ -86,7 +86,8 @@ func (m *Machine) restartCrashed(h *ledger.Host, vm haven.VMID, sawRunning bool)
 		return
 	}
 	i := slices.IndexFunc(tr.answer.Guests, func(g vmrestart.Guest) bool { return g.VM == vm })
-	if tr.ignored = i < 0 || m.presentElsewhere(vm, h.ID) != ""; tr.ignored {
+	tr.ignored = i < 0 || m.presentElsewhere(vm, h.ID) != ""
+	if tr.ignored {
 		return
 	}
 	listed := tr.answer.Guests[i]
@@ -201,7 +202,8 @@ func (m *Machine) restartsOf(h *ledger.Host, vm haven.VMID) (calls []ledger.Plat
 	for i := 0; h.Platform != nil && i < len(h.Platform.Restarts); i++ {
 		r := h.Platform.Restarts[i]
 		if r.VM == vm && r.Call.State != ledger.CallDropped && m.in.Now.Sub(r.Call.At) < restartWindow {
-			if due = m.reached(r.Call.At.Add(restartGap)); r.Call.Step == string(vmrestart.StepRestart) {
+			due = m.reached(r.Call.At.Add(restartGap))
+			if r.Call.Step == string(vmrestart.StepRestart) {
 				calls = append(calls, r.Call)
 			}
 		}

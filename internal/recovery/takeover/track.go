@@ -100,7 +100,11 @@ func (tr *track) arrivedBy(call ledger.PlatformCall) time.Time {
 }
 
 // tookEffect clears the error of a call that the manager turns out to have carried out.
-func (tr *track) tookEffect() { tr.sendFailed, tr.errors, tr.problem = false, 0, "" }
+func (tr *track) tookEffect() {
+	tr.sendFailed = false
+	tr.errors = 0
+	tr.problem = ""
+}
 
 // idle reports whether no request is in flight for the key, and the ledger has the result of the last one.
 func (tr *track) idle() bool { return !tr.busy && tr.outcome == nil }
@@ -130,8 +134,15 @@ func (m *Machine) send(tr *track, h *ledger.Host, s Send) {
 	m.calls[h.ID]++
 	r, c := &s.Record, &s.Record.Call
 	r.Host, r.Boot = h.ID, h.Boot
-	c.N, c.Step, c.Term, c.By, c.At, c.Timeout = m.calls[h.ID], string(s.Call.Step), m.in.Term, m.in.Self, m.in.Now, m.cfg().Timeout
-	tr.busy, tr.began, tr.sending = true, m.in.Now, &s
+	c.N = m.calls[h.ID]
+	c.Step = string(s.Call.Step)
+	c.Term = m.in.Term
+	c.By = m.in.Self
+	c.At = m.in.Now
+	c.Timeout = m.cfg().Timeout
+	tr.busy = true
+	tr.began = m.in.Now
+	tr.sending = &s
 	m.out.Sends = append(m.out.Sends, s)
 }
 
@@ -149,7 +160,8 @@ func (m *Machine) takeResult(r Result) {
 			m.pausedUntil = m.in.Now.Add(min(max(limit.After, tr.notBefore.Sub(m.in.Now)), maxRetryAfter))
 		}
 	case sent == nil:
-		if tr.answer = &r; !tr.sendFailed {
+		tr.answer = &r
+		if !tr.sendFailed {
 			tr.errors, tr.problem = 0, ""
 		}
 	default:

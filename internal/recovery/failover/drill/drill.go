@@ -173,7 +173,8 @@ func Simulate(ctx context.Context, s Scene, cause recovery.Cause) (Result, error
 	p := &simulation{s: s, cause: cause, rec: recovery.New(s.Recovery), ledger: ledger.NewStore(), silence: silence{s: s, cause: cause}, hosts: map[haven.HostID]recovery.HostView{}, runs: map[haven.VMID]time.Duration{}}
 	p.sent = map[haven.OrderID]bool{}
 	var err error
-	if p.detector, err = detector.Restore(s.Detector, s.DetectorState); err != nil {
+	p.detector, err = detector.Restore(s.Detector, s.DetectorState)
+	if err != nil {
 		return Result{}, fmt.Errorf("copy the detector: %w", err)
 	}
 	if err := p.ledger.Restore(s.Ledger); err != nil {
@@ -224,7 +225,9 @@ func (p *simulation) step(ctx context.Context, after time.Duration) error {
 			// A master that fails its self-check no longer blames a survivor for its storage, and gives it VMs again.
 			if v := p.hosts[j.Host]; v.Verdict == haven.VerdictStorageLost && j.Verdict == haven.VerdictUnknown {
 				v.Verdict = j.Verdict
-				p.hosts[j.Host], in.Hosts[j.Host], news = v, v, true
+				p.hosts[j.Host] = v
+				in.Hosts[j.Host] = v
+				news = true
 			}
 			continue
 		}
@@ -234,9 +237,13 @@ func (p *simulation) step(ctx context.Context, after time.Duration) error {
 		last, v := p.s.View.Hosts[j.Host], p.s.HostView(now, *j)
 		p.countDown(after, now, &v, last.Boot)
 		p.countDownLease(after, &v)
-		v.Boot, v.RawInventory, v.Load, v.Capabilities = last.Boot, last.RawInventory, last.Load, last.Capabilities
+		v.Boot = last.Boot
+		v.RawInventory = last.RawInventory
+		v.Load = last.Load
+		v.Capabilities = last.Capabilities
 		v.Observed.Heartbeats = last.Observed.Heartbeats
-		in.Hosts[j.Host], p.lastHold = v, cmp.Or(append([]haven.Hold{v.Hold}, in.SafetyLimits...)...)
+		in.Hosts[j.Host] = v
+		p.lastHold = cmp.Or(append([]haven.Hold{v.Hold}, in.SafetyLimits...)...)
 	}
 	if !news {
 		return nil
@@ -280,7 +287,8 @@ func (p *simulation) decide(ctx context.Context, after time.Duration, in recover
 		if !taken {
 			return nil
 		}
-		if p.changed = after; out.Wake >= stepInterval && !slices.ContainsFunc(out.Commands, needsAnotherStep) {
+		p.changed = after
+		if out.Wake >= stepInterval && !slices.ContainsFunc(out.Commands, needsAnotherStep) {
 			return nil
 		}
 	}
@@ -358,7 +366,8 @@ func (p *simulation) act(ctx context.Context, after time.Duration, act recovery.
 	switch act := act.(type) {
 	case recovery.Fence:
 		takes = p.s.Fence
-		if d.Err = errors.New("no trusted fence device answers"); p.s.provable() {
+		d.Err = errors.New("no trusted fence device answers")
+		if p.s.provable() {
 			d.Err, d.Detail = nil, "its fence devices would confirm it"
 			if slices.ContainsFunc(p.s.Devices, func(b Device) bool { return !b.Answers }) {
 				takes += p.s.DeadDeviceWait
@@ -369,7 +378,10 @@ func (p *simulation) act(ctx context.Context, after time.Duration, act recovery.
 		d.Err = errors.New("it does not answer, or is not trusted")
 		for _, b := range p.s.Storage {
 			if b.Device == act.Device && b.Answers && b.Trusted {
-				d.Err, d.Detail, d.NothingSent, takes = nil, "no access, as the device would report", act.Reverify, 3*b.Took
+				d.Err = nil
+				d.Detail = "no access, as the device would report"
+				d.NothingSent = act.Reverify
+				takes = 3 * b.Took
 			}
 		}
 	case recovery.ListVMs:
@@ -415,7 +427,9 @@ func (p *simulation) send(after time.Duration, act recovery.SendOrder, d *recove
 	p.schedule(ends, func() {
 		v := p.hosts[act.Host]
 		if lock != nil {
-			report.Status, report.Locked, report.Detail = haven.OrderFailed, true, lock.refusal()
+			report.Status = haven.OrderFailed
+			report.Locked = true
+			report.Detail = lock.refusal()
 			p.refused = ends + stepInterval
 		} else {
 			report.Status, p.runs[act.VM] = haven.OrderStarted, ends
@@ -487,7 +501,9 @@ func (p *simulation) result() (r Result) {
 			}
 			v := VM{ID: id, Name: vm.Name, Hold: vm.Hold}
 			if vm.Phase == ledger.PhaseOwned && vm.Owner != p.s.Host {
-				v.To, v.RunsAfter, v.Hold = vm.Owner, p.runs[id], haven.Hold{}
+				v.To = vm.Owner
+				v.RunsAfter = p.runs[id]
+				v.Hold = haven.Hold{}
 			}
 			r.VMs = append(r.VMs, v)
 			r.Took = max(r.Took, v.RunsAfter)
