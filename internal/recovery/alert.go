@@ -117,7 +117,10 @@ func (al *alerter) holdBegins(h Held, since time.Time) {
 	case h.SubjectKind == HeldHost:
 		al.notice(Notice{Kind: "awaits-release", Alarm: true, Host: h.Host, DedupKey: holdInstance("", since), Text: plain.WithSubject(h.Host, h.Hold.Detail)})
 	case h.SubjectKind == HeldCluster:
-		al.notice(Notice{Kind: "brake-holds", Alarm: h.Hold.Reason != haven.HoldGrace, DedupKey: holdInstance(h.Hold.Reason, since), Text: plain.Hold(h.Hold, nil)})
+		al.notice(Notice{
+			Kind: "brake-holds", Alarm: h.Hold.Reason != haven.HoldGrace,
+			Hold: h.Hold.Reason, DedupKey: holdInstance(h.Hold.Reason, since), Text: plain.Hold(h.Hold, nil),
+		})
 	}
 }
 
@@ -125,7 +128,8 @@ func (al *alerter) holdBegins(h Held, since time.Time) {
 func (al *alerter) holdOver(memo *holdRecord) {
 	h := memo.held
 	al.notice(Notice{
-		Kind: "hold-over", Host: h.Host, VM: vmOf(h), Incident: incidentOf(h), DedupKey: holdInstance(h.Hold.Reason, memo.since),
+		Kind: "hold-over", Host: h.Host, VM: vmOf(h), Incident: incidentOf(h),
+		Hold: h.Hold.Reason, DedupKey: holdInstance(h.Hold.Reason, memo.since),
 		Text: fmt.Sprintf("%s is no longer on hold after %s (was: %s)", cmp.Or(h.Name, string(h.Host), "Failover"), plain.Duration(memo.ended.Sub(memo.since)), plain.HoldTitle(h.Hold.Reason)),
 	})
 }
@@ -151,7 +155,8 @@ func (al *alerter) alarmHolds() {
 			memo.alarmed = al.now
 			h := memo.held
 			al.notice(Notice{
-				Kind: "hold-lasts", Alarm: true, Host: h.Host, Incident: incidentOf(h), DedupKey: holdInstance(key.reason, memo.since),
+				Kind: "hold-lasts", Alarm: true, Host: h.Host, Incident: incidentOf(h),
+				Hold: key.reason, DedupKey: holdInstance(key.reason, memo.since),
 				Text: fmt.Sprintf("%s has been on hold for %s. %s", cmp.Or(h.Host, "Failover"), plain.Duration(al.now.Sub(memo.since)), plain.Hold(h.Hold, nil)),
 			})
 		}
@@ -172,7 +177,8 @@ func (al *alerter) alarmVMs(reason string, memos []*holdRecord) {
 		names = append(names, memo.held.Name)
 	}
 	al.notice(Notice{
-		Kind: "hold-lasts", Alarm: true, DedupKey: "vms/" + reason,
+		Kind: "hold-lasts", Alarm: true, Hold: reason, DedupKey: "vms/" + reason,
+		Title: "VMs are still on hold: " + plain.HoldTitle(reason),
 		Text: fmt.Sprintf("%d %s been on hold for up to %s (%s): %s",
 			len(memos), plain.SingularOrPlural(len(memos), "VM has", "VMs have"), plain.Duration(al.now.Sub(longest)), plain.HoldTitle(reason), plain.ListAtMost(names, maxNamesInMessage)),
 	})

@@ -135,7 +135,10 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 	before := al.announced
 	al.announced = map[Notice]announcement{}
 	for _, iv := range al.interventions(s) {
-		n := Notice{Kind: KindActionRequired, Alarm: true, Host: iv.Host, Incident: iv.Incident, DedupKey: holdInstance(iv.Reason, iv.Since)}
+		n := Notice{
+			Kind: KindActionRequired, Alarm: true, Host: iv.Host, Incident: iv.Incident,
+			Hold: iv.Reason, DedupKey: holdInstance(iv.Reason, iv.Since),
+		}
 		if step := iv.Advice.Step(); step == holds.StepRetry || step == holds.StepVirsh {
 			n.VM = iv.VMs[0].ID
 		}

@@ -108,6 +108,8 @@ type Notice struct {
 	Host     haven.HostID
 	VM       haven.VMID
 	Incident haven.IncidentID
+	// Hold is the reason of the hold that the notice is about, if any.
+	Hold string
 	// DedupKey distinguishes notices of the same kind, incident, host and VM, for example by verdict, hold reason or
 	// epoch. Every master computes the same value.
 	DedupKey string

@@ -103,7 +103,10 @@ func (sc *stepContext) holdIncident(in *ledger.Incident, hold haven.Hold) {
 	note := ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: sc.entry(nil, "")}
 	if hold.Reason != "" {
 		note.Entry = sc.entry(nil, "recovery paused: %s", plain.HoldClause(hold))
-		sc.notice(Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, DedupKey: hold.Reason, Text: plain.WithSubject(in.Host, plain.HoldClause(hold))})
+		sc.notice(Notice{
+			Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, Hold: hold.Reason, DedupKey: hold.Reason,
+			Text: plain.WithSubject(in.Host, plain.HoldClause(hold)),
+		})
 	}
 	sc.propose(note)
 }
@@ -119,7 +122,10 @@ func (sc *stepContext) holdVM(vm *ledger.VM, hold haven.Hold) {
 		hold.Since = sc.now
 	}
 	if hold.Reason != "" && hold.Reason != haven.HoldHostShutDown { // HoldHostShutDown is announced once for the whole host.
-		sc.notice(Notice{Kind: "vm-held", Alarm: hold.Reason != haven.HoldActionNone, VM: vm.ID, Host: vm.Owner, DedupKey: hold.Reason, Text: plain.WithSubject(vm.Name, plain.HoldClause(hold))})
+		sc.notice(Notice{
+			Kind: "vm-held", Alarm: hold.Reason != haven.HoldActionNone, VM: vm.ID, Host: vm.Owner,
+			Hold: hold.Reason, DedupKey: hold.Reason, Text: plain.WithSubject(vm.Name, plain.HoldClause(hold)),
+		})
 	}
 	sc.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
 }

@@ -59,7 +59,10 @@ func (m *Machine) recordHold(in *ledger.Incident) {
 		hold.Since = in.Hold.Since
 	case hold.Reason != "":
 		hold.Since, note.Entry = m.in.Now, m.entry("recovery paused: %s", plain.HoldClause(hold))
-		m.notice(recovery.Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, DedupKey: hold.Reason, Text: plain.WithSubject(in.Host, plain.HoldClause(hold))})
+		m.notice(recovery.Notice{
+			Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, Hold: hold.Reason, DedupKey: hold.Reason,
+			Text: plain.WithSubject(in.Host, plain.HoldClause(hold)),
+		})
 	}
 	tr.notBefore = m.in.Now.Add(longestPause)
 	m.propose(note)

@@ -28,7 +28,7 @@ func isInStatus(n recovery.Notice) bool {
 	case "vm-treatment-over": // The status does not say that a remediation has failed.
 		return !n.Alarm
 	case "vm-failed", "held": // Only these notices have a cloud manager's own error.
-		return n.Advice == "" && n.DedupKey != haven.HoldPlatform
+		return n.Advice == "" && n.Hold != haven.HoldPlatform
 	}
 	return false
 }

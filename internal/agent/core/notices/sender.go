@@ -3,14 +3,12 @@ package notices
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/holds"
 	"github.com/haven-ha/haven/internal/recovery"
 )
@@ -63,15 +61,6 @@ func (ns *Sender) VMName(id haven.VMID) (name string) {
 	return name
 }
 
-// holdOf returns the hold reason that n.About names, or "" if it names no known hold.
-func holdOf(n recovery.Notice) string {
-	reason, _, _ := strings.Cut(strings.TrimPrefix(n.DedupKey, "vms/"), "/")
-	if holds.Of(reason).EndedBy == "" {
-		return ""
-	}
-	return reason
-}
-
 // newMasterFor is how long after an election a hold is sent as a reminder. The previous master has
 // probably announced it, but may not have had the time.
 const newMasterFor = 10 * time.Second
@@ -90,11 +79,8 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 	case n.Alarm && (e.Severity == notify.Info || needsOperator(n)):
 		e.Severity++
 	}
-	if k.Class == notify.ClassHold {
-		e.Hold = holdOf(n)
-	}
-	if strings.HasPrefix(n.DedupKey, "vms/") {
-		e.Title = "VMs are still on hold: " + plain.HoldTitle(e.Hold)
+	if known := holds.Of(n.Hold).EndedBy != ""; known {
+		e.Hold = n.Hold
 	}
 	since, master := ns.d.Consensus.TimeAsMaster()
 	cold := ns.d.Consensus.ColdStart()
@@ -111,9 +97,9 @@ func needsOperator(n recovery.Notice) bool {
 		return slices.Contains([]string{
 			haven.HoldCap, haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldActionNone,
 			haven.HoldContradiction, haven.HoldNeedsOperator, haven.HoldIdentity,
-		}, n.DedupKey)
+		}, n.Hold)
 	case "vm-held":
-		return n.DedupKey == haven.HoldNeedsOperator
+		return n.Hold == haven.HoldNeedsOperator
 	default:
 		return false
 	}

@@ -16,7 +16,7 @@ import (
 // reminder.
 func TestNoticesHaveStableIDs(t *testing.T) {
 	fence := recovery.Notice{Kind: "fence-blocked", Alarm: true, Host: "kvm-03", Incident: "i1", Text: "the BMC does not answer"}
-	hold := recovery.Notice{Kind: "hold-lasts", Alarm: true, Host: "kvm-03", Incident: "i1", DedupKey: "power-down-cap/20261122T0458Z", Text: "held for 1m"}
+	hold := recovery.Notice{Kind: "hold-lasts", Alarm: true, Host: "kvm-03", Incident: "i1", Hold: haven.HoldCap, DedupKey: "power-down-cap/20261122T0458Z", Text: "held for 1m"}
 	var ids [2][]string
 	for i, since := range []time.Duration{time.Hour, time.Second} {
 		a, n := newSender()
@@ -35,10 +35,10 @@ func TestNoticesHaveStableIDs(t *testing.T) {
 		t.Errorf("%q", ids)
 	}
 	a, n := newSender()
-	a.Publish(recovery.Notice{Kind: "brake-holds", DedupKey: "start-up-grace", Text: "a moment"})
+	a.Publish(recovery.Notice{Kind: "brake-holds", Hold: haven.HoldGrace, DedupKey: "start-up-grace", Text: "a moment"})
 	a.Publish(recovery.Notice{Kind: "news-of-tomorrow", Alarm: true})
-	a.Publish(recovery.Notice{Kind: "held", Alarm: true, Host: "h2", Incident: "i1", DedupKey: haven.HoldCap})
-	a.Publish(recovery.Notice{Kind: "held", Alarm: true, Incident: "i1", DedupKey: haven.HoldMigrating})
+	a.Publish(recovery.Notice{Kind: "held", Alarm: true, Host: "h2", Incident: "i1", Hold: haven.HoldCap, DedupKey: haven.HoldCap})
+	a.Publish(recovery.Notice{Kind: "held", Alarm: true, Incident: "i1", Hold: haven.HoldMigrating, DedupKey: haven.HoldMigrating})
 	for i, want := range []notify.Severity{notify.Info, notify.Warning, notify.Critical, notify.Warning} {
 		if n.events[i].Severity != want {
 			t.Errorf("%+v, want %s", n.events[i], want)
