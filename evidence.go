@@ -60,18 +60,18 @@ type EvidenceKind string
 
 // The kinds of evidence. The value of each is an answer to the question beside it.
 const (
-	EvidenceReport      EvidenceKind = "report"       // did its agent report to the master recently?
-	EvidenceGossip      EvidenceKind = "gossip"       // does gossip list it as alive?
-	EvidenceProbeAgent  EvidenceKind = "probe-agent"  // does its agent answer this observer?
-	EvidenceProbeHelper EvidenceKind = "probe-helper" // does its helper answer this observer?
-	EvidenceProbeTCP    EvidenceKind = "probe-tcp"    // does its network stack answer this observer?
-	EvidenceAgentBeat   EvidenceKind = "agent-beat"   // does its agent's storage heartbeat advance?
-	EvidenceHelperBeat  EvidenceKind = "helper-beat"  // does its helper's storage heartbeat advance?
-	EvidenceDisk        EvidenceKind = "disk"         // do its VMs' disks change?
-	EvidencePower       EvidenceKind = "power"        // is its chassis power on?
-	EvidenceLeft        EvidenceKind = "left"         // did its agent leave on purpose?
-	EvidenceIsolated    EvidenceKind = "isolated"     // does its own heartbeat say it is isolated?
-	EvidenceObserver    EvidenceKind = "observer"     // can the observer trust its own paths?
+	EvidenceReport          EvidenceKind = "report"       // did its agent report to the master recently?
+	EvidenceGossip          EvidenceKind = "gossip"       // does gossip list it as alive?
+	EvidenceProbeAgent      EvidenceKind = "probe-agent"  // does its agent answer this observer?
+	EvidenceProbeHelper     EvidenceKind = "probe-helper" // does its helper answer this observer?
+	EvidenceProbeTCP        EvidenceKind = "probe-tcp"    // does its network stack answer this observer?
+	EvidenceAgentHeartbeat  EvidenceKind = "agent-beat"   // does its agent's storage heartbeat advance?
+	EvidenceHelperHeartbeat EvidenceKind = "helper-beat"  // does its helper's storage heartbeat advance?
+	EvidenceDisk            EvidenceKind = "disk"         // do its VMs' disks change?
+	EvidencePower           EvidenceKind = "power"        // is its chassis power on?
+	EvidenceLeft            EvidenceKind = "left"         // did its agent leave on purpose?
+	EvidenceIsolated        EvidenceKind = "isolated"     // does its own heartbeat say it is isolated?
+	EvidenceObserver        EvidenceKind = "observer"     // can the observer trust its own paths?
 )
 
 // Evidence is one dated observation of a host.

@@ -224,15 +224,15 @@ func (d Departures) Without(ids ...VMID) Departures {
 func (d Departures) After(before, now Inventory) Departures {
 	for i := range now.VMs {
 		vm := &now.VMs[i]
-		standing := vm.Standing()
-		leaves, left := vm.migratingAway(), standing == StandingMoved
+		class := vm.StateClass()
+		leaves, left := vm.migratingAway(), class == ClassMoved
 		switch {
 		case leaves || left:
 			// A VM that left at an unknown time must not evict a recent departure.
 			if !d.Has(vm.ID) && (leaves || d[len(d)-1] == 0 || before.Has(vm.ID) == Yes) {
 				d = d.with(vm.ID)
 			}
-		case standing != StandingUnknown && standing != StandingFailed:
+		case class != ClassUnknown && class != ClassFailed:
 			d = d.Without(vm.ID)
 		}
 	}
@@ -243,8 +243,8 @@ func (d Departures) After(before, now Inventory) Departures {
 // is full or the VM's state is unknown.
 func (d Departures) Misses(inv Inventory) bool {
 	return slices.ContainsFunc(inv.VMs, func(vm VMInfo) bool {
-		return (vm.migratingAway() || vm.Standing() == StandingUnknown) && !d.Has(vm.ID)
+		return (vm.migratingAway() || vm.StateClass() == ClassUnknown) && !d.Has(vm.ID)
 	})
 }
 
-func (i VMInfo) migratingAway() bool { return i.Standing() == StandingMoving && i.State != VMIncoming }
+func (i VMInfo) migratingAway() bool { return i.StateClass() == ClassMoving && i.State != VMIncoming }

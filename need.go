@@ -48,9 +48,9 @@ type VMNeeds struct {
 	Connected []GuestNetwork `json:"connected,omitempty" level:"4"`
 }
 
-// HostOffers lists a host's capabilities, in the terms of VMNeeds. A nil list was not reported and rules
+// HostCapabilities lists a host's capabilities, in the terms of VMNeeds. A nil list was not reported and rules
 // out no VM. An empty list means that the host has none.
-type HostOffers struct {
+type HostCapabilities struct {
 	MachineTypes []string `json:"machine_types,omitzero"`
 	CPUModels    []string `json:"cpu_models,omitzero"`
 	Networks     []string `json:"networks,omitzero"`
@@ -123,8 +123,8 @@ type NeedCheck struct {
 	// Problem says what is missing or could not be checked, without naming the host or the
 	// VM: "libvirt secret 5b1d… is not defined". It is empty when Met is Yes.
 	Problem string `json:"problem,omitempty"`
-	// Remedy is advice on how to fix the problem.
-	Remedy string `json:"remedy,omitempty"`
+	// Fix is advice on how to fix the problem.
+	Fix string `json:"remedy,omitempty"`
 	// Unmounted is set if the need is not met because nothing is mounted where its file should be.
 	Unmounted bool `json:"unmounted,omitempty"`
 	// TooShort is set if the host has the right block device, but with a smaller size.
@@ -133,10 +133,10 @@ type NeedCheck struct {
 
 // String joins the problem and its remedy.
 func (c NeedCheck) String() string {
-	if c.Remedy == "" {
+	if c.Fix == "" {
 		return c.Problem
 	}
-	return c.Problem + " (fix: " + c.Remedy + ")"
+	return c.Problem + " (fix: " + c.Fix + ")"
 }
 
 // GuestNetwork is what a VM's network interface is connected to, as its definition names it.

@@ -147,9 +147,9 @@ func (inv Inventory) Has(id VMID) Tri {
 	return No
 }
 
-// VMStanding is the status of a protected VM on a host that has it defined. The
+// VMAssignment is the status of a protected VM on a host that has it defined. The
 // master sends it to each host.
-type VMStanding struct {
+type VMAssignment struct {
 	VM VMID `json:"vm"`
 	// Here is set if this host owns the VM. It is false for another host's VM, and for a VM that was last
 	// seen migrating.
@@ -180,65 +180,65 @@ type VMStanding struct {
 	RestoreFirmware bool `json:"restore_firmware,omitempty"`
 }
 
-// Standing classifies a VM's state and state reason by how Haven must respond.
-type Standing string
+// StateClass classifies a VM's state and state reason by how Haven must respond.
+type StateClass string
 
-// The values of Standing.
+// The values of StateClass.
 const (
-	StandingRuns    Standing = "runs"     // running, starting or shutting down
-	StandingPaused  Standing = "paused"   // paused by a user or the guest, or only briefly; left alone
-	StandingStuck   Standing = "stuck"    // paused after a crash or an internal error; does not resume by itself
-	StandingIOError Standing = "io-error" // paused after a disk I/O error
-	StandingHung    Standing = "hung"     // paused, because the watchdog of its guest fired
-	StandingMoving  Standing = "moving"   // one end of a migration; not started until both ends are known
-	StandingMoved   Standing = "moved"    // migrated to another host
-	StandingStopped Standing = "stopped"  // stopped by its user or its guest; not restarted
-	StandingFailed  Standing = "failed"   // stopped unexpectedly; restarted
-	StandingUnknown Standing = "unknown"  // unknown, so it counts as present (P5)
+	ClassRuns    StateClass = "runs"     // running, starting or shutting down
+	ClassPaused  StateClass = "paused"   // paused by a user or the guest, or only briefly; left alone
+	ClassStuck   StateClass = "stuck"    // paused after a crash or an internal error; does not resume by itself
+	ClassIOError StateClass = "io-error" // paused after a disk I/O error
+	ClassHung    StateClass = "hung"     // paused, because the watchdog of its guest fired
+	ClassMoving  StateClass = "moving"   // one end of a migration; not started until both ends are known
+	ClassMoved   StateClass = "moved"    // migrated to another host
+	ClassStopped StateClass = "stopped"  // stopped by its user or its guest; not restarted
+	ClassFailed  StateClass = "failed"   // stopped unexpectedly; restarted
+	ClassUnknown StateClass = "unknown"  // unknown, so it counts as present (P5)
 )
 
-// Standing classifies the VM by its state and reason. This also determines whether the VM should run:
+// StateClass classifies the VM by its state and reason. This also determines whether the VM should run:
 // a failed VM should, and one that its user or its guest stopped should not.
-func (i VMInfo) Standing() Standing {
+func (i VMInfo) StateClass() StateClass {
 	switch i.State {
 	case VMRunning:
 		if i.Reason == "postcopy-failed" { // A part of its memory is at the other end.
-			return StandingMoving
+			return ClassMoving
 		}
-		return StandingRuns
+		return ClassRuns
 	case VMStopping:
-		return StandingRuns
+		return ClassRuns
 	case VMPaused:
 		return i.paused()
 	case VMIncoming, VMMigrating:
-		return StandingMoving
+		return ClassMoving
 	case VMShutOff:
 		switch i.Reason {
 		case "shutdown", "destroyed", "saved", "from-snapshot":
-			return StandingStopped
+			return ClassStopped
 		case "migrated":
-			return StandingMoved
+			return ClassMoved
 		}
-		return StandingFailed
+		return ClassFailed
 	case VMCrashed:
-		return StandingFailed
+		return ClassFailed
 	case VMUnknown:
 	}
-	return StandingUnknown
+	return ClassUnknown
 }
 
-func (i VMInfo) paused() Standing {
+func (i VMInfo) paused() StateClass {
 	switch i.Reason {
 	case "io-error":
-		return StandingIOError
+		return ClassIOError
 	case "watchdog":
-		return StandingHung
+		return ClassHung
 	case "crashed", "api-error", "unknown": // QEMU stopped it by itself, after an error of KVM for example.
-		return StandingStuck
+		return ClassStuck
 	case "migration", "postcopy", "postcopy-failed":
-		return StandingMoving
+		return ClassMoving
 	}
-	return StandingPaused
+	return ClassPaused
 }
 
 // Manager is a cloud manager that owns a VM. Haven never defines, starts, migrates or

@@ -42,7 +42,7 @@ func benchInput(n int) Input {
 		for _, s := range stores {
 			o.Stores = append(o.Stores, StoreView{Store: s, OwnBack: haven.Yes, Others: haven.Yes})
 			for _, w := range []Writer{WriterAgent, WriterHelper} {
-				h.Beats = append(h.Beats, Beat{Store: s, Writer: w, Reader: "h0", Changed: true, Moving: haven.Yes})
+				h.Heartbeats = append(h.Heartbeats, Heartbeat{Store: s, Writer: w, Reader: "h0", Changed: true, Moving: haven.Yes})
 			}
 		}
 		in.Hosts, in.Observers = append(in.Hosts, h), append(in.Observers, o)
@@ -53,12 +53,12 @@ func benchInput(n int) Input {
 func advanceInput(in *Input, now time.Duration, silent int) {
 	for i := range in.Hosts {
 		in.Observers[i].At = now
-		for k := range in.Hosts[i].Beats {
-			in.Hosts[i].Beats[k].ReadAt = now
+		for k := range in.Hosts[i].Heartbeats {
+			in.Hosts[i].Heartbeats[k].ReadAt = now
 			if silent == 0 || i%silent != 1 {
-				in.Hosts[i].Beats[k].ChangedAt = now
+				in.Hosts[i].Heartbeats[k].ChangedAt = now
 			} else if now > 4*time.Second {
-				in.Hosts[i].Beats[k].Moving = haven.No
+				in.Hosts[i].Heartbeats[k].Moving = haven.No
 			}
 		}
 		if silent == 0 || i%silent != 1 {

@@ -9,12 +9,12 @@ import (
 
 func TestStoreWithoutAHostsRecordLeavesTheVerdictToTheOthers(t *testing.T) {
 	for name, tt := range map[string]struct {
-		change func(*Beat)
+		change func(*Heartbeat)
 		want   haven.Verdict
 	}{
-		"one of two stores has no record": {func(b *Beat) { b.Absent = b.Store == "nfs2" }, haven.VerdictFailed},
-		"no store has a record":           {func(b *Beat) { b.Absent = true }, haven.VerdictUnknown},
-		"another reader has a record that it cannot evaluate": {func(b *Beat) {
+		"one of two stores has no record": {func(b *Heartbeat) { b.Absent = b.Store == "nfs2" }, haven.VerdictFailed},
+		"no store has a record":           {func(b *Heartbeat) { b.Absent = true }, haven.VerdictUnknown},
+		"another reader has a record that it cannot evaluate": {func(b *Heartbeat) {
 			if b.Store == "nfs2" {
 				b.Absent, b.Moving = b.Reader == "a", haven.Unknown
 			}
@@ -26,8 +26,8 @@ func TestStoreWithoutAHostsRecordLeavesTheVerdictToTheOthers(t *testing.T) {
 				w.stores = append(w.stores, &worldStore{name: "nfs2", hung: map[haven.HostID]bool{}})
 			})
 			w.editInput = func(in *Input) {
-				for i := range in.Hosts[2].Beats {
-					tt.change(&in.Hosts[2].Beats[i])
+				for i := range in.Hosts[2].Heartbeats {
+					tt.change(&in.Hosts[2].Heartbeats[i])
 				}
 			}
 			w.host("c").hung = true

@@ -20,9 +20,9 @@ type Config struct {
 	Rounds int `json:"rounds"`
 	// Round is the minimum length of a round. Probes should end within it.
 	Round time.Duration `json:"round"`
-	// BeatInterval is the time between two storage heartbeats of one writer. For a power-off proof, a
+	// HeartbeatInterval is the time between two storage heartbeats of one writer. For a power-off proof, a
 	// longer interval in the heartbeat itself takes precedence.
-	BeatInterval time.Duration `json:"beat_interval"`
+	HeartbeatInterval time.Duration `json:"beat_interval"`
 	// StaleAfter is how long a heartbeat may stay unchanged before it is stale. It is also the maximum age
 	// of an observer's self-check and heartbeat readings.
 	StaleAfter time.Duration `json:"stale_after"`
@@ -30,9 +30,9 @@ type Config struct {
 	OffReadings int `json:"off_readings"`
 	// OffGap is the minimum time from the end of one such reading to the start of the next.
 	OffGap time.Duration `json:"off_gap"`
-	// OffBeatAge is the age, in heartbeat intervals, that a host's newest heartbeat must reach before a
+	// OffHeartbeatAge is the age, in heartbeat intervals, that a host's newest heartbeat must reach before a
 	// power-off reading is accepted. At least 1.25.
-	OffBeatAge float64 `json:"off_beat_age"`
+	OffHeartbeatAge float64 `json:"off_beat_age"`
 	// OffFresh is how old a power-off reading may be and still count.
 	OffFresh time.Duration `json:"off_fresh"`
 	// PowerEvery is the time between two BMC readings of a suspect; an "off" is repeated sooner. It grows
@@ -85,8 +85,8 @@ const maxFlapCount = 16
 func Normal() Config {
 	return Config{
 		SuspectAfter: time.Second, Silence: 8 * time.Second, Rounds: 3, Round: time.Second,
-		BeatInterval: time.Second, StaleAfter: 4 * time.Second,
-		OffReadings: 2, OffGap: 300 * time.Millisecond, OffBeatAge: 1.25, OffFresh: 10 * time.Second,
+		HeartbeatInterval: time.Second, StaleAfter: 4 * time.Second,
+		OffReadings: 2, OffGap: 300 * time.Millisecond, OffHeartbeatAge: 1.25, OffFresh: 10 * time.Second,
 		PowerEvery: 2 * time.Second, ReadAfterSilence: true, ProbeCount: 3, ProbeFresh: 2 * time.Second,
 		GossipLag: 15 * time.Second, WaitForGossip: true, Stores: 1,
 		StartupGrace: 2 * time.Minute, ProveInGrace: true, MassFailureShare: 0.5, MassFailureCalm: 10 * time.Second,
@@ -101,7 +101,7 @@ func Fast() Config {
 	c.SuspectAfter = 600 * time.Millisecond
 	c.Silence = 2500 * time.Millisecond
 	c.Round = 500 * time.Millisecond
-	c.BeatInterval = 500 * time.Millisecond
+	c.HeartbeatInterval = 500 * time.Millisecond
 	c.StaleAfter = 2 * time.Second
 	c.PowerEvery = time.Second
 	c.ProbeFresh = time.Second
@@ -117,7 +117,7 @@ func Calm() Config {
 	c.Silence = 20 * time.Second
 	c.Rounds = 5
 	c.Round = 2 * time.Second
-	c.BeatInterval = 2 * time.Second
+	c.HeartbeatInterval = 2 * time.Second
 	c.StaleAfter = 10 * time.Second
 	c.PowerEvery = 5 * time.Second
 	c.ProbeFresh = 4 * time.Second
@@ -140,14 +140,14 @@ func (c Config) Validate() error {
 	check(c.SuspectAfter > 0, "suspect after %v: must be above 0", c.SuspectAfter)
 	check(c.Rounds >= 1, "rounds %d: must be at least 1", c.Rounds)
 	check(c.Round > 0, "round %v: must be above 0", c.Round)
-	check(c.BeatInterval > 0, "heartbeat interval %v: must be above 0", c.BeatInterval)
-	check(c.StaleAfter >= 2*c.BeatInterval, "heartbeat stale after %v: must be at least two intervals of %v", c.StaleAfter, c.BeatInterval)
+	check(c.HeartbeatInterval > 0, "heartbeat interval %v: must be above 0", c.HeartbeatInterval)
+	check(c.StaleAfter >= 2*c.HeartbeatInterval, "heartbeat stale after %v: must be at least two intervals of %v", c.StaleAfter, c.HeartbeatInterval)
 	check(c.Silence > c.SuspectAfter, "silence %v: must exceed suspect after %v", c.Silence, c.SuspectAfter)
-	check(c.Silence >= c.StaleAfter+c.BeatInterval, "silence %v: must be at least a stale heartbeat (%v) and one interval (%v)", c.Silence, c.StaleAfter, c.BeatInterval)
+	check(c.Silence >= c.StaleAfter+c.HeartbeatInterval, "silence %v: must be at least a stale heartbeat (%v) and one interval (%v)", c.Silence, c.StaleAfter, c.HeartbeatInterval)
 	check(c.Rounds < 1 || c.Silence/time.Duration(c.Rounds) >= c.Round, "silence %v: must hold %d rounds of %v", c.Silence, c.Rounds, c.Round)
 	check(c.OffReadings >= 2, "off readings %d: a proof needs at least 2", c.OffReadings)
 	check(c.OffGap >= 300*time.Millisecond, "off gap %v: must be at least 300ms", c.OffGap)
-	check(c.OffBeatAge >= 1.25 && c.OffBeatAge <= 100, "heartbeat age for a power-off proof %v: must be from 1.25 to 100 intervals", c.OffBeatAge)
+	check(c.OffHeartbeatAge >= 1.25 && c.OffHeartbeatAge <= 100, "heartbeat age for a power-off proof %v: must be from 1.25 to 100 intervals", c.OffHeartbeatAge)
 	check(c.OffFresh >= time.Duration(max(c.OffReadings, 1))*(c.OffGap+c.PowerEvery), "off fresh %v: must hold %d readings, %v and %v apart", c.OffFresh, c.OffReadings, c.OffGap, c.PowerEvery)
 	check(c.PowerEvery >= c.OffGap, "power every %v: must be at least the off gap %v", c.PowerEvery, c.OffGap)
 	check(c.ProbeCount >= 1, "probe count %d: must be at least 1", c.ProbeCount)

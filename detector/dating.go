@@ -14,22 +14,22 @@ import (
 
 // earliestWrite returns the earliest time of the heartbeat in b: it may have been waiting while the read
 // was overdue. The result is unset if the heartbeat may be much older, and the delay is unknown.
-func earliestWrite(b *Beat) moment {
+func earliestWrite(b *Heartbeat) moment {
 	return moment{b.Late > 0 || !b.Undated, b.ChangedAt - max(0, b.Late)}
 }
 
 // latestWrite returns the latest time of the heartbeat in b: it may have been written while the read that
 // found it was stalled. The time that the reader's latest read needed too is no stall, up to one interval,
 // because it delays finding the next heartbeat just as much.
-func (s *hostView) latestWrite(b *Beat) time.Duration {
-	usual := min(max(0, b.ReadTook), s.cfg.BeatInterval)
+func (s *hostView) latestWrite(b *Heartbeat) time.Duration {
+	usual := min(max(0, b.ReadTook), s.cfg.HeartbeatInterval)
 	stall := min(b.Took-usual, s.now-b.ChangedAt) // A read that has returned cannot end in the future.
 	return b.ChangedAt + max(0, stall)
 }
 
 // writtenAfter answers whether the heartbeat in b was written after t. Only Yes can contradict a proof or
 // a BMC. Unknown delays what a proof permits.
-func (s *hostView) writtenAfter(b *Beat, t time.Duration) haven.Tri {
+func (s *hostView) writtenAfter(b *Heartbeat, t time.Duration) haven.Tri {
 	switch {
 	case earliestWrite(b).after(t):
 		return haven.Yes
@@ -46,8 +46,8 @@ func (s *hostView) aliveAfter(t time.Duration) (alive haven.Tri, missing string)
 		return haven.Unknown, "a readable store"
 	}
 	margin := s.heartbeatMargin()
-	for i := range s.h.Beats {
-		b := &s.h.Beats[i]
+	for i := range s.h.Heartbeats {
+		b := &s.h.Heartbeats[i]
 		if b.Absent || !b.Changed {
 			continue
 		}
@@ -59,7 +59,7 @@ func (s *hostView) aliveAfter(t time.Duration) (alive haven.Tri, missing string)
 			return alive, fmt.Sprintf("no heartbeat on store %s for %s", b.Store, plain.Duration(margin))
 		}
 	}
-	stopped := func(b *Beat) bool { return s.showsNoSuccessor(b, margin) }
+	stopped := func(b *Heartbeat) bool { return s.showsNoSuccessor(b, margin) }
 	for _, store := range s.stores {
 		if !s.stoppedOn(store, WriterAgent, stopped) || !s.stoppedOn(store, WriterHelper, stopped) {
 			return haven.Unknown, "a reading of its heartbeat on store " + store
@@ -69,7 +69,7 @@ func (s *hostView) aliveAfter(t time.Duration) (alive haven.Tri, missing string)
 }
 
 // showsNoSuccessor reports whether the reading b shows that no heartbeat followed the one in it within margin.
-func (s *hostView) showsNoSuccessor(b *Beat, margin time.Duration) bool {
+func (s *hostView) showsNoSuccessor(b *Heartbeat, margin time.Duration) bool {
 	written := s.latestWrite(b)
 	switch {
 	case b.Absent: // This writer never wrote here.
@@ -86,8 +86,8 @@ func (s *hostView) showsNoSuccessor(b *Beat, margin time.Duration) bool {
 // lastPossibleActivity returns the latest time at which the host's last known sign of life can have been given.
 func (s *hostView) lastPossibleActivity() moment {
 	last := s.st.lastActive
-	for i := range s.h.Beats {
-		if b := &s.h.Beats[i]; b.changeSeenBy(s.now) {
+	for i := range s.h.Heartbeats {
+		if b := &s.h.Heartbeats[i]; b.changeSeenBy(s.now) {
 			last.advance(s.latestWrite(b))
 		}
 	}
@@ -97,11 +97,11 @@ func (s *hostView) lastPossibleActivity() moment {
 // heartbeatMargin is how old the host's newest heartbeat must be before an "off" is accepted. It is also
 // how long after an "off" a sign of life must come to contradict it.
 func (s *hostView) heartbeatMargin() time.Duration {
-	interval := s.cfg.BeatInterval
-	for i := range s.h.Beats {
-		if b := &s.h.Beats[i]; !b.Absent {
+	interval := s.cfg.HeartbeatInterval
+	for i := range s.h.Heartbeats {
+		if b := &s.h.Heartbeats[i]; !b.Absent {
 			interval = max(interval, b.Interval)
 		}
 	}
-	return time.Duration(s.cfg.OffBeatAge * float64(interval))
+	return time.Duration(s.cfg.OffHeartbeatAge * float64(interval))
 }

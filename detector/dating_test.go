@@ -12,8 +12,8 @@ import (
 func stallHelperRead(w *world, took, readTook time.Duration) (returned time.Duration) {
 	returned = w.now
 	w.editInput = func(in *Input) {
-		for i := range in.Hosts[2].Beats {
-			if b := &in.Hosts[2].Beats[i]; b.Writer == WriterHelper {
+		for i := range in.Hosts[2].Heartbeats {
+			if b := &in.Hosts[2].Heartbeats[i]; b.Writer == WriterHelper {
 				b.Moving, b.Changed, b.ChangedAt, b.Took = haven.Yes, true, returned-took, took
 				b.Undated, b.Late = true, time.Minute
 				b.ReadAt, b.ReadTook = max(b.ChangedAt, w.now-readTook), readTook
@@ -132,7 +132,7 @@ func TestEvidenceDatesAHeartbeatFromTheEndOfAStalledRead(t *testing.T) {
 	w.step()
 	youngest := time.Hour
 	for _, e := range w.result("c").Evidence {
-		if e.Kind == haven.EvidenceHelperBeat {
+		if e.Kind == haven.EvidenceHelperHeartbeat {
 			youngest = min(youngest, e.Age)
 		}
 	}

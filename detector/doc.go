@@ -9,7 +9,7 @@
 //
 // # When a host is powered off
 //
-// [Judgement.MayFence] is true only if all of this holds in the current Step:
+// [HostResult.MayFence] is true only if all of this holds in the current Step:
 //
 //   - This agent is the master, and passes its self-check.
 //   - The host is a registered hypervisor, is not in maintenance, and has not announced a stop.
@@ -40,20 +40,20 @@
 //     A reading with another host's GUID is not trusted.
 //   - This agent passes its self-check, and the host is registered and silent on the network.
 //   - After the first "off", the agent probes of every neighbour asked have failed.
-//   - On every usable store, both heartbeats are older than OffBeatAge intervals, and were read
+//   - On every usable store, both heartbeats are older than OffHeartbeatAge intervals, and were read
 //     again near the end of that time. Each counts from the latest time at which it can have been written.
 //
 // If stores are configured and none works, no heartbeat can reveal that the BMC belongs to another
 // host, so its GUID must match instead. A storage outage blocks only power commands, not this proof.
 //
-// Activity of the same boot more than OffBeatAge intervals after those readings is a contradiction.
-// It sets a hold and [Judgement.Distrust], and the other paths decide the verdict.
+// Activity of the same boot more than OffHeartbeatAge intervals after those readings is a contradiction.
+// It sets a hold and [HostResult.Distrust], and the other paths decide the verdict.
 //
-// Each heartbeat has an earliest and a latest time. One that was read late ([Beat.Late]) may be the
-// last one of a host that died in the meantime. One that a stalled read returned ([Beat.Took]) may
+// Each heartbeat has an earliest and a latest time. One that was read late ([Heartbeat.Late]) may be the
+// last one of a host that died in the meantime. One that a stalled read returned ([Heartbeat.Took]) may
 // have been written only just now. So whether a host wrote after some instant is yes, no or unknown.
 // A proof needs no, and only yes contradicts a BMC or a proof in the ledger. After a proof, unknown
-// makes restarts wait ([Judgement.MayOutlive]) until the heartbeat advances again or is stale.
+// makes restarts wait ([HostResult.MayOutlive]) until the heartbeat advances again or is stale.
 //
 // # Paths
 //
@@ -111,7 +111,7 @@
 //
 // Stopping an agent never starts a recovery, but its host can still fail. A stopped host becomes
 // dead only by a BMC proof that includes a failed probe of the helper. A host that shuts down keeps
-// the verdict shutdown, and [Judgement.PowerOff] shows when no restart needs to wait for its report.
+// the verdict shutdown, and [HostResult.PowerOff] shows when no restart needs to wait for its report.
 // An announcement ends when the agent rejoins gossip or is heard more than SuspectAfter later, or
 // when the host has rebooted without it. A shutdown also ends with [Host.ShutdownOverdue].
 //
@@ -143,12 +143,12 @@
 //	SuspectAfter             0.6 s    1 s      3 s
 //	Silence                  2.5 s    8 s      20 s
 //	Rounds × Round           3×0.5 s  3×1 s    5×2 s
-//	BeatInterval             0.5 s    1 s      2 s
+//	HeartbeatInterval             0.5 s    1 s      2 s
 //	StaleAfter               2 s      4 s      10 s
 //	ProbeFresh               1 s      2 s      4 s
 //	PowerEvery               1 s      2 s      5 s
 //	OffReadings × OffGap     2×0.3 s  2×0.3 s  2×1 s
-//	OffBeatAge               1.25 intervals in all
+//	OffHeartbeatAge               1.25 intervals in all
 //	OffFresh                 10 s     10 s     20 s
 //	GossipLag                15 s     15 s     30 s
 //	WaitForGossip            no       yes      yes

@@ -16,7 +16,7 @@ const probesListed = 12
 
 // listsEvidence reports whether j gets its evidence. A host that stays healthy has none, unless it has a
 // hold, or is suspected while its disks are active.
-func (s *hostView) listsEvidence(j *Judgement) bool {
+func (s *hostView) listsEvidence(j *HostResult) bool {
 	staysHealthy := j.Verdict == haven.VerdictHealthy && s.st.verdict == haven.VerdictHealthy
 	disksWatched := s.st.suspected && s.disksActive == haven.Yes
 	return !staysHealthy || j.Hold.Held() || disksWatched
@@ -27,7 +27,7 @@ func (s *hostView) evidence() []haven.Evidence {
 	now := s.now
 	self := s.in.Self.Host
 	h := s.h
-	list := make([]haven.Evidence, 0, 3+min(len(h.Probes), probesListed)+len(h.Beats)*3/2+len(h.Disks)+min(len(h.Power), powerListed))
+	list := make([]haven.Evidence, 0, 3+min(len(h.Probes), probesListed)+len(h.Heartbeats)*3/2+len(h.Disks)+min(len(h.Power), powerListed))
 	add := func(e haven.Evidence, at time.Duration) {
 		e.Subject, e.Age = h.ID, max(0, now-at)
 		list = append(list, e)
@@ -57,8 +57,8 @@ func (s *hostView) evidence() []haven.Evidence {
 		}
 		add(haven.Evidence{Kind: p.Kind, Observer: p.Observer, Value: p.Result, Detail: p.Detail}, p.Finished)
 	}
-	for i := range h.Beats {
-		list = s.appendHeartbeat(list, &h.Beats[i])
+	for i := range h.Heartbeats {
+		list = s.appendHeartbeat(list, &h.Heartbeats[i])
 	}
 	for i := range h.Disks {
 		d := &h.Disks[i]
@@ -89,7 +89,7 @@ func (d *Disk) detail() string {
 
 // appendHeartbeat appends the evidence in a heartbeat. Its age counts from the latest time at which it can
 // have been written, because other proofs, such as that by a crash dump, rely on that age.
-func (s *hostView) appendHeartbeat(list []haven.Evidence, b *Beat) []haven.Evidence {
+func (s *hostView) appendHeartbeat(list []haven.Evidence, b *Heartbeat) []haven.Evidence {
 	e := haven.Evidence{Subject: s.h.ID, Observer: b.Reader, Store: b.Store, Kind: b.Writer.kind(), Value: b.Moving, Age: max(0, s.now-s.latestWrite(b))}
 	if b.Absent {
 		e.Value = haven.Unknown

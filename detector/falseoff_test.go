@@ -38,18 +38,18 @@ func (d *reference) offChains(k int, h *Host, lastActive time.Duration, wasActiv
 }
 
 func (d *reference) margin(h *Host) time.Duration {
-	interval := d.cfg.BeatInterval
-	for _, b := range h.Beats {
+	interval := d.cfg.HeartbeatInterval
+	for _, b := range h.Heartbeats {
 		if !b.Absent {
 			interval = max(interval, b.Interval)
 		}
 	}
-	return time.Duration(d.cfg.OffBeatAge * float64(interval))
+	return time.Duration(d.cfg.OffHeartbeatAge * float64(interval))
 }
 
 func lastReportOrHeartbeat(h *Host) time.Duration {
 	last := h.Report.At
-	for _, b := range h.Beats {
+	for _, b := range h.Heartbeats {
 		last = max(last, b.ChangedAt)
 	}
 	return last

@@ -43,7 +43,7 @@ func (m *Machine) MassFailureEnds() (time.Duration, bool) {
 
 // troubled reports whether a host counts against the mass-failure limit. Hosts with a proof count too, so
 // that a slow cascade trips it.
-func troubled(h *Host, j *Judgement) bool {
+func troubled(h *Host, j *HostResult) bool {
 	switch j.Verdict {
 	case haven.VerdictSuspect, haven.VerdictIsolated, haven.VerdictPartitioned,
 		haven.VerdictUnreachable, haven.VerdictFailed, haven.VerdictDead:
@@ -57,7 +57,7 @@ func troubled(h *Host, j *Judgement) bool {
 }
 
 // Troubled reports whether the verdict counts against the mass-failure limit.
-func (j *Judgement) Troubled() bool { return troubled(&Host{}, j) }
+func (j *HostResult) Troubled() bool { return troubled(&Host{}, j) }
 
 // countsForMassFailure reports whether the mass-failure limit applies to the host.
 func countsForMassFailure(h *Host) bool {
@@ -116,7 +116,7 @@ func (m *Machine) massHold(out *Output) Hold {
 
 // decideFencing permits a power command, or records why not. The verdict failed outlasts a gap in the
 // evidence, but the permission does not.
-func (m *Machine) decideFencing(in *Input, j *Judgement) {
+func (m *Machine) decideFencing(in *Input, j *HostResult) {
 	switch {
 	case j.Verdict != haven.VerdictFailed:
 		j.NoFence = "it has not failed"
@@ -221,7 +221,7 @@ func (m *Machine) setAge(was Hold, is *Hold) {
 }
 
 // whyEnded explains the end of a host's hold.
-func whyEnded(reason string, j *Judgement) string {
+func whyEnded(reason string, j *HostResult) string {
 	switch {
 	case j.Hold.Held():
 		return "replaced by another hold: " + j.Hold.Reason
@@ -253,7 +253,7 @@ func whyClusterHoldEnded(reason string, trusted bool) string {
 // latchFailed keeps the verdict failed through Steps with incomplete evidence. It ends with a newly
 // reported sign of life (even an old one), a proof, an announced stop, a new boot or a failed self-check.
 // The permission to fence is not latched: see decideFencing.
-func (s *hostView) latchFailed(j *Judgement, newActivity bool) {
+func (s *hostView) latchFailed(j *HostResult, newActivity bool) {
 	st := s.st
 	switch {
 	case s.failedNow:
@@ -288,7 +288,7 @@ func (s *hostView) onlyLacksEvidence(verdict haven.Verdict) bool {
 
 // quarantine marks a host that dropped out too often, so that VMs avoid it until it has been healthy for
 // FlapCalm.
-func (m *Machine) quarantine(st *hostState, out *Output, j *Judgement, droppedOut bool) {
+func (m *Machine) quarantine(st *hostState, out *Output, j *HostResult, droppedOut bool) {
 	cfg, now := &m.cfg, m.now
 	if droppedOut {
 		st.dropouts[st.dropoutCount%maxFlapCount] = now

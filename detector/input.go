@@ -106,12 +106,12 @@ type Host struct {
 	// blocks power commands, but no verdict or proof.
 	Awaited bool `json:"awaited,omitzero"`
 
-	Report Report         `json:"report,omitzero"`
-	Gossip Gossip         `json:"gossip,omitzero"`
-	Probes []Probe        `json:"probes,omitzero"` // the last few by each observer asked; at most some dozens
-	Beats  []Beat         `json:"beats,omitzero"`
-	Disks  []Disk         `json:"disks,omitzero"` // the latest by each observer asked
-	Power  []PowerReading `json:"power,omitzero"` // the last few, 10 s worth or more
+	Report     Report         `json:"report,omitzero"`
+	Gossip     Gossip         `json:"gossip,omitzero"`
+	Probes     []Probe        `json:"probes,omitzero"` // the last few by each observer asked; at most some dozens
+	Heartbeats []Heartbeat    `json:"beats,omitzero" recorded:"Beats"`
+	Disks      []Disk         `json:"disks,omitzero"` // the latest by each observer asked
+	Power      []PowerReading `json:"power,omitzero"` // the last few, 10 s worth or more
 }
 
 // shouldWrite reports whether the configuration and the ledger expect storage heartbeats from the host.
@@ -233,13 +233,13 @@ func (w *Writer) UnmarshalText(b []byte) error {
 
 func (w Writer) kind() haven.EvidenceKind {
 	if w == WriterHelper {
-		return haven.EvidenceHelperBeat
+		return haven.EvidenceHelperHeartbeat
 	}
-	return haven.EvidenceAgentBeat
+	return haven.EvidenceAgentHeartbeat
 }
 
-// Beat is one storage heartbeat of a host on one store, as one observer reads it.
-type Beat struct {
+// Heartbeat is one storage heartbeat of a host on one store, as one observer reads it.
+type Heartbeat struct {
 	Store  string       `json:"store,omitzero"`
 	Writer Writer       `json:"writer"`
 	Reader haven.HostID `json:"reader,omitzero"`
@@ -274,18 +274,18 @@ type Beat struct {
 
 // advances reports whether the reader counts the heartbeat as advancing, which it still does for a while
 // after the last write.
-func (b *Beat) advances() bool { return !b.Absent && b.Moving == haven.Yes }
+func (b *Heartbeat) advances() bool { return !b.Absent && b.Moving == haven.Yes }
 
 // changeSeenBy reports whether the reader had seen the heartbeat change by the instant now.
-func (b *Beat) changeSeenBy(now time.Duration) bool {
+func (b *Heartbeat) changeSeenBy(now time.Duration) bool {
 	return !b.Absent && b.Changed && b.ChangedAt <= now
 }
 
 // inBoot reports whether the heartbeat is known to be from the given boot.
-func (b *Beat) inBoot(boot haven.BootID) bool { return b.Boot != "" && b.Boot == boot }
+func (b *Heartbeat) inBoot(boot haven.BootID) bool { return b.Boot != "" && b.Boot == boot }
 
 // inOtherBoot reports whether the heartbeat is known to be from another boot than the given one.
-func (b *Beat) inOtherBoot(boot haven.BootID) bool {
+func (b *Heartbeat) inOtherBoot(boot haven.BootID) bool {
 	return b.Boot != "" && boot != "" && b.Boot != boot
 }
 

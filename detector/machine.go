@@ -129,7 +129,7 @@ func (m *Machine) Step(now time.Duration, in Input) Output {
 	m.now = max(m.now, now)
 	m.steps++
 	v := m.viewCluster(&in)
-	out := Output{Trusted: v.trusted, Hosts: make([]Judgement, len(in.Hosts))}
+	out := Output{Trusted: v.trusted, Hosts: make([]HostResult, len(in.Hosts))}
 	for i := range in.Hosts {
 		m.evaluate(&v, &in.Hosts[i], &out.Hosts[i])
 	}
@@ -142,7 +142,7 @@ func (m *Machine) Step(now time.Duration, in Input) Output {
 }
 
 // evaluate finds the verdict of one host, before the limits that depend on all hosts.
-func (m *Machine) evaluate(v *clusterView, h *Host, j *Judgement) {
+func (m *Machine) evaluate(v *clusterView, h *Host, j *HostResult) {
 	st := m.hosts[h.ID]
 	s := &m.view
 	*s = hostView{clusterView: v, h: h, st: st}
@@ -168,7 +168,7 @@ func (m *Machine) evaluate(v *clusterView, h *Host, j *Judgement) {
 	m.updateSuspicion(s)
 	m.countRounds(s, newActivity)
 	s.power = s.evaluatePower()
-	*j = Judgement{
+	*j = HostResult{
 		Host: h.ID, Was: st.verdict, Left: st.left,
 		Suspected: st.suspected, SuspectedSince: st.suspectedSince,
 		Rounds: st.rounds, RoundsNeeded: m.cfg.Rounds,
@@ -231,7 +231,7 @@ func (m *Machine) countRounds(s *hostView, newActivity bool) {
 }
 
 // commit stores the final verdict, and updates the host's hold and quarantine.
-func (m *Machine) commit(v *clusterView, h *Host, out *Output, j *Judgement) {
+func (m *Machine) commit(v *clusterView, h *Host, out *Output, j *HostResult) {
 	st := m.hosts[h.ID]
 	j.Changed = j.Verdict != st.verdict
 	justConnected := st.connectedSince.within(v.now, 2*m.cfg.StaleAfter)

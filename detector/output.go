@@ -16,7 +16,7 @@ type Output struct {
 	// Ended lists the cluster holds, host holds and quarantines that ended with this Step.
 	Ended []EndedHold `json:"ended,omitzero"`
 	// Hosts has the result for each host, in the order of Input.Hosts.
-	Hosts []Judgement `json:"hosts,omitzero"`
+	Hosts []HostResult `json:"hosts,omitzero"`
 	// For the mass-failure limit: Bad of Counted hosts are in trouble, and at most Allowed may be.
 	Bad     int `json:"bad"`
 	Counted int `json:"counted"`
@@ -51,8 +51,8 @@ type EndedHold struct {
 	Why  string        `json:"why"`           // why it ended, for display
 }
 
-// Judgement is the detector's result for one host.
-type Judgement struct {
+// HostResult is the detector's result for one host.
+type HostResult struct {
 	Host    haven.HostID  `json:"host,omitzero"`
 	Verdict haven.Verdict `json:"verdict,omitzero"`
 	Since   time.Duration `json:"since,omitzero"`   // when the verdict was reached
@@ -73,9 +73,9 @@ type Judgement struct {
 	// SilentFor is how long all paths have been silent, if this Step confirmed the verdict failed.
 	SilentFor time.Duration `json:"silent_for,omitzero"`
 
-	// MayBeat is set if the host would be partitioned or isolated, except that its last heartbeat cannot
+	// MayWriteHeartbeats is set if the host would be partitioned or isolated, except that its last heartbeat cannot
 	// be dated. Callers must block whatever those verdicts block (P5).
-	MayBeat bool `json:"may_beat,omitzero"`
+	MayWriteHeartbeats bool `json:"may_beat,omitzero" recorded:"MayBeat"`
 	// MayOutlive is set if the ledger has a proof, but a heartbeat of that boot may be newer than the
 	// proof. One that was read late does not contradict the proof, but restarts must wait (P1).
 	MayOutlive bool `json:"may_outlive,omitzero"`
@@ -118,11 +118,11 @@ type Judgement struct {
 // this Step must also have found every path down, no hold may apply, this agent must be the master, and
 // the host must be a hypervisor that is not in maintenance. The caller checks the power-off limit, the
 // disarm switch and its own leadership.
-func (j *Judgement) MayFence() bool { return j.Verdict == haven.VerdictFailed && j.FenceAllowed }
+func (j *HostResult) MayFence() bool { return j.Verdict == haven.VerdictFailed && j.FenceAllowed }
 
 // Proved reports whether the VMs of the host's boot may restart elsewhere. No hold of the detector
 // withdraws a proof.
-func (j *Judgement) Proved() bool { return j.Verdict == haven.VerdictDead }
+func (j *HostResult) Proved() bool { return j.Verdict == haven.VerdictDead }
 
 // exactEvidence is haven.Evidence with its age in nanoseconds. The usual JSON form has milliseconds, but
 // recordings must be lossless.
@@ -136,16 +136,16 @@ type exactEvidence struct {
 	Detail   string             `json:"detail,omitzero"`
 }
 
-type judgementAlias Judgement
+type hostResultAlias HostResult
 
-type judgementJSON struct {
-	judgementAlias
+type hostResultJSON struct {
+	hostResultAlias
 	Evidence []exactEvidence `json:"evidence,omitzero"`
 }
 
 // MarshalJSON writes all fields, with times in nanoseconds.
-func (j Judgement) MarshalJSON() ([]byte, error) {
-	out := judgementJSON{judgementAlias: judgementAlias(j)}
+func (j HostResult) MarshalJSON() ([]byte, error) {
+	out := hostResultJSON{hostResultAlias: hostResultAlias(j)}
 	for _, e := range j.Evidence {
 		out.Evidence = append(out.Evidence, exactEvidence(e))
 	}
@@ -153,12 +153,12 @@ func (j Judgement) MarshalJSON() ([]byte, error) {
 }
 
 // UnmarshalJSON reads what MarshalJSON wrote.
-func (j *Judgement) UnmarshalJSON(b []byte) error {
-	var in judgementJSON
+func (j *HostResult) UnmarshalJSON(b []byte) error {
+	var in hostResultJSON
 	if err := json.Unmarshal(b, &in); err != nil {
 		return err
 	}
-	*j = Judgement(in.judgementAlias)
+	*j = HostResult(in.hostResultAlias)
 	for _, e := range in.Evidence {
 		j.Evidence = append(j.Evidence, haven.Evidence(e))
 	}

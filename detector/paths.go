@@ -108,8 +108,8 @@ func (s *hostView) recordActivity() bool {
 // recordHeartbeats records heartbeat changes as signs of life. It returns the time of the agent's last
 // heartbeat that did not announce a stop.
 func (s *hostView) recordHeartbeats(possiblyActive func(*moment, time.Duration)) (agent moment) {
-	for i := range s.h.Beats {
-		b := &s.h.Beats[i]
+	for i := range s.h.Heartbeats {
+		b := &s.h.Heartbeats[i]
 		if !b.changeSeenBy(s.now) {
 			continue
 		}
@@ -131,7 +131,7 @@ func (s *hostView) recordHeartbeats(possiblyActive func(*moment, time.Duration))
 // recordLeave keeps an announced stop until the agent returns: gossip forgets the announcement, and a
 // restarted agent must be evaluated like any other. Messages that were in flight at the stop arrive
 // shortly after it, and do not count as a return.
-func (s *hostView) recordLeave(agent, beat moment) {
+func (s *hostView) recordLeave(agent, heartbeat moment) {
 	st, g := s.st, &s.h.Gossip
 	announced := func(reason haven.LeaveReason, at time.Duration) {
 		if reason == haven.LeaveNone || at > s.now {
@@ -144,8 +144,8 @@ func (s *hostView) recordLeave(agent, beat moment) {
 	if g.State == GossipLeft {
 		announced(g.Left, g.Since)
 	}
-	for i := range s.h.Beats {
-		b := &s.h.Beats[i]
+	for i := range s.h.Heartbeats {
+		b := &s.h.Heartbeats[i]
 		if b.Writer != WriterAgent || b.Absent {
 			continue
 		}
@@ -153,18 +153,18 @@ func (s *hostView) recordLeave(agent, beat moment) {
 			announced(b.Left, b.ChangedAt)
 		}
 	}
-	if s.rebootedWithoutAgent() || s.leaveEnded(agent, beat) {
+	if s.rebootedWithoutAgent() || s.leaveEnded(agent, heartbeat) {
 		st.left = haven.LeaveNone
 	}
 }
 
 // leaveEnded reports whether an announced stop no longer explains the agent's silence. The instants are
 // those of its last activity on the network and on a store.
-func (s *hostView) leaveEnded(agent, beat moment) bool {
+func (s *hostView) leaveEnded(agent, heartbeat moment) bool {
 	st, g := s.st, &s.h.Gossip
 	settled := st.leftAt + s.cfg.SuspectAfter
 	switch {
-	case agent.after(settled), beat.after(settled): // The agent is active again.
+	case agent.after(settled), heartbeat.after(settled): // The agent is active again.
 		return true
 	case g.State == GossipAlive && g.Since > st.leftAt && g.Since <= s.now: // It has rejoined gossip.
 		return true
@@ -180,8 +180,8 @@ const agentStartTimeout = time.Minute
 // agentStartTimeout. It tracks since when, so each Step must call it.
 func (s *hostView) rebootedWithoutAgent() bool {
 	up := false
-	for i := range s.h.Beats {
-		b := &s.h.Beats[i]
+	for i := range s.h.Heartbeats {
+		b := &s.h.Heartbeats[i]
 		if b.Writer == WriterHelper && s.advancesInOtherBoot(b) {
 			up = true
 		}
@@ -195,18 +195,18 @@ func (s *hostView) rebootedWithoutAgent() bool {
 }
 
 // advancing reports whether a recent reading counts the heartbeat as advancing.
-func (s *hostView) advancing(b *Beat) bool { return b.advances() && s.recent(b.ReadAt) }
+func (s *hostView) advancing(b *Heartbeat) bool { return b.advances() && s.recent(b.ReadAt) }
 
 // advancesInBoot reports whether b is advancing, and is from the host's registered boot.
-func (s *hostView) advancesInBoot(b *Beat) bool { return s.advancing(b) && b.inBoot(s.h.Boot) }
+func (s *hostView) advancesInBoot(b *Heartbeat) bool { return s.advancing(b) && b.inBoot(s.h.Boot) }
 
 // advancesInOtherBoot reports whether b is advancing, and is from another boot than the registered one.
-func (s *hostView) advancesInOtherBoot(b *Beat) bool {
+func (s *hostView) advancesInOtherBoot(b *Heartbeat) bool {
 	return s.advancing(b) && b.inOtherBoot(s.h.Boot)
 }
 
 // showsRunning reports whether b shows that the writer w runs. A heartbeat that announces a stop does not.
-func (s *hostView) showsRunning(b *Beat, w Writer) bool {
+func (s *hostView) showsRunning(b *Heartbeat, w Writer) bool {
 	return b.Writer == w && s.advancing(b) && b.Left == haven.LeaveNone
 }
 
@@ -323,8 +323,8 @@ func (h *Host) superseded(i int, now time.Duration) bool {
 // the heartbeat is stale on every usable store that has it, and there is such a store. Otherwise it is
 // Unknown. A helper that never wrote to a store counts as stale there.
 func (s *hostView) heartbeatState(w Writer) haven.Tri {
-	for i := range s.h.Beats {
-		if s.showsRunning(&s.h.Beats[i], w) {
+	for i := range s.h.Heartbeats {
+		if s.showsRunning(&s.h.Heartbeats[i], w) {
 			return haven.Yes
 		}
 	}
@@ -347,8 +347,8 @@ func (s *hostView) heartbeatState(w Writer) haven.Tri {
 // writer. The host has then never reached that store, or has other storage mounted under its name.
 func (s *hostView) neverWrittenOn(store string, w Writer) bool {
 	absent := false
-	for i := range s.h.Beats {
-		b := &s.h.Beats[i]
+	for i := range s.h.Heartbeats {
+		b := &s.h.Heartbeats[i]
 		if b.Writer != w || b.Store != store || !s.reliableReading(b) {
 			continue
 		}
@@ -363,8 +363,8 @@ func (s *hostView) neverWrittenOn(store string, w Writer) bool {
 // heartbeatKnownRecent reports whether any reader that saw the agent's heartbeat advance knows that the change
 // is recent.
 func (s *hostView) heartbeatKnownRecent() bool {
-	for i := range s.h.Beats {
-		if b := &s.h.Beats[i]; s.showsRunning(b, WriterAgent) && !b.Undated {
+	for i := range s.h.Heartbeats {
+		if b := &s.h.Heartbeats[i]; s.showsRunning(b, WriterAgent) && !b.Undated {
 			return true
 		}
 	}
@@ -372,9 +372,9 @@ func (s *hostView) heartbeatKnownRecent() bool {
 }
 
 // stoppedOn reports whether a reliable reading of the writer's heartbeat on the store passes the test stopped.
-func (s *hostView) stoppedOn(store string, w Writer, stopped func(*Beat) bool) bool {
-	for i := range s.h.Beats {
-		b := &s.h.Beats[i]
+func (s *hostView) stoppedOn(store string, w Writer, stopped func(*Heartbeat) bool) bool {
+	for i := range s.h.Heartbeats {
+		b := &s.h.Heartbeats[i]
 		if b.Writer != w || b.Store != store {
 			continue
 		}
@@ -386,12 +386,12 @@ func (s *hostView) stoppedOn(store string, w Writer, stopped func(*Beat) bool) b
 }
 
 // reliableReading reports whether b is a recent reading by an observer that has verified the store.
-func (s *hostView) reliableReading(b *Beat) bool {
+func (s *hostView) reliableReading(b *Heartbeat) bool {
 	return s.recent(b.ReadAt) && s.readsReliably(b.Reader, b.Store, s.h)
 }
 
 // stale reports whether the reader itself reports the heartbeat stale, and first saw it more than StaleAfter ago.
-func (s *hostView) stale(b *Beat) bool {
+func (s *hostView) stale(b *Heartbeat) bool {
 	if b.Absent {
 		return b.Writer == WriterHelper // A host need not have a helper, but its agent must have written.
 	}
@@ -401,8 +401,8 @@ func (s *hostView) stale(b *Beat) bool {
 // isolationFlags returns the flags in the agent's newest advancing heartbeat.
 func (s *hostView) isolationFlags() (isolated, seesOthers haven.Tri) {
 	newest := never
-	for i := range s.h.Beats {
-		b := &s.h.Beats[i]
+	for i := range s.h.Heartbeats {
+		b := &s.h.Heartbeats[i]
 		if b.Writer == WriterAgent && b.advances() && b.ChangedAt > newest {
 			newest = b.ChangedAt
 			isolated = b.Isolated
@@ -483,7 +483,7 @@ func (s *hostView) storageSilent(start time.Duration) bool {
 		return s.disksAllowFailure()
 	}
 	// A change exactly at start belongs to the previous round.
-	unchanged := func(b *Beat) bool { return b.Absent || b.ChangedAt <= start }
+	unchanged := func(b *Heartbeat) bool { return b.Absent || b.ChangedAt <= start }
 	for _, store := range s.stores {
 		if s.now-s.m.storeSince[store] <= s.cfg.StaleAfter {
 			return false // It is back for some readers, but perhaps not yet for the host.

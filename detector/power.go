@@ -229,8 +229,8 @@ func (s *hostView) contradicted(lastOn moment) (contradicted, sameBoot bool) {
 	if s.h.Report.fromBoot(s.h.Boot) && s.reportAt() > after {
 		sameBoot = true
 	}
-	for i := range s.h.Beats {
-		b := &s.h.Beats[i]
+	for i := range s.h.Heartbeats {
+		b := &s.h.Heartbeats[i]
 		if b.changeSeenBy(s.now) && b.inBoot(s.h.Boot) && s.writtenAfter(b, after) == haven.Yes {
 			sameBoot = true
 		}

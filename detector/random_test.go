@@ -21,7 +21,7 @@ import (
 func shortTimings() Config {
 	c := Normal()
 	c.SuspectAfter, c.Silence, c.Round = 200*time.Millisecond, 1600*time.Millisecond, 300*time.Millisecond
-	c.BeatInterval, c.StaleAfter = 200*time.Millisecond, 600*time.Millisecond
+	c.HeartbeatInterval, c.StaleAfter = 200*time.Millisecond, 600*time.Millisecond
 	c.PowerEvery, c.ProbeFresh = 400*time.Millisecond, 300*time.Millisecond
 	c.GossipLag, c.OffFresh = 2500*time.Millisecond, 2*time.Second
 	c.StartupGrace, c.MassFailureCalm, c.FlapCount, c.FlapCalm = 0, time.Second, 2, 1500*time.Millisecond
@@ -54,7 +54,7 @@ type slabs struct {
 	hosts      slab[Host]
 	observers  slab[Observer]
 	stores     slab[StoreView]
-	heartbeats slab[Beat]
+	heartbeats slab[Heartbeat]
 	probes     slab[Probe]
 	disks      slab[Disk]
 	powers     slab[PowerReading]
@@ -238,10 +238,10 @@ func (h *history) host(id haven.HostID) Host {
 	if h.noisy() {
 		e.Gossip = Gossip{State: GossipState(h.r.IntN(4)), Since: h.at(seen), Left: haven.LeaveStopped}
 	}
-	e.Beats = h.slab.heartbeats.take(4 * len(h.stores()))
+	e.Heartbeats = h.slab.heartbeats.take(4 * len(h.stores()))
 	for _, s := range h.stores() {
 		for _, reader := range [...]haven.HostID{"a", "b"} {
-			e.Beats = append(e.Beats, h.heartbeat(s, reader, boot, WriterAgent, seen, alive || survivor == "agent-heartbeat"),
+			e.Heartbeats = append(e.Heartbeats, h.heartbeat(s, reader, boot, WriterAgent, seen, alive || survivor == "agent-heartbeat"),
 				h.heartbeat(s, reader, boot, WriterHelper, seen, alive || survivor == "helper" || survivor == "stopped"))
 		}
 	}
@@ -265,8 +265,8 @@ func (h *history) host(id haven.HostID) Host {
 	return e
 }
 
-func (h *history) heartbeat(store string, reader haven.HostID, boot haven.BootID, w Writer, seen time.Duration, moves bool) Beat {
-	b := Beat{
+func (h *history) heartbeat(store string, reader haven.HostID, boot haven.BootID, w Writer, seen time.Duration, moves bool) Heartbeat {
+	b := Heartbeat{
 		Store: store, Reader: reader, Writer: w, ReadAt: h.at(h.now), Changed: !h.noisy(), ChangedAt: h.at(h.now), Boot: boot,
 		Absent: h.noisy(), Moving: haven.Yes, Isolated: haven.TriOf(h.r.IntN(2) == 0), SeesOthers: haven.Yes,
 	}
@@ -281,12 +281,12 @@ func (h *history) heartbeat(store string, reader haven.HostID, boot haven.BootID
 		b.Left, b.Boot = haven.LeaveShutdown, "y"
 	}
 	if h.noisy() { // It was read late; an older agent does not report by how much.
-		b.Late = time.Duration(h.r.IntN(8)) * h.cfg.BeatInterval
+		b.Late = time.Duration(h.r.IntN(8)) * h.cfg.HeartbeatInterval
 		b.Undated = b.Late == 0 || b.Late >= h.cfg.StaleAfter
 	}
 	if h.noisy() { // The read that found it was slow, and the latest one may be too.
-		b.Took = time.Duration(h.r.IntN(8)) * h.cfg.BeatInterval / 2
-		b.ReadTook = time.Duration(h.r.IntN(4)) * h.cfg.BeatInterval / 2
+		b.Took = time.Duration(h.r.IntN(8)) * h.cfg.HeartbeatInterval / 2
+		b.ReadTook = time.Duration(h.r.IntN(4)) * h.cfg.HeartbeatInterval / 2
 	}
 	return b
 }
@@ -509,8 +509,8 @@ func leaveOut(in *Input, host, what, at int) bool {
 		in.Hosts = slices.Delete(in.Hosts, host, host+1)
 	case what == 1 && at < len(h.Probes):
 		h.Probes = slices.Delete(h.Probes, at, at+1)
-	case what == 2 && at < len(h.Beats):
-		h.Beats = slices.Delete(h.Beats, at, at+1)
+	case what == 2 && at < len(h.Heartbeats):
+		h.Heartbeats = slices.Delete(h.Heartbeats, at, at+1)
 	case what == 3 && at < len(h.Power):
 		h.Power = slices.Delete(h.Power, at, at+1)
 	case what == 4 && at < len(h.Disks):
@@ -536,7 +536,7 @@ func weaken(r *rand.Rand, now time.Duration, in *Input, i int) string {
 		h.Probes = append(h.Probes, Probe{Observer: "c", Kind: kind, Result: haven.Yes, Started: now, Finished: now})
 		return "an answer to " + string(kind)
 	case 4:
-		h.Beats = append(h.Beats, Beat{Store: "s0", Reader: "c", Writer: Writer(r.IntN(2)), ReadAt: now, Changed: true, ChangedAt: now, Moving: haven.Yes, Boot: h.Boot})
+		h.Heartbeats = append(h.Heartbeats, Heartbeat{Store: "s0", Reader: "c", Writer: Writer(r.IntN(2)), ReadAt: now, Changed: true, ChangedAt: now, Moving: haven.Yes, Boot: h.Boot})
 		return "an advancing heartbeat"
 	case 5:
 		h.Disks = append(h.Disks, Disk{Observer: "c", At: now, Active: haven.Yes})
@@ -562,9 +562,9 @@ func weaken(r *rand.Rand, now time.Duration, in *Input, i int) string {
 		}
 		return "failed probes unknown"
 	case 10:
-		for k := range h.Beats {
-			if h.Beats[k].Moving == haven.No && r.IntN(2) == 0 {
-				h.Beats[k].Moving = haven.Unknown
+		for k := range h.Heartbeats {
+			if h.Heartbeats[k].Moving == haven.No && r.IntN(2) == 0 {
+				h.Heartbeats[k].Moving = haven.Unknown
 			}
 		}
 		return "stale heartbeats unknown"
@@ -590,7 +590,7 @@ func weaken(r *rand.Rand, now time.Duration, in *Input, i int) string {
 }
 
 // actionable ranks results by the action that may follow.
-func actionable(j *Judgement) int {
+func actionable(j *HostResult) int {
 	n := 0
 	if j.Verdict == haven.VerdictFailed {
 		n = 1
@@ -654,7 +654,7 @@ func cloneInput(in Input) Input {
 	in.Observers, in.Hosts = slices.Clone(in.Observers), slices.Clone(in.Hosts)
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
-		h.Probes, h.Beats, h.Disks, h.Power = slices.Clone(h.Probes), slices.Clone(h.Beats), slices.Clone(h.Disks), slices.Clone(h.Power)
+		h.Probes, h.Heartbeats, h.Disks, h.Power = slices.Clone(h.Probes), slices.Clone(h.Heartbeats), slices.Clone(h.Disks), slices.Clone(h.Power)
 	}
 	return in
 }

@@ -222,7 +222,7 @@ func activities(r stepInput, h *Host) []activity {
 			}
 		}
 	}
-	for _, b := range h.Beats {
+	for _, b := range h.Heartbeats {
 		if b.Changed && !b.Absent && b.ChangedAt <= r.now {
 			if b.Writer == WriterHelper {
 				add(b.ChangedAt, "helper")
@@ -363,7 +363,7 @@ func (d *reference) fresh(k int, at time.Duration) bool {
 
 // stopped reports whether a reliable reader saw the heartbeat unchanged on the store.
 func (d *reference) stopped(k int, h *Host, store string, w Writer, age time.Duration, stale bool, due map[haven.HostID]bool) bool {
-	for _, b := range h.Beats {
+	for _, b := range h.Heartbeats {
 		if b.Store != store || b.Writer != w || b.Reader == h.ID || !d.fresh(k, b.ReadAt) || !d.readerGood(k, h, b.Reader, store, due) {
 			continue
 		}
@@ -378,7 +378,7 @@ func (d *reference) stopped(k int, h *Host, store string, w Writer, age time.Dur
 }
 
 func (d *reference) heartbeat(k int, h *Host, w Writer, due map[haven.HostID]bool) haven.Tri {
-	for _, b := range h.Beats {
+	for _, b := range h.Heartbeats {
 		if b.Writer == w && b.Moving == haven.Yes && !b.Absent && b.Left == "" && d.fresh(k, b.ReadAt) {
 			return haven.Yes
 		}
@@ -389,13 +389,13 @@ func (d *reference) heartbeat(k int, h *Host, w Writer, due map[haven.HostID]boo
 		if since, ok := d.workingSince(k, store); !ok || d.hist[k].now-since <= d.cfg.StaleAfter {
 			return haven.Unknown
 		}
-		readings := slices.DeleteFunc(slices.Clone(h.Beats), func(b Beat) bool {
+		readings := slices.DeleteFunc(slices.Clone(h.Heartbeats), func(b Heartbeat) bool {
 			believed := b.Reader != h.ID && d.fresh(k, b.ReadAt) && d.readerGood(k, h, b.Reader, store, due)
 			return b.Store != store || b.Writer != w || !believed
 		})
 		if d.stopped(k, h, store, w, d.cfg.StaleAfter, true, due) {
 			stale++
-		} else if len(readings) > 0 && !slices.ContainsFunc(readings, func(b Beat) bool { return !b.Absent }) {
+		} else if len(readings) > 0 && !slices.ContainsFunc(readings, func(b Heartbeat) bool { return !b.Absent }) {
 			blank++
 		}
 	}
@@ -448,7 +448,7 @@ func (d *reference) leave(k int, h *Host) {
 	if h.Gossip.State == GossipLeft {
 		announced(h.Gossip.Left, h.Gossip.Since)
 	}
-	for _, b := range h.Beats {
+	for _, b := range h.Heartbeats {
 		if b.Writer == WriterAgent && !b.Absent && d.fresh(k, b.ReadAt) && (b.Boot == "" || h.Boot == "" || b.Boot == h.Boot) {
 			announced(b.Left, b.ChangedAt)
 		}
@@ -458,11 +458,11 @@ func (d *reference) leave(k int, h *Host) {
 	for _, p := range h.Probes {
 		returned = returned || p.Kind == haven.EvidenceProbeAgent && p.Result == haven.Yes && p.Finished <= r.now && back(p.Finished)
 	}
-	for _, b := range h.Beats {
+	for _, b := range h.Heartbeats {
 		returned = returned || b.Writer == WriterAgent && !b.Absent && b.Changed && b.Moving == haven.Yes && b.Left == "" && b.ChangedAt <= r.now && back(b.ChangedAt)
 	}
 	up := false
-	for _, b := range h.Beats {
+	for _, b := range h.Heartbeats {
 		up = up || b.Writer == WriterHelper && !b.Absent && b.Moving == haven.Yes && d.fresh(k, b.ReadAt) && b.Boot != "" && h.Boot != "" && b.Boot != h.Boot
 	}
 	if up {
@@ -700,7 +700,7 @@ func (d *reference) provedSince(k int, h *Host) time.Duration {
 }
 
 // writtenAfter reports whether a punctual reader could not have seen the change by an instant.
-func writtenAfter(b Beat, at time.Duration) bool {
+func writtenAfter(b Heartbeat, at time.Duration) bool {
 	if b.Late > 0 {
 		return b.ChangedAt > at+b.Late
 	}
@@ -708,8 +708,8 @@ func writtenAfter(b Beat, at time.Duration) bool {
 }
 
 // writtenBy returns the end of the read that found a heartbeat, less what any read of the store takes.
-func (d *reference) writtenBy(k int, b Beat) time.Duration {
-	end := b.ChangedAt + b.Took - min(b.ReadTook, d.cfg.BeatInterval)
+func (d *reference) writtenBy(k int, b Heartbeat) time.Duration {
+	end := b.ChangedAt + b.Took - min(b.ReadTook, d.cfg.HeartbeatInterval)
 	return max(b.ChangedAt, min(end, d.hist[k].now))
 }
 
@@ -717,17 +717,17 @@ func (d *reference) writtenBy(k int, b Beat) time.Duration {
 // apart from heartbeats that may be older. Without one, no BMC is wrong.
 func (d *reference) mayContradict(k int, h *Host) bool {
 	return slices.ContainsFunc(h.Power, func(p PowerReading) bool {
-		after := p.Finished + time.Duration(d.cfg.OffBeatAge*float64(d.cfg.BeatInterval))
+		after := p.Finished + time.Duration(d.cfg.OffHeartbeatAge*float64(d.cfg.HeartbeatInterval))
 		return p.State == haven.PowerOff && slices.ContainsFunc(d.hist[:k+1], func(r stepInput) bool {
 			return slices.ContainsFunc(r.in.Hosts, func(e Host) bool {
 				if e.ID != h.ID {
 					return false
 				}
-				heartbeats := e.Beats
-				e.Beats = nil
+				heartbeats := e.Heartbeats
+				e.Heartbeats = nil
 				return e.Gossip.State == GossipAlive && r.now > after || // it may count as of this step
 					slices.ContainsFunc(activities(r, &e), func(l activity) bool { return l.at > after }) ||
-					slices.ContainsFunc(heartbeats, func(b Beat) bool { return b.Changed && writtenAfter(b, after) })
+					slices.ContainsFunc(heartbeats, func(b Heartbeat) bool { return b.Changed && writtenAfter(b, after) })
 			})
 		})
 	})
@@ -735,9 +735,9 @@ func (d *reference) mayContradict(k int, h *Host) bool {
 
 // mayOutlive reports whether a heartbeat was seen to change after a proof, however late it was read.
 func (d *reference) mayOutlive(k int, h *Host) bool {
-	for _, b := range h.Beats {
+	for _, b := range h.Heartbeats {
 		own := !b.Absent && b.Boot != "" && b.Boot == h.Boot
-		if h.Proved && own && b.Moving == haven.Yes && d.fresh(k, b.ReadAt) && d.writtenBy(k, b)-d.provedSince(k, h) > 2*d.cfg.BeatInterval {
+		if h.Proved && own && b.Moving == haven.Yes && d.fresh(k, b.ReadAt) && d.writtenBy(k, b)-d.provedSince(k, h) > 2*d.cfg.HeartbeatInterval {
 			return true
 		}
 	}
@@ -753,13 +753,13 @@ func (d *reference) verdict(k int, h *Host, s hostEvidence) haven.Verdict {
 	}
 	if h.Proved {
 		same := h.ID == r.in.Self.Host || h.Report.Heard && r.now-min(h.Report.At, r.now) <= c.SuspectAfter
-		over := d.provedSince(k, h) + 2*c.BeatInterval
+		over := d.provedSince(k, h) + 2*c.HeartbeatInterval
 		at := min(h.Report.At, r.now)
 		if h.ID == r.in.Self.Host {
 			at = r.now
 		}
 		same = same && h.Report.Heard && h.Report.Boot == h.Boot && at > over
-		for _, b := range h.Beats {
+		for _, b := range h.Heartbeats {
 			same = same || !b.Absent && b.Moving == haven.Yes && d.fresh(k, b.ReadAt) && writtenAfter(b, over) && b.Boot != "" && b.Boot == h.Boot
 		}
 		if !same {
@@ -782,7 +782,7 @@ func (d *reference) verdict(k int, h *Host, s hostEvidence) haven.Verdict {
 	case d.silence(k, h.ID, "net") < c.Silence, d.probeResult(k, h, haven.EvidenceProbeAgent, window) != haven.No:
 		return haven.VerdictSuspect
 	case s.agent == haven.Yes:
-		dated := slices.ContainsFunc(h.Beats, func(b Beat) bool {
+		dated := slices.ContainsFunc(h.Heartbeats, func(b Heartbeat) bool {
 			return b.Writer == WriterAgent && b.Moving == haven.Yes && !b.Absent && b.Left == "" && d.fresh(k, b.ReadAt) && !b.Undated
 		})
 		if !dated && s.wasWriting {
@@ -791,7 +791,7 @@ func (d *reference) verdict(k int, h *Host, s hostEvidence) haven.Verdict {
 			return haven.VerdictUnknown
 		}
 		newest, isolated := time.Duration(-1<<62), haven.Unknown
-		for _, b := range h.Beats {
+		for _, b := range h.Heartbeats {
 			if b.Writer == WriterAgent && b.Moving == haven.Yes && !b.Absent && b.ChangedAt > newest {
 				newest, isolated = b.ChangedAt, b.Isolated
 			}
@@ -877,7 +877,7 @@ func (d *reference) aliveVerdict(k int, h *Host, s hostEvidence) haven.Verdict {
 
 // proof looks for enough "off" readings, each OffGap after the previous one.
 func (d *reference) proof(k int, h *Host, noStore bool, lastActive time.Duration, wasActive bool, due map[haven.HostID]bool) bool {
-	for _, b := range h.Beats {
+	for _, b := range h.Heartbeats {
 		if b.Changed && !b.Absent && b.ChangedAt <= d.hist[k].now {
 			lastActive = max(lastActive, d.writtenBy(k, b))
 		}
@@ -918,17 +918,17 @@ func (d *reference) chainProves(k int, h *Host, chain []PowerReading, noStore bo
 		return true
 	}
 	margin := d.margin(h)
-	for _, b := range h.Beats {
+	for _, b := range h.Heartbeats {
 		if b.Changed && !b.Absent && r.now-d.writtenBy(k, b) <= margin {
 			return false
 		}
 	}
 	timely := *h // without the readings that came too early to show the next heartbeat
-	timely.Beats = nil
-	for _, b := range h.Beats {
+	timely.Heartbeats = nil
+	for _, b := range h.Heartbeats {
 		b.ChangedAt = d.writtenBy(k, b)
 		if b.Absent || b.Moving == haven.No || 10*(b.ReadAt-b.ChangedAt) >= 9*margin {
-			timely.Beats = append(timely.Beats, b)
+			timely.Heartbeats = append(timely.Heartbeats, b)
 		}
 	}
 	for _, store := range good {

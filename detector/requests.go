@@ -8,7 +8,7 @@ import (
 
 // requestEvidence requests the probes and BMC readings that are due. They are cheap and harmless, so they
 // start with the first suspicion, at a limited rate.
-func (s *hostView) requestEvidence(j *Judgement) {
+func (s *hostView) requestEvidence(j *HostResult) {
 	h, st := s.h, s.st
 	if !s.needsEvidence() {
 		// The timers are cleared so that the next requests, such as those of a new master, are made at once.
@@ -17,7 +17,7 @@ func (s *hostView) requestEvidence(j *Judgement) {
 		st.probedAlone = false
 		return
 	}
-	every, slowly := s.cfg.Round, j.MayBeat
+	every, slowly := s.cfg.Round, j.MayWriteHeartbeats
 	switch j.Verdict {
 	case haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictAgentDown,
 		haven.VerdictUnreachable, haven.VerdictStopped, haven.VerdictShutdown:
@@ -62,8 +62,8 @@ func (s *hostView) needsEvidence() bool {
 // unregisteredBootStopped reports whether the helper's heartbeat has stopped in a boot that never
 // registered. No proof covers that boot, and VMs may have been started in it by hand.
 func (s *hostView) unregisteredBootStopped() bool {
-	for i := range s.h.Beats {
-		b := &s.h.Beats[i]
+	for i := range s.h.Heartbeats {
+		b := &s.h.Heartbeats[i]
 		stopped := !b.Absent && b.Changed && b.Moving == haven.No
 		unregistered := b.Boot != "" && b.Boot != s.h.Boot
 		if b.Writer == WriterHelper && stopped && unregistered {

@@ -23,10 +23,10 @@ func TestReturnedHostThatReportsLostStorageDoesNotFlap(t *testing.T) {
 				o.Stores[0].OwnBack = haven.No
 			}
 		}
-		for i := range in.Hosts[2].Beats {
-			in.Hosts[2].Beats[i].Moving, in.Hosts[2].Beats[i].ChangedAt = haven.No, time.Second
+		for i := range in.Hosts[2].Heartbeats {
+			in.Hosts[2].Heartbeats[i].Moving, in.Hosts[2].Heartbeats[i].ChangedAt = haven.No, time.Second
 			if verdict != haven.VerdictStorageLost {
-				in.Hosts[2].Beats[i].Moving = haven.Unknown
+				in.Hosts[2].Heartbeats[i].Moving = haven.Unknown
 			}
 		}
 	}
@@ -41,9 +41,9 @@ func TestLateStoreAfterAReturnIsNoSecondDropout(t *testing.T) {
 	w := testWorld(t, func(*world) {})
 	storeIsLate, lost := false, 0
 	w.editInput = func(in *Input) {
-		for i := range in.Hosts[2].Beats {
+		for i := range in.Hosts[2].Heartbeats {
 			if storeIsLate {
-				in.Hosts[2].Beats[i].Moving, in.Hosts[2].Beats[i].ChangedAt = haven.No, time.Second
+				in.Hosts[2].Heartbeats[i].Moving, in.Hosts[2].Heartbeats[i].ChangedAt = haven.No, time.Second
 			}
 		}
 	}

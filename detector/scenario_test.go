@@ -298,7 +298,7 @@ func alarmSuffix(h Hold) string {
 	return ""
 }
 
-func (p *player) line(b *strings.Builder, j *Judgement) {
+func (p *player) line(b *strings.Builder, j *HostResult) {
 	s := string(j.Verdict)
 	if j.Hold.Held() {
 		s += " held:" + j.Hold.Reason + alarmSuffix(j.Hold)

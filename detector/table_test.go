@@ -32,7 +32,7 @@ func (w *world) pass(d time.Duration) {
 	}
 }
 
-func (w *world) result(id haven.HostID) *Judgement {
+func (w *world) result(id haven.HostID) *HostResult {
 	for i := range w.out.Hosts {
 		if w.out.Hosts[i].Host == id {
 			return &w.out.Hosts[i]
@@ -87,8 +87,8 @@ func TestVerdictTable(t *testing.T) {
 		{
 			name: "12 dead, heartbeat unknown, store alive: unknown", event: hang, verdict: haven.VerdictUnknown,
 			editInput: func(c *Host) {
-				for i := range c.Beats {
-					c.Beats[i].Moving = haven.Unknown
+				for i := range c.Heartbeats {
+					c.Heartbeats[i].Moving = haven.Unknown
 				}
 			},
 		},
@@ -137,10 +137,10 @@ func TestFailedVerdictNeedsAllEvidence(t *testing.T) {
 			}
 		}
 	}
-	heartbeats := func(w Writer, change func(*Beat)) func(*Input) {
+	heartbeats := func(w Writer, change func(*Heartbeat)) func(*Input) {
 		return func(in *Input) {
-			for i := range in.Hosts[2].Beats {
-				if b := &in.Hosts[2].Beats[i]; b.Writer == w {
+			for i := range in.Hosts[2].Heartbeats {
+				if b := &in.Hosts[2].Heartbeats[i]; b.Writer == w {
 					change(b)
 				}
 			}
@@ -171,13 +171,13 @@ func TestFailedVerdictNeedsAllEvidence(t *testing.T) {
 		"this agent alone probed":             func(in *Input) { renameObservers(&in.Hosts[2], "a") },
 		"the host probed itself":              func(in *Input) { renameObservers(&in.Hosts[2], "c") },
 		"an unknown member probed":            func(in *Input) { renameObservers(&in.Hosts[2], "x") },
-		"agent heartbeat unknown":             heartbeats(WriterAgent, func(b *Beat) { b.Moving = haven.Unknown }),
-		"agent heartbeat never written":       heartbeats(WriterAgent, func(b *Beat) { b.Absent = true }),
-		"agent heartbeat read long ago":       heartbeats(WriterAgent, func(b *Beat) { b.ReadAt -= 5 * time.Second }),
+		"agent heartbeat unknown":             heartbeats(WriterAgent, func(b *Heartbeat) { b.Moving = haven.Unknown }),
+		"agent heartbeat never written":       heartbeats(WriterAgent, func(b *Heartbeat) { b.Absent = true }),
+		"agent heartbeat read long ago":       heartbeats(WriterAgent, func(b *Heartbeat) { b.ReadAt -= 5 * time.Second }),
 		"agent heartbeat young":               func(in *Input) { makeHeartbeatsRecent(in) },
-		"helper heartbeat unknown":            heartbeats(WriterHelper, func(b *Beat) { b.Moving = haven.Unknown }),
-		"helper heartbeat moves":              heartbeats(WriterHelper, func(b *Beat) { b.Moving = haven.Yes }),
-		"no heartbeat was read":               func(in *Input) { in.Hosts[2].Beats = nil },
+		"helper heartbeat unknown":            heartbeats(WriterHelper, func(b *Heartbeat) { b.Moving = haven.Unknown }),
+		"helper heartbeat moves":              heartbeats(WriterHelper, func(b *Heartbeat) { b.Moving = haven.Yes }),
+		"no heartbeat was read":               func(in *Input) { in.Hosts[2].Heartbeats = nil },
 		"its heartbeats read by itself alone": func(in *Input) { readOwnHeartbeats(in) },
 		"disk active":                         func(in *Input) { setDisks(&in.Hosts[2], haven.Yes) },
 		"alive in gossip":                     func(in *Input) { in.Hosts[2].Gossip = Gossip{State: GossipAlive} },
@@ -225,8 +225,8 @@ func renameObservers(h *Host, to haven.HostID) {
 }
 
 func makeHeartbeatsRecent(in *Input) {
-	for i := range in.Hosts[2].Beats {
-		b := &in.Hosts[2].Beats[i]
+	for i := range in.Hosts[2].Heartbeats {
+		b := &in.Hosts[2].Heartbeats[i]
 		b.ChangedAt = max(b.ChangedAt, b.ReadAt-3*time.Second)
 	}
 }
@@ -254,8 +254,8 @@ func TestPowerOffProofNeedsAllEvidence(t *testing.T) {
 		"unknown":                       readings(func(_ int, r *PowerReading) { r.State = haven.PowerUnknown }),
 		"nobody was asked":              func(in *Input) { in.Hosts[2].Probes = nil },
 		"not read since its next heartbeat was due": func(in *Input) {
-			for i := range in.Hosts[2].Beats {
-				b := &in.Hosts[2].Beats[i]
+			for i := range in.Hosts[2].Heartbeats {
+				b := &in.Hosts[2].Heartbeats[i]
 				b.Moving, b.ReadAt = haven.Yes, min(b.ReadAt, b.ChangedAt+time.Second)
 			}
 		},
@@ -264,7 +264,7 @@ func TestPowerOffProofNeedsAllEvidence(t *testing.T) {
 		"a neighbour gets an answer":                func(in *Input) { probeResult(in, "d", haven.Yes) },
 		"an agent heartbeat one interval ago":       func(in *Input) { heartbeatsChanged(in, WriterAgent, time.Second) },
 		"a helper heartbeat one interval ago":       func(in *Input) { heartbeatsChanged(in, WriterHelper, time.Second) },
-		"no heartbeat was read":                     func(in *Input) { in.Hosts[2].Beats = nil },
+		"no heartbeat was read":                     func(in *Input) { in.Hosts[2].Heartbeats = nil },
 		"a heartbeat younger than its own interval": func(in *Input) { slowHeartbeats(in) },
 		"a fresh report":                            func(in *Input) { in.Hosts[2].Report.At = in.Hosts[1].Report.At },
 		"it never registered":                       func(in *Input) { in.Hosts[2].Boot = "" },
@@ -299,15 +299,15 @@ func readOwnHeartbeats(in *Input) {
 	o := in.Observers[1]
 	o.Host, o.At = "c", in.Observers[0].At
 	in.Observers = append(in.Observers, o)
-	for i := range in.Hosts[2].Beats {
-		in.Hosts[2].Beats[i].Reader = "c"
+	for i := range in.Hosts[2].Heartbeats {
+		in.Hosts[2].Heartbeats[i].Reader = "c"
 	}
 }
 
 // slowHeartbeats gives the host a heartbeat interval of four seconds.
 func slowHeartbeats(in *Input) {
-	for i := range in.Hosts[2].Beats {
-		b := &in.Hosts[2].Beats[i]
+	for i := range in.Hosts[2].Heartbeats {
+		b := &in.Hosts[2].Heartbeats[i]
 		b.Interval, b.ChangedAt = 4*time.Second, max(b.ChangedAt, b.ReadAt-4900*time.Millisecond)
 	}
 }
@@ -333,8 +333,8 @@ func probeResult(in *Input, by haven.HostID, r haven.Tri) {
 }
 
 func heartbeatsChanged(in *Input, w Writer, ago time.Duration) {
-	for i := range in.Hosts[2].Beats {
-		if b := &in.Hosts[2].Beats[i]; b.Writer == w {
+	for i := range in.Hosts[2].Heartbeats {
+		if b := &in.Hosts[2].Heartbeats[i]; b.Writer == w {
 			b.ChangedAt = b.ReadAt - ago
 		}
 	}
@@ -519,11 +519,11 @@ func TestValidateAcceptsProfilesAndRejectsBadValues(t *testing.T) {
 		"rounds":             func(c *Config) { c.Rounds = 0 },
 		"round":              func(c *Config) { c.Round = 0 },
 		"must hold 3 rounds": func(c *Config) { c.Round, c.ProbeFresh = 3*time.Second, 3*time.Second },
-		"beat interval":      func(c *Config) { c.BeatInterval = 0 },
-		"beat stale":         func(c *Config) { c.StaleAfter = c.BeatInterval },
+		"beat interval":      func(c *Config) { c.HeartbeatInterval = 0 },
+		"beat stale":         func(c *Config) { c.StaleAfter = c.HeartbeatInterval },
 		"off readings":       func(c *Config) { c.OffReadings = 1 },
 		"off gap":            func(c *Config) { c.OffGap = time.Millisecond },
-		"heartbeat age":      func(c *Config) { c.OffBeatAge = 0.5 },
+		"heartbeat age":      func(c *Config) { c.OffHeartbeatAge = 0.5 },
 		"off fresh":          func(c *Config) { c.OffFresh = time.Second },
 		"power every":        func(c *Config) { c.PowerEvery = 0 },
 		"probe count":        func(c *Config) { c.ProbeCount = 0 },

@@ -13,8 +13,8 @@ import (
 func withUndated(in Input, undated bool) Input {
 	in = cloneInput(in)
 	for _, host := range in.Hosts {
-		for i := range host.Beats {
-			b := &host.Beats[i]
+		for i := range host.Heartbeats {
+			b := &host.Heartbeats[i]
 			b.Undated, b.Late = undated, max(b.Late, time.Nanosecond)
 		}
 	}
@@ -36,8 +36,8 @@ func TestLateHeartbeatsContradictAProof(t *testing.T) {
 		c := w.host("c")
 		c.group, c.proved = 1, true
 		w.editInput = func(in *Input) {
-			for i := range in.Hosts[2].Beats {
-				b := &in.Hosts[2].Beats[i]
+			for i := range in.Hosts[2].Heartbeats {
+				b := &in.Hosts[2].Heartbeats[i]
 				b.Undated, b.Late = true, tt.late
 			}
 		}
@@ -55,7 +55,7 @@ func TestLateHeartbeatsContradictAProof(t *testing.T) {
 // advancing heartbeat, but rounds, probes, proofs and fencing are timed as if it were one.
 func TestUndatedHeartbeatChangesNoAction(t *testing.T) {
 	moves := func(v haven.Verdict) bool { return v == haven.VerdictPartitioned || v == haven.VerdictIsolated }
-	actions := func(j Judgement) []any {
+	actions := func(j HostResult) []any {
 		return []any{j.Rounds, j.FenceAllowed, j.PowerOff, j.Distrust, j.WantPower, j.WantProbes, j.Hold.Reason}
 	}
 	reached := 0
@@ -76,10 +76,10 @@ func TestUndatedHeartbeatChangesNoAction(t *testing.T) {
 			}
 			for i, j := range got.Hosts {
 				w := want.Hosts[i]
-				if moves(j.Verdict) || j.MayBeat != moves(w.Verdict) || !j.MayBeat && j.Verdict != w.Verdict || !reflect.DeepEqual(actions(j), actions(w)) {
+				if moves(j.Verdict) || j.MayWriteHeartbeats != moves(w.Verdict) || !j.MayWriteHeartbeats && j.Verdict != w.Verdict || !reflect.DeepEqual(actions(j), actions(w)) {
 					t.Fatalf("seed %d at %s:\nundated %+v\ndated   %+v", seed, r.now, j, w)
 				}
-				if j.MayBeat {
+				if j.MayWriteHeartbeats {
 					reached++
 				}
 			}

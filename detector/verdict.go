@@ -11,7 +11,7 @@ import (
 // decide applies the verdict table from the top. The order matters where rows overlap. An agent that fails
 // its self-check decides nothing. An announced stop explains the silence. Any activity counts at once. A
 // BMC proof does not wait for probe rounds. All remaining verdicts need the network path to be down.
-func (s *hostView) decide(j *Judgement) {
+func (s *hostView) decide(j *HostResult) {
 	h, st := s.h, s.st
 	j.PowerOff = s.power.proved
 	j.MayOutlive = h.Proved && s.wroteAfterProof() != haven.No
@@ -65,7 +65,7 @@ func (s *hostView) decide(j *Judgement) {
 // applyLedgerProof gives the verdict dead to a host whose newest boot has a proof in the ledger. If that
 // boot was active after the proof, it sets a hold instead and returns false. Activity of another,
 // unregistered boot does not affect the proof.
-func (s *hostView) applyLedgerProof(j *Judgement) bool {
+func (s *hostView) applyLedgerProof(j *HostResult) bool {
 	h := s.h
 	bootReports := s.reportFresh && h.Report.Heard && h.Report.Boot == h.Boot
 	if (bootReports && s.reportAt() > s.proofSettles()) || s.wroteAfterProof() == haven.Yes {
@@ -82,8 +82,8 @@ func (s *hostView) applyLedgerProof(j *Judgement) bool {
 // the ledger. The proof is valid without heartbeats, so those that no read has returned do not count.
 func (s *hostView) wroteAfterProof() haven.Tri {
 	wrote := haven.No
-	for i := range s.h.Beats {
-		b := &s.h.Beats[i]
+	for i := range s.h.Heartbeats {
+		b := &s.h.Heartbeats[i]
 		if !s.advancesInBoot(b) {
 			continue
 		}
@@ -99,10 +99,10 @@ func (s *hostView) wroteAfterProof() haven.Tri {
 }
 
 // proofSettles returns when all messages have arrived that were in flight at the time of the proof.
-func (s *hostView) proofSettles() time.Duration { return s.st.provedAt.at + 2*s.cfg.BeatInterval }
+func (s *hostView) proofSettles() time.Duration { return s.st.provedAt.at + 2*s.cfg.HeartbeatInterval }
 
 // decideConnected decides about a host whose agent is up on the network.
-func (s *hostView) decideConnected(j *Judgement) {
+func (s *hostView) decideConnected(j *HostResult) {
 	// A host that has just returned gets time to write, unless it has reported since that it cannot.
 	justBack := s.st.connectedSince.within(s.now, s.cfg.StaleAfter) && s.st.verdict != haven.VerdictStorageLost
 	switch {
@@ -154,7 +154,7 @@ func (s *hostView) helperDetail() string {
 }
 
 // decideDisconnected decides about a host whose network path is down.
-func (s *hostView) decideDisconnected(j *Judgement) {
+func (s *hostView) decideDisconnected(j *HostResult) {
 	helper, st := s.helperState(), s.st
 	switch {
 	case s.agentHeartbeat == haven.Yes && !s.heartbeatKnownRecent():
@@ -197,16 +197,16 @@ func (s *hostView) decideDisconnected(j *Judgement) {
 }
 
 // decideUndated decides about a disconnected host whose last heartbeat may be recent or long past.
-func (s *hostView) decideUndated(j *Judgement) {
+func (s *hostView) decideUndated(j *HostResult) {
 	j.Verdict, j.Why = haven.VerdictUnknown, "no network heartbeat; its storage heartbeat changed while the store was unreadable"
-	j.MayBeat, j.Missing = true, append(j.Missing, "another reading of its storage heartbeat")
+	j.MayWriteHeartbeats, j.Missing = true, append(j.Missing, "another reading of its storage heartbeat")
 	if s.mayStillWrite() {
 		j.Verdict, j.Why = haven.VerdictUnreachable, j.Why+"; its VMs wrote to disk and may still be running"
 	}
 }
 
 // decideUnreadable decides about a disconnected host whose heartbeat no observer can read reliably.
-func (s *hostView) decideUnreadable(j *Judgement) {
+func (s *hostView) decideUnreadable(j *HostResult) {
 	j.Verdict, j.Why = haven.VerdictUnknown, "no network heartbeat, and its storage heartbeat cannot be checked"
 	j.Missing = append(j.Missing, "a reliable reading of its storage heartbeat")
 	if s.outage.Held() {
@@ -217,7 +217,7 @@ func (s *hostView) decideUnreadable(j *Judgement) {
 
 // decideAllDown decides about a host whose paths are all down. It is failed once nothing is missing; this
 // is the only way to a power command.
-func (s *hostView) decideAllDown(j *Judgement) {
+func (s *hostView) decideAllDown(j *HostResult) {
 	st, cfg := s.st, s.cfg
 	silent := s.now - s.allSilentSince()
 	late := cfg.WaitForGossip && s.h.Gossip.State == GossipAlive
@@ -246,7 +246,7 @@ func (s *hostView) decideAllDown(j *Judgement) {
 	j.SilentFor, j.Why = silent, WhyFailed(silent, s.power.state)
 }
 
-// WhyFailed explains the verdict failed, given [Judgement.SilentFor] and the host's power state.
+// WhyFailed explains the verdict failed, given [HostResult.SilentFor] and the host's power state.
 func WhyFailed(silent time.Duration, power haven.PowerState) string {
 	why := "no heartbeat for " + plain.Duration(silent)
 	switch power {
@@ -264,7 +264,7 @@ func (s *hostView) silenceNeeded(what string, soFar time.Duration) string {
 	return fmt.Sprintf("%s for %s (%s so far)", what, plain.Duration(s.cfg.Silence), plain.Duration(soFar))
 }
 
-func (s *hostView) listMissingNetwork(j *Judgement) {
+func (s *hostView) listMissingNetwork(j *HostResult) {
 	if d := s.now - s.silentSince(s.st.lastNetwork); d < s.cfg.Silence {
 		j.Missing = append(j.Missing, s.silenceNeeded("no network heartbeat", d))
 	}

@@ -70,7 +70,7 @@ type worldHost struct {
 	dueAt      []time.Duration
 	active     time.Duration // when its disks last changed
 	heartbeats map[string]*worldHeartbeat
-	seen       map[string]Beat // by reader, store and writer
+	seen       map[string]Heartbeat // by reader, store and writer
 }
 
 type worldStore struct {
@@ -90,7 +90,7 @@ func newWorld(cfg Config, self haven.HostID, ids ...haven.HostID) *world {
 	for _, id := range ids {
 		w.hosts = append(w.hosts, &worldHost{
 			id: id, role: haven.RoleHypervisor, power: true, agent: true, helper: true, writing: true,
-			boot: 1, known: 1, guid: haven.Yes, gossip: Gossip{State: GossipAlive}, heartbeats: map[string]*worldHeartbeat{}, seen: map[string]Beat{},
+			boot: 1, known: 1, guid: haven.Yes, gossip: Gossip{State: GossipAlive}, heartbeats: map[string]*worldHeartbeat{}, seen: map[string]Heartbeat{},
 		})
 	}
 	return w
@@ -180,7 +180,7 @@ func (w *world) deliver(h *worldHost) {
 }
 
 func (w *world) writeHeartbeats(i int, h *worldHost) {
-	if (w.now+time.Duration(i)*tick)%w.cfg.BeatInterval != 0 || h.storeless {
+	if (w.now+time.Duration(i)*tick)%w.cfg.HeartbeatInterval != 0 || h.storeless {
 		return
 	}
 	for _, s := range w.stores {
@@ -226,7 +226,7 @@ func (w *world) gossip(self, h *worldHost) {
 	}
 }
 
-func (h *worldHost) seenAlive(t time.Duration) { h.seen["gossip"] = Beat{ChangedAt: t} }
+func (h *worldHost) seenAlive(t time.Duration) { h.seen["gossip"] = Heartbeat{ChangedAt: t} }
 func (h *worldHost) lastAlive() time.Duration  { return h.seen["gossip"].ChangedAt }
 func (h *worldHost) slot(st, wr string) string { return string(h.id) + "/" + st + "/" + wr }
 func (w *world) readsStores(r *worldHost) bool { return r.agentRuns() && !r.storeless }
@@ -245,7 +245,7 @@ func (w *world) readHeartbeats(r *worldHost) {
 				key, written := r.slot(s.name, name), h.heartbeats[s.name+"/"+name]
 				b, ok := h.seen[key]
 				if !ok {
-					b = Beat{Store: s.name, Writer: Writer(writer), Reader: r.id, ChangedAt: w.now, Absent: true}
+					b = Heartbeat{Store: s.name, Writer: Writer(writer), Reader: r.id, ChangedAt: w.now, Absent: true}
 				}
 				gap := w.now - b.ReadAt
 				b.ReadAt = w.now
@@ -253,8 +253,8 @@ func (w *world) readHeartbeats(r *worldHost) {
 					if n := written.seq; b.Absent || haven.BootID(fmt.Sprint(n)) != b.seq() {
 						b.Changed = ok
 						b.Undated, b.Late = ok && gap > w.cfg.StaleAfter, 0
-						if ok && gap > w.cfg.BeatInterval*3/2 {
-							b.Late = gap - w.cfg.BeatInterval
+						if ok && gap > w.cfg.HeartbeatInterval*3/2 {
+							b.Late = gap - w.cfg.HeartbeatInterval
 						}
 						b.ChangedAt, b.Absent = w.now, false
 						b.Boot, b.Left = bootID(written.boot), written.left
@@ -269,8 +269,8 @@ func (w *world) readHeartbeats(r *worldHost) {
 }
 
 // The last sequence number is kept apart from the Machine's input.
-func (b *Beat) seq() haven.BootID { return haven.BootID(fmt.Sprint(int64(b.Interval))) }
-func (b *Beat) setSeq(n int)      { b.Interval = time.Duration(n) }
+func (b *Heartbeat) seq() haven.BootID { return haven.BootID(fmt.Sprint(int64(b.Interval))) }
+func (b *Heartbeat) setSeq(n int)      { b.Interval = time.Duration(n) }
 
 func (w *world) input() Input {
 	in := Input{Self: Self{Host: w.self, Master: w.master, MasterSince: w.since, ColdStart: w.cold}}
@@ -321,7 +321,7 @@ func (w *world) input() Input {
 					if b, ok := h.seen[string(reader)+"/"+s.name+"/"+name]; ok {
 						b.Interval = 0
 						b.Moving = w.moving(&b)
-						e.Beats = append(e.Beats, b)
+						e.Heartbeats = append(e.Heartbeats, b)
 					}
 				}
 			}
@@ -336,7 +336,7 @@ func (w *world) input() Input {
 
 func (h *worldHost) agentAnswers(self *worldHost) bool { return h.agentRuns() && h.reaches(self) }
 
-func (w *world) moving(b *Beat) haven.Tri {
+func (w *world) moving(b *Heartbeat) haven.Tri {
 	switch age := w.now - b.ChangedAt; {
 	case b.Absent:
 		return haven.Unknown
@@ -384,7 +384,7 @@ func (w *world) disk(h *worldHost, by haven.HostID) Disk {
 }
 
 // serve carries out the Machine's requests: probes by live neighbours, and BMC readings.
-func (w *world) serve(self, h *worldHost, j *Judgement) {
+func (w *world) serve(self, h *worldHost, j *HostResult) {
 	later := func(d time.Duration, f func()) {
 		h.due, h.dueAt = append(h.due, f), append(h.dueAt, w.now+d)
 	}

@@ -47,15 +47,15 @@ type TimeCount struct {
 	Withdrawn bool
 }
 
-// BeatSight is an agent's heartbeat on one store, as one reader saw it.
-type BeatSight struct {
+// HeartbeatObservation is an agent's heartbeat on one store, as one reader saw it.
+type HeartbeatObservation struct {
 	Reader haven.HostID
 	Store  string // its identity; empty when that is not known
 	Name   string // of the store, for display
-	// Vouched is set if the record was intact, and the same read returned the reader's own heartbeat.
+	// Verified is set if the record was intact, and the same read returned the reader's own heartbeat.
 	// Otherwise the observation counts only as a sign of life.
-	Vouched bool
-	Moving  bool
+	Verified bool
+	Moving   bool
 	// Changed is set if the reader saw the record change. Otherwise ChangedAt is its first read.
 	Changed bool
 	Boot    haven.BootID // empty when no record was ever seen
@@ -88,7 +88,7 @@ type TimeInput struct {
 	Acked time.Time
 	// ReadTimeout bounds one read of a store.
 	ReadTimeout time.Duration
-	Sights      []BeatSight
+	Sights      []HeartbeatObservation
 
 	words *timeWords // nil for a watchdog
 }
@@ -141,7 +141,7 @@ func (b *ByTime) Step(in TimeInput) TimeCount {
 		// Its last write began before the read that saw it ended.
 		b.lastSignOfLife = later(b.lastSignOfLife, s.ChangedAt.Add(cmp.Or(s.ChangeTook, in.ReadTimeout)))
 		b.lastSignOfLife = later(b.lastSignOfLife, s.HelperWrote)
-		if !s.Vouched {
+		if !s.Verified {
 			continue // A reader that lost the store may report an old record.
 		}
 		bound = max(bound, s.Watchdog)
@@ -155,8 +155,8 @@ func (b *ByTime) Step(in TimeInput) TimeCount {
 	c := TimeCount{Boot: in.Boot, Bound: bound}
 	if why := contradicts(in); why != "" {
 		c.State, c.Why = TimeUnarmed, why
-		c.Withdrawn = slices.ContainsFunc(in.Sights, func(s BeatSight) bool {
-			return s.Vouched && s.Boot == in.Boot && s.Watchdog <= 0 && slices.Contains(in.Promised.Stores, s.Store)
+		c.Withdrawn = slices.ContainsFunc(in.Sights, func(s HeartbeatObservation) bool {
+			return s.Verified && s.Boot == in.Boot && s.Watchdog <= 0 && slices.Contains(in.Promised.Stores, s.Store)
 		})
 		return c
 	}
@@ -168,14 +168,14 @@ func (b *ByTime) Step(in TimeInput) TimeCount {
 // records count, because a reader that lost the store reports old ones. On an undeclared store, the record
 // may predate the arming unless it was the last to change.
 func contradicts(in TimeInput) string {
-	var newest BeatSight
+	var newest HeartbeatObservation
 	words := in.wording()
 	for _, s := range in.Sights {
 		declared := slices.Contains(in.Promised.Stores, s.Store)
 		switch {
 		case s.Boot == in.Boot && s.Boot != "" && s.Moving:
 			return fmt.Sprintf("%s, because %s still sees its heartbeat on store %s", words.willNot, s.Reader, s.storeName())
-		case s.Boot == "" || !s.Vouched:
+		case s.Boot == "" || !s.Verified:
 			continue
 		case s.Boot != in.Boot && declared:
 			return fmt.Sprintf("%s gives no proof, because its heartbeat on store %s is from another boot (read by %s)", words.subject, s.storeName(), s.Reader)
@@ -218,7 +218,7 @@ func (b *ByTime) compareWithDeadline(in TimeInput, c *TimeCount) {
 		default:
 			c.State, c.Left = TimeUnknown, 0
 			c.Why = words.subject + " gives no proof, because no host can reliably read store " + b.storeName(store)
-			if slices.ContainsFunc(in.Sights, func(s BeatSight) bool { return s.Store == store && s.Vouched && s.HelperUnread }) {
+			if slices.ContainsFunc(in.Sights, func(s HeartbeatObservation) bool { return s.Store == store && s.Verified && s.HelperUnread }) {
 				c.Why = words.subject + " gives no proof, because its helper's heartbeat cannot be read on store " + b.storeName(store)
 			}
 			return
@@ -243,11 +243,11 @@ func (b *ByTime) list(stores []string) string {
 	return strings.Join(names, ", ")
 }
 
-func (s BeatSight) storeName() string { return cmp.Or(s.Name, s.Store, "?") }
+func (s HeartbeatObservation) storeName() string { return cmp.Or(s.Name, s.Store, "?") }
 
 // Told sets ReadAt and ChangedAt from the ages that the reader reported. It measured them on its own
 // clock, between the caller's instants asked and received. Each clock may be off by up to 1 %.
-func (s BeatSight) Told(asked, received time.Time, readAge, changedAge time.Duration) BeatSight {
+func (s HeartbeatObservation) Told(asked, received time.Time, readAge, changedAge time.Duration) HeartbeatObservation {
 	const whole = time.Millisecond // the resolution of reported ages
 	s.ReadAt = asked.Add(-readAge - readAge/remoteClockDriftDivisor)
 	s.ChangedAt = received.Add(-changedAge + changedAge/remoteClockDriftDivisor + whole)

@@ -22,14 +22,14 @@ func promised(stores ...string) haven.Watchdog {
 
 // seen is a sight that vouches, of a record that changed and was read at the
 // given seconds.
-func seen(store string, changed, read float64) fencing.BeatSight {
-	return fencing.BeatSight{
-		Reader: "r", Store: store, Name: "name-of-" + store, Vouched: true, Boot: boot1, Watchdog: 30 * time.Second,
+func seen(store string, changed, read float64) fencing.HeartbeatObservation {
+	return fencing.HeartbeatObservation{
+		Reader: "r", Store: store, Name: "name-of-" + store, Verified: true, Boot: boot1, Watchdog: 30 * time.Second,
 		ReadAt: at(read), ChangedAt: at(changed),
 	}
 }
 
-func but(s fencing.BeatSight, change func(s *fencing.BeatSight)) fencing.BeatSight {
+func but(s fencing.HeartbeatObservation, change func(s *fencing.HeartbeatObservation)) fencing.HeartbeatObservation {
 	change(&s)
 	return s
 }
@@ -42,37 +42,37 @@ func TestByTimeCases(t *testing.T) {
 		now    float64
 		dog    haven.Watchdog
 		acked  float64
-		sights []fencing.BeatSight
+		sights []fencing.HeartbeatObservation
 		want   fencing.TimeState
 		why    string
 	}{
-		{"read after the promise", 40, promised("s1"), 1, []fencing.BeatSight{seen("s1", -1, 34)}, fencing.TimeProved, "has reset it"},
-		{"read a moment too early", 40, promised("s1"), 1, []fencing.BeatSight{seen("s1", -1, 33.5)}, fencing.TimeUnknown, "read store name-of-s1"},
-		{"acked later", 40, promised("s1"), 9, []fencing.BeatSight{seen("s1", -1, 39)}, fencing.TimeWaiting, "waiting for its watchdog"},
-		{"changed later", 40, promised("s1"), 1, []fencing.BeatSight{seen("s1", 7, 39.5)}, fencing.TimeWaiting, "waiting for its watchdog"},
-		{"changed for another reader", 40, promised("s1"), 1, []fencing.BeatSight{seen("s1", -1, 39.5), seen("s1", 7, 7)}, fencing.TimeWaiting, "waiting for its watchdog"},
-		{"the helper wrote later", 40, promised("s1"), 1, []fencing.BeatSight{but(seen("s1", -1, 39.5), func(s *fencing.BeatSight) { s.HelperWrote = at(9) })}, fencing.TimeWaiting, "waiting for its watchdog"},
-		{"the helper's record is torn", 40, promised("s1"), 1, []fencing.BeatSight{but(seen("s1", -1, 39), func(s *fencing.BeatSight) { s.HelperUnread = true })}, fencing.TimeUnknown, "helper's heartbeat cannot be read"},
-		{"one store of two", 40, promised("s1", "s2"), 1, []fencing.BeatSight{seen("s1", -1, 39)}, fencing.TimeUnknown, "read store s2"},
-		{"two of two, by two readers", 40, promised("s1", "s2"), 1, []fencing.BeatSight{seen("s1", -1, 39), seen("s2", 0, 38)}, fencing.TimeProved, "on name-of-s1, name-of-s2 "},
-		{"a store more than declared", 40, promised("s1"), 1, []fencing.BeatSight{seen("s1", -1, 39), but(seen("s2", -9, 38), func(s *fencing.BeatSight) { s.Watchdog = 0 })}, fencing.TimeProved, ""},
-		{"nothing promised", 40, haven.Watchdog{}, 1, []fencing.BeatSight{seen("s1", -1, 39)}, fencing.TimeUnarmed, "not armed"},
-		{"the beat says disarmed", 40, promised("s1"), 1, []fencing.BeatSight{but(seen("s1", -1, 39), func(s *fencing.BeatSight) { s.Watchdog = 0 })}, fencing.TimeUnarmed, "disarmed"},
-		{"the latest beat says disarmed, where nothing was declared", 40, promised("s1"), 1, []fencing.BeatSight{seen("s1", -3, 39), but(seen("s2", -1, 39), func(s *fencing.BeatSight) { s.Watchdog, s.Changed = 0, true })}, fencing.TimeUnarmed, "last heartbeat"},
-		{"a record of before the arming, where nothing was declared, read for the first time late", 40, promised("s1"), 1, []fencing.BeatSight{seen("s1", -3, 39), but(seen("s2", -1, 39), func(s *fencing.BeatSight) { s.Watchdog = 0 })}, fencing.TimeProved, ""},
-		{"a reader that lost the store long ago remembers another boot", 40, promised("s1"), 1, []fencing.BeatSight{seen("s1", -1, 39), but(seen("s1", -900, -800), func(s *fencing.BeatSight) { s.Vouched, s.Boot = false, "boot-0" })}, fencing.TimeProved, ""},
-		{"and one remembers what was before the arming", 40, promised("s1"), 1, []fencing.BeatSight{seen("s1", -1, 39), but(seen("s1", -900, -800), func(s *fencing.BeatSight) { s.Vouched, s.Watchdog = false, 0 })}, fencing.TimeProved, ""},
-		{"and one remembers longer terms", 40, promised("s1"), 1, []fencing.BeatSight{seen("s1", -1, 39), but(seen("s1", -900, -800), func(s *fencing.BeatSight) { s.Vouched, s.Watchdog = false, time.Hour })}, fencing.TimeProved, ""},
-		{"only such a one reads", 40, promised("s1"), 1, []fencing.BeatSight{but(seen("s1", -900, -800), func(s *fencing.BeatSight) { s.Vouched = false })}, fencing.TimeUnknown, "reliably read"},
-		{"the beat says a longer time", 40, promised("s1"), 1, []fencing.BeatSight{but(seen("s1", -1, 39), func(s *fencing.BeatSight) { s.Watchdog = 50 * time.Second })}, fencing.TimeWaiting, "within 50 s"},
-		{"another boot", 40, promised("s1"), 1, []fencing.BeatSight{but(seen("s1", -1, 39), func(s *fencing.BeatSight) { s.Boot = "boot-2" })}, fencing.TimeUnarmed, "another boot"},
-		{"it moves", 40, promised("s1"), 1, []fencing.BeatSight{but(seen("s1", -1, 39), func(s *fencing.BeatSight) { s.Moving = true })}, fencing.TimeUnarmed, "still sees"},
-		{"torn, or the reader does not find its own beat", 40, promised("s1"), 1, []fencing.BeatSight{but(seen("s1", -1, 39), func(s *fencing.BeatSight) { s.Vouched = false })}, fencing.TimeUnknown, "reliably read"},
-		{"another store by the same name", 40, promised("s1"), 1, []fencing.BeatSight{but(seen("s3", -1, 39), func(s *fencing.BeatSight) { s.Name = "name-of-s1" })}, fencing.TimeUnknown, "reliably read"},
-		{"no record", 40, promised("s1"), 1, []fencing.BeatSight{{Reader: "r", Store: "s1", Vouched: true, ReadAt: at(39)}}, fencing.TimeUnknown, "reliably read"},
+		{"read after the promise", 40, promised("s1"), 1, []fencing.HeartbeatObservation{seen("s1", -1, 34)}, fencing.TimeProved, "has reset it"},
+		{"read a moment too early", 40, promised("s1"), 1, []fencing.HeartbeatObservation{seen("s1", -1, 33.5)}, fencing.TimeUnknown, "read store name-of-s1"},
+		{"acked later", 40, promised("s1"), 9, []fencing.HeartbeatObservation{seen("s1", -1, 39)}, fencing.TimeWaiting, "waiting for its watchdog"},
+		{"changed later", 40, promised("s1"), 1, []fencing.HeartbeatObservation{seen("s1", 7, 39.5)}, fencing.TimeWaiting, "waiting for its watchdog"},
+		{"changed for another reader", 40, promised("s1"), 1, []fencing.HeartbeatObservation{seen("s1", -1, 39.5), seen("s1", 7, 7)}, fencing.TimeWaiting, "waiting for its watchdog"},
+		{"the helper wrote later", 40, promised("s1"), 1, []fencing.HeartbeatObservation{but(seen("s1", -1, 39.5), func(s *fencing.HeartbeatObservation) { s.HelperWrote = at(9) })}, fencing.TimeWaiting, "waiting for its watchdog"},
+		{"the helper's record is torn", 40, promised("s1"), 1, []fencing.HeartbeatObservation{but(seen("s1", -1, 39), func(s *fencing.HeartbeatObservation) { s.HelperUnread = true })}, fencing.TimeUnknown, "helper's heartbeat cannot be read"},
+		{"one store of two", 40, promised("s1", "s2"), 1, []fencing.HeartbeatObservation{seen("s1", -1, 39)}, fencing.TimeUnknown, "read store s2"},
+		{"two of two, by two readers", 40, promised("s1", "s2"), 1, []fencing.HeartbeatObservation{seen("s1", -1, 39), seen("s2", 0, 38)}, fencing.TimeProved, "on name-of-s1, name-of-s2 "},
+		{"a store more than declared", 40, promised("s1"), 1, []fencing.HeartbeatObservation{seen("s1", -1, 39), but(seen("s2", -9, 38), func(s *fencing.HeartbeatObservation) { s.Watchdog = 0 })}, fencing.TimeProved, ""},
+		{"nothing promised", 40, haven.Watchdog{}, 1, []fencing.HeartbeatObservation{seen("s1", -1, 39)}, fencing.TimeUnarmed, "not armed"},
+		{"the beat says disarmed", 40, promised("s1"), 1, []fencing.HeartbeatObservation{but(seen("s1", -1, 39), func(s *fencing.HeartbeatObservation) { s.Watchdog = 0 })}, fencing.TimeUnarmed, "disarmed"},
+		{"the latest beat says disarmed, where nothing was declared", 40, promised("s1"), 1, []fencing.HeartbeatObservation{seen("s1", -3, 39), but(seen("s2", -1, 39), func(s *fencing.HeartbeatObservation) { s.Watchdog, s.Changed = 0, true })}, fencing.TimeUnarmed, "last heartbeat"},
+		{"a record of before the arming, where nothing was declared, read for the first time late", 40, promised("s1"), 1, []fencing.HeartbeatObservation{seen("s1", -3, 39), but(seen("s2", -1, 39), func(s *fencing.HeartbeatObservation) { s.Watchdog = 0 })}, fencing.TimeProved, ""},
+		{"a reader that lost the store long ago remembers another boot", 40, promised("s1"), 1, []fencing.HeartbeatObservation{seen("s1", -1, 39), but(seen("s1", -900, -800), func(s *fencing.HeartbeatObservation) { s.Verified, s.Boot = false, "boot-0" })}, fencing.TimeProved, ""},
+		{"and one remembers what was before the arming", 40, promised("s1"), 1, []fencing.HeartbeatObservation{seen("s1", -1, 39), but(seen("s1", -900, -800), func(s *fencing.HeartbeatObservation) { s.Verified, s.Watchdog = false, 0 })}, fencing.TimeProved, ""},
+		{"and one remembers longer terms", 40, promised("s1"), 1, []fencing.HeartbeatObservation{seen("s1", -1, 39), but(seen("s1", -900, -800), func(s *fencing.HeartbeatObservation) { s.Verified, s.Watchdog = false, time.Hour })}, fencing.TimeProved, ""},
+		{"only such a one reads", 40, promised("s1"), 1, []fencing.HeartbeatObservation{but(seen("s1", -900, -800), func(s *fencing.HeartbeatObservation) { s.Verified = false })}, fencing.TimeUnknown, "reliably read"},
+		{"the beat says a longer time", 40, promised("s1"), 1, []fencing.HeartbeatObservation{but(seen("s1", -1, 39), func(s *fencing.HeartbeatObservation) { s.Watchdog = 50 * time.Second })}, fencing.TimeWaiting, "within 50 s"},
+		{"another boot", 40, promised("s1"), 1, []fencing.HeartbeatObservation{but(seen("s1", -1, 39), func(s *fencing.HeartbeatObservation) { s.Boot = "boot-2" })}, fencing.TimeUnarmed, "another boot"},
+		{"it moves", 40, promised("s1"), 1, []fencing.HeartbeatObservation{but(seen("s1", -1, 39), func(s *fencing.HeartbeatObservation) { s.Moving = true })}, fencing.TimeUnarmed, "still sees"},
+		{"torn, or the reader does not find its own beat", 40, promised("s1"), 1, []fencing.HeartbeatObservation{but(seen("s1", -1, 39), func(s *fencing.HeartbeatObservation) { s.Verified = false })}, fencing.TimeUnknown, "reliably read"},
+		{"another store by the same name", 40, promised("s1"), 1, []fencing.HeartbeatObservation{but(seen("s3", -1, 39), func(s *fencing.HeartbeatObservation) { s.Name = "name-of-s1" })}, fencing.TimeUnknown, "reliably read"},
+		{"no record", 40, promised("s1"), 1, []fencing.HeartbeatObservation{{Reader: "r", Store: "s1", Verified: true, ReadAt: at(39)}}, fencing.TimeUnknown, "reliably read"},
 		{"nobody reads", 40, promised("s1"), 1, nil, fencing.TimeUnknown, "reliably read"},
-		{"on its way", 20, promised("s1"), 1, []fencing.BeatSight{seen("s1", -1, 19)}, fencing.TimeWaiting, "waiting for its watchdog"},
-		{"on its way, and nobody reads", 20, promised("s1"), 1, []fencing.BeatSight{seen("s1", -1, 4)}, fencing.TimeUnknown, "reliably read"},
+		{"on its way", 20, promised("s1"), 1, []fencing.HeartbeatObservation{seen("s1", -1, 19)}, fencing.TimeWaiting, "waiting for its watchdog"},
+		{"on its way, and nobody reads", 20, promised("s1"), 1, []fencing.HeartbeatObservation{seen("s1", -1, 4)}, fencing.TimeUnknown, "reliably read"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -92,7 +92,7 @@ func TestByTimeCases(t *testing.T) {
 // P2: what was counted about one boot says nothing about the next.
 func TestByTimeForgetsWithTheBoot(t *testing.T) {
 	var b fencing.ByTime
-	in := fencing.TimeInput{Now: at(40), Boot: boot1, Promised: promised("s1"), Acked: at(1), ReadTimeout: 2 * time.Second, Sights: []fencing.BeatSight{seen("s1", -1, 39)}}
+	in := fencing.TimeInput{Now: at(40), Boot: boot1, Promised: promised("s1"), Acked: at(1), ReadTimeout: 2 * time.Second, Sights: []fencing.HeartbeatObservation{seen("s1", -1, 39)}}
 	if c := b.Step(in); c.State != fencing.TimeProved {
 		t.Fatal(c)
 	}
@@ -117,10 +117,10 @@ func (w *timeTwin) proved(in fencing.TimeInput) bool {
 	}
 	bound := in.Promised.Bound
 	for _, s := range in.Sights {
-		if s.Vouched && s.Boot != "" && s.Boot != in.Boot || s.Boot == in.Boot && (s.Moving || s.Vouched && s.Watchdog == 0) {
+		if s.Verified && s.Boot != "" && s.Boot != in.Boot || s.Boot == in.Boot && (s.Moving || s.Verified && s.Watchdog == 0) {
 			return false // In the model no store is left out, so that all of them are declared.
 		}
-		if s.Vouched {
+		if s.Verified {
 			bound = max(bound, s.Watchdog)
 		}
 	}
@@ -129,7 +129,7 @@ func (w *timeTwin) proved(in fencing.TimeInput) bool {
 		ok := false
 		for _, i := range w.all {
 			for _, s := range i.Sights {
-				ok = ok || s.Store == store && s.Vouched && s.Boot == in.Boot && w.nothingSince(s.ReadAt.Add(-limit))
+				ok = ok || s.Store == store && s.Verified && s.Boot == in.Boot && w.nothingSince(s.ReadAt.Add(-limit))
 			}
 		}
 		if !ok {
@@ -163,7 +163,7 @@ func (w *timeTwin) nothingSince(t time.Time) bool {
 func TestByTimeNeverTooEarly(t *testing.T) {
 	race.Skip(t)
 	proved, outlived := 0, 0
-	stages := []func(w *dogWorld){nil, nil, nil, oldMaster, newMaster, lateBeat, hungReads, latePets}
+	stages := []func(w *dogWorld){nil, nil, nil, oldMaster, newMaster, lateHeartbeat, hungReads, latePets}
 	property.Check(t, func(t *rapid.T) {
 		stage := rapid.SampledFrom(stages).Draw(t, "stage")
 		w := newDogWorld(rapid.Uint64().Draw(t, "seed"), mutant{stage: stage})
@@ -216,7 +216,7 @@ func TestByTimeMutants(t *testing.T) {
 		}},
 		{name: "a reader that does not vouch is believed", count: func(_ *dogWorld, in *fencing.TimeInput) {
 			for i := range in.Sights {
-				in.Sights[i].Vouched = true
+				in.Sights[i].Verified = true
 			}
 		}},
 		{name: "the device's own timeout counts once", stage: latePets, count: func(w *dogWorld, in *fencing.TimeInput) {

@@ -318,8 +318,8 @@ func (c *Climb) stop(why string) ClimbEffect {
 	return ClimbEffect{Do: ClimbStop, Level: c.level, Outcome: *c.outcome}
 }
 
-// Rung is one device of a fencing level.
-type Rung struct {
+// LevelDevice is one device of a fencing level.
+type LevelDevice struct {
 	Name   string
 	Driver Driver // from Gate.Fence
 	Policy Policy
@@ -341,7 +341,7 @@ type Rung struct {
 
 // ExecuteClimb runs one escalation, with the devices of a level in parallel. It checks the permit right
 // before each power command, and a refusal ends the escalation.
-func ExecuteClimb(ctx context.Context, p ClimbPolicy, levels [][]Rung, permit Permit) (ClimbOutcome, error) {
+func ExecuteClimb(ctx context.Context, p ClimbPolicy, levels [][]LevelDevice, permit Permit) (ClimbOutcome, error) {
 	if err := p.Validate(); err != nil {
 		return ClimbOutcome{}, err
 	}
@@ -372,9 +372,9 @@ func ExecuteClimb(ctx context.Context, p ClimbPolicy, levels [][]Rung, permit Pe
 			}
 			ev = ClimbEvent{Kind: ClimbVoid, Err: contrary}
 		case ClimbFence:
-			ev = ClimbEvent{Kind: ClimbFenced, Words: inParallel(eff, levels, func(r Rung) Word { return r.run(ctx, permit) })}
+			ev = ClimbEvent{Kind: ClimbFenced, Words: inParallel(eff, levels, func(r LevelDevice) Word { return r.run(ctx, permit) })}
 		case ClimbLook:
-			ev = ClimbEvent{Kind: ClimbLooked, Words: inParallel(eff, levels, func(r Rung) Word { return r.check(ctx) })}
+			ev = ClimbEvent{Kind: ClimbLooked, Words: inParallel(eff, levels, func(r LevelDevice) Word { return r.check(ctx) })}
 		case ClimbWait:
 			waitUntil(ctx, eff.Until)
 			ev = ClimbEvent{Kind: ClimbTime}
@@ -383,7 +383,7 @@ func ExecuteClimb(ctx context.Context, p ClimbPolicy, levels [][]Rung, permit Pe
 }
 
 // confirm returns what contradicts the outcome, if that is a proof.
-func confirm(ctx context.Context, levels [][]Rung, out ClimbOutcome) error {
+func confirm(ctx context.Context, levels [][]LevelDevice, out ClimbOutcome) error {
 	if !out.Proved {
 		return nil
 	}
@@ -399,7 +399,7 @@ func confirm(ctx context.Context, levels [][]Rung, out ClimbOutcome) error {
 }
 
 // inParallel calls do for each device of the effect concurrently.
-func inParallel(eff ClimbEffect, levels [][]Rung, do func(Rung) Word) []Word {
+func inParallel(eff ClimbEffect, levels [][]LevelDevice, do func(LevelDevice) Word) []Word {
 	results := make([]Word, len(eff.Devices))
 	var wg sync.WaitGroup
 	for k, i := range eff.Devices {
@@ -409,7 +409,7 @@ func inParallel(eff ClimbEffect, levels [][]Rung, do func(Rung) Word) []Word {
 	return results
 }
 
-func (r Rung) run(ctx context.Context, permit Permit) Word {
+func (r LevelDevice) run(ctx context.Context, permit Permit) Word {
 	if r.Completion > 0 {
 		return r.fenceByCompletion(ctx, permit)
 	}
@@ -425,7 +425,7 @@ func (r Rung) run(ctx context.Context, permit Permit) Word {
 	return Word{Run: out, Distrust: r.distrustReason(out.First)}
 }
 
-func (r Rung) check(ctx context.Context) Word {
+func (r LevelDevice) check(ctx context.Context) Word {
 	if r.Completion > 0 { // Its off has completed, or the level would have failed.
 		return Word{Reading: offAt(time.Now())}
 	}
@@ -438,7 +438,7 @@ func (r Rung) check(ctx context.Context) Word {
 	return w
 }
 
-func (r Rung) distrustReason(first Reading) string {
+func (r LevelDevice) distrustReason(first Reading) string {
 	if ok, why := r.Trusted(first); !ok {
 		return why
 	}

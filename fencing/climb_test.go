@@ -123,8 +123,8 @@ func TestClimb(t *testing.T) {
 	}
 }
 
-func rungOf(name string, f *fake, g *fencing.Gate) fencing.Rung {
-	return fencing.Rung{
+func levelDevice(name string, f *fake, g *fencing.Gate) fencing.LevelDevice {
+	return fencing.LevelDevice{
 		Name: name, Driver: g.Fence(name, f), Policy: fencing.DefaultPolicy(), Log: quiet,
 		Trusted: func(fencing.Reading) (bool, string) { return true, "" }, Read: func(fencing.Reading) {},
 	}
@@ -178,12 +178,12 @@ func togetherByHand(level []*fake, p fencing.Policy, window time.Duration) bool 
 // so; it ends in time, and nothing is sent but off.
 func TestClimbProvesOnlyWhatWasReadTogether(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		var ladder [][]fencing.Rung
+		var ladder [][]fencing.LevelDevice
 		var fakes [][]*fake
 		gate := fencing.NewGate()
 		for l := range rapid.IntRange(1, 3).Draw(rt, "levels") {
 			var level []*fake
-			var rungs []fencing.Rung
+			var levelDevices []fencing.LevelDevice
 			for d := range rapid.IntRange(1, 3).Draw(rt, "devices") {
 				rate := func(name string) float64 { return rapid.SampledFrom([]float64{0, 0, 0, 0.1, 0.5, 1}).Draw(rt, name) }
 				delay := func(name string) time.Duration {
@@ -193,9 +193,9 @@ func TestClimbProvesOnlyWhatWasReadTogether(t *testing.T) {
 					fail: rate("fail"), hang: rate("hang"), lie: rate("lie"), ignore: rate("ignore"), flip: rate("flip"),
 					session: delay("session"), effect: delay("effect"), lag: delay("lag"),
 				})
-				level, rungs = append(level, f), append(rungs, rungOf(fmt.Sprintf("d%d.%d", l, d), f, gate))
+				level, levelDevices = append(level, f), append(levelDevices, levelDevice(fmt.Sprintf("d%d.%d", l, d), f, gate))
 			}
-			fakes, ladder = append(fakes, level), append(ladder, rungs)
+			fakes, ladder = append(fakes, level), append(ladder, levelDevices)
 		}
 		p, cp := fencing.DefaultPolicy(), fencing.DefaultClimbPolicy()
 		var out fencing.ClimbOutcome
@@ -238,7 +238,7 @@ func TestClimbAtTheSameTime(t *testing.T) {
 		slow := faultRates{session: time.Second, effect: 6 * time.Second}
 		a, b := newFake(1, true, slow), newFake(2, true, slow)
 		begin := time.Now()
-		out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), [][]fencing.Rung{{rungOf("a", a, gate), rungOf("b", b, gate)}}, permitAll)
+		out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), [][]fencing.LevelDevice{{levelDevice("a", a, gate), levelDevice("b", b, gate)}}, permitAll)
 		if took := time.Since(begin); err != nil || !out.Proved || a.on || b.on || took > 20*time.Second {
 			t.Errorf("%+v, %v after %s", out, err, took)
 		}
@@ -251,7 +251,7 @@ func TestClimbEndsWithItsPermit(t *testing.T) {
 		gate := fencing.NewGate()
 		a, b := newFake(1, true, faultRates{ignore: 1}), newFake(2, true, faultRates{})
 		asked := 0
-		out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), [][]fencing.Rung{{rungOf("a", a, gate)}, {rungOf("b", b, gate)}}, func(context.Context) error {
+		out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), [][]fencing.LevelDevice{{levelDevice("a", a, gate)}, {levelDevice("b", b, gate)}}, func(context.Context) error {
 			if asked++; asked > 2 {
 				return errors.New("lost the lead")
 			}

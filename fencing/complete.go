@@ -12,7 +12,7 @@ import (
 // fenceByCompletion fences through a device whose off command blocks until the host must be down, as
 // fence_sbd does. Such a device reports off as soon as the command starts, so its status is not
 // read. The result is a proof only if the command succeeds.
-func (r Rung) fenceByCompletion(ctx context.Context, permit Permit) Word {
+func (r LevelDevice) fenceByCompletion(ctx context.Context, permit Permit) Word {
 	send := func() error { return sendOff(ctx, r.Driver, r.Completion, permit, r.Log).Err }
 	begun, err := time.Now(), send()
 	for errors.Is(err, ErrNotYet) && time.Since(begun) < notYetMax {

@@ -3,7 +3,7 @@
 // A power command's return code proves nothing (P2): the only proof is a
 // device that is trusted and that says "off" in fresh, repeated readings, and
 // that no other device contradicts. The one exception is a program whose off
-// command itself waits until the host must be down (Rung.Completion). So
+// command itself waits until the host must be down (LevelDevice.Completion). So
 // the package is made of pure deciders and thin runners around one small
 // Driver interface:
 //

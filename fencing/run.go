@@ -115,7 +115,7 @@ type Outcome struct {
 	Proved bool
 	// First and Last are the first and last of the readings that prove it.
 	First, Last Reading
-	// Completed means that the proof is an off command that ran to its end; see Rung.Completion.
+	// Completed means that the proof is an off command that ran to its end; see LevelDevice.Completion.
 	Completed bool
 	// Reason says why there is no proof. It completes a sentence about the device.
 	Reason string

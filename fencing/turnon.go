@@ -26,12 +26,12 @@ var ErrOnAtBoot = fmt.Errorf("%w: the host restores its own storage access when 
 // least one reports on. It reads before it sends, so it is idempotent. The caller bounds it with ctx. A
 // device that does not answer is retried until then, because a BMC behind a PDU starts only when the
 // outlet is on. detail has each device's last result.
-func TurnOn(ctx context.Context, levels [][]Rung, permit Permit) (detail string, err error) {
+func TurnOn(ctx context.Context, levels [][]LevelDevice, permit Permit) (detail string, err error) {
 	var devices []*powerOn
 	for _, level := range levels {
 		for _, r := range level {
 			if !r.OnAtBoot {
-				devices = append(devices, &powerOn{Rung: r, result: "was not read"})
+				devices = append(devices, &powerOn{LevelDevice: r, result: "was not read"})
 			}
 		}
 	}
@@ -81,7 +81,7 @@ func anyOff(devices []*powerOn) bool {
 
 // powerOn is the progress of one device in TurnOn.
 type powerOn struct {
-	Rung
+	LevelDevice
 	state  haven.PowerState // last reported; unknown while it does not answer
 	sent   time.Time
 	result string
@@ -120,7 +120,7 @@ func (t *powerOn) poll(ctx context.Context, permit Permit) {
 // Blink makes a host's identify light blink for length, through every device that can. Zero turns the
 // light off. Nil means BlinkFor. A device that cannot set a duration blinks without one. It fails only if
 // all devices do.
-func Blink(ctx context.Context, levels [][]Rung, length *time.Duration, permit Permit) (detail string, err error) {
+func Blink(ctx context.Context, levels [][]LevelDevice, length *time.Duration, permit Permit) (detail string, err error) {
 	does := "set the light to blink"
 	switch {
 	case length == nil:

@@ -37,7 +37,7 @@ func TestTurnOn(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 55*time.Second)
 				defer cancel()
 				begin := time.Now()
-				detail, err := fencing.TurnOn(ctx, [][]fencing.Rung{{rungOf("a", a, gate)}, {rungOf("b", b, gate)}}, func(context.Context) error { return tt.permit })
+				detail, err := fencing.TurnOn(ctx, [][]fencing.LevelDevice{{levelDevice("a", a, gate)}, {levelDevice("b", b, gate)}}, func(context.Context) error { return tt.permit })
 				if (err == nil) != tt.ok || detail == "" {
 					t.Errorf("%q, %v", detail, err)
 				}
@@ -110,19 +110,19 @@ func TestBlink(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			gate := fencing.NewGate()
-			var level []fencing.Rung
+			var level []fencing.LevelDevice
 			var first *lampFake
 			for i, err := range tt.lamps {
 				f := &lampFake{fake: newFake(1, true, faultRates{}), err: err}
 				if i == 0 {
 					first = f
 				}
-				r := rungOf(fmt.Sprintf("lamp-%d", i), f.fake, gate)
+				r := levelDevice(fmt.Sprintf("lamp-%d", i), f.fake, gate)
 				r.Driver = gate.Fence(r.Name, f)
 				level = append(level, r)
 			}
-			level = append(level, rungOf("plain", newFake(2, true, faultRates{}), gate))
-			detail, err := fencing.Blink(t.Context(), [][]fencing.Rung{level}, tt.length, func(context.Context) error { return tt.permit })
+			level = append(level, levelDevice("plain", newFake(2, true, faultRates{}), gate))
+			detail, err := fencing.Blink(t.Context(), [][]fencing.LevelDevice{level}, tt.length, func(context.Context) error { return tt.permit })
 			if detail != tt.detail || !errors.Is(err, tt.is) {
 				t.Errorf("%q, %v", detail, err)
 			}

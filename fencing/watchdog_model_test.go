@@ -64,7 +64,7 @@ type dogReader struct {
 	rate  float64
 	own   bool // it is the master's
 	sees  []*dogSees
-	told  []fencing.BeatSight
+	told  []fencing.HeartbeatObservation
 	asked time.Duration
 	hears time.Duration // when what it is asked arrives
 	heard time.Duration // when its answer arrives
@@ -76,7 +76,7 @@ type dogSees struct {
 	link, stale     dogLink
 	begun, at, ends time.Duration // of the read under way
 	seq             int
-	vouched         bool
+	verified        bool
 	read, changed   time.Duration // starts, by the reader's clock
 	lasted          time.Duration // the read that saw the change, likewise
 	ever, underWay  bool
@@ -86,9 +86,9 @@ type dogSees struct {
 }
 
 type dogAges struct {
-	read, changed time.Duration
-	lasted        time.Duration
-	vouched, ever bool
+	read, changed  time.Duration
+	lasted         time.Duration
+	verified, ever bool
 }
 
 type dogReport struct {
@@ -162,9 +162,9 @@ func newMaster(w *dogWorld) {
 	w.toNew = down(w.span(30, 60), dogEnd)
 }
 
-// lateBeat is one that comes when the promise is nearly over; the neighbours take
+// lateHeartbeat is one that comes when the promise is nearly over; the neighbours take
 // their time to answer.
-func lateBeat(w *dogWorld) {
+func lateHeartbeat(w *dogWorld) {
 	w.toOld, w.toNew = down(w.span(2, 3), dogEnd), down(w.span(2, 3), dogEnd)
 	w.elected, w.readyAt = 2*time.Second, 2*time.Second
 	back := w.span(0.3, 1.1)
@@ -419,7 +419,7 @@ func (w *dogWorld) read() {
 // took ends a read.
 func (s *dogSees) took(begun, lasted time.Duration) {
 	s.underWay = false
-	s.vouched = !s.valueIsStale && s.value > 0 && s.value >= s.seq
+	s.verified = !s.valueIsStale && s.value > 0 && s.value >= s.seq
 	if s.value > s.seq {
 		s.seq, s.changed, s.lasted, s.ever = s.value, begun, lasted, true
 	}
@@ -457,16 +457,16 @@ func millis(d time.Duration) time.Duration {
 func (r *dogReader) ages(now time.Duration) (all []dogAges) {
 	mine := time.Duration(float64(now) * r.rate)
 	for _, s := range r.sees {
-		all = append(all, dogAges{mine - s.read, mine - s.changed, s.lasted, s.vouched, s.ever})
+		all = append(all, dogAges{mine - s.read, mine - s.changed, s.lasted, s.verified, s.ever})
 	}
 	return all
 }
 
-func (w *dogWorld) sight(r *dogReader, store int, a dogAges) fencing.BeatSight {
+func (w *dogWorld) sight(r *dogReader, store int, a dogAges) fencing.HeartbeatObservation {
 	name := fmt.Sprintf("s%d", store+1)
-	return fencing.BeatSight{
-		Reader: "r", Store: name, Name: name, Vouched: a.vouched, Boot: boot1, Watchdog: w.t + 2*w.d,
-		Moving: a.vouched && a.changed < 4*time.Second, ChangeTook: a.lasted,
+	return fencing.HeartbeatObservation{
+		Reader: "r", Store: name, Name: name, Verified: a.verified, Boot: boot1, Watchdog: w.t + 2*w.d,
+		Moving: a.verified && a.changed < 4*time.Second, ChangeTook: a.lasted,
 	}
 }
 

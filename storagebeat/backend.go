@@ -21,7 +21,7 @@ type Backend interface {
 	ReadAll(ctx context.Context) (Contents, error)
 	// Write writes one record in place; see Device. It makes sure, each time,
 	// that the storage is still the store that the record is for.
-	Write(ctx context.Context, beat RawBeat) error
+	Write(ctx context.Context, heartbeat RawHeartbeat) error
 	// WritePill puts a pill into a host's mailbox; see Mailer. It makes sure of the
 	// store as Write does.
 	WritePill(ctx context.Context, pill RawPill) error
@@ -138,11 +138,11 @@ func (d *dirStore) ReadHosts(ctx context.Context, hosts []haven.HostID) (Content
 }
 
 // Write implements Backend.
-func (d *dirStore) Write(ctx context.Context, beat RawBeat) error {
+func (d *dirStore) Write(ctx context.Context, heartbeat RawHeartbeat) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return d.write(beat)
+	return d.write(heartbeat)
 }
 
 // WritePill implements Backend.

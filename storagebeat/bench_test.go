@@ -22,7 +22,7 @@ func BenchmarkInterval(b *testing.B) {
 				h := haven.HostID(fmt.Sprintf("kvm-%02d", i))
 				hosts = append(hosts, h)
 				for _, w := range []Writer{WriterAgent, WriterHelper} {
-					put(b, d, beatOf(id.ID, h, w, 1))
+					put(b, d, heartbeatOf(id.ID, h, w, 1))
 				}
 			}
 			tr := NewTracker(TrackerConfig{
@@ -32,15 +32,15 @@ func BenchmarkInterval(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				seq++
-				if err := c.Write(b.Context(), rawOf(b, beatOf(id.ID, "kvm-00", WriterAgent, seq))); err != nil {
+				if err := c.Write(b.Context(), rawOf(b, heartbeatOf(id.ID, "kvm-00", WriterAgent, seq))); err != nil {
 					b.Fatal(err)
 				}
 				start := time.Now()
 				got, err := c.ReadAll(b.Context())
-				if err != nil || len(got.Beats) != 2*n {
-					b.Fatalf("%d beats, %v", len(got.Beats), err)
+				if err != nil || len(got.Heartbeats) != 2*n {
+					b.Fatalf("%d beats, %v", len(got.Heartbeats), err)
 				}
-				tr.Step(Reading{Start: start, End: time.Now(), Store: id.ID, Beats: got.Beats})
+				tr.Step(Reading{Start: start, End: time.Now(), Store: id.ID, Heartbeats: got.Heartbeats})
 				if s := tr.Snapshot(time.Now()); len(s.Hosts) != n {
 					b.Fatalf("%d hosts", len(s.Hosts))
 				}
@@ -58,7 +58,7 @@ func BenchmarkJudge(b *testing.B) {
 			for i := range n {
 				h := haven.HostID(fmt.Sprintf("kvm-%02d", i))
 				hosts = append(hosts, h)
-				s.beats[key{h, WriterAgent}] = Beat{Host: h, Writer: WriterAgent, Sequence: 1}
+				s.heartbeats[key{h, WriterAgent}] = Heartbeat{Host: h, Writer: WriterAgent, Sequence: 1}
 			}
 			s.tr.SetHosts(hosts)
 			r := s.reading()
@@ -82,7 +82,7 @@ func BenchmarkSnapshot(b *testing.B) {
 				h := haven.HostID(fmt.Sprintf("kvm-%04d", i))
 				hosts = append(hosts, h)
 				for _, w := range []Writer{WriterAgent, WriterHelper} {
-					s.beats[key{h, w}] = Beat{Host: h, Writer: w, Sequence: 1}
+					s.heartbeats[key{h, w}] = Heartbeat{Host: h, Writer: w, Sequence: 1}
 				}
 			}
 			s.tr.SetHosts(hosts)
@@ -97,7 +97,7 @@ func BenchmarkSnapshot(b *testing.B) {
 }
 
 func BenchmarkDecode(b *testing.B) {
-	r := mustEncode(b, fullBeat())
+	r := mustEncode(b, fullHeartbeat())
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := Decode(r); err != nil {
@@ -115,13 +115,13 @@ func BenchmarkFarStore(b *testing.B) {
 			d := newDirStore(path, "prod")
 			for i := range n {
 				for _, w := range []Writer{WriterAgent, WriterHelper} {
-					put(b, d, beatOf(id.ID, haven.HostID(fmt.Sprintf("kvm-%02d", i)), w, 1))
+					put(b, d, heartbeatOf(id.ID, haven.HostID(fmt.Sprintf("kvm-%02d", i)), w, 1))
 				}
 			}
 			d.fs = farFiles{osFiles{}}
 			for b.Loop() {
-				if c, err := d.readAll(); err != nil || len(c.Beats) != 2*n {
-					b.Fatalf("%d beats, %v", len(c.Beats), err)
+				if c, err := d.readAll(); err != nil || len(c.Heartbeats) != 2*n {
+					b.Fatalf("%d beats, %v", len(c.Heartbeats), err)
 				}
 			}
 		})

@@ -137,7 +137,7 @@ func (c *Child) ReadHosts(ctx context.Context, hosts []haven.HostID) (Contents, 
 }
 
 // Write writes one record; see Device.
-func (c *Child) Write(ctx context.Context, b RawBeat) error {
+func (c *Child) Write(ctx context.Context, b RawHeartbeat) error {
 	slot := b.Slot
 	if slot == 0 {
 		slot = uint16(c.slot.Load())

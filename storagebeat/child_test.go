@@ -93,18 +93,18 @@ func TestChildReadsAndWrites(t *testing.T) {
 	agent, _ := startChild(t, path, longTimeout)
 	helper, _ := startChild(t, path, longTimeout)
 	for seq := uint64(1); seq <= 3; seq++ {
-		if err := agent.Write(t.Context(), rawOf(t, beatOf(id.ID, "kvm-01", WriterAgent, seq))); err != nil {
+		if err := agent.Write(t.Context(), rawOf(t, heartbeatOf(id.ID, "kvm-01", WriterAgent, seq))); err != nil {
 			t.Fatal(err)
 		}
-		if err := helper.Write(t.Context(), rawOf(t, beatOf(id.ID, "kvm-01", WriterHelper, 10*seq))); err != nil {
+		if err := helper.Write(t.Context(), rawOf(t, heartbeatOf(id.ID, "kvm-01", WriterHelper, 10*seq))); err != nil {
 			t.Fatal(err)
 		}
 		c, err := agent.ReadAll(t.Context())
-		if err != nil || c.Identity != id || len(c.Beats) != 2 {
+		if err != nil || c.Identity != id || len(c.Heartbeats) != 2 {
 			t.Fatalf("%+v, %v", c, err)
 		}
 		for i, want := range []uint64{seq, 10 * seq} {
-			if b, err := DecodeAt(id.ID, c.Beats[i]); err != nil || b.Sequence != want {
+			if b, err := DecodeAt(id.ID, c.Heartbeats[i]); err != nil || b.Sequence != want {
 				t.Fatalf("record %d: %+v, %v", i, b, err)
 			}
 		}
@@ -117,13 +117,13 @@ func TestChildReadsAndWrites(t *testing.T) {
 func TestChildCarriesErrors(t *testing.T) {
 	path, id := makeStore(t, "prod")
 	c, _ := startChild(t, path, longTimeout)
-	overwrite(t, filepath.Join(path, beatsName, "kvm-02.agent"), "")
-	mkdir(t, filepath.Join(path, beatsName, "kvm-03.agent"))
+	overwrite(t, filepath.Join(path, heartbeatDir, "kvm-02.agent"), "")
+	mkdir(t, filepath.Join(path, heartbeatDir, "kvm-03.agent"))
 	contents, err := c.ReadAll(t.Context())
-	if err != nil || len(contents.Beats) != 2 || contents.Beats[0].Err != nil || contents.Beats[1].Err == nil {
+	if err != nil || len(contents.Heartbeats) != 2 || contents.Heartbeats[0].Err != nil || contents.Heartbeats[1].Err == nil {
 		t.Fatalf("%+v, %v", contents, err)
 	}
-	if err := c.Write(t.Context(), rawOf(t, beatOf(testStore(9), "kvm-01", WriterAgent, 1))); !errors.Is(err, ErrForeign) {
+	if err := c.Write(t.Context(), rawOf(t, heartbeatOf(testStore(9), "kvm-01", WriterAgent, 1))); !errors.Is(err, ErrForeign) {
 		t.Errorf("a beat for another store: %v", err)
 	}
 	if got, err := c.Init(t.Context(), InitOptions{Cluster: "prod"}); !errors.Is(err, ErrNotEmpty) || got != id {
@@ -272,7 +272,7 @@ func TestUnkillableChildIsTheOnlyOne(t *testing.T) {
 		if _, err := c.ReadAll(t.Context()); !errors.Is(err, ErrStuck) {
 			t.Fatalf("while it hangs: %v after %s", err, time.Since(started))
 		}
-		if err := c.Write(t.Context(), rawOf(t, beatOf(id.ID, "a", WriterAgent, 1))); !errors.Is(err, ErrStuck) {
+		if err := c.Write(t.Context(), rawOf(t, heartbeatOf(id.ID, "a", WriterAgent, 1))); !errors.Is(err, ErrStuck) {
 			t.Fatalf("while it hangs: %v", err)
 		}
 	}
@@ -372,7 +372,7 @@ func TestChildThatDiesIsReplaced(t *testing.T) {
 	c, set := startChild(t, path, longTimeout)
 	set("die-write", true)
 	for range 3 {
-		if err := c.Write(t.Context(), rawOf(t, beatOf(id.ID, "a", WriterAgent, 1))); err == nil || errors.Is(err, ErrTimeout) {
+		if err := c.Write(t.Context(), rawOf(t, heartbeatOf(id.ID, "a", WriterAgent, 1))); err == nil || errors.Is(err, ErrTimeout) {
 			t.Fatalf("a dying child: %v", err)
 		}
 	}
@@ -380,7 +380,7 @@ func TestChildThatDiesIsReplaced(t *testing.T) {
 		t.Errorf("stats %+v: it was not abandoned, it died", s)
 	}
 	set("die-write", false)
-	must.Retry(t, waitLimit, retryEvery, "a new child", func() error { return c.Write(t.Context(), rawOf(t, beatOf(id.ID, "a", WriterAgent, 2))) })
+	must.Retry(t, waitLimit, retryEvery, "a new child", func() error { return c.Write(t.Context(), rawOf(t, heartbeatOf(id.ID, "a", WriterAgent, 2))) })
 }
 
 func TestChildKilledInTheMiddle(t *testing.T) {
@@ -517,7 +517,7 @@ func TestChildOutlivesTheStopOfItsParentAndNotItsEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := c.Write(t.Context(), rawOf(t, beatOf(id.ID, "a", WriterAgent, 1))); err != nil {
+	if err := c.Write(t.Context(), rawOf(t, heartbeatOf(id.ID, "a", WriterAgent, 1))); err != nil {
 		t.Fatal(err)
 	}
 	if s := c.Stats(); s.PID != pid {
@@ -615,7 +615,7 @@ func TestMessagesAreBounded(t *testing.T) {
 	}
 	for name, r := range map[string]response{
 		"no identity":      {},
-		"too few records":  {Identity: &Identity{}, Beats: []wireBeat{{Host: "a"}}},
+		"too few records":  {Identity: &Identity{}, Heartbeats: []wireHeartbeat{{Host: "a"}}},
 		"too many records": {Identity: &Identity{}, records: make([]byte, RecordSize)},
 	} {
 		if _, err := r.contents(); err == nil {
@@ -634,7 +634,7 @@ func TestMonitorsOnARealStore(t *testing.T) {
 		m, err := NewMonitor(MonitorConfig{
 			Store: "dir", Cluster: "prod", Self: h, Writer: WriterAgent, Boot: "boot", State: "state", Incarnation: 1, Hosts: testHosts,
 			Interval: 200 * time.Millisecond, StaleAfter: 800 * time.Millisecond, Timeout: 600 * time.Millisecond,
-		}, c, func() Beat { return Beat{Complete: true} }, slog.New(slog.DiscardHandler))
+		}, c, func() Heartbeat { return Heartbeat{Complete: true} }, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -682,10 +682,10 @@ func TestChildUsesAStoreThatAppearsLater(t *testing.T) {
 		t.Fatalf("at an empty mount point: %v", err)
 	}
 	rename(t, store, path)
-	if err := c.Write(t.Context(), rawOf(t, beatOf(id.ID, "kvm-01", WriterAgent, 1))); err != nil {
+	if err := c.Write(t.Context(), rawOf(t, heartbeatOf(id.ID, "kvm-01", WriterAgent, 1))); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := c.ReadAll(t.Context()); err != nil || len(got.Beats) != 1 {
+	if got, err := c.ReadAll(t.Context()); err != nil || len(got.Heartbeats) != 1 {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }

@@ -144,7 +144,7 @@ func (c *childServer) operate(ctx context.Context, req request, resp *response) 
 			resp.setContents(contents)
 		}
 	case opWrite:
-		err = c.store.Write(ctx, RawBeat{Host: req.Host, Writer: req.Writer, Slot: req.Slot, Data: req.record})
+		err = c.store.Write(ctx, RawHeartbeat{Host: req.Host, Writer: req.Writer, Slot: req.Slot, Data: req.record})
 	case opPill:
 		err = c.store.WritePill(ctx, RawPill{Host: req.Host, Data: req.record})
 	case opReadVote, opWriteVote:

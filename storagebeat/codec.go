@@ -97,7 +97,7 @@ func leaveReasons() []haven.LeaveReason {
 // Encode returns a heartbeat as a record of RecordSize bytes, with the VM IDs sorted.
 // IDs that do not fit or are not UUIDs are omitted, and the list is then marked
 // incomplete. Encode fails only for invalid input, such as a name that is too long.
-func Encode(b Beat) ([]byte, error) {
+func Encode(b Heartbeat) ([]byte, error) {
 	r := make([]byte, RecordSize)
 	ids, all := packVMs(b.VMs)
 	b.Complete = b.Complete && all
@@ -116,7 +116,7 @@ func Encode(b Beat) ([]byte, error) {
 }
 
 // encodeHead writes the fields before the VM list, except the checksum. vms is the list's length.
-func encodeHead(r []byte, b *Beat, vms int) error {
+func encodeHead(r []byte, b *Heartbeat, vms int) error {
 	if _, err := haven.ParseHostID(string(b.Host)); err != nil {
 		return fmt.Errorf("encode heartbeat: %w", err)
 	}
@@ -158,11 +158,11 @@ func encodeHead(r []byte, b *Beat, vms int) error {
 }
 
 // namesOf returns a heartbeat's string fields in record order.
-func namesOf(b *Beat) [4]string {
+func namesOf(b *Heartbeat) [4]string {
 	return [4]string{string(b.Host), string(b.Boot), string(b.State), string(b.Master)}
 }
 
-func flagsOf(b *Beat) uint32 {
+func flagsOf(b *Heartbeat) uint32 {
 	var f uint32
 	if b.Isolated {
 		f |= flagIsolated
@@ -215,36 +215,36 @@ func packVMs(vms []haven.VMID) (ids [][16]byte, all bool) {
 
 // Decode parses a record. It accepts only the output of Encode, from this or a newer
 // version. Its errors wrap ErrBlank, ErrTorn, ErrForeign or ErrVersion.
-func Decode(r []byte) (Beat, error) { return decode(r, &Beat{}) }
+func Decode(r []byte) (Heartbeat, error) { return decode(r, &Heartbeat{}) }
 
 // decode is Decode, but reuses the unchanged strings and VM list of an earlier heartbeat.
 // That avoids allocations, because they rarely change and are read every second.
-func decode(r []byte, earlier *Beat) (Beat, error) {
+func decode(r []byte, earlier *Heartbeat) (Heartbeat, error) {
 	if len(r) != RecordSize {
-		return Beat{}, fmt.Errorf("%d bytes instead of %d: %w", len(r), RecordSize, ErrTorn)
+		return Heartbeat{}, fmt.Errorf("%d bytes instead of %d: %w", len(r), RecordSize, ErrTorn)
 	}
 	if blank(r) {
-		return Beat{}, ErrBlank
+		return Heartbeat{}, ErrBlank
 	}
 	if [8]byte(r) != recordMagic {
-		return Beat{}, fmt.Errorf("starts with % x: %w", r[:8], ErrForeign)
+		return Heartbeat{}, fmt.Errorf("starts with % x: %w", r[:8], ErrForeign)
 	}
 	if !recordIntact(r) {
-		return Beat{}, ErrTorn
+		return Heartbeat{}, ErrTorn
 	}
 	if v := binary.LittleEndian.Uint16(r[offVersion:]); v != recordVersion {
-		return Beat{}, fmt.Errorf("version %d, this program supports %d: %w", v, recordVersion, ErrVersion)
+		return Heartbeat{}, fmt.Errorf("version %d, this program supports %d: %w", v, recordVersion, ErrVersion)
 	}
 	b, err := unpack(r, earlier)
 	if err != nil {
-		return Beat{}, err
+		return Heartbeat{}, err
 	}
 	// A record with a valid checksum but a non-canonical encoding was written by another
 	// program, so its meaning is unknown.
 	var head [offVMs]byte
 	entries := int(binary.LittleEndian.Uint32(r[offCount:]))
 	if err := encodeHead(head[:], &b, entries); err != nil || !sameKnownFields(head[:], r) || !ascending(r[offVMs:offTail], entries) {
-		return Beat{}, fmt.Errorf("not in canonical form: %w", ErrForeign)
+		return Heartbeat{}, fmt.Errorf("not in canonical form: %w", ErrForeign)
 	}
 	return b, nil
 }
@@ -275,7 +275,7 @@ func ascending(list []byte, vms int) bool {
 	return blank(list[16*vms:])
 }
 
-func unpack(r []byte, earlier *Beat) (Beat, error) {
+func unpack(r []byte, earlier *Heartbeat) (Heartbeat, error) {
 	var numbers [6]uint64
 	for i := range numbers {
 		numbers[i] = binary.LittleEndian.Uint64(r[offNumbers+8*i:])
@@ -285,7 +285,7 @@ func unpack(r []byte, earlier *Beat) (Beat, error) {
 		at := offNames + nameSize*i
 		n := int(r[at])
 		if n >= nameSize {
-			return Beat{}, fmt.Errorf("name of %d bytes: %w", n, ErrForeign)
+			return Heartbeat{}, fmt.Errorf("name of %d bytes: %w", n, ErrForeign)
 		}
 		if name := r[at+1 : at+1+n]; string(name) != names[i] {
 			names[i] = string(name)
@@ -294,10 +294,10 @@ func unpack(r []byte, earlier *Beat) (Beat, error) {
 	leaves := leaveReasons()
 	leave, count := int(r[offLeave]), binary.LittleEndian.Uint32(r[offCount:])
 	if leave >= len(leaves) || count > MaxVMs {
-		return Beat{}, fmt.Errorf("leave reason %d, %d VMs: %w", leave, count, ErrForeign)
+		return Heartbeat{}, fmt.Errorf("leave reason %d, %d VMs: %w", leave, count, ErrForeign)
 	}
 	flags := binary.LittleEndian.Uint32(r[offFlags:])
-	b := Beat{
+	b := Heartbeat{
 		Store:       StoreID(r[offStore : offStore+16]),
 		Writer:      Writer(r[offWriter]),
 		Host:        haven.HostID(names[0]),
@@ -353,21 +353,23 @@ func unpackVMs(list []byte, earlier []haven.VMID) []haven.VMID {
 
 // DecodeAt decodes a record and verifies that it belongs to the store, and to the host
 // and writer of raw. It returns raw.Err if that is set, and otherwise the errors of Decode.
-func DecodeAt(store StoreID, raw RawBeat) (Beat, error) { return decodeAt(store, raw, &Beat{}) }
+func DecodeAt(store StoreID, raw RawHeartbeat) (Heartbeat, error) {
+	return decodeAt(store, raw, &Heartbeat{})
+}
 
-func decodeAt(store StoreID, raw RawBeat, earlier *Beat) (Beat, error) {
+func decodeAt(store StoreID, raw RawHeartbeat, earlier *Heartbeat) (Heartbeat, error) {
 	if raw.Err != nil {
-		return Beat{}, raw.Err
+		return Heartbeat{}, raw.Err
 	}
 	b, err := decode(raw.Data, earlier)
 	if err != nil {
-		return Beat{}, err
+		return Heartbeat{}, err
 	}
 	if b.Store != store {
-		return Beat{}, fmt.Errorf("written for store %s: %w", b.Store, ErrForeign)
+		return Heartbeat{}, fmt.Errorf("written for store %s: %w", b.Store, ErrForeign)
 	}
 	if b.Host != raw.Host || b.Writer != raw.Writer {
-		return Beat{}, fmt.Errorf("written by %s of %s: %w", b.Writer, b.Host, ErrForeign)
+		return Heartbeat{}, fmt.Errorf("written by %s of %s: %w", b.Writer, b.Host, ErrForeign)
 	}
 	return b, nil
 }

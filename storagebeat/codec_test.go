@@ -24,8 +24,8 @@ var update = flag.Bool("update", false, "rewrite golden files")
 
 func testStore(n byte) StoreID { return StoreID{0: n, 15: 0xee} }
 
-func fullBeat() Beat {
-	return Beat{
+func fullHeartbeat() Heartbeat {
+	return Heartbeat{
 		Store: testStore(7), Host: "kvm-01", Writer: WriterAgent,
 		Boot: "11111111-2222-4333-8444-555555555555", State: "state-1", Incarnation: 3, Sequence: 99,
 		Interval: time.Second, Term: haven.Term{Generation: 2, Term: 17}, Master: "kvm-02",
@@ -35,7 +35,7 @@ func fullBeat() Beat {
 	}
 }
 
-func mustEncode(t testing.TB, b Beat) []byte {
+func mustEncode(t testing.TB, b Heartbeat) []byte {
 	t.Helper()
 	r, err := Encode(b)
 	if err != nil {
@@ -70,7 +70,7 @@ func TestRecordLayout(t *testing.T) {
 // TestGoldenRecord holds the format still: hosts of two releases read each other.
 func TestGoldenRecord(t *testing.T) {
 	path := filepath.Join("testdata", "record-v1.hex")
-	got := mustEncode(t, fullBeat())
+	got := mustEncode(t, fullHeartbeat())
 	if *update {
 		if err := os.WriteFile(path, []byte(hex.Dump(got)), 0o600); err != nil {
 			t.Fatal(err)
@@ -84,7 +84,7 @@ func TestGoldenRecord(t *testing.T) {
 		t.Fatal("the record differs from the golden file: the format changed")
 	}
 	back, err := Decode(got)
-	if err != nil || !reflect.DeepEqual(back, fullBeat()) {
+	if err != nil || !reflect.DeepEqual(back, fullHeartbeat()) {
 		t.Fatalf("decoded %+v, %v", back, err)
 	}
 }
@@ -112,7 +112,7 @@ func TestEncodeVMList(t *testing.T) {
 		{"a double counts once", []haven.VMID{id(1), id(1)}, true, 1, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			b := fullBeat()
+			b := fullHeartbeat()
 			b.VMs, b.Complete = tc.vms, tc.said
 			got, err := Decode(mustEncode(t, b))
 			if err != nil {
@@ -133,18 +133,18 @@ func TestEncodeVMList(t *testing.T) {
 func TestEncodeRefusesFaultsOfTheCaller(t *testing.T) {
 	for _, tc := range []struct {
 		name string
-		set  func(*Beat)
+		set  func(*Heartbeat)
 	}{
-		{"no host", func(b *Beat) { b.Host = "" }},
-		{"a host that is no name", func(b *Beat) { b.Host = "../etc" }},
-		{"no writer", func(b *Beat) { b.Writer = 0 }},
-		{"a boot id that is too long", func(b *Beat) { b.Boot = haven.BootID(strings.Repeat("x", nameSize)) }},
-		{"an unknown leave reason", func(b *Beat) { b.Left = "bored" }},
-		{"a negative interval", func(b *Beat) { b.Interval = -1 }},
-		{"a negative watchdog", func(b *Beat) { b.Watchdog = -1 }},
+		{"no host", func(b *Heartbeat) { b.Host = "" }},
+		{"a host that is no name", func(b *Heartbeat) { b.Host = "../etc" }},
+		{"no writer", func(b *Heartbeat) { b.Writer = 0 }},
+		{"a boot id that is too long", func(b *Heartbeat) { b.Boot = haven.BootID(strings.Repeat("x", nameSize)) }},
+		{"an unknown leave reason", func(b *Heartbeat) { b.Left = "bored" }},
+		{"a negative interval", func(b *Heartbeat) { b.Interval = -1 }},
+		{"a negative watchdog", func(b *Heartbeat) { b.Watchdog = -1 }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			b := fullBeat()
+			b := fullHeartbeat()
 			tc.set(&b)
 			if _, err := Encode(b); err == nil {
 				t.Fatal("accepted")
@@ -154,11 +154,11 @@ func TestEncodeRefusesFaultsOfTheCaller(t *testing.T) {
 }
 
 func TestDecodeRefusals(t *testing.T) {
-	older, newer := fullBeat(), fullBeat()
+	older, newer := fullHeartbeat(), fullHeartbeat()
 	newer.Sequence++
 	newer.VMs = nil
 	change := func(f func(r []byte)) []byte {
-		r := mustEncode(t, fullBeat())
+		r := mustEncode(t, fullHeartbeat())
 		f(r)
 		return r
 	}
@@ -193,43 +193,43 @@ func TestDecodeRefusals(t *testing.T) {
 
 // Departures lie where older programs pass over, and change nothing else in a record.
 func TestDeparturesInARecord(t *testing.T) {
-	b := fullBeat()
+	b := fullHeartbeat()
 	b.Departed = haven.Departures{1, 2, 3, 4, 5, 6, 7, 1 << 31}
 	r := mustEncode(t, b)
 	if back, err := Decode(r); err != nil || !reflect.DeepEqual(back, b) {
 		t.Errorf("got %+v, %v", back, err)
 	}
 	clear(r[352:384])
-	if !bytes.Equal(resum(r), mustEncode(t, fullBeat())) {
+	if !bytes.Equal(resum(r), mustEncode(t, fullHeartbeat())) {
 		t.Error("they change other octets than those that were reserved")
 	}
 }
 
 // Hosts of two versions read each other: what a newer one adds is passed over.
 func TestDecodeOfANewerProgram(t *testing.T) {
-	r := mustEncode(t, fullBeat())
+	r := mustEncode(t, fullHeartbeat())
 	r[offFlags+3] = 0x80
 	for _, at := range []int{offTail, offSequence - 1} {
 		r[at] = 1
 	}
-	if b, err := Decode(resum(r)); err != nil || !reflect.DeepEqual(b, fullBeat()) {
+	if b, err := Decode(resum(r)); err != nil || !reflect.DeepEqual(b, fullHeartbeat()) {
 		t.Errorf("got %+v, %v", b, err)
 	}
 }
 
 func TestDecodeAtWantsItsPlace(t *testing.T) {
-	data := mustEncode(t, fullBeat())
+	data := mustEncode(t, fullHeartbeat())
 	for _, tc := range []struct {
 		name  string
 		store StoreID
-		raw   RawBeat
+		raw   RawHeartbeat
 		want  error
 	}{
-		{"its place", testStore(7), RawBeat{Host: "kvm-01", Writer: WriterAgent, Data: data}, nil},
-		{"another store", testStore(8), RawBeat{Host: "kvm-01", Writer: WriterAgent, Data: data}, ErrForeign},
-		{"another host's file", testStore(7), RawBeat{Host: "kvm-02", Writer: WriterAgent, Data: data}, ErrForeign},
-		{"another writer's file", testStore(7), RawBeat{Host: "kvm-01", Writer: WriterHelper, Data: data}, ErrForeign},
-		{"not read", testStore(7), RawBeat{Host: "kvm-01", Writer: WriterAgent, Err: os.ErrPermission}, os.ErrPermission},
+		{"its place", testStore(7), RawHeartbeat{Host: "kvm-01", Writer: WriterAgent, Data: data}, nil},
+		{"another store", testStore(8), RawHeartbeat{Host: "kvm-01", Writer: WriterAgent, Data: data}, ErrForeign},
+		{"another host's file", testStore(7), RawHeartbeat{Host: "kvm-02", Writer: WriterAgent, Data: data}, ErrForeign},
+		{"another writer's file", testStore(7), RawHeartbeat{Host: "kvm-01", Writer: WriterHelper, Data: data}, ErrForeign},
+		{"not read", testStore(7), RawHeartbeat{Host: "kvm-01", Writer: WriterAgent, Err: os.ErrPermission}, os.ErrPermission},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if _, err := DecodeAt(tc.store, tc.raw); !errors.Is(err, tc.want) {
@@ -239,9 +239,9 @@ func TestDecodeAtWantsItsPlace(t *testing.T) {
 	}
 }
 
-func drawBeat(t *rapid.T) Beat {
+func drawHeartbeat(t *rapid.T) Heartbeat {
 	uuid := func(s string) [16]byte { return [16]byte(rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, s)) }
-	b := Beat{
+	b := Heartbeat{
 		Store:       uuid("store"),
 		Host:        haven.HostID(rapid.StringMatching(`[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?`).Draw(t, "host")),
 		Writer:      rapid.SampledFrom([]Writer{WriterAgent, WriterHelper}).Draw(t, "writer"),
@@ -271,7 +271,7 @@ func drawBeat(t *rapid.T) Beat {
 
 func TestRecordKeepsEverything(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		b := drawBeat(t)
+		b := drawHeartbeat(t)
 		r, err := Encode(b)
 		if err != nil {
 			t.Fatal(err)
@@ -295,7 +295,7 @@ func TestRecordKeepsEverything(t *testing.T) {
 // TestDamageIsSeen: no damaged record is ever taken for a heartbeat (P5).
 func TestDamageIsSeen(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		a := drawBeat(t)
+		a := drawHeartbeat(t)
 		ra, err := Encode(a)
 		if err != nil {
 			t.Fatal(err)
@@ -304,7 +304,7 @@ func TestDamageIsSeen(t *testing.T) {
 			i := rapid.IntRange(0, RecordSize-1).Draw(t, "octet")
 			ra[i] ^= byte(1 << rapid.IntRange(0, 7).Draw(t, "bit"))
 		} else {
-			b := drawBeat(t)
+			b := drawHeartbeat(t)
 			rb, err := Encode(b)
 			if err != nil {
 				t.Fatal(err)
@@ -323,8 +323,8 @@ func TestDamageIsSeen(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(mustEncode(f, fullBeat()))
-	f.Add(mustEncode(f, Beat{Host: "a", Writer: WriterHelper}))
+	f.Add(mustEncode(f, fullHeartbeat()))
+	f.Add(mustEncode(f, Heartbeat{Host: "a", Writer: WriterHelper}))
 	f.Add(make([]byte, RecordSize))
 	f.Add([]byte("HAVENBT\n"))
 	f.Fuzz(func(t *testing.T, r []byte) {
@@ -390,7 +390,7 @@ func withoutNewer(r []byte) []byte {
 // P1: a list that is shared with the heartbeat before is never another than the record's own.
 func TestEarlierHeartbeatChangesNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		b := drawBeat(t)
+		b := drawHeartbeat(t)
 		record, err := Encode(b)
 		if err != nil {
 			t.Fatal(err)
@@ -404,7 +404,7 @@ func TestEarlierHeartbeatChangesNothing(t *testing.T) {
 			almost.VMs = slices.Clone(want.VMs)
 			almost.VMs[rapid.IntRange(0, n-1).Draw(t, "other")] = "11111111-2222-4333-8444-555555555555"
 		}
-		for _, earlier := range []Beat{want, almost, drawBeat(t)} {
+		for _, earlier := range []Heartbeat{want, almost, drawHeartbeat(t)} {
 			if got, err := decode(record, &earlier); err != nil || !reflect.DeepEqual(got, want) {
 				t.Fatalf("after %+v: got %+v, %v; want %+v", earlier, got, err, want)
 			}

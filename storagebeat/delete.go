@@ -37,14 +37,14 @@ func (d *dirStore) Delete(ctx context.Context, id Identity) error {
 		return fmt.Errorf("delete store: %w", ErrForeign)
 	}
 	d.closeFiles()
-	if err := removeBeats(d.path); err != nil {
+	if err := removeHeartbeats(d.path); err != nil {
 		return err
 	}
 	if err := os.Remove(filepath.Join(d.path, identityName)); err != nil {
 		return fmt.Errorf("delete store: %w", err)
 	}
 	// The directories stay if they hold other files, or if the NFS server's administrator made them.
-	_ = os.Remove(filepath.Join(d.path, beatsName))
+	_ = os.Remove(filepath.Join(d.path, heartbeatDir))
 	_ = os.Remove(d.path)
 	return nil
 }

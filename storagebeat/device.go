@@ -22,7 +22,7 @@ type Device interface {
 	// Write writes one record in place and returns when the storage has it.
 	// A record that is not for the store's present identity is refused with
 	// ErrForeign. After an error the record may still arrive, even much later.
-	Write(ctx context.Context, beat RawBeat) error
+	Write(ctx context.Context, heartbeat RawHeartbeat) error
 }
 
 // HostReader is a Device or Backend that can read part of a store. A host that evaluates no others needs
@@ -35,8 +35,8 @@ type HostReader interface {
 
 // Contents is what a store holds.
 type Contents struct {
-	Identity Identity
-	Beats    []RawBeat
+	Identity   Identity
+	Heartbeats []RawHeartbeat
 	// Pills holds the mailboxes that have been used. To save I/O, a backend may return
 	// only those of the hosts for which it writes heartbeats.
 	Pills []RawPill
@@ -50,18 +50,18 @@ type Contents struct {
 // an unknown host, because they may belong to one of them.
 func (c Contents) Of(hosts []haven.HostID) Contents {
 	other := func(h haven.HostID) bool { return h != "" && !slices.Contains(hosts, h) }
-	c.Beats = slices.DeleteFunc(slices.Clone(c.Beats), func(r RawBeat) bool { return other(r.Host) })
+	c.Heartbeats = slices.DeleteFunc(slices.Clone(c.Heartbeats), func(r RawHeartbeat) bool { return other(r.Host) })
 	c.Pills = slices.DeleteFunc(slices.Clone(c.Pills), func(r RawPill) bool { return other(r.Host) })
 	return c
 }
 
 // Entry is one record decoded for display.
 type Entry struct {
-	Host   string `json:"host"`
-	Writer string `json:"writer"`
-	Slot   uint16 `json:"slot,omitempty"`
-	Beat   *Beat  `json:"beat,omitempty"`
-	Error  string `json:"error,omitempty"` // why there is no heartbeat
+	Host      string     `json:"host"`
+	Writer    string     `json:"writer"`
+	Slot      uint16     `json:"slot,omitempty"`
+	Heartbeat *Heartbeat `json:"beat,omitempty"`
+	Error     string     `json:"error,omitempty"` // why there is no heartbeat
 }
 
 // PillEntry is one mailbox that was used, decoded for display.
@@ -92,13 +92,13 @@ func DumpPills(c Contents) []PillEntry {
 
 // Dump decodes all records of a store.
 func Dump(c Contents) []Entry {
-	entries := make([]Entry, 0, len(c.Beats))
-	for _, raw := range c.Beats {
+	entries := make([]Entry, 0, len(c.Heartbeats))
+	for _, raw := range c.Heartbeats {
 		e := Entry{Host: string(raw.Host), Writer: raw.Writer.String(), Slot: raw.Slot}
 		if b, err := DecodeAt(c.Identity.ID, raw); err != nil {
 			e.Error = err.Error()
 		} else {
-			e.Beat = &b
+			e.Heartbeat = &b
 		}
 		entries = append(entries, e)
 	}

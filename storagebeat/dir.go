@@ -18,7 +18,7 @@ import (
 
 const (
 	identityName = "identity.json"
-	beatsName    = "beats"
+	heartbeatDir = "beats"
 	// maxFiles bounds the number of directory entries that are read.
 	maxFiles = 3072
 	// mailboxSuffix is not a writer's name, so versions without mailboxes ignore
@@ -36,10 +36,10 @@ const (
 // dirStore is a store in a directory of a shared file system:
 //
 //	identity.json          the store's identity
-//	beats/HOST.agent       the agent's heartbeat
-//	beats/HOST.helper      the helper's heartbeat
-//	beats/HOST.mailbox     the host's poison pill, if one was ever written
-//	beats/votes            the store's vote, in a cluster of two hosts
+//	heartbeats/HOST.agent       the agent's heartbeat
+//	heartbeats/HOST.helper      the helper's heartbeat
+//	heartbeats/HOST.mailbox     the host's poison pill, if one was ever written
+//	heartbeats/votes            the store's vote, in a cluster of two hosts
 //
 // It runs in the child process, because any call may block indefinitely. It is not
 // safe for concurrent use.
@@ -108,7 +108,7 @@ func (d *dirStore) readAll() (Contents, error) {
 func (d *dirStore) readHosts(hosts []haven.HostID) (Contents, error) {
 	names := make([]string, 0, 3*len(hosts))
 	for _, h := range hosts {
-		names = append(names, beatName(h, WriterAgent), beatName(h, WriterHelper), mailboxName(h))
+		names = append(names, heartbeatName(h, WriterAgent), heartbeatName(h, WriterHelper), mailboxName(h))
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)
@@ -125,9 +125,9 @@ func (d *dirStore) readHosts(hosts []haven.HostID) (Contents, error) {
 // set, a missing file is omitted instead of being reported with an error.
 func (d *dirStore) readNames(names []string, optional bool) Contents {
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		_, _, beats := parseBeatName(name)
+		_, _, heartbeats := parseHeartbeatName(name)
 		_, mail := parseMailboxName(name)
-		return !beats && !mail
+		return !heartbeats && !mail
 	})
 	var c Contents
 	for i, found := range d.readRecords(names) {
@@ -135,8 +135,8 @@ func (d *dirStore) readNames(names []string, optional bool) Contents {
 		if optional && errors.Is(err, os.ErrNotExist) {
 			continue
 		}
-		if host, writer, ok := parseBeatName(name); ok {
-			c.Beats = append(c.Beats, RawBeat{Host: host, Writer: writer, Data: data, Err: err})
+		if host, writer, ok := parseHeartbeatName(name); ok {
+			c.Heartbeats = append(c.Heartbeats, RawHeartbeat{Host: host, Writer: writer, Data: data, Err: err})
 		} else if host, ok := parseMailboxName(name); ok {
 			c.Pills = append(c.Pills, RawPill{Host: host, Data: data, Err: err})
 		}
@@ -171,7 +171,7 @@ func (d *dirStore) loadIdentity() (Identity, error) {
 // list returns the names in the directory of heartbeats, sorted.
 func (d *dirStore) list() (names []string, err error) {
 	err = retryStale(func() error {
-		names, err = d.fs.names(filepath.Join(d.path, beatsName), maxFiles+1)
+		names, err = d.fs.names(filepath.Join(d.path, heartbeatDir), maxFiles+1)
 		return err
 	})
 	if err != nil {
@@ -213,7 +213,7 @@ func (d *dirStore) readRecords(names []string) []recordReadResult {
 				_ = found[i].open.f.Close()
 				found[i].open = nil
 			}
-			found[i] = r.read(d.fs, d.beatPath(names[i]), found[i].open)
+			found[i] = r.read(d.fs, d.heartbeatPath(names[i]), found[i].open)
 		}
 	}
 	var others sync.WaitGroup
@@ -277,8 +277,8 @@ func (r recordReader) readIntoBuffer(f file) error {
 }
 
 // write writes one record in place. It returns when the storage has it.
-func (d *dirStore) write(raw RawBeat) error {
-	name := beatName(raw.Host, raw.Writer)
+func (d *dirStore) write(raw RawHeartbeat) error {
+	name := heartbeatName(raw.Host, raw.Writer)
 	id, err := d.verifyIdentityAndRun(func() { d.dropIfReplaced(name) })
 	if err != nil {
 		return err
@@ -287,7 +287,7 @@ func (d *dirStore) write(raw RawBeat) error {
 	if err != nil {
 		return fmt.Errorf("heartbeat for store %s: %w", id.ID, err)
 	}
-	if err = retryStale(func() error { return d.writeBeat(name, raw.Data) }); err != nil {
+	if err = retryStale(func() error { return d.writeHeartbeat(name, raw.Data) }); err != nil {
 		return fmt.Errorf("write heartbeat %d: %w", b.Sequence, err)
 	}
 	d.written[name] = bytes.Clone(raw.Data)
@@ -313,7 +313,7 @@ func (d *dirStore) writePill(raw RawPill) error {
 		err = nil
 	}
 	if err == nil {
-		err = retryStale(func() error { return d.writeBeat(name, raw.Data) })
+		err = retryStale(func() error { return d.writeHeartbeat(name, raw.Data) })
 	}
 	if err != nil {
 		return fmt.Errorf("write pill: %w", err)
@@ -321,7 +321,7 @@ func (d *dirStore) writePill(raw RawPill) error {
 	return nil
 }
 
-func (d *dirStore) writeBeat(name string, data []byte) (err error) {
+func (d *dirStore) writeHeartbeat(name string, data []byte) (err error) {
 	defer func() {
 		if err != nil {
 			d.closeWriteHandle(name)
@@ -343,7 +343,7 @@ func (d *dirStore) writeBeat(name string, data []byte) (err error) {
 
 // dropIfReplaced closes a file that is open for writing, if its name no longer leads to it.
 func (d *dirStore) dropIfReplaced(name string) {
-	if f := d.writeHandles[name]; f != nil && !f.Is(d.beatPath(name)) {
+	if f := d.writeHandles[name]; f != nil && !f.Is(d.heartbeatPath(name)) {
 		d.closeWriteHandle(name)
 	}
 }
@@ -351,13 +351,13 @@ func (d *dirStore) dropIfReplaced(name string) {
 // openForWriting opens or creates a record's file. The first write allocates its full
 // size and later writes overwrite it in place, so heartbeats continue on a full store.
 func (d *dirStore) openForWriting(name string) (file, error) {
-	f, err := d.fs.open(d.beatPath(name), blockio.Create)
+	f, err := d.fs.open(d.heartbeatPath(name), blockio.Create)
 	if err != nil {
 		return nil, err
 	}
 	size, err := f.Size()
 	if err == nil && size < RecordSize {
-		err = d.fs.syncDir(filepath.Join(d.path, beatsName))
+		err = d.fs.syncDir(filepath.Join(d.path, heartbeatDir))
 	}
 	if err != nil {
 		_ = f.Close()
@@ -392,9 +392,11 @@ func (d *dirStore) closeWriteHandle(name string) {
 	delete(d.written, name)
 }
 
-func (d *dirStore) beatPath(name string) string { return filepath.Join(d.path, beatsName, name) }
+func (d *dirStore) heartbeatPath(name string) string {
+	return filepath.Join(d.path, heartbeatDir, name)
+}
 
-func beatName(h haven.HostID, w Writer) string { return string(h) + "." + w.String() }
+func heartbeatName(h haven.HostID, w Writer) string { return string(h) + "." + w.String() }
 
 func mailboxName(h haven.HostID) string { return string(h) + mailboxSuffix }
 
@@ -407,7 +409,7 @@ func parseMailboxName(name string) (haven.HostID, bool) {
 	return h, err == nil
 }
 
-func parseBeatName(name string) (haven.HostID, Writer, bool) {
+func parseHeartbeatName(name string) (haven.HostID, Writer, bool) {
 	host, writer, found := strings.CutLast(name, ".")
 	if !found {
 		return "", 0, false

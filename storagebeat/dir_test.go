@@ -27,15 +27,15 @@ func makeStore(t testing.TB, cluster string) (path string, id Identity) {
 	return path, id
 }
 
-func beatOf(id StoreID, host haven.HostID, w Writer, seq uint64) Beat {
-	return Beat{Store: id, Host: host, Writer: w, Boot: "boot", State: "state", Incarnation: 1, Sequence: seq}
+func heartbeatOf(id StoreID, host haven.HostID, w Writer, seq uint64) Heartbeat {
+	return Heartbeat{Store: id, Host: host, Writer: w, Boot: "boot", State: "state", Incarnation: 1, Sequence: seq}
 }
 
-func rawOf(t testing.TB, b Beat) RawBeat {
-	return RawBeat{Host: b.Host, Writer: b.Writer, Data: mustEncode(t, b)}
+func rawOf(t testing.TB, b Heartbeat) RawHeartbeat {
+	return RawHeartbeat{Host: b.Host, Writer: b.Writer, Data: mustEncode(t, b)}
 }
 
-func put(t testing.TB, d *dirStore, b Beat) {
+func put(t testing.TB, d *dirStore, b Heartbeat) {
 	t.Helper()
 	if err := d.write(rawOf(t, b)); err != nil {
 		t.Fatal(err)
@@ -50,9 +50,9 @@ func sequences(t testing.TB, d *dirStore) map[string]uint64 {
 		t.Fatal(err)
 	}
 	m := map[string]uint64{}
-	for _, raw := range c.Beats {
+	for _, raw := range c.Heartbeats {
 		b, _ := DecodeAt(c.Identity.ID, raw)
-		m[beatName(raw.Host, raw.Writer)] = b.Sequence
+		m[heartbeatName(raw.Host, raw.Writer)] = b.Sequence
 	}
 	return m
 }
@@ -61,8 +61,8 @@ func TestDirWritesInPlace(t *testing.T) {
 	path, id := makeStore(t, "prod")
 	a, b := newDirStore(path, "prod"), newDirStore(path, "prod")
 	for seq := uint64(1); seq <= 5; seq++ {
-		put(t, a, beatOf(id.ID, "kvm-01", WriterAgent, seq))
-		put(t, b, beatOf(id.ID, "kvm-02.agent", WriterHelper, 10*seq))
+		put(t, a, heartbeatOf(id.ID, "kvm-01", WriterAgent, seq))
+		put(t, b, heartbeatOf(id.ID, "kvm-02.agent", WriterHelper, 10*seq))
 		for _, d := range []*dirStore{a, b} {
 			got := sequences(t, d)
 			if len(got) != 2 || got["kvm-01.agent"] != seq || got["kvm-02.agent.helper"] != 10*seq {
@@ -70,7 +70,7 @@ func TestDirWritesInPlace(t *testing.T) {
 			}
 		}
 	}
-	st, err := os.Stat(a.beatPath("kvm-01.agent"))
+	st, err := os.Stat(a.heartbeatPath("kvm-01.agent"))
 	if err != nil || st.Size() != RecordSize || st.Mode().Perm() != 0o600 {
 		t.Fatalf("%v, %v", st, err)
 	}
@@ -118,19 +118,19 @@ func TestDirWithoutItsIdentityIsNoStore(t *testing.T) {
 		t.Run("P5: "+tc.name, func(t *testing.T) {
 			path, id := makeStore(t, "prod")
 			d := newDirStore(path, "prod")
-			put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 1))
+			put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 1))
 			sequences(t, d) // The files are open now, and must not be used any more.
 			tc.spoil(t, path)
 			if c, err := d.readAll(); !errors.Is(err, tc.want) {
 				t.Errorf("read: %+v, %v", c, err)
 			}
-			if err := d.write(rawOf(t, beatOf(id.ID, "kvm-01", WriterAgent, 2))); !errors.Is(err, tc.want) {
+			if err := d.write(rawOf(t, heartbeatOf(id.ID, "kvm-01", WriterAgent, 2))); !errors.Is(err, tc.want) {
 				t.Errorf("write: %v", err)
 			}
 			if len(d.readHandles)+len(d.writeHandles) != 0 {
 				t.Error("files are kept open: what is mounted there cannot be unmounted")
 			}
-			if entries, _ := os.ReadDir(filepath.Join(path, beatsName)); len(entries) > 1 {
+			if entries, _ := os.ReadDir(filepath.Join(path, heartbeatDir)); len(entries) > 1 {
 				t.Errorf("something was written: %v", entries)
 			}
 		})
@@ -140,13 +140,13 @@ func TestDirWithoutItsIdentityIsNoStore(t *testing.T) {
 func TestDirComesBack(t *testing.T) {
 	path, id := makeStore(t, "prod")
 	d := newDirStore(path, "prod")
-	put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 1))
+	put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 1))
 	rename(t, path, path+".away")
-	if err := d.write(rawOf(t, beatOf(id.ID, "kvm-01", WriterAgent, 2))); err == nil {
+	if err := d.write(rawOf(t, heartbeatOf(id.ID, "kvm-01", WriterAgent, 2))); err == nil {
 		t.Fatal("written to a store that is away")
 	}
 	rename(t, path+".away", path)
-	put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 3))
+	put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 3))
 	if got := sequences(t, d); got["kvm-01.agent"] != 3 {
 		t.Fatal(got)
 	}
@@ -176,13 +176,13 @@ func TestDirSeesReplacedFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			path, id := makeStore(t, "prod")
 			reader, writer := newDirStore(path, "prod"), newDirStore(path, "prod")
-			put(t, writer, beatOf(id.ID, "kvm-01", WriterAgent, 5))
+			put(t, writer, heartbeatOf(id.ID, "kvm-01", WriterAgent, 5))
 			sequences(t, reader)
-			f(t, reader.beatPath("kvm-01.agent"), mustEncode(t, beatOf(id.ID, "kvm-01", WriterAgent, 4)))
+			f(t, reader.heartbeatPath("kvm-01.agent"), mustEncode(t, heartbeatOf(id.ID, "kvm-01", WriterAgent, 4)))
 			if got := sequences(t, reader); got["kvm-01.agent"] != 4 {
 				t.Fatalf("the reader sees %v, which has no name any more", got)
 			}
-			put(t, writer, beatOf(id.ID, "kvm-01", WriterAgent, 6))
+			put(t, writer, heartbeatOf(id.ID, "kvm-01", WriterAgent, 6))
 			if got := sequences(t, reader); got["kvm-01.agent"] != 6 {
 				t.Fatalf("the reader sees %v after a write", got)
 			}
@@ -196,17 +196,17 @@ func TestDirSeesAnotherStoreAtItsPath(t *testing.T) {
 	path, old := makeStore(t, "prod")
 	next, id := makeStore(t, "prod")
 	d := newDirStore(path, "prod")
-	put(t, d, beatOf(old.ID, "kvm-01", WriterAgent, 1))
+	put(t, d, heartbeatOf(old.ID, "kvm-01", WriterAgent, 1))
 	sequences(t, d)
 	rename(t, path, path+".old")
 	rename(t, next, path)
-	if c, err := d.readAll(); err != nil || c.Identity != id || len(c.Beats) != 0 {
+	if c, err := d.readAll(); err != nil || c.Identity != id || len(c.Heartbeats) != 0 {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	if len(d.readHandles)+len(d.writeHandles) != 0 {
 		t.Error("files of the old store are kept open")
 	}
-	put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 2))
+	put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 2))
 	if got := sequences(t, newDirStore(path, "prod")); got["kvm-01.agent"] != 2 {
 		t.Error(got)
 	}
@@ -220,8 +220,8 @@ func TestDirSeesAnotherStoreAtItsPath(t *testing.T) {
 func TestDirReadBackReopensTheWriter(t *testing.T) {
 	path, id := makeStore(t, "prod")
 	d := newDirStore(path, "prod")
-	put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 5))
-	overwrite(t, d.beatPath("kvm-01.agent"), string(mustEncode(t, beatOf(id.ID, "kvm-01", WriterAgent, 4))))
+	put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 5))
+	overwrite(t, d.heartbeatPath("kvm-01.agent"), string(mustEncode(t, heartbeatOf(id.ID, "kvm-01", WriterAgent, 4))))
 	sequences(t, d)
 	if len(d.writeHandles) != 0 {
 		t.Error("the writer keeps its handle")
@@ -231,19 +231,19 @@ func TestDirReadBackReopensTheWriter(t *testing.T) {
 func TestDirSingleRecordsFailAlone(t *testing.T) {
 	path, id := makeStore(t, "prod")
 	d := newDirStore(path, "prod")
-	put(t, d, beatOf(id.ID, "good", WriterAgent, 1))
-	beats := filepath.Join(path, beatsName)
-	overwrite(t, filepath.Join(beats, "short.agent"), "HAVENBT\n")
-	overwrite(t, filepath.Join(beats, "empty.agent"), "")
-	overwrite(t, filepath.Join(beats, "torn.agent"), string(mustEncode(t, beatOf(id.ID, "torn", WriterAgent, 1))[:2048]))
-	overwrite(t, filepath.Join(beats, "other.agent"), string(mustEncode(t, beatOf(id.ID, "good", WriterAgent, 9))))
-	overwrite(t, filepath.Join(beats, "foreign.agent"), string(mustEncode(t, beatOf(testStore(9), "foreign", WriterAgent, 9))))
-	overwrite(t, filepath.Join(beats, "README"), "hello")
-	overwrite(t, filepath.Join(beats, "good.agent.bak"), "hello")
-	if err := syscall.Mkfifo(filepath.Join(beats, "fifo.helper"), 0o600); err != nil {
+	put(t, d, heartbeatOf(id.ID, "good", WriterAgent, 1))
+	heartbeats := filepath.Join(path, heartbeatDir)
+	overwrite(t, filepath.Join(heartbeats, "short.agent"), "HAVENBT\n")
+	overwrite(t, filepath.Join(heartbeats, "empty.agent"), "")
+	overwrite(t, filepath.Join(heartbeats, "torn.agent"), string(mustEncode(t, heartbeatOf(id.ID, "torn", WriterAgent, 1))[:2048]))
+	overwrite(t, filepath.Join(heartbeats, "other.agent"), string(mustEncode(t, heartbeatOf(id.ID, "good", WriterAgent, 9))))
+	overwrite(t, filepath.Join(heartbeats, "foreign.agent"), string(mustEncode(t, heartbeatOf(testStore(9), "foreign", WriterAgent, 9))))
+	overwrite(t, filepath.Join(heartbeats, "README"), "hello")
+	overwrite(t, filepath.Join(heartbeats, "good.agent.bak"), "hello")
+	if err := syscall.Mkfifo(filepath.Join(heartbeats, "fifo.helper"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(filepath.Join(beats, "dir.agent"), 0o700); err != nil {
+	if err := os.Mkdir(filepath.Join(heartbeats, "dir.agent"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	want := map[string]uint64{
@@ -268,7 +268,7 @@ func TestDirSingleRecordsFailAlone(t *testing.T) {
 		"fifo": "neither", "dir": "neither",
 	}
 	for _, e := range Dump(c) {
-		if (e.Beat == nil) == (e.Error == "") || !strings.Contains(e.Error, reasons[e.Host]) {
+		if (e.Heartbeat == nil) == (e.Error == "") || !strings.Contains(e.Error, reasons[e.Host]) {
 			t.Errorf("dump of %s: %+v", e.Host, e)
 		}
 	}
@@ -277,16 +277,16 @@ func TestDirSingleRecordsFailAlone(t *testing.T) {
 func TestDirRefusesForeignHeartbeats(t *testing.T) {
 	path, id := makeStore(t, "prod")
 	d := newDirStore(path, "prod")
-	good := beatOf(id.ID, "kvm-01", WriterAgent, 1)
+	good := heartbeatOf(id.ID, "kvm-01", WriterAgent, 1)
 	for _, tc := range []struct {
 		name string
-		raw  RawBeat
+		raw  RawHeartbeat
 		want error
 	}{
-		{"for another store", rawOf(t, beatOf(testStore(9), "kvm-01", WriterAgent, 1)), ErrForeign},
-		{"under another name", RawBeat{Host: "kvm-02", Writer: WriterAgent, Data: mustEncode(t, good)}, ErrForeign},
-		{"a path instead of a name", RawBeat{Host: "../../x", Writer: WriterAgent, Data: mustEncode(t, good)}, ErrForeign},
-		{"no record", RawBeat{Host: "kvm-01", Writer: WriterAgent}, ErrTorn},
+		{"for another store", rawOf(t, heartbeatOf(testStore(9), "kvm-01", WriterAgent, 1)), ErrForeign},
+		{"under another name", RawHeartbeat{Host: "kvm-02", Writer: WriterAgent, Data: mustEncode(t, good)}, ErrForeign},
+		{"a path instead of a name", RawHeartbeat{Host: "../../x", Writer: WriterAgent, Data: mustEncode(t, good)}, ErrForeign},
+		{"no record", RawHeartbeat{Host: "kvm-01", Writer: WriterAgent}, ErrTorn},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if err := d.write(tc.raw); !errors.Is(err, tc.want) {
@@ -302,7 +302,7 @@ func TestDirRefusesForeignHeartbeats(t *testing.T) {
 func TestDirBoundsItsFiles(t *testing.T) {
 	path, _ := makeStore(t, "prod")
 	for i := range maxFiles + 1 {
-		overwrite(t, filepath.Join(path, beatsName, "x"+strings.Repeat("y", i%200)+string(rune('a'+i/200))), "")
+		overwrite(t, filepath.Join(path, heartbeatDir, "x"+strings.Repeat("y", i%200)+string(rune('a'+i/200))), "")
 	}
 	if _, err := newDirStore(path, "prod").readAll(); !errors.Is(err, ErrForeign) {
 		t.Fatalf("got %v", err)
@@ -321,16 +321,16 @@ func TestDirReadsManySideBySide(t *testing.T) {
 	}
 	for round := range uint64(4) {
 		for i, h := range hosts {
-			name := beatName(h, WriterAgent)
+			name := heartbeatName(h, WriterAgent)
 			if round == 2 && i%7 == 0 {
-				if err := os.Remove(writer.beatPath(name)); err != nil {
+				if err := os.Remove(writer.heartbeatPath(name)); err != nil {
 					t.Fatal(err)
 				}
 				delete(want, name)
 				continue
 			}
 			if round == 0 || i%3 == 0 {
-				put(t, writer, beatOf(id.ID, h, WriterAgent, 100*round+uint64(i)+1))
+				put(t, writer, heartbeatOf(id.ID, h, WriterAgent, 100*round+uint64(i)+1))
 				want[name] = 100*round + uint64(i) + 1
 			}
 		}
@@ -344,15 +344,15 @@ func TestDirReadsManySideBySide(t *testing.T) {
 		}
 		for _, c := range []Contents{all, some} {
 			got := map[string]uint64{}
-			for _, raw := range c.Beats {
+			for _, raw := range c.Heartbeats {
 				b, err := DecodeAt(id.ID, raw)
 				if err != nil {
 					t.Fatalf("%s: %v", raw.Host, err)
 				}
-				got[beatName(raw.Host, raw.Writer)] = b.Sequence
+				got[heartbeatName(raw.Host, raw.Writer)] = b.Sequence
 			}
-			if !maps.Equal(got, want) || len(c.Beats) != len(want) {
-				t.Fatalf("round %d: %d records, which are not the %d there are", round, len(c.Beats), len(want))
+			if !maps.Equal(got, want) || len(c.Heartbeats) != len(want) {
+				t.Fatalf("round %d: %d records, which are not the %d there are", round, len(c.Heartbeats), len(want))
 			}
 		}
 		if len(reader.readers) < 2 || len(reader.readHandles) != len(want) {
@@ -366,14 +366,14 @@ func TestDirReadsManySideBySide(t *testing.T) {
 func TestDirWritersDoNotTear(t *testing.T) {
 	path, id := makeStore(t, "prod")
 	hosts := []haven.HostID{"a", "b", "c"}
-	const beats = 60
+	const heartbeats = 60
 	var wg sync.WaitGroup
 	for _, h := range hosts {
 		for _, w := range []Writer{WriterAgent, WriterHelper} {
 			wg.Go(func() {
 				d := newDirStore(path, "prod")
-				for seq := uint64(1); seq <= beats; seq++ {
-					if err := d.write(rawOf(t, beatOf(id.ID, h, w, seq))); err != nil {
+				for seq := uint64(1); seq <= heartbeats; seq++ {
+					if err := d.write(rawOf(t, heartbeatOf(id.ID, h, w, seq))); err != nil {
 						t.Error(err)
 						return
 					}
@@ -394,8 +394,8 @@ func TestDirWritersDoNotTear(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, raw := range c.Beats {
-			name := beatName(raw.Host, raw.Writer)
+		for _, raw := range c.Heartbeats {
+			name := heartbeatName(raw.Host, raw.Writer)
 			b, err := DecodeAt(id.ID, raw)
 			if err != nil && !errors.Is(err, ErrBlank) {
 				t.Fatalf("%s: %v", name, err)
@@ -407,7 +407,7 @@ func TestDirWritersDoNotTear(t *testing.T) {
 		}
 	}
 	for name, seq := range last {
-		if seq != beats {
+		if seq != heartbeats {
 			t.Errorf("%s ends at %d", name, seq)
 		}
 	}
@@ -437,20 +437,20 @@ func TestDirOnBadFileSystems(t *testing.T) {
 	t.Run("a full store goes on", func(t *testing.T) {
 		path, id, dir := mount(t)
 		d := newDirStore(path, "prod")
-		put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 1))
+		put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 1))
 		if err := os.WriteFile(filepath.Join(dir, "fill"), make([]byte, 1<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatalf("could not fill the store: %v", err)
 		}
-		put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 2))
-		put(t, newDirStore(path, "prod"), beatOf(id.ID, "kvm-01", WriterAgent, 3))
-		if err := d.write(rawOf(t, beatOf(id.ID, "kvm-02", WriterAgent, 1))); !errors.Is(err, syscall.ENOSPC) {
+		put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 2))
+		put(t, newDirStore(path, "prod"), heartbeatOf(id.ID, "kvm-01", WriterAgent, 3))
+		if err := d.write(rawOf(t, heartbeatOf(id.ID, "kvm-02", WriterAgent, 1))); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("a new host's first beat: %v", err)
 		}
 		if got := sequences(t, d); got["kvm-01.agent"] != 3 || got["kvm-02.agent"] != 0 {
 			t.Error(got)
 		}
 		remove(t, filepath.Join(dir, "fill"))
-		put(t, d, beatOf(id.ID, "kvm-02", WriterAgent, 2))
+		put(t, d, heartbeatOf(id.ID, "kvm-02", WriterAgent, 2))
 		if got := sequences(t, d); got["kvm-02.agent"] != 2 {
 			t.Error(got)
 		}
@@ -458,7 +458,7 @@ func TestDirOnBadFileSystems(t *testing.T) {
 	t.Run("a read-only store is read", func(t *testing.T) {
 		path, id, dir := mount(t)
 		d := newDirStore(path, "prod")
-		put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 1))
+		put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 1))
 		d.closeFiles() // A file that is open for writing keeps the mount writable.
 		remount := func(flags uintptr) {
 			t.Helper()
@@ -467,14 +467,14 @@ func TestDirOnBadFileSystems(t *testing.T) {
 			}
 		}
 		remount(syscall.MS_RDONLY)
-		if err := d.write(rawOf(t, beatOf(id.ID, "kvm-01", WriterAgent, 2))); !errors.Is(err, syscall.EROFS) {
+		if err := d.write(rawOf(t, heartbeatOf(id.ID, "kvm-01", WriterAgent, 2))); !errors.Is(err, syscall.EROFS) {
 			t.Errorf("write: %v", err)
 		}
 		if got := sequences(t, d); got["kvm-01.agent"] != 1 {
 			t.Error(got)
 		}
 		remount(0)
-		put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 3))
+		put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 3))
 		if got := sequences(t, d); got["kvm-01.agent"] != 3 {
 			t.Error(got)
 		}
@@ -482,7 +482,7 @@ func TestDirOnBadFileSystems(t *testing.T) {
 	t.Run("P5: unmounted below us", func(t *testing.T) {
 		path, id, dir := mount(t)
 		d := newDirStore(path, "prod")
-		put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 1))
+		put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 1))
 		sequences(t, d)
 		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
 			t.Fatal(err)
@@ -490,7 +490,7 @@ func TestDirOnBadFileSystems(t *testing.T) {
 		if _, err := d.readAll(); !errors.Is(err, ErrNoIdentity) {
 			t.Errorf("read: %v", err)
 		}
-		if err := d.write(rawOf(t, beatOf(id.ID, "kvm-01", WriterAgent, 2))); !errors.Is(err, ErrNoIdentity) {
+		if err := d.write(rawOf(t, heartbeatOf(id.ID, "kvm-01", WriterAgent, 2))); !errors.Is(err, ErrNoIdentity) {
 			t.Errorf("write: %v", err)
 		}
 	})
@@ -604,7 +604,7 @@ func TestInit(t *testing.T) {
 func TestReinitForgetsOldHeartbeats(t *testing.T) {
 	path, old := makeStore(t, "prod")
 	d := newDirStore(path, "prod")
-	put(t, d, beatOf(old.ID, "kvm-01", WriterAgent, 1))
+	put(t, d, heartbeatOf(old.ID, "kvm-01", WriterAgent, 1))
 	id, err := initStore(path, InitOptions{Cluster: "prod", Replace: "prod"})
 	if err != nil {
 		t.Fatal(err)
@@ -612,10 +612,10 @@ func TestReinitForgetsOldHeartbeats(t *testing.T) {
 	if got := sequences(t, d); len(got) != 0 {
 		t.Errorf("old beats are left: %v", got)
 	}
-	if err := d.write(rawOf(t, beatOf(old.ID, "kvm-01", WriterAgent, 2))); !errors.Is(err, ErrForeign) {
+	if err := d.write(rawOf(t, heartbeatOf(old.ID, "kvm-01", WriterAgent, 2))); !errors.Is(err, ErrForeign) {
 		t.Errorf("a beat for the old store: %v", err)
 	}
-	put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 3))
+	put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 3))
 	if got := sequences(t, d); got["kvm-01.agent"] != 3 {
 		t.Error(got)
 	}
@@ -624,8 +624,8 @@ func TestReinitForgetsOldHeartbeats(t *testing.T) {
 func TestCheck(t *testing.T) {
 	path, id := makeStore(t, "prod")
 	d := newDirStore(path, "prod")
-	put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 1))
-	overwrite(t, d.beatPath("kvm-02.agent"), "x")
+	put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 1))
+	overwrite(t, d.heartbeatPath("kvm-02.agent"), "x")
 	r, err := d.check()
 	if err != nil || r.Identity != id || r.Records != 2 || r.Valid != 1 || r.FileSystem == "" || r.WriteLatency <= 0 {
 		t.Fatalf("%+v, %v", r, err)

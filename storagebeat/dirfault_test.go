@@ -107,8 +107,8 @@ func faultyStore(t testing.TB) (*dirStore, *faulty, StoreID) {
 	path, id := makeStore(t, "prod")
 	d, f := newDirStore(path, "prod"), &faulty{}
 	d.fs = f
-	put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, 1))
-	put(t, d, beatOf(id.ID, "kvm-02", WriterAgent, 1))
+	put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, 1))
+	put(t, d, heartbeatOf(id.ID, "kvm-02", WriterAgent, 1))
 	sequences(t, d)
 	return d, f, id.ID
 }
@@ -129,7 +129,7 @@ func TestDirReopensStaleHandles(t *testing.T) {
 		t.Run("writing: "+what, func(t *testing.T) {
 			d, f, id := faultyStore(t)
 			f.fault, f.calls = on(what, syscall.ESTALE, 1), nil
-			put(t, d, beatOf(id, "kvm-01", WriterAgent, 2))
+			put(t, d, heartbeatOf(id, "kvm-01", WriterAgent, 2))
 			if what == "write" && !slices.Contains(f.calls, "create") {
 				t.Errorf("the handle was not opened anew: %v", f.calls)
 			}
@@ -141,7 +141,7 @@ func TestDirReopensStaleHandles(t *testing.T) {
 	t.Run("all handles at once, all the time", func(t *testing.T) {
 		d, f, id := faultyStore(t)
 		f.fault = on("write", syscall.ESTALE, -1)
-		if err := d.write(rawOf(t, beatOf(id, "kvm-01", WriterAgent, 2))); !errors.Is(err, syscall.ESTALE) {
+		if err := d.write(rawOf(t, heartbeatOf(id, "kvm-01", WriterAgent, 2))); !errors.Is(err, syscall.ESTALE) {
 			t.Errorf("write: %v", err)
 		}
 		f.fault = on("read", syscall.ESTALE, -1)
@@ -149,7 +149,7 @@ func TestDirReopensStaleHandles(t *testing.T) {
 			t.Errorf("read: %v", got)
 		}
 		f.fault = nil
-		put(t, d, beatOf(id, "kvm-01", WriterAgent, 3))
+		put(t, d, heartbeatOf(id, "kvm-01", WriterAgent, 3))
 		if got := sequences(t, d); got["kvm-01.agent"] != 3 || got["kvm-02.agent"] != 1 {
 			t.Errorf("when it is over: %v", got)
 		}
@@ -169,10 +169,10 @@ func TestDirThatTakesNoWrites(t *testing.T) {
 				}
 				f.fault = on(what, errno, -1)
 				for seq := uint64(2); seq < 5; seq++ {
-					if err := d.write(rawOf(t, beatOf(id, host, WriterAgent, seq))); !errors.Is(err, errno) {
+					if err := d.write(rawOf(t, heartbeatOf(id, host, WriterAgent, seq))); !errors.Is(err, errno) {
 						t.Fatalf("write: %v", err)
 					}
-					if d.writeHandles[beatName(host, WriterAgent)] != nil {
+					if d.writeHandles[heartbeatName(host, WriterAgent)] != nil {
 						t.Fatal("the handle that failed is kept")
 					}
 					if got := sequences(t, d); got["kvm-01.agent"] != 1 || got["kvm-02.agent"] != 1 || got["kvm-03.agent"] != 0 {
@@ -180,8 +180,8 @@ func TestDirThatTakesNoWrites(t *testing.T) {
 					}
 				}
 				f.fault = nil
-				put(t, d, beatOf(id, host, WriterAgent, 5))
-				if got := sequences(t, d); got[beatName(host, WriterAgent)] != 5 || got["kvm-02.agent"] != 1 {
+				put(t, d, heartbeatOf(id, host, WriterAgent, 5))
+				if got := sequences(t, d); got[heartbeatName(host, WriterAgent)] != 5 || got["kvm-02.agent"] != 1 {
 					t.Errorf("when it is over: %v", got)
 				}
 			})
@@ -201,9 +201,9 @@ func TestDirThatCannotBeRead(t *testing.T) {
 				}
 				return nil
 			}
-			put(t, d, beatOf(id, "kvm-01", WriterAgent, 2))
+			put(t, d, heartbeatOf(id, "kvm-01", WriterAgent, 2))
 			c, err := d.readAll()
-			if err != nil || len(c.Beats) != 2 || c.Beats[0].Err != nil || !errors.Is(c.Beats[1].Err, errno) || c.Beats[1].Data != nil {
+			if err != nil || len(c.Heartbeats) != 2 || c.Heartbeats[0].Err != nil || !errors.Is(c.Heartbeats[1].Err, errno) || c.Heartbeats[1].Data != nil {
 				t.Fatalf("%+v, %v", c, err)
 			}
 			f.fault = nil
@@ -221,11 +221,11 @@ func TestDirThatCannotBeRead(t *testing.T) {
 				if len(d.readHandles)+len(d.writeHandles) != 0 {
 					t.Error("files are kept open")
 				}
-				if err := d.write(rawOf(t, beatOf(id, "kvm-01", WriterAgent, 2))); what == "identity" && !errors.Is(err, errno) {
+				if err := d.write(rawOf(t, heartbeatOf(id, "kvm-01", WriterAgent, 2))); what == "identity" && !errors.Is(err, errno) {
 					t.Errorf("write: %v", err)
 				}
 				f.fault = nil
-				put(t, d, beatOf(id, "kvm-01", WriterAgent, 3))
+				put(t, d, heartbeatOf(id, "kvm-01", WriterAgent, 3))
 				if got := sequences(t, d); got["kvm-01.agent"] != 3 || got["kvm-02.agent"] != 1 {
 					t.Error(got)
 				}
@@ -252,12 +252,12 @@ func TestDirSurvivesAServerRestart(t *testing.T) {
 		if c, err := d.readAll(); !errors.Is(err, tc.want) {
 			t.Fatalf("read: %+v, %v", c, err)
 		}
-		if err := d.write(rawOf(t, beatOf(id, "kvm-01", WriterAgent, 2))); !errors.Is(err, tc.want) {
+		if err := d.write(rawOf(t, heartbeatOf(id, "kvm-01", WriterAgent, 2))); !errors.Is(err, tc.want) {
 			t.Fatalf("write: %v", err)
 		}
 	}
 	f.fault = nil
-	put(t, d, beatOf(id, "kvm-01", WriterAgent, 3))
+	put(t, d, heartbeatOf(id, "kvm-01", WriterAgent, 3))
 	if got := sequences(t, d); got["kvm-01.agent"] != 3 || got["kvm-02.agent"] != 1 {
 		t.Error(got)
 	}
@@ -268,17 +268,17 @@ func TestDirSurvivesAServerRestart(t *testing.T) {
 func TestDirHalfMadeRecord(t *testing.T) {
 	d, f, id := faultyStore(t)
 	f.fault = on("write", syscall.ENOSPC, 1)
-	if err := d.write(rawOf(t, beatOf(id, "kvm-03", WriterAgent, 1))); !errors.Is(err, syscall.ENOSPC) {
+	if err := d.write(rawOf(t, heartbeatOf(id, "kvm-03", WriterAgent, 1))); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatal(err)
 	}
 	c, err := d.readAll()
-	if err != nil || len(c.Beats) != 3 {
+	if err != nil || len(c.Heartbeats) != 3 {
 		t.Fatalf("%+v, %v", c, err)
 	}
-	if _, err := DecodeAt(id, c.Beats[2]); !errors.Is(err, ErrBlank) {
+	if _, err := DecodeAt(id, c.Heartbeats[2]); !errors.Is(err, ErrBlank) {
 		t.Errorf("half-made: %v", err)
 	}
-	put(t, d, beatOf(id, "kvm-03", WriterAgent, 2))
+	put(t, d, heartbeatOf(id, "kvm-03", WriterAgent, 2))
 	if got := sequences(t, newDirStore(d.path, "prod")); got["kvm-03.agent"] != 2 {
 		t.Error(got)
 	}
@@ -309,8 +309,8 @@ func TestDirUnderAnyFaults(t *testing.T) {
 			if err != nil {
 				return
 			}
-			for _, raw := range c.Beats {
-				name := beatName(raw.Host, raw.Writer)
+			for _, raw := range c.Heartbeats {
+				name := heartbeatName(raw.Host, raw.Writer)
 				b, err := DecodeAt(id.ID, raw)
 				if err != nil {
 					continue
@@ -322,9 +322,9 @@ func TestDirUnderAnyFaults(t *testing.T) {
 			}
 		}
 		write := func(h haven.HostID) error {
-			name := beatName(h, WriterAgent)
+			name := heartbeatName(h, WriterAgent)
 			tried[name]++
-			err := stores[h].write(rawOf(t, beatOf(id.ID, h, WriterAgent, tried[name])))
+			err := stores[h].write(rawOf(t, heartbeatOf(id.ID, h, WriterAgent, tried[name])))
 			if err == nil {
 				done[name] = tried[name]
 			}
@@ -345,7 +345,7 @@ func TestDirUnderAnyFaults(t *testing.T) {
 				rt.Fatalf("%s after the faults: %v", h, err)
 			}
 			look(stores[h])
-			if name := beatName(h, WriterAgent); seen[name] != tried[name] {
+			if name := heartbeatName(h, WriterAgent); seen[name] != tried[name] {
 				rt.Fatalf("%s reads as %d after %d was written", name, seen[name], tried[name])
 			}
 		}
@@ -370,7 +370,7 @@ func TestDirWithoutDirectIO(t *testing.T) {
 	}
 	d, other := newDirStore(path, "prod"), newDirStore(path, "prod")
 	for seq := uint64(1); seq <= 3; seq++ {
-		put(t, d, beatOf(id.ID, "kvm-01", WriterAgent, seq))
+		put(t, d, heartbeatOf(id.ID, "kvm-01", WriterAgent, seq))
 		if got := sequences(t, other); got["kvm-01.agent"] != seq {
 			t.Fatal(got)
 		}

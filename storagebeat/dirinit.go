@@ -40,15 +40,15 @@ func createStore(path string, opt InitOptions) (Identity, error) {
 	if err != nil {
 		return old, err
 	}
-	beats := filepath.Join(path, beatsName)
-	if err := unlessExists(beats, os.Mkdir(beats, 0o700)); err != nil {
+	heartbeats := filepath.Join(path, heartbeatDir)
+	if err := unlessExists(heartbeats, os.Mkdir(heartbeats, 0o700)); err != nil {
 		return Identity{}, fmt.Errorf("create store: %w", err)
 	}
 	if err := putIdentity(path, id, text, replace); err != nil {
 		return Identity{}, err
 	}
 	// Any existing records belong to the replaced identity.
-	if err := removeBeats(path); err != nil {
+	if err := removeHeartbeats(path); err != nil {
 		return Identity{}, err
 	}
 	return id, atomicfile.SyncDir(path)
@@ -116,18 +116,18 @@ func putIdentity(path string, id Identity, text []byte, replace bool) error {
 	return nil
 }
 
-func removeBeats(path string) error {
+func removeHeartbeats(path string) error {
 	d := newDirStore(path, "")
 	names, err := d.list()
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		_, _, beat := parseBeatName(name)
-		if _, mail := parseMailboxName(name); !beat && !mail && name != votesName {
+		_, _, heartbeat := parseHeartbeatName(name)
+		if _, mail := parseMailboxName(name); !heartbeat && !mail && name != votesName {
 			continue
 		}
-		if err := os.Remove(d.beatPath(name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := os.Remove(d.heartbeatPath(name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("remove old heartbeat: %w", err)
 		}
 	}
@@ -141,11 +141,11 @@ func (d *dirStore) check() (CheckReport, error) {
 	if err != nil {
 		return CheckReport{}, err
 	}
-	r := CheckReport{Identity: c.Identity, Records: len(c.Beats)}
-	if len(c.Beats) > 0 {
-		r.ReadLatency = time.Since(started) / time.Duration(len(c.Beats))
+	r := CheckReport{Identity: c.Identity, Records: len(c.Heartbeats)}
+	if len(c.Heartbeats) > 0 {
+		r.ReadLatency = time.Since(started) / time.Duration(len(c.Heartbeats))
 	}
-	for _, raw := range c.Beats {
+	for _, raw := range c.Heartbeats {
 		if _, err := DecodeAt(c.Identity.ID, raw); err == nil {
 			r.Valid++
 		}
@@ -162,7 +162,7 @@ func (d *dirStore) tryWrite(r *CheckReport) (err error) {
 	if _, err := rand.Read(n[:]); err != nil {
 		return err
 	}
-	path := filepath.Join(d.path, beatsName, fmt.Sprintf("check-%x", n))
+	path := filepath.Join(d.path, heartbeatDir, fmt.Sprintf("check-%x", n))
 	f, err := blockio.Open(path, blockio.Create)
 	if err != nil {
 		return fmt.Errorf("test write: %w", err)

@@ -41,19 +41,19 @@ func slowStore(t *testing.T) (*dirStore, StoreID) {
 func TestSlowDirOverlapsItsRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, id := slowStore(t)
-		read := func(beats int, lookups time.Duration) {
+		read := func(heartbeats int, lookups time.Duration) {
 			t.Helper()
 			begun := time.Now()
 			c, err := d.readAll()
-			if took := time.Since(begun); err != nil || c.Identity.ID != id || len(c.Beats) != beats || took != lookups*lookupTakes {
-				t.Errorf("read %d of %d heartbeats in %s, want %s: %v", len(c.Beats), beats, took, lookups*lookupTakes, err)
+			if took := time.Since(begun); err != nil || c.Identity.ID != id || len(c.Heartbeats) != heartbeats || took != lookups*lookupTakes {
+				t.Errorf("read %d of %d heartbeats in %s, want %s: %v", len(c.Heartbeats), heartbeats, took, lookups*lookupTakes, err)
 			}
 		}
-		put(t, d, beatOf(id, "kvm-01", WriterAgent, 1))
-		put(t, d, beatOf(id, "kvm-01", WriterHelper, 1))
+		put(t, d, heartbeatOf(id, "kvm-01", WriterAgent, 1))
+		put(t, d, heartbeatOf(id, "kvm-01", WriterHelper, 1))
 		read(2, 2)
 		read(2, 1)
-		put(t, d, beatOf(id, "kvm-02", WriterAgent, 1))
+		put(t, d, heartbeatOf(id, "kvm-02", WriterAgent, 1))
 		read(3, 2)
 		read(3, 1)
 	})
@@ -71,7 +71,7 @@ func TestSlowDirNoticesADeletedVote(t *testing.T) {
 		if got, err := d.ReadBlocks(t.Context(), 0, 1); err != nil || got[0] != 'H' || time.Since(begun) > 0 {
 			t.Errorf("the header just after a lookup: %.1q after %s, %v", got, time.Since(begun), err)
 		}
-		if err := os.Remove(d.beatPath(votesName)); err != nil {
+		if err := os.Remove(d.heartbeatPath(votesName)); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(lookupValidFor)

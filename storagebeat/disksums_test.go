@@ -12,7 +12,7 @@ import (
 
 func TestDiskSumsInARecord(t *testing.T) {
 	for vms, fit := range map[int]int{1: 1, 4: 4, 173: 173, 200: 93, MaxVMs: 0} {
-		b := fullBeat()
+		b := fullHeartbeat()
 		b.Sequence = 67 // With 200 VMs, it is the first checksums' turn.
 		b.VMs, b.Complete, b.Disks = nil, true, haven.DiskSums{Uptime: time.Hour, VMs: map[haven.VMID]haven.DiskSum{}}
 		for i := range vms {
@@ -47,7 +47,7 @@ func TestDiskSumsInARecord(t *testing.T) {
 // A VM whose UUID looks like checksums must stay in the list (P1).
 func TestVMWithTheMarkerOfDiskSums(t *testing.T) {
 	const id = "ffd15c00-0000-4000-8000-000000000000"
-	b := fullBeat()
+	b := fullHeartbeat()
 	b.VMs, b.Disks = []haven.VMID{id}, haven.DiskSums{Uptime: time.Hour, VMs: map[haven.VMID]haven.DiskSum{id: 7}}
 	if got, err := Decode(mustEncode(t, b)); err != nil || !slices.Equal(got.VMs, b.VMs) {
 		t.Errorf("read %v, %v", got.VMs, err)
@@ -56,7 +56,7 @@ func TestVMWithTheMarkerOfDiskSums(t *testing.T) {
 
 func TestChecksumsThatDoNotFitTakeTurns(t *testing.T) {
 	for vms, records := range map[int]int{1: 1, 136: 1, 160: 4, 200: 5, 220: 19, MaxVMsWithSums: 154} {
-		b := fullBeat()
+		b := fullHeartbeat()
 		b.VMs, b.Complete = nil, true
 		b.Disks = haven.DiskSums{Uptime: time.Hour, VMs: map[haven.VMID]haven.DiskSum{}}
 		b.Disks.Firmware = haven.FirmwareSums{Uptime: time.Minute, VMs: map[haven.VMID]haven.FirmwareSum{}}

@@ -82,7 +82,7 @@ func (t *Tracker) fillView(now time.Time, unreadable string, k key, v *View) {
 		}
 		return
 	}
-	v.Seen, v.Beat, v.Undated, v.Late, v.Took = tr.seen, tr.beat, tr.ageUnknown, tr.readDelay, tr.readDuration
+	v.Seen, v.Heartbeat, v.Undated, v.Late, v.Took = tr.seen, tr.heartbeat, tr.ageUnknown, tr.readDelay, tr.readDuration
 	if tr.seen {
 		v.Age, v.Gap = now.Sub(tr.changedAt), tr.gap
 	}
@@ -98,7 +98,7 @@ func (t *Tracker) fillView(now time.Time, unreadable string, k key, v *View) {
 		v.Why = tr.problem.Error()
 		return
 	}
-	v.Left, v.Whole = tr.beat.Left, tr.seen
+	v.Left, v.Whole = tr.heartbeat.Left, tr.seen
 	if until, ok := t.verifiedUntil(k.host); ok && v.Lively {
 		v.Silent = max(0, until.Sub(tr.silentSince))
 	}
@@ -125,7 +125,7 @@ func (t *Tracker) evaluate(v *View, tr *heartbeatState) (haven.Tri, string) {
 
 // staleTime returns how long a heartbeat must be unchanged to be stale.
 func (t *Tracker) staleTime(v *View) time.Duration {
-	return max(t.cfg.StaleAfter, 3*min(v.Beat.Interval, time.Hour))
+	return max(t.cfg.StaleAfter, 3*min(v.Heartbeat.Interval, time.Hour))
 }
 
 // silentForStaleTime reports whether a heartbeat was unchanged for the stale time while others advanced.
@@ -170,7 +170,7 @@ func (t *Tracker) stoppedUnannounced(now time.Time, host haven.HostID) bool {
 	stopped := false
 	for _, w := range []Writer{WriterAgent, WriterHelper} {
 		tr := t.tracks[key{host, w}]
-		if tr == nil || !tr.hasAdvanced || tr.beat.Left != haven.LeaveNone {
+		if tr == nil || !tr.hasAdvanced || tr.heartbeat.Left != haven.LeaveNone {
 			continue
 		}
 		if now.Sub(tr.changedAt) < t.cfg.StaleAfter {

@@ -70,7 +70,7 @@ func TestDirOnARealFileSystemThatFails(t *testing.T) {
 	seq := uint64(0)
 	next := func() error {
 		seq++
-		return d.write(rawOf(t, beatOf(id.ID, "kvm-01", WriterAgent, seq)))
+		return d.write(rawOf(t, heartbeatOf(id.ID, "kvm-01", WriterAgent, seq)))
 	}
 	for _, tc := range []struct {
 		name        string
@@ -109,7 +109,7 @@ func TestDirOnARealFileSystemThatFails(t *testing.T) {
 	t.Run("full, and a host that never beat there", func(t *testing.T) {
 		set(labfs.NoSpace)
 		defer set(labfs.OK)
-		if err := d.write(rawOf(t, beatOf(id.ID, "kvm-02", WriterAgent, 1))); !errors.Is(err, syscall.ENOSPC) {
+		if err := d.write(rawOf(t, heartbeatOf(id.ID, "kvm-02", WriterAgent, 1))); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("write: %v", err)
 		}
 	})
@@ -119,7 +119,7 @@ func TestDirOnARealFileSystemThatFails(t *testing.T) {
 	if _, err := c.ReadAll(t.Context()); !errors.Is(err, ErrTimeout) {
 		t.Errorf("read while it hangs: %v", err)
 	}
-	if err := c.Write(t.Context(), rawOf(t, beatOf(id.ID, "kvm-01", WriterAgent, seq+1))); !errors.Is(err, ErrStuck) {
+	if err := c.Write(t.Context(), rawOf(t, heartbeatOf(id.ID, "kvm-01", WriterAgent, seq+1))); !errors.Is(err, ErrStuck) {
 		t.Errorf("write while it hangs: %v", err)
 	}
 	set(labfs.OK)

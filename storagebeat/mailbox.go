@@ -81,8 +81,8 @@ func (m *Monitor) Post(ctx context.Context, p Pill, key []byte) error {
 	return nil
 }
 
-// BeatNow asks for a heartbeat before the next one is due. It never blocks.
-func (m *Monitor) BeatNow() {
+// WriteNow asks for a heartbeat before the next one is due. It never blocks.
+func (m *Monitor) WriteNow() {
 	select {
 	case m.writeRequests <- struct{}{}:
 	default:

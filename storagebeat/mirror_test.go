@@ -19,7 +19,7 @@ func (s served) ReadAll(context.Context) (Contents, error) {
 	return resp.contents()
 }
 
-func (s served) Write(_ context.Context, b RawBeat) error {
+func (s served) Write(_ context.Context, b RawHeartbeat) error {
 	return fromWire(s.serve(request{Op: opWrite, Host: b.Host, Writer: b.Writer, Within: time.Minute, record: b.Data}).Error)
 }
 
@@ -44,8 +44,8 @@ func TestMirroredStoreNeitherVotesNorServesAProof(t *testing.T) {
 		counted := false
 		m, err := NewMonitor(MonitorConfig{
 			Store: "s", Cluster: "c", Self: "a", Writer: WriterAgent, Boot: "b1", State: "s1", Incarnation: 1,
-			Interval: time.Second, Timeout: time.Minute, StaleAfter: 5 * time.Minute, Wrote: func(Beat) { counted = true },
-		}, dev, func() Beat { return Beat{} }, slog.New(slog.DiscardHandler))
+			Interval: time.Second, Timeout: time.Minute, StaleAfter: 5 * time.Minute, Wrote: func(Heartbeat) { counted = true },
+		}, dev, func() Heartbeat { return Heartbeat{} }, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -55,7 +55,7 @@ type MonitorConfig struct {
 	// Wrote, if set, is called with each written heartbeat, before the next content is requested. It must
 	// not block. It is not called for a store on a mirror, whose writes may reach no other host; so no watchdog or
 	// storage lease relies on such a store.
-	Wrote func(Beat)
+	Wrote func(Heartbeat)
 
 	// Boottime is a clock that, unlike the monotonic one, runs during suspend, so that earlier readings
 	// get their true age. Nil means that the machine never suspends.
@@ -73,7 +73,7 @@ func (c MonitorConfig) check() error {
 	case c.Timeout <= 0:
 		return fmt.Errorf("timeout %s is not positive", c.Timeout)
 	}
-	_, err := Encode(Beat{
+	_, err := Encode(Heartbeat{
 		Host: c.Self, Writer: c.Writer, Boot: c.Boot, State: c.State, Incarnation: c.Incarnation, Interval: c.Interval,
 	})
 	return err
@@ -84,7 +84,7 @@ func (c MonitorConfig) check() error {
 type Monitor struct {
 	cfg           MonitorConfig
 	dev           Device
-	content       func() Beat
+	content       func() Heartbeat
 	log           *slog.Logger
 	readRequests  chan time.Duration
 	writeRequests chan struct{}
@@ -118,7 +118,7 @@ type ioState struct {
 // NewMonitor checks the configuration. The content function is called right
 // before each write; it must not block. It fills what changes: term, master,
 // flags, watchdog and VMs; the monitor fills the rest.
-func NewMonitor(cfg MonitorConfig, dev Device, content func() Beat, log *slog.Logger) (*Monitor, error) {
+func NewMonitor(cfg MonitorConfig, dev Device, content func() Heartbeat, log *slog.Logger) (*Monitor, error) {
 	if err := cfg.check(); err != nil {
 		return nil, fmt.Errorf("store %s: %w", cfg.Store, err)
 	}
@@ -273,7 +273,7 @@ func (m *Monitor) heartbeat(ctx context.Context) {
 	}
 }
 
-func (m *Monitor) write(ctx context.Context, b Beat) {
+func (m *Monitor) write(ctx context.Context, b Heartbeat) {
 	if m.cfg.Paused != nil && m.cfg.Paused() {
 		return
 	}
@@ -287,7 +287,7 @@ func (m *Monitor) write(ctx context.Context, b Beat) {
 	var start time.Time
 	if err == nil {
 		start, err = m.runOperation(ctx, func(ctx context.Context) error {
-			return m.dev.Write(ctx, RawBeat{Host: b.Host, Writer: b.Writer, Data: data})
+			return m.dev.Write(ctx, RawHeartbeat{Host: b.Host, Writer: b.Writer, Data: data})
 		})
 	}
 	if err == nil {
@@ -354,7 +354,7 @@ func (m *Monitor) read(ctx context.Context) {
 		m.recordMailbox(start, c)
 		m.readAt = begun
 	}
-	m.tracker.Step(Reading{Start: start, End: end, Err: err, Store: c.Identity.ID, Hosts: hosts, Beats: c.Beats, Own: m.own})
+	m.tracker.Step(Reading{Start: start, End: end, Err: err, Store: c.Identity.ID, Hosts: hosts, Heartbeats: c.Heartbeats, Own: m.own})
 	m.mu.Unlock()
 	m.logChange(ctx, opRead, was, err)
 }

@@ -18,13 +18,13 @@ import (
 
 // disk is a store in memory that several hosts share.
 type disk struct {
-	mu    sync.Mutex
-	id    Identity
-	beats map[key]RawBeat
+	mu         sync.Mutex
+	id         Identity
+	heartbeats map[key]RawHeartbeat
 }
 
 func newDisk() *disk {
-	return &disk{id: Identity{ID: testStore(1), Cluster: "prod"}, beats: map[key]RawBeat{}}
+	return &disk{id: Identity{ID: testStore(1), Cluster: "prod"}, heartbeats: map[key]RawHeartbeat{}}
 }
 
 // path is one host's way to a disk, with its faults.
@@ -76,14 +76,16 @@ func (p *path) ReadAll(ctx context.Context) (Contents, error) {
 	p.disk.mu.Lock()
 	defer p.disk.mu.Unlock()
 	c := Contents{Identity: p.disk.id}
-	for _, raw := range p.disk.beats {
-		c.Beats = append(c.Beats, raw)
+	for _, raw := range p.disk.heartbeats {
+		c.Heartbeats = append(c.Heartbeats, raw)
 	}
-	slices.SortFunc(c.Beats, func(a, b RawBeat) int { return strings.Compare(beatName(a.Host, a.Writer), beatName(b.Host, b.Writer)) })
+	slices.SortFunc(c.Heartbeats, func(a, b RawHeartbeat) int {
+		return strings.Compare(heartbeatName(a.Host, a.Writer), heartbeatName(b.Host, b.Writer))
+	})
 	return c, nil
 }
 
-func (p *path) Write(ctx context.Context, raw RawBeat) error {
+func (p *path) Write(ctx context.Context, raw RawHeartbeat) error {
 	b, err := Decode(raw.Data)
 	if err != nil {
 		return err
@@ -106,7 +108,7 @@ func (p *path) Write(ctx context.Context, raw RawBeat) error {
 	if _, err := DecodeAt(p.disk.id.ID, raw); err != nil {
 		return err
 	}
-	p.disk.beats[key{raw.Host, raw.Writer}] = raw
+	p.disk.heartbeats[key{raw.Host, raw.Writer}] = raw
 	return nil
 }
 
@@ -116,12 +118,12 @@ type member struct {
 	path *path
 	log  *bytes.Buffer
 	mu   sync.Mutex
-	say  Beat
+	say  Heartbeat
 	stop context.CancelFunc
 	done chan struct{}
 }
 
-func (m *member) content() Beat {
+func (m *member) content() Heartbeat {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.say
@@ -167,12 +169,12 @@ func TestMonitorsSeeEachOther(t *testing.T) {
 		a, b, c := join(t, d, "a", nil), join(t, d, "b", nil), join(t, d, "c", nil)
 		defer func() { a.wait(); b.wait(); c.wait() }()
 		b.mu.Lock()
-		b.say = Beat{Term: haven.Term{Generation: 1, Term: 4}, Master: "c", Complete: true}
+		b.say = Heartbeat{Term: haven.Term{Generation: 1, Term: 4}, Master: "c", Complete: true}
 		b.mu.Unlock()
 		time.Sleep(10 * time.Second)
 		a.sees(t, "b", haven.Yes)
 		s := a.Snapshot()
-		if v := s.Host("b").Agent; v.Beat.Master != "c" || v.Beat.Interval != time.Second || v.Beat.Boot != "boot-b" || v.Age > 1100*time.Millisecond {
+		if v := s.Host("b").Agent; v.Heartbeat.Master != "c" || v.Heartbeat.Interval != time.Second || v.Heartbeat.Boot != "boot-b" || v.Age > 1100*time.Millisecond {
 			t.Errorf("view of b: %+v", v)
 		}
 		if h := s.Health; !h.Trusted() || h.OthersMoving != 2 || h.Problem+h.Outage+h.WriteError != "" ||
@@ -306,7 +308,7 @@ func TestMonitorAndItsStoresIdentity(t *testing.T) {
 				tc.spoil(a)
 				b.wait()
 				d.mu.Lock()
-				clear(d.beats)
+				clear(d.heartbeats)
 				d.mu.Unlock()
 				time.Sleep(20 * time.Second)
 				a.sees(t, "b", haven.Unknown)
@@ -315,7 +317,7 @@ func TestMonitorAndItsStoresIdentity(t *testing.T) {
 				}
 				d.mu.Lock()
 				defer d.mu.Unlock()
-				if len(d.beats) != 0 {
+				if len(d.heartbeats) != 0 {
 					t.Error("a beat was written")
 				}
 			})
@@ -329,7 +331,7 @@ func TestMonitorAndItsStoresIdentity(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			d.mu.Lock()
 			d.id.ID = testStore(2)
-			clear(d.beats)
+			clear(d.heartbeats)
 			d.mu.Unlock()
 			time.Sleep(5 * time.Second)
 			a.sees(t, "b", haven.Yes)
@@ -341,10 +343,10 @@ func TestMonitorAndItsStoresIdentity(t *testing.T) {
 }
 
 func TestFinalHeartbeat(t *testing.T) {
-	last := func(d *disk) Beat {
+	last := func(d *disk) Heartbeat {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		b, err := DecodeAt(d.id.ID, d.beats[key{"a", WriterAgent}])
+		b, err := DecodeAt(d.id.ID, d.heartbeats[key{"a", WriterAgent}])
 		if err != nil {
 			t.Error(err)
 		}
@@ -503,7 +505,7 @@ func TestMonitorLogsATakenSlot(t *testing.T) {
 		m, err := NewMonitor(MonitorConfig{
 			Store: "lun1", Cluster: "prod", Self: "a", Writer: WriterAgent, Boot: "boot", State: "state", Incarnation: 1, Hosts: []haven.HostID{"a", "b"},
 			Interval: time.Second, StaleAfter: 4 * time.Second, Timeout: 2 * time.Second,
-		}, dev, func() Beat { return Beat{} }, slog.New(slog.NewTextHandler(&log, nil)))
+		}, dev, func() Heartbeat { return Heartbeat{} }, slog.New(slog.NewTextHandler(&log, nil)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -540,7 +542,7 @@ func (r *refusing) ReadAll(context.Context) (Contents, error) {
 	return Contents{Identity: Identity{ID: testStore(1), Cluster: "prod"}}, nil
 }
 
-func (r *refusing) Write(context.Context, RawBeat) error {
+func (r *refusing) Write(context.Context, RawHeartbeat) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.err
@@ -586,7 +588,7 @@ func (d *slowDevice) ReadAll(context.Context) (Contents, error) {
 	return Contents{Identity: Identity{ID: testStore(1), Cluster: "c"}}, nil
 }
 
-func (d *slowDevice) Write(context.Context, RawBeat) error {
+func (d *slowDevice) Write(context.Context, RawHeartbeat) error {
 	d.writes = append(d.writes, time.Now())
 	return nil
 }
@@ -598,7 +600,7 @@ func TestReadNowDelaysNoHeartbeat(t *testing.T) {
 		dev := &slowDevice{takes: 800 * time.Millisecond}
 		m, err := NewMonitor(MonitorConfig{
 			Store: "s", Cluster: "c", Self: "a", Writer: WriterAgent, Interval: time.Second, StaleAfter: 4 * time.Second, Timeout: 2 * time.Second,
-		}, dev, func() Beat { return Beat{} }, slog.New(slog.DiscardHandler))
+		}, dev, func() Heartbeat { return Heartbeat{} }, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -184,7 +184,7 @@ func TestEncodePillRefusals(t *testing.T) {
 
 func FuzzDecodePill(f *testing.F) {
 	f.Add(mustEncodePill(f, onePill()))
-	f.Add(mustEncode(f, fullBeat()))
+	f.Add(mustEncode(f, fullHeartbeat()))
 	f.Add(make([]byte, RecordSize))
 	f.Fuzz(func(t *testing.T, r []byte) {
 		if len(r) == RecordSize {
@@ -236,7 +236,7 @@ func TestTrackerSeesNoPills(t *testing.T) {
 		m, err := NewMonitor(MonitorConfig{
 			Store: "nfs1", Cluster: "prod", Self: "d", Writer: WriterAgent, Boot: "boot-d", State: "state", Incarnation: 1,
 			Hosts: testHosts, Interval: time.Second, StaleAfter: 4 * time.Second, Timeout: 3 * time.Second,
-		}, box, func() Beat { return Beat{} }, a.Monitor.log)
+		}, box, func() Heartbeat { return Heartbeat{} }, a.Monitor.log)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -49,42 +49,42 @@ type View struct {
 	// reader started. Moving stays Unknown, because the reader cannot know whether a writer
 	// should exist.
 	Still bool `json:"still,omitempty"`
-	// Undated is set if the true age of Beat is unknown: it was found by the first read of
+	// Undated is set if the true age of Heartbeat is unknown: it was found by the first read of
 	// the record, or after a gap in the reads of more than TrackerConfig.StaleAfter. To be
 	// safe, Moving and Age treat it as just written (P5), but it is no evidence that the
 	// writer is running.
 	Undated bool `json:"undated,omitempty"`
-	// Late is how long the read that found Beat was overdue, or 0 if that read was on time.
-	// Beat may have been written during the delay, so its true age is up to
+	// Late is how long the read that found Heartbeat was overdue, or 0 if that read was on time.
+	// Heartbeat may have been written during the delay, so its true age is up to
 	// Age + Late + one interval.
 	Late time.Duration `json:"late_ns,omitempty"`
-	// Took is the duration of the read that first showed Beat. Beat was written before that read ended.
+	// Took is the duration of the read that first showed Heartbeat. Heartbeat was written before that read ended.
 	Took time.Duration `json:"-"`
-	// Gap is the time between the reads that first showed the previous heartbeat and Beat. The write of Beat
+	// Gap is the time between the reads that first showed the previous heartbeat and Heartbeat. The write of Heartbeat
 	// may have hung for that long, in which case its contents are that much older than Age. After
 	// an undated heartbeat, the true gap is unknown, and Gap is the maximum time.Duration.
 	Gap time.Duration `json:"-"`
 	// Why explains Moving, for display.
 	Why string `json:"why"`
-	// Age is the time since the start of the read that first returned Beat.
+	// Age is the time since the start of the read that first returned Heartbeat.
 	// It is 0 unless Seen is set.
 	Age time.Duration `json:"age_ns"`
 	// Silent is how long this heartbeat has certainly not advanced while the store was
-	// working. It runs from the end of the read that first returned Beat to the start of the
+	// working. It runs from the end of the read that first returned Heartbeat to the start of the
 	// last read in which another host's heartbeat advanced. A failed read, a gap in the
 	// reads or an invalid record resets it to 0.
 	Silent time.Duration `json:"silent_ns"`
 	// Lively describes the store, not this writer. It is set if another host's heartbeat has
 	// advanced there recently, so a failed store cannot explain this writer's silence.
 	Lively bool `json:"lively"`
-	// Seen is set if any read so far has returned a valid record. Beat is the newest such record.
+	// Seen is set if any read so far has returned a valid record. Heartbeat is the newest such record.
 	Seen bool `json:"seen"`
-	// Whole is set if the store is readable and its latest read returned Beat intact. If only
-	// Seen is set, Beat is remembered from an earlier read.
+	// Whole is set if the store is readable and its latest read returned Heartbeat intact. If only
+	// Seen is set, Heartbeat is remembered from an earlier read.
 	Whole bool `json:"whole,omitempty"`
 	// Missing means that there is no record at all: this writer never wrote here.
-	Missing bool `json:"missing"`
-	Beat    Beat `json:"beat"`
+	Missing   bool      `json:"missing"`
+	Heartbeat Heartbeat `json:"beat"`
 	// Left is the reason that the writer gave in its final heartbeat, if it stopped on
 	// purpose. Such a heartbeat is not expected to advance.
 	Left haven.LeaveReason `json:"left,omitempty"`
@@ -147,8 +147,8 @@ func (s Snapshot) Evidence(observer haven.HostID) []haven.Evidence {
 			continue
 		}
 		out = append(out,
-			s.evidence(haven.EvidenceAgentBeat, observer, h.Host, h.Agent),
-			s.evidence(haven.EvidenceHelperBeat, observer, h.Host, h.Helper))
+			s.evidence(haven.EvidenceAgentHeartbeat, observer, h.Host, h.Agent),
+			s.evidence(haven.EvidenceHelperHeartbeat, observer, h.Host, h.Helper))
 		left := haven.Evidence{
 			Kind: haven.EvidenceLeft, Subject: h.Host, Observer: observer, Store: s.Store, Age: s.Health.ReadAge,
 		}
@@ -160,7 +160,7 @@ func (s Snapshot) Evidence(observer haven.HostID) []haven.Evidence {
 			left.Value = haven.No
 		}
 		if h.Agent.Moving == haven.Yes {
-			isolated.Value = haven.TriOf(h.Agent.Beat.Isolated)
+			isolated.Value = haven.TriOf(h.Agent.Heartbeat.Isolated)
 			isolated.Age = h.Agent.Age
 		}
 		out = append(out, left, isolated)

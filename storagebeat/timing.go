@@ -25,7 +25,7 @@ func (m *Monitor) SetTiming(t Timing) error {
 	defer m.mu.Unlock()
 	m.tracker.setTiming(time.Now(), t.Slowest, t.StaleAfter)
 	if was := m.timing.Swap(&t); was.Interval != t.Interval {
-		m.BeatNow() // Readers learn the new interval from it.
+		m.WriteNow() // Readers learn the new interval from it.
 	}
 	return nil
 }
@@ -34,7 +34,7 @@ func (m *Monitor) SetTiming(t Timing) error {
 // marked, so that a longer stale time does not make it count as advancing again.
 func (t *Tracker) setTiming(now time.Time, interval, staleAfter time.Duration) {
 	for _, tr := range t.tracks {
-		tr.staleAtTimingChange = tr.staleAtTimingChange || (tr.seen && now.Sub(tr.changedAt) >= t.staleTime(&View{Beat: tr.beat}))
+		tr.staleAtTimingChange = tr.staleAtTimingChange || (tr.seen && now.Sub(tr.changedAt) >= t.staleTime(&View{Heartbeat: tr.heartbeat}))
 	}
 	t.cfg.Interval, t.cfg.StaleAfter = interval, staleAfter
 }

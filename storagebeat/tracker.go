@@ -52,7 +52,7 @@ type Reading struct {
 	Err        error     // failure of the whole attempt; the fields below are then invalid
 	Store      StoreID
 	Hosts      []haven.HostID // whose records were read; nil for all
-	Beats      []RawBeat
+	Heartbeats []RawHeartbeat
 	Own        Own
 }
 
@@ -74,7 +74,7 @@ type key struct {
 // heartbeatState is the Tracker's state for the heartbeat of one host and writer.
 type heartbeatState struct {
 	seen                bool // a valid record was read; the next field has the newest
-	beat                Beat
+	heartbeat           Heartbeat
 	hasAdvanced         bool          // its sequence number was seen to change in this process run
 	changedAt           time.Time     // of the read that last saw a new sequence number, or a run's first record
 	lastReadAt          time.Time     // start of the last read that returned this record
@@ -233,9 +233,9 @@ func (t *Tracker) readsHost(host haven.HostID) bool {
 
 // applyRecords stores the records of a reading and returns which heartbeats showed something new.
 func (t *Tracker) applyRecords(r Reading) map[key]bool {
-	present, changed := make(map[key]bool, len(r.Beats)), make(map[key]bool, len(r.Beats))
+	present, changed := make(map[key]bool, len(r.Heartbeats)), make(map[key]bool, len(r.Heartbeats))
 	t.hasOwnerlessRecord = false
-	for _, raw := range r.Beats {
+	for _, raw := range r.Heartbeats {
 		if raw.Host == "" {
 			t.hasOwnerlessRecord = true
 			continue
@@ -247,7 +247,7 @@ func (t *Tracker) applyRecords(r Reading) map[key]bool {
 			tr = &heartbeatState{}
 			t.tracks[k], t.names = tr, nil
 		}
-		b, err := decodeAt(r.Store, raw, &tr.beat)
+		b, err := decodeAt(r.Store, raw, &tr.heartbeat)
 		if err != nil {
 			tr.problem = err
 			continue
@@ -280,17 +280,17 @@ func (t *Tracker) applyRecords(r Reading) map[key]bool {
 }
 
 // applyRecord stores one valid record and reports whether it is new.
-func (tr *heartbeatState) applyRecord(b Beat, start time.Time) bool {
+func (tr *heartbeatState) applyRecord(b Heartbeat, start time.Time) bool {
 	tr.problem = nil
-	if tr.seen && b.processRunID() == tr.beat.processRunID() {
-		switch cmp.Compare(b.Sequence, tr.beat.Sequence) {
+	if tr.seen && b.processRunID() == tr.heartbeat.processRunID() {
+		switch cmp.Compare(b.Sequence, tr.heartbeat.Sequence) {
 		case 0:
 			return false
 		case 1:
-			tr.beat, tr.hasAdvanced, tr.changedAt, tr.advancingReason = b, true, start, "sequence "+strconv.FormatUint(b.Sequence, 10)
+			tr.heartbeat, tr.hasAdvanced, tr.changedAt, tr.advancingReason = b, true, start, "sequence "+strconv.FormatUint(b.Sequence, 10)
 			return true
 		}
-		tr.problem = fmt.Errorf("sequence %d after %d: %w", b.Sequence, tr.beat.Sequence, ErrOlder)
+		tr.problem = fmt.Errorf("sequence %d after %d: %w", b.Sequence, tr.heartbeat.Sequence, ErrOlder)
 		return false
 	}
 	if tr.seen {
@@ -299,10 +299,10 @@ func (tr *heartbeatState) applyRecord(b Beat, start time.Time) bool {
 			tr.problem = fmt.Errorf("incarnation %d of boot %s: %w", b.Incarnation, b.Boot, ErrOlder)
 			return false
 		}
-		if b.Boot != tr.beat.Boot {
-			tr.previousBoot, tr.otherBootRun = &previousBootRecord{tr.beat, tr.changedAt, tr.ageUnknown}, processRun{}
+		if b.Boot != tr.heartbeat.Boot {
+			tr.previousBoot, tr.otherBootRun = &previousBootRecord{tr.heartbeat, tr.changedAt, tr.ageUnknown}, processRun{}
 		}
-		tr.pastProcessRuns = append(tr.pastProcessRuns, tr.beat.processRunID())
+		tr.pastProcessRuns = append(tr.pastProcessRuns, tr.heartbeat.processRunID())
 		if older {
 			tr.pastProcessRuns = nil // They were not in the order of time.
 		} else if len(tr.pastProcessRuns) > pastRuns {
@@ -310,17 +310,17 @@ func (tr *heartbeatState) applyRecord(b Beat, start time.Time) bool {
 		}
 	}
 	// A new process run is a new baseline: its heartbeat must advance before it counts.
-	tr.seen, tr.beat, tr.hasAdvanced, tr.changedAt = true, b, false, start
+	tr.seen, tr.heartbeat, tr.hasAdvanced, tr.changedAt = true, b, false, start
 	return true
 }
 
 // superseded reports whether a record of another process run is from an earlier one.
-func (tr *heartbeatState) superseded(b Beat) bool {
-	if b.State == tr.beat.State && b.Incarnation < tr.beat.Incarnation {
+func (tr *heartbeatState) superseded(b Heartbeat) bool {
+	if b.State == tr.heartbeat.State && b.Incarnation < tr.heartbeat.Incarnation {
 		return true
 	}
 	return slices.ContainsFunc(tr.pastProcessRuns, func(p processRun) bool {
-		return (p.boot == b.Boot && b.Boot != tr.beat.Boot) || (p.state == b.State && b.State != tr.beat.State)
+		return (p.boot == b.Boot && b.Boot != tr.heartbeat.Boot) || (p.state == b.State && b.State != tr.heartbeat.State)
 	})
 }
 
@@ -331,11 +331,11 @@ func (t *Tracker) checkOwn(r Reading) (haven.Tri, string) {
 	if r.Own.Completed == 0 || r.Start.Sub(r.Own.Since) > t.cfg.StaleAfter {
 		return haven.No, whyUnwritten
 	}
-	i := slices.IndexFunc(r.Beats, func(raw RawBeat) bool { return raw.Host == t.cfg.Self && raw.Writer == t.cfg.Writer })
+	i := slices.IndexFunc(r.Heartbeats, func(raw RawHeartbeat) bool { return raw.Host == t.cfg.Self && raw.Writer == t.cfg.Writer })
 	if i < 0 {
 		return haven.No, "own heartbeat was written but is missing"
 	}
-	b, err := decodeAt(r.Store, r.Beats[i], &t.tracks[key{t.cfg.Self, t.cfg.Writer}].beat)
+	b, err := decodeAt(r.Store, r.Heartbeats[i], &t.tracks[key{t.cfg.Self, t.cfg.Writer}].heartbeat)
 	if err != nil {
 		return haven.No, fmt.Sprintf("own heartbeat was written but cannot be read: %v", err)
 	}

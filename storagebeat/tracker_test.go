@@ -11,13 +11,13 @@ import (
 
 // shelf is a store in a test: it holds records, and readings are taken of it.
 type shelf struct {
-	t     testing.TB
-	id    StoreID
-	now   time.Time
-	beats map[key]Beat
-	raw   map[key]RawBeat // shown instead of the heartbeat
-	own   Own
-	tr    *Tracker
+	t          testing.TB
+	id         StoreID
+	now        time.Time
+	heartbeats map[key]Heartbeat
+	raw        map[key]RawHeartbeat // shown instead of the heartbeat
+	own        Own
+	tr         *Tracker
 }
 
 var testHosts = []haven.HostID{"a", "b", "c"}
@@ -27,13 +27,13 @@ func newShelf(t testing.TB, hosts ...haven.HostID) *shelf {
 		hosts = testHosts
 	}
 	s := &shelf{
-		t: t, id: testStore(1), now: time.Unix(1000, 0), beats: map[key]Beat{}, raw: map[key]RawBeat{},
+		t: t, id: testStore(1), now: time.Unix(1000, 0), heartbeats: map[key]Heartbeat{}, raw: map[key]RawHeartbeat{},
 		tr: NewTracker(TrackerConfig{
 			Self: "a", Writer: WriterAgent, Hosts: hosts, Interval: time.Second, StaleAfter: 4 * time.Second,
 		}),
 	}
 	for _, h := range hosts {
-		s.beats[key{h, WriterAgent}] = Beat{
+		s.heartbeats[key{h, WriterAgent}] = Heartbeat{
 			Host: h, Writer: WriterAgent, Boot: haven.BootID("boot-" + h), State: haven.StateID("state-" + h),
 			Incarnation: 1, Sequence: 100, Interval: time.Second,
 		}
@@ -46,32 +46,32 @@ func newShelf(t testing.TB, hosts ...haven.HostID) *shelf {
 func (s *shelf) write(hosts ...haven.HostID) {
 	for _, h := range hosts {
 		k := key{h, WriterAgent}
-		b := s.beats[k]
+		b := s.heartbeats[k]
 		b.Sequence++
-		s.beats[k] = b
+		s.heartbeats[k] = b
 		if h == "a" {
 			s.own.Attempted, s.own.Completed, s.own.Since = b.Sequence, b.Sequence, s.now
 		}
 	}
 }
 
-func (s *shelf) edit(h haven.HostID, f func(*Beat)) {
-	b := s.beats[key{h, WriterAgent}]
+func (s *shelf) edit(h haven.HostID, f func(*Heartbeat)) {
+	b := s.heartbeats[key{h, WriterAgent}]
 	f(&b)
-	s.beats[key{h, WriterAgent}] = b
+	s.heartbeats[key{h, WriterAgent}] = b
 }
 
 func (s *shelf) reading() Reading {
 	r := Reading{Start: s.now, End: s.now.Add(10 * time.Millisecond), Store: s.id, Own: s.own}
-	for k, b := range s.beats {
+	for k, b := range s.heartbeats {
 		if raw, ok := s.raw[k]; ok {
-			r.Beats = append(r.Beats, raw)
+			r.Heartbeats = append(r.Heartbeats, raw)
 			continue
 		}
 		if b.Store.IsZero() {
 			b.Store = s.id
 		}
-		r.Beats = append(r.Beats, RawBeat{Host: k.host, Writer: k.writer, Data: mustEncode(s.t, b)})
+		r.Heartbeats = append(r.Heartbeats, RawHeartbeat{Host: k.host, Writer: k.writer, Data: mustEncode(s.t, b)})
 	}
 	return r
 }
@@ -105,7 +105,7 @@ func (s *shelf) want(h haven.HostID, moving haven.Tri, why string) {
 }
 
 func TestTrackerEvaluates(t *testing.T) {
-	setB := func(s *shelf, f func(*Beat)) { s.edit("b", f) }
+	setB := func(s *shelf, f func(*Heartbeat)) { s.edit("b", f) }
 	for _, tc := range []struct {
 		name   string
 		play   func(s *shelf)
@@ -155,73 +155,73 @@ func TestTrackerEvaluates(t *testing.T) {
 		}, haven.Unknown, ""},
 		{"P5: torn", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
-			s.raw[key{"b", WriterAgent}] = RawBeat{Host: "b", Writer: WriterAgent, Data: append([]byte("HAVENBT\n"), make([]byte, RecordSize-8)...)}
+			s.raw[key{"b", WriterAgent}] = RawHeartbeat{Host: "b", Writer: WriterAgent, Data: append([]byte("HAVENBT\n"), make([]byte, RecordSize-8)...)}
 			s.rounds(9, "a", "c")
 		}, haven.Unknown, "torn"},
 		{"P5: never written", func(s *shelf) {
-			s.raw[key{"b", WriterAgent}] = RawBeat{Host: "b", Writer: WriterAgent, Data: make([]byte, RecordSize)}
+			s.raw[key{"b", WriterAgent}] = RawHeartbeat{Host: "b", Writer: WriterAgent, Data: make([]byte, RecordSize)}
 			s.rounds(9, "a", "c")
 		}, haven.Unknown, "nothing was written"},
 		{"P5: one record cannot be read", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
-			s.raw[key{"b", WriterAgent}] = RawBeat{Host: "b", Writer: WriterAgent, Err: errors.New("permission denied")}
+			s.raw[key{"b", WriterAgent}] = RawHeartbeat{Host: "b", Writer: WriterAgent, Err: errors.New("permission denied")}
 			s.rounds(9, "a", "c")
 		}, haven.Unknown, "permission denied"},
 		{"P5: the record is gone", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
-			delete(s.beats, key{"b", WriterAgent})
+			delete(s.heartbeats, key{"b", WriterAgent})
 			s.rounds(9, "a", "c")
 		}, haven.Unknown, "no such record"},
 		{"P5: of another store", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
-			setB(s, func(b *Beat) { b.Store = testStore(9) })
+			setB(s, func(b *Heartbeat) { b.Store = testStore(9) })
 			s.rounds(9, "a", "b", "c")
 		}, haven.Unknown, "foreign"},
 		{"P5: of another host", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
-			setB(s, func(b *Beat) { b.Host = "z" })
+			setB(s, func(b *Heartbeat) { b.Host = "z" })
 			s.rounds(9, "a", "b", "c")
 		}, haven.Unknown, "foreign"},
 		{"P5: an earlier sequence is no movement", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
-			setB(s, func(b *Beat) { b.Sequence = 50 })
+			setB(s, func(b *Heartbeat) { b.Sequence = 50 })
 			s.rounds(2, "a", "c")
 		}, haven.Unknown, "older"},
 		{"P5: an earlier incarnation that moves", func(s *shelf) {
-			setB(s, func(b *Beat) { b.Incarnation = 5 })
+			setB(s, func(b *Heartbeat) { b.Incarnation = 5 })
 			s.rounds(3, "a", "b", "c")
-			setB(s, func(b *Beat) { b.Incarnation = 4 })
+			setB(s, func(b *Heartbeat) { b.Incarnation = 4 })
 			s.rounds(9, "a", "b", "c")
 		}, haven.Unknown, "older"},
 		{"P2: an earlier boot that moves is still running", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
-			setB(s, func(b *Beat) { b.Boot, b.Incarnation = "boot-b2", 2 })
+			setB(s, func(b *Heartbeat) { b.Boot, b.Incarnation = "boot-b2", 2 })
 			s.rounds(3, "a", "b", "c")
-			setB(s, func(b *Beat) { b.Boot, b.Incarnation = "boot-b", 3 })
+			setB(s, func(b *Heartbeat) { b.Boot, b.Incarnation = "boot-b", 3 })
 			s.rounds(9, "a", "b", "c")
 		}, haven.Yes, "sequence"},
 		{"P5: an earlier data directory that moves", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
-			setB(s, func(b *Beat) { b.State = "state-b2" })
+			setB(s, func(b *Heartbeat) { b.State = "state-b2" })
 			s.rounds(3, "a", "b", "c")
-			setB(s, func(b *Beat) { b.State = "state-b" })
+			setB(s, func(b *Heartbeat) { b.State = "state-b" })
 			s.rounds(9, "a", "b", "c")
 		}, haven.Unknown, "older"},
 		{"after an older record the present one goes on", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
-			setB(s, func(b *Beat) { b.Sequence -= 50 })
+			setB(s, func(b *Heartbeat) { b.Sequence -= 50 })
 			s.round("a", "c")
-			setB(s, func(b *Beat) { b.Sequence += 60 })
+			setB(s, func(b *Heartbeat) { b.Sequence += 60 })
 			s.round("a", "b", "c")
 		}, haven.Yes, ""},
 		{"a new boot is a new baseline", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
-			setB(s, func(b *Beat) { b.Boot, b.Incarnation, b.Sequence = "boot-b2", 2, 1 })
+			setB(s, func(b *Heartbeat) { b.Boot, b.Incarnation, b.Sequence = "boot-b2", 2, 1 })
 			s.round("a", "b", "c")
 		}, haven.Unknown, "unchanged since"},
 		{"a new boot that moves", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
-			setB(s, func(b *Beat) { b.Boot, b.Incarnation, b.Sequence = "boot-b2", 2, 1 })
+			setB(s, func(b *Heartbeat) { b.Boot, b.Incarnation, b.Sequence = "boot-b2", 2, 1 })
 			s.rounds(2, "a", "b", "c")
 		}, haven.Yes, ""},
 		{"P5: another store is at the path now", func(s *shelf) {
@@ -230,12 +230,12 @@ func TestTrackerEvaluates(t *testing.T) {
 			s.round("a", "b", "c")
 		}, haven.Unknown, "unchanged since"},
 		{"a host that beats slowly is stale later", func(s *shelf) {
-			setB(s, func(b *Beat) { b.Interval = 3 * time.Second })
+			setB(s, func(b *Heartbeat) { b.Interval = 3 * time.Second })
 			s.rounds(2, "a", "b", "c")
 			s.rounds(8, "a", "c")
 		}, haven.Yes, ""},
 		{"an unknown host does not vouch for the store", func(s *shelf) {
-			s.beats[key{"z", WriterAgent}] = Beat{Host: "z", Writer: WriterAgent, Incarnation: 1, Sequence: 1}
+			s.heartbeats[key{"z", WriterAgent}] = Heartbeat{Host: "z", Writer: WriterAgent, Incarnation: 1, Sequence: 1}
 			s.rounds(2, "a", "b", "c", "z")
 			s.rounds(9, "a", "z")
 		}, haven.Unknown, "all other hosts"},
@@ -322,16 +322,16 @@ func TestOwnReadBack(t *testing.T) {
 	}{
 		{"as written", func(*shelf) {}, haven.Yes, ""},
 		{"a given up write landed", func(s *shelf) {
-			s.edit("a", func(b *Beat) { b.Sequence++ })
+			s.edit("a", func(b *Heartbeat) { b.Sequence++ })
 			s.own.Attempted++
 		}, haven.Yes, ""},
 		{"a given up write did not land", func(s *shelf) { s.own.Attempted++ }, haven.Yes, ""},
 		{"an earlier beat", func(s *shelf) { s.own.Attempted++; s.own.Completed++ }, haven.No, "reads as"},
-		{"a later beat than any tried", func(s *shelf) { s.edit("a", func(b *Beat) { b.Sequence++ }) }, haven.No, "reads as"},
-		{"somebody else under this name", func(s *shelf) { s.edit("a", func(b *Beat) { b.Boot = "other" }) }, haven.No, "another writer"},
-		{"not there", func(s *shelf) { delete(s.beats, key{"a", WriterAgent}) }, haven.No, "is missing"},
+		{"a later beat than any tried", func(s *shelf) { s.edit("a", func(b *Heartbeat) { b.Sequence++ }) }, haven.No, "reads as"},
+		{"somebody else under this name", func(s *shelf) { s.edit("a", func(b *Heartbeat) { b.Boot = "other" }) }, haven.No, "another writer"},
+		{"not there", func(s *shelf) { delete(s.heartbeats, key{"a", WriterAgent}) }, haven.No, "is missing"},
 		{"damaged", func(s *shelf) {
-			s.raw[key{"a", WriterAgent}] = RawBeat{Host: "a", Writer: WriterAgent, Data: make([]byte, RecordSize)}
+			s.raw[key{"a", WriterAgent}] = RawHeartbeat{Host: "a", Writer: WriterAgent, Data: make([]byte, RecordSize)}
 		}, haven.No, "cannot be read"},
 		{"no write completed", func(s *shelf) { s.own.Completed = 0 }, haven.No, "do not complete"},
 		{"none completed for long", func(s *shelf) { s.own.Since = s.now.Add(-5 * time.Second) }, haven.No, "do not complete"},
@@ -371,8 +371,8 @@ func TestSilenceAndAge(t *testing.T) {
 func TestFinalHeartbeatAndEvidence(t *testing.T) {
 	s := newShelf(t)
 	s.rounds(3, "a", "b", "c")
-	s.edit("b", func(b *Beat) { b.Left = haven.LeaveShutdown })
-	s.edit("c", func(b *Beat) { b.Isolated = true })
+	s.edit("b", func(b *Heartbeat) { b.Left = haven.LeaveShutdown })
+	s.edit("c", func(b *Heartbeat) { b.Isolated = true })
 	s.round("a", "b", "c")
 	s.rounds(9, "a", "c")
 	snap := s.tr.Snapshot(s.now)
@@ -397,8 +397,8 @@ func TestFinalHeartbeatAndEvidence(t *testing.T) {
 		kind haven.EvidenceKind
 		b, c haven.Tri
 	}{
-		{haven.EvidenceAgentBeat, haven.No, haven.Yes},
-		{haven.EvidenceHelperBeat, haven.Unknown, haven.Unknown},
+		{haven.EvidenceAgentHeartbeat, haven.No, haven.Yes},
+		{haven.EvidenceHelperHeartbeat, haven.Unknown, haven.Unknown},
 		{haven.EvidenceLeft, haven.Yes, haven.No},
 		{haven.EvidenceIsolated, haven.Unknown, haven.Yes},
 	} {
@@ -411,11 +411,11 @@ func TestFinalHeartbeatAndEvidence(t *testing.T) {
 func TestTrackerForgetsUnknownHostsAndOldRuns(t *testing.T) {
 	s := newShelf(t)
 	for i := range 100 {
-		s.edit("b", func(b *Beat) { b.Incarnation++ })
+		s.edit("b", func(b *Heartbeat) { b.Incarnation++ })
 		k := key{haven.HostID("x" + string(rune('a'+i%26))), WriterAgent}
-		s.beats[k] = Beat{Host: k.host, Writer: WriterAgent, Sequence: 1}
+		s.heartbeats[k] = Heartbeat{Host: k.host, Writer: WriterAgent, Sequence: 1}
 		s.round("a", "b", "c")
-		delete(s.beats, k)
+		delete(s.heartbeats, k)
 	}
 	s.round("a", "b", "c")
 	if n := len(s.tr.tracks); n != 3 {
@@ -431,15 +431,15 @@ func TestTrackerForgetsUnknownHostsAndOldRuns(t *testing.T) {
 func TestTrackerNamelessRecordMayBeAnybodys(t *testing.T) {
 	tr := NewTracker(TrackerConfig{Self: "a", Writer: WriterAgent, Hosts: []haven.HostID{"a", "b"}, Interval: time.Second, StaleAfter: 4 * time.Second})
 	at := time.Now()
-	look := func(beats ...RawBeat) View {
+	look := func(heartbeats ...RawHeartbeat) View {
 		at = at.Add(time.Second)
-		tr.Step(Reading{Start: at, End: at, Store: testStore(1), Beats: beats})
+		tr.Step(Reading{Start: at, End: at, Store: testStore(1), Heartbeats: heartbeats})
 		return tr.Snapshot(at).Host("b").Agent
 	}
 	if v := look(); !v.Missing || v.Moving != haven.Unknown {
 		t.Errorf("nothing there: %+v", v)
 	}
-	if v := look(RawBeat{Err: ErrTorn}); v.Missing || v.Moving != haven.Unknown || v.Why != whyOwnerlessRecord {
+	if v := look(RawHeartbeat{Err: ErrTorn}); v.Missing || v.Moving != haven.Unknown || v.Why != whyOwnerlessRecord {
 		t.Errorf("something nameless there: %+v", v)
 	}
 	if v := look(); !v.Missing {
@@ -454,7 +454,7 @@ func TestUndated(t *testing.T) {
 		"reads fail":   func(s *shelf) { s.fail(10 * time.Second) },
 		"none is made": func(s *shelf) { s.now = s.now.Add(10 * time.Second) },
 		"it is torn": func(s *shelf) {
-			s.raw[key{"b", WriterAgent}] = RawBeat{Host: "b", Writer: WriterAgent, Data: []byte("torn")}
+			s.raw[key{"b", WriterAgent}] = RawHeartbeat{Host: "b", Writer: WriterAgent, Data: []byte("torn")}
 			s.rounds(10, "a", "c")
 			clear(s.raw)
 		},

@@ -23,29 +23,29 @@ type twin struct {
 }
 
 type decoded struct {
-	beat Beat
-	err  error
+	heartbeat Heartbeat
+	err       error
 }
 
-func (w twin) decode(store StoreID, raw RawBeat) (Beat, error) {
+func (w twin) decode(store StoreID, raw RawHeartbeat) (Heartbeat, error) {
 	if raw.Data == nil {
 		return DecodeAt(store, raw)
 	}
 	d, ok := w.decoded[&raw.Data[0]]
 	if !ok {
-		d.beat, d.err = DecodeAt(store, raw)
+		d.heartbeat, d.err = DecodeAt(store, raw)
 		w.decoded[&raw.Data[0]] = d
 	}
-	return d.beat, d.err
+	return d.heartbeat, d.err
 }
 
 // record is what one reading showed of one heartbeat.
 type record struct {
-	ok      bool // valid, and not older than what was there before
-	fresh   bool // the first of its life, or a later one than before
-	changed bool // a later one of the same life than before
-	unread  bool // this host was not read then
-	beat    Beat
+	ok        bool // valid, and not older than what was there before
+	fresh     bool // the first of its life, or a later one than before
+	changed   bool // a later one of the same life than before
+	unread    bool // this host was not read then
+	heartbeat Heartbeat
 }
 
 // good returns the good readings since the store last had another identity, and
@@ -70,35 +70,35 @@ func (w twin) good() (rs []Reading, follows []bool) {
 // records says what each reading showed of one heartbeat.
 func (w twin) records(rs []Reading, k key) []record {
 	var out []record
-	var accepted []Beat
-	var rival Beat // the first of the latest obsolete records of one writer in another boot
+	var accepted []Heartbeat
+	var rival Heartbeat // the first of the latest obsolete records of one writer in another boot
 	for _, r := range rs {
 		if r.Hosts != nil && !slices.Contains(r.Hosts, k.host) {
 			accepted = nil // What it wrote since then nobody knows: the next one is the first.
 			out = append(out, record{unread: true})
 			continue
 		}
-		i := slices.IndexFunc(r.Beats, func(b RawBeat) bool { return b.Host == k.host && b.Writer == k.writer })
+		i := slices.IndexFunc(r.Heartbeats, func(b RawHeartbeat) bool { return b.Host == k.host && b.Writer == k.writer })
 		if i < 0 {
 			out = append(out, record{})
 			continue
 		}
-		b, err := w.decode(r.Store, r.Beats[i])
+		b, err := w.decode(r.Store, r.Heartbeats[i])
 		if n := len(accepted); err == nil && (n == 0 || accepted[n-1].Boot != b.Boot) {
 			switch {
 			case !obsolete(accepted, b):
-				rival = Beat{}
+				rival = Heartbeat{}
 			case rival.processRunID() != b.processRunID():
 				rival = b
 			case b.Sequence > rival.Sequence: // That boot is still running.
-				accepted, rival = nil, Beat{}
+				accepted, rival = nil, Heartbeat{}
 			}
 		}
 		if err != nil || obsolete(accepted, b) {
 			out = append(out, record{})
 			continue
 		}
-		rec := record{ok: true, beat: b}
+		rec := record{ok: true, heartbeat: b}
 		if len(accepted) == 0 || accepted[len(accepted)-1].processRunID() != b.processRunID() {
 			rec.fresh = true
 		} else {
@@ -112,7 +112,7 @@ func (w twin) records(rs []Reading, k key) []record {
 }
 
 // obsolete reports whether a record is older than any that was accepted before.
-func obsolete(accepted []Beat, b Beat) bool {
+func obsolete(accepted []Heartbeat, b Heartbeat) bool {
 	for i, a := range accepted {
 		if a.processRunID() == b.processRunID() && a.Sequence > b.Sequence || a.State == b.State && a.Incarnation > b.Incarnation {
 			return true
@@ -166,11 +166,11 @@ func (w twin) late(k key) (late time.Duration) {
 // othersMoved is the start of the last reading up to the i-th that showed
 // movement of a host that vouches for the store.
 func (w twin) othersMoved(rs []Reading, subject haven.HostID, i int) (last time.Time, ok bool) {
-	vouching := slices.DeleteFunc(slices.Clone(w.cfg.Hosts), func(h haven.HostID) bool { return h == w.cfg.Self || h == subject })
-	if len(vouching) == 0 && subject != w.cfg.Self {
-		vouching = []haven.HostID{w.cfg.Self}
+	verifying := slices.DeleteFunc(slices.Clone(w.cfg.Hosts), func(h haven.HostID) bool { return h == w.cfg.Self || h == subject })
+	if len(verifying) == 0 && subject != w.cfg.Self {
+		verifying = []haven.HostID{w.cfg.Self}
 	}
-	for _, h := range vouching {
+	for _, h := range verifying {
 		for _, wr := range []Writer{WriterAgent, WriterHelper} {
 			start, moved, _ := lastFresh(rs, w.records(rs, key{h, wr}), i)
 			if moved && (!ok || start.After(last)) {
@@ -225,7 +225,7 @@ func (w twin) judge(now time.Time, k key) (haven.Tri, time.Duration, bool) {
 	for !recs[i].fresh {
 		i--
 	}
-	stale := max(w.cfg.StaleAfter, 3*min(recs[i].beat.Interval, time.Hour))
+	stale := max(w.cfg.StaleAfter, 3*min(recs[i].heartbeat.Interval, time.Hour))
 	switch {
 	case moved && now.Sub(start) < stale:
 		return haven.Yes, silent, lively
@@ -290,22 +290,22 @@ func drawPause(t *rapid.T) time.Duration {
 
 // drawnWorld holds what writers put on a store, with everything that can go wrong.
 type drawnWorld struct {
-	store StoreID
-	read  []haven.HostID // who is read; nil for all
-	keys  []key
-	beats map[key]Beat
-	lives int
-	bad   map[key]string // how a record is spoilt, for as long as it is
-	still map[key]bool   // writers that do not write
+	store      StoreID
+	read       []haven.HostID // who is read; nil for all
+	keys       []key
+	heartbeats map[key]Heartbeat
+	lives      int
+	bad        map[key]string // how a record is spoilt, for as long as it is
+	still      map[key]bool   // writers that do not write
 }
 
 func newDrawnWorld(hosts []haven.HostID) *drawnWorld {
-	w := &drawnWorld{store: testStore(1), beats: map[key]Beat{}, bad: map[key]string{}, still: map[key]bool{}}
+	w := &drawnWorld{store: testStore(1), heartbeats: map[key]Heartbeat{}, bad: map[key]string{}, still: map[key]bool{}}
 	for _, h := range hosts {
 		for _, wr := range []Writer{WriterAgent, WriterHelper} {
 			k := key{h, wr}
 			w.keys = append(w.keys, k)
-			w.beats[k] = Beat{Host: h, Writer: wr, Boot: "b0", State: "s0", Incarnation: 5, Sequence: 10, Interval: time.Second}
+			w.heartbeats[k] = Heartbeat{Host: h, Writer: wr, Boot: "b0", State: "s0", Incarnation: 5, Sequence: 10, Interval: time.Second}
 		}
 	}
 	return w
@@ -332,7 +332,7 @@ func (w *drawnWorld) draw(t *rapid.T, start time.Time) Reading {
 	for _, k := range w.keys {
 		w.change(t, k)
 		if raw, ok := w.show(t, k); ok && (w.read == nil || slices.Contains(w.read, k.host)) {
-			r.Beats = append(r.Beats, raw)
+			r.Heartbeats = append(r.Heartbeats, raw)
 		}
 	}
 	return r
@@ -340,7 +340,7 @@ func (w *drawnWorld) draw(t *rapid.T, start time.Time) Reading {
 
 // change lets a writer do something, mostly what it did before.
 func (w *drawnWorld) change(t *rapid.T, k key) {
-	b := w.beats[k]
+	b := w.heartbeats[k]
 	if !w.still[k] {
 		b.Sequence++
 	}
@@ -368,12 +368,12 @@ func (w *drawnWorld) change(t *rapid.T, k key) {
 	case 15, 16:
 		w.still[k] = false
 	}
-	w.beats[k] = b
+	w.heartbeats[k] = b
 }
 
-func (w *drawnWorld) show(t *rapid.T, k key) (RawBeat, bool) {
-	raw := RawBeat{Host: k.host, Writer: k.writer}
-	b := w.beats[k]
+func (w *drawnWorld) show(t *rapid.T, k key) (RawHeartbeat, bool) {
+	raw := RawHeartbeat{Host: k.host, Writer: k.writer}
+	b := w.heartbeats[k]
 	b.Store = w.store
 	switch w.bad[k] {
 	case "missing":
@@ -506,11 +506,11 @@ func (w *stallingWorld) tick(t *rapid.T) bool {
 	}
 	switch {
 	case w.readEnds.IsZero() && !w.now.Before(w.nextRead):
-		w.read = Reading{Start: w.now, Store: testStore(1), Beats: w.look(t)}
+		w.read = Reading{Start: w.now, Store: testStore(1), Heartbeats: w.look(t)}
 		w.readEnds, w.nextRead = w.now.Add(ticks(0, 10, "read takes")), w.now.Add(20*worldTick)
 	case !w.readEnds.IsZero() && !w.now.Before(w.readEnds):
 		if rapid.Bool().Draw(t, "it looked late") {
-			w.read.Beats = w.look(t)
+			w.read.Heartbeats = w.look(t)
 		}
 		w.read.End, w.readEnds = w.now, time.Time{}
 		w.tr.Step(w.read)
@@ -519,16 +519,16 @@ func (w *stallingWorld) tick(t *rapid.T) bool {
 	return false
 }
 
-func (w *stallingWorld) look(t *rapid.T) (beats []RawBeat) {
+func (w *stallingWorld) look(t *rapid.T) (heartbeats []RawHeartbeat) {
 	for _, id := range testHosts {
-		data, err := Encode(Beat{
+		data, err := Encode(Heartbeat{
 			Store: testStore(1), Host: id, Writer: WriterAgent, Boot: "b", State: "s", Incarnation: 1,
 			Sequence: uint64(len(w.hosts[id].wrote)), Interval: time.Second,
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		beats = append(beats, RawBeat{Host: id, Writer: WriterAgent, Data: data})
+		heartbeats = append(heartbeats, RawHeartbeat{Host: id, Writer: WriterAgent, Data: data})
 	}
-	return beats
+	return heartbeats
 }

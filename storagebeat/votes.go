@@ -106,7 +106,7 @@ func (d *dirStore) WriteBlocks(ctx context.Context, first int, data []byte) erro
 				return err
 			}
 		}
-		return errors.Join(f.WriteAt(aligned, 0), d.fs.syncDir(d.beatPath("")))
+		return errors.Join(f.WriteAt(aligned, 0), d.fs.syncDir(d.heartbeatPath("")))
 	})
 }
 
@@ -125,7 +125,7 @@ func (d *dirStore) withVoteFile(first int, mode blockio.Mode, use func(file) err
 			}
 		}
 		if d.writeHandles[votesName] == nil {
-			f, err := d.fs.open(d.beatPath(votesName), mode)
+			f, err := d.fs.open(d.heartbeatPath(votesName), mode)
 			if err != nil {
 				return err
 			}

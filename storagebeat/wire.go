@@ -64,25 +64,25 @@ type request struct {
 }
 
 type response struct {
-	ID       uint64       `json:"id"`
-	Error    *wireError   `json:"error,omitempty"`
-	Identity *Identity    `json:"identity,omitempty"`
-	Beats    []wireBeat   `json:"beats,omitempty"`
-	Pills    []wirePill   `json:"pills,omitempty"`
-	NoMail   string       `json:"no_mailbox,omitempty"`
-	Mirror   string       `json:"mirror,omitempty"`
-	Check    *CheckReport `json:"check,omitempty"`
-	Probe    *Probe       `json:"probe,omitempty"`
-	Attr     *FileAttr    `json:"attr,omitempty"`
-	FileID   string       `json:"file_id,omitempty"`
-	Images   ImageChain   `json:"images,omitzero"`
-	Usage    ImageUsage   `json:"usage,omitzero"`
+	ID         uint64          `json:"id"`
+	Error      *wireError      `json:"error,omitempty"`
+	Identity   *Identity       `json:"identity,omitempty"`
+	Heartbeats []wireHeartbeat `json:"beats,omitempty"`
+	Pills      []wirePill      `json:"pills,omitempty"`
+	NoMail     string          `json:"no_mailbox,omitempty"`
+	Mirror     string          `json:"mirror,omitempty"`
+	Check      *CheckReport    `json:"check,omitempty"`
+	Probe      *Probe          `json:"probe,omitempty"`
+	Attr       *FileAttr       `json:"attr,omitempty"`
+	FileID     string          `json:"file_id,omitempty"`
+	Images     ImageChain      `json:"images,omitzero"`
+	Usage      ImageUsage      `json:"usage,omitzero"`
 
 	records []byte
 }
 
-// wireBeat describes one heartbeat. Its record follows the header, unless Error is set.
-type wireBeat struct {
+// wireHeartbeat describes one heartbeat. Its record follows the header, unless Error is set.
+type wireHeartbeat struct {
 	Host   haven.HostID `json:"h"`
 	Writer Writer       `json:"w"`
 	Slot   uint16       `json:"s,omitempty"`
@@ -97,9 +97,9 @@ type wirePill struct {
 
 func (r *response) setContents(c Contents) {
 	r.Identity, r.NoMail, r.Mirror = &c.Identity, c.NoMailbox, c.Mirror
-	r.records = make([]byte, 0, (len(c.Beats)+len(c.Pills))*RecordSize)
-	for _, raw := range c.Beats {
-		r.Beats = append(r.Beats, wireBeat{raw.Host, raw.Writer, raw.Slot, toWire(raw.Err)})
+	r.records = make([]byte, 0, (len(c.Heartbeats)+len(c.Pills))*RecordSize)
+	for _, raw := range c.Heartbeats {
+		r.Heartbeats = append(r.Heartbeats, wireHeartbeat{raw.Host, raw.Writer, raw.Slot, toWire(raw.Err)})
 		if raw.Err == nil {
 			r.records = append(r.records, raw.Data...)
 		}
@@ -129,13 +129,13 @@ func (r *response) contents() (Contents, error) {
 		data, rest = rest[:RecordSize:RecordSize], rest[RecordSize:]
 		return data, nil
 	}
-	for _, w := range r.Beats {
-		raw := RawBeat{Host: w.Host, Writer: w.Writer, Slot: w.Slot, Err: fromWire(w.Error)}
+	for _, w := range r.Heartbeats {
+		raw := RawHeartbeat{Host: w.Host, Writer: w.Writer, Slot: w.Slot, Err: fromWire(w.Error)}
 		var err error
 		if raw.Data, err = next(raw.Err); err != nil {
 			return Contents{}, err
 		}
-		c.Beats = append(c.Beats, raw)
+		c.Heartbeats = append(c.Heartbeats, raw)
 	}
 	for _, w := range r.Pills {
 		raw := RawPill{Host: w.Host, Err: fromWire(w.Error)}

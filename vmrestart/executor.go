@@ -333,7 +333,7 @@ func wasStarted(info haven.VMInfo) bool {
 	case "", "starting-up":
 		return info.State == haven.VMRunning
 	}
-	return info.State == haven.VMRunning || (info.State == haven.VMPaused && info.Standing() != haven.StandingMoving)
+	return info.State == haven.VMRunning || (info.State == haven.VMPaused && info.StateClass() != haven.ClassMoving)
 }
 
 func (e *Executor) wakeRun() {

@@ -14,8 +14,8 @@ const (
 	maxReasons = 8
 	// reasonLength is how much of one reason is shown, in bytes.
 	reasonLength = 200
-	// remedyLength is the same for an entry of PlanVM.Lacks, which ends with advice on how to fix it.
-	remedyLength = 600
+	// fixLength is the same for an entry of PlanVM.Lacks, which ends with advice on how to fix it.
+	fixLength = 600
 )
 
 // clip shortens a reason.
@@ -33,7 +33,7 @@ func (p *planner) shortReason(v, h, obstacle int) string {
 			return "same as " + string(p.hosts[g].ID)
 		}
 	}
-	return plain.Abbreviate(why, remedyLength)
+	return plain.Abbreviate(why, fixLength)
 }
 
 // unplaced returns the placement of a VM that got no host, with the reasons.

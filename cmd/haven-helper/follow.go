@@ -16,7 +16,7 @@ import (
 const cacheCheck = time.Second
 
 // followCache applies each version of the settings that the agent saves, until ctx ends.
-func followCache(ctx context.Context, live *config.Live, web *helper.Server, beats *helper.Heartbeats, log *slog.Logger) {
+func followCache(ctx context.Context, live *config.Live, web *helper.Server, heartbeats *helper.Heartbeats, log *slog.Logger) {
 	tick := time.NewTicker(cacheCheck)
 	defer tick.Stop()
 	var seen os.FileInfo
@@ -28,7 +28,7 @@ func followCache(ctx context.Context, live *config.Live, web *helper.Server, bea
 		case <-tick.C:
 		}
 		cfg := live.Current()
-		beats.AgentSettled(config.ReadSettled(cfg.DataDir))
+		heartbeats.AgentSettled(config.ReadSettled(cfg.DataDir))
 		info, err := os.Stat(config.CachePath(cfg.DataDir))
 		if err != nil || (seen != nil && os.SameFile(seen, info) && seen.ModTime().Equal(info.ModTime())) {
 			continue

@@ -16,7 +16,7 @@ func TestFollowsTheCache(t *testing.T) {
 	s := newSite(t, filepath.Join(t.TempDir(), "none"))
 	old := s.store()
 	s.start("")
-	first := s.beat(old, func(storagebeat.Beat) bool { return true })
+	first := s.heartbeat(old, func(storagebeat.Heartbeat) bool { return true })
 
 	other := &site{t: t, dir: t.TempDir()}
 	added := other.store()
@@ -46,7 +46,9 @@ func TestFollowsTheCache(t *testing.T) {
 	if err := config.WriteSettled(cfg.DataDir, next.SettledMark()); err != nil {
 		t.Fatal(err)
 	}
-	s.beat(added, func(b storagebeat.Beat) bool { return b.Interval == 300*time.Millisecond && b.State == first.State })
+	s.heartbeat(added, func(b storagebeat.Heartbeat) bool {
+		return b.Interval == 300*time.Millisecond && b.State == first.State
+	})
 	if code, _, _ := s.get(fmt.Sprintf("/check-neighbour/127.0.0.9:%d", s.port)); code != 200 {
 		t.Errorf("check of the new host = %d", code)
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // P8: beside a real libvirtd that is stopped, every answer comes within 2 s and
-// says why, the beat goes on and claims to know nothing, and all is well again
+// says why, the heartbeat goes on and claims to know nothing, and all is well again
 // once libvirtd is.
 func TestLabStoppedLibvirtd(t *testing.T) {
 	path, err := exec.LookPath("libvirtd")
@@ -48,7 +48,7 @@ func TestLabStoppedLibvirtd(t *testing.T) {
 	if code, body, _ := s.get(fmt.Sprintf("/check-neighbour/127.0.0.1:%d", s.port)); code != 200 || body != "{\"status\":\"Up\"}\n" {
 		t.Errorf("check of itself = %d %q", code, body)
 	}
-	s.beat(store, func(b storagebeat.Beat) bool { return b.Complete && len(b.VMs) > 0 })
+	s.heartbeat(store, func(b storagebeat.Heartbeat) bool { return b.Complete && len(b.VMs) > 0 })
 	if err := libvirtd.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
@@ -62,13 +62,13 @@ func TestLabStoppedLibvirtd(t *testing.T) {
 		})
 	}
 	asks.Wait()
-	blind := s.beat(store, func(b storagebeat.Beat) bool { return !b.Complete })
-	s.beat(store, func(b storagebeat.Beat) bool { return !b.Complete && b.Sequence > blind.Sequence+2 })
+	blind := s.heartbeat(store, func(b storagebeat.Heartbeat) bool { return !b.Complete })
+	s.heartbeat(store, func(b storagebeat.Heartbeat) bool { return !b.Complete && b.Sequence > blind.Sequence+2 })
 	if err := libvirtd.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	until(list)
-	s.beat(store, func(b storagebeat.Beat) bool { return b.Complete })
+	s.heartbeat(store, func(b storagebeat.Heartbeat) bool { return b.Complete })
 }
 
 // sessionDaemon starts a libvirtd that needs no root and keeps all in dir.

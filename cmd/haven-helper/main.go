@@ -137,17 +137,17 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 		return err
 	}
 	live := config.NewLive(cfg)
-	beats, err := helper.NewHeartbeats(live, host, boot, virt, service.Boottime, storeset.ChildOpener([]string{"/proc/self/exe", storeChild}, cfg.Cluster), log)
+	heartbeats, err := helper.NewHeartbeats(live, host, boot, virt, service.Boottime, storeset.ChildOpener([]string{"/proc/self/exe", storeChild}, cfg.Cluster), log)
 	if err != nil || at.checkOnly {
 		return err
 	}
-	beats.Machine = storagebeat.MachineOf(service.SystemUUID(service.KernelUUID), service.StateID(cfg.DataDir))
-	beats.Departures = departures.In(cfg.DataDir)
+	heartbeats.Machine = storagebeat.MachineOf(service.SystemUUID(service.KernelUUID), service.StateID(cfg.DataDir))
+	heartbeats.Departures = departures.In(cfg.DataDir)
 	backup, err := newWatchdogBackup(boot, log)
 	if err != nil {
 		return err
 	}
-	beats.OnWrite, beats.Lease = backup.RecordWrite, leases
+	heartbeats.OnWrite, heartbeats.Lease = backup.RecordWrite, leases
 
 	// These tasks outlive ctx, so that the last heartbeats can be marked as a clean stop first.
 	parts, stop := context.WithCancel(context.WithoutCancel(ctx))
@@ -155,12 +155,12 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 	defer running.Wait()
 	defer stop()
 	running.Go(func() { certs.renew(parts) })
-	running.Go(func() { beats.Run(parts) })
+	running.Go(func() { heartbeats.Run(parts) })
 	endFeeding := backup.Start(parts)
 	defer endFeeding()
 	go reloadOnSignal(parts, reloads, web, password, certs, log) // It is not waited for: the file system may hang.
-	go followCache(parts, live, web, beats, log)                 // Likewise.
-	go beats.TrackFirmware(parts, virt)                          // Likewise.
+	go followCache(parts, live, web, heartbeats, log)            // Likewise.
+	go heartbeats.TrackFirmware(parts, virt)                     // Likewise.
 	ended := make(chan error, 1)
 	running.Go(func() {
 		ended <- web.Run(parts, func(addr string) {
@@ -174,8 +174,8 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 	case <-ctx.Done():
 		log.Info("stopping")
 		service.Notify(log, service.Stopping)
-		disarmOrphan(backup, beats, cfg.DataDir, endFeeding, log)
-		beats.MarkStopping(parts)
+		disarmOrphan(backup, heartbeats, cfg.DataDir, endFeeding, log)
+		heartbeats.MarkStopping(parts)
 		stop()
 		return <-ended
 	}

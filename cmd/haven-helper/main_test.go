@@ -199,8 +199,8 @@ func (s *site) get(path string) (code int, body string, took time.Duration) {
 	return resp.StatusCode, string(b), time.Since(began)
 }
 
-// beat waits for a beat of the helper that pleases.
-func (s *site) beat(c *storagebeat.Child, pleases func(storagebeat.Beat) bool) storagebeat.Beat {
+// heartbeat waits for a heartbeat of the helper that pleases.
+func (s *site) heartbeat(c *storagebeat.Child, pleases func(storagebeat.Heartbeat) bool) storagebeat.Heartbeat {
 	s.t.Helper()
 	for limit := time.Now().Add(10 * time.Second); time.Now().Before(limit); time.Sleep(50 * time.Millisecond) {
 		contents, err := c.ReadAll(s.t.Context())
@@ -208,16 +208,16 @@ func (s *site) beat(c *storagebeat.Child, pleases func(storagebeat.Beat) bool) s
 			continue
 		}
 		for _, e := range storagebeat.Dump(contents) {
-			if e.Beat != nil && e.Writer == "helper" && e.Host == "h1" && pleases(*e.Beat) {
-				return *e.Beat
+			if e.Heartbeat != nil && e.Writer == "helper" && e.Host == "h1" && pleases(*e.Heartbeat) {
+				return *e.Heartbeat
 			}
 		}
 	}
 	s.t.Fatalf("no such beat: %s", s.log)
-	return storagebeat.Beat{}
+	return storagebeat.Heartbeat{}
 }
 
-// The whole helper without a libvirtd: it says so, its beat moves all the same
+// The whole helper without a libvirtd: it says so, its heartbeat moves all the same
 // and claims to know nothing, and it says farewell.
 func TestWithoutLibvirtd(t *testing.T) {
 	s := newSite(t, filepath.Join(t.TempDir(), "none"))
@@ -239,13 +239,13 @@ func TestWithoutLibvirtd(t *testing.T) {
 			t.Errorf("check of %s = %d, want 403", other, code)
 		}
 	}
-	first := s.beat(store, func(b storagebeat.Beat) bool { return true })
+	first := s.heartbeat(store, func(b storagebeat.Heartbeat) bool { return true })
 	if first.Boot != "boot-1" || first.Complete || first.Left != haven.LeaveNone {
 		t.Errorf("beat %+v", first)
 	}
-	s.beat(store, func(b storagebeat.Beat) bool { return b.Sequence > first.Sequence && b.State == first.State })
+	s.heartbeat(store, func(b storagebeat.Heartbeat) bool { return b.Sequence > first.Sequence && b.State == first.State })
 	stop()
-	s.beat(store, func(b storagebeat.Beat) bool { return b.Left == haven.LeaveStopped })
+	s.heartbeat(store, func(b storagebeat.Heartbeat) bool { return b.Left == haven.LeaveStopped })
 	if strings.Contains(s.log.String(), "s3cret") {
 		t.Errorf("the password is in the log: %s", s.log)
 	}

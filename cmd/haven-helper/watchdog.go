@@ -51,14 +51,14 @@ func petHeldDevice(path string) error {
 }
 
 // disarmOrphan stops a watchdog that an agent has left armed. It gives up if the data directory or the device hangs.
-func disarmOrphan(backup *feeding.BackupFeeder, beats *helper.Heartbeats, dataDir string, endFeeding func(), log *slog.Logger) {
+func disarmOrphan(backup *feeding.BackupFeeder, heartbeats *helper.Heartbeats, dataDir string, endFeeding func(), log *slog.Logger) {
 	const trouble = "cannot disarm the watchdog, so this host will be RESET unless havend or haven-helper starts now"
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		stopped, err := backup.Disarm(context.Background(), feeding.Disarmer{
 			ExcludeAgents: func() (func(), error) { return excludeAgents(dataDir) }, Save: watchdog.File(handover.WatchdogFile).Save,
-			Withdraw: beats.WithdrawDeadline, StopDevice: stopHeldDevice, EndFeeding: endFeeding,
+			Withdraw: heartbeats.WithdrawDeadline, StopDevice: stopHeldDevice, EndFeeding: endFeeding,
 		})
 		switch {
 		case stopped:

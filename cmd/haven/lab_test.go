@@ -96,7 +96,7 @@ func TestStoreOnADevice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := storagebeat.Beat{
+	b := storagebeat.Heartbeat{
 		Store: contents.Identity.ID, Host: "kvm-07", Writer: storagebeat.WriterAgent, Boot: "b", State: "s", Incarnation: 1, Sequence: 42, Interval: time.Second,
 	}
 	data, err := storagebeat.Encode(b)
@@ -104,7 +104,7 @@ func TestStoreOnADevice(t *testing.T) {
 		t.Fatal(err)
 	}
 	child.SetSlot(7)
-	if err := child.Write(t.Context(), storagebeat.RawBeat{Host: b.Host, Writer: b.Writer, Data: data}); err != nil {
+	if err := child.Write(t.Context(), storagebeat.RawHeartbeat{Host: b.Host, Writer: b.Writer, Data: data}); err != nil {
 		t.Fatal(err)
 	}
 	if err := child.Close(); err != nil {

@@ -17,7 +17,7 @@ func (b *bench) run(host HostCheck, device func(sincePet time.Duration) Done) (l
 		done.Action = b.out.Do
 		b.step(Input{
 			Done: done, Host: host, Alone: true, Saved: b.out.Version,
-			Heard: []Heard{{Sent: b.now, Asked: b.out.Declare, Holds: b.out.Declare}}, Wrote: []Wrote{{Store: "A", Start: b.now, Said: b.out.Beat}},
+			Heard: []Heard{{Sent: b.now, Asked: b.out.Declare, Holds: b.out.Declare}}, Wrote: []Wrote{{Store: "A", Start: b.now, Said: b.out.Heartbeat}},
 		})
 		if b.out.Declare.Armed() && b.k.checksTimer() {
 			b.t.Fatal("a deadline is declared before the timer has moved")

@@ -38,7 +38,7 @@ func TestFailedHoldKeepsTheLongDeadline(t *testing.T) {
 	}
 	b.step(Input{Done: Done{Action: Hold, Err: ErrUnable}})
 	b.heard(b.out.Declare)
-	if b.do(0); b.out.Declare.Bound != 18*time.Second || b.out.Beat != 18*time.Second || !strings.Contains(b.out.Trouble, "4s longer") {
+	if b.do(0); b.out.Declare.Bound != 18*time.Second || b.out.Heartbeat != 18*time.Second || !strings.Contains(b.out.Trouble, "4s longer") {
 		t.Errorf("%+v", b.out)
 	}
 	heldBench(t)
@@ -52,7 +52,7 @@ func TestLostHolder(t *testing.T) {
 	}
 	b.step(Input{Done: Done{Action: Open, Err: ErrNotHeld}})
 	b.now += retrySoon
-	if b.step(Input{}); b.out.Do != Nothing || b.out.Declare.Armed() || b.out.Beat != 0 {
+	if b.step(Input{}); b.out.Do != Nothing || b.out.Declare.Armed() || b.out.Heartbeat != 0 {
 		t.Fatalf("%+v, want the deadline to be withdrawn first", b.out)
 	}
 	if b.heard(haven.Watchdog{}); b.out.Do != Open || b.out.Held {

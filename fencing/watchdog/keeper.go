@@ -87,7 +87,7 @@ type Keeper struct {
 	holding holding
 	timer   timerCheck
 
-	// record.Standing has every declaration that the ledger may hold. ledgerAgrees is set if the master's last
+	// record.Guarantees has every declaration that the ledger may hold. ledgerAgrees is set if the master's last
 	// answer matched the current one, which was made at declaredAt.
 	declaredAt   time.Duration
 	ledgerAgrees bool
@@ -196,7 +196,7 @@ func (k *Keeper) finish(now time.Duration, d Done) {
 		k.markRecordChanged()
 	}
 	if d.Action == Open {
-		k.timer.due = d.Left > 0 && len(k.record.Standing) == 0
+		k.timer.due = d.Left > 0 && len(k.record.Guarantees) == 0
 	}
 	switch d.Action {
 	case Open, SetTimeout:
@@ -234,7 +234,7 @@ func (k *Keeper) onActionFailed(now time.Duration, d Done) {
 		k.retryAt = now + retryOpen
 		k.openAfterVersion, k.record.Armed = 0, false
 		k.markRecordChanged()
-	case d.Action == SetTimeout && len(k.record.Standing) == 0:
+	case d.Action == SetTimeout && len(k.record.Guarantees) == 0:
 		k.unusableReason = k.failure
 	}
 }
@@ -285,27 +285,27 @@ func (k *Keeper) onAnswer(h Heard) {
 	current := h.Sent >= k.declaredAt && h.Asked.Equal(r.Declared)
 	switch {
 	case current && h.Holds.Equal(r.Declared) && k.pendingAt == 0:
-		if k.ledgerAgrees && len(r.Standing) <= 1 {
+		if k.ledgerAgrees && len(r.Guarantees) <= 1 {
 			break
 		}
-		k.ledgerAgrees, r.Standing = true, nil
+		k.ledgerAgrees, r.Guarantees = true, nil
 		if r.Declared.Armed() {
-			r.Standing = []haven.Watchdog{r.Declared}
+			r.Guarantees = []haven.Watchdog{r.Declared}
 		}
 		k.markRecordChanged()
 	case h.Holds.Armed():
 		// The ledger's declaration must be honoured, even if this process did not make it.
-		k.addStanding(h.Holds)
+		k.addGuarantee(h.Holds)
 	}
 	if current && !h.Holds.Equal(r.Declared) {
 		k.ledgerAgrees = false
 	}
 }
 
-// addStanding adds a declaration to those that the ledger may hold.
-func (k *Keeper) addStanding(w haven.Watchdog) {
-	if !slices.ContainsFunc(k.record.Standing, w.Equal) {
-		k.record.Standing = append(slices.Clone(k.record.Standing), w)
+// addGuarantee adds a declaration to those that the ledger may hold.
+func (k *Keeper) addGuarantee(w haven.Watchdog) {
+	if !slices.ContainsFunc(k.record.Guarantees, w.Equal) {
+		k.record.Guarantees = append(slices.Clone(k.record.Guarantees), w)
 		k.markRecordChanged()
 	}
 }
@@ -319,7 +319,7 @@ func (k *Keeper) onWrite(w Wrote) {
 		return
 	}
 	k.markAlive(w.Start)
-	if k.disarming && w.Said == 0 && w.Start >= k.disarmedAt && len(k.record.Standing) > 0 {
+	if k.disarming && w.Said == 0 && w.Start >= k.disarmedAt && len(k.record.Guarantees) > 0 {
 		k.disarmWritten = true
 	}
 }
@@ -334,7 +334,7 @@ func (k *Keeper) markAlive(at time.Duration) {
 // long that a declared bound would be exceeded.
 func (k *Keeper) allowedSilence() time.Duration {
 	t := k.record.Silence
-	for _, s := range k.record.Standing {
+	for _, s := range k.record.Guarantees {
 		t = min(t, s.Bound-k.record.bound(0))
 	}
 	return t
@@ -351,7 +351,7 @@ func (k *Keeper) mayPet(now time.Duration) bool {
 
 // mayStop reports whether the cluster no longer relies on the device.
 func (k *Keeper) mayStop() bool {
-	return k.disarming && (len(k.record.Standing) == 0 || k.disarmWritten)
+	return k.disarming && (len(k.record.Guarantees) == 0 || k.disarmWritten)
 }
 
 // declare decides what to register in the ledger. A declaration is saved in the record before it is sent.
@@ -371,7 +371,7 @@ func (k *Keeper) declare(now time.Duration) {
 			ask(k.pending)
 		}
 	case !next.Equal(k.record.Declared) && (k.ledgerAgrees || !k.record.Declared.Armed()):
-		k.addStanding(next)
+		k.addGuarantee(next)
 		k.pending, k.pendingAt = next, k.version
 	}
 }
@@ -467,7 +467,7 @@ func (k *Keeper) mayArm(now time.Duration) bool {
 		return false
 	case k.host != (HostCheck{}): // The host's checks are pending or have failed.
 		return false
-	case !k.ledgerAgrees, r.Declared.Armed(), len(r.Standing) > 0: // The ledger may hold a declaration for the device.
+	case !k.ledgerAgrees, r.Declared.Armed(), len(r.Guarantees) > 0: // The ledger may hold a declaration for the device.
 		return false
 	case len(k.stores) == 0: // A declaration needs a heartbeat store.
 		return false
@@ -499,13 +499,13 @@ func (k *Keeper) describe(now time.Duration, out *Output) {
 	r.Life = k.lastAlive
 	out.Record, out.Version, out.Declare, out.Agreed, out.Life = *r, k.version, r.Declared, k.ledgerAgrees, k.lastAlive
 	out.Trouble = cmp.Or(k.unusableReason, k.host.Failure, k.failure, k.holding.trouble)
-	if r.Armed && len(r.Standing) > 0 && !k.mayStop() {
+	if r.Armed && len(r.Guarantees) > 0 && !k.mayStop() {
 		out.Silence = k.allowedSilence()
 		out.Overdue = max(out.Silence, 0) + r.countdown() + r.Timeout/2
 	}
 	bound := r.bound(r.Silence)
 	if r.Armed && k.openAfterVersion == 0 && !k.disarming {
-		out.Beat = bound
+		out.Heartbeat = bound
 	}
 	switch {
 	case !r.Armed || k.openAfterVersion > 0:

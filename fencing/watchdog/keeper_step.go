@@ -106,9 +106,9 @@ type Output struct {
 	// holder does not have it.
 	Held    bool
 	Timeout time.Duration // the value, for SetTimeout
-	// Declare is the declaration to send in reports. Beat is the bound to write in heartbeats.
-	Declare haven.Watchdog
-	Beat    time.Duration
+	// Declare is the declaration to send in reports. Heartbeat is the bound to write in heartbeats.
+	Declare   haven.Watchdog
+	Heartbeat time.Duration
 	// The caller saves Record and then passes Version as Input.Saved. Some actions wait for that.
 	Record  Record
 	Version uint64

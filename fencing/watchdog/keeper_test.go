@@ -51,13 +51,13 @@ type world struct {
 	writes  []write
 
 	// The cluster: what the ledger holds, and the newest time that a life can be of.
-	holds  haven.Watchdog
-	since  time.Duration // when it came to hold that
-	acked  time.Duration // the latest sending, less the verification, of an answered report
-	landed map[string]time.Duration
-	beat   time.Duration // the newest heartbeat's word
-	stops  int
-	armed  int // times that the ledger came to hold a promise
+	holds     haven.Watchdog
+	since     time.Duration // when it came to hold that
+	acked     time.Duration // the latest sending, less the verification, of an answered report
+	landed    map[string]time.Duration
+	heartbeat time.Duration // the newest heartbeat's word
+	stops     int
+	armed     int // times that the ledger came to hold a promise
 
 	// The paths from the host.
 	master    string // good, stale (it answers, and leads no more), or gone
@@ -101,7 +101,7 @@ func (w *world) pass(d time.Duration) {
 // whose newest heartbeat does not take it back, was reset Bound after its last life at
 // the latest (P1, P2).
 func (w *world) check(now time.Duration) {
-	if w.fired || !w.holds.Armed() || w.beat == 0 {
+	if w.fired || !w.holds.Armed() || w.heartbeat == 0 {
 		return
 	}
 	last := max(w.since, w.acked)
@@ -220,7 +220,7 @@ func (w *world) land(completed bool) {
 	if !slices.Contains(w.reachable, x.store) {
 		return
 	}
-	w.landed[x.store], w.beat = max(w.landed[x.store], x.start), x.said
+	w.landed[x.store], w.heartbeat = max(w.landed[x.store], x.start), x.said
 	if completed {
 		w.wrote = append(w.wrote, Wrote{Store: x.store, Start: x.start, Said: x.said})
 	}
@@ -316,7 +316,7 @@ func (w *world) turn() {
 		}
 	case "write":
 		if w.k != nil && len(w.writes) < 3 {
-			w.writes = append(w.writes, write{rapid.SampledFrom([]string{"A", "B", "C"}).Draw(w.t, "store"), w.now, w.out.Beat})
+			w.writes = append(w.writes, write{rapid.SampledFrom([]string{"A", "B", "C"}).Draw(w.t, "store"), w.now, w.out.Heartbeat})
 		}
 	case "land":
 		if len(w.writes) > 0 {
@@ -358,7 +358,7 @@ func (w *world) well() {
 		w.save()
 		w.send()
 		for _, store := range []string{"A", "B", "C"} {
-			w.writes = append(w.writes, write{store, w.now, w.out.Beat})
+			w.writes = append(w.writes, write{store, w.now, w.out.Heartbeat})
 		}
 		w.pass(250 * ms)
 		for len(w.reports) > 0 {
@@ -426,11 +426,11 @@ func armedBench(t *testing.T) *bench {
 	if b.step(Input{Saved: b.out.Version}); b.out.Do != Nothing {
 		t.Fatal("it does something without any sign of life")
 	}
-	b.step(Input{Wrote: []Wrote{{Store: "A", Start: b.now, Said: b.out.Beat}}})
+	b.step(Input{Wrote: []Wrote{{Store: "A", Start: b.now, Said: b.out.Heartbeat}}})
 	if b.heard(haven.Watchdog{}); b.out.Do != Nothing {
 		t.Fatal("it opens the device before the record of it is saved")
 	}
-	if b.step(Input{Saved: b.out.Version}); b.out.Do != Open || b.out.Beat != 0 || b.out.Declare.Armed() {
+	if b.step(Input{Saved: b.out.Version}); b.out.Do != Open || b.out.Heartbeat != 0 || b.out.Declare.Armed() {
 		t.Fatalf("%+v, want the device to be opened and nothing told", b.out)
 	}
 	b.step(Input{Done: Done{Action: Open, Timeout: 30 * time.Second}, Saved: b.out.Version})
@@ -438,14 +438,14 @@ func armedBench(t *testing.T) *bench {
 		t.Fatalf("%+v, want the timeout to be set before anything is declared", b.out)
 	}
 	b.step(Input{Done: Done{Action: SetTimeout, Timeout: 4 * time.Second}})
-	if b.step(Input{Wrote: []Wrote{{Store: "A", Start: b.now}}}); len(b.out.Record.Standing) != 0 {
+	if b.step(Input{Wrote: []Wrote{{Store: "A", Start: b.now}}}); len(b.out.Record.Guarantees) != 0 {
 		t.Fatal("it promises by a store on which its latest beat says that nothing is armed")
 	}
-	if b.step(Input{Wrote: []Wrote{{Store: "A", Start: b.now, Said: b.out.Beat}}}); b.out.Declare.Armed() || len(b.out.Record.Standing) != 1 {
+	if b.step(Input{Wrote: []Wrote{{Store: "A", Start: b.now, Said: b.out.Heartbeat}}}); b.out.Declare.Armed() || len(b.out.Record.Guarantees) != 1 {
 		t.Fatal("it asks for a promise that the next process would not know of")
 	}
 	want := haven.Watchdog{Bound: 18 * time.Second, Stores: []string{"A"}}
-	if b.do(0); !b.out.Declare.Equal(want) || b.out.Beat != want.Bound || b.out.State != Armed {
+	if b.do(0); !b.out.Declare.Equal(want) || b.out.Heartbeat != want.Bound || b.out.State != Armed {
 		t.Fatalf("%+v, want %+v to be asked for", b.out, want)
 	}
 	b.heard(want)
@@ -460,7 +460,7 @@ func TestArmFirstThenDeclare(t *testing.T) { armedBench(t) }
 func TestUndeclaredStoreDoesNotKeepTheHostAlive(t *testing.T) {
 	b := armedBench(t)
 	b.now += 5 * time.Second
-	b.step(Input{Wrote: []Wrote{{Store: "B", Start: b.now, Said: b.out.Beat}}, Saved: b.out.Version})
+	b.step(Input{Wrote: []Wrote{{Store: "B", Start: b.now, Said: b.out.Heartbeat}}, Saved: b.out.Version})
 	b.do(0)
 	want := haven.Watchdog{Bound: 18 * time.Second, Stores: []string{"A", "B"}}
 	if !b.out.Declare.Equal(want) || b.out.Life >= b.now {
@@ -469,7 +469,7 @@ func TestUndeclaredStoreDoesNotKeepTheHostAlive(t *testing.T) {
 	b.heard(want)
 	b.do(0)
 	b.now += time.Second
-	if b.step(Input{Wrote: []Wrote{{Store: "B", Start: b.now, Said: b.out.Beat}}}); b.out.Life != b.now {
+	if b.step(Input{Wrote: []Wrote{{Store: "B", Start: b.now, Said: b.out.Heartbeat}}}); b.out.Life != b.now {
 		t.Errorf("life at %s of %s after the ledger has it", b.out.Life, b.now)
 	}
 }
@@ -480,7 +480,7 @@ func TestDisarm(t *testing.T) {
 	held := b.out.Declare
 	disarm := func(in Input) Output { in.Disarm, in.Saved = true, b.out.Version; return b.step(in) }
 	disarm(Input{})
-	if b.out.Do == Stop || b.out.Beat != 0 || b.out.Declare.Armed() || b.out.State != Disarming {
+	if b.out.Do == Stop || b.out.Heartbeat != 0 || b.out.Declare.Armed() || b.out.State != Disarming {
 		t.Fatalf("%+v, want it to tell first", b.out)
 	}
 	if disarm(Input{Heard: []Heard{{Sent: b.now, Asked: haven.Watchdog{}, Holds: held}}}); b.out.Do == Stop {
@@ -495,11 +495,11 @@ func TestDisarm(t *testing.T) {
 	if disarm(Input{Heard: []Heard{{Sent: b.now - 1, Asked: held, Holds: haven.Watchdog{}}}}); b.out.Do == Stop {
 		t.Error("stopped for the answer to an earlier report")
 	}
-	byBeat := *b.k
+	byHeartbeat := *b.k
 	if disarm(Input{Wrote: []Wrote{{Store: "A", Start: b.now}}}); b.out.Do != Stop {
 		t.Errorf("%+v after a beat says so", b.out)
 	}
-	*b.k = byBeat
+	*b.k = byHeartbeat
 	if disarm(Input{Heard: []Heard{{Sent: b.now, Asked: haven.Watchdog{}, Holds: haven.Watchdog{}}}}); b.out.Do != Stop {
 		t.Errorf("%+v after the ledger has it", b.out)
 	}
@@ -516,7 +516,7 @@ func TestEachStopIsAnnouncedAnew(t *testing.T) {
 	b.step(Input{Disarm: true, Wrote: []Wrote{{Store: "A", Start: first}}})
 	b.now += time.Second
 	b.step(Input{})
-	b.step(Input{Wrote: []Wrote{{Store: "A", Start: b.now, Said: b.out.Beat}}})
+	b.step(Input{Wrote: []Wrote{{Store: "A", Start: b.now, Said: b.out.Heartbeat}}})
 	if !b.step(Input{Saved: b.out.Version}).Declare.Armed() {
 		t.Fatal("the deadline is not declared again")
 	}
@@ -540,7 +540,7 @@ func TestTakeOver(t *testing.T) {
 		return n
 	}
 	n := next(b.now + time.Second)
-	if n.out.Do != Nothing || n.out.Record.PID != 2 || !n.out.Declare.Equal(left.Declared) || n.out.Beat == 0 || n.out.State != Orphan {
+	if n.out.Do != Nothing || n.out.Record.PID != 2 || !n.out.Declare.Equal(left.Declared) || n.out.Heartbeat == 0 || n.out.State != Orphan {
 		t.Fatalf("%+v while the process before it may live", n.out)
 	}
 	if n.step(Input{Alone: true}); n.out.Do != Nothing || n.out.Record.PID != 3 {
@@ -570,7 +570,7 @@ func TestLongerTerms(t *testing.T) {
 	left := armedBench(t).out.Record
 	longer := Terms{Device: "/dev/watchdog", Timeout: 5 * time.Second, Silence: 6 * time.Second}
 	n := &bench{t: t, k: NewKeeper(left.Life, &longer, Record{Boot: boo, PID: 3}, left), now: left.Life + time.Second}
-	if n.step(Input{Alone: true}); n.out.Declare.Armed() || n.out.Beat != 0 {
+	if n.step(Input{Alone: true}); n.out.Declare.Armed() || n.out.Heartbeat != 0 {
 		t.Errorf("%+v, want it to be disarmed first", n.out)
 	}
 	patient := Terms{Device: "/dev/watchdog", Timeout: 4 * time.Second, Silence: 20 * time.Second}
@@ -621,7 +621,7 @@ func TestLivingHostIsNotReset(t *testing.T) {
 					t.Fatalf("reset at %s", fires)
 				}
 				if path == "beats" {
-					b.step(Input{Wrote: []Wrote{{Store: "A", Start: b.now - ms, Said: b.out.Beat}}, Saved: b.out.Version})
+					b.step(Input{Wrote: []Wrote{{Store: "A", Start: b.now - ms, Said: b.out.Heartbeat}}, Saved: b.out.Version})
 				} else {
 					b.heard(b.out.Declare)
 				}

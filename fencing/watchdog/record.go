@@ -43,10 +43,10 @@ type Record struct {
 	Timeout time.Duration `json:"timeout_ns,omitempty"`
 	Asked   time.Duration `json:"asked_ns,omitempty"`
 	Life    time.Duration `json:"life_ns,omitempty"`
-	// Declared is the reset guarantee that this host last asked the master to register. Standing has
+	// Declared is the reset guarantee that this host last asked the master to register. Guarantees has
 	// every guarantee that the ledger may still hold; the host must keep all of them.
-	Declared haven.Watchdog   `json:"declared,omitzero"`
-	Standing []haven.Watchdog `json:"standing,omitempty"`
+	Declared   haven.Watchdog   `json:"declared,omitzero"`
+	Guarantees []haven.Watchdog `json:"standing,omitempty"`
 }
 
 // bound returns the deadline that the host keeps with the given silence.
@@ -65,7 +65,7 @@ func (r *Record) countdown() time.Duration {
 // Counts reports whether a write to the store is a sign of life: every declaration that the ledger may
 // hold must list the store.
 func (r *Record) Counts(store string) bool {
-	return !slices.ContainsFunc(r.Standing, func(s haven.Watchdog) bool { return !slices.Contains(s.Stores, store) })
+	return !slices.ContainsFunc(r.Guarantees, func(s haven.Watchdog) bool { return !slices.Contains(s.Stores, store) })
 }
 
 // File keeps the record. It belongs on a file system in memory, which is empty

@@ -9,7 +9,7 @@ import (
 )
 
 // buildHeartbeat returns the heartbeat that this agent writes to the stores.
-func (a *Agent) buildHeartbeat() storagebeat.Beat {
+func (a *Agent) buildHeartbeat() storagebeat.Heartbeat {
 	starting := a.vms.Orders.Starting(0)
 	vms, complete := a.vmWatcher.Running()
 	departed, missed := a.vmWatcher.MigratedAway() // Read after Running, so that a VM that migrates away in between is in one of the lists.
@@ -26,7 +26,7 @@ func (a *Agent) buildHeartbeat() storagebeat.Beat {
 	disks := a.vmWatcher.DiskSums(a.d.Boottime())
 	disks.Firmware = a.vms.Orders.FirmwareSums()
 	master, _ := a.consensus.Master()
-	return storagebeat.Beat{
+	return storagebeat.Heartbeat{
 		Term: a.consensus.Term(), Master: master, KnowsLedger: a.ledger.Generation() > 0 || a.consensus.Election.HasLedger(),
 		Isolated: a.detect.SelfCheck.Isolated(), Releasing: releasing, Resetting: a.selffence.Resetting(),
 		Left: a.report.Leaving(), PoweringOff: a.report.PoweringOff(), VMs: vms, Complete: complete,
@@ -39,17 +39,17 @@ func (a *Agent) buildHeartbeat() storagebeat.Beat {
 // heartbeatCallbacks returns two callbacks for the heartbeat writer of one store. content builds a heartbeat. wrote
 // reports the finished write to the watchdog and the storage lease, whose deadlines count from when that heartbeat
 // was built. One goroutine calls both, content right before each write.
-func (a *Agent) heartbeatCallbacks() (content func() storagebeat.Beat, wrote func(storagebeat.Beat)) {
+func (a *Agent) heartbeatCallbacks() (content func() storagebeat.Heartbeat, wrote func(storagebeat.Heartbeat)) {
 	var began time.Duration
 	var leased lease.Heartbeat
-	content = func() storagebeat.Beat {
+	content = func() storagebeat.Heartbeat {
 		began = a.d.Boottime()
 		leased = a.selffence.Lease.NextHeartbeat(began)
 		b := a.buildHeartbeat()
 		b.Lease = leased.Holds
 		return b
 	}
-	return content, func(b storagebeat.Beat) {
+	return content, func(b storagebeat.Heartbeat) {
 		a.selffence.Lease.RecordHeartbeat(b.Store.String(), leased)
 		if a.selffence.Watchdog != nil {
 			a.selffence.Watchdog.RecordHeartbeat(began, b)

@@ -279,7 +279,7 @@ func TestPowerCommandNeedsFreshVerdictOfSameBoot(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			j := &detect.Result{
 				At: now.Add(-tt.age), Boots: map[haven.HostID]haven.BootID{tt.host: tt.boot}, Hosts: map[haven.HostID]int{tt.host: 0},
-				Output: detector.Output{Hosts: []detector.Judgement{{Host: tt.host, Verdict: tt.verdict}}},
+				Output: detector.Output{Hosts: []detector.HostResult{{Host: tt.host, Verdict: tt.verdict}}},
 			}
 			if err := j.CheckStillFailed(now, action); (err == nil) != tt.want {
 				t.Errorf("%v, want it allowed: %t", err, tt.want)

@@ -26,7 +26,7 @@ type fakeMailbox struct {
 	mu      sync.Mutex
 	host    haven.HostID
 	data    []byte
-	last    storagebeat.Beat // the last attempted write
+	last    storagebeat.Heartbeat // the last attempted write
 	written []storagebeat.Pill
 	err     error // returned by WritePill
 }
@@ -47,7 +47,7 @@ func (b *fakeMailbox) ReadAll(context.Context) (storagebeat.Contents, error) {
 	return c, nil
 }
 
-func (b *fakeMailbox) Write(_ context.Context, raw storagebeat.RawBeat) error {
+func (b *fakeMailbox) Write(_ context.Context, raw storagebeat.RawHeartbeat) error {
 	hb, err := storagebeat.Decode(raw.Data)
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func (b *fakeMailbox) WritePill(_ context.Context, raw storagebeat.RawPill) erro
 	return b.err
 }
 
-func (b *fakeMailbox) lastHeartbeat() storagebeat.Beat {
+func (b *fakeMailbox) lastHeartbeat() storagebeat.Heartbeat {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.last

@@ -18,7 +18,7 @@ func (n *slottedStore) ReadAll(context.Context) (storagebeat.Contents, error) {
 	return storagebeat.Contents{}, storagebeat.ErrNoIdentity
 }
 
-func (n *slottedStore) Write(context.Context, storagebeat.RawBeat) error {
+func (n *slottedStore) Write(context.Context, storagebeat.RawHeartbeat) error {
 	return storagebeat.ErrNoSlot
 }
 

@@ -26,14 +26,14 @@ type memoryStore struct {
 	id storagebeat.Identity
 
 	mu         sync.Mutex
-	heartbeats map[storagebeat.Writer]storagebeat.RawBeat
+	heartbeats map[storagebeat.Writer]storagebeat.RawHeartbeat
 	failing    bool
 }
 
 func newMemoryStore() *memoryStore {
 	return &memoryStore{
 		id:         storagebeat.Identity{ID: storagebeat.StoreID{1, 2, 3}, Cluster: "prod-a"},
-		heartbeats: map[storagebeat.Writer]storagebeat.RawBeat{},
+		heartbeats: map[storagebeat.Writer]storagebeat.RawHeartbeat{},
 	}
 }
 
@@ -51,12 +51,12 @@ func (s *memoryStore) ReadAll(context.Context) (storagebeat.Contents, error) {
 	}
 	c := storagebeat.Contents{Identity: s.id}
 	for _, b := range s.heartbeats {
-		c.Beats = append(c.Beats, b)
+		c.Heartbeats = append(c.Heartbeats, b)
 	}
 	return c, nil
 }
 
-func (s *memoryStore) Write(_ context.Context, b storagebeat.RawBeat) error {
+func (s *memoryStore) Write(_ context.Context, b storagebeat.RawHeartbeat) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.failing {
@@ -231,14 +231,14 @@ func TestWatchdogIsHandedOverOrDisarmedAtExit(t *testing.T) {
 	want := haven.Watchdog{Bound: 190 * time.Second, Stores: []string{store.id.ID.String()}}
 	attachWatchdog(&d, device, store, watchdog.Record{
 		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: time.Minute, Asked: time.Minute,
-		Life: d.Boottime() - 15*time.Second, Declared: want, Standing: []haven.Watchdog{want},
+		Life: d.Boottime() - 15*time.Second, Declared: want, Guarantees: []haven.Watchdog{want},
 	}, &slowTerms)
 	a, end := startAgent(t, d)
 	must.Eventually(t, 20*time.Second, "a heartbeat lets it take over", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
 	must.Eventually(t, 20*time.Second, "heartbeats declare the bound", func() bool { return store.declaredBound(t) == want.Bound })
 	_, pets, _ := device.snapshot()
 	must.Eventually(t, 20*time.Second, "it is petted", func() bool { _, now, _ := device.snapshot(); return now > pets })
-	if calls, _, r := device.snapshot(); !slices.Equal(calls, []string{"take over"}) || !r.Armed || !slices.ContainsFunc(r.Standing, want.Equal) {
+	if calls, _, r := device.snapshot(); !slices.Equal(calls, []string{"take over"}) || !r.Armed || !slices.ContainsFunc(r.Guarantees, want.Equal) {
 		t.Errorf("device calls %q, record %+v", calls, r)
 	}
 	end(false)
@@ -271,7 +271,7 @@ func TestUnconfiguredWatchdogIsDisarmed(t *testing.T) {
 	device, store := &fakeWatchdog{timeout: 2 * time.Second}, newMemoryStore()
 	previous := watchdog.Record{
 		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, Asked: 2 * time.Second,
-		Life: d.Boottime(), Standing: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
+		Life: d.Boottime(), Guarantees: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
 	}
 	attachWatchdog(&d, device, store, previous, nil)
 	a, _ := startAgent(t, d)
@@ -288,7 +288,7 @@ func TestLeaveFailsIfWatchdogStaysArmed(t *testing.T) {
 	device, store := &fakeWatchdog{timeout: 2 * time.Second}, newMemoryStore()
 	previous := watchdog.Record{
 		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, Asked: 2 * time.Second,
-		Life: d.Boottime(), Standing: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
+		Life: d.Boottime(), Guarantees: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
 	}
 	store.setFailing(true)
 	attachWatchdog(&d, device, store, previous, &fastTerms)
@@ -313,8 +313,8 @@ func TestHeartbeatsAloneKeepWatchdogPetted(t *testing.T) {
 	device, store := &fakeWatchdog{timeout: time.Minute}, newMemoryStore()
 	previous := watchdog.Record{
 		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: time.Minute, Asked: time.Minute,
-		Life:     d.Boottime() - 15*time.Second, // too old, so the agent waits for a new heartbeat
-		Standing: []haven.Watchdog{{Bound: 190 * time.Second, Stores: []string{store.id.ID.String()}}},
+		Life:       d.Boottime() - 15*time.Second, // too old, so the agent waits for a new heartbeat
+		Guarantees: []haven.Watchdog{{Bound: 190 * time.Second, Stores: []string{store.id.ID.String()}}},
 	}
 	store.setFailing(true)
 	attachWatchdog(&d, device, store, previous, &slowTerms)
@@ -340,7 +340,7 @@ func TestHungWatchdogDeviceIsReported(t *testing.T) {
 	device, store := &fakeWatchdog{timeout: 2 * time.Second}, newMemoryStore()
 	previous := watchdog.Record{
 		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, Asked: 2 * time.Second,
-		Life: d.Boottime(), Standing: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
+		Life: d.Boottime(), Guarantees: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
 	}
 	attachWatchdog(&d, device, store, previous, &fastTerms)
 	a := run(t, d)

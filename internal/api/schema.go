@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
 )
 
 // schemas makes JSON schemas of Go types, as encoding/json writes them. Each struct with
@@ -74,7 +75,7 @@ func (s *schemas) named(t reflect.Type) string {
 	if name, known := s.names[t]; known {
 		return name
 	}
-	name := t.Name()
+	name := publishedName(t)
 	if _, taken := s.all[name]; taken || name == "" { // Another package has a type of this name.
 		name = strings.ToUpper(t.PkgPath()[strings.LastIndexByte(t.PkgPath(), '/')+1:]) + name
 	}
@@ -87,6 +88,18 @@ func (s *schemas) named(t reflect.Type) string {
 	}
 	s.all[name] = object{"type": "object", "properties": properties, "required": required}
 	return name
+}
+
+// publishedName returns a type's name in the OpenAPI description. Generated clients use that name, so it stays
+// when the Go type is renamed.
+func publishedName(t reflect.Type) string {
+	switch t {
+	case reflect.TypeFor[client.DeviceStatus]():
+		return "DeviceWord"
+	case reflect.TypeFor[client.VMOverride]():
+		return "VMWish"
+	}
+	return t.Name()
 }
 
 // fields describes the fields of a struct, and those of the structs that it embeds.

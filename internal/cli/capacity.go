@@ -47,8 +47,8 @@ func (a *app) showFailoverProblems(c client.Capacity) {
 				effect = "CANNOT FAIL OVER"
 			}
 			notes := []string{p.Problem}
-			if p.Remedy != "" {
-				notes = append(notes, "→ "+p.Remedy)
+			if p.Fix != "" {
+				notes = append(notes, "→ "+p.Fix)
 			}
 			t.row([]string{p.Name, effect, orDash(plain.Join(p.Hosts))}, notes...)
 		}

@@ -32,7 +32,7 @@ func (a *app) awaitWatchdogs(ctx context.Context, to *target) {
 	case slices.ContainsFunc(hosts, runs):
 		for _, h := range hosts {
 			if runs(h) {
-				a.warnf("could not stop the watchdog of %s, so it can still RESET that host. %s", h.Host, watchdogRemedy(h))
+				a.warnf("could not stop the watchdog of %s, so it can still RESET that host. %s", h.Host, watchdogFix(h))
 			}
 		}
 	case !a.json() && slices.ContainsFunc(hosts, func(h client.Host) bool { return h.WatchdogStandby != "" }):
@@ -40,8 +40,8 @@ func (a *app) awaitWatchdogs(ctx context.Context, to *target) {
 	}
 }
 
-// watchdogRemedy says why a host has not stopped its watchdog, and what to do.
-func watchdogRemedy(h client.Host) string {
+// watchdogFix says why a host has not stopped its watchdog, and what to do.
+func watchdogFix(h client.Host) string {
 	switch {
 	case !h.Connected:
 		return "Its agent does not report to the master. Repeat this command when it does."

@@ -39,7 +39,7 @@ while the host may still run stale copies of VMs.`,
 
 // devicePlace returns a device's fencing level and power state or, for a storage device, "storage" and its access
 // state.
-func devicePlace(d client.DeviceWord) (place, state string) {
+func devicePlace(d client.DeviceStatus) (place, state string) {
 	if d.Storage {
 		return "storage", "access " + string(d.Power)
 	}

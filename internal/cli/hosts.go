@@ -149,7 +149,7 @@ func (a *app) deviceNotes(h client.Host) []string {
 }
 
 // deviceText describes the result of a fence device's latest test.
-func deviceText(d client.DeviceWord) string {
+func deviceText(d client.DeviceStatus) string {
 	text := d.Device
 	switch {
 	case d.Failed != "":
@@ -174,7 +174,7 @@ func deviceText(d client.DeviceWord) string {
 }
 
 // deviceFailure returns why a fence device failed its test, after the class of the failure if it has one.
-func deviceFailure(d client.DeviceWord) string {
+func deviceFailure(d client.DeviceStatus) string {
 	if d.Failed == "other" {
 		return d.Detail
 	}
@@ -182,7 +182,7 @@ func deviceFailure(d client.DeviceWord) string {
 }
 
 // deviceTrustText describes whether a fence device can confirm that its host is off.
-func deviceTrustText(d client.DeviceWord) string {
+func deviceTrustText(d client.DeviceStatus) string {
 	text := "; cannot confirm a power-off"
 	switch {
 	case d.Trusted && d.Failed != "":

@@ -199,7 +199,7 @@ func requestPowerAction(s *session, f *actFlags, action haven.FenceAction, name 
 }
 
 // devicesPassed reports whether there are devices, and each has answered and is trusted to confirm a power-off.
-func devicesPassed(devices []client.DeviceWord) bool {
+func devicesPassed(devices []client.DeviceStatus) bool {
 	for _, d := range devices {
 		if d.Failed != "" || !d.Trusted {
 			return false

@@ -232,7 +232,7 @@ func (v *replayView) step(r flight.Round) error {
 	if v.alternative != nil {
 		v.diff.addStep(r, v.wanted)
 	}
-	var news []*detector.Judgement
+	var news []*detector.HostResult
 	for i := range r.Output.Hosts {
 		j := &r.Output.Hosts[i]
 		is := replayHostState{j.Verdict, j.Hold.Reason, j.Suspected, j.Rounds}
@@ -263,7 +263,7 @@ func (v *replayView) step(r flight.Round) error {
 }
 
 // show prints the detector's result for one host as text.
-func (v *replayView) show(r flight.Round, j *detector.Judgement) {
+func (v *replayView) show(r flight.Round, j *detector.HostResult) {
 	a, at := v.a, r.At
 	what := string(j.Verdict)
 	if j.Changed && j.Was != "" {
@@ -296,17 +296,17 @@ func (v *replayView) show(r flight.Round, j *detector.Judgement) {
 
 // stepDoc is the JSON output for one step.
 type stepDoc struct {
-	Step    uint64                `json:"step"`
-	Time    time.Time             `json:"time"`
-	At      time.Duration         `json:"at"` // on the agent's own clock, in ns
-	Hosts   []*detector.Judgement `json:"hosts,omitempty"`
-	Differs string                `json:"differs,omitempty"`
-	Input   *detector.Input       `json:"input,omitempty"`
-	Output  *detector.Output      `json:"output,omitempty"`
-	Other   *detector.Output      `json:"other,omitempty"`
+	Step    uint64                 `json:"step"`
+	Time    time.Time              `json:"time"`
+	At      time.Duration          `json:"at"` // on the agent's own clock, in ns
+	Hosts   []*detector.HostResult `json:"hosts,omitempty"`
+	Differs string                 `json:"differs,omitempty"`
+	Input   *detector.Input        `json:"input,omitempty"`
+	Output  *detector.Output       `json:"output,omitempty"`
+	Other   *detector.Output       `json:"other,omitempty"`
 }
 
-func (v *replayView) stepJSON(r flight.Round, news []*detector.Judgement) error {
+func (v *replayView) stepJSON(r flight.Round, news []*detector.HostResult) error {
 	if !v.f.all && len(news) == 0 && r.Differs == "" {
 		return nil
 	}

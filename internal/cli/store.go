@@ -160,7 +160,7 @@ func (f *storeFlags) withChild(ctx context.Context, p storeLocation, cluster str
 	case errors.Is(err, syscall.ESTALE):
 		if mounts, readErr := fileid.ReadMounts(); readErr == nil {
 			_, point, _ := mounts.Locate(path)
-			return rewordedError{plain.StaleMount(point) + "; " + plain.StaleMountRemedy(point), err}
+			return rewordedError{plain.StaleMount(point) + "; " + plain.StaleMountFix(point), err}
 		}
 	case errors.Is(err, storagebeat.ErrNoIdentity) && p.kind == storagebeat.TypeBlock:
 		return rewordedError{path + " is not a Haven store; check that it is the right device, or create the store with 'haven store init'", err}
@@ -333,11 +333,11 @@ func (a *app) showDump(d storeDump) {
 	}
 	t := newTable(append(slotTitle(numbered), "HOST", "WRITER", "SEQUENCE", "INTERVAL", "MASTER", "ISOLATED", "LEFT", "VMS")...)
 	for _, e := range d.Records {
-		if e.Beat == nil {
+		if e.Heartbeat == nil {
 			t.row(append(slot(e), e.Host, e.Writer, "", "", "", "", "", ""), labelled("no heartbeat", e.Error))
 			continue
 		}
-		b := e.Beat
+		b := e.Heartbeat
 		vms := fmt.Sprint(len(b.VMs))
 		if !b.Complete {
 			vms += " or more"
@@ -350,7 +350,7 @@ func (a *app) showDump(d storeDump) {
 }
 
 // leaveReasonOf returns why the writer of a heartbeat stopped, or "" if it announced no stop.
-func leaveReasonOf(b *storagebeat.Beat) string {
+func leaveReasonOf(b *storagebeat.Heartbeat) string {
 	if b.Resetting {
 		return "resetting"
 	}

@@ -40,7 +40,7 @@ func TestStoredTextIsShown(t *testing.T) {
 		}
 	}
 	for want, show := range map[string]func(*app){
-		"OK: BMC identity verified":             host(client.Host{Devices: []client.DeviceWord{{Trusted: true, Why: "BMC identity verified"}}}),
+		"OK: BMC identity verified":             host(client.Host{Devices: []client.DeviceStatus{{Trusted: true, Why: "BMC identity verified"}}}),
 		"Network and storage heartbeats are OK": host(client.Host{Explanation: "network and storage heartbeats are OK"}),
 		`Powering off h2 is done. The BMC reports "off"`: func(a *app) {
 			a.showPower(client.FenceAnswer{Host: "h2", Action: "off", Status: "done", Detail: `the BMC reports "off"`})

@@ -160,8 +160,8 @@ func failoverNote(v client.VM, p client.FailoverProblem) string {
 	if len(hosts) > 0 {
 		note = fmt.Sprintf("%s: on %s, %s", effect, strings.Join(hosts, ", "), p.Problem)
 	}
-	if p.Remedy != "" {
-		note += ". Fix: " + p.Remedy
+	if p.Fix != "" {
+		note += ". Fix: " + p.Fix
 	}
 	return note
 }
@@ -177,7 +177,7 @@ func storageNote(v client.VM) string {
 	if v.StorageProblem == "" {
 		return ""
 	}
-	return fmt.Sprintf("not healthy: on %s, %s. Fix: %s", v.Owner, v.StorageProblem, v.StorageRemedy)
+	return fmt.Sprintf("not healthy: on %s, %s. Fix: %s", v.Owner, v.StorageProblem, v.StorageFix)
 }
 
 func (a *app) vmNotes(v client.VM) []string {

@@ -9,7 +9,7 @@ type FailoverProblem struct {
 	// Hosts are the hosts on which it is missing.
 	Hosts   []haven.HostID `json:"hosts,omitempty"`
 	Problem string         `json:"problem"`
-	Remedy  string         `json:"remedy,omitempty"`
+	Fix     string         `json:"remedy,omitempty"`
 	// Stuck is true when no other host can start the VM.
 	Stuck bool `json:"stuck,omitempty"`
 	// Optional is true when the VM starts without it.

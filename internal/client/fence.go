@@ -19,9 +19,9 @@ type FenceAnswer struct {
 	Host   haven.HostID      `json:"host"`
 	Action haven.FenceAction `json:"action"`
 	// Status is done, failed, or begun if the action continues after the response.
-	Status  string       `json:"status"`
-	Detail  string       `json:"detail,omitempty"`
-	Devices []DeviceWord `json:"devices,omitempty"` // of status and test
+	Status  string         `json:"status"`
+	Detail  string         `json:"detail,omitempty"`
+	Devices []DeviceStatus `json:"devices,omitempty"` // of status and test
 	// DetailText repeats Detail.
 	DetailText string `json:"detail_text,omitempty"`
 	// AuditAt is the time of the audit entry that will have the result of a command that has begun.
@@ -48,8 +48,8 @@ type Fenced struct {
 	At       time.Time        `json:"at"`
 }
 
-// DeviceWord is the latest status or test result of one fence device.
-type DeviceWord struct {
+// DeviceStatus is the latest status or test result of one fence device.
+type DeviceStatus struct {
 	Device string           `json:"device"`
 	Level  int              `json:"level"` // from 1
 	Power  haven.PowerState `json:"power"`

@@ -120,7 +120,7 @@ type Host struct {
 	// ActionRequired is what waits for an operator because of this host.
 	ActionRequired []ActionRequired `json:"action_required,omitempty"`
 	// Devices are its fence devices with their latest tests.
-	Devices []DeviceWord `json:"devices,omitempty"`
+	Devices []DeviceStatus `json:"devices,omitempty"`
 	// Summary describes its state. ExplanationText and HoldText are Explanation and Hold in plain words.
 	Summary         Summary `json:"summary,omitzero"`
 	ExplanationText string  `json:"explanation_text,omitempty"`
@@ -203,9 +203,9 @@ type VM struct {
 	NetworkProblem  string `json:"network_problem,omitempty"`
 	NetworkResponse string `json:"network_response,omitempty"`
 	// StorageProblem is set while the storage of its disks does not work on its own host, or its disk
-	// requests keep failing. It is then not healthy, whatever its State. StorageRemedy says what to do.
+	// requests keep failing. It is then not healthy, whatever its State. StorageFix says what to do.
 	StorageProblem string `json:"storage_problem,omitempty"`
-	StorageRemedy  string `json:"storage_remedy,omitempty"`
+	StorageFix     string `json:"storage_remedy,omitempty"`
 	// FirmwareSaved is when its UEFI variables and TPM state were last replicated.
 	FirmwareSaved time.Time `json:"firmware_saved,omitzero"`
 	// FirmwareStates lists the earlier UEFI and TPM states, oldest first. FirmwareWarning is set after a state

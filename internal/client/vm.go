@@ -29,7 +29,7 @@ type VMDetail struct {
 	// Policy is the effective policy. The part from the VM's definition is known only for protected VMs.
 	Policy   haven.EffectivePolicy `json:"policy"`
 	Needs    haven.VMNeeds         `json:"needs,omitzero"`
-	Override *VMWish               `json:"wish,omitempty"`
+	Override *VMOverride           `json:"wish,omitempty"`
 	// Configured has the values that the settings give to the fields that Policy leaves empty.
 	Configured haven.Policy `json:"configured,omitzero"`
 	// Problems lists the errors in the policy.
@@ -38,8 +38,8 @@ type VMDetail struct {
 	Summary Summary `json:"summary,omitzero"`
 }
 
-// VMWish holds the operators' overrides for a VM, and who last changed them.
-type VMWish struct {
+// VMOverride holds the operators' overrides for a VM, and who last changed them.
+type VMOverride struct {
 	Protect *bool        `json:"protect,omitempty"`
 	Policy  haven.Policy `json:"policy,omitzero"`
 	By      string       `json:"by"`

@@ -90,7 +90,7 @@ func (c RegisterHost) apply(s *State, _ Position) error {
 		return reject("boot %s of host %s is over: the host was removed", c.Boot, c.Host)
 	case slices.Contains(h.PastBoots, c.Boot):
 		return reject("boot %s of host %s is over", c.Boot, c.Host)
-	case h.Boot == c.Boot && h.ProvedDead():
+	case h.Boot == c.Boot && h.HasProof():
 		return rejectReworded(oldBootDead, "boot %s of host %s is confirmed off (%s)", c.Boot, c.Host, h.Proof.Kind)
 	case h.State == c.State && c.Incarnation < h.Incarnation:
 		return reject("host %s registered as incarnation %d already, not %d", c.Host, h.Incarnation, c.Incarnation)
@@ -147,7 +147,7 @@ func (s *State) endBoot(h *Host, c RegisterHost) {
 	if s.Level >= failuresLevel {
 		h.RebootedAt = c.At
 	}
-	proved := h.ProvedDead()
+	proved := h.HasProof()
 	proof := haven.Proof{
 		Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(h.ID), At: c.At,
 		Detail: s.text(textBootRegistered, c.Boot),
@@ -261,7 +261,7 @@ func (s *State) checkCurrentBoot(host haven.HostID, boot haven.BootID) error {
 		return notRegistered(host)
 	case h.Boot != boot:
 		return reject("host %s is registered with boot %s, not %s", host, h.Boot, boot)
-	case h.ProvedDead():
+	case h.HasProof():
 		return rejectReworded(oldHostDead, "%[2]s is confirmed off until it reboots", boot, host)
 	case h.ConfirmedOff():
 		return rejectReworded(oldHostOff, "%[2]s shut down and is confirmed off", boot, host)

@@ -27,7 +27,7 @@ func (c OpenIncident) apply(s *State, _ Position) error {
 	if h.Boot != c.Boot {
 		return reject("host %s is registered with boot %s, not %s", c.Host, h.Boot, c.Boot)
 	}
-	if h.ProvedDead() {
+	if h.HasProof() {
 		return rejectReworded(oldAlreadyDead, "%[2]s is already confirmed off", c.Boot, c.Host)
 	}
 	in := &Incident{
@@ -150,7 +150,7 @@ func (c BeginFence) apply(s *State, at Position) error {
 		return reject("fence of term %s in a log entry of term %d.%d", c.Attempt.Term, s.Generation, at.Term)
 	case in.Step != haven.StepConfirmed && in.Step != haven.StepFencing:
 		return reject("incident %s is %s", c.ID, in.Step)
-	case h == nil || h.Boot != in.Boot || h.ProvedDead():
+	case h == nil || h.Boot != in.Boot || h.HasProof():
 		return rejectReworded(oldRebootedOrDead, "host %s has rebooted since boot %s, or is confirmed off", in.Host, in.Boot)
 	case pending:
 		return reject("attempt %d is not over", in.NextAttempt()-1)
@@ -230,9 +230,9 @@ func (c ProveDead) apply(s *State, _ Position) error {
 		return reject("a proof without kind or author")
 	case p.Kind == haven.ProofKdump && s.Level < kdumpLevel:
 		return reject("a proof by crash dump needs ledger level %d", kdumpLevel)
-	case p.Kind == haven.ProofWatchdog && !h.Watchdog.Armed() && !h.ProvedDead():
+	case p.Kind == haven.ProofWatchdog && !h.Watchdog.Armed() && !h.HasProof():
 		return reject("host %s has declared no armed watchdog in boot %s", in.Host, in.Boot)
-	case h.ProvedDead():
+	case h.HasProof():
 		return nil
 	case p.Kind == haven.ProofLease && !h.Lease.SessionsEnded(in):
 		return reject("the storage lease of host %s is not revoked, or its NFS sessions have not ended", in.Host)

@@ -366,7 +366,7 @@ func TestApply(t *testing.T) {
 		{name: "a second proof in one incident", before: with(dead(), Found{Cluster: "c", Generation: 2}), do: proved("i1", "a", "a1"), reject: "already has a proof"},
 		// ProveOff.
 		{name: "a host that shut down and is off keeps its VMs, and nobody waits for it", before: three(), do: off("a", "a1"), check: func(s *State) string {
-			return want(s.VMs[vm1].Phase == PhaseOwned && !s.Hosts["a"].ProvedDead() && slices.Equal(s.HostsThatMayHaveVMs(), []haven.HostID{"b", "c"}), "%+v, may have %v", s.VMs[vm1], s.HostsThatMayHaveVMs())
+			return want(s.VMs[vm1].Phase == PhaseOwned && !s.Hosts["a"].HasProof() && slices.Equal(s.HostsThatMayHaveVMs(), []haven.HostID{"b", "c"}), "%+v, may have %v", s.VMs[vm1], s.HostsThatMayHaveVMs())
 		}},
 		{name: "P1: who was proved off and speaks is asked again", before: with(three(), off("a", "a1")), do: register("a", "a1", "sa", 1), check: func(s *State) string {
 			return want(len(s.HostsThatMayHaveVMs()) == 3 && s.IsRegisteredAs("a", "a1", "sa"), "may have %v", s.HostsThatMayHaveVMs())

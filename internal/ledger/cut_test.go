@@ -99,7 +99,7 @@ func TestCutGuards(t *testing.T) {
 
 func TestCutFreesOnlyItsVMs(t *testing.T) {
 	s := build(t, cutFreed()...)
-	if a := s.Hosts["a"]; a.ProvedDead() || !a.HasStaleCopy(vm1) || s.VMs[vm1].Phase != PhaseFreed || s.VMs[vm2].Phase != PhaseOwned {
+	if a := s.Hosts["a"]; a.HasProof() || !a.HasStaleCopy(vm1) || s.VMs[vm1].Phase != PhaseFreed || s.VMs[vm2].Phase != PhaseOwned {
 		t.Fatalf("after the cut:\n%s", text(t, s))
 	}
 	s = build(t, with(cutFreed(), proved("i1", "a", "a1"))...)

@@ -88,9 +88,9 @@ func TestLateReleaseIsNotTold(t *testing.T) {
 
 // P9: nobody reads of a command that was taken and changed nothing.
 func TestNoChangeIsNotTold(t *testing.T) {
-	asked := AskMove{VM: vm1, Request: MoveWish{By: "op", At: stamp}}
+	asked := AskMove{VM: vm1, Request: MoveRequest{By: "op", At: stamp}}
 	begun := moving("a", "a1", "b", "b1", 1)
-	begun.Migration.Request = Errand{Cause: MoveOperator, Since: stamp, By: "op"}
+	begun.Migration.Request = MigrationRequest{Cause: MoveOperator, Since: stamp, By: "op"}
 	moved := MoveVM{VM: vm1, Epoch: 1, Host: "b", Boot: "b1", Absent: []Absence{not("a", "a1")}, At: stamp}
 	stranger := ProveOff{Unregistered: true, Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: "a", Boot: "a9", By: "b", At: stamp}}
 	for name, tt := range map[string]struct {
@@ -99,7 +99,7 @@ func TestNoChangeIsNotTold(t *testing.T) {
 	}{
 		"a late wish to move":              {with(three(), asked, begun, moved), asked},
 		"an unregistered boot, off again":  {with(dead(), stranger), stranger},
-		"no wish is taken back":            {three(), SetWish{VM: vm1, Protect: ProtectDefault, By: "op", At: stamp}},
+		"no wish is taken back":            {three(), SetOverride{VM: vm1, Protect: ProtectDefault, By: "op", At: stamp}},
 		"a migration's end without result": {with(three(), begun), EndMigration{VM: vm1, N: 1, At: stamp}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -36,7 +36,7 @@ func (c UnprotectVM) events(s *State) []Event {
 	return singleEvent(Event{Kind: "vm-unprotected", Host: c.Host, VM: c.VM, Text: s.nameOf(c.VM) + " is no longer protected"})
 }
 
-func (c SetWish) events(s *State) []Event {
+func (c SetOverride) events(s *State) []Event {
 	w := s.Overrides[c.VM]
 	if w != nil && w.By == c.By && w.At.Equal(c.At) {
 		return nil
@@ -114,15 +114,15 @@ func (c AskMove) events(s *State) []Event {
 	return operatorEvent(c.Request.At, c.Request.To, c.VM, c.Request.Reason, "%s asked to migrate %s to %s", c.Request.By, s.nameOf(c.VM), cmp.Or(c.Request.To, "another host"))
 }
 
-func (c BeginRemedy) events(s *State) []Event {
-	r := c.Remedy
+func (c BeginRemediation) events(s *State) []Event {
+	r := c.Remediation
 	if vm := s.VMs[c.VM]; vm != nil && vm.LastRemediation().N >= r.N {
 		return nil
 	}
 	return singleEvent(Event{Kind: "vm-treated", At: r.BegunAt, Host: r.Host, VM: c.VM, Text: plain.RemediationBegun(s.nameOf(c.VM), string(r.Action), r.HoldReason)})
 }
 
-func (c EndRemedy) events(s *State) []Event {
+func (c EndRemediation) events(s *State) []Event {
 	vm := s.VMs[c.VM]
 	if vm == nil || !vm.LastRemediation().EndedAt.IsZero() {
 		return nil

@@ -57,7 +57,7 @@ func (s *State) checkPolicyFields(names []string) error {
 }
 
 // CheckLevel returns an error if a part of the request would be left out at the ledger's level.
-func (c SetWish) CheckLevel(s *State) error {
+func (c SetOverride) CheckLevel(s *State) error {
 	if s.Level < networkLevel && (c.Set.NetworkLost != "" || slices.Contains(c.Clear, networkLostField)) {
 		return fmt.Errorf("the policy field network_lost needs ledger level %d, and %d is in force: upgrade all hosts first", networkLevel, s.Level)
 	}

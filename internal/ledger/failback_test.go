@@ -11,17 +11,17 @@ import (
 func TestFailbackPolicyWaitsForItsLevel(t *testing.T) {
 	const older = "is not one of priority, allowed_hosts, preferred_hosts, groups, start_after, restarts_in_place, storage_lost, isolation, io_error, heartbeat"
 	s := New("c")
-	set := SetWish{VM: vm1, Set: haven.Policy{Failback: haven.FailbackOn}, By: "op"}
+	set := SetOverride{VM: vm1, Set: haven.Policy{Failback: haven.FailbackOn}, By: "op"}
 	if err := set.CheckLevel(s); err == nil || !strings.Contains(err.Error(), "upgrade all hosts") {
 		t.Errorf("at level %d: %v", s.Level, err)
 	}
 	for _, name := range []string{"failback", "colour"} {
-		if err := s.Apply(SetWish{VM: vm1, Clear: []string{name}, By: "op"}, Position{}); err == nil || !strings.HasSuffix(err.Error(), older) {
+		if err := s.Apply(SetOverride{VM: vm1, Clear: []string{name}, By: "op"}, Position{}); err == nil || !strings.HasSuffix(err.Error(), older) {
 			t.Errorf("clearing %s: %v", name, err)
 		}
 	}
 	s.Level = failbackLevel
-	for _, c := range []SetWish{set, {VM: vm1, Clear: []string{"failback"}, By: "op"}} {
+	for _, c := range []SetOverride{set, {VM: vm1, Clear: []string{"failback"}, By: "op"}} {
 		if err := c.CheckLevel(s); err != nil {
 			t.Error(err)
 		}
@@ -46,7 +46,7 @@ func TestAuditedMigrationReadsAlikeAtEachLevel(t *testing.T) {
 	for _, level := range []int{policyMigrationLevel - 1, policyMigrationLevel} {
 		s := New("c")
 		s.Level = level
-		s.auditFailback(&VM{Name: "web", Migration: &Migration{From: "a", To: "b", Request: Errand{Cause: MoveNetwork}}}, OutcomeDone, "")
+		s.auditFailback(&VM{Name: "web", Migration: &Migration{From: "a", To: "b", Request: MigrationRequest{Cause: MoveNetwork}}}, OutcomeDone, "")
 		a := s.AuditLog[0]
 		if a.By != "network_lost policy of web" || (a.Migration != PolicyMigration{}) != (level == policyMigrationLevel) {
 			t.Errorf("level %d stores %+v", level, a)

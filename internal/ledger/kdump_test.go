@@ -20,7 +20,7 @@ func TestKdumpProofNeedsItsLevel(t *testing.T) {
 	prove := ProveDead{ID: "i", Proof: haven.Proof{Kind: haven.ProofKdump, Host: "h", Boot: "b", By: "m"}}
 	for _, s.Level = range []int{kdumpLevel - 1, kdumpLevel} {
 		err := s.Apply(prove, Position{})
-		if want := s.Level == kdumpLevel; (err == nil) != want || s.Hosts["h"].ProvedDead() != want {
+		if want := s.Level == kdumpLevel; (err == nil) != want || s.Hosts["h"].HasProof() != want {
 			t.Errorf("level %d: %v", s.Level, err)
 		}
 	}

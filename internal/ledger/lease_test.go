@@ -104,7 +104,7 @@ func TestLeaseCommands(t *testing.T) {
 		{name: "no proof while a session remains", before: with(revoked, sessionEnded("nas1")), do: leaseProof(), rejected: "have not ended"},
 		{
 			name: "the proof frees the VMs", before: with(revoked, sessionEnded("nas1"), sessionEnded("nas2")), do: leaseProof(),
-			holds: func(s *State) bool { return s.Hosts["a"].ProvedDead() && s.VMs[vm1].Phase == PhaseFreed },
+			holds: func(s *State) bool { return s.Hosts["a"].HasProof() && s.VMs[vm1].Phase == PhaseFreed },
 		},
 		{
 			name: "a new boot begins without a lease", before: revoked, do: newBootOfA(),

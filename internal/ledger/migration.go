@@ -20,8 +20,8 @@ const (
 	MoveFailback MoveCause = "failback-after-failure"
 )
 
-// Errand is the request behind a migration. Attempts for the same request are counted together.
-type Errand struct {
+// MigrationRequest is the request behind a migration. Attempts for the same request are counted together.
+type MigrationRequest struct {
 	Cause  MoveCause `json:"cause"`
 	Since  time.Time `json:"since"` // when it was asked for
 	By     string    `json:"by,omitempty"`
@@ -29,7 +29,9 @@ type Errand struct {
 }
 
 // Same reports whether two values describe the same request.
-func (e Errand) Same(o Errand) bool { return e.Cause == o.Cause && e.Since.Equal(o.Since) }
+func (e MigrationRequest) Same(o MigrationRequest) bool {
+	return e.Cause == o.Cause && e.Since.Equal(o.Since)
+}
 
 // MoveResult is the outcome of a migration.
 type MoveResult string
@@ -47,13 +49,13 @@ const (
 // is in progress, only direct reports from the source and the target can establish where the VM is;
 // heartbeats and other hosts cannot.
 type Migration struct {
-	N        int          `json:"n"` // numbers the VM's migrations, from 1
-	From     haven.HostID `json:"from"`
-	FromBoot haven.BootID `json:"from_boot"`
-	To       haven.HostID `json:"to,omitempty"`
-	ToBoot   haven.BootID `json:"to_boot,omitempty"`
-	Term     haven.Term   `json:"term,omitzero"`
-	Request  Errand       `json:"errand"`
+	N        int              `json:"n"` // numbers the VM's migrations, from 1
+	From     haven.HostID     `json:"from"`
+	FromBoot haven.BootID     `json:"from_boot"`
+	To       haven.HostID     `json:"to,omitempty"`
+	ToBoot   haven.BootID     `json:"to_boot,omitempty"`
+	Term     haven.Term       `json:"term,omitzero"`
+	Request  MigrationRequest `json:"errand"`
 	// ReturnsToSource is set if the VM is to migrate back once the source is available again.
 	ReturnsToSource bool `json:"returns,omitempty"`
 	// Tries counts the attempts for this Request.
@@ -66,8 +68,8 @@ type Migration struct {
 	WaitReason string `json:"waits,omitempty" level:"3"`
 }
 
-// MoveWish is an operator's request to migrate a VM.
-type MoveWish struct {
+// MoveRequest is an operator's request to migrate a VM.
+type MoveRequest struct {
 	To     haven.HostID `json:"to,omitempty"` // empty: any suitable host
 	By     string       `json:"by"`
 	Reason string       `json:"reason,omitempty"`
@@ -126,20 +128,20 @@ type EndMigration struct {
 
 // DeferMigration records why a requested migration cannot begin.
 type DeferMigration struct {
-	VM      haven.VMID  `json:"vm"`
-	Epoch   haven.Epoch `json:"epoch"`
-	Request Errand      `json:"errand"`
-	Detail  string      `json:"detail"`
-	At      time.Time   `json:"at"`
+	VM      haven.VMID       `json:"vm"`
+	Epoch   haven.Epoch      `json:"epoch"`
+	Request MigrationRequest `json:"errand"`
+	Detail  string           `json:"detail"`
+	At      time.Time        `json:"at"`
 	// WaitReason is as in Migration.
 	WaitReason string `json:"waits,omitempty" level:"3"`
 }
 
 // AskMove records or cancels an operator's request to migrate a VM.
 type AskMove struct {
-	VM      haven.VMID `json:"vm"`
-	Cancel  bool       `json:"cancel,omitempty"`
-	Request MoveWish   `json:"wish"`
+	VM      haven.VMID  `json:"vm"`
+	Cancel  bool        `json:"cancel,omitempty"`
+	Request MoveRequest `json:"wish"`
 }
 
 func (BeginMigration) kind() string { return "begin-migration" }
@@ -358,14 +360,14 @@ func (c AskMove) apply(s *State, _ Position) error {
 	case c.Request.To == vm.Owner:
 		return rejectReworded(oldAlreadyThere, "%s is already on %s", c.VM, vm.Owner)
 	}
-	wish := c.Request
-	vm.MoveRequest, vm.DisplacedFrom = &wish, nil // The operator decides where it runs from now on.
+	override := c.Request
+	vm.MoveRequest, vm.DisplacedFrom = &override, nil // The operator decides where it runs from now on.
 	return nil
 }
 
 // carriedOut reports whether a VM's last migration was for this request.
 func (c AskMove) carriedOut(vm *VM) bool {
-	return vm.Migration != nil && vm.Migration.Request.Same(Errand{Cause: MoveOperator, Since: c.Request.At})
+	return vm.Migration != nil && vm.Migration.Request.Same(MigrationRequest{Cause: MoveOperator, Since: c.Request.At})
 }
 
 // IsLiveBoot reports whether boot is the host's registered boot and is not confirmed off.

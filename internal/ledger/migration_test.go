@@ -11,11 +11,11 @@ import (
 func moving(from haven.HostID, fromBoot haven.BootID, to haven.HostID, toBoot haven.BootID, n int) BeginMigration {
 	return BeginMigration{VM: vm1, Epoch: 1, Migration: Migration{
 		N: n, From: from, FromBoot: fromBoot, To: to, ToBoot: toBoot, Term: haven.Term{Generation: 1, Term: 7},
-		Request: Errand{Cause: MoveMaintenance, Since: stamp}, ReturnsToSource: true, BegunAt: stamp,
+		Request: MigrationRequest{Cause: MoveMaintenance, Since: stamp}, ReturnsToSource: true, BegunAt: stamp,
 	}}
 }
 
-func notByBeat(host haven.HostID, boot haven.BootID) Absence {
+func notByHeartbeat(host haven.HostID, boot haven.BootID) Absence {
 	return Absence{Host: host, Boot: boot, Via: "beat"}
 }
 
@@ -34,9 +34,9 @@ func TestMigrations(t *testing.T) {
 			return ""
 		}
 	}
-	asked := AskMove{VM: vm1, Request: MoveWish{By: "op", At: stamp}}
-	wished := begin
-	wished.Migration.Request = Errand{Cause: MoveOperator, Since: stamp, By: "op"}
+	asked := AskMove{VM: vm1, Request: MoveRequest{By: "op", At: stamp}}
+	requested := begin
+	requested.Migration.Request = MigrationRequest{Cause: MoveOperator, Since: stamp, By: "op"}
 	tests := []struct {
 		name   string
 		before []Command
@@ -45,9 +45,9 @@ func TestMigrations(t *testing.T) {
 		check  func(*State) string
 	}{
 		{name: "begins", before: three(), do: begin, check: result("", "a")},
-		{name: "a wish that is in the log twice", before: with(three(), asked, wished, moved), do: asked, check: func(s *State) string {
-			if wish := s.VMs[vm1].MoveRequest; wish != nil {
-				return fmt.Sprintf("it is to move once more: %+v", wish)
+		{name: "a wish that is in the log twice", before: with(three(), asked, requested, moved), do: asked, check: func(s *State) string {
+			if override := s.VMs[vm1].MoveRequest; override != nil {
+				return fmt.Sprintf("it is to move once more: %+v", override)
 			}
 			return ""
 		}},
@@ -61,12 +61,12 @@ func TestMigrations(t *testing.T) {
 		{name: "arrives, and its source still has it", before: under, do: MoveVM{VM: vm1, Epoch: 1, Host: "b", Boot: "b1"}, reject: "a, which has not confirmed"},
 		{name: "is found elsewhere by the word of its source alone", before: under, do: MoveVM{VM: vm1, Epoch: 1, Host: "c", Boot: "c1", Absent: moved.Absent}, reject: "b has not said"},
 		{name: "is given up", before: under, do: failed, check: result(MoveFailed, "a")},
-		{name: "is given up by the target's beat", before: under, do: EndMigration{VM: vm1, N: 1, Result: MoveFailed, Absent: []Absence{notByBeat("b", "b1")}}, reject: "has not said itself"},
+		{name: "is given up by the target's beat", before: under, do: EndMigration{VM: vm1, N: 1, Result: MoveFailed, Absent: []Absence{notByHeartbeat("b", "b1")}}, reject: "has not said itself"},
 		{name: "is given up after the target booted", before: with(under, register("b", "b2", "sb", 2)), do: EndMigration{VM: vm1, N: 1, Result: MoveFailed}, check: result(MoveFailed, "a")},
 		{name: "its source says that it is gone", before: under, do: FreeVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1"}, reject: "on its way"},
 		{name: "its source says that its user stopped it", before: under, do: ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredStopped}, reject: "on its way"},
 		{name: "its source does not know it", before: under, do: ForgetVM{VM: vm1, Epoch: 1}, reject: "on its way"},
-		{name: "its source died, and the target speaks by a beat", before: died, do: order(vm1, 2, "c", "c1", notByBeat("b", "b1"), not("c", "c1")), reject: "has not said itself"},
+		{name: "its source died, and the target speaks by a beat", before: died, do: order(vm1, 2, "c", "c1", notByHeartbeat("b", "b1"), not("c", "c1")), reject: "has not said itself"},
 		{name: "its source died, and the target does not have it", before: died, do: order(vm1, 2, "c", "c1", not("b", "b1"), not("c", "c1")), check: result(MoveLost, "c")},
 		{name: "its source died right after the switch", before: died, do: MoveVM{VM: vm1, Epoch: 1, Host: "b", Boot: "b1"}, check: result(MoveDone, "b")},
 	}
@@ -100,7 +100,7 @@ func TestMigrationOfAVMThatMayRunOutsideEnds(t *testing.T) {
 
 // What a migration was for decides what follows: attempts are counted for each
 // errand, and a VM that made room for planned work knows where it came from.
-func TestErrands(t *testing.T) {
+func TestMigrationRequests(t *testing.T) {
 	again := moving("a", "a1", "c", "c1", 2)
 	s := build(t, with(three(), moving("a", "a1", "b", "b1", 1),
 		EndMigration{VM: vm1, N: 1, Result: MoveFailed, Absent: []Absence{not("b", "b1")}, At: stamp}, again)...)
@@ -114,7 +114,7 @@ func TestErrands(t *testing.T) {
 		t.Errorf("it came from a, the ledger says %+v", left)
 	}
 	back := moving("c", "c1", "a", "a1", 3)
-	back.Epoch, back.Migration.Request = 2, Errand{Cause: MoveBack, Since: stamp.Add(time.Hour)}
+	back.Epoch, back.Migration.Request = 2, MigrationRequest{Cause: MoveBack, Since: stamp.Add(time.Hour)}
 	for _, c := range []Command{back, MoveVM{VM: vm1, Epoch: 2, Host: "a", Boot: "a1", Absent: []Absence{not("c", "c1")}, At: stamp}} {
 		if err := s.Apply(c, pos); err != nil {
 			t.Fatal(err)
@@ -278,9 +278,9 @@ func (w *outside) migration() Command {
 	case m != nil && w.chance(90, "over"):
 		return EndMigration{VM: id, N: m.N, Result: pick(w, []MoveResult{MoveFailed, MoveCancelled, MoveLost, MoveDone}, "result"), Absent: w.words(), At: w.now()}
 	case w.chance(8, "waits"):
-		return DeferMigration{VM: id, Epoch: vm.Epoch, Request: Errand{Cause: MoveMaintenance, Since: stamp}, Detail: "no host", At: w.now()}
+		return DeferMigration{VM: id, Epoch: vm.Epoch, Request: MigrationRequest{Cause: MoveMaintenance, Since: stamp}, Detail: "no host", At: w.now()}
 	case w.chance(8, "asked for"):
-		return AskMove{VM: id, Cancel: w.chance(30, "cancel"), Request: MoveWish{To: to, By: "op", At: w.now()}}
+		return AskMove{VM: id, Cancel: w.chance(30, "cancel"), Request: MoveRequest{To: to, By: "op", At: w.now()}}
 	}
 	n := 1
 	if vm.Migration != nil {
@@ -288,7 +288,7 @@ func (w *outside) migration() Command {
 	}
 	return BeginMigration{VM: id, Epoch: vm.Epoch, Migration: Migration{
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: to, ToBoot: w.boot[to], Term: haven.Term{Generation: w.seen.Generation, Term: w.term},
-		Request: Errand{Cause: MoveMaintenance, Since: stamp}, ReturnsToSource: w.chance(50, "returns"), BegunAt: w.now(),
+		Request: MigrationRequest{Cause: MoveMaintenance, Since: stamp}, ReturnsToSource: w.chance(50, "returns"), BegunAt: w.now(),
 	}}
 }
 

@@ -168,7 +168,7 @@ func (s *State) AllowsTakeover(id haven.IncidentID) bool {
 		return false
 	}
 	h := s.Hosts[in.Host]
-	return h != nil && h.Boot == in.Boot && h.ProvedDead()
+	return h != nil && h.Boot == in.Boot && h.HasProof()
 }
 
 // ArmedFor reports whether recovery is armed, or is to finish this incident before it is disarmed.

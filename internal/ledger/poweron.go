@@ -104,7 +104,7 @@ func (c BeginOn) apply(s *State, at Position) error {
 	switch {
 	case s.Disarm != nil:
 		return reject("recovery is disarmed by %s", s.Disarm.By)
-	case h == nil || h.Boot != in.Boot || !h.ProvedDead():
+	case h == nil || h.Boot != in.Boot || !h.HasProof():
 		return rejectReworded(oldRebootedOrNotDead, "host %s has rebooted since boot %s, or is not confirmed off", in.Host, in.Boot)
 	case h.Maintenance != nil:
 		return reject("host %s is in maintenance by %s", in.Host, h.Maintenance.By)

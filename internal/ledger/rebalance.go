@@ -61,7 +61,7 @@ func (r *Rebalance) Number() int {
 
 // Caused reports whether a migration belongs to this run. Both may be nil.
 func (r *Rebalance) Caused(m *Migration) bool {
-	return r != nil && m != nil && m.Request.Same(Errand{Cause: MoveRebalance, Since: r.At})
+	return r != nil && m != nil && m.Request.Same(MigrationRequest{Cause: MoveRebalance, Since: r.At})
 }
 
 // BeginRebalance starts a run.
@@ -162,7 +162,7 @@ func (s *State) endRebalanceMove(vm *VM, host haven.HostID, detail string, at ti
 }
 
 // cancelRebalanceOf stops the run if an operator cancels the migration that it is making.
-func (s *State) cancelRebalanceOf(vm *VM, w MoveWish) {
+func (s *State) cancelRebalanceOf(vm *VM, w MoveRequest) {
 	if next := s.Rebalance.Next(); next != nil && next.VM == vm.ID {
 		s.stopRebalance(w.By+" cancelled the migration of "+vm.Name, w.At)
 	}

@@ -13,12 +13,12 @@ type RelocateVM struct {
 	VM    haven.VMID  `json:"vm"`
 	Epoch haven.Epoch `json:"epoch"`
 	// DefinitionSHA and FirmwareDigest identify what the host was given.
-	DefinitionSHA  string       `json:"definition_sha"`
-	FirmwareDigest string       `json:"firmware_digest,omitempty"`
-	To             haven.HostID `json:"to"`
-	ToBoot         haven.BootID `json:"to_boot"`
-	Request        Errand       `json:"errand"`
-	At             time.Time    `json:"at"`
+	DefinitionSHA  string           `json:"definition_sha"`
+	FirmwareDigest string           `json:"firmware_digest,omitempty"`
+	To             haven.HostID     `json:"to"`
+	ToBoot         haven.BootID     `json:"to_boot"`
+	Request        MigrationRequest `json:"errand"`
+	At             time.Time        `json:"at"`
 }
 
 func (RelocateVM) kind() string { return "relocate-vm" }

@@ -177,12 +177,12 @@ func (s *State) mergeProtection(p *State) {
 		if w.Protect == nil || (s.Overrides[id] == nil && len(s.Overrides) >= MaxOverrides) {
 			continue
 		}
-		override := Wish{By: w.By, At: w.At, Protect: w.Protect}
+		override := Override{By: w.By, At: w.At, Protect: w.Protect}
 		if old := s.Overrides[id]; old != nil {
 			override.Policy = old.Policy
 		}
 		if s.Overrides == nil {
-			s.Overrides = map[haven.VMID]*Wish{}
+			s.Overrides = map[haven.VMID]*Override{}
 		}
 		s.Overrides[id] = &override
 	}

@@ -51,7 +51,7 @@ func TestRenew(t *testing.T) {
 	old.Tokens = map[string]*Token{"ci": {Name: "ci"}} // revoked since
 	for _, s := range []*State{old, present} {
 		s.VMs[vm1].Migration = &Migration{N: 3, From: "b", FromBoot: "b1", To: "c", ToBoot: "c1", BegunAt: stamp}
-		s.VMs[vm1].MoveRequest = &MoveWish{By: "ann", At: stamp}
+		s.VMs[vm1].MoveRequest = &MoveRequest{By: "ann", At: stamp}
 	}
 	data, s, err := Renew(snapshotBytes(t, old), Renewal{
 		By: "ann", At: stamp, HighestGeneration: 6, Index: 99, CurrentLedger: present,
@@ -69,7 +69,7 @@ func TestRenew(t *testing.T) {
 	if got := s.AwaitedHosts(); !slices.Equal(got, []haven.HostID{"a", "b", "c", "d", "e"}) {
 		t.Errorf("awaited %v", got)
 	}
-	if len(s.OpenIncidents()) != 0 || s.Hosts["a"].ProvedDead() || s.Disarm == nil {
+	if len(s.OpenIncidents()) != 0 || s.Hosts["a"].HasProof() || s.Disarm == nil {
 		t.Errorf("%v, %+v, %+v", s.OpenIncidents(), s.Hosts["a"], s.Disarm)
 	}
 	if vm := s.VMs[vm1]; vm.OpenMigration() != nil || vm.Migration.Result != MoveLost || vm.MoveRequest != nil {
@@ -110,10 +110,10 @@ func TestRenew(t *testing.T) {
 // an operator speaks. What operators said of protection since stays said.
 func TestRenewUnclaimed(t *testing.T) {
 	old, present := build(t, three()...), build(t, three()...)
-	old.Overrides = map[haven.VMID]*Wish{vm2: {Protect: new(bool), By: "ann"}}
+	old.Overrides = map[haven.VMID]*Override{vm2: {Protect: new(bool), By: "ann"}}
 	delete(present.VMs, vm1)
 	yes := true
-	present.Overrides = map[haven.VMID]*Wish{vm1: {Protect: new(bool), By: "bob"}, vm2: {Protect: &yes, By: "bob"}}
+	present.Overrides = map[haven.VMID]*Override{vm1: {Protect: new(bool), By: "bob"}, vm2: {Protect: &yes, By: "bob"}}
 	_, s, err := Renew(snapshotBytes(t, old), Renewal{By: "ann", At: stamp, CurrentLedger: present})
 	if err != nil {
 		t.Fatal(err)
@@ -270,7 +270,7 @@ func (r *room) hosts() []haven.HostID { return []haven.HostID{"a", "b", "c", "d"
 func (r *room) start(o haven.Order) {
 	vm := r.s.VMs[o.VM]
 	if r.boot[o.Target] != o.TargetBoot || vm == nil || vm.Phase != PhaseOrdered || vm.Order.ID != o.ID || vm.Epoch != o.Epoch ||
-		vm.Owner != o.Target || vm.OwnerBoot != o.TargetBoot || r.s.Hosts[o.Target].ProvedDead() {
+		vm.Owner != o.Target || vm.OwnerBoot != o.TargetBoot || r.s.Hosts[o.Target].HasProof() {
 		return
 	}
 	if at := r.runs[o.VM]; at != "" && at != o.Target {
@@ -367,7 +367,7 @@ func (r *room) settle() {
 
 func (r *room) proveDead(h haven.HostID) {
 	known := r.s.Hosts[h]
-	if known == nil || r.boot[h] != "" || known.ProvedDead() {
+	if known == nil || r.boot[h] != "" || known.HasProof() {
 		return
 	}
 	r.troubles++

@@ -19,7 +19,7 @@ func (ProveOff) kind() string { return "prove-off" }
 
 // ConfirmedOff reports whether the host's registered boot is confirmed off, after a failure or a clean shutdown.
 func (h *Host) ConfirmedOff() bool {
-	return h.ProvedDead() || (h.ShutdownProof != nil && h.ShutdownProof.Boot == h.Boot)
+	return h.HasProof() || (h.ShutdownProof != nil && h.ShutdownProof.Boot == h.Boot)
 }
 
 func (c ProveOff) apply(s *State, _ Position) error {

@@ -40,7 +40,7 @@ type State struct {
 	Hosts  map[haven.HostID]*Host `json:"hosts"`
 	VMs    map[haven.VMID]*VM     `json:"vms"`
 	// Overrides holds the operators' overrides for individual VMs.
-	Overrides map[haven.VMID]*Wish           `json:"wishes,omitempty"`
+	Overrides map[haven.VMID]*Override       `json:"wishes,omitempty"`
 	Incidents map[haven.IncidentID]*Incident `json:"incidents"`
 	// Fences is the history that the power-off limit counts: one power-off for each incident, ordered by
 	// its last attempt.
@@ -163,12 +163,12 @@ type Host struct {
 	Guard Guard `json:"guard,omitzero" level:"4"`
 }
 
-// ProvedDead reports whether there is a Proof for the host's registered boot.
-func (h *Host) ProvedDead() bool { return h.Proof != nil && h.Proof.Boot == h.Boot }
+// HasProof reports whether there is a Proof for the host's registered boot.
+func (h *Host) HasProof() bool { return h.Proof != nil && h.Proof.Boot == h.Boot }
 
 // OnlyCutOff reports whether the proof for the host's registered boot is one after which it may still be running.
 func (h *Host) OnlyCutOff() bool {
-	return h.ProvedDead() && (h.Proof.Kind == haven.ProofDevice || h.Proof.Kind == haven.ProofLease)
+	return h.HasProof() && (h.Proof.Kind == haven.ProofDevice || h.Proof.Kind == haven.ProofLease)
 }
 
 // PowerTrust is what the ledger remembers about a host's BMC across masters.
@@ -250,9 +250,9 @@ type VM struct {
 	Migrating bool `json:"migrating,omitempty"`
 	// Migration is the latest migration that Haven initiated, MoveRequest an operator's pending request, and ReturnTo
 	// the host to which the VM returns after planned work.
-	Migration   *Migration `json:"migration,omitempty"`
-	MoveRequest *MoveWish  `json:"move,omitempty"`
-	ReturnTo    *Departure `json:"left,omitempty"`
+	Migration   *Migration   `json:"migration,omitempty"`
+	MoveRequest *MoveRequest `json:"move,omitempty"`
+	ReturnTo    *Departure   `json:"left,omitempty"`
 	// DisplacedFrom is the host that it ran on before a failure, until it is back or is migrated.
 	DisplacedFrom *Departure `json:"displaced,omitempty" level:"3"`
 	// LostNetwork is the host that it last left because a network was down there.
@@ -260,7 +260,7 @@ type VM struct {
 	// Incident is the one whose proof freed the VM, until it runs again.
 	Incident haven.IncidentID `json:"incident,omitempty"`
 	// Remediations lists the recent remediations of the VM, oldest first.
-	Remediations []Remedy `json:"remedies,omitempty"`
+	Remediations []Remediation `json:"remedies,omitempty"`
 	// QueuedAt is when the VM began to wait for a start, and zero while it runs. Refused or failed starts
 	// and the death of a target do not reset it, so every master computes the same waiting times.
 	QueuedAt time.Time `json:"queued,omitzero"`
@@ -322,7 +322,7 @@ type OrderRecord struct {
 type Absence struct {
 	Host haven.HostID `json:"host"`
 	Boot haven.BootID `json:"boot"`
-	Via  string       `json:"via"` // "inventory", "files", "beat", "farewell" or "fenced"
+	Via  string       `json:"via"` // "inventory", "files", "heartbeat", "farewell" or "fenced"
 }
 
 // Incident is the durable record of one host's failure and the recovery from it.

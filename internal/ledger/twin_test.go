@@ -97,7 +97,7 @@ func (n *now) take(c Command) {
 	n.takeRelease(c)
 	n.takeBrakes(c)
 	n.takeMoves(c)
-	n.takeWishes(c)
+	n.takeOverrides(c)
 	switch c := c.(type) {
 	case Found:
 		clear(n.dead)
@@ -493,7 +493,7 @@ func (n *now) agree(s *State) error {
 			return fmt.Errorf("VM %s is %s at %v and may run at %v", id, vm.Phase, owner, places)
 		case vm.Epoch < n.epoch[id]:
 			return fmt.Errorf("VM %s is at epoch %d, %d was used", id, vm.Epoch, n.epoch[id])
-		case vm.Phase != PhaseFreed && vm.Desired == DesiredRunning && (s.Hosts[vm.Owner].Boot != vm.OwnerBoot || s.Hosts[vm.Owner].ProvedDead()):
+		case vm.Phase != PhaseFreed && vm.Desired == DesiredRunning && (s.Hosts[vm.Owner].Boot != vm.OwnerBoot || s.Hosts[vm.Owner].HasProof()):
 			return fmt.Errorf("VM %s is %s in a boot that is over", id, vm.Phase)
 		}
 	}
@@ -577,7 +577,7 @@ func (w *outside) next() Command {
 	if w.chance(70, "fresh view") {
 		w.seen = copyOf(w.s)
 	}
-	draw := []func() Command{w.register, w.register, w.vm, w.vm, w.vm, w.vm, w.vm, w.vm, w.vm, w.vm, w.vm, w.trouble, w.trouble, w.trouble, w.trouble, w.trouble, w.rare, w.watchdog, w.release, w.migration, w.migration, w.migration, w.wish}
+	draw := []func() Command{w.register, w.register, w.vm, w.vm, w.vm, w.vm, w.vm, w.vm, w.vm, w.vm, w.vm, w.trouble, w.trouble, w.trouble, w.trouble, w.trouble, w.rare, w.watchdog, w.release, w.migration, w.migration, w.migration, w.override}
 	kind := pick(w, draw, "kind")
 	if w.moving() != "" && w.chance(60, "go on with the move") {
 		kind = w.migration
@@ -678,22 +678,22 @@ func (w *outside) vm() Command {
 	case 4:
 		return ProtectVM{VM: id, Name: "n", Host: h, Boot: boot, MemoryMiB: 2, Definition: def("x")}
 	case 5, 6:
-		return w.remedy(vm, h, boot)
+		return w.remediation(vm, h, boot)
 	}
 	desired := pick(w, []Desired{DesiredRunning, DesiredStopped}, "desired")
 	return ObserveVM{VM: id, Epoch: vm.Epoch, Host: h, Boot: boot, Desired: desired, Migrating: w.chance(30, "migrating"), Saved: desired == DesiredStopped && vm.Epoch%2 == 1}
 }
 
-// remedy treats a VM, or ends that.
-func (w *outside) remedy(vm *VM, h haven.HostID, boot haven.BootID) Command {
+// remediation treats a VM, or ends that.
+func (w *outside) remediation(vm *VM, h haven.HostID, boot haven.BootID) Command {
 	r, under := vm.CurrentRemediation()
 	switch {
 	case under && r.Action == RemediationStop && w.chance(50, "proved gone"):
 		return FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h, Boot: boot, At: w.now(), By: FreedByRemediation}
 	case under && w.chance(80, "it is over"):
-		return EndRemedy{VM: vm.ID, N: r.N, At: w.now()}
+		return EndRemediation{VM: vm.ID, N: r.N, At: w.now()}
 	}
-	return BeginRemedy{VM: vm.ID, Boot: boot, Remedy: Remedy{
+	return BeginRemediation{VM: vm.ID, Boot: boot, Remediation: Remediation{
 		N: r.N + 1, Epoch: vm.Epoch, Host: h, Action: pick(w, []RemediationAction{RemediationResume, RemediationReset, RemediationStop}, "treatment"), HoldReason: haven.HoldIOError,
 		Term: haven.Term{Generation: w.seen.Generation, Term: w.term}, BegunAt: w.now(),
 	}}
@@ -916,7 +916,7 @@ func TestTwin(t *testing.T) {
 			if err := recount(history).checkMoves(h.c); err != nil {
 				t.Fatalf("P1: %v", err)
 			}
-			if err := recount(history).checkWishes(h.c); err != nil {
+			if err := recount(history).checkOverrides(h.c); err != nil {
 				t.Fatalf("P1: %v", err)
 			}
 			if c, ok := h.c.(CommitOrder); ok {

@@ -10,7 +10,7 @@ func MountAgain(point string) string {
 	return "umount -l " + ShellQuote(point) + " && mount " + ShellQuote(point)
 }
 
-// StaleMountRemedy says what to do about a stale mount.
-func StaleMountRemedy(point string) string {
+// StaleMountFix says what to do about a stale mount.
+func StaleMountFix(point string) string {
 	return "check that the server exports it, then mount it again: " + MountAgain(point)
 }

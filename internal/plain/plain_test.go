@@ -19,11 +19,11 @@ func names(id haven.VMID) string { return map[haven.VMID]string{vm1: "vm1"}[id] 
 
 func TestTypedValues(t *testing.T) {
 	early := haven.Evidence{Kind: haven.EvidenceDisk, Detail: "too early to tell"}
-	beat := haven.Evidence{Kind: haven.EvidenceAgentBeat, Store: "nfs1", Observer: "h1", Value: haven.No, Age: 3100 * time.Millisecond}
+	heartbeat := haven.Evidence{Kind: haven.EvidenceAgentHeartbeat, Store: "nfs1", Observer: "h1", Value: haven.No, Age: 3100 * time.Millisecond}
 	power := haven.Evidence{Kind: haven.EvidencePower, Subject: "h2", Value: haven.No, Detail: "according to " + plain.Device("h2/bmc")}
 	for _, tt := range [][2]string{
 		{plain.Observation(early, nil), "Disk activity: too early to tell"},
-		{plain.Evidence(beat), "Storage heartbeat on nfs1: stopped (seen by h1, 3 s ago)"},
+		{plain.Evidence(heartbeat), "Storage heartbeat on nfs1: stopped (seen by h1, 3 s ago)"},
 		{plain.Observation(power, nil), "Power: off, according to the BMC"},
 		{plain.Hold(haven.Hold{Reason: "of-tomorrow", Detail: "soon"}, nil), "Soon"},
 		{plain.Hold(haven.Hold{}, nil), ""},

@@ -71,18 +71,18 @@ func Device(name string) string {
 
 // evidenceTexts has, for each kind of evidence, its name and what yes and no mean.
 var evidenceTexts = map[haven.EvidenceKind]struct{ name, yes, no string }{
-	haven.EvidenceReport:      {"Agent's report", "received", "missing"},
-	haven.EvidenceGossip:      {"Gossip", "alive", "not alive"},
-	haven.EvidenceProbeAgent:  {"Agent probe", "answered", "no answer"},
-	haven.EvidenceProbeHelper: {"Helper probe", "answered", "no answer"},
-	haven.EvidenceProbeTCP:    {"TCP probe", "answered", "no answer"},
-	haven.EvidenceAgentBeat:   {"Storage heartbeat", "OK", "stopped"},
-	haven.EvidenceHelperBeat:  {"Helper's storage heartbeat", "OK", "stopped"},
-	haven.EvidenceDisk:        {"Disk activity", "VMs are writing", "idle"},
-	haven.EvidencePower:       {"Power", "on", "off"},
-	haven.EvidenceLeft:        {"Clean exit", "announced", "not announced"},
-	haven.EvidenceIsolated:    {"Isolation", "the host reports that it is isolated", "the host reports that it is not isolated"},
-	haven.EvidenceObserver:    {"Self-check", "OK", "failed"},
+	haven.EvidenceReport:          {"Agent's report", "received", "missing"},
+	haven.EvidenceGossip:          {"Gossip", "alive", "not alive"},
+	haven.EvidenceProbeAgent:      {"Agent probe", "answered", "no answer"},
+	haven.EvidenceProbeHelper:     {"Helper probe", "answered", "no answer"},
+	haven.EvidenceProbeTCP:        {"TCP probe", "answered", "no answer"},
+	haven.EvidenceAgentHeartbeat:  {"Storage heartbeat", "OK", "stopped"},
+	haven.EvidenceHelperHeartbeat: {"Helper's storage heartbeat", "OK", "stopped"},
+	haven.EvidenceDisk:            {"Disk activity", "VMs are writing", "idle"},
+	haven.EvidencePower:           {"Power", "on", "off"},
+	haven.EvidenceLeft:            {"Clean exit", "announced", "not announced"},
+	haven.EvidenceIsolated:        {"Isolation", "the host reports that it is isolated", "the host reports that it is not isolated"},
+	haven.EvidenceObserver:        {"Self-check", "OK", "failed"},
 }
 
 // EvidenceName names what a kind of evidence observes.

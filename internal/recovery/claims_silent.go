@@ -17,7 +17,7 @@ func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.
 	for id, view := range m.in.Hosts {
 		if view.Connected {
 			info, _ := view.CurrentInventory().Find(vm.ID)
-			unsure = unsure || info.Standing() == haven.StandingMoved
+			unsure = unsure || info.StateClass() == haven.ClassMoved
 			ic.replies[id] = inventoryReply{inv: view.CurrentInventory(), queriedAt: m.now}
 		}
 	}
@@ -26,7 +26,7 @@ func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.
 	}
 	ic.atOwner[vm.ID] = m.cfg.lately(m.now) // Only heartbeats newer than this time count as answers.
 	answers := ic.presenceOf(s, vm)
-	if own, _ := m.lastInventory(claimant).Find(vm.ID); own.Standing() != haven.StandingMoved {
+	if own, _ := m.lastInventory(claimant).Find(vm.ID); own.StateClass() != haven.ClassMoved {
 		answers = ic.skipAgentlessHosts(s, vm, answers, claimant)
 	}
 	for _, id := range slices.Concat(answers.unanswered, answers.pending) {
@@ -46,6 +46,6 @@ func (m *Machine) endUnseen(vm *ledger.VM) bool {
 	}
 	view := m.in.Hosts[vm.Owner]
 	info, _ := view.CurrentInventory().Find(vm.ID)
-	seen := info.Standing() == haven.StandingRuns || info.Standing() == haven.StandingStopped
+	seen := info.StateClass() == haven.ClassRuns || info.StateClass() == haven.ClassStopped
 	return !seen
 }

@@ -156,7 +156,7 @@ func (mg *migrator) obstacles(s *ledger.State, all []pendingMove) []string {
 		switch {
 		case p.Host == "" && p.Hold != "":
 			why[i] = p.Why
-		case info.State == haven.VMPaused && info.Standing() != haven.StandingMoving:
+		case info.State == haven.VMPaused && info.StateClass() != haven.ClassMoving:
 			why[i] = "it is paused"
 		}
 	}

@@ -35,7 +35,7 @@ type PowerSigns struct {
 // and the host has not rejoined. A host that was found off is left alone: somebody may be working on it.
 func rebootApplies(s *ledger.State, in *ledger.Incident, action haven.FenceAction) bool {
 	h := s.Hosts[in.Host]
-	stillOff := h != nil && h.Boot == in.Boot && h.ProvedDead()
+	stillOff := h != nil && h.Boot == in.Boot && h.HasProof()
 	return action == haven.ActionReboot && stillOff && s.PoweredOffByHaven(in)
 }
 

@@ -69,7 +69,7 @@ func Holds(s *ledger.State, safetyLimits []haven.Hold) []Held {
 // FenceReleaseHold returns the hold of a fenced host that is back, but gets no VMs until an operator runs "haven
 // fence release". It returns the zero Hold while the host is still off or cut off from its storage.
 func FenceReleaseHold(h *ledger.Host) haven.Hold {
-	if h.Fenced == nil || h.ProvedDead() || h.HasCutOrStaleCopies() {
+	if h.Fenced == nil || h.HasProof() || h.HasCutOrStaleCopies() {
 		return haven.Hold{}
 	}
 	return haven.Hold{

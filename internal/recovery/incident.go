@@ -64,7 +64,7 @@ func (ih *incidentHandler) step(s *ledger.State, h *ledger.Host) {
 	}
 	in := s.Incidents[h.Incident]
 	if in == nil {
-		if evaluated && !h.ProvedDead() {
+		if evaluated && !h.HasProof() {
 			ih.openIncident(s, h, view)
 		}
 		return

@@ -73,7 +73,7 @@ func (ih *incidentHandler) silentEverywhere(h *ledger.Host) bool {
 // trackReboot records since when a host's heartbeats have come from a new boot whose agent has not registered. It
 // also runs for hosts without an incident, because a host that announced its shutdown has none yet.
 func (ih *incidentHandler) trackReboot(h *ledger.Host, view HostView) {
-	rebooted := !view.Connected && !view.NameContested && !h.ProvedDead() && h.Unregistered(ih.known(h).ListingBoot())
+	rebooted := !view.Connected && !view.NameContested && !h.HasProof() && h.Unregistered(ih.known(h).ListingBoot())
 	trackSince(ih.rebootedSince, h.ID, rebooted, ih.now)
 	if rebooted && !ih.agentOverdue(h) && h.Maintenance == nil {
 		ih.addTimer(Timer{Kind: TimerAgentStart, Host: h.ID}, registerWithin-ih.now.Sub(ih.rebootedSince[h.ID]))
@@ -119,7 +119,7 @@ func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
 func (ih *incidentHandler) recordShutOff(s *ledger.State, h *ledger.Host, view HostView) {
 	shutDown := view.Verdict == haven.VerdictShutdown && !view.Connected
 	off := view.Off || h.ConfirmedOff()
-	if !shutDown || !off || h.ProvedDead() {
+	if !shutDown || !off || h.HasProof() {
 		return
 	}
 	if n := ih.countLeftBehind(s, h); n > 0 {

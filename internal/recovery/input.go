@@ -110,7 +110,7 @@ type HostView struct {
 	// Usage is its measured load, or nil. It is never modified.
 	Usage *usage.Report
 	// Capabilities holds the host's capabilities: CPU models, machine types and networks.
-	Capabilities haven.HostOffers
+	Capabilities haven.HostCapabilities
 	// Ready records since when the host's VMs have met the conditions that other VMs wait for. A missing condition is
 	// unmet or unknown.
 	Ready map[haven.VMID]map[haven.Readiness]time.Time

@@ -110,7 +110,7 @@ func (al *alerter) placementIntervention(s *ledger.State, vm *ledger.VM) Interve
 		iv.Why = "No running host has enough capacity."
 	}
 	h := s.Hosts[iv.Host]
-	poweredOff := h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff
+	poweredOff := h != nil && h.HasProof() && h.Proof.Kind == haven.ProofPowerOff
 	if poweredOff && al.cfg.Hosts[h.ID].HasFenceDevice {
 		iv.Advice = holds.PowerOn().For(h.ID, "")
 	}

@@ -93,7 +93,7 @@ func TestFailoverSkipsOnlyAHostThatIsFullyDark(t *testing.T) {
 		{"strict", func(c *Config) { c.WaitForDark = true }, nil, waitStrict},
 		{"kernel answers", nil, sees(haven.EvidenceProbeTCP, 0), alive},
 		{"helper answers another host", nil, sees(haven.EvidenceProbeHelper, 0), alive},
-		{"heartbeat moves for another host", nil, sees(haven.EvidenceHelperBeat, 0), alive},
+		{"heartbeat moves for another host", nil, sees(haven.EvidenceHelperHeartbeat, 0), alive},
 		{"disks change", nil, sees(haven.EvidenceDisk, 0), alive},
 		{"alive in gossip", nil, sees(haven.EvidenceGossip, time.Hour), alive},
 		{"isolated", nil, func(_ *world, v *HostView) { v.Verdict = haven.VerdictIsolated }, alive},

@@ -31,7 +31,7 @@ func TestRestartInPlaceSkipsOnlyAGuardedSilentHost(t *testing.T) {
 		{"its own VMs write", nil, sees(haven.EvidenceDisk), true},
 		{"its last host was removed", nil, func(w *world, _ *HostView) { w.state.VMs[web].LastHost = "gone" }, false},
 		{"agent answers", nil, sees(haven.EvidenceProbeAgent), false},
-		{"heartbeat moves for another host", nil, sees(haven.EvidenceHelperBeat), false},
+		{"heartbeat moves for another host", nil, sees(haven.EvidenceHelperHeartbeat), false},
 		{"strict", func(c *Config) { c.WaitForDark = true }, nil, false},
 		{"no guard", nil, func(w *world, _ *HostView) { w.state.Hosts["d"].Guard.Enforced = false }, false},
 		{"unreadable store", nil, func(_ *world, v *HostView) { v.Observed.HeartbeatsStopped = false }, false},

@@ -24,7 +24,7 @@ func AwaitsLease(s *ledger.State, input Input, cfg Config, h *ledger.Host) bool 
 // HoldAfterProof returns the hold to show for a host, given the detector's. The detector takes any activity after
 // a proof for a contradiction, but a storage lease has never proved that its host is off.
 func HoldAfterProof(h *ledger.Host, hold haven.Hold) haven.Hold {
-	if hold.Reason != haven.HoldContradiction || !h.ProvedDead() || h.Proof.Kind != haven.ProofLease {
+	if hold.Reason != haven.HoldContradiction || !h.HasProof() || h.Proof.Kind != haven.ProofLease {
 		return hold
 	}
 	return haven.Hold{Reason: haven.HoldLeaseRevoked, Since: hold.Since, Detail: fmt.Sprintf("%s is back with a revoked storage lease, and resets itself", h.ID)}

@@ -125,7 +125,7 @@ func TestLeaseProofNeedsExpiryAndTheEndOfTheSessions(t *testing.T) {
 		t.Fatal("revoked before the lease has expired")
 	}
 	sc.fail(fencing.TimeProved)
-	if sc.run(5 * time.Second); !sc.record().Lease.Revoked() || sc.record().ProvedDead() {
+	if sc.run(5 * time.Second); !sc.record().Lease.Revoked() || sc.record().HasProof() {
 		t.Fatalf("before the end of the sessions: lease %+v, proof %v", sc.record().Lease, sc.record().Proof)
 	}
 	sc.endSessions()
@@ -265,7 +265,7 @@ func TestRevocationIsRepeatedUntilTheSessionsEnd(t *testing.T) {
 		t.Errorf("%d revocations", n)
 	}
 	sc.endSessions()
-	if sc.run(time.Second); !sc.record().ProvedDead() {
+	if sc.run(time.Second); !sc.record().HasProof() {
 		t.Error("no proof")
 	}
 }

@@ -198,9 +198,9 @@ func checkRunsNowhere(s *ledger.State, in Input, cfg Config, vm *ledger.VM) erro
 
 // CheckStop returns why a VM that is active on a host should not be shut down now.
 func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info haven.VMInfo, force bool) error {
-	vm, standing := s.VMs[info.ID], info.Standing()
+	vm, class := s.VMs[info.ID], info.StateClass()
 	switch {
-	case standing == haven.StandingMoving || (vm != nil && vm.InAnyMigration()):
+	case class == haven.ClassMoving || (vm != nil && vm.InAnyMigration()):
 		return errors.New("it is migrating; try again when that has ended")
 	case vm != nil && !vm.Unprotected && !info.Persistent:
 		return fmt.Errorf("it is transient, so its definition and any UEFI or TPM state would be lost. "+

@@ -145,7 +145,7 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 		}
 		// A user who destroyed the stale copy may also have stopped the VM, or moved it out of the cluster (P1).
 		own, _ := vl.inventories.lastAnswer(vm.Owner).Find(vm.ID)
-		if !vl.reachedCluster(s, vm) || (vl.hasStaleCopy(vm) && own.Standing() == haven.StandingStopped) {
+		if !vl.reachedCluster(s, vm) || (vl.hasStaleCopy(vm) && own.StateClass() == haven.ClassStopped) {
 			seen := "was seen on no host of the cluster since"
 			if vl.hasStaleCopy(vm) {
 				seen = "no host of the cluster has it now"
@@ -163,7 +163,7 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 // trackVisit records that a VM is arriving on, or leaving, a host that is not its owner.
 func (vl *vmLocator) trackVisit(host haven.HostID, info haven.VMInfo) {
 	switch {
-	case info.State == haven.VMMigrating || info.Standing() == haven.StandingMoved:
+	case info.State == haven.VMMigrating || info.StateClass() == haven.ClassMoved:
 		if vl.likelyTarget[info.ID] == host {
 			delete(vl.likelyTarget, info.ID)
 		}
@@ -251,10 +251,10 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, answers presence, sin
 // own migrations, libvirt shows the target's copy as paused by a user. If a restore of the ledger interrupted such
 // a migration, only the migration's record tells the two cases apart.
 func leftByMigration(s *ledger.State, vm *ledger.VM, host haven.HostID, info haven.VMInfo) bool {
-	if m := vm.Migration; m != nil && info.Standing() == haven.StandingPaused {
+	if m := vm.Migration; m != nil && info.StateClass() == haven.ClassPaused {
 		return m.Result == ledger.MoveLost && m.From == vm.Owner && m.To == host && s.IsLiveBoot(host, m.ToBoot)
 	}
-	return info.State != haven.VMRunning && info.Standing() == haven.StandingMoving
+	return info.State != haven.VMRunning && info.StateClass() == haven.ClassMoving
 }
 
 // followManualStart looks for a VM that was started by hand. From then on it is protected on that host.

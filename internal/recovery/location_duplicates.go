@@ -41,8 +41,8 @@ func (vl *vmLocator) findCopies(s *ledger.State) {
 
 // canWrite reports whether a VM is running or paused, and is not one end of a migration.
 func canWrite(info haven.VMInfo) bool {
-	standing := info.Standing()
-	return (info.State == haven.VMRunning || info.State == haven.VMPaused) && standing != haven.StandingMoving
+	class := info.StateClass()
+	return (info.State == haven.VMRunning || info.State == haven.VMPaused) && class != haven.ClassMoving
 }
 
 // duplicateLasts reports whether a VM has been on several hosts for longer than a report can be
@@ -80,7 +80,7 @@ func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 		switch own, _ := vl.lastInventory(vm.Owner).Find(vm.ID); {
 		case s.IsLiveBoot(vm.Owner, vm.OwnerBoot) && stateUnknown(vl.lastInventory(vm.Owner), vm.ID):
 			twice = true
-		case own.Standing() == haven.StandingMoving && own.State != haven.VMMigrating:
+		case own.StateClass() == haven.ClassMoving && own.State != haven.VMMigrating:
 			vl.staleEpoch[vm.ID], vl.pausedSince[vm.ID] = vm.Epoch, vl.now.Add(-vl.cfg.UnknownAfter)
 			next = vl.interruptedHold(vm, own)
 		}

@@ -15,9 +15,9 @@ import (
 func (vl *vmLocator) trackSentOn(vm *ledger.VM, host haven.HostID, info haven.VMInfo, departed haven.Departures) {
 	switch mig := vm.OpenMigration(); {
 	case mig == nil || mig.To != host:
-	case info.Standing() == haven.StandingMoved && departed.LeftBefore(vm.ID, mig.N):
+	case info.StateClass() == haven.ClassMoved && departed.LeftBefore(vm.ID, mig.N):
 		// An earlier migration left this definition.
-	case info.State == haven.VMMigrating, info.Standing() == haven.StandingMoved:
+	case info.State == haven.VMMigrating, info.StateClass() == haven.ClassMoved:
 		vl.sentOnEpoch[vm.ID] = vm.Epoch
 	case info.State != "" && info.State != haven.VMUnknown: // It has stayed, has ended there, or is only arriving now.
 		delete(vl.sentOnEpoch, vm.ID)

@@ -10,10 +10,10 @@ import (
 )
 
 // clearInterrupted forgets an interrupted migration once the owner reports another state.
-func (vl *vmLocator) clearInterrupted(id haven.VMID, standing haven.Standing) {
-	if standing != haven.StandingMoving {
+func (vl *vmLocator) clearInterrupted(id haven.VMID, class haven.StateClass) {
+	if class != haven.ClassMoving {
 		delete(vl.pausedSince, id)
-		if standing != haven.StandingUnknown {
+		if class != haven.ClassUnknown {
 			delete(vl.staleEpoch, id)
 		}
 	}
@@ -108,5 +108,5 @@ func staleCopyHold(vm *ledger.VM, at haven.HostID) haven.Hold {
 // stateUnknown reports whether a host may have a VM and does not know its state.
 func stateUnknown(inv haven.Inventory, id haven.VMID) bool {
 	info, _ := inv.Find(id)
-	return inv.Has(id) != haven.No && info.Standing() == haven.StandingUnknown
+	return inv.Has(id) != haven.No && info.StateClass() == haven.ClassUnknown
 }

@@ -182,7 +182,7 @@ func TestInstructSetsAsideOnlyStaleDefinitions(t *testing.T) {
 	if to := Instruct(w.state, "a", inventory("a", haven.VMShutOff), latest); len(to.Protected) != 1 || len(to.SetAside) != 0 {
 		t.Errorf("its owner: %+v", to)
 	}
-	w.state.Overrides = map[haven.VMID]*ledger.Wish{web: {Policy: haven.Policy{Priority: haven.PriorityOff}}}
+	w.state.Overrides = map[haven.VMID]*ledger.Override{web: {Policy: haven.Policy{Priority: haven.PriorityOff}}}
 	if to := Instruct(w.state, "a", inventory("a", haven.VMRunning), latest); to.Protected[0].Isolation != haven.IsolationLeave {
 		t.Errorf("an isolated host stops a VM that nobody would start again: %+v", to)
 	}

@@ -185,7 +185,7 @@ func plannedWorkCommands() map[string]scriptCommand {
 			if f[2] == "cancel" {
 				to = ""
 			}
-			return w.apply(ledger.AskMove{VM: id, Cancel: f[2] == "cancel", Request: ledger.MoveWish{To: to, By: "op", At: w.now}})
+			return w.apply(ledger.AskMove{VM: id, Cancel: f[2] == "cancel", Request: ledger.MoveRequest{To: to, By: "op", At: w.now}})
 		}},
 		// commit-pending on|off says whether a commit that timed out may still be applied.
 		"commit-pending": clusterCommand(func(w *world, f []string) error {

@@ -165,7 +165,7 @@ func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
 	every := moveEvery
 	if info, _ := mg.lastInventory(mig.To).Find(vm.ID); info.State == haven.VMRunning || info.State == haven.VMMigrating {
 		every, seen.ran = queryEvery, true // The VM has arrived, and the source is about to report that.
-	} else if stopped := info.Standing(); stopped == haven.StandingIOError || stopped == haven.StandingHung {
+	} else if stopped := info.StateClass(); stopped == haven.ClassIOError || stopped == haven.ClassHung {
 		seen.ran = true
 	}
 	if seen.overAt.IsZero() && !s.IsLiveBoot(mig.From, mig.FromBoot) {
@@ -196,7 +196,7 @@ func (mg *migrator) moveFailed(vm *ledger.VM, over ledger.EndMigration) {
 	delete(mg.checked, vm.ID) // The next attempt must know how this one failed.
 	if vm.MoveRequest != nil && vm.OpenMigration().Request.Cause == ledger.MoveOperator && over.Result != ledger.MoveCancelled {
 		// An operator's request for one VM is not retried: the operator sees the failure and decides.
-		mg.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Request: ledger.MoveWish{By: string(mg.in.Self), At: mg.now}})
+		mg.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Request: ledger.MoveRequest{By: string(mg.in.Self), At: mg.now}})
 	}
 	mg.wake(time.Millisecond)
 	if over.Result != ledger.MoveCancelled {

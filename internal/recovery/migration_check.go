@@ -165,7 +165,7 @@ func (mg *migrator) lastChoices(l pendingMove) map[haven.HostID]int {
 		}
 	}
 	// check.Failures may lack the ledger's last failure if the source has restarted.
-	if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Request.Same(l.want.Errand) {
+	if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Request.Same(l.want.MigrationRequest) {
 		ranks[last.To] = rankTried + len(check.Failures)
 	}
 	return ranks

@@ -103,7 +103,7 @@ func (f migrationFacts) classifyResumable() migrationOutcome {
 
 // leftSource reports whether the VM left the source by a migration that completed.
 func (f migrationFacts) leftSource() bool {
-	return f.from.has == haven.No && (f.handedOver || f.from.info.Standing() == haven.StandingMoved)
+	return f.from.has == haven.No && (f.handedOver || f.from.info.StateClass() == haven.ClassMoved)
 }
 
 // endedOnTarget reports whether the VM arrived, and has stopped since. It counts as moved, because
@@ -153,7 +153,7 @@ func (e migrationEnd) runs() bool {
 	case e.has != haven.Yes:
 		return false
 	case e.info.State == haven.VMPaused: // A pause counts unless it is part of the migration.
-		return e.info.Standing() != haven.StandingMoving
+		return e.info.StateClass() != haven.ClassMoving
 	}
 	return e.info.State == haven.VMRunning
 }
@@ -166,7 +166,7 @@ func (e migrationEnd) migratesAway() bool {
 // hasPausedCopy reports whether the target has a migrated copy that it does not run. A VM that a disk
 // error or its guest's watchdog paused has run there, so it is the VM itself, not a copy.
 func (e migrationEnd) hasPausedCopy() bool {
-	if standing := e.info.Standing(); standing == haven.StandingIOError || standing == haven.StandingHung {
+	if class := e.info.StateClass(); class == haven.ClassIOError || class == haven.ClassHung {
 		return false
 	}
 	return e.paused()

@@ -193,7 +193,7 @@ func (mg *migrator) recordMove(vm *ledger.VM, facts migrationFacts) {
 	mig := vm.OpenMigration()
 	mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, Absent: facts.from.absent, At: mg.now})
 	text := fmt.Sprintf("%s is now running on %s", vm.Name, mig.To)
-	if facts.to.info.Standing() == haven.StandingPaused {
+	if facts.to.info.StateClass() == haven.ClassPaused {
 		text = fmt.Sprintf("%s is now on %s, and stays paused", vm.Name, mig.To)
 	}
 	mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, DedupKey: fmt.Sprint(mig.N), Text: text})
@@ -216,12 +216,12 @@ func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.En
 		mg.locations.giveUpOutside(vm, whySentOn(vm))
 		return
 	}
-	if info.Standing() == haven.StandingMoved && !facts.reachedCluster { // Somebody migrated it elsewhere by hand first.
+	if info.StateClass() == haven.ClassMoved && !facts.reachedCluster { // Somebody migrated it elsewhere by hand first.
 		mg.locations.giveUpOutside(vm, whyMayRunOutside(vm, fmt.Sprintf("it was migrated away from %s, and was seen on no host of the cluster since", vm.Owner)))
 		return
 	}
 	free := ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.From, Boot: mig.FromBoot, At: mg.now, Detail: "lost in migration: no host has it"}
-	if info.Standing() == haven.StandingStopped {
+	if info.StateClass() == haven.ClassStopped {
 		if !mg.responses.wasStoppedByHaven(s, vm, mg.in.Hosts[mig.From]) {
 			mg.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.From, Boot: mig.FromBoot, Desired: ledger.DesiredStopped})
 			return

@@ -42,7 +42,7 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 
 // moveRequest holds the cause and the target of a migration. An empty target means any host.
 type moveRequest struct {
-	ledger.Errand
+	ledger.MigrationRequest
 	to    haven.HostID
 	among []haven.HostID // if set, the only hosts that will do
 }
@@ -171,11 +171,11 @@ func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want moveRequest) bo
 		return false
 	case !listed || info.State != haven.VMRunning: // The source does not report the VM running.
 		return false
-	case mg.attemptsExhausted(vm, want.Errand):
+	case mg.attemptsExhausted(vm, want.MigrationRequest):
 		return false
 	}
 	last := vm.Migration
-	if last == nil || last.Result != ledger.MoveFailed || !last.Request.Same(want.Errand) {
+	if last == nil || last.Result != ledger.MoveFailed || !last.Request.Same(want.MigrationRequest) {
 		return true
 	}
 	seen := mg.progressOf(vm)
@@ -211,7 +211,7 @@ func (mg *migrator) whyBusy(vm *ledger.VM) (kind, why string) {
 }
 
 // attemptsExhausted reports whether a VM has used up its attempts for one request.
-func (mg *migrator) attemptsExhausted(vm *ledger.VM, e ledger.Errand) bool {
+func (mg *migrator) attemptsExhausted(vm *ledger.VM, e ledger.MigrationRequest) bool {
 	last := vm.Migration
 	if last == nil || !last.Request.Same(e) {
 		return false
@@ -334,7 +334,7 @@ func (mg *migrator) deferMove(l pendingMove, kind, why string) {
 	if kind != WaitsForFix {
 		why = plain.HoldClause(haven.Hold{Reason: kind, Detail: why})
 	}
-	if last != nil && last.Result == ledger.MoveWaits && last.Request.Same(l.want.Errand) {
+	if last != nil && last.Result == ledger.MoveWaits && last.Request.Same(l.want.MigrationRequest) {
 		at, known := mg.lastDeferred[l.vm.ID]
 		sameReason := last.WaitReason == kind || last.Detail == why
 		tooSoon := known && mg.now.Sub(at) < deferredEvery
@@ -343,7 +343,7 @@ func (mg *migrator) deferMove(l pendingMove, kind, why string) {
 		}
 	}
 	mg.lastDeferred[l.vm.ID] = mg.now
-	mg.propose(ledger.DeferMigration{VM: l.vm.ID, Epoch: l.vm.Epoch, Request: l.want.Errand, Detail: why, WaitReason: kind, At: mg.now})
+	mg.propose(ledger.DeferMigration{VM: l.vm.ID, Epoch: l.vm.Epoch, Request: l.want.MigrationRequest, Detail: why, WaitReason: kind, At: mg.now})
 	mg.notice(Notice{Kind: "vm-move-waits", Host: l.vm.Owner, VM: l.vm.ID, DedupKey: kind, Text: fmt.Sprintf("%s cannot leave %s yet: %s", l.vm.Name, l.vm.Owner, why)})
 }
 
@@ -357,7 +357,7 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 	returns := plannedWork && (mg.cfg.Failback || s.Rollout.OwnsMaintenanceOf(s.Hosts[vm.Owner]))
 	mg.propose(ledger.BeginMigration{VM: vm.ID, Epoch: vm.Epoch, Migration: ledger.Migration{
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: p.Host, ToBoot: s.Hosts[p.Host].Boot, Term: mg.in.Term,
-		Request: l.want.Errand, ReturnsToSource: returns, BegunAt: mg.now,
+		Request: l.want.MigrationRequest, ReturnsToSource: returns, BegunAt: mg.now,
 	}})
 	if l.want.Cause == ledger.MoveFailback || l.want.Cause == ledger.MoveRebalance || l.want.Cause == ledger.MoveNetwork {
 		p.Why = l.want.Reason

@@ -74,7 +74,7 @@ func (mg *migrator) obstaclesConfirmed(s *ledger.State, l pendingMove) bool {
 
 // waitedForFix reports whether the migration requested by e has waited for over five minutes because the VM's
 // check rules out every target.
-func (mg *migrator) waitedForFix(vm *ledger.VM, e ledger.Errand) bool {
+func (mg *migrator) waitedForFix(vm *ledger.VM, e ledger.MigrationRequest) bool {
 	const patience = 5 * time.Minute
 	last := vm.Migration
 	if last == nil || !last.Request.Same(e) {

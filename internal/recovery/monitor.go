@@ -44,7 +44,7 @@ func newVMMonitor(
 func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 	if !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) {
 		mon.locations.followManualStart(s, vm) // The owner's boot has ended. Somebody may have started the VM elsewhere by hand.
-		if h := s.Hosts[vm.Owner]; h != nil && h.Boot == vm.OwnerBoot && !h.ProvedDead() {
+		if h := s.Hosts[vm.Owner]; h != nil && h.Boot == vm.OwnerBoot && !h.HasProof() {
 			mon.shutdowns.holdStranded(s, vm)
 		}
 		return
@@ -75,7 +75,7 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 	}
 	switch {
 	case present == haven.Yes && listed:
-		migrating := info.Standing() == haven.StandingMoving || (info.Standing() == haven.StandingUnknown && vm.Migrating)
+		migrating := info.StateClass() == haven.ClassMoving || (info.StateClass() == haven.ClassUnknown && vm.Migrating)
 		mon.locations.trackStay(vm, migrating)
 		if vm.Desired != ledger.DesiredRunning || vm.Migrating != migrating {
 			mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredRunning, Migrating: migrating})
@@ -132,7 +132,7 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 		return
 	}
 	info, listed := inv.Find(vm.ID)
-	if info.Standing() == haven.StandingMoved && !vm.Migrating && vm.Desired == ledger.DesiredRunning {
+	if info.StateClass() == haven.ClassMoved && !vm.Migrating && vm.Desired == ledger.DesiredRunning {
 		// The migration was too fast to appear in a report. Record it, in case the source dies now.
 		mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})
 	}
@@ -180,10 +180,10 @@ const (
 
 // classifyVanished names the case of a VM that its owner has confirmed to be inactive.
 func (mon *vmMonitor) classifyVanished(s *ledger.State, vm *ledger.VM, view HostView, info haven.VMInfo, listed bool) vanishedCase {
-	stopped := info.Standing() == haven.StandingStopped
+	stopped := info.StateClass() == haven.ClassStopped
 	shutDownLate := stopped && info.Reason == "shutdown" && vm.MayShutDownLate(mon.now)
 	switch {
-	case vm.Migrating && !stopped, info.Standing() == haven.StandingMoved, mon.locations.otherRunningHost(vm) != "", mon.locations.hasStaleCopy(vm):
+	case vm.Migrating && !stopped, info.StateClass() == haven.ClassMoved, mon.locations.otherRunningHost(vm) != "", mon.locations.hasStaleCopy(vm):
 		return vanishedMoved
 	case vm.StopRequested() && listed && view.HungStore == "":
 		return vanishedStopped

@@ -103,7 +103,7 @@ func networkMove(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, lost []
 		}
 		return want, "no other host has had its networks for long enough"
 	}
-	want.Errand = ledger.Errand{Cause: ledger.MoveNetwork, Since: since, Reason: fmt.Sprintf("on %s, %s", vm.Owner, NetworkProblems(state, lost, vm.Owner))}
+	want.MigrationRequest = ledger.MigrationRequest{Cause: ledger.MoveNetwork, Since: since, Reason: fmt.Sprintf("on %s, %s", vm.Owner, NetworkProblems(state, lost, vm.Owner))}
 	return want, ""
 }
 
@@ -137,7 +137,7 @@ func NetworkStatus(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config) (prob
 		return problem, "Haven is moving it to " + string(last.To)
 	case whyNot != "":
 		return problem, "Haven does not move it, because " + whyNot
-	case last != nil && last.Request.Same(want.Errand) && last.Detail != "":
+	case last != nil && last.Request.Same(want.MigrationRequest) && last.Detail != "":
 		return problem, "Haven could not move it: " + strings.TrimSuffix(last.Detail, ".")
 	}
 	return problem, "Haven is about to move it"

@@ -18,13 +18,13 @@ func TestLostNetworkMovesAVMOnlyIfThatHelps(t *testing.T) {
 	lostAt, networks := time.Unix(1e6, 0), []haven.GuestNetwork{{Kind: haven.NetworkBridge, Name: "br0"}}
 	for name, tt := range map[string]struct {
 		other    guestnet.Carrier
-		move     *ledger.MoveWish
+		move     *ledger.MoveRequest
 		shutdown *ledger.Shutdown
 		cause    ledger.MoveCause
 		response string
 	}{
-		"older request":     {other: guestnet.CarrierUp, move: &ledger.MoveWish{To: "c", At: lostAt.Add(-time.Hour)}, cause: ledger.MoveNetwork, response: "about to move"},
-		"newer request":     {other: guestnet.CarrierUp, move: &ledger.MoveWish{To: "c", At: lostAt.Add(time.Second)}, cause: ledger.MoveOperator, response: "an operator requested"},
+		"older request":     {other: guestnet.CarrierUp, move: &ledger.MoveRequest{To: "c", At: lostAt.Add(-time.Hour)}, cause: ledger.MoveNetwork, response: "about to move"},
+		"newer request":     {other: guestnet.CarrierUp, move: &ledger.MoveRequest{To: "c", At: lostAt.Add(time.Second)}, cause: ledger.MoveOperator, response: "an operator requested"},
 		"cluster shutdown":  {other: guestnet.CarrierUp, shutdown: &ledger.Shutdown{}, response: "shutting down"},
 		"unknown elsewhere": {response: "not known to work on any other host"},
 		"down everywhere":   {other: guestnet.CarrierDown, response: "most hosts"},

@@ -279,7 +279,7 @@ func offered(names []string) vmrestart.Offer {
 func whyRefusesVMs(s *ledger.State, h *ledger.Host, view HostView) string {
 	in := s.Incidents[h.Incident]
 	switch {
-	case h.ProvedDead():
+	case h.HasProof():
 		return "it is confirmed off"
 	case h.HasCutOrStaleCopies():
 		return "it was cut off from its storage, and is not readmitted yet"

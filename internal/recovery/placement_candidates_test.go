@@ -25,7 +25,7 @@ func TestPlacementFollowsPolicyAndHostCapabilities(t *testing.T) {
 	tests := []struct {
 		name         string
 		facts        haven.VMFacts
-		capabilities map[haven.HostID]haven.HostOffers
+		capabilities map[haven.HostID]haven.HostCapabilities
 		setup        func(w *world)
 		at           haven.HostID
 		hold         string
@@ -35,10 +35,10 @@ func TestPlacementFollowsPolicyAndHostCapabilities(t *testing.T) {
 		{name: "allowed", facts: haven.VMFacts{Policy: haven.Policy{AllowedHosts: []haven.HostID{"c"}}}, at: "c"},
 		{name: "preferred", facts: haven.VMFacts{Policy: haven.Policy{PreferredHosts: []haven.HostID{"c"}}}, at: "c"},
 		{name: "an override takes precedence", facts: haven.VMFacts{Policy: haven.Policy{AllowedHosts: []haven.HostID{"b"}}}, setup: func(w *world) {
-			w.state.Overrides = map[haven.VMID]*ledger.Wish{vmID("web"): {Policy: haven.Policy{AllowedHosts: []haven.HostID{"c"}}}}
+			w.state.Overrides = map[haven.VMID]*ledger.Override{vmID("web"): {Policy: haven.Policy{AllowedHosts: []haven.HostID{"c"}}}}
 		}, at: "c"},
-		{name: "a network", facts: haven.VMFacts{Needs: haven.VMNeeds{Networks: []string{"bridge:br0"}}}, capabilities: map[haven.HostID]haven.HostOffers{"b": {Networks: []string{}}}, at: "c"},
-		{name: "no machine type", facts: haven.VMFacts{Needs: haven.VMNeeds{MachineType: "q35"}}, capabilities: map[haven.HostID]haven.HostOffers{"b": {MachineTypes: []string{"pc"}}, "c": {MachineTypes: []string{}}}, hold: haven.HoldNoHost, why: "b: machine type q35 is missing; c: machine type q35"},
+		{name: "a network", facts: haven.VMFacts{Needs: haven.VMNeeds{Networks: []string{"bridge:br0"}}}, capabilities: map[haven.HostID]haven.HostCapabilities{"b": {Networks: []string{}}}, at: "c"},
+		{name: "no machine type", facts: haven.VMFacts{Needs: haven.VMNeeds{MachineType: "q35"}}, capabilities: map[haven.HostID]haven.HostCapabilities{"b": {MachineTypes: []string{"pc"}}, "c": {MachineTypes: []string{}}}, hold: haven.HoldNoHost, why: "b: machine type q35 is missing; c: machine type q35"},
 		{name: "tied to its host", facts: haven.VMFacts{Obstacles: []haven.Obstacle{{Reason: haven.ObstacleHostDevice, Why: "it uses hostdev 1"}}}, hold: haven.HoldNoHost, why: "b: it can run on a only (host-device): it uses hostdev 1"},
 		{name: "kept apart from one that runs", facts: haven.VMFacts{Policy: apart}, setup: func(w *world) { w.setFacts("db", haven.VMFacts{Policy: apart}) }, at: "c"},
 		{name: "overhead", setup: func(w *world) { w.cfg.OverheadMiB = 4096; w.m = New(w.cfg) }, at: "c"},

@@ -79,7 +79,7 @@ func (pl *placer) checkDisks(s *ledger.State) {
 	var hosts []haven.HostID
 	for _, id := range pl.hostIDs {
 		h := s.Hosts[id]
-		working := !h.ProvedDead() && pl.in.Hosts[id].Connected && !pl.inTrouble(h)
+		working := !h.HasProof() && pl.in.Hosts[id].Connected && !pl.inTrouble(h)
 		if h.Role != haven.RoleWitness && working {
 			hosts = append(hosts, id)
 		}

@@ -187,9 +187,9 @@ func FirmwareProblem(vm *ledger.VM) haven.NeedCheck {
 	if vm.Firmware.Problem != "" {
 		c.Problem += ": " + vm.Firmware.Problem
 	}
-	c.Remedy = fmt.Sprintf("see the log of havend on %s", vm.LastHost)
+	c.Fix = fmt.Sprintf("see the log of havend on %s", vm.LastHost)
 	if vm.Phase != ledger.PhaseOwned {
-		c.Remedy = fmt.Sprintf("bring %s back, or start it with %s: haven vm retry %s --accept-firmware-loss", vm.LastHost, instead, plain.ShellQuote(vm.Name))
+		c.Fix = fmt.Sprintf("bring %s back, or start it with %s: haven vm retry %s --accept-firmware-loss", vm.LastHost, instead, plain.ShellQuote(vm.Name))
 	}
 	return c
 }

@@ -36,7 +36,7 @@ func (w *world) mustApply(t *testing.T, c ledger.Command) {
 func (w *world) withUnmetNeed(need haven.Need, hosts ...haven.HostID) {
 	w.editView = func(id haven.HostID, v HostView) HostView {
 		if slices.Contains(hosts, id) {
-			v.UnmetNeeds = map[haven.Need]haven.NeedCheck{need: {Met: haven.No, Problem: "it is missing", Remedy: "add it"}}
+			v.UnmetNeeds = map[haven.Need]haven.NeedCheck{need: {Met: haven.No, Problem: "it is missing", Fix: "add it"}}
 		}
 		return v
 	}
@@ -238,12 +238,12 @@ func TestTransientVMIsProtectedOnRequest(t *testing.T) {
 		t.Fatal("it is protected, and nobody asked")
 	}
 	for _, id := range []haven.VMID{kept, dropped} {
-		w.mustApply(t, ledger.SetWish{VM: id, Protect: ledger.ProtectYes, By: "op", At: w.now})
+		w.mustApply(t, ledger.SetOverride{VM: id, Protect: ledger.ProtectYes, By: "op", At: w.now})
 	}
 	if w.run(3 * time.Second); w.state.VMs[kept] == nil || w.state.VMs[dropped] == nil {
 		t.Fatal("they are not protected")
 	}
-	w.mustApply(t, ledger.SetWish{VM: dropped, Protect: ledger.ProtectNo, By: "op", At: w.now})
+	w.mustApply(t, ledger.SetOverride{VM: dropped, Protect: ledger.ProtectNo, By: "op", At: w.now})
 	w.definitionTexts[kept] = "after a block copy"
 	info := a.vms[kept]
 	info.DefinitionSHA = w.definitionOf(kept).SHA

@@ -116,7 +116,7 @@ func (f *failure) byReading() (all []Route) {
 		}
 		took := level[0].Took
 		read := max(d.SuspectAfter, f.election) + took + max(f.f.Probe, time.Duration(d.OffReadings-1)*(d.OffGap+took))
-		after := max(read, time.Duration(d.OffBeatAge*float64(d.BeatInterval)))
+		after := max(read, time.Duration(d.OffHeartbeatAge*float64(d.HeartbeatInterval)))
 		obstacles := slices.Concat(f.beforeReportIsStale(after, f.unobserved), f.deviceObstacles(level...))
 		if slices.ContainsFunc(level, func(dev Device) bool { return !dev.Identified }) {
 			obstacles = append(obstacles, f.noStore...) // Only a BMC with the host's GUID is believed without a store.
@@ -160,7 +160,7 @@ func (f *failure) beforeHeartbeatIsStale(after time.Duration, all Obstacles) Obs
 // the proof may come first. The master may have seen either up to one interval before or after the failure.
 func (f *failure) liftedUntilStale(after time.Duration, all Obstacles, lifted func(Obstacle) bool) Obstacles {
 	d := &f.f.Detector
-	certainlyStale := after > d.StaleAfter+d.BeatInterval
+	certainlyStale := after > d.StaleAfter+d.HeartbeatInterval
 	if certainlyStale || !slices.ContainsFunc(all, lifted) {
 		return all
 	}
@@ -169,7 +169,7 @@ func (f *failure) liftedUntilStale(after time.Duration, all Obstacles, lifted fu
 	switch {
 	case f.facts.StoreFlaps:
 		open.Fault, open.Hold.Detail = FaultUnreliable, storeDropsOut
-	case after > d.StaleAfter-d.BeatInterval || f.election > 0: // A split vote can use up the time.
+	case after > d.StaleAfter-d.HeartbeatInterval || f.election > 0: // A split vote can use up the time.
 		open.Fault = FaultProofMayBeLate
 	default:
 		return all

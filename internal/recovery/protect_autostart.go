@@ -42,7 +42,7 @@ func (pr *protector) disableAutostartDone(act DisableAutostart, d Done) {
 // Instruction is the master's answer about the VMs that are defined on a host.
 type Instruction struct {
 	// Protected lists the VMs that are in the ledger. libvirt must not autostart them.
-	Protected []haven.VMStanding `json:"protected,omitempty"`
+	Protected []haven.VMAssignment `json:"protected,omitempty"`
 	// SetAside lists the VMs that have moved elsewhere, whose local definitions are stale.
 	SetAside []haven.VMID `json:"set_aside,omitempty"`
 }
@@ -64,7 +64,7 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 		}
 		dated := replicates && s.Level >= ledger.EvidenceLevel
 		to.Protected = slices.Grow(to.Protected, len(inv.VMs)-i)
-		to.Protected = append(to.Protected, haven.VMStanding{
+		to.Protected = append(to.Protected, haven.VMAssignment{
 			VM: vm.ID, Here: here, Autostart: vm.Autostart,
 			Isolation: onIsolation(vm.Owner, policy), StorageLost: policy.StorageLost, Heartbeat: policy.Heartbeat != haven.HeartbeatOff,
 			Define:   here && activeTransient && definedElsewhere(s, vm, latest),

@@ -11,7 +11,7 @@ import (
 // A block device can grow while its VM runs, and no definition changes. The VM's needs have the device's size, so
 // they are listed again whenever the block devices of its host change.
 
-// deviceListing has two values of the haven.HostOffers.BlockDevicesSHA of a VM's host.
+// deviceListing has two values of the haven.HostCapabilities.BlockDevicesSHA of a VM's host.
 type deviceListing struct {
 	requested string // when the VM's needs were last requested
 	confirmed string // at the last request that found the ledger's list to be right

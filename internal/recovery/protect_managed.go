@@ -65,10 +65,10 @@ func (pr *protector) dropGuest(s *ledger.State, vm *ledger.VM, manager haven.Man
 		return
 	}
 	if s.OptedIn(vm.ID) {
-		pr.propose(ledger.SetWish{VM: vm.ID, Protect: ledger.ProtectDefault, By: string(pr.in.Self), At: pr.now})
+		pr.propose(ledger.SetOverride{VM: vm.ID, Protect: ledger.ProtectDefault, By: string(pr.in.Self), At: pr.now})
 	}
 	if vm.MoveRequest != nil {
-		pr.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Request: ledger.MoveWish{By: string(pr.in.Self), At: pr.now}})
+		pr.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Request: ledger.MoveRequest{By: string(pr.in.Self), At: pr.now}})
 	}
 	pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: host, Boot: h.Boot})
 	pr.notice(Notice{

@@ -18,7 +18,7 @@ func TestManagedGuestsLeaveTheLedger(t *testing.T) {
 	for _, optedIn := range []bool{false, true} {
 		w, vm := needsWorld(t, haven.VMNeeds{})
 		if optedIn {
-			w.mustApply(t, ledger.SetWish{VM: vm.ID, Protect: ledger.ProtectYes, By: "op", At: w.now})
+			w.mustApply(t, ledger.SetOverride{VM: vm.ID, Protect: ledger.ProtectYes, By: "op", At: w.now})
 		}
 		w.hosts["a"].manage(vm.ID) // as an upgraded agent reports it
 		if w.run(10 * time.Second); w.state.VMs[vm.ID] != nil {

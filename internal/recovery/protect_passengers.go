@@ -143,7 +143,7 @@ func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
 	case vm.MoveRequest != nil:
 		return true
 	case vm.ReturnTo != nil: // It is to return, unless Haven has given that up.
-		back := ledger.Errand{Cause: ledger.MoveBack, Since: vm.ReturnTo.At}
+		back := ledger.MigrationRequest{Cause: ledger.MoveBack, Since: vm.ReturnTo.At}
 		return !pr.migrations.attemptsExhausted(vm, back) && !pr.migrations.waitedForFix(vm, back)
 	}
 	return false

@@ -295,7 +295,7 @@ func (c *chaos) event() {
 		}
 		c.migrate(id, from, to)
 	case 22: // an operator requests or cancels a migration
-		_ = c.apply(ledger.AskMove{VM: c.vm(), Cancel: c.int(4, "cancel") == 0, Request: ledger.MoveWish{To: []haven.HostID{"", h.id}[c.int(2, "to")], By: "op", At: c.now}})
+		_ = c.apply(ledger.AskMove{VM: c.vm(), Cancel: c.int(4, "cancel") == 0, Request: ledger.MoveRequest{To: []haven.HostID{"", h.id}[c.int(2, "to")], By: "op", At: c.now}})
 	case 23: // planned work
 		how := []ledger.MaintenanceVMs{ledger.MaintenanceMigrate, ledger.MaintenanceMigrate, ledger.MaintenanceShutdown}[c.int(3, "how")]
 		_ = c.apply(ledger.SetMaintenance{Host: h.id, On: true, VMs: how, By: "op", At: c.now})
@@ -401,7 +401,7 @@ func (c *chaos) heal() {
 			vm := c.state.VMs[id]
 			return vm.Phase == ledger.PhaseOrdered && vm.Owner == h.id && vm.Order.TargetState != h.state
 		})
-		if !h.on || c.state.Hosts[id].ProvedDead() || lostOrder { // an operator boots these
+		if !h.on || c.state.Hosts[id].HasProof() || lostOrder { // an operator boots these
 			c.bootHost(h)
 		}
 		if h.agent, h.verdict = true, ""; !h.registered {

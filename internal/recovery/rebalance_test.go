@@ -58,7 +58,7 @@ func TestRebalanceSkipsVMsThatShouldNotMove(t *testing.T) {
 		"failback is off":        func(p *quietPair) { p.vm.Facts.Policy.Failback = haven.FailbackOff },
 		"a pending return":       func(p *quietPair) { p.vm.ReturnTo = &ledger.Departure{Host: "b"} },
 		"lost its network there": func(p *quietPair) { p.vm.LostNetwork = &ledger.Departure{Host: "b", At: p.in.Now} },
-		"an operator's request":  func(p *quietPair) { p.vm.MoveRequest = &ledger.MoveWish{} },
+		"an operator's request":  func(p *quietPair) { p.vm.MoveRequest = &ledger.MoveRequest{} },
 		"paused":                 func(p *quietPair) { p.in.Hosts["a"].RawInventory.VMs[0].State = haven.VMPaused },
 		"target in maintenance":  func(p *quietPair) { p.s.Hosts["b"].Maintenance = &ledger.Maintenance{} },
 	})
@@ -121,7 +121,7 @@ func TestRebalanceYieldsToARestart(t *testing.T) {
 			p := newQuietPair()
 			p.s.Rebalance = &ledger.Rebalance{N: 1, At: p.in.Now, Moves: []ledger.RebalanceMove{{VM: "vm", From: "a", To: "b"}}}
 			p.s.VMs["down"] = &ledger.VM{ID: "down", Hold: haven.Hold{Reason: reason, Since: p.in.Now.Add(after)}}
-			mig := &ledger.Migration{From: "a", To: "b", BegunAt: p.in.Now, Request: ledger.Errand{Cause: ledger.MoveRebalance, Since: p.in.Now}}
+			mig := &ledger.Migration{From: "a", To: "b", BegunAt: p.in.Now, Request: ledger.MigrationRequest{Cause: ledger.MoveRebalance, Since: p.in.Now}}
 			if got := dryRun(p.s, p.in, p.cfg).migrations.withdrawn(p.s, p.vm, mig); got != want {
 				t.Errorf("a hold %s from %s after its start cancels the migration: %t", reason, after, got)
 			}

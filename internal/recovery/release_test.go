@@ -54,7 +54,7 @@ func TestFencedHostGetsVMsOnlyAfterItsReportAndRelease(t *testing.T) {
 			w.cfg.editHost("a", func(hc *HostConfig) { hc.ManualRelease = manual })
 			w.m = New(w.cfg)
 			w.script(t, "run 1s", "memory b 0", "memory c 0", "silent a", "verdict a failed", "run 20s")
-			if got := w.ownerOf("web"); got != "freed a" || !w.state.Hosts["a"].ProvedDead() {
+			if got := w.ownerOf("web"); got != "freed a" || !w.state.Hosts["a"].HasProof() {
 				t.Fatalf("after the fence: %s", got)
 			}
 			// It has booted, but its agent does not reach the master yet. Then it is registered, but does not list its
@@ -190,7 +190,7 @@ func TestPowerOffLimitHoldsAcrossMasters(t *testing.T) {
 				}
 				w.script(t, "master", "bmc off 2s", "run 6m")
 				for _, id := range []haven.HostID{"a", "b", "c"} {
-					if proved := w.state.Hosts[id].ProvedDead(); proved != (logged("action power off "+string(id)) > 0) {
+					if proved := w.state.Hosts[id].HasProof(); proved != (logged("action power off "+string(id)) > 0) {
 						t.Errorf("%s: confirmed off: %v", id, proved)
 					}
 				}

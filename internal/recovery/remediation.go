@@ -60,29 +60,29 @@ var resumeDelays = [...]time.Duration{0, 10 * time.Second, 30 * time.Second, tim
 // diagnose returns the hold for a VM that is on its owner but not working, if any. A VM that its
 // user paused is left alone.
 func (rm *remediator) diagnose(vm *ledger.VM, info haven.VMInfo) haven.Hold {
-	rm.locations.clearInterrupted(vm.ID, info.Standing())
-	switch info.Standing() {
-	case haven.StandingIOError:
+	rm.locations.clearInterrupted(vm.ID, info.StateClass())
+	switch info.StateClass() {
+	case haven.ClassIOError:
 		if info.FullDisk != "" {
 			return haven.Hold{Reason: haven.HoldIOError, Detail: "its host paused it: the storage of " + info.FullDisk + " is full"}
 		}
 		return haven.Hold{Reason: haven.HoldIOError, Detail: "its host paused it: " + rm.failedDisk(vm)}
-	case haven.StandingHung:
+	case haven.ClassHung:
 		return haven.Hold{Reason: haven.HoldGuestHung, Detail: "its watchdog fired and paused it, so it needs a resume after the reset"}
-	case haven.StandingStuck:
+	case haven.ClassStuck:
 		why := "its host paused it: " + info.Reason
 		if info.Reason == "unknown" {
 			why = "QEMU paused it after an error"
 		}
 		info.Name = vm.Name
 		return haven.Hold{Reason: haven.HoldPaused, Detail: why + ". " + plain.StateAdvice(info, vm.Owner).String()}
-	case haven.StandingRuns:
+	case haven.ClassRuns:
 		if slices.Contains(rm.in.Hosts[vm.Owner].HungGuests, vm.ID) {
 			return haven.Hold{Reason: haven.HoldGuestHung, Detail: "its guest agent does not answer, and it has no disk or network activity"}
 		}
-	case haven.StandingMoving:
+	case haven.ClassMoving:
 		return rm.locations.interruptedHold(vm, info)
-	case haven.StandingPaused, haven.StandingMoved, haven.StandingStopped, haven.StandingFailed, haven.StandingUnknown:
+	case haven.ClassPaused, haven.ClassMoved, haven.ClassStopped, haven.ClassFailed, haven.ClassUnknown:
 	}
 	return haven.Hold{}
 }
@@ -110,7 +110,7 @@ func (rm *remediator) failedDisk(vm *ledger.VM) string {
 func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 	hold := rm.diagnose(vm, info)
 	r, remediating := vm.CurrentRemediation()
-	if info.Standing() == haven.StandingUnknown && (!remediating || r.Action != ledger.RemediationStop) {
+	if info.StateClass() == haven.ClassUnknown && (!remediating || r.Action != ledger.RemediationStop) {
 		return // The process exists but its state is unknown, so holds and remediations stay as they are (P5).
 	}
 	if remediating {
@@ -146,7 +146,7 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 	if do == ledger.RemediationStop && leaves && !rm.wouldStartElsewhere(s, vm) {
 		return
 	}
-	rm.propose(ledger.BeginRemedy{VM: vm.ID, Boot: vm.OwnerBoot, Remedy: ledger.Remedy{
+	rm.propose(ledger.BeginRemediation{VM: vm.ID, Boot: vm.OwnerBoot, Remediation: ledger.Remediation{
 		N: vm.LastRemediation().N + 1, Epoch: vm.Epoch, Host: vm.Owner, Action: do, HoldReason: hold.Reason, Term: rm.in.Term, BegunAt: rm.now,
 	}})
 	rm.notice(Notice{Kind: "vm-treated", Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(vm.LastRemediation().N + 1), Text: plain.RemediationBegun(vm.Name, string(do), hold.Reason)})
@@ -158,7 +158,7 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 // left.
 func (rm *remediator) wouldStartElsewhere(s *ledger.State, vm *ledger.VM) bool {
 	for _, c := range rm.out.Commands {
-		if r, ok := c.(ledger.BeginRemedy); ok && r.Remedy.Action == ledger.RemediationStop {
+		if r, ok := c.(ledger.BeginRemediation); ok && r.Remediation.Action == ledger.RemediationStop {
 			rm.wake(time.Millisecond)
 			return false
 		}
@@ -240,7 +240,7 @@ func (rm *remediator) readsDisks(vm *ledger.VM) bool {
 }
 
 // continueRemediation advances a remediation that is in the ledger, whichever master began it.
-func (rm *remediator) continueRemediation(vm *ledger.VM, r ledger.Remedy, hold haven.Hold) {
+func (rm *remediator) continueRemediation(vm *ledger.VM, r ledger.Remediation, hold haven.Hold) {
 	act := Remediate{Host: vm.Owner, Boot: vm.OwnerBoot, VM: vm.ID, Epoch: vm.Epoch, N: r.N, Action: r.Action}
 	try := rm.attempts[vm.ID]
 	if try.n != r.N {
@@ -272,9 +272,9 @@ type remediationAttempts struct {
 	endedAt  time.Time // the step in which its end was proposed
 }
 
-func (rm *remediator) endRemediation(vm *ledger.VM, r ledger.Remedy, failed bool, detail string) {
+func (rm *remediator) endRemediation(vm *ledger.VM, r ledger.Remediation, failed bool, detail string) {
 	rm.attempts[vm.ID] = remediationAttempts{n: r.N, endedAt: rm.now}
-	rm.propose(ledger.EndRemedy{VM: vm.ID, N: r.N, Failed: failed, Detail: detail, At: rm.now})
+	rm.propose(ledger.EndRemediation{VM: vm.ID, N: r.N, Failed: failed, Detail: detail, At: rm.now})
 	rm.notice(Notice{Kind: "vm-treatment-over", Alarm: failed, Host: vm.Owner, VM: vm.ID, DedupKey: fmt.Sprint(r.N), Text: plain.RemediationEnded(vm.Name, string(r.Action), failed, detail)})
 }
 

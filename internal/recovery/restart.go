@@ -318,7 +318,7 @@ func (rs *restarter) contradictionHold(s *ledger.State, vm *ledger.VM) haven.Hol
 	}
 	for _, id := range hosts {
 		h := s.Hosts[id]
-		if h == nil || !h.ProvedDead() {
+		if h == nil || !h.HasProof() {
 			continue
 		}
 		switch outlived := rs.known(h).OutlivedProof(); {

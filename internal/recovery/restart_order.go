@@ -40,7 +40,7 @@ func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement
 func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 	o := vm.Order
 	h := s.Hosts[o.Target]
-	targetGone := h == nil || h.ProvedDead() || h.Boot != o.TargetBoot
+	targetGone := h == nil || h.HasProof() || h.Boot != o.TargetBoot
 	if targetGone || rs.reported(o.ID) {
 		return
 	}

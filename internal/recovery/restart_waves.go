@@ -71,7 +71,7 @@ func (rs *restarter) freedNow(id haven.VMID) bool {
 // with it; one that is only cut off still runs it (P4).
 func (rs *restarter) isRunning(s *ledger.State, vm *ledger.VM) bool {
 	h, view := s.Hosts[vm.Owner], rs.in.Hosts[vm.Owner]
-	if h == nil || h.ProvedDead() || h.Boot != vm.OwnerBoot {
+	if h == nil || h.HasProof() || h.Boot != vm.OwnerBoot {
 		return false
 	}
 	if !view.Connected {

@@ -65,7 +65,7 @@ func TestNoVMStartsBeforeItsDependencies(t *testing.T) {
 				}
 			}
 			p.Priority = rapid.SampledFrom([]haven.Priority{"", haven.PriorityHigh, haven.PriorityLow}).Draw(t, "priority")
-			if err := w.apply(ledger.SetWish{VM: vmID(name), Set: p, By: "op", At: w.now}); err != nil {
+			if err := w.apply(ledger.SetOverride{VM: vmID(name), Set: p, By: "op", At: w.now}); err != nil {
 				t.Fatal(err)
 			}
 		}

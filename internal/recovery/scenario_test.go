@@ -232,7 +232,7 @@ var scriptCommands = map[string]scriptCommand{
 	"started": vmCommand(func(w *world, h *host, id haven.VMID, _ []string) { w.carryOut(h, h.orders[id].order) }),
 	// set VM JSON overrides the VM's policy.
 	"set": clusterCommand(func(w *world, f []string) error {
-		c := ledger.SetWish{VM: vmID(f[1]), By: "op", At: w.now}
+		c := ledger.SetOverride{VM: vmID(f[1]), By: "op", At: w.now}
 		if err := json.Unmarshal([]byte(strings.Join(f[2:], " ")), &c.Set); err != nil {
 			return err
 		}
@@ -383,7 +383,7 @@ var scriptCommands = map[string]scriptCommand{
 	}),
 	// answer VM isolation|storage-lost|priority|only VALUE is an operator's override for one VM.
 	"answer": clusterCommand(func(w *world, f []string) error {
-		override := &ledger.Wish{By: "op"}
+		override := &ledger.Override{By: "op"}
 		switch f[2] {
 		case ResponseIsolation:
 			override.Policy.Isolation = haven.IsolationPolicy(f[3])
@@ -395,7 +395,7 @@ var scriptCommands = map[string]scriptCommand{
 			override.Policy.StorageLost = haven.StorageLostPolicy(f[3])
 		}
 		if w.state.Overrides == nil {
-			w.state.Overrides = map[haven.VMID]*ledger.Wish{}
+			w.state.Overrides = map[haven.VMID]*ledger.Override{}
 		}
 		w.state.Overrides[vmID(f[1])] = override
 		return override.Policy.Validate()
@@ -428,7 +428,7 @@ var scriptCommands = map[string]scriptCommand{
 	}),
 	// protect VM yes|no|default is an operator's override of the protection.
 	"protect": clusterCommand(func(w *world, f []string) error {
-		return w.apply(ledger.SetWish{VM: vmID(f[1]), Protect: ledger.Protection(f[2]), By: "op", At: w.now})
+		return w.apply(ledger.SetOverride{VM: vmID(f[1]), Protect: ledger.Protection(f[2]), By: "op", At: w.now})
 	}),
 	// opt-in: only VMs that an operator chose are protected. policy VM HOST: its definition has a haven element.
 	"opt-in": clusterCommand(func(w *world, _ []string) error { w.cfg.ProtectAll = false; w.m = New(w.cfg); return nil }),

@@ -85,7 +85,7 @@ func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, fo
 	case ShutdownMigrate:
 		// The ledger's record of a wait may be outdated. A VM that only waits for a migration slot is not stuck.
 		want, _ := sh.migrations.requestFor(s, vm)
-		stuck := sh.migrations.recentlyBlocked(vm.ID) || sh.migrations.attemptsExhausted(vm, want.Errand) || slices.Contains(view.StoppedByHaven, vm.ID)
+		stuck := sh.migrations.recentlyBlocked(vm.ID) || sh.migrations.attemptsExhausted(vm, want.MigrationRequest) || slices.Contains(view.StoppedByHaven, vm.ID)
 		return stuck && sh.now.Sub(sh.leavingSince[h.ID]) > movePatience, true
 	case ShutdownFreeze:
 	}
@@ -145,7 +145,7 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 // because another copy or another VM writes to its disks (P1).
 func (sh *shutdownHandler) mayResume(s *ledger.State, vm *ledger.VM) bool {
 	info, _ := sh.in.Hosts[vm.Owner].CurrentInventory().Find(vm.ID)
-	if info.Standing() != haven.StandingPaused {
+	if info.StateClass() != haven.ClassPaused {
 		return false
 	}
 	return sh.inventories.findOtherCopy(s, vm, vm.Owner).host == "" && vm.Hold.Reason != haven.HoldRunsTwice

@@ -928,9 +928,9 @@ func summary(w *world, c ledger.Command, err error) string {
 		s = fmt.Sprintf("migration of %s is over: %s: %s", name(c.VM), c.Result, c.Detail)
 	case ledger.DeferMigration:
 		s = fmt.Sprintf("%s waits to move: %s", name(c.VM), c.Detail)
-	case ledger.BeginRemedy:
-		s = fmt.Sprintf("remediate %s: %s for %s", name(c.VM), c.Remedy.Action, c.Remedy.HoldReason)
-	case ledger.EndRemedy:
+	case ledger.BeginRemediation:
+		s = fmt.Sprintf("remediate %s: %s for %s", name(c.VM), c.Remediation.Action, c.Remediation.HoldReason)
+	case ledger.EndRemediation:
 		s = fmt.Sprintf("remediation of %s is over, failed %t: %s", name(c.VM), c.Failed, c.Detail)
 	case ledger.HoldVM:
 		s = fmt.Sprintf("hold %s: %s", name(c.VM), cmp.Or(c.Hold.Reason, "no more"))

@@ -109,7 +109,7 @@ func (wt *writerTracker) writes(s *ledger.State, w *diskid.Writer) haven.Tri {
 		return haven.Yes
 	case k.LastInventory().Boot != h.Boot:
 		return haven.No
-	case h.ProvedDead() && h.Proof.Kind == haven.ProofLease && !fileid.OnNFS(w.Disk.ID): // The lease stops only NFS.
+	case h.HasProof() && h.Proof.Kind == haven.ProofLease && !fileid.OnNFS(w.Disk.ID): // The lease stops only NFS.
 		return haven.Unknown
 	case h.ConfirmedOff():
 		return haven.No

@@ -16,10 +16,10 @@ func BenchmarkInterval(b *testing.B) {
 	s := open(b, path)
 	host := func(i int) haven.HostID { return haven.HostID(fmt.Sprintf("kvm-%02d", i)) }
 	for i := 1; i <= 16; i++ {
-		write(b, s, beat(b, id, host(i), storagebeat.WriterAgent, uint16(i), 1))
-		write(b, s, beat(b, id, host(i), storagebeat.WriterHelper, uint16(i), 1))
+		write(b, s, heartbeat(b, id, host(i), storagebeat.WriterAgent, uint16(i), 1))
+		write(b, s, heartbeat(b, id, host(i), storagebeat.WriterHelper, uint16(i), 1))
 	}
-	raw := beat(b, id, host(1), storagebeat.WriterAgent, 1, 2)
+	raw := heartbeat(b, id, host(1), storagebeat.WriterAgent, 1, 2)
 	for b.Loop() {
 		write(b, s, raw)
 		if got := len(slotsOf(b, s)); got != 32 {

@@ -121,7 +121,7 @@ func (s *store) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 	c, err := s.contents(ctx, d, slots)
 	for _, h := range missing {
 		for _, w := range writers {
-			c.Beats = append(c.Beats, storagebeat.RawBeat{Host: h, Writer: w, Err: errSlotNotLocated})
+			c.Heartbeats = append(c.Heartbeats, storagebeat.RawHeartbeat{Host: h, Writer: w, Err: errSlotNotLocated})
 		}
 	}
 	return c.Of(hosts), err
@@ -131,9 +131,9 @@ func (s *store) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 func (s *store) contents(ctx context.Context, d *blockio.Device, slots []slotData) (storagebeat.Contents, error) {
 	c := storagebeat.Contents{Identity: s.head.id}
 	for _, at := range slots {
-		c.Beats = append(c.Beats, at.records(s.head.id.ID)...)
+		c.Heartbeats = append(c.Heartbeats, at.records(s.head.id.ID)...)
 	}
-	markDuplicates(c.Beats)
+	markDuplicates(c.Heartbeats)
 	if err := s.readPills(ctx, d, slots, &c); err != nil {
 		s.closeDevices()
 		return storagebeat.Contents{}, err
@@ -143,7 +143,7 @@ func (s *store) contents(ctx context.Context, d *blockio.Device, slots []slotDat
 
 // markDuplicates replaces the records of a host that has two slots with an error,
 // because there is no way to know which slot is current.
-func markDuplicates(all []storagebeat.RawBeat) {
+func markDuplicates(all []storagebeat.RawHeartbeat) {
 	type key struct {
 		host   haven.HostID
 		writer storagebeat.Writer
@@ -165,7 +165,7 @@ func markDuplicates(all []storagebeat.RawBeat) {
 var errTwoSlots = errors.New("two slots hold records of this host")
 
 // Write implements storagebeat.Backend.
-func (s *store) Write(ctx context.Context, raw storagebeat.RawBeat) error {
+func (s *store) Write(ctx context.Context, raw storagebeat.RawHeartbeat) error {
 	d, err := s.device(ctx, true)
 	if err != nil {
 		return err

@@ -74,7 +74,7 @@ func find(t testing.TB, s *store, host haven.HostID, w storagebeat.Writer) int64
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, r := range c.Beats {
+	for _, r := range c.Heartbeats {
 		if r.Host == host && r.Slot > 0 {
 			return s.head.recordOffset(int(r.Slot), w)
 		}
@@ -148,18 +148,18 @@ func placeOn(path string, file bool) storetest.Place {
 	return p
 }
 
-func beat(t testing.TB, id storagebeat.Identity, host haven.HostID, w storagebeat.Writer, slot uint16, seq uint64) storagebeat.RawBeat {
+func heartbeat(t testing.TB, id storagebeat.Identity, host haven.HostID, w storagebeat.Writer, slot uint16, seq uint64) storagebeat.RawHeartbeat {
 	t.Helper()
-	data, err := storagebeat.Encode(storagebeat.Beat{
+	data, err := storagebeat.Encode(storagebeat.Heartbeat{
 		Store: id.ID, Host: host, Writer: w, Boot: "boot", State: "state", Incarnation: 1, Sequence: seq, Interval: time.Second,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return storagebeat.RawBeat{Host: host, Writer: w, Slot: slot, Data: data}
+	return storagebeat.RawHeartbeat{Host: host, Writer: w, Slot: slot, Data: data}
 }
 
-func write(t testing.TB, s *store, raw storagebeat.RawBeat) {
+func write(t testing.TB, s *store, raw storagebeat.RawHeartbeat) {
 	t.Helper()
 	if err := s.Write(t.Context(), raw); err != nil {
 		t.Fatal(err)
@@ -174,7 +174,7 @@ func slotsOf(t testing.TB, s *store) map[string][2]uint64 {
 		t.Fatal(err)
 	}
 	got := map[string][2]uint64{}
-	for _, r := range c.Beats {
+	for _, r := range c.Heartbeats {
 		if b, err := storagebeat.DecodeAt(c.Identity.ID, r); err == nil {
 			got[string(r.Host)+"."+r.Writer.String()] = [2]uint64{uint64(r.Slot), b.Sequence}
 		}
@@ -187,24 +187,24 @@ func TestSlotIsFoundAgainWithoutALedger(t *testing.T) {
 	id := made(t, path)
 	agent, helper := open(t, path), open(t, path)
 	a, h := storagebeat.WriterAgent, storagebeat.WriterHelper
-	if err := agent.Write(t.Context(), beat(t, id, "kvm-01", a, 0, 1)); !errors.Is(err, storagebeat.ErrNoSlot) {
+	if err := agent.Write(t.Context(), heartbeat(t, id, "kvm-01", a, 0, 1)); !errors.Is(err, storagebeat.ErrNoSlot) {
 		t.Fatalf("before the ledger said anything: %v", err)
 	}
 	for _, slot := range []uint16{0, 5} { // A helper never claims a slot, even if one is assigned.
-		if err := helper.Write(t.Context(), beat(t, id, "kvm-01", h, slot, 1)); !errors.Is(err, storagebeat.ErrNoSlot) {
+		if err := helper.Write(t.Context(), heartbeat(t, id, "kvm-01", h, slot, 1)); !errors.Is(err, storagebeat.ErrNoSlot) {
 			t.Fatalf("helper before the agent: %v", err)
 		}
 	}
 	if got := slotsOf(t, agent); len(got) != 0 {
 		t.Fatalf("written: %v", got)
 	}
-	write(t, agent, beat(t, id, "kvm-01", a, 5, 2))
-	write(t, helper, beat(t, id, "kvm-01", h, 0, 3))
+	write(t, agent, heartbeat(t, id, "kvm-01", a, 5, 2))
+	write(t, helper, heartbeat(t, id, "kvm-01", h, 0, 3))
 	// A cold start: new processes, and no master.
-	write(t, open(t, path), beat(t, id, "kvm-01", a, 0, 4))
-	write(t, open(t, path), beat(t, id, "kvm-01", h, 0, 5))
+	write(t, open(t, path), heartbeat(t, id, "kvm-01", a, 0, 4))
+	write(t, open(t, path), heartbeat(t, id, "kvm-01", h, 0, 5))
 	// A host keeps its slot even if a recreated ledger assigns another.
-	write(t, open(t, path), beat(t, id, "kvm-01", a, 9, 6))
+	write(t, open(t, path), heartbeat(t, id, "kvm-01", a, 9, 6))
 	if got := slotsOf(t, open(t, path)); len(got) != 2 || got["kvm-01.agent"] != [2]uint64{5, 6} || got["kvm-01.helper"] != [2]uint64{5, 5} {
 		t.Fatal(got)
 	}
@@ -213,10 +213,10 @@ func TestSlotIsFoundAgainWithoutALedger(t *testing.T) {
 func TestSlotIsFoundInATornRecord(t *testing.T) {
 	path := newDevice(t, testSize)
 	id := made(t, path)
-	write(t, open(t, path), beat(t, id, "kvm-01", storagebeat.WriterAgent, 3, 7))
+	write(t, open(t, path), heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 3, 7))
 	s := open(t, path)
 	put(t, path, find(t, s, "kvm-01", storagebeat.WriterAgent)+2048, []byte("the old half"))
-	write(t, open(t, path), beat(t, id, "kvm-01", storagebeat.WriterAgent, 0, 8))
+	write(t, open(t, path), heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 0, 8))
 	if got := slotsOf(t, s); got["kvm-01.agent"] != [2]uint64{3, 8} {
 		t.Fatal(got)
 	}
@@ -232,32 +232,32 @@ func TestActiveSlotIsNotOverwritten(t *testing.T) {
 	s.now = func() time.Time { return clock }
 	refused := func(what, says string) {
 		t.Helper()
-		err := s.Write(t.Context(), beat(t, id, "kvm-02", storagebeat.WriterAgent, 1, 1))
+		err := s.Write(t.Context(), heartbeat(t, id, "kvm-02", storagebeat.WriterAgent, 1, 1))
 		if !errors.Is(err, storagebeat.ErrSlotTaken) || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), "kvm-01") {
 			t.Fatalf("%s: %v", what, err)
 		}
 	}
-	write(t, there, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
+	write(t, there, heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
 	refused("first look", "is unchanged for")
 	for seq := uint64(2); seq < 5; seq++ {
 		clock = clock.Add(2 * reuseSlotAfter)
-		write(t, there, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, seq))
+		write(t, there, heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 1, seq))
 		refused("it moves", "is writing to it")
 	}
 	clock = clock.Add(reuseSlotAfter - time.Second)
 	refused("it stands still, not for long enough", "so far 59s")
-	write(t, there, beat(t, id, "kvm-01", storagebeat.WriterHelper, 0, 1))
+	write(t, there, heartbeat(t, id, "kvm-01", storagebeat.WriterHelper, 0, 1))
 	refused("its helper moves", "is writing to it")
 	clock = clock.Add(reuseSlotAfter)
-	write(t, s, beat(t, id, "kvm-02", storagebeat.WriterAgent, 1, 2))
+	write(t, s, heartbeat(t, id, "kvm-02", storagebeat.WriterAgent, 1, 2))
 	if got := slotsOf(t, open(t, path)); len(got) != 1 || got["kvm-02.agent"] != [2]uint64{1, 2} {
 		t.Fatalf("after it stood still: %v", got)
 	}
 	// The previous owner returns, and must not overwrite the new one.
-	if err := there.Write(t.Context(), beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 5)); !errors.Is(err, storagebeat.ErrSlotTaken) {
+	if err := there.Write(t.Context(), heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 5)); !errors.Is(err, storagebeat.ErrSlotTaken) {
 		t.Fatalf("the old holder: %v", err)
 	}
-	write(t, there, beat(t, id, "kvm-01", storagebeat.WriterAgent, 2, 6))
+	write(t, there, heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 2, 6))
 	if got := slotsOf(t, s); got["kvm-01.agent"] != [2]uint64{2, 6} || got["kvm-02.agent"] != [2]uint64{1, 2} {
 		t.Fatal(got)
 	}
@@ -267,11 +267,11 @@ func TestSlotBeyondTheStore(t *testing.T) {
 	path := newDevice(t, testSize)
 	id := made(t, path)
 	s := open(t, path)
-	err := s.Write(t.Context(), beat(t, id, "kvm-65", storagebeat.WriterAgent, DefaultSlots+1, 1))
+	err := s.Write(t.Context(), heartbeat(t, id, "kvm-65", storagebeat.WriterAgent, DefaultSlots+1, 1))
 	if !errors.Is(err, storagebeat.ErrNoSlot) || !strings.Contains(err.Error(), "--slots") {
 		t.Fatal(err)
 	}
-	write(t, s, beat(t, id, "kvm-64", storagebeat.WriterAgent, DefaultSlots, 1))
+	write(t, s, heartbeat(t, id, "kvm-64", storagebeat.WriterAgent, DefaultSlots, 1))
 }
 
 // A device restored from a copy has two slots of one host. Its heartbeat is unknown until
@@ -280,17 +280,17 @@ func TestTwoSlotsOfOneHost(t *testing.T) {
 	path := newDevice(t, testSize)
 	id := made(t, path)
 	s := open(t, path)
-	write(t, s, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
-	write(t, s, beat(t, id, "kvm-02", storagebeat.WriterAgent, 2, 1))
-	put(t, path, s.head.recordOffset(7, storagebeat.WriterAgent), beat(t, id, "kvm-01", storagebeat.WriterAgent, 7, 9).Data)
+	write(t, s, heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
+	write(t, s, heartbeat(t, id, "kvm-02", storagebeat.WriterAgent, 2, 1))
+	put(t, path, s.head.recordOffset(7, storagebeat.WriterAgent), heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 7, 9).Data)
 	reader := open(t, path)
 	if got := slotsOf(t, reader); len(got) != 1 || got["kvm-02.agent"] != [2]uint64{2, 1} {
 		t.Fatalf("with two: %v", got)
 	}
-	if err := open(t, path).Write(t.Context(), beat(t, id, "kvm-01", storagebeat.WriterHelper, 0, 1)); err == nil {
+	if err := open(t, path).Write(t.Context(), heartbeat(t, id, "kvm-01", storagebeat.WriterHelper, 0, 1)); err == nil {
 		t.Error("a helper chose one")
 	}
-	write(t, open(t, path), beat(t, id, "kvm-01", storagebeat.WriterAgent, 7, 10))
+	write(t, open(t, path), heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 7, 10))
 	if got := slotsOf(t, open(t, path)); len(got) != 2 || got["kvm-01.agent"] != [2]uint64{7, 10} {
 		t.Fatalf("tidied: %v", got)
 	}
@@ -301,10 +301,10 @@ func TestOwnerlessRecordIsReported(t *testing.T) {
 	path := newDevice(t, testSize)
 	id := made(t, path)
 	s := open(t, path)
-	write(t, s, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
+	write(t, s, heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
 	put(t, path, s.head.recordOffset(4, storagebeat.WriterAgent), []byte("rubbish"))
 	c, err := s.ReadAll(t.Context())
-	if err != nil || len(c.Beats) != 2 || c.Beats[1].Host != "" || c.Beats[1].Err == nil || c.Beats[1].Slot != 4 {
+	if err != nil || len(c.Heartbeats) != 2 || c.Heartbeats[1].Host != "" || c.Heartbeats[1].Err == nil || c.Heartbeats[1].Slot != 4 {
 		t.Fatalf("%+v, %v", c, err)
 	}
 }
@@ -343,15 +343,15 @@ func TestDeviceFaults(t *testing.T) {
 			path := newDevice(t, testSize)
 			id := made(t, path)
 			s := open(t, path)
-			write(t, s, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
+			write(t, s, heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
 			slotsOf(t, s)
 			tc.spoil(t, path, s.head)
-			err := s.Write(t.Context(), beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 2))
+			err := s.Write(t.Context(), heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 2))
 			if tc.want == nil && !errors.Is(err, storagebeat.ErrForeign) || tc.want != nil && (!errors.Is(err, tc.want) || !strings.Contains(err.Error(), tc.says)) {
 				t.Errorf("write: %v", err)
 			}
 			c, err := s.ReadAll(t.Context())
-			if tc.want == nil && (err != nil || c.Identity == id || len(c.Beats) != 0) || tc.want != nil && (!errors.Is(err, tc.want) || !strings.Contains(err.Error(), tc.says)) {
+			if tc.want == nil && (err != nil || c.Identity == id || len(c.Heartbeats) != 0) || tc.want != nil && (!errors.Is(err, tc.want) || !strings.Contains(err.Error(), tc.says)) {
 				t.Errorf("read: %+v, %v", c, err)
 			}
 		})

@@ -227,11 +227,11 @@ func (s *store) Check(ctx context.Context) (storagebeat.CheckReport, error) {
 		return storagebeat.CheckReport{}, err
 	}
 	r := storagebeat.CheckReport{
-		Identity: c.Identity, Records: len(c.Beats), Slots: s.head.slots, Local: s.reading.Local(), Direct: true,
+		Identity: c.Identity, Records: len(c.Heartbeats), Slots: s.head.slots, Local: s.reading.Local(), Direct: true,
 		FileSystem:  fmt.Sprintf("block device %s, sectors of %d bytes, records %d apart", s.reading.Number(), s.head.logical, s.head.block),
-		ReadLatency: s.now().Sub(started) / time.Duration(max(1, len(c.Beats))),
+		ReadLatency: s.now().Sub(started) / time.Duration(max(1, len(c.Heartbeats))),
 	}
-	for _, raw := range c.Beats {
+	for _, raw := range c.Heartbeats {
 		if _, err := storagebeat.DecodeAt(c.Identity.ID, raw); err == nil {
 			r.Valid++
 		}

@@ -120,10 +120,10 @@ func TestLoopDeviceFaults(t *testing.T) {
 		path := loop(t, newDevice(t, testSize), 512)
 		id := madeOn(t, path)
 		s := openDevice(t, path)
-		write(t, s, beat(t, id, "kvm-01", agent, 1, 1))
+		write(t, s, heartbeat(t, id, "kvm-01", agent, 1, 1))
 		run(t, "blockdev", "--setro", path)
 		for _, w := range []*store{s, openDevice(t, path)} {
-			if err := w.Write(t.Context(), beat(t, id, "kvm-01", agent, 1, 2)); !errors.Is(err, blockio.ErrReadOnly) {
+			if err := w.Write(t.Context(), heartbeat(t, id, "kvm-01", agent, 1, 2)); !errors.Is(err, blockio.ErrReadOnly) {
 				t.Errorf("write: %v", err)
 			}
 			if got := slotsOf(t, w); got["kvm-01.agent"] != [2]uint64{1, 1} {
@@ -134,7 +134,7 @@ func TestLoopDeviceFaults(t *testing.T) {
 			t.Errorf("init: %v", err)
 		}
 		run(t, "blockdev", "--setrw", path)
-		write(t, s, beat(t, id, "kvm-01", agent, 1, 3))
+		write(t, s, heartbeat(t, id, "kvm-01", agent, 1, 3))
 	})
 	t.Run("mounted here", func(t *testing.T) {
 		path := loop(t, newDevice(t, 32<<20), 512)
@@ -168,16 +168,16 @@ func TestLoopDeviceFaults(t *testing.T) {
 		first, second := madeOn(t, one), madeOn(t, two)
 		name := named(t, one)
 		s := openDevice(t, name)
-		write(t, s, beat(t, first, "kvm-01", agent, 1, 1))
+		write(t, s, heartbeat(t, first, "kvm-01", agent, 1, 1))
 		repoint(t, name, two)
-		if err := s.Write(t.Context(), beat(t, first, "kvm-01", agent, 1, 2)); !errors.Is(err, storagebeat.ErrForeign) {
+		if err := s.Write(t.Context(), heartbeat(t, first, "kvm-01", agent, 1, 2)); !errors.Is(err, storagebeat.ErrForeign) {
 			t.Errorf("write: %v", err)
 		}
-		if c, err := s.ReadAll(t.Context()); err != nil || c.Identity != second || len(c.Beats) != 0 {
+		if c, err := s.ReadAll(t.Context()); err != nil || c.Identity != second || len(c.Heartbeats) != 0 {
 			t.Errorf("read: %+v, %v", c, err)
 		}
 		repoint(t, name, one)
-		write(t, s, beat(t, first, "kvm-01", agent, 1, 3))
+		write(t, s, heartbeat(t, first, "kvm-01", agent, 1, 3))
 	})
 	t.Run("other sectors than the store was made with", func(t *testing.T) {
 		file := newDevice(t, testSize)
@@ -186,7 +186,7 @@ func TestLoopDeviceFaults(t *testing.T) {
 		if c, err := s.ReadAll(t.Context()); !errors.Is(err, storagebeat.ErrForeign) || !strings.Contains(err.Error(), "sectors of 4096") {
 			t.Errorf("read: %+v, %v", c, err)
 		}
-		if err := s.Write(t.Context(), beat(t, id, "kvm-01", agent, 1, 1)); !errors.Is(err, storagebeat.ErrForeign) {
+		if err := s.Write(t.Context(), heartbeat(t, id, "kvm-01", agent, 1, 1)); !errors.Is(err, storagebeat.ErrForeign) {
 			t.Errorf("write: %v", err)
 		}
 	})
@@ -201,19 +201,19 @@ func TestLoopDeviceFaults(t *testing.T) {
 		}()
 		id := madeOn(t, device)
 		s := openDevice(t, device)
-		write(t, s, beat(t, id, "kvm-01", agent, 1, 1))
+		write(t, s, heartbeat(t, id, "kvm-01", agent, 1, 1))
 		s.closeDevices() // Unlike a LUN, a loop device cannot lose its backing while it is open.
 		run(t, "losetup", "--detach", device)
 		attached = false
 		if c, err := s.ReadAll(t.Context()); err == nil {
 			t.Errorf("read: %+v", c)
 		}
-		if err := s.Write(t.Context(), beat(t, id, "kvm-01", agent, 1, 2)); err == nil {
+		if err := s.Write(t.Context(), heartbeat(t, id, "kvm-01", agent, 1, 2)); err == nil {
 			t.Error("written")
 		}
 		run(t, "losetup", "--direct-io=on", device, file)
 		attached = true
-		write(t, s, beat(t, id, "kvm-01", agent, 1, 3))
+		write(t, s, heartbeat(t, id, "kvm-01", agent, 1, 3))
 		s.closeDevices()
 	})
 }
@@ -287,11 +287,11 @@ func hangs(t *testing.T, device string, hang, release func()) {
 	id := madeOn(t, device)
 	c := childOf(t, storagebeat.ChildConfig{Path: device, Cluster: "prod", Timeout: time.Second})
 	agent := storagebeat.WriterAgent
-	if err := c.Write(t.Context(), beat(t, id, "kvm-01", agent, 1, 1)); err != nil {
+	if err := c.Write(t.Context(), heartbeat(t, id, "kvm-01", agent, 1, 1)); err != nil {
 		t.Fatal(err)
 	}
 	hang()
-	if err := c.Write(t.Context(), beat(t, id, "kvm-01", agent, 1, 2)); !errors.Is(err, storagebeat.ErrTimeout) {
+	if err := c.Write(t.Context(), heartbeat(t, id, "kvm-01", agent, 1, 2)); !errors.Is(err, storagebeat.ErrTimeout) {
 		t.Errorf("write while it hangs: %v", err)
 	}
 	for range 50 {
@@ -303,13 +303,13 @@ func hangs(t *testing.T, device string, hang, release func()) {
 		t.Errorf("P8: %+v", s)
 	}
 	release()
-	must.Retry(t, 30*time.Second, 10*time.Millisecond, "it comes back", func() error { return c.Write(t.Context(), beat(t, id, "kvm-01", agent, 1, 3)) })
+	must.Retry(t, 30*time.Second, 10*time.Millisecond, "it comes back", func() error { return c.Write(t.Context(), heartbeat(t, id, "kvm-01", agent, 1, 3)) })
 	contents, err := c.ReadAll(t.Context())
-	if err != nil || len(contents.Beats) != 1 {
+	if err != nil || len(contents.Heartbeats) != 1 {
 		t.Fatalf("%+v, %v", contents, err)
 	}
 	// The write that was given up may have landed late, but not over a later one.
-	if b, err := storagebeat.DecodeAt(id.ID, contents.Beats[0]); err != nil || b.Sequence != 3 {
+	if b, err := storagebeat.DecodeAt(id.ID, contents.Heartbeats[0]); err != nil || b.Sequence != 3 {
 		t.Errorf("%+v, %v", b, err)
 	}
 }
@@ -320,16 +320,16 @@ func TestLUNWithErrors(t *testing.T) {
 	id := madeOn(t, device)
 	s := openDevice(t, device)
 	agent := storagebeat.WriterAgent
-	write(t, s, beat(t, id, "kvm-01", agent, 1, 1))
+	write(t, s, heartbeat(t, id, "kvm-01", agent, 1, 1))
 	set(labfs.EIO)
 	if c, err := s.ReadAll(t.Context()); !errors.Is(err, unix.EIO) {
 		t.Errorf("read: %+v, %v", c, err)
 	}
-	if err := s.Write(t.Context(), beat(t, id, "kvm-01", agent, 1, 2)); !errors.Is(err, unix.EIO) {
+	if err := s.Write(t.Context(), heartbeat(t, id, "kvm-01", agent, 1, 2)); !errors.Is(err, unix.EIO) {
 		t.Errorf("write: %v", err)
 	}
 	set(labfs.OK)
-	write(t, s, beat(t, id, "kvm-01", agent, 1, 3))
+	write(t, s, heartbeat(t, id, "kvm-01", agent, 1, 3))
 	if got := slotsOf(t, s); got["kvm-01.agent"] != [2]uint64{1, 3} {
 		t.Error(got)
 	}

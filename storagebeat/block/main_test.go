@@ -51,27 +51,27 @@ func TestChildOfABlockStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	w := storagebeat.WriterAgent
-	if err := c.Write(t.Context(), beat(t, id, "kvm-01", w, 0, 1)); !errors.Is(err, storagebeat.ErrNoSlot) {
+	if err := c.Write(t.Context(), heartbeat(t, id, "kvm-01", w, 0, 1)); !errors.Is(err, storagebeat.ErrNoSlot) {
 		t.Fatalf("without a slot: %v", err)
 	}
 	c.SetSlot(11)
-	if err := c.Write(t.Context(), beat(t, id, "kvm-01", w, 0, 2)); !errors.Is(err, storagebeat.ErrNoSlot) {
+	if err := c.Write(t.Context(), heartbeat(t, id, "kvm-01", w, 0, 2)); !errors.Is(err, storagebeat.ErrNoSlot) {
 		t.Fatalf("a slot beyond the store: %v", err)
 	}
 	c.SetSlot(10)
-	if err := c.Write(t.Context(), beat(t, id, "kvm-01", w, 0, 3)); err != nil {
+	if err := c.Write(t.Context(), heartbeat(t, id, "kvm-01", w, 0, 3)); err != nil {
 		t.Fatal(err)
 	}
 	other := childOf(t, cfg)
 	other.SetSlot(10)
-	if err := other.Write(t.Context(), beat(t, id, "kvm-02", w, 0, 1)); !errors.Is(err, storagebeat.ErrSlotTaken) {
+	if err := other.Write(t.Context(), heartbeat(t, id, "kvm-02", w, 0, 1)); !errors.Is(err, storagebeat.ErrSlotTaken) {
 		t.Fatalf("another host's slot: %v", err)
 	}
 	contents, err := other.ReadAll(t.Context())
-	if err != nil || len(contents.Beats) != 1 || contents.Beats[0].Slot != 10 {
+	if err != nil || len(contents.Heartbeats) != 1 || contents.Heartbeats[0].Slot != 10 {
 		t.Fatalf("%+v, %v", contents, err)
 	}
-	if e := storagebeat.Dump(contents)[0]; e.Slot != 10 || e.Beat == nil || e.Beat.Sequence != 3 {
+	if e := storagebeat.Dump(contents)[0]; e.Slot != 10 || e.Heartbeat == nil || e.Heartbeat.Sequence != 3 {
 		t.Errorf("%+v", e)
 	}
 	r, err := c.Check(t.Context())

@@ -78,9 +78,9 @@ func TestOldStoreHasNoMailbox(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := open(t, path)
-	write(t, s, beat(t, h.id, "kvm-01", storagebeat.WriterAgent, 1, 1))
+	write(t, s, heartbeat(t, h.id, "kvm-01", storagebeat.WriterAgent, 1, 1))
 	c, err := s.ReadAll(t.Context())
-	if err != nil || len(c.Beats) != 1 || c.NoMailbox == "" {
+	if err != nil || len(c.Heartbeats) != 1 || c.NoMailbox == "" {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	before, err := os.ReadFile(path)
@@ -100,7 +100,7 @@ func TestNoSlotNoMailbox(t *testing.T) {
 	path := newDevice(t, testSize)
 	id := made(t, path)
 	s := open(t, path)
-	write(t, s, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
+	write(t, s, heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
 	if err := s.WritePill(t.Context(), pillFor(t, id, "2")); !errors.Is(err, storagebeat.ErrNoMailbox) {
 		t.Errorf("write a pill: %v", err)
 	}

@@ -14,7 +14,7 @@ func TestReusedDeviceWithIntactHeaderIsNotWritten(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			path := newDevice(t, 8<<20)
 			id, s := made(t, path), open(t, path)
-			write(t, s, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
+			write(t, s, heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
 			put(t, path, superblockAt, []byte("superblock"))
 			put(t, path, slotsAt, []byte("the new owner's data"))
 			before, err := os.ReadFile(path)
@@ -24,7 +24,7 @@ func TestReusedDeviceWithIntactHeaderIsNotWritten(t *testing.T) {
 			_, readErr := s.ReadAll(t.Context())
 			for operation, err := range map[string]error{
 				"read":      readErr, // P5: the heartbeats are unknown, not silent.
-				"heartbeat": s.Write(t.Context(), beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 2)),
+				"heartbeat": s.Write(t.Context(), heartbeat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 2)),
 				"vote":      s.WriteBlocks(t.Context(), 0, bytes.Repeat([]byte{1}, storagebeat.VoteBlockSize)),
 				"delete":    s.Delete(t.Context(), id),
 			} {

@@ -127,16 +127,16 @@ func (at slotData) torn() bool {
 
 // records returns the slot's records. A blank helper record is omitted, because the helper
 // may never have written. A blank agent record is kept: the agent writes first, so it was lost.
-func (at slotData) records(store storagebeat.StoreID) []storagebeat.RawBeat {
+func (at slotData) records(store storagebeat.StoreID) []storagebeat.RawHeartbeat {
 	if at.owner == "" {
-		return []storagebeat.RawBeat{{Writer: storagebeat.WriterAgent, Slot: uint16(at.n), Err: fmt.Errorf("slot %d has no owner: %w", at.n, ownerlessCause(store, at.data))}}
+		return []storagebeat.RawHeartbeat{{Writer: storagebeat.WriterAgent, Slot: uint16(at.n), Err: fmt.Errorf("slot %d has no owner: %w", at.n, ownerlessCause(store, at.data))}}
 	}
-	var all []storagebeat.RawBeat
+	var all []storagebeat.RawHeartbeat
 	for i, w := range writers {
 		if w == storagebeat.WriterHelper && blank(at.data[i]) {
 			continue
 		}
-		all = append(all, storagebeat.RawBeat{Host: at.owner, Writer: w, Slot: uint16(at.n), Data: at.data[i]})
+		all = append(all, storagebeat.RawHeartbeat{Host: at.owner, Writer: w, Slot: uint16(at.n), Data: at.data[i]})
 	}
 	return all
 }
@@ -156,7 +156,7 @@ func ownerlessCause(store storagebeat.StoreID, data [2][]byte) error {
 }
 
 // slotForWrite returns the slot to write raw to. It claims the assigned slot if the host has none yet.
-func (s *store) slotForWrite(ctx context.Context, d *blockio.Device, raw storagebeat.RawBeat) (int, error) {
+func (s *store) slotForWrite(ctx context.Context, d *blockio.Device, raw storagebeat.RawHeartbeat) (int, error) {
 	if n := s.writtenSlots[raw.Host]; n > 0 {
 		at, err := s.read(d, n)
 		if err != nil {

@@ -92,7 +92,7 @@ func (p *boundedStore) ReadHosts(ctx context.Context, hosts []haven.HostID) (sto
 }
 
 // Write implements storagebeat.Backend.
-func (p *boundedStore) Write(ctx context.Context, raw storagebeat.RawBeat) error {
+func (p *boundedStore) Write(ctx context.Context, raw storagebeat.RawHeartbeat) error {
 	_, err := runWithTimeout(ctx, p, func(ctx context.Context) (struct{}, error) { return struct{}{}, p.store.write(ctx, raw) })
 	return err
 }

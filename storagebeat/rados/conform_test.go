@@ -29,11 +29,11 @@ func TestConforms(t *testing.T) {
 			Seize: storagebeat.InitOptions{Replace: place},
 			Damage: func(t testing.TB, host haven.HostID, w storagebeat.Writer, data []byte) {
 				t.Helper()
-				direct(t, place, func(s *store) error { return s.session.io.Write(beatPrefix+nameOf(host, w), data, 0) })
+				direct(t, place, func(s *store) error { return s.session.io.Write(heartbeatPrefix+nameOf(host, w), data, 0) })
 			},
 			Spoil: func(t testing.TB, host haven.HostID, data []byte) {
 				t.Helper()
-				direct(t, place, func(s *store) error { return s.session.io.Write(beatPrefix+nameOf(host, mailbox), data, 0) })
+				direct(t, place, func(s *store) error { return s.session.io.Write(heartbeatPrefix+nameOf(host, mailbox), data, 0) })
 			},
 			Vanish: func(t testing.TB) func() {
 				t.Helper()

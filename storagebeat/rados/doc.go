@@ -5,9 +5,9 @@
 // A pool, or one namespace of it, holds these objects:
 //
 //	haven.identity            the store's identity; its omap lists the records
-//	haven.beat.HOST.agent     the agent's heartbeat
-//	haven.beat.HOST.helper    the helper's heartbeat
-//	haven.beat.HOST.mailbox   the host's poison pill, if one was ever written
+//	haven.heartbeat.HOST.agent     the agent's heartbeat
+//	haven.heartbeat.HOST.helper    the helper's heartbeat
+//	haven.heartbeat.HOST.mailbox   the host's poison pill, if one was ever written
 //	haven.check.RANDOM        a temporary object for a test write
 //
 // Each object is written atomically, so a record is never torn. Readers find the

@@ -35,13 +35,13 @@ func child(t testing.TB, place string, timeout time.Duration) *storagebeat.Child
 	return c
 }
 
-func record(t testing.TB, id storagebeat.Identity, host haven.HostID, seq uint64) storagebeat.RawBeat {
+func record(t testing.TB, id storagebeat.Identity, host haven.HostID, seq uint64) storagebeat.RawHeartbeat {
 	t.Helper()
-	data, err := storagebeat.Encode(storagebeat.Beat{
+	data, err := storagebeat.Encode(storagebeat.Heartbeat{
 		Store: id.ID, Host: host, Writer: storagebeat.WriterAgent, Boot: "boot", State: "state", Incarnation: 1, Sequence: seq, Interval: time.Second,
 	})
 	ok(t, err)
-	return storagebeat.RawBeat{Host: host, Writer: storagebeat.WriterAgent, Data: data}
+	return storagebeat.RawHeartbeat{Host: host, Writer: storagebeat.WriterAgent, Data: data}
 }
 
 // until polls ask until it succeeds.
@@ -56,7 +56,7 @@ func one(ctx context.Context, c *storagebeat.Child, want uint64) error {
 	if err != nil {
 		return err
 	}
-	own := slices.DeleteFunc(contents.Beats, func(b storagebeat.RawBeat) bool { return b.Host != "kvm-01" })
+	own := slices.DeleteFunc(contents.Heartbeats, func(b storagebeat.RawHeartbeat) bool { return b.Host != "kvm-01" })
 	if len(own) != 1 {
 		return errors.New("not one record")
 	}

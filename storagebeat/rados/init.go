@@ -50,7 +50,7 @@ func (s *store) makeStore(ctx context.Context, o storagebeat.InitOptions) (stora
 	if err := s.putIdentity(ctx, text, old.text); err != nil {
 		return storagebeat.Identity{}, fmt.Errorf("write identity: %w", err)
 	}
-	return id, s.removeBeats(ctx, old.names)
+	return id, s.removeHeartbeats(ctx, old.names)
 }
 
 // errErasureCoded is returned for a pool that cannot hold a store.
@@ -130,14 +130,14 @@ func (s *store) putIdentity(ctx context.Context, text, old []byte) error {
 	return s.session.noteError(err)
 }
 
-// removeBeats deletes the records of the store that was replaced.
-func (s *store) removeBeats(ctx context.Context, names []string) error {
+// removeHeartbeats deletes the records of the store that was replaced.
+func (s *store) removeHeartbeats(ctx context.Context, names []string) error {
 	for _, name := range names {
 		pool, err := s.session.openPool(ctx)
 		if err != nil {
 			return fmt.Errorf("remove old heartbeat: %w", err)
 		}
-		if err := pool.Delete(beatPrefix + name); err != nil && !errors.Is(err, ceph.ErrNotFound) {
+		if err := pool.Delete(heartbeatPrefix + name); err != nil && !errors.Is(err, ceph.ErrNotFound) {
 			return fmt.Errorf("remove old heartbeat: %w", s.session.noteError(err))
 		}
 	}

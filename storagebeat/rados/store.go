@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	identityObject = "haven.identity"
-	beatPrefix     = "haven.beat."
-	checkPrefix    = "haven.check."
+	identityObject  = "haven.identity"
+	heartbeatPrefix = "haven.beat."
+	checkPrefix     = "haven.check."
 
 	// formatKey is in the omap of every identity, so that a pool without omaps
 	// is refused at once and not at the first heartbeat.
@@ -93,7 +93,7 @@ func (s *store) readSome(ctx context.Context, wanted func(haven.HostID) bool) (s
 		if raw.Writer == mailbox {
 			c.Pills = append(c.Pills, storagebeat.RawPill{Host: raw.Host, Data: raw.Data, Err: raw.Err})
 		} else {
-			c.Beats = append(c.Beats, raw)
+			c.Heartbeats = append(c.Heartbeats, raw)
 		}
 	}
 	return c, nil
@@ -185,18 +185,18 @@ func readPage(pool *ceph.IOContext, after string) (text []byte, names []string, 
 // readRecords reads heartbeats and poison pills concurrently. Errors are reported per
 // record, because only part of a pool may be down. If every read times out, the whole
 // call fails.
-func (s *store) readRecords(ctx context.Context, names []string) ([]storagebeat.RawBeat, error) {
+func (s *store) readRecords(ctx context.Context, names []string) ([]storagebeat.RawHeartbeat, error) {
 	pool, err := s.session.openPool(ctx)
 	if err != nil {
 		return nil, err
 	}
-	found := make([]storagebeat.RawBeat, len(names))
+	found := make([]storagebeat.RawHeartbeat, len(names))
 	next := make(chan int)
 	var wg sync.WaitGroup
 	for range min(readers, len(names)) {
 		wg.Go(func() {
 			for i := range next {
-				found[i] = readBeat(ctx, pool, names[i])
+				found[i] = readHeartbeat(ctx, pool, names[i])
 			}
 		})
 	}
@@ -206,7 +206,7 @@ func (s *store) readRecords(ctx context.Context, names []string) ([]storagebeat.
 	close(next)
 	wg.Wait()
 	timeoutErr, answered := error(nil), 0
-	beats := found[:0]
+	heartbeats := found[:0]
 	for _, b := range found {
 		if errors.Is(b.Err, ceph.ErrNotFound) {
 			answered++
@@ -220,28 +220,28 @@ func (s *store) readRecords(ctx context.Context, names []string) ([]storagebeat.
 		} else {
 			answered++
 		}
-		beats = append(beats, b)
+		heartbeats = append(heartbeats, b)
 	}
 	if timeoutErr != nil && answered == 0 {
 		return nil, timeoutErr
 	}
-	return beats, ctx.Err()
+	return heartbeats, ctx.Err()
 }
 
-func readBeat(ctx context.Context, pool *ceph.IOContext, name string) storagebeat.RawBeat {
+func readHeartbeat(ctx context.Context, pool *ceph.IOContext, name string) storagebeat.RawHeartbeat {
 	host, writer, _ := parseName(name)
-	raw := storagebeat.RawBeat{Host: host, Writer: writer}
+	raw := storagebeat.RawHeartbeat{Host: host, Writer: writer}
 	if raw.Err = ctx.Err(); raw.Err != nil {
 		return raw
 	}
 	data := make([]byte, storagebeat.RecordSize) // A short object reads as zeros: blank or torn, never a heartbeat.
-	if _, raw.Err = pool.Read(beatPrefix+name, data, 0); raw.Err == nil {
+	if _, raw.Err = pool.Read(heartbeatPrefix+name, data, 0); raw.Err == nil {
 		raw.Data = data
 	}
 	return raw
 }
 
-func (s *store) write(ctx context.Context, raw storagebeat.RawBeat) error {
+func (s *store) write(ctx context.Context, raw storagebeat.RawHeartbeat) error {
 	h, err := s.identify(ctx)
 	if err != nil {
 		return err
@@ -260,7 +260,7 @@ func (s *store) write(ctx context.Context, raw storagebeat.RawBeat) error {
 	if err != nil {
 		return err
 	}
-	if err := put(pool, beatPrefix+name, raw.Data); err != nil {
+	if err := put(pool, heartbeatPrefix+name, raw.Data); err != nil {
 		return fmt.Errorf("write heartbeat %d: %w", b.Sequence, s.session.noteError(err))
 	}
 	return nil
@@ -289,7 +289,7 @@ func (s *store) writePill(ctx context.Context, raw storagebeat.RawPill) error {
 	}
 	op := ceph.CreateWriteOp()
 	defer op.Release()
-	old := readBeat(ctx, pool, name)
+	old := readHeartbeat(ctx, pool, name)
 	switch {
 	case errors.Is(old.Err, ceph.ErrNotFound):
 		op.Create(ceph.CreateExclusive)
@@ -302,7 +302,7 @@ func (s *store) writePill(ctx context.Context, raw storagebeat.RawPill) error {
 		op.CmpExt(old.Data, 0)
 	}
 	op.WriteFull(raw.Data)
-	err = op.Operate(pool, beatPrefix+name, ceph.OperationFullTry)
+	err = op.Operate(pool, heartbeatPrefix+name, ceph.OperationFullTry)
 	if errors.Is(err, ceph.ErrObjectExists) || errnoOf(err) == compareFailed {
 		return fmt.Errorf("write pill: another pill was written at the same time: %w", storagebeat.ErrNewerPill)
 	}
@@ -348,11 +348,11 @@ func (s *store) check(ctx context.Context) (storagebeat.CheckReport, error) {
 	if err != nil {
 		return storagebeat.CheckReport{}, err
 	}
-	r := storagebeat.CheckReport{Identity: c.Identity, Direct: true, Records: len(c.Beats)}
-	if len(c.Beats) > 0 {
-		r.ReadLatency = time.Since(started) / time.Duration(len(c.Beats))
+	r := storagebeat.CheckReport{Identity: c.Identity, Direct: true, Records: len(c.Heartbeats)}
+	if len(c.Heartbeats) > 0 {
+		r.ReadLatency = time.Since(started) / time.Duration(len(c.Heartbeats))
 	}
-	for _, raw := range c.Beats {
+	for _, raw := range c.Heartbeats {
 		if _, err := storagebeat.DecodeAt(c.Identity.ID, raw); err == nil {
 			r.Valid++
 		}

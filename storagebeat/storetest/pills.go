@@ -85,7 +85,7 @@ func (p Place) members(t testing.TB, id storagebeat.StoreID) (a, b, reader stora
 func testMailboxes(t *testing.T, p Place) {
 	id := p.create(t)
 	a, b, reader := p.members(t, id.ID)
-	beats := map[key]uint64{agent(1): 1, agent(2): 1, helper(2): 7}
+	heartbeats := map[key]uint64{agent(1): 1, agent(2): 1, helper(2): 7}
 	for _, s := range []storagebeat.Backend{a, b, reader} {
 		if got := readMailboxes(t, s); len(got) > 0 {
 			t.Fatalf("before any was written: %v", got)
@@ -100,20 +100,20 @@ func testMailboxes(t *testing.T, p Place) {
 		if got := readMailboxes(t, a)[hosts(1)[0]]; got != "" {
 			t.Fatalf("the other host's mailbox holds %q", got)
 		}
-		requireSequences(t, sequences(t, reader), beats)
+		requireSequences(t, sequences(t, reader), heartbeats)
 		empty := pill(id.ID, 2, 3, n)
 		empty.Withdrawn = true
 		writePill(t, a, empty)
 		requireMailbox(t, b, hosts(2)[1], fmt.Sprintf("3/%d/true", n))
 		// Heartbeats continue meanwhile.
 		writeHeartbeat(t, b, id.ID, 2, storagebeat.WriterAgent, 1+n)
-		beats[agent(2)] = 1 + n
+		heartbeats[agent(2)] = 1 + n
 	}
 	writePill(t, b, pill(id.ID, 1, 3, 1))
 	requireMailbox(t, a, hosts(1)[0], "3/1/false")
 	requireMailbox(t, b, hosts(2)[1], "3/4/true")
 	requireMailbox(t, p.open(t), hosts(2)[1], "3/4/true")
-	requireSequences(t, sequences(t, p.open(t)), beats)
+	requireSequences(t, sequences(t, p.open(t)), heartbeats)
 }
 
 // testNewerPill checks that a deposed master cannot overwrite its successor's pill.
@@ -158,7 +158,7 @@ func testPillsElsewhere(t *testing.T, p Place) {
 		{"for another store", rawPill(t, pill(storagebeat.StoreID{9}, 2, 1, 1)), storagebeat.ErrForeign},
 		{"under another name", storagebeat.RawPill{Host: "kvm-01", Data: good.Data}, storagebeat.ErrForeign},
 		{"a path instead of a name", storagebeat.RawPill{Host: "../../x", Data: good.Data}, storagebeat.ErrForeign},
-		{"a beat", storagebeat.RawPill{Host: "kvm-02", Data: raw(t, 2, beat(id.ID, 2, storagebeat.WriterAgent, 1)).Data}, storagebeat.ErrForeign},
+		{"a beat", storagebeat.RawPill{Host: "kvm-02", Data: raw(t, 2, heartbeat(id.ID, 2, storagebeat.WriterAgent, 1)).Data}, storagebeat.ErrForeign},
 		{"nothing", storagebeat.RawPill{Host: "kvm-02", Data: make([]byte, storagebeat.RecordSize)}, storagebeat.ErrBlank},
 		{"no record", storagebeat.RawPill{Host: "kvm-02"}, storagebeat.ErrTorn},
 	} {
@@ -167,7 +167,7 @@ func testPillsElsewhere(t *testing.T, p Place) {
 		}
 	}
 	// A pill is also rejected as a heartbeat.
-	if err := a.Write(t.Context(), storagebeat.RawBeat{Host: "kvm-02", Writer: storagebeat.WriterAgent, Slot: 2, Data: good.Data}); !errors.Is(err, storagebeat.ErrForeign) {
+	if err := a.Write(t.Context(), storagebeat.RawHeartbeat{Host: "kvm-02", Writer: storagebeat.WriterAgent, Slot: 2, Data: good.Data}); !errors.Is(err, storagebeat.ErrForeign) {
 		t.Errorf("a pill as a beat: %v", err)
 	}
 	ended, cancel := context.WithCancel(t.Context())
@@ -201,7 +201,7 @@ func testDamagedPill(t *testing.T, p Place) {
 		{"garbage", "bad", bytes.Repeat([]byte{0xa5}, storagebeat.RecordSize)},
 		{"of another store", "bad", rawPill(t, pill(storagebeat.StoreID{9}, 2, 9, 1)).Data},
 		{"of another host", "bad", rawPill(t, pill(id.ID, 1, 9, 1)).Data},
-		{"a beat of this host", "bad", raw(t, 2, beat(id.ID, 2, storagebeat.WriterAgent, 77)).Data},
+		{"a beat of this host", "bad", raw(t, 2, heartbeat(id.ID, 2, storagebeat.WriterAgent, 77)).Data},
 		{"zeros", "", make([]byte, storagebeat.RecordSize)},
 	} {
 		first := pill(id.ID, 2, 3, 1)

@@ -107,25 +107,25 @@ func hosts(n int) []haven.HostID {
 	return ids
 }
 
-// beat returns a heartbeat of the n-th host, from 1.
-func beat(id storagebeat.StoreID, n int, w storagebeat.Writer, seq uint64) storagebeat.Beat {
-	return storagebeat.Beat{
+// heartbeat returns a heartbeat of the n-th host, from 1.
+func heartbeat(id storagebeat.StoreID, n int, w storagebeat.Writer, seq uint64) storagebeat.Heartbeat {
+	return storagebeat.Heartbeat{
 		Store: id, Host: hosts(n)[n-1], Writer: w, Boot: "boot", State: "state", Incarnation: 1, Sequence: seq, Interval: 1,
 	}
 }
 
-func raw(t testing.TB, n int, b storagebeat.Beat) storagebeat.RawBeat {
+func raw(t testing.TB, n int, b storagebeat.Heartbeat) storagebeat.RawHeartbeat {
 	t.Helper()
 	data, err := storagebeat.Encode(b)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return storagebeat.RawBeat{Host: b.Host, Writer: b.Writer, Slot: uint16(n), Data: data}
+	return storagebeat.RawHeartbeat{Host: b.Host, Writer: b.Writer, Slot: uint16(n), Data: data}
 }
 
 func writeHeartbeat(t testing.TB, s storagebeat.Backend, id storagebeat.StoreID, n int, w storagebeat.Writer, seq uint64) {
 	t.Helper()
-	if err := s.Write(t.Context(), raw(t, n, beat(id, n, w, seq))); err != nil {
+	if err := s.Write(t.Context(), raw(t, n, heartbeat(id, n, w, seq))); err != nil {
 		t.Fatalf("write %d of %s of host %d: %v", seq, w, n, err)
 	}
 }
@@ -152,7 +152,7 @@ func sequences(t testing.TB, s storagebeat.Backend) map[key]uint64 {
 func sequencesOf(t testing.TB, c storagebeat.Contents) map[key]uint64 {
 	t.Helper()
 	got := map[key]uint64{}
-	for _, r := range c.Beats {
+	for _, r := range c.Heartbeats {
 		k := key{r.Host, r.Writer}
 		if _, twice := got[k]; twice {
 			t.Fatalf("%v comes twice", k)
@@ -190,7 +190,7 @@ func testNothing(t *testing.T, p Place) {
 	if c, err := s.ReadAll(t.Context()); !errors.Is(err, storagebeat.ErrNoIdentity) {
 		t.Errorf("read: %+v, %v", c, err)
 	}
-	if err := s.Write(t.Context(), raw(t, 1, beat(storagebeat.StoreID{1}, 1, storagebeat.WriterAgent, 1))); !errors.Is(err, storagebeat.ErrNoIdentity) {
+	if err := s.Write(t.Context(), raw(t, 1, heartbeat(storagebeat.StoreID{1}, 1, storagebeat.WriterAgent, 1))); !errors.Is(err, storagebeat.ErrNoIdentity) {
 		t.Errorf("write: %v", err)
 	}
 	if r, err := s.Check(t.Context()); !errors.Is(err, storagebeat.ErrNoIdentity) {
@@ -238,7 +238,7 @@ func testForeign(t *testing.T, p Place) {
 	if c, err := s.ReadAll(t.Context()); !noStore(err) {
 		t.Errorf("read: %+v, %v", c, err)
 	}
-	if err := s.Write(t.Context(), raw(t, 1, beat(storagebeat.StoreID{1}, 1, storagebeat.WriterAgent, 1))); !noStore(err) {
+	if err := s.Write(t.Context(), raw(t, 1, heartbeat(storagebeat.StoreID{1}, 1, storagebeat.WriterAgent, 1))); !noStore(err) {
 		t.Errorf("write: %v", err)
 	}
 	seize := p.Seize
@@ -273,7 +273,7 @@ func testOtherCluster(t *testing.T, p Place) {
 	if c, err := other.ReadAll(t.Context()); !errors.Is(err, storagebeat.ErrForeign) {
 		t.Errorf("read: %+v, %v", c, err)
 	}
-	if err := other.Write(t.Context(), raw(t, 1, beat(id.ID, 1, storagebeat.WriterAgent, 1))); !errors.Is(err, storagebeat.ErrForeign) {
+	if err := other.Write(t.Context(), raw(t, 1, heartbeat(id.ID, 1, storagebeat.WriterAgent, 1))); !errors.Is(err, storagebeat.ErrForeign) {
 		t.Errorf("write: %v", err)
 	}
 	if r, err := other.Check(t.Context()); !errors.Is(err, storagebeat.ErrForeign) {
@@ -295,7 +295,7 @@ func testRecords(t *testing.T, p Place) {
 		}
 	}
 	// All bytes of a full record come back.
-	full := beat(id.ID, 1, storagebeat.WriterAgent, 9)
+	full := heartbeat(id.ID, 1, storagebeat.WriterAgent, 9)
 	for i := range storagebeat.MaxVMs {
 		full.VMs = append(full.VMs, haven.VMID(fmt.Sprintf("%08x-9dad-41d1-80b4-00c04fd430c8", i)))
 	}
@@ -308,7 +308,7 @@ func testRecords(t *testing.T, p Place) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, got := range c.Beats {
+	for _, got := range c.Heartbeats {
 		if got.Host == r.Host && got.Writer == r.Writer && !bytes.Equal(got.Data, r.Data) {
 			t.Error("the record came back changed")
 		}
@@ -369,17 +369,17 @@ func testSomeHosts(t *testing.T, p Place) {
 func testElsewhere(t *testing.T, p Place) {
 	id := p.create(t)
 	s := p.open(t)
-	good := raw(t, 1, beat(id.ID, 1, storagebeat.WriterAgent, 1))
+	good := raw(t, 1, heartbeat(id.ID, 1, storagebeat.WriterAgent, 1))
 	for _, tc := range []struct {
 		name string
-		raw  storagebeat.RawBeat
+		raw  storagebeat.RawHeartbeat
 		want error
 	}{
-		{"for another store", raw(t, 1, beat(storagebeat.StoreID{9}, 1, storagebeat.WriterAgent, 1)), storagebeat.ErrForeign},
-		{"under another name", storagebeat.RawBeat{Host: "kvm-02", Writer: storagebeat.WriterAgent, Slot: 2, Data: good.Data}, storagebeat.ErrForeign},
-		{"under another writer", storagebeat.RawBeat{Host: good.Host, Writer: storagebeat.WriterHelper, Slot: 1, Data: good.Data}, storagebeat.ErrForeign},
-		{"a path instead of a name", storagebeat.RawBeat{Host: "../../x", Writer: storagebeat.WriterAgent, Slot: 1, Data: good.Data}, storagebeat.ErrForeign},
-		{"no record", storagebeat.RawBeat{Host: good.Host, Writer: storagebeat.WriterAgent, Slot: 1}, storagebeat.ErrTorn},
+		{"for another store", raw(t, 1, heartbeat(storagebeat.StoreID{9}, 1, storagebeat.WriterAgent, 1)), storagebeat.ErrForeign},
+		{"under another name", storagebeat.RawHeartbeat{Host: "kvm-02", Writer: storagebeat.WriterAgent, Slot: 2, Data: good.Data}, storagebeat.ErrForeign},
+		{"under another writer", storagebeat.RawHeartbeat{Host: good.Host, Writer: storagebeat.WriterHelper, Slot: 1, Data: good.Data}, storagebeat.ErrForeign},
+		{"a path instead of a name", storagebeat.RawHeartbeat{Host: "../../x", Writer: storagebeat.WriterAgent, Slot: 1, Data: good.Data}, storagebeat.ErrForeign},
+		{"no record", storagebeat.RawHeartbeat{Host: good.Host, Writer: storagebeat.WriterAgent, Slot: 1}, storagebeat.ErrTorn},
 	} {
 		if err := s.Write(t.Context(), tc.raw); !errors.Is(err, tc.want) {
 			t.Errorf("%s: got %v, want %v", tc.name, err, tc.want)
@@ -391,14 +391,14 @@ func testElsewhere(t *testing.T, p Place) {
 func testDamage(t *testing.T, p Place) {
 	id := p.create(t)
 	s, reader := p.open(t), p.open(t)
-	half := raw(t, 2, beat(id.ID, 2, storagebeat.WriterAgent, 2)).Data[:512] // only the first sector is written
+	half := raw(t, 2, heartbeat(id.ID, 2, storagebeat.WriterAgent, 2)).Data[:512] // only the first sector is written
 	for _, tc := range []struct {
 		name string
 		data []byte
 	}{
 		{"torn", half},
 		{"garbage", bytes.Repeat([]byte{0xa5}, storagebeat.RecordSize)},
-		{"of another store", raw(t, 2, beat(storagebeat.StoreID{9}, 2, storagebeat.WriterAgent, 3)).Data},
+		{"of another store", raw(t, 2, heartbeat(storagebeat.StoreID{9}, 2, storagebeat.WriterAgent, 3)).Data},
 		{"zeros", make([]byte, storagebeat.RecordSize)},
 	} {
 		writeHeartbeat(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
@@ -419,17 +419,17 @@ func testDamage(t *testing.T, p Place) {
 
 func testWriters(t *testing.T, p Place) {
 	id := p.create(t)
-	const n, beats = 3, 60
+	const n, heartbeats = 3, 60
 	var wg sync.WaitGroup
 	for i := 1; i <= n; i++ {
 		writeHeartbeat(t, p.open(t), id.ID, i, storagebeat.WriterAgent, 1) // On a block store, the agent must write before the helper.
 		for _, w := range []storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper} {
 			s := p.open(t)
 			wg.Go(func() {
-				for seq := uint64(2); seq <= beats; seq++ {
-					data, err := storagebeat.Encode(beat(id.ID, i, w, seq))
+				for seq := uint64(2); seq <= heartbeats; seq++ {
+					data, err := storagebeat.Encode(heartbeat(id.ID, i, w, seq))
 					if err == nil {
-						err = s.Write(t.Context(), storagebeat.RawBeat{Host: hosts(i)[i-1], Writer: w, Slot: uint16(i), Data: data})
+						err = s.Write(t.Context(), storagebeat.RawHeartbeat{Host: hosts(i)[i-1], Writer: w, Slot: uint16(i), Data: data})
 					}
 					if err != nil {
 						t.Errorf("write %d of %s of host %d: %v", seq, w, i, err)
@@ -457,7 +457,7 @@ func testWriters(t *testing.T, p Place) {
 	}
 	want := map[key]uint64{}
 	for i := 1; i <= n; i++ {
-		want[agent(i)], want[helper(i)] = beats, beats
+		want[agent(i)], want[helper(i)] = heartbeats, heartbeats
 	}
 	requireSequences(t, last, want)
 }
@@ -485,7 +485,7 @@ func testReinit(t *testing.T, p Place) {
 		t.Fatal(err)
 	}
 	requireSequences(t, sequences(t, s), nil)
-	if err := s.Write(t.Context(), raw(t, 1, beat(old.ID, 1, storagebeat.WriterAgent, 2))); !errors.Is(err, storagebeat.ErrForeign) {
+	if err := s.Write(t.Context(), raw(t, 1, heartbeat(old.ID, 1, storagebeat.WriterAgent, 2))); !errors.Is(err, storagebeat.ErrForeign) {
 		t.Errorf("a beat for the old store: %v", err)
 	}
 	writeHeartbeat(t, s, id.ID, 1, storagebeat.WriterAgent, 3)
@@ -504,7 +504,7 @@ func testVanish(t *testing.T, p Place) {
 	if c, err := s.ReadAll(t.Context()); err == nil {
 		t.Errorf("read what is away: %+v", c)
 	}
-	if err := s.Write(t.Context(), raw(t, 1, beat(id.ID, 1, storagebeat.WriterAgent, 2))); err == nil {
+	if err := s.Write(t.Context(), raw(t, 1, heartbeat(id.ID, 1, storagebeat.WriterAgent, 2))); err == nil {
 		t.Error("written to what is away")
 	}
 	back()
@@ -525,7 +525,7 @@ func testContext(t *testing.T, p Place) {
 	if _, err := s.ReadAll(ended); !errors.Is(err, context.Canceled) {
 		t.Errorf("read: %v", err)
 	}
-	if err := s.Write(ended, raw(t, 1, beat(id.ID, 1, storagebeat.WriterAgent, 2))); !errors.Is(err, context.Canceled) {
+	if err := s.Write(ended, raw(t, 1, heartbeat(id.ID, 1, storagebeat.WriterAgent, 2))); !errors.Is(err, context.Canceled) {
 		t.Errorf("write: %v", err)
 	}
 	if _, err := s.Check(ended); !errors.Is(err, context.Canceled) {

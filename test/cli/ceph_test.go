@@ -65,7 +65,7 @@ func TestCephScripts(t *testing.T) {
 			},
 			Cmds: map[string]func(*testscript.TestScript, bool, []string){
 				"code": code,
-				"beat": beat,
+				"beat": heartbeat,
 				"signal": func(ts *testscript.TestScript, _ bool, args []string) {
 					ts.Check(ceph.OSD.Signal(map[string]syscall.Signal{"STOP": syscall.SIGSTOP, "CONT": syscall.SIGCONT}[args[0]]))
 				},
@@ -74,18 +74,18 @@ func TestCephScripts(t *testing.T) {
 	})
 }
 
-// beat writes a beat to a store of the configuration: beat NAME.
-func beat(ts *testscript.TestScript, _ bool, args []string) {
+// heartbeat writes a heartbeat to a store of the configuration: heartbeat NAME.
+func heartbeat(ts *testscript.TestScript, _ bool, args []string) {
 	c, err := config.Load(ts.Getenv("HAVEN_CONFIG"))
 	ts.Check(err)
 	for _, s := range c.Heartbeat.Stores {
 		if s.Name == args[0] {
-			ts.Check(writeBeat(context.Background(), c.Cluster, s))
+			ts.Check(writeHeartbeat(context.Background(), c.Cluster, s))
 		}
 	}
 }
 
-func writeBeat(ctx context.Context, cluster string, s config.Store) (err error) {
+func writeHeartbeat(ctx context.Context, cluster string, s config.Store) (err error) {
 	child, err := storagebeat.NewChild(storagebeat.ChildConfig{
 		Command: []string{"/proc/self/exe", storeChild}, Type: s.Type, Path: s.Location(), Options: s.Options(), Cluster: cluster, Timeout: 10 * time.Second,
 	})
@@ -97,12 +97,12 @@ func writeBeat(ctx context.Context, cluster string, s config.Store) (err error) 
 	if err != nil {
 		return err
 	}
-	data, err := storagebeat.Encode(storagebeat.Beat{
+	data, err := storagebeat.Encode(storagebeat.Heartbeat{
 		Store: contents.Identity.ID, Host: "kvm-01", Writer: storagebeat.WriterAgent, Boot: "boot", State: "state",
 		Incarnation: 1, Sequence: 7, Interval: time.Second,
 	})
 	if err != nil {
 		return err
 	}
-	return child.Write(ctx, storagebeat.RawBeat{Host: "kvm-01", Writer: storagebeat.WriterAgent, Data: data})
+	return child.Write(ctx, storagebeat.RawHeartbeat{Host: "kvm-01", Writer: storagebeat.WriterAgent, Data: data})
 }

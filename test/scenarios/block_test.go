@@ -17,7 +17,7 @@ import (
 )
 
 // TestBlockStore: a cluster whose only store is a block device. It is made while
-// agents wait for it; each host learns its slot from the master; beats keep a host
+// agents wait for it; each host learns its slot from the master; heartbeats keep a host
 // alive that lost its network; slots are found again in a cold start; and a power cut
 // is found and recovered (P1, P4, P5).
 func TestBlockStore(t *testing.T) {
@@ -109,7 +109,7 @@ func (s *site) slots(device string) map[haven.HostID]uint16 {
 	slots, records := map[haven.HostID]uint16{}, 0
 	for _, e := range storagebeat.Dump(contents) {
 		host := haven.HostID(e.Host)
-		if e.Beat == nil || e.Slot == 0 || slots[host] != 0 && slots[host] != e.Slot {
+		if e.Heartbeat == nil || e.Slot == 0 || slots[host] != 0 && slots[host] != e.Slot {
 			s.t.Errorf("record of %s by its %s in slot %d: %s", e.Host, e.Writer, e.Slot, e.Error)
 		}
 		slots[host] = e.Slot

@@ -19,7 +19,7 @@ import (
 )
 
 // TestCeph: a cluster whose only store is a pool of a real Ceph on the storage
-// network. Its beats keep a host alive that lost its other network, Ceph that hangs
+// network. Its heartbeats keep a host alive that lost its other network, Ceph that hangs
 // is an outage and no host's death, and a power cut is found and recovered (P1, P4,
 // P6, P8). The cluster starts before Ceph does.
 func TestCeph(t *testing.T) {

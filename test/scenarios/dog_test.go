@@ -25,7 +25,7 @@ func (s *site) armed() {
 // proved by time (P1, P2).
 func TestWatchdog(t *testing.T) {
 	t.Parallel()
-	// Beats have a store of their own, so that a host can be cut off from it while its
+	// Heartbeats have a store of their own, so that a host can be cut off from it while its
 	// guests write on.
 	s := newSite(t, options{
 		watchdog: "keep_open: true, timeout: 8s, silence: 3s", twoStores: true, stores: "{name: beats, type: dir, path: " + lab.HostSecondStorePath + "/.haven}",
@@ -96,7 +96,7 @@ func (s *site) byTime(in client.Incident) {
 	s.t.Logf("proof: %s", in.Proof.Detail)
 }
 
-// cutOffWithDog leaves a host and its guests alone: it has no network, its beats
+// cutOffWithDog leaves a host and its guests alone: it has no network, its heartbeats
 // reach nobody, its BMC does not answer. Its guests write on, until its watchdog
 // resets it; only then they start elsewhere.
 func (s *site) cutOffWithDog(i int) {

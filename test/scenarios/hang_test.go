@@ -37,7 +37,7 @@ func hangLength(t *testing.T) time.Duration {
 
 // slack is by how much a count may differ for reasons that have nothing to do
 // with storage: connections that come and go, threads that the runtime makes
-// when the machine is busy. A leak for each beat would be at least one a second.
+// when the machine is busy. A leak for each heartbeat would be at least one a second.
 const slack = 16
 
 // diskChildren is how many children an agent has for VM disks in one directory: one tests their
@@ -153,7 +153,7 @@ func newGauge(s *site) *gauge {
 	})}}
 }
 
-// programs of each host that beat.
+// programs of each host that heartbeat.
 var programs = []string{"havend", "haven-helper"}
 
 // collect takes n samples of every program of every host.
@@ -260,7 +260,7 @@ func (g *gauge) watch(length time.Duration, stuck map[string][]int, held map[str
 					g.t.Fatalf("P8: the stuck processes of %s were %v, now %v", who, stuck[who], v.Stuck())
 				}
 			}
-			most := 1 // that writes and reads beats
+			most := 1 // that writes and reads heartbeats
 			if strings.HasSuffix(who, " havend") {
 				most += diskChildren
 			}

@@ -77,7 +77,7 @@ func (s *site) storageFencingReady() {
 	s.t.Helper()
 	ask(s, 2*time.Minute, "/v1/hosts", "trusted storage devices and no cut", func(hosts []client.Host) bool {
 		return len(hosts) == len(s.lab.Hosts()) && !slices.ContainsFunc(hosts, func(h client.Host) bool {
-			return h.StorageCut != nil || !slices.ContainsFunc(h.Devices, func(d client.DeviceWord) bool { return d.Storage && d.Trusted })
+			return h.StorageCut != nil || !slices.ContainsFunc(h.Devices, func(d client.DeviceStatus) bool { return d.Storage && d.Trusted })
 		})
 	})
 }

@@ -156,7 +156,7 @@ func TestAgentKilled(t *testing.T) {
 	s.once(1, guests...)
 }
 
-// TestNetworkCut: a host loses its management network; its beats go on (P4).
+// TestNetworkCut: a host loses its management network; its heartbeats go on (P4).
 func TestNetworkCut(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, options{})
@@ -208,7 +208,7 @@ func TestStorageHungForOne(t *testing.T) {
 	s.once(1, guests...)
 }
 
-// TestStorageHungForAll: the storage itself fails. Everybody's beats stop; that
+// TestStorageHungForAll: the storage itself fails. Everybody's heartbeats stop; that
 // is an outage of the storage and not of any host (P4, P6).
 func TestStorageHungForAll(t *testing.T) {
 	t.Parallel()

@@ -36,7 +36,7 @@ func TestStorageTroubles(t *testing.T) {
 		})
 	}
 
-	// Beats and thick disks have their space. A thin disk has not: QEMU pauses its
+	// Heartbeats and thick disks have their space. A thin disk has not: QEMU pauses its
 	// guest, and a person has to let it go on.
 	g.trial(t, "full on one host", func(tr *trial) {
 		v := tr.victim()

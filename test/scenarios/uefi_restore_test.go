@@ -102,7 +102,7 @@ func TestFirmwareStateIsRestored(t *testing.T) {
 	s.ok(first.CutPower(t.Context()))
 	s.eventually(time.Minute, first.Name+" to be confirmed off", func() bool {
 		state := s.ledgerBackup(second)
-		return state.Hosts[haven.HostID(first.Name)].ProvedDead()
+		return state.Hosts[haven.HostID(first.Name)].HasProof()
 	})
 	says(0, "haven vm start db", undo...)
 	s.havenOK(second, "vm", "start", g.Name)

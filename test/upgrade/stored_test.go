@@ -177,23 +177,23 @@ func (c *cluster) opensStores(old string) {
 	writer := c.store(old, lun)
 	identity, err := writer.Init(ctx, storagebeat.InitOptions{Cluster: "upgrade"})
 	must.NoError(c.t, err)
-	for i, raw := range left.Beats {
-		beat, err := storagebeat.DecodeAt(left.Identity.ID, raw)
-		if err != nil || len(beat.VMs) == 0 {
-			c.t.Fatalf("the heartbeat of %s is %+v: %v", raw.Host, beat, err)
+	for i, raw := range left.Heartbeats {
+		heartbeat, err := storagebeat.DecodeAt(left.Identity.ID, raw)
+		if err != nil || len(heartbeat.VMs) == 0 {
+			c.t.Fatalf("the heartbeat of %s is %+v: %v", raw.Host, heartbeat, err)
 		}
-		beat.Store, raw.Slot = identity.ID, uint16(i+1)
-		raw.Data, err = storagebeat.Encode(beat)
+		heartbeat.Store, raw.Slot = identity.ID, uint16(i+1)
+		raw.Data, err = storagebeat.Encode(heartbeat)
 		must.NoError(c.t, err)
 		must.NoError(c.t, writer.Write(ctx, raw))
-		left.Beats[i] = raw
+		left.Heartbeats[i] = raw
 	}
 	got, err := c.store(self, lun).ReadAll(ctx)
 	must.NoError(c.t, err)
-	if len(left.Beats) != len(c.machines) || !slices.EqualFunc(got.Beats, left.Beats, func(a, b storagebeat.RawBeat) bool {
+	if len(left.Heartbeats) != len(c.machines) || !slices.EqualFunc(got.Heartbeats, left.Heartbeats, func(a, b storagebeat.RawHeartbeat) bool {
 		return a.Host == b.Host && a.Slot == b.Slot && bytes.Equal(a.Data, b.Data)
 	}) {
-		c.t.Errorf("the block store's %d heartbeats differ from the %d of %d hosts", len(got.Beats), len(left.Beats), len(c.machines))
+		c.t.Errorf("the block store's %d heartbeats differ from the %d of %d hosts", len(got.Heartbeats), len(left.Heartbeats), len(c.machines))
 	}
 }
 

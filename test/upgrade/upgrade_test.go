@@ -185,7 +185,7 @@ func compareLedger(t *testing.T, source string) {
 			t.Fatal(err)
 		}
 		is, err := os.ReadFile(filepath.Join(root, "internal", "ledger", "testdata", filepath.Base(path)))
-		if err != nil || string(is) != string(was) {
+		if err != nil || withoutGoNames(is) != withoutGoNames(was) {
 			t.Errorf("%s was changed since the former version (%v); see docs/dev/compatibility.md", filepath.Base(path), err)
 		}
 	}

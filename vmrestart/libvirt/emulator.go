@@ -46,7 +46,7 @@ func (c *Client) EmulatorSupport(ctx context.Context, e Emulator, maxAge time.Du
 	known, err = call(ctx, c.slowCalls, "read domain capabilities", func(_ context.Context, l *lv.Libvirt) (EmulatorSupport, error) {
 		text, err := l.ConnectGetDomainCapabilities(OptString(e.Path), OptString(e.Arch), OptString(e.Machine), OptString(e.Virt), 0)
 		if EmulatorRefused(err) && e.Machine != "" {
-			// If only the machine type is missing, HostOffers reports that, and nothing more is known.
+			// If only the machine type is missing, HostCapabilities reports that, and nothing more is known.
 			_, err = l.ConnectGetDomainCapabilities(OptString(e.Path), OptString(e.Arch), nil, OptString(e.Virt), 0)
 			return EmulatorSupport{}, err
 		}

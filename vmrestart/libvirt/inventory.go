@@ -147,7 +147,7 @@ func (c *Client) domains(ctx context.Context, l *lv.Libvirt) ([]haven.VMInfo, er
 		if d.ID != -1 && vm.State.Present() && vm.State != haven.VMUnknown {
 			c.describeJob(jobCtx, d, file, &vm)
 		}
-		if vm.Standing() == haven.StandingIOError {
+		if vm.StateClass() == haven.ClassIOError {
 			vm.FullDisk = c.diskErrors.fullDiskOf(d)
 		}
 		if err := c.describeDefinition(l, d, file, &vm); err != nil {

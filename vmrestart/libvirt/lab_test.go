@@ -602,7 +602,7 @@ func TestLabCapabilitiesMatchLibvirtsDefinitions(t *testing.T) {
 	ctx := t.Context()
 	for range 2 {
 		began := time.Now()
-		o, err := c.Offers(ctx)
+		o, err := c.Capabilities(ctx)
 		t.Logf("the capabilities took %v: %d machine types, CPU models %q, networks %q, %v", time.Since(began), len(o.MachineTypes), o.CPUModels, o.Networks, err)
 		if !slices.Contains(o.MachineTypes, "pc") || !slices.Contains(o.MachineTypes, "q35") || o.Networks == nil {
 			t.Errorf("capabilities %+v", o)
@@ -618,7 +618,7 @@ func TestLabCapabilitiesMatchLibvirtsDefinitions(t *testing.T) {
 		t.Fatal(err)
 	}
 	facts, err := Facts(def)
-	if o, _ := c.Offers(ctx); err != nil || !strings.HasPrefix(facts.Needs.MachineType, "pc-i440fx-") || !slices.Contains(o.MachineTypes, facts.Needs.MachineType) {
+	if o, _ := c.Capabilities(ctx); err != nil || !strings.HasPrefix(facts.Needs.MachineType, "pc-i440fx-") || !slices.Contains(o.MachineTypes, facts.Needs.MachineType) {
 		t.Errorf("libvirt made %q of the machine type pc, and does not offer it: %v", facts.Needs.MachineType, err)
 	}
 	began := time.Now()

@@ -68,7 +68,7 @@ func changing(vm haven.VMInfo) bool {
 
 // activeAndStable reports whether a VM is active and in a state that does not end by itself.
 func activeAndStable(vm *haven.VMInfo) bool {
-	return vm.State == haven.VMRunning || (vm.State == haven.VMPaused && vm.Standing() != haven.StandingMoving && vm.Reason != "starting-up")
+	return vm.State == haven.VMRunning || (vm.State == haven.VMPaused && vm.StateClass() != haven.ClassMoving && vm.Reason != "starting-up")
 }
 
 // readMarkers reads the change markers, and reports whether they are certain to show the next change.

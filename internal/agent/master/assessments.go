@@ -38,7 +38,7 @@ func (all Assessments) Describe(v *client.VM) {
 	}
 	found := all[v.VM]
 	v.Failover, v.FailoverProblems = cmp.Or(found.State, client.FailoverUnchecked), found.Problems
-	v.StorageProblem, v.StorageRemedy = found.OwnStorage.Problem, found.OwnStorage.Remedy
+	v.StorageProblem, v.StorageFix = found.OwnStorage.Problem, found.OwnStorage.Fix
 	if found.LocalDisk != "" && len(v.Obstacles) == 0 {
 		v.Obstacles = []haven.Obstacle{{Reason: haven.ObstacleLocalDisk, Device: found.LocalDisk, Why: "no other host can read it"}}
 	}

@@ -49,7 +49,7 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 			ans.Why = "this start order is no longer valid"
 		case vm.Owner != from || vm.OwnerBoot != q.Boot || vm.Order.TargetState != q.State:
 			ans.Why = "the order is for another host, boot or agent state"
-		case h == nil || h.ProvedDead():
+		case h == nil || h.HasProof():
 			ans.Why = "the host is confirmed off until it reboots"
 		case s.Disarm != nil && s.Disarm.Now:
 			// A disarm without "now" only prevents new orders.
@@ -71,7 +71,7 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 func (sv *Server) seenRunning(s *ledger.State, id haven.VMID, except haven.HostID) haven.HostID {
 	for _, host := range sv.d.Evidence.Reporting(time.Now().Add(-sv.d.Hosts.ConnectedTimeout())) {
 		rep := sv.d.Evidence.ReportOf(host)
-		if host == except || rep == nil || !s.IsRegisteredAs(host, rep.Boot, rep.State) || s.Hosts[host].ProvedDead() || s.Hosts[host].HasStaleCopy(id) {
+		if host == except || rep == nil || !s.IsRegisteredAs(host, rep.Boot, rep.State) || s.Hosts[host].HasProof() || s.Hosts[host].HasStaleCopy(id) {
 			continue
 		}
 		if info, _ := rep.LastInventory.Find(id); info.State == haven.VMRunning {
@@ -95,7 +95,7 @@ func (sv *Server) ServeConfirmRemediation(ctx context.Context, from haven.HostID
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		vm, h := s.VMs[q.VM], s.Hosts[from]
 		ownedByCaller := vm != nil && vm.Epoch == q.Epoch && vm.Owner == from && vm.OwnerBoot == q.Boot
-		bootIsLive := h != nil && h.Boot == q.Boot && !h.ProvedDead()
+		bootIsLive := h != nil && h.Boot == q.Boot && !h.HasProof()
 		switch {
 		case !ownedByCaller, !bootIsLive:
 			ans.Why = "the VM is assigned to another host"

@@ -82,7 +82,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 
 // HostView builds the recovery machine's view of a host from the detector's result and the host's
 // report, which may be nil.
-func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidence.HostReport) recovery.HostView {
+func (rn *Reconciler) HostView(now time.Time, h detector.HostResult, rep *evidence.HostReport) recovery.HostView {
 	v := recovery.HostView{
 		Verdict: h.Verdict, Explanation: h.Why, Evidence: h.Evidence, Hold: rn.d.Detector.HoldOf(h.Hold), Leave: h.Left,
 		Off: h.PowerOff, MayWrite: h.MayWrite, Observed: knowledge.Observations{LateHeartbeat: h.MayOutlive},

@@ -26,7 +26,7 @@ func TestCountdownOfAnotherTermIsNoProof(t *testing.T) {
 		At: time.Now(), Hosts: map[haven.HostID]int{"kvm-02": 0}, Boots: map[haven.HostID]haven.BootID{"kvm-02": "b1"}, Leadership: first,
 		Watchdogs: map[haven.HostID]fencing.TimeCount{"kvm-02": {State: fencing.TimeProved, Boot: "b1", Why: "it must have fired"}},
 		Leases:    map[haven.HostID]detect.LeaseCount{"kvm-02": {TimeCount: fencing.TimeCount{State: fencing.TimeProved, Boot: "b1"}, Serial: 3}},
-		Output:    detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: haven.VerdictFailed, FenceAllowed: true}}},
+		Output:    detector.Output{Hosts: []detector.HostResult{{Host: "kvm-02", Verdict: haven.VerdictFailed, FenceAllowed: true}}},
 	})
 	view := func(m *consensus.Leadership) recovery.HostView {
 		in, _ := rn.recoveryInput(&Term{Leadership: m})

@@ -69,7 +69,7 @@ func leaseRecord(s *ledger.State, id peer.Identity) peer.LeaseAnswer {
 	if h == nil || h.Boot != id.Boot {
 		return peer.LeaseAnswer{ConfirmedOff: h != nil && slices.Contains(h.PastBoots, id.Boot)} // Another machine has replaced it.
 	}
-	return peer.LeaseAnswer{Held: h.Lease.Held, Ended: h.Lease.Ended, Revoked: h.Lease.Revoked(), ConfirmedOff: h.ProvedDead()}
+	return peer.LeaseAnswer{Held: h.Lease.Held, Ended: h.Lease.Ended, Revoked: h.Lease.Revoked(), ConfirmedOff: h.HasProof()}
 }
 
 // permitLease adds to an answer whether the host should hold a storage lease.

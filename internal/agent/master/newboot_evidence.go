@@ -19,8 +19,8 @@ func (bc *BootCheck) heartbeatClaims() (all []bootClaim) {
 			for i := range snap.Hosts {
 				h := &snap.Hosts[i]
 				for _, v := range [...]*storagebeat.View{&h.Agent, &h.Helper} {
-					if v.Moving == haven.Yes && s.WouldEndLiveBoot(s.Hosts[h.Host], v.Beat.Boot) {
-						all = append(all, bootClaim{host: h.Host, boot: v.Beat.Boot, machine: v.Beat.Machine})
+					if v.Moving == haven.Yes && s.WouldEndLiveBoot(s.Hosts[h.Host], v.Heartbeat.Boot) {
+						all = append(all, bootClaim{host: h.Host, boot: v.Heartbeat.Boot, machine: v.Heartbeat.Machine})
 					}
 				}
 			}
@@ -69,7 +69,7 @@ func (bc *BootCheck) registeredBootActive(h *ledger.Host, snaps []storagebeat.Sn
 // unrecordedDepartures reports whether the last heartbeats of a host's registered boot show that a VM migrated away,
 // while the ledger still lists that VM as running on the host.
 func unrecordedDepartures(s *ledger.State, h *ledger.Host, snaps []storagebeat.Snapshot) bool {
-	return slices.ContainsFunc(lastRecords(h, snaps), func(v storagebeat.View) bool { return len(recordDepartures(s, h, v.Beat.Departed)) > 0 })
+	return slices.ContainsFunc(lastRecords(h, snaps), func(v storagebeat.View) bool { return len(recordDepartures(s, h, v.Heartbeat.Departed)) > 0 })
 }
 
 // recordDepartures returns the commands that mark the departed VMs as migrating, if the ledger has

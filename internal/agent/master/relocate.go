@@ -22,7 +22,7 @@ func (sv *Server) MoveStopped(ctx context.Context, q VMRequest) error {
 }
 
 func (op *vmOperation) relocate(ctx context.Context) error {
-	cause := ledger.Errand{Cause: ledger.MoveOperator, Since: time.Now(), By: op.Act.By, Reason: op.Act.Reason}
+	cause := ledger.MigrationRequest{Cause: ledger.MoveOperator, Since: time.Now(), By: op.Act.By, Reason: op.Act.Reason}
 	if op.active() {
 		return op.refuse("it has just been started; repeat the command to migrate it live")
 	}

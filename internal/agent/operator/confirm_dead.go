@@ -40,8 +40,8 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
 			boot, incident = h.Boot, h.Incident
-			open, dead = incident != "", h.ProvedDead()
-			kept = h.ProvedDead() && h.Maintenance != nil && h.Maintenance.HeldBoot == h.Boot
+			open, dead = incident != "", h.HasProof()
+			kept = h.HasProof() && h.Maintenance != nil && h.Maintenance.HeldBoot == h.Boot
 		}
 	})
 	if kept {
@@ -106,7 +106,7 @@ func (cm *Commands) awaitOwnPowerOff(ctx context.Context, id haven.HostID) {
 
 // powerOffUnconfirmed reports whether Haven has sent a power-off to a host, which may be nil, and awaits its result.
 func powerOffUnconfirmed(s *ledger.State, h *ledger.Host) bool {
-	if h == nil || h.ProvedDead() || s.Incidents[h.Incident] == nil {
+	if h == nil || h.HasProof() || s.Incidents[h.Incident] == nil {
 		return false
 	}
 	attempt, pending := s.Incidents[h.Incident].PendingAttempt()
@@ -194,7 +194,7 @@ func (cm *Commands) checkSilent(id haven.HostID, also ...haven.Verdict) error {
 	j, evaluated := cm.d.Detector.Latest().Host(id)
 	if evaluated {
 		silent := []haven.Verdict{haven.VerdictFailed, haven.VerdictDead, haven.VerdictUnknown, haven.VerdictSuspect}
-		if j.MayBeat || !slices.Contains(append(silent, also...), j.Verdict) {
+		if j.MayWriteHeartbeats || !slices.Contains(append(silent, also...), j.Verdict) {
 			return stillAliveError("%s is %s (%s)", id, plain.Verdict(j.Verdict), j.Why)
 		}
 	}

@@ -40,7 +40,7 @@ func TestLiveHostCannotBeConfirmedOff(t *testing.T) {
 				cm.d.Evidence.AddReport(&peer.Report{Host: "kvm-02"}, time.Now())
 			}
 			cm.d.Detector.Result.Store(&detect.Result{
-				Output: detector.Output{Hosts: []detector.Judgement{{Host: "kvm-02", Verdict: verdict}}},
+				Output: detector.Output{Hosts: []detector.HostResult{{Host: "kvm-02", Verdict: verdict}}},
 				Hosts:  map[haven.HostID]int{"kvm-02": 0},
 			})
 			silent := map[haven.Verdict]bool{
@@ -58,7 +58,7 @@ func TestLiveHostCannotBeConfirmedOff(t *testing.T) {
 func TestPossibleHeartbeatBlocksPillAndConfirmation(t *testing.T) {
 	j := &detect.Result{
 		Hosts:  map[haven.HostID]int{"a": 0},
-		Output: detector.Output{Hosts: []detector.Judgement{{Host: "a", Verdict: haven.VerdictUnknown, MayBeat: true}}},
+		Output: detector.Output{Hosts: []detector.HostResult{{Host: "a", Verdict: haven.VerdictUnknown, MayWriteHeartbeats: true}}},
 	}
 	if j.WhyWithdrawPill(recovery.Fence{Host: "a"}) == "" {
 		t.Error("its pill stays")

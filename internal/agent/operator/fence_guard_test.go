@@ -39,7 +39,7 @@ func TestNoPowerOnAfterStorageFence(t *testing.T) {
 
 // A read-only fence command also sends a notice, with the severity "info".
 func TestDeviceTestSendsAnInfoNotice(t *testing.T) {
-	e := deviceReadEvent(client.FenceAnswer{Host: "a", Action: haven.ActionTest, Devices: []client.DeviceWord{{Device: "bmc", Power: haven.PowerOn}, {Device: "strip", Failed: "auth"}}}, "maria")
+	e := deviceReadEvent(client.FenceAnswer{Host: "a", Action: haven.ActionTest, Devices: []client.DeviceStatus{{Device: "bmc", Power: haven.PowerOn}, {Device: "strip", Failed: "auth"}}}, "maria")
 	if e.Severity != notify.Info || e.Kind != notify.KindOperator || e.Host != "a" || e.Text != "maria tested the fence devices of a (bmc: on, strip: auth)" {
 		t.Errorf("%+v", e)
 	}

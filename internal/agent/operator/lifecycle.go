@@ -65,7 +65,7 @@ func (cm *Commands) isStoppedVM(name string) (stopped bool) {
 			stopped = !vm.State.Present()
 			return
 		}
-		justStopped := known.Runs() && !known.InAnyMigration() && haven.VMInfo{State: vm.State, Reason: vm.Reason}.Standing() == haven.StandingStopped
+		justStopped := known.Runs() && !known.InAnyMigration() && haven.VMInfo{State: vm.State, Reason: vm.Reason}.StateClass() == haven.ClassStopped
 		stopped = known.IsStopped() || justStopped
 	})
 	return stopped

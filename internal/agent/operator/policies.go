@@ -34,7 +34,7 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if vm.Manager != "" && ledger.Protection(q.Protect) == ledger.ProtectYes {
 		return nil, api.Refused("%s belongs to %s: if Haven restarted it too, it could run twice", vm.Name, vm.Manager.Title())
 	}
-	override := ledger.SetWish{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
+	override := ledger.SetOverride{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { err = override.CheckLevel(s) })
 	if err != nil {
 		return nil, cm.audit.refusal(ctx, nil, err)

@@ -102,7 +102,7 @@ func powerSentence(answer client.FenceAnswer, by string) string {
 
 // recordAndSendPowerCommand records an operator's power command in the ledger and then sends it.
 func (cm *Commands) recordAndSendPowerCommand(
-	ctx context.Context, m *consensus.Leadership, c *api.Call, answer client.FenceAnswer, q client.Act, levels [][]fencing.Rung,
+	ctx context.Context, m *consensus.Leadership, c *api.Call, answer client.FenceAnswer, q client.Act, levels [][]fencing.LevelDevice,
 ) (any, error) {
 	leave, err := cm.d.Power.Readings.Acquire(answer.Host)
 	if err != nil {
@@ -175,7 +175,7 @@ func reasonOf(q client.Act) string {
 
 // runPowerCommand sends the command, then logs and notifies its result.
 func (cm *Commands) runPowerCommand(
-	ctx context.Context, answer client.FenceAnswer, q client.Act, levels [][]fencing.Rung, permit fencing.Permit,
+	ctx context.Context, answer client.FenceAnswer, q client.Act, levels [][]fencing.LevelDevice, permit fencing.Permit,
 ) client.FenceAnswer {
 	var err error
 	switch answer.Action {
@@ -213,7 +213,7 @@ func (cm *Commands) checkPowerCommand(id haven.HostID, action haven.FenceAction,
 	pending, cut, guests, wrong := false, false, false, cm.d.Power.WrongDevice(id)
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
-			cut = h.ProvedDead() && h.Proof.Kind == haven.ProofDevice
+			cut = h.HasProof() && h.Proof.Kind == haven.ProofDevice
 		}
 		for _, in := range s.OpenIncidents() {
 			if _, p := in.PendingAttempt(); p && in.Host == id {

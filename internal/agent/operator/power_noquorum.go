@@ -122,13 +122,13 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 }
 
 // powerSwitches returns a host's devices that only switch power, and the names of the others.
-func (cm *Commands) powerSwitches(id haven.HostID) (levels [][]fencing.Rung, skipped []string) {
+func (cm *Commands) powerSwitches(id haven.HostID) (levels [][]fencing.LevelDevice, skipped []string) {
 	for _, level := range cm.d.Power.Levels(id) {
 		for _, dev := range level {
 			if dev.Storage || dev.Completion > 0 || dev.OnAtBoot {
 				skipped = append(skipped, dev.Name)
 			} else {
-				levels = append(levels, []fencing.Rung{cm.d.Fencer.Rung(id, dev)})
+				levels = append(levels, []fencing.LevelDevice{cm.d.Fencer.LevelDevice(id, dev)})
 			}
 		}
 	}

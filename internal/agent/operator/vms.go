@@ -89,7 +89,7 @@ func (cm *Commands) requestMigration(ctx context.Context, c *api.Call, q client.
 	if !q.Cancel && cm.isStoppedVM(name) {
 		return cm.onVM(ctx, name, q, cm.d.MasterServer.MoveStopped)
 	}
-	ask := ledger.AskMove{Cancel: q.Cancel, Request: ledger.MoveWish{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}}
+	ask := ledger.AskMove{Cancel: q.Cancel, Request: ledger.MoveRequest{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}}
 	if len(found) == 0 {
 		return cm.requestUnprotectedMigration(ctx, name, ask, q)
 	}

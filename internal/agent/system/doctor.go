@@ -160,11 +160,11 @@ func (r Real) testFences(ctx context.Context) []doctor.Devices {
 		all[i].Host = id
 		for l, level := range levels[id] {
 			for _, dev := range level {
-				all[i].Devices = append(all[i].Devices, client.DeviceWord{Device: dev.Name, Level: l + 1})
+				all[i].Devices = append(all[i].Devices, client.DeviceStatus{Device: dev.Name, Level: l + 1})
 			}
 		}
 		for _, dev := range storage[id] {
-			all[i].Devices = append(all[i].Devices, client.DeviceWord{Device: dev.Name, Storage: true})
+			all[i].Devices = append(all[i].Devices, client.DeviceStatus{Device: dev.Name, Storage: true})
 		}
 		for k, dev := range append(slices.Concat(levels[id]...), storage[id]...) {
 			slots <- struct{}{}
@@ -179,7 +179,7 @@ func (r Real) testFences(ctx context.Context) []doctor.Devices {
 }
 
 // testFence tests one fence device of host id, and writes the result into w.
-func (r Real) testFence(ctx context.Context, id haven.HostID, dev power.Device, w *client.DeviceWord) {
+func (r Real) testFence(ctx context.Context, id haven.HostID, dev power.Device, w *client.DeviceStatus) {
 	ctx, cancel := context.WithTimeout(ctx, min(dev.SessionLimit(), power.OperatorWait))
 	defer cancel()
 	t := fencing.TestDevice(ctx, fencing.Device{Host: id, Key: dev.Key, Driver: dev.Driver}, true)

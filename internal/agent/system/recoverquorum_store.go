@@ -48,7 +48,7 @@ func (q QuorumRecovery) masterHeartbeats(ctx context.Context, dev storagebeat.De
 	contents, _ := dev.ReadAll(ctx)
 	masters := map[string]uint64{}
 	for _, e := range storagebeat.Dump(contents) {
-		if b := e.Beat; b != nil && b.Master == b.Host && b.Host != q.Host {
+		if b := e.Heartbeat; b != nil && b.Master == b.Host && b.Host != q.Host {
 			masters[e.Host] = b.Sequence
 		}
 	}

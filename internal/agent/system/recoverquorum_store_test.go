@@ -20,12 +20,12 @@ type oneHeartbeat struct {
 
 func (s *oneHeartbeat) ReadAll(context.Context) (storagebeat.Contents, error) {
 	s.sequence += s.step
-	b := storagebeat.Beat{
+	b := storagebeat.Heartbeat{
 		Store: storagebeat.StoreID{1}, Host: "b", Writer: storagebeat.WriterAgent, Boot: "boot", State: "state",
 		Incarnation: 1, Sequence: 1 + s.sequence, Interval: time.Second, Master: s.master,
 	}
 	data, err := storagebeat.Encode(b)
-	return storagebeat.Contents{Identity: storagebeat.Identity{ID: b.Store}, Beats: []storagebeat.RawBeat{{Host: b.Host, Writer: b.Writer, Data: data}}}, err
+	return storagebeat.Contents{Identity: storagebeat.Identity{ID: b.Store}, Heartbeats: []storagebeat.RawHeartbeat{{Host: b.Host, Writer: b.Writer, Data: data}}}, err
 }
 
 func TestQuorumRecoverySeesAMasterOnTheStore(t *testing.T) {

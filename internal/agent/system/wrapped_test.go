@@ -63,7 +63,7 @@ func TestWrappedDriversKeepOptionalCapabilities(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = bmc.Close() })
 	dev = device("{driver: ipmi, "+common+"}", bmc.Addr())
-	levels := [][]fencing.Rung{{{Name: "bmc", Driver: fencing.NewGate().Fence(dev.Key, dev.Driver), Policy: fencing.DefaultPolicy()}}}
+	levels := [][]fencing.LevelDevice{{{Name: "bmc", Driver: fencing.NewGate().Fence(dev.Key, dev.Driver), Policy: fencing.DefaultPolicy()}}}
 	if detail, err := fencing.Blink(t.Context(), levels, nil, nil); err != nil {
 		t.Errorf("%s, %v", detail, err)
 	}

@@ -47,8 +47,8 @@ type Report struct {
 	Usage *usage.Report `json:"usage,omitempty"`
 	// CapabilitiesSHA is the digest of the host's capabilities, or empty while they are unknown. SentCapabilities is
 	// sent like Inventory.
-	CapabilitiesSHA  string            `json:"offers_sha,omitempty"`
-	SentCapabilities *haven.HostOffers `json:"offers,omitempty"`
+	CapabilitiesSHA  string                  `json:"offers_sha,omitempty"`
+	SentCapabilities *haven.HostCapabilities `json:"offers,omitempty"`
 	// ProtectedSHA is the digest of the list of protected VMs from an earlier Ack.
 	ProtectedSHA string `json:"protected_sha,omitempty"`
 	// Ready holds the results of the readiness checks that the master requested.
@@ -250,8 +250,8 @@ type Ack struct {
 	WantInventory bool `json:"want_inventory,omitempty"`
 	// Protected lists the protected VMs that are defined on the host. SetAside lists those whose
 	// definitions the host must set aside, because they run elsewhere.
-	Protected []haven.VMStanding `json:"protected,omitempty"`
-	SetAside  []haven.VMID       `json:"set_aside,omitempty"`
+	Protected []haven.VMAssignment `json:"protected,omitempty"`
+	SetAside  []haven.VMID         `json:"set_aside,omitempty"`
 	// ProtectedSHA is the digest of Protected, which is omitted if the report had the same digest.
 	ProtectedSHA string `json:"protected_sha,omitempty"`
 	// LeaveRunning is the reason why the agent must not stop VMs if it is isolated: recovery is

@@ -28,7 +28,7 @@ func TestAckWithoutVerification(t *testing.T) {
 			}
 		})
 	}
-	sent := Ack{Master: "kvm-01", Watchdog: haven.Watchdog{Bound: 1, Stores: []string{"s"}}, LeadershipCheckAge: 3, Protected: []haven.VMStanding{{VM: "v"}}}
+	sent := Ack{Master: "kvm-01", Watchdog: haven.Watchdog{Bound: 1, Stores: []string{"s"}}, LeadershipCheckAge: 3, Protected: []haven.VMAssignment{{VM: "v"}}}
 	text, err := json.Marshal(sent)
 	if err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ const MaxStandbyHosts = 32
 
 // StandbyAnswer is a voter's own view.
 type StandbyAnswer struct {
-	Devices map[haven.HostID][]client.DeviceWord `json:"devices,omitempty"`
+	Devices map[haven.HostID][]client.DeviceStatus `json:"devices,omitempty"`
 	// DisksUnseen gives, for each tested host, the reason why the voter could not detect idle disks, or ""
 	// if it could.
 	DisksUnseen map[haven.HostID]string `json:"disks_unseen,omitempty"`
@@ -34,8 +34,8 @@ type StandbyAnswer struct {
 	StoreVoteError string `json:"store_vote_error,omitempty"`
 	// NoRecordOf lists the hosts whose agent has no heartbeat record on any store that works for this voter.
 	NoRecordOf []haven.HostID `json:"no_record_of,omitempty"`
-	// MasterBeats is set if this voter sees the master's heartbeat advance, which a master with a slow store cannot.
-	MasterBeats bool `json:"master_beats,omitempty"`
+	// MasterHeartbeats is set if this voter sees the master's heartbeat advance, which a master with a slow store cannot.
+	MasterHeartbeats bool `json:"master_beats,omitempty"`
 	// NextHops lists the next hops that the voter's kernel knows.
 	NextHops []NextHop `json:"next_hops,omitempty"`
 }

@@ -18,7 +18,7 @@ func TestInitAdvisesNothingThatNeedsACluster(t *testing.T) {
 		var f findings
 		f.checkFirstHost(doctor.Collected{
 			Facts:   make([]doctor.Facts, 1),
-			Devices: []doctor.Devices{{Devices: []client.DeviceWord{{Failed: string(failure), Advice: failure.Advice()}}}},
+			Devices: []doctor.Devices{{Devices: []client.DeviceStatus{{Failed: string(failure), Advice: failure.Advice()}}}},
 		})
 		if err := f.err(); err == nil || strings.Contains(err.Error(), "haven ") {
 			t.Errorf("%s: %v", failure, err)

@@ -95,8 +95,8 @@ func TestInitChangesNothingIfACheckFails(t *testing.T) {
 	finds := func(change func(*doctor.Collected)) func(*machine, *Plan) {
 		return func(m *machine, _ *Plan) { m.found = change }
 	}
-	device := func(d client.DeviceWord) func(*machine, *Plan) {
-		return finds(func(s *doctor.Collected) { s.Devices = []doctor.Devices{{Devices: []client.DeviceWord{d}}} })
+	device := func(d client.DeviceStatus) func(*machine, *Plan) {
+		return finds(func(s *doctor.Collected) { s.Devices = []doctor.Devices{{Devices: []client.DeviceStatus{d}}} })
 	}
 	for want, fault := range map[string]func(*machine, *Plan){
 		"called localhost":        func(m *machine, _ *Plan) { m.Hostname = "localhost.localdomain" },
@@ -113,8 +113,8 @@ func TestInitChangesNothingIfACheckFails(t *testing.T) {
 		"is not overwritten":      func(m *machine, _ *Plan) { m.write("etc/haven.yaml", "nonsense: [") },
 		"libvirt: no socket":      finds(func(s *doctor.Collected) { s.Facts[0].VMs = &doctor.VMManager{Error: "no socket"} }),
 		"network: no interface":   finds(func(s *doctor.Collected) { s.Facts[0].Config.MissingAddress = "10.0.0.11" }),
-		"bmc: wrong password":     device(client.DeviceWord{Failed: "auth", Detail: "wrong password"}),
-		"belongs to another host": device(client.DeviceWord{Power: haven.PowerOff}),
+		"bmc: wrong password":     device(client.DeviceStatus{Failed: "auth", Detail: "wrong password"}),
+		"belongs to another host": device(client.DeviceStatus{Power: haven.PowerOff}),
 		"watchdog: softdog": func(m *machine, p *Plan) {
 			p.Watchdog, m.found = true, func(s *doctor.Collected) { s.Facts[0].Watchdog.Unusable = "softdog" }
 		},

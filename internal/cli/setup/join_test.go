@@ -36,9 +36,9 @@ type inviter struct {
 	listed     bool
 	noWatchdog bool // what the redemption asked for
 	// onRedeem runs after the host is listed. Its error is a lost answer.
-	onRedeem    func() error
-	withdrawErr error
-	stopBeats   func()
+	onRedeem       func() error
+	withdrawErr    error
+	stopHeartbeats func()
 }
 
 func newInviter(t *testing.T, role haven.Role) *inviter {
@@ -64,23 +64,23 @@ func newInviter(t *testing.T, role haven.Role) *inviter {
 	c.token.Pin, err = creds.Pin()
 	must.NoError(t, err)
 	c.store = cfg.Heartbeat.Stores[0]
-	c.beat()
+	c.heartbeat()
 	return c
 }
 
-// beat writes the first host's heartbeats.
-func (c *inviter) beat() {
+// heartbeat writes the first host's heartbeats.
+func (c *inviter) heartbeat() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	c.stopBeats = func() { cancel(); wg.Wait() }
-	c.t.Cleanup(c.stopBeats)
+	c.stopHeartbeats = func() { cancel(); wg.Wait() }
+	c.t.Cleanup(c.stopHeartbeats)
 	wg.Go(func() {
 		err := c.first.withStore(c.store, "prod", func(child *storagebeat.Child) error {
 			contents, err := child.ReadAll(ctx)
-			b := storagebeat.Beat{Store: contents.Identity.ID, Host: "kvm-01", Writer: storagebeat.WriterAgent, Boot: "boot", State: "state", Incarnation: 1, Interval: 20 * time.Second}
+			b := storagebeat.Heartbeat{Store: contents.Identity.ID, Host: "kvm-01", Writer: storagebeat.WriterAgent, Boot: "boot", State: "state", Incarnation: 1, Interval: 20 * time.Second}
 			for tick := time.Tick(50 * time.Millisecond); err == nil; <-tick {
 				b.Sequence++
-				raw := storagebeat.RawBeat{Host: b.Host, Writer: b.Writer}
+				raw := storagebeat.RawHeartbeat{Host: b.Host, Writer: b.Writer}
 				if raw.Data, err = storagebeat.Encode(b); err == nil {
 					err = child.Write(ctx, raw)
 				}
@@ -169,7 +169,7 @@ func TestJoin(t *testing.T) {
 func TestWitnessNeedsNoStoreAndNoHelper(t *testing.T) {
 	t.Parallel()
 	c := newInviter(t, haven.RoleWitness)
-	c.stopBeats()
+	c.stopHeartbeats()
 	must.NoError(t, os.RemoveAll(c.store.Path))
 	c.joins(newMachine(t, "kvm-02"), agentUnit)
 }
@@ -193,11 +193,11 @@ func TestJoinChecksBeforeItUsesTheToken(t *testing.T) {
 		},
 		"belongs to another host": func(c *inviter, _ *machine) { c.preview.Devices = []enroll.DeviceTest{{Device: "bmc", Power: "off"}} },
 		"store is not at": func(c *inviter, _ *machine) {
-			c.stopBeats()
+			c.stopHeartbeats()
 			must.NoError(c.t, os.RemoveAll(c.store.Path))
 		},
 		"store: ": func(c *inviter, m *machine) { // A copy has heartbeats that do not change.
-			c.stopBeats()
+			c.stopHeartbeats()
 			m.Timeout = 2 * pollInterval
 		},
 	} {

@@ -29,7 +29,7 @@ func (p Plan) defaultDriver() string {
 // it: IPMI does not answer, or the plan is valid only for Redfish, as with an https address.
 func (h *Host) tryPlanOrRedfish(ctx context.Context, p *Plan) (*newCluster, doctor.Collected, error) {
 	c, seen, failure := h.tryPlan(ctx, *p)
-	var silent *client.DeviceWord
+	var silent *client.DeviceStatus
 	if failure == nil && !slices.Contains(h.Ignore, checkBMC) {
 		silent = silentIPMI(c, seen)
 	}
@@ -57,7 +57,7 @@ func (h *Host) tryPlanOrRedfish(ctx context.Context, p *Plan) (*newCluster, doct
 }
 
 // silentIPMI returns the test of this host's BMC if it did not answer IPMI, or nil.
-func silentIPMI(c *newCluster, seen doctor.Collected) *client.DeviceWord {
+func silentIPMI(c *newCluster, seen doctor.Collected) *client.DeviceStatus {
 	for _, host := range seen.Devices {
 		for i, d := range host.Devices {
 			if d.Device == bmcDevice && d.Failed == failureUnreachable && c.config.Hosts[c.id].Fencing.Devices[bmcDevice].Driver == "ipmi" {

@@ -40,7 +40,7 @@ func TestInitOffersRedfish(t *testing.T) {
 				must.NoError(t, err)
 				seen, err := m.havend(ctx, path)
 				if cfg.Hosts["kvm-01"].Fencing.Devices[bmcDevice].Driver == "ipmi" {
-					seen.Devices = []doctor.Devices{{Devices: []client.DeviceWord{{Device: bmcDevice, Failed: failureUnreachable, Detail: "no answer"}}}}
+					seen.Devices = []doctor.Devices{{Devices: []client.DeviceStatus{{Device: bmcDevice, Failed: failureUnreachable, Detail: "no answer"}}}}
 				} else if !accepted {
 					t.Error("havend logs in before the key is accepted")
 				}

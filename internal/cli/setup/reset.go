@@ -311,7 +311,7 @@ func (r *resetting) otherAgent(ctx context.Context, m membership) (string, error
 	}
 	for _, s := range m.stores {
 		host, err := r.activeWriter(ctx, s, func(e storagebeat.Entry) bool {
-			return e.Host != string(m.self) && e.Beat.Writer == storagebeat.WriterAgent
+			return e.Host != string(m.self) && e.Heartbeat.Writer == storagebeat.WriterAgent
 		})
 		if host != "" {
 			return host, nil
@@ -329,7 +329,7 @@ func (r *resetting) dropStores(ctx context.Context, m membership) {
 		case errors.Is(err, storagebeat.ErrNoIdentity), err == nil && found.Identity.Cluster != m.cluster:
 			continue
 		case err != nil:
-		case slices.ContainsFunc(found.Beats, func(b storagebeat.RawBeat) bool { return b.Host != m.self }):
+		case slices.ContainsFunc(found.Heartbeats, func(b storagebeat.RawHeartbeat) bool { return b.Host != m.self }):
 			err = errors.New("other hosts have used it")
 		default:
 			err = r.DeleteStore(ctx, s, m.cluster, 0)

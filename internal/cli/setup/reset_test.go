@@ -164,16 +164,16 @@ func TestResetOfAMemberLeavesFirst(t *testing.T) {
 	}
 }
 
-// lastBeat leaves a heartbeat whose short interval ends the wait for another one soon.
-func (c *inviter) lastBeat() {
+// lastHeartbeat leaves a heartbeat whose short interval ends the wait for another one soon.
+func (c *inviter) lastHeartbeat() {
 	must.NoError(c.t, c.first.withStore(c.store, "prod", func(child *storagebeat.Child) error {
 		contents, err := child.ReadAll(c.t.Context())
 		must.NoError(c.t, err)
-		b := *storagebeat.Dump(contents)[0].Beat
+		b := *storagebeat.Dump(contents)[0].Heartbeat
 		b.Interval = 100 * time.Millisecond
 		data, err := storagebeat.Encode(b)
 		must.NoError(c.t, err)
-		return child.Write(c.t.Context(), storagebeat.RawBeat{Host: b.Host, Writer: b.Writer, Data: data})
+		return child.Write(c.t.Context(), storagebeat.RawHeartbeat{Host: b.Host, Writer: b.Writer, Data: data})
 	}))
 }
 
@@ -189,8 +189,8 @@ func TestResetOfAMemberWithoutAMaster(t *testing.T) {
 
 		p.Force = true
 		m.refusesReset(p, "db1", "kvm-01 still runs")
-		c.stopBeats()
-		c.lastBeat()
+		c.stopHeartbeats()
+		c.lastHeartbeat()
 		reach[0].GossipTCP = doctor.AnswerOpen
 		m.refusesReset(p, "db1", "kvm-01 still runs")
 

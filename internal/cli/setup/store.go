@@ -82,7 +82,7 @@ func checkMounted(ctx context.Context, s config.Store) error {
 func (h *Host) checkNewStore(ctx context.Context, f *findings, s config.Store, cluster string, resumed bool) (created bool) {
 	found, err := h.readStore(ctx, s)
 	switch {
-	case err == nil && resumed && found.Identity.Cluster == cluster && len(found.Beats) == 0:
+	case err == nil && resumed && found.Identity.Cluster == cluster && len(found.Heartbeats) == 0:
 		return true
 	case err == nil:
 		f.failures = append(f.failures, Failure{checkStore, fmt.Sprintf(
@@ -137,13 +137,13 @@ func (h *Host) checkSharedStore(ctx context.Context, f *findings, cfg *config.Co
 				return err
 			}
 			for _, e := range storagebeat.Dump(contents) {
-				if _, member := cfg.Host(haven.HostID(e.Host)); !member || e.Beat == nil {
+				if _, member := cfg.Host(haven.HostID(e.Host)); !member || e.Heartbeat == nil {
 					continue
 				}
-				if was, seen := first[e.Host+"/"+e.Writer]; seen && was != e.Beat.Sequence {
+				if was, seen := first[e.Host+"/"+e.Writer]; seen && was != e.Heartbeat.Sequence {
 					return nil
 				}
-				first[e.Host+"/"+e.Writer] = e.Beat.Sequence
+				first[e.Host+"/"+e.Writer] = e.Heartbeat.Sequence
 			}
 			return errors.New("no member's heartbeat changes there, so it is not the storage that the cluster uses")
 		})

@@ -142,12 +142,12 @@ func (h *Host) activeWriter(ctx context.Context, s config.Store, counts func(sto
 				return fmt.Errorf("cannot read %s: %w", s.Location(), err)
 			}
 			for _, e := range storagebeat.Dump(contents) {
-				if e.Beat == nil || !counts(e) {
+				if e.Heartbeat == nil || !counts(e) {
 					continue
 				}
 				if key := e.Host + "/" + e.Writer; since.IsZero() {
-					seen[key], watch = e.Beat.Sequence, max(watch, min(watchedIntervals*e.Beat.Interval, maxWatch))
-				} else if seen[key] != e.Beat.Sequence {
+					seen[key], watch = e.Heartbeat.Sequence, max(watch, min(watchedIntervals*e.Heartbeat.Interval, maxWatch))
+				} else if seen[key] != e.Heartbeat.Sequence {
 					host = e.Host
 					return nil
 				}

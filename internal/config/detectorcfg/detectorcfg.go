@@ -33,7 +33,7 @@ func parameters() []parameter {
 		{"detection.flap_count", func(c *config.Config) any { return &c.Detection.FlapCount }, func(d *detector.Config) any { return &d.FlapCount }},
 		{"detection.flap_window", func(c *config.Config) any { return &c.Detection.FlapWindow }, func(d *detector.Config) any { return &d.FlapWindow }},
 		{"detection.flap_calm", func(c *config.Config) any { return &c.Detection.FlapCalm }, func(d *detector.Config) any { return &d.FlapCalm }},
-		{"heartbeat.interval", func(c *config.Config) any { return &c.Heartbeat.Interval }, func(d *detector.Config) any { return &d.BeatInterval }},
+		{"heartbeat.interval", func(c *config.Config) any { return &c.Heartbeat.Interval }, func(d *detector.Config) any { return &d.HeartbeatInterval }},
 		{"heartbeat.stale_after", func(c *config.Config) any { return &c.Heartbeat.StaleAfter }, func(d *detector.Config) any { return &d.StaleAfter }},
 		{"holds.alarm_after", func(c *config.Config) any { return &c.Holds.AlarmAfter }, func(d *detector.Config) any { return &d.HoldAlarm }},
 		{"fence_without_store", func(c *config.Config) any { return &c.FenceWithoutStore }, func(d *detector.Config) any { return &d.FenceWithoutStore }},

@@ -56,7 +56,7 @@ func TestParametersHaveDocumentedKeys(t *testing.T) {
 		}
 		places[at] = key
 	}
-	keyless := []string{"OffBeatAge", "OffFresh", "PowerEvery", "ProbeFresh", "GossipLag", "WaitForGossip", "ProveInGrace", "ReadAfterSilence", "Stores"}
+	keyless := []string{"OffHeartbeatAge", "OffFresh", "PowerEvery", "ProbeFresh", "GossipLag", "WaitForGossip", "ProveInGrace", "ReadAfterSilence", "Stores"}
 	v := reflect.ValueOf(&d).Elem()
 	for f, at := range v.Fields() {
 		if places[at.Addr().Interface()] == "" != slices.Contains(keyless, f.Name) {
@@ -83,13 +83,13 @@ func TestAcceptedConfigurationsAreValidForDetector(t *testing.T) {
 			return ""
 		}
 		const s, m = time.Second, time.Minute
-		beats, detection := span("interval", s/5, 2*s)+span("stale_after", s, 20*s),
+		heartbeats, detection := span("interval", s/5, 2*s)+span("stale_after", s, 20*s),
 			span("suspect_after", s, 20*s)+span("silence", s, 2*m)+span("round_interval", s/2, 10*s)+count("rounds", 20)
 		if rapid.Bool().Draw(t, "short") { // By chance alone, hardly any is accepted.
-			beats = "  interval: 200ms\n" + span("stale_after", s, 3*s/2)
+			heartbeats = "  interval: 200ms\n" + span("stale_after", s, 3*s/2)
 			detection = "  probe_timeout: 200ms\n  silence: 1800ms\n  rounds: 2\n" + span("suspect_after", s, 3*s/2) + span("round_interval", s/5, s)
 		}
-		text := head + "heartbeat:\n  io_timeout: 300ms\n" + beats +
+		text := head + "heartbeat:\n  io_timeout: 300ms\n" + heartbeats +
 			"detection:\n  profile: " + rapid.SampledFrom([]string{"fast", "normal", "calm"}).Draw(t, "profile") + "\n" +
 			detection +
 			count("off_readings", 10) + span("off_reading_gap", s/3, 20*s) + span("mass_failure_calm", 8*s, m) +

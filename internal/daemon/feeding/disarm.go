@@ -57,7 +57,7 @@ func (b *BackupFeeder) Disarm(ctx context.Context, d Disarmer) (stopped bool, er
 	if err := d.Save(r); err != nil {
 		return false, err
 	}
-	if len(r.Standing) > 0 {
+	if len(r.Guarantees) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, DisarmLimit)
 		defer cancel()
 		if err := d.Withdraw(ctx, r.Counts); err != nil {
@@ -75,7 +75,7 @@ func (b *BackupFeeder) Disarm(ctx context.Context, d Disarmer) (stopped bool, er
 	if err != nil {
 		return false, err
 	}
-	r.Armed, r.Held = false, false // Standing stays, until an agent sees that the ledger has dropped it.
+	r.Armed, r.Held = false, false // Guarantees stays, until an agent sees that the ledger has dropped it.
 	return true, d.Save(r)
 }
 

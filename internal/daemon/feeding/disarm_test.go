@@ -35,7 +35,7 @@ func TestDisarmWithdrawsBeforeItStops(t *testing.T) {
 			state.Suspend(tt.pill)
 			record := watchdog.Record{
 				PID: 1, Armed: true, Held: true, Shared: true, Checked: true, Device: "dev", Asked: timeout, Timeout: timeout, Silence: silence,
-				Declared: deadline, Standing: []haven.Watchdog{deadline},
+				Declared: deadline, Guarantees: []haven.Watchdog{deadline},
 			}
 			var steps []string
 			step := func(name string) error {
@@ -55,7 +55,7 @@ func TestDisarmWithdrawsBeforeItStops(t *testing.T) {
 					if !counts("s1") || counts("s2") {
 						t.Error("only the declared store counts")
 					}
-					if next := watchdog.NewKeeper(now, terms, watchdog.Record{PID: 3}, record).Step(now, watchdog.Input{}); next.Beat != 0 || next.Declare.Armed() {
+					if next := watchdog.NewKeeper(now, terms, watchdog.Record{PID: 3}, record).Step(now, watchdog.Input{}); next.Heartbeat != 0 || next.Declare.Armed() {
 						t.Errorf("after an interruption here, the next agent would declare the deadline again: %+v", next)
 					}
 					now += tt.writeTakes

@@ -165,13 +165,13 @@ func TestHelperFeedsOnlyOnEventsThatTheMasterCounts(t *testing.T) {
 	}{
 		"its heartbeats count": {func(*watchdog.Record, *State) {}, run},
 		"an older master":      {func(r *watchdog.Record, _ *State) { r.HelperCounts = false }, silence},
-		"an undeclared store":  {func(r *watchdog.Record, _ *State) { r.Standing[0].Stores = []string{"B"} }, silence},
+		"an undeclared store":  {func(r *watchdog.Record, _ *State) { r.Guarantees[0].Stores = []string{"B"} }, silence},
 		"an older agent":       {func(r *watchdog.Record, _ *State) { r.Shared = false }, 0},
 		"a poison pill":        {func(_ *watchdog.Record, s *State) { s.Suspend(true) }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, now, lastPet := declared(), lastEvent, lastEvent
-			r := watchdog.Record{Armed: true, Shared: true, Held: true, HelperCounts: true, Timeout: timeout, Standing: []haven.Watchdog{{Stores: []string{"A"}}}}
+			r := watchdog.Record{Armed: true, Shared: true, Held: true, HelperCounts: true, Timeout: timeout, Guarantees: []haven.Watchdog{{Stores: []string{"A"}}}}
 			tc.change(&r, s)
 			b := BackupFeeder{
 				Feeder: Feeder{Now: func() time.Duration { return now }, PID: 1},

@@ -54,11 +54,11 @@ func (b *Heartbeats) withdrawOn(ctx context.Context, s config.Store, counts func
 	if contents.Mirror != "" {
 		return fmt.Errorf("it is on %s, where the other hosts may not see the withdrawal", contents.Mirror)
 	}
-	i := slices.IndexFunc(contents.Beats, func(r storagebeat.RawBeat) bool { return r.Host == b.host && r.Writer == storagebeat.WriterAgent })
+	i := slices.IndexFunc(contents.Heartbeats, func(r storagebeat.RawHeartbeat) bool { return r.Host == b.host && r.Writer == storagebeat.WriterAgent })
 	if i < 0 || !counts(contents.Identity.ID.String()) {
 		return errors.New("the deadline does not rely on this store")
 	}
-	raw := contents.Beats[i]
+	raw := contents.Heartbeats[i]
 	last, err := storagebeat.DecodeAt(contents.Identity.ID, raw)
 	switch {
 	case err != nil:
@@ -76,7 +76,7 @@ func (b *Heartbeats) withdrawOn(ctx context.Context, s config.Store, counts func
 
 // withoutDeadline returns the successor of an agent's last heartbeat. Readers take it for new, so it repeats nothing
 // that may have changed. It rules out no VM, and drops one only if the helper sees that it is gone (P1).
-func withoutDeadline(last, helper storagebeat.Beat) storagebeat.Beat {
+func withoutDeadline(last, helper storagebeat.Heartbeat) storagebeat.Heartbeat {
 	last.Sequence += sequenceLead
 	last.Watchdog, last.Master, last.Isolated, last.Releasing = 0, "", false, false
 	vms := slices.Clone(helper.VMs)

@@ -12,9 +12,9 @@ import (
 )
 
 func TestWithdrawalRulesOutNoVM(t *testing.T) {
-	last := storagebeat.Beat{Sequence: 7, Watchdog: time.Minute, VMs: []haven.VMID{"a", "b"}, Complete: true, Releasing: true}
+	last := storagebeat.Heartbeat{Sequence: 7, Watchdog: time.Minute, VMs: []haven.VMID{"a", "b"}, Complete: true, Releasing: true}
 	for complete, want := range map[bool][]haven.VMID{true: {"b", "c"}, false: {"a", "b", "c"}} {
-		got := withoutDeadline(last, storagebeat.Beat{VMs: []haven.VMID{"b", "c"}, Complete: complete})
+		got := withoutDeadline(last, storagebeat.Heartbeat{VMs: []haven.VMID{"b", "c"}, Complete: complete})
 		if got.Watchdog != 0 || got.Sequence <= last.Sequence+1 || got.Complete || got.Releasing || !slices.Equal(got.VMs, want) {
 			t.Errorf("with a helper's list that is complete: %v, got %+v", complete, got)
 		}
@@ -30,7 +30,7 @@ type fixedStore struct {
 
 func (s *fixedStore) ReadAll(context.Context) (storagebeat.Contents, error) { return s.contents, nil }
 
-func (s *fixedStore) Write(context.Context, storagebeat.RawBeat) error {
+func (s *fixedStore) Write(context.Context, storagebeat.RawHeartbeat) error {
 	s.writes++
 	return nil
 }
@@ -42,7 +42,7 @@ func TestMirroredStoreConfirmsNoWithdrawal(t *testing.T) {
 		deadline time.Duration
 		writes   int
 	}{{"", time.Minute, 1}, {"", 0, 0}, {"DRBD", time.Minute, 0}, {"DRBD", 0, 0}} {
-		last := storagebeat.Beat{
+		last := storagebeat.Heartbeat{
 			Store: storagebeat.StoreID{1}, Host: "h1", Writer: storagebeat.WriterAgent, Boot: boot, State: "state",
 			Incarnation: 1, Sequence: 7, Interval: time.Second, Watchdog: tt.deadline,
 		}
@@ -52,7 +52,7 @@ func TestMirroredStoreConfirmsNoWithdrawal(t *testing.T) {
 		}
 		store := &fixedStore{contents: storagebeat.Contents{
 			Identity: storagebeat.Identity{ID: last.Store}, Mirror: tt.mirror,
-			Beats: []storagebeat.RawBeat{{Host: last.Host, Writer: last.Writer, Data: data}},
+			Heartbeats: []storagebeat.RawHeartbeat{{Host: last.Host, Writer: last.Writer, Data: data}},
 		}}
 		b := &Heartbeats{host: last.Host, boot: boot, open: func(config.Store) (storagebeat.Device, error) { return store, nil }}
 		err = b.withdrawOn(t.Context(), config.Store{}, func(string) bool { return true })

@@ -47,7 +47,7 @@ func healthy() *Collected {
 			f.VMs = &VMManager{Took: 20, QEMU: "7.2." + h.Zone, Libvirt: "9.0.0", Writes: []WritePlace{{Kind: StorageNFS, Name: "/srv"}}}
 			f.Boot = Boot{GateEnabled: haven.Yes, LibvirtGuestsEnabled: haven.Yes, OnShutdown: "shutdown"}
 			f.Watchdog = Watchdog{Configured: "/dev/watchdog", Present: []string{"/dev/watchdog"}, View: &client.WatchdogView{State: "armed"}}
-			s.Devices = append(s.Devices, Devices{Host: h.Host, Devices: []client.DeviceWord{{Device: "bmc", Level: 1, Tested: now, Trusted: true, Restore: "on"}}})
+			s.Devices = append(s.Devices, Devices{Host: h.Host, Devices: []client.DeviceStatus{{Device: "bmc", Level: 1, Tested: now, Trusted: true, Restore: "on"}}})
 		}
 		if h.Host != s.By {
 			s.Clocks = append(s.Clocks, Offset{Host: h.Host, Ahead: 3 * time.Millisecond, Margin: time.Millisecond})
@@ -80,7 +80,7 @@ func TestHealthy(t *testing.T) {
 // TestEachFactCounts changes one fact of a healthy cluster at a time.
 func TestEachFactCounts(t *testing.T) {
 	one := func(s *Collected) *Facts { return &s.Facts[1] } // kvm-02
-	device := func(change func(*client.DeviceWord)) func(*Collected) {
+	device := func(change func(*client.DeviceStatus)) func(*Collected) {
 		return func(s *Collected) { change(&s.Devices[1].Devices[0]) }
 	}
 	disk := func(option string) func(*Collected) {
@@ -178,11 +178,11 @@ func TestEachFactCounts(t *testing.T) {
 		{"no gate", func(s *Collected) { one(s).Boot.GateEnabled = haven.No }, "fail boot [kvm-02] not enabled"},
 		{"gate elsewhere", func(s *Collected) { one(s).Boot.UnguardedDataDir = "/srv/haven" }, "fail boot [kvm-02] /srv/haven"},
 		{"guests are suspended", func(s *Collected) { one(s).Boot.OnShutdown = "suspend" }, "warn boot [kvm-02] suspends"},
-		{"device fails", device(func(d *client.DeviceWord) { d.Failed, d.Detail = "auth", "refused" }), "fail fencing [kvm-02] (auth): refused"},
-		{"device not tested", device(func(d *client.DeviceWord) { d.Tested = time.Time{} }), "warn fencing [kvm-02] not tested"},
-		{"device not trusted", device(func(d *client.DeviceWord) { d.Trusted, d.Why = false, "it lied" }), "warn fencing [kvm-02] it lied"},
-		{"stays off after a shutdown", device(func(d *client.DeviceWord) { d.Restore = "previous" }), "warn fencing [kvm-02] only if it was on before"},
-		{"stays off", device(func(d *client.DeviceWord) { d.Restore = "stay-off" }), "warn fencing [kvm-02] set to stay off"},
+		{"device fails", device(func(d *client.DeviceStatus) { d.Failed, d.Detail = "auth", "refused" }), "fail fencing [kvm-02] (auth): refused"},
+		{"device not tested", device(func(d *client.DeviceStatus) { d.Tested = time.Time{} }), "warn fencing [kvm-02] not tested"},
+		{"device not trusted", device(func(d *client.DeviceStatus) { d.Trusted, d.Why = false, "it lied" }), "warn fencing [kvm-02] it lied"},
+		{"stays off after a shutdown", device(func(d *client.DeviceStatus) { d.Restore = "previous" }), "warn fencing [kvm-02] only if it was on before"},
+		{"stays off", device(func(d *client.DeviceStatus) { d.Restore = "stay-off" }), "warn fencing [kvm-02] set to stay off"},
 		{"watchdog in trouble", func(s *Collected) { one(s).Watchdog.View = &client.WatchdogView{State: "off", Why: "no way out"} }, "fail watchdog [kvm-02] no way out"},
 		{"watchdog not armed", func(s *Collected) { one(s).Watchdog.View = &client.WatchdogView{State: "off"} }, "warn watchdog [kvm-02] is off"},
 		{"watchdog in use", func(s *Collected) { one(s).Watchdog.Users = []string{"sbd (process 7)"} }, "fail watchdog [kvm-02] sbd"},

@@ -217,8 +217,8 @@ type Watchdog struct {
 
 // Devices holds the state of one host's fence devices, as seen from the examining host.
 type Devices struct {
-	Host    haven.HostID        `json:"host"`
-	Devices []client.DeviceWord `json:"devices"`
+	Host    haven.HostID          `json:"host"`
+	Devices []client.DeviceStatus `json:"devices"`
 }
 
 // Offset is how far a host's clock is ahead of the examining host's, give or take Margin.

@@ -15,7 +15,7 @@ func checkFailover(b *reportBuilder, s *Collected) {
 	}
 	for _, p := range c.Problems {
 		vm := "VM " + cmp.Or(p.Name, string(p.VM))
-		do := cmp.Or(p.Remedy, "Provide it on these hosts, or remove it from the VM's definition.")
+		do := cmp.Or(p.Fix, "Provide it on these hosts, or remove it from the VM's definition.")
 		switch {
 		case p.Optional:
 			b.note(Warn, p.Hosts, vm+" would start with something missing: "+p.Problem, "After a failover the guest does not have it.", do)

@@ -178,7 +178,7 @@ func checkFencing(b *reportBuilder, s *Collected) {
 	}
 }
 
-func checkDevice(b *reportBuilder, s *Collected, host haven.HostID, d client.DeviceWord) {
+func checkDevice(b *reportBuilder, s *Collected, host haven.HostID, d client.DeviceStatus) {
 	name := "fence device " + d.Device
 	again := " Then run 'haven fence test " + string(host) + "'."
 	switch {

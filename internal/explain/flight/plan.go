@@ -1,6 +1,7 @@
 package flight
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -53,17 +54,21 @@ func (p *plan) fields(prefix string, t reflect.Type, at []int) error {
 		}
 		index := append(append([]int{}, at...), i)
 		if f.Type.Kind() == reflect.Struct {
-			if err := p.fields(prefix+f.Name+".", f.Type, index); err != nil {
+			if err := p.fields(prefix+recordedName(f)+".", f.Type, index); err != nil {
 				return err
 			}
 			continue
 		}
-		if err := p.add(prefix+f.Name, f.Type, index); err != nil {
+		if err := p.add(prefix+recordedName(f), f.Type, index); err != nil {
 			return err
 		}
 	}
 	return nil
 }
+
+// recordedName returns the name by which recordings know a field. A field that is renamed keeps its former name in
+// the tag "recorded", so that stored recordings still replay.
+func recordedName(f reflect.StructField) string { return cmp.Or(f.Tag.Get("recorded"), f.Name) }
 
 func (p *plan) add(name string, t reflect.Type, index []int) error {
 	kind := ""

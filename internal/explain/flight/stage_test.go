@@ -93,7 +93,7 @@ func (s *stage) host(id haven.HostID) detector.Host {
 		read = s.now.Truncate(100 * time.Millisecond)
 	}
 	for _, w := range []detector.Writer{detector.WriterAgent, detector.WriterHelper} {
-		h.Beats = append(h.Beats, detector.Beat{
+		h.Heartbeats = append(h.Heartbeats, detector.Heartbeat{
 			Store: "nfs1", Writer: w, Reader: s.hosts[0], Moving: haven.TriOf(s.now-changed <= s.cfg.StaleAfter), ReadAt: s.shake(read),
 			Changed: true, ChangedAt: s.shake(changed), Boot: boot, Interval: time.Second, SeesOthers: haven.Yes,
 		})

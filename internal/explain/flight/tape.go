@@ -51,7 +51,7 @@ type mark struct {
 	Fence     bool          `json:"fence,omitempty"`
 }
 
-func decisionOf(j *detector.Judgement) mark {
+func decisionOf(j *detector.HostResult) mark {
 	return mark{j.Host, j.Verdict, j.Hold.Reason, j.Suspected, j.MayFence()}
 }
 
@@ -148,7 +148,7 @@ func (t *Tape) line(b *block, at time.Duration, in *detector.Input, out *detecto
 		body = append(append(body, `,"out":`...), mustJSON(changed)...)
 	}
 	b.body = fmt.Appendf(body, `,"sum":"%016x"}`+"\n", outputChecksum(out))
-	return (len(changed) > 0 && !first) || slices.ContainsFunc(out.Hosts, func(j detector.Judgement) bool { return j.Changed })
+	return (len(changed) > 0 && !first) || slices.ContainsFunc(out.Hosts, func(j detector.HostResult) bool { return j.Changed })
 }
 
 // compare finds the hosts whose mark changed since the step before.
@@ -262,7 +262,7 @@ func outputTypeChecksum() string {
 			walk(t.Elem())
 		case reflect.Struct:
 			for f := range t.Fields() {
-				fmt.Fprintf(h, "%s:", f.Name)
+				fmt.Fprintf(h, "%s:", recordedName(f))
 				walk(f.Type)
 			}
 		default:

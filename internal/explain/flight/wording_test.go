@@ -34,23 +34,23 @@ func TestOldRecordingReplays(t *testing.T) {
 func TestChecksumCoversDecisionsButNotSentences(t *testing.T) {
 	output := func(s string) *detector.Output {
 		hold := detector.Hold{Reason: haven.HoldGrace, Detail: s, Is: s, May: s, Release: s}
-		return &detector.Output{Holds: []detector.Hold{hold}, Ended: []detector.EndedHold{{Hold: hold, Why: s}}, Hosts: []detector.Judgement{{
+		return &detector.Output{Holds: []detector.Hold{hold}, Ended: []detector.EndedHold{{Hold: hold, Why: s}}, Hosts: []detector.HostResult{{
 			Verdict: haven.VerdictFailed, Why: s, NoFence: s, Missing: []string{s}, Hold: hold, Quarantine: hold,
-			Evidence: []haven.Evidence{{Kind: haven.EvidenceAgentBeat, Store: "nfs1", Detail: s}},
+			Evidence: []haven.Evidence{{Kind: haven.EvidenceAgentHeartbeat, Store: "nfs1", Detail: s}},
 		}}}
 	}
 	want := outputChecksum(output("old"))
 	if outputChecksum(output("reworded")) != want || outputChecksum(output("")) != want {
 		t.Error("the checksum depends on a sentence")
 	}
-	for name, change := range map[string]func(*detector.Judgement){
-		"verdict":             func(j *detector.Judgement) { j.Verdict = haven.VerdictDead },
-		"hold":                func(j *detector.Judgement) { j.Hold.Reason = haven.HoldObserver },
-		"permission to fence": func(j *detector.Judgement) { j.FenceAllowed = true },
-		"missing evidence":    func(j *detector.Judgement) { j.Missing = nil },
-		"evidence kind":       func(j *detector.Judgement) { j.Evidence[0].Kind = haven.EvidenceHelperBeat },
-		"evidence value":      func(j *detector.Judgement) { j.Evidence[0].Value = haven.No },
-		"store":               func(j *detector.Judgement) { j.Evidence[0].Store = "nfs2" },
+	for name, change := range map[string]func(*detector.HostResult){
+		"verdict":             func(j *detector.HostResult) { j.Verdict = haven.VerdictDead },
+		"hold":                func(j *detector.HostResult) { j.Hold.Reason = haven.HoldObserver },
+		"permission to fence": func(j *detector.HostResult) { j.FenceAllowed = true },
+		"missing evidence":    func(j *detector.HostResult) { j.Missing = nil },
+		"evidence kind":       func(j *detector.HostResult) { j.Evidence[0].Kind = haven.EvidenceHelperHeartbeat },
+		"evidence value":      func(j *detector.HostResult) { j.Evidence[0].Value = haven.No },
+		"store":               func(j *detector.HostResult) { j.Evidence[0].Store = "nfs2" },
 	} {
 		out := output("old")
 		if change(&out.Hosts[0]); outputChecksum(out) == want {

@@ -140,5 +140,5 @@ func isProbe(k haven.EvidenceKind) bool {
 }
 
 func isHeartbeat(k haven.EvidenceKind) bool {
-	return k == haven.EvidenceAgentBeat || k == haven.EvidenceHelperBeat
+	return k == haven.EvidenceAgentHeartbeat || k == haven.EvidenceHelperHeartbeat
 }

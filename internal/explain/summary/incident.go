@@ -160,7 +160,7 @@ func fencingObstacle(reason string, h client.Host) string {
 	if len(h.Devices) == 1 && h.Devices[0].Device == "bmc" {
 		device = "BMC"
 	}
-	refuses := func(d client.DeviceWord) bool { return d.Failed == "auth" || d.Failed == "privilege" }
+	refuses := func(d client.DeviceStatus) bool { return d.Failed == "auth" || d.Failed == "privilege" }
 	switch {
 	case reason == haven.HoldNeedsOperator:
 		return "without a store or disk activity, a failure looks like a network outage"

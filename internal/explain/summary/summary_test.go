@@ -164,7 +164,7 @@ func TestChart(t *testing.T) {
 		VMs: []client.IncidentVM{{Name: "web", Status: haven.OrderStarted, Target: "h1", OrderedAt: at(12), ReportedAt: at(14)}},
 		Timeline: []client.TimelineEntry{{At: at(10), Step: haven.StepFencing, Evidence: []haven.Evidence{
 			{Kind: haven.EvidenceReport, Value: haven.Yes, Age: 9 * time.Second},
-			{Kind: haven.EvidenceAgentBeat, Store: "nfs1", Value: haven.No, Age: 7 * time.Second},
+			{Kind: haven.EvidenceAgentHeartbeat, Store: "nfs1", Value: haven.No, Age: 7 * time.Second},
 			{Kind: haven.EvidencePower, Value: haven.Yes, Age: 5 * time.Second},
 		}}, {At: at(9), Step: haven.StepProved}}, // by a master whose clock is behind
 	}

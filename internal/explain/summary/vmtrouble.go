@@ -60,7 +60,7 @@ func (f Facts) OfLeftSaved(v client.VM) client.Summary {
 }
 
 func ofStorageProblem(v client.VM) client.Summary {
-	return advise(client.SeverityCritical, "On %s, %s.", v.Owner, v.StorageRemedy).applyTo(client.Summary{
+	return advise(client.SeverityCritical, "On %s, %s.", v.Owner, v.StorageFix).applyTo(client.Summary{
 		Of: "vm", Host: v.Owner, Title: v.Name + " cannot use its disks", Happened: fmt.Sprintf("On %s, %s.", v.Owner, v.StorageProblem),
 		Affected: v.Name + " may hang or see I/O errors. Haven does not stop it because of this.", Subject: client.TopicVMDisks.Of(string(v.VM)),
 	})

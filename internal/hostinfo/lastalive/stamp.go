@@ -34,7 +34,7 @@ type Stamp struct {
 // A VM with a QEMU process counts even if libvirt has lost track of it.
 func Running(inv *haven.Inventory) (ids []haven.VMID) {
 	for _, vm := range inv.VMs {
-		waits := vm.State == haven.VMIncoming || (vm.State == haven.VMPaused && vm.Standing() == haven.StandingMoving)
+		waits := vm.State == haven.VMIncoming || (vm.State == haven.VMPaused && vm.StateClass() == haven.ClassMoving)
 		if !waits && (vm.State.Present() || slices.Contains(inv.Processes, vm.ID)) {
 			ids = append(ids, vm.ID)
 		}

@@ -32,7 +32,7 @@ type PredictedProblem struct {
 }
 
 // Manual is the hold's row in docs/reference/troubleshooting.md, in Markdown.
-type Manual struct{ AppliesTo, Cause, Remedy string }
+type Manual struct{ AppliesTo, Cause, Fix string }
 
 // Of returns the row of a reason. It is empty for a reason that this version does not know.
 func Of(reason string) Row { return table[reason] }

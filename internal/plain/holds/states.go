@@ -12,27 +12,27 @@ const (
 // libvirt refuses to resume a guest that sleeps, QEMU refuses after an internal error or a shutdown, and
 // a guest that has crashed stays dead. A copy that a migration has paused may be outdated.
 func ForState(vm haven.VMInfo) Advice {
-	switch vm.Standing() {
-	case haven.StandingRuns:
+	switch vm.StateClass() {
+	case haven.ClassRuns:
 		return Advice{}
-	case haven.StandingPaused:
+	case haven.ClassPaused:
 		return forPause(vm.Reason)
-	case haven.StandingStuck:
+	case haven.ClassStuck:
 		return forStuck(vm.Reason)
-	case haven.StandingIOError:
+	case haven.ClassIOError:
 		if vm.FullDisk != "" {
 			return Advice{"Free space on that storage or enlarge it, then run on {host}", resumeVM}
 		}
 		return table[haven.HoldIOError].Advice
-	case haven.StandingHung:
+	case haven.ClassHung:
 		return Advice{"To reset it, run on {host}", "virsh reset {vm} && " + resumeVM}
-	case haven.StandingMoving:
+	case haven.ClassMoving:
 		return Advice{"Wait for its migration to end. Do not resume it while another host may have a newer copy. To see the migration, run on {host}", "virsh domjobinfo {vm}"}
-	case haven.StandingMoved:
+	case haven.ClassMoved:
 		return Advice{"It has migrated away from {host}. To find it, run", "haven vms"}
-	case haven.StandingStopped, haven.StandingFailed:
+	case haven.ClassStopped, haven.ClassFailed:
 		return Advice{"If it should run, start it with", "haven vm start {vm}"}
-	case haven.StandingUnknown:
+	case haven.ClassUnknown:
 	}
 	return Advice{"To see what libvirt knows, run on {host}", "virsh domstate --reason {vm}"}
 }

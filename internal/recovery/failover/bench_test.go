@@ -22,7 +22,7 @@ func BenchmarkPrediction(b *testing.B) {
 			Host: []haven.Need{{Kind: haven.NeedDisk, Name: "/srv/" + vm.Name}},
 		}
 	}
-	capabilities := haven.HostOffers{Networks: []string{"bridge:br0"}}
+	capabilities := haven.HostCapabilities{Networks: []string{"bridge:br0"}}
 	for i := range 40 {
 		capabilities.MachineTypes = append(capabilities.MachineTypes, fmt.Sprint("q35-", i))
 	}

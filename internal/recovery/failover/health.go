@@ -52,10 +52,10 @@ func healthFindings(f Facts) (all []finding) {
 			continue
 		}
 		for _, c := range sortedFaults(h.Health.OwnStorage) {
-			all = append(all, blocking(client.CauseVMStorage, h.ID, c.Problem+", which affects "+sortedNames(h.Health.OwnStorage[c]), "On {host}, "+c.Remedy))
+			all = append(all, blocking(client.CauseVMStorage, h.ID, c.Problem+", which affects "+sortedNames(h.Health.OwnStorage[c]), "On {host}, "+c.Fix))
 		}
 		for _, c := range sortedFaults(h.Health.OtherStorage) {
-			warn(client.CauseStorageUnusable, c.Problem+", so "+sortedNames(h.Health.OtherStorage[c])+" could not restart there", "On {host}, "+c.Remedy)
+			warn(client.CauseStorageUnusable, c.Problem+", so "+sortedNames(h.Health.OtherStorage[c])+" could not restart there", "On {host}, "+c.Fix)
 		}
 		if vms := h.Health.MissingDisks; len(vms) > 0 {
 			warn(client.CauseStorageUnusable, "cannot find the disks of "+sortedNames(vms)+", which could not restart there",
@@ -97,7 +97,7 @@ func overdueFindings(h Host) []finding {
 
 func sortedFaults(faults map[haven.NeedCheck][]VM) []haven.NeedCheck {
 	return slices.SortedFunc(maps.Keys(faults), func(a, b haven.NeedCheck) int {
-		return cmp.Or(strings.Compare(a.Problem, b.Problem), strings.Compare(a.Remedy, b.Remedy))
+		return cmp.Or(strings.Compare(a.Problem, b.Problem), strings.Compare(a.Fix, b.Fix))
 	})
 }
 

@@ -60,8 +60,8 @@ type assessed struct {
 
 // hostView is the part of a recovery.HostView that assessments depend on.
 type hostView struct {
-	connected bool
-	offers    haven.HostOffers
+	connected    bool
+	capabilities haven.HostCapabilities
 }
 
 // Assess returns an Assessment for each protected VM that is to run. The caller must not modify them.
@@ -103,7 +103,7 @@ func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID,
 	lackingDisk := map[string]int{}
 	var unknown, late int
 	for _, host := range targets {
-		met, overdue, absent := sv.assessOn(&a, s, vm, host, views[host].offers)
+		met, overdue, absent := sv.assessOn(&a, s, vm, host, views[host].capabilities)
 		for _, disk := range absent {
 			lackingDisk[disk]++
 			if lackingDisk[disk] == len(targets) {
@@ -128,7 +128,7 @@ func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID,
 
 // assessOn adds to a the problems that a VM would have on one host. It returns whether the host meets all of the
 // VM's needs, whether an answer is overdue, and the disks that the host lacks.
-func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host haven.HostID, offers haven.HostOffers) (met haven.Tri, overdue bool, absent []string) {
+func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host haven.HostID, capabilities haven.HostCapabilities) (met haven.Tri, overdue bool, absent []string) {
 	met = haven.Yes
 	fails := func(c haven.NeedCheck, late bool) {
 		a.note(vm, host, c, false)
@@ -137,7 +137,7 @@ func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host h
 			met = c.Met
 		}
 	}
-	for _, c := range notOffered(vm.Facts.Needs, offers) {
+	for _, c := range notOffered(vm.Facts.Needs, capabilities) {
 		fails(c, false)
 	}
 	storage, late := sv.storageOf(s, host, vm)
@@ -199,7 +199,7 @@ func (a *Assessment) note(vm *ledger.VM, host haven.HostID, c haven.NeedCheck, o
 	i := slices.IndexFunc(a.Problems, func(p client.FailoverProblem) bool { return p.Problem == c.Problem })
 	if i < 0 {
 		i = len(a.Problems)
-		a.Problems = append(a.Problems, client.FailoverProblem{VM: vm.ID, Name: vm.Name, Problem: c.Problem, Remedy: c.Remedy, Optional: optional})
+		a.Problems = append(a.Problems, client.FailoverProblem{VM: vm.ID, Name: vm.Name, Problem: c.Problem, Fix: c.Fix, Optional: optional})
 	}
 	if p := &a.Problems[i]; host != "" && !slices.Contains(p.Hosts, host) {
 		p.Hosts = append(p.Hosts, host)
@@ -215,12 +215,12 @@ func (a *Assessment) note(vm *ledger.VM, host haven.HostID, c haven.NeedCheck, o
 // ownProblems lists the problems of the VM itself, such as a local disk, that prevent its start on any other host.
 func ownProblems(vm *ledger.VM) (all []haven.NeedCheck) {
 	for _, o := range vm.Obstacles() {
-		all = append(all, haven.NeedCheck{Problem: strings.TrimPrefix(o.Device+": "+o.Why, ": "), Remedy: obstacleRemedy(o, vm)})
+		all = append(all, haven.NeedCheck{Problem: strings.TrimPrefix(o.Device+": "+o.Why, ": "), Fix: obstacleFix(o, vm)})
 	}
 	if vm.Hold.Reason == haven.HoldOutdated {
 		all = append(all, haven.NeedCheck{
 			Problem: "it may have newer disks than its recorded definition",
-			Remedy:  "bring its last host back, or see the other ways with: haven vms " + plain.ShellQuote(vm.Name),
+			Fix:     "bring its last host back, or see the other ways with: haven vms " + plain.ShellQuote(vm.Name),
 		})
 	}
 	if vm.LacksFirmware() {
@@ -229,7 +229,7 @@ func ownProblems(vm *ledger.VM) (all []haven.NeedCheck) {
 	return all
 }
 
-func obstacleRemedy(o haven.Obstacle, vm *ledger.VM) string {
+func obstacleFix(o haven.Obstacle, vm *ledger.VM) string {
 	accept := fmt.Sprintf(", or accept that it runs only on its host: haven vm set %s allowed_hosts=%s", plain.ShellQuote(vm.Name), vm.Owner)
 	switch {
 	case o.Travels():
@@ -241,21 +241,21 @@ func obstacleRemedy(o haven.Obstacle, vm *ledger.VM) string {
 }
 
 // notOffered lists the machine type, CPU model and networks that a host says it does not have.
-func notOffered(needs haven.VMNeeds, offers haven.HostOffers) (all []haven.NeedCheck) {
-	require := func(name string, offered []string, problem, remedy string) {
+func notOffered(needs haven.VMNeeds, capabilities haven.HostCapabilities) (all []haven.NeedCheck) {
+	require := func(name string, offered []string, problem, fix string) {
 		if name != "" && offered != nil && !slices.Contains(offered, name) {
 			_, short, _ := strings.Cut(name, ":")
 			fill := strings.NewReplacer("{name}", name, "{short}", short)
-			all = append(all, haven.NeedCheck{Met: haven.No, Problem: fill.Replace(problem), Remedy: fill.Replace(remedy)})
+			all = append(all, haven.NeedCheck{Met: haven.No, Problem: fill.Replace(problem), Fix: fill.Replace(fix)})
 		}
 	}
-	require(needs.MachineType, offers.MachineTypes, "QEMU lacks the machine type {name}", "upgrade QEMU there, or give the VM a machine type that every host has")
-	require(needs.CPUModel, offers.CPUModels, "the CPU model {name} is not usable", "give the VM a CPU model that every host has: see 'virsh domcapabilities'")
+	require(needs.MachineType, capabilities.MachineTypes, "QEMU lacks the machine type {name}", "upgrade QEMU there, or give the VM a machine type that every host has")
+	require(needs.CPUModel, capabilities.CPUModels, "the CPU model {name} is not usable", "give the VM a CPU model that every host has: see 'virsh domcapabilities'")
 	for _, name := range needs.Networks {
 		if strings.HasPrefix(name, "bridge:") {
-			require(name, offers.Networks, "the bridge {short} does not exist", "create the bridge {short} there")
+			require(name, capabilities.Networks, "the bridge {short} does not exist", "create the bridge {short} there")
 		} else {
-			require(name, offers.Networks, "the libvirt network {short} is not active", "define it there, then run 'virsh net-start {short}' and 'virsh net-autostart {short}'")
+			require(name, capabilities.Networks, "the libvirt network {short} is not active", "define it there, then run 'virsh net-start {short}' and 'virsh net-autostart {short}'")
 		}
 	}
 	return all
@@ -290,7 +290,7 @@ func Restrict(o *recovery.PlanningInput, s *ledger.State, all map[haven.VMID]Ass
 func (a Assessment) notes() (notes []string) {
 	for _, p := range a.Problems {
 		if p.Optional {
-			notes = append(notes, fmt.Sprintf("on %s it starts with an empty drive: %s", plain.Join(p.Hosts), haven.NeedCheck{Problem: p.Problem, Remedy: p.Remedy}))
+			notes = append(notes, fmt.Sprintf("on %s it starts with an empty drive: %s", plain.Join(p.Hosts), haven.NeedCheck{Problem: p.Problem, Fix: p.Fix}))
 		}
 	}
 	return notes

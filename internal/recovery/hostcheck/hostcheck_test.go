@@ -35,7 +35,7 @@ func answer(sv *Survey, now time.Time, s *ledger.State, results map[haven.HostID
 	for _, q := range sv.Due(now, s, position(s), allHosts, urgent) {
 		check := haven.NeedCheck{Met: results[q.Host]}
 		if check.Met == haven.No {
-			check.Problem, check.Remedy = "it is missing", "add it"
+			check.Problem, check.Fix = "it is missing", "add it"
 		}
 		sv.Record(now, q, slices.Repeat([]haven.NeedCheck{check}, len(q.Needs)))
 		asked = append(asked, q.Host)
@@ -83,7 +83,7 @@ func TestPlanNamesOnlyHostsThatMeetTheNeeds(t *testing.T) {
 			answer(&sv, time.Unix(1, 0), s, map[haven.HostID]haven.Tri{"b": tt.b, "c": tt.c})
 			a, where := sv.Assess(s, position(s), nil)["1"], ""
 			for _, p := range a.Problems {
-				if where = plain.Join(p.Hosts); p.Stuck != (tt.state == client.FailoverBlocked) || p.Remedy != "add it" {
+				if where = plain.Join(p.Hosts); p.Stuck != (tt.state == client.FailoverBlocked) || p.Fix != "add it" {
 					t.Errorf("problem %+v", p)
 				}
 			}
@@ -113,7 +113,7 @@ func TestPlanMayReturnAnOrderedVMToItsLastHost(t *testing.T) {
 }
 
 func TestSomeProblemsAreFoundWithoutAskingHosts(t *testing.T) {
-	noBridge := map[haven.HostID]recovery.HostView{"b": {Capabilities: haven.HostOffers{Networks: []string{}}}, "c": {Capabilities: haven.HostOffers{Networks: []string{}}}}
+	noBridge := map[haven.HostID]recovery.HostView{"b": {Capabilities: haven.HostCapabilities{Networks: []string{}}}, "c": {Capabilities: haven.HostCapabilities{Networks: []string{}}}}
 	tests := []struct {
 		name   string
 		change func(*ledger.VM)

@@ -114,7 +114,7 @@ func randomHistory(seed uint64, at func(*ledger.State) ledger.Position) (results
 		case 11:
 			sv.DistrustUntestedStorage(host)
 		case 12:
-			views[host] = recovery.HostView{Connected: r.IntN(4) > 0, Capabilities: haven.HostOffers{Networks: pick(r, nil, []string{}, []string{"x"})}}
+			views[host] = recovery.HostView{Connected: r.IntN(4) > 0, Capabilities: haven.HostCapabilities{Networks: pick(r, nil, []string{}, []string{"x"})}}
 		case 13:
 			shared = pick(r, nil, []string{"/top"})
 		case 14:

@@ -115,7 +115,7 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 	if !answered {
 		next.present = last.present
 		for _, disk := range q.Disks {
-			next.faults[disk.Path] = recovery.StorageFault{Problem: "the storage test gets no answer", Remedy: unanswered().Remedy}
+			next.faults[disk.Path] = recovery.StorageFault{Problem: "the storage test gets no answer", Fix: unanswered().Fix}
 		}
 	}
 	for _, r := range results {
@@ -183,7 +183,7 @@ func (sv *Survey) StorageFaults(host haven.HostID) recovery.StorageFaults {
 }
 
 func faultOf(r storagewatch.Result) (f recovery.StorageFault, faulty bool) {
-	f.Met, f.Remedy = haven.No, "check the storage and the host's connection to it; 'journalctl -k' may show the cause"
+	f.Met, f.Fix = haven.No, "check the storage and the host's connection to it; 'journalctl -k' may show the cause"
 	state := "does not respond"
 	switch r.State {
 	case storagewatch.OK, storagewatch.Missing:
@@ -191,19 +191,19 @@ func faultOf(r storagewatch.Result) (f recovery.StorageFault, faulty bool) {
 	case storagewatch.Hung:
 	case storagewatch.Slow:
 		state = "answers too slowly to start a VM"
-		f.Remedy = "reduce the load on the storage, or raise heartbeat.io_timeout (up to " + storagewatch.StartTimeout.String() +
+		f.Fix = "reduce the load on the storage, or raise heartbeat.io_timeout (up to " + storagewatch.StartTimeout.String() +
 			" helps) and raise heartbeat.stale_after by as much"
 	case storagewatch.Failing:
 		if r.Stale {
-			f.Problem, f.Remedy = plain.StaleMount(r.Name), plain.StaleMountRemedy(r.Name)
+			f.Problem, f.Fix = plain.StaleMount(r.Name), plain.StaleMountFix(r.Name)
 			return f, true
 		}
 		state = "returns errors (" + r.Error + ")"
 	case storagewatch.ReadOnly:
 		state, f.ReadOnly = "is read-only", true
-		f.Remedy = "allow writes on the storage server and in the mount options, which 'findmnt' shows"
+		f.Fix = "allow writes on the storage server and in the mount options, which 'findmnt' shows"
 		if r.Mount == "" {
-			f.Remedy = "make the device writable; 'lsblk' shows which layer is not"
+			f.Fix = "make the device writable; 'lsblk' shows which layer is not"
 		}
 	default:
 		state, f.Met = "has no test result", haven.Unknown

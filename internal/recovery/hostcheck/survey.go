@@ -290,7 +290,7 @@ func (sv *Survey) overdue(since time.Time) bool {
 }
 
 func unanswered() haven.NeedCheck {
-	return haven.NeedCheck{Problem: "the host check got no answer", Remedy: "check the host's agent, network and storage with 'haven doctor'"}
+	return haven.NeedCheck{Problem: "the host check got no answer", Fix: "check the host's agent, network and storage with 'haven doctor'"}
 }
 
 // watched lists the VMs that may need another host.

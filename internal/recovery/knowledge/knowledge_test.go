@@ -95,8 +95,8 @@ func TestHostIsInactiveOnlyAfterFailedProbes(t *testing.T) {
 		"the detector is late":        {func(h *Host) { h.Observed.VerdictOutdated = true }, haven.Unknown, haven.Unknown},
 		"its helper answers":          {sees(haven.EvidenceProbeHelper, 1), haven.Yes, haven.No},
 		"its helper answered earlier": {sees(haven.EvidenceProbeHelper, 9), haven.No, haven.No},
-		"its heartbeat advances":      {sees(haven.EvidenceHelperBeat, 1), haven.Yes, haven.Yes},
-		"its heartbeat is not stale":  {sees(haven.EvidenceHelperBeat, 9), haven.Unknown, haven.Unknown},
+		"its heartbeat advances":      {sees(haven.EvidenceHelperHeartbeat, 1), haven.Yes, haven.Yes},
+		"its heartbeat is not stale":  {sees(haven.EvidenceHelperHeartbeat, 9), haven.Unknown, haven.Unknown},
 		"its BMC reports on":          {sees(haven.EvidencePower, 0), haven.No, haven.No},
 	} {
 		h := hostWith(haven.VerdictSuspect)
@@ -133,7 +133,7 @@ func TestOnlyFreshEvidenceShowsActivity(t *testing.T) {
 	}
 	for kind, showsActivity := range map[haven.EvidenceKind]bool{
 		haven.EvidenceProbeAgent: true, haven.EvidenceProbeHelper: true, haven.EvidenceProbeTCP: true,
-		haven.EvidenceAgentBeat: true, haven.EvidenceHelperBeat: true, haven.EvidenceDisk: true,
+		haven.EvidenceAgentHeartbeat: true, haven.EvidenceHelperHeartbeat: true, haven.EvidenceDisk: true,
 		haven.EvidenceReport: false, haven.EvidenceGossip: false, haven.EvidencePower: false,
 		haven.EvidenceLeft: false, haven.EvidenceIsolated: false, haven.EvidenceObserver: false,
 	} {

@@ -164,7 +164,7 @@ func (h *Host) SilentSinceCrash(crashed time.Time, window time.Duration) bool {
 	}
 	since := h.At.Add(-max(window, h.At.Sub(crashed)))
 	_, alive := h.SignOfLife(since,
-		haven.EvidenceAgentBeat, haven.EvidenceHelperBeat, haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceDisk)
+		haven.EvidenceAgentHeartbeat, haven.EvidenceHelperHeartbeat, haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceDisk)
 	return !alive
 }
 
@@ -172,7 +172,7 @@ func (h *Host) SilentSinceCrash(crashed time.Time, window time.Duration) bool {
 func (h *Host) timeOf(e haven.Evidence) time.Time { return h.At.Add(-e.Age) }
 
 func isHeartbeat(kind haven.EvidenceKind) bool {
-	return kind == haven.EvidenceAgentBeat || kind == haven.EvidenceHelperBeat
+	return kind == haven.EvidenceAgentHeartbeat || kind == haven.EvidenceHelperHeartbeat
 }
 
 func isSignOfLife(kind haven.EvidenceKind) bool {

@@ -51,7 +51,7 @@ func DueIncidents(now time.Time, s *ledger.State) []*ledger.Incident {
 			due = append(due, in)
 		case in.Proof == nil:
 		case h == nil || h.Role == haven.RoleWitness: // The host was removed, or runs no VMs.
-		case h.Boot != in.Boot || !h.ProvedDead(): // The host may be running, and hold new locks (P11).
+		case h.Boot != in.Boot || !h.HasProof(): // The host may be running, and hold new locks (P11).
 		case in.Open() || now.Sub(in.ClosedAt) < afterClose:
 			due = append(due, in)
 		}

@@ -66,12 +66,12 @@ func (a adapter) check(ctx context.Context, need haven.Need, home bool) haven.Ne
 	if need.Kind != vmneeds.NeedName && need.Kind != vmneeds.NeedFilter {
 		return vmneeds.Needs{Files: a.storage, Unmounted: a.storage.Unmounted}.Check(ctx, []haven.Need{need}, home)[0]
 	}
-	if _, err := a.Offers(ctx); err != nil {
-		return haven.NeedCheck{Problem: fmt.Sprintf("cannot check the %s %s: %v", need.Kind, need.Name, err), Remedy: "check that libvirt answers: virsh version"}
+	if _, err := a.Capabilities(ctx); err != nil {
+		return haven.NeedCheck{Problem: fmt.Sprintf("cannot check the %s %s: %v", need.Kind, need.Name, err), Fix: "check that libvirt answers: virsh version"}
 	}
 	if need.Kind == vmneeds.NeedFilter {
 		if err := a.machine.FindFilter(need.Name); err != nil {
-			return haven.NeedCheck{Met: haven.No, Problem: err.Error(), Remedy: "define it: virsh nwfilter-define"}
+			return haven.NeedCheck{Met: haven.No, Problem: err.Error(), Fix: "define it: virsh nwfilter-define"}
 		}
 	}
 	return haven.NeedCheck{Met: haven.Yes}

@@ -49,8 +49,8 @@ func (g *gatedDevice) ReadHosts(ctx context.Context, hosts []haven.HostID) (stor
 	return g.store.ReadHosts(ctx, hosts)
 }
 
-// Write writes a beat.
-func (g *gatedDevice) Write(ctx context.Context, b storagebeat.RawBeat) error {
+// Write writes a heartbeat.
+func (g *gatedDevice) Write(ctx context.Context, b storagebeat.RawHeartbeat) error {
 	if err := g.mayWrite(ctx); err != nil {
 		return err
 	}

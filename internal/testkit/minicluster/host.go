@@ -329,12 +329,12 @@ func (h *Host) startHelper() error {
 	if h.c.opts.UUID != nil {
 		uuid = h.c.opts.UUID(h.ID)
 	}
-	beat := storagebeat.Beat{Machine: storagebeat.MachineOf(uuid, service.StateID(h.c.DataDir(h.ID)))}
+	heartbeat := storagebeat.Heartbeat{Machine: storagebeat.MachineOf(uuid, service.StateID(h.c.DataDir(h.ID)))}
 	m, err := storagebeat.NewMonitor(storagebeat.MonitorConfig{
 		Store: "nfs1", Cluster: "demo", Self: h.ID, Writer: storagebeat.WriterHelper, Boot: boot, State: "helper",
 		Incarnation: haven.Incarnation(h.lives), Hosts: h.c.config.Hypervisors(), Interval: hb.Interval,
 		StaleAfter: hb.StaleAfter, Timeout: hb.IOTimeout, WriteOnly: true,
-	}, &gatedDevice{h, child}, func() storagebeat.Beat { return beat }, h.c.opts.Log(h.ID))
+	}, &gatedDevice{h, child}, func() storagebeat.Heartbeat { return heartbeat }, h.c.opts.Log(h.ID))
 	if err != nil {
 		return errors.Join(err, child.Close())
 	}

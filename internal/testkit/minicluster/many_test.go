@@ -22,7 +22,7 @@ import (
 
 var flagSockets = flag.String("sockets", "", "sizes of clusters to measure, such as 25,100")
 
-// TestManyHosts measures clusters whose agents talk through real sockets, with beats in real
+// TestManyHosts measures clusters whose agents talk through real sockets, with heartbeats in real
 // files, a BMC and 20 VMs each: what one host costs, and how long the loss of five hosts, that
 // of the master's, and a start of all hosts at once take. No VM may run twice (P1), and no host
 // may be powered off (P4).

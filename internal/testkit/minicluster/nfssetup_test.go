@@ -176,7 +176,7 @@ func (s *nfsSite) settled() client.Settings {
 func (s *nfsSite) awaitFenceTest(problem string) {
 	s.t.Helper()
 	until(s.t, s.Cluster, "/v1/hosts", "the device's test", func(hosts []client.Host) bool {
-		return slices.ContainsFunc(hosts[1].Devices, func(d client.DeviceWord) bool {
+		return slices.ContainsFunc(hosts[1].Devices, func(d client.DeviceStatus) bool {
 			return d.Device == "nfs1" && !d.Tested.IsZero() && (d.Failed == "") == (problem == "") && strings.Contains(d.Detail, problem)
 		})
 	})

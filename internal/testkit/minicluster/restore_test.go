@@ -136,7 +136,7 @@ func (p plugsIn) Read(b []byte) (int, error) {
 }
 
 // TestGivenUpMajority (P1): an operator recovers one cut-off host though the others live on.
-// Their master hears of it only from the beats on the store, and stands still.
+// Their master hears of it only from the heartbeats on the store, and stands still.
 func TestGivenUpMajority(t *testing.T) {
 	c := start(t, 3)
 	api, err := c.Client()

@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// store is one program's way to the beats.
+// store is one program's way to the heartbeats.
 type store interface {
 	storagebeat.Device
 	storagebeat.HostReader
@@ -49,7 +49,7 @@ func (p inProcess) ReadAll(ctx context.Context) (all storagebeat.Contents, err e
 		if err != nil {
 			return storagebeat.Contents{}, err
 		}
-		all.Identity, all.Beats, all.Pills = some.Identity, append(all.Beats, some.Beats...), append(all.Pills, some.Pills...)
+		all.Identity, all.Heartbeats, all.Pills = some.Identity, append(all.Heartbeats, some.Heartbeats...), append(all.Pills, some.Pills...)
 	}
 	return all, nil
 }
@@ -72,8 +72,8 @@ func (p inProcess) ReadHosts(ctx context.Context, hosts []haven.HostID) (c stora
 	return c, err
 }
 
-func (p inProcess) Write(ctx context.Context, beat storagebeat.RawBeat) error {
-	return p.with(func(b storagebeat.Backend) error { return b.Write(ctx, beat) })
+func (p inProcess) Write(ctx context.Context, heartbeat storagebeat.RawHeartbeat) error {
+	return p.with(func(b storagebeat.Backend) error { return b.Write(ctx, heartbeat) })
 }
 
 func (p inProcess) WritePill(ctx context.Context, pill storagebeat.RawPill) error {

@@ -222,11 +222,11 @@ func (h hypervisor) Activity(ctx context.Context, id haven.VMID) (uint64, error)
 	return h.v.Activity(ctx, id)
 }
 
-func (h hypervisor) Offers(ctx context.Context) (haven.HostOffers, error) {
+func (h hypervisor) Capabilities(ctx context.Context) (haven.HostCapabilities, error) {
 	if err := h.l.gate(ctx); err != nil {
-		return haven.HostOffers{}, err
+		return haven.HostCapabilities{}, err
 	}
-	return h.v.Offers(ctx)
+	return h.v.Capabilities(ctx)
 }
 
 func (h hypervisor) SetAutostart(ctx context.Context, id haven.VMID, on bool) error {

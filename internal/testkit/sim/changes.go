@@ -39,7 +39,7 @@ func (c *Cluster) configOf(cache *config.Cache) *config.Config {
 
 // Change asks the master for a change of the settings.
 func (c *Cluster) Change(act client.SettingsAct) error {
-	if c.storesInUse.CompareAndSwap(nil, new(c.beatStores())) {
+	if c.storesInUse.CompareAndSwap(nil, new(c.heartbeatStores())) {
 		c.wg.Go(c.followStores)
 	}
 	act.Reason = "simulation"

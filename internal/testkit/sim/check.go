@@ -52,7 +52,7 @@ type checker struct {
 	backed          map[haven.HostID]time.Duration // when it last reached a majority of the voters as master
 	led             map[haven.HostID]masterSample  // when it was last master
 	links           [][]link                       // from each host to each, by their numbers
-	beating         map[haven.HostID]time.Duration // since when its storage heartbeats have been written without a gap
+	writingSince    map[haven.HostID]time.Duration // since when its storage heartbeats have been written without a gap
 	failingSince    map[haven.HostID]time.Duration // since when it has been off, frozen or cut off from the majority
 	shutDown        map[haven.HostID]haven.BootID  // its latest boot that ended with a clean shutdown
 	storesDownSince time.Duration                  // since when no store has worked for any host; -1 while one works
@@ -108,7 +108,7 @@ func newChecker(c *Cluster) *checker {
 		copied: map[haven.VMID]bool{}, unheard: map[haven.VMID]int{}, guarded: map[haven.VMID]bool{},
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
 		quorate: map[haven.HostID]time.Duration{}, backed: map[haven.HostID]time.Duration{}, led: map[haven.HostID]masterSample{},
-		beating: map[haven.HostID]time.Duration{}, failingSince: map[haven.HostID]time.Duration{}, shutDown: map[haven.HostID]haven.BootID{},
+		writingSince: map[haven.HostID]time.Duration{}, failingSince: map[haven.HostID]time.Duration{}, shutDown: map[haven.HostID]haven.BootID{},
 		fencing: map[haven.HostID]haven.IncidentID{}, leases: newLeaseRule(), emptied: newEmptiedRule(),
 		storesDownSince: -1, about: map[haven.IncidentID]haven.HostID{}, ons: map[haven.HostID]bool{}, asked: map[haven.HostID]askedOff{},
 	}

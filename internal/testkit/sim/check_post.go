@@ -81,7 +81,7 @@ func (k *checker) samplePOST(all []hostSample, now time.Duration) {
 			continue
 		}
 		*p = postHost{lastRan: now, well: p.well}
-		_, heartbeats := k.beating[h.ID]
+		_, heartbeats := k.writingSince[h.ID]
 		p.well.observe(now, s.agent && heartbeats && master >= 0 && s.talks[master])
 	}
 }
@@ -147,7 +147,7 @@ func (k *checker) whyNeedsNoFence(id haven.HostID, master *Host, now time.Durati
 	a.Ledger().View(func(s *ledger.State, _ ledger.Position) {
 		switch h := s.Hosts[id]; {
 		case h == nil:
-		case h.ProvedDead() && known(h.Proof.At): // This includes the POST after Haven's own power-on.
+		case h.HasProof() && known(h.Proof.At): // This includes the POST after Haven's own power-on.
 			why = "its last boot is confirmed off"
 		case h.Maintenance != nil && known(h.Maintenance.At) && !beingEmptied(s, h):
 			why = "it is in maintenance"
@@ -167,7 +167,7 @@ func beingEmptied(s *ledger.State, h *ledger.Host) bool {
 			return true
 		}
 	}
-	return h.ProvedDead()
+	return h.HasProof()
 }
 
 // waitAfterOutage returns how long after the cluster's latest outage a host must not be powered off.

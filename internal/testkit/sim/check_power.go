@@ -167,13 +167,13 @@ func (k *checker) checkNotVisiblyAlive(e Event, now time.Duration) {
 			return
 		}
 	}
-	if since, ok := k.beating[e.Host]; ok && now-since >= seenFor && k.storeWorks(e.By) {
+	if since, ok := k.writingSince[e.Host]; ok && now-since >= seenFor && k.storeWorks(e.By) {
 		k.broken("P4", "%s sent a power-off to %s, whose beats have landed for %s", e.By, e.Host, now-since)
 	}
 }
 
 func (k *checker) storeWorks(id haven.HostID) bool {
-	for _, s := range k.c.beatStores() {
+	for _, s := range k.c.heartbeatStores() {
 		if s.works(id) {
 			return true
 		}

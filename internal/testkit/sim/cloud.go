@@ -314,7 +314,7 @@ func (k cloudClient) checkRecorded(call vmrestart.Call) {
 		if h == nil || h.Platform == nil {
 			return
 		}
-		proved = h.ProvedDead() && h.Proof.Kind != haven.ProofReboot
+		proved = h.HasProof() && h.Proof.Kind != haven.ProofReboot
 		last := h.Platform.Call
 		if g := h.Takeover().Guest(call.Guest.ID); g != nil && call.Step == Evacuate {
 			last = g.Call

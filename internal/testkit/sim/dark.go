@@ -107,7 +107,7 @@ func (k *checker) mustAwait(c ledger.CommitOrder, h holder) string {
 		return "the ledger gave it the VM"
 	case (m.To == h.host || m.From == h.host) && m.Term.Generation == c.Order.Term.Generation: // A restore ends it.
 		return "it is one end of an open migration"
-	case k.lastBeatsList(h, vm):
+	case k.lastHeartbeatsList(h, vm):
 		return "its last heartbeat lists the VM"
 	}
 	for master, r := range k.led {
@@ -120,7 +120,7 @@ func (k *checker) mustAwait(c ledger.CommitOrder, h holder) string {
 				return "the master could see it on the network, and " + why
 			}
 		}
-		if since, ok := k.beating[h.host]; ok && decided-since >= seenFor && k.storeWorks(master) {
+		if since, ok := k.writingSince[h.host]; ok && decided-since >= seenFor && k.storeWorks(master) {
 			return "its heartbeats were landing"
 		}
 		ran, ok := k.dark.ran[placed{h, vm}]
@@ -142,9 +142,9 @@ func (k *checker) mustAwaitAlive(o haven.Order, h holder) string {
 	return ""
 }
 
-// lastBeatsList reports whether the last heartbeat of a boot lists a VM on every store.
-func (k *checker) lastBeatsList(h holder, vm haven.VMID) bool {
-	stores := k.c.beatStores()
+// lastHeartbeatsList reports whether the last heartbeat of a boot lists a VM on every store.
+func (k *checker) lastHeartbeatsList(h holder, vm haven.VMID) bool {
+	stores := k.c.heartbeatStores()
 	for _, s := range stores {
 		s.mu.Lock()
 		data := s.first.last[h.host]

@@ -100,7 +100,7 @@ func (c *Cluster) reportsDisks(n int) (owned bool) {
 		vm := s.VMs[VMID(n)]
 		owned = vm != nil && vm.Owner == h.ID && vm.OwnerBoot == boot
 	})
-	for _, s := range c.beatStores() {
+	for _, s := range c.heartbeatStores() {
 		if s.fault(h.ID) == "" && s.fault(master.ID) == "" && (!master.Witness || c.healthyFor(0)) {
 			return owned
 		}

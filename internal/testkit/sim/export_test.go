@@ -69,7 +69,7 @@ func (c *Cluster) ReleaseDiffersWithout(failed *Host) bool {
 
 // LeavesNoStoreWithTwoHosts reports whether each store works for at most one of the other hosts.
 func (c *Cluster) LeavesNoStoreWithTwoHosts(failed *Host) bool {
-	return !slices.ContainsFunc(c.beatStores(), func(s *store) bool {
+	return !slices.ContainsFunc(c.heartbeatStores(), func(s *store) bool {
 		return len(slices.DeleteFunc(slices.Clone(c.hosts), func(h *Host) bool { return h == failed || h.Witness || !s.works(h.ID) })) > 1
 	})
 }
@@ -77,7 +77,7 @@ func (c *Cluster) LeavesNoStoreWithTwoHosts(failed *Host) bool {
 // LeavesWitnessAndHostWithoutStore reports whether the other hosts are a witness and one hypervisor for which no store works.
 func (c *Cluster) LeavesWitnessAndHostWithoutStore(failed *Host) bool {
 	left := slices.DeleteFunc(slices.Clone(c.hosts), func(h *Host) bool { return h == failed || h.Witness })
-	return c.s.Witnesses > 0 && len(left) == 1 && !slices.ContainsFunc(c.beatStores(), func(s *store) bool { return s.works(left[0].ID) })
+	return c.s.Witnesses > 0 && len(left) == 1 && !slices.ContainsFunc(c.heartbeatStores(), func(s *store) bool { return s.works(left[0].ID) })
 }
 
 // Chip returns how the host's watchdog device behaves.

@@ -126,7 +126,7 @@ func (c *Cluster) showsLife(h *Host) bool {
 	c.mu.Lock()
 	way := len(c.cuts) == 0
 	c.mu.Unlock()
-	for _, s := range c.beatStores() {
+	for _, s := range c.heartbeatStores() {
 		whole := true
 		for _, o := range c.hosts {
 			whole = whole && s.fault(o.ID) == ""

@@ -94,25 +94,25 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	}
 	web, err := helper.New(o)
 	c.must(err)
-	beats, err := helper.NewHeartbeats(p.config, h.ID, l.boot, vms, h.uptimeClock(), l.openStore, log)
+	heartbeats, err := helper.NewHeartbeats(p.config, h.ID, l.boot, vms, h.uptimeClock(), l.openStore, log)
 	c.must(err)
 	h.mu.Lock()
-	p.beats = beats
-	beats.Machine = storagebeat.MachineOf(h.UUID, h.disk.state)
-	beats.Departures, beats.Lease = departures{l}, o.Lease
+	p.heartbeats = heartbeats
+	heartbeats.Machine = storagebeat.MachineOf(h.UUID, h.disk.state)
+	heartbeats.Departures, heartbeats.Lease = departures{l}, o.Lease
 	h.mu.Unlock()
 	if c.s.Watchdogs {
 		backup := h.watchdog.backup(l, log)
-		beats.OnWrite = backup.RecordWrite
+		heartbeats.OnWrite = backup.RecordWrite
 		endFeeding := backup.Start(ctx)
 		c.wg.Go(func() { <-ctx.Done(); endFeeding() })
 		h.mu.Lock()
-		p.disarm = func() { _, _ = backup.Disarm(ctx, h.watchdog.disarmer(l, beats, endFeeding)) } // The device shows the result.
+		p.disarm = func() { _, _ = backup.Disarm(ctx, h.watchdog.disarmer(l, heartbeats, endFeeding)) } // The device shows the result.
 		h.mu.Unlock()
 	}
 	c.wg.Go(func() {
 		defer close(p.ended)
-		beats.Run(ctx)
+		heartbeats.Run(ctx)
 	})
 	c.wg.Go(func() {
 		if err := web.Run(ctx, nil); err != nil && !l.dead() && h.bootIs(l.boot) {

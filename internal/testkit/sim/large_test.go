@@ -22,7 +22,7 @@ func withoutVote(c *sim.Cluster) []*sim.Host {
 	return slices.DeleteFunc(slices.Clone(c.Hosts()), func(h *sim.Host) bool { return h.Witness || slices.Contains(voters, h.ID) })
 }
 
-// TestLarge plays faults where few hosts read each one's beats, and orders do not name
+// TestLarge plays faults where few hosts read each one's heartbeats, and orders do not name
 // every host: P1, P2, P4, P7.
 func TestLarge(t *testing.T) {
 	race.Skip(t)
@@ -77,7 +77,7 @@ func TestLarge(t *testing.T) {
 }
 
 // TestLargeIsNotFoundedTwice: after a power cut most hosts come back, and none that has the
-// ledger or reads the beats of one that has. They find those in their search, and wait (P3).
+// ledger or reads the heartbeats of one that has. They find those in their search, and wait (P3).
 func TestLargeIsNotFoundedTwice(t *testing.T) {
 	race.Skip(t)
 	t.Parallel()

@@ -10,7 +10,7 @@ import (
 )
 
 // TestTakenOutsideAndReadLate guards P1: while there is no master, a VM leaves the cluster and
-// its host dies. Then a store comes back, with a beat of before that nobody had read.
+// its host dies. Then a store comes back, with a heartbeat of before that nobody had read.
 func TestTakenOutsideAndReadLate(t *testing.T) {
 	race.Skip(t)
 	t.Parallel()

@@ -29,9 +29,9 @@ func verdictsFor(c *sim.Cluster, h *sim.Host, d time.Duration) (all []haven.Verd
 	return slices.Compact(all)
 }
 
-// TestBeatReadLate guards P5 and P9. When a reader's store recovers, it finds the last heartbeat of a host
+// TestHeartbeatReadLate guards P5 and P9. When a reader's store recovers, it finds the last heartbeat of a host
 // that died meanwhile. That delays the verdict, but must not be reported as an advancing heartbeat.
-func TestBeatReadLate(t *testing.T) {
+func TestHeartbeatReadLate(t *testing.T) {
 	race.Skip(t)
 	for name, master := range map[string]bool{"by the master": true, "by a neighbour": false} {
 		t.Run(name, func(t *testing.T) {
@@ -53,9 +53,9 @@ func TestBeatReadLate(t *testing.T) {
 	}
 }
 
-// TestLastBeatIsNoContradiction guards P2 and P9. When the master's store recovers, it finds the last
+// TestLastHeartbeatIsNoContradiction guards P2 and P9. When the master's store recovers, it finds the last
 // heartbeat of a host that lost power meanwhile. That must discredit neither the proof nor the BMC.
-func TestLastBeatIsNoContradiction(t *testing.T) {
+func TestLastHeartbeatIsNoContradiction(t *testing.T) {
 	race.Skip(t)
 	for name, tt := range map[string]struct{ before, after time.Duration }{ // blind around the power cut
 		"long after the proof": {3 * time.Second, 20 * time.Second},

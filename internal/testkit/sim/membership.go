@@ -178,7 +178,7 @@ func (c *Cluster) removing() (h *Host) {
 	return h
 }
 
-func (c *Cluster) provedDead() (n int) {
+func (c *Cluster) withProof() (n int) {
 	c.Ledger(func(s *ledger.State) {
 		for _, h := range s.Hosts {
 			if h.ConfirmedOff() {
@@ -200,7 +200,7 @@ func (c *Cluster) changeMembers(r *rand.Rand) {
 		_ = c.Enlist(h)
 	case leaving != nil && r.IntN(8) == 0:
 		_ = c.Operate(PathRemove(leaving), client.Act{Cancel: true})
-	case leaving == nil && n > 3 && c.provedDead() < 2: // Of two, one could be the last host that the other knows.
+	case leaving == nil && n > 3 && c.withProof() < 2: // Of two, one could be the last host that the other knows.
 		_ = c.Operate(PathRemove(h), client.Act{Drain: true})
 	}
 }

@@ -40,7 +40,7 @@ type obstructed struct {
 
 func (o obstructed) CanLeave(ctx context.Context, id haven.VMID) (haven.NeedCheck, error) {
 	if _, tied := o.site.tied.Load(id); tied {
-		return haven.NeedCheck{Met: haven.No, Problem: "it has a share", Remedy: "detach it"}, nil
+		return haven.NeedCheck{Met: haven.No, Problem: "it has a share", Fix: "detach it"}, nil
 	}
 	return o.Needs.CanLeave(ctx, id)
 }
@@ -134,14 +134,14 @@ func TestObstacleOfEqualHostUUIDsIsNamedBeforehand(t *testing.T) {
 	withObstacles(t, 3, func(d *desk, o *obstacles, others []haven.HostID) {
 		const named = `both have the same UUID \(fix: set host_uuid`
 		for _, h := range d.Hosts() {
-			h.Machine.Offer(haven.HostOffers{HostUUIDSHA: "cloned"})
+			h.Machine.Offer(haven.HostCapabilities{HostUUIDSHA: "cloned"})
 		}
 		d.Sleep(15 * time.Second)
 		d.expect("haven status --check", 0) // A failover needs no migration.
 		d.expect("haven vms {vm}", 0, "not to .*"+named)
 		d.expect(rollDryRun, cli.ExitFailed, named)
 		d.expect(drainAndWait, cli.ExitRefused, named)
-		d.Host(others[1]).Machine.Offer(haven.HostOffers{HostUUIDSHA: "its own"})
+		d.Host(others[1]).Machine.Offer(haven.HostCapabilities{HostUUIDSHA: "its own"})
 		d.Sleep(15 * time.Second)
 		d.expect(drainAndWait, 0)
 		o.wantTried(d, others[1])

@@ -33,7 +33,7 @@ func slowServer() sim.Hardware { return sim.Hardware{BMCBoot: 30 * time.Second, 
 // untilRejoined waits until a host's present boot has registered, and all hosts and VMs are up.
 func (d *desk) untilRejoined(h *sim.Host) {
 	d.Until("the return of "+string(h.ID), 7*time.Minute, func() (back bool) {
-		d.Ledger(func(s *ledger.State) { back = s.Hosts[h.ID].Boot == h.Boot() && !s.Hosts[h.ID].ProvedDead() })
+		d.Ledger(func(s *ledger.State) { back = s.Hosts[h.ID].Boot == h.Boot() && !s.Hosts[h.ID].HasProof() })
 		return back
 	})
 	untilUp(d.Cluster, len(d.Hosts()))

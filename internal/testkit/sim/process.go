@@ -13,7 +13,7 @@ import (
 
 // process is a simulated agent or helper process.
 type process struct {
-	beats      *helper.Heartbeats // nil for an agent
+	heartbeats *helper.Heartbeats // nil for an agent
 	disarm     func()             // what a helper with a watchdog does at SIGTERM
 	processRun *processRun
 	net        *simnet.Process

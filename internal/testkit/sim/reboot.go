@@ -79,7 +79,7 @@ func (h *Host) StopServices(guests GuestAction) {
 
 // allStoresWork reports whether the host has stores, and can write to all of them.
 func (h *Host) allStoresWork() bool {
-	stores := h.c.beatStores()
+	stores := h.c.heartbeatStores()
 	return len(stores) > 0 && !slices.ContainsFunc(stores, func(s *store) bool { return !s.works(h.ID) })
 }
 
@@ -91,12 +91,12 @@ func (h *Host) endHelper(boot haven.BootID) bool {
 	h.mu.Lock()
 	p := h.helper
 	h.mu.Unlock()
-	if p == nil || p.processRun.boot != boot || p.beats == nil {
+	if p == nil || p.processRun.boot != boot || p.heartbeats == nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), helperStopTimeout)
 	defer cancel()
-	p.beats.MarkStopping(ctx)
+	p.heartbeats.MarkStopping(ctx)
 	p.stop()
 	select {
 	case <-p.ended:

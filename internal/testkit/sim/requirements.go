@@ -27,12 +27,12 @@ func (c *Cluster) withRequirements(xml []byte, n int) []byte {
 // RemoveBridge takes the guests' bridge from a host, or gives it back.
 func (c *Cluster) RemoveBridge(h *Host, on bool) {
 	c.recordFault(on, h, "lacks the bridge "+guestBridge)
-	offers := haven.HostOffers{Networks: []string{"bridge:" + guestBridge}}
+	capabilities := haven.HostCapabilities{Networks: []string{"bridge:" + guestBridge}}
 	if on {
-		offers.Networks = []string{"bridge:other"}
+		capabilities.Networks = []string{"bridge:other"}
 		c.undoOnce(func() { c.RemoveBridge(h, false) })
 	}
-	h.Machine.Offer(offers)
+	h.Machine.Offer(capabilities)
 }
 
 // RemoveFilter takes the guests' network filter from a host, or gives it back.

@@ -105,12 +105,12 @@ func (k *checker) sample() {
 			k.quorate[h.ID] = now
 		}
 		lands := false
-		for _, store := range k.c.beatStores() {
+		for _, store := range k.c.heartbeatStores() {
 			lands = lands || store.works(h.ID)
 			anyStore = anyStore || store.fault(h.ID) == StoreTears // It takes every write, and returns half of the reads whole.
 		}
 		anyStore = anyStore || lands
-		since(k.beating, h.ID, lands && s.power && !s.frozen && (s.agent || s.helper), now)
+		since(k.writingSince, h.ID, lands && s.power && !s.frozen && (s.agent || s.helper), now)
 		since(k.failingSince, h.ID, !s.power || s.frozen || talking <= len(k.boots)/2, now)
 	}
 	k.samplePOST(all, now)

@@ -23,7 +23,7 @@ type bill struct {
 	master      float64       // octets a second that the master sends
 	leader      haven.HostID  // the master at that time
 	masterCPU   float64       // of a core
-	records     float64       // beats a second that a host reads that has no vote
+	records     float64       // heartbeats a second that a host reads that has no vote
 	found       time.Duration // from a power cut to the verdict, for the last of the hosts
 	restarted   time.Duration // and until the last of their VMs ran elsewhere
 	replaced    time.Duration // from a power cut of the master's host to the verdict of the next master

@@ -38,8 +38,8 @@ func (h *Host) openSettings(l *processRun, d *agent.Deps) {
 	d.SaveSettled = func(mark string) error {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if p := h.helper; p != nil && p.beats != nil && !l.dead() {
-			p.beats.AgentSettled(mark)
+		if p := h.helper; p != nil && p.heartbeats != nil && !l.dead() {
+			p.heartbeats.AgentSettled(mark)
 		}
 		return nil
 	}

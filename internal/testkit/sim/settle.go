@@ -233,7 +233,7 @@ func (c *Cluster) missing(mayMove bool) string {
 			reg := s.Hosts[h.ID]
 			if reg == nil || reg.Boot != h.Boot() {
 				say("%s is not registered in its present boot", h.ID)
-			} else if reg.ProvedDead() {
+			} else if reg.HasProof() {
 				say("%s lives and is proved dead", h.ID)
 			}
 		}

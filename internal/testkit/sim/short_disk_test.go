@@ -25,7 +25,7 @@ func (u unscanned) Check(ctx context.Context, needs []haven.Need, home bool) []h
 	all := u.Needs.Check(ctx, needs, home)
 	for i, need := range needs {
 		if _, short := u.hosts.Load(u.host); short && need.Kind == haven.NeedDisk && !home {
-			all[i] = haven.NeedCheck{Met: haven.No, TooShort: true, Problem: "the disk is shorter", Remedy: "rescan it"}
+			all[i] = haven.NeedCheck{Met: haven.No, TooShort: true, Problem: "the disk is shorter", Fix: "rescan it"}
 		}
 	}
 	return all

@@ -284,7 +284,7 @@ const Grace = 3 * time.Second
 
 func (c *Cluster) yaml() string {
 	var stores []string
-	for _, s := range c.beatStores() {
+	for _, s := range c.heartbeatStores() {
 		stores = append(stores, fmt.Sprintf("{name: %s, type: dir, path: /%s}", s.name, s.name))
 	}
 	var y strings.Builder

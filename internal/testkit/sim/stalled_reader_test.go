@@ -13,7 +13,7 @@ import (
 // expectNoProof fails the script if the ledger has a proof that h is dead.
 func expectNoProof(c *sim.Cluster, h *sim.Host) {
 	read := c.Ledger(func(s *ledger.State) {
-		if s.Hosts[h.ID].ProvedDead() {
+		if s.Hosts[h.ID].HasProof() {
 			c.Broken("%s is proved dead while its helper writes heartbeats", h.ID)
 		}
 	})

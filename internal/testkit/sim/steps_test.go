@@ -72,7 +72,7 @@ func stride(what, who string) int {
 func confirmUntilTaken(c *sim.Cluster, h *sim.Host) {
 	for range 60 {
 		proved := false
-		c.Ledger(func(s *ledger.State) { proved = s.Hosts[h.ID].ProvedDead() })
+		c.Ledger(func(s *ledger.State) { proved = s.Hosts[h.ID].HasProof() })
 		if proved {
 			return
 		}

@@ -271,7 +271,7 @@ func TestStorageCut(t *testing.T) {
 			h := notMaster(c, 3)
 			h.SetAccess(sim.LUN, false)
 			c.Sleep(time.Minute)
-			if v := hostView(c, h); !slices.ContainsFunc(v.Devices, func(d client.DeviceWord) bool { return strings.Contains(d.Detail, "haven fence readmit") }) {
+			if v := hostView(c, h); !slices.ContainsFunc(v.Devices, func(d client.DeviceStatus) bool { return strings.Contains(d.Detail, "haven fence readmit") }) {
 				c.Broken("no test fails: %+v", v.Devices)
 			}
 			stall(h)

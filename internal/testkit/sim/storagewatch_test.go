@@ -225,11 +225,11 @@ func TestAgentsWithoutStorageTest(t *testing.T) {
 func TestStatusWarns(t *testing.T) {
 	stopHelper := func(c *sim.Cluster) func() { return c.KillHelper(c.At(2)) }
 	tests := []struct {
-		name    string
-		noBeats bool
-		cause   client.Cause
-		hosts   int
-		fault   func(*sim.Cluster) (repair func())
+		name         string
+		noHeartbeats bool
+		cause        client.Cause
+		hosts        int
+		fault        func(*sim.Cluster) (repair func())
 	}{
 		{"stopped helper", false, client.CauseHelperDown, 1, stopHelper},
 		{"stopped helper without a store", true, client.CauseHelperDown, 1, stopHelper},
@@ -259,7 +259,7 @@ func TestStatusWarns(t *testing.T) {
 				repair()
 				untilListed(c, 20*time.Second, tt.cause, "")
 			})
-			s.Stores, s.NoHeartbeats, s.Datastores = 2, tt.noBeats, []sim.Datastore{{}, {}}
+			s.Stores, s.NoHeartbeats, s.Datastores = 2, tt.noHeartbeats, []sim.Datastore{{}, {}}
 			run(t, s)
 		})
 	}

@@ -44,7 +44,7 @@ const (
 	storeLags  = 2500 * time.Millisecond
 )
 
-type beatKey struct {
+type heartbeatKey struct {
 	host   haven.HostID
 	writer storagebeat.Writer
 }
@@ -86,8 +86,8 @@ func newStore(c *Cluster, n int) *store {
 	}
 }
 
-// beatStores returns the stores that are configured for heartbeats.
-func (c *Cluster) beatStores() []*store {
+// heartbeatStores returns the stores that are configured for heartbeats.
+func (c *Cluster) heartbeatStores() []*store {
 	if c.s.NoHeartbeats {
 		return nil
 	}
@@ -269,7 +269,7 @@ func (d device) ReadAll(ctx context.Context) (storagebeat.Contents, error) {
 
 // ReadHosts implements [storagebeat.HostReader].
 func (d device) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebeat.Contents, error) {
-	f, err := d.enter(ctx, readBeatsRequests)
+	f, err := d.enter(ctx, readHeartbeatsRequests)
 	if err != nil {
 		return storagebeat.Contents{}, err
 	}
@@ -278,10 +278,10 @@ func (d device) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 	d.s.reads++
 	torn := f == StoreTears && d.s.reads%2 == 0
 	at := d.s.found(f)
-	c := storagebeat.Contents{Identity: at.identity, Pills: at.readPills(torn), Beats: make([]storagebeat.RawBeat, 0, 2*len(hosts))}
+	c := storagebeat.Contents{Identity: at.identity, Pills: at.readPills(torn), Heartbeats: make([]storagebeat.RawHeartbeat, 0, 2*len(hosts))}
 	for _, host := range hosts {
 		for _, writer := range []storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper} {
-			data, written := at.records[beatKey{host, writer}] // Records are immutable, so no copy is needed.
+			data, written := at.records[heartbeatKey{host, writer}] // Records are immutable, so no copy is needed.
 			if !written {
 				continue
 			}
@@ -289,23 +289,23 @@ func (d device) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 				data = slices.Clone(data)
 				clear(data[len(data)/2:])
 			}
-			c.Beats = append(c.Beats, storagebeat.RawBeat{Host: host, Writer: writer, Data: data})
+			c.Heartbeats = append(c.Heartbeats, storagebeat.RawHeartbeat{Host: host, Writer: writer, Data: data})
 		}
 	}
 	if d.s.onDRBD.Load() {
 		c.Mirror = "DRBD"
 	}
-	d.l.h.records.Add(uint64(len(c.Beats)))
+	d.l.h.records.Add(uint64(len(c.Heartbeats)))
 	return c, nil
 }
 
 // Write writes one record. A write that timed out may still take effect later.
-func (d device) Write(ctx context.Context, b storagebeat.RawBeat) error {
+func (d device) Write(ctx context.Context, b storagebeat.RawHeartbeat) error {
 	if d.l.dead() {
 		return errGone
 	}
 	behindGate := d.s.isGated(d.l.h.ID)
-	f, err := d.enter(ctx, writeBeatRequests)
+	f, err := d.enter(ctx, writeHeartbeatRequests)
 	if err == nil && f == StoreReadOnly {
 		err = errIO
 	}
@@ -315,7 +315,7 @@ func (d device) Write(ctx context.Context, b storagebeat.RawBeat) error {
 	}
 	land := func() {
 		if !d.s.isGated(d.l.h.ID) || d.s.c.nfs.hasSession(d.l.boot) { // An open gate would let it make a new session.
-			at.records[beatKey{b.Host, b.Writer}], at.last[b.Host] = b.Data, b.Data
+			at.records[heartbeatKey{b.Host, b.Writer}], at.last[b.Host] = b.Data, b.Data
 		}
 	}
 	switch {

@@ -12,10 +12,10 @@ const (
 	readRequests  = 2 // through an open file
 	writeRequests = 3
 
-	readBeatsRequests = 5 + readRequests // all records are opened and read at once
-	writeBeatRequests = nameRequests + writeRequests
-	writePillRequests = readBeatsRequests + writeBeatRequests
-	checkDiskRequests = readBeatsRequests // an image is opened and read
+	readHeartbeatsRequests = 5 + readRequests // all records are opened and read at once
+	writeHeartbeatRequests = nameRequests + writeRequests
+	writePillRequests      = readHeartbeatsRequests + writeHeartbeatRequests
+	checkDiskRequests      = readHeartbeatsRequests // an image is opened and read
 )
 
 // DelayStores adds a time to each request that any host sends to a store. One operation is several requests.

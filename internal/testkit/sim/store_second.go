@@ -12,7 +12,7 @@ const StoreSecond StoreFault = "is another one of this cluster"
 // storeData is the content of one store.
 type storeData struct {
 	identity storagebeat.Identity
-	records  map[beatKey][]byte
+	records  map[heartbeatKey][]byte
 	last     map[haven.HostID][]byte // the latest record from either the agent or the helper
 	pills    map[haven.HostID][]byte
 	votes    map[int][]byte // by block
@@ -20,7 +20,7 @@ type storeData struct {
 
 // newStoreData returns empty content for the n-th store or, if second is set, for its substitute.
 func newStoreData(n int, second bool) *storeData {
-	s := &storeData{records: map[beatKey][]byte{}, last: map[haven.HostID][]byte{}, pills: map[haven.HostID][]byte{}, votes: map[int][]byte{}}
+	s := &storeData{records: map[heartbeatKey][]byte{}, last: map[haven.HostID][]byte{}, pills: map[haven.HostID][]byte{}, votes: map[int][]byte{}}
 	s.identity.ID[0], s.identity.ID[15], s.identity.Cluster = 1, byte(n+1), clusterName
 	if second {
 		s.identity.ID[0] = 2
@@ -60,7 +60,7 @@ func (s *store) secondCounts() bool {
 
 // misplaced rejects a record that was encoded for the other store, as every real backend does. Decoding is
 // slow, so it is skipped until the second store has been used.
-func (s *store) misplaced(at *storeData, b storagebeat.RawBeat) error {
+func (s *store) misplaced(at *storeData, b storagebeat.RawHeartbeat) error {
 	if !s.mixed.Load() {
 		return nil
 	}
@@ -70,7 +70,7 @@ func (s *store) misplaced(at *storeData, b storagebeat.RawBeat) error {
 
 // MirrorStores makes the hosts find their heartbeat stores on DRBD, or no longer.
 func (c *Cluster) MirrorStores(mirrored bool) {
-	for _, s := range c.beatStores() {
+	for _, s := range c.heartbeatStores() {
 		s.onDRBD.Store(mirrored)
 	}
 }

@@ -18,8 +18,8 @@ import (
 func TestSuspectThatLives(t *testing.T) {
 	race.Skip(t)
 	for name, tt := range map[string]struct {
-		noBeats bool
-		silence func(c *sim.Cluster, h *sim.Host)
+		noHeartbeats bool
+		silence      func(c *sim.Cluster, h *sim.Host)
 	}{
 		"its helper answers": {true, func(_ *sim.Cluster, h *sim.Host) { h.KillAgent() }},
 		"a neighbour reads its beats": {false, func(c *sim.Cluster, h *sim.Host) {
@@ -29,7 +29,7 @@ func TestSuspectThatLives(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			run(t, sim.Scenario{Seed: 1, VMs: 3, NoHeartbeats: tt.noBeats, PoolApart: true, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
+			run(t, sim.Scenario{Seed: 1, VMs: 3, NoHeartbeats: tt.noHeartbeats, PoolApart: true, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
 				h := c.Follower()
 				tt.silence(c, h)
 				for range 10 {

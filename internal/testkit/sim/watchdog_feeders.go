@@ -47,7 +47,7 @@ func (d *watchdog) backup(l *processRun, log *slog.Logger) *feeding.BackupFeeder
 }
 
 // disarmer returns what a stopping helper needs to disarm the device.
-func (d *watchdog) disarmer(l *processRun, beats *helper.Heartbeats, endFeeding func()) feeding.Disarmer {
+func (d *watchdog) disarmer(l *processRun, heartbeats *helper.Heartbeats, endFeeding func()) feeding.Disarmer {
 	h, holder := d.h, watchdogHolder{d, l}
 	return feeding.Disarmer{
 		ExcludeAgents: func() (func(), error) {
@@ -60,7 +60,7 @@ func (d *watchdog) disarmer(l *processRun, beats *helper.Heartbeats, endFeeding 
 			return func() { h.dataDirLocked.Store(false) }, nil
 		},
 		Save:     func(r keeping.Record) error { return d.do(l, false, func() { d.record = r }) },
-		Withdraw: beats.WithdrawDeadline, EndFeeding: endFeeding,
+		Withdraw: heartbeats.WithdrawDeadline, EndFeeding: endFeeding,
 		StopDevice: func(path string) error {
 			device, err := holder.Take(path)
 			if err == nil {

@@ -90,14 +90,14 @@ func TestDisarmStopsWatchdogs(t *testing.T) {
 }
 
 func TestDisarmNamesRunningWatchdogs(t *testing.T) {
-	for remedy, fault := range map[string]func(*desk){
+	for fix, fault := range map[string]func(*desk){
 		"Its agent does not report": func(d *desk) { d.Isolate(d.h, true) },
 		"For the cause":             func(d *desk) { d.h.HolderDown(true) },
 	} {
-		t.Run(remedy, func(t *testing.T) {
+		t.Run(fix, func(t *testing.T) {
 			whenReady(t, withWatchdogs(3), func(d *desk) {
 				fault(d)
-				d.expect("haven disarm --reason switch", 0, "could not stop the watchdog of {host}.* "+remedy, "!All watchdogs", "!"+string(d.at.ID))
+				d.expect("haven disarm --reason switch", 0, "could not stop the watchdog of {host}.* "+fix, "!All watchdogs", "!"+string(d.at.ID))
 			})
 		})
 	}

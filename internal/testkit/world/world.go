@@ -118,20 +118,20 @@ type Machine struct {
 	startTakes, moveTakes time.Duration
 	hookTakes             time.Duration // see SlowHook
 	// refuses makes starts fail; see Deaf and Stuck for the others.
-	refuses     error
-	deaf, stuck bool
-	down        bool                         // see Down
-	mistaken    map[haven.VMID]haven.VMState // see Mistake
-	lacks       []string                     // see Lack
-	noFilters   bool                         // see LackFilters
-	offers      haven.HostOffers             // see Offer
-	aside       []haven.VMID
-	hints       chan struct{}
-	strands     bool // see Strand
-	quirks      MigrationQuirks
-	cut         []string     // see CutOff
-	kept        []haven.VMID // see KeepDefinition
-	runs        int          // counts the starts of VMs
+	refuses      error
+	deaf, stuck  bool
+	down         bool                         // see Down
+	mistaken     map[haven.VMID]haven.VMState // see Mistake
+	lacks        []string                     // see Lack
+	noFilters    bool                         // see LackFilters
+	capabilities haven.HostCapabilities       // see Offer
+	aside        []haven.VMID
+	hints        chan struct{}
+	strands      bool // see Strand
+	quirks       MigrationQuirks
+	cut          []string     // see CutOff
+	kept         []haven.VMID // see KeepDefinition
+	runs         int          // counts the starts of VMs
 
 	shutdownErr error                  // see RefuseShutdowns
 	gate        func(disk string) bool // see SetGate

@@ -20,7 +20,7 @@ func TestHoldsTableIsGenerated(t *testing.T) {
 	want.WriteString("| Hold | Applies to | Cause | What to do |\n|---|---|---|---|\n")
 	for _, reason := range holds.Reasons() {
 		m := holds.Of(reason).Manual
-		fmt.Fprintf(&want, "| `%s` | %s | %s | %s |\n", reason, m.AppliesTo, m.Cause, m.Remedy)
+		fmt.Fprintf(&want, "| `%s` | %s | %s | %s |\n", reason, m.AppliesTo, m.Cause, m.Fix)
 	}
 	head, rest, _ := strings.Cut(string(page), begin)
 	got, tail, _ := strings.Cut(rest, end)

@@ -44,7 +44,7 @@ func profiles(t *testing.T) []profile {
 			{"silence", c.Silence, d.Silence},
 			{"rounds", c.Rounds, d.Rounds},
 			{"round_interval", c.RoundInterval, d.Round},
-			{"interval", p.c.Heartbeat.Interval, d.BeatInterval},
+			{"interval", p.c.Heartbeat.Interval, d.HeartbeatInterval},
 			{"stale_after", p.c.Heartbeat.StaleAfter, d.StaleAfter},
 			{"off_readings", c.OffReadings, d.OffReadings},
 			{"off_reading_gap", c.OffReadingGap, d.OffGap},
@@ -167,13 +167,13 @@ func byProfile(all []profile) string {
 	span("An agent's answer counts as a sign of life for", func(d detector.Config) time.Duration { return d.ProbeFresh })
 	span("An answer from the helper or the TCP port counts for", func(d detector.Config) time.Duration { return d.Silence / 2 })
 	span("A report of disk activity counts for", func(d detector.Config) time.Duration { return d.Silence })
-	span("Heartbeat interval", func(d detector.Config) time.Duration { return d.BeatInterval })
+	span("Heartbeat interval", func(d detector.Config) time.Duration { return d.HeartbeatInterval })
 	span("A heartbeat or another observer's report is stale after", func(d detector.Config) time.Duration { return d.StaleAfter })
 	row("Off readings needed for a proof", func(p profile) string { return strconv.Itoa(p.d.OffReadings) })
 	span("Minimum gap between them", func(d detector.Config) time.Duration { return d.OffGap })
 	span("Their maximum age", func(d detector.Config) time.Duration { return d.OffFresh })
 	span("Minimum age of the last heartbeat for that proof", func(d detector.Config) time.Duration {
-		return time.Duration(d.OffBeatAge * float64(d.BeatInterval))
+		return time.Duration(d.OffHeartbeatAge * float64(d.HeartbeatInterval))
 	})
 	span("Interval between readings of a suspect's BMC", func(d detector.Config) time.Duration { return d.PowerEvery })
 	span("The same, after 30 s of suspicion", func(d detector.Config) time.Duration { return max(d.PowerEvery, 5*time.Second) })

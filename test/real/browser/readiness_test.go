@@ -36,11 +36,11 @@ func (s *suite) notGreen(t *testing.T) {
 	p, api := s.openMock(t, m)
 	p.until("the map marks the VM", says("#map .vm.is-bad", "storage fault"))
 	p.picture("storage fault")
-	api.set("/v1/vms", []client.VM{{VM: "1", Name: "db", Owner: "kvm-001", State: haven.VMRunning, StorageProblem: problem, StorageRemedy: "allow writes"}})
+	api.set("/v1/vms", []client.VM{{VM: "1", Name: "db", Owner: "kvm-001", State: haven.VMRunning, StorageProblem: problem, StorageFix: "allow writes"}})
 	p.view("#/vms", "VMs")
 	p.until("so does the list", says("#view .word.bad", "storage fault")+" && "+says("#view", problem))
 
-	devices := []client.DeviceWord{{Device: "bmc", Tested: time.Now(), Why: "its GUID has changed"}}
+	devices := []client.DeviceStatus{{Device: "bmc", Tested: time.Now(), Why: "its GUID has changed"}}
 	api.set("/v1/hosts", []client.Host{{Host: "kvm-001", Registered: true, Verdict: haven.VerdictHealthy, Devices: devices}})
 	p.view("#/hosts/kvm-001", "kvm-001")
 	p.until("the test has failed", says(`[data-label="Test"] .bad`, "not trusted"))

@@ -142,7 +142,7 @@ func (s *suite) renderedText(t *testing.T) {
 		Host: "kvm-001", Registered: true, Verdict: haven.VerdictHealthy,
 		Quarantine: stored, QuarantineText: "7 dropouts in 10 min", WrongDevice: stored, WrongDeviceText: "the BMC is another host's",
 		Watchdog: &client.HostWatchdog{State: "waiting", Why: stored, WhyText: "counting down"},
-		Devices:  []client.DeviceWord{{Device: "bmc", Failed: "auth", Detail: stored, DetailText: "wrong password", Why: stored, WhyText: "never read"}},
+		Devices:  []client.DeviceStatus{{Device: "bmc", Failed: "auth", Detail: stored, DetailText: "wrong password", Why: stored, WhyText: "never read"}},
 	}})
 	p.view("#/hosts/kvm-001", "kvm-001")
 	for _, text := range []string{"7 dropouts in 10 min", "the BMC is another host's", "counting down", "wrong password", "never read"} {

@@ -180,7 +180,7 @@ func sandboxed(t *testing.T, m *machine) {
 }
 
 // watches: in its sandbox the helper asks libvirt, sees processes of others and writes
-// its beats.
+// its heartbeats.
 func watches(m *machine) {
 	m.t.Helper()
 	m.comes(`haven store dump s1 | grep -E '^kvm-01 +helper .* 0$'`)

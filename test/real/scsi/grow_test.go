@@ -81,8 +81,8 @@ func TestGrownLUNNeedsARescan(t *testing.T) {
 		return needs.Check(t.Context(), slices.DeleteFunc(list, func(n haven.Need) bool { return !n.HoldsData() }), false)[0]
 	}
 	devices := func() string {
-		offers, _ := virt.Offers(t.Context())
-		return offers.BlockDevicesSHA
+		capabilities, _ := virt.Capabilities(t.Context())
+		return capabilities.BlockDevicesSHA
 	}
 	if got := check(); got.Met != haven.Yes {
 		t.Fatalf("before the LUN grows: %s", got)
@@ -99,7 +99,7 @@ func TestGrownLUNNeedsARescan(t *testing.T) {
 		t.Helper()
 		got := check()
 		t.Logf("%s: %s", when, got)
-		if got.Met != haven.No || !strings.Contains(got.Remedy, "rescan-scsi-bus.sh --resize") || writeLastBlock(other) == nil {
+		if got.Met != haven.No || !strings.Contains(got.Fix, "rescan-scsi-bus.sh --resize") || writeLastBlock(other) == nil {
 			t.Fatalf("%s, the write must fail and the host be refused: %+v", when, got)
 		}
 	}

@@ -82,7 +82,7 @@ func leaseMasterMutants() []mutant {
 			{name: "a withdrawal by heartbeat is ignored", promise: "P2", old: "if s.Watchdog = 0; s.Lease {", new: "if s.Watchdog = 0; true {"},
 		}),
 		inLeaseFile("internal/agent/watch/detect/countdowns.go", "internal/agent/watch/detect", "Lease", []mutant{
-			{name: "the master overlooks the helper's withdrawal", promise: "P2", old: "v.Beat.Lease && helper.Beat.Lease && ", new: "v.Beat.Lease && "},
+			{name: "the master overlooks the helper's withdrawal", promise: "P2", old: "v.Heartbeat.Lease && helper.Heartbeat.Lease && ", new: "v.Heartbeat.Lease && "},
 			{name: "a neighbour overlooks the helper's withdrawal", promise: "P2", old: "b.Lease && helper.Lease && ", new: "b.Lease && "},
 		}),
 		inLeaseFile("internal/agent/master/leases.go", simulator, "TestNoLeaseWhileTheMaster|TestLeaseIsWithdrawn", []mutant{

@@ -4,7 +4,7 @@ import "slices"
 
 // mutants are the mistakes, in the order in which a recovery goes.
 func mutants() []mutant {
-	return append(slices.Concat(knowledgeMutants(), cutMutants(), pathMutants(), machineMutants(), twiceMutants(), storeVoteMutants(), nfsProtocolMutants(), firmwareMutants(), liveMutants(), membershipMutants(), rollMutants(), silentMutants(), settingsMutants(), joinMutants(), resetMutants(), storageMutants(), guestNetworkMutants(), predictionMutants(), historyMutants(), takeoverMutants(), novaMutants(), linkMutants(), writerMutants(), guardMutants(), oldStateMutants(), waitMutants(), watchdogMutants(), watchdogChipMutants(), recordMutants(), rebalanceMutants(), revisionMutants(), lockReleaseMutants(), standingCheckMutants(), leaseMutants()), []mutant{
+	return append(slices.Concat(knowledgeMutants(), cutMutants(), pathMutants(), machineMutants(), twiceMutants(), storeVoteMutants(), nfsProtocolMutants(), firmwareMutants(), liveMutants(), membershipMutants(), rollMutants(), silentMutants(), settingsMutants(), joinMutants(), resetMutants(), storageMutants(), guestNetworkMutants(), predictionMutants(), historyMutants(), takeoverMutants(), novaMutants(), linkMutants(), writerMutants(), guardMutants(), oldStateMutants(), waitMutants(), watchdogMutants(), watchdogChipMutants(), recordMutants(), rebalanceMutants(), revisionMutants(), lockReleaseMutants(), permanentCheckMutants(), leaseMutants()), []mutant{
 		{
 			name: "the status suggests confirming a host that shows signs of life", promise: "P2", file: "internal/explain/summary/advice.go",
 			old: "case showsLife(h):", new: "case false:", tests: "internal/explain/summary", only: "TestNoConfirmationForALivingHost",

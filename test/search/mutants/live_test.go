@@ -34,7 +34,7 @@ func liveMutants() []mutant {
 			old: "if err := st.d.CheckCuts(p.New); err != nil {", new: "if false {", tests: sim, only: "TestChangeOfFencing",
 		},
 		{
-			name: "the helper leaves a store that the master relies on", promise: "P4", file: "internal/daemon/helper/beats.go",
+			name: "the helper leaves a store that the master relies on", promise: "P4", file: "internal/daemon/helper/heartbeats.go",
 			old: " || b.agentSettledMark.Load() != cfg.SettledMark()", new: "", tests: sim, only: "TestChangeOfStores",
 		},
 		{

@@ -5,7 +5,7 @@ func revisionMutants() []mutant {
 	const sim, unheard = "internal/testkit/sim", "^TestUnheardDiskChanges$"
 	return []mutant{
 		{
-			name: "the helper's heartbeat lacks the disk checksums", promise: "P10", file: "internal/daemon/helper/beats.go",
+			name: "the helper's heartbeat lacks the disk checksums", promise: "P10", file: "internal/daemon/helper/heartbeats.go",
 			old: "s.complete, s.disks", new: "s.complete, haven.DiskSums{}", tests: sim, only: unheard,
 		},
 		{

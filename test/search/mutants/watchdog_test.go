@@ -6,7 +6,7 @@ func watchdogMutants() []mutant {
 	return []mutant{
 		{
 			name: "watchdog order: it stops before the cluster knows", promise: "P2", file: keeper, tests: tests,
-			old: "k.disarming && (len(k.record.Standing) == 0 || k.disarmWritten)", new: "k.disarming",
+			old: "k.disarming && (len(k.record.Guarantees) == 0 || k.disarmWritten)", new: "k.disarming",
 		},
 		{
 			name: "watchdog order: a heartbeat with a deadline announces the stop", promise: "P2", file: keeper, tests: tests,

@@ -217,8 +217,8 @@ func (n Needs) check(ctx context.Context, need haven.Need, home bool) haven.Need
 
 func needMet() haven.NeedCheck { return haven.NeedCheck{Met: haven.Yes} }
 
-func needUnmet(problem, remedy string) haven.NeedCheck {
-	return haven.NeedCheck{Met: haven.No, Problem: problem, Remedy: remedy}
+func needUnmet(problem, fix string) haven.NeedCheck {
+	return haven.NeedCheck{Met: haven.No, Problem: problem, Fix: fix}
 }
 
 // unknownNeedFormat is the result for a need that this version cannot interpret.
@@ -226,7 +226,7 @@ func unknownNeedFormat(need haven.Need) haven.NeedCheck {
 	return haven.NeedCheck{
 		Met:     haven.Unknown,
 		Problem: fmt.Sprintf("this version of Haven cannot check the requirement %s %s", need.Kind, need.Name),
-		Remedy:  "run the same version of Haven on all hosts",
+		Fix:     "run the same version of Haven on all hosts",
 	}
 }
 
@@ -235,7 +235,7 @@ func libvirtUnanswered(what string, err error) haven.NeedCheck {
 	return haven.NeedCheck{
 		Met:     haven.Unknown,
 		Problem: fmt.Sprintf("cannot check %s: %v", what, err),
-		Remedy:  "check that libvirt answers: virsh version",
+		Fix:     "check that libvirt answers: virsh version",
 	}
 }
 

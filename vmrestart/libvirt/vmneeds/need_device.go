@@ -64,7 +64,7 @@ func (n Needs) checkDevice(ctx context.Context, path, id string, want url.Values
 	if here.Bytes > 0 && here.Bytes < size {
 		return haven.NeedCheck{
 			Met: haven.No, TooShort: true, Problem: fmt.Sprintf("disk %s has %d bytes, but %d on the VM's host", path, here.Bytes, size),
-			Remedy: "rescan it with 'rescan-scsi-bus.sh --resize', and then 'multipathd resize map' or 'lvchange --refresh' if it uses these",
+			Fix: "rescan it with 'rescan-scsi-bus.sh --resize', and then 'multipathd resize map' or 'lvchange --refresh' if it uses these",
 		}
 	}
 	return needMet()

@@ -83,17 +83,17 @@ func (n Needs) checkEmulator(ctx context.Context, need haven.Need) haven.NeedChe
 			return storageUnanswered("emulator "+e.Path, err)
 		}
 	}
-	var missing, remedies []string
+	var missing, fixes []string
 	for _, maxAge := range []time.Duration{libvirt.CapabilitiesAge, recheckAge} {
 		have, err := n.Client.EmulatorSupport(ctx, e, maxAge)
 		if err != nil {
 			return emulatorFailed(e, err)
 		}
-		missing, remedies = nil, nil
+		missing, fixes = nil, nil
 		for _, key := range slices.Sorted(maps.Keys(want)) {
 			for _, v := range want[key] {
 				if have.Lacks(key, v) {
-					missing, remedies = append(missing, fmt.Sprintf(supportName(key), v)), append(remedies, supportRemedy(key))
+					missing, fixes = append(missing, fmt.Sprintf(supportName(key), v)), append(fixes, supportFix(key))
 				}
 			}
 		}
@@ -101,18 +101,18 @@ func (n Needs) checkEmulator(ctx context.Context, need haven.Need) haven.NeedChe
 			return needMet()
 		}
 	}
-	return needUnmet("libvirt and QEMU do not support "+strings.Join(missing, ", "), strings.Join(sortedNames(remedies), "; "))
+	return needUnmet("libvirt and QEMU do not support "+strings.Join(missing, ", "), strings.Join(sortedNames(fixes), "; "))
 }
 
 func emulatorFailed(e libvirt.Emulator, err error) haven.NeedCheck {
 	if !libvirt.EmulatorRefused(err) {
 		return libvirtUnanswered("the capabilities of QEMU", err)
 	}
-	remedy := "install the QEMU package that the VM's host has"
+	fix := "install the QEMU package that the VM's host has"
 	if e.Virt == "kvm" {
-		remedy = "check that /dev/kvm is usable (virt-host-validate qemu), and " + remedy
+		fix = "check that /dev/kvm is usable (virt-host-validate qemu), and " + fix
 	}
-	return needUnmet(fmt.Sprintf("cannot run %s guests of type %s: %v", cmp.Or(e.Arch, "native"), e.Virt, err), remedy)
+	return needUnmet(fmt.Sprintf("cannot run %s guests of type %s: %v", cmp.Or(e.Arch, "native"), e.Virt, err), fix)
 }
 
 func (n Needs) checkSecurityDriver(ctx context.Context, need haven.Need) haven.NeedCheck {

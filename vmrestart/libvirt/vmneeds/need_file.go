@@ -269,29 +269,29 @@ func (n Needs) checkFile(ctx context.Context, need haven.Need) haven.NeedCheck {
 	if !pathAbsent(err) {
 		return storageUnanswered(what, err)
 	}
-	remedy := cmp.Or(map[string]string{
+	fix := cmp.Or(map[string]string{
 		useProgram:   "install it, or copy it from the VM's host",
 		useDevice:    "load its kernel module, or remove the device from the VM",
 		useSocket:    "start the service that listens on it",
 		usePipe:      "create it: mkfifo " + plain.ShellQuote(path),
 		useDirectory: "create it, with the owner that it has on the VM's host: mkdir -p " + plain.ShellQuote(path),
 	}[need.Value], "copy it from the VM's host, or move it to shared storage")
-	return needUnmet(what+" does not exist", remedy+"; if a hook creates it, add "+path+" to restart.shared_paths")
+	return needUnmet(what+" does not exist", fix+"; if a hook creates it, add "+path+" to restart.shared_paths")
 }
 
 func (n Needs) checkFirmware(ctx context.Context, need haven.Need) haven.NeedCheck {
 	if n.declaredShared(need.Name) {
 		return needMet()
 	}
-	const remedy = "install the firmware package that the VM's host has (ovmf, edk2-ovmf), or copy the file from there"
+	const fix = "install the firmware package that the VM's host has (ovmf, edk2-ovmf), or copy the file from there"
 	what := "firmware " + need.Name
 	switch size, err := n.sizeOf(ctx, need.Name); {
 	case pathAbsent(err):
-		return needUnmet(what+" does not exist", remedy)
+		return needUnmet(what+" does not exist", fix)
 	case err != nil:
 		return storageUnanswered(what, err)
 	case size != "" && need.Value != "" && size != need.Value:
-		return needUnmet(fmt.Sprintf("%s has %s bytes, but the VM's has %s", what, size, need.Value), remedy)
+		return needUnmet(fmt.Sprintf("%s has %s bytes, but the VM's has %s", what, size, need.Value), fix)
 	}
 	return needMet()
 }

@@ -152,7 +152,7 @@ func unmetNeeds(t *testing.T, n Needs, needs []haven.Need, home bool) string {
 		if c.Met == haven.Yes {
 			continue
 		}
-		if c.Met != haven.No || c.Remedy == "" {
+		if c.Met != haven.No || c.Fix == "" {
 			t.Errorf("%+v: %+v", needs[i], c)
 		}
 		problems = append(problems, c.Problem)

@@ -61,7 +61,7 @@ func (n Needs) checkHugePages(need haven.Need, home bool) haven.NeedCheck {
 	}
 	standard, mounted, err := hugePageSizes(n.Client.Options().ProcRoot)
 	if err != nil {
-		return haven.NeedCheck{Met: haven.Unknown, Problem: "cannot check huge pages: " + err.Error(), Remedy: "let the agent read /proc"}
+		return haven.NeedCheck{Met: haven.Unknown, Problem: "cannot check huge pages: " + err.Error(), Fix: "let the agent read /proc"}
 	}
 	memfd := want.Get("source") == "memfd"
 	if size == 0 && !memfd && len(mounted) > 0 && !slices.Contains(mounted, standard) {

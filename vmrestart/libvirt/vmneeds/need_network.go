@@ -68,7 +68,7 @@ func (n Needs) checkInterface(need haven.Need) haven.NeedCheck {
 }
 
 // checkNetwork checks the contents of a libvirt network. That the network is missing is no
-// finding here, unless a portgroup is needed: HostOffers.Networks reports it.
+// finding here, unless a portgroup is needed: HostCapabilities.Networks reports it.
 func (n Needs) checkNetwork(ctx context.Context, need haven.Need) haven.NeedCheck {
 	what := "libvirt network " + need.Name
 	network, err := n.Client.ReadNetwork(ctx, need.Name)

@@ -68,7 +68,7 @@ func TestLabNetworkChecksAgreeWithStarts(t *testing.T) {
 	// A network without autostart is inactive after a boot.
 	offered := func(name string) bool {
 		t.Helper()
-		o, err := c.Offers(t.Context())
+		o, err := c.Capabilities(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

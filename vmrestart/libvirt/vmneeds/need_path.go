@@ -104,7 +104,7 @@ func (n Needs) checkMedium(ctx context.Context, need haven.Need, home bool) have
 		result = n.checkVolume(ctx, need, home)
 	}
 	if result.Met == haven.No {
-		result.Remedy = "eject it (virsh change-media VM DRIVE --eject --live --config), or " + result.Remedy
+		result.Fix = "eject it (virsh change-media VM DRIVE --eject --live --config), or " + result.Fix
 	}
 	return result
 }
@@ -126,9 +126,9 @@ func (n Needs) checkSameFile(ctx context.Context, f sameFile, trusted bool) have
 	what := f.noun + " " + f.path
 	const stale = ", but Haven then cannot notice a stale replica, as with DRBD"
 	declare := fmt.Sprintf("add %s to restart.shared_paths", sharedPathFor(f))
-	remedy := "move it to shared storage; if a hook activates it, " + declare + stale
+	fix := "move it to shared storage; if a hook activates it, " + declare + stale
 	if fileid.Shared(f.id) {
-		remedy = "mount or connect the same storage at this path; if a hook activates it, " + declare + stale
+		fix = "mount or connect the same storage at this path; if a hook activates it, " + declare + stale
 	}
 	id, err := n.Files.Identify(ctx, f.path)
 	switch {
@@ -136,9 +136,9 @@ func (n Needs) checkSameFile(ctx context.Context, f sameFile, trusted bool) have
 		return needMet()
 	case pathAbsent(err):
 		if (f.id == "" || fileid.Shared(f.id)) && f.noun != "volume" && !strings.HasPrefix(f.path, "/dev/") { // Hooks activate volumes and devices, and rarely files.
-			remedy = "restore it, or mount its storage"
+			fix = "restore it, or mount its storage"
 		}
-		return n.unlessUnmounted(ctx, f, needUnmet(what+" does not exist", remedy))
+		return n.unlessUnmounted(ctx, f, needUnmet(what+" does not exist", fix))
 	case errors.Is(err, fs.ErrPermission):
 		return needUnmet(what+" cannot be identified: permission denied",
 			"let root search its directories (with root_squash: chmod o+x), or "+declare)
@@ -147,16 +147,16 @@ func (n Needs) checkSameFile(ctx context.Context, f sameFile, trusted bool) have
 	case fileid.Same(f.id, id):
 		return needMet()
 	case fileid.Shared(f.id) && !fileid.Shared(id):
-		return n.unlessUnmounted(ctx, f, needUnmet(what+" is local here, but the VM uses one on shared storage", remedy))
+		return n.unlessUnmounted(ctx, f, needUnmet(what+" is local here, but the VM uses one on shared storage", fix))
 	case trusted:
 		return needMet()
 	case f.id == "":
 		return needUnmet(what+" may not be the one that the VM uses: on the VM's host it is missing or not accessible to root",
 			"make it accessible on the VM's host; if a hook activates it, "+declare)
 	case !fileid.Shared(f.id):
-		return needUnmet(what+" is not the one that the VM uses, which is local to the VM's host", remedy)
+		return needUnmet(what+" is not the one that the VM uses, which is local to the VM's host", fix)
 	}
-	return needUnmet(what+" is not the one that the VM uses", remedy)
+	return needUnmet(what+" is not the one that the VM uses", fix)
 }
 
 // unlessUnmounted returns unmet, or its cause if the file's shared file system is not mounted here.
@@ -168,7 +168,7 @@ func (n Needs) unlessUnmounted(ctx context.Context, f sameFile, unmet haven.Need
 	if point == "" {
 		return unmet
 	}
-	return haven.NeedCheck{Met: haven.No, Unmounted: true, Problem: point + " is not mounted", Remedy: "check that its server is up, and mount it"}
+	return haven.NeedCheck{Met: haven.No, Unmounted: true, Problem: point + " is not mounted", Fix: "check that its server is up, and mount it"}
 }
 
 // sharedPathFor suggests an entry of restart.shared_paths. That is the volume group for a
@@ -182,9 +182,9 @@ func sharedPathFor(f sameFile) string {
 }
 
 func storageUnanswered(what string, err error) haven.NeedCheck {
-	remedy := "check that its storage is reachable"
+	fix := "check that its storage is reachable"
 	if errors.Is(err, fs.ErrPermission) {
-		remedy = "let root search its directories (with root_squash: chmod o+x), or add it to restart.shared_paths"
+		fix = "let root search its directories (with root_squash: chmod o+x), or add it to restart.shared_paths"
 	}
-	return haven.NeedCheck{Met: haven.Unknown, Problem: fmt.Sprintf("cannot check %s: %v", what, err), Remedy: remedy}
+	return haven.NeedCheck{Met: haven.Unknown, Problem: fmt.Sprintf("cannot check %s: %v", what, err), Fix: fix}
 }

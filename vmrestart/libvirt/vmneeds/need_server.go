@@ -155,7 +155,7 @@ func (n Needs) checkAddress(need haven.Need, home bool) haven.NeedCheck {
 		return needMet()
 	}
 	unknown := func(err error) haven.NeedCheck {
-		return haven.NeedCheck{Problem: fmt.Sprintf("cannot check the address %s: %v", need.Name, err), Remedy: "check that 'ip address' and 'ss -ltun' work"}
+		return haven.NeedCheck{Problem: fmt.Sprintf("cannot check the address %s: %v", need.Name, err), Fix: "check that 'ip address' and 'ss -ltun' work"}
 	}
 	host, err := localnet.ReadHost(n.Client.Options().ProcRoot)
 	if err != nil {

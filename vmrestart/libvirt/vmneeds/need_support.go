@@ -20,7 +20,7 @@ func supportName(key string) string {
 	}[key]
 }
 
-func supportRemedy(key string) string {
+func supportFix(key string) string {
 	switch key {
 	case "vcpus":
 		return "lower the VM's maximum: virsh setvcpus VM COUNT --maximum --config"

@@ -63,8 +63,8 @@ func fakeHost(t *testing.T, changes ...func(*libvirt.Options)) (*libvirttest.Fak
 // wantCheck asserts a result, and a part of its problem or remedy.
 func wantCheck(t *testing.T, got haven.NeedCheck, met haven.Tri, text string) {
 	t.Helper()
-	explained := got.Problem != "" && got.Remedy != ""
-	if got.Met != met || explained == (met == haven.Yes) || !strings.Contains(got.Problem+": "+got.Remedy, text) {
+	explained := got.Problem != "" && got.Fix != ""
+	if got.Met != met || explained == (met == haven.Yes) || !strings.Contains(got.Problem+": "+got.Fix, text) {
 		t.Errorf("got %+v, want %v with %q", got, met, text)
 	}
 }

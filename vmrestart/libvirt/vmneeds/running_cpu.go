@@ -87,7 +87,7 @@ func (n Needs) checkGuestCPU(ctx context.Context, need haven.Need) haven.NeedChe
 // check compares the host's CPU with the value of a NeedGuestCPU or NeedWayBack.
 func (h hostCPU) check(kind haven.NeedKind, want url.Values) haven.NeedCheck {
 	const named = 5
-	const remedy = "set a CPU model that all hosts have (see 'virsh hypervisor-cpu-baseline')" + editAndRestartAdvice
+	const fix = "set a CPU model that all hosts have (see 'virsh hypervisor-cpu-baseline')" + editAndRestartAdvice
 	features := strings.Fields(want.Get("features"))
 	// Older versions of libvirt list vmx without its details.
 	if !slices.ContainsFunc(features, isVMXDetail) || !slices.ContainsFunc(h.features, isVMXDetail) {
@@ -96,12 +96,12 @@ func (h hostCPU) check(kind haven.NeedKind, want url.Values) haven.NeedCheck {
 	}
 	if kind == haven.NeedWayBack {
 		if gained := featuresExcept(h.features, append(features, want["hidden"]...)); len(gained) > 0 {
-			return needUnmet("the guest would gain the CPU features "+plain.JoinAtMost(gained, named)+", and could not migrate back", remedy)
+			return needUnmet("the guest would gain the CPU features "+plain.JoinAtMost(gained, named)+", and could not migrate back", fix)
 		}
 		return needMet()
 	}
 	if missing := featuresExcept(features, h.features); len(missing) > 0 {
-		return needUnmet("the CPU lacks "+plain.JoinAtMost(missing, named)+", which the running guest has", remedy)
+		return needUnmet("the CPU lacks "+plain.JoinAtMost(missing, named)+", which the running guest has", fix)
 	}
 	if model := want.Get("model"); model != "" && !slices.Contains(h.models, model) {
 		return needUnmet("the running guest's CPU model "+model+" is unknown", "upgrade QEMU and libvirt there")

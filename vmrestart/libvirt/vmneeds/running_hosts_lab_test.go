@@ -26,11 +26,11 @@ func TestLabCapabilitiesShowEqualHostUUIDs(t *testing.T) {
 		_ = l.from.Client.Destroy(context.WithoutCancel(t.Context()), id)
 		_ = l.to.Client.Destroy(context.WithoutCancel(t.Context()), id)
 	})
-	capabilities := func(n Needs) haven.HostOffers {
+	capabilities := func(n Needs) haven.HostCapabilities {
 		t.Helper()
-		o, err := n.Client.Offers(t.Context())
+		o, err := n.Client.Capabilities(t.Context())
 		if err != nil || o.HostUUIDSHA == "" {
-			t.Fatalf("Offers() = %+v, %v", o, err)
+			t.Fatalf("Capabilities() = %+v, %v", o, err)
 		}
 		return o
 	}
@@ -43,7 +43,7 @@ func TestLabCapabilitiesShowEqualHostUUIDs(t *testing.T) {
 	}
 	const daemonConf = "config/libvirt/libvirtd.conf"
 	own := read(l.target, daemonConf)
-	restartTarget := func(conf string) haven.HostOffers {
+	restartTarget := func(conf string) haven.HostCapabilities {
 		l.target.Kill()
 		l.target.Write(daemonConf, conf)
 		l.target.Run(l.target.Cmd.Path)

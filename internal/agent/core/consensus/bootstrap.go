@@ -118,7 +118,7 @@ func (nd *Node) LedgerSeen() string {
 	}
 	for _, s := range nd.d.Snapshots() {
 		for _, h := range s.Hosts {
-			if h.Host != nd.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
+			if h.Host != nd.d.Host && h.Agent.Seen && h.Agent.Heartbeat.KnowsLedger {
 				return fmt.Sprintf("the heartbeat of host %s on store %s reports one", h.Host, s.Store)
 			}
 		}

@@ -38,7 +38,7 @@ func (nd *Node) NewestGeneration() uint64 {
 		for i := range s.Hosts {
 			h := &s.Hosts[i]
 			if _, ours := nd.d.Config.Current().Host(h.Host); ours && h.Agent.Seen {
-				newest = max(newest, h.Agent.Beat.Term.Generation)
+				newest = max(newest, h.Agent.Heartbeat.Term.Generation)
 			}
 		}
 	}

@@ -182,14 +182,14 @@ func (nd *Node) ViewOtherMasters() []quorum.OtherMaster {
 	for _, s := range snaps {
 		for i := range s.Hosts {
 			h := &s.Hosts[i]
-			beat := &h.Agent.Beat
-			if h.Agent.Moving != haven.Yes || beat.Master == "" || beat.Master == leader || beat.Master == nd.d.Host {
+			heartbeat := &h.Agent.Heartbeat
+			if h.Agent.Moving != haven.Yes || heartbeat.Master == "" || heartbeat.Master == leader || heartbeat.Master == nd.d.Host {
 				continue
 			}
-			followers[beat.Master] = append(followers[beat.Master], h.Host)
+			followers[heartbeat.Master] = append(followers[heartbeat.Master], h.Host)
 			// A host that lags behind a restored backup hears of a higher generation too,
 			// but then it has no leader of its own.
-			if g := beat.Term.Generation; beat.Master == h.Host && g > 0 && g != own && leader != "" {
+			if g := heartbeat.Term.Generation; heartbeat.Master == h.Host && g > 0 && g != own && leader != "" {
 				generations[h.Host] = g
 			}
 		}

@@ -61,15 +61,15 @@ func (nd *Node) sharesStore(name string) bool {
 }
 
 // OtherHeartbeat returns the heartbeat of another agent that advances on a store.
-func (nd *Node) OtherHeartbeat(store string) (storagebeat.Beat, bool) {
+func (nd *Node) OtherHeartbeat(store string) (storagebeat.Heartbeat, bool) {
 	for _, s := range nd.d.Snapshots() {
 		for _, h := range s.Hosts {
 			if s.Store == store && h.Host != nd.d.Host && h.Agent.Moving == haven.Yes {
-				return h.Agent.Beat, true
+				return h.Agent.Heartbeat, true
 			}
 		}
 	}
-	return storagebeat.Beat{}, false
+	return storagebeat.Heartbeat{}, false
 }
 
 func (nd *Node) voteKeys() (keys [][]byte) {

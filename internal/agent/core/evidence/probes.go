@@ -51,23 +51,23 @@ type NeighbourHeartbeats struct {
 	At          time.Time
 }
 
-// AddNeighbourBeats stores a neighbour's latest view of a suspect's heartbeats. Views of other hosts are
+// AddNeighbourHeartbeats stores a neighbour's latest view of a suspect's heartbeats. Views of other hosts are
 // dropped.
-func (e *Store) AddNeighbourBeats(suspect haven.HostID, t NeighbourHeartbeats) {
+func (e *Store) AddNeighbourHeartbeats(suspect haven.HostID, t NeighbourHeartbeats) {
 	t.Heartbeats = slices.DeleteFunc(t.Heartbeats, func(b peer.HeartbeatView) bool { return b.Host != suspect })
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.beats[suspect] == nil {
-		e.beats[suspect] = map[haven.HostID]NeighbourHeartbeats{}
+	if e.heartbeats[suspect] == nil {
+		e.heartbeats[suspect] = map[haven.HostID]NeighbourHeartbeats{}
 	}
-	e.beats[suspect][t.Observer] = t
+	e.heartbeats[suspect][t.Observer] = t
 }
 
 // NeighbourHeartbeats returns the views received since the given time, oldest first, and deletes older ones.
 func (e *Store) NeighbourHeartbeats(since time.Time) (all []NeighbourHeartbeats) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for suspect, by := range e.beats {
+	for suspect, by := range e.heartbeats {
 		for observer, t := range by {
 			if t.At.Before(since) {
 				delete(by, observer)
@@ -76,7 +76,7 @@ func (e *Store) NeighbourHeartbeats(since time.Time) (all []NeighbourHeartbeats)
 			}
 		}
 		if len(by) == 0 {
-			delete(e.beats, suspect)
+			delete(e.heartbeats, suspect)
 		}
 	}
 	slices.SortFunc(all, func(x, y NeighbourHeartbeats) int { return x.At.Compare(y.At) })

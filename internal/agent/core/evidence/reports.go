@@ -20,8 +20,8 @@ type HostReport struct {
 	// LastInventory is the latest inventory, however old; see CurrentInventory. Not every report repeats it.
 	LastInventory   haven.Inventory
 	inventorySHA    string
-	running         []haven.VMID     // of LastInventory
-	Capabilities    haven.HostOffers // also not repeated in every report
+	running         []haven.VMID           // of LastInventory
+	Capabilities    haven.HostCapabilities // also not repeated in every report
 	capabilitiesSHA string
 	usageAt         time.Time             // when Usage arrived
 	dropouts        map[string]dropoutRun // by store
@@ -104,7 +104,7 @@ func (h *HostReport) TakenForUnprotected() []haven.VMID {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(h.running), func(id haven.VMID) bool {
-		return slices.ContainsFunc(h.acknowledged.VMs, func(vm haven.VMStanding) bool { return vm.VM == id })
+		return slices.ContainsFunc(h.acknowledged.VMs, func(vm haven.VMAssignment) bool { return vm.VM == id })
 	})
 }
 
@@ -182,13 +182,13 @@ func (e *Store) hostsWhere(match func(*HostReport) bool) []haven.HostID {
 
 // ProtectedList is the status of the protected VMs as one host sees it, and its fingerprint.
 type ProtectedList struct {
-	VMs []haven.VMStanding
+	VMs []haven.VMAssignment
 	SHA string
 }
 
 // ProtectedFingerprint returns the fingerprint of a host's list. It is recomputed only when the list
 // changes.
-func (e *Store) ProtectedFingerprint(host haven.HostID, vms []haven.VMStanding) string {
+func (e *Store) ProtectedFingerprint(host haven.HostID, vms []haven.VMAssignment) string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if last, ok := e.protected[host]; !ok || !slices.Equal(last.VMs, vms) {

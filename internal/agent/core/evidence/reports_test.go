@@ -13,7 +13,7 @@ import (
 // unknown.
 func TestCapabilitiesAreSentOnce(t *testing.T) {
 	e := NewStore()
-	capabilities := &haven.HostOffers{Networks: []string{"network:lan"}}
+	capabilities := &haven.HostCapabilities{Networks: []string{"network:lan"}}
 	id := peer.Identity{Host: "kvm-02", Boot: "b1"}
 	add := func(r peer.Report) (bool, []string) {
 		r.Identity = id
@@ -58,11 +58,11 @@ func TestHostTakesAVMForUnprotectedUntilItAcknowledgesTheList(t *testing.T) {
 	if got := report("from another master"); len(got) != 0 {
 		t.Errorf("before this master has sent a list: %v", got)
 	}
-	onlyDB := e.ProtectedFingerprint("kvm-02", []haven.VMStanding{{VM: "db"}})
+	onlyDB := e.ProtectedFingerprint("kvm-02", []haven.VMAssignment{{VM: "db"}})
 	if got := report(onlyDB); len(got) != 1 || got[0] != "web" {
 		t.Errorf("while web is unprotected: %v", got)
 	}
-	both := e.ProtectedFingerprint("kvm-02", []haven.VMStanding{{VM: "db"}, {VM: "web"}})
+	both := e.ProtectedFingerprint("kvm-02", []haven.VMAssignment{{VM: "db"}, {VM: "web"}})
 	if got := report(onlyDB); len(got) != 1 || got[0] != "web" {
 		t.Errorf("after the new list was lost: %v", got)
 	}

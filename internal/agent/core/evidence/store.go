@@ -19,8 +19,8 @@ type Store struct {
 	mu      sync.Mutex
 	reports map[haven.HostID]*HostReport
 	probes  map[haven.HostID][]detector.Probe
-	// beats holds what neighbours read of a suspect's heartbeats, by suspect and observer.
-	beats map[haven.HostID]map[haven.HostID]NeighbourHeartbeats
+	// heartbeats holds what neighbours read of a suspect's heartbeats, by suspect and observer.
+	heartbeats map[haven.HostID]map[haven.HostID]NeighbourHeartbeats
 	// rejections holds the last identity of each host that the ledger rejected.
 	rejections map[haven.HostID]rejection
 	// rejectedReports holds the latest reports of hosts that the ledger rejected.
@@ -36,7 +36,7 @@ func NewStore() *Store {
 	return &Store{
 		reports: map[haven.HostID]*HostReport{}, probes: map[haven.HostID][]detector.Probe{},
 		rejections:      map[haven.HostID]rejection{},
-		beats:           map[haven.HostID]map[haven.HostID]NeighbourHeartbeats{},
+		heartbeats:      map[haven.HostID]map[haven.HostID]NeighbourHeartbeats{},
 		rejectedReports: map[haven.HostID]*HostReport{}, protected: map[haven.HostID]ProtectedList{},
 	}
 }
@@ -47,7 +47,7 @@ func (e *Store) ForgetReports() {
 	defer e.mu.Unlock()
 	e.reports = map[haven.HostID]*HostReport{}
 	clear(e.rejections)
-	clear(e.beats)
+	clear(e.heartbeats)
 	clear(e.rejectedReports)
 	clear(e.protected)
 }
@@ -58,11 +58,11 @@ func (e *Store) Forget(host haven.HostID) {
 	defer e.mu.Unlock()
 	delete(e.reports, host)
 	delete(e.probes, host)
-	delete(e.beats, host)
+	delete(e.heartbeats, host)
 	delete(e.rejections, host)
 	delete(e.rejectedReports, host)
 	delete(e.protected, host)
-	for _, byObserver := range e.beats {
+	for _, byObserver := range e.heartbeats {
 		delete(byObserver, host)
 	}
 }

@@ -21,7 +21,7 @@ type CapabilityCache struct {
 	refreshRequests chan struct{} // requests an early read
 
 	mu     sync.Mutex
-	latest haven.HostOffers
+	latest haven.HostCapabilities
 	sha    string // empty before the first read
 }
 
@@ -39,7 +39,7 @@ func (o *CapabilityCache) Refresh() {
 }
 
 // set stores the capabilities and reports whether they changed.
-func (o *CapabilityCache) set(found haven.HostOffers) bool {
+func (o *CapabilityCache) set(found haven.HostCapabilities) bool {
 	sha := evidence.Fingerprint(found)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -49,7 +49,7 @@ func (o *CapabilityCache) set(found haven.HostOffers) bool {
 }
 
 // Get returns the capabilities and their fingerprint.
-func (o *CapabilityCache) Get() (haven.HostOffers, string) {
+func (o *CapabilityCache) Get() (haven.HostCapabilities, string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.latest, o.sha
@@ -62,7 +62,7 @@ func (cp *Capabilities) Run(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		readCtx, cancel := context.WithTimeout(ctx, capabilitiesTimeout)
-		found, err := cp.d.Hypervisor.Offers(readCtx)
+		found, err := cp.d.Hypervisor.Capabilities(readCtx)
 		cancel()
 		if ctx.Err() != nil {
 			return

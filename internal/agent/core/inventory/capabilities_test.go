@@ -21,13 +21,13 @@ type hungCapabilities struct {
 	hung chan struct{}
 }
 
-func (h hungCapabilities) Offers(ctx context.Context) (haven.HostOffers, error) {
+func (h hungCapabilities) Capabilities(ctx context.Context) (haven.HostCapabilities, error) {
 	select {
 	case <-h.hung:
 		<-ctx.Done()
-		return haven.HostOffers{}, errors.New("no answer")
+		return haven.HostCapabilities{}, errors.New("no answer")
 	default:
-		return h.Hypervisor.Offers(ctx)
+		return h.Hypervisor.Capabilities(ctx)
 	}
 }
 
@@ -36,7 +36,7 @@ func TestCapabilitiesOfHungManagerAreUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		machine := world.New(nil).Add("kvm-01", 1)
 		machine.PowerOn()
-		machine.Offer(haven.HostOffers{Networks: []string{"network:lan"}})
+		machine.Offer(haven.HostCapabilities{Networks: []string{"network:lan"}})
 		h := hungCapabilities{machine.Hypervisor(), make(chan struct{})}
 		var reports atomic.Int32
 		a := New(Deps{Hypervisor: h, Log: slog.New(slog.DiscardHandler), Throttle: obs.NewThrottle(), ReportSoon: func() { reports.Add(1) }})

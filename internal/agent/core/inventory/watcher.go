@@ -25,7 +25,7 @@ const (
 type Source interface {
 	Inventory(ctx context.Context) (haven.Inventory, error)
 	Load(inv haven.Inventory) (haven.HostLoad, error)
-	Offers(ctx context.Context) (haven.HostOffers, error)
+	Capabilities(ctx context.Context) (haven.HostCapabilities, error)
 	Hints() <-chan struct{}
 }
 

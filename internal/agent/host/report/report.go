@@ -205,8 +205,8 @@ func (rp *Reporter) makeReport() *peer.Report {
 	// Read after the inventory, so that a VM which is missing there is already known as stopped.
 	rep.StoppedByResponse = rp.d.Executor.Released()
 	rep.RunningFor = rp.runningFor(orders)
-	offers, offersSHA := rp.d.Capabilities.Cache.Get()
-	rep.SentCapabilities, rep.CapabilitiesSHA = &offers, offersSHA
+	capabilities, capabilitiesSHA := rp.d.Capabilities.Cache.Get()
+	rep.SentCapabilities, rep.CapabilitiesSHA = &capabilities, capabilitiesSHA
 	rep.PoweringOff = rp.PoweringOff()
 	if !rp.Registered() {
 		rep.MigratedAway, _ = rp.d.Inventory.MigratedAway()

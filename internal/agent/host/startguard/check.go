@@ -124,7 +124,7 @@ func (g *Guard) buildClaim(ctx context.Context, s hook.StartRequest) peer.ClaimR
 	return peer.ClaimRequest{
 		Claim:             ledger.Claim{VM: s.VM, Name: s.Name, Boot: g.d.Boot, MemoryMiB: s.MemoryMiB, VCPUs: s.VCPUs, Writes: writes},
 		DisksUnidentified: err != nil, Override: s.Override, MaybeIncoming: s.MayBeIncomingMigration,
-		MigratedAway: last.State == haven.VMMigrating || last.Standing() == haven.StandingMoved,
+		MigratedAway: last.State == haven.VMMigrating || last.StateClass() == haven.ClassMoved,
 	}
 }
 

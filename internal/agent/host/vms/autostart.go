@@ -36,12 +36,12 @@ func (df *Definitions) ServeDisableAutostart(ctx context.Context, from haven.Hos
 	if err := df.refuseManaged(q.VM); err != nil {
 		return ans, err
 	}
-	was, err := df.takeAutostart(ctx, info, haven.VMStanding{VM: q.VM, Here: true})
+	was, err := df.takeAutostart(ctx, info, haven.VMAssignment{VM: q.VM, Here: true})
 	return peer.DisableAutostartAnswer{Autostart: was.Autostart}, err
 }
 
 // takeAutostart records that Haven starts a VM, and disables its autostart.
-func (df *Definitions) takeAutostart(ctx context.Context, info haven.VMInfo, vm haven.VMStanding) (AutostartRecord, error) {
+func (df *Definitions) takeAutostart(ctx context.Context, info haven.VMInfo, vm haven.VMAssignment) (AutostartRecord, error) {
 	was, err := df.takeovers.Take(ctx, info, vm, func() error {
 		err := df.d.Hypervisor.SetAutostart(ctx, info.ID, false)
 		if err == nil {

@@ -43,20 +43,20 @@ func TestAutostartIsSavedBeforeItIsDisabled(t *testing.T) {
 	}
 	m.err = errors.New("disk full")
 	k := newTakeovers(m, "boot-1", slog.New(slog.DiscardHandler))
-	if _, err := k.Take(t.Context(), info, haven.VMStanding{VM: vm1, Here: true}, disable); err == nil || calls != 0 {
+	if _, err := k.Take(t.Context(), info, haven.VMAssignment{VM: vm1, Here: true}, disable); err == nil || calls != 0 {
 		t.Errorf("on a disk that is full: %v, disabled %d times", err, calls)
 	}
 	m.err = nil
-	if _, err := k.Take(t.Context(), info, haven.VMStanding{VM: vm1, Here: true}, disable); err != nil || calls != 1 {
+	if _, err := k.Take(t.Context(), info, haven.VMAssignment{VM: vm1, Here: true}, disable); err != nil || calls != 1 {
 		t.Errorf("%v, disabled %d times", err, calls)
 	}
 	info.Autostart = false
 	k = newTakeovers(m, "boot-1", slog.New(slog.DiscardHandler)) // The agent restarts.
-	if was, err := k.Take(t.Context(), info, haven.VMStanding{VM: vm1, Here: true}, disable); err != nil || !was.Autostart || calls != 1 {
+	if was, err := k.Take(t.Context(), info, haven.VMAssignment{VM: vm1, Here: true}, disable); err != nil || !was.Autostart || calls != 1 {
 		t.Errorf("%+v, %v, disabled %d times", was, err, calls)
 	}
 	// A VM that came from another host keeps the autostart flag that the ledger has.
-	if was, err := k.Take(t.Context(), haven.VMInfo{ID: vm2}, haven.VMStanding{VM: vm2, Autostart: true}, disable); err != nil || !was.Autostart {
+	if was, err := k.Take(t.Context(), haven.VMInfo{ID: vm2}, haven.VMAssignment{VM: vm2, Autostart: true}, disable); err != nil || !was.Autostart {
 		t.Errorf("%+v, %v", was, err)
 	}
 }
@@ -67,10 +67,10 @@ func TestAutostartIsRestoredWhenVMStaysUnprotected(t *testing.T) {
 	begin := time.Now()
 	complete := haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: vm1}}}
 	hung := haven.Inventory{}
-	protected := []haven.VMStanding{{VM: vm1}}
+	protected := []haven.VMAssignment{{VM: vm1}}
 	type answer struct {
 		after     time.Duration
-		protected []haven.VMStanding
+		protected []haven.VMAssignment
 		inv       haven.Inventory
 		released  bool
 	}

@@ -30,7 +30,7 @@ type DefinitionEditor interface {
 // libvirt and keep a copy in SetAsideDir.
 type instructions struct {
 	At        time.Time
-	Protected []haven.VMStanding
+	Protected []haven.VMAssignment
 	setAside  []haven.VMID
 }
 
@@ -44,7 +44,7 @@ const (
 
 // SetInstructions takes the master's latest instructions for the definitions on this host. Only the
 // report loop calls it.
-func (df *Definitions) SetInstructions(protected []haven.VMStanding, setAside []haven.VMID) {
+func (df *Definitions) SetInstructions(protected []haven.VMAssignment, setAside []haven.VMID) {
 	protected = df.withoutManaged(protected)
 	df.protected.Store(&protected)
 	select { // There is no other sender, so the channel has room after this.
@@ -126,14 +126,14 @@ func (df *Definitions) orderPending(id haven.VMID) bool {
 }
 
 // protectedVMs returns the VMs that the master last reported as protected here, or nil if it has not yet.
-func (df *Definitions) protectedVMs() *[]haven.VMStanding { return df.protected.Load() }
+func (df *Definitions) protectedVMs() *[]haven.VMAssignment { return df.protected.Load() }
 
 // ProtectedHere returns a function that reports whether a VM is in the master's latest list of
 // protected VMs.
 func (df *Definitions) ProtectedHere() func(haven.VMID) bool {
 	protected := df.protectedVMs()
 	return func(id haven.VMID) bool {
-		return protected != nil && slices.ContainsFunc(*protected, func(s haven.VMStanding) bool { return s.VM == id })
+		return protected != nil && slices.ContainsFunc(*protected, func(s haven.VMAssignment) bool { return s.VM == id })
 	}
 }
 
@@ -148,12 +148,12 @@ func (df *Definitions) refuseManaged(id haven.VMID) error {
 }
 
 // withoutManaged drops the cloud managers' guests from what the master says is protected here.
-func (df *Definitions) withoutManaged(protected []haven.VMStanding) []haven.VMStanding {
+func (df *Definitions) withoutManaged(protected []haven.VMAssignment) []haven.VMAssignment {
 	inv, _, _, _ := df.d.Inventory.Get()
 	if !slices.ContainsFunc(inv.VMs, func(info haven.VMInfo) bool { return info.Manager != "" }) {
 		return protected
 	}
-	return slices.DeleteFunc(slices.Clone(protected), func(s haven.VMStanding) bool {
+	return slices.DeleteFunc(slices.Clone(protected), func(s haven.VMAssignment) bool {
 		info, _ := inv.Find(s.VM)
 		return info.Manager != ""
 	})
@@ -161,8 +161,8 @@ func (df *Definitions) withoutManaged(protected []haven.VMStanding) []haven.VMSt
 
 // statuses returns the status of the protected VMs on this host. The master's latest instructions
 // take precedence over the local copy of the ledger, if there is one.
-func (df *Definitions) statuses(inv haven.Inventory) map[haven.VMID]haven.VMStanding {
-	all := map[haven.VMID]haven.VMStanding{}
+func (df *Definitions) statuses(inv haven.Inventory) map[haven.VMID]haven.VMAssignment {
+	all := map[haven.VMID]haven.VMAssignment{}
 	df.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range recovery.Instruct(s, df.d.Host, inv, df.d.Evidence.LastInventoryOf).Protected {
 			all[vm.VM] = vm

@@ -74,7 +74,7 @@ func (od *Orders) trackFirmwareSums(ctx context.Context) {
 	}
 	locate := func(ctx context.Context, id haven.VMID) (nvram, tpm string, err error) {
 		wanted := od.definitions.protectedVMs()
-		if wanted == nil || !slices.ContainsFunc(*wanted, func(w haven.VMStanding) bool { return w.Firmware && w.VM == id }) {
+		if wanted == nil || !slices.ContainsFunc(*wanted, func(w haven.VMAssignment) bool { return w.Firmware && w.VM == id }) {
 			return "", "", haven.ErrNotFound
 		}
 		l, err := od.locateFirmware(ctx, id)

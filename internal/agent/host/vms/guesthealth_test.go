@@ -177,7 +177,7 @@ func TestOnlyOptedInGuestsAreCheckedAndReported(t *testing.T) {
 		go func() { defer close(ended); p.Health.RunGuestChecks(ctx) }()
 
 		setRunning("checked", "unchecked", "elsewhere")
-		p.Definitions.protected.Store(&[]haven.VMStanding{{VM: "checked", Here: true, Heartbeat: true}, {VM: "unchecked", Here: true}, {VM: "elsewhere", Heartbeat: true}})
+		p.Definitions.protected.Store(&[]haven.VMAssignment{{VM: "checked", Here: true, Heartbeat: true}, {VM: "unchecked", Here: true}, {VM: "elsewhere", Heartbeat: true}})
 		time.Sleep(10 * time.Minute)
 		h.mu.Lock()
 		if len(h.asked) != 1 || h.asked["checked"] < 50 || h.asked["checked"] > 61 {

@@ -63,8 +63,8 @@ func (mg *Migrations) residentVMs() (vms []haven.VMInfo) {
 	inv, _, _, _ := mg.d.Inventory.Get()
 	for _, vm := range *protected {
 		info, _ := inv.Find(vm.VM)
-		standing := info.Standing()
-		idle := standing == haven.StandingStopped || (info.State == haven.VMShutOff && info.Reason == "") || (info.State == haven.VMPaused && info.Reason == "user")
+		class := info.StateClass()
+		idle := class == haven.ClassStopped || (info.State == haven.VMShutOff && info.Reason == "") || (info.State == haven.VMPaused && info.Reason == "user")
 		if vm.Here && (info.State == haven.VMRunning || (idle && !mg.definitions.orderPending(vm.VM))) {
 			vms = append(vms, info)
 		}

@@ -23,9 +23,9 @@ type Hypervisor interface {
 	Facts(ctx context.Context, xml []byte) (haven.VMFacts, error)
 	// Load returns the host's resources, and what the VMs of inv leave free.
 	Load(inv haven.Inventory) (haven.HostLoad, error)
-	// Offers returns the host's capabilities. Those that cannot be read are nil, and the error says
+	// Capabilities returns the host's capabilities. Those that cannot be read are nil, and the error says
 	// why.
-	Offers(ctx context.Context) (haven.HostOffers, error)
+	Capabilities(ctx context.Context) (haven.HostCapabilities, error)
 	// Hints receives a value when a VM may have changed.
 	Hints() <-chan struct{}
 	// Run does the driver's background work until ctx ends.

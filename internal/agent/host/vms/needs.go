@@ -173,6 +173,6 @@ func (od *Orders) ServeNeeds(ctx context.Context, from haven.HostID, q peer.Need
 func MissingDiskCheck(disk string) haven.NeedCheck {
 	return haven.NeedCheck{
 		Met: haven.No, Problem: fmt.Sprintf("the disk %s does not exist", disk),
-		Remedy: fmt.Sprintf("mount %s there, or move the disk to shared storage", path.Dir(disk)),
+		Fix: fmt.Sprintf("mount %s there, or move the disk to shared storage", path.Dir(disk)),
 	}
 }

@@ -98,8 +98,8 @@ type Definitions struct {
 	d *Deps
 
 	takeovers    *takeovers
-	protected    atomic.Pointer[[]haven.VMStanding] // the master's latest list of VMs protected here
-	instructions chan instructions                  // holds the latest instructions only
+	protected    atomic.Pointer[[]haven.VMAssignment] // the master's latest list of VMs protected here
+	instructions chan instructions                    // holds the latest instructions only
 
 	replacing chan struct{}            // held while definitions are set aside or received
 	received  map[haven.VMID]time.Time // when stopped VMs moved here; guarded by replacing

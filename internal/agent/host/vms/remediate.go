@@ -96,12 +96,12 @@ func (hl *Health) checkRemediation(ctx context.Context, from haven.HostID, q pee
 	}
 	inv := hl.d.Inventory.Refresh(ctx)
 	info, _ := inv.Find(q.VM)
-	switch standing := info.Standing(); {
+	switch class := info.StateClass(); {
 	case inv.Has(q.VM) == haven.No && q.Action == string(ledger.RemediationStop):
 		return true, nil
-	case standing == haven.StandingIOError, standing == haven.StandingHung, info.State == haven.VMStopping, hl.guestHangs(q.VM):
+	case class == haven.ClassIOError, class == haven.ClassHung, info.State == haven.VMStopping, hl.guestHangs(q.VM):
 		return false, nil
-	case standing == haven.StandingUnknown:
+	case class == haven.ClassUnknown:
 		return false, fmt.Errorf("remediate VM %s: its state is unknown: %w", q.VM, haven.ErrUnavailable)
 	}
 	return false, api.Refused("it no longer needs remediation: %s", info.State)

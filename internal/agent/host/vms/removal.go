@@ -24,7 +24,7 @@ func (df *Definitions) RestoreAutostartsAfterRemoval(ctx context.Context) {
 		var done []haven.VMID
 		for id, was := range t.all {
 			_, listed := inv.Find(id)
-			stays := was.OwnedInBoot(t.boot) && slices.ContainsFunc(*protected, func(vm haven.VMStanding) bool { return vm.VM == id && vm.Here })
+			stays := was.OwnedInBoot(t.boot) && slices.ContainsFunc(*protected, func(vm haven.VMAssignment) bool { return vm.VM == id && vm.Here })
 			if listed && stays && was.Autostart {
 				if err := df.d.Hypervisor.SetAutostart(ctx, id, true); err != nil {
 					df.d.Log.Error("autostart could not be restored; run 'havend --give-back'", "vm", was.Name, "error", err)
@@ -35,7 +35,7 @@ func (df *Definitions) RestoreAutostartsAfterRemoval(ctx context.Context) {
 				done = append(done, id)
 			}
 		}
-		df.protected.Store(new([]haven.VMStanding))
+		df.protected.Store(new([]haven.VMAssignment))
 		return t.save(func(all map[haven.VMID]AutostartRecord) {
 			maps.DeleteFunc(all, func(id haven.VMID, _ AutostartRecord) bool { return slices.Contains(done, id) })
 		})

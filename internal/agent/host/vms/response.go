@@ -136,7 +136,7 @@ func (rs *Responses) othersHaveMaster(snaps []storagebeat.Snapshot) bool {
 	sees := map[haven.HostID]map[haven.HostID]bool{}
 	for _, snap := range snaps {
 		for _, h := range snap.Hosts {
-			b := h.Agent.Beat
+			b := h.Agent.Heartbeat
 			switch {
 			case h.Host == rs.d.Host, h.Agent.Moving != haven.Yes: // Only the current heartbeats of other hosts count.
 				continue
@@ -162,8 +162,8 @@ func (rs *Responses) othersHaveMaster(snaps []storagebeat.Snapshot) bool {
 func (rs *Responses) announcementStored(snaps []storagebeat.Snapshot) bool {
 	return slices.ContainsFunc(snaps, func(snap storagebeat.Snapshot) bool {
 		own := snap.Host(rs.d.Host).Agent
-		return own.Moving == haven.Yes && own.Beat.Releasing && own.Beat.Boot == rs.d.Boot && own.Beat.State == rs.d.State &&
-			own.Beat.Incarnation == rs.d.Incarnation
+		return own.Moving == haven.Yes && own.Heartbeat.Releasing && own.Heartbeat.Boot == rs.d.Boot && own.Heartbeat.State == rs.d.State &&
+			own.Heartbeat.Incarnation == rs.d.Incarnation
 	})
 }
 

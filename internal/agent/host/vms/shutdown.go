@@ -112,5 +112,5 @@ func (rs *Responses) LeaveVMs(ctx context.Context, extend func(time.Duration)) e
 // hasMovable reports whether a protected VM that should leave this host is still here.
 func (rs *Responses) hasMovable(inv haven.Inventory) bool {
 	protected := rs.definitions.protectedVMs()
-	return protected != nil && slices.ContainsFunc(*protected, func(vm haven.VMStanding) bool { return !vm.Stays && inv.Has(vm.VM) != haven.No })
+	return protected != nil && slices.ContainsFunc(*protected, func(vm haven.VMAssignment) bool { return !vm.Stays && inv.Has(vm.VM) != haven.No })
 }

@@ -10,17 +10,17 @@ import (
 func TestShutdownWaitsOnlyForMovableVMs(t *testing.T) {
 	inv := haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: "x", State: haven.VMRunning}, {ID: "y", State: haven.VMShutOff}}}
 	for _, tt := range []struct {
-		standings []haven.VMStanding
-		want      bool
+		assignments []haven.VMAssignment
+		want        bool
 	}{
 		{nil, false},
-		{[]haven.VMStanding{{VM: "x", Here: true}}, true},
-		{[]haven.VMStanding{{VM: "x", Here: true, Stays: true}, {VM: "y", Here: true}}, false},
+		{[]haven.VMAssignment{{VM: "x", Here: true}}, true},
+		{[]haven.VMAssignment{{VM: "x", Here: true, Stays: true}, {VM: "y", Here: true}}, false},
 	} {
 		p := newParts(Deps{})
-		p.Definitions.protected.Store(&tt.standings)
+		p.Definitions.protected.Store(&tt.assignments)
 		if got := p.Responses.hasMovable(inv); got != tt.want {
-			t.Errorf("%+v: waits %t", tt.standings, got)
+			t.Errorf("%+v: waits %t", tt.assignments, got)
 		}
 	}
 }

@@ -108,7 +108,7 @@ func (t *takeovers) locked(ctx context.Context, do func() error) error {
 
 // Take records a VM, and then calls off to disable its autostart. A recorded autostart flag stays
 // set, because it was Haven that disabled it in libvirt.
-func (t *takeovers) Take(ctx context.Context, info haven.VMInfo, vm haven.VMStanding, off func() error) (was AutostartRecord, err error) {
+func (t *takeovers) Take(ctx context.Context, info haven.VMInfo, vm haven.VMAssignment, off func() error) (was AutostartRecord, err error) {
 	err = t.locked(ctx, func() error {
 		old, known := t.all[info.ID]
 		was = AutostartRecord{Name: info.Name, Autostart: info.Autostart || vm.Autostart || old.Autostart, Here: vm.Here, Boot: t.boot}
@@ -142,7 +142,7 @@ func (t *takeovers) unprotected(ctx context.Context, w instructions, inv haven.I
 			_, listed := inv.Find(id)
 			since, missing := t.missingSince[id]
 			switch {
-			case slices.ContainsFunc(w.Protected, func(vm haven.VMStanding) bool { return vm.VM == id }):
+			case slices.ContainsFunc(w.Protected, func(vm haven.VMAssignment) bool { return vm.VM == id }):
 			case !listed && !inv.Complete:
 				delete(t.missingSince, id)
 			case !missing:

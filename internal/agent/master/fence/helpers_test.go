@@ -157,10 +157,10 @@ func (s *fenceFixture) apply(cmds ...ledger.Command) {
 }
 
 // setResult stores a detector result for host a, as one iteration of the detector loop does.
-func (s *fenceFixture) setResult(trusted bool, h detector.Judgement) {
+func (s *fenceFixture) setResult(trusted bool, h detector.HostResult) {
 	s.master.detect.Loop.Result.Store(&detect.Result{
 		At: time.Now(), Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"},
-		Output: detector.Output{Trusted: trusted, Hosts: []detector.Judgement{h}},
+		Output: detector.Output{Trusted: trusted, Hosts: []detector.HostResult{h}},
 	})
 }
 
@@ -207,6 +207,6 @@ func fixtureWith(t *testing.T, levels ...[]power.Device) *fenceFixture {
 
 func (s *fenceFixture) fenceFailed() (recovery.Done, time.Duration) {
 	return s.fence(func(s *fenceFixture, _ time.Duration) {
-		s.setResult(true, detector.Judgement{Verdict: haven.VerdictFailed})
+		s.setResult(true, detector.HostResult{Verdict: haven.VerdictFailed})
 	})
 }

@@ -99,7 +99,7 @@ func (fc *Fencer) silentHosts() (all []silentHost) {
 			if rep := fc.d.Evidence.ReportOf(id); rep != nil && rep.At.After(silentSince) {
 				continue
 			}
-			silent := silentHost{id: id, boot: h.Boot, lease: h.Lease, proved: h.ProvedDead()}
+			silent := silentHost{id: id, boot: h.Boot, lease: h.Lease, proved: h.HasProof()}
 			for _, m := range h.CurrentLockTests().Mounts {
 				address, _ := netip.ParseAddr(m.Address) // It may be unknown.
 				silent.storage = append(silent.storage, address)

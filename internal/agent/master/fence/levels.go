@@ -105,7 +105,7 @@ func (fc *Fencer) begunInTerm(m *consensus.Leadership, act recovery.Fence) (own 
 // addSilenceCheck makes each level that proves power off also wait until the host is silent. If a device
 // reports on meanwhile, the next level is tried. Any other obstacle ends the attempt and is stored in
 // notSilent.
-func (fc *Fencer) addSilenceCheck(levels [][]fencing.Rung, devices [][]power.Device, act recovery.Fence, notSilent *error) {
+func (fc *Fencer) addSilenceCheck(levels [][]fencing.LevelDevice, devices [][]power.Device, act recovery.Fence, notSilent *error) {
 	for l, level := range devices {
 		crossCheck := levels[l][0].Confirm
 		if crossCheck == nil {
@@ -197,15 +197,15 @@ func (e *UnprovedError) Error() string { return e.Detail }
 func (e *UnprovedError) Unwrap() error { return e.Err }
 
 // Levels returns a host's fencing levels in the order in which they are tried.
-func (fc *Fencer) Levels(host haven.HostID) [][]fencing.Rung {
+func (fc *Fencer) Levels(host haven.HostID) [][]fencing.LevelDevice {
 	return fc.buildLevels(host, fc.d.Power.Levels(host))
 }
 
-func (fc *Fencer) buildLevels(host haven.HostID, devices [][]power.Device) (levels [][]fencing.Rung) {
+func (fc *Fencer) buildLevels(host haven.HostID, devices [][]power.Device) (levels [][]fencing.LevelDevice) {
 	for _, level := range devices {
-		var members []fencing.Rung
+		var members []fencing.LevelDevice
 		for _, dev := range level {
-			members = append(members, fc.Rung(host, dev))
+			members = append(members, fc.LevelDevice(host, dev))
 		}
 		if proofOf(level) == haven.ProofPowerOff { // A host that is cut off its storage may well be on.
 			members[0].Confirm = func(ctx context.Context, since time.Time) error {
@@ -217,10 +217,10 @@ func (fc *Fencer) buildLevels(host haven.HostID, devices [][]power.Device) (leve
 	return levels
 }
 
-// Rung wraps a device for use in a fencing level. Its callbacks record each power reading, and check whether the
+// LevelDevice wraps a device for use in a fencing level. Its callbacks record each power reading, and check whether the
 // device is trusted for this host.
-func (fc *Fencer) Rung(host haven.HostID, dev power.Device) fencing.Rung {
-	r := fencing.Rung{
+func (fc *Fencer) LevelDevice(host haven.HostID, dev power.Device) fencing.LevelDevice {
+	r := fencing.LevelDevice{
 		Name: dev.Name, Policy: fc.fencePolicy(dev), Driver: fc.d.Power.FenceDriver(dev), Completion: dev.Completion, OnAtBoot: dev.OnAtBoot,
 		Trusted: func(first fencing.Reading) (bool, string) {
 			return fc.d.Power.Readings.Trusted(dev.Key, first, fc.ledgerDistrust(host))

@@ -156,7 +156,7 @@ func (fc *Fencer) observeDead(now time.Time, host haven.HostID, boot haven.BootI
 	for i := range snaps {
 		h := snaps[i].Host(host)
 		for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
-			heartbeat(v.Beat.Boot, v.Moving)
+			heartbeat(v.Heartbeat.Boot, v.Moving)
 		}
 	}
 	// Add the heartbeats that other hosts have read. This master may be a witness, which reads no store, or may

@@ -73,7 +73,7 @@ func (r *lockReleaser) releaseNFS(ctx context.Context, job lockrelease.Job) (str
 func (fc *Fencer) checkClientIsGone(job lockrelease.Job, sender haven.HostID, answer peer.NFSReleaseAnswer) error {
 	var why string
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if h := s.Hosts[job.Host]; h == nil || !h.ProvedDead() {
+		if h := s.Hosts[job.Host]; h == nil || !h.HasProof() {
 			why = lockrelease.WhyUnknownIsNoEvidence(s, h, job.Step, answer.KnowsSender)
 		}
 	})
@@ -142,7 +142,7 @@ func (fc *Fencer) ServeReleaseNFS(ctx context.Context, from haven.HostID, q peer
 		for _, m := range lockrelease.Releasable(s, q.Host) {
 			if m.Server == q.Server && m.Owner == q.Owner {
 				mount = m
-				proved = h.ProvedDead()
+				proved = h.HasProof()
 				dead = proved || h.Lease.Revoked()
 			}
 		}

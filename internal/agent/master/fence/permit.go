@@ -42,7 +42,7 @@ func proofNeeded(s *ledger.State, act recovery.Fence) bool {
 		return false
 	}
 	h := s.Hosts[act.Host]
-	return h != nil && h.Boot == act.Boot && !h.ProvedDead()
+	return h != nil && h.Boot == act.Boot && !h.HasProof()
 }
 
 // fencePolicy returns the default policy with the configured timeouts.

@@ -60,7 +60,7 @@ func TestPermitIsRecheckedBeforeThePowerCommand(t *testing.T) {
 				apply(tt.then)
 			}
 			result := &detect.Result{At: now, Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"}}
-			result.Output.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
+			result.Output.Hosts = []detector.HostResult{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
 			master.detect.Loop.Result.Store(result)
 			action := recovery.Fence{Incident: "i", N: 1, Host: "a", Boot: "a1"}
 			out, err := fencing.ExecuteClimb(t.Context(), fencing.DefaultClimbPolicy(), master.fence.Levels("a"), func(context.Context) error { return master.fence.checkAttempt(action) })

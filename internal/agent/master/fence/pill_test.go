@@ -167,7 +167,7 @@ func TestPillIsNotConfirmedForHostThatIsBack(t *testing.T) {
 	}
 	ask := func(after time.Duration) (peer.PillAnswer, error) {
 		result := &detect.Result{At: time.Now(), Hosts: map[haven.HostID]int{"a": 0}, Boots: map[haven.HostID]haven.BootID{"a": "a1"}}
-		result.Output.Hosts = []detector.Judgement{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
+		result.Output.Hosts = []detector.HostResult{{Host: "a", Verdict: haven.VerdictFailed, FenceAllowed: true}}
 		master.detect.Loop.Result.Store(result)
 		return master.fence.confirmPill("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
 	}

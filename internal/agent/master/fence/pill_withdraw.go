@@ -82,7 +82,7 @@ func attemptsWithPills(s *ledger.State, obeys func(haven.HostID) bool) []recover
 	latest, begun := map[haven.HostID]recovery.Fence{}, map[haven.HostID]time.Time{}
 	for _, in := range s.Incidents {
 		h := s.Hosts[in.Host]
-		if len(in.Attempts) == 0 || h == nil || h.Boot != in.Boot || h.ProvedDead() || !obeys(in.Host) {
+		if len(in.Attempts) == 0 || h == nil || h.Boot != in.Boot || h.HasProof() || !obeys(in.Host) {
 			continue
 		}
 		last := in.Attempts[len(in.Attempts)-1]

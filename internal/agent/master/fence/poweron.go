@@ -52,7 +52,7 @@ func powerOnWanted(s *ledger.State, act recovery.PowerOn) bool {
 	switch {
 	case in == nil, !in.Open(), !in.SwitchingOn(): // The incident or its power-on has ended.
 		return false
-	case h == nil, h.Boot != act.Boot, !h.ProvedDead(): // The host was removed, or may be running again.
+	case h == nil, h.Boot != act.Boot, !h.HasProof(): // The host was removed, or may be running again.
 		return false
 	default:
 		return h.Maintenance == nil && s.Disarm == nil

@@ -52,7 +52,7 @@ func announcedOff(boot haven.BootID, rep *evidence.HostReport, heartbeats []stor
 		add(rep.Incarnation, rep.PoweringOff)
 	}
 	for i := range heartbeats {
-		if b := &heartbeats[i].Beat; b.Boot == boot && b.Writer == storagebeat.WriterAgent {
+		if b := &heartbeats[i].Heartbeat; b.Boot == boot && b.Writer == storagebeat.WriterAgent {
 			add(b.Incarnation, b.PoweringOff)
 		}
 	}

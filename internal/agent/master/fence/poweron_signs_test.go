@@ -13,7 +13,7 @@ import (
 
 func TestOnlyTheLastAgentOfABootAnnouncesAPowerOff(t *testing.T) {
 	heartbeat := func(boot haven.BootID, n haven.Incarnation, off bool) storagebeat.View {
-		return storagebeat.View{Beat: storagebeat.Beat{Writer: storagebeat.WriterAgent, Boot: boot, Incarnation: n, PoweringOff: off}}
+		return storagebeat.View{Heartbeat: storagebeat.Heartbeat{Writer: storagebeat.WriterAgent, Boot: boot, Incarnation: n, PoweringOff: off}}
 	}
 	report := &evidence.HostReport{Boot: "a2", Incarnation: 5, PoweringOff: true}
 	for name, tt := range map[string]struct {

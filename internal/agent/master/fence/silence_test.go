@@ -24,9 +24,9 @@ import (
 // P7, P9: a failed host gets its proof at once, and a missing proof has a reason.
 func TestOffReadingIsProofOnlyAfterObservedSilence(t *testing.T) {
 	const second = time.Second
-	failed, suspect := detector.Judgement{Verdict: haven.VerdictFailed}, detector.Judgement{Verdict: haven.VerdictSuspect}
-	helper := func(answers bool) detector.Judgement {
-		return detector.Judgement{Verdict: haven.VerdictSuspect, Evidence: []haven.Evidence{{Kind: haven.EvidenceProbeHelper, Observer: "b", Value: haven.TriOf(answers)}}}
+	failed, suspect := detector.HostResult{Verdict: haven.VerdictFailed}, detector.HostResult{Verdict: haven.VerdictSuspect}
+	helper := func(answers bool) detector.HostResult {
+		return detector.HostResult{Verdict: haven.VerdictSuspect, Evidence: []haven.Evidence{{Kind: haven.EvidenceProbeHelper, Observer: "b", Value: haven.TriOf(answers)}}}
 	}
 	reportsUntil := func(s *fenceFixture, at, end time.Duration) {
 		if at <= end {
@@ -45,14 +45,14 @@ func TestOffReadingIsProofOnlyAfterObservedSilence(t *testing.T) {
 			s.setResult(true, suspect)
 		}},
 		{name: "a new master has not heard it yet", want: "still active", tick: func(s *fenceFixture, at time.Duration) {
-			if s.setResult(true, detector.Judgement{Verdict: haven.VerdictUnknown}); at >= second {
+			if s.setResult(true, detector.HostResult{Verdict: haven.VerdictUnknown}); at >= second {
 				s.setResult(true, helper(true))
 			}
 		}},
 		{name: "its helper answers", want: "Helper probe: answered (seen by b", tick: func(s *fenceFixture, _ time.Duration) { s.setResult(true, helper(true)) }},
 		{name: "every other probe is lost", want: "still active", tick: func(s *fenceFixture, at time.Duration) { s.setResult(true, helper(at/second%2 == 0)) }},
 		{name: "other hosts report it healthy, and no evidence is kept", want: "still active", tick: func(s *fenceFixture, _ time.Duration) {
-			s.setResult(true, detector.Judgement{Verdict: haven.VerdictHealthy})
+			s.setResult(true, detector.HostResult{Verdict: haven.VerdictHealthy})
 		}},
 		{name: "it is not evaluated", want: "not observed", tick: func(*fenceFixture, time.Duration) {}},
 		{name: "the detector loop stalls", want: "not observed", tick: func(s *fenceFixture, at time.Duration) {
@@ -61,11 +61,11 @@ func TestOffReadingIsProofOnlyAfterObservedSilence(t *testing.T) {
 			}
 		}},
 		{name: "the master cannot trust its paths", want: "not observed", tick: func(s *fenceFixture, _ time.Duration) {
-			s.setResult(false, detector.Judgement{Verdict: haven.VerdictUnknown})
+			s.setResult(false, detector.HostResult{Verdict: haven.VerdictUnknown})
 		}},
 		{name: "it reports after the off reading, and hangs again", want: "not trusted", tick: func(s *fenceFixture, at time.Duration) {
 			reportsUntil(s, at, 1800*time.Millisecond)
-			s.setResult(true, detector.Judgement{Verdict: haven.VerdictSuspect, Distrust: at >= 1800*time.Millisecond})
+			s.setResult(true, detector.HostResult{Verdict: haven.VerdictSuspect, Distrust: at >= 1800*time.Millisecond})
 		}},
 		{name: "it hangs again, and the BMC says on again", want: "bmc has since reported on", tick: func(s *fenceFixture, at time.Duration) {
 			if reportsUntil(s, at, 500*time.Millisecond); at == 2*second {
@@ -121,7 +121,7 @@ func TestOnReadingDuringTheLastReadVoidsTheProof(t *testing.T) {
 				if at == onAt {
 					s.master.power.Readings.Add("a", quick.Key, fencing.Reading{State: haven.PowerOn, GUID: testGUID, Start: time.Now(), Finish: time.Now()})
 				}
-				s.setResult(true, detector.Judgement{Verdict: haven.VerdictFailed})
+				s.setResult(true, detector.HostResult{Verdict: haven.VerdictFailed})
 			})
 		}
 		d, took := runFence(time.Hour)
@@ -167,7 +167,7 @@ func drawObservation(t *rapid.T, after int) observation {
 	for range mostly("evidence", 0, 1, 3) {
 		obs.evidence = append(obs.evidence, haven.Evidence{
 			Kind: rapid.SampledFrom([]haven.EvidenceKind{
-				haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP, haven.EvidenceAgentBeat, haven.EvidenceHelperBeat,
+				haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP, haven.EvidenceAgentHeartbeat, haven.EvidenceHelperHeartbeat,
 				haven.EvidenceDisk, haven.EvidenceGossip, haven.EvidencePower,
 			}).Draw(t, "kind"),
 			Value: rapid.SampledFrom([]haven.Tri{haven.Yes, haven.No, haven.Unknown}).Draw(t, "value"),
@@ -218,7 +218,7 @@ func TestSilenceMatchesReferenceModel(t *testing.T) {
 			obs := drawObservation(t, now)
 			all, now = append(all, obs), obs.now
 			result := &detect.Result{At: at(now - obs.age), Boots: map[haven.HostID]haven.BootID{"a": "a2"}, Output: detector.Output{
-				Trusted: obs.trusted, Hosts: []detector.Judgement{{Verdict: obs.verdict, Distrust: obs.detectorDistrusts, Evidence: obs.evidence}},
+				Trusted: obs.trusted, Hosts: []detector.HostResult{{Verdict: obs.verdict, Distrust: obs.detectorDistrusts, Evidence: obs.evidence}},
 			}}
 			if obs.evaluated {
 				result.Hosts = map[haven.HostID]int{"a": 0}
@@ -258,7 +258,7 @@ func TestBMCIsReadAgainAfterASignOfLife(t *testing.T) {
 			if at <= time.Second {
 				s.master.power.Readings.RecordAlive("a", s.master.power.DeviceKeys("a"), "a1", time.Now())
 			}
-			s.setResult(true, detector.Judgement{Verdict: haven.VerdictSuspect})
+			s.setResult(true, detector.HostResult{Verdict: haven.VerdictSuspect})
 		})
 		if d.Proof != nil || !strings.Contains(d.Err.Error(), "has since reported on") {
 			t.Errorf("proof %v, %v", d.Proof, d.Err)

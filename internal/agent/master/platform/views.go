@@ -37,7 +37,7 @@ func (p *Manager) DescribeVMs(s *ledger.State, vms []client.VM) []client.VM {
 		}
 	}
 	for _, id := range s.HostIDs() {
-		if h := s.Hosts[id]; h.Takeover() != nil && h.Takeover().Boot == h.Boot && h.ProvedDead() {
+		if h := s.Hosts[id]; h.Takeover() != nil && h.Takeover().Boot == h.Boot && h.HasProof() {
 			vms = withTakeover(s, h, vms)
 		}
 	}

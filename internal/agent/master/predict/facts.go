@@ -54,7 +54,7 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		h.Stores, h.StoreIDs = pl.storesOf(id, now)
 		if h.NoRecordOf = others[id].NoRecordOf; id == pl.d.Host {
 			h.NoRecordOf = pl.hostsWithoutRecord()
-			h.WritesArrive = slices.ContainsFunc(slices.Collect(maps.Values(others)), func(a standby) bool { return a.MasterBeats })
+			h.WritesArrive = slices.ContainsFunc(slices.Collect(maps.Values(others)), func(a standby) bool { return a.MasterHeartbeats })
 		}
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
 		h.MasterLinkDown = (!h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others)) ||
@@ -117,8 +117,8 @@ func (pl *Planner) mayLeadThroughStore(id haven.HostID, store string, h recovery
 	if view.Verdict == haven.VerdictPartitioned || view.Verdict == haven.VerdictIsolated {
 		return true
 	}
-	beat, advances := pl.d.Consensus.OtherHeartbeat(store)
-	return advances && beat.Host == id && beat.Left == haven.LeaveNone && (!view.Connected || !h.Reached)
+	heartbeat, advances := pl.d.Consensus.OtherHeartbeat(store)
+	return advances && heartbeat.Host == id && heartbeat.Left == haven.LeaveNone && (!view.Connected || !h.Reached)
 }
 
 func (pl *Planner) electionTime() time.Duration {

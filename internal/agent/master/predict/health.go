@@ -86,7 +86,7 @@ func markFailingStorage(stranded map[haven.HostID][]failover.VM, assessed map[ha
 		owner := in.Hosts[a.Owner]
 		info, _ := owner.LastInventory().Find(id)
 		requestsFail := slices.ContainsFunc(owner.DiskFaults, func(f haven.DiskFault) bool { return f.VM == id })
-		if a.StorageFails() || requestsFail || info.Standing() == haven.StandingIOError {
+		if a.StorageFails() || requestsFail || info.StateClass() == haven.ClassIOError {
 			failing[a.Name] = true
 		}
 	}

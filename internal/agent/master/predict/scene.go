@@ -29,7 +29,7 @@ func (pl *Planner) newScene(m *master.Term, host haven.HostID, q *probeLog) dril
 	return drill.Scene{
 		Host: host, Self: pl.d.Host, Term: m.Term, Detector: detectorcfg.Of(cfg), Recovery: pl.d.Master.RecoveryConfig(),
 		ProbeTimeout: cfg.Detection.ProbeTimeout, ProbeAfterOff: detect.ProbeAfterOff, GossipDead: cfg.GossipDetectionTime(),
-		HostView: func(now time.Time, j detector.Judgement) recovery.HostView { return pl.d.Master.HostView(now, j, nil) },
+		HostView: func(now time.Time, j detector.HostResult) recovery.HostView { return pl.d.Master.HostView(now, j, nil) },
 		ClusterHolds: func(_ time.Time, out detector.Output) (all []haven.Hold) {
 			for _, h := range out.Holds {
 				all = append(all, pl.d.Detector.HoldOf(h))
@@ -95,7 +95,7 @@ func (pl *Planner) successor(s *drill.Scene) haven.HostID {
 }
 
 // drillDevice describes a fence device by the result of a test.
-func (pl *Planner) drillDevice(host haven.HostID, w *client.DeviceWord) drill.Device {
+func (pl *Planner) drillDevice(host haven.HostID, w *client.DeviceStatus) drill.Device {
 	b := drill.Device{Device: w.Device, Level: w.Level, Answers: w.Failed == "", Took: w.Took.Duration(), Trusted: w.Trusted, Why: w.Why}
 	if known := pl.d.Power.LedgerTrust(host); fencing.GUID(known.GUID).Clean() != "" && w.GUID != "" {
 		b.GUID = haven.TriOf(known.GUID == w.GUID)

@@ -121,13 +121,13 @@ func (pl *Planner) askStandbys(ctx context.Context, m *master.Term, fresh bool) 
 // login it waits for a long time.
 func (pl *Planner) refusalIsOutdated(m *master.Term, voter haven.HostID) bool {
 	now := time.Now()
-	return slices.ContainsFunc(pl.d.Power.ViewDevices(pl.d.Host, ledger.PowerTrust{}, now), func(own client.DeviceWord) bool {
+	return slices.ContainsFunc(pl.d.Power.ViewDevices(pl.d.Host, ledger.PowerTrust{}, now), func(own client.DeviceStatus) bool {
 		w, tested := pl.standbys.current(m, now)[voter].testOf(now, pl.d.Host, own)
 		return tested && power.IsAccountRefused(fencing.Failure(w.Failed)) && repairedAfter(own, w)
 	})
 }
 
-func unreachable(w client.DeviceWord) bool { return w.Failed == string(fencing.FailureUnreachable) }
+func unreachable(w client.DeviceStatus) bool { return w.Failed == string(fencing.FailureUnreachable) }
 
 // ServeStandby tells the master which voters and fence devices this agent reaches.
 func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.StandbyRequest) (a peer.StandbyAnswer, err error) {
@@ -169,8 +169,8 @@ func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.S
 	}
 	a.StoreVoteError = pl.d.Consensus.Election.Store().Error
 	a.NextHops, a.NoRecordOf = pl.nextHops(q.Fresh), pl.hostsWithoutRecord()
-	a.MasterBeats = pl.d.Detector.Known(from, nil).StoreWithHeartbeats() != ""
-	a.Devices = map[haven.HostID][]client.DeviceWord{}
+	a.MasterHeartbeats = pl.d.Detector.Known(from, nil).StoreWithHeartbeats() != ""
+	a.Devices = map[haven.HostID][]client.DeviceStatus{}
 	for _, id := range q.Hosts {
 		a.Devices[id] = pl.d.Power.ViewDevices(id, pl.d.Power.LedgerTrust(id), time.Now())
 	}
@@ -186,11 +186,11 @@ func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.S
 //     refusal decides the result, and refusedOn names the voter that was refused.
 //   - A passed test no longer counts once the device has begun to fail for the master, or has failed
 //     repeatedly for a survivor.
-func survivorsTest(now time.Time, host haven.HostID, own client.DeviceWord, others map[haven.HostID]standby) (test client.DeviceWord, refusedOn haven.HostID, found bool) {
+func survivorsTest(now time.Time, host haven.HostID, own client.DeviceStatus, others map[haven.HostID]standby) (test client.DeviceStatus, refusedOn haven.HostID, found bool) {
 	if own.Failed != "" && !unreachable(own) {
 		return own, "", true
 	}
-	var all []client.DeviceWord
+	var all []client.DeviceStatus
 	for _, id := range slices.Sorted(maps.Keys(others)) {
 		switch w, tested := others[id].testOf(now, host, own); {
 		case !tested || id == host:
@@ -200,8 +200,8 @@ func survivorsTest(now time.Time, host haven.HostID, own client.DeviceWord, othe
 			all = append(all, w)
 		}
 	}
-	if slices.ContainsFunc(all, func(w client.DeviceWord) bool { return w.Failed == "" }) {
-		all = slices.DeleteFunc(all, func(w client.DeviceWord) bool { return w.Failed != "" && w.Since.Equal(w.Tested) })
+	if slices.ContainsFunc(all, func(w client.DeviceStatus) bool { return w.Failed == "" }) {
+		all = slices.DeleteFunc(all, func(w client.DeviceStatus) bool { return w.Failed != "" && w.Since.Equal(w.Tested) })
 	}
 	if unreachable(own) {
 		all = append(all, own)
@@ -209,13 +209,13 @@ func survivorsTest(now time.Time, host haven.HostID, own client.DeviceWord, othe
 	if len(all) == 0 {
 		return own, "", false
 	}
-	age := func(w client.DeviceWord) time.Duration {
+	age := func(w client.DeviceStatus) time.Duration {
 		if w.Failed == "" {
 			return w.Age.Duration()
 		}
 		return resultDuration(w)
 	}
-	test = slices.MinFunc(all, func(a, b client.DeviceWord) int { return cmp.Compare(age(a), age(b)) })
+	test = slices.MinFunc(all, func(a, b client.DeviceStatus) int { return cmp.Compare(age(a), age(b)) })
 	if repairedAfter(own, test) {
 		return own, "", true
 	}
@@ -227,7 +227,7 @@ func survivorsTest(now time.Time, host haven.HostID, own client.DeviceWord, othe
 
 // testOf returns this voter's test result for the same device as own, and whether the voter has tested it.
 // For an agent that is too old to answer, own is returned in its place.
-func (a standby) testOf(now time.Time, host haven.HostID, own client.DeviceWord) (client.DeviceWord, bool) {
+func (a standby) testOf(now time.Time, host haven.HostID, own client.DeviceStatus) (client.DeviceStatus, bool) {
 	for _, w := range a.Devices[host] {
 		if w.Device == own.Device && w.Level == own.Level {
 			w.Age += client.MillisOf(now.Sub(a.at))
@@ -238,11 +238,11 @@ func (a standby) testOf(now time.Time, host haven.HostID, own client.DeviceWord)
 }
 
 // resultDuration returns for how long a device has had its present result.
-func resultDuration(w client.DeviceWord) time.Duration {
+func resultDuration(w client.DeviceStatus) time.Duration {
 	return w.Age.Duration() + w.Tested.Sub(w.Since)
 }
 
 // repairedAfter reports whether a device has just begun to work for the master, after another voter's test.
-func repairedAfter(own, test client.DeviceWord) bool {
+func repairedAfter(own, test client.DeviceStatus) bool {
 	return own.Failed == "" && !own.Tested.IsZero() && resultDuration(own) < min(test.Age.Duration(), time.Minute)
 }

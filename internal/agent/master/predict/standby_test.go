@@ -12,12 +12,12 @@ import (
 func TestDeviceTestOfSurvivingHostsCounts(t *testing.T) {
 	now := time.Unix(1000, 0)
 	// The result was last seen age seconds ago, and first seen since seconds ago.
-	result := func(failed fencing.Failure, age, since int64) client.DeviceWord {
-		return client.DeviceWord{Device: "bmc", Failed: string(failed), Tested: time.Unix(1000-age, 0), Since: time.Unix(1000-since, 0), Age: client.Millis(1000 * age)}
+	result := func(failed fencing.Failure, age, since int64) client.DeviceStatus {
+		return client.DeviceStatus{Device: "bmc", Failed: string(failed), Tested: time.Unix(1000-age, 0), Since: time.Unix(1000-since, 0), Age: client.Millis(1000 * age)}
 	}
 	const ok, gone, auth = fencing.FailureNone, fencing.FailureUnreachable, fencing.FailureAuth
 	for name, tt := range map[string]struct {
-		own, b, c client.DeviceWord
+		own, b, c client.DeviceStatus
 		want      fencing.Failure
 	}{
 		"only the master reaches it":     {result(ok, 1, 900), result(gone, 30, 90), result(gone, 40, 100), gone},
@@ -29,8 +29,8 @@ func TestDeviceTestOfSurvivingHostsCounts(t *testing.T) {
 		"it was busy once":               {result(ok, 1, 900), result(fencing.FailureBusy, 1, 1), result(ok, 50, 900), ok},
 	} {
 		others := map[haven.HostID]standby{}
-		for id, w := range map[haven.HostID]client.DeviceWord{"b": tt.b, "c": tt.c} {
-			others[id] = standby{at: now, Devices: map[haven.HostID][]client.DeviceWord{"a": {w}}}
+		for id, w := range map[haven.HostID]client.DeviceStatus{"b": tt.b, "c": tt.c} {
+			others[id] = standby{at: now, Devices: map[haven.HostID][]client.DeviceStatus{"a": {w}}}
 		}
 		if got, _, found := survivorsTest(now, "a", tt.own, others); !found || got.Failed != string(tt.want) {
 			t.Errorf("%s: got %q, want %q", name, got.Failed, tt.want)

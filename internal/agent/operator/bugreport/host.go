@@ -35,8 +35,8 @@ func (co *Collector) versions(ctx context.Context) map[string]any {
 	if co.d.Hypervisor != nil {
 		ctx, cancel := context.WithTimeout(ctx, libvirtTimeout)
 		defer cancel()
-		offers, _ := co.d.Hypervisor.Offers(ctx) // The doctor reports a libvirt that does not answer.
-		all["libvirt"], all["qemu"] = offers.Libvirt, offers.QEMU
+		capabilities, _ := co.d.Hypervisor.Capabilities(ctx) // The doctor reports a libvirt that does not answer.
+		all["libvirt"], all["qemu"] = capabilities.Libvirt, capabilities.QEMU
 	}
 	return all
 }

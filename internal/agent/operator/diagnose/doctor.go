@@ -173,7 +173,7 @@ func (dr *Doctor) deviceFacts(ctx context.Context, hosts []haven.HostID) []docto
 			defer func() { <-slots }()
 			id := all[i].Host
 			all[i].Devices = dr.d.Power.ViewDevices(id, dr.d.Power.LedgerTrust(id), time.Now())
-			if slices.ContainsFunc(all[i].Devices, func(w client.DeviceWord) bool { return w.Tested.IsZero() }) && ctx.Err() == nil {
+			if slices.ContainsFunc(all[i].Devices, func(w client.DeviceStatus) bool { return w.Tested.IsZero() }) && ctx.Err() == nil {
 				all[i].Devices = dr.d.Power.ReadDevices(ctx, id)
 			}
 		})

@@ -135,8 +135,8 @@ func VMFacts(
 			}
 		}
 	}
-	offers, _ := hyp.Offers(ctx) // Missing versions are not compared.
-	v.QEMU, v.Libvirt = offers.QEMU, offers.Libvirt
+	capabilities, _ := hyp.Capabilities(ctx) // Missing versions are not compared.
+	v.QEMU, v.Libvirt = capabilities.QEMU, capabilities.Libvirt
 	return v, dirs
 }
 

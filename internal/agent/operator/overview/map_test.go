@@ -12,7 +12,7 @@ import (
 func healthy(id haven.HostID) client.Host {
 	return client.Host{
 		Host: id, Role: haven.RoleHypervisor, Verdict: haven.VerdictHealthy, Network: client.PathView{State: "alive"},
-		Power: client.PathView{State: "on"}, PowerTrusted: true, Devices: []client.DeviceWord{{Device: "bmc"}},
+		Power: client.PathView{State: "on"}, PowerTrusted: true, Devices: []client.DeviceStatus{{Device: "bmc"}},
 		Load: haven.HostLoad{MemoryMiB: 524288, MemoryFreeMiB: 131072, CPUs: 128, VCPUsRunning: 80, BusyPercent: 35},
 	}
 }

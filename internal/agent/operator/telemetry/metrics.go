@@ -322,7 +322,7 @@ func (mt *Metrics) measureWatchdogs(m *prom.Metrics) {
 			mt.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 				for _, id := range mt.d.Config.Current().Hypervisors() {
 					armed := 0.0
-					if h := s.Hosts[id]; h != nil && h.Watchdog.Armed() && !h.ProvedDead() {
+					if h := s.Hosts[id]; h != nil && h.Watchdog.Armed() && !h.HasProof() {
 						armed = 1
 					}
 					emit(armed, string(id))

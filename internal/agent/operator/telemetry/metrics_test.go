@@ -11,7 +11,7 @@ import (
 func TestEachVMIsCountedInOneState(t *testing.T) {
 	no := false
 	s := ledger.New("prod-a")
-	s.Overrides = map[haven.VMID]*ledger.Wish{"out": {Protect: &no}}
+	s.Overrides = map[haven.VMID]*ledger.Override{"out": {Protect: &no}}
 	tests := []struct {
 		vm        ledger.VM
 		condition summary.VMCondition

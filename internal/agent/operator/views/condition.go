@@ -17,7 +17,7 @@ import (
 // observedState returns a VM's state from the best available source: the confirmation that its host is off, the
 // host's report, or the host's storage heartbeat. The status, the list of VMs and the map all use it.
 func (vw *Views) observedState(s *ledger.State, vm *ledger.VM) haven.VMInfo {
-	if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.ConfirmedOff() && !h.ProvedDead() {
+	if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.ConfirmedOff() && !h.HasProof() {
 		return haven.VMInfo{State: haven.VMShutOff, Reason: client.ReasonHostOff}
 	}
 	paused := vm.Hold.Reason == haven.HoldIOError || vm.Hold.Reason == haven.HoldPaused || vm.Hold.Reason == haven.HoldRest

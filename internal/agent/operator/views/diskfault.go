@@ -24,7 +24,7 @@ func addDiskFaults(all []client.VM, failing []recovery.FailingVM) {
 	for _, f := range failing {
 		for i := range all {
 			if v := &all[i]; v.VM == f.VM && v.Owner == f.Host && v.StorageProblem == "" {
-				v.StorageProblem, v.StorageRemedy = f.Problem, recovery.DiskFaultAdvice
+				v.StorageProblem, v.StorageFix = f.Problem, recovery.DiskFaultAdvice
 			}
 		}
 	}
@@ -33,7 +33,7 @@ func addDiskFaults(all []client.VM, failing []recovery.FailingVM) {
 // failingViews returns short views of the VMs whose disk requests fail.
 func failingViews(failing []recovery.FailingVM) (vms []client.VM) {
 	for _, f := range failing {
-		vms = append(vms, client.VM{VM: f.VM, Name: f.Name, Owner: f.Host, StorageProblem: f.Problem, StorageRemedy: recovery.DiskFaultAdvice})
+		vms = append(vms, client.VM{VM: f.VM, Name: f.Name, Owner: f.Host, StorageProblem: f.Problem, StorageFix: recovery.DiskFaultAdvice})
 	}
 	return vms
 }

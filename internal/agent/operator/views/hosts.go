@@ -52,7 +52,7 @@ func (r *viewBuilder) describedHost(id haven.HostID, newest *ledger.Incident) cl
 
 // DescribeDevices fills in the display fields DetailText and WhyText of each device, and returns the same
 // slice.
-func DescribeDevices(devices []client.DeviceWord) []client.DeviceWord {
+func DescribeDevices(devices []client.DeviceStatus) []client.DeviceStatus {
 	for i := range devices {
 		d := &devices[i]
 		d.DetailText, d.WhyText = d.Detail, d.Why
@@ -91,7 +91,7 @@ func (r *viewBuilder) host(id haven.HostID) client.Host {
 		v.PowerGUID = h.Power.GUID
 		v.Hold = withoutCountdown(recovery.HoldAfterProof(h, v.Hold), r.facts.Stale)
 		v.Watchdog, v.Lease = vw.hostWatchdog(j, h), r.hostLease(h, v.Hold)
-		if h.ProvedDead() {
+		if h.HasProof() {
 			v.Proof = h.Proof
 		}
 		if rep := vw.d.Evidence.ReportOf(id); rep != nil {
@@ -112,7 +112,7 @@ func (r *viewBuilder) host(id haven.HostID) client.Host {
 		v.Verdict, v.Explanation = haven.VerdictAgentDown, "its agent sends neither reports nor storage heartbeats, but its helper can use the store"
 	}
 	v.Explanation = explanation(&v, jh.SilentFor)
-	if h := s.Hosts[id]; h != nil && h.ConfirmedOff() && !h.ProvedDead() {
+	if h := s.Hosts[id]; h != nil && h.ConfirmedOff() && !h.HasProof() {
 		v.Explanation += "; it is confirmed off, so no restart waits for it"
 	}
 	v.Explanation = summary.Explanation(v)
@@ -246,7 +246,7 @@ func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatc
 	if counting && jh.Suspected && vw.d.Consensus.IsMaster() {
 		v.State, v.Why, v.WhyText, v.Left = string(c.State), c.Why, c.Why, client.MillisOf(c.Left)
 	}
-	v.Stopped = (h.ConfirmedOff() && !h.ProvedDead()) || (c.Withdrawn && jh.Verdict != haven.VerdictHealthy)
+	v.Stopped = (h.ConfirmedOff() && !h.HasProof()) || (c.Withdrawn && jh.Verdict != haven.VerdictHealthy)
 	if v.Stopped {
 		v.State = string(fencing.TimeUnarmed)
 	}
@@ -262,7 +262,7 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 	v := &client.Maintenance{By: m.By, At: m.At, Reason: m.Reason, Keeps: m.HeldBoot != "", VMs: string(m.VMs), Protected: s.Draining(h)}
 	for id, vm := range s.VMs {
 		here := vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.OwnerBoot == h.Boot &&
-			!h.ProvedDead()
+			!h.HasProof()
 		if here {
 			v.Left = append(v.Left, client.LeftVM{VM: id, Name: vm.Name, Migration: vw.migrationView(vm)})
 		}

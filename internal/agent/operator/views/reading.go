@@ -184,7 +184,7 @@ func (r *viewBuilder) summarise(st *client.Status) {
 		}
 	}
 	for id, in := range r.newestIncidents() {
-		if h := r.s.Hosts[id]; !in.Open() && h != nil && (h.ProvedDead() || r.facts.Now.Sub(in.ClosedAt) <= summary.RecentWindow) {
+		if h := r.s.Hosts[id]; !in.Open() && h != nil && (h.HasProof() || r.facts.Now.Sub(in.ClosedAt) <= summary.RecentWindow) {
 			incidents = append(incidents, r.bareIncident(in))
 		}
 	}

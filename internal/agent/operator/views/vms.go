@@ -122,7 +122,7 @@ func (vw *Views) VM(name string) (any, error) {
 		}
 		out.Policy, out.Needs = s.ExplainPolicy(known), known.Facts.Needs
 		if w := s.Overrides[vm.VM]; w != nil {
-			out.Override = &client.VMWish{Protect: w.Protect, Policy: w.Policy, By: w.By, At: w.At}
+			out.Override = &client.VMOverride{Protect: w.Protect, Policy: w.Policy, By: w.By, At: w.At}
 		}
 		for _, p := range recovery.PolicyProblems(s) {
 			if p.VM == vm.VM {

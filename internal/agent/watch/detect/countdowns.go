@@ -81,7 +81,7 @@ func (lp *Loop) declaredDeadlines() map[haven.HostID]deadlines {
 	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, h := range s.Hosts {
 			declared := h.Watchdog.Armed() || h.Lease.Held.Exists()
-			if declared && !h.ProvedDead() && id != lp.d.Host {
+			if declared && !h.HasProof() && id != lp.d.Host {
 				all[id] = deadlines{h.Boot, h.Watchdog, h.Lease.Held}
 			}
 		}
@@ -91,22 +91,22 @@ func (lp *Loop) declaredDeadlines() map[haven.HostID]deadlines {
 
 // ownHeartbeats returns a host's heartbeats as this agent read them. The snapshots were taken between
 // before and after.
-func (lp *Loop) ownHeartbeats(id haven.HostID, before, after time.Time, snaps []storagebeat.Snapshot, readTimeout time.Duration) []fencing.BeatSight {
-	var all []fencing.BeatSight
+func (lp *Loop) ownHeartbeats(id haven.HostID, before, after time.Time, snaps []storagebeat.Snapshot, readTimeout time.Duration) []fencing.HeartbeatObservation {
+	var all []fencing.HeartbeatObservation
 	for _, s := range snaps {
 		v, helper := s.Host(id).Agent, s.Host(id).Helper
 		if !v.Seen {
 			continue
 		}
-		observation := fencing.BeatSight{
-			Reader: lp.d.Host, Store: heartbeat.StoreID(s), Name: s.Store, Vouched: heartbeat.Verified(s, v), Moving: v.Moving == haven.Yes, Changed: v.Moving != haven.Unknown,
-			Boot: v.Beat.Boot, Watchdog: v.Beat.Watchdog, ReadAt: before.Add(-s.Health.ReadAge), ChangedAt: after.Add(-v.Age), ChangeTook: v.Took,
+		observation := fencing.HeartbeatObservation{
+			Reader: lp.d.Host, Store: heartbeat.StoreID(s), Name: s.Store, Verified: heartbeat.Verified(s, v), Moving: v.Moving == haven.Yes, Changed: v.Moving != haven.Unknown,
+			Boot: v.Heartbeat.Boot, Watchdog: v.Heartbeat.Watchdog, ReadAt: before.Add(-s.Health.ReadAge), ChangedAt: after.Add(-v.Age), ChangeTook: v.Took,
 			HelperUnread: !helper.Missing && !helper.Whole,
 		}
 		if helper.Seen {
 			observation.HelperWrote = after.Add(cmp.Or(helper.Took, readTimeout) - helper.Age)
-			observation.Moving = observation.Moving || (helper.Moving == haven.Yes && helper.Beat.Boot == observation.Boot)
-			observation.Lease = v.Beat.Lease && helper.Beat.Lease && helper.Beat.Boot == observation.Boot
+			observation.Moving = observation.Moving || (helper.Moving == haven.Yes && helper.Heartbeat.Boot == observation.Boot)
+			observation.Lease = v.Heartbeat.Lease && helper.Heartbeat.Lease && helper.Heartbeat.Boot == observation.Boot
 		}
 		all = append(all, observation)
 	}
@@ -114,21 +114,21 @@ func (lp *Loop) ownHeartbeats(id haven.HostID, before, after time.Time, snaps []
 }
 
 // reportedHeartbeats returns a host's heartbeats as reported by the neighbours that were asked about it.
-func reportedHeartbeats(id haven.HostID, reported []evidence.NeighbourHeartbeats, readTimeout time.Duration) []fencing.BeatSight {
-	var all []fencing.BeatSight
+func reportedHeartbeats(id haven.HostID, reported []evidence.NeighbourHeartbeats, readTimeout time.Duration) []fencing.HeartbeatObservation {
+	var all []fencing.HeartbeatObservation
 	for _, t := range reported {
 		for _, b := range t.Heartbeats {
 			if b.Host != id || b.Helper || b.Boot == "" || t.Observer == id {
 				continue
 			}
-			s := fencing.BeatSight{
-				Reader: t.Observer, Store: b.StoreID, Name: b.Store, Vouched: b.Verified, Moving: b.Moving == haven.Yes, Changed: b.Moving != haven.Unknown,
+			s := fencing.HeartbeatObservation{
+				Reader: t.Observer, Store: b.StoreID, Name: b.Store, Verified: b.Verified, Moving: b.Moving == haven.Yes, Changed: b.Moving != haven.Unknown,
 				Boot: b.Boot, Watchdog: b.Watchdog.Duration(), ChangeTook: b.Took.Duration(),
 			}
 			helper := helperBeside(b, t.Heartbeats)
 			s.HelperUnread = !helper.Absent && !helper.Verified
 			if helper.Boot != "" {
-				seen := fencing.BeatSight{ChangeTook: helper.Took.Duration()}.Told(t.RequestedAt, t.At, helper.ReadAge.Duration(), helper.ChangedAge.Duration())
+				seen := fencing.HeartbeatObservation{ChangeTook: helper.Took.Duration()}.Told(t.RequestedAt, t.At, helper.ReadAge.Duration(), helper.ChangedAge.Duration())
 				s.HelperWrote = seen.ChangedAt.Add(cmp.Or(seen.ChangeTook, readTimeout))
 				s.Moving = s.Moving || (helper.Moving == haven.Yes && helper.Boot == b.Boot)
 				s.Lease = b.Lease && helper.Lease && helper.Boot == b.Boot

@@ -59,7 +59,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	}
 	lp.logHolds(lp.Latest(), &out)
 	lp.Result.Store(j)
-	if lp.woken || p.hasWork || len(out.Ended) > 0 || slices.ContainsFunc(out.Hosts, func(h detector.Judgement) bool { return h.Changed }) {
+	if lp.woken || p.hasWork || len(out.Ended) > 0 || slices.ContainsFunc(out.Hosts, func(h detector.HostResult) bool { return h.Changed }) {
 		lp.woken = false
 		lp.workPending.Store(true) // only after the result is published
 	}
@@ -153,7 +153,7 @@ func (lp *Loop) observer(host haven.HostID, v peer.ObserverView, at time.Duratio
 // the master, it can then tell when an outage began.
 func (lp *Loop) trackHeartbeats(now time.Time, snaps []storagebeat.Snapshot) {
 	track := func(host haven.HostID, from lastalive.Source, v *storagebeat.View) {
-		switch b := &v.Beat; {
+		switch b := &v.Heartbeat; {
 		case v.Undated:
 			lp.d.Evidence.LastAlive.ObserveUndated(host, b.Boot, now.Add(-v.Age))
 		case v.Moving == haven.Yes:
@@ -188,7 +188,7 @@ func (lp *Loop) updatePowerTrust(now time.Time, snaps []storagebeat.Snapshot) {
 			h := &snap.Hosts[i]
 			for _, v := range []*storagebeat.View{&h.Agent, &h.Helper} {
 				if v.Moving == haven.Yes {
-					lp.d.Power.Readings.RecordAlive(h.Host, lp.d.Power.DeviceKeys(h.Host), v.Beat.Boot, now.Add(-v.Age-v.Late))
+					lp.d.Power.Readings.RecordAlive(h.Host, lp.d.Power.DeviceKeys(h.Host), v.Heartbeat.Boot, now.Add(-v.Age-v.Late))
 				}
 			}
 		}
@@ -202,21 +202,21 @@ func (lp *Loop) updatePowerTrust(now time.Time, snaps []storagebeat.Snapshot) {
 func (lp *Loop) detectorHost(h *detector.Host, s *ledger.State, id haven.HostID, at time.Duration, snaps []storagebeat.Snapshot) {
 	conf, _ := lp.d.Config.Current().Host(id)
 	*h = detector.Host{
-		ID: id, Configured: true, Role: conf.Role, Beats: h.Beats[:0], Power: h.Power[:0],
+		ID: id, Configured: true, Role: conf.Role, Heartbeats: h.Heartbeats[:0], Power: h.Power[:0],
 		Storeless: lp.d.Config.Current().ExpectedStores() == 0 || conf.Role == haven.RoleWitness,
 	}
 	var trust ledger.PowerTrust
 	if reg := s.Hosts[id]; reg != nil {
-		h.Boot, h.Proved, trust = reg.Boot, reg.ProvedDead(), reg.Power
+		h.Boot, h.Proved, trust = reg.Boot, reg.HasProof(), reg.Power
 		h.Maintenance = s.OutOfService(reg)
 	}
 	h.Report, h.Probes = lp.hostReport(id, at), lp.d.Evidence.ProbesOf(id)
 	h.Gossip = gossipOf(lp.d.Consensus.Gossip.Member(id), at)
 	for i := range snaps {
 		hv := snaps[i].Host(id)
-		h.Beats = append(h.Beats,
-			lp.detectorBeat(&snaps[i], &hv, detector.WriterAgent, &hv.Agent, at),
-			lp.detectorBeat(&snaps[i], &hv, detector.WriterHelper, &hv.Helper, at))
+		h.Heartbeats = append(h.Heartbeats,
+			lp.detectorHeartbeat(&snaps[i], &hv, detector.WriterAgent, &hv.Agent, at),
+			lp.detectorHeartbeat(&snaps[i], &hv, detector.WriterHelper, &hv.Helper, at))
 	}
 	since := lp.d.Clock.TimeOf(at - 30*time.Second)
 	lp.d.Power.Readings.RecordBoot(id, h.Boot, lp.d.Clock.TimeOf(at))
@@ -266,15 +266,15 @@ func heartbeatState(moving haven.Tri, still bool) haven.Tri {
 	return moving
 }
 
-func (lp *Loop) detectorBeat(s *storagebeat.Snapshot, host *storagebeat.HostView, w detector.Writer, v *storagebeat.View, at time.Duration) detector.Beat {
-	b := detector.Beat{
+func (lp *Loop) detectorHeartbeat(s *storagebeat.Snapshot, host *storagebeat.HostView, w detector.Writer, v *storagebeat.View, at time.Duration) detector.Heartbeat {
+	b := detector.Heartbeat{
 		Store: s.Store, Writer: w, Reader: lp.d.Host, Absent: v.Missing, Moving: heartbeatState(v.Moving, lp.d.Heartbeats.CountsAsStopped(host, v)),
 		ReadAt: ago(at, s.Health.ReadAge), Changed: v.Moving != haven.Unknown, ChangedAt: ago(at, v.Age), Undated: v.Undated, Late: v.Late, Left: v.Left,
 		Took: v.Took, ReadTook: s.Health.ReadLatency,
 	}
 	if v.Seen {
-		b.Boot, b.Interval = v.Beat.Boot, v.Beat.Interval
-		b.Isolated, b.SeesOthers = haven.TriOf(v.Beat.Isolated), haven.TriOf(v.Beat.Master != "")
+		b.Boot, b.Interval = v.Heartbeat.Boot, v.Heartbeat.Interval
+		b.Isolated, b.SeesOthers = haven.TriOf(v.Heartbeat.Isolated), haven.TriOf(v.Heartbeat.Master != "")
 	}
 	return b
 }
@@ -318,14 +318,14 @@ func (lp *Loop) addReadings(in *detector.Input, last *Result, r evidence.Neighbo
 		if !evaluated || !found || b.Host == r.Observer {
 			continue
 		}
-		beat := neighbourBeat(r.Observer, b, lp.d.Clock.At(r.At))
-		if !readingCounts(in, &in.Hosts[i], &j, &beat) {
+		heartbeat := neighbourHeartbeat(r.Observer, b, lp.d.Clock.At(r.At))
+		if !readingCounts(in, &in.Hosts[i], &j, &heartbeat) {
 			continue
 		}
 		if v, ok := localView(snaps, b); ok {
-			dateByEarlierRead(&beat, ago(lp.d.Clock.At(time.Now()), v.Age), v.Took)
+			dateByEarlierRead(&heartbeat, ago(lp.d.Clock.At(time.Now()), v.Age), v.Took)
 		}
-		in.Hosts[i].Beats = append(in.Hosts[i].Beats, beat)
+		in.Hosts[i].Heartbeats = append(in.Hosts[i].Heartbeats, heartbeat)
 	}
 }
 
@@ -343,24 +343,24 @@ func localView(snaps []storagebeat.Snapshot, b *peer.HeartbeatView) (view *stora
 	if b.Helper {
 		v = &h.Helper
 	}
-	return v, v.Seen && v.Beat.Boot == b.Boot && v.Beat.State == b.State && v.Beat.Incarnation == b.Incarnation && v.Beat.Sequence == b.Sequence
+	return v, v.Seen && v.Heartbeat.Boot == b.Boot && v.Heartbeat.State == b.State && v.Heartbeat.Incarnation == b.Incarnation && v.Heartbeat.Sequence == b.Sequence
 }
 
 // dateByEarlierRead dates a neighbour's reading by this agent's read of the same record, where that began or
 // ended sooner. A neighbour that reads the record later has not seen a newer sign of life, and the slowest
 // reader must not delay the proof that a host is dead.
-func dateByEarlierRead(b *detector.Beat, began, took time.Duration) {
+func dateByEarlierRead(b *detector.Heartbeat, began, took time.Duration) {
 	ended := min(b.ChangedAt+b.Took, began+took)
 	b.ChangedAt = min(b.ChangedAt, began)
 	b.Took = ended - b.ChangedAt
 }
 
-func neighbourBeat(reader haven.HostID, b *peer.HeartbeatView, arrived time.Duration) detector.Beat {
+func neighbourHeartbeat(reader haven.HostID, b *peer.HeartbeatView, arrived time.Duration) detector.Heartbeat {
 	w := detector.WriterAgent
 	if b.Helper {
 		w = detector.WriterHelper
 	}
-	return detector.Beat{
+	return detector.Heartbeat{
 		Store: b.Store, Writer: w, Reader: reader, Absent: b.Absent, Moving: heartbeatState(b.Moving, b.Still),
 		ReadAt: ago(arrived, b.ReadAge.Duration()), Changed: b.Moving != haven.Unknown, ChangedAt: ago(arrived, b.ChangedAge.Duration()), Undated: b.Undated, Late: b.Late.Duration(),
 		Took: b.Took.Duration(), ReadTook: b.ReadTook.Duration(),

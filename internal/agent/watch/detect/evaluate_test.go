@@ -13,7 +13,7 @@ import (
 // sign of life.
 func TestOnlyAnIdenticalRecordIsBackdated(t *testing.T) {
 	snaps := []storagebeat.Snapshot{{Store: "nfs", Hosts: []storagebeat.HostView{{Host: "a", Agent: storagebeat.View{
-		Seen: true, Age: time.Second, Beat: storagebeat.Beat{Boot: "boot", State: "state", Incarnation: 2, Sequence: 7},
+		Seen: true, Age: time.Second, Heartbeat: storagebeat.Heartbeat{Boot: "boot", State: "state", Incarnation: 2, Sequence: 7},
 	}}}}}
 	same := peer.HeartbeatView{Store: "nfs", Host: "a", Boot: "boot", State: "state", Incarnation: 2, Sequence: 7}
 	if v, ok := localView(snaps, &same); !ok || v.Age != time.Second {
@@ -45,7 +45,7 @@ func TestRecordIsDatedByTheFirstReadToEnd(t *testing.T) {
 		"this agent read it later":   {6000 * ms, 5 * ms, 5000 * ms, 5010 * ms},
 		"this agent's read was slow": {4000 * ms, 1500 * ms, 4000 * ms, 5010 * ms},
 	} {
-		b := detector.Beat{ChangedAt: 5000 * ms, Took: 10 * ms}
+		b := detector.Heartbeat{ChangedAt: 5000 * ms, Took: 10 * ms}
 		dateByEarlierRead(&b, tt.began, tt.took)
 		if b.ChangedAt != tt.wantBegan || b.ChangedAt+b.Took != tt.wantEnded {
 			t.Errorf("%s: read from %s for %s, want from %s until %s", name, b.ChangedAt, b.Took, tt.wantBegan, tt.wantEnded)

@@ -14,7 +14,7 @@ import (
 const ProbeAfterOff = 300 * time.Millisecond
 
 // requestEvidence requests the evidence that the detector asks for.
-func (pr *Prober) requestEvidence(ctx context.Context, now time.Time, hosts []detector.Judgement) {
+func (pr *Prober) requestEvidence(ctx context.Context, now time.Time, hosts []detector.HostResult) {
 	var probed []haven.HostID
 	for i := range hosts {
 		h := &hosts[i]
@@ -38,7 +38,7 @@ func (pr *Prober) requestEvidence(ctx context.Context, now time.Time, hosts []de
 
 // mayRunUnseen reports whether a host has shut down, writes no heartbeats and may have power. Its VMs can restart
 // elsewhere without a proof, and only their disks would show that somebody has started them there again (P1).
-func (pr *Prober) mayRunUnseen(h *detector.Judgement) bool {
+func (pr *Prober) mayRunUnseen(h *detector.HostResult) bool {
 	if h.Verdict != haven.VerdictShutdown || h.PowerOff {
 		return false
 	}
@@ -60,7 +60,7 @@ type inquiries struct {
 
 // Admit reports whether to collect evidence about a host now. Once admitted, a host stays so until it
 // is neither suspected nor leaving.
-func (q *inquiries) Admit(now time.Time, h *detector.Judgement) bool {
+func (q *inquiries) Admit(now time.Time, h *detector.HostResult) bool {
 	if len(h.WantProbes) == 0 && !h.WantPower {
 		if !h.Suspected && h.Left == haven.LeaveNone {
 			delete(q.Open, h.Host)

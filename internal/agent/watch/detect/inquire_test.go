@@ -18,11 +18,11 @@ import (
 func TestInquiriesAreRateLimited(t *testing.T) {
 	const hosts, limit = 3*inquiriesPerSecond - 1, inquiriesPerSecond
 	q, now := inquiries{Open: map[haven.HostID]bool{}}, time.Now()
-	wantsProbe, suspected := detector.Judgement{Suspected: true, WantPower: true}, detector.Judgement{Suspected: true}
+	wantsProbe, suspected := detector.HostResult{Suspected: true, WantPower: true}, detector.HostResult{Suspected: true}
 	for n, round := range []struct {
-		all  detector.Judgement
+		all  detector.HostResult
 		want int
-	}{{wantsProbe, limit}, {wantsProbe, limit}, {wantsProbe, 2 * limit}, {suspected, 0}, {wantsProbe, hosts}, {detector.Judgement{}, 0}, {wantsProbe, limit}} {
+	}{{wantsProbe, limit}, {wantsProbe, limit}, {wantsProbe, 2 * limit}, {suspected, 0}, {wantsProbe, hosts}, {detector.HostResult{}, 0}, {wantsProbe, limit}} {
 		got := 0
 		for i := range hosts {
 			if round.all.Host = haven.HostID(fmt.Sprint(i)); q.Admit(now, &round.all) {
@@ -57,7 +57,7 @@ func (l *inquiryLog) since(at time.Time) (n int) {
 	return n
 }
 
-func (l *inquiryLog) admit(now time.Time, h detector.Judgement) bool {
+func (l *inquiryLog) admit(now time.Time, h detector.HostResult) bool {
 	open := slices.IndexFunc(l.all, func(q loggedInquiry) bool { return q.host == h.Host && !q.ended })
 	wantsProbe := h.WantPower || len(h.WantProbes) > 0
 	if wantsProbe && !slices.ContainsFunc(l.seconds, func(s time.Time) bool { return now.Before(s.Add(time.Second)) }) {
@@ -76,7 +76,7 @@ func (l *inquiryLog) admit(now time.Time, h detector.Judgement) bool {
 // Racks of hosts become suspect and recover. The limiter and the model admit the same hosts (P7), and at most
 // twice the limit in any period of one second (P8).
 func TestInquiriesMatchReferenceModel(t *testing.T) {
-	states := []detector.Judgement{
+	states := []detector.HostResult{
 		{Suspected: true, WantPower: true},
 		{Suspected: true, WantProbes: []haven.EvidenceKind{haven.EvidenceProbeAgent}},
 		{Left: haven.LeaveShutdown, WantPower: true},

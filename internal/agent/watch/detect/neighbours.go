@@ -159,6 +159,6 @@ func (pr *Prober) isReliable(last *Result, id haven.HostID) bool {
 
 // goodNeighbour reports whether a verdict shows that a host's network works. A host that lost a store
 // can still probe.
-func goodNeighbour(j detector.Judgement) bool {
+func goodNeighbour(j detector.HostResult) bool {
 	return j.Verdict == haven.VerdictHealthy || j.Verdict == haven.VerdictStorageLost
 }

@@ -25,7 +25,7 @@ func TestOnlyOthersReportsOfAgentHeartbeatsCount(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	s := got[0]
-	if s.Store != "s1" || !s.Vouched || s.Watchdog != 30*time.Second || s.Reader != "kvm-01" || s.ChangeTook < 700*time.Millisecond {
+	if s.Store != "s1" || !s.Verified || s.Watchdog != 30*time.Second || s.Reader != "kvm-01" || s.ChangeTook < 700*time.Millisecond {
 		t.Errorf("%+v", s)
 	}
 	if s.ReadAt.After(now.Add(-1500*time.Millisecond)) || s.ChangedAt.Before(now.Add(-40*time.Second)) {
@@ -67,8 +67,8 @@ func TestLeaseNeedsTheRecordsOfBothWriters(t *testing.T) {
 		}}}, time.Second)
 		own := (&Loop{d: &Deps{}}).ownHeartbeats("kvm-02", now, now, []storagebeat.Snapshot{{Hosts: []storagebeat.HostView{{
 			Host:   "kvm-02",
-			Agent:  storagebeat.View{Seen: true, Beat: storagebeat.Beat{Boot: "b1", Lease: tc.agent}},
-			Helper: storagebeat.View{Seen: true, Beat: storagebeat.Beat{Boot: tc.helperBoot, Lease: tc.helper}},
+			Agent:  storagebeat.View{Seen: true, Heartbeat: storagebeat.Heartbeat{Boot: "b1", Lease: tc.agent}},
+			Helper: storagebeat.View{Seen: true, Heartbeat: storagebeat.Heartbeat{Boot: tc.helperBoot, Lease: tc.helper}},
 		}}}}, time.Second)
 		if reported[0].Lease != tc.want || own[0].Lease != tc.want {
 			t.Errorf("%+v: reported %t, read %t", tc, reported[0].Lease, own[0].Lease)

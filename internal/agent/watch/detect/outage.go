@@ -54,8 +54,8 @@ func lastActive(h *detector.Host, now time.Duration, trustGossip bool) time.Dura
 		return now
 	}
 	at := h.Report.At
-	for i := range h.Beats {
-		if b := &h.Beats[i]; b.Moving == haven.Yes && !b.Undated {
+	for i := range h.Heartbeats {
+		if b := &h.Heartbeats[i]; b.Moving == haven.Yes && !b.Undated {
 			at = max(at, b.ChangedAt-b.Late)
 		}
 	}

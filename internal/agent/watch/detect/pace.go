@@ -88,7 +88,7 @@ func (lp *Loop) scheduleAfter(j *Result, in *detector.Input) loopSchedule {
 
 // verdictNear reports whether a suspected host's verdict may be about to change. It is false once
 // the verdict has lasted longer than detection takes, as for a host that stays isolated.
-func (lp *Loop) verdictNear(now time.Time, h *detector.Judgement) bool {
+func (lp *Loop) verdictNear(now time.Time, h *detector.HostResult) bool {
 	return h.Suspected && lp.d.Clock.At(now)-max(h.Since, h.SuspectedSince) < lp.d.Config.Current().Detection.Silence*3/2
 }
 

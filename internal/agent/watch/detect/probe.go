@@ -115,7 +115,7 @@ func (pr *Prober) probeWithNeighbours(
 				return
 			}
 			if len(answer.Heartbeats) > 0 {
-				pr.d.Evidence.AddNeighbourBeats(suspect, evidence.NeighbourHeartbeats{Observer: observer, Heartbeats: answer.Heartbeats, RequestedAt: begun, At: time.Now()})
+				pr.d.Evidence.AddNeighbourHeartbeats(suspect, evidence.NeighbourHeartbeats{Observer: observer, Heartbeats: answer.Heartbeats, RequestedAt: begun, At: time.Now()})
 			}
 			pr.recordProbes(observer, suspect, kinds, answer.Results, begun)
 		})

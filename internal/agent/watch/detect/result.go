@@ -60,13 +60,13 @@ type Result struct {
 }
 
 // Host returns the result for one host. The receiver may be nil.
-func (j *Result) Host(id haven.HostID) (detector.Judgement, bool) {
+func (j *Result) Host(id haven.HostID) (detector.HostResult, bool) {
 	if j == nil {
-		return detector.Judgement{}, false
+		return detector.HostResult{}, false
 	}
 	i, ok := j.Hosts[id]
 	if !ok {
-		return detector.Judgement{}, false
+		return detector.HostResult{}, false
 	}
 	return j.Output.Hosts[i], true
 }
@@ -145,7 +145,7 @@ func (j *Result) WhyWithdrawPill(fence recovery.Fence) string {
 		}
 		return ""
 	case haven.VerdictDead, haven.VerdictSuspect, haven.VerdictUnknown:
-		if !h.MayBeat {
+		if !h.MayWriteHeartbeats {
 			return ""
 		}
 	case haven.VerdictHealthy, haven.VerdictStorageLost, haven.VerdictStopped, haven.VerdictShutdown, haven.VerdictIsolated,

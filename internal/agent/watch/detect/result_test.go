@@ -33,7 +33,7 @@ func TestSafetyLimitsAreCheckedBeforeEachPowerCommand(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			j := &Result{At: now.Add(-tt.age), Hosts: map[haven.HostID]int{"h": 0}, Boots: map[haven.HostID]haven.BootID{"h": tt.boot}}
-			j.Output.Hosts = []detector.Judgement{{Host: "h", Verdict: tt.verdict, FenceAllowed: tt.noFence == "", NoFence: tt.noFence}}
+			j.Output.Hosts = []detector.HostResult{{Host: "h", Verdict: tt.verdict, FenceAllowed: tt.noFence == "", NoFence: tt.noFence}}
 			err := j.CheckStillFailed(now, action)
 			if (err == nil) != tt.ok {
 				t.Error(err)

@@ -135,5 +135,5 @@ func isUp(h *detector.Host, began, recent time.Duration) bool {
 // wroteHeartbeatSince reports whether a host's agent or helper was seen to write at or after t. A heartbeat
 // counts as moving until heartbeat.stale_after has passed, which may take longer than another host's boot.
 func wroteHeartbeatSince(h *detector.Host, t time.Duration) bool {
-	return slices.ContainsFunc(h.Beats, func(b detector.Beat) bool { return b.Moving == haven.Yes && !b.Undated && b.ChangedAt >= t })
+	return slices.ContainsFunc(h.Heartbeats, func(b detector.Heartbeat) bool { return b.Moving == haven.Yes && !b.Undated && b.ChangedAt >= t })
 }

@@ -13,19 +13,19 @@ import (
 func TestGraceEndsEarlyOnlyIfAllHostsAreUp(t *testing.T) {
 	const began, recent = 30 * time.Second, time.Minute
 	alive := detector.Gossip{State: detector.GossipAlive}
-	writing := []detector.Beat{{Moving: haven.Yes, ChangedAt: began}}
+	writing := []detector.Heartbeat{{Moving: haven.Yes, ChangedAt: began}}
 	for name, tt := range map[string]struct {
 		host detector.Host
 		want bool
 	}{
 		"a recent report":                 {detector.Host{Report: detector.Report{Heard: true, At: recent}}, true},
 		"an old report":                   {detector.Host{Report: detector.Report{Heard: true, At: recent - time.Second}}, false},
-		"gossip and heartbeats":           {detector.Host{Gossip: alive, Beats: writing}, true},
+		"gossip and heartbeats":           {detector.Host{Gossip: alive, Heartbeats: writing}, true},
 		"gossip of a host without stores": {detector.Host{Gossip: alive, Storeless: true}, true},
-		"gossip alone":                    {detector.Host{Gossip: alive, Beats: []detector.Beat{{Moving: haven.No, ChangedAt: began}}}, false},
-		"gossip and an undated heartbeat": {detector.Host{Gossip: alive, Beats: []detector.Beat{{Moving: haven.Yes, ChangedAt: began, Undated: true}}}, false},
-		"gossip and an earlier heartbeat": {detector.Host{Gossip: alive, Beats: []detector.Beat{{Moving: haven.Yes, ChangedAt: began - time.Second}}}, false},
-		"heartbeats alone":                {detector.Host{Beats: writing}, false},
+		"gossip alone":                    {detector.Host{Gossip: alive, Heartbeats: []detector.Heartbeat{{Moving: haven.No, ChangedAt: began}}}, false},
+		"gossip and an undated heartbeat": {detector.Host{Gossip: alive, Heartbeats: []detector.Heartbeat{{Moving: haven.Yes, ChangedAt: began, Undated: true}}}, false},
+		"gossip and an earlier heartbeat": {detector.Host{Gossip: alive, Heartbeats: []detector.Heartbeat{{Moving: haven.Yes, ChangedAt: began - time.Second}}}, false},
+		"heartbeats alone":                {detector.Host{Heartbeats: writing}, false},
 	} {
 		grace := startupGrace{seen: map[haven.HostID]bool{}}
 		if got := grace.allBooted(&detector.Input{Hosts: []detector.Host{tt.host}}, ledger.New(""), began, recent); got != tt.want {

@@ -72,7 +72,7 @@ func (lp *Loop) addTimers(j *Result, in *detector.Input) {
 		case result.Verdict != haven.VerdictUnknown || h.Role == haven.RoleWitness || h.Boot == "":
 		case h.Storeless:
 			add(recovery.TimerDiskIdle, id, result.SuspectedSince+cfg.DiskIdle)
-		case bootWait > 0 && !slices.ContainsFunc(h.Beats, func(b detector.Beat) bool { return b.Changed }):
+		case bootWait > 0 && !slices.ContainsFunc(h.Heartbeats, func(b detector.Heartbeat) bool { return b.Changed }):
 			add(recovery.TimerBoot, id, now+max(bootWait, lp.bootWait(id, j.At)))
 		}
 	}

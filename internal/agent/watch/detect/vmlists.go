@@ -27,11 +27,11 @@ type recordKey struct {
 	Writer storagebeat.Writer
 }
 
-// recordSeen tracks one writer's heartbeat on one store. beat is the current record. The other fields are
-// start times of reads: shown of the last read that returned beat, without of the last read before beat
+// recordSeen tracks one writer's heartbeat on one store. heartbeat is the current record. The other fields are
+// start times of reads: shown of the last read that returned heartbeat, without of the last read before heartbeat
 // appeared, and previous of the last read before the preceding record appeared.
 type recordSeen struct {
-	beat                                  storagebeat.Beat
+	heartbeat                             storagebeat.Heartbeat
 	lastRead                              time.Time
 	readBeforeCurrent, readBeforePrevious time.Time
 }
@@ -65,10 +65,10 @@ func (l *heartbeatLists) Update(now time.Time, snaps []storagebeat.Snapshot) map
 func heartbeatOf(now time.Time, key recordKey, v *storagebeat.View) knowledge.Heartbeat {
 	firstRead, byAgent := now.Add(-v.Age), key.Writer == storagebeat.WriterAgent
 	b := knowledge.Heartbeat{
-		Store: key.Store, Boot: v.Beat.Boot, ByAgent: byAgent,
-		VMs: v.Beat.VMs, Complete: v.Beat.Complete, Truncated: !v.Beat.Complete && len(v.Beat.VMs) >= storagebeat.MaxVMs,
-		Listed: knowledge.Span{Latest: firstRead.Add(v.Took)}, Uptime: v.Beat.Disks.Uptime, Advancing: v.Moving == haven.Yes,
-		MayDepart: v.Beat.MayDepart, StoppingForIsolation: byAgent && v.Beat.Releasing,
+		Store: key.Store, Boot: v.Heartbeat.Boot, ByAgent: byAgent,
+		VMs: v.Heartbeat.VMs, Complete: v.Heartbeat.Complete, Truncated: !v.Heartbeat.Complete && len(v.Heartbeat.VMs) >= storagebeat.MaxVMs,
+		Listed: knowledge.Span{Latest: firstRead.Add(v.Took)}, Uptime: v.Heartbeat.Disks.Uptime, Advancing: v.Moving == haven.Yes,
+		MayDepart: v.Heartbeat.MayDepart, StoppingForIsolation: byAgent && v.Heartbeat.Releasing,
 		Final: byAgent && v.Whole && v.Left == haven.LeaveShutdown,
 	}
 	if v.Moving != haven.Unknown && !v.Undated {
@@ -90,13 +90,13 @@ func (l *heartbeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot,
 				continue
 			}
 			read, writer := now.Add(-v.Age), [...]storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper}[n]
-			all = append(all, knowledge.Departure{VMs: v.Beat.Departed, Read: read})
+			all = append(all, knowledge.Departure{VMs: v.Heartbeat.Departed, Read: read})
 			since := read.Add(-2 * l.maxListAge)
 			if seen := l.records[recordKey{snaps[i].Store, host, writer}]; seen != nil && seen.readBeforePrevious.Add(-l.maxListAge).Before(since) {
 				since = seen.readBeforePrevious.Add(-l.maxListAge)
 			}
-			if v.Beat.Complete && !v.Undated && !v.Beat.MayDepart {
-				lists = append(lists, knowledge.Heartbeat{VMs: v.Beat.VMs, Listed: knowledge.Span{Earliest: since}})
+			if v.Heartbeat.Complete && !v.Undated && !v.Heartbeat.MayDepart {
+				lists = append(lists, knowledge.Heartbeat{VMs: v.Heartbeat.VMs, Listed: knowledge.Span{Earliest: since}})
 			}
 		}
 	}
@@ -121,21 +121,21 @@ func (l *heartbeatLists) earliest(key recordKey, v *storagebeat.View, read time.
 		seen = new(recordSeen)
 		l.records[key] = seen
 	}
-	seen.recordRead(&v.Beat, read)
+	seen.recordRead(&v.Heartbeat, read)
 	if seen.readBeforePrevious.IsZero() {
 		return time.Time{}
 	}
 	return seen.readBeforePrevious.Add(-l.maxListAge)
 }
 
-func (r *recordSeen) recordRead(b *storagebeat.Beat, read time.Time) {
-	sameRun := b.Boot == r.beat.Boot && b.State == r.beat.State && b.Incarnation == r.beat.Incarnation
+func (r *recordSeen) recordRead(b *storagebeat.Heartbeat, read time.Time) {
+	sameRun := b.Boot == r.heartbeat.Boot && b.State == r.heartbeat.State && b.Incarnation == r.heartbeat.Incarnation
 	switch {
-	case r.lastRead.IsZero() || !sameRun || b.Sequence < r.beat.Sequence:
-		*r = recordSeen{beat: *b, lastRead: read}
-	case b.Sequence == r.beat.Sequence:
+	case r.lastRead.IsZero() || !sameRun || b.Sequence < r.heartbeat.Sequence:
+		*r = recordSeen{heartbeat: *b, lastRead: read}
+	case b.Sequence == r.heartbeat.Sequence:
 		r.lastRead = read
 	default:
-		*r = recordSeen{beat: *b, lastRead: read, readBeforeCurrent: r.lastRead, readBeforePrevious: r.readBeforeCurrent}
+		*r = recordSeen{heartbeat: *b, lastRead: read, readBeforeCurrent: r.lastRead, readBeforePrevious: r.readBeforeCurrent}
 	}
 }

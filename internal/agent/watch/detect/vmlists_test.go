@@ -38,7 +38,7 @@ func TestHeartbeatListIsNeverDatedTooLate(t *testing.T) {
 					onDisk, hanging = hanging, 0
 				}
 			case "read":
-				v := storagebeat.View{Seen: onDisk > 0, Beat: storagebeat.Beat{Boot: "b", Sequence: onDisk, Complete: true}}
+				v := storagebeat.View{Seen: onDisk > 0, Heartbeat: storagebeat.Heartbeat{Boot: "b", Sequence: onDisk, Complete: true}}
 				if v.Seen && (shown != 0 && onDisk != shown || rapid.Bool().Draw(t, "moved lately")) {
 					v.Moving = haven.Yes
 				}
@@ -75,8 +75,8 @@ func TestAgentsLastListSupplementsTheHelpers(t *testing.T) {
 		var got *knowledge.Host
 		for seq := range uint64(4) {
 			now = now.Add(time.Second)
-			agent := storagebeat.View{Seen: true, Moving: haven.No, Beat: storagebeat.Beat{Boot: tt.boot, Sequence: 7, Complete: true, VMs: []haven.VMID{"x"}}}
-			helper := storagebeat.View{Seen: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b1", Sequence: seq + 1, Complete: true}}
+			agent := storagebeat.View{Seen: true, Moving: haven.No, Heartbeat: storagebeat.Heartbeat{Boot: tt.boot, Sequence: 7, Complete: true, VMs: []haven.VMID{"x"}}}
+			helper := storagebeat.View{Seen: true, Moving: haven.Yes, Heartbeat: storagebeat.Heartbeat{Boot: "b1", Sequence: seq + 1, Complete: true}}
 			got = hostWith(lists.Update(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: agent, Helper: helper}}}})["kvm-02"])
 		}
 		if got.HadVM("b1", "x", time.Time{}).Is != haven.No || got.AgentListed("b1", "x") != tt.want {
@@ -93,7 +93,7 @@ func TestHeartbeatListOfAHealthyHostIsRecent(t *testing.T) {
 	var got *knowledge.Host
 	for seq := range uint64(5) {
 		now = now.Add(time.Second)
-		view := storagebeat.View{Seen: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b", Sequence: seq + 1, Complete: true, VMs: []haven.VMID{"x"}}}
+		view := storagebeat.View{Seen: true, Moving: haven.Yes, Heartbeat: storagebeat.Heartbeat{Boot: "b", Sequence: seq + 1, Complete: true, VMs: []haven.VMID{"x"}}}
 		got = hostWith(lists.Update(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Helper: view}}}})["kvm-02"])
 		if trusted := seq >= 2; (got.ListingBoot() == "b") != trusted {
 			t.Errorf("record %d: its boot is %q, want trusted %t", seq+1, got.ListingBoot(), trusted)
@@ -109,7 +109,7 @@ func TestHeartbeatListOfAHealthyHostIsRecent(t *testing.T) {
 func TestFinalHeartbeatCountsUntilTheNextBoot(t *testing.T) {
 	host := storagebeat.HostView{Host: "kvm-02", Agent: storagebeat.View{
 		Seen: true, Whole: true, Left: haven.LeaveShutdown,
-		Beat: storagebeat.Beat{Boot: "b1", Left: haven.LeaveShutdown, Complete: true, VMs: []haven.VMID{diskVM}},
+		Heartbeat: storagebeat.Heartbeat{Boot: "b1", Left: haven.LeaveShutdown, Complete: true, VMs: []haven.VMID{diskVM}},
 	}}
 	hadVM := func() knowledge.Answer {
 		snap := storagebeat.Snapshot{Store: "s", Hosts: []storagebeat.HostView{host}}
@@ -118,7 +118,7 @@ func TestFinalHeartbeatCountsUntilTheNextBoot(t *testing.T) {
 	if b := hadVM(); b != (knowledge.Answer{Is: haven.No, Why: knowledge.ByFinalHeartbeat}) {
 		t.Errorf("it shut down: %+v", b)
 	}
-	host.Helper = storagebeat.View{Seen: true, Whole: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b2"}}
+	host.Helper = storagebeat.View{Seen: true, Whole: true, Moving: haven.Yes, Heartbeat: storagebeat.Heartbeat{Boot: "b2"}}
 	if b := hadVM(); b.Is != haven.Unknown {
 		t.Errorf("it is up again: %+v", b)
 	}
@@ -126,7 +126,7 @@ func TestFinalHeartbeatCountsUntilTheNextBoot(t *testing.T) {
 
 func TestFirstReadOfAHeartbeatListsItsVMs(t *testing.T) {
 	snaps := []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: storagebeat.View{
-		Seen: true, Whole: true, Undated: true, Beat: storagebeat.Beat{Boot: "b1", Complete: true, VMs: []haven.VMID{diskVM}},
+		Seen: true, Whole: true, Undated: true, Heartbeat: storagebeat.Heartbeat{Boot: "b1", Complete: true, VMs: []haven.VMID{diskVM}},
 	}}}}}
 	host := hostWith(newHeartbeatLists(0).Update(time.Now(), snaps)["kvm-02"])
 	if got := host.HadVM("b1", diskVM, time.Time{}); got != (knowledge.Answer{Why: knowledge.Listed}) {
@@ -141,16 +141,16 @@ func TestFirstReadOfAHeartbeatListsItsVMs(t *testing.T) {
 // to be newer outdates a departure.
 func TestDepartureOutlastsLateRead(t *testing.T) {
 	on := func(store string, v storagebeat.View) storagebeat.Snapshot {
-		v.Seen, v.Beat.Boot, v.Beat.Complete = true, "b", true
+		v.Seen, v.Heartbeat.Boot, v.Heartbeat.Complete = true, "b", true
 		return storagebeat.Snapshot{Store: store, Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: v}}}
 	}
 	now, web := time.Now(), []haven.VMID{"web"}
 	left := haven.Departures{}.After(haven.Inventory{}, haven.Inventory{VMs: []haven.VMInfo{{ID: "web", State: haven.VMMigrating}}})
 	for name, other := range map[string]storagebeat.View{
-		"has it again":     {Beat: storagebeat.Beat{VMs: web}},
-		"was read late":    {Beat: storagebeat.Beat{VMs: web}, Undated: true},
-		"was written late": {Beat: storagebeat.Beat{VMs: web}},
-		"is not sure":      {Beat: storagebeat.Beat{VMs: web, MayDepart: true}},
+		"has it again":     {Heartbeat: storagebeat.Heartbeat{VMs: web}},
+		"was read late":    {Heartbeat: storagebeat.Heartbeat{VMs: web}, Undated: true},
+		"was written late": {Heartbeat: storagebeat.Heartbeat{VMs: web}},
+		"is not sure":      {Heartbeat: storagebeat.Heartbeat{VMs: web, MayDepart: true}},
 		"does not list it": {},
 	} {
 		l := newHeartbeatLists(2 * time.Second)
@@ -158,7 +158,7 @@ func TestDepartureOutlastsLateRead(t *testing.T) {
 			l.records[recordKey{Store: "san", Host: "kvm-02", Writer: storagebeat.WriterAgent}] = &recordSeen{readBeforePrevious: now.Add(-time.Minute)}
 		}
 		got := l.Departures(now, []storagebeat.Snapshot{
-			on("nfs", storagebeat.View{Age: 20 * time.Second, Beat: storagebeat.Beat{Departed: left}}), on("san", other),
+			on("nfs", storagebeat.View{Age: 20 * time.Second, Heartbeat: storagebeat.Heartbeat{Departed: left}}), on("san", other),
 		}, "kvm-02", "b")
 		if kept := len(got) == 1; kept == (name == "has it again") {
 			t.Errorf("the other record %s; the departure counts: %t", name, kept)

@@ -22,12 +22,12 @@ func hostsToWatch(in *detector.Input, out *detector.Output) (hosts []haven.HostI
 }
 
 // needsReadings reports whether the host is in trouble, or would be by this agent's readings alone.
-func needsReadings(in *detector.Input, h *detector.Host, j *detector.Judgement) bool {
+func needsReadings(in *detector.Input, h *detector.Host, j *detector.HostResult) bool {
 	return j.Suspected || j.Verdict != haven.VerdictHealthy || stoppedFor(in.Self.Host, h)
 }
 
 // readingCounts reports whether the detector gets a neighbour's reading b of a host whose last result is j.
-func readingCounts(in *detector.Input, h *detector.Host, j *detector.Judgement, b *detector.Beat) bool {
+func readingCounts(in *detector.Input, h *detector.Host, j *detector.HostResult, b *detector.Heartbeat) bool {
 	if !needsReadings(in, h, j) {
 		return false
 	}
@@ -41,8 +41,8 @@ func readingCounts(in *detector.Input, h *detector.Host, j *detector.Judgement, 
 
 // stoppedFor reports whether the reader finds the heartbeat of h's agent stale on some store, and advancing on none.
 func stoppedFor(reader haven.HostID, h *detector.Host) (stopped bool) {
-	for i := range h.Beats {
-		b := &h.Beats[i]
+	for i := range h.Heartbeats {
+		b := &h.Heartbeats[i]
 		if b.Reader != reader || b.Writer != detector.WriterAgent {
 			continue
 		}

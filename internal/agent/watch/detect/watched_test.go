@@ -31,14 +31,14 @@ func TestNeighboursReadingsDoNotMakeAVerdictFlap(t *testing.T) {
 		in := detector.Input{
 			Self:      detector.Self{Host: "a"},
 			Observers: []detector.Observer{{Host: "c", Stores: []detector.StoreView{{Store: "nfs", OwnBack: tt.ownBack}}}},
-			Hosts:     []detector.Host{{ID: "c", Beats: []detector.Beat{{Reader: "a", Moving: tt.master}}}},
+			Hosts:     []detector.Host{{ID: "c", Heartbeats: []detector.Heartbeat{{Reader: "a", Moving: tt.master}}}},
 		}
-		out := detector.Output{Hosts: []detector.Judgement{{Host: "c", Verdict: tt.verdict, Suspected: tt.suspected}}}
-		reading := detector.Beat{Reader: "b", Moving: tt.neighbour}
+		out := detector.Output{Hosts: []detector.HostResult{{Host: "c", Verdict: tt.verdict, Suspected: tt.suspected}}}
+		reading := detector.Heartbeat{Reader: "b", Moving: tt.neighbour}
 		if counts := readingCounts(&in, &in.Hosts[0], &out.Hosts[0], &reading); counts != tt.counts {
 			t.Errorf("%s: the reading counts: %t, want %t", name, counts, tt.counts)
 		}
-		in.Hosts[0].Beats = append(in.Hosts[0].Beats, reading)
+		in.Hosts[0].Heartbeats = append(in.Hosts[0].Heartbeats, reading)
 		if watched := len(hostsToWatch(&in, &out)) > 0; watched != tt.watched {
 			t.Errorf("%s: watched: %t, want %t", name, watched, tt.watched)
 		}

@@ -26,7 +26,7 @@ func (hb *Stores) BootWait() time.Duration {
 // changed in the same boot.
 func (hb *Stores) CountsAsStopped(host *storagebeat.HostView, v *storagebeat.View) bool {
 	changed := func(other *storagebeat.View) bool {
-		return other.Moving != haven.Unknown && other.Beat.Boot == v.Beat.Boot
+		return other.Moving != haven.Unknown && other.Heartbeat.Boot == v.Heartbeat.Boot
 	}
 	return v.Still && (changed(&host.Agent) || changed(&host.Helper) || hb.BootWait() == 0)
 }
@@ -52,7 +52,7 @@ func (hb *Stores) OnlyThisHostRebooted() bool {
 	defer done()
 	for i := range snaps {
 		for k := range snaps[i].Hosts {
-			if h := &snaps[i].Hosts[k]; h.Host != hb.d.Host && h.Agent.Beat.Left != haven.LeaveNone {
+			if h := &snaps[i].Hosts[k]; h.Host != hb.d.Host && h.Agent.Heartbeat.Left != haven.LeaveNone {
 				return false
 			}
 		}

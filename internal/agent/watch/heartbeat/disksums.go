@@ -18,7 +18,7 @@ const maxReportedSums = 2048
 func DiskSums(snaps []storagebeat.Snapshot, host haven.HostID) (all []peer.DiskSums) {
 	for i := range snaps {
 		h := snaps[i].Host(host)
-		for _, b := range []storagebeat.Beat{h.Agent.Beat, h.Helper.Beat, h.Agent.Former().Beat, h.Helper.Former().Beat} {
+		for _, b := range []storagebeat.Heartbeat{h.Agent.Heartbeat, h.Helper.Heartbeat, h.Agent.Former().Heartbeat, h.Helper.Former().Heartbeat} {
 			switch at := slices.IndexFunc(all, func(s peer.DiskSums) bool { return s.Boot == b.Boot }); {
 			case b.Disks.Uptime == 0:
 			case at < 0:

@@ -38,7 +38,7 @@ type Deps struct {
 	Isolated func() bool
 	// HeartbeatSource returns, for one store, the source of heartbeat content and a callback for completed
 	// writes.
-	HeartbeatSource func() (content func() storagebeat.Beat, wrote func(storagebeat.Beat))
+	HeartbeatSource func() (content func() storagebeat.Heartbeat, wrote func(storagebeat.Heartbeat))
 }
 
 // Stores writes this host's heartbeat to every store and reads those of other hosts.

@@ -12,7 +12,7 @@ func (hb *Stores) Pause(pause bool) {
 		hb.pausedUntil.Store(int64(hb.d.Boottime() + pauseFor))
 	} else if hb.pausedUntil.Swap(0) != 0 {
 		for _, m := range hb.Monitors() {
-			m.BeatNow()
+			m.WriteNow()
 		}
 	}
 }

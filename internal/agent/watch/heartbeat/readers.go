@@ -79,10 +79,10 @@ func (hb *Stores) ledgerHolders() (hosts []haven.HostID, leaderless bool) {
 	live, led := false, false
 	for _, s := range hb.Snapshots() {
 		for i := range s.Hosts {
-			if h := &s.Hosts[i]; h.Host != hb.d.Host && h.Agent.Seen && h.Agent.Beat.KnowsLedger {
+			if h := &s.Hosts[i]; h.Host != hb.d.Host && h.Agent.Seen && h.Agent.Heartbeat.KnowsLedger {
 				hosts = append(hosts, h.Host)
 				live = live || h.Agent.Moving == haven.Yes
-				led = led || (h.Agent.Moving == haven.Yes && h.Agent.Beat.Master != "")
+				led = led || (h.Agent.Moving == haven.Yes && h.Agent.Heartbeat.Master != "")
 			}
 		}
 	}

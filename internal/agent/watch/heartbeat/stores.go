@@ -99,7 +99,7 @@ func (hb *Stores) WriteFinal(since time.Time) {
 	tick := time.NewTicker(finalWriteTimeout / 20)
 	defer tick.Stop()
 	for _, m := range hb.Monitors() {
-		m.BeatNow()
+		m.WriteNow()
 	}
 	for {
 		missing := false

@@ -57,17 +57,17 @@ func (hb *Stores) HeartbeatViews(snaps []storagebeat.Snapshot, watched []haven.H
 func (hb *Stores) heartbeatView(s storagebeat.Snapshot, host *storagebeat.HostView, helper bool, v storagebeat.View) peer.HeartbeatView {
 	b := peer.HeartbeatView{
 		Store: s.Store, Host: host.Host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: hb.CountsAsStopped(host, &v),
-		StoreID: StoreID(s), Verified: Verified(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog), Lease: v.Beat.Lease,
+		StoreID: StoreID(s), Verified: Verified(s, v), Watchdog: client.MillisOf(v.Heartbeat.Watchdog), Lease: v.Heartbeat.Lease,
 		ReadAge: client.MillisOf(s.Health.ReadAge), ReadTook: client.MillisOf(s.Health.ReadLatency), ChangedAge: client.MillisOf(v.Age),
 		Undated: v.Undated, Late: client.MillisOf(v.Late), Took: client.MillisOf(v.Took), LeaveReason: v.Left,
 	}
 	if v.Seen {
-		b.Boot, b.Interval = v.Beat.Boot, client.MillisOf(v.Beat.Interval)
-		b.State, b.Incarnation, b.Sequence = v.Beat.State, v.Beat.Incarnation, v.Beat.Sequence
-		b.Isolated, b.SeesOthers = haven.TriOf(v.Beat.Isolated), haven.TriOf(v.Beat.Master != "")
+		b.Boot, b.Interval = v.Heartbeat.Boot, client.MillisOf(v.Heartbeat.Interval)
+		b.State, b.Incarnation, b.Sequence = v.Heartbeat.State, v.Heartbeat.Incarnation, v.Heartbeat.Sequence
+		b.Isolated, b.SeesOthers = haven.TriOf(v.Heartbeat.Isolated), haven.TriOf(v.Heartbeat.Master != "")
 	}
 	if f := v.Former(); f.Writing() {
-		b.FormerBoot, b.FormerAge = f.Beat.Boot, client.MillisOf(f.Age)
+		b.FormerBoot, b.FormerAge = f.Heartbeat.Boot, client.MillisOf(f.Age)
 	}
 	return b
 }

@@ -71,7 +71,7 @@ func TestOnlyAuthenticRecentMessageIsAProof(t *testing.T) {
 		"refused connections":      {data: token, from: own, view: evidence(haven.EvidenceProbeTCP, haven.Yes, 0), want: "proof"},
 		"its helper answers":       {data: token, from: own, view: evidence(haven.EvidenceProbeHelper, haven.Yes, 2*s), want: "writing"},
 		"its disks change":         {data: token, from: own, view: evidence(haven.EvidenceDisk, haven.Yes, 2*s), want: "writing"},
-		"a later heartbeat":        {data: token, from: own, age: 12 * s, view: evidence(haven.EvidenceHelperBeat, haven.No, 10*s), want: "writing"},
+		"a later heartbeat":        {data: token, from: own, age: 12 * s, view: evidence(haven.EvidenceHelperHeartbeat, haven.No, 10*s), want: "writing"},
 	} {
 		l, now, v := newListener(tt.trust), time.Now(), failedHost()
 		if tt.view != nil {

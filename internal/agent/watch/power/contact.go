@@ -154,7 +154,7 @@ func (p *Readings) PowerView(host haven.HostID, now, silentSince time.Time) clie
 }
 
 // updateDevice updates a device's last test result with any later exchange.
-func (p *Readings) updateDevice(w *client.DeviceWord, key string, now time.Time) {
+func (p *Readings) updateDevice(w *client.DeviceStatus, key string, now time.Time) {
 	c := p.Contacts.get(key)
 	if w.Tested.IsZero() || !c.At.After(w.Tested) {
 		return

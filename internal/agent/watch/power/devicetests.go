@@ -233,11 +233,11 @@ func (pw *Devices) testAudience(r fencing.TestResult, failed bool) notify.Audien
 }
 
 // ViewDevices returns the latest test of each of a host's fence devices.
-func (pw *Devices) ViewDevices(id haven.HostID, known ledger.PowerTrust, now time.Time) []client.DeviceWord {
-	var views []client.DeviceWord
+func (pw *Devices) ViewDevices(id haven.HostID, known ledger.PowerTrust, now time.Time) []client.DeviceStatus {
+	var views []client.DeviceStatus
 	for l, level := range pw.Levels(id) {
 		for _, dev := range level {
-			w := client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown}
+			w := client.DeviceStatus{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown}
 			if t, ok := pw.tests.Get(dev.Key); ok {
 				w.Power = cmp.Or(t.Reading.State, haven.PowerUnknown)
 				w.GUID, w.Via, w.Restore = string(t.Reading.GUID), t.Reading.Via, string(t.Reading.Restore)
@@ -261,7 +261,7 @@ func (pw *Devices) ViewDevices(id haven.HostID, known ledger.PowerTrust, now tim
 }
 
 // addTrust adds to a device's view whether its off would be a proof, and advice if it has a problem.
-func (pw *Devices) addTrust(w *client.DeviceWord, id haven.HostID, dev Device, known ledger.PowerTrust, now time.Time) {
+func (pw *Devices) addTrust(w *client.DeviceStatus, id haven.HostID, dev Device, known ledger.PowerTrust, now time.Time) {
 	w.Trusted, w.Why = pw.Readings.WouldTrust(id, dev.Key, known.WhyDoubted(), now)
 	i := slices.IndexFunc(known.Doubts, func(d ledger.DeviceDoubt) bool { return d.Device == dev.Key })
 	if i >= 0 && w.Failed == "" {

@@ -31,7 +31,7 @@ func (pw *Devices) findRoute(ctx context.Context, host haven.HostID, key string)
 		cancel()
 		if err == nil {
 			pw.Relays.recordAttempt(key, delegate, true)
-			pw.readDevice(ctx, host, devices[i], &client.DeviceWord{})
+			pw.readDevice(ctx, host, devices[i], &client.DeviceStatus{})
 		}
 		if !errors.Is(err, fencing.ErrUnreachable) {
 			return // More logins after a refusal could lock the account.

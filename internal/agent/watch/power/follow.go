@@ -123,7 +123,7 @@ func (pw *Devices) testChanged(ctx context.Context, hosts []haven.HostID) {
 			wg.Go(func() {
 				if leave, err := pw.testQueue.enter(ctx, dev.Server, backgroundTests); err == nil {
 					defer leave()
-					pw.readDevice(ctx, host, dev, &client.DeviceWord{})
+					pw.readDevice(ctx, host, dev, &client.DeviceStatus{})
 				}
 			})
 		}

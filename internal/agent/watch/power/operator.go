@@ -39,16 +39,16 @@ func LightLength(seconds *int) *time.Duration {
 }
 
 // ReadDevices reads each device of a host once.
-func (pw *Devices) ReadDevices(ctx context.Context, id haven.HostID) []client.DeviceWord {
-	var views []client.DeviceWord
+func (pw *Devices) ReadDevices(ctx context.Context, id haven.HostID) []client.DeviceStatus {
+	var views []client.DeviceStatus
 	devices := pw.current().hosts[id].relayed
 	for l, level := range devices.Levels {
 		for _, dev := range level {
-			views = append(views, client.DeviceWord{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown})
+			views = append(views, client.DeviceStatus{Device: dev.Name, Level: l + 1, Power: haven.PowerUnknown})
 		}
 	}
 	for _, dev := range devices.Storage {
-		views = append(views, client.DeviceWord{Device: dev.Name, Storage: true, Power: haven.PowerUnknown})
+		views = append(views, client.DeviceStatus{Device: dev.Name, Storage: true, Power: haven.PowerUnknown})
 	}
 	var wg sync.WaitGroup
 	for i, dev := range devices.All() {
@@ -58,7 +58,7 @@ func (pw *Devices) ReadDevices(ctx context.Context, id haven.HostID) []client.De
 	return views
 }
 
-func (pw *Devices) readDevice(ctx context.Context, id haven.HostID, dev Device, w *client.DeviceWord) {
+func (pw *Devices) readDevice(ctx context.Context, id haven.HostID, dev Device, w *client.DeviceStatus) {
 	ctx, cancel := context.WithTimeout(ctx, min(dev.SessionLimit(), OperatorWait))
 	defer cancel()
 	begun := time.Now()

@@ -79,7 +79,7 @@ func (pw *Devices) refresh(caller context.Context, dev Device, last deviceTest) 
 		defer time.AfterFunc(slowAnswerThreshold, cancel).Stop()
 	}
 	begun := time.Now()
-	var w client.DeviceWord
+	var w client.DeviceStatus
 	pw.readDevice(ctx, last.host, dev, &w)
 	pw.tests.noteRefresh(dev.Key, begun)
 	// readDevice does not record a test that was cut short. But this device used to answer promptly, so such a

@@ -29,7 +29,7 @@ func (r Relayed) maySend(sender haven.HostID, action haven.FenceAction) (err err
 		}
 	}
 	r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if h := s.Hosts[sender]; h != nil && (h.Cut.InForce(h.Boot) || len(h.StaleCopies) > 0 || h.MayHaveForgottenCopies() || h.ProvedDead()) {
+		if h := s.Hosts[sender]; h != nil && (h.Cut.InForce(h.Boot) || len(h.StaleCopies) > 0 || h.MayHaveForgottenCopies() || h.HasProof()) {
 			err = fmt.Errorf("%s is itself cut off from the storage, so another host must send the command", sender)
 		}
 	})

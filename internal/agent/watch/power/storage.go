@@ -74,8 +74,8 @@ func (pw *Devices) mayBeCut(host haven.HostID) (may bool) {
 }
 
 // viewStorage returns the latest test of a storage device.
-func (pw *Devices) viewStorage(dev Device, known ledger.PowerTrust, now time.Time) client.DeviceWord {
-	w := client.DeviceWord{Device: dev.Name, Storage: true, Power: haven.PowerUnknown, Why: "it has not reported that the host has access"}
+func (pw *Devices) viewStorage(dev Device, known ledger.PowerTrust, now time.Time) client.DeviceStatus {
+	w := client.DeviceStatus{Device: dev.Name, Storage: true, Power: haven.PowerUnknown, Why: "it has not reported that the host has access"}
 	if t, ok := pw.tests.Get(dev.Key); ok {
 		w.Power, w.Via = cmp.Or(t.Reading.State, haven.PowerUnknown), t.Reading.Via
 		w.Failed, w.Detail = string(t.Failure), t.detail

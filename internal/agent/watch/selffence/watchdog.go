@@ -203,7 +203,7 @@ func (k *Keeper) RetireStores(removed, stay []string) bool {
 		return true
 	}
 	var declared []string
-	for _, w := range k.Out.Load().Record.Standing {
+	for _, w := range k.Out.Load().Record.Guarantees {
 		declared = append(declared, w.Stores...)
 	}
 	k.mu.Lock()
@@ -265,7 +265,7 @@ func (k *Keeper) publish(out watchdog.Output) {
 }
 
 // RecordHeartbeat records a completed heartbeat write.
-func (k *Keeper) RecordHeartbeat(start time.Duration, b storagebeat.Beat) {
+func (k *Keeper) RecordHeartbeat(start time.Duration, b storagebeat.Heartbeat) {
 	k.update(func(in *watchdog.Input) {
 		in.Wrote = append(in.Wrote, watchdog.Wrote{Store: b.Store.String(), Start: start, Said: b.Watchdog})
 	})
@@ -296,5 +296,5 @@ func (k *Keeper) HeartbeatDeadline() time.Duration {
 	if k == nil {
 		return 0
 	}
-	return k.Out.Load().Beat
+	return k.Out.Load().Heartbeat
 }

@@ -33,7 +33,7 @@ type Scene struct {
 	Ledger []byte
 	// ClusterHolds and HostView convert the output of the detector to the input of recovery.
 	ClusterHolds func(now time.Time, out detector.Output) []haven.Hold
-	HostView     func(now time.Time, j detector.Judgement) recovery.HostView
+	HostView     func(now time.Time, j detector.HostResult) recovery.HostView
 
 	Neighbours []Neighbour // in the order in which they are asked
 	Devices    []Device

@@ -33,7 +33,7 @@ func evidence(at time.Duration) detector.Input {
 			Report: detector.Report{Heard: true, At: at, Boot: bootOf(id), Expected: true},
 		}
 		for _, w := range []detector.Writer{detector.WriterAgent, detector.WriterHelper} {
-			h.Beats = append(h.Beats, detector.Beat{
+			h.Heartbeats = append(h.Heartbeats, detector.Heartbeat{
 				Store: "s", Writer: w, Reader: "a", ReadAt: at, Moving: haven.Yes, Changed: true, ChangedAt: at, Boot: bootOf(id), Interval: time.Second, Isolated: haven.No, SeesOthers: haven.Yes,
 			})
 		}
@@ -77,7 +77,7 @@ func sceneWithNeeds(t testing.TB, needs haven.VMNeeds, more ...ledger.Command) S
 		}
 		return all
 	}
-	s.HostView = func(now time.Time, j detector.Judgement) recovery.HostView {
+	s.HostView = func(now time.Time, j detector.HostResult) recovery.HostView {
 		v := recovery.HostView{Verdict: j.Verdict, Explanation: j.Why, Hold: hold(j.Hold), Off: j.PowerOff}
 		if !j.MayFence() {
 			v.NoFenceReason = "withheld: " + j.NoFence

@@ -28,20 +28,20 @@ func (s *Scene) HandOver(successor haven.HostID, election time.Duration) {
 			}
 		}
 	}
-	readBySuccessor := func(b detector.Beat) bool { return b.Reader == successor }
+	readBySuccessor := func(b detector.Heartbeat) bool { return b.Reader == successor }
 	in.Hosts = slices.Clone(in.Hosts)
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
 		if h.ID == old {
 			h.Report = detector.Report{Heard: true, At: s.At, Boot: h.Boot, Expected: true}
 		}
-		if ownView && slices.ContainsFunc(h.Beats, readBySuccessor) {
+		if ownView && slices.ContainsFunc(h.Heartbeats, readBySuccessor) {
 			continue
 		}
-		h.Beats = slices.DeleteFunc(slices.Clone(h.Beats), readBySuccessor)
-		for k := range h.Beats {
-			if h.Beats[k].Reader == old {
-				h.Beats[k].Reader = successor
+		h.Heartbeats = slices.DeleteFunc(slices.Clone(h.Heartbeats), readBySuccessor)
+		for k := range h.Heartbeats {
+			if h.Heartbeats[k].Reader == old {
+				h.Heartbeats[k].Reader = successor
 			}
 		}
 	}

@@ -56,7 +56,7 @@ func (e *silence) at(after time.Duration) detector.Input {
 			continue
 		}
 		h.Report.At += after
-		h.Beats = e.advanceHeartbeats(h.Beats, after, true)
+		h.Heartbeats = e.advanceHeartbeats(h.Heartbeats, after, true)
 		in.Hosts[i] = h
 	}
 	return in
@@ -71,8 +71,8 @@ func (e *silence) hasOtherWriters(reader haven.HostID) bool {
 
 // advanceHeartbeats advances the readings of one host's heartbeats, which keep changing only if live is set. It drops the
 // readings made by the failed host.
-func (e *silence) advanceHeartbeats(all []detector.Beat, after time.Duration, live bool) []detector.Beat {
-	all = slices.DeleteFunc(slices.Clone(all), func(b detector.Beat) bool { return b.Reader == e.s.Host })
+func (e *silence) advanceHeartbeats(all []detector.Heartbeat, after time.Duration, live bool) []detector.Heartbeat {
+	all = slices.DeleteFunc(slices.Clone(all), func(b detector.Heartbeat) bool { return b.Reader == e.s.Host })
 	for i := range all {
 		b := &all[i]
 		b.ReadAt += after
@@ -86,7 +86,7 @@ func (e *silence) advanceHeartbeats(all []detector.Beat, after time.Duration, li
 }
 
 func (e *silence) silent(h detector.Host, now, after time.Duration) detector.Host {
-	h.Beats = e.advanceHeartbeats(h.Beats, after, false)
+	h.Heartbeats = e.advanceHeartbeats(h.Heartbeats, after, false)
 	if h.Gossip.State == detector.GossipAlive && after >= e.s.GossipDead {
 		h.Gossip = detector.Gossip{State: detector.GossipDead, Since: e.s.At + e.s.GossipDead}
 	}
@@ -113,7 +113,7 @@ func (e *silence) silent(h detector.Host, now, after time.Duration) detector.Hos
 
 // answer simulates the probes and power readings that the detector requests. All probes fail, and the fence
 // devices report the state that fits the cause.
-func (e *silence) answer(now time.Duration, j *detector.Judgement) {
+func (e *silence) answer(now time.Duration, j *detector.HostResult) {
 	limit := e.s.ProbeTimeout
 	if e.cause == recovery.PowerLost && len(e.power) > 0 && e.power[0].Finished <= now {
 		limit = min(limit, e.s.ProbeAfterOff)

@@ -40,7 +40,7 @@ type VM struct {
 	haven.VMInfo
 	// Digest is that of the ledger's copy; empty without a current one.
 	Digest string
-	// Date and LacksDate are as DateFirmware and FirmwareUndated in haven.VMStanding.
+	// Date and LacksDate are as DateFirmware and FirmwareUndated in haven.VMAssignment.
 	Date, LacksDate bool
 }
 
@@ -99,7 +99,7 @@ func (r *Replicator) Round(ctx context.Context, now time.Time, vms []VM, keys fi
 // replicate returns false when the master does not answer, so that the round can end.
 func (r *Replicator) replicate(ctx context.Context, now time.Time, vm VM, t *vmState, keys firmware.Keys) bool {
 	// QEMU writes the variables of a VM that a migration brought only when it lets the VM run.
-	if t.hasRun = t.hasRun || vm.State == haven.VMRunning; !t.hasRun && vm.Standing() == haven.StandingMoving {
+	if t.hasRun = t.hasRun || vm.State == haven.VMRunning; !t.hasRun && vm.StateClass() == haven.ClassMoving {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)

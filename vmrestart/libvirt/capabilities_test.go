@@ -25,7 +25,7 @@ func fakeWithCapabilities(t *testing.T) (*libvirttest.Fake, *Client) {
 func TestHostCapabilitiesAreListedAndCached(t *testing.T) {
 	f, c := fakeWithCapabilities(t)
 	for range 3 {
-		o, err := c.Offers(t.Context())
+		o, err := c.Capabilities(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -53,7 +53,7 @@ func TestHostCapabilitiesAreListedAndCached(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if o, err := c.Offers(t.Context()); err != nil || !slices.Contains(o.Networks, "bridge:br-int") || slices.Contains(o.Networks, "bridge:vethab") || slices.Contains(o.Networks, "bridge:vnet3") {
+	if o, err := c.Capabilities(t.Context()); err != nil || !slices.Contains(o.Networks, "bridge:br-int") || slices.Contains(o.Networks, "bridge:vethab") || slices.Contains(o.Networks, "bridge:vnet3") {
 		t.Errorf("with Open vSwitch: %q, %v", o.Networks, err)
 	}
 }
@@ -72,7 +72,7 @@ func TestUserspaceOpenVSwitchBridgesAreListed(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, "tun_flags"), []byte(step.flags+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		o, err := c.Offers(t.Context())
+		o, err := c.Capabilities(t.Context())
 		if err != nil || slices.Contains(o.Networks, "bridge:ovs0") != step.listed || slices.Contains(o.Networks, "bridge:vnet3") {
 			t.Errorf("after adding %s: %q, %v", step.device, o.Networks, err)
 		}
@@ -83,11 +83,11 @@ func TestUserspaceOpenVSwitchBridgesAreListed(t *testing.T) {
 func TestUnreportedCapabilitiesAreUnknown(t *testing.T) {
 	f, c := fakeWithCapabilities(t)
 	f.Fail(libvirttest.ProcNetworks, lv.ErrSystemError, "Failed to connect socket to '/run/libvirt/virtnetworkd-sock'")
-	if o, err := c.Offers(t.Context()); err == nil || o.Networks != nil || o.MachineTypes == nil {
+	if o, err := c.Capabilities(t.Context()); err == nil || o.Networks != nil || o.MachineTypes == nil {
 		t.Errorf("without its network daemon: %+v, %v", o, err)
 	}
 	f.Fail(libvirttest.ProcNetworks, lv.ErrNoSupport, "this function is not supported by the connection driver")
-	if o, err := c.Offers(t.Context()); err != nil || !slices.Equal(o.Networks, []string{"bridge:br0"}) {
+	if o, err := c.Capabilities(t.Context()); err != nil || !slices.Equal(o.Networks, []string{"bridge:br0"}) {
 		t.Errorf("without a driver for networks: %+v, %v", o, err)
 	}
 
@@ -95,7 +95,7 @@ func TestUnreportedCapabilitiesAreUnknown(t *testing.T) {
 	f.Hang(libvirttest.ProcCapabilities)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if o, err := c.Offers(ctx); err == nil || o.MachineTypes != nil || o.CPUModels != nil || o.Networks == nil {
+	if o, err := c.Capabilities(ctx); err == nil || o.MachineTypes != nil || o.CPUModels != nil || o.Networks == nil {
 		t.Errorf("while libvirt probes QEMU: %+v, %v", o, err)
 	}
 }

@@ -63,8 +63,8 @@ func (id *StoreID) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// Beat is the content of one heartbeat.
-type Beat struct {
+// Heartbeat is the content of one heartbeat.
+type Heartbeat struct {
 	Store  StoreID      `json:"store"`
 	Host   haven.HostID `json:"host"`
 	Writer Writer       `json:"writer"`
@@ -117,10 +117,10 @@ type processRun struct {
 	incarnation haven.Incarnation
 }
 
-func (b *Beat) processRunID() processRun { return processRun{b.Boot, b.State, b.Incarnation} }
+func (b *Heartbeat) processRunID() processRun { return processRun{b.Boot, b.State, b.Incarnation} }
 
-// RawBeat is one undecoded heartbeat record.
-type RawBeat struct {
+// RawHeartbeat is one undecoded heartbeat record.
+type RawHeartbeat struct {
 	Host   haven.HostID // owner of the file, object or slot that holds the record
 	Writer Writer
 	// Slot is the slot number on a block store, from 1: for a read, where the record was

@@ -33,9 +33,9 @@ func (d *daemon) awaitVM(c *Client, id haven.VMID, what string, want func(haven.
 	}
 }
 
-func (d *daemon) awaitStanding(c *Client, id haven.VMID, what string, want haven.Standing, reason string) {
+func (d *daemon) awaitClass(c *Client, id haven.VMID, what string, want haven.StateClass, reason string) {
 	d.T.Helper()
-	info := d.awaitVM(c, id, what, func(i haven.VMInfo) bool { return i.Standing() == want })
+	info := d.awaitVM(c, id, what, func(i haven.VMInfo) bool { return i.StateClass() == want })
 	if info.Reason != reason {
 		d.T.Errorf("%s: %s (%s), want the reason %s", what, info.State, info.Reason, reason)
 	}
@@ -79,37 +79,37 @@ func TestLabRealVMStatesAreClassified(t *testing.T) {
 		}
 	}
 	start()
-	d.awaitStanding(c, id, "started", haven.StandingRuns, "booted")
+	d.awaitClass(c, id, "started", haven.ClassRuns, "booted")
 	d.Virsh("suspend", "vm1")
-	d.awaitStanding(c, id, "suspended by its user", haven.StandingPaused, "user")
+	d.awaitClass(c, id, "suspended by its user", haven.ClassPaused, "user")
 	d.Virsh("resume", "vm1")
-	d.awaitStanding(c, id, "resumed", haven.StandingRuns, "unpaused")
+	d.awaitClass(c, id, "resumed", haven.ClassRuns, "unpaused")
 	d.Virsh("suspend", "vm1")
 	if err := c.Reset(ctx, id); err != nil {
 		t.Errorf("Reset() = %v", err)
 	}
-	d.awaitStanding(c, id, "reset while it was paused", haven.StandingRuns, "unpaused")
+	d.awaitClass(c, id, "reset while it was paused", haven.ClassRuns, "unpaused")
 	d.Virsh("managedsave", "vm1")
-	d.awaitStanding(c, id, "saved", haven.StandingStopped, "saved")
+	d.awaitClass(c, id, "saved", haven.ClassStopped, "saved")
 	d.Virsh("start", "vm1")
-	d.awaitStanding(c, id, "restored", haven.StandingRuns, "restored")
+	d.awaitClass(c, id, "restored", haven.ClassRuns, "restored")
 	d.Virsh("destroy", "vm1")
-	d.awaitStanding(c, id, "destroyed", haven.StandingStopped, "destroyed")
+	d.awaitClass(c, id, "destroyed", haven.ClassStopped, "destroyed")
 	for _, tt := range []struct {
 		signal syscall.Signal
-		want   haven.Standing
+		want   haven.StateClass
 		reason string
 	}{
-		{syscall.SIGKILL, haven.StandingFailed, "crashed"},
-		{syscall.SIGSEGV, haven.StandingFailed, "crashed"},
-		{syscall.SIGTERM, haven.StandingFailed, "crashed"},
-		{syscall.SIGHUP, haven.StandingFailed, "crashed"},
+		{syscall.SIGKILL, haven.ClassFailed, "crashed"},
+		{syscall.SIGSEGV, haven.ClassFailed, "crashed"},
+		{syscall.SIGTERM, haven.ClassFailed, "crashed"},
+		{syscall.SIGHUP, haven.ClassFailed, "crashed"},
 	} {
 		start()
 		if err := syscall.Kill(d.process("vm1"), tt.signal); err != nil {
 			t.Fatal(err)
 		}
-		d.awaitStanding(c, id, "after "+tt.signal.String(), tt.want, tt.reason)
+		d.awaitClass(c, id, "after "+tt.signal.String(), tt.want, tt.reason)
 	}
 }
 

@@ -11,10 +11,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// takeWishes follows, in the twin, what operators want of VMs.
-func (n *now) takeWishes(c Command) {
+// takeOverrides follows, in the twin, what operators want of VMs.
+func (n *now) takeOverrides(c Command) {
 	switch c := c.(type) {
-	case SetWish:
+	case SetOverride:
 		if c.Protect != "" {
 			n.unasked[c.VM] = c.Protect == ProtectNo
 		}
@@ -29,9 +29,9 @@ func (n *now) takeWishes(c Command) {
 	}
 }
 
-// checkWishes holds the end of a protection against what may run the VM: only the
+// checkOverrides holds the end of a protection against what may run the VM: only the
 // one that has it lets it go, and nobody while it is between two.
-func (n *now) checkWishes(c Command) error {
+func (n *now) checkOverrides(c Command) error {
 	u, ok := c.(UnprotectVM)
 	if !ok {
 		return nil
@@ -49,8 +49,8 @@ func (n *now) checkWishes(c Command) error {
 	return nil
 }
 
-// wish is what an operator says of a VM, or what follows from it.
-func (w *outside) wish() Command {
+// override is what an operator says of a VM, or what follows from it.
+func (w *outside) override() Command {
 	id := pick(w, []haven.VMID{vm1, vm2}, "VM")
 	if vm := w.seen.VMs[id]; vm != nil && w.chance(30, "let go") {
 		h := vm.Owner
@@ -59,7 +59,7 @@ func (w *outside) wish() Command {
 		}
 		return UnprotectVM{VM: id, Epoch: vm.Epoch, Host: h, Boot: w.boot[h]}
 	}
-	c := SetWish{VM: id, By: "op", At: w.now(), Protect: pick(w, []Protection{"", ProtectYes, ProtectNo, ProtectDefault, ProtectDefault}, "protect")}
+	c := SetOverride{VM: id, By: "op", At: w.now(), Protect: pick(w, []Protection{"", ProtectYes, ProtectNo, ProtectDefault, ProtectDefault}, "protect")}
 	if w.chance(30, "cleared") {
 		c.Clear = []string{"priority"}
 	}
@@ -71,7 +71,7 @@ func (w *outside) wish() Command {
 
 // Two operators who change different fields of one VM do not undo each other, in
 // whatever order the ledger gets their words.
-func TestWishesOfTwo(t *testing.T) {
+func TestOverridesOfTwoOperators(t *testing.T) {
 	five := 5
 	whole := haven.Policy{
 		Priority: haven.PriorityHigh, AllowedHosts: []haven.HostID{"a", "b"}, PreferredHosts: []haven.HostID{"a"},
@@ -91,7 +91,7 @@ func TestWishesOfTwo(t *testing.T) {
 			}
 		}
 		theirs, _ := whole.Without(saidOf(mine)...)
-		cmds := []Command{SetWish{VM: vm1, Set: mine, By: "me", At: stamp}, SetWish{VM: vm1, Set: theirs, Protect: ProtectNo, By: "you", At: stamp}}
+		cmds := []Command{SetOverride{VM: vm1, Set: mine, By: "me", At: stamp}, SetOverride{VM: vm1, Set: theirs, Protect: ProtectNo, By: "you", At: stamp}}
 		if rapid.Bool().Draw(t, "order") {
 			cmds[0], cmds[1] = cmds[1], cmds[0]
 		}
@@ -103,7 +103,7 @@ func TestWishesOfTwo(t *testing.T) {
 		if w := s.Overrides[vm1]; !reflect.DeepEqual(w.Policy, whole) || !s.OptedOut(vm1) {
 			t.Fatalf("wish is %+v", w)
 		}
-		if err := s.Apply(SetWish{VM: vm1, Clear: haven.PolicyFields(), Protect: ProtectDefault, By: "me", At: stamp}, Position{}); err != nil || len(s.Overrides) != 0 {
+		if err := s.Apply(SetOverride{VM: vm1, Clear: haven.PolicyFields(), Protect: ProtectDefault, By: "me", At: stamp}, Position{}); err != nil || len(s.Overrides) != 0 {
 			t.Fatalf("after all was taken back: %v, %v", err, s.Overrides)
 		}
 	})
@@ -119,19 +119,19 @@ func saidOf(p haven.Policy) (names []string) {
 	return names
 }
 
-func TestWishesAreChecked(t *testing.T) {
+func TestOverridesAreChecked(t *testing.T) {
 	s := New("c")
-	apply := func(c SetWish) string {
+	apply := func(c SetOverride) string {
 		c.VM, c.By = vm1, "op"
 		if err := s.Apply(c, Position{}); err != nil {
 			return err.Error()
 		}
 		return ""
 	}
-	if got := apply(SetWish{Set: haven.Policy{AllowedHosts: []haven.HostID{"a"}}}); got != "" {
+	if got := apply(SetOverride{Set: haven.Policy{AllowedHosts: []haven.HostID{"a"}}}); got != "" {
 		t.Fatal(got)
 	}
-	for want, c := range map[string]SetWish{
+	for want, c := range map[string]SetOverride{
 		"preferred_hosts[0]: b is not among": {Set: haven.Policy{PreferredHosts: []haven.HostID{"b"}}}, // by what was said before
 		"\"huge\" is not one of":             {Set: haven.Policy{Priority: "huge"}},
 		"\"colour\" is not one of":           {Clear: []string{"colour"}},
@@ -159,7 +159,7 @@ func TestPolicyOf(t *testing.T) {
 		t.Errorf("with one: %+v", e)
 	}
 	no := false
-	s.Overrides = map[haven.VMID]*Wish{vm1: {Protect: &no, Policy: haven.Policy{Priority: haven.PriorityHigh}}}
+	s.Overrides = map[haven.VMID]*Override{vm1: {Protect: &no, Policy: haven.Policy{Priority: haven.PriorityHigh}}}
 	if e := s.ExplainPolicy(vm); e.Priority != haven.PriorityOff {
 		t.Errorf("not to be protected: priority %s", e.Priority)
 	}
@@ -170,11 +170,11 @@ func TestPolicyOf(t *testing.T) {
 func TestUnprotectedAfterASecondThought(t *testing.T) {
 	s := build(t, dead()...)
 	out := UnprotectVM{VM: vm1, Epoch: s.VMs[vm1].Epoch, Host: "b", Boot: "b1"}
-	mustApply(t, s, SetWish{VM: vm1, Protect: ProtectNo, By: "op", At: stamp})
-	mustApply(t, s, SetWish{VM: vm1, Protect: ProtectYes, By: "op", At: stamp})
+	mustApply(t, s, SetOverride{VM: vm1, Protect: ProtectNo, By: "op", At: stamp})
+	mustApply(t, s, SetOverride{VM: vm1, Protect: ProtectYes, By: "op", At: stamp})
 	if err := s.Apply(out, pos); err == nil || s.VMs[vm1] == nil {
 		t.Errorf("it is gone: %v", err)
 	}
-	mustApply(t, s, SetWish{VM: vm1, Protect: ProtectNo, By: "op", At: stamp})
+	mustApply(t, s, SetOverride{VM: vm1, Protect: ProtectNo, By: "op", At: stamp})
 	mustApply(t, s, out)
 }

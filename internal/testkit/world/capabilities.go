@@ -14,10 +14,10 @@ import (
 
 // Offer sets a machine's capabilities. A VM that needs a missing capability does not start
 // there. A nil field is not reported, and satisfies every requirement.
-func (m *Machine) Offer(o haven.HostOffers) {
+func (m *Machine) Offer(o haven.HostCapabilities) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
-	m.offers = o
+	m.capabilities = o
 }
 
 // Lack sets the paths of the disks that the machine cannot access, replacing the previous list.
@@ -42,13 +42,13 @@ func (m *Machine) lacksDisk(path string) bool {
 	return slices.Contains(m.lacks, path) || slices.Contains(m.lacks, strings.TrimRight(path, "0123456789")+"img")
 }
 
-// Offers returns the machine's capabilities.
-func (h *Hypervisor) Offers(ctx context.Context) (haven.HostOffers, error) {
+// Capabilities returns the machine's capabilities.
+func (h *Hypervisor) Capabilities(ctx context.Context) (haven.HostCapabilities, error) {
 	if err := h.enter(ctx); err != nil {
-		return haven.HostOffers{}, err
+		return haven.HostCapabilities{}, err
 	}
 	defer h.m.w.mu.Unlock()
-	return h.m.offers, nil
+	return h.m.capabilities, nil
 }
 
 // unfit returns an error if the machine cannot run a VM. The caller holds the world's lock.
@@ -61,11 +61,11 @@ func (m *Machine) unfit(v *vm) error {
 	lacks := func(offered []string, need string) bool {
 		return offered != nil && need != "" && !slices.Contains(offered, need)
 	}
-	if lacks(m.offers.MachineTypes, needs.MachineType) || lacks(m.offers.CPUModels, needs.CPUModel) {
+	if lacks(m.capabilities.MachineTypes, needs.MachineType) || lacks(m.capabilities.CPUModels, needs.CPUModel) {
 		return errors.New("unsupported machine type or CPU model")
 	}
 	for _, n := range needs.Networks {
-		if lacks(m.offers.Networks, n) {
+		if lacks(m.capabilities.Networks, n) {
 			return fmt.Errorf("%s is not there", n)
 		}
 	}

@@ -44,7 +44,7 @@ func TestUnknownStatesCountAsPresent(t *testing.T) {
 		}
 	}
 	for _, reason := range []int32{-1, 15, 99} {
-		if state, reasonText := stateOf(lv.DomainPaused, reason, true); (haven.VMInfo{State: state, Reason: reasonText}).Standing() != haven.StandingPaused {
+		if state, reasonText := stateOf(lv.DomainPaused, reason, true); (haven.VMInfo{State: state, Reason: reasonText}).StateClass() != haven.ClassPaused {
 			t.Errorf("a pause for reason %d is not left alone", reason)
 		}
 	}
@@ -55,29 +55,29 @@ func TestDocumentedStateTableMatchesTheCode(t *testing.T) {
 	const page, begin, end = "../../docs/reference/vm-states.md", "<!-- begin standings -->\n", "<!-- end standings -->"
 	var rows strings.Builder
 	rows.WriteString("| libvirt state | libvirt reason | Shown as | Class |\n|---|---|---|---|\n")
-	row := func(s, reasons string, state haven.VMState, standing haven.Standing) {
-		fmt.Fprintf(&rows, "| %s | %s | `%s` | *%s* |\n", s, reasons, state, standing)
+	row := func(s, reasons string, state haven.VMState, class haven.StateClass) {
+		fmt.Fprintf(&rows, "| %s | %s | `%s` | *%s* |\n", s, reasons, state, class)
 	}
 	for _, s := range states {
 		if s.last != len(s.reasons)-1 {
 			t.Errorf("%s has reasons up to %d, the page %d of them", s.name, s.last, len(s.reasons))
 		}
-		var order []haven.Standing
-		by, shownAs := map[haven.Standing][]string{}, map[haven.Standing]haven.VMState{}
+		var order []haven.StateClass
+		by, shownAs := map[haven.StateClass][]string{}, map[haven.StateClass]haven.VMState{}
 		for i, reason := range s.reasons {
 			state, reasonText := stateOf(s.state, int32(i), s.state != lv.DomainShutoff && s.state != lv.DomainCrashed)
-			standing := haven.VMInfo{State: state, Reason: reasonText}.Standing()
-			if by[standing] == nil {
-				order = append(order, standing)
+			class := haven.VMInfo{State: state, Reason: reasonText}.StateClass()
+			if by[class] == nil {
+				order = append(order, class)
 			}
-			by[standing], shownAs[standing] = append(by[standing], reason), state
+			by[class], shownAs[class] = append(by[class], reason), state
 		}
-		for _, standing := range order {
-			row(s.name, strings.Join(by[standing], ", "), shownAs[standing], standing)
+		for _, class := range order {
+			row(s.name, strings.Join(by[class], ", "), shownAs[class], class)
 		}
 	}
 	state, reasonText := stateOf(lv.DomainCrashed, 1, true)
-	row("crashed, still active", "any", state, haven.VMInfo{State: state, Reason: reasonText}.Standing())
+	row("crashed, still active", "any", state, haven.VMInfo{State: state, Reason: reasonText}.StateClass())
 
 	data, err := os.ReadFile(page)
 	if err != nil {

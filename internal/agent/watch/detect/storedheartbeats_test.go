@@ -47,7 +47,7 @@ func TestHeartbeatsCountAsStoppedOnlyOnAWorkingStore(t *testing.T) {
 			t.Errorf("%s: got %+v, want a heartbeat for each store", name, got)
 		}
 	}
-	full := storagebeat.View{Beat: storagebeat.Beat{VMs: make([]haven.VMID, storagebeat.MaxVMs)}}
+	full := storagebeat.View{Heartbeat: storagebeat.Heartbeat{VMs: make([]haven.VMID, storagebeat.MaxVMs)}}
 	if got := newHeartbeatLists(0).Update(time.Now(), stores{store(works, full)})["d"]; !got[0].Truncated {
 		t.Error("a full, incomplete list is not marked as truncated")
 	}

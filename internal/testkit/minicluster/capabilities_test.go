@@ -21,7 +21,7 @@ func TestNetworkIsMissing(t *testing.T) {
 		if h == victim || h == other {
 			networks = append(networks, "network:lan")
 		}
-		h.Machine.Offer(haven.HostOffers{Networks: networks})
+		h.Machine.Offer(haven.HostCapabilities{Networks: networks})
 	}
 	until(t, c, "/v1/hosts", "hosts that told their networks", func(all []client.Host) bool {
 		return len(all) == 4 && !slices.ContainsFunc(all, func(h client.Host) bool { return len(h.Networks) == 0 || h.Power.State != "on" || h.PowerGUID == "" })

@@ -81,17 +81,17 @@ func NewHeartbeats(live *config.Live, host haven.HostID, boot haven.BootID, vms 
 			c.Self, c.Writer, c.Boot, c.State, c.Incarnation, c.WriteOnly = host, storagebeat.WriterHelper, boot, state, 1, true
 			var began time.Duration // No lock is needed: one goroutine calls both content and OnWrite.
 			var leased lease.Heartbeat
-			content := func() storagebeat.Beat {
+			content := func() storagebeat.Heartbeat {
 				began = uptime()
 				leased = b.Lease.State().NextHeartbeat(began)
-				beat := b.content()
-				beat.Lease = leased.Holds
-				return beat
+				heartbeat := b.content()
+				heartbeat.Lease = leased.Holds
+				return heartbeat
 			}
-			c.Wrote = func(beat storagebeat.Beat) {
-				leased.RecordWrite(uptime(), beat.Store.String())
+			c.Wrote = func(heartbeat storagebeat.Heartbeat) {
+				leased.RecordWrite(uptime(), heartbeat.Store.String())
 				if b.OnWrite != nil {
-					b.OnWrite(beat.Store.String(), began)
+					b.OnWrite(heartbeat.Store.String(), began)
 				}
 			}
 			return storagebeat.NewMonitor(c, dev, content, log)
@@ -215,17 +215,17 @@ func presentVMs(inv haven.Inventory) (ids []haven.VMID, complete bool) {
 }
 
 // content returns the payload of the next heartbeat. It omits a VM list that is older than two intervals.
-func (b *Heartbeats) content() storagebeat.Beat {
-	beat := storagebeat.Beat{Machine: b.Machine}
+func (b *Heartbeats) content() storagebeat.Heartbeat {
+	heartbeat := storagebeat.Heartbeat{Machine: b.Machine}
 	if s := b.last.Load(); s != nil {
-		beat.Departed, beat.MayDepart = s.departed, s.departed.Misses(s.inv)
+		heartbeat.Departed, heartbeat.MayDepart = s.departed, s.departed.Misses(s.inv)
 		if time.Since(s.at) <= 2*b.interval() {
-			beat.VMs, beat.Complete, beat.Disks = s.vms, s.complete, s.disks
-			beat.Disks.Firmware = b.firmware.Sums()
+			heartbeat.VMs, heartbeat.Complete, heartbeat.Disks = s.vms, s.complete, s.disks
+			heartbeat.Disks.Firmware = b.firmware.Sums()
 		}
 	}
 	if b.leaving.Load() {
-		beat.Left = haven.LeaveStopped
+		heartbeat.Left = haven.LeaveStopped
 	}
-	return beat
+	return heartbeat
 }

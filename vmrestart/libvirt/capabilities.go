@@ -32,11 +32,11 @@ type capabilities struct {
 	driverStarted  time.Time // as of that reading
 }
 
-// Offers returns the host's capabilities: machine types with their aliases, fully usable CPU models,
+// Capabilities returns the host's capabilities: machine types with their aliases, fully usable CPU models,
 // libvirt networks, and bridges. A list that could not be read is nil, and the error gives the
 // reason. It may repeat the start of a network that a VM needed, and that failed to start.
-func (c *Client) Offers(ctx context.Context) (haven.HostOffers, error) {
-	o := haven.HostOffers{BlockDevicesSHA: c.blockDevicesSHA()}
+func (c *Client) Capabilities(ctx context.Context) (haven.HostCapabilities, error) {
+	o := haven.HostCapabilities{BlockDevicesSHA: c.blockDevicesSHA()}
 	networks, err := call(ctx, c.slowCalls, "list networks", func(_ context.Context, l *lv.Libvirt) ([]string, error) { return c.usableNetworks(l) })
 	errs := []error{WrapCallError("list networks", err)}
 	if err == nil {

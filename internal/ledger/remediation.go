@@ -19,8 +19,8 @@ const (
 	RemediationStop   RemediationAction = "stop"   // to be started again once it is confirmed stopped
 )
 
-// Remedy is one remediation of a VM. It is in the ledger before it begins (P7).
-type Remedy struct {
+// Remediation is one remediation of a VM. It is in the ledger before it begins (P7).
+type Remediation struct {
 	N      int               `json:"n"` // numbers the VM's remediations, from 1
 	Epoch  haven.Epoch       `json:"epoch"`
 	Host   haven.HostID      `json:"host"`
@@ -34,15 +34,15 @@ type Remedy struct {
 	Detail     string     `json:"detail,omitempty"`
 }
 
-// BeginRemedy records a remediation before it begins.
-type BeginRemedy struct {
-	VM     haven.VMID   `json:"vm"`
-	Boot   haven.BootID `json:"boot"` // of the owner
-	Remedy Remedy       `json:"remedy"`
+// BeginRemediation records a remediation before it begins.
+type BeginRemediation struct {
+	VM          haven.VMID   `json:"vm"`
+	Boot        haven.BootID `json:"boot"` // of the owner
+	Remediation Remediation  `json:"remedy"`
 }
 
-// EndRemedy records the result of a remediation.
-type EndRemedy struct {
+// EndRemediation records the result of a remediation.
+type EndRemediation struct {
 	VM     haven.VMID `json:"vm"`
 	N      int        `json:"n"`
 	Failed bool       `json:"failed,omitempty"`
@@ -50,26 +50,26 @@ type EndRemedy struct {
 	At     time.Time  `json:"at"`
 }
 
-func (BeginRemedy) kind() string { return "begin-remedy" }
-func (EndRemedy) kind() string   { return "end-remedy" }
+func (BeginRemediation) kind() string { return "begin-remedy" }
+func (EndRemediation) kind() string   { return "end-remedy" }
 
 // LastRemediation returns the VM's latest remediation, or the zero value.
-func (vm *VM) LastRemediation() Remedy {
+func (vm *VM) LastRemediation() Remediation {
 	if n := len(vm.Remediations); n > 0 {
 		return vm.Remediations[n-1]
 	}
-	return Remedy{}
+	return Remediation{}
 }
 
 // CurrentRemediation returns the latest remediation, and whether it is in progress. A remediation from an earlier
 // epoch counts as ended even without a result.
-func (vm *VM) CurrentRemediation() (Remedy, bool) {
+func (vm *VM) CurrentRemediation() (Remediation, bool) {
 	r := vm.LastRemediation()
 	return r, r.N > 0 && r.EndedAt.IsZero() && r.Epoch == vm.Epoch && vm.Phase == PhaseOwned
 }
 
-func (c BeginRemedy) apply(s *State, at Position) error {
-	r := c.Remedy
+func (c BeginRemediation) apply(s *State, at Position) error {
+	r := c.Remediation
 	vm, err := s.ownedBy(c.VM, r.Epoch, r.Host, c.Boot)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (c BeginRemedy) apply(s *State, at Position) error {
 	return nil
 }
 
-func (c EndRemedy) apply(s *State, _ Position) error {
+func (c EndRemediation) apply(s *State, _ Position) error {
 	vm := s.VMs[c.VM]
 	if vm == nil || vm.LastRemediation().N != c.N || c.N == 0 {
 		return rejectReworded(oldRemediationNotLatest, "remediation %d is not the latest of VM %s", c.N, c.VM)

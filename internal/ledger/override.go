@@ -12,9 +12,9 @@ import (
 // MaxOverrides limits the number of VMs with overrides.
 const MaxOverrides = MaxVMs
 
-// Wish holds the operators' overrides of one VM's protection and policy. It can exist before the VM is
+// Override holds the operators' overrides of one VM's protection and policy. It can exist before the VM is
 // protected, and remains after the protection ends.
-type Wish struct {
+type Override struct {
 	// Protect says whether the VM is protected; nil leaves it to restart.protect of
 	// the configuration.
 	Protect *bool        `json:"protect,omitempty"`
@@ -34,9 +34,9 @@ const (
 	ProtectDefault Protection = "default" // follow restart.protect of the configuration
 )
 
-// SetWish changes a VM's overrides. Fields that it does not name are kept, so two operators who change
+// SetOverride changes a VM's overrides. Fields that it does not name are kept, so two operators who change
 // different fields do not undo each other.
-type SetWish struct {
+type SetOverride struct {
 	VM      haven.VMID   `json:"vm"`
 	Protect Protection   `json:"protect,omitempty"`
 	Set     haven.Policy `json:"set,omitzero"`
@@ -55,17 +55,17 @@ type UnprotectVM struct {
 	Boot  haven.BootID `json:"boot"`
 }
 
-func (SetWish) kind() string     { return "set-wish" }
+func (SetOverride) kind() string { return "set-wish" }
 func (UnprotectVM) kind() string { return "unprotect-vm" }
 
-func (c SetWish) apply(s *State, _ Position) error {
+func (c SetOverride) apply(s *State, _ Position) error {
 	if c.By == "" {
 		return reject("no operator is named")
 	}
 	if _, err := haven.ParseVMID(string(c.VM)); err != nil {
 		return reject("%s", err)
 	}
-	var w Wish
+	var w Override
 	if old := s.Overrides[c.VM]; old != nil {
 		w = *old
 	}
@@ -97,7 +97,7 @@ func (c SetWish) apply(s *State, _ Position) error {
 		return rejectReworded(oldOverrideLimit, "the limit of %d VM overrides is reached", MaxOverrides)
 	}
 	if s.Overrides == nil {
-		s.Overrides = map[haven.VMID]*Wish{}
+		s.Overrides = map[haven.VMID]*Override{}
 	}
 	w.By, w.At = c.By, c.At
 	s.Overrides[c.VM] = &w

@@ -9,14 +9,14 @@ import (
 
 // P1, P6, P7: a VM is treated only where the ledger has it, one treatment at a time, in
 // the term that decided, and by nobody while an operator holds recovery back.
-func TestRemedies(t *testing.T) {
-	begin := func(n int, do RemediationAction) BeginRemedy {
-		return BeginRemedy{VM: vm1, Boot: "a1", Remedy: Remedy{N: n, Epoch: 1, Host: "a", Action: do, HoldReason: haven.HoldIOError, Term: haven.Term{Generation: 1, Term: 7}, BegunAt: stamp}}
+func TestRemediations(t *testing.T) {
+	begin := func(n int, do RemediationAction) BeginRemediation {
+		return BeginRemediation{VM: vm1, Boot: "a1", Remediation: Remediation{N: n, Epoch: 1, Host: "a", Action: do, HoldReason: haven.HoldIOError, Term: haven.Term{Generation: 1, Term: 7}, BegunAt: stamp}}
 	}
 	elsewhere, otherTerm := begin(1, RemediationResume), begin(1, RemediationResume)
-	elsewhere.Remedy.Host, elsewhere.Boot = "b", "b1"
-	otherTerm.Remedy.Term.Term = 6
-	end := EndRemedy{VM: vm1, N: 1, Detail: "it runs", At: stamp}
+	elsewhere.Remediation.Host, elsewhere.Boot = "b", "b1"
+	otherTerm.Remediation.Term.Term = 6
+	end := EndRemediation{VM: vm1, N: 1, Detail: "it runs", At: stamp}
 	free := FreeVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", By: FreedByRemediation, Detail: "gone", At: stamp}
 	for _, tt := range []struct {
 		name   string
@@ -56,7 +56,7 @@ func TestRemedies(t *testing.T) {
 	}
 	s := New("")
 	for i := range 100 {
-		for _, c := range with(map[bool][]Command{true: three()}[i == 0], begin(i+1, RemediationResume), EndRemedy{VM: vm1, N: i + 1, At: stamp}) {
+		for _, c := range with(map[bool][]Command{true: three()}[i == 0], begin(i+1, RemediationResume), EndRemediation{VM: vm1, N: i + 1, At: stamp}) {
 			if err := s.Apply(c, Position{Index: 1, Term: 7}); err != nil {
 				t.Fatal(err)
 			}

@@ -1,8 +1,8 @@
 package mutants
 
-// standingCheckMutants show that the simulator notices a power-off during a POST, an overfilled host, and a
+// permanentCheckMutants show that the simulator notices a power-off during a POST, an overfilled host, and a
 // mistake in the shipped libvirt hook.
-func standingCheckMutants() []mutant {
+func permanentCheckMutants() []mutant {
 	return []mutant{
 		{
 			name: "a host is powered off during its POST after a loss of power", promise: "P12", file: "internal/agent/watch/detect/startup.go",
