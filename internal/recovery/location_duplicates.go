@@ -82,7 +82,7 @@ func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 			twice = true
 		case own.StateClass() == haven.ClassMoving && own.State != haven.VMMigrating:
 			vl.staleEpoch[vm.ID], vl.pausedSince[vm.ID] = vm.Epoch, vl.now.Add(-vl.cfg.UnknownAfter)
-			next = vl.interruptedHold(vm, own)
+			next = vl.interruptedHold(s, vm, own)
 		}
 	}
 	if twice {

@@ -21,9 +21,9 @@ func (vl *vmLocator) clearInterrupted(id haven.VMID, class haven.StateClass) {
 
 // interruptedHold returns the hold of a VM that somebody migrated by hand, and that has neither
 // left nor resumed. A migration in progress has none.
-func (vl *vmLocator) interruptedHold(vm *ledger.VM, info haven.VMInfo) haven.Hold {
+func (vl *vmLocator) interruptedHold(s *ledger.State, vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	halved := info.Reason == "postcopy-failed"
-	arriving := vl.migratingFromOtherHost(vm) && !vl.seenAsStale(vm) // No migration can target a stale copy.
+	arriving := vl.migratingFromOtherHost(s, vm) && !vl.seenAsStale(vm) // No migration can target a stale copy.
 	if !halved && (info.State == haven.VMMigrating || arriving) {
 		delete(vl.pausedSince, vm.ID)
 		delete(vl.staleEpoch, vm.ID)
@@ -87,11 +87,13 @@ func (vl *vmLocator) seenAsStale(vm *ledger.VM) bool {
 	return (seen && epoch == vm.Epoch) || vm.Hold.Reason == haven.HoldRest || isLegacyStaleCopyHold(vm.Hold)
 }
 
-// migratingFromOtherHost reports whether a host other than the owner is migrating a VM.
-func (vl *vmLocator) migratingFromOtherHost(vm *ledger.VM) bool {
+// migratingFromOtherHost reports whether a host other than the owner is migrating a VM. A silent host may still
+// do what it reported last, but a boot that has ended does not.
+func (vl *vmLocator) migratingFromOtherHost(s *ledger.State, vm *ledger.VM) bool {
 	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
-		info, _ := vl.lastInventory(id).Find(vm.ID)
-		return id != vm.Owner && info.State == haven.VMMigrating
+		inv := vl.lastInventory(id)
+		info, _ := inv.Find(vm.ID)
+		return id != vm.Owner && info.State == haven.VMMigrating && s.IsLiveBoot(id, inv.Boot)
 	})
 }
 

@@ -59,7 +59,7 @@ var resumeDelays = [...]time.Duration{0, 10 * time.Second, 30 * time.Second, tim
 
 // diagnose returns the hold for a VM that is on its owner but not working, if any. A VM that its
 // user paused is left alone.
-func (rm *remediator) diagnose(vm *ledger.VM, info haven.VMInfo) haven.Hold {
+func (rm *remediator) diagnose(s *ledger.State, vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	rm.locations.clearInterrupted(vm.ID, info.StateClass())
 	switch info.StateClass() {
 	case haven.ClassIOError:
@@ -81,7 +81,7 @@ func (rm *remediator) diagnose(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 			return haven.Hold{Reason: haven.HoldGuestHung, Detail: "its guest agent does not answer, and it has no disk or network activity"}
 		}
 	case haven.ClassMoving:
-		return rm.locations.interruptedHold(vm, info)
+		return rm.locations.interruptedHold(s, vm, info)
 	case haven.ClassPaused, haven.ClassMoved, haven.ClassStopped, haven.ClassFailed, haven.ClassUnknown:
 	}
 	return haven.Hold{}
@@ -108,7 +108,7 @@ func (rm *remediator) failedDisk(vm *ledger.VM) string {
 // step holds a VM that is not working, and remediates it if its policy asks for that. Without a
 // policy it is only held (P4).
 func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
-	hold := rm.diagnose(vm, info)
+	hold := rm.diagnose(s, vm, info)
 	r, remediating := vm.CurrentRemediation()
 	if info.StateClass() == haven.ClassUnknown && (!remediating || r.Action != ledger.RemediationStop) {
 		return // The process exists but its state is unknown, so holds and remediations stay as they are (P5).
