@@ -15,10 +15,9 @@ cluster: prod-a
 # The agent's state. On a local disk, never on shared storage.
 # data_dir: /var/lib/haven
 
-# How many hosts must see each other before a new cluster is created. The
-# default is all of those below. To begin while a host is missing, set it to
-# more than half of them, and remove it once the cluster exists.
-# bootstrap_expect: 2
+# A new cluster is created once all hosts below see each other. To begin while
+# a host is missing, set bootstrap_expect to more than half of them, and remove
+# that key once the cluster exists.
 
 # log: {level: info, format: text}
 
