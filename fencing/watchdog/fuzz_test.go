@@ -17,7 +17,7 @@ func FuzzRecord(f *testing.F) {
 	dir := f.TempDir()
 	whole := File(filepath.Join(dir, "whole"))
 	if err := whole.Save(Record{
-		Boot: "b1", PID: 7, Started: 9, Armed: true, Device: "/dev/watchdog0", Silence: 10 * time.Second, Timeout: 5 * time.Second, Asked: 5 * time.Second, Life: time.Minute,
+		Boot: "b1", PID: 7, Started: 9, Armed: true, Device: "/dev/watchdog0", Silence: 10 * time.Second, Timeout: 5 * time.Second, RequestedTimeout: 5 * time.Second, LastAlive: time.Minute,
 		Guarantees: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{"s1"}}},
 	}); err != nil {
 		f.Fatal(err)

@@ -110,7 +110,7 @@ func NewKeeper(now time.Duration, want *Terms, self, left Record) *Keeper {
 	k := &Keeper{want: want, record: left, version: 1, begun: now, declaredAt: now, stores: map[string]time.Duration{}, reportsArmed: map[string]bool{}}
 	k.self, k.record.Boot = self, self.Boot
 	if left.Armed {
-		k.lastAlive, k.alive = left.Life, true
+		k.lastAlive, k.alive = left.LastAlive, true
 		if want != nil && want.Device == left.Device {
 			k.record.Silence = want.Silence
 		}
@@ -135,8 +135,8 @@ func (k *Keeper) SetTerms(want *Terms) {
 // Step processes the input and returns the next action.
 func (k *Keeper) Step(now time.Duration, in Input) Output {
 	k.savedVersion, k.retired, k.host = max(k.savedVersion, in.Saved), in.Retired, in.Host
-	if in.Life > 0 {
-		k.markAlive(in.Life)
+	if in.LastAlive > 0 {
+		k.markAlive(in.LastAlive)
 	}
 	k.finish(now, in.Done)
 	k.updateDisarm(now, in.Disarm)
@@ -205,7 +205,7 @@ func (k *Keeper) finish(now time.Duration, d Done) {
 			k.markHeld()
 		}
 		if d.Action == SetTimeout {
-			k.record.Asked = k.requestedTimeout
+			k.record.RequestedTimeout = k.requestedTimeout
 			k.markRecordChanged()
 		}
 		if d.Timeout > 0 && d.Timeout != k.record.Timeout {
@@ -265,7 +265,7 @@ func (k *Keeper) mustDisarm() bool {
 		return false
 	case r.Device != k.want.Device:
 		return true
-	case r.Asked < k.want.Timeout: // The device's rounding of a longer timeout is known only after it is set.
+	case r.RequestedTimeout < k.want.Timeout: // The device's rounding of a longer timeout is known only after it is set.
 		return true
 	default: // The device may have been armed without this version's checks.
 		return k.openAfterVersion == 0 && !r.Checked
@@ -484,7 +484,7 @@ func (k *Keeper) arm(now time.Duration, out *Output) {
 	r := &k.record
 	if k.openAfterVersion == 0 {
 		r.Checked = false
-		r.Armed, r.Device, r.Asked, r.Timeout, r.Silence = true, k.want.Device, k.want.Timeout, k.want.Timeout, k.want.Silence
+		r.Armed, r.Device, r.RequestedTimeout, r.Timeout, r.Silence = true, k.want.Device, k.want.Timeout, k.want.Timeout, k.want.Silence
 		k.markRecordChanged()
 		k.openAfterVersion = k.version
 	}
@@ -496,8 +496,8 @@ func (k *Keeper) arm(now time.Duration, out *Output) {
 // describe fills in the status fields of out.
 func (k *Keeper) describe(now time.Duration, out *Output) {
 	r := &k.record
-	r.Life = k.lastAlive
-	out.Record, out.Version, out.Declare, out.Agreed, out.Life = *r, k.version, r.Declared, k.ledgerAgrees, k.lastAlive
+	r.LastAlive = k.lastAlive
+	out.Record, out.Version, out.Declare, out.Agreed, out.LastAlive = *r, k.version, r.Declared, k.ledgerAgrees, k.lastAlive
 	out.Trouble = cmp.Or(k.unusableReason, k.host.Failure, k.failure, k.holding.trouble)
 	if r.Armed && len(r.Guarantees) > 0 && !k.mayStop() {
 		out.Silence = k.allowedSilence()

@@ -79,9 +79,9 @@ type Input struct {
 	Retired []string
 	// Alone means that the process that wrote the record has exited and closed all its files.
 	Alone bool
-	// Life is the last sign of life that another process has recorded, or 0.
-	Life time.Duration
-	Host HostCheck
+	// LastAlive is the last sign of life that another process has recorded, or 0.
+	LastAlive time.Duration
+	Host      HostCheck
 }
 
 // State is the state of the watchdog.
@@ -121,8 +121,8 @@ type Output struct {
 	State State
 	// Agreed means that the master's last answer matched the current declaration.
 	Agreed bool
-	// Life is the time of the last sign of life, if any.
-	Life time.Duration
+	// LastAlive is the time of the last sign of life, if any.
+	LastAlive time.Duration
 	// Resets is the latest time at which the device fires without a new sign of life. It is set only in
 	// the states silent and left-armed.
 	Resets time.Duration

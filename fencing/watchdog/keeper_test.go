@@ -463,14 +463,14 @@ func TestUndeclaredStoreDoesNotKeepTheHostAlive(t *testing.T) {
 	b.step(Input{Wrote: []Wrote{{Store: "B", Start: b.now, Said: b.out.Heartbeat}}, Saved: b.out.Version})
 	b.do(0)
 	want := haven.Watchdog{Bound: 18 * time.Second, Stores: []string{"A", "B"}}
-	if !b.out.Declare.Equal(want) || b.out.Life >= b.now {
-		t.Fatalf("life at %s of %s, declared %+v", b.out.Life, b.now, b.out.Declare)
+	if !b.out.Declare.Equal(want) || b.out.LastAlive >= b.now {
+		t.Fatalf("life at %s of %s, declared %+v", b.out.LastAlive, b.now, b.out.Declare)
 	}
 	b.heard(want)
 	b.do(0)
 	b.now += time.Second
-	if b.step(Input{Wrote: []Wrote{{Store: "B", Start: b.now, Said: b.out.Heartbeat}}}); b.out.Life != b.now {
-		t.Errorf("life at %s of %s after the ledger has it", b.out.Life, b.now)
+	if b.step(Input{Wrote: []Wrote{{Store: "B", Start: b.now, Said: b.out.Heartbeat}}}); b.out.LastAlive != b.now {
+		t.Errorf("life at %s of %s after the ledger has it", b.out.LastAlive, b.now)
 	}
 }
 
@@ -554,7 +554,7 @@ func TestTakeOver(t *testing.T) {
 		t.Errorf("%+v after it was taken over", n.out)
 	}
 
-	late := next(left.Life + terms.Silence)
+	late := next(left.LastAlive + terms.Silence)
 	late.step(Input{Alone: true})
 	if late.step(Input{Alone: true, Saved: late.out.Version}); late.out.Do != Nothing || late.out.State != Orphan {
 		t.Errorf("%+v with a life that is too old", late.out)
@@ -569,12 +569,12 @@ func TestTakeOver(t *testing.T) {
 func TestLongerTerms(t *testing.T) {
 	left := armedBench(t).out.Record
 	longer := Terms{Device: "/dev/watchdog", Timeout: 5 * time.Second, Silence: 6 * time.Second}
-	n := &bench{t: t, k: NewKeeper(left.Life, &longer, Record{Boot: boo, PID: 3}, left), now: left.Life + time.Second}
+	n := &bench{t: t, k: NewKeeper(left.LastAlive, &longer, Record{Boot: boo, PID: 3}, left), now: left.LastAlive + time.Second}
 	if n.step(Input{Alone: true}); n.out.Declare.Armed() || n.out.Heartbeat != 0 {
 		t.Errorf("%+v, want it to be disarmed first", n.out)
 	}
 	patient := Terms{Device: "/dev/watchdog", Timeout: 4 * time.Second, Silence: 20 * time.Second}
-	n = &bench{t: t, k: NewKeeper(left.Life, &patient, Record{Boot: boo, PID: 3}, left), now: left.Life + time.Second}
+	n = &bench{t: t, k: NewKeeper(left.LastAlive, &patient, Record{Boot: boo, PID: 3}, left), now: left.LastAlive + time.Second}
 	n.step(Input{Alone: true})
 	n.step(Input{Alone: true, Saved: n.out.Version})
 	n.step(Input{Done: Done{Action: Open, Timeout: 4 * time.Second}, Saved: n.out.Version})

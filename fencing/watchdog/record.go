@@ -37,12 +37,12 @@ type Record struct {
 	Shared bool `json:"shared,omitempty"`
 	// HelperCounts is that of the master's last answer; see [Heard].
 	HelperCounts bool `json:"helper_counts,omitempty"`
-	// Silence and Timeout are in use; Asked is the timeout that was requested of the device. Life is the
+	// Silence and Timeout are in use; RequestedTimeout is what the device was asked for. LastAlive is the
 	// last sign of life, by the boot-time clock.
-	Silence time.Duration `json:"silence_ns,omitempty"`
-	Timeout time.Duration `json:"timeout_ns,omitempty"`
-	Asked   time.Duration `json:"asked_ns,omitempty"`
-	Life    time.Duration `json:"life_ns,omitempty"`
+	Silence          time.Duration `json:"silence_ns,omitempty"`
+	Timeout          time.Duration `json:"timeout_ns,omitempty"`
+	RequestedTimeout time.Duration `json:"asked_ns,omitempty"`
+	LastAlive        time.Duration `json:"life_ns,omitempty"`
 	// Declared is the reset guarantee that this host last asked the master to register. Guarantees has
 	// every guarantee that the ledger may still hold; the host must keep all of them.
 	Declared   haven.Watchdog   `json:"declared,omitzero"`

@@ -18,7 +18,7 @@ func TestRecordIsOfOneBoot(t *testing.T) {
 		t.Fatalf("without a file: %+v, %v", r, err)
 	}
 	want := Record{
-		Boot: "b1", PID: 7, Started: 9, Armed: true, Device: "/dev/watchdog", Silence: time.Second, Timeout: 2, Asked: 3, Life: 4,
+		Boot: "b1", PID: 7, Started: 9, Armed: true, Device: "/dev/watchdog", Silence: time.Second, Timeout: 2, RequestedTimeout: 3, LastAlive: 4,
 		Declared: haven.Watchdog{Bound: 5, Stores: []string{"A"}}, Guarantees: []haven.Watchdog{{Bound: 6}},
 	}
 	if err := f.Save(want); err != nil {

@@ -230,8 +230,8 @@ func TestWatchdogIsHandedOverOrDisarmedAtExit(t *testing.T) {
 	device, store := &fakeWatchdog{timeout: time.Minute}, newMemoryStore()
 	want := haven.Watchdog{Bound: 190 * time.Second, Stores: []string{store.id.ID.String()}}
 	attachWatchdog(&d, device, store, watchdog.Record{
-		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: time.Minute, Asked: time.Minute,
-		Life: d.Boottime() - 15*time.Second, Declared: want, Guarantees: []haven.Watchdog{want},
+		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: time.Minute, RequestedTimeout: time.Minute,
+		LastAlive: d.Boottime() - 15*time.Second, Declared: want, Guarantees: []haven.Watchdog{want},
 	}, &slowTerms)
 	a, end := startAgent(t, d)
 	must.Eventually(t, 20*time.Second, "a heartbeat lets it take over", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
@@ -243,7 +243,7 @@ func TestWatchdogIsHandedOverOrDisarmedAtExit(t *testing.T) {
 	}
 	end(false)
 	calls, _, previous := device.snapshot()
-	if !slices.Equal(calls, []string{"take over", "close"}) || !previous.Armed || previous.Life == 0 {
+	if !slices.Equal(calls, []string{"take over", "close"}) || !previous.Armed || previous.LastAlive == 0 {
 		t.Fatalf("after the end: %q, record %+v", calls, previous)
 	}
 
@@ -270,8 +270,8 @@ func TestUnconfiguredWatchdogIsDisarmed(t *testing.T) {
 	d := newDepsWithHosts(t, 62, 1)
 	device, store := &fakeWatchdog{timeout: 2 * time.Second}, newMemoryStore()
 	previous := watchdog.Record{
-		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, Asked: 2 * time.Second,
-		Life: d.Boottime(), Guarantees: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
+		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, RequestedTimeout: 2 * time.Second,
+		LastAlive: d.Boottime(), Guarantees: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
 	}
 	attachWatchdog(&d, device, store, previous, nil)
 	a, _ := startAgent(t, d)
@@ -287,8 +287,8 @@ func TestLeaveFailsIfWatchdogStaysArmed(t *testing.T) {
 	d := newDeps(t, 63) // there is no master
 	device, store := &fakeWatchdog{timeout: 2 * time.Second}, newMemoryStore()
 	previous := watchdog.Record{
-		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, Asked: 2 * time.Second,
-		Life: d.Boottime(), Guarantees: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
+		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, RequestedTimeout: 2 * time.Second,
+		LastAlive: d.Boottime(), Guarantees: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
 	}
 	store.setFailing(true)
 	attachWatchdog(&d, device, store, previous, &fastTerms)
@@ -312,8 +312,8 @@ func TestHeartbeatsAloneKeepWatchdogPetted(t *testing.T) {
 	d.Notifier = notifier
 	device, store := &fakeWatchdog{timeout: time.Minute}, newMemoryStore()
 	previous := watchdog.Record{
-		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: time.Minute, Asked: time.Minute,
-		Life:       d.Boottime() - 15*time.Second, // too old, so the agent waits for a new heartbeat
+		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: time.Minute, RequestedTimeout: time.Minute,
+		LastAlive:  d.Boottime() - 15*time.Second, // too old, so the agent waits for a new heartbeat
 		Guarantees: []haven.Watchdog{{Bound: 190 * time.Second, Stores: []string{store.id.ID.String()}}},
 	}
 	store.setFailing(true)
@@ -339,8 +339,8 @@ func TestHungWatchdogDeviceIsReported(t *testing.T) {
 	d.Notifier = notifier
 	device, store := &fakeWatchdog{timeout: 2 * time.Second}, newMemoryStore()
 	previous := watchdog.Record{
-		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, Asked: 2 * time.Second,
-		Life: d.Boottime(), Guarantees: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
+		Boot: d.Boot, PID: 1, Armed: true, Checked: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, RequestedTimeout: 2 * time.Second,
+		LastAlive: d.Boottime(), Guarantees: []haven.Watchdog{{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}},
 	}
 	attachWatchdog(&d, device, store, previous, &fastTerms)
 	a := run(t, d)

@@ -34,7 +34,7 @@ func TestDisarmWithdrawsBeforeItStops(t *testing.T) {
 			now, state := lastEvent, declared()
 			state.Suspend(tt.pill)
 			record := watchdog.Record{
-				PID: 1, Armed: true, Held: true, Shared: true, Checked: true, Device: "dev", Asked: timeout, Timeout: timeout, Silence: silence,
+				PID: 1, Armed: true, Held: true, Shared: true, Checked: true, Device: "dev", RequestedTimeout: timeout, Timeout: timeout, Silence: silence,
 				Declared: deadline, Guarantees: []haven.Watchdog{deadline},
 			}
 			var steps []string

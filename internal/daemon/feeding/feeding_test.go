@@ -25,7 +25,7 @@ const (
 
 func declared() *State {
 	s := &State{}
-	s.Init(lastEvent, watchdog.Output{Life: lastEvent, Silence: silence, Overdue: overdue})
+	s.Init(lastEvent, watchdog.Output{LastAlive: lastEvent, Silence: silence, Overdue: overdue})
 	return s
 }
 
@@ -98,14 +98,14 @@ func TestNothingRevivesAnOverdueBoot(t *testing.T) {
 		t.Fatal("expired early")
 	}
 	s.RecordAlive(now, now)
-	s.Update(now, watchdog.Output{Life: now})
+	s.Update(now, watchdog.Output{LastAlive: now})
 	if !s.Expired(now) || s.mayFeed(now) {
 		t.Error("a new event and a disarm have revived the boot")
 	}
 }
 
 func TestRecordAloneNeitherResetsNorFeeds(t *testing.T) {
-	s, record := &State{}, watchdog.Output{Life: lastEvent, Silence: silence, Overdue: overdue}
+	s, record := &State{}, watchdog.Output{LastAlive: lastEvent, Silence: silence, Overdue: overdue}
 	if s.Init(lastEvent+silence, record); s.mayFeed(lastEvent + silence) {
 		t.Error("it feeds although the last feed may have come after the silence")
 	}
@@ -150,8 +150,8 @@ func TestFailedResetIsRepeated(t *testing.T) {
 
 func TestDeadlineCountsFromItsDeclaration(t *testing.T) {
 	s, now := declared(), lastEvent+time.Hour
-	s.Update(lastEvent, watchdog.Output{Life: lastEvent})
-	s.Update(now, watchdog.Output{Life: lastEvent, Silence: silence, Overdue: overdue})
+	s.Update(lastEvent, watchdog.Output{LastAlive: lastEvent})
+	s.Update(now, watchdog.Output{LastAlive: lastEvent, Silence: silence, Overdue: overdue})
 	if s.Expired(now+overdue-time.Millisecond) || !s.Expired(now+overdue) {
 		t.Error("the reset is not due at the new deadline")
 	}

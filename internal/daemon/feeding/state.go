@@ -30,21 +30,21 @@ type State struct {
 // Earlier events are known only from the saved watchdog record. If that is overdue although the host
 // still runs, an agent most likely stopped the device without saving the record, so no reset follows.
 func (s *State) Init(now time.Duration, out watchdog.Output) {
-	if out.Overdue > 0 && now >= out.Life+out.Overdue {
-		out.Life = now
+	if out.Overdue > 0 && now >= out.LastAlive+out.Overdue {
+		out.LastAlive = now
 	}
 	s.resetAfter.Store(0)
 	s.lockOwner.Store(0)
 	s.lastFeed.Store(int64(now))
 	s.expired.Store(false)
-	s.lastAlive.Store(int64(out.Life))
+	s.lastAlive.Store(int64(out.LastAlive))
 	s.silence.Store(int64(out.Silence))
 	s.resetAfter.Store(int64(out.Overdue))
 }
 
 // Update publishes the result of the agent's step at now.
 func (s *State) Update(now time.Duration, out watchdog.Output) {
-	s.RecordAlive(now, out.Life)
+	s.RecordAlive(now, out.LastAlive)
 	if out.Overdue > 0 && s.resetAfter.Load() == 0 {
 		s.RecordAlive(now, now) // The master counts from the report or heartbeat that will declare the deadline.
 	}

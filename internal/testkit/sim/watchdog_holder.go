@@ -79,7 +79,7 @@ func (d *watchdog) delayPet(l *processRun) {
 	h.mu.Lock()
 	uptime := time.Since(h.onAt)
 	h.mu.Unlock()
-	if uptime-r.Life < r.Silence {
+	if uptime-r.LastAlive < r.Silence {
 		return
 	}
 	d.mu.Lock()

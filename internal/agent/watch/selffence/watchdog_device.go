@@ -62,7 +62,7 @@ func (k *Keeper) runPetLoop(ctx context.Context) {
 		}
 		// Check before reading the clock: a process that has exited by then cannot pet later.
 		alone = alone || k.d.Left.PID == 0 || k.d.Gone(k.d.Left.PID, k.d.Left.Started)
-		in.Alone, in.Life = alone, state.LastAlive()
+		in.Alone, in.LastAlive = alone, state.LastAlive()
 		now := k.boottime()
 		out := k.keeper.Step(now, in)
 		state.Update(now, out) // The helper obeys a deadline before a report declares it.

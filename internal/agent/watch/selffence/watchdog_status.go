@@ -48,7 +48,7 @@ func (gd *Guard) superviseWatchdog(ctx context.Context) {
 		}
 		hangs = 0
 		out := *k.Out.Load()
-		if out.Version != version || out.Life-saved.Life >= time.Second/2 {
+		if out.Version != version || out.LastAlive-saved.LastAlive >= time.Second/2 {
 			err := k.d.Save(out.Record)
 			if err == nil {
 				saved, version = out.Record, out.Version
@@ -77,7 +77,7 @@ func (gd *Guard) announceWatchdog(last *watchdog.Output, out watchdog.Output) {
 	switch {
 	case out.State == watchdog.Silent && last.State != watchdog.Silent:
 		gd.reportWatchdogProblem(fmt.Sprintf("%s has reached neither the master nor a store for %s: its watchdog will RESET it in %s, unless a master answers or a heartbeat is written",
-			gd.d.Host, (gd.d.Boottime() - out.Life).Round(time.Second), left))
+			gd.d.Host, (gd.d.Boottime() - out.LastAlive).Round(time.Second), left))
 	case out.State == watchdog.Orphan && last.State != watchdog.Orphan:
 		gd.d.Log.Warn("a previous agent process left the watchdog armed; this one takes it over once a master has answered or a heartbeat is written")
 	case out.Trouble != "" && out.Trouble != last.Trouble:
@@ -115,8 +115,8 @@ func (gd *Guard) ViewWatchdog() *client.WatchdogView {
 	if since := gd.Watchdog.blockedFor(); since > 0 {
 		v.Why = stuckText(since)
 	}
-	if out.Life > 0 {
-		v.LifeAge = client.MillisOf(now - out.Life)
+	if out.LastAlive > 0 {
+		v.LifeAge = client.MillisOf(now - out.LastAlive)
 	}
 	if out.Resets > 0 {
 		v.ResetsIn = client.MillisOf(max(0, out.Resets-now))
@@ -139,8 +139,8 @@ func (gd *Guard) measureWatchdog(m *prom.Metrics) {
 		})
 	m.GaugesFunc("watchdog_life_age_seconds", "Time since this host's last acknowledged report or written heartbeat, as counted for its watchdog.",
 		nil, func(emit func(float64, ...string)) {
-			if out := gd.Watchdog.Out.Load(); out.Life != 0 {
-				emit((gd.d.Boottime() - out.Life).Seconds())
+			if out := gd.Watchdog.Out.Load(); out.LastAlive != 0 {
+				emit((gd.d.Boottime() - out.LastAlive).Seconds())
 			}
 		})
 }
