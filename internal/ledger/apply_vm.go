@@ -15,7 +15,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 	if err := checkDefinition(c.VM, c.Definition, c.Facts); err != nil {
 		return err
 	}
-	if c.Unprotected && !s.CanTrackUnprotected() {
+	if c.Unprotected && !s.canTrackUnprotected() {
 		return rejectReworded(oldUnprotectedLevel, "tracking unprotected VMs needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", trackUnprotectedLevel, s.Level)
 	}
 	if s.Hosts[c.Host].HasStaleCopy(c.VM) {

@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -52,17 +51,6 @@ func (s *State) checkPolicyFields(names []string) error {
 		if !slices.Contains(known, name) {
 			return reject("%q is not one of %s", name, strings.Join(known, ", "))
 		}
-	}
-	return nil
-}
-
-// CheckLevel returns an error if a part of the request would be left out at the ledger's level.
-func (c SetOverride) CheckLevel(s *State) error {
-	if s.Level < networkLevel && (c.Set.NetworkLost != "" || slices.Contains(c.Clear, networkLostField)) {
-		return fmt.Errorf("the policy field network_lost needs ledger level %d, and %d is in force: upgrade all hosts first", networkLevel, s.Level)
-	}
-	if s.Level < failbackLevel && (c.Set.Failback != "" || slices.Contains(c.Clear, failbackField)) {
-		return fmt.Errorf("the policy field failback needs ledger level %d, and %d is in force: upgrade all hosts first", failbackLevel, s.Level)
 	}
 	return nil
 }

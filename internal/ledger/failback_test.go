@@ -12,9 +12,6 @@ func TestFailbackPolicyWaitsForItsLevel(t *testing.T) {
 	const older = "is not one of priority, allowed_hosts, preferred_hosts, groups, start_after, restarts_in_place, storage_lost, isolation, io_error, heartbeat"
 	s := New("c")
 	set := SetOverride{VM: vm1, Set: haven.Policy{Failback: haven.FailbackOn}, By: "op"}
-	if err := set.CheckLevel(s); err == nil || !strings.Contains(err.Error(), "upgrade all hosts") {
-		t.Errorf("at level %d: %v", s.Level, err)
-	}
 	for _, name := range []string{"failback", "colour"} {
 		if err := s.Apply(SetOverride{VM: vm1, Clear: []string{name}, By: "op"}, Position{}); err == nil || !strings.HasSuffix(err.Error(), older) {
 			t.Errorf("clearing %s: %v", name, err)
@@ -22,9 +19,6 @@ func TestFailbackPolicyWaitsForItsLevel(t *testing.T) {
 	}
 	s.Level = failbackLevel
 	for _, c := range []SetOverride{set, {VM: vm1, Clear: []string{"failback"}, By: "op"}} {
-		if err := c.CheckLevel(s); err != nil {
-			t.Error(err)
-		}
 		if err := s.Apply(c, Position{}); err != nil || s.policyOverrides(vm1).Failback != c.Set.Failback {
 			t.Errorf("after %+v: %v, policy %+v", c, err, s.policyOverrides(vm1))
 		}

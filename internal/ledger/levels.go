@@ -93,9 +93,6 @@ const (
 	// helpers identify their machine in heartbeats.
 	impostorLevel = 4
 
-	// internalLBLevel is the level from which every master can recover CloudStack's internal load balancers.
-	internalLBLevel = 4
-
 	// lockTestsLevel is the level from which the ledger knows how each host's storage locks can be released.
 	lockTestsLevel = 4
 

@@ -176,7 +176,7 @@ func (s *State) DisarmPending() (incidents []haven.IncidentID, orders []haven.VM
 }
 
 func (c SetMaintenance) apply(s *State, _ Position) error {
-	passengers := c.VMs != MaintenanceLeave && s.CanTrackUnprotected()
+	passengers := c.VMs != MaintenanceLeave && s.canTrackUnprotected()
 	h := s.Hosts[c.Host]
 	switch {
 	case h == nil:

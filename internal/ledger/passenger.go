@@ -4,14 +4,14 @@ import "github.com/haven-ha/haven"
 
 // A passenger is an unprotected VM that the ledger tracks while planned work migrates it or shuts it down.
 
-// CanTrackUnprotected reports whether the ledger's level can track unprotected VMs. At a lower level the
+// canTrackUnprotected reports whether the ledger's level can track unprotected VMs. At a lower level the
 // flag would be omitted from the command, and the VM would become protected.
-func (s *State) CanTrackUnprotected() bool { return s.Level >= trackUnprotectedLevel }
+func (s *State) canTrackUnprotected() bool { return s.Level >= trackUnprotectedLevel }
 
 // NeverOrdered reports whether a freed VM is unprotected, and so will never get a start order. The
 // target's confirmation may then end its migration. Versions below trackUnprotectedLevel reject that.
 func (s *State) NeverOrdered(vm *VM) bool {
-	return vm.Phase == PhaseFreed && s.CanTrackUnprotected() && (vm.Unprotected || s.OptedOut(vm.ID))
+	return vm.Phase == PhaseFreed && s.canTrackUnprotected() && (vm.Unprotected || s.OptedOut(vm.ID))
 }
 
 // CountProtected returns the number of protected VMs.

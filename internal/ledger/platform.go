@@ -181,8 +181,3 @@ func (s *State) TakingOver(in *Incident) bool {
 	t := s.Hosts[in.Host].Takeover()
 	return t != nil && t.Incident == in.ID && in.Open() && in.TakeoverOutcome == ""
 }
-
-// KnowsGuestKind reports whether every possible master can recover guests of a kind.
-func (s *State) KnowsGuestKind(kind string) bool {
-	return kind != "internallb" || s.Level >= internalLBLevel
-}

@@ -28,7 +28,7 @@ func PlanDrain(s *ledger.State, in Input, cfg Config, host haven.HostID, stop []
 		vm, why := s.VMs[info.ID], ""
 		if vm == nil {
 			vm = unlistedVM(info, host)
-			why = WhyNotTrackable(s, info)
+			why = WhyNotTrackable(info)
 		} else if info.State == haven.VMPaused {
 			why = "it is paused"
 		}

@@ -16,7 +16,7 @@ const keepTrackedFor = 15 * time.Second
 
 // WhyNotTrackable returns why an unprotected VM cannot be tracked, or "". A tracked VM is recorded in
 // the ledger only so that Haven can migrate it for planned work.
-func WhyNotTrackable(s *ledger.State, info haven.VMInfo) string {
+func WhyNotTrackable(info haven.VMInfo) string {
 	switch {
 	case info.Manager != "":
 		return "it belongs to " + info.Manager.Title() + ": migrate it there"
@@ -24,8 +24,6 @@ func WhyNotTrackable(s *ledger.State, info haven.VMInfo) string {
 		return "it is transient: a migration would make it persistent, and a shutdown would remove it"
 	case info.State != haven.VMRunning:
 		return "it is not protected, and " + string(info.State)
-	case !s.CanTrackUnprotected():
-		return "it is not protected, and not all hosts have a version that migrates unprotected VMs"
 	}
 	return ""
 }
@@ -40,7 +38,7 @@ func (pr *protector) shouldRecord(s *ledger.State, host haven.HostID, info haven
 	if WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread {
 		return true, false
 	}
-	return drainsUnprotected(s.Hosts[host]) && WhyNotTrackable(s, info) == "", true
+	return drainsUnprotected(s.Hosts[host]) && WhyNotTrackable(info) == "", true
 }
 
 // stepTracked advances the tracked VMs: unprotected VMs that are in the ledger only for the duration of planned

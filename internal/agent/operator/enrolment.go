@@ -25,7 +25,7 @@ func (cm *Commands) trackUnprotectedVM(ctx context.Context, vm client.VM, q clie
 	if listed && (vm.State == haven.VMUnknown || vm.Reason == client.ReasonHeartbeat) {
 		why = string(vm.Owner) + " does not report its state"
 	} else if listed {
-		cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { why = recovery.WhyNotTrackable(s, info) })
+		why = recovery.WhyNotTrackable(info)
 	}
 	if why != "" {
 		return nil, api.Refused("%s cannot move: %s", cmp.Or(vm.Name, string(vm.VM)), why)

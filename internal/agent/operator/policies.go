@@ -35,10 +35,6 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 		return nil, api.Refused("%s belongs to %s: if Haven restarted it too, it could run twice", vm.Name, vm.Manager.Title())
 	}
 	override := ledger.SetOverride{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
-	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { err = override.CheckLevel(s) })
-	if err != nil {
-		return nil, cm.audit.refusal(ctx, nil, err)
-	}
 	if err := cm.audit.commitAudited(ctx, override); err != nil {
 		return nil, err
 	}

@@ -161,7 +161,7 @@ func (r roll) onceEmpty(then func() Decision) Decision {
 	inv := r.f.Hosts[r.Host].LastInventory()
 	for _, info := range inv.VMs {
 		if info.State.Present() {
-			return r.wait(r.lastMove(), stallTimeout, plain.Detailed(info.Name+" is still on it", recovery.WhyNotTrackable(r.s, info)))
+			return r.wait(r.lastMove(), stallTimeout, plain.Detailed(info.Name+" is still on it", recovery.WhyNotTrackable(info)))
 		}
 	}
 	// Check the host's health only in the drain step. Later, the operator's program may restart the agent or libvirt.

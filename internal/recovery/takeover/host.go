@@ -190,7 +190,7 @@ func (m *Machine) recordGuests(s *ledger.State, h *ledger.Host, in *ledger.Incid
 	}
 	var added []ledger.ManagedGuest
 	for _, g := range slices.Concat(answer.Guests, unsettled(answer.Departed)) {
-		if t.Guest(g.ID) == nil && s.KnowsGuestKind(g.Kind) {
+		if t.Guest(g.ID) == nil {
 			added = append(added, Plan(m.cfg(), g, in.Proof.Kind))
 		}
 	}

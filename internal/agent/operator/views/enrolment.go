@@ -15,8 +15,8 @@ import (
 // untrackedVM describes an unprotected VM that is on a host in maintenance and not in the ledger. To be
 // moved, such a VM must first be enrolled, that is, added to the ledger temporarily. The result's Why says
 // why the VM stays on the host, and is empty if the VM is about to be enrolled.
-func (vw *Views) untrackedVM(s *ledger.State, work *ledger.Maintenance, info haven.VMInfo) client.LeftVM {
-	why := recovery.WhyNotTrackable(s, info)
+func (vw *Views) untrackedVM(work *ledger.Maintenance, info haven.VMInfo) client.LeftVM {
+	why := recovery.WhyNotTrackable(info)
 	switch {
 	case work.VMs == ledger.MaintenanceLeave:
 		why = "it is not protected"

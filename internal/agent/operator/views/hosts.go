@@ -281,7 +281,7 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 	inv := rep.CurrentInventory(vw.d.Hosts.ConnectedTimeout())
 	for _, info := range inv.VMs {
 		if s.VMs[info.ID] == nil && info.State.Present() {
-			v.Left = append(v.Left, vw.untrackedVM(s, m, info))
+			v.Left = append(v.Left, vw.untrackedVM(m, info))
 		}
 	}
 	v.Ceph = rep.Ceph.After(time.Since(rep.At)).Obstacle()
