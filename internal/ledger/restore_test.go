@@ -123,7 +123,7 @@ func TestRenewUnclaimed(t *testing.T) {
 	}
 	vm := s.VMs[vm1]
 	register := func(h haven.HostID) {
-		mustApply(t, s, RegisterHost{Host: h, Role: haven.RoleHypervisor, Boot: haven.BootID(h + "1"), State: haven.StateID("s" + h), Incarnation: 1, At: stamp})
+		mustApply(t, s, RegisterHost{Host: h, Role: haven.RoleHypervisor, Boot: haven.BootID(h + "1"), State: haven.StateID("s" + h), Incarnation: 1, Level: Newest, At: stamp})
 	}
 	register("b")
 	register("c")
@@ -134,7 +134,7 @@ func TestRenewUnclaimed(t *testing.T) {
 	if !vm.MayRunUnseen() || s.CanProtectAgain(vm) {
 		t.Errorf("it was claimed, and host a may start it at its next boot: %+v", vm.GaveUp)
 	}
-	mustApply(t, s, RegisterHost{Host: "a", Role: haven.RoleHypervisor, Boot: "a2", State: "sa", Incarnation: 2, At: stamp})
+	mustApply(t, s, RegisterHost{Host: "a", Role: haven.RoleHypervisor, Boot: "a2", State: "sa", Incarnation: 2, Level: Newest, At: stamp})
 	mustApply(t, s, protect(vm1, "b", "b1"))
 	if vm.MayRunUnseen() {
 		t.Errorf("all hosts know that it is protected, and it is not claimed: %+v", vm.GaveUp)
