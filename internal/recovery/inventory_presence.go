@@ -196,7 +196,7 @@ func (ic *inventoryCache) answerWithoutAgent(s *ledger.State, vm *ledger.VM, h *
 	had, rebooted := k.HadVM(boot, vm.ID, since), ic.in.Hosts[h.ID].Rebooted
 	switch {
 	case had.Is != haven.No:
-	case vm.InAnyMigration(): // It may have arrived since.
+	case vm.InAnyMigration() && !freedByShutdownOf(vm, h): // It may have arrived since.
 	case had.Why == knowledge.ByFinalHeartbeat:
 		return hostAnswer{has: haven.No, via: "farewell"}
 	case fromRestore(s, vm) && k.AgentListed(boot, vm.ID): // The restore may have lost the order for that start.

@@ -25,6 +25,13 @@ func needsNoProof(s *ledger.State, vm *ledger.VM, owner *knowledge.Host) bool {
 	return owner.StoppedGuests(vm.OwnerBoot)
 }
 
+// freedByShutdownOf reports whether the last heartbeat of a host's present boot has freed a VM. That host was the source
+// of the VM's migration, if it has one, and not its target.
+func freedByShutdownOf(vm *ledger.VM, h *ledger.Host) bool {
+	freed := vm.Freed
+	return freed != nil && freed.By == ledger.FreedByHostShutdown && freed.Host == h.ID && freed.Boot == h.Boot
+}
+
 // whyMayRunAgain returns a sign that somebody has started VMs on a host that stopped its guests, or "". The host may
 // have booted again without its agent and its helper, so that no heartbeat shows it.
 func whyMayRunAgain(k *knowledge.Host) string {

@@ -99,7 +99,7 @@ func TestHostThatShutsDownDuringAMigrationKeepsItsPower(t *testing.T) {
 		transfer time.Duration
 		starts   int
 	}{
-		"the VM arrives":         {5 * time.Second, 0},
+		"the VM arrives":         {7500 * time.Millisecond, 0},
 		"the guest is shut down": {time.Minute, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
