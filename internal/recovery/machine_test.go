@@ -140,6 +140,7 @@ func TestContradictedProofHolds(t *testing.T) {
 func TestInstructSetsAsideOnlyStaleDefinitions(t *testing.T) {
 	w := twoHostWorld(t)
 	web := vmID("web")
+	w.state.VMs[web].LeftoverDefinitionHosts = []haven.HostID{"b"}
 	inventory := func(host haven.HostID, state haven.VMState) haven.Inventory {
 		return haven.Inventory{Host: host, Complete: true, VMs: []haven.VMInfo{{ID: web, State: state}, {ID: vmID("other"), State: state}}}
 	}

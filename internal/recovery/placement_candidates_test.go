@@ -13,6 +13,7 @@ import (
 // setFacts sets the facts of a protected VM's definition.
 func (w *world) setFacts(name string, facts haven.VMFacts) {
 	vm := w.state.VMs[vmID(name)]
+	w.policies[vm.ID] = facts.Policy // The master may fetch the definition again.
 	if err := w.apply(ledger.ProtectVM{VM: vm.ID, Name: vm.Name, Host: vm.Owner, Boot: vm.OwnerBoot, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Definition: vm.Definition, Facts: facts}); err != nil {
 		panic(err)
 	}

@@ -40,6 +40,7 @@ func TestLongQueueDoesNotStarveAVM(t *testing.T) {
 	l.store.View(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range s.VMs {
 			vm.MemoryMiB = 1 << 30
+			vm.LastHost = "" // A VM always fits on the host where it last ran.
 		}
 		s.VMs[last].MemoryMiB, s.VMs[last].Facts.Policy.Priority = 1024, haven.PriorityLowest
 	})
