@@ -168,11 +168,20 @@ func (h *Host) MayHaveEvictedBefore(vm haven.VMID) bool {
 	return slices.ContainsFunc(h.Observed.Departures, func(d Departure) bool { return d.VMs.MayHaveEvictedBefore(vm) })
 }
 
-// MayHaveLost reports whether one of a boot's last heartbeats lacks a VM, or cannot rule out that it is leaving.
+// MayHaveLost reports whether one of a boot's last heartbeats lacks a VM, or cannot rule out that it is leaving. That
+// also holds if a later boot has overwritten them all.
 func (h *Host) MayHaveLost(boot haven.BootID, vm haven.VMID) bool {
-	return slices.ContainsFunc(h.Observed.Heartbeats, func(b Heartbeat) bool {
-		return b.Boot == boot && (b.MayDepart || !slices.Contains(b.VMs, vm))
-	})
+	listed := false
+	for _, b := range h.Observed.Heartbeats {
+		if b.Boot != boot {
+			continue
+		}
+		if b.MayDepart || !slices.Contains(b.VMs, vm) {
+			return true
+		}
+		listed = true
+	}
+	return !listed
 }
 
 // SentOn reports whether the host's last report or heartbeats show that a VM arrived by a migration, and has migrated
