@@ -125,6 +125,23 @@ func TestHostThatShutsDownDuringAMigrationKeepsItsPower(t *testing.T) {
 	}
 }
 
+// P1: the VM leaves the cluster when the agent can no longer report that. An empty last heartbeat must not start it again.
+func TestVMTakenOutsideDuringAShutdownIsNotRestarted(t *testing.T) {
+	withShortRestartAfter(t, 3, func(d *desk) {
+		d.After(0, func() { d.rebootWithPOST(time.Hour, sim.ShutDownGuests) })
+		d.Sleep(1500 * time.Millisecond) // The migration then ends between the agent and the helper.
+		d.TakeOutside(d.h, d.h.N(), false)
+		d.Sleep(restartAfter + 2*time.Minute)
+		d.wantCount(sim.BMCOff, 0)
+		d.wantCount(sim.StartCall, 0)
+		d.Ledger(func(s *ledger.State) {
+			if vm := s.VMs[d.vm()]; !vm.MayRunOutsideCluster() {
+				d.Broken("the VM is %s, with hold %+v", vm.Phase, vm.Hold)
+			}
+		})
+	})
+}
+
 func TestHostIsFencedWithoutAnEmptyLastHeartbeat(t *testing.T) {
 	for name, shutDown := range map[string]func(*desk){
 		"it lists the VM": func(d *desk) { d.rebootWithPOST(time.Hour, sim.LeaveGuests) },
