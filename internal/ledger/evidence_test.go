@@ -46,6 +46,40 @@ func evidenceHistory() (all []happened) {
 	return all
 }
 
+func changedFirmwareOn(host haven.HostID) SaveFirmware {
+	c := outdate("d1")
+	c.RanOn = host
+	return c
+}
+
+// unreportedStart has a die, and b get an order for vm1, which has a copy of its firmware state.
+func unreportedStart() []Command {
+	before := with(withSourceAt(EvidenceLevel), copyingVM(), datedSave("", "d1", "a1", 15, 7))
+	return with(with(before, deathOfA()...), restartOnB()[0])
+}
+
+// unreportedStartHistory is for the corpus.
+func unreportedStartHistory() (all []happened) {
+	for i, c := range with(unreportedStart(), changedFirmwareOn("b"), save("a", "", "d1"), save("b", "", "d2")) {
+		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
+	}
+	return all
+}
+
+// P10: the host that ran a VM before cannot replace firmware state that has changed on another host since.
+func TestOnlyTheHostOfAnUnreportedStartSendsFirmwareState(t *testing.T) {
+	changed := with(unreportedStart(), changedFirmwareOn("b"))
+	if vm := build(t, changed...).VMs[vm1]; vm.LastHost != "b" || vm.Revision.Seen.Host != "b" || !vm.LacksFirmware() {
+		t.Errorf("last host %q, revision %+v, firmware %+v", vm.LastHost, vm.Revision, vm.Firmware)
+	}
+	if vm := build(t, with(changed, save("b", "", "d2"))...).VMs[vm1]; vm.LacksFirmware() {
+		t.Errorf("after b has sent its state: %+v", vm.Firmware)
+	}
+	noCheck := func(*State) string { return "" }
+	tryOne(t, changed, save("a", "", "d1"), "ran last on b", noCheck)
+	tryOne(t, unreportedStart(), changedFirmwareOn("c"), "not known to have newer firmware state", noCheck)
+}
+
 func TestSignsOfASwitchLastUntilTheNextStart(t *testing.T) {
 	vm := build(t, signsOfASwitch()...).VMs[vm1]
 	if !vm.Revision.Seen.Copying || len(vm.Facts.Source.Copies) != 1 || !slices.Equal(vm.Revision.Unlocked, []string{"/srv/a"}) {

@@ -51,6 +51,9 @@ type SaveFirmware struct {
 	// same content, or it lacks the stored TPM's keys.
 	Unchanged bool `json:"unchanged,omitempty" level:"4"`
 	NewTPM    bool `json:"new_tpm,omitempty" level:"4"`
+	// RanOn is set, with a Problem, if only heartbeats show that the VM has run on another host since. That host has the
+	// newest state, so it becomes the VM's LastHost.
+	RanOn haven.HostID `json:"ran_on,omitempty" level:"8"`
 }
 
 func (SaveFirmware) kind() string { return "save-firmware" }
@@ -69,6 +72,8 @@ func (c SaveFirmware) apply(s *State, _ Position) error {
 		return reject("firmware state of VM %s: want either data with its digest, or a problem", c.VM)
 	case next.tooLarge():
 		return reject("firmware state of VM %s is too large", c.VM)
+	case c.RanOn != "" && (next.Current() || !vm.mayHaveRunOn(c.RanOn)):
+		return reject("VM %s is not known to have newer firmware state on %s", c.VM, c.RanOn)
 	case next.Current() && next.Digest == vm.Firmware.Digest:
 		vm.Firmware.Read = cmp.Or(vm.Firmware.Read, next.Read)
 		return nil
@@ -85,7 +90,25 @@ func (c SaveFirmware) apply(s *State, _ Position) error {
 		next.Problem = noRoom
 	}
 	vm.Firmware.Digest, vm.Firmware.Problem = "", next.Problem // an operator may still accept the old data
+	if c.RanOn != "" {
+		s.recordUnreportedRun(vm, c.RanOn)
+	}
 	return nil
+}
+
+// mayHaveRunOn reports whether a VM was last seen on a host, or has an open order for it.
+func (vm *VM) mayHaveRunOn(host haven.HostID) bool {
+	return vm.Revision.Seen.Host == host || (vm.Phase == PhaseOrdered && vm.Owner == host)
+}
+
+// recordUnreportedRun makes a host a VM's last host, although it has not reported the start or the migration.
+func (s *State) recordUnreportedRun(vm *VM, host haven.HostID) {
+	if vm.Revision.Seen.Host != host { // An order has started it. The previous host's heartbeats must no longer count.
+		s.firmwareAtOrderedStart(vm, host)
+		s.resetRevisionOnArrival(vm, vm.Definition.SHA)
+	}
+	s.setLastHost(vm, host)
+	vm.LastHostOnlyEpoch = 0 // It was about the previous host.
 }
 
 func (s *State) firmwareBytes() (n int) {

@@ -118,11 +118,15 @@ func (rv *reviser) seenDisks(s *ledger.State, vm *ledger.VM, on HostBoot) ledger
 }
 
 // noteFirmware marks the copy of a VM's firmware state as outdated if a heartbeat shows a newer state. The VM then
-// starts only on its last host, until that host has sent a new copy.
+// starts only on the host of that heartbeat, until that host has sent a new copy.
 func (rv *reviser) noteFirmware(s *ledger.State, vm *ledger.VM) {
 	if host, changed := unreportedFirmware(s, &rv.in, vm); changed {
 		outdated := ledger.FirmwareCopy{Problem: fmt.Sprintf("the guest changed them while %s could not report", host)}
-		rv.change(vm, ledger.SaveFirmware{VM: vm.ID, Host: vm.LastHost, Replaces: vm.Firmware.Digest, Copy: outdated})
+		save := ledger.SaveFirmware{VM: vm.ID, Host: vm.LastHost, Replaces: vm.Firmware.Digest, Copy: outdated}
+		if host != vm.LastHost {
+			save.RanOn = host
+		}
+		rv.change(vm, save)
 	}
 }
 
@@ -133,15 +137,26 @@ func unreportedFirmware(s *ledger.State, in *Input, vm *ledger.VM) (haven.HostID
 		runsIn = append(runsIn, HostBoot{vm.Owner, vm.OwnerBoot})
 	}
 	for _, on := range runsIn {
-		if on.Host != vm.LastHost && in.Hosts[vm.LastHost].Connected { // That host would send its own state again.
+		moved := on.Host != vm.LastHost
+		if moved && in.Hosts[on.Host].Connected && in.Hosts[vm.LastHost].Connected { // The move is about to be recorded.
 			continue
 		}
 		sums := in.DiskSums[on].Firmware
+		if moved && sums.VMs[vm.ID] != 0 && awaitsFirmwareCopy(s, vm) { // The previous host must not be the one to send it.
+			return on.Host, true
+		}
 		if s.FirmwareChanged(vm, on.Host, haven.FirmwareReading{Boot: on.Boot, Uptime: sums.Uptime, Sum: sums.VMs[vm.ID]}) {
 			return on.Host, true
 		}
 	}
 	return "", false
+}
+
+// awaitsFirmwareCopy reports whether the ledger lacks a current copy of a VM's firmware state, and can record which
+// host has it.
+func awaitsFirmwareCopy(s *ledger.State, vm *ledger.VM) bool {
+	lacks := vm.Facts.Needs.FirmwareState && !vm.Firmware.Current() && !vm.RestoresFirmware()
+	return lacks && s.Level >= ledger.EvidenceLevel
 }
 
 // noteArrival records with which disks a VM runs on the target of a migration, while that host cannot become its
