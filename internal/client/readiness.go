@@ -95,6 +95,7 @@ type Cause string
 func (c Cause) NeverStopsRoll() bool {
 	return slices.Contains([]Cause{
 		CauseRootNotSquashed,
+		CauseHeartbeatFull,
 		CausePowerLoss,
 		CauseStartGuard,
 		CausePlatformCapacity,

@@ -58,12 +58,10 @@ func hostFindings(h Host) (all []finding) {
 		})
 	}
 	if h.ActiveVMs > storagebeat.MaxVMsWithSums && len(h.Stores) > 0 {
-		all = append(all, finding{
-			cause: client.CauseHeartbeatFull, level: client.LevelWarning, host: h.ID,
-			detail: "its heartbeats have no room for the checksums of " + plain.Count(h.ActiveVMs, "VM") +
-				", so Haven can miss changes of disks and firmware state while its agent does not report",
-			fix: fmt.Sprintf("Migrate VMs away until {host} runs at most %d", storagebeat.MaxVMsWithSums),
-		})
+		detail := "its heartbeats have no room for the checksums of " + plain.Count(h.ActiveVMs, "VM") +
+			", so Haven can miss changes of disks and firmware state while its agent does not report"
+		fix := fmt.Sprintf("Migrate VMs away until {host} runs at most %d", storagebeat.MaxVMsWithSums)
+		all = append(all, blocking(client.CauseHeartbeatFull, h.ID, detail, fix).asRisk())
 	}
 	for _, w := range h.Locks {
 		if w.ReleaseProblem {

@@ -51,7 +51,7 @@ func TestSetupFaultsAreNamed(t *testing.T) {
 		{broken("ab", "ba"), client.CauseMTU, false, "large packets are lost between a and b, although", "jumbo frames"},
 		{broken("ab", "bc", "ca"), client.CauseMTU, false, "between a and b and 2 more pairs of hosts", "jumbo frames"},
 		{onB(func(h *failover.Host) { h.Setup.UnsquashedMounts = []string{"/nas"} }), client.CauseRootNotSquashed, false, "b: /nas is exported without root_squash", "qemu.conf on b"},
-		{crowded, client.CauseHeartbeatFull, true, "b: its heartbeats have no room for the checksums of 230 VMs", "until b runs at most 229"},
+		{crowded, client.CauseHeartbeatFull, false, "b: its heartbeats have no room for the checksums of 230 VMs", "until b runs at most 229"},
 		{moved, client.CauseAddressMissing, false, "b: no interface has its configured address, 10.0.0.2", "haven host set-address b 10.0.0.99"},
 		{onB(func(h *failover.Host) { h.Stores = []peer.StoreView{{Store: "s", Mirror: "DRBD"}} }), client.CauseStoreMirrored, true, "b: store s is on DRBD", "store add"},
 	} {
