@@ -47,6 +47,7 @@ const (
 func (df *Definitions) SetInstructions(protected []haven.VMAssignment, setAside []haven.VMID) {
 	protected = df.withoutManaged(protected)
 	df.protected.Store(&protected)
+	df.candidates.settle(protected, time.Now())
 	select { // There is no other sender, so the channel has room after this.
 	case <-df.instructions:
 	default:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
@@ -79,6 +80,9 @@ func (od *Orders) ServeDefinition(ctx context.Context, _ haven.HostID, id haven.
 	}
 	if facts.Source, err = od.describeSource(ctx, info, xml); err != nil {
 		return peer.DefinitionAnswer{}, fmt.Errorf("read definition of VM %s: %w", id, err)
+	}
+	if info.Manager == "" {
+		od.definitions.candidates.add(id, time.Now())
 	}
 	answer := peer.DefinitionAnswer{Boot: od.d.Boot, Info: info, XML: xml, Facts: facts}
 	if info.State.Present() {

@@ -103,6 +103,8 @@ type Definitions struct {
 
 	replacing chan struct{}            // held while definitions are set aside or received
 	received  map[haven.VMID]time.Time // when stopped VMs moved here; guarded by replacing
+
+	candidates candidates
 }
 
 // Migrations runs both ends of live migrations.

@@ -13,8 +13,10 @@ import (
 // shutdownRepeat is how often a guest is asked again to shut down.
 const shutdownRepeat = 2 * time.Second
 
-// ProtectedIDs returns the VMs that the master last reported as protected here.
-func (df *Definitions) ProtectedIDs() (ids []haven.VMID) {
+// ProtectedIDs returns the VMs that the master last reported as protected here, and those that it may have protected
+// since.
+func (df *Definitions) ProtectedIDs() []haven.VMID {
+	ids := df.candidates.ids() // Read first, because a VM leaves them once the list has it.
 	if protected := df.protectedVMs(); protected != nil {
 		for _, vm := range *protected {
 			ids = append(ids, vm.VM)
