@@ -199,6 +199,17 @@ func (d Departures) LeftBefore(id VMID, migration int) bool {
 // that departure is then no longer listed.
 func (d Departures) MayHaveEvictedBefore(id VMID) bool { return d[len(d)-1] == departureOf(id) }
 
+// Full reports whether the next entry would evict the oldest.
+func (d Departures) Full() bool { return d[len(d)-1] != 0 }
+
+// OlderThan returns the entries that are older than a VM's departure, or none if the VM is not listed.
+func (d Departures) OlderThan(id VMID) (older Departures) {
+	if i := slices.Index(d[:], departureOf(id)); i >= 0 {
+		copy(older[:], d[i+1:])
+	}
+	return older
+}
+
 // with returns d with a new first entry. The oldest entry of a full list is evicted.
 func (d Departures) with(id VMID) Departures {
 	copy(d[1:], d[:])

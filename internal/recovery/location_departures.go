@@ -18,9 +18,9 @@ func (vl *vmLocator) noteDepartures(s *ledger.State) {
 			continue
 		}
 		vms := vmsOn(s, s.Hosts[id])
-		// If even the oldest departure is news, earlier ones may have been evicted before any master read them.
+		// If even the oldest departure of a protected VM is news, earlier ones may have been evicted unread.
 		overflowed := slices.ContainsFunc(vms, func(vm *ledger.VM) bool {
-			return k.MayHaveEvictedBefore(vm.ID) && !vm.InAnyMigration() && vl.heartbeatShowsDeparture(s, vm)
+			return !vm.InAnyMigration() && vl.heartbeatShowsDeparture(s, vm) && k.MayHaveEvictedBefore(s, vm.ID)
 		})
 		for _, vm := range vms {
 			if !s.IsLiveBoot(id, vm.OwnerBoot) || vm.OpenMigration() != nil {

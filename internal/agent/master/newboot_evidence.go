@@ -73,8 +73,8 @@ func unrecordedDepartures(s *ledger.State, h *ledger.Host, snaps []storagebeat.S
 }
 
 // recordDepartures returns the commands that mark the departed VMs as migrating, if the ledger has
-// them running on the host. If even the oldest entry of a full list is news, earlier departures may have been
-// evicted, so it marks all VMs of the host (P1).
+// them running on the host. If even the oldest protected VM in a full list is news, earlier departures may have
+// been evicted, so it marks all VMs of the host (P1).
 func recordDepartures(s *ledger.State, h *ledger.Host, departed haven.Departures) (cmds []ledger.Command) {
 	if departed == (haven.Departures{}) {
 		return nil
@@ -85,7 +85,7 @@ func recordDepartures(s *ledger.State, h *ledger.Host, departed haven.Departures
 			running = append(running, id)
 		}
 	}
-	overflowed := slices.ContainsFunc(running, departed.MayHaveEvictedBefore)
+	overflowed := slices.ContainsFunc(running, func(id haven.VMID) bool { return s.MayHaveEvictedBefore(departed, id) })
 	for _, id := range running {
 		if vm := s.VMs[id]; overflowed || departed.Has(id) {
 			cmds = append(cmds, ledger.ObserveVM{VM: id, Epoch: vm.Epoch, Host: h.ID, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})

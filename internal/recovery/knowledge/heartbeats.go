@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // Heartbeat is the last heartbeat of one writer on one store.
@@ -163,9 +164,9 @@ func (h *Host) MayHaveSentAway(vm haven.VMID, t time.Time) bool {
 	return slices.ContainsFunc(h.Observed.Departures, func(d Departure) bool { return d.VMs.Has(vm) && d.Read.After(t) })
 }
 
-// MayHaveEvictedBefore reports whether a VM is the oldest entry of a heartbeat's full list of departures.
-func (h *Host) MayHaveEvictedBefore(vm haven.VMID) bool {
-	return slices.ContainsFunc(h.Observed.Departures, func(d Departure) bool { return d.VMs.MayHaveEvictedBefore(vm) })
+// MayHaveEvictedBefore reports whether a heartbeat's list may have lost the entries just before a VM's departure.
+func (h *Host) MayHaveEvictedBefore(s *ledger.State, vm haven.VMID) bool {
+	return slices.ContainsFunc(h.Observed.Departures, func(d Departure) bool { return s.MayHaveEvictedBefore(d.VMs, vm) })
 }
 
 // MayHaveLost reports whether one of a boot's last heartbeats lacks a VM, or cannot rule out that it is leaving. That
