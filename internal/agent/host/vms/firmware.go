@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/vms/firmwaresync"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/hostinfo/firmwaresum"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // Firmware reads and writes the UEFI variables and TPM state of this host's VMs.
@@ -73,14 +74,27 @@ func (od *Orders) trackFirmwareSums(ctx context.Context) {
 		return inv
 	}
 	locate := func(ctx context.Context, id haven.VMID) (nvram, tpm string, err error) {
-		wanted := od.definitions.protectedVMs()
-		if wanted == nil || !slices.ContainsFunc(*wanted, func(w haven.VMAssignment) bool { return w.Firmware && w.VM == id }) {
+		if !od.hasReplicatedFirmware(id) {
 			return "", "", haven.ErrNotFound
 		}
 		l, err := od.locateFirmware(ctx, id)
 		return l.NVRAM, l.TPMDir, err
 	}
 	od.firmwareSums.Run(ctx, firmwaresum.Host{Inventory: inventory, Locate: locate, Uptime: od.d.Boottime})
+}
+
+// hasReplicatedFirmware reports whether the ledger copies a VM's firmware state. The master's list does not say so
+// until this host has reported the VM's start or arrival, and it may never be able to.
+func (od *Orders) hasReplicatedFirmware(id haven.VMID) (has bool) {
+	wanted := od.definitions.protectedVMs()
+	if wanted != nil && slices.ContainsFunc(*wanted, func(w haven.VMAssignment) bool { return w.Firmware && w.VM == id }) {
+		return true
+	}
+	od.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		vm := s.VMs[id]
+		has = vm != nil && vm.Facts.Needs.FirmwareState && !vm.Unprotected
+	})
+	return has
 }
 
 // replicatedVMs lists the VMs whose firmware state the master last asked this host for.
