@@ -150,6 +150,7 @@ func obstacle(m recovery.DrainMove) string {
 }
 
 // onceEmpty returns the result of then if the current host has no VMs left, and otherwise a decision to wait.
+// After the drain step, it accepts an old or incomplete inventory.
 func (r roll) onceEmpty(then func() Decision) Decision {
 	if d, waits := r.awaitVMs("waiting for %s to leave", func(vm *ledger.VM) bool {
 		isThere := vm.Owner == r.Host && vm.RunsOrStarts()
@@ -247,7 +248,13 @@ func (r roll) reboot() Decision {
 	case r.f.whyNeededForQuorum(r.Host) != "":
 		return r.wait(r.Since, stallTimeout, r.f.whyNeededForQuorum(r.Host))
 	}
-	return r.onceEmpty(func() Decision { return r.onceCephAllows(r.Since, r.act(Reboot, r.BootTimeout, rebooting)) })
+	return r.onceEmpty(func() Decision {
+		// The operator's program may have restarted libvirt. An incomplete list can lack a VM that was started by hand.
+		if r.h.Role != haven.RoleWitness && !r.f.Hosts[r.Host].CurrentInventory().Complete {
+			return r.wait(r.Since, r.BootTimeout, "waiting for libvirt to list its VMs")
+		}
+		return r.onceCephAllows(r.Since, r.act(Reboot, r.BootTimeout, rebooting))
+	})
 }
 
 func (r roll) ready() Decision {

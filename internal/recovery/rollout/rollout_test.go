@@ -84,6 +84,7 @@ func TestRollWaitsAndPauses(t *testing.T) {
 		{ledger.RollDrain, guest, "scratch is still on it"},
 		{ledger.RollRun, guest, "scratch is still on it"},
 		{ledger.RollReboot, guest, "scratch is still on it"},
+		{ledger.RollReboot, func(s site) { s.f.Hosts["a"] = recovery.HostView{Connected: true} }, "libvirt to list its VMs"},
 		{ledger.RollPrepare, badBMC, "bad BMC"},
 		{ledger.RollReady, badBMC, "bad BMC"},
 		{ledger.RollReturn, badBMC, "bad BMC"},
@@ -99,6 +100,29 @@ func TestRollWaitsAndPauses(t *testing.T) {
 		s.f.Now = s.f.Now.Add(time.Hour)
 		if s.apply(StepRoll(s.State, s.f).Command); s.Rollout.State != ledger.RollPaused || !strings.Contains(s.Rollout.Why, c.want) {
 			t.Errorf("%s: got %+v, want a pause with %q", c.step, s.Rollout.RollProgress, c.want)
+		}
+	}
+}
+
+func TestRebootWaitsForACurrentAndCompleteInventory(t *testing.T) {
+	listed := haven.Inventory{Complete: true}
+	for name, c := range map[string]struct {
+		step ledger.RollStep
+		role haven.Role
+		view recovery.HostView
+		want Action
+	}{
+		"libvirt restarts":       {step: ledger.RollReboot, view: recovery.HostView{Connected: true}, want: Nothing},
+		"the agent restarts":     {step: ledger.RollReboot, view: recovery.HostView{RawInventory: listed}, want: Nothing},
+		"both are back":          {step: ledger.RollReboot, view: recovery.HostView{Connected: true, RawInventory: listed}, want: Reboot},
+		"a witness":              {step: ledger.RollReboot, role: haven.RoleWitness, view: recovery.HostView{Connected: true}, want: Reboot},
+		"the program still runs": {step: ledger.RollRun, view: recovery.HostView{Connected: true}, want: RunJob},
+	} {
+		s := rollingAt(t, c.step)
+		s.Hosts["a"].Role = c.role
+		s.f.Hosts["a"] = c.view
+		if d := StepRoll(s.State, s.f); d.Action != c.want || d.Command != nil {
+			t.Errorf("%s: got %+v, want action %d", name, d, c.want)
 		}
 	}
 }
