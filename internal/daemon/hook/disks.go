@@ -26,7 +26,9 @@ func (s GuardState) DiskConflict(id haven.VMID, writes []haven.WritableDisk) str
 	}
 	for _, disk := range writes {
 		w := diskid.Writer{VM: id, Disk: disk, Host: s.Host}
-		if other := firstUser(&written, w); other != "" {
+		if other := firstUser(&written, w); other == unknownOwner {
+			return fmt.Sprintf("its disk %s belongs to a protected VM", disk.Name)
+		} else if other != "" {
 			return fmt.Sprintf("its disk %s belongs to the protected VM %s", disk.Name, s.Disks[other].Name)
 		}
 		if other := firstUser(&backing, w); other != "" {

@@ -3,6 +3,7 @@ package hook
 import (
 	"errors"
 	"fmt"
+	"html"
 	"io/fs"
 	"maps"
 	"os"
@@ -47,19 +48,39 @@ func (h Hook) HasScriptList() bool {
 	return err == nil
 }
 
-// loadScriptList returns a state with the protected VMs of the script's list. The list does not say whose its disks are.
+// unknownOwner is the key in GuardState.Disks for the disks of the script's list, which does not say whose they are.
+// The master's next list replaces them.
+const unknownOwner haven.VMID = "unknown"
+
+// loadScriptList returns a state with the protected VMs and the disks of the script's list.
 func (h Hook) loadScriptList() (GuardState, error) {
 	list, err := os.ReadFile(h.ScriptList)
 	if err != nil {
 		return GuardState{}, err
 	}
 	s := GuardState{Socket: realHost{h}.ConfiguredSocket(), Mode: config.GuardEnforce}
+	var disks []haven.WritableDisk
 	for line := range strings.Lines(string(list)) {
 		if id, ok := strings.CutPrefix(line, "<uuid>"); ok {
 			s.Protected = append(s.Protected, haven.VMID(strings.TrimSuffix(id, "</uuid>\n")))
+		} else if name := diskInScriptLine(line); name != "" {
+			disks = append(disks, haven.WritableDisk{Name: name, ID: diskid.Remote(name)})
 		}
 	}
+	s.Disks = map[haven.VMID]haven.VMDisks{unknownOwner: {Writes: disks}}
 	return s, nil
+}
+
+// diskInScriptLine returns the name of the disk in one of scriptLines, or "".
+func diskInScriptLine(line string) string {
+	parts := strings.Split(line, "'") // A quote in a name is escaped.
+	switch {
+	case len(parts) == 3 && parts[0] == "=":
+		return html.UnescapeString(parts[1])
+	case len(parts) == 5 && parts[0] == "protocol=":
+		return parts[1] + ":" + html.UnescapeString(parts[3])
+	}
+	return ""
 }
 
 // scriptLines returns the text by which libvirt's XML names each protected VM and each of its disks.

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -141,4 +142,30 @@ func TestScriptListReplacesBothLostCopies(t *testing.T) {
 	must.NoError(t, h.Run(t.Context(), "prepare", []byte(rescueXML(""))))
 	must.NoError(t, h.AllowNextStart(Record{VM: db, By: "ann", At: time.Now()}))
 	must.NoError(t, h.Run(t.Context(), "prepare", []byte(dbXML)))
+}
+
+// P1, P10: the disks stay guarded, also after the agent has saved what it found in the script's list.
+func TestScriptListKeepsTheDisksOfBothLostCopies(t *testing.T) {
+	h := installScript(t, "")
+	local := "cluster: prod\ngossip: {key_file: /k}\napi: {ca_file: /a, cert_file: /c, key_file: /k, socket: " + h.RunDir + "/api}\n"
+	must.NoError(t, os.WriteFile(h.ConfigFile, []byte(local), 0o600))
+	must.NoError(t, h.SaveScriptList(enforcedState()))
+	must.NoError(t, os.RemoveAll(h.DataDir))
+	const refused, allowed = "belongs to a protected VM", "<nil>"
+	for disk, want := range map[string]string{
+		fileDisk("/srv/db&amp;1.img"): refused,
+		fileDisk("/srv/base.img"):     refused,
+		"<disk type='network'><source protocol='rbd' name='vms/db'/></disk>": refused,
+		fileDisk("/srv/base.img", "<readonly/>"):                             allowed,
+		fileDisk("/srv/other.img"):                                           allowed,
+	} {
+		if err := h.Run(t.Context(), "prepare", []byte(rescueXML(disk))); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %s", disk, err, want)
+		}
+	}
+	loaded := must.Value(h.Load())(t)
+	loaded.Host = "h3"
+	if got, want := loaded.scriptLines(), enforcedState().scriptLines(); !slices.Equal(got, want) {
+		t.Errorf("the list is saved again as %q, want %q", got, want)
+	}
 }
