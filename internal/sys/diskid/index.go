@@ -37,9 +37,7 @@ type bucket struct {
 func (w *Writer) buckets() (all []bucket) {
 	local := !Shared(w.Disk.ID)
 	indexed := append(keys(w.Disk.ID), w.Disk.Name)
-	if disks, part := fileid.DiskKeys(w.Disk.ID); part {
-		indexed = append(indexed, partKeys(disks)...)
-	}
+	indexed = append(indexed, partKeys(fileid.EnclosingKeys(w.Disk.ID))...)
 	for _, key := range indexed {
 		if all = append(all, bucket{key: key, local: local}); local {
 			all = append(all, bucket{key, true, w.Host})
@@ -48,12 +46,12 @@ func (w *Writer) buckets() (all []bucket) {
 	return all
 }
 
-// partKeys returns the keys under which the parts of some disks are indexed. Only a writer of a whole disk looks them
+// partKeys returns the keys under which the parts of some devices are indexed. Only a writer of such a device looks them
 // up, so the many volumes of one disk are not compared with each other.
-func partKeys(disks []string) []string {
-	all := make([]string, len(disks))
-	for i, disk := range disks {
-		all[i] = "part of " + disk
+func partKeys(devices []string) []string {
+	all := make([]string, len(devices))
+	for i, device := range devices {
+		all[i] = "part of " + device
 	}
 	return all
 }
@@ -105,16 +103,16 @@ func (x *Index[S]) Prune(gone func(S) bool) {
 // Has reports whether a source still lists a writer that Set returned.
 func (x *Index[S]) Has(source S, w *Writer) bool { return slices.Contains(x.sources[source], w) }
 
-// Conflicts returns the other VMs that write to w's disk, unless both declare it shareable. A whole block device
-// also conflicts with its partitions and volumes.
+// Conflicts returns the other VMs that write to w's disk, unless both declare it shareable. A block device
+// also conflicts with the partitions and volumes in it.
 func (x *Index[S]) Conflicts(w *Writer) []*Writer {
 	found := x.find(w, keys(w.Disk.ID), func(o *Writer) bool {
 		return SameDisk(w.Disk, o.Disk, w.Host == o.Host) || (w.Host == o.Host && w.Disk == o.Disk)
 	})
-	overlapping, part := fileid.DiskKeys(w.Disk.ID)
-	if !part {
-		overlapping = partKeys(overlapping)
+	if !fileid.IsDevice(w.Disk.ID) {
+		return found
 	}
+	overlapping := append(fileid.EnclosingKeys(w.Disk.ID), partKeys(keys(w.Disk.ID))...)
 	return append(found, x.find(w, overlapping, func(*Writer) bool { return true })...)
 }
 

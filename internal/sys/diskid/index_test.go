@@ -20,6 +20,7 @@ func TestConflicts(t *testing.T) {
 		"local file":                 {"f1:local:7:b:g:", "f1:local:7:b:g:", true, false},
 		"only an inode in common":    {"f1:local:7:::", "f1:local:7:::", false, false},
 		"volume that was extended":   {"b1:v:y", "b1:v:x,y", true, true},
+		"volume, by two versions":    {"b1:v:x", "b1:v:x,p@x", true, true},
 		"two volumes of one LUN":     {"b1:v:x", "b1:w:x", false, false},
 		"local device":               {Local("x"), Local("x"), true, false},
 		"unidentified":               {"none", "none", false, false},

@@ -11,12 +11,23 @@ import (
 func TestWholeDiskConflictsWithItsParts(t *testing.T) {
 	const whole = "b1:e3b0c44298fc1c14:" // The digest is that of an empty name.
 	disks := map[haven.VMID]string{"disk": whole + "x", "part1": "b1:v:x", "part2": "b1:w:x,y", "other": whole + "z"}
+	wantConflicts(t, disks, map[haven.VMID][]haven.VMID{"disk": {"part1", "part2"}, "part1": {"disk"}, "part2": {"disk"}, "other": nil})
+}
+
+func TestPartitionConflictsOnlyWithTheVolumesInIt(t *testing.T) {
+	disks := map[haven.VMID]string{"part1": "b1:p1:x", "part2": "b1:p2:x", "lv1": "b1:v:x,p1@x", "lv2": "b1:w:x,p1@x", "other": "b1:p1:y"}
+	wantConflicts(t, disks, map[haven.VMID][]haven.VMID{"part1": {"lv1", "lv2"}, "part2": nil, "lv1": {"part1"}, "lv2": {"part1"}, "other": nil})
+}
+
+// wantConflicts indexes one disk for each VM, each on another host.
+func wantConflicts(t *testing.T, disks map[haven.VMID]string, conflicts map[haven.VMID][]haven.VMID) {
+	t.Helper()
 	var x Index[haven.VMID]
 	writers := map[haven.VMID]*Writer{}
 	for vm, id := range disks {
 		writers[vm] = x.Set(vm, haven.HostID(vm), WritersOf(vm, []haven.WritableDisk{{Name: "/dev/sdb", ID: id}}), time.Time{})[0]
 	}
-	for vm, want := range map[haven.VMID][]haven.VMID{"disk": {"part1", "part2"}, "part1": {"disk"}, "part2": {"disk"}, "other": nil} {
+	for vm, want := range conflicts {
 		var got []haven.VMID
 		for _, w := range x.Conflicts(writers[vm]) {
 			got = append(got, w.VM)

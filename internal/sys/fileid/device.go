@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -14,7 +15,10 @@ import (
 const (
 	deviceFormat = "b1"
 	maxDisks     = 4  // the most disks in an identity; two identities need only one in common to match
+	maxWithin    = 8  // the most enclosing volumes in an identity
 	maxLayers    = 16 // of stacked devices
+	// arrayVolume is the volume of every md array. The members name the array; older kernels do not show its UUID.
+	arrayVolume = "md"
 )
 
 // device is the identity of a block device. It has no disks when none has a worldwide
@@ -22,14 +26,23 @@ const (
 type device struct {
 	volume string   // which part of the disks it is; empty for a whole disk
 	disks  []string // digests of the identifiers of the disks under it
+	// within has the partitions and volumes between it and the disks, each as the digests "VOLUME@DISK". An identity
+	// lists them after the disks, so an older version takes them for further disks, and compares as before.
+	within []string
 }
 
 func (d device) String() string {
 	if len(d.disks) == 0 {
 		return unidentified
 	}
-	disks := slices.Compact(slices.Sorted(slices.Values(d.disks)))
-	return deviceFormat + ":" + digest(d.volume) + ":" + strings.Join(disks[:min(len(disks), maxDisks)], ",")
+	below := slices.Concat(firstSorted(d.disks, maxDisks), firstSorted(d.within, maxWithin))
+	return deviceFormat + ":" + digest(d.volume) + ":" + strings.Join(below, ",")
+}
+
+// firstSorted returns the first n different values, in sorted order.
+func firstSorted(values []string, n int) []string {
+	sorted := slices.Compact(slices.Sorted(slices.Values(values)))
+	return sorted[:min(len(sorted), n)]
 }
 
 func parseDevice(id string) (device, bool) {
@@ -37,8 +50,31 @@ func parseDevice(id string) (device, bool) {
 	if len(p) != 3 || p[0] != deviceFormat || p[2] == "" {
 		return device{}, false
 	}
-	return device{volume: p[1], disks: strings.Split(p[2], ",")}, true
+	d := device{volume: p[1], disks: strings.Split(p[2], ",")}
+	if i := slices.IndexFunc(d.disks, func(entry string) bool { return strings.Contains(entry, "@") }); i >= 0 {
+		d.disks, d.within = d.disks[:i], d.disks[i:]
+	}
+	return d, true
 }
+
+// asEnclosing returns the entries for d in the field within of a device that is built on it.
+func (d device) asEnclosing() (entries []string) {
+	switch {
+	case d.volume == "": // The field disks has the whole disks.
+		return nil
+	case strings.HasPrefix(d.volume, arrayVolume): // Arrays on different partitions of the same disks look alike.
+		return nil
+	case lvmLayer.MatchString(d.volume): // No VM uses one, and a snapshot must not change its origin's identity.
+		return nil
+	}
+	for _, disk := range d.disks {
+		entries = append(entries, digest(d.volume)+"@"+disk)
+	}
+	return entries
+}
+
+// lvmLayer matches the UUID of a device that LVM uses internally, which has a suffix such as "-real" or "-tpool".
+var lvmLayer = regexp.MustCompile(`^LVM-[^-/]+-[a-z]+$`)
 
 func (d device) same(e device) bool {
 	return d.volume == e.volume && slices.ContainsFunc(d.disks, func(id string) bool { return slices.Contains(e.disks, id) })
@@ -67,7 +103,7 @@ func (sys sysfs) device(link string, depth int) (device, error) {
 		return sys.mapped(dir, depth)
 	case strings.HasPrefix(name, "md"):
 		d, err := sys.below(dir, depth)
-		d.volume = "md" // The members name the array; older kernels do not show its UUID.
+		d.volume = arrayVolume
 		return d, err
 	case strings.HasPrefix(name, "rbd"):
 		return rbd(filepath.Join(string(sys), "bus/rbd/devices", strings.TrimPrefix(name, "rbd"))), nil
@@ -109,6 +145,7 @@ func (sys sysfs) below(dir string, depth int) (device, error) {
 			continue
 		}
 		all.volume, all.disks = d.volume, append(all.disks, d.disks...)
+		all.within = slices.Concat(all.within, d.within, d.asEnclosing())
 	}
 	if len(all.disks) > 0 {
 		return all, nil

@@ -1,5 +1,7 @@
 package fileid
 
+import "strings"
+
 // Keys returns index keys for an identity. Identities that are the [Same] have a key in common.
 // There are none for something that could not be identified.
 func Keys(id string) (keys []string) {
@@ -20,16 +22,28 @@ func SameOnHost(a, b string) bool {
 	return (ok && a == b && f.birth+f.generation != "") || Same(a, b)
 }
 
-// DiskKeys returns the [Keys] of the whole disks that a block device is on, and whether the device is only a part
-// of them, such as a partition or a logical volume. A file has none.
-func DiskKeys(id string) (keys []string, part bool) {
+// EnclosingKeys returns the [Keys] of what a block device is a part of: the whole disks, and the partitions and volumes
+// in between. A file and a whole disk have none.
+func EnclosingKeys(id string) (keys []string) {
 	d, ok := parseDevice(id)
 	if !ok {
-		return nil, false
+		return nil
 	}
 	whole := digest("")
+	if d.volume == whole {
+		return nil
+	}
 	for _, disk := range d.disks {
 		keys = append(keys, whole+":"+disk)
 	}
-	return keys, d.volume != whole
+	for _, entry := range d.within {
+		keys = append(keys, strings.Replace(entry, "@", ":", 1))
+	}
+	return keys
+}
+
+// IsDevice reports whether an identity is that of a block device.
+func IsDevice(id string) bool {
+	_, ok := parseDevice(id)
+	return ok
 }
